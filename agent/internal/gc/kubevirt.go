@@ -19,6 +19,9 @@ type Machine struct {
 	// Pods are the UIDs of the pods that run it, in whatever phase: two during a
 	// migration, and those that have finished.
 	Pods []string
+	// Current is the only pod, or the only one that has not ended: KubeVirt leaves the pods of past
+	// migrations. It is the zero value if there is no such pod.
+	Current lease.Reference
 	// Wanted is set while the VirtualMachineInstance exists and is not being deleted,
 	// or a VirtualMachine of its name does, which creates it again.
 	Wanted bool
@@ -39,9 +42,18 @@ type machines struct {
 // find looks a machine up, its pods first, see [Collector.lookUp].
 func (m machines) find(ctx context.Context, namespace, name string) (Machine, error) {
 	var found Machine
-	var err error
-	if found.Pods, err = m.pods(ctx, namespace, name); err != nil {
+	pods, err := m.pods(ctx, namespace, name, "")
+	for _, pod := range pods {
+		found.Pods = append(found.Pods, pod.UID)
+	}
+	if len(pods) > 1 {
+		pods, err = m.pods(ctx, namespace, name, "status.phase!=Succeeded,status.phase!=Failed")
+	}
+	if err != nil {
 		return Machine{}, fmt.Errorf("list the pods of virtual machine %s/%s: %w", namespace, name, err)
+	}
+	if len(pods) == 1 {
+		found.Current = pods[0]
 	}
 	if !m.held {
 		return found, nil
@@ -57,25 +69,25 @@ func (m machines) find(ctx context.Context, namespace, name string) (Machine, er
 	return found, nil
 }
 
-func (m machines) pods(ctx context.Context, namespace, name string) ([]string, error) {
+// pods returns the pods of a machine that a field selector selects.
+func (m machines) pods(ctx context.Context, namespace, name, fields string) (pods []lease.Reference, err error) {
 	var list metav1.PartialObjectMetadataList
-	err := m.read(ctx, "List", "", &list, "/api/v1/namespaces", namespace, "pods")
-	if err != nil {
+	request := m.client.Get().AbsPath("/api/v1/namespaces", namespace, "pods").Param("labelSelector", identity.LauncherSelector).Param("fieldSelector", fields)
+	if err := readMetadata(ctx, request, "List", "", &list); err != nil {
 		return nil, err
 	}
-	var uids []string
-	for i := range list.Items {
-		if machine, ok := identity.MachineOf(&list.Items[i]); ok && machine == name {
-			uids = append(uids, string(list.Items[i].UID))
+	for _, pod := range list.Items {
+		if machine, ok := identity.MachineOf(&pod); ok && machine == name {
+			pods = append(pods, lease.Reference{Name: pod.Name, UID: string(pod.UID)})
 		}
 	}
-	return uids, nil
+	return pods, nil
 }
 
 // stays reports whether an object of a kind exists and is not being deleted.
 func (m machines) stays(ctx context.Context, kind, namespace, name string) (bool, error) {
 	var object metav1.PartialObjectMetadata
-	err := m.read(ctx, "", name, &object, "/apis", identity.KubeVirtGroup, "v1", "namespaces", namespace, kind, name)
+	err := readMetadata(ctx, m.client.Get().AbsPath("/apis", identity.KubeVirtGroup, "v1", "namespaces", namespace, kind, name), "", name, &object)
 	if err == nil {
 		return object.DeletionTimestamp == nil, nil
 	}
@@ -88,23 +100,17 @@ func (m machines) stays(ctx context.Context, kind, namespace, name string) (bool
 	// The API server does not serve the kind. That means that there is no object only
 	// if the kind is not defined either: while it starts, it does not serve all kinds.
 	definition := kind + "." + identity.KubeVirtGroup
-	undefined := m.read(ctx, "", definition, &object, "/apis/apiextensions.k8s.io/v1/customresourcedefinitions", definition)
+	undefined := readMetadata(ctx, m.client.Get().AbsPath("/apis/apiextensions.k8s.io/v1/customresourcedefinitions", definition), "", definition, &object)
 	if errors.Is(undefined, lease.ErrNotFound) {
 		return false, nil
 	}
 	return true, errors.Join(err, undefined)
 }
 
-// read is a quorum read of metadata, of an object by its name or of a list of
-// launchers. The error is [lease.ErrNotFound] only if the API server says that there is
-// no object of this very name.
-func (m machines) read(ctx context.Context, list, name string, into any, path ...string) error {
-	request := m.client.Get().AbsPath(path...).
-		SetHeader("Accept", "application/json;as=PartialObjectMetadata"+list+";g=meta.k8s.io;v=v1")
-	if list != "" {
-		request = request.Param("labelSelector", identity.LauncherSelector)
-	}
-	result := request.Do(ctx)
+// readMetadata is a quorum read of metadata, of an object by its name or of a list. The error is
+// [lease.ErrNotFound] only if the API server says that there is no object of this very name.
+func readMetadata(ctx context.Context, request *rest.Request, list, name string, into any) error {
+	result := request.SetHeader("Accept", "application/json;as=PartialObjectMetadata"+list+";g=meta.k8s.io;v=v1").Do(ctx)
 	err := result.Error()
 	var status apierrors.APIStatus
 	if apierrors.IsNotFound(err) && errors.As(err, &status) {

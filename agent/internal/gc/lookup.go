@@ -1,6 +1,7 @@
 package gc
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -56,10 +57,10 @@ func (c *Collector) lookUpInterfaces(ctx context.Context, found []*lookup, pins 
 		lacks := func(p lease.Pin) bool {
 			return ownerOf(p) == l.owner && p.Identity.Interface != cluster.FirstInterface && !l.hasAddress(p.Identity.Interface, p.Addr)
 		}
-		if c.Interfaces == nil || l.kind != "" || l.podUID == "" || !l.wanted || l.endpoint == nil || l.err != nil || !slices.ContainsFunc(pins, lacks) {
+		if c.Interfaces == nil || l.podUID == "" || !l.wanted || l.endpoint == nil || l.err != nil || !slices.ContainsFunc(pins, lacks) {
 			continue
 		}
-		if l.interfaces, l.err = c.Interfaces(ctx, l.namespace, l.name, l.podUID); l.err != nil {
+		if l.interfaces, l.err = c.Interfaces(ctx, l.namespace, cmp.Or(l.bearer, l.name), l.podUID); l.err != nil {
 			l.err = fmt.Errorf("read pod %s/%s: %w", l.namespace, l.name, l.err)
 		}
 	}
@@ -150,11 +151,7 @@ func (c *Collector) machine(ctx context.Context, of owner) (ownerState, error) {
 	if err != nil {
 		return ownerState{}, err
 	}
-	s := ownerState{exists: len(m.Pods) > 0, wanted: m.Wanted}
-	if len(m.Pods) == 1 {
-		s.podUID = m.Pods[0]
-	}
-	return s, nil
+	return ownerState{exists: len(m.Pods) > 0, wanted: m.Wanted, podUID: m.Current.UID, bearer: m.Current.Name}, nil
 }
 
 func (c *Collector) pod(ctx context.Context, namespace, name string) (exists bool, uid, node string, err error) {

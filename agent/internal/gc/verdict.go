@@ -28,6 +28,8 @@ type ownerState struct {
 	exists bool
 	podUID string
 	node   string
+	// bearer is the name of a virtual machine's pod.
+	bearer string
 	// wanted is set if the pod's StatefulSet wants its ordinal, if its endpoint ends with another
 	// owner that has the pod, or if the virtual machine exists.
 	wanted bool
