@@ -116,6 +116,9 @@ type AddResult struct {
 	// LinkDetection tells the plugin to fail if the node's interface below that of
 	// the pod is down or has no carrier.
 	LinkDetection bool `json:"enableLinkDetection,omitempty"`
+	// Machine is set if a virtual machine takes the interface over, so that the pod
+	// itself need not send on it.
+	Machine bool `json:"machine,omitempty"`
 }
 
 // Address is one address with its pool.

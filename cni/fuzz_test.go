@@ -97,7 +97,7 @@ func FuzzAgentsAnswer(f *testing.F) {
 			want = append(want, address.Prefix.String())
 		}
 		for _, version := range Versions().SupportedVersions() {
-			converted, err := result.cniResult().GetAsVersion(version)
+			converted, err := result.Result().GetAsVersion(version)
 			if err != nil {
 				t.Fatal(err)
 			}

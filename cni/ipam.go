@@ -25,29 +25,42 @@ func Versions() version.PluginInfo {
 // configuration. The errors of all verbs are *types.Error, and those of Add have [AddFailed] in their
 // messages.
 func Add(ctx context.Context, args *skel.CmdArgs) error {
-	err := add(ctx, args)
-	if said, ok := errors.AsType[*types.Error](err); ok && !strings.Contains(said.Msg, AddFailed) {
-		return types.NewError(said.Code, AddFailed+": "+said.Msg, said.Details)
-	}
-	return err
-}
-
-func add(ctx context.Context, args *skel.CmdArgs) error {
-	conf, err := parseConfig(args.StdinData)
+	answer, err := Allocate(ctx, args)
 	if err != nil {
 		return err
+	}
+	cniVersion, err := new(version.ConfigDecoder).Decode(args.StdinData)
+	if err != nil {
+		return err
+	}
+	return types.PrintResult(answer.Result(), cniVersion)
+}
+
+// Allocate is [Add] for a plugin that configures the interface itself: it prints nothing.
+func Allocate(ctx context.Context, args *skel.CmdArgs) (*AddResult, error) {
+	answer, err := allocate(ctx, args)
+	if said, ok := errors.AsType[*types.Error](err); ok && !strings.Contains(said.Msg, AddFailed) {
+		return nil, types.NewError(said.Code, AddFailed+": "+said.Msg, said.Details)
+	}
+	return answer, err
+}
+
+func allocate(ctx context.Context, args *skel.CmdArgs) (*AddResult, error) {
+	conf, err := parseConfig(args.StdinData)
+	if err != nil {
+		return nil, err
 	}
 	pod, err := ParsePod(args.Args)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	master, err := conf.master()
 	if err != nil {
-		return err
+		return nil, err
 	}
 	chosen, err := conf.chosen(args.Args)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, AddTimeout)
 	defer cancel()
@@ -62,10 +75,7 @@ func add(ctx context.Context, args *skel.CmdArgs) error {
 		Master:           master,
 		Chosen:           chosen,
 	}, conf.lowerLink, args.Netns)
-	if err != nil {
-		return Printable(err, "")
-	}
-	return types.PrintResult(answer.cniResult(), conf.CNIVersion)
+	return answer, Printable(err, "")
 }
 
 // Del implements DEL (CNI spec, section 2). It releases the addresses of an

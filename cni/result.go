@@ -36,10 +36,10 @@ func plain(prefix netip.Prefix) bool {
 	return prefix.IsValid() && !prefix.Addr().Is4In6()
 }
 
-// cniResult returns the result of an IPAM plugin, which has no interfaces (CNI
+// Result returns the result of an IPAM plugin, which has no interfaces (CNI
 // spec, section 5 "Success", "Delegated plugins (IPAM)"). The agent chooses the
 // routes, with or without a default route. The gateway of an address adds none.
-func (r *AddResult) cniResult() *current.Result {
+func (r *AddResult) Result() *current.Result {
 	result := &current.Result{CNIVersion: current.ImplementedSpecVersion}
 	for _, address := range r.Addresses {
 		result.IPs = append(result.IPs, &current.IPConfig{

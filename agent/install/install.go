@@ -30,7 +30,7 @@ type Options struct {
 
 // Plugins returns the names under which the plugin binary is installed. Network configurations
 // name them as types, and the binary (command holdfast-cni) acts by its name.
-func Plugins() []string { return []string{"spiderpool", "coordinator", "ifacer"} }
+func Plugins() []string { return []string{"spiderpool", "coordinator", "ifacer", "holdfast-quiet"} }
 
 // Run installs the files. Each is replaced atomically, and left alone if it is up to date. The
 // configuration list gets the plugins portmap and bandwidth if the node has them, and keeps those

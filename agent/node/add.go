@@ -16,6 +16,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/cni"
 	"github.com/holdfast-ipam/holdfast/internal/clock"
 	"github.com/holdfast-ipam/holdfast/internal/era"
+	"github.com/holdfast-ipam/holdfast/internal/identity"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
@@ -39,9 +40,9 @@ func (a *Agent) add(ctx context.Context, q *cni.AddRequest) (*cni.AddResult, err
 	if a.isRestating() {
 		return nil, era.ErrRestating
 	}
-	checked, ok := a.pods.cachedUID(q.Pod)
+	pod, ok := a.pods.cachedUID(q.Pod)
 	if ok { // also for a pod that has its addresses: annotations change
-		if err := a.checkNetwork(checked, q.Interface); err != nil {
+		if err := a.checkNetwork(pod, q.Interface); err != nil {
 			return nil, err
 		}
 	}
@@ -52,7 +53,10 @@ func (a *Agent) add(ctx context.Context, q *cni.AddRequest) (*cni.AddResult, err
 		return nil, err
 	}
 	if len(entries) == 0 {
-		if entries, err = a.assign(ctx, q, r, checked); err != nil {
+		if pod, err = a.admit(ctx, q, pod); err != nil {
+			return nil, err
+		}
+		if entries, err = a.assign(ctx, q, r, pod); err != nil {
 			return nil, err
 		}
 	}
@@ -62,27 +66,28 @@ func (a *Agent) add(ctx context.Context, q *cni.AddRequest) (*cni.AddResult, err
 	if err != nil {
 		return nil, err
 	}
-	a.setDetection(q, result)
+	a.setDetection(pod, result)
+	result.Machine = pod == nil && entries[0].Kind == identity.KindMachine || pod != nil && selection.ForMachine(pod, q.Interface)
 	return result, nil
 }
 
-// assign gets addresses for a pod: it identifies the pod, selects pools, and waits for free
-// addresses. If no pool can be selected (disabled, deleted, misspelled in an annotation),
-// a StatefulSet's pod keeps the addresses that it has. checked is the pod if its network was checked.
-func (a *Agent) assign(ctx context.Context, q *cni.AddRequest, r lease.Request, checked *corev1.Pod) ([]lease.Entry, error) {
+// admit returns the pod of an ADD if it may get new addresses. checked is the pod if its network was checked.
+func (a *Agent) admit(ctx context.Context, q *cni.AddRequest, checked *corev1.Pod) (*corev1.Pod, error) {
 	// Until the caches are filled, every pool seems to be missing.
 	if err := a.ready(); errors.Is(err, lease.ErrNotStarted) {
 		return nil, err
 	}
 	pod, err := a.pods.find(ctx, q.Pod)
-	if err != nil {
-		return nil, err
+	if err == nil && pod != checked {
+		err = a.checkNetwork(pod, q.Interface)
 	}
-	if pod != checked {
-		if err := a.checkNetwork(pod, q.Interface); err != nil {
-			return nil, err
-		}
-	}
+	return pod, err
+}
+
+// assign gets addresses for a pod: it identifies the pod, selects pools, and waits for free
+// addresses. If no pool can be selected (disabled, deleted, misspelled in an annotation),
+// a StatefulSet's pod keeps the addresses that it has.
+func (a *Agent) assign(ctx context.Context, q *cni.AddRequest, r lease.Request, pod *corev1.Pod) ([]lease.Entry, error) {
 	r = a.identify(r, pod)
 	in, err := a.selectionInput(pod, q)
 	if err != nil {

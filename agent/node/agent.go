@@ -248,6 +248,9 @@ func (a *Agent) begin(ctx context.Context, group *errgroup.Group, fresh bool, be
 	group.Go(func() error {
 		return daemon.Every(ctx, lostPeriod, a.Log, "read blocks missing in the watch", a.findLost)
 	})
+	group.Go(func() error {
+		return daemon.Every(ctx, migrationPeriod, a.Log, "take addresses back after a failed migration", a.takeBack)
+	})
 	group.Go(func() error { return a.keepOwn(ctx) })
 	group.Go(func() error { return a.reviewSettings(ctx) })
 	group.Go(func() error { return a.network.KeepLabels(ctx) })

@@ -15,25 +15,19 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/agent/kube"
 	"github.com/holdfast-ipam/holdfast/cni"
+	"github.com/holdfast-ipam/holdfast/internal/identity"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// migrationTarget is an annotation of the pod to which KubeVirt migrates a virtual machine.
-// Until the migration is complete, the machine itself uses the address elsewhere.
-const migrationTarget = "kubevirt.io/migrationJobName"
-
-// setDetection sets the addresses that the plugin has to probe before the pod gets its own.
-func (a *Agent) setDetection(q *cni.AddRequest, result *cni.AddResult) {
-	conflict := a.config.EnableIPConflictDetection
-	if conflict {
-		pod, ok := a.pods.cached(q.Pod.Namespace, q.Pod.Name)
-		conflict = !ok || pod.Annotations[migrationTarget] == ""
-	}
+// setDetection sets the addresses that the plugin has to probe before the pod gets its own. A probe for a
+// virtual machine that migrates would find the machine, or draw its traffic to this node. pod may be nil.
+func (a *Agent) setDetection(pod *corev1.Pod, result *cni.AddResult) {
+	probes := pod == nil || !identity.IsMigrationTarget(pod)
 	result.LinkDetection = a.config.EnableLinkDetection
 	for i := range result.Addresses {
 		address := &result.Addresses[i]
-		address.ConflictDetection = conflict
-		address.GatewayDetection = a.config.EnableGatewayDetection && address.Gateway.IsValid()
+		address.ConflictDetection = probes && a.config.EnableIPConflictDetection
+		address.GatewayDetection = probes && a.config.EnableGatewayDetection && address.Gateway.IsValid()
 	}
 }
 

@@ -54,7 +54,7 @@ func (a *Agent) identify(r lease.Request, pod *corev1.Pod) lease.Request {
 	}
 	id := a.identityOf(pod)
 	r.Pod, r.Kind, r.Bearer, r.Sticky, r.EndsWith = id.Name, id.Kind, id.Pod, id.Sticky, id.EndsWith
-	r.OnlyFrom = a.config.StatefulSetPoolChange == daemon.PoolChangeSwitch
+	r.OnlyFrom = a.config.StatefulSetPoolChange == daemon.PoolChangeSwitch && !identity.IsMigrationTarget(pod)
 	r.OwnerKind, r.OwnerName = identity.TopOwner(pod)
 	return r
 }
@@ -73,7 +73,7 @@ func setChosen(r *lease.Request, in selection.Input) {
 	}
 	for _, c := range choices {
 		r.Chosen = append(r.Chosen, c.Addr)
-		r.OnlyChosen = r.OnlyChosen || c.Binding
+		r.OnlyChosen = r.OnlyChosen || c.Binding && !identity.IsMigrationTarget(in.Pod)
 	}
 }
 

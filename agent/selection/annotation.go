@@ -112,7 +112,7 @@ func (in *Input) elementFor(list []interfacePools) (element interfacePools, reas
 			return element, fmt.Sprintf("interface %q appears twice: put its pools into one element", e.Interface)
 		}
 		seen[e.Interface] = true
-		if e.Interface == in.Interface {
+		if means(in.Pod, e.Interface, in.Interface) {
 			element = e
 		}
 	}
@@ -122,7 +122,7 @@ func (in *Input) elementFor(list []interfacePools) (element interfacePools, reas
 	case unnamed && (len(seen) > 1):
 		return element, "some elements have an interface and some have none: name all interfaces or none"
 	case !unnamed && element.Interface == "":
-		return element, fmt.Sprintf("no element is for interface %q: add one", in.Interface)
+		return element, fmt.Sprintf("no element is for interface %q: add one%s", in.Interface, machineHint(in.Pod))
 	case !unnamed:
 		return element, ""
 	}

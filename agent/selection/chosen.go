@@ -70,16 +70,19 @@ func (in *Input) ownAddresses() ([]Choice, error) {
 	if err != nil || byInterface == nil {
 		return nil, err
 	}
-	if interfaces, err := Interfaces(in.Pod); err == nil {
-		for _, ifname := range slices.Sorted(maps.Keys(byInterface)) {
-			if !slices.Contains(interfaces, ifname) {
-				return nil, &InputError{Where: from, Reason: fmt.Sprintf("it names interface %s, and the pod gets %s", quoted(ifname), strings.Join(interfaces, ", "))}
-			}
+	var own []netip.Addr
+	interfaces, unknown := Interfaces(in.Pod)
+	for _, name := range slices.Sorted(maps.Keys(byInterface)) {
+		if unknown == nil && !slices.ContainsFunc(interfaces, func(ifname string) bool { return means(in.Pod, name, ifname) }) {
+			return nil, &InputError{Where: from, Reason: fmt.Sprintf("it names interface %s, and the pod gets %s%s", quoted(name), strings.Join(interfaces, ", "), machineHint(in.Pod))}
+		}
+		if means(in.Pod, name, in.Interface) {
+			own = append(own, byInterface[name]...)
 		}
 	}
 	var choices []Choice
 	for _, version := range []int64{4, 6} {
-		of := slices.DeleteFunc(slices.Clone(byInterface[in.Interface]), func(a netip.Addr) bool { return versionOf(a) != version })
+		of := slices.DeleteFunc(slices.Clone(own), func(a netip.Addr) bool { return versionOf(a) != version })
 		addr, reason := memberOf(in.Pod, of)
 		if reason != "" {
 			return nil, &InputError{Where: from, Reason: fmt.Sprintf("it names %d IPv%d addresses for %s, and %s", len(of), version, in.Interface, reason)}

@@ -20,8 +20,9 @@ func NamedInterfaces(pod *corev1.Pod) (named []string) {
 		return nil
 	}
 	for _, e := range list {
-		if slices.Contains(interfaces, e.Interface) && len(e.IPv4)+len(e.IPv6) > 0 {
-			named = append(named, e.Interface)
+		i := slices.IndexFunc(interfaces, func(ifname string) bool { return means(pod, e.Interface, ifname) })
+		if i >= 0 && len(e.IPv4)+len(e.IPv6) > 0 {
+			named = append(named, interfaces[i])
 		}
 	}
 	return named

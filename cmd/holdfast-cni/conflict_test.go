@@ -510,7 +510,7 @@ func noLink(t *testing.T, c *cluster) {
 }
 
 func migration(t *testing.T, c *cluster) {
-	c.pool(t, "migrates", v2beta1.IPPoolSpec{Subnet: "10.27.0.0/16", IPs: v2beta1.Ranges{"10.27.0.1"}})
+	c.pool(t, "migrates", v2beta1.IPPoolSpec{Subnet: "10.27.0.0/16", IPs: v2beta1.Ranges{"10.27.0.1"}, Gateway: "10.27.0.254"})
 	lan := nettest.NewSwitch(t)
 	lan.Host(t, prefixes("10.27.0.1/16")...) // the machine, where it still runs
 	p := c.pod(t, "migrates", `{"ipv4":["migrates"]}`, func(pod *corev1.Pod) {

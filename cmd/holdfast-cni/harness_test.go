@@ -51,7 +51,7 @@ func build(dir string) error {
 	if output, err := command.CombinedOutput(); err != nil {
 		return fmt.Errorf("go build: %w\n%s", err, output)
 	}
-	for _, name := range []string{"spiderpool", "coordinator", "ifacer", "renamed"} {
+	for _, name := range []string{"spiderpool", "coordinator", "ifacer", "holdfast-quiet", "renamed"} {
 		if err := os.Link(program, filepath.Join(dir, name)); err != nil {
 			return err
 		}

@@ -4,8 +4,9 @@
 //
 // The name by which it is called selects the plugin: "spiderpool", the IPAM
 // plugin (package cni), "coordinator", which connects pods with their node
-// (package cni/coordinator), or "ifacer", which creates VLAN interfaces and
-// bonds on the node (package cni/ifacer).
+// (package cni/coordinator), "ifacer", which creates VLAN interfaces and
+// bonds on the node (package cni/ifacer), or "holdfast-quiet", which configures
+// an interface on a bridge (package cni/quiet).
 package main
 
 import (
@@ -20,6 +21,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/cni"
 	"github.com/holdfast-ipam/holdfast/cni/coordinator"
 	"github.com/holdfast-ipam/holdfast/cni/ifacer"
+	"github.com/holdfast-ipam/holdfast/cni/quiet"
 	"github.com/holdfast-ipam/holdfast/internal/built"
 )
 
@@ -32,6 +34,7 @@ from its plugin directory (usually /opt/cni/bin), by the name of a plugin:
     spiderpool     assigns addresses: {"ipam": {"type": "spiderpool"}}
     coordinator    connects pods with their node: {"type": "coordinator"}
     ifacer         creates VLAN interfaces and bonds on the node: {"type": "ifacer"}
+    holdfast-quiet configures an interface on a bridge, silently for a virtual machine
 
 Holdfast's DaemonSet installs it on every node ("holdfast install-cni"). To install
 it manually:
@@ -39,6 +42,7 @@ it manually:
     install holdfast-cni /opt/cni/bin/spiderpool
     install holdfast-cni /opt/cni/bin/coordinator
     install holdfast-cni /opt/cni/bin/ifacer
+    install holdfast-cni /opt/cni/bin/holdfast-quiet
 
 "holdfast-cni node-network" restores what other programs on the node remove of the
 network of running pods. It runs in a container of the DaemonSet: see its --help.
@@ -62,6 +66,10 @@ func run(args []string) int {
 	switch role {
 	case "spiderpool":
 		return plugin(role, ipam(context.Background()))
+	case "holdfast-quiet":
+		verbs := ipam(context.Background())
+		verbs.Add = func(args *skel.CmdArgs) error { return quiet.Add(context.Background(), args) }
+		return plugin(role, verbs)
 	case "coordinator":
 		return plugin(role, chained(context.Background()))
 	case "ifacer":

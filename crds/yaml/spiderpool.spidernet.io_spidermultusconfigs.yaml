@@ -47,6 +47,63 @@ spec:
               cniType: custom
             description: Spec is the network.
             properties:
+              allowPersistentIPs:
+                description: |-
+                  AllowPersistentIPs makes KubeVirt's ipam-extensions create an IPAMClaim for
+                  each virtual machine in the network. It is ignored for the type custom.
+                type: boolean
+              bridge:
+                description: Bridge is a network of ports of a Linux bridge, for virtual
+                  machines and pods.
+                properties:
+                  ippools:
+                    description: IPPools are the pools for pods that specify none.
+                    properties:
+                      ipv4:
+                        description: |-
+                          IPv4 has the names of IPv4 pools in order of preference, with or without
+                          wildcards (*, ?, [a-z]).
+                        items:
+                          type: string
+                        type: array
+                        x-kubernetes-list-type: atomic
+                      ipv6:
+                        description: IPv6 has the names of IPv6 pools, in the same
+                          format.
+                        items:
+                          type: string
+                        type: array
+                        x-kubernetes-list-type: atomic
+                      matchMasterSubnet:
+                        default: false
+                        description: |-
+                          MatchMasterSubnet restricts the pools to the subnets in which the
+                          interface of the physical function has an address. Only sriov and
+                          ib-sriov support it.
+                        type: boolean
+                    type: object
+                  mtu:
+                    description: MTU is the MTU in bytes. 0 means 1500.
+                    format: int32
+                    minimum: 0
+                    type: integer
+                  name:
+                    description: |-
+                      Name is the bridge on the nodes, such as br120. Connect it to the network
+                      first: a bridge that is missing is created without an uplink.
+                    maxLength: 15
+                    minLength: 1
+                    type: string
+                  vlanID:
+                    description: VlanID is the VLAN of the ports, for a bridge that
+                      filters VLANs. 0 means none.
+                    format: int32
+                    maximum: 4094
+                    minimum: 0
+                    type: integer
+                required:
+                - name
+                type: object
               chainCNIJsonData:
                 description: |-
                   ChainCNIJSONData has additional plugins behind the first one, each a
@@ -75,6 +132,7 @@ spec:
                 - ovs
                 - ib-sriov
                 - ipoib
+                - bridge
                 - custom
                 type: string
               coordinator:
@@ -255,7 +313,7 @@ spec:
                 default: true
                 description: |-
                   EnableCoordinator adds the coordinator plugin after the main plugin. It
-                  is ignored for the type custom.
+                  is ignored for the types bridge and custom.
                 type: boolean
               ibsriov:
                 description: IBSRIOV is a network of InfiniBand SR-IOV virtual functions.
@@ -863,10 +921,18 @@ spec:
               message: 'cniType is ipoib, but the block ipoib is missing: add it or
                 correct cniType'
               rule: self.cniType != 'ipoib' || has(self.ipoib)
+            - fieldPath: .bridge
+              message: 'cniType is bridge, but the block bridge is missing: add it
+                or correct cniType'
+              rule: self.cniType != 'bridge' || has(self.bridge)
             - fieldPath: .ipoib
               message: 'the block ipoib is for cniType ipoib only: remove it or correct
                 cniType'
               rule: self.cniType == 'ipoib' || !has(self.ipoib)
+            - fieldPath: .bridge
+              message: 'the block bridge is for cniType bridge only: remove it or
+                correct cniType'
+              rule: self.cniType == 'bridge' || !has(self.bridge)
             - fieldPath: .customCNI
               message: 'customCNI is for cniType custom only: remove it or correct
                 cniType'
@@ -896,6 +962,11 @@ spec:
                 remove matchMasterSubnet'
               rule: '!has(self.ipoib) || !has(self.ipoib.ippools) || !has(self.ipoib.ippools.matchMasterSubnet)
                 || !self.ipoib.ippools.matchMasterSubnet'
+            - fieldPath: .bridge.ippools.matchMasterSubnet
+              message: 'only sriov and ib-sriov can match the subnet of the master:
+                remove matchMasterSubnet'
+              rule: '!has(self.bridge) || !has(self.bridge.ippools) || !has(self.bridge.ippools.matchMasterSubnet)
+                || !self.bridge.ippools.matchMasterSubnet'
             - fieldPath: .ovs.ippools.matchMasterSubnet
               message: 'only sriov and ib-sriov can match the subnet of the master:
                 remove matchMasterSubnet'

@@ -33,3 +33,18 @@ func MachineOf(pod metav1.Object) (name string, ok bool) {
 	}
 	return owner.Name, true
 }
+
+// InstanceSelector selects the pods of the same VirtualMachineInstance as a pod, and may select others.
+func InstanceSelector(pod metav1.Object) string {
+	const createdBy = "kubevirt.io/created-by"
+	if uid := pod.GetLabels()[createdBy]; uid != "" {
+		return LauncherSelector + "," + createdBy + "=" + uid
+	}
+	return LauncherSelector
+}
+
+// IsMigrationTarget reports whether KubeVirt has made the pod for a virtual machine that runs already. The
+// machine uses its addresses on another node until the migration is complete, and cannot change them.
+func IsMigrationTarget(pod metav1.Object) bool {
+	return pod.GetAnnotations()["kubevirt.io/migrationJobName"] != ""
+}

@@ -98,6 +98,12 @@ func (w *Writer) Enqueue(namespace, name string) {
 	w.Queue.Add(namespace + "/" + name)
 }
 
+// Reread is Enqueue for an endpoint that another node has written since.
+func (w *Writer) Reread(namespace, name string) {
+	w.View.forget(types.NamespacedName{Namespace: namespace, Name: name})
+	w.Enqueue(namespace, name)
+}
+
 // Started enqueues the endpoint of a pod that starts. It is written after the burst of
 // pods that start at the same time.
 func (w *Writer) Started(namespace, pod string) {

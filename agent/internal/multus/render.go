@@ -76,7 +76,7 @@ func Render(smc *v2beta1.SpiderMultusConfig) (Definition, error) {
 // head returns a configuration list without plugins, by the annotations. They are validated for a
 // custom network as well, which does not use the list.
 func head(smc *v2beta1.SpiderMultusConfig, name string) (configList, error) {
-	list := configList{CNIVersion: defaultCNIVersion, Name: name}
+	list := configList{CNIVersion: defaultCNIVersion, Name: name, AllowPersistentIPs: smc.Spec.AllowPersistentIPs}
 	switch version := smc.Annotations[annotationCNIVersion]; version {
 	case "":
 	case "0.3.0", "0.3.1", "0.4.0", "1.0.0", "1.1.0":
@@ -146,9 +146,10 @@ func checkCustom(config string) error {
 // configList is a CNI network configuration list (CNI spec, section 1). The
 // order of fields here and below is the order of keys in the text.
 type configList struct {
-	CNIVersion string `json:"cniVersion"`
-	Name       string `json:"name"`
-	Plugins    []any  `json:"plugins"`
+	CNIVersion         string `json:"cniVersion"`
+	Name               string `json:"name"`
+	AllowPersistentIPs bool   `json:"allowPersistentIPs,omitempty"`
+	Plugins            []any  `json:"plugins"`
 }
 
 func compact(v any) (string, error) {
@@ -179,7 +180,8 @@ func chain(spec *v2beta1.MultusConfigSpec) (plugins []any, resource string, err 
 		}
 		plugins = append(plugins, json.RawMessage(text))
 	}
-	if spec.EnableCoordinator == nil || *spec.EnableCoordinator {
+	// KubeVirt needs the routes of a bridge's interface in the main table, and the coordinator moves them.
+	if spec.Bridge == nil && (spec.EnableCoordinator == nil || *spec.EnableCoordinator) {
 		plugins = append(plugins, coordinator(spec.Coordinator))
 	}
 	if spec.SRIOV != nil && spec.SRIOV.MTU > 0 {
@@ -206,6 +208,8 @@ func network(spec *v2beta1.MultusConfigSpec) (plugins []any, resource string, er
 		plugins, err = ipvlan(spec)
 	case v2beta1.CNITypeVlan:
 		plugins, err = vlan(spec)
+	case v2beta1.CNITypeBridge:
+		plugins, err = bridge(spec)
 	case v2beta1.CNITypeSRIOV:
 		return []any{sriov(spec)}, spec.SRIOV.ResourceName, checkSRIOV(spec.SRIOV)
 	case v2beta1.CNITypeIBSRIOV:
@@ -219,7 +223,7 @@ func network(spec *v2beta1.MultusConfigSpec) (plugins []any, resource string, er
 		}
 		plugins, err = []any{ovs(spec)}, checkOVS(spec.OVS)
 	default:
-		err = fmt.Errorf("spec.cniType %q is not known: use macvlan, ipvlan, vlan, sriov, ib-sriov, ipoib, ovs or custom", spec.CNIType)
+		err = fmt.Errorf("spec.cniType %q is not known: use macvlan, ipvlan, vlan, sriov, ib-sriov, ipoib, ovs, bridge or custom", spec.CNIType)
 	}
 	return plugins, resource, err
 }
@@ -237,6 +241,7 @@ func oneBlock(spec *v2beta1.MultusConfigSpec) error {
 		{"ibsriov", v2beta1.CNITypeIBSRIOV, spec.IBSRIOV != nil},
 		{"ipoib", v2beta1.CNITypeIPoIB, spec.IPoIB != nil},
 		{"ovs", v2beta1.CNITypeOVS, spec.OVS != nil},
+		{"bridge", v2beta1.CNITypeBridge, spec.Bridge != nil},
 		{"customCNI", v2beta1.CNITypeCustom, spec.CustomCNI != ""},
 	} {
 		switch own := spec.CNIType == b.cniType || isCustom(spec) && b.cniType == v2beta1.CNITypeCustom; {

@@ -35,6 +35,8 @@ func onNodes(spec *v2beta1.MultusConfigSpec) (field, does string) {
 		return "cniType", "custom runs any CNI plugin as root on the nodes"
 	case len(spec.ChainCNIJSONData) > 0:
 		return "chainCNIJsonData", "runs any CNI plugin as root on the nodes"
+	case spec.Bridge != nil:
+		return "bridge", "makes or changes a bridge of the nodes"
 	case spec.OVS != nil && spec.OVS.DeviceID != "":
 		return "ovs.deviceID", "takes a device of the nodes"
 	case sub != nil && len(sub.Master) > 1:

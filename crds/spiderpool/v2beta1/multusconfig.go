@@ -11,6 +11,7 @@ const (
 	CNITypeOVS     = "ovs"      // block ovs
 	CNITypeIBSRIOV = "ib-sriov" // block ibsriov
 	CNITypeIPoIB   = "ipoib"    // block ipoib
+	CNITypeBridge  = "bridge"   // block bridge
 	CNITypeCustom  = "custom"   // field customCNI
 )
 
@@ -45,19 +46,22 @@ type SpiderMultusConfig struct {
 // +kubebuilder:validation:XValidation:rule="self.cniType != 'ib-sriov' || has(self.ibsriov)",fieldPath=".ibsriov",message="cniType is ib-sriov, but the block ibsriov is missing: add it or correct cniType"
 // +kubebuilder:validation:XValidation:rule="self.cniType == 'ib-sriov' || !has(self.ibsriov)",fieldPath=".ibsriov",message="the block ibsriov is for cniType ib-sriov only: remove it or correct cniType"
 // +kubebuilder:validation:XValidation:rule="self.cniType != 'ipoib' || has(self.ipoib)",fieldPath=".ipoib",message="cniType is ipoib, but the block ipoib is missing: add it or correct cniType"
+// +kubebuilder:validation:XValidation:rule="self.cniType != 'bridge' || has(self.bridge)",fieldPath=".bridge",message="cniType is bridge, but the block bridge is missing: add it or correct cniType"
 // +kubebuilder:validation:XValidation:rule="self.cniType == 'ipoib' || !has(self.ipoib)",fieldPath=".ipoib",message="the block ipoib is for cniType ipoib only: remove it or correct cniType"
+// +kubebuilder:validation:XValidation:rule="self.cniType == 'bridge' || !has(self.bridge)",fieldPath=".bridge",message="the block bridge is for cniType bridge only: remove it or correct cniType"
 // +kubebuilder:validation:XValidation:rule="self.cniType == 'custom' || !has(self.customCNI) || self.customCNI.size() == 0",fieldPath=".customCNI",message="customCNI is for cniType custom only: remove it or correct cniType"
 // +kubebuilder:validation:XValidation:rule="!has(self.customCNI) || self.customCNI.trim().size() == 0 || (self.customCNI.trim().startsWith('{') && self.customCNI.trim().endsWith('}'))",fieldPath=".customCNI",message="customCNI must be a CNI configuration, a JSON object as text"
 // +kubebuilder:validation:XValidation:rule="!has(self.macvlan) || !has(self.macvlan.ippools) || !has(self.macvlan.ippools.matchMasterSubnet) || !self.macvlan.ippools.matchMasterSubnet",fieldPath=".macvlan.ippools.matchMasterSubnet",message="only sriov and ib-sriov can match the subnet of the master: remove matchMasterSubnet"
 // +kubebuilder:validation:XValidation:rule="!has(self.ipvlan) || !has(self.ipvlan.ippools) || !has(self.ipvlan.ippools.matchMasterSubnet) || !self.ipvlan.ippools.matchMasterSubnet",fieldPath=".ipvlan.ippools.matchMasterSubnet",message="only sriov and ib-sriov can match the subnet of the master: remove matchMasterSubnet"
 // +kubebuilder:validation:XValidation:rule="!has(self.vlan) || !has(self.vlan.ippools) || !has(self.vlan.ippools.matchMasterSubnet) || !self.vlan.ippools.matchMasterSubnet",fieldPath=".vlan.ippools.matchMasterSubnet",message="only sriov and ib-sriov can match the subnet of the master: remove matchMasterSubnet"
 // +kubebuilder:validation:XValidation:rule="!has(self.ipoib) || !has(self.ipoib.ippools) || !has(self.ipoib.ippools.matchMasterSubnet) || !self.ipoib.ippools.matchMasterSubnet",fieldPath=".ipoib.ippools.matchMasterSubnet",message="only sriov and ib-sriov can match the subnet of the master: remove matchMasterSubnet"
+// +kubebuilder:validation:XValidation:rule="!has(self.bridge) || !has(self.bridge.ippools) || !has(self.bridge.ippools.matchMasterSubnet) || !self.bridge.ippools.matchMasterSubnet",fieldPath=".bridge.ippools.matchMasterSubnet",message="only sriov and ib-sriov can match the subnet of the master: remove matchMasterSubnet"
 // +kubebuilder:validation:XValidation:rule="!has(self.ovs) || !has(self.ovs.ippools) || !has(self.ovs.ippools.matchMasterSubnet) || !self.ovs.ippools.matchMasterSubnet",fieldPath=".ovs.ippools.matchMasterSubnet",message="only sriov and ib-sriov can match the subnet of the master: remove matchMasterSubnet"
 type MultusConfigSpec struct {
 	// CNIType is the type of the network. The field of the same name (ibsriov
 	// for ib-sriov) is required, and those of other types must be absent.
 	// +optional
-	// +kubebuilder:validation:Enum=macvlan;ipvlan;vlan;sriov;ovs;ib-sriov;ipoib;custom
+	// +kubebuilder:validation:Enum=macvlan;ipvlan;vlan;sriov;ovs;ib-sriov;ipoib;bridge;custom
 	// +kubebuilder:default=custom
 	CNIType string `json:"cniType,omitempty"`
 
@@ -82,9 +86,17 @@ type MultusConfigSpec struct {
 	// OVS is a network of Open vSwitch ports.
 	// +optional
 	OVS *OVSNetwork `json:"ovs,omitempty"`
+	// Bridge is a network of ports of a Linux bridge, for virtual machines and pods.
+	// +optional
+	Bridge *BridgeNetwork `json:"bridge,omitempty"`
+
+	// AllowPersistentIPs makes KubeVirt's ipam-extensions create an IPAMClaim for
+	// each virtual machine in the network. It is ignored for the type custom.
+	// +optional
+	AllowPersistentIPs bool `json:"allowPersistentIPs,omitempty"`
 
 	// EnableCoordinator adds the coordinator plugin after the main plugin. It
-	// is ignored for the type custom.
+	// is ignored for the types bridge and custom.
 	// +optional
 	// +kubebuilder:default=true
 	EnableCoordinator *bool `json:"enableCoordinator,omitempty"`
@@ -147,6 +159,28 @@ type SubInterface struct {
 	// network must request it themselves.
 	// +optional
 	RdmaResourceName string `json:"rdmaResourceName,omitempty"`
+	// IPPools are the pools for pods that specify none.
+	// +optional
+	IPPools *NetworkPools `json:"ippools,omitempty"`
+}
+
+// BridgeNetwork is a network of ports of a Linux bridge.
+type BridgeNetwork struct {
+	// Name is the bridge on the nodes, such as br120. Connect it to the network
+	// first: a bridge that is missing is created without an uplink.
+	// +required
+	// +kubebuilder:validation:MinLength=1
+	// +kubebuilder:validation:MaxLength=15
+	Name string `json:"name"`
+	// VlanID is the VLAN of the ports, for a bridge that filters VLANs. 0 means none.
+	// +optional
+	// +kubebuilder:validation:Minimum=0
+	// +kubebuilder:validation:Maximum=4094
+	VlanID *int32 `json:"vlanID,omitempty"`
+	// MTU is the MTU in bytes. 0 means 1500.
+	// +optional
+	// +kubebuilder:validation:Minimum=0
+	MTU int32 `json:"mtu,omitempty"`
 	// IPPools are the pools for pods that specify none.
 	// +optional
 	IPPools *NetworkPools `json:"ippools,omitempty"`
