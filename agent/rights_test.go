@@ -59,6 +59,7 @@ type roles struct {
 	config *rest.Config
 	kube   kubernetes.Interface
 	kinds  *crds.Clients
+	store  *cluster.Client
 	// used has the rights that nodes' agents have used, as "verb resource".
 	used sync.Map
 }
@@ -89,7 +90,8 @@ func TestEachRoleHasItsRights(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r.kinds = store.Kinds()
+	r.kinds, r.store = store.Kinds(), store
+	apitest.InstallKind(t, r.config, []byte(apitest.IPAMClaims))
 	one, two := r.node(t, "one"), r.node(t, "two")
 	controller := r.start(t, Options{Role: RoleCluster, PodName: "holdfast-controller-x", WebhookAddress: apitest.FreeAddress(t), HTTPAddress: apitest.FreeAddress(t)})
 	r.answersReviews(t, controller)
@@ -98,6 +100,7 @@ func TestEachRoleHasItsRights(t *testing.T) {
 	r.stateless(t, one, "surveyed")
 	r.moves(t, one, two, "surveyed")
 	r.keepsNames(t, one, two)
+	r.claims(t, one, two)
 	r.restarts(t, one)
 	controller.end()
 	r.pool(t, "unsurveyed", "10.7.0.0/16")

@@ -74,7 +74,7 @@ func (r *Request) lacksChoice(found []Entry) bool {
 
 // singlePod is the identity that a chosen address is pinned to while its pod waits for it.
 func (r *Request) singlePod() Identity {
-	return Identity{Namespace: r.Namespace, Pod: cmp.Or(r.Bearer, r.Pod), Interface: r.Owner.Interface, Kind: KindPod}
+	return cmp.Or(r.HeldFor, Identity{Namespace: r.Namespace, Pod: cmp.Or(r.Bearer, r.Pod), Interface: r.Owner.Interface, Kind: KindPod})
 }
 
 // pickChosen marks a chosen address busy. If it is not free, it fails with a [*TakenError].

@@ -26,7 +26,8 @@
 //     from a backup. The address is then pinned to that single pod ([KindPod], [Block.Hold]),
 //     and the pin goes when the pod no longer has the address.
 //   - A pod may ask for a static address ([Request.Chosen]). If the address is in use, it is
-//     pinned to that single pod, so that no other pod gets it next.
+//     pinned to that single pod, so that no other pod gets it next. Such a pin may also be there
+//     before the pod, in the name of an IPAMClaim ([Request.HeldFor]).
 //   - An external host may use an address. While the address cools down, its lessee
 //     pins it to the machine ([KindForeign]), so that pods on other nodes learn of it.
 //   - A node's own interface may have an address of a pool. The node leases it, and pins it to
@@ -112,7 +113,7 @@
 //	                             the lessee: create and remove that of an external host, and of
 //	                             an address of its own interface
 //	                             the surveyor: create it for an address that a pod had before any
-//	                             node leased it, remove that of a single pod
+//	                             node leased it or that an IPAMClaim names, remove that of a single pod
 //	                             the collector: mark it, then remove or unmark it, when no pod is
 //	                             left and its StatefulSet does not keep it, when no endpoint names
 //	                             it and the address is not leased, or when the endpoint leaves it

@@ -177,6 +177,9 @@ type Request struct {
 	// set.
 	Chosen     []netip.Addr
 	OnlyChosen bool
+	// HeldFor is an identity of [KindPod] that the chosen addresses may be pinned to for this pod and
+	// its successors. With the zero value it is the pod itself.
+	HeldFor Identity
 	// PlaceAhead lets [Lessee.Prepare] assign an identity its first addresses. Set it only if
 	// the pod's ADD will ask for these pools.
 	PlaceAhead bool

@@ -173,7 +173,7 @@ check_chart() {
   expect 'the certificate is made, and agents are awaited, while Helm waits' 'helm.sh/hook: post-install,post-upgrade,post-rollback' 12
   expect 'Multus finds its default network itself' '--multus-autoconfig-dir=/etc/cni/net.d' 1
   expect 'without Multus' '^kind: DaemonSet' 2 --set multus.multusCNI.install=false
-  expect 'without Multus and its objects' 'k8s.cni.cncf.io' 0 --set multus.multusCNI.install=false,multus.enableMultusConfig=false
+  expect 'without Multus and its objects' 'network-attachment-definitions|kind: NetworkAttachmentDefinition' 0 --set multus.multusCNI.install=false,multus.enableMultusConfig=false
   expect 'alone' '--conf=/etc/holdfast/cni.conflist' 1 --set cni.install=true,multus.multusCNI.install=false "${pool_v4[@]}"
   expect 'under Multus, the node gets no second configuration' '--conf=' 0 --set cni.install=true "${pool_v4[@]}"
   expect 'under Multus, the list is its default network' 'default-network.conflist: \|' 1 --set cni.install=true "${pool_v4[@]}"

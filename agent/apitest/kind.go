@@ -72,6 +72,34 @@ func InstallNetworks(t testing.TB, config *rest.Config) {
 	InstallKind(t, config, []byte(networks))
 }
 
+// IPAMClaims is the kind IPAMClaim, with the fields that its specification requires.
+const IPAMClaims = `
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata: {name: ipamclaims.k8s.cni.cncf.io}
+spec:
+  group: k8s.cni.cncf.io
+  scope: Namespaced
+  names: {plural: ipamclaims, singular: ipamclaim, kind: IPAMClaim}
+  versions:
+    - name: v1alpha1
+      served: true
+      storage: true
+      subresources: {status: {}}
+      schema:
+        openAPIV3Schema:
+          type: object
+          properties:
+            spec: {type: object, required: [network, interface], properties: {network: {type: string}, interface: {type: string}}}
+            status:
+              type: object
+              required: [ips]
+              properties:
+                ips: {type: array, items: {type: string}}
+                ownerPod: {type: object, properties: {name: {type: string}}}
+                conditions: {type: array, items: {type: object, x-kubernetes-preserve-unknown-fields: true}}
+`
+
 func installKind(ctx context.Context, config *rest.Config, manifest []byte) error {
 	ctx, cancel := context.WithTimeout(ctx, startLimit)
 	defer cancel()

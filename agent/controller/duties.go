@@ -36,6 +36,7 @@ func (c *Controller) serve(ctx context.Context) {
 	for name, run := range map[string]func(*slog.Logger){
 		"gc":           func(log *slog.Logger) { gc.Run(ctx, c.Cluster, conf.Identities(), surveyor, c.metrics, caches, log) },
 		"inuse":        func(log *slog.Logger) { inuse.Run(ctx, c.Cluster, caches, log) },
+		"ipamclaims":   func(log *slog.Logger) { inuse.HoldIPAMClaims(ctx, c.Cluster, caches, log) },
 		"finalizers":   func(log *slog.Logger) { gc.Finalize(ctx, c.Cluster, caches, log) },
 		"fence":        func(log *slog.Logger) { fence.Run(ctx, c.Cluster, conf.HoldDown.Duration, c.metrics, caches, log) },
 		"pools":        func(log *slog.Logger) { poolstatus.Run(ctx, c.Cluster, settings, c.metrics, surveyor, caches, log) },

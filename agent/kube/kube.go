@@ -20,6 +20,7 @@ import (
 	"k8s.io/client-go/rest"
 
 	"github.com/holdfast-ipam/holdfast/crds/typed"
+	"github.com/holdfast-ipam/holdfast/internal/ipamclaim"
 )
 
 // The typed client of each kind, with every verb but apply. Reviews are only created.
@@ -59,6 +60,7 @@ func New(config *rest.Config, httpClient *http.Client) (*Clients, error) {
 		coordinationv1.SchemeGroupVersion:          coordinationv1.AddToScheme,
 		corev1.SchemeGroupVersion:                  corev1.AddToScheme,
 		networkingv1.SchemeGroupVersion:            networkingv1.AddToScheme,
+		ipamclaim.GroupVersion():                   ipamclaim.AddToScheme,
 		nadv1.SchemeGroupVersion:                   nadv1.AddToScheme,
 	} {
 		var err error
@@ -154,4 +156,9 @@ func (c *Clients) AccessReviews() *AccessReviews {
 func (c *Clients) Networks(namespace string) *Networks {
 	return typed.Kind[nadv1.NetworkAttachmentDefinition, nadv1.NetworkAttachmentDefinitionList](
 		c.groups[nadv1.SchemeGroupVersion], "network-attachment-definitions", namespace)
+}
+
+// IPAMClaims returns the client for IPAMClaim.
+func (c *Clients) IPAMClaims(namespace string) *gentype.ClientWithList[*ipamclaim.IPAMClaim, *ipamclaim.IPAMClaimList] {
+	return typed.Kind[ipamclaim.IPAMClaim, ipamclaim.IPAMClaimList](c.groups[ipamclaim.GroupVersion()], "ipamclaims", namespace)
 }

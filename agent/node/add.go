@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/cenkalti/backoff/v4"
-	cnitypes "github.com/containernetworking/cni/pkg/types"
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/holdfast-ipam/holdfast/agent/selection"
@@ -56,7 +55,12 @@ func (a *Agent) add(ctx context.Context, q *cni.AddRequest) (*cni.AddResult, err
 		if pod, err = a.admit(ctx, q, pod); err != nil {
 			return nil, err
 		}
-		if entries, err = a.assign(ctx, q, r, pod); err != nil {
+		in, err := a.selectionInput(ctx, pod, q)
+		if err != nil {
+			return nil, err
+		}
+		entries, err = a.assign(ctx, q, a.identify(r, pod), in)
+		if a.ipamClaims.answered(pod, q.Interface, err); err != nil {
 			return nil, err
 		}
 	}
@@ -84,16 +88,11 @@ func (a *Agent) admit(ctx context.Context, q *cni.AddRequest, checked *corev1.Po
 	return pod, err
 }
 
-// assign gets addresses for a pod: it identifies the pod, selects pools, and waits for free
+// assign gets addresses for a pod: it selects pools, and waits for free
 // addresses. If no pool can be selected (disabled, deleted, misspelled in an annotation),
 // a StatefulSet's pod keeps the addresses that it has.
-func (a *Agent) assign(ctx context.Context, q *cni.AddRequest, r lease.Request, pod *corev1.Pod) ([]lease.Entry, error) {
-	r = a.identify(r, pod)
-	in, err := a.selectionInput(pod, q)
-	if err != nil {
-		return nil, err
-	}
-	left := outOfPlace{}
+func (a *Agent) assign(ctx context.Context, q *cni.AddRequest, r lease.Request, in selection.Input) ([]lease.Entry, error) {
+	pod, left := in.Pod, outOfPlace{}
 	r.Fits = a.fits(&r, in, left)
 	setChosen(&r, in)
 	chosen, err := a.choose(in, q)
@@ -128,8 +127,8 @@ func (a *Agent) assign(ctx context.Context, q *cni.AddRequest, r lease.Request, 
 }
 
 // selectionInput returns the input of the selection of pools for an interface of a pod,
-// from caches.
-func (a *Agent) selectionInput(pod *corev1.Pod, q *cni.AddRequest) (selection.Input, error) {
+// from caches. Only an IPAMClaim may have to be read.
+func (a *Agent) selectionInput(ctx context.Context, pod *corev1.Pod, q *cni.AddRequest) (selection.Input, error) {
 	namespace, err := a.namespaces.get(pod.Namespace)
 	if err != nil {
 		return selection.Input{}, err
@@ -138,21 +137,22 @@ func (a *Agent) selectionInput(pod *corev1.Pod, q *cni.AddRequest) (selection.In
 	if node == nil || string(node.UID) != a.node.UID {
 		return selection.Input{}, a.replaced()
 	}
+	claim, err := a.ipamClaimOf(ctx, pod, q)
 	return selection.Input{
 		Pod: pod, Namespace: namespace, Node: node, Interface: q.Interface,
 		Pools:       a.pools,
 		DefaultIPv4: q.DefaultIPv4Pools, DefaultIPv6: q.DefaultIPv6Pools,
 		EnableIPv4: a.config.EnableIPv4, EnableIPv6: a.config.EnableIPv6,
 		ClusterNetwork: a.config.ClusterNetwork, InstallNamespace: a.options.Namespace,
-		Master: masterOf(q), Addresses: q.Chosen,
-	}, nil
+		Master: masterOf(q), Addresses: q.Chosen, IPAMClaim: claim,
+	}, err
 }
 
 // checkNetwork refuses an interface on a network that is not for the pod's namespace.
 func (a *Agent) checkNetwork(pod *corev1.Pod, ifname string) error {
 	in := selection.Input{Pod: pod, Interface: ifname, ClusterNetwork: a.config.ClusterNetwork}
 	if err := in.CheckNetwork(a.config.SharedNamespaces); err != nil {
-		return &cni.Error{Code: uint(cnitypes.ErrInvalidNetworkConfig), Message: cni.AddFailed, Details: err.Error()}
+		return invalid(err)
 	}
 	return nil
 }
@@ -162,9 +162,7 @@ func (a *Agent) checkNetwork(pod *corev1.Pod, ifname string) error {
 func (a *Agent) choose(in selection.Input, q *cni.AddRequest) (selection.Selection, error) {
 	chosen, err := selection.Select(in)
 	if err != nil {
-		return selection.Selection{}, &cni.Error{
-			Code: uint(cnitypes.ErrInvalidNetworkConfig), Message: cni.AddFailed, Details: err.Error(),
-		}
+		return selection.Selection{}, invalid(err)
 	}
 	chosen.CleanGateway = chosen.CleanGateway || q.CleanGateway
 	return chosen, nil

@@ -68,6 +68,7 @@ type Agent struct {
 	namespaces   *namespaces
 	coordinators *coordinators
 	leaks        *leaks
+	ipamClaims   *ipamClaims
 	netns        netnsDir
 
 	// node is set by findNode.
@@ -115,6 +116,7 @@ func New(d *daemon.Daemon, o Options, c daemon.Config) *Agent {
 	a.coordinators = newCoordinators(d.Kinds)
 	a.endpointView = endpoints.NewView(d.Cluster)
 	a.leaks = newLeaks(d.Now, c.GC.Delay.Duration)
+	a.ipamClaims = newIPAMClaims()
 	a.netns = netnsDir(o.NetnsDir)
 	return a
 }
@@ -251,6 +253,7 @@ func (a *Agent) begin(ctx context.Context, group *errgroup.Group, fresh bool, be
 	group.Go(func() error {
 		return daemon.Every(ctx, migrationPeriod, a.Log, "take addresses back after a failed migration", a.takeBack)
 	})
+	group.Go(func() error { return a.keepIPAMClaims(ctx) })
 	group.Go(func() error { return a.keepOwn(ctx) })
 	group.Go(func() error { return a.reviewSettings(ctx) })
 	group.Go(func() error { return a.network.KeepLabels(ctx) })

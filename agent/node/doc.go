@@ -24,6 +24,7 @@
 //   - demand.go, leases.go, earlyrest.go: how many free addresses the node keeps of each pool
 //   - survey.go: whether pods had addresses of a pool before Holdfast assigned any
 //   - leaks.go: addresses whose DEL never came; netns.go: the sandboxes that are left on the node
+//   - ipamclaims.go: the IPAMClaims that pods name, and their status
 //   - migration.go: the addresses of a virtual machine after a failed migration
 //   - ownnode.go: addresses and kernel settings of the node itself
 //

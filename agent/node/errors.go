@@ -19,6 +19,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/cni"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/identity"
+	"github.com/holdfast-ipam/holdfast/internal/ipamclaim"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
@@ -33,6 +34,11 @@ func cniError(err error) *cni.Error {
 		return chosen
 	}
 	return &cni.Error{Code: uint(cnitypes.ErrTryAgainLater), Message: cni.AddFailed, Details: err.Error()}
+}
+
+// invalid returns the error of an ADD that fails until the user changes an object.
+func invalid(err error) error {
+	return &cni.Error{Code: uint(cnitypes.ErrInvalidNetworkConfig), Message: cni.AddFailed, Details: err.Error()}
 }
 
 // httpStatus tells the plugin whether to repeat the request (503) or to return the error
@@ -89,7 +95,9 @@ func (a *Agent) withHolder(ctx context.Context, err error, pod *corev1.Pod, chos
 		}
 	}
 	has, holder := "", taken.Entry.Namespace+"/"+taken.Entry.PodName()
-	if taken.Entry.Pod == "" && (taken.Holder == lease.Identity{} || taken.Holder.Kind == lease.KindPod) {
+	if ipamclaim.IsHolder(taken.Holder) {
+		has = "; IPAMClaim " + taken.Holder.Namespace + "/" + taken.Holder.Pod + " names it"
+	} else if taken.Entry.Pod == "" && (taken.Holder == lease.Identity{} || taken.Holder.Kind == lease.KindPod) {
 		if holder = a.holderOf(ctx, taken.Addr, slices.Concat(chosen.IPv4, chosen.IPv6)); holder != "" {
 			has = "; pod " + holder + " has it"
 		}

@@ -40,6 +40,7 @@ func (a *Agent) takeBack(ctx context.Context) (err error) {
 			a.lessee.Forget(at.Pod.UID)
 			_, failed = a.lessee.Resume(ctx, a.identify(newRequest(&cni.AddRequest{Attachment: at, Network: e.Network}), pod))
 			a.endpoints.Reread(e.Namespace, e.Pod)
+			a.ipamClaims.answered(pod, at.Interface, nil)
 		}
 		err = errors.Join(err, failed)
 	}

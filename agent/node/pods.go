@@ -16,6 +16,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/agent/kube"
 	"github.com/holdfast-ipam/holdfast/agent/watch"
 	"github.com/holdfast-ipam/holdfast/cni"
+	"github.com/holdfast-ipam/holdfast/internal/clock"
 	"github.com/holdfast-ipam/holdfast/internal/identity"
 )
 
@@ -168,6 +169,9 @@ func (a *Agent) watchPods(ctx context.Context) error {
 					a.giveUp(pod)
 				}
 			}
+			if was == nil && identity.NamesIPAMClaim(pod) {
+				clock.Wake(a.ipamClaims.wake) // its ADD may have been faster than the watch
+			}
 			if pod.Status.PodIP != "" && (was == nil || was.Status.PodIP == "") {
 				a.reportAstray(pod)
 			}
@@ -184,6 +188,7 @@ func (a *Agent) watchPods(ctx context.Context) error {
 			a.demand.unexpect(identity.UID(pod))
 			a.lessee.Forget(identity.UID(pod))
 			a.giveUp(pod)
+			a.ipamClaims.forget(pod)
 			a.leaks.gone(pod)
 			a.leaks.trigger()
 			id := a.identityOf(pod)

@@ -15,11 +15,14 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// prepare does the slow part of a pod's ADDs ahead of time, for the first interface and for
+// prepare does the slow part of a pod's ADDs ahead of time, for the first interface, for each with an IPAMClaim, and for
 // those of an identity whose pools the pod names itself.
 func (a *Agent) prepare(ctx context.Context, pod *corev1.Pod) {
 	named := selection.NamedInterfaces(pod)
 	a.prepareInterface(ctx, pod, cluster.FirstInterface, slices.Contains(named, cluster.FirstInterface))
+	for ifname := range selection.IPAMClaims(pod) {
+		a.prepareInterface(ctx, pod, ifname, false)
+	}
 	if !a.identityOf(pod).Sticky {
 		return
 	}
@@ -49,7 +52,8 @@ func (a *Agent) prepareInterface(ctx context.Context, pod *corev1.Pod, ifname st
 		Interface: ifname, // all runtimes of the kubelet use the same name for the first one
 		Pod:       cni.Pod{Namespace: pod.Namespace, Name: pod.Name, UID: identity.UID(pod)},
 	}}
-	in, err := a.selectionInput(pod, q)
+	ctx = metrics.WithCause(ctx, "prepare")
+	in, err := a.selectionInput(ctx, pod, q)
 	if err != nil {
 		return // ADD reports it to the user
 	}
@@ -69,7 +73,7 @@ func (a *Agent) prepareInterface(ctx context.Context, pod *corev1.Pod, ifname st
 	r.PlaceAhead = named && r.Sticky && r.Kind == ""
 	if r.Sticky {
 		a.leases.triggerIfLow(r.Families)
-		if err := a.lessee.Prepare(metrics.WithCause(ctx, "prepare"), r); err != nil {
+		if err := a.lessee.Prepare(ctx, r); err != nil {
 			a.Log.LogAttrs(ctx, slog.LevelInfo, "prepare ahead of ADD", slog.String("outcome", "error"),
 				slog.String("pod", pod.Namespace+"/"+pod.Name), slog.Any("err", err))
 			return

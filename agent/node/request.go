@@ -7,7 +7,6 @@ import (
 	"slices"
 	"time"
 
-	cnitypes "github.com/containernetworking/cni/pkg/types"
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/holdfast-ipam/holdfast/agent/cluster"
@@ -15,6 +14,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/cni"
 	"github.com/holdfast-ipam/holdfast/internal/daemon"
 	"github.com/holdfast-ipam/holdfast/internal/identity"
+	"github.com/holdfast-ipam/holdfast/internal/ipamclaim"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
@@ -71,6 +71,9 @@ func setChosen(r *lease.Request, in selection.Input) {
 	if err != nil {
 		return
 	}
+	if len(in.IPAMClaim.IPs) > 0 {
+		r.HeldFor = ipamclaim.Holder(in.Pod.Namespace, in.IPAMClaim.Name)
+	}
 	for _, c := range choices {
 		r.Chosen = append(r.Chosen, c.Addr)
 		r.OnlyChosen = r.OnlyChosen || c.Binding && !identity.IsMigrationTarget(in.Pod)
@@ -82,10 +85,7 @@ func refuseReserved(chosen []selection.Choice, families [][]lease.Pool) error {
 	for _, c := range chosen {
 		has := func(p lease.Pool) bool { return p.Ranges.Contains(c.Addr) }
 		if !slices.ContainsFunc(slices.Concat(families...), has) {
-			return &cni.Error{
-				Code: uint(cnitypes.ErrInvalidNetworkConfig), Message: cni.AddFailed,
-				Details: fmt.Sprintf("%s asks for %s, which a SpiderReservedIP keeps from pods: choose another one, or remove it there", c.From, c.Addr),
-			}
+			return invalid(fmt.Errorf("%s asks for %s, which a SpiderReservedIP keeps from pods: choose another one, or remove it there", c.From, c.Addr))
 		}
 	}
 	return nil

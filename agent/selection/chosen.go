@@ -44,12 +44,12 @@ func versionOf(addr netip.Addr) int64 {
 }
 
 // Choices returns the addresses that are chosen for the interface, one for each IP version at
-// most. The first of these places that has one of the IP version decides: the pod's annotation
+// most. The first of these places that has one of the IP version decides: its IPAMClaim, the pod's annotation
 // addresses, ips of the interface's network in the annotations of Multus, and what the runtime
 // passes ([Input.Addresses]).
 func (in *Input) Choices() ([]Choice, error) {
 	var all []Choice
-	for _, ask := range []func() ([]Choice, error){in.ownAddresses, in.multusAddresses, in.passedAddresses} {
+	for _, ask := range []func() ([]Choice, error){in.claimedAddresses, in.ownAddresses, in.multusAddresses, in.passedAddresses} {
 		said, err := ask()
 		if err != nil {
 			return nil, err
@@ -184,7 +184,11 @@ func (in *Input) multusAddresses() ([]Choice, error) {
 	if len(networks) != 1 || json.Unmarshal(networks[0].IPs, &texts) != nil {
 		return nil, nil
 	}
-	from := "ips in " + ofPod(key)
+	return parseChoices("ips in "+ofPod(key), texts)
+}
+
+// parseChoices parses a list with at most one address of each IP version.
+func parseChoices(from string, texts []string) ([]Choice, error) {
 	var addrs []netip.Addr
 	for _, text := range texts {
 		addr, err := parseAddress(text)
@@ -229,7 +233,7 @@ func (in *Input) holding(c *Choice, named names, ofVersion []string) ([]*v2beta1
 	var with, without []Refusal
 	for _, pool := range candidates {
 		reason := in.unfit(pool, version)
-		switch has := hasAddress(&pool.Spec, c.Addr); {
+		switch has := pool.Spec.Has(c.Addr); {
 		case has && reason == "":
 			fitting = append(fitting, pool)
 		case has:
@@ -264,15 +268,6 @@ func (in *Input) candidates(named names, version int64, ofVersion []string) ([]*
 		return cmp.Or(cmp.Compare(place(x), place(y)), strings.Compare(x.Name, y.Name))
 	})
 	return all, nil
-}
-
-// hasAddress reports whether the spec of a pool has the address.
-func hasAddress(pool *v2beta1.IPPoolSpec, addr netip.Addr) bool {
-	if subnet, err := pool.Prefix(); err != nil || !subnet.Contains(addr) {
-		return false
-	}
-	addrs, err := pool.Addresses()
-	return err == nil && addrs.Contains(addr)
 }
 
 // noRuleNeeded reports whether an error of [Input.named] does not matter, because an address is

@@ -33,6 +33,8 @@ type network struct {
 	Interface string `json:"interface"`
 	// IPs are the addresses that the pod asks for, a list of texts.
 	IPs json.RawMessage `json:"ips"`
+	// IPAMClaim is the name of a claim in the pod's namespace.
+	IPAMClaim string `json:"ipam-claim-reference"`
 }
 
 func (n network) String() string { return n.Namespace + "/" + n.Name }

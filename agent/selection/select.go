@@ -55,6 +55,8 @@ type Input struct {
 	Pools     Pools
 	// Addresses are those that the runtime's request asks for.
 	Addresses []netip.Addr
+	// IPAMClaim is the zero value if the interface has none.
+	IPAMClaim IPAMClaim
 	// DefaultIPv4 and DefaultIPv6 are the pools that the network's configuration names.
 	DefaultIPv4, DefaultIPv6 []string
 	// EnableIPv4 and EnableIPv6 enable an IP version in the cluster. Pools that are named for a

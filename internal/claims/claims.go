@@ -19,6 +19,7 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/agent/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/identity"
+	"github.com/holdfast-ipam/holdfast/internal/ipamclaim"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
@@ -56,6 +57,8 @@ func (c *Claim) String() string {
 	switch {
 	case c.Unknown != "":
 		return "unknown: " + c.Unknown
+	case ipamclaim.IsHolder(c.By):
+		return "IPAMClaim " + c.Name()
 	case c.By.Kind == lease.KindNode:
 		return "node " + c.By.Pod
 	}
@@ -94,7 +97,8 @@ func falseFirst(x, y bool) int {
 func OfBlock(b *lease.Block) []Claim {
 	all := make([]Claim, 0, len(b.Pins))
 	for _, p := range b.Pins {
-		all = append(all, Claim{Addr: p.Addr, By: p.Identity, Pinned: true})
+		waits := ipamclaim.IsHolder(p.Identity) // a pod that has the address goes first
+		all = append(all, Claim{Addr: p.Addr, By: p.Identity, Pinned: !waits, Over: waits})
 	}
 	return all
 }

@@ -33,7 +33,7 @@ type Rules struct {
 	// StatefulSets lets the pods of StatefulSets keep their addresses.
 	StatefulSets bool
 	// Machines lets KubeVirt's virtual machines keep their addresses. Without it,
-	// each pod of a machine has an identity of its own.
+	// each pod of a machine has an identity of its own, unless it names an IPAMClaim.
 	Machines bool
 	// Kinds are further kinds whose pods keep their addresses.
 	Kinds Kinds
@@ -50,7 +50,7 @@ func NewRules(statefulSets, machines bool, kinds *Kinds) Rules {
 
 // Of returns the identity that owns the addresses of the pod.
 func (r Rules) Of(pod *corev1.Pod) Identity {
-	if machine, ok := MachineOf(pod); ok && r.Machines {
+	if machine, ok := MachineOf(pod); ok && (r.Machines || NamesIPAMClaim(pod)) {
 		return Identity{Name: machine, Kind: KindMachine, Pod: pod.Name, Sticky: true}
 	}
 	id := Identity{Name: pod.Name}

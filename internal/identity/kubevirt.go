@@ -48,3 +48,8 @@ func InstanceSelector(pod metav1.Object) string {
 func IsMigrationTarget(pod metav1.Object) bool {
 	return pod.GetAnnotations()["kubevirt.io/migrationJobName"] != ""
 }
+
+// NamesIPAMClaim reports whether the pod's annotation of Multus refers to an IPAMClaim.
+func NamesIPAMClaim(pod metav1.Object) bool {
+	return strings.Contains(pod.GetAnnotations()["k8s.v1.cni.cncf.io/networks"], `"ipam-claim-reference"`)
+}

@@ -7,7 +7,10 @@ import (
 	"maps"
 	"slices"
 
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
 	"github.com/holdfast-ipam/holdfast/internal/identity"
+	"github.com/holdfast-ipam/holdfast/internal/ipamclaim"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
@@ -25,6 +28,8 @@ type Collector struct {
 	// Machine looks a virtual machine up by quorum reads, its pods first. If it is nil,
 	// the addresses of virtual machines are kept.
 	Machine func(ctx context.Context, namespace, name string) (Machine, error)
+	// IPAMClaims is a quorum read of the claims of a namespace. If it is nil, there are none.
+	IPAMClaims func(ctx context.Context, namespace string, options metav1.ListOptions) ([]ipamclaim.IPAMClaim, error)
 	// Owner returns the pods of an owner with which endpoints end, by a quorum read. If it is nil,
 	// such an owner has every pod.
 	Owner func(ctx context.Context, namespace string, owner lease.Reference) (identity.Members, error)
@@ -153,6 +158,9 @@ func (c *Collector) removeMarked(ctx context.Context, b *lease.Block, pins []lea
 	}
 	if !changed {
 		return done, nil
+	}
+	if err := c.holdClaimed(ctx, b, done.Removed); err != nil {
+		return Result{}, err
 	}
 	if _, err := c.Cluster.PutBlock(ctx, *b); err != nil {
 		return Result{}, fmt.Errorf("remove released pins of block %s: %w", b.Name(), err)

@@ -94,6 +94,7 @@ func Run(ctx context.Context, c *cluster.Client, owners identity.Rules, surveyor
 		Cluster:     c,
 		StatefulSet: r.findSet,
 		Machine:     FindMachine(c.Kube().REST(), owners.Machines),
+		IPAMClaims:  c.IPAMClaims,
 		Owner:       FindOwner(c.Kube().REST(), owners),
 		Interfaces:  FindInterfaces(c.Kube()),
 		Stateless:   !owners.StatefulSets,

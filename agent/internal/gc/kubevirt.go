@@ -11,6 +11,7 @@ import (
 	"k8s.io/client-go/rest"
 
 	"github.com/holdfast-ipam/holdfast/internal/identity"
+	"github.com/holdfast-ipam/holdfast/internal/ipamclaim"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
@@ -32,6 +33,24 @@ type Machine struct {
 // machines do not own their addresses (held), it reads only their pods.
 func FindMachine(client rest.Interface, held bool) func(ctx context.Context, namespace, name string) (Machine, error) {
 	return machines{client, held}.find
+}
+
+// holdClaimed pins the addresses that virtual machines have lost to IPAMClaims that outlive them. It is one
+// update with the removal, so no other pod gets such an address in between.
+func (c *Collector) holdClaimed(ctx context.Context, b *lease.Block, removed []lease.Pin) error {
+	for _, p := range removed {
+		if p.Identity.Kind != identity.KindMachine || c.IPAMClaims == nil {
+			continue
+		}
+		stored, err := c.IPAMClaims(ctx, p.Identity.Namespace, metav1.ListOptions{})
+		if err != nil {
+			return fmt.Errorf("list the IPAMClaims of namespace %s: %w", p.Identity.Namespace, err)
+		}
+		if holder, ok := ipamclaim.Naming(stored, p.Addr); ok {
+			b.Hold(p.Addr, holder)
+		}
+	}
+	return nil
 }
 
 type machines struct {

@@ -17,6 +17,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/agent/watch"
 	"github.com/holdfast-ipam/holdfast/internal/claims"
 	"github.com/holdfast-ipam/holdfast/internal/clock"
+	"github.com/holdfast-ipam/holdfast/internal/ipamclaim"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
@@ -49,7 +50,7 @@ func pinsOf(caches *reconcile.Caches) (pins []lease.Pin) {
 	for _, b := range caches.Blocks.All() {
 		for _, p := range b.Block.Pins {
 			_, leased := b.Block.LesseeOf(p.Addr)
-			if p.Identity.Kind == lease.KindPod || !p.Identity.Lasts() && !leased {
+			if !ipamclaim.IsHolder(p.Identity) && (p.Identity.Kind == lease.KindPod || !p.Identity.Lasts() && !leased) {
 				pins = append(pins, p)
 			}
 		}
@@ -102,7 +103,7 @@ func Release(ctx context.Context, c *cluster.Client, prefix netip.Prefix) (relea
 	err = change(ctx, c, prefix, func(b *lease.Block) bool {
 		released, unknown = nil, nil
 		for _, p := range slices.Clone(b.Pins) {
-			if p.Identity.Lasts() {
+			if p.Identity.Lasts() || ipamclaim.IsHolder(p.Identity) {
 				continue
 			}
 			_, has := b.LesseeOf(p.Addr) // which removes the pins of external hosts and of itself

@@ -11,6 +11,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/holdfast-ipam/holdfast/internal/identity"
+	"github.com/holdfast-ipam/holdfast/internal/ipamclaim"
 	"github.com/holdfast-ipam/holdfast/internal/ipblock"
 	"github.com/holdfast-ipam/holdfast/internal/retention"
 	"github.com/holdfast-ipam/holdfast/lease"
@@ -77,6 +78,8 @@ func (w *withheld) pin(id lease.Identity, retained bool) {
 	switch {
 	case retained:
 		w.retained["StatefulSet "+id.Namespace+"/"+set]++
+	case ipamclaim.IsHolder(id):
+		w.owners["IPAMClaim "+id.Namespace+"/"+id.Pod]++
 	case id.Kind == lease.KindPod:
 		w.pods++
 	case !id.Lasts(): // the condition Usable names the addresses of nodes

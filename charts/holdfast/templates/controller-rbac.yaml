@@ -49,6 +49,14 @@ rules:
     resourceNames: [virtualmachineinstances.kubevirt.io, virtualmachines.kubevirt.io]
     verbs: [get]
   {{- end }}
+  # The addresses that IPAMClaims name are kept from other pods.
+  - apiGroups: [k8s.cni.cncf.io]
+    resources: [ipamclaims]
+    verbs: [list, watch]
+  - apiGroups: [apiextensions.k8s.io]
+    resources: [customresourcedefinitions]
+    resourceNames: [ipamclaims.k8s.cni.cncf.io]
+    verbs: [get]
   {{- range .Values.ipam.stableOwners }}
   {{- if or .replicas .pods }}
   # Which pods does a {{ .kind }} have?

@@ -232,6 +232,25 @@ l.addresses.map(r, r.split('-').map(a, {{ include "holdfast.digit" "a" }}))
       message: the endpoint of a StatefulSet's pod or a virtual machine is deleted by the controller.
     {{- include "holdfast.policyMetadataRule" . | nindent 4 }}
 ---
+{{ include "holdfast.policyHead" (dict "context" . "name" "holdfast-ipamclaims" "account" "holdfast") }}
+  matchConstraints:
+    resourceRules:
+      - apiGroups: [k8s.cni.cncf.io]
+        apiVersions: [v1alpha1]
+        resources: [ipamclaims/status]
+        operations: [UPDATE]
+  variables:
+    {{- include "holdfast.policyNode" . | nindent 4 }}
+    - name: ips
+      expression: "[oldObject, object].map(o, o.?status.?ips.orValue([]))"
+  validations:
+    {{- include "holdfast.policyNodeRule" . | nindent 4 }}
+    - expression: |-
+        variables.ips[0] == variables.ips[1] || variables.ips[0].all(a, a in variables.ips[1]) &&
+        [true, false].all(six, variables.ips[1].filter(a, a.contains(':') == six).size() <= 1)
+      reason: Forbidden
+      message: an agent replaces no address of an IPAMClaim, and adds one only for an IP version that the claim lacks.
+---
 {{ include "holdfast.policyHead" (dict "context" . "name" "holdfast-lease" "account" "holdfast") }}
   matchConstraints:
     resourceRules:

@@ -41,6 +41,13 @@ rules:
   - apiGroups: [spiderpool.spidernet.io]
     resources: [spiderendpoints]
     verbs: [get, list, create, patch, delete]
+  # The IPAMClaims that the node's pods name, and the addresses that they got.
+  - apiGroups: [k8s.cni.cncf.io]
+    resources: [ipamclaims]
+    verbs: [list]
+  - apiGroups: [k8s.cni.cncf.io]
+    resources: [ipamclaims/status]
+    verbs: [update]
   # The leases of the node, and the pins of its pods. By the blocks of other nodes an agent finds the
   # routes to their pods.
   - apiGroups: [holdfast.dev]

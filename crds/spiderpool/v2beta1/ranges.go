@@ -49,6 +49,15 @@ func (s *IPPoolSpec) Addresses() (*netipx.IPSet, error) {
 	return b.IPSet()
 }
 
+// Has reports whether an address is among [IPPoolSpec.Addresses].
+func (s *IPPoolSpec) Has(addr netip.Addr) bool {
+	if subnet, err := s.Prefix(); err != nil || !subnet.Contains(addr) {
+		return false
+	}
+	addrs, err := s.Addresses()
+	return err == nil && addrs.Contains(addr)
+}
+
 // Unusable is an address that no machine of a subnet can have.
 //
 // +kubebuilder:object:generate=false

@@ -13,6 +13,7 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/internal/claims"
 	"github.com/holdfast-ipam/holdfast/internal/identity"
+	"github.com/holdfast-ipam/holdfast/internal/ipamclaim"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
@@ -175,6 +176,13 @@ func machine(mac string) string {
 
 // byPin answers by the mark in the block, which outlives the pod.
 func (v *view) byPin(a *Address, id lease.Identity) {
+	if ipamclaim.IsHolder(id) {
+		if !v.byPod(a) {
+			a.State = Kept
+		}
+		a.Wanted, a.KeptBy = true, "IPAMClaim "+id.Namespace+"/"+id.Pod
+		return
+	}
 	a.Interface = id.Interface
 	if foreign, ok := id.Foreign(); ok {
 		a.State, a.Until, a.KeptBy = Outside, foreign.Until, machine(foreign.MAC)
