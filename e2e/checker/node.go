@@ -109,7 +109,7 @@ func global(links []link) []audit.InterfaceAddress {
 	var all []audit.InterfaceAddress
 	for _, l := range links {
 		for _, a := range l.Addrs {
-			if a.Scope == "global" {
+			if a.Scope == "global" && !a.Local.IsLinkLocalUnicast() {
 				all = append(all, audit.InterfaceAddress{Interface: l.Name, Prefix: netip.PrefixFrom(a.Local, a.Bits)})
 			}
 		}

@@ -75,6 +75,9 @@ func read(root string) (map[string]requirements, error) {
 		if err != nil {
 			return err
 		}
+		if file.Module != nil && strings.HasSuffix(file.Module.Mod.Path, "/e2e/kubevirt") {
+			return nil // KubeVirt compiles only with an earlier Kubernetes
+		}
 		requires := requirements{}
 		for _, r := range file.Require {
 			requires[r.Mod.Path] = r.Mod.Version
