@@ -105,8 +105,9 @@ bench-docs: ## put what `make bench` has found last into docs/performance.md
 	sed -i -e '/^<!-- glance -->$$/,/^<!-- end of glance -->$$/{//!d}' -e '/^<!-- glance -->$$/r $(BUILD)/bench/glance.md' docs/performance.md
 	cp $(BUILD)/bench/tables.md bench
 
-counts: ## requests, failures and leaks of a few pods, judged: the part of bench that is the same on any machine
+counts: ## requests, failures and leaks of a few pods, and the allocations of an ADD, judged: the part of bench that is the same on any machine
 	@$(MAKE) --no-print-directory bench QUICK=yes
+	go test -count 1 -v -run '^TestAddStaysWithinItsAllocations$$' ./agent/node
 
 .PHONY: scale
 scale: $(BIN)/etcd $(BIN)/kube-apiserver ## what many agents cost an API server, and how it grows (AGENTS="100 300 1000" PODS=3000 RATE=100 REPLICAS=5000 IDLE=1m HOLDDOWN=1m)

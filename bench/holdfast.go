@@ -22,12 +22,14 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// holdfast is this project, with the settings of conf.yml as they come. Ten
-// agents stand for election, so the elected one's work is measured too.
+// holdfast is this project, with the settings of conf.yml as they come. As in
+// the chart, each node has an agent, and the controller is a process of its own.
 type holdfast struct {
 	lab    *lab
 	plug   string
 	agents []*agent
+	// controller has no socket.
+	controller *agent
 }
 
 // agent is a node's.
@@ -42,12 +44,19 @@ func (h *holdfast) open(ctx context.Context, l *lab) error {
 	if err := os.Symlink(l.program("holdfast-cni"), h.plug); err != nil {
 		return err
 	}
-	// Addresses of the loopback network that no connection starts from, so that
-	// none takes the port.
+	var err error
+	if h.controller, err = h.start("controller", "holdfast-controller", "--history="+filepath.Join(l.dir, "history")); err != nil {
+		return err
+	}
 	for i := range nodeCount {
-		if err := h.start(nodeName(i), fmt.Sprintf("127.%d.%d.%d:5710", 1+rand.IntN(250), rand.IntN(250), 1+i)); err != nil {
+		dir := filepath.Join(l.dir, nodeName(i))
+		socket := filepath.Join(dir, "s")
+		a, err := h.start(nodeName(i), "holdfast-agent", "--role=node", "--socket="+socket, "--journal="+filepath.Join(dir, "journal.db"), "--netns-dir="+l.netnsDir())
+		if err != nil {
 			return err
 		}
+		a.socket = socket
+		h.agents = append(h.agents, a)
 	}
 	for i, a := range h.agents {
 		if err := apitest.Await(ctx, readyLimit, "it has an agent ready on "+nodeName(i), a.ready); err != nil {
@@ -57,26 +66,33 @@ func (h *holdfast) open(ctx context.Context, l *lab) error {
 	return nil
 }
 
-// start starts the agent of a node, which is a user of its own.
-func (h *holdfast) start(node, address string) error {
+// start starts a program on a node, as a user of its own.
+func (h *holdfast) start(node, program string, flags ...string) (*agent, error) {
 	dir := filepath.Join(h.lab.dir, node)
 	if err := os.Mkdir(dir, 0o700); err != nil {
-		return err
+		return nil, err
 	}
 	kubeconfig, err := h.lab.kubeconfig(node)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	a := &agent{socket: filepath.Join(dir, "s"), http: address}
-	a.process, err = apitest.Run(dir, h.lab.program("holdfast-agent"),
-		"--node-name="+node, "--namespace="+systemNamespace, "--pod-name=agent-"+node,
-		"--socket="+a.socket, "--journal="+filepath.Join(dir, "journal.db"),
-		"--kubeconfig="+kubeconfig, "--http-address="+a.http)
+	// An address of the loopback network that no connection starts from, so that
+	// none takes the port.
+	a := &agent{http: fmt.Sprintf("127.%d.%d.%d:5710", 1+rand.IntN(250), rand.IntN(250), 1+len(h.all()))}
+	a.process, err = apitest.Run(dir, h.lab.program(program), append(flags,
+		"--node-name="+node, "--namespace="+systemNamespace, "--pod-name=on-"+node, "--kubeconfig="+kubeconfig, "--http-address="+a.http)...)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	h.agents = append(h.agents, a)
-	return nil
+	return a, nil
+}
+
+// all returns the controller and the agents.
+func (h *holdfast) all() []*agent {
+	if h.controller == nil {
+		return nil
+	}
+	return append([]*agent{h.controller}, h.agents...)
 }
 
 func (a *agent) ready(ctx context.Context) error { return driver.AgentReady(ctx, a.socket) }
@@ -100,7 +116,7 @@ func (h *holdfast) plugin(node int, name string) (call, error) {
 // traffic asks the agents, which count their requests by cause.
 func (h *holdfast) traffic(ctx context.Context) (tally, error) {
 	all := tally{}
-	for _, a := range h.agents {
+	for _, a := range h.all() {
 		if err := a.count(ctx, all); err != nil {
 			return nil, fmt.Errorf("metrics of the agent on %s: %w", a.http, err)
 		}
@@ -185,14 +201,14 @@ func (h *holdfast) held(ctx context.Context, pods []*pod) (int, error) {
 
 func (h *holdfast) processes() []int {
 	var pids []int
-	for _, a := range h.agents {
+	for _, a := range h.all() {
 		pids = append(pids, a.process.PID())
 	}
 	return pids
 }
 
 func (h *holdfast) close() {
-	for _, a := range h.agents {
+	for _, a := range h.all() {
 		a.process.Kill()
 	}
 }

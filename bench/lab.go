@@ -49,14 +49,16 @@ func newLab(ctx context.Context, o *options, dir string, sandboxes int, clustere
 	if err == nil {
 		l.sandboxes, err = newSandboxes(sandboxes)
 	}
-	if err == nil && clustered {
+	if err == nil {
 		// An API server has a disk of its own: the writes of etcd and the
 		// audit log must not slow down the syncs of a journal. That etcd
 		// waits for no disk favours systems that wait for more requests.
 		err = unix.Mount("tmpfs", l.memory(), "tmpfs", 0, "")
 	}
+	if l.mounted = err == nil; l.mounted {
+		err = os.Mkdir(l.netnsDir(), 0o700)
+	}
 	if err == nil && clustered {
-		l.mounted = true
 		err = l.serve(ctx)
 	}
 	if err != nil {
@@ -67,6 +69,11 @@ func newLab(ctx context.Context, o *options, dir string, sandboxes int, clustere
 
 // memory is the directory of the API server's files.
 func (l *lab) memory() string { return filepath.Join(l.dir, "server") }
+
+// netnsDir has a name for each sandbox from before its ADD until after its DEL, as a runtime's /var/run/netns.
+func (l *lab) netnsDir() string { return filepath.Join(l.memory(), "netns") }
+
+func (l *lab) netns(p *pod) string { return filepath.Join(l.netnsDir(), p.container) }
 
 // serve starts the API server and creates the nodes.
 func (l *lab) serve(ctx context.Context) error {

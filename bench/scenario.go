@@ -185,7 +185,7 @@ func (b *bench) rebuild(ctx context.Context, name string, concurrency int, pods 
 	return b.measure(ctx, name, concurrency, len(pods), func(ctx context.Context, s *stage) error {
 		err := b.timed(ctx, s, func(limited context.Context) error {
 			return each(limited, concurrency, pods, func(slot int, p *pod) error {
-				if err := b.succeed(ctx, s, slot, p); err != nil {
+				if err := b.succeed(ctx, s, p); err != nil {
 					return err
 				}
 				return b.add(limited, s, slot, p)
@@ -199,10 +199,10 @@ func (b *bench) rebuild(ctx context.Context, name string, concurrency int, pods 
 }
 
 // succeed ends a pod, DEL included, and makes its successor's object.
-func (b *bench) succeed(ctx context.Context, s *stage, slot int, p *pod) error {
+func (b *bench) succeed(ctx context.Context, s *stage, p *pod) error {
 	err := b.lab.terminate(ctx, p)
 	if err == nil && p.address.IsValid() {
-		err = b.del(ctx, s, slot, p)
+		err = b.del(ctx, s, p)
 	}
 	if err == nil {
 		err = b.lab.remove(ctx, p)
@@ -244,7 +244,7 @@ func (b *bench) end(ctx context.Context, s *stage, concurrency int, pods []*pod)
 func (b *bench) delAll(ctx context.Context, s *stage, concurrency int, pods []*pod) ([]*pod, error) {
 	had := running(pods)
 	err := b.timed(ctx, s, func(ctx context.Context) error {
-		return each(ctx, concurrency, had, func(slot int, p *pod) error { return b.del(ctx, s, slot, p) })
+		return each(ctx, concurrency, had, func(_ int, p *pod) error { return b.del(ctx, s, p) })
 	})
 	var ended []*pod
 	for _, p := range had {
@@ -288,7 +288,7 @@ func (b *bench) renew(ctx context.Context, name string, concurrency int, pods []
 	return b.measure(ctx, name, concurrency, len(pods), func(ctx context.Context, s *stage) error {
 		return b.timed(ctx, s, func(ctx context.Context) error {
 			return each(ctx, concurrency, running(pods), func(slot int, p *pod) error {
-				if err := b.del(ctx, s, slot, p); err != nil {
+				if err := b.del(ctx, s, p); err != nil {
 					return err
 				}
 				return b.add(ctx, s, slot, p)

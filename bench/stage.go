@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	"os"
 	"regexp"
 	"strings"
 	"sync"
@@ -82,8 +83,11 @@ func (b *bench) add(ctx context.Context, s *stage, slot int, p *pod) error {
 		if err != nil {
 			return err
 		}
+		if err := os.Symlink(b.lab.sandboxes[slot].path(), b.lab.netns(p)); err != nil {
+			return err
+		}
 		// A call that has begun is waited for, as the runtime would.
-		e, err := c.execute(context.WithoutCancel(ctx), "ADD", b.lab.sandboxes[slot].path(), p)
+		e, err := c.execute(context.WithoutCancel(ctx), "ADD", b.lab.netns(p), p)
 		if s.note(&s.Add, e, err); err == nil {
 			p.address = e.address
 			b.note(s, p)
@@ -108,16 +112,16 @@ func (b *bench) note(s *stage, p *pod) {
 }
 
 // del ends the pod's sandbox.
-func (b *bench) del(ctx context.Context, s *stage, slot int, p *pod) error {
+func (b *bench) del(ctx context.Context, s *stage, p *pod) error {
 	b.holders.Leave(p.address, p)
 	p.before, p.address = p.address, netip.Addr{}
 	c, err := b.system.plugin(p.node, p.network)
 	if err != nil {
 		return err
 	}
-	e, err := c.execute(context.WithoutCancel(ctx), "DEL", b.lab.sandboxes[slot].path(), p)
+	e, err := c.execute(context.WithoutCancel(ctx), "DEL", b.lab.netns(p), p)
 	s.note(&s.Del, e, err)
-	return nil
+	return os.Remove(b.lab.netns(p))
 }
 
 // note takes in one run of a plugin.
@@ -178,7 +182,11 @@ func (b *bench) measure(ctx context.Context, name string, concurrency, pods int,
 	for name, seconds := range after.cpu {
 		s.CPU[name] += seconds - before.cpu[name]
 	}
-	if s.Memory, err = process.MemoryOf(b.system.processes()); err != nil {
+	onNodes := b.system.processes()
+	if len(onNodes) > nodeCount {
+		onNodes = onNodes[1:] // the first one is the controller
+	}
+	if s.Memory, err = process.MemoryOf(onNodes); err != nil {
 		return err
 	}
 	b.report.add(s)

@@ -32,8 +32,10 @@ func TestFirstAddressOfAStatefulSetIsPlacedWhereThePodNamesInterfaceAndPool(t *t
 		// net1 is of no network of the pod.
 		"names-2": {true, map[string]string{selection.PoolListAnnotation: both}, 1},
 		// The pools are for whatever interface asks, which may be another one.
-		"names-3": {true, map[string]string{selection.PoolAnnotation: `{"ipv4":["placed"]}`}, 0},
-		"names-4": {true, map[string]string{selection.PoolListAnnotation: `[{"ipv4":["placed"]}]`}, 0},
+		"names-3": {true, map[string]string{selection.PoolAnnotation: `{"ipv4":["placed"]}`, "k8s.v1.cni.cncf.io/networks": "lan"}, 0},
+		"names-4": {true, map[string]string{selection.PoolListAnnotation: `[{"ipv4":["placed"]}]`, "k8s.v1.cni.cncf.io/networks": "lan"}, 0},
+		// The pod has no other one.
+		"names-5": {true, map[string]string{selection.PoolAnnotation: `{"ipv4":["placed"]}`}, 1},
 		"plain":   {false, map[string]string{selection.PoolListAnnotation: both}, 0},
 	} {
 		pod := l.podOf(name, test.sticky)

@@ -7,16 +7,16 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// NamedInterfaces returns the interfaces of a pod for which its annotation ippools names pools,
-// by the interface's name. Of these, the pod alone says that they get addresses from a pool, and
-// from which. For all others, the configuration of the network decides.
+// NamedInterfaces returns the interfaces of which the pod alone says that they get addresses from a pool, and
+// from which: those that its annotation ippools has by name, or the only interface of a pod that names pools.
+// For all others, the configuration of the network decides.
 func NamedInterfaces(pod *corev1.Pod) (named []string) {
-	var list []interfacePools
-	if json.Unmarshal([]byte(pod.Annotations[PoolListAnnotation]), &list) != nil {
-		return nil
-	}
 	interfaces, err := Interfaces(pod)
-	if err != nil {
+	if len(interfaces) == 1 && (pod.Annotations[PoolAnnotation] != "" || pod.Annotations[PoolListAnnotation] != "") {
+		return interfaces
+	}
+	var list []interfacePools
+	if err != nil || json.Unmarshal([]byte(pod.Annotations[PoolListAnnotation]), &list) != nil {
 		return nil
 	}
 	for _, e := range list {

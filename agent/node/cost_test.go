@@ -1,0 +1,38 @@
+package node
+
+import (
+	"fmt"
+	"math"
+	"runtime"
+	"testing"
+
+	"github.com/holdfast-ipam/holdfast/agent/selection"
+	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+)
+
+// make counts runs this test. The watches of the agent allocate too, so the cheapest of several ADDs counts.
+func TestAddStaysWithinItsAllocations(t *testing.T) {
+	const maxObjects, maxBytes = 100, 12 << 10
+	s := serverAlone(t)
+	a := s.readyAgent(t, "allocates")
+	s.pool(t, a, "allocations", v2beta1.IPPoolSpec{Subnet: "10.177.0.0/16", IPs: v2beta1.Ranges{"10.177.1.0-10.177.8.255"}, Gateway: "10.177.0.1"})
+	objects, bytes := uint64(math.MaxUint64), uint64(math.MaxUint64)
+	for i := range 60 {
+		pod := s.podWith(t, "allocates", fmt.Sprint("allocates-", i), map[string]string{selection.PoolAnnotation: `{"ipv4":["allocations"]}`})
+		eventually(t, func() bool { _, ok := a.pods.cached(pod.Namespace, pod.Name); return ok }, "the watch shows the pod")
+		var before, after runtime.MemStats
+		runtime.ReadMemStats(&before)
+		_, err := attempt(t.Context(), a, pod, pod.Name, "eth0")
+		runtime.ReadMemStats(&after)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if i >= 50 { // a copy of the journal would show
+			objects, bytes = min(objects, after.Mallocs-before.Mallocs), min(bytes, after.TotalAlloc-before.TotalAlloc)
+		}
+	}
+	t.Logf("an ADD beside 50 pods allocates %d objects with %d bytes", objects, bytes)
+	if objects > maxObjects || bytes > maxBytes {
+		t.Errorf("want at most %d objects with %d bytes", maxObjects, maxBytes)
+	}
+}
