@@ -74,7 +74,12 @@ e2e: $(BIN)/gotestsum kind-up image load ## scenarios on the kind cluster, which
 .PHONY: kind-test
 kind-test: $(BIN)/gotestsum ## where kind/up gets its images from, with registries on loopback (as root, 5 min)
 	@mkdir -p $(RESULTS)
-	cd kind/test && $(BIN)/gotestsum --format standard-verbose --jsonfile $(RESULTS)/kind-test.json -- -vet=off -count 1 -timeout 60m ./...
+	cd kind/test && $(BIN)/gotestsum --format standard-verbose --jsonfile $(RESULTS)/kind-test.json -- -vet=off -count 1 -timeout 60m -skip Manual ./...
+
+.PHONY: manual
+manual: $(BIN)/gotestsum ## the manual's commands of install, upgrade, takeover and uninstall, with a release of the last commit (replaces the kind cluster)
+	@mkdir -p $(RESULTS)
+	cd kind/test && $(BIN)/gotestsum --format standard-verbose --jsonfile $(RESULTS)/manual.json -- -vet=off -count 1 -timeout 60m -run Manual ./...
 
 .PHONY: conformance
 conformance: demo ## Kubernetes' conformance tests of the network, with all pods on the default network, then on the underlay (15 min; the first time 30 more)
@@ -146,9 +151,9 @@ load: ## copy the image into the cluster's nodes
 	@kind/load $(IMAGE)
 
 .PHONY: release
-release: $(BIN)/helm ## images, chart, kubectl-holdfast and notes of a version, in build/release, without docker (VERSION=0.2.0, REGISTRY=registry.example/team to push there, PUSH=no to only name it, URL=where files will be downloaded from)
+release: $(BIN)/helm ## images, chart, kubectl-holdfast and notes of a version, in build/release, without docker (VERSION=0.2.0, REGISTRY=registry.example/team to push there, PUSH=no to only name it, ARCH=amd64 for one platform, URL=where files will be downloaded from)
 	@go -C tools build -o $(BIN)/release ./release
-	$(BIN)/release -helm $(BIN)/helm -out $(BUILD)/release -version '$(VERSION)' -registry '$(REGISTRY)' $(if $(filter no,$(PUSH)),-no-push) -url '$(URL)'
+	$(BIN)/release -helm $(BIN)/helm -out $(BUILD)/release -version '$(VERSION)' -registry '$(REGISTRY)' $(if $(filter no,$(PUSH)),-no-push) -url '$(URL)' -arch '$(ARCH)'
 
 clean: ## remove what was built here, but not the cluster (demo-down does)
 	@rm -rf $(BUILD)/test $(BUILD)/image $(BUILD)/release

@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -14,7 +15,9 @@ import (
 	"k8s.io/client-go/dynamic"
 	"sigs.k8s.io/yaml"
 
+	"github.com/holdfast-ipam/holdfast/agent/admission"
 	"github.com/holdfast-ipam/holdfast/agent/apitest"
+	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 )
 
 // resources are the kinds of examples that the test's API server has. Examples of other projects'
@@ -22,61 +25,76 @@ import (
 func resources() map[string]schema.GroupVersionResource {
 	spiderpool := schema.GroupVersion{Group: "spiderpool.spidernet.io", Version: "v2beta1"}
 	return map[string]schema.GroupVersionResource{
-		"SpiderIPPool":       spiderpool.WithResource("spiderippools"),
-		"SpiderReservedIP":   spiderpool.WithResource("spiderreservedips"),
-		"SpiderMultusConfig": spiderpool.WithResource("spidermultusconfigs"),
-		"StatefulSet":        {Group: "apps", Version: "v1", Resource: "statefulsets"},
+		"SpiderIPPool":          spiderpool.WithResource("spiderippools"),
+		"SpiderReservedIP":      spiderpool.WithResource("spiderreservedips"),
+		"SpiderMultusConfig":    spiderpool.WithResource("spidermultusconfigs"),
+		"ResourceClaimTemplate": {Group: "resource.k8s.io", Version: "v1", Resource: "resourceclaimtemplates"},
+		"DeviceClass":           {Group: "resource.k8s.io", Version: "v1", Resource: "deviceclasses"},
+		"StatefulSet":           {Group: "apps", Version: "v1", Resource: "statefulsets"},
 	}
 }
 
-func TestExamplesAreAccepted(t *testing.T) {
-	client, err := dynamic.NewForConfig(apitest.Start(t))
-	if err != nil {
-		t.Fatal(err)
+// A reader applies the README's example first, and then those of the pages in the order of its table.
+func TestExamplesWorkOneAfterTheOther(t *testing.T) {
+	e := examples{T: t, client: apitest.Must[*dynamic.DynamicClient](t)(dynamic.NewForConfig(apitest.Start(t))), applied: map[string]bool{}}
+	read := func(page string) string { return string(apitest.Must[[]byte](t)(os.ReadFile(page))) }
+	pages := []string{"../README.md"}
+	_, table, _ := strings.Cut(read(pages[0]), "## Read on")
+	for _, link := range regexp.MustCompile(`\(docs/([a-z-]+\.md)\)`).FindAllStringSubmatch(table, -1) {
+		pages = append(pages, link[1])
 	}
-	pages, err := filepath.Glob("*.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	block := regexp.MustCompile("(?s)```yaml\n(.*?)```")
-	applied := 0
-	for _, page := range append(pages, "../README.md") {
-		text, err := os.ReadFile(page)
-		if err != nil {
-			t.Fatal(err)
+	for _, page := range apitest.Must[[]string](t)(filepath.Glob("*.md")) {
+		if !slices.Contains(pages, page) {
+			t.Errorf("the README's table lacks %s", page)
 		}
-		for _, found := range block.FindAllStringSubmatch(string(text), -1) {
-			for _, document := range strings.Split(found[1], "\n---\n") {
-				if apply(t, client, page, document) {
-					applied++
+	}
+	block := regexp.MustCompile("(?s)( *)```yaml(\n.*?)```")
+	reference := regexp.MustCompile(`(?:kube-system/|ipv[46]"?: \["?|profile: )([a-z0-9-]+)`)
+	for _, page := range pages {
+		for _, found := range block.FindAllStringSubmatch(read(page), -1) {
+			text := strings.ReplaceAll(found[2], "\n"+found[1], "\n")
+			for document := range strings.SplitSeq(text, "\n---\n") {
+				e.apply(page, document)
+			}
+			for _, name := range reference.FindAllStringSubmatch(text, -1) {
+				if strings.Contains(text, "\nkind:") && !e.applied[name[1]] {
+					t.Errorf("%s: no example so far has made the pool or network %s", page, name[1])
 				}
 			}
 		}
 	}
-	if applied < 6 {
-		t.Errorf("only %d examples were applied", applied)
+	if len(e.applied) < 8 {
+		t.Errorf("only %v were applied", e.applied)
 	}
 }
 
-// apply creates the object of an example, and reports whether the API server knows its kind.
-func apply(t *testing.T, client dynamic.Interface, page, document string) bool {
-	t.Helper()
+type examples struct {
+	*testing.T
+	client dynamic.Interface
+	// applied has the names of all objects so far.
+	applied map[string]bool
+	pools   []v2beta1.SpiderIPPool
+}
+
+// apply applies an example if the API server knows its kind. A pool has to pass the webhook's rules too.
+func (e *examples) apply(page, document string) {
 	var object unstructured.Unstructured
-	if err := yaml.Unmarshal([]byte(document), &object.Object); err != nil {
-		t.Errorf("%s: %v:\n%s", page, err, document)
-		return false
+	err := yaml.Unmarshal([]byte(document), &object.Object)
+	if resource, ok := resources()[object.GetKind()]; ok && resource.GroupVersion().String() == object.GetAPIVersion() {
+		if object.GetKind() == "StatefulSet" || object.GetKind() == "ResourceClaimTemplate" {
+			object.SetNamespace("default")
+		}
+		_, err = e.client.Resource(resource).Namespace(object.GetNamespace()).Apply(e.Context(), object.GetName(), &object, metav1.ApplyOptions{FieldManager: "reader"})
+		e.applied[object.GetName()] = true
 	}
-	resource, ok := resources()[object.GetKind()]
-	if !ok || resource.GroupVersion().String() != object.GetAPIVersion() {
-		return false
+	if err == nil && object.GetKind() == "SpiderIPPool" {
+		var pool v2beta1.SpiderIPPool
+		if err = yaml.Unmarshal([]byte(document), &pool); err == nil {
+			err = admission.Pool(&pool, nil, e.pools, admission.Rules{}).ToAggregate()
+		}
+		e.pools = append(e.pools, pool)
 	}
-	in := client.Resource(resource).Namespace(object.GetNamespace())
-	if object.GetKind() == "StatefulSet" {
-		in = client.Resource(resource).Namespace("default")
-	}
-	_, err := in.Create(t.Context(), &object, metav1.CreateOptions{DryRun: []string{metav1.DryRunAll}, FieldValidation: metav1.FieldValidationStrict})
 	if err != nil {
-		t.Errorf("%s: %v:\n%s", page, err, document)
+		e.Errorf("%s: %v:\n%s", page, err, document)
 	}
-	return true
 }

@@ -17,7 +17,7 @@ import (
 // The etcd of the manual's page on StatefulSets, as the page has it.
 func TestEtcdFindsItsMembersAgainAtTheirAddresses(t *testing.T) {
 	s := begin(t, "etcd")
-	manifest := s.example("statefulsets.md", "etcd")
+	manifest := strings.ReplaceAll(s.example("statefulsets.md", "etcd"), "kube-system/lan", "kube-system/macvlan-ens192")
 	s.volumes(3)
 	s.must(s.kubectl(manifest, "apply", "-f", "-"))
 	s.pools = append(s.pools, "etcd")

@@ -17,7 +17,7 @@ import (
 // programs themselves say.
 func (r release) bom(context.Context) error {
 	programs := map[string][]*debug.BuildInfo{}
-	for _, p := range desks() {
+	for _, p := range r.desks() {
 		entries, err := os.ReadDir(r.program(p, ""))
 		if err != nil {
 			return err

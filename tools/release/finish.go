@@ -55,7 +55,7 @@ Made with %[9]s of commit %[10]s. ` + "`make release`" + ` makes the same bytes 
 
 // finish writes the notes, the checksums and the bundle.
 func (r release) finish(changes string) error {
-	for _, p := range nodes() {
+	for _, p := range r.nodes() {
 		program, err := os.ReadFile(r.program(p, "push-images"))
 		if err != nil {
 			return err

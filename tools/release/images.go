@@ -66,7 +66,7 @@ func (r release) imageOf(name, entrypoint, license, version string, programs map
 			"org.opencontainers.image.licenses": "Apache-2.0",
 		},
 	}
-	for _, p := range nodes() {
+	for _, p := range r.nodes() {
 		file, err := pack.Read("LICENSE", 0o644, license)
 		if err != nil {
 			return image, err

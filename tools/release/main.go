@@ -29,6 +29,8 @@ type release struct {
 	registry, url string
 	// named is set if the registry is only named, and nothing is pushed.
 	named bool
+	// arch is the only architecture, empty for all.
+	arch string
 	// out is the folder for the files, bin that of the compiled programs, and helm a program.
 	out, bin, helm string
 }
@@ -39,6 +41,7 @@ func main() {
 	flag.StringVar(&r.registry, "registry", "", "`registry` to push to, which may have a path; empty for none")
 	flag.BoolVar(&r.named, "no-push", false, "push nothing, to compare with a release that is in the registry already")
 	flag.StringVar(&r.url, "url", "", "`address` from which the files will be downloaded; empty if there is none")
+	flag.StringVar(&r.arch, "arch", "", "build for Linux on this `architecture` only; empty for all platforms")
 	flag.StringVar(&r.out, "out", "build/release", "`folder` for the release, which is emptied")
 	flag.StringVar(&r.helm, "helm", "build/bin/helm", "`path` of helm")
 	flag.Parse()

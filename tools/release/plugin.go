@@ -38,7 +38,7 @@ spec:
 func (r release) plugin(context.Context) error {
 	var krew strings.Builder
 	fmt.Fprintf(&krew, krewHead, r.version)
-	for _, p := range desks() {
+	for _, p := range r.desks() {
 		packed, err := r.pluginFor(p)
 		if err != nil {
 			return err

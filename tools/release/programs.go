@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 )
 
 // multus is the module of Multus, and multusPin the folder of the module that says its version.
@@ -19,10 +20,17 @@ type platform struct{ os, arch string }
 
 func (p platform) String() string { return p.os + "-" + p.arch }
 
-// nodes are the platforms of nodes, and desks those of administrators.
-func nodes() []platform { return []platform{{"linux", "amd64"}, {"linux", "arm64"}} }
-func desks() []platform {
-	return append(nodes(), platform{"darwin", "amd64"}, platform{"darwin", "arm64"})
+// nodes are the platforms of nodes.
+func (r release) nodes() []platform {
+	return slices.DeleteFunc(r.desks(), func(p platform) bool { return p.os != "linux" })
+}
+
+// desks are the platforms of administrators, those of nodes first.
+func (r release) desks() []platform {
+	if r.arch != "" {
+		return []platform{{"linux", r.arch}}
+	}
+	return []platform{{"linux", "amd64"}, {"linux", "arm64"}, {"darwin", "amd64"}, {"darwin", "arm64"}}
 }
 
 // program returns the path of a compiled program.
@@ -36,7 +44,7 @@ func (r release) compile(ctx context.Context) error {
 		return err
 	}
 	version := "-X main.version=v" + r.version
-	for _, p := range nodes() {
+	for _, p := range r.nodes() {
 		if err := r.build(ctx, p, ".", version, "./cmd/..."); err != nil {
 			return err
 		}
@@ -48,7 +56,7 @@ func (r release) compile(ctx context.Context) error {
 			return err
 		}
 	}
-	for _, p := range desks()[len(nodes()):] {
+	for _, p := range r.desks()[len(r.nodes()):] {
 		if err := r.build(ctx, p, ".", version, "./cmd/kubectl-holdfast", "./cmd/kubectl_complete-holdfast"); err != nil {
 			return err
 		}

@@ -36,7 +36,7 @@ func small(t *testing.T) release {
 	if _, err := os.Stat(r.helm); err != nil {
 		t.Skipf("no helm: `make build/bin/helm` builds it: %v", err)
 	}
-	for _, p := range desks() {
+	for _, p := range r.desks() {
 		if err := os.MkdirAll(r.program(p, ""), 0o700); err != nil {
 			t.Fatal(err)
 		}
