@@ -66,6 +66,20 @@ func (l *Lessee) GiveUp(podUID string) (some bool) {
 	return some
 }
 
+// Evict takes a retained address from its identity, unless its entry has changed. No sandbox has the address, so
+// it goes the way of one that was placed ahead for an ADD that did not come.
+func (l *Lessee) Evict(retained Entry) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	e := l.entries[retained.Addr]
+	if e.State != Retained || !sameEntry(&e, &retained) || l.busy[e.Addr] {
+		return false
+	}
+	e.Ahead = true
+	l.giveUp(e)
+	return true
+}
+
 // giveUp makes an address that was placed ahead one that no pod waits for. The caller holds
 // l.mu.
 func (l *Lessee) giveUp(e Entry) Entry {

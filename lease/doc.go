@@ -230,6 +230,10 @@
 // when an ADD has asked for it. Otherwise its pin is withdrawn, although an endpoint names
 // it.
 //
+// A retained address goes the same way if the caller evicts it ([Lessee.Evict]). The agent does so
+// only in a pool with a part for each node: no other node can use the address, and no pod of the
+// identity is on this one.
+//
 // A DEL does not say that the interface is gone, so an address cools down. If the caller
 // sees that the sandboxes that had it last are gone, it may end the rest
 // ([Lessee.EndRest]). An address that is kept for the next sandbox of its pod, or that is

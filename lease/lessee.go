@@ -625,6 +625,18 @@ func (l *Lessee) Entries() []Entry {
 	return slices.SortedFunc(maps.Values(l.entries), byAddr)
 }
 
+// Used returns how many addresses of a pool have an entry in the journal.
+func (l *Lessee) Used(p Pool) (n int) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for addr := range l.entries {
+		if p.Ranges.Contains(addr) {
+			n++
+		}
+	}
+	return n
+}
+
 func byAddr(x, y Entry) int { return x.Addr.Compare(y.Addr) }
 
 // Has reports whether the journal assigns the address to the sandbox.

@@ -255,7 +255,7 @@ func (l *Lessee) findByEndpoint(ctx context.Context, r *Request, pools []Pool) (
 	}
 	for _, a := range ep.Of(r.Owner.Interface) {
 		if !familyIs(pools, a.Addr) || r.OnlyChosen && !r.leavesRoomFor(a.Addr) ||
-			r.Fits != nil && ep.Node != l.node.Name && !r.Fits(a.Addr, a.Detail) {
+			r.Fits != nil && l.isFromElsewhere(&ep, r, a.Addr) && !r.Fits(a.Addr, a.Detail) {
 			continue
 		}
 		ok, err := l.takePinned(ctx, r, &a)
@@ -267,6 +267,14 @@ func (l *Lessee) findByEndpoint(ctx context.Context, r *Request, pools []Pool) (
 		}
 	}
 	return Entry{}, false, nil
+}
+
+// isFromElsewhere reports whether an address of the endpoint was last used on another node. After the ADD of the
+// pod's first interface, the endpoint names this node beside the old addresses of the others.
+func (l *Lessee) isFromElsewhere(ep *Endpoint, r *Request, addr netip.Addr) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return ep.Node != l.node.Name || ep.PodUID == r.Owner.PodUID && !l.leased(addr)
 }
 
 // endpoint returns the pod's endpoint, from the cluster if Prepare has not read it.

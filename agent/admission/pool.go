@@ -58,7 +58,9 @@ func poolFaults(p *v2beta1.SpiderIPPool, others []v2beta1.SpiderIPPool, r Rules,
 	}
 	faults = append(faults, familyFaults(p, spec, r)...)
 	addrs, err := p.Spec.Addresses()
-	if err != nil { // the schema refuses these as well
+	if err != nil && p.Spec.PerNode != nil {
+		faults = append(faults, always(err.Error(), field.Invalid(spec.Child("perNode"), field.OmitValueType{}, err.Error())))
+	} else if err != nil { // the schema refuses these as well
 		faults = append(faults, always(err.Error(), field.Invalid(spec.Child("ips"), field.OmitValueType{}, err.Error())))
 	} else if gw, err := netip.ParseAddr(p.Spec.Gateway); err == nil && addrs.Contains(gw) {
 		faults = append(faults, always("gateway "+gw.String(), field.Invalid(spec.Child("gateway"), p.Spec.Gateway,

@@ -206,7 +206,7 @@ func inUse(is *v2beta1.SpiderIPPool, users users) field.ErrorList {
 		named = append(named, fmt.Sprintf("%s (%s)", addr, &c))
 	}
 	at := field.NewPath("spec", "ips")
-	if still, err := v2beta1.ParseRanges(is.Spec.IPs); err == nil && still.Contains(addrs[0]) {
+	if still, err := listedIn(is); err == nil && still.Contains(addrs[0]) {
 		at = field.NewPath("spec", "excludeIPs")
 	}
 	return field.ErrorList{field.Forbidden(at, fmt.Sprintf(

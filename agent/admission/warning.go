@@ -17,7 +17,7 @@ const labelRendered = "holdfast.dev/rendered"
 // poolWarnings returns warnings about fields without effect, for a pool that breaks no rule. reserved are the
 // addresses of all SpiderReservedIPs.
 func poolWarnings(p *v2beta1.SpiderIPPool, others []v2beta1.SpiderIPPool, reserved *netipx.IPSet) []string {
-	listed, err := v2beta1.ParseRanges(p.Spec.IPs)
+	listed, err := listedIn(p)
 	if err != nil {
 		return nil
 	}
@@ -40,6 +40,14 @@ func poolWarnings(p *v2beta1.SpiderIPPool, others []v2beta1.SpiderIPPool, reserv
 		}
 	}
 	return append(warnings, subnetWarnings(p, others)...)
+}
+
+// listedIn returns the addresses of a pool before any are excluded.
+func listedIn(p *v2beta1.SpiderIPPool) (*netipx.IPSet, error) {
+	if p.Spec.PerNode != nil {
+		return (&v2beta1.IPPoolSpec{Subnet: p.Spec.Subnet, PerNode: p.Spec.PerNode}).Addresses()
+	}
+	return v2beta1.ParseRanges(p.Spec.IPs)
 }
 
 // subnetWarnings names the pools of the same network that still have another subnet.
@@ -67,7 +75,7 @@ func reservedWarnings(r *v2beta1.SpiderReservedIP, pools []v2beta1.SpiderIPPool)
 		return nil
 	}
 	for i := range pools {
-		if its, err := v2beta1.ParseRanges(pools[i].Spec.IPs); err == nil && !empty(shared(addrs, its)) {
+		if its, err := listedIn(&pools[i]); err == nil && !empty(shared(addrs, its)) {
 			return nil
 		}
 	}

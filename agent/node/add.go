@@ -101,6 +101,7 @@ func (a *Agent) assign(ctx context.Context, q *cni.AddRequest, r lease.Request, 
 		return nil, err // a temporary error, not about pools
 	}
 	if err == nil {
+		r.OnlyFrom = r.OnlyFrom || r.Kind == "" && anyCut(chosen) // the node may have got another number
 		r.Families, r.Renew, err = a.families(r.Owner, chosen)
 	}
 	if err == nil {
@@ -215,6 +216,9 @@ func (a *Agent) acquire(ctx context.Context, r lease.Request) ([]lease.Entry, er
 		// 3. Yield the free addresses of exhausted pools.
 		if exhausted != nil && a.demand.setExhausted(pools) {
 			a.leases.trigger()
+		}
+		if exhausted != nil {
+			a.makeRoom(&r, pools)
 		}
 		// 4. Wait. The first tenth of the pause passes in any case.
 		pause := pauses.NextBackOff()

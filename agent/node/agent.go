@@ -108,10 +108,10 @@ func New(d *daemon.Daemon, o Options, c daemon.Config) *Agent {
 	a := &Agent{Daemon: d, options: o, config: c, metrics: metrics.NewNode(d.Metrics)}
 	d.History.Use(d.Kube.Leases(d.Namespace), a.missesBlock)
 	a.pods = newPods(d.Kube, d.NodeName)
-	a.pools = newPools(d.Kinds)
+	a.nodes = newOwnNode(d.Kube, d.NodeName)
+	a.pools = newPools(d.Kinds, a.nodes.cached)
 	a.surveys = newSurveys(d.Cluster, a.pools, c.Identities())
 	a.demand = newDemand(a.pools, a.surveys.surveyor.IsSurveyed, d.Now)
-	a.nodes = newOwnNode(d.Kube, d.NodeName)
 	a.namespaces = newNamespaces(d.Metadata)
 	a.coordinators = newCoordinators(d.Kinds)
 	a.endpointView = endpoints.NewView(d.Cluster)

@@ -78,7 +78,7 @@ func (d *demand) families(s selection.Selection) ([][]lease.Pool, error) {
 			if err != nil {
 				return nil, err
 			}
-			if p.Detail, err = detail(pool, s); err != nil {
+			if p.Detail, err = d.pools.detail(pool, s); err != nil {
 				return nil, err
 			}
 			p.LeasedOut = fullyLeased(pool)
@@ -131,7 +131,7 @@ func (d *demand) recent() []lease.Pool {
 	var recent []lease.Pool
 	for name, at := range used {
 		pool, ok := d.pools.Get(name)
-		if !ok || d.now().Sub(at) > poolMemory || pool.DeletionTimestamp != nil || pool.Spec.Disable {
+		if !ok || d.now().Sub(at) > poolMemory && !isCut(pool) || pool.DeletionTimestamp != nil || pool.Spec.Disable {
 			d.forget(name)
 			continue
 		}
@@ -244,7 +244,7 @@ func (d *demand) keepsReserve(pool *v2beta1.SpiderIPPool) bool {
 	defer d.mu.Unlock()
 	c := meta.FindStatusCondition(pool.Status.Conditions, v2beta1.ConditionScarce)
 	justFree := c != nil && c.Status == metav1.ConditionFalse && d.now().Sub(c.LastTransitionTime.Time) < exhaustedFor
-	return !d.isExhausted(pool.Name) && !fullyLeased(pool) && !justFree
+	return isCut(pool) || !d.isExhausted(pool.Name) && !fullyLeased(pool) && !justFree
 }
 
 // reserve returns how many free addresses of a pool this node wants to have: half of
@@ -278,6 +278,9 @@ func (d *demand) affected(was, is *v2beta1.SpiderIPPool) bool {
 // claimSize returns how many addresses of the pool a node may claim ahead of need: a
 // share of the unassigned ones, and a block at most.
 func claimSize(pool *v2beta1.SpiderIPPool, ranges *netipx.IPSet) int {
+	if isCut(pool) {
+		return lease.Size
+	}
 	if fullyLeased(pool) {
 		return 0
 	}

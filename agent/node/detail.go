@@ -16,18 +16,19 @@ import (
 
 // detail returns a function for [lease.Pool.Detail]: it encodes the gateway and the routes of
 // an address of the pool, to be stored with the address.
-func detail(pool *v2beta1.SpiderIPPool, s selection.Selection) (func(netip.Addr) json.RawMessage, error) {
-	subnet, err := netip.ParsePrefix(pool.Spec.Subnet)
+func (p *pools) detail(pool *v2beta1.SpiderIPPool, s selection.Selection) (func(netip.Addr) json.RawMessage, error) {
+	spec := p.local(pool)
+	subnet, err := netip.ParsePrefix(spec.Subnet)
 	if err != nil {
 		return nil, fmt.Errorf("pool %s: spec.subnet: %w", pool.Name, err)
 	}
 	d := cluster.Detail{Pool: pool.Name, Prefix: subnet, CleanGateway: s.CleanGateway}
-	if pool.Spec.Gateway != "" {
-		if d.Gateway, err = netip.ParseAddr(pool.Spec.Gateway); err != nil {
+	if spec.Gateway != "" {
+		if d.Gateway, err = netip.ParseAddr(spec.Gateway); err != nil {
 			return nil, fmt.Errorf("pool %s: spec.gateway: %w", pool.Name, err)
 		}
 	}
-	for _, r := range pool.Spec.Routes {
+	for _, r := range spec.Routes {
 		route, err := parseRoute(r)
 		if err != nil {
 			return nil, fmt.Errorf("pool %s: spec.routes: %w", pool.Name, err)
@@ -61,10 +62,10 @@ func (p *pools) renew(addr netip.Addr, stored json.RawMessage, s selection.Selec
 	if !ok {
 		return stored
 	}
-	if subnet, err := pool.Spec.Prefix(); err != nil || !subnet.Contains(addr) {
+	if subnet, err := p.local(pool).Prefix(); err != nil || !subnet.Contains(addr) {
 		return stored
 	}
-	now, err := detail(pool, s)
+	now, err := p.detail(pool, s)
 	if err != nil {
 		return stored
 	}
@@ -87,7 +88,7 @@ func parseRoute(r v2beta1.Route) (cluster.Route, error) {
 // pool does.
 func (p *pools) detailOf(addr netip.Addr) json.RawMessage {
 	if pool, ok := p.of(addr, ""); ok {
-		if d, err := detail(pool, selection.Selection{}); err == nil {
+		if d, err := p.detail(pool, selection.Selection{}); err == nil {
 			return d(addr)
 		}
 	}

@@ -22,6 +22,7 @@
 //   - heartbeat.go: whether the agent may assign addresses; setback.go: etcd was restored
 //   - prepare.go: what the ADD of a new pod would otherwise wait for
 //   - demand.go, leases.go, earlyrest.go: how many free addresses the node keeps of each pool
+//   - parts.go: the node's part of pools with spec.perNode
 //   - survey.go: whether pods had addresses of a pool before Holdfast assigned any
 //   - leaks.go: addresses whose DEL never came; netns.go: the sandboxes that are left on the node
 //   - ipamclaims.go: the IPAMClaims that pods name, and their status

@@ -63,6 +63,9 @@ func (a *Agent) withReasons(err error, pod *corev1.Pod, chosen selection.Selecti
 	others := ""
 	for _, name := range exhausted.Pools {
 		if stored, ok := a.pools.Get(name); ok {
+			if isCut(stored) {
+				others += fmt.Sprintf("; this node has only the part %s of pool %s, see kubectl holdfast parts", a.pools.local(stored).Subnet, name)
+			}
 			if c := meta.FindStatusCondition(stored.Status.Conditions, v2beta1.ConditionScarce); c != nil && c.Message != "" {
 				others += fmt.Sprintf("; of the addresses of pool %s, %s", name, c.Message)
 			}

@@ -4,11 +4,13 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"maps"
 	"net/netip"
 	"slices"
 	"time"
 
 	"github.com/cenkalti/backoff/v4"
+	corev1 "k8s.io/api/core/v1"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/clock"
@@ -64,8 +66,19 @@ func (l *leaseLoop) triggerIfLow(families [][]lease.Pool) {
 // watchPools triggers the lease loop when a pool in use is surveyed, shrinks or is deleted:
 // this node may lease a reserve from then on, or a part of its reserve may be surplus.
 func (a *Agent) watchPools() error {
+	err := a.nodes.informer.On(func(was, is *corev1.Node) {
+		if was != nil && !maps.Equal(was.Labels, is.Labels) {
+			a.leaseParts(is, a.pools.List()...)
+		}
+	}, func(*corev1.Node) {})
+	if err != nil {
+		return err
+	}
 	return a.pools.informer.On(
 		func(was, is *v2beta1.SpiderIPPool) {
+			if was == nil || was.Generation != is.Generation || was.UID != is.UID {
+				a.leaseParts(a.nodes.cached(), is)
+			}
 			if was != nil && a.demand.affected(was, is) {
 				a.leases.trigger()
 			}
@@ -140,6 +153,9 @@ func (l *leaseLoop) claimReserve(ctx context.Context, p lease.Pool) error {
 // missing returns how many addresses the free ones lack to the reserve of a pool.
 func (l *leaseLoop) missing(p lease.Pool, free []netip.Addr) int {
 	missing := l.demand.reserve(p)
+	if stored, ok := l.demand.pools.Get(p.Name); ok && isCut(stored) { // a part may be smaller than a reserve
+		missing = int(min(int64(missing), v2beta1.Count(p.Ranges)-int64(l.lessee.Used(p))))
+	}
 	for _, addr := range free {
 		if missing > 0 && p.Ranges.Contains(addr) {
 			missing--

@@ -9,6 +9,7 @@ import (
 	"sync"
 
 	"go4.org/netipx"
+	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/tools/cache"
@@ -25,6 +26,8 @@ import (
 type pools struct {
 	informer watch.Informer[*v2beta1.SpiderIPPool]
 	reserved watch.Informer[*v2beta1.SpiderReservedIP]
+	// node returns this agent's Node, nil for none.
+	node func() *corev1.Node
 
 	mu sync.Mutex
 	// parsed is by pool name.
@@ -37,12 +40,14 @@ type pools struct {
 // parsedPool is the addresses of a pool without those excluded and reserved.
 type parsedPool struct {
 	version    string
+	subnet     string
 	excludedAt string
 	ranges     *netipx.IPSet
 }
 
-func newPools(clients *crds.Clients) *pools {
+func newPools(clients *crds.Clients, node func() *corev1.Node) *pools {
 	return &pools{
+		node: node,
 		informer: watch.New(clients.IPPools(), &v2beta1.SpiderIPPool{}, watch.Options[*v2beta1.SpiderIPPool]{
 			Slim: slimPool, Indexers: poolIndexers(),
 		}),
@@ -107,17 +112,18 @@ func (p *pools) of(addr netip.Addr, named string) (*v2beta1.SpiderIPPool, bool) 
 // List returns all pools, in any order.
 func (p *pools) List() []*v2beta1.SpiderIPPool { return p.informer.All() }
 
-// ranges returns the addresses of the pool that pods may get.
+// ranges returns the addresses of the pool that pods of this node may get.
 func (p *pools) ranges(pool *v2beta1.SpiderIPPool) (*netipx.IPSet, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if err := p.parseReserved(); err != nil {
 		return nil, err
 	}
-	if c, ok := p.parsed[pool.Name]; ok && c.version == pool.ResourceVersion && c.excludedAt == p.excludedAt {
+	spec := p.local(pool)
+	if c, ok := p.parsed[pool.Name]; ok && c.subnet == spec.Subnet && c.version == pool.ResourceVersion && c.excludedAt == p.excludedAt {
 		return c.ranges, nil
 	}
-	ips, err := pool.Spec.Addresses()
+	ips, err := spec.Addresses()
 	if err != nil {
 		return nil, fmt.Errorf("pool %s: %w", pool.Name, err)
 	}
@@ -131,7 +137,7 @@ func (p *pools) ranges(pool *v2beta1.SpiderIPPool) (*netipx.IPSet, error) {
 	if p.parsed == nil {
 		p.parsed = map[string]parsedPool{}
 	}
-	p.parsed[pool.Name] = parsedPool{version: pool.ResourceVersion, excludedAt: p.excludedAt, ranges: ranges}
+	p.parsed[pool.Name] = parsedPool{version: pool.ResourceVersion, subnet: spec.Subnet, excludedAt: p.excludedAt, ranges: ranges}
 	return ranges, nil
 }
 
@@ -173,7 +179,8 @@ func (p *pools) forget(name string) {
 	delete(p.parsed, name)
 }
 
-// fullyLeased reports whether the pool's status says that nodes lease every address.
+// fullyLeased reports whether the pool's status says that nodes lease every address, so that they
+// have to share the free ones. No other node can use a part.
 func fullyLeased(pool *v2beta1.SpiderIPPool) bool {
-	return meta.IsStatusConditionTrue(pool.Status.Conditions, v2beta1.ConditionScarce)
+	return !isCut(pool) && meta.IsStatusConditionTrue(pool.Status.Conditions, v2beta1.ConditionScarce)
 }

@@ -70,6 +70,7 @@ func (a *Agent) prepareInterface(ctx context.Context, pod *corev1.Pod, ifname st
 	if r.Families, err = a.demand.families(chosen); err != nil {
 		return
 	}
+	r.OnlyFrom = r.OnlyFrom || r.Kind == "" && anyCut(chosen)
 	r.PlaceAhead = named && r.Sticky && r.Kind == ""
 	if r.Sticky {
 		a.leases.triggerIfLow(r.Families)

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"net/netip"
@@ -111,7 +112,7 @@ func (a *Agent) fits(r *lease.Request, in selection.Input, left outOfPlace) func
 		if !ok {
 			return true
 		}
-		reason := in.OutOfPlace(pool)
+		reason := cmp.Or(in.OutOfPlace(pool), in.OutOfPart(pool, addr))
 		if reason != "" {
 			left[addr] = fmt.Sprintf("pool %s %s", pool.Name, reason)
 		}

@@ -232,7 +232,7 @@ func (in *Input) holding(c *Choice, named names, ofVersion []string) ([]*v2beta1
 	var fitting []*v2beta1.SpiderIPPool
 	var with, without []Refusal
 	for _, pool := range candidates {
-		reason := in.unfit(pool, version)
+		reason := cmp.Or(in.unfit(pool, version), in.OutOfPart(pool, c.Addr))
 		switch has := pool.Spec.Has(c.Addr); {
 		case has && reason == "":
 			fitting = append(fitting, pool)

@@ -1,10 +1,13 @@
 package selection
 
 import (
+	"cmp"
 	"fmt"
+	"net/netip"
 	"slices"
 	"strings"
 
+	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
 
@@ -28,7 +31,7 @@ func (in *Input) unfit(pool *v2beta1.SpiderIPPool, version int64) string {
 	default:
 		return fmt.Sprintf("is an IPv%d pool (spec.subnet is %s)", family, pool.Spec.Subnet)
 	}
-	for _, check := range []func(*v2beta1.SpiderIPPool) string{in.unfitNode, in.unfitNamespace, in.unfitPod, in.unfitNetwork, in.unfitMaster} {
+	for _, check := range []func(*v2beta1.SpiderIPPool) string{in.unfitNode, in.unfitPart, in.unfitNamespace, in.unfitPod, in.unfitNetwork, in.unfitMaster} {
 		if reason := check(pool); reason != "" {
 			return reason
 		}
@@ -39,10 +42,27 @@ func (in *Input) unfit(pool *v2beta1.SpiderIPPool, version int64) string {
 // OutOfPlace returns why an address of the pool is of no use on the pod's node: the pool is for
 // other nodes, or for another network. It returns an empty text if the pool fits.
 func (in *Input) OutOfPlace(pool *v2beta1.SpiderIPPool) string {
-	if reason := in.unfitNode(pool); reason != "" {
-		return reason
+	return cmp.Or(in.unfitNode(pool), in.unfitPart(pool), in.unfitNetwork(pool))
+}
+
+// IsForNode reports whether spec.nodeName and spec.nodeAffinity of a pool allow a node.
+func IsForNode(pool *v2beta1.SpiderIPPool, node *corev1.Node) bool {
+	return (&Input{Node: node}).unfitNode(pool) == ""
+}
+
+func (in *Input) unfitPart(pool *v2beta1.SpiderIPPool) string {
+	if _, err := pool.Spec.OnNode(in.Node.Labels); err != nil {
+		return fmt.Sprintf("has no part for node %s (spec.perNode): %v", in.Node.Name, err)
 	}
-	return in.unfitNetwork(pool)
+	return ""
+}
+
+// OutOfPart returns a reason if an address of the pool is in the part of another node, or an empty text.
+func (in *Input) OutOfPart(pool *v2beta1.SpiderIPPool, addr netip.Addr) string {
+	if part, err := pool.Spec.OnNode(in.Node.Labels); pool.Spec.PerNode != nil && err == nil && !part.Has(addr) {
+		return fmt.Sprintf("gives node %s the part %s (spec.perNode)", in.Node.Name, part.Subnet)
+	}
+	return ""
 }
 
 func (in *Input) unfitNode(pool *v2beta1.SpiderIPPool) string {

@@ -143,13 +143,13 @@ spec:
                                 maxLength: 43
                                 type: string
                               gw:
-                                description: Gw is the address of the router, such
-                                  as 10.6.0.2.
+                                description: |-
+                                  Gw is the address of the router, such as 10.6.0.2.
+                                  Leave it out in a pool with perNode.
                                 maxLength: 39
                                 type: string
                             required:
                             - dst
-                            - gw
                             type: object
                           type: array
                           x-kubernetes-list-type: atomic

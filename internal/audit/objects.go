@@ -7,6 +7,7 @@ import (
 	"net/netip"
 	"slices"
 
+	"go4.org/netipx"
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -98,7 +99,11 @@ func PoolOf(from *v2beta1.SpiderIPPool) (Pool, error) {
 	for _, u := range from.Spec.Unusable() {
 		exclude = append(exclude[:len(exclude):len(exclude)], u.Addr.String())
 	}
-	if p.Range, err = offer(from.Spec.IPs, exclude); err != nil {
+	ips := from.Spec.IPs
+	if p.Parts = from.Spec.PerNode; p.Parts != nil {
+		ips = []string{netipx.RangeOfPrefix(p.Subnet).String()}
+	}
+	if p.Range, err = offer(ips, exclude); err != nil {
 		return p, err
 	}
 	if from.Status.AllocatedIPs != nil {

@@ -71,10 +71,18 @@ func (v *view) reportPools(e *Endpoint, report reporter) {
 		switch {
 		case pool == nil:
 			report("the endpoint of %s says %s is of pool %q, which does not exist", e.key(), a.Prefix, a.Pool)
-		case !pool.Range.Contains(a.Prefix.Addr()) || pool.Subnet.Bits() != a.Prefix.Bits():
+		case !pool.Range.Contains(a.Prefix.Addr()) || !pool.Parts.Offers(a.Prefix.Addr()) || pool.bits() != a.Prefix.Bits():
 			report("the endpoint of %s says %s is of pool %s, which does not offer it", e.key(), a.Prefix, a.Pool)
 		}
 	}
+}
+
+// bits returns the prefix length of the pods' interfaces.
+func (p *Pool) bits() int {
+	if p.Parts != nil {
+		return int(p.Parts.PrefixLength)
+	}
+	return p.Subnet.Bits()
 }
 
 // eachRunning calls f for every running pod whose network namespace was seen.
@@ -187,6 +195,9 @@ func statusAgrees(v *view, report reporter) {
 		p := &v.Pools[i]
 		reportUse(p, used[p.Name], report)
 		total := size(p.Range)
+		if p.Parts != nil {
+			total = p.Parts.Count(p.Range)
+		}
 		for _, b := range v.Blocks {
 			for _, addr := range b.OfNodes {
 				if p.Range.Contains(addr) {

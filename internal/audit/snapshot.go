@@ -12,6 +12,7 @@ import (
 
 	"go4.org/netipx"
 
+	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
@@ -142,6 +143,8 @@ type Pool struct {
 	Subnet netip.Prefix
 	// Range is spec.ips without spec.excludeIPs.
 	Range *netipx.IPSet
+	// Parts is spec.perNode. Range is of the whole subnet then.
+	Parts *v2beta1.PerNode
 	// Allocated is status.allocatedIPs.
 	Allocated map[netip.Addr]Holder
 	// AllocatedCount and TotalCount are the counts in the status, -1 where it

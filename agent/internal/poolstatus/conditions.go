@@ -2,6 +2,7 @@ package poolstatus
 
 import (
 	"fmt"
+	"maps"
 	"net/netip"
 	"slices"
 	"strings"
@@ -87,8 +88,11 @@ func (r *reconciler) answers(name string) bool {
 }
 
 // nodeChanged queues the pools without addresses left when a kubelet has fallen silent or
-// answers again.
+// answers again. A node with new labels may need a number.
 func (r *reconciler) nodeChanged(was, is *corev1.Node) {
+	if was == nil || !maps.Equal(was.Labels, is.Labels) {
+		r.numbers.AddAfter(struct{}{}, gathering)
+	}
 	if was != nil && cluster.NodeReady(was) == cluster.NodeReady(is) {
 		return
 	}

@@ -32,7 +32,7 @@ func (r *reconciler) setUsage(pool *v2beta1.SpiderIPPool, addrs *netipx.IPSet, p
 		setCondition(pool, metav1.ConditionFalse, c)
 		return
 	}
-	use := r.usageOf(addrs, pods)
+	use := r.usageOf(pool.Spec.PerNode, addrs, pods)
 	r.metrics.Set(pool.Name, use)
 	status.FreeIPCount, status.HeldIPCount = &use.Free, &use.Held
 	r.mu.Lock()

@@ -98,6 +98,8 @@ type reconciler struct {
 
 	// blockCount is the number of blocks in the cache, which counting them would copy.
 	blockCount atomic.Int64
+	// numbers has its one key when a node may need a number.
+	numbers reconcile.Queue[struct{}]
 
 	mu sync.Mutex
 	// written is when the status of a pool was last written.
@@ -147,6 +149,7 @@ func Run(ctx context.Context, c *cluster.Client, settings Settings, metrics *met
 		coordinators: reconcile.NewCache(kinds.Coordinators(), &v2beta1.SpiderCoordinator{}, nil),
 		events:       caches.Events,
 
+		numbers:          reconcile.NewQueue[struct{}]("numbers"),
 		reservations:     reconcile.NewQueue[string]("reservations"),
 		reservedDefaults: NewDefaulter(kinds.ReservedIPs(), admission.DefaultReservedIP),
 
@@ -169,6 +172,7 @@ func Run(ctx context.Context, c *cluster.Client, settings Settings, metrics *met
 		return
 	}
 	wg.Go(func() { r.reservations.Work(ctx, 1, log, r.reconcileReserved) })
+	wg.Go(func() { r.numbers.Work(ctx, 1, log, r.numberNodes) })
 	wg.Go(func() { wait.UntilWithContext(ctx, r.countWaiting, waitingPeriod) })
 	r.queue.Work(ctx, 2, log, r.reconcile)
 }
@@ -280,6 +284,9 @@ func (r *reconciler) reconcile(ctx context.Context, name string) (again bool, er
 			return false, err
 		}
 	}
+	if pool.Spec.PerNode != nil {
+		r.numbers.Add(struct{}{})
+	}
 	pool, err = r.poolDefaults.Apply(ctx, pool)
 	if unknown := r.survey(ctx, pool); unknown != nil {
 		return false, errors.Join(err, unknown)
@@ -361,7 +368,7 @@ func (r *reconciler) setStatus(pool *v2beta1.SpiderIPPool, longest int) error {
 	var ofNodes []v2beta1.Unusable
 	if invalid == nil {
 		ofNodes = r.ofNodes(addrs)
-		total := v2beta1.Count(addrs) - int64(len(ofNodes))
+		total := pool.Spec.PerNode.Count(addrs) - int64(len(ofNodes))
 		pool.Status.TotalIPCount = &total
 	}
 	users := r.allocationsOf(pool)

@@ -22,15 +22,15 @@ type usage struct {
 }
 
 // newUsage returns the count for a pool whose addresses only pods have.
-func newUsage(all, usable *netipx.IPSet, pods map[netip.Addr]v2beta1.Allocation) *usage {
+func newUsage(parts *v2beta1.PerNode, all, usable *netipx.IPSet, pods map[netip.Addr]v2beta1.Allocation) *usage {
 	u := &usage{all: all, usable: usable, pods: pods}
-	u.Free = v2beta1.Count(usable)
+	u.Free = parts.Count(usable)
 	if !all.Equal(usable) {
 		var b netipx.IPSetBuilder
 		b.AddSet(all)
 		b.RemoveSet(usable)
 		if reserved, err := b.IPSet(); err == nil {
-			u.Reserved = v2beta1.Count(reserved)
+			u.Reserved = parts.Count(reserved)
 		}
 	}
 	for addr := range pods {
@@ -77,8 +77,8 @@ func (u *usage) add(b *ipblock.Object) {
 }
 
 // usageOf counts the addresses of a pool by state, as the caches have them.
-func (r *reconciler) usageOf(addrs *netipx.IPSet, pods map[netip.Addr]v2beta1.Allocation) metrics.Pool {
-	u := newUsage(addrs, r.withoutReserved(addrs), pods)
+func (r *reconciler) usageOf(parts *v2beta1.PerNode, addrs *netipx.IPSet, pods map[netip.Addr]v2beta1.Allocation) metrics.Pool {
+	u := newUsage(parts, addrs, r.withoutReserved(addrs), pods)
 	r.eachBlock(addrs, u.add)
 	return u.Pool
 }

@@ -76,7 +76,7 @@ func TestEachAddressOfAPoolHasOneState(t *testing.T) {
 			}
 			blocks = append(blocks, o)
 		}
-		u := newUsage(setOf(t, &all), setOf(t, &usable), pods)
+		u := newUsage(nil, setOf(t, &all), setOf(t, &usable), pods)
 		for _, b := range blocks {
 			u.add(b)
 		}

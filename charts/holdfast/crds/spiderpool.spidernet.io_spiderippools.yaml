@@ -368,6 +368,39 @@ spec:
                   type: string
                 type: array
                 x-kubernetes-list-type: atomic
+              perNode:
+                description: |-
+                  PerNode cuts the whole subnet into one part for each node, in place of ips
+                  and gateway. The label holdfast.dev/node-number of a Node says which part
+                  it has. It cannot be changed.
+                properties:
+                  excludeIndexes:
+                    description: ExcludeIndexes are further addresses of each part
+                      that no pod gets.
+                    items:
+                      format: int32
+                      minimum: 0
+                      type: integer
+                    maxItems: 256
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  gatewayIndex:
+                    description: |-
+                      GatewayIndex says which address of a part is its gateway: 0 is the first
+                      one. Without it, parts have no gateway.
+                    format: int32
+                    minimum: 0
+                    type: integer
+                  prefixLength:
+                    description: PrefixLength is that of each part, and of the pods'
+                      interfaces, such as 31.
+                    format: int32
+                    maximum: 128
+                    minimum: 1
+                    type: integer
+                required:
+                - prefixLength
+                type: object
               podAffinity:
                 description: |-
                   PodAffinity selects the pods that may use the pool, by their labels. By
@@ -428,12 +461,13 @@ spec:
                       maxLength: 43
                       type: string
                     gw:
-                      description: Gw is the address of the router, such as 10.6.0.2.
+                      description: |-
+                        Gw is the address of the router, such as 10.6.0.2.
+                        Leave it out in a pool with perNode.
                       maxLength: 39
                       type: string
                   required:
                   - dst
-                  - gw
                   type: object
                 maxItems: 256
                 type: array
@@ -534,8 +568,8 @@ spec:
                 > 0)'
             - fieldPath: .routes
               message: the gw of each route must be an address in subnet
-              rule: '!has(self.routes) || !isCIDR(self.subnet) || self.routes.all(r,
-                isIP(r.gw) && cidr(self.subnet).containsIP(r.gw))'
+              rule: '!has(self.routes) || has(self.perNode) || !isCIDR(self.subnet)
+                || self.routes.all(r, has(r.gw) && isIP(r.gw) && cidr(self.subnet).containsIP(r.gw))'
             - fieldPath: .routes
               message: 'two routes have the same dst: keep one'
               rule: '!has(self.routes) || self.routes.all(r, self.routes.exists_one(q,
@@ -570,6 +604,22 @@ spec:
                 ''NotIn''] ? has(e.values) && e.values.size() > 0 : e.operator in
                 [''Exists'', ''DoesNotExist''] && (!has(e.values) || e.values.size()
                 == 0))'
+            - fieldPath: .perNode
+              message: 'perNode cuts the whole subnet: leave ips and gateway out,
+                and use excludeIPs and perNode.gatewayIndex'
+              rule: '!has(self.perNode) || (!has(self.ips) || self.ips.size() == 0)
+                && (!has(self.gateway) || self.gateway.size() == 0)'
+            - fieldPath: .routes
+              message: 'with perNode, a route goes through the gateway of the node''s
+                part: set perNode.gatewayIndex, and leave gw out'
+              rule: '!has(self.perNode) || !has(self.routes) || self.routes.all(r,
+                has(self.perNode.gatewayIndex) && (!has(r.gw) || r.gw.size() == 0))'
+            - fieldPath: .perNode
+              message: 'perNode and the first address of its subnet cannot be changed,
+                because pods and switches go by them: create another pool'
+              rule: 'has(self.perNode) ? has(oldSelf.perNode) && self.perNode == oldSelf.perNode
+                && self.subnet.split(''/'')[0] == oldSelf.subnet.split(''/'')[0] :
+                !has(oldSelf.perNode)'
           status:
             description: |-
               Status shows the use of the pool. It is informational and eventually

@@ -22,7 +22,7 @@ rules:
   - apiGroups: [""]
     resources: [nodes]
     verbs: [get, list, watch]
-  # A new node loses the taint holdfast.dev/agent-not-ready.
+  # A new node loses the taint holdfast.dev/agent-not-ready, and gets its number for pools with spec.perNode.
   - apiGroups: [""]
     resources: [nodes]
     verbs: [patch]

@@ -86,12 +86,15 @@ type SpiderIPPool struct {
 // +kubebuilder:validation:XValidation:rule="!has(self.gateway) || !isIP(self.gateway) || self.gateway.contains(':') || !has(self.ips) || [[self.gateway.split('.')].map(o, int(o[0]) * 16777216 + int(o[1]) * 65536 + int(o[2]) * 256 + int(o[3]))[0]].all(g, !self.ips.exists(r, (isIP((r.contains('-') ? r.substring(0, r.indexOf('-')) : r)) && isIP((r.contains('-') ? r.substring(r.indexOf('-') + 1) : r)) && [(r.contains('-') ? r.substring(0, r.indexOf('-')) : r).split('.')].map(o, int(o[0]) * 16777216 + int(o[1]) * 65536 + int(o[2]) * 256 + int(o[3]))[0] <= g && g <= [(r.contains('-') ? r.substring(r.indexOf('-') + 1) : r).split('.')].map(o, int(o[0]) * 16777216 + int(o[1]) * 65536 + int(o[2]) * 256 + int(o[3]))[0])) || (has(self.excludeIPs) && self.excludeIPs.exists(r, (isIP((r.contains('-') ? r.substring(0, r.indexOf('-')) : r)) && isIP((r.contains('-') ? r.substring(r.indexOf('-') + 1) : r)) && [(r.contains('-') ? r.substring(0, r.indexOf('-')) : r).split('.')].map(o, int(o[0]) * 16777216 + int(o[1]) * 65536 + int(o[2]) * 256 + int(o[3]))[0] <= g && g <= [(r.contains('-') ? r.substring(r.indexOf('-') + 1) : r).split('.')].map(o, int(o[0]) * 16777216 + int(o[1]) * 65536 + int(o[2]) * 256 + int(o[3]))[0]))))",fieldPath=".gateway",message="gateway is among ips, so that a pod could get the router's address: take it out of ips or put it into excludeIPs"
 // +kubebuilder:validation:XValidation:rule="!has(self.routes) || !isCIDR(self.subnet) || self.routes.all(r, isCIDR(r.dst) && cidr(r.dst).ip().family() == cidr(self.subnet).ip().family())",fieldPath=".routes",message="the dst of each route must be a network of the IP version of subnet, like 10.7.0.0/16"
 // +kubebuilder:validation:XValidation:rule="!has(self.routes) || self.routes.all(r, !isCIDR(r.dst) || cidr(r.dst).prefixLength() > 0)",fieldPath=".routes",message="the default route is not written as a route: set gateway"
-// +kubebuilder:validation:XValidation:rule="!has(self.routes) || !isCIDR(self.subnet) || self.routes.all(r, isIP(r.gw) && cidr(self.subnet).containsIP(r.gw))",fieldPath=".routes",message="the gw of each route must be an address in subnet"
+// +kubebuilder:validation:XValidation:rule="!has(self.routes) || has(self.perNode) || !isCIDR(self.subnet) || self.routes.all(r, has(r.gw) && isIP(r.gw) && cidr(self.subnet).containsIP(r.gw))",fieldPath=".routes",message="the gw of each route must be an address in subnet"
 // +kubebuilder:validation:XValidation:rule="!has(self.routes) || self.routes.all(r, self.routes.exists_one(q, q.dst == r.dst))",fieldPath=".routes",message="two routes have the same dst: keep one"
 // +kubebuilder:validation:XValidation:rule="!has(self.podAffinity) || (has(self.podAffinity.matchLabels) && self.podAffinity.matchLabels.size() > 0) || (has(self.podAffinity.matchExpressions) && self.podAffinity.matchExpressions.size() > 0)",fieldPath=".podAffinity",message="podAffinity selects nothing: give it a matchLabels or a matchExpressions, or leave it out for all pods"
 // +kubebuilder:validation:XValidation:rule="!has(self.podAffinity) || !has(self.podAffinity.matchExpressions) || self.podAffinity.matchExpressions.all(e, e.operator in ['In', 'NotIn'] ? has(e.values) && e.values.size() > 0 : e.operator in ['Exists', 'DoesNotExist'] && (!has(e.values) || e.values.size() == 0))",fieldPath=".podAffinity.matchExpressions",message="the operator of each of matchExpressions must be In or NotIn with values, or Exists or DoesNotExist without"
 // +kubebuilder:validation:XValidation:rule="!has(self.namespaceAffinity) || !has(self.namespaceAffinity.matchExpressions) || self.namespaceAffinity.matchExpressions.all(e, e.operator in ['In', 'NotIn'] ? has(e.values) && e.values.size() > 0 : e.operator in ['Exists', 'DoesNotExist'] && (!has(e.values) || e.values.size() == 0))",fieldPath=".namespaceAffinity.matchExpressions",message="the operator of each of matchExpressions must be In or NotIn with values, or Exists or DoesNotExist without"
 // +kubebuilder:validation:XValidation:rule="!has(self.nodeAffinity) || !has(self.nodeAffinity.matchExpressions) || self.nodeAffinity.matchExpressions.all(e, e.operator in ['In', 'NotIn'] ? has(e.values) && e.values.size() > 0 : e.operator in ['Exists', 'DoesNotExist'] && (!has(e.values) || e.values.size() == 0))",fieldPath=".nodeAffinity.matchExpressions",message="the operator of each of matchExpressions must be In or NotIn with values, or Exists or DoesNotExist without"
+// +kubebuilder:validation:XValidation:rule="!has(self.perNode) || (!has(self.ips) || self.ips.size() == 0) && (!has(self.gateway) || self.gateway.size() == 0)",fieldPath=".perNode",message="perNode cuts the whole subnet: leave ips and gateway out, and use excludeIPs and perNode.gatewayIndex"
+// +kubebuilder:validation:XValidation:rule="!has(self.perNode) || !has(self.routes) || self.routes.all(r, has(self.perNode.gatewayIndex) && (!has(r.gw) || r.gw.size() == 0))",fieldPath=".routes",message="with perNode, a route goes through the gateway of the node's part: set perNode.gatewayIndex, and leave gw out"
+// +kubebuilder:validation:XValidation:rule="has(self.perNode) ? has(oldSelf.perNode) && self.perNode == oldSelf.perNode && self.subnet.split('/')[0] == oldSelf.subnet.split('/')[0] : !has(oldSelf.perNode)",fieldPath=".perNode",message="perNode and the first address of its subnet cannot be changed, because pods and switches go by them: create another pool"
 type IPPoolSpec struct {
 	// IPVersion is the IP version of the pool, 4 or 6. It is set from subnet if
 	// it is missing.
@@ -128,6 +131,12 @@ type IPPoolSpec struct {
 	// +optional
 	// +kubebuilder:validation:MaxLength=39
 	Gateway string `json:"gateway,omitempty"`
+
+	// PerNode cuts the whole subnet into one part for each node, in place of ips
+	// and gateway. The label holdfast.dev/node-number of a Node says which part
+	// it has. It cannot be changed.
+	// +optional
+	PerNode *PerNode `json:"perNode,omitempty"`
 
 	// Routes are additional routes of the pods' interfaces, besides the default
 	// route through gateway.
@@ -206,7 +215,8 @@ type Route struct {
 	// +kubebuilder:validation:MaxLength=43
 	Dst string `json:"dst"`
 	// Gw is the address of the router, such as 10.6.0.2.
-	// +required
+	// Leave it out in a pool with perNode.
+	// +optional
 	// +kubebuilder:validation:MaxLength=39
 	Gw string `json:"gw"`
 }

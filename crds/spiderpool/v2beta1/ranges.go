@@ -36,6 +36,8 @@ func (s *IPPoolSpec) Family() int64 {
 // that no pod can have ([IPPoolSpec.Unusable]). The result includes reserved
 // addresses. If any item is invalid, Addresses returns only an error: without
 // that item, a pod could get an address that the administrator has excluded.
+// With spec.perNode the result is the subnet without spec.excludeIPs, and
+// [PerNode.Offers] tells the gateways of the parts from the addresses for pods.
 func (s *IPPoolSpec) Addresses() (*netipx.IPSet, error) {
 	all, err := s.listed()
 	if err != nil {
@@ -49,13 +51,13 @@ func (s *IPPoolSpec) Addresses() (*netipx.IPSet, error) {
 	return b.IPSet()
 }
 
-// Has reports whether an address is among [IPPoolSpec.Addresses].
+// Has reports whether an address is one for pods among [IPPoolSpec.Addresses].
 func (s *IPPoolSpec) Has(addr netip.Addr) bool {
 	if subnet, err := s.Prefix(); err != nil || !subnet.Contains(addr) {
 		return false
 	}
 	addrs, err := s.Addresses()
-	return err == nil && addrs.Contains(addr)
+	return err == nil && addrs.Contains(addr) && s.PerNode.Offers(addr)
 }
 
 // Unusable is an address that no machine of a subnet can have.
@@ -73,7 +75,7 @@ type Unusable struct {
 // subnet with one or two addresses has none of these (RFC 3021, RFC 6164).
 func (s *IPPoolSpec) Unusable() []Unusable {
 	subnet, err := s.Prefix()
-	if err != nil || subnet.Bits() >= subnet.Addr().BitLen()-1 {
+	if err != nil || s.PerNode != nil || subnet.Bits() >= subnet.Addr().BitLen()-1 {
 		return nil
 	}
 	listed, err := s.listed()
@@ -100,6 +102,12 @@ func (s *IPPoolSpec) listed() (*netipx.IPSet, error) {
 	}
 	var b netipx.IPSetBuilder
 	b.AddSet(ips)
+	if s.PerNode != nil {
+		if err := s.validParts(subnet); err != nil {
+			return nil, err
+		}
+		b.AddPrefix(subnet)
+	}
 	b.RemoveSet(excluded)
 	return b.IPSet()
 }

@@ -91,7 +91,7 @@ func newRoot(version string, streams genericiooptions.IOStreams) *cobra.Command 
 		return fmt.Errorf("%w: see %s --help", err, cmd.CommandPath())
 	})
 	s.addFlags(root)
-	root.AddCommand(s.show(), s.free(), s.why(), s.check(), s.release(), s.reportCommand(version))
+	root.AddCommand(s.show(), s.free(), s.parts(), s.why(), s.check(), s.release(), s.reportCommand(version))
 	return root
 }
 

@@ -11,6 +11,7 @@ import (
 
 	"go4.org/netipx"
 
+	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/claims"
 	"github.com/holdfast-ipam/holdfast/internal/identity"
 	"github.com/holdfast-ipam/holdfast/internal/ipamclaim"
@@ -65,6 +66,8 @@ type Address struct {
 type Pool struct {
 	Name      string
 	Addresses *netipx.IPSet
+	// Parts leaves some of them out in a pool with spec.perNode.
+	Parts *v2beta1.PerNode
 }
 
 // Entry is an entry of a node's journal, as its agent tells it.
@@ -134,7 +137,7 @@ func (v *view) of(addr netip.Addr) Address {
 
 func names(pools []Pool, addr netip.Addr) (having []string) {
 	for _, p := range pools {
-		if p.Addresses.Contains(addr) {
+		if p.Addresses.Contains(addr) && p.Parts.Offers(addr) {
 			having = append(having, p.Name)
 		}
 	}

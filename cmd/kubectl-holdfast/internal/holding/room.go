@@ -40,8 +40,8 @@ func (r *Records) Room(pool Pool, count int) Room {
 		counts[u]++
 	}
 	free := r.unreserved(pool.Addresses)
-	reserved := v2beta1.Count(pool.Addresses) - v2beta1.Count(free)
-	left := v2beta1.Count(free)
+	reserved := pool.Parts.Count(pool.Addresses) - pool.Parts.Count(free)
+	left := pool.Parts.Count(free)
 	used := map[netip.Addr]bool{}
 	for _, addr := range taken {
 		used[addr] = true
@@ -53,7 +53,7 @@ func (r *Records) Room(pool Pool, count int) Room {
 	}
 	counts[Use{State: Reserved}] += reserved
 	counts[Use{State: Free}] = left
-	room := Room{Pool: pool.Name, Free: first(free, used, count)}
+	room := Room{Pool: pool.Name, Free: first(free, pool.Parts, used, count)}
 	order := []State{Free, Held, Assigned, Starting, Kept, Resting, Outside, OfNode, Reserved, Unknown}
 	for u, n := range counts {
 		if u.Count = n; n > 0 || u.State == Free {
@@ -70,7 +70,7 @@ func (r *Records) Room(pool Pool, count int) Room {
 func (r *Records) Free(pool Pool) int64 {
 	free := r.unreserved(pool.Addresses)
 	taken := r.Taken(free)
-	return v2beta1.Count(free) - int64(len(taken))
+	return pool.Parts.Count(free) - int64(len(taken))
 }
 
 // Offering returns the names of the pools that offer an address.
@@ -104,11 +104,11 @@ func (r *Records) unreserved(set *netipx.IPSet) *netipx.IPSet {
 }
 
 // first returns the first addresses of a set that are not used.
-func first(set *netipx.IPSet, used map[netip.Addr]bool, count int) []netip.Addr {
+func first(set *netipx.IPSet, parts *v2beta1.PerNode, used map[netip.Addr]bool, count int) []netip.Addr {
 	free := []netip.Addr{}
 	for _, r := range set.Ranges() {
 		for addr := r.From(); addr.IsValid() && !r.To().Less(addr) && len(free) < count; addr = addr.Next() {
-			if !used[addr] {
+			if !used[addr] && parts.Offers(addr) {
 				free = append(free, addr)
 			}
 		}

@@ -98,7 +98,7 @@ func (l *loader) pools(ctx context.Context) error {
 		f.Pools, l.stored = []holding.Pool{}, pools.Items
 		for i := range pools.Items {
 			if set, err := pools.Items[i].Spec.Addresses(); err == nil { // no pod gets an address of an invalid pool
-				f.Pools = append(f.Pools, holding.Pool{Name: pools.Items[i].Name, Addresses: set})
+				f.Pools = append(f.Pools, holding.Pool{Name: pools.Items[i].Name, Addresses: set, Parts: pools.Items[i].Spec.PerNode})
 			}
 		}
 		for i := range reserved.Items {

@@ -234,7 +234,7 @@ func (r *Reader) Pool(ctx context.Context, name string, journals bool) (*Found, 
 	if err != nil {
 		return nil, holding.Pool{}, r.explain("pool "+name, err)
 	}
-	pool := holding.Pool{Name: name}
+	pool := holding.Pool{Name: name, Parts: stored.Spec.PerNode}
 	if pool.Addresses, err = stored.Spec.Addresses(); err != nil {
 		return nil, pool, fmt.Errorf("no pod gets an address of pool %s: %w", name, err)
 	}

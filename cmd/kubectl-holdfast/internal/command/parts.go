@@ -1,0 +1,57 @@
+package command
+
+import (
+	"fmt"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/reader"
+)
+
+// maxParts is twenty times the nodes of the largest cluster.
+const maxParts = 100_000
+
+func (s *session) parts() *cobra.Command {
+	count := 0
+	cmd := &cobra.Command{
+		Use:   "parts [POOL...]",
+		Short: "Show the subnet and gateway of each node in pools with spec.perNode",
+		Example: `  # The parts of the nodes that exist
+  kubectl holdfast parts rail-1
+  # The table for the switches of 1000 nodes, on all rails
+  kubectl holdfast parts --count 1000 -o json`,
+		ValidArgsFunction: s.only("pool"),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if count < 0 || count > maxParts {
+				return fmt.Errorf("--count is %d: type a number of nodes up to %d", count, maxParts)
+			}
+			r, err := s.reader()
+			if err != nil {
+				return err
+			}
+			parts, faults, err := r.Parts(cmd.Context(), args, count)
+			if err != nil {
+				return err
+			}
+			defer notes(s.ErrOut, faults)
+			return s.print(partsTable(parts))
+		},
+	}
+	s.addOutput(cmd)
+	cmd.Flags().IntVar(&count, "count", count, "also show the first so many parts, whether a node has them or not")
+	return cmd
+}
+
+func partsTable(parts []reader.Part) answer {
+	a := answer{
+		kind: "Parts", fields: map[string]any{"parts": parts},
+		columns: []column{{name: "POOL"}, {name: "NUMBER"}, {name: "NODE"}, {name: "SUBNET"}, {name: "GATEWAY"}, {name: "ADDRESSES"}},
+	}
+	for _, p := range parts {
+		a.names = append(a.names, p.Subnet)
+		a.rows = append(a.rows, []string{p.Pool, strconv.Itoa(p.Number), orNone(p.Node), p.Subnet, orNone(p.Gateway), orNone(strings.Join(p.Addresses, ","))})
+	}
+	return a
+}

@@ -1,0 +1,83 @@
+package reader
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/holdfast-ipam/holdfast/agent/selection"
+	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+)
+
+// Part is the part of a pool that the node with a number has.
+type Part struct {
+	Pool      string   `json:"pool"`
+	Number    int      `json:"number"`
+	Node      string   `json:"node,omitempty"`
+	Subnet    string   `json:"subnet"`
+	Gateway   string   `json:"gateway,omitempty"`
+	Addresses []string `json:"addresses"`
+}
+
+// Parts returns the first count parts of the named pools, or of all with spec.perNode, and the parts that nodes
+// have. faults names the nodes that have none, or share one.
+func (r *Reader) Parts(ctx context.Context, names []string, count int) (parts []Part, faults []string, err error) {
+	pools, err := r.kinds.IPPools().List(ctx, metav1.ListOptions{})
+	if err != nil {
+		return nil, nil, r.explain("SpiderIPPools", err)
+	}
+	cut := slices.DeleteFunc(pools.Items, func(p v2beta1.SpiderIPPool) bool {
+		return p.Spec.PerNode == nil || len(names) > 0 && !slices.Contains(names, p.Name)
+	})
+	for _, name := range names {
+		if !slices.ContainsFunc(cut, func(p v2beta1.SpiderIPPool) bool { return p.Name == name }) {
+			return nil, nil, &NotFoundError{"pool " + name + " with spec.perNode"}
+		}
+	}
+	if len(cut) == 0 {
+		return nil, nil, errors.New("no pool has spec.perNode")
+	}
+	nodes, err := r.kube.Nodes().List(ctx, metav1.ListOptions{})
+	if err != nil {
+		nodes, faults = &corev1.NodeList{}, []string{r.explain("nodes", err).Error()}
+	}
+	for i := range cut {
+		its, wrong := partsOf(&cut[i], nodes.Items, count)
+		parts, faults = append(parts, its...), append(faults, wrong...)
+	}
+	return parts, faults, nil
+}
+
+func partsOf(pool *v2beta1.SpiderIPPool, nodes []corev1.Node, count int) (parts []Part, faults []string) {
+	byNumber := map[int][]string{}
+	for number := range min(count, pool.Spec.Parts()) {
+		byNumber[number] = nil
+	}
+	if count > pool.Spec.Parts() {
+		faults = append(faults, fmt.Sprintf("pool %s has only %d parts", pool.Name, pool.Spec.Parts()))
+	}
+	for _, node := range nodes {
+		if number, ok := v2beta1.NodeNumber(node.Labels); ok && selection.IsForNode(pool, &node) {
+			byNumber[number] = append(byNumber[number], node.Name)
+		}
+	}
+	for _, number := range slices.Sorted(maps.Keys(byNumber)) {
+		node := strings.Join(byNumber[number], ",")
+		part, err := pool.Spec.Part(number)
+		if err != nil {
+			faults = append(faults, fmt.Sprintf("pool %s has no part for node %s: %v", pool.Name, node, err))
+			continue
+		}
+		if len(byNumber[number]) > 1 {
+			faults = append(faults, fmt.Sprintf("nodes %s share a part of pool %s: give each its own %s", node, pool.Name, v2beta1.LabelNodeNumber))
+		}
+		parts = append(parts, Part{pool.Name, number, node, part.Subnet, part.Gateway, part.IPs})
+	}
+	return parts, faults
+}
