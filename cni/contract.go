@@ -119,6 +119,8 @@ type AddResult struct {
 	// Machine is set if a virtual machine takes the interface over, so that the pod
 	// itself need not send on it.
 	Machine bool `json:"machine,omitempty"`
+	// SameSubnet are the pod's other interfaces in the IPv4 subnet of this one.
+	SameSubnet []string `json:"sameSubnet,omitempty"`
 }
 
 // Address is one address with its pool.

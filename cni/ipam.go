@@ -75,6 +75,9 @@ func allocate(ctx context.Context, args *skel.CmdArgs) (*AddResult, error) {
 		Master:           master,
 		Chosen:           chosen,
 	}, conf.lowerLink, args.Netns)
+	if err == nil && len(answer.SameSubnet) > 0 {
+		err = separate(args.Netns, append(answer.SameSubnet, args.IfName))
+	}
 	return answer, Printable(err, "")
 }
 

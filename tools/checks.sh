@@ -203,6 +203,8 @@ check_chart() {
   expect 'networks that act on the nodes' 'pluginNamespaces: "kube-system,net"' 1 --set 'multus.pluginNamespaces={kube-system,net}'
   expect 'networks for their own namespace' 'sharedNamespaces: "net"|--namespace-isolation=true|--global-namespaces=net' 3 --set 'multus.sharedNamespaces={net}'
   expect 'the same with a network of an own name' '"namespaceIsolation": true|"globalNamespaces": "net"' 2 --set 'multus.sharedNamespaces={net},multus.multusCNI.defaultCniCRName=underlay'
+  expect 'nothing of DRANET' 'dranet' 0 --set dranet=null
+  expect 'a socket for DRANET' 'path: "/run/holdfast"|value: "/run/dranet/dranet.sock"' 2 --set dranet.enabled=true
   expect 'a webhook' '--webhook-address=:5722' 1
   expect 'a webhook that can fail' '^    failurePolicy: Ignore' 7
   expect 'an upgrade leaves the certificate alone' 'caBundle:|tls.crt' 0

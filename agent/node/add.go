@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/agent/selection"
 	"github.com/holdfast-ipam/holdfast/cni"
 	"github.com/holdfast-ipam/holdfast/internal/clock"
+	"github.com/holdfast-ipam/holdfast/internal/dranet"
 	"github.com/holdfast-ipam/holdfast/internal/era"
 	"github.com/holdfast-ipam/holdfast/internal/identity"
 	"github.com/holdfast-ipam/holdfast/lease"
@@ -71,6 +72,7 @@ func (a *Agent) add(ctx context.Context, q *cni.AddRequest) (*cni.AddResult, err
 		return nil, err
 	}
 	a.setDetection(pod, result)
+	result.SameSubnet = a.sameSubnet(entries[0].Owner, result.Addresses[0].Prefix)
 	result.Machine = pod == nil && entries[0].Kind == identity.KindMachine || pod != nil && selection.ForMachine(pod, q.Interface)
 	return result, nil
 }
@@ -145,7 +147,7 @@ func (a *Agent) selectionInput(ctx context.Context, pod *corev1.Pod, q *cni.AddR
 		DefaultIPv4: q.DefaultIPv4Pools, DefaultIPv6: q.DefaultIPv6Pools,
 		EnableIPv4: a.config.EnableIPv4, EnableIPv6: a.config.EnableIPv6,
 		ClusterNetwork: a.config.ClusterNetwork, InstallNamespace: a.options.Namespace,
-		Master: masterOf(q), Addresses: q.Chosen, IPAMClaim: claim,
+		Master: masterOf(q), Addresses: q.Chosen, IPAMClaim: claim, Profile: dranet.ProfileOf(q),
 	}, err
 }
 

@@ -49,6 +49,8 @@ type Options struct {
 	// NodeNetwork is the path of the unix socket of the container that changes the node's network;
 	// empty for none.
 	NodeNetwork string
+	// DRANET is the path of the unix socket on which DRANET asks for addresses; empty for none.
+	DRANET string
 }
 
 // Agent is the agent of one node: see the package comment.
@@ -206,7 +208,8 @@ func (a *Agent) work(ctx context.Context, disk lease.Disk, fresh bool, beside fu
 		return err
 	}
 	group, ctx := errgroup.WithContext(ctx)
-	group.Go(func() error { return a.serve(ctx, listener) })
+	group.Go(func() error { return a.serve(ctx, listener, a.socketHandler()) })
+	group.Go(func() error { return a.serveDRANET(ctx) })
 	group.Go(func() error { return a.Serve(ctx, a.ready) })
 	for _, informer := range a.informers() {
 		group.Go(func() error { informer.RunWithContext(ctx); return nil })
@@ -301,5 +304,6 @@ func (o *Options) Flags(f *pflag.FlagSet) {
 	f.StringVar(&o.Socket, "socket", cni.DefaultSocket, "`path` of the unix socket for the CNI plugins")
 	f.StringVar(&o.Journal, "journal", "/var/lib/holdfast/journal.db", "`path` of the journal, in a directory of the node that persists")
 	f.StringVar(&o.NetnsDir, "netns-dir", "/var/run/netns", "`path` of the runtime's directory of network namespaces, the same as on the node; empty for none")
+	f.StringVar(&o.DRANET, "dranet-socket", os.Getenv("HOLDFAST_DRANET_SOCKET"), "`path` of a unix socket for DRANET's --webhook-url, with the role node; empty for none [$HOLDFAST_DRANET_SOCKET]")
 	f.StringVar(&o.NodeNetwork, "node-network", os.Getenv("HOLDFAST_NODE_NETWORK"), "`path` of the unix socket of the container that changes the node's network; empty for none [$HOLDFAST_NODE_NETWORK]")
 }

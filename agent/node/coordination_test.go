@@ -232,7 +232,7 @@ func (c *coordinated) answersOnItsSocket(t *testing.T) {
 	}
 	ctx, end := context.WithCancel(t.Context())
 	ended := make(chan error, 1)
-	go func() { ended <- c.agent.serve(ctx, l) }()
+	go func() { ended <- c.agent.serve(ctx, l, c.agent.socketHandler()) }()
 	client := &cni.Client{Socket: socket}
 	got, err := client.Coordination(t.Context(), cni.CoordinationRequest{Attachment: cni.Attachment{ContainerID: "c", Interface: "eth0", Pod: c.own()}})
 	if diff := cmp.Diff(&cni.Coordination{Mode: "auto", DefaultRouteInterface: "net1", Interfaces: interfaces()}, got, exact); diff != "" || err != nil {

@@ -11,6 +11,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/agent/selection"
 	"github.com/holdfast-ipam/holdfast/cni"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/dranet"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
@@ -147,6 +148,19 @@ func (a *Agent) routesLeft(owner lease.Owner, routes []selection.Route) ([]selec
 		return e.Owner.PodUID == owner.PodUID && e.Owner.Interface != owner.Interface
 	})
 	return outside(others, routes), err
+}
+
+// sameSubnet returns the pod's other interfaces in the IPv4 subnet of a further one.
+func (a *Agent) sameSubnet(owner lease.Owner, subnet netip.Prefix) (others []string) {
+	if owner.Interface == cluster.FirstInterface || dranet.IsCard(owner.Interface) || !subnet.Addr().Is4() {
+		return nil
+	}
+	for _, e := range a.lessee.Entries() {
+		if e.Owner.PodUID == owner.PodUID && e.Owner != owner && e.Answered() && subnet.Contains(e.Addr) {
+			others = append(others, e.Owner.Interface)
+		}
+	}
+	return others
 }
 
 // details returns the details of the assigned addresses that match and that an ADD has asked

@@ -10,6 +10,7 @@
 //     and routes of an address; notices.go: events for the author of the pod
 //   - del.go: DEL, CHECK and GC; conflict.go: reports of IP conflicts; release.go: holdfast release
 //   - coordination.go: the settings of the coordinator plugin
+//   - dranet.go: ADD and DEL for the cards of DRANET, on a socket of its own
 //
 // Caches, each with what follows from its events. An agent watches its own pods, its own Node and the
 // blocks in which it has leases. It watches all objects of a kind that grows with the cluster only where

@@ -127,6 +127,13 @@ func (l *leaks) due(uid string, wait time.Duration) (r remains, due bool) {
 	return r, !l.now().Before(r.due)
 }
 
+// hasEnded reports whether a pod had finished when its object was deleted.
+func (l *leaks) hasEnded(uid string) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.left[uid].ended
+}
+
 // forget drops the record of a pod that exists.
 func (l *leaks) forget(uid string) {
 	l.mu.Lock()
@@ -203,6 +210,11 @@ func (a *Agent) findLeaks(ctx context.Context) error {
 // once. If it does not tell, they are after a wait.
 func (a *Agent) findLeak(ctx context.Context, pod *corev1.Pod, entries []lease.Entry, seen traces) error {
 	uid := entries[0].Owner.PodUID
+	if len(seen.left) == 0 {
+		if err := a.releaseCards(pod, entries); err != nil {
+			return err
+		}
+	}
 	if seen.over() {
 		return a.releaseGone(ctx, uid, entries[0], seen.gone)
 	}
@@ -224,11 +236,7 @@ func (a *Agent) releaseGone(ctx context.Context, uid string, e lease.Entry, sand
 	if err != nil || a.isHere(pod, uid) && !cluster.Finished(pod) {
 		return err
 	}
-	released, err := a.lessee.ReleaseGone(uid, sandboxes)
-	a.metrics.Release(metrics.ReleasedWithoutDel, released)
-	a.logLeaked(released)
-	a.released(released)
-	return err
+	return a.leaked(a.lessee.ReleaseGone(uid, sandboxes))
 }
 
 // isHere reports whether a pod that was read is the one with the UID, on this node.
@@ -327,7 +335,11 @@ func (a *Agent) kubeletReady(ctx context.Context) (bool, error) {
 
 // releasePod releases all addresses of a pod.
 func (a *Agent) releasePod(uid string) error {
-	released, err := a.lessee.ReleasePod(uid)
+	return a.leaked(a.lessee.ReleasePod(uid))
+}
+
+// leaked counts and logs addresses that were released without a DEL, and passes the error of the release on.
+func (a *Agent) leaked(released []lease.Entry, err error) error {
 	a.metrics.Release(metrics.ReleasedWithoutDel, released)
 	a.logLeaked(released)
 	a.released(released)

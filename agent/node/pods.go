@@ -47,7 +47,7 @@ func newPods(client *kube.Clients, node string) *pods {
 func slimPod(pod *corev1.Pod) {
 	spec := corev1.PodSpec{
 		NodeName: pod.Spec.NodeName, HostNetwork: pod.Spec.HostNetwork, RestartPolicy: pod.Spec.RestartPolicy,
-		TerminationGracePeriodSeconds: pod.Spec.TerminationGracePeriodSeconds,
+		TerminationGracePeriodSeconds: pod.Spec.TerminationGracePeriodSeconds, ResourceClaims: pod.Spec.ResourceClaims,
 	}
 	if cluster.Ended(pod) {
 		for _, c := range pod.Spec.Containers {

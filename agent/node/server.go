@@ -49,7 +49,7 @@ func listen(path string) (net.Listener, error) {
 }
 
 // serve answers requests on the listener until ctx ends, and finishes those under way.
-func (a *Agent) serve(ctx context.Context, l net.Listener) error {
+func (a *Agent) serve(ctx context.Context, l net.Listener, handler http.Handler) error {
 	// Requests end with the agent only if the next one begins at once.
 	requests, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()
@@ -59,7 +59,7 @@ func (a *Agent) serve(ctx context.Context, l net.Listener) error {
 		}
 	})()
 	server := &http.Server{
-		Handler: a.socketHandler(), ReadHeaderTimeout: daemon.DrainTimeout,
+		Handler: handler, ReadHeaderTimeout: daemon.DrainTimeout,
 		BaseContext: func(net.Listener) context.Context { return requests },
 	}
 	return daemon.RunServer(ctx, server, l)
@@ -88,22 +88,17 @@ func (a *Agent) socketHandler() http.Handler {
 // line with the outcome, and answers with the result, nothing, or a CNI error.
 func handle[Q, R any](mux *http.ServeMux, a *Agent, pattern string, serve func(context.Context, *Q) (*R, error)) {
 	mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) {
-		begin := a.Now()
 		var q Q
 		body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxRequest))
 		if err == nil {
 			err = json.Unmarshal(body, &q)
 		}
-		if err != nil {
-			err = &cni.Error{Code: uint(cnitypes.ErrDecodingFailure), Message: "the agent cannot read the request", Details: err.Error()}
-		}
-		var result *R
-		if err == nil {
-			result, err = serve(metrics.WithCause(r.Context(), filepath.Base(r.URL.Path)), &q)
-		}
-		took := a.Now().Sub(begin)
-		a.metrics.Observe(r.URL.Path, err, took)
-		a.logRequest(r.Context(), r.URL.Path, &q, result, err, took)
+		result, err := observed(r.Context(), a, r.URL.Path, &q, func(ctx context.Context, q *Q) (*R, error) {
+			if err != nil {
+				return nil, &cni.Error{Code: uint(cnitypes.ErrDecodingFailure), Message: "the agent cannot read the request", Details: err.Error()}
+			}
+			return serve(ctx, q)
+		})
 		switch {
 		case err != nil:
 			e := cniError(err)
@@ -114,6 +109,16 @@ func handle[Q, R any](mux *http.ServeMux, a *Agent, pattern string, serve func(c
 			a.reply(w, http.StatusOK, result)
 		}
 	})
+}
+
+// observed serves a request of the verb at a path, and counts and logs it.
+func observed[Q, R any](ctx context.Context, a *Agent, path string, q *Q, serve func(context.Context, *Q) (*R, error)) (*R, error) {
+	begin := a.Now()
+	result, err := serve(metrics.WithCause(ctx, filepath.Base(path)), q)
+	took := a.Now().Sub(begin)
+	a.metrics.Observe(path, err, took)
+	a.logRequest(ctx, path, q, result, err, took)
+	return result, err
 }
 
 // logRequest writes the one line of a request.

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/holdfast-ipam/holdfast/internal/dranet"
 )
 
 // CheckNetwork returns an [*InputError] if the pod names a Multus network of another namespace for
@@ -15,7 +17,7 @@ func (in *Input) CheckNetwork(shared string) error {
 	if in.Interface == firstInterface {
 		key = defaultNetworkAnnotation
 	}
-	if shared == "" || in.Pod.Annotations[key] == "" { // without the annotation, it is the cluster's network
+	if shared == "" || dranet.IsCard(in.Interface) || in.Pod.Annotations[key] == "" { // without the annotation, it is the cluster's network
 		return nil
 	}
 	network, err := in.networkOf()

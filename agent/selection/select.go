@@ -11,6 +11,8 @@
 //  4. the network's configuration, default_ipv4_ippool, default_ipv6_ippool
 //  5. the pools themselves, those with spec.default
 //
+// A card of DRANET has its pools in the profile of its claim, and these places do not apply.
+//
 // An address that is chosen by itself (chosen.go) decides about its pool: one that the pod names,
 // or any other that the pod may use.
 //
@@ -57,6 +59,8 @@ type Input struct {
 	Addresses []netip.Addr
 	// IPAMClaim is the zero value if the interface has none.
 	IPAMClaim IPAMClaim
+	// Profile has the pools of a card of DRANET, of both IP versions.
+	Profile []string
 	// DefaultIPv4 and DefaultIPv6 are the pools that the network's configuration names.
 	DefaultIPv4, DefaultIPv6 []string
 	// EnableIPv4 and EnableIPv6 enable an IP version in the cluster. Pools that are named for a
@@ -138,7 +142,7 @@ type names struct {
 
 // named returns the pools of the first of the five places that names any.
 func (in *Input) named() (names, error) {
-	for _, ask := range []func() (names, error){in.podList, in.podAnnotation, in.namespaceAnnotations, in.network, in.defaults} {
+	for _, ask := range []func() (names, error){in.profile, in.podList, in.podAnnotation, in.namespaceAnnotations, in.network, in.defaults} {
 		said, err := ask()
 		if err != nil {
 			return names{}, err
@@ -148,6 +152,21 @@ func (in *Input) named() (names, error) {
 		}
 	}
 	return names{}, ErrNoRule
+}
+
+// profile returns the pools of a card. A name without a pool counts for both IP versions, and is refused later.
+func (in *Input) profile() (names, error) {
+	said := names{from: "the profile in the ResourceClaim", byPod: true}
+	for _, name := range in.Profile {
+		pool, ok := in.Pools.Get(name)
+		if !ok || pool.Spec.Family() != 6 {
+			said.ipv4 = append(said.ipv4, name)
+		}
+		if !ok || pool.Spec.Family() == 6 {
+			said.ipv6 = append(said.ipv6, name)
+		}
+	}
+	return said, nil
 }
 
 // network returns the pools that the network's configuration names.

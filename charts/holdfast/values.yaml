@@ -406,6 +406,13 @@ grafanaDashboard:
   labels: {}
   annotations: {}
 
+# Addresses for the cards that DRANET gives to pods.
+dranet:
+  # Agents answer DRANET on a socket of their nodes.
+  enabled: false
+  # DRANET mounts its directory, and has unix:// and this path as --webhook-url.
+  socketHostPath: /run/holdfast/dranet.sock
+
 # Default pools to create. They remain when the release is uninstalled, because
 # pods still use their addresses.
 clusterDefaultPool:

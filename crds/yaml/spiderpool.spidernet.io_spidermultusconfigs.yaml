@@ -686,6 +686,12 @@ spec:
                 required:
                 - bridge
                 type: object
+              singlePlugin:
+                description: |-
+                  SinglePlugin renders the main plugin alone and not as a list, for drivers
+                  that take no list, such as dra-driver-sriov. There is no coordinator then.
+                  It is ignored for the type custom.
+                type: boolean
               sriov:
                 description: SRIOV is a network of SR-IOV virtual functions.
                 properties:

@@ -29,7 +29,7 @@ func reportAssignment(n *Node, ns *Namespace, a InterfaceAddress, report reporte
 		report("%s has %s on %s, and the journal of %s has no entry for it", ns.key(), addr, a.Interface, n.Name)
 	case e.State != lease.Assigned:
 		report("%s has %s on %s, and the journal of %s says it is %s", ns.key(), addr, a.Interface, n.Name, e.State)
-	case e.Owner.PodUID != ns.PodUID || e.Owner.Interface != a.Interface || e.Container != ns.Sandbox && !ns.Told:
+	case e.Owner.PodUID != ns.PodUID || e.Owner.Interface != a.Interface || e.Container != ns.Sandbox && !ns.Told && !isCard(e):
 		report("%s has %s on %s (pod %s, sandbox %s), and the journal of %s says it is assigned to %s/%s %s (pod %s, sandbox %s)",
 			ns.key(), addr, a.Interface, ns.PodUID, ns.Sandbox, n.Name, e.Namespace, e.PodName(), e.Owner.Interface, e.Owner.PodUID, e.Container)
 	}
@@ -54,7 +54,7 @@ func (n *Node) has(e *lease.Entry) bool {
 			return true // its status may not tell the address yet
 		}
 		for _, a := range ns.Addresses {
-			if a.Prefix.Addr() == e.Addr && a.Interface == e.Owner.Interface && ns.Sandbox == e.Container {
+			if a.Prefix.Addr() == e.Addr && (a.Interface == e.Owner.Interface && ns.Sandbox == e.Container || isCard(e) && ns.PodUID == e.Owner.PodUID) {
 				return true
 			}
 		}

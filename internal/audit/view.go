@@ -21,7 +21,8 @@ type view struct {
 	leased    map[netip.Addr]string // to a node UID
 	pins      map[netip.Addr]Pin
 	before    map[netip.Addr]Pin
-	running   map[string]bool // machines that have a pod
+	running   map[string]bool       // machines that have a pod
+	cards     map[netip.Addr]string // the interfaces that records have for them
 }
 
 func newView(s Snapshot) *view {
@@ -35,10 +36,16 @@ func newView(s Snapshot) *view {
 		leased:    map[netip.Addr]string{},
 		pins:      map[netip.Addr]Pin{},
 		before:    map[netip.Addr]Pin{},
+		cards:     map[netip.Addr]string{},
 		running:   map[string]bool{},
 	}
 	for i := range s.Nodes {
 		v.nodes[s.Nodes[i].UID] = &s.Nodes[i]
+		for e := range s.Nodes[i].assignments {
+			if isCard(e) {
+				v.cards[e.Addr] = e.Owner.Interface
+			}
+		}
 	}
 	for i := range s.Pods {
 		v.pods[s.Pods[i].key()] = &s.Pods[i]
@@ -106,8 +113,14 @@ func (v *view) assigned(n *Namespace) *Namespace {
 		_, before := v.before[a.Prefix.Addr()]
 		return before || n.Told && !v.ours(a.Prefix.Addr())
 	})
+	for i, a := range own.Addresses {
+		own.Addresses[i].Interface = cmp.Or(v.cards[a.Prefix.Addr()], a.Interface)
+	}
 	return &own
 }
+
+// isCard reports whether DRANET has asked for an address. It knows neither the sandbox nor the name of the link then.
+func isCard(e *lease.Entry) bool { return strings.HasPrefix(e.Owner.Interface, "dra:") }
 
 // ours reports whether a pool offers the address, or a node leases it.
 func (v *view) ours(addr netip.Addr) bool {

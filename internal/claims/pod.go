@@ -1,10 +1,13 @@
 package claims
 
 import (
+	"slices"
+
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/holdfast-ipam/holdfast/agent/cluster"
 	"github.com/holdfast-ipam/holdfast/agent/selection"
+	"github.com/holdfast-ipam/holdfast/internal/dranet"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
@@ -55,7 +58,19 @@ func Interfaces(p *corev1.Pod) []string {
 	for _, s := range cluster.NetworkStatus(p) { // the annotation may have changed since
 		interfaces = append(interfaces, s.Interface)
 	}
+	if len(p.Spec.ResourceClaims) > 0 {
+		interfaces = append(interfaces, dranet.CardPrefix)
+	}
 	return interfaces
+}
+
+// Lacks reports whether a pod with these [Interfaces] never asks for an interface. One with ResourceClaims may
+// have any card.
+func Lacks(interfaces []string, ifname string) bool {
+	if dranet.IsCard(ifname) {
+		ifname = dranet.CardPrefix
+	}
+	return len(interfaces) > 0 && !slices.Contains(interfaces, ifname)
 }
 
 // Claim returns the claim of the pod on an address, without any evidence.

@@ -17,6 +17,7 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/agent/selection"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/dranet"
 )
 
 // Cluster has the objects that the answer depends on besides the pod.
@@ -31,6 +32,14 @@ type Cluster struct {
 	Networks map[string]Network
 	// Free has the number of addresses that any node can lease, by pool.
 	Free map[string]int64
+	// Claims are by pod.
+	Claims map[*corev1.Pod]Claims
+}
+
+// Claims are the cards in the ResourceClaims of a pod, and its IPAMClaims by interface.
+type Claims struct {
+	Cards []dranet.Card
+	IPAM  map[string]selection.IPAMClaim
 }
 
 // Interface is the answer for one interface of a pod, on some nodes.
@@ -92,6 +101,11 @@ func (c *Cluster) Interfaces(pod *corev1.Pod) ([]Interface, error) {
 	if err != nil {
 		return nil, err
 	}
+	for _, card := range c.Claims[pod].Cards {
+		if card.Profile != "" {
+			names = append(names, card.Interface)
+		}
+	}
 	nodes := c.nodesOf(pod)
 	var all []Interface
 	for _, name := range names {
@@ -145,12 +159,17 @@ func (c *Cluster) on(pod *corev1.Pod, ifname string, node *corev1.Node) Interfac
 	in := selection.Input{
 		Pod: pod, Namespace: c.Namespaces[pod.Namespace], Node: node, Interface: ifname, Pools: c.Pools,
 		EnableIPv4: c.Settings.EnableIPv4, EnableIPv6: c.Settings.EnableIPv6,
-		ClusterNetwork: c.Settings.ClusterNetwork, InstallNamespace: c.Settings.InstallNamespace,
+		ClusterNetwork: c.Settings.ClusterNetwork, InstallNamespace: c.Settings.InstallNamespace, IPAMClaim: c.Claims[pod].IPAM[ifname],
 	}
 	if in.Namespace == nil {
 		in.Namespace = &metav1.PartialObjectMetadata{}
 	}
 	network := c.Networks[NetworkOf(pod, ifname, c.Settings.ClusterNetwork)]
+	for _, card := range c.Claims[pod].Cards {
+		if card.Interface == ifname {
+			in.Profile, network = dranet.Pools(card.Profile), Network{Name: dranet.Driver}
+		}
+	}
 	in.DefaultIPv4, in.DefaultIPv6 = network.IPv4, network.IPv6
 	answer := Interface{Namespace: pod.Namespace, Pod: pod.Name, Name: ifname, Network: network.Name}
 	if network.Missing {

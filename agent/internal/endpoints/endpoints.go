@@ -26,6 +26,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/agent/watch"
 	"github.com/holdfast-ipam/holdfast/internal/claims"
 	"github.com/holdfast-ipam/holdfast/internal/clock"
+	"github.com/holdfast-ipam/holdfast/internal/dranet"
 	"github.com/holdfast-ipam/holdfast/internal/identity"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
@@ -188,10 +189,15 @@ func (w *Writer) Write(ctx context.Context, key string) error {
 		}
 		return w.repair(ctx, namespace, name, pod)
 	}
-	if !entries[0].Sticky && w.StickyOnly {
+	if !entries[0].Sticky && w.omits(entries) {
 		return nil
 	}
 	return w.put(ctx, pod, entries)
+}
+
+// omits reports whether a pod without identity gets no endpoint. One with cards does: its status does not have them.
+func (w *Writer) omits(entries []lease.Entry) bool {
+	return w.StickyOnly && !slices.ContainsFunc(entries, func(e lease.Entry) bool { return dranet.IsCard(e.Owner.Interface) })
 }
 
 // isAdopted reports whether a pod with these entries got its addresses before it had an
@@ -370,7 +376,7 @@ func (w *Writer) desired(old lease.Endpoint, pod *corev1.Pod, entries []lease.En
 	}
 	interfaces := claims.Interfaces(pod)
 	for _, a := range old.Addresses {
-		if len(interfaces) > 0 && !slices.Contains(interfaces, a.Interface) {
+		if claims.Lacks(interfaces, a.Interface) {
 			continue
 		}
 		same := func(b lease.EndpointAddress) bool { return b.Interface == a.Interface && b.Addr.Is4() == a.Addr.Is4() }

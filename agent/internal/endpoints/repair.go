@@ -60,7 +60,7 @@ func (w *Writer) needsRepair(pod *corev1.Pod, entries []lease.Entry) bool {
 		return cluster.Ended(pod) && !e.Sticky
 	case len(entries) == 0:
 		return w.isUnrecorded(pod)
-	case !id.Sticky && w.StickyOnly:
+	case !id.Sticky && w.omits(entries):
 		return false
 	case !ok, w.isAdopted(pod, entries):
 		return true

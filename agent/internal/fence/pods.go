@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/agent/cluster"
 	"github.com/holdfast-ipam/holdfast/agent/selection"
 	"github.com/holdfast-ipam/holdfast/internal/claims"
+	"github.com/holdfast-ipam/holdfast/internal/dranet"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
@@ -36,6 +37,9 @@ func (f *Fencer) addHeld(ctx context.Context, pod *corev1.Pod, successor *corev1
 	if !cluster.MayHaveAddresses(pod) {
 		return nil
 	}
+	if err := f.addCards(ctx, pod, held); err != nil {
+		return err
+	}
 	if since, lost := cluster.WithoutSandbox(pod); lost && reportedBy(successor, since) {
 		return nil
 	}
@@ -50,6 +54,20 @@ func (f *Fencer) addHeld(ctx context.Context, pod *corev1.Pod, successor *corev1
 		return nil
 	}
 	return fmt.Errorf("pod %s/%s: %w", pod.Namespace, pod.Name, errUnknownAddresses)
+}
+
+// addCards adds the addresses of a pod's cards. DRANET keeps them for the pod's next sandbox, and does not ask again.
+func (f *Fencer) addCards(ctx context.Context, pod *corev1.Pod, held inUse) error {
+	if len(pod.Spec.ResourceClaims) == 0 {
+		return nil
+	}
+	e, err := f.Cluster.Endpoint(ctx, pod.Namespace, pod.Name)
+	for _, a := range e.Addresses {
+		if e.PodUID == string(pod.UID) && dranet.IsCard(a.Interface) {
+			held[a.Addr] = lease.Identity{}
+		}
+	}
+	return cluster.IgnoreNotFound(err)
 }
 
 // settled is how long a Node must have been ready until its kubelet has reported the state
@@ -82,7 +100,9 @@ func addKnown(pod *corev1.Pod, e *lease.Endpoint, held inUse) (interfaces int) {
 	if e.PodUID == string(pod.UID) {
 		names := map[string]bool{}
 		for _, c := range claims.OfEndpoint(e) {
-			names[c.By.Interface] = true
+			if !dranet.IsCard(c.By.Interface) {
+				names[c.By.Interface] = true
+			}
 			if _, known := held[c.Addr]; known {
 				continue
 			}

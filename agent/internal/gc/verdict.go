@@ -2,8 +2,8 @@ package gc
 
 import (
 	"net/netip"
-	"slices"
 
+	"github.com/holdfast-ipam/holdfast/internal/claims"
 	"github.com/holdfast-ipam/holdfast/internal/retention"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
@@ -89,7 +89,7 @@ func (s *ownerState) usesAnother(ifname string, addr netip.Addr) bool {
 // more. The agent of the pod has written the endpoint without it.
 func (s *ownerState) isWithout(ifname string, addr netip.Addr) bool {
 	return s.podUID != "" && s.endpoint != nil && s.endpoint.PodUID == s.podUID && !s.hasAddress(ifname, addr) &&
-		len(s.interfaces) > 0 && !slices.Contains(s.interfaces, ifname)
+		claims.Lacks(s.interfaces, ifname)
 }
 
 // leasedElsewhere reports whether another node than the pod's leases the address and

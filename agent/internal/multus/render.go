@@ -68,9 +68,26 @@ func Render(smc *v2beta1.SpiderMultusConfig) (Definition, error) {
 		}
 		d.Annotations[annotationResourceName] = resource
 	}
+	if smc.Spec.SinglePlugin {
+		d.Config, err = single(list, plugins)
+		return d, err
+	}
 	list.Plugins = plugins
 	d.Config, err = compact(list)
 	return d, err
+}
+
+// single returns the configuration of the only plugin, with the keys of the list's head.
+func single(head configList, plugins []any) (string, error) {
+	if len(plugins) > 1 {
+		return "", errors.New("spec.singlePlugin is set, and the network needs several plugins: a bridge, a bond, the vlanID of macvlan and ipvlan, the mtu and rdmaIsolation of sriov, and chainCNIJsonData each add one")
+	}
+	first, err := compact(head)
+	if err != nil {
+		return "", err
+	}
+	rest, err := compact(plugins[0])
+	return strings.TrimSuffix(first, "}") + "," + strings.TrimPrefix(rest, "{"), err
 }
 
 // head returns a configuration list without plugins, by the annotations. They are validated for a
@@ -149,7 +166,7 @@ type configList struct {
 	CNIVersion         string `json:"cniVersion"`
 	Name               string `json:"name"`
 	AllowPersistentIPs bool   `json:"allowPersistentIPs,omitempty"`
-	Plugins            []any  `json:"plugins"`
+	Plugins            []any  `json:"plugins,omitempty"`
 }
 
 func compact(v any) (string, error) {
@@ -181,7 +198,7 @@ func chain(spec *v2beta1.MultusConfigSpec) (plugins []any, resource string, err 
 		plugins = append(plugins, json.RawMessage(text))
 	}
 	// KubeVirt needs the routes of a bridge's interface in the main table, and the coordinator moves them.
-	if spec.Bridge == nil && (spec.EnableCoordinator == nil || *spec.EnableCoordinator) {
+	if spec.Bridge == nil && !spec.SinglePlugin && (spec.EnableCoordinator == nil || *spec.EnableCoordinator) {
 		plugins = append(plugins, coordinator(spec.Coordinator))
 	}
 	if spec.SRIOV != nil && spec.SRIOV.MTU > 0 {

@@ -4,6 +4,7 @@
 {{- /* `helm upgrade --reuse-values` passes values without it, and may pass an earlier image that does
 not have the command. */ -}}
 {{- $network := $agent.nodeNetwork | default dict -}}
+{{- $dranet := and (.Values.dranet).enabled ((.Values.dranet).socketHostPath | default "/run/holdfast/dranet.sock") -}}
 apiVersion: apps/v1
 kind: DaemonSet
 metadata:
@@ -125,6 +126,10 @@ spec:
             - name: HOLDFAST_NODE_NETWORK
               value: /run/holdfast/node-network.sock
             {{- end }}
+            {{- with $dranet }}
+            - name: HOLDFAST_DRANET_SOCKET
+              value: {{ print "/run/dranet/" (base .) | quote }}
+            {{- end }}
             - name: NODE_NAME
               valueFrom: {fieldRef: {fieldPath: spec.nodeName}}
             - name: POD_NAME
@@ -160,6 +165,10 @@ spec:
             {{- include "holdfast.tokenMount" . | nindent 12 }}
             - name: socket
               mountPath: {{ dir .Values.global.ipamUNIXSocketHostPath }}
+            {{- if $dranet }}
+            - name: dranet
+              mountPath: /run/dranet
+            {{- end }}
             - name: journal
               mountPath: /var/lib/holdfast
             # The agent looks only at the names in this directory. So the volume needs no mount
@@ -213,6 +222,12 @@ spec:
           hostPath:
             path: {{ dir .Values.global.ipamUNIXSocketHostPath }}
             type: DirectoryOrCreate
+        {{- with $dranet }}
+        - name: dranet
+          hostPath:
+            path: {{ dir . | quote }}
+            type: DirectoryOrCreate
+        {{- end }}
         - name: journal
           hostPath:
             path: {{ $agent.journalHostPath }}

@@ -101,6 +101,12 @@ type MultusConfigSpec struct {
 	// +kubebuilder:default=true
 	EnableCoordinator *bool `json:"enableCoordinator,omitempty"`
 
+	// SinglePlugin renders the main plugin alone and not as a list, for drivers
+	// that take no list, such as dra-driver-sriov. There is no coordinator then.
+	// It is ignored for the type custom.
+	// +optional
+	SinglePlugin bool `json:"singlePlugin,omitempty"`
+
 	// DisableIPAM leaves the network's interfaces without addresses. It is
 	// ignored for the type custom.
 	// +optional

@@ -26,7 +26,7 @@ func (r *Reader) GetPod(ctx context.Context, namespace, name string) (*corev1.Po
 // Why returns the objects that decide about the pools of pods, and the parts that are missing.
 func (r *Reader) Why(ctx context.Context, pods []*corev1.Pod) (*why.Cluster, []string, error) {
 	c := &why.Cluster{
-		Pools: why.Pools{}, Free: map[string]int64{},
+		Pools: why.Pools{}, Free: map[string]int64{}, Claims: map[*corev1.Pod]why.Claims{},
 		Namespaces: map[string]*metav1.PartialObjectMetadata{}, Networks: map[string]why.Network{},
 	}
 	l := newLoader(r)
@@ -48,6 +48,9 @@ func (r *Reader) Why(ctx context.Context, pods []*corev1.Pod) (*why.Cluster, []s
 	}
 	for _, pool := range l.found.Pools {
 		c.Free[pool.Name] = l.found.Free(pool)
+	}
+	for _, pod := range pods {
+		c.Claims[pod] = l.claimsOf(ctx, pod)
 	}
 	err = l.networks(ctx, c, pods)
 	return c, l.found.Hidden, err
