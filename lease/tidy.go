@@ -205,7 +205,19 @@ func (l *Lessee) settle(ctx context.Context, addr netip.Addr) error {
 	if e, ok = l.doubt(addr); !ok || e.Identity() != judged {
 		return nil
 	}
+	if e.State == Retained && e.Owner.PodUID != "" && l.isTakenOver(&e) {
+		l.changeEntry(&e, func() { l.drop(addr) })
+		return nil
+	}
 	return l.settleLocked(ctx, e)
+}
+
+// isTakenOver reports whether the watch has shown that another node leases the address of an identity. That needs
+// no read: the cached block is at least as new as this node's last write. An entry without a pod's UID may be that
+// of a take-over which is under way.
+func (l *Lessee) isTakenOver(e *Entry) bool {
+	b, ok := l.cached(BlockOf(e.Addr))
+	return ok && b.Leased().Has(Offset(e.Addr)) && l.isElsewhere(&b, e.Addr, e.Identity())
 }
 
 // settleLocked is settle for an entry whose identity the caller has locked.
