@@ -19,7 +19,7 @@ import (
 )
 
 // KubeVirt's virt-operator, virt-api and virt-controller run on the cluster. virt-handler needs a hypervisor,
-// so the scenario writes the status of machines in its name, and the program e2e/kubevirt/machine calls
+// so the scenario writes the status of machines, and the program e2e/kubevirt/machine calls
 // KubeVirt's network code and plays the guest. A policy adds the references of ipam-extensions to pods.
 const kubevirt = `
 apiVersion: kubevirt.io/v1
@@ -40,7 +40,9 @@ spec:
   reinvocationPolicy: Never
   matchConstraints:
     objectSelector: {matchLabels: {claims: "true"}}
-    resourceRules: [{apiGroups: [""], apiVersions: [v1], resources: [pods], operations: [CREATE]}]
+    resourceRules: [{apiGroups: [""], apiVersions: [v1], resources: [pods], operations: [CREATE, UPDATE]}]
+  matchConditions:
+    - {name: lacks, expression: "!object.metadata.annotations['k8s.v1.cni.cncf.io/networks'].contains('ipam-claim-reference')"}
   mutations:
     - patchType: JSONPatch
       jsonPatch:
@@ -83,7 +85,7 @@ func (s *scenario) installKubeVirt() {
 
 // offerMachines gives a node the label and the devices that virt-handler would.
 func (s *scenario) offerMachines(node string) {
-	s.shell(`kubectl label --overwrite node "$1" kubevirt.io/schedulable=true cpu-model.node.kubevirt.io/Westmere=true
+	s.shell(`kubectl label --overwrite node "$1" kubevirt.io/schedulable=true cpu-model.node.kubevirt.io/Westmere=true machine-type.node.kubevirt.io/q35=true
 		devices='{"devices.kubevirt.io/tun": "9", "devices.kubevirt.io/vhost-net": "9"}'
 		kubectl patch node "$1" --subresource status --patch "{\"status\": {\"capacity\": $devices, \"allocatable\": $devices}}"`, node)
 }
@@ -176,10 +178,10 @@ func (m *machine) tell(command string, pod *corev1.Pod) {
 	m.must(m.answers.Decode(&m.cards))
 }
 
-// report patches the machine's instance as virt-handler.
+// report patches the machine's instance as virt-handler would. virt-api takes a status only from KubeVirt's accounts.
 func (m *machine) report(patch string, args ...any) {
 	m.Helper()
-	m.must(m.kubectl("", "patch", "vmi", m.name, "--as", "system:serviceaccount:kubevirt:kubevirt-handler", "--type", "merge", "--patch", fmt.Sprintf(patch, args...)))
+	m.must(m.kubectl("", "patch", "vmi", m.name, "--as", "system:serviceaccount:kubevirt:kubevirt-controller", "--type", "merge", "--patch", fmt.Sprintf(patch, args...)))
 }
 
 // migrate moves the machine to the other node, or fails to. copying is called while both pods are set up.

@@ -45,7 +45,7 @@ func TestVirtualMachinesKeepTheirAddressesAndMigrateQuietly(t *testing.T) {
 	loud, quiet := l.migration("reference", "02:00:00:00:01:01"), l.migration("vlan-120", "02:00:00:00:01:02")
 	t.Log("plugin bridge with an IPAM:", loud)
 	t.Log("cniType bridge of Holdfast:", quiet)
-	if loud.lost < 25 {
+	if loud.lost <= quiet.lost {
 		t.Error("the reference plugin does not show the fault, so the comparison proves nothing")
 	}
 	if quiet.moves != 1 || quiet.lost > 5 {

@@ -69,8 +69,8 @@ func (o outage) String() string {
 // observe pings a machine while an event takes place, and for one second more.
 func (l lan) observe(addr netip.Addr, mac string, event func()) (o outage) {
 	l.Helper()
-	cmd := l.cluster.Command(l.ctx, "docker", "exec", "-i", l.container, "bash", "-mc",
-		`bridge fdb show br switch; bridge monitor fdb & ping -q -i 0.02 "$0" & read -r; ping -c 2 "$0" >/dev/null; kill -INT %1 %2; wait`, addr.String())
+	cmd := l.cluster.Command(l.ctx, "docker", "exec", "-i", l.container, "bash", "-c",
+		`bridge fdb show br switch; bridge monitor fdb & ping -q -i 0.02 "$0" & read -r; ping -c 2 "$0" >/dev/null; kill %1; kill -INT %2; wait`, addr.String())
 	var out bytes.Buffer
 	cmd.Stdout = &out
 	end, err := cmd.StdinPipe()

@@ -58,6 +58,20 @@ func TestLabelNamesTestsAndDiffNamesFiles(t *testing.T) {
 	}
 }
 
+func TestEveryBugCanBePlantedInThisTree(t *testing.T) {
+	root, err := filepath.Abs("..")
+	if err != nil {
+		t.Fatal(err)
+	}
+	mutants, err := readMutants(filepath.Join(root, "mutants"))
+	if err == nil {
+		err = applicable(t.Context(), root, mutants)
+	}
+	if err != nil {
+		t.Error(err)
+	}
+}
+
 func TestEveryLabelIsWhole(t *testing.T) {
 	mutants, err := readMutants(".")
 	if err != nil {

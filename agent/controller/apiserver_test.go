@@ -182,6 +182,7 @@ func TestControllers(t *testing.T) {
 		{"NewNodeLosesItsTaintOnceItsAgentIsReady", newNode},
 		{"NetworkIsRenderedOnceMultusIsThere", network},
 		{"PoolWithoutAddressesSaysHowManyPodsWait", usedOutPool},
+		{"NodesOfAPoolWithPartsGetTheLowestFreeNumbers", numberedNodes},
 		{"EmptyBlockGoes", emptyBlock},
 		{"NextAgentGoesOn", succession},
 	} {

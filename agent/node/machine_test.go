@@ -16,6 +16,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/agent/apitest"
 	"github.com/holdfast-ipam/holdfast/agent/controller"
 	"github.com/holdfast-ipam/holdfast/agent/internal/gc"
+	"github.com/holdfast-ipam/holdfast/cni"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/daemon"
 	"github.com/holdfast-ipam/holdfast/lease"
@@ -59,6 +60,7 @@ func TestVirtualMachines(t *testing.T) {
 		apitest.InstallKind(t, s.config, fmt.Appendf(nil, kubevirtKind, strings.ToLower(kind), kind))
 	}
 	t.Run("WantItWhileTheyOrTheirMakersStay", func(t *testing.T) { machineIsWanted(t, s) })
+	t.Run("LoseTheAddressOfANetworkThatIsTakenOut", func(t *testing.T) { machineLosesNetwork(t, s) })
 	t.Run("KeepTheirAddressUntilTheyAreDeleted", func(t *testing.T) { machineLives(t, s) })
 }
 
@@ -243,4 +245,27 @@ func machineLives(t *testing.T, s *realServer) {
 	for _, kind := range []string{instanceKind, machineKind} {
 		s.finalize(t, kind, "db")
 	}
+}
+
+func machineLosesNetwork(t *testing.T, s *realServer) {
+	s.node(t, "m0")
+	l := s.begin(t, "m0", leasetest.NewDisk(nil))
+	s.machine(t, machineKind, "shrinks")
+	const ranges = "10.30.1.1-10.30.1.9"
+	past := l.launch(t, "shrinks", "virt-launcher-shrinks-a")
+	at := l.sandbox(past)
+	at.Interface = "net1"
+	r := l.identify(newRequest(&cni.AddRequest{Attachment: at}), past)
+	r.Families = [][]lease.Pool{{detailed(t, ranges)}}
+	lost := apitest.Must[[]lease.Entry](t)(l.lessee.Acquire(t.Context(), r))[0].Addr
+	giveBack(t, l.Agent, past, at.ContainerID, "net1")
+	l.status(t, past, corev1.PodSucceeded) // and stays, as after a migration
+	kept := l.give(t, l.launch(t, "shrinks", "virt-launcher-shrinks-b"), ranges)
+	collector := l.collector()
+	collector.Interfaces = gc.FindInterfaces(l.Kube)
+	eventually(t, func() bool {
+		done, _ := collector.Block(t.Context(), lease.Name(lease.BlockOf(lost)), nil)
+		return len(done.Removed) == 1 && done.Removed[0].Addr == lost
+	}, "the collector removes the pin of net1")
+	l.keepsPin(t, kept)
 }

@@ -226,6 +226,7 @@ func (h *sim) connect(n *simNode, a *simAgent) {
 	a.Agent.pods = &pods{node: n.name, client: a.Kube, informer: a.pods.informer()}
 	a.nodes = &ownNode{client: a.Kube, name: n.name, informer: own.informer()}
 	a.pools = &pools{informer: ippools.informer(), reserved: reserved.informer(), node: a.nodes.cached}
+	a.ipamClaims = newIPAMClaims()
 	a.surveys = newSurveys(a.Cluster, a.pools, a.config.Identities())
 	a.demand = newDemand(a.pools, a.surveys.surveyor.IsSurveyed, a.Now)
 	a.namespaces = &namespaces{informer: spaces.informer()}

@@ -75,8 +75,8 @@ func read(root string) (map[string]requirements, error) {
 		if err != nil {
 			return err
 		}
-		if file.Module != nil && strings.HasSuffix(file.Module.Mod.Path, "/e2e/kubevirt") {
-			return nil // KubeVirt compiles only with an earlier Kubernetes
+		if file.Module != nil && (strings.HasSuffix(file.Module.Mod.Path, "/e2e/kubevirt") || strings.HasSuffix(file.Module.Mod.Path, "/e2e/dranet")) {
+			return nil // KubeVirt needs earlier libraries than the product, and DRANET later ones
 		}
 		requires := requirements{}
 		for _, r := range file.Require {

@@ -570,3 +570,20 @@ func TestNodeThatComesBackDuringTheFencingKeepsItsLease(t *testing.T) {
 		t.Errorf("%+v\n%s", done, w.cluster)
 	}
 }
+
+func TestCardOfAPodWithoutASandboxStaysInUse(t *testing.T) {
+	c, addr := leasetest.NewCluster(nil), netip.MustParseAddr("10.128.0.1")
+	e := lease.Endpoint{Namespace: "default", Pod: "a", PodUID: "a", Addresses: []lease.EndpointAddress{{Interface: "dra:rail/nic", Addr: addr}}}
+	if _, err := c.PutEndpoint(t.Context(), e); err != nil {
+		t.Fatal(err)
+	}
+	pod := corev1.Pod{
+		ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: "a", UID: "a"},
+		Spec:       corev1.PodSpec{ResourceClaims: []corev1.PodResourceClaim{{Name: "rail"}}}, Status: withoutSandbox(corev1.PodStatus{}, 1001),
+	}
+	held := inUse{}
+	err := (&Fencer{Cluster: c}).addHeld(t.Context(), &pod, readyFor(time.Hour), held)
+	if _, ok := held[addr]; !ok || err != nil {
+		t.Errorf("in use: %v, %v", held, err)
+	}
+}

@@ -64,6 +64,7 @@ func obey(ctx context.Context) (err error) {
 func prepare(pod string) (ports []port, err error) {
 	helper := exec.Command("nsenter", "--net="+pod, os.Args[0], os.Args[1], "pod")
 	helper.Stderr = os.Stderr
+	helper.Env = append(os.Environ(), "MY_POD_IP=127.0.0.1") // by its own address, virt-handler knows that IPv4 comes first
 	if _, err := helper.StdinPipe(); err != nil {
 		return nil, err
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 	virtv1 "kubevirt.io/api/core/v1"
+	diskutils "kubevirt.io/kubevirt/pkg/ephemeral-disk-utils"
 	"kubevirt.io/kubevirt/pkg/network/cache"
 	"kubevirt.io/kubevirt/pkg/network/dhcp"
 	"kubevirt.io/kubevirt/pkg/network/driver"
@@ -38,6 +39,7 @@ func servePod(instance *virtv1.VirtualMachineInstance) error {
 		return err
 	}
 	defer os.RemoveAll(dir)
+	diskutils.MockDefaultOwnershipManager() // no user qemu has to read the files
 	networks, interfaces := instance.Spec.Networks, instance.Spec.Domain.Devices.Interfaces
 	err = netpod.NewNetPod(networks, interfaces, string(instance.UID), 0, 0, 0, netpod.NewState(progress{}, here{}),
 		netpod.WithCacheCreator(files(dir)), netpod.WithNMStateAdapter(nmstate.New(nmstate.WithAdapter(kernel{})))).Setup()

@@ -1,0 +1,140 @@
+package node
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http/httptest"
+	"net/netip"
+	"strings"
+	"testing"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/holdfast-ipam/holdfast/agent/apitest"
+	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/dranet"
+	"github.com/holdfast-ipam/holdfast/lease"
+)
+
+// numbered returns the agent of a new node with a number.
+func (s *realServer) numbered(t *testing.T, name string, number int) *life {
+	t.Helper()
+	l := &life{s: s, clock: newTestTime()}
+	l.Agent = s.readyAgentAt(t, name, l.clock)
+	patch := fmt.Appendf(nil, `{"metadata":{"labels":{%q:"%d"}}}`, v2beta1.LabelNodeNumber, number)
+	apitest.Must[*corev1.Node](t)(s.kube.CoreV1().Nodes().Patch(t.Context(), name, types.MergePatchType, patch, metav1.PatchOptions{}))
+	eventually(t, func() bool { return len(l.nodes.cached().Labels) > 0 }, "the watch shows the number")
+	return l
+}
+
+func (s *realServer) rail(t *testing.T, name, subnet string, length int32, on ...*life) {
+	t.Helper()
+	pool := apitest.Must[*v2beta1.SpiderIPPool](t)(apitest.CreatePool(t.Context(), on[0].Kinds, name, v2beta1.IPPoolSpec{
+		Subnet: subnet, PerNode: &v2beta1.PerNode{PrefixLength: length, GatewayIndex: new(int32(1))}, Routes: []v2beta1.Route{{Dst: subnet}},
+	}))
+	for _, l := range on {
+		s.seesSurveyed(t, l.Agent, pool)
+	}
+}
+
+func (l *life) post(t *testing.T, path, body string) *httptest.ResponseRecorder {
+	answer := httptest.NewRecorder()
+	l.dranetHandler().ServeHTTP(answer, httptest.NewRequestWithContext(t.Context(), "POST", path, strings.NewReader(body)))
+	return answer
+}
+
+func (l *life) card(t *testing.T, pod *corev1.Pod, device, profile string) netip.Addr {
+	t.Helper()
+	answer := l.post(t, "/GetProfileConfig", apitest.CardRequest(pod, device, profile))
+	var config dranet.Config
+	if err := json.Unmarshal(answer.Body.Bytes(), &config); err != nil || answer.Code != 200 {
+		t.Fatalf("%d: %s", answer.Code, answer.Body)
+	}
+	return config.Interface.Addresses[0].Addr()
+}
+
+// leaves releases devices of a pod, and deletes it.
+func (l *life) leaves(t *testing.T, pod *corev1.Pod, devices ...string) {
+	t.Helper()
+	for _, device := range devices {
+		if answer := l.post(t, "/ReleaseProfileConfig", fmt.Sprintf(`{"device": {"name": %q}, "claim_uid": "claim-%s"}`, device, pod.UID)); answer.Code != 200 {
+			t.Fatalf("%d: %s", answer.Code, answer.Body)
+		}
+	}
+	l.s.deletePod(t, pod.Name)
+	eventually(t, func() bool { _, ok := l.pods.cached("default", pod.Name); return !ok }, "the watch shows that the pod is gone")
+}
+
+func TestCardHasItsAddressUntilItIsReleasedOrItsPodHasFinished(t *testing.T) {
+	s := startServer(t)
+	l := s.numbered(t, "cards", 3)
+	s.rail(t, "cards-a", "10.180.0.0/16", 31, l)
+	s.rail(t, "cards-b", "10.181.0.0/16", 31, l)
+	pod := l.bear(t, "with-cards", false)
+	request := apitest.CardRequest(pod, "e1", "cards-a")
+	first := l.post(t, "/GetProfileConfig", request).Body.String()
+	const want = `{"interface":{"addresses":["10.180.0.6/31"],"arpIgnore":1,"arpAnnounce":2},"routes":[{"destination":"10.180.0.0/16","gateway":"10.180.0.7"},`
+	if again := l.post(t, "/GetProfileConfig", request).Body.String(); !strings.HasPrefix(first, want) || strings.Contains(first, "0.0.0.0/0") || again != first {
+		t.Fatalf("the answers are %s and %s", first, again)
+	}
+	a, b := l.card(t, pod, "e1", "cards-a"), l.card(t, pod, "e2", "cards-b")
+	for body, status := range map[string]int{"{": 400, `{"claim_uid": "of 1.4"}`: 400, apitest.CardRequest(pod, "e3", "no-such-rail"): 404} {
+		if answer := l.post(t, "/GetProfileConfig", body); answer.Code != status {
+			t.Errorf("%s: %d %s, want %d", body, answer.Code, answer.Body, status)
+		}
+	}
+	l.post(t, "/ReleaseProfileConfig", `{"device": {"name": "e2"}, "claim_uid": "another"}`)
+	l.post(t, "/ReleaseProfileConfig", fmt.Sprintf(`{"device": {}, "claim_uid": "claim-%s", "config": {"interface": {"addresses": ["%s/31"]}}}`, pod.UID, a))
+	l.clock.pass(time.Hour)
+	if err := l.findLeaks(t.Context()); err != nil || l.state(a) != lease.Cooling || l.state(b) != lease.Assigned {
+		t.Errorf("the released card is %s, and the other %s: %v", l.state(a), l.state(b), err)
+	}
+	l.status(t, pod, corev1.PodSucceeded)
+	eventually(t, func() bool { return l.findLeaks(t.Context()) == nil && l.state(b) == lease.Cooling }, "the card of a finished pod is released")
+}
+
+func TestWorkerKeepsItsCardsOnItsNodeAndGetsAllAnewOnAnother(t *testing.T) {
+	s := startServer(t)
+	one, two := s.numbered(t, "rails-1", 1), s.numbered(t, "rails-2", 2)
+	s.rail(t, "rails-a", "10.182.0.0/16", 24, one, two)
+	s.rail(t, "rails-b", "10.183.0.0/16", 24, one, two)
+	run := func(on *life, devices ...string) [2]netip.Addr {
+		pod := on.bear(t, "railed-0", true)
+		defer on.leaves(t, pod, devices...)
+		return [2]netip.Addr{on.card(t, pod, devices[0], "rails-a"), on.card(t, pod, devices[1], "rails-b")}
+	}
+	if first, next := run(one, "e1", "e2"), run(one, "e3", "e4"); first != next {
+		t.Errorf("the worker had %v, and with other devices %v", first, next)
+	}
+	run(two, "e1", "e2")
+	for _, e := range two.lessee.Entries() {
+		if e.Addr.As4()[2] != 2 {
+			t.Errorf("node 2 has taken %s, which is not in its part", e.Addr)
+		}
+	}
+}
+
+func TestWorkerThatIsAwayGivesWayInAnExhaustedPart(t *testing.T) {
+	s := startServer(t)
+	l := s.numbered(t, "gives-way", 0)
+	s.rail(t, "narrow", "10.184.0.0/16", 31, l)
+	pod := l.bear(t, "yields-0", true)
+	addr := l.card(t, pod, "e1", "narrow")
+	l.leaves(t, pod, "e1")
+	pod = l.bear(t, "yields-0", true)
+	if l.makeRoom(&lease.Request{}, []string{"narrow"}); l.state(addr) != lease.Retained {
+		t.Fatalf("the address of a pod that restarts here is %s", l.state(addr))
+	}
+	l.leaves(t, pod)
+	l.makeRoom(&lease.Request{}, []string{"narrow"})
+	if err := l.lessee.Tidy(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	l.clock.pass(l.config.CoolDown.Duration)
+	if got := l.card(t, l.bear(t, "yields-1", true), "e1", "narrow"); got != addr {
+		t.Errorf("the next worker has %s, want %s", got, addr)
+	}
+}
