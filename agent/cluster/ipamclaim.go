@@ -12,13 +12,13 @@ import (
 )
 
 // IPAMClaims is a quorum read of the IPAMClaims of a namespace that the options select. There are none in a
-// cluster without the kind, or for an account without the right: manifests of earlier releases give none.
+// cluster without the kind.
 func (c *Client) IPAMClaims(ctx context.Context, namespace string, options metav1.ListOptions) ([]ipamclaim.IPAMClaim, error) {
 	list, err := c.kube.IPAMClaims(namespace).List(ctx, options)
 	switch {
 	case err == nil:
 		return list.Items, nil
-	case apierrors.IsForbidden(err), apierrors.IsNotFound(err) && errors.Is(c.Defined(ctx, ipamclaim.Definition), lease.ErrNotFound):
+	case apierrors.IsNotFound(err) && errors.Is(c.Defined(ctx, ipamclaim.Definition), lease.ErrNotFound):
 		return nil, nil
 	}
 	return nil, err

@@ -12,6 +12,7 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/agent/cluster"
 	"github.com/holdfast-ipam/holdfast/cni"
+	"github.com/holdfast-ipam/holdfast/internal/clock"
 	"github.com/holdfast-ipam/holdfast/internal/dranet"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
@@ -60,6 +61,10 @@ func (a *Agent) addCard(ctx context.Context, r *dranet.Request) (status int, bod
 		return http.StatusBadRequest, err.Error()
 	}
 	result, err := observed(ctx, a, cni.PathAdd, q, a.add)
+	// Unlike the plugin, DRANET repeats no request to an agent that is starting.
+	for errors.Is(err, lease.ErrNotStarted) && clock.Sleep(ctx, startRetry, nil) {
+		result, err = observed(ctx, a, cni.PathAdd, q, a.add)
+	}
 	if err == nil {
 		return http.StatusOK, r.Answer(q.Interface, result)
 	}

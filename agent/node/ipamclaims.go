@@ -111,7 +111,13 @@ func (a *Agent) readIPAMClaim(ctx context.Context, pod *corev1.Pod, ifname, name
 	}
 	list, err := a.Kube.IPAMClaims(pod.Namespace).List(ctx, options)
 	if apierrors.IsForbidden(err) {
-		return nil, nil
+		// An API server that is starting forbids everything.
+		if _, err := a.nodes.read(ctx); err != nil {
+			return nil, fmt.Errorf("read the IPAMClaim of interface %s: %w", ifname, err)
+		}
+		if list, err = a.Kube.IPAMClaims(pod.Namespace).List(ctx, options); apierrors.IsForbidden(err) {
+			return nil, nil
+		}
 	}
 	if err != nil {
 		return nil, fmt.Errorf("read the IPAMClaim of interface %s: %w", ifname, err)

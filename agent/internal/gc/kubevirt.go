@@ -43,7 +43,7 @@ func (c *Collector) holdClaimed(ctx context.Context, b *lease.Block, removed []l
 			continue
 		}
 		stored, err := c.IPAMClaims(ctx, p.Identity.Namespace, metav1.ListOptions{})
-		if err != nil {
+		if err != nil && !apierrors.IsForbidden(err) { // manifests of earlier releases give no right to claims
 			return fmt.Errorf("list the IPAMClaims of namespace %s: %w", p.Identity.Namespace, err)
 		}
 		if holder, ok := ipamclaim.Naming(stored, p.Addr); ok {
