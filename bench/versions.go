@@ -36,6 +36,13 @@ func versions(ctx context.Context, o *options) (map[string]string, error) {
 			return nil, fmt.Errorf("which version it is: %w", err)
 		}
 		all[name] = info.Main.Path + " " + info.Main.Version
+		// These two are built by programs of kind/programs.
+		module := map[string]string{"etcd": "go.etcd.io/etcd/server/v3", "kube-apiserver": "k8s.io/kubernetes"}[name]
+		for _, dep := range info.Deps {
+			if dep.Path == module {
+				all[name] = dep.Path + " " + dep.Version
+			}
+		}
 	}
 	return all, nil
 }
