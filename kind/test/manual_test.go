@@ -37,12 +37,13 @@ func TestCommandsOfTheManualWorkAsTheyStand(t *testing.T) {
 	uninstall := r.uninstaller()
 	uninstall()
 
+	// The runtime of kind reads other directories, so the chart's check would fail.
+	r.run(strings.TrimSpace(r.next(install, "On K3s, RKE2, OpenShift, MicroK8s or Talos", "")) + " --dry-run=server")
 	for _, way := range []struct{ heading, addresses string }{
 		{"Install", "10.250."},
 		{"As the cluster's only network", "10.244."},
 		{"Without Multus", "10.6.168."},
 		{"With a default network of Multus", "10.6.168."},
-		{"On K3s, RKE2, OpenShift, MicroK8s or Talos", "10.250."}, // the runtime here looks into other directories
 		{"Without a network", "10.250."},
 	} {
 		r.types(install, way.heading)
