@@ -74,7 +74,7 @@ func (a *Agent) prepareInterface(ctx context.Context, pod *corev1.Pod, ifname st
 	r.PlaceAhead = named && r.Sticky && r.Kind == ""
 	if r.Sticky {
 		a.leases.triggerIfLow(r.Families)
-		if err := a.lessee.Prepare(ctx, r); err != nil {
+		if err := a.prepareIdentity(ctx, r); err != nil {
 			a.Log.LogAttrs(ctx, slog.LevelInfo, "prepare ahead of ADD", slog.String("outcome", "error"),
 				slog.String("pod", pod.Namespace+"/"+pod.Name), slog.Any("err", err))
 			return
@@ -83,6 +83,15 @@ func (a *Agent) prepareInterface(ctx context.Context, pod *corev1.Pod, ifname st
 	if ifname == cluster.FirstInterface {
 		a.expect(pod, r)
 	}
+}
+
+// prepareIdentity counts a pod as waiting while its address is placed. Otherwise the lease loop
+// would yield the address that was just claimed from a pool without a reserve.
+func (a *Agent) prepareIdentity(ctx context.Context, r lease.Request) error {
+	if r.PlaceAhead {
+		defer a.demand.wait(r.Owner.PodUID, r.Families)()
+	}
+	return a.lessee.Prepare(ctx, r)
 }
 
 // expect has a free address at hand for a pod that has none and is about to send an
