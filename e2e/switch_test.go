@@ -12,7 +12,7 @@ import (
 	"strings"
 )
 
-// shell runs a script in the root of the repository, and returns what it prints.
+// shell runs a script in the root of the repository, and returns the script's output.
 func (s *scenario) shell(script string, args ...string) string {
 	s.Helper()
 	var complaint bytes.Buffer
