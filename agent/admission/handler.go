@@ -268,13 +268,13 @@ func (h *Handler) network(ctx context.Context, is, was *v2beta1.SpiderMultusConf
 		return verdict{}, fmt.Errorf("list SpiderMultusConfigs: %w", err)
 	}
 	definitions := schema.GroupVersionResource{Group: "k8s.cni.cncf.io", Version: "v1", Resource: "network-attachment-definitions"}
-	definition, err := h.config.Metadata.Resource(definitions).Namespace(is.Namespace).Get(ctx, DefinitionName(is), metav1.GetOptions{})
+	definition, err := h.config.Metadata.Resource(definitions).Namespace(is.Namespace).Get(ctx, is.DefinitionName(), metav1.GetOptions{})
 	switch {
 	case apierrors.IsNotFound(err), // of this name, or there is no such kind
 		apierrors.IsForbidden(err): // agents that render none may not read them
 		definition = nil
 	case err != nil:
-		return verdict{}, fmt.Errorf("read NetworkAttachmentDefinition %s/%s: %w", is.Namespace, DefinitionName(is), err)
+		return verdict{}, fmt.Errorf("read NetworkAttachmentDefinition %s/%s: %w", is.Namespace, is.DefinitionName(), err)
 	}
 	errs := Network(is, was, others.Items, definition, h.config.Render)
 	if h.config.Allow != nil && (was == nil || !equality.Semantic.DeepEqual(is.Spec, was.Spec)) {

@@ -66,7 +66,7 @@ func attachments(networks []v2beta1.SpiderMultusConfig) string {
 	var short, long []string
 	dots := false
 	for i := range networks {
-		namespace, name := networks[i].Namespace, DefinitionName(&networks[i])
+		namespace, name := networks[i].Namespace, networks[i].DefinitionName()
 		short = append(short, namespace+"/"+name)
 		long = append(long, selector(namespace, name))
 		dots = dots || strings.Contains(name, ".")

@@ -14,22 +14,15 @@ import (
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 )
 
-// annotationNADName is the annotation of a SpiderMultusConfig with the name of its
-// NetworkAttachmentDefinition.
-const annotationNADName = "multus.spidernet.io/cr-name"
-
 // Render returns why a SpiderMultusConfig cannot be rendered, or nil. The error begins with
 // the invalid field, "spec.customCNI ...", or with "annotation KEY: ...".
 type Render func(*v2beta1.SpiderMultusConfig) error
 
 // DefinitionName returns the name of the NetworkAttachmentDefinition that is
 // rendered from a SpiderMultusConfig.
-func DefinitionName(smc *v2beta1.SpiderMultusConfig) string {
-	if name := smc.Annotations[annotationNADName]; name != "" {
-		return name
-	}
-	return smc.Name
-}
+//
+// Deprecated: use [v2beta1.SpiderMultusConfig.DefinitionName].
+func DefinitionName(smc *v2beta1.SpiderMultusConfig) string { return smc.DefinitionName() }
 
 // Network returns the rules that a SpiderMultusConfig breaks. others are those of its
 // namespace, and may include it. definition is the NetworkAttachmentDefinition that has its
@@ -43,14 +36,14 @@ func Network(is, was *v2beta1.SpiderMultusConfig, others []v2beta1.SpiderMultusC
 	}
 	errs := worse(emptyName(is), emptyName(was))
 	switch {
-	case DefinitionName(is) == DefinitionName(was):
+	case is.DefinitionName() == was.DefinitionName():
 		// If another object has the name, this update does not change that.
 	case len(nameFaults(was, others, nil)) > 0: // nothing was rendered under it
 		errs = append(errs, worse(nameFaults(is, others, definition), nil)...)
 	default:
-		errs = append(errs, field.Forbidden(annotation(annotationNADName), fmt.Sprintf(
+		errs = append(errs, field.Forbidden(annotation(v2beta1.AnnotationDefinitionName), fmt.Sprintf(
 			"the NetworkAttachmentDefinition of this SpiderMultusConfig is called %q and keeps the name, because pods may name it: create another SpiderMultusConfig for the name %q",
-			DefinitionName(was), DefinitionName(is))))
+			was.DefinitionName(), is.DefinitionName())))
 	}
 	return once(append(errs, worse(renderFaults(is, render), renderFaults(was, render))...))
 }
@@ -87,25 +80,25 @@ func renderFaults(smc *v2beta1.SpiderMultusConfig, render Render) []fault {
 // emptyName refuses an empty annotation for the name. If there is one in spite of that, the definition
 // has the name of its SpiderMultusConfig.
 func emptyName(smc *v2beta1.SpiderMultusConfig) []fault {
-	if name, ok := smc.Annotations[annotationNADName]; !ok || name != "" {
+	if name, ok := smc.Annotations[v2beta1.AnnotationDefinitionName]; !ok || name != "" {
 		return nil
 	}
-	return []fault{always("empty name", field.Invalid(annotation(annotationNADName), "", strings.Join(validation.IsDNS1123Subdomain(""), "; ")))}
+	return []fault{always("empty name", field.Invalid(annotation(v2beta1.AnnotationDefinitionName), "", strings.Join(validation.IsDNS1123Subdomain(""), "; ")))}
 }
 
 // nameFaults returns why the definition cannot have its name.
 func nameFaults(smc *v2beta1.SpiderMultusConfig, others []v2beta1.SpiderMultusConfig, definition *metav1.PartialObjectMetadata) []fault {
-	name := DefinitionName(smc)
+	name := smc.DefinitionName()
 	at := field.NewPath("metadata", "name")
-	if smc.Annotations[annotationNADName] != "" {
-		at = annotation(annotationNADName)
+	if smc.Annotations[v2beta1.AnnotationDefinitionName] != "" {
+		at = annotation(v2beta1.AnnotationDefinitionName)
 	}
 	if reasons := validation.IsDNS1123Subdomain(name); len(reasons) > 0 {
 		return []fault{always("name "+name, field.Invalid(at, name, strings.Join(reasons, "; ")))}
 	}
 	for i := range others {
 		o := &others[i]
-		if o.Name != smc.Name && (DefinitionName(o) == name || owns(o, definition)) {
+		if o.Name != smc.Name && (o.DefinitionName() == name || owns(o, definition)) {
 			return []fault{always("name "+name+" of "+o.Name, &field.Error{
 				Type: field.ErrorTypeDuplicate, Field: at.String(), BadValue: name,
 				Detail: fmt.Sprintf("the net-attach-def %s/%s already exists and is managed by SpiderMultusConfig %[1]s/%[3]s. Choose another name", smc.Namespace, name, o.Name),

@@ -221,8 +221,8 @@ func renderCustom(smc *v2beta1.SpiderMultusConfig) error {
 	if version := smc.Annotations["multus.spidernet.io/cni-version"]; version != "" && version != "1.0.0" {
 		return errors.New("annotation multus.spidernet.io/cni-version: CNI version " + version + " is not known: use 1.0.0")
 	}
-	if name := smc.Annotations[annotationNADName]; name == "No_Name" {
-		return errors.New("annotation " + annotationNADName + ": " + name + " cannot be a name")
+	if name := smc.Annotations[v2beta1.AnnotationDefinitionName]; name == "No_Name" {
+		return errors.New("annotation " + v2beta1.AnnotationDefinitionName + ": " + name + " cannot be a name")
 	}
 	if smc.Spec.CustomCNI == "{nonsense}" {
 		return errRender
@@ -237,7 +237,9 @@ func network(name string, annotations map[string]string, customCNI string) *v2be
 	}
 }
 
-func named(cr string) map[string]string { return map[string]string{annotationNADName: cr} }
+func named(cr string) map[string]string {
+	return map[string]string{v2beta1.AnnotationDefinitionName: cr}
+}
 
 func TestNetworkIsRefusedForItsNameAndWhatCannotBeRendered(t *testing.T) {
 	owner := network("owner", nil, "")

@@ -11,9 +11,6 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/claims"
 )
 
-// labelRendered is on the NetworkAttachmentDefinitions that are rendered from SpiderMultusConfigs.
-const labelRendered = "holdfast.dev/rendered"
-
 // poolWarnings returns warnings about fields without effect, for a pool that breaks no rule. reserved are the
 // addresses of all SpiderReservedIPs.
 func poolWarnings(p *v2beta1.SpiderIPPool, others []v2beta1.SpiderIPPool, reserved *netipx.IPSet) []string {
@@ -87,13 +84,13 @@ func reservedWarnings(r *v2beta1.SpiderReservedIP, pools []v2beta1.SpiderIPPool)
 // alone.
 func networkWarnings(smc *v2beta1.SpiderMultusConfig, definition *metav1.PartialObjectMetadata) []string {
 	var warnings []string
-	if name := DefinitionName(smc); strings.Contains(name, ".") {
+	if name := smc.DefinitionName(); strings.Contains(name, ".") {
 		warnings = append(warnings, fmt.Sprintf("Multus refuses the name %s in a pod's annotation, because of the dot: write '[%s]' there, or choose a name without a dot", name, selector(smc.Namespace, name)))
 	}
-	if definition == nil || metav1.GetControllerOf(definition) != nil || definition.Labels[labelRendered] != "" {
+	if definition == nil || metav1.GetControllerOf(definition) != nil || definition.Labels[v2beta1.LabelRendered] != "" {
 		return warnings
 	}
 	return append(warnings, fmt.Sprintf(
 		"NetworkAttachmentDefinition %s was not rendered from a SpiderMultusConfig and stays as it is: delete it, give this network another name with the annotation %s, or label the other %s=true to have it replaced",
-		DefinitionName(smc), annotationNADName, labelRendered))
+		smc.DefinitionName(), v2beta1.AnnotationDefinitionName, v2beta1.LabelRendered))
 }

@@ -35,9 +35,6 @@ const (
 	// indexOwner has the NetworkAttachmentDefinitions by the UID of the SpiderMultusConfig
 	// that they were rendered from.
 	indexOwner = "owner"
-	// labelRendered is on each definition that follows a SpiderMultusConfig. Others, which were
-	// written by hand, are replaced only after they got this label.
-	labelRendered = "holdfast.dev/rendered"
 	// installedPeriod is how often a cluster without Multus is checked for it.
 	installedPeriod = 5 * time.Second
 )
@@ -142,7 +139,9 @@ func (r *reconciler) enqueueFor(definition string) {
 }
 
 // definitionOf returns the definition, namespace/name, of a SpiderMultusConfig.
-func definitionOf(smc *v2beta1.SpiderMultusConfig) string { return smc.Namespace + "/" + nadName(smc) }
+func definitionOf(smc *v2beta1.SpiderMultusConfig) string {
+	return smc.Namespace + "/" + smc.DefinitionName()
+}
 
 // owners returns the keys of indexOwner.
 func owners(nad *nadv1.NetworkAttachmentDefinition) ([]string, error) {
@@ -210,12 +209,12 @@ func (r *reconciler) create(ctx context.Context, smc *v2beta1.SpiderMultusConfig
 // gone is taken over, and so is one that has lost its owner or says the same already.
 func (r *reconciler) conflict(smc *v2beta1.SpiderMultusConfig, want Definition, nad *nadv1.NetworkAttachmentDefinition) (reason string) {
 	owner := metav1.GetControllerOf(nad)
-	advice := fmt.Sprintf("give this one another name with the annotation %s, or delete the other", annotationNADName)
+	advice := fmt.Sprintf("give this one another name with the annotation %s, or delete the other", v2beta1.AnnotationDefinitionName)
 	if owner == nil {
-		if nad.Labels[labelRendered] != "" || want.Config != "" && nad.Spec.Config == want.Config {
+		if nad.Labels[v2beta1.LabelRendered] != "" || want.Config != "" && nad.Spec.Config == want.Config {
 			return ""
 		}
-		return fmt.Sprintf("the NetworkAttachmentDefinition %s was not rendered from a SpiderMultusConfig and stays as it is: %s, or label the other %s=true to have it replaced", nad.Name, advice, labelRendered)
+		return fmt.Sprintf("the NetworkAttachmentDefinition %s was not rendered from a SpiderMultusConfig and stays as it is: %s, or label the other %s=true to have it replaced", nad.Name, advice, v2beta1.LabelRendered)
 	}
 	if owner.UID == smc.UID {
 		return ""
@@ -274,7 +273,7 @@ func apply(smc *v2beta1.SpiderMultusConfig, want Definition, nad *nadv1.NetworkA
 		}
 		nad.Annotations[corev1.LastAppliedConfigAnnotation] = applied
 	}
-	metav1.SetMetaDataLabel(&nad.ObjectMeta, labelRendered, "true")
+	metav1.SetMetaDataLabel(&nad.ObjectMeta, v2beta1.LabelRendered, "true")
 	nad.OwnerReferences = []metav1.OwnerReference{
 		*metav1.NewControllerRef(smc, v2beta1.GroupVersion().WithKind(kindMultusConfig)),
 	}

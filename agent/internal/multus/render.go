@@ -20,7 +20,6 @@ import (
 // The annotations of a SpiderMultusConfig that change its definition, and the one of a
 // NetworkAttachmentDefinition that names the resource of a device plugin.
 const (
-	annotationNADName      = "multus.spidernet.io/cr-name"
 	annotationCNIVersion   = "multus.spidernet.io/cni-version"
 	annotationNetworkName  = "cni.spidernet.io/cniconfig-name"
 	annotationResourceName = "k8s.v1.cni.cncf.io/resourceName"
@@ -38,11 +37,11 @@ type Definition struct {
 
 // Render returns the definition of a SpiderMultusConfig. An error names the field to correct.
 func Render(smc *v2beta1.SpiderMultusConfig) (Definition, error) {
-	d := Definition{Name: nadName(smc), Annotations: maps.Clone(smc.Annotations)}
+	d := Definition{Name: smc.DefinitionName(), Annotations: maps.Clone(smc.Annotations)}
 	// kubectl would take a copy of this for the last configuration that a user applied.
 	delete(d.Annotations, corev1.LastAppliedConfigAnnotation)
 	if wrong := validation.NameIsDNSSubdomain(d.Name, false); len(wrong) > 0 {
-		return Definition{}, fmt.Errorf("annotation %s: %q cannot be the name of a NetworkAttachmentDefinition: use lower-case letters, digits, '-' and '.', like macvlan-ens192", annotationNADName, d.Name)
+		return Definition{}, fmt.Errorf("annotation %s: %q cannot be the name of a NetworkAttachmentDefinition: use lower-case letters, digits, '-' and '.', like macvlan-ens192", v2beta1.AnnotationDefinitionName, d.Name)
 	}
 	if err := oneBlock(&smc.Spec); err != nil {
 		return Definition{}, err
@@ -116,14 +115,6 @@ func checkNetworkName(name string) error {
 		return fmt.Errorf("%q cannot be the name of a CNI network: begin with a letter or digit, and use letters, digits, '_', '.' and '-'", name)
 	}
 	return nil
-}
-
-// nadName returns the name of the definition of a SpiderMultusConfig.
-func nadName(smc *v2beta1.SpiderMultusConfig) string {
-	if name := smc.Annotations[annotationNADName]; name != "" {
-		return name
-	}
-	return smc.Name
 }
 
 func isCustom(spec *v2beta1.MultusConfigSpec) bool {

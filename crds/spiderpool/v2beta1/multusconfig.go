@@ -1,6 +1,10 @@
 package v2beta1
 
-import metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+import (
+	"cmp"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+)
 
 // Types of networks (spec.cniType of a SpiderMultusConfig).
 const (
@@ -13,6 +17,14 @@ const (
 	CNITypeIPoIB   = "ipoib"    // block ipoib
 	CNITypeBridge  = "bridge"   // block bridge
 	CNITypeCustom  = "custom"   // field customCNI
+)
+
+const (
+	// AnnotationDefinitionName on a SpiderMultusConfig gives its NetworkAttachmentDefinition another name.
+	AnnotationDefinitionName = "multus.spidernet.io/cr-name"
+	// LabelRendered is on each NetworkAttachmentDefinition that follows a SpiderMultusConfig. One that was
+	// written by hand is replaced only after it got this label.
+	LabelRendered = "holdfast.dev/rendered"
 )
 
 // SpiderMultusConfig is a network for Multus. The controller renders it into a
@@ -28,6 +40,11 @@ type SpiderMultusConfig struct {
 	// +optional
 	// +kubebuilder:default={cniType: custom}
 	Spec MultusConfigSpec `json:"spec,omitempty"`
+}
+
+// DefinitionName returns the name of the network's NetworkAttachmentDefinition.
+func (c *SpiderMultusConfig) DefinitionName() string {
+	return cmp.Or(c.Annotations[AnnotationDefinitionName], c.Name)
 }
 
 // MultusConfigSpec has the type of a network, the settings of that type, and
