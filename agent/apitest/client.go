@@ -1,6 +1,8 @@
 package apitest
 
 import (
+	"net/http"
+
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/rest"
 	"k8s.io/client-go/tools/clientcmd"
@@ -37,3 +39,9 @@ func WriteKubeconfig(config *rest.Config, path, namespace string, as rest.Impers
 		CurrentContext: "x",
 	}, path)
 }
+
+// Transport is a function that sends requests, for tests that watch or disturb a client's traffic.
+type Transport func(*http.Request) (*http.Response, error)
+
+// RoundTrip calls the function.
+func (f Transport) RoundTrip(r *http.Request) (*http.Response, error) { return f(r) }

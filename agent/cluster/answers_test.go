@@ -17,6 +17,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/rest"
 
+	"github.com/holdfast-ipam/holdfast/agent/apitest"
 	"github.com/holdfast-ipam/holdfast/agent/cluster"
 	"github.com/holdfast-ipam/holdfast/crds/holdfast/v1alpha1"
 	"github.com/holdfast-ipam/holdfast/lease"
@@ -29,7 +30,7 @@ func answering(t *testing.T, answer func() (*http.Response, error)) (*cluster.Cl
 	sent := 0
 	config := cluster.Config(&rest.Config{Host: "http://192.0.2.1"}, "holdfast-test")
 	config.Wrap(func(http.RoundTripper) http.RoundTripper {
-		return roundTrip(func(r *http.Request) (*http.Response, error) {
+		return apitest.Transport(func(r *http.Request) (*http.Response, error) {
 			sent++
 			response, err := answer()
 			if response != nil {

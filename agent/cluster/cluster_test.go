@@ -460,7 +460,7 @@ func TestForbiddenRequestIsRefused(t *testing.T) {
 
 // elsewhere sends requests for blocks to a path that the server does not know.
 func elsewhere(next http.RoundTripper) http.RoundTripper {
-	return roundTrip(func(r *http.Request) (*http.Response, error) {
+	return apitest.Transport(func(r *http.Request) (*http.Response, error) {
 		r = r.Clone(r.Context())
 		r.URL.Path = strings.Replace(r.URL.Path, "/ipblocks", "/ipclocks", 1)
 		return next.RoundTrip(r)
@@ -490,7 +490,7 @@ func (a *api) faulty(t *testing.T, fault func(http.RoundTripper, *http.Request) 
 	var once sync.Once
 	config := cluster.Config(a.config, "holdfast-test")
 	config.Wrap(func(next http.RoundTripper) http.RoundTripper {
-		return roundTrip(func(r *http.Request) (*http.Response, error) {
+		return apitest.Transport(func(r *http.Request) (*http.Response, error) {
 			var err error
 			if r.Method == http.MethodPatch {
 				once.Do(func() { err = fault(next, r) })
@@ -574,7 +574,7 @@ func TestEachCallIsOneRequest(t *testing.T) {
 	var seen []string
 	config := cluster.Config(a.config, "holdfast-test/1")
 	config.Wrap(func(next http.RoundTripper) http.RoundTripper {
-		return roundTrip(func(r *http.Request) (*http.Response, error) {
+		return apitest.Transport(func(r *http.Request) (*http.Response, error) {
 			mu.Lock()
 			defer mu.Unlock()
 			seen = append(seen, fmt.Sprint(r.Method, " ", r.URL.RequestURI(), " ", r.UserAgent()))
@@ -623,10 +623,6 @@ func TestEachCallIsOneRequest(t *testing.T) {
 	}
 	equal(t, want, seen)
 }
-
-type roundTrip func(*http.Request) (*http.Response, error)
-
-func (f roundTrip) RoundTrip(r *http.Request) (*http.Response, error) { return f(r) }
 
 // The record of a full block's field managers is larger than the block, and each read and watch event has it.
 func TestUpdatedBlockHasNoManagedFields(t *testing.T) {

@@ -16,6 +16,7 @@ import (
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/rest"
 
+	"github.com/holdfast-ipam/holdfast/agent/apitest"
 	"github.com/holdfast-ipam/holdfast/agent/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/era"
 )
@@ -81,17 +82,13 @@ type candidate struct {
 	terms      atomic.Int32
 }
 
-type transport func(*http.Request) (*http.Response, error)
-
-func (f transport) RoundTrip(r *http.Request) (*http.Response, error) { return f(r) }
-
 // candidate lets an agent take part until the test ends or end is called.
 func (p *poll) candidate(name string, pace pace) *candidate {
 	p.t.Helper()
 	c := &candidate{}
 	config := rest.CopyConfig(p.config)
 	config.Wrap(func(next http.RoundTripper) http.RoundTripper {
-		return transport(func(r *http.Request) (*http.Response, error) {
+		return apitest.Transport(func(r *http.Request) (*http.Response, error) {
 			c.asked.Add(1)
 			if c.cut.Load() {
 				return nil, errors.New("cut off")

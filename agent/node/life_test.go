@@ -357,10 +357,6 @@ func TestEndpointDeletedByHandIsWrittenAnewWhenItIsMissed(t *testing.T) {
 	}
 }
 
-type roundTripper func(*http.Request) (*http.Response, error)
-
-func (f roundTripper) RoundTrip(r *http.Request) (*http.Response, error) { return f(r) }
-
 // As when the CRDs are deleted: the API server may also refuse the block for longer than an update is repeated.
 func TestBlockAndEndpointThatAreDeletedTogetherComeBack(t *testing.T) {
 	s := startServer(t)
@@ -368,7 +364,7 @@ func TestBlockAndEndpointThatAreDeletedTogetherComeBack(t *testing.T) {
 	var refuse atomic.Pointer[context.CancelFunc]
 	s.config = rest.CopyConfig(s.config)
 	s.config.Wrap(func(next http.RoundTripper) http.RoundTripper {
-		return roundTripper(func(r *http.Request) (*http.Response, error) {
+		return apitest.Transport(func(r *http.Request) (*http.Response, error) {
 			if giveUp := refuse.Load(); giveUp != nil && r.Method == http.MethodPost && strings.HasSuffix(r.URL.Path, "/ipblocks") {
 				(*giveUp)()
 				return nil, context.Canceled

@@ -38,7 +38,7 @@ func guard(t *testing.T, config *rest.Config) *guarded {
 	g := &guarded{}
 	config = rest.CopyConfig(config)
 	config.Wrap(func(next http.RoundTripper) http.RoundTripper {
-		return roundTripper(func(r *http.Request) (*http.Response, error) {
+		return apitest.Transport(func(r *http.Request) (*http.Response, error) {
 			g.reviews.Add(1)
 			return next.RoundTrip(r)
 		})
@@ -50,10 +50,6 @@ func guard(t *testing.T, config *rest.Config) *guarded {
 		Handler(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "served") }))
 	return g
 }
-
-type roundTripper func(*http.Request) (*http.Response, error)
-
-func (f roundTripper) RoundTrip(r *http.Request) (*http.Response, error) { return f(r) }
 
 // get asks for /metrics from a client address.
 func (g *guarded) get(client, authorization string) *httptest.ResponseRecorder {

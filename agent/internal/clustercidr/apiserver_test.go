@@ -62,7 +62,7 @@ type surveyed struct {
 // roundTrip counts the requests of the controller, and hides and refuses the paths that a test
 // names.
 func (s *surveyed) roundTrip(next http.RoundTripper) http.RoundTripper {
-	return roundTripper(func(r *http.Request) (*http.Response, error) {
+	return apitest.Transport(func(r *http.Request) (*http.Response, error) {
 		s.mu.Lock()
 		s.counts[r.Method+" "+r.URL.Path]++
 		hidden, refused := s.hidden, s.refused
@@ -81,10 +81,6 @@ func (s *surveyed) roundTrip(next http.RoundTripper) http.RoundTripper {
 		}, nil
 	})
 }
-
-type roundTripper func(*http.Request) (*http.Response, error)
-
-func (f roundTripper) RoundTrip(r *http.Request) (*http.Response, error) { return f(r) }
 
 func (s *surveyed) hide(path string) {
 	s.mu.Lock()
