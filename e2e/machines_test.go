@@ -42,13 +42,13 @@ func TestVirtualMachinesKeepTheirAddressesAndMigrateQuietly(t *testing.T) {
 	s.Cleanup(func() { s.shell(`kubectl delete -f - <<<"$1"`, bridges) })
 	s.installKubeVirt()
 
-	loud, quiet := l.migration("reference", "02:00:00:00:01:01"), l.migration("vlan-120", "02:00:00:00:01:02")
-	t.Log("plugin bridge with an IPAM:", loud)
-	t.Log("cniType bridge of Holdfast:", quiet)
-	if loud.lost <= quiet.lost {
+	reference, ours := l.migration("reference", "02:00:00:00:01:01"), l.migration("vlan-120", "02:00:00:00:01:02")
+	t.Log("plugin bridge with an IPAM:", reference)
+	t.Log("cniType bridge of Holdfast:", ours)
+	if reference.isQuiet() {
 		t.Error("the reference plugin does not show the fault, so the comparison proves nothing")
 	}
-	if quiet.moves != 1 || quiet.lost > 5 {
+	if !ours.isQuiet() {
 		t.Error("the migration was not quiet")
 	}
 	s.counts(patience, pool, 0)

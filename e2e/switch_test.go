@@ -66,6 +66,10 @@ func (o outage) String() string {
 	return fmt.Sprintf("%d of %d pings lost, the switch saw the machine move %d times", o.lost, o.sent, o.moves)
 }
 
+// isQuiet reports whether a migration was one move without a pause. A frame that is sent too early costs
+// pings until the guest sends one of its own, which may be at once: then only the moves show it.
+func (o outage) isQuiet() bool { return o.moves == 1 && o.lost <= 5 }
+
 // observe pings a machine while an event takes place, and for one second more.
 func (l lan) observe(addr netip.Addr, mac string, event func()) (o outage) {
 	l.Helper()
