@@ -226,6 +226,26 @@ func TestUnreadableEndpointLeavesTheOthers(t *testing.T) {
 	}
 }
 
+// The endpoint is from another IPAM, and its pod is away.
+func TestEndpointKeepsTheAddressThatASurveyPinsMeanwhile(t *testing.T) {
+	h := newHistory(t, 1)
+	h.place("web-0", addr101)
+	e := h.Endpoints()[0]
+	e.Addresses[0].Detail = []byte(`{"pool":"p"}`)
+	if _, err := h.PutEndpoint(t.Context(), e); err != nil {
+		t.Fatal(err)
+	}
+	h.change(func(b *lease.Block) error { b.Pins = nil; return nil })
+	c := h.collector()
+	c.Surveyed = func(context.Context, string) (bool, error) {
+		h.change(func(b *lease.Block) error { b.Hold(addr101, identityOf("web-0")); return nil })
+		return true, nil
+	}
+	if _, err := c.Pointer(t.Context(), "default", "web-0"); err != nil || len(h.Endpoints()) != 1 {
+		t.Errorf("%v, want the endpoint kept\n%s", err, h)
+	}
+}
+
 func TestWantedPinCostsNoWrite(t *testing.T) {
 	h := newHistory(t, 2)
 	h.place("web-1", addr101)

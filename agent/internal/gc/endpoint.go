@@ -21,16 +21,20 @@ type Pod struct{ Namespace, Name string }
 //
 // The endpoints are read before the blocks and written only in the version that was
 // read. An agent that assigns an address meanwhile writes the endpoint after the pin, so
-// the write here fails.
+// the write here fails. The pools are read before the blocks too: a survey pins first, and
+// marks its pool last.
 func (c *Collector) Pointers(ctx context.Context, pods []Pod) (waiting, failed []Pod, err error) {
 	pinned := c.newPinned()
 	endpoints := map[Pod]*lease.Endpoint{}
 	errs := map[Pod]error{}
+	surveyed, ofPool := map[Pod]bool{}, map[string]bool{}
 	for _, p := range pods {
 		e, err := c.Cluster.Endpoint(ctx, p.Namespace, p.Name)
 		switch {
 		case err == nil && e.Sticky:
-			endpoints[p] = &e
+			if surveyed[p], errs[p] = c.allSurveyed(ctx, &e, ofPool); errs[p] == nil {
+				endpoints[p] = &e
+			}
 		case err != nil && !errors.Is(err, lease.ErrNotFound):
 			errs[p] = fmt.Errorf("read endpoint %s/%s: %w", p.Namespace, p.Name, err)
 		}
@@ -38,7 +42,7 @@ func (c *Collector) Pointers(ctx context.Context, pods []Pod) (waiting, failed [
 	for _, p := range pods {
 		if e, ok := endpoints[p]; ok {
 			var waits bool
-			if waits, errs[p] = c.dropUnpinned(ctx, e, pinned); waits {
+			if waits, errs[p] = c.dropUnpinned(ctx, e, surveyed[p], pinned); waits {
 				waiting = append(waiting, p)
 			}
 		}
@@ -79,7 +83,7 @@ func (c *Collector) create(ctx context.Context, deleted lease.Endpoint) error {
 }
 
 // dropUnpinned is [Collector.Pointers] for an endpoint that has been read.
-func (c *Collector) dropUnpinned(ctx context.Context, e *lease.Endpoint, pinned *pinnedNow) (waits bool, err error) {
+func (c *Collector) dropUnpinned(ctx context.Context, e *lease.Endpoint, surveyed bool, pinned *pinnedNow) (waits bool, err error) {
 	left, err := pinned.of(ctx, e)
 	if err != nil || len(left) == len(e.Addresses) && len(left) > 0 {
 		return false, err
@@ -87,8 +91,8 @@ func (c *Collector) dropUnpinned(ctx context.Context, e *lease.Endpoint, pinned 
 	if exists, err := c.podExists(ctx, e); err != nil || exists {
 		return err == nil, err
 	}
-	if surveyed, err := c.allSurveyed(ctx, e); err != nil || !surveyed {
-		return err == nil, err
+	if !surveyed {
+		return true, nil
 	}
 	if len(left) == 0 {
 		if err := c.Cluster.DeleteEndpoint(ctx, *e); err != nil {
@@ -103,8 +107,9 @@ func (c *Collector) dropUnpinned(ctx context.Context, e *lease.Endpoint, pinned 
 	return false, nil
 }
 
-// allSurveyed reports whether all pools that an endpoint names are surveyed.
-func (c *Collector) allSurveyed(ctx context.Context, e *lease.Endpoint) (bool, error) {
+// allSurveyed reports whether all pools that an endpoint names are surveyed. It reads those
+// that known lacks, and adds them.
+func (c *Collector) allSurveyed(ctx context.Context, e *lease.Endpoint, known map[string]bool) (bool, error) {
 	if c.Surveyed == nil {
 		return true, nil
 	}
@@ -113,8 +118,15 @@ func (c *Collector) allSurveyed(ctx context.Context, e *lease.Endpoint) (bool, e
 		if err != nil || detail.Pool == "" {
 			continue // it names no pool
 		}
-		if surveyed, err := c.Surveyed(ctx, detail.Pool); err != nil || !surveyed {
-			return false, err
+		surveyed, ok := known[detail.Pool]
+		if !ok {
+			if surveyed, err = c.Surveyed(ctx, detail.Pool); err != nil {
+				return false, err
+			}
+			known[detail.Pool] = surveyed
+		}
+		if !surveyed {
+			return false, nil
 		}
 	}
 	return true, nil
