@@ -3,6 +3,7 @@ package lease
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -70,6 +71,22 @@ func (r *Request) lacksChoice(found []Entry) bool {
 	return r.OnlyChosen && slices.ContainsFunc(r.Chosen, func(c netip.Addr) bool {
 		return !slices.ContainsFunc(found, func(e Entry) bool { return e.Addr == c })
 	})
+}
+
+// findsOwnPin reports whether err says that a chosen address is pinned to the request's own identity
+// and has no lessee, which would write the endpoint again. The next attempt takes that address over.
+func (r *Request) findsOwnPin(err error, families [][]Pool) bool {
+	taken, ok := errors.AsType[*TakenError](err)
+	if !ok || taken.Holder != r.identity() || taken.Node != (Node{}) {
+		return false
+	}
+	for _, p := range slices.Concat(families...) {
+		if p.Ranges.Contains(taken.Addr) {
+			r.unnamed = append(r.unnamed, EndpointAddress{Interface: r.Owner.Interface, Addr: taken.Addr, Detail: p.Detail(taken.Addr)})
+			return true
+		}
+	}
+	return false
 }
 
 // singlePod is the identity that a chosen address is pinned to while its pod waits for it.

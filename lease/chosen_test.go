@@ -166,3 +166,13 @@ func TestIdentityMovesToItsChosenAddress(t *testing.T) {
 		b.choose(w.member("db-0", b), "c4", p, "10.0.0.9")
 	})
 }
+
+// The endpoint went with an operator's object, and the lease with its node.
+func TestIdentityGetsItsChosenAddressThatIsPinnedToItWithoutAnEndpoint(t *testing.T) {
+	history(t, func(w *world) {
+		a := w.node("a")
+		w.hold("10.0.0.7", lease.Identity{Namespace: namespace, Pod: "db-0", Interface: ifname})
+		a.choose(w.member("db-0", a), "c1", pool("p", 0, "10.0.0.1-10.0.0.9"), "10.0.0.7")
+		a.wantState(addr("10.0.0.7"), lease.Assigned)
+	})
+}

@@ -186,6 +186,8 @@ type Request struct {
 	// pinning and ahead are [Entry.Pinning] and [Entry.Ahead] of the addresses that the
 	// request assigns.
 	pinning, ahead bool
+	// unnamed are chosen addresses that are pinned to the identity, although its endpoint lacks them.
+	unnamed []EndpointAddress
 }
 
 func (r *Request) identity() Identity {

@@ -132,7 +132,7 @@ func (l *Lessee) place(ctx context.Context, r *Request, got []Entry, missing [][
 		}
 		l.unreserve(found)
 		l.Forget(r.Owner.PodUID)
-		if !errors.Is(err, ErrConflict) {
+		if !errors.Is(err, ErrConflict) && !r.findsOwnPin(err, missing) {
 			return nil, err
 		}
 	}
@@ -253,7 +253,7 @@ func (l *Lessee) findByEndpoint(ctx context.Context, r *Request, pools []Pool) (
 	if err != nil {
 		return Entry{}, false, err
 	}
-	for _, a := range ep.Of(r.Owner.Interface) {
+	for _, a := range slices.Concat(r.unnamed, ep.Of(r.Owner.Interface)) {
 		if !familyIs(pools, a.Addr) || r.OnlyChosen && !r.leavesRoomFor(a.Addr) ||
 			r.Fits != nil && l.isFromElsewhere(&ep, r, a.Addr) && !r.Fits(a.Addr, a.Detail) {
 			continue
