@@ -1,6 +1,7 @@
 package lease_test
 
 import (
+	"encoding/json"
 	"errors"
 	"net/netip"
 	"testing"
@@ -75,6 +76,27 @@ func TestNothingIsClaimedFromAPoolThatWasNotSurveyed(t *testing.T) {
 		}
 		if err := a.ClaimAhead(w.Context(), p, 4); err != nil || len(a.Free()) > 0 {
 			w.Errorf("claimed %v, %v", a.Free(), err)
+		}
+	})
+}
+
+// The endpoint is from another IPAM, and the pod asks for another pool by now.
+func TestIdentityWaitsForTheSurveyOfThePoolInItsEndpoint(t *testing.T) {
+	history(t, func(w *world) {
+		a := w.node("a")
+		if _, err := w.cluster.PutEndpoint(w.Context(), lease.Endpoint{Namespace: namespace, Pod: "web-0", Sticky: true, Addresses: []lease.EndpointAddress{
+			{Interface: ifname, Addr: addr("10.1.0.7"), Detail: []byte(`{}`)},
+		}}); err != nil {
+			w.Fatal(err)
+		}
+		r := w.member("web-0", a).request("c1", pool("p", 0, "10.0.0.1-10.0.0.9"))
+		r.Unsurveyed = func(json.RawMessage) bool { return true }
+		if got, err := a.Acquire(w.Context(), r); !errors.Is(err, lease.ErrUnsurveyed) {
+			w.Fatalf("before the survey: %v, %v", got, err)
+		}
+		w.hold("10.1.0.7", lease.Identity{Namespace: namespace, Pod: "web-0", Interface: ifname})
+		if got, err := a.Acquire(w.Context(), r); err != nil || got[0].Addr != addr("10.1.0.7") {
+			w.Errorf("after the survey: %v, %v", got, err)
 		}
 	})
 }

@@ -168,6 +168,9 @@ type Request struct {
 	// used on this node. It is asked only if the pod comes from another node. If not, the
 	// identity gives the address up and gets another one. Nil keeps every address.
 	Fits func(addr netip.Addr, stored json.RawMessage) bool
+	// Unsurveyed reports whether a survey may still pin an address that the identity's endpoint
+	// names. The request then fails with [ErrUnsurveyed] where it would get another address.
+	Unsurveyed func(stored json.RawMessage) bool
 	// OnlyFrom makes an identity give up an address that is in none of the pools.
 	// Without it an identity keeps its address, whatever the pools are.
 	OnlyFrom bool

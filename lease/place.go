@@ -258,7 +258,11 @@ func (l *Lessee) findByEndpoint(ctx context.Context, r *Request, pools []Pool) (
 			r.Fits != nil && l.isFromElsewhere(&ep, r, a.Addr) && !r.Fits(a.Addr, a.Detail) {
 			continue
 		}
+		unsurveyed := r.Unsurveyed != nil && r.Unsurveyed(a.Detail) // before the read: a survey pins first
 		ok, err := l.takePinned(ctx, r, &a)
+		if err == nil && !ok && unsurveyed {
+			err = fmt.Errorf("the pool of %s, which the endpoint names: %w", a.Addr, ErrUnsurveyed)
+		}
 		if err != nil {
 			return Entry{}, false, err
 		}

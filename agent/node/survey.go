@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -40,16 +41,27 @@ func newSurveys(c *cluster.Client, p *pools, rules identity.Rules) *surveys {
 }
 
 // around calls do. If do needs an address of a new pool, around waits for the surveys of the request's
-// pools and calls it again.
+// pools, and of those that the pod's endpoint names, and calls it again.
 func (s *surveys) around(ctx context.Context, r *lease.Request, chosen selection.Selection, do func() error) error {
+	awaited := slices.Concat(chosen.IPv4, chosen.IPv6)
+	r.Unsurveyed = func(stored json.RawMessage) bool {
+		detail, err := cluster.DecodeDetail(stored)
+		pool, ok := s.pools.Get(detail.Pool)
+		if err != nil || !ok || s.surveyor.IsSettled(pool) {
+			return false
+		}
+		awaited = append(awaited, pool)
+		return true
+	}
 	if err := do(); !errors.Is(err, lease.ErrUnsurveyed) {
 		return err
 	}
-	for _, pool := range slices.Concat(chosen.IPv4, chosen.IPv6) {
+	for _, pool := range awaited {
 		if err := s.await(ctx, pool); err != nil {
 			return fmt.Errorf("%w: %w", lease.ErrUnsurveyed, err)
 		}
 	}
+	r.Unsurveyed = nil
 	for _, family := range r.Families {
 		for i := range family {
 			family[i].Unsurveyed = false

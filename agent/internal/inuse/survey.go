@@ -88,8 +88,14 @@ func (s *Surveyor) Settled(ctx context.Context, pool string) (bool, error) {
 	if err != nil {
 		return false, fmt.Errorf("read pool %s: %w", pool, err)
 	}
-	stored.Generation = 0 // with whatever addresses
-	return stored.DeletionTimestamp != nil || s.IsSurveyed(stored), nil
+	return s.IsSettled(stored), nil
+}
+
+// IsSettled is [Surveyor.Settled] for a pool that has been read.
+func (s *Surveyor) IsSettled(pool *v2beta1.SpiderIPPool) bool {
+	ever := *pool
+	ever.Generation = 0 // with whatever addresses
+	return pool.DeletionTimestamp != nil || s.IsSurveyed(&ever)
 }
 
 // Result returns what this Surveyor has found in the pool with its present addresses.
