@@ -111,6 +111,9 @@ func (o *turnover) count(pods []corev1.Pod) {
 
 func TestUpgradesAndARollbackChangeNoAddressWhilePodsStartAndStop(t *testing.T) {
 	s := begin(t, "release")
+	// Multus does not repeat a DEL that has failed while an agent was replaced. The last release has not
+	// recorded the sandbox's network namespace, so the next agent releases the address after 90 s.
+	s.grace = 2 * time.Minute
 	s.installLastRelease()
 	s.watchAddresses()
 	pool := s.pool("p", "10.6.20.1-10.6.20.120")
