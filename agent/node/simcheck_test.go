@@ -294,10 +294,10 @@ func (h *sim) agree() {
 			if !named && h.untoldAndUnknown(pin) {
 				continue
 			}
-			wanted, exists := h.wanted(pin.Identity.Pod) || h.retains(pin.Identity.Pod), h.pods[pin.Identity.Pod] != nil
-			if exists && !wanted {
-				continue // it goes with its pod
+			if h.pods[pin.Identity.Pod] != nil && !h.wanted(pin.Identity.Pod) {
+				continue // the collector judges it when the pod has ended
 			}
+			wanted := h.wanted(pin.Identity.Pod) || h.retains(pin.Identity.Pod)
 			if !named || !wanted {
 				h.fail("%s is pinned to %s, whose endpoint names %v, wanted %t", pin.Addr, pin.Identity, e.Addresses, wanted)
 			}
