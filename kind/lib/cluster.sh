@@ -135,10 +135,21 @@ await_nodes() {
 # this repository, the one that made the cluster, may have taken along.
 delete_cluster() {
   rm -f "$(finished_mark)"
+  thaw_nodes
   if [[ -x $BIN_DIR/kind ]]; then
     kind_program delete cluster --name "$CLUSTER" --kubeconfig "$KUBECONFIG_FILE"
   else
     nodes | xargs docker rm --force --volumes
   fi
   remove_underlay_network
+}
+
+# With cgroup v1, a frozen process cannot be killed, and neither can its node. A kubelet that is
+# killed while it changes a cgroup may leave one.
+thaw_nodes() {
+  local id state
+  for id in $(nodes | xargs --no-run-if-empty docker inspect --format '{{.Id}}'); do
+    find /sys/fs/cgroup/freezer -path "*$id*" -name freezer.state 2>/dev/null |
+      while read -r state; do echo THAWED >"$state"; done || true
+  done
 }
