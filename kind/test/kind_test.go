@@ -23,7 +23,7 @@ import (
 
 // The node image that is made here stands in for the stock one. It runs on
 // every host, so what the stock one asks of a host does not count.
-const anyHost = "host_obstacle() { :; }\n"
+const anyHost = "host_obstacle() { :; }\nmay_set_resources() { :; }\n"
 
 func TestClusterOfPulledImagesNeedsNoKubernetesCompiled(t *testing.T) {
 	quiet := registry.Logger(log.New(io.Discard, "", 0))
