@@ -70,8 +70,9 @@
 // that an address is free. An address is given up only after a quorum read that
 // began after the question arose, or by the node's own journal. Nor is an address
 // free because no block names it: before the first claim in a pool, the caller finds
-// the addresses that pods have already, and pins them ([Pool].Unsurveyed). An identity
-// whose endpoint names an address of such a pool waits for that too ([Request].Unsurveyed).
+// the addresses that pods have already, and pins them ([Pool].Unsurveyed). If a pod's
+// endpoint has an address of a pool that is not surveyed yet, the lessee gives the pod
+// no other address before that survey ([Request].Unsurveyed).
 //
 // Journal first when taking, cluster first when giving back. After a crash in
 // between, the node finds the address again. Two nodes never have it.

@@ -156,9 +156,9 @@ func (a *Agent) watchBlocks(ctx context.Context) error {
 }
 
 // missing calls [lease.Lessee.Missing] for a block that the watch does not show. If the lessee leases in the
-// block afterwards, a user may have deleted the block together with endpoints. The controller restores no
-// endpoint whose pins are gone, so the agent lists its endpoints. If the lessee could not write the block,
-// [Agent.findUnclaimed] tries again.
+// block afterwards, a user may have deleted the block together with SpiderEndpoints. The controller cannot
+// restore a SpiderEndpoint without the pins of its addresses, so the agent checks those of the node's pods
+// itself. If the lessee could not write the block, [Agent.findUnclaimed] tries again.
 func (a *Agent) missing(ctx context.Context, prefix netip.Prefix) error {
 	err := a.lessee.Missing(ctx, prefix)
 	switch leasing := slices.Contains(a.lessee.Leasing(), prefix); {
