@@ -133,18 +133,24 @@ func (a *Agent) readIPAMClaim(ctx context.Context, pod *corev1.Pod, ifname, name
 // keepIPAMClaims writes the status of the claims of this node's pods until ctx ends.
 func (a *Agent) keepIPAMClaims(ctx context.Context) error {
 	for pause := time.Duration(0); clock.Sleep(ctx, pause, a.ipamClaims.wake); {
-		pause = claimResync
-		for _, pod := range a.pods.informer.All() {
-			for ifname, name := range selection.IPAMClaims(pod) {
-				if err := a.writeIPAMClaim(ctx, pod, ifname, name); err != nil && ctx.Err() == nil {
-					a.Log.Warn("write the status of an IPAMClaim", "outcome", "retry", "pod", pod.Namespace+"/"+pod.Name, "err", err)
-					a.ipamClaims.with(pod, ifname, func(s *claimState) { s.due = time.Time{} })
-					pause = claimRetry
-				}
+		pause = a.writeIPAMClaims(ctx)
+	}
+	return nil
+}
+
+// writeIPAMClaims writes the statuses that are due, and returns the pause until the next call.
+func (a *Agent) writeIPAMClaims(ctx context.Context) time.Duration {
+	pause := claimResync
+	for _, pod := range a.pods.informer.All() {
+		for ifname, name := range selection.IPAMClaims(pod) {
+			if err := a.writeIPAMClaim(ctx, pod, ifname, name); err != nil && ctx.Err() == nil {
+				a.Log.Warn("write the status of an IPAMClaim", "outcome", "retry", "pod", pod.Namespace+"/"+pod.Name, "err", err)
+				a.ipamClaims.with(pod, ifname, func(s *claimState) { s.due = time.Time{} })
+				pause = claimRetry
 			}
 		}
 	}
-	return nil
+	return pause
 }
 
 // writeIPAMClaim writes the status of one claim if that is due. Of the two nodes of a migration, the one with

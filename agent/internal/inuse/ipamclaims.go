@@ -30,22 +30,29 @@ const (
 	indexBlock = "block"
 )
 
-// claimHolder keeps the pins of IPAMClaims, block by block.
-type claimHolder struct {
-	cluster *cluster.Client
-	blocks  watch.Informer[*ipblock.Object]
-	claims  watch.Informer[*ipamclaim.IPAMClaim]
-	pools   watch.Informer[*v2beta1.SpiderIPPool]
-	queue   reconcile.Queue[netip.Prefix]
+// ClaimHolder keeps the pins of IPAMClaims, block by block.
+type ClaimHolder struct {
+	Cluster *cluster.Client
+	// Claims has the indexes of [ClaimIndexers].
+	Claims watch.Informer[*ipamclaim.IPAMClaim]
+	Pools  watch.Informer[*v2beta1.SpiderIPPool]
+
+	blocks watch.Informer[*ipblock.Object]
+	queue  reconcile.Queue[netip.Prefix]
+}
+
+// ClaimIndexers returns the indexes of the cache of claims.
+func ClaimIndexers() cache.TypedIndexers[*ipamclaim.IPAMClaim] {
+	return cache.TypedIndexers[*ipamclaim.IPAMClaim]{indexBlock: blocksOf}
 }
 
 // HoldIPAMClaims pins each address of a pool that an IPAMClaim names and that has no other pin, and removes
 // the pin when the claim is gone. It runs until ctx ends, and watches nothing in a cluster without the kind.
 func HoldIPAMClaims(ctx context.Context, c *cluster.Client, caches *reconcile.Caches, log *slog.Logger) {
-	h := &claimHolder{
-		cluster: c, blocks: caches.Blocks, queue: reconcile.NewQueue[netip.Prefix]("ipamclaims"),
-		claims: reconcile.NewCache(c.Kube().IPAMClaims(metav1.NamespaceAll), &ipamclaim.IPAMClaim{}, cache.TypedIndexers[*ipamclaim.IPAMClaim]{indexBlock: blocksOf}),
-		pools:  watch.New(c.Kinds().IPPools(), &v2beta1.SpiderIPPool{}, watch.Options[*v2beta1.SpiderIPPool]{Slim: func(p *v2beta1.SpiderIPPool) { p.Status = v2beta1.IPPoolStatus{} }}),
+	h := &ClaimHolder{
+		Cluster: c, blocks: caches.Blocks, queue: reconcile.NewQueue[netip.Prefix]("ipamclaims"),
+		Claims: reconcile.NewCache(c.Kube().IPAMClaims(metav1.NamespaceAll), &ipamclaim.IPAMClaim{}, ClaimIndexers()),
+		Pools:  watch.New(c.Kinds().IPPools(), &v2beta1.SpiderIPPool{}, watch.Options[*v2beta1.SpiderIPPool]{Slim: func(p *v2beta1.SpiderIPPool) { p.Status = v2beta1.IPPoolStatus{} }}),
 	}
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -59,9 +66,9 @@ func HoldIPAMClaims(ctx context.Context, c *cluster.Client, caches *reconcile.Ca
 			return
 		}
 	}
-	wg.Go(func() { h.pools.RunWithContext(ctx) })
-	if watch.Synced(ctx, h.pools, h.blocks) {
-		h.claims.RunWithContext(ctx)
+	wg.Go(func() { h.Pools.RunWithContext(ctx) })
+	if watch.Synced(ctx, h.Pools, h.blocks) {
+		h.Claims.RunWithContext(ctx)
 	}
 }
 
@@ -72,7 +79,7 @@ func blocksOf(claim *ipamclaim.IPAMClaim) (names []string, _ error) {
 	return names, nil
 }
 
-func (h *claimHolder) watch() error {
+func (h *ClaimHolder) watch() error {
 	ofClaim := func(claim *ipamclaim.IPAMClaim) {
 		if claim != nil {
 			for _, addr := range claim.Status.Addresses() {
@@ -82,25 +89,25 @@ func (h *claimHolder) watch() error {
 	}
 	ofBlock := func(b *ipblock.Object) {
 		held := slices.ContainsFunc(b.Block.Pins, func(p lease.Pin) bool { return ipamclaim.IsHolder(p.Identity) })
-		if b.Err == nil && (held || len(h.claims.By(indexBlock, b.Name)) > 0) {
+		if b.Err == nil && (held || len(h.Claims.By(indexBlock, b.Name)) > 0) {
 			h.queue.AddAfter(b.Block.Prefix(), handOver)
 		}
 	}
 	ofPool := func(was, is *v2beta1.SpiderIPPool) {
 		if was == nil || was.Generation != is.Generation {
-			for _, claim := range h.claims.All() {
+			for _, claim := range h.Claims.All() {
 				ofClaim(claim)
 			}
 		}
 	}
 	return errors.Join(
-		h.claims.On(func(was, is *ipamclaim.IPAMClaim) { ofClaim(was); ofClaim(is) }, ofClaim),
+		h.Claims.On(func(was, is *ipamclaim.IPAMClaim) { ofClaim(was); ofClaim(is) }, ofClaim),
 		h.blocks.On(func(_, is *ipblock.Object) { ofBlock(is) }, ofBlock),
-		h.pools.On(ofPool, func(*v2beta1.SpiderIPPool) {}))
+		h.Pools.On(ofPool, func(*v2beta1.SpiderIPPool) {}))
 }
 
 // reconcile makes no request for a block that is right by the caches.
-func (h *claimHolder) reconcile(ctx context.Context, prefix netip.Prefix) (again bool, err error) {
+func (h *ClaimHolder) reconcile(ctx context.Context, prefix netip.Prefix) (again bool, err error) {
 	var cached lease.Block
 	if b, ok := h.blocks.Get(lease.Name(prefix)); ok {
 		cached = b.Block
@@ -108,11 +115,16 @@ func (h *claimHolder) reconcile(ctx context.Context, prefix netip.Prefix) (again
 	if missing, surplus := h.compare(prefix, &cached); len(missing)+len(surplus) == 0 {
 		return false, nil
 	}
+	return false, h.Update(ctx, prefix)
+}
+
+// Update pins the addresses of a block that claims name, and removes the pins of claims that are gone.
+func (h *ClaimHolder) Update(ctx context.Context, prefix netip.Prefix) error {
 	var unread error
-	err = change(ctx, h.cluster, prefix, func(b *lease.Block) (changed bool) {
+	err := change(ctx, h.Cluster, prefix, func(b *lease.Block) (changed bool) {
 		missing, surplus := h.compare(prefix, b)
 		for _, p := range surplus {
-			stored, err := h.cluster.IPAMClaims(ctx, p.Identity.Namespace, metav1.SingleObject(metav1.ObjectMeta{Name: p.Identity.Pod}))
+			stored, err := h.Cluster.IPAMClaims(ctx, p.Identity.Namespace, metav1.SingleObject(metav1.ObjectMeta{Name: p.Identity.Pod}))
 			if _, named := ipamclaim.Naming(stored, p.Addr); err == nil && !named {
 				changed, err = true, b.Drop(p.Addr, p.Identity)
 			}
@@ -123,13 +135,13 @@ func (h *claimHolder) reconcile(ctx context.Context, prefix netip.Prefix) (again
 		}
 		return changed
 	})
-	return false, errors.Join(err, unread)
+	return errors.Join(err, unread)
 }
 
 // compare returns the pins that a block lacks by the cached claims, and its pins of claims that are not cached.
-func (h *claimHolder) compare(prefix netip.Prefix, b *lease.Block) (missing, surplus []lease.Pin) {
+func (h *ClaimHolder) compare(prefix netip.Prefix, b *lease.Block) (missing, surplus []lease.Pin) {
 	named := map[lease.Pin]bool{}
-	for _, claim := range h.claims.By(indexBlock, lease.Name(prefix)) {
+	for _, claim := range h.Claims.By(indexBlock, lease.Name(prefix)) {
 		for _, addr := range claim.Status.Addresses() {
 			pin := lease.Pin{Addr: addr, Identity: ipamclaim.Holder(claim.Namespace, claim.Name)}
 			named[pin] = true
@@ -147,6 +159,6 @@ func (h *claimHolder) compare(prefix netip.Prefix, b *lease.Block) (missing, sur
 }
 
 // inPool reports whether a pool has the address. Other IPAMs have claims too.
-func (h *claimHolder) inPool(addr netip.Addr) bool {
-	return slices.ContainsFunc(h.pools.All(), func(p *v2beta1.SpiderIPPool) bool { return p.Spec.Has(addr) })
+func (h *ClaimHolder) inPool(addr netip.Addr) bool {
+	return slices.ContainsFunc(h.Pools.All(), func(p *v2beta1.SpiderIPPool) bool { return p.Spec.Has(addr) })
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"log/slog"
 	"maps"
 	"slices"
 	"time"
@@ -15,6 +16,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/agent/admission"
 	"github.com/holdfast-ipam/holdfast/agent/internal/reconcile"
 	"github.com/holdfast-ipam/holdfast/agent/kube"
+	"github.com/holdfast-ipam/holdfast/crds"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/claims"
 )
@@ -37,7 +39,7 @@ func (r *reconciler) hold(ctx context.Context, pool *v2beta1.SpiderIPPool) (*v2b
 	if slices.Contains(pool.Finalizers, v2beta1.Finalizer) || len(r.allocationsOf(pool)) == 0 {
 		return pool, nil
 	}
-	held, err := r.setFinalizers(ctx, pool, append(slices.Clone(pool.Finalizers), v2beta1.Finalizer))
+	held, err := setFinalizers(ctx, r.kinds, pool, append(slices.Clone(pool.Finalizers), v2beta1.Finalizer))
 	if err != nil {
 		return pool, err
 	}
@@ -69,24 +71,29 @@ func (r *reconciler) end(ctx context.Context, pool *v2beta1.SpiderIPPool) (stays
 			return true, err
 		}
 	}
+	return EndDeletion(ctx, r.kinds, pool, r.log)
+}
+
+// EndDeletion lets a deleted pool go, and creates it again if the deletion was taken back.
+func EndDeletion(ctx context.Context, kinds *crds.Clients, pool *v2beta1.SpiderIPPool, log *slog.Logger) (stays bool, err error) {
 	others := slices.DeleteFunc(slices.Clone(pool.Finalizers), func(f string) bool { return f == v2beta1.Finalizer })
-	if _, err := r.setFinalizers(ctx, pool, others); err != nil || !keep {
+	if _, err := setFinalizers(ctx, kinds, pool, others); err != nil || pool.Annotations[admission.AnnotationKeepPool] != "true" {
 		return false, err
 	}
-	return false, r.recreate(ctx, pool)
+	return false, recreate(ctx, kinds, pool, log)
 }
 
 // recreate creates a deleted pool again. Kubernetes takes no deletion back.
-func (r *reconciler) recreate(ctx context.Context, pool *v2beta1.SpiderIPPool) error {
+func recreate(ctx context.Context, kinds *crds.Clients, pool *v2beta1.SpiderIPPool, log *slog.Logger) error {
 	again := &v2beta1.SpiderIPPool{ObjectMeta: metav1.ObjectMeta{Name: pool.Name, Labels: pool.Labels, Annotations: maps.Clone(pool.Annotations)}, Spec: pool.Spec}
 	delete(again.Annotations, admission.AnnotationKeepPool)
 	manifest, err := json.Marshal(again)
 	if err != nil {
 		return fmt.Errorf("create pool %s again: %w", pool.Name, err)
 	}
-	r.log.Info("creating a deleted pool again", "pool", pool.Name, "manifest", string(manifest))
+	log.Info("creating a deleted pool again", "pool", pool.Name, "manifest", string(manifest))
 	create := func(ctx context.Context) (done bool, err error) {
-		_, err = r.kinds.IPPools().Create(ctx, again, metav1.CreateOptions{})
+		_, err = kinds.IPPools().Create(ctx, again, metav1.CreateOptions{})
 		if apierrors.IsForbidden(err) || apierrors.IsInvalid(err) {
 			return false, err
 		}
@@ -117,8 +124,8 @@ func (r *reconciler) definitionEnds(ctx context.Context) (bool, error) {
 }
 
 // setFinalizers writes the finalizers of a pool in the version that was read.
-func (r *reconciler) setFinalizers(ctx context.Context, pool *v2beta1.SpiderIPPool, finalizers []string) (*v2beta1.SpiderIPPool, error) {
-	changed, err := kube.Patch(ctx, r.kinds.IPPools(), pool, "metadata.finalizers", finalizers)
+func setFinalizers(ctx context.Context, kinds *crds.Clients, pool *v2beta1.SpiderIPPool, finalizers []string) (*v2beta1.SpiderIPPool, error) {
+	changed, err := kube.Patch(ctx, kinds.IPPools(), pool, "metadata.finalizers", finalizers)
 	if err != nil {
 		return nil, fmt.Errorf("write the finalizers of pool %s: %w", pool.Name, reconcile.WriteError(err))
 	}
