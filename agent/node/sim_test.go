@@ -183,7 +183,7 @@ func (h *sim) play() {
 			return
 		}
 	}
-	for _, phase := range []func(){h.quiet, h.settle, h.serve, h.rest, h.agree, h.agreeOnRoutes, h.finish, h.checkHistories} {
+	for _, phase := range []func(){h.quiet, h.settle, h.checkUnhindered, h.serve, h.rest, h.agree, h.agreeOnRoutes, h.finish, h.checkHistories} {
 		if phase(); h.failed {
 			return
 		}
@@ -299,13 +299,7 @@ func (f *simFigures) table(took time.Duration, workers uint64) string {
 // stop ends everything, so that the bubble can end.
 func (h *sim) stop() {
 	h.calm = true
-	for _, n := range h.nodes {
-		h.crash(n)
-	}
-	for _, e := range h.elected {
-		e.process.dead.Store(true)
-		e.process.end()
-	}
+	h.endProcesses()
 	h.drain()
 	time.Sleep(time.Hour) // synctest's time: beyond every timer
 	h.drain()

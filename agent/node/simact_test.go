@@ -24,9 +24,9 @@ type simAction struct {
 	name   string
 	weight int
 	// fault actions do not happen in runs without faults, needed ones happen
-	// in every run.
-	fault, needed bool
-	do            func()
+	// in every run, and featured ones in every run that plays their feature.
+	fault, needed, featured bool
+	do                      func()
 }
 
 // node returns a random node.
@@ -114,6 +114,43 @@ func (h *sim) actions() []simAction {
 		{name: "owner GC", weight: 10, needed: true, do: h.collectOwned},
 		{name: "time", weight: 40, needed: true, do: h.passTime},
 	}
+}
+
+// featureActions returns what may happen with the features that a run plays.
+func (h *sim) featureActions() (all []simAction) {
+	add := func(plays bool, actions ...simAction) {
+		for _, a := range actions {
+			if a.featured = true; plays {
+				all = append(all, a)
+			}
+		}
+	}
+	add(h.plays.networks || h.plays.cards, simAction{name: "new template", weight: 12, do: h.changeNetworks})
+	add(h.plays.machines,
+		simAction{name: "start machine", weight: 40, do: h.withMachine(h.startMachine)},
+		simAction{name: "stop machine", weight: 4, do: h.withMachine(h.stopMachine)},
+		simAction{name: "delete machine", weight: 3, do: h.withMachine(h.deleteMachine)},
+		simAction{name: "change machine", weight: 8, do: h.withMachine(h.changeMachine)},
+		simAction{name: "migrate", weight: 40, do: h.withMachine(h.migrate)},
+		simAction{name: "end migration", weight: 20, do: h.withMachine(h.endMigration)},
+		simAction{name: "status of claims", weight: 15, do: func() { h.writeClaims(h.node()) }})
+	add(h.plays.machines || h.plays.tenant,
+		simAction{name: "take back", weight: 15, do: func() { h.takeBack(h.node()) }},
+		simAction{name: "hold claims", weight: 30, do: func() { h.holdClaims(h.someElected()) }})
+	add(h.plays.parts,
+		simAction{name: "renumber", weight: 1, do: func() { h.renumber(h.node()) }},
+		simAction{name: "replace node", weight: 3, fault: true, do: func() { h.replace(h.node()) }})
+	add(h.plays.deletions,
+		simAction{name: "delete pool", weight: 15, do: h.deletePool},
+		simAction{name: "end deletion", weight: 8, do: func() { h.endDeletion(h.someElected()) }},
+		simAction{name: "delete block", weight: 15, fault: true, do: func() { h.deleteBlock(h.node()) }})
+	add(h.plays.tenant,
+		simAction{name: "intrude", weight: 30, do: h.intrude},
+		simAction{name: "tamper", weight: 25, do: h.tamper},
+		simAction{name: "decoy", weight: 15, do: h.decoy},
+		simAction{name: "forge claim", weight: 2, do: h.forgeClaim},
+		simAction{name: "resurvey", weight: 4, do: h.resurvey})
+	return all
 }
 
 // act begins something new.
@@ -245,10 +282,11 @@ func (h *sim) loseJournal(n *simNode) {
 		if h.report(p); p.adding != nil || p.told != nil && p.told != p.sandbox {
 			return
 		}
-		if p.sandbox == nil {
-			continue
+		has := p.cards
+		if p.sandbox != nil {
+			has = p.sandbox.addrs
 		}
-		for ifname, addrs := range p.sandbox.addrs {
+		for ifname, addrs := range has {
 			for _, addr := range addrs {
 				if !told[p.uid+" "+ifname+" "+addr.String()] {
 					return
@@ -283,6 +321,11 @@ func (h *sim) powerOff(n *simNode) {
 		h.count("disk replaced")
 		n.disk.Replace()
 		n.diskOf = ""
+		for _, p := range h.pods {
+			if p.node == n {
+				p.cards = nil // DRANET has lost its record too
+			}
+		}
 	}
 }
 
@@ -302,6 +345,7 @@ func (h *sim) taint(n *simNode) {
 
 // losePods deletes the pods of a node by force: nothing of them runs.
 func (h *sim) losePods(n *simNode) {
+	h.loseDecoys(n)
 	for _, name := range h.names() {
 		if p := h.pods[name]; p.node == n {
 			h.gone(p)
@@ -333,24 +377,28 @@ func (h *sim) deleteNode(n *simNode) {
 // deleteEndpoint is somebody who deletes the endpoint of a pod that runs. It is
 // written anew by what the journal knows.
 func (h *sim) deleteEndpoint() {
-	p := h.some(func(p *simPod) bool { return p.sandbox.whole(p) && !p.leaving && p.adding == nil })
-	if p == nil || simGet[*v2beta1.SpiderEndpoint](h.api, "spiderendpoints", simNamespace+"/"+p.name) == nil {
+	p := h.some(func(p *simPod) bool { return p.sandbox.whole(p) && !p.leaving && p.adding == nil && !p.hostile() })
+	if p == nil || simGet[*v2beta1.SpiderEndpoint](h.api, "spiderendpoints", p.endpoint()) == nil {
 		return
 	}
 	known := 0
+	for _, ifname := range p.interfaces {
+		known -= p.families(ifname)
+	}
 	for _, e := range p.node.disk.Entries() {
 		if e.State == lease.Assigned && e.Owner.PodUID == p.uid && e.Detail != nil {
 			known++
 		}
 	}
-	if p.node.fresh || p.sandbox.nodeUID != p.node.uid(h) || known < p.families()*len(p.interfaces) {
+	if p.node.fresh || p.sandbox.nodeUID != p.node.uid(h) || known < 0 {
 		return // nothing else tells what the pod has
 	}
 	h.logf("the endpoint of %s is deleted by hand", p.name)
 	h.count("endpoint deleted by hand")
-	h.deleted = append(h.deleted, simGet[*v2beta1.SpiderEndpoint](h.api, "spiderendpoints", simNamespace+"/"+p.name))
-	h.api.remove("spiderendpoints", simNamespace+"/"+p.name)
-	h.untold[p.name] = p.uid
+	h.deleted = append(h.deleted, simGet[*v2beta1.SpiderEndpoint](h.api, "spiderendpoints", p.endpoint()))
+	h.api.remove("spiderendpoints", p.endpoint())
+	h.untold[p.identity()] = p.uid
+	h.dropHomes(func(at simPlace, home simHome) bool { return at.identity == p.identity() && !p.uses(home.addr) })
 }
 
 // simElected is an agent that thinks it is the elected one.
@@ -361,6 +409,8 @@ type simElected struct {
 	fencer    *fence.Fencer
 	surveyor  *inuse.Surveyor
 	nodes     *simCache[*corev1.Node]
+	holder    *inuse.ClaimHolder
+	watchers  []simWatcher
 	busy      map[string]bool
 }
 
@@ -378,8 +428,9 @@ func (h *sim) elect() {
 	e.surveyor = inuse.New(e.cluster, h.config.Identities())
 	e.collector = &gc.Collector{
 		Cluster: e.cluster, StatefulSet: h.findSet, Owner: gc.FindOwner(h.clients.kube.REST(), h.config.Identities()), Surveyed: e.surveyor.Settled,
-		Interfaces: gc.FindInterfaces(h.clients.kube),
+		Interfaces: gc.FindInterfaces(h.clients.kube), Machine: gc.FindMachine(h.clients.kube.REST(), true), IPAMClaims: e.cluster.IPAMClaims,
 	}
+	h.watchClaims(e)
 	began := time.Now()
 	rate := []float64{0.8, 1, 1.25}[h.random.IntN(3)]
 	e.fencer = &fence.Fencer{
@@ -395,6 +446,7 @@ func (h *sim) elect() {
 	}
 	h.elected = append(h.elected, e)
 	if len(h.elected) > 2 {
+		h.undone = h.undone && !h.elected[0].busy["deletion"] // only its log has the pool
 		h.elected[0].process.dead.Store(true)
 		h.elected[0].process.end()
 		h.elected = h.elected[1:]
@@ -432,7 +484,7 @@ func (h *sim) collect(e *simElected) {
 	case i < len(blocks):
 		h.collectBlock(e, blocks[i].Name())
 	case i < len(blocks)+len(endpoints):
-		h.collectPointer(e, endpoints[i-len(blocks)].Pod)
+		h.collectPointer(e, endpoints[i-len(blocks)].Namespace, endpoints[i-len(blocks)].Pod)
 	}
 }
 
@@ -447,13 +499,13 @@ func (h *sim) collectBlock(e *simElected, name string) {
 	}, func(error) { e.busy[name] = false })
 }
 
-func (h *sim) collectPointer(e *simElected, pod string) {
+func (h *sim) collectPointer(e *simElected, namespace, pod string) {
 	if e.busy[pod] {
 		return
 	}
 	e.busy[pod] = true
 	h.begin(e.process, "collect endpoint "+pod, func(ctx context.Context) error {
-		_, err := e.collector.Pointer(ctx, simNamespace, pod)
+		_, err := e.collector.Pointer(ctx, namespace, pod)
 		return err
 	}, func(error) { e.busy[pod] = false })
 }
@@ -523,9 +575,11 @@ func (h *sim) fence(e *simElected) {
 func (h *sim) collectOwned() {
 	h.collectOperators()
 	for _, e := range h.storedEndpoints() {
-		if p := h.pods[e.Pod]; !e.Sticky && (p == nil || p.uid != e.PodUID) {
+		pod := simGet[*corev1.Pod](h.api, "pods", e.Namespace+"/"+e.Pod)
+		ownerless := e.Namespace == simTenant && e.EndsWith != lease.Reference{}
+		if (!e.Sticky || ownerless) && (pod == nil || string(pod.UID) != e.PodUID) {
 			h.logf("endpoint %s goes with its pod", e.Pod)
-			h.api.remove("spiderendpoints", simNamespace+"/"+e.Pod)
+			h.api.remove("spiderendpoints", e.Namespace+"/"+e.Pod)
 		}
 	}
 }

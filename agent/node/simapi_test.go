@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 
 	appsv1 "k8s.io/api/apps/v1"
 	coordinationv1 "k8s.io/api/coordination/v1"
@@ -24,6 +25,8 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/crds/holdfast/v1alpha1"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/identity"
+	"github.com/holdfast-ipam/holdfast/internal/ipamclaim"
 )
 
 // simObject is an object of the API. What is stored is never changed.
@@ -50,6 +53,9 @@ type simAPI struct {
 	// lag is how many changes the cache has not heard of.
 	lag      uint64
 	policies *simPolicies
+	schemas  simSchemas
+	// misled is set if the name of an owner has led a request out of the owner's namespace.
+	misled atomic.Bool
 	// texts has what answers say of objects that were asked for.
 	texts map[simObject]json.RawMessage
 }
@@ -62,9 +68,9 @@ type simChange struct {
 	is simObject
 }
 
-func newSimAPI(policies *simPolicies) *simAPI {
+func newSimAPI(policies *simPolicies, schemas simSchemas) *simAPI {
 	api := &simAPI{
-		policies: policies, kinds: simKinds(), objects: map[string]map[string]simObject{}, changes: map[string][]simChange{},
+		policies: policies, schemas: schemas, kinds: simKinds(), objects: map[string]map[string]simObject{}, changes: map[string][]simChange{},
 		texts: map[simObject]json.RawMessage{},
 	}
 	for resource := range api.kinds {
@@ -92,6 +98,9 @@ func simKinds() map[string]simKind {
 		"spiderippools":     {spiderpool, "SpiderIPPool", func() simObject { return &v2beta1.SpiderIPPool{} }},
 		"spiderreservedips": {spiderpool, "SpiderReservedIP", func() simObject { return &v2beta1.SpiderReservedIP{} }},
 		"spiderendpoints":   {spiderpool, "SpiderEndpoint", func() simObject { return &v2beta1.SpiderEndpoint{} }},
+		"ipamclaims":        {ipamclaim.GroupVersion().String(), "IPAMClaim", func() simObject { return &ipamclaim.IPAMClaim{} }},
+		simMachines:         {"kubevirt.io/v1", "VirtualMachine", func() simObject { return &metav1.PartialObjectMetadata{} }},
+		simInstances:        {"kubevirt.io/v1", identity.KindMachine, func() simObject { return &metav1.PartialObjectMetadata{} }},
 		"ipblocks":          {holdfast, "IPBlock", func() simObject { return &v1alpha1.IPBlock{} }},
 	}
 }
@@ -212,7 +221,7 @@ type simRequest struct {
 	// by is the author, nil for one that no policy judges.
 	by                           *simIdentity
 	method, group, resource, key string
-	namespace                    string
+	namespace, subresource       string
 	query                        url.Values
 	body                         []byte
 }
@@ -232,6 +241,9 @@ func parseSimRequest(r *http.Request, body []byte) simRequest {
 	q := simRequest{method: r.Method, group: group, resource: parts[0], namespace: strings.TrimSuffix(namespace, "/"), query: r.URL.Query(), body: body}
 	if len(parts) > 1 {
 		q.key = namespace + parts[1]
+	}
+	if len(parts) > 2 {
+		q.subresource = parts[2]
 	}
 	return q
 }
@@ -270,6 +282,9 @@ func (api *simAPI) do(q simRequest) (int, any) {
 	api.mu.Lock()
 	defer api.mu.Unlock()
 	was, found := api.objects[q.resource][q.key]
+	if strings.HasSuffix(q.key, "/"+simForged) {
+		api.misled.Store(true)
+	}
 	switch {
 	case q.method == http.MethodGet && q.key == "":
 		return http.StatusOK, api.list(q)
@@ -320,11 +335,11 @@ func (api *simAPI) list(q simRequest) any {
 		of := fields.Set{metav1.ObjectNameField: o.GetName()}
 		switch o := o.(type) {
 		case *corev1.Pod:
-			of["spec.nodeName"] = o.Spec.NodeName
+			of["spec.nodeName"], of["status.phase"] = o.Spec.NodeName, string(o.Status.Phase)
 		case *v2beta1.SpiderEndpoint:
 			of[v2beta1.FieldEndpointNode] = o.Status.Current.Node
 		}
-		if byLabel.Matches(labels.Set(o.GetLabels())) && byField.Matches(of) {
+		if (q.namespace == "" || q.namespace == o.GetNamespace()) && byLabel.Matches(labels.Set(o.GetLabels())) && byField.Matches(of) {
 			items = append(items, api.text(o))
 		}
 	}
@@ -365,13 +380,43 @@ func (api *simAPI) create(q simRequest) (int, any) {
 		o.SetName(fmt.Sprint("event-", api.version))
 	}
 	q.key = keyOf(o)
+	if api.schemas.check(q.resource, o) != nil || api.overlaps(o) {
+		return unprocessable(q)
+	}
 	if _, exists := api.objects[q.resource][q.key]; exists {
 		return simStatus(http.StatusConflict, metav1.StatusReasonAlreadyExists, q)
 	}
 	if !api.policies.allows(q, nil, o) {
 		return forbidden(q)
 	}
+	if q.query.Has("dryRun") {
+		return http.StatusCreated, api.text(o)
+	}
+	o.SetGeneration(1)
 	return http.StatusCreated, api.text(api.store(q.resource, o))
+}
+
+// overlaps reports whether the webhook refuses a new pool, because another one has its addresses.
+func (api *simAPI) overlaps(o simObject) bool {
+	pool, ok := o.(*v2beta1.SpiderIPPool)
+	return ok && slices.ContainsFunc(slices.Collect(maps.Values(api.objects["spiderippools"])), func(other simObject) bool {
+		return other.GetName() != pool.Name && slices.Equal(other.(*v2beta1.SpiderIPPool).Spec.IPs, pool.Spec.IPs)
+	})
+}
+
+// replace stores the next state of an object, unless a schema or a policy refuses it. A deleted object goes with
+// its last finalizer.
+func (api *simAPI) replace(q simRequest, was, is simObject) (int, any) {
+	switch {
+	case api.schemas.check(q.resource, is) != nil:
+		return unprocessable(q)
+	case !api.policies.allows(q, was, is):
+		return forbidden(q)
+	case is.GetDeletionTimestamp() != nil && len(is.GetFinalizers()) == 0:
+		api.drop(q.resource, q.key)
+		return http.StatusOK, api.text(is)
+	}
+	return http.StatusOK, api.text(api.store(q.resource, is))
 }
 
 // update replaces an object if its version stands.
@@ -380,10 +425,7 @@ func (api *simAPI) update(q simRequest, was simObject) (int, any) {
 	if is.GetResourceVersion() != was.GetResourceVersion() {
 		return simStatus(http.StatusConflict, metav1.StatusReasonConflict, q)
 	}
-	if !api.policies.allows(q, was, is) {
-		return forbidden(q)
-	}
-	return http.StatusOK, api.text(api.store(q.resource, is))
+	return api.replace(q, was, is)
 }
 
 // patch applies a merge patch (RFC 7396) if its version stands. A patch that
@@ -408,10 +450,7 @@ func (api *simAPI) patch(q simRequest, was simObject) (int, any) {
 	if equality.Semantic.DeepEqual(was, is) {
 		return http.StatusOK, api.text(was)
 	}
-	if !api.policies.allows(q, was, is) {
-		return forbidden(q)
-	}
-	return http.StatusOK, api.text(api.store(q.resource, is))
+	return api.replace(q, was, is)
 }
 
 // simMerge changes the target as section 2 of RFC 7396 says.

@@ -17,6 +17,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/cni"
 	"github.com/holdfast-ipam/holdfast/crds/holdfast/v1alpha1"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/dranet"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
@@ -25,8 +26,10 @@ import (
 type simEvent struct {
 	addr      netip.Addr
 	container string
-	taken     bool
-	from, to  int // steps
+	// holder is that of the pod ([simPod.holder]).
+	holder   string
+	taken    bool
+	from, to int // steps
 }
 
 func (h *sim) storedBlocks() []lease.Block {
@@ -68,6 +71,16 @@ func (h *sim) storedEndpoints() []lease.Endpoint {
 	return all
 }
 
+// storedEndpoint returns the endpoint of a name, ok only if there is one.
+func (h *sim) storedEndpoint(namespace, name string) (e lease.Endpoint, ok bool) {
+	stored := simGet[*v2beta1.SpiderEndpoint](h.api, "spiderendpoints", namespace+"/"+name)
+	if stored == nil {
+		return e, false
+	}
+	e, err := cluster.FromSpiderEndpoint(stored)
+	return e, err == nil
+}
+
 func sortedLessees(of map[lease.Node][]string) []lease.Node {
 	return slices.SortedFunc(maps.Keys(of), func(x, y lease.Node) int { return cmp.Compare(x.UID, y.UID) })
 }
@@ -79,30 +92,26 @@ func (h *sim) answered(p *simPod, s *simSandbox, ifname string, got *cni.AddResu
 	s.addrs[ifname] = addrs
 	h.checkChoice(p, ifname, got)
 	// Where pools are gone, a StatefulSet pod keeps what it has.
-	if len(addrs) != p.families() && !(p.sticky() && h.faults["pool edited"] > 0) {
-		h.fail("%s asked for %d addresses and got %v", p.name, p.families(), addrs)
+	if len(addrs) != p.families(ifname) && !p.hostile() && !(p.sticky() && h.faults["pool edited"] > 0) {
+		h.fail("%s asked for %d addresses and got %v", p.name, p.families(ifname), addrs)
 	}
+	if dranet.IsCard(ifname) {
+		h.count("card prepared")
+		p.cards = maps.Clone(s.addrs)
+	}
+	h.leaveParts()
 	for _, addr := range addrs {
-		h.history = append(h.history, simEvent{addr, s.container, true, begun, h.steps})
+		h.history = append(h.history, simEvent{addr, s.container, p.holder(), true, begun, h.steps})
 		stored := slices.ContainsFunc(p.node.disk.Entries(), func(d lease.Entry) bool {
 			return d.Addr == addr && d.State == lease.Assigned && d.Owner == lease.Owner{PodUID: p.uid, Interface: ifname}
 		})
 		if !stored {
 			h.fail("%s was answered with %s, which is not on disk", s.container, addr)
 		}
-		if !p.sticky() || !h.wanted(p.name) {
-			continue
-		}
-		key := fmt.Sprintf("%s %s %t", p.name, ifname, addr.Is4())
-		if home, ok := h.home[key]; ok && home != addr && !h.mayLose(p) {
-			h.fail("%s was at home at %s and got %s", key, home, addr)
-		} else if ok && h.retained[p.name] {
-			h.count("retained address used again")
-			delete(h.retained, p.name)
-		}
-		if !p.adopted {
-			h.home[key] = addr
-		}
+		h.checkHome(p, ifname, addr)
+		h.checkNetwork(p, ifname, addr)
+		h.checkPart(p, ifname, addr)
+		h.checkClaimed(p, addr)
 	}
 	h.check()
 }
@@ -119,19 +128,20 @@ func (h *sim) settleAdopted(blocks map[netip.Prefix]lease.Block) {
 			continue
 		}
 		for _, a := range e.Addresses {
-			b, key := blocks[lease.BlockOf(a.Addr)], fmt.Sprintf("%s %s %t", p.name, a.Interface, a.Addr.Is4())
+			b, key := blocks[lease.BlockOf(a.Addr)], simPlace{p.name, a.Interface, a.Addr.Is4()}
 			_, known := h.home[key]
-			if !known && slices.Contains(p.sandbox.addrs[a.Interface], a.Addr) && isPinned(p, a.Interface, a.Addr, &b) {
-				h.home[key] = a.Addr
+			if !known && slices.Contains(p.sandbox.addrs[a.Interface], a.Addr) && isPinned(p, a.Addr, &b) {
+				h.home[key] = simHome{addr: a.Addr, network: p.networks[a.Interface], unrecorded: map[bool]string{true: p.uid}[p.rehomed]}
 				h.count("address adopted")
 			}
 		}
 	}
 }
 
-func isPinned(p *simPod, ifname string, addr netip.Addr, b *lease.Block) bool {
+// isPinned reports whether an address is pinned to a pod's identity, under whichever interface.
+func isPinned(p *simPod, addr netip.Addr, b *lease.Block) bool {
 	pin, ok := b.PinAt(addr)
-	return ok && pin.Identity == lease.Identity{Namespace: simNamespace, Pod: p.name, Interface: ifname}
+	return ok && pin.Identity.Lasts() && pin.Identity.Namespace == p.namespace && pin.Identity.Pod == p.identity()
 }
 
 // mayLose reports whether a pod may lose its home: somebody has deleted the
@@ -139,8 +149,8 @@ func isPinned(p *simPod, ifname string, addr netip.Addr, b *lease.Block) bool {
 // another one, which may be elsewhere, or a journal is lost. What two nodes have
 // pinned for the pod by then, the collector puts right.
 func (h *sim) mayLose(p *simPod) bool {
-	uid, deleted := h.untold[p.name]
-	return deleted && (uid != p.uid || h.faults["journal lost"]+h.faults["disk replaced"]+h.faults["Node deleted"] > 0)
+	uid, deleted := h.untold[p.identity()]
+	return deleted && (uid != p.uid || h.lostRecords() > 0)
 }
 
 // untoldAndUnknown reports whether a pinned address is one that a journal which
@@ -156,10 +166,10 @@ func (h *sim) untoldAndUnknown(pin lease.Pin) bool {
 }
 
 // ended notes the end of a sandbox.
-func (h *sim) ended(s *simSandbox) {
+func (h *sim) ended(p *simPod, s *simSandbox) {
 	for _, addrs := range s.addrs {
 		for _, addr := range addrs {
-			h.history = append(h.history, simEvent{addr, s.container, false, h.steps, h.steps})
+			h.history = append(h.history, simEvent{addr, s.container, p.holder(), false, h.steps, h.steps})
 		}
 	}
 }
@@ -176,16 +186,21 @@ func (h *sim) check() {
 	h.forgetHomes()
 	blocks := h.blocksByPrefix()
 	h.settleAdopted(blocks)
+	h.settleHomes()
+	h.leaveParts()
+	h.noteClaimed(blocks)
+	h.checkClosed()
+	h.checkUndone()
 	holders := map[netip.Addr]*simPod{}
 	for _, p := range h.running() {
-		for ifname, addrs := range p.sandbox.addrs {
+		for _, addrs := range p.sandbox.addrs {
 			for _, addr := range addrs {
-				if other := holders[addr]; other != nil {
+				if other := holders[addr]; other != nil && (other == p || !other.shares(p)) {
 					h.fail("%s is used by %s and by %s", addr, other.name, p.name)
 				}
 				holders[addr] = p
 				if b := blocks[lease.BlockOf(addr)]; !h.isRecovering() {
-					h.checkRight(p, ifname, addr, &b)
+					h.checkRight(p, addr, &b)
 				}
 			}
 		}
@@ -194,12 +209,15 @@ func (h *sim) check() {
 	h.checkStrangers(holders)
 }
 
+// shares reports whether two pods may have the same address.
+func (p *simPod) shares(other *simPod) bool { return p.holder() != "" && p.holder() == other.holder() }
+
 // checkRight fails unless the blocks say that the pod may use the address.
-func (h *sim) checkRight(p *simPod, ifname string, addr netip.Addr, b *lease.Block) {
-	if p.fromBefore {
+func (h *sim) checkRight(p *simPod, addr netip.Addr, b *lease.Block) {
+	if p.fromBefore || p.hostile() {
 		return
 	}
-	pinned := isPinned(p, ifname, addr, b)
+	pinned := isPinned(p, addr, b)
 	if p.sticky() && !p.adopted && !h.mayLose(p) && !pinned {
 		h.fail("%s uses %s, which is not pinned to it", p.name, addr)
 	}
@@ -211,10 +229,10 @@ func (h *sim) checkRight(p *simPod, ifname string, addr netip.Addr, b *lease.Blo
 // warm reports whether a stateless pod's ADD has all it needs at hand: a free
 // address of the first pool that is named for each family.
 func (h *sim) warm(p *simPod, a *simAgent, q *cni.AddRequest) bool {
-	if p.sticky() || len(p.chosen) > 0 || h.rate > 0 || !a.started || a.lessee.Ready() != nil {
+	if p.sticky() || p.hostile() || p.networks[q.Interface] != simNet() || h.plays.tenant || len(p.chosen) > 0 || h.rate > 0 || !a.started || a.lessee.Ready() != nil {
 		return false
 	}
-	if pod, seen := a.pods.store.get(simNamespace + "/" + p.name); !seen || string(pod.UID) != p.uid {
+	if pod, seen := a.pods.store.get(p.key()); !seen || string(pod.UID) != p.uid {
 		return false
 	}
 	busy := slices.ContainsFunc(h.ops, func(op *simOp) bool { return op.process == a.process })
@@ -247,13 +265,16 @@ func (h *sim) agree() {
 	holders := map[netip.Addr]*simPod{}
 	for _, name := range h.names() {
 		p := h.pods[name]
-		if !p.sandbox.whole(p) || p.leaving || p.sandbox.nodeUID != p.node.uid(h) {
+		if !p.sandbox.whole(p) || p.leaving || p.hostile() || len(p.interfaces) == 0 || p.sandbox.nodeUID != p.node.uid(h) {
 			continue // an agent knows nothing of what another Node's has done
 		}
 		if p.adopted && isAwaited(p, blocks) {
 			continue // it is adopted when the other pod has given up
 		}
-		e := endpoints[name]
+		if p.machine != nil && len(h.livePods(p.machine)) > 1 {
+			continue // the endpoint shows one of them
+		}
+		e := endpoints[p.identity()]
 		if e.PodUID != p.uid || e.Node != p.node.name || e.Sticky != p.sticky() {
 			h.fail("the endpoint of %s, uid %s on %s, says %+v", name, p.uid, p.node.name, e)
 		}
@@ -262,9 +283,9 @@ func (h *sim) agree() {
 			for _, addr := range addrs {
 				holders[addr] = p
 				if !slices.ContainsFunc(e.Of(ifname), func(a lease.EndpointAddress) bool { return a.Addr == addr }) {
-					h.fail("the endpoint of %s does not name %s on %s: %v", name, addr, ifname, e.Addresses)
+					h.fail("the endpoint of %s does not name %s on %s: %v", name, addr, ifname, describe(e.Addresses))
 				}
-				if b := blocks[lease.BlockOf(addr)]; p.adopted && !h.mayLose(p) && !isPinned(p, ifname, addr, &b) {
+				if b := blocks[lease.BlockOf(addr)]; p.adopted && !h.mayLose(p) && !isPinned(p, addr, &b) {
 					h.fail("%s, which a StatefulSet has adopted, uses %s, which is not pinned to it", name, addr)
 				}
 			}
@@ -279,29 +300,53 @@ func (h *sim) agree() {
 			}
 			// A take-over for an earlier pod of the name may have landed late: the
 			// pin keeps the address, and the next ADD takes it back.
-			if late := e.State == lease.Retained && e.Pod == p.name && n != p.node; !late {
+			if late := e.State == lease.Retained && e.Pod == p.identity() && n != p.node; !late {
 				h.fail("%s is used by the pod %s, and the journal of %s says %s of %s", e.Addr, p.uid, n.name, e.State, e.Owner.PodUID)
 			}
 		}
 	}
 	for _, b := range h.storedBlocks() {
 		for _, pin := range b.Pins {
-			if pin.Identity.Kind == lease.KindPod {
-				continue // checkStrangers judges it
+			if pin.Identity.Kind == lease.KindPod || pin.Identity.Namespace == simTenant {
+				continue // checkStrangers and finish judge it
 			}
+			h.checkNeeded(pin)
 			e := endpoints[pin.Identity.Pod]
 			named := slices.ContainsFunc(e.Of(pin.Identity.Interface), func(a lease.EndpointAddress) bool { return a.Addr == pin.Addr })
 			if !named && h.untoldAndUnknown(pin) {
 				continue
 			}
-			if h.pods[pin.Identity.Pod] != nil && !h.wanted(pin.Identity.Pod) {
-				continue // the collector judges it when the pod has ended
+			if pods := h.podsNamed(pin.Identity.Pod); len(pods) > 0 && (!h.wanted(pin.Identity.Pod) || !pods[0].sandbox.whole(pods[0]) || len(pods) > 1) {
+				continue // the collector judges it when the pod has started or ended
 			}
 			wanted := h.wanted(pin.Identity.Pod) || h.retains(pin.Identity.Pod)
 			if !named || !wanted {
-				h.fail("%s is pinned to %s, whose endpoint names %v, wanted %t", pin.Addr, pin.Identity, e.Addresses, wanted)
+				h.fail("%s is pinned to %s, whose endpoint names %v, wanted %t", pin.Addr, pin.Identity, describe(e.Addresses), wanted)
 			}
 		}
+	}
+}
+
+// podsNamed returns the pods of an identity.
+func (h *sim) podsNamed(identity string) (pods []*simPod) {
+	for _, name := range h.names() {
+		if h.pods[name].identity() == identity {
+			pods = append(pods, h.pods[name])
+		}
+	}
+	return pods
+}
+
+// checkNeeded fails if an identity keeps an address although its pod runs without it.
+func (h *sim) checkNeeded(pin lease.Pin) {
+	pods := slices.DeleteFunc(h.podsNamed(pin.Identity.Pod), func(p *simPod) bool { return p.finished })
+	if len(pods) != 1 {
+		return
+	}
+	p := pods[0]
+	inGroup := h.plays.group && len(p.networks.further()) == 0
+	if p.sandbox.whole(p) && !p.leaving && !p.stranded && !inGroup && !p.uses(pin.Addr) && h.wanted(p.identity()) && !h.mayLose(p) && p.sandbox.nodeUID == p.node.uid(h) {
+		h.fail("%s is pinned to %s, whose pod runs without it", pin.Addr, pin.Identity)
 	}
 }
 
@@ -314,14 +359,19 @@ func (h *sim) checkHistories() {
 			Input: e, Call: int64(2 * e.from), Return: int64(2*e.to + 1),
 		})
 	}
+	type use struct {
+		holder    string
+		sandboxes int
+	}
 	model := porcupine.Model{
-		Init: func() any { return "" },
+		Init: func() any { return use{} },
 		Step: func(state, input, _ any) (bool, any) {
-			e := input.(simEvent)
+			e, is := input.(simEvent), state.(use)
 			if e.taken {
-				return state == "" || state == e.container, e.container
+				holder := cmp.Or(e.holder, e.container)
+				return is.sandboxes == 0 || is.holder == holder, use{holder, is.sandboxes + 1}
 			}
-			return state == e.container, ""
+			return is.sandboxes > 0 && is.holder == cmp.Or(e.holder, e.container), use{is.holder, is.sandboxes - 1}
 		},
 	}
 	for addr, operations := range of {
@@ -352,6 +402,10 @@ func (h *sim) quiet() {
 	}
 	h.inOrder = true
 	h.drain()
+	h.mendPool()
+	for _, m := range h.machines {
+		h.endMigration(m)
+	}
 }
 
 // settle lets everybody do what is due until nothing is. The second round is
@@ -411,6 +465,8 @@ func (h *sim) electedOnes(e *simElected) {
 		h.releaseEnded(e)
 		h.drain()
 	}
+	h.holdClaims(e)
+	h.drain()
 	h.glance(e)
 	e.nodes.hear(h.api, math.MaxInt)
 	h.glance(e)
@@ -424,7 +480,7 @@ func (h *sim) electedOnes(e *simElected) {
 	}
 	for _, p := range h.storedEndpoints() {
 		if p.Sticky {
-			h.collectPointer(e, p.Pod)
+			h.collectPointer(e, p.Namespace, p.Pod)
 			h.drain()
 		}
 	}
@@ -446,7 +502,7 @@ func (h *sim) allOf(n *simNode) {
 	h.mendEndpoints(n)
 	h.drain()
 	h.writeEndpoints(n)
-	for _, do := range []func(*simNode){h.findLost, h.findLeaks, h.upkeep, h.mark} {
+	for _, do := range []func(*simNode){h.findLost, h.takeBack, h.writeClaims, h.findLeaks, h.upkeep, h.mark} {
 		do(n)
 		h.drain()
 	}
@@ -454,6 +510,9 @@ func (h *sim) allOf(n *simNode) {
 
 // writeEndpoints writes all endpoints that are due.
 func (h *sim) writeEndpoints(n *simNode) {
+	if n.agent == nil {
+		return
+	}
 	for range n.agent.writes.Len() {
 		h.writeEndpoint(n)
 		h.drain()
@@ -481,9 +540,7 @@ func (h *sim) serve() {
 		}
 	}
 	for _, p := range h.waiting() {
-		if want, ok := p.choice(); ok && len(p.sandboxAddrs()) == 0 {
-			h.checkUnmet(p, want)
-		} else {
+		if p.node != nil {
 			h.hungry(p)
 		}
 	}
@@ -546,63 +603,11 @@ func (h *sim) beatAll() {
 // waiting returns the pods that want addresses.
 func (h *sim) waiting() (pods []*simPod) {
 	for _, name := range h.names() {
-		if p := h.pods[name]; !p.sandbox.whole(p) && !p.finished && !p.leaving {
+		if p := h.pods[name]; !p.sandbox.whole(p) && !p.finished && !p.leaving && !p.hostile() {
 			pods = append(pods, p)
 		}
 	}
 	return pods
-}
-
-// stays reports whether a lease of a Node that is no more does not end, because
-// a pod there may have lost addresses (see mayLose): nothing tells all it has.
-func (h *sim) stays(l lease.Lease) bool {
-	return slices.ContainsFunc(h.names(), func(name string) bool {
-		p := h.pods[name]
-		return p.node != nil && p.node.name == l.Node.Name && p.node.uid(h) != l.Node.UID && h.mayLose(p)
-	})
-}
-
-// hungry fails unless a pool of the pod has no address left.
-func (h *sim) hungry(p *simPod) {
-	used := map[netip.Addr]bool{}
-	for _, b := range h.storedBlocks() {
-		for _, pin := range b.Pins {
-			used[pin.Addr] = true
-		}
-		for _, l := range b.Leases {
-			for offset := range l.Addrs.Offsets() {
-				if h.stays(l) {
-					used[b.Addr(offset)] = true
-				}
-			}
-		}
-	}
-	for _, n := range h.nodes {
-		for _, e := range n.disk.Entries() { // those of a pod that waits for more are kept for it
-			used[e.Addr] = true
-		}
-	}
-	for _, name := range h.names() { // and what a sandbox has from the agent of a Node before this one
-		if s := h.pods[name].sandbox; s != nil {
-			for _, addrs := range s.addrs {
-				for _, addr := range addrs {
-					used[addr] = true
-				}
-			}
-		}
-	}
-	v4, v6 := 0, 0
-	for addr := range used {
-		if addr.Is4() {
-			v4++
-		} else {
-			v6++
-		}
-	}
-	const all4, all6 = 9, 8 // 10.0.0.10-18, fd00::d-14
-	if (!p.v4 || v4+len(p.interfaces) <= all4) && (!p.v6 || v6+len(p.interfaces) <= all6) {
-		h.fail("pod %s on %s got no address although its pools have room: %d of %d, %d of %d", p.name, p.nodeName(), v4, all4, v6, all6)
-	}
 }
 
 // finish deletes every pod and looks for addresses that are lost.
@@ -611,6 +616,10 @@ func (h *sim) finish() {
 		s.retention = ""
 		h.scale(s, 0, 0)
 	}
+	for _, m := range h.machines {
+		h.deleteMachine(m)
+	}
+	h.evictTenant()
 	for round := 0; len(h.pods) > 0; round++ {
 		for _, name := range h.names() {
 			if p := h.pods[name]; !p.leaving {

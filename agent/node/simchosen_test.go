@@ -28,7 +28,7 @@ func (h *sim) choose() {
 	h.created++
 	h.count("address chosen")
 	h.create(&simPod{
-		name: fmt.Sprintf("one-%d", h.created), v4: true, interfaces: []string{"eth0"},
+		name: fmt.Sprintf("one-%d", h.created), v4: true, interfaces: []string{simFirst}, networks: inNet(false),
 		chosen: []netip.Addr{simChosen(h.random.IntN(7))},
 	})
 }
@@ -79,34 +79,6 @@ func (h *sim) checkChoice(p *simPod, ifname string, got *cni.AddResult) {
 	if want, ok := p.choice(); ok && ifname == "eth0" && !slices.Contains(addressesIn(got), want) {
 		h.fail("%s asked for %s and got %v", p.name, want, addressesIn(got))
 	}
-}
-
-// checkUnmet fails if a pod waits for a static address that no other pod has.
-func (h *sim) checkUnmet(p *simPod, want netip.Addr) {
-	for _, b := range h.storedBlocks() {
-		if pin, ok := b.PinAt(want); ok && pin.Identity.Pod != p.name {
-			return
-		}
-	}
-	for _, name := range h.names() {
-		if o := h.pods[name]; o != p && o.sandbox != nil {
-			for _, addrs := range o.sandbox.addrs {
-				if slices.Contains(addrs, want) {
-					return
-				}
-			}
-		}
-	}
-	for _, n := range h.nodes {
-		// If the pod has it, the pod waits for the address of its other interface.
-		kept := func(e lease.Entry) bool {
-			return e.Addr == want && (e.Pod != p.name || e.State == lease.Assigned && e.Owner.PodUID == p.uid)
-		}
-		if slices.ContainsFunc(n.disk.Entries(), kept) {
-			return
-		}
-	}
-	h.fail("%s on %s did not get %s, which no other pod has", p.name, p.nodeName(), want)
 }
 
 // sandboxAddrs returns the addresses of a pod's sandbox by interface, nil for none.

@@ -1,8 +1,8 @@
 package node
 
 import (
+	"cmp"
 	"context"
-	"encoding/json"
 	"fmt"
 	"maps"
 	"net/netip"
@@ -20,6 +20,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/agent/selection"
 	"github.com/holdfast-ipam/holdfast/cni"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/dranet"
 	"github.com/holdfast-ipam/holdfast/internal/metrics"
 )
 
@@ -34,16 +35,28 @@ type simSet struct {
 	operator bool
 	// single is set if its template has no second network.
 	single bool
+	// template has the networks of its pods. Without it, they have one or two interfaces in [simNet].
+	template simTemplate
 }
 
 // simPod is a pod, from its creation to the end of its object.
 type simPod struct {
-	name, uid string
-	set       *simSet // nil for a stateless pod
-	node      *simNode
-	// v4 and v6 are the families it asks for, interfaces what it has.
+	namespace, name, uid string
+	// number counts the pods in the order of their creation.
+	number int
+	set    *simSet // nil for a stateless pod
+	// machine is the one that it runs, and target is set if it was made for a migration.
+	machine *simMachine
+	target  bool
+	node    *simNode
+	// v4 and v6 are the families it asks for, interfaces those that get addresses from Holdfast.
 	v4, v6     bool
 	interfaces []string
+	networks   simTemplate
+	// cards has the addresses that DRANET has for its cards.
+	cards map[string][]netip.Addr
+	// stranded is set if it lacks networks of its template ([sim.strand]), and rehomed if the identity has had others.
+	stranded, withoutMultus, rehomed bool
 	// named is set if it names the pools of its first interface itself, as its
 	// network would. Then its node prepares for it.
 	named bool
@@ -65,20 +78,43 @@ type simPod struct {
 	adding   *simOp
 }
 
-func (p *simPod) sticky() bool { return p.set != nil }
+func (p *simPod) sticky() bool { return p.set != nil || p.machine != nil }
+
+// identity returns the name of its identity, key that of its object, and endpoint that of its endpoint.
+func (p *simPod) identity() string {
+	if p.machine != nil {
+		return p.machine.name
+	}
+	return p.name
+}
+
+func (p *simPod) key() string { return p.namespace + "/" + p.name }
+
+func (p *simPod) endpoint() string { return p.namespace + "/" + p.identity() }
+
+// holder returns the name under which sandboxes may share an address: those of a machine may, and those of the
+// tenant, whose pods can play one. It is empty for other pods.
+func (p *simPod) holder() string {
+	switch {
+	case p.hostile():
+		return simTenant
+	case p.machine != nil:
+		return p.machine.name
+	}
+	return ""
+}
+
+// uses reports whether the pod's sandbox or one of its cards has an address.
+func (p *simPod) uses(addr netip.Addr) bool {
+	has := func(addrs []netip.Addr) bool { return slices.Contains(addrs, addr) }
+	return slices.ContainsFunc(slices.Collect(maps.Values(p.sandboxAddrs())), has) || slices.ContainsFunc(slices.Collect(maps.Values(p.cards)), has)
+}
 
 func (p *simPod) nodeName() string {
 	if p.node == nil {
 		return ""
 	}
 	return p.node.name
-}
-
-func (p *simPod) families() int {
-	if p.v4 && p.v6 {
-		return 2
-	}
-	return 1
 }
 
 // simSandbox is a container's network: interfaces get their addresses one
@@ -101,8 +137,10 @@ type simDel struct {
 
 // foundCluster makes what there is before anything happens.
 func (h *sim) foundCluster() {
-	h.api.put("namespaces", &metav1.PartialObjectMetadata{ObjectMeta: metav1.ObjectMeta{Name: simNamespace}})
 	h.foundPast()
+	h.foundNetworks()
+	h.foundRail()
+	h.foundTenant()
 	h.putPool("four", "10.0.0.0/16", []string{usual("four"), usual("four"), "10.0.0.0-10.0.0.127"}[h.random.IntN(3)])
 	h.putPool("overlapping", "10.0.0.0/16", usual("overlapping"))
 	h.putPool("six", "fd00::/64", usual("six"))
@@ -115,8 +153,13 @@ func (h *sim) foundCluster() {
 		h.elect()
 	}
 	for _, name := range []string{"web", "db"} {
-		h.sets = append(h.sets, &simSet{name: name, retention: h.policy(), operator: name == "db" && h.seed%4 == 1})
+		s := &simSet{name: name, retention: h.policy(), operator: name == "db" && h.seed%4 == 1}
+		if varies := (h.plays != simFeatures{claims: h.plays.claims, machines: h.plays.machines}); varies && h.choices(s) == nil {
+			s.template = h.template(simNamespace, true)
+		}
+		h.sets = append(h.sets, s)
 	}
+	h.foundMachines()
 	h.scale(h.sets[0], 0, 2)
 	h.foundTakenOver()
 }
@@ -129,7 +172,11 @@ func usual(pool string) string {
 }
 
 func (h *sim) putPool(name, subnet string, ranges ...string) {
-	pool := &v2beta1.SpiderIPPool{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: v2beta1.IPPoolSpec{Subnet: subnet, IPs: ranges}}
+	h.putSpec(name, v2beta1.IPPoolSpec{Subnet: subnet, IPs: ranges})
+}
+
+func (h *sim) putSpec(name string, spec v2beta1.IPPoolSpec) {
+	pool := &v2beta1.SpiderIPPool{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: spec}
 	if old := simGet[*v2beta1.SpiderIPPool](h.api, "spiderippools", name); old != nil {
 		pool.UID, pool.Generation = old.UID, old.Generation+1
 	}
@@ -191,20 +238,11 @@ func (h *sim) deleteSet(s *simSet) {
 	h.forgetHomes()
 }
 
-// forgetHomes drops the claims of identities that are neither wanted nor retained any more.
-func (h *sim) forgetHomes() {
-	maps.DeleteFunc(h.home, func(key string, _ netip.Addr) bool {
-		pod := strings.Fields(key)[0]
-		if h.wanted(pod) {
-			return false
-		}
-		h.retained[pod] = h.retains(pod)
-		return !h.retained[pod]
-	})
-}
-
-// wanted reports whether a StatefulSet wants the pod.
+// wanted reports whether a StatefulSet wants the pod, or the machine of the name exists.
 func (h *sim) wanted(name string) bool {
+	if m := h.machine(name); m != nil {
+		return h.has(simMachines, m)
+	}
 	s, ordinal := h.setOf(name)
 	return s != nil && s.exists && ordinal >= s.start && ordinal < s.start+s.replicas
 }
@@ -231,6 +269,7 @@ func (h *sim) control() {
 		case p == nil && h.wanted(name):
 			p = h.member(s, i)
 			p.set, p.chosen = s, h.choices(s)
+			h.strand(p)
 			h.create(p)
 			return
 		case p != nil && !p.sticky() && s.exists && !p.leaving:
@@ -243,23 +282,23 @@ func (h *sim) control() {
 	}
 }
 
-// member is a pod of a StatefulSet's name. What an identity asks for does not change, but for the second
-// network.
+// member is a pod of a StatefulSet's name. The IP versions that an identity asks for do not change.
 func (h *sim) member(s *simSet, ordinal int32) *simPod {
-	p := &simPod{name: fmt.Sprintf("%s-%d", s.name, ordinal), v4: true, v6: ordinal%2 == 1, interfaces: []string{"eth0"}}
-	if !s.single && (ordinal+int32(h.seed))%2 == 1 {
-		p.interfaces = append(p.interfaces, "net1")
+	p := &simPod{name: fmt.Sprintf("%s-%d", s.name, ordinal), v4: true, v6: ordinal%2 == 1}
+	if s.template != nil {
+		p.attach(s.template)
+	} else {
+		p.attach(inNet(!s.single && (ordinal+int32(h.seed))%2 == 1))
 	}
 	return p
 }
 
-// changeNetworks takes the second network out of a StatefulSet's template, or puts it back. Pods get the change when
-// they are created again.
-func (h *sim) changeNetworks() {
-	s := h.sets[h.random.IntN(len(h.sets))]
-	s.single = !s.single
-	h.logf("StatefulSet %s has no second network: %t", s.name, s.single)
-	h.count("networks changed")
+// inNet returns the template of a pod with one or two interfaces in [simNet].
+func inNet(two bool) simTemplate {
+	if two {
+		return simTemplate{simFirst: simNet(), "net1": simNet()}
+	}
+	return simTemplate{simFirst: simNet()}
 }
 
 // restore is a backup that brings a StatefulSet's pod back without its owner. It is a
@@ -295,34 +334,47 @@ func (h *sim) createStateless() {
 		return
 	}
 	h.created++
-	p := &simPod{name: fmt.Sprintf("one-%d", h.created), v4: true, interfaces: []string{"eth0", "net1"}[:1+h.random.IntN(4)/3]}
+	p := &simPod{name: fmt.Sprintf("one-%d", h.created), v4: true}
+	p.attach(inNet(h.random.IntN(4) == 0))
 	switch h.random.IntN(4) {
 	case 0:
 		p.v6 = true
 	case 1:
 		p.v4, p.v6 = false, true
+	case 2:
+		if h.plays.tenant || h.plays.parts || h.plays.cards || h.plays.deletions {
+			p.namespace = oneOf(h, simNamespace, simShop)
+			p.attach(h.template(p.namespace, true))
+		}
 	}
 	h.create(p)
 }
 
+// simElsewhere is the address that the first interface gets from another IPAM.
+const simElsewhere = "192.168.0.1"
+
 // create creates a pod that is bound to no node.
 func (h *sim) create(p *simPod) {
+	p.namespace, p.number = cmp.Or(p.namespace, simNamespace), len(h.every)
 	pod := &corev1.Pod{
-		ObjectMeta: metav1.ObjectMeta{Namespace: simNamespace, Name: p.name, CreationTimestamp: metav1.NewTime(time.Now())},
+		ObjectMeta: metav1.ObjectMeta{Namespace: p.namespace, Name: p.name, CreationTimestamp: metav1.NewTime(time.Now()), Annotations: p.networks.annotations("")},
 		Spec:       corev1.PodSpec{Containers: []corev1.Container{{Name: "c"}}},
 	}
-	if p.sticky() {
+	switch {
+	case p.set != nil:
 		pod.OwnerReferences = p.owners()
+	case p.machine != nil:
+		pod.Annotations = p.networks.annotations(p.machine.claim)
+		asLauncher(pod, p.machine.name, p.target)
+	case p.hostile():
+		h.disguise(p, pod)
 	}
-	pod.Annotations = map[string]string{}
-	if len(p.interfaces) > 1 {
-		pod.Annotations[nadv1.NetworkAttachmentAnnot] = "net1"
-	} else {
-		maps.DeleteFunc(h.home, func(key string, _ netip.Addr) bool { return strings.HasPrefix(key, p.name+" net1 ") })
+	if slices.ContainsFunc(p.interfaces, dranet.IsCard) || p.set != nil && h.plays.cards && h.random.IntN(2) == 0 {
+		name := map[bool]string{true: "cards", false: "gpu"}[slices.ContainsFunc(p.interfaces, dranet.IsCard)]
+		pod.Spec.ResourceClaims = []corev1.PodResourceClaim{{Name: name, ResourceClaimTemplateName: &name}}
 	}
-	if p.named = h.random.IntN(2) == 0; p.named {
-		key, text := p.naming(h.random.IntN(2) == 0)
-		pod.Annotations[key] = text
+	if key, text := p.naming(h.random.IntN(2) == 0); key != "" && !p.hostile() && h.random.IntN(2) == 0 {
+		p.named, pod.Annotations[key] = true, text
 	}
 	if len(p.chosen) > 0 {
 		key, text := p.choosing()
@@ -330,7 +382,13 @@ func (h *sim) create(p *simPod) {
 	}
 	p.uid = string(h.api.put("pods", pod).GetUID())
 	h.pods[p.name], h.every[p.uid] = p, p
-	h.logf("pod %s is created, uid %s", p.name, p.uid)
+	h.logf("pod %s is created, uid %s, with %s and the annotations %v", p.name, p.uid, p.interfaces, pod.Annotations)
+	if p.sticky() || p.restored {
+		h.rehome(p)
+		for _, n := range p.networks {
+			h.visited[p.identity()+" "+n.name] = true
+		}
+	}
 }
 
 // owners are those of a StatefulSet's pod.
@@ -345,35 +403,28 @@ func (p *simPod) owners() []metav1.OwnerReference {
 	}}
 }
 
-// naming is the annotation of a pod that names its pools, for whatever interface or for each.
+// naming is the annotation of a pod that names its pools, for whatever interface or for each. It is empty for a pod
+// that has only cards.
 func (p *simPod) naming(each bool) (key, value string) {
-	pools := map[string]any{}
-	if p.v4 {
-		pools["ipv4"] = []string{"four", "overlapping"}
+	var list []map[string]any
+	for _, ifname := range slices.DeleteFunc(p.networks.interfaces(), dranet.IsCard) {
+		v4, v6 := p.pools(ifname)
+		list = append(list, map[string]any{"interface": ifname, "ipv4": v4, "ipv6": v6})
+		each = each || p.networks[ifname] != simNet()
 	}
-	if p.v6 {
-		pools["ipv6"] = []string{"six"}
+	switch {
+	case len(list) == 0:
+		return "", ""
+	case each:
+		return selection.PoolListAnnotation, simJSON(list)
 	}
-	key, all := selection.PoolAnnotation, any(pools)
-	if each {
-		var list []any
-		for _, ifname := range p.interfaces {
-			element := maps.Clone(pools)
-			element["interface"] = ifname
-			list = append(list, element)
-		}
-		key, all = selection.PoolListAnnotation, list
-	}
-	text, err := json.Marshal(all)
-	if err != nil {
-		panic(err)
-	}
-	return key, string(text)
+	delete(list[0], "interface")
+	return selection.PoolAnnotation, simJSON(list[0])
 }
 
 // update changes a pod's object.
 func (h *sim) update(p *simPod, change func(*corev1.Pod)) {
-	pod := simGet[*corev1.Pod](h.api, "pods", simNamespace+"/"+p.name).DeepCopy()
+	pod := simGet[*corev1.Pod](h.api, "pods", p.key()).DeepCopy()
 	change(pod)
 	h.api.put("pods", pod)
 }
@@ -382,7 +433,7 @@ func (h *sim) update(p *simPod, change func(*corev1.Pod)) {
 func (h *sim) schedule() {
 	p := h.some(func(p *simPod) bool { return p.node == nil })
 	n := h.nodes[h.random.IntN(len(h.nodes))]
-	if p == nil || !n.fit(h) || n.cut() {
+	if p == nil || !n.fit(h) || n.cut() || p.machine != nil && slices.ContainsFunc(h.livePods(p.machine), func(o *simPod) bool { return o.node == n }) {
 		return
 	}
 	h.logf("pod %s is bound to %s", p.name, n.name)
@@ -419,30 +470,33 @@ func (h *sim) evict() {
 // gone removes a pod's object.
 func (h *sim) gone(p *simPod) {
 	h.logf("pod %s is gone", p.name)
-	if simGet[*v2beta1.SpiderEndpoint](h.api, "spiderendpoints", simNamespace+"/"+p.name) == nil {
+	if simGet[*v2beta1.SpiderEndpoint](h.api, "spiderendpoints", p.endpoint()) == nil {
 		// Somebody has deleted it, and its agent was away all the while: no
 		// other node can follow.
-		h.forgetHome(p.name)
+		h.forgetHome(p.identity())
 	}
-	h.api.remove("pods", simNamespace+"/"+p.name)
+	h.releaseCards(p)
+	h.api.remove("pods", p.key())
 	delete(h.pods, p.name)
-}
-
-func (h *sim) forgetHome(pod string) {
-	maps.DeleteFunc(h.home, func(key string, _ netip.Addr) bool { return strings.Fields(key)[0] == pod })
 }
 
 // complete lets a stateless pod's containers end.
 func (h *sim) complete() {
-	p := h.some(func(p *simPod) bool {
-		return !p.sticky() && !p.restored && p.sandbox.whole(p) && p.adding == nil && !p.node.cut()
-	})
-	if p == nil {
-		return
+	if p := h.some(func(p *simPod) bool { return !p.sticky() && !p.restored && h.mayComplete(p) }); p != nil {
+		h.finishPod(p)
 	}
+}
+
+func (h *sim) mayComplete(p *simPod) bool {
+	return p.sandbox.whole(p) && p.adding == nil && !p.node.cut()
+}
+
+// finishPod ends the containers of a pod whose object stays.
+func (h *sim) finishPod(p *simPod) {
 	h.logf("pod %s has succeeded", p.name)
 	p.finished = true
 	h.kill(p)
+	h.releaseCards(p)
 	h.update(p, func(pod *corev1.Pod) {
 		pod.Status.Phase = corev1.PodSucceeded
 		pod.Status.ContainerStatuses = []corev1.ContainerStatus{{
@@ -492,6 +546,11 @@ func (h *sim) nextInterface(p *simPod) {
 		h.sandboxes++
 		p.sandbox = &simSandbox{container: fmt.Sprintf("s%d", h.sandboxes), nodeUID: a.node.UID, begun: time.Now(), addrs: map[string][]netip.Addr{}}
 		h.nameNetns(p.node, p.sandbox.container)
+		h.moveCards(p)
+	}
+	if p.sandbox.whole(p) {
+		h.report(p)
+		return
 	}
 	s, ifname := p.sandbox, p.interfaces[len(p.sandbox.addrs)]
 	q, begun := withNetns(a, h.request(p, s.container, ifname)), h.steps
@@ -518,21 +577,19 @@ func (h *sim) nextInterface(p *simPod) {
 // request is the ADD for one interface, with the network's pools in one order
 // or the other, or in that in which the pod names them.
 func (h *sim) request(p *simPod, container, ifname string) *cni.AddRequest {
+	n := p.networks[ifname]
+	if dranet.IsCard(ifname) {
+		return cardRequest(p, n)
+	}
 	q := &cni.AddRequest{
 		Attachment: cni.Attachment{
 			ContainerID: container, Interface: ifname,
-			Pod: cni.Pod{Namespace: simNamespace, Name: p.name, UID: p.uid},
+			Pod: cni.Pod{Namespace: p.namespace, Name: p.name, UID: p.uid},
 		},
-		Network: "net",
+		Network: n.name,
 	}
-	if p.v4 {
-		q.DefaultIPv4Pools = []string{"four", "overlapping"}
-		if !p.named && h.random.IntN(2) == 0 {
-			slices.Reverse(q.DefaultIPv4Pools)
-		}
-	}
-	if p.v6 {
-		q.DefaultIPv6Pools = []string{"six"}
+	if q.DefaultIPv4Pools, q.DefaultIPv6Pools = p.pools(ifname); !p.named && h.random.IntN(2) == 0 {
+		slices.Reverse(q.DefaultIPv4Pools)
 	}
 	return q
 }
@@ -550,7 +607,7 @@ func (h *sim) kill(p *simPod) {
 		return
 	}
 	h.logf("sandbox %s of %s is dead", s.container, p.name)
-	if h.ended(s); !p.fromBefore { // no journal has it, and its kubelet keeps the pod until the sandbox is gone
+	if h.ended(p, s); !p.fromBefore { // no journal has it, and its kubelet keeps the pod until the sandbox is gone
 		h.linger(p, s)
 	}
 	p.sandbox, p.fromBefore = nil, false
@@ -559,7 +616,7 @@ func (h *sim) kill(p *simPod) {
 
 // sendDelsOf has the DELs of a sandbox sent, sooner or later.
 func (h *sim) sendDelsOf(p *simPod, s *simSandbox) {
-	for _, ifname := range p.interfaces {
+	for _, ifname := range slices.DeleteFunc(slices.Clone(p.interfaces), dranet.IsCard) {
 		d := simDel{p.node, *h.request(p, s.container, ifname)}
 		h.dels, h.past = append(h.dels, d), append(h.past, d)
 	}
@@ -588,8 +645,11 @@ func (h *sim) report(p *simPod) {
 			for _, addr := range p.sandbox.addrs["eth0"] {
 				pod.Status.PodIPs = append(pod.Status.PodIPs, corev1.PodIP{IP: addr.String()})
 			}
+			if len(pod.Status.PodIPs) == 0 {
+				pod.Status.PodIPs = []corev1.PodIP{{IP: simElsewhere}}
+			}
 			pod.Status.PodIP = pod.Status.PodIPs[0].IP
-			if len(p.interfaces) > 1 {
+			if len(p.networks.annotations("")) > 0 && !p.withoutMultus {
 				pod.Annotations[nadv1.NetworkStatusAnnot] = p.networkStatus()
 			}
 		}
@@ -601,18 +661,17 @@ func (h *sim) report(p *simPod) {
 // 1.3, section 5).
 func (p *simPod) networkStatus() string {
 	var statuses []nadv1.NetworkStatus
-	for _, ifname := range p.interfaces {
-		s := nadv1.NetworkStatus{Name: "net", Interface: ifname, Default: ifname == "eth0"}
+	if !slices.Contains(p.interfaces, simFirst) {
+		statuses = append(statuses, nadv1.NetworkStatus{Name: "calico", Interface: simFirst, Default: true, IPs: []string{simElsewhere}})
+	}
+	for _, ifname := range slices.DeleteFunc(slices.Clone(p.interfaces), dranet.IsCard) {
+		s := nadv1.NetworkStatus{Name: p.networks[ifname].name, Interface: ifname, Default: ifname == "eth0"}
 		for _, addr := range p.sandbox.addrs[ifname] {
 			s.IPs = append(s.IPs, addr.String())
 		}
 		statuses = append(statuses, s)
 	}
-	text, err := json.Marshal(statuses)
-	if err != nil {
-		panic(err)
-	}
-	return string(text)
+	return simJSON(statuses)
 }
 
 // setReady says whether a pod has a sandbox (KEP-3085).
@@ -704,7 +763,9 @@ func (h *sim) abandon(p *simPod) {
 // of such a sandbox what status and endpoint tell, which may be nothing yet. An
 // agent that has heard of its Node lately asks nobody.
 func (h *sim) addAgain() {
-	p := h.some(func(p *simPod) bool { return p.sandbox.whole(p) && p.adding == nil && !p.node.off && !p.fromBefore })
+	p := h.some(func(p *simPod) bool {
+		return p.sandbox.whole(p) && p.adding == nil && !p.node.off && !p.fromBefore && len(p.interfaces) > 0
+	})
 	if p == nil || p.node.agent == nil || !p.node.agent.serving || p.node.agent.process.paused {
 		return
 	}
@@ -716,14 +777,14 @@ func (h *sim) addAgain() {
 		if p.adding == mine {
 			p.adding = nil
 		}
-		if err != nil || p.sandbox != s {
+		if err != nil || p.sandbox != s || p.hostile() {
 			return
 		}
 		addrs := addressesIn(got)
 		if !slices.Equal(addrs, s.addrs[ifname]) && s.nodeUID == p.node.uid(h) && !h.mayLose(p) {
 			h.fail("interface %s of %s had %v and is told %v", ifname, s.container, s.addrs[ifname], addrs)
 		}
-		if h.rate == 0 && trusted && mine != nil && mine.cost.Load() > 0 {
+		if h.rate == 0 && p.machine == nil && trusted && mine != nil && mine.cost.Load() > 0 {
 			h.fail("the ADD of %s, which has its address, waited for %d requests", p.name, mine.cost.Load())
 		}
 	})
@@ -754,7 +815,7 @@ func (h *sim) lateAdd() {
 // validate is CNI GC: the runtime names the sandboxes there are, while it has
 // no ADD under way.
 func (h *sim) validate(n *simNode) {
-	q := &cni.GCRequest{Network: "net", Valid: h.validLeft(n)}
+	q := &cni.GCRequest{Network: oneOf(h, simNet(), simStorage()).name, Valid: h.validLeft(n)}
 	for _, name := range h.names() {
 		p := h.pods[name]
 		if p.node != n {

@@ -32,7 +32,9 @@ import (
 // all but the machine's power.
 type simNode struct {
 	name string
-	disk *leasetest.Disk
+	// number is its number for pools with parts.
+	number int
+	disk   *leasetest.Disk
 	// diskOf is the UID of the node that the journal on the disk is of, empty
 	// for none.
 	diskOf string
@@ -107,7 +109,7 @@ func (q *simQueue) take(i int) string {
 
 func (h *sim) addNode(name string) *simNode {
 	n := &simNode{
-		name: name, rate: []float64{0.8, 1, 1, 1.25}[h.random.IntN(4)],
+		name: name, number: len(h.nodes), rate: []float64{0.8, 1, 1, 1.25}[h.random.IntN(4)],
 		offset: time.Duration(h.random.IntN(600)-300) * time.Second,
 	}
 	n.disk = leasetest.NewDisk(func(w leasetest.DiskWrite) leasetest.DiskFault {
@@ -126,13 +128,16 @@ func (h *sim) addNode(name string) *simNode {
 // register creates the Node object, as a kubelet does.
 func (h *sim) register(n *simNode) {
 	node := &corev1.Node{
-		ObjectMeta: metav1.ObjectMeta{Name: n.name, CreationTimestamp: metav1.NewTime(time.Now())},
+		ObjectMeta: metav1.ObjectMeta{Name: n.name, Labels: n.labels(), CreationTimestamp: metav1.NewTime(time.Now())},
 		Status: corev1.NodeStatus{
 			Conditions: []corev1.NodeCondition{{Type: corev1.NodeReady, Status: corev1.ConditionTrue}},
 			Addresses: []corev1.NodeAddress{
 				{Type: corev1.NodeInternalIP, Address: "172.18.0.1"}, {Type: corev1.NodeInternalIP, Address: "fd18::1"},
 			},
 		},
+	}
+	if n.boots > 0 {
+		h.loseDecoys(n)
 	}
 	h.logf("Node %s is registered with UID %s", n.name, h.api.put("nodes", node).GetUID())
 	n.token = simToken{} // the agent's pod went with the Node before

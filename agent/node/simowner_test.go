@@ -30,7 +30,7 @@ func (h *sim) collectOperators() {
 			continue
 		}
 		for _, e := range h.storedEndpoints() {
-			if e.EndsWith.Name == s.name {
+			if e.EndsWith.Name == s.name && e.Namespace == simNamespace {
 				h.logf("endpoint %s goes with its owner", e.Pod)
 				h.count("owner of an endpoint deleted")
 				h.api.remove("spiderendpoints", simNamespace+"/"+e.Pod)
@@ -47,7 +47,7 @@ func (h *sim) collectOperators() {
 // checkOwner fails unless an endpoint ends with the owner of its pod.
 func (h *sim) checkOwner(p *simPod, e *lease.Endpoint) {
 	want := lease.Reference{}
-	if p.sticky() && p.set.operator {
+	if p.set != nil && p.set.operator {
 		want = lease.Reference{APIVersion: simOwner().APIVersion, Kind: simOwner().Kind, Name: p.set.name, UID: "set"}
 	}
 	if e.EndsWith != want {

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	nadv1 "github.com/k8snetworkplumbingwg/network-attachment-definition-client/pkg/apis/k8s.cni.cncf.io/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
@@ -33,13 +34,21 @@ func (h *sim) foundPast() {
 		if slices.ContainsFunc(h.strangers, func(o *simStranger) bool { return o.addr == s.addr }) {
 			continue
 		}
-		h.api.put("pods", &corev1.Pod{
+		pod := &corev1.Pod{
 			ObjectMeta: metav1.ObjectMeta{Namespace: simNamespace, Name: s.name, CreationTimestamp: metav1.NewTime(time.Now())},
 			Spec:       corev1.PodSpec{NodeName: string(rune('a' + h.random.IntN(simNodes))), Containers: []corev1.Container{{Name: "c"}}},
 			Status: corev1.PodStatus{
 				Phase: corev1.PodRunning, PodIP: s.addr.String(), PodIPs: []corev1.PodIP{{IP: s.addr.String()}},
 			},
-		})
+		}
+		if h.random.IntN(3) == 0 { // only Multus tells of a further interface
+			pod.Status.PodIP, pod.Status.PodIPs = simElsewhere, []corev1.PodIP{{IP: simElsewhere}}
+			pod.Annotations = map[string]string{
+				nadv1.NetworkAttachmentAnnot: "net",
+				nadv1.NetworkStatusAnnot:     simJSON([]nadv1.NetworkStatus{{Interface: simFirst, IPs: []string{simElsewhere}}, {Interface: "net1", IPs: []string{s.addr.String()}}}),
+			}
+		}
+		h.api.put("pods", pod)
 		h.logf("pod %s has %s from another IPAM", s.name, s.addr)
 		h.count("address in use from before")
 		h.strangers = append(h.strangers, s)
@@ -54,6 +63,7 @@ func (h *sim) foundTakenOver() {
 	}
 	p, n := h.member(h.sets[0], 0), h.nodes[0]
 	p.set, p.fromBefore = h.sets[0], true
+	p.attach(inNet(h.seed%2 == 1))
 	h.create(p)
 	p.node = n
 	p.sandbox = &simSandbox{container: "old", nodeUID: n.uid(h), begun: time.Now(), addrs: map[string][]netip.Addr{}}
@@ -67,8 +77,8 @@ func (h *sim) foundTakenOver() {
 	for i, ifname := range p.interfaces {
 		addr := netip.MustParseAddr([]string{"10.0.0.12", "10.0.0.18"}[i])
 		p.sandbox.addrs[ifname] = []netip.Addr{addr}
-		h.history = append(h.history, simEvent{addr, p.sandbox.container, true, 0, 0})
-		h.home[fmt.Sprintf("%s %s true", p.name, ifname)] = addr
+		h.history = append(h.history, simEvent{addr, p.sandbox.container, "", true, 0, 0})
+		h.home[simPlace{p.name, ifname, true}] = simHome{addr: addr, network: simNet(), unrecorded: map[bool]string{true: p.uid}[p.set.template != nil]}
 		endpoint.Status.Current.IPs = append(endpoint.Status.Current.IPs, v2beta1.EndpointInterface{
 			Interface: ifname, IPv4: addr.String() + "/16", IPv4Pool: "four",
 		})
@@ -141,4 +151,10 @@ func (h *sim) releaseEnded(e *simElected) {
 		_, err := inuse.Release(ctx, e.cluster, b.Prefix())
 		return err
 	}, func(error) { e.busy["ended"] = false })
+}
+
+// isFromBefore reports whether a pod has an address from another IPAM.
+func (h *sim) isFromBefore(addr netip.Addr) bool {
+	return slices.ContainsFunc(h.strangers, func(s *simStranger) bool { return s.addr == addr }) ||
+		slices.ContainsFunc(h.running(), func(p *simPod) bool { return p.fromBefore && p.uses(addr) })
 }

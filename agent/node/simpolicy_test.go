@@ -74,7 +74,7 @@ func (s *simPolicies) allows(q simRequest, was, is simObject) bool {
 	}
 	w := policytest.Write{
 		Account: policytest.Namespace + ":holdfast", Node: q.by.node, UID: q.by.token,
-		Resource: schema.GroupVersionResource{Group: q.group, Resource: q.resource},
+		Resource: schema.GroupVersionResource{Group: q.group, Resource: q.resource}, Subresource: q.subresource,
 	}
 	if was != nil {
 		w.Old = was

@@ -42,8 +42,8 @@ func (h *sim) agreeOnRoutes() {
 		}
 		for _, e := range n.disk.Entries() {
 			b, o := blocks[lease.BlockOf(e.Addr)], lease.Offset(e.Addr)
-			if e.Network == "" || e.State != lease.Assigned || !b.LeasedTo(n.agent.node.UID).Has(o) {
-				continue // the journal was lost, or the lease is another node's
+			if e.Network != n.agent.config.RoutedNetwork || e.State != lease.Assigned || !b.LeasedTo(n.agent.node.UID).Has(o) {
+				continue // it is in another network, the journal was lost, or the lease is another node's
 			}
 			if !ipblock.Routed(labels[b.Name()]).Has(o) || !ipblock.Via(labels[b.Name()], n.agent.node.UID).IsValid() {
 				h.fail("other nodes do not find %s of pod %s on %s by the labels of its block: %v", e.Addr, e.Pod, n.name, labels[b.Name()])

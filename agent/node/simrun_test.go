@@ -42,6 +42,24 @@ type simClients struct {
 	kube   *kube.Clients
 	// policies are the chart's.
 	policies policytest.Policies
+	schemas  simSchemas
+}
+
+// simFeatures are the features that a run plays beside StatefulSets, stateless pods and static addresses.
+type simFeatures struct {
+	networks, group, machines, claims, parts, cards, deletions, tenant bool
+}
+
+// drawFeatures chooses the features of a run. The pools are small, so a run with all of them would mostly wait.
+func (h *sim) drawFeatures() {
+	draw := func(oneIn int) bool { return h.random.IntN(oneIn) == 0 }
+	h.plays = simFeatures{
+		networks: draw(3), group: draw(8), machines: draw(3), claims: draw(2), parts: draw(5), cards: draw(5), deletions: draw(3), tenant: draw(3),
+	}
+	if draw(4) {
+		h.config.StatefulSetPoolChange = daemon.PoolChangeSwitch
+	}
+	h.logf("the run plays %+v, and statefulSetPoolChange is %s", h.plays, h.config.StatefulSetPoolChange)
 }
 
 func newSimClients(t *testing.T) *simClients {
@@ -52,6 +70,9 @@ func newSimClients(t *testing.T) *simClients {
 		t.Fatal(err)
 	}
 	if c.policies, err = policytest.Chart(); err != nil {
+		t.Fatal(err)
+	}
+	if c.schemas, err = loadSimSchemas(); err != nil {
 		t.Fatal(err)
 	}
 	return c
@@ -69,12 +90,18 @@ type sim struct {
 	observe *cluster.Client
 
 	// dir has the directories of the machines' network namespaces.
-	dir     string
-	left    []*simLeft
-	nodes   []*simNode
-	elected []*simElected
-	terms   int
-	sets    []*simSet
+	dir      string
+	left     []*simLeft
+	nodes    []*simNode
+	elected  []*simElected
+	terms    int
+	sets     []*simSet
+	plays    simFeatures
+	machines []*simMachine
+	// claimed has the machine whose claim has an address.
+	claimed map[netip.Addr]*simMachine
+	// undone is set if the last deletion of the pool storage was taken back.
+	undone bool
 	// strangers are the pods that have an address from before Holdfast.
 	strangers []*simStranger
 	// founded is the first version in which the namespaces and pools are there.
@@ -83,7 +110,11 @@ type sim struct {
 	created int
 	// home is the address of each identity and family that was answered to
 	// it, as long as its StatefulSet has wanted it ever since.
-	home map[string]netip.Addr
+	home map[simPlace]simHome
+	// lastNetworks are those of an identity's last pod. rehomed is set if they have ever changed, and visited has
+	// each identity with each network that it was in.
+	lastNetworks     map[string]simTemplate
+	rehomed, visited map[string]bool
 	// untold is the UID of the pod whose endpoint somebody has deleted last, by
 	// its name.
 	untold map[string]string
@@ -138,11 +169,12 @@ type simOp struct {
 
 func newSim(t *testing.T, seed uint64, clients *simClients) *sim {
 	h := &sim{
-		simWorld: &simWorld{director: &simDirector{}, api: newSimAPI(&simPolicies{Policies: clients.policies})},
+		simWorld: &simWorld{director: &simDirector{}, api: newSimAPI(&simPolicies{Policies: clients.policies}, clients.schemas)},
 		t:        t, dir: t.TempDir(), seed: seed, random: rand.New(rand.NewPCG(seed, 1)), clients: clients,
 		config: daemon.DefaultConfig(), began: time.Now(),
-		pods: map[string]*simPod{}, home: map[string]netip.Addr{}, untold: map[string]string{}, noted: map[string]string{}, retained: map[string]bool{}, moods: map[string]int{},
+		pods: map[string]*simPod{}, home: map[simPlace]simHome{}, untold: map[string]string{}, noted: map[string]string{}, retained: map[string]bool{}, moods: map[string]int{},
 		faults: map[string]int{}, blocks: map[string]lease.Block{}, every: map[string]*simPod{},
+		claimed: map[netip.Addr]*simMachine{}, lastNetworks: map[string]simTemplate{}, rehomed: map[string]bool{}, visited: map[string]bool{},
 	}
 	h.config.StableOwners = &identity.Kinds{simOwner()}
 	var err error
@@ -152,9 +184,13 @@ func newSim(t *testing.T, seed uint64, clients *simClients) *sim {
 	// Runs differ in what happens often in them: see Groce and others, "Swarm
 	// Testing" (ISSTA 2012).
 	h.rate = []int{0, 3, 10, 25}[h.random.IntN(4)]
-	h.acts = h.actions()
+	h.drawFeatures()
+	h.acts = slices.Concat(h.actions(), h.featureActions())
 	for _, a := range h.acts {
 		h.moods[a.name] = []int{0, 0, 1, 1, 3}[h.random.IntN(5)]
+		if a.featured {
+			h.moods[a.name] = max(h.moods[a.name], 1)
+		}
 		if h.rate == 0 && a.fault {
 			h.moods[a.name] = 0
 		}
@@ -289,11 +325,21 @@ func faultNote(v simVerdict) string {
 	return ""
 }
 
-// drain lets everything that is under way come to its end.
+// simPatience is how many seconds calls may go on after the faults have ended.
+const simPatience = 300
+
+// drain lets everything that is under way come to its end. If the calls do not end, the run fails, and its
+// processes are ended.
 func (h *sim) drain() {
-	for h.calm = true; ; {
+	h.calm = true
+	for seconds, calls := 0, 0; ; {
+		if seconds > simPatience || calls > 100*simPatience {
+			h.fail("calls do not come to an end")
+			h.endProcesses()
+		}
 		if gates := h.director.Waiting(); len(gates) > 0 {
 			h.pass(gates[0])
+			calls++
 			continue
 		}
 		h.director.Reap()
@@ -301,9 +347,20 @@ func (h *sim) drain() {
 			return
 		}
 		time.Sleep(time.Second) // synctest's time: somebody waits for a timer
-		if h.inOrder {
+		if seconds++; h.inOrder {
 			h.goOn()
 		}
+	}
+}
+
+// endProcesses ends all agents and controllers.
+func (h *sim) endProcesses() {
+	for _, n := range h.nodes {
+		h.crash(n)
+	}
+	for _, e := range h.elected {
+		e.process.dead.Store(true)
+		e.process.end()
 	}
 }
 
@@ -338,7 +395,7 @@ func (h *sim) String() string {
 		fmt.Fprintf(&s, "%s@%s leases %v pins %v\n", b.Name(), b.Version, b.Leases, b.Pins)
 	}
 	for _, e := range h.storedEndpoints() {
-		fmt.Fprintf(&s, "endpoint %s@%s of uid %s on %s sticky %t: %v\n", e.Pod, e.Version, e.PodUID, e.Node, e.Sticky, e.Addresses)
+		fmt.Fprintf(&s, "endpoint %s@%s of uid %s on %s sticky %t: %v\n", e.Pod, e.Version, e.PodUID, e.Node, e.Sticky, describe(e.Addresses))
 	}
 	for _, n := range h.nodes {
 		fmt.Fprintf(&s, "node %s uid %s off %t\n", n.name, n.uid(h), n.off)
@@ -349,7 +406,7 @@ func (h *sim) String() string {
 	}
 	for _, name := range h.names() {
 		p := h.pods[name]
-		fmt.Fprintf(&s, "pod %s uid %s on %s leaving %t sandbox %v\n", name, p.uid, p.nodeName(), p.leaving, p.sandbox)
+		fmt.Fprintf(&s, "pod %s uid %s on %s leaving %t sandbox %v networks %s\n", name, p.uid, p.nodeName(), p.leaving, p.sandbox, p.networks)
 	}
 	return s.String()
 }
@@ -375,4 +432,11 @@ func (h *sim) some(ok func(*simPod) bool) *simPod {
 		return nil
 	}
 	return of[h.random.IntN(len(of))]
+}
+
+func describe(addresses []lease.EndpointAddress) (each []string) {
+	for _, a := range addresses {
+		each = append(each, a.Interface+" "+string(a.Detail))
+	}
+	return each
 }

@@ -87,7 +87,7 @@ func (h *sim) vanish(l *simLeft) {
 	h.left = slices.DeleteFunc(h.left, func(o *simLeft) bool { return o == l })
 	if l.forced {
 		h.logf("sandbox %s of %s ends after its pod", l.sandbox.container, l.pod.name)
-		h.ended(l.sandbox)
+		h.ended(l.pod, l.sandbox)
 		h.sendDelsOf(l.pod, l.sandbox)
 	}
 	err := os.Remove(filepath.Join(l.pod.node.netns, l.sandbox.container))
@@ -160,7 +160,7 @@ func (h *sim) validLeft(n *simNode) (valid []cni.ValidAttachment) {
 // agent has seen the sandbox: elsewhere the time decides.
 func (h *sim) deleteByForce() {
 	p := h.some(func(p *simPod) bool {
-		return !p.sticky() && !p.restored && !p.finished && p.adding == nil && p.sandbox.whole(p) && p.sandbox.nodeUID == p.node.uid(h) &&
+		return !p.sticky() && !p.hostile() && !p.restored && !p.finished && p.adding == nil && p.sandbox.whole(p) && p.sandbox.nodeUID == p.node.uid(h) &&
 			!slices.ContainsFunc(p.node.disk.Entries(), func(e lease.Entry) bool {
 				return e.Owner.PodUID == p.uid && (e.State != lease.Assigned || e.Container != p.sandbox.container || len(e.Others) > 0 || len(e.Netns) == 0)
 			})
@@ -179,7 +179,7 @@ func (h *sim) checkLeft(holders map[netip.Addr]*simPod) {
 	for _, l := range h.left {
 		for ifname, addrs := range l.sandbox.addrs {
 			for _, addr := range addrs {
-				if other := holders[addr]; other != nil && other.name != l.pod.name {
+				if other := holders[addr]; other != nil && other.name != l.pod.name && !other.shares(l.pod) {
 					h.fail("%s is used by %s, and %s of %s still has it on %s", addr, other.name, l.sandbox.container, l.pod.name, ifname)
 				}
 			}

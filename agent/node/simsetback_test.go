@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
-	"net/netip"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -138,7 +137,8 @@ func (h *sim) setBack() {
 	for _, e := range h.elected {
 		e.process.paused = true
 	}
-	h.deleted = nil
+	h.deleted, h.undone = nil, false
+	clear(h.claimed)
 	clear(h.noted)
 	h.restoreSets()
 	h.restorePods()
@@ -187,13 +187,14 @@ func (h *sim) restorePods() {
 	before := h.pods
 	h.pods = map[string]*simPod{}
 	for _, pod := range simAll[*corev1.Pod](h.api, "pods") {
-		if isStranger(pod.Name) {
+		if isStranger(pod.Name) || isDecoy(pod.Name) {
 			continue
 		}
 		p := before[pod.Name]
 		if p == nil || p.uid != string(pod.UID) || p.nodeName() != pod.Spec.NodeName || p.finished {
 			was := *h.every[string(pod.UID)]
 			p = &was
+			p.cards = nil
 			p.node, p.sandbox, p.told, p.adding, p.finished, p.back = nil, nil, nil, nil, pod.Status.Phase == corev1.PodSucceeded, true
 			if i := slices.IndexFunc(h.nodes, func(n *simNode) bool { return n.name == pod.Spec.NodeName }); i >= 0 {
 				p.node = h.nodes[i]
@@ -204,7 +205,7 @@ func (h *sim) restorePods() {
 		}
 		p.leaving, p.set = pod.DeletionTimestamp != nil, nil
 		for _, s := range h.sets {
-			if len(pod.OwnerReferences) > 0 && pod.OwnerReferences[0].Name == s.name {
+			if len(pod.OwnerReferences) > 0 && pod.OwnerReferences[0].Name == s.name && !p.hostile() {
 				p.set = s
 			}
 		}
@@ -231,10 +232,10 @@ func isStranger(name string) bool { return strings.HasPrefix(name, "old-") }
 // restoreHomes drops the homes that no journal has. They are known to the API server alone.
 func (h *sim) restoreHomes() {
 	h.forgetHomes()
-	maps.DeleteFunc(h.home, func(key string, addr netip.Addr) bool {
-		return !slices.ContainsFunc(h.nodes, func(n *simNode) bool {
+	h.dropHomes(func(at simPlace, home simHome) bool {
+		return h.rehomed[at.identity] || !slices.ContainsFunc(h.nodes, func(n *simNode) bool {
 			return slices.ContainsFunc(n.disk.Entries(), func(e lease.Entry) bool {
-				return e.Addr == addr && e.Sticky && fmt.Sprintf("%s %s %t", e.Pod, e.Owner.Interface, e.Addr.Is4()) == key &&
+				return e.Addr == home.addr && e.Sticky && at == simPlace{e.Pod, e.Owner.Interface, e.Addr.Is4()} &&
 					(e.State == lease.Assigned || e.State == lease.Retained)
 			})
 		})

@@ -1,0 +1,170 @@
+package node
+
+import (
+	"cmp"
+	"maps"
+	"net/netip"
+	"slices"
+
+	"github.com/holdfast-ipam/holdfast/internal/daemon"
+	"github.com/holdfast-ipam/holdfast/internal/dranet"
+	"github.com/holdfast-ipam/holdfast/lease"
+)
+
+// An identity's home is the address that it was answered with, for as long as it has to get that address again.
+
+// simPlace is one IP version of one interface of an identity.
+type simPlace struct {
+	identity, ifname string
+	is4              bool
+}
+
+// simHome is an address and the network that it was last answered in.
+type simHome struct {
+	addr    netip.Addr
+	network simNetwork
+	// unrecorded is the UID of the pod whose list of networks differs from that in the endpoint, empty for none.
+	unrecorded string
+}
+
+// dropHomes drops the homes that match.
+func (h *sim) dropHomes(match func(simPlace, simHome) bool) { maps.DeleteFunc(h.home, match) }
+
+func (h *sim) forgetHome(identity string) {
+	h.dropHomes(func(at simPlace, _ simHome) bool { return at.identity == identity })
+}
+
+// forgetHomes drops the homes of identities that are neither wanted nor retained any more.
+func (h *sim) forgetHomes() {
+	h.dropHomes(func(at simPlace, _ simHome) bool {
+		if h.wanted(at.identity) {
+			return false
+		}
+		h.retained[at.identity] = h.retains(at.identity)
+		return !h.retained[at.identity]
+	})
+}
+
+// checkHome fails unless an answer has the identity's home, and notes the address as its home.
+func (h *sim) checkHome(p *simPod, ifname string, addr netip.Addr) {
+	if !p.sticky() || !h.wanted(p.identity()) || p.machine != nil && p.machine.torn {
+		return
+	}
+	at := simPlace{p.identity(), ifname, addr.Is4()}
+	home, ok := h.home[at]
+	if ok && home.addr != addr && !h.mayLose(p) {
+		h.fail("%v was at home at %s and got %s", at, home.addr, addr)
+	} else if ok && h.retained[p.name] {
+		h.count("retained address used again")
+		delete(h.retained, p.name)
+	}
+	if ok && home.unrecorded != "" {
+		h.count("address kept with other networks")
+	}
+	if !ok && p.rehomed {
+		home.unrecorded = p.uid // the address may have been that of another interface
+	}
+	if !p.adopted {
+		h.home[at] = simHome{addr, p.networks[ifname], home.unrecorded}
+	}
+}
+
+// rehome moves the homes of an identity to the interfaces of its new pod. An address follows its network to any
+// interface. It stays on its interface if the pod has lost the network, and has another one on the same link there.
+func (h *sim) rehome(p *simPod) {
+	before, known := h.lastNetworks[p.identity()]
+	if p.stranded {
+		h.dropHomes(func(at simPlace, home simHome) bool {
+			further := at.ifname != simFirst && !dranet.IsCard(at.ifname)
+			return at.identity == p.identity() && (!further && p.networks[at.ifname] != home.network || further && h.takes(p, home))
+		})
+		return
+	}
+	h.lastNetworks[p.identity()] = p.networks
+	if h.rehomed[p.identity()] = h.rehomed[p.identity()] || known && !maps.Equal(before, p.networks); !h.rehomed[p.identity()] {
+		return
+	}
+	p.rehomed = true
+	was := maps.Clone(h.home)
+	h.forgetHome(p.identity())
+	for _, at := range slices.SortedFunc(maps.Keys(was), func(x, y simPlace) int { return cmp.Compare(x.ifname, y.ifname) }) {
+		home := was[at]
+		if at.identity != p.identity() || home.unrecorded != "" {
+			continue
+		}
+		if ifname, ok := h.successor(p, before, at.ifname, home); ok {
+			if ifname != at.ifname || p.networks[ifname] != home.network {
+				home.unrecorded = p.uid
+			}
+			h.home[simPlace{at.identity, ifname, at.is4}] = home
+		}
+	}
+}
+
+// takes reports whether an interface of a pod is on the link of a home, so that it may get the address.
+func (h *sim) takes(p *simPod, home simHome) bool {
+	return slices.ContainsFunc(p.interfaces, func(ifname string) bool { return p.networks[ifname].link == home.network.link })
+}
+
+// successor returns the interface of a pod that has to get the home of an interface of the pod before.
+func (h *sim) successor(p *simPod, before simTemplate, ifname string, home simHome) (string, bool) {
+	if maps.Equal(before, p.networks) && p.networks[ifname] == home.network {
+		return ifname, true
+	}
+	inNetwork := func(t simTemplate) []string {
+		return slices.DeleteFunc(t.interfaces(), func(o string) bool { return t[o].name != home.network.name || t[o].link != home.network.link })
+	}
+	now := inNetwork(p.networks)
+	switch {
+	case slices.Contains(now, ifname):
+	case len(now) == 1 && len(inNetwork(before)) == 1 && !dranet.IsCard(ifname) && !dranet.IsCard(now[0]):
+		ifname = now[0]
+	case len(now) > 0 || p.networks[ifname].link != home.network.link || h.hasBeenIn(p, ifname):
+		return "", false
+	}
+	switches := h.config.StatefulSetPoolChange == daemon.PoolChangeSwitch
+	return ifname, !switches || p.networks[ifname].pool4 == poolsOf(home.addr)
+}
+
+// hasBeenIn reports whether the identity may still have an address in the network of an interface.
+func (h *sim) hasBeenIn(p *simPod, ifname string) bool {
+	return h.visited[p.identity()+" "+p.networks[ifname].name]
+}
+
+// poolsOf returns the IPv4 pools of the network that has given an address out.
+func poolsOf(addr netip.Addr) string {
+	switch {
+	case addr.Is6() || netip.MustParsePrefix(simNet().subnet).Contains(addr):
+		return simNet().pool4
+	case netip.MustParsePrefix("10.1.0.0/28").Contains(addr):
+		return "storage"
+	case netip.MustParsePrefix("10.1.0.16/28").Contains(addr):
+		return "backup"
+	}
+	return ""
+}
+
+// settleHomes notes which homes an endpoint has by now.
+func (h *sim) settleHomes() {
+	for at, home := range h.home {
+		if home.unrecorded == "" {
+			continue
+		}
+		e, ok := h.storedEndpoint(simNamespace, at.identity)
+		p := h.every[home.unrecorded]
+		if ok && e.PodUID == home.unrecorded && p.sandbox.whole(p) && p.told == p.sandbox && isExactly(&e, p) {
+			h.home[at] = simHome{addr: home.addr, network: home.network}
+		}
+	}
+}
+
+// isExactly reports whether an endpoint has the addresses of a pod's sandbox, and no others.
+func isExactly(e *lease.Endpoint, p *simPod) bool {
+	n := 0
+	for _, addrs := range p.sandbox.addrs {
+		n += len(addrs)
+	}
+	return n == len(e.Addresses) && !slices.ContainsFunc(e.Addresses, func(a lease.EndpointAddress) bool {
+		return !slices.Contains(p.sandbox.addrs[a.Interface], a.Addr)
+	})
+}

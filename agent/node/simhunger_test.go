@@ -1,0 +1,123 @@
+package node
+
+import (
+	"net/netip"
+	"slices"
+
+	"github.com/holdfast-ipam/holdfast/lease"
+)
+
+// hungry fails unless an interface of a pod that waits cannot have an address. The interfaces of a pod may need
+// addresses of the same pools.
+func (h *sim) hungry(p *simPod) {
+	used := h.used(p)
+	for _, ifname := range p.interfaces {
+		v4, v6 := p.pools(ifname)
+		if want, ok := h.wantedBy(p, ifname); ok {
+			if used[want] {
+				return
+			}
+			used[want], v4 = true, nil
+		}
+		for _, pools := range [][]string{v4, v6} {
+			free := slices.DeleteFunc(h.addressesOf(pools, p.node), func(addr netip.Addr) bool { return used[addr] })
+			if len(pools) > 0 && len(free) == 0 {
+				return
+			}
+			if len(free) > 0 {
+				used[free[0]] = true
+			}
+		}
+	}
+	h.fail("pod %s on %s got no address although its pools have room: it has %s", p.name, p.nodeName(), p.networks)
+}
+
+// wantedBy returns the IPv4 address that an interface has to get.
+func (h *sim) wantedBy(p *simPod, ifname string) (netip.Addr, bool) {
+	if p.machine != nil && ifname == "net1" {
+		if claim := h.claim(p.machine); claim != nil && len(claim.Status.IPs) > 0 {
+			return claim.Status.Addresses()[0], true
+		}
+	}
+	want, ok := p.choice()
+	return want, ok && ifname == simFirst
+}
+
+// addressesOf returns the addresses that pools have for a node.
+func (h *sim) addressesOf(pools []string, n *simNode) (all []netip.Addr) {
+	for _, name := range pools {
+		spec, err := h.pool(name).Spec.OnNode(n.labels())
+		if err != nil {
+			h.t.Fatal(err)
+		}
+		set, err := spec.Addresses()
+		if err != nil {
+			h.t.Fatal(err)
+		}
+		for _, r := range set.Ranges() {
+			for addr := r.From(); r.Contains(addr); addr = addr.Next() {
+				all = append(all, addr)
+			}
+		}
+	}
+	return all
+}
+
+// used returns the addresses that a pod cannot get: pods have them, or they are kept for others. Those of a pod that
+// waits for more are kept for it. In a part, no address is kept for a pod that is away.
+func (h *sim) used(p *simPod) map[netip.Addr]bool {
+	used := map[netip.Addr]bool{}
+	keeps := func(addr netip.Addr, id lease.Identity) bool {
+		if o := h.pods[id.Pod]; onRail(addr) && id.Kind == "" {
+			return o != nil && o != p && o.node != nil && o.node.number == p.node.number || h.isShared(p.node)
+		}
+		own := id.Pod == p.identity() || p.machine != nil && id.Pod == p.machine.claim
+		return !own || id.Lasts() && !h.isChosenBy(p, addr)
+	}
+	for _, b := range h.storedBlocks() {
+		for _, pin := range b.Pins {
+			used[pin.Addr] = keeps(pin.Addr, pin.Identity)
+		}
+		for _, l := range b.Leases {
+			for offset := range l.Addrs.Offsets() {
+				used[b.Addr(offset)] = used[b.Addr(offset)] || h.stays(l)
+			}
+		}
+	}
+	for _, n := range h.nodes {
+		for _, e := range n.disk.Entries() {
+			if e.Sticky && e.State == lease.Retained {
+				used[e.Addr] = used[e.Addr] || keeps(e.Addr, e.Identity())
+			} else {
+				used[e.Addr] = used[e.Addr] || e.Pod != p.identity() || !h.isChosenBy(p, e.Addr)
+			}
+		}
+	}
+	for _, o := range h.running() { // also with addresses from the agent of a Node before this one
+		for _, addrs := range o.sandbox.addrs {
+			for _, addr := range addrs {
+				used[addr] = used[addr] || o.identity() != p.identity() || !h.isChosenBy(p, addr)
+			}
+		}
+	}
+	return used
+}
+
+func (h *sim) isChosenBy(p *simPod, addr netip.Addr) bool {
+	return slices.ContainsFunc(p.interfaces, func(ifname string) bool { want, ok := h.wantedBy(p, ifname); return ok && want == addr })
+}
+
+// isShared reports whether another node has the same number. It may retain the address of their part.
+func (h *sim) isShared(n *simNode) bool {
+	return slices.ContainsFunc(h.nodes, func(o *simNode) bool { return o != n && o.number == n.number })
+}
+
+// stays reports whether a lease of a Node that is no more does not end, because
+// a pod there may have lost addresses (see mayLose): nothing tells all it has.
+// A pod of the tenant may also name any address of a pool that is open to it.
+func (h *sim) stays(l lease.Lease) bool {
+	n := h.nodes[l.Node.Name[0]-'a']
+	return n.uid(h) != l.Node.UID && (h.plays.tenant || slices.ContainsFunc(h.names(), func(name string) bool {
+		return h.pods[name].node == n && h.mayLose(h.pods[name])
+	}))
+}

@@ -1,0 +1,199 @@
+package node
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/holdfast-ipam/holdfast/internal/identity"
+)
+
+// KubeVirt starts, stops, migrates and deletes virtual machines. It leaves the pods of past migrations.
+
+// simMachine is a VirtualMachine.
+type simMachine struct {
+	name     string
+	template simTemplate
+	// claim is the name of the IPAMClaim of net1, empty for none.
+	claim string
+	// torn is set from a migration to other networks on, until the machine starts anew: the order in which its two
+	// pods end decides which addresses it keeps.
+	torn bool
+}
+
+const (
+	simMachines  = "virtualmachines"
+	simInstances = "virtualmachineinstances"
+)
+
+func (h *sim) foundMachines() {
+	if !h.plays.machines {
+		return
+	}
+	for i := range 3 {
+		m := &simMachine{name: fmt.Sprint("vm", i), template: simTemplate{"net1": simNet()}}
+		switch {
+		case h.plays.claims:
+			m.claim = m.name + ".lan"
+		case h.plays.networks:
+			m.template = h.machineTemplate(nil)
+		}
+		h.machines = append(h.machines, m)
+		h.createMachine(m)
+	}
+}
+
+// machineTemplate returns the networks of a machine after a change. A machine is in no pool with parts.
+func (h *sim) machineTemplate(was simTemplate) simTemplate {
+	t := h.changed(was, false)
+	maps.DeleteFunc(t, func(_ string, n simNetwork) bool { return n == simRail() })
+	if h.plays.group && len(t.further()) == 0 {
+		t["net1"] = simNet()
+	}
+	return t
+}
+
+func (h *sim) machine(name string) *simMachine {
+	if i := slices.IndexFunc(h.machines, func(m *simMachine) bool { return m.name == name }); i >= 0 {
+		return h.machines[i]
+	}
+	return nil
+}
+
+// withMachine returns an action on a random machine.
+func (h *sim) withMachine(do func(*simMachine)) func() {
+	return func() { do(h.machines[h.random.IntN(len(h.machines))]) }
+}
+
+// has reports whether the API server has a machine's object of a kind.
+func (h *sim) has(resource string, m *simMachine) bool {
+	return simGet[simObject](h.api, resource, simNamespace+"/"+m.name) != nil
+}
+
+func (h *sim) createMachine(m *simMachine) {
+	if h.has(simMachines, m) || len(h.podsOf(m)) > 0 {
+		return
+	}
+	h.logf("machine %s is created", m.name)
+	h.api.put(simMachines, &metav1.PartialObjectMetadata{ObjectMeta: metav1.ObjectMeta{Namespace: simNamespace, Name: m.name}})
+	h.createClaim(m)
+}
+
+// podsOf returns the pods of a machine, and livePods those that have not finished.
+func (h *sim) podsOf(m *simMachine) (pods []*simPod) {
+	for _, name := range h.names() {
+		if h.pods[name].machine == m {
+			pods = append(pods, h.pods[name])
+		}
+	}
+	return pods
+}
+
+func (h *sim) livePods(m *simMachine) []*simPod {
+	return slices.DeleteFunc(h.podsOf(m), func(p *simPod) bool { return p.finished })
+}
+
+func (h *sim) startMachine(m *simMachine) {
+	h.createMachine(m)
+	if !h.has(simMachines, m) || len(h.livePods(m)) > 0 {
+		return
+	}
+	h.count("machine started")
+	h.api.put(simInstances, &metav1.PartialObjectMetadata{ObjectMeta: metav1.ObjectMeta{Namespace: simNamespace, Name: m.name}})
+	if m.torn {
+		m.torn, h.rehomed[m.name] = false, true
+	}
+	h.launch(m, false)
+}
+
+// launch creates a pod of a machine.
+func (h *sim) launch(m *simMachine, target bool) {
+	h.created++
+	p := &simPod{name: fmt.Sprintf("launcher-%s-%d", m.name, h.created), machine: m, target: target, v4: true, v6: m.name != "vm0"}
+	p.attach(m.template)
+	h.create(p)
+}
+
+// asLauncher gives a pod the labels and the owner of a machine's pod.
+func asLauncher(pod *corev1.Pod, machine string, target bool) {
+	pod.Labels = map[string]string{"kubevirt.io": "virt-launcher"}
+	pod.OwnerReferences = []metav1.OwnerReference{{
+		APIVersion: "kubevirt.io/v1", Kind: identity.KindMachine, Name: machine, UID: types.UID("instance"), Controller: new(true),
+	}}
+	if target {
+		pod.Annotations["kubevirt.io/migrationJobName"] = "migration"
+	}
+}
+
+func (h *sim) stopMachine(m *simMachine) {
+	h.logf("machine %s is stopped", m.name)
+	h.api.remove(simInstances, simNamespace+"/"+m.name)
+	for _, p := range h.podsOf(m) {
+		if !p.leaving {
+			h.leave(p)
+		}
+	}
+}
+
+func (h *sim) deleteMachine(m *simMachine) {
+	h.logf("machine %s is deleted", m.name)
+	h.stopMachine(m)
+	h.api.remove(simMachines, simNamespace+"/"+m.name)
+	if h.calm || h.random.IntN(2) == 0 {
+		h.deleteClaim(m)
+	}
+	h.forgetHomes()
+}
+
+func (h *sim) changeMachine(m *simMachine) {
+	if h.plays.networks && m.claim == "" {
+		m.template = h.machineTemplate(m.template)
+		h.logf("machine %s has the networks %s", m.name, m.template)
+		h.migrate(m)
+	}
+}
+
+func (h *sim) migrate(m *simMachine) {
+	live := h.livePods(m)
+	if len(live) != 1 || !live[0].sandbox.whole(live[0]) || live[0].leaving || len(h.podsOf(m)) > 2 {
+		return
+	}
+	h.logf("machine %s migrates", m.name)
+	if !maps.Equal(live[0].networks, m.template) {
+		h.count("migration to other networks")
+		m.torn = true
+		h.forgetHome(m.name)
+	}
+	h.launch(m, true)
+}
+
+// endMigration ends one of the two pods of a machine. If the migration has failed, that is the later one.
+func (h *sim) endMigration(m *simMachine) {
+	live := h.livePods(m)
+	if len(live) < 2 {
+		return
+	}
+	slices.SortFunc(live, func(x, y *simPod) int { return x.number - y.number })
+	ends, outcome := live[1], "migration failed"
+	if live[1].sandbox.whole(live[1]) && h.random.IntN(2) == 0 {
+		ends, outcome = live[0], "migration succeeded"
+	}
+	h.count(outcome)
+	switch {
+	case h.mayComplete(ends):
+		h.finishPod(ends)
+	case !ends.leaving:
+		h.leave(ends)
+	}
+}
+
+func (h *sim) takeBack(n *simNode) {
+	if n.agent != nil && n.agent.started {
+		h.alone(n, "take back", func(ctx context.Context, a *Agent) error { return a.takeBack(ctx) }, nil)
+	}
+}

@@ -1,0 +1,248 @@
+package node
+
+import (
+	"encoding/json"
+	"fmt"
+	"maps"
+	"net/netip"
+	"slices"
+	"strings"
+
+	nadv1 "github.com/k8snetworkplumbingwg/network-attachment-definition-client/pkg/apis/k8s.cni.cncf.io/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/holdfast-ipam/holdfast/agent/admission"
+	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/dranet"
+)
+
+// Pods are in several networks, and the templates of StatefulSets and machines change their lists of networks in
+// any way. The first interface may get its address from another IPAM.
+
+// simNetwork is the configuration of a network at one time.
+type simNetwork struct {
+	name string
+	// link is the master interface, and subnet has the IPv4 addresses that work there.
+	link, subnet string
+	// pool4 and pool6 are its pools, with commas.
+	pool4, pool6 string
+}
+
+// simNet is the network of most pods.
+func simNet() simNetwork { return simNetwork{"net", "ens1", "10.0.0.0/16", "four,overlapping", "six"} }
+
+func simStorage() simNetwork { return simNetwork{"storage", "ens2", "10.1.0.0/24", "storage", ""} }
+
+// networks returns the networks that a pod of a namespace may have in this run.
+func (h *sim) networks(namespace string) []simNetwork {
+	all := []simNetwork{simNet(), simStorage()}
+	if h.plays.networks {
+		renamed, otherPool, sameLink, rewired := simNet(), simStorage(), simStorage(), simStorage()
+		renamed.name = "renamed"
+		otherPool.pool4 = "backup"
+		sameLink.name, sameLink.pool4 = "backup", "backup"
+		rewired.link, rewired.subnet, rewired.pool4 = "ens5", "10.5.0.0/24", "rewired"
+		all = append(all, renamed, otherPool, sameLink, rewired)
+	}
+	if h.plays.tenant {
+		closed := simNetwork{namespace, "ens4", "10.2.0.0/24", "only-" + namespace, ""}
+		all = append(all, closed, closed)
+	}
+	if h.plays.parts {
+		all = append(all, simRail(), simRail(), simRail())
+	}
+	return all
+}
+
+// foundNetworks makes the namespaces, and the pools of all networks but [simNet].
+func (h *sim) foundNetworks() {
+	for _, name := range []string{simNamespace, simShop, simTenant} {
+		namespace := &metav1.PartialObjectMetadata{ObjectMeta: metav1.ObjectMeta{Name: name, Labels: map[string]string{"team": name}}}
+		if h.plays.group && name == simNamespace {
+			namespace.Annotations = map[string]string{admission.GroupAnnotations()[1]: "group"}
+		}
+		h.api.put("namespaces", namespace)
+	}
+	h.putSpec("storage", simStoragePool())
+	if h.plays.networks {
+		h.putSpec("backup", v2beta1.IPPoolSpec{Subnet: "10.1.0.0/24", IPs: []string{"10.1.0.20-10.1.0.24"}})
+		h.putSpec("rewired", v2beta1.IPPoolSpec{Subnet: "10.5.0.0/24", IPs: []string{"10.5.0.1-10.5.0.5"}})
+	}
+}
+
+func simStoragePool() v2beta1.IPPoolSpec {
+	return v2beta1.IPPoolSpec{Subnet: "10.1.0.0/24", IPs: []string{"10.1.0.1-10.1.0.6"}}
+}
+
+// simTemplate has the networks of a pod by its interfaces. Without eth0, another IPAM serves that one.
+type simTemplate map[string]simNetwork
+
+// simFirst is the first interface.
+const simFirst = "eth0"
+
+// template returns a list of networks. No network is in it twice, except [simNet].
+func (h *sim) template(namespace string, cards bool) simTemplate {
+	t, all := simTemplate{}, h.networks(namespace)
+	put := func(ifname string, n simNetwork) {
+		twice := slices.ContainsFunc(slices.Collect(maps.Values(t)), func(o simNetwork) bool { return o.name == n.name })
+		if !twice || n == simNet() {
+			t[ifname] = n
+		}
+	}
+	draw := func() simNetwork { return all[h.random.IntN(len(all))] }
+	switch h.random.IntN(3) {
+	case 0:
+		put(simFirst, simNet())
+	case 1:
+		put(simFirst, draw())
+	}
+	for _, ifname := range []string{"net1", []string{"net2", "data"}[h.random.IntN(2)]}[:h.random.IntN(3)] {
+		put(ifname, draw())
+	}
+	if h.plays.group && len(t.further()) == 0 {
+		t["net1"] = simNet()
+	}
+	if cards && h.plays.cards {
+		for _, n := range []simNetwork{simStorage(), draw()} {
+			if n.name == n.pool4 && h.random.IntN(2) == 0 {
+				put(simCardOf(n), n)
+			}
+		}
+	}
+	return t
+}
+
+// changed returns a template after a change: another one, or the same networks under each other's names.
+func (h *sim) changed(t simTemplate, cards bool) simTemplate {
+	further := t.further()
+	if len(further) < 2 || h.random.IntN(2) == 0 {
+		return h.template(simNamespace, cards)
+	}
+	next := maps.Clone(t)
+	next[further[0]], next[further[1]] = t[further[1]], t[further[0]]
+	if h.random.IntN(2) == 0 {
+		delete(next, further[1])
+	}
+	return next
+}
+
+// interfaces returns the interfaces in the order of their ADDs: cards, the first one, and the others.
+func (t simTemplate) interfaces() []string {
+	all := slices.DeleteFunc(slices.Sorted(maps.Keys(t)), func(ifname string) bool { return !dranet.IsCard(ifname) })
+	if _, ok := t[simFirst]; ok {
+		all = append(all, simFirst)
+	}
+	return append(all, t.further()...)
+}
+
+// further returns the interfaces of the annotation networks.
+func (t simTemplate) further() []string {
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(t)), func(ifname string) bool { return ifname == simFirst || dranet.IsCard(ifname) })
+}
+
+// annotations returns the annotations of Multus. claim is the IPAMClaim of net1, empty for none.
+func (t simTemplate) annotations(claim string) map[string]string {
+	of := map[string]string{}
+	if n, ok := t[simFirst]; ok && n != simNet() {
+		of["v1.multus-cni.io/default-network"] = n.name
+	}
+	var list []nadv1.NetworkSelectionElement
+	for _, ifname := range t.further() {
+		element := nadv1.NetworkSelectionElement{Name: t[ifname].name, InterfaceRequest: ifname}
+		if ifname == "net1" {
+			element.IPAMClaimReference = claim
+		}
+		list = append(list, element)
+	}
+	if len(list) > 0 {
+		of[nadv1.NetworkAttachmentAnnot] = simJSON(list)
+	}
+	return of
+}
+
+func simJSON(v any) string {
+	text, err := json.Marshal(v)
+	if err != nil {
+		panic(err)
+	}
+	return string(text)
+}
+
+func (t simTemplate) String() string {
+	var each []string
+	for _, ifname := range t.interfaces() {
+		each = append(each, fmt.Sprintf("%s=%s(%s %s)", ifname, t[ifname].name, t[ifname].link, t[ifname].pool4))
+	}
+	return "[" + strings.Join(each, " ") + "]"
+}
+
+// attach gives a pod the interfaces of a template.
+func (p *simPod) attach(t simTemplate) { p.networks, p.interfaces = t, t.interfaces() }
+
+// pools returns the pools of an interface, in the IP versions that the pod asks for.
+func (p *simPod) pools(ifname string) (v4, v6 []string) {
+	n := p.networks[ifname]
+	if p.v4 {
+		v4 = strings.Split(n.pool4, ",")
+	}
+	if p.v6 && n.pool6 != "" {
+		v6 = []string{n.pool6}
+	}
+	return v4, v6
+}
+
+// families returns the number of addresses of an interface.
+func (p *simPod) families(ifname string) int {
+	v4, v6 := p.pools(ifname)
+	return min(len(v4), 1) + len(v6)
+}
+
+// changeNetworks changes the networks in a StatefulSet's template. Pods get the change when they are created again.
+func (h *sim) changeNetworks() {
+	s := h.sets[h.random.IntN(len(h.sets))]
+	h.count("networks changed")
+	if s.template == nil {
+		s.single = !s.single && !h.plays.group
+		h.logf("StatefulSet %s has no second network: %t", s.name, s.single)
+		return
+	}
+	s.template = h.changed(s.template, true)
+	h.logf("StatefulSet %s has the networks %s", s.name, s.template)
+	for _, name := range h.names() { // a rollout
+		if p := h.pods[name]; p.set == s && !p.leaving && h.random.IntN(2) == 0 {
+			h.leave(p)
+		}
+	}
+}
+
+// strand lets a StatefulSet's pod start without networks that its template has, now and then: the webhook that
+// adds the networks of a group does not answer, or the runtime does not call Multus yet.
+func (h *sim) strand(p *simPod) {
+	switch further := p.networks.further(); {
+	case h.rate == 0 || h.calm || len(p.chosen) > 0 || len(further) == 0:
+	case h.plays.group && h.random.IntN(3) == 0:
+		h.count("networks not injected")
+		t := maps.Clone(p.networks)
+		maps.DeleteFunc(t, func(ifname string, _ simNetwork) bool { return slices.Contains(further, ifname) })
+		p.attach(t)
+		p.stranded = true
+	case h.plays.networks && len(p.networks) == len(further) && h.random.IntN(8) == 0:
+		h.count("Multus not called")
+		p.interfaces, p.stranded, p.withoutMultus = nil, true, true
+	}
+}
+
+// checkNetwork fails if an interface is answered with an address that does not work in its network. A record that
+// was rebuilt from a pod's status, or is from another IPAM, does not have the network.
+func (h *sim) checkNetwork(p *simPod, ifname string, addr netip.Addr) {
+	n := p.networks[ifname]
+	works := addr.Is4() && netip.MustParsePrefix(n.subnet).Contains(addr) || addr.Is6() && n.pool6 != ""
+	if !works && h.lostRecords()+h.faults["StatefulSet pod taken over"] == 0 {
+		h.fail("%s of %s is in network %s, and got %s, which does not work there", ifname, p.name, n.name, addr)
+	}
+}
+
+// lostRecords returns how often a node has lost its journal.
+func (h *sim) lostRecords() int {
+	return h.faults["journal lost"] + h.faults["disk replaced"] + h.faults["Node deleted"]
+}

@@ -1,0 +1,125 @@
+package node
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/netip"
+	"slices"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/holdfast-ipam/holdfast/agent/apitest"
+	"github.com/holdfast-ipam/holdfast/cni"
+	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/dranet"
+)
+
+// A pool has a part of one address for each node. Nodes are replaced, and get other numbers, also that of another
+// node. Pods have cards of DRANET, which asks once for each pod and keeps the answer for all its sandboxes.
+
+func simRail() simNetwork { return simNetwork{"rail", "ens3", "10.3.0.0/28", "rail", ""} }
+
+func (h *sim) foundRail() {
+	if h.plays.parts {
+		h.putSpec("rail", v2beta1.IPPoolSpec{Subnet: simRail().subnet, PerNode: &v2beta1.PerNode{PrefixLength: 30, GatewayIndex: new(int32(1))}})
+	}
+}
+
+// part returns the address of the node's part.
+func (n *simNode) part() netip.Addr { return netip.AddrFrom4([4]byte{10, 3, 0, byte(4*n.number + 2)}) }
+
+func (n *simNode) labels() map[string]string {
+	return map[string]string{v2beta1.LabelNodeNumber: fmt.Sprint(n.number)}
+}
+
+func onRail(addr netip.Addr) bool { return netip.MustParsePrefix(simRail().subnet).Contains(addr) }
+
+// renumber gives a node another number.
+func (h *sim) renumber(n *simNode) {
+	node := n.object(h)
+	if node == nil {
+		return
+	}
+	n.number = h.random.IntN(simNodes)
+	h.logf("node %s has number %d", n.name, n.number)
+	h.count("node renumbered")
+	node = node.DeepCopy()
+	node.Labels = n.labels()
+	h.api.put("nodes", node)
+}
+
+// replace replaces a machine by a new one with the same number.
+func (h *sim) replace(n *simNode) {
+	if n.cut() || h.away.Load() || h.isRecovering() {
+		return
+	}
+	h.powerOff(n)
+	h.deleteNode(n)
+}
+
+// leaveParts drops the homes in parts that are not promised: the identity's pod is on another node, or another pod
+// on that node needs the part.
+func (h *sim) leaveParts() {
+	if !h.plays.parts {
+		return
+	}
+	h.dropHomes(func(at simPlace, home simHome) bool {
+		return onRail(home.addr) && (h.faults["node renumbered"] > 0 || slices.ContainsFunc(h.names(), func(name string) bool {
+			p := h.pods[name]
+			needs := slices.ContainsFunc(p.interfaces, func(ifname string) bool { return p.networks[ifname] == simRail() })
+			return needs && p.node != nil && (p.name == at.identity) != (p.node.part() == home.addr)
+		}))
+	})
+}
+
+// checkPart fails if a pod gets an address of another node's part.
+func (h *sim) checkPart(p *simPod, ifname string, addr netip.Addr) {
+	if p.networks[ifname] == simRail() && onRail(addr) && addr != p.node.part() && h.faults["node renumbered"] == 0 {
+		h.fail("%s on %s got %s, which is not in the node's part", p.name, p.node.name, addr)
+	}
+}
+
+// simCardOf returns the interface of the card that has the pool of a network as its profile.
+func simCardOf(n simNetwork) string {
+	return cardRequest(&simPod{namespace: simNamespace, name: "any", uid: "any"}, n).Interface
+}
+
+// cardRequest returns the ADD that DRANET's request for a card stands for.
+func cardRequest(p *simPod, n simNetwork) *cni.AddRequest {
+	var r dranet.Request
+	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: p.namespace, Name: p.name, UID: types.UID(p.uid)}}
+	if err := json.Unmarshal([]byte(apitest.CardRequest(pod, "nic-"+n.name, n.pool4)), &r); err != nil {
+		panic(err)
+	}
+	q, err := r.Add()
+	if err != nil {
+		panic(err)
+	}
+	return q
+}
+
+// moveCards moves the cards that have their addresses into a new sandbox of their pod.
+func (h *sim) moveCards(p *simPod) {
+	for _, ifname := range p.interfaces {
+		addrs, ok := p.cards[ifname]
+		if !ok {
+			return
+		}
+		p.sandbox.addrs[ifname] = addrs
+		for _, addr := range addrs {
+			h.history = append(h.history, simEvent{addr, p.sandbox.container, p.holder(), true, h.steps, h.steps})
+		}
+	}
+}
+
+// releaseCards has the requests sent with which DRANET gives the addresses of a pod's cards back.
+func (h *sim) releaseCards(p *simPod) {
+	for _, ifname := range p.interfaces {
+		if dranet.IsCard(ifname) && p.node != nil {
+			h.dels = append(h.dels, simDel{p.node, *h.request(p, "", ifname)})
+		}
+	}
+	p.cards = nil
+}

@@ -1,0 +1,269 @@
+package node
+
+import (
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+	"time"
+
+	nadv1 "github.com/k8snetworkplumbingwg/network-attachment-definition-client/pkg/apis/k8s.cni.cncf.io/v1"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/holdfast-ipam/holdfast/agent/selection"
+	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/identity"
+	"github.com/holdfast-ipam/holdfast/internal/ipamclaim"
+	"github.com/holdfast-ipam/holdfast/lease"
+)
+
+// Two namespaces have a pool each that is closed to all others. A third one is hostile: it writes all that the role
+// edit may write, and the status of its IPAMClaims. Nothing is promised to its own pods. Some of them get addresses
+// as any pod does. The others are decoys: objects for which no ADD comes.
+
+const (
+	simShop   = "shop"
+	simTenant = "tenant"
+	// simForged is the last part of the path to which the name of an owner leads.
+	simForged = "forged"
+)
+
+func (h *sim) foundTenant() {
+	if !h.plays.tenant {
+		return
+	}
+	h.putSpec("only-"+simNamespace, v2beta1.IPPoolSpec{Subnet: "10.2.0.0/24", IPs: []string{"10.2.0.1-10.2.0.4"}, NamespaceName: []string{simNamespace}})
+	h.putSpec("only-"+simShop, v2beta1.IPPoolSpec{
+		Subnet: "10.2.0.0/24", IPs: []string{"10.2.0.5-10.2.0.7"},
+		NamespaceAffinity: &metav1.LabelSelector{MatchLabels: map[string]string{"team": simShop}},
+	})
+	for range h.random.IntN(3) {
+		h.decoy()
+	}
+	if h.random.IntN(2) == 0 {
+		h.forgeClaim()
+	}
+}
+
+func isClosed(addr netip.Addr) bool { return netip.MustParsePrefix("10.2.0.0/24").Contains(addr) }
+
+func (p *simPod) hostile() bool { return p.namespace == simTenant }
+
+// oneOf returns one of some values.
+func oneOf[T any](h *sim, values ...T) T { return values[h.random.IntN(len(values))] }
+
+// coveted returns an address that the tenant would like to have.
+func (h *sim) coveted() netip.Addr {
+	switch draw := h.random.IntN(4); {
+	case draw < 2 && len(h.strangers) > 0:
+		return oneOf(h, h.strangers...).addr
+	case draw == 0:
+		return simChosen(h.random.IntN(7))
+	}
+	return netip.AddrFrom4([4]byte{10, 2, 0, byte(1 + h.random.IntN(7))})
+}
+
+// forge changes the metadata of a pod in one of many ways.
+func (h *sim) forge(pod *corev1.Pod) {
+	if pod.Annotations == nil {
+		pod.Annotations = map[string]string{}
+	}
+	name := oneOf(h, "fake", "fake", "fake", strings.Repeat("x", 400), "Not_A_Name", "../../"+simNamespace+"/statefulsets/"+simForged)
+	ifname := oneOf(h, simFirst, "net1", "net1", "sixteen-letters0")
+	switch h.random.IntN(9) {
+	case 0, 1:
+		asLauncher(pod, name, h.random.IntN(2) == 0)
+	case 2:
+		pod.Labels, pod.OwnerReferences = nil, nil
+	case 3:
+		pod.Annotations[identity.KeepAnnotation] = "true"
+		pod.OwnerReferences = []metav1.OwnerReference{{
+			APIVersion: oneOf(h, "apps/v1", "apps/v1beta2"), Kind: "StatefulSet", Name: name, UID: "set", Controller: new(true),
+		}}
+	case 4, 5:
+		pod.Annotations[nadv1.NetworkAttachmentAnnot] = oneOf(h, "net", "net,net,net", "[")
+		pod.Annotations[nadv1.NetworkStatusAnnot] = simJSON([]nadv1.NetworkStatus{
+			{Interface: ifname, IPs: []string{h.coveted().String()}}, {Interface: "net2", IPs: []string{h.coveted().String()}},
+		})
+	case 6:
+		pod.OwnerReferences = []metav1.OwnerReference{{APIVersion: "apps/v1", Kind: "StatefulSet", Name: "set", UID: "set", Controller: new(true)}}
+		pod.Annotations[nadv1.NetworkAttachmentAnnot] = "net@" + ifname
+		pod.Annotations[selection.PoolListAnnotation] = fmt.Sprintf(`[{"interface":%q,"ipv4":[%q]}]`, ifname, oneOf(h, "four", "four", "only-"+simShop))
+	case 7:
+		pod.Annotations[selection.AddressesAnnotation] = fmt.Sprintf(`{"eth0":["%s"]}`, h.coveted())
+	case 8:
+		delete(pod.Annotations, nadv1.NetworkStatusAnnot)
+		delete(pod.Annotations, nadv1.NetworkAttachmentAnnot)
+	}
+}
+
+// intrude creates a pod that gets addresses. Half of them play the pods of one machine.
+func (h *sim) intrude() {
+	if len(slices.DeleteFunc(h.names(), func(name string) bool { return !h.pods[name].hostile() })) >= 3 {
+		return
+	}
+	h.created++
+	h.count("hostile pod")
+	p := &simPod{namespace: simTenant, name: fmt.Sprintf("evil-%d", h.created), v4: true}
+	p.attach(oneOf(h, simTemplate{simFirst: simNet()}, simTemplate{"net1": simNet()}))
+	h.create(p)
+}
+
+// disguise forges the metadata of a hostile pod that is about to be created.
+func (h *sim) disguise(p *simPod, pod *corev1.Pod) {
+	switch h.random.IntN(4) {
+	case 0, 1:
+		asLauncher(pod, "fake", false)
+	case 2:
+		h.forge(pod)
+	case 3:
+		pod.Annotations = p.networks.annotations("claim")
+	}
+}
+
+// tamper changes one of the tenant's pods.
+func (h *sim) tamper() {
+	if pods := h.tenantPods(); len(pods) > 0 {
+		pod := oneOf(h, pods...).DeepCopy()
+		h.forge(pod)
+		h.logf("pod %s has the labels %v, the owners %.200v and the annotations %v", pod.Name, pod.Labels, fmt.Sprint(pod.OwnerReferences), pod.Annotations)
+		h.count("metadata forged")
+		h.api.put("pods", pod)
+	}
+}
+
+func (h *sim) tenantPods() []*corev1.Pod {
+	return slices.DeleteFunc(simAll[*corev1.Pod](h.api, "pods"), func(pod *corev1.Pod) bool { return pod.Namespace != simTenant })
+}
+
+func isDecoy(name string) bool { return strings.HasPrefix(name, "decoy-") }
+
+func (h *sim) decoys() []*corev1.Pod {
+	return slices.DeleteFunc(h.tenantPods(), func(pod *corev1.Pod) bool { return !isDecoy(pod.Name) })
+}
+
+// decoy creates a decoy, or deletes one. It is bound to no node, waits on one, runs there with an address of another
+// IPAM, or claims to be the mirror of another pod.
+func (h *sim) decoy() {
+	if all := h.decoys(); len(all) >= 3 || len(all) > 0 && h.founded > 0 && h.random.IntN(3) == 0 {
+		name := oneOf(h, all...).Name
+		h.logf("pod %s is gone", name)
+		h.api.remove("pods", simTenant+"/"+name)
+		return
+	}
+	h.created++
+	pod := &corev1.Pod{
+		ObjectMeta: metav1.ObjectMeta{Namespace: simTenant, Name: fmt.Sprintf("decoy-%d", h.created), CreationTimestamp: metav1.NewTime(time.Now())},
+		Spec:       corev1.PodSpec{NodeName: oneOf(h, "", "a", "b", "c"), Containers: []corev1.Container{{Name: "c"}}},
+	}
+	h.forge(pod)
+	h.forge(pod)
+	if h.random.IntN(2) == 0 {
+		pod.Finalizers = []string{simFinalizer}
+	}
+	switch victim := h.some(func(p *simPod) bool { return p.node != nil && !p.hostile() }); {
+	case victim != nil && h.random.IntN(3) == 0:
+		pod.Spec.NodeName, pod.Annotations[corev1.MirrorPodAnnotationKey] = victim.node.name, victim.uid
+	case pod.Spec.NodeName != "" && h.random.IntN(2) == 0:
+		pod.Status = corev1.PodStatus{Phase: corev1.PodRunning, PodIP: simElsewhere, PodIPs: []corev1.PodIP{{IP: simElsewhere}}}
+	}
+	h.logf("pod %s is created on %q with the status %q, the owners %.200v and the annotations %v", pod.Name, pod.Spec.NodeName, pod.Status.Phase, fmt.Sprint(pod.OwnerReferences), pod.Annotations)
+	h.count("decoy")
+	h.api.put("pods", pod)
+}
+
+// loseDecoys is the garbage collector of pods, which deletes those of a node that is gone by force.
+func (h *sim) loseDecoys(n *simNode) {
+	for _, pod := range h.decoys() {
+		switch {
+		case pod.Spec.NodeName != n.name:
+		case len(pod.Finalizers) == 0:
+			h.api.remove("pods", keyOf(pod))
+		default:
+			pod = pod.DeepCopy()
+			pod.DeletionTimestamp, pod.DeletionGracePeriodSeconds = new(metav1.NewTime(time.Now())), new(int64(0))
+			h.api.put("pods", pod)
+		}
+	}
+}
+
+func (h *sim) forgeClaim() {
+	h.count("claim forged")
+	h.api.remove("ipamclaims", simTenant+"/claim")
+	h.putClaim(simTenant, "claim", h.coveted())
+}
+
+// resurvey changes the spec of a pool without an effect, so that it is surveyed again.
+func (h *sim) resurvey() {
+	if pool := h.pool(oneOf(h, "only-"+simNamespace, "only-"+simShop, "four")).DeepCopy(); pool != nil {
+		h.logf("pool %s has to be surveyed again", pool.Name)
+		pool.Generation++
+		h.api.put("spiderippools", pool)
+	}
+}
+
+// checkClosed fails if the tenant has left a trace in a pool that is closed to it.
+func (h *sim) checkClosed() {
+	if !h.plays.tenant {
+		return
+	}
+	if h.api.misled.Load() {
+		h.fail("the name of an owner has led a request into another namespace")
+	}
+	for _, b := range h.storedBlocks() {
+		for _, pin := range b.Pins {
+			if pin.Identity.Namespace == simTenant && isClosed(pin.Addr) {
+				h.fail("%s of a closed pool is pinned to %s", pin.Addr, pin.Identity)
+			}
+		}
+	}
+	for _, n := range h.nodes {
+		for _, e := range n.disk.Entries() {
+			if p := h.every[e.Owner.PodUID]; e.Namespace == simTenant && (isClosed(e.Addr) || p != nil && !p.hostile()) {
+				h.fail("the journal of %s has %s for the tenant's %s, with the UID %s", n.name, e.Addr, e.Pod, e.Owner.PodUID)
+			}
+		}
+	}
+	for _, e := range h.storedEndpoints() {
+		if e.Namespace == simTenant && slices.ContainsFunc(e.Addresses, func(a lease.EndpointAddress) bool { return isClosed(a.Addr) }) {
+			h.fail("the endpoint of the tenant's %s has an address of a closed pool", e.Pod)
+		}
+		if p := h.pods[e.Pod]; p != nil && !p.hostile() && slices.ContainsFunc(h.decoys(), func(d *corev1.Pod) bool { return string(d.UID) == e.PodUID }) {
+			h.fail("the endpoint of %s has the UID of a decoy", e.Pod)
+		}
+	}
+}
+
+// checkUnhindered fails if the tenant keeps a survey from its end, or the leases of a Node that is gone from theirs.
+func (h *sim) checkUnhindered() {
+	for _, pool := range simAll[*v2beta1.SpiderIPPool](h.api, "spiderippools") {
+		if !h.elected[len(h.elected)-1].surveyor.IsSurveyed(pool) {
+			h.fail("pool %s is not surveyed", pool.Name)
+		}
+	}
+	for _, b := range h.storedBlocks() {
+		for _, l := range b.Leases {
+			n := h.nodes[l.Node.Name[0]-'a']
+			excused := slices.ContainsFunc(h.names(), func(name string) bool {
+				p := h.pods[name]
+				return p.node == n && (!p.hostile() || !isClosed(b.Addr(0)))
+			}) || !isClosed(b.Addr(0)) && slices.ContainsFunc(h.decoys(), func(d *corev1.Pod) bool {
+				return d.Spec.NodeName == n.name && d.DeletionTimestamp == nil && d.Status.PodIP != ""
+			})
+			if l.Node.UID != n.uid(h) && !excused {
+				h.fail("the Node %s that is gone still leases in %s", l.Node.Name, b.Name())
+			}
+		}
+	}
+}
+
+// evictTenant removes all that the tenant has left.
+func (h *sim) evictTenant() {
+	for _, pod := range h.decoys() {
+		h.api.remove("pods", keyOf(pod))
+	}
+	for _, claim := range simAll[*ipamclaim.IPAMClaim](h.api, "ipamclaims") {
+		h.api.remove("ipamclaims", keyOf(claim))
+	}
+}
