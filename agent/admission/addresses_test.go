@@ -20,8 +20,9 @@ import (
 // conditions.
 func (s *server) addresses(t *testing.T, _ *server) {
 	s.askForAddresses(t)
-	s.lease(t, "10.77.0.1", 0b111<<1|1<<10, lease.Pin{Addr: at("10.77.0.1"), Identity: lease.Identity{Namespace: "default", Pod: "db-0", Interface: "eth0"}},
+	s.lease(t, "10.77.0.1", 0b111<<1|1<<10, lease.Pin{Addr: at("10.77.0.1"), Identity: lease.Identity{Namespace: "default", Pod: "kv-0", Interface: "eth0"}},
 		lease.Pin{Addr: at("10.77.0.11"), Identity: lease.Identity{Namespace: "node", Pod: "worker-1", Interface: "ens192", Kind: lease.KindNode}})
+	s.pod(t, "default", "kv-0")
 	s.endpoint(t, "gateway-77", "worker-1", "p", "10.77.0.2")
 	workload := func(kind, name, addresses string) string {
 		annotated := fmt.Sprintf(`annotations: {holdfast.dev/addresses: '{"eth0": [%s]}'}`, addresses)
@@ -29,11 +30,11 @@ func (s *server) addresses(t *testing.T, _ *server) {
 		if kind == "Pod" {
 			return fmt.Sprintf(`{apiVersion: v1, kind: Pod, metadata: {name: %s, %s}, %s}`, name, annotated, spec)
 		}
-		return fmt.Sprintf(`{apiVersion: apps/v1, kind: StatefulSet, metadata: {name: %s}, spec: {serviceName: s, selector: {matchLabels: {a: b}}, template: {metadata: {labels: {a: b}, %s}, %s}}}`, name, annotated, spec)
+		return fmt.Sprintf(`{apiVersion: apps/v1, kind: StatefulSet, metadata: {name: %s}, spec: {replicas: 2, serviceName: s, selector: {matchLabels: {a: b}}, template: {metadata: {labels: {a: b}, %s}, %s}}}`, name, annotated, spec)
 	}
 	for _, test := range []struct{ kind, name, addresses, want string }{
-		{"StatefulSet", "db", `"10.77.0.1", "10.77.0.3"`, ""},
-		{"StatefulSet", "old", `"10.77.0.1"`, "10.77.0.1 is taken by pod default/db-0"},
+		{"StatefulSet", "kv", `"10.77.0.1", "10.77.0.3"`, ""},
+		{"StatefulSet", "old", `"10.77.0.1"`, "10.77.0.1 is taken by pod default/kv-0"},
 		{"StatefulSet", "web", `"10.77.0.3", "10.77.0.2"`, `spec.template.metadata.annotations[holdfast.dev/addresses]: Forbidden: 10.77.0.2 is taken by pod default/gateway-77`},
 		{"StatefulSet", "web", `"ten"`, `"ten" is no address: want one like 10.6.0.11`},
 		{"Pod", "gateway-78", `"10.77.0.2"`, "10.77.0.2 is taken by pod default/gateway-77"},

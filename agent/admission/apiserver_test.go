@@ -44,6 +44,8 @@ type server struct {
 	store *cluster.Client
 	https *httptest.Server
 	node  lease.Node
+	// handler is the webhook, for requests that the chart's conditions do not send.
+	handler http.Handler
 	// failing makes the webhook answer nothing but errors.
 	failing atomic.Bool
 	// restricted refuses networks that act on the nodes, outside of kube-system.
@@ -53,6 +55,8 @@ type server struct {
 // TestAPIServer has objects applied to a real API server.
 func TestAPIServer(t *testing.T) {
 	s := start(t)
+	s.anyKind(t, "kubevirt.io", "v1", "VirtualMachine")
+	s.anyKind(t, "kubevirt.io", "v1", "VirtualMachineInstance")
 	for _, test := range []struct {
 		name string
 		run  func(*testing.T, *server)
@@ -76,6 +80,10 @@ func TestAPIServer(t *testing.T) {
 		{"AnnotationWithoutEffectIsAWarning", s.annotations},
 		{"NamespaceMayNotHaveTheNetwork", s.trust},
 		{"CertainAddressThatIsTakenIsRefused", s.addresses},
+		{"OnlyAddressesThatPodsAskForAreJudged", s.asked},
+		{"UpdateIsJudgedForNewlyAskedAddresses", s.newlyAsked},
+		{"HolderOnItsWayOutIsAWarning", s.leaving},
+		{"OwnMachineAndOwnClaimAreNoReason", s.own},
 		{"PodGetsTheNetworksOfItsGroup", s.groups},
 		{"EverythingPassesWhileNoAgentAnswers", s.away},
 	} {
@@ -100,6 +108,7 @@ func start(t *testing.T) *server {
 			return nil
 		},
 	})
+	s.handler = handler
 	c := apitest.Must[admission.Certificate](t)(admission.NewCertificate(time.Now(), admission.Certificate{}, "127.0.0.1"))
 	pair := apitest.Must[tls.Certificate](t)(tls.X509KeyPair(c.Certificate, c.Key))
 	s.https = httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -237,8 +246,10 @@ func (s *server) lease(t *testing.T, first string, set lease.Set, pins ...lease.
 	apitest.Must[lease.Block](t)(s.store.PutBlock(t.Context(), b))
 }
 
+// endpoint creates a pod that has an address, with its endpoint.
 func (s *server) endpoint(t *testing.T, name, node, pool, address string) {
 	t.Helper()
+	pod := s.pod(t, "default", name)
 	i := v2beta1.EndpointInterface{Interface: "eth0", IPv4: address + "/16", IPv4Pool: pool}
 	if strings.Contains(address, ":") {
 		i = v2beta1.EndpointInterface{Interface: "eth0", IPv6: address + "/64", IPv6Pool: pool}
@@ -246,7 +257,7 @@ func (s *server) endpoint(t *testing.T, name, node, pool, address string) {
 	apitest.Must[*v2beta1.SpiderEndpoint](t)(s.kinds.Endpoints("default").Create(t.Context(), &v2beta1.SpiderEndpoint{
 		ObjectMeta: metav1.ObjectMeta{Name: name},
 		Status: v2beta1.EndpointStatus{OwnerControllerType: "Pod", OwnerControllerName: name,
-			Current: v2beta1.EndpointPod{UID: "u-" + name, Node: node, IPs: []v2beta1.EndpointInterface{i}}},
+			Current: v2beta1.EndpointPod{UID: string(pod.UID), Node: node, IPs: []v2beta1.EndpointInterface{i}}},
 	}, metav1.CreateOptions{}))
 }
 
@@ -320,6 +331,7 @@ func (s *server) inUse(t *testing.T, _ *server) {
 	// .1 is pinned; .2 is a running pod's; .3 is leased and free; .4 is in an
 	// endpoint of a node that does not lease it any more.
 	s.lease(t, "10.4.0.0", 0b1110, lease.Pin{Addr: netip.MustParseAddr("10.4.0.1"), Identity: lease.Identity{Namespace: "default", Pod: "db-0", Interface: "eth0"}})
+	s.pod(t, "default", "db-0")
 	s.endpoint(t, "web", s.node.Name, "used", "10.4.0.2")
 	s.endpoint(t, "stale", "worker-9", "used", "10.4.0.4")
 	s.refuses(t, "SpiderIPPool", "used", `{subnet: 10.4.0.0/16, ips: [10.4.0.2-10.4.0.15]}`,

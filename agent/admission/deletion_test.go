@@ -10,6 +10,7 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/agent/apitest"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/identity"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
@@ -71,8 +72,6 @@ func (s *server) finalizers(t *testing.T, pool, list string) {
 // running creates a pod with an address of the pool.
 func (s *server) running(t *testing.T, name, pool, addr string) {
 	t.Helper()
-	s.create(t, s.kube, "/api/v1/namespaces/default/pods", fmt.Sprintf(
-		`{apiVersion: v1, kind: Pod, metadata: {name: %s}, spec: {nodeName: %s, containers: [{name: c, image: i}]}}`, name, s.node.Name), false)
 	s.lease(t, addr, 0b10)
 	s.endpoint(t, name, s.node.Name, pool, addr)
 }
@@ -80,5 +79,7 @@ func (s *server) running(t *testing.T, name, pool, addr string) {
 // keep keeps an address for a StatefulSet's pod that does not run.
 func (s *server) keep(t *testing.T, pod, addr string) {
 	t.Helper()
+	name, ordinal, _ := identity.SplitPodName(pod)
+	s.set(t, "default", name, window(ordinal, 1))
 	s.lease(t, addr, 0b10, lease.Pin{Addr: at(addr), Identity: lease.Identity{Namespace: "default", Pod: pod, Interface: "eth0"}})
 }

@@ -8,8 +8,10 @@
 // API server's requests (admission.k8s.io/v1, AdmissionReview) with them, after quorum
 // reads of the other objects.
 //
-// Three things hold for every rule:
+// Four things hold for every rule:
 //
+//   - An address counts only if a pod asks for it or the pool loses it, and its holder only if
+//     that stays. A holder that is on its way out causes a warning.
 //   - An update is refused only if it makes the object worse. An object that broke a rule
 //     before, because no agent served the webhook, can be labelled, disabled, shrunk and
 //     deleted.

@@ -240,18 +240,22 @@ func (h *Handler) pool(ctx context.Context, is, was *v2beta1.SpiderIPPool) (verd
 	if err != nil {
 		return verdict{}, err
 	}
+	var warnings []string
 	errs := Pool(is, was, others, h.config.Rules)
 	if was != nil && len(errs) == 0 {
 		if dropped := Dropped(is, was); !empty(dropped) {
-			users, err := h.records.usersOf(ctx, dropped, newSource(is.Name, others))
+			holders, err := h.records.holdersOf(ctx, dropped, newSource(is.Name, others))
 			if err != nil {
 				return verdict{}, err
 			}
-			errs = inUse(is, ofPods(users))
+			staying, leaving := h.records.sift(ctx, holders, isOfPod)
+			if errs = inUse(is, staying); len(leaving) > 0 {
+				warnings = []string{"the pool loses addresses that are not released yet: " + withUsers(leaving)}
+			}
 		}
 	}
 	reserved, err := h.records.reserved(ctx)
-	return verdict{errs, poolWarnings(is, others, reserved)}, err
+	return verdict{errs, append(warnings, poolWarnings(is, others, reserved)...)}, err
 }
 
 func (h *Handler) reservedIP(ctx context.Context, is, was *v2beta1.SpiderReservedIP) (verdict, error) {

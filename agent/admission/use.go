@@ -6,8 +6,10 @@ import (
 	"maps"
 	"net/netip"
 	"slices"
+	"sync"
 
 	"go4.org/netipx"
+	"golang.org/x/sync/errgroup"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/fields"
@@ -23,12 +25,11 @@ import (
 )
 
 const (
-	// maxGets is up to how many blocks are read one by one; a pool that loses
-	// more has all blocks listed.
-	maxGets = 64
-	// maxNodes is up to how many nodes have their endpoints listed node by
-	// node; beyond, all endpoints are.
-	maxNodes = 16
+	// maxReads is up to how many blocks, and the endpoints of how many nodes, are read one by one for a
+	// pool. A pool that loses more has all blocks or all endpoints listed.
+	maxReads = 256
+	// readsAtOnce is how many of these reads are under way at a time.
+	readsAtOnce = 8
 	// poolPage is how many pools a list brings at a time: the status of each may be a megabyte.
 	poolPage = 50
 )
@@ -67,7 +68,11 @@ func newSource(pool string, all []v2beta1.SpiderIPPool) source {
 // another name.
 func (s *source) is(named string) bool { return !s.others[named] }
 
-// usersOf returns the pods that use an address, or for which it is kept, by the addresses that count.
+// tooMany reports whether one list of the whole cluster takes the place of n reads. It never does for the static
+// addresses of a workload, which has no pool and names each of them.
+func (s *source) tooMany(n int) bool { return s.pool != "" && n > maxReads }
+
+// holdersOf returns the pods that use an address, or for which it is kept, in the order of [claims.Compare].
 // An address is in use while
 //
 //   - it is pinned for a StatefulSet's pod or a virtual machine, running or not, or
@@ -80,31 +85,46 @@ func (s *source) is(named string) bool { return !s.others[named] }
 // A pin on an address of another pool counts unless the pod's endpoint has the address from that one. So
 // an overlap can be removed while the other pool is in use.
 //
-// The cost depends on the number of addresses and not on the size of the pool: their blocks are read, and
-// then the endpoints of each node with a lease there, which the API server selects.
-func (r records) usersOf(ctx context.Context, addrs *netipx.IPSet, of source) (users, error) {
-	blocks, err := r.blocks(ctx, addrs)
+// The cost depends on the number of addresses and not on the size of a pool or a namespace: their blocks are
+// read, and then the endpoints of each node that leases one without a pin, which the API server selects.
+func (r records) holdersOf(ctx context.Context, addrs *netipx.IPSet, of source) (map[netip.Addr][]holder, error) {
+	blocks, err := r.blocks(ctx, addrs, of)
 	if err != nil {
 		return nil, err
 	}
-	has, err := r.pinned(ctx, of, blocks, addrs)
+	pins, err := r.pinned(ctx, of, blocks, addrs)
 	if err != nil {
 		return nil, err
 	}
+	all := map[netip.Addr][]holder{}
+	unpinned := combined(addrs, func(b *netipx.IPSetBuilder) {
+		for addr, c := range pins.Holders() {
+			all[addr] = []holder{{Claim: c}}
+			b.Remove(addr)
+		}
+	})
 	nodes := map[string]bool{}
 	for _, b := range blocks {
-		for _, node := range lessees(&b.Block, addrs) {
+		for _, node := range lessees(&b.Block, unpinned) {
 			nodes[node] = true
 		}
+		for _, p := range b.Block.Pins {
+			if h := all[p.Addr]; len(h) > 0 {
+				h[0].releasing = p.Releasing
+			}
+		}
 	}
-	err = r.endpoints(ctx, slices.Sorted(maps.Keys(nodes)), func(e *v2beta1.SpiderEndpoint) {
+	err = r.endpoints(ctx, slices.Sorted(maps.Keys(nodes)), of, func(e *v2beta1.SpiderEndpoint) {
 		for _, c := range claims.NewEndpoint(e).Claims {
-			if addrs.Contains(c.Addr) && of.is(c.Pool) {
-				has.Add(c)
+			if unpinned.Contains(c.Addr) && of.is(c.Pool) {
+				all[c.Addr] = append(all[c.Addr], holder{Claim: c})
 			}
 		}
 	})
-	return maps.Collect(has.Holders()), err
+	for _, list := range all {
+		slices.SortFunc(list, func(x, y holder) int { return claims.Compare(x.Claim, y.Claim) })
+	}
+	return all, err
 }
 
 // users are the pods and machines that have addresses.
@@ -158,7 +178,7 @@ func (r records) usersOfPool(ctx context.Context, pool *v2beta1.SpiderIPPool, ot
 	if err != nil {
 		addrs = &netipx.IPSet{} // an invalid pool gives out nothing
 	}
-	blocks, err := r.blocks(ctx, addrs)
+	blocks, err := r.blocks(ctx, addrs, of)
 	if err != nil {
 		return nil, err
 	}
@@ -178,9 +198,12 @@ func (r records) usersOfPool(ctx context.Context, pool *v2beta1.SpiderIPPool, ot
 
 // ofPods leaves out the addresses of nodes and of external hosts.
 func ofPods(all users) users {
-	maps.DeleteFunc(all, func(_ netip.Addr, c claims.Claim) bool { return !c.By.Lasts() && c.By.Kind != lease.KindPod })
+	maps.DeleteFunc(all, func(_ netip.Addr, c claims.Claim) bool { return !isOfPod(&c) })
 	return all
 }
+
+// isOfPod reports whether a claim is that of a pod or a virtual machine.
+func isOfPod(c *claims.Claim) bool { return c.By.Lasts() || c.By.Kind == lease.KindPod }
 
 // Users returns the pods that use an address of the pool. others are the other pools of its subnet.
 //
@@ -199,19 +222,24 @@ func inUse(is *v2beta1.SpiderIPPool, users users) field.ErrorList {
 	if len(users) == 0 {
 		return nil
 	}
-	addrs := slices.SortedFunc(maps.Keys(users), netip.Addr.Compare)
-	var named []string
-	for _, addr := range addrs {
-		c := users[addr]
-		named = append(named, fmt.Sprintf("%s (%s)", addr, &c))
-	}
+	lowest := slices.MinFunc(slices.Collect(maps.Keys(users)), netip.Addr.Compare)
 	at := field.NewPath("spec", "ips")
-	if still, err := listedIn(is); err == nil && still.Contains(addrs[0]) {
+	if still, err := listedIn(is); err == nil && still.Contains(lowest) {
 		at = field.NewPath("spec", "excludeIPs")
 	}
 	return field.ErrorList{field.Forbidden(at, fmt.Sprintf(
 		"pool %q would lose addresses in use: %s: keep them, or delete these pods (scale their StatefulSets down) first; spec.disable stops further assignments",
-		is.Name, claims.Few(named, shown)))}
+		is.Name, withUsers(users)))}
+}
+
+// withUsers names the first addresses, each with its pod, for a message.
+func withUsers(users users) string {
+	var named []string
+	for _, addr := range slices.SortedFunc(maps.Keys(users), netip.Addr.Compare) {
+		c := users[addr]
+		named = append(named, fmt.Sprintf("%s (%s)", addr, &c))
+	}
+	return claims.Few(named, shown)
 }
 
 // pools returns all pools, without their status.
@@ -244,26 +272,33 @@ func (r records) reserved(ctx context.Context) (*netipx.IPSet, error) {
 }
 
 // blocks returns the blocks with dropped addresses.
-func (r records) blocks(ctx context.Context, dropped *netipx.IPSet) ([]*ipblock.Object, error) {
+func (r records) blocks(ctx context.Context, dropped *netipx.IPSet, of source) ([]*ipblock.Object, error) {
 	var prefixes []netip.Prefix
 	for p := range ipblock.Prefixes(dropped) {
-		if len(prefixes) == maxGets {
+		if prefixes = append(prefixes, p); of.tooMany(len(prefixes)) {
 			return r.listBlocks(ctx, dropped)
 		}
-		prefixes = append(prefixes, p)
 	}
-	var blocks []*ipblock.Object
-	for _, p := range prefixes {
-		b, err := r.kinds.IPBlocks().Get(ctx, lease.Name(p), metav1.GetOptions{})
-		if apierrors.IsNotFound(err) {
-			continue // nothing is leased there
-		}
-		if err != nil {
-			return nil, fmt.Errorf("read block %s: %w", lease.Name(p), err)
-		}
-		blocks = append(blocks, ipblock.NewObject(b))
+	blocks := make([]*ipblock.Object, len(prefixes))
+	group, ctx := errgroup.WithContext(ctx)
+	group.SetLimit(readsAtOnce)
+	for i, p := range prefixes {
+		group.Go(func() error {
+			b, err := r.kinds.IPBlocks().Get(ctx, lease.Name(p), metav1.GetOptions{})
+			if apierrors.IsNotFound(err) {
+				return nil // nothing is leased there
+			}
+			if err != nil {
+				return fmt.Errorf("read block %s: %w", lease.Name(p), err)
+			}
+			blocks[i] = ipblock.NewObject(b)
+			return nil
+		})
 	}
-	return blocks, nil
+	if err := group.Wait(); err != nil {
+		return nil, err
+	}
+	return slices.DeleteFunc(blocks, func(b *ipblock.Object) bool { return b == nil }), nil
 }
 
 func (r records) listBlocks(ctx context.Context, dropped *netipx.IPSet) ([]*ipblock.Object, error) {
@@ -307,22 +342,30 @@ func (r records) from(ctx context.Context, of source, pin *claims.Claim) (bool, 
 	return !ok || of.is(its), nil
 }
 
-// endpoints calls f for the endpoints of the nodes, or for all if there are many nodes.
-func (r records) endpoints(ctx context.Context, nodes []string, f func(*v2beta1.SpiderEndpoint)) error {
-	if len(nodes) > maxNodes {
+// endpoints calls f for the endpoints of the nodes, or for all if there are too many nodes. The calls come one
+// at a time, and an endpoint may come twice.
+func (r records) endpoints(ctx context.Context, nodes []string, of source, f func(*v2beta1.SpiderEndpoint)) error {
+	if of.tooMany(len(nodes)) {
 		return r.listEndpoints(ctx, "", f)
 	}
+	var mu sync.Mutex
+	group, reading := errgroup.WithContext(ctx)
+	group.SetLimit(readsAtOnce)
 	for _, node := range nodes {
-		on := fields.OneTermEqualSelector(v2beta1.FieldEndpointNode, node).String()
-		err := r.listEndpoints(ctx, on, f)
-		if apierrors.IsBadRequest(err) { // Spiderpool's CustomResourceDefinition has no such field
-			return r.listEndpoints(ctx, "", f)
-		}
-		if err != nil {
-			return err
-		}
+		group.Go(func() error {
+			on := fields.OneTermEqualSelector(v2beta1.FieldEndpointNode, node).String()
+			return r.listEndpoints(reading, on, func(e *v2beta1.SpiderEndpoint) {
+				mu.Lock()
+				defer mu.Unlock()
+				f(e)
+			})
+		})
 	}
-	return nil
+	err := group.Wait()
+	if apierrors.IsBadRequest(err) { // Spiderpool's CustomResourceDefinition has no such field
+		return r.listEndpoints(ctx, "", f)
+	}
+	return err
 }
 
 func (r records) listEndpoints(ctx context.Context, selector string, f func(*v2beta1.SpiderEndpoint)) error {
