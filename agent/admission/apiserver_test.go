@@ -70,7 +70,7 @@ func TestAPIServer(t *testing.T) {
 		{"LossOfAHugePoolCostsWhatIsInUse", s.huge},
 		{"PoolThatBreaksARuleCanBeRepairedAndDeleted", s.repair},
 		{"DeletionOfAPoolInUseNamesItsPodsAndTheWayBack", s.deletions},
-		{"PoolOnItsWayOutKeepsItsSpec", s.terminating},
+		{"PoolOnItsWayOutGainsNoAddresses", s.terminating},
 		{"NetworkKeepsItsName", s.networkName},
 		{"NetworkGrowsPoolByPool", s.growth},
 		{"FieldWithoutEffectIsAWarning", s.warnings},

@@ -25,7 +25,8 @@ func Pool(is, was *v2beta1.SpiderIPPool, others []v2beta1.SpiderIPPool, r Rules)
 	if equality.Semantic.DeepEqual(is.Spec, was.Spec) {
 		return nil
 	}
-	if is.DeletionTimestamp != nil {
+	// A deleted pool serves its pods until they have gone. Further addresses have an effect only if it is kept.
+	if is.DeletionTimestamp != nil && is.Annotations[AnnotationKeepPool] != "true" && !empty(Dropped(was, is)) {
 		return field.ErrorList{field.Forbidden(field.NewPath("spec"), fmt.Sprintf(
 			"pool %q is being deleted and assigns no more addresses: create it again once it is gone. Its pods keep their addresses", is.Name))}
 	}

@@ -157,6 +157,11 @@ func TestPoolThatBreaksARuleCanBeRepaired(t *testing.T) {
 		{"a range in order again", reversed, ips("10.8.0.1-10.8.0.9"), Rules{}, nil},
 		{"a range still out of order", reversed, func(p *v2beta1.SpiderIPPool) { p.Spec.Disable = true }, Rules{}, nil},
 		{"deleted, and then a finalizer less", overlapping, func(p *v2beta1.SpiderIPPool) { deleted(p); p.Finalizers = nil }, Rules{}, nil},
+		{"deleted, and then another gateway", with(overlapping, deleted), func(p *v2beta1.SpiderIPPool) { p.Spec.Gateway = "10.6.0.254" }, Rules{}, nil},
+		{"deleted, and then shrunk", with(overlapping, deleted), ips("10.6.0.1"), Rules{}, nil},
+		{"deleted, and then kept and grown", with(overlapping, deleted), func(p *v2beta1.SpiderIPPool) {
+			p.Annotations, p.Spec.IPs = map[string]string{AnnotationKeepPool: "true"}, append(p.Spec.IPs, "10.6.0.200")
+		}, Rules{}, nil},
 		{"deleted, and then grown", pool("b", "10.6.0.0/16", "10.6.0.1"), func(p *v2beta1.SpiderIPPool) { deleted(p); ips("10.6.0.1-10.6.0.2")(p) }, Rules{}, []string{
 			`spec: Forbidden: pool "b" is being deleted and assigns no more addresses: create it again once it is gone`}},
 	} {
@@ -211,6 +216,7 @@ func TestReservedIPKeepsItsFamily(t *testing.T) {
 	told(t, ReservedIP(reserved("fd00::1"), reserved("10.6.0.1")), `spec.ips: Invalid value: "fd00::1": IPv4 cannot be changed to IPv6: create another SpiderReservedIP for IPv6`)
 	told(t, ReservedIP(dying, reserved("10.6.0.1")), `spec: Forbidden: SpiderReservedIP "r" is being deleted`)
 	told(t, ReservedIP(dying, reserved("10.6.0.2")))
+	told(t, ReservedIP(dying, reserved("10.6.0.1-10.6.0.2")))
 }
 
 // errRender is what the networks of these tests cannot be rendered for.

@@ -15,7 +15,8 @@ func ReservedIP(is, was *v2beta1.SpiderReservedIP) field.ErrorList {
 	if was == nil || equality.Semantic.DeepEqual(is.Spec, was.Spec) {
 		return nil
 	}
-	if is.DeletionTimestamp != nil {
+	had, _ := was.Spec.Addresses() // an invalid one reserves no address
+	if has, _ := is.Spec.Addresses(); is.DeletionTimestamp != nil && !empty(without(has, had)) {
 		return field.ErrorList{field.Forbidden(field.NewPath("spec"), fmt.Sprintf(
 			"SpiderReservedIP %q is being deleted and reserves nothing any more: create it again once it is gone", is.Name))}
 	}
