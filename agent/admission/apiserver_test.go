@@ -497,6 +497,23 @@ func TestHandlerRefusesWhatIsNoQuestion(t *testing.T) {
 	}
 }
 
+// TestStoredFaultDoesNotStopAnUpdate removes the finalizer of pools that an earlier schema has passed.
+func TestStoredFaultDoesNotStopAnUpdate(t *testing.T) {
+	h := offline(t)
+	const valid, emptyItem, wrongType = `{"subnet":"10.6.0.0/16"}`, `{"subnet":"10.6.0.0/16","excludeIPs":[""]}`, `{"subnet":"10.6.0.0/16","ips":"10.6.0.1"}`
+	for _, test := range []struct {
+		was, is string
+		allowed bool
+	}{{emptyItem, emptyItem, true}, {wrongType, wrongType, true}, {valid, emptyItem, false}, {emptyItem, wrongType, false}} {
+		body := question("spiderippools", `{"spec":`+test.is+`}`, `{"metadata":{"finalizers":["example.org/f"]},"spec":`+test.was+`}`)
+		w := httptest.NewRecorder()
+		h.ServeHTTP(w, httptest.NewRequestWithContext(t.Context(), http.MethodPost, admission.PathMutate, strings.NewReader(body)))
+		if !strings.Contains(w.Body.String(), fmt.Sprintf(`"allowed":%t`, test.allowed)) {
+			t.Errorf("%s becomes %s: the answer is %s", test.was, test.is, w.Body)
+		}
+	}
+}
+
 // question is an update of an object.
 func question(resource, object, old string) string {
 	return fmt.Sprintf(`{"apiVersion":"admission.k8s.io/v1","kind":"AdmissionReview","request":{"uid":"u","operation":"UPDATE","name":"x",

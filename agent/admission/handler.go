@@ -8,6 +8,7 @@ import (
 	"io"
 	"log/slog"
 	"net/http"
+	"slices"
 
 	admissionv1 "k8s.io/api/admission/v1"
 	"k8s.io/apimachinery/pkg/api/equality"
@@ -131,7 +132,7 @@ func judged(q *admissionv1.AdmissionRequest) bool {
 }
 
 // mutate adds the missing defaults. It refuses an object that cannot be decoded before the schema
-// does.
+// does, unless the stored object has the same fault.
 func (h *Handler) mutate(ctx context.Context, q *admissionv1.AdmissionRequest) (*admissionv1.AdmissionResponse, error) {
 	if isPod(q) {
 		return h.inject(ctx, q)
@@ -140,32 +141,42 @@ func (h *Handler) mutate(ctx context.Context, q *admissionv1.AdmissionRequest) (
 	if !judged(q) {
 		return response, nil
 	}
-	var operations []Operation
-	var errs field.ErrorList
-	switch q.Resource.Resource {
-	case "spiderippools":
-		if p, err := decode[v2beta1.SpiderIPPool](q.Object.Raw); err != nil {
-			errs = shapeFaults[v2beta1.SpiderIPPool](q.Object.Raw)
-		} else if errs = plainFaults(p); len(errs) == 0 {
-			operations = DefaultPool(p)
-		}
-	case "spiderreservedips":
-		if r, err := decode[v2beta1.SpiderReservedIP](q.Object.Raw); err != nil {
-			errs = shapeFaults[v2beta1.SpiderReservedIP](q.Object.Raw)
-		} else {
-			operations = DefaultReservedIP(r)
-		}
-	case "spidermultusconfigs":
-		if smc, err := decode[v2beta1.SpiderMultusConfig](q.Object.Raw); err != nil {
-			errs = shapeFaults[v2beta1.SpiderMultusConfig](q.Object.Raw)
-		} else if h.config.Rules.Inject {
-			operations = DefaultNetwork(smc)
-		}
+	operations, errs := h.defaults(q.Resource.Resource, q.Object.Raw)
+	if len(errs) > 0 && q.Operation == admissionv1.Update {
+		_, before := h.defaults(q.Resource.Resource, q.OldObject.Raw)
+		errs = slices.DeleteFunc(errs, func(err *field.Error) bool {
+			return slices.ContainsFunc(before, func(old *field.Error) bool { return old.Error() == err.Error() })
+		})
 	}
 	if len(errs) > 0 {
 		return refuse(q, errs), nil
 	}
 	return patched(response, operations)
+}
+
+// defaults returns the defaults that an object lacks, or the faults that keep it from getting any.
+func (h *Handler) defaults(resource string, raw []byte) (operations []Operation, errs field.ErrorList) {
+	switch resource {
+	case "spiderippools":
+		if p, err := decode[v2beta1.SpiderIPPool](raw); err != nil {
+			errs = shapeFaults[v2beta1.SpiderIPPool](raw)
+		} else if errs = plainFaults(p); len(errs) == 0 {
+			operations = DefaultPool(p)
+		}
+	case "spiderreservedips":
+		if r, err := decode[v2beta1.SpiderReservedIP](raw); err != nil {
+			errs = shapeFaults[v2beta1.SpiderReservedIP](raw)
+		} else {
+			operations = DefaultReservedIP(r)
+		}
+	case "spidermultusconfigs":
+		if smc, err := decode[v2beta1.SpiderMultusConfig](raw); err != nil {
+			errs = shapeFaults[v2beta1.SpiderMultusConfig](raw)
+		} else if h.config.Rules.Inject {
+			operations = DefaultNetwork(smc)
+		}
+	}
+	return operations, errs
 }
 
 // validate judges an object that the schema has passed.

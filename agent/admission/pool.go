@@ -152,7 +152,8 @@ func routeFaults(p *v2beta1.SpiderIPPool, spec *field.Path) []fault {
 	return faults
 }
 
-// selectorFaults finds keys and values that no label can have.
+// selectorFaults finds keys and values that no label can have. A selector has one fault at most, because its
+// error names any one of several invalid labels.
 func selectorFaults(p *v2beta1.SpiderIPPool, spec *field.Path) []fault {
 	var faults []fault
 	for _, s := range []struct {
@@ -164,7 +165,7 @@ func selectorFaults(p *v2beta1.SpiderIPPool, spec *field.Path) []fault {
 		{"nodeAffinity", p.Spec.NodeAffinity},
 	} {
 		if _, err := metav1.LabelSelectorAsSelector(s.selector); err != nil {
-			faults = append(faults, always(s.name+err.Error(), field.Invalid(spec.Child(s.name), field.OmitValueType{},
+			faults = append(faults, always(s.name, field.Invalid(spec.Child(s.name), field.OmitValueType{},
 				fmt.Sprintf("%s: write keys and values as labels have them", err))))
 		}
 	}

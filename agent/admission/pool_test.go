@@ -171,6 +171,16 @@ func TestPoolThatBreaksARuleCanBeRepaired(t *testing.T) {
 	}
 }
 
+func TestPoolWithInvalidLabelsCanBeDisabled(t *testing.T) {
+	was := with(pool("b", "10.8.0.0/16"), func(p *v2beta1.SpiderIPPool) {
+		p.Spec.PodAffinity = &metav1.LabelSelector{MatchLabels: map[string]string{"a": "no value", "b": "no value", "c": "no value"}}
+	})
+	is := with(was, func(p *v2beta1.SpiderIPPool) { p.Spec.Disable = true })
+	for range 100 { // the labels come in random order
+		told(t, Pool(is, was, nil, Rules{}))
+	}
+}
+
 func TestDroppedIsWhatPodsCannotHaveAnyMore(t *testing.T) {
 	was := pool("b", "10.6.0.0/16", "10.6.0.1-10.6.0.9")
 	for _, test := range []struct {
