@@ -72,6 +72,7 @@ func TestAPIServer(t *testing.T) {
 		{"DeletionOfAPoolInUseNamesItsPodsAndTheWayBack", s.deletions},
 		{"PoolOnItsWayOutGainsNoAddresses", s.terminating},
 		{"NetworkKeepsItsName", s.networkName},
+		{"NetworkThatWasNeverRenderedCanBeRenamed", s.rename},
 		{"NetworkGrowsPoolByPool", s.growth},
 		{"FieldWithoutEffectIsAWarning", s.warnings},
 		{"ValueOfAnotherTypeIsOneFault", s.types},
@@ -450,6 +451,26 @@ func (s *server) networkName(t *testing.T, _ *server) {
 	err := s.apply(t, "SpiderMultusConfig", "other", `{cniType: macvlan, macvlan: {master: [a]}}`, false, "multus.spidernet.io/cni-version", "9.9.9")
 	if want := `metadata.annotations[multus.spidernet.io/cni-version]: Invalid value: "9.9.9"`; err == nil || !strings.Contains(err.Error(), want) {
 		t.Errorf("the error is %v\nwant %s", err, want)
+	}
+}
+
+// rename follows the advice for a network whose name a hand-written definition has.
+func (s *server) rename(t *testing.T, _ *server) {
+	const crName, path = "multus.spidernet.io/cr-name", "/apis/k8s.cni.cncf.io/v1/namespaces/default/network-attachment-definitions"
+	const definition = `{apiVersion: k8s.cni.cncf.io/v1, kind: NetworkAttachmentDefinition, metadata: {%s}}`
+	s.create(t, s.kube, path, fmt.Sprintf(definition, "name: clash"), false)
+	s.taken(t, "SpiderMultusConfig", "clash", `{}`)
+	s.whileAway(t, func() { s.taken(t, "SpiderMultusConfig", "unrenderable", `{customCNI: "{nonsense}"}`) })
+	for _, name := range []string{"clash", "unrenderable"} {
+		if err := s.apply(t, "SpiderMultusConfig", name, `{}`, false, crName, name+"-2"); err != nil {
+			t.Error(err)
+		}
+	}
+	owner := apitest.Must[*v2beta1.SpiderMultusConfig](t)(s.kinds.MultusConfigs("default").Get(t.Context(), "clash", metav1.GetOptions{}))
+	s.create(t, s.kube, path, fmt.Sprintf(definition, fmt.Sprintf(
+		`name: clash-2, ownerReferences: [{apiVersion: spiderpool.spidernet.io/v2beta1, kind: SpiderMultusConfig, name: clash, uid: %q, controller: true}]`, owner.UID)), false)
+	if err := s.apply(t, "SpiderMultusConfig", "clash", `{}`, false, crName, "clash-3"); err == nil || !strings.Contains(err.Error(), "keeps the name") {
+		t.Errorf("a network that is rendered gets another name: %v", err)
 	}
 }
 

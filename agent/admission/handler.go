@@ -282,16 +282,20 @@ func (h *Handler) network(ctx context.Context, is, was *v2beta1.SpiderMultusConf
 	if err != nil {
 		return verdict{}, fmt.Errorf("list SpiderMultusConfigs: %w", err)
 	}
-	definitions := schema.GroupVersionResource{Group: "k8s.cni.cncf.io", Version: "v1", Resource: "network-attachment-definitions"}
-	definition, err := h.config.Metadata.Resource(definitions).Namespace(is.Namespace).Get(ctx, is.DefinitionName(), metav1.GetOptions{})
-	switch {
-	case apierrors.IsNotFound(err), // of this name, or there is no such kind
-		apierrors.IsForbidden(err): // agents that render none may not read them
-		definition = nil
-	case err != nil:
-		return verdict{}, fmt.Errorf("read NetworkAttachmentDefinition %s/%s: %w", is.Namespace, is.DefinitionName(), err)
+	definition, err := h.definition(ctx, is)
+	if err != nil {
+		return verdict{}, err
 	}
-	errs := Network(is, was, others.Items, definition, h.config.Render)
+	unrendered := false
+	if was != nil && was.DefinitionName() != is.DefinitionName() {
+		former, err := h.definition(ctx, was)
+		if err != nil {
+			return verdict{}, err
+		}
+		// A missing definition counts as rendered if the controller is able to render it.
+		unrendered = !owns(was, former) && (former != nil || h.config.Render(was) != nil)
+	}
+	errs := networkFaults(is, was, others.Items, definition, h.config.Render, unrendered)
 	if h.config.Allow != nil && (was == nil || !equality.Semantic.DeepEqual(is.Spec, was.Spec)) {
 		errs = once(append(worse(renderFaults(is, h.config.Allow), nil), errs...))
 	}
@@ -303,4 +307,18 @@ func (h *Handler) network(ctx context.Context, is, was *v2beta1.SpiderMultusConf
 		errs = once(append(errs, worse(renderFaults(is, checkMember), before)...))
 	}
 	return verdict{errs, networkWarnings(is, definition)}, nil
+}
+
+// definition returns the NetworkAttachmentDefinition that has the name of a network's, nil for none.
+func (h *Handler) definition(ctx context.Context, smc *v2beta1.SpiderMultusConfig) (*metav1.PartialObjectMetadata, error) {
+	definitions := schema.GroupVersionResource{Group: "k8s.cni.cncf.io", Version: "v1", Resource: "network-attachment-definitions"}
+	definition, err := h.config.Metadata.Resource(definitions).Namespace(smc.Namespace).Get(ctx, smc.DefinitionName(), metav1.GetOptions{})
+	switch {
+	case apierrors.IsNotFound(err), // of this name, or there is no such kind
+		apierrors.IsForbidden(err): // agents that render none may not read them
+		return nil, nil
+	case err != nil:
+		return nil, fmt.Errorf("read NetworkAttachmentDefinition %s/%s: %w", smc.Namespace, smc.DefinitionName(), err)
+	}
+	return definition, nil
 }

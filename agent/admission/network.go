@@ -28,8 +28,15 @@ func DefinitionName(smc *v2beta1.SpiderMultusConfig) string { return smc.Definit
 // namespace, and may include it. definition is the NetworkAttachmentDefinition that has its
 // name, nil for none. was is the object before the update, nil for a new one.
 func Network(is, was *v2beta1.SpiderMultusConfig, others []v2beta1.SpiderMultusConfig, definition *metav1.PartialObjectMetadata, render Render) field.ErrorList {
+	return networkFaults(is, was, others, definition, render, false)
+}
+
+// networkFaults is [Network]. unrendered says that no definition was rendered from was, so that no pod depends on its name.
+func networkFaults(is, was *v2beta1.SpiderMultusConfig, others []v2beta1.SpiderMultusConfig, definition *metav1.PartialObjectMetadata, render Render, unrendered bool) field.ErrorList {
+	// The controller renders a network as soon as a deleted one of its name is gone.
+	staying := slices.DeleteFunc(slices.Clone(others), func(o v2beta1.SpiderMultusConfig) bool { return o.DeletionTimestamp != nil })
 	if was == nil {
-		return once(worse(slices.Concat(emptyName(is), nameFaults(is, others, definition), renderFaults(is, render)), nil))
+		return once(worse(slices.Concat(emptyName(is), nameFaults(is, staying, definition), renderFaults(is, render)), nil))
 	}
 	if equality.Semantic.DeepEqual(is.Spec, was.Spec) && maps.Equal(is.Annotations, was.Annotations) {
 		return nil
@@ -38,8 +45,8 @@ func Network(is, was *v2beta1.SpiderMultusConfig, others []v2beta1.SpiderMultusC
 	switch {
 	case is.DefinitionName() == was.DefinitionName():
 		// If another object has the name, this update does not change that.
-	case len(nameFaults(was, others, nil)) > 0: // nothing was rendered under it
-		errs = append(errs, worse(nameFaults(is, others, definition), nil)...)
+	case unrendered, len(nameFaults(was, others, nil)) > 0: // nothing was rendered under it
+		errs = append(errs, worse(nameFaults(is, staying, definition), nil)...)
 	default:
 		errs = append(errs, field.Forbidden(annotation(v2beta1.AnnotationDefinitionName), fmt.Sprintf(
 			"the NetworkAttachmentDefinition of this SpiderMultusConfig is called %q and keeps the name, because pods may name it: create another SpiderMultusConfig for the name %q",

@@ -298,6 +298,12 @@ func TestNetworkIsRefusedForItsNameAndWhatCannotBeRendered(t *testing.T) {
 	}
 }
 
+func TestNetworkMayHaveTheNameOfADeletedOne(t *testing.T) {
+	going := network("going", named("lan"), "")
+	going.DeletionTimestamp = &metav1.Time{Time: time.Unix(1, 0)}
+	told(t, Network(network("lan", nil, "{}"), nil, []v2beta1.SpiderMultusConfig{*going}, nil, renderCustom))
+}
+
 func TestDefaultsFollowFromTheRest(t *testing.T) {
 	p := pool("b", "10.6.0.0/16", "10.6.0.9", "10.6.0.1-10.6.0.5", "10.6.0.3-10.6.0.8")
 	p.Spec.ExcludeIPs = []string{"10.6.0.4", "10.6.0.2"}
