@@ -85,6 +85,14 @@ func TestNetworkOfAGroupNeedsADeviceAndPools(t *testing.T) {
 	}
 }
 
+func TestPodIsRefusedOnlyForFaultsInItsOwnGroup(t *testing.T) {
+	both := member(t, "both", annotationNetworkGroup, "{cniType: macvlan, macvlan: {master: [a]}}")
+	both.Annotations[annotationRDMAGroup] = "ai"
+	networks := []v2beta1.SpiderMultusConfig{both}
+	told(t, groupFaults(group{annotationNetworkGroup, "ai"}, "the pod", networks))
+	told(t, groupFaults(group{annotationRDMAGroup, "ai"}, "the pod", networks), "spec.macvlan.rdmaResourceName is empty")
+}
+
 func TestPodGetsADeviceForEachVirtualFunctionAndSharesOthers(t *testing.T) {
 	shared := member(t, "a", annotationRDMAGroup, "{cniType: macvlan, macvlan: {master: [a], rdmaResourceName: x/shared}}")
 	function := member(t, "b", annotationRDMAGroup, "{cniType: sriov, sriov: {resourceName: x/vf}}")

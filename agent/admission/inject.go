@@ -119,7 +119,10 @@ func groupFaults(g group, from string, networks []v2beta1.SpiderMultusConfig) fi
 	}
 	var errs field.ErrorList
 	for i := range networks {
-		if err := checkMember(&networks[i]); err != nil {
+		if _, annotated := networks[i].Annotations[g.Key]; !annotated {
+			continue
+		}
+		if err := checkDevice(&networks[i].Spec, g.Key); err != nil {
 			errs = append(errs, field.Invalid(at, g.Value, fmt.Sprintf("SpiderMultusConfig %s/%s of this group: %s", networks[i].Namespace, networks[i].Name, err)))
 		}
 	}
