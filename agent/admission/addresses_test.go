@@ -68,6 +68,14 @@ func (s *server) addresses(t *testing.T, _ *server) {
 	if err := patch(`{"spec": {"template": {"metadata": {"annotations": {"holdfast.dev/addresses": "{\"eth0\": [\"10.77.0.2\"]}"}}}}}`); err == nil {
 		t.Error("an update may ask for an address that is taken")
 	}
+	if err := patch(`{"spec": {"replicas": 1, "template": {"metadata": {"annotations": {"holdfast.dev/addresses": "{\"eth0\": [\"10.77.0.9\", \"10.77.0.2\"]}"}}}}}`); err != nil {
+		t.Errorf("a taken address beyond the window: %v", err)
+	}
+	for _, wider := range []string{`{"spec": {"replicas": 2}}`, `{"spec": {"ordinals": {"start": 1}}}`} {
+		if err := patch(wider); err == nil || !strings.Contains(err.Error(), "10.77.0.2 is taken") {
+			t.Errorf("%s asks for an address that is taken: %v", wider, err)
+		}
+	}
 }
 
 // askForAddresses registers the chart's webhook for workloads, at the address of this one.

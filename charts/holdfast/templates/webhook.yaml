@@ -119,6 +119,9 @@ webhooks:
           [object, oldObject].map(o, o == null ? null : o.?spec.?template.?metadata.?annotations[?'holdfast.dev/addresses'].orValue(null)),
           [object, oldObject].map(o, o == null ? null : o.?metadata.?annotations[?'holdfast.dev/address-retention'].orValue(null))
           ].exists(v, v[0] != null && v[0] != v[1])
+          || oldObject != null && object.?spec.?template.?metadata.?annotations[?'holdfast.dev/addresses'].hasValue()
+          && (object.spec.?replicas.orValue(1) != oldObject.spec.?replicas.orValue(1)
+          || object.spec.?ordinals.?start.orValue(0) != oldObject.spec.?ordinals.?start.orValue(0))
     admissionReviewVersions: [v1]
     sideEffects: None
     failurePolicy: Ignore
