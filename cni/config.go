@@ -24,6 +24,10 @@ type config struct {
 	// that it gives a virtual function.
 	Master    json.RawMessage `json:"master"`
 	LinkState json.RawMessage `json:"link_state"`
+	// Bridge is that of the plugins bridge and ovs, and VLAN their VLAN ID. VLANID is that of the plugin vlan.
+	Bridge json.RawMessage `json:"bridge"`
+	VLAN   json.RawMessage `json:"vlan"`
+	VLANID json.RawMessage `json:"vlanId"`
 	// RuntimeConfig and Args have what the runtime adds for one pod. Only ADD decodes them.
 	RuntimeConfig json.RawMessage `json:"runtimeConfig"`
 	Args          json.RawMessage `json:"args"`

@@ -84,6 +84,9 @@ type AddRequest struct {
 	Network string `json:"network"`
 	// Plugin is the main plugin, such as macvlan; empty from plugins of earlier releases.
 	Plugin string `json:"plugin,omitempty"`
+	// Link is the master or the bridge in the configuration, with a dot and the VLAN ID if it
+	// has one: ens192.120. It is empty if there is none, and from plugins of earlier releases.
+	Link string `json:"link,omitempty"`
 	// Netns is CNI_NETNS, the path of the sandbox's network namespace.
 	Netns string `json:"netns,omitempty"`
 	// DefaultIPv4Pools and DefaultIPv6Pools are default_ipv4_ippool and

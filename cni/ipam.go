@@ -68,6 +68,7 @@ func allocate(ctx context.Context, args *skel.CmdArgs) (*AddResult, error) {
 		Attachment:       Attachment{ContainerID: args.ContainerID, Interface: args.IfName, Pod: pod},
 		Network:          conf.Name,
 		Plugin:           conf.Type,
+		Link:             conf.link(),
 		Netns:            args.Netns,
 		DefaultIPv4Pools: conf.IPAM.DefaultIPv4Pools,
 		DefaultIPv6Pools: conf.IPAM.DefaultIPv6Pools,

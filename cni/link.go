@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"strconv"
 	"time"
 
 	"github.com/cenkalti/backoff/v4"
@@ -49,6 +50,19 @@ func (c *config) lowerLink() lowerLink {
 		return lowerLink{}
 	}
 	return lowerLink{name: card.Name, card: true}
+}
+
+// link returns [AddRequest.Link].
+func (c *config) link() string {
+	var name string
+	if json.Unmarshal(c.Master, &name) != nil && json.Unmarshal(c.Bridge, &name) != nil || name == "" {
+		return ""
+	}
+	var vlan int
+	if json.Unmarshal(c.VLAN, &vlan) != nil && json.Unmarshal(c.VLANID, &vlan) != nil || vlan == 0 {
+		return name
+	}
+	return name + "." + strconv.Itoa(vlan)
 }
 
 // await returns when the link is up. If it stays down, it returns an [*Error].

@@ -58,7 +58,7 @@ func (l *Lessee) beginPinning(podUID string) (before []Entry) {
 // adopt pins one address. The entry is the one from before [Lessee.beginPinning].
 func (l *Lessee) adopt(ctx context.Context, e *Entry) error {
 	id := e.Identity()
-	done, err := l.adoptions.lock(ctx, id)
+	done, err := l.adoptions.lock(ctx, id.name())
 	if err != nil {
 		return fmt.Errorf("wait for other changes of the pins of %s: %w", id, err)
 	}
@@ -74,7 +74,7 @@ func (l *Lessee) adopt(ctx context.Context, e *Entry) error {
 		}
 	}
 	err = l.updateBlock(ctx, BlockOf(e.Addr), func(b *Block) error { return b.Pin(l.node.UID, e.Addr, id) })
-	refused := errors.Is(err, ErrNotLeased) || errors.Is(err, ErrNotPinned)
+	refused := errors.Is(err, ErrNotLeased) || errors.Is(err, ErrNotPinned) || id.Validate() != nil
 	if err != nil && !refused {
 		return fmt.Errorf("pin %s, which its pod has already, for %s: %w", e.Addr, id, err)
 	}

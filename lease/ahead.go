@@ -30,7 +30,7 @@ const aheadFor = 5 * time.Minute
 // endpoint names some without a pin, as after a restore, the ADD decides about them: giving them
 // up would take the name away.
 func (l *Lessee) placeAhead(ctx context.Context, r Request, families [][]Pool) error {
-	if ep, err := l.endpoint(ctx, &r); err != nil || len(ep.Of(r.Owner.Interface)) > 0 {
+	if ep, err := l.endpoint(ctx, &r); err != nil || len(ep.Of(r.Owner.Interface)) > 0 || l.mayInherit(&r, &ep) {
 		return err
 	}
 	if !r.OnlyFrom {
@@ -52,14 +52,26 @@ func (l *Lessee) placeAhead(ctx context.Context, r Request, families [][]Pool) e
 	return err
 }
 
-// GiveUp gives up the addresses that were placed ahead for a pod. Call it when the pod will
-// not ask for an address any more. [Lessee.Tidy] does the rest. It reports whether there are any.
+// mayInherit reports whether an endpoint has an address of the request's pools from another interface of an earlier pod.
+// The ADD may find that it is in the same network.
+func (l *Lessee) mayInherit(r *Request, ep *Endpoint) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return slices.ContainsFunc(ep.Addresses, func(a EndpointAddress) bool {
+		e := l.entries[a.Addr]
+		return r.asksFor(a.Addr) && (e.Owner.PodUID != r.Owner.PodUID || e.Prepared() && !e.Ahead)
+	})
+}
+
+// GiveUp gives up the addresses that were placed ahead for a pod, and retains the others that were prepared for it.
+// Call it when the pod will not ask for an address any more. [Lessee.Tidy] does the rest. It reports whether there
+// are any.
 func (l *Lessee) GiveUp(podUID string) (some bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, e := range l.entries {
-		if e.Ahead && e.Owner.PodUID == podUID && !l.busy[e.Addr] {
-			l.giveUp(e)
+		if (e.Ahead || e.Prepared()) && e.Owner.PodUID == podUID && !l.busy[e.Addr] {
+			l.unprepare(e)
 			some = true
 		}
 	}
@@ -86,6 +98,16 @@ func (l *Lessee) giveUp(e Entry) Entry {
 	e.State, e.Owner.PodUID, e.Since = Placing, "", l.now()
 	l.set(e)
 	return e
+}
+
+// unprepare takes an address from the pod that has not asked for it. The caller holds l.mu.
+func (l *Lessee) unprepare(e Entry) {
+	if e.Ahead {
+		l.giveUp(e)
+		return
+	}
+	e.State, e.Owner.PodUID = Retained, ""
+	l.set(e)
 }
 
 // expireAhead gives up the addresses whose ADD does not come.

@@ -21,41 +21,6 @@ type Node struct {
 	UID  string
 }
 
-// Identity names one interface of one StatefulSet pod. It outlives the pod: all pods
-// that ever have the name share one identity.
-type Identity struct {
-	Namespace string
-	Pod       string
-	Interface string
-	// Kind is empty for a StatefulSet's pod. Otherwise the identity is an object of
-	// this kind, such as a virtual machine, which has one pod after another. Pod is
-	// then the object's name, and a pod of the same name is another identity. See
-	// [KindPod] for an identity that is a single pod.
-	Kind string
-}
-
-// KindPod is the Kind of a pod that had its address before any node leased it, for
-// example from another IPAM ([Block.Hold]). Its pin lasts as long as the pod
-// has the address. No ADD is answered with such an address, and no endpoint is needed for
-// the pin.
-const KindPod = "Pod"
-
-// Lasts reports whether the identity owns its address until it gives it up: it is no single pod,
-// no external host and no node.
-func (i Identity) Lasts() bool { return i.Kind != KindPod && !i.ofLessee() }
-
-// ofLessee reports whether a pin of the identity lasts no longer than the lease of its address.
-func (i Identity) ofLessee() bool { return i.Kind == KindForeign || i.Kind == KindNode }
-
-// String returns "namespace/pod:interface", after the kind if there is one.
-func (i Identity) String() string {
-	text := i.Namespace + "/" + i.Pod + ":" + i.Interface
-	if i.Kind != "" {
-		text = i.Kind + " " + text
-	}
-	return text
-}
-
 // Lease is a node's right to hand out certain addresses of a block.
 type Lease struct {
 	Node  Node
@@ -69,6 +34,8 @@ type Pin struct {
 	// Releasing is the first of the two steps that remove a pin. A lessee that finds
 	// it in a confirming read takes it off before it answers an ADD.
 	Releasing bool
+	// Bearers are the pods that may use the address, if the name of the identity does not tell.
+	Bearers Bearers
 }
 
 // Block is the state of one IPBlock. The zero Block is not valid: start from
@@ -296,11 +263,14 @@ func (b *Block) Pin(nodeUID string, addr netip.Addr, id Identity) error {
 	if !b.LeasedTo(nodeUID).Has(Offset(addr)) {
 		return fmt.Errorf("pin %s for %s: %w", addr, id, ErrNotLeased)
 	}
+	if err := id.Validate(); err != nil {
+		return fmt.Errorf("pin %s: %w", addr, err)
+	}
 	for i := range b.Pins {
 		if b.Pins[i].Addr != addr {
 			continue
 		}
-		if b.Pins[i].Identity != id {
+		if !b.Pins[i].Identity.Same(id) {
 			return fmt.Errorf("pin %s for %s: pinned to %s: %w", addr, id, b.Pins[i].Identity, ErrNotPinned)
 		}
 		b.Pins[i].Releasing = false
@@ -312,9 +282,9 @@ func (b *Block) Pin(nodeUID string, addr netip.Addr, id Identity) error {
 
 // Hold pins an address that the identity has already, although no node has assigned it.
 // The address may be leased: its lessee then yields it once it is free. Hold reports false and
-// changes nothing if the address is pinned.
+// changes nothing if the address is pinned, or the identity is not valid.
 func (b *Block) Hold(addr netip.Addr, id Identity) bool {
-	if _, pinned := b.PinAt(addr); pinned {
+	if _, pinned := b.PinAt(addr); pinned || id.Validate() != nil {
 		return false
 	}
 	b.addPin(addr, id)
@@ -344,7 +314,7 @@ func (b *Block) Drop(addr netip.Addr, id Identity) error {
 // the identity's ([ErrNotPinned]).
 func (b *Block) TakeOver(node Node, addr netip.Addr, id Identity) error {
 	pin, ok := b.PinAt(addr)
-	if !ok || pin.Identity != id {
+	if !ok || !pin.Identity.Same(id) {
 		return fmt.Errorf("take %s over for %s: %w", addr, id, ErrNotPinned)
 	}
 	if from, leased := b.LesseeOf(addr); leased {
@@ -366,7 +336,7 @@ func (b *Block) Unmark(addr netip.Addr, id Identity) error {
 
 func (b *Block) setReleasing(addr netip.Addr, id Identity, releasing bool) error {
 	for i, p := range b.Pins {
-		if p.Addr == addr && p.Identity == id {
+		if p.Addr == addr && p.Identity.Same(id) {
 			b.Pins[i].Releasing = releasing
 			return nil
 		}
@@ -378,7 +348,7 @@ func (b *Block) setReleasing(addr netip.Addr, id Identity, releasing bool) error
 // ([ErrNotPinned]). The address stays with its lessee.
 func (b *Block) Unpin(addr netip.Addr, id Identity) error {
 	for i, p := range b.Pins {
-		if p.Addr == addr && p.Identity == id && p.Releasing {
+		if p.Addr == addr && p.Identity.Same(id) && p.Releasing {
 			b.Pins = slices.Delete(b.Pins, i, i+1)
 			return nil
 		}

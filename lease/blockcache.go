@@ -110,10 +110,13 @@ func (l *Lessee) Missing(ctx context.Context, prefix netip.Prefix) error {
 		return err
 	}
 	lost := before.LeasedTo(l.node.UID) &^ b.LeasedTo(l.node.UID)
-	if lost == 0 || l.Ready() != nil {
+	if l.Ready() != nil {
 		return nil
 	}
-	_, err = l.reclaim(ctx, prefix, func(e *Entry) bool { return lost.Has(Offset(e.Addr)) })
+	// Another call may have read the block first, so that the cache does not show the loss.
+	_, err = l.reclaim(ctx, prefix, func(e *Entry) bool {
+		return lost.Has(Offset(e.Addr)) || e.State == Assigned && !e.Moved && b.Claimable().Has(Offset(e.Addr))
+	})
 	return err
 }
 

@@ -128,14 +128,13 @@ func (l *Lessee) commit(ctx context.Context, prefix netip.Prefix, batch []*block
 		if !changed {
 			return nil
 		}
-		stored, err := l.cluster.PutBlock(ctx, next)
-		if err != nil {
-			l.distrust(prefix)
-			return fmt.Errorf("update block %s: %w", next.Name(), err)
+		if err = l.putBlock(ctx, &base, next); err != nil {
+			err = fmt.Errorf("update block %s: %w", next.Name(), err)
 		}
-		l.count(&base, &next)
-		l.cacheBlock(stored)
-		return nil
+		if errors.Is(err, ErrInvalid) {
+			return backoff.Permanent(err)
+		}
+		return err
 	}, backoff.WithContext(updatePauses(), ctx))
 	// If the context ends during a pause, backoff returns only the context's error.
 	if !errors.Is(failed, err) {
@@ -144,6 +143,18 @@ func (l *Lessee) commit(ctx context.Context, prefix netip.Prefix, batch []*block
 	for i, a := range batch {
 		a.done <- errors.Join(refusals[i], failed)
 	}
+}
+
+// putBlock is one attempt to replace the state was of a block.
+func (l *Lessee) putBlock(ctx context.Context, was *Block, next Block) error {
+	stored, err := l.cluster.PutBlock(ctx, next)
+	if err != nil {
+		l.distrust(was.prefix)
+		return err
+	}
+	l.count(was, &next)
+	l.cacheBlock(stored)
+	return nil
 }
 
 func updatePauses() backoff.BackOff {

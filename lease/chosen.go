@@ -77,7 +77,7 @@ func (r *Request) lacksChoice(found []Entry) bool {
 // and has no lessee, which would write the endpoint again. The next attempt takes that address over.
 func (r *Request) findsOwnPin(err error, families [][]Pool) bool {
 	taken, ok := errors.AsType[*TakenError](err)
-	if !ok || taken.Holder != r.identity() || taken.Node != (Node{}) {
+	if !ok || !taken.Holder.Same(r.identity()) || taken.Node != (Node{}) {
 		return false
 	}
 	for _, p := range slices.Concat(families...) {
@@ -113,25 +113,23 @@ func (l *Lessee) pickChosen(ctx context.Context, r *Request, pools []Pool, addr 
 }
 
 // claimChosen leases a static address and marks it busy, or pins it to the pod that waits for it.
-// The pin goes before the pod gets the address, because the identity of a StatefulSet's pod has a
-// pin of its own.
+// Such a pin stays until the pod has an address of each family ([Lessee.unhold]).
 func (l *Lessee) claimChosen(ctx context.Context, r *Request, addr netip.Addr) error {
+	done, err := l.lockTakeOvers(ctx, BlockOf(addr))
+	if err != nil {
+		return err
+	}
+	defer done()
 	entry, unused := l.reserveUnused(addr)
 	taken := &TakenError{Addr: addr, Entry: entry}
 	got := false
-	err := l.updateBlock(ctx, BlockOf(addr), func(b *Block) error {
+	err = l.updateBlock(ctx, BlockOf(addr), func(b *Block) error {
 		got = b.Choose(l.node, addr, r.singlePod(), unused)
 		pin, _ := b.PinAt(addr)
 		taken.Holder = pin.Identity
 		taken.Node, _ = b.LesseeOf(addr)
 		return nil
 	})
-	if got && err == nil && taken.Holder == r.singlePod() {
-		id := r.singlePod()
-		err = l.withdraw(ctx, &Entry{
-			Addr: addr, Namespace: id.Namespace, Pod: id.Pod, Kind: id.Kind, Owner: Owner{Interface: id.Interface},
-		})
-	}
 	if got && err == nil {
 		return nil
 	}
@@ -145,6 +143,17 @@ func (l *Lessee) claimChosen(ctx context.Context, r *Request, addr netip.Addr) e
 		taken.Holder = Identity{}
 	}
 	return taken
+}
+
+// unhold removes the pin by which the pod of a request has waited for a busy address, if there is one.
+func (l *Lessee) unhold(ctx context.Context, r *Request, addr netip.Addr) error {
+	l.mu.Lock()
+	pin, _ := l.pinned(addr)
+	l.mu.Unlock()
+	if pin.Identity != r.singlePod() {
+		return nil
+	}
+	return l.removePins(ctx, []Pin{pin})
 }
 
 // reserveUnused marks an address busy that has no entry, whether it is leased or not. Otherwise it

@@ -4,7 +4,9 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"net/netip"
+	"slices"
 )
 
 // The errors of a [Cluster]. Any other error of a write means that its outcome is
@@ -19,6 +21,8 @@ var (
 	// ErrRefused: the write did not take effect and never will, for a reason that a new
 	// read does not remove: overload, validation, or missing permission.
 	ErrRefused = errors.New("refused by the API server")
+	// ErrInvalid is an ErrRefused that no later attempt can avoid: the schema does not allow the object.
+	ErrInvalid = fmt.Errorf("%w as invalid", ErrRefused)
 )
 
 // Cluster is the state that all nodes share. All reads except Roomy are quorum reads:
@@ -57,6 +61,8 @@ type PodAt struct {
 	Node string
 	// Finished is set if no container of the pod runs or ever will.
 	Finished bool
+	// Started is set if the pod has a complete sandbox, according to its kubelet: all its ADDs were answered.
+	Started bool
 }
 
 // Endpoint is a SpiderEndpoint, as far as the protocol needs it. For an identity it is
@@ -97,6 +103,11 @@ type EndpointAddress struct {
 	Addr      netip.Addr
 	// Detail belongs to the agent, see [Entry].
 	Detail json.RawMessage
+}
+
+// Has reports whether the endpoint names an address, on whichever interface.
+func (e *Endpoint) Has(addr netip.Addr) bool {
+	return slices.ContainsFunc(e.Addresses, func(a EndpointAddress) bool { return a.Addr == addr })
 }
 
 // Of returns the addresses of one interface.

@@ -70,7 +70,7 @@ type Lessee struct {
 	placements placements
 	changes    Changes
 
-	// identities has a lock for each interface of a pod name.
+	// identities has a lock for each name of an identity or a pod.
 	identities keyLock[Identity]
 	// adoptions has a lock for each identity whose addresses Adopt pins or Tidy settles.
 	// No ADD waits for it.
@@ -168,6 +168,9 @@ type Request struct {
 	// used on this node. It is asked only if the pod comes from another node. If not, the
 	// identity gives the address up and gets another one. Nil keeps every address.
 	Fits func(addr netip.Addr, stored json.RawMessage) bool
+	// Match reports how well an address that the identity has matches the interface (match.go). It must
+	// not call the lessee. With nil, each interface keeps its own addresses.
+	Match func(Kept) Match
 	// Unsurveyed reports whether a survey may still pin an address that the identity's endpoint
 	// names. The request then fails with [ErrUnsurveyed] where it would get another address.
 	Unsurveyed func(stored json.RawMessage) bool
@@ -261,9 +264,9 @@ func (l *Lessee) Ready() error {
 // happened in between. If one family gets no address, none is kept.
 //
 // Errors: [*ExhaustedError]; [*TakenError]; [ErrSearching]; [ErrNotStarted]; [ErrCutOff]; those of
-// [Cluster] and [Disk]. Each of them may be retried.
+// [Cluster] and [Disk]. Each of them may be retried, but for [ErrInvalid].
 func (l *Lessee) Acquire(ctx context.Context, r Request) ([]Entry, error) {
-	done, err := l.lockIdentity(ctx, r.identity())
+	done, err := l.begin(ctx, &r)
 	if err != nil {
 		return nil, err
 	}
@@ -289,6 +292,14 @@ func (l *Lessee) Acquire(ctx context.Context, r Request) ([]Entry, error) {
 		return nil, err
 	}
 	defer l.unreserve(picked)
+	for _, e := range picked {
+		if r.HeldFor != (Identity{}) {
+			break // the pin keeps the address for the pod's successors too
+		}
+		if err := l.unhold(ctx, &r, e.Addr); err != nil {
+			return nil, err
+		}
+	}
 	return l.assign(&r, slices.Concat(got, picked))
 }
 
@@ -302,7 +313,8 @@ func (l *Lessee) Acquire(ctx context.Context, r Request) ([]Entry, error) {
 //   - the sandbox of an address is unknown ([Entry.SandboxUnknown]);
 //   - [Lessee.Prepare] has assigned an address, by the pools known at that time;
 //   - one family is still being placed;
-//   - the lease of an address is gone.
+//   - the lease of an address is gone;
+//   - a retained address does not match the interface any more.
 func (l *Lessee) Recall(ctx context.Context, r Request) ([]Entry, error) {
 	if r.Owner.PodUID == "" {
 		return nil, nil
@@ -347,7 +359,7 @@ func (l *Lessee) recalled(r *Request) (got []Entry) {
 		if e.Owner != r.Owner {
 			continue
 		}
-		if e.State != Retained && !e.Answered() && !e.adoptionEnded() || l.isMoved(&e) {
+		if e.State != Retained && !e.Answered() && !e.adoptionEnded() || l.isMoved(&e) || e.State == Retained && r.match(e.kept()) != SamePlace {
 			return nil
 		}
 		got = append(got, e)
@@ -361,14 +373,25 @@ func (l *Lessee) recalled(r *Request) (got []Entry) {
 	return got
 }
 
-// lockIdentity waits until no other call is under way for an interface of a pod
+// begin is lockIdentity for a request that may get new addresses. It refuses an identity that no pin can have,
+// before the journal has an entry that could never be settled.
+func (l *Lessee) begin(ctx context.Context, r *Request) (done func(), err error) {
+	if r.Sticky {
+		if err := r.identity().Validate(); err != nil {
+			return nil, err
+		}
+	}
+	return l.lockIdentity(ctx, r.identity())
+}
+
+// lockIdentity waits until no other call is under way for any interface of a pod
 // name, whichever pod has that name. The caller calls done at the end.
 func (l *Lessee) lockIdentity(ctx context.Context, id Identity) (done func(), err error) {
 	// If the runtime has given up, its DEL may have come already.
 	if err := ctx.Err(); err != nil {
 		return nil, fmt.Errorf("the request for the addresses of %s has ended: %w", id, err)
 	}
-	if done, err = l.identities.lock(ctx, id); err != nil {
+	if done, err = l.identities.lock(ctx, id.name()); err != nil {
 		return nil, fmt.Errorf("an earlier request for %s is still under way: %w", id, err)
 	}
 	return done, nil
@@ -425,6 +448,8 @@ func (l *Lessee) ownedBy(e *Entry, r *Request, pools []Pool) bool {
 		return !pinned && e.Sticky == r.Sticky && inSome(pools, e.Addr) && r.leavesRoomFor(e.Addr)
 	case e.Prepared() && r.OnlyChosen && !r.leavesRoomFor(e.Addr):
 		return false
+	case (e.Prepared() && !e.Ahead || e.State == Retained) && r.match(e.kept()) != SamePlace:
+		return false // another address may match better
 	}
 	return e.State == Assigned || e.State == Retained
 }
@@ -464,6 +489,9 @@ func (l *Lessee) assign(r *Request, entries []Entry) ([]Entry, error) {
 		}
 		old, ok := l.entries[e.Addr]
 		a.Ended = old.Ended
+		if r.Container == "" {
+			a.Network = old.Network // the ADD compares it with its own
+		}
 		switch {
 		case old.State == Cooling:
 			a.Ended = old.Began // the sandbox of that DEL may still have the address
@@ -503,13 +531,8 @@ func (l *Lessee) assign(r *Request, entries []Entry) ([]Entry, error) {
 // owner and that its ADD did not ask for. The caller holds l.mu.
 func (l *Lessee) dropPrepared(owner Owner) {
 	for _, e := range l.entries {
-		switch {
-		case e.Owner != owner || !e.Prepared():
-		case e.Ahead:
-			l.giveUp(e)
-		default:
-			e.State, e.Owner.PodUID = Retained, ""
-			l.set(e)
+		if e.Owner == owner && e.Prepared() {
+			l.unprepare(e)
 		}
 	}
 }

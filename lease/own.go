@@ -70,14 +70,17 @@ func (l *Lessee) ownIdentity(ifname string) Identity {
 
 // keepOut leases an address as for a pod that asks for this very one, and pins it.
 func (l *Lessee) keepOut(ctx context.Context, addr netip.Addr, ifname string) error {
+	r := Request{Namespace: nodeNamespace, Pod: l.node.Name, Owner: Owner{Interface: ifname}}
 	if !l.reserveFree(addr) {
-		r := Request{Namespace: nodeNamespace, Pod: l.node.Name, Owner: Owner{Interface: ifname}}
 		if err := l.claimChosen(ctx, &r, addr); err != nil {
 			return fmt.Errorf("keep the address of %s from pods: %w", ifname, err)
 		}
 	}
 	defer l.unreserve([]Entry{{Addr: addr}})
-	err := l.updateBlock(ctx, BlockOf(addr), func(b *Block) error { return b.Pin(l.node.UID, addr, l.ownIdentity(ifname)) })
+	err := l.unhold(ctx, &r, addr)
+	if err == nil {
+		err = l.updateBlock(ctx, BlockOf(addr), func(b *Block) error { return b.Pin(l.node.UID, addr, l.ownIdentity(ifname)) })
+	}
 	if err != nil {
 		return fmt.Errorf("keep the address of %s from pods: %w", ifname, err)
 	}

@@ -34,7 +34,7 @@ var ErrPodMoved = errors.New("the pod is not on this node (any more)")
 // address yet gets its first ones only if the request says so ([Request.PlaceAhead], ahead.go);
 // otherwise [Lessee.Acquire] assigns them. The request names no container.
 func (l *Lessee) Prepare(ctx context.Context, r Request) error {
-	done, err := l.lockIdentity(ctx, r.identity())
+	done, err := l.begin(ctx, &r)
 	if err != nil {
 		return err
 	}
@@ -144,10 +144,7 @@ func (l *Lessee) place(ctx context.Context, r *Request, got []Entry, missing [][
 // block. Others are found by the endpoint.
 func (l *Lessee) findPinned(ctx context.Context, r *Request, missing [][]Pool) (found []Entry, left [][]Pool, err error) {
 	for _, pools := range missing {
-		e, ok, err := l.findRetained(ctx, r, pools)
-		if err == nil && !ok {
-			e, ok, err = l.findByEndpoint(ctx, r, pools)
-		}
+		e, ok, err := l.findBest(ctx, r, pools)
 		if err != nil {
 			return found, nil, err
 		}
@@ -164,6 +161,16 @@ func (l *Lessee) findPinned(ctx context.Context, r *Request, missing [][]Pool) (
 	return found, left, nil
 }
 
+// findBest looks for the identity's address of one family that matches the interface best.
+func (l *Lessee) findBest(ctx context.Context, r *Request, pools []Pool) (e Entry, ok bool, err error) {
+	for match := SamePlace; match > NoMatch && !ok && err == nil; match-- {
+		if e, ok, err = l.findRetained(ctx, r, pools, match); !ok && err == nil {
+			e, ok, err = l.findByEndpoint(ctx, r, pools, match)
+		}
+	}
+	return e, ok, err
+}
+
 // mayKeep reports whether the identity may keep addr. With OnlyFrom it gives up an
 // address that is in none of the pools, and with OnlyChosen one that is not chosen. The
 // endpoint will not name that address any more, so the collector removes its pin.
@@ -174,17 +181,20 @@ func (r *Request) mayKeep(pools []Pool, addr netip.Addr) bool {
 // findRetained looks for an address that the journal has for an earlier pod of the
 // identity, and confirms by a read that it is still the identity's. If the earlier pod
 // has not given it back, another read decides which of the two pods is the later one.
-func (l *Lessee) findRetained(ctx context.Context, r *Request, pools []Pool) (Entry, bool, error) {
-	e, ok := l.retained(r, pools)
+func (l *Lessee) findRetained(ctx context.Context, r *Request, pools []Pool, match Match) (Entry, bool, error) {
+	e, ok := l.retained(r, pools, match)
 	if !ok {
 		return Entry{}, false, nil
+	}
+	if e.Prepared() && e.Owner.PodUID == r.Owner.PodUID {
+		return e, true, nil // it was confirmed for this pod
 	}
 	var err error
 	if e.State == Assigned {
 		err = l.livesHere(ctx, r)
 	}
 	if err == nil {
-		ok, err = l.confirm(ctx, e.Addr, r.identity())
+		ok, err = l.confirm(ctx, r, e.Addr)
 	}
 	if err != nil || !ok {
 		l.unreserve([]Entry{e})
@@ -194,15 +204,15 @@ func (l *Lessee) findRetained(ctx context.Context, r *Request, pools []Pool) (En
 }
 
 // retained returns an identity's address by the journal, marked busy.
-func (l *Lessee) retained(r *Request, pools []Pool) (Entry, bool) {
+func (l *Lessee) retained(r *Request, pools []Pool, match Match) (Entry, bool) {
 	id := r.identity()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	var newest Entry
 	for _, e := range l.entries {
 		// If the pool is not known here, the endpoint may have it.
-		if e.Sticky && e.Identity() == id && familyIs(pools, e.Addr) && !l.busy[e.Addr] && e.PoolKnown() && l.leased(e.Addr) &&
-			(e.State == Retained || e.State == Assigned) && (!r.OnlyChosen || r.leavesRoomFor(e.Addr)) && isLater(&e, &newest) {
+		if e.Sticky && e.Identity().Same(id) && familyIs(pools, e.Addr) && !l.busy[e.Addr] && e.PoolKnown() && l.leased(e.Addr) &&
+			(e.State == Retained || e.State == Assigned) && l.offers(r, e.kept(), match) && isLater(&e, &newest) {
 			newest = e
 		}
 	}
@@ -213,6 +223,12 @@ func (l *Lessee) retained(r *Request, pools []Pool) (Entry, bool) {
 	return newest, true
 }
 
+// offers reports whether the interface of a request may have an address of the identity, with that match. The
+// caller holds l.mu.
+func (l *Lessee) offers(r *Request, k Kept, match Match) bool {
+	return (!r.OnlyChosen || r.leavesRoomFor(k.Addr)) && !l.usedElsewhere(r, k.Addr) && r.match(k) == match
+}
+
 // isLater reports whether the state of x began after that of y. The zero Entry comes
 // before all others.
 func isLater(x, y *Entry) bool {
@@ -220,25 +236,29 @@ func isLater(x, y *Entry) bool {
 }
 
 // confirm is the read of fact 3 (see the package comment). It reports whether addr is
-// leased to this node and pinned to the identity. If the pin is marked as releasing, it
-// first takes the mark off by a guarded update.
-func (l *Lessee) confirm(ctx context.Context, addr netip.Addr, id Identity) (bool, error) {
+// leased to this node and pinned to the request's identity. If the pin is marked as releasing,
+// or has yet to record the pod, it first puts that right by a guarded update.
+func (l *Lessee) confirm(ctx context.Context, r *Request, addr netip.Addr) (bool, error) {
 	b, err := l.read(ctx, BlockOf(addr))
 	if err != nil {
 		return false, err
 	}
 	pin, ok := b.PinAt(addr)
-	if !ok || pin.Identity != id || !b.LeasedTo(l.node.UID).Has(Offset(addr)) {
+	if !ok || !pin.Identity.Same(r.identity()) || !b.LeasedTo(l.node.UID).Has(Offset(addr)) {
 		return false, nil
 	}
-	if !pin.Releasing {
+	if !pin.Releasing && !pin.lacks(r.bearer()) {
 		return true, nil
+	}
+	record, err := l.bearing(ctx, pin, r.bearer())
+	if err != nil {
+		return false, err
 	}
 	err = l.updateBlock(ctx, b.prefix, func(b *Block) error {
 		if !b.LeasedTo(l.node.UID).Has(Offset(addr)) {
 			return ErrNotLeased
 		}
-		return b.Unmark(addr, id)
+		return cmp.Or(b.Unmark(addr, r.identity()), record(b))
 	})
 	if errors.Is(err, ErrNotPinned) || errors.Is(err, ErrNotLeased) {
 		return false, nil
@@ -248,14 +268,18 @@ func (l *Lessee) confirm(ctx context.Context, addr netip.Addr, id Identity) (boo
 
 // findByEndpoint looks for an address that the identity's endpoint names. It counts only
 // if it is pinned to the identity.
-func (l *Lessee) findByEndpoint(ctx context.Context, r *Request, pools []Pool) (Entry, bool, error) {
+func (l *Lessee) findByEndpoint(ctx context.Context, r *Request, pools []Pool, match Match) (Entry, bool, error) {
 	ep, err := l.endpoint(ctx, r)
 	if err != nil {
 		return Entry{}, false, err
 	}
-	for _, a := range slices.Concat(r.unnamed, ep.Of(r.Owner.Interface)) {
-		if !familyIs(pools, a.Addr) || r.OnlyChosen && !r.leavesRoomFor(a.Addr) ||
-			r.Fits != nil && l.isFromElsewhere(&ep, r, a.Addr) && !r.Fits(a.Addr, a.Detail) {
+	l.mu.Lock()
+	offered := slices.DeleteFunc(slices.Concat(r.unnamed, ep.Addresses), func(a EndpointAddress) bool {
+		return !familyIs(pools, a.Addr) || !l.offers(r, a.kept(), match)
+	})
+	l.mu.Unlock()
+	for _, a := range offered {
+		if r.Fits != nil && l.isFromElsewhere(&ep, r, a.Addr) && !r.Fits(a.Addr, a.Detail) {
 			continue
 		}
 		unsurveyed := r.Unsurveyed != nil && r.Unsurveyed(a.Detail) // before the read: a survey pins first
@@ -317,9 +341,9 @@ func (l *Lessee) endpoint(ctx context.Context, r *Request) (Endpoint, error) {
 // is computed from the result of the one before.
 func (l *Lessee) takePinned(ctx context.Context, r *Request, a *EndpointAddress) (bool, error) {
 	id, addr := r.identity(), a.Addr
-	done, err := l.placements.takeOvers.lock(ctx, BlockOf(addr))
+	done, err := l.lockTakeOvers(ctx, BlockOf(addr))
 	if err != nil {
-		return false, fmt.Errorf("wait for the take-over of other addresses in block %s: %w", Name(BlockOf(addr)), err)
+		return false, err
 	}
 	defer done()
 	var lost error
@@ -330,14 +354,14 @@ func (l *Lessee) takePinned(ctx context.Context, r *Request, a *EndpointAddress)
 				return false, err
 			}
 		}
-		if pin, ok := b.PinAt(addr); !ok || pin.Identity != id {
+		if pin, ok := b.PinAt(addr); !ok || !pin.Identity.Same(id) {
 			return false, nil
 		}
 		if b.LeasedTo(l.node.UID).Has(Offset(addr)) {
 			if l.hasOtherOwner(addr, id) {
 				return false, nil
 			}
-			if ok, err := l.reservePinned(ctx, addr, id); ok || err != nil {
+			if ok, err := l.reservePinned(ctx, r, addr); ok || err != nil {
 				return ok, err
 			}
 			lost = fmt.Errorf("the lease of %s changed during the check: %w", addr, ErrConflict)
@@ -355,14 +379,23 @@ func (l *Lessee) takePinned(ctx context.Context, r *Request, a *EndpointAddress)
 	return false, lost
 }
 
+// lockTakeOvers waits until no other call takes over a pinned address of a block. The API server allows an agent
+// one in each update, so two of them must not share an update.
+func (l *Lessee) lockTakeOvers(ctx context.Context, prefix netip.Prefix) (done func(), err error) {
+	if done, err = l.placements.takeOvers.lock(ctx, prefix); err != nil {
+		return nil, fmt.Errorf("wait for the take-over of other addresses in block %s: %w", Name(prefix), err)
+	}
+	return done, nil
+}
+
 // reservePinned marks an address busy that a read has shown to be leased to this node and
 // pinned to the identity. It returns false if that is no longer so, or if the address is
 // busy already.
-func (l *Lessee) reservePinned(ctx context.Context, addr netip.Addr, id Identity) (bool, error) {
+func (l *Lessee) reservePinned(ctx context.Context, r *Request, addr netip.Addr) (bool, error) {
 	if !l.reserve(addr) {
 		return false, nil
 	}
-	ok, err := l.confirm(ctx, addr, id)
+	ok, err := l.confirm(ctx, r, addr)
 	if !ok {
 		l.unreserve([]Entry{{Addr: addr}})
 	}
@@ -373,7 +406,7 @@ func (l *Lessee) reservePinned(ctx context.Context, addr netip.Addr, id Identity
 // to this node.
 func (l *Lessee) isElsewhere(b *Block, addr netip.Addr, id Identity) bool {
 	pin, ok := b.PinAt(addr)
-	return ok && pin.Identity == id && !b.LeasedTo(l.node.UID).Has(Offset(addr))
+	return ok && pin.Identity.Same(id) && !b.LeasedTo(l.node.UID).Has(Offset(addr))
 }
 
 // takeOver moves the lease of one address to this node, by an update of the version b.
@@ -389,16 +422,20 @@ func (l *Lessee) takeOver(ctx context.Context, r *Request, b Block, a *EndpointA
 	if err := next.TakeOver(l.node, addr, r.identity()); err != nil {
 		return err
 	}
-	if err := l.retainAhead(r, a); err != nil {
-		return err
+	pin, _ := b.PinAt(addr)
+	record, err := l.bearing(ctx, pin, r.bearer())
+	if err == nil {
+		err = record(&next)
 	}
-	stored, err := l.cluster.PutBlock(ctx, next)
+	if err == nil {
+		err = l.retainAhead(r, a)
+	}
+	if err == nil {
+		err = l.putBlock(ctx, &b, next)
+	}
 	if err != nil {
-		l.distrust(b.prefix)
 		return fmt.Errorf("take %s over: %w", addr, err)
 	}
-	l.count(&b, &next)
-	l.cacheBlock(stored)
 	return nil
 }
 
@@ -441,7 +478,7 @@ func (l *Lessee) hasOtherOwner(addr netip.Addr, id Identity) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	e, ok := l.entries[addr]
-	return ok && e.State == Assigned && (!e.Sticky || e.Identity() != id)
+	return ok && e.State == Assigned && (!e.Sticky || !e.Identity().Same(id))
 }
 
 // reserve marks an address busy. It returns false if it is busy already.
@@ -477,19 +514,42 @@ func (l *Lessee) placeNew(ctx context.Context, r *Request, families [][]Pool) ([
 		return picked, err
 	}
 	for _, e := range picked {
-		err := l.updateBlock(ctx, BlockOf(e.Addr), func(b *Block) error {
-			return b.Pin(l.node.UID, e.Addr, r.identity())
-		})
-		if errors.Is(err, ErrNotPinned) {
-			// A pod of another node waits for this very address, and has pinned it first.
-			l.leave(e.Addr)
-			err = fmt.Errorf("%w: %w", ErrConflict, err)
-		}
-		if err != nil {
+		if err := l.pinNew(ctx, r, e.Addr); err != nil {
 			return picked, fmt.Errorf("pin %s for %s: %w", e.Addr, r.identity(), err)
 		}
 	}
-	return picked, l.writeEndpoint(ctx, r, picked)
+	replaced, err := l.writeEndpoint(ctx, r, picked)
+	if err != nil || !replaced {
+		return picked, err
+	}
+	// While the endpoint showed other addresses on the interface, the collector may have taken the new pins for old ones.
+	for _, e := range picked {
+		if ok, err := l.confirm(ctx, r, e.Addr); !ok {
+			return picked, cmp.Or(err, fmt.Errorf("the new pin of %s is gone: %w", e.Addr, ErrConflict))
+		}
+	}
+	return picked, nil
+}
+
+// pinNew pins an address that is being placed. Its entry keeps it from other pods while the pin by which the pod has
+// waited for it is replaced.
+func (l *Lessee) pinNew(ctx context.Context, r *Request, addr netip.Addr) error {
+	if err := l.unhold(ctx, r, addr); err != nil {
+		return err
+	}
+	err := l.updateBlock(ctx, BlockOf(addr), func(b *Block) error {
+		err := b.Pin(l.node.UID, addr, r.identity())
+		if err == nil && r.Bearer != "" {
+			b.SetBearers(addr, BearersOf(r.bearer()))
+		}
+		return err
+	})
+	if errors.Is(err, ErrNotPinned) {
+		// A pod of another node waits for this very address, and has pinned it first.
+		l.leave(addr)
+		return fmt.Errorf("%w: %w", ErrConflict, err)
+	}
+	return err
 }
 
 // pickPlacing picks an address for each family: the one that an earlier, failed attempt
@@ -575,7 +635,7 @@ func (l *Lessee) reserveFree(addr netip.Addr) bool {
 func (l *Lessee) placing(r *Request, pools []Pool) (Entry, bool) {
 	for _, e := range l.entries {
 		if e.State == Placing && e.Identity() == r.identity() && familyIs(pools, e.Addr) && r.leavesRoomFor(e.Addr) &&
-			l.leased(e.Addr) && !l.busy[e.Addr] {
+			l.leased(e.Addr) && !l.busy[e.Addr] && (inSome(pools, e.Addr) || r.match(e.kept()) == SamePlace) {
 			return e, true
 		}
 	}
@@ -593,45 +653,56 @@ func (l *Lessee) journalPlacing(r *Request, picked []Entry) error {
 	return l.flush()
 }
 
-// writeEndpoint makes the endpoint name the new addresses of the interface. If the
-// endpoint was written for another pod, it first looks this one up: the pod may be gone,
+// writeEndpoint makes the endpoint name the new addresses of the interface, and reports whether they
+// replace others. If the endpoint was written for another pod, it first looks this one up: the pod may be gone,
 // and a later pod of the name may have an address by now.
-func (l *Lessee) writeEndpoint(ctx context.Context, r *Request, picked []Entry) error {
+func (l *Lessee) writeEndpoint(ctx context.Context, r *Request, picked []Entry) (replaced bool, err error) {
 	ep, err := l.endpoint(ctx, r)
 	if err != nil {
-		return err
+		return false, err
 	}
 	if ep.Version != "" && ep.PodUID != r.Owner.PodUID {
 		if err := l.livesHere(ctx, r); err != nil {
-			return fmt.Errorf("write the endpoint of %s/%s: %w", r.Namespace, r.Pod, err)
+			return false, fmt.Errorf("write the endpoint of %s/%s: %w", r.Namespace, r.Pod, err)
 		}
-	}
-	families := map[bool]bool{}
-	for _, e := range picked {
-		families[e.Addr.Is4()] = true
 	}
 	next := ep
-	next.Addresses = nil
-	for _, a := range ep.Addresses {
-		if a.Interface != r.Owner.Interface || !families[a.Addr.Is4()] {
-			next.Addresses = append(next.Addresses, a)
-		}
-	}
-	for _, e := range picked {
-		next.Addresses = append(next.Addresses, EndpointAddress{
-			Interface: r.Owner.Interface, Addr: e.Addr, Detail: e.Detail,
-		})
-	}
+	next.Addresses, replaced = r.replace(ep.Addresses, picked)
 	next.PodUID, next.Node, next.Sticky = r.Owner.PodUID, l.node.Name, true
 	next.OwnerKind, next.OwnerName, next.EndsWith = r.OwnerKind, r.OwnerName, r.EndsWith
 	// The next attempt settles a lost answer: its read shows the new endpoint, or its
 	// guarded write makes the lost one fail.
 	stored, err := l.cluster.PutEndpoint(ctx, next)
 	if err != nil {
-		return fmt.Errorf("write the endpoint of %s/%s: %w", r.Namespace, r.Pod, err)
+		return false, fmt.Errorf("write the endpoint of %s/%s: %w", r.Namespace, r.Pod, err)
 	}
 	l.mu.Lock()
 	l.placements.endpoints[r.Owner.PodUID] = stored
 	l.mu.Unlock()
-	return nil
+	return replaced, nil
+}
+
+// replace returns the addresses of an endpoint with new ones on the request's interface, and whether the interface had
+// others of these families. It parks those that do not match the interface.
+func (r *Request) replace(old []EndpointAddress, picked []Entry) (next []EndpointAddress, replaced bool) {
+	var fresh, displaced []EndpointAddress
+	for _, e := range picked {
+		fresh = append(fresh, EndpointAddress{Interface: r.Owner.Interface, Addr: e.Addr, Detail: e.Detail})
+	}
+	for _, a := range old {
+		switch {
+		case slices.ContainsFunc(fresh, func(f EndpointAddress) bool { return f.Addr == a.Addr }):
+		case slices.ContainsFunc(fresh, a.SamePlace):
+			displaced = append(displaced, a)
+		default:
+			next = append(next, a)
+		}
+	}
+	next = append(next, fresh...)
+	for _, a := range displaced {
+		if r.match(a.kept()) == NoMatch {
+			next = Park(next, a)
+		}
+	}
+	return next, len(displaced) > 0
 }

@@ -45,7 +45,7 @@ func (l *Lessee) Restate(ctx context.Context, in []netip.Prefix, takeOver bool) 
 // Calls for one block run one at a time: together, two of them would make more changes in one
 // update than the API server allows.
 func (l *Lessee) restateBlock(ctx context.Context, prefix netip.Prefix, takeOver bool, journal func(*Block) []Entry) (waiting Set, err error) {
-	done, err := l.placements.takeOvers.lock(ctx, prefix)
+	done, err := l.lockTakeOvers(ctx, prefix)
 	if err != nil {
 		return 0, err
 	}
@@ -133,7 +133,7 @@ func (b *Block) restate(node Node, journal []Entry, takeOver bool) (waiting Set,
 		at := only(Offset(e.Addr))
 		owned := e.State == Assigned || e.State == Retained
 		pin, pinned := b.PinAt(e.Addr)
-		own := pinned && pin.Identity == e.Identity()
+		own := pinned && pin.Identity.Same(e.Identity())
 		if pinned && !own && !owned {
 			continue // it was free: the identity gets it back
 		}

@@ -164,7 +164,7 @@ func (l *Lessee) inDoubt(e *Entry) bool {
 		return e.GivenUp() && (e.Ahead && e.Owner.PodUID == "" || l.now().Sub(e.Since) > placingGrace)
 	}
 	pin, ok := l.pinned(e.Addr)
-	return !e.PoolKnown() || !l.leased(e.Addr) || !ok || pin.Identity != e.Identity()
+	return !e.PoolKnown() || !l.leased(e.Addr) || !ok || !pin.Identity.Same(e.Identity())
 }
 
 // isReplaced reports whether the identity has other addresses instead of this one:
@@ -232,6 +232,8 @@ func (l *Lessee) settleLocked(ctx context.Context, e Entry) error {
 		return nil
 	}
 	switch pin, pinned := b.PinAt(addr); {
+	case judged.Validate() != nil:
+		e.Ahead = false // an earlier release has journaled it: neither a pin nor an endpoint can exist
 	case !pinned && e.State == Placing:
 		// The update that pins the address may still be under way. Another one settles
 		// it. If an endpoint names the address, that is from an earlier pin.
@@ -239,7 +241,7 @@ func (l *Lessee) settleLocked(ctx context.Context, e Entry) error {
 		if err == nil {
 			err = l.withdraw(ctx, &e)
 		}
-	case pinned && pin.Identity == judged:
+	case pinned && pin.Identity.Same(judged):
 		named := false
 		if !e.Ahead {
 			named, err = l.namedByEndpoint(ctx, &e)
@@ -272,7 +274,7 @@ func (l *Lessee) settleLocked(ctx context.Context, e Entry) error {
 
 // lockPins waits until no other call is under way for an identity, Adopt included.
 func (l *Lessee) lockPins(ctx context.Context, id Identity) (done func(), err error) {
-	adopted, err := l.adoptions.lock(ctx, id) // first: no ADD waits for this one
+	adopted, err := l.adoptions.lock(ctx, id.name()) // first: no ADD waits for this one
 	if err != nil {
 		return nil, fmt.Errorf("addresses of %s are still being adopted: %w", id, err)
 	}
@@ -306,7 +308,7 @@ func (l *Lessee) namedByEndpoint(ctx context.Context, e *Entry) (bool, error) {
 	if err != nil {
 		return false, fmt.Errorf("read the endpoint of %s/%s: %w", e.Namespace, e.Pod, err)
 	}
-	for _, a := range ep.Of(e.Owner.Interface) {
+	for _, a := range ep.Addresses {
 		if a.Addr == e.Addr {
 			if !e.PoolKnown() {
 				e.Detail = a.Detail
@@ -347,7 +349,7 @@ func (l *Lessee) withdraw(ctx context.Context, e *Entry) error {
 			if !b.LeasedTo(l.node.UID).Has(Offset(e.Addr)) {
 				return ErrNotLeased
 			}
-			if pin, ok := b.PinAt(e.Addr); !ok || pin.Identity != e.Identity() {
+			if pin, ok := b.PinAt(e.Addr); !ok || !pin.Identity.Same(e.Identity()) {
 				return nil // another update has removed it
 			}
 			return step(b, e.Addr, e.Identity())

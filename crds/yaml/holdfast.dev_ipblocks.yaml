@@ -135,6 +135,13 @@ spec:
                       description: Address is the pinned address.
                       maxLength: 39
                       type: string
+                    bearers:
+                      description: |-
+                        Bearers are the pods that may use the address of a virtual machine, each as
+                        name/UID. The pin stays until they have ended. A question mark stands for
+                        pods that are not known.
+                      maxLength: 2048
+                      type: string
                     interface:
                       description: Interface is the interface of the pod, such as
                         eth0.

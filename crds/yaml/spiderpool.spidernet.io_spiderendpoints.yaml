@@ -127,9 +127,18 @@ spec:
                           description: IPv6Pool is the name of the pool of the IPv6
                             address.
                           type: string
+                        link:
+                          description: Link is the master or the bridge of that network,
+                            with its VLAN ID.
+                          type: string
                         mac:
                           description: Mac is the MAC address that was assigned to
                             the interface.
+                          type: string
+                        network:
+                          description: |-
+                            Network is the name of the CNI configuration in which a pod that keeps its
+                            addresses has got them.
                           type: string
                         routes:
                           description: Routes are the routes of the interface without

@@ -33,6 +33,7 @@ func Encode(b *lease.Block) v1alpha1.IPBlockSpec {
 		pod := p.Identity.Namespace + "/" + p.Identity.Pod
 		spec.Pins = append(spec.Pins, v1alpha1.Pin{
 			Address: p.Addr.String(), Pod: pod, Interface: p.Identity.Interface, Kind: p.Identity.Kind, Releasing: p.Releasing,
+			Bearers: string(p.Bearers),
 		})
 		pins = append(pins, lastPart(p.Addr)+"="+pod)
 	}
@@ -117,6 +118,7 @@ func decodePin(p v1alpha1.Pin) (lease.Pin, error) {
 		Addr:      addr,
 		Identity:  lease.Identity{Namespace: namespace, Pod: pod, Interface: p.Interface, Kind: p.Kind},
 		Releasing: p.Releasing,
+		Bearers:   lease.Bearers(p.Bearers),
 	}, nil
 }
 

@@ -160,10 +160,12 @@ l.addresses.map(r, r.split('-').map(a, {{ include "holdfast.digit" "a" }}))
         variables.takenOver.all(d, variables.pins[0][d][0][2] != 'Pod' || !variables.othersDigits[0].exists(l, l[1].contains(d)))
       reason: Forbidden
       message: an agent takes over no address that is pinned to a single pod while another node leases it.
+    # An address of the agent's node may move to another interface of its pod.
     - expression: |-
         variables.samePins || variables.pins[0].all(d, was, d in variables.pins[1]
-          ? was == variables.pins[1][d] || was[0] == variables.pins[1][d][0] && variables.own[1].contains(d) &&
-            (variables.own[0].contains(d) || variables.pins[1][d][1] == [])
+          ? was == variables.pins[1][d] || variables.own[1].contains(d) && (variables.own[0].contains(d) || variables.pins[1][d][1] == []) &&
+            was[0][0] == variables.pins[1][d][0][0] && was[0][2] == variables.pins[1][d][0][2] &&
+            (was[0][1] == variables.pins[1][d][0][1] || variables.own[0].contains(d) && was[0][2] != 'Pod' && variables.pins[1][d][0][1] != '')
           : variables.own[0].contains(d) && was[1] != [])
       reason: Forbidden
       message: an agent marks and removes pins only of addresses that its node leases, and removes only marked ones.

@@ -122,6 +122,12 @@ type Pin struct {
 	// removed if a second check confirms that.
 	// +optional
 	Releasing bool `json:"releasing,omitempty"`
+	// Bearers are the pods that may use the address of a virtual machine, each as
+	// name/UID. The pin stays until they have ended. A question mark stands for
+	// pods that are not known.
+	// +optional
+	// +kubebuilder:validation:MaxLength=2048
+	Bearers string `json:"bearers,omitempty"`
 }
 
 // Summary is a short form of a block. Addresses have only their last part.

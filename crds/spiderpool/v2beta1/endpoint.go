@@ -78,6 +78,13 @@ type EndpointInterface struct {
 	// IPv6Pool is the name of the pool of the IPv6 address.
 	// +optional
 	IPv6Pool string `json:"ipv6Pool,omitempty"`
+	// Network is the name of the CNI configuration in which a pod that keeps its
+	// addresses has got them.
+	// +optional
+	Network string `json:"network,omitempty"`
+	// Link is the master or the bridge of that network, with its VLAN ID.
+	// +optional
+	Link string `json:"link,omitempty"`
 	// Vlan is the VLAN ID of the interface, or 0.
 	// +optional
 	// +kubebuilder:validation:Minimum=0

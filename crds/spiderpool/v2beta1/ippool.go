@@ -27,6 +27,9 @@ const (
 	// pool. Scarce is True before: nodes lease every address then, and give
 	// back the ones that they do not use.
 	ConditionExhausted = "Exhausted"
+	// ConditionPartsShared is True while nodes with the same number share a part
+	// of the pool. Agents then lease no address of it ahead of need.
+	ConditionPartsShared = "PartsShared"
 )
 
 // ScarceBecause comes before the part of the message of ConditionScarce that

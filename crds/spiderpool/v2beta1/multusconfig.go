@@ -395,3 +395,10 @@ type SpiderMultusConfigList struct {
 	// Items are the networks.
 	Items []SpiderMultusConfig `json:"items"`
 }
+
+// The annotations by which SpiderMultusConfigs, pods and namespaces name a group of networks. The first one is for
+// networks that give RDMA devices.
+const (
+	AnnotationRDMAGroup    = "cni.spidernet.io/rdma-resource-inject"
+	AnnotationNetworkGroup = "cni.spidernet.io/network-resource-inject"
+)
