@@ -14,8 +14,8 @@ import (
 
 // The annotations by which groups are named. The first one is for networks that give RDMA devices.
 const (
-	annotationRDMAGroup    = "cni.spidernet.io/rdma-resource-inject"
-	annotationNetworkGroup = "cni.spidernet.io/network-resource-inject"
+	annotationRDMAGroup    = v2beta1.AnnotationRDMAGroup
+	annotationNetworkGroup = v2beta1.AnnotationNetworkGroup
 )
 
 // GroupAnnotations returns the annotations that name a group of networks, in the order in which they count.

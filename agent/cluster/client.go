@@ -85,5 +85,6 @@ func (c *Client) PodAt(ctx context.Context, namespace, name string) (lease.PodAt
 	if err != nil {
 		return lease.PodAt{}, readError(err, "pod "+namespace+"/"+name, name)
 	}
-	return lease.PodAt{UID: string(pod.UID), Node: pod.Spec.NodeName, Finished: Finished(pod)}, nil
+	_, lost := WithoutSandbox(pod)
+	return lease.PodAt{UID: string(pod.UID), Node: pod.Spec.NodeName, Finished: Finished(pod), Started: pod.Status.PodIP != "" && !lost}, nil
 }

@@ -23,6 +23,10 @@ type Detail struct {
 	CleanGateway bool `json:"cleanGateway,omitempty"`
 	// Routes are the interface's further routes of the address's family.
 	Routes []Route `json:"routes,omitempty"`
+	// Network and Link are those of the ADD, for an address that an identity keeps.
+	// Earlier releases record neither.
+	Network string `json:"network,omitempty"`
+	Link    string `json:"link,omitempty"`
 }
 
 // Route is a route of an interface.
@@ -50,4 +54,17 @@ func DecodeDetail(raw json.RawMessage) (Detail, error) {
 		return Detail{}, fmt.Errorf("decode the detail of an address: %w", err)
 	}
 	return d, nil
+}
+
+// InNetwork returns an encoded detail with a network and its link. It returns one that is missing or invalid as it is.
+func InNetwork(raw json.RawMessage, network, link string) json.RawMessage {
+	d, err := DecodeDetail(raw)
+	if err != nil || len(raw) == 0 || d.Network == network && d.Link == link {
+		return raw
+	}
+	d.Network, d.Link = network, link
+	if changed, err := d.Encode(); err == nil {
+		return changed
+	}
+	return raw
 }

@@ -63,6 +63,9 @@ func encodeAddress(a lease.EndpointAddress, into *v2beta1.EndpointInterface) err
 	}
 	*prefix = netip.PrefixFrom(a.Addr, length).String()
 	*pool = d.Pool
+	if into.Network == "" {
+		into.Network, into.Link = d.Network, d.Link
+	}
 	if d.Gateway.IsValid() {
 		*gateway = d.Gateway.String()
 	}
@@ -93,7 +96,7 @@ func decodeInterface(ifc v2beta1.EndpointInterface) ([]lease.EndpointAddress, er
 		if family.prefix == "" {
 			continue
 		}
-		d := Detail{Pool: family.pool, CleanGateway: ifc.CleanGateway != nil && *ifc.CleanGateway}
+		d := Detail{Pool: family.pool, Network: ifc.Network, Link: ifc.Link, CleanGateway: ifc.CleanGateway != nil && *ifc.CleanGateway}
 		var err error
 		if d.Prefix, err = netip.ParsePrefix(family.prefix); err != nil {
 			return nil, err

@@ -25,7 +25,7 @@ func createError(err error, what string) error {
 	case apierrors.IsAlreadyExists(err):
 		return fmt.Errorf("create %s: %w: %w", what, lease.ErrConflict, err)
 	case apierrors.IsNotFound(err), refused(err): // no such namespace, or kind
-		return fmt.Errorf("create %s: %w: %w", what, lease.ErrRefused, err)
+		return fmt.Errorf("create %s: %w: %w", what, refusal(err), err)
 	}
 	return fmt.Errorf("create %s: %w", what, err)
 }
@@ -37,9 +37,17 @@ func changeError(err error, verb, what, name string) error {
 	case apierrors.IsConflict(err), absent(err, name):
 		return fmt.Errorf("%s %s: %w: %w", verb, what, lease.ErrConflict, err)
 	case apierrors.IsNotFound(err), refused(err):
-		return fmt.Errorf("%s %s: %w: %w", verb, what, lease.ErrRefused, err)
+		return fmt.Errorf("%s %s: %w: %w", verb, what, refusal(err), err)
 	}
 	return fmt.Errorf("%s %s: %w", verb, what, err)
+}
+
+// refusal returns the error of package lease for a write that was refused.
+func refusal(err error) error {
+	if apierrors.IsInvalid(err) {
+		return lease.ErrInvalid
+	}
+	return lease.ErrRefused
 }
 
 // absent reports whether the error means that the named object does not exist. A 404 of an

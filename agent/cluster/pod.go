@@ -34,7 +34,7 @@ const FirstInterface = "eth0"
 // Told returns the addresses of a pod's last sandbox, with their interface and without
 // detail. They come from the pod's status and from the annotation of Multus (multi-network
 // specification 1.3, section 5). If the sandbox has ended ([WithoutSandbox]), another pod may
-// have them by now.
+// have them by now. The pod's owner can write the annotation: see package claims.
 func Told(pod *corev1.Pod) []lease.EndpointAddress {
 	var told []lease.EndpointAddress
 	tell := func(ifname, ip string) {

@@ -29,14 +29,17 @@ func (c *Controller) serve(ctx context.Context) {
 	defer wg.Wait()
 	wg.Go(func() { caches.Run(ctx) })
 	surveyor := inuse.New(c.Cluster, conf.Identities())
+	holder := inuse.NewClaimHolder(c.Cluster, caches)
 	settings := poolstatus.Settings{Rules: c.rules(), Selection: why.Settings{
 		EnableIPv4: conf.EnableIPv4, EnableIPv6: conf.EnableIPv6, ClusterNetwork: conf.ClusterNetwork,
 		SharedNamespaces: conf.SharedNamespaces, InstallNamespace: c.Namespace,
 	}}
 	for name, run := range map[string]func(*slog.Logger){
-		"gc":           func(log *slog.Logger) { gc.Run(ctx, c.Cluster, conf.Identities(), surveyor, c.metrics, caches, log) },
+		"gc": func(log *slog.Logger) {
+			gc.Run(ctx, c.Cluster, conf.Identities(), surveyor, holder, c.metrics, caches, log)
+		},
 		"inuse":        func(log *slog.Logger) { inuse.Run(ctx, c.Cluster, caches, log) },
-		"ipamclaims":   func(log *slog.Logger) { inuse.HoldIPAMClaims(ctx, c.Cluster, caches, log) },
+		"ipamclaims":   func(log *slog.Logger) { holder.Run(ctx, log) },
 		"finalizers":   func(log *slog.Logger) { gc.Finalize(ctx, c.Cluster, caches, log) },
 		"fence":        func(log *slog.Logger) { fence.Run(ctx, c.Cluster, conf.HoldDown.Duration, c.metrics, caches, log) },
 		"pools":        func(log *slog.Logger) { poolstatus.Run(ctx, c.Cluster, settings, c.metrics, surveyor, caches, log) },

@@ -123,7 +123,7 @@ type Machine gc.Machine
 func FindMachine(client rest.Interface, held bool) func(ctx context.Context, namespace, name string) (Machine, error) {
 	find := gc.FindMachine(client, held)
 	return func(ctx context.Context, namespace, name string) (Machine, error) {
-		m, err := find(ctx, namespace, name)
+		m, err := find(ctx, namespace, name, true)
 		return Machine(m), err
 	}
 }
@@ -149,7 +149,7 @@ func (c *Collector) collector() *gc.Collector {
 		return gc.Set{Window: identity.Window(w)}, err
 	}
 	if c.Machine != nil {
-		of.Machine = func(ctx context.Context, namespace, name string) (gc.Machine, error) {
+		of.Machine = func(ctx context.Context, namespace, name string, _ bool) (gc.Machine, error) {
 			m, err := c.Machine(ctx, namespace, name)
 			return gc.Machine(m), err
 		}

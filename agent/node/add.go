@@ -48,7 +48,7 @@ func (a *Agent) add(ctx context.Context, q *cni.AddRequest) (*cni.AddResult, err
 		}
 	}
 	r := newRequest(q)
-	r.Netns = a.netns.find(q.Netns)
+	r.Netns, r.Match = a.netns.find(q.Netns), networkOf(q).unchanged
 	entries, err := a.lessee.Recall(ctx, r) // a pod that has its addresses gets them again
 	if err != nil {
 		return nil, err
@@ -116,11 +116,16 @@ func (a *Agent) assign(ctx context.Context, q *cni.AddRequest, r lease.Request, 
 		return nil, err // a temporary error, not about pools
 	}
 	if err == nil {
-		keepToParts(&r, chosen)
 		r.Families, r.Renew, err = a.families(r.Owner, chosen)
 	}
 	if err == nil {
 		err = refuseReserved(chosen.Chosen, r.Families)
+	}
+	var strayed outOfPlace
+	if r.Match = nil; r.Sticky {
+		m := a.newMatcher(networkOf(q), &in, &chosen)
+		r.Match, strayed = m.match, m.strayed
+		m.in.record(&r)
 	}
 	if err == nil {
 		var entries []lease.Entry
@@ -128,14 +133,17 @@ func (a *Agent) assign(ctx context.Context, q *cni.AddRequest, r lease.Request, 
 			entries, err = a.acquire(ctx, r)
 			return err
 		})
+		if errors.Is(err, lease.ErrInvalid) {
+			return nil, invalid(err)
+		}
 		if err != nil {
 			return entries, a.withHolder(ctx, a.withReasons(err, pod, chosen), pod, chosen)
 		}
 		a.leases.triggerIfLow(r.Families)
-		a.tell(&assignment{pod: pod, chosen: chosen, addresses: entries, left: left})
+		a.tell(&assignment{pod: pod, chosen: chosen, addresses: entries, left: left, strayed: strayed})
 		return entries, nil
 	}
-	if r.Sticky && !r.OnlyFrom {
+	if r.Sticky {
 		entries, resumeErr := a.lessee.Resume(ctx, r)
 		if len(entries) > 0 || resumeErr != nil {
 			return entries, resumeErr
@@ -211,7 +219,7 @@ func (a *Agent) acquire(ctx context.Context, r lease.Request) ([]lease.Entry, er
 	if len(r.Chosen) > 0 {
 		pauses.MaxElapsedTime = takenWait
 	}
-	queued := false
+	queued, searched := false, false
 	for {
 		// 1. Try.
 		freed := a.lessee.Freed()
@@ -236,6 +244,10 @@ func (a *Agent) acquire(ctx context.Context, r lease.Request) ([]lease.Entry, er
 		}
 		if exhausted != nil {
 			a.makeRoom(&r, pools)
+		}
+		if exhausted != nil && !searched {
+			searched = true
+			a.inheritParts(ctx, &r, pools)
 		}
 		// 4. Wait. The first tenth of the pause passes in any case.
 		pause := pauses.NextBackOff()

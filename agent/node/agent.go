@@ -181,6 +181,7 @@ func (a *Agent) use(disk lease.Disk, endpointQueue workqueue.TypedRateLimitingIn
 	}
 	a.endpoints = endpoints.New(endpoints.Config{
 		Node: a.node, Cluster: a.Cluster, View: a.endpointView, Lessee: a.lessee, Pods: a.pods.informer, DetailOf: a.pools.detailOf,
+		Open: a.isOpen, InGroup: a.namespaces.namesGroup,
 		Identities: a.config.Identities(), StickyOnly: a.config.Endpoints == daemon.EndpointsStatefulSet,
 		Now: a.Now, Log: a.Log, Queue: endpointQueue,
 	})

@@ -99,7 +99,7 @@ func (a *Agent) rebuildJournal(ctx context.Context, blocks []lease.Block) ([]lea
 	if err != nil {
 		return nil, fmt.Errorf("list this node's pods: %w", err)
 	}
-	j := claims.Journal{Node: a.node, Blocks: blocks, DetailOf: a.pools.detailOf, Now: a.Now()}
+	j := claims.Journal{Node: a.node, Blocks: blocks, DetailOf: a.pools.detailOf, Open: a.isOpen, Now: a.Now()}
 	for i := range pods {
 		if pods[i].Spec.HostNetwork {
 			continue
@@ -119,6 +119,15 @@ func (a *Agent) rebuildJournal(ctx context.Context, blocks []lease.Block) ([]lea
 		c.Over = err != nil || at.UID != c.PodUID || at.Finished
 	}
 	return j.Entries(), nil
+}
+
+// isOpen reports whether the pods of a namespace may have an address, by the caches.
+func (a *Agent) isOpen(namespace string, addr netip.Addr) bool {
+	var labels map[string]string
+	if stored, err := a.namespaces.get(namespace); err == nil {
+		labels = stored.Labels
+	}
+	return claims.IsOpen(a.pools.List(), namespace, labels, addr)
 }
 
 // reportLostJournal writes an event about a lost journal. found is how many of its addresses are
@@ -206,7 +215,8 @@ func (l *blockList) take() []netip.Prefix {
 
 // findLost reads the blocks in which the lessee has leases and which the cache does not
 // have. For some of them no event comes: the block may have been leased here and elsewhere
-// again while the watch restarted, or the read after its last event failed.
+// again while the watch restarted, or the read after its last event failed. A block may also have been
+// deleted while no agent ran, so findLost then compares the blocks with the journal.
 func (a *Agent) findLost(ctx context.Context) error {
 	errs := []error{a.findUnclaimed(ctx)}
 	for _, prefix := range a.lessee.Leasing() {
@@ -215,7 +225,12 @@ func (a *Agent) findLost(ctx context.Context) error {
 			a.leases.trigger()
 		}
 	}
-	return errors.Join(errs...)
+	a.leaveFormerParts()
+	changed, err := a.lessee.Reaffirm(ctx, a.hasLivePod)
+	if changed {
+		a.endpoints.ListSoon()
+	}
+	return errors.Join(append(errs, err)...)
 }
 
 // relearn reads the node's leases without the watch, and writes each block unchanged. While

@@ -244,7 +244,7 @@ func (d *demand) keepsReserve(pool *v2beta1.SpiderIPPool) bool {
 	defer d.mu.Unlock()
 	c := meta.FindStatusCondition(pool.Status.Conditions, v2beta1.ConditionScarce)
 	justFree := c != nil && c.Status == metav1.ConditionFalse && d.now().Sub(c.LastTransitionTime.Time) < exhaustedFor
-	return isCut(pool) || !d.isExhausted(pool.Name) && !fullyLeased(pool) && !justFree
+	return isCut(pool) && !isShared(pool) || !isCut(pool) && !d.isExhausted(pool.Name) && !fullyLeased(pool) && !justFree
 }
 
 // reserve returns how many free addresses of a pool this node wants to have: half of
@@ -268,7 +268,7 @@ func (d *demand) affected(was, is *v2beta1.SpiderIPPool) bool {
 	if !used {
 		return false
 	}
-	if d.isSurveyed(is) && !d.isSurveyed(was) {
+	if d.isSurveyed(is) && !d.isSurveyed(was) || isShared(is) != isShared(was) {
 		return true
 	}
 	ranges, err := d.pools.ranges(is)
@@ -278,11 +278,11 @@ func (d *demand) affected(was, is *v2beta1.SpiderIPPool) bool {
 // claimSize returns how many addresses of the pool a node may claim ahead of need: a
 // share of the unassigned ones, and a block at most.
 func claimSize(pool *v2beta1.SpiderIPPool, ranges *netipx.IPSet) int {
-	if isCut(pool) {
-		return lease.Size
-	}
-	if fullyLeased(pool) {
+	switch {
+	case fullyLeased(pool) || isShared(pool):
 		return 0
+	case isCut(pool):
+		return lease.Size
 	}
 	left := v2beta1.Count(ranges)
 	if pool.Status.AllocatedIPCount != nil {

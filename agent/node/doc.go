@@ -6,8 +6,9 @@
 // Answers to the plugins:
 //
 //   - server.go: the socket, and one line of log for each request; errors.go: what a failed one says
-//   - add.go: ADD; request.go: what the pod and its annotations ask of package lease; detail.go: gateway
-//     and routes of an address; notices.go: events for the author of the pod
+//   - add.go: ADD; request.go: what the pod and its annotations ask of package lease; match.go: which
+//     address of an identity an interface gets; detail.go: gateway and routes of an address;
+//     notices.go: events for the author of the pod
 //   - del.go: DEL, CHECK and GC; conflict.go: reports of IP conflicts; release.go: holdfast release
 //   - coordination.go: the settings of the coordinator plugin
 //   - dranet.go: ADD and DEL for the cards of DRANET, on a socket of its own

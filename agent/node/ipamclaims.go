@@ -94,7 +94,9 @@ func (a *Agent) ipamClaimOf(ctx context.Context, pod *corev1.Pod, q *cni.AddRequ
 	}
 	if q.Network != "" && claim.Spec.Network != q.Network {
 		a.ipamClaims.answered(pod, q.Interface, nil) // the status is left to the claim's own network
-		return none, invalid(fmt.Errorf("IPAMClaim %s is for network %q (spec.network), and interface %s is in %q", claim.Name, claim.Spec.Network, q.Interface, q.Network))
+		return none, invalid(fmt.Errorf(
+			"IPAMClaim %s is for network %q (spec.network), and interface %s is in %q: remove the claim's finalizers and delete it, and the next claim gets an address of this network",
+			claim.Name, claim.Spec.Network, q.Interface, q.Network))
 	}
 	return selection.IPAMClaim{Name: claim.Name, IPs: claim.Status.IPs}, nil
 }
@@ -167,7 +169,9 @@ func (a *Agent) writeIPAMClaim(ctx context.Context, pod *corev1.Pod, ifname, nam
 		return nil
 	}
 	owner := lease.Owner{PodUID: identity.UID(pod), Interface: ifname}
-	has, err := a.details(func(e *lease.Entry) bool { return e.Owner == owner && e.PoolKnown() && !e.Moved })
+	has, err := a.details(func(e *lease.Entry) bool {
+		return e.Owner == owner && e.Namespace == pod.Namespace && e.PoolKnown() && !e.Moved
+	})
 	if err != nil || len(has) == 0 && refusal == nil {
 		return err
 	}

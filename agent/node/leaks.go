@@ -192,7 +192,7 @@ func (a *Agent) findLeaks(ctx context.Context) error {
 	var errs []error
 	looking, left := false, 0
 	for _, uid := range uids {
-		if pod := live[uid]; pod == nil || cluster.Finished(pod) {
+		if pod := live[ofPod[uid][0].Namespace+"/"+uid]; pod == nil || cluster.Finished(pod) {
 			left += len(ofPod[uid])
 			seen := a.netns.lookFor(ofPod[uid])
 			looking = looking || len(seen.left)+len(seen.gone) > 0

@@ -51,7 +51,7 @@ const (
 func TestVirtualMachines(t *testing.T) {
 	s := serverAlone(t)
 	t.Run("WithoutKubeVirtNothingWantsTheAddress", func(t *testing.T) {
-		m, err := gc.FindMachine(s.kube.Discovery().RESTClient(), true)(t.Context(), "default", "vm")
+		m, err := gc.FindMachine(s.kube.Discovery().RESTClient(), true)(t.Context(), "default", "vm", true)
 		if err != nil || m.Wanted || len(m.Pods) > 0 {
 			t.Errorf("%+v, %v", m, err)
 		}
@@ -101,7 +101,7 @@ func machineIsWanted(t *testing.T, s *realServer) {
 	find := gc.FindMachine(s.kube.Discovery().RESTClient(), true)
 	want := func(claim string, wanted bool) {
 		t.Helper()
-		if m, err := find(t.Context(), "default", "wanted"); err != nil || m.Wanted != wanted {
+		if m, err := find(t.Context(), "default", "wanted", true); err != nil || m.Wanted != wanted {
 			t.Errorf("%s: %+v, %v, want it wanted: %t", claim, m, err, wanted)
 		}
 	}
@@ -119,7 +119,7 @@ func machineIsWanted(t *testing.T, s *realServer) {
 	s.machine(t, instanceKind, "wanted")
 	want("an instance of a machine that is being deleted", true)
 	off := gc.FindMachine(s.kube.Discovery().RESTClient(), false)
-	if m, err := off(t.Context(), "default", "wanted"); err != nil || m.Wanted {
+	if m, err := off(t.Context(), "default", "wanted", true); err != nil || m.Wanted {
 		t.Errorf("with addresses held for no machine: %+v, %v", m, err)
 	}
 	s.deleteMachine(t, instanceKind, "wanted")

@@ -3,14 +3,12 @@ package node
 import (
 	"context"
 	"errors"
-	"fmt"
-	"slices"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/holdfast-ipam/holdfast/agent/cluster"
+	"github.com/holdfast-ipam/holdfast/agent/internal/endpoints"
 	"github.com/holdfast-ipam/holdfast/cni"
 	"github.com/holdfast-ipam/holdfast/internal/identity"
 	"github.com/holdfast-ipam/holdfast/lease"
@@ -25,34 +23,22 @@ const migrationPeriod = 5 * time.Second
 func (a *Agent) takeBack(ctx context.Context) (err error) {
 	stays := map[*corev1.Pod]bool{}
 	for _, e := range a.lessee.Where(func(e *lease.Entry) bool { return e.Kind == identity.KindMachine && e.Moved && e.Answered() }) {
-		at := cni.Attachment{ContainerID: e.Container, Interface: e.Owner.Interface, Pod: cni.Pod{Namespace: e.Namespace, Name: e.PodName(), UID: e.Owner.PodUID}}
-		pod, ok := a.pods.cachedUID(at.Pod)
+		pod, ok := a.pods.cachedUID(cni.Pod{Namespace: e.Namespace, Name: e.PodName(), UID: e.Owner.PodUID})
 		if !ok || !cluster.GoesOn(pod) {
 			continue
 		}
 		var failed error
 		if _, known := stays[pod]; !known {
-			stays[pod], failed = a.isOnlyPod(ctx, pod, e.Pod)
+			var others []corev1.Pod
+			others, failed = endpoints.OtherPods(ctx, a.Cluster, pod, e.Pod)
+			stays[pod] = failed == nil && len(others) == 0
 		}
 		if stays[pod] {
-			a.lessee.Forget(at.Pod.UID)
-			_, failed = a.lessee.Resume(ctx, a.identify(newRequest(&cni.AddRequest{Attachment: at, Network: e.Network}), pod))
+			failed = a.lessee.TakeBack(ctx, &e)
 			a.endpoints.Reread(e.Namespace, e.Pod)
-			a.ipamClaims.answered(pod, at.Interface, nil)
+			a.ipamClaims.answered(pod, e.Owner.Interface, nil)
 		}
 		err = errors.Join(err, failed)
 	}
 	return err
-}
-
-// isOnlyPod reports, by a quorum read, whether all other pods of a virtual machine have ended.
-func (a *Agent) isOnlyPod(ctx context.Context, pod *corev1.Pod, machine string) (bool, error) {
-	pods, err := a.Kube.Pods(pod.Namespace).List(ctx, metav1.ListOptions{LabelSelector: identity.InstanceSelector(pod)})
-	if err != nil {
-		return false, fmt.Errorf("list the pods of virtual machine %s/%s: %w", pod.Namespace, machine, err)
-	}
-	return !slices.ContainsFunc(pods.Items, func(other corev1.Pod) bool {
-		of, _ := identity.MachineOf(&other)
-		return of == machine && other.UID != pod.UID && !cluster.Ended(&other)
-	}), nil
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/agent/kube"
 	"github.com/holdfast-ipam/holdfast/agent/watch"
+	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 )
 
 // ownNode is the agent's own Node: its labels by a watch, its state by quorum reads.
@@ -62,4 +63,10 @@ func (n *namespaces) get(name string) (*metav1.PartialObjectMetadata, error) {
 		return nil, fmt.Errorf("the agent's watch does not show namespace %s yet", name)
 	}
 	return namespace, nil
+}
+
+// namesGroup reports whether a namespace names a group of networks, which the webhook adds to its pods.
+func (n *namespaces) namesGroup(name string) bool {
+	namespace, ok := n.informer.Get(name)
+	return !ok || metav1.HasAnnotation(namespace.ObjectMeta, v2beta1.AnnotationRDMAGroup) || metav1.HasAnnotation(namespace.ObjectMeta, v2beta1.AnnotationNetworkGroup)
 }

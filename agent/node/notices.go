@@ -23,6 +23,8 @@ type assignment struct {
 	// addresses are on the interface now, and left has the pod's addresses before its move.
 	addresses []lease.Entry
 	left      outOfPlace
+	// strayed has the addresses that the interface had in another network.
+	strayed outOfPlace
 	// others are the addresses of all interfaces, known at the last one.
 	others []cluster.Detail
 }
@@ -49,12 +51,14 @@ func (s *assignment) notices(rules identity.Rules, poolOf func(addr netip.Addr, 
 	return all
 }
 
-// replaced names the addresses that a StatefulSet's pod has left behind with its move.
+// replaced names the addresses that an identity's pod has left behind with its move, or in another network.
 func (s *assignment) replaced() (all []notice) {
-	for addr, reason := range s.left {
-		for _, e := range s.addresses {
-			if e.Addr.Is4() == addr.Is4() && e.Addr != addr {
-				all = append(all, notice{"AddressReplaced", fmt.Sprintf("%s has %s instead of %s after its move: %s", e.Owner.Interface, e.Addr, addr, reason)})
+	for _, e := range s.addresses {
+		for after, lost := range map[string]outOfPlace{" after its move": s.left, "": s.strayed} {
+			for addr, reason := range lost {
+				if e.Addr.Is4() == addr.Is4() && e.Addr != addr {
+					all = append(all, notice{"AddressReplaced", fmt.Sprintf("%s has %s instead of %s%s: %s", e.Owner.Interface, e.Addr, addr, after, reason)})
+				}
 			}
 		}
 	}

@@ -1,9 +1,12 @@
 package node
 
 import (
+	"context"
+	"errors"
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/meta"
 
 	"github.com/holdfast-ipam/holdfast/agent/cluster"
 	"github.com/holdfast-ipam/holdfast/agent/selection"
@@ -13,12 +16,9 @@ import (
 
 func isCut(pool *v2beta1.SpiderIPPool) bool { return pool.Spec.PerNode != nil }
 
-// keepToParts makes a StatefulSet's pod give up an address outside of the node's parts: the node may have
-// got another number.
-func keepToParts(r *lease.Request, s selection.Selection) {
-	if r.Kind == "" && (slices.ContainsFunc(s.IPv4, isCut) || slices.ContainsFunc(s.IPv6, isCut)) {
-		r.OnlyFrom = true
-	}
+// isShared reports whether the pool's status says that nodes with one number share a part.
+func isShared(pool *v2beta1.SpiderIPPool) bool {
+	return meta.IsStatusConditionTrue(pool.Status.Conditions, v2beta1.ConditionPartsShared)
 }
 
 // local returns the spec of a pool on this node: for one with spec.perNode that of the node's part, which is
@@ -81,6 +81,56 @@ func (a *Agent) makeRoom(r *lease.Request, exhausted []string) {
 	for _, e := range absent {
 		if e.Namespace == oldest.Namespace && e.Pod == oldest.Pod && a.lessee.Evict(e) {
 			a.Log.Info("a pod that is away loses its address in an exhausted part", "address", e.Addr, "pod", e.Namespace+"/"+e.Pod)
+			a.leases.trigger()
+		}
+	}
+}
+
+// inheritParts leases an address in the node's part of exhausted pools that was retained on a Node before this one. No
+// journal has it, so no agent could evict it. If that fails, the pod's next ADD tries again.
+func (a *Agent) inheritParts(ctx context.Context, r *lease.Request, exhausted []string) {
+	for _, p := range slices.Concat(r.Families...) {
+		if pool, ok := a.pools.Get(p.Name); !ok || !isCut(pool) || !slices.Contains(exhausted, p.Name) {
+			continue
+		}
+		some, err := a.lessee.Inherit(ctx, p, func(ctx context.Context, pin lease.Pin) (bool, error) { return a.isAway(ctx, r, pin) })
+		if err != nil && ctx.Err() == nil {
+			a.Log.Warn("take over a retained address in an exhausted part", "pool", p.Name, "err", err)
+		}
+		if some && err == nil {
+			a.makeRoom(r, exhausted)
+		}
+	}
+}
+
+// isAway reports, by quorum reads, whether the pod of a pin neither uses its address nor is about to ask this node for it.
+func (a *Agent) isAway(ctx context.Context, r *lease.Request, pin lease.Pin) (bool, error) {
+	id := pin.Identity
+	at, err := a.Cluster.PodAt(ctx, id.Namespace, id.Pod)
+	switch {
+	case errors.Is(err, lease.ErrNotFound):
+		return true, nil
+	case err != nil:
+		return false, err
+	case !at.Started:
+		return at.Node != a.node.Name || at.UID == r.Owner.PodUID, nil
+	}
+	e, err := a.Cluster.Endpoint(ctx, id.Namespace, id.Pod)
+	return err == nil && e.PodUID == at.UID && !e.Has(pin.Addr), cluster.IgnoreNotFound(err)
+}
+
+// leaveFormerParts evicts the addresses that are retained in parts which the node had under another number. The node
+// that has such a part now may need them, and no pod of this one can have them.
+func (a *Agent) leaveFormerParts() {
+	node := a.nodes.cached()
+	for _, e := range a.lessee.Where(func(e *lease.Entry) bool { return e.State == lease.Retained && e.Kind == "" }) {
+		_, name := recorded(lease.Kept{Detail: e.Detail})
+		pool, ok := a.pools.Get(name)
+		if !ok || node == nil || (&selection.Input{Node: node}).OutOfPart(pool, e.Addr) == "" || a.hasLivePod(&e) {
+			continue
+		}
+		if a.lessee.Evict(e) {
+			a.Log.Info("a pod that is away loses its address in a former part of this node", "address", e.Addr, "pod", e.Namespace+"/"+e.Pod)
 			a.leases.trigger()
 		}
 	}

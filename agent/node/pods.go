@@ -18,6 +18,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/cni"
 	"github.com/holdfast-ipam/holdfast/internal/clock"
 	"github.com/holdfast-ipam/holdfast/internal/identity"
+	"github.com/holdfast-ipam/holdfast/lease"
 )
 
 const (
@@ -136,16 +137,22 @@ func (p *pods) lives(want cni.Pod) bool {
 	return ok && cluster.GoesOn(pod)
 }
 
-// byUID returns the node's pods by the runtime's UID, ok only if the cache is filled.
+// byUID returns the node's pods by their namespace and the runtime's UID, with a slash, ok only if the cache is filled.
 func (p *pods) byUID() (pods map[string]*corev1.Pod, ok bool) {
 	if !p.informer.HasSynced() {
 		return nil, false
 	}
 	pods = map[string]*corev1.Pod{}
 	for _, pod := range p.informer.All() {
-		pods[identity.UID(pod)] = pod
+		pods[pod.Namespace+"/"+identity.UID(pod)] = pod
 	}
 	return pods, true
+}
+
+// hasLivePod reports whether the watch shows the pod of an entry, and that it has not finished.
+func (a *Agent) hasLivePod(e *lease.Entry) bool {
+	pod, ok := a.pods.cached(e.Namespace, e.PodName())
+	return ok && identity.UID(pod) == e.Owner.PodUID && !cluster.Finished(pod)
 }
 
 // identityOf returns the identity that owns the pod's addresses.
@@ -168,9 +175,12 @@ func (a *Agent) watchPods(ctx context.Context) error {
 			}
 			if pod.Status.PodIP != "" && (was == nil || was.Status.PodIP == "") {
 				a.reportAstray(pod)
+				if a.config.Identities().MayHaveKept(pod) { // all its ADDs have come, and there may have been none
+					a.endpoints.Enqueue(pod.Namespace, pod.Name)
+				}
 			}
 			switch {
-			case was == nil && cluster.AwaitsAddress(pod):
+			case was == nil && cluster.AwaitsAddress(pod) && !identity.IsMirror(pod):
 				a.preparing.Go(func() { a.prepare(ctx, pod) })
 			case cluster.Ended(pod) && (was == nil || !cluster.Ended(was)),
 				was != nil && a.identityOf(was) != a.identityOf(pod):
@@ -180,10 +190,12 @@ func (a *Agent) watchPods(ctx context.Context) error {
 		},
 		func(pod *corev1.Pod) {
 			a.demand.unexpect(identity.UID(pod))
-			a.lessee.Forget(identity.UID(pod))
 			a.giveUp(pod)
 			a.ipamClaims.forget(pod)
-			a.leaks.gone(pod)
+			if !identity.IsMirror(pod) {
+				a.lessee.Forget(identity.UID(pod))
+				a.leaks.gone(pod)
+			}
 			a.leaks.trigger()
 			id := a.identityOf(pod)
 			a.endpointView.Leave(pod.Namespace, id.Name, string(pod.UID))

@@ -62,7 +62,7 @@ func slimPool(pool *v2beta1.SpiderIPPool) {
 	maps.DeleteFunc(pool.Annotations, func(key, _ string) bool { return key != v1alpha1.RoutedAnnotation })
 	pool.Labels, pool.Finalizers, pool.OwnerReferences = nil, nil, nil
 	status := v2beta1.IPPoolStatus{AllocatedIPCount: pool.Status.AllocatedIPCount}
-	for _, of := range []string{v2beta1.ConditionScarce, v2beta1.ConditionSurveyed} {
+	for _, of := range []string{v2beta1.ConditionScarce, v2beta1.ConditionSurveyed, v2beta1.ConditionPartsShared} {
 		if c := meta.FindStatusCondition(pool.Status.Conditions, of); c != nil {
 			_, because, _ := strings.Cut(c.Message, v2beta1.ScarceBecause)
 			status.Conditions = append(status.Conditions, metav1.Condition{

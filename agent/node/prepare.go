@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"slices"
@@ -38,7 +39,7 @@ func (a *Agent) prepare(ctx context.Context, pod *corev1.Pod) {
 
 // giveUp gives up the addresses that prepare has placed for a pod and that no ADD will ask for.
 func (a *Agent) giveUp(pod *corev1.Pod) {
-	if a.lessee.GiveUp(identity.UID(pod)) {
+	if !identity.IsMirror(pod) && a.lessee.GiveUp(identity.UID(pod)) {
 		a.leases.trigger()
 	}
 }
@@ -70,9 +71,11 @@ func (a *Agent) prepareInterface(ctx context.Context, pod *corev1.Pod, ifname st
 	if r.Families, err = a.demand.families(chosen); err != nil {
 		return
 	}
-	keepToParts(&r, chosen)
 	r.PlaceAhead = named && r.Sticky && r.Kind == ""
 	if r.Sticky {
+		m := a.newMatcher(network{name: in.Networks()[ifname]}, &in, &chosen)
+		r.Match = m.ahead
+		network{name: cmp.Or(m.in.name, unnamedNetwork)}.record(&r)
 		a.leases.triggerIfLow(r.Families)
 		if err := a.surveys.around(ctx, &r, chosen, func() error { return a.prepareIdentity(ctx, r) }); err != nil {
 			a.Log.LogAttrs(ctx, slog.LevelInfo, "prepare ahead of ADD", slog.String("outcome", "error"),

@@ -13,7 +13,6 @@ import (
 	"github.com/holdfast-ipam/holdfast/agent/cluster"
 	"github.com/holdfast-ipam/holdfast/agent/selection"
 	"github.com/holdfast-ipam/holdfast/cni"
-	"github.com/holdfast-ipam/holdfast/internal/daemon"
 	"github.com/holdfast-ipam/holdfast/internal/identity"
 	"github.com/holdfast-ipam/holdfast/internal/ipamclaim"
 	"github.com/holdfast-ipam/holdfast/lease"
@@ -55,7 +54,6 @@ func (a *Agent) identify(r lease.Request, pod *corev1.Pod) lease.Request {
 	}
 	id := a.identityOf(pod)
 	r.Pod, r.Kind, r.Bearer, r.Sticky, r.EndsWith = id.Name, id.Kind, id.Pod, id.Sticky, id.EndsWith
-	r.OnlyFrom = a.config.StatefulSetPoolChange == daemon.PoolChangeSwitch && !identity.IsMigrationTarget(pod)
 	r.OwnerKind, r.OwnerName = identity.TopOwner(pod)
 	return r
 }

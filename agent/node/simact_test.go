@@ -16,6 +16,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/agent/internal/gc"
 	"github.com/holdfast-ipam/holdfast/agent/internal/inuse"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/claims"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
@@ -138,6 +139,7 @@ func (h *sim) featureActions() (all []simAction) {
 		simAction{name: "take back", weight: 15, do: func() { h.takeBack(h.node()) }},
 		simAction{name: "hold claims", weight: 30, do: func() { h.holdClaims(h.someElected()) }})
 	add(h.plays.parts,
+		simAction{name: "show shared parts", weight: 10, do: h.showShared},
 		simAction{name: "renumber", weight: 1, do: func() { h.renumber(h.node()) }},
 		simAction{name: "replace node", weight: 3, fault: true, do: func() { h.replace(h.node()) }})
 	add(h.plays.deletions,
@@ -426,11 +428,11 @@ func (h *sim) elect() {
 		h.t.Fatal(err)
 	}
 	e.surveyor = inuse.New(e.cluster, h.config.Identities())
+	h.watchClaims(e)
 	e.collector = &gc.Collector{
 		Cluster: e.cluster, StatefulSet: h.findSet, Owner: gc.FindOwner(h.clients.kube.REST(), h.config.Identities()), Surveyed: e.surveyor.Settled,
-		Interfaces: gc.FindInterfaces(h.clients.kube), Machine: gc.FindMachine(h.clients.kube.REST(), true), IPAMClaims: e.cluster.IPAMClaims,
+		Interfaces: gc.FindInterfaces(h.clients.kube), Machine: gc.FindMachine(h.clients.kube.REST(), true), IPAMClaims: e.holder.Naming,
 	}
-	h.watchClaims(e)
 	began := time.Now()
 	rate := []float64{0.8, 1, 1.25}[h.random.IntN(3)]
 	e.fencer = &fence.Fencer{
@@ -440,6 +442,7 @@ func (h *sim) elect() {
 			node, err := h.clients.kube.Nodes().Get(ctx, name, metav1.GetOptions{})
 			return node, simNotFound(err)
 		},
+		Access: func() fence.IsOpen { return (&claims.Access{Cluster: e.cluster}).IsOpen },
 		Pods: func(ctx context.Context, node string) ([]corev1.Pod, error) {
 			return cluster.PodsOn(ctx, h.clients.kube, node)
 		},

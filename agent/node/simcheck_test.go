@@ -465,6 +465,7 @@ func (h *sim) electedOnes(e *simElected) {
 		h.releaseEnded(e)
 		h.drain()
 	}
+	h.showShared()
 	h.holdClaims(e)
 	h.drain()
 	h.glance(e)

@@ -586,7 +586,7 @@ func (h *sim) request(p *simPod, container, ifname string) *cni.AddRequest {
 			ContainerID: container, Interface: ifname,
 			Pod: cni.Pod{Namespace: p.namespace, Name: p.name, UID: p.uid},
 		},
-		Network: n.name,
+		Network: n.name, Link: n.link,
 	}
 	if q.DefaultIPv4Pools, q.DefaultIPv6Pools = p.pools(ifname); !p.named && h.random.IntN(2) == 0 {
 		slices.Reverse(q.DefaultIPv4Pools)

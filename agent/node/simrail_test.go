@@ -11,6 +11,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/holdfast-ipam/holdfast/agent/apitest"
+	"github.com/holdfast-ipam/holdfast/agent/internal/poolstatus"
 	"github.com/holdfast-ipam/holdfast/cni"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/dranet"
@@ -48,6 +49,16 @@ func (h *sim) renumber(n *simNode) {
 	node = node.DeepCopy()
 	node.Labels = n.labels()
 	h.api.put("nodes", node)
+}
+
+// showShared is a controller that shows in the pool's status whether nodes have the same number.
+func (h *sim) showShared() {
+	if was := h.pool("rail"); was != nil && !h.away.Load() {
+		is := was.DeepCopy()
+		if poolstatus.SetPartsShared(is, simAll[*corev1.Node](h.api, "nodes")); isShared(is) != isShared(was) {
+			h.api.put("spiderippools", is)
+		}
+	}
 }
 
 // replace replaces a machine by a new one with the same number.

@@ -50,6 +50,15 @@ func IsForNode(pool *v2beta1.SpiderIPPool, node *corev1.Node) bool {
 	return (&Input{Node: node}).unfitNode(pool) == ""
 }
 
+// IsForNamespace reports whether spec.namespaceName and spec.namespaceAffinity of a pool allow a namespace.
+func IsForNamespace(pool *v2beta1.SpiderIPPool, name string, labels map[string]string) bool {
+	in := Input{
+		Pod:       &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: name}},
+		Namespace: &metav1.PartialObjectMetadata{ObjectMeta: metav1.ObjectMeta{Labels: labels}},
+	}
+	return in.unfitNamespace(pool) == ""
+}
+
 func (in *Input) unfitPart(pool *v2beta1.SpiderIPPool) string {
 	if _, err := pool.Spec.OnNode(in.Node.Labels); err != nil {
 		return fmt.Sprintf("has no part for node %s (spec.perNode): %v", in.Node.Name, err)

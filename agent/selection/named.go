@@ -2,9 +2,12 @@ package selection
 
 import (
 	"encoding/json"
+	"path"
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
+
+	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 )
 
 // NamedInterfaces returns the interfaces of which the pod alone says that they get addresses from a pool, and
@@ -26,4 +29,19 @@ func NamedInterfaces(pod *corev1.Pod) (named []string) {
 		}
 	}
 	return named
+}
+
+// NamedPools returns the pools that are named for the interface, whether it can use them or not. names reports whether
+// the pool of a name is named, which need not exist.
+func (in *Input) NamedPools() (pools []*v2beta1.SpiderIPPool, names func(pool string) bool) {
+	said, _ := in.named() // an invalid annotation names no pool
+	all := slices.Concat(said.ipv4, said.ipv6)
+	for _, name := range all {
+		if pool, ok := in.Pools.Get(name); ok {
+			pools = append(pools, pool)
+		}
+	}
+	return pools, func(pool string) bool {
+		return slices.ContainsFunc(all, func(name string) bool { ok, _ := path.Match(name, pool); return ok })
+	}
 }

@@ -98,6 +98,18 @@ func Interfaces(pod *corev1.Pod) ([]string, error) {
 	return interfaces, nil
 }
 
+// Networks returns the names of the pod's networks, without namespace, by interface. That of eth0 may be empty. Of the
+// input, it needs Pod and ClusterNetwork.
+func (in *Input) Networks() map[string]string {
+	first, _ := (&Input{Pod: in.Pod, Interface: firstInterface, ClusterNetwork: in.ClusterNetwork}).networkOf()
+	names := map[string]string{firstInterface: first[strings.IndexByte(first, '/')+1:]}
+	further, _ := in.furtherNetworks() // Multus refuses an invalid annotation
+	for _, n := range further {
+		names[n.Interface] = n.Name
+	}
+	return names
+}
+
 // furtherNetworks returns the networks of the pod's further interfaces, each
 // with its interface: the name that the pod gives it, or net1, net2 and so on
 // by its place.

@@ -45,6 +45,8 @@ type Claim struct {
 	Over bool
 	// Told is set if the status of the pod names the address, and the pod has a sandbox.
 	Told bool
+	// Hearsay is set if only an annotation of the pod names the address. The pod's owner can write that.
+	Hearsay bool
 	// Version is that of the endpoint, empty without one.
 	Version string
 }
@@ -71,12 +73,14 @@ func (c *Claim) Name() string { return c.By.Namespace + "/" + c.By.Pod }
 // Compare orders claims on one address. The first one has it:
 //
 //  1. A pinned address goes to its identity only.
-//  2. A pod that goes on has the address, and not one that has ended.
-//  3. A pod has the address that its status names, once it has a sandbox.
-//  4. The endpoint that was written last is right. Each of them may name an address after it was released.
+//  2. A record that no tenant can write counts for more than one that a tenant can.
+//  3. A pod that goes on has the address, and not one that has ended.
+//  4. A pod has the address that its status names, once it has a sandbox.
+//  5. The endpoint that was written last is right. Each of them may name an address after it was released.
 func Compare(x, y Claim) int {
 	return cmp.Or(
 		-falseFirst(x.Pinned, y.Pinned),
+		falseFirst(x.Hearsay, y.Hearsay),
 		falseFirst(x.Over, y.Over),
 		-falseFirst(x.Told, y.Told),
 		-falseFirst(lease.Newer(x.Version, y.Version), lease.Newer(y.Version, x.Version)),
@@ -156,6 +160,7 @@ func (c *Claim) join(other *Claim) {
 	}
 	c.PodUID, c.Node = cmp.Or(c.PodUID, other.PodUID), cmp.Or(c.Node, other.Node)
 	c.Kept, c.Pinned, c.Told = c.Kept || other.Kept, c.Pinned || other.Pinned, c.Told || other.Told
+	c.Hearsay = c.Hearsay && other.Hearsay
 	c.Over = c.Over && other.Over // an earlier pod of the name has ended
 }
 
@@ -165,6 +170,11 @@ func (t *Table) Holder(addr netip.Addr) (c Claim, ok bool) {
 		return c, false
 	}
 	return slices.MinFunc(t.of[addr], Compare), true
+}
+
+// Of returns all claims on an address, in their order of precedence.
+func (t *Table) Of(addr netip.Addr) []Claim {
+	return slices.SortedFunc(slices.Values(t.of[addr]), Compare)
 }
 
 // Holders returns each claimed address with the claim that has it, in the order of the addresses.

@@ -23,7 +23,9 @@ type Journal struct {
 	Blocks []lease.Block
 	// DetailOf returns the detail of an address by the pool that has it, nil for none.
 	DetailOf func(netip.Addr) json.RawMessage
-	Now      time.Time
+	// Open is [IsOpen] by the node's caches. If it is nil, all addresses are open.
+	Open func(namespace string, addr netip.Addr) bool
+	Now  time.Time
 
 	found []candidate
 }
@@ -93,9 +95,13 @@ func (j *Journal) candidates(pod *corev1.Pod, id identity.Identity, e *lease.End
 	add := func(ifname string, addr netip.Addr, detail json.RawMessage, told, plain bool, version string) {
 		c := candidate{entry: EntryOf(pod, id, ifname, addr, j.Now), told: told, plain: plain}
 		c.entry.Detail = detail
+		hearsay := version == "" && !IsReported(pod, addr)
+		if hearsay && (identity.IsMirror(pod) && !cluster.HadSandbox(pod) || !lease.IsInterface(ifname) || j.Open != nil && !j.Open(pod.Namespace, addr)) {
+			return
+		}
 		c.claim = Claim{
 			Addr: addr, By: lease.Identity{Namespace: pod.Namespace, Pod: pod.Name}, PodUID: string(pod.UID),
-			Told: told && !noSandbox, Version: version,
+			Told: told && !noSandbox, Hearsay: hearsay, Version: version,
 		}
 		all = append(all, c)
 	}
@@ -168,7 +174,7 @@ func PinsAllow(e *lease.Entry, blocks []lease.Block) bool {
 		if blocks[i].Prefix().Contains(e.Addr) {
 			pin, pinned := blocks[i].PinAt(e.Addr)
 			pinned = pinned && pin.Identity.Lasts() // no identity owns it otherwise
-			return pinned == e.Sticky && (!pinned || pin.Identity == e.Identity())
+			return pinned == e.Sticky && (!pinned || pin.Identity.Same(e.Identity()))
 		}
 	}
 	return false

@@ -1,7 +1,10 @@
 package claims
 
 import (
+	"maps"
+	"net/netip"
 	"slices"
+	"strings"
 
 	corev1 "k8s.io/api/core/v1"
 
@@ -16,19 +19,24 @@ type Pod struct {
 	Namespace, Name, UID, Node string
 	// Addresses are those of its status, see [OfPod].
 	Addresses []lease.EndpointAddress
+	// Reported is how many of the first addresses its kubelet has reported. The others are from the annotation of Multus.
+	Reported int
+	// IPAMClaims are the names of the claims that it refers to.
+	IPAMClaims []string
 	// Sandbox is false if the pod needs another sandbox. Its status has the addresses of the last one.
 	Sandbox bool
 }
 
 // PodOf returns a pod, ok only if it may have addresses of its own. The pod's owner can write the annotation
-// of Multus, so that counts for no more interfaces than the pod has, and for one address of each IP version
-// on each.
+// of Multus, so that counts only for a pod on a node, for no more interfaces than the pod has, and for one address of
+// each IP version on each.
 func PodOf(p *corev1.Pod) (of Pod, ok bool) {
 	if !cluster.MayHaveAddresses(p) {
 		return Pod{}, false
 	}
 	_, without := cluster.WithoutSandbox(p)
 	of = Pod{Namespace: p.Namespace, Name: p.Name, UID: string(p.UID), Node: p.Spec.NodeName, Sandbox: !without}
+	of.IPAMClaims = slices.Collect(maps.Values(selection.IPAMClaims(p)))
 	interfaces, err := selection.Interfaces(p)
 	if err != nil {
 		interfaces = interfaces[:0]
@@ -38,15 +46,28 @@ func PodOf(p *corev1.Pod) (of Pod, ok bool) {
 		is4    bool
 	}
 	seen, counted := map[place]bool{}, map[string]bool{}
-	for i, a := range cluster.Told(p) {
+	for _, a := range cluster.Told(p) {
 		at := place{a.Interface, a.Addr.Is4()}
-		if i >= len(p.Status.PodIPs) && (seen[at] || !counted[a.Interface] && len(counted) >= max(len(interfaces), 1)) {
+		if IsReported(p, a.Addr) {
+			of.Reported++
+		} else if of.Node == "" || seen[at] || !counted[a.Interface] && len(counted) >= max(len(interfaces), 1) {
 			continue
 		}
 		seen[at], counted[a.Interface] = true, true
+		if !lease.IsInterface(a.Interface) || strings.Contains(a.Interface, ":") {
+			a.Interface = noInterface
+		}
 		of.Addresses = append(of.Addresses, a)
 	}
 	return of, true
+}
+
+// noInterface stands for a name in the annotation of Multus that no link can have.
+const noInterface = "unknown"
+
+// IsReported reports whether a pod's kubelet has written an address to its status.
+func IsReported(p *corev1.Pod, addr netip.Addr) bool {
+	return slices.ContainsFunc(p.Status.PodIPs, func(ip corev1.PodIP) bool { is, _ := netip.ParseAddr(ip.IP); return is == addr })
 }
 
 // Interfaces returns the interfaces that a pod asks for or has, or nothing if they are not known.
@@ -84,9 +105,9 @@ func (p *Pod) Claim(a lease.EndpointAddress) Claim {
 // OfPod returns the claims by the status of a pod.
 func OfPod(p *Pod) []Claim {
 	all := make([]Claim, 0, len(p.Addresses))
-	for _, a := range p.Addresses {
+	for i, a := range p.Addresses {
 		c := p.Claim(a)
-		c.Told = p.Sandbox
+		c.Told, c.Hearsay = p.Sandbox, i >= p.Reported
 		all = append(all, c)
 	}
 	return all

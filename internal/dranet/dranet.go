@@ -151,6 +151,13 @@ func interfaceOf(claim, request string, index int) string {
 	return fmt.Sprintf("%.7s~%x", name, sha256.Sum256([]byte(name)))[:maxInterface]
 }
 
+// MayBeOf reports whether the interface of a card may be that of a claim. A shortened name has only its first letters.
+func MayBeOf(ifname, claim string) bool {
+	start, _, shortened := strings.Cut(ifname, "~")
+	of := CardPrefix + claim + "/"
+	return strings.HasPrefix(start, of) || shortened && strings.HasPrefix(of, start)
+}
+
 // Add returns the ADD that a GetProfileConfig stands for. Addresses in the user's settings are static ones.
 func (r *Request) Add() (*cni.AddRequest, error) {
 	cards, pods := r.Claim.Cards(), r.Claim.Status.ReservedFor

@@ -103,3 +103,12 @@ func OfEndpoint(e *lease.Endpoint, ifname string) lease.Identity {
 	}
 	return id
 }
+
+// IsMirror reports whether a pod claims to be the object of a static pod. A tenant can create such a pod with the [UID]
+// of any other one, so that UID counts only together with the namespace.
+func IsMirror(pod *corev1.Pod) bool { return pod.Annotations[corev1.MirrorPodAnnotationKey] != "" }
+
+// MayHaveKept reports whether earlier pods of a pod's identity may have left it addresses.
+func (r Rules) MayHaveKept(pod *corev1.Pod) bool {
+	return r.Of(pod).Sticky || r.StatefulSets && ofStatefulSet(pod)
+}

@@ -4,6 +4,7 @@ import (
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/validate/content"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/holdfast-ipam/holdfast/lease"
@@ -12,6 +13,10 @@ import (
 // KeepAnnotation of a pod says whether the next pod of its name gets its addresses: "true" for a pod
 // of any owner, "false" for one that would otherwise keep them.
 const KeepAnnotation = "holdfast.dev/keep-address"
+
+// maxReference bounds each part of an owner reference that is stored with an address. The API server does not, and no
+// object has a longer name.
+const maxReference = 253
 
 // endOf returns the object with whose end the pod's name ends: its controller. If the name cannot
 // keep an address, endOf returns the reason.
@@ -22,6 +27,8 @@ func endOf(pod *corev1.Pod) (end lease.Reference, reason string) {
 		return end, "it is a bare pod, without an owner whose deletion would release the address"
 	case owner.Kind == "Pod" && owner.APIVersion == "v1":
 		return end, "its owner is a pod, which may not outlive it"
+	case len(content.IsPathSegmentName(owner.Name)) > 0 || max(len(owner.APIVersion), len(owner.Kind), len(owner.Name), len(owner.UID)) > maxReference:
+		return end, "its owner reference names no object that can exist"
 	case isGenerated(pod):
 		return end, "its name was generated, and no other pod gets that name"
 	}

@@ -5,6 +5,7 @@ import (
 
 	nadv1 "github.com/k8snetworkplumbingwg/network-attachment-definition-client/pkg/apis/k8s.cni.cncf.io/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/util/validation"
 )
 
 // KindMachine is KubeVirt's kind of a virtual machine that runs or has run
@@ -23,13 +24,13 @@ const (
 
 // MachineOf returns the name of the VirtualMachineInstance that the pod runs. A pod
 // without KubeVirt's label is none of a machine's, whatever owner it names: no search
-// for the machine's pods would find it.
+// for the machine's pods would find it. Neither is one whose owner has a name that no object can have.
 func MachineOf(pod metav1.Object) (name string, ok bool) {
 	owner := metav1.GetControllerOf(pod)
 	if owner == nil || owner.Kind != KindMachine || pod.GetLabels()[launcherLabel] != launcher {
 		return "", false
 	}
-	if group, _, _ := strings.Cut(owner.APIVersion, "/"); group != KubeVirtGroup {
+	if group, _, _ := strings.Cut(owner.APIVersion, "/"); group != KubeVirtGroup || len(validation.IsDNS1123Subdomain(owner.Name)) > 0 {
 		return "", false
 	}
 	return owner.Name, true

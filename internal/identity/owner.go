@@ -18,6 +18,9 @@ func TopOwner(pod *corev1.Pod) (kind, name string) {
 	if owner == nil {
 		return "Pod", pod.Name
 	}
+	if max(len(owner.Kind), len(owner.Name)) > maxReference {
+		return "Pod", pod.Name // no such owner exists
+	}
 	hash := pod.Labels[appsv1.DefaultDeploymentUniqueLabelKey]
 	if deployment, ok := strings.CutSuffix(owner.Name, "-"+hash); ok && owner.Kind == "ReplicaSet" && hash != "" {
 		return "Deployment", deployment

@@ -1,6 +1,7 @@
 // Package endpoints keeps the SpiderEndpoints of a node's pods as the journal says: endpoints.go writes
-// one, repair.go finds those that are not right, and restate.go writes them anew after the API server was
-// set back. view.go caches what the API server has, and burst.go delays writes while pods start.
+// one, desired.go has its content, machine.go chooses the pod of a virtual machine, repair.go finds those that
+// are not right, and restate.go writes them anew after the API server was set back.
+// view.go caches what the API server has, and burst.go delays writes while pods start.
 package endpoints
 
 import (
@@ -24,7 +25,6 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/agent/cluster"
 	"github.com/holdfast-ipam/holdfast/agent/watch"
-	"github.com/holdfast-ipam/holdfast/internal/claims"
 	"github.com/holdfast-ipam/holdfast/internal/clock"
 	"github.com/holdfast-ipam/holdfast/internal/dranet"
 	"github.com/holdfast-ipam/holdfast/internal/identity"
@@ -55,7 +55,11 @@ type Config struct {
 	// Pods are the pods of the node.
 	Pods watch.Informer[*corev1.Pod]
 	// DetailOf returns the detail of an address by the pool that has it, nil for none.
-	DetailOf   func(netip.Addr) json.RawMessage
+	DetailOf func(netip.Addr) json.RawMessage
+	// Open reports whether the pods of a namespace may have an address, and InGroup whether a namespace names a group of
+	// networks. With nil, all addresses are open, and no namespace does.
+	Open       func(namespace string, addr netip.Addr) bool
+	InGroup    func(namespace string) bool
 	Identities identity.Rules
 	// StickyOnly is set if pods without identity get no endpoint.
 	StickyOnly bool
@@ -185,13 +189,13 @@ func (w *Writer) Write(ctx context.Context, key string) error {
 		if err := w.Lessee.Adopt(ctx, identity.UID(pod)); err != nil {
 			return err
 		}
-		entries = w.entriesOf(identity.UID(pod))
+		entries = w.entriesOf(pod)
 	}
 	if len(entries) == 0 {
 		if err := w.awaitPod(namespace, name); err != nil {
 			return err
 		}
-		return w.repair(ctx, namespace, name, pod)
+		return errors.Join(w.dropUnused(ctx, pod), w.repair(ctx, namespace, name, pod))
 	}
 	if !entries[0].Sticky && w.omits(entries) {
 		return nil
@@ -237,14 +241,14 @@ func (w *Writer) List(ctx context.Context) error {
 // journal entries that the endpoint shows. The name may be a virtual machine's.
 func (w *Writer) find(namespace, name string) (*corev1.Pod, []lease.Entry) {
 	if pod, ok := w.pod(namespace, name); ok {
-		return pod, w.entriesOf(identity.UID(pod))
+		return pod, w.entriesOf(pod)
 	}
 	for _, e := range w.named(namespace, name) {
 		if e.State != lease.Assigned || e.Kind == "" {
 			continue
 		}
 		if pod, ok := w.pod(namespace, e.Bearer); ok && identity.UID(pod) == e.Owner.PodUID {
-			return pod, w.entriesOf(e.Owner.PodUID)
+			return pod, w.entriesOf(pod)
 		}
 	}
 	return nil, nil
@@ -293,7 +297,7 @@ func (w *Writer) put(ctx context.Context, pod *corev1.Pod, entries []lease.Entry
 // entries. It writes nothing if the endpoint is right and settled.
 func (w *Writer) update(ctx context.Context, pod *corev1.Pod, entries []lease.Entry, old lease.Endpoint) error {
 	next := w.desired(old, pod, entries)
-	if sameEndpoint(&old, &next) && w.View.settled(nameOf(&next)) {
+	if w.isRight(&old, &next) {
 		return nil
 	}
 	if old.Version != "" && old.PodUID != next.PodUID {
@@ -308,10 +312,18 @@ func (w *Writer) update(ctx context.Context, pod *corev1.Pod, entries []lease.En
 			if held, err := w.holds(ctx, &entries[0]); err != nil || !held {
 				return err
 			}
+			if err := w.awaitLater(ctx, pod, &old); err != nil {
+				return err
+			}
 		}
 	}
 	next.OwnerKind, next.OwnerName = identity.TopOwner(pod)
 	return w.send(ctx, next)
+}
+
+// isRight reports whether an endpoint need not be written.
+func (w *Writer) isRight(is, want *lease.Endpoint) bool {
+	return sameEndpoint(is, want) && w.View.settled(nameOf(want)) && (!w.View.storesNetworks() || slices.Equal(networksOf(is), networksOf(want)))
 }
 
 func (w *Writer) send(ctx context.Context, e lease.Endpoint) error {
@@ -322,98 +334,7 @@ func (w *Writer) send(ctx context.Context, e lease.Endpoint) error {
 }
 
 // entriesOf returns the journal entries that the endpoint of a pod shows.
-func (w *Writer) entriesOf(podUID string) []lease.Entry {
-	return shownEntries(w.Lessee.OfPod(podUID))
-}
-
-// shownEntries returns those of a pod's journal entries that its endpoint shows: the
-// assigned ones, and as long as there is one, the retained ones that no assigned address
-// replaces. Addresses whose pool is unknown since the journal was lost are left out.
-func shownEntries(journal []lease.Entry) []lease.Entry {
-	var entries, retained []lease.Entry
-	for _, e := range journal {
-		switch {
-		case !e.PoolKnown():
-		case e.State == lease.Assigned:
-			entries = append(entries, e)
-		case e.State == lease.Retained && e.Sticky:
-			retained = append(retained, e)
-		}
-	}
-	if len(entries) == 0 {
-		return nil
-	}
-	for _, r := range retained {
-		replaces := func(e lease.Entry) bool { return e.Owner == r.Owner && e.Addr.Is4() == r.Addr.Is4() }
-		if !slices.ContainsFunc(entries, replaces) {
-			entries = append(entries, r)
-		}
-	}
-	return entries
-}
-
-// desired returns the endpoint of a pod with these entries. For an identity it keeps two
-// kinds of addresses of the old endpoint, which may still be leased to another node:
-// those of interfaces whose ADD has not arrived, and those of the other IP family if the
-// journal lacks a part of the ADD's answer or was lost. An interface that the pod does not ask for is not
-// among them: its StatefulSet has no such network any more.
-func (w *Writer) desired(old lease.Endpoint, pod *corev1.Pod, entries []lease.Entry) lease.Endpoint {
-	first := entries[0]
-	next := old
-	next.Namespace, next.Pod = first.Namespace, first.Pod
-	next.PodUID = string(pod.UID) // the journal has the runtime's, which differs for a static pod
-	next.Node, next.Sticky, next.EndsWith = w.Node.Name, first.Sticky, lease.Reference{}
-	if first.Sticky {
-		next.EndsWith = w.Identities.Of(pod).EndsWith // the pod may have got another owner
-	}
-	next.Addresses = nil
-	missing := map[string]int{} // addresses of an interface's ADD that the journal lacks
-	for _, e := range entries {
-		if e.Answered() {
-			if _, known := missing[e.Owner.Interface]; !known {
-				missing[e.Owner.Interface] = e.Together
-			}
-			missing[e.Owner.Interface]--
-		}
-		next.Addresses = append(next.Addresses, lease.EndpointAddress{
-			Interface: e.Owner.Interface, Addr: e.Addr, Detail: e.Detail,
-		})
-	}
-	interfaces := claims.Interfaces(pod)
-	for _, a := range old.Addresses {
-		if claims.Lacks(interfaces, a.Interface) {
-			continue
-		}
-		same := func(b lease.EndpointAddress) bool { return b.Interface == a.Interface && b.Addr.Is4() == a.Addr.Is4() }
-		left, answered := missing[a.Interface]
-		if next.Sticky && (!answered || left > 0) && !slices.ContainsFunc(next.Addresses, same) {
-			next.Addresses = append(next.Addresses, a)
-		}
-	}
-	return next
-}
-
-// sameEndpoint reports whether two endpoints show the same pod and owner with the same addresses.
-func sameEndpoint(x, y *lease.Endpoint) bool {
-	return x.PodUID == y.PodUID && x.Node == y.Node && x.Sticky == y.Sticky && x.EndsWith == y.EndsWith &&
-		slices.Equal(addressesOf(x), addressesOf(y))
-}
-
-type endpointAddress struct {
-	ifname string
-	addr   netip.Addr
-}
-
-func addressesOf(e *lease.Endpoint) []endpointAddress {
-	var of []endpointAddress
-	for _, a := range e.Addresses {
-		of = append(of, endpointAddress{a.Interface, a.Addr})
-	}
-	slices.SortFunc(of, func(x, y endpointAddress) int {
-		if c := strings.Compare(x.ifname, y.ifname); c != 0 {
-			return c
-		}
-		return x.addr.Compare(y.addr)
-	})
-	return of
+func (w *Writer) entriesOf(pod *corev1.Pod) []lease.Entry {
+	uid := identity.UID(pod)
+	return shownEntries(w.Lessee.Where(func(e *lease.Entry) bool { return e.Owner.PodUID == uid && e.Namespace == pod.Namespace }))
 }

@@ -88,7 +88,7 @@ func TestEndpointNamesWhatIsRetainedOfAPodThatHasMore(t *testing.T) {
 			t.Fatal(err)
 		}
 		var got []string
-		for _, e := range New(Config{Lessee: l}).entriesOf("u") {
+		for _, e := range shownEntries(l.Where(func(e *lease.Entry) bool { return e.Owner.PodUID == "u" })) {
 			got = append(got, e.Addr.String())
 		}
 		if !slices.Equal(got, test.want) {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/netip"
 	"slices"
 	"time"
 
@@ -30,7 +31,8 @@ func (w *Writer) RepairAll() {
 	}
 	journal := map[string][]lease.Entry{}
 	for _, e := range w.Lessee.Entries() {
-		journal[e.Owner.PodUID] = append(journal[e.Owner.PodUID], e)
+		pod := e.Namespace + "/" + e.Owner.PodUID
+		journal[pod] = append(journal[pod], e)
 		if e.State != lease.Retained || !e.Sticky || !e.PoolKnown() {
 			continue
 		}
@@ -39,7 +41,7 @@ func (w *Writer) RepairAll() {
 		}
 	}
 	for _, pod := range w.Pods.All() {
-		if w.needsRepair(pod, shownEntries(journal[identity.UID(pod)])) {
+		if w.needsRepair(pod, shownEntries(journal[pod.Namespace+"/"+identity.UID(pod)])) {
 			w.Enqueue(pod.Namespace, pod.Name)
 		}
 	}
@@ -49,11 +51,13 @@ func (w *Writer) RepairAll() {
 // from what [Writer.Write] would write.
 func (w *Writer) needsRepair(pod *corev1.Pod, entries []lease.Entry) bool {
 	id := w.Identities.Of(pod)
-	if id.Kind != "" {
+	e, ok := w.View.get(types.NamespacedName{Namespace: pod.Namespace, Name: id.Name})
+	if ok && len(entries) == 0 && len(w.unused(pod, &e)) > 0 {
+		return true
+	}
+	if id.Kind != "" && (len(entries) == 0 || entries[0].Moved || !cluster.GoesOn(pod)) {
 		return false // the endpoint may show the pod to which the virtual machine has migrated
 	}
-	name := types.NamespacedName{Namespace: pod.Namespace, Name: pod.Name}
-	e, ok := w.View.get(name)
 	ok = ok && e.PodUID == string(pod.UID)
 	switch {
 	case len(entries) == 0 && ok:
@@ -66,7 +70,7 @@ func (w *Writer) needsRepair(pod *corev1.Pod, entries []lease.Entry) bool {
 		return true
 	}
 	want := w.desired(e, pod, entries)
-	return !sameEndpoint(&e, &want) || !w.View.settled(name)
+	return !w.isRight(&e, &want)
 }
 
 // repair brings the endpoint of a name in order for which the journal has no assigned
@@ -81,6 +85,51 @@ func (w *Writer) repair(ctx context.Context, namespace, name string, pod *corev1
 		return w.writeFromStatus(ctx, pod)
 	}
 	return w.restore(ctx, namespace, name)
+}
+
+// dropUnused removes the addresses of earlier pods from the endpoint of a pod that runs without any address of this
+// node. No ADD has come for it, so nothing else tells the collector. pod may be nil.
+func (w *Writer) dropUnused(ctx context.Context, pod *corev1.Pod) error {
+	if pod == nil || pod.Status.PodIP == "" || !cluster.GoesOn(pod) || !w.Identities.MayHaveKept(pod) {
+		return nil
+	}
+	id := w.Identities.Of(pod)
+	e, err := w.View.Endpoint(ctx, pod.Namespace, id.Name)
+	unused := w.unused(pod, &e)
+	if err != nil || len(unused) == 0 {
+		return cluster.IgnoreNotFound(err)
+	}
+	if at, err := w.Cluster.PodAt(ctx, pod.Namespace, pod.Name); err != nil || at.UID != string(pod.UID) {
+		return cluster.IgnoreNotFound(err)
+	}
+	if id.Kind != "" {
+		if err := w.awaitLater(ctx, pod, &e); err != nil {
+			return err
+		}
+	}
+	e.PodUID, e.Node = string(pod.UID), w.Node.Name
+	e.Addresses = slices.DeleteFunc(slices.Clone(e.Addresses), func(a lease.EndpointAddress) bool { return slices.Contains(unused, a.Addr) })
+	return w.send(ctx, e)
+}
+
+// unused returns the addresses in the endpoint of an identity that its pod runs without. The journal has none for the pod.
+// If the endpoint was written for this very pod, an earlier Node or another IPAM has served it, unless this node retains
+// the address: then it was prepared for an ADD that did not come.
+func (w *Writer) unused(pod *corev1.Pod, e *lease.Endpoint) (addrs []netip.Addr) {
+	if !e.Sticky || pod.Status.PodIP == "" || !cluster.GoesOn(pod) || !w.Identities.MayHaveKept(pod) || identity.OfEndpoint(e, "").Kind != w.Identities.Of(pod).Kind {
+		return nil
+	}
+	start, retained := w.startOf(pod, nil), w.retained(e.Namespace, e.Pod)
+	for _, a := range e.Addresses {
+		i := slices.IndexFunc(retained, func(r lease.Entry) bool { return r.Addr == a.Addr })
+		if i >= 0 && retained[i].Owner.PodUID == identity.UID(pod) {
+			continue // the pod is between two sandboxes
+		}
+		if (e.PodUID != string(pod.UID) || i >= 0) && start.isWithout(&a) {
+			addrs = append(addrs, a.Addr)
+		}
+	}
+	return addrs
 }
 
 // deleteFinished deletes the endpoint of a finished pod whose addresses were released.
@@ -129,7 +178,7 @@ func (w *Writer) restore(ctx context.Context, namespace, name string) error {
 		}
 		if held {
 			next.PodUID = e.Owner.PodUID
-			next.Addresses = append(next.Addresses, lease.EndpointAddress{Interface: e.Owner.Interface, Addr: e.Addr, Detail: e.Detail})
+			next.Addresses = append(next.Addresses, addressOf(&e))
 		}
 	}
 	if len(next.Addresses) == 0 {
@@ -163,7 +212,7 @@ func (w *Writer) holds(ctx context.Context, e *lease.Entry) (bool, error) {
 // isHeld is [Writer.holds] for the block that was read.
 func isHeld(e *lease.Entry, b *lease.Block, node lease.Node) (bool, error) {
 	pin, ok := b.PinAt(e.Addr)
-	if !ok || pin.Identity != e.Identity() || !b.LeasedTo(node.UID).Has(lease.Offset(e.Addr)) {
+	if !ok || !pin.Identity.Same(e.Identity()) || !b.LeasedTo(node.UID).Has(lease.Offset(e.Addr)) {
 		return false, nil
 	}
 	if pin.Releasing {
@@ -183,8 +232,13 @@ func (w *Writer) isUnrecorded(pod *corev1.Pod) bool {
 		return false
 	}
 	return slices.ContainsFunc(cluster.Told(pod), func(a lease.EndpointAddress) bool {
-		return w.DetailOf(a.Addr) != nil
+		return w.mayHave(pod, a) && w.DetailOf(a.Addr) != nil
 	})
+}
+
+// mayHave reports whether an address in a pod's status or annotation counts.
+func (w *Writer) mayHave(pod *corev1.Pod, a lease.EndpointAddress) bool {
+	return claims.IsReported(pod, a.Addr) || cluster.HadSandbox(pod) && lease.IsInterface(a.Interface) && (w.Open == nil || w.Open(pod.Namespace, a.Addr))
 }
 
 // writeFromStatus writes the endpoint of an unrecorded pod from its status.
@@ -192,7 +246,7 @@ func (w *Writer) writeFromStatus(ctx context.Context, pod *corev1.Pod) error {
 	var entries []lease.Entry
 	for _, a := range cluster.Told(pod) {
 		e := claims.EntryOf(pod, w.Identities.Of(pod), a.Interface, a.Addr, w.Now())
-		if e.Detail = w.DetailOf(e.Addr); e.Detail == nil {
+		if e.Detail = w.DetailOf(e.Addr); e.Detail == nil || !w.mayHave(pod, a) {
 			continue
 		}
 		b, err := w.Cluster.Block(ctx, lease.Name(lease.BlockOf(e.Addr)))

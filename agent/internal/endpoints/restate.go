@@ -47,9 +47,9 @@ func (w *Writer) restate(ctx context.Context, name types.NamespacedName, entries
 	next.Addresses = slices.Clone(old.Addresses)
 	for _, e := range entries {
 		next.Addresses = slices.DeleteFunc(next.Addresses, func(a lease.EndpointAddress) bool {
-			return a.Interface == e.Owner.Interface && a.Addr.Is4() == e.Addr.Is4()
+			return a.Addr == e.Addr || a.SamePlace(addressOf(&e))
 		})
-		next.Addresses = append(next.Addresses, lease.EndpointAddress{Interface: e.Owner.Interface, Addr: e.Addr, Detail: e.Detail})
+		next.Addresses = append(next.Addresses, addressOf(&e))
 	}
 	if slices.Equal(addressesOf(&old), addressesOf(&next)) && old.Sticky && old.EndsWith == next.EndsWith {
 		return nil

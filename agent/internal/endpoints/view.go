@@ -5,6 +5,7 @@ import (
 	"errors"
 	"maps"
 	"sync"
+	"sync/atomic"
 
 	"k8s.io/apimachinery/pkg/types"
 
@@ -19,7 +20,10 @@ type View struct {
 	mu sync.Mutex
 	// complete is set after the first list.
 	complete bool
-	known    map[types.NamespacedName]lease.Endpoint
+	// pruned is set if the last endpoint that was written with networks was stored without them: its definition is that of
+	// an earlier release, or Spiderpool's.
+	pruned atomic.Bool
+	known  map[types.NamespacedName]lease.Endpoint
 	// doubtful has the versions on which updates without an answer were based. Such an update
 	// may still take effect, also after a read.
 	doubtful map[types.NamespacedName]string
@@ -50,6 +54,9 @@ func (v *View) PutEndpoint(ctx context.Context, e lease.Endpoint) (lease.Endpoin
 	stored, err := v.Cluster.PutEndpoint(ctx, e)
 	if err == nil {
 		v.saw(stored)
+		if len(networksOf(&e)) > 0 {
+			v.pruned.Store(len(networksOf(&stored)) == 0)
+		}
 	}
 	v.wrote(&e, err)
 	return stored, err
@@ -93,6 +100,8 @@ func (v *View) wrote(e *lease.Endpoint, err error) {
 		v.doubtful[nameOf(e)] = e.Version
 	}
 }
+
+func (v *View) storesNetworks() bool { return !v.pruned.Load() }
 
 // isComplete reports whether an endpoint that is not cached most likely does not exist.
 func (v *View) isComplete() bool {

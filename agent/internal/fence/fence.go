@@ -17,6 +17,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/agent/internal/reconcile"
 	"github.com/holdfast-ipam/holdfast/agent/kube"
 	"github.com/holdfast-ipam/holdfast/agent/watch"
+	"github.com/holdfast-ipam/holdfast/internal/claims"
 	"github.com/holdfast-ipam/holdfast/internal/ipblock"
 	"github.com/holdfast-ipam/holdfast/internal/metrics"
 	"github.com/holdfast-ipam/holdfast/lease"
@@ -44,6 +45,7 @@ func Run(ctx context.Context, c *cluster.Client, holdDown time.Duration, metrics
 			HoldDown: holdDown,
 			Now:      time.Now,
 			Node:     func(ctx context.Context, name string) (*corev1.Node, error) { return readNode(ctx, c, name) },
+			Access:   func() IsOpen { return (&claims.Access{Cluster: c}).IsOpen },
 			Pods: func(ctx context.Context, node string) ([]corev1.Pod, error) {
 				return cluster.PodsOn(ctx, c.Kube(), node)
 			},

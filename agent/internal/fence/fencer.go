@@ -34,11 +34,17 @@ type Fencer struct {
 	// Pods returns the pods bound to the node of a name by a quorum read, in all phases
 	// and namespaces.
 	Pods func(ctx context.Context, node string) ([]corev1.Pod, error)
+	// Access returns the function that tells, during one fencing, which addresses a namespace may have. If it is nil, each
+	// may have all.
+	Access func() IsOpen
 
 	mu sync.Mutex
 	// gone is since when a node has been gone, by UID.
 	gone map[string]time.Time
 }
+
+// IsOpen reports whether the pods of a namespace may have an address.
+type IsOpen = func(ctx context.Context, namespace string, addr netip.Addr) (bool, error)
 
 // Result is the result of [Fencer.Fence].
 type Result struct {
@@ -99,13 +105,13 @@ func (f *Fencer) Fence(ctx context.Context, lessee lease.Node, blocks []string) 
 		f.forget(lessee)
 		return Result{}, nil
 	}
-	return f.fence(ctx, lessee, blocks)
+	return f.fence(ctx, lessee, since, blocks)
 }
 
 // fence reads the blocks before the node, and updates the blocks in the version that it
 // read. A node that comes back writes each of its blocks before it assigns an address. So
 // either the node is found back here, or the update fails.
-func (f *Fencer) fence(ctx context.Context, lessee lease.Node, blocks []string) (Result, error) {
+func (f *Fencer) fence(ctx context.Context, lessee lease.Node, since time.Time, blocks []string) (Result, error) {
 	var done Result
 	var errs []error
 	var read []lease.Block
@@ -120,17 +126,19 @@ func (f *Fencer) fence(ctx context.Context, lessee lease.Node, blocks []string) 
 			read = append(read, b)
 		}
 	}
-	held, gone, err := f.lookUp(ctx, lessee)
-	if err != nil {
-		return Result{}, errors.Join(append(errs, err)...)
+	pods := f.newBound(lessee, since, read)
+	gone, err := f.lookUp(ctx, lessee, pods)
+	if err != nil || pods.holdsAll() {
+		return Result{}, errors.Join(append(errs, err, pods.unknown)...)
 	}
+	errs = append(errs, pods.unknown)
 	if !gone {
 		f.forget(lessee)
 		return Result{}, nil
 	}
 	for _, b := range read {
 		had := b.LeasedTo(lessee.UID).Len()
-		left, err := endLease(ctx, f.Cluster, b, lessee.UID, held)
+		left, err := endLease(ctx, f.Cluster, b, lessee.UID, pods.held)
 		if err == nil {
 			done.Addresses += had - left
 		}
@@ -163,33 +171,31 @@ func (f *Fencer) forget(lessee lease.Node) {
 }
 
 // lookUp reads node and pods right before a fencing. It returns false if the node is back,
-// and otherwise the addresses of the pods that are bound to it.
-func (f *Fencer) lookUp(ctx context.Context, lessee lease.Node) (held inUse, gone bool, err error) {
+// and otherwise adds the pods that are bound to it.
+func (f *Fencer) lookUp(ctx context.Context, lessee lease.Node, to *bound) (gone bool, err error) {
 	node, err := f.Node(ctx, lessee.Name)
 	switch {
 	case errors.Is(err, lease.ErrNotFound):
 		node = nil
 	case err != nil:
-		return nil, true, fmt.Errorf("read node %s: %w", lessee.Name, err)
+		return true, fmt.Errorf("read node %s: %w", lessee.Name, err)
 	}
 	if !isGone(node, lessee.UID) {
-		return nil, false, nil
+		return false, nil
 	}
 	pods, err := f.Pods(ctx, lessee.Name)
 	if err != nil {
-		return nil, true, fmt.Errorf("list the pods of node %s: %w", lessee.Name, err)
+		return true, fmt.Errorf("list the pods of node %s: %w", lessee.Name, err)
 	}
-	successor := node
-	if node != nil && string(node.UID) == lessee.UID {
-		successor = nil // it is this very node, out of service
+	if to.shutDown = node != nil && string(node.UID) == lessee.UID; !to.shutDown {
+		to.successor = node
 	}
-	held = inUse{}
 	for i := range pods {
-		if err := f.addHeld(ctx, &pods[i], successor, held); err != nil {
-			return nil, true, err
+		if err := to.add(ctx, &pods[i]); err != nil {
+			return true, err
 		}
 	}
-	return held, true, nil
+	return true, nil
 }
 
 // endLease ends the lease of the node with the UID in a block, except for the addresses in
@@ -219,7 +225,7 @@ func (u inUse) in(b *lease.Block) map[netip.Addr]bool {
 			continue
 		}
 		pin, pinned := b.PinAt(addr)
-		used[addr] = id == lease.Identity{} || pinned && pin.Identity == id
+		used[addr] = id == lease.Identity{} || pinned && pin.Identity.Same(id)
 	}
 	return used
 }

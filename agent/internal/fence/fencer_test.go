@@ -225,11 +225,12 @@ func TestPodBoundToTheNodeHoldsItsAddresses(t *testing.T) {
 		},
 	} {
 		test.pod.Namespace = "default"
-		held := inUse{}
-		err := (&Fencer{Cluster: c, HoldDown: time.Minute}).addHeld(t.Context(), &test.pod, test.successor, held)
-		if errors.Is(err, errUnknownAddresses) != test.unknown || err != nil && !test.unknown {
-			t.Errorf("%s: %v, want unknown %v", test.claim, err, test.unknown)
+		b := (&Fencer{Cluster: c}).newBound(lease.Node{}, time.Unix(5000, 0), nil)
+		b.successor = test.successor
+		if err := b.add(t.Context(), &test.pod); err != nil || errors.Is(b.unknown, errUnknownAddresses) != test.unknown {
+			t.Errorf("%s: %v and %v, want unknown %v", test.claim, err, b.unknown, test.unknown)
 		}
+		held := b.held
 		for _, addr := range test.held {
 			if _, ok := held[netip.MustParseAddr(addr)]; !ok {
 				t.Errorf("%s: %s is not held: %v", test.claim, addr, held)
@@ -581,9 +582,10 @@ func TestCardOfAPodWithoutASandboxStaysInUse(t *testing.T) {
 		ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: "a", UID: "a"},
 		Spec:       corev1.PodSpec{ResourceClaims: []corev1.PodResourceClaim{{Name: "rail"}}}, Status: withoutSandbox(corev1.PodStatus{}, 1001),
 	}
-	held := inUse{}
-	err := (&Fencer{Cluster: c}).addHeld(t.Context(), &pod, readyFor(time.Hour), held)
-	if _, ok := held[addr]; !ok || err != nil {
-		t.Errorf("in use: %v, %v", held, err)
+	b := (&Fencer{Cluster: c}).newBound(lease.Node{}, time.Time{}, nil)
+	b.successor = readyFor(time.Hour)
+	err := b.add(t.Context(), &pod)
+	if _, ok := b.held[addr]; !ok || err != nil {
+		t.Errorf("in use: %v, %v", b.held, err)
 	}
 }

@@ -5,12 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"net/netip"
 	"slices"
 
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-
 	"github.com/holdfast-ipam/holdfast/internal/identity"
-	"github.com/holdfast-ipam/holdfast/internal/ipamclaim"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
@@ -25,11 +23,11 @@ type Collector struct {
 	// StatefulSet returns what a StatefulSet says of its pods, by a quorum read, or
 	// [lease.ErrNotFound].
 	StatefulSet func(ctx context.Context, namespace, name string) (Set, error)
-	// Machine looks a virtual machine up by quorum reads, its pods first. If it is nil,
+	// Machine looks a virtual machine up by quorum reads, with withPods its pods first. If it is nil,
 	// the addresses of virtual machines are kept.
-	Machine func(ctx context.Context, namespace, name string) (Machine, error)
-	// IPAMClaims is a quorum read of the claims of a namespace. If it is nil, there are none.
-	IPAMClaims func(ctx context.Context, namespace string, options metav1.ListOptions) ([]ipamclaim.IPAMClaim, error)
+	Machine func(ctx context.Context, namespace, name string, withPods bool) (Machine, error)
+	// IPAMClaims returns the identity of a claim of the namespace that names an address. If it is nil, there is none.
+	IPAMClaims func(ctx context.Context, namespace string, addr netip.Addr) (holder lease.Identity, ok bool, err error)
 	// Owner returns the pods of an owner with which endpoints end, by a quorum read. If it is nil,
 	// such an owner has every pod.
 	Owner func(ctx context.Context, namespace string, owner lease.Reference) (identity.Members, error)

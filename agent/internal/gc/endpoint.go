@@ -88,7 +88,7 @@ func (c *Collector) dropUnpinned(ctx context.Context, e *lease.Endpoint, surveye
 	if err != nil || len(left) == len(e.Addresses) && len(left) > 0 {
 		return false, err
 	}
-	if exists, err := c.podExists(ctx, e); err != nil || exists {
+	if exists, err := c.hasWriter(ctx, e); err != nil || exists {
 		return err == nil, err
 	}
 	if !surveyed {
@@ -132,14 +132,15 @@ func (c *Collector) allSurveyed(ctx context.Context, e *lease.Endpoint, known ma
 	return true, nil
 }
 
-// podExists reports whether there is a pod of a sticky endpoint's identity.
-func (c *Collector) podExists(ctx context.Context, e *lease.Endpoint) (bool, error) {
-	if kind := identity.OfEndpoint(e, "").Kind; kind != "" {
-		s, err := c.machine(ctx, owner{e.Namespace, e.Pod, kind})
-		return s.exists, err
+// hasWriter reports whether a sticky endpoint's identity has a pod whose agent writes the endpoint. That is over if the
+// agent has emptied it for a pod that runs without an address. The endpoint of a virtual machine needs no such care, and
+// looking for its pods would take a list: a pod that gets an address writes the endpoint again.
+func (c *Collector) hasWriter(ctx context.Context, e *lease.Endpoint) (bool, error) {
+	if identity.OfEndpoint(e, "").Kind != "" {
+		return false, nil
 	}
-	exists, _, _, err := c.pod(ctx, e.Namespace, e.Pod)
-	return exists, err
+	at, exists, err := c.pod(ctx, e.Namespace, e.Pod)
+	return exists && !(at.Started && at.UID == e.PodUID && len(e.Addresses) == 0), err
 }
 
 // pinnedNow finds the addresses that are pinned for endpoints. It reads each block once,
@@ -167,7 +168,7 @@ func (n *pinnedNow) of(ctx context.Context, e *lease.Endpoint) ([]lease.Endpoint
 			}
 			n.blocks[name] = b // a block that does not exist has no pins
 		}
-		if p, ok := b.PinAt(a.Addr); ok && p.Identity == identity.OfEndpoint(e, a.Interface) {
+		if p, ok := b.PinAt(a.Addr); ok && p.Identity.Same(identity.OfEndpoint(e, a.Interface)) {
 			pinned = append(pinned, a)
 		}
 	}

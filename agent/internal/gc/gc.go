@@ -81,7 +81,7 @@ type reconciler struct {
 
 // Run removes unneeded pins, endpoints and blocks until ctx ends. owners says which
 // identities own their addresses, and metrics counts the addresses that are given back.
-func Run(ctx context.Context, c *cluster.Client, owners identity.Rules, surveyor *inuse.Surveyor, metrics *metrics.Cluster, caches *reconcile.Caches, log *slog.Logger) {
+func Run(ctx context.Context, c *cluster.Client, owners identity.Rules, surveyor *inuse.Surveyor, holder *inuse.ClaimHolder, metrics *metrics.Cluster, caches *reconcile.Caches, log *slog.Logger) {
 	r := &reconciler{
 		Caches: caches, cluster: c, owners: owners,
 		queue:  reconcile.NewQueue[item]("gc"),
@@ -93,7 +93,7 @@ func Run(ctx context.Context, c *cluster.Client, owners identity.Rules, surveyor
 		Cluster:     c,
 		StatefulSet: r.findSet,
 		Machine:     FindMachine(c.Kube().REST(), owners.Machines),
-		IPAMClaims:  c.IPAMClaims,
+		IPAMClaims:  holder.Naming,
 		Owner:       FindOwner(c.Kube().REST(), owners),
 		Interfaces:  FindInterfaces(c.Kube()),
 		Stateless:   !owners.StatefulSets,
@@ -192,10 +192,10 @@ func (r *reconciler) enqueue(b *ipblock.Object, after time.Duration) {
 		s := r.cachedState(p.Identity)
 		switch {
 		case !p.Identity.Lasts(): // package inuse removes it
-		case p.Releasing || p.Identity.Kind == "" && !s.wanted && !s.retains(p.Identity.Interface, p.Addr):
+		case p.Releasing || p.Identity.Kind == "" && !s.wanted && !s.retains(p.Addr):
 			r.queue.AddAfter(item{block: b.Name}, after)
 			return
-		case !s.hasAddress(p.Identity.Interface, p.Addr):
+		case !s.hasAddress(p.Addr):
 			r.queue.AddAfter(item{block: b.Name}, settling)
 		}
 	}
@@ -237,7 +237,8 @@ func (r *reconciler) cachedState(id lease.Identity) ownerState {
 // it by the caches, or none at all.
 func (r *reconciler) enqueueEndpoint(e *claims.Endpoint) {
 	unpinned := func(c claims.Claim) bool { return !r.isPinned(&c) }
-	if e.Record.Sticky && (len(e.Claims) == 0 || slices.ContainsFunc(e.Claims, unpinned)) {
+	empty := len(e.Claims) == 0 && len(r.Blocks.By(reconcile.IndexPod, e.Namespace+"/"+e.Name)) == 0 // its pins are judged by it
+	if e.Record.Sticky && (empty || slices.ContainsFunc(e.Claims, unpinned)) {
 		r.queue.AddAfter(item{namespace: e.Namespace, pod: e.Name}, settling)
 	}
 }
@@ -249,7 +250,7 @@ func (r *reconciler) isPinned(c *claims.Claim) bool {
 		return ok // unknown means taken
 	}
 	p, ok := b.Block.PinAt(c.Addr)
-	return ok && p.Identity == c.By
+	return ok && p.Identity.Same(c.By)
 }
 
 // restore restores a deleted endpoint if the caches still have pins of its identity, and

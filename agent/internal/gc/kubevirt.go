@@ -11,7 +11,6 @@ import (
 	"k8s.io/client-go/rest"
 
 	"github.com/holdfast-ipam/holdfast/internal/identity"
-	"github.com/holdfast-ipam/holdfast/internal/ipamclaim"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
@@ -31,7 +30,7 @@ type Machine struct {
 // FindMachine returns a function that looks virtual machines up for a [Collector]. The
 // client may be that of any API group. Of KubeVirt's objects it reads only metadata. If
 // machines do not own their addresses (held), it reads only their pods.
-func FindMachine(client rest.Interface, held bool) func(ctx context.Context, namespace, name string) (Machine, error) {
+func FindMachine(client rest.Interface, held bool) func(ctx context.Context, namespace, name string, withPods bool) (Machine, error) {
 	return machines{client, held}.find
 }
 
@@ -42,11 +41,11 @@ func (c *Collector) holdClaimed(ctx context.Context, b *lease.Block, removed []l
 		if p.Identity.Kind != identity.KindMachine || c.IPAMClaims == nil {
 			continue
 		}
-		stored, err := c.IPAMClaims(ctx, p.Identity.Namespace, metav1.ListOptions{})
-		if err != nil && !apierrors.IsForbidden(err) { // manifests of earlier releases give no right to claims
-			return fmt.Errorf("list the IPAMClaims of namespace %s: %w", p.Identity.Namespace, err)
+		holder, ok, err := c.IPAMClaims(ctx, p.Identity.Namespace, p.Addr)
+		if err != nil {
+			return err
 		}
-		if holder, ok := ipamclaim.Naming(stored, p.Addr); ok {
+		if ok {
 			b.Hold(p.Addr, holder)
 		}
 	}
@@ -59,9 +58,11 @@ type machines struct {
 }
 
 // find looks a machine up, its pods first, see [Collector.lookUp].
-func (m machines) find(ctx context.Context, namespace, name string) (Machine, error) {
-	var found Machine
-	pods, err := m.pods(ctx, namespace, name, "")
+func (m machines) find(ctx context.Context, namespace, name string, withPods bool) (found Machine, err error) {
+	var pods []lease.Reference
+	if withPods {
+		pods, err = m.pods(ctx, namespace, name, "")
+	}
 	for _, pod := range pods {
 		found.Pods = append(found.Pods, pod.UID)
 	}
@@ -105,8 +106,11 @@ func (m machines) pods(ctx context.Context, namespace, name, fields string) (pod
 
 // stays reports whether an object of a kind exists and is not being deleted.
 func (m machines) stays(ctx context.Context, kind, namespace, name string) (bool, error) {
+	if len(rest.IsValidPathSegmentName(name)) > 0 {
+		return false, nil // an earlier release has taken the name from an owner reference
+	}
 	var object metav1.PartialObjectMetadata
-	err := readMetadata(ctx, m.client.Get().AbsPath("/apis", identity.KubeVirtGroup, "v1", "namespaces", namespace, kind, name), "", name, &object)
+	err := readMetadata(ctx, m.client.Get().AbsPath("/apis", identity.KubeVirtGroup, "v1").Namespace(namespace).Resource(kind).Name(name), "", name, &object)
 	if err == nil {
 		return object.DeletionTimestamp == nil, nil
 	}

@@ -41,7 +41,7 @@ func (c *Collector) lookUp(ctx context.Context, pins []lease.Pin) []*lookup {
 	for _, p := range pins {
 		of := ownerOf(p)
 		if !slices.ContainsFunc(found, func(l *lookup) bool { return l.owner == of }) {
-			found = append(found, c.lookUpPod(ctx, of))
+			found = append(found, c.lookUpPod(ctx, of, pins))
 		}
 	}
 	c.lookUpStatefulSets(ctx, found)
@@ -55,9 +55,9 @@ func (c *Collector) lookUp(ctx context.Context, pins []lease.Pin) []*lookup {
 func (c *Collector) lookUpInterfaces(ctx context.Context, found []*lookup, pins []lease.Pin) {
 	for _, l := range found {
 		lacks := func(p lease.Pin) bool {
-			return ownerOf(p) == l.owner && p.Identity.Interface != cluster.FirstInterface && !l.hasAddress(p.Identity.Interface, p.Addr)
+			return ownerOf(p) == l.owner && p.Identity.Interface != cluster.FirstInterface && !l.hasAddress(p.Addr)
 		}
-		if c.Interfaces == nil || l.podUID == "" || !l.wanted || l.endpoint == nil || l.err != nil || !slices.ContainsFunc(pins, lacks) {
+		if c.Interfaces == nil || l.podUID == "" || l.started || !l.wanted || l.endpoint == nil || l.err != nil || !slices.ContainsFunc(pins, lacks) {
 			continue
 		}
 		if l.interfaces, l.err = c.Interfaces(ctx, l.namespace, cmp.Or(l.bearer, l.name), l.podUID); l.err != nil {
@@ -81,13 +81,15 @@ func FindInterfaces(clients *kube.Clients) func(ctx context.Context, namespace, 
 }
 
 // lookUpPod looks up the pod of an identity, or everything about a virtual machine.
-func (c *Collector) lookUpPod(ctx context.Context, of owner) *lookup {
+func (c *Collector) lookUpPod(ctx context.Context, of owner, pins []lease.Pin) *lookup {
 	l := &lookup{owner: of}
 	if of.kind != "" {
-		l.ownerState, l.err = c.machine(ctx, of)
-	} else {
-		l.exists, l.podUID, l.node, l.err = c.pod(ctx, of.namespace, of.name)
+		l.ownerState, l.err = c.machine(ctx, of, slices.DeleteFunc(slices.Clone(pins), func(p lease.Pin) bool { return ownerOf(p) != of }))
+		return l
 	}
+	var at lease.PodAt
+	at, l.exists, l.err = c.pod(ctx, of.namespace, of.name)
+	l.podUID, l.node, l.started = at.UID, at.Node, at.Started
 	return l
 }
 
@@ -141,26 +143,59 @@ func (c *Collector) lookUpEndpoints(ctx context.Context, found []*lookup) {
 // errUnknownKind says that this version cannot find out whether an address is needed.
 var errUnknownKind = errors.New("this controller does not know this kind of owner: install the version that wrote it")
 
-// machine returns the state of a virtual machine, without its endpoint. While two pods
-// run it, podUID is that of neither.
-func (c *Collector) machine(ctx context.Context, of owner) (ownerState, error) {
+// machine returns the state of a virtual machine, as far as the verdicts on its pins need it. The launcher pods of the
+// namespace are listed only for a pin that may have to go, and that does not record all its pods. While two pods run the
+// machine, podUID is that of neither.
+func (c *Collector) machine(ctx context.Context, of owner, pins []lease.Pin) (ownerState, error) {
 	if of.kind != identity.KindMachine || c.Machine == nil {
 		return ownerState{}, fmt.Errorf("%s %s/%s: %w", of.kind, of.namespace, of.name, errUnknownKind)
 	}
-	m, err := c.Machine(ctx, of.namespace, of.name)
-	if err != nil {
-		return ownerState{}, err
+	if s, err := c.keepsAll(ctx, of, pins); err != nil || s.wanted {
+		return s, err
 	}
-	return ownerState{exists: len(m.Pods) > 0, wanted: m.Wanted, podUID: m.Current.UID, bearer: m.Current.Name}, nil
+	s := ownerState{bearers: map[lease.Bearer]lease.PodAt{}}
+	for _, p := range pins {
+		for _, pod := range p.Bearers.All() {
+			at, _, err := c.pod(ctx, of.namespace, pod.Name)
+			if err != nil {
+				return ownerState{}, err
+			}
+			if at.UID == pod.UID {
+				s.bearers[pod] = at
+			}
+		}
+	}
+	m, err := c.Machine(ctx, of.namespace, of.name, slices.ContainsFunc(pins, func(p lease.Pin) bool { return !p.Bearers.Complete() }))
+	s.exists, s.wanted, s.podUID, s.bearer = len(m.Pods) > 0, m.Wanted, m.Current.UID, m.Current.Name
+	if err == nil && s.wanted && s.bearer != "" {
+		var at lease.PodAt
+		at, _, err = c.pod(ctx, of.namespace, s.bearer)
+		s.started = at.UID == s.podUID && at.Started
+	}
+	return s, err
 }
 
-func (c *Collector) pod(ctx context.Context, namespace, name string) (exists bool, uid, node string, err error) {
-	at, err := c.Cluster.PodAt(ctx, namespace, name)
+// keepsAll returns the state of a virtual machine that exists and whose endpoint has the addresses of all pins. For any
+// other machine it returns the zero value.
+func (c *Collector) keepsAll(ctx context.Context, of owner, pins []lease.Pin) (ownerState, error) {
+	m, err := c.Machine(ctx, of.namespace, of.name, false)
+	if err != nil || !m.Wanted {
+		return ownerState{}, err
+	}
+	e, err := c.Cluster.Endpoint(ctx, of.namespace, of.name)
+	if err != nil || identity.OfEndpoint(&e, "").Kind != of.kind || slices.ContainsFunc(pins, func(p lease.Pin) bool { return !e.Has(p.Addr) }) {
+		return ownerState{}, cluster.IgnoreNotFound(err)
+	}
+	return ownerState{wanted: true, endpoint: &e}, nil
+}
+
+func (c *Collector) pod(ctx context.Context, namespace, name string) (at lease.PodAt, exists bool, err error) {
+	at, err = c.Cluster.PodAt(ctx, namespace, name)
 	if errors.Is(err, lease.ErrNotFound) {
-		return false, "", "", nil
+		return lease.PodAt{}, false, nil
 	}
 	if err != nil {
-		return true, "", "", fmt.Errorf("read pod %s/%s: %w", namespace, name, err)
+		return lease.PodAt{}, true, fmt.Errorf("read pod %s/%s: %w", namespace, name, err)
 	}
-	return true, at.UID, at.Node, nil
+	return at, true, nil
 }

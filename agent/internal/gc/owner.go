@@ -26,14 +26,14 @@ import (
 func FindOwner(client rest.Interface, rules identity.Rules) func(ctx context.Context, namespace string, owner lease.Reference) (identity.Members, error) {
 	return func(ctx context.Context, namespace string, owner lease.Reference) (identity.Members, error) {
 		kind, counts := rules.Counting(owner)
-		if !counts {
+		if !counts || len(rest.IsValidPathSegmentName(owner.Name)) > 0 { // no object has such a name
 			return identity.Members{}, nil
 		}
 		root := "/apis"
 		if !strings.Contains(kind.APIVersion, "/") {
 			root = "/api"
 		}
-		object, err := client.Get().AbsPath(root, kind.APIVersion, "namespaces", namespace, kind.Resource, owner.Name).
+		object, err := client.Get().AbsPath(root, kind.APIVersion).Namespace(namespace).Resource(kind.Resource).Name(owner.Name).
 			SetHeader("Accept", "application/json").Do(ctx).Raw()
 		if apierrors.IsNotFound(err) {
 			return identity.Members{}, nil

@@ -2,6 +2,7 @@ package gc
 
 import (
 	"net/netip"
+	"slices"
 
 	"github.com/holdfast-ipam/holdfast/internal/claims"
 	"github.com/holdfast-ipam/holdfast/internal/identity"
@@ -28,8 +29,11 @@ type ownerState struct {
 	exists bool
 	podUID string
 	node   string
-	// bearer is the name of a virtual machine's pod.
-	bearer string
+	// started is set if all ADDs of the pod have come.
+	started bool
+	// bearer is the name of a virtual machine's pod, and bearers has the pods of its pins that exist.
+	bearer  string
+	bearers map[lease.Bearer]lease.PodAt
 	// wanted is set if the pod's StatefulSet wants its ordinal, if its endpoint ends with another
 	// owner that has the pod, or if the virtual machine exists.
 	wanted bool
@@ -53,28 +57,20 @@ func (s *ownerState) mayRetain() bool {
 
 // retains reports whether the identity keeps the address although its StatefulSet does not want
 // it. If the endpoint was deleted by hand, it does not.
-func (s *ownerState) retains(ifname string, addr netip.Addr) bool {
-	return s.mayRetain() && s.hasAddress(ifname, addr) && s.others.Keeps(s.endpoint.RetainedAfter)
+func (s *ownerState) retains(addr netip.Addr) bool {
+	return s.mayRetain() && s.hasAddress(addr) && s.others.Keeps(s.endpoint.RetainedAfter)
 }
 
-// hasAddress reports whether the endpoint has the address on the interface.
-func (s *ownerState) hasAddress(ifname string, addr netip.Addr) bool {
-	if s.endpoint == nil {
-		return false
-	}
-	for _, a := range s.endpoint.Of(ifname) {
-		if a.Addr == addr {
-			return true
-		}
-	}
-	return false
+// hasAddress reports whether the endpoint has the address. It may have moved to another interface than that of its pin.
+func (s *ownerState) hasAddress(addr netip.Addr) bool {
+	return s.endpoint != nil && s.endpoint.Has(addr)
 }
 
 // usesAnother reports whether the pod that exists has another address of the same
 // family on the interface. Its agent writes UID and addresses of the endpoint together,
 // so an endpoint with the pod's UID has the addresses that this pod uses.
 func (s *ownerState) usesAnother(ifname string, addr netip.Addr) bool {
-	if s.podUID == "" || s.endpoint == nil || s.endpoint.PodUID != s.podUID || s.hasAddress(ifname, addr) {
+	if s.podUID == "" || s.endpoint == nil || s.endpoint.PodUID != s.podUID || s.hasAddress(addr) {
 		return false
 	}
 	for _, a := range s.endpoint.Of(ifname) {
@@ -85,11 +81,20 @@ func (s *ownerState) usesAnother(ifname string, addr netip.Addr) bool {
 	return false
 }
 
-// isWithout reports whether the pod that exists never asks for the interface: its StatefulSet has no such network any
-// more. The agent of the pod has written the endpoint without it.
+// isWithout reports whether the pod that exists never asks for the address: it has started, or its StatefulSet has no such
+// network any more. The agent of the pod has written the endpoint without it.
 func (s *ownerState) isWithout(ifname string, addr netip.Addr) bool {
-	return s.podUID != "" && s.endpoint != nil && s.endpoint.PodUID == s.podUID && !s.hasAddress(ifname, addr) &&
-		claims.Lacks(s.interfaces, ifname)
+	return s.podUID != "" && s.endpoint != nil && s.endpoint.PodUID == s.podUID && !s.hasAddress(addr) &&
+		(s.started || claims.Lacks(s.interfaces, ifname))
+}
+
+// isBorne reports whether a pod that a pin records may use its address. KubeVirt leaves the finished pods of a machine
+// that exists.
+func (s *ownerState) isBorne(pin lease.Pin) bool {
+	return slices.ContainsFunc(pin.Bearers.All(), func(pod lease.Bearer) bool {
+		at, exists := s.bearers[pod]
+		return exists && !(s.wanted && at.Finished)
+	})
 }
 
 // leasedElsewhere reports whether another node than the pod's leases the address and
@@ -97,12 +102,15 @@ func (s *ownerState) isWithout(ifname string, addr netip.Addr) bool {
 // over from other nodes only what the endpoint has. That happens if the endpoint was
 // deleted by hand and the pod moved before it was written again. Without any endpoint
 // the address is kept: its lessee writes the endpoint again.
-func (s *ownerState) leasedElsewhere(lessee, ifname string, addr netip.Addr) bool {
-	return s.podUID != "" && s.node != "" && s.node != lessee && s.endpoint != nil && !s.hasAddress(ifname, addr)
+func (s *ownerState) leasedElsewhere(lessee string, addr netip.Addr) bool {
+	return s.podUID != "" && s.node != "" && s.node != lessee && s.endpoint != nil && !s.hasAddress(addr)
 }
 
 // judge decides about a pin. lessee is the name of the node that leases the address,
 // empty for none.
+//
+// A pin that records all its pods stays as long as one of them, whatever their labels and owners are by now. A further
+// pod has to write the block before it gets the address.
 //
 // While the pod exists, its pins stay, also those that its endpoint does not have: the
 // agent of a new pod pins an address before it writes the endpoint. Such a pin goes only
@@ -116,15 +124,21 @@ func (s *ownerState) leasedElsewhere(lessee, ifname string, addr netip.Addr) boo
 func judge(pin lease.Pin, lessee string, s ownerState) verdict {
 	id := pin.Identity
 	switch {
-	case s.wanted && (s.usesAnother(id.Interface, pin.Addr) || s.isWithout(id.Interface, pin.Addr) || s.leasedElsewhere(lessee, id.Interface, pin.Addr)):
+	case s.wanted && s.hasAddress(pin.Addr):
+		return keep
+	case s.isBorne(pin):
+		return wait
+	case pin.Bearers.Complete():
 		return release
-	case s.wanted && lessee == "" && !s.hasAddress(id.Interface, pin.Addr):
+	case s.wanted && (s.usesAnother(id.Interface, pin.Addr) || s.isWithout(id.Interface, pin.Addr) || s.leasedElsewhere(lessee, pin.Addr)):
+		return release
+	case s.wanted && lessee == "":
 		return release
 	case s.exists && s.wanted:
 		return keep
 	case s.exists:
 		return wait
-	case s.wanted && s.hasAddress(id.Interface, pin.Addr), s.retains(id.Interface, pin.Addr):
+	case s.retains(pin.Addr):
 		return keep
 	}
 	return release

@@ -13,6 +13,7 @@
 package inuse
 
 import (
+	"context"
 	"net/netip"
 	"time"
 
@@ -68,20 +69,56 @@ func keepsAddresses(e *lease.Endpoint, rules identity.Rules) bool {
 	return rules.StatefulSets && e.OwnerKind == "StatefulSet" && ofStatefulSet
 }
 
+// severalPods is the interface in the pin of an address that several pods claim. No link has a colon in its name, so no
+// pod gets the address by that pin, and it passes from one of the pods to the next ([Release]).
+const severalPods = "pods:several"
+
+// opener reports whether the pods of a namespace may have an address.
+type opener = func(ctx context.Context, namespace string, addr netip.Addr) (bool, error)
+
 // in returns the holders of a pool's addresses. left are the allocations that the pool's
 // status has from another IPAM. They count for pods that exist: such a pod may
 // be starting, so that its own status does not show its address yet.
-func (s *Survey) in(pool *netipx.IPSet, left map[netip.Addr]v2beta1.Allocation) map[netip.Addr]claims.Claim {
+func (s *Survey) in(ctx context.Context, pool *netipx.IPSet, left map[netip.Addr]v2beta1.Allocation, isOpen opener) (map[netip.Addr]claims.Claim, error) {
 	found := map[netip.Addr]claims.Claim{}
 	for addr, a := range left {
 		if p, exists := s.byUID[a.PodUID]; exists && pool.Contains(addr) {
 			found[addr] = p.Claim(lease.EndpointAddress{Interface: cluster.FirstInterface, Addr: addr})
 		}
 	}
-	for addr, c := range s.has.Holders() {
-		if pool.Contains(addr) {
+	for addr := range s.has.Holders() {
+		if !pool.Contains(addr) {
+			continue
+		}
+		c, ok, err := s.holder(ctx, addr, isOpen)
+		if err != nil {
+			return nil, err
+		}
+		if allocated, known := found[addr]; ok && (!known || !c.Hearsay || c.PodUID == allocated.PodUID) {
 			found[addr] = c
 		}
 	}
-	return found
+	return found, nil
+}
+
+// holder returns the claim that has an address, ok only if there is one. An annotation counts only for an address that
+// is open to its namespace. If several pods have equal evidence, the claim has the interface severalPods.
+func (s *Survey) holder(ctx context.Context, addr netip.Addr, isOpen opener) (first claims.Claim, ok bool, err error) {
+	for _, c := range s.has.Of(addr) {
+		if c.Hearsay {
+			open, err := isOpen(ctx, c.By.Namespace, addr)
+			if err != nil {
+				return first, false, err
+			}
+			if !open {
+				continue
+			}
+		}
+		if !ok {
+			first, ok = c, true
+		} else if !first.By.Lasts() && first.Hearsay == c.Hearsay && (c.Hearsay || c.Told) {
+			first.By.Interface = severalPods
+		}
+	}
+	return first, ok, nil
 }

@@ -1,6 +1,7 @@
 package inuse
 
 import (
+	"context"
 	"fmt"
 	"maps"
 	"net/netip"
@@ -68,6 +69,8 @@ func TestSurveyFindsTheHolderOfEachAddress(t *testing.T) {
 	hostNetwork.Spec.HostNetwork = true
 	finished.Status.Phase = corev1.PodSucceeded
 	finished.Status.ContainerStatuses = []corev1.ContainerStatus{{Name: "c", State: corev1.ContainerState{Terminated: &corev1.ContainerStateTerminated{}}}}
+	pending := withNetworks(running("pending"), "n", "net1=10.0.0.2")
+	pending.Spec.NodeName, pending.Status = "", corev1.PodStatus{Phase: corev1.PodPending}
 	ofOperator := endpoint("pg-1", "Cluster", "10.0.0.1")
 	ofOperator.Sticky, ofOperator.EndsWith = true, lease.Reference{APIVersion: "postgresql.cnpg.io/v1", Kind: "Cluster", Name: "pg", UID: "u"}
 	for _, c := range []struct {
@@ -76,6 +79,7 @@ func TestSurveyFindsTheHolderOfEachAddress(t *testing.T) {
 		endpoints []lease.Endpoint
 		left      map[string]string // address to pod UID
 		rules     identity.Rules
+		closed    bool // the pool is for other namespaces
 		want      []string
 	}{
 		{claim: "a pod has what its status names", pods: []*corev1.Pod{running("web", "10.0.0.1", "fd00::1")}, want: []string{"10.0.0.1 Pod web eth0", "fd00::1 Pod web eth0"}},
@@ -98,6 +102,14 @@ func TestSurveyFindsTheHolderOfEachAddress(t *testing.T) {
 		{claim: "an endpoint of a pod that is gone shows nothing", endpoints: []lease.Endpoint{endpoint("web", "Deployment", "10.0.0.1")}},
 		{claim: "allocations of another IPAM count for pods that exist", pods: []*corev1.Pod{running("web")},
 			left: map[string]string{"10.0.0.1": "uid-web", "10.0.0.2": "uid-gone"}, want: []string{"10.0.0.1 Pod web eth0"}},
+		{claim: "an annotation counts for nothing in a pool that is closed to the pod", closed: true,
+			pods: []*corev1.Pod{withNetworks(running("web", "10.0.0.1"), "n", "eth0=10.0.0.1", "net1=10.0.0.2")}, want: []string{"10.0.0.1 Pod web eth0"}},
+		{claim: "nor for a pod that never ran", pods: []*corev1.Pod{pending}},
+		{claim: "the kubelet's report outranks an annotation", pods: []*corev1.Pod{withNetworks(running("a", "10.1.0.1"), "n", "net1=10.0.0.1"), running("b", "10.0.0.1")},
+			want: []string{"10.0.0.1 Pod b eth0"}},
+		{claim: "neither of two pods can ask for an address that both annotations name",
+			pods: []*corev1.Pod{withNetworks(running("a", "10.1.0.1"), "n", "net1=10.0.0.1"), withNetworks(running("b", "10.1.0.2"), "n", "net1=10.0.0.1")},
+			want: []string{"10.0.0.1 Pod a " + severalPods}},
 		{claim: "addresses outside of the pool are not in it", pods: []*corev1.Pod{running("web", "10.1.0.1")}},
 	} {
 		var pods []claims.Pod
@@ -117,7 +129,12 @@ func TestSurveyFindsTheHolderOfEachAddress(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if diff := cmp.Diff(c.want, text(newSurvey(time.Time{}, pods, c.endpoints, c.rules).in(pool, left))); diff != "" {
+		isOpen := func(context.Context, string, netip.Addr) (bool, error) { return !c.closed, nil }
+		found, err := newSurvey(time.Time{}, pods, c.endpoints, c.rules).in(t.Context(), pool, left, isOpen)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if diff := cmp.Diff(c.want, text(found)); diff != "" {
 			t.Errorf("%s (-want +got):\n%s", c.claim, diff)
 		}
 	}
@@ -135,11 +152,12 @@ func TestAddressesThatAnAgentHasAssignedAreNotPinned(t *testing.T) {
 		holders[b.Addr(i+1)] = p.Claim(lease.EndpointAddress{Interface: "eth0"})
 	}
 	onNode := b.Clone()
-	if !hold(&onNode, slices.Collect(maps.Keys(holders)), holders, true) || onNode.Pinned() != 1<<3 {
+	addrs := slices.Collect(maps.Keys(holders))
+	if changed, err := (&pinner{holders: holders, onNode: true}).hold(&onNode, addrs); !changed || err != nil || onNode.Pinned() != 1<<3 {
 		t.Errorf("the agent of a node pins %v, want the address that no node leases", onNode.Pinned())
 	}
-	if !hold(&b, slices.Collect(maps.Keys(holders)), holders, false) {
-		t.Error("nothing was pinned")
+	if changed, err := (&pinner{holders: holders}).hold(&b, addrs); !changed || err != nil {
+		t.Errorf("nothing was pinned: %v", err)
 	}
 	if _, pinned := b.PinAt(b.Addr(1)); pinned || b.Pinned() != 1<<2|1<<3 {
 		t.Errorf("pinned are %v, want the addresses that the pods' own node does not lease", b.Pinned())

@@ -3,12 +3,14 @@ package inuse
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"net/netip"
 	"slices"
 	"sync"
 	"time"
 
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/tools/cache"
 
@@ -16,6 +18,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/agent/internal/reconcile"
 	"github.com/holdfast-ipam/holdfast/agent/watch"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/claims"
 	"github.com/holdfast-ipam/holdfast/internal/clock"
 	"github.com/holdfast-ipam/holdfast/internal/ipamclaim"
 	"github.com/holdfast-ipam/holdfast/internal/ipblock"
@@ -46,14 +49,18 @@ func ClaimIndexers() cache.TypedIndexers[*ipamclaim.IPAMClaim] {
 	return cache.TypedIndexers[*ipamclaim.IPAMClaim]{indexBlock: blocksOf}
 }
 
-// HoldIPAMClaims pins each address of a pool that an IPAMClaim names and that has no other pin, and removes
-// the pin when the claim is gone. It runs until ctx ends, and watches nothing in a cluster without the kind.
-func HoldIPAMClaims(ctx context.Context, c *cluster.Client, caches *reconcile.Caches, log *slog.Logger) {
-	h := &ClaimHolder{
+// NewClaimHolder returns the holder of a controller's term. [ClaimHolder.Run] fills its caches.
+func NewClaimHolder(c *cluster.Client, caches *reconcile.Caches) *ClaimHolder {
+	return &ClaimHolder{
 		Cluster: c, blocks: caches.Blocks, queue: reconcile.NewQueue[netip.Prefix]("ipamclaims"),
 		Claims: reconcile.NewCache(c.Kube().IPAMClaims(metav1.NamespaceAll), &ipamclaim.IPAMClaim{}, ClaimIndexers()),
 		Pools:  watch.New(c.Kinds().IPPools(), &v2beta1.SpiderIPPool{}, watch.Options[*v2beta1.SpiderIPPool]{Slim: func(p *v2beta1.SpiderIPPool) { p.Status = v2beta1.IPPoolStatus{} }}),
 	}
+}
+
+// Run pins each address that an IPAMClaim names and that has no other pin, if its pool is open to the claim's namespace,
+// and removes the pin when the claim is gone. It runs until ctx ends, and watches nothing in a cluster without the kind.
+func (h *ClaimHolder) Run(ctx context.Context, log *slog.Logger) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	wg.Go(func() { h.queue.Work(ctx, 1, log, h.reconcile) })
@@ -61,7 +68,7 @@ func HoldIPAMClaims(ctx context.Context, c *cluster.Client, caches *reconcile.Ca
 		log.Error("cannot begin", "err", err)
 		return
 	}
-	for c.Defined(ctx, ipamclaim.Definition) != nil {
+	for h.Cluster.Defined(ctx, ipamclaim.Definition) != nil {
 		if !clock.Sleep(ctx, definedPeriod, nil) {
 			return
 		}
@@ -106,14 +113,33 @@ func (h *ClaimHolder) watch() error {
 		h.Pools.On(ofPool, func(*v2beta1.SpiderIPPool) {}))
 }
 
-// reconcile makes no request for a block that is right by the caches.
+// Naming returns the identity of a claim of the namespace that names an address. It lists the claims only while its cache
+// is not filled.
+func (h *ClaimHolder) Naming(ctx context.Context, namespace string, addr netip.Addr) (holder lease.Identity, ok bool, err error) {
+	var of []ipamclaim.IPAMClaim
+	if !h.Claims.HasSynced() {
+		of, err = h.Cluster.IPAMClaims(ctx, namespace, metav1.ListOptions{})
+	}
+	if err != nil && !apierrors.IsForbidden(err) { // manifests of earlier releases give no right to claims
+		return holder, false, fmt.Errorf("list the IPAMClaims of namespace %s: %w", namespace, err)
+	}
+	for _, claim := range h.Claims.By(indexBlock, lease.Name(lease.BlockOf(addr))) {
+		if claim.Namespace == namespace {
+			of = append(of, *claim)
+		}
+	}
+	holder, ok = ipamclaim.Naming(of, addr)
+	return holder, ok, nil
+}
+
+// reconcile reads no block that is right by the caches.
 func (h *ClaimHolder) reconcile(ctx context.Context, prefix netip.Prefix) (again bool, err error) {
 	var cached lease.Block
 	if b, ok := h.blocks.Get(lease.Name(prefix)); ok {
 		cached = b.Block
 	}
-	if missing, surplus := h.compare(prefix, &cached); len(missing)+len(surplus) == 0 {
-		return false, nil
+	if d, err := h.compare(ctx, prefix, &cached); err != nil || len(d.missing)+len(d.gone)+len(d.closed) == 0 {
+		return false, err
 	}
 	return false, h.Update(ctx, prefix)
 }
@@ -122,15 +148,19 @@ func (h *ClaimHolder) reconcile(ctx context.Context, prefix netip.Prefix) (again
 func (h *ClaimHolder) Update(ctx context.Context, prefix netip.Prefix) error {
 	var unread error
 	err := change(ctx, h.Cluster, prefix, func(b *lease.Block) (changed bool) {
-		missing, surplus := h.compare(prefix, b)
-		for _, p := range surplus {
+		d, err := h.compare(ctx, prefix, b)
+		unread = err
+		for _, p := range d.closed {
+			changed = b.Drop(p.Addr, p.Identity) == nil || changed
+		}
+		for _, p := range d.gone {
 			stored, err := h.Cluster.IPAMClaims(ctx, p.Identity.Namespace, metav1.SingleObject(metav1.ObjectMeta{Name: p.Identity.Pod}))
 			if _, named := ipamclaim.Naming(stored, p.Addr); err == nil && !named {
 				changed, err = true, b.Drop(p.Addr, p.Identity)
 			}
 			unread = errors.Join(unread, err)
 		}
-		for _, p := range missing {
+		for _, p := range d.missing {
 			changed = b.Hold(p.Addr, p.Identity) || changed
 		}
 		return changed
@@ -138,27 +168,37 @@ func (h *ClaimHolder) Update(ctx context.Context, prefix netip.Prefix) error {
 	return errors.Join(err, unread)
 }
 
-// compare returns the pins that a block lacks by the cached claims, and its pins of claims that are not cached.
-func (h *ClaimHolder) compare(prefix netip.Prefix, b *lease.Block) (missing, surplus []lease.Pin) {
+// difference has the pins that a block lacks by the cached claims, its pins of claims that are not cached, and those in
+// pools that are closed to the claim's namespace.
+type difference struct{ missing, gone, closed []lease.Pin }
+
+func (h *ClaimHolder) compare(ctx context.Context, prefix netip.Prefix, b *lease.Block) (d difference, err error) {
+	access := claims.Access{Cluster: h.Cluster, Pools: append([]*v2beta1.SpiderIPPool{}, h.Pools.All()...)}
 	named := map[lease.Pin]bool{}
 	for _, claim := range h.Claims.By(indexBlock, lease.Name(prefix)) {
 		for _, addr := range claim.Status.Addresses() {
-			pin := lease.Pin{Addr: addr, Identity: ipamclaim.Holder(claim.Namespace, claim.Name)}
-			named[pin] = true
-			if _, pinned := b.PinAt(addr); prefix.Contains(addr) && !pinned && h.inPool(addr) {
-				missing = append(missing, pin)
+			want := lease.Pin{Addr: addr, Identity: ipamclaim.Holder(claim.Namespace, claim.Name)}
+			named[want] = true
+			pin, pinned := b.PinAt(addr)
+			inPool := func(p *v2beta1.SpiderIPPool) bool { return p.Spec.Has(addr) } // other IPAMs have claims too
+			if !prefix.Contains(addr) || pinned && pin.Identity != want.Identity || !slices.ContainsFunc(access.Pools, inPool) {
+				continue
+			}
+			open, err := access.IsOpen(ctx, claim.Namespace, addr)
+			switch {
+			case err != nil:
+				return difference{}, err
+			case open && !pinned:
+				d.missing = append(d.missing, want)
+			case !open && pinned:
+				d.closed = append(d.closed, want)
 			}
 		}
 	}
 	for _, p := range b.Pins {
 		if ipamclaim.IsHolder(p.Identity) && !named[lease.Pin{Addr: p.Addr, Identity: p.Identity}] {
-			surplus = append(surplus, p)
+			d.gone = append(d.gone, p)
 		}
 	}
-	return missing, surplus
-}
-
-// inPool reports whether a pool has the address. Other IPAMs have claims too.
-func (h *ClaimHolder) inPool(addr netip.Addr) bool {
-	return slices.ContainsFunc(h.Pools.All(), func(p *v2beta1.SpiderIPPool) bool { return p.Spec.Has(addr) })
+	return d, nil
 }

@@ -13,37 +13,52 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/holdfast-ipam/holdfast/internal/claims"
+	"github.com/holdfast-ipam/holdfast/internal/ipamclaim"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
 // writers is how many blocks are written at a time.
 const writers = 8
 
-// pin pins addresses to their holders, so that no node leases them. With unleased it leaves out
-// addresses that a node leases.
-func pin(ctx context.Context, c lease.Cluster, holders map[netip.Addr]claims.Claim, unleased bool) error {
+// pinner pins addresses to their holders, so that no node leases them.
+type pinner struct {
+	holders map[netip.Addr]claims.Claim
+	// pods are those of the survey, by UID.
+	pods map[string]claims.Pod
+	// onNode is set for an agent, which may neither pin an address that a node leases nor remove a pin.
+	onNode bool
+}
+
+// errPinnedElsewhere is the error of an agent that would have to replace a pin.
+var errPinnedElsewhere = errors.New("an address in use is kept for an IPAMClaim or another pod, and only the controller can change that")
+
+func (p *pinner) pin(ctx context.Context, c lease.Cluster) error {
 	byBlock := map[netip.Prefix][]netip.Addr{}
-	for _, addr := range slices.SortedFunc(maps.Keys(holders), netip.Addr.Compare) {
+	for _, addr := range slices.SortedFunc(maps.Keys(p.holders), netip.Addr.Compare) {
 		byBlock[lease.BlockOf(addr)] = append(byBlock[lease.BlockOf(addr)], addr)
 	}
 	group, ctx := errgroup.WithContext(ctx)
 	group.SetLimit(writers)
 	for _, prefix := range slices.SortedFunc(maps.Keys(byBlock), netip.Prefix.Compare) {
 		group.Go(func() error {
-			return change(ctx, c, prefix, func(b *lease.Block) bool { return hold(b, byBlock[prefix], holders, unleased) })
+			var left error
+			err := change(ctx, c, prefix, func(b *lease.Block) (changed bool) {
+				changed, left = p.hold(b, byBlock[prefix])
+				return changed
+			})
+			return errors.Join(err, left)
 		})
 	}
 	return group.Wait()
 }
 
 // hold pins addresses of a block to their holders, except those that an agent has assigned
-// to them, and with unleased, except those that a node leases. It reports whether it has changed
-// the block.
-func hold(b *lease.Block, addrs []netip.Addr, holders map[netip.Addr]claims.Claim, unleased bool) (changed bool) {
+// to them. It reports whether it has changed the block.
+func (p *pinner) hold(b *lease.Block, addrs []netip.Addr) (changed bool, err error) {
 	for _, addr := range addrs {
-		h := holders[addr]
+		h := p.holders[addr]
 		lessee, leased := b.LesseeOf(addr)
-		if leased && (unleased || lessee.Name == h.Node) {
+		if leased && (p.onNode || lessee.Name == h.Node) {
 			continue
 		}
 		if leased && h.By.Kind == "" {
@@ -51,9 +66,38 @@ func hold(b *lease.Block, addrs []netip.Addr, holders map[netip.Addr]claims.Clai
 			// the name would take its lease over.
 			h.By.Kind = lease.KindPod
 		}
-		changed = b.Hold(addr, h.By) || changed
+		if old, pinned := b.PinAt(addr); pinned && p.outranks(&h, old.Identity) {
+			if p.onNode {
+				err = fmt.Errorf("%s: %w", addr, errPinnedElsewhere)
+				continue
+			}
+			changed = b.Drop(addr, old.Identity) == nil || changed
+		}
+		changed = holdFor(b, &h) || changed
 	}
-	return changed
+	return changed, err
+}
+
+// outranks reports whether a pod that has an address goes before the pin of a pod or a claim that only waits for it.
+func (p *pinner) outranks(h *claims.Claim, pinned lease.Identity) bool {
+	switch {
+	case pinned.Kind != lease.KindPod || pinned.Interface == severalPods:
+		return false
+	case ipamclaim.IsHolder(pinned):
+		own := pinned.Namespace == h.By.Namespace && (h.Over || slices.Contains(p.pods[h.PodUID].IPAMClaims, pinned.Pod))
+		return !own || h.By.Interface == severalPods
+	}
+	return h.By.Interface == severalPods || h.Told && !h.Hearsay && h.Name() != pinned.Namespace+"/"+pinned.Pod
+}
+
+// holdFor pins the address of a claim. If only the annotation of its pod tells of it, the pin records the pod, and does
+// not depend on the annotation from then on.
+func holdFor(b *lease.Block, c *claims.Claim) bool {
+	held := b.Hold(c.Addr, c.By)
+	if held && c.Hearsay {
+		b.SetBearers(c.Addr, lease.BearersOf(lease.Bearer{Name: c.By.Pod, UID: c.PodUID}))
+	}
+	return held
 }
 
 // change updates a block until that succeeds or another attempt cannot help. edit changes

@@ -17,6 +17,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/agent/watch"
 	"github.com/holdfast-ipam/holdfast/internal/claims"
 	"github.com/holdfast-ipam/holdfast/internal/clock"
+	"github.com/holdfast-ipam/holdfast/internal/identity"
 	"github.com/holdfast-ipam/holdfast/internal/ipamclaim"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
@@ -64,20 +65,20 @@ func look(ctx context.Context, c *cluster.Client, pins []lease.Pin, missed map[l
 	if len(pins) == 0 {
 		return nil, nil
 	}
-	pods, err := listPods(ctx, c)
+	alive, err := listCrowded(ctx, c, pins)
 	if err != nil {
 		return nil, err
-	}
-	alive := map[string]bool{}
-	for _, p := range pods {
-		for _, a := range p.Addresses {
-			alive[p.Namespace+"/"+p.Name+" "+a.Addr.String()] = true
-		}
 	}
 	next, due := map[lease.Pin]bool{}, map[netip.Prefix]bool{}
 	for _, p := range pins {
 		name := p.Identity.Namespace + "/" + p.Identity.Pod
-		if alive[name+" "+p.Addr.String()] {
+		has := alive[name+" "+p.Addr.String()]
+		if !has && p.Identity.Kind == lease.KindPod {
+			if has, err = hasAddress(ctx, c, p); err != nil {
+				return nil, err
+			}
+		}
+		if has {
 			continue
 		}
 		next[p] = true
@@ -96,11 +97,35 @@ func look(ctx context.Context, c *cluster.Client, pins []lease.Pin, missed map[l
 	return next, errors.Join(errs...)
 }
 
+// maxReads is up to how many pins in one namespace the pods are read one by one.
+const maxReads = 64
+
+// listCrowded lists the pods of namespaces with more than maxReads pins. It returns each pod with each of its addresses,
+// as "namespace/name address".
+func listCrowded(ctx context.Context, c *cluster.Client, pins []lease.Pin) (map[string]bool, error) {
+	count, alive := map[string]int{}, map[string]bool{}
+	for _, pin := range pins {
+		if count[pin.Identity.Namespace]++; count[pin.Identity.Namespace] != maxReads+1 {
+			continue
+		}
+		pods, err := listPods(ctx, c, pin.Identity.Namespace)
+		if err != nil {
+			return nil, err
+		}
+		for _, p := range pods {
+			for _, a := range p.Addresses {
+				alive[p.Namespace+"/"+p.Name+" "+a.Addr.String()] = true
+			}
+		}
+	}
+	return alive, nil
+}
+
 // Release removes the pins of a block whose pods do not have the address any more, by quorum
 // reads of the block and then of the pods. It returns these pins.
 func Release(ctx context.Context, c *cluster.Client, prefix netip.Prefix) (released []lease.Pin, err error) {
 	var unknown error
-	err = change(ctx, c, prefix, func(b *lease.Block) bool {
+	err = change(ctx, c, prefix, func(b *lease.Block) (changed bool) {
 		released, unknown = nil, nil
 		for _, p := range slices.Clone(b.Pins) {
 			if p.Identity.Lasts() || ipamclaim.IsHolder(p.Identity) {
@@ -111,19 +136,40 @@ func Release(ctx context.Context, c *cluster.Client, prefix netip.Prefix) (relea
 			if p.Identity.Kind == lease.KindPod {
 				has, err = hasAddress(ctx, c, p)
 			}
+			var heir *claims.Claim
+			if err == nil && !has && p.Identity.Interface == severalPods {
+				heir, err = nextPod(ctx, c, p.Addr)
+			}
 			if err == nil && !has {
-				err = b.Drop(p.Addr, p.Identity)
-				released = append(released, p)
+				changed, err = true, b.Drop(p.Addr, p.Identity)
+				if heir == nil || !holdFor(b, heir) {
+					released = append(released, p)
+				}
 			}
 			unknown = errors.Join(unknown, err)
 		}
-		return len(released) > 0
+		return changed
 	})
 	return released, errors.Join(err, unknown)
 }
 
+// nextPod returns the claim of a pod that is left of several with the same address, nil for none.
+func nextPod(ctx context.Context, c *cluster.Client, addr netip.Addr) (*claims.Claim, error) {
+	pods, err := listPods(ctx, c, metav1.NamespaceAll)
+	if err != nil {
+		return nil, err
+	}
+	access := claims.Access{Cluster: c}
+	heir, ok, err := newSurvey(time.Time{}, pods, nil, identity.Rules{}).holder(ctx, addr, access.IsOpen)
+	if !ok {
+		return nil, err
+	}
+	return &heir, err
+}
+
 // hasAddress reports whether the pod of a pin exists, has not finished, and may still have
-// the address: its status or its endpoint names it, or its status names no address yet.
+// the address: its status or its endpoint names it, or its status names no address yet. A pod that the
+// pin records has it until its endpoint shows another one on the interface.
 func hasAddress(ctx context.Context, c *cluster.Client, p lease.Pin) (bool, error) {
 	id := p.Identity
 	stored, err := c.Kube().Pods(id.Namespace).Get(ctx, id.Pod, metav1.GetOptions{})
@@ -142,11 +188,11 @@ func hasAddress(ctx context.Context, c *cluster.Client, p lease.Pin) (bool, erro
 		return true, nil
 	}
 	e, err := c.Endpoint(ctx, id.Namespace, id.Pod)
-	if errors.Is(err, lease.ErrNotFound) {
-		return false, nil
-	}
-	if err != nil {
+	if cluster.IgnoreNotFound(err) != nil {
 		return true, err
 	}
-	return e.PodUID == pod.UID && slices.ContainsFunc(e.Addresses, named), nil
+	if e.PodUID != pod.UID {
+		e = lease.Endpoint{}
+	}
+	return e.Has(p.Addr) || p.Bearers.Has(lease.Bearer{Name: pod.Name, UID: pod.UID}) && len(e.Of(id.Interface)) == 0, nil
 }

@@ -129,12 +129,17 @@ func (s *Surveyor) Pool(ctx context.Context, pool *v2beta1.SpiderIPPool, seen ti
 		// A list that is no such list does not come from an IPAM.
 		left, _ = v2beta1.DecodeAllocations(pool.Status.AllocatedIPs)
 	}
-	holders := survey.in(addrs, left)
-	if err := pin(ctx, s.cluster, holders, s.unleased); err != nil {
-		return fmt.Errorf("pin the addresses in use of pool %s: %w", pool.Name, err)
+	access := claims.Access{Cluster: s.cluster, Pools: []*v2beta1.SpiderIPPool{pool}}
+	holders, err := survey.in(ctx, addrs, left, access.IsOpen)
+	if err == nil {
+		err = (&pinner{holders: holders, pods: survey.byUID, onNode: s.unleased}).pin(ctx, s.cluster)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if err != nil {
+		s.last = nil // the next attempt may find that the cause is gone
+		return fmt.Errorf("pin the addresses in use of pool %s: %w", pool.Name, err)
+	}
 	s.surveyed[pool.Name] = surveyed{uid: pool.UID, generation: pool.Generation, found: describe(holders)}
 	return nil
 }
@@ -170,7 +175,7 @@ func (s *Surveyor) since(ctx context.Context, seen time.Time) (*Survey, error) {
 // take lists pods and endpoints.
 func (s *Surveyor) take(ctx context.Context) (*Survey, error) {
 	began := time.Now()
-	pods, err := listPods(ctx, s.cluster)
+	pods, err := listPods(ctx, s.cluster, metav1.NamespaceAll)
 	if err != nil {
 		return nil, err
 	}
@@ -187,15 +192,15 @@ func (s *Surveyor) take(ctx context.Context) (*Survey, error) {
 	return newSurvey(began, pods, endpoints, s.rules), nil
 }
 
-// listPods returns all pods that may have addresses.
-func listPods(ctx context.Context, c *cluster.Client) (pods []claims.Pod, err error) {
-	err = kube.Each(ctx, c.Kube().Pods(metav1.NamespaceAll).List, metav1.ListOptions{}, func(stored *corev1.Pod) {
+// listPods returns the pods of a namespace that may have addresses.
+func listPods(ctx context.Context, c *cluster.Client, namespace string) (pods []claims.Pod, err error) {
+	err = kube.Each(ctx, c.Kube().Pods(namespace).List, metav1.ListOptions{}, func(stored *corev1.Pod) {
 		if p, ok := claims.PodOf(stored); ok {
 			pods = append(pods, p)
 		}
 	})
 	if err != nil {
-		return nil, fmt.Errorf("list all pods: %w", err)
+		return nil, fmt.Errorf("list pods: %w", err)
 	}
 	return pods, nil
 }

@@ -88,16 +88,17 @@ func (r *reconciler) answers(name string) bool {
 }
 
 // nodeChanged queues the pools without addresses left when a kubelet has fallen silent or
-// answers again. A node with new labels may need a number.
+// answers again. A node with new labels may need a number, or share a part.
 func (r *reconciler) nodeChanged(was, is *corev1.Node) {
-	if was == nil || !maps.Equal(was.Labels, is.Labels) {
+	relabeled := was == nil || !maps.Equal(was.Labels, is.Labels)
+	if relabeled {
 		r.numbers.AddAfter(struct{}{}, gathering)
 	}
-	if was != nil && cluster.NodeReady(was) == cluster.NodeReady(is) {
+	if !relabeled && cluster.NodeReady(was) == cluster.NodeReady(is) {
 		return
 	}
 	for _, pool := range r.pools.All() {
-		if meta.IsStatusConditionTrue(pool.Status.Conditions, v2beta1.ConditionScarce) {
+		if meta.IsStatusConditionTrue(pool.Status.Conditions, v2beta1.ConditionScarce) || relabeled && pool.Spec.PerNode != nil {
 			r.enqueue(pool.Name)
 		}
 	}

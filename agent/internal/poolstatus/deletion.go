@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/wait"
@@ -71,37 +72,58 @@ func (r *reconciler) end(ctx context.Context, pool *v2beta1.SpiderIPPool) (stays
 			return true, err
 		}
 	}
-	return EndDeletion(ctx, r.kinds, pool, r.log)
+	stays, err = EndDeletion(ctx, r.kinds, pool, r.log)
+	if stays && err != nil {
+		r.events.Event(referenceTo(pool), corev1.EventTypeWarning, "PoolNotKept", err.Error())
+		r.queue.AddAfter(pool.Name, definitionPeriod)
+		return true, nil
+	}
+	return stays, err
 }
 
-// EndDeletion lets a deleted pool go, and creates it again if the deletion was taken back.
+// EndDeletion lets a deleted pool go, and creates it again if the deletion was taken back. Such a pool stays as long as it
+// could not be created: it has other finalizers, or the webhook would refuse it.
 func EndDeletion(ctx context.Context, kinds *crds.Clients, pool *v2beta1.SpiderIPPool, log *slog.Logger) (stays bool, err error) {
 	others := slices.DeleteFunc(slices.Clone(pool.Finalizers), func(f string) bool { return f == v2beta1.Finalizer })
-	if _, err := setFinalizers(ctx, kinds, pool, others); err != nil || pool.Annotations[admission.AnnotationKeepPool] != "true" {
+	if pool.Annotations[admission.AnnotationKeepPool] != "true" {
+		_, err := setFinalizers(ctx, kinds, pool, others)
 		return false, err
 	}
-	return false, recreate(ctx, kinds, pool, log)
-}
-
-// recreate creates a deleted pool again. Kubernetes takes no deletion back.
-func recreate(ctx context.Context, kinds *crds.Clients, pool *v2beta1.SpiderIPPool, log *slog.Logger) error {
+	if len(others) > 0 {
+		return true, nil
+	}
 	again := &v2beta1.SpiderIPPool{ObjectMeta: metav1.ObjectMeta{Name: pool.Name, Labels: pool.Labels, Annotations: maps.Clone(pool.Annotations)}, Spec: pool.Spec}
 	delete(again.Annotations, admission.AnnotationKeepPool)
+	// The API server asks the webhooks before it finds that the name is taken.
+	if _, err := kinds.IPPools().Create(ctx, again, metav1.CreateOptions{DryRun: []string{metav1.DryRunAll}}); err != nil && !apierrors.IsAlreadyExists(err) {
+		return true, fmt.Errorf("the deletion of pool %s cannot be taken back yet: %w", pool.Name, err)
+	}
+	return false, recreate(ctx, kinds, pool, again, log)
+}
+
+// recreate replaces a deleted pool by a new one. Kubernetes takes no deletion back.
+func recreate(ctx context.Context, kinds *crds.Clients, deleted, again *v2beta1.SpiderIPPool, log *slog.Logger) error {
 	manifest, err := json.Marshal(again)
 	if err != nil {
-		return fmt.Errorf("create pool %s again: %w", pool.Name, err)
+		return fmt.Errorf("create pool %s again: %w", again.Name, err)
 	}
-	log.Info("creating a deleted pool again", "pool", pool.Name, "manifest", string(manifest))
-	create := func(ctx context.Context) (done bool, err error) {
-		_, err = kinds.IPPools().Create(ctx, again, metav1.CreateOptions{})
-		if apierrors.IsForbidden(err) || apierrors.IsInvalid(err) {
+	log.Info("creating a deleted pool again", "pool", again.Name, "manifest", string(manifest))
+	refused := func(err error) bool { return apierrors.IsForbidden(err) || apierrors.IsInvalid(err) }
+	replace := func(ctx context.Context) (done bool, err error) {
+		_, err = kube.Patch(ctx, kinds.IPPools(), deleted, "metadata.finalizers", []string{})
+		switch {
+		case apierrors.IsConflict(err) || refused(err):
+			return false, reconcile.WriteError(err)
+		case err != nil && !apierrors.IsNotFound(err):
+			return false, nil // the pool may be gone, and only this process knows it then
+		}
+		if _, err = kinds.IPPools().Create(ctx, again, metav1.CreateOptions{}); refused(err) {
 			return false, err
 		}
 		return err == nil || apierrors.IsAlreadyExists(err), nil
 	}
-	// Only this process knows the pool by now.
-	if err := wait.PollUntilContextCancel(ctx, reconcile.FirstPause, true, create); err != nil {
-		return fmt.Errorf("create pool %s again: %w", pool.Name, err)
+	if err := wait.PollUntilContextCancel(ctx, reconcile.FirstPause, true, replace); err != nil {
+		return fmt.Errorf("create pool %s again: %w", again.Name, err)
 	}
 	return nil
 }

@@ -3,6 +3,7 @@ package poolstatus
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -13,6 +14,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/agent/kube"
 	"github.com/holdfast-ipam/holdfast/agent/selection"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/claims"
 )
 
 // numberNodes gives each node that a pool with spec.perNode is for, and that has no number, the lowest one that
@@ -51,4 +53,31 @@ func (r *reconciler) numberNodes(ctx context.Context, _ struct{}) (again bool, e
 		taken[next] = true
 	}
 	return false, nil
+}
+
+// shownShared is how many shared parts the condition names.
+const shownShared = 5
+
+// SetPartsShared shows whether nodes that a pool with spec.perNode is for have the same number. Then agents yield the
+// leases that they do not use, so that each of these nodes can have the addresses of their part.
+func SetPartsShared(pool *v2beta1.SpiderIPPool, nodes []*corev1.Node) {
+	names := map[int][]string{}
+	for _, node := range nodes {
+		if number, ok := v2beta1.NodeNumber(node.Labels); ok && number < pool.Spec.Parts() && selection.IsForNode(pool, node) {
+			names[number] = append(names[number], node.Name)
+		}
+	}
+	var shared []string
+	for _, number := range slices.Sorted(maps.Keys(names)) {
+		if of := names[number]; len(of) > 1 {
+			slices.Sort(of)
+			shared = append(shared, fmt.Sprintf("%d (%s)", number, claims.Few(of, shownShared)))
+		}
+	}
+	c := metav1.Condition{Type: v2beta1.ConditionPartsShared, Status: metav1.ConditionFalse, Reason: "NumbersDiffer", Message: "each node has a part of its own"}
+	if len(shared) > 0 {
+		c.Status, c.Reason = metav1.ConditionTrue, "SameNumber"
+		c.Message = fmt.Sprintf("nodes have the same number in their label %s, and share a part: %s", v2beta1.LabelNodeNumber, claims.Few(shared, shownShared))
+	}
+	setCondition(pool, metav1.ConditionFalse, c)
 }

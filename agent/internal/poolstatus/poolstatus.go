@@ -385,6 +385,9 @@ func (r *reconciler) setStatus(pool *v2beta1.SpiderIPPool, longest int) error {
 	r.setSurveyed(pool)
 	r.setScarce(pool, addrs, invalid)
 	r.setUsage(pool, addrs, users, invalid)
+	if pool.Spec.PerNode != nil {
+		SetPartsShared(pool, r.Nodes.All())
+	}
 	r.setConflicting(pool, invalid)
 	r.setReachable(pool, addrs, invalid)
 	return nil
