@@ -312,7 +312,7 @@ func (h *sim) agree() {
 			}
 			h.checkNeeded(pin)
 			e := endpoints[pin.Identity.Pod]
-			named := slices.ContainsFunc(e.Of(pin.Identity.Interface), func(a lease.EndpointAddress) bool { return a.Addr == pin.Addr })
+			named := e.Has(pin.Addr)
 			if !named && h.untoldAndUnknown(pin) {
 				continue
 			}

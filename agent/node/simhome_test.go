@@ -52,7 +52,8 @@ func (h *sim) checkHome(p *simPod, ifname string, addr netip.Addr) {
 	}
 	at := simPlace{p.identity(), ifname, addr.Is4()}
 	home, ok := h.home[at]
-	if ok && home.addr != addr && !h.mayLose(p) {
+	orphaned := h.orphaned[addr] == p.identity() || h.orphaned[home.addr] == p.identity()
+	if ok && home.addr != addr && !h.mayLose(p) && !orphaned {
 		h.fail("%v was at home at %s and got %s", at, home.addr, addr)
 	} else if ok && h.retained[p.name] {
 		h.count("retained address used again")
@@ -146,6 +147,10 @@ func poolsOf(addr netip.Addr) string {
 
 // settleHomes notes which homes an endpoint has by now.
 func (h *sim) settleHomes() {
+	maps.DeleteFunc(h.orphaned, func(addr netip.Addr, identity string) bool {
+		e, _ := h.storedEndpoint(simNamespace, identity)
+		return e.Has(addr)
+	})
 	for at, home := range h.home {
 		if home.unrecorded == "" {
 			continue

@@ -33,6 +33,9 @@ func (h *sim) collectOperators() {
 			if e.EndsWith.Name == s.name && e.Namespace == simNamespace {
 				h.logf("endpoint %s goes with its owner", e.Pod)
 				h.count("owner of an endpoint deleted")
+				for _, a := range e.Addresses {
+					h.orphaned[a.Addr] = e.Pod
+				}
 				h.api.remove("spiderendpoints", simNamespace+"/"+e.Pod)
 			}
 		}

@@ -118,6 +118,8 @@ type sim struct {
 	// untold is the UID of the pod whose endpoint somebody has deleted last, by
 	// its name.
 	untold map[string]string
+	// orphaned has the identity of each address whose endpoint went with its owner, until an endpoint names it again.
+	orphaned map[netip.Addr]string
 	// noted is the StatefulSet after whose deletion an identity keeps its addresses, by its name.
 	noted map[string]string
 	// retained are the identities that keep their addresses, until they have them again.
@@ -172,7 +174,8 @@ func newSim(t *testing.T, seed uint64, clients *simClients) *sim {
 		simWorld: &simWorld{director: &simDirector{}, api: newSimAPI(&simPolicies{Policies: clients.policies}, clients.schemas)},
 		t:        t, dir: t.TempDir(), seed: seed, random: rand.New(rand.NewPCG(seed, 1)), clients: clients,
 		config: daemon.DefaultConfig(), began: time.Now(),
-		pods: map[string]*simPod{}, home: map[simPlace]simHome{}, untold: map[string]string{}, noted: map[string]string{}, retained: map[string]bool{}, moods: map[string]int{},
+		pods: map[string]*simPod{}, home: map[simPlace]simHome{}, untold: map[string]string{}, orphaned: map[netip.Addr]string{},
+		noted: map[string]string{}, retained: map[string]bool{}, moods: map[string]int{},
 		faults: map[string]int{}, blocks: map[string]lease.Block{}, every: map[string]*simPod{},
 		claimed: map[netip.Addr]*simMachine{}, lastNetworks: map[string]simTemplate{}, rehomed: map[string]bool{}, visited: map[string]bool{},
 	}

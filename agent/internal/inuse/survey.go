@@ -23,8 +23,12 @@ import (
 )
 
 // restFactor times its own length is the pause after a survey: pools that are created one after the
-// other in a large cluster do not keep the API server busy with lists.
-const restFactor = 4
+// other in a large cluster do not keep the API server busy with lists. maxRest limits the pause after a
+// survey that had to wait for the API server.
+const (
+	restFactor = 4
+	maxRest    = time.Minute
+)
 
 // Surveyor surveys pools before their first use. Pools that exist when a survey begins share
 // it.
@@ -168,7 +172,7 @@ func (s *Surveyor) since(ctx context.Context, seen time.Time) (*Survey, error) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.last, s.next = taken, time.Now().Add(restFactor*time.Since(taken.began))
+	s.last, s.next = taken, time.Now().Add(min(restFactor*time.Since(taken.began), maxRest))
 	return taken, nil
 }
 
