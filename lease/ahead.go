@@ -52,14 +52,14 @@ func (l *Lessee) placeAhead(ctx context.Context, r Request, families [][]Pool) e
 	return err
 }
 
-// mayInherit reports whether an endpoint has an address of the request's pools from another interface of an earlier pod.
-// The ADD may find that it is in the same network.
+// mayInherit reports whether an endpoint has an address from another interface of an earlier pod. The ADD may
+// find that it is in the same network.
 func (l *Lessee) mayInherit(r *Request, ep *Endpoint) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return slices.ContainsFunc(ep.Addresses, func(a EndpointAddress) bool {
 		e := l.entries[a.Addr]
-		return r.asksFor(a.Addr) && (e.Owner.PodUID != r.Owner.PodUID || e.Prepared() && !e.Ahead)
+		return e.Owner.PodUID != r.Owner.PodUID || e.Prepared() && !e.Ahead
 	})
 }
 

@@ -16,10 +16,13 @@
 //     whose name stays. It is a name, and outlives each pod that has the name. Its
 //     addresses are sticky.
 //     There are identities of other kinds, such as virtual machines, whose pods
-//     have names of their own.
+//     have names of their own. An identity owns the addresses of all its interfaces
+//     ([Identity.Same]).
 //   - A pin is a mark in a block: one identity owns the address, whether a pod of
 //     the identity runs or not. A pinned address cannot be claimed, and it may have
 //     no lessee.
+//   - The bearers of a pin ([Bearers]) are the pods that were answered with its address, if
+//     the name of the identity does not tell them.
 //   - A StatefulSet may keep the addresses of pods that it does not want. The pin stays then,
 //     and the endpoint has to stay with it ([Endpoint].RetainedAfter).
 //   - A pod may have its address from before any node leased it: from another IPAM, or
@@ -99,29 +102,79 @@
 // only pins in its own lease that no endpoint names or that no pod was ever answered
 // with. Another node's pod that finds such an address takes the lease over first.
 //
+// An update that the schema refuses ([ErrInvalid]) is not repeated, and an identity that no
+// block can store ([Identity.Validate]) is refused before the journal is written. [Lessee.Tidy]
+// drops such entries of earlier releases: their pin cannot exist.
+//
+// # Evidence
+//
+// A tenant can write all of its pods but their status and UID: names, labels, annotations,
+// owners, finalizers and the node. It can write its StatefulSets and virtual machines, and
+// perhaps IPAMClaims with their status. Only this is trusted:
+//
+//	the namespace of an object     the API server lets a tenant write only its own, and every
+//	                               identity has the namespace of its pods
+//	a pod's UID                    the API server chooses it. The UID in the annotation of a mirror
+//	                               pod counts only within that pod's namespace
+//	a pod's status                 only its kubelet writes it: podIPs, conditions and phase
+//	an ADD or a DEL                it comes from the runtime, over a socket that only root can open
+//	journals, blocks, endpoints    only agents and the controller write them
+//	pools, Nodes, namespaces       only administrators and kubelets write them
+//
+// All else is a request or hearsay, and follows these rules:
+//
+//   - Labels, owners and annotations choose the identity of a pod within its namespace, and its
+//     pools among those that are open to the namespace. They may keep that identity's addresses.
+//   - They never free an address that a pod uses. The journal of its node keeps it. Where the
+//     lease has moved on, as in a migration, the pin keeps it until all its bearers have ended. A
+//     pod is recorded as a bearer by a guarded update, before it is answered.
+//   - Hearsay keeps an address from other pods only in a pool that is open to its namespace, where
+//     the tenant could as well ask for the address. That goes for the network status of Multus, for
+//     IPAMClaims, and for a pod with unknown addresses on a node that is gone.
+//   - An address has one pin, and the better evidence gets it, whichever came first: a pod that
+//     runs with the address goes before a pod or a claim that waits for it, and a kubelet's report
+//     before hearsay. If pods have equal evidence, none of them can ask for the address.
+//   - Names are checked before they are stored or become part of a path.
+//
+// # Networks
+//
+// An address of an identity belongs to a network, which journal and endpoint record in its
+// detail. The caller says how well each address matches an interface ([Request.Match]), and the
+// interface gets the best one that no other interface of the pod has (match.go). If an interface
+// gets another address, the endpoint goes on naming the old one under another interface name
+// ([Park]) until the pod has started, because a later interface may ask for it. A pod that runs
+// without an address has sent no ADD for it, so its agent removes the address from the endpoint,
+// and the collector then removes the pin.
+//
 // # Writers
 //
 //	lease of a node in a block   the node: claim, yield
 //	                             the node of the identity's pod, or of the pod that asks for a
 //	                             static address: take over one pinned address in each update
+//	                             the node of a part: take over a pinned address that no node
+//	                             leases and no pod uses ([Lessee.Inherit])
 //	                             the fencer: end it when the node is gone, except for addresses
 //	                             that pods still hold
 //	pin                          the lessee: create it, unmark it, withdraw one that no endpoint
 //	                             names or that was placed ahead of an ADD that did not come,
 //	                             remove an older one of another identity after a restore
-//	                             the node of the identity's pod: unmark it when taking over
+//	                             the lessee: record a bearer, and the interface that has the address
+//	                             the node of the identity's pod: unmark it and record a bearer when
+//	                             taking over
 //	                             the node of a pod that asks for a static address: create it for
 //	                             that pod, whichever node leases the address
 //	                             the lessee: create and remove that of an external host, and of
 //	                             an address of its own interface
 //	                             the surveyor: create it for an address that a pod had before any
-//	                             node leased it or that an IPAMClaim names, remove that of a single pod
+//	                             node leased it or that an IPAMClaim names, remove that of a single pod,
+//	                             or replace it by one with better evidence
 //	                             the collector: mark it, then remove or unmark it, when no pod is
 //	                             left and its StatefulSet does not keep it, when no endpoint names
 //	                             it and the address is not leased, or when the endpoint leaves it
 //	                             out and another node than the pod's leases it
 //	endpoint of an identity      the node of its pod: create it, add addresses to it, remove one
-//	                             that was placed ahead of an ADD that did not come
+//	                             that was placed ahead of an ADD that did not come, or that the pod
+//	                             runs without
 //	                             the lessee, the collector: create a missing one again for a pin
 //	                             that exists, unless it has ended with its owner
 //	                             Kubernetes' garbage collector: delete it with its owner
@@ -234,7 +287,7 @@
 //
 // A retained address goes the same way if the caller evicts it ([Lessee.Evict]). The agent does so
 // only in a pool with a part for each node: no other node can use the address, and no pod of the
-// identity is on this one.
+// identity is on this one. A node that has replaced another one first inherits such an address.
 //
 // A DEL does not say that the interface is gone, so an address cools down. If the caller
 // sees that the sandboxes that had it last are gone, it may end the rest
@@ -273,6 +326,8 @@
 //	identity placed for the first time   1 read, 2 writes, by Prepare ahead of ADD if the
 //	                                     pod names interface and pools
 //	  with an endpoint from a backup     2 reads, 3 writes
+//	a virtual machine's next pod         as for an identity, 1 read for each earlier bearer, and
+//	                                     1 write where the address is retained here
 //	a static address that is free: as above, and 2 reads and 4 writes where another node has
 //	  it in reserve
 //	no free address here: a claim        1 read, 1 write, shared by all waiting pods
@@ -339,11 +394,12 @@
 // back from the snapshot, and its address may be another pod's since.
 //
 // The journals are right, too, if a block is deleted by hand: [Lessee.Missing] then leases the
-// addresses again that this node's journal has.
+// addresses again that this node's journal has. If no watch reports the deletion, as while the agent
+// is down, [Lessee.Reaffirm] does so for the addresses that pods use.
 //
 // # Concurrency
 //
-// Calls for one identity (for other pods: one pod name and interface) run one at a
+// Calls for one identity, on all its interfaces (for other pods: one pod name and interface), run one at a
 // time, [Lessee.Tidy] included, and so do calls that take over addresses of one
 // block. [Lessee.Adopt] only excludes Tidy for the same identity, so no ADD waits for
 // it. All others run concurrently (keylock.go). [Lessee.Release] never waits for
@@ -360,20 +416,30 @@
 //     node still runs it, two containers can have one address, as with volumes. An
 //     ADD for the earlier of the two pods is refused if the node has to ask the
 //     cluster, and not if its own journal has the answer. On one node the address stays
-//     in use until both sandboxes have ended, if the caller sees them.
+//     in use until both sandboxes have ended, if the caller sees them. Once the lease has moved to
+//     another node and the identity has ended, any pod may get the address.
 //   - One pod for an identity of another kind than a StatefulSet's. A virtual
 //     machine that migrates has two pods with its address. The later pod's node
 //     takes the lease over, and the earlier pod's node is left with an entry from
 //     which it assigns nothing. No other pod gets the address while one of the two
-//     is left, because the pin stays until then.
+//     is left, because the pin stays until then. An agent of an earlier release drops the bearers
+//     when it writes the block. The collector then also keeps the pin for all pods with
+//     KubeVirt's label, as that release does, and each agent records its pods again.
 //   - Manual changes. If a block is deleted by hand, its lessees lease the addresses
 //     again that their journals have, each as soon as its watch reports the deletion. A
-//     claim of another node may come first. If an endpoint is deleted by hand, its identity loses its address
+//     claim of another node may come first. If an endpoint is deleted, by hand or with an owner that is
+//     created again before the collector has run, its identity loses its address
 //     if the pod moves, or the journal is lost, before the endpoint is written
 //     again. An address that is kept for a pod that neither exists nor is wanted is given up
 //     in this way. If an earlier Node object of the same name leased the addresses of the
 //     pod, they stay leased as long as the pod exists, because no record of all its
 //     addresses is left.
+//   - The network of an address that has no record of it: one from another IPAM, from a pod's
+//     status, or from an endpoint of an earlier release. It stays on its interface. An address
+//     that was placed ahead lacks the node's link until its endpoint is written again.
+//   - An address from another IPAM that only an annotation tells. Its tenant can hide it from the
+//     survey, and it does not count in a pool that is closed to the pod's namespace. An address
+//     that the survey has pinned to a starting pod stays so until that pod runs or ends.
 //   - A lost journal. [Lessee.Start] gets the addresses that pods and endpoints
 //     show to be in use. Any other address in use is safe only for the length of the
 //     quarantine. The known ones have an [UnknownSandbox]: they come back at the end
@@ -416,9 +482,10 @@
 // # Reading order
 //
 // Begin with block.go (shared state), journal.go (the node's state) and cluster.go
-// (possible errors). Then read lessee.go (ADD and DEL), place.go, ahead.go and adopt.go
-// (identities), claim.go, chosen.go, yield.go and tidy.go. freeblocks.go and waitqueue.go are for
-// exhausted pools. The tests are named as claims. Package agent simulates whole clusters
+// (possible errors). Then read lessee.go (ADD and DEL), identity.go, place.go, match.go,
+// bearers.go, ahead.go and adopt.go (identities), claim.go, chosen.go, yield.go, tidy.go,
+// reaffirm.go and inherit.go. freeblocks.go and waitqueue.go are for
+// exhausted pools. The tests are named as claims. Package agent/node simulates whole clusters
 // (sim_test.go) and checks the promises of the README in them, and model/ checks small
 // clusters in every order of events.
 package lease

@@ -86,3 +86,12 @@ func Park(list []EndpointAddress, a EndpointAddress) []EndpointAddress {
 func (a *EndpointAddress) SamePlace(b EndpointAddress) bool {
 	return a.Interface == b.Interface && a.Addr.Is4() == b.Addr.Is4()
 }
+
+// newest returns the latest record of an address that an endpoint names: that of the journal, if this node keeps the
+// address for the identity. The caller holds l.mu.
+func (l *Lessee) newest(r *Request, a *EndpointAddress) Kept {
+	if e := l.entries[a.Addr]; e.State == Retained && e.PoolKnown() && e.Identity().Same(r.identity()) && l.leased(a.Addr) {
+		return e.kept()
+	}
+	return a.kept()
+}

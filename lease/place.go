@@ -275,7 +275,7 @@ func (l *Lessee) findByEndpoint(ctx context.Context, r *Request, pools []Pool, m
 	}
 	l.mu.Lock()
 	offered := slices.DeleteFunc(slices.Concat(r.unnamed, ep.Addresses), func(a EndpointAddress) bool {
-		return !familyIs(pools, a.Addr) || !l.offers(r, a.kept(), match)
+		return !familyIs(pools, a.Addr) || !l.offers(r, l.newest(r, &a), match)
 	})
 	l.mu.Unlock()
 	for _, a := range offered {
@@ -683,7 +683,7 @@ func (l *Lessee) writeEndpoint(ctx context.Context, r *Request, picked []Entry) 
 }
 
 // replace returns the addresses of an endpoint with new ones on the request's interface, and whether the interface had
-// others of these families. It parks those that do not match the interface.
+// others of these families. It parks those that do not match the interface: an endpoint records one network for each.
 func (r *Request) replace(old []EndpointAddress, picked []Entry) (next []EndpointAddress, replaced bool) {
 	var fresh, displaced []EndpointAddress
 	for _, e := range picked {
@@ -692,9 +692,14 @@ func (r *Request) replace(old []EndpointAddress, picked []Entry) (next []Endpoin
 	for _, a := range old {
 		switch {
 		case slices.ContainsFunc(fresh, func(f EndpointAddress) bool { return f.Addr == a.Addr }):
-		case slices.ContainsFunc(fresh, a.SamePlace):
+		case a.Interface != r.Owner.Interface:
+			next = append(next, a)
+		case slices.ContainsFunc(fresh, a.SamePlace) || r.match(a.kept()) == NoMatch:
 			displaced = append(displaced, a)
 		default:
+			if r.Renew != nil {
+				a.Detail = r.Renew(a.Addr, a.Detail)
+			}
 			next = append(next, a)
 		}
 	}

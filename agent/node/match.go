@@ -135,7 +135,7 @@ func (m *matcher) match(k lease.Kept) lease.Match {
 // address away.
 func (m *matcher) matchOwn(addr netip.Addr, was network, named bool) lease.Match {
 	switch {
-	case was.name == "" && named, was.name != "" && m.isSame(addr, was, named):
+	case was.name == "" && named, was.name == unnamedNetwork && m.networks[m.ifname] == "", was.name != "" && m.isSame(addr, was, named):
 		return lease.SamePlace
 	case was.name == "":
 		return lease.SameInterface

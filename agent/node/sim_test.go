@@ -38,7 +38,12 @@ import (
 // may happen in it, simcheck_test.go what must hold. simapi, simlink and
 // simwatch are the API server and the ways to it and from it, simnode is a
 // machine with its agent, simkube the rest of Kubernetes. simpolicy judges each write of
-// an agent by the chart's admission policies.
+// an agent by the chart's admission policies, and simschema by the schemas. simhome and simhunger
+// judge which address an identity has to get, and which pod may wait.
+//
+// Each seed plays some of the further features: simnetwork (lists of networks, cards), simmachine
+// and simclaim (virtual machines, IPAMClaims), simrail (parts), simdeletion (pools and blocks)
+// and simtenant (closed pools, and a namespace that forges all that it can write).
 //
 // Left out: client-go's own reflectors and queues, leader election, the loops
 // that call what is called here step by step, and the caches by which the

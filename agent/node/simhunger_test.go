@@ -72,7 +72,7 @@ func (h *sim) used(p *simPod) map[netip.Addr]bool {
 			return o != nil && o != p && o.node != nil && o.node.number == p.node.number || h.isShared(p.node)
 		}
 		own := id.Pod == p.identity() || p.machine != nil && id.Pod == p.machine.claim
-		return !own || id.Lasts() && !h.isChosenBy(p, addr)
+		return !own || !h.isChosenBy(p, addr)
 	}
 	for _, b := range h.storedBlocks() {
 		for _, pin := range b.Pins {

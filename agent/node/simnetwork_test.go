@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/agent/admission"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/dranet"
+	"github.com/holdfast-ipam/holdfast/lease"
 )
 
 // Pods are in several networks, and the templates of StatefulSets and machines change their lists of networks in
@@ -233,11 +234,17 @@ func (h *sim) strand(p *simPod) {
 }
 
 // checkNetwork fails if an interface is answered with an address that does not work in its network. A record that
-// was rebuilt from a pod's status, or is from another IPAM, does not have the network.
+// was rebuilt from a pod's status, or is from another IPAM, does not have the network. One that was placed ahead of
+// an ADD lacks the link, until the endpoint is written again.
 func (h *sim) checkNetwork(p *simPod, ifname string, addr netip.Addr) {
 	n := p.networks[ifname]
 	works := addr.Is4() && netip.MustParsePrefix(n.subnet).Contains(addr) || addr.Is6() && n.pool6 != ""
-	if !works && h.lostRecords()+h.faults["StatefulSet pod taken over"] == 0 {
+	e, _ := h.storedEndpoint(p.namespace, p.identity())
+	linkless := slices.ContainsFunc(e.Addresses, func(a lease.EndpointAddress) bool {
+		was, _ := recorded(lease.Kept{Detail: a.Detail})
+		return a.Addr == addr && was == network{name: n.name}
+	})
+	if !works && !linkless && h.lostRecords()+h.faults["StatefulSet pod taken over"] == 0 {
 		h.fail("%s of %s is in network %s, and got %s, which does not work there", ifname, p.name, n.name, addr)
 	}
 }

@@ -328,8 +328,9 @@ func faultNote(v simVerdict) string {
 	return ""
 }
 
-// simPatience is how many seconds calls may go on after the faults have ended.
-const simPatience = 300
+// simPatience is how many seconds calls may go on after the faults have ended. The token of an agent whose Node was
+// replaced follows within ten minutes.
+const simPatience = 700
 
 // drain lets everything that is under way come to its end. If the calls do not end, the run fails, and its
 // processes are ended.

@@ -60,7 +60,7 @@ func (w *Writer) desired(old lease.Endpoint, pod *corev1.Pod, entries []lease.En
 	start := w.startOf(pod, entries)
 	var parked []lease.EndpointAddress
 	for _, a := range old.Addresses {
-		switch replaced := a.Parked() || start.isAnswered(a.Interface) || slices.ContainsFunc(next.Addresses, a.SamePlace); {
+		switch replaced := a.Parked() || start.isAnswered(a.Interface) || displaces(next.Addresses, &a); {
 		case next.Has(a.Addr):
 		case replaced && start.mayMove(&a):
 			parked = append(parked, a)
@@ -72,6 +72,16 @@ func (w *Writer) desired(old lease.Endpoint, pod *corev1.Pod, entries []lease.En
 		next.Addresses = lease.Park(next.Addresses, a)
 	}
 	return next
+}
+
+// displaces reports whether a list leaves no room for an address. An endpoint has one address of each IP version on an
+// interface, and records one network for both.
+func displaces(list []lease.EndpointAddress, a *lease.EndpointAddress) bool {
+	was, _ := cluster.DecodeDetail(a.Detail) // an invalid detail records nothing
+	return slices.ContainsFunc(list, func(b lease.EndpointAddress) bool {
+		is, _ := cluster.DecodeDetail(b.Detail)
+		return a.SamePlace(b) || a.Interface == b.Interface && was.Network != "" && is.Network != "" && was.Network != is.Network
+	})
 }
 
 // addressOf returns the address of an entry. An earlier release has recorded its network in the entry alone.
