@@ -110,9 +110,10 @@ bench-docs: ## put what `make bench` has found last into docs/performance.md
 	sed -i -e '/^<!-- glance -->$$/,/^<!-- end of glance -->$$/{//!d}' -e '/^<!-- glance -->$$/r $(BUILD)/bench/glance.md' docs/performance.md
 	cp $(BUILD)/bench/tables.md bench
 
-counts: ## requests, failures and leaks of a few pods, and the allocations of an ADD, judged: the part of bench that is the same on any machine
+counts: $(BIN)/etcd $(BIN)/kube-apiserver $(BIN)/helm $(BIN)/kubectl ## what is the same on any machine, judged: requests, failures and leaks of a few pods, the allocations of an ADD, and the lookups of collector, survey and webhook among 64 and 2,560 pods
 	@$(MAKE) --no-print-directory bench QUICK=yes
 	go test -count 1 -v -run '^TestAddStaysWithinItsAllocations$$' ./agent/node
+	go test -count 1 -p 1 -v -run '^TestLookupsCostTheSameInALargeNamespace$$' ./agent/admission ./agent/internal/gc ./agent/internal/inuse
 
 .PHONY: scale
 scale: $(BIN)/etcd $(BIN)/kube-apiserver ## what many agents cost an API server, and how it grows (AGENTS="100 300 1000" PODS=3000 RATE=100 REPLICAS=5000 IDLE=1m HOLDDOWN=1m)
@@ -191,3 +192,9 @@ $(BIN)/helm:
 	@echo "==> Building helm (usually 3 min, with a warm Go cache 20 s)"
 	mkdir -p $(BIN)
 	cd kind/programs && go build -ldflags "-s -w" -o $(BIN)/ helm.sh/helm/v3/cmd/helm
+
+# `make kind-up` replaces it with the one of a new cluster's nodes.
+$(BIN)/kubectl:
+	@echo "==> Building kubectl"
+	mkdir -p $(BIN)
+	cd kind/programs && go build -ldflags "-s -w" -o $(BIN)/ k8s.io/kubernetes/cmd/kubectl

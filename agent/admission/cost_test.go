@@ -1,16 +1,12 @@
 package admission_test
 
 import (
-	"bytes"
 	"context"
-	"encoding/json"
 	"fmt"
-	"io"
 	"log/slog"
 	"net/http"
 	"net/netip"
 	"strings"
-	"sync/atomic"
 	"testing"
 
 	"golang.org/x/sync/errgroup"
@@ -25,34 +21,6 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/identity"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
-
-// meter counts the requests of a client, and the objects in their answers.
-type meter struct{ requests, objects atomic.Int64 }
-
-func (m *meter) wrap(next http.RoundTripper) http.RoundTripper {
-	return apitest.Transport(func(r *http.Request) (*http.Response, error) {
-		m.requests.Add(1)
-		answer, err := next.RoundTrip(r)
-		if err != nil || answer.StatusCode != http.StatusOK {
-			return answer, err
-		}
-		defer answer.Body.Close()
-		body, err := io.ReadAll(answer.Body)
-		var list struct{ Items []json.RawMessage }
-		if err == nil {
-			err = json.Unmarshal(body, &list)
-		}
-		if err != nil {
-			return nil, fmt.Errorf("count the objects of %s: %w", r.URL, err)
-		}
-		if m.objects.Add(int64(len(list.Items))); list.Items == nil {
-			m.objects.Add(1)
-		}
-		copied := *answer
-		copied.Body = io.NopCloser(bytes.NewReader(body))
-		return &copied, nil
-	})
-}
 
 // crowdAddr returns the address at a place in a block of the crowd.
 func crowdAddr(block, place int) netip.Addr {
@@ -107,9 +75,9 @@ func TestLookupsCostTheSameInALargeNamespace(t *testing.T) {
 	s.kube = apitest.Must[kubernetes.Interface](t)(kubernetes.NewForConfigAndClient(s.rest, httpClient))
 	s.store = apitest.Must[*cluster.Client](t)(cluster.New(s.rest, httpClient))
 	apitest.Grant(t, s.rest, "")
-	var m meter
+	var m apitest.Meter
 	metered := apitest.As(t, s.rest, apitest.ControllerAccount)
-	metered.Wrap(m.wrap)
+	metered.Wrap(m.Wrap)
 	store := apitest.Must[*cluster.Client](t)(cluster.New(metered, apitest.Must[*http.Client](t)(rest.HTTPClientFor(metered))))
 	h := admission.NewHandler(admission.Config{CRDs: store.Kinds(), Log: slog.New(slog.NewTextHandler(t.Output(), nil))})
 
@@ -148,9 +116,8 @@ func TestLookupsCostTheSameInALargeNamespace(t *testing.T) {
 		{"a pool drops 3 addresses in use", without(spread(0, 3, 0)), pool, "refused"},
 		{"a pool drops free addresses of 20 nodes", without(spread(0, 20, 9)), pool, "accepted"},
 	}
-	type cost struct{ requests, objects int64 }
 	// measure adds blocks to the crowd, and returns the cost of each lookup then.
-	measure := func(from, to int, holders func(block int) int) (costs []cost) {
+	measure := func(from, to int, holders func(block int) int) (costs []apitest.Cost) {
 		group, ctx := errgroup.WithContext(t.Context())
 		group.SetLimit(32)
 		for block := from; block < to; block++ {
@@ -163,16 +130,16 @@ func TestLookupsCostTheSameInALargeNamespace(t *testing.T) {
 			if got := review(t, h, l.is, l.was); !strings.HasPrefix(got, l.want) {
 				t.Errorf("%s: %s\nwant %s", l.name, got, l.want)
 			}
-			costs = append(costs, cost{m.requests.Swap(0), m.objects.Swap(0)})
+			costs = append(costs, m.Take())
 		}
 		return costs
 	}
 	small := measure(0, 20, func(block int) int { return 3 + block/16 })
-	large := measure(20, 20+(2560-64)/lease.Size, func(int) int { return lease.Size })
+	large := measure(20, 20+(apitest.Many-apitest.Few)/lease.Size, func(int) int { return lease.Size })
 	for i, l := range lookups {
-		t.Logf("%-51s 64 pods: %2d requests, %2d objects; 2560 pods: %2d requests, %2d objects", l.name, small[i].requests, small[i].objects, large[i].requests, large[i].objects)
-		if small[i] != large[i] || small[i].requests == 0 {
-			t.Errorf("%s: the cost is %+v among 64 pods and %+v among 2560", l.name, small[i], large[i])
+		apitest.SameCost(t, l.name, small[i], large[i])
+		if small[i].Requests == 0 {
+			t.Errorf("%s: no request was counted", l.name)
 		}
 	}
 }
