@@ -225,39 +225,44 @@ func (in *Input) holding(c *Choice, named names, ofVersion []string) ([]*v2beta1
 	if !in.enabled(version) {
 		return nil, &InputError{Where: c.From, Reason: fmt.Sprintf("it asks for %s, and IPv%d is switched off in this cluster", c.Addr, version)}
 	}
-	candidates, err := in.candidates(named, version, ofVersion)
+	fitting, err := in.candidates(named, version, ofVersion, func(pool *v2beta1.SpiderIPPool) bool {
+		return pool.Spec.Has(c.Addr) && in.unfitFor(pool, c) == ""
+	})
+	if err != nil || len(fitting) > 0 {
+		return fitting, err
+	}
+	all, err := in.candidates(named, version, ofVersion, func(*v2beta1.SpiderIPPool) bool { return true })
 	if err != nil {
 		return nil, err
 	}
-	var fitting []*v2beta1.SpiderIPPool
 	var with, without []Refusal
-	for _, pool := range candidates {
-		reason := cmp.Or(in.unfit(pool, version), in.OutOfPart(pool, c.Addr))
-		switch has := pool.Spec.Has(c.Addr); {
-		case has && reason == "":
-			fitting = append(fitting, pool)
-		case has:
+	for _, pool := range all {
+		switch reason, has := in.unfitFor(pool, c), pool.Spec.Has(c.Addr); {
+		case has && reason != "":
 			with = append(with, Refusal{Pool: pool.Name, Reason: "has it and " + reason})
-		case reason == "":
+		case !has && reason == "":
 			without = append(without, Refusal{Pool: pool.Name, Reason: "does not have it"})
 		}
 	}
-	if len(fitting) == 0 {
-		reason := fmt.Sprintf("it asks for %s, which is in no pool that the pod may use", c.Addr)
-		if refused := slices.Concat(with, without); len(refused) > 0 {
-			reason += ": " + Reasons(refused)
-		}
-		return nil, &InputError{Where: c.From, Reason: reason}
+	reason := fmt.Sprintf("it asks for %s, which is in no pool that the pod may use", c.Addr)
+	if refused := slices.Concat(with, without); len(refused) > 0 {
+		reason += ": " + Reasons(refused)
 	}
-	return fitting, nil
+	return nil, &InputError{Where: c.From, Reason: reason}
 }
 
-// candidates returns the pools that may have a chosen address, those first that are named.
-func (in *Input) candidates(named names, version int64, ofVersion []string) ([]*v2beta1.SpiderIPPool, error) {
+// unfitFor returns why a pool cannot give a chosen address to the interface, if it has the address.
+func (in *Input) unfitFor(pool *v2beta1.SpiderIPPool, c *Choice) string {
+	return cmp.Or(in.unfit(pool, c.version()), in.OutOfPart(pool, c.Addr))
+}
+
+// candidates returns the pools that may have a chosen address and pass a test, those first that are named.
+func (in *Input) candidates(named names, version int64, ofVersion []string, passes func(*v2beta1.SpiderIPPool) bool) ([]*v2beta1.SpiderIPPool, error) {
 	if named.byPod && len(ofVersion) > 0 {
-		return in.resolve(named.from, version, ofVersion)
+		pools, err := in.resolve(named.from, version, ofVersion)
+		return slices.DeleteFunc(pools, func(p *v2beta1.SpiderIPPool) bool { return !passes(p) }), err
 	}
-	all := slices.DeleteFunc(in.Pools.List(), func(p *v2beta1.SpiderIPPool) bool { return p.Spec.Family() != version })
+	all := slices.DeleteFunc(in.Pools.List(), func(p *v2beta1.SpiderIPPool) bool { return !passes(p) || p.Spec.Family() != version })
 	place := func(p *v2beta1.SpiderIPPool) int {
 		if i := slices.Index(ofVersion, p.Name); i >= 0 {
 			return i
