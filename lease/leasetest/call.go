@@ -55,6 +55,8 @@ func (c *Cluster) write(ctx context.Context, method, object string, change func(
 		return fmt.Errorf("%w: a writer was faster", lease.ErrConflict)
 	case Refused:
 		return fmt.Errorf("%w: too many requests", lease.ErrRefused)
+	case Invalid:
+		return fmt.Errorf("%w: the schema does not allow it", lease.ErrInvalid)
 	case Lost:
 		return errLost(call)
 	case AnswerLost:

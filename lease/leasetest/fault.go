@@ -46,6 +46,8 @@ const (
 	// version it was judged on stands by then: when Fault.After more calls
 	// were made, or at [Cluster.Land].
 	Late
+	// Invalid: the write is refused for its content, as by a schema.
+	Invalid
 )
 
 // Fault is the fault of a call. The zero Fault is none.

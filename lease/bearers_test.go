@@ -1,0 +1,153 @@
+package lease_test
+
+import (
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/leasetest"
+)
+
+func (p pod) asBearer() lease.Bearer { return lease.Bearer{Name: p.name, UID: p.uid} }
+
+// wantBearers fails unless the pin of an address records just these pods.
+func (w *world) wantBearers(addr netip.Addr, complete bool, pods ...sandbox) {
+	w.Helper()
+	var want []lease.Bearer
+	for _, p := range pods {
+		want = append(want, p.asBearer())
+	}
+	b := w.block(addr)
+	if pin, ok := b.PinAt(addr); !ok || pin.Bearers.Complete() != complete || !slices.Equal(pin.Bearers.All(), want) {
+		w.Fatalf("the bearers are %q, want %v, complete: %t\n%s", pin.Bearers, want, complete, w)
+	}
+}
+
+// dropBearers writes a block as an agent of an earlier release does.
+func (w *world) dropBearers(addr netip.Addr) {
+	w.Helper()
+	w.change(addr, func(b *lease.Block) error { b.SetBearers(addr, ""); return nil })
+}
+
+func TestPinRecordsEachPodOfAMachine(t *testing.T) {
+	history(t, func(w *world) {
+		a, b := w.node("a"), w.node("b")
+		p := pool("p", 0, "10.0.0.1-10.0.0.9")
+		source := a.add(w.launch("vm", "launcher-1", a), p)
+		w.wantBearers(source.addrs[0], true, source)
+		target := b.add(w.launch("vm", "launcher-2", b), p)
+		w.wantBearers(source.addrs[0], true, source, target)
+		w.costs(func() { b.add(target.pod, p) })
+	})
+}
+
+func TestPinOfAStatefulSetsPodRecordsNoBearer(t *testing.T) {
+	history(t, func(w *world) {
+		a, b := w.node("a"), w.node("b")
+		p := pool("p", 0, "10.0.0.1-10.0.0.9")
+		a.del(a.add(w.member("web-0", a), p))
+		w.wantBearers(b.add(w.member("web-0", b), p).addrs[0], false)
+	})
+}
+
+func TestFifthPodOfAMachineWaitsUntilOneHasEnded(t *testing.T) {
+	history(t, func(w *world) {
+		p := pool("p", 0, "10.0.0.1-10.0.0.9")
+		var four []sandbox
+		for i := range 4 {
+			n := w.node(fmt.Sprint("n", i))
+			four = append(four, n.add(w.launch("vm", fmt.Sprint("launcher-", i), n), p))
+		}
+		at, last := four[0].addrs[0], w.node("last")
+		fifth := w.launch("vm", "launcher-4", last)
+		if s, err := last.tryAdd(w.Context(), fifth, p); err == nil || !strings.Contains(err.Error(), "4 pods have the address already") {
+			t.Fatalf("the fifth pod gets %v, %v", s.addrs, err)
+		}
+		w.wantBearers(at, true, four...)
+		if b := w.block(at); b.LeasedTo(last.id.UID) != 0 {
+			t.Errorf("the node of the fifth pod has taken the lease\n%s", w)
+		}
+		w.cluster.DeletePod(namespace, four[1].name)
+		w.wantBearers(at, true, four[0], four[2], four[3], last.add(fifth, p))
+	})
+}
+
+func TestPodThatHasEndedLeavesTheBearers(t *testing.T) {
+	for name, end := range map[string]func(*world, string){
+		"deleted":  func(w *world, pod string) { w.cluster.DeletePod(namespace, pod) },
+		"finished": func(w *world, pod string) { w.cluster.UpdatePod(namespace, pod, "a", true) },
+		"replaced": func(w *world, pod string) { w.cluster.SetPod(namespace, pod, "a", false) },
+	} {
+		for _, next := range []string{"a", "b"} {
+			t.Run(name+", next pod on "+next, func(t *testing.T) {
+				history(t, func(w *world) {
+					nodes := map[string]*node{"a": w.node("a"), "b": w.node("b")}
+					a, n := nodes["a"], nodes[next]
+					p := pool("p", 0, "10.0.0.1-10.0.0.9")
+					first := a.add(w.launch("vm", "launcher-1", a), p)
+					a.del(first)
+					end(w, first.name)
+					w.wantBearers(first.addrs[0], true, n.add(w.launch("vm", "launcher-2", n), p))
+				})
+			})
+		}
+	}
+}
+
+func TestBearerThatCannotBeLookedUpStays(t *testing.T) {
+	history(t, func(w *world) {
+		a, b := w.node("a"), w.node("b")
+		p := pool("p", 0, "10.0.0.1-10.0.0.9")
+		source := a.add(w.launch("vm", "launcher-1", a), p)
+		w.fault = func(c leasetest.Call) leasetest.Fault {
+			if c.Object == namespace+"/"+source.name {
+				return leasetest.Fault{Kind: leasetest.Lost}
+			}
+			return leasetest.Fault{}
+		}
+		if s, err := b.tryAdd(w.Context(), w.launch("vm", "launcher-2", b), p); err == nil {
+			t.Errorf("the second pod gets %v", s.addrs)
+		}
+		w.wantBearers(source.addrs[0], true, source)
+	})
+}
+
+func TestBearersThatAnEarlierReleaseHasDroppedAreNeverCompleteAgain(t *testing.T) {
+	history(t, func(w *world) {
+		a, b := w.node("a"), w.node("b")
+		p := pool("p", 0, "10.0.0.1-10.0.0.9")
+		source := a.add(w.launch("vm", "launcher-1", a), p)
+		at := source.addrs[0]
+		w.dropBearers(at)
+		target := b.add(w.launch("vm", "launcher-2", b), p)
+		w.wantBearers(at, false, target)
+		if block := w.block(at); block.Pins[0].Bearers != lease.Bearers("? launcher-2/"+target.uid) {
+			t.Errorf("the stored list is %q", block.Pins[0].Bearers)
+		}
+		b.del(target)
+		w.cluster.DeletePod(namespace, target.name)
+		w.wantBearers(at, false, b.add(w.launch("vm", "launcher-3", b), p))
+	})
+}
+
+func TestSourceOfAFailedMigrationTakesItsAddressBack(t *testing.T) {
+	history(t, func(w *world) {
+		a, b := w.node("a"), w.node("b")
+		p := pool("p", 0, "10.0.0.1-10.0.0.9")
+		source := a.add(w.launch("vm", "launcher-1", a), p)
+		target := b.add(w.launch("vm", "launcher-2", b), p)
+		b.del(target)
+		w.cluster.DeletePod(namespace, target.name)
+		a.watch(0)
+		at := source.addrs[0]
+		e, _ := a.entry(at)
+		if err := a.TakeBack(w.Context(), &e); err != nil {
+			t.Fatal(err)
+		}
+		w.wantLeasedTo(at, "a")
+		a.wantState(at, lease.Assigned)
+	})
+}

@@ -1,0 +1,137 @@
+package lease_test
+
+import (
+	"net/netip"
+	"testing"
+
+	"github.com/holdfast-ipam/holdfast/lease"
+	"github.com/holdfast-ipam/holdfast/lease/leasetest"
+)
+
+func everyPodLives(*lease.Entry) bool { return true }
+
+// wantReaffirm is a Reaffirm that must finish, and change a block or not.
+func (n *node) wantReaffirm(change bool) {
+	n.w.Helper()
+	if changed, err := n.Reaffirm(n.w.Context(), everyPodLives); err != nil || changed != change {
+		n.w.Fatalf("Reaffirm on %s: %t, %v, want %t\n%s", n.id.Name, changed, err, change, n.w)
+	}
+}
+
+// wantLeasedTo fails unless a node leases the address; "" is none.
+func (w *world) wantLeasedTo(addr netip.Addr, want string) {
+	w.Helper()
+	b := w.block(addr)
+	if got, _ := b.LesseeOf(addr); got.Name != want {
+		w.Fatalf("%s is leased to %q, want %q\n%s", addr, got.Name, want, w)
+	}
+}
+
+// wantPinnedTo fails unless the address is pinned to the identity; the zero value is no pin.
+func (w *world) wantPinnedTo(addr netip.Addr, want lease.Identity) {
+	w.Helper()
+	b := w.block(addr)
+	if got, _ := b.PinAt(addr); got.Identity != want {
+		w.Fatalf("%s is pinned to %s, want %s\n%s", addr, got.Identity, want, w)
+	}
+}
+
+// loseBlock empties the block of an address and applies a change, and the node's agent is replaced, so that no watch tells.
+func (n *node) loseBlock(addr netip.Addr, then func(*lease.Block)) {
+	n.w.Helper()
+	n.w.change(addr, func(b *lease.Block) error { b.Leases, b.Pins = nil, nil; then(b); return nil })
+	n.restart()
+}
+
+func TestReaffirmMakesNoRequestWhileTheBlocksAreRight(t *testing.T) {
+	history(t, func(w *world) {
+		a := w.node("a")
+		p := pool("p", 0, "10.0.0.1-10.0.0.9")
+		a.add(w.pod("front", a), p)
+		a.add(w.member("web-0", a), p)
+		a.add(w.launch("vm", "launcher-1", a), p)
+		w.costs(func() { a.wantReaffirm(false) })
+	})
+}
+
+func TestReaffirmLeasesAndPinsWhatABlockHasLost(t *testing.T) {
+	history(t, func(w *world) {
+		a := w.node("a")
+		p := pool("p", 0, "10.0.0.1-10.0.0.9")
+		front, web, vm := a.add(w.pod("front", a), p), a.add(w.member("web-0", a), p), a.add(w.launch("vm", "launcher-1", a), p)
+		a.loseBlock(web.addrs[0], func(*lease.Block) {})
+		a.wantReaffirm(true)
+		for _, s := range []sandbox{front, web, vm} {
+			w.wantLeasedTo(s.addrs[0], "a")
+		}
+		w.wantPinnedTo(front.addrs[0], lease.Identity{})
+		w.wantPinnedTo(web.addrs[0], web.identity())
+		w.wantPinnedTo(vm.addrs[0], vm.identity())
+		w.wantBearers(vm.addrs[0], false, vm)
+		w.costs(func() { a.wantReaffirm(false) })
+	})
+}
+
+func TestReaffirmTakesNothingFromOthers(t *testing.T) {
+	history(t, func(w *world) {
+		a, b := w.node("a"), w.node("b")
+		p := pool("p", 0, "10.0.0.1-10.0.0.9")
+		leased, pinned := a.add(w.member("web-0", a), p).addrs[0], a.add(w.member("web-1", a), p).addrs[0]
+		db := lease.Identity{Namespace: namespace, Pod: "db-0", Interface: ifname}
+		a.loseBlock(leased, func(block *lease.Block) {
+			block.Claim(b.id, 1<<lease.Offset(leased))
+			block.Hold(pinned, db)
+		})
+		a.wantReaffirm(false)
+		w.wantLeasedTo(leased, "b")
+		w.wantPinnedTo(leased, lease.Identity{})
+		w.wantLeasedTo(pinned, "")
+		w.wantPinnedTo(pinned, db)
+	})
+}
+
+func TestReaffirmNeedsThePodAndTheTrustOfTheNode(t *testing.T) {
+	history(t, func(w *world) {
+		a := w.node("a")
+		at := a.add(w.member("web-0", a), pool("p", 0, "10.0.0.1-10.0.0.9")).addrs[0]
+		a.loseBlock(at, func(*lease.Block) {})
+		w.costs(func() {
+			if changed, err := a.Reaffirm(w.Context(), func(*lease.Entry) bool { return false }); changed || err != nil {
+				t.Errorf("without the pod: %t, %v", changed, err)
+			}
+			w.pass(2 * a.TrustedUntil().Sub(a.Entries()[0].Since))
+			a.wantReaffirm(false)
+		})
+	})
+}
+
+func TestReaffirmMakesOneAttempt(t *testing.T) {
+	history(t, func(w *world) {
+		a := w.node("a")
+		at := a.add(w.member("web-0", a), pool("p", 0, "10.0.0.1-10.0.0.9")).addrs[0]
+		a.loseBlock(at, func(*lease.Block) {})
+		w.fault = once("PutBlock", 1, leasetest.Refused)
+		w.costs(func() {
+			_, err := a.Reaffirm(w.Context(), everyPodLives)
+			w.wantErr(err, lease.ErrRefused)
+		}, "Block", "PutBlock")
+		a.wantReaffirm(true)
+		w.wantLeasedTo(at, "a")
+	})
+}
+
+func TestReaffirmRecordsBothPodsOfAMigrationAgain(t *testing.T) {
+	history(t, func(w *world) {
+		a, b := w.node("a"), w.node("b")
+		p := pool("p", 0, "10.0.0.1-10.0.0.9")
+		source, target := a.add(w.launch("vm", "launcher-1", a), p), b.add(w.launch("vm", "launcher-2", b), p)
+		at := source.addrs[0]
+		w.dropBearers(at)
+		a.watch(0)
+		b.watch(0)
+		b.wantReaffirm(true)
+		a.wantReaffirm(true)
+		w.wantBearers(at, false, target, source)
+		w.wantLeasedTo(at, "b")
+	})
+}
