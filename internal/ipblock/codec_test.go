@@ -35,6 +35,7 @@ func FuzzBlockDecodesToWhatItEncodes(f *testing.F) {
 			if err := b.Pin(lessee.UID, b.Addr(o), id); err != nil {
 				t.Fatal(err)
 			}
+			b.SetBearers(b.Addr(o), []lease.Bearers{"", "launcher-1/uid-1", "? launcher-1/uid-1 launcher-2/uid-2"}[o%3])
 			if lease.Set(releasing).Has(o) {
 				if err := b.MarkReleasing(b.Addr(o), id); err != nil {
 					t.Fatal(err)
