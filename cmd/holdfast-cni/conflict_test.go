@@ -104,7 +104,7 @@ func TestConflictIsReportedAndAnotherAddressAskedFor(t *testing.T) {
 		t.Errorf("it printed %s", got.Stdout)
 	}
 	_, netns, _ := strings.Cut(env[len(env)-1], "=")
-	add := call{"POST", "/v1/add", `{"containerID":"c0ffee","interface":"eth0","pod":{"namespace":"default","name":"test-sts-0","uid":"u-1"},"network":"lan","plugin":"macvlan","netns":"` + netns + `"}`}
+	add := call{"POST", "/v1/add", `{"containerID":"c0ffee","interface":"eth0","pod":{"namespace":"default","name":"test-sts-0","uid":"u-1"},"network":"lan","plugin":"macvlan","link":"ens192","netns":"` + netns + `"}`}
 	agent.mustHaveBeenAsked(t, add,
 		call{"POST", "/v1/conflict", `{"containerID":"c0ffee","interface":"eth0","pod":{"namespace":"default","name":"test-sts-0","uid":"u-1"},
 			"conflicts":[{"address":"10.30.0.1","mac":"` + stranger.String() + `"}]}`}, add)

@@ -50,7 +50,7 @@ func TestAddAsksForWhatTheConfigurationSays(t *testing.T) {
 	mustSucceed(t, runPlugin(t, "spiderpool", conf, environment("ADD")...))
 	agent.mustHaveBeenAsked(t, call{"POST", "/v1/add", `{
 		"containerID":"c0ffee","interface":"eth0","pod":{"namespace":"default","name":"test-sts-0","uid":"u-1"},
-		"network":"lan","plugin":"macvlan","netns":"/var/run/netns/not-looked-at","defaultIPv4Pools":["a","b"],"defaultIPv6Pools":["c"],"cleanGateway":true}`})
+		"network":"lan","plugin":"macvlan","link":"ens192","netns":"/var/run/netns/not-looked-at","defaultIPv4Pools":["a","b"],"defaultIPv6Pools":["c"],"cleanGateway":true}`})
 }
 
 func TestAddWorksForARuntimeThatPassesNoPodUID(t *testing.T) {
@@ -59,7 +59,7 @@ func TestAddWorksForARuntimeThatPassesNoPodUID(t *testing.T) {
 	mustSucceed(t, runPlugin(t, "spiderpool", network("0.3.1", agent.socket, "", ""),
 		environment("ADD", "CNI_ARGS=IgnoreUnknown=true;K8S_POD_NAMESPACE=default;K8S_POD_NAME=web-0")...))
 	agent.mustHaveBeenAsked(t, call{"POST", "/v1/add",
-		`{"containerID":"c0ffee","interface":"eth0","pod":{"namespace":"default","name":"web-0"},"network":"lan","plugin":"macvlan","netns":"/var/run/netns/not-looked-at"}`})
+		`{"containerID":"c0ffee","interface":"eth0","pod":{"namespace":"default","name":"web-0"},"network":"lan","plugin":"macvlan","link":"ens192","netns":"/var/run/netns/not-looked-at"}`})
 }
 
 func TestAddWithoutAPodIsRefusedBeforeTheAgentIsAsked(t *testing.T) {
