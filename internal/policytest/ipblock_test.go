@@ -199,9 +199,11 @@ func forbiddenBlocks() map[string]forbidden {
 			o.Spec.Leases[0].Addresses = []string{o.Spec.Pins[1].Address + "-" + o.Spec.Pins[0].Address}
 		}), "invalid substring range"},
 		"pin for no namespace": {state(func(b *lease.Block) {
-			b.Hold(b.Addr(free), lease.Identity{Pod: "x", Interface: "eth0"})
+			b.Pins = append(b.Pins, lease.Pin{Addr: b.Addr(free), Identity: lease.Identity{Pod: "x", Interface: "eth0"}})
 		}), form},
-		"pin for no interface":         {state(func(b *lease.Block) { b.Hold(b.Addr(free), lease.Identity{Namespace: "default", Pod: "x"}) }), form},
+		"pin for no interface": {state(func(b *lease.Block) {
+			b.Pins = append(b.Pins, lease.Pin{Addr: b.Addr(free), Identity: lease.Identity{Namespace: "default", Pod: "x"}})
+		}), form},
 		"hide a block":                 {object(func(o *v1alpha1.IPBlock) { delete(o.Labels, v1alpha1.LesseeLabelPrefix+other().UID) }), label},
 		"show a block":                 {object(func(o *v1alpha1.IPBlock) { o.Labels[v1alpha1.LesseeLabelPrefix+"uid-c"] = "" }), label},
 		"route another node's address": {object(func(o *v1alpha1.IPBlock) { o.Labels[v1alpha1.RoutedLabel] = "36" }), "has to stay as it is"},
