@@ -174,6 +174,15 @@ l.addresses.map(r, r.split('-').map(a, {{ include "holdfast.digit" "a" }}))
           is[1] == [] && (is[0][2] == 'Pod' || !variables.othersDigits[1].exists(l, l[1].contains(d))))
       reason: Forbidden
       message: an agent pins no address that another node leases, except for a single pod that waits for it.
+    # The collector trusts only a list of bearers without a question mark. Agents of earlier releases drop
+    # each list, and the node that a virtual machine leaves records its pod again.
+    - expression: |-
+        variables.samePins || variables.specs[1].?pins.orValue([]).all(p, !has(p.bearers) || string(p.bearers).startsWith('?') ||
+          variables.own[1].contains({{ include "holdfast.digit" "p.address" }}) ||
+          variables.specs[0].?pins.orValue([]).all(was, was.address != p.address ||
+            has(was.bearers) && (string(p.bearers) + ' ').startsWith(string(was.bearers) + ' ')))
+      reason: Forbidden
+      message: an agent removes no bearer from a pin, and calls no list of bearers complete, unless its node leases the address.
     # An agent that cannot read a block uses none of its addresses.
     - expression: |-
         variables.own[1].size() == variables.digits.filter(d, variables.own[1].contains(d)).size() &&
