@@ -4,6 +4,8 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+
+	"github.com/holdfast-ipam/holdfast/lease"
 )
 
 // podsTellTheirAddress: every address in a pod's status is in the pod's network
@@ -60,7 +62,7 @@ func reportAddresses(e *Endpoint, ns *Namespace, report reporter) {
 			report("%s has %s on %s, and its endpoint does not say so: %v", e.key(), a.Prefix, a.Interface, e.Addresses)
 		}
 	}
-	if len(e.Addresses) > len(ns.Addresses) && !ns.Told {
+	if len(slices.DeleteFunc(slices.Clone(e.Addresses), EndpointAddress.parked)) > len(ns.Addresses) && !ns.Told {
 		report("the endpoint of %s says %v, and its network namespace has %v", e.key(), e.Addresses, ns.Addresses)
 	}
 }
@@ -126,7 +128,7 @@ func stickyIsPinned(v *view, report reporter) {
 			return
 		}
 		for _, a := range ns.Addresses {
-			if pin, ok := v.pins[a.Prefix.Addr()]; !ok || pin.Pod != p.key() || pin.Interface != a.Interface {
+			if pin, ok := v.pins[a.Prefix.Addr()]; !ok || pin.Pod != p.key() {
 				report("%s has %s on %s, and the blocks pin it for %q %s", p.key(), a.Prefix.Addr(), a.Interface, pin.Pod, pin.Interface)
 			}
 		}
@@ -134,20 +136,23 @@ func stickyIsPinned(v *view, report reporter) {
 }
 
 // pinsHaveEndpoints: a pin counts only together with the pointer that names its
-// address.
+// address, on whichever interface.
 func pinsHaveEndpoints(v *view, report reporter) {
 	for addr, pin := range v.pins {
 		e := v.endpoints[pin.Pod]
-		if e == nil || !e.names(addr, pin.Interface) {
+		if e == nil || !e.names(addr) {
 			report("%s is pinned for %s %s, and no endpoint of it says so", addr, pin.Pod, pin.Interface)
 		}
 	}
 }
 
-func (e *Endpoint) names(addr netip.Addr, ifname string) bool {
-	return slices.ContainsFunc(e.Addresses, func(a EndpointAddress) bool {
-		return a.Prefix.Addr() == addr && a.Interface == ifname
-	})
+func (e *Endpoint) names(addr netip.Addr) bool {
+	return slices.ContainsFunc(e.Addresses, func(a EndpointAddress) bool { return a.Prefix.Addr() == addr })
+}
+
+// parked reports whether the address waits for an interface, so that the pod does not have it.
+func (a EndpointAddress) parked() bool {
+	return (&lease.EndpointAddress{Interface: a.Interface}).Parked()
 }
 
 // pinsHaveOwners: an address is lost if its pin is for an ordinal outside of
