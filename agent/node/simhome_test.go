@@ -118,6 +118,8 @@ func (h *sim) successor(p *simPod, before simTemplate, ifname string, home simHo
 	now := inNetwork(p.networks)
 	switch {
 	case slices.Contains(now, ifname):
+	case h.recordOf(p, home.addr).name == "":
+		return "", false // it is from another IPAM, and follows no network
 	case len(now) == 1 && len(inNetwork(before)) == 1 && !dranet.IsCard(ifname) && !dranet.IsCard(now[0]):
 		ifname = now[0]
 	case len(now) > 0 || p.networks[ifname].link != home.network.link || h.hasBeenIn(p, ifname):
@@ -125,6 +127,17 @@ func (h *sim) successor(p *simPod, before simTemplate, ifname string, home simHo
 	}
 	switches := h.config.StatefulSetPoolChange == daemon.PoolChangeSwitch
 	return ifname, !switches || p.networks[ifname].pool4 == poolsOf(home.addr)
+}
+
+// recordOf returns the network that the endpoint of a pod's identity records with an address.
+func (h *sim) recordOf(p *simPod, addr netip.Addr) (was network) {
+	e, _ := h.storedEndpoint(p.namespace, p.identity())
+	for _, a := range e.Addresses {
+		if a.Addr == addr {
+			was, _ = recorded(lease.Kept{Detail: a.Detail})
+		}
+	}
+	return was
 }
 
 // hasBeenIn reports whether the identity may still have an address in the network of an interface.

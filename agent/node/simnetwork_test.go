@@ -14,7 +14,6 @@ import (
 	"github.com/holdfast-ipam/holdfast/agent/admission"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/dranet"
-	"github.com/holdfast-ipam/holdfast/lease"
 )
 
 // Pods are in several networks, and the templates of StatefulSets and machines change their lists of networks in
@@ -239,12 +238,7 @@ func (h *sim) strand(p *simPod) {
 func (h *sim) checkNetwork(p *simPod, ifname string, addr netip.Addr) {
 	n := p.networks[ifname]
 	works := addr.Is4() && netip.MustParsePrefix(n.subnet).Contains(addr) || addr.Is6() && n.pool6 != ""
-	e, _ := h.storedEndpoint(p.namespace, p.identity())
-	linkless := slices.ContainsFunc(e.Addresses, func(a lease.EndpointAddress) bool {
-		was, _ := recorded(lease.Kept{Detail: a.Detail})
-		return a.Addr == addr && was == network{name: n.name}
-	})
-	if !works && !linkless && h.lostRecords()+h.faults["StatefulSet pod taken over"] == 0 {
+	if !works && h.recordOf(p, addr) != (network{name: n.name}) && h.lostRecords()+h.faults["StatefulSet pod taken over"] == 0 {
 		h.fail("%s of %s is in network %s, and got %s, which does not work there", ifname, p.name, n.name, addr)
 	}
 }
