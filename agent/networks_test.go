@@ -26,6 +26,7 @@ func networkPlays() []play {
 	plays := []play{
 		{"MachineThatMigratesToAnotherNetworkKeepsBothAddressesUntilItHasArrived", (*scene).migrationToAnotherNetwork},
 		{"StatefulSetKeepsTheNetworksOfItsGroupThroughAnOutageOfTheWebhook", (*scene).withoutGroup},
+		{"MachineThatIsStoppedDuringAnUpgradeIsJudgedByTheJournalOfItsNode", (*scene).stoppedDuringUpgrade},
 	}
 	for _, p := range []struct {
 		claim string
@@ -294,6 +295,17 @@ func (w *workload) upgradesWithNetwork() {
 		return slices.ContainsFunc(w.endpoint().Addresses, func(a lease.EndpointAddress) bool { return strings.Contains(string(a.Detail), `"network":"home"`) })
 	})
 	w.rollOut(p, lan)
+}
+
+// Without a pod no agent writes the endpoint, so it stays without the network.
+func (r *scene) stoppedDuringUpgrade() {
+	w := r.workload(variant{isMachine: true}, r.victim)
+	home, lan := r.vlan("home", 1), r.vlan("lan", 2)
+	last := w.up(home)
+	w.down(last)
+	w.upgrade(last, true)
+	w.awaitReplaced(w.up(lan), last.has["home"])
+	r.awaitPin(last.has["home"], "")
 }
 
 func (r *scene) migrationToAnotherNetwork() {
