@@ -73,11 +73,11 @@ func (r *Request) lacksChoice(found []Entry) bool {
 	})
 }
 
-// findsOwnPin reports whether err says that a chosen address is pinned to the request's own identity
-// and has no lessee, which would write the endpoint again. The next attempt takes that address over.
+// findsOwnPin reports whether err says that a chosen address is pinned to the request's own identity.
+// Its endpoint was deleted then, and a lessee may not write it again. The next attempt takes that address over.
 func (r *Request) findsOwnPin(err error, families [][]Pool) bool {
 	taken, ok := errors.AsType[*TakenError](err)
-	if !ok || !taken.Holder.Same(r.identity()) || taken.Node != (Node{}) {
+	if !ok || !taken.Holder.Same(r.identity()) {
 		return false
 	}
 	for _, p := range slices.Concat(families...) {

@@ -16,7 +16,7 @@ type Kept struct {
 	Addr netip.Addr
 	// Interface is the one that had the address last.
 	Interface string
-	// Network is [Entry.Network], empty for an address that an endpoint names.
+	// Network is [Entry.Network], empty for an address that only an endpoint names.
 	Network string
 	Detail  json.RawMessage
 }

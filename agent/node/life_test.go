@@ -264,7 +264,7 @@ func (l *life) stop(t *testing.T, pod *corev1.Pod) {
 // dualStack is the status of the endpoint of a pod with addresses from two
 // pools, of which one has a gateway and a route.
 const dualStack = `{"current":{"uid":"UID","node":"shapes","ips":[{"interface":"eth0",` +
-	`"ipv4":"10.31.0.1/16","ipv6":"fd00:31::1/64","ipv4Pool":"shape4","ipv6Pool":"shape6","vlan":0,` +
+	`"ipv4":"10.31.0.1/16","ipv6":"fd00:31::1/64","ipv4Pool":"shape4","ipv6Pool":"shape6",NETWORK"vlan":0,` +
 	`"ipv4Gateway":"10.31.255.254","cleanGateway":false,"routes":[{"dst":"10.99.0.0/16","gw":"10.31.0.254"}]}]},` +
 	`"ownerControllerType":"KIND","ownerControllerName":"OWNER"}`
 
@@ -300,7 +300,8 @@ func TestEndpointLooksAsSpiderpoolsDoes(t *testing.T) {
 			t.Fatal(err)
 		}
 		got, err := json.Marshal(e.Status)
-		want := strings.NewReplacer("UID", string(pod.UID), "KIND", c.kind, "OWNER", c.owner).Replace(dualStack)
+		network := map[bool]string{true: `"network":"net",`}[sticky] // which only an identity needs
+		want := strings.NewReplacer("NETWORK", network, "UID", string(pod.UID), "KIND", c.kind, "OWNER", c.owner).Replace(dualStack)
 		if diff := cmp.Diff(want, string(got)); err != nil || diff != "" {
 			t.Errorf("status of %s (-want +got), %v:\n%s", c.name, err, diff)
 		}

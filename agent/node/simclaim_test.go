@@ -116,7 +116,8 @@ func (h *sim) noteClaimed(blocks map[netip.Prefix]lease.Block) {
 		for _, addr := range claim.Status.Addresses() {
 			b := blocks[lease.BlockOf(addr)]
 			_, leased := b.LesseeOf(addr)
-			if pin, _ := b.PinAt(addr); !leased && pin.Identity == ipamclaim.Holder(simNamespace, m.claim) && !h.isFromBefore(addr) {
+			isKept := func(e lease.Endpoint) bool { return e.Has(addr) && e.Pod != m.name }
+			if pin, _ := b.PinAt(addr); !leased && pin.Identity == ipamclaim.Holder(simNamespace, m.claim) && !h.isFromBefore(addr) && !slices.ContainsFunc(h.storedEndpoints(), isKept) {
 				h.claimed[addr] = m
 			}
 		}

@@ -118,8 +118,8 @@ func (h *sim) successor(p *simPod, before simTemplate, ifname string, home simHo
 	now := inNetwork(p.networks)
 	switch {
 	case slices.Contains(now, ifname):
-	case h.recordOf(p, home.addr).name == "":
-		return "", false // it is from another IPAM, and follows no network
+	case slices.Contains([]string{"", unnamedNetwork}, h.recordOf(p, home.addr).name):
+		return "", false // it is from another IPAM, or its endpoint was not written after the ADD
 	case len(now) == 1 && len(inNetwork(before)) == 1 && !dranet.IsCard(ifname) && !dranet.IsCard(now[0]):
 		ifname = now[0]
 	case len(now) > 0 || p.networks[ifname].link != home.network.link || h.hasBeenIn(p, ifname):

@@ -14,7 +14,7 @@ func (h *sim) hungry(p *simPod) {
 	for _, ifname := range p.interfaces {
 		v4, v6 := p.pools(ifname)
 		if want, ok := h.wantedBy(p, ifname); ok {
-			if used[want] {
+			if used[want] || !slices.Contains(h.addressesOf([]string{"four", "overlapping"}, p.node), want) {
 				return
 			}
 			used[want], v4 = true, nil

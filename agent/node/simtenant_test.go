@@ -127,7 +127,7 @@ func (h *sim) tamper() {
 	if pods := h.tenantPods(); len(pods) > 0 {
 		pod := oneOf(h, pods...).DeepCopy()
 		h.forge(pod)
-		h.logf("pod %s has the labels %v, the owners %.200v and the annotations %v", pod.Name, pod.Labels, fmt.Sprint(pod.OwnerReferences), pod.Annotations)
+		h.logf("pod %s has the labels %v, the owners %.200v and the annotations %v", pod.Name, pod.Labels, ownersOf(pod), pod.Annotations)
 		h.count("metadata forged")
 		h.api.put("pods", pod)
 	}
@@ -168,7 +168,7 @@ func (h *sim) decoy() {
 	case pod.Spec.NodeName != "" && h.random.IntN(2) == 0:
 		pod.Status = corev1.PodStatus{Phase: corev1.PodRunning, PodIP: simElsewhere, PodIPs: []corev1.PodIP{{IP: simElsewhere}}}
 	}
-	h.logf("pod %s is created on %q with the status %q, the owners %.200v and the annotations %v", pod.Name, pod.Spec.NodeName, pod.Status.Phase, fmt.Sprint(pod.OwnerReferences), pod.Annotations)
+	h.logf("pod %s is created on %q with the status %q, the owners %.200v and the annotations %v", pod.Name, pod.Spec.NodeName, pod.Status.Phase, ownersOf(pod), pod.Annotations)
 	h.count("decoy")
 	h.api.put("pods", pod)
 }
@@ -266,4 +266,12 @@ func (h *sim) evictTenant() {
 	for _, claim := range simAll[*ipamclaim.IPAMClaim](h.api, "ipamclaims") {
 		h.api.remove("ipamclaims", keyOf(claim))
 	}
+}
+
+// ownersOf describes the owners of a pod.
+func ownersOf(pod *corev1.Pod) (text string) {
+	for _, o := range pod.OwnerReferences {
+		text += o.APIVersion + " " + o.Kind + " " + o.Name + ";"
+	}
+	return text
 }

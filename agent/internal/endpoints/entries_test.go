@@ -32,8 +32,8 @@ func TestEndpointOfAPodKeepsTheFamilyThatALostJournalDoesNotTell(t *testing.T) {
 		want  string
 	}{
 		"a lost journal":               {told("net1", "10.0.0.1", lease.UnknownSandbox), "net1 10.0.0.1, net1 fd00::1, net2 10.0.0.2"},
-		"another address of a family":  {told("net1", "10.0.0.9", lease.UnknownSandbox), "net1 10.0.0.9, net1 fd00::1, net2 10.0.0.2"},
-		"an ADD that has one family":   {told("net1", "10.0.0.1", "c1"), "net1 10.0.0.1, net2 10.0.0.2"},
+		"another address of a family":  {told("net1", "10.0.0.9", lease.UnknownSandbox), "net1 10.0.0.9, net1 fd00::1, net2 10.0.0.2, was:net1 10.0.0.1"},
+		"an ADD that has one family":   {told("net1", "10.0.0.1", "c1"), "net1 10.0.0.1, net2 10.0.0.2, was:net1 fd00::1"},
 		"an ADD of another interface":  {told("net3", "10.0.0.3", "c1"), "net3 10.0.0.3, net1 10.0.0.1, net1 fd00::1, net2 10.0.0.2"},
 		"a pod of no StatefulSet's":    {lease.Entry{Addr: netip.MustParseAddr("10.0.0.3"), Owner: lease.Owner{Interface: "net3"}}, "net3 10.0.0.3"},
 		"a lost journal, of a v6 only": {told("net1", "fd00::1", lease.UnknownSandbox), "net1 fd00::1, net1 10.0.0.1, net2 10.0.0.2"},

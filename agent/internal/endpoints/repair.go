@@ -159,6 +159,8 @@ func (w *Writer) restore(ctx context.Context, namespace, name string) error {
 	old, err := w.View.Endpoint(ctx, namespace, name)
 	_, counted := w.Identities.Counting(old.EndsWith)
 	switch {
+	case err == nil && old.Node == w.Node.Name && w.View.storesNetworks() && addNetworks(&old, retained):
+		return w.send(ctx, old)
 	case err == nil && (retained[0].Kind != "" || counted) && old.Node == w.Node.Name:
 		// Written unchanged: the controller watches endpoints, and neither virtual machines nor
 		// further owners. This event makes it check whether they still need the addresses.
@@ -187,6 +189,20 @@ func (w *Writer) restore(ctx context.Context, namespace, name string) error {
 	next.EndsWith = retained[0].EndsWith
 	next.OwnerKind, next.OwnerName = ownerOfIdentity(&retained[0])
 	return w.send(ctx, next)
+}
+
+// addNetworks records the networks in an endpoint that an earlier release has recorded in the journal alone. The next
+// pod may be on another node. It reports whether there are any.
+func addNetworks(e *lease.Endpoint, retained []lease.Entry) (added bool) {
+	e.Addresses = slices.Clone(e.Addresses)
+	for i, a := range e.Addresses {
+		d, err := cluster.DecodeDetail(a.Detail)
+		at := slices.IndexFunc(retained, func(r lease.Entry) bool { return r.Addr == a.Addr && r.Network != "" })
+		if err == nil && len(a.Detail) > 0 && d.Network == "" && at >= 0 {
+			e.Addresses[i].Detail, added = cluster.InNetwork(a.Detail, retained[at].Network, ""), true
+		}
+	}
+	return added
 }
 
 // retained returns the entries of addresses that are retained for identities of the name.

@@ -43,7 +43,7 @@ func TestJudgement(t *testing.T) {
 		{"no StatefulSet wants it", ownerState{endpoint: pointer("eth0", addr)}, release},
 		{"no pod would follow a pin without pointer", ownerState{wanted: true}, release},
 		{"the pointer names another address", ownerState{wanted: true, endpoint: pointer("eth0", other)}, release},
-		{"the pointer names another interface", ownerState{wanted: true, endpoint: pointer("net1", addr)}, release},
+		{"the pointer names another interface", ownerState{wanted: true, endpoint: pointer("net1", addr)}, keep},
 	} {
 		if got := judge(pin, "a", test.ownerState); got != test.want {
 			t.Errorf("%s: verdict %d, want %d", test.claim, got, test.want)

@@ -149,7 +149,7 @@ func TestAddressesThatAnAgentHasAssignedAreNotPinned(t *testing.T) {
 	holders := map[netip.Addr]claims.Claim{}
 	for i, node := range []string{"a", "b", "b"} {
 		p := claims.Pod{Namespace: "default", Name: fmt.Sprint("p", i+1), Node: node}
-		holders[b.Addr(i+1)] = p.Claim(lease.EndpointAddress{Interface: "eth0"})
+		holders[b.Addr(i+1)] = p.Claim(lease.EndpointAddress{Interface: "eth0", Addr: b.Addr(i + 1)})
 	}
 	onNode := b.Clone()
 	addrs := slices.Collect(maps.Keys(holders))

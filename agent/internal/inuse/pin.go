@@ -8,6 +8,7 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/cenkalti/backoff/v4"
 	"golang.org/x/sync/errgroup"
@@ -100,7 +101,7 @@ func holdFor(b *lease.Block, c *claims.Claim) bool {
 	return held
 }
 
-// change updates a block until that succeeds or another attempt cannot help. edit changes
+// change updates a block until that succeeds, another attempt cannot help, or a minute has passed. edit changes
 // the state that was read, and reports false if there is nothing to write.
 func change(ctx context.Context, c lease.Cluster, prefix netip.Prefix, edit func(*lease.Block) bool) error {
 	return backoff.Retry(func() error {
@@ -118,7 +119,7 @@ func change(ctx context.Context, c lease.Cluster, prefix netip.Prefix, edit func
 			return backoff.Permanent(err)
 		}
 		return err
-	}, backoff.WithContext(backoff.NewExponentialBackOff(), ctx))
+	}, backoff.WithContext(backoff.NewExponentialBackOff(backoff.WithMaxElapsedTime(time.Minute)), ctx))
 }
 
 // describe names the first holders of addresses.
