@@ -53,6 +53,7 @@ func (s *realServer) begin(t *testing.T, node string, disk *leasetest.Disk) *lif
 	follow(t, l.pods.informer)
 	follow(t, l.pools.informer)
 	follow(t, l.pools.reserved)
+	follow(t, l.namespaces.informer)
 	ctx, cancel := context.WithCancel(t.Context())
 	if err := errors.Join(l.watchPods(ctx), l.endpoints.List(ctx)); err != nil {
 		t.Fatal(err)
