@@ -150,7 +150,7 @@ func isPinned(p *simPod, addr netip.Addr, b *lease.Block) bool {
 // pinned for the pod by then, the collector puts right.
 func (h *sim) mayLose(p *simPod) bool {
 	uid, deleted := h.untold[p.identity()]
-	return deleted && (uid != p.uid || h.lostRecords() > 0)
+	return deleted && (uid != p.uid || p.machine != nil || h.lostRecords() > 0)
 }
 
 // untoldAndUnknown reports whether a pinned address is one that a journal which

@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"net/netip"
 	"slices"
+	"strings"
 	"time"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -155,4 +156,13 @@ func (h *sim) isUsedElsewhere(block netip.Prefix, n *simNode) bool {
 		}
 		return false
 	})
+}
+
+// checkServed fails if an identity is refused its home because the pool is being deleted, in a run without faults.
+func (h *sim) checkServed(p *simPod, ifname string, err error) {
+	home, ok := h.home[simPlace{p.identity(), ifname, true}]
+	ok = ok && home.network == p.networks[ifname] && home.unrecorded == "" && h.orphaned[home.addr] == ""
+	if ok && h.rate == 0 && p.sticky() && !p.leaving && !h.mayLose(p) && strings.Contains(err.Error(), "pool storage is being deleted") {
+		h.fail("%s of %s is refused its home %s: %v", ifname, p.name, home.addr, err)
+	}
 }

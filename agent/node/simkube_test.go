@@ -562,6 +562,7 @@ func (h *sim) nextInterface(p *simPod) {
 		}
 		p.adding = nil
 		if err != nil {
+			h.checkServed(p, ifname, err)
 			h.addFailed(p)
 			return
 		}
