@@ -64,7 +64,7 @@
 //  4. A lease leaves a node in three ways. The node yields an address that is free by
 //     its journal (yield.go), also one that is pinned to a single pod. Or the node to
 //     which a pinned identity's pod has moved takes that one address over (takeOver, in
-//     place.go). Or the node is fenced ([Block.Fence]), which the caller decides and
+//     takeover.go). Or the node is fenced ([Block.Fence]), which the caller decides and
 //     not this package. No lease ends by the passing of time.
 //
 // # Rules that follow
@@ -482,8 +482,8 @@
 // # Reading order
 //
 // Begin with block.go (shared state), journal.go (the node's state) and cluster.go
-// (possible errors). Then read lessee.go (ADD and DEL), identity.go, place.go, match.go,
-// bearers.go, ahead.go and adopt.go (identities), claim.go, chosen.go, yield.go, tidy.go,
+// (possible errors). Then read lessee.go (ADD and DEL), identity.go, place.go, takeover.go,
+// placenew.go, match.go, bearers.go, ahead.go and adopt.go (identities), claim.go, chosen.go, yield.go, tidy.go,
 // reaffirm.go and inherit.go. freeblocks.go and waitqueue.go are for
 // exhausted pools. The tests are named as claims. Package agent/node simulates whole clusters
 // (sim_test.go) and checks the promises of the README in them, and model/ checks small

@@ -1,0 +1,175 @@
+package lease
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/netip"
+)
+
+// takePinned marks the address a busy, which an endpoint names, after it has taken over
+// its lease if another node has it. It returns false if the address is not pinned to
+// the identity. The steps of each attempt are:
+//
+//  1. Use the cached block if it shows the address pinned and leased elsewhere. Only a
+//     read can show that the address is not the identity's, or is leased here.
+//  2. If this node has the lease, confirm it.
+//  3. Otherwise take the lease over. After a conflict or a lost answer, start again:
+//     the next update settles the lost one.
+//
+// Pods that move to this node together often have addresses of one block. Their
+// take-overs run one after the other, because concurrent ones would conflict, and each
+// is computed from the result of the one before.
+func (l *Lessee) takePinned(ctx context.Context, r *Request, a *EndpointAddress) (bool, error) {
+	id, addr := r.identity(), a.Addr
+	done, err := l.lockTakeOvers(ctx, BlockOf(addr))
+	if err != nil {
+		return false, err
+	}
+	defer done()
+	var lost error
+	for range placeAttempts {
+		b, ok := l.cached(BlockOf(addr))
+		if !ok || lost != nil || !l.isElsewhere(&b, addr, id) {
+			if b, err = l.read(ctx, BlockOf(addr)); err != nil {
+				return false, err
+			}
+		}
+		if pin, ok := b.PinAt(addr); !ok || !pin.Identity.Same(id) {
+			return false, nil
+		}
+		if b.LeasedTo(l.node.UID).Has(Offset(addr)) {
+			if l.hasOtherOwner(addr, id) {
+				return false, nil
+			}
+			if ok, err := l.reservePinned(ctx, r, addr); ok || err != nil {
+				return ok, err
+			}
+			lost = fmt.Errorf("the lease of %s changed during the check: %w", addr, ErrConflict)
+			continue
+		}
+		err = l.takeOver(ctx, r, b, a)
+		if errors.Is(err, ErrRefused) || errors.Is(err, ErrPodMoved) {
+			return false, err
+		}
+		if err == nil && l.reserve(addr) {
+			return true, nil
+		}
+		lost = cmp.Or(err, ErrConflict)
+	}
+	return false, lost
+}
+
+// lockTakeOvers waits until no other call takes over a pinned address of a block. The API server allows an agent
+// one in each update, so two of them must not share an update.
+func (l *Lessee) lockTakeOvers(ctx context.Context, prefix netip.Prefix) (done func(), err error) {
+	if done, err = l.placements.takeOvers.lock(ctx, prefix); err != nil {
+		return nil, fmt.Errorf("wait for the take-over of other addresses in block %s: %w", Name(prefix), err)
+	}
+	return done, nil
+}
+
+// reservePinned marks an address busy that a read has shown to be leased to this node and
+// pinned to the identity. It returns false if that is no longer so, or if the address is
+// busy already.
+func (l *Lessee) reservePinned(ctx context.Context, r *Request, addr netip.Addr) (bool, error) {
+	if !l.reserve(addr) {
+		return false, nil
+	}
+	ok, err := l.confirm(ctx, r, addr)
+	if !ok {
+		l.unreserve([]Entry{{Addr: addr}})
+	}
+	return ok, err
+}
+
+// isElsewhere reports whether b shows addr pinned to the identity and not leased
+// to this node.
+func (l *Lessee) isElsewhere(b *Block, addr netip.Addr, id Identity) bool {
+	pin, ok := b.PinAt(addr)
+	return ok && pin.Identity.Same(id) && !b.LeasedTo(l.node.UID).Has(Offset(addr))
+}
+
+// takeOver moves the lease of one address to this node, by an update of the version b.
+// The pod is looked up after b was stored. If another node took the address for a later
+// pod before the look-up, the look-up shows the later pod. If it does so after, the
+// update conflicts.
+func (l *Lessee) takeOver(ctx context.Context, r *Request, b Block, a *EndpointAddress) error {
+	addr := a.Addr
+	if err := l.livesHere(ctx, r); err != nil {
+		return fmt.Errorf("take %s over: %w", addr, err)
+	}
+	next := b.Clone()
+	if err := next.TakeOver(l.node, addr, r.identity()); err != nil {
+		return err
+	}
+	pin, _ := b.PinAt(addr)
+	record, err := l.bearing(ctx, pin, r.bearer())
+	if err == nil {
+		err = record(&next)
+	}
+	if err == nil {
+		err = l.retainAhead(r, a)
+	}
+	if err == nil {
+		err = l.putBlock(ctx, &b, next)
+	}
+	if err != nil {
+		return fmt.Errorf("take %s over: %w", addr, err)
+	}
+	return nil
+}
+
+// retainAhead journals the identity of an address that is about to be taken over. If the
+// pod never starts and the pin is removed, the address then cools down; without an entry
+// it would be free at once. The entry has no pod UID, because the lease has to be
+// confirmed first. It replaces any entry from an earlier lease.
+func (l *Lessee) retainAhead(r *Request, a *EndpointAddress) error {
+	l.mu.Lock()
+	e := l.entries[a.Addr]
+	lives := e.Owner == r.Owner && e.State == Assigned // to an earlier sandbox of the pod
+	if !l.busy[a.Addr] && !lives {
+		l.set(Entry{
+			Addr: a.Addr, State: Retained, Since: l.now(), Owner: Owner{Interface: r.Owner.Interface},
+			Namespace: r.Namespace, Pod: r.Pod, Kind: r.Kind, Sticky: true, Detail: a.Detail,
+		})
+	}
+	l.mu.Unlock()
+	return l.flush()
+}
+
+// livesHere asks the cluster whether the pod of a request still exists, has not finished,
+// and is bound to this node. It returns [ErrPodMoved] if not.
+func (l *Lessee) livesHere(ctx context.Context, r *Request) error {
+	name := cmp.Or(r.Bearer, r.Pod)
+	at, err := l.cluster.PodAt(ctx, r.Namespace, name)
+	if errors.Is(err, ErrNotFound) ||
+		err == nil && (at.UID != r.Owner.PodUID || at.Node != l.node.Name || at.Finished) {
+		return fmt.Errorf("%s/%s with UID %s: %w", r.Namespace, name, r.Owner.PodUID, ErrPodMoved)
+	}
+	if err != nil {
+		return fmt.Errorf("look %s/%s up: %w", r.Namespace, name, err)
+	}
+	return nil
+}
+
+// hasOtherOwner reports whether the journal assigns an address to another pod, although
+// it is pinned to the identity. Entries in other states are from an earlier lease.
+func (l *Lessee) hasOtherOwner(addr netip.Addr, id Identity) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	e, ok := l.entries[addr]
+	return ok && e.State == Assigned && (!e.Sticky || !e.Identity().Same(id))
+}
+
+// reserve marks an address busy. It returns false if it is busy already.
+func (l *Lessee) reserve(addr netip.Addr) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.busy[addr] {
+		return false
+	}
+	l.busy[addr] = true
+	return true
+}
