@@ -253,7 +253,8 @@
 // nor claimed back after a restore of the cluster.
 //
 // In any state the pool of an address may be unknown after the journal was lost
-// ([Entry.PoolKnown]). An ADD is not answered with such an address.
+// ([Entry.PoolKnown]). An ADD is not answered with such an address, unless its pod asks for
+// that very address.
 //
 // In detail, with the order of the writes to disk (D) and cluster (C):
 //

@@ -407,6 +407,9 @@ func (l *Lessee) owned(r *Request) (got []Entry, missing [][]Pool) {
 	defer l.mu.Unlock()
 	for _, pools := range r.Families {
 		e, ok := l.ownedIn(r, pools)
+		if i := slices.IndexFunc(pools, func(p Pool) bool { return p.Ranges.Contains(e.Addr) }); ok && i >= 0 && !e.PoolKnown() && e.SandboxUnknown() {
+			e.Detail = pools[i].Detail(e.Addr)
+		}
 		if ok {
 			l.busy[e.Addr] = true
 			got = append(got, e)
@@ -441,8 +444,8 @@ func (l *Lessee) ownedBy(e *Entry, r *Request, pools []Pool) bool {
 		return false
 	case l.isMoved(e):
 		return false // another node has taken the lease: see [Lessee.Tidy]
-	case !e.PoolKnown() && e.SandboxUnknown():
-		return false // an ADD cannot be answered with it
+	case !e.PoolKnown() && e.SandboxUnknown() && !(slices.Contains(r.Chosen, e.Addr) && inSome(pools, e.Addr)):
+		return false // an ADD cannot be answered with it, unless the request tells its pool
 	case e.State == Cooling:
 		_, pinned := l.pinned(e.Addr) // since a restore of the cluster
 		return !pinned && e.Sticky == r.Sticky && inSome(pools, e.Addr) && r.leavesRoomFor(e.Addr)

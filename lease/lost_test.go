@@ -87,6 +87,26 @@ func TestAddAfterALostJournalGetsAnotherAddressForOneOfNoPool(t *testing.T) {
 	})
 }
 
+func TestAddAfterALostJournalGetsItsStaticAddressAlthoughItsPoolWasNotKnown(t *testing.T) {
+	history(t, func(w *world) {
+		a := w.node("a")
+		p := pool("p", 0, "10.0.0.0-10.0.0.15")
+		web := w.pod("web", a)
+		a.choose(web, "c1", p, "10.0.0.7")
+		a.disk.Replace()
+		a.boot()
+		inUse := []lease.Entry{{Addr: addr("10.0.0.7"), State: lease.Assigned, Owner: web.owner(), Container: lease.UnknownSandbox, Namespace: namespace, Pod: web.name}}
+		if err := a.Start(a.leases(), true, inUse, time.Minute); err != nil {
+			w.Fatal(err)
+		}
+		a.Trust(time.Now().Add(time.Hour))
+		a.choose(web, "c2", p, "10.0.0.7")
+		if got := a.OfPod(web.owner().PodUID); len(got) != 1 || !got[0].PoolKnown() {
+			w.Errorf("the journal has %+v, want the address with its pool", got)
+		}
+	})
+}
+
 func TestAddAfterALostJournalGetsTheFamilyThatIsNotKnown(t *testing.T) {
 	history(t, func(w *world) {
 		a := w.node("a")

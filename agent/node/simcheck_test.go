@@ -344,6 +344,9 @@ func (h *sim) checkNeeded(pin lease.Pin) {
 		return
 	}
 	p := pods[0]
+	if p.machine != nil && len(p.networks) == 0 {
+		return // a migration into a network has failed, and no agent has an entry of the source
+	}
 	inGroup := h.plays.group && len(p.networks.further()) == 0
 	if p.sandbox.whole(p) && !p.leaving && !p.stranded && !inGroup && !p.uses(pin.Addr) && h.wanted(p.identity()) && !h.mayLose(p) && p.sandbox.nodeUID == p.node.uid(h) {
 		h.fail("%s is pinned to %s, whose pod runs without it", pin.Addr, pin.Identity)
