@@ -238,7 +238,10 @@ func (h *sim) strand(p *simPod) {
 func (h *sim) checkNetwork(p *simPod, ifname string, addr netip.Addr) {
 	n := p.networks[ifname]
 	works := addr.Is4() && netip.MustParsePrefix(n.subnet).Contains(addr) || addr.Is6() && n.pool6 != ""
-	if !works && h.recordOf(p, addr) != (network{name: n.name}) && h.lostRecords()+h.faults["StatefulSet pod taken over"] == 0 {
+	if !works && h.recordOf(p, addr) == (network{name: n.name}) {
+		h.linkless[addr] = p.identity()
+	}
+	if !works && h.linkless[addr] != p.identity() && h.lostRecords()+h.faults["StatefulSet pod taken over"] == 0 {
 		h.fail("%s of %s is in network %s, and got %s, which does not work there", ifname, p.name, n.name, addr)
 	}
 }

@@ -120,6 +120,8 @@ type sim struct {
 	untold map[string]string
 	// orphaned has the identity of each address whose endpoint went with its owner, until an endpoint names it again.
 	orphaned map[netip.Addr]string
+	// linkless has the identity that was answered with an address by a record without a link.
+	linkless map[netip.Addr]string
 	// noted is the StatefulSet after whose deletion an identity keeps its addresses, by its name.
 	noted map[string]string
 	// retained are the identities that keep their addresses, until they have them again.
@@ -174,7 +176,7 @@ func newSim(t *testing.T, seed uint64, clients *simClients) *sim {
 		simWorld: &simWorld{director: &simDirector{}, api: newSimAPI(&simPolicies{Policies: clients.policies}, clients.schemas)},
 		t:        t, dir: t.TempDir(), seed: seed, random: rand.New(rand.NewPCG(seed, 1)), clients: clients,
 		config: daemon.DefaultConfig(), began: time.Now(),
-		pods: map[string]*simPod{}, home: map[simPlace]simHome{}, untold: map[string]string{}, orphaned: map[netip.Addr]string{},
+		pods: map[string]*simPod{}, home: map[simPlace]simHome{}, untold: map[string]string{}, orphaned: map[netip.Addr]string{}, linkless: map[netip.Addr]string{},
 		noted: map[string]string{}, retained: map[string]bool{}, moods: map[string]int{},
 		faults: map[string]int{}, blocks: map[string]lease.Block{}, every: map[string]*simPod{},
 		claimed: map[netip.Addr]*simMachine{}, lastNetworks: map[string]simTemplate{}, rehomed: map[string]bool{}, visited: map[string]bool{},
@@ -351,6 +353,7 @@ func (h *sim) drain() {
 			return
 		}
 		time.Sleep(time.Second) // synctest's time: somebody waits for a timer
+		h.renewTokens()
 		if seconds++; h.inOrder {
 			h.goOn()
 		}

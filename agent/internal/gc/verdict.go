@@ -89,11 +89,12 @@ func (s *ownerState) isWithout(ifname string, addr netip.Addr) bool {
 }
 
 // isBorne reports whether a pod that a pin records may use its address. KubeVirt leaves the finished pods of a machine
-// that exists.
+// that exists. A pod is also recorded for an address that was prepared for it, and may have started without.
 func (s *ownerState) isBorne(pin lease.Pin) bool {
 	return slices.ContainsFunc(pin.Bearers.All(), func(pod lease.Bearer) bool {
 		at, exists := s.bearers[pod]
-		return exists && !(s.wanted && at.Finished)
+		without := at.Started && s.endpoint != nil && s.endpoint.PodUID == pod.UID && !s.hasAddress(pin.Addr)
+		return exists && !(s.wanted && (at.Finished || without))
 	})
 }
 
