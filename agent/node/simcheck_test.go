@@ -299,8 +299,9 @@ func (h *sim) agree() {
 				continue
 			}
 			// A take-over for an earlier pod of the name may have landed late: the
-			// pin keeps the address, and the next ADD takes it back.
-			if late := e.State == lease.Retained && e.Pod == p.identity() && n != p.node; !late {
+			// pin keeps the address, and the next ADD takes it back. For a pod from
+			// another IPAM it may have been prepared for an ADD that never comes.
+			if late := e.State == lease.Retained && e.Pod == p.identity() && (n != p.node || p.sandbox.container == "old"); !late {
 				h.fail("%s is used by the pod %s, and the journal of %s says %s of %s", e.Addr, p.uid, n.name, e.State, e.Owner.PodUID)
 			}
 		}
