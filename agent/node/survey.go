@@ -75,7 +75,7 @@ func (s *surveys) await(ctx context.Context, pool *v2beta1.SpiderIPPool) error {
 	seen := time.Now()
 	err := wait.PollUntilContextTimeout(ctx, surveyPoll, wait.Jitter(surveyWait, 1), true, func(context.Context) (bool, error) {
 		now, ok := s.pools.Get(pool.Name)
-		return s.surveyor.IsSurveyed(pool) || ok && now.UID == pool.UID && s.surveyor.IsSurveyed(now), nil
+		return s.surveyor.IsSurveyed(pool) || ok && now.UID == pool.UID && now.Generation == pool.Generation && s.surveyor.IsSurveyed(now), nil
 	})
 	if err == nil || ctx.Err() != nil {
 		return ctx.Err()
@@ -84,6 +84,14 @@ func (s *surveys) await(ctx context.Context, pool *v2beta1.SpiderIPPool) error {
 	stored, err := s.cluster.Kinds().IPPools().Get(ctx, pool.Name, metav1.GetOptions{})
 	if err != nil {
 		return fmt.Errorf("read pool %s: %w", pool.Name, err)
+	}
+	if stored.Generation != pool.Generation {
+		// The request may take addresses that the pool has lost since.
+		selected := *pool
+		selected.Status = stored.Status
+		if err := s.surveyor.Pool(ctx, &selected, seen); err != nil {
+			return err
+		}
 	}
 	return s.surveyor.Pool(ctx, stored, seen)
 }
