@@ -296,16 +296,18 @@ func TestEndpointLooksAsSpiderpoolsDoes(t *testing.T) {
 		}
 		l.endpoints.Enqueue("default", c.name)
 		l.hasEndpoint(t, pod, netip.MustParseAddr("10.31.0.1"))
-		e, err := l.Kinds.Endpoints("default").Get(t.Context(), c.name, metav1.GetOptions{})
-		if err != nil {
-			t.Fatal(err)
-		}
-		got, err := json.Marshal(e.Status)
 		network := map[bool]string{true: `"network":"net",`}[sticky] // which only an identity needs
 		want := strings.NewReplacer("NETWORK", network, "UID", string(pod.UID), "KIND", c.kind, "OWNER", c.owner).Replace(dualStack)
-		if diff := cmp.Diff(want, string(got)); err != nil || diff != "" {
-			t.Errorf("status of %s (-want +got), %v:\n%s", c.name, err, diff)
-		}
+		var e *v2beta1.SpiderEndpoint
+		within(t, func() string { // the placement writes an identity's endpoint first, and the writer completes it
+			if e, err = l.Kinds.Endpoints("default").Get(t.Context(), c.name, metav1.GetOptions{}); err != nil {
+				return err.Error()
+			}
+			if diff := cmp.Diff(want, simJSON(e.Status)); diff != "" {
+				return fmt.Sprintf("status of %s (-want +got):\n%s", c.name, diff)
+			}
+			return ""
+		})
 		var owners []metav1.OwnerReference
 		if !sticky {
 			owners = []metav1.OwnerReference{{APIVersion: "v1", Kind: "Pod", Name: c.name, UID: pod.UID}}
