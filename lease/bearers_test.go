@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/holdfast-ipam/holdfast/lease"
 	"github.com/holdfast-ipam/holdfast/lease/leasetest"
@@ -149,5 +150,26 @@ func TestSourceOfAFailedMigrationTakesItsAddressBack(t *testing.T) {
 		}
 		w.wantLeasedTo(at, "a")
 		a.wantState(at, lease.Assigned)
+	})
+}
+
+func TestLesseeLeavesThePinOfAMachineThatAnotherPodStillUses(t *testing.T) {
+	history(t, func(w *world) {
+		a, b := w.node("a"), w.node("b")
+		lan, storage := pool("lan", 0, "10.0.0.1-10.0.0.9"), pool("storage", 0, "10.1.0.1-10.1.0.9")
+		source := a.add(w.launch("vm", "launcher-1", a), lan)
+		target := b.add(w.launch("vm", "launcher-2", b), lan)
+		b.del(target)
+		w.cluster.DeletePod(namespace, target.name)
+		third := w.launch("vm", "launcher-3", b)
+		r := third.request("sandbox-3", storage)
+		r.Match = func(lease.Kept) lease.Match { return lease.NoMatch }
+		if _, err := b.Acquire(w.Context(), r); err != nil {
+			t.Fatal(err)
+		}
+		w.deleteEndpoint("vm")
+		w.pass(2 * time.Minute)
+		b.tidy()
+		w.wantBearers(source.addrs[0], true, source, target)
 	})
 }

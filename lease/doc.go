@@ -100,7 +100,9 @@
 // for StatefulSets, checks once more after the mark that there is no pod. A lessee
 // withdraws pins without that check (withdraw, in tidy.go), because it withdraws
 // only pins in its own lease that no endpoint names or that no pod was ever answered
-// with. Another node's pod that finds such an address takes the lease over first.
+// with. Another node's pod that finds such an address takes the lease over first. An
+// earlier pod of a virtual machine may use an address without lease and endpoint, so a
+// lessee leaves the pins of machines to the collector.
 //
 // An update that the schema refuses ([ErrInvalid]) is not repeated, and an identity that no
 // block can store ([Identity.Validate]) is refused before the journal is written. [Lessee.Tidy]
@@ -155,8 +157,8 @@
 //	                             leases and no pod uses ([Lessee.Inherit])
 //	                             the fencer: end it when the node is gone, except for addresses
 //	                             that pods still hold
-//	pin                          the lessee: create it, unmark it, withdraw one that no endpoint
-//	                             names or that was placed ahead of an ADD that did not come,
+//	pin                          the lessee: create it, unmark it, withdraw one of a pod's name that
+//	                             no endpoint names, or one that was placed ahead of an ADD that did not come,
 //	                             remove an older one of another identity after a restore
 //	                             the lessee: record a bearer, and the interface that has the address
 //	                             the node of the identity's pod: unmark it and record a bearer when
@@ -435,6 +437,9 @@
 //     in this way. If an earlier Node object of the same name leased the addresses of the
 //     pod, they stay leased as long as the pod exists, because no record of all its
 //     addresses is left.
+//   - An address that an identity has given up, and that its next pod gets from the journal before the
+//     pin is gone. The collector may remove the pin before the endpoint names the address again. Journal
+//     and lease keep it for the pod, and [Lessee.Reaffirm] pins it again, unless the pod ends first.
 //   - The network of an address that has no record of it: one from another IPAM, from a pod's
 //     status, or from an endpoint of an earlier release. It stays on its interface. An address
 //     that was placed ahead lacks the node's link until its endpoint is written again.

@@ -190,7 +190,8 @@ func (l *Lessee) isReplaced(e *Entry) bool {
 //  1. The address is not leased to this node: drop the entry.
 //  2. An endpoint names the address, and it is pinned: retain it, unless it was placed ahead
 //     of an ADD that has not come.
-//  3. Otherwise withdraw the pin, if there may be one, and let the address cool down.
+//  3. It is pinned to a virtual machine: leave it to the collector, which looks the bearers and the claims up.
+//  4. Otherwise withdraw the pin, if there may be one, and let the address cool down.
 func (l *Lessee) settle(ctx context.Context, addr netip.Addr) error {
 	e, ok := l.doubt(addr)
 	if !ok {
@@ -245,6 +246,9 @@ func (l *Lessee) settleLocked(ctx context.Context, e Entry) error {
 		named := false
 		if !e.Ahead {
 			named, err = l.namedByEndpoint(ctx, &e)
+		}
+		if err == nil && !named && !e.Ahead && judged.Kind != "" {
+			return nil
 		}
 		if err == nil && !named {
 			err = l.withdraw(ctx, &e)
