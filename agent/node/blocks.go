@@ -105,7 +105,11 @@ func (a *Agent) rebuildJournal(ctx context.Context, blocks []lease.Block) ([]lea
 			continue
 		}
 		id := a.identityOf(&pods[i])
-		endpoint, err := a.Cluster.Endpoint(ctx, pods[i].Namespace, id.Name)
+		endpoint, err := a.Cluster.Endpoint(ctx, pods[i].Namespace, pods[i].Name)
+		// A pod may have got the label of a virtual machine after its addresses.
+		if cluster.IgnoreNotFound(err) == nil && id.Name != pods[i].Name && endpoint.PodUID != string(pods[i].UID) {
+			endpoint, err = a.Cluster.Endpoint(ctx, pods[i].Namespace, id.Name)
+		}
 		if cluster.IgnoreNotFound(err) != nil {
 			return nil, err
 		}

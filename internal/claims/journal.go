@@ -45,7 +45,7 @@ type candidate struct {
 func (j *Journal) Add(pod *corev1.Pod, id identity.Identity, e *lease.Endpoint) {
 	of := j.candidates(pod, id, e)
 	for i := range of {
-		of[i].allowUnpinned(j.Blocks)
+		of[i].followPin(pod, j.Blocks)
 	}
 	of = slices.DeleteFunc(of, func(c candidate) bool { return !PinsAllow(&c.entry, j.Blocks) || !j.leases(c.entry.Addr) })
 	chooseDetails(of)
@@ -153,17 +153,19 @@ func EntryOf(pod *corev1.Pod, id identity.Identity, ifname string, addr netip.Ad
 	}
 }
 
-// allowUnpinned makes the entry that of a pod without an identity if the address is not
-// pinned, but the pod has it: a StatefulSet adopted the pod later, and
-// [lease.Lessee.Adopt] has not pinned the address yet.
-func (c *candidate) allowUnpinned(blocks []lease.Block) {
-	if !c.entry.Sticky || c.entry.Kind != "" || !c.told && !c.plain {
+// followPin gives the entry the identity under which the pod has got the address. The pod's labels and owners may have
+// changed since, so the pin decides: without one the pod had no identity, or [lease.Lessee.Adopt] has not pinned the address
+// yet. The pin of a virtual machine needs no entry, because it records the pod.
+func (c *candidate) followPin(pod *corev1.Pod, blocks []lease.Block) {
+	if !c.told && !c.plain || PinsAllow(&c.entry, blocks) {
 		return
 	}
-	plain := c.entry
-	plain.Sticky = false
-	if PinsAllow(&plain, blocks) {
-		c.entry = plain
+	for _, sticky := range []bool{false, true} {
+		e := c.entry
+		e.Pod, e.Kind, e.Bearer, e.Sticky = pod.Name, "", "", sticky
+		if PinsAllow(&e, blocks) {
+			c.entry = e
+		}
 	}
 }
 

@@ -151,9 +151,42 @@ func TestAddressOfALostJournalThatIsNotPinnedYetStaysItsPods(t *testing.T) {
 		c := candidate{plain: test.plain, told: test.status, entry: lease.Entry{
 			Addr: addr, Namespace: "default", Pod: "web-0", Sticky: true, Owner: lease.Owner{PodUID: "u", Interface: "eth0"},
 		}}
-		c.allowUnpinned([]lease.Block{b})
+		c.followPin(&corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "web-0"}}, []lease.Block{b})
 		if got := PinsAllow(&c.entry, []lease.Block{b}); got != test.want || got && c.entry.Sticky != test.sticky {
 			t.Errorf("%s: the pod has it %t, as its identity's %t; want %t, %t", name, got, c.entry.Sticky, test.want, test.sticky)
+		}
+	}
+}
+
+func TestLostJournalFindsTheAddressOfAPodWhoseOwnerHasChanged(t *testing.T) {
+	node, addr := lease.Node{Name: "a", UID: "node"}, netip.MustParseAddr("10.0.0.1")
+	for name, c := range map[string]struct {
+		now           identity.Identity
+		pinnedTo      string
+		found, sticky bool
+	}{
+		"it plays a machine now":            {identity.Identity{Name: "vm", Kind: identity.KindMachine, Pod: "p", Sticky: true}, "", true, false},
+		"a StatefulSet has adopted it":      {identity.Identity{Name: "p", Sticky: true}, "", true, false},
+		"it has left its StatefulSet":       {identity.Identity{Name: "p"}, "p", true, true},
+		"it has left it to play a machine":  {identity.Identity{Name: "vm", Kind: identity.KindMachine, Pod: "p", Sticky: true}, "p", true, true},
+		"the address is another identity's": {identity.Identity{Name: "p"}, "q", false, false},
+	} {
+		b, err := lease.NewBlock(lease.BlockOf(addr))
+		if err != nil {
+			t.Fatal(err)
+		}
+		b.Claim(node, 1<<lease.Offset(addr))
+		if c.pinnedTo != "" {
+			b.Hold(addr, lease.Identity{Namespace: "tenant", Pod: c.pinnedTo, Interface: "eth0"})
+		}
+		pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "tenant", Name: "p", UID: "u"}}
+		pod.Status.PodIPs = []corev1.PodIP{{IP: addr.String()}}
+		j := anyJournal()
+		j.Node, j.Blocks = node, []lease.Block{b}
+		j.Add(pod, c.now, &lease.Endpoint{})
+		got := j.Entries()
+		if len(got) > 0 != c.found || c.found && (got[0].Pod != "p" || got[0].Kind != "" || got[0].Sticky != c.sticky) {
+			t.Errorf("%s: the journal has %+v", name, got)
 		}
 	}
 }
