@@ -34,6 +34,8 @@ type Collector struct {
 	// Interfaces returns the interfaces that the pod with a UID asks for, by a quorum read, or nothing if they are
 	// not known. If it is nil, every pod may ask for each.
 	Interfaces func(ctx context.Context, namespace, pod, uid string) ([]string, error)
+	// HasPins reports whether a cache shows pins of the identity with a name. If it is nil, there are none.
+	HasPins func(namespace, name string) bool
 	// Stateless is set if StatefulSets own no addresses: then a pin lasts as long as
 	// its pod.
 	Stateless bool

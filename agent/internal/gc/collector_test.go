@@ -600,3 +600,27 @@ func TestStatelessPinLastsAsLongAsItsPod(t *testing.T) {
 		}
 	}
 }
+
+func TestEmptiedEndpointStaysUntilItsLastPinIsGone(t *testing.T) {
+	h := newHistory(t, 2)
+	h.place("web-1", addr101)
+	e, err := h.Endpoint(t.Context(), "default", "web-1")
+	if err != nil {
+		t.Fatal(err)
+	}
+	e.Addresses = nil
+	if _, err := h.PutEndpoint(t.Context(), e); err != nil {
+		t.Fatal(err)
+	}
+	c := h.collector()
+	c.HasPins = func(string, string) bool { _, pinned := h.pin(addr101); return pinned }
+	if waits, err := c.Pointer(t.Context(), "default", "web-1"); err != nil || !waits || len(h.Endpoints()) != 1 {
+		t.Fatalf("beside a pin: waits %t, %v, endpoints %v", waits, err, h.Endpoints())
+	}
+	if _, err := c.Block(t.Context(), block, nil); err != nil {
+		t.Fatal(err)
+	}
+	if waits, err := c.Pointer(t.Context(), "default", "web-1"); err != nil || waits || len(h.Endpoints()) != 0 {
+		t.Errorf("after the pin: waits %t, %v, endpoints %v", waits, err, h.Endpoints())
+	}
+}

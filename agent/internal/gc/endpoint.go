@@ -88,6 +88,9 @@ func (c *Collector) dropUnpinned(ctx context.Context, e *lease.Endpoint, surveye
 	if err != nil || len(left) == len(e.Addresses) && len(left) > 0 {
 		return false, err
 	}
+	if len(e.Addresses) == 0 && c.HasPins != nil && c.HasPins(e.Namespace, e.Pod) {
+		return true, nil // it is the evidence that they are not needed, and their lessee would write a missing one again
+	}
 	if exists, err := c.hasWriter(ctx, e); err != nil || exists {
 		return err == nil, err
 	}

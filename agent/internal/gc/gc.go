@@ -96,6 +96,7 @@ func Run(ctx context.Context, c *cluster.Client, owners identity.Rules, surveyor
 		IPAMClaims:  holder.Naming,
 		Owner:       FindOwner(c.Kube().REST(), owners),
 		Interfaces:  FindInterfaces(c.Kube()),
+		HasPins:     r.hasPins,
 		Stateless:   !owners.StatefulSets,
 		Surveyed:    surveyor.Settled,
 	}
@@ -237,10 +238,14 @@ func (r *reconciler) cachedState(id lease.Identity) ownerState {
 // it by the caches, or none at all.
 func (r *reconciler) enqueueEndpoint(e *claims.Endpoint) {
 	unpinned := func(c claims.Claim) bool { return !r.isPinned(&c) }
-	empty := len(e.Claims) == 0 && len(r.Blocks.By(reconcile.IndexPod, e.Namespace+"/"+e.Name)) == 0 // its pins are judged by it
-	if e.Record.Sticky && (empty || slices.ContainsFunc(e.Claims, unpinned)) {
+	if e.Record.Sticky && (len(e.Claims) == 0 || slices.ContainsFunc(e.Claims, unpinned)) {
 		r.queue.AddAfter(item{namespace: e.Namespace, pod: e.Name}, settling)
 	}
+}
+
+// hasPins reports whether the identity of a name has pins by the caches.
+func (r *reconciler) hasPins(namespace, name string) bool {
+	return len(r.Blocks.By(reconcile.IndexPod, namespace+"/"+name)) > 0
 }
 
 // isPinned reports whether the address of an endpoint is pinned for it by the caches.
@@ -264,7 +269,7 @@ func (r *reconciler) restore(ctx context.Context, deleted *claims.Endpoint) erro
 	if !deleted.Record.Sticky {
 		return r.restoreOfPod(ctx, deleted.Record)
 	}
-	if len(r.Blocks.By(reconcile.IndexPod, name)) == 0 {
+	if !r.hasPins(deleted.Namespace, deleted.Name) {
 		return nil
 	}
 	if id := identity.OfEndpoint(&deleted.Record, ""); id.Kind == "" && deleted.Record.EndsWith == (lease.Reference{}) && !r.cachedState(id).wanted {
