@@ -97,9 +97,10 @@ func (s *Surveyor) Settled(ctx context.Context, pool string) (bool, error) {
 
 // IsSettled is [Surveyor.Settled] for a pool that has been read.
 func (s *Surveyor) IsSettled(pool *v2beta1.SpiderIPPool) bool {
-	ever := *pool
-	ever.Generation = 0 // with whatever addresses
-	return pool.DeletionTimestamp != nil || s.IsSurveyed(&ever)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	r, surveyed := s.surveyed[pool.Name] // with whatever addresses
+	return pool.DeletionTimestamp != nil || surveyed && r.uid == pool.UID || meta.IsStatusConditionTrue(pool.Status.Conditions, v2beta1.ConditionSurveyed)
 }
 
 // Result returns what this Surveyor has found in the pool with its present addresses.
@@ -107,7 +108,7 @@ func (s *Surveyor) Result(pool *v2beta1.SpiderIPPool) (found string, ok bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	r, ok := s.surveyed[pool.Name]
-	return r.found, ok && r.uid == pool.UID && r.generation >= pool.Generation
+	return r.found, ok && r.uid == pool.UID && r.generation == pool.Generation
 }
 
 // Forget drops the result of a pool that is gone.

@@ -1,0 +1,47 @@
+package node
+
+import (
+	"net/netip"
+	"testing"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/lease"
+)
+
+// The ADD goes on with the addresses of the version that it has selected, so a survey of the smaller pool is too little.
+func TestPoolThatShrinksWhileAnAddWaitsIsSurveyedAsItWasSelected(t *testing.T) {
+	s := startServer(t)
+	a := s.readyAgent(t, "shrinking")
+	inUse := netip.MustParseAddr("10.179.0.9")
+	old := s.pod(t, "before-shrinking", "elsewhere")
+	old.Status = corev1.PodStatus{Phase: corev1.PodRunning, PodIP: inUse.String(), PodIPs: []corev1.PodIP{{IP: inUse.String()}}}
+	if _, err := s.kube.CoreV1().Pods("default").UpdateStatus(t.Context(), old, metav1.UpdateOptions{}); err != nil {
+		t.Fatal(err)
+	}
+	selected, err := a.Kinds.IPPools().Create(t.Context(), &v2beta1.SpiderIPPool{
+		ObjectMeta: metav1.ObjectMeta{Name: "shrinking"},
+		Spec:       v2beta1.IPPoolSpec{Subnet: "10.179.0.0/16", IPs: v2beta1.Ranges{"10.179.0.1-10.179.0.9"}},
+	}, metav1.CreateOptions{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	smaller := selected.DeepCopy()
+	smaller.Spec.IPs = v2beta1.Ranges{"10.179.0.1"}
+	if smaller, err = a.Kinds.IPPools().Update(t.Context(), smaller, metav1.UpdateOptions{}); err != nil {
+		t.Fatal(err)
+	}
+	if err := a.surveys.surveyor.Pool(t.Context(), smaller, time.Now()); err != nil { // for another ADD
+		t.Fatal(err)
+	}
+	if err := a.surveys.await(t.Context(), selected); err != nil {
+		t.Fatal(err)
+	}
+	b, err := a.Cluster.Block(t.Context(), lease.Name(lease.BlockOf(inUse)))
+	if pin, _ := b.PinAt(inUse); pin.Identity.Pod != old.Name {
+		t.Errorf("%s is pinned to %q (%v), want the pod that has it", inUse, pin.Identity.Pod, err)
+	}
+}
