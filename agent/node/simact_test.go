@@ -15,6 +15,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/agent/internal/fence"
 	"github.com/holdfast-ipam/holdfast/agent/internal/gc"
 	"github.com/holdfast-ipam/holdfast/agent/internal/inuse"
+	"github.com/holdfast-ipam/holdfast/crds/holdfast/v1alpha1"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/claims"
 	"github.com/holdfast-ipam/holdfast/lease"
@@ -127,6 +128,7 @@ func (h *sim) featureActions() (all []simAction) {
 		}
 	}
 	add(h.plays.networks || h.plays.cards, simAction{name: "new template", weight: 12, do: h.changeNetworks})
+	add(h.plays.group, simAction{name: "miss webhook", weight: 12, fault: true, do: h.missWebhook})
 	add(h.plays.machines,
 		simAction{name: "start machine", weight: 40, do: h.withMachine(h.startMachine)},
 		simAction{name: "stop machine", weight: 4, do: h.withMachine(h.stopMachine)},
@@ -148,6 +150,7 @@ func (h *sim) featureActions() (all []simAction) {
 		simAction{name: "delete block", weight: 15, fault: true, do: func() { h.deleteBlock(h.node()) }})
 	add(h.plays.tenant,
 		simAction{name: "intrude", weight: 30, do: h.intrude},
+		simAction{name: "feign", weight: 60, do: h.feign},
 		simAction{name: "tamper", weight: 25, do: h.tamper},
 		simAction{name: "decoy", weight: 15, do: h.decoy},
 		simAction{name: "forge claim", weight: 2, do: h.forgeClaim},
@@ -432,6 +435,7 @@ func (h *sim) elect() {
 	e.collector = &gc.Collector{
 		Cluster: e.cluster, StatefulSet: h.findSet, Owner: gc.FindOwner(h.clients.kube.REST(), h.config.Identities()), Surveyed: e.surveyor.Settled,
 		Interfaces: gc.FindInterfaces(h.clients.kube), Machine: gc.FindMachine(h.clients.kube.REST(), true), IPAMClaims: e.holder.Naming,
+		HasPins: h.hasPins,
 	}
 	began := time.Now()
 	rate := []float64{0.8, 1, 1.25}[h.random.IntN(3)]
@@ -455,6 +459,13 @@ func (h *sim) elect() {
 		h.elected = h.elected[1:]
 		h.director.Reap()
 	}
+}
+
+// hasPins is a controller's look into its cache of blocks.
+func (h *sim) hasPins(namespace, name string) bool {
+	return slices.ContainsFunc(simAll[*v1alpha1.IPBlock](h.api, "ipblocks"), func(b *v1alpha1.IPBlock) bool {
+		return slices.ContainsFunc(b.Spec.Pins, func(p v1alpha1.Pin) bool { return p.Pod == namespace+"/"+name && p.Kind != lease.KindPod })
+	})
 }
 
 // findSet is the quorum read of a StatefulSet.

@@ -188,6 +188,7 @@ func (h *sim) check() {
 	h.settleAdopted(blocks)
 	h.settleHomes()
 	h.leaveParts()
+	h.checkKept(blocks)
 	h.noteClaimed(blocks)
 	h.checkClosed()
 	h.checkUndone()
@@ -206,7 +207,7 @@ func (h *sim) check() {
 		}
 	}
 	h.checkLeft(holders)
-	h.checkStrangers(holders)
+	h.checkStrangers(holders, blocks)
 }
 
 // shares reports whether two pods may have the same address.
@@ -214,14 +215,17 @@ func (p *simPod) shares(other *simPod) bool { return p.holder() != "" && p.holde
 
 // checkRight fails unless the blocks say that the pod may use the address.
 func (h *sim) checkRight(p *simPod, addr netip.Addr, b *lease.Block) {
-	if p.fromBefore || p.hostile() {
+	if p.fromBefore {
 		return
 	}
-	pinned := isPinned(p, addr, b)
-	if p.sticky() && !p.adopted && !h.mayLose(p) && !pinned {
+	pinned, late := isPinned(p, addr, b), p.adopted || h.lastAnswers[addr] == simAnswered{p, true}
+	if p.sticky() && !late && !h.mayLose(p) && !pinned {
 		h.fail("%s uses %s, which is not pinned to it", p.name, addr)
 	}
-	if at, _ := b.LesseeOf(addr); (!p.sticky() || p.adopted && !pinned) && at.Name != p.node.name {
+	if pin, _ := b.PinAt(addr); p.hostile() && pin.Identity.Lasts() && pin.Identity.Namespace == simTenant {
+		return
+	}
+	if at, _ := b.LesseeOf(addr); (!p.sticky() || late && !pinned) && at.Name != p.node.name {
 		h.fail("%s on %s uses %s, which is leased to %q", p.name, p.node.name, addr, at.Name)
 	}
 }
@@ -285,8 +289,8 @@ func (h *sim) agree() {
 				if !slices.ContainsFunc(e.Of(ifname), func(a lease.EndpointAddress) bool { return a.Addr == addr }) {
 					h.fail("the endpoint of %s does not name %s on %s: %v", name, addr, ifname, describe(e.Addresses))
 				}
-				if b := blocks[lease.BlockOf(addr)]; p.adopted && !h.mayLose(p) && !isPinned(p, addr, &b) {
-					h.fail("%s, which a StatefulSet has adopted, uses %s, which is not pinned to it", name, addr)
+				if b := blocks[lease.BlockOf(addr)]; p.sticky() && !h.mayLose(p) && !isPinned(p, addr, &b) && !isWaitedFor(addr, &b) {
+					h.fail("%s uses %s, which has not got its pin", name, addr)
 				}
 			}
 		}
@@ -328,6 +332,12 @@ func (h *sim) agree() {
 	}
 }
 
+// isWaitedFor reports whether a pod has pinned an address that it asks for.
+func isWaitedFor(addr netip.Addr, b *lease.Block) bool {
+	pin, _ := b.PinAt(addr)
+	return pin.Identity.Kind == lease.KindPod
+}
+
 // podsNamed returns the pods of an identity.
 func (h *sim) podsNamed(identity string) (pods []*simPod) {
 	for _, name := range h.names() {
@@ -347,6 +357,9 @@ func (h *sim) checkNeeded(pin lease.Pin) {
 	p := pods[0]
 	if p.machine != nil && len(p.networks) == 0 {
 		return // a migration into a network has failed, and no agent has an entry of the source
+	}
+	if p.node != nil && slices.ContainsFunc(p.node.disk.Entries(), func(e lease.Entry) bool { return e.Addr == pin.Addr && e.SandboxUnknown() }) {
+		return // the journal was lost while the pod started, so the agent cannot tell
 	}
 	inGroup := h.plays.group && len(p.networks.further()) == 0
 	if p.sandbox.whole(p) && !p.leaving && !p.stranded && !inGroup && !p.uses(pin.Addr) && h.wanted(p.identity()) && !h.mayLose(p) && p.sandbox.nodeUID == p.node.uid(h) {
@@ -409,6 +422,9 @@ func (h *sim) quiet() {
 	h.mendPool()
 	for _, m := range h.machines {
 		h.endMigration(m)
+		if len(h.livePods(m)) > 0 {
+			h.createClaim(m) // a restore of etcd may have removed it
+		}
 	}
 }
 

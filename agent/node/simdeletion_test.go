@@ -39,6 +39,7 @@ func (h *sim) deletePool() {
 		h.logf("pool storage is deleted")
 		h.count("pool deleted")
 		h.undone = false
+		h.restartIn(simStorage())
 		pool.DeletionTimestamp, pool.Finalizers = new(metav1.NewTime(time.Now())), []string{v2beta1.Finalizer, simFinalizer}[:1+draw%2]
 	case draw == 0 && !slices.ContainsFunc(h.elected, func(e *simElected) bool { return e.busy["deletion"] }):
 		h.logf("pool rival gets the addresses of pool storage")

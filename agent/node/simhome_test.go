@@ -52,6 +52,7 @@ func (h *sim) checkHome(p *simPod, ifname string, addr netip.Addr) {
 	}
 	at := simPlace{p.identity(), ifname, addr.Is4()}
 	home, ok := h.home[at]
+	h.noteRegained(p, addr, ok && home.addr == addr)
 	orphaned := h.orphaned[addr] == p.identity() || h.orphaned[home.addr] == p.identity()
 	if ok && home.addr != addr && !h.mayLose(p) && !orphaned {
 		h.fail("%v was at home at %s and got %s", at, home.addr, addr)
@@ -70,6 +71,47 @@ func (h *sim) checkHome(p *simPod, ifname string, addr netip.Addr) {
 	}
 }
 
+// noteRegained notes a pod that gets an address from the journal which its identity has given up. The collector may be
+// about to remove the pin, and the agent pins the address again then.
+func (h *sim) noteRegained(p *simPod, addr netip.Addr, isHome bool) {
+	last := h.lastAnswers[addr]
+	if last.pod == p {
+		return
+	}
+	e, _ := h.storedEndpoint(p.namespace, p.identity())
+	regained := last.pod != nil && last.pod.endpoint() == p.endpoint() && !isHome && !e.Has(addr)
+	h.lastAnswers[addr] = simAnswered{p, regained}
+	if regained {
+		h.count("given-up address regained")
+		h.orphaned[addr] = p.identity()
+	}
+}
+
+// simAnswered is the last pod that was answered with an address.
+type simAnswered struct {
+	pod      *simPod
+	regained bool
+}
+
+// checkKept drops the homes that were regained and have lost their pin. It fails if another home has no pin while the
+// identity's pod runs without the networks of its template.
+func (h *sim) checkKept(blocks map[netip.Prefix]lease.Block) {
+	h.dropHomes(func(at simPlace, home simHome) bool {
+		b, last := blocks[lease.BlockOf(home.addr)], h.lastAnswers[home.addr]
+		return last.regained && !isPinned(last.pod, home.addr, &b)
+	})
+	var lost []netip.Addr
+	for at, home := range h.home {
+		p, b := h.pods[at.identity], blocks[lease.BlockOf(home.addr)]
+		if p != nil && p.stranded && h.lastAnswers[home.addr].pod != nil && !isPinned(p, home.addr, &b) && home.unrecorded == "" && h.orphaned[home.addr] == "" && !h.mayLose(p) && !h.isRecovering() {
+			lost = append(lost, home.addr)
+		}
+	}
+	if len(lost) > 0 {
+		h.fail("%s has lost its pin while a pod runs without the networks of its template", slices.MinFunc(lost, netip.Addr.Compare))
+	}
+}
+
 // rehome moves the homes of an identity to the interfaces of its new pod. An address follows its network to any
 // interface. It stays on its interface if the pod has lost the network, and has another one on the same link there.
 func (h *sim) rehome(p *simPod) {
@@ -79,6 +121,7 @@ func (h *sim) rehome(p *simPod) {
 			further := at.ifname != simFirst && !dranet.IsCard(at.ifname)
 			return at.identity == p.identity() && (!further && p.networks[at.ifname] != home.network || further && h.takes(p, home))
 		})
+		h.rehomed[p.identity()] = h.rehomed[p.identity()] || !known || before[simFirst] != p.networks[simFirst]
 		return
 	}
 	h.lastNetworks[p.identity()] = p.networks
@@ -102,9 +145,12 @@ func (h *sim) rehome(p *simPod) {
 	}
 }
 
-// takes reports whether an interface of a pod is on the link of a home, so that it may get the address.
+// takes reports whether an interface of a pod may get the address of a home: it is on the same link, and has none of its own.
 func (h *sim) takes(p *simPod, home simHome) bool {
-	return slices.ContainsFunc(p.interfaces, func(ifname string) bool { return p.networks[ifname].link == home.network.link })
+	return slices.ContainsFunc(p.interfaces, func(ifname string) bool {
+		own, has := h.home[simPlace{p.identity(), ifname, home.addr.Is4()}]
+		return p.networks[ifname].link == home.network.link && (!has || own.network != p.networks[ifname] || own.unrecorded != "")
+	})
 }
 
 // successor returns the interface of a pod that has to get the home of an interface of the pod before.
@@ -120,6 +166,8 @@ func (h *sim) successor(p *simPod, before simTemplate, ifname string, home simHo
 	case slices.Contains(now, ifname):
 	case slices.Contains([]string{"", unnamedNetwork}, h.recordOf(p, home.addr).name):
 		return "", false // it is from another IPAM, or its endpoint was not written after the ADD
+	case h.hasAnother(p, home):
+		return "", false
 	case len(now) == 1 && len(inNetwork(before)) == 1 && !dranet.IsCard(ifname) && !dranet.IsCard(now[0]):
 		ifname = now[0]
 	case len(now) > 0 || p.networks[ifname].link != home.network.link || h.hasBeenIn(p, ifname):
@@ -127,6 +175,15 @@ func (h *sim) successor(p *simPod, before simTemplate, ifname string, home simHo
 	}
 	switches := h.config.StatefulSetPoolChange == daemon.PoolChangeSwitch
 	return ifname, !switches || p.networks[ifname].pool4 == poolsOf(home.addr)
+}
+
+// hasAnother reports whether a journal still has a second address of the identity in the network of a home.
+func (h *sim) hasAnother(p *simPod, home simHome) bool {
+	return slices.ContainsFunc(h.nodes, func(n *simNode) bool {
+		return slices.ContainsFunc(n.disk.Entries(), func(e lease.Entry) bool {
+			return e.Sticky && e.Pod == p.identity() && e.Network == home.network.name && e.Addr != home.addr && e.Addr.Is4() == home.addr.Is4()
+		})
+	})
 }
 
 // recordOf returns the network that the endpoint of a pod's identity records with an address.

@@ -48,6 +48,8 @@ type simPod struct {
 	// machine is the one that it runs, and target is set if it was made for a migration.
 	machine *simMachine
 	target  bool
+	// feigned is set for a pod of [sim.feign].
+	feigned bool
 	node    *simNode
 	// v4 and v6 are the families it asks for, interfaces those that get addresses from Holdfast.
 	v4, v6     bool
@@ -156,6 +158,9 @@ func (h *sim) foundCluster() {
 		s := &simSet{name: name, retention: h.policy(), operator: name == "db" && h.seed%4 == 1}
 		if varies := (h.plays != simFeatures{claims: h.plays.claims, machines: h.plays.machines}); varies && h.choices(s) == nil {
 			s.template = h.template(simNamespace, true)
+			if (h.plays.deletions || h.plays.group) && h.random.IntN(2) == 0 {
+				s.template = simTemplate{simFirst: simNet(), "net1": simStorage()}
+			}
 		}
 		h.sets = append(h.sets, s)
 	}
@@ -436,6 +441,10 @@ func (h *sim) schedule() {
 	if p == nil || !n.fit(h) || n.cut() || p.machine != nil && slices.ContainsFunc(h.livePods(p.machine), func(o *simPod) bool { return o.node == n }) {
 		return
 	}
+	h.bind(p, n)
+}
+
+func (h *sim) bind(p *simPod, n *simNode) {
 	h.logf("pod %s is bound to %s", p.name, n.name)
 	h.endFormer(p, n)
 	p.node = n
@@ -508,7 +517,7 @@ func (h *sim) finishPod(p *simPod) {
 // kubelet makes one step with one pod: an interface of its sandbox, its
 // status, its end.
 func (h *sim) kubelet() {
-	p := h.some(func(p *simPod) bool { return p.sticky() && h.due(p) })
+	p := h.some(func(p *simPod) bool { return (p.sticky() || p.feigned) && h.due(p) })
 	if p == nil || h.random.IntN(3) == 0 {
 		p = h.some(h.due)
 	}

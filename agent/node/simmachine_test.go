@@ -179,6 +179,9 @@ func (h *sim) endMigration(m *simMachine) {
 		return
 	}
 	slices.SortFunc(live, func(x, y *simPod) int { return x.number - y.number })
+	if !live[1].sandbox.whole(live[1]) && !h.calm && h.random.IntN(4) > 0 {
+		return // most migrations get as far as two pods with addresses
+	}
 	ends, outcome := live[1], "migration failed"
 	if live[1].sandbox.whole(live[1]) && h.random.IntN(2) == 0 {
 		ends, outcome = live[0], "migration succeeded"

@@ -220,7 +220,8 @@ func (h *sim) changeNetworks() {
 func (h *sim) strand(p *simPod) {
 	switch further := p.networks.further(); {
 	case h.rate == 0 || h.calm || len(p.chosen) > 0 || len(further) == 0:
-	case h.plays.group && h.random.IntN(3) == 0:
+	case h.plays.group && (h.uninjected == p.name || h.random.IntN(3) == 0):
+		h.uninjected = ""
 		h.count("networks not injected")
 		t := maps.Clone(p.networks)
 		maps.DeleteFunc(t, func(ifname string, _ simNetwork) bool { return slices.Contains(further, ifname) })
@@ -241,7 +242,7 @@ func (h *sim) checkNetwork(p *simPod, ifname string, addr netip.Addr) {
 	if !works && h.recordOf(p, addr) == (network{name: n.name}) {
 		h.linkless[addr] = p.identity()
 	}
-	if !works && h.linkless[addr] != p.identity() && h.lostRecords()+h.faults["StatefulSet pod taken over"] == 0 {
+	if !works && !p.hostile() && h.linkless[addr] != p.identity() && h.lostRecords()+h.faults["StatefulSet pod taken over"] == 0 {
 		h.fail("%s of %s is in network %s, and got %s, which does not work there", ifname, p.name, n.name, addr)
 	}
 }
@@ -249,4 +250,22 @@ func (h *sim) checkNetwork(p *simPod, ifname string, addr netip.Addr) {
 // lostRecords returns how often a node has lost its journal.
 func (h *sim) lostRecords() int {
 	return h.faults["journal lost"] + h.faults["disk replaced"] + h.faults["Node deleted"]
+}
+
+// restartIn deletes a StatefulSet's pod that runs in a network, and returns it. It returns nil if there is none.
+func (h *sim) restartIn(n simNetwork) *simPod {
+	p := h.some(func(p *simPod) bool {
+		return p.set != nil && !p.leaving && p.sandbox.whole(p) && slices.Contains(slices.Collect(maps.Values(p.networks)), n)
+	})
+	if p != nil {
+		h.leave(p)
+	}
+	return p
+}
+
+// missWebhook has a StatefulSet's pod created again while the webhook does not answer.
+func (h *sim) missWebhook() {
+	if p := h.restartIn(simStorage()); p != nil {
+		h.uninjected = p.name
+	}
 }

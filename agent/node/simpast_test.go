@@ -20,8 +20,9 @@ import (
 // simStranger is a pod that has its address from another IPAM. The pod of a
 // StatefulSet has an endpoint besides, as Spiderpool leaves it.
 type simStranger struct {
-	name string
-	addr netip.Addr
+	// namespace comes before or after the tenant's in the alphabet.
+	namespace, name string
+	addr            netip.Addr
 }
 
 // foundPast makes the pods that some clusters have before Holdfast is installed.
@@ -30,12 +31,12 @@ func (h *sim) foundPast() {
 		return
 	}
 	for i := range 1 + h.random.IntN(3) {
-		s := &simStranger{name: fmt.Sprintf("old-%d", i), addr: netip.MustParseAddr(fmt.Sprintf("10.0.0.%d", 13+i*h.random.IntN(3)))}
+		s := &simStranger{namespace: oneOf(h, simNamespace, "victim"), name: fmt.Sprintf("old-%d", i), addr: netip.MustParseAddr(fmt.Sprintf("10.0.0.%d", 13+i*h.random.IntN(3)))}
 		if slices.ContainsFunc(h.strangers, func(o *simStranger) bool { return o.addr == s.addr }) {
 			continue
 		}
 		pod := &corev1.Pod{
-			ObjectMeta: metav1.ObjectMeta{Namespace: simNamespace, Name: s.name, CreationTimestamp: metav1.NewTime(time.Now())},
+			ObjectMeta: metav1.ObjectMeta{Namespace: s.namespace, Name: s.name, CreationTimestamp: metav1.NewTime(time.Now())},
 			Spec:       corev1.PodSpec{NodeName: string(rune('a' + h.random.IntN(simNodes))), Containers: []corev1.Container{{Name: "c"}}},
 			Status: corev1.PodStatus{
 				Phase: corev1.PodRunning, PodIP: s.addr.String(), PodIPs: []corev1.PodIP{{IP: s.addr.String()}},
@@ -97,13 +98,17 @@ func (h *sim) strangerEnds() {
 	}
 	i := h.random.IntN(len(h.strangers))
 	h.logf("pod %s ends", h.strangers[i].name)
-	h.api.remove("pods", simNamespace+"/"+h.strangers[i].name)
+	h.api.remove("pods", h.strangers[i].namespace+"/"+h.strangers[i].name)
 	h.strangers = slices.Delete(h.strangers, i, i+1)
 }
 
-// checkStrangers fails if a sandbox has the address of a pod of another IPAM.
-func (h *sim) checkStrangers(holders map[netip.Addr]*simPod) {
+// checkStrangers fails if a sandbox has the address of a pod of another IPAM, or hearsay outranks the pod's status.
+func (h *sim) checkStrangers(holders map[netip.Addr]*simPod, blocks map[netip.Prefix]lease.Block) {
 	for _, s := range h.strangers {
+		b, pod := blocks[lease.BlockOf(s.addr)], simGet[*corev1.Pod](h.api, "pods", s.namespace+"/"+s.name)
+		if pin, _ := b.PinAt(s.addr); isDecoy(pin.Identity.Pod) && pod != nil && pod.Status.PodIP == s.addr.String() {
+			h.fail("%s, which %s runs with, is pinned to %s", s.addr, s.name, pin.Identity)
+		}
 		if p := holders[s.addr]; p != nil {
 			h.fail("%s is used by %s, which had it before, and by %s", s.addr, s.name, p.name)
 		}

@@ -100,6 +100,8 @@ type sim struct {
 	machines []*simMachine
 	// claimed has the machine whose claim has an address.
 	claimed map[netip.Addr]*simMachine
+	// uninjected is the name of a pod that the webhook will miss.
+	uninjected string
 	// undone is set if the last deletion of the pool storage was taken back.
 	undone bool
 	// strangers are the pods that have an address from before Holdfast.
@@ -120,6 +122,8 @@ type sim struct {
 	untold map[string]string
 	// orphaned has the identity of each address whose endpoint went with its owner, until an endpoint names it again.
 	orphaned map[netip.Addr]string
+	// lastAnswers are those to pods of identities.
+	lastAnswers map[netip.Addr]simAnswered
 	// linkless has the identity that was answered with an address by a record without a link.
 	linkless map[netip.Addr]string
 	// noted is the StatefulSet after whose deletion an identity keeps its addresses, by its name.
@@ -177,7 +181,7 @@ func newSim(t *testing.T, seed uint64, clients *simClients) *sim {
 		t:        t, dir: t.TempDir(), seed: seed, random: rand.New(rand.NewPCG(seed, 1)), clients: clients,
 		config: daemon.DefaultConfig(), began: time.Now(),
 		pods: map[string]*simPod{}, home: map[simPlace]simHome{}, untold: map[string]string{}, orphaned: map[netip.Addr]string{}, linkless: map[netip.Addr]string{},
-		noted: map[string]string{}, retained: map[string]bool{}, moods: map[string]int{},
+		lastAnswers: map[netip.Addr]simAnswered{}, noted: map[string]string{}, retained: map[string]bool{}, moods: map[string]int{},
 		faults: map[string]int{}, blocks: map[string]lease.Block{}, every: map[string]*simPod{},
 		claimed: map[netip.Addr]*simMachine{}, lastNetworks: map[string]simTemplate{}, rehomed: map[string]bool{}, visited: map[string]bool{},
 	}

@@ -106,18 +106,44 @@ func (h *sim) intrude() {
 	h.created++
 	h.count("hostile pod")
 	p := &simPod{namespace: simTenant, name: fmt.Sprintf("evil-%d", h.created), v4: true}
-	p.attach(oneOf(h, simTemplate{simFirst: simNet()}, simTemplate{"net1": simNet()}))
+	p.attach(simTemplate{oneOf(h, simFirst, "net1", "net1"): oneOf(h, simNet(), simNet(), simStorage())})
 	h.create(p)
+}
+
+// feign plays a migration of the tenant's machine, to a node and into a network of its choice: it creates one more
+// pod of the machine, or ends the later one of two.
+func (h *sim) feign() {
+	var pods []*simPod
+	for _, name := range h.names() {
+		if p := h.pods[name]; p.feigned && !p.leaving {
+			pods = append(pods, p)
+		}
+	}
+	slices.SortFunc(pods, func(x, y *simPod) int { return x.number - y.number })
+	n := h.nodes[min(len(pods), 1)]
+	if len(pods) > 0 && !pods[len(pods)-1].sandbox.whole(pods[len(pods)-1]) || !n.fit(h) || n.cut() {
+		return
+	}
+	if len(pods) > 1 {
+		h.leave(pods[len(pods)-1])
+		return
+	}
+	h.created++
+	h.count("migration feigned")
+	p := &simPod{namespace: simTenant, name: fmt.Sprintf("evil-%d", h.created), v4: true, feigned: true}
+	p.attach(simTemplate{"net1": oneOf(h, simNet(), simStorage())})
+	h.create(p)
+	h.bind(p, n)
 }
 
 // disguise forges the metadata of a hostile pod that is about to be created.
 func (h *sim) disguise(p *simPod, pod *corev1.Pod) {
-	switch h.random.IntN(4) {
-	case 0, 1:
+	switch draw := h.random.IntN(4); {
+	case p.feigned, draw < 2:
 		asLauncher(pod, "fake", false)
-	case 2:
+	case draw == 2:
 		h.forge(pod)
-	case 3:
+	default:
 		pod.Annotations = p.networks.annotations("claim")
 	}
 }
