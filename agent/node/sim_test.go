@@ -37,7 +37,7 @@ import (
 // Where to look: simrun_test.go is a run and how it moves, simact_test.go what
 // may happen in it, simcheck_test.go what must hold. simapi, simlink and
 // simwatch are the API server and the ways to it and from it, simnode is a
-// machine with its agent, simkube the rest of Kubernetes. simpolicy judges each write of
+// machine with its agent, and simcluster, simset, simpod and simkubelet the rest of Kubernetes. simpolicy judges each write of
 // an agent by the chart's admission policies, and simschema by the schemas. simhome and simhunger
 // judge which address an identity has to get, and which pod may wait.
 //
