@@ -8,7 +8,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -37,23 +36,6 @@ import (
 
 // scenesAtOnce is how many scenes play at the same time. They mostly wait for the periods of the programs.
 const scenesAtOnce = 10
-
-// kubeVirtKind is the definition of one of KubeVirt's kinds, as far as anything here looks at it.
-const kubeVirtKind = `
-apiVersion: apiextensions.k8s.io/v1
-kind: CustomResourceDefinition
-metadata:
-  name: %[2]ss.kubevirt.io
-spec:
-  group: kubevirt.io
-  scope: Namespaced
-  names: {plural: %[2]ss, singular: %[2]s, kind: %[1]s}
-  versions:
-    - name: v1
-      served: true
-      storage: true
-      schema: {openAPIV3Schema: {type: object, x-kubernetes-preserve-unknown-fields: true}}
-`
 
 // play is a claim, and the scene that shows it.
 type play struct {
@@ -93,7 +75,7 @@ func newStage(t *testing.T) *stage {
 	apitest.Grant(t, s.config, "")
 	apitest.InstallKind(t, s.config, []byte(apitest.IPAMClaims))
 	for _, kind := range []string{"VirtualMachine", "VirtualMachineInstance"} {
-		apitest.InstallKind(t, s.config, fmt.Appendf(nil, kubeVirtKind, kind, strings.ToLower(kind)))
+		apitest.InstallAnyKind(t, s.config, identity.KubeVirtGroup, kind)
 	}
 	config := cluster.Config(s.config, "holdfast-test")
 	config.QPS = -1

@@ -176,6 +176,8 @@ type Request struct {
 	Unsurveyed func(stored json.RawMessage) bool
 	// OnlyFrom makes an identity give up an address that is in none of the pools.
 	// Without it an identity keeps its address, whatever the pools are.
+	//
+	// Deprecated: Let Match return [NoMatch] for such an address.
 	OnlyFrom bool
 	// Chosen are the addresses that the pod asks for by themselves, at most one of each family.
 	// Each is in one of the pools of its family. The pod gets this address or, while it is taken,

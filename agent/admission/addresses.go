@@ -142,8 +142,8 @@ func (h *Handler) addresses(ctx context.Context, q *admissionv1.AdmissionRequest
 	return v, nil
 }
 
-// dropClaimed removes the addresses of interfaces whose IPAMClaim has one of the IP version, because the claim takes
-// precedence over the annotation. A claim that cannot be read has none.
+// dropClaimed removes the addresses from asked that the pod will not ask for: an IPAMClaim takes precedence over the
+// annotation on its interface, in each IP version in which it has an address. A claim that cannot be read is ignored.
 func (r records) dropClaimed(ctx context.Context, namespace string, pod *corev1.Pod, asked asks) {
 	for ifname, name := range selection.IPAMClaims(pod) {
 		var list ipamclaim.IPAMClaimList

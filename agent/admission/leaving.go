@@ -34,8 +34,8 @@ type holder struct {
 	releasing bool
 }
 
-// sift returns the addresses with a holder that stays, and those whose holders are all on their way out. A holder that
-// does not count hides those behind it.
+// sift divides addresses into those that a holder keeps, and those that are about to be released. The holders of an
+// address are in the order of their rank, and sift stops at the first one that counts rejects.
 func (r records) sift(ctx context.Context, holders map[netip.Addr][]holder, counts func(*claims.Claim) bool) (staying, leaving users) {
 	staying, leaving = users{}, users{}
 	in := inquiry{records: r, objects: map[string]reading{}}

@@ -160,7 +160,7 @@ func (s *server) asked(t *testing.T, _ *server) {
 	}
 }
 
-// newlyAsked updates a StatefulSet of whose list another one has the first and the last address.
+// newlyAsked updates a StatefulSet with a list of three addresses. Another StatefulSet has the first and the last one.
 func (s *server) newlyAsked(t *testing.T, _ *server) {
 	s.set(t, "default", "rival", window(0, 2))
 	s.lease(t, "10.79.0.0", 0b1110, pin("10.79.0.1", "default", "rival-0"), pin("10.79.0.3", "default", "rival-1"))

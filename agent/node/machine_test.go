@@ -19,27 +19,10 @@ import (
 	"github.com/holdfast-ipam/holdfast/cni"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/daemon"
+	"github.com/holdfast-ipam/holdfast/internal/identity"
 	"github.com/holdfast-ipam/holdfast/lease"
 	"github.com/holdfast-ipam/holdfast/lease/leasetest"
 )
-
-// kubevirtKind is the definition of one of KubeVirt's kinds, as far as anybody
-// here looks at it.
-const kubevirtKind = `
-apiVersion: apiextensions.k8s.io/v1
-kind: CustomResourceDefinition
-metadata:
-  name: %[1]ss.kubevirt.io
-spec:
-  group: kubevirt.io
-  scope: Namespaced
-  names: {plural: %[1]ss, singular: %[1]s, kind: %[2]s}
-  versions:
-    - name: v1
-      served: true
-      storage: true
-      schema: {openAPIV3Schema: {type: object, x-kubernetes-preserve-unknown-fields: true}}
-`
 
 const (
 	machineKind  = "VirtualMachine"
@@ -57,7 +40,7 @@ func TestVirtualMachines(t *testing.T) {
 		}
 	})
 	for _, kind := range []string{instanceKind, machineKind} {
-		apitest.InstallKind(t, s.config, fmt.Appendf(nil, kubevirtKind, strings.ToLower(kind), kind))
+		apitest.InstallAnyKind(t, s.config, identity.KubeVirtGroup, kind)
 	}
 	t.Run("WantItWhileTheyOrTheirMakersStay", func(t *testing.T) { machineIsWanted(t, s) })
 	t.Run("LoseTheAddressOfANetworkThatIsTakenOut", func(t *testing.T) { machineLosesNetwork(t, s) })
