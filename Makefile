@@ -35,7 +35,7 @@ test: ## what a commit has to pass, in 20 min, then one summary (what CI runs; B
 soak: ## everything, and new seeds until the time is over: before a release, and after a change of the protocol (TIME=2h)
 	@tools/parts soak $(TIME)
 
-verify: $(BIN)/staticcheck $(BIN)/apidiff $(BIN)/helm ## format, vet, lint, generated files, import tree, chart
+verify: $(BIN)/staticcheck $(BIN)/apidiff $(BIN)/helm $(BIN)/shellcheck ## format, vet, lint, generated files, import tree, chart
 	@kind/huge-pages tools/verify $(RESULTS)/verify.json
 
 # `verify` vets what these two build. Tests that wait for an API server leave the cores to
@@ -165,6 +165,9 @@ $(BIN)/staticcheck $(BIN)/gotestsum $(BIN)/apidiff &: tools/go.mod tools/go.sum
 	@echo "==> Building staticcheck, gotestsum and apidiff (usually 20 s)"
 	mkdir -p $(BIN)
 	cd tools && go build -o $(BIN)/ tool
+
+$(BIN)/shellcheck:
+	@tools/shellcheck $(BIN)
 
 $(BIN)/prometheus:
 	@tools/prometheus $(BIN)

@@ -4,9 +4,7 @@ package e2e
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"os/exec"
 	"strings"
 	"sync"
 	"testing"
@@ -16,35 +14,26 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/holdfast-ipam/holdfast/e2e/cluster"
+	"github.com/holdfast-ipam/holdfast/internal/released"
 )
 
-// lastRelease builds the image of the last release, copies it to the nodes, and prints the image's
-// tag. The release is the last tag before this commit, or the first one as long as there is no tag. Its
-// tree is in the directory of the first argument.
-const lastRelease = `
+// loadRelease builds the image of the release in its second argument, and copies it to the nodes. It leaves the
+// release's tree in the directory of the first argument.
+const loadRelease = `
 set -euo pipefail
-release=$(git describe --tags --abbrev=0 --match 'v[0-9]*' HEAD^ 2>/dev/null || echo d01710e)
-git cat-file -e "$release^{commit}" || exit 3
-git archive "$release" | tar --extract --directory "$1"
-if ! docker image inspect "holdfast:$release" >/dev/null 2>&1; then
-	env -u MAKEFLAGS -u MAKELEVEL make --no-print-directory -C "$1" image IMAGE="holdfast:$release" >&2
+git archive "$2" | tar --extract --directory "$1"
+if ! docker image inspect "holdfast:$2" >/dev/null 2>&1; then
+	env -u MAKEFLAGS -u MAKELEVEL make --no-print-directory -C "$1" image IMAGE="holdfast:$2"
 fi
-kind/load "holdfast:$release" >&2
-echo "$release"`
+kind/load "holdfast:$2"`
 
-// installLastRelease puts the last release in the place of this one. The records of addresses stay.
-func (s *scenario) installLastRelease() {
+// installRelease puts an earlier release in the place of this one. The records of addresses stay.
+func (s *scenario) installRelease(release string) {
 	s.Helper()
 	dir := s.TempDir()
-	printed, err := s.cluster.Command(s.ctx, "bash", "-c", lastRelease, "bash", dir).Output()
-	if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.ExitCode() == 3 {
-		s.Skip("the last release is not in the history of this checkout")
-	} else if ok {
-		s.Fatalf("build the last release: %v: %s", err, exit.Stderr)
+	if printed, err := s.cluster.Command(s.ctx, "bash", "-c", loadRelease, "bash", dir, release).CombinedOutput(); err != nil {
+		s.Fatalf("build release %s: %v: %s", release, err, printed)
 	}
-	s.must(err)
-	release := strings.TrimSpace(string(printed))
-	s.Logf("the last release is %s", release)
 	s.Cleanup(func() { upgrade(s.T) })
 	s.helm("uninstall", cluster.Release, "--wait")
 	s.must(s.kubectl("", "apply", "--server-side", "--force-conflicts", "--filename", dir+"/charts/holdfast/crds"))
@@ -110,11 +99,18 @@ func (o *turnover) count(pods []corev1.Pod) {
 }
 
 func TestUpgradesAndARollbackChangeNoAddressWhilePodsStartAndStop(t *testing.T) {
-	s := begin(t, "release")
-	// Multus does not repeat a DEL that has failed while an agent was replaced. The last release has not
+	skipShort(t)
+	for _, release := range released.All() {
+		t.Run(release, func(t *testing.T) { upgradesAndRollsBack(t, release) })
+	}
+}
+
+func upgradesAndRollsBack(t *testing.T, release string) {
+	s := begin(t, "release-"+strings.ReplaceAll(release, ".", "-"))
+	// Multus does not repeat a DEL that has failed while an agent was replaced. The first release has not
 	// recorded the sandbox's network namespace, so the next agent releases the address after 90 s.
 	s.grace = 2 * time.Minute
-	s.installLastRelease()
+	s.installRelease(release)
 	s.watchAddresses()
 	pool := s.pool("p", "10.6.20.1-10.6.20.120")
 	const size = 6

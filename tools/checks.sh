@@ -45,18 +45,18 @@ check_imports() {
   forbid ./agent/... "^$MODULE/(cmd|e2e)(/|$)" 'cmd starts the agent, and e2e looks at it from outside'
 }
 
-# The release whose Go API every later one keeps.
-RELEASED=d01710e
+# The releases whose Go API every later one keeps.
+RELEASES=internal/released/releases.txt
 # Packages that only tests use may change.
 TEST_PACKAGES='agent/apitest|lease/leasetest|cni/nettest|e2e|bench|mutants'
 
-# released_api prints the name of a file with the export data of that release. It has the
+# released_api RELEASE prints the name of a file with the export data of a release. It has the
 # libraries of this tree, which are compiled already.
 released_api() {
-  local file=$ROOT/build/api-$RELEASED tree
+  local file=$ROOT/build/api-$1 tree
   if [[ ! -s $file ]]; then
     tree=$(mktemp -d)
-    git archive "$RELEASED" | tar --extract --directory "$tree" && cp go.mod go.sum "$tree" &&
+    git archive "$1" | tar --extract --directory "$tree" && cp go.mod go.sum "$tree" &&
       (cd "$tree" && "$BIN/apidiff" -m -w "$file.partial" "$MODULE") && mv "$file.partial" "$file"
     rm -rf "$tree"
   fi
@@ -75,17 +75,32 @@ without_aliases() {
   }'
 }
 
-# Programs that import a package of the last release compile with this tree.
+# without_internal drops the lines of apidiff about a field whose type no importer could name before, or can now.
+without_internal() { grep -vE ': changed from \*[^ ]*/internal/[^ ]+ to \*[^ ]*/internal/[^ ]+$'; }
+
+# Programs that import a package of any release compile with this tree.
 check_api() {
-  local old
-  git cat-file -e "$RELEASED^{commit}" 2>/dev/null || {
-    echo "skip: commit $RELEASED, the last release, is not in this checkout"
-    return
-  }
-  old=$(released_api) || return
-  "$BIN/apidiff" -m -incompatible "$old" "$MODULE" 2> >(grep -v '^Ignoring internal package' >&2) |
-    without_aliases | grep -vE "^- \./($TEST_PACKAGES)([./]|: )"
+  local release old new=$ROOT/build/api-now
+  "$BIN/apidiff" -m -w "$new" "$MODULE" || return
+  for release in $(<"$RELEASES"); do
+    git cat-file -e "$release^{commit}" 2>/dev/null || {
+      echo "release $release is not in this checkout: git fetch --unshallow --tags"
+      continue
+    }
+    old=$(released_api "$release") || return
+    "$BIN/apidiff" -m -incompatible "$old" "$new" 2> >(grep -v '^Ignoring internal package' >&2) |
+      without_aliases | without_internal | grep -vE "^- \./($TEST_PACKAGES)([./]|: )" | sed "s/^/since $release: /"
+  done
   return 0
+}
+
+# A release that the list lacks would be compared with nothing.
+check_releases() {
+  local tag
+  for tag in $(git tag --list 'v[0-9]*' --merged HEAD --no-contains HEAD); do
+    xargs -I{} git rev-parse '{}^{commit}' <"$RELEASES" | grep -x "$(git rev-parse "$tag^{commit}")" >/dev/null ||
+      echo "release $tag is not in $RELEASES"
+  done
 }
 
 # Package lease, the core, reads no clock, writes no log and touches nothing
@@ -274,11 +289,7 @@ check_chart_refusals() {
 }
 
 check_shellcheck() {
-  command -v shellcheck >/dev/null || {
-    echo 'skip: shellcheck is not installed: apt-get install shellcheck'
-    return
-  }
   git ls-files --cached --others --exclude-standard | while read -r f; do
     if [[ -f $f ]] && head -n 1 "$f" | grep -qE '^#!.*\b(ba|da)?sh\b|^# shellcheck shell='; then echo "$f"; fi
-  done | xargs --no-run-if-empty shellcheck --external-sources --severity warning
+  done | xargs --no-run-if-empty "$BIN/shellcheck" --external-sources --severity warning
 }

@@ -19,7 +19,7 @@ jobs:
     timeout-minutes: 90
     steps:
       - uses: actions/checkout@v5
-        with: {fetch-depth: 2} # the mutants of the last commit are tried
+        with: {fetch-depth: 0} # earlier releases are built and compared
       - uses: actions/setup-go@v6
         with: {go-version-file: go.mod}
       - run: sudo --preserve-env=PATH,HOME .ci/run

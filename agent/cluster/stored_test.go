@@ -8,28 +8,34 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 	"github.com/google/go-cmp/cmp/cmpopts"
+	nadv1 "github.com/k8snetworkplumbingwg/network-attachment-definition-client/pkg/apis/k8s.cni.cncf.io/v1"
 	"sigs.k8s.io/yaml"
 
 	"github.com/holdfast-ipam/holdfast/crds/holdfast/v1alpha1"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/ipamclaim"
 	"github.com/holdfast-ipam/holdfast/internal/ipblock"
+	"github.com/holdfast-ipam/holdfast/internal/released"
 )
 
-// stored returns the objects of a file in testdata, each as JSON.
+// stored returns the objects that all releases have written to a file in testdata, each as JSON.
 func stored(t *testing.T, name string) (items []json.RawMessage) {
 	t.Helper()
-	text, err := os.ReadFile(filepath.Join("testdata", "d01710e", name))
-	if err != nil {
-		t.Fatal(err)
+	for _, release := range released.All() {
+		text, err := os.ReadFile(filepath.Join("testdata", release, name))
+		if err != nil {
+			t.Fatal(err)
+		}
+		var list struct{ Items []json.RawMessage }
+		if err := yaml.Unmarshal(text, &list); err != nil {
+			t.Fatal(err)
+		}
+		if len(list.Items) == 0 {
+			t.Fatalf("%s of %s has no objects", name, release)
+		}
+		items = append(items, list.Items...)
 	}
-	var list struct{ Items []json.RawMessage }
-	if err := yaml.Unmarshal(text, &list); err != nil {
-		t.Fatal(err)
-	}
-	if len(list.Items) == 0 {
-		t.Fatalf("%s has no objects", name)
-	}
-	return list.Items
+	return items
 }
 
 // decoded fills an object and fails if the object has no room for a field.
@@ -40,7 +46,7 @@ func decoded(t *testing.T, item json.RawMessage, into any) {
 	}
 }
 
-func TestBlocksOfTheReleaseDecodeWhole(t *testing.T) {
+func TestBlocksOfEachReleaseDecodeWhole(t *testing.T) {
 	for _, item := range stored(t, "ipblocks.yaml") {
 		var block v1alpha1.IPBlock
 		decoded(t, item, &block)
@@ -54,7 +60,7 @@ func TestBlocksOfTheReleaseDecodeWhole(t *testing.T) {
 	}
 }
 
-func TestEndpointsOfTheReleaseDecodeWhole(t *testing.T) {
+func TestEndpointsOfEachReleaseDecodeWhole(t *testing.T) {
 	for _, item := range stored(t, "endpoints.yaml") {
 		var endpoint v2beta1.SpiderEndpoint
 		decoded(t, item, &endpoint)
@@ -72,7 +78,7 @@ func TestEndpointsOfTheReleaseDecodeWhole(t *testing.T) {
 	}
 }
 
-func TestPoolsAndNetworksOfTheReleaseDecodeWhole(t *testing.T) {
+func TestPoolsAndNetworksOfEachReleaseDecodeWhole(t *testing.T) {
 	for _, item := range stored(t, "pools-and-networks.yaml") {
 		var of struct{ Kind string }
 		if err := json.Unmarshal(item, &of); err != nil {
@@ -81,6 +87,7 @@ func TestPoolsAndNetworksOfTheReleaseDecodeWhole(t *testing.T) {
 		object, known := map[string]any{
 			"SpiderIPPool": &v2beta1.SpiderIPPool{}, "SpiderReservedIP": &v2beta1.SpiderReservedIP{},
 			"SpiderMultusConfig": &v2beta1.SpiderMultusConfig{}, "SpiderCoordinator": &v2beta1.SpiderCoordinator{},
+			"NetworkAttachmentDefinition": &nadv1.NetworkAttachmentDefinition{}, "IPAMClaim": &ipamclaim.IPAMClaim{},
 		}[of.Kind]
 		if !known {
 			t.Fatalf("what is a %s?", of.Kind)

@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -15,6 +16,7 @@ import (
 	"go.etcd.io/bbolt"
 	"go4.org/netipx"
 
+	"github.com/holdfast-ipam/holdfast/internal/released"
 	"github.com/holdfast-ipam/holdfast/lease"
 	"github.com/holdfast-ipam/holdfast/lease/leasetest"
 )
@@ -35,9 +37,9 @@ func handMade() []string {
 
 // releasedJournal returns a copy of a journal in testdata with the records of
 // handMade, and all its records as JSON.
-func releasedJournal(t *testing.T, node, uid string) (path string, want []any) {
+func releasedJournal(t *testing.T, release, node string) (path string, want []any) {
 	t.Helper()
-	stored := filepath.Join("testdata", "d01710e", node+".journal.db")
+	stored := filepath.Join("testdata", release, node+".journal.db")
 	content, err := os.ReadFile(stored)
 	if err != nil {
 		t.Fatal(err)
@@ -73,9 +75,6 @@ func releasedJournal(t *testing.T, node, uid string) (path string, want []any) {
 	if err := db.Close(); err != nil {
 		t.Fatal(err)
 	}
-	if all, err := readReleased(path, uid); err != nil || len(all) != len(want) {
-		t.Fatalf("the frozen reader reads %d of %d records: %v", len(all), len(want), err)
-	}
 	return path, want
 }
 
@@ -92,33 +91,49 @@ func asJSON(t *testing.T, value any) (plain any) {
 	return plain
 }
 
-func TestJournalOfTheReleaseOpensWhole(t *testing.T) {
-	for node, uid := range map[string]string{
-		"holdfast-worker":  "d63dc2eb-f259-413b-935b-f17c58611395",
-		"holdfast-worker2": "7e5308b1-806b-40e5-a3f9-2932636eb662",
-	} {
-		path, want := releasedJournal(t, node, uid)
-		j, fresh := opened(t, path, uid)
-		if fresh || j.Notice() != nil || len(want) < 9 {
-			t.Errorf("%s: fresh %t, notice %v, %d records", node, fresh, j.Notice(), len(want))
+// releasedUID returns the UID of a node whose journal is in testdata.
+func releasedUID(t *testing.T, release, node string) string {
+	t.Helper()
+	text, err := os.ReadFile(filepath.Join("testdata", release, "nodes.txt"))
+	words := strings.Fields(string(text))
+	i := slices.Index(words, node)
+	if err != nil || i < 0 {
+		t.Fatalf("%s has no node %s: %v", release, node, err)
+	}
+	return words[i+1]
+}
+
+func TestJournalOfEachReleaseOpensWhole(t *testing.T) {
+	for _, release := range released.All() {
+		for _, node := range []string{"holdfast-worker", "holdfast-worker2"} {
+			t.Run(release+"/"+node, func(t *testing.T) { opensWhole(t, release, node) })
 		}
-		entries, err := j.Load()
-		if err != nil {
-			t.Fatal(err)
-		}
-		var got []any
-		for _, e := range entries {
-			got = append(got, asJSON(t, e))
-		}
-		if diff := cmp.Diff(want, got); diff != "" {
-			t.Errorf("%s (-stored +loaded):\n%s", node, diff)
-		}
-		closed(t, j)
-		// Opening has written the file anew: the release reads it as before.
-		again, err := readReleased(path, uid)
-		if diff := cmp.Diff(want, asJSON(t, again)); err != nil || diff != "" {
-			t.Errorf("%s, read by the release: %v (-stored +read):\n%s", node, err, diff)
-		}
+	}
+}
+
+func opensWhole(t *testing.T, release, node string) {
+	uid := releasedUID(t, release, node)
+	path, want := releasedJournal(t, release, node)
+	before, err := readReleased(path, uid)
+	if err != nil || len(before) != len(want) {
+		t.Fatalf("the frozen reader reads %d of %d records: %v", len(before), len(want), err)
+	}
+	j, fresh := opened(t, path, uid)
+	if fresh || j.Notice() != nil || len(want) < 9 {
+		t.Errorf("fresh %t, notice %v, %d records", fresh, j.Notice(), len(want))
+	}
+	entries, err := j.Load()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if diff := cmp.Diff(want, asJSON(t, entries)); diff != "" {
+		t.Errorf("(-stored +loaded):\n%s", diff)
+	}
+	closed(t, j)
+	// Opening has written the file anew: the first release reads it as before.
+	after, err := readReleased(path, uid)
+	if diff := cmp.Diff(asJSON(t, before), asJSON(t, after)); err != nil || diff != "" {
+		t.Errorf("read by the first release: %v (-before +after):\n%s", err, diff)
 	}
 }
 

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bytes"
 	"context"
 	"io/fs"
 	"os/exec"
@@ -16,12 +17,10 @@ import (
 	"github.com/holdfast-ipam/holdfast/agent/cluster"
 	"github.com/holdfast-ipam/holdfast/crds"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/released"
 )
 
-const (
-	poolsDefinition = "spiderippools.spiderpool.spidernet.io"
-	released        = "d01710e" // the last release
-)
+const poolsDefinition = "spiderippools.spiderpool.spidernet.io"
 
 // definitions are the CustomResourceDefinitions of an API server.
 type definitions struct {
@@ -79,20 +78,30 @@ func (d *definitions) apply(t *testing.T, name string, text []byte) {
 	}
 }
 
-// The definitions of the last release were applied by another program, and an object is stored.
-func TestCustomResourceDefinitionsOfTheLastReleaseAreUpdatedWithTheirObjects(t *testing.T) {
+func TestCustomResourceDefinitionsOfEachReleaseAreUpdatedWithTheirObjects(t *testing.T) {
+	for _, release := range released.All() {
+		t.Run(release, func(t *testing.T) { updatesDefinitions(t, release) })
+	}
+}
+
+// updatesDefinitions begins with the definitions of a release, which another program has applied, and a stored object.
+func updatesDefinitions(t *testing.T, release string) {
 	d := newDefinitions(t)
 	files, err := fs.Glob(crds.YAML(), "yaml/*.yaml")
 	if err != nil {
 		t.Fatal(err)
 	}
+	changed := map[string]string{} // the versions of the definitions that differ from today's
 	for _, file := range files {
-		text, err := exec.CommandContext(t.Context(), "git", "show", released+":crds/"+file).Output()
+		text, err := exec.CommandContext(t.Context(), "git", "show", release+":crds/"+file).Output()
 		if err != nil {
-			t.Skipf("commit %s, the last release, is not in this checkout: %v", released, err)
+			t.Fatalf("read %s of release %s: %v. A shallow checkout needs git fetch --unshallow", file, release, err)
 		}
 		group, plural, _ := strings.Cut(strings.TrimSuffix(filepath.Base(file), ".yaml"), "_")
 		d.apply(t, plural+"."+group, text)
+		if own, err := fs.ReadFile(crds.YAML(), file); err != nil || !bytes.Equal(own, text) {
+			changed[plural+"."+group] = resourceVersion(d.get(t, plural+"."+group))
+		}
 	}
 	pool := &v2beta1.SpiderIPPool{ObjectMeta: metav1.ObjectMeta{Name: "stored"}, Spec: v2beta1.IPPoolSpec{Subnet: "10.61.0.0/16", IPs: []string{"10.61.0.1-10.61.0.9"}}}
 	if pool, err = d.kinds.IPPools().Create(t.Context(), pool, metav1.CreateOptions{}); err != nil {
@@ -103,11 +112,12 @@ func TestCustomResourceDefinitionsOfTheLastReleaseAreUpdatedWithTheirObjects(t *
 			t.Error(err)
 		}
 	})
-	old := d.get(t, poolsDefinition)
 	d.install(t, "have all that this release needs")
 	updated := d.get(t, poolsDefinition)
-	if resourceVersion(old) == resourceVersion(updated) {
-		t.Error("the definition of the last release is still there")
+	for name, old := range changed {
+		if resourceVersion(d.get(t, name)) == old {
+			t.Errorf("the release's definition of %s is still there", name)
+		}
 	}
 	d.install(t, "have all that this release needs")
 	if again := d.get(t, poolsDefinition); resourceVersion(again) != resourceVersion(updated) {

@@ -9,12 +9,14 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/crds/holdfast/v1alpha1"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/identity"
+	"github.com/holdfast-ipam/holdfast/internal/released"
 )
 
-// releasedObjects decodes a list that agents of the first release have written.
-func releasedObjects(t *testing.T, name string, into any) {
+// releasedObjects decodes a list that the agents of a release have written.
+func releasedObjects(t *testing.T, release, name string, into any) {
 	t.Helper()
-	text, err := os.ReadFile(filepath.Join("..", "..", "agent", "cluster", "testdata", "d01710e", name))
+	text, err := os.ReadFile(filepath.Join("..", "..", "agent", "cluster", "testdata", release, name))
 	if err == nil {
 		err = yaml.Unmarshal(text, into)
 	}
@@ -23,11 +25,17 @@ func releasedObjects(t *testing.T, name string, into any) {
 	}
 }
 
-// During an upgrade, agents of the first release go on writing.
-func TestAgentOfTheFirstReleaseMayWriteItsObjects(t *testing.T) {
+// During an upgrade, agents of an earlier release go on writing.
+func TestAgentOfEachReleaseMayWriteItsObjects(t *testing.T) {
+	for _, release := range released.All() {
+		t.Run(release, func(t *testing.T) { mayWriteItsObjects(t, release) })
+	}
+}
+
+func mayWriteItsObjects(t *testing.T, release string) {
 	policies := chart(t)
 	var blocks v1alpha1.IPBlockList
-	releasedObjects(t, "ipblocks.yaml", &blocks)
+	releasedObjects(t, release, "ipblocks.yaml", &blocks)
 	leases := 0
 	for i := range blocks.Items {
 		for _, l := range blocks.Items[i].Spec.Leases {
@@ -40,11 +48,13 @@ func TestAgentOfTheFirstReleaseMayWriteItsObjects(t *testing.T) {
 		}
 	}
 	var endpoints v2beta1.SpiderEndpointList
-	releasedObjects(t, "endpoints.yaml", &endpoints)
+	releasedObjects(t, release, "endpoints.yaml", &endpoints)
 	for i := range endpoints.Items {
 		e := &endpoints.Items[i]
-		for _, was := range []*v2beta1.SpiderEndpoint{nil, e} {
-			w := ofEndpoint(was, e, nil)
+		created := e.DeepCopy() // the controller has added these since
+		delete(created.Annotations, identity.RetainedAfterAnnotation)
+		delete(created.Annotations, identity.RetainedSinceAnnotation)
+		for _, w := range []Write{ofEndpoint(nil, created, nil), ofEndpoint(e, e, nil)} {
 			w.Node = e.Status.Current.Node
 			if err := policies.Judge(t.Context(), w); err != nil {
 				t.Errorf("endpoint %s: %v", e.Name, err)
