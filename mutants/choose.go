@@ -28,7 +28,7 @@ func since(ctx context.Context, tree, revision string, mutants []mutant) (chosen
 	if err == nil {
 		chosen = slices.DeleteFunc(slices.Clone(mutants), func(m mutant) bool {
 			return !slices.Contains(changed, "mutants/"+filepath.Base(m.path)) &&
-				!slices.ContainsFunc(m.files, func(file string) bool { return slices.Contains(changed, file) })
+				!slices.ContainsFunc(m.edits, func(e edit) bool { return slices.Contains(changed, e.file) })
 		})
 		if len(chosen) > 0 {
 			return chosen, fmt.Sprintf("%d of %d bugs are in files that differ between %s and HEAD", len(chosen), len(mutants), revision)

@@ -16,6 +16,10 @@
 // Each test named must fail where the bug is planted, and must pass where it
 // is not, or it would prove nothing.
 //
+// The rest is a unified diff without line numbers, such as `git diff -U0` prints. Each hunk
+// replaces an old text by a new one. It has only as many unchanged lines as make the old text
+// unique in its file, so that the bug survives an edit beside it.
+//
 // Nothing is written into the working tree: `go test -overlay` takes the
 // patched files from build/_mutants, a name that ./... passes over, and
 // everything else as it lies there.

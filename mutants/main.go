@@ -88,7 +88,7 @@ func run(ctx context.Context, o options) error {
 func choose(ctx context.Context, tree string, o options) ([]mutant, error) {
 	all, err := readMutants(filepath.Join(tree, "mutants"))
 	if err == nil {
-		err = applicable(ctx, tree, all)
+		err = applicable(tree, all)
 	}
 	if err != nil {
 		return nil, err
@@ -193,7 +193,7 @@ func plantAll(ctx context.Context, tree string, mutants []mutant, over time.Time
 func try(ctx context.Context, tree string, m *mutant) (v verdict) {
 	begun := time.Now()
 	defer func() { v.took = time.Since(begun) }()
-	overlay, err := m.plant(ctx, tree, filepath.Join(tree, "build", "_mutants"))
+	overlay, err := m.plant(tree, filepath.Join(tree, "build", "_mutants"))
 	if err != nil {
 		return verdict{err: err}
 	}

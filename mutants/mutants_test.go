@@ -53,8 +53,8 @@ func TestLabelNamesTestsAndDiffNamesFiles(t *testing.T) {
 	if diff := cmp.Diff(want, m.tests, cmp.AllowUnexported(suite{})); diff != "" {
 		t.Errorf("tests (-want +got):\n%s", diff)
 	}
-	if diff := cmp.Diff([]string{"hello.txt"}, m.files); diff != "" || m.bug != "it says hello" {
-		t.Errorf("bug %q, files (-want +got):\n%s", m.bug, diff)
+	if diff := cmp.Diff([]edit{{"hello.txt", "silence\n", "hello\n"}}, m.edits, cmp.AllowUnexported(edit{})); diff != "" || m.bug != "it says hello" {
+		t.Errorf("bug %q, edits (-want +got):\n%s", m.bug, diff)
 	}
 }
 
@@ -65,7 +65,7 @@ func TestEveryBugCanBePlantedInThisTree(t *testing.T) {
 	}
 	mutants, err := readMutants(filepath.Join(root, "mutants"))
 	if err == nil {
-		err = applicable(t.Context(), root, mutants)
+		err = applicable(root, mutants)
 	}
 	if err != nil {
 		t.Error(err)
@@ -87,7 +87,7 @@ func TestEveryLabelIsWhole(t *testing.T) {
 func TestPlantingLeavesTheTreeAlone(t *testing.T) {
 	dir, m := tree(t, "silence\n")
 	scratch := t.TempDir()
-	overlay, err := m.plant(t.Context(), dir, scratch)
+	overlay, err := m.plant(dir, scratch)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -106,7 +106,7 @@ func TestPlantingLeavesTheTreeAlone(t *testing.T) {
 
 func TestPatchThatDoesNotApplyTellsHowToRefreshIt(t *testing.T) {
 	dir, m := tree(t, "noise\n")
-	_, err := m.plant(t.Context(), dir, t.TempDir())
+	_, err := m.plant(dir, t.TempDir())
 	if err == nil || !strings.Contains(err.Error(), "make mutants ONLY=z-hello") {
 		t.Errorf("got %v", err)
 	}
@@ -188,7 +188,7 @@ func git(t *testing.T, dir string, args ...string) {
 func TestSinceChoosesBugsInFilesThatDifferOrElseTheFew(t *testing.T) {
 	dir, m := tree(t, "silence\n")
 	m.path = filepath.Join(dir, "mutants", "z-hello.patch")
-	all := []mutant{m, {name: few()[0], files: []string{"other.txt"}}}
+	all := []mutant{m, {name: few()[0], edits: []edit{{file: "other.txt"}}}}
 	choose := func(revision, want, reason string) {
 		t.Helper()
 		chosen, why := since(t.Context(), dir, revision, all)
@@ -207,19 +207,34 @@ func TestSinceChoosesBugsInFilesThatDifferOrElseTheFew(t *testing.T) {
 	choose("--output=x", few()[0], "git cannot compare --output=x")
 }
 
-func TestEveryPatchMustApplyWithAndWithoutARepository(t *testing.T) {
-	fits, m := tree(t, "silence\n")
-	changed, other := tree(t, "noise\n")
-	for range 2 {
-		if err := applicable(t.Context(), fits, []mutant{m}); err != nil {
-			t.Error(err)
+func TestEveryPatchThatDoesNotApplyIsNamed(t *testing.T) {
+	changed, m := tree(t, "noise\n")
+	if err := applicable(changed, []mutant{m, m}); err == nil || strings.Count(err.Error(), "does not apply any more") != 2 {
+		t.Errorf("of two patches that do not apply it says %v", err)
+	}
+}
+
+func TestBugSurvivesAnEditBesideIt(t *testing.T) {
+	e := edit{"hello.txt", "silence\n", "hello\n"}
+	for text, want := range map[string]string{
+		"silence\n":                "hello\n",
+		"before\nsilence\nafter\n": "before\nhello\nafter\n",
+		"no silence\nsilence\n":    "no silence\nhello\n",
+		"no silence\n":             "does not have these lines",
+		"silence\nsilence\n":       "more than once",
+	} {
+		got, err := e.apply(text)
+		if err == nil && got != want || err != nil && !strings.Contains(err.Error(), want) {
+			t.Errorf("%q becomes %q, %v, want %q", text, got, err, want)
 		}
-		err := applicable(t.Context(), changed, []mutant{other, other})
-		if err == nil || strings.Count(err.Error(), "does not apply any more") != 2 {
-			t.Errorf("of two patches that do not apply it says %v", err)
+	}
+}
+
+func TestTextThatIsNoDiffIsRefused(t *testing.T) {
+	for _, diff := range []string{"--- a/x\n+++ b/x\n", "--- a/x\n+++ b/x\n-no hunk\n", "--- a/x\n+++ b/x\n@@\nno mark\n"} {
+		if edits, err := readEdits(diff); err == nil {
+			t.Errorf("%q has the edits %v", diff, edits)
 		}
-		git(t, fits, "init", "-q")
-		git(t, changed, "init", "-q")
 	}
 }
 

@@ -1,13 +1,10 @@
 package main
 
 import (
-	"bytes"
-	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -19,7 +16,7 @@ type mutant struct {
 	path  string
 	bug   string
 	tests []suite
-	files []string // that the patch changes, by their path in the tree
+	edits []edit
 }
 
 // suite is a set of tests of one package, with their environment.
@@ -76,22 +73,34 @@ func named(mutants []mutant, prefixes []string) ([]mutant, error) {
 }
 
 // applicable returns an error with every patch that does not apply to the tree.
-func applicable(ctx context.Context, tree string, mutants []mutant) error {
+func applicable(tree string, mutants []mutant) error {
 	var errs []error
 	for i := range mutants {
-		errs = append(errs, mutants[i].apply(ctx, tree, "--check"))
+		_, err := mutants[i].apply(tree)
+		errs = append(errs, err)
 	}
 	return errors.Join(errs...)
 }
 
-// apply has git apply the patch to the files below dir.
-func (m *mutant) apply(ctx context.Context, dir string, flags ...string) error {
-	apply := exec.CommandContext(ctx, "git", append(append([]string{"apply"}, flags...), m.path)...)
-	apply.Dir, apply.Env = dir, ownRepository(dir)
-	if out, err := apply.CombinedOutput(); err != nil {
-		return fmt.Errorf("%s does not apply any more: %w: %s\n%s", m.path, err, bytes.TrimSpace(out), m.howToRefresh())
+// apply returns the texts of the files that the bug changes, by their paths in the tree.
+func (m *mutant) apply(tree string) (map[string]string, error) {
+	texts := map[string]string{}
+	for _, e := range m.edits {
+		var err error
+		text, read := texts[e.file]
+		if !read {
+			var stored []byte
+			stored, err = os.ReadFile(filepath.Join(tree, e.file))
+			text = string(stored)
+		}
+		if err == nil {
+			texts[e.file], err = e.apply(text)
+		}
+		if err != nil {
+			return nil, fmt.Errorf("%s does not apply any more: %w\nCorrect its lines so that it does what its label says, and run make mutants ONLY=%s", m.path, err, m.name)
+		}
 	}
-	return nil
+	return texts, nil
 }
 
 func readMutant(name, path string) (mutant, error) {
@@ -114,16 +123,8 @@ func readMutant(name, path string) (mutant, error) {
 		}
 		m.tests = append(m.tests, s)
 	}
-	for line := range strings.Lines(diff) {
-		if file, ok := strings.CutPrefix(line, "+++ b/"); ok {
-			file, _, _ = strings.Cut(strings.TrimSpace(file), "\t")
-			m.files = append(m.files, file)
-		}
-	}
-	if len(m.files) == 0 {
-		return mutant{}, fmt.Errorf("it changes no file: want a unified diff with a/ and b/")
-	}
-	return m, nil
+	m.edits, err = readEdits("--- a/" + diff)
+	return m, err
 }
 
 // readLabel returns the fields of a label by their names.
@@ -145,28 +146,25 @@ func readLabel(label string) map[string][]string {
 // plant writes the files of the tree with the bug in them, and the overlay
 // that puts them in place of the originals, below scratch. It returns the
 // path of the overlay.
-func (m *mutant) plant(ctx context.Context, tree, scratch string) (string, error) {
+func (m *mutant) plant(tree, scratch string) (string, error) {
 	dir := filepath.Join(scratch, m.name)
 	if err := os.RemoveAll(dir); err != nil {
 		return "", err
 	}
+	texts, err := m.apply(tree)
+	if err != nil {
+		return "", err
+	}
 	replace := map[string]string{}
-	for _, file := range m.files {
-		text, err := os.ReadFile(filepath.Join(tree, file))
-		if err != nil {
-			return "", fmt.Errorf("%w\n%s", err, m.howToRefresh())
-		}
+	for file, text := range texts {
 		copied := filepath.Join(dir, file)
 		if err := os.MkdirAll(filepath.Dir(copied), 0o755); err != nil {
 			return "", err
 		}
-		if err := os.WriteFile(copied, text, 0o644); err != nil {
+		if err := os.WriteFile(copied, []byte(text), 0o644); err != nil {
 			return "", err
 		}
 		replace[filepath.Join(tree, file)] = copied
-	}
-	if err := m.apply(ctx, dir); err != nil {
-		return "", err
 	}
 	overlay, err := json.Marshal(map[string]any{"Replace": replace})
 	if err != nil {
@@ -174,13 +172,4 @@ func (m *mutant) plant(ctx context.Context, tree, scratch string) (string, error
 	}
 	path := filepath.Join(dir, "overlay.json")
 	return path, os.WriteFile(path, overlay, 0o644)
-}
-
-// howToRefresh returns the steps that make a patch fit the code again.
-func (m *mutant) howToRefresh() string {
-	return fmt.Sprintf(`The code has changed. Plant the bug again, where %[2]s have no changes of your own:
-	edit them by hand to do what the label of mutants/%[1]s.patch says, then
-	{ sed '/^--- a/,$d' mutants/%[1]s.patch; git diff --no-color %[2]s | sed '/^diff /d; /^index /d'; } >build/refreshed
-	git checkout -- %[2]s && mv build/refreshed mutants/%[1]s.patch
-	make mutants ONLY=%[1]s`, m.name, strings.Join(m.files, " "))
 }
