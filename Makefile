@@ -92,7 +92,7 @@ mutants: $(BIN)/etcd $(BIN)/kube-apiserver ## plant each known bug in our own co
 	@mkdir -p $(RESULTS)
 	nice go run ./mutants $(if $(WITHIN),-within $(WITHIN)) $(if $(BASE),-since $(BASE)) $(if $(ONLY),,-json $(RESULTS)/mutants.json) $(ONLY)
 
-crash: build $(BIN)/etcd $(BIN)/kube-apiserver ## break eight real agents and their API server at random (MINUTES=2 SEED=1)
+crash: build $(BIN)/etcd $(BIN)/kube-apiserver ## break eight real agents, three controllers and their API server at random (MINUTES=2 SEED=1)
 	@mkdir -p $(RESULTS)
 	go build -o $(BIN)/crash ./e2e/crash
 	$(BIN)/crash -json $(RESULTS)/$(or $(INTO),crash).json $(if $(MINUTES),-minutes $(MINUTES)) $(if $(or $(SEED),$(FROM)),-seed $(or $(SEED),$(FROM)))

@@ -4,7 +4,6 @@ import (
 	"context"
 	"math/rand/v2"
 	"net/netip"
-	"strings"
 	"sync"
 	"syscall"
 	"time"
@@ -26,10 +25,11 @@ type fault struct {
 
 func faults() []fault {
 	return []fault{
-		{8, onNode(killAgent)},
-		{3, onNode(endAgent)},
-		{5, onNode(stopAgent)},
-		{3, onElected(killAgent)},
+		{11, onProgram(kill)},
+		{4, onProgram(terminate)},
+		{7, onProgram(stopBriefly)},
+		{1, onProgram(stopForLong)},
+		{3, onElected(kill)},
 		{1, onElected(stopForLong)},
 		{1, killEverything},
 		{4, onLine("line cut", cut)},
@@ -62,52 +62,65 @@ func (w *world) breakThings(ctx context.Context) {
 	}
 }
 
-// onNode applies a fault to one node, unless the node has one already.
-func onNode(do func(context.Context, *node, *rand.Rand)) func(context.Context, *world, *rand.Rand) {
+// programFault is a failure of one program.
+type programFault func(context.Context, *program, *rand.Rand)
+
+// programs returns all agents and controllers.
+func (w *world) programs() (all []*program) {
+	for _, n := range w.nodes {
+		all = append(all, n.programs...)
+	}
+	return all
+}
+
+// onProgram applies a fault to one agent or controller.
+func onProgram(do programFault) func(context.Context, *world, *rand.Rand) {
 	return func(ctx context.Context, w *world, dice *rand.Rand) {
-		suffer(ctx, w.nodes[dice.IntN(len(w.nodes))], dice, do)
+		all := w.programs()
+		suffer(ctx, all[dice.IntN(len(all))], dice, do)
 	}
 }
 
-func suffer(ctx context.Context, n *node, dice *rand.Rand, do func(context.Context, *node, *rand.Rand)) {
-	if n.fault.TryLock() {
-		defer n.fault.Unlock()
-		do(ctx, n, dice)
+// suffer applies a fault to a program, unless its node has one already.
+func suffer(ctx context.Context, p *program, dice *rand.Rand, do programFault) {
+	if p.node.fault.TryLock() {
+		defer p.node.fault.Unlock()
+		do(ctx, p, dice)
 	}
 }
 
-// onElected applies a fault to the node of the elected agent.
-func onElected(do func(context.Context, *node, *rand.Rand)) func(context.Context, *world, *rand.Rand) {
+// onElected applies a fault to the elected controller.
+func onElected(do programFault) func(context.Context, *world, *rand.Rand) {
 	return func(ctx context.Context, w *world, dice *rand.Rand) {
 		asking, cancel := context.WithTimeout(ctx, attemptLimit)
 		defer cancel()
-		lease, err := w.api.kube.CoordinationV1().Leases(agentNamespace).Get(asking, "holdfast", metav1.GetOptions{})
+		lease, err := w.api.kube.CoordinationV1().Leases(systemNamespace).Get(asking, "holdfast", metav1.GetOptions{})
 		if err != nil || lease.Spec.HolderIdentity == nil {
-			return // no agent is elected just now
+			return // no controller is elected just now
 		}
-		for _, n := range w.nodes {
-			if strings.TrimPrefix(*lease.Spec.HolderIdentity, "agent-") == n.name {
-				w.tally.fault("faults of the elected agent")
-				suffer(ctx, n, dice, do)
+		for _, p := range w.programs() {
+			if p.String() == *lease.Spec.HolderIdentity {
+				w.tally.fault("faults of the elected controller")
+				suffer(ctx, p, dice, do)
 			}
 		}
 	}
 }
 
-// killAgent kills an agent with SIGKILL. Most agents are restarted at once.
-func killAgent(ctx context.Context, n *node, dice *rand.Rand) {
-	n.world.tally.fault("kill -9")
-	n.world.ledger.remark(n.name, "kill -9")
-	n.stop(syscall.SIGKILL)
-	n.comeBack(ctx, dice)
+// kill kills a program with SIGKILL. Most programs are restarted at once.
+func kill(ctx context.Context, p *program, dice *rand.Rand) {
+	p.node.world.tally.fault("kill -9")
+	p.node.world.ledger.remark(p.node.name, "kill -9 of %s", p)
+	p.stop(syscall.SIGKILL)
+	p.comeBack(ctx, dice)
 }
 
-// endAgent ends an agent with SIGTERM, as an upgrade does.
-func endAgent(ctx context.Context, n *node, dice *rand.Rand) {
-	n.world.tally.fault("SIGTERM")
-	n.world.ledger.remark(n.name, "SIGTERM")
-	n.stop(syscall.SIGTERM)
-	n.comeBack(ctx, dice)
+// terminate ends a program with SIGTERM, as an upgrade does.
+func terminate(ctx context.Context, p *program, dice *rand.Rand) {
+	p.node.world.tally.fault("SIGTERM")
+	p.node.world.ledger.remark(p.node.name, "SIGTERM for %s", p)
+	p.stop(syscall.SIGTERM)
+	p.comeBack(ctx, dice)
 }
 
 // killing is a request to kill a node's agent after a delay, because of the ADD
@@ -132,7 +145,7 @@ func (w *world) killInTheAct(ctx context.Context) {
 			broken.Go(func() {
 				if apitest.Pause(ctx, k.after) {
 					w.tally.fault("kill -9 during or after an ADD")
-					suffer(ctx, k.node, own, killAgent)
+					suffer(ctx, k.node.agent, own, kill)
 				}
 			})
 		}
@@ -147,41 +160,40 @@ func (n *node) inTheAct(after time.Duration) {
 	}
 }
 
-func (n *node) comeBack(ctx context.Context, dice *rand.Rand) {
+func (p *program) comeBack(ctx context.Context, dice *rand.Rand) {
 	if dice.IntN(3) == 0 {
 		apitest.Pause(ctx, between(dice, 0, 15*time.Second))
 	}
-	n.world.ledger.remark(n.name, "the agent is started")
-	if err := n.start(); err != nil {
-		n.world.ledger.violate(playable, netip.Addr{}, n.name, "cannot start the agent of %s: %v", n.name, err)
-	}
+	p.node.world.ledger.remark(p.node.name, "%s is started", p)
+	p.restart()
 }
 
-// stopAgent stops the agent's process at any point of its work, for a moment or
+// stopBriefly stops a process at any point of its work, for a moment or
 // for longer than pods wait.
-func stopAgent(ctx context.Context, n *node, dice *rand.Rand) {
-	n.stopFor(ctx, between(dice, 50*time.Millisecond, 20*time.Second))
+func stopBriefly(ctx context.Context, p *program, dice *rand.Rand) {
+	p.stopFor(ctx, between(dice, 50*time.Millisecond, 20*time.Second))
 }
 
-// stopForLong stops the agent for longer than an election lasts, or than an
-// agent may go on without the API server. The agent wakes up and still
+// stopForLong stops a process for longer than an election lasts, or than an
+// agent may go on without the API server. A controller wakes up and still
 // considers itself elected.
-func stopForLong(ctx context.Context, n *node, dice *rand.Rand) {
-	n.stopFor(ctx, between(dice, 17*time.Second, 40*time.Second))
+func stopForLong(ctx context.Context, p *program, dice *rand.Rand) {
+	p.stopFor(ctx, between(dice, 17*time.Second, 40*time.Second))
 }
 
-func (n *node) stopFor(ctx context.Context, d time.Duration) {
-	if !n.freeze() {
+func (p *program) stopFor(ctx context.Context, d time.Duration) {
+	if !p.freeze() {
 		return
 	}
-	n.world.tally.fault("SIGSTOP")
-	n.world.ledger.remark(n.name, "SIGSTOP for %s", d)
+	w := p.node.world
+	w.tally.fault("SIGSTOP")
+	w.ledger.remark(p.node.name, "SIGSTOP of %s for %s", p, d)
 	apitest.Pause(ctx, d)
-	n.thaw()
-	n.world.ledger.remark(n.name, "SIGCONT")
+	p.thaw()
+	w.ledger.remark(p.node.name, "SIGCONT")
 }
 
-// killEverything simulates a power cut: it kills every agent and the API server
+// killEverything simulates a power cut: it kills every program and the API server
 // at once.
 func killEverything(ctx context.Context, w *world, dice *rand.Rand) {
 	w.tally.fault("power cuts")
@@ -192,11 +204,19 @@ func killEverything(ctx context.Context, w *world, dice *rand.Rand) {
 	all.Go(func() { killServer(ctx, w, servers) })
 	for _, n := range w.nodes {
 		own := rand.New(rand.NewPCG(dice.Uint64(), 0))
-		all.Go(func() { suffer(ctx, n, own, killAgent) })
+		all.Go(func() { suffer(ctx, n.agent, own, killNeighbours) })
 	}
 }
 
-// onLine breaks one agent's connection to the API server, mostly for a moment,
+// killNeighbours kills a program and all others on its node.
+func killNeighbours(ctx context.Context, p *program, dice *rand.Rand) {
+	p.node.kill()
+	for _, each := range p.node.programs {
+		each.comeBack(ctx, dice)
+	}
+}
+
+// onLine breaks one node's connection to the API server, mostly for a moment,
 // at times for longer than an agent may go on without the API server.
 func onLine(what string, state lineState) func(context.Context, *world, *rand.Rand) {
 	return func(ctx context.Context, w *world, dice *rand.Rand) {
@@ -218,7 +238,7 @@ func onLine(what string, state lineState) func(context.Context, *world, *rand.Ra
 	}
 }
 
-// delayRequests delays the requests that one agent sends within a moment. The
+// delayRequests delays the requests that one node sends within a moment. The
 // API server gets them long after the agent has lost the connection and has
 // repeated them, so updates land late.
 func delayRequests(ctx context.Context, w *world, dice *rand.Rand) {

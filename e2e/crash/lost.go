@@ -5,7 +5,6 @@ import (
 	"math/rand/v2"
 	"net/netip"
 	"os"
-	"syscall"
 	"time"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -44,7 +43,7 @@ func (n *node) vanish(ctx context.Context, dice *rand.Rand) error {
 	n.lose()
 	n.mu.Unlock()
 	w.ledger.endAll(n)
-	n.stop(syscall.SIGKILL)
+	n.kill()
 	if err := n.forget(podsFirst); err != nil {
 		return err
 	}

@@ -1,8 +1,8 @@
 // Command crash tests the promises of Holdfast with real parts: a real API
-// server and etcd, and eight real agents with journals on a real disk. It
+// server and etcd, eight real agents with journals on a real disk, and three controllers. It
 // plays StatefulSet controller, scheduler, kubelet and garbage collector
 // itself, asks the agents over their sockets for the addresses of a hundred
-// pods that come and go, and all the while kills agents (kill -9), stops them
+// pods that come and go, and all the while kills agents and controllers (kill -9), stops them
 // (SIGSTOP), breaks and delays their requests to the API server, pauses and kills
 // the API server, and takes nodes away (faults.go, lost.go).
 //
@@ -51,8 +51,9 @@ import (
 type options struct {
 	minutes float64
 	seed    uint64
-	agent   string
-	json    string
+	// agent and controller are the paths of the programs.
+	agent, controller string
+	json              string
 }
 
 // parse reads the command line.
@@ -60,15 +61,20 @@ func parse() (options, error) {
 	var o options
 	flag.Float64Var(&o.minutes, "minutes", 2, "for how long faults are made, in `minutes`, such as 0.75; the accounting comes on top")
 	flag.Uint64Var(&o.seed, "seed", 1, "`number` that decides the faults and their order")
-	flag.StringVar(&o.agent, "agent", filepath.Join(apitest.BinDir(), "holdfast-agent"), "`path` of the program under test")
+	flag.StringVar(&o.agent, "agent", filepath.Join(apitest.BinDir(), "holdfast-agent"), "`path` of the agent under test")
+	flag.StringVar(&o.controller, "controller", filepath.Join(apitest.BinDir(), "holdfast-controller"), "`path` of the controller under test")
 	flag.StringVar(&o.json, "json", "", "`file` for the result of each check, as `go test -json` writes it")
 	flag.Parse()
 	if flag.NArg() > 0 || o.minutes <= 0 {
 		return o, errors.New("there are only flags, and -minutes is more than 0: see -help")
 	}
-	var err error
-	o.agent, err = filepath.Abs(o.agent) // agents start in directories of their own
-	return o, err
+	for _, path := range []*string{&o.agent, &o.controller} {
+		var err error
+		if *path, err = filepath.Abs(*path); err != nil { // programs start in directories of their own
+			return o, err
+		}
+	}
+	return o, nil
 }
 
 func main() {
@@ -95,8 +101,10 @@ func run(ctx context.Context, o options) (clean bool, err error) {
 	if err := apitest.Installed(); err != nil {
 		return false, err
 	}
-	if _, err := os.Stat(o.agent); err != nil {
-		return false, fmt.Errorf("the agent's program is missing, run `make build`: %w", err)
+	for _, path := range []string{o.agent, o.controller} {
+		if _, err := os.Stat(path); err != nil {
+			return false, fmt.Errorf("a program is missing, run `make build`: %w", err)
+		}
 	}
 	results, err := testevent.Create(o.json, "crash")
 	if err != nil {

@@ -1,10 +1,8 @@
 package main
 
 import (
-	"bytes"
 	"context"
 	"errors"
-	"net/netip"
 	"os"
 	"path/filepath"
 	"strings"
@@ -21,14 +19,14 @@ import (
 )
 
 const (
-	// agentNamespace is where the agents hold their election.
-	agentNamespace = "kube-system"
+	// systemNamespace is where the controllers hold their election.
+	systemNamespace = "kube-system"
 	// readyLimit bounds the time until an agent is ready while no fault is
 	// made.
 	readyLimit = time.Minute
 )
 
-// node is a machine: a Node object, a disk, an agent, and sandboxes.
+// node is a machine: a Node object, a disk, an agent, perhaps a controller, and sandboxes.
 type node struct {
 	world *world
 	name  string
@@ -38,6 +36,9 @@ type node struct {
 	// collecting is held by a GC, and shared by ADDs.
 	collecting sync.RWMutex
 	line       *line
+	// programs are the agent and, on some nodes, a controller.
+	programs []*program
+	agent    *program
 
 	mu   sync.Mutex
 	uid  string
@@ -46,14 +47,17 @@ type node struct {
 	// object.
 	life context.Context
 	lose context.CancelFunc
-	// agent is the running process, or nil. watch restarts an agent that ends
-	// without being killed.
-	agent *apitest.Process
 }
 
-func newNode(w *world, name string) *node {
+func newNode(w *world, name string, withController bool) *node {
 	n := &node{world: w, name: name, dir: filepath.Join(w.dir, name), pods: map[*pod]bool{}}
 	n.life, n.lose = context.WithCancel(w.ctx)
+	n.agent = &program{node: n, role: "agent", path: w.options.agent, args: []string{"--role=node", "--socket=" + n.socket(), "--journal=" + n.journal()}}
+	n.programs = []*program{n.agent}
+	if withController {
+		history := "--history=" + filepath.Join(n.dir, "controller.history")
+		n.programs = append(n.programs, &program{node: n, role: "controller", path: w.options.controller, args: []string{history}})
+	}
 	return n
 }
 
@@ -62,17 +66,12 @@ func (n *node) journal() string { return filepath.Join(n.dir, "journal.db") }
 
 func (n *node) kubeconfig() string { return filepath.Join(n.dir, "kubeconfig") }
 
-// log is the file that every agent of the node writes to.
-func (n *node) log() string {
-	return filepath.Join(n.dir, filepath.Base(n.world.options.agent)+".log")
-}
-
 // client returns a client of the node's agent that retries for so long.
 func (n *node) client(patience time.Duration) *cni.Client {
 	return &cni.Client{Socket: n.socket(), Patience: patience}
 }
 
-// begin creates the Node, starts the agent and waits until it is ready.
+// begin creates the Node, starts its programs and waits until the agent is ready.
 func (n *node) begin(ctx context.Context) error {
 	if err := os.MkdirAll(n.dir, 0o700); err != nil {
 		return err
@@ -89,7 +88,7 @@ func (n *node) begin(ctx context.Context) error {
 	return n.ready(ctx)
 }
 
-// connect opens the line to the API server and writes the agent's kubeconfig.
+// connect opens the line to the API server and writes the kubeconfig of the node's programs.
 func (n *node) connect() error {
 	config := n.world.server.Config()
 	var err error
@@ -134,98 +133,25 @@ func (n *node) ready(ctx context.Context) error {
 	})
 }
 
-// start starts the agent, unless it runs or the machine is lost.
-func (n *node) start() error {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if n.agent != nil || n.life.Err() != nil {
-		return nil
+// start starts the programs of the node.
+func (n *node) start() (err error) {
+	for _, p := range n.programs {
+		err = errors.Join(err, p.start())
 	}
-	p, err := apitest.Run(n.dir, n.world.options.agent,
-		"--node-name="+n.name, "--namespace="+agentNamespace, "--pod-name=agent-"+n.name,
-		"--socket="+n.socket(), "--journal="+n.journal(),
-		"--config="+n.world.path("conf.yml"), "--kubeconfig="+n.kubeconfig(),
-		"--http-address=127.0.0.1:0")
-	if err != nil {
-		return err
-	}
-	n.agent = p
-	n.world.tally.add("agents started")
-	n.world.going.Go(func() { n.watch(p) })
-	return nil
+	return err
 }
 
-// watch restarts an agent that ends by itself, as the kubelet does. An agent
-// may do so only if its Node object was replaced.
-func (n *node) watch(p *apitest.Process) {
-	<-p.Done()
-	n.mu.Lock()
-	byItself := n.agent == p
-	if byItself {
-		n.agent = nil
-	}
-	n.mu.Unlock()
-	if !byItself {
-		return
-	}
-	last := lastLine(p.Tail())
-	n.world.tally.add("agents that ended because their Node is another")
-	n.world.ledger.remark(n.name, "the agent ended by itself: %s", last)
-	if !strings.Contains(last, "was replaced") {
-		n.world.ledger.violate(healthy, netip.Addr{}, n.name, "the agent of %s ended by itself: %s", n.name, last)
-	}
-	if apitest.Pause(n.world.ctx, time.Second) {
-		if err := n.start(); err != nil {
-			n.world.ledger.violate(playable, netip.Addr{}, n.name, "cannot start the agent of %s: %v", n.name, err)
-		}
+// kill kills the programs of the node.
+func (n *node) kill() {
+	for _, p := range n.programs {
+		p.stop(syscall.SIGKILL)
 	}
 }
 
-func lastLine(text string) string {
-	lines := bytes.Split(bytes.TrimSpace([]byte(text)), []byte("\n"))
-	return string(lines[len(lines)-1])
-}
-
-// stop ends the agent with a signal, if it runs, and returns when it is gone.
-func (n *node) stop(s syscall.Signal) {
-	n.mu.Lock()
-	p := n.agent
-	n.agent = nil
-	n.mu.Unlock()
-	if p == nil {
-		return
-	}
-	if s == syscall.SIGTERM && p.Signal(s) == nil {
-		select {
-		case <-p.Done():
-			return
-		case <-time.After(readyLimit):
-			n.world.ledger.violate(healthy, netip.Addr{}, n.name, "the agent of %s did not end within %s of SIGTERM", n.name, readyLimit)
-		}
-	}
-	p.Kill()
-}
-
-// freeze stops the agent's process (SIGSTOP), and reports whether there is one.
-func (n *node) freeze() bool {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	return n.agent != nil && n.agent.Stop() == nil
-}
-
-// thaw continues the agent's process (SIGCONT), unless it was killed meanwhile.
-func (n *node) thaw() {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if n.agent != nil {
-		_ = n.agent.Signal(syscall.SIGCONT) // the process may be ending just now
-	}
-}
-
-// close ends the agent for good.
+// close ends the programs for good.
 func (n *node) close() {
 	n.lose()
-	n.stop(syscall.SIGKILL)
+	n.kill()
 }
 
 // admit binds a pod to the node, and returns the life of the machine. It

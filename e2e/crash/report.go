@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bufio"
 	"fmt"
 	"net/netip"
 	"os"
@@ -102,7 +101,7 @@ func (l *ledger) history(addr netip.Addr) []string {
 	return lines
 }
 
-// mentions returns the lines of the agent's log that name the address.
+// mentions returns the lines of the node's logs that name the address.
 func (n *node) mentions(addr netip.Addr) []string {
 	if !addr.IsValid() {
 		return nil
@@ -110,23 +109,20 @@ func (n *node) mentions(addr netip.Addr) []string {
 	return n.grep(`"`+addr.String()+`"`, `"`+addr.String()+`/`)
 }
 
-// grep returns the lines of the agent's log that contain one of the texts.
-func (n *node) grep(texts ...string) []string {
-	f, err := os.Open(n.log())
-	if err != nil {
-		return nil // no agent ran
-	}
-	defer f.Close()
-	var lines []string
-	for s := bufio.NewScanner(f); s.Scan(); {
-		if slices.ContainsFunc(texts, func(text string) bool { return strings.Contains(s.Text(), text) }) {
-			lines = append(lines, s.Text())
+// grep returns the lines in the logs of the node's programs that contain one of the texts.
+func (n *node) grep(texts ...string) (lines []string) {
+	for _, p := range n.programs {
+		log, _ := os.ReadFile(p.log()) // there is none if the program never ran
+		for line := range strings.Lines(string(log)) {
+			if slices.ContainsFunc(texts, func(text string) bool { return strings.Contains(line, text) }) {
+				lines = append(lines, strings.TrimSpace(line))
+			}
 		}
 	}
 	return lines
 }
 
-// judgeLogs finds panics and data races in the agents' logs.
+// judgeLogs finds panics and data races in the logs.
 func (w *world) judgeLogs() {
 	for _, n := range w.nodes {
 		said := n.grep("panic:", "fatal error:", "WARNING: DATA RACE")

@@ -22,6 +22,8 @@ const (
 	namespace = "default"
 	// nodeCount is the number of nodes, each with its agent.
 	nodeCount = 8
+	// controllerCount is the number of nodes with a controller.
+	controllerCount = 3
 	// holdDown is the shortest one that an agent accepts, so that lost nodes
 	// lose their leases within a run.
 	holdDown = time.Minute
@@ -80,7 +82,7 @@ func newWorld(ctx context.Context, o options, dir string) *world {
 // open starts the API server, creates pools and nodes, and returns when every
 // agent is ready.
 func (w *world) open(ctx context.Context) error {
-	w.say("starting etcd, kube-apiserver and %d agents (usually 15 s)", nodeCount)
+	w.say("starting etcd, kube-apiserver, %d agents and %d controllers (usually 15 s)", nodeCount, controllerCount)
 	if err := w.serve(ctx); err != nil {
 		return err
 	}
@@ -116,7 +118,7 @@ func (w *world) path(name string) string { return filepath.Join(w.dir, name) }
 func (w *world) createNodes(ctx context.Context) error {
 	var starting errgroup.Group
 	for i := range nodeCount {
-		n := newNode(w, fmt.Sprintf("node-%d", i))
+		n := newNode(w, fmt.Sprintf("node-%d", i), i < controllerCount)
 		w.nodes = append(w.nodes, n)
 		starting.Go(func() error { return n.begin(ctx) })
 	}
