@@ -17,6 +17,7 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sync/errgroup"
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -28,10 +29,13 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/agent"
 	"github.com/holdfast-ipam/holdfast/agent/apitest"
+	"github.com/holdfast-ipam/holdfast/agent/controller"
+	agentnode "github.com/holdfast-ipam/holdfast/agent/node"
 	"github.com/holdfast-ipam/holdfast/cni"
 	"github.com/holdfast-ipam/holdfast/crds"
 	"github.com/holdfast-ipam/holdfast/crds/holdfast/v1alpha1"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/daemon"
 )
 
 const namespace = "default"
@@ -249,25 +253,32 @@ func (c *cluster) createNode(t *testing.T, name string) {
 
 func (n *node) journal() string { return filepath.Join(n.dir, "journal.db") }
 
-// start runs the node's agent until n.stop, which returns what ended it, or
-// the end of the test.
+// options returns the settings that agent and controller both have.
+func (n *node) options(program string) daemon.Options {
+	return daemon.Options{
+		NodeName: n.name, Namespace: "kube-system", PodName: program + "-" + n.name, Version: "test", History: filepath.Join(n.dir, program+".history"),
+	}
+}
+
+// start runs the node's agent and a controller beside it until n.stop, which returns
+// what ended them, or the end of the test.
 func (n *node) start(t *testing.T) {
 	t.Helper()
 	n.http = apitest.FreeAddress(t)
 	config := rest.CopyConfig(n.cluster.config)
 	config.Dial = n.line.dial
 	ctx, cancel := context.WithCancel(context.Background())
-	ended := make(chan error, 1)
-	go func() {
-		ended <- agent.Run(ctx, config, agent.Options{
-			NodeName: n.name, Namespace: "kube-system", PodName: "agent-" + n.name,
-			Socket: n.client.Socket, Journal: n.journal(), HTTPAddress: n.http, Version: "test",
-			NodeNetwork: n.network,
-		}, n.config, slog.New(slog.DiscardHandler))
-	}()
+	var programs errgroup.Group
+	log := slog.New(slog.DiscardHandler)
+	ofAgent := agentnode.Options{Options: n.options("agent"), Socket: n.client.Socket, Journal: n.journal(), NodeNetwork: n.network}
+	ofAgent.HTTPAddress = n.http
+	programs.Go(func() error { return agentnode.Run(ctx, config, ofAgent, n.config, log) })
+	programs.Go(func() error {
+		return controller.Run(ctx, config, controller.Options{Options: n.options("controller")}, n.config, log)
+	})
 	n.stop = sync.OnceValue(func() error {
 		cancel()
-		return <-ended
+		return programs.Wait()
 	})
 	t.Cleanup(func() {
 		if err := n.stop(); err != nil {

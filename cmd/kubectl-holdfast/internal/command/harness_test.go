@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+	"golang.org/x/sync/errgroup"
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -25,11 +26,13 @@ import (
 	"k8s.io/client-go/rest"
 	"k8s.io/klog/v2"
 
-	"github.com/holdfast-ipam/holdfast/agent"
 	"github.com/holdfast-ipam/holdfast/agent/apitest"
+	"github.com/holdfast-ipam/holdfast/agent/controller"
+	agentnode "github.com/holdfast-ipam/holdfast/agent/node"
 	"github.com/holdfast-ipam/holdfast/cni"
 	"github.com/holdfast-ipam/holdfast/crds"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/daemon"
 )
 
 // shared is the API server of all tests. Each has a namespace, pools and nodes of its own.
@@ -239,21 +242,28 @@ func (c *cluster) agentPod(node, socket string) {
 // netns is where the runtime keeps the network namespaces of sandboxes.
 func (n *node) netns() string { return filepath.Join(n.dir, "netns") }
 
-// start runs the agent until the test ends.
+// options returns the settings that agent and controller both have.
+func (n *node) options(program string) daemon.Options {
+	return daemon.Options{
+		NodeName: n.name, Namespace: "kube-system", PodName: program + "-" + n.name, Version: "test", History: filepath.Join(n.dir, program+".history"),
+	}
+}
+
+// start runs the agent and a controller beside it until the test ends.
 func (n *node) start() {
 	n.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
-	ended := make(chan error, 1)
-	go func() {
-		ended <- agent.Run(ctx, n.config, agent.Options{
-			NodeName: n.name, Namespace: "kube-system", PodName: "holdfast-" + n.name,
-			Socket: n.client.Socket, Journal: filepath.Join(n.dir, "journal.db"), NetnsDir: n.netns(), Version: "test",
-		}, agent.DefaultConfig(), slog.New(slog.DiscardHandler))
-	}()
+	var programs errgroup.Group
+	config, log := daemon.DefaultConfig(), slog.New(slog.DiscardHandler)
+	ofAgent := agentnode.Options{Options: n.options("holdfast"), Socket: n.client.Socket, Journal: filepath.Join(n.dir, "journal.db"), NetnsDir: n.netns()}
+	programs.Go(func() error { return agentnode.Run(ctx, n.config, ofAgent, config, log) })
+	programs.Go(func() error {
+		return controller.Run(ctx, n.config, controller.Options{Options: n.options("holdfast-controller")}, config, log)
+	})
 	n.Cleanup(sync.OnceFunc(func() {
 		cancel()
-		if err := <-ended; err != nil {
-			n.Errorf("the agent of %s ended: %v", n.name, err)
+		if err := programs.Wait(); err != nil {
+			n.Errorf("a program of %s ended: %v", n.name, err)
 		}
 	}))
 	n.await("the agent of "+n.name+" is ready", func() bool {
