@@ -53,11 +53,8 @@ spec:
         - name: controller
           image: {{ include "holdfast.image" (list . .Values.image) }}
           imagePullPolicy: {{ .Values.image.pullPolicy }}
-          # It starts holdfast-controller. An image of the last release, which values may still name, has
-          # no program of that name.
-          command: [/usr/local/bin/holdfast-agent]
+          command: [/usr/local/bin/holdfast-controller]
           args:
-            - --role=cluster
             - --config=/etc/holdfast/conf.yml
             - --http-address=:{{ int $controller.httpPort }}
             {{- if .Values.global.metricsAuthorization }}
