@@ -82,7 +82,7 @@ func (r *Request) bearer() Bearer { return Bearer{r.Bearer, r.Owner.PodUID} }
 func (p *Pin) lacks(pod Bearer) bool { return pod.Name != "" && !p.Bearers.Has(pod) }
 
 // bearing returns the change of a block that records a pod in a pin. It looks up the other pods of the pin, and the
-// change drops those that have ended.
+// change drops those that have ended if this node leases the address. No other node may.
 func (l *Lessee) bearing(ctx context.Context, pin Pin, pod Bearer) (func(*Block) error, error) {
 	if !pin.lacks(pod) {
 		return func(*Block) error { return nil }, nil
@@ -99,7 +99,11 @@ func (l *Lessee) bearing(ctx context.Context, pin Pin, pod Bearer) (func(*Block)
 	}
 	return func(b *Block) error {
 		now, _ := b.PinAt(pin.Addr)
-		bearers, err := now.Bearers.with(pod, ended)
+		var dropped []Bearer
+		if b.LeasedTo(l.node.UID).Has(Offset(pin.Addr)) {
+			dropped = ended
+		}
+		bearers, err := now.Bearers.with(pod, dropped)
 		b.SetBearers(pin.Addr, bearers)
 		return err
 	}, nil

@@ -173,3 +173,19 @@ func TestLesseeLeavesThePinOfAMachineThatAnotherPodStillUses(t *testing.T) {
 		w.wantBearers(source.addrs[0], true, source, target)
 	})
 }
+
+// The chart's policies refuse the update otherwise, and the pod would stay unrecorded.
+func TestSourceOfAMigrationRemovesNoBearerWhenItRecordsItsPodAgain(t *testing.T) {
+	history(t, func(w *world) {
+		a, b := w.node("a"), w.node("b")
+		p := pool("p", 0, "10.0.0.1-10.0.0.9")
+		source := a.add(w.launch("vm", "launcher-1", a), p)
+		at := source.addrs[0]
+		w.dropBearers(at)
+		target := b.add(w.launch("vm", "launcher-2", b), p)
+		w.cluster.DeletePod(namespace, target.name)
+		a.watch(0)
+		a.wantReaffirm(true)
+		w.wantBearers(at, false, target, source)
+	})
+}
