@@ -434,12 +434,14 @@
 //     created again before the collector has run, its identity loses its address
 //     if the pod moves, or the journal is lost, before the endpoint is written
 //     again. An address that is kept for a pod that neither exists nor is wanted is given up
-//     in this way. If an earlier Node object of the same name leased the addresses of the
+//     in this way. If the pod runs without an address of Holdfast, an earlier lessee may write the
+//     endpoint again, and its addresses stay until the next pod runs. If an earlier Node object of the same name leased the addresses of the
 //     pod, they stay leased as long as the pod exists, because no record of all its
 //     addresses is left.
-//   - An address that an identity has given up, and that its next pod gets from the journal before the
-//     pin is gone. The collector may remove the pin before the endpoint names the address again. Journal
-//     and lease keep it for the pod, and [Lessee.Reaffirm] pins it again, unless the pod ends first.
+//   - The pin of an address that a pod gets although its endpoint lacks it, because the identity has just
+//     given it up or the endpoint was deleted. The collector may remove the pin before the endpoint names the
+//     address again. Journal and lease keep the address for the pod, and [Lessee.Reaffirm] pins it again,
+//     unless the pod ends first.
 //   - The network of an address that has no record of it: one from another IPAM, from a pod's
 //     status, or from an endpoint of an earlier release. It stays on its interface. An address
 //     that was placed ahead lacks the node's link until its endpoint is written again.

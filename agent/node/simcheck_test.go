@@ -361,6 +361,9 @@ func (h *sim) checkNeeded(pin lease.Pin) {
 	if p.node != nil && slices.ContainsFunc(p.node.disk.Entries(), func(e lease.Entry) bool { return e.Addr == pin.Addr && e.SandboxUnknown() }) {
 		return // the journal was lost while the pod started, so the agent cannot tell
 	}
+	if _, deleted := h.untold[p.identity()]; deleted && len(p.interfaces) == 0 {
+		return // an earlier lessee may have written the endpoint again
+	}
 	inGroup := h.plays.group && len(p.networks.further()) == 0
 	if p.sandbox.whole(p) && !p.leaving && !p.stranded && !inGroup && !p.uses(pin.Addr) && h.wanted(p.identity()) && !h.mayLose(p) && p.sandbox.nodeUID == p.node.uid(h) {
 		h.fail("%s is pinned to %s, whose pod runs without it", pin.Addr, pin.Identity)

@@ -52,7 +52,7 @@ func (h *sim) checkHome(p *simPod, ifname string, addr netip.Addr) {
 	}
 	at := simPlace{p.identity(), ifname, addr.Is4()}
 	home, ok := h.home[at]
-	h.noteRegained(p, addr, ok && home.addr == addr)
+	h.noteRegained(p, addr, ok && home.addr == addr && h.orphaned[addr] == "")
 	orphaned := h.orphaned[addr] == p.identity() || h.orphaned[home.addr] == p.identity()
 	if ok && home.addr != addr && !h.mayLose(p) && !orphaned {
 		h.fail("%v was at home at %s and got %s", at, home.addr, addr)
@@ -71,7 +71,7 @@ func (h *sim) checkHome(p *simPod, ifname string, addr netip.Addr) {
 	}
 }
 
-// noteRegained notes a pod that gets an address from the journal which its identity has given up. The collector may be
+// noteRegained notes a pod that gets an address which its identity has given up, or whose endpoint is gone. The collector may be
 // about to remove the pin, and the agent pins the address again then.
 func (h *sim) noteRegained(p *simPod, addr netip.Addr, isHome bool) {
 	last := h.lastAnswers[addr]
