@@ -47,12 +47,15 @@ func (h *sim) forgetHomes() {
 
 // checkHome fails unless an answer has the identity's home, and notes the address as its home.
 func (h *sim) checkHome(p *simPod, ifname string, addr netip.Addr) {
-	if !p.sticky() || !h.wanted(p.identity()) || p.machine != nil && p.machine.torn {
+	if !p.sticky() {
 		return
 	}
 	at := simPlace{p.identity(), ifname, addr.Is4()}
 	home, ok := h.home[at]
 	h.noteRegained(p, addr, ok && home.addr == addr && h.orphaned[addr] == "")
+	if !h.wanted(p.identity()) || p.machine != nil && p.machine.torn {
+		return
+	}
 	orphaned := h.orphaned[addr] == p.identity() || h.orphaned[home.addr] == p.identity()
 	if ok && home.addr != addr && !h.mayLose(p) && !orphaned {
 		h.fail("%v was at home at %s and got %s", at, home.addr, addr)
