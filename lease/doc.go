@@ -462,6 +462,8 @@
 //   - A restore within ten seconds of its snapshot. Only nodes whose own blocks have
 //     changed since notice it at once. The others learn of it from the Lease, and may claim
 //     an address of theirs within these seconds.
+//   - Two pods of one virtual machine on one node during a restore. The journal has only the later one,
+//     and the restored pin may lack the earlier one.
 //   - A journal that is lost in the same restore, and a snapshot from before Holdfast was
 //     installed.
 //   - Fencing. A fenced node keeps what it has assigned, and the fencer must know

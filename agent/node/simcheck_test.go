@@ -108,6 +108,11 @@ func (h *sim) answered(p *simPod, s *simSandbox, ifname string, got *cni.AddResu
 		if !stored {
 			h.fail("%s was answered with %s, which is not on disk", s.container, addr)
 		}
+		for _, other := range h.running() {
+			if other != p && other.node == p.node && other.uses(addr) {
+				other.doubled[addr] = true
+			}
+		}
 		h.checkHome(p, ifname, addr)
 		h.checkNetwork(p, ifname, addr)
 		h.checkPart(p, ifname, addr)
@@ -222,12 +227,17 @@ func (h *sim) checkRight(p *simPod, addr netip.Addr, b *lease.Block) {
 	if p.sticky() && !late && !h.mayLose(p) && !pinned {
 		h.fail("%s uses %s, which is not pinned to it", p.name, addr)
 	}
-	if pin, _ := b.PinAt(addr); p.hostile() && pin.Identity.Lasts() && pin.Identity.Namespace == simTenant {
+	if pin, _ := b.PinAt(addr); p.hostile() && (pin.Identity.Lasts() && pin.Identity.Namespace == simTenant || h.wasDoubledInARestore(p, addr)) {
 		return
 	}
 	if at, _ := b.LesseeOf(addr); (!p.sticky() || late && !pinned) && at.Name != p.node.name {
 		h.fail("%s on %s uses %s, which is leased to %q", p.name, p.node.name, addr, at.Name)
 	}
+}
+
+// wasDoubledInARestore reports whether etcd was restored after a second pod on the same node had got a pod's address.
+func (h *sim) wasDoubledInARestore(p *simPod, addr netip.Addr) bool {
+	return h.setBacks > 0 && p.doubled[addr]
 }
 
 // warm reports whether a stateless pod's ADD has all it needs at hand: a free

@@ -35,6 +35,8 @@ type simPod struct {
 	v4, v6     bool
 	interfaces []string
 	networks   simTemplate
+	// doubled has its addresses that a later pod on its node has got too.
+	doubled map[netip.Addr]bool
 	// cards has the addresses that DRANET has for its cards.
 	cards map[string][]netip.Addr
 	// stranded is set if it lacks networks of its template ([sim.strand]), and rehomed if the identity has had others.
@@ -131,7 +133,7 @@ const simElsewhere = "192.168.0.1"
 
 // create creates a pod that is bound to no node.
 func (h *sim) create(p *simPod) {
-	p.namespace, p.number = cmp.Or(p.namespace, simNamespace), len(h.every)
+	p.namespace, p.number, p.doubled = cmp.Or(p.namespace, simNamespace), len(h.every), map[netip.Addr]bool{}
 	pod := &corev1.Pod{
 		ObjectMeta: metav1.ObjectMeta{Namespace: p.namespace, Name: p.name, CreationTimestamp: metav1.NewTime(time.Now()), Annotations: p.networks.annotations("")},
 		Spec:       corev1.PodSpec{Containers: []corev1.Container{{Name: "c"}}},
