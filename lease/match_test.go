@@ -98,3 +98,18 @@ func TestInterfacesInOneNetworkKeepTheirOwnAddresses(t *testing.T) {
 		}
 	})
 }
+
+// Otherwise the collector could remove the pin before the endpoint is written again.
+func TestEndpointGoesOnNamingAnAddressThatAnEarlierInterfaceHasGot(t *testing.T) {
+	history(t, func(w *world) {
+		a := w.node("a")
+		red := pool("red", 0, "10.0.0.1-10.0.0.9")
+		web := w.member("web-0", a)
+		kept := a.addIn(web, "net1", red)
+		web = a.nextMember(web, a)
+		first, second := a.addIn(web, "eth0", red), a.addIn(web, "net1", red)
+		if e := w.cluster.Endpoints()[0]; first != kept || second == kept || !e.Has(first) || !e.Has(second) {
+			t.Errorf("eth0 has %s and net1 %s, and the endpoint names %v", first, second, e.Addresses)
+		}
+	})
+}

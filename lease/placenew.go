@@ -185,7 +185,7 @@ func (l *Lessee) writeEndpoint(ctx context.Context, r *Request, picked []Entry) 
 		}
 	}
 	next := ep
-	next.Addresses, replaced = r.replace(ep.Addresses, picked)
+	next.Addresses, replaced = l.replace(r, ep.Addresses, picked)
 	next.PodUID, next.Node, next.Sticky = r.Owner.PodUID, l.node.Name, true
 	next.OwnerKind, next.OwnerName, next.EndsWith = r.OwnerKind, r.OwnerName, r.EndsWith
 	// The next attempt settles a lost answer: its read shows the new endpoint, or its
@@ -201,8 +201,9 @@ func (l *Lessee) writeEndpoint(ctx context.Context, r *Request, picked []Entry) 
 }
 
 // replace returns the addresses of an endpoint with new ones on the request's interface, and whether the interface had
-// others of these families. It parks those that do not match the interface: an endpoint records one network for each.
-func (r *Request) replace(old []EndpointAddress, picked []Entry) (next []EndpointAddress, replaced bool) {
+// others of these families. An endpoint records one network for each interface, so replace parks those that another
+// interface of the pod has got or may get.
+func (l *Lessee) replace(r *Request, old []EndpointAddress, picked []Entry) (next []EndpointAddress, replaced bool) {
 	var fresh, displaced []EndpointAddress
 	for _, e := range picked {
 		fresh = append(fresh, EndpointAddress{Interface: r.Owner.Interface, Addr: e.Addr, Detail: e.Detail})
@@ -222,8 +223,10 @@ func (r *Request) replace(old []EndpointAddress, picked []Entry) (next []Endpoin
 		}
 	}
 	next = append(next, fresh...)
+	l.mu.Lock()
+	defer l.mu.Unlock()
 	for _, a := range displaced {
-		if r.match(a.kept()) == NoMatch {
+		if r.match(a.kept()) == NoMatch || l.usedElsewhere(r, a.Addr) {
 			next = Park(next, a)
 		}
 	}
