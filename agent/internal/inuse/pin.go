@@ -85,7 +85,8 @@ func (p *pinner) outranks(h *claims.Claim, pinned lease.Identity) bool {
 	case pinned.Kind != lease.KindPod || pinned.Interface == severalPods:
 		return false
 	case ipamclaim.IsHolder(pinned):
-		own := pinned.Namespace == h.By.Namespace && (h.Over || slices.Contains(p.pods[h.PodUID].IPAMClaims, pinned.Pod))
+		stopped := h.Over && h.By.Kind != "" // a StatefulSet has no claims
+		own := pinned.Namespace == h.By.Namespace && (stopped || slices.Contains(p.pods[h.PodUID].IPAMClaims, pinned.Pod))
 		return !own || h.By.Interface == severalPods
 	}
 	return h.By.Interface == severalPods || h.Told && !h.Hearsay && h.Name() != pinned.Namespace+"/"+pinned.Pod
