@@ -28,6 +28,7 @@ import (
 func keepingPlays() []play {
 	return []play{
 		{"StatefulSetGivesBackItsOnlyNetwork", (*scene).lostNetwork},
+		{"SecondPodWithoutANetworkGivesItBack", (*scene).lostNetworkTwice},
 		{"StatefulSetGivesBackACardThatItLoses", (*scene).lostCard},
 		{"ClaimKeepsItsAddressWhileItsPodWaitsForTheOtherFamily", (*scene).otherFamily},
 		{"PodKeepsItsAddressInADeletedPoolWithSwitch", (*scene).deletedPoolWithSwitch},
@@ -46,6 +47,28 @@ func (r *scene) lostNetwork() {
 	r.ends(one, pod, "net1")
 	r.wantPin(had, "db-0")
 	r.runs(r.pod(one, r.victim, "db-0", nil, ofSet), r.ofAnotherIPAM())
+	r.awaitPin(had, "")
+}
+
+// The first pod without the network has emptied the endpoint, and has ended before the collector judged the pin.
+func (r *scene) lostNetworkTwice() {
+	one := r.node("one")
+	pool := r.pool("p", r.addr(0, 1), 9)
+	r.set(r.victim, "db", 1)
+	pod := r.pod(one, r.victim, "db-0", annotations{nadv1.NetworkAttachmentAnnot: "lan"}, ofSet)
+	had := r.gets(one, pod, "net1", pool)
+	r.runs(pod, r.ofAnotherIPAM())
+	r.ends(one, pod, "net1")
+	next := r.pod(one, r.victim, "db-0", nil, ofSet)
+	r.await("the endpoint is emptied", func() bool {
+		e, err := r.store.Endpoint(r.Context(), r.victim, "db-0")
+		if err == nil {
+			e.PodUID, e.Node, e.Addresses = "between", "elsewhere", nil
+			_, err = r.store.PutEndpoint(r.Context(), e)
+		}
+		return err == nil
+	})
+	r.runs(next, r.ofAnotherIPAM())
 	r.awaitPin(had, "")
 }
 

@@ -112,7 +112,7 @@ func (w *Writer) dropUnused(ctx context.Context, pod *corev1.Pod) error {
 	return w.send(ctx, e)
 }
 
-// unused returns the addresses in the endpoint of an identity that its pod runs without. The journal has none for the pod.
+// unused returns the addresses of an identity that its pod runs without. The journal has none for the pod.
 // If the endpoint was written for this very pod, an earlier Node or another IPAM has served it, unless this node retains
 // the address: then it was prepared for an ADD that did not come.
 func (w *Writer) unused(pod *corev1.Pod, e *lease.Endpoint) (addrs []netip.Addr) {
@@ -127,6 +127,13 @@ func (w *Writer) unused(pod *corev1.Pod, e *lease.Endpoint) (addrs []netip.Addr)
 		}
 		if (e.PodUID != string(pod.UID) || i >= 0) && start.isWithout(&a) {
 			addrs = append(addrs, a.Addr)
+		}
+	}
+	// An earlier pod has done without these too. The collector releases them only by an endpoint of the present pod.
+	for _, r := range retained {
+		ofEarlierPods := r.Kind == "" && e.PodUID != string(pod.UID) && r.Owner.PodUID != identity.UID(pod)
+		if a := addressOf(&r); ofEarlierPods && !e.Has(r.Addr) && start.isWithout(&a) {
+			addrs = append(addrs, r.Addr)
 		}
 	}
 	return addrs
