@@ -366,7 +366,11 @@ func (h *sim) writeEndpoint(n *simNode) {
 	if a == nil || !a.started || a.process.paused || a.writes.Len() == 0 || a.busy["endpoint"] {
 		return
 	}
-	key := a.writes.take(h.random.IntN(a.writes.Len()))
+	next := 0 // in order after the faults, so that one that fails again and again starves no other
+	if !h.inOrder {
+		next = h.random.IntN(a.writes.Len())
+	}
+	key := a.writes.take(next)
 	h.alone(n, "endpoint", func(ctx context.Context, a *Agent) error { return a.endpoints.Write(ctx, key) }, func(err error) {
 		if err != nil {
 			a.writes.Add(key)
