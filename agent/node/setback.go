@@ -22,7 +22,7 @@ import (
 //     ends with its error, and [Run] starts the agent anew, without anything that the
 //     API server has ever told it.
 //  2. [Agent.restate] restates the journal. Nothing else happens until every agent has had the
-//     time for that: no ADD is answered, and no agent is elected. A pod that the journal knows
+//     time for that: no ADD is answered, and no controller is elected. A pod that the journal knows
 //     may be from before the snapshot, and its address may be another pod's since.
 //  3. The agent goes on as after any other start.
 

@@ -68,7 +68,7 @@ func NewCluster(leasedAsAssigned bool) *Cluster {
 	}
 }
 
-// Begin is called when the agent is elected.
+// Begin is called when the controller is elected.
 func (m *Cluster) Begin() { m.reset(true) }
 
 // End is called when the agent is no longer elected. It forgets all pools.

@@ -41,7 +41,7 @@ const (
 )
 
 // Caches are what more than one controller uses. They exist while this
-// agent is elected: no other agent watches all objects of a kind.
+// process is elected: no other one watches all objects of a kind.
 type Caches struct {
 	Blocks       watch.Informer[*ipblock.Object]
 	Endpoints    watch.Informer[*claims.Endpoint]
