@@ -36,15 +36,21 @@ func keepingPlays() []play {
 	}
 }
 
-// eth0 is from another IPAM, so the second pod sends no ADD.
-func (r *scene) lostNetwork() {
-	one := r.node("one")
+// endedWithNet1 runs and ends the pod db-0 of a StatefulSet, and returns the address that it had on net1.
+func (r *scene) endedWithNet1(one *sceneNode) netip.Addr {
 	pool := r.pool("p", r.addr(0, 1), 9)
 	r.set(r.victim, "db", 1)
 	pod := r.pod(one, r.victim, "db-0", annotations{nadv1.NetworkAttachmentAnnot: "lan"}, ofSet)
 	had := r.gets(one, pod, "net1", pool)
 	r.runs(pod, r.ofAnotherIPAM())
 	r.ends(one, pod, "net1")
+	return had
+}
+
+// eth0 is from another IPAM, so the second pod sends no ADD.
+func (r *scene) lostNetwork() {
+	one := r.node("one")
+	had := r.endedWithNet1(one)
 	r.wantPin(had, "db-0")
 	r.runs(r.pod(one, r.victim, "db-0", nil, ofSet), r.ofAnotherIPAM())
 	r.awaitPin(had, "")
@@ -53,12 +59,7 @@ func (r *scene) lostNetwork() {
 // The first pod without the network has emptied the endpoint, and has ended before the collector judged the pin.
 func (r *scene) lostNetworkTwice() {
 	one := r.node("one")
-	pool := r.pool("p", r.addr(0, 1), 9)
-	r.set(r.victim, "db", 1)
-	pod := r.pod(one, r.victim, "db-0", annotations{nadv1.NetworkAttachmentAnnot: "lan"}, ofSet)
-	had := r.gets(one, pod, "net1", pool)
-	r.runs(pod, r.ofAnotherIPAM())
-	r.ends(one, pod, "net1")
+	had := r.endedWithNet1(one)
 	next := r.pod(one, r.victim, "db-0", nil, ofSet)
 	r.await("the endpoint is emptied", func() bool {
 		e, err := r.store.Endpoint(r.Context(), r.victim, "db-0")

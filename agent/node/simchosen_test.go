@@ -16,13 +16,7 @@ import (
 
 // choose creates a pod that asks for a static address.
 func (h *sim) choose() {
-	alive := 0
-	for _, p := range h.pods {
-		if !p.sticky() {
-			alive++
-		}
-	}
-	if alive == simStateless {
+	if h.statelessPods() == simStateless {
 		return
 	}
 	h.created++

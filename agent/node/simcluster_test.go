@@ -40,7 +40,7 @@ func (h *sim) foundCluster() {
 	h.foundTakenOver()
 }
 
-// usual is what a pool has at least, as long as nobody edits it.
+// usual returns the addresses that a pool has at least, until the administrator edits it.
 func usual(pool string) string {
 	return map[string]string{
 		"four": "10.0.0.12-10.0.0.18", "overlapping": "10.0.0.10-10.0.0.13", "six": "fd00::d-fd00::14",

@@ -74,7 +74,7 @@ func (h *sim) checkHome(p *simPod, ifname string, addr netip.Addr) {
 	}
 }
 
-// noteRegained notes a pod that gets an address which its identity has given up, or whose endpoint is gone. The collector may be
+// noteRegained records that a pod has got an earlier address of its identity that the endpoint lacks. The collector may be
 // about to remove the pin, and the agent pins the address again then.
 func (h *sim) noteRegained(p *simPod, addr netip.Addr, isHome bool) {
 	last := h.lastAnswers[addr]

@@ -89,7 +89,7 @@ func (h *sim) nextInterface(p *simPod) {
 	var mine *simOp
 	op := h.add(p, q, func(got *cni.AddResult, err error) {
 		if p.adding != mine || mine == nil && p.adding != nil {
-			return // nobody waits any more
+			return // the runtime has given this ADD up
 		}
 		p.adding = nil
 		if err != nil {
@@ -220,7 +220,7 @@ func setReady(pod *corev1.Pod, ready bool) {
 	})
 }
 
-// kubelets do what they do when time passes: they report what they could not
+// kubelets is called when time passes. The kubelets report the sandboxes that they could not
 // report before, and give up a sandbox that is not whole after two minutes
 // (runtimeRequestTimeout).
 func (h *sim) kubelets() {
@@ -296,7 +296,7 @@ func (h *sim) abandon(p *simPod) {
 // addAgain repeats an ADD of a sandbox that runs: it gets the same answer, unless
 // the Node was made anew since. Its agent begins with an empty journal, and knows
 // of such a sandbox what status and endpoint tell, which may be nothing yet. An
-// agent that has heard of its Node lately asks nobody.
+// agent that has heard of its Node lately makes no request.
 func (h *sim) addAgain() {
 	p := h.some(func(p *simPod) bool {
 		return p.sandbox.whole(p) && p.adding == nil && !p.node.off && !p.fromBefore && len(p.interfaces) > 0
@@ -328,7 +328,7 @@ func (h *sim) addAgain() {
 	}
 }
 
-// lateAdd is an ADD of a sandbox that is long dead. Nobody uses its answer.
+// lateAdd is an ADD of a sandbox that is long dead. The runtime ignores its answer.
 func (h *sim) lateAdd() {
 	if len(h.past) == 0 {
 		return

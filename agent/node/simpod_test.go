@@ -101,14 +101,18 @@ func (p *simPod) nodeName() string {
 	return p.node.name
 }
 
-func (h *sim) createStateless() {
-	alive := 0
+// statelessPods returns the number of pods without an identity.
+func (h *sim) statelessPods() (n int) {
 	for _, p := range h.pods {
 		if !p.sticky() {
-			alive++
+			n++
 		}
 	}
-	if alive == simStateless {
+	return n
+}
+
+func (h *sim) createStateless() {
+	if h.statelessPods() == simStateless {
 		return
 	}
 	h.created++
