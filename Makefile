@@ -42,7 +42,7 @@ verify: $(BIN)/staticcheck $(BIN)/apidiff $(BIN)/helm $(BIN)/shellcheck ## forma
 # others, so more packages and tests than cores run.
 GOTESTSUM = kind/huge-pages $(BIN)/gotestsum --format pkgname --hide-summary skipped --jsonfile $(RESULTS)/$@.json -- -vet=off -ldflags='-s -w' -p $$((2 * $$(nproc))) -parallel $$((2 * $$(nproc)))
 # These take the longest, so they start first.
-LONGEST = ./agent/controller ./agent ./cmd/...
+LONGEST = ./internal/controller ./agent ./cmd/...
 
 unit: $(BIN)/gotestsum ## the tests of the product, for a change at work (2 min; the next run tests only changed packages; no root, no docker, installs nothing)
 	@mkdir -p $(RESULTS)
@@ -113,7 +113,7 @@ bench-docs: ## put what `make bench` has found last into docs/performance.md
 counts: $(BIN)/etcd $(BIN)/kube-apiserver $(BIN)/helm $(BIN)/kubectl ## what is the same on any machine, judged: requests, failures and leaks of a few pods, the allocations of an ADD, and the lookups of collector, survey and webhook among 64 and 2,560 pods
 	@$(MAKE) --no-print-directory bench QUICK=yes
 	go test -count 1 -v -run '^TestAddStaysWithinItsAllocations$$' ./agent/node
-	go test -count 1 -p 1 -v -run '^TestLookupsCostTheSameInALargeNamespace$$' ./agent/admission ./agent/internal/gc ./agent/internal/inuse
+	go test -count 1 -p 1 -v -run '^TestLookupsCostTheSameInALargeNamespace$$' ./internal/controller/admission ./internal/controller/gc ./internal/survey
 
 .PHONY: scale
 scale: $(BIN)/etcd $(BIN)/kube-apiserver ## what many agents cost an API server, and how it grows (AGENTS="100 300 1000" PODS=3000 RATE=100 REPLICAS=5000 IDLE=1m HOLDDOWN=1m)
@@ -122,7 +122,7 @@ scale: $(BIN)/etcd $(BIN)/kube-apiserver ## what many agents cost an API server,
 
 microbench: ## the hot paths with their allocations, ten times, for benchstat (into build/bench/micro.txt)
 	@mkdir -p $(BUILD)/bench
-	go test -run '^$$' -bench . -benchmem -count $(or $(COUNT),10) ./lease ./agent/journal ./internal/ipblock ./agent/selection ./cni | tee $(BUILD)/bench/micro.txt
+	go test -run '^$$' -bench . -benchmem -count $(or $(COUNT),10) ./lease ./agent/journal ./internal/kube/ipblock ./internal/selection ./cni | tee $(BUILD)/bench/micro.txt
 
 kind-up: ## start the kind cluster, or reuse it
 	@kind/up
@@ -173,7 +173,7 @@ $(BIN)/prometheus:
 	@tools/prometheus $(BIN)
 
 .PHONY: api-server
-api-server: $(BIN)/etcd $(BIN)/kube-apiserver ## the programs that some tests start, see agent/apitest
+api-server: $(BIN)/etcd $(BIN)/kube-apiserver ## the programs that some tests start, see internal/kube/apitest
 
 # `make kind-up` builds them too, where it compiles Kubernetes.
 $(BIN)/etcd $(BIN)/kube-apiserver &:

@@ -25,14 +25,14 @@ import (
 	"k8s.io/client-go/rest"
 	"sigs.k8s.io/yaml"
 
-	"github.com/holdfast-ipam/holdfast/agent/admission"
-	"github.com/holdfast-ipam/holdfast/agent/apitest"
-	"github.com/holdfast-ipam/holdfast/agent/cluster"
 	"github.com/holdfast-ipam/holdfast/cni"
 	"github.com/holdfast-ipam/holdfast/crds"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
-	"github.com/holdfast-ipam/holdfast/internal/era"
+	"github.com/holdfast-ipam/holdfast/internal/controller/admission"
 	"github.com/holdfast-ipam/holdfast/internal/identity"
+	"github.com/holdfast-ipam/holdfast/internal/kube/apitest"
+	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
+	"github.com/holdfast-ipam/holdfast/internal/kube/restore"
 	"github.com/holdfast-ipam/holdfast/internal/metrics"
 )
 
@@ -370,11 +370,11 @@ func (r *roles) restarts(t *testing.T, a *roleAgent) {
 func (r *roles) remembers(t *testing.T, a *roleAgent) {
 	t.Helper()
 	apitest.Eventually(t, func() string {
-		l, err := r.kube.CoordinationV1().Leases("kube-system").Get(t.Context(), era.LeaseName, metav1.GetOptions{})
+		l, err := r.kube.CoordinationV1().Leases("kube-system").Get(t.Context(), restore.LeaseName, metav1.GetOptions{})
 		if err != nil {
 			return err.Error()
 		}
-		marks := era.Of(l).Marks
+		marks := restore.Of(l).Marks
 		text, err := os.ReadFile(a.options.Journal + ".history")
 		if err != nil || len(marks) == 0 || !bytes.Contains(text, []byte(marks[len(marks)-1])) {
 			return fmt.Sprintf("the Lease has the marks %q, and the agent remembers %s, %v", marks, text, err)

@@ -12,8 +12,8 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/holdfast-ipam/holdfast/agent/apitest"
 	"github.com/holdfast-ipam/holdfast/bench/driver"
+	"github.com/holdfast-ipam/holdfast/internal/kube/apitest"
 )
 
 // options are the command's flags.

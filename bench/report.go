@@ -13,8 +13,8 @@ import (
 	"runtime"
 	"time"
 
-	"github.com/holdfast-ipam/holdfast/agent/apitest"
 	"github.com/holdfast-ipam/holdfast/bench/driver"
+	"github.com/holdfast-ipam/holdfast/internal/kube/apitest"
 )
 
 // report has the figures of a run.

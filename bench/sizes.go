@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/holdfast-ipam/holdfast/agent/apitest"
+	"github.com/holdfast-ipam/holdfast/internal/kube/apitest"
 )
 
 // The stages that tell whether it matters how large a pool is, and how many

@@ -11,9 +11,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/holdfast-ipam/holdfast/agent/apitest"
 	"github.com/holdfast-ipam/holdfast/bench/driver"
 	"github.com/holdfast-ipam/holdfast/bench/process"
+	"github.com/holdfast-ipam/holdfast/internal/kube/apitest"
 )
 
 // stage has the figures of one step of a scenario, for one system in one round.

@@ -14,9 +14,9 @@ import (
 	"k8s.io/client-go/dynamic"
 	"sigs.k8s.io/yaml"
 
-	"github.com/holdfast-ipam/holdfast/agent/admission"
-	"github.com/holdfast-ipam/holdfast/agent/apitest"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/controller/admission"
+	"github.com/holdfast-ipam/holdfast/internal/kube/apitest"
 )
 
 // resources are the kinds of examples that the test's API server has. Examples of other projects'

@@ -14,7 +14,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/holdfast-ipam/holdfast/e2e/cluster"
-	"github.com/holdfast-ipam/holdfast/internal/released"
+	"github.com/holdfast-ipam/holdfast/internal/compat"
 )
 
 // loadRelease builds the image of the release in its second argument, and copies it to the nodes. It leaves the
@@ -100,7 +100,7 @@ func (o *turnover) count(pods []corev1.Pod) {
 
 func TestUpgradesAndARollbackChangeNoAddressWhilePodsStartAndStop(t *testing.T) {
 	skipShort(t)
-	for _, release := range released.All() {
+	for _, release := range compat.All() {
 		t.Run(release, func(t *testing.T) { upgradesAndRollsBack(t, release) })
 	}
 }

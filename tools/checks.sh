@@ -40,13 +40,13 @@ check_imports() {
   forbid ./crds/... "^$MODULE/(cni|lease|agent)(/|$)" 'the API types know nothing of who uses them'
   forbid ./cmd/holdfast-agent "^$MODULE/agent(/(admission|controller|internal/(gc|fence|multus|poolstatus)))?\$" 'the controller has them, and every node an agent'
   forbid ./cmd/holdfast-agent '^(text|html)/template$' 'a program with templates keeps every method of every type, which is a third of an agent'"'"'s memory'
-  forbid ./cmd/holdfast-agent '^k8s.io/client-go/kubernetes(/|$)' 'the clientset has the types of every kind there is, a quarter of an agent: use agent/kube'
+  forbid ./cmd/holdfast-agent '^k8s.io/client-go/kubernetes(/|$)' 'the clientset has the types of every kind there is, a quarter of an agent: use internal/kube'
   forbid ./cmd/holdfast-agent '^(github.com/spf13/cobra|k8s.io/cli-runtime)(/|$)' 'they are for the operator'"'"'s machine'
   forbid ./agent/... "^$MODULE/(cmd|e2e)(/|$)" 'cmd starts the agent, and e2e looks at it from outside'
 }
 
 # The releases whose Go API every later one keeps.
-RELEASES=internal/released/releases.txt
+RELEASES=internal/compat/releases.txt
 # Packages that only tests use may change.
 TEST_PACKAGES='agent/apitest|lease/leasetest|cni/nettest|e2e|bench|mutants'
 

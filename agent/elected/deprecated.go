@@ -14,16 +14,16 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/rest"
 
-	"github.com/holdfast-ipam/holdfast/agent/admission"
-	"github.com/holdfast-ipam/holdfast/agent/cluster"
-	"github.com/holdfast-ipam/holdfast/agent/controller"
-	"github.com/holdfast-ipam/holdfast/agent/internal/fence"
-	"github.com/holdfast-ipam/holdfast/agent/internal/gc"
-	"github.com/holdfast-ipam/holdfast/agent/internal/multus"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/controller"
+	"github.com/holdfast-ipam/holdfast/internal/controller/admission"
+	"github.com/holdfast-ipam/holdfast/internal/controller/fence"
+	"github.com/holdfast-ipam/holdfast/internal/controller/gc"
+	"github.com/holdfast-ipam/holdfast/internal/controller/multus"
 	"github.com/holdfast-ipam/holdfast/internal/daemon"
-	"github.com/holdfast-ipam/holdfast/internal/era"
 	"github.com/holdfast-ipam/holdfast/internal/identity"
+	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
+	"github.com/holdfast-ipam/holdfast/internal/kube/restore"
 	"github.com/holdfast-ipam/holdfast/internal/metrics"
 	"github.com/holdfast-ipam/holdfast/internal/why"
 	"github.com/holdfast-ipam/holdfast/lease"
@@ -37,7 +37,7 @@ type Config struct {
 	Namespace              string
 	Identity               string
 	Preferred              bool
-	History                *era.History
+	History                *restore.History
 	EnableStatefulSet      bool
 	EnableKubevirtStaticIP bool
 	StableOwners           *identity.Kinds
@@ -65,7 +65,7 @@ func New(c Config) *Duties {
 		History: c.History, Cluster: c.Cluster, Kube: c.Cluster.Kube(), Kinds: c.Cluster.Kinds(), Metrics: metrics.New("", metrics.NewQueues()),
 	}
 	if d.History == nil {
-		d.History = era.New(era.Memory{}, func(era.Memory) error { return nil })
+		d.History = restore.New(restore.Memory{}, func(restore.Memory) error { return nil })
 	}
 	settings := daemon.DefaultConfig()
 	settings.EnableIPv4, settings.EnableIPv6 = !c.Rules.NoIPv4, !c.Rules.NoIPv6

@@ -16,7 +16,7 @@ import (
 	"go.etcd.io/bbolt"
 	"go4.org/netipx"
 
-	"github.com/holdfast-ipam/holdfast/internal/released"
+	"github.com/holdfast-ipam/holdfast/internal/compat"
 	"github.com/holdfast-ipam/holdfast/lease"
 	"github.com/holdfast-ipam/holdfast/lease/leasetest"
 )
@@ -104,7 +104,7 @@ func releasedUID(t *testing.T, release, node string) string {
 }
 
 func TestJournalOfEachReleaseOpensWhole(t *testing.T) {
-	for _, release := range released.All() {
+	for _, release := range compat.All() {
 		for _, node := range []string{"holdfast-worker", "holdfast-worker2"} {
 			t.Run(release+"/"+node, func(t *testing.T) { opensWhole(t, release, node) })
 		}

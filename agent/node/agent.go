@@ -19,14 +19,14 @@ import (
 	"k8s.io/client-go/util/workqueue"
 
 	"github.com/holdfast-ipam/holdfast/agent/internal/endpoints"
-	"github.com/holdfast-ipam/holdfast/agent/internal/nodenetwork"
+	"github.com/holdfast-ipam/holdfast/agent/internal/routing"
 	"github.com/holdfast-ipam/holdfast/agent/journal"
-	"github.com/holdfast-ipam/holdfast/agent/watch"
 	"github.com/holdfast-ipam/holdfast/cni"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/clock"
 	"github.com/holdfast-ipam/holdfast/internal/daemon"
-	"github.com/holdfast-ipam/holdfast/internal/era"
+	"github.com/holdfast-ipam/holdfast/internal/kube/restore"
+	"github.com/holdfast-ipam/holdfast/internal/kube/watch"
 	"github.com/holdfast-ipam/holdfast/internal/metrics"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
@@ -80,7 +80,7 @@ type Agent struct {
 	blocks    *blocks
 	leases    *leaseLoop
 	endpoints *endpoints.Writer
-	network   *nodenetwork.Network
+	network   *routing.Network
 
 	// complete marks a lost journal as rebuilt.
 	complete func() error
@@ -150,7 +150,7 @@ func (a *Agent) findNode(ctx context.Context) error {
 			a.node = lease.Node{Name: node.Name, UID: string(node.UID)}
 			return nil
 		}
-		if errors.Is(err, era.ErrSetBack) {
+		if errors.Is(err, restore.ErrSetBack) {
 			return err
 		}
 		if uid, unknown := journal.NodeUID(a.options.Journal); unknown == nil && !apierrors.IsNotFound(err) {
@@ -185,7 +185,7 @@ func (a *Agent) use(disk lease.Disk, endpointQueue workqueue.TypedRateLimitingIn
 		Identities: a.config.Identities(), StickyOnly: a.config.Endpoints == daemon.EndpointsStatefulSet,
 		Now: a.Now, Log: a.Log, Queue: endpointQueue,
 	})
-	a.network = nodenetwork.New(nodenetwork.Config{
+	a.network = routing.New(routing.Config{
 		Socket: a.options.NodeNetwork, Routed: a.config.RoutedNetwork, Node: a.node, Nodes: a.nodes.informer,
 		Lessee: a.lessee, Cluster: a.Cluster, Blocks: a.blocks.informer,
 		Pools: a.pools.informer, Ranges: a.pools.ranges, Subnets: a.pools.subnets,

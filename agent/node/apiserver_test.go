@@ -17,10 +17,10 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/holdfast-ipam/holdfast/agent/cluster"
 	"github.com/holdfast-ipam/holdfast/agent/journal"
 	"github.com/holdfast-ipam/holdfast/cni"
 	"github.com/holdfast-ipam/holdfast/internal/daemon"
+	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
@@ -136,7 +136,7 @@ func TestRecreatedNodeEndsTheAgentOfTheNodeBefore(t *testing.T) {
 	beat(t, a)
 	until := a.lessee.TrustedUntil()
 	follow(t, a.nodes.informer)
-	again := holder(t, a, "10.40.0.1-10.40.0.9")
+	again := giveAddress(t, a, "10.40.0.1-10.40.0.9")
 	if _, err := a.add(t.Context(), again); err != nil {
 		t.Fatal(err)
 	}
@@ -162,8 +162,8 @@ func TestRecreatedNodeEndsTheAgentOfTheNodeBefore(t *testing.T) {
 	}
 }
 
-// holder gives an address to a pod, and returns what the pod's ADD asks then.
-func holder(t *testing.T, a *Agent, ranges string) *cni.AddRequest {
+// giveAddress gives an address to a pod, and returns what the pod's ADD asks then.
+func giveAddress(t *testing.T, a *Agent, ranges string) *cni.AddRequest {
 	t.Helper()
 	p := detailed(t, ranges)
 	q := &cni.AddRequest{Network: "net", Attachment: cni.Attachment{

@@ -12,10 +12,10 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/holdfast-ipam/holdfast/agent/cluster"
-	"github.com/holdfast-ipam/holdfast/agent/watch"
 	"github.com/holdfast-ipam/holdfast/crds/holdfast/v1alpha1"
-	"github.com/holdfast-ipam/holdfast/internal/claims"
+	"github.com/holdfast-ipam/holdfast/internal/holder"
+	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
+	"github.com/holdfast-ipam/holdfast/internal/kube/watch"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
@@ -99,7 +99,7 @@ func (a *Agent) rebuildJournal(ctx context.Context, blocks []lease.Block) ([]lea
 	if err != nil {
 		return nil, fmt.Errorf("list this node's pods: %w", err)
 	}
-	j := claims.Journal{Node: a.node, Blocks: blocks, DetailOf: a.pools.detailOf, Open: a.isOpen, Now: a.Now()}
+	j := holder.Journal{Node: a.node, Blocks: blocks, DetailOf: a.pools.detailOf, Open: a.isOpen, Now: a.Now()}
 	for i := range pods {
 		if pods[i].Spec.HostNetwork {
 			continue
@@ -131,7 +131,7 @@ func (a *Agent) isOpen(namespace string, addr netip.Addr) bool {
 	if stored, err := a.namespaces.get(namespace); err == nil {
 		labels = stored.Labels
 	}
-	return claims.IsOpen(a.pools.List(), namespace, labels, addr)
+	return holder.IsOpen(a.pools.List(), namespace, labels, addr)
 }
 
 // reportLostJournal writes an event about a lost journal. found is how many of its addresses are

@@ -6,8 +6,8 @@ import (
 	"runtime"
 	"testing"
 
-	"github.com/holdfast-ipam/holdfast/agent/selection"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/selection"
 )
 
 // make counts runs this test. The watches of the agent allocate too, so the cheapest of several ADDs counts.

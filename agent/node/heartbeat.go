@@ -8,9 +8,9 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/util/wait"
 
-	"github.com/holdfast-ipam/holdfast/agent/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/clock"
-	"github.com/holdfast-ipam/holdfast/internal/era"
+	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
+	"github.com/holdfast-ipam/holdfast/internal/kube/restore"
 )
 
 const (
@@ -124,7 +124,7 @@ func (a *Agent) isRestating() bool {
 // ready returns the error with which a new assignment would fail now, or nil.
 func (a *Agent) ready() error {
 	if a.restating.Load() {
-		return era.ErrRestating
+		return restore.ErrRestating
 	}
 	return a.lessee.Ready()
 }

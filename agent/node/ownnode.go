@@ -10,9 +10,9 @@ import (
 	"go4.org/netipx"
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/holdfast-ipam/holdfast/agent/internal/host"
-	"github.com/holdfast-ipam/holdfast/agent/kube"
 	"github.com/holdfast-ipam/holdfast/internal/daemon"
+	"github.com/holdfast-ipam/holdfast/internal/host"
+	"github.com/holdfast-ipam/holdfast/internal/kube"
 )
 
 // ownPeriod is how often the agent looks at the addresses of its node's interfaces. A look reads

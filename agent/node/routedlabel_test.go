@@ -4,9 +4,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/holdfast-ipam/holdfast/agent/selection"
 	"github.com/holdfast-ipam/holdfast/cni"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/selection"
 )
 
 func TestNetworkWithTheNameOfTheRoutedOneIsNamed(t *testing.T) {

@@ -19,7 +19,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/agent/inspect"
 	"github.com/holdfast-ipam/holdfast/cni"
 	"github.com/holdfast-ipam/holdfast/internal/daemon"
-	"github.com/holdfast-ipam/holdfast/internal/era"
+	"github.com/holdfast-ipam/holdfast/internal/kube/restore"
 	"github.com/holdfast-ipam/holdfast/internal/metrics"
 )
 
@@ -54,7 +54,7 @@ func (a *Agent) serve(ctx context.Context, l net.Listener, handler http.Handler)
 	requests, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()
 	defer context.AfterFunc(ctx, func() {
-		if errors.Is(context.Cause(ctx), era.ErrSetBack) {
+		if errors.Is(context.Cause(ctx), restore.ErrSetBack) {
 			cancel()
 		}
 	})()

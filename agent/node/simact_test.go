@@ -11,13 +11,13 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/holdfast-ipam/holdfast/agent/cluster"
-	"github.com/holdfast-ipam/holdfast/agent/internal/fence"
-	"github.com/holdfast-ipam/holdfast/agent/internal/gc"
-	"github.com/holdfast-ipam/holdfast/agent/internal/inuse"
 	"github.com/holdfast-ipam/holdfast/crds/holdfast/v1alpha1"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
-	"github.com/holdfast-ipam/holdfast/internal/claims"
+	"github.com/holdfast-ipam/holdfast/internal/controller/fence"
+	"github.com/holdfast-ipam/holdfast/internal/controller/gc"
+	"github.com/holdfast-ipam/holdfast/internal/holder"
+	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
+	"github.com/holdfast-ipam/holdfast/internal/survey"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
@@ -412,9 +412,9 @@ type simElected struct {
 	cluster   *cluster.Client
 	collector *gc.Collector
 	fencer    *fence.Fencer
-	surveyor  *inuse.Surveyor
+	surveyor  *survey.Surveyor
 	nodes     *simCache[*corev1.Node]
-	holder    *inuse.ClaimHolder
+	holder    *survey.ClaimHolder
 	watchers  []simWatcher
 	busy      map[string]bool
 }
@@ -430,7 +430,7 @@ func (h *sim) elect() {
 	if e.cluster, err = cluster.New(h.clients.config, h.clients.http); err != nil {
 		h.t.Fatal(err)
 	}
-	e.surveyor = inuse.New(e.cluster, h.config.Identities())
+	e.surveyor = survey.New(e.cluster, h.config.Identities())
 	h.watchClaims(e)
 	e.collector = &gc.Collector{
 		Cluster: e.cluster, StatefulSet: h.findSet, Owner: gc.FindOwner(h.clients.kube.REST(), h.config.Identities()), Surveyed: e.surveyor.Settled,
@@ -446,7 +446,7 @@ func (h *sim) elect() {
 			node, err := h.clients.kube.Nodes().Get(ctx, name, metav1.GetOptions{})
 			return node, simNotFound(err)
 		},
-		Access: func() fence.IsOpen { return (&claims.Access{Cluster: e.cluster}).IsOpen },
+		Access: func() fence.IsOpen { return (&holder.Access{Cluster: e.cluster}).IsOpen },
 		Pods: func(ctx context.Context, node string) ([]corev1.Pod, error) {
 			return cluster.PodsOn(ctx, h.clients.kube, node)
 		},

@@ -26,7 +26,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/crds/holdfast/v1alpha1"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/identity"
-	"github.com/holdfast-ipam/holdfast/internal/ipamclaim"
+	"github.com/holdfast-ipam/holdfast/internal/kube/ipamclaim"
 )
 
 // simObject is an object of the API. What is stored is never changed.

@@ -15,8 +15,8 @@ import (
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/holdfast-ipam/holdfast/agent/cluster"
-	"github.com/holdfast-ipam/holdfast/internal/era"
+	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
+	"github.com/holdfast-ipam/holdfast/internal/kube/restore"
 	"github.com/holdfast-ipam/holdfast/lease/leasetest"
 )
 
@@ -95,7 +95,7 @@ type simProcess struct {
 	// identity is an agent's for the API server, nil for other processes.
 	identity atomic.Pointer[simIdentity]
 	// history is that of an agent, nil for other processes.
-	history *era.History
+	history *restore.History
 }
 
 type simProcessKey struct{}

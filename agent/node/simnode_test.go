@@ -16,13 +16,13 @@ import (
 	"k8s.io/client-go/tools/record"
 	"k8s.io/client-go/util/workqueue"
 
-	"github.com/holdfast-ipam/holdfast/agent/cluster"
 	"github.com/holdfast-ipam/holdfast/agent/internal/endpoints"
 	"github.com/holdfast-ipam/holdfast/cni"
 	"github.com/holdfast-ipam/holdfast/crds/holdfast/v1alpha1"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/daemon"
-	"github.com/holdfast-ipam/holdfast/internal/era"
+	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
+	"github.com/holdfast-ipam/holdfast/internal/kube/restore"
 	"github.com/holdfast-ipam/holdfast/internal/metrics"
 	"github.com/holdfast-ipam/holdfast/lease"
 	"github.com/holdfast-ipam/holdfast/lease/leasetest"
@@ -51,7 +51,7 @@ type simNode struct {
 	netns string
 	// memory is the agents' of the API server's past, and restated is set while the API server
 	// knows all that the journal has.
-	memory   era.Memory
+	memory   restore.Memory
 	restated atomic.Bool
 	token    simToken
 	// running is the agent's process for the disk, which is another
@@ -176,7 +176,7 @@ func (h *sim) boot(n *simNode) {
 		Daemon: &daemon.Daemon{
 			Options: daemon.Options{NodeName: n.name, Namespace: "kube-system"},
 			Log:     slog.New(simLog{slog.DiscardHandler, &n.restated}), Now: now, Kube: h.clients.kube, Events: &record.FakeRecorder{},
-			History: era.New(n.memory, func(m era.Memory) error { n.memory = m; return nil }),
+			History: restore.New(n.memory, func(m restore.Memory) error { n.memory = m; return nil }),
 		},
 		config: h.config, metrics: metrics.NewNode(prometheus.NewRegistry()),
 	}

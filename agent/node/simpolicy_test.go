@@ -12,7 +12,7 @@ import (
 	"k8s.io/apimachinery/pkg/runtime/schema"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
-	"github.com/holdfast-ipam/holdfast/internal/era"
+	"github.com/holdfast-ipam/holdfast/internal/kube/restore"
 	"github.com/holdfast-ipam/holdfast/internal/policytest"
 )
 
@@ -95,7 +95,7 @@ func (s *simPolicies) allows(q simRequest, was, is simObject) bool {
 func isRefused(o simObject) bool {
 	switch o := o.(type) {
 	case *coordinationv1.Lease:
-		return era.Of(o).Era != ""
+		return restore.Of(o).Era != ""
 	case *v2beta1.SpiderEndpoint:
 		return len(o.OwnerReferences) > 0 && o.OwnerReferences[0].Kind == "Pod"
 	}
@@ -108,8 +108,8 @@ func (h *sim) foundEra() {
 		return
 	}
 	h.api.put("leases", &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{
-		Namespace: policytest.Namespace, Name: era.LeaseName,
-		Annotations: map[string]string{era.Annotation: `{"era":"ABCDEFGH","number":1,"renewals":9,"marks":["ABCDEF"]}`},
+		Namespace: policytest.Namespace, Name: restore.LeaseName,
+		Annotations: map[string]string{restore.Annotation: `{"era":"ABCDEFGH","number":1,"renewals":9,"marks":["ABCDEF"]}`},
 	}})
 }
 

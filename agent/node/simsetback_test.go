@@ -17,8 +17,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
-	"github.com/holdfast-ipam/holdfast/internal/era"
 	"github.com/holdfast-ipam/holdfast/internal/identity"
+	"github.com/holdfast-ipam/holdfast/internal/kube/restore"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
@@ -89,9 +89,9 @@ func (h *sim) renewLease() {
 	if len(hear) == 0 || h.away.Load() {
 		return
 	}
-	l := simGet[*coordinationv1.Lease](h.api, "leases", "kube-system/"+era.LeaseName)
+	l := simGet[*coordinationv1.Lease](h.api, "leases", "kube-system/"+restore.LeaseName)
 	if l == nil {
-		l = &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Namespace: "kube-system", Name: era.LeaseName}}
+		l = &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Namespace: "kube-system", Name: restore.LeaseName}}
 	}
 	l = l.DeepCopy()
 	hear[0].History.Renew(l)
@@ -108,7 +108,7 @@ func (h *sim) isRestating() bool {
 }
 
 func (h *sim) isRecovering() bool {
-	return h.isRestating() || h.setBacks > 0 && time.Since(h.setBackAt) < 2*era.Hold
+	return h.isRestating() || h.setBacks > 0 && time.Since(h.setBackAt) < 2*restore.Hold
 }
 
 // setBack restores the API server's objects to an earlier version. All agents have seen a

@@ -8,7 +8,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/tools/cache"
 
-	"github.com/holdfast-ipam/holdfast/agent/watch"
+	"github.com/holdfast-ipam/holdfast/internal/kube/watch"
 )
 
 // simWatcher is a cache that hears what the simulation tells it.

@@ -11,11 +11,11 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/wait"
 
-	"github.com/holdfast-ipam/holdfast/agent/cluster"
-	"github.com/holdfast-ipam/holdfast/agent/internal/inuse"
-	"github.com/holdfast-ipam/holdfast/agent/selection"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/identity"
+	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
+	"github.com/holdfast-ipam/holdfast/internal/selection"
+	"github.com/holdfast-ipam/holdfast/internal/survey"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
@@ -33,11 +33,11 @@ const (
 type surveys struct {
 	pools    *pools
 	cluster  *cluster.Client
-	surveyor *inuse.Surveyor
+	surveyor *survey.Surveyor
 }
 
 func newSurveys(c *cluster.Client, p *pools, rules identity.Rules) *surveys {
-	return &surveys{pools: p, cluster: c, surveyor: inuse.NewOnNode(c, rules)}
+	return &surveys{pools: p, cluster: c, surveyor: survey.NewOnNode(c, rules)}
 }
 
 // around calls do. If do needs an address of a new pool, around waits for the surveys of the request's

@@ -18,7 +18,7 @@ import (
 	"k8s.io/client-go/tools/clientcmd"
 
 	"github.com/holdfast-ipam/holdfast/agent"
-	"github.com/holdfast-ipam/holdfast/agent/apitest"
+	"github.com/holdfast-ipam/holdfast/internal/kube/apitest"
 )
 
 // Carrier is the process of the agents: it starts and stops them when it is

@@ -10,9 +10,9 @@ import (
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/holdfast-ipam/holdfast/agent/apitest"
 	"github.com/holdfast-ipam/holdfast/bench/driver"
 	"github.com/holdfast-ipam/holdfast/bench/process"
+	"github.com/holdfast-ipam/holdfast/internal/kube/apitest"
 )
 
 // stage has the figures of a phase at one size.

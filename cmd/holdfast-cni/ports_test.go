@@ -7,8 +7,8 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/holdfast-ipam/holdfast/agent/apitest"
 	"github.com/holdfast-ipam/holdfast/cni/nettest"
+	"github.com/holdfast-ipam/holdfast/internal/kube/apitest"
 )
 
 // hostPort is the network configuration's part for a pod with a host port.

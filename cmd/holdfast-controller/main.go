@@ -13,8 +13,8 @@ import (
 	"k8s.io/client-go/rest"
 
 	"github.com/holdfast-ipam/holdfast/agent"
-	"github.com/holdfast-ipam/holdfast/agent/controller"
 	"github.com/holdfast-ipam/holdfast/agent/node"
+	"github.com/holdfast-ipam/holdfast/internal/controller"
 	"github.com/holdfast-ipam/holdfast/internal/daemon"
 )
 

@@ -6,7 +6,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/holdfast-ipam/holdfast/agent/install"
+	"github.com/holdfast-ipam/holdfast/internal/jobs/install"
 )
 
 func agentsCommand() *cli.Command {

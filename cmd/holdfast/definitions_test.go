@@ -13,11 +13,11 @@ import (
 	apitypes "k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/rest"
 
-	"github.com/holdfast-ipam/holdfast/agent/apitest"
-	"github.com/holdfast-ipam/holdfast/agent/cluster"
 	"github.com/holdfast-ipam/holdfast/crds"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
-	"github.com/holdfast-ipam/holdfast/internal/released"
+	"github.com/holdfast-ipam/holdfast/internal/compat"
+	"github.com/holdfast-ipam/holdfast/internal/kube/apitest"
+	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 )
 
 const poolsDefinition = "spiderippools.spiderpool.spidernet.io"
@@ -79,7 +79,7 @@ func (d *definitions) apply(t *testing.T, name string, text []byte) {
 }
 
 func TestCustomResourceDefinitionsOfEachReleaseAreUpdatedWithTheirObjects(t *testing.T) {
-	for _, release := range released.All() {
+	for _, release := range compat.All() {
 		t.Run(release, func(t *testing.T) { updatesDefinitions(t, release) })
 	}
 }

@@ -14,9 +14,9 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/holdfast-ipam/holdfast/agent/inspect"
-	"github.com/holdfast-ipam/holdfast/agent/install"
 	"github.com/holdfast-ipam/holdfast/cni"
 	"github.com/holdfast-ipam/holdfast/internal/built"
+	"github.com/holdfast-ipam/holdfast/internal/jobs/install"
 )
 
 // version is set when the program is linked. It is empty after `go install`.

@@ -7,7 +7,7 @@ import (
 	"github.com/urfave/cli/v2"
 	"k8s.io/client-go/rest"
 
-	"github.com/holdfast-ipam/holdfast/agent/install"
+	"github.com/holdfast-ipam/holdfast/internal/jobs/install"
 )
 
 func multusCommand() *cli.Command {

@@ -8,7 +8,7 @@ import (
 	"k8s.io/client-go/rest"
 	"k8s.io/client-go/tools/clientcmd"
 
-	"github.com/holdfast-ipam/holdfast/agent/takeover"
+	"github.com/holdfast-ipam/holdfast/internal/jobs/takeover"
 )
 
 func takeoverCommand() *cli.Command {

@@ -7,8 +7,8 @@ import (
 	"net/netip"
 	"time"
 
-	"github.com/holdfast-ipam/holdfast/agent/apitest"
 	"github.com/holdfast-ipam/holdfast/cni"
+	"github.com/holdfast-ipam/holdfast/internal/kube/apitest"
 )
 
 // ifname is the interface that every sandbox has.

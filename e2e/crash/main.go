@@ -43,8 +43,8 @@ import (
 
 	"k8s.io/klog/v2"
 
-	"github.com/holdfast-ipam/holdfast/agent/apitest"
 	"github.com/holdfast-ipam/holdfast/e2e/testevent"
+	"github.com/holdfast-ipam/holdfast/internal/kube/apitest"
 )
 
 // options are the command's flags.

@@ -13,8 +13,8 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/holdfast-ipam/holdfast/agent/apitest"
 	"github.com/holdfast-ipam/holdfast/e2e/testevent"
+	"github.com/holdfast-ipam/holdfast/internal/kube/apitest"
 )
 
 const (

@@ -16,7 +16,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/cache"
 
-	"github.com/holdfast-ipam/holdfast/agent/kube"
+	"github.com/holdfast-ipam/holdfast/internal/kube"
 )
 
 const (

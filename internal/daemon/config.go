@@ -62,7 +62,7 @@ type Config struct {
 	// in it. Empty for no routes.
 	RoutedNetwork string `json:"routedNetwork"`
 	// PodResourceInject makes the webhook add the networks and devices of a group to pods that name
-	// the group (agent/admission/group.go).
+	// the group (internal/controller/admission/group.go).
 	PodResourceInject bool `json:"podResourceInject"`
 	// GC configures how leaked addresses are released.
 	GC GC `json:"gc"`

@@ -15,10 +15,10 @@ import (
 	"k8s.io/client-go/tools/record"
 	"k8s.io/client-go/util/workqueue"
 
-	"github.com/holdfast-ipam/holdfast/agent/cluster"
-	"github.com/holdfast-ipam/holdfast/agent/kube"
 	"github.com/holdfast-ipam/holdfast/crds"
-	"github.com/holdfast-ipam/holdfast/internal/era"
+	"github.com/holdfast-ipam/holdfast/internal/kube"
+	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
+	"github.com/holdfast-ipam/holdfast/internal/kube/restore"
 	"github.com/holdfast-ipam/holdfast/internal/metrics"
 )
 
@@ -46,7 +46,7 @@ type Daemon struct {
 	Now func() time.Time
 
 	// History is verified before each request of the clients.
-	History  *era.History
+	History  *restore.History
 	Cluster  *cluster.Client
 	Kube     *kube.Clients
 	Kinds    *crds.Clients
@@ -66,7 +66,7 @@ func Run(ctx context.Context, rc *rest.Config, o Options, log *slog.Logger, work
 		if err == nil {
 			err = work(ctx, d)
 		}
-		if !errors.Is(err, era.ErrSetBack) || ctx.Err() != nil {
+		if !errors.Is(err, restore.ErrSetBack) || ctx.Err() != nil {
 			return err
 		}
 		log.Warn("the program starts anew", "err", err)
@@ -77,7 +77,7 @@ func Run(ctx context.Context, rc *rest.Config, o Options, log *slog.Logger, work
 func (d *Daemon) Connect(ctx context.Context, rc *rest.Config) error {
 	rc = cluster.Config(rc, "holdfast/"+d.Version)
 	rc.Wrap(d.Metrics.Transport)
-	d.History = era.Open(d.Options.History)
+	d.History = restore.Open(d.Options.History)
 	d.History.Guard(rc)
 	client, err := rest.HTTPClientFor(rc)
 	if err != nil {

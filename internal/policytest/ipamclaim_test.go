@@ -3,7 +3,7 @@ package policytest
 import (
 	"testing"
 
-	"github.com/holdfast-ipam/holdfast/internal/ipamclaim"
+	"github.com/holdfast-ipam/holdfast/internal/kube/ipamclaim"
 )
 
 func TestAgentReplacesNoAddressOfAnIPAMClaim(t *testing.T) {

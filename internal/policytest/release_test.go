@@ -9,14 +9,14 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/crds/holdfast/v1alpha1"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/compat"
 	"github.com/holdfast-ipam/holdfast/internal/identity"
-	"github.com/holdfast-ipam/holdfast/internal/released"
 )
 
 // releasedObjects decodes a list that the agents of a release have written.
 func releasedObjects(t *testing.T, release, name string, into any) {
 	t.Helper()
-	text, err := os.ReadFile(filepath.Join("..", "..", "agent", "cluster", "testdata", release, name))
+	text, err := os.ReadFile(filepath.Join("..", "kube", "cluster", "testdata", release, name))
 	if err == nil {
 		err = yaml.Unmarshal(text, into)
 	}
@@ -27,7 +27,7 @@ func releasedObjects(t *testing.T, release, name string, into any) {
 
 // During an upgrade, agents of an earlier release go on writing.
 func TestAgentOfEachReleaseMayWriteItsObjects(t *testing.T) {
-	for _, release := range released.All() {
+	for _, release := range compat.All() {
 		t.Run(release, func(t *testing.T) { mayWriteItsObjects(t, release) })
 	}
 }

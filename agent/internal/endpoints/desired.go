@@ -8,10 +8,10 @@ import (
 	nadv1 "github.com/k8snetworkplumbingwg/network-attachment-definition-client/pkg/apis/k8s.cni.cncf.io/v1"
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/holdfast-ipam/holdfast/agent/cluster"
-	"github.com/holdfast-ipam/holdfast/agent/selection"
-	"github.com/holdfast-ipam/holdfast/internal/claims"
 	"github.com/holdfast-ipam/holdfast/internal/dranet"
+	"github.com/holdfast-ipam/holdfast/internal/holder"
+	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
+	"github.com/holdfast-ipam/holdfast/internal/selection"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
@@ -99,7 +99,7 @@ func addressOf(e *lease.Entry) lease.EndpointAddress {
 // addresses of its own identity. The journal and the bearers of pins protect the addresses that pods use.
 type start struct {
 	pod *corev1.Pod
-	// interfaces are those of [claims.Interfaces].
+	// interfaces are those of [holder.Interfaces].
 	interfaces []string
 	// missing has the interfaces that were answered, each with the number of addresses of the answer that the journal lacks.
 	missing map[string]int
@@ -108,7 +108,7 @@ type start struct {
 }
 
 func (w *Writer) startOf(pod *corev1.Pod, entries []lease.Entry) *start {
-	s := &start{pod: pod, interfaces: claims.Interfaces(pod), missing: map[string]int{}}
+	s := &start{pod: pod, interfaces: holder.Interfaces(pod), missing: map[string]int{}}
 	s.ungrouped = pod.Annotations[nadv1.NetworkAttachmentAnnot] == "" && w.InGroup != nil && w.InGroup(pod.Namespace)
 	for _, e := range entries {
 		if e.Answered() {
@@ -155,7 +155,7 @@ func (s *start) isWithout(a *lease.EndpointAddress) bool {
 		return s.isWithoutCard(a.Interface)
 	case s.ungrouped && a.Interface != cluster.FirstInterface:
 		return false
-	case claims.Lacks(s.interfaces, a.Interface):
+	case holder.Lacks(s.interfaces, a.Interface):
 		return s.isOver()
 	}
 	return s.runs() && (len(cluster.NetworkStatus(s.pod)) > 0 || selection.Asks(s.pod) == "")

@@ -11,9 +11,9 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/holdfast-ipam/holdfast/agent/cluster"
-	"github.com/holdfast-ipam/holdfast/internal/claims"
+	"github.com/holdfast-ipam/holdfast/internal/holder"
 	"github.com/holdfast-ipam/holdfast/internal/identity"
+	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
@@ -261,14 +261,14 @@ func (w *Writer) isUnrecorded(pod *corev1.Pod) bool {
 
 // mayHave reports whether an address in a pod's status or annotation counts.
 func (w *Writer) mayHave(pod *corev1.Pod, a lease.EndpointAddress) bool {
-	return claims.IsReported(pod, a.Addr) || cluster.HadSandbox(pod) && lease.IsInterface(a.Interface) && (w.Open == nil || w.Open(pod.Namespace, a.Addr))
+	return holder.IsReported(pod, a.Addr) || cluster.HadSandbox(pod) && lease.IsInterface(a.Interface) && (w.Open == nil || w.Open(pod.Namespace, a.Addr))
 }
 
 // writeFromStatus writes the endpoint of an unrecorded pod from its status.
 func (w *Writer) writeFromStatus(ctx context.Context, pod *corev1.Pod) error {
 	var entries []lease.Entry
 	for _, a := range cluster.Told(pod) {
-		e := claims.EntryOf(pod, w.Identities.Of(pod), a.Interface, a.Addr, w.Now())
+		e := holder.EntryOf(pod, w.Identities.Of(pod), a.Interface, a.Addr, w.Now())
 		if e.Detail = w.DetailOf(e.Addr); e.Detail == nil || !w.mayHave(pod, a) {
 			continue
 		}
@@ -295,5 +295,5 @@ func (w *Writer) writeFromStatus(ctx context.Context, pod *corev1.Pod) error {
 // it is pinned.
 func leasedBefore(e *lease.Entry, b *lease.Block, node lease.Node) bool {
 	lessee, leased := b.LesseeOf(e.Addr)
-	return leased && lessee.Name == node.Name && (lessee.UID != node.UID || e.Sticky) && claims.PinsAllow(e, []lease.Block{*b})
+	return leased && lessee.Name == node.Name && (lessee.UID != node.UID || e.Sticky) && holder.PinsAllow(e, []lease.Block{*b})
 }

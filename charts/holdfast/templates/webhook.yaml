@@ -1,5 +1,5 @@
 {{- /*
-The webhook that validates pools, reservations and networks (package agent/admission).
+The webhook that validates pools, reservations and networks (package internal/controller/admission).
 The controller serves it.
 
 failurePolicy is Ignore, and the timeout short, because

@@ -5,7 +5,7 @@
 //
 // The schema (crds/yaml) refuses an object that is invalid by itself. ranges.go
 // parses and counts the addresses of pools. Conflicts between objects, such as
-// overlapping pools, are found by the webhook (agent/admission), and the
+// overlapping pools, are found by the webhook (internal/controller/admission), and the
 // protocol in package lease is safe even if the webhook misses one.
 //
 // +kubebuilder:object:generate=true

@@ -7,7 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/holding"
+	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/inventory"
 )
 
 func (s *session) free() *cobra.Command {
@@ -51,14 +51,14 @@ func (s *session) free() *cobra.Command {
 }
 
 // room returns the table of a pool: one line for each use.
-func room(r holding.Room) answer {
+func room(r inventory.Room) answer {
 	a := answer{kind: "PoolRoom", fields: r, columns: []column{{name: "STATE"}, {name: "COUNT"}, {name: "NODE"}, {name: "ADDRESSES"}}}
 	for _, addr := range r.Free {
 		a.names = append(a.names, addr.String())
 	}
 	for _, u := range r.Uses {
 		addrs := ""
-		if u.State == holding.Free {
+		if u.State == inventory.Free {
 			addrs = strings.Join(a.names, ", ")
 		}
 		a.rows = append(a.rows, []string{string(u.State), strconv.FormatInt(u.Count, 10), orNone(u.Node), orNone(addrs)})

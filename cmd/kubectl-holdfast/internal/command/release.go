@@ -6,7 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/holding"
+	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/inventory"
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/reader"
 )
 
@@ -62,9 +62,9 @@ func (s *session) release() *cobra.Command {
 func releaseFound(ctx context.Context, r *reader.Reader, found *reader.Found, dryRun bool) (done string, err error) {
 	a := found.Of(found.Addresses...)[0]
 	switch {
-	case a.State == holding.Free:
+	case a.State == inventory.Free:
 		return "", fmt.Errorf("no pod and no node has it, so there is nothing to release")
-	case a.State == holding.Reserved || a.State == holding.OfNode:
+	case a.State == inventory.Reserved || a.State == inventory.OfNode:
 		return "", fmt.Errorf("%s keeps it from pods", a.KeptBy)
 	case a.Retained:
 		return "its StatefulSet had asked to keep it for " + a.Namespace + "/" + a.Pod, r.GiveUp(ctx, a.Namespace, a.Pod, dryRun)

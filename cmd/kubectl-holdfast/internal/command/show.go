@@ -11,7 +11,7 @@ import (
 	"github.com/spf13/cobra"
 	"k8s.io/apimachinery/pkg/util/duration"
 
-	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/holding"
+	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/inventory"
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/reader"
 )
 
@@ -90,9 +90,9 @@ func inPool(found *reader.Found, err error) (*reader.Found, error) {
 		return nil, err
 	}
 	switch a := found.Of(found.Addresses...)[0]; {
-	case a.State == holding.Unknown && len(found.Hidden) > 0:
+	case a.State == inventory.Unknown && len(found.Hidden) > 0:
 		return nil, fmt.Errorf("the holder of %s is unknown: %s", a.Address, strings.Join(found.Hidden, "; "))
-	case a.State == holding.Free && len(a.Pools) == 0 && found.Pools != nil:
+	case a.State == inventory.Free && len(a.Pools) == 0 && found.Pools != nil:
 		return nil, fmt.Errorf("%s is in no pool: kubectl get spiderippools lists the subnets of all pools", a.Address)
 	}
 	return found, nil
@@ -146,8 +146,8 @@ func holders(found *reader.Found, now time.Time) answer {
 	a := answer{
 		kind: "AddressList",
 		fields: struct {
-			Addresses []holding.Address `json:"addresses"`
-			Missing   []string          `json:"missing,omitempty"`
+			Addresses []inventory.Address `json:"addresses"`
+			Missing   []string            `json:"missing,omitempty"`
 		}{addrs, found.Hidden},
 		columns: []column{
 			{name: "ADDRESS"}, {name: "POOL"}, {name: "STATE"}, {name: "POD"}, {name: "INTERFACE"}, {name: "NODE"},
@@ -177,9 +177,9 @@ func orNone(text string) string { return cmp.Or(text, "<none>") }
 
 // since returns how long the state of an address has lasted. An address without a pod has no such
 // time.
-func since(a holding.Address, now time.Time) string {
+func since(a inventory.Address, now time.Time) string {
 	switch {
-	case a.State == holding.Held || a.State == holding.Free || a.State == holding.Reserved:
+	case a.State == inventory.Held || a.State == inventory.Free || a.State == inventory.Reserved:
 		return "<none>"
 	case a.Since.IsZero() || a.Since.After(now):
 		return "<unknown>"

@@ -9,7 +9,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/holding"
+	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/inventory"
 	"github.com/holdfast-ipam/holdfast/cni"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 )
@@ -90,9 +90,9 @@ func TestShowIsForProgramsToo(t *testing.T) {
 	_, out, errOut := c.run("show", "-o", "json", "10.62.0.17")
 	var list struct {
 		Kind      string
-		Addresses []holding.Address
+		Addresses []inventory.Address
 	}
-	if err := json.Unmarshal([]byte(out), &list); err != nil || list.Kind != "AddressList" || list.Addresses[0].State != holding.Free {
+	if err := json.Unmarshal([]byte(out), &list); err != nil || list.Kind != "AddressList" || list.Addresses[0].State != inventory.Free {
 		t.Errorf("%v: %s%s", err, out, errOut)
 	}
 	for _, test := range [][2]string{

@@ -18,7 +18,7 @@ import (
 	"k8s.io/client-go/tools/remotecommand"
 	"k8s.io/streaming/pkg/httpstream"
 
-	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/holding"
+	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/inventory"
 )
 
 const (
@@ -61,12 +61,12 @@ func (r *Reader) Agents(ctx context.Context, node string) (map[string]*corev1.Po
 }
 
 // Journal returns the journal of an agent.
-func (r *Reader) Journal(ctx context.Context, agent *corev1.Pod) ([]holding.Entry, error) {
+func (r *Reader) Journal(ctx context.Context, agent *corev1.Pod) ([]inventory.Entry, error) {
 	text, err := r.Ask(ctx, agent, "journal", "--output", "json")
 	if err != nil {
 		return nil, err
 	}
-	entries := []holding.Entry{}
+	entries := []inventory.Entry{}
 	if err := json.Unmarshal(text, &entries); err != nil {
 		return nil, fmt.Errorf("the agent of node %s sends no journal: %w", agent.Spec.NodeName, err)
 	}

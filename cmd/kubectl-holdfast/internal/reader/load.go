@@ -13,11 +13,11 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/fields"
 
-	"github.com/holdfast-ipam/holdfast/agent/cluster"
-	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/holding"
+	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/inventory"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
-	"github.com/holdfast-ipam/holdfast/internal/claims"
+	"github.com/holdfast-ipam/holdfast/internal/holder"
 	"github.com/holdfast-ipam/holdfast/internal/identity"
+	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
@@ -26,7 +26,7 @@ const atOnce = 32
 
 // Found are the records of a subject: an address, a pod, a pool or a node.
 type Found struct {
-	holding.Records
+	inventory.Records
 	// Addresses are the addresses of the subject, in order.
 	Addresses []netip.Addr
 	// Hidden says which parts are missing, and why.
@@ -45,7 +45,7 @@ type loader struct {
 }
 
 func newLoader(r *Reader, addrs ...netip.Addr) *loader {
-	return &loader{Reader: r, found: Found{Addresses: addrs, Records: holding.Records{Retained: map[string]bool{}}}, asked: map[string]bool{}}
+	return &loader{Reader: r, found: Found{Addresses: addrs, Records: inventory.Records{Retained: map[string]bool{}}}, asked: map[string]bool{}}
 }
 
 // together calls all of the functions at once, and returns the first error.
@@ -94,15 +94,15 @@ func (l *loader) pools(ctx context.Context) error {
 		return l.hide("SpiderReservedIPs", err)
 	}
 	l.keep(func(f *Found) {
-		f.Pools, l.stored = []holding.Pool{}, pools.Items
+		f.Pools, l.stored = []inventory.Pool{}, pools.Items
 		for i := range pools.Items {
 			if set, err := pools.Items[i].Spec.Addresses(); err == nil { // no pod gets an address of an invalid pool
-				f.Pools = append(f.Pools, holding.Pool{Name: pools.Items[i].Name, Addresses: set, Parts: pools.Items[i].Spec.PerNode})
+				f.Pools = append(f.Pools, inventory.Pool{Name: pools.Items[i].Name, Addresses: set, Parts: pools.Items[i].Spec.PerNode})
 			}
 		}
 		for i := range reserved.Items {
 			if set, _ := reserved.Items[i].Spec.Addresses(); set != nil && reserved.Items[i].DeletionTimestamp == nil {
-				f.Reserved = append(f.Reserved, holding.Pool{Name: reserved.Items[i].Name, Addresses: set})
+				f.Reserved = append(f.Reserved, inventory.Pool{Name: reserved.Items[i].Name, Addresses: set})
 			}
 		}
 	})
@@ -211,7 +211,7 @@ func (l *loader) journal(ctx context.Context, node string, agents map[string]*co
 	}
 	l.keep(func(f *Found) {
 		if f.Journals == nil {
-			f.Journals = map[string][]holding.Entry{}
+			f.Journals = map[string][]inventory.Entry{}
 		}
 		f.Journals[node] = entries
 	})
@@ -278,9 +278,9 @@ func (f *Found) addPods(pods []corev1.Pod) {
 }
 
 // told returns the claims of a pod that has a sandbox, by its status.
-func told(pod *corev1.Pod) []claims.Claim {
-	if p, ok := claims.PodOf(pod); ok && p.Sandbox {
-		return claims.OfPod(&p)
+func told(pod *corev1.Pod) []holder.Claim {
+	if p, ok := holder.PodOf(pod); ok && p.Sandbox {
+		return holder.OfPod(&p)
 	}
 	return nil
 }

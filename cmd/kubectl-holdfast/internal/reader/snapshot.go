@@ -16,11 +16,11 @@ import (
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 
-	"github.com/holdfast-ipam/holdfast/agent/cluster"
-	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/holding"
+	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/inventory"
 	"github.com/holdfast-ipam/holdfast/crds/holdfast/v1alpha1"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/audit"
+	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
@@ -192,7 +192,7 @@ func (s *snapshot) journals(ctx context.Context) {
 }
 
 // journalOnce is Journal, without a second wait for an agent that was silent.
-func (r *Reader) journalOnce(ctx context.Context, agent *corev1.Pod) ([]holding.Entry, error) {
+func (r *Reader) journalOnce(ctx context.Context, agent *corev1.Pod) ([]inventory.Entry, error) {
 	if silent, ok := r.silent.Load(agent.Spec.NodeName); ok {
 		return nil, silent.(*silentError)
 	}

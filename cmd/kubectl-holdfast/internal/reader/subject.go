@@ -10,9 +10,9 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/holdfast-ipam/holdfast/agent/cluster"
-	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/holding"
+	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/inventory"
 	"github.com/holdfast-ipam/holdfast/internal/identity"
+	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
@@ -82,7 +82,7 @@ func (l *loader) reads(ctx context.Context, addr netip.Addr, reads map[string]fu
 	b := l.found.Blocks[lease.BlockOf(addr)]
 	node, leased := b.LesseeOf(addr)
 	journal, heard := l.found.Journals[node.Name]
-	entry := slices.IndexFunc(journal, func(e holding.Entry) bool { return e.Addr == addr })
+	entry := slices.IndexFunc(journal, func(e inventory.Entry) bool { return e.Addr == addr })
 	pin, pinned := b.PinAt(addr)
 	owners := func(namespace string) {
 		reads["owners in "+namespace] = func() error { return l.statefulSets(ctx, namespace) }
@@ -228,13 +228,13 @@ func (r *Reader) Node(ctx context.Context, name string) (*Found, error) {
 
 // Pool returns the records of the addresses of a pool that are leased or kept, and the pool itself.
 // Without journals, addresses that rest count as in reserve.
-func (r *Reader) Pool(ctx context.Context, name string, journals bool) (*Found, holding.Pool, error) {
+func (r *Reader) Pool(ctx context.Context, name string, journals bool) (*Found, inventory.Pool, error) {
 	l := newLoader(r)
 	stored, err := r.kinds.IPPools().Get(ctx, name, metav1.GetOptions{})
 	if err != nil {
-		return nil, holding.Pool{}, r.explain("pool "+name, err)
+		return nil, inventory.Pool{}, r.explain("pool "+name, err)
 	}
-	pool := holding.Pool{Name: name, Parts: stored.Spec.PerNode}
+	pool := inventory.Pool{Name: name, Parts: stored.Spec.PerNode}
 	if pool.Addresses, err = stored.Spec.Addresses(); err != nil {
 		return nil, pool, fmt.Errorf("no pod gets an address of pool %s: %w", name, err)
 	}

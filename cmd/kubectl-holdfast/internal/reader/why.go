@@ -12,9 +12,9 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/holdfast-ipam/holdfast/agent/cluster"
-	"github.com/holdfast-ipam/holdfast/agent/selection"
-	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/holding"
+	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/inventory"
+	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
+	"github.com/holdfast-ipam/holdfast/internal/selection"
 	"github.com/holdfast-ipam/holdfast/internal/why"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
@@ -190,9 +190,9 @@ func (r *Reader) Holders(ctx context.Context, of *why.Interface) (map[netip.Addr
 		}
 		switch a := found.Of(addr)[0]; {
 		case a.Namespace == of.Namespace && a.Pod == of.Pod:
-		case a.State == holding.Assigned, a.State == holding.Starting:
+		case a.State == inventory.Assigned, a.State == inventory.Starting:
 			holders[addr] = "pod " + a.Namespace + "/" + a.Pod
-		case a.State == holding.Kept, a.State == holding.Outside, a.State == holding.OfNode:
+		case a.State == inventory.Kept, a.State == inventory.Outside, a.State == inventory.OfNode:
 			holders[addr] = a.KeptBy
 		}
 	}

@@ -1,0 +1,48 @@
+// Package install keeps the names that earlier releases exported for the installer.
+//
+// Deprecated: the code is in internal/jobs/install.
+package install
+
+import (
+	"context"
+
+	"k8s.io/client-go/rest"
+
+	"github.com/holdfast-ipam/holdfast/internal/jobs/install"
+)
+
+// Deprecated: these types are internal to Holdfast.
+type (
+	MultusOptions = install.MultusOptions
+	Options       = install.Options
+)
+
+// Deprecated: AwaitAgents is internal to Holdfast.
+func AwaitAgents(ctx context.Context, api *rest.Config, namespace string, report func(reason string)) (silent []string, err error) {
+	return install.AwaitAgents(ctx, api, namespace, report)
+}
+
+// Deprecated: ChangeSettings is internal to Holdfast.
+func ChangeSettings() ([]string, error) { return install.ChangeSettings() }
+
+// Deprecated: Definitions is internal to Holdfast.
+func Definitions(ctx context.Context, api *rest.Config) (later []string, err error) {
+	return install.Definitions(ctx, api)
+}
+
+// Deprecated: KeepMultus is internal to Holdfast.
+func KeepMultus(ctx context.Context, o MultusOptions) { install.KeepMultus(ctx, o) }
+
+// Deprecated: Missing is internal to Holdfast.
+func Missing(binDir string) []string { return install.Missing(binDir) }
+
+// Deprecated: Plugins is internal to Holdfast.
+func Plugins() []string { return install.Plugins() }
+
+// Deprecated: Run is internal to Holdfast.
+func Run(o Options) error { return install.Run(o) }
+
+// Deprecated: WebhookCertificate is internal to Holdfast.
+func WebhookCertificate(ctx context.Context, api *rest.Config, namespace string) (reason, err error) {
+	return install.WebhookCertificate(ctx, api, namespace)
+}

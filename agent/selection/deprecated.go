@@ -1,0 +1,86 @@
+// Package selection keeps the names that earlier releases exported for the selection of pools.
+//
+// Deprecated: the code is in internal/selection.
+package selection
+
+import (
+	"net/netip"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/selection"
+)
+
+// Deprecated: these types are internal to Holdfast.
+type (
+	Choice       = selection.Choice
+	IPAMClaim    = selection.IPAMClaim
+	Input        = selection.Input
+	InputError   = selection.InputError
+	Master       = selection.Master
+	Pools        = selection.Pools
+	Refusal      = selection.Refusal
+	RefusedError = selection.RefusedError
+	Route        = selection.Route
+	Selection    = selection.Selection
+)
+
+// Deprecated: these constants are internal to Holdfast.
+const (
+	AddressesAnnotation     = selection.AddressesAnnotation
+	NamespaceIPv4Annotation = selection.NamespaceIPv4Annotation
+	NamespaceIPv6Annotation = selection.NamespaceIPv6Annotation
+	PoolAnnotation          = selection.PoolAnnotation
+	PoolListAnnotation      = selection.PoolListAnnotation
+	RoutesAnnotation        = selection.RoutesAnnotation
+)
+
+// Deprecated: these errors are internal to Holdfast.
+var (
+	ErrNoRule = selection.ErrNoRule
+)
+
+// Deprecated: Asks is internal to Holdfast.
+func Asks(pod *corev1.Pod) string { return selection.Asks(pod) }
+
+// Deprecated: CheckAddresses is internal to Holdfast.
+func CheckAddresses(annotations map[string]string) ([]netip.Addr, error) {
+	return selection.CheckAddresses(annotations)
+}
+
+// Deprecated: ForMachine is internal to Holdfast.
+func ForMachine(pod *corev1.Pod, ifname string) bool { return selection.ForMachine(pod, ifname) }
+
+// Deprecated: IPAMClaims is internal to Holdfast.
+func IPAMClaims(pod *corev1.Pod) map[string]string { return selection.IPAMClaims(pod) }
+
+// Deprecated: Interfaces is internal to Holdfast.
+func Interfaces(pod *corev1.Pod) ([]string, error) { return selection.Interfaces(pod) }
+
+// Deprecated: IsForNode is internal to Holdfast.
+func IsForNode(pool *v2beta1.SpiderIPPool, node *corev1.Node) bool {
+	return selection.IsForNode(pool, node)
+}
+
+// Deprecated: IsNamedAfter is internal to Holdfast.
+func IsNamedAfter(claim string, pod *corev1.Pod, ifname string) bool {
+	return selection.IsNamedAfter(claim, pod, ifname)
+}
+
+// Deprecated: MachineInterface is internal to Holdfast.
+func MachineInterface(network string) string { return selection.MachineInterface(network) }
+
+// Deprecated: NamedInterfaces is internal to Holdfast.
+func NamedInterfaces(pod *corev1.Pod) (named []string) { return selection.NamedInterfaces(pod) }
+
+// Deprecated: Reasons is internal to Holdfast.
+func Reasons(refused []Refusal) string { return selection.Reasons(refused) }
+
+// Deprecated: Select is internal to Holdfast.
+func Select(in Input) (Selection, error) { return selection.Select(in) }
+
+// Deprecated: UnknownKeys is internal to Holdfast.
+func UnknownKeys(annotations map[string]string) (texts []string) {
+	return selection.UnknownKeys(annotations)
+}

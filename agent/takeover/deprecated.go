@@ -1,0 +1,28 @@
+// Package takeover keeps the names that earlier releases exported for the change from and to another IPAM.
+//
+// Deprecated: the code is in internal/jobs/takeover.
+package takeover
+
+import (
+	"context"
+	"io"
+
+	"github.com/holdfast-ipam/holdfast/internal/jobs/takeover"
+)
+
+// Deprecated: these types are internal to Holdfast.
+type (
+	Options = takeover.Options
+)
+
+// Deprecated: these constants are internal to Holdfast.
+const (
+	InTheWay   = takeover.InTheWay
+	Incomplete = takeover.Incomplete
+	Ready      = takeover.Ready
+)
+
+// Deprecated: Run is internal to Holdfast.
+func Run(ctx context.Context, o Options, out io.Writer) (code int, err error) {
+	return takeover.Run(ctx, o, out)
+}

@@ -1,0 +1,117 @@
+package inventory
+
+import (
+	"cmp"
+	"maps"
+	"net/netip"
+	"slices"
+
+	"go4.org/netipx"
+
+	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+)
+
+// Room says how the addresses of a pool are used. The counts of Uses add up to all addresses of the
+// pool.
+type Room struct {
+	Pool string `json:"pool"`
+	// Free are the first free addresses: a pod on any node can get them now.
+	Free []netip.Addr `json:"free"`
+	Uses []Use        `json:"uses"`
+}
+
+// Use is the number of addresses that are in one state. Addresses in reserve count for each node.
+type Use struct {
+	State State  `json:"state"`
+	Node  string `json:"node,omitempty"`
+	Count int64  `json:"count"`
+}
+
+// Room returns the use of a pool, with up to count free addresses. Time and memory depend on the
+// addresses in use, and not on the size of the pool.
+func (r *Records) Room(pool Pool, count int) Room {
+	taken := r.Taken(pool.Addresses)
+	counts := map[Use]int64{}
+	for _, a := range r.Of(taken...) {
+		u := Use{State: a.State}
+		if a.State == Held {
+			u.Node = a.Node
+		}
+		counts[u]++
+	}
+	free := r.unreserved(pool.Addresses)
+	reserved := pool.Parts.Count(pool.Addresses) - pool.Parts.Count(free)
+	left := pool.Parts.Count(free)
+	used := map[netip.Addr]bool{}
+	for _, addr := range taken {
+		used[addr] = true
+		if free.Contains(addr) {
+			left--
+		} else {
+			reserved--
+		}
+	}
+	counts[Use{State: Reserved}] += reserved
+	counts[Use{State: Free}] = left
+	room := Room{Pool: pool.Name, Free: first(free, pool.Parts, used, count)}
+	order := []State{Free, Held, Assigned, Starting, Kept, Resting, Outside, OfNode, Reserved, Unknown}
+	for u, n := range counts {
+		if u.Count = n; n > 0 || u.State == Free {
+			room.Uses = append(room.Uses, u)
+		}
+	}
+	slices.SortFunc(room.Uses, func(x, y Use) int {
+		return cmp.Or(slices.Index(order, x.State)-slices.Index(order, y.State), cmp.Compare(y.Count, x.Count), cmp.Compare(x.Node, y.Node))
+	})
+	return room
+}
+
+// Free returns the number of addresses of a pool that any node can lease.
+func (r *Records) Free(pool Pool) int64 {
+	free := r.unreserved(pool.Addresses)
+	taken := r.Taken(free)
+	return pool.Parts.Count(free) - int64(len(taken))
+}
+
+// Offering returns the names of the pools that offer an address.
+func (r *Records) Offering(addr netip.Addr) []string { return names(r.Pools, addr) }
+
+// Taken returns the addresses of a set that are leased or pinned, in order.
+func (r *Records) Taken(set *netipx.IPSet) (taken []netip.Addr) {
+	for _, prefix := range slices.SortedFunc(maps.Keys(r.Blocks), func(x, y netip.Prefix) int { return x.Addr().Compare(y.Addr()) }) {
+		b := r.Blocks[prefix]
+		for offset := range (b.Leased() | b.Pinned()).Offsets() {
+			if addr := b.Addr(offset); set.Contains(addr) {
+				taken = append(taken, addr)
+			}
+		}
+	}
+	return taken
+}
+
+// unreserved returns a set without the addresses of SpiderReservedIPs.
+func (r *Records) unreserved(set *netipx.IPSet) *netipx.IPSet {
+	var b netipx.IPSetBuilder
+	b.AddSet(set)
+	for _, reserved := range r.Reserved {
+		b.RemoveSet(reserved.Addresses)
+	}
+	left, err := b.IPSet()
+	if err != nil {
+		return set // cannot happen: sets have no invalid addresses
+	}
+	return left
+}
+
+// first returns the first addresses of a set that are not used.
+func first(set *netipx.IPSet, parts *v2beta1.PerNode, used map[netip.Addr]bool, count int) []netip.Addr {
+	free := []netip.Addr{}
+	for _, r := range set.Ranges() {
+		for addr := r.From(); addr.IsValid() && !r.To().Less(addr) && len(free) < count; addr = addr.Next() {
+			if !used[addr] && parts.Offers(addr) {
+				free = append(free, addr)
+			}
+		}
+	}
+	return free
+}

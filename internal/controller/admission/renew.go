@@ -1,0 +1,104 @@
+package admission
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"log/slog"
+	"time"
+
+	admissionregistrationv1 "k8s.io/api/admissionregistration/v1"
+	"k8s.io/apimachinery/pkg/api/equality"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/util/wait"
+
+	"github.com/holdfast-ipam/holdfast/internal/kube"
+)
+
+// renewPeriod is how often [KeepCertificate] looks at the certificate and at the objects that need it.
+const renewPeriod = 10 * time.Second
+
+// KeepCertificate calls [Renew] until ctx ends. It is for manifests of the first release, whose agents
+// do all of the cluster's work: the chart has a job that calls Renew at each installation and upgrade.
+func KeepCertificate(ctx context.Context, clients *kube.Clients, namespace string, log *slog.Logger) {
+	wait.UntilWithContext(ctx, func(ctx context.Context) {
+		reason, err := Renew(ctx, clients, namespace)
+		switch {
+		case err != nil && ctx.Err() == nil:
+			log.Warn("renew the webhook's certificate", "outcome", "retry", "err", err)
+		case reason != nil:
+			log.Info("the webhook has a new certificate", "reason", reason.Error())
+		}
+	}, renewPeriod)
+}
+
+// Renew makes a new certificate for the webhook if necessary, and returns the reason, nil if there was
+// none. The certificate is in a Secret, from which the programs that serve the webhook read it, and its
+// authority in the two webhook configurations, so that API servers trust it. The chart installs all three
+// without these fields, so an upgrade of the chart leaves them as they are.
+//
+// Renew writes the new authority first, so that API servers trust agents with the new certificate and
+// agents with the one before. After a failure in between, they trust one authority too many.
+func Renew(ctx context.Context, clients *kube.Clients, namespace string) (reason, err error) {
+	secrets := clients.Secrets(namespace)
+	secret, err := secrets.Get(ctx, SecretName, metav1.GetOptions{})
+	if err != nil {
+		return nil, fmt.Errorf("read Secret %s/%s (the chart installs it: helm upgrade brings it back): %w", namespace, SecretName, err)
+	}
+	now, host := time.Now(), Host(namespace)
+	is := CertificateOf(secret.Data)
+	if reason = is.Check(now, host); reason == nil {
+		return nil, trust(ctx, clients, is.Authorities)
+	}
+	next, err := NewCertificate(now, is, host)
+	if err != nil {
+		return nil, err
+	}
+	if err := trust(ctx, clients, next.Authorities); err != nil {
+		return nil, err
+	}
+	secret.Data = next.Data()
+	if _, err := secrets.Update(ctx, secret, metav1.UpdateOptions{}); err != nil {
+		return nil, fmt.Errorf("write Secret %s/%s: %w", namespace, SecretName, err)
+	}
+	return reason, nil
+}
+
+// trust writes the authorities into both webhook configurations, if they exist.
+func trust(ctx context.Context, clients *kube.Clients, authorities []byte) error {
+	validations, mutations := clients.ValidatingWebhooks(), clients.MutatingWebhooks()
+	validating, err := validations.Get(ctx, ConfigurationName, metav1.GetOptions{})
+	if err == nil {
+		was := validating.DeepCopy()
+		for i := range validating.Webhooks {
+			setAuthorities(&validating.Webhooks[i].ClientConfig, authorities)
+		}
+		if !equality.Semantic.DeepEqual(was.Webhooks, validating.Webhooks) {
+			_, err = validations.Update(ctx, validating, metav1.UpdateOptions{})
+		}
+	}
+	if err != nil && !apierrors.IsNotFound(err) {
+		return fmt.Errorf("write the authority into ValidatingWebhookConfiguration %s: %w", ConfigurationName, err)
+	}
+	mutating, err := mutations.Get(ctx, ConfigurationName, metav1.GetOptions{})
+	if err == nil {
+		was := mutating.DeepCopy()
+		for i := range mutating.Webhooks {
+			setAuthorities(&mutating.Webhooks[i].ClientConfig, authorities)
+		}
+		if !equality.Semantic.DeepEqual(was.Webhooks, mutating.Webhooks) {
+			_, err = mutations.Update(ctx, mutating, metav1.UpdateOptions{})
+		}
+	}
+	if err != nil && !apierrors.IsNotFound(err) {
+		return fmt.Errorf("write the authority into MutatingWebhookConfiguration %s: %w", ConfigurationName, err)
+	}
+	return nil
+}
+
+func setAuthorities(client *admissionregistrationv1.WebhookClientConfig, authorities []byte) {
+	if !bytes.Equal(client.CABundle, authorities) {
+		client.CABundle = bytes.Clone(authorities)
+	}
+}

@@ -1,0 +1,57 @@
+package controller
+
+import (
+	"context"
+	"log/slog"
+	"sync"
+
+	"github.com/holdfast-ipam/holdfast/internal/controller/admission"
+	"github.com/holdfast-ipam/holdfast/internal/controller/clustercidr"
+	"github.com/holdfast-ipam/holdfast/internal/controller/fence"
+	"github.com/holdfast-ipam/holdfast/internal/controller/gc"
+	"github.com/holdfast-ipam/holdfast/internal/controller/multus"
+	"github.com/holdfast-ipam/holdfast/internal/controller/poolstatus"
+	"github.com/holdfast-ipam/holdfast/internal/controller/reconcile"
+	"github.com/holdfast-ipam/holdfast/internal/survey"
+	"github.com/holdfast-ipam/holdfast/internal/why"
+)
+
+// serve has the duties of the elected controller until ctx ends. The keys of the map are the values of
+// "duty" in the log.
+func (c *Controller) serve(ctx context.Context) {
+	c.Log.Info("elected", "duty", "election")
+	defer c.Log.Info("no longer elected", "duty", "election")
+	c.metrics.Begin()
+	defer c.metrics.End()
+	conf := &c.config
+	caches := reconcile.NewCaches(ctx, c.Cluster, conf.GC.Interval.Duration)
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	wg.Go(func() { caches.Run(ctx) })
+	surveyor := survey.New(c.Cluster, conf.Identities())
+	holder := survey.NewClaimHolder(c.Cluster, caches)
+	settings := poolstatus.Settings{Rules: c.rules(), Selection: why.Settings{
+		EnableIPv4: conf.EnableIPv4, EnableIPv6: conf.EnableIPv6, ClusterNetwork: conf.ClusterNetwork,
+		SharedNamespaces: conf.SharedNamespaces, InstallNamespace: c.Namespace,
+	}}
+	for name, run := range map[string]func(*slog.Logger){
+		"gc": func(log *slog.Logger) {
+			gc.Run(ctx, c.Cluster, conf.Identities(), surveyor, holder, c.metrics, caches, log)
+		},
+		"inuse":        func(log *slog.Logger) { survey.Run(ctx, c.Cluster, caches, log) },
+		"ipamclaims":   func(log *slog.Logger) { holder.Run(ctx, log) },
+		"finalizers":   func(log *slog.Logger) { gc.Finalize(ctx, c.Cluster, caches, log) },
+		"fence":        func(log *slog.Logger) { fence.Run(ctx, c.Cluster, conf.HoldDown.Duration, c.metrics, caches, log) },
+		"pools":        func(log *slog.Logger) { poolstatus.Run(ctx, c.Cluster, settings, c.metrics, surveyor, caches, log) },
+		"networks":     func(log *slog.Logger) { multus.Run(ctx, c.Cluster, conf.PluginNamespaces, caches.Events, log) },
+		"nodes":        func(log *slog.Logger) { c.admitNodes(ctx, caches, log) },
+		"coordinators": func(log *slog.Logger) { clustercidr.Run(ctx, c.Cluster, conf.CiliumConfigMap, c.survey, log) },
+		"webhook": func(log *slog.Logger) {
+			if c.options.InAgent && c.options.WebhookAddress != "" {
+				admission.KeepCertificate(ctx, c.Kube, c.Namespace, log)
+			}
+		},
+	} {
+		wg.Go(func() { run(c.Log.With("duty", name)) })
+	}
+}

@@ -1,0 +1,48 @@
+package gc
+
+import (
+	"context"
+	"log/slog"
+
+	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/controller/reconcile"
+	"github.com/holdfast-ipam/holdfast/internal/holder"
+	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
+	"github.com/holdfast-ipam/holdfast/internal/kube/watch"
+)
+
+// Finalize removes Spiderpool's finalizer from endpoints that are being deleted, until ctx ends. Each
+// endpoint that Spiderpool has made has one. It would stay for good, and its addresses would count as in use.
+func Finalize(ctx context.Context, c *cluster.Client, caches *reconcile.Caches, log *slog.Logger) {
+	queue := reconcile.NewQueue[string]("finalizers")
+	if !watch.Synced(ctx, caches.Endpoints) {
+		return
+	}
+	err := caches.Endpoints.On(
+		func(_, is *holder.Endpoint) {
+			if cluster.IsHeld(stored(is)) {
+				queue.Add(is.Namespace + "/" + is.Name)
+			}
+		},
+		func(*holder.Endpoint) {})
+	if err != nil {
+		log.Error("cannot begin", "err", err)
+		return
+	}
+	queue.Work(ctx, workers, log, func(ctx context.Context, name string) (again bool, err error) {
+		e, ok := caches.Endpoints.Get(name)
+		if !ok {
+			return false, nil
+		}
+		gone, err := c.FinalizeEndpoint(ctx, stored(e))
+		if gone {
+			log.Debug("removed Spiderpool's finalizer from the endpoint of a deleted pod", "pod", name)
+		}
+		return false, err
+	})
+}
+
+// stored returns the metadata of an endpoint as the API server has it.
+func stored(e *holder.Endpoint) *v2beta1.SpiderEndpoint {
+	return &v2beta1.SpiderEndpoint{ObjectMeta: e.ObjectMeta}
+}

@@ -1,0 +1,118 @@
+package poolstatus
+
+import (
+	"testing"
+	"time"
+
+	"github.com/google/go-cmp/cmp"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/holder"
+	"github.com/holdfast-ipam/holdfast/internal/why"
+)
+
+const annotationPool, annotationNetworks = "ipam.spidernet.io/ippool", "k8s.v1.cni.cncf.io/networks"
+
+func podWith(annotations map[string]string) corev1.Pod {
+	pod := corev1.Pod{}
+	pod.Name, pod.Namespace, pod.Annotations, pod.Spec.NodeName = "web-0", "shop", annotations, "worker"
+	return pod
+}
+
+func clusterOf(t *testing.T) *awaited {
+	t.Helper()
+	network := func(name, text string) why.Network {
+		n, err := why.ParseNetwork(name, text)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return n
+	}
+	worker := corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "worker", Labels: map[string]string{"rack": "a"}}}
+	c := &awaited{
+		Cluster: why.Cluster{
+			Settings: why.DefaultSettings(), Pools: why.Pools{},
+			Networks: map[string]why.Network{
+				"shop/lan":   network("shop/lan", `{"plugins":[{"type":"macvlan","ipam":{"type":"spiderpool","default_ipv4_ippool":["of-net"]}}]}`),
+				"shop/other": network("shop/other", `{"type":"macvlan","ipam":{"type":"static"}}`),
+				"shop/gone":  {Name: "shop/gone", Missing: true},
+			},
+		},
+		node:     func(string) (*corev1.Node, bool) { return &worker, true },
+		usedOut:  map[string]bool{"full": true, "also-full": true, "default": true, "of-net": true, "six": true},
+		endpoint: func(string, string) (*holder.Endpoint, bool) { return nil, false },
+	}
+	for name, subnet := range map[string]string{
+		"full": "10.1.0.0/16", "also-full": "10.2.0.0/16", "left": "10.3.0.0/16", "default": "10.4.0.0/16", "of-net": "10.5.0.0/16", "six": "fd00::/64",
+	} {
+		c.Pools[name] = &v2beta1.SpiderIPPool{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: v2beta1.IPPoolSpec{Subnet: subnet, Default: name == "default"}}
+	}
+	c.Pools["of-rack-a"] = &v2beta1.SpiderIPPool{
+		ObjectMeta: metav1.ObjectMeta{Name: "of-rack-a"},
+		Spec:       v2beta1.IPPoolSpec{Subnet: "10.6.0.0/16", NodeAffinity: &metav1.LabelSelector{MatchLabels: worker.Labels}},
+	}
+	c.usedOut["of-rack-a"] = true
+	return c
+}
+
+func TestPodWaitsForEachPoolThatItMayUseIfNoneHasAnAddress(t *testing.T) {
+	c := clusterOf(t)
+	for name, test := range map[string]struct {
+		annotations map[string]string
+		want        map[string]int64
+	}{
+		"named pools":                   {map[string]string{annotationPool: `{"ipv4":["full","also-full"]}`}, map[string]int64{"full": 1, "also-full": 1}},
+		"one named pool has addresses":  {map[string]string{annotationPool: `{"ipv4":["full","left"]}`}, map[string]int64{}},
+		"both IP versions":              {map[string]string{annotationPool: `{"ipv4":["full"],"ipv6":["six"]}`}, map[string]int64{"full": 1, "six": 1}},
+		"one IP version has addresses":  {map[string]string{annotationPool: `{"ipv4":["left"],"ipv6":["six"]}`}, map[string]int64{"six": 1}},
+		"a pool for the pod's node":     {map[string]string{annotationPool: `{"ipv4":["of-rack-a"]}`}, map[string]int64{"of-rack-a": 1}},
+		"the default pool":              {nil, map[string]int64{"default": 1}},
+		"the pool of a network":         {map[string]string{annotationNetworks: "lan"}, map[string]int64{"default": 1, "of-net": 1}},
+		"a network of another IPAM":     {map[string]string{annotationNetworks: "other"}, map[string]int64{"default": 1}},
+		"a network that does not exist": {map[string]string{annotationNetworks: "gone"}, map[string]int64{"default": 1}},
+		"a pool that does not exist":    {map[string]string{annotationPool: `{"ipv4":["none"]}`}, map[string]int64{}},
+	} {
+		if diff := cmp.Diff(test.want, c.count([]corev1.Pod{podWith(test.annotations)})); diff != "" {
+			t.Errorf("%s (-want +got):\n%s", name, diff)
+		}
+	}
+}
+
+func TestPodThatKeepsAnAddressWaitsForNoOther(t *testing.T) {
+	c := clusterOf(t)
+	kept := endpointOf("web-0", "u0", "1", v2beta1.EndpointInterface{Interface: "eth0", IPv4: "10.1.0.1/16"})
+	c.endpoint = func(namespace, name string) (*holder.Endpoint, bool) {
+		return kept, namespace+"/"+name == "shop/web-0"
+	}
+	pod := podWith(map[string]string{annotationPool: `{"ipv4":["full"],"ipv6":["six"]}`})
+	if diff := cmp.Diff(map[string]int64{"six": 1}, c.count([]corev1.Pod{pod})); diff != "" {
+		t.Errorf("(-want +got):\n%s", diff)
+	}
+}
+
+func TestPodLacksASandboxSomeTimeAfterItsKubeletBegan(t *testing.T) {
+	now := time.Unix(1000, 0)
+	since := func(age time.Duration, change func(*corev1.Pod)) *corev1.Pod {
+		pod := podWith(nil)
+		pod.Status.StartTime = &metav1.Time{Time: now.Add(-age)}
+		change(&pod)
+		return &pod
+	}
+	for name, test := range map[string]struct {
+		pod  *corev1.Pod
+		want bool
+	}{
+		"for a minute":                {since(time.Minute, func(*corev1.Pod) {}), true},
+		"for a second":                {since(time.Second, func(*corev1.Pod) {}), false},
+		"not seen by its kubelet":     {since(0, func(p *corev1.Pod) { p.Status.StartTime = nil }), false},
+		"with an address":             {since(time.Minute, func(p *corev1.Pod) { p.Status.PodIP = "10.1.0.1" }), false},
+		"in the network of its node":  {since(time.Minute, func(p *corev1.Pod) { p.Spec.HostNetwork = true }), false},
+		"deleted before it was there": {since(time.Minute, func(p *corev1.Pod) { p.DeletionTimestamp = &metav1.Time{Time: now} }), false},
+	} {
+		if got := lacksSandbox(test.pod, now); got != test.want {
+			t.Errorf("%s: it lacks a sandbox: %v, want %v", name, got, test.want)
+		}
+	}
+}

@@ -1,0 +1,83 @@
+package poolstatus
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/controller/reconcile"
+	"github.com/holdfast-ipam/holdfast/internal/holder"
+	"github.com/holdfast-ipam/holdfast/internal/kube"
+	"github.com/holdfast-ipam/holdfast/internal/selection"
+)
+
+// numberNodes gives each node that a pool with spec.perNode is for, and that has no number, the lowest one that
+// no Node has, in the order of their names. It reads the Nodes first: the cache may lack the last numbers.
+func (r *reconciler) numberNodes(ctx context.Context, _ struct{}) (again bool, err error) {
+	cut := slices.DeleteFunc(r.pools.All(), func(p *v2beta1.SpiderIPPool) bool { return p.Spec.PerNode == nil })
+	needsOne := func(node *corev1.Node) bool {
+		_, has := node.Labels[v2beta1.LabelNodeNumber]
+		return !has && slices.ContainsFunc(cut, func(p *v2beta1.SpiderIPPool) bool { return selection.IsForNode(p, node) })
+	}
+	if len(cut) == 0 || !slices.ContainsFunc(r.Nodes.All(), needsOne) {
+		return false, nil
+	}
+	nodes, err := r.kube.Nodes().List(ctx, metav1.ListOptions{})
+	if err != nil {
+		return false, fmt.Errorf("list the numbers of the nodes: %w", err)
+	}
+	slices.SortFunc(nodes.Items, func(x, y corev1.Node) int { return strings.Compare(x.Name, y.Name) })
+	taken, next := map[int]bool{}, 0
+	for _, node := range nodes.Items {
+		if number, ok := v2beta1.NodeNumber(node.Labels); ok {
+			taken[number] = true
+		}
+	}
+	for _, node := range nodes.Items {
+		if !needsOne(&node) {
+			continue
+		}
+		for taken[next] {
+			next++
+		}
+		number := map[string]string{v2beta1.LabelNodeNumber: fmt.Sprint(next)}
+		if _, err := kube.Patch(ctx, r.kube.Nodes(), &node, "metadata.labels", number); err != nil {
+			return false, fmt.Errorf("give node %s a number: %w", node.Name, reconcile.WriteError(err))
+		}
+		taken[next] = true
+	}
+	return false, nil
+}
+
+// shownShared is how many shared parts the condition names.
+const shownShared = 5
+
+// SetPartsShared shows whether nodes that a pool with spec.perNode is for have the same number. Then agents yield the
+// leases that they do not use, so that each of these nodes can have the addresses of their part.
+func SetPartsShared(pool *v2beta1.SpiderIPPool, nodes []*corev1.Node) {
+	names := map[int][]string{}
+	for _, node := range nodes {
+		if number, ok := v2beta1.NodeNumber(node.Labels); ok && number < pool.Spec.Parts() && selection.IsForNode(pool, node) {
+			names[number] = append(names[number], node.Name)
+		}
+	}
+	var shared []string
+	for _, number := range slices.Sorted(maps.Keys(names)) {
+		if of := names[number]; len(of) > 1 {
+			slices.Sort(of)
+			shared = append(shared, fmt.Sprintf("%d (%s)", number, holder.Few(of, shownShared)))
+		}
+	}
+	c := metav1.Condition{Type: v2beta1.ConditionPartsShared, Status: metav1.ConditionFalse, Reason: "NumbersDiffer", Message: "each node has a part of its own"}
+	if len(shared) > 0 {
+		c.Status, c.Reason = metav1.ConditionTrue, "SameNumber"
+		c.Message = fmt.Sprintf("nodes have the same number in their label %s, and share a part: %s", v2beta1.LabelNodeNumber, holder.Few(shared, shownShared))
+	}
+	setCondition(pool, metav1.ConditionFalse, c)
+}

@@ -1,0 +1,124 @@
+package reconcile
+
+import (
+	"cmp"
+	"context"
+	"sync"
+	"time"
+
+	appsv1 "k8s.io/api/apps/v1"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/client-go/tools/cache"
+	"k8s.io/client-go/tools/record"
+
+	"github.com/holdfast-ipam/holdfast/crds/holdfast/v1alpha1"
+	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/holder"
+	"github.com/holdfast-ipam/holdfast/internal/identity"
+	"github.com/holdfast-ipam/holdfast/internal/kube"
+	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
+	"github.com/holdfast-ipam/holdfast/internal/kube/ipblock"
+	"github.com/holdfast-ipam/holdfast/internal/kube/watch"
+)
+
+// resync is how often the controllers look at every cached object again, unless it is
+// configured. That repairs what they missed or gave up, and costs no request by itself.
+const resync = 10 * time.Minute
+
+// The indexes of the caches.
+const (
+	// IndexStatefulSet has the blocks by the StatefulSet, namespace/name, that the pod
+	// of a pin belongs to by its name.
+	IndexStatefulSet = "statefulset"
+	// IndexPod has the blocks by the pod, namespace/name, of a pin.
+	IndexPod = "pod"
+	// IndexLessee has the blocks by the UID of a node with a lease in them.
+	IndexLessee = "lessee"
+	// IndexPool has the endpoints by the pools of their addresses.
+	IndexPool = "pool"
+)
+
+// Caches are what more than one controller uses. They exist while this
+// process is elected: no other one watches all objects of a kind.
+type Caches struct {
+	Blocks       watch.Informer[*ipblock.Object]
+	Endpoints    watch.Informer[*holder.Endpoint]
+	StatefulSets watch.Informer[*appsv1.StatefulSet]
+	Nodes        watch.Informer[*corev1.Node]
+	// Events records events of the cluster's controllers.
+	Events record.EventRecorder
+}
+
+// NewCaches returns caches with nothing in them, and records events until ctx ends. interval is how
+// often each object is reported again without an event, zero for ten minutes.
+func NewCaches(ctx context.Context, c *cluster.Client, interval time.Duration) *Caches {
+	interval = cmp.Or(interval, resync)
+	return &Caches{
+		Blocks: NewBlockCache(c.Kinds().IPBlocks(), interval),
+		Endpoints: watch.NewDecoded(c.Kinds().Endpoints(metav1.NamespaceAll), &v2beta1.SpiderEndpoint{}, holder.NewEndpoint, watch.Options[*holder.Endpoint]{
+			Resync: interval, Indexers: cache.TypedIndexers[*holder.Endpoint]{
+				IndexPool: func(e *holder.Endpoint) ([]string, error) { return e.Pools(), nil },
+			}}),
+		StatefulSets: watch.New(c.Kube().StatefulSets(metav1.NamespaceAll), &appsv1.StatefulSet{},
+			watch.Options[*appsv1.StatefulSet]{Resync: interval}),
+		Nodes:  NewCache(c.Kube().Nodes(), &corev1.Node{}, nil),
+		Events: kube.Record(ctx, c.Kube(), ""),
+	}
+}
+
+// Run keeps the caches current until ctx ends.
+func (c *Caches) Run(ctx context.Context) {
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	wg.Go(func() { c.Blocks.RunWithContext(ctx) })
+	wg.Go(func() { c.Endpoints.RunWithContext(ctx) })
+	wg.Go(func() { c.StatefulSets.RunWithContext(ctx) })
+	wg.Go(func() { c.Nodes.RunWithContext(ctx) })
+}
+
+// NewCache returns the cache of all objects that the client lists.
+func NewCache[T watch.Object, L runtime.Object](client watch.Client[L], example T, indexers cache.TypedIndexers[T]) watch.Informer[T] {
+	return watch.New(client, example, watch.Options[T]{Resync: resync, Indexers: indexers})
+}
+
+// NewBlockCache returns the cache of all blocks, decoded.
+func NewBlockCache[L runtime.Object](client watch.Client[L], interval time.Duration) watch.Informer[*ipblock.Object] {
+	return watch.NewDecoded(client, &v1alpha1.IPBlock{}, ipblock.NewObject, watch.Options[*ipblock.Object]{
+		Resync: interval, Indexers: cache.TypedIndexers[*ipblock.Object]{
+			IndexStatefulSet: pinnedStatefulSets,
+			IndexPod:         pinnedPods,
+			IndexLessee:      lessees,
+		}})
+}
+
+// pinnedPods returns the pods of the block's pins.
+func pinnedPods(b *ipblock.Object) ([]string, error) {
+	var pods []string
+	for _, p := range b.Block.Pins {
+		pods = append(pods, p.Identity.Namespace+"/"+p.Identity.Pod)
+	}
+	return pods, nil
+}
+
+// pinnedStatefulSets returns the StatefulSets that the pods of the block's pins belong
+// to by their names.
+func pinnedStatefulSets(b *ipblock.Object) ([]string, error) {
+	var sets []string
+	for _, p := range b.Block.Pins {
+		if name, _, ok := identity.SplitPodName(p.Identity.Pod); ok {
+			sets = append(sets, p.Identity.Namespace+"/"+name)
+		}
+	}
+	return sets, nil
+}
+
+// lessees returns the UIDs of the nodes with a lease in the block.
+func lessees(b *ipblock.Object) ([]string, error) {
+	var uids []string
+	for _, l := range b.Block.Leases {
+		uids = append(uids, l.Node.UID)
+	}
+	return uids, nil
+}

@@ -1,0 +1,76 @@
+package controller
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"path/filepath"
+	"testing"
+	"time"
+
+	coordinationv1 "k8s.io/api/coordination/v1"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/holdfast-ipam/holdfast/internal/daemon"
+	"github.com/holdfast-ipam/holdfast/internal/kube/apitest"
+	"github.com/holdfast-ipam/holdfast/internal/kube/restore"
+	"github.com/holdfast-ipam/holdfast/internal/metrics"
+)
+
+// TestControllerGivesTheAgentsTimeAfterARestore starts controllers on a node after etcd was
+// restored.
+func TestControllerGivesTheAgentsTimeAfterARestore(t *testing.T) {
+	t.Parallel()
+	s := newServer(t)
+	const namespace = "restored"
+	if _, err := s.kube.CoreV1().Namespaces().Create(t.Context(), &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: namespace}}, metav1.CreateOptions{}); err != nil {
+		t.Fatal(err)
+	}
+	leases, history := s.kube.CoordinationV1().Leases(namespace), filepath.Join(t.TempDir(), "history")
+	renewed := func(record string) *coordinationv1.Lease {
+		return &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Name: restore.LeaseName, Annotations: map[string]string{restore.Annotation: record}}}
+	}
+	l, err := leases.Create(t.Context(), renewed(`{"era":"second","number":1,"renewals":9,"began":9,"marks":["a"]}`), metav1.CreateOptions{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	controller := func() *Controller {
+		d := &daemon.Daemon{
+			Options: daemon.Options{Namespace: namespace, History: history},
+			Log:     slog.New(slog.NewTextHandler(t.Output(), nil)), Now: time.Now, Metrics: metrics.New("", metrics.NewQueues()),
+		}
+		if err := d.Connect(t.Context(), s.rest); err != nil {
+			t.Fatal(err)
+		}
+		return New(d, Options{}, daemon.DefaultConfig())
+	}
+
+	first := controller()
+	ctx, cancel := context.WithCancel(t.Context())
+	waited := make(chan struct{})
+	go func() { defer close(waited); first.awaitRestated(ctx) }()
+	apitest.Eventually(t, func() string {
+		if err := first.ready(); !errors.Is(err, restore.ErrRestating) {
+			return "the controller begins at once"
+		}
+		return ""
+	})
+	cancel()
+	<-waited
+	if _, pending := controller().History.Await(t.Context()); !pending {
+		t.Error("a controller that ended while it waited has waited enough")
+	}
+
+	l.Annotations = renewed(`{"era":"second","number":1,"renewals":12,"began":9,"marks":["a","b","c","d"]}`).Annotations
+	if _, err := leases.Update(t.Context(), l, metav1.UpdateOptions{}); err != nil {
+		t.Fatal(err)
+	}
+	late := controller()
+	if late.awaitRestated(t.Context()); late.ready() != nil { // a wait would outlast the test
+		t.Errorf("the controller that comes late is not ready: %v", late.ready())
+	}
+	if _, pending := controller().History.Await(t.Context()); pending {
+		t.Error("the next controller of the node waits once more")
+	}
+}

@@ -1,0 +1,87 @@
+package holder
+
+import (
+	"context"
+	"fmt"
+	"net/netip"
+	"slices"
+
+	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/kube"
+	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
+	"github.com/holdfast-ipam/holdfast/internal/selection"
+)
+
+// A tenant can name any address in the annotations of its pods, and may be able to in the status of its IPAMClaims. Such
+// a claim counts only for an address that the tenant could ask for anyway.
+
+// IsOpen reports whether the pods of a namespace with some labels may have an address: a pool that has it is for the
+// namespace, or no pool has it.
+func IsOpen(pools []*v2beta1.SpiderIPPool, namespace string, labels map[string]string, addr netip.Addr) bool {
+	pools = having(pools, addr)
+	return len(pools) == 0 || slices.ContainsFunc(pools, func(p *v2beta1.SpiderIPPool) bool { return selection.IsForNamespace(p, namespace, labels) })
+}
+
+func having(pools []*v2beta1.SpiderIPPool, addr netip.Addr) (with []*v2beta1.SpiderIPPool) {
+	for _, p := range pools {
+		if subnet, err := p.Spec.Prefix(); err == nil && subnet.Contains(addr) && p.Spec.Has(addr) {
+			with = append(with, p)
+		}
+	}
+	return with
+}
+
+// Access is [IsOpen] for one task of a program without a cache of namespaces. It reads each namespace once, and only if
+// a pool selects namespaces by their labels.
+type Access struct {
+	Cluster *cluster.Client
+	// Pools are all pools that count. If it is nil, the first call lists the pools of the cluster.
+	Pools []*v2beta1.SpiderIPPool
+
+	labels map[string]map[string]string
+}
+
+// IsOpen reports whether the pods of a namespace may have an address.
+func (a *Access) IsOpen(ctx context.Context, namespace string, addr netip.Addr) (bool, error) {
+	if a.Pools == nil {
+		pools := []*v2beta1.SpiderIPPool{}
+		err := kube.Each(ctx, a.Cluster.Kinds().IPPools().List, metav1.ListOptions{}, func(p *v2beta1.SpiderIPPool) {
+			pools = append(pools, &v2beta1.SpiderIPPool{Spec: p.Spec})
+		})
+		if err != nil {
+			return false, fmt.Errorf("list pools: %w", err)
+		}
+		a.Pools = pools
+	}
+	pools := having(a.Pools, addr)
+	selects := func(p *v2beta1.SpiderIPPool) bool {
+		return p.Spec.NamespaceAffinity != nil && len(p.Spec.NamespaceName) == 0
+	}
+	if _, known := a.labels[namespace]; !known && slices.ContainsFunc(pools, selects) {
+		if err := a.read(ctx, namespace); err != nil {
+			return false, fmt.Errorf("read namespace %s: %w", namespace, err)
+		}
+	}
+	return IsOpen(pools, namespace, a.labels[namespace], addr), nil
+}
+
+// read reads the labels of a namespace. The controller may get namespaces, and agents may list them.
+func (a *Access) read(ctx context.Context, name string) error {
+	namespaces := a.Cluster.Kube().Namespaces()
+	stored, err := namespaces.Get(ctx, name, metav1.GetOptions{})
+	if apierrors.IsForbidden(err) {
+		err = kube.Each(ctx, namespaces.List, metav1.SingleObject(metav1.ObjectMeta{Name: name}), func(n *corev1.Namespace) { stored = n })
+	}
+	if err != nil && !apierrors.IsNotFound(err) {
+		return err
+	}
+	if a.labels == nil {
+		a.labels = map[string]map[string]string{}
+	}
+	a.labels[name] = stored.Labels
+	return nil
+}

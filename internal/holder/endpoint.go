@@ -1,0 +1,59 @@
+package holder
+
+import (
+	"net/netip"
+	"slices"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/runtime"
+
+	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
+	"github.com/holdfast-ipam/holdfast/lease"
+)
+
+// Endpoint is a SpiderEndpoint as a cache keeps it: decoded once, when it arrives. One that is being deleted
+// counts until it is gone.
+type Endpoint struct {
+	metav1.TypeMeta
+	metav1.ObjectMeta
+	// Record is the endpoint, the zero value if Err is set.
+	Record lease.Endpoint
+	Claims []Claim
+	// Err is why the endpoint is invalid. It has no effect then.
+	Err error
+}
+
+// NewEndpoint decodes an endpoint that a cache receives.
+func NewEndpoint(stored *v2beta1.SpiderEndpoint) *Endpoint {
+	e := &Endpoint{ObjectMeta: stored.ObjectMeta}
+	e.Labels, e.OwnerReferences = nil, nil
+	plain := *stored
+	plain.DeletionTimestamp = nil
+	if e.Record, e.Err = cluster.FromSpiderEndpoint(&plain); e.Err == nil {
+		e.Claims = OfEndpoint(&e.Record)
+	}
+	return e
+}
+
+// DeepCopyObject makes an Endpoint a [runtime.Object].
+func (e *Endpoint) DeepCopyObject() runtime.Object {
+	c := *e
+	c.ObjectMeta = *e.ObjectMeta.DeepCopy()
+	return &c
+}
+
+// Has reports whether the endpoint has the address on the interface.
+func (e *Endpoint) Has(ifname string, addr netip.Addr) bool {
+	return slices.ContainsFunc(e.Record.Addresses, func(a lease.EndpointAddress) bool { return a.Interface == ifname && a.Addr == addr })
+}
+
+// Pools returns the pools of the endpoint's addresses.
+func (e *Endpoint) Pools() (pools []string) {
+	for _, c := range e.Claims {
+		if c.Pool != "" && !slices.Contains(pools, c.Pool) {
+			pools = append(pools, c.Pool)
+		}
+	}
+	return pools
+}

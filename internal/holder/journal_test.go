@@ -1,0 +1,192 @@
+package holder
+
+import (
+	"encoding/json"
+	"net/netip"
+	"slices"
+	"testing"
+	"time"
+
+	nadv1 "github.com/k8snetworkplumbingwg/network-attachment-definition-client/pkg/apis/k8s.cni.cncf.io/v1"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/holdfast-ipam/holdfast/internal/identity"
+	"github.com/holdfast-ipam/holdfast/lease"
+)
+
+// anyJournal returns a Journal in which each address is one of a pool.
+func anyJournal() *Journal {
+	return &Journal{DetailOf: func(netip.Addr) json.RawMessage { return json.RawMessage(`{}`) }, Now: time.Unix(1000, 0)}
+}
+
+func TestOfTwoAddressesOfALostJournalThePodGoesOnWithItsStatus(t *testing.T) {
+	tell := func(ifname, addr string, status, detail bool) candidate {
+		r := candidate{entry: lease.Entry{Addr: netip.MustParseAddr(addr), Owner: lease.Owner{PodUID: "u", Interface: ifname}}, claim: Claim{Told: status}}
+		if detail {
+			r.entry.Detail = json.RawMessage(`{}`)
+		}
+		return r
+	}
+	for name, test := range map[string]struct {
+		told []candidate
+		want []string // those a sandbox may be answered with
+	}{
+		"they agree":              {[]candidate{tell("eth0", "10.0.0.1", true, true)}, []string{"10.0.0.1"}},
+		"they differ":             {[]candidate{tell("eth0", "10.0.0.1", false, true), tell("eth0", "10.0.0.2", true, true)}, []string{"10.0.0.2"}},
+		"nothing tells its pool":  {[]candidate{tell("eth0", "10.0.0.1", false, true), tell("eth0", "10.0.0.2", true, false)}, []string{"10.0.0.1"}},
+		"another family":          {[]candidate{tell("eth0", "fd00::1", false, true), tell("eth0", "10.0.0.2", true, true)}, []string{"fd00::1", "10.0.0.2"}},
+		"another interface":       {[]candidate{tell("net1", "10.0.0.1", false, true), tell("eth0", "10.0.0.2", true, true)}, []string{"10.0.0.1", "10.0.0.2"}},
+		"the status has two":      {[]candidate{tell("eth0", "10.0.0.1", true, true), tell("eth0", "10.0.0.2", true, true)}, []string{"10.0.0.1"}},
+		"no status to be told of": {[]candidate{tell("eth0", "10.0.0.1", false, true)}, []string{"10.0.0.1"}},
+	} {
+		chooseDetails(test.told)
+		var got []string
+		for _, r := range test.told {
+			if r.entry.Detail != nil {
+				got = append(got, r.entry.Addr.String())
+			}
+		}
+		if !slices.Equal(got, test.want) {
+			t.Errorf("%s: goes on with %v, want %v", name, got, test.want)
+		}
+	}
+}
+
+// What an earlier sandbox of the pod had on one interface, a later one may have
+// on another, and the endpoint may not say so yet.
+func TestAddressOfALostJournalIsOnTheInterfaceThatTheStatusTells(t *testing.T) {
+	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{UID: "u", Annotations: map[string]string{
+		nadv1.NetworkStatusAnnot: `[{"interface":"eth0","default":true,"ips":["10.0.0.1"]},{"interface":"net1","ips":["10.0.0.2"]}]`,
+	}}}
+	pod.Status.PodIPs = []corev1.PodIP{{IP: "10.0.0.1"}}
+	ep := lease.Endpoint{PodUID: "u", Addresses: []lease.EndpointAddress{
+		{Interface: "eth0", Addr: netip.MustParseAddr("10.0.0.2"), Detail: json.RawMessage(`{}`)},
+	}}
+	told := anyJournal().candidates(pod, identity.Rules{}.Of(pod), &ep)
+	chooseDetails(told)
+	var got []string
+	for _, r := range told {
+		if r.entry.Detail != nil {
+			got = append(got, r.entry.Owner.Interface+" "+r.entry.Addr.String())
+		}
+	}
+	slices.Sort(got)
+	if want := []string{"eth0 10.0.0.1", "net1 10.0.0.2"}; !slices.Equal(got, want) {
+		t.Errorf("the pod goes on with %v, want %v", got, want)
+	}
+	if kept := (&Journal{found: told}).Entries()[1]; kept.Addr != netip.MustParseAddr("10.0.0.2") || kept.Owner.Interface != "net1" {
+		t.Errorf("%s is kept for %s, want 10.0.0.2 for net1", kept.Addr, kept.Owner.Interface)
+	}
+}
+
+// What the status tells is of the last sandbox that was whole. The endpoint may be
+// of the next one, which waits for its other interfaces.
+func TestAddressOfALostJournalIsNotThatOfASandboxThatIsGone(t *testing.T) {
+	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{UID: "u"}}
+	pod.Status.PodIPs = []corev1.PodIP{{IP: "10.0.0.1"}}
+	ep := lease.Endpoint{PodUID: "u", Addresses: []lease.EndpointAddress{
+		{Interface: "eth0", Addr: netip.MustParseAddr("10.0.0.2"), Detail: json.RawMessage(`{}`)},
+	}}
+	for ready, want := range map[corev1.ConditionStatus]string{corev1.ConditionTrue: "10.0.0.1", corev1.ConditionFalse: "10.0.0.2"} {
+		pod.Status.Conditions = []corev1.PodCondition{{Type: corev1.PodReadyToStartContainers, Status: ready}}
+		told := anyJournal().candidates(pod, identity.Rules{}.Of(pod), &ep)
+		chooseDetails(told)
+		for _, r := range told {
+			if goesOn := r.entry.Detail != nil; goesOn != (r.entry.Addr.String() == want) {
+				t.Errorf("with a sandbox: %s; the pod goes on with %s: %t, want %s", ready, r.entry.Addr, goesOn, want)
+			}
+		}
+	}
+}
+
+// A pod's status names the addresses of its last sandbox until it has another
+// one, and by then they may be another pod's.
+func TestOfTwoPodsOfALostJournalTheOneThatLostItsSandboxGivesWay(t *testing.T) {
+	const addr = "10.0.0.1"
+	for name, test := range map[string]struct {
+		last   bool
+		status bool // the other pod's
+		want   string
+	}{
+		"it has a sandbox":                  {false, false, "first"},
+		"it has lost it":                    {true, false, "second"},
+		"it has lost it, the other says so": {true, true, "second"},
+	} {
+		j := Journal{found: []candidate{
+			{entry: lease.Entry{Addr: netip.MustParseAddr(addr), Pod: "first"}, claim: Claim{Told: !test.last, Version: "9"}},
+			{entry: lease.Entry{Addr: netip.MustParseAddr(addr), Pod: "second"}, claim: Claim{Told: test.status, Version: "10"}},
+		}}
+		if got := j.Entries(); len(got) != 1 || got[0].Pod != test.want {
+			t.Errorf("%s: the entries are %+v, want one of the %s", name, got, test.want)
+		}
+	}
+}
+
+// A StatefulSet has adopted the pod, and the journal was lost before the address was
+// pinned.
+func TestAddressOfALostJournalThatIsNotPinnedYetStaysItsPods(t *testing.T) {
+	addr, node := netip.MustParseAddr("10.0.0.1"), lease.Node{Name: "a", UID: "a"}
+	for name, test := range map[string]struct {
+		plain, status bool
+		pinnedTo      string
+		want, sticky  bool
+	}{
+		"its endpoint goes with it":   {plain: true, want: true},
+		"its status names it":         {status: true, want: true},
+		"nothing says that it has it": {},
+		"pinned":                      {plain: true, pinnedTo: "web-0", want: true, sticky: true},
+		"pinned to another one":       {plain: true, status: true, pinnedTo: "web-1"},
+	} {
+		b, err := lease.NewBlock(lease.BlockOf(addr))
+		if err != nil {
+			t.Fatal(err)
+		}
+		b.Claim(node, 0b10)
+		if test.pinnedTo != "" {
+			if err := b.Pin(node.UID, addr, lease.Identity{Namespace: "default", Pod: test.pinnedTo, Interface: "eth0"}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		c := candidate{plain: test.plain, told: test.status, entry: lease.Entry{
+			Addr: addr, Namespace: "default", Pod: "web-0", Sticky: true, Owner: lease.Owner{PodUID: "u", Interface: "eth0"},
+		}}
+		c.followPin(&corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "web-0"}}, []lease.Block{b})
+		if got := PinsAllow(&c.entry, []lease.Block{b}); got != test.want || got && c.entry.Sticky != test.sticky {
+			t.Errorf("%s: the pod has it %t, as its identity's %t; want %t, %t", name, got, c.entry.Sticky, test.want, test.sticky)
+		}
+	}
+}
+
+func TestLostJournalFindsTheAddressOfAPodWhoseOwnerHasChanged(t *testing.T) {
+	node, addr := lease.Node{Name: "a", UID: "node"}, netip.MustParseAddr("10.0.0.1")
+	for name, c := range map[string]struct {
+		now           identity.Identity
+		pinnedTo      string
+		found, sticky bool
+	}{
+		"it plays a machine now":            {identity.Identity{Name: "vm", Kind: identity.KindMachine, Pod: "p", Sticky: true}, "", true, false},
+		"a StatefulSet has adopted it":      {identity.Identity{Name: "p", Sticky: true}, "", true, false},
+		"it has left its StatefulSet":       {identity.Identity{Name: "p"}, "p", true, true},
+		"it has left it to play a machine":  {identity.Identity{Name: "vm", Kind: identity.KindMachine, Pod: "p", Sticky: true}, "p", true, true},
+		"the address is another identity's": {identity.Identity{Name: "p"}, "q", false, false},
+	} {
+		b, err := lease.NewBlock(lease.BlockOf(addr))
+		if err != nil {
+			t.Fatal(err)
+		}
+		b.Claim(node, 1<<lease.Offset(addr))
+		if c.pinnedTo != "" {
+			b.Hold(addr, lease.Identity{Namespace: "tenant", Pod: c.pinnedTo, Interface: "eth0"})
+		}
+		pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "tenant", Name: "p", UID: "u"}}
+		pod.Status.PodIPs = []corev1.PodIP{{IP: addr.String()}}
+		j := anyJournal()
+		j.Node, j.Blocks = node, []lease.Block{b}
+		j.Add(pod, c.now, &lease.Endpoint{})
+		got := j.Entries()
+		if len(got) > 0 != c.found || c.found && (got[0].Pod != "p" || got[0].Kind != "" || got[0].Sticky != c.sticky) {
+			t.Errorf("%s: the journal has %+v", name, got)
+		}
+	}
+}

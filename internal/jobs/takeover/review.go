@@ -1,0 +1,238 @@
+package takeover
+
+import (
+	"fmt"
+	"io/fs"
+	"maps"
+	"slices"
+	"strings"
+
+	"k8s.io/apimachinery/pkg/api/meta"
+	"k8s.io/apimachinery/pkg/util/json" // its numbers have the types of those that are read
+	"k8s.io/apimachinery/pkg/util/version"
+	"sigs.k8s.io/yaml"
+
+	"github.com/holdfast-ipam/holdfast/crds"
+	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/controller/admission"
+	"github.com/holdfast-ipam/holdfast/internal/controller/multus"
+	"github.com/holdfast-ipam/holdfast/internal/holder"
+	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
+)
+
+// oldestKubernetes is the first version of the API server that Holdfast works with.
+const oldestKubernetes = "1.34.0"
+
+// The labels and annotations of Spiderpool's that Holdfast does not act on.
+const (
+	labelApplication   = "ipam.spidernet.io/owner-application-name"
+	prefixPseudoLabels = "ipam.spidernet.io/app-"
+)
+
+// unsupportedAnnotations are annotations of pods, networks and namespaces, and their remedies.
+func unsupportedAnnotations() map[string]string {
+	const fromSubnet = "pools are not made from subnets: create a SpiderIPPool and name it in the annotation ipam.spidernet.io/ippool. Until then, new pods do not start"
+	return map[string]string{
+		"ipam.spidernet.io/subnet":  fromSubnet,
+		"ipam.spidernet.io/subnets": fromSubnet,
+	}
+}
+
+// Review returns the consequences of replacing Spiderpool by Holdfast.
+func Review(c *Cluster) []Finding {
+	return slices.Concat(reviewReleases(c), reviewDefinitions(c), reviewPools(c), reviewNetworks(c), reviewTemplates(c), reviewEndpoints(c))
+}
+
+// reviewReleases says which programs have to go first.
+func reviewReleases(c *Cluster) []Finding {
+	var found []Finding
+	// Managed clusters have versions such as v1.34.0-gke.100, which count as earlier than 1.34.0.
+	if is, err := version.ParseSemantic(c.Version); err == nil && is.LessThan(version.MustParseSemantic(oldestKubernetes+"-0")) {
+		found = append(found, Finding{Needed, "API server", "", fmt.Sprintf("it has version %s, and Holdfast needs %s or later: upgrade Kubernetes first", c.Version, oldestKubernetes)})
+	}
+	for _, r := range c.Spiderpool {
+		object := "release " + r.Namespace + "/" + r.Name
+		const remedy = "first run helm upgrade %s CHART -n %s --reuse-values --set spiderpoolController.cleanup.enable=false, with the CHART and version that are installed"
+		switch r.Uninstall {
+		case Deletes:
+			found = append(found, Finding{Needed, object, "spiderpoolController.cleanup.enable",
+				fmt.Sprintf("helm uninstall would delete all pools and SpiderEndpoints: "+remedy, r.Name, r.Namespace)})
+		case Unknown:
+			found = append(found, Finding{Needed, object, "spiderpoolController.cleanup.enable",
+				fmt.Sprintf("its removal may delete all pools and SpiderEndpoints, and no record of Helm's tells: "+remedy+". If another program than Helm installed it, set the value there", r.Name, r.Namespace)})
+		}
+		found = append(found, Finding{Needed, object, "", fmt.Sprintf(
+			"two IPAMs must not assign addresses of one pool: run helm uninstall %s -n %s before you install Holdfast. Running pods notice nothing, and new ones wait", r.Name, r.Namespace)})
+	}
+	// A pool that Holdfast still manages has this condition.
+	unsurveyed := func(p v2beta1.SpiderIPPool) bool {
+		return meta.FindStatusCondition(p.Status.Conditions, v2beta1.ConditionSurveyed) == nil
+	}
+	if c.Blocks > 0 && len(c.Holdfast) == 0 && slices.ContainsFunc(c.Pools, unsurveyed) {
+		found = append(found, Finding{Needed, "IPBlocks", "", fmt.Sprintf(
+			"%d are left from an earlier Holdfast, and Spiderpool has assigned addresses since: run kubectl delete ipblocks --all, and delete /var/lib/holdfast on each node", c.Blocks)})
+	}
+	for _, name := range c.Multus {
+		found = append(found, Finding{Differs, "DaemonSet " + name, "", "it seems to install Multus, and a node needs one: install Holdfast with multus.multusCNI.install=false, or delete it"})
+	}
+	return found
+}
+
+// reviewDefinitions finds the installed CustomResourceDefinitions that lack something.
+func reviewDefinitions(c *Cluster) []Finding {
+	var found []Finding
+	for name := range outdated(c) {
+		found = append(found, Finding{Needed, "CustomResourceDefinition " + name, "spec", "it is not Holdfast's, and Helm does not replace it. Without Holdfast's, pools show no conditions, and nodes do not give up held addresses for each other. holdfast takeover replaces it"})
+	}
+	return found
+}
+
+// outdated returns Holdfast's CustomResourceDefinitions that are installed in another form, by
+// name. Helm installs the missing ones.
+func outdated(c *Cluster) map[string][]byte {
+	old := map[string][]byte{}
+	// The files are a part of the program, so no step fails.
+	_ = fs.WalkDir(crds.YAML(), ".", func(path string, entry fs.DirEntry, err error) error {
+		if err != nil || entry.IsDir() {
+			return err
+		}
+		text, err := fs.ReadFile(crds.YAML(), path)
+		if err != nil {
+			return err
+		}
+		var d definition
+		plain, err := yaml.YAMLToJSON(text)
+		if err == nil {
+			err = json.Unmarshal(plain, &d)
+		}
+		if err != nil {
+			return err
+		}
+		if installed, ok := c.Definitions[d.Name]; ok && !covers(installed, d.Spec) {
+			old[d.Name] = text
+		}
+		return nil
+	})
+	return old
+}
+
+// covers reports whether a JSON value has all that another one has. The API server adds
+// defaults to what it stores.
+func covers(stored, wanted any) bool {
+	switch w := wanted.(type) {
+	case map[string]any:
+		s, ok := stored.(map[string]any)
+		for key, value := range w {
+			ok = ok && covers(s[key], value)
+		}
+		return ok
+	case []any:
+		s, ok := stored.([]any)
+		return ok && slices.EqualFunc(s, w, covers)
+	}
+	return stored == wanted
+}
+
+// reviewPools looks at pools and at the SpiderSubnets that own them.
+func reviewPools(c *Cluster) []Finding {
+	var found []Finding
+	for i := range c.Pools {
+		p := &c.Pools[i]
+		object := "SpiderIPPool " + p.Name
+		if len(admission.OtherOwners(p)) != len(p.OwnerReferences) {
+			found = append(found, Finding{Needed, object, "metadata.ownerReferences", "a SpiderSubnet owns the pool, and Kubernetes deletes both together. holdfast takeover removes the reference"})
+		}
+		if isAutomatic(p.Labels) || p.Spec.PodAffinity != nil && isAutomatic(p.Spec.PodAffinity.MatchLabels) {
+			found = append(found, Finding{Unsupported, object, "spec.podAffinity", "Spiderpool made the pool for one application. Running pods keep its addresses, and new ones get none: create a pool, and name it in the annotation ipam.spidernet.io/ippool of the application"})
+		}
+		if _, err := p.Spec.Addresses(); err != nil {
+			found = append(found, Finding{Unsupported, object, "spec", err.Error()})
+			continue
+		}
+		for _, fault := range admission.Pool(p, nil, c.Pools, admission.Rules{}) {
+			found = append(found, Finding{Differs, object, fault.Field, fault.ErrorBody() + ". The pool is used, and its condition Conflicting says so"})
+		}
+	}
+	if len(c.Pools) > 0 {
+		found = append(found, Finding{Stays, "SpiderIPPools", "", fmt.Sprintf("all %d, with their addresses in use", len(c.Pools))})
+	}
+	if len(c.Subnets) > 0 {
+		found = append(found, Finding{Differs, "SpiderSubnets", "", fmt.Sprintf("%s: nothing acts on them. Keep them for a way back", holder.Few(c.Subnets, 5))})
+	}
+	return found
+}
+
+// isAutomatic reports whether labels are those of a pool that Spiderpool made from a subnet.
+func isAutomatic(labels map[string]string) bool {
+	for key := range labels {
+		if key == labelApplication || strings.HasPrefix(key, prefixPseudoLabels) {
+			return true
+		}
+	}
+	return false
+}
+
+// reviewNetworks looks at SpiderMultusConfigs.
+func reviewNetworks(c *Cluster) []Finding {
+	var found []Finding
+	for i := range c.Networks {
+		n := &c.Networks[i]
+		object := "SpiderMultusConfig " + n.Namespace + "/" + n.Name
+		if _, err := multus.Render(n); err != nil {
+			found = append(found, Finding{Unsupported, object, "spec", err.Error()})
+		}
+		if n.Spec.Vlan != nil && n.Spec.Vlan.VlanMode == "auto" {
+			found = append(found, Finding{Unsupported, object, "spec.vlan.vlanMode", "nothing supplies the VLAN: set vlanMode to manual, and vlanID"})
+		}
+		found = append(found, reviewAnnotations(object, n.Annotations, Differs)...)
+	}
+	if len(c.Networks) > 0 {
+		found = append(found, Finding{Stays, "SpiderMultusConfigs", "", fmt.Sprintf("all %d, with their NetworkAttachmentDefinitions", len(c.Networks))})
+	}
+	return found
+}
+
+func reviewTemplates(c *Cluster) []Finding {
+	var found []Finding
+	for _, t := range c.Templates {
+		found = append(found, reviewAnnotations(t.Object, t.Annotations, Unsupported)...)
+	}
+	return found
+}
+
+func reviewAnnotations(object string, annotations map[string]string, result Result) []Finding {
+	var found []Finding
+	advice := unsupportedAnnotations()
+	for _, key := range slices.Sorted(maps.Keys(annotations)) {
+		at := "metadata.annotations[" + key + "]"
+		if text, ok := advice[key]; ok {
+			found = append(found, Finding{result, object, at, text})
+		}
+		if slices.Contains(admission.GroupAnnotations(), key) {
+			found = append(found, Finding{Differs, object, at, "pods get networks and resources by it only with the chart's value spiderpoolController.podResourceInject.enabled=true"})
+		}
+	}
+	return found
+}
+
+// reviewEndpoints counts the pods that keep their addresses.
+func reviewEndpoints(c *Cluster) []Finding {
+	running := map[string]bool{}
+	for i := range c.Pods {
+		running[string(c.Pods[i].UID)] = !cluster.Ended(&c.Pods[i])
+	}
+	pods, sets := 0, 0
+	for _, e := range c.Endpoints {
+		if running[e.Status.Current.UID] {
+			pods++
+		}
+		if e.DeletionTimestamp == nil && e.Status.OwnerControllerType == "StatefulSet" {
+			sets++
+		}
+	}
+	if len(c.Endpoints) == 0 {
+		return nil
+	}
+	return []Finding{{Stays, "SpiderEndpoints", "", fmt.Sprintf(
+		"%d running pods keep their addresses, and %d pods of StatefulSets get theirs again after each restart", pods, sets)}}
+}

@@ -1,0 +1,105 @@
+package takeover_test
+
+import (
+	"strings"
+	"testing"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/jobs/takeover"
+)
+
+func TestUnsupportedFeaturesAreFoundWhereTheyAreUsed(t *testing.T) {
+	pool := func(name string, labels map[string]string, ips ...string) v2beta1.SpiderIPPool {
+		return v2beta1.SpiderIPPool{ObjectMeta: metav1.ObjectMeta{Name: name, Labels: labels}, Spec: v2beta1.IPPoolSpec{Subnet: "10.6.0.0/16", IPs: ips}}
+	}
+	vlan := v2beta1.SpiderMultusConfig{ObjectMeta: metav1.ObjectMeta{Namespace: "n", Name: "vlan"}}
+	vlan.Spec.CNIType = v2beta1.CNITypeVlan
+	vlan.Spec.Vlan = &v2beta1.VlanNetwork{SubInterface: v2beta1.SubInterface{Master: []string{"eth0"}}, VlanMode: "auto"}
+	wrong := v2beta1.SpiderMultusConfig{ObjectMeta: metav1.ObjectMeta{Namespace: "n", Name: "wrong"}}
+	wrong.Spec.CNIType = v2beta1.CNITypeMacvlan
+	c := takeover.Cluster{
+		Version: "v1.33.9+k3s1", Blocks: 1,
+		Pools: []v2beta1.SpiderIPPool{
+			pool("auto4-web", map[string]string{"ipam.spidernet.io/owner-application-name": "web"}, "10.6.0.1"),
+			pool("left", nil, "10.6.0.2-10.6.0.5"), pool("right", nil, "10.6.0.5"), pool("nonsense", nil, "x"),
+		},
+		Networks: []v2beta1.SpiderMultusConfig{vlan, wrong},
+		Templates: []takeover.Template{
+			{Object: "Deployment n/web", Annotations: map[string]string{"ipam.spidernet.io/subnet": "{}", "ipam.spidernet.io/ippool": "{}"}},
+			{Object: "Namespace n", Annotations: map[string]string{"cni.spidernet.io/rdma-resource-inject": "x"}},
+		},
+		Multus: []string{"kube-system/kube-multus-ds"},
+	}
+	equal(t, []string{
+		"differs: DaemonSet kube-system/kube-multus-ds -",
+		"differs: Namespace n metadata.annotations[cni.spidernet.io/rdma-resource-inject]",
+		"differs: SpiderIPPool left spec.ips",
+		"differs: SpiderIPPool right spec.ips",
+		"needed: API server -",
+		"needed: IPBlocks -",
+		"unsupported: Deployment n/web metadata.annotations[ipam.spidernet.io/subnet]",
+		"unsupported: SpiderIPPool auto4-web spec.podAffinity",
+		"unsupported: SpiderIPPool nonsense spec",
+		"unsupported: SpiderMultusConfig n/vlan spec.vlan.vlanMode",
+		"unsupported: SpiderMultusConfig n/wrong spec",
+	}, short(takeover.Review(&c)))
+}
+
+func TestFirstPatchOfAManagedClusterIsNewEnough(t *testing.T) {
+	for version, findings := range map[string]int{"v1.34.0-gke.100": 0, "v1.34.0": 0, "v1.33.9-gke.100": 1} {
+		if found := takeover.Review(&takeover.Cluster{Version: version}); len(found) != findings {
+			t.Errorf("%s: %v", version, found)
+		}
+	}
+}
+
+func TestExitCodeSaysWhatIsInTheWay(t *testing.T) {
+	for _, test := range []struct {
+		want   int
+		unread []string
+		result takeover.Result
+	}{
+		{takeover.Ready, nil, takeover.Differs}, {takeover.InTheWay, nil, takeover.Needed},
+		{takeover.InTheWay, nil, takeover.Unsupported}, {takeover.Incomplete, []string{"x"}, takeover.Stays},
+	} {
+		r := takeover.Report{Findings: []takeover.Finding{{Result: test.result}}, Unread: test.unread}
+		equal(t, test.want, r.ExitCode())
+	}
+}
+
+func TestReportSaysWhatTheCommandHasChanged(t *testing.T) {
+	needed, other := takeover.Finding{Result: takeover.Needed, Object: "a", Message: "m"}, takeover.Finding{Result: takeover.Differs, Object: "b"}
+	equal(t, []takeover.Finding(nil), takeover.Changed([]takeover.Finding{needed, other}, []takeover.Finding{needed}))
+	equal(t, []takeover.Finding{{Result: takeover.Done, Object: "a", Message: "changed"}}, takeover.Changed([]takeover.Finding{needed, other}, nil))
+}
+
+func TestTableBreaksLongMessagesAndRepeatsNone(t *testing.T) {
+	long := takeover.Finding{Result: takeover.Differs, Object: "a", Message: strings.Repeat("word ", 30) + "end"}
+	again := long
+	again.Object = "b"
+	var table strings.Builder
+	if err := (&takeover.Report{Findings: []takeover.Finding{long, again}}).Write(&table, false); err != nil {
+		t.Fatal(err)
+	}
+	lines := strings.Split(strings.TrimSpace(table.String()), "\n")
+	if len(lines) != 4 || !strings.HasSuffix(lines[2], "end") || !strings.HasSuffix(lines[3], "the same") {
+		t.Errorf("the table is\n%s", &table)
+	}
+}
+
+func TestReportIsTextWhateverTheClusterSays(t *testing.T) {
+	r := takeover.Report{Findings: []takeover.Finding{
+		{Result: takeover.Stays, Object: "a", Message: "last"},
+		{Result: takeover.Needed, Object: "b", Message: "x\x1b[2J\ty\nz\u009bq"},
+	}}
+	var table, object strings.Builder
+	if err := r.Write(&table, false); err != nil {
+		t.Fatal(err)
+	}
+	equal(t, "RESULT   OBJECT   FIELD   WHAT TO KNOW\nneeded   b        -       x [2J y z q\nstays    a        -       last\n", table.String())
+	if err := r.Write(&object, true); err != nil || !strings.Contains(object.String(), `"unread": []`) {
+		t.Errorf("%v: %s", err, &object)
+	}
+}

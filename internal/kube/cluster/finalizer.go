@@ -1,0 +1,32 @@
+package cluster
+
+import (
+	"context"
+	"slices"
+
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+
+	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/kube"
+)
+
+// IsHeld reports whether an endpoint is being deleted and has the finalizer that Spiderpool
+// sets. Spiderpool releases the addresses before it removes the finalizer. Holdfast sets none,
+// because its addresses do not depend on the endpoint's end.
+func IsHeld(e *v2beta1.SpiderEndpoint) bool {
+	return e.DeletionTimestamp != nil && slices.Contains(e.Finalizers, v2beta1.Finalizer)
+}
+
+// FinalizeEndpoint removes Spiderpool's finalizer from an endpoint that is being deleted, in
+// the version that was read, and no other finalizer. It reports whether the endpoint is gone.
+func (c *Client) FinalizeEndpoint(ctx context.Context, e *v2beta1.SpiderEndpoint) (gone bool, err error) {
+	if !IsHeld(e) {
+		return false, nil
+	}
+	others := slices.DeleteFunc(slices.Clone(e.Finalizers), func(f string) bool { return f == v2beta1.Finalizer })
+	_, err = kube.Patch(ctx, c.kinds.Endpoints(e.Namespace), e, "metadata.finalizers", others)
+	if err != nil && !apierrors.IsNotFound(err) {
+		return false, changeError(err, "remove Spiderpool's finalizer of", "endpoint "+e.Namespace+"/"+e.Name, e.Name)
+	}
+	return err != nil || len(others) == 0, nil
+}

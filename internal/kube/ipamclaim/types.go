@@ -1,0 +1,83 @@
+// Package ipamclaim has the kind IPAMClaim of the multi-network specification 1.3, section 8: an object that
+// owns the addresses of one interface for as long as it exists. A pod names it in its networks annotation.
+//
+// The agent of the pod's node reads the claim when the pod is bound, asks for the addresses in its status as
+// static ones, and writes the status after the ADD (agent/node/ipamclaims.go). A virtual machine's pins keep
+// these addresses from other pods. While there is no such pin, before the machine exists or after it is
+// gone, the controller pins them to the claim ([Holder]; internal/survey/ipamclaims.go).
+package ipamclaim
+
+import (
+	"slices"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/runtime/schema"
+)
+
+// Definition is the name of the CustomResourceDefinition, which KubeVirt's ipam-extensions install.
+const Definition = "ipamclaims.k8s.cni.cncf.io"
+
+// GroupVersion returns the API group of the kind.
+func GroupVersion() schema.GroupVersion {
+	return schema.GroupVersion{Group: "k8s.cni.cncf.io", Version: "v1alpha1"}
+}
+
+// AddToScheme registers the kind.
+func AddToScheme(s *runtime.Scheme) error {
+	s.AddKnownTypes(GroupVersion(), &IPAMClaim{}, &IPAMClaimList{})
+	metav1.AddToGroupVersion(s, GroupVersion())
+	return nil
+}
+
+// IPAMClaim is a claim on addresses in one network.
+type IPAMClaim struct {
+	metav1.TypeMeta   `json:",inline"`
+	metav1.ObjectMeta `json:"metadata"`
+	Spec              Spec   `json:"spec"`
+	Status            Status `json:"status,omitzero"`
+}
+
+// Spec has the name in the network's CNI configuration. KubeVirt leaves the interface empty.
+type Spec struct {
+	Network   string `json:"network"`
+	Interface string `json:"interface"`
+}
+
+// Status has the addresses, with their prefix lengths, and the pod that got them last.
+type Status struct {
+	IPs        []string           `json:"ips"`
+	OwnerPod   OwnerPod           `json:"ownerPod,omitzero"`
+	Conditions []metav1.Condition `json:"conditions,omitempty"`
+}
+
+// OwnerPod is a pod in the claim's namespace.
+type OwnerPod struct {
+	Name string `json:"name"`
+}
+
+// IPAMClaimList is a list of claims.
+type IPAMClaimList struct {
+	metav1.TypeMeta `json:",inline"`
+	metav1.ListMeta `json:"metadata"`
+	Items           []IPAMClaim `json:"items"`
+}
+
+func (c *IPAMClaim) clone() *IPAMClaim {
+	next := *c
+	c.DeepCopyInto(&next.ObjectMeta)
+	next.Status.IPs, next.Status.Conditions = slices.Clone(c.Status.IPs), slices.Clone(c.Status.Conditions)
+	return &next
+}
+
+// DeepCopyObject makes a claim a [runtime.Object].
+func (c *IPAMClaim) DeepCopyObject() runtime.Object { return c.clone() }
+
+// DeepCopyObject makes a list a [runtime.Object].
+func (l *IPAMClaimList) DeepCopyObject() runtime.Object {
+	next := IPAMClaimList{TypeMeta: l.TypeMeta, ListMeta: *l.DeepCopy()}
+	for i := range l.Items {
+		next.Items = append(next.Items, *l.Items[i].clone())
+	}
+	return &next
+}

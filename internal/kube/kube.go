@@ -1,0 +1,164 @@
+// Package kube makes typed clients for the kinds of Kubernetes that an agent uses, and for
+// Multus' NetworkAttachmentDefinition. client-go's clientset has the types of all kinds, which
+// is a quarter of an agent's memory.
+package kube
+
+import (
+	"net/http"
+
+	nadv1 "github.com/k8snetworkplumbingwg/network-attachment-definition-client/pkg/apis/k8s.cni.cncf.io/v1"
+	admissionregistrationv1 "k8s.io/api/admissionregistration/v1"
+	appsv1 "k8s.io/api/apps/v1"
+	authenticationv1 "k8s.io/api/authentication/v1"
+	authorizationv1 "k8s.io/api/authorization/v1"
+	coordinationv1 "k8s.io/api/coordination/v1"
+	corev1 "k8s.io/api/core/v1"
+	networkingv1 "k8s.io/api/networking/v1"
+	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/runtime/schema"
+	"k8s.io/client-go/gentype"
+	"k8s.io/client-go/rest"
+
+	"github.com/holdfast-ipam/holdfast/crds/typed"
+	"github.com/holdfast-ipam/holdfast/internal/kube/ipamclaim"
+)
+
+// The typed client of each kind, with every verb but apply. Reviews are only created.
+type (
+	Pods               = gentype.ClientWithList[*corev1.Pod, *corev1.PodList]
+	Nodes              = gentype.ClientWithList[*corev1.Node, *corev1.NodeList]
+	Namespaces         = gentype.ClientWithList[*corev1.Namespace, *corev1.NamespaceList]
+	Secrets            = gentype.ClientWithList[*corev1.Secret, *corev1.SecretList]
+	ConfigMaps         = gentype.ClientWithList[*corev1.ConfigMap, *corev1.ConfigMapList]
+	Events             = gentype.ClientWithList[*corev1.Event, *corev1.EventList]
+	DaemonSets         = gentype.ClientWithList[*appsv1.DaemonSet, *appsv1.DaemonSetList]
+	Revisions          = gentype.ClientWithList[*appsv1.ControllerRevision, *appsv1.ControllerRevisionList]
+	StatefulSets       = gentype.ClientWithList[*appsv1.StatefulSet, *appsv1.StatefulSetList]
+	Leases             = gentype.ClientWithList[*coordinationv1.Lease, *coordinationv1.LeaseList]
+	ServiceCIDRs       = gentype.ClientWithList[*networkingv1.ServiceCIDR, *networkingv1.ServiceCIDRList]
+	ValidatingWebhooks = gentype.ClientWithList[*admissionregistrationv1.ValidatingWebhookConfiguration, *admissionregistrationv1.ValidatingWebhookConfigurationList]
+	MutatingWebhooks   = gentype.ClientWithList[*admissionregistrationv1.MutatingWebhookConfiguration, *admissionregistrationv1.MutatingWebhookConfigurationList]
+	TokenReviews       = gentype.Client[*authenticationv1.TokenReview]
+	AccessReviews      = gentype.Client[*authorizationv1.SubjectAccessReview]
+	Networks           = gentype.ClientWithList[*nadv1.NetworkAttachmentDefinition, *nadv1.NetworkAttachmentDefinitionList]
+)
+
+// Clients makes typed clients.
+type Clients struct {
+	groups map[schema.GroupVersion]typed.Group
+}
+
+// New returns clients that talk to the API server of config through httpClient,
+// see [typed.NewGroup].
+func New(config *rest.Config, httpClient *http.Client) (*Clients, error) {
+	c := &Clients{groups: map[schema.GroupVersion]typed.Group{}}
+	for gv, add := range map[schema.GroupVersion]func(*runtime.Scheme) error{
+		admissionregistrationv1.SchemeGroupVersion: admissionregistrationv1.AddToScheme,
+		appsv1.SchemeGroupVersion:                  appsv1.AddToScheme,
+		authenticationv1.SchemeGroupVersion:        authenticationv1.AddToScheme,
+		authorizationv1.SchemeGroupVersion:         authorizationv1.AddToScheme,
+		coordinationv1.SchemeGroupVersion:          coordinationv1.AddToScheme,
+		corev1.SchemeGroupVersion:                  corev1.AddToScheme,
+		networkingv1.SchemeGroupVersion:            networkingv1.AddToScheme,
+		ipamclaim.GroupVersion():                   ipamclaim.AddToScheme,
+		nadv1.SchemeGroupVersion:                   nadv1.AddToScheme,
+	} {
+		var err error
+		if c.groups[gv], err = typed.NewGroup(config, httpClient, gv, add); err != nil {
+			return nil, err
+		}
+	}
+	return c, nil
+}
+
+// REST returns a client for absolute paths.
+func (c *Clients) REST() rest.Interface { return c.groups[corev1.SchemeGroupVersion].REST }
+
+// Pods returns the client for pods in a namespace, or in all if it is empty. So do
+// the others of kinds that have a namespace.
+func (c *Clients) Pods(namespace string) *Pods {
+	return typed.Kind[corev1.Pod, corev1.PodList](c.groups[corev1.SchemeGroupVersion], "pods", namespace)
+}
+
+// Nodes returns the client for Node.
+func (c *Clients) Nodes() *Nodes {
+	return typed.Kind[corev1.Node, corev1.NodeList](c.groups[corev1.SchemeGroupVersion], "nodes", "")
+}
+
+// Namespaces returns the client for Namespace.
+func (c *Clients) Namespaces() *Namespaces {
+	return typed.Kind[corev1.Namespace, corev1.NamespaceList](c.groups[corev1.SchemeGroupVersion], "namespaces", "")
+}
+
+// Secrets returns the client for Secret.
+func (c *Clients) Secrets(namespace string) *Secrets {
+	return typed.Kind[corev1.Secret, corev1.SecretList](c.groups[corev1.SchemeGroupVersion], "secrets", namespace)
+}
+
+// ConfigMaps returns the client for ConfigMap.
+func (c *Clients) ConfigMaps(namespace string) *ConfigMaps {
+	return typed.Kind[corev1.ConfigMap, corev1.ConfigMapList](c.groups[corev1.SchemeGroupVersion], "configmaps", namespace)
+}
+
+// Events returns the client for Event.
+func (c *Clients) Events(namespace string) *Events {
+	return typed.Kind[corev1.Event, corev1.EventList](c.groups[corev1.SchemeGroupVersion], "events", namespace)
+}
+
+// DaemonSets returns the client for DaemonSet.
+func (c *Clients) DaemonSets(namespace string) *DaemonSets {
+	return typed.Kind[appsv1.DaemonSet, appsv1.DaemonSetList](c.groups[appsv1.SchemeGroupVersion], "daemonsets", namespace)
+}
+
+// Revisions returns the client for ControllerRevision.
+func (c *Clients) Revisions(namespace string) *Revisions {
+	return typed.Kind[appsv1.ControllerRevision, appsv1.ControllerRevisionList](c.groups[appsv1.SchemeGroupVersion], "controllerrevisions", namespace)
+}
+
+// StatefulSets returns the client for StatefulSet.
+func (c *Clients) StatefulSets(namespace string) *StatefulSets {
+	return typed.Kind[appsv1.StatefulSet, appsv1.StatefulSetList](c.groups[appsv1.SchemeGroupVersion], "statefulsets", namespace)
+}
+
+// Leases returns the client for Lease.
+func (c *Clients) Leases(namespace string) *Leases {
+	return typed.Kind[coordinationv1.Lease, coordinationv1.LeaseList](c.groups[coordinationv1.SchemeGroupVersion], "leases", namespace)
+}
+
+// ServiceCIDRs returns the client for ServiceCIDR.
+func (c *Clients) ServiceCIDRs() *ServiceCIDRs {
+	return typed.Kind[networkingv1.ServiceCIDR, networkingv1.ServiceCIDRList](c.groups[networkingv1.SchemeGroupVersion], "servicecidrs", "")
+}
+
+// ValidatingWebhooks returns the client for ValidatingWebhookConfiguration.
+func (c *Clients) ValidatingWebhooks() *ValidatingWebhooks {
+	return typed.Kind[admissionregistrationv1.ValidatingWebhookConfiguration, admissionregistrationv1.ValidatingWebhookConfigurationList](c.groups[admissionregistrationv1.SchemeGroupVersion], "validatingwebhookconfigurations", "")
+}
+
+// MutatingWebhooks returns the client for MutatingWebhookConfiguration.
+func (c *Clients) MutatingWebhooks() *MutatingWebhooks {
+	return typed.Kind[admissionregistrationv1.MutatingWebhookConfiguration, admissionregistrationv1.MutatingWebhookConfigurationList](c.groups[admissionregistrationv1.SchemeGroupVersion], "mutatingwebhookconfigurations", "")
+}
+
+// TokenReviews returns the client for TokenReview.
+func (c *Clients) TokenReviews() *TokenReviews {
+	return typed.Single[authenticationv1.TokenReview](c.groups[authenticationv1.SchemeGroupVersion], "tokenreviews")
+}
+
+// AccessReviews returns the client for SubjectAccessReview.
+func (c *Clients) AccessReviews() *AccessReviews {
+	return typed.Single[authorizationv1.SubjectAccessReview](c.groups[authorizationv1.SchemeGroupVersion], "subjectaccessreviews")
+}
+
+// Networks returns the client for NetworkAttachmentDefinition (Kubernetes Network
+// Custom Resource Definition De-facto Standard, version 1). Whether the API server
+// knows the kind shows when it is used.
+func (c *Clients) Networks(namespace string) *Networks {
+	return typed.Kind[nadv1.NetworkAttachmentDefinition, nadv1.NetworkAttachmentDefinitionList](
+		c.groups[nadv1.SchemeGroupVersion], "network-attachment-definitions", namespace)
+}
+
+// IPAMClaims returns the client for IPAMClaim.
+func (c *Clients) IPAMClaims(namespace string) *gentype.ClientWithList[*ipamclaim.IPAMClaim, *ipamclaim.IPAMClaimList] {
+	return typed.Kind[ipamclaim.IPAMClaim, ipamclaim.IPAMClaimList](c.groups[ipamclaim.GroupVersion()], "ipamclaims", namespace)
+}

@@ -1,0 +1,29 @@
+package kube
+
+import (
+	"context"
+	"encoding/json"
+	"strings"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+)
+
+// Patcher is the client of a kind.
+type Patcher[T any] interface {
+	Patch(ctx context.Context, name string, pt types.PatchType, data []byte, o metav1.PatchOptions, subresources ...string) (T, error)
+}
+
+// Patch merges a value into one field of an object, such as metadata.finalizers or spec.taints. The API
+// server answers with a conflict if the object has changed since it was read.
+func Patch[T any](ctx context.Context, client Patcher[T], read metav1.Object, field string, value any) (changed T, err error) {
+	section, name, _ := strings.Cut(field, ".")
+	patch := map[string]map[string]any{"metadata": {}}
+	patch[section] = map[string]any{name: value}
+	patch["metadata"]["resourceVersion"] = read.GetResourceVersion()
+	body, err := json.Marshal(patch)
+	if err != nil {
+		return changed, err
+	}
+	return client.Patch(ctx, read.GetName(), types.MergePatchType, body, metav1.PatchOptions{})
+}

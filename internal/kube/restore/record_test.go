@@ -1,0 +1,95 @@
+package restore
+
+import (
+	"fmt"
+	"path/filepath"
+	"testing"
+
+	coordinationv1 "k8s.io/api/coordination/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+)
+
+// after returns the record after more renewals, each with a mark of its own.
+func (r Record) after(renewals int, by string) Record {
+	for i := range renewals {
+		r = r.renewed(fmt.Sprint(by, i))
+	}
+	return r
+}
+
+func TestRecordIsLostIfItIsNotInThePast(t *testing.T) {
+	old := Record{}.after(30, "a")
+	seen := old.after(5, "b")
+	second := old.next(seen, "second")
+	for claim, c := range map[string]struct {
+		now  Record
+		lost bool
+	}{
+		"no-renewal-since":                 {seen, false},
+		"some-renewals-since":              {seen.after(kept-1, "c"), false},
+		"more-renewals-than-marks":         {seen.after(3*kept, "c"), false},
+		"earlier-state":                    {old, true},
+		"earlier-state-renewed-less":       {old.after(2, "c"), true},
+		"earlier-state-renewed-as-often":   {old.after(5, "c"), true},
+		"earlier-state-renewed-more-often": {old.after(9, "c"), true},
+		"no-lease":                         {Of(nil), true},
+		"another-agent-has-begun-an-era":   {second, false},
+		"and-the-lease-was-renewed-since":  {second.after(2, "c"), false},
+	} {
+		t.Run(claim, func(t *testing.T) {
+			if got := c.now.isLost(seen); got != c.lost {
+				t.Errorf("lost %t, want %t", got, c.lost)
+			}
+		})
+	}
+	if !seen.isLost(second) {
+		t.Error("the state before the last restore is taken for a new era")
+	}
+	if (Record{}).isLost(Record{}) || seen.isLost(Record{}) {
+		t.Error("an agent that has seen nothing misses something")
+	}
+}
+
+func TestRecordSurvivesTheLease(t *testing.T) {
+	l := &coordinationv1.Lease{}
+	want := Record{Era: "second", Number: 1, Began: 3}.after(2*kept, "a")
+	want.put(l)
+	got := Of(l)
+	if fmt.Sprint(got) != fmt.Sprint(want) || len(got.Marks) != kept {
+		t.Errorf("got %+v, want %+v", got, want)
+	}
+}
+
+func TestNodeRestatesItsLeasesOnceInAnEra(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "history")
+	h := Open(path)
+	lease := func(r Record, uid types.UID) *coordinationv1.Lease {
+		l := &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{UID: uid}}
+		r.put(l)
+		return l
+	}
+	if _, pending := h.Pending(); pending {
+		t.Error("without a restore there is nothing to restate")
+	}
+	restored := Record{}.after(9, "a").next(Record{}, "second")
+	h.learn(lease(restored, "first"), 1)
+	if hold, pending := Open(path).Pending(); !pending || hold != Hold {
+		t.Errorf("an agent that starts during a restore waits %s, pending %t", hold, pending)
+	}
+	h.learn(lease(restored.after(resumed, "b"), "first"), 1)
+	if hold, pending := h.Pending(); !pending || hold != 0 {
+		t.Errorf("an agent that comes late waits %s, pending %t", hold, pending)
+	}
+	if err := h.Restated(); err != nil {
+		t.Fatal(err)
+	}
+	if _, pending := Open(path).Pending(); pending {
+		t.Error("the next agent of the node restates the leases again")
+	}
+	h = Open(path)
+	h.learn(lease(Record{}.after(1, "c"), "second"), 1)
+	if _, pending := h.Pending(); pending {
+		t.Error("a new installation is taken for a restore")
+	}
+}

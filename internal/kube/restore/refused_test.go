@@ -1,0 +1,66 @@
+package restore
+
+import (
+	"context"
+	"encoding/json"
+	"net/http"
+	"net/http/httptest"
+	"testing"
+
+	coordinationv1 "k8s.io/api/coordination/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/runtime/schema"
+	"k8s.io/client-go/rest"
+
+	"github.com/holdfast-ipam/holdfast/internal/kube"
+)
+
+// After a restore, an API server that lets no agent begin an era still has the Lease of before.
+func TestAgentThatMayNotBeginAnEraRestatesItsJournalAlone(t *testing.T) {
+	stored := &coordinationv1.Lease{
+		TypeMeta:   metav1.TypeMeta{APIVersion: "coordination.k8s.io/v1", Kind: "Lease"},
+		ObjectMeta: metav1.ObjectMeta{Name: LeaseName, UID: "lease"},
+	}
+	early := Record{Era: "ABCDEFGH", Number: 1}
+	for range 2 * resumed { // so the other nodes do not wait any more
+		early = early.renewed("AAAAAA")
+	}
+	early.put(stored)
+	refused := 0
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		var answer any = stored
+		w.Header().Set("Content-Type", "application/json")
+		if r.Method != http.MethodGet {
+			refused++
+			answer = apierrors.NewForbidden(schema.GroupResource{Resource: "leases"}, LeaseName, nil).Status()
+			w.WriteHeader(http.StatusForbidden)
+		}
+		if err := json.NewEncoder(w).Encode(answer); err != nil {
+			t.Error(err)
+		}
+	}))
+	defer server.Close()
+	clients, err := kube.New(&rest.Config{Host: server.URL}, server.Client())
+	if err != nil {
+		t.Fatal(err)
+	}
+	h := New(Memory{Lease: "lease", Seen: early.renewed("BBBBBB"), Restated: early.Era}, func(Memory) error { return nil })
+	h.Use(clients.Leases("kube-system"), func(context.Context) (bool, error) { return false, nil })
+	if err := h.Verify(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	if hold, pending := h.Pending(); !pending || hold != Hold {
+		t.Errorf("pending %t for %s, want %s", pending, hold, Hold)
+	}
+	if err := h.Restated(); err != nil {
+		t.Fatal(err)
+	}
+	h.Broke()
+	if err := h.Verify(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	if _, pending := h.Pending(); pending || refused != 1 {
+		t.Errorf("pending %t after %d refusals, want that one restore is noticed once", pending, refused)
+	}
+}

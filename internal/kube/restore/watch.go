@@ -1,0 +1,30 @@
+package restore
+
+import (
+	"context"
+	"fmt"
+
+	coordinationv1 "k8s.io/api/coordination/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/holdfast-ipam/holdfast/internal/kube"
+	"github.com/holdfast-ipam/holdfast/internal/kube/watch"
+)
+
+// NewInformer returns a cache of the election's Lease alone.
+func NewInformer(leases *kube.Leases) watch.Informer[*coordinationv1.Lease] {
+	return watch.New(leases, &coordinationv1.Lease{}, watch.Options[*coordinationv1.Lease]{
+		Narrow: func(o *metav1.ListOptions) { o.FieldSelector = "metadata.name=" + LeaseName },
+	})
+}
+
+// Follow observes the Lease until ctx ends, for an agent that takes no part in the election.
+func (h *History) Follow(ctx context.Context) error {
+	informer := NewInformer(h.leases)
+	err := informer.On(func(_, is *coordinationv1.Lease) { h.Observe(is) }, func(*coordinationv1.Lease) {})
+	if err != nil {
+		return fmt.Errorf("watch the Lease %s: %w", LeaseName, err)
+	}
+	informer.RunWithContext(ctx)
+	return nil
+}

@@ -1,0 +1,211 @@
+package survey
+
+import (
+	"fmt"
+	"log/slog"
+	"net/netip"
+	"sync"
+	"testing"
+	"time"
+
+	nadv1 "github.com/k8snetworkplumbingwg/network-attachment-definition-client/pkg/apis/k8s.cni.cncf.io/v1"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/controller/reconcile"
+	"github.com/holdfast-ipam/holdfast/internal/identity"
+	"github.com/holdfast-ipam/holdfast/internal/kube/apitest"
+	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
+	"github.com/holdfast-ipam/holdfast/internal/kube/ipamclaim"
+	"github.com/holdfast-ipam/holdfast/lease"
+)
+
+// tally makes the lookups of this package in a namespace of one size, with addresses and pods of their own.
+type tally struct {
+	*testing.T
+	fleet *apitest.Fleet
+	// metered is the client of the lookups.
+	metered *cluster.Client
+	meter   *apitest.Meter
+	holder  *ClaimHolder
+	round   byte
+
+	lookups []string
+	costs   []apitest.Cost
+}
+
+func (y *tally) must(err error) {
+	y.Helper()
+	if err != nil {
+		y.Fatal(err)
+	}
+}
+
+// count records the cost since the last lookup.
+func (y *tally) count(lookup string) {
+	y.lookups, y.costs = append(y.lookups, lookup), append(y.costs, y.meter.Take())
+}
+
+// addr returns an address of a network with 256 addresses.
+func (y *tally) addr(network, host byte) netip.Addr {
+	return netip.AddrFrom4([4]byte{10, 90, 100 + 20*y.round + network, host})
+}
+
+func (y *tally) name(addr netip.Addr) string { return fmt.Sprintf("at-%x", addr.AsSlice()) }
+
+// wantPin fails unless the address is pinned to a name, empty for no pin.
+func (y *tally) wantPin(addr netip.Addr, name string) {
+	y.Helper()
+	b, err := y.fleet.Block(y.Context(), lease.Name(lease.BlockOf(addr)))
+	y.must(cluster.IgnoreNotFound(err))
+	if pin, _ := b.PinAt(addr); pin.Identity.Pod != name {
+		y.Errorf("%s is pinned to %q, want %q", addr, pin.Identity.Pod, name)
+	}
+}
+
+func (y *tally) await(what string, is func() bool) {
+	y.Helper()
+	apitest.Eventually(y.T, func() string {
+		if is() {
+			return ""
+		}
+		return "the caches lack " + what
+	})
+}
+
+// poolOf returns a pool that selects its namespaces by labels, which costs the read of a namespace.
+func poolOf(name string, from, to netip.Addr) *v2beta1.SpiderIPPool {
+	return &v2beta1.SpiderIPPool{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: v2beta1.IPPoolSpec{
+		Subnet: "10.90.0.0/16", IPs: v2beta1.Ranges{from.String() + "-" + to.String()},
+		NamespaceAffinity: &metav1.LabelSelector{MatchLabels: map[string]string{corev1.LabelMetadataName: "default"}},
+	}}
+}
+
+// pinsOfPods counts the periodic look at the pin of one pod.
+func (y *tally) pinsOfPods() {
+	addr := y.addr(0, 16)
+	pin := lease.Pin{Addr: addr, Identity: lease.Identity{Namespace: "default", Pod: y.name(addr), Interface: "eth0", Kind: lease.KindPod}}
+	y.must(change(y.Context(), y.fleet, lease.BlockOf(addr), func(b *lease.Block) bool { return b.Hold(addr, pin.Identity) }))
+	_, err := y.fleet.Pod(y.Context(), metav1.ObjectMeta{Name: pin.Identity.Pod})
+	y.must(err)
+	var missed map[lease.Pin]bool
+	lookAgain := func(lookup, want string) {
+		missed, err = look(y.Context(), y.metered, []lease.Pin{pin}, missed, slog.New(slog.DiscardHandler))
+		y.must(err)
+		y.count(lookup)
+		y.wantPin(addr, want)
+	}
+	lookAgain("a pod waits for its address", pin.Identity.Pod)
+	y.must(y.fleet.Kube().Pods("default").Delete(y.Context(), pin.Identity.Pod, *metav1.NewDeleteOptions(0)))
+	lookAgain("that pod is missed once", pin.Identity.Pod)
+	lookAgain("that pod is missed again, and loses its pin", "")
+}
+
+// claims counts the life of an IPAMClaim.
+func (y *tally) claims() {
+	h, addr := y.holder, y.addr(1, 16)
+	name, prefix := y.name(addr), lease.BlockOf(addr)
+	cached := func() bool { _, ok := h.Claims.Get("default/" + name); return ok }
+	reconcileBlock := func(lookup, want string) {
+		_, err := h.reconcile(y.Context(), prefix)
+		y.must(err)
+		y.count(lookup)
+		y.wantPin(addr, want)
+	}
+	y.must(y.fleet.Claim(y.Context(), name, addr))
+	y.await("the claim", cached)
+	reconcileBlock("a new claim gets its pin", name)
+	y.await("the pin", func() bool { _, ok := h.blocks.Get(lease.Name(prefix)); return ok })
+	reconcileBlock("a claim has its pin", name)
+	if holder, _, err := h.Naming(y.Context(), "default", addr); err != nil || holder != ipamclaim.Holder("default", name) {
+		y.Errorf("%s is named by %s, %v", addr, holder, err)
+	}
+	y.count("the collector asks which claim names an address")
+	y.must(y.fleet.Kube().IPAMClaims("default").Delete(y.Context(), name, metav1.DeleteOptions{}))
+	y.await("the deletion", func() bool { return !cached() })
+	reconcileBlock("a deleted claim loses its pin", "")
+}
+
+// survey counts the pools that share a survey, and returns the cost of its lists.
+func (y *tally) survey() apitest.Cost {
+	pools := []struct {
+		lookup string
+		pods   byte
+		// annotated is set if only the annotation of Multus names the addresses.
+		annotated bool
+	}{
+		{lookup: "the survey of a further pool, not in use"},
+		{lookup: "the survey of a further pool, 1 address in use", pods: 1},
+		{lookup: "the survey of a further pool, 32 addresses in 2 blocks", pods: 32},
+		{lookup: "the survey of a further pool, 16 addresses by annotation", pods: 16, annotated: true},
+	}
+	for i, p := range pools {
+		for host := range p.pods {
+			addr := y.addr(2+byte(i), 16+host)
+			pod, err := y.fleet.Pod(y.Context(), metav1.ObjectMeta{
+				Name: y.name(addr), Annotations: map[string]string{nadv1.NetworkStatusAnnot: fmt.Sprintf(`[{"interface":"eth0","ips":[%q]}]`, addr)},
+			})
+			if y.must(err); !p.annotated {
+				pod.Status.PodIP, pod.Status.PodIPs = addr.String(), []corev1.PodIP{{IP: addr.String()}}
+				_, err = y.fleet.Kube().Pods("default").UpdateStatus(y.Context(), pod, metav1.UpdateOptions{})
+				y.must(err)
+			}
+		}
+	}
+	s := New(y.metered, identity.Rules{StatefulSets: true, Machines: true})
+	y.must(s.Pool(y.Context(), poolOf("first", y.addr(19, 1), y.addr(19, 99)), time.Time{}))
+	lists := y.meter.Take()
+	for i, p := range pools {
+		y.must(s.Pool(y.Context(), poolOf(fmt.Sprint("further-", i), y.addr(2+byte(i), 1), y.addr(2+byte(i), 99)), time.Time{}))
+		y.count(p.lookup)
+		for host := range p.pods {
+			addr := y.addr(2+byte(i), 16+host)
+			y.wantPin(addr, y.name(addr))
+		}
+	}
+	return lists
+}
+
+// TestLookupsCostTheSameInALargeNamespace makes the same lookups among 64 and among 2,560 virtual machines, each with a pod
+// and an IPAMClaim. A survey has to list all pods and endpoints, once for all the pools that share it.
+func TestLookupsCostTheSameInALargeNamespace(t *testing.T) {
+	if testing.Short() {
+		t.Skip("creates 2,560 virtual machines")
+	}
+	config := cluster.Config(apitest.Start(t), "holdfast-test")
+	fleet := apitest.NewFleet(t, config)
+	var m apitest.Meter
+	metered := cluster.Config(config, "metered")
+	metered.Wrap(m.Wrap)
+	c := apitest.Must[*cluster.Client](t)(cluster.New(metered, nil))
+	pool := poolOf("all", netip.MustParseAddr("10.90.1.0"), netip.MustParseAddr("10.90.200.255"))
+	apitest.Must[*v2beta1.SpiderIPPool](t)(fleet.Kinds().IPPools().Create(t.Context(), pool, metav1.CreateOptions{}))
+
+	h := NewClaimHolder(fleet.Client, &reconcile.Caches{Blocks: reconcile.NewBlockCache(fleet.Kinds().IPBlocks(), 0)})
+	h.Cluster = c
+	var wg sync.WaitGroup
+	t.Cleanup(wg.Wait)
+	t.Cleanup(h.queue.ShutDown)
+	wg.Go(func() { h.Claims.RunWithContext(t.Context()) })
+	wg.Go(func() { h.Pools.RunWithContext(t.Context()) })
+	wg.Go(func() { h.blocks.RunWithContext(t.Context()) })
+
+	measure := func(round byte, size int) (*tally, apitest.Cost) {
+		y := &tally{T: t, fleet: fleet, metered: c, meter: &m, holder: h, round: round}
+		fleet.Grow(t, size)
+		y.await("their first lists", func() bool { return h.Claims.HasSynced() && h.Pools.HasSynced() && h.blocks.HasSynced() })
+		y.pinsOfPods()
+		y.claims()
+		return y, y.survey()
+	}
+	few, shortLists := measure(0, apitest.Few)
+	many, longLists := measure(1, apitest.Many)
+	for i, lookup := range few.lookups {
+		apitest.SameCost(t, lookup, few.costs[i], many.costs[i])
+	}
+	apitest.LogCost(t, "the lists of a survey, for all its pools", shortLists, longLists)
+	if longLists.Objects < apitest.Many || longLists.Objects >= 2*apitest.Many {
+		t.Errorf("a survey has read %d objects, want each pod and endpoint once", longLists.Objects)
+	}
+}

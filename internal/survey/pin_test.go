@@ -1,0 +1,25 @@
+package survey
+
+import (
+	"testing"
+
+	"github.com/holdfast-ipam/holdfast/internal/holder"
+	"github.com/holdfast-ipam/holdfast/internal/identity"
+	"github.com/holdfast-ipam/holdfast/internal/kube/ipamclaim"
+	"github.com/holdfast-ipam/holdfast/lease"
+)
+
+func TestEndpointWithoutAPodOutranksAnIPAMClaimUnlessItIsOfAMachineBesideIt(t *testing.T) {
+	for _, c := range []struct {
+		by   lease.Identity
+		want bool
+	}{
+		{lease.Identity{Namespace: "shop", Pod: "db-0"}, true},
+		{lease.Identity{Namespace: "shop", Pod: "vm", Kind: identity.KindMachine}, false},
+		{lease.Identity{Namespace: "other", Pod: "vm", Kind: identity.KindMachine}, true},
+	} {
+		if got := new(pinner).outranks(&holder.Claim{By: c.by, Over: true}, ipamclaim.Holder("shop", "vm.lan")); got != c.want {
+			t.Errorf("%s outranks the claim: %t, want %t", c.by, got, c.want)
+		}
+	}
+}
