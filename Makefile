@@ -35,7 +35,7 @@ test: ## what a commit has to pass, in 20 min, then one summary (what CI runs; B
 soak: ## everything, and new seeds until the time is over: before a release, and after a change of the protocol (TIME=2h)
 	@tools/parts soak $(TIME)
 
-verify: $(BIN)/staticcheck $(BIN)/apidiff $(BIN)/helm $(BIN)/shellcheck ## format, vet, lint, generated files, import tree, chart
+verify: $(BIN)/staticcheck $(BIN)/helm $(BIN)/shellcheck ## format, vet, lint, generated files, import tree, chart
 	@kind/huge-pages tools/verify $(RESULTS)/verify.json
 
 # `verify` vets what these two build. Tests that wait for an API server leave the cores to
@@ -161,8 +161,8 @@ clean: ## remove what was built here, but not the cluster (demo-down does)
 	find $(BIN) -maxdepth 1 -type f -delete 2>/dev/null || true
 
 # Tools, each from the module that pins it.
-$(BIN)/staticcheck $(BIN)/gotestsum $(BIN)/apidiff &: tools/go.mod tools/go.sum
-	@echo "==> Building staticcheck, gotestsum and apidiff (usually 20 s)"
+$(BIN)/staticcheck $(BIN)/gotestsum &: tools/go.mod tools/go.sum
+	@echo "==> Building staticcheck and gotestsum (usually 20 s)"
 	mkdir -p $(BIN)
 	cd tools && go build -o $(BIN)/ tool
 

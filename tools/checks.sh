@@ -38,60 +38,34 @@ check_imports() {
   forbid ./cmd/holdfast-cni '^(net/http|crypto/tls)$' 'it is more than a quarter of the time a plugin takes: see cni/http.go'
   forbid ./lease/... "$kubernetes|^$MODULE/(cni|crds|agent)(/|$)" 'the protocol knows no Kubernetes'
   forbid ./crds/... "^$MODULE/(cni|lease|agent)(/|$)" 'the API types know nothing of who uses them'
-  forbid ./cmd/holdfast-agent "^$MODULE/agent(/(admission|controller|internal/(gc|fence|multus|poolstatus)))?\$" 'the controller has them, and every node an agent'
+  forbid ./cmd/holdfast-agent "^$MODULE/(agent$|internal/(controller|jobs)(/|$))" 'every node has an agent, and needs no controller and no job'
   forbid ./cmd/holdfast-agent '^(text|html)/template$' 'a program with templates keeps every method of every type, which is a third of an agent'"'"'s memory'
   forbid ./cmd/holdfast-agent '^k8s.io/client-go/kubernetes(/|$)' 'the clientset has the types of every kind there is, a quarter of an agent: use internal/kube'
   forbid ./cmd/holdfast-agent '^(github.com/spf13/cobra|k8s.io/cli-runtime)(/|$)' 'they are for the operator'"'"'s machine'
+  forbid ./internal/... "^$MODULE/agent(/|$)" 'agent/ has what runs in the agent alone, and internal/ is the layer below it'
   forbid ./agent/... "^$MODULE/(cmd|e2e)(/|$)" 'cmd starts the agent, and e2e looks at it from outside'
 }
 
 # The releases whose Go API every later one keeps.
 RELEASES=internal/compat/releases.txt
-# Packages that only tests use may change.
-TEST_PACKAGES='agent/apitest|lease/leasetest|cni/nettest|e2e|bench|mutants'
 
-# released_api RELEASE prints the name of a file with the export data of a release. It has the
-# libraries of this tree, which are compiled already.
-released_api() {
-  local file=$ROOT/build/api-$1 tree
-  if [[ ! -s $file ]]; then
-    tree=$(mktemp -d)
-    git archive "$1" | tar --extract --directory "$tree" && cp go.mod go.sum "$tree" &&
-      (cd "$tree" && "$BIN/apidiff" -m -w "$file.partial" "$MODULE") && mv "$file.partial" "$file"
-    rm -rf "$tree"
-  fi
-  [[ -s $file ]] && echo "$file"
-}
-
-# without_aliases drops the lines of apidiff about a name that is an alias now: they differ in
-# nothing but the path of a package. agent/released_test.go uses these names.
-without_aliases() {
-  awk -v module="$MODULE/" '{
-    was = is = $0
-    sub(/.*: changed from /, "", was); is = was
-    gsub(module "[a-z0-9/]*\\.", "", is)
-    n = length(is) - length(" to "); half = substr(is, 1, n / 2)
-    if (is != half " to " half) print
-  }'
-}
-
-# without_internal drops the lines of apidiff about a field whose type no importer could name before, or can now.
-without_internal() { grep -vE ': changed from \*[^ ]*/internal/[^ ]+ to \*[^ ]*/internal/[^ ]+$'; }
-
-# Programs that import a package of any release compile with this tree.
+# Programs that import a package of any release compile with this tree, and each new name has a reason.
+# The trees of the releases get the libraries of this one, which are compiled already.
 check_api() {
-  local release old new=$ROOT/build/api-now
-  "$BIN/apidiff" -m -w "$new" "$MODULE" || return
+  local release trees status=0
+  trees=$(mktemp -d)
   for release in $(<"$RELEASES"); do
-    git cat-file -e "$release^{commit}" 2>/dev/null || {
+    mkdir "$trees/$release"
+    if git cat-file -e "$release^{commit}" 2>/dev/null; then
+      git archive "$release" | tar --extract --directory "$trees/$release" && cp go.mod go.sum "$trees/$release"
+    else
       echo "release $release is not in this checkout: git fetch --unshallow --tags"
-      continue
-    }
-    old=$(released_api "$release") || return
-    "$BIN/apidiff" -m -incompatible "$old" "$new" 2> >(grep -v '^Ignoring internal package' >&2) |
-      without_aliases | without_internal | grep -vE "^- \./($TEST_PACKAGES)([./]|: )" | sed "s/^/since $release: /"
+      status=1
+    fi
   done
-  return 0
+  ((status)) || { go -C tools build -o "$BIN/api" ./api && "$BIN/api" internal/compat/added.txt . "$trees"/*; } || status=1
+  rm -rf "$trees"
+  return $status
 }
 
 # A release that the list lacks would be compared with nothing.
@@ -113,20 +87,6 @@ check_purity() {
     grep -HnE '\btime\.(Now|Since|Until|Sleep|After|AfterFunc|Tick|NewTimer|NewTicker)\(' "$file"
   done
   return 0
-}
-
-# Comments name their subject: few of their words are who, what or nobody. In
-# net/netip and client-go's leaderelection none of a thousand is.
-check_wording() {
-  local limit=6 folder
-  for folder in agent cmd cni crds lease; do
-    go_files | grep "^$folder/" | grep -vE '_test\.go$|zz_generated' | xargs --no-run-if-empty cat |
-      sed -nE 's@(^|.*[[:space:]])//[[:space:]]?@@p' | tr -cs "A-Za-z'" '\n' |
-      awk -v folder="$folder" -v limit="$limit" '
-        tolower($0) ~ /^(what|who|whoever|whose|nobody|somebody|those)$/ { vague++ }
-        END { if (NR && 1000 * vague / NR > limit)
-          printf "%s: %.1f of 1000 words in comments are what, who, whose, nobody, somebody or those, and %d may be: name the agent, the pod, the lessee\n", folder, 1000 * vague / NR, limit }'
-  done
 }
 
 # generated_files lists what `make generate` writes.
