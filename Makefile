@@ -113,7 +113,7 @@ bench-docs: ## put what `make bench` has found last into docs/performance.md
 counts: $(BIN)/etcd $(BIN)/kube-apiserver $(BIN)/helm $(BIN)/kubectl ## what is the same on any machine, judged: requests, failures and leaks of a few pods, the allocations of an ADD, and the lookups of collector, survey and webhook among 64 and 2,560 pods
 	@$(MAKE) --no-print-directory bench QUICK=yes
 	go test -count 1 -v -run '^TestAddStaysWithinItsAllocations$$' ./agent/node
-	go test -count 1 -p 1 -v -run '^TestLookupsCostTheSameInALargeNamespace$$' ./internal/controller/admission ./internal/controller/gc ./internal/survey
+	go test -count 1 -p 1 -v -run '^TestLookupsCostTheSameInALargeNamespace$$' ./internal/controller/admission ./internal/controller/gc ./internal/controller/pins
 
 .PHONY: scale
 scale: $(BIN)/etcd $(BIN)/kube-apiserver ## what many agents cost an API server, and how it grows (AGENTS="100 300 1000" PODS=3000 RATE=100 REPLICAS=5000 IDLE=1m HOLDDOWN=1m)

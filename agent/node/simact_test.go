@@ -15,6 +15,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/controller/fence"
 	"github.com/holdfast-ipam/holdfast/internal/controller/gc"
+	"github.com/holdfast-ipam/holdfast/internal/controller/pins"
 	"github.com/holdfast-ipam/holdfast/internal/holder"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/survey"
@@ -414,7 +415,7 @@ type simElected struct {
 	fencer    *fence.Fencer
 	surveyor  *survey.Surveyor
 	nodes     *simCache[*corev1.Node]
-	holder    *survey.ClaimHolder
+	holder    *pins.ClaimHolder
 	watchers  []simWatcher
 	busy      map[string]bool
 }

@@ -9,8 +9,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/controller/pins"
 	"github.com/holdfast-ipam/holdfast/internal/kube/ipamclaim"
-	"github.com/holdfast-ipam/holdfast/internal/survey"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
@@ -55,9 +55,9 @@ func (h *sim) deleteClaim(m *simMachine) {
 // watchClaims gives a controller its caches of claims and pools.
 func (h *sim) watchClaims(e *simElected) {
 	claims := newSimCache("ipamclaims", func(*ipamclaim.IPAMClaim) bool { return true })
-	claims.indexers = survey.ClaimIndexers()
+	claims.indexers = pins.ClaimIndexers()
 	pools := newSimCache("spiderippools", func(*v2beta1.SpiderIPPool) bool { return true })
-	e.holder = &survey.ClaimHolder{Cluster: e.cluster, Claims: claims.informer(), Pools: pools.informer()}
+	e.holder = &pins.ClaimHolder{Cluster: e.cluster, Claims: claims.informer(), Pools: pools.informer()}
 	e.watchers = []simWatcher{claims, pools}
 	for _, w := range e.watchers {
 		w.begin(h.api, h.api.now())

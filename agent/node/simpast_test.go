@@ -12,8 +12,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/controller/pins"
 	"github.com/holdfast-ipam/holdfast/internal/kube/apitest"
-	"github.com/holdfast-ipam/holdfast/internal/survey"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
@@ -153,7 +153,7 @@ func (h *sim) releaseEnded(e *simElected) {
 	e.busy["ended"] = true
 	b := held[h.random.IntN(len(held))]
 	h.begin(e.process, "look for ended pods of "+b.Name(), func(ctx context.Context) error {
-		_, err := survey.Release(ctx, e.cluster, b.Prefix())
+		_, err := pins.Release(ctx, e.cluster, b.Prefix())
 		return err
 	}, func(error) { e.busy["ended"] = false })
 }

@@ -4,7 +4,7 @@
 //
 //	gc           gives addresses back that no StatefulSet and no virtual machine needs
 //	fence        ends the leases of nodes that are gone
-//	inuse        finds addresses that pods had before Holdfast assigned any
+//	pins         keeps the pins of single pods and of IPAMClaims
 //	poolstatus   keeps the status of pools, and applies defaults that the webhook could not
 //	multus       renders SpiderMultusConfigs into NetworkAttachmentDefinitions
 //	clustercidr  finds the networks of pods and services for SpiderCoordinators

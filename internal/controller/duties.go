@@ -10,6 +10,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/controller/fence"
 	"github.com/holdfast-ipam/holdfast/internal/controller/gc"
 	"github.com/holdfast-ipam/holdfast/internal/controller/multus"
+	"github.com/holdfast-ipam/holdfast/internal/controller/pins"
 	"github.com/holdfast-ipam/holdfast/internal/controller/poolstatus"
 	"github.com/holdfast-ipam/holdfast/internal/controller/reconcile"
 	"github.com/holdfast-ipam/holdfast/internal/survey"
@@ -29,7 +30,7 @@ func (c *Controller) serve(ctx context.Context) {
 	defer wg.Wait()
 	wg.Go(func() { caches.Run(ctx) })
 	surveyor := survey.New(c.Cluster, conf.Identities())
-	holder := survey.NewClaimHolder(c.Cluster, caches)
+	holder := pins.NewClaimHolder(c.Cluster, caches)
 	settings := poolstatus.Settings{Rules: c.rules(), Selection: why.Settings{
 		EnableIPv4: conf.EnableIPv4, EnableIPv6: conf.EnableIPv6, ClusterNetwork: conf.ClusterNetwork,
 		SharedNamespaces: conf.SharedNamespaces, InstallNamespace: c.Namespace,
@@ -38,7 +39,7 @@ func (c *Controller) serve(ctx context.Context) {
 		"gc": func(log *slog.Logger) {
 			gc.Run(ctx, c.Cluster, conf.Identities(), surveyor, holder, c.metrics, caches, log)
 		},
-		"inuse":        func(log *slog.Logger) { survey.Run(ctx, c.Cluster, caches, log) },
+		"pins":         func(log *slog.Logger) { pins.Run(ctx, c.Cluster, caches, log) },
 		"ipamclaims":   func(log *slog.Logger) { holder.Run(ctx, log) },
 		"finalizers":   func(log *slog.Logger) { gc.Finalize(ctx, c.Cluster, caches, log) },
 		"fence":        func(log *slog.Logger) { fence.Run(ctx, c.Cluster, conf.HoldDown.Duration, c.metrics, caches, log) },

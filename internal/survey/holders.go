@@ -7,7 +7,7 @@
 // that lie in the pool are pinned to their holders, so that no node leases them (pin.go).
 // An address that an endpoint has for a StatefulSet's pod or a virtual machine is pinned to
 // that identity, which keeps it from then on. Any other pin lasts as long as its pod
-// (release.go).
+// (package pins of the controller).
 //
 // A survey sees what the API server knows. External hosts are not in it.
 package survey
@@ -69,9 +69,9 @@ func keepsAddresses(e *lease.Endpoint, rules identity.Rules) bool {
 	return rules.StatefulSets && e.OwnerKind == "StatefulSet" && ofStatefulSet
 }
 
-// severalPods is the interface in the pin of an address that several pods claim. No link has a colon in its name, so no
-// pod gets the address by that pin, and it passes from one of the pods to the next ([Release]).
-const severalPods = "pods:several"
+// SeveralPods is the interface in the pin of an address that several pods claim. No link has a colon in its name, so no
+// pod gets the address by that pin, and it passes from one of the pods to the next (package pins).
+const SeveralPods = "pods:several"
 
 // opener reports whether the pods of a namespace may have an address.
 type opener = func(ctx context.Context, namespace string, addr netip.Addr) (bool, error)
@@ -102,7 +102,7 @@ func (s *Survey) in(ctx context.Context, pool *netipx.IPSet, left map[netip.Addr
 }
 
 // holder returns the claim that has an address, ok only if there is one. An annotation counts only for an address that
-// is open to its namespace. If several pods have equal evidence, the claim has the interface severalPods.
+// is open to its namespace. If several pods have equal evidence, the claim has the interface SeveralPods.
 func (s *Survey) holder(ctx context.Context, addr netip.Addr, isOpen opener) (first holder.Claim, ok bool, err error) {
 	for _, c := range s.has.Of(addr) {
 		if c.Hearsay {
@@ -117,7 +117,7 @@ func (s *Survey) holder(ctx context.Context, addr netip.Addr, isOpen opener) (fi
 		if !ok {
 			first, ok = c, true
 		} else if !first.By.Lasts() && first.Hearsay == c.Hearsay && (c.Hearsay || c.Told) {
-			first.By.Interface = severalPods
+			first.By.Interface = SeveralPods
 		}
 	}
 	return first, ok, nil

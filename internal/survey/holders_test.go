@@ -109,7 +109,7 @@ func TestSurveyFindsTheHolderOfEachAddress(t *testing.T) {
 			want: []string{"10.0.0.1 Pod b eth0"}},
 		{claim: "neither of two pods can ask for an address that both annotations name",
 			pods: []*corev1.Pod{withNetworks(running("a", "10.1.0.1"), "n", "net1=10.0.0.1"), withNetworks(running("b", "10.1.0.2"), "n", "net1=10.0.0.1")},
-			want: []string{"10.0.0.1 Pod a " + severalPods}},
+			want: []string{"10.0.0.1 Pod a " + SeveralPods}},
 		{claim: "addresses outside of the pool are not in it", pods: []*corev1.Pod{running("web", "10.1.0.1")}},
 	} {
 		var pods []holder.Pod

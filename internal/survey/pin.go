@@ -8,12 +8,11 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
-	"time"
 
-	"github.com/cenkalti/backoff/v4"
 	"golang.org/x/sync/errgroup"
 
 	"github.com/holdfast-ipam/holdfast/internal/holder"
+	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/kube/ipamclaim"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
@@ -43,7 +42,7 @@ func (p *pinner) pin(ctx context.Context, c lease.Cluster) error {
 	for _, prefix := range slices.SortedFunc(maps.Keys(byBlock), netip.Prefix.Compare) {
 		group.Go(func() error {
 			var left error
-			err := change(ctx, c, prefix, func(b *lease.Block) (changed bool) {
+			err := cluster.UpdateBlock(ctx, c, prefix, func(b *lease.Block) (changed bool) {
 				changed, left = p.hold(b, byBlock[prefix])
 				return changed
 			})
@@ -74,7 +73,7 @@ func (p *pinner) hold(b *lease.Block, addrs []netip.Addr) (changed bool, err err
 			}
 			changed = b.Drop(addr, old.Identity) == nil || changed
 		}
-		changed = holdFor(b, &h) || changed
+		changed = Pin(b, &h) || changed
 	}
 	return changed, err
 }
@@ -82,45 +81,24 @@ func (p *pinner) hold(b *lease.Block, addrs []netip.Addr) (changed bool, err err
 // outranks reports whether a pod that has an address goes before the pin of a pod or a claim that only waits for it.
 func (p *pinner) outranks(h *holder.Claim, pinned lease.Identity) bool {
 	switch {
-	case pinned.Kind != lease.KindPod || pinned.Interface == severalPods:
+	case pinned.Kind != lease.KindPod || pinned.Interface == SeveralPods:
 		return false
 	case ipamclaim.IsHolder(pinned):
 		stopped := h.Over && h.By.Kind != "" // a StatefulSet has no claims
 		own := pinned.Namespace == h.By.Namespace && (stopped || slices.Contains(p.pods[h.PodUID].IPAMClaims, pinned.Pod))
-		return !own || h.By.Interface == severalPods
+		return !own || h.By.Interface == SeveralPods
 	}
-	return h.By.Interface == severalPods || h.Told && !h.Hearsay && h.Name() != pinned.Namespace+"/"+pinned.Pod
+	return h.By.Interface == SeveralPods || h.Told && !h.Hearsay && h.Name() != pinned.Namespace+"/"+pinned.Pod
 }
 
-// holdFor pins the address of a claim. If only the annotation of its pod tells of it, the pin records the pod, and does
+// Pin pins the address of a claim. If only the annotation of its pod tells of it, the pin records the pod, and does
 // not depend on the annotation from then on.
-func holdFor(b *lease.Block, c *holder.Claim) bool {
+func Pin(b *lease.Block, c *holder.Claim) bool {
 	held := b.Hold(c.Addr, c.By)
 	if held && c.Hearsay {
 		b.SetBearers(c.Addr, lease.BearersOf(lease.Bearer{Name: c.By.Pod, UID: c.PodUID}))
 	}
 	return held
-}
-
-// change updates a block until that succeeds, another attempt cannot help, or a minute has passed. edit changes
-// the state that was read, and reports false if there is nothing to write.
-func change(ctx context.Context, c lease.Cluster, prefix netip.Prefix, edit func(*lease.Block) bool) error {
-	return backoff.Retry(func() error {
-		b, err := c.Block(ctx, lease.Name(prefix))
-		if errors.Is(err, lease.ErrNotFound) {
-			b, err = lease.NewBlock(prefix)
-		}
-		if err != nil {
-			return err
-		}
-		if !edit(&b) {
-			return nil
-		}
-		if _, err = c.PutBlock(ctx, b); errors.Is(err, lease.ErrRefused) {
-			return backoff.Permanent(err)
-		}
-		return err
-	}, backoff.WithContext(backoff.NewExponentialBackOff(backoff.WithMaxElapsedTime(time.Minute)), ctx))
 }
 
 // describe names the first holders of addresses.

@@ -180,7 +180,7 @@ func (s *Surveyor) since(ctx context.Context, seen time.Time) (*Survey, error) {
 // take lists pods and endpoints.
 func (s *Surveyor) take(ctx context.Context) (*Survey, error) {
 	began := time.Now()
-	pods, err := listPods(ctx, s.cluster, metav1.NamespaceAll)
+	pods, err := ListPods(ctx, s.cluster, metav1.NamespaceAll)
 	if err != nil {
 		return nil, err
 	}
@@ -197,8 +197,8 @@ func (s *Surveyor) take(ctx context.Context) (*Survey, error) {
 	return newSurvey(began, pods, endpoints, s.rules), nil
 }
 
-// listPods returns the pods of a namespace that may have addresses.
-func listPods(ctx context.Context, c *cluster.Client, namespace string) (pods []holder.Pod, err error) {
+// ListPods returns the pods of a namespace that may have addresses.
+func ListPods(ctx context.Context, c *cluster.Client, namespace string) (pods []holder.Pod, err error) {
 	err = kube.Each(ctx, c.Kube().Pods(namespace).List, metav1.ListOptions{}, func(stored *corev1.Pod) {
 		if p, ok := holder.PodOf(stored); ok {
 			pods = append(pods, p)
@@ -208,4 +208,18 @@ func listPods(ctx context.Context, c *cluster.Client, namespace string) (pods []
 		return nil, fmt.Errorf("list pods: %w", err)
 	}
 	return pods, nil
+}
+
+// NextPod returns the claim of a pod that is left of several with the same address, nil for none.
+func NextPod(ctx context.Context, c *cluster.Client, addr netip.Addr) (*holder.Claim, error) {
+	pods, err := ListPods(ctx, c, metav1.NamespaceAll)
+	if err != nil {
+		return nil, err
+	}
+	access := holder.Access{Cluster: c}
+	heir, ok, err := newSurvey(time.Time{}, pods, nil, identity.Rules{}).holder(ctx, addr, access.IsOpen)
+	if !ok {
+		return nil, err
+	}
+	return &heir, err
 }

@@ -65,7 +65,7 @@ type Result struct {
 // beside the result for the others.
 //
 // Only marked pins and those for which suspect returns true are looked up; nil suspects
-// every pin. Those that do not last ([lease.Identity.Lasts]) are left to package inuse. A
+// every pin. Those that do not last ([lease.Identity.Lasts]) are left to package pins. A
 // block without leases and pins is deleted. It is no error if the block does not exist.
 func (c *Collector) Block(ctx context.Context, name string, suspect func(lease.Pin) bool) (Result, error) {
 	b, err := c.Cluster.Block(ctx, name)

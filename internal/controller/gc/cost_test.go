@@ -11,6 +11,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/holdfast-ipam/holdfast/internal/controller/pins"
 	"github.com/holdfast-ipam/holdfast/internal/controller/reconcile"
 	"github.com/holdfast-ipam/holdfast/internal/identity"
 	"github.com/holdfast-ipam/holdfast/internal/kube/apitest"
@@ -123,7 +124,7 @@ func TestLookupsCostTheSameInALargeNamespace(t *testing.T) {
 	metered.Wrap(m.Wrap)
 	c := apitest.Must[*cluster.Client](t)(cluster.New(metered, nil))
 
-	holder := survey.NewClaimHolder(fleet.Client, &reconcile.Caches{})
+	holder := pins.NewClaimHolder(fleet.Client, &reconcile.Caches{})
 	holder.Cluster = c
 	var wg sync.WaitGroup
 	t.Cleanup(wg.Wait)

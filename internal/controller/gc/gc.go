@@ -28,6 +28,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/tools/record"
 
+	"github.com/holdfast-ipam/holdfast/internal/controller/pins"
 	"github.com/holdfast-ipam/holdfast/internal/controller/reconcile"
 	"github.com/holdfast-ipam/holdfast/internal/holder"
 	"github.com/holdfast-ipam/holdfast/internal/identity"
@@ -81,7 +82,7 @@ type reconciler struct {
 
 // Run removes unneeded pins, endpoints and blocks until ctx ends. owners says which
 // identities own their addresses, and metrics counts the addresses that are given back.
-func Run(ctx context.Context, c *cluster.Client, owners identity.Rules, surveyor *survey.Surveyor, holder *survey.ClaimHolder, metrics *metrics.Cluster, caches *reconcile.Caches, log *slog.Logger) {
+func Run(ctx context.Context, c *cluster.Client, owners identity.Rules, surveyor *survey.Surveyor, holder *pins.ClaimHolder, metrics *metrics.Cluster, caches *reconcile.Caches, log *slog.Logger) {
 	r := &reconciler{
 		Caches: caches, cluster: c, owners: owners,
 		queue:  reconcile.NewQueue[item]("gc"),
@@ -192,7 +193,7 @@ func (r *reconciler) enqueue(b *ipblock.Object, after time.Duration) {
 	for _, p := range b.Block.Pins {
 		s := r.cachedState(p.Identity)
 		switch {
-		case !p.Identity.Lasts(): // package inuse removes it
+		case !p.Identity.Lasts(): // package pins removes it
 		case p.Releasing || p.Identity.Kind == "" && !s.wanted && !s.retains(p.Addr):
 			r.queue.AddAfter(item{block: b.Name}, after)
 			return

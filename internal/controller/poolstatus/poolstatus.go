@@ -2,7 +2,7 @@
 // which pods (allocations.go), whether agents have to yield what they do not use (this file),
 // which rules the pool breaks (conflicts.go), why its pods may not be reached (reach.go), and whether
 // pods wait because no address is left (exhausted.go). It also has a new pool surveyed for the
-// addresses that pods have already (package inuse), lets a deleted pool go at once, and applies the
+// addresses that pods have already (package survey), lets a deleted pool go at once, and applies the
 // defaults that the webhook could not (defaults.go).
 //
 // An address counts for the pool that it was assigned from. If there is no pool of that name any more,

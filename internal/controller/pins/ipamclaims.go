@@ -1,4 +1,4 @@
-package survey
+package pins
 
 import (
 	"context"
@@ -147,7 +147,7 @@ func (h *ClaimHolder) reconcile(ctx context.Context, prefix netip.Prefix) (again
 // Update pins the addresses of a block that claims name, and removes the pins of claims that are gone.
 func (h *ClaimHolder) Update(ctx context.Context, prefix netip.Prefix) error {
 	var unread error
-	err := change(ctx, h.Cluster, prefix, func(b *lease.Block) (changed bool) {
+	err := cluster.UpdateBlock(ctx, h.Cluster, prefix, func(b *lease.Block) (changed bool) {
 		d, err := h.compare(ctx, prefix, b)
 		unread = err
 		for _, p := range d.closed {

@@ -11,8 +11,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/controller/pins"
 	"github.com/holdfast-ipam/holdfast/internal/kube/apitest"
-	"github.com/holdfast-ipam/holdfast/internal/survey"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
@@ -37,7 +37,7 @@ func inUseBefore(t *testing.T, s *server) {
 	})
 	s.poolSays(t, "settled", 4, 1, `{"10.21.0.3":{"pod":"default/old","podUid":""}}`)
 	prefix := lease.BlockOf(netip.MustParseAddr("10.21.0.3"))
-	if released, err := survey.Release(t.Context(), s.store, prefix); err != nil || len(released) > 0 {
+	if released, err := pins.Release(t.Context(), s.store, prefix); err != nil || len(released) > 0 {
 		t.Errorf("the pod runs and lost %v, %v", released, err)
 	}
 	// A pool that was applied by mistake does not wait for the end of the pod.
@@ -48,7 +48,7 @@ func inUseBefore(t *testing.T, s *server) {
 	}
 	apitest.Eventually(t, func() string { return s.poolGone(t, "mistaken") })
 	s.deletePod(t, "old")
-	if released, err := survey.Release(t.Context(), s.store, prefix); err != nil || len(released) != 1 {
+	if released, err := pins.Release(t.Context(), s.store, prefix); err != nil || len(released) != 1 {
 		t.Errorf("the pod is gone and gave back %v, %v", released, err)
 	}
 	s.poolSays(t, "settled", 4, 0, "")

@@ -1,4 +1,4 @@
-package survey
+package pins
 
 import (
 	"fmt"
@@ -18,6 +18,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube/apitest"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/kube/ipamclaim"
+	"github.com/holdfast-ipam/holdfast/internal/survey"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
@@ -86,7 +87,7 @@ func poolOf(name string, from, to netip.Addr) *v2beta1.SpiderIPPool {
 func (y *tally) pinsOfPods() {
 	addr := y.addr(0, 16)
 	pin := lease.Pin{Addr: addr, Identity: lease.Identity{Namespace: "default", Pod: y.name(addr), Interface: "eth0", Kind: lease.KindPod}}
-	y.must(change(y.Context(), y.fleet, lease.BlockOf(addr), func(b *lease.Block) bool { return b.Hold(addr, pin.Identity) }))
+	y.must(cluster.UpdateBlock(y.Context(), y.fleet, lease.BlockOf(addr), func(b *lease.Block) bool { return b.Hold(addr, pin.Identity) }))
 	_, err := y.fleet.Pod(y.Context(), metav1.ObjectMeta{Name: pin.Identity.Pod})
 	y.must(err)
 	var missed map[lease.Pin]bool
@@ -153,7 +154,7 @@ func (y *tally) survey() apitest.Cost {
 			}
 		}
 	}
-	s := New(y.metered, identity.Rules{StatefulSets: true, Machines: true})
+	s := survey.New(y.metered, identity.Rules{StatefulSets: true, Machines: true})
 	y.must(s.Pool(y.Context(), poolOf("first", y.addr(19, 1), y.addr(19, 99)), time.Time{}))
 	lists := y.meter.Take()
 	for i, p := range pools {

@@ -1,4 +1,6 @@
-package survey
+// Package pins keeps the pins that belong to no StatefulSet and no virtual machine. It removes the pins of
+// single pods that have ended (release.go), and pins the addresses that IPAMClaims name (ipamclaims.go).
+package pins
 
 import (
 	"context"
@@ -15,10 +17,10 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/clock"
 	"github.com/holdfast-ipam/holdfast/internal/controller/reconcile"
 	"github.com/holdfast-ipam/holdfast/internal/holder"
-	"github.com/holdfast-ipam/holdfast/internal/identity"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/kube/ipamclaim"
 	"github.com/holdfast-ipam/holdfast/internal/kube/watch"
+	"github.com/holdfast-ipam/holdfast/internal/survey"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
@@ -108,7 +110,7 @@ func listCrowded(ctx context.Context, c *cluster.Client, pins []lease.Pin) (map[
 		if count[pin.Identity.Namespace]++; count[pin.Identity.Namespace] != maxReads+1 {
 			continue
 		}
-		pods, err := listPods(ctx, c, pin.Identity.Namespace)
+		pods, err := survey.ListPods(ctx, c, pin.Identity.Namespace)
 		if err != nil {
 			return nil, err
 		}
@@ -125,7 +127,7 @@ func listCrowded(ctx context.Context, c *cluster.Client, pins []lease.Pin) (map[
 // reads of the block and then of the pods. It returns these pins.
 func Release(ctx context.Context, c *cluster.Client, prefix netip.Prefix) (released []lease.Pin, err error) {
 	var unknown error
-	err = change(ctx, c, prefix, func(b *lease.Block) (changed bool) {
+	err = cluster.UpdateBlock(ctx, c, prefix, func(b *lease.Block) (changed bool) {
 		released, unknown = nil, nil
 		for _, p := range slices.Clone(b.Pins) {
 			if p.Identity.Lasts() || ipamclaim.IsHolder(p.Identity) {
@@ -137,12 +139,12 @@ func Release(ctx context.Context, c *cluster.Client, prefix netip.Prefix) (relea
 				has, err = hasAddress(ctx, c, p)
 			}
 			var heir *holder.Claim
-			if err == nil && !has && p.Identity.Interface == severalPods {
-				heir, err = nextPod(ctx, c, p.Addr)
+			if err == nil && !has && p.Identity.Interface == survey.SeveralPods {
+				heir, err = survey.NextPod(ctx, c, p.Addr)
 			}
 			if err == nil && !has {
 				changed, err = true, b.Drop(p.Addr, p.Identity)
-				if heir == nil || !holdFor(b, heir) {
+				if heir == nil || !survey.Pin(b, heir) {
 					released = append(released, p)
 				}
 			}
@@ -151,20 +153,6 @@ func Release(ctx context.Context, c *cluster.Client, prefix netip.Prefix) (relea
 		return changed
 	})
 	return released, errors.Join(err, unknown)
-}
-
-// nextPod returns the claim of a pod that is left of several with the same address, nil for none.
-func nextPod(ctx context.Context, c *cluster.Client, addr netip.Addr) (*holder.Claim, error) {
-	pods, err := listPods(ctx, c, metav1.NamespaceAll)
-	if err != nil {
-		return nil, err
-	}
-	access := holder.Access{Cluster: c}
-	heir, ok, err := newSurvey(time.Time{}, pods, nil, identity.Rules{}).holder(ctx, addr, access.IsOpen)
-	if !ok {
-		return nil, err
-	}
-	return &heir, err
 }
 
 // hasAddress reports whether the pod of a pin exists, has not finished, and may still have
