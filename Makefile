@@ -49,7 +49,7 @@ unit: $(BIN)/gotestsum ## the tests of the product, for a change at work (2 min;
 	$(GOTESTSUM) -short $(LONGEST) ./agent/... ./cni/... ./crds/... ./internal/... ./lease/...
 
 # The race detector needs a C compiler.
-race: $(BIN)/gotestsum $(BIN)/prometheus ## every package's tests, with the race detector (8 min; the next run tests only changed packages): also those that install charts, run whole agents, or make network namespaces as root
+race: $(BIN)/gotestsum $(BIN)/helm $(BIN)/prometheus ## every package's tests, with the race detector (8 min; the next run tests only changed packages): also those that install charts, run whole agents, or make network namespaces as root
 	@mkdir -p $(RESULTS); failed=0 race=
 	if command -v "$$(go env CC)" >/dev/null; then race=-race; else echo "==> Without a C compiler there is no race detector"; fi
 	CGO_ENABLED=$${race:+1} $(GOTESTSUM) $$race $(LONGEST) ./... || failed=1

@@ -1,0 +1,110 @@
+package charts_test
+
+import (
+	"testing"
+
+	corev1 "k8s.io/api/core/v1"
+	rbacv1 "k8s.io/api/rbac/v1"
+)
+
+// agentConfig has the files that agents and the controller read.
+const agentConfig = "ConfigMap/spiderpool-conf"
+
+type confFile struct {
+	EnableIPv4                bool   `json:"enableIPv4"`
+	EnableIPv6                bool   `json:"enableIPv6"`
+	EnableStatefulSet         *bool  `json:"enableStatefulSet"`
+	EnableKubevirtStaticIP    bool   `json:"enableKubevirtStaticIP"`
+	StatefulSetPoolChange     string `json:"statefulSetPoolChange"`
+	EnableIPConflictDetection bool   `json:"enableIPConflictDetection"`
+	EnableGatewayDetection    bool   `json:"enableGatewayDetection"`
+	ConflictRest              string `json:"conflictRest"`
+	CoolDown                  string `json:"coolDown"`
+	HoldDown                  string `json:"holdDown"`
+	Endpoints                 string `json:"endpoints"`
+	CiliumConfigMap           string `json:"ciliumConfigMap"`
+	ClusterNetwork            string `json:"clusterNetwork"`
+	GC                        struct {
+		Interval          string `json:"interval"`
+		ZombieOnReadyNode bool   `json:"zombieOnReadyNode"`
+		Delay             string `json:"delay"`
+	} `json:"gc"`
+}
+
+type settingsFile struct {
+	StableOwners        []any   `json:"stableOwners"`
+	EnableLinkDetection bool    `json:"enableLinkDetection"`
+	PluginNamespaces    *string `json:"pluginNamespaces"`
+	RoutedNetwork       string  `json:"routedNetwork"`
+	SharedNamespaces    *string `json:"sharedNamespaces"`
+	PodResourceInject   bool    `json:"podResourceInject"`
+}
+
+func (r release) conf(t *testing.T) confFile {
+	t.Helper()
+	return file[confFile](t, r, agentConfig, "conf.yml")
+}
+
+func (r release) settings(t *testing.T) settingsFile {
+	t.Helper()
+	return file[settingsFile](t, r, agentConfig, "settings.yml")
+}
+
+func agentClaims(t *testing.T, c *chart) {
+	const (
+		dranet        = "dranet.enabled=true"
+		secureMetrics = "global.metricsAuthorization=true,spiderpoolAgent.prometheus=null"
+	)
+	claim(t, "StatefulSets can be treated as stateless", func(t *testing.T) {
+		equal(t, "enableStatefulSet", c.render(t, "ipam.enableStatefulSet=false").conf(t).EnableStatefulSet, new(false))
+	})
+	claim(t, "the detection of IP conflicts can be switched on", func(t *testing.T) {
+		equal(t, "enableIPConflictDetection", c.render(t, "ipam.enableIPConflictDetection=true").conf(t).EnableIPConflictDetection, true)
+	})
+	claim(t, "the detection of gateways can be switched on", func(t *testing.T) {
+		equal(t, "enableGatewayDetection", c.render(t, "ipam.enableGatewayDetection=true").conf(t).EnableGatewayDetection, true)
+	})
+	claim(t, "every namespace may have any network", func(t *testing.T) {
+		settings := c.render(t, "multus.pluginNamespaces=null").settings(t)
+		equal(t, "pluginNamespaces", settings.PluginNamespaces, new(""))
+		equal(t, "sharedNamespaces", settings.SharedNamespaces, new(""))
+	})
+	claim(t, "networks that act on the nodes can be kept to some namespaces", func(t *testing.T) {
+		equal(t, "pluginNamespaces", c.render(t, "multus.pluginNamespaces={kube-system,net}").settings(t).PluginNamespaces, new("kube-system,net"))
+	})
+	claim(t, "every client gets metrics by default", func(t *testing.T) {
+		absent(t, flags("--metrics-address"), c.render(t), c.render(t, secureMetrics))
+		absent(t, mentions(t, "system:auth-delegator"), c.render(t), c.render(t, secureMetrics))
+	})
+	claim(t, "metrics can be kept to accounts that may get them", func(t *testing.T) {
+		r := c.render(t, secureMetrics)
+		ofAgent, ofController := r.container(t, agent, "agent"), r.container(t, controller, "controller")
+		hasFlag(t, ofAgent, "--metrics-address", ":5711")
+		hasFlag(t, ofController, "--metrics-address", ":5721")
+		equal(t, "the agent's ports", ofAgent.Ports, []corev1.ContainerPort{{Name: "http", ContainerPort: 5710}, {Name: "metrics", ContainerPort: 5711}})
+		equal(t, "the controller's ports", ofController.Ports, []corev1.ContainerPort{{Name: "http", ContainerPort: 5720}, {Name: "metrics", ContainerPort: 5721}})
+		equal(t, "roleRef.name", get[rbacv1.ClusterRoleBinding](t, r, "ClusterRoleBinding/holdfast-metrics").RoleRef.Name, "system:auth-delegator")
+	})
+	claim(t, "values without DRANET render nothing of it", func(t *testing.T) {
+		absent(t, mentions(t, "dranet"), c.render(t, "dranet=null"), c.render(t, dranet))
+	})
+	claim(t, "DRANET gets a socket", func(t *testing.T) {
+		r := c.render(t, dranet)
+		env := map[string]string{}
+		for _, variable := range r.container(t, agent, "agent").Env {
+			env[variable.Name] = variable.Value
+		}
+		equal(t, "HOLDFAST_DRANET_SOCKET", env["HOLDFAST_DRANET_SOCKET"], "/run/dranet/dranet.sock")
+		equal(t, "the volume dranet", r.hostPath(t, agent, "dranet"), "/run/holdfast")
+	})
+	claim(t, "the network of nodes can be left alone", func(t *testing.T) {
+		absent(t, mentions(t, "node-network"), c.render(t, "spiderpoolAgent.nodeNetwork.enabled=false"), c.render(t))
+	})
+	claim(t, "an affinity replaces that of agents and Multus", func(t *testing.T) {
+		r := c.render(t, `--set-json=spiderpoolAgent.affinity={"nodeAffinity":{}}`)
+		for _, key := range []string{agent, multus} {
+			equal(t, "affinity of "+key, r.pod(t, key).Affinity, &corev1.Affinity{NodeAffinity: &corev1.NodeAffinity{}})
+		}
+		equal(t, "affinity of "+controller, r.pod(t, controller).Affinity, nil)
+	})
+}

@@ -1,0 +1,43 @@
+package charts_test
+
+import (
+	"testing"
+
+	corev1 "k8s.io/api/core/v1"
+)
+
+func privilegeClaims(t *testing.T, c *chart) {
+	claim(t, "no container is privileged", func(t *testing.T) {
+		privileged := func(r release) []string {
+			return where(r.containers(), func(container corev1.Container) bool {
+				security := container.SecurityContext
+				return security != nil && security.Privileged != nil && *security.Privileged
+			})
+		}
+		absent(t, privileged, c.render(t), c.render(t, thickMultus))
+	})
+	claim(t, "every container drops all capabilities and adds those that it needs", func(t *testing.T) {
+		got := map[string]*corev1.Capabilities{}
+		for key, container := range c.render(t).containers() {
+			if container.SecurityContext == nil {
+				t.Fatalf("%s has no securityContext", key)
+			}
+			got[key] = container.SecurityContext.Capabilities
+		}
+		only := func(added ...corev1.Capability) *corev1.Capabilities {
+			return &corev1.Capabilities{Drop: []corev1.Capability{"ALL"}, Add: added}
+		}
+		equal(t, "capabilities", got, map[string]*corev1.Capabilities{
+			agent + "/agent":                        only(),
+			controller + "/controller":              only(),
+			awaitJob + "/await-agents":              only(),
+			certificateJob + "/webhook-certificate": only(),
+			// This container restores the network of the node and of its pods.
+			agent + "/node-network": only("NET_ADMIN", "NET_BROADCAST", "SYS_ADMIN"),
+			// These containers write to the CNI directories, which may have any owner.
+			agent + "/install-cni": only("DAC_OVERRIDE"),
+			multus + "/multus":     only("DAC_OVERRIDE"),
+			multus + "/config":     only("DAC_OVERRIDE"),
+		})
+	})
+}

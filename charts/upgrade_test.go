@@ -1,0 +1,70 @@
+package charts_test
+
+import (
+	"testing"
+
+	appsv1 "k8s.io/api/apps/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/util/intstr"
+)
+
+// hooks returns the objects that are hooks for exactly these events.
+func (r release) hooks(events string) []string {
+	return where(r, func(object metav1.Object) bool { return object.GetAnnotations()["helm.sh/hook"] == events })
+}
+
+// daemonSets finds the DaemonSets whose spec matches.
+func daemonSets(matches func(appsv1.DaemonSetSpec) bool) lookup {
+	return func(r release) []string {
+		return where(r, func(object metav1.Object) bool {
+			set, ok := object.(*appsv1.DaemonSet)
+			return ok && matches(set.Spec)
+		})
+	}
+}
+
+// replacesAtOnce checks how many pods of each DaemonSet an upgrade replaces at a time.
+func replacesAtOnce(t *testing.T, r release, pods intstr.IntOrString) {
+	t.Helper()
+	for key, want := range map[string]*appsv1.RollingUpdateDaemonSet{
+		agent:      {MaxUnavailable: &pods},
+		controller: {MaxUnavailable: &pods},
+		multus:     {MaxSurge: &pods, MaxUnavailable: new(intstr.FromInt32(0))},
+	} {
+		equal(t, "rollingUpdate of "+key, get[appsv1.DaemonSet](t, r, key).Spec.UpdateStrategy.RollingUpdate, want)
+	}
+}
+
+func upgradeClaims(t *testing.T, c *chart) {
+	surging := daemonSets(func(spec appsv1.DaemonSetSpec) bool {
+		return spec.UpdateStrategy.RollingUpdate != nil && spec.UpdateStrategy.RollingUpdate.MaxSurge != nil
+	})
+	claim(t, "Helm waits for the certificate and the agents", func(t *testing.T) {
+		var want []string
+		for _, kind := range []string{"ClusterRole", "ClusterRoleBinding", "Job", "Role", "RoleBinding", "ServiceAccount"} {
+			want = append(want, kind+"/holdfast-await-agents", kind+"/holdfast-webhook-certificate")
+		}
+		equal(t, "hooks", c.render(t).hooks("post-install,post-upgrade,post-rollback"), want)
+	})
+	claim(t, "a job installs the CRDs before an upgrade", func(t *testing.T) {
+		equal(t, "hooks", c.render(t, "--is-upgrade").hooks("pre-upgrade"), []string{
+			"ClusterRole/holdfast-install-crds", "ClusterRoleBinding/holdfast-install-crds", "Job/holdfast-install-crds", "ServiceAccount/holdfast-install-crds",
+		})
+	})
+	claim(t, "no job installs the CRDs at first", func(t *testing.T) {
+		absent(t, mentions(t, "install-crds"), c.render(t), c.render(t, "--is-upgrade"))
+	})
+	claim(t, "one node of two that does not answer stops no upgrade", func(t *testing.T) {
+		replacesAtOnce(t, c.render(t), intstr.FromString("51%"))
+	})
+	claim(t, "a node has a Multus all the time", func(t *testing.T) {
+		equal(t, "DaemonSets with maxSurge", surging(c.render(t)), []string{multus})
+	})
+	claim(t, "a node has one daemon of the thick Multus", func(t *testing.T) {
+		absent(t, surging, c.render(t, thickMultus), c.render(t))
+	})
+	claim(t, "no rollout stalls on a surge pod", func(t *testing.T) {
+		waiting := daemonSets(func(spec appsv1.DaemonSetSpec) bool { return spec.MinReadySeconds != 0 })
+		absent(t, waiting, c.render(t), literal(t, `{apiVersion: apps/v1, kind: DaemonSet, spec: {minReadySeconds: 5}}`))
+	})
+}
