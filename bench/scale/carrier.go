@@ -17,18 +17,22 @@ import (
 	"k8s.io/client-go/rest"
 	"k8s.io/client-go/tools/clientcmd"
 
-	"github.com/holdfast-ipam/holdfast/agent"
+	nodeagent "github.com/holdfast-ipam/holdfast/agent/node"
+	"github.com/holdfast-ipam/holdfast/internal/controller"
+	"github.com/holdfast-ipam/holdfast/internal/daemon"
 	"github.com/holdfast-ipam/holdfast/internal/kube/apitest"
 )
 
-// Carrier is the process of the agents: it starts and stops them when it is
-// told to (net/rpc). Its methods are the calls.
+// Carrier is the process of all agents, or the process of the controller. It starts and stops them on
+// request (net/rpc). Its methods are the calls.
 type Carrier struct {
 	// ctx ends with the process, and with it every agent.
 	ctx context.Context
 	dir string
-	api *rest.Config
-	log *slog.Logger
+	// isController is set in the process of the controller, which runs it in place of an agent.
+	isController bool
+	api          *rest.Config
+	log          *slog.Logger
 	// routes is how nodes learn where the pods of others are. destinations are those of one node.
 	routes       string
 	destinations destinations
@@ -63,8 +67,8 @@ type Start struct {
 // Stop is a call: agents are to end.
 type Stop struct {
 	Nodes []string
-	// Lost nodes lose their network before, so that their agents cannot give up
-	// the election or a lease.
+	// Lost nodes lose their network before, so that their agents cannot yield
+	// a lease.
 	Lost bool
 }
 
@@ -89,13 +93,13 @@ type Memory struct {
 }
 
 // carry runs a Carrier until ctx ends.
-func carry(ctx context.Context, dir, kubeconfig, routes string) error {
+func carry(ctx context.Context, dir, kubeconfig, routes string, isController bool) error {
 	api, err := clientcmd.BuildConfigFromFlags("", kubeconfig)
 	if err != nil {
 		return err
 	}
 	c := &Carrier{
-		ctx: ctx, dir: dir, api: api, routes: routes, agents: map[string]*carried{},
+		ctx: ctx, dir: dir, api: api, routes: routes, isController: isController, agents: map[string]*carried{},
 		// Warnings of agents are worth a look; all their logs would cost more than
 		// the agents.
 		log: slog.New(slog.NewJSONHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn})),
@@ -176,20 +180,23 @@ func (c *Carrier) run(ctx context.Context, name string, a *carried, holdDown tim
 	api := rest.CopyConfig(c.api)
 	api.Dial = a.line.dial
 	api.Wrap(a.line.wrap)
-	config := agent.DefaultConfig()
+	config := daemon.DefaultConfig()
 	if holdDown > 0 {
 		config.HoldDown.Duration = holdDown
 	}
-	o := agent.Options{
-		NodeName: name, Namespace: systemNamespace, PodName: pod,
-		Socket: agentSocket(c.dir, name), Journal: filepath.Join(c.dir, name+".db"), Version: "scale",
+	shared := daemon.Options{
+		NodeName: name, Namespace: systemNamespace, PodName: pod, History: filepath.Join(c.dir, name+".history"), Version: "scale",
 	}
+	if c.isController {
+		return controller.Run(ctx, api, controller.Options{Options: shared}, config, c.log)
+	}
+	o := nodeagent.Options{Options: shared, Socket: agentSocket(c.dir, name), Journal: filepath.Join(c.dir, name+".db")}
 	group, ctx := errgroup.WithContext(ctx)
 	if err := c.learnRoutes(ctx, group, name, api, &o, &config); err != nil {
 		return err
 	}
 	group.Go(func() error {
-		err := agent.Run(ctx, api, o, config, c.log.With("node", name))
+		err := nodeagent.Run(ctx, api, o, config, c.log.With("node", name))
 		if err == nil {
 			err = context.Canceled // the others end too
 		}
@@ -236,7 +243,7 @@ func (c *Carrier) Read(_ struct{}, r *Reading) error {
 	return nil
 }
 
-// Busy counts the requests so far without the steady ones, which agents make at rest.
+// Busy counts the requests so far without the steady ones, which idle agents make too.
 func (c *Carrier) Busy(_ struct{}, requests *int) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -250,10 +257,10 @@ func (c *Carrier) Busy(_ struct{}, requests *int) error {
 	return nil
 }
 
-// electionLeases is the kind of object by which agents elect one of them.
+// electionLeases is the kind of object by which controllers elect their leader.
 const electionLeases = "leases"
 
-// steady reports whether agents ask for it again and again: the election, the
+// steady reports whether a request is repeated in an idle cluster: the election, the
 // look at their own Node, and watches, which the API server ends after a while.
 func (k kind) steady() bool {
 	return k.Resource == electionLeases || k == kind{"get", "nodes"} || k.Verb == "watch"

@@ -2,8 +2,8 @@
 // with their number.
 //
 // At each size it starts one kube-apiserver and etcd, so many Node objects, and
-// as many whole agents (agent.Run), all in one process beside its own
-// (carrier.go). Each has a client and a connection, a journal and a socket of
+// as many whole agents (node.Run), all in one process beside its own
+// (carrier.go). The controller has another process. Each agent has a client and a connection, a journal and a socket of
 // its own, and is the same service account to the API server, as in a
 // DaemonSet, so that the server's priority and fairness treats them as it does
 // there. The run plays the rest of the cluster: kubelets, runtimes, the scheduler, the
@@ -14,8 +14,7 @@
 // (transport.go), so requests of the run itself are not among them. Bytes by
 // kind are counted in bodies, after decompression: the API server compresses
 // large answers and events. Bytes on the network, TLS and HTTP/2 included, are
-// counted in the connections as a whole. The elected agent is told from the
-// others by the holder of the election's Lease.
+// counted in the connections as a whole.
 //
 // With --routes it measures only what it costs that nodes reach the pods of the others
 // (routes.go).

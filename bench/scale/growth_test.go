@@ -49,8 +49,7 @@ func small() *report {
 		at := func(name string, seconds float64, pods, requests, events int) {
 			r.Stages = append(r.Stages, &stage{
 				Agents: n, Name: name, Doing: seconds, Seconds: seconds, Pods: pods, Memory: Memory{Heap: uint64(n) << 20},
-				Elected: share{Agents: 1},
-				Others:  share{Agents: n - 1, Kinds: []figure{{kind{"watch", "pods"}, count{Requests: requests, Events: events}}}},
+				ByAgents: share{Kinds: []figure{{kind{"watch", "pods"}, count{Requests: requests, Events: events}}}},
 			})
 		}
 		at(idle, 100, 0, 10*n, 0)
@@ -118,12 +117,12 @@ func TestTablesHaveEachFigureInItsPlace(t *testing.T) {
 func TestWritesThatEveryAgentIsToldOfAreCountedApart(t *testing.T) {
 	r := small()
 	for _, n := range []int{10, 100} {
-		r.Stages = append(r.Stages, &stage{Agents: n, Name: startUp, Seconds: 1, Others: share{Kinds: []figure{
+		r.Stages = append(r.Stages, &stage{Agents: n, Name: startUp, Seconds: 1, ByAgents: share{Kinds: []figure{
 			{kind{"watch", "spiderendpoints"}, count{Requests: n}}, {kind{"watch", "pods"}, count{Requests: n}},
 			{kind{"watch", "statefulsets"}, count{Requests: 1}},
 		}}})
 		s := r.at(n, podStarts)
-		s.Others.Kinds = append(s.Others.Kinds,
+		s.ByAgents.Kinds = append(s.ByAgents.Kinds,
 			figure{kind{"create", "spiderendpoints"}, count{Requests: 50}},
 			figure{kind{"update", "spiderendpoints/status"}, count{Requests: 25}},
 			figure{kind{"get", "spiderendpoints"}, count{Requests: 1000}},
@@ -143,36 +142,24 @@ func TestWritesThatEveryAgentIsToldOfAreCountedApart(t *testing.T) {
 	}
 }
 
-func TestElectedAgentsAreCountedApart(t *testing.T) {
+func TestRequestsOfBothProgramsAreCounted(t *testing.T) {
 	k := kind{"get", "leases"}
-	reading := func(a, b, c int) *Reading {
+	reading := func(a, b int) *Reading {
 		return &Reading{
-			Kinds:    map[string]tally{"a": {k: {Requests: a}}, "b": {k: {Requests: b}}, "c": {k: {Requests: c}}},
+			Kinds:    map[string]tally{"a": {k: {Requests: a}}, "b": {k: {Requests: b}}},
 			Sent:     map[string]int64{"a": int64(a)},
-			Received: map[string]int64{"c": int64(c)},
+			Received: map[string]int64{"b": int64(b)},
 		}
 	}
-	var e electedAgents
-	e.begin()
-	e.note("b")
-	e.begin() // an elected agent stays elected
-	e.note("c")
-	var s stage
-	s.divide(reading(1, 2, 3), reading(11, 22, 33), e.since())
-	if got := s.Others.tally()[k].Requests; got != 10 || s.Others.Agents != 1 || s.Others.Sent != 10 {
-		t.Errorf("the others: %+v", s.Others)
+	s := stage{ByAgents: shareBetween(reading(1, 2), reading(11, 22)), ByController: shareBetween(reading(0, 0), reading(5, 0))}
+	if got := s.ByAgents.tally()[k].Requests; got != 30 || s.ByAgents.Sent != 10 || s.ByAgents.Received != 20 {
+		t.Errorf("the agents: %+v", s.ByAgents)
 	}
-	if got := s.Elected.tally()[k].Requests; got != 50 || s.Elected.Agents != 2 || s.Elected.Received != 30 {
-		t.Errorf("the elected: %+v", s.Elected)
-	}
-	if got := s.all()[k].Requests; got != 60 {
-		t.Errorf("together %d requests, want 60", got)
+	if got := s.all()[k].Requests; got != 35 {
+		t.Errorf("together %d requests, want 35", got)
 	}
 	if got := asked(&s); got != 0 {
 		t.Errorf("%g requests of the election count as a cost of pods", got)
-	}
-	if got := nodeOf(podName("node-0007", 12)); got != "node-0007" {
-		t.Errorf("the elected agent is taken for that of %s", got)
 	}
 }
 
@@ -216,16 +203,16 @@ func TestPodsStartAtTheirRateEachOnce(t *testing.T) {
 	}
 }
 
-func TestLostNodesAreATenthAndNotTheElected(t *testing.T) {
+func TestLostNodesAreTheLastOnes(t *testing.T) {
 	l := &lab{}
 	for _, name := range []string{"a", "b", "c", "d", "e"} {
 		l.nodes = append(l.nodes, &node{name: name})
 	}
-	lost := l.choose(2, map[string]bool{"e": true})
-	if got := strings.Join(namesOf(lost), ""); got != "dc" {
-		t.Errorf("lost are %s, want d and c", got)
+	lost := l.choose(2)
+	if got := strings.Join(namesOf(lost), ""); got != "de" {
+		t.Errorf("lost are %s, want d and e", got)
 	}
-	if got := strings.Join(namesOf(l.nodes), ""); got != "eba" {
+	if got := strings.Join(namesOf(l.nodes), ""); got != "abc" {
 		t.Errorf("left are %s", got)
 	}
 }

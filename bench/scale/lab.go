@@ -4,16 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/rpc"
 	"os"
 	"path/filepath"
-	"strings"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 	rbacv1 "k8s.io/api/rbac/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/client-go/rest"
 
 	"github.com/holdfast-ipam/holdfast/bench/driver"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
@@ -21,9 +18,10 @@ import (
 )
 
 const (
-	// account is the agents' service account, as the chart names it.
-	account = "holdfast"
-	pool    = "scale"
+	// The chart gives agents and controller these service accounts.
+	agentAccount      = "holdfast"
+	controllerAccount = "holdfast-controller"
+	pool              = "scale"
 	// subnet is the pool's, with room for a million pods, and addresses the
 	// part of it for pods.
 	subnet    = "10.64.0.0/12"
@@ -33,14 +31,13 @@ const (
 	crew = 16
 )
 
-// lab is one size: an API server, nodes, and the process of their agents.
+// lab is one size: an API server, nodes, and the processes of their agents and of the controller.
 type lab struct {
 	dir, routes string
 	*driver.Cluster
-	server  *apitest.Server
-	carrier *apitest.Process
-	control *rpc.Client
-	nodes   []*node
+	server             *apitest.Server
+	agents, controller remote
+	nodes              []*node
 }
 
 // node is a Node object with an agent.
@@ -62,8 +59,8 @@ func newLab(ctx context.Context, dir string, agents int, routes string) (*lab, e
 }
 
 func (l *lab) open(ctx context.Context, agents int) error {
-	serverDir, agentDir := filepath.Join(l.dir, "server"), l.agentDir()
-	err := errors.Join(os.MkdirAll(serverDir, 0o700), os.MkdirAll(agentDir, 0o700))
+	serverDir, agentDir, controllerDir := filepath.Join(l.dir, "server"), l.agentDir(), filepath.Join(l.dir, "c")
+	err := errors.Join(os.MkdirAll(serverDir, 0o700), os.MkdirAll(agentDir, 0o700), os.MkdirAll(controllerDir, 0o700))
 	if err != nil {
 		return err
 	}
@@ -76,7 +73,10 @@ func (l *lab) open(ctx context.Context, agents int) error {
 	if err := l.furnish(ctx, agents); err != nil {
 		return err
 	}
-	return l.openCarrier(ctx)
+	if err := l.agents.open(ctx, l.server, agentDir, agentAccount, "--routes="+l.routes); err != nil {
+		return err
+	}
+	return l.controller.open(ctx, l.server, controllerDir, controllerAccount, "--controller")
 }
 
 func (l *lab) agentDir() string { return filepath.Join(l.dir, "a") }
@@ -84,10 +84,13 @@ func (l *lab) agentDir() string { return filepath.Join(l.dir, "a") }
 // furnish makes the objects that are there before the agents.
 func (l *lab) furnish(ctx context.Context, agents int) error {
 	_, err := l.Kube.RbacV1().ClusterRoleBindings().Create(ctx, &rbacv1.ClusterRoleBinding{
-		ObjectMeta: metav1.ObjectMeta{Name: account},
+		ObjectMeta: metav1.ObjectMeta{Name: agentAccount},
 		// Permissions cost each run the same.
-		RoleRef:  rbacv1.RoleRef{APIGroup: rbacv1.GroupName, Kind: "ClusterRole", Name: "cluster-admin"},
-		Subjects: []rbacv1.Subject{{Kind: rbacv1.ServiceAccountKind, Namespace: systemNamespace, Name: account}},
+		RoleRef: rbacv1.RoleRef{APIGroup: rbacv1.GroupName, Kind: "ClusterRole", Name: "cluster-admin"},
+		Subjects: []rbacv1.Subject{
+			{Kind: rbacv1.ServiceAccountKind, Namespace: systemNamespace, Name: agentAccount},
+			{Kind: rbacv1.ServiceAccountKind, Namespace: systemNamespace, Name: controllerAccount},
+		},
 	}, metav1.CreateOptions{})
 	if err != nil {
 		return fmt.Errorf("give the agents permissions: %w", err)
@@ -112,73 +115,32 @@ func (l *lab) furnish(ctx context.Context, agents int) error {
 	return l.address(ctx)
 }
 
-// carryCommand is the argument that makes this program a [Carrier].
-const carryCommand = "carry"
-
-// openCarrier starts the process of the agents.
-func (l *lab) openCarrier(ctx context.Context) error {
-	kubeconfig := filepath.Join(l.dir, "kubeconfig")
-	if err := l.writeKubeconfig(kubeconfig); err != nil {
-		return err
-	}
-	self, err := os.Executable()
-	if err != nil {
-		return err
-	}
-	if l.carrier, err = apitest.Run(l.dir, self, carryCommand, "--dir="+l.agentDir(), "--kubeconfig="+kubeconfig, "--routes="+l.routes); err != nil {
-		return err
-	}
-	return apitest.Await(ctx, time.Minute, "the process of the agents answers", func(context.Context) (err error) {
-		if l.control, err = rpc.Dial("unix", carrierSocket(l.agentDir())); err != nil {
-			return fmt.Errorf("%w: %s", err, l.carrier.Tail())
-		}
-		return nil
-	})
-}
-
-// writeKubeconfig writes the agents' credentials, those of their service account.
-func (l *lab) writeKubeconfig(path string) error {
-	return apitest.WriteKubeconfig(l.server.Config(), path, "", rest.ImpersonationConfig{
-		UserName: "system:serviceaccount:" + systemNamespace + ":" + account,
-		Groups:   []string{"system:serviceaccounts", "system:serviceaccounts:" + systemNamespace, "system:authenticated"},
-	})
-}
-
 // close ends the lab's processes.
 func (l *lab) close() {
-	if l.control != nil {
-		_ = l.control.Close() // the process ends next
-	}
-	if l.carrier != nil {
-		l.carrier.Kill()
-	}
+	l.agents.close()
+	l.controller.close()
 	if l.server != nil {
 		l.server.Close()
 	}
 }
 
-// call calls the process of the agents.
-func (l *lab) call(ctx context.Context, method string, args, reply any) error {
-	call := l.control.Go("Carrier."+method, args, reply, make(chan *rpc.Call, 1))
-	select {
-	case <-ctx.Done():
-		return ctx.Err()
-	case <-call.Done:
+// startController starts the controller, after it has stopped a running one. It does not wait for the election.
+func (l *lab) startController(ctx context.Context, holdDown time.Duration) error {
+	on := []string{l.nodes[0].name}
+	if err := l.controller.call(ctx, "Stop", Stop{Nodes: on}, nil); err != nil {
+		return err
 	}
-	if call.Error != nil {
-		return fmt.Errorf("process of the agents, %s: %w: %s", method, call.Error, l.carrier.Tail())
-	}
-	return nil
+	return l.controller.call(ctx, "Start", Start{Nodes: on, HoldDown: holdDown}, nil)
 }
 
 // startAgents starts the agents of nodes and waits until they are ready.
 func (l *lab) startAgents(ctx context.Context, nodes []*node, holdDown time.Duration, limit time.Duration) error {
-	if err := l.call(ctx, "Start", Start{Nodes: namesOf(nodes), HoldDown: holdDown}, nil); err != nil {
+	if err := l.agents.call(ctx, "Start", Start{Nodes: namesOf(nodes), HoldDown: holdDown}, nil); err != nil {
 		return err
 	}
 	for _, n := range nodes {
 		if err := apitest.Await(ctx, limit, n.name+" has an agent ready", n.ready); err != nil {
-			return fmt.Errorf("%w: %s", err, l.carrier.Tail())
+			return fmt.Errorf("%w: %s", err, l.agents.Tail())
 		}
 	}
 	return nil
@@ -194,8 +156,5 @@ func namesOf(nodes []*node) []string {
 	return names
 }
 
-// podName is that of an agent's pod, another after each start, and nodeOf the
-// node it is of.
+// podName returns the name of a program's pod, which is new after each start.
 func podName(node string, start int) string { return fmt.Sprintf("holdfast.%d.%s", start, node) }
-
-func nodeOf(pod string) string { return pod[strings.LastIndexByte(pod, '.')+1:] }

@@ -52,9 +52,9 @@ func Main(ctx context.Context, args []string) error {
 		},
 		Commands: []*cli.Command{{
 			Name: carryCommand, Hidden: true, // only this program calls it
-			Flags: []cli.Flag{&cli.StringFlag{Name: "dir"}, &cli.StringFlag{Name: "kubeconfig"}, &cli.StringFlag{Name: "routes"}},
+			Flags: []cli.Flag{&cli.StringFlag{Name: "dir"}, &cli.StringFlag{Name: "kubeconfig"}, &cli.StringFlag{Name: "routes"}, &cli.BoolFlag{Name: "controller"}},
 			Action: func(c *cli.Context) error {
-				return carry(c.Context, c.String("dir"), c.String("kubeconfig"), c.String("routes"))
+				return carry(c.Context, c.String("dir"), c.String("kubeconfig"), c.String("routes"), c.Bool("controller"))
 			},
 		}},
 	}

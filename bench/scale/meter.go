@@ -2,17 +2,13 @@ package main
 
 import (
 	"context"
-	"maps"
+	"errors"
 	"os"
 	"slices"
-	"sync"
 	"time"
-
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/holdfast-ipam/holdfast/bench/driver"
 	"github.com/holdfast-ipam/holdfast/bench/process"
-	"github.com/holdfast-ipam/holdfast/internal/kube/apitest"
 )
 
 // stage has the figures of a phase at one size.
@@ -27,9 +23,8 @@ type stage struct {
 	// keep up.
 	Pods int
 	Rate float64
-	// Elected has the requests of the agents that were elected at some time of the
-	// phase, Others those of the rest.
-	Elected, Others share
+	// ByController and ByAgents are the requests of the two programs.
+	ByController, ByAgents share
 	// CPU is the time that each process used, in seconds.
 	CPU map[string]float64
 	// Memory is that of the process of all agents after the phase, Server that
@@ -41,10 +36,9 @@ type stage struct {
 	Adds [3]float64
 }
 
-// share has the requests of some of the agents.
+// share has the requests of the controller, or of all agents.
 type share struct {
-	Agents int
-	Kinds  []figure
+	Kinds []figure
 	// Sent and Received are the bytes of their connections.
 	Sent, Received int64
 }
@@ -64,37 +58,39 @@ func (s *share) tally() tally {
 	return t
 }
 
-// all returns the requests of all agents.
+// all returns the requests of both programs.
 func (s *stage) all() tally {
-	t := s.Elected.tally()
-	t.add(s.Others.tally())
+	t := s.ByController.tally()
+	t.add(s.ByAgents.tally())
 	return t
 }
 
 // The names of processes.
 const (
-	ofAgents = "agents"
-	ofServer = "API server"
-	ofEtcd   = "etcd"
-	ofRun    = "this program"
+	ofAgents     = "agents"
+	ofController = "controller"
+	ofServer     = "API server"
+	ofEtcd       = "etcd"
+	ofRun        = "this program"
 )
 
 func (l *lab) processes() map[string]int {
 	return map[string]int{
-		ofAgents: l.carrier.PID(), ofServer: l.server.API().PID(), ofEtcd: l.server.Etcd().PID(), ofRun: os.Getpid(),
+		ofAgents: l.agents.PID(), ofController: l.controller.PID(),
+		ofServer: l.server.API().PID(), ofEtcd: l.server.Etcd().PID(), ofRun: os.Getpid(),
 	}
 }
 
 // meters are the readings of one moment.
 type meters struct {
-	at     time.Time
-	agents Reading
-	cpu    map[string]float64
+	at                 time.Time
+	agents, controller Reading
+	cpu                map[string]float64
 }
 
 func (l *lab) read(ctx context.Context) (meters, error) {
 	m := meters{cpu: map[string]float64{}}
-	if err := l.call(ctx, "Read", struct{}{}, &m.agents); err != nil {
+	if err := errors.Join(l.agents.call(ctx, "Read", struct{}{}, &m.agents), l.controller.call(ctx, "Read", struct{}{}, &m.controller)); err != nil {
 		return m, err
 	}
 	m.at = time.Now()
@@ -110,7 +106,6 @@ func (l *lab) read(ctx context.Context) (meters, error) {
 // measure runs a phase and keeps its figures.
 func (r *run) measure(ctx context.Context, name string, pods int, do func(context.Context) error) error {
 	r.report.say("%d agents: %s", r.agents, name)
-	r.elected.begin()
 	r.achieved = 0
 	before, err := r.lab.read(ctx)
 	if err != nil {
@@ -135,10 +130,13 @@ func (r *run) measure(ctx context.Context, name string, pods int, do func(contex
 	for name := range after.cpu {
 		s.CPU[name] = after.cpu[name] - before.cpu[name]
 	}
-	s.divide(&before.agents, &after.agents, r.elected.since())
+	s.ByAgents, s.ByController = shareBetween(&before.agents, &after.agents), shareBetween(&before.controller, &after.controller)
 	s.Adds = quantiles(r.adds.take())
 	for _, text := range after.agents.Fell[len(before.agents.Fell):] {
 		r.trouble.note("an agent ended by itself", errorText(text))
+	}
+	for _, text := range after.controller.Fell[len(before.controller.Fell):] {
+		r.trouble.note("the controller ended by itself", errorText(text))
 	}
 	if err := r.weigh(ctx, s); err != nil {
 		return err
@@ -152,20 +150,16 @@ type errorText string
 
 func (e errorText) Error() string { return string(e) }
 
-// divide divides the requests between the elected agents and the others.
-func (s *stage) divide(before, after *Reading, elected map[string]bool) {
-	kinds := map[bool]tally{false: {}, true: {}}
+// shareBetween returns the requests of a process between two readings.
+func shareBetween(before, after *Reading) (s share) {
+	kinds := tally{}
 	for name, t := range after.Kinds {
-		part := &s.Others
-		if elected[name] {
-			part = &s.Elected
-		}
-		part.Agents++
-		part.Sent += after.Sent[name] - before.Sent[name]
-		part.Received += after.Received[name] - before.Received[name]
-		kinds[elected[name]].add(t.since(before.Kinds[name]))
+		s.Sent += after.Sent[name] - before.Sent[name]
+		s.Received += after.Received[name] - before.Received[name]
+		kinds.add(t.since(before.Kinds[name]))
 	}
-	s.Elected.Kinds, s.Others.Kinds = figures(kinds[true]), figures(kinds[false])
+	s.Kinds = figures(kinds)
+	return s
 }
 
 // figures lists a tally, the most frequent requests first.
@@ -186,7 +180,7 @@ func figures(t tally) []figure {
 
 // weigh reads the memory of processes.
 func (r *run) weigh(ctx context.Context, s *stage) error {
-	if err := r.lab.call(ctx, "Weigh", struct{}{}, &s.Memory); err != nil {
+	if err := r.lab.agents.call(ctx, "Weigh", struct{}{}, &s.Memory); err != nil {
 		return err
 	}
 	for name, to := range map[string]*int{ofServer: &s.Server, ofAgents: &s.Resident} {
@@ -210,9 +204,10 @@ const (
 // settle waits until agents have asked for hardly anything for a while. The
 // while must be longer than an address cools down.
 func (r *run) settle(ctx context.Context) error {
-	isQuiet, err := driver.Settle(ctx, settleLimit, r.options.quiet, hardly+r.agents/100, func(ctx context.Context) (n int, err error) {
-		err = r.lab.call(ctx, "Busy", struct{}{}, &n)
-		return n, err
+	isQuiet, err := driver.Settle(ctx, settleLimit, r.options.quiet, hardly+r.agents/100, func(ctx context.Context) (int, error) {
+		var byAgents, byController int
+		err := errors.Join(r.lab.agents.call(ctx, "Busy", struct{}{}, &byAgents), r.lab.controller.call(ctx, "Busy", struct{}{}, &byController))
+		return byAgents + byController, err
 	})
 	if err == nil && !isQuiet {
 		r.report.say("%d agents: it is not quiet after %s, and goes on", r.agents, settleLimit)
@@ -233,56 +228,3 @@ func quantiles(all []time.Duration) (q [3]float64) {
 	}
 	return q
 }
-
-// electedAgents knows the nodes whose agents have been elected.
-type electedAgents struct {
-	mu sync.Mutex
-	// now is the elected agent's node, seen has every one since begin.
-	now  string
-	seen map[string]bool
-}
-
-func (e *electedAgents) begin() {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	e.seen = map[string]bool{}
-	if e.now != "" {
-		e.seen[e.now] = true
-	}
-}
-
-func (e *electedAgents) note(node string) {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	if e.now = node; node != "" {
-		e.seen[node] = true
-	}
-}
-
-func (e *electedAgents) since() map[string]bool {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	return maps.Clone(e.seen)
-}
-
-// electionStep is how often the run looks which agent is elected. A term that is
-// shorter goes unnoticed.
-const electionStep = 500 * time.Millisecond
-
-// follow notes which agent is elected, until ctx ends.
-func (r *run) follow(ctx context.Context) {
-	for apitest.Pause(ctx, electionStep) {
-		l, err := r.lab.Kube.CoordinationV1().Leases(systemNamespace).Get(ctx, electionLease, metav1.GetOptions{})
-		if err != nil {
-			continue // there is none yet, or the next look will tell
-		}
-		holder := ""
-		if l.Spec.HolderIdentity != nil && *l.Spec.HolderIdentity != "" {
-			holder = nodeOf(*l.Spec.HolderIdentity)
-		}
-		r.elected.note(holder)
-	}
-}
-
-// electionLease is the name of the Lease by which agents elect one of them.
-const electionLease = "holdfast"

@@ -6,9 +6,9 @@ import (
 	"fmt"
 	"net/netip"
 	"path/filepath"
+	"slices"
 	"time"
 
-	"golang.org/x/sync/errgroup"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/holdfast-ipam/holdfast/bench/driver"
@@ -27,7 +27,6 @@ type run struct {
 	holders driver.Holders[*pod]
 	gone    departed
 	trouble *trouble
-	elected electedAgents
 	// achieved is how many pods started or ended in a second in this phase.
 	achieved float64
 	// kept are the pods that exist all the while between two phases.
@@ -62,29 +61,27 @@ func atSize(ctx context.Context, o *options, rep *report, dir string, agents int
 		options: o, report: rep, agents: agents, lab: l, trouble: rep.trouble,
 		gone: departed{uids: map[string]bool{}},
 	}
-	ctx, stop := context.WithCancel(ctx)
-	var following errgroup.Group
-	following.Go(func() error { r.follow(ctx); return nil })
 	phases := []func(context.Context) error{r.startUp, r.idle, r.pods, r.set, r.upgrade, r.lose}
 	if o.routes != "" {
 		phases = []func(context.Context) error{r.startUp, r.idle, r.routes}
 	}
 	for _, phase := range phases {
-		if err = phase(ctx); err != nil {
-			err = fmt.Errorf("%d agents: %w", agents, err)
-			break
+		if err := phase(ctx); err != nil {
+			return fmt.Errorf("%d agents: %w", agents, err)
 		}
 	}
-	stop()
-	return errors.Join(err, following.Wait())
+	return nil
 }
 
 // readyLimit is how long agents may take to become ready that start at once.
 const readyLimit = 10 * time.Minute
 
-// startUp starts all agents at once, on a cluster that knows none.
+// startUp starts the controller and all agents at once, on a cluster that knows none.
 func (r *run) startUp(ctx context.Context) error {
 	return r.measure(ctx, startUp, 0, func(ctx context.Context) error {
+		if err := r.lab.startController(ctx, 0); err != nil {
+			return err
+		}
 		return r.lab.startAgents(ctx, r.lab.nodes, 0, readyLimit)
 	})
 }
@@ -115,15 +112,16 @@ func (r *run) pods(ctx context.Context) error {
 	})
 }
 
-// upgrade stops and starts agents, some at a time, and has the new ones asked
+// upgrade restarts the controller, then the agents in batches, and asks the new agents
 // whether pods have their addresses. It also changes the hold-down, so that the
 // next phase does not take as long as the product's own.
 func (r *run) upgrade(ctx context.Context) error {
 	return r.measure(ctx, upgrade, len(r.kept), func(ctx context.Context) error {
-		for rest := r.lab.nodes; len(rest) > 0; {
-			batch := rest[:min(r.options.batch, len(rest))]
-			rest = rest[len(batch):]
-			if err := r.lab.call(ctx, "Stop", Stop{Nodes: namesOf(batch)}, nil); err != nil {
+		if err := r.lab.startController(ctx, r.options.holdDown); err != nil {
+			return err
+		}
+		for batch := range slices.Chunk(r.lab.nodes, r.options.batch) {
+			if err := r.lab.agents.call(ctx, "Stop", Stop{Nodes: namesOf(batch)}, nil); err != nil {
 				return err
 			}
 			if err := r.lab.startAgents(ctx, batch, r.options.holdDown, readyLimit); err != nil {
@@ -148,12 +146,11 @@ func (r *run) check(ctx context.Context, p *pod) error {
 
 // lose loses a tenth of the nodes: their agents fall silent, then their Node
 // objects are deleted, by the cloud's controller, and their pods, by the pod
-// garbage collector. It ends when no block has a lease of theirs. The elected agent
-// is not among them, at any size: a new one would begin the hold-down anew.
+// garbage collector. It ends when no block has a lease of theirs.
 func (r *run) lose(ctx context.Context) error {
-	lost := r.lab.choose(lostOf(r.agents), r.elected.since())
+	lost := r.lab.choose(lostOf(r.agents))
 	return r.measure(ctx, loss, 0, func(ctx context.Context) error {
-		if err := r.lab.call(ctx, "Stop", Stop{Nodes: namesOf(lost), Lost: true}, nil); err != nil {
+		if err := r.lab.agents.call(ctx, "Stop", Stop{Nodes: namesOf(lost), Lost: true}, nil); err != nil {
 			return err
 		}
 		for _, n := range lost {
@@ -174,19 +171,12 @@ func (r *run) lose(ctx context.Context) error {
 	})
 }
 
-// choose takes so many nodes from the last ones, but for those to spare, and
-// marks them as lost.
-func (l *lab) choose(many int, spare map[string]bool) (lost []*node) {
-	var left []*node
-	for i := range l.nodes {
-		n := l.nodes[len(l.nodes)-1-i]
-		if n.lost = len(lost) < many && !spare[n.name]; n.lost {
-			lost = append(lost, n)
-		} else {
-			left = append(left, n)
-		}
+// choose removes the last nodes from the lab, and marks them as lost. The controller runs on the first node.
+func (l *lab) choose(many int) (lost []*node) {
+	l.nodes, lost = l.nodes[:len(l.nodes)-many], l.nodes[len(l.nodes)-many:]
+	for _, n := range lost {
+		n.lost = true
 	}
-	l.nodes = left
 	return lost
 }
 

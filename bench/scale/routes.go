@@ -12,8 +12,9 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/rest"
 
-	"github.com/holdfast-ipam/holdfast/agent"
+	nodeagent "github.com/holdfast-ipam/holdfast/agent/node"
 	"github.com/holdfast-ipam/holdfast/bench/driver"
+	"github.com/holdfast-ipam/holdfast/internal/daemon"
 	"github.com/holdfast-ipam/holdfast/internal/kube/apitest"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/kube/watch"
@@ -114,7 +115,7 @@ func (d *destinations) len() int {
 }
 
 // learnRoutes begins what the node of an agent does to reach the pods of others, until ctx ends.
-func (c *Carrier) learnRoutes(ctx context.Context, group *errgroup.Group, name string, api *rest.Config, o *agent.Options, config *agent.Config) error {
+func (c *Carrier) learnRoutes(ctx context.Context, group *errgroup.Group, name string, api *rest.Config, o *nodeagent.Options, config *daemon.Config) error {
 	switch c.routes {
 	case routesByBlocks:
 		config.RoutedNetwork, o.NodeNetwork = pool, strings.TrimSuffix(o.Socket, ".s")+".n"

@@ -61,17 +61,17 @@ func TestFiveAgentsGoThroughAllPhases(t *testing.T) {
 	}
 	var sent, received int64
 	for _, s := range r.Stages {
-		if s.Elected.Agents+s.Others.Agents != agents || s.Elected.Agents == 0 {
-			t.Errorf("%s: %d agents were elected, and %d others, of %d", s.Name, s.Elected.Agents, s.Others.Agents, agents)
+		if n := s.ByAgents.tally()[kind{"delete", "spiderendpoints"}].Requests; s.Name == setDown && n > 0 {
+			t.Errorf("agents have deleted %d endpoints, which is the controller's work", n)
 		}
 		if s.Memory.Heap == 0 || s.Server == 0 {
 			t.Errorf("%s: not all was measured: %+v", s.Name, s)
 		}
-		sent += s.Others.Sent // none in a phase as short as these is as well
-		received += s.Elected.Received
+		sent += s.ByAgents.Sent // none in a phase as short as these is as well
+		received += s.ByController.Received
 	}
 	if sent == 0 || received == 0 {
-		t.Errorf("bytes were not measured: the elected agent received %d, and others sent %d", received, sent)
+		t.Errorf("bytes were not measured: the controller received %d, and agents sent %d", received, sent)
 	}
 	atLeast := func(phase string, k kind, of func(count) int, least int) {
 		t.Helper()

@@ -36,15 +36,15 @@ const mib = 1 << 20
 func (r *report) overview(w io.Writer) {
 	fmt.Fprintf(w, "\n%d cores, Linux %s, %s; pods at %d a second, %d agents upgraded at a time, hold-down %s\n", r.Cores, r.Kernel, r.Go, r.Rate, r.Batch, r.HoldDown)
 	fmt.Fprint(w, "seconds it took (until it was quiet); pods a second that were achieved; ADD in ms; CPU seconds; memory in MiB: for an agent (heap and stacks, resident), and of the API server\n\n")
-	fmt.Fprint(w, "\tAGENTS\tSECONDS\tQUIET\tPODS\tPODS/S\tP50\tP99\tMAX\tCPU AGENTS\tSERVER\tETCD\tRUN\tMEMORY\tRESIDENT\tSERVER\t409\t429\tFAILED\tROUTES\t\n")
+	fmt.Fprint(w, "\tAGENTS\tSECONDS\tQUIET\tPODS\tPODS/S\tP50\tP99\tMAX\tCPU AGENTS\tCONTROLLER\tSERVER\tETCD\tRUN\tMEMORY\tRESIDENT\tSERVER\t409\t429\tFAILED\tROUTES\t\n")
 	for _, phase := range r.phases() {
 		title := phase
 		for _, n := range r.sizes(phase) {
 			s := r.at(n, phase)
 			sum := s.all().total()
-			fmt.Fprintf(w, "%s\t%d\t%.1f\t%.1f\t%d\t%.1f\t%.1f\t%.1f\t%.1f\t%.1f\t%.1f\t%.1f\t%.1f\t%.2f\t%.2f\t%.0f\t%d\t%d\t%d\t%d\t\n",
+			fmt.Fprintf(w, "%s\t%d\t%.1f\t%.1f\t%d\t%.1f\t%.1f\t%.1f\t%.1f\t%.1f\t%.1f\t%.1f\t%.1f\t%.1f\t%.2f\t%.2f\t%.0f\t%d\t%d\t%d\t%d\t\n",
 				title, n, s.Doing, s.Seconds, s.Pods, s.Rate, s.Adds[0], s.Adds[1], s.Adds[2],
-				s.CPU[ofAgents], s.CPU[ofServer], s.CPU[ofEtcd], s.CPU[ofRun],
+				s.CPU[ofAgents], s.CPU[ofController], s.CPU[ofServer], s.CPU[ofEtcd], s.CPU[ofRun],
 				s.weight(), s.resident(), float64(s.Server)/1024, sum.Conflicts, sum.Throttled, sum.Failed, s.Memory.Routes)
 			title = ""
 		}
@@ -94,7 +94,7 @@ const noise = 20
 
 // requests is the table of requests by verb and resource.
 func (r *report) requests(w io.Writer) {
-	fmt.Fprint(w, "\nrequests of all agents together: how many (a second). GROWS: with the number of agents, beyond what is asked at rest\n")
+	fmt.Fprint(w, "\nrequests of all agents and the controller: how many (a second). GROWS: with the number of agents, beyond what is asked at rest\n")
 	for _, phase := range r.phases() {
 		sizes := r.sizes(phase)
 		fmt.Fprintf(w, "\n%s\t%sGROWS\t\n", phase, columns(sizes, "agents"))
@@ -129,7 +129,7 @@ func (r *report) row(w io.Writer, phase, title string, least float64, of figureO
 
 // watched is the table of watch events and their bytes.
 func (r *report) watched(w io.Writer) {
-	fmt.Fprint(w, "\nwatch events of all agents together: how many (a second), and KiB of them, decompressed (a second); bookmarks are among the bytes\n")
+	fmt.Fprint(w, "\nwatch events of all agents and the controller: how many (a second), and KiB of them, decompressed (a second); bookmarks are among the bytes\n")
 	for _, phase := range r.phases() {
 		sizes := r.sizes(phase)
 		fmt.Fprintf(w, "\n%s\t%sGROWS\t\n", phase, columns(sizes, "agents"))
@@ -140,7 +140,7 @@ func (r *report) watched(w io.Writer) {
 			r.row(w, phase, k.Resource+", events", noise, func(s *stage) float64 { return float64(s.all()[k].Events) })
 			r.row(w, phase, k.Resource+", KiB", noise, func(s *stage) float64 { return float64(s.all()[k].Received) / 1024 })
 		}
-		r.row(w, phase, "connections, KiB received", noise, func(s *stage) float64 { return float64(s.Others.Received+s.Elected.Received) / 1024 })
-		r.row(w, phase, "connections, KiB sent", noise, func(s *stage) float64 { return float64(s.Others.Sent+s.Elected.Sent) / 1024 })
+		r.row(w, phase, "connections, KiB received", noise, func(s *stage) float64 { return float64(s.ByAgents.Received+s.ByController.Received) / 1024 })
+		r.row(w, phase, "connections, KiB sent", noise, func(s *stage) float64 { return float64(s.ByAgents.Sent+s.ByController.Sent) / 1024 })
 	}
 }

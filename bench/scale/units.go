@@ -31,9 +31,9 @@ func perLost(of figureOf) figureOf {
 	return func(s *stage) float64 { return of(s) / float64(lostOf(s.Agents)) }
 }
 
-// perSecond is a figure of one of the agents that are not elected, a second.
+// perSecond is a figure for one agent and one second.
 func perSecond(of func(*share) float64) figureOf {
-	return func(s *stage) float64 { return of(&s.Others) / float64(max(1, s.Others.Agents)) / s.Seconds }
+	return func(s *stage) float64 { return of(&s.ByAgents) / float64(s.Agents) / s.Seconds }
 }
 
 // The figures that units are made of follow.
@@ -64,7 +64,7 @@ func caused(s *stage) float64 {
 
 func events(s *stage) float64 { return float64(s.all().total().Events) }
 func received(s *stage) float64 {
-	return float64(s.Others.Received+s.Elected.Received) / 1024
+	return float64(s.ByAgents.Received+s.ByController.Received) / 1024
 }
 func serverCPU(s *stage) float64 { return 1000 * s.CPU[ofServer] }
 
@@ -82,13 +82,13 @@ func watches(s *stage) float64 {
 // idleUnits are the units of an agent at rest.
 func idleUnits() []unit {
 	return []unit{
-		{idle, "requests of an agent that is not elected, a second", perSecond(func(s *share) float64 { return float64(s.tally().total().Requests) })},
-		{idle, "watch events of such an agent, a second", perSecond(func(s *share) float64 { return float64(s.tally().total().Events) })},
-		{idle, "bytes such an agent receives, a second", perSecond(func(s *share) float64 { return float64(s.Received) })},
-		{idle, "bytes such an agent sends, a second", perSecond(func(s *share) float64 { return float64(s.Sent) })},
+		{idle, "requests of an agent, a second", perSecond(func(s *share) float64 { return float64(s.tally().total().Requests) })},
+		{idle, "watch events of an agent, a second", perSecond(func(s *share) float64 { return float64(s.tally().total().Events) })},
+		{idle, "bytes an agent receives, a second", perSecond(func(s *share) float64 { return float64(s.Received) })},
+		{idle, "bytes an agent sends, a second", perSecond(func(s *share) float64 { return float64(s.Sent) })},
 		{idle, "CPU milliseconds of an agent, a second", func(s *stage) float64 { return 1000 * s.CPU[ofAgents] / s.Seconds / s.running() }},
 		{idle, "memory of an agent, MiB of heap and stacks", (*stage).weight},
-		{idle, "requests of the elected agent, a second", func(s *stage) float64 { return float64(s.Elected.tally().total().Requests) / s.Seconds }},
+		{idle, "requests of the controller, a second", func(s *stage) float64 { return float64(s.ByController.tally().total().Requests) / s.Seconds }},
 	}
 }
 
