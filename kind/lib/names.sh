@@ -21,8 +21,9 @@ UNDERLAY_GATEWAY=10.6.0.1
 UNDERLAY_NODE_RANGE=10.6.0.0/24
 UNDERLAY_INTERFACE=ens192
 
-# As kind/cluster.yaml has it.
-SERVICE_SUBNET=10.96.0.0/16
+# The cluster, the demo and the scenarios use these networks. No packet from or for them leaves the host.
+TEST_NETWORKS=(10.6.0.0/15 10.9.0.0/16 10.66.0.0/15 10.68.0.0/16 10.77.0.0/16 10.78.0.0/16 10.96.0.0/16 10.120.0.0/13 10.128.0.0/12 10.150.0.0/16 10.244.0.0/15)
+TEST_NETWORKS_V6=(fd00::/23)
 
 # Every image made here carries this label, so that kind/down finds them.
 IMAGE_LABEL=dev.holdfast.kind

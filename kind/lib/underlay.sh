@@ -7,25 +7,7 @@ ensure_underlay() {
   for node in $(nodes); do
     connect_node "$node"
   done
-  connect_networks
-}
-
-# The networks' router is this host, as pods know it from the pools' gateway. Docker
-# keeps its networks apart, except for what this chain accepts. On the underlay itself it
-# drops what comes from other subnets, such as the answers of pods on the default network.
-# Packets to a service that does not exist, or no longer, must not leave this host.
-connect_networks() {
-  local subnet bridge
-  subnet=$(docker network inspect kind | jq -r '.[].IPAM.Config[].Subnet | select(contains(":") | not)')
-  bridge=br-$(docker network inspect "$UNDERLAY_NETWORK" | jq -r '.[].Id[:12]')
-  forward --source "$UNDERLAY_SUBNET" --destination "$subnet" --jump ACCEPT
-  forward --source "$subnet" --destination "$UNDERLAY_SUBNET" --jump ACCEPT
-  forward --in-interface "$bridge" --out-interface "$bridge" --jump ACCEPT
-  forward --destination "$SERVICE_SUBNET" --jump REJECT
-}
-
-forward() {
-  iptables --check DOCKER-USER "$@" 2>/dev/null || iptables --insert DOCKER-USER "$@"
+  ensure_firewall
 }
 
 # The network is internal: docker then gives nodes no default route over it, so
@@ -37,7 +19,7 @@ create_underlay_network() {
 }
 
 # connect_node NODE makes sure that NODE has the interface, under its name. The
-# interface of a node that was started anew has docker's name.
+# interface of a node that was restarted has docker's name.
 connect_node() {
   local node=$1 address interface
   address=$(underlay_address "$node")
@@ -69,6 +51,7 @@ disconnect_node() {
   docker network disconnect --force "$UNDERLAY_NETWORK" "$1" 2>/dev/null || true
 }
 
+# The network stays while another cluster uses it, and so do its rules.
 remove_underlay_network() {
-  docker network rm "$UNDERLAY_NETWORK" >/dev/null 2>&1 || true
+  if docker network rm "$UNDERLAY_NETWORK" >/dev/null 2>&1; then remove_firewall; fi
 }
