@@ -48,11 +48,12 @@ unit: $(BIN)/gotestsum ## the tests of the product, for a change at work (2 min;
 	@mkdir -p $(RESULTS)
 	$(GOTESTSUM) -short $(LONGEST) ./agent/... ./cni/... ./crds/... ./internal/... ./lease/...
 
-# The race detector needs a C compiler.
+# The race detector needs a C compiler. The tests of the manual and the chart only read texts, and run without it.
 race: $(BIN)/gotestsum $(BIN)/helm $(BIN)/prometheus ## every package's tests, with the race detector (8 min; the next run tests only changed packages): also those that install charts, run whole agents, or make network namespaces as root
 	@mkdir -p $(RESULTS); failed=0 race=
 	if command -v "$$(go env CC)" >/dev/null; then race=-race; else echo "==> Without a C compiler there is no race detector"; fi
-	CGO_ENABLED=$${race:+1} $(GOTESTSUM) $$race $(LONGEST) ./... || failed=1
+	CGO_ENABLED=$${race:+1} $(GOTESTSUM) $$race $(LONGEST) $$(go list ./... | grep -vE '/(docs|charts)$$') || failed=1
+	$(BIN)/gotestsum --format pkgname --jsonfile $(RESULTS)/race-texts.json -- -vet=off ./docs ./charts || failed=1
 	cd tools && $(BIN)/gotestsum --format pkgname --jsonfile $(RESULTS)/race-tools.json -- ./... || failed=1
 	exit $$failed
 
@@ -67,7 +68,7 @@ model: ## the lease protocol in every order of events, small scopes, by spin (se
 	@mkdir -p $(RESULTS)
 	MODEL_RESULTS=$(RESULTS)/model.json model/check $(if $(SHORT),--short)
 
-e2e: $(BIN)/gotestsum kind-up image load ## scenarios on the kind cluster, which stays for the next time (SHORT=yes: those that only a cluster shows)
+e2e: $(BIN)/gotestsum kind-up image load ## scenarios on the kind cluster, which stays for the next time (SHORT=yes: those that only a cluster shows, and others for EXTRA=3m)
 	@mkdir -p $(RESULTS)
 	$(BIN)/gotestsum --format standard-verbose --jsonfile $(RESULTS)/e2e.json -- -tags e2e -vet=off -count 1 -p 1 -timeout 3h $(if $(SHORT),-short) ./e2e
 
@@ -113,7 +114,7 @@ bench-docs: ## put what `make bench` has found last into docs/performance.md
 counts: $(BIN)/etcd $(BIN)/kube-apiserver $(BIN)/helm $(BIN)/kubectl ## what is the same on any machine, judged: requests, failures and leaks of a few pods, the allocations of an ADD, and the lookups of collector, survey and webhook among 64 and 2,560 pods
 	@$(MAKE) --no-print-directory bench QUICK=yes
 	go test -count 1 -v -run '^TestAddStaysWithinItsAllocations$$' ./agent/node
-	go test -count 1 -p 1 -v -run '^TestLookupsCostTheSameInALargeNamespace$$' ./internal/controller/admission ./internal/controller/gc ./internal/controller/pins
+	LONG=yes go test -count 1 -p 1 -v -run '^TestLookupsCostTheSameInALargeNamespace$$' ./internal/controller/admission ./internal/controller/gc ./internal/controller/pins
 
 .PHONY: scale
 scale: $(BIN)/etcd $(BIN)/kube-apiserver ## what many agents cost an API server, and how it grows (AGENTS="100 300 1000" PODS=3000 RATE=100 REPLICAS=5000 IDLE=1m HOLDDOWN=1m)

@@ -1,5 +1,8 @@
 //go:build e2e
 
+//scenario:covers cni/ internal/jobs/install/ internal/nodenet/ agent/internal/routing/ charts/
+//scenario:takes 3m
+
 package e2e
 
 import (

@@ -6,11 +6,8 @@
 // `make e2e` and `make soak` run all of them. `make test` runs with -short the
 // few that name in their call of begin a fact that only a cluster shows: Multus and
 // the real plugins, kubelet and containerd, a webhook that a real API server calls,
-// an upgrade by a DaemonSet, and packets between pods. The rest of `make test` shows
-// the claims of the others in less time: the simulation (package agent) plays
-// StatefulSets, Deployments, scaling, crashes and full pools with the agents' own
-// code, package agents runs whole agents against an API server, and `make demo`
-// restarts, scales and moves a StatefulSet on this cluster.
+// an upgrade by a DaemonSet, and packets between pods. It adds as many of the others
+// as fit into its time: package rota selects them.
 //
 // Every scenario has its own namespace and its own pools, none of which
 // overlap with another scenario's, and ends with the invariant checker (package

@@ -1,5 +1,7 @@
 //go:build e2e
 
+//scenario:covers agent/node/ agent/internal/endpoints/
+
 package e2e
 
 import (

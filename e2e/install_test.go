@@ -17,7 +17,7 @@ import (
 const noMultus = "multus.multusCNI.install=false"
 
 // installed upgrades the release with more arguments for helm until the test
-// ends. That takes a minute, so -short skips the test.
+// ends. That takes a minute, so with -short the test runs only in its turn.
 func installed(t *testing.T, arguments ...string) {
 	t.Helper()
 	skipShort(t)

@@ -1,5 +1,7 @@
 //go:build e2e
 
+//scenario:covers internal/selection/ cni/coordinator/ agent/node/
+
 package e2e
 
 import (

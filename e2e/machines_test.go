@@ -1,5 +1,8 @@
 //go:build e2e
 
+//scenario:covers internal/identity/ internal/kube/ipamclaim/ internal/controller/pins/ cni/quiet/ e2e/kubevirt/
+//scenario:takes 15m
+
 package e2e
 
 import (

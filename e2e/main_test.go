@@ -5,7 +5,6 @@ package e2e
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -43,6 +42,9 @@ func runAll(m *testing.M) (code int, err error) {
 	if err := prepare(context.Background()); err != nil {
 		return 1, err
 	}
+	if err := addScenarios(context.Background()); err != nil {
+		return 1, err
+	}
 	prepared := time.Since(started)
 	file, err := os.CreateTemp("", "holdfast-e2e-")
 	if err != nil {
@@ -55,7 +57,14 @@ func runAll(m *testing.M) (code int, err error) {
 	}
 	code = m.Run()
 	fmt.Printf("\nThe product was ready after %.0f s.\n", prepared.Seconds())
-	return code, summarize(os.Stdout, file)
+	outcomes, err := readOutcomes(file)
+	if err != nil {
+		return 1, err
+	}
+	if err := recordPasses(outcomes); err != nil {
+		fmt.Println("The rota's history is not written:", err)
+	}
+	return code, summarize(os.Stdout, outcomes)
 }
 
 // prepare removes the objects of an interrupted run, and installs the
@@ -125,17 +134,22 @@ func record(t *testing.T, started time.Time) {
 	}
 }
 
-func summarize(out io.Writer, from io.Reader) error {
+func readOutcomes(from io.Reader) (all []outcome, err error) {
+	for lines := json.NewDecoder(from); lines.More(); {
+		var o outcome
+		if err := lines.Decode(&o); err != nil {
+			return nil, fmt.Errorf("read the summary: %w", err)
+		}
+		all = append(all, o)
+	}
+	return all, nil
+}
+
+func summarize(out io.Writer, outcomes []outcome) error {
 	count, total := map[string]int{}, 0.0
 	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', tabwriter.AlignRight)
 	fmt.Fprintln(w, "seconds\tresult\t  scenario")
-	for lines := json.NewDecoder(from); ; {
-		var o outcome
-		if err := lines.Decode(&o); errors.Is(err, io.EOF) {
-			break
-		} else if err != nil {
-			return fmt.Errorf("read the summary: %w", err)
-		}
+	for _, o := range outcomes {
 		count[o.Result]++
 		total += o.Seconds
 		fmt.Fprintf(w, "%.1f\t%s\t  %s\n", o.Seconds, o.Result, o.Name)

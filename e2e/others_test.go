@@ -1,5 +1,8 @@
 //go:build e2e
 
+//scenario:covers cni/coordinator/ internal/nodenet/ internal/cniconf/ internal/controller/poolstatus/ agent/internal/endpoints/
+//scenario:takes 1m
+
 package e2e
 
 import (

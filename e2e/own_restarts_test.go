@@ -1,5 +1,8 @@
 //go:build e2e
 
+//scenario:covers agent/journal/ internal/daemon/ internal/controller/election.go
+//scenario:takes 1m
+
 package e2e
 
 import (

@@ -1,5 +1,8 @@
 //go:build e2e
 
+//scenario:covers internal/survey/ internal/holder/ internal/controller/pins/
+//scenario:takes 90s
+
 package e2e
 
 import (

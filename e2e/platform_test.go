@@ -1,5 +1,8 @@
 //go:build e2e
 
+//scenario:covers charts/ internal/jobs/install/
+//scenario:takes 5m
+
 package e2e
 
 import (

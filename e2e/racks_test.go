@@ -1,5 +1,7 @@
 //go:build e2e
 
+//scenario:covers internal/selection/ agent/node/
+
 package e2e
 
 import (

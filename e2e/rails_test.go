@@ -1,5 +1,8 @@
 //go:build e2e
 
+//scenario:covers internal/dranet/ e2e/dranet/
+//scenario:takes 10m
+
 package e2e
 
 import (

@@ -1,5 +1,7 @@
 //go:build e2e
 
+//scenario:covers lease/ agent/node/ cni/
+
 package e2e
 
 import (

@@ -1,5 +1,8 @@
 //go:build e2e
 
+//scenario:covers internal/kube/restore/
+//scenario:takes 5m
+
 package e2e
 
 import (

@@ -1,5 +1,7 @@
 //go:build e2e
 
+//scenario:covers internal/controller/gc/ internal/identity/
+
 package e2e
 
 import (

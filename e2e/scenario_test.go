@@ -39,7 +39,7 @@ type scenario struct {
 
 // begin starts a scenario, which ends with the test. The namespace must be short,
 // and no other scenario's. onlyHere names the facts that no test without a cluster
-// shows: a scenario without any is skipped with -short.
+// shows: with -short, a scenario without any runs only in its turn (package rota).
 func begin(t *testing.T, namespace string, onlyHere ...string) *scenario {
 	t.Helper()
 	if len(onlyHere) == 0 {
@@ -58,14 +58,6 @@ func begin(t *testing.T, namespace string, onlyHere ...string) *scenario {
 	}
 	t.Cleanup(s.end)
 	return s
-}
-
-// skipShort skips a scenario with -short.
-func skipShort(t *testing.T) {
-	t.Helper()
-	if testing.Short() {
-		t.Skip("tests without a cluster show most of it: make e2e and make soak run it")
-	}
 }
 
 // end holds the cluster against its promises while the scenario's pods run,

@@ -1,5 +1,8 @@
 //go:build e2e
 
+//scenario:covers internal/daemon/ charts/
+//scenario:takes 90s
+
 package e2e
 
 import (

@@ -1,5 +1,8 @@
 //go:build e2e
 
+//scenario:covers lease/ internal/controller/fence/
+//scenario:takes 90s
+
 package e2e
 
 import (

@@ -1,5 +1,8 @@
 //go:build e2e
 
+//scenario:covers internal/jobs/takeover/ internal/survey/
+//scenario:takes 5m
+
 package e2e
 
 import (

@@ -1,5 +1,8 @@
 //go:build e2e
 
+//scenario:covers charts/ crds/ internal/jobs/install/ internal/compat/
+//scenario:takes 25m
+
 package e2e
 
 import (

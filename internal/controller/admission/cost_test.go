@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"net/http"
 	"net/netip"
+	"os"
 	"strings"
 	"testing"
 
@@ -67,8 +68,8 @@ func (s *server) crowd(ctx context.Context, block, holders int) error {
 // machines. The first 64 are on 20 nodes, and the others on further nodes. The webhook has the rights of the
 // controller.
 func TestLookupsCostTheSameInALargeNamespace(t *testing.T) {
-	if testing.Short() {
-		t.Skip("creates 2,560 pods")
+	if os.Getenv("LONG") == "" {
+		t.Skip("it creates 2,560 pods: make counts runs it, with LONG=yes")
 	}
 	s := &server{rest: cluster.Config(apitest.Start(t), "holdfast-test")}
 	httpClient := apitest.Must[*http.Client](t)(rest.HTTPClientFor(s.rest))

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net/netip"
+	"os"
 	"sync"
 	"testing"
 
@@ -113,8 +114,8 @@ func (s *subject) collect(c *Collector) string {
 // TestLookupsCostTheSameInALargeNamespace has the collector judge the same kinds of pins among 64 and among 2,560 virtual
 // machines, each with a pod and an IPAMClaim.
 func TestLookupsCostTheSameInALargeNamespace(t *testing.T) {
-	if testing.Short() {
-		t.Skip("creates 2,560 virtual machines")
+	if os.Getenv("LONG") == "" {
+		t.Skip("it creates 2,560 virtual machines: make counts runs it, with LONG=yes")
 	}
 	config := cluster.Config(apitest.Start(t), "holdfast-test")
 	fleet := apitest.NewFleet(t, config)

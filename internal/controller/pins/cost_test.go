@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net/netip"
+	"os"
 	"sync"
 	"testing"
 	"time"
@@ -171,8 +172,8 @@ func (y *tally) survey() apitest.Cost {
 // TestLookupsCostTheSameInALargeNamespace makes the same lookups among 64 and among 2,560 virtual machines, each with a pod
 // and an IPAMClaim. A survey has to list all pods and endpoints, once for all the pools that share it.
 func TestLookupsCostTheSameInALargeNamespace(t *testing.T) {
-	if testing.Short() {
-		t.Skip("creates 2,560 virtual machines")
+	if os.Getenv("LONG") == "" {
+		t.Skip("it creates 2,560 virtual machines: make counts runs it, with LONG=yes")
 	}
 	config := cluster.Config(apitest.Start(t), "holdfast-test")
 	fleet := apitest.NewFleet(t, config)
