@@ -1,66 +1,62 @@
 /*
- * The lease protocol, see ../lease/doc.go and README.md here.
+ * This file models the lease protocol. See ../lease/doc.go and README.md.
  *
- * One block with two addresses; one StatefulSet ordinal, web-0 ("S"), whose
- * pods come and go on any node; stateless pods ("T"); an agent on each node
- * with ADD, DEL, upkeep, and updates of the block that share a queue; the
- * elected agent's two collectors, and its end of a lost node's leases. Each
- * step is one access to the API server or to the agent's memory, and steps of
- * all of them come in any order.
+ * The model has one block with two addresses, stateless pods ("T"), and one StatefulSet ordinal, web-0 ("S"),
+ * whose pods are created and deleted on any node. The agent on each node runs ADD, DEL and upkeep, which
+ * share a queue of block updates. The elected controller runs two collectors, and ends the leases of a lost
+ * node. Each step is one access to the API server or to the agent's memory, and steps interleave in any
+ * order. Names with "pointer" refer to the endpoint of web-0.
  *
- * A step is atomic together with what the agent does under its lock right
- * after the answer. A journal entry that is set is on disk, except where a
- * mutant says otherwise: the product syncs before it answers and before it
- * sends. Versions are not numbers: whoever judged a state has a bit "fresh"
- * that the next write of the object takes away, and a guarded update needs
- * it. An update whose answer was lost waits in "late" for as long as the
- * version stands, and may land there at any moment.
+ * A step includes what the agent does under its lock right after the response. A journal entry is on disk as
+ * soon as it is set, unless a mutant says otherwise: the product syncs before it answers and before it sends
+ * a request. A bit "fresh" stands for the resourceVersion: a read sets the bit, the next write of the object
+ * clears it, and a conditional update requires it. An update whose response was lost waits in "late" while
+ * the version is unchanged, and may be applied at any moment.
  */
 
 /*
- * ---- the scope, set by ./check with -D ----
+ * ---- the scope, which ./check sets with -D ----
  *
- * besides the numbers: LAG, views of the block that lag behind; PREPARE, ADDs
- * are prepared when the pod is bound; WRITER, endpoints are refreshed after
- * ADD; AHEAD, a first address is placed when the pod is bound; FENCE, node 0 is
- * out of service for a while; RESTORE, the API server is set back (restore.pml).
- * A BUG_ is planted.
+ * These switches exist besides the numbers below. LAG lets the cached block lag behind. PREPARE prepares an
+ * ADD when the pod is bound. WRITER refreshes endpoints after ADD. AHEAD places a first address when the pod
+ * is bound. FENCE takes node 0 out of service for a while. RESTORE restores etcd from a snapshot
+ * (restore.pml). A switch that begins with BUG_ plants a bug.
  */
 #ifndef NODES
 #define NODES 2
 #endif
 #ifndef SPODS
-#define SPODS 2		/* how many pods web-0 has been, one after another */
+#define SPODS 2		/* web-0 has this many pods, one after another. */
 #endif
 #ifndef TPODS
-#define TPODS 1		/* how many stateless pods there are in all */
+#define TPODS 1		/* This many stateless pods are created in all. */
 #endif
 #ifndef TSLOTS
-#define TSLOTS 1	/* how many of them at a time */
+#define TSLOTS 1	/* This many stateless pods exist at a time. */
 #endif
 #ifndef LOSSES
-#define LOSSES 0	/* updates whose answer is lost */
+#define LOSSES 0	/* This many updates lose their response. */
 #endif
 #ifndef CRASHES
-#define CRASHES 0	/* agents that start anew, by memory lost and journal kept */
+#define CRASHES 0	/* Agents restart this often; they lose their memory and keep their journal. */
 #endif
 #ifndef SCALES
-#define SCALES 1	/* changes of the replica count, from wanted; odd: ends unwanted */
+#define SCALES 1	/* The replica count starts at 1 and changes this often; an odd number ends at 0. */
 #endif
 #ifndef DELS
-#define DELS 0		/* DELs that may come late, twice or never, at a time */
+#define DELS 0		/* This many DELs at a time may come late, twice or never. */
 #endif
 #ifndef RESTARTS
-#define RESTARTS 0	/* sandboxes made anew for the same pod */
+#define RESTARTS 0	/* Sandboxes are recreated for the same pod this often. */
 #endif
 #ifndef GIVEUPS
-#define GIVEUPS 0	/* ADDs that the runtime does not wait for to their end */
+#define GIVEUPS 0	/* The runtime times out on this many ADDs. */
 #endif
 #ifndef YIELDS
-#define YIELDS 1	/* addresses that are yielded, of all that could be */
+#define YIELDS 1	/* Nodes yield at most this many addresses. */
 #endif
 #ifndef COLLECTORS
-#define COLLECTORS 1	/* agents that think they are elected */
+#define COLLECTORS 1	/* This many controllers consider themselves elected. */
 #endif
 
 #define ADDRS	2
@@ -68,14 +64,14 @@
 #define set(a)	(1 << (a))
 #define has(s, a)	(((s) >> (a)) & 1)
 #define PODS	(TSLOTS + 1)
-#define QUEUE	(PODS + 1)	/* callers with a change under way: a pod's ADD, or upkeep */
+#define QUEUE	(PODS + 1)	/* The queue has a slot for each pod's ADD, and one for upkeep. */
 #define Keeper	PODS
 
 /* ---- the API server ---- */
-byte lessee[ADDRS];		/* 0, or node + 1 */
-unsigned pins : 2, marks : 2;	/* sets of addresses: pinned to S, marked as releasing */
-unsigned epAddr : 3 = None, epUID : 3;	/* the endpoint of web-0; None: it does not exist */
-bool wanted = 1;		/* the StatefulSet wants the ordinal */
+byte lessee[ADDRS];		/* The value is the node's number + 1, or 0 without a lessee. */
+unsigned pins : 2, marks : 2;	/* These bit sets hold the addresses that are pinned to web-0, and marked for release. */
+unsigned epAddr : 3 = None, epUID : 3;	/* The endpoint of web-0 has these fields; None means that it does not exist. */
+bool wanted = 1;		/* The StatefulSet wants the ordinal. */
 
 mtype = { BlockPut, PointerPut, PointerCreate, PointerDelete };
 typedef Late { mtype what; byte le[ADDRS]; unsigned p : 2, m : 2, addr : 3, uid : 3 };
@@ -84,82 +80,82 @@ Late late[LOSSES];
 unsigned losses : 2;
 #endif
 
-/* ---- pods and what runs of them: pod 0 is web-0, the others are stateless ---- */
+/* ---- pods and their sandboxes: pod 0 is web-0, the others are stateless ---- */
 typedef Pod {
-	unsigned uid : 3, node : 2;	/* the object; uid 0: none */
-	bool live;		/* a sandbox runs */
-	unsigned addr : 3, cont : 2;	/* with this address and container ID */
-	byte adding;		/* container ID of the ADD that the runtime waits for */
-	unsigned used : 2;	/* the last container ID of this UID, 1 or 2 */
+	unsigned uid : 3, node : 2;	/* These fields describe the Pod object; uid 0 means that it does not exist. */
+	bool live;		/* A sandbox is running. */
+	unsigned addr : 3, cont : 2;	/* The running sandbox has this address and container ID. */
+	byte adding;		/* The runtime waits for the ADD with this container ID. */
+	unsigned used : 2;	/* This container ID, 1 or 2, was the last to be used for the UID. */
 	bool prepared;
 };
 Pod pod[PODS];
 unsigned sUsed : 3, tUsed : 3, scales : 3, restarts : 2, crashes : 2, giveups : 2, yields : 2;
-unsigned home : 3 = None;		/* the address that web-0 has had and been wanted ever since */
+unsigned home : 3 = None;		/* web-0 had this address, and the ordinal has been wanted ever since. */
 typedef Del { unsigned uid : 3, node : 2, cont : 2 };
 #if DELS
 Del del[DELS];
-#define delLater(u, n, c)	/* the runtime sends DEL for what has failed */ \
+#define delLater(u, n, c)	/* The runtime sends DEL for a failed ADD. */ \
 	if :: del[0].uid == 0 -> del[0].uid = u; del[0].node = n; del[0].cont = c :: else fi
 #else
 #define delLater(u, n, c)	skip
 #endif
 
 /* ---- agents ---- */
-mtype = { Assigned, Placing, Retained, Cooling, Yielding };	/* journal; 0: no entry */
-mtype = { Claim, Pin, Unmark, Mark, Unpin, Withdraw, Yield };		/* changes of the block */
-mtype = { Ok, Refused, Failed };				/* what became of one */
+mtype = { Assigned, Placing, Retained, Cooling, Yielding };	/* A journal entry has one of these states; 0 means no entry. */
+mtype = { Claim, Pin, Unmark, Mark, Unpin, Withdraw, Yield };		/* These are the changes of the block. */
+mtype = { Ok, Refused, Failed };				/* These are the results of a change. */
 mtype = { Begin, ReadBlock, Put, Lives, Confirm, Unmarking, ByPointer, Follow, Lives2, Lives3, Take,
 	New, Claiming, Claimed, Again, Pinning, Point, Pointing, Journal, Answer,
 	Finishing, Settle, Named, Marking, Unpinning,
-	PodThere, Wanted, Pointer, Judge, Gone, Bound };	/* where a call is; 0: no call */
+	PodThere, Wanted, Pointer, Judge, Gone, Bound };	/* These are the steps of a call; 0 means no call. */
 
 typedef Call { mtype pc; unsigned uid : 3, cont : 2, addr : 3; bool fresh, via };
 typedef Node {
-	mtype st[ADDRS]; byte uid[ADDRS], cont[ADDRS];	/* the journal; cont is a set of container IDs, 1 and 2 */
-	unsigned newest : 1;				/* of web-0's entries, by Since */
+	mtype st[ADDRS]; byte uid[ADDRS], cont[ADDRS];	/* These arrays are the journal; cont is a bit set of the container IDs 1 and 2. */
+	unsigned newest : 1;				/* This address has web-0's newest entry, by Since. */
 #ifdef AHEAD
-	unsigned ahead : 2;				/* entries that no ADD has asked for */
+	unsigned ahead : 2;				/* No ADD has asked for these entries yet. */
 #endif
 #ifdef BUG_ANSWER_FIRST
 	byte unsynced;
 #endif
 	unsigned busy : 2;
-	byte vle[ADDRS]; unsigned vp : 2, vm : 2; bool trusted, vfresh;	/* the view of the block */
-	Call call[QUEUE];				/* ADD of each pod; upkeep */
-	mtype op[QUEUE], res[QUEUE];			/* changes of the block and their results */
-	byte had[QUEUE];				/* what a claim found leased when first judged */
-	mtype cpc; unsigned batch : 4, give : 2; bool cfresh, yieldLast;	/* the commit of a batch */
-	unsigned pUID : 3, pAddr : 3, pOf : 3; bool pfresh;			/* the endpoint as read ahead for pUID */
-	bool wPend, wfresh, wNone; mtype wpc; unsigned wAddr : 3, wUID : 3;	/* the writer of endpoints */
+	byte vle[ADDRS]; unsigned vp : 2, vm : 2; bool trusted, vfresh;	/* These fields are the cached block. */
+	Call call[QUEUE];				/* Each pod's ADD has a slot, and so has upkeep. */
+	mtype op[QUEUE], res[QUEUE];			/* These arrays hold the queued changes of the block and their results. */
+	byte had[QUEUE];				/* These addresses were already leased when the claim was first evaluated. */
+	mtype cpc; unsigned batch : 4, give : 2; bool cfresh, yieldLast;	/* These fields track the commit of a batch. */
+	unsigned pUID : 3, pAddr : 3, pOf : 3; bool pfresh;			/* These fields cache the endpoint, as read for the pod pUID. */
+	bool wPend, wfresh, wNone; mtype wpc; unsigned wAddr : 3, wUID : 3;	/* These fields belong to the writer of endpoints. */
 #ifdef RESTORE
-	mtype phase;					/* 0: it has restated its journal, or need not */
+	mtype phase;					/* Phase 0 means that the agent has replayed its journal, or need not. */
 #endif
 };
 Node node[NODES];
 
-/* ---- the elected agent ---- */
+/* ---- the elected controller ---- */
 typedef Collector { mtype pc; bool fresh, again, wanted;
 	unsigned all : 2, p : 2, m : 2, bare : 2, far : 2, addr : 3, uid : 3, epUID : 3, out : 2 };
 Collector gc[COLLECTORS];
 mtype ppc; bool pgFresh;
 #ifdef FENCE
 mtype fpc, hpc; bool fFresh, hFresh;
-bool out, outs, trusts = 1;	/* node 0 is out of service, has been; its agent may assign anew */
+bool out, outs, trusts = 1;	/* Node 0 is out of service (out), was so (outs), may assign new addresses (trusts). */
 #define ready(n)	(n != 0 || trusts)
 #define assigns(n)	ready(n)
 #define leasing0	(lessee[0] == 1 || lessee[1] == 1)
 #define endLeases()	if :: tle[0] == 1 -> tle[0] = 0 :: else fi; if :: tle[1] == 1 -> tle[1] = 0 :: else fi
 #elif defined(RESTORE)
 #define ready(n)	(node[n].phase == 0)
-#define assigns(n)	(node[n].phase == 0 || node[n].phase == Unaware)	/* free addresses that it leases */
+#define assigns(n)	(node[n].phase == 0 || node[n].phase == Unaware)	/* The node may assign the addresses that it holds. */
 #else
 #define ready(n)	true
 #define assigns(n)	true
 #endif
 #ifdef RESTORE
 #define online(n)	(node[n].phase == 0)
-#ifdef BUG_ANSWERS_EARLY	/* by its journal, which may be from before the snapshot */
+#ifdef BUG_ANSWERS_EARLY	/* The agent answers from a journal that may be older than the snapshot. */
 #define answers(n)	true
 #else
 #define answers(n)	assigns(n)
@@ -169,16 +165,16 @@ bool out, outs, trusts = 1;	/* node 0 is out of service, has been; its agent may
 #define answers(n)	true
 #endif
 
-hidden byte i, j, k;		/* scratch within one step */
+hidden byte i, j, k;		/* These scratch variables are valid within one step. */
 hidden byte tle[ADDRS], tp, tm, refused, changed;
 
 #ifdef RESTORE
 /*
- * The API server is set back. A pod that was made after the snapshot has no
- * object any more, and its sandbox runs until the kubelet ends it: an orphan.
+ * etcd is restored from a snapshot. A pod that was created after the snapshot loses its object, and its
+ * sandbox (an "orphan") runs until the kubelet stops it.
  */
 mtype = { Taken, SetBack, GoesOn };
-mtype = { Unaware, Aware, Leased, Restated };	/* phases of an agent */
+mtype = { Unaware, Aware, Leased, Restated };	/* An agent goes through these phases after a restore. */
 mtype era;
 typedef Snapshot { byte le[ADDRS]; unsigned p : 2, m : 2, addr : 3, uid : 3, w : 1; byte pod[PODS], at[PODS] };
 Snapshot snap;
@@ -194,9 +190,9 @@ Orphan orphan[PODS];
 /* ---- promises ---- */
 #define owned(a)	(has(pins, a) && epAddr == (a))
 /*
- * A take-over may land when its pod, which was seen before it was sent, is
- * gone and a later one has the address where it was: that one confirmed it by
- * a read. Its pin keeps the address from everybody else.
+ * outrun is set if a take-over is applied after its pod is gone, when a later pod already uses the address on
+ * the old node. The later pod confirmed the address with only a read, so the take-over met no conflict. The
+ * pin keeps the address from all other pods.
  */
 bool outrun;
 
@@ -204,13 +200,13 @@ inline promises() {
 	for (i : 0 .. PODS - 1) {
 		if
 		:: pod[i].live ->
-			assert(lessee[pod[i].addr] == pod[i].node + 1 || (i == 0 && outrun) || !online(pod[i].node));	/* the lease is its node's */
+			assert(lessee[pod[i].addr] == pod[i].node + 1 || (i == 0 && outrun) || !online(pod[i].node));	/* The pod's node has the lease. */
 			assert(node[pod[i].node].st[pod[i].addr] == Assigned && node[pod[i].node].uid[pod[i].addr] == pod[i].uid);
 			assert(node[pod[i].node].cont[pod[i].addr] & pod[i].cont);
 			if
 			:: !online(pod[i].node)
-			:: online(pod[i].node) && i == 0 -> assert(has(pins, pod[0].addr))	/* and a member's is pinned */
-			:: online(pod[i].node) && i != 0 -> assert(!owned(pod[i].addr))	/* to nobody else */
+			:: online(pod[i].node) && i == 0 -> assert(has(pins, pod[0].addr))	/* The address of web-0 is pinned. */
+			:: online(pod[i].node) && i != 0 -> assert(!owned(pod[i].addr))	/* A stateless pod's address does not belong to web-0. */
 			fi;
 			for (j : 0 .. PODS - 1) {
 				assert(i == j || !pod[j].live || pod[i].addr != pod[j].addr);	/* promise 1 */
@@ -228,7 +224,7 @@ inline see(n) {
 	node[n].vp = pins; node[n].vm = marks; node[n].trusted = 1; node[n].vfresh = 1
 }
 
-/* ---- guarded updates ---- */
+/* ---- conditional updates ---- */
 inline blockMoved() {
 	for (i : 0 .. NODES - 1) {
 		node[i].vfresh = 0; node[i].cfresh = 0; node[i].call[0].fresh = 0;
@@ -266,11 +262,11 @@ inline clearLate(x) {
 }
 #define canLose	(losses < LOSSES)
 #define canFail	(losses > 0)
-inline loseBlock() {		/* the update from scratch tle, tp, tm */
+inline loseBlock() {		/* The lost update is in the scratch variables tle, tp and tm. */
 	late[losses].what = BlockPut; late[losses].p = tp; late[losses].m = tm;
 	late[losses].le[0] = tle[0]; late[losses].le[1] = tle[1]; losses++
 }
-#define lateOf(u, seen)	late[losses].uid = (seen -> u : 0)	/* for outrun */
+#define lateOf(u, seen)	late[losses].uid = (seen -> u : 0)	/* Landing needs the UID to set outrun. */
 #define losePointer(w, a, u)	late[losses].what = w; late[losses].addr = a; late[losses].uid = u; losses++
 proctype Landing(byte x) {
 	do
@@ -286,7 +282,7 @@ proctype Landing(byte x) {
 	:: d_step { late[x].what == PointerDelete ->
 		printf("      a late deletion of the endpoint lands\n");
 		epAddr = None; epUID = 0; pointerMoved() }
-	:: d_step { late[x].what != 0 -> clearLate(x) }		/* it never lands */
+	:: d_step { late[x].what != 0 -> clearLate(x) }		/* The update is never applied. */
 	od
 }
 #else
@@ -318,10 +314,10 @@ proctype Landing(byte x) {
 #define hold(n, a)	node[n].busy = node[n].busy | set(a)
 #define idle(n, a)	node[n].busy = node[n].busy & ~set(a)
 
-/* choose sets v to an address for which ok(n, a), any of them, or to None. */
+/* choose sets v to any address for which ok(n, a) is true, or to None. */
 #define choose(v, ok, n)	if :: ok(n, 0) -> v = 0 :: ok(n, 1) -> v = 1 :: else -> v = None fi
 
-/* ---- updateBlock: guarded updates of the block, several in one ---- */
+/* ---- updateBlock: several changes of the block in one conditional update ---- */
 #define Judged	4
 #define leasedHere(n)	k = (tle[0] == n + 1 -> 1 : 0) + (tle[1] == n + 1 -> 2 : 0)
 
@@ -332,7 +328,7 @@ inline applyOne(n, q) {
 		leasedHere(n);
 		if :: node[n].had[q] == 0 -> node[n].had[q] = Judged | k :: else fi;
 		if
-		:: k & ~node[n].had[q]		/* an attempt without an answer has landed */
+		:: k & ~node[n].had[q]		/* An earlier attempt was applied, although its response was lost. */
 		:: !(k & ~node[n].had[q]) && tle[0] == 0 && !has(tp, 0) -> tle[0] = n + 1; changed = 1
 		:: else ->
 			if
@@ -375,7 +371,7 @@ inline applyOne(n, q) {
 	fi
 }
 
-inline applyBatch(n) {		/* to scratch; refused is the set of those refused */
+inline applyBatch(n) {		/* The result goes to the scratch variables; refused is the set of refused changes. */
 	refused = 0; changed = 0;
 	if :: has(node[n].batch, Keeper) && !node[n].yieldLast -> applyOne(n, Keeper) :: else fi;
 	for (i : 0 .. PODS - 1) {
@@ -385,7 +381,7 @@ inline applyBatch(n) {		/* to scratch; refused is the set of those refused */
 	j = 0; k = 0
 }
 
-inline endBatch(n, error) {	/* results to the waiting callers */
+inline endBatch(n, error) {	/* The waiting callers get their results. */
 	for (i : 0 .. QUEUE - 1) {
 		if
 		:: has(node[n].batch, i) ->
@@ -409,9 +405,9 @@ inline toBlock()	{ lessee[0] = tle[0]; lessee[1] = tle[1]; pins = tp; marks = tm
 #define asBlock	(tle[0] == lessee[0] && tle[1] == lessee[1] && tp == pins && tm == marks)
 
 /*
- * The base is judged; an update none of whose parts changes anything is not
- * sent. Parts that undo each other are: a yield in it may have to settle an
- * earlier one.
+ * judgeBatch applies the batch to the given state of the block. The update is skipped if no change in it has
+ * an effect. Changes that cancel each other out are still sent, because a yield among them may have to settle
+ * an earlier yield.
  */
 inline judgeBatch(n, x0, x1, xp, xm) {
 	if :: has(node[n].batch, Keeper) && node[n].op[Keeper] == Yield -> yieldingNow(n) :: else fi;
@@ -473,18 +469,18 @@ proctype Commit(byte n) {
 }
 
 #ifdef LAG
-/* A watch that lags: it brings the newest state at some moment, or never. */
+/* Watch is a lagging watch: it delivers the newest state at some moment, or never. */
 proctype Watch(byte n) {
 	do
 	:: d_step { !node[n].vfresh && online(n) ->
 		printf("n%d    watch: lessees %d %d, pins %d, marks %d\n", n, lessee[0], lessee[1], pins, marks);
 		see(n) }
-	:: d_step { !node[n].trusted && online(n) -> node[n].trusted = 1 }	/* the same state once more */
+	:: d_step { !node[n].trusted && online(n) -> node[n].trusted = 1 }	/* The watch delivers the same state again. */
 	od
 }
 #endif
 
-/* ---- ADD of a StatefulSet pod, and Prepare (container 0) ahead of it ---- */
+/* ---- ADD of a StatefulSet pod, and Prepare (container 0) before the ADD ---- */
 #define C	node[n].call[0]
 #define T	node[n].call[q]
 #define known(n, a)	((node[n].st[a] == Assigned || node[n].st[a] == Retained) && node[n].uid[a] == C.uid && leased(n, a))
@@ -499,7 +495,7 @@ proctype Watch(byte n) {
 #define noCall	(C.pc == 0)
 #endif
 
-inline over(n, q) {		/* the call ends; on an error its ADD fails */
+inline over(n, q) {		/* The call ends, and its slot is cleared. */
 	node[n].call[q].pc = 0; node[n].call[q].uid = 0; node[n].call[q].cont = 0; node[n].call[q].addr = 0;
 	node[n].call[q].fresh = 0; node[n].call[q].via = 0; node[n].op[q] = 0; node[n].res[q] = 0; node[n].had[q] = 0
 }
@@ -547,7 +543,7 @@ inline answer(n, q) {
 #if CRASHES || GIVEUPS
 #define assigned(pc, answer)	pc = Answer
 #else
-#define assigned(pc, answer)	answer	/* nothing of interest can come between */
+#define assigned(pc, answer)	answer	/* No relevant step can come between the journal write and the answer. */
 #endif
 #ifdef BUG_ANSWER_FIRST
 #undef assigned
@@ -560,19 +556,21 @@ inline answer(n, q) {
 #define livesHere	(pod[0].uid == C.uid && pod[0].node == n)
 #endif
 
-#ifdef AHEAD			/* no endpoint names an address */
+#ifdef AHEAD			/* An address is placed ahead only if no endpoint names one. */
 #define placesAhead(n)	(node[n].pUID == C.uid && node[n].pAddr == None)
 #else
 #define placesAhead(n)	false
 #endif
 #define placing(n)	enter(n, C.addr, Placing, C.uid, C.cont); beAhead(n, C.addr, C.cont == 0)
 
-/* A view that may be old is enough to try a take-over on, not to say no. */
+/*
+ * A possibly stale cache is enough to attempt a take-over, but not to conclude that an address is unpinned.
+ */
 #define seesElsewhere	(node[n].trusted && leasesAny(n) && has(node[n].vp, C.addr) && node[n].vle[C.addr] != n + 1)
 
 proctype Place(byte n) {
 	do
-	:: atomic { C.pc == Begin && !settling ->	/* Recall, known, findHere */
+	:: atomic { C.pc == Begin && !settling ->	/* This step models Recall and the search in the node's journal. */
 		choose(C.addr, known, n);
 		if
 #ifdef RESTORE
@@ -667,7 +665,7 @@ proctype Place(byte n) {
 		C.pc = Follow }
 #endif
 	:: d_step { C.pc == Take && !C.fresh -> node[n].trusted = 0; C.via = 0; C.pc = Follow }
-	:: d_step { C.pc == Follow -> C.addr = None; failPlace(n) }	/* no more attempts */
+	:: d_step { C.pc == Follow -> C.addr = None; failPlace(n) }	/* The agent runs out of attempts. */
 	:: atomic { C.pc == New ->
 		if
 		:: C.cont == 0 && !placesAhead(n) -> d_step { printf("n%d    uid %d: nothing to prepare\n", n, C.uid); over(n, 0) }
@@ -693,7 +691,7 @@ proctype Place(byte n) {
 		:: C.addr != None -> hold(n, C.addr); placing(n); post(n, 0, Pin); C.pc = Pinning
 		:: else -> failPlace(n)
 		fi } }
-	:: d_step { C.pc == Again ->		/* what an earlier attempt has pinned is read again */
+	:: d_step { C.pc == Again ->		/* The agent reads the block again, because an earlier attempt may have pinned the address. */
 #ifndef BUG_STALE_PIN
 		see(n);
 #endif
@@ -740,7 +738,7 @@ proctype Place(byte n) {
 }
 
 /* ---- ADD of a stateless pod ---- */
-#ifdef BUG_TAKES_PINNED		/* an address that a restored pin has given back to web-0 */
+#ifdef BUG_TAKES_PINNED		/* The agent reuses an address that a restored pin reserves for web-0. */
 #define cools(n, a)	(node[n].st[a] == Cooling)
 #else
 #define cools(n, a)	(node[n].st[a] == Cooling && !has(node[n].vp, a))
@@ -784,13 +782,13 @@ proctype Pick(byte n; byte q) {
 	od
 }
 
-/* ---- DEL, and pods that are no more ---- */
+/* ---- DEL, and pods that are gone ---- */
 inline releaseOne(n, a) {
 	if
 	:: isAhead(n, a) -> node[n].st[a] = Placing; node[n].uid[a] = 0
 	:: !isAhead(n, a) && node[n].st[a] == Assigned && node[n].uid[a] <= SPODS -> node[n].st[a] = Retained; node[n].newest = a
 	:: node[n].st[a] == Assigned && node[n].uid[a] > SPODS -> node[n].st[a] = Cooling
-	:: else		/* Placing: Tidy finds out about the pin */
+	:: else		/* The entry is Placing: Tidy finds out whether the pin exists. */
 	fi;
 	node[n].cont[a] = 0;
 	printf("n%d    uid %d gives a%d back\n", n, node[n].uid[a], a)
@@ -806,7 +804,7 @@ hidden byte at, du, dc;
 #define left(a)	(node[at].uid[a] == du -> node[at].cont[a] & ~dc : node[at].cont[a])
 #endif
 #define sentDel(n, u, c)	at = n; du = u; dc = c; release(); promises()
-inline release() {		/* what no sandbox has any more */
+inline release() {		/* The agent releases the addresses that no sandbox uses any more. */
 	for (i : 0 .. ADDRS - 1) {
 		k = left(i);
 		if
@@ -845,7 +843,7 @@ proctype Sync(byte n) {
 proctype Upkeep(byte n; byte a) {
 	do
 	:: d_step { node[n].st[a] == Cooling && !has(node[n].busy, a) -> drop(n, a) }
-	:: d_step { online(n) && givable(n, a) && !here(n, node[n].uid[a]) -> releaseOne(n, a) }	/* leak */
+	:: d_step { online(n) && givable(n, a) && !here(n, node[n].uid[a]) -> releaseOne(n, a) }	/* The agent finds a leak. */
 #ifdef AHEAD
 	:: d_step { node[n].st[a] == Assigned && node[n].cont[a] == 0 && isAhead(n, a) && !has(node[n].busy, a) ->
 		printf("n%d    no ADD has asked for a%d\n", n, a);
@@ -865,7 +863,7 @@ proctype Upkeep(byte n; byte a) {
 			i = 0
 		:: else
 #ifdef BUG_READ_SETTLES
-			see(n);		/* the lease is still there, so the yield has failed */
+			see(n);		/* The bug concludes from the remaining lease that the yield has failed. */
 			for (i : 0 .. ADDRS - 1) {
 				if :: node[n].st[i] == Yielding -> drop(n, i) :: else fi
 			}
@@ -922,7 +920,7 @@ proctype Upkeep(byte n; byte a) {
 	od
 }
 
-/* ---- the endpoint of a pod that runs, written after ADD ---- */
+/* ---- the endpoint of a running pod, written after ADD ---- */
 #define assignedS(n, a)	(node[n].st[a] == Assigned && node[n].uid[a] <= SPODS)
 #define W	node[n]
 
@@ -953,7 +951,7 @@ proctype Writer(byte n) {
 	od
 }
 
-/* ---- the elected agent: pins that nobody wants, in two updates ---- */
+/* ---- the elected controller removes unwanted pins, in two updates ---- */
 #define G	gc[x]
 #ifdef BUG_UNGUARDED
 #define judgedNow	true
@@ -966,13 +964,13 @@ inline rest(x) {
 	G.pc = 0; G.fresh = 0; G.again = 0; G.wanted = 0; G.all = 0; G.p = 0; G.m = 0; G.bare = 0; G.far = 0; G.addr = 0; G.uid = 0; G.epUID = 0; G.out = 0
 }
 
-#ifdef BUG_BARE_POINTER		/* a pointer without its pin counts */
+#ifdef BUG_BARE_POINTER		/* The collector trusts an endpoint whose address is not pinned. */
 #define elsewhere	(G.epUID == G.uid)
 #else
 #define elsewhere	(G.epUID == G.uid && has(G.all, G.addr))
 #endif
 
-#ifdef BUG_POD_LAST		/* the pod is looked up last, and is gone again by then */
+#ifdef BUG_POD_LAST		/* The collector reads the pod last, when the pod is gone again. */
 #define first	Wanted
 #define afterPointer	PodThere
 #else
@@ -980,16 +978,19 @@ inline rest(x) {
 #define afterPointer	Judge
 #endif
 
-#ifdef BUG_LEASED_OR_NOT	/* a pin that no endpoint names goes, though its lessee may be placing it */
+#ifdef BUG_LEASED_OR_NOT	/* The collector removes a pin that no endpoint names, though its lessee may be placing it. */
 #define unleased	3
 #else
 #define unleased	((lessee[0] == 0 -> 1 : 0) | (lessee[1] == 0 -> 2 : 0))
 #endif
 
-/* Another node than the pod's leases it: the pod's agent follows the endpoint there, or never asks. */
+/*
+ * leasedFar is true if the pod's node does not lease the address. The pod's agent then reaches the address
+ * only by following the endpoint, or never asks for it.
+ */
 #define leasedFar(a)	(pod[0].uid != 0 && lessee[a] != pod[0].node + 1)
 
-/* judge sets G.out to those of the pins for which the verdict is release. */
+/* judge sets G.out to the pins that are to be released. */
 inline judge(x) {
 	G.out = 0;
 	for (i : 0 .. ADDRS - 1) {
@@ -1048,11 +1049,11 @@ proctype Collect(byte x) {
 		printf("gc    of pins %d marked, %d are removed: no answer\n", G.m, G.out & G.m);
 		fromBlock(); tp = tp & ~(G.out & G.m); tm = tm & ~G.m; loseBlock(); rest(x) }
 	:: d_step { (G.pc == Mark || G.pc == Put) && !judgedNow -> rest(x) }
-	:: d_step { G.pc != 0 && (canFail || COLLECTORS > 1) -> rest(x) }	/* paused, dead, or an error of a read */
+	:: d_step { G.pc != 0 && (canFail || COLLECTORS > 1) -> rest(x) }	/* The controller is paused or dead, or a read has failed. */
 	od
 }
 
-/* and pointers without their pin */
+/* CollectPointer deletes an endpoint whose address is not pinned. */
 proctype CollectPointer() {
 	do
 	:: d_step { ppc == 0 && !isSetBack && epAddr != None && !has(pins, epAddr) -> pgFresh = 1; ppc = PodThere }
@@ -1096,7 +1097,7 @@ proctype Kubelet(byte q) {
 	:: atomic { K.uid == 0 && (q == 0 -> wanted && sUsed < SPODS : tUsed < TPODS) ->
 		if
 		:: K.node = 0
-		:: !(q == 0 && sUsed == 0) -> K.node = 1	/* nodes are alike, so the first may be any */
+		:: !(q == 0 && sUsed == 0) -> K.node = 1	/* The nodes are symmetric, so the first pod needs only node 0. */
 #if NODES > 2
 		:: !(q == 0 && sUsed <= 1) -> K.node = 2
 #endif
@@ -1149,7 +1150,7 @@ proctype Kubelet(byte q) {
 }
 
 #if GIVEUPS
-/* An ADD that the runtime does not wait for is served late, after later ones. */
+/* LateAdds serves an ADD that has timed out, possibly after later ADDs. */
 proctype LateAdds(byte q) {
 	byte u, n, c;
 	do
@@ -1170,7 +1171,7 @@ proctype Runtime() {
 	do
 	:: d_step { del[0].uid != 0 ->
 		printf("n%d    uid %d c%d: DEL\n", del[0].node, del[0].uid, del[0].cont);
-		sentDel(del[0].node, del[0].uid, del[0].cont) }	/* and perhaps once more */
+		sentDel(del[0].node, del[0].uid, del[0].cont) }	/* The DEL may be repeated. */
 	:: d_step { del[0].uid != 0 -> del[0].uid = 0; del[0].node = 0; del[0].cont = 0 }
 	od
 }
@@ -1185,7 +1186,7 @@ proctype Scale() {
 	od
 }
 
-inline breakOff(n) {		/* calls and requests end without an answer */
+inline breakOff(n) {		/* Calls and requests end without an answer. */
 	for (i : 0 .. QUEUE - 1) { over(n, i) }
 	node[n].cpc = 0; node[n].batch = 0; node[n].give = 0; node[n].cfresh = 0; node[n].yieldLast = 0;
 	node[n].busy = 0; forget(n);
@@ -1201,10 +1202,10 @@ inline breakOff(n) {		/* calls and requests end without an answer */
 	i = 0
 }
 
-inline crash(n) {		/* memory is lost; the journal and the leases are read anew */
+inline crash(n) {		/* The agent loses its memory, and reloads the journal and the leases. */
 	breakOff(n);
 #ifdef BUG_EMPTY_LIST
-	for (i : 0 .. ADDRS - 1) {	/* no pod is listed yet, so none is there */
+	for (i : 0 .. ADDRS - 1) {	/* The bug takes a pod list that is not loaded yet for proof that no pod exists. */
 		if :: givable(n, i) -> releaseOne(n, i) :: else fi
 	}
 	i = 0;
@@ -1237,11 +1238,10 @@ proctype Crash(byte n) {
 
 #ifdef FENCE
 /*
- * Node 0 is shut down and tainted as out of service: its sandboxes are no
- * more, and its pods are there until somebody deletes them. It starts again
- * with its disk. As long as the taint is there, only what the journal knows
- * is answered. When it is gone, the agent writes the block in which it
- * leases, and by that ends any update under way that would end its lease.
+ * Taint shuts node 0 down and taints it as out of service. Its sandboxes are gone, and its pods remain until
+ * somebody deletes them. The node restarts with its disk. While the taint exists, the agent answers only from
+ * its journal. When the taint is removed, the agent writes the block in which it has leases. That write
+ * invalidates any pending update that would end these leases.
  */
 proctype Taint() {
 	do
@@ -1273,7 +1273,7 @@ proctype Taint() {
 	:: d_step { hpc == Put && hFresh && canLose ->
 		printf("n0    the block is written as it is: no answer\n");
 		fromBlock(); loseBlock(); hpc = 0; hFresh = 0 }
-	:: d_step { hpc == Put && !hFresh -> hpc = ReadBlock }	/* somebody's write has done the same */
+	:: d_step { hpc == Put && !hFresh -> hpc = ReadBlock }	/* Another write has had the same effect. */
 #endif
 	:: d_step { hpc == ReadBlock ->
 		printf("n0    new assignments\n");
@@ -1282,7 +1282,7 @@ proctype Taint() {
 	od
 }
 
-/* and the elected agent ends its leases: the block, the Node, its pods */
+/* Fence is the elected controller: it reads the block, the Node and its pods, and then ends the leases. */
 proctype Fence() {
 	do
 #ifdef BUG_FENCE_LOOKS_FIRST
@@ -1313,7 +1313,7 @@ proctype Fence() {
 #include "restore.pml"
 #endif
 
-/* Nothing is left to do: no address is lost. */
+/* Quiet asserts that no address has leaked when no other step is possible. */
 proctype Quiet() {
 	timeout ->
 	printf("      quiet\n");

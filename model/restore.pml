@@ -1,18 +1,17 @@
 /*
- * The API server is set back: a snapshot of etcd is taken at some moment and
- * restored at a later one. Objects are as they were, journals and sandboxes are
- * not. Until an agent notices, it has no answers and goes on with what it
- * leases. Then it answers from its journal, and restates it: first the block,
- * then the endpoint. Nothing new is assigned by an agent that has noticed, and
- * the elected agent's duties rest, until every agent has done so and the kubelets
- * have ended the pods that have no object any more.
+ * This file models a restore of etcd: a snapshot is taken at some moment and restored later. Objects return
+ * to their earlier state, but journals and sandboxes do not. Until an agent notices the restore, it gets no
+ * responses from the API server and keeps assigning the addresses that it leases. Afterwards it answers from
+ * its journal, and replays the journal: first into the block, then into the endpoint. An agent that has
+ * noticed assigns no new addresses, and the elected controller pauses, until every agent has replayed its
+ * journal and the kubelets have stopped the pods whose objects are gone.
  */
 
 #define journaled(n, a)	(node[n].st[a] != 0 && node[n].st[a] != Yielding && node[n].vle[a] == n + 1)
 #define owns(n, a)	(node[n].st[a] == Assigned || node[n].st[a] == Retained)
-#define hers(n, a)	(sticky(n, a) || (node[n].st[a] == Cooling && node[n].uid[a] == 0))	/* web-0's */
+#define hers(n, a)	(sticky(n, a) || (node[n].st[a] == Cooling && node[n].uid[a] == 0))	/* The entry belongs to web-0. */
 #define regains(n, a)	(journaled(n, a) && lessee[a] == 0 && (!has(pins, a) || hers(n, a) || owns(n, a)))
-#ifdef BUG_RESTATE_PINNED	/* an address that was free goes back to its old identity, though a pod has it now */
+#ifdef BUG_RESTATE_PINNED	/* An address returns to its old identity, though it was freed and another pod has it now. */
 #define older(n, a)	false
 #else
 #define older(n, a)	(has(tp, a) && !hers(n, a))
@@ -26,14 +25,14 @@ inline restate(n, takeOver) {
 #ifndef BUG_KEEPS_OLD_LEASES
 			if :: tle[i] == n + 1 -> tle[i] = 0 :: else fi
 #endif
-		:: journaled(n, i) && has(tp, i) && !hers(n, i) && !owns(n, i)	/* web-0 gets it back */
+		:: journaled(n, i) && has(tp, i) && !hers(n, i) && !owns(n, i)	/* web-0 regains the address. */
 		:: journaled(n, i) && !(has(tp, i) && !hers(n, i) && !owns(n, i)) ->
 			if
 			:: tle[i] == 0 || tle[i] == n + 1 || (takeOver && has(tp, i) && hers(n, i) && node[n].st[i] == Assigned && node[n].cont[i] != 0) ->
 				tle[i] = n + 1;
 				if :: older(n, i) -> tp = tp & ~set(i); tm = tm & ~set(i) :: else fi;
 				if :: owns(n, i) && hers(n, i) -> tp = tp | set(i); tm = tm & ~set(i) :: else fi
-			:: else		/* its lessee gives it back */
+			:: else		/* The other lessee will yield the address. */
 			fi
 		fi
 	}
@@ -47,7 +46,7 @@ proctype Restate(byte n) {
 	:: d_step { node[n].phase == Unaware ->
 		printf("n%d    notices that the API server was set back\n", n);
 		breakOff(n);
-		for (i : 0 .. ADDRS - 1) {	/* the journal says what it leases, and which leases have moved */
+		for (i : 0 .. ADDRS - 1) {	/* The journal says which addresses the node leases, and which leases have moved. */
 			node[n].vle[i] = ((node[n].st[i] != 0 && !(node[n].st[i] == Assigned && !leased(n, i))) -> n + 1 : 0)
 		}
 		i = 0;
@@ -68,7 +67,7 @@ proctype Restate(byte n) {
 	:: d_step { node[n].phase == Restated && (regains(n, 0) || regains(n, 1)) -> restate(n, false) }
 	:: d_step { node[n].phase == Restated && era == GoesOn ->
 		printf("n%d    new assignments\n", n);
-		/* another node has restated the address too, for an earlier or a later pod of web-0 */
+		/* Another node may have replayed the address too, for an earlier or a later pod of web-0. */
 		outrun = outrun || (pod[0].live && pod[0].node == n && lessee[pod[0].addr] != n + 1);
 		node[n].phase = 0; see(n);
 #ifndef BUG_RETAINED_STAYS
@@ -81,7 +80,7 @@ proctype Restate(byte n) {
 	od
 }
 
-/* Pods are as they were; the sandbox of one that has no object any more is left. */
+/* podsGoBack restores the Pod objects. The sandbox of a pod that loses its object keeps running. */
 inline podsGoBack() {
 	for (i : 0 .. PODS - 1) {
 		if
@@ -111,7 +110,7 @@ inline endOrphan(q) {
 #define inPhase(x)	(node[0].phase == x && node[1].phase == x)
 #define noOrphan	(orphan[0].uid == 0 && orphan[1].uid == 0 && orphan[PODS - 1].uid == 0)
 #define noRegains	(!regains(0, 0) && !regains(0, 1) && !regains(1, 0) && !regains(1, 1))
-#ifdef BUG_NO_HOLD		/* an agent that has restated its journal goes on at once */
+#ifdef BUG_NO_HOLD		/* An agent resumes as soon as the journals are replayed. */
 #define over90s	inPhase(Restated)
 #else
 #define over90s	(inPhase(Restated) && noOrphan && noRegains)

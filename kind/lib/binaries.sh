@@ -1,6 +1,6 @@
 # shellcheck shell=bash
-# Builds the programs of a cluster. They are one Go module, kind/programs: so they share one
-# version of each library, and no library is compiled twice.
+# These functions build the programs of a cluster. The programs are in one Go module, kind/programs, so they
+# share one version of each library, and no library is compiled twice.
 
 PROGRAMS=$BUILD_DIR/bin
 
@@ -15,8 +15,8 @@ HELM=helm.sh/helm/v3/cmd/helm
 MULTUS_PROGRAMS=("$MULTUS"/cmd/{multus,multus-daemon,multus-shim,thin_entrypoint})
 NODE_PROGRAMS=(./kubernetes ./etcd ./coredns "$CONTAINERD"/cmd/{containerd,containerd-shim-runc-v2,ctr} sigs.k8s.io/cri-tools/cmd/crictl)
 
-# Kubernetes' own packages are compiled without inlining, which takes a sixth less time. The
-# libraries that it shares with the product keep it.
+# Kubernetes' own packages are compiled without inlining, which takes a sixth less time. The libraries that
+# Kubernetes shares with Holdfast are still inlined.
 BUILD_FLAGS=(-trimpath -tags 'no_btrfs,no_devmapper,no_zfs,seccomp' -gcflags k8s.io/kubernetes/...=-l)
 
 # build PACKAGE... compiles programs into build/kind/bin, with one go command, which keeps all
@@ -27,19 +27,20 @@ build() {
   mkdir -p "$PROGRAMS"
   cd "$KIND_DIR/programs" || return
   if [[ $CGO_ENABLED == 0 ]]; then
-    # Two at a time would compile the same packages.
+    # Concurrent builds would compile the same packages twice.
     exec {turn}>"$BUILD_DIR/compiler"
     flock "$turn"
     "$KIND_DIR/huge-pages" go build "${BUILD_FLAGS[@]}" net/http/pprof &
   fi
-  # A request to the module proxy waits more than it works, and Go makes one for each core.
+  # Go sends one request to the module proxy for each core, and these requests mostly wait, so GOMAXPROCS is
+  # raised.
   echo "packages to compile: $(GOMAXPROCS=16 go list -deps "${BUILD_FLAGS[@]}" -f '{{if .Stale}}{{.ImportPath}}{{end}}' "$@" | grep -c .), from second $SECONDS"
   wait
   "$KIND_DIR/huge-pages" go build -v "${BUILD_FLAGS[@]}" -ldflags "-s -w $(versions)" -o "$PROGRAMS/" "$@"
 }
 
-# versions prints the flags by which the linker tells programs their versions. kubeadm and the
-# kubelet refuse to work with each other without them, and helm refuses the API server.
+# versions prints the linker flags that set the programs' versions. Without them, kubeadm and the kubelet
+# refuse to work together, and helm rejects the API server.
 versions() {
   local version minor package
   version=$(kubernetes_version)
@@ -66,7 +67,7 @@ cni_plugins() {
   done
 }
 
-# publish PROGRAM [NAME] links into build/bin what tests and people call by hand.
+# publish PROGRAM [NAME] links a program into build/bin, where tests and users call it.
 publish() {
   mkdir -p "$BIN_DIR"
   ln -f "$PROGRAMS/$1" "$BIN_DIR/${2:-$1}" 2>/dev/null || cp -f "$PROGRAMS/$1" "$BIN_DIR/${2:-$1}"

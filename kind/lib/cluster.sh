@@ -1,11 +1,11 @@
 # shellcheck shell=bash
-# The cluster's life: created, started again, reused, deleted.
+# These functions create, restart, reuse and delete the cluster.
 
 kind_program() { "$BIN_DIR/kind" "$@"; }
 kubectl_program() { "$BIN_DIR/kubectl" --kubeconfig "$KUBECONFIG_FILE" "$@"; }
 
-# cluster_is_usable: kind leaves no mark on a finished cluster, so a file of
-# ours does, with the nodes' names.
+# cluster_is_usable succeeds if the cluster was created completely. kind does not record this, so
+# create_cluster writes a marker file with the nodes' names.
 cluster_is_usable() {
   [[ -n $(nodes) && $(sed 1d "$(finished_mark)" 2>/dev/null) == "$(nodes)" ]]
 }
@@ -69,8 +69,8 @@ create_cluster() {
     --kubeconfig "$KUBECONFIG_FILE" --retain --verbosity 1
   local node
   for node in $(nodes); do
-    # A daemon that starts would start the nodes by itself, with both networks
-    # connected (see disconnect_node).
+    # A starting docker daemon would otherwise restart the nodes with both networks connected (see
+    # disconnect_node).
     docker update --restart no "$node"
     install_cni_plugins "$node"
   done
@@ -78,15 +78,15 @@ create_cluster() {
   { echo "$NODE_IMAGE" && nodes; } >"$(finished_mark)"
 }
 
-# take_kubectl copies the program of the nodes' own version into build/bin.
+# take_kubectl copies kubectl from a node into build/bin, so that its version matches the cluster.
 take_kubectl() {
   mkdir -p "$BIN_DIR"
   docker cp --follow-link "$CLUSTER-control-plane:/usr/bin/kubectl" "$BIN_DIR/kubectl.new"
   mv -f "$BIN_DIR/kubectl.new" "$BIN_DIR/kubectl"
 }
 
-# install_cni_plugins brings a stock node image, which has only what kind's own
-# CNI needs, to what ours has.
+# install_cni_plugins adds the missing CNI plugins to a node. The stock image has only the plugins that kind's
+# own CNI needs.
 install_cni_plugins() {
   local plugin
   for plugin in $(cni_plugins); do
@@ -99,8 +99,8 @@ stopped_nodes() {
     --format '{{.Names}}' | LC_ALL=C sort
 }
 
-# start_nodes reports failure by its status: a daemon that was killed at a bad
-# moment can keep containers that neither run nor start.
+# start_nodes returns an error status if a node does not start. A docker daemon that was killed at a bad
+# moment can leave containers that neither run nor start.
 start_nodes() {
   local node
   for node in $(stopped_nodes); do
@@ -120,9 +120,8 @@ await_api() {
   kubectl_program get nodes -o wide
 }
 
-# await_nodes waits for the nodes that can become Ready: those with a CNI
-# configuration. One that does not is no reason to fail: what is wrong with its
-# network may be what the caller is about to mend.
+# await_nodes waits for the nodes that have a CNI configuration, because only they can become Ready. A node
+# that stays NotReady is not an error: the caller may be about to repair its network.
 await_nodes() {
   local node
   for node in $(nodes); do
@@ -131,8 +130,8 @@ await_nodes() {
   done
 }
 
-# delete_cluster works without the kind program too, which another clone of
-# this repository, the one that made the cluster, may have taken along.
+# delete_cluster also works without the kind binary, because another clone of this repository may have created
+# the cluster.
 delete_cluster() {
   rm -f "$(finished_mark)"
   thaw_nodes
@@ -144,8 +143,8 @@ delete_cluster() {
   remove_underlay_network
 }
 
-# With cgroup v1, a frozen process cannot be killed, and neither can its node. A kubelet that is
-# killed while it changes a cgroup may leave one.
+# thaw_nodes thaws the nodes' cgroups. With cgroup v1, a frozen process cannot be killed, and neither can its
+# node. A kubelet that is killed while it changes a cgroup may leave that cgroup frozen.
 thaw_nodes() {
   local id state
   for id in $(nodes | xargs --no-run-if-empty docker inspect --format '{{.Id}}'); do

@@ -1,6 +1,6 @@
 # shellcheck shell=bash
-# A docker engine that answers: installed, started, and able to run privileged
-# containers also where CAP_SYS_RESOURCE is withheld.
+# These functions install and start a docker engine that can run privileged containers, even on a host that
+# withholds CAP_SYS_RESOURCE.
 
 DOCKERD_PID_FILE=$BUILD_DIR/dockerd.pid
 NARROW_RUNTIME=/usr/local/sbin/holdfast-narrow-runtime
@@ -10,8 +10,7 @@ docker_answers() { docker info >/dev/null 2>&1; }
 
 engine_installed() { command -v dockerd >/dev/null && command -v docker >/dev/null; }
 
-# missing_for_docker prints the Debian packages that this machine still needs to
-# run a cluster.
+# missing_for_docker prints the Debian packages that this host still needs to run a cluster.
 missing_for_docker() {
   docker_answers || engine_installed || echo docker.io
   command -v iptables >/dev/null || echo iptables
@@ -20,7 +19,7 @@ missing_for_docker() {
   command -v script >/dev/null || echo bsdutils
 }
 
-# missing_for_images prints those that making images here takes.
+# missing_for_images prints the Debian packages that this host still needs to build images.
 missing_for_images() {
   command -v mmdebstrap >/dev/null || echo mmdebstrap debian-archive-keyring
   command -v gcc >/dev/null || echo gcc libc6-dev
@@ -53,7 +52,7 @@ ensure_docker() {
   step '5 s' 'Starting the docker daemon' start_docker
 }
 
-# check_runtime: a daemon that somebody else started, where it takes our runtime.
+# check_runtime fails if the host needs narrow-runtime and the running daemon was started without it.
 check_runtime() {
   if ! may_set_resources && [[ $(docker info --format '{{.DefaultRuntime}}') != narrow ]]; then
     die 'this host withholds CAP_SYS_RESOURCE, and the running docker cannot start nodes without it: stop that daemon and run this again'
@@ -71,9 +70,8 @@ start_docker() {
   await_docker
 }
 
-# forget_dead_daemon removes the pid files of a daemon that was killed: once
-# its number belongs to another process, dockerd would take that for itself, or
-# for its containerd, and wait for it in vain.
+# forget_dead_daemon removes the pid files of a killed daemon. If the pid has been reused, dockerd would
+# mistake that process for a dockerd or for its containerd, and wait for it in vain.
 forget_dead_daemon() {
   forget_unless_running /var/run/docker.pid dockerd
   forget_unless_running /var/run/docker/containerd/containerd.pid containerd
@@ -85,14 +83,14 @@ forget_unless_running() {
   process_runs "$(cat "$file")" "$program" || rm -f "$file"
 }
 
-# process_runs PID PROGRAM. A killed process that nobody has waited for still
-# has a number and a name, but no executable.
+# process_runs PID PROGRAM succeeds if PID is running PROGRAM. It checks the executable, because a zombie
+# still has a pid and a name.
 process_runs() { [[ $(readlink "/proc/$1/exe") == */$2* ]]; }
 
 start_dockerd_by_hand() {
   local flags=()
   if ! may_set_resources; then
-    # A copy, because the daemon outlives this directory.
+    # The daemon gets a copy, because it may outlive this directory.
     install -m 755 "$KIND_DIR/narrow-runtime" "$NARROW_RUNTIME"
     flags=(--add-runtime "narrow=$NARROW_RUNTIME" --default-runtime narrow --oom-score-adjust 0)
   fi
@@ -113,13 +111,13 @@ await_docker() {
   done
 }
 
-# daemon_starts: where systemd starts it there is no pid of ours to look at.
+# daemon_starts fails if the dockerd that this script started has exited. It always succeeds if systemd starts
+# the daemon, because the script then has no pid to check.
 daemon_starts() {
   [[ ! -f $DOCKERD_PID_FILE ]] || process_runs "$(cat "$DOCKERD_PID_FILE")" dockerd
 }
 
-# may_set_resources tells whether processes here may be given CAP_SYS_RESOURCE
-# (bit 24 of the bounding set, capabilities(7)).
+# may_set_resources succeeds if CAP_SYS_RESOURCE is in the bounding set (bit 24, see capabilities(7)).
 may_set_resources() {
   local bounding
   bounding=$(awk '/^CapBnd:/ {print $2}' /proc/self/status)

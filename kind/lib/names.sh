@@ -1,6 +1,6 @@
 # shellcheck shell=bash
 # shellcheck disable=SC2034 # the other files use these
-# Names, versions and directories that the other files share.
+# This file defines the names, versions and directories that the other files share.
 
 KIND_DIR=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
 ROOT_DIR=$(dirname "$KIND_DIR")
@@ -11,24 +11,23 @@ LOG_DIR=$BUILD_DIR/log
 CLUSTER=${KIND_CLUSTER:-holdfast}
 KUBECONFIG_FILE=${KIND_KUBECONFIG:-$BUILD_DIR/kubeconfig${KIND_CLUSTER:+-$KIND_CLUSTER}}
 
-# The second network stands for the data centre's own: its subnet is the pool's
-# subnet of statefulset.md. Docker hands out addresses from the first /24 only,
-# so that no node ever sits in the pools' part of it. Clusters of different
-# names share the network, as they would in a data centre.
+# The second network simulates a data centre's network, and has the subnet of the pool in statefulset.md.
+# Docker assigns addresses only from the first /24, so that no node gets an address of a pool. Clusters with
+# different names share the network, as they would in a data centre.
 UNDERLAY_NETWORK=holdfast-underlay
 UNDERLAY_SUBNET=10.6.0.0/16
 UNDERLAY_GATEWAY=10.6.0.1
 UNDERLAY_NODE_RANGE=10.6.0.0/24
 UNDERLAY_INTERFACE=ens192
 
-# As kind/cluster.yaml has it.
+# This subnet must match kind/cluster.yaml.
 SERVICE_SUBNET=10.96.0.0/16
 
-# Every image made here carries this label, so that kind/down finds them.
+# Every locally built image carries this label, so that kind/down can find it.
 IMAGE_LABEL=dev.holdfast.kind
 
-# Debian's release for the root file systems. Newer ones have a systemd that
-# refuses cgroup v1 (v257), which CI sandboxes still mount.
+# The root file systems use this Debian release. Newer releases have a systemd (v257) that refuses cgroup v1,
+# which CI sandboxes still mount.
 DEBIAN_RELEASE=bookworm
 
 # pinned MODULE prints the version that kind/programs pins.
@@ -42,14 +41,14 @@ kind_module() {
 
 kubernetes_version() { pinned k8s.io/kubernetes; }
 
-# The nodes have this image also as nginx, which is how pods name it. Docker does
-# not, because a user may have an nginx of their own there.
+# The nodes also tag this image as nginx, the name that pods use. The host's docker does not, because a user
+# may have another nginx image there.
 NGINX_IMAGE=holdfast-nginx
 multus_version() { pinned gopkg.in/k8snetworkplumbingwg/multus-cni.v4; }
 multus_image() { echo "holdfast-multus:$(multus_version)"; }
 
-# own_node_image prints the name of the node image that is made here: it has a
-# hash of everything that goes into it, so that a change builds a new one.
+# own_node_image prints the name of the locally built node image. The name contains a hash of all inputs, so
+# that a change builds a new image.
 own_node_image() {
   echo "holdfast-node:$(kubernetes_version)-$(image_inputs | sha256sum | cut -c1-12)"
 }
@@ -60,8 +59,8 @@ image_inputs() {
   go env GOVERSION GOARCH
 }
 
-# take_lock lets one script at a time change the cluster. The lock ends with the
-# process; whoever starts a daemon closes $LOCK for it.
+# take_lock lets one script at a time change the cluster. The lock is released when the process exits, so a
+# function that starts a daemon must close $LOCK in the daemon.
 take_lock() {
   mkdir -p "$BUILD_DIR"
   exec {LOCK}>"$BUILD_DIR/lock"

@@ -1,6 +1,6 @@
 # shellcheck shell=bash
-# The node image: Debian with systemd, kind's own files, the programs, and in
-# containerd's store the images of kind/lib/workloads.sh.
+# These functions build the node image. It contains Debian with systemd, kind's own files, the programs, and
+# the images of kind/lib/workloads.sh in containerd's store.
 
 NODE_BASE_IMAGE=holdfast-node-base
 
@@ -36,14 +36,13 @@ add_programs() {
   for program in kubeadm kubelet kubectl; do ln -s kubernetes "$root/usr/bin/$program"; done
   install -m 755 "$PROGRAMS"/{containerd,containerd-shim-runc-v2,ctr,crictl} "$root/usr/local/bin/"
   install -m 755 "$PROGRAMS/runc" "$root/usr/local/sbin/"
-  # Another user's, as some installers leave them: root writes there by a capability.
+  # Another user owns these directories, as after some installers, so root needs a capability to write there.
   install -d -o games "$root/opt/cni/bin" "$root/etc/cni/net.d"
   cni_plugins | xargs install -m 755 --target-directory "$root/opt/cni/bin/"
 }
 
-# enable_units leaves the container with the three services a node needs: what
-# Debian enables (getty, udev, timers) is of no use in it, and mounts of
-# binfmt_misc would change the host's kernel.
+# enable_units enables only the three services that a node needs. Debian's default units (getty, udev, timers)
+# are useless in a container, and mounting binfmt_misc would change the host's kernel.
 enable_units() {
   local root=$1
   rm -f "$root"/lib/systemd/system/multi-user.target.wants/* \
@@ -57,9 +56,9 @@ enable_units() {
   chroot "$root" systemctl mask systemd-binfmt.service
 }
 
-# adjust_containerd takes out what needs CAP_SYS_RESOURCE (see
-# kind/narrow-runtime), which costs nothing where it is there, and names
-# the sandbox image that this Kubernetes version's kubeadm uses.
+# adjust_containerd removes the settings that need CAP_SYS_RESOURCE (see kind/narrow-runtime), which does no
+# harm on hosts that have the capability. It also sets the sandbox image that kubeadm of this Kubernetes
+# version uses.
 adjust_containerd() {
   local root=$1 pause
   pause=$(component_image_names | grep /pause:)
@@ -91,14 +90,14 @@ fill_node_image() {
   docker rm --force --volumes "$container"
 }
 
-# name_nginx CONTAINER gives nginx, in the containerd of a node, the name that
-# pods call it by.
+# name_nginx CONTAINER tags the nginx image in a node's containerd with the name that pods use.
 name_nginx() {
   docker exec "$1" ctr --namespace k8s.io images tag --force \
     "docker.io/library/$NGINX_IMAGE:latest" docker.io/library/nginx:latest
 }
 
-# remove_older_node_images IMAGE leaves IMAGE and what containers still use.
+# remove_older_node_images IMAGE removes all node images except IMAGE and the images that containers still
+# use.
 remove_older_node_images() {
   docker images --format '{{.Repository}}:{{.Tag}}' holdfast-node | { grep -vxF "$1" || true; } |
     xargs --no-run-if-empty docker rmi || true

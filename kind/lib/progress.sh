@@ -1,14 +1,14 @@
 # shellcheck shell=bash
-# Says what is being done, how long it usually takes, and how long it took.
+# These functions run steps, and print each step's title, usual duration and actual duration.
 
 STEP=0
-# The steps that launch has started, by their commands: process, log, time of the start.
+# These arrays map the command of each launched step to its pid, log file and start time.
 declare -A WORKER LOG_OF STARTED
 trap end_workers EXIT
 
-# launch COMMAND... runs COMMAND in the background, with its output in a log. A
-# step of the same COMMAND waits for it. COMMAND runs in a subshell, so it
-# cannot change the caller's variables. It ends with the script.
+# launch COMMAND... runs COMMAND in the background, with its output in a log. A later call of step with the
+# same COMMAND waits for it. COMMAND runs in a subshell, so it cannot change the caller's variables. COMMAND
+# is killed when the script exits.
 launch() {
   local log
   STEP=$((STEP + 1))
@@ -27,7 +27,7 @@ end_workers() {
   for worker in "${WORKER[@]}"; do end_tree "$worker"; done
 }
 
-# end_tree PID ends a process, and all that it has started and still waits for.
+# end_tree PID kills a process and its descendants.
 end_tree() {
   local children child
   read -ra children 2>/dev/null <"/proc/$1/task/$1/children" || true
@@ -44,11 +44,10 @@ step() {
   die "$2: failed; the whole log is in $LOG"
 }
 
-# attempt USUAL WHAT COMMAND... runs COMMAND, or waits for it if launch has
-# started it. It says every 20 seconds how far COMMAND is, leaves its output in
-# the file LOG and its status in STATUS. COMMAND is in the background, because
-# in the foreground of a `||` bash would ignore `set -e` inside it. For the same
-# reason attempt and step are never part of a `||` themselves.
+# attempt USUAL WHAT COMMAND... runs COMMAND, or waits for it if launch has started it. It prints the progress
+# every 20 seconds, and sets LOG to the log file and STATUS to the exit status. COMMAND runs in the
+# background, because bash would ignore `set -e` in a foreground command within a `||`. For the same reason,
+# attempt and step must never be part of a `||`.
 attempt() {
   local usual=$1 what=$2
   shift 2
@@ -77,8 +76,8 @@ watch_step() {
   done
 }
 
-# how_far says how much of the programs is compiled, also while another step runs. `go build -v`
-# has printed the packages that it has begun, and build (binaries.sh) how many there are.
+# how_far prints the progress of the compilation, even while another step runs. `go build -v` logs each
+# package that it begins, and build (binaries.sh) logs the total number.
 how_far() {
   local step all since begun
   for step in "${!WORKER[@]}"; do

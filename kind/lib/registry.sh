@@ -1,8 +1,8 @@
 # shellcheck shell=bash
-# Images that a registry has: kind's node image, and what pods run.
+# These functions pull kind's node image and the pods' images from a registry.
 
-# Seconds that a registry has for its first answer, and that a download may
-# stand still. The time of a download that goes on has no limit.
+# A registry must send its first response within ANSWER_LIMIT seconds, and a download may stall for
+# SILENCE_LIMIT seconds. A download that makes progress has no time limit.
 ANSWER_LIMIT=${ANSWER_LIMIT:-15}
 SILENCE_LIMIT=${SILENCE_LIMIT:-60}
 
@@ -17,8 +17,8 @@ stock_node_image() {
   mirrored "$(sed -n 's/^const Image = "\(.*\)"$/\1/p' "$source")"
 }
 
-# mirrored IMAGE prints the name to pull IMAGE by: its own, or its path on
-# KIND_REGISTRY. There it has no digest, because `docker push` makes a new one.
+# mirrored IMAGE prints the name by which to pull IMAGE: the name itself, or its path on KIND_REGISTRY. That
+# path omits the digest, because `docker push` produces a new digest.
 mirrored() {
   local image=$1
   if [[ -n ${KIND_REGISTRY:-} ]]; then
@@ -51,7 +51,7 @@ host_obstacle() {
 pull() {
   { set +x; } 2>/dev/null
   local image=$1 output=$BUILD_DIR/pull.out worker status=0 last='' now since=$SECONDS limit=$ANSWER_LIMIT
-  # Docker prints how far a download is only to a terminal, and script is one.
+  # Docker prints download progress only to a terminal, which script(1) provides.
   script --quiet --flush --return --command "docker pull $image" /dev/null >"$output" 2>&1 </dev/null &
   worker=$!
   while kill -0 "$worker" 2>/dev/null; do
@@ -73,13 +73,12 @@ pull() {
   return "$status"
 }
 
-# pull_progress FILE prints what `docker pull` has last written of a layer, without
-# the control characters around it.
+# pull_progress FILE prints the last progress line of `docker pull`, without control characters.
 pull_progress() {
   LC_ALL=C grep -aoE '(Pulling|Downloading|Verifying|Extracting|Download complete|Pull complete)[ -~]*' "$1" | tail -n 1
 }
 
-# nginx for pods, with the programs that demo and scenarios call in it.
+# pull_nginx pulls nginx, and adds the programs that the demo and the e2e scenarios run in its pods.
 pull_nginx() {
   local image
   image=$(mirrored "$NGINX_STOCK_IMAGE")

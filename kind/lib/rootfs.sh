@@ -1,11 +1,11 @@
 # shellcheck shell=bash
-# Root file systems from Debian's packages.
+# These functions build root file systems from Debian's packages.
 
-# Nodes and what they run have the same. Only nodes start systemd, and only pods nginx.
+# Nodes and pod images have the same packages. Only nodes start systemd, and only pods start nginx.
 PACKAGES=systemd,systemd-sysv,dbus,conntrack,iptables,nftables,iproute2,ethtool,util-linux,mount,kmod,libseccomp2,pigz,bash,ca-certificates,curl,jq,procps,iputils-ping,tcpdump,nginx-light
 
-# debian DIRECTORY PACKAGES lays a minimal Debian into DIRECTORY. It counts as
-# there only when it is whole: the directory gets its name at the end.
+# debian DIRECTORY PACKAGES installs a minimal Debian into DIRECTORY. The directory gets its final name last,
+# so that a partial installation is never reused.
 debian() {
   local target=$1 packages=$2 partial=$1.partial
   [[ -d $target ]] && return
@@ -15,7 +15,7 @@ debian() {
   mv "$partial" "$target"
 }
 
-# rootfs_of PACKAGES names the directory after what is asked for.
+# rootfs_of PACKAGES prints the directory of a root file system. Its name contains a hash of the packages.
 rootfs_of() { echo "$BUILD_DIR/rootfs-$DEBIAN_RELEASE-$(sha256sum <<<"$1" | cut -c1-8)"; }
 
 userland() { debian "$(rootfs_of "$PACKAGES")" "$PACKAGES"; }

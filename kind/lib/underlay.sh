@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# The second network of every node: 10.6.0.0/16 on an interface named ens192.
+# These functions give every node a second network: 10.6.0.0/16 on an interface named ens192.
 
 ensure_underlay() {
   create_underlay_network
@@ -10,10 +10,10 @@ ensure_underlay() {
   connect_networks
 }
 
-# The networks' router is this host, as pods know it from the pools' gateway. Docker
-# keeps its networks apart, except for what this chain accepts. On the underlay itself it
-# drops what comes from other subnets, such as the answers of pods on the default network.
-# Packets to a service that does not exist, or no longer, must not leave this host.
+# connect_networks makes this host route between the two networks, because the host is the pools' gateway.
+# Docker isolates its networks, except for traffic that the chain DOCKER-USER accepts. Within the underlay,
+# docker also drops packets from other subnets, such as replies of pods on the default network. The last rule
+# keeps packets for a nonexistent Service from leaving the host.
 connect_networks() {
   local subnet bridge
   subnet=$(docker network inspect kind | jq -r '.[].IPAM.Config[].Subnet | select(contains(":") | not)')
@@ -36,8 +36,8 @@ create_underlay_network() {
     --ip-range "$UNDERLAY_NODE_RANGE" "$UNDERLAY_NETWORK"
 }
 
-# connect_node NODE makes sure that NODE has the interface, under its name. The
-# interface of a node that was started anew has docker's name.
+# connect_node NODE connects NODE to the underlay and names the interface ens192. After a restart of the node,
+# the interface has docker's default name again.
 connect_node() {
   local node=$1 address interface
   address=$(underlay_address "$node")

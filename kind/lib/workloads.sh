@@ -1,6 +1,6 @@
 # shellcheck shell=bash
-# The images that pods run, all made here: Kubernetes' own components under the
-# names kubeadm asks for, Multus, and nginx.
+# These functions build the images that pods run: Multus, nginx, and Kubernetes' components under the names
+# that kubeadm expects.
 
 # image_of_files NAME DIRECTORY INSTRUCTION... makes an image whose whole file
 # system is DIRECTORY, with the given Dockerfile instructions.
@@ -11,8 +11,8 @@ image_of_files() {
   image_from "$layer" "$name" "$(mktemp -d "$BUILD_DIR/image.XXXXXX")" "$@"
 }
 
-# image_from BASE NAME CONTEXT INSTRUCTION... builds NAME on BASE and removes the
-# CONTEXT directory. The classic builder: Debian's docker has no other.
+# image_from BASE NAME CONTEXT INSTRUCTION... builds NAME on BASE and removes the CONTEXT directory. It uses
+# the classic builder, because Debian's docker has no other.
 image_from() {
   local base=$1 name=$2 context=$3
   shift 3
@@ -21,7 +21,7 @@ image_from() {
   rm -rf "$context"
 }
 
-# The Debian userland is one layer that all images but that of Multus share.
+# The Debian userland is one layer, which all images except the Multus image share.
 userland_image() { image_of_files holdfast-userland "$(rootfs_of "$PACKAGES")"; }
 
 nginx_image() {
@@ -40,9 +40,9 @@ component_image_names() {
 
 kubeadm() (exec -a kubeadm "$PROGRAMS/kubernetes" "$@")
 
-# Kubernetes' components have the same programs, in one layer, so a node stores and unpacks them
-# once. The control plane's manifests call a program by its name. CoreDNS and pause are the
-# entrypoints of their images.
+# component_images builds the images of Kubernetes' components. They share one layer with all programs, so a
+# node stores and unpacks the programs once. The control plane's manifests call a program by its name. CoreDNS
+# and pause are the entrypoints of their images.
 component_images() {
   local context name program
   context=$(mktemp -d "$BUILD_DIR/image.XXXXXX")
@@ -62,8 +62,7 @@ component_images() {
   done
 }
 
-# The paths inside are those of Multus' own image, so that one chart can
-# install from either.
+# The image uses the same paths as the upstream Multus image, so that the chart works with either.
 multus_workload_image() {
   local directory
   directory=$(mktemp -d "$BUILD_DIR/image.XXXXXX")
@@ -74,7 +73,7 @@ multus_workload_image() {
   rm -rf "$directory"
 }
 
-# images_for_pods lists all of them.
+# images_for_pods prints the names of all images that pods run.
 images_for_pods() {
   component_image_names
   echo "$NGINX_IMAGE"
