@@ -10,39 +10,38 @@ import (
 	"strings"
 )
 
-// auditPolicy has every request logged once it is answered, a watch once it
-// begins, without bodies.
+// auditPolicy logs each request without bodies when it is answered, and each watch when it begins.
 const auditPolicy = `apiVersion: audit.k8s.io/v1
 kind: Policy
 omitStages: [RequestReceived]
 rules: [{level: Metadata}]
 `
 
-// userPrefix begins the names of the users that systems are.
+// userPrefix is the prefix of the user names under which the measured systems call the API server.
 const userPrefix = "bench:"
 
 // request is a kind of request to the API server.
 type request struct {
-	// Class says whether a pod waits for the answer: see the classes.
+	// Class says whether a pod waits for the response: waited, ahead or background.
 	Class    string
 	Verb     string
 	Resource string
 }
 
-// The classes of requests.
+// These constants are the classes of requests.
 const (
-	// waited: an ADD or DEL waits for the answer.
+	// waited marks a request that an ADD or DEL waits for.
 	waited = "waited"
-	// ahead: made for one pod before its ADD.
+	// ahead marks a request that is made for one pod before its ADD.
 	ahead = "ahead"
-	// background: nothing waits for it.
+	// background marks a request that nothing waits for.
 	background = "background"
 )
 
 // tally counts requests.
 type tally map[request]int
 
-// since returns the requests that were added after the tally before.
+// since returns the requests that were counted after the earlier tally.
 func (t tally) since(before tally) tally {
 	more := tally{}
 	for r, n := range t {
@@ -53,7 +52,7 @@ func (t tally) since(before tally) tally {
 	return more
 }
 
-// of returns how many requests are of the class, or of any where it is empty.
+// of counts the requests of a class, or all requests if class is empty.
 func (t tally) of(class string) int {
 	n := 0
 	for r, made := range t {
@@ -64,7 +63,7 @@ func (t tally) of(class string) int {
 	return n
 }
 
-// changes returns how many requests of the class change something.
+// changes counts the write requests of a class.
 func (t tally) changes(class string) int {
 	n := 0
 	for r, made := range t {
@@ -83,7 +82,7 @@ func (t tally) changes(class string) int {
 type auditLog struct {
 	path   string
 	offset int64
-	// users has the requests by user, without a class.
+	// users maps each user to its requests, which have no class.
 	users map[string]tally
 }
 
@@ -113,7 +112,7 @@ func (a *auditLog) read() error {
 	for lines := bufio.NewReader(file); ; {
 		line, err := lines.ReadBytes('\n')
 		if errors.Is(err, io.EOF) {
-			return nil // a line without its end is read the next time
+			return nil // The next call reads the incomplete line.
 		}
 		if err != nil {
 			return err

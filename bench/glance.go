@@ -7,8 +7,7 @@ import (
 	"strings"
 )
 
-// glance is the table for readers who compare the systems: the main figures, side by
-// side.
+// glance returns the summary table, which shows the main figures of all systems side by side.
 func (r *report) glance() table {
 	t := table{
 		title: fmt.Sprintf("%d pods on %d nodes, rounds: %d, %d cores", r.Pods, nodeCount, r.Rounds, r.Machine.Cores),
@@ -48,7 +47,7 @@ func (r *report) glance() table {
 	return t
 }
 
-// edition is when the figures were taken, and of which versions.
+// edition describes when the figures were measured, and with which versions.
 func (r *report) edition() string {
 	of := []string{"Measured " + r.Began.UTC().Format("2006-01-02")}
 	for _, name := range slices.Sorted(maps.Keys(r.Versions)) {

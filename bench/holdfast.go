@@ -22,8 +22,8 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// holdfast is this project, with the settings of conf.yml as they come. As in
-// the chart, each node has an agent, and the controller is a process of its own.
+// holdfast runs Holdfast with the default settings of conf.yml. As in the chart, each node has an agent, and
+// the controller is a separate process.
 type holdfast struct {
 	lab    *lab
 	plug   string
@@ -32,7 +32,7 @@ type holdfast struct {
 	controller *agent
 }
 
-// agent is a node's.
+// agent is the process of a node's agent, or of the controller.
 type agent struct {
 	process      *apitest.Process
 	socket, http string
@@ -66,7 +66,7 @@ func (h *holdfast) open(ctx context.Context, l *lab) error {
 	return nil
 }
 
-// start starts a program on a node, as a user of its own.
+// start starts a program on a node, with its own API server user.
 func (h *holdfast) start(node, program string, flags ...string) (*agent, error) {
 	dir := filepath.Join(h.lab.dir, node)
 	if err := os.Mkdir(dir, 0o700); err != nil {
@@ -76,8 +76,8 @@ func (h *holdfast) start(node, program string, flags ...string) (*agent, error) 
 	if err != nil {
 		return nil, err
 	}
-	// An address of the loopback network that no connection starts from, so that
-	// none takes the port.
+	// No connection originates from this loopback address, so no ephemeral port can collide with the
+	// listener.
 	a := &agent{http: fmt.Sprintf("127.%d.%d.%d:5710", 1+rand.IntN(250), rand.IntN(250), 1+len(h.all()))}
 	a.process, err = apitest.Run(dir, h.lab.program(program), append(flags,
 		"--node-name="+node, "--namespace="+systemNamespace, "--pod-name=on-"+node, "--kubeconfig="+kubeconfig, "--http-address="+a.http)...)
@@ -113,7 +113,7 @@ func (h *holdfast) plugin(node int, name string) (call, error) {
 	return call{program: h.plug, network: network}, err
 }
 
-// traffic asks the agents, which count their requests by cause.
+// traffic collects the request counts from the agents' metrics, which group requests by cause.
 func (h *holdfast) traffic(ctx context.Context) (tally, error) {
 	all := tally{}
 	for _, a := range h.all() {
@@ -162,8 +162,8 @@ func classOf(cause string) string {
 	return waited
 }
 
-// held counts the pods that a pin or the journal of their node names. An
-// address that rests after its use is not held: it is on its way back.
+// held counts the pods that a pin or their node's journal still names. An address that is cooling down does
+// not count, because it is already being released.
 func (h *holdfast) held(ctx context.Context, pods []*pod) (int, error) {
 	names := map[string]bool{}
 	blocks, err := h.lab.Kinds.IPBlocks().List(ctx, metav1.ListOptions{})

@@ -9,9 +9,9 @@ import (
 	"strings"
 )
 
-// hostLocal is the plugin host-local of containernetworking: files of one
-// node, under a lock, not synced to disk. It knows no cluster: its ADD costs
-// the start of a process and the writing of a file.
+// hostLocal runs the host-local plugin of containernetworking, which keeps one node's addresses in files,
+// under a lock and without syncing. The plugin uses no cluster: an ADD costs one process start and one file
+// write.
 type hostLocal struct {
 	lab     *lab
 	offered map[string]addresses
@@ -45,7 +45,7 @@ func (h *hostLocal) data() string { return filepath.Join(h.lab.dir, "host-local"
 
 func (h *hostLocal) traffic(context.Context) (tally, error) { return tally{}, nil }
 
-// held counts the files that begin with the container of a pod.
+// held counts the address files that begin with the container ID of one of the pods.
 func (h *hostLocal) held(_ context.Context, pods []*pod) (int, error) {
 	containers := map[string]bool{}
 	for _, p := range pods {
@@ -58,7 +58,7 @@ func (h *hostLocal) held(_ context.Context, pods []*pod) (int, error) {
 	}
 	for _, file := range files {
 		if _, err := netip.ParseAddr(filepath.Base(file)); err != nil {
-			continue // its lock, or its note of the last address
+			continue // The file is the plugin's lock, or its record of the last address.
 		}
 		text, err := os.ReadFile(file)
 		if err != nil {

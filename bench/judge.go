@@ -9,8 +9,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/e2e/testevent"
 )
 
-// wrongs returns the errors in a stage of Holdfast. None of them depends on the
-// speed of the machine.
+// wrongs returns the failed checks of a Holdfast stage. No check depends on the speed of the host.
 func (s *stage) wrongs() []string {
 	var wrong []string
 	expect := func(ok bool, format string, args ...any) {
@@ -23,7 +22,7 @@ func (s *stage) wrongs() []string {
 	expect(s.Done == s.Pods, "%d of %d pods", s.Done, s.Pods)
 	expect(s.Doubled == 0, "%d addresses are on two pods", s.Doubled)
 	expect(s.Left == 0, "%d pods are gone and hold an address", s.Left)
-	// For pods that are deleted or the same there may be none.
+	// A stage that only deletes pods or recreates sandboxes may send no request at all.
 	quiet := strings.HasSuffix(s.Name, deleted) || s.Name == samePods
 	expect(s.Audited > 0 || quiet, "the API server saw no request: nothing can be told")
 	switch {
@@ -31,7 +30,7 @@ func (s *stage) wrongs() []string {
 		expect(all.of(waited) == 0, "%d requests while DEL waits", all.of(waited))
 	case strings.HasSuffix(s.Name, again):
 		expect(all.of(waited) == 0, "%d requests while ADD waits on a node with leases", all.of(waited))
-		// A few are read because their creation was not answered in time.
+		// A few endpoints are read because the request that created them was not answered in time.
 		read := all[request{background, "get", "spiderendpoints"}]
 		expect(4*read <= s.Pods, "%d endpoints were read of %d pods without a claim", read, s.Pods)
 	case s.Name == samePods:
@@ -39,7 +38,7 @@ func (s *stage) wrongs() []string {
 		expect(asked == 0, "%d requests for pods that are the same", asked)
 		expect(s.Kept == s.Pods, "%d of %d pods kept their address", s.Kept, s.Pods)
 	case s.Name == ofPools8 || s.Name == ofPools48 || s.Name == oneOfMany:
-		// A lease is one read and one write, and no other node wants the block.
+		// Taking a lease costs one read and one write, because no other node competes for the block.
 		expect(all.of(waited) <= 2*s.Pods, "%d requests while %d ADDs wait for a lease", all.of(waited), s.Pods)
 	case s.Name == onItsNode:
 		changes := all.changes(waited) + all.changes(ahead)
@@ -54,8 +53,7 @@ func (s *stage) wrongs() []string {
 // suite is the name under which a quick run is counted among the tests.
 const suite = "bench"
 
-// judge returns an error unless every stage is as it must be, and writes a result
-// for each of them.
+// judge writes a test result for each stage, and returns an error if any stage fails its checks.
 func (r *report) judge(results *testevent.File) error {
 	var all []string
 	for _, s := range r.Stages {
@@ -77,7 +75,7 @@ func (r *report) judge(results *testevent.File) error {
 	return nil
 }
 
-// skip writes that there was no run, and why.
+// skip records in file that the run was skipped, and why.
 func skip(file string, reason error) error {
 	fmt.Fprintln(os.Stderr, "bench: skipped:", reason)
 	results, err := testevent.Create(file, suite)

@@ -20,19 +20,19 @@ import (
 const (
 	// nodeCount is how many nodes there are.
 	nodeCount = 10
-	// systemNamespace is that of the systems.
+	// systemNamespace is the namespace in which the measured systems run.
 	systemNamespace = "kube-system"
 	ifname          = "eth0"
 	// readyLimit is how long something may take to become ready.
 	readyLimit = time.Minute
 )
 
-// lab is where one system is measured once: directories, network namespaces,
-// and a cluster without kubelets, if the system knows clusters.
+// lab is the environment for one measurement of one system: directories, network namespaces and, if the
+// system needs it, a cluster without kubelets.
 type lab struct {
 	bin, dir  string
 	sandboxes []sandbox
-	// mounted is set while there is a file system at memory.
+	// mounted is set while a tmpfs is mounted at the directory that memory returns.
 	mounted bool
 	// Cluster, its server and the server's audit log are nil for a system of one
 	// node.
@@ -50,9 +50,8 @@ func newLab(ctx context.Context, o *options, dir string, sandboxes int, clustere
 		l.sandboxes, err = newSandboxes(sandboxes)
 	}
 	if err == nil {
-		// An API server has a disk of its own: the writes of etcd and the
-		// audit log must not slow down the syncs of a journal. That etcd
-		// waits for no disk favours systems that wait for more requests.
+		// A real API server has its own disk, so the writes of etcd and the audit log must not slow down the
+		// syncs of a journal. The tmpfs favours the systems that wait for more requests.
 		err = unix.Mount("tmpfs", l.memory(), "tmpfs", 0, "")
 	}
 	if l.mounted = err == nil; l.mounted {
@@ -70,7 +69,8 @@ func newLab(ctx context.Context, o *options, dir string, sandboxes int, clustere
 // memory is the directory of the API server's files.
 func (l *lab) memory() string { return filepath.Join(l.dir, "server") }
 
-// netnsDir has a name for each sandbox from before its ADD until after its DEL, as a runtime's /var/run/netns.
+// netnsDir returns the directory that stands for a runtime's /var/run/netns. It has an entry for each sandbox
+// from before the ADD until after the DEL.
 func (l *lab) netnsDir() string { return filepath.Join(l.memory(), "netns") }
 
 func (l *lab) netns(p *pod) string { return filepath.Join(l.netnsDir(), p.container) }
@@ -116,9 +116,8 @@ func (l *lab) close() error {
 
 func (l *lab) program(name string) string { return filepath.Join(l.bin, name) }
 
-// kubeconfig writes a file with which a program is a user of its own, so that
-// the audit log tells its requests apart. It may do everything: permissions cost
-// each system the same.
+// kubeconfig writes a kubeconfig for a separate user, so that the audit log can attribute a program's
+// requests. The user has all permissions, so authorization costs every system the same.
 func (l *lab) kubeconfig(user string) (path string, err error) {
 	path = filepath.Join(l.dir, user+".kubeconfig")
 	return path, apitest.WriteKubeconfig(l.server.Config(), path, systemNamespace,

@@ -22,18 +22,17 @@ type options struct {
 	concurrency  []int
 	systems      []string
 	scenarios    []string
-	// limit is for how long a stage begins ADDs, peerLimit that of Whereabouts.
+	// limit is how long a stage keeps starting ADDs. peerLimit replaces it for Whereabouts.
 	limit, peerLimit time.Duration
-	// idle is for how long a system is measured while no pod starts, crowded how
-	// many pools there are where they are many.
+	// idle is the duration of the idle scenario. crowded is the number of pools in the crowd scenario.
 	idle    time.Duration
 	crowded int
 	quick   bool
-	// render makes the tables of earlier figures and measures nothing, resume adds
-	// the missing figures to them.
+	// render regenerates the tables from saved figures without measuring. resume continues an interrupted
+	// run.
 	render, resume bool
-	// bin has the programs, out gets the figures, and json the verdicts on them, if
-	// it is set.
+	// bin is the directory of the programs, and out the directory for the figures. json is an optional file
+	// for the test results.
 	bin, out, json string
 }
 
@@ -89,8 +88,8 @@ func flags() []cli.Flag {
 	}
 }
 
-// quickPods start within seconds, and are more than one block has addresses for
-// each node. quickCrowd is enough to see requests that are made for each pool.
+// quickPods is the number of pods in a quick run: they start within seconds, yet need more addresses than one
+// block has for each node. quickCrowd is enough pools to reveal requests that are made per pool.
 const (
 	quickPods  = 40
 	quickCrowd = 200
@@ -103,7 +102,7 @@ func parse(c *cli.Context) (options, error) {
 		idle: c.Duration("idle"), crowded: c.Int("crowd"), quick: c.Bool("quick"), render: c.Bool("render"), resume: c.Bool("resume"), json: c.String("json"),
 	}
 	var err error
-	if o.bin, err = filepath.Abs(c.String("bin")); err != nil { // programs start in directories of their own
+	if o.bin, err = filepath.Abs(c.String("bin")); err != nil { // Programs start in their own directories.
 		return o, err
 	}
 	if o.out, err = filepath.Abs(c.String("out")); err != nil {
@@ -159,7 +158,7 @@ func (o *options) validate(arguments int) error {
 	return o.ready()
 }
 
-// limitOf is for how long a stage of the system begins ADDs.
+// limitOf returns how long a stage of the system keeps starting ADDs.
 func (o *options) limitOf(system string) time.Duration {
 	if system == whereaboutsName || system == slicesName {
 		return o.peerLimit
@@ -170,7 +169,7 @@ func (o *options) limitOf(system string) time.Duration {
 // errNotRoot says that only root may make network namespaces.
 var errNotRoot = errors.New("sandboxes are network namespaces, which only root may make: run it with sudo")
 
-// ready returns an error if the machine lacks a program or a permission.
+// ready returns an error if the host lacks a program or a permission.
 func (o *options) ready() error {
 	if os.Geteuid() != 0 {
 		return errNotRoot

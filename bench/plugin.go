@@ -29,8 +29,8 @@ type pluginError struct{ said string }
 
 func (e *pluginError) Error() string { return e.said }
 
-// execute runs the plugin as a runtime does (CNI spec, section 2) and waits
-// for its end. The time is that from before the process to after it.
+// execute runs the plugin as a runtime does (CNI spec, section 2) and waits for it to exit. The measured time
+// includes the start and the exit of the process.
 func (c *call) execute(ctx context.Context, verb, netns string, p *pod) (execution, error) {
 	ctx, cancel := context.WithTimeout(ctx, pluginLimit)
 	defer cancel()

@@ -22,22 +22,21 @@ import (
 type pod struct {
 	name string
 	node int
-	// set is the StatefulSet's, or empty, network the addresses' name.
+	// set is the name of the pod's StatefulSet, or empty. network names the address range that the pod uses.
 	set, network string
-	// six is set where these are IPv6 addresses.
+	// six is set if the network has IPv6 addresses.
 	six bool
 	uid string
-	// container is the sandbox's ID, another for each try.
+	// container is the sandbox's ID, which changes with each attempt.
 	container string
-	// address is that of the sandbox, before that of the sandbox before.
+	// address is the address of the current sandbox, and before the address of the previous sandbox.
 	address, before netip.Addr
 }
 
-// crew is how many requests to the API server the run makes at a time for its
-// own purposes.
+// crew is the number of concurrent requests with which the benchmark writes its own objects.
 const crew = 8
 
-// newPods returns so many pods, spread over the nodes.
+// newPods returns n pods, spread over the nodes.
 func newPods(prefix, set, network string, n int) []*pod {
 	var pods []*pod
 	for i := range n {
@@ -46,15 +45,15 @@ func newPods(prefix, set, network string, n int) []*pod {
 	return pods
 }
 
-// each calls f for every one, so many at a time, and passes which of these it
-// is. They are begun in their order until ctx ends.
+// each calls f for every item, on concurrency workers, and passes the worker's index as slot. It starts the
+// items in order until ctx ends.
 func each[T any](ctx context.Context, concurrency int, items []T, f func(slot int, item T) error) error {
 	queue := make(chan T)
 	var workers errgroup.Group
 	for slot := range concurrency {
 		workers.Go(func() error {
 			var first error
-			for item := range queue { // to the end, or the sender waits for ever
+			for item := range queue { // The loop drains the queue, or the sender would block forever.
 				if first == nil {
 					first = f(slot, item)
 				}
@@ -80,7 +79,7 @@ func (l *lab) create(ctx context.Context, p *pod) (err error) {
 	}
 	p.uid, err = l.CreatePod(ctx, driver.Pod{
 		Name: p.name, Node: nodeName(p.node), Set: p.set, SetUID: p.set,
-		// Only Holdfast reads it, and then knows the pool before the ADD.
+		// Only Holdfast reads this annotation, and so knows the pool before the ADD.
 		Pools: fmt.Sprintf(`{%q:[%q]}`, family, p.network),
 	})
 	return err
@@ -120,7 +119,7 @@ func (l *lab) collect(ctx context.Context) error {
 	})
 }
 
-// all does one of the above for all pods.
+// all calls f for all pods concurrently.
 func all(ctx context.Context, pods []*pod, f func(context.Context, *pod) error) error {
 	return each(ctx, crew, pods, func(_ int, p *pod) error { return f(ctx, p) })
 }
@@ -128,6 +127,6 @@ func all(ctx context.Context, pods []*pod, f func(context.Context, *pod) error) 
 // newID returns an ID of 64 hexadecimal digits, as containerd makes them.
 func newID() string {
 	b := make([]byte, 32)
-	_, _ = rand.Read(b) // never fails (crypto/rand)
+	_, _ = rand.Read(b) // crypto/rand never fails.
 	return hex.EncodeToString(b)
 }

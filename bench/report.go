@@ -17,7 +17,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube/apitest"
 )
 
-// report has the figures of a run.
+// report holds the figures of a run.
 type report struct {
 	// The fields from Machine to Began are the conditions of the run.
 	Machine   machine
@@ -26,27 +26,27 @@ type report struct {
 	Scenarios []string
 	Pods      int
 	Rounds    int
-	// Concurrency is how many ADDs there were at a time.
+	// Concurrency lists the numbers of concurrent ADDs.
 	Concurrency []int
-	// Limit is for how long a stage began ADDs, PeerLimit that of Whereabouts.
+	// Limit is how long a stage kept starting ADDs. PeerLimit is the same limit for Whereabouts.
 	Limit     string
 	PeerLimit string
 	Crowd     int
 	Began     time.Time
 	Stages    []*stage
-	// Turns is how many turns are finished, and Complete how many stages are theirs:
-	// those of an interrupted turn follow.
+	// Turns counts the finished turns, and Complete counts their stages. Any further stages belong to an
+	// interrupted turn.
 	Turns, Complete int
 
 	options options
 	started time.Time
 }
 
-// machine describes where the run took place.
+// machine describes the host of the run.
 type machine struct {
 	Cores  int
 	Kernel string
-	// Load is how many processes wanted to run in the minute before.
+	// Load is the one-minute load average before the run.
 	Load float64
 }
 
@@ -57,8 +57,7 @@ func newReport(o options) *report {
 	}
 }
 
-// load returns how many processes wanted to run in the last minute, 0 where it is
-// not told.
+// load returns the one-minute load average, or 0 if it is unavailable.
 func load() (processes float64) {
 	if average, err := os.ReadFile("/proc/loadavg"); err == nil {
 		_, _ = fmt.Sscan(string(average), &processes)
@@ -69,10 +68,9 @@ func load() (processes float64) {
 // restLimit is about twice as long as the load of a build takes to fade on two cores.
 const restLimit = 3 * time.Minute
 
-// rest waits until the load of earlier work has faded, most often that of the build
-// of this program, if the run is one to quote times from. It waits for
-// restLimit at most: a machine that has other work is measured as it is, and the
-// tables say so.
+// rest waits until the load of earlier work, usually the build of this program, has faded. It waits only if
+// the run's times are meant to be quoted, and for restLimit at most. A host that stays busy is measured
+// anyway, and the tables say so.
 func (r *report) rest(ctx context.Context) {
 	if r.Pods < enoughPods || r.Rounds < enoughRounds || r.Machine.Load <= idleLoad {
 		return
@@ -90,14 +88,14 @@ func (r *report) say(format string, args ...any) {
 	fmt.Fprintf(os.Stderr, "%7.1fs  %s\n", time.Since(r.started).Seconds(), fmt.Sprintf(format, args...))
 }
 
-// add keeps a stage.
+// add appends a stage to the report.
 func (r *report) add(s *stage) {
 	r.Stages = append(r.Stages, s)
 	r.say("%s, %s: %d of %d pods in %.1f s, %d failed", s.System, s.title(), s.Done, s.Pods, s.Seconds, s.Failed)
 }
 
-// save writes all figures, each latency included, as JSON, and, unless they are
-// counts only, the tables for a page.
+// save writes all figures as JSON, including each latency. Unless the run only counted requests, save also
+// writes the Markdown tables.
 func (r *report) save() error {
 	if r.options.quick {
 		return driver.Save(filepath.Join(r.options.out, "quick.json"), r)
@@ -108,14 +106,13 @@ func (r *report) save() error {
 	return r.savePages()
 }
 
-// figuresFile has all figures of a run, from which its tables are made.
+// figuresFile stores all figures of a run. The tables are generated from it.
 const figuresFile = "bench.json"
 
-// heading is that of the page with all tables, which lies beside this file.
+// heading begins tables.md, the page with all tables.
 const heading = "# All figures of a run\n\n[How to read them](README.md#how-to-read-the-tables)\n"
 
-// savePages writes the tables for people: glance.md has the one that they begin
-// with, tables.md all.
+// savePages writes the summary table to glance.md, and all tables to tables.md.
 func (r *report) savePages() error {
 	var glance bytes.Buffer
 	tables := bytes.NewBufferString(heading)
@@ -128,7 +125,7 @@ func (r *report) savePages() error {
 		os.WriteFile(filepath.Join(r.options.out, "tables.md"), tables.Bytes(), 0o644))
 }
 
-// read returns the run whose figures are in the directory.
+// read loads the report that is saved in the output directory.
 func read(o options) (*report, error) {
 	text, err := os.ReadFile(filepath.Join(o.out, figuresFile))
 	if err != nil {
@@ -141,7 +138,7 @@ func read(o options) (*report, error) {
 	return r, nil
 }
 
-// renderAgain makes the tables of the run whose figures are in the directory.
+// renderAgain regenerates the tables from the saved report.
 func renderAgain(o options, out io.Writer) error {
 	r, err := read(o)
 	if err != nil {
@@ -150,9 +147,8 @@ func renderAgain(o options, out io.Writer) error {
 	return errors.Join(r.savePages(), r.print(out, (*table).text))
 }
 
-// resume takes over the finished turns of an interrupted run. That run must have had
-// the same options, apart from the number of rounds and the time to look at idle
-// systems, and on the same machine.
+// resume loads the finished turns of an interrupted run. That run must have used the same host and options,
+// except for the number of rounds and the idle time.
 func (r *report) resume() error {
 	was, err := read(r.options)
 	if err != nil {

@@ -13,8 +13,8 @@ type row struct {
 	stages       []*stage
 }
 
-// rows joins the rounds, in the order in which stages were first measured,
-// systems side by side.
+// rows merges the rounds of each stage. Stages appear in the order of their first measurement, and the
+// systems of a stage are adjacent.
 func (r *report) rows() []*row {
 	var all []*row
 	for _, s := range r.Stages {
@@ -63,14 +63,12 @@ func (x *row) sum(f func(*stage) int) int {
 
 func done(s *stage) int { return s.Done }
 
-// perPod divides by the pods that were done, or gives the figure of a round
-// where there are none.
+// perPod divides n by the number of completed pods, or by the number of rounds if there are no such pods.
 func (x *row) perPod(n float64) float64 {
 	return n / float64(cmp.Or(x.sum(done), len(x.stages)))
 }
 
-// times are the latencies that the row is about: of ADD, or of DEL where
-// nothing is added.
+// times returns the stage's ADD latencies, or its DEL latencies if it has no ADD.
 func times(s *stage) []float64 {
 	if len(s.Add) > 0 {
 		return s.Add
@@ -78,7 +76,7 @@ func times(s *stage) []float64 {
 	return s.Del
 }
 
-// pooled are the latencies of all rounds.
+// pooled returns the latencies of all rounds.
 func (x *row) pooled() []float64 {
 	var all []float64
 	for _, s := range x.stages {
@@ -87,8 +85,8 @@ func (x *row) pooled() []float64 {
 	return all
 }
 
-// quantile returns the smallest of the values that is not less than the share
-// q of them, or 0 without any.
+// quantile returns the smallest value that is at least as large as the fraction q of the values, or 0 if
+// there are no values.
 func quantile(values []float64, q float64) float64 {
 	if len(values) == 0 {
 		return 0
@@ -98,7 +96,7 @@ func quantile(values []float64, q float64) float64 {
 	return sorted[min(max(i, 1), len(sorted))-1]
 }
 
-// rate is pods per second.
+// rate returns the pods per second of a stage.
 func rate(s *stage) float64 {
 	if s.Seconds == 0 {
 		return 0
@@ -106,7 +104,7 @@ func rate(s *stage) float64 {
 	return float64(s.Done) / s.Seconds
 }
 
-// median is that of a figure over the rounds.
+// median returns the median of a figure over the rounds.
 func (x *row) median(f func(*stage) float64) float64 {
 	var all []float64
 	for _, s := range x.stages {
@@ -115,14 +113,14 @@ func (x *row) median(f func(*stage) float64) float64 {
 	return quantile(all, 0.5)
 }
 
-// traffic returns how many requests of the class there were for a pod.
+// traffic returns the reads and writes of a class per pod.
 func (x *row) traffic(class string) (reads, writes float64) {
 	changes := x.sum(func(s *stage) int { return s.tally().changes(class) })
 	all := x.sum(func(s *stage) int { return s.tally().of(class) })
 	return x.perPod(float64(all - changes)), x.perPod(float64(changes))
 }
 
-// cpu is in milliseconds for a pod.
+// cpu returns the CPU time of a kind of process, in milliseconds per pod.
 func (x *row) cpu(process string) float64 {
 	total := 0.0
 	for _, s := range x.stages {
@@ -131,8 +129,7 @@ func (x *row) cpu(process string) float64 {
 	return x.perPod(total * 1000)
 }
 
-// ratio is a figure of one row as a multiple of that of another, in each round
-// that has both. Rounds without the other's are left out.
+// ratio holds a figure of one row divided by the same figure of another row, for each round that has both.
 type ratio []float64
 
 // ratioOf compares a figure of two rows.
@@ -148,7 +145,7 @@ func ratioOf(x, y *row, f func(*stage) float64) ratio {
 	return all
 }
 
-// String is "median (least to most)".
+// String formats the ratio as "median (minimum to maximum)".
 func (r ratio) String() string {
 	if len(r) == 0 {
 		return "-"
@@ -156,7 +153,7 @@ func (r ratio) String() string {
 	return fmt.Sprintf("%.2f (%.2f to %.2f)", quantile(r, 0.5), slices.Min(r), slices.Max(r))
 }
 
-// The figures that are compared.
+// p50 returns the median latency of a stage. It is one of the figures that ratios compare.
 func p50(s *stage) float64 { return quantile(times(s), 0.5) }
 func p99(s *stage) float64 { return quantile(times(s), 0.99) }
 

@@ -18,7 +18,7 @@ func Run(ctx context.Context, o options) (err error) {
 		return err
 	}
 	defer func() { err = results.Close(err) }()
-	dir, err := os.MkdirTemp("", "bench") // short: a socket's path has at most 107 bytes
+	dir, err := os.MkdirTemp("", "bench") // The name is short, because a socket's path has at most 107 bytes.
 	if err != nil {
 		return err
 	}
@@ -40,7 +40,7 @@ func Run(ctx context.Context, o options) (err error) {
 			r.Turns++
 			r.Complete = len(r.Stages)
 		}
-		// The figures before a failure are of use, and --resume goes on from them.
+		// The figures are saved after a failure too, so that --resume can continue from them.
 		if err = errors.Join(err, r.save()); err != nil {
 			break
 		}
@@ -55,13 +55,14 @@ func Run(ctx context.Context, o options) (err error) {
 	return os.RemoveAll(dir)
 }
 
-// turn is when one system is measured.
+// turn is the measurement of one system in one round.
 type turn struct {
 	round  int
 	system string
 }
 
-// turns lists all of a run. The order changes, so that no system is always the first.
+// turns lists all turns of a run. The order of the systems changes between rounds, so that no system is
+// always first.
 func (o *options) turns() []turn {
 	var all []turn
 	for round := range o.rounds {
@@ -88,7 +89,7 @@ func runOne(ctx context.Context, o *options, r *report, t turn, dir string) erro
 			options: o, report: r, round: t.round, name: t.system, system: s, lab: l,
 		}
 		if err = s.open(ctx, l); err == nil {
-			err = b.settle(ctx, settleLimit) // the cost of a start is not measured
+			err = b.settle(ctx, settleLimit) // The system's startup is not measured.
 		}
 		if err == nil {
 			err = play(ctx, b)

@@ -9,8 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// sandbox is a network namespace, which is there while its file is open: it
-// ends with this process, however that ends.
+// sandbox is a network namespace that exists while its file is open, so it cannot outlive this process.
 type sandbox struct{ file *os.File }
 
 // path is where other processes find the namespace (CNI_NETNS).
@@ -44,7 +43,7 @@ func newSandbox() (s sandbox, err error) {
 	return s, err
 }
 
-// removeSandboxes lets the namespaces go.
+// removeSandboxes closes the namespaces' files, which destroys the namespaces.
 func removeSandboxes(all []sandbox) error {
 	var errs []error
 	for _, s := range all {

@@ -18,11 +18,11 @@ type bench struct {
 	system  system
 	lab     *lab
 	holders driver.Holders[*pod]
-	// offers is how many times addresses were offered.
+	// offers counts the calls of offer.
 	offers int
 }
 
-// The scenarios there are.
+// These constants name the scenarios.
 const (
 	unasked      = "idle"
 	inPlenty     = "plenty"
@@ -36,11 +36,11 @@ func scenarioNames() []string {
 	return []string{unasked, inPlenty, inScarcity, withIdentity, ofSizes, inCrowd}
 }
 
-// scenario is measured in a lab of its own, so that its late work is not counted in
-// the next one.
+// scenario is one measurement. Each scenario gets its own lab, so that its delayed work is not counted in the
+// next scenario.
 type scenario func(ctx context.Context, b *bench) error
 
-// chosen are the scenarios of a turn.
+// chosen returns the scenarios that a turn runs.
 func (o *options) chosen(t turn) []scenario {
 	var all []scenario
 	for _, name := range o.scenarios {
@@ -78,7 +78,7 @@ func (o *options) scenario(name string) []scenario {
 	return all
 }
 
-// The names of stages that are judged by themselves.
+// These constants name the stages that have their own checks.
 const (
 	amongPlenty  = "plenty"
 	asManyAsPods = "as many as pods"
@@ -107,9 +107,9 @@ func (b *bench) offer(ctx context.Context, exact bool) (network string, err erro
 	return network, b.system.offer(ctx, network, newAddresses(b.offers, b.options.pods, exact))
 }
 
-// stateless starts pods from addresses that no pod has used before, and ends
-// them. In the first round there is a rebuild between, if asked for, and where
-// addresses are plenty, as many pods start again: a node is warm then.
+// stateless starts pods on unused addresses, and then deletes them. The first round adds a rebuild before the
+// deletion, if rebuild is set. If addresses are plentiful, the first round then starts as many pods again, on
+// nodes that now have leases.
 func (b *bench) stateless(ctx context.Context, name string, concurrency int, exact, rebuild bool) error {
 	network, err := b.offer(ctx, exact)
 	if err != nil {
@@ -129,8 +129,8 @@ func (b *bench) stateless(ctx context.Context, name string, concurrency int, exa
 	return b.again(ctx, name, concurrency, pods)
 }
 
-// again starts such pods as were there before, under other names, on nodes that
-// have leases from them, and ends them.
+// again starts and deletes copies of the earlier pods under new names, on nodes that still have leases from
+// those pods.
 func (b *bench) again(ctx context.Context, name string, concurrency int, before []*pod) error {
 	if !warms(b.name) {
 		return nil
@@ -145,7 +145,7 @@ func (b *bench) again(ctx context.Context, name string, concurrency int, before 
 	return b.startAndStop(ctx, name+again, concurrency, pods)
 }
 
-// restTime is longer than Holdfast keeps an address from the next pod (coolDown).
+// restTime is longer than Holdfast's cool-down.
 const restTime = 7 * time.Second
 
 // start binds the pods and starts them.
@@ -169,7 +169,7 @@ func (b *bench) addAll(ctx context.Context, s *stage, concurrency int, pods []*p
 	})
 }
 
-// running are the pods that have an address.
+// running returns the pods that have an address.
 func running(pods []*pod) []*pod {
 	var some []*pod
 	for _, p := range pods {
@@ -180,7 +180,7 @@ func running(pods []*pod) []*pod {
 	return some
 }
 
-// rebuild replaces each pod by one of another name on the next node at once.
+// rebuild deletes each pod and immediately starts a pod with a new name on the next node.
 func (b *bench) rebuild(ctx context.Context, name string, concurrency int, pods []*pod) error {
 	return b.measure(ctx, name, concurrency, len(pods), func(ctx context.Context, s *stage) error {
 		err := b.timed(ctx, s, func(limited context.Context) error {
@@ -198,7 +198,7 @@ func (b *bench) rebuild(ctx context.Context, name string, concurrency int, pods 
 	})
 }
 
-// succeed ends a pod, DEL included, and makes its successor's object.
+// succeed deletes a pod, including its DEL, and creates the object of its successor.
 func (b *bench) succeed(ctx context.Context, s *stage, p *pod) error {
 	err := b.lab.terminate(ctx, p)
 	if err == nil && p.address.IsValid() {
@@ -226,8 +226,7 @@ func (b *bench) stop(ctx context.Context, name string, concurrency int, pods []*
 	})
 }
 
-// end ends the pods, objects included, and returns those whose sandboxes it came
-// to end.
+// end deletes the pods and their objects. It returns the pods whose DEL completed.
 func (b *bench) end(ctx context.Context, s *stage, concurrency int, pods []*pod) ([]*pod, error) {
 	if err := all(ctx, pods, b.lab.terminate); err != nil {
 		return nil, err
@@ -239,8 +238,7 @@ func (b *bench) end(ctx context.Context, s *stage, concurrency int, pods []*pod)
 	return ended, err
 }
 
-// delAll ends the sandboxes of the pods that have one, and returns those that
-// it came to.
+// delAll sends DEL for each pod that has a sandbox. It returns the pods whose DEL completed.
 func (b *bench) delAll(ctx context.Context, s *stage, concurrency int, pods []*pod) ([]*pod, error) {
 	had := running(pods)
 	err := b.timed(ctx, s, func(ctx context.Context) error {
@@ -282,8 +280,7 @@ func (b *bench) statefulSet(ctx context.Context, concurrency int) error {
 	return b.scaleDown(ctx, "StatefulSet, half of it until free", concurrency, pods)
 }
 
-// renew gives each pod another sandbox, as a runtime does when one has died: the
-// pod is the same, its UID too.
+// renew gives each pod a new sandbox, as a runtime does when a sandbox has died. The pod keeps its UID.
 func (b *bench) renew(ctx context.Context, name string, concurrency int, pods []*pod) error {
 	return b.measure(ctx, name, concurrency, len(pods), func(ctx context.Context, s *stage) error {
 		return b.timed(ctx, s, func(ctx context.Context) error {
@@ -297,8 +294,8 @@ func (b *bench) renew(ctx context.Context, name string, concurrency int, pods []
 	})
 }
 
-// replace ends all pods, and starts their successors so many nodes further.
-// The ends are a stage of their own.
+// replace deletes all pods, and starts each successor on the node whose index is higher by further. The
+// deletion is a separate stage.
 func (b *bench) replace(ctx context.Context, name string, concurrency int, pods []*pod, further int) error {
 	err := b.measure(ctx, name+deleted, concurrency, len(pods), func(ctx context.Context, s *stage) error {
 		_, err := b.end(ctx, s, concurrency, pods)
@@ -313,8 +310,7 @@ func (b *bench) replace(ctx context.Context, name string, concurrency int, pods 
 	return b.start(ctx, name, concurrency, pods)
 }
 
-// scaleDown takes the upper half of the pods away and measures until none of
-// their addresses is kept from others.
+// scaleDown removes the upper half of the pods, and measures the time until all their addresses are free.
 func (b *bench) scaleDown(ctx context.Context, name string, concurrency int, pods []*pod) error {
 	half := pods[len(pods)/2:]
 	return b.measure(ctx, name, concurrency, len(half), func(ctx context.Context, s *stage) error {
@@ -340,5 +336,5 @@ func (b *bench) scaleDown(ctx context.Context, name string, concurrency int, pod
 	})
 }
 
-// freeStep is how often it is looked whether addresses are free.
+// freeStep is the interval at which scaleDown checks whether the addresses are free.
 const freeStep = 200 * time.Millisecond

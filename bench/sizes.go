@@ -10,8 +10,8 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube/apitest"
 )
 
-// The stages that tell whether it matters how large a pool is, and how many
-// there are. Each is compared with the first of its kind.
+// These stages show whether the size or the number of pools matters. Each stage is compared with the first of
+// its kind.
 const (
 	ofSmallPools = "pools of a /28"
 	ofPools8     = "pools of an IPv4 /8"
@@ -20,8 +20,7 @@ const (
 	oneOfMany    = "one of many pools"
 )
 
-// comparedWith returns the name of the stage that one is compared with in the same
-// system, or nothing.
+// comparedWith returns the name of the baseline stage for the named stage, or an empty string.
 func comparedWith(name string) string {
 	for _, pair := range [][2]string{{ofPools8, ofSmallPools}, {ofPools48, ofSmallPools}, {oneOfMany, alone}} {
 		if of, ok := strings.CutPrefix(name, pair[0]); ok {
@@ -31,13 +30,11 @@ func comparedWith(name string) string {
 	return ""
 }
 
-// sizePods is how many pods start from pools of each size at most: the first pods of
-// a pool matter, not their number.
+// sizePods limits the pods for each pool size, because only the first pods of a pool matter.
 const sizePods = 100
 
-// sizes starts pods from small pools and from large ones. Each pool serves one
-// pod of each node, so that every start has to lease from it, one after the
-// other, so that they do not meet in the one block that a small pool is.
+// sizes starts pods from small and large pools. Each pool serves one pod per node, so every start has to take
+// a lease. The pods start one after another, so that they do not contend for a small pool's only block.
 func (b *bench) sizes(ctx context.Context) error {
 	all := []struct {
 		name string
@@ -55,7 +52,7 @@ func (b *bench) sizes(ctx context.Context) error {
 		}},
 	}
 	for i := range all {
-		size := all[(i+b.round-1)%len(all)] // no size is always the first
+		size := all[(i+b.round-1)%len(all)] // No size is always first.
 		pods := newPods(fmt.Sprintf("size%d", (i+b.round-1)%len(all)), "", "", min(b.options.pods, sizePods))
 		for first := 0; first < len(pods); first += nodeCount {
 			b.offers++
@@ -78,12 +75,12 @@ func (b *bench) sizes(ctx context.Context) error {
 	return nil
 }
 
-// yieldTime is longer than it takes until Holdfast yields unused addresses: an
-// address rests, is free for a while, and is seen by a round of upkeep.
+// yieldTime is longer than Holdfast takes to yield an unused address: the address cools down, stays free for
+// a while, and is then found by a round of upkeep.
 const yieldTime = 12 * time.Second
 
-// rest waits until a system has finished its work for pods that are gone,
-// so that it is not counted in the next stage.
+// rest waits until a system has finished its work for deleted pods, so that this work is not counted in the
+// next stage.
 func (b *bench) rest(ctx context.Context) error {
 	if warms(b.name) && !apitest.Pause(ctx, yieldTime) {
 		return ctx.Err()
@@ -100,18 +97,17 @@ func (b *bench) startAndStop(ctx context.Context, name string, concurrency int, 
 }
 
 const (
-	// maxCrowd is how many pools there can be that no pod asks for.
+	// maxCrowd is the highest number of unused pools that the crowd scenario supports.
 	maxCrowd = 100_000
-	// crowdLimit is how long a system may take to look at all those pools.
+	// crowdLimit is how long a system may take to process all the unused pools.
 	crowdLimit = 5 * time.Minute
 )
 
-// crowdPods is how many pods start from a pool among many at a time at most, to be
-// compared with as many from the only one.
+// crowdPods limits the pods of each stage in the crowd scenario, both with one pool and with many.
 const crowdPods = 250
 
-// crowd starts pods from a pool while there is no other, and while there are
-// many others, as often as there are rounds.
+// crowd starts pods from the only pool, and from a pool among many others. It repeats both stages once for
+// each round.
 func (b *bench) crowd(ctx context.Context, concurrency int) error {
 	for _, name := range []string{alone, oneOfMany} {
 		if name == oneOfMany {
@@ -123,7 +119,7 @@ func (b *bench) crowd(ctx context.Context, concurrency int) error {
 		if err != nil {
 			return err
 		}
-		// Each pair of stages is compared as one of a round.
+		// Each repetition counts as a round, so that its two stages are compared with each other.
 		for b.round = 1; b.round <= b.options.rounds; b.round++ {
 			pods := newPods(fmt.Sprintf("pod-%s-%d", network, b.round), "", network, min(b.options.pods, crowdPods))
 			if err := b.startAndStop(ctx, name, concurrency, pods); err != nil {
@@ -134,8 +130,7 @@ func (b *bench) crowd(ctx context.Context, concurrency int) error {
 	return nil
 }
 
-// gather makes pools that no pod asks for, each of a /28, and waits until the
-// system has looked at them.
+// gather creates unused /28 pools, and waits until the system has processed them.
 func (b *bench) gather(ctx context.Context) error {
 	began := time.Now()
 	var others []int

@@ -16,35 +16,35 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube/apitest"
 )
 
-// stage has the figures of one step of a scenario, for one system in one round.
+// stage holds the figures of one step of a scenario, for one system in one round.
 type stage struct {
 	Round       int
 	System      string
 	Name        string
 	Concurrency int
-	// Pods is how many were to be done, Done how many were.
+	// Pods is the planned number of pods, and Done the number that completed.
 	Pods, Done int
-	// Add and Del are the times of those that succeeded, in milliseconds.
+	// Add and Del are the latencies of the successful calls, in milliseconds.
 	Add, Del []float64
-	// Seconds is the time from the first to the last of them, tries that
-	// failed included, or until all addresses that it waits for are free.
+	// Seconds is the time from the first call to the last, including failed attempts. For a scale-down, it
+	// lasts until all addresses are free.
 	Seconds float64
-	// Failed counts ADDs that failed, each try, and Errors their messages.
+	// Failed counts the failed attempts, and Errors counts them by message.
 	Failed int
 	Errors map[string]int
 	// Doubled counts answers with an address that another pod has.
 	Doubled int
 	// Kept counts the pods that got the address that they had before.
 	Kept int
-	// Left counts pods that are gone and hold an address all the same.
+	// Left counts the deleted pods that still occupy an address.
 	Left int
-	// Requests are those that the system made, and Audited how many the API
-	// server saw of them, 0 if only it counts them.
+	// Requests lists the system's requests. Audited is their number in the audit log, or 0 if that log is the
+	// only source of Requests.
 	Requests []requests
 	Audited  int
 	// CPU is the time that each kind of process used, in seconds.
 	CPU map[string]float64
-	// Memory is that of the system's process that has most.
+	// Memory is the highest memory use among the system's processes.
 	Memory process.Memory
 
 	mu sync.Mutex
@@ -66,17 +66,17 @@ func (s *stage) tally() tally {
 }
 
 const (
-	// tries is how many sandboxes a kubelet makes for a pod here before the
-	// pod counts as one that never starts, retryPause the time between them.
+	// tries is the number of sandboxes that a pod gets before it counts as never started. retryPause is the
+	// pause between two attempts.
 	tries      = 5
 	retryPause = time.Second
 )
 
-// add starts the pod's sandbox, with as many tries as it takes until ctx ends.
+// add starts the pod's sandbox. It retries a failed ADD until the attempts are used up or ctx ends.
 func (b *bench) add(ctx context.Context, s *stage, slot int, p *pod) error {
 	for try := range tries {
 		if try > 0 && !apitest.Pause(ctx, retryPause) || ctx.Err() != nil {
-			return nil // the time is over: the pod is not among those done
+			return nil // The time limit has passed, so the pod does not count as done.
 		}
 		p.container = newID()
 		c, err := b.system.plugin(p.node, p.network)
@@ -86,7 +86,7 @@ func (b *bench) add(ctx context.Context, s *stage, slot int, p *pod) error {
 		if err := os.Symlink(b.lab.sandboxes[slot].path(), b.lab.netns(p)); err != nil {
 			return err
 		}
-		// A call that has begun is waited for, as the runtime would.
+		// The benchmark waits for a call that has begun, as a runtime would.
 		e, err := c.execute(context.WithoutCancel(ctx), "ADD", b.lab.netns(p), p)
 		if s.note(&s.Add, e, err); err == nil {
 			p.address = e.address
@@ -97,7 +97,7 @@ func (b *bench) add(ctx context.Context, s *stage, slot int, p *pod) error {
 	return nil
 }
 
-// note judges an answer.
+// note counts a successful ADD, and whether its address is a duplicate or the pod's previous address.
 func (b *bench) note(s *stage, p *pod) {
 	_, doubled := b.holders.Take(p.address, p)
 	s.mu.Lock()
@@ -124,7 +124,7 @@ func (b *bench) del(ctx context.Context, s *stage, p *pod) error {
 	return os.Remove(b.lab.netns(p))
 }
 
-// note takes in one run of a plugin.
+// note records the latency or the error of one plugin call.
 func (s *stage) note(times *[]float64, e execution, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -152,7 +152,7 @@ type meters struct {
 	cpu     map[string]float64
 }
 
-// measure runs one stage and keeps its figures.
+// measure runs one stage and adds its figures to the report.
 func (b *bench) measure(ctx context.Context, name string, concurrency, pods int, do func(ctx context.Context, s *stage) error) error {
 	if ctx.Err() != nil {
 		return ctx.Err()
@@ -184,7 +184,7 @@ func (b *bench) measure(ctx context.Context, name string, concurrency, pods int,
 	}
 	onNodes := b.system.processes()
 	if len(onNodes) > nodeCount {
-		onNodes = onNodes[1:] // the first one is the controller
+		onNodes = onNodes[1:] // The first process is the controller.
 	}
 	if s.Memory, err = process.MemoryOf(onNodes); err != nil {
 		return err
@@ -193,7 +193,7 @@ func (b *bench) measure(ctx context.Context, name string, concurrency, pods int,
 	return b.lab.collect(ctx)
 }
 
-// timed runs f with the time that a stage has, and notes how long it took.
+// timed runs f under the stage's time limit, and records how long f took.
 func (b *bench) timed(ctx context.Context, s *stage, f func(ctx context.Context) error) error {
 	limited, cancel := context.WithTimeout(ctx, b.options.limitOf(b.name))
 	defer cancel()
@@ -224,19 +224,19 @@ func (b *bench) read(ctx context.Context) (meters, error) {
 	return m, err
 }
 
-// beside names the processes that run beside the plugins: agents or controllers.
+// beside labels the processes other than plugins: agents and controllers.
 const beside = "agents"
 
 const (
-	// quiet is for how long hardly anything may be asked until a stage counts
-	// as over, and hardly how many requests that is, those of elections apart.
+	// A stage is over when the system sends at most hardly requests within quiet. Leader election does not
+	// count.
 	quiet  = time.Second
 	hardly = 2
-	// settleLimit ends the wait for quiet: a stage's work is then cut off.
+	// settleLimit bounds the wait for a quiet system. Later work is not counted for the stage.
 	settleLimit = 20 * time.Second
 )
 
-// settle waits until the work behind a stage is done, or for that long.
+// settle waits until the system has finished a stage's background work, at most for limit.
 func (b *bench) settle(ctx context.Context, limit time.Duration) error {
 	if b.lab.Cluster == nil {
 		return nil

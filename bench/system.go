@@ -8,8 +8,7 @@ import (
 	"go4.org/netipx"
 )
 
-// system is an IPAM under measurement. A system is opened once, on a lab of
-// its own.
+// system is an IPAM under measurement. A system is opened once, in its own lab.
 type system interface {
 	// open starts the system's agents or controllers.
 	open(ctx context.Context, l *lab) error
@@ -20,14 +19,14 @@ type system interface {
 	plugin(node int, name string) (call, error)
 	// traffic returns the requests to the API server so far.
 	traffic(ctx context.Context) (tally, error)
-	// held returns how many of the pods still keep an address from others.
+	// held returns how many of the pods still occupy an address.
 	held(ctx context.Context, pods []*pod) (int, error)
-	// processes are those that run beside the plugin, agents or controllers.
+	// processes returns the pids of the system's agents and controllers.
 	processes() []int
 	close()
 }
 
-// The systems there are.
+// These constants name the systems.
 const (
 	holdfastName    = "holdfast"
 	hostLocalName   = "host-local"
@@ -65,8 +64,7 @@ func programsOf(name string) []string {
 	return []string{"whereabouts", "whereabouts-crds"}
 }
 
-// lacks says why a scenario is not measured with a system, or is empty. It is
-// a part of the report.
+// lacks returns why a scenario does not apply to a system, or an empty string. The report prints the reason.
 func lacks(name, scenario string) string {
 	switch {
 	case scenario == unasked && (name == hostLocalName || name == whereaboutsName):
@@ -83,8 +81,8 @@ func lacks(name, scenario string) string {
 	return ""
 }
 
-// once says why one round of a scenario is enough for a system, or is empty. It
-// is a part of the report.
+// once returns why one round of a scenario is enough for a system, or an empty string. The report prints the
+// reason.
 func once(name, scenario string) string {
 	switch {
 	case scenario == unasked:
@@ -101,24 +99,23 @@ func once(name, scenario string) string {
 	return ""
 }
 
-// onOneNode reports whether the system knows no cluster. Its pods are no
-// objects and are all on the first node.
+// onOneNode reports whether the system works without a cluster. Its pods have no objects, and all run on the
+// first node.
 func onOneNode(name string) bool { return name == hostLocalName }
 
-// warms reports whether the system's nodes have something from earlier pods
-// that serves the next ones, or are the measure for those that do. To the
-// others a second start is as the first.
+// warms reports whether the system runs the stage "again". Holdfast does, because its nodes keep leases from
+// earlier pods, and host-local is its baseline. For the other systems, a second start equals the first.
 func warms(name string) bool { return name == holdfastName || name == hostLocalName }
 
-// call is a plugin's program with its own environment and configuration. The CNI
-// specification says the rest.
+// call holds a plugin's binary, its additional environment and its network configuration. The CNI
+// specification defines the other inputs.
 type call struct {
 	program string
 	env     []string
 	network []byte
 }
 
-// addresses is a range in a subnet of its own.
+// addresses is an address range in its own subnet.
 type addresses struct {
 	subnet      netip.Prefix
 	first, last netip.Addr
@@ -127,13 +124,11 @@ type addresses struct {
 // maxPods is the greatest number of pods that a scenario has addresses for.
 const maxPods = 4000
 
-// plenty is how many times more addresses there are than pods where they are
-// plenty.
+// plenty is the number of addresses per pod in the scenario "plenty".
 const plenty = 8
 
-// newAddresses returns the n-th range, for so many pods. Each is in a /16 of
-// its own and begins at a block's first address. An exact one has no more
-// addresses than there are pods.
+// newAddresses returns the n-th range, sized for the number of pods. Each range is in its own /16 and begins
+// at a block's first address. An exact range has one address per pod.
 func newAddresses(n, pods int, exact bool) addresses {
 	r := addresses{
 		subnet: netip.PrefixFrom(netip.AddrFrom4([4]byte{10, byte(64 + n%128), 0, 0}), 16),

@@ -10,8 +10,8 @@ import (
 	"text/tabwriter"
 )
 
-// table is a part of the output. A first column without a heading names
-// the step, once for all rows that are about it.
+// table is one table of the output. If the first column has no heading, it names the step, in the step's
+// first row only.
 type table struct {
 	// title names the content, note explains how to read it, if that is needed.
 	title, note string
@@ -22,7 +22,7 @@ type table struct {
 // add appends a row.
 func (t *table) add(cells ...string) { t.rows = append(t.rows, cells) }
 
-// under returns the title if the row before is about another.
+// under returns title, or an empty string if the previous row has the same title.
 func (t *table) under(title string) string {
 	for _, cells := range slices.Backward(t.rows) {
 		if cells[0] == title {
@@ -46,7 +46,7 @@ func (t *table) text(out io.Writer) error {
 	return w.Flush()
 }
 
-// markdown writes the table for a page.
+// markdown writes the table as Markdown.
 func (t *table) markdown(out io.Writer) error {
 	var text strings.Builder
 	fmt.Fprintf(&text, "\n### %s\n\n", t.title)
@@ -68,7 +68,7 @@ func (t *table) markdown(out io.Writer) error {
 	return err
 }
 
-// tables are all that there is to print of a run.
+// tables returns all tables of a run.
 func (r *report) tables() []table {
 	all := []table{r.times(), r.costs(), r.kinds()}
 	if !r.options.quick {
@@ -92,23 +92,22 @@ func (r *report) print(out io.Writer, write func(*table, io.Writer) error) error
 	return nil
 }
 
-// A run with less than this, or on a machine that has other work, is not one to
-// quote times from.
+// The times of a run are not fit to quote if the run is below these minimums, or the host has other work.
 const (
 	enoughRounds = 5
 	enoughPods   = 1000
 	idleLoad     = 0.5
 )
 
-// quotable reports whether the run's times say something.
+// quotable reports whether the run's times are meaningful enough to quote.
 func (r *report) quotable() bool {
 	return r.finished() >= enoughRounds && r.Pods >= enoughPods && r.Machine.Load <= idleLoad
 }
 
-// finished is how many rounds are complete.
+// finished returns the number of complete rounds.
 func (r *report) finished() int { return r.Turns / max(len(r.Systems), 1) }
 
-// conditions is the table of the machine, the options and the versions.
+// conditions returns the table of the host, the options and the versions.
 func (r *report) conditions() table {
 	t := table{title: "How it was measured", head: []string{"", "value"}}
 	if !r.quotable() {
@@ -134,7 +133,7 @@ func (r *report) conditions() table {
 	return t
 }
 
-// times is the table of latencies and outcomes.
+// times returns the table of latencies and outcomes.
 func (r *report) times() table {
 	t := table{
 		title: fmt.Sprintf("%d pods, rounds: %d, %d cores: time of ADD (of DEL where pods are deleted) in ms", r.Pods, r.Rounds, r.Machine.Cores),
@@ -164,7 +163,7 @@ func (r *report) times() table {
 	return t
 }
 
-// spread is the table of the percentiles between the extremes and the median.
+// spread returns the table of the percentiles between the extremes and the median.
 func (r *report) spread() table {
 	t := table{
 		title: "Time of ADD in ms by percentile",
@@ -183,8 +182,8 @@ func (r *report) spread() table {
 	return t
 }
 
-// memory is the table of the steps in which an agent had most memory, with few
-// pools and with many. One agent is elected, and has more than the others.
+// memory returns the table of the steps in which an agent used the most memory, with few pools and with many.
+// The elected process uses more memory than the others.
 func (r *report) memory() table {
 	t := table{title: "Most memory of an agent in MiB", head: []string{"step", "of any agent", "of all but one"}}
 	for _, many := range []bool{false, true} {
@@ -201,7 +200,7 @@ func (r *report) memory() table {
 	return t
 }
 
-// costs is the table of requests, CPU time and memory.
+// costs returns the table of requests, CPU time and memory.
 func (r *report) costs() table {
 	t := table{
 		title: "Requests for a pod, reads+writes (in a round, where there are no pods)",
@@ -231,7 +230,7 @@ func (r *report) costs() table {
 	return t
 }
 
-// pair is "reads+writes". A small number is not rounded to 0.
+// pair formats two figures as "reads+writes". A small number is not rounded to 0.
 func pair(reads, writes float64) string {
 	text := func(n float64) string {
 		if n > 0 && n < 0.005 {
@@ -242,7 +241,7 @@ func pair(reads, writes float64) string {
 	return text(reads) + "+" + text(writes)
 }
 
-// kinds is the table of requests by verb and resource.
+// kinds returns the table of requests by verb and resource.
 func (r *report) kinds() table {
 	t := table{
 		title: "Requests for a pod by kind, those of at least one for a hundred pods",
@@ -313,7 +312,7 @@ func (r *report) besides() table {
 	return t
 }
 
-// base returns the row that a row of the same system is compared with, or nil.
+// base returns the row of the same system that x is compared with, or nil.
 func (x *row) base(all []*row) *row {
 	name := comparedWith(x.name)
 	if name == "" {
@@ -324,7 +323,7 @@ func (x *row) base(all []*row) *row {
 	return find(all, x.system, y.title())
 }
 
-// lacking lists the scenarios that a system was not measured in, or once, and why.
+// lacking lists the scenarios that a system skipped or ran only once, with the reasons.
 func (r *report) lacking() table {
 	t := table{title: "Not measured, or in the first round only", head: []string{"scenario", "system", "why"}}
 	for _, scenario := range r.Scenarios {

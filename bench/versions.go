@@ -11,8 +11,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube/apitest"
 )
 
-// versions tells which programs were measured, as they say themselves: their
-// names and the versions of the modules that they were built from.
+// versions returns the names and module versions of the measured programs, as the programs report them.
 func versions(ctx context.Context, o *options) (map[string]string, error) {
 	all := map[string]string{}
 	for _, name := range append([]string{"kube-apiserver", "etcd"}, o.programs()...) {
@@ -21,7 +20,7 @@ func versions(ctx context.Context, o *options) (map[string]string, error) {
 		case "kube-apiserver", "etcd":
 			path = filepath.Join(apitest.BinDir(), name)
 		case "whereabouts-crds", "holdfast-cni":
-			continue // no program of its own, and built with holdfast
+			continue // This entry is not a program, and is built together with holdfast.
 		case "holdfast-agent":
 			said, err := exec.CommandContext(ctx, path, "--version").Output()
 			if err != nil {
@@ -36,7 +35,7 @@ func versions(ctx context.Context, o *options) (map[string]string, error) {
 			return nil, fmt.Errorf("which version it is: %w", err)
 		}
 		all[name] = info.Main.Path + " " + info.Main.Version
-		// These two are built by programs of kind/programs.
+		// These two programs are built from wrappers in kind/programs.
 		module := map[string]string{"etcd": "go.etcd.io/etcd/server/v3", "kube-apiserver": "k8s.io/kubernetes"}[name]
 		for _, dep := range info.Deps {
 			if dep.Path == module {

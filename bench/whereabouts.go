@@ -15,12 +15,11 @@ import (
 const (
 	whereaboutsAPI = "/apis/whereabouts.cni.cncf.io/v1alpha1/namespaces/" + systemNamespace
 	networksAPI    = "/apis/k8s.cni.cncf.io/v1/namespaces/" + systemNamespace + "/network-attachment-definitions"
-	// slicePrefix is the size of a node's slice: sixteen fit a /16.
+	// slicePrefix is the size of a node's slice. Sixteen slices fit into a /16.
 	slicePrefix = "/20"
 )
 
-// networkDefinition is enough of the NetworkAttachmentDefinition for the
-// controller that cuts slices.
+// networkDefinition is a minimal CRD of NetworkAttachmentDefinition, for the controller that assigns slices.
 const networkDefinition = `apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata: {name: network-attachment-definitions.k8s.cni.cncf.io}
@@ -35,12 +34,11 @@ spec:
     schema: {openAPIV3Schema: {type: object, x-kubernetes-preserve-unknown-fields: true}}
 `
 
-// whereabouts is Whereabouts with its Kubernetes datastore and its leader
-// election as it comes, and with enable_overlapping_ranges off, which saves it
-// two requests for each pod. Sliced, it also has node_slice_size, which its
-// README recommends for speed ("Fast IPAM", experimental): a pool and a lock
-// for each node, with a controller that cuts the slices. Then it cannot serve
-// pods with as many addresses: a slice belongs to its node.
+// whereabouts runs Whereabouts with its Kubernetes datastore and default leader election.
+// enable_overlapping_ranges is off, which saves two requests per pod. If sliced is set, Whereabouts also uses
+// node_slice_size, which its README recommends for speed ("Fast IPAM", experimental): a controller gives each
+// node a slice with its own pool and lock. A slice belongs to its node, so that mode cannot serve as many
+// pods as there are addresses.
 type whereabouts struct {
 	sliced     bool
 	lab        *lab
@@ -64,7 +62,7 @@ func (w *whereabouts) open(ctx context.Context, l *lab) error {
 	if w.kubeconfig, err = l.kubeconfig("plugin"); err != nil {
 		return err
 	}
-	// The plugin insists on a file of settings.
+	// The plugin requires a configuration file.
 	w.settings = filepath.Join(l.dir, "whereabouts.conf")
 	settings := fmt.Sprintf(`{"datastore":"kubernetes","kubernetes":{"kubeconfig":%q},"log_level":"error"}`, w.kubeconfig)
 	if err := os.WriteFile(w.settings, []byte(settings), 0o600); err != nil || !w.sliced {
@@ -73,7 +71,7 @@ func (w *whereabouts) open(ctx context.Context, l *lab) error {
 	return w.control(ctx)
 }
 
-// define installs one of Whereabouts' own kinds.
+// define installs one of Whereabouts' CustomResourceDefinitions.
 func (w *whereabouts) define(ctx context.Context, file string) error {
 	manifest, err := os.ReadFile(file)
 	if err != nil {
@@ -161,7 +159,7 @@ func (w *whereabouts) get(ctx context.Context, path string, into any) error {
 	return json.Unmarshal(text, into)
 }
 
-// network is the configuration for addresses that were offered.
+// network returns the network configuration for an offered address range.
 func (w *whereabouts) network(name string) ([]byte, error) {
 	r := w.offered[name]
 	ipam := map[string]any{
@@ -184,8 +182,8 @@ func (w *whereabouts) plugin(node int, name string) (call, error) {
 	}, err
 }
 
-// traffic is counted in the API server's audit log. The plugin waits for all
-// that it asks, the pod for the plugin.
+// traffic counts the requests in the API server's audit log. The plugin waits for each of its requests, and
+// the pod waits for the plugin.
 func (w *whereabouts) traffic(context.Context) (tally, error) {
 	if err := w.lab.audit.read(); err != nil {
 		return nil, err

@@ -11,8 +11,8 @@ import (
 	"strings"
 )
 
-// few are the bugs to plant if git does not name any. Each takes seconds, and
-// together they break a lease, a pin, a journal, a fence and an API answer.
+// few returns the bugs to plant if no changed file selects any. Each takes seconds, and together they break a
+// lease, a pin, a journal, a fence and an API answer.
 func few() []string {
 	return []string{
 		"c-node-looked-up-first", "e-nameless-404", "i-retry-from-a-stale-cache", "n-journal-after-answer",
@@ -20,9 +20,9 @@ func few() []string {
 	}
 }
 
-// since chooses the mutants that a change from the revision to HEAD touches: a
-// patched file, or the patch itself, differs. If there are none, or git does
-// not know the revision, it chooses the few. It also returns the reason.
+// since selects the mutants whose patch or patched file differs between the revision and HEAD. If there are
+// none, or git does not know the revision, it selects the default bugs that few returns. It also returns the
+// reason for the selection.
 func since(ctx context.Context, tree, revision string, mutants []mutant) (chosen []mutant, why string) {
 	changed, err := changes(ctx, tree, revision)
 	if err == nil {
@@ -56,8 +56,8 @@ func changes(ctx context.Context, tree, revision string) ([]string, error) {
 	return strings.Fields(string(out)), nil
 }
 
-// ownRepository returns the environment in which git sees no repository but the
-// one that begins at dir, if any: the tree of a tarball may lie in another one.
+// ownRepository returns an environment in which git ignores any repository above dir, because an unpacked
+// tarball may lie inside another repository.
 func ownRepository(dir string) []string {
 	return append(os.Environ(), "GIT_CEILING_DIRECTORIES="+filepath.Dir(dir))
 }

@@ -8,7 +8,7 @@ import (
 
 // edit replaces whole lines of a file. It has no line numbers, so it survives any change of other lines.
 type edit struct {
-	file     string // by its path in the tree
+	file     string // The path is relative to the tree.
 	old, new string
 }
 

@@ -21,15 +21,14 @@ import (
 type verdict struct {
 	caughtBy []string
 	missedBy []string
-	// late is set if the time was over before the bug's turn.
+	// late is set if the time limit passed before the bug was planted.
 	late bool
 	err  error
 	took time.Duration
 }
 
-// caught reports whether no test that ran to its end missed the bug. A test
-// that did not run, because the bug made an earlier one panic, has missed
-// nothing.
+// caught reports whether every test that completed detected the bug. A test that did not run, because the bug
+// made an earlier test panic, does not count as a miss.
 func (v *verdict) caught() bool {
 	return v.err == nil && len(v.caughtBy) > 0 && len(v.missedBy) == 0
 }
@@ -70,9 +69,9 @@ func main() {
 	}
 }
 
-// run plants the bugs that the options choose, and records the outcome.
+// run plants the bugs that the options select, and records the outcome.
 func run(ctx context.Context, o options) error {
-	tree, err := os.Getwd() // `go run ./mutants`, from the top of the tree
+	tree, err := os.Getwd() // `go run ./mutants` runs at the top of the tree.
 	if err != nil {
 		return err
 	}
@@ -83,8 +82,7 @@ func run(ctx context.Context, o options) error {
 	return results.Close(museum(ctx, tree, o, results))
 }
 
-// choose returns the mutants to plant. Every patch must apply, also one that is
-// not chosen.
+// choose returns the mutants to plant. Every patch must apply, even if it is not selected.
 func choose(ctx context.Context, tree string, o options) ([]mutant, error) {
 	all, err := readMutants(filepath.Join(tree, "mutants"))
 	if err == nil {
@@ -104,9 +102,9 @@ func choose(ctx context.Context, tree string, o options) ([]mutant, error) {
 	return all, err
 }
 
-// museum plants mutants and returns an error unless each of them is caught by
-// every test it names. If o.within is not 0, it plants none after that time, and
-// their order is random, so that each has its turn in some run.
+// museum plants mutants, and returns an error unless each mutant is caught by every test that it names. If
+// o.within is not 0, museum plants no mutant after that time, and shuffles the order so that every mutant is
+// planted in some run.
 func museum(ctx context.Context, tree string, o options, results *testevent.File) error {
 	mutants, err := choose(ctx, tree, o)
 	if err != nil {
@@ -126,8 +124,7 @@ func museum(ctx context.Context, tree string, o options, results *testevent.File
 	return summarize(mutants, verdicts, time.Since(began))
 }
 
-// summarize prints how many bugs were caught. Its error says how to mend a
-// patch, a test or a label.
+// summarize prints how many bugs were caught. Its error says whether to fix a patch, a test or a label.
 func summarize(mutants []mutant, verdicts []verdict, took time.Duration) error {
 	missed, broken, late := 0, 0, 0
 	for i, v := range verdicts {
@@ -152,9 +149,8 @@ func summarize(mutants []mutant, verdicts []verdict, took time.Duration) error {
 	return nil
 }
 
-// plantAll plants each mutant on one of as many tracks as there are cores,
-// and prints and records each verdict when its turn comes. After over, unless
-// that is zero, it plants no more.
+// plantAll plants the mutants on one worker per core, and prints and records the verdicts in order. It plants
+// no mutant after the deadline over, unless over is zero.
 func plantAll(ctx context.Context, tree string, mutants []mutant, over time.Time, results *testevent.File) []verdict {
 	verdicts := make([]verdict, len(mutants))
 	done := make([]chan struct{}, len(mutants))

@@ -12,7 +12,7 @@ import (
 
 // mutant is a bug to plant.
 type mutant struct {
-	name  string // of the file, without .patch
+	name  string // The name is the file name without .patch.
 	path  string
 	bug   string
 	tests []suite
@@ -22,9 +22,9 @@ type mutant struct {
 // suite is a set of tests of one package, with their environment.
 type suite struct {
 	pkg string
-	// parent is the test that all of them are subtests of, or empty.
+	// parent is the test whose subtests the suite runs, or empty.
 	parent string
-	tests  []string // by their full names
+	tests  []string // The tests are listed by their full names.
 	env    []string
 }
 
@@ -143,9 +143,8 @@ func readLabel(label string) map[string][]string {
 	return fields
 }
 
-// plant writes the files of the tree with the bug in them, and the overlay
-// that puts them in place of the originals, below scratch. It returns the
-// path of the overlay.
+// plant writes the patched files below scratch, with an overlay file that substitutes them for the originals.
+// It returns the path of the overlay file.
 func (m *mutant) plant(tree, scratch string) (string, error) {
 	dir := filepath.Join(scratch, m.name)
 	if err := os.RemoveAll(dir); err != nil {

@@ -12,7 +12,7 @@ import (
 	"strings"
 )
 
-// outcome has the names of a suite's tests by their result.
+// outcome lists the names of a suite's tests by their result.
 type outcome struct {
 	failed, passed, skipped []string
 }
@@ -95,8 +95,8 @@ func tail(out string) string {
 	return strings.Join(lines[max(0, len(lines)-most):], "\n\t")
 }
 
-// sound runs every test that a mutant names on the tree as it is, each once
-// for every environment. Only a test that passes there can catch a bug.
+// sound runs every test that a mutant names on the unpatched tree, once for each environment. Only a test
+// that passes there can catch a bug.
 func sound(ctx context.Context, tree string, mutants []mutant) error {
 	var suites []suite
 	for _, m := range mutants {

@@ -23,15 +23,15 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube/apitest"
 )
 
-// Signals returns a context that ends with the first signal to end the program,
-// and a function for the end of main: processes are ended and mounts removed before
-// the program ends. It also silences the logs of client-go.
+// Signals returns a context that the first termination signal cancels, and a function for main to defer. The
+// program can thus stop its processes and remove its mounts before it exits. Signals also silences the logs
+// of client-go.
 func Signals() (context.Context, context.CancelFunc) {
 	klog.SetSlogLogger(slog.New(slog.DiscardHandler))
 	return signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
 }
 
-// Kernel returns the version of the running kernel, or nothing.
+// Kernel returns the version of the running kernel, or an empty string.
 func Kernel() string {
 	var u unix.Utsname
 	if unix.Uname(&u) != nil {
@@ -61,8 +61,8 @@ func AgentReady(ctx context.Context, socket string) error {
 	return err
 }
 
-// Settle looks once in each step how many requests a system has made, until a step
-// adds hardly any more than that many. It reports whether that came within limit.
+// Settle polls a system's request count once per step, until the count grows by at most hardly in one step.
+// It reports whether that happened within limit.
 func Settle(ctx context.Context, limit, step time.Duration, hardly int, made func(context.Context) (int, error)) (quiet bool, err error) {
 	last := -1
 	for deadline := time.Now().Add(limit); time.Now().Before(deadline); {
@@ -81,14 +81,13 @@ func Settle(ctx context.Context, limit, step time.Duration, hardly int, made fun
 	return false, nil
 }
 
-// Holders knows which pod has which address. The zero Holders has none.
+// Holders records which pod has which address. The zero value is empty.
 type Holders[P comparable] struct {
 	mu sync.Mutex
 	by map[netip.Addr]P
 }
 
-// Take notes that a pod has an address, and returns the other pod that has it, if
-// there is one.
+// Take records that a pod has an address. If another pod already has the address, Take returns that pod.
 func (h *Holders[P]) Take(address netip.Addr, pod P) (other P, taken bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -100,7 +99,7 @@ func (h *Holders[P]) Take(address netip.Addr, pod P) (other P, taken bool) {
 	return other, taken && other != pod
 }
 
-// Leave notes that a pod has an address no longer.
+// Leave records that a pod no longer has an address.
 func (h *Holders[P]) Leave(address netip.Addr, pod P) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

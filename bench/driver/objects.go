@@ -16,7 +16,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube/apitest"
 )
 
-// Namespace is that of all pods.
+// Namespace is the namespace of all pods.
 const Namespace = "default"
 
 // Cluster writes the objects that kubelets, controllers and users write in a real
@@ -44,8 +44,8 @@ func (c *Cluster) CreateNode(ctx context.Context, name string) (uid string, err 
 	return string(made.UID), nil
 }
 
-// Pod has the fields that differ from pod to pod. Pools is its annotation ippool, Set and
-// SetUID are its StatefulSet's, if it has one.
+// Pod holds the fields that differ between pods. Pools is the value of the ippool annotation. Set and SetUID
+// identify the pod's StatefulSet, if there is one.
 type Pod struct {
 	Name, Node, Pools, Set, SetUID string
 }
@@ -129,7 +129,7 @@ func (c *Cluster) CreateSet(ctx context.Context, name string, replicas int) (uid
 	return string(made.UID), nil
 }
 
-// ScaleSet sets the replicas that a StatefulSet is to have.
+// ScaleSet sets the desired replicas of a StatefulSet.
 func (c *Cluster) ScaleSet(ctx context.Context, name string, replicas int) error {
 	return c.patchSet(ctx, name, fmt.Appendf(nil, `{"spec":{"replicas":%d}}`, replicas))
 }

@@ -1,10 +1,10 @@
-// Command elected measures the memory of the elected controller, for programs of several versions. Those of
-// the first releases had it in the agent:
+// Command elected measures the memory of the elected controller, for programs of several versions. In the
+// first releases, the controller was part of the agent:
 //
 //	go run ./bench/elected build/bin/holdfast-controller /tmp/earlier/holdfast-agent
 //
-// One API server has the objects of 200 pools and 1000 pods on 20 nodes. Each program runs alone on a
-// node without pods, and is measured a minute after it was elected.
+// One API server stores 200 pools and 1000 pods on 20 nodes. Each program runs alone on a node without pods,
+// and is measured a minute after it was elected.
 package main
 
 import (
@@ -74,7 +74,7 @@ func run(ctx context.Context, programs []string) (err error) {
 	return nil
 }
 
-// fill creates the objects.
+// fill creates the nodes, pools and pods.
 func fill(ctx context.Context, config *rest.Config) (*cluster.Client, error) {
 	api, err := cluster.New(cluster.Config(config, "elected"), nil)
 	if err != nil {
@@ -86,7 +86,7 @@ func fill(ctx context.Context, config *rest.Config) (*cluster.Client, error) {
 		if err != nil {
 			return nil, err
 		}
-		if i > 0 { // the agent is on the first one
+		if i > 0 { // The agent runs on the first node.
 			crowd.Nodes = append(crowd.Nodes, lease.Node{Name: made.Name, UID: string(made.UID)})
 		}
 	}

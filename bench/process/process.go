@@ -9,8 +9,8 @@ import (
 	"strings"
 )
 
-// ticks is the unit of CPU time in /proc, USER_HZ, in parts of a second: 100 on
-// every Linux of today (proc(5)).
+// ticks is USER_HZ, the number of clock ticks per second in /proc. It is 100 on every current Linux
+// (proc(5)).
 const ticks = 100
 
 // CPUSeconds returns the CPU time that the processes have used, together, by
@@ -22,7 +22,7 @@ func CPUSeconds(pids []int) (float64, error) {
 		if err != nil {
 			return 0, err
 		}
-		// The name before may contain anything.
+		// The fields are counted after the command name, which may contain any character.
 		fields := strings.Fields(string(stat[bytes.LastIndexByte(stat, ')')+1:]))
 		for _, i := range []int{11, 12} {
 			n, err := strconv.Atoi(fields[i])
@@ -37,16 +37,16 @@ func CPUSeconds(pids []int) (float64, error) {
 
 // Memory is the resident memory of a process, in KiB.
 type Memory struct {
-	// Peak is the most it ever had (VmHWM in /proc/PID/status), the pages of
-	// its program's file included, which it shares with others.
+	// Peak is the peak resident set size (VmHWM in /proc/PID/status). It includes the pages of the
+	// executable, which other processes share.
 	Peak int
-	// Others is the Peak of all but the one that has most.
+	// Others is the second highest Peak among the processes.
 	Others int
-	// Own is the present size without the pages of files (RssAnon).
+	// Own is the current resident size without file-backed pages (RssAnon).
 	Own int
 }
 
-// MemoryOf returns the most of each of any of the processes.
+// MemoryOf returns the maximum of each figure over the processes.
 func MemoryOf(pids []int) (Memory, error) {
 	var most Memory
 	for _, pid := range pids {

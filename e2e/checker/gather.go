@@ -1,6 +1,6 @@
-// Package checker holds a cluster against the promises of Holdfast. [Gather] takes a snapshot of
-// its records, with the output of `ip addr` inside every pod's network namespace. Package audit
-// compares them.
+// Package checker checks a cluster against the promises of Holdfast. [Gather] takes a snapshot of the
+// cluster's records, with the output of `ip addr` inside every pod's network namespace. Package audit
+// compares these records.
 package checker
 
 import (
@@ -37,7 +37,7 @@ func (g *gatherer) unseen(what string, err error) {
 	g.snapshot.Unseen = append(g.snapshot.Unseen, fmt.Sprintf("%s: %v", what, err))
 }
 
-// missing notes a list that could not be read: rules that need it are passed over.
+// missing records that a list could not be read. The audit skips the rules that need the list.
 func (g *gatherer) missing(list audit.Lists, what string, err error) {
 	g.snapshot.Missing |= list
 	g.unseen(what, err)

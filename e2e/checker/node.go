@@ -45,7 +45,7 @@ if journal=$(curl -sS --fail --max-time 5 --unix-socket ` + cni.DefaultSocket + 
 fi
 `
 
-// testimony is one line of the script's output.
+// testimony is one line of the witness script's output.
 type testimony struct {
 	Namespace *struct {
 		Path  string
@@ -77,7 +77,7 @@ func hearNode(ctx context.Context, c *cluster.Cluster, from *corev1.Node) (audit
 	return node, hear(&node, text)
 }
 
-// hear adds the output of witness to the records of a node.
+// hear parses the output of the witness script into the records of a node.
 func hear(n *audit.Node, text string) error {
 	n.Namespaces = []audit.Namespace{}
 	byPath := map[string]int{}

@@ -14,18 +14,16 @@ import (
 )
 
 const (
-	// accountLimit bounds the time until every address is accounted for. The
-	// longest chain is an election, the hold-down of the node that was lost
-	// last, and the time that a vanished pod is given to end.
+	// accountLimit bounds the time until every address is accounted for. The longest wait consists of a
+	// leader election, the hold-down of the last lost node, and the grace time of a vanished pod.
 	accountLimit = holdDown + 3*time.Minute
 	// fillLimit is how long pods may wait for the last addresses of a pool.
 	fillLimit = 90 * time.Second
 )
 
-// account is the last part of a run. Every component is up, and no fault is
-// made. First all records must agree about the existing pods. Then pods fill
-// every pool to its last address. Then everything is deleted, and no record may
-// remain.
+// account is the last phase of a run, with every component up and no more faults. First, all records must
+// agree about the existing pods. Then pods fill every pool to its last address. Finally everything is
+// deleted, and no record may remain.
 func (w *world) account(ctx context.Context) error {
 	for _, it := range []item{
 		{agreed, accountLimit, nil, w.disagreements},
@@ -40,8 +38,8 @@ func (w *world) account(ctx context.Context) error {
 	return nil
 }
 
-// item is a part of the account: do, if set, starts it, and after that wrong
-// must stop returning differences within limit.
+// item is one step of the final accounting. The optional function do starts the step, and wrong must then
+// return no differences within limit.
 type item struct {
 	check check
 	limit time.Duration
@@ -49,7 +47,7 @@ type item struct {
 	wrong func(context.Context) []string
 }
 
-// take goes through one item. It ends the account if differences remain.
+// take runs one step of the final accounting. Remaining differences end the accounting.
 func (w *world) take(ctx context.Context, it item) error {
 	begun := time.Now()
 	if it.do != nil {
@@ -86,8 +84,8 @@ func (w *world) await(ctx context.Context, limit time.Duration, wrong func(conte
 	}
 }
 
-// disagreements returns the pods without address, the differences between the
-// records, and the journal entries that are not at rest.
+// disagreements returns the pods without an address, the differences between the records, and the journal
+// entries in a transitional state.
 func (w *world) disagreements(ctx context.Context) []string {
 	wrong := w.waitingPods(ctx)
 	s := w.snapshot(ctx)
@@ -149,7 +147,7 @@ func (w *world) fill(ctx context.Context) error {
 		// Pools that overlap are filled one after the other. Otherwise pods of
 		// the first could take addresses that were counted for the second.
 		if wrong, _ := w.await(ctx, fillLimit, w.waitingPods); len(wrong) > 0 {
-			return nil // take reports these pods
+			return nil // The method take reports these pods.
 		}
 	}
 	return nil
@@ -197,7 +195,7 @@ func (w *world) remains(ctx context.Context) []string {
 	return wrong
 }
 
-// addrIn returns the first address that a text names, for its history.
+// addrIn returns the first address in a text, so that the report can print that address's history.
 func addrIn(text string) netip.Addr {
 	for _, word := range strings.FieldsFunc(text, func(r rune) bool { return !strings.ContainsRune("0123456789abcdef.:", r) }) {
 		if addr, err := netip.ParseAddr(word); err == nil {

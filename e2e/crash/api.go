@@ -17,15 +17,14 @@ import (
 // attemptLimit is how long one request may take before it counts as lost.
 const attemptLimit = 3 * time.Second
 
-// api has the clients of the simulated controllers. The API server is away at
-// times.
+// api holds the clients of the simulated controllers. The API server is unavailable at times.
 type api struct {
 	kube *kubernetes.Clientset
 	crds *crds.Clients
 }
 
-// insist repeats f until it succeeds or ctx ends, as controllers do. A creation
-// that finds its object has succeeded before, and its answer was lost.
+// insist retries f until it succeeds or ctx ends, as controllers do. AlreadyExists counts as success: an
+// earlier attempt created the object, and its response was lost.
 func (a *api) insist(ctx context.Context, f func(context.Context) error) error {
 	err := backoff.Retry(func() error {
 		attempt, cancel := context.WithTimeout(ctx, attemptLimit)
@@ -56,13 +55,12 @@ func (a *api) remove(ctx context.Context, remove func(context.Context, metav1.De
 	return a.insist(ctx, func(ctx context.Context) error {
 		err := remove(ctx, metav1.DeleteOptions{GracePeriodSeconds: &now, Preconditions: own})
 		switch {
-		case apierrors.IsNotFound(err), apierrors.IsConflict(err): // gone, or replaced by another object
+		case apierrors.IsNotFound(err), apierrors.IsConflict(err): // The object is gone, or was replaced.
 			return nil
 		case err != nil:
 			return err
 		}
-		// The object is gone at once: none here has a finalizer or a grace
-		// period.
+		// The object is gone at once, because no object here has a finalizer or a grace period.
 		return nil
 	})
 }

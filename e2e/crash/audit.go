@@ -19,10 +19,9 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// audit checks living sandboxes while faults are made: the journal of the node
-// has the sandbox, and the block of its address lets the node use the address
-// for this pod. It reads both between two reads of the ledger, and skips a
-// sandbox that did not live all the time.
+// audit checks running sandboxes during the faults: the node's journal must record the sandbox, and the block
+// must let the node use the address for this pod. audit reads journal and block between two reads of the
+// ledger, and skips a sandbox that was not running throughout.
 func (w *world) audit(ctx context.Context) {
 	dice := w.dice("audit")
 	for apitest.Pause(ctx, between(dice, 200*time.Millisecond, 2*time.Second)) {
@@ -127,7 +126,7 @@ func mayUse(s *sandbox, addr netip.Addr, in *audit.Snapshot) string {
 	return ""
 }
 
-// objects returns the API server in the form that the checker takes.
+// objects returns a client of the API server in the form that package checker takes.
 func (w *world) objects() *cluster.Cluster {
 	return &cluster.Cluster{Kube: w.api.kube, CRDs: w.api.crds}
 }
@@ -138,8 +137,8 @@ func (n *node) currentUID() string {
 	return n.uid
 }
 
-// snapshot collects the records of all sources: the ledger for sandboxes, the
-// agents for their journals, and the API server for the rest.
+// snapshot collects the records of all sources: sandboxes from the ledger, journals from the agents, and
+// everything else from the API server.
 func (w *world) snapshot(ctx context.Context) audit.Snapshot {
 	s := checker.GatherObjects(ctx, w.objects())
 	s.Sticky = true

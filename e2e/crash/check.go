@@ -12,7 +12,7 @@ import (
 type check string
 
 const (
-	// Checked while faults are made.
+	// These properties are checked during the faults.
 	unique     check = "no two pods have one address"
 	repeatable check = "asked again, an agent says the same"
 	kept       check = "a pod that restarts in place keeps its address"
@@ -23,10 +23,10 @@ const (
 	leased     check = "a block leases and pins what is in use"
 	healthy    check = "no agent ends, panics or hangs by itself"
 	playable   check = "the loop can go on"
-	// Checked on the recorded histories after the run.
+	// These properties are checked on the recorded histories after the run.
 	linearAddresses  check = "the history of each address is linearizable"
 	linearIdentities check = "the history of each StatefulSet identity is linearizable"
-	// Checked by the account, when every component is up again.
+	// These properties are checked in the final accounting, when every component is up again.
 	agreed   check = "every pod has its address and all records agree"
 	used     check = "every pool is used to its last address"
 	agreedIn check = "all records agree about full pools"
@@ -43,8 +43,7 @@ func checks() []check {
 // verdict is the result of a check.
 type verdict struct {
 	check check
-	// looks counts the comparisons of the check. A check without any has not
-	// passed.
+	// looks counts how often the check was evaluated. A check that was never evaluated has not passed.
 	looks  int
 	broken []violation
 	took   time.Duration

@@ -81,7 +81,7 @@ func onProgram(do programFault) func(context.Context, *world, *rand.Rand) {
 	}
 }
 
-// suffer applies a fault to a program, unless its node has one already.
+// suffer applies a fault to a program, unless another fault is active on its node.
 func suffer(ctx context.Context, p *program, dice *rand.Rand, do programFault) {
 	if p.node.fault.TryLock() {
 		defer p.node.fault.Unlock()
@@ -96,7 +96,7 @@ func onElected(do programFault) func(context.Context, *world, *rand.Rand) {
 		defer cancel()
 		lease, err := w.api.kube.CoordinationV1().Leases(systemNamespace).Get(asking, "holdfast", metav1.GetOptions{})
 		if err != nil || lease.Spec.HolderIdentity == nil {
-			return // no controller is elected just now
+			return // No controller is elected at the moment.
 		}
 		for _, p := range w.programs() {
 			if p.String() == *lease.Spec.HolderIdentity {
@@ -123,8 +123,7 @@ func terminate(ctx context.Context, p *program, dice *rand.Rand) {
 	p.comeBack(ctx, dice)
 }
 
-// killing is a request to kill a node's agent after a delay, because of the ADD
-// that the agent serves at this moment.
+// killing is a request to kill a node's agent after a delay, aimed at the ADD that the agent is serving.
 type killing struct {
 	node  *node
 	after time.Duration
@@ -152,7 +151,7 @@ func (w *world) killInTheAct(ctx context.Context) {
 	}
 }
 
-// inTheAct has the node's agent killed after a delay, if faults are being made.
+// inTheAct requests that the node's agent be killed after a delay, if faults are being injected.
 func (n *node) inTheAct(after time.Duration) {
 	select {
 	case n.world.killings <- killing{n, after}:
@@ -168,15 +167,13 @@ func (p *program) comeBack(ctx context.Context, dice *rand.Rand) {
 	p.restart()
 }
 
-// stopBriefly stops a process at any point of its work, for a moment or
-// for longer than pods wait.
+// stopBriefly pauses a process at any point of its work, for a moment or for longer than pods wait.
 func stopBriefly(ctx context.Context, p *program, dice *rand.Rand) {
 	p.stopFor(ctx, between(dice, 50*time.Millisecond, 20*time.Second))
 }
 
-// stopForLong stops a process for longer than an election lasts, or than an
-// agent may go on without the API server. A controller wakes up and still
-// considers itself elected.
+// stopForLong pauses a process for longer than the leader's term, or than an agent may work without the API
+// server. A controller wakes up and still considers itself elected.
 func stopForLong(ctx context.Context, p *program, dice *rand.Rand) {
 	p.stopFor(ctx, between(dice, 17*time.Second, 40*time.Second))
 }

@@ -17,17 +17,16 @@ const ifname = "eth0"
 // network is the name in the network configuration of every node.
 const network = "net"
 
-// Timeouts of the plugin (cni.AddPatience and others), shortened so that more
-// happens in a run.
+// These constants are the plugin's timeouts (cni.AddPatience and others), shortened so that more happens in a
+// run.
 const (
 	addPatience = 5 * time.Second
 	addLimit    = 10 * time.Second
 	delLimit    = 4 * time.Second
 )
 
-// run does the kubelet's work for a pod: it starts one sandbox after another
-// until the pod is deleted or its machine is lost. When it returns, no sandbox
-// of the pod lives.
+// run does the kubelet's work for a pod: it starts one sandbox after another until the pod is deleted or its
+// node is lost. When run returns, the pod has no running sandbox.
 func (p *pod) run(life context.Context) {
 	var old []string
 	for n := 0; life.Err() == nil && !p.isAsked(); n++ {
@@ -86,8 +85,7 @@ func (p *pod) add(s *sandbox, limit time.Duration) error {
 	return nil
 }
 
-// live lasts as long as the sandbox lives: it returns when the sandbox is to
-// end.
+// live simulates a running sandbox, and returns when the sandbox is to end.
 func (p *pod) live(s *sandbox, old []string) {
 	for {
 		select {
@@ -101,15 +99,15 @@ func (p *pod) live(s *sandbox, old []string) {
 			continue
 		}
 		switch p.dice.IntN(5) {
-		case 0: // the sandbox dies, and the pod gets another
+		case 0: // The sandbox dies, and the pod gets a new sandbox.
 			p.world.tally.add("restarts in place")
 			return
-		case 1: // the answer may have been lost on its way to the runtime
+		case 1: // The answer may have been lost on its way to the runtime.
 			p.world.tally.add("repeated ADD")
-			_ = p.add(s, addLimit) // the ledger judges an answer, and an error is allowed
+			_ = p.add(s, addLimit) // The ledger checks the answer, and an error is allowed.
 		case 2:
 			p.check(s)
-		case 3: // the runtime repeats the DEL of an earlier sandbox
+		case 3: // The runtime repeats the DEL of an earlier sandbox.
 			if len(old) > 0 {
 				p.world.tally.add("late DEL")
 				p.del(old[p.dice.IntN(len(old))])
@@ -133,8 +131,8 @@ func (p *pod) check(s *sandbox) {
 	}
 }
 
-// clean sends the DEL of an ended sandbox, mostly once, at times twice or
-// never. An agent that is away gets the DEL later or not at all.
+// clean sends the DEL of an ended sandbox, usually once, and sometimes twice or never. An agent that is down
+// gets the DEL later or not at all.
 func (p *pod) clean(s *sandbox) {
 	if s.life.Err() != nil {
 		return
@@ -160,15 +158,15 @@ func (p *pod) del(container string) {
 	p.world.tally.add("DEL")
 	request := cni.DelRequest{Attachment: p.attachment(container)}
 	if p.dice.IntN(10) == 0 {
-		request.Pod = cni.Pod{} // a runtime that passes no pod
+		request.Pod = cni.Pod{} // Some runtimes pass no pod.
 	}
 	if err := p.node.client(0).Del(ctx, request); err != nil {
 		p.world.tally.add("DEL without answer")
 	}
 }
 
-// delLate repeats, at times, the DEL of one of the pod's sandboxes when the
-// pod's name may belong to a later pod already.
+// delLate sometimes repeats the DEL of one of the pod's sandboxes, when a later pod may already have the same
+// name.
 func (p *pod) delLate(old []string) {
 	if len(old) == 0 || p.dice.IntN(3) > 0 {
 		return
@@ -182,9 +180,9 @@ func (p *pod) delLate(old []string) {
 	})
 }
 
-// collectAttachments has the runtimes send GC at times. An agent must release
-// the addresses of attachments that GC does not list. A runtime does not send
-// GC during an ADD of the same network (CNI spec, "GC").
+// collectAttachments makes the runtimes send GC from time to time. An agent must release the addresses of
+// attachments that GC does not list. A runtime does not send GC during an ADD of the same network (CNI spec,
+// "GC").
 func (w *world) collectAttachments(ctx context.Context) {
 	dice := w.dice("runtimes' GC")
 	for apitest.Pause(ctx, between(dice, 200*time.Millisecond, 4*time.Second)) {

@@ -11,40 +11,38 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// ledger judges the run. It records the addresses of each living sandbox, only
-// from the answers of the agents' sockets, and the addresses with which each
-// StatefulSet pod must come back.
+// ledger checks the promises during the run. From the agents' answers alone, it records the addresses of each
+// running sandbox, and the addresses with which each StatefulSet pod must come back.
 //
-// A sandbox lives from the answer to its first ADD until just before its DEL is
-// sent, its kubelet kills it, or its machine is lost.
+// A sandbox lives from the answer to its first ADD until just before its DEL is sent, its kubelet kills it,
+// or its node is lost.
 type ledger struct {
 	began time.Time
-	// broken ends with the first broken promise.
+	// broken is cancelled when the first promise is broken.
 	broken context.Context
 	fail   context.CancelFunc
 
 	mu sync.Mutex
-	// holders are the sandboxes that live.
+	// holders maps each address to the running sandbox that has it.
 	holders map[netip.Addr]*sandbox
-	// owed has the addresses with which each identity must come back, and
-	// wanted the identities that a StatefulSet wants.
+	// owed holds the addresses with which each identity must come back. wanted holds the identities that a
+	// StatefulSet wants.
 	owed   map[lease.Identity][]netip.Prefix
 	wanted map[lease.Identity]bool
-	// last has the last pod of each address, and when its sandbox ended.
+	// last records the last pod of each address, and when its sandbox ended.
 	last map[netip.Addr]end
 	// events are in the order in which they happened.
 	events     []event
 	violations []violation
-	// looks counts the comparisons of each check. took has the duration of a
-	// check that does not last for the whole run.
+	// looks counts the evaluations of each check. took records the duration of each check that does not span
+	// the whole run.
 	looks map[check]int
 	took  map[check]time.Duration
 	// uses counts the sandboxes that got addresses.
 	uses int
 }
 
-// end is the end of a pod's sandbox. The time is the wall clock's, by which
-// agents measure an address's rest.
+// end records the end of a pod's sandbox. It uses the wall clock, by which agents measure the cool-down.
 type end struct {
 	pod string
 	at  time.Time
@@ -68,11 +66,11 @@ type kind int
 
 const (
 	remark kind = iota
-	// answered: a new sandbox lives with addr from now on.
+	// answered means that a new sandbox runs with addr from now on.
 	answered
-	// ended: a sandbox with addr has ended.
+	// ended means that a sandbox with addr has ended.
 	ended
-	// unwanted: no StatefulSet wants the identity from now on, until wanted.
+	// unwanted means that no StatefulSet wants the identity until the next event wanted.
 	unwanted
 	wanted
 )
@@ -93,7 +91,7 @@ type sandbox struct {
 	// ended, by the wall clock.
 	prefixes []netip.Prefix
 	ended    time.Time
-	// life ends when the sandbox's machine is lost.
+	// life is cancelled when the sandbox's node is lost.
 	life context.Context
 }
 
@@ -148,15 +146,15 @@ func (l *ledger) violate(c check, addr netip.Addr, node, format string, args ...
 	l.expect(c, false, addr, node, format, args...)
 }
 
-// timed records how long a check of the account took.
+// timed records how long a check of the final accounting took.
 func (l *ledger) timed(c check, took time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.took[c] = took
 }
 
-// answer judges the answer to an ADD. It ignores an answer to a machine that is
-// lost, because no pod can use the addresses.
+// answer checks the answer to an ADD. It ignores an answer to a lost node, because no pod can use the
+// addresses.
 func (l *ledger) answer(s *sandbox, prefixes []netip.Prefix, asked time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -189,9 +187,8 @@ func (l *ledger) answer(s *sandbox, prefixes []netip.Prefix, asked time.Time) {
 	l.hold(s)
 }
 
-// again compares the addresses with the addresses of the pod's previous
-// sandbox, if that one ended just now: no other pod can have got them since.
-// The caller holds l.mu.
+// again checks that a sandbox has the addresses of the pod's previous sandbox, if that sandbox ended so
+// recently that no other pod can have got them. The caller holds l.mu.
 func (l *ledger) again(s *sandbox) {
 	before := s.pod.before
 	if before != nil && time.Now().Round(0).Sub(before.ended) < coolDown {
@@ -201,8 +198,7 @@ func (l *ledger) again(s *sandbox) {
 	s.pod.before = s
 }
 
-// rest checks that an address has rested before another pod gets it. The caller
-// holds l.mu.
+// rest checks that an address has cooled down before another pod gets it. The caller holds l.mu.
 func (l *ledger) rest(s *sandbox, addr netip.Addr) {
 	last, ok := l.last[addr]
 	if !ok || last.pod == s.pod.name {
@@ -212,8 +208,7 @@ func (l *ledger) rest(s *sandbox, addr netip.Addr) {
 	l.expectHeld(rested, rest >= coolDown, addr, s.pod.node.name, "%s is given to %s, %s after %s had it", addr, s, rest, last.pod)
 }
 
-// hold compares the addresses with the ones that the pod's identity is owed.
-// The caller holds l.mu.
+// hold checks that a sandbox has the addresses that its pod's identity must keep. The caller holds l.mu.
 func (l *ledger) hold(s *sandbox) {
 	if s.pod.set == nil {
 		return
@@ -281,7 +276,7 @@ func (l *ledger) isWanted(id lease.Identity) bool {
 	return l.wanted[id]
 }
 
-// endAll ends the sandboxes of a machine that is lost.
+// endAll ends the sandboxes of a lost node.
 func (l *ledger) endAll(node *node) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

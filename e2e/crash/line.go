@@ -17,7 +17,7 @@ import (
 type line struct {
 	listener net.Listener
 	target   string
-	// fault is held by the one fault that the line suffers.
+	// fault is locked while a fault is active on the line, so that faults do not overlap.
 	fault sync.Mutex
 
 	mu    sync.Mutex
@@ -30,8 +30,8 @@ type line struct {
 }
 
 const (
-	// lateGather is how long the line reads a late request before it breaks the
-	// connection: headers and body come one after the other.
+	// lateGather is how long the line reads a delayed request before it breaks the connection, because
+	// headers and body arrive separately.
 	lateGather = 20 * time.Millisecond
 	// lateLinger is how long the API server has to process a late request.
 	lateLinger = 2 * time.Second
@@ -40,18 +40,16 @@ const (
 type lineState int
 
 const (
-	// whole: the line forwards everything.
+	// A whole line forwards everything.
 	whole lineState = iota
-	// cut: the line closes all connections, new ones too.
+	// A cut line closes all connections, including new ones.
 	cut
-	// silent: the line forwards nothing for now, in either direction.
+	// A silent line holds back all data, in both directions.
 	silent
-	// lossy: the line forwards requests, and breaks each connection before the
-	// answer passes.
+	// A lossy line forwards requests, and breaks each connection before the response passes.
 	lossy
-	// late: the line breaks a connection when the client sends a request. It
-	// forwards the request when the client has long repeated it on another
-	// connection.
+	// A late line breaks a connection when the client sends a request. It forwards the request long after the
+	// client has retried on another connection.
 	late
 )
 
@@ -87,10 +85,10 @@ func (l *line) serve(ctx context.Context) {
 	}
 }
 
-// become changes the state. A line that is cut loses the requests under way.
+// become changes the line's state. Cutting the line drops the requests in flight.
 func (l *line) become(s lineState) { l.becomeFor(s, 0) }
 
-// becomeFor is become with the delay of a line that is late.
+// becomeFor changes the line's state, and sets the delay for the state late.
 func (l *line) becomeFor(s lineState, delay time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -145,7 +143,7 @@ func (l *line) carry(ctx context.Context, agent net.Conn) {
 		}
 	})
 	both.Go(func() {
-		defer l.drop(agent) // this ends the other direction too
+		defer l.drop(agent) // Closing the connection ends the other direction too.
 		l.pump(agent, server, true)
 	})
 	both.Wait()
@@ -173,8 +171,8 @@ func (l *line) pump(to io.Writer, from io.Reader, answers bool) (sent []byte, de
 	}
 }
 
-// passes waits while the line is silent. It reports whether the line forwards
-// data in this direction, or after which delay.
+// passes blocks while the line is silent. It then reports whether the line forwards data in this direction,
+// and the delay if the line is late.
 func (l *line) passes(answer bool) (passes bool, delay time.Duration) {
 	for {
 		l.mu.Lock()
@@ -197,7 +195,7 @@ func (l *line) passes(answer bool) (passes bool, delay time.Duration) {
 // API server after the delay.
 func (l *line) deliver(ctx context.Context, server, agent net.Conn, sent []byte, delay time.Duration) {
 	if agent.SetReadDeadline(time.Now().Add(lateGather)) == nil {
-		rest, _ := io.ReadAll(agent) // until the deadline, or the end of the connection
+		rest, _ := io.ReadAll(agent) // The read ends at the deadline, or when the connection closes.
 		sent = append(sent, rest...)
 	}
 	l.drop(agent)

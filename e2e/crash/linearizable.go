@@ -14,13 +14,12 @@ import (
 // check takes milliseconds.
 const linearizableLimit = 30 * time.Second
 
-// step is one operation of a history: take makes value the state, which must
-// be empty or value before, and leave makes the state empty.
+// step is one operation on a register. A take sets the register to value, and requires that it was empty or
+// already had that value. A leave empties the register.
 type step struct {
 	take  bool
 	value string
-	// holder is the value that leave ends. If it is empty, leave ends any
-	// value.
+	// holder is the value that a leave removes. If holder is empty, a leave removes any value.
 	holder string
 }
 
@@ -60,9 +59,9 @@ func addressHistories(events []event) map[string][]porcupine.Operation {
 	return of
 }
 
-// identityHistories returns the history of each StatefulSet identity in each
-// family. The pods of an identity always take the same address, until the claim
-// to it ends at some moment while no StatefulSet wants the ordinal.
+// identityHistories returns the history of each StatefulSet identity in each IP family. The pods of an
+// identity always take the same address, until the address is released at some moment while no StatefulSet
+// wants the ordinal.
 func identityHistories(events []event, end time.Time) map[string][]porcupine.Operation {
 	of := map[string][]porcupine.Operation{}
 	since := map[lease.Identity]time.Time{}
@@ -119,7 +118,7 @@ func (l *ledger) linearize(c check, histories map[string][]porcupine.Operation) 
 	operations := 0
 	for of, history := range histories {
 		operations += len(history)
-		addr, _ := netip.ParseAddr(of) // an identity is no address
+		addr, _ := netip.ParseAddr(of) // The parse fails for an identity, which has no address to report.
 		got := porcupine.CheckOperationsTimeout(register(), history, linearizableLimit)
 		l.expectHeld(c, got == porcupine.Ok, addr, "", "the history of %s is not linearizable: %s", of, got)
 	}

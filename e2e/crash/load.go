@@ -18,7 +18,7 @@ func stateless() map[string]int {
 	return map[string]int{rich: 16, scarce: 16, left: 7, right: 7}
 }
 
-// sets are the StatefulSets of a run.
+// sets returns the StatefulSets of a run.
 func sets(w *world) []*statefulSet {
 	return []*statefulSet{
 		newStatefulSet(w, "rich-a", rich, 6),
@@ -31,8 +31,8 @@ func sets(w *world) []*statefulSet {
 	}
 }
 
-// trouble makes faults under load. When it returns, every component is up
-// again, and pods stay as they are.
+// trouble injects faults under load. When it returns, every component is up again, and pods are no longer
+// created or deleted.
 func (w *world) trouble(ctx context.Context) error {
 	w.sets = sets(w)
 	loading, unload := context.WithCancel(ctx)
@@ -77,8 +77,8 @@ func (w *world) comeAndGo(ctx context.Context, name, offer string) error {
 		}
 		select {
 		case <-ctx.Done():
-			return nil // the pod stays
-		case <-p.gone: // the pod is gone with its node
+			return nil // The pod stays.
+		case <-p.gone: // The pod is gone with its node.
 		case <-time.After(between(dice, 500*time.Millisecond, 20*time.Second)):
 			p.terminate()
 			<-p.gone

@@ -12,10 +12,9 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube/apitest"
 )
 
-// loseNodes takes whole machines away, one at a time. The machine dies with all
-// its sandboxes, and its pods and its Node are deleted. Later a machine of the
-// same name joins, with the old disk or an empty one. Half of the absences are
-// long enough for the node's leases to end.
+// loseNodes removes whole nodes, one at a time. The node dies with all its sandboxes, and its pods and its
+// Node object are deleted. Later a node with the same name joins, with the old disk or an empty disk. Half of
+// the absences are long enough for the node's leases to end.
 func (w *world) loseNodes(ctx context.Context) {
 	dice := w.dice("lost nodes")
 	for apitest.Pause(ctx, between(dice, 3*time.Second, 20*time.Second)) {
@@ -29,7 +28,7 @@ func (w *world) loseNodes(ctx context.Context) {
 	}
 }
 
-// vanish takes the machine away and brings it back, early if ctx ends.
+// vanish removes the node and brings it back, early if ctx ends.
 func (n *node) vanish(ctx context.Context, dice *rand.Rand) error {
 	w := n.world
 	away := between(dice, 0, 15*time.Second)

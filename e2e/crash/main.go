@@ -1,28 +1,24 @@
-// Command crash tests the promises of Holdfast with real parts: a real API
-// server and etcd, eight real agents with journals on a real disk, and three controllers. It
-// plays StatefulSet controller, scheduler, kubelet and garbage collector
-// itself, asks the agents over their sockets for the addresses of a hundred
-// pods that come and go, and all the while kills agents and controllers (kill -9), stops them
-// (SIGSTOP), breaks and delays their requests to the API server, pauses and kills
-// the API server, and takes nodes away (faults.go, lost.go).
+// Command crash tests the promises of Holdfast with real components: an API server and etcd, eight agents
+// with journals on disk, and three controllers. The command simulates the StatefulSet controller, scheduler,
+// kubelet and garbage collector, and asks the agents over their sockets for the addresses of a hundred pods
+// that come and go. Meanwhile it kills (SIGKILL) and pauses (SIGSTOP) agents and controllers, breaks and
+// delays their requests to the API server, pauses and kills the API server, and removes nodes (faults.go,
+// lost.go).
 //
-// The checks (check.go):
+// The run makes these checks (check.go):
 //
-//   - by the answers of the sockets alone (ledger.go): no address in two
-//     sandboxes that live, the same answer to the same question, the same
-//     address for a StatefulSet's pod as long as its ordinal is wanted, an
-//     address of each requested pool, and a rest between two pods;
-//   - during the run (audit.go): journal and block have every address in use;
-//   - after the run, from the recorded events (linearizable.go), by porcupine:
-//     the history of each address and of each identity is linearizable;
-//   - in the end, when every component is up again (account.go): every address
-//     is accounted for, pods can use every pool to its last address, and deleted
-//     objects leave no records behind.
+//   - The ledger checks the agents' answers alone (ledger.go). No two running sandboxes share an address, a
+//     repeated request gets the same answer, a StatefulSet's pod keeps its address while its ordinal is
+//     wanted, a pod gets an address of each requested pool, and an address cools down between two pods.
+//   - During the run, journal and block must record every address in use (audit.go).
+//   - After the run, porcupine checks that the recorded history of each address and each identity is
+//     linearizable (linearizable.go).
+//   - Finally, when every component is up again, every address must be accounted for, pods must be able to
+//     use every pool to its last address, and deleted objects must leave no records (account.go).
 //
-// Not checked are disks that lose synced data (an agent is killed, its
-// kernel is not), networks and kernels of pods (no sandbox is a network
-// namespace), clocks that disagree (there is one), deletion by force, pods of
-// several interfaces, and fencing by the out-of-service taint.
+// The run does not cover disks that lose synced data (agents are killed, but the kernel is not), pod
+// networking (sandboxes are not network namespaces), clock skew (there is one clock), forced deletion, pods
+// with several interfaces, or fencing by the out-of-service taint.
 //
 // The seed decides the faults, their order and the pauses between them.
 // Durations are real, so a seed does not repeat a run exactly.
@@ -70,7 +66,7 @@ func parse() (options, error) {
 	}
 	for _, path := range []*string{&o.agent, &o.controller} {
 		var err error
-		if *path, err = filepath.Abs(*path); err != nil { // programs start in directories of their own
+		if *path, err = filepath.Abs(*path); err != nil { // Programs start in their own directories.
 			return o, err
 		}
 	}
@@ -78,10 +74,10 @@ func parse() (options, error) {
 }
 
 func main() {
-	klog.SetSlogLogger(slog.New(slog.DiscardHandler)) // failures are on purpose here
+	klog.SetSlogLogger(slog.New(slog.DiscardHandler)) // The run provokes failures on purpose.
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
 	defer stop()
-	context.AfterFunc(ctx, stop) // a second signal ends it at once
+	context.AfterFunc(ctx, stop) // A second signal ends the program at once.
 	o, err := parse()
 	clean := false
 	if err == nil {
@@ -111,7 +107,7 @@ func run(ctx context.Context, o options) (clean bool, err error) {
 		return false, err
 	}
 	defer func() { err = results.Close(err) }()
-	dir, err := os.MkdirTemp("", "crash") // short: a socket's path has at most 107 bytes
+	dir, err := os.MkdirTemp("", "crash") // The name is short, because a socket's path has at most 107 bytes.
 	if err != nil {
 		return false, err
 	}
@@ -125,15 +121,15 @@ func run(ctx context.Context, o options) (clean bool, err error) {
 		return false, errors.Join(errors.New("interrupted"), os.RemoveAll(dir))
 	}
 	w.ledger.expect(playable, err == nil, netip.Addr{}, "", "%v", err)
-	clean, err = w.report(), nil // the report has the error
+	clean, err = w.report(), nil // The report includes the error.
 	if clean {
 		err = os.RemoveAll(dir)
 	}
 	return clean, err
 }
 
-// play makes faults under load, and then accounts for every address. It ends
-// early when a promise is broken.
+// play injects faults under load, and then accounts for every address. It ends early when a promise is
+// broken.
 func (w *world) play(ctx context.Context) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -146,7 +142,7 @@ func (w *world) play(ctx context.Context) error {
 		err = w.account(ctx)
 	}
 	if errors.Is(err, errBroken) || context.Cause(ctx) == errBroken {
-		return nil // the report has the violation
+		return nil // The report includes the violation.
 	}
 	return err
 }

@@ -21,19 +21,18 @@ import (
 const (
 	// systemNamespace is where the controllers hold their election.
 	systemNamespace = "kube-system"
-	// readyLimit bounds the time until an agent is ready while no fault is
-	// made.
+	// readyLimit bounds the time until an agent is ready while no fault is active.
 	readyLimit = time.Minute
 )
 
-// node is a machine: a Node object, a disk, an agent, perhaps a controller, and sandboxes.
+// node is a simulated node: a Node object, a disk, an agent, perhaps a controller, and sandboxes.
 type node struct {
 	world *world
 	name  string
 	dir   string
-	// fault is held by the one fault that the node suffers.
+	// fault is locked while a fault is active on the node, so that faults do not overlap.
 	fault sync.Mutex
-	// collecting is held by a GC, and shared by ADDs.
+	// collecting is locked exclusively during a CNI GC, and shared by ADDs.
 	collecting sync.RWMutex
 	line       *line
 	// programs are the agent and, on some nodes, a controller.
@@ -43,8 +42,7 @@ type node struct {
 	mu   sync.Mutex
 	uid  string
 	pods map[*pod]bool
-	// life ends when the machine is lost. A new life begins with the next Node
-	// object.
+	// life is cancelled when the node is lost. The next Node object gets a new context.
 	life context.Context
 	lose context.CancelFunc
 }
@@ -66,7 +64,7 @@ func (n *node) journal() string { return filepath.Join(n.dir, "journal.db") }
 
 func (n *node) kubeconfig() string { return filepath.Join(n.dir, "kubeconfig") }
 
-// client returns a client of the node's agent that retries for so long.
+// client returns a client of the node's agent that retries for the duration patience.
 func (n *node) client(patience time.Duration) *cni.Client {
 	return &cni.Client{Socket: n.socket(), Patience: patience}
 }
@@ -148,14 +146,14 @@ func (n *node) kill() {
 	}
 }
 
-// close ends the programs for good.
+// close stops the programs permanently.
 func (n *node) close() {
 	n.lose()
 	n.kill()
 }
 
-// admit binds a pod to the node, and returns the life of the machine. It
-// returns false if the machine is lost.
+// admit binds a pod to the node, and returns the context that ends when the node is lost. It returns false if
+// the node is already lost.
 func (n *node) admit(p *pod) (context.Context, bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()

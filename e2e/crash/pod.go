@@ -18,8 +18,8 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// serialLabel tells the pods of one name apart. If a creation finds the pod's
-// own serial, an earlier request has succeeded and its answer was lost.
+// serialLabel distinguishes pods with the same name. If a create request finds the pod's own serial, an
+// earlier request has succeeded and its response was lost.
 const serialLabel = "holdfast.test/serial"
 
 // pod is a pod object bound to a node, with the kubelet's work for it
@@ -35,21 +35,18 @@ type pod struct {
 	dice *rand.Rand
 	uid  string
 
-	// asked is closed when the pod is to be deleted, gone when its object is
-	// gone.
+	// asked is closed when the pod's deletion is requested, and gone is closed when its object is deleted.
 	asked chan struct{}
 	ask   func()
 	gone  chan struct{}
 	// before is the pod's last sandbox that had addresses. The ledger's mutex
 	// guards it.
 	before *sandbox
-	// telling is held while tell writes the pod's status, for one sandbox after
-	// another.
+	// telling serializes the writes of the pod's status by the method tell.
 	telling sync.Mutex
 }
 
-// newPod creates a pod on a node and starts its goroutine. It returns nil if
-// the machine is lost.
+// newPod creates a pod on a node and starts its goroutine. It returns nil if the node is lost.
 func (w *world) newPod(dice *rand.Rand, name string, o *offer, n *node, set *statefulSet) *pod {
 	p := &pod{
 		world: w, name: name, offer: o, node: n, set: set,
@@ -74,7 +71,7 @@ func (p *pod) identity() lease.Identity {
 	return lease.Identity{Namespace: namespace, Pod: p.name, Interface: ifname}
 }
 
-// exist lasts from the pod's creation to its deletion.
+// exist runs the pod's whole life cycle, from creation to deletion.
 func (p *pod) exist(life context.Context) {
 	defer func() {
 		p.node.dismiss(p)
@@ -91,8 +88,8 @@ func (p *pod) exist(life context.Context) {
 	}
 	p.world.tally.add("pods created")
 	p.run(life)
-	// The deletion does not need the machine: if the machine is lost, the pod
-	// garbage collector of Kubernetes deletes the pod.
+	// The deletion does not need the node: if the node is lost, Kubernetes' pod garbage collector deletes the
+	// pod.
 	if err := p.delete(p.world.ctx); err == nil {
 		p.world.tally.add("pods deleted")
 	}
@@ -184,10 +181,10 @@ func (p *pod) tell(ctx context.Context, s *sandbox) {
 		"status":   corev1.PodStatus{Phase: corev1.PodRunning, PodIP: ips[0].IP, PodIPs: ips},
 	})
 	if err != nil {
-		return // addresses are always JSON
+		return // Marshalling addresses cannot fail.
 	}
 	pods := p.world.api.kube.CoreV1().Pods(namespace)
-	_ = p.world.api.insist(ctx, func(ctx context.Context) error { // ends with ctx
+	_ = p.world.api.insist(ctx, func(ctx context.Context) error { // The retries end with ctx.
 		if !p.world.ledger.lives(s) {
 			return nil
 		}

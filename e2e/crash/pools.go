@@ -19,15 +19,14 @@ type pool struct {
 	ips    netipx.IPRange
 }
 
-// offer is a pod's request: an address of each of its pools.
+// offer is a set of pools that a pod can request. The pod gets one address from each pool.
 type offer struct {
 	name  string
 	pools []pool
 }
 
-// The offers of a run. rich has many times the addresses that its pods need, in
-// both families. scarce has about as many as its pods need. left and right
-// overlap by half.
+// These constants name the offers of a run. rich has many times the addresses that its pods need, in both IP
+// families. scarce has about as many as its pods need. left and right overlap by half.
 const (
 	rich   = "rich"
 	scarce = "scarce"
@@ -92,7 +91,7 @@ func (o *offer) annotation() string {
 	}
 	text, err := json.Marshal(names)
 	if err != nil {
-		return "" // names are always JSON
+		return "" // Marshalling names cannot fail.
 	}
 	return string(text)
 }

@@ -19,7 +19,7 @@ type program struct {
 	path string
 	// args are the arguments that only this role has.
 	args []string
-	// process is the running one, or nil. The node's mu guards it.
+	// process is the running process, or nil. The node's mu guards it.
 	process *apitest.Process
 }
 
@@ -29,7 +29,7 @@ func (p *program) String() string { return p.role + "-" + p.node.name }
 // log is the file that every process of the program writes to.
 func (p *program) log() string { return filepath.Join(p.node.dir, filepath.Base(p.path)+".log") }
 
-// start starts the program, unless it runs or the machine is lost.
+// start starts the program, unless it is running or the node is lost.
 func (p *program) start() error {
 	n := p.node
 	n.mu.Lock()
@@ -57,8 +57,8 @@ func (p *program) restart() {
 	}
 }
 
-// watch restarts a process that ends by itself, as the kubelet does. Only an agent
-// may do so, and only if its Node object was replaced.
+// watch restarts a process that exits by itself, as the kubelet does. Only an agent may exit, and only if its
+// Node object was replaced.
 func (p *program) watch(process *apitest.Process) {
 	<-process.Done()
 	n := p.node
@@ -108,7 +108,7 @@ func (p *program) stop(s syscall.Signal) {
 	process.Kill()
 }
 
-// freeze stops the process (SIGSTOP), and reports whether there is one.
+// freeze pauses the process (SIGSTOP), and reports whether a process was running.
 func (p *program) freeze() bool {
 	p.node.mu.Lock()
 	defer p.node.mu.Unlock()
@@ -120,6 +120,6 @@ func (p *program) thaw() {
 	p.node.mu.Lock()
 	defer p.node.mu.Unlock()
 	if p.process != nil {
-		_ = p.process.Signal(syscall.SIGCONT) // the process may be ending just now
+		_ = p.process.Signal(syscall.SIGCONT) // The process may be exiting.
 	}
 }

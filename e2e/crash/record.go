@@ -16,8 +16,8 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// record has every version of every block that a watch delivered. The report
-// prints them with a violation.
+// record stores every version of every block that a watch delivered. The report prints these versions with a
+// violation.
 type record struct {
 	began time.Time
 
@@ -30,8 +30,8 @@ func newRecord(began time.Time) *record {
 	return &record{began: began, blocks: map[string][]string{}, seen: map[string]string{}}
 }
 
-// watch records until ctx ends. After a broken watch it begins anew with the
-// current blocks: the versions in between are lost.
+// watch records blocks until ctx ends. After a broken watch it starts again with the current blocks, so the
+// versions in between are lost.
 func (r *record) watch(ctx context.Context, a *api) {
 	for ctx.Err() == nil {
 		list, err := a.crds.IPBlocks().List(ctx, metav1.ListOptions{})

@@ -14,7 +14,7 @@ const (
 	// shownViolations is the number of violations that are printed with their
 	// history. The first violation is the one that matters.
 	shownViolations = 3
-	// shownLines bounds each part of a history, newest last.
+	// shownLines limits the lines of each part of a history. The newest line is printed last.
 	shownLines = 60
 )
 
@@ -112,7 +112,7 @@ func (n *node) mentions(addr netip.Addr) []string {
 // grep returns the lines in the logs of the node's programs that contain one of the texts.
 func (n *node) grep(texts ...string) (lines []string) {
 	for _, p := range n.programs {
-		log, _ := os.ReadFile(p.log()) // there is none if the program never ran
+		log, _ := os.ReadFile(p.log()) // The log is missing if the program never ran.
 		for line := range strings.Lines(string(log)) {
 			if slices.ContainsFunc(texts, func(text string) bool { return strings.Contains(line, text) }) {
 				lines = append(lines, strings.TrimSpace(line))

@@ -17,11 +17,10 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// maxStart is how far ordinals.start moves.
+// maxStart is the highest value of ordinals.start.
 const maxStart = 2
 
-// statefulSet is a StatefulSet with its controller, a goroutine that does one
-// thing after another.
+// statefulSet is a StatefulSet with its simulated controller, which runs in a single goroutine.
 type statefulSet struct {
 	world *world
 	dice  *rand.Rand
@@ -50,7 +49,7 @@ func (s *statefulSet) control(ctx context.Context) error {
 			err = s.restart(s.all())
 		case n < 15:
 			err = s.scale(s.start, s.dice.IntN(s.max+1))
-		case n < 17: // down and up within moments
+		case n < 17: // The set is scaled down and up again within moments.
 			before := s.replicas
 			if err = s.scale(s.start, s.dice.IntN(before+1)); err == nil {
 				err = s.scale(s.start, before)
@@ -118,9 +117,8 @@ func (s *statefulSet) identities(start, replicas int) []lease.Identity {
 
 func (s *statefulSet) podName(ordinal int) string { return s.name + "-" + strconv.Itoa(ordinal) }
 
-// scale changes start and replicas. The ledger takes a pod that leaves the
-// window for unwanted before the update is sent, and a pod that enters it for
-// wanted after the update has succeeded.
+// scale changes start and replicas. The ledger treats an ordinal that leaves the range as unwanted before the
+// update is sent. It treats an ordinal that enters the range as wanted after the update has succeeded.
 func (s *statefulSet) scale(start, replicas int) error {
 	s.world.tally.add("scalings")
 	in := s.identities(start, replicas)
@@ -143,7 +141,7 @@ func (s *statefulSet) scale(start, replicas int) error {
 	}
 	s.world.ledger.want(in...)
 	if s.dice.IntN(4) == 0 {
-		return nil // the controller has not seen the update yet
+		return nil // The controller has not seen the update yet.
 	}
 	return s.reconcile()
 }

@@ -16,11 +16,11 @@ import (
 // tally counts the events of a run.
 type tally struct {
 	mu sync.Mutex
-	// counts has the number of operations by name, faults the number of faults.
+	// counts and faults count the operations and the faults by name.
 	counts, faults map[string]int
 	// refusals counts refused ADDs by reason, without names and numbers.
 	refusals map[string]int
-	// vague matches the parts that differ between two refusals for one reason.
+	// vague matches the parts of a message that differ between two refusals with the same reason.
 	vague *regexp.Regexp
 }
 

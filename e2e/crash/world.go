@@ -24,10 +24,10 @@ const (
 	nodeCount = 8
 	// controllerCount is the number of nodes with a controller.
 	controllerCount = 3
-	// holdDown is the shortest one that an agent accepts, so that lost nodes
-	// lose their leases within a run.
+	// holdDown is the shortest hold-down that an agent accepts, so that lost nodes lose their leases within a
+	// run.
 	holdDown = time.Minute
-	// coolDown is how long an address rests between two pods.
+	// coolDown is how long an address stays unused between two pods.
 	coolDown = 5 * time.Second
 )
 
@@ -46,13 +46,13 @@ type world struct {
 	tally   *tally
 	record  *record
 	results *testevent.File
-	// serverFault is held by the one fault that the API server suffers.
+	// serverFault is locked while a fault is active on the API server, so that faults do not overlap.
 	serverFault sync.Mutex
-	// killings are requests to the goroutine that makes faults: see killInTheAct.
+	// killings carries requests to the goroutine that injects faults: see killInTheAct.
 	killings chan killing
 
-	// going are goroutines that last until ctx ends, which is when the world
-	// is closed: pods, late DELs, the recorder.
+	// ctx ends when the world is closed. going tracks the goroutines that run until then: pods, late DELs and
+	// the recorder.
 	ctx   context.Context
 	end   context.CancelFunc
 	going sync.WaitGroup
@@ -60,9 +60,9 @@ type world struct {
 	mu     sync.Mutex
 	serial int
 	sets   []*statefulSet
-	// pods has every pod that may have an object, by serial.
+	// pods holds every pod that may have an object, by serial.
 	pods map[int]*pod
-	// calm is closed when pods are to stay as they are.
+	// calm is closed when the creation and deletion of pods must stop.
 	calm chan struct{}
 }
 
@@ -137,11 +137,11 @@ func (w *world) close() {
 	}
 }
 
-// dice returns the random numbers of one actor. They depend only on the seed
-// and the actor's name.
+// dice returns the random number generator of one actor. Its output depends only on the seed and the actor's
+// name.
 func (w *world) dice(name string) *rand.Rand {
 	h := fnv.New64a()
-	_, _ = h.Write([]byte(name)) // never fails (hash.Hash)
+	_, _ = h.Write([]byte(name)) // A hash.Hash never fails.
 	return rand.New(rand.NewPCG(w.options.seed, h.Sum64()))
 }
 
@@ -150,7 +150,7 @@ func (w *world) say(format string, args ...any) {
 	fmt.Printf("%7.1fs  %s\n", time.Since(w.began).Seconds(), fmt.Sprintf(format, args...))
 }
 
-// isCalm reports whether pods are to stay as they are.
+// isCalm reports whether the creation and deletion of pods must stop.
 func (w *world) isCalm() bool {
 	select {
 	case <-w.calm:
@@ -160,7 +160,7 @@ func (w *world) isCalm() bool {
 	}
 }
 
-// between returns a duration in [low, high), short ones more often.
+// between returns a random duration in [low, high), with a bias towards short durations.
 func between(dice *rand.Rand, low, high time.Duration) time.Duration {
 	f := dice.Float64()
 	return low + time.Duration(f*f*float64(high-low))

@@ -1,8 +1,7 @@
 package main
 
-// The commands of statefulset.md, word for word, but for two things: the
-// document scales "deploy test-sts", a slip, because the object is a
-// StatefulSet; and it installs another product.
+// These are the commands of statefulset.md, with two differences. The document scales "deploy test-sts" by
+// mistake, although the object is a StatefulSet, and it installs another product.
 
 const createNetwork = `MACVLAN_MASTER_INTERFACE="ens192"
 MACVLAN_MULTUS_NAME="macvlan-$MACVLAN_MASTER_INTERFACE"
@@ -72,7 +71,7 @@ const (
 	scaleDown = `kubectl scale sts test-sts --replicas 2`
 )
 
-// Commands that the document does not have.
+// These commands are not in statefulset.md.
 const (
 	deleteStatefulSet = `kubectl delete sts test-sts --ignore-not-found`
 	deletePool        = `kubectl delete spiderippool test-ippool --ignore-not-found`

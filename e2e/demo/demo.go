@@ -14,8 +14,8 @@ import (
 	"github.com/holdfast-ipam/holdfast/e2e/cluster"
 )
 
-// The namespace and the labels of the document's pods, and the time in which
-// they must start.
+// These constants are the namespace and labels of the pods in statefulset.md, and the time in which the pods
+// must start.
 const (
 	namespace = "default"
 	selector  = "app=test-sts"
@@ -25,11 +25,11 @@ const (
 type demo struct {
 	cluster *cluster.Cluster
 	out     io.Writer
-	// held has the address with which each pod must come back.
+	// held maps each pod's name to the address with which the pod must come back.
 	held map[string]netip.Addr
 	// pods are the ready pods of the last awaitPods.
 	pods []corev1.Pod
-	// shown lists the claims that the demo has proved so far.
+	// shown lists the statements that the demo has proved so far.
 	shown []string
 }
 
@@ -65,7 +65,7 @@ func (d *demo) proved(format string, args ...any) {
 	d.shown = append(d.shown, fmt.Sprintf(format, args...))
 }
 
-// typed prints a command as the document does, runs it, and prints its output.
+// typed prints a command as statefulset.md shows it, runs the command, and prints its output.
 func (d *demo) typed(ctx context.Context, command string) (string, error) {
 	fmt.Fprintf(d.out, "~# %s\n", command)
 	var printed bytes.Buffer
@@ -85,8 +85,8 @@ func firstLine(s string) string {
 	return line
 }
 
-// await runs a command without printing it, until is accepts the output. Then
-// it runs the command once more and prints both.
+// await repeats a command silently until the function is accepts the output. It then runs the command once
+// more, and prints the command and its output.
 func (d *demo) await(ctx context.Context, within time.Duration, command string, is func(table) error) error {
 	err := cluster.Await(ctx, within, func(ctx context.Context) error {
 		printed, err := d.cluster.Command(ctx, "bash", "-c", command).Output()
@@ -102,8 +102,8 @@ func (d *demo) await(ctx context.Context, within time.Duration, command string, 
 	return err
 }
 
-// awaitPods waits for exactly n ready pods, none of them one of old, shows
-// them, and compares every address with the one that is held.
+// awaitPods waits for exactly n ready pods that are not among old. It prints them, and compares each address
+// with the address in d.held.
 func (d *demo) awaitPods(ctx context.Context, n int, old ...corev1.Pod) error {
 	pods, err := d.cluster.AwaitPods(ctx, patience, namespace, selector, n, old...)
 	if err != nil {

@@ -12,9 +12,8 @@ import (
 	"github.com/holdfast-ipam/holdfast/e2e/cluster"
 )
 
-// hold compares the addresses of pods with the addresses that are held for
-// their names, and holds the addresses of new names. Every address must lie in
-// the document's pool, and no two pods may have the same.
+// hold compares each pod's address with the address recorded in held, and records the addresses of new pod
+// names. Every address must be in the pool of statefulset.md, and no two pods may have the same address.
 func hold(held map[string]netip.Addr, pods []corev1.Pod) error {
 	pool := netipx.MustParseIPRange("10.6.168.101-10.6.168.110")
 	taken := map[netip.Addr]string{}

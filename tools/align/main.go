@@ -52,7 +52,7 @@ func run(root string, write bool) error {
 	}
 }
 
-// requirements are the versions that a module requires, by the paths of the libraries.
+// requirements maps the path of each library to the version that a module requires.
 type requirements map[string]string
 
 // read returns the requirements of all modules below root, by the paths of their go.mod files.
@@ -76,7 +76,7 @@ func read(root string) (map[string]requirements, error) {
 			return err
 		}
 		if file.Module != nil && (strings.HasSuffix(file.Module.Mod.Path, "/e2e/kubevirt") || strings.HasSuffix(file.Module.Mod.Path, "/e2e/dranet")) {
-			return nil // KubeVirt needs earlier libraries than the product, and DRANET later ones
+			return nil // KubeVirt needs older libraries than Holdfast, and DRANET needs newer libraries.
 		}
 		requires := requirements{}
 		for _, r := range file.Require {
@@ -118,7 +118,7 @@ func describe(path string, modules map[string]requirements) string {
 	return path + " is " + strings.Join(parts, ", ")
 }
 
-// raise writes the versions into the go.mod files that have others. Tidying a module may raise
+// raise writes the versions into the go.mod files that require other versions. Tidying a module may raise
 // more of its versions.
 func raise(root string, modules map[string]requirements, versions requirements) error {
 	for name, requires := range modules {

@@ -8,9 +8,9 @@ import (
 	"strings"
 )
 
-// features describes all that an importer can rely on: each declaration, field and method, by a name
-// such as "lease.Block.Pins". Types of the module are called by the names that they have in the tree of
-// a release, so a type reads the same after it has moved behind an alias.
+// features describes everything that an importer can rely on: each declaration, field and method, under a
+// name such as "lease.Block.Pins". The module's types keep the names that they have in the release, so a
+// type's description does not change when the type moves behind an alias.
 func (t *tree) features(release *tree) map[string]string {
 	d := describer{module: t.module, names: map[*types.TypeName]string{}}
 	for _, name := range slices.Sorted(maps.Keys(release.objects)) {
@@ -65,7 +65,8 @@ func (d describer) addType(all map[string]string, name string, t types.Type) {
 	}
 }
 
-// addFields adds the promoted fields too. They are another feature, because a literal cannot name them.
+// addFields adds a struct's fields, including promoted fields. A promoted field is a different kind of
+// feature, because a composite literal cannot name it.
 func (d describer) addFields(all map[string]string, name string, s *types.Struct, kind string) {
 	for f := range s.Fields() {
 		if f.Exported() && (kind == "field " || all[name+"."+f.Name()] == "") {
@@ -141,7 +142,7 @@ func (d describer) nameOf(o *types.TypeName) string {
 	case o.Pkg() == nil:
 		return o.Name()
 	case strings.HasPrefix(o.Pkg().Path(), d.module+"/"):
-		return "internal" // no importer can name it
+		return "internal" // No importer can name the type.
 	}
 	return o.Pkg().Path() + "." + o.Name()
 }

@@ -9,10 +9,10 @@ import (
 	"golang.org/x/tools/go/packages"
 )
 
-// private matches the packages whose names are no promise: internal ones, and the support of tests.
+// private matches the packages without a compatibility promise: internal packages and test support.
 const private = `(^|/)internal(/|$)|^(e2e|bench|mutants|docs|agent/apitest|lease/leasetest|cni/nettest)(/|$)`
 
-// tree has the exported declarations of a module, by names such as "agent/cluster.Client".
+// tree holds the exported declarations of a module, by names such as "agent/cluster.Client".
 type tree struct {
 	module  string
 	objects map[string]types.Object

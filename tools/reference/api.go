@@ -13,7 +13,7 @@ type apiPage struct {
 	strings.Builder
 	// section is the kind that is being written.
 	section string
-	// listed has the place of each type whose fields are on the page, by its properties.
+	// listed records where the page already lists a type's fields. The key is the type's properties.
 	listed map[string]string
 }
 
@@ -34,7 +34,7 @@ func (page *apiPage) kind(crd *yaml.Node) {
 	})
 }
 
-// fields writes a row for each field below a path. A type that several fields have is listed once.
+// fields writes a row for each field below a path. A type that several fields share is listed once.
 func (page *apiPage) fields(path string, schema *yaml.Node) {
 	if properties := flow(at(schema, "properties")); properties != "" {
 		page.listed[properties] = code(path) + " of a " + page.section
@@ -66,12 +66,12 @@ func (page *apiPage) fields(path string, schema *yaml.Node) {
 	})
 }
 
-// standard reports whether a type is one of Kubernetes', which documents its fields.
+// standard reports whether a type belongs to Kubernetes, which documents the fields itself.
 func standard(schema *yaml.Node) bool {
 	return at(schema, "properties", "matchLabels").Kind != 0 || at(schema, "properties", "lastTransitionTime").Kind != 0
 }
 
-// suffix marks the fields of the items of a list.
+// suffix returns the path suffix that marks the items of a list.
 func suffix(schema *yaml.Node) string {
 	if at(schema, "type").Value == "array" {
 		return "[]"

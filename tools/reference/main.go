@@ -82,13 +82,13 @@ func at(node *yaml.Node, path ...string) *yaml.Node {
 	return node
 }
 
-// cell returns text for a cell of a table.
+// cell formats text for a table cell.
 func cell(text string) string {
 	text = strings.Join(strings.Fields(text), " ")
 	return strings.NewReplacer("|", `\|`, "<", "&lt;").Replace(text)
 }
 
-// code returns text as code, or nothing.
+// code formats text as Markdown code. Empty text stays empty.
 func code(text string) string {
 	if text == "" {
 		return ""

@@ -26,8 +26,8 @@ func settings(values *yaml.Node) string {
 	return page.String()
 }
 
-// comment returns the comment above a key without its marks. A comment that an empty line
-// separates from the key is about more than the key.
+// comment returns the comment above a key, without comment markers. A comment that an empty line separates
+// from the key describes more than that key.
 func comment(key *yaml.Node) string {
 	paragraphs := strings.Split(key.HeadComment, "\n\n")
 	var lines []string

@@ -13,8 +13,7 @@ import (
 	cdx "github.com/CycloneDX/cyclonedx-go"
 )
 
-// bom writes the software bill of materials: the modules of which the programs are made, as the
-// programs themselves say.
+// bom writes the software bill of materials, which lists the modules in the programs' build information.
 func (r release) bom(context.Context) error {
 	programs := map[string][]*debug.BuildInfo{}
 	for _, p := range r.desks() {
@@ -37,7 +36,7 @@ func (r release) bom(context.Context) error {
 	return r.write("sbom.cdx.json", out.Bytes())
 }
 
-// materials lists programs and modules. A program may have other modules on other platforms.
+// materials lists programs and modules. A program's modules may differ between platforms.
 func materials(version string, programs map[string][]*debug.BuildInfo) *cdx.BOM {
 	libraries, uses := map[string]cdx.Component{}, map[string]map[string]bool{"holdfast": {}}
 	components := []cdx.Component{}

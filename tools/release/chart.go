@@ -15,7 +15,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/tools/release/internal/pack"
 )
 
-// chartFile is the packed chart, and manifestFile the rendered one.
+// chartFile returns the file name of the packed chart, and manifestFile the file name of the rendered chart.
 func (r release) chartFile() string    { return "holdfast-" + r.version + ".tgz" }
 func (r release) manifestFile() string { return "holdfast-" + r.version + ".yaml" }
 
@@ -42,7 +42,8 @@ func (r release) chart(ctx context.Context) error {
 	return r.manifest(ctx)
 }
 
-// repack gives the files of the packed chart the time of the release: helm gives them that of today.
+// repack sets the timestamps in the packed chart to the time of the release, because helm uses the current
+// time.
 func (r release) repack(chart string) error {
 	packed, err := os.ReadFile(chart)
 	if err != nil {
@@ -59,7 +60,7 @@ func (r release) repack(chart string) error {
 	return r.write(r.chartFile(), packed)
 }
 
-// nameImages names the images of this release in the chart's values.
+// nameImages writes the image names of this release into the chart's values.
 func (r release) nameImages(path string) error {
 	values, err := os.ReadFile(path)
 	if err != nil {
@@ -118,7 +119,8 @@ const manifestHead = `# Holdfast %s for clusters without Helm:
 # The first run installs the kinds of which the second creates an object.
 `
 
-// onlyForHelm begins the objects of a job for which Helm waits. Without Helm they would stay for good.
+// onlyForHelm marks the objects of a Job that Helm waits for. Without Helm, these objects would never be
+// deleted.
 const onlyForHelm = "# Source: holdfast/templates/await-agents.yaml\n"
 
 // manifest renders the chart with its defaults.

@@ -12,13 +12,13 @@ import (
 	"github.com/holdfast-ipam/holdfast/tools/release/internal/pack"
 )
 
-// The files that are written last: sums has the checksums of all others.
+// These files are written last. The file sums holds the checksums of all other files.
 const (
 	notesFile = "release-notes.md"
 	sums      = "SHA256SUMS"
 )
 
-// bundleFile has all others, for a site without a network.
+// bundleFile returns the name of the archive that contains all other files, for air-gapped sites.
 func (r release) bundleFile() string { return "holdfast-" + r.version + "-offline.tar" }
 
 // section returns the section of a version in a changelog, without its heading.

@@ -14,17 +14,17 @@ import (
 	"github.com/holdfast-ipam/holdfast/tools/release/internal/pack"
 )
 
-// The images of a release, without registry and version.
+// These constants name the images of a release, without registry and version.
 const (
 	ownImage    = "holdfast"
 	multusImage = "holdfast-multus"
 )
 
-// imagesFile is the archive of both images.
+// imagesFile returns the name of the archive with both images.
 func (r release) imagesFile() string { return "holdfast-images-" + r.version + ".tar" }
 
-// images writes the images of Holdfast and of Multus. The programs of Multus are where its own
-// image has them.
+// images writes the images of Holdfast and Multus. The Multus binaries have the same paths as in the upstream
+// image.
 func (r release) images(ctx context.Context) error {
 	pinned, err := r.multus(ctx)
 	if err != nil {
@@ -101,5 +101,5 @@ func (r release) push(ctx context.Context) error {
 	return err
 }
 
-// charts is where helm finds the chart in the registry.
+// charts returns the registry location at which helm finds the chart.
 func (r release) charts() string { return "oci://" + r.registry + "/charts" }

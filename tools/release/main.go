@@ -1,6 +1,5 @@
-// Command release makes everything that a release of Holdfast consists of, in one folder, and without
-// a container runtime. Machines with the same version of Go make the same bytes of the same commit.
-// `make release` runs it.
+// Command release builds all artifacts of a Holdfast release in one folder, without a container runtime. The
+// same commit and Go version produce the same bytes on any host. `make release` runs this command.
 package main
 
 import (
@@ -19,7 +18,7 @@ import (
 	"github.com/google/go-containerregistry/pkg/name"
 )
 
-// release has the settings of all steps.
+// release holds the settings of all steps.
 type release struct {
 	// version is the version without the v in front, and commit the hash of its source.
 	version, commit string
@@ -27,11 +26,12 @@ type release struct {
 	time time.Time
 	// registry and url say where images and files will be downloaded from. They may be empty.
 	registry, url string
-	// named is set if the registry is only named, and nothing is pushed.
+	// named is set if image names use the registry, but nothing is pushed to it.
 	named bool
-	// arch is the only architecture, empty for all.
+	// arch limits the release to one architecture. An empty value means all architectures.
 	arch string
-	// out is the folder for the files, bin that of the compiled programs, and helm a program.
+	// out is the folder for the release's files, bin is the folder of the compiled programs, and helm is the
+	// helm binary.
 	out, bin, helm string
 }
 
@@ -93,7 +93,7 @@ func timed(ctx context.Context, title string, do func(context.Context) error) er
 	return err
 }
 
-// prepare checks the settings, empties the folder, and returns the changes of the version.
+// prepare checks the settings, empties the output folder, and returns the version's section of the changelog.
 func (r *release) prepare(ctx context.Context) (string, error) {
 	r.version = strings.TrimPrefix(r.version, "v")
 	if !regexp.MustCompile(`^\d+\.\d+\.\d+(-[0-9A-Za-z.-]+)?$`).MatchString(r.version) {

@@ -9,7 +9,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/tools/release/internal/pack"
 )
 
-// krewHead begins the manifest for krew, kubectl's plugin manager, and krewPlatform is its part for
+// krewHead begins the manifest for krew, kubectl's plugin manager. krewPlatform is the manifest's entry for
 // one platform.
 const (
 	krewHead = `apiVersion: krew.googlecontainertools.github.com/v1alpha2
@@ -34,7 +34,7 @@ spec:
 `
 )
 
-// plugin packs kubectl-holdfast for each platform of administrators.
+// plugin packs kubectl-holdfast for each workstation platform.
 func (r release) plugin(context.Context) error {
 	var krew strings.Builder
 	fmt.Fprintf(&krew, krewHead, r.version)
@@ -68,7 +68,7 @@ func (r release) pluginFor(p platform) ([]byte, error) {
 	return pack.TarGz(r.time, files)
 }
 
-// link returns the address of a file, or its name if the release has no address.
+// link returns the download URL of a file, or its name if the release has no URL.
 func (r release) link(name string) string {
 	if r.url == "" {
 		return name

@@ -9,7 +9,7 @@ import (
 	"slices"
 )
 
-// multus is the module of Multus, and multusPin the folder of the module that says its version.
+// multus is the module path of Multus. multusPin is the folder of the Go module that pins its version.
 const (
 	multus    = "gopkg.in/k8snetworkplumbingwg/multus-cni.v4"
 	multusPin = "kind/programs"
@@ -20,12 +20,12 @@ type platform struct{ os, arch string }
 
 func (p platform) String() string { return p.os + "-" + p.arch }
 
-// nodes are the platforms of nodes.
+// nodes returns the platforms that nodes run on.
 func (r release) nodes() []platform {
 	return slices.DeleteFunc(r.desks(), func(p platform) bool { return p.os != "linux" })
 }
 
-// desks are the platforms of administrators, those of nodes first.
+// desks returns the platforms of administrators' workstations. The nodes' platforms come first.
 func (r release) desks() []platform {
 	if r.arch != "" {
 		return []platform{{"linux", r.arch}}
@@ -64,7 +64,7 @@ func (r release) compile(ctx context.Context) error {
 	return nil
 }
 
-// build compiles packages of the module in a folder. Nothing of this machine gets into the programs.
+// build compiles packages of the module in a folder. The binaries do not depend on the build host.
 func (r release) build(ctx context.Context, p platform, folder, flags string, packages ...string) error {
 	into := filepath.Join(r.bin, p.String())
 	if err := os.MkdirAll(into, 0o755); err != nil {

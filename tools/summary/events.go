@@ -17,8 +17,7 @@ type event struct {
 	Output  string
 }
 
-// outcome is the result of a test. The zero value belongs to a test that did
-// not end.
+// outcome is the result of a test. The zero value means that the test did not finish.
 type outcome int
 
 const (
@@ -50,15 +49,14 @@ func (r result) count() count {
 	}
 }
 
-// key names a test; a package has no test name.
+// key identifies a test, or a package if the test name is empty.
 type key struct{ pkg, test string }
 
-// log has the outcomes of the tests of one run.
+// log holds the outcomes of the tests of one run.
 type log struct {
 	order   []key
 	outcome map[key]outcome
-	// said is the last output line with a meaning, the reason of a skip or a
-	// failure.
+	// said holds each test's last meaningful output line, which is the reason for a skip or a failure.
 	said map[key]string
 	// parent holds tests with subtests, and packages with tests.
 	parent map[key]bool
@@ -92,7 +90,7 @@ func read(r io.Reader) ([]result, error) {
 func (l *log) take(e event) {
 	k := key{e.Package, e.Test}
 	if e.Package == "" {
-		return // a build's own events; the package that needed it fails too
+		return // The event belongs to a build. The package that needed the build fails too.
 	}
 	if _, known := l.outcome[k]; !known {
 		l.order = append(l.order, k)
@@ -154,7 +152,7 @@ func (l *log) results() []result {
 	return results
 }
 
-// counts reports whether k is a case of its own.
+// counts reports whether k counts as a separate test case.
 func (l *log) counts(k key) bool {
 	o := l.outcome[k]
 	if o == failed || o == unfinished {

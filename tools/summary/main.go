@@ -76,7 +76,7 @@ func show(w io.Writer, name string, results []result) count {
 
 // showSkipped prints each reason once, with the tests that were skipped for it.
 func showSkipped(w io.Writer, results []result) {
-	place := regexp.MustCompile(`^[^ ]+\.go:[0-9]+: `) // of the call of t.Skip
+	place := regexp.MustCompile(`^[^ ]+\.go:[0-9]+: `) // The pattern matches the location of the call of t.Skip.
 	var reasons []string
 	tests := map[string][]string{}
 	for _, r := range results {

@@ -19,8 +19,8 @@ import (
 	"github.com/holdfast-ipam/holdfast/tools/release/internal/pack"
 )
 
-// The annotations by which programs find an image in an archive: the first is of the OCI, the second
-// is containerd's.
+// Programs find an image in an archive by these annotations. The OCI defines the first, and containerd the
+// second.
 const (
 	refName        = "org.opencontainers.image.ref.name"
 	containerdName = "io.containerd.image.name"

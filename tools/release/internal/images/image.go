@@ -18,14 +18,14 @@ import (
 	"github.com/holdfast-ipam/holdfast/tools/release/internal/pack"
 )
 
-// Image is an image for Linux that has nothing but its files.
+// Image is a Linux image that contains only its files, without a base image.
 type Image struct {
-	// Name is the name by which pods call it, such as registry.example/holdfast:0.2.0.
+	// Name is the reference that pods use, such as registry.example/holdfast:0.2.0.
 	Name       string
 	Entrypoint string
 	Labels     map[string]string
 	Time       time.Time
-	// Files are the files by architecture, as Go names it.
+	// Files lists the files for each GOARCH.
 	Files map[string][]pack.File
 }
 

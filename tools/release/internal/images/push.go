@@ -22,8 +22,8 @@ func Moved(image, registry string) string {
 	return strings.TrimSuffix(registry, "/") + "/" + path
 }
 
-// Push pushes all images of an archive, with the credentials that docker or podman has stored. A
-// registry takes the place of their own, unless it is empty. Push returns the names of the images.
+// Push pushes all images of an archive, with the credentials that docker or podman has stored. If registry is
+// not empty, it replaces the registry in each image's name. Push returns the names of the images.
 func Push(ctx context.Context, archive, registry string, options ...name.Option) ([]string, error) {
 	dir, err := os.MkdirTemp("", "images")
 	if err != nil {

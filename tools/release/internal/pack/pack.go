@@ -1,5 +1,5 @@
-// Package pack writes archives of which every machine makes the same bytes: their files are in the
-// order of their names, and have one time and no owner.
+// Package pack writes reproducible archives: the files are sorted by name, share one timestamp, and have no
+// owner.
 package pack
 
 import (
@@ -24,7 +24,7 @@ type File struct {
 	Data []byte
 }
 
-// Read reads a file that gets another name in an archive.
+// Read reads the file at from, and gives it a name and a mode for an archive.
 func Read(name string, mode int64, from string) (File, error) {
 	data, err := os.ReadFile(from)
 	return File{Name: name, Mode: mode, Data: data}, err
@@ -48,7 +48,7 @@ func Folder(prefix, folder string) ([]File, error) {
 	return files, err
 }
 
-// Tar writes an archive whose files all have one time.
+// Tar writes an archive whose files all have the timestamp at.
 func Tar(w io.Writer, at time.Time, files []File) error {
 	archive := tar.NewWriter(w)
 	for _, f := range slices.SortedFunc(slices.Values(files), func(a, b File) int { return cmp.Compare(a.Name, b.Name) }) {
