@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# The second network of every node: 10.6.0.0/16 on an interface named ens192.
+# These functions give every node a second network: 10.6.0.0/16 on an interface named ens192.
 
 ensure_underlay() {
   create_underlay_network
@@ -18,8 +18,8 @@ create_underlay_network() {
     --ip-range "$UNDERLAY_NODE_RANGE" "$UNDERLAY_NETWORK"
 }
 
-# connect_node NODE makes sure that NODE has the interface, under its name. The
-# interface of a node that was restarted has docker's name.
+# connect_node NODE connects NODE to the underlay and names the interface ens192. After a restart of the node,
+# the interface has docker's default name again.
 connect_node() {
   local node=$1 address interface
   address=$(underlay_address "$node")
