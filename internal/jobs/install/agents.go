@@ -15,19 +15,19 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 )
 
-// rolloutInterval is the time between two looks at the agents of a release.
+// rolloutInterval is how often AwaitAgents polls the DaemonSets of the Helm release.
 const rolloutInterval = 2 * time.Second
 
-// AwaitAgents waits until the pods of all DaemonSets of the release in a namespace are new and ready,
-// except on nodes that do not answer, and returns the names of these. It calls report with each reason
-// for which it goes on waiting. It waits until ctx ends.
+// AwaitAgents waits until the pods of all Holdfast DaemonSets in a namespace are updated and ready, or until
+// ctx ends. It does not wait for unreachable nodes, and returns their names. It calls report with each new
+// reason for waiting.
 func AwaitAgents(ctx context.Context, api *rest.Config, namespace string, report func(reason string)) (silent []string, err error) {
 	client, err := cluster.New(cluster.Config(api, "holdfast-await-agents"), nil)
 	if err != nil {
 		return nil, err
 	}
 	for last := ""; ; {
-		silent, reason, err := lookAtAgents(ctx, client.Kube(), namespace)
+		silent, reason, err := checkRollout(ctx, client.Kube(), namespace)
 		if err != nil {
 			reason = err.Error()
 		}
@@ -44,8 +44,9 @@ func AwaitAgents(ctx context.Context, api *rest.Config, namespace string, report
 	}
 }
 
-// lookAtAgents returns the nodes that do not answer, and the reason to wait for others, if any.
-func lookAtAgents(ctx context.Context, clients *kube.Clients, namespace string) (silent []string, reason string, err error) {
+// checkRollout returns the unreachable nodes whose pods are not updated. If the rollout is still in progress
+// on other nodes, it returns the reason to wait instead.
+func checkRollout(ctx context.Context, clients *kube.Clients, namespace string) (silent []string, reason string, err error) {
 	ours := metav1.ListOptions{LabelSelector: "app.kubernetes.io/name=holdfast"}
 	sets, err := clients.DaemonSets(namespace).List(ctx, ours)
 	if err != nil {
@@ -61,14 +62,14 @@ func lookAtAgents(ctx context.Context, clients *kube.Clients, namespace string) 
 	}
 	for i := range sets.Items {
 		set := &sets.Items[i]
-		late, complete := behind(set, revisions.Items, pods.Items)
+		late, complete := outdatedNodes(set, revisions.Items, pods.Items)
 		if !complete {
 			return nil, "DaemonSet " + set.Name + " has pods to create", nil
 		}
 		for _, name := range late {
 			node, err := clients.Nodes().Get(ctx, name, metav1.GetOptions{})
 			switch {
-			case apierrors.IsNotFound(err): // so its pods are about to go
+			case apierrors.IsNotFound(err): // The Node is gone, so its pods will be deleted.
 			case err != nil:
 				return nil, "", fmt.Errorf("read Node %s: %w", name, err)
 			case cluster.Answers(node):

@@ -14,9 +14,9 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 )
 
-// Definitions creates or updates the CustomResourceDefinitions of this release. Definitions of a later
-// release stay as they are, because their objects may have more fields. Their names are returned. Failed
-// requests are repeated until ctx ends.
+// Definitions creates or updates the CustomResourceDefinitions (CRDs) of this release. It leaves the CRDs of
+// a later release unchanged, because their objects may have more fields, and returns their names. It retries
+// failed requests until ctx ends.
 func Definitions(ctx context.Context, api *rest.Config) (later []string, err error) {
 	client, err := cluster.New(cluster.Config(api, "holdfast-install-crds"), nil)
 	if err != nil {
@@ -32,7 +32,7 @@ func Definitions(ctx context.Context, api *rest.Config) (later []string, err err
 			return nil, err
 		}
 		name, applied := definitionName(file), false
-		err = untilDone(ctx, func() (failed error) {
+		err = retryUntilSuccess(ctx, func() (failed error) {
 			applied, failed = applyDefinition(ctx, client.Kube().REST(), name, text)
 			return failed
 		})
@@ -46,20 +46,21 @@ func Definitions(ctx context.Context, api *rest.Config) (later []string, err err
 	return later, nil
 }
 
-// definitionName returns the name of the definition in a file, such as yaml/holdfast.dev_ipblocks.yaml.
+// definitionName derives the name of a CRD from its file name, such as yaml/holdfast.dev_ipblocks.yaml.
 func definitionName(file string) string {
 	group, plural, _ := strings.Cut(strings.TrimSuffix(strings.TrimPrefix(file, "yaml/"), ".yaml"), "_")
 	return plural + "." + group
 }
 
-// applyDefinition applies a CustomResourceDefinition unless the one that is stored extends it. It does
-// so by the name of kubectl, so that a later apply of either removes what a release no longer has.
+// applyDefinition applies a CustomResourceDefinition, unless the stored version is a strict superset of it.
+// The field manager is "kubectl", so that a later apply by Holdfast or by kubectl removes the fields that a
+// release has dropped.
 func applyDefinition(ctx context.Context, api rest.Interface, name string, text []byte) (applied bool, err error) {
 	const definitions = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
 	stored, err := api.Get().AbsPath(definitions, name).SetHeader("Accept", "application/json").DoRaw(ctx)
 	switch {
 	case err == nil:
-		if later, err := extends(stored, text); err != nil || later {
+		if later, err := isStrictSuperset(stored, text); err != nil || later {
 			return false, err
 		}
 	case !apierrors.IsNotFound(err):

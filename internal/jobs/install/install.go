@@ -16,25 +16,25 @@ import (
 
 // Options are the files to install and their directories.
 type Options struct {
-	// Binary is the plugin binary. It is copied into BinDir under each of
-	// Names, because a plugin knows its role by its name.
+	// Binary is the path of the plugin binary. It is copied into BinDir once for each of Names, because the
+	// binary chooses its role by its file name.
 	Binary string
 	BinDir string
 	Names  []string
-	// Conf, if set, is a CNI configuration list that is copied into ConfDir as ConfName.
-	// Otherwise the file of an earlier installation is removed: the runtime would use it.
+	// Conf is the path of a CNI configuration list, which is copied into ConfDir as ConfName. If Conf is
+	// empty, the list of an earlier installation is removed, because the runtime would still use it.
 	Conf     string
 	ConfDir  string
 	ConfName string
 }
 
-// Plugins returns the names under which the plugin binary is installed. Network configurations
-// name them as types, and the binary (command holdfast-cni) acts by its name.
+// Plugins returns the names under which the plugin binary is installed. CNI configurations use these names as
+// "type", and the binary (command holdfast-cni) chooses its role by its file name.
 func Plugins() []string { return []string{"spiderpool", "coordinator", "ifacer", "holdfast-quiet"} }
 
-// Run installs the files. Each is replaced atomically, and left alone if it is up to date. The
-// configuration list gets the plugins portmap and bandwidth if the node has them, and keeps those
-// that other programs have added. It comes last: with it, the runtime reports the node's network as ready.
+// Run installs the files. Each file is replaced atomically, and only if it has changed. Run adds the plugins
+// portmap and bandwidth to the configuration list if the node has them, and keeps plugins that other programs
+// have added. The list is written last, because the runtime then reports the node's network as ready.
 func Run(o Options) error {
 	binary, err := os.ReadFile(o.Binary)
 	if err != nil {
@@ -49,24 +49,24 @@ func Run(o Options) error {
 	case o.ConfDir == "":
 		return nil
 	case o.Conf == "":
-		return remove(filepath.Join(o.ConfDir, o.ConfName))
+		return removeConfList(filepath.Join(o.ConfDir, o.ConfName))
 	}
 	conf, err := os.ReadFile(o.Conf)
 	if err != nil {
 		return fmt.Errorf("read the configuration list: %w", err)
 	}
-	if err := validate(conf); err != nil {
+	if err := validateConfList(conf); err != nil {
 		return fmt.Errorf("configuration list %s: %w", o.Conf, err)
 	}
-	if conf, err = complete(conf, has(o.BinDir)); err != nil {
+	if conf, err = addNodePlugins(conf, pluginChecker(o.BinDir)); err != nil {
 		return err
 	}
 	_, err = cniconf.KeepList(filepath.Join(o.ConfDir, o.ConfName), conf)
 	return err
 }
 
-// validate refuses a configuration list with which every pod start would fail.
-func validate(conf []byte) error {
+// validateConfList rejects a configuration list that would make every pod start fail.
+func validateConfList(conf []byte) error {
 	if !json.Valid(conf) {
 		return errors.New("it is not valid JSON")
 	}
@@ -77,7 +77,7 @@ func validate(conf []byte) error {
 	return err
 }
 
-func remove(path string) error {
+func removeConfList(path string) error {
 	if err := os.Remove(path); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return fmt.Errorf("remove the configuration list of an earlier installation: %w", err)
 	}

@@ -67,8 +67,7 @@ func TestPluginsAndConfigurationAreInstalled(t *testing.T) {
 	}
 }
 
-// What an installation leaves on a node, an administrator must be told to
-// remove.
+// The manual must name every file that an installation leaves on a node, so that it can be removed.
 func TestManualTellsToRemoveEveryPlugin(t *testing.T) {
 	manual, err := os.ReadFile(filepath.Join("..", "..", "docs", "upgrade.md"))
 	if err != nil {

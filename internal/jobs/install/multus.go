@@ -25,38 +25,41 @@ import (
 )
 
 const (
-	// checkPeriod is how often the files are compared.
-	checkPeriod = time.Second
-	// lookPeriod is how often the keeper looks whether the configuration is still there. The kubelet
-	// asks the runtime every five seconds, and a node without a configuration is not ready.
-	lookPeriod = 100 * time.Millisecond
-	// tokenLife is how long a token of the plugin is valid. It is renewed after tokenRenewal,
-	// because it ends with the Node, which may be deleted and created again.
+	// syncPeriod is how often the keeper brings Multus' files on the node up to date.
+	syncPeriod = time.Second
+	// existenceCheckPeriod is how often the keeper checks that the configuration file still exists. The
+	// kubelet polls the runtime every five seconds, and a node without a CNI configuration is not ready.
+	existenceCheckPeriod = 100 * time.Millisecond
+	// tokenLife is how long the Multus plugin's service account token is valid. The token is already renewed
+	// after tokenRenewal, because it is bound to the Node, which may be deleted and recreated.
 	tokenLife    = 24 * time.Hour
 	tokenRenewal = 10 * time.Minute
-	// movedPeriod is the time between two looks while Cilium moves the configuration away each time.
-	movedPeriod = time.Minute
-	// multusConf and multusList are the names of the configuration with Multus alone, and as a list.
+	// movedAwayBackoff is how long the keeper waits before it rewrites a configuration that Cilium has
+	// renamed.
+	movedAwayBackoff = time.Minute
+	// multusConf and multusList are the file names of Multus' configuration as a single plugin and as a list.
 	multusConf, multusList = "00-multus.conf", "00-multus.conflist"
-	// exitTimeout bounds the request at the end, before the kubelet kills the container.
+	// exitTimeout limits the API request at shutdown, which has to finish before the kubelet kills the
+	// container.
 	exitTimeout = 3 * time.Second
 )
 
 // MultusOptions say where Multus' configuration comes from and where it goes.
 type MultusOptions struct {
-	// API is how this pod talks to the API server.
+	// API is this pod's client configuration for the API server.
 	API *rest.Config
-	// From is the directory in which the entry point of Multus' image writes the
-	// configuration, and from which it removes it when it ends.
+	// From is the directory into which the entry point of Multus' image writes the configuration. The entry
+	// point removes the file when it exits.
 	From string
-	// ConfDir is the directory of the node's configurations.
+	// ConfDir is the node's directory of CNI configurations.
 	ConfDir string
-	// Kubeconfig is the file that the configuration names as the plugin's kubeconfig.
+	// Kubeconfig is the path of the Multus plugin's kubeconfig, as the configuration names it.
 	Kubeconfig string
-	// BinDir is the directory of the node's plugins if the default network is Holdfast's own list.
-	// The list then gets the plugins portmap and bandwidth if the directory has them.
+	// BinDir is the node's directory of CNI plugins. It is set only if the default network is Holdfast's own
+	// configuration list, which then gets the plugins portmap and bandwidth if the directory contains them.
 	BinDir string
-	// Namespace has the DaemonSet of this pod, and Account, the service account of the plugin.
+	// DaemonSet names this pod's DaemonSet, and Account names the Multus plugin's service account. Both
+	// objects are in Namespace.
 	Namespace, DaemonSet, Account string
 	// Keep leaves the configuration on the node when Multus is uninstalled.
 	Keep bool
@@ -65,21 +68,21 @@ type MultusOptions struct {
 	Log  *slog.Logger
 }
 
-// multusNames are the names that the entry point gives to the configuration, depending on its
-// CNI version. The runtime would use the first of them.
+// multusNames returns the file names that Multus' entry point uses for the configuration, depending on the
+// CNI version. If both files exist, the runtime uses the first.
 func multusNames() []string { return []string{multusConf, multusList} }
 
-// KeepMultus keeps Multus' configuration on the node until ctx ends, and beyond if another pod
-// of the DaemonSet follows: without the configuration, the runtime would use the next one, and
-// pods would start in the wrong network. KeepMultus removes it if Multus was uninstalled.
+// KeepMultus keeps Multus' configuration on the node until ctx ends. It then removes the configuration only
+// if Multus was uninstalled, and otherwise leaves it for the DaemonSet's next pod: without the file, the
+// runtime would use the next CNI configuration, and pods would start in the wrong network.
 //
-// The plugin's token is bound to the Node and not to a pod, so that pods start while this one is
-// replaced. The API server allows writes by it only for pods on that Node.
+// The Multus plugin's token is bound to the Node and not to a pod, so that other pods can start while the
+// Multus pod is replaced. The API server lets the token write only to pods on that Node.
 func KeepMultus(ctx context.Context, o MultusOptions) {
 	k := keeper{MultusOptions: o}
 	failing := ""
 	for {
-		err := k.update(ctx, time.Now())
+		err := k.syncFiles(ctx, time.Now())
 		switch {
 		case ctx.Err() != nil:
 		case err != nil && err.Error() != failing:
@@ -89,76 +92,77 @@ func KeepMultus(ctx context.Context, o MultusOptions) {
 			o.Log.Info("Multus' configuration is up to date")
 			failing = ""
 		}
-		if k.wait(ctx) {
+		if k.waitForNextSync(ctx) {
 			continue
 		}
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), exitTimeout)
 		defer cancel()
-		if err := k.end(ctx); err != nil {
+		if err := k.removeIfUninstalled(ctx); err != nil {
 			o.Log.Warn("Multus' configuration stays", "err", err)
 		}
 		return
 	}
 }
 
-// keeper keeps Multus' configuration.
+// keeper keeps Multus' configuration and kubeconfig on the node up to date.
 type keeper struct {
 	MultusOptions
-	// token is the plugin's, and renewal the time to replace it.
+	// token is the Multus plugin's token, which is bound to the Node. It is replaced at the time renewAt.
 	token   string
-	renewal time.Time
-	// account is a token of the same account that does not depend on the Node.
-	account string
-	// written is the path of the configuration on the node, empty before there is one.
-	written string
+	renewAt time.Time
+	// unboundToken belongs to the same service account as token, but stays valid if the Node is deleted.
+	unboundToken string
+	// confPath is the path of the configuration on the node. It is empty before the first write.
+	confPath string
 }
 
-// wait waits until the files are due to be compared: after checkPeriod, or as soon as the
-// configuration is gone. Pods of the first release remove it when they end. A program that moves it
-// away each time wins, however often it is written. It returns false if ctx has ended.
-func (k *keeper) wait(ctx context.Context) bool {
-	for range checkPeriod / lookPeriod {
-		if !clock.Sleep(ctx, lookPeriod, nil) {
+// waitForNextSync waits for syncPeriod, but returns as soon as the configuration is deleted, which Multus
+// pods of the first release do when they exit. If another program has renamed the file, it waits for
+// movedAwayBackoff, because that program would rename every new copy too. It returns false if ctx has ended.
+func (k *keeper) waitForNextSync(ctx context.Context) bool {
+	for range syncPeriod / existenceCheckPeriod {
+		if !clock.Sleep(ctx, existenceCheckPeriod, nil) {
 			return false
 		}
-		if _, err := os.Stat(k.written); k.written != "" && errors.Is(err, os.ErrNotExist) {
-			return !cniconf.MovedAway(k.written) || clock.Sleep(ctx, movedPeriod, nil)
+		if _, err := os.Stat(k.confPath); k.confPath != "" && errors.Is(err, os.ErrNotExist) {
+			return !cniconf.MovedAway(k.confPath) || clock.Sleep(ctx, movedAwayBackoff, nil)
 		}
 	}
 	return true
 }
 
-// update brings the files on the node up to date, the kubeconfig before the configuration.
-func (k *keeper) update(ctx context.Context, now time.Time) error {
-	if !now.Before(k.renewal) {
-		if err := k.renew(ctx, now); err != nil && k.token == "" {
+// syncFiles brings the files on the node up to date, the kubeconfig before the configuration.
+func (k *keeper) syncFiles(ctx context.Context, now time.Time) error {
+	if !now.Before(k.renewAt) {
+		if err := k.renewTokens(ctx, now); err != nil && k.token == "" {
 			return err
 		}
 	}
 	if err := k.writeKubeconfig(); err != nil {
 		return err
 	}
-	name, conf, err := newest(k.From)
+	name, conf, err := readNewestConf(k.From)
 	if err != nil || name == "" {
-		return err // the entry point has not written one yet, or is being replaced
+		return err // The entry point has not written a configuration yet, or is being replaced.
 	}
 	if k.BinDir != "" {
-		if conf, err = completeMultus(conf, has(k.BinDir)); err != nil {
+		if conf, err = addNodePluginsToMultus(conf, pluginChecker(k.BinDir)); err != nil {
 			return err
 		}
 	}
 	return k.writeConf(name, conf)
 }
 
-// writeConf writes the configuration. A service mesh has its plugin behind Multus, which makes a list of it.
+// writeConf writes Multus' configuration to the node. If a service mesh has chained its plugin after Multus,
+// writeConf keeps that plugin and writes a configuration list.
 func (k *keeper) writeConf(name string, conf []byte) error {
-	found, err := k.found()
+	found, err := k.readInstalledConf()
 	if err != nil {
 		return err
 	}
 	ours := func(plugin string) bool { return strings.HasPrefix(plugin, "multus") }
 	if cniconf.HasOthers(found, ours) {
-		if conf, err = chained(conf); err != nil {
+		if conf, err = toConfList(conf); err != nil {
 			return err
 		}
 	}
@@ -169,38 +173,39 @@ func (k *keeper) writeConf(name string, conf []byte) error {
 	if list {
 		name = multusList
 	}
-	k.written = filepath.Join(k.ConfDir, name)
-	if err := cniconf.Write(k.written, conf, 0o600); err != nil {
+	k.confPath = filepath.Join(k.ConfDir, name)
+	if err := cniconf.Write(k.confPath, conf, 0o600); err != nil {
 		return err
 	}
-	return k.removeAllBut(name)
+	return k.removeConfsExcept(name)
 }
 
-// chainVersion is the CNI version of what Multus passes to a plugin behind it: that of the pod's network, which is this
-// one for rendered networks and for most network plugins.
+// chainVersion is the CNI version of the result that Multus passes to a plugin chained after it. Multus uses
+// the version of the pod's network, which is 0.3.1 for the networks that Holdfast renders and for most
+// network plugins.
 const chainVersion = "0.3.1"
 
-// chained makes a list of Multus' configuration for plugins behind it.
-func chained(conf []byte) ([]byte, error) {
+// toConfList converts Multus' configuration into a list, so that other plugins can be chained after Multus.
+func toConfList(conf []byte) ([]byte, error) {
 	top, err := cniconf.Decode(conf)
 	if err != nil {
 		return nil, err
 	}
-	plugins := objects(top["plugins"])
+	plugins := jsonObjects(top["plugins"])
 	if len(plugins) == 0 {
 		plugin := maps.Clone(top)
 		delete(plugin, "name")
 		delete(plugin, "cniVersion")
 		plugins = []map[string]any{plugin}
 	}
-	for _, delegate := range objects(plugins[0]["delegates"]) {
+	for _, delegate := range jsonObjects(plugins[0]["delegates"]) {
 		delegate["cniVersion"] = chainVersion
 	}
 	return json.Marshal(map[string]any{"cniVersion": chainVersion, "name": top["name"], "plugins": plugins})
 }
 
-// found returns the configuration on the node, or nothing if there is none.
-func (k *keeper) found() (conf []byte, err error) {
+// readInstalledConf returns Multus' current configuration on the node, or nil if there is none.
+func (k *keeper) readInstalledConf() (conf []byte, err error) {
 	for _, name := range []string{multusList, multusConf} {
 		if conf, err = os.ReadFile(filepath.Join(k.ConfDir, name)); !errors.Is(err, os.ErrNotExist) {
 			return conf, err
@@ -209,12 +214,14 @@ func (k *keeper) found() (conf []byte, err error) {
 	return nil, nil
 }
 
-// newest returns the configuration that the entry point wrote last, and no name if there is none.
-func newest(dir string) (name string, conf []byte, err error) {
+// readNewestConf returns the configuration that Multus' entry point wrote last. The name is empty if dir
+// contains no configuration.
+func readNewestConf(dir string) (name string, conf []byte, err error) {
 	var written time.Time
 	for _, n := range multusNames() {
 		info, err := os.Stat(filepath.Join(dir, n))
-		if errors.Is(err, os.ErrNotExist) || err == nil && info.ModTime().Before(written) {
+		older := err == nil && info.ModTime().Before(written)
+		if errors.Is(err, os.ErrNotExist) || older {
 			continue
 		}
 		if err != nil {
@@ -232,36 +239,36 @@ func newest(dir string) (name string, conf []byte, err error) {
 	return name, conf, err
 }
 
-func (k *keeper) removeAllBut(name string) error {
+func (k *keeper) removeConfsExcept(name string) error {
 	for _, n := range multusNames() {
 		if n == name {
 			continue
 		}
-		if err := remove(filepath.Join(k.ConfDir, n)); err != nil {
+		if err := removeConfList(filepath.Join(k.ConfDir, n)); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// renew gets new tokens.
-func (k *keeper) renew(ctx context.Context, now time.Time) error {
-	token, err := k.request(ctx, &authenticationv1.BoundObjectReference{APIVersion: "v1", Kind: "Node", Name: k.Node})
+// renewTokens replaces the Node-bound token and the unbound token.
+func (k *keeper) renewTokens(ctx context.Context, now time.Time) error {
+	token, err := k.requestToken(ctx, &authenticationv1.BoundObjectReference{APIVersion: "v1", Kind: "Node", Name: k.Node})
 	if err != nil {
 		return err
 	}
-	account, err := k.request(ctx, nil)
+	account, err := k.requestToken(ctx, nil)
 	if err != nil {
 		return err
 	}
-	k.token, k.account, k.renewal = token, account, now.Add(tokenRenewal)
+	k.token, k.unboundToken, k.renewAt = token, account, now.Add(tokenRenewal)
 	return nil
 }
 
-// request requests a token of the plugin's account that is valid as long as an object exists, or
-// with nil, as long as the account does.
-func (k *keeper) request(ctx context.Context, boundTo *authenticationv1.BoundObjectReference) (string, error) {
-	client, err := clientOf(k.API)
+// requestToken requests a token for the Multus plugin's service account. The token becomes invalid when the
+// object boundTo is deleted or, if boundTo is nil, when the account is deleted.
+func (k *keeper) requestToken(ctx context.Context, boundTo *authenticationv1.BoundObjectReference) (string, error) {
+	client, err := newRESTClient(k.API)
 	if err != nil {
 		return "", err
 	}
@@ -284,8 +291,8 @@ func (k *keeper) request(ctx context.Context, boundTo *authenticationv1.BoundObj
 	return token.Status.Token, nil
 }
 
-// clientOf returns a client for absolute paths.
-func clientOf(api *rest.Config) (rest.Interface, error) {
+// newRESTClient returns a client for requests with absolute API paths.
+func newRESTClient(api *rest.Config) (rest.Interface, error) {
 	httpClient, err := rest.HTTPClientFor(api)
 	if err != nil {
 		return nil, err
@@ -297,14 +304,15 @@ func clientOf(api *rest.Config) (rest.Interface, error) {
 	return clients.REST(), nil
 }
 
-// writeKubeconfig writes the plugin's kubeconfig if the token or the authority has changed.
+// writeKubeconfig writes the Multus plugin's kubeconfig if the token or the CA certificate has changed.
 func (k *keeper) writeKubeconfig() error {
-	api, err := k.as(k.token)
+	api, err := k.configWithToken(k.token)
 	if err != nil {
 		return err
 	}
+	server := &clientcmdapi.Cluster{Server: api.Host, CertificateAuthorityData: api.CAData, InsecureSkipTLSVerify: api.Insecure}
 	text, err := clientcmd.Write(clientcmdapi.Config{
-		Clusters:       map[string]*clientcmdapi.Cluster{"local": {Server: api.Host, CertificateAuthorityData: api.CAData, InsecureSkipTLSVerify: api.Insecure}},
+		Clusters:       map[string]*clientcmdapi.Cluster{"local": server},
 		AuthInfos:      map[string]*clientcmdapi.AuthInfo{"multus": {Token: api.BearerToken}},
 		Contexts:       map[string]*clientcmdapi.Context{"multus": {Cluster: "local", AuthInfo: "multus"}},
 		CurrentContext: "multus",
@@ -318,8 +326,8 @@ func (k *keeper) writeKubeconfig() error {
 	return cniconf.Write(k.Kubeconfig, text, 0o600)
 }
 
-// as returns how a program with a token talks to the API server.
-func (k *keeper) as(token string) (*rest.Config, error) {
+// configWithToken returns a client configuration that authenticates with the token.
+func (k *keeper) configWithToken(token string) (*rest.Config, error) {
 	api := rest.AnonymousClientConfig(k.API)
 	api.BearerToken = token
 	if api.CAFile == "" {
@@ -330,30 +338,30 @@ func (k *keeper) as(token string) (*rest.Config, error) {
 	return api, err
 }
 
-// end removes the configuration if Multus was uninstalled.
-func (k *keeper) end(ctx context.Context) error {
-	if k.token == "" || k.Keep { // without a token, this pod has written none
+// removeIfUninstalled removes the configuration from the node if Multus was uninstalled.
+func (k *keeper) removeIfUninstalled(ctx context.Context) error {
+	if k.token == "" || k.Keep { // A pod without a token has written no configuration.
 		return nil
 	}
-	api, err := k.as(k.account)
+	api, err := k.configWithToken(k.unboundToken)
 	if err != nil {
 		return err
 	}
-	client, err := clientOf(api)
+	client, err := newRESTClient(api)
 	if err != nil {
 		return err
 	}
 	answer, err := client.Get().AbsPath("/apis/apps/v1/namespaces", k.Namespace, "daemonsets", k.DaemonSet).DoRaw(ctx)
-	if gone, err := isGone(answer, err); err != nil || !gone {
+	if gone, err := isUninstalled(answer, err); err != nil || !gone {
 		return err
 	}
-	return k.removeAllBut("")
+	return k.removeConfsExcept("")
 }
 
-// isGone reports whether the answer to the plugin's request for the DaemonSet means that Multus
-// was uninstalled. The service account and its permissions are deleted with the DaemonSet, and
-// the token does not depend on this pod. Any other error says nothing.
-func isGone(answer []byte, err error) (bool, error) {
+// isUninstalled reports whether the response to a GET of Multus' DaemonSet means that Multus was uninstalled.
+// Unauthorized and Forbidden count too: the service account and its permissions are deleted with the
+// DaemonSet, and the token is not bound to this pod. Any other error proves nothing.
+func isUninstalled(answer []byte, err error) (bool, error) {
 	if apierrors.IsNotFound(err) || apierrors.IsUnauthorized(err) || apierrors.IsForbidden(err) {
 		return true, nil
 	}

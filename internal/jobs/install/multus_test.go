@@ -98,7 +98,7 @@ func (n *node) has(t *testing.T, want ...string) {
 
 func (n *node) updated(t *testing.T) {
 	t.Helper()
-	if err := n.update(t.Context(), time.Now()); err != nil {
+	if err := n.syncFiles(t.Context(), time.Now()); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -119,19 +119,19 @@ func TestMultusStaysConfiguredUntilItIsUninstalled(t *testing.T) {
 	}
 	n.updated(t)
 	n.has(t, "00-multus.conflist")
-	if err := n.end(t.Context()); err != nil {
+	if err := n.removeIfUninstalled(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	n.has(t, "00-multus.conflist")
 
 	n.uninstall(t)
 	n.Keep = true
-	if err := n.end(t.Context()); err != nil {
+	if err := n.removeIfUninstalled(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	n.has(t, "00-multus.conflist")
 	n.Keep = false
-	if err := n.end(t.Context()); err != nil {
+	if err := n.removeIfUninstalled(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	n.has(t)
@@ -147,7 +147,7 @@ func TestPluginOfAMeshStaysWhenMultusIsConfiguredAnew(t *testing.T) {
 		t.Fatal(err)
 	}
 	content, err := os.ReadFile(path)
-	if list, _ := cniconf.Decode(content); err != nil || list["cniVersion"] != chainVersion || len(objects(list["plugins"])) != 2 || !strings.Contains(string(content), "/new") {
+	if list, _ := cniconf.Decode(content); err != nil || list["cniVersion"] != chainVersion || len(jsonObjects(list["plugins"])) != 2 || !strings.Contains(string(content), "/new") {
 		t.Errorf("the configuration is %s, %v", content, err)
 	}
 	if entries, err := os.ReadDir(k.ConfDir); err != nil || len(entries) != 1 {
@@ -158,21 +158,21 @@ func TestPluginOfAMeshStaysWhenMultusIsConfiguredAnew(t *testing.T) {
 // The kubelet would find the node without a network and set it to not ready.
 func TestRemovedConfigurationIsNoticedAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		k := keeper{written: filepath.Join(t.TempDir(), "00-multus.conf")}
-		write(t, k.written, "ours")
+		k := keeper{confPath: filepath.Join(t.TempDir(), "00-multus.conf")}
+		write(t, k.confPath, "ours")
 		waits := func(want time.Duration) {
 			t.Helper()
-			if began := time.Now(); !k.wait(t.Context()) || time.Since(began) != want {
+			if began := time.Now(); !k.waitForNextSync(t.Context()) || time.Since(began) != want {
 				t.Errorf("waited for %s, want %s", time.Since(began), want)
 			}
 		}
-		waits(checkPeriod)
-		if err := os.Remove(k.written); err != nil {
+		waits(syncPeriod)
+		if err := os.Remove(k.confPath); err != nil {
 			t.Fatal(err)
 		}
-		waits(lookPeriod)
-		write(t, k.written+".cilium_bak", "ours")
-		waits(lookPeriod + movedPeriod)
+		waits(existenceCheckPeriod)
+		write(t, k.confPath+".cilium_bak", "ours")
+		waits(existenceCheckPeriod + movedAwayBackoff)
 	})
 }
 
@@ -202,20 +202,20 @@ func TestTokenIsRenewedWhileTheOldOneIsValid(t *testing.T) {
 	n := newNode(t)
 	n.updated(t)
 	first, now := n.token, time.Now()
-	if err := n.update(t.Context(), now.Add(time.Minute)); err != nil || n.token != first {
+	if err := n.syncFiles(t.Context(), now.Add(time.Minute)); err != nil || n.token != first {
 		t.Errorf("another token after a minute, %v", err)
 	}
 	n.uninstall(t)
-	if err := n.update(t.Context(), n.renewal); err != nil || n.token != first {
+	if err := n.syncFiles(t.Context(), n.renewAt); err != nil || n.token != first {
 		t.Errorf("the token is dropped when there is no new one: %v", err)
 	}
 }
 
 func TestUnreachableServerDoesNotUninstall(t *testing.T) {
-	if gone, err := isGone(nil, errors.New("connection refused")); gone || err == nil {
+	if gone, err := isUninstalled(nil, errors.New("connection refused")); gone || err == nil {
 		t.Errorf("gone %v, %v", gone, err)
 	}
-	if gone, err := isGone([]byte(`{"metadata":{"deletionTimestamp":"2026-01-01T00:00:00Z"}}`), nil); !gone || err != nil {
+	if gone, err := isUninstalled([]byte(`{"metadata":{"deletionTimestamp":"2026-01-01T00:00:00Z"}}`), nil); !gone || err != nil {
 		t.Errorf("gone %v, %v, want that a DaemonSet on its way out is gone", gone, err)
 	}
 }

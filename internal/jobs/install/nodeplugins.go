@@ -9,71 +9,72 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/cniconf"
 )
 
-// nodePlugin is a reference plugin of the CNI project that fulfils a pod's wish to its node. Nodes
-// may lack it, and a pod whose network names a missing plugin does not start.
+// nodePlugin is a CNI reference plugin that implements a pod feature on the node, such as hostPort. A node
+// may lack the plugin, and a pod does not start if its network names a missing plugin.
 type nodePlugin struct {
 	name, capability string
-	// veth is set if the plugin works only on interfaces with a peer on the node.
-	veth bool
+	// needsVeth is set if the plugin works only on interfaces with a veth peer on the node.
+	needsVeth bool
 }
 
 func nodePlugins() []nodePlugin {
-	return []nodePlugin{{name: "portmap", capability: "portMappings"}, {name: "bandwidth", capability: "bandwidth", veth: true}}
+	return []nodePlugin{{name: "portmap", capability: "portMappings"}, {name: "bandwidth", capability: "bandwidth", needsVeth: true}}
 }
 
-// has reports whether a directory has a plugin.
-func has(binDir string) func(name string) bool {
+// pluginChecker returns a function that reports whether binDir contains the named plugin.
+func pluginChecker(binDir string) func(name string) bool {
 	return func(name string) bool {
 		info, err := os.Stat(filepath.Join(binDir, name))
 		return err == nil && info.Mode().IsRegular()
 	}
 }
 
-// Missing returns the names of the plugins portmap and bandwidth if a directory lacks them. Without the
-// first, a pod's hostPort has no effect, without the second, its bandwidth annotations.
+// Missing returns which of the plugins portmap and bandwidth are missing from binDir. A pod's hostPort has no
+// effect without portmap, and its bandwidth annotations have no effect without bandwidth.
 func Missing(binDir string) []string {
 	var names []string
 	for _, p := range nodePlugins() {
-		if !has(binDir)(p.name) {
+		if !pluginChecker(binDir)(p.name) {
 			names = append(names, p.name)
 		}
 	}
 	return names
 }
 
-// complete adds the plugins portmap and bandwidth to a configuration list, if the node has them and
-// the list does not.
-func complete(conf []byte, has func(name string) bool) ([]byte, error) {
+// addNodePlugins adds the plugins portmap and bandwidth to a configuration list, if the node has them and the
+// list does not.
+func addNodePlugins(conf []byte, isInstalled func(name string) bool) ([]byte, error) {
 	list, err := cniconf.Decode(conf)
 	if err != nil {
 		return nil, err
 	}
-	if !extend(list, has) {
+	if !appendNodePlugins(list, isInstalled) {
 		return conf, nil
 	}
 	return json.MarshalIndent(list, "", "  ")
 }
 
-// completeMultus does the same for the list that Multus runs as the default network. Multus passes
-// on what the runtime gives it, and the runtime gives it only the capabilities of its configuration.
-func completeMultus(conf []byte, has func(name string) bool) ([]byte, error) {
+// addNodePluginsToMultus adds portmap and bandwidth to the list that Multus runs as the default network. It
+// also copies that list's capabilities to Multus' own configuration, because the runtime passes only declared
+// capabilities to Multus, which forwards them.
+func addNodePluginsToMultus(conf []byte, isInstalled func(name string) bool) ([]byte, error) {
 	top, err := cniconf.Decode(conf)
 	if err != nil {
 		return nil, err
 	}
 	multus := top
-	if plugins := objects(top["plugins"]); len(plugins) > 0 {
+	if plugins := jsonObjects(top["plugins"]); len(plugins) > 0 {
 		multus = plugins[0]
 	}
-	delegates := objects(multus["delegates"])
-	if len(delegates) == 0 || !extend(delegates[0], has) {
+	delegates := jsonObjects(multus["delegates"])
+	if len(delegates) == 0 || !appendNodePlugins(delegates[0], isInstalled) {
 		return conf, nil
 	}
 	capabilities, _ := multus["capabilities"].(map[string]any)
 	if capabilities == nil {
 		capabilities = make(map[string]any)
 	}
-	for _, plugin := range objects(delegates[0]["plugins"]) {
+	for _, plugin := range jsonObjects(delegates[0]["plugins"]) {
 		own, _ := plugin["capabilities"].(map[string]any)
 		for name, enabled := range own {
 			capabilities[name] = enabled
@@ -83,10 +84,11 @@ func completeMultus(conf []byte, has func(name string) bool) ([]byte, error) {
 	return json.MarshalIndent(top, "", "  ")
 }
 
-// extend adds plugins of the node to a list that lacks them, and reports whether it has added any.
-func extend(list map[string]any, has func(name string) bool) bool {
+// appendNodePlugins appends the installed node plugins that a decoded configuration list lacks, and reports
+// whether it has appended any.
+func appendNodePlugins(list map[string]any, isInstalled func(name string) bool) bool {
 	plugins, _ := list["plugins"].([]any)
-	known := objects(list["plugins"])
+	known := jsonObjects(list["plugins"])
 	if len(known) == 0 {
 		return false
 	}
@@ -97,7 +99,8 @@ func extend(list map[string]any, has func(name string) bool) bool {
 			capabilities, _ := plugin["capabilities"].(map[string]any)
 			return plugin["type"] == p.name || capabilities[p.capability] == true
 		}
-		if slices.ContainsFunc(known, served) || p.veth && main != "ptp" && main != "bridge" || !has(p.name) {
+		lacksVeth := p.needsVeth && main != "ptp" && main != "bridge"
+		if slices.ContainsFunc(known, served) || lacksVeth || !isInstalled(p.name) {
 			continue
 		}
 		plugins = append(plugins, map[string]any{"type": p.name, "capabilities": map[string]any{p.capability: true}})
@@ -107,8 +110,8 @@ func extend(list map[string]any, has func(name string) bool) bool {
 	return extended
 }
 
-// objects returns the JSON objects in a JSON array.
-func objects(array any) []map[string]any {
+// jsonObjects returns the JSON objects in a JSON array.
+func jsonObjects(array any) []map[string]any {
 	elements, _ := array.([]any)
 	var all []map[string]any
 	for _, e := range elements {

@@ -19,7 +19,7 @@ func nodeWith(names ...string) func(string) bool {
 func types(t *testing.T, list any) []string {
 	t.Helper()
 	var all []string
-	for _, plugin := range objects(list.(map[string]any)["plugins"]) {
+	for _, plugin := range jsonObjects(list.(map[string]any)["plugins"]) {
 		all = append(all, plugin["type"].(string))
 	}
 	return all
@@ -27,9 +27,9 @@ func types(t *testing.T, list any) []string {
 
 func TestListGetsThePluginsThatTheNodeHas(t *testing.T) {
 	for _, test := range []struct {
-		claim, plugins string
-		node           []string
-		want           []string
+		name, plugins string
+		node          []string
+		want          []string
 	}{
 		{"ptp", `{"type":"ptp"}`, []string{"portmap", "bandwidth"}, []string{"ptp", "portmap", "bandwidth"}},
 		{"a node without them", `{"type":"ptp"}`, nil, []string{"ptp"}},
@@ -39,12 +39,12 @@ func TestListGetsThePluginsThatTheNodeHas(t *testing.T) {
 		{"the coordinator forwards ports", `{"type":"macvlan"},{"type":"coordinator","capabilities":{"portMappings":true}}`,
 			[]string{"portmap", "bandwidth"}, []string{"macvlan", "coordinator"}},
 	} {
-		t.Run(test.claim, func(t *testing.T) {
-			got, err := complete([]byte(`{"cniVersion":"1.0.0","name":"holdfast","plugins":[`+test.plugins+`]}`), nodeWith(test.node...))
+		t.Run(test.name, func(t *testing.T) {
+			got, err := addNodePlugins([]byte(`{"cniVersion":"1.0.0","name":"holdfast","plugins":[`+test.plugins+`]}`), nodeWith(test.node...))
 			if err != nil {
 				t.Fatal(err)
 			}
-			if err := validate(got); err != nil {
+			if err := validateConfList(got); err != nil {
 				t.Error(err)
 			}
 			var list any
@@ -62,7 +62,7 @@ func TestMultusAsksTheRuntimeForWhatItsDefaultNetworkServes(t *testing.T) {
 		"00-multus.conflist": `{"cniVersion":"1.0.0","plugins":[{` + multus + `}]}`,
 	} {
 		t.Run(form, func(t *testing.T) {
-			got, err := completeMultus([]byte(conf), nodeWith("portmap"))
+			got, err := addNodePluginsToMultus([]byte(conf), nodeWith("portmap"))
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -70,17 +70,17 @@ func TestMultusAsksTheRuntimeForWhatItsDefaultNetworkServes(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if plugins := objects(top["plugins"]); len(plugins) > 0 {
+			if plugins := jsonObjects(top["plugins"]); len(plugins) > 0 {
 				top = plugins[0]
 			}
 			capabilities, _ := top["capabilities"].(map[string]any)
 			if len(capabilities) != 1 || capabilities["portMappings"] != true {
 				t.Errorf("the capabilities are %v", capabilities)
 			}
-			if got := types(t, any(objects(top["delegates"])[0])); !slices.Equal(got, []string{"ptp", "portmap"}) {
+			if got := types(t, any(jsonObjects(top["delegates"])[0])); !slices.Equal(got, []string{"ptp", "portmap"}) {
 				t.Errorf("the default network has the plugins %v", got)
 			}
-			if same, err := completeMultus([]byte(conf), nodeWith()); err != nil || string(same) != conf {
+			if same, err := addNodePluginsToMultus([]byte(conf), nodeWith()); err != nil || string(same) != conf {
 				t.Errorf("on a node without the plugins it is %s, %v", same, err)
 			}
 		})

@@ -9,11 +9,11 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// behind returns the names of the nodes on which no pod of the latest revision of a DaemonSet is ready. The
-// status of the DaemonSet does not tell: it counts the pods of nodes that do not answer among the others. complete is
-// false as long as the DaemonSet's controller has not seen the latest change, or has pods to create.
-// Revisions and pods may be those of a whole namespace.
-func behind(set *appsv1.DaemonSet, revisions []appsv1.ControllerRevision, pods []corev1.Pod) (nodes []string, complete bool) {
+// outdatedNodes returns the nodes that have no ready pod of the DaemonSet's latest revision. The DaemonSet's
+// status cannot be used for this, because its counts include the pods of unreachable nodes. The result
+// complete is false while the DaemonSet controller has not seen the latest change or still has pods to
+// create. The slices revisions and pods may include objects of other DaemonSets.
+func outdatedNodes(set *appsv1.DaemonSet, revisions []appsv1.ControllerRevision, pods []corev1.Pod) (nodes []string, complete bool) {
 	if set.Status.ObservedGeneration < set.Generation {
 		return nil, false
 	}
@@ -22,7 +22,8 @@ func behind(set *appsv1.DaemonSet, revisions []appsv1.ControllerRevision, pods [
 	for i := range pods {
 		pod := &pods[i]
 		if metav1.IsControlledBy(pod, set) && pod.Spec.NodeName != "" {
-			serves[pod.Spec.NodeName] = serves[pod.Spec.NodeName] || isReady(pod) && pod.Labels[appsv1.ControllerRevisionHashLabelKey] == latest
+			updated := isReady(pod) && pod.Labels[appsv1.ControllerRevisionHashLabelKey] == latest
+			serves[pod.Spec.NodeName] = serves[pod.Spec.NodeName] || updated
 		}
 	}
 	complete = len(serves) >= int(set.Status.DesiredNumberScheduled)
@@ -30,7 +31,7 @@ func behind(set *appsv1.DaemonSet, revisions []appsv1.ControllerRevision, pods [
 	return slices.Sorted(maps.Keys(serves)), complete
 }
 
-// latestRevision returns the hash by which pods name the latest revision of a DaemonSet.
+// latestRevision returns the controller-revision-hash label of the DaemonSet's latest revision.
 func latestRevision(set *appsv1.DaemonSet, revisions []appsv1.ControllerRevision) string {
 	var latest appsv1.ControllerRevision
 	for _, r := range revisions {

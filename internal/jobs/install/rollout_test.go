@@ -17,7 +17,7 @@ func TestNodeIsBehindUntilItsNewPodIsReady(t *testing.T) {
 	leaving := pod(set, "a", "new", true)
 	leaving.DeletionTimestamp = &metav1.Time{}
 	for _, c := range []struct {
-		claim    string
+		name     string
 		pods     []corev1.Pod
 		behind   []string
 		complete bool
@@ -31,12 +31,12 @@ func TestNodeIsBehindUntilItsNewPodIsReady(t *testing.T) {
 		{"one has that of another DaemonSet", []corev1.Pod{pod(set, "a", "new", true), pod(other, "b", "new", true)}, nil, false},
 		{"one has no node yet", []corev1.Pod{pod(set, "a", "new", true), pod(set, "", "new", false)}, nil, false},
 	} {
-		if behind, complete := behind(set, revisions, c.pods); !slices.Equal(behind, c.behind) || complete != c.complete {
-			t.Errorf("%s: %q are behind, complete %t", c.claim, behind, complete)
+		if behind, complete := outdatedNodes(set, revisions, c.pods); !slices.Equal(behind, c.behind) || complete != c.complete {
+			t.Errorf("%s: %q are behind, complete %t", c.name, behind, complete)
 		}
 	}
 	set.Generation++
-	if _, complete := behind(set, revisions, []corev1.Pod{pod(set, "a", "new", true), pod(set, "b", "new", true)}); complete {
+	if _, complete := outdatedNodes(set, revisions, []corev1.Pod{pod(set, "a", "new", true), pod(set, "b", "new", true)}); complete {
 		t.Error("the pods of the last revision were taken for those of the next")
 	}
 }

@@ -6,32 +6,32 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
-// definition has the parts of a CustomResourceDefinition that tell what its objects can say.
-type definition struct {
+// crdSchemas holds the parts of a CustomResourceDefinition that list its versions and their schemas.
+type crdSchemas struct {
 	Spec struct {
 		Versions []struct {
 			Name   string
 			Schema struct {
-				OpenAPIV3Schema schema
+				OpenAPIV3Schema openAPISchema
 			}
 		}
 	}
 }
 
-type schema struct {
-	Properties map[string]schema
-	Items      *schema
+type openAPISchema struct {
+	Properties map[string]openAPISchema
+	Items      *openAPISchema
 	Enum       []any
 }
 
-// extends reports whether a CustomResourceDefinition has all versions, fields and enumerated words of
-// another one, and more. So a definition of a later release extends that of an earlier one.
-func extends(stored, other []byte) (bool, error) {
-	has, err := contents(stored)
+// isStrictSuperset reports whether the stored CustomResourceDefinition has all versions, fields and enum
+// values of the other one, and more. This is how a later release's CRD is recognized.
+func isStrictSuperset(stored, other []byte) (bool, error) {
+	has, err := schemaPaths(stored)
 	if err != nil {
 		return false, err
 	}
-	wanted, err := contents(other)
+	wanted, err := schemaPaths(other)
 	if err != nil {
 		return false, err
 	}
@@ -43,29 +43,29 @@ func extends(stored, other []byte) (bool, error) {
 	return len(has) > len(wanted), nil
 }
 
-// contents returns the path of each version, field and word.
-func contents(text []byte) (map[string]bool, error) {
-	var d definition
+// schemaPaths returns a path for each version, field and enum value of a CustomResourceDefinition.
+func schemaPaths(text []byte) (map[string]bool, error) {
+	var d crdSchemas
 	if err := yaml.Unmarshal(text, &d); err != nil {
 		return nil, fmt.Errorf("read a CustomResourceDefinition: %w", err)
 	}
 	paths := map[string]bool{}
 	for _, version := range d.Spec.Versions {
-		version.Schema.OpenAPIV3Schema.add(paths, version.Name)
+		version.Schema.OpenAPIV3Schema.collectPaths(paths, version.Name)
 	}
 	return paths, nil
 }
 
-func (s *schema) add(paths map[string]bool, path string) {
+func (s *openAPISchema) collectPaths(paths map[string]bool, path string) {
 	paths[path] = true
 	for name, field := range s.Properties {
-		field.add(paths, path+"."+name)
+		field.collectPaths(paths, path+"."+name)
 	}
 	if s.Items != nil {
-		s.Items.add(paths, path+"[]")
+		s.Items.collectPaths(paths, path+"[]")
 	}
 	for _, value := range s.Enum {
-		if word, ok := value.(string); ok { // some generators list true and false, too
+		if word, ok := value.(string); ok { // Some generators also list true and false.
 			paths[path+"="+word] = true
 		}
 	}

@@ -8,8 +8,8 @@ import (
 func TestLaterDefinitionHasAllOfTheEarlierAndMore(t *testing.T) {
 	const mode = "mode: {type: string, enum: [keep, switch]}"
 	for _, c := range []struct {
-		claim, stored, other string
-		extends              bool
+		name, stored, other string
+		extends             bool
 	}{
 		{"the same", kind("v1", mode), kind("v1", mode), false},
 		{"another field", kind("v1", mode+", more: {type: string}"), kind("v1", mode), true},
@@ -21,11 +21,11 @@ func TestLaterDefinitionHasAllOfTheEarlierAndMore(t *testing.T) {
 		{"another version", kind("v1", mode) + version("v2", mode), kind("v1", mode), true},
 		{"another version in place of one", kind("v2", mode), kind("v1", mode), false},
 	} {
-		if got, err := extends([]byte(c.stored), []byte(c.other)); err != nil || got != c.extends {
-			t.Errorf("%s: %t, %v, want %t", c.claim, got, err, c.extends)
+		if got, err := isStrictSuperset([]byte(c.stored), []byte(c.other)); err != nil || got != c.extends {
+			t.Errorf("%s: %t, %v, want %t", c.name, got, err, c.extends)
 		}
 	}
-	if _, err := extends([]byte("["), nil); err == nil {
+	if _, err := isStrictSuperset([]byte("["), nil); err == nil {
 		t.Error("no YAML was compared")
 	}
 }

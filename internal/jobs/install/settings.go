@@ -2,6 +2,6 @@ package install
 
 import "github.com/holdfast-ipam/holdfast/internal/host"
 
-// ChangeSettings changes the kernel settings with which this node loses packets of pods, and
-// returns those that it has changed.
+// ChangeSettings corrects the sysctls that make this node drop packets of pods, and returns the changed
+// settings.
 func ChangeSettings() ([]string, error) { return host.Tune("/proc") }

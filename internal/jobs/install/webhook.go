@@ -14,15 +14,15 @@ import (
 // retryPause is the pause after a failed attempt.
 const retryPause = time.Second
 
-// WebhookCertificate makes a certificate for the admission webhook of the release in a namespace,
-// unless there is one that is valid for years, and has API servers trust it. It tries until ctx
-// ends. It returns why it made one, or nil.
+// WebhookCertificate creates a certificate for the admission webhook in a namespace and makes the API servers
+// trust it, unless the current certificate is still valid for years. It retries until ctx ends. The result
+// reason says why a new certificate was needed, and is nil if none was.
 func WebhookCertificate(ctx context.Context, api *rest.Config, namespace string) (reason, err error) {
 	client, err := cluster.New(cluster.Config(api, "holdfast-webhook-certificate"), nil)
 	if err != nil {
 		return nil, err
 	}
-	err = untilDone(ctx, func() (failed error) {
+	err = retryUntilSuccess(ctx, func() (failed error) {
 		reason, failed = admission.Renew(ctx, client.Kube(), namespace)
 		return failed
 	})
@@ -32,14 +32,14 @@ func WebhookCertificate(ctx context.Context, api *rest.Config, namespace string)
 	return reason, nil
 }
 
-// untilDone repeats an attempt until it succeeds or ctx ends.
-func untilDone(ctx context.Context, attempt func() error) (err error) {
+// retryUntilSuccess repeats an attempt until it succeeds or ctx ends.
+func retryUntilSuccess(ctx context.Context, attempt func() error) (err error) {
 	for {
 		failed := attempt()
 		if failed == nil {
 			return nil
 		}
-		if err == nil || ctx.Err() == nil { // the end of ctx explains nothing
+		if err == nil || ctx.Err() == nil { // An earlier error explains more than the cancellation does.
 			err = failed
 		}
 		if !clock.Sleep(ctx, retryPause, nil) {

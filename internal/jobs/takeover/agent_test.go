@@ -82,7 +82,7 @@ func TestUnpreparedClusterLosesNothing(t *testing.T) {
 	done := make(chan error, 1)
 	go func() {
 		o := controller.Options{Options: daemon.Options{Namespace: "kube-system", PodName: "first", History: filepath.Join(t.TempDir(), "history")}}
-		done <- controller.Run(ctx, s.rest, o, daemon.DefaultConfig(), slog.New(slog.NewTextHandler(&logged, nil)))
+		done <- controller.Run(ctx, s.config, o, daemon.DefaultConfig(), slog.New(slog.NewTextHandler(&logged, nil)))
 	}()
 	apitest.Eventually(t, func() string {
 		for _, p := range apitest.Must[*v2beta1.SpiderIPPoolList](t)(s.store.Kinds().IPPools().List(t.Context(), metav1.ListOptions{})).Items {

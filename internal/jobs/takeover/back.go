@@ -18,11 +18,11 @@ import (
 )
 
 const (
-	// mostRecords is how many addresses of one pool Spiderpool assigns by default.
-	mostRecords = 5000
-	// longestRecord is the length of status.allocatedIPs in bytes that an API server surely
-	// stores: etcd refuses objects above one and a half MiB, in which each quote takes two bytes.
-	longestRecord = 1200 << 10
+	// spiderpoolMaxAllocations is Spiderpool's default limit for the assigned addresses of one pool.
+	spiderpoolMaxAllocations = 5000
+	// maxAllocatedIPsBytes is the longest status.allocatedIPs that an API server is sure to store. The limit
+	// of etcd is 1.5 MiB for an object, and each escaped quote takes two bytes.
+	maxAllocatedIPsBytes = 1200 << 10
 )
 
 // ReviewBack returns the consequences of replacing Holdfast by Spiderpool.
@@ -35,13 +35,13 @@ func ReviewBack(c *Cluster) []Finding {
 	for _, r := range c.Spiderpool {
 		found = append(found, Finding{Differs, "release " + r.Namespace + "/" + r.Name, "", "Spiderpool is installed and keeps its records itself: holdfast takeover --back changes nothing any more"})
 	}
-	return slices.Concat(found, reviewRecords(c), reviewFinalizers(c), reviewLeftovers(c))
+	return slices.Concat(found, reviewAllocations(c), reviewFinalizers(c), reviewLeftovers(c))
 }
 
-// reviewRecords compares the status of pools with the addresses in use.
-func reviewRecords(c *Cluster) []Finding {
+// reviewAllocations compares each pool's status.allocatedIPs with the addresses in use.
+func reviewAllocations(c *Cluster) []Finding {
 	var found []Finding
-	records := recordsOf(c)
+	records := allocationsByPool(c)
 	for i := range c.Pools {
 		p := &c.Pools[i]
 		object, record := "SpiderIPPool "+p.Name, records[p.Name]
@@ -49,20 +49,20 @@ func reviewRecords(c *Cluster) []Finding {
 		switch {
 		case err != nil:
 			found = append(found, Finding{Unsupported, object, "status.allocatedIPs", err.Error()})
-		case text != nil && len(*text) > longestRecord:
+		case text != nil && len(*text) > maxAllocatedIPsBytes:
 			found = append(found, Finding{Unsupported, object, "status.allocatedIPs", fmt.Sprintf("the record of %d addresses is too long for one object: move applications to other pools first", len(record))})
-		case !isRecorded(p, text):
+		case !isStatusUpToDate(p, text):
 			found = append(found, Finding{Needed, object, "status.allocatedIPs", fmt.Sprintf("Spiderpool reads here which %d addresses are in use. holdfast takeover --back writes them", len(record))})
 		}
-		if len(record) >= mostRecords {
-			found = append(found, Finding{Differs, object, "status.allocatedIPs", fmt.Sprintf("%d addresses are in use, and Spiderpool assigns no more from %d on: set SPIDERPOOL_IPPOOL_MAX_ALLOCATED_IPS in spiderpoolAgent.extraEnv", len(record), mostRecords)})
+		if len(record) >= spiderpoolMaxAllocations {
+			found = append(found, Finding{Differs, object, "status.allocatedIPs", fmt.Sprintf("%d addresses are in use, and Spiderpool assigns no more from %d on: set SPIDERPOOL_IPPOOL_MAX_ALLOCATED_IPS in spiderpoolAgent.extraEnv", len(record), spiderpoolMaxAllocations)})
 		}
 	}
 	return found
 }
 
-// reviewFinalizers counts the endpoints that Spiderpool would lose before it has released
-// their addresses.
+// reviewFinalizers reports the SpiderEndpoints without Spiderpool's finalizer. They could be deleted before
+// Spiderpool has released their addresses.
 func reviewFinalizers(c *Cluster) []Finding {
 	missing := 0
 	for i := range c.Endpoints {
@@ -80,10 +80,10 @@ func lacksFinalizer(e *v2beta1.SpiderEndpoint) bool {
 	return e.DeletionTimestamp == nil && !slices.Contains(e.Finalizers, v2beta1.Finalizer)
 }
 
-// reviewLeftovers names what Spiderpool does not use or replace.
+// reviewLeftovers reports Holdfast's CRDs and IPBlocks, which Spiderpool neither uses nor replaces.
 func reviewLeftovers(c *Cluster) []Finding {
 	var found []Finding
-	if len(c.Definitions) > 0 && len(outdated(c)) == 0 {
+	if len(c.Definitions) > 0 && len(outdatedCRDs(c)) == 0 {
 		found = append(found, Finding{Differs, "CustomResourceDefinitions", "", "they are Holdfast's, and Helm does not replace them: run helm show crds CHART | kubectl replace -f -, with Spiderpool's CHART"})
 	}
 	if c.Blocks > 0 {
@@ -92,41 +92,42 @@ func reviewLeftovers(c *Cluster) []Finding {
 	return found
 }
 
-type record = map[netip.Addr]v2beta1.Allocation
+// poolAllocations maps the used addresses of one pool to their pods.
+type poolAllocations = map[netip.Addr]v2beta1.Allocation
 
-// recordsOf returns the addresses in use by pool, as status.allocatedIPs has them. They are those of
-// SpiderEndpoints, and those of running pods that have no endpoint.
-func recordsOf(c *Cluster) map[string]record {
-	var has holder.Table
+// allocationsByPool returns the addresses in use by pool name, in the form of status.allocatedIPs. It
+// collects them from SpiderEndpoints, and from running pods that have no endpoint.
+func allocationsByPool(c *Cluster) map[string]poolAllocations {
+	var evidence holder.Table
 	running := map[string]bool{}
 	for i := range c.Pods {
 		if pod, ok := holder.PodOf(&c.Pods[i]); ok {
 			running[pod.UID] = true
-			has.Add(holder.OfPod(&pod)...)
+			evidence.Add(holder.OfPod(&pod)...)
 		}
 	}
 	for i := range c.Endpoints {
-		for _, of := range holder.NewEndpoint(&c.Endpoints[i]).Claims {
-			of.Over = !running[of.PodUID]
-			has.Add(of)
+		for _, e := range holder.NewEndpoint(&c.Endpoints[i]).Claims {
+			e.Over = !running[e.PodUID]
+			evidence.Add(e)
 		}
 	}
-	records := map[string]record{}
-	for addr, of := range has.Holders() {
-		pool := cmp.Or(of.Pool, poolOf(c, addr))
+	records := map[string]poolAllocations{}
+	for addr, e := range evidence.Holders() {
+		pool := cmp.Or(e.Pool, findPoolName(c, addr))
 		if pool == "" {
 			continue
 		}
 		if records[pool] == nil {
-			records[pool] = record{}
+			records[pool] = poolAllocations{}
 		}
-		records[pool][addr] = v2beta1.Allocation{Pod: of.Name(), PodUID: of.PodUID}
+		records[pool][addr] = v2beta1.Allocation{Pod: e.Name(), PodUID: e.PodUID}
 	}
 	return records
 }
 
-// poolOf returns the first pool that has the address, or an empty text.
-func poolOf(c *Cluster, addr netip.Addr) string {
+// findPoolName returns the name of the first pool that contains the address, or "".
+func findPoolName(c *Cluster, addr netip.Addr) string {
 	for i := range c.Pools {
 		if addrs, err := c.Pools[i].Spec.Addresses(); err == nil && addrs.Contains(addr) {
 			return c.Pools[i].Name
@@ -135,16 +136,23 @@ func poolOf(c *Cluster, addr netip.Addr) string {
 	return ""
 }
 
-// isRecorded reports whether the status of a pool has the text and nothing else of Holdfast's.
-func isRecorded(p *v2beta1.SpiderIPPool, text *string) bool {
+// isStatusUpToDate reports whether the pool's status.allocatedIPs equals text, and Holdfast's conditions are
+// gone from the status.
+func isStatusUpToDate(p *v2beta1.SpiderIPPool, text *string) bool {
 	stored := p.Status.AllocatedIPs
-	return len(p.Status.Conditions) == 0 && (stored == nil) == (text == nil) && (text == nil || *stored == *text)
+	if len(p.Status.Conditions) > 0 {
+		return false
+	}
+	if stored == nil || text == nil {
+		return stored == text
+	}
+	return *stored == *text
 }
 
-// GiveBack writes what Spiderpool needs to go on: the complete record of each pool, and its
-// finalizer on SpiderEndpoints. It may be called again, and does nothing while one of the two
-// managers is installed.
-func GiveBack(ctx context.Context, config *rest.Config, c *Cluster) error {
+// PrepareBack writes what Spiderpool needs to take over again: the complete status.allocatedIPs of each pool,
+// and Spiderpool's finalizer on SpiderEndpoints. It is idempotent, and does nothing while either IPAM is
+// installed.
+func PrepareBack(ctx context.Context, config *rest.Config, c *Cluster) error {
 	if len(c.Spiderpool)+len(c.Holdfast) > 0 {
 		return nil
 	}
@@ -152,9 +160,9 @@ func GiveBack(ctx context.Context, config *rest.Config, c *Cluster) error {
 	if err != nil {
 		return err
 	}
-	records := recordsOf(c)
+	records := allocationsByPool(c)
 	for i := range c.Pools {
-		if err := writeRecord(ctx, client.Kinds(), &c.Pools[i], records[c.Pools[i].Name]); err != nil {
+		if err := writeAllocations(ctx, client.Kinds(), &c.Pools[i], records[c.Pools[i].Name]); err != nil {
 			return err
 		}
 	}
@@ -171,12 +179,13 @@ func GiveBack(ctx context.Context, config *rest.Config, c *Cluster) error {
 	return nil
 }
 
-func writeRecord(ctx context.Context, kinds *crds.Clients, p *v2beta1.SpiderIPPool, of record) error {
-	text, err := v2beta1.EncodeAllocations(of)
-	if err != nil || isRecorded(p, text) || text != nil && len(*text) > longestRecord { // see reviewRecords
+func writeAllocations(ctx context.Context, kinds *crds.Clients, p *v2beta1.SpiderIPPool, allocations poolAllocations) error {
+	text, err := v2beta1.EncodeAllocations(allocations)
+	tooLong := text != nil && len(*text) > maxAllocatedIPsBytes // reviewAllocations reports this.
+	if err != nil || isStatusUpToDate(p, text) || tooLong {
 		return err
 	}
-	next, count := p.DeepCopy(), int64(len(of))
+	next, count := p.DeepCopy(), int64(len(allocations))
 	next.Status.AllocatedIPs, next.Status.AllocatedIPCount, next.Status.Conditions = text, &count, nil
 	if _, err := kinds.IPPools().UpdateStatus(ctx, next, metav1.UpdateOptions{}); err != nil {
 		return fmt.Errorf("write the addresses in use to SpiderIPPool %s: %w", p.Name, err)

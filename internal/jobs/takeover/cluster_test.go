@@ -35,7 +35,7 @@ func TestMain(m *testing.M) { os.Exit(shared.Main(m)) }
 // spiderpool is an API server with the objects that Spiderpool has left in a cluster whose
 // pods run.
 type spiderpool struct {
-	rest       *rest.Config
+	config     *rest.Config
 	store      *cluster.Client
 	dynamic    dynamic.Interface
 	kubeconfig string
@@ -59,13 +59,13 @@ var resources = []struct{ kind, group, version, resource string }{
 func afterSpiderpool(t *testing.T) *spiderpool {
 	t.Helper()
 	apitest.Program(t, "kubectl")
-	s := &spiderpool{rest: cluster.Config(shared.Config(t), "holdfast-test"), kubeconfig: filepath.Join(t.TempDir(), "kubeconfig")}
-	s.store = apitest.Must[*cluster.Client](t)(cluster.New(s.rest, nil))
-	s.dynamic = apitest.Must[dynamic.Interface](t)(dynamic.NewForConfig(s.rest))
-	if err := apitest.WriteKubeconfig(s.rest, s.kubeconfig, "", rest.ImpersonationConfig{}); err != nil {
+	s := &spiderpool{config: cluster.Config(shared.Config(t), "holdfast-test"), kubeconfig: filepath.Join(t.TempDir(), "kubeconfig")}
+	s.store = apitest.Must[*cluster.Client](t)(cluster.New(s.config, nil))
+	s.dynamic = apitest.Must[dynamic.Interface](t)(dynamic.NewForConfig(s.config))
+	if err := apitest.WriteKubeconfig(s.config, s.kubeconfig, "", rest.ImpersonationConfig{}); err != nil {
 		t.Fatal(err)
 	}
-	apitest.InstallKind(t, s.rest, []byte(subnets))
+	apitest.InstallKind(t, s.config, []byte(subnets))
 	s.clear(t)
 	s.definitions(t)
 	text := string(apitest.Must[[]byte](t)(os.ReadFile("testdata/spiderpool.yaml")))

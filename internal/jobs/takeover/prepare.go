@@ -14,14 +14,14 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube"
 )
 
-// definitionManager is the field manager of CustomResourceDefinitions. kubectl applies the definitions
-// of later releases, and a server-side apply removes only the fields that its own field manager has written.
-const definitionManager = "kubectl"
+// crdFieldManager is the field manager with which Prepare applies CRDs. It is "kubectl", because kubectl
+// applies the CRDs of later releases, and a server-side apply removes only the fields of its own manager.
+const crdFieldManager = "kubectl"
 
-// Prepare makes the changes that Holdfast needs before it is installed: it replaces the
-// CustomResourceDefinitions that are not Holdfast's, and removes the owner references of pools
-// to SpiderSubnets. It may be called again, and does nothing while Spiderpool is installed,
-// whose webhook would undo it.
+// Prepare makes the changes that Holdfast needs before it is installed: it replaces Spiderpool's
+// CustomResourceDefinitions with Holdfast's, and removes the owner references from pools to SpiderSubnets. It
+// is idempotent. It does nothing while Spiderpool is installed, because Spiderpool's webhook would undo the
+// changes.
 func Prepare(ctx context.Context, config *rest.Config, c *Cluster) error {
 	if len(c.Spiderpool) > 0 {
 		return nil
@@ -30,11 +30,12 @@ func Prepare(ctx context.Context, config *rest.Config, c *Cluster) error {
 	if err != nil {
 		return err
 	}
-	for name, text := range outdated(c) {
+	for name, text := range outdatedCRDs(c) {
 		patch, err := yaml.YAMLToJSON(text)
 		if err == nil {
-			yes := true // Helm or kubectl owns the fields
-			_, err = client.Resource(definitions()).Patch(ctx, name, types.ApplyPatchType, patch, metav1.PatchOptions{FieldManager: definitionManager, Force: &yes})
+			yes := true // The apply is forced, because Helm or kubectl owns the fields.
+			options := metav1.PatchOptions{FieldManager: crdFieldManager, Force: &yes}
+			_, err = client.Resource(crdResource()).Patch(ctx, name, types.ApplyPatchType, patch, options)
 		}
 		if err != nil {
 			return fmt.Errorf("replace CustomResourceDefinition %s: %w", name, err)
@@ -46,7 +47,7 @@ func Prepare(ctx context.Context, config *rest.Config, c *Cluster) error {
 		if len(others) == len(p.OwnerReferences) {
 			continue
 		}
-		if _, err := kube.Patch(ctx, client.Resource(ofSpiderpool("spiderippools")), p, "metadata.ownerReferences", others); err != nil {
+		if _, err := kube.Patch(ctx, client.Resource(spiderpoolResource("spiderippools")), p, "metadata.ownerReferences", others); err != nil {
 			return fmt.Errorf("remove the SpiderSubnet from the owners of pool %s: %w", p.Name, err)
 		}
 	}

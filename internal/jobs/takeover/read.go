@@ -28,9 +28,9 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 )
 
-// Cluster is what a cluster's API server has that the change of the manager concerns.
+// Cluster holds the API objects that matter for changing the IPAM.
 type Cluster struct {
-	// Version is the API server's, such as v1.37.2.
+	// Version is the version of the API server, such as v1.37.2.
 	Version   string
 	Pools     []v2beta1.SpiderIPPool
 	Networks  []v2beta1.SpiderMultusConfig
@@ -40,66 +40,65 @@ type Cluster struct {
 	Subnets []string
 	// Blocks is the number of IPBlocks.
 	Blocks int
-	// Templates are the pods that exist or will be made, as their applications describe them.
+	// Templates hold the annotations of workloads' pod templates, of other pods, and of namespaces.
 	Templates []Template
-	// Spiderpool and Holdfast are the releases that are installed.
+	// Spiderpool and Holdfast list the installed Helm releases of each IPAM.
 	Spiderpool, Holdfast []Release
-	// Multus are the DaemonSets of neither that seem to install Multus.
+	// Multus names the DaemonSets that seem to install Multus and belong to neither Spiderpool nor Holdfast.
 	Multus []string
 	// Definitions are the installed CustomResourceDefinitions of Spiderpool's and Holdfast's
 	// groups, by name.
 	Definitions map[string]map[string]any
-	// Unread are the reads that failed.
+	// Unread describes the API reads that failed.
 	Unread []string
 }
 
-// Template has the annotations of pods.
+// Template holds annotations that apply to pods.
 type Template struct {
-	// Object is the application, or the namespace, that has them.
+	// Object names the workload, pod or namespace that carries the annotations.
 	Object      string
 	Annotations map[string]string
 }
 
-// Release is an installation by Helm.
+// Release is an installed Helm release.
 type Release struct {
 	Namespace, Name string
 	Uninstall       Uninstall
 }
 
-// Uninstall is what `helm uninstall` does to the pools of a release, and to all that goes with
-// them.
+// Uninstall says what `helm uninstall` of a release does to the pools and their related objects.
 type Uninstall int
 
 const (
-	// Unknown is that of a release without a record that could be read.
+	// Unknown means that no Helm record of the release could be read.
 	Unknown Uninstall = iota
-	// Keeps leaves the pools.
+	// Keeps means that the pools remain.
 	Keeps
-	// Deletes runs a job that deletes them.
+	// Deletes means that a pre-delete hook deletes the pools.
 	Deletes
 )
 
-func resource(group, version, name string) schema.GroupVersionResource {
+func newGVR(group, version, name string) schema.GroupVersionResource {
 	return schema.GroupVersionResource{Group: group, Version: version, Resource: name}
 }
 
-func ofSpiderpool(name string) schema.GroupVersionResource {
+func spiderpoolResource(name string) schema.GroupVersionResource {
 	return v2beta1.GroupVersion().WithResource(name)
 }
 
-// definitions is the resource of CustomResourceDefinitions.
-func definitions() schema.GroupVersionResource {
-	return resource("apiextensions.k8s.io", "v1", "customresourcedefinitions")
+// crdResource is the resource of CustomResourceDefinitions.
+func crdResource() schema.GroupVersionResource {
+	return newGVR("apiextensions.k8s.io", "v1", "customresourcedefinitions")
 }
 
-// reader fills a Cluster.
-type reader struct {
-	client dynamic.Interface
-	found  *Cluster
+// clusterReader reads API objects into a Cluster.
+type clusterReader struct {
+	client  dynamic.Interface
+	cluster *Cluster
 }
 
-// Read reads the cluster behind config. It returns an error only if the API server does not
-// answer at all; other failures are in Unread.
+// Read reads the cluster that config connects to. It returns an error only if the API server does not answer
+// at all; other failures are listed in Unread.
 func Read(ctx context.Context, config *rest.Config) (*Cluster, error) {
 	api, err := cluster.New(config, nil)
 	if err != nil {
@@ -117,96 +116,115 @@ func Read(ctx context.Context, config *rest.Config) (*Cluster, error) {
 	if err != nil {
 		return nil, err
 	}
-	r := reader{client: client, found: &Cluster{Version: version.GitVersion, Definitions: map[string]map[string]any{}}}
-	r.kinds(ctx)
-	r.applications(ctx)
-	for i := range r.found.Spiderpool {
-		r.hooks(ctx, &r.found.Spiderpool[i])
+	r := clusterReader{client: client, cluster: &Cluster{Version: version.GitVersion, Definitions: map[string]map[string]any{}}}
+	r.readCustomResources(ctx)
+	r.readWorkloads(ctx)
+	for i := range r.cluster.Spiderpool {
+		r.readUninstallEffect(ctx, &r.cluster.Spiderpool[i])
 	}
-	return r.found, nil
+	return r.cluster, nil
 }
 
-// each calls f for all objects of a resource, converted to T. A resource that the API server
-// does not have has no objects.
-func each[T any](ctx context.Context, r *reader, of schema.GroupVersionResource, f func(*T)) {
-	err := kube.Each(ctx, r.client.Resource(of).List, metav1.ListOptions{}, func(item *unstructured.Unstructured) {
+// forEachObject calls f for every object of a resource, converted to T. A resource that the API server does
+// not serve counts as empty.
+func forEachObject[T any](ctx context.Context, r *clusterReader, resource schema.GroupVersionResource, f func(*T)) {
+	err := kube.Each(ctx, r.client.Resource(resource).List, metav1.ListOptions{}, func(item *unstructured.Unstructured) {
 		into := new(T)
 		if err := runtime.DefaultUnstructuredConverter.FromUnstructured(item.Object, into); err != nil {
-			r.found.Unread = append(r.found.Unread, fmt.Sprintf("decode %s %s/%s: %v", item.GetKind(), item.GetNamespace(), item.GetName(), err))
+			r.cluster.Unread = append(r.cluster.Unread, fmt.Sprintf("decode %s %s/%s: %v", item.GetKind(), item.GetNamespace(), item.GetName(), err))
 			return
 		}
 		f(into)
 	})
 	if err != nil && !apierrors.IsNotFound(err) {
-		r.found.Unread = append(r.found.Unread, fmt.Sprintf("list %s: %v", of.GroupResource(), err))
+		r.cluster.Unread = append(r.cluster.Unread, fmt.Sprintf("list %s: %v", resource.GroupResource(), err))
 	}
 }
 
-// kinds reads the objects of Spiderpool and Holdfast, and the definitions of their kinds.
-func (r *reader) kinds(ctx context.Context) {
-	c := r.found
-	each(ctx, r, ofSpiderpool("spiderippools"), func(p *v2beta1.SpiderIPPool) { c.Pools = append(c.Pools, *p) })
-	each(ctx, r, ofSpiderpool("spidermultusconfigs"), func(n *v2beta1.SpiderMultusConfig) { c.Networks = append(c.Networks, *n) })
-	each(ctx, r, ofSpiderpool("spiderendpoints"), func(e *v2beta1.SpiderEndpoint) { c.Endpoints = append(c.Endpoints, *e) })
-	each(ctx, r, ofSpiderpool("spidersubnets"), func(s *metav1.PartialObjectMetadata) { c.Subnets = append(c.Subnets, s.Name) })
-	each(ctx, r, resource("holdfast.dev", "v1alpha1", "ipblocks"), func(*metav1.PartialObjectMetadata) { c.Blocks++ })
-	each(ctx, r, definitions(), func(d *definition) {
+// readCustomResources reads the custom resources of Spiderpool and Holdfast, and their CRDs.
+func (r *clusterReader) readCustomResources(ctx context.Context) {
+	c := r.cluster
+	forEachObject(ctx, r, spiderpoolResource("spiderippools"), func(p *v2beta1.SpiderIPPool) {
+		c.Pools = append(c.Pools, *p)
+	})
+	forEachObject(ctx, r, spiderpoolResource("spidermultusconfigs"), func(n *v2beta1.SpiderMultusConfig) {
+		c.Networks = append(c.Networks, *n)
+	})
+	forEachObject(ctx, r, spiderpoolResource("spiderendpoints"), func(e *v2beta1.SpiderEndpoint) {
+		c.Endpoints = append(c.Endpoints, *e)
+	})
+	forEachObject(ctx, r, spiderpoolResource("spidersubnets"), func(s *metav1.PartialObjectMetadata) {
+		c.Subnets = append(c.Subnets, s.Name)
+	})
+	forEachObject(ctx, r, newGVR("holdfast.dev", "v1alpha1", "ipblocks"), func(*metav1.PartialObjectMetadata) {
+		c.Blocks++
+	})
+	forEachObject(ctx, r, crdResource(), func(d *crd) {
 		if group, _ := d.Spec["group"].(string); group == v2beta1.GroupVersion().Group || group == "holdfast.dev" {
 			c.Definitions[d.Name] = d.Spec
 		}
 	})
 }
 
-// definition is a CustomResourceDefinition.
-type definition struct {
+// crd holds the metadata and the untyped spec of a CustomResourceDefinition.
+type crd struct {
 	metav1.ObjectMeta `json:"metadata"`
 	Spec              map[string]any `json:"spec"`
 }
 
-// applications reads pods and everything that makes pods.
-func (r *reader) applications(ctx context.Context) {
-	c := r.found
+// readWorkloads reads pods, namespaces and the workloads that create pods.
+func (r *clusterReader) readWorkloads(ctx context.Context) {
+	c := r.cluster
 	add := func(kind string, o *metav1.ObjectMeta, t *corev1.PodTemplateSpec) {
 		if metav1.GetControllerOf(o) == nil {
 			c.Templates = append(c.Templates, Template{Object: kind + " " + o.Namespace + "/" + o.Name, Annotations: t.Annotations})
 		}
 	}
-	each(ctx, r, resource("", "v1", "pods"), func(p *corev1.Pod) {
+	forEachObject(ctx, r, newGVR("", "v1", "pods"), func(p *corev1.Pod) {
 		c.Pods = append(c.Pods, *p)
 		owner := metav1.GetControllerOf(p)
 		if owner == nil || !slices.Contains([]string{"ReplicaSet", "StatefulSet", "DaemonSet", "Job"}, owner.Kind) {
 			c.Templates = append(c.Templates, Template{Object: "Pod " + p.Namespace + "/" + p.Name, Annotations: p.Annotations})
 		}
 	})
-	each(ctx, r, resource("", "v1", "namespaces"), func(n *corev1.Namespace) {
+	forEachObject(ctx, r, newGVR("", "v1", "namespaces"), func(n *corev1.Namespace) {
 		c.Templates = append(c.Templates, Template{Object: "Namespace " + n.Name, Annotations: n.Annotations})
 	})
-	each(ctx, r, resource("apps", "v1", "deployments"), func(d *appsv1.Deployment) {
+	forEachObject(ctx, r, newGVR("apps", "v1", "deployments"), func(d *appsv1.Deployment) {
 		add("Deployment", &d.ObjectMeta, &d.Spec.Template)
-		c.release(&d.ObjectMeta)
+		c.addRelease(&d.ObjectMeta)
 	})
-	each(ctx, r, resource("apps", "v1", "daemonsets"), func(d *appsv1.DaemonSet) {
+	forEachObject(ctx, r, newGVR("apps", "v1", "daemonsets"), func(d *appsv1.DaemonSet) {
 		add("DaemonSet", &d.ObjectMeta, &d.Spec.Template)
-		if !c.release(&d.ObjectMeta) && installsMultus(&d.Spec.Template.Spec) {
+		if !c.addRelease(&d.ObjectMeta) && installsMultus(&d.Spec.Template.Spec) {
 			c.Multus = append(c.Multus, d.Namespace+"/"+d.Name)
 		}
 	})
-	each(ctx, r, resource("apps", "v1", "replicasets"), func(s *appsv1.ReplicaSet) { add("ReplicaSet", &s.ObjectMeta, &s.Spec.Template) })
-	each(ctx, r, resource("apps", "v1", "statefulsets"), func(s *appsv1.StatefulSet) { add("StatefulSet", &s.ObjectMeta, &s.Spec.Template) })
-	each(ctx, r, resource("batch", "v1", "jobs"), func(j *batchv1.Job) { add("Job", &j.ObjectMeta, &j.Spec.Template) })
-	each(ctx, r, resource("batch", "v1", "cronjobs"), func(j *batchv1.CronJob) { add("CronJob", &j.ObjectMeta, &j.Spec.JobTemplate.Spec.Template) })
+	forEachObject(ctx, r, newGVR("apps", "v1", "replicasets"), func(s *appsv1.ReplicaSet) {
+		add("ReplicaSet", &s.ObjectMeta, &s.Spec.Template)
+	})
+	forEachObject(ctx, r, newGVR("apps", "v1", "statefulsets"), func(s *appsv1.StatefulSet) {
+		add("StatefulSet", &s.ObjectMeta, &s.Spec.Template)
+	})
+	forEachObject(ctx, r, newGVR("batch", "v1", "jobs"), func(j *batchv1.Job) {
+		add("Job", &j.ObjectMeta, &j.Spec.Template)
+	})
+	forEachObject(ctx, r, newGVR("batch", "v1", "cronjobs"), func(j *batchv1.CronJob) {
+		add("CronJob", &j.ObjectMeta, &j.Spec.JobTemplate.Spec.Template)
+	})
 }
 
-// release adds the release that an object belongs to, if it is one of Spiderpool or Holdfast.
-func (c *Cluster) release(o *metav1.ObjectMeta) (added bool) {
+// addRelease records the Helm release that an object belongs to, and reports whether that is a release of
+// Spiderpool or Holdfast. Other releases are ignored.
+func (c *Cluster) addRelease(o *metav1.ObjectMeta) (added bool) {
 	chart := o.Labels["helm.sh/chart"]
-	of := Release{Namespace: o.Namespace, Name: o.Labels["app.kubernetes.io/instance"]}
+	release := Release{Namespace: o.Namespace, Name: o.Labels["app.kubernetes.io/instance"]}
 	for prefix, releases := range map[string]*[]Release{"spiderpool-": &c.Spiderpool, "holdfast-": &c.Holdfast} {
 		if !strings.HasPrefix(chart, prefix) {
 			continue
 		}
-		if !slices.Contains(*releases, of) {
-			*releases = append(*releases, of)
+		if !slices.Contains(*releases, release) {
+			*releases = append(*releases, release)
 		}
 		return true
 	}
@@ -219,8 +237,8 @@ func installsMultus(pod *corev1.PodSpec) bool {
 	})
 }
 
-// revision is as much of a release as Helm records of each of its revisions.
-type revision struct {
+// helmRevision holds the needed fields of the record that Helm stores for each revision of a release.
+type helmRevision struct {
 	Namespace string `json:"namespace"`
 	Version   int    `json:"version"`
 	Hooks     []struct {
@@ -228,38 +246,41 @@ type revision struct {
 	} `json:"hooks"`
 }
 
-// hooks finds out what `helm uninstall` does to the pools. It runs the hooks of a release's
-// newest revision, also of one that has failed.
-func (r *reader) hooks(ctx context.Context, of *Release) {
-	newest, err := r.newestRevision(ctx, of)
+// readUninstallEffect sets the release's Uninstall field. `helm uninstall` runs the hooks of the newest
+// revision, even if that revision has failed.
+func (r *clusterReader) readUninstallEffect(ctx context.Context, release *Release) {
+	newest, err := r.readNewestRevision(ctx, release)
 	if err != nil {
-		r.found.Unread = append(r.found.Unread, fmt.Sprintf("read Helm's record of the release %s/%s: %v", of.Namespace, of.Name, err))
+		r.cluster.Unread = append(r.cluster.Unread, fmt.Sprintf("read Helm's record of the release %s/%s: %v", release.Namespace, release.Name, err))
 		return
 	}
 	if newest == nil {
 		return
 	}
-	of.Uninstall = Keeps
+	release.Uninstall = Keeps
 	for _, h := range newest.Hooks {
 		if slices.Contains(h.Events, "pre-delete") {
-			of.Uninstall = Deletes
+			release.Uninstall = Deletes
 		}
 	}
 }
 
-// newestRevision returns nil if the API server has no record of the release. Helm keeps a Secret
-// or a ConfigMap for each revision in the release's namespace, and Flux in a namespace of its
-// own.
-func (r *reader) newestRevision(ctx context.Context, of *Release) (newest *revision, err error) {
-	for _, namespace := range []string{of.Namespace, metav1.NamespaceAll} {
+// readNewestRevision returns the newest revision of a Helm release, or nil if the API server has no record of it.
+// Helm stores a Secret or a ConfigMap for each revision in the release's namespace, but Flux stores them in
+// its own namespace.
+func (r *clusterReader) readNewestRevision(ctx context.Context, release *Release) (newest *helmRevision, err error) {
+	for _, namespace := range []string{release.Namespace, metav1.NamespaceAll} {
 		for _, kind := range []string{"secrets", "configmaps"} {
-			list := r.client.Resource(resource("", "v1", kind)).Namespace(namespace).List
+			list := r.client.Resource(newGVR("", "v1", kind)).Namespace(namespace).List
 			var unreadable error
-			err := kube.Each(ctx, list, metav1.ListOptions{LabelSelector: "owner=helm,name=" + of.Name}, func(item *unstructured.Unstructured) {
+			err := kube.Each(ctx, list, metav1.ListOptions{LabelSelector: "owner=helm,name=" + release.Name}, func(item *unstructured.Unstructured) {
 				found, err := decodeRevision(item)
 				if err != nil {
 					unreadable = fmt.Errorf("%s %s/%s: %w", item.GetKind(), item.GetNamespace(), item.GetName(), err)
-				} else if found.Namespace == of.Namespace && (newest == nil || found.Version > newest.Version) {
+					return
+				}
+				isNewer := newest == nil || found.Version > newest.Version
+				if found.Namespace == release.Namespace && isNewer {
 					newest = found
 				}
 			})
@@ -274,9 +295,9 @@ func (r *reader) newestRevision(ctx context.Context, of *Release) (newest *revis
 	return newest, nil
 }
 
-// decodeRevision reads the JSON that Helm has compressed and encoded. The API server encodes
-// Secrets once more.
-func decodeRevision(item *unstructured.Unstructured) (*revision, error) {
+// decodeRevision decodes a release record, which Helm stores as gzipped JSON in base64. In a Secret, the API
+// server adds a second layer of base64.
+func decodeRevision(item *unstructured.Unstructured) (*helmRevision, error) {
 	text, _, err := unstructured.NestedString(item.Object, "data", "release")
 	if err != nil {
 		return nil, err
@@ -295,6 +316,6 @@ func decodeRevision(item *unstructured.Unstructured) (*revision, error) {
 	if err != nil {
 		return nil, err
 	}
-	found := new(revision)
+	found := new(helmRevision)
 	return found, json.NewDecoder(unpacked).Decode(found)
 }

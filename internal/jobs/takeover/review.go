@@ -8,7 +8,8 @@ import (
 	"strings"
 
 	"k8s.io/apimachinery/pkg/api/meta"
-	"k8s.io/apimachinery/pkg/util/json" // its numbers have the types of those that are read
+	// This package decodes numbers into the same Go types as the dynamic client does.
+	"k8s.io/apimachinery/pkg/util/json"
 	"k8s.io/apimachinery/pkg/util/version"
 	"sigs.k8s.io/yaml"
 
@@ -20,16 +21,17 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 )
 
-// oldestKubernetes is the first version of the API server that Holdfast works with.
+// oldestKubernetes is the oldest version of the API server that Holdfast supports.
 const oldestKubernetes = "1.34.0"
 
-// The labels and annotations of Spiderpool's that Holdfast does not act on.
+// Spiderpool puts these labels on pools that it creates from a SpiderSubnet. Holdfast does not act on them.
 const (
-	labelApplication   = "ipam.spidernet.io/owner-application-name"
-	prefixPseudoLabels = "ipam.spidernet.io/app-"
+	labelApplication = "ipam.spidernet.io/owner-application-name"
+	appLabelPrefix   = "ipam.spidernet.io/app-"
 )
 
-// unsupportedAnnotations are annotations of pods, networks and namespaces, and their remedies.
+// unsupportedAnnotations maps each unsupported annotation of pods, networks and namespaces to advice for the
+// user.
 func unsupportedAnnotations() map[string]string {
 	const fromSubnet = "pools are not made from subnets: create a SpiderIPPool and name it in the annotation ipam.spidernet.io/ippool. Until then, new pods do not start"
 	return map[string]string{
@@ -43,10 +45,11 @@ func Review(c *Cluster) []Finding {
 	return slices.Concat(reviewReleases(c), reviewDefinitions(c), reviewPools(c), reviewNetworks(c), reviewTemplates(c), reviewEndpoints(c))
 }
 
-// reviewReleases says which programs have to go first.
+// reviewReleases reports what Kubernetes and the Helm releases need before the takeover.
 func reviewReleases(c *Cluster) []Finding {
 	var found []Finding
-	// Managed clusters have versions such as v1.34.0-gke.100, which count as earlier than 1.34.0.
+	// Managed clusters have versions such as v1.34.0-gke.100, which semver sorts before 1.34.0, but after
+	// 1.34.0-0.
 	if is, err := version.ParseSemantic(c.Version); err == nil && is.LessThan(version.MustParseSemantic(oldestKubernetes+"-0")) {
 		found = append(found, Finding{Needed, "API server", "", fmt.Sprintf("it has version %s, and Holdfast needs %s or later: upgrade Kubernetes first", c.Version, oldestKubernetes)})
 	}
@@ -64,7 +67,7 @@ func reviewReleases(c *Cluster) []Finding {
 		found = append(found, Finding{Needed, object, "", fmt.Sprintf(
 			"two IPAMs must not assign addresses of one pool: run helm uninstall %s -n %s before you install Holdfast. Running pods notice nothing, and new ones wait", r.Name, r.Namespace)})
 	}
-	// A pool that Holdfast still manages has this condition.
+	// A pool that Holdfast still manages has the condition Surveyed.
 	unsurveyed := func(p v2beta1.SpiderIPPool) bool {
 		return meta.FindStatusCondition(p.Status.Conditions, v2beta1.ConditionSurveyed) == nil
 	}
@@ -78,20 +81,20 @@ func reviewReleases(c *Cluster) []Finding {
 	return found
 }
 
-// reviewDefinitions finds the installed CustomResourceDefinitions that lack something.
+// reviewDefinitions reports the installed CustomResourceDefinitions that lack parts of Holdfast's versions.
 func reviewDefinitions(c *Cluster) []Finding {
 	var found []Finding
-	for name := range outdated(c) {
+	for name := range outdatedCRDs(c) {
 		found = append(found, Finding{Needed, "CustomResourceDefinition " + name, "spec", "it is not Holdfast's, and Helm does not replace it. Without Holdfast's, pools show no conditions, and nodes do not give up held addresses for each other. holdfast takeover replaces it"})
 	}
 	return found
 }
 
-// outdated returns Holdfast's CustomResourceDefinitions that are installed in another form, by
-// name. Helm installs the missing ones.
-func outdated(c *Cluster) map[string][]byte {
+// outdatedCRDs returns, by name, the YAML of Holdfast's CustomResourceDefinitions whose installed version
+// differs. It ignores CRDs that are not installed, because Helm installs them.
+func outdatedCRDs(c *Cluster) map[string][]byte {
 	old := map[string][]byte{}
-	// The files are a part of the program, so no step fails.
+	// The files are embedded in the program, so the walk cannot fail.
 	_ = fs.WalkDir(crds.YAML(), ".", func(path string, entry fs.DirEntry, err error) error {
 		if err != nil || entry.IsDir() {
 			return err
@@ -100,7 +103,7 @@ func outdated(c *Cluster) map[string][]byte {
 		if err != nil {
 			return err
 		}
-		var d definition
+		var d crd
 		plain, err := yaml.YAMLToJSON(text)
 		if err == nil {
 			err = json.Unmarshal(plain, &d)
@@ -108,7 +111,7 @@ func outdated(c *Cluster) map[string][]byte {
 		if err != nil {
 			return err
 		}
-		if installed, ok := c.Definitions[d.Name]; ok && !covers(installed, d.Spec) {
+		if installed, ok := c.Definitions[d.Name]; ok && !containsJSON(installed, d.Spec) {
 			old[d.Name] = text
 		}
 		return nil
@@ -116,24 +119,24 @@ func outdated(c *Cluster) map[string][]byte {
 	return old
 }
 
-// covers reports whether a JSON value has all that another one has. The API server adds
-// defaults to what it stores.
-func covers(stored, wanted any) bool {
+// containsJSON reports whether the stored JSON value contains everything in the wanted value. Equality would
+// be too strict, because the API server adds defaults.
+func containsJSON(stored, wanted any) bool {
 	switch w := wanted.(type) {
 	case map[string]any:
 		s, ok := stored.(map[string]any)
 		for key, value := range w {
-			ok = ok && covers(s[key], value)
+			ok = ok && containsJSON(s[key], value)
 		}
 		return ok
 	case []any:
 		s, ok := stored.([]any)
-		return ok && slices.EqualFunc(s, w, covers)
+		return ok && slices.EqualFunc(s, w, containsJSON)
 	}
 	return stored == wanted
 }
 
-// reviewPools looks at pools and at the SpiderSubnets that own them.
+// reviewPools returns the findings about pools and about the SpiderSubnets that own them.
 func reviewPools(c *Cluster) []Finding {
 	var found []Finding
 	for i := range c.Pools {
@@ -142,7 +145,8 @@ func reviewPools(c *Cluster) []Finding {
 		if len(admission.OtherOwners(p)) != len(p.OwnerReferences) {
 			found = append(found, Finding{Needed, object, "metadata.ownerReferences", "a SpiderSubnet owns the pool, and Kubernetes deletes both together. holdfast takeover removes the reference"})
 		}
-		if isAutomatic(p.Labels) || p.Spec.PodAffinity != nil && isAutomatic(p.Spec.PodAffinity.MatchLabels) {
+		automaticAffinity := p.Spec.PodAffinity != nil && hasAutoPoolLabel(p.Spec.PodAffinity.MatchLabels)
+		if hasAutoPoolLabel(p.Labels) || automaticAffinity {
 			found = append(found, Finding{Unsupported, object, "spec.podAffinity", "Spiderpool made the pool for one application. Running pods keep its addresses, and new ones get none: create a pool, and name it in the annotation ipam.spidernet.io/ippool of the application"})
 		}
 		if _, err := p.Spec.Addresses(); err != nil {
@@ -162,17 +166,17 @@ func reviewPools(c *Cluster) []Finding {
 	return found
 }
 
-// isAutomatic reports whether labels are those of a pool that Spiderpool made from a subnet.
-func isAutomatic(labels map[string]string) bool {
+// hasAutoPoolLabel reports whether the labels mark a pool that Spiderpool created from a SpiderSubnet.
+func hasAutoPoolLabel(labels map[string]string) bool {
 	for key := range labels {
-		if key == labelApplication || strings.HasPrefix(key, prefixPseudoLabels) {
+		if key == labelApplication || strings.HasPrefix(key, appLabelPrefix) {
 			return true
 		}
 	}
 	return false
 }
 
-// reviewNetworks looks at SpiderMultusConfigs.
+// reviewNetworks returns the findings about SpiderMultusConfigs.
 func reviewNetworks(c *Cluster) []Finding {
 	var found []Finding
 	for i := range c.Networks {

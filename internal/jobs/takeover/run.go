@@ -10,31 +10,29 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 )
 
-// Options say what is to be done.
+// Options configure [Run].
 type Options struct {
-	// API is how to talk to the API server.
+	// API is the client configuration for the API server.
 	API *rest.Config
-	// Back prepares the cluster for Spiderpool in place of Holdfast, and not the other way
-	// round.
+	// Back reverses the direction: the cluster is prepared for Spiderpool to replace Holdfast.
 	Back bool
-	// DryRun changes nothing.
+	// DryRun makes Run only report, without changing the cluster.
 	DryRun bool
-	// Values is a values file of Spiderpool's chart to be judged, nil for none.
+	// Values is the content of a values file for Spiderpool's chart, which Run reviews. It may be nil.
 	Values []byte
 	// JSON writes the report as JSON and not as a table.
 	JSON bool
 }
 
-// Run makes the changes that the next IPAM needs before it is installed, and writes to out
-// what stays, what differs and what is not supported. It may be called again. It returns the
-// exit code of the command.
+// Run makes the changes that the next IPAM needs before it is installed, and writes to out what stays, what
+// differs and what is not supported. It is idempotent, and returns the exit code of the command.
 func Run(ctx context.Context, o Options, out io.Writer) (code int, err error) {
 	review, change := Review, Prepare
 	if o.Back {
-		review, change = ReviewBack, GiveBack
+		review, change = ReviewBack, PrepareBack
 	}
 	api := cluster.Config(o.API, "holdfast-takeover")
-	api.WarningHandler = rest.NoWarnings{} // each of many endpoints would repeat the same one
+	api.WarningHandler = rest.NoWarnings{} // Every SpiderEndpoint would repeat the same warning.
 	found, err := Read(ctx, api)
 	if err != nil {
 		return Incomplete, err

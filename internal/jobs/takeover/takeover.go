@@ -1,8 +1,7 @@
-// Package takeover changes the IPAM of a cluster while its pods run: from
-// Spiderpool to Holdfast, and back. [Read] reads the cluster. [Review], [ReviewBack] and
-// [ReviewValues] say what will stay and what will differ, and change nothing. [Prepare] and
-// [GiveBack] make the changes that the next IPAM needs before it is installed. Between the
-// two managers no agent runs, so nothing else writes these objects.
+// Package takeover changes the IPAM of a cluster while its pods run: from Spiderpool to Holdfast, and back.
+// [Read] reads the cluster. [Review], [ReviewBack] and [ReviewValues] report what will stay and what will
+// differ, and change nothing. [Prepare] and [PrepareBack] make the changes that the next IPAM needs before it
+// is installed. They run when neither IPAM is installed, so no agent writes the same objects.
 package takeover
 
 import (
@@ -16,27 +15,27 @@ import (
 	"text/tabwriter"
 )
 
-// Result is the consequence of a finding.
+// Result classifies a finding by what it means for the change of IPAM.
 type Result string
 
-// The results, in the order of a report.
+// The results are listed in the order in which a report shows them.
 const (
-	// Done was in the way, and the command has changed it.
+	// Done marks an obstacle that the command has removed.
 	Done Result = "done"
-	// Needed has to be done before the next manager is installed.
+	// Needed marks a step that has to be taken before the next IPAM is installed.
 	Needed Result = "needed"
-	// Unsupported does not work under the next manager until a user changes it.
+	// Unsupported marks something that does not work under the next IPAM until a user changes it.
 	Unsupported Result = "unsupported"
-	// Differs works in another way.
+	// Differs marks something that works differently under the next IPAM.
 	Differs Result = "differs"
-	// Stays works as before.
+	// Stays marks something that works as before.
 	Stays Result = "stays"
 )
 
-// Finding is one consequence of the change.
+// Finding is one consequence of changing the IPAM.
 type Finding struct {
 	Result Result `json:"result"`
-	// Object is the kind, and namespace and name, of the object that the finding is about.
+	// Object identifies the subject of the finding, as "Kind namespace/name".
 	Object string `json:"object"`
 	// Field is the path of the field or the key of the annotation, empty for the whole object.
 	Field string `json:"field,omitempty"`
@@ -44,24 +43,24 @@ type Finding struct {
 	Message string `json:"message"`
 }
 
-// Report has the findings, and what could not be read.
+// Report holds the findings and the failed reads.
 type Report struct {
 	Findings []Finding `json:"findings"`
-	// Unread are the reads that failed. Findings may be missing because of them.
+	// Unread describes the API reads that failed. Findings may be missing because of them.
 	Unread []string `json:"unread"`
 }
 
-// messageWidth is that of the last column of a table.
+// messageWidth is the width of the table's last column, at which messages are wrapped.
 const messageWidth = 90
 
-// The exit codes of the command.
+// These are the exit codes of `holdfast takeover`.
 const (
-	Ready      = 0 // nothing is in the way
-	InTheWay   = 1 // findings need an action
-	Incomplete = 2 // something could not be read
+	Ready      = 0 // Nothing prevents the change of IPAM.
+	InTheWay   = 1 // Some findings need an action.
+	Incomplete = 2 // Something could not be read.
 )
 
-// Changed returns the findings that a change of the cluster has settled: those before it that are not among those after it.
+// Changed returns a Done finding for each Needed finding that is in before and no longer in after.
 func Changed(before, after []Finding) (done []Finding) {
 	for _, f := range before {
 		if f.Result == Needed && !slices.Contains(after, f) {
@@ -104,7 +103,7 @@ func (r *Report) Write(out io.Writer, asJSON bool) error {
 		}
 		last = f.Message
 		row := fmt.Sprintf("%s\t%s\t%s\t", f.Result, printable(f.Object), printable(cmp.Or(f.Field, "-")))
-		for line := range lines(printable(message)) {
+		for line := range wrapMessage(printable(message)) {
 			fmt.Fprintf(w, "%s%s\n", row, line)
 			row = "\t\t\t"
 		}
@@ -115,8 +114,8 @@ func (r *Report) Write(out io.Writer, asJSON bool) error {
 	return w.Flush()
 }
 
-// lines breaks a message into lines for the last column of a table.
-func lines(message string) iter.Seq[string] {
+// wrapMessage breaks a message into lines for the last column of a table.
+func wrapMessage(message string) iter.Seq[string] {
 	return func(yield func(string) bool) {
 		line := ""
 		for _, word := range strings.Fields(message) {
@@ -132,11 +131,12 @@ func lines(message string) iter.Seq[string] {
 	}
 }
 
-// printable returns text from the cluster or from a file without control characters, which
-// could break the table or steer a terminal.
+// printable replaces control characters with spaces. In text from the cluster or from a file, they could
+// break the table or send commands to the terminal.
 func printable(text string) string {
 	return strings.Map(func(r rune) rune {
-		if r < ' ' || r >= 0x7f && r < 0xa0 {
+		isHighControl := r >= 0x7f && r < 0xa0
+		if r < ' ' || isHighControl {
 			return ' '
 		}
 		return r

@@ -23,7 +23,7 @@ import (
 // read reads the cluster. All reads must succeed.
 func (s *spiderpool) read(t *testing.T) *takeover.Cluster {
 	t.Helper()
-	c := apitest.Must[*takeover.Cluster](t)(takeover.Read(t.Context(), s.rest))
+	c := apitest.Must[*takeover.Cluster](t)(takeover.Read(t.Context(), s.config))
 	if len(c.Unread) > 0 {
 		t.Fatalf("unread: %q", c.Unread)
 	}
@@ -66,7 +66,7 @@ func TestPreparedClusterIsReadyForHoldfast(t *testing.T) {
 	if !strings.Contains(string(text), "13 running pods keep their addresses, and 5 pods of StatefulSets") {
 		t.Errorf("the pods are not counted: %s", text)
 	}
-	if err := takeover.Prepare(t.Context(), s.rest, s.read(t)); err != nil {
+	if err := takeover.Prepare(t.Context(), s.config, s.read(t)); err != nil {
 		t.Fatal(err)
 	}
 	report := takeover.Report{Findings: takeover.Review(s.read(t))}
@@ -74,7 +74,7 @@ func TestPreparedClusterIsReadyForHoldfast(t *testing.T) {
 	equal(t, takeover.Ready, report.ExitCode())
 
 	was := s.object(t, "spiderippools", "sts-pool")
-	if err := takeover.Prepare(t.Context(), s.rest, s.read(t)); err != nil {
+	if err := takeover.Prepare(t.Context(), s.config, s.read(t)); err != nil {
 		t.Fatal(err)
 	}
 	equal(t, was, s.object(t, "spiderippools", "sts-pool"))
@@ -120,7 +120,7 @@ func TestInstalledSpiderpoolIsInTheWay(t *testing.T) {
 	equal(t, []string{"needed: release default/spider -"}, releases())
 
 	was := s.object(t, "spiderippools", "sts-pool")
-	if err := takeover.Prepare(t.Context(), s.rest, s.read(t)); err != nil {
+	if err := takeover.Prepare(t.Context(), s.config, s.read(t)); err != nil {
 		t.Fatal(err)
 	}
 	equal(t, was, s.object(t, "spiderippools", "sts-pool"))
@@ -149,7 +149,7 @@ func TestInstalledSpiderpoolIsInTheWay(t *testing.T) {
 // for the same pods.
 func TestSpiderpoolGetsItsRecordsBack(t *testing.T) {
 	s := afterSpiderpool(t)
-	if err := takeover.Prepare(t.Context(), s.rest, s.read(t)); err != nil {
+	if err := takeover.Prepare(t.Context(), s.config, s.read(t)); err != nil {
 		t.Fatal(err)
 	}
 	wanted := map[string]*string{}
@@ -175,7 +175,7 @@ func TestSpiderpoolGetsItsRecordsBack(t *testing.T) {
 		"needed: SpiderIPPool second-pool status.allocatedIPs", "needed: SpiderIPPool sts-pool status.allocatedIPs",
 	}, short(takeover.ReviewBack(s.read(t))))
 
-	if err := takeover.GiveBack(t.Context(), s.rest, s.read(t)); err != nil {
+	if err := takeover.PrepareBack(t.Context(), s.config, s.read(t)); err != nil {
 		t.Fatal(err)
 	}
 	now := s.read(t)

@@ -11,26 +11,27 @@ import (
 	"github.com/holdfast-ipam/holdfast/charts"
 )
 
-// chart is what Holdfast's chart makes of the values of Spiderpool's.
+// chart describes how Holdfast's chart treats the Helm values of Spiderpool's chart.
 type chart struct {
 	schema valueSchema
-	// By path, each for all values below it, with what to write instead.
+	// These maps give advice for the user by the path of a value. An entry also covers all values below its
+	// path.
 	Ignored, Refused, Differs map[string]string
 }
 
-// valueSchema is the part of a JSON schema that says which values there are.
+// valueSchema is the part of a JSON schema that lists the allowed Helm values.
 type valueSchema struct {
 	Properties           map[string]valueSchema
 	AdditionalProperties any
 }
 
-// has reports whether the schema knows the value at a path.
-func (s valueSchema) has(path []string) bool {
+// allowsPath reports whether the schema allows a value at the path.
+func (s valueSchema) allowsPath(path []string) bool {
 	if len(path) == 0 {
 		return true
 	}
 	if below, ok := s.Properties[path[0]]; ok {
-		return below.has(path[1:])
+		return below.allowsPath(path[1:])
 	}
 	return s.AdditionalProperties != false
 }
@@ -49,15 +50,16 @@ func readChart() (*chart, error) {
 	return c, nil
 }
 
-// review returns what becomes of a value, and what to write instead unless it stays.
-func (c *chart) review(path []string, is any) (result Result, instead string) {
+// reviewValue returns how Holdfast's chart treats a Helm value. Unless the result is Stays, it also returns
+// advice on what to write instead.
+func (c *chart) reviewValue(path []string, value any) (result Result, instead string) {
 	name := strings.Join(path, ".")
 	switch {
-	case !c.schema.has(path):
+	case !c.schema.allowsPath(path):
 		return Needed, "remove it: the chart has no such value"
-	case name == "ipam.gc.enabled" && is == false:
+	case name == "ipam.gc.enabled" && value == false:
 		return Needed, "set it to true, or addresses would leak permanently"
-	case isEmpty(is):
+	case isEmpty(value):
 		return Stays, ""
 	}
 	for _, section := range []struct {
@@ -73,7 +75,8 @@ func (c *chart) review(path []string, is any) (result Result, instead string) {
 	return Stays, ""
 }
 
-// isEmpty reports whether a value asks for nothing. Templates of Helm have the same rule.
+// isEmpty reports whether a Helm value is null, false, zero or empty. Helm's templates treat such values as
+// unset too.
 func isEmpty(v any) bool {
 	switch v := v.(type) {
 	case []any:
@@ -84,8 +87,8 @@ func isEmpty(v any) bool {
 	return v == nil || v == false || v == "" || v == 0.0
 }
 
-// ReviewValues returns the consequences of giving a values file of Spiderpool's chart, in YAML,
-// to Holdfast's.
+// ReviewValues returns the consequences of installing Holdfast's chart with a YAML values file that was
+// written for Spiderpool's chart.
 func ReviewValues(text []byte) ([]Finding, error) {
 	var file map[string]any
 	if err := yaml.Unmarshal(text, &file); err != nil {
@@ -97,8 +100,8 @@ func ReviewValues(text []byte) ([]Finding, error) {
 	}
 	var found []Finding
 	kept := 0
-	leaves(file, nil, func(path []string, is any) {
-		result, instead := c.review(path, is)
+	walkLeaves(file, nil, func(path []string, value any) {
+		result, instead := c.reviewValue(path, value)
 		if result == Stays {
 			kept++
 			return
@@ -108,14 +111,14 @@ func ReviewValues(text []byte) ([]Finding, error) {
 	return append(found, Finding{Stays, "values", "", fmt.Sprintf("%d mean the same to Holdfast's chart", kept)}), nil
 }
 
-// leaves calls f for each value that is no map or an empty one, in the order of their paths.
-func leaves(of map[string]any, prefix []string, f func(path []string, is any)) {
-	for _, key := range slices.Sorted(maps.Keys(of)) {
+// walkLeaves calls f for each leaf of a tree of maps, in the order of their paths. An empty map is a leaf.
+func walkLeaves(tree map[string]any, prefix []string, f func(path []string, value any)) {
+	for _, key := range slices.Sorted(maps.Keys(tree)) {
 		path := append(slices.Clip(prefix), key)
-		if below, ok := of[key].(map[string]any); ok && len(below) > 0 {
-			leaves(below, path, f)
+		if below, ok := tree[key].(map[string]any); ok && len(below) > 0 {
+			walkLeaves(below, path, f)
 			continue
 		}
-		f(path, of[key])
+		f(path, tree[key])
 	}
 }
