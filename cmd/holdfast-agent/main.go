@@ -1,7 +1,7 @@
 // Command holdfast-agent leases addresses for its node and assigns them to pods.
 //
-// It has no part of the controller, and uses neither text/template nor client-go's clientset: the pages
-// of its program are more than half of an agent's memory, and every node has one.
+// The agent links neither the controller, nor text/template, nor client-go's clientset: the mapped pages of
+// the binary are more than half of an agent's memory, and every node runs an agent.
 package main
 
 import (
@@ -32,14 +32,15 @@ func main() {
 	f.String("webhook-address", "", "`address` of the controller's webhook, for a role that has it")
 	os.Exit(daemon.Main(f, version, os.Args[1:], &o.Options, func(ctx context.Context, rc *rest.Config, c daemon.Config, log *slog.Logger) error {
 		if *role != "node" {
-			return become("holdfast-controller", "agent")
+			return execSibling("holdfast-controller", "agent")
 		}
 		return node.Run(ctx, rc, o, c, log)
 	}))
 }
 
-// become replaces this program by the one of a name beside it, with the arguments of this one after its own.
-func become(name string, args ...string) error {
+// execSibling replaces this process with the named program from the same directory. That program gets args,
+// followed by the arguments of this process.
+func execSibling(name string, args ...string) error {
 	self, err := os.Executable()
 	if err == nil {
 		err = syscall.Exec(filepath.Join(filepath.Dir(self), name), append(append([]string{name}, args...), os.Args[1:]...), os.Environ())

@@ -1,6 +1,6 @@
-// Command holdfast-controller works for the whole cluster: it gives back the addresses of pods that their
-// owners no longer want, ends the leases of nodes that are gone, keeps the status of pools, renders networks
-// for Multus, and serves the admission webhook. No pod start waits for it.
+// Command holdfast-controller does the cluster-wide work: it releases addresses that their owners no longer
+// want, ends the leases of nodes that are gone, updates the status of pools, renders networks for Multus, and
+// serves the admission webhook. No pod start waits for the controller.
 package main
 
 import (
@@ -23,7 +23,7 @@ var version string
 
 func main() {
 	if len(os.Args) > 1 && os.Args[1] == "agent" {
-		os.Exit(inAgent(os.Args[2:]))
+		os.Exit(runLegacyAgent(os.Args[2:]))
 	}
 	f := pflag.NewFlagSet("holdfast-controller", pflag.ContinueOnError)
 	f.SortFlags = false
@@ -35,19 +35,19 @@ func main() {
 	}))
 }
 
-// inAgent is the program holdfast-agent of the first releases, which has the controller in it. It is here so
-// that the agents of today do without the controller's memory.
-func inAgent(args []string) int {
+// runLegacyAgent runs holdfast-agent as the first releases had it, with the controller in the same process.
+// The code is in this binary so that today's agents do not need memory for the controller.
+func runLegacyAgent(args []string) int {
 	f := pflag.NewFlagSet("holdfast-agent", pflag.ContinueOnError)
 	var o agent.Options
-	var of node.Options
-	of.Flags(f)
+	var nodeOptions node.Options
+	nodeOptions.Flags(f)
 	f.StringVar((*string)(&o.Role), "role", cmp.Or(os.Getenv("HOLDFAST_ROLE"), string(agent.RoleAll)), "`part` of the work: cluster or all [$HOLDFAST_ROLE]")
 	f.StringVar(&o.WebhookAddress, "webhook-address", "", "`address` for the webhook; empty for none")
-	return daemon.Main(f, version, args, &of.Options, func(ctx context.Context, rc *rest.Config, c daemon.Config, log *slog.Logger) error {
-		o.NodeName, o.Namespace, o.PodName, o.Version = of.NodeName, of.Namespace, of.PodName, of.Version
-		o.Socket, o.Journal, o.NetnsDir, o.NodeNetwork = of.Socket, of.Journal, of.NetnsDir, of.NodeNetwork
-		o.HTTPAddress, o.MetricsAddress = of.HTTPAddress, of.MetricsAddress
+	return daemon.Main(f, version, args, &nodeOptions.Options, func(ctx context.Context, rc *rest.Config, c daemon.Config, log *slog.Logger) error {
+		o.NodeName, o.Namespace, o.PodName, o.Version = nodeOptions.NodeName, nodeOptions.Namespace, nodeOptions.PodName, nodeOptions.Version
+		o.Socket, o.Journal, o.NetnsDir, o.NodeNetwork = nodeOptions.Socket, nodeOptions.Journal, nodeOptions.NetnsDir, nodeOptions.NodeNetwork
+		o.HTTPAddress, o.MetricsAddress = nodeOptions.HTTPAddress, nodeOptions.MetricsAddress
 		return agent.Run(ctx, rc, o, c, log)
 	})
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/jobs/install"
 )
 
-func agentsCommand() *cli.Command {
+func awaitAgentsCommand() *cli.Command {
 	return &cli.Command{
 		Name:  "await-agents",
 		Usage: "wait until every reachable node runs this release",
@@ -21,12 +21,12 @@ func agentsCommand() *cli.Command {
 			&cli.StringFlag{Name: "kubeconfig", Usage: "`path` of a kubeconfig; by default that of kubectl, or the pod's service account"},
 			&cli.StringFlag{Name: "context", Usage: "`name` of a context in the kubeconfig"},
 		},
-		Action: runAgents,
+		Action: runAwaitAgents,
 	}
 }
 
-func runAgents(c *cli.Context) error {
-	api, err := kubeconfig(c.String("kubeconfig"), c.String("context"))
+func runAwaitAgents(c *cli.Context) error {
+	api, err := loadKubeconfig(c.String("kubeconfig"), c.String("context"))
 	if err != nil {
 		return err
 	}

@@ -17,7 +17,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube/apitest"
 )
 
-// agents are those of a release in a namespace of an API server without controllers.
+// agents are the agent pods of a release, in a namespace of an API server without controllers.
 type agents struct {
 	*kubernetes.Clientset
 	set *appsv1.DaemonSet
@@ -132,7 +132,7 @@ func TestNodeThatDoesNotAnswerIsNotAwaited(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
 		out := &interrupted{cancel: cancel}
-		a := app()
+		a := newApp()
 		a.Writer = out
 		err := a.RunContext(ctx, []string{"holdfast", "await-agents", "--kubeconfig", kubeconfig, "--namespace", release})
 		if (err != nil) != fails || !strings.Contains(out.String(), say) {

@@ -10,7 +10,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/jobs/install"
 )
 
-func definitionsCommand() *cli.Command {
+func installCRDsCommand() *cli.Command {
 	return &cli.Command{
 		Name:  "install-crds",
 		Usage: "create or update the CustomResourceDefinitions of this release",
@@ -21,12 +21,12 @@ func definitionsCommand() *cli.Command {
 			&cli.StringFlag{Name: "kubeconfig", Usage: "`path` of a kubeconfig; by default that of kubectl, or the pod's service account"},
 			&cli.StringFlag{Name: "context", Usage: "`name` of a context in the kubeconfig"},
 		},
-		Action: runDefinitions,
+		Action: runInstallCRDs,
 	}
 }
 
-func runDefinitions(c *cli.Context) error {
-	api, err := kubeconfig(c.String("kubeconfig"), c.String("context"))
+func runInstallCRDs(c *cli.Context) error {
+	api, err := loadKubeconfig(c.String("kubeconfig"), c.String("context"))
 	if err != nil {
 		return err
 	}

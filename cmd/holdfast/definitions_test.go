@@ -145,9 +145,9 @@ func TestCustomResourceDefinitionOfALaterReleaseKeepsItsFields(t *testing.T) {
 	}
 }
 
-// resourceVersion returns that of an object in JSON.
+// resourceVersion returns the resourceVersion of an object in JSON.
 func resourceVersion(object string) string {
-	_, rest, _ := strings.Cut(object, `"resourceVersion":"`)
-	version, _, _ := strings.Cut(rest, `"`)
+	_, remainder, _ := strings.Cut(object, `"resourceVersion":"`)
+	version, _, _ := strings.Cut(remainder, `"`)
 	return version
 }

@@ -1,5 +1,5 @@
-// Command holdfast has the operator's commands, on a node and for a cluster. Its agent is
-// command holdfast-agent.
+// Command holdfast provides the operator's commands for a node and for a cluster. The node agent is a
+// separate command, holdfast-agent.
 package main
 
 import (
@@ -25,23 +25,23 @@ var version string
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
-	if err := app().RunContext(ctx, arguments(os.Args, os.Getenv("HOLDFAST_COMMAND"))); err != nil {
+	if err := newApp().RunContext(ctx, argsOrEnvCommand(os.Args, os.Getenv("HOLDFAST_COMMAND"))); err != nil {
 		fmt.Fprintln(os.Stderr, "holdfast:", err)
 		os.Exit(1)
 	}
 }
 
-// arguments returns the arguments of the program, or without any those of a command in the
-// environment. The chart's jobs name their command there, because an upgrade may keep an earlier
-// image: without arguments this prints its help, and the upgrade goes on.
-func arguments(args []string, command string) []string {
+// argsOrEnvCommand returns args or, if the program got no arguments, appends the words of command. The
+// chart's Jobs pass their command in the environment, because an upgrade may keep an older image that lacks
+// the command. Such an image gets no arguments and prints its help, so the upgrade continues.
+func argsOrEnvCommand(args []string, command string) []string {
 	if len(args) > 1 {
 		return args
 	}
 	return append(args, strings.Fields(command)...)
 }
 
-func app() *cli.App {
+func newApp() *cli.App {
 	return &cli.App{
 		Name:    "holdfast",
 		Usage:   "commands of the Holdfast IPAM for nodes, the chart and administrators",
@@ -59,8 +59,8 @@ func app() *cli.App {
 					return inspect.Metrics(c.Context, c.String("socket"), c.App.Writer)
 				},
 			},
-			agentsCommand(),
-			definitionsCommand(),
+			awaitAgentsCommand(),
+			installCRDsCommand(),
 			releaseCommand(),
 			{
 				Name: "tune-node", Usage: "change kernel settings with which this node loses packets of pods",

@@ -36,7 +36,8 @@ func runMultus(c *cli.Context) error {
 	}
 	install.KeepMultus(c.Context, install.MultusOptions{
 		API: api, From: c.String("from"), BinDir: c.String("bin-dir"), ConfDir: c.String("conf-dir"), Kubeconfig: c.String("kubeconfig"),
-		Namespace: c.String("namespace"), DaemonSet: c.String("daemonset"), Account: c.String("account"), Node: c.String("node"), Keep: c.Bool("keep"),
+		Namespace: c.String("namespace"), DaemonSet: c.String("daemonset"), Account: c.String("account"),
+		Node: c.String("node"), Keep: c.Bool("keep"),
 		Log: slog.New(slog.NewJSONHandler(c.App.ErrWriter, nil)),
 	})
 	return nil

@@ -34,7 +34,7 @@ func TestReleaseAsksTheAgentOfItsSocket(t *testing.T) {
 		t.Errorf("got %s", out)
 	}
 	for _, args := range [][]string{{}, {"10.6.0"}, {"10.6.0.5", "--dry-run"}} {
-		err := app().RunContext(t.Context(), append([]string{"holdfast", "release", "--socket=" + path}, args...))
+		err := newApp().RunContext(t.Context(), append([]string{"holdfast", "release", "--socket=" + path}, args...))
 		if err == nil || !strings.Contains(err.Error(), "holdfast release --dry-run 10.6.168.101") {
 			t.Errorf("%q: %v, want an example", args, err)
 		}

@@ -43,7 +43,7 @@ func runTakeover(c *cli.Context) error {
 				return err
 			}
 		}
-		if o.API, err = kubeconfig(c.String("kubeconfig"), c.String("context")); err != nil {
+		if o.API, err = loadKubeconfig(c.String("kubeconfig"), c.String("context")); err != nil {
 			return err
 		}
 		code, err = takeover.Run(c.Context, o, c.App.Writer)
@@ -58,8 +58,9 @@ func runTakeover(c *cli.Context) error {
 	return nil
 }
 
-// kubeconfig returns how kubectl would talk to the API server.
-func kubeconfig(path, name string) (*rest.Config, error) {
+// loadKubeconfig loads the client configuration as kubectl does. The arguments path and name select a
+// loadKubeconfig file and a context, and may be empty.
+func loadKubeconfig(path, name string) (*rest.Config, error) {
 	rules := clientcmd.NewDefaultClientConfigLoadingRules()
 	rules.ExplicitPath = path
 	config, err := clientcmd.NewNonInteractiveDeferredLoadingClientConfig(rules, &clientcmd.ConfigOverrides{CurrentContext: name}).ClientConfig()

@@ -24,7 +24,7 @@ func TestMain(m *testing.M) { os.Exit(shared.Main(m)) }
 func run(t *testing.T, args ...string) (code int, out string) {
 	t.Helper()
 	var text strings.Builder
-	a := app()
+	a := newApp()
 	a.Writer, a.ExitErrHandler = &text, func(*cli.Context, error) {}
 	err := a.RunContext(t.Context(), append([]string{"holdfast"}, args...))
 	if coded, ok := errors.AsType[cli.ExitCoder](err); ok {

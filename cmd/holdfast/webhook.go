@@ -27,7 +27,7 @@ func webhookCommand() *cli.Command {
 }
 
 func runWebhookCertificate(c *cli.Context) error {
-	api, err := kubeconfig(c.String("kubeconfig"), c.String("context"))
+	api, err := loadKubeconfig(c.String("kubeconfig"), c.String("context"))
 	if err != nil {
 		return err
 	}

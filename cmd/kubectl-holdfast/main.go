@@ -1,6 +1,6 @@
-// Command kubectl-holdfast is `kubectl holdfast`: the commands for operators with a kubeconfig. They
-// use the operator's own rights, and reach agents only by `kubectl exec`. Command holdfast has the
-// commands that run on a node.
+// Command kubectl-holdfast is the plugin `kubectl holdfast`, for operators with a kubeconfig. Its commands
+// use the operator's own permissions, and reach agents only through `kubectl exec`. The commands that run on
+// a node are in command holdfast.
 package main
 
 import (

@@ -1,5 +1,5 @@
-// Command kubectl_complete-holdfast completes the words of `kubectl holdfast`. kubectl runs it when
-// a shell asks for completions (kubectl completion --help).
+// Command kubectl_complete-holdfast provides shell completion for `kubectl holdfast`. kubectl runs it when a
+// shell asks for completions (see kubectl completion --help).
 package main
 
 import (

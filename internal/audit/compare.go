@@ -10,9 +10,8 @@ import (
 type Violation struct {
 	// Rule is the name of the rule.
 	Rule string
-	// Never is set for rules that hold at every moment. The others hold once
-	// a cluster has come to rest, because endpoints and status follow the
-	// data path: see [Settle].
+	// Never is set if the violation must never occur, not even for a moment. The other rules hold only once
+	// the cluster is idle, because endpoints and status are written after the data path: see [Settle].
 	Never bool
 	// Detail names the records that disagree, and the address or pod.
 	Detail string
@@ -23,45 +22,47 @@ type Violation struct {
 // String returns rule and detail on one line.
 func (v Violation) String() string { return v.Rule + ": " + v.Detail }
 
-// Seen is the rule that every record was read. Its violations say nothing about the cluster.
+// Seen names the rule that every record could be read. Its violations mean that the audit is incomplete, not
+// that the cluster is faulty.
 const Seen = "everything is seen"
 
-// rule is one promise about the records. A rule is passed over while one of the lists in needs
-// could not be read: the others would seem to disagree with it.
+// rule is one invariant of the records. A rule is skipped if one of the lists in needs could not be read,
+// because the other records would seem to disagree with the empty list.
 type rule struct {
-	name   string
-	never  bool
-	check  func(*view, reporter)
-	needs  Lists
-	remedy string
+	name           string
+	mustAlwaysHold bool
+	check          func(*view, reportFunc)
+	needs          Lists
+	remedy         string
 }
 
-type reporter func(format string, args ...any)
+// reportFunc records one violation of the rule that is being checked.
+type reportFunc func(format string, args ...any)
 
 // rules lists every rule, the most severe first.
 func rules() []rule {
 	const (
-		newPod  = "delete the pod: the next one gets an address that all records agree about"
-		byHand  = "no agent writes this: undo what was changed in the IPBlock by hand"
-		agent   = "look for errors in the log of that node's agent, and delete the agent's pod if there are none"
-		elected = "look for errors in the log of the controller (app.kubernetes.io/component=controller): it brings this in order by itself"
+		recreatePod        = "delete the pod: the next one gets an address that all records agree about"
+		undoManualEdit     = "no agent writes this: undo what was changed in the IPBlock by hand"
+		checkAgentLog      = "look for errors in the log of that node's agent, and delete the agent's pod if there are none"
+		checkControllerLog = "look for errors in the log of the controller (app.kubernetes.io/component=controller): it brings this in order by itself"
 	)
 	return []rule{
-		{"one address, one pod", true, oneHolder, 0, "delete all of these pods but one: the others get addresses of their own"},
-		{"one address, one lessee", true, oneLessee, 0, byHand},
-		{Seen, false, everythingIsSeen, 0, "see why it does not answer, and check again"},
-		{"one address, one assignment", false, oneAssignment, 0, newPod},
-		{"a pod's address is assigned to it", false, addressesAreAssigned, Pools | Blocks, newPod},
-		{"an assigned address is a pod's", false, assignmentsAreReal, Pods, "type kubectl holdfast release and the address"},
-		{"a journal speaks of leased addresses", false, journalIsLeased, Blocks, agent},
-		{"a lessee exists", false, lesseesExist, Nodes, elected},
-		{"a pod's status tells its address", false, podsTellTheirAddress, 0, "look for errors in the log of that node's kubelet"},
-		{"a pod has an endpoint that agrees", false, podsHaveEndpoints, Endpoints | Pools | Blocks, agent},
-		{"an endpoint has an owner", false, endpointsHaveOwners, Pods | StatefulSets, elected},
-		{"a StatefulSet pod's address is pinned", false, stickyIsPinned, Blocks, newPod},
-		{"a pin has an endpoint", false, pinsHaveEndpoints, Endpoints, elected},
-		{"a pin has an owner", false, pinsHaveOwners, Pods | StatefulSets, elected},
-		{"a pool's status tells its use", false, statusAgrees, Endpoints | Blocks, elected},
+		{"one address, one pod", true, checkOneHolder, 0, "delete all of these pods but one: the others get addresses of their own"},
+		{"one address, one lessee", true, checkOneLessee, 0, undoManualEdit},
+		{Seen, false, checkEverythingSeen, 0, "see why it does not answer, and check again"},
+		{"one address, one assignment", false, checkOneAssignment, 0, recreatePod},
+		{"a pod's address is assigned to it", false, checkPodAddressesAssigned, Pools | Blocks, recreatePod},
+		{"an assigned address is a pod's", false, checkAssignmentsInUse, Pods, "type kubectl holdfast release and the address"},
+		{"a journal speaks of leased addresses", false, checkJournalLeased, Blocks, checkAgentLog},
+		{"a lessee exists", false, checkLesseesExist, Nodes, checkControllerLog},
+		{"a pod's status tells its address", false, checkPodStatus, 0, "look for errors in the log of that node's kubelet"},
+		{"a pod has an endpoint that agrees", false, checkPodEndpoints, Endpoints | Pools | Blocks, checkAgentLog},
+		{"an endpoint has an owner", false, checkEndpointOwners, Pods | StatefulSets, checkControllerLog},
+		{"a StatefulSet pod's address is pinned", false, checkStatefulSetPins, Blocks, recreatePod},
+		{"a pin has an endpoint", false, checkPinEndpoints, Endpoints, checkControllerLog},
+		{"a pin has an owner", false, checkPinOwners, Pods | StatefulSets, checkControllerLog},
+		{"a pool's status tells its use", false, checkPoolStatus, Endpoints | Blocks, checkControllerLog},
 	}
 }
 
@@ -76,7 +77,7 @@ func Compare(s Snapshot) []Violation {
 		}
 		before := len(found)
 		r.check(v, func(format string, args ...any) {
-			found = append(found, Violation{Rule: r.name, Never: r.never, Detail: fmt.Sprintf(format, args...), Remedy: r.remedy})
+			found = append(found, Violation{Rule: r.name, Never: r.mustAlwaysHold, Detail: fmt.Sprintf(format, args...), Remedy: r.remedy})
 		})
 		slices.SortFunc(found[before:], func(a, b Violation) int { return cmp.Compare(a.Detail, b.Detail) })
 	}

@@ -94,7 +94,7 @@ func addrs(texts ...string) []netip.Addr {
 }
 
 func ips(ranges ...string) *netipx.IPSet {
-	set, err := offer(ranges, nil)
+	set, err := parseIPSet(ranges, nil)
 	if err != nil {
 		panic(err)
 	}
@@ -109,7 +109,7 @@ func TestClusterInOrderHasNoViolations(t *testing.T) {
 
 func TestPoolDoesNotCountTheAddressesOfNodes(t *testing.T) {
 	s := good()
-	s.Blocks[0].OfNodes = []netip.Addr{netip.MustParseAddr("10.6.0.8")}
+	s.Blocks[0].NodeAddrs = []netip.Addr{netip.MustParseAddr("10.6.0.8")}
 	if found := Compare(*s); len(found) == 0 {
 		t.Error("the pool counts the address of a node")
 	}
@@ -142,7 +142,7 @@ func TestPodOfAnotherAddressManagerIsNoViolation(t *testing.T) {
 	addr := netip.MustParseAddr("10.6.0.8")
 	s.Nodes[1].Namespaces = append(s.Nodes[1].Namespaces, namespace("old", "pod-o", "10.6.0.8/16"))
 	s.Pods = append(s.Pods, Pod{Namespace: "ns", Name: "old", UID: "pod-o", Node: "b", Running: true, Addrs: []netip.Addr{addr}})
-	s.Blocks[0].Before = []Pin{{Addr: addr, Pod: "ns/old", Interface: "eth0"}}
+	s.Blocks[0].OtherIPAMPins = []Pin{{Addr: addr, Pod: "ns/old", Interface: "eth0"}}
 	s.Pools[0].Allocated[addr], s.Pools[0].AllocatedCount = Holder{Pod: "ns/old"}, 4
 	if found := Compare(*s); len(found) > 0 {
 		t.Errorf("found %v", found)

@@ -8,16 +8,16 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/clock"
 )
 
-// Confirm takes several snapshots, with a pause between them, and returns the violations that each
-// of them has. In a cluster under load, records that follow others disagree for a moment, so a
-// single snapshot proves nothing. It returns as soon as no violation is left.
+// Confirm takes several snapshots, with a pause between them, and returns the violations that all of them
+// have. A single snapshot proves nothing: in a cluster under load, records that are updated asynchronously
+// disagree for a moment. Confirm returns as soon as no violation is left.
 //
-// A record that one snapshot lacks hides the violations that it takes part in. So the violations
-// of [Seen] are returned if any snapshot has them.
-func Confirm(ctx context.Context, looks int, pause time.Duration, take func(context.Context) Snapshot) []Violation {
+// A record that is missing from a snapshot hides the violations that involve it. Therefore violations of the
+// rule [Seen] are returned if any snapshot has them.
+func Confirm(ctx context.Context, snapshots int, pause time.Duration, take func(context.Context) Snapshot) []Violation {
 	unread := func(v Violation) bool { return v.Rule == Seen }
 	left := Compare(take(ctx))
-	for range looks - 1 {
+	for range snapshots - 1 {
 		if !slices.ContainsFunc(left, func(v Violation) bool { return !unread(v) }) {
 			break
 		}

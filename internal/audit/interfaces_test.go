@@ -23,11 +23,11 @@ func TestInterfaceOfAPinIsNoViolation(t *testing.T) {
 		"the last pod has left a parked address":             func(s *Snapshot) { s.Endpoints[1].Addresses[0].Interface = "was:eth0" },
 		"several pods claim an address of another IPAM": func(s *Snapshot) {
 			addr := netip.MustParseAddr("10.6.0.8")
-			s.Blocks[0].Before = []Pin{{Addr: addr, Pod: "ns/old", Interface: "pods:several"}}
+			s.Blocks[0].OtherIPAMPins = []Pin{{Addr: addr, Pod: "ns/old", Interface: "pods:several"}}
 			s.Pools[0].Allocated[addr], s.Pools[0].AllocatedCount = Holder{Pod: "ns/old"}, 4
 		},
 	} {
-		for _, s := range []*Snapshot{good(), told()} {
+		for _, s := range []*Snapshot{good(), fromStatus()} {
 			change(s)
 			if found := Compare(*s); len(found) > 0 {
 				t.Errorf("%s: found %v", name, found)

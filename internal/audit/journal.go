@@ -4,43 +4,49 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// addressesAreAssigned: the journal of the pod's node assigns every address of
-// the pod to it.
-func addressesAreAssigned(v *view, report reporter) {
+// checkPodAddressesAssigned checks that the journal of a pod's node assigns each of the pod's addresses to
+// that pod.
+func checkPodAddressesAssigned(v *view, report reportFunc) {
 	for i := range v.Nodes {
 		n := &v.Nodes[i]
 		if n.Journal == nil {
-			continue // another rule reports it
+			continue // checkEverythingSeen reports the missing journal.
 		}
 		for j := range n.Namespaces {
-			ns := v.assigned(&n.Namespaces[j])
+			ns := v.withAssignedAddresses(&n.Namespaces[j])
 			for _, a := range ns.Addresses {
-				reportAssignment(n, ns, a, report)
+				checkAssignment(n, ns, a, report)
 			}
 		}
 	}
 }
 
-func reportAssignment(n *Node, ns *Namespace, a InterfaceAddress, report reporter) {
+func checkAssignment(n *Node, ns *Namespace, a InterfaceAddress, report reportFunc) {
 	addr := a.Prefix.Addr()
-	e := n.entry(addr)
+	e := n.journalEntry(addr)
 	switch {
 	case e == nil:
 		report("%s has %s on %s, and the journal of %s has no entry for it", ns.key(), addr, a.Interface, n.Name)
 	case e.State != lease.Assigned:
 		report("%s has %s on %s, and the journal of %s says it is %s", ns.key(), addr, a.Interface, n.Name, e.State)
-	case e.Owner.PodUID != ns.PodUID || e.Owner.Interface != a.Interface || e.Container != ns.Sandbox && !ns.Told && !isCard(e):
+	case e.Owner.PodUID != ns.PodUID || e.Owner.Interface != a.Interface || isOtherSandbox(e, ns):
 		report("%s has %s on %s (pod %s, sandbox %s), and the journal of %s says it is assigned to %s/%s %s (pod %s, sandbox %s)",
 			ns.key(), addr, a.Interface, ns.PodUID, ns.Sandbox, n.Name, e.Namespace, e.PodName(), e.Owner.Interface, e.Owner.PodUID, e.Container)
 	}
 }
 
-// assignmentsAreReal: an assignment without a pod is a leaked address.
-func assignmentsAreReal(v *view, report reporter) {
+// isOtherSandbox reports whether the journal entry names another sandbox than the network namespace does.
+// It returns false if either side does not know its sandbox.
+func isOtherSandbox(e *lease.Entry, ns *Namespace) bool {
+	return e.Container != ns.Sandbox && !ns.FromStatus && !isDRANIC(e)
+}
+
+// checkAssignmentsInUse reports leaked addresses, which a journal assigns but no pod has.
+func checkAssignmentsInUse(v *view, report reportFunc) {
 	for i := range v.Nodes {
 		n := &v.Nodes[i]
 		n.assignments(func(e *lease.Entry) bool {
-			if !n.has(e) {
+			if !n.isInUse(e) {
 				report("the journal of %s assigns %s to %s/%s (sandbox %s), where it was not seen", n.Name, e.Addr, e.Namespace, e.PodName(), e.Container)
 			}
 			return true
@@ -48,13 +54,16 @@ func assignmentsAreReal(v *view, report reporter) {
 	}
 }
 
-func (n *Node) has(e *lease.Entry) bool {
+func (n *Node) isInUse(e *lease.Entry) bool {
 	for _, ns := range n.Namespaces {
-		if ns.Told && ns.PodUID == e.Owner.PodUID {
-			return true // its status may not tell the address yet
+		if ns.FromStatus && ns.PodUID == e.Owner.PodUID {
+			return true // The pod's status may not list the address yet.
 		}
 		for _, a := range ns.Addresses {
-			if a.Prefix.Addr() == e.Addr && (a.Interface == e.Owner.Interface && ns.Sandbox == e.Container || isCard(e) && ns.PodUID == e.Owner.PodUID) {
+			sameInterface := a.Interface == e.Owner.Interface && ns.Sandbox == e.Container
+			nicOfSamePod := isDRANIC(e) && ns.PodUID == e.Owner.PodUID
+			sameOwner := sameInterface || nicOfSamePod
+			if a.Prefix.Addr() == e.Addr && sameOwner {
 				return true
 			}
 		}
@@ -62,24 +71,24 @@ func (n *Node) has(e *lease.Entry) bool {
 	return false
 }
 
-// journalIsLeased: an agent could assign an address that its journal has and
-// that it does not lease, while another pod has it.
-func journalIsLeased(v *view, report reporter) {
+// checkJournalLeased checks that a node leases every address in its journal. Otherwise its agent could assign
+// an address that another pod has.
+func checkJournalLeased(v *view, report reportFunc) {
 	for i := range v.Nodes {
 		n := &v.Nodes[i]
 		for _, e := range n.Journal {
 			if e.Moved {
-				continue // the next pod of its identity has the address on another node
+				continue // The identity's next pod has the address on another node.
 			}
-			if v.leased[e.Addr] != n.UID {
-				report("the journal of %s says that %s is %s, and the blocks lease it to %s", n.Name, e.Addr, e.State, v.lessee(e))
+			if v.lesseeUIDs[e.Addr] != n.UID {
+				report("the journal of %s says that %s is %s, and the blocks lease it to %s", n.Name, e.Addr, e.State, v.describeLessee(e))
 			}
 		}
 	}
 }
 
-func (v *view) lessee(e lease.Entry) string {
-	uid, leased := v.leased[e.Addr]
+func (v *view) describeLessee(e lease.Entry) string {
+	uid, leased := v.lesseeUIDs[e.Addr]
 	switch {
 	case !leased:
 		return "no node"
@@ -89,8 +98,8 @@ func (v *view) lessee(e lease.Entry) string {
 	return v.nodes[uid].Name
 }
 
-// lesseesExist: an address that is leased to a node that is gone is lost.
-func lesseesExist(v *view, report reporter) {
+// checkLesseesExist reports leases of nodes that no longer exist, because no pod can get those addresses.
+func checkLesseesExist(v *view, report reportFunc) {
 	for _, b := range v.Blocks {
 		for _, l := range b.Leases {
 			if n := v.nodes[l.NodeUID]; n == nil || n.Name != l.Node {

@@ -18,12 +18,12 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// PodOf returns the record of a pod. After an error it has no addresses.
+// PodOf converts a pod for a Snapshot. It returns an error if an address in the pod's status is invalid.
 func PodOf(from *corev1.Pod) (Pod, error) {
 	pod := Pod{
 		Namespace: from.Namespace,
 		Name:      from.Name,
-		// The runtime knows a static pod by the kubelet's UID.
+		// The runtime knows a static pod by the UID from the kubelet, not by the UID of its mirror pod.
 		UID:         cmp.Or(from.Annotations[corev1.MirrorPodAnnotationKey], string(from.UID)),
 		Node:        from.Spec.NodeName,
 		HostNetwork: from.Spec.HostNetwork,
@@ -44,7 +44,7 @@ func PodOf(from *corev1.Pod) (Pod, error) {
 	return pod, nil
 }
 
-// StatefulSetOf returns the record of a StatefulSet.
+// StatefulSetOf converts a StatefulSet for a Snapshot.
 func StatefulSetOf(from *appsv1.StatefulSet) StatefulSet {
 	set := StatefulSet{Namespace: from.Namespace, Name: from.Name, Replicas: 1}
 	if from.Spec.Replicas != nil {
@@ -56,7 +56,7 @@ func StatefulSetOf(from *appsv1.StatefulSet) StatefulSet {
 	return set
 }
 
-// EndpointOf returns the record of an endpoint.
+// EndpointOf converts a SpiderEndpoint for a Snapshot.
 func EndpointOf(from *v2beta1.SpiderEndpoint) (Endpoint, error) {
 	e := Endpoint{
 		Namespace: from.Namespace,
@@ -82,13 +82,13 @@ func EndpointOf(from *v2beta1.SpiderEndpoint) (Endpoint, error) {
 	return e, nil
 }
 
-// IsRetained reports whether the addresses of an endpoint are kept although no StatefulSet wants the
-// pod, because its StatefulSet had asked for that.
+// IsRetained reports whether an endpoint keeps its addresses after a scale-down or deletion of its
+// StatefulSet, because the StatefulSet had asked for that.
 func IsRetained(from *v2beta1.SpiderEndpoint) bool {
 	return from.Annotations["holdfast.dev/retained-since"] != ""
 }
 
-// PoolOf returns the record of a pool.
+// PoolOf converts a SpiderIPPool for a Snapshot.
 func PoolOf(from *v2beta1.SpiderIPPool) (Pool, error) {
 	p := Pool{Name: from.Name, AllocatedCount: -1, TotalCount: -1}
 	var err error
@@ -103,7 +103,7 @@ func PoolOf(from *v2beta1.SpiderIPPool) (Pool, error) {
 	if p.Parts = from.Spec.PerNode; p.Parts != nil {
 		ips = []string{netipx.RangeOfPrefix(p.Subnet).String()}
 	}
-	if p.Range, err = offer(ips, exclude); err != nil {
+	if p.Range, err = parseIPSet(ips, exclude); err != nil {
 		return p, err
 	}
 	if from.Status.AllocatedIPs != nil {
@@ -120,8 +120,8 @@ func PoolOf(from *v2beta1.SpiderIPPool) (Pool, error) {
 	return p, nil
 }
 
-// BlockOf parses a block by itself, without the agent's own parser: two parsers
-// with one mistake would agree.
+// BlockOf converts an IPBlock for a Snapshot. It does not use the agent's parser, so that a bug in that
+// parser shows up as a disagreement.
 func BlockOf(from *v1alpha1.IPBlock) (Block, error) {
 	b := Block{Name: from.Name}
 	var err error
@@ -129,7 +129,7 @@ func BlockOf(from *v1alpha1.IPBlock) (Block, error) {
 		return b, err
 	}
 	for _, l := range from.Spec.Leases {
-		addrs, err := addresses(l.Addresses)
+		addrs, err := expandRanges(l.Addresses)
 		if err != nil {
 			return b, err
 		}
@@ -142,10 +142,10 @@ func BlockOf(from *v1alpha1.IPBlock) (Block, error) {
 		}
 		switch p.Kind {
 		case lease.KindPod:
-			b.Before = append(b.Before, Pin{Addr: addr, Pod: p.Pod, Interface: p.Interface})
+			b.OtherIPAMPins = append(b.OtherIPAMPins, Pin{Addr: addr, Pod: p.Pod, Interface: p.Interface})
 		case lease.KindNode:
-			b.OfNodes = append(b.OfNodes, addr)
-		case lease.KindForeign: // no pod has the address
+			b.NodeAddrs = append(b.NodeAddrs, addr)
+		case lease.KindForeign: // An external host has the address, not a pod.
 		default:
 			b.Pins = append(b.Pins, Pin{Addr: addr, Pod: p.Pod, Interface: p.Interface, Kind: p.Kind, Releasing: p.Releasing})
 		}
@@ -153,7 +153,7 @@ func BlockOf(from *v1alpha1.IPBlock) (Block, error) {
 	return b, nil
 }
 
-// Apply sets the settings that the comparison depends on, from the agents' conf.yml.
+// Apply parses the agents' conf.yml and sets Sticky and OnlySticky from it.
 func (s *Snapshot) Apply(conf string) error {
 	settings := struct {
 		EnableStatefulSet *bool

@@ -8,12 +8,11 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// podsTellTheirAddress: every address in a pod's status is in the pod's network
-// namespace.
-func podsTellTheirAddress(v *view, report reporter) {
-	v.eachRunning(func(p *Pod, ns *Namespace) {
-		if ns.Told {
-			return // that is where its addresses are from
+// checkPodStatus checks that every address in a pod's status is configured in the pod's network namespace.
+func checkPodStatus(v *view, report reportFunc) {
+	v.forEachRunningPod(func(p *Pod, ns *Namespace) {
+		if ns.FromStatus {
+			return // The addresses were taken from the status, so there is nothing to compare.
 		}
 		if len(p.Addrs) == 0 {
 			report("%s runs and its status has no address", p.key())
@@ -26,35 +25,43 @@ func podsTellTheirAddress(v *view, report reporter) {
 	})
 }
 
-// podsHaveEndpoints: the SpiderEndpoint, which users read, agrees with the
-// kernel.
-func podsHaveEndpoints(v *view, report reporter) {
-	v.eachRunning(func(p *Pod, ns *Namespace) {
-		e := v.endpoints[p.owner()]
-		if e == nil && v.OnlySticky && !v.keeps(p) {
+// checkPodEndpoints checks that each pod's SpiderEndpoint, which users read, agrees with the kernel.
+func checkPodEndpoints(v *view, report reportFunc) {
+	v.forEachRunningPod(func(p *Pod, ns *Namespace) {
+		e := v.endpoints[p.ownerKey()]
+		if e == nil && v.OnlySticky && !v.keepsAddresses(p) {
 			return
 		}
 		if e == nil {
 			report("%s has %v and no endpoint", p.key(), ns.Addresses)
 			return
 		}
-		if p.Machine == "" && (e.PodUID != p.UID || e.Node != p.Node) { // a machine that migrates has two pods
+		namesOtherPod := e.PodUID != p.UID || e.Node != p.Node
+		if p.Machine == "" && namesOtherPod { // A migrating virtual machine has two pods.
 			report("%s is pod %s on %s, and its endpoint says pod %s on %s", p.key(), p.UID, p.Node, e.PodUID, e.Node)
 		}
-		reportAddresses(e, ns, report)
-		if !ns.Told { // a pool that was changed since leaves its addresses to the pods of a live cluster
-			v.reportPools(e, report)
+		checkEndpointAddresses(e, ns, report)
+		// In a live cluster, a pool may have been edited while its pods keep their addresses.
+		if !ns.FromStatus {
+			v.checkEndpointPools(e, report)
 		}
 	})
 }
 
-// keeps reports whether the pod keeps its addresses for the next pod of its owner.
-func (v *view) keeps(p *Pod) bool { return p.Machine != "" || v.Sticky && p.StatefulSet != "" }
+// keepsAddresses reports whether the pod's addresses pass to its replacement. They do for virtual machines
+// and, if Sticky is set, for StatefulSets.
+func (v *view) keepsAddresses(p *Pod) bool {
+	stickyStatefulSet := v.Sticky && p.StatefulSet != ""
+	return p.Machine != "" || stickyStatefulSet
+}
 
-func reportAddresses(e *Endpoint, ns *Namespace, report reporter) {
+func checkEndpointAddresses(e *Endpoint, ns *Namespace, report reportFunc) {
 	said := func(a InterfaceAddress) bool {
 		return slices.ContainsFunc(e.Addresses, func(x EndpointAddress) bool {
-			return x.Interface == a.Interface && (x.Prefix == a.Prefix || ns.Told && x.Prefix.Addr() == a.Prefix.Addr())
+			if ns.FromStatus { // A pod's status has no prefix lengths.
+				return x.Interface == a.Interface && x.Prefix.Addr() == a.Prefix.Addr()
+			}
+			return x.Interface == a.Interface && x.Prefix == a.Prefix
 		})
 	}
 	for _, a := range ns.Addresses {
@@ -62,69 +69,70 @@ func reportAddresses(e *Endpoint, ns *Namespace, report reporter) {
 			report("%s has %s on %s, and its endpoint does not say so: %v", e.key(), a.Prefix, a.Interface, e.Addresses)
 		}
 	}
-	if len(slices.DeleteFunc(slices.Clone(e.Addresses), EndpointAddress.parked)) > len(ns.Addresses) && !ns.Told {
+	if len(slices.DeleteFunc(slices.Clone(e.Addresses), EndpointAddress.isParked)) > len(ns.Addresses) && !ns.FromStatus {
 		report("the endpoint of %s says %v, and its network namespace has %v", e.key(), e.Addresses, ns.Addresses)
 	}
 }
 
-func (v *view) reportPools(e *Endpoint, report reporter) {
+func (v *view) checkEndpointPools(e *Endpoint, report reportFunc) {
 	for _, a := range e.Addresses {
 		pool := v.pools[a.Pool]
 		switch {
 		case pool == nil:
 			report("the endpoint of %s says %s is of pool %q, which does not exist", e.key(), a.Prefix, a.Pool)
-		case !pool.Range.Contains(a.Prefix.Addr()) || !pool.Parts.Offers(a.Prefix.Addr()) || pool.bits() != a.Prefix.Bits():
+		case !pool.Range.Contains(a.Prefix.Addr()) || !pool.Parts.Offers(a.Prefix.Addr()) || pool.podPrefixLength() != a.Prefix.Bits():
 			report("the endpoint of %s says %s is of pool %s, which does not offer it", e.key(), a.Prefix, a.Pool)
 		}
 	}
 }
 
-// bits returns the prefix length of the pods' interfaces.
-func (p *Pool) bits() int {
+// podPrefixLength returns the prefix length that the pool's addresses have on pod interfaces.
+func (p *Pool) podPrefixLength() int {
 	if p.Parts != nil {
 		return int(p.Parts.PrefixLength)
 	}
 	return p.Subnet.Bits()
 }
 
-// eachRunning calls f for every running pod whose network namespace was seen.
-func (v *view) eachRunning(f func(*Pod, *Namespace)) {
+// forEachRunningPod calls f for every running pod whose network namespace was seen.
+func (v *view) forEachRunningPod(f func(*Pod, *Namespace)) {
 	for i := range v.Nodes {
 		for j := range v.Nodes[i].Namespaces {
-			ns := v.assigned(&v.Nodes[i].Namespaces[j])
-			if p := v.pod(ns); p != nil && p.Running && !p.HostNetwork && len(ns.Addresses) > 0 {
+			ns := v.withAssignedAddresses(&v.Nodes[i].Namespaces[j])
+			if p := v.podOf(ns); p != nil && p.Running && !p.HostNetwork && len(ns.Addresses) > 0 {
 				f(p, ns)
 			}
 		}
 	}
 }
 
-// kindMachine is the kind of a virtual machine, as endpoints and pins have it.
+// kindMachine is the owner kind that endpoints and pins record for a virtual machine.
 const kindMachine = "VirtualMachineInstance"
 
-// endpointsHaveOwners: an endpoint outlives its pod only for an ordinal that
-// a StatefulSet wants or retains, or until another owner ends.
-func endpointsHaveOwners(v *view, report reporter) {
+// checkEndpointOwners checks that an endpoint outlives its pod only if a StatefulSet wants or retains the
+// ordinal, or if another owner still exists.
+func checkEndpointOwners(v *view, report reportFunc) {
 	for i := range v.Endpoints {
 		e := &v.Endpoints[i]
-		if p := v.pods[e.key()]; p != nil && p.UID == e.PodUID || e.OwnerKind == kindMachine && v.exists(e.key()) {
-			continue
-		}
-		if e.Owned || v.Sticky && e.OwnerKind == "StatefulSet" && v.retains(e.Namespace, e.Name) {
+		p := v.pods[e.key()]
+		hasPod := p != nil && p.UID == e.PodUID
+		hasMachine := e.OwnerKind == kindMachine && v.machineMayExist(e.key())
+		keptByStatefulSet := v.Sticky && e.OwnerKind == "StatefulSet" && v.retainsAddresses(e.Namespace, e.Name)
+		if hasPod || hasMachine || e.Owned || keptByStatefulSet {
 			continue
 		}
 		report("the endpoint of %s (%v) has no owner: pod %s is gone, and no StatefulSet wants the ordinal", e.key(), e.Addresses, e.PodUID)
 	}
 }
 
-// stickyIsPinned: without its pin, the address of a StatefulSet pod goes to any
-// other pod once the pod is away.
-func stickyIsPinned(v *view, report reporter) {
+// checkStatefulSetPins checks that the addresses of StatefulSet pods are pinned. Without the pin, any other
+// pod could get the address while the pod is down.
+func checkStatefulSetPins(v *view, report reportFunc) {
 	if !v.Sticky {
 		return
 	}
-	v.eachRunning(func(p *Pod, ns *Namespace) {
-		if p.StatefulSet == "" || !v.wanted(p.Namespace, p.Name) {
+	v.forEachRunningPod(func(p *Pod, ns *Namespace) {
+		if p.StatefulSet == "" || !v.isOrdinalWanted(p.Namespace, p.Name) {
 			return
 		}
 		for _, a := range ns.Addresses {
@@ -135,34 +143,35 @@ func stickyIsPinned(v *view, report reporter) {
 	})
 }
 
-// pinsHaveEndpoints: a pin counts only together with the pointer that names its
-// address, on whichever interface.
-func pinsHaveEndpoints(v *view, report reporter) {
+// checkPinEndpoints checks that an endpoint lists each pinned address, on any of its interfaces. A pin is
+// valid only together with that endpoint.
+func checkPinEndpoints(v *view, report reportFunc) {
 	for addr, pin := range v.pins {
 		e := v.endpoints[pin.Pod]
-		if e == nil || !e.names(addr) {
+		if e == nil || !e.listsAddress(addr) {
 			report("%s is pinned for %s %s, and no endpoint of it says so", addr, pin.Pod, pin.Interface)
 		}
 	}
 }
 
-func (e *Endpoint) names(addr netip.Addr) bool {
+func (e *Endpoint) listsAddress(addr netip.Addr) bool {
 	return slices.ContainsFunc(e.Addresses, func(a EndpointAddress) bool { return a.Prefix.Addr() == addr })
 }
 
-// parked reports whether the address waits for an interface, so that the pod does not have it.
-func (a EndpointAddress) parked() bool {
+// isParked reports whether the endpoint keeps the address for later use, while no interface of the pod has
+// it.
+func (a EndpointAddress) isParked() bool {
 	return (&lease.EndpointAddress{Interface: a.Interface}).Parked()
 }
 
-// pinsHaveOwners: an address is lost if its pin is for an ordinal outside of
-// the StatefulSet.
-func pinsHaveOwners(v *view, report reporter) {
+// checkPinOwners reports pins whose owner is gone, such as an ordinal outside the StatefulSet's range. No pod
+// can get such an address.
+func checkPinOwners(v *view, report reportFunc) {
 	for addr, pin := range v.pins {
 		namespace, name, _ := strings.Cut(pin.Pod, "/")
-		owned := v.pods[pin.Pod] != nil || v.retains(namespace, name)
+		owned := v.pods[pin.Pod] != nil || v.retainsAddresses(namespace, name)
 		if pin.Kind != "" {
-			owned = v.exists(pin.Pod)
+			owned = v.machineMayExist(pin.Pod)
 		}
 		if !owned {
 			report("%s is pinned for %s, which neither runs nor is wanted by a StatefulSet", addr, pin.Pod)
@@ -173,9 +182,8 @@ func pinsHaveOwners(v *view, report reporter) {
 	}
 }
 
-// statusAgrees: the status of a pool has exactly the addresses of the
-// endpoints.
-func statusAgrees(v *view, report reporter) {
+// checkPoolStatus checks that a pool's status lists exactly the addresses that the endpoints have.
+func checkPoolStatus(v *view, report reportFunc) {
 	used := map[string]map[netip.Addr]Holder{}
 	for i := range v.Endpoints {
 		e := &v.Endpoints[i]
@@ -186,7 +194,7 @@ func statusAgrees(v *view, report reporter) {
 			used[a.Pool][a.Prefix.Addr()] = Holder{e.key(), e.PodUID}
 		}
 	}
-	for addr, pin := range v.before {
+	for addr, pin := range v.otherIPAMPins {
 		for i := range v.Pools {
 			if p := &v.Pools[i]; p.Range.Contains(addr) && used[p.Name][addr] == (Holder{}) {
 				if used[p.Name] == nil {
@@ -198,13 +206,13 @@ func statusAgrees(v *view, report reporter) {
 	}
 	for i := range v.Pools {
 		p := &v.Pools[i]
-		reportUse(p, used[p.Name], report)
-		total := size(p.Range)
+		checkAllocatedIPs(p, used[p.Name], report)
+		total := countAddresses(p.Range)
 		if p.Parts != nil {
 			total = p.Parts.Count(p.Range)
 		}
 		for _, b := range v.Blocks {
-			for _, addr := range b.OfNodes {
+			for _, addr := range b.NodeAddrs {
 				if p.Range.Contains(addr) {
 					total--
 				}
@@ -216,9 +224,9 @@ func statusAgrees(v *view, report reporter) {
 	}
 }
 
-func reportUse(p *Pool, used map[netip.Addr]Holder, report reporter) {
+func checkAllocatedIPs(p *Pool, used map[netip.Addr]Holder, report reportFunc) {
 	if p.Allocated == nil && p.AllocatedCount > 0 {
-		// The list of a large pool is left out.
+		// The status of a large pool has only the count, and no list.
 		if p.AllocatedCount != int64(len(used)) {
 			report("the status of pool %s counts %d addresses, and the endpoints have %d", p.Name, p.AllocatedCount, len(used))
 		}

@@ -7,9 +7,9 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// everythingIsSeen: the other rules find nothing wrong with missing records, so
-// this rule requires every record.
-func everythingIsSeen(v *view, report reporter) {
+// checkEverythingSeen reports every record that could not be read, because the other rules find nothing wrong
+// with a missing record.
+func checkEverythingSeen(v *view, report reportFunc) {
 	for _, what := range v.Unseen {
 		report("%s", what)
 	}
@@ -26,7 +26,9 @@ func everythingIsSeen(v *view, report reporter) {
 			report("node %s: its journal was not seen", n.Name)
 		}
 		for j := range n.Namespaces {
-			if p := v.pod(&n.Namespaces[j]); p != nil && (n.Namespaces[j].Told || len(n.Namespaces[j].Addresses) > 0) {
+			ns := &n.Namespaces[j]
+			addressesSeen := ns.FromStatus || len(ns.Addresses) > 0
+			if p := v.podOf(ns); p != nil && addressesSeen {
 				seen[p.UID] = true
 			}
 		}
@@ -38,16 +40,16 @@ func everythingIsSeen(v *view, report reporter) {
 	}
 }
 
-// oneHolder is promise 1: two pods never hold one address.
-func oneHolder(v *view, report reporter) {
+// checkOneHolder checks Holdfast's first promise: two pods never have the same address.
+func checkOneHolder(v *view, report reportFunc) {
 	holders := map[netip.Addr][]string{}
 	machines := map[netip.Addr]map[string]bool{}
 	for i := range v.Nodes {
 		n := &v.Nodes[i]
 		for j := range n.Namespaces {
 			ns := &n.Namespaces[j]
-			if ns.Told {
-				ns = v.assigned(ns)
+			if ns.FromStatus {
+				ns = v.withAssignedAddresses(ns)
 			}
 			for _, a := range ns.Addresses {
 				holder := ns.key() + " " + a.Interface + " on " + n.Name
@@ -59,28 +61,28 @@ func oneHolder(v *view, report reporter) {
 				if machines[addr] == nil {
 					machines[addr] = map[string]bool{}
 				}
-				machines[addr][v.machine(ns)] = true
+				machines[addr][v.machineOf(ns)] = true
 			}
 		}
 	}
 	for addr, h := range holders {
-		migrates := len(machines[addr]) == 1 && !machines[addr][""] // two pods run one virtual machine
+		migrates := len(machines[addr]) == 1 && !machines[addr][""] // Both pods run the same virtual machine.
 		if len(h) > 1 && !migrates {
 			report("%s is held by %q", addr, h)
 		}
 	}
 }
 
-// machine returns the virtual machine that the pod of a network namespace runs, empty for none.
-func (v *view) machine(n *Namespace) string {
-	if p := v.pod(n); p != nil && p.Machine != "" {
-		return p.owner()
+// machineOf returns the "namespace/name" of the virtual machine that runs in a network namespace, or "".
+func (v *view) machineOf(n *Namespace) string {
+	if p := v.podOf(n); p != nil && p.Machine != "" {
+		return p.ownerKey()
 	}
 	return ""
 }
 
-// oneLessee: no address is leased to two nodes.
-func oneLessee(v *view, report reporter) {
+// checkOneLessee checks that no address is leased to two nodes or pinned twice.
+func checkOneLessee(v *view, report reportFunc) {
 	leased, pinned := map[netip.Addr]string{}, map[netip.Addr]string{}
 	for _, b := range v.Blocks {
 		if b.Prefix != lease.BlockOf(b.Prefix.Addr()) || b.Name != lease.Name(b.Prefix) {
@@ -92,7 +94,7 @@ func oneLessee(v *view, report reporter) {
 					report("%s is leased to %s and to %s", a, other, l.Node)
 				}
 				leased[a] = l.Node
-				reportOutside(b, a, "lease", report)
+				checkInsideBlock(b, a, "lease", report)
 			}
 		}
 		for _, p := range b.Pins {
@@ -100,20 +102,20 @@ func oneLessee(v *view, report reporter) {
 				report("%s is pinned for %s and for %s", p.Addr, other, p.Pod)
 			}
 			pinned[p.Addr] = p.Pod
-			reportOutside(b, p.Addr, "pin", report)
+			checkInsideBlock(b, p.Addr, "pin", report)
 		}
 	}
 }
 
-func reportOutside(b Block, addr netip.Addr, what string, report reporter) {
+func checkInsideBlock(b Block, addr netip.Addr, what string, report reportFunc) {
 	if !b.Prefix.Contains(addr) {
 		report("block %s has a %s of %s, which lies outside", b.Name, what, addr)
 	}
 }
 
-// oneAssignment: if two journals assign an address, two agents may answer with
-// it.
-func oneAssignment(v *view, report reporter) {
+// checkOneAssignment reports an address that two journals assign, because both agents could configure it in a
+// pod.
+func checkOneAssignment(v *view, report reportFunc) {
 	on := map[netip.Addr][]string{}
 	for i := range v.Nodes {
 		n := &v.Nodes[i]

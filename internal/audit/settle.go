@@ -8,9 +8,9 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/clock"
 )
 
-// Settle takes snapshots until one has no violations, and returns none. After
-// grace it returns the violations of the last snapshot. It returns at once if a
-// violation is one that must never occur, see [Violation.Never].
+// Settle takes snapshots until a snapshot has no violations, and then returns nil. After the grace period it
+// returns the violations of the last snapshot. It returns at once on a violation that must never occur: see
+// [Violation.Never].
 func Settle(ctx context.Context, grace time.Duration, take func(context.Context) Snapshot) []Violation {
 	ctx, cancel := context.WithTimeout(ctx, grace)
 	defer cancel()
@@ -18,7 +18,7 @@ func Settle(ctx context.Context, grace time.Duration, take func(context.Context)
 	for {
 		found := Compare(take(ctx))
 		if ctx.Err() != nil && last != nil {
-			return last // a snapshot that was taken after the end is incomplete
+			return last // A snapshot taken after the deadline is incomplete.
 		}
 		last = found
 		never := slices.DeleteFunc(slices.Clone(found), func(v Violation) bool { return !v.Never })

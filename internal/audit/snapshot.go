@@ -1,10 +1,9 @@
-// Package audit compares the records of a cluster with the promises of Holdfast. It is a pure
-// function of a [Snapshot] of four independent sources: the addresses of pods, blocks and
-// journals, endpoints, and the status of pools. [Compare] reports every disagreement between
-// them.
+// Package audit checks the records of a cluster against Holdfast's invariants. It is a pure function of a
+// [Snapshot] of four independent sources: the pods' addresses; blocks and journals; endpoints; and the status
+// of pools. [Compare] reports every disagreement between them.
 //
-// It fails closed: a source that does not answer is a violation too, because an empty answer
-// looks just like a cluster in order.
+// The audit fails closed: a source that does not answer is a violation too, because an empty answer looks
+// just like a healthy cluster.
 package audit
 
 import (
@@ -16,9 +15,8 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// Snapshot is the state of a cluster in the records of its sources. They are
-// read one after the other, so a snapshot of a changing cluster may disagree
-// with itself: see [Violation.Never].
+// Snapshot is the state of a cluster as its sources record it. The sources are read one after the other, so a
+// snapshot of a changing cluster may be inconsistent: see [Violation.Never].
 type Snapshot struct {
 	Nodes        []Node
 	Pods         []Pod
@@ -26,24 +24,23 @@ type Snapshot struct {
 	Endpoints    []Endpoint
 	Pools        []Pool
 	Blocks       []Block
-	// Sticky is ipam.enableStatefulSet: whether StatefulSet pods keep their
-	// addresses.
+	// Sticky is the Helm value ipam.enableStatefulSet. It is set if StatefulSet pods keep their addresses.
 	Sticky bool
-	// OnlySticky is ipam.endpoints=statefulset: whether only pods that keep their addresses have
-	// endpoints.
+	// OnlySticky is set if the Helm value ipam.endpoints is "statefulset". Then only pods that keep their
+	// addresses have endpoints.
 	OnlySticky bool
-	// Machines has namespace/name of each virtual machine. Nil means that they were not read.
+	// Machines is the set of virtual machines, by "namespace/name". It is nil if they were not read.
 	Machines map[string]bool
-	// Missing are the lists that could not be read.
+	// Missing is the set of resource kinds that could not be listed.
 	Missing Lists
-	// Unseen has a line for each source that could not be read at all.
+	// Unseen holds one message for each source that could not be read at all.
 	Unseen []string
 }
 
-// Lists is a set of lists of the API server.
+// Lists is a bit set of the resource kinds that are listed from the API server.
 type Lists uint8
 
-// The lists that rules need.
+// These are the resource kinds that rules depend on.
 const (
 	Nodes Lists = 1 << iota
 	Pods
@@ -53,7 +50,7 @@ const (
 	Blocks
 )
 
-// Node has the records of one node.
+// Node holds the records of one node.
 type Node struct {
 	Name string
 	UID  string
@@ -75,39 +72,39 @@ type Namespace struct {
 	Namespace string
 	Pod       string
 	PodUID    string
-	// Told is set if the addresses are those that the pod's status tells. Then the sandbox and the
-	// prefix lengths are not known, and further addresses may be missing.
-	Told bool
-	// Addresses has the addresses of global scope on every interface but lo.
+	// FromStatus is set if the addresses come from the pod's status and not from the kernel. The sandbox and
+	// the prefix lengths are then unknown, and some addresses may be missing.
+	FromStatus bool
+	// Addresses lists the addresses of global scope on every interface except lo.
 	Addresses []InterfaceAddress
 }
 
-// InterfaceAddress is an address in the kernel's output.
+// InterfaceAddress is an address that is configured on an interface of a pod.
 type InterfaceAddress struct {
 	Interface string
 	Prefix    netip.Prefix
 }
 
-// Pod is a pod in the API server's records.
+// Pod holds the fields of a Kubernetes Pod that the rules need.
 type Pod struct {
 	Namespace string
 	Name      string
 	UID       string
 	Node      string
-	// HostNetwork pods have no address of their own.
+	// HostNetwork is set for a pod that uses its node's addresses.
 	HostNetwork bool
 	// Running is set while the pod's phase is Running and it is not being deleted.
 	Running bool
 	// Addrs is status.podIPs.
 	Addrs []netip.Addr
-	// StatefulSet is the name of the controller if it is an apps/v1
-	// StatefulSet.
+	// StatefulSet is the name of the pod's controller, if that is an apps/v1 StatefulSet.
 	StatefulSet string
-	// Machine is the name of the virtual machine that the pod runs, which owns its addresses.
+	// Machine is the name of the virtual machine that the pod runs, if any. The machine owns the pod's
+	// addresses.
 	Machine string
 }
 
-// StatefulSet has the first ordinal and the number of replicas of a set.
+// StatefulSet holds the first ordinal and the replica count of a Kubernetes StatefulSet.
 type StatefulSet struct {
 	Namespace string
 	Name      string
@@ -124,8 +121,8 @@ type Endpoint struct {
 	OwnerKind string
 	// Retained is set if the addresses are kept for a pod that no StatefulSet wants.
 	Retained bool
-	// Owned is set if the endpoint ends with another object than a pod. Its addresses are kept
-	// until then.
+	// Owned is set if the endpoint has an owner reference to an object other than a pod. The addresses are
+	// kept until that object is deleted.
 	Owned     bool
 	Addresses []EndpointAddress
 }
@@ -143,17 +140,16 @@ type Pool struct {
 	Subnet netip.Prefix
 	// Range is spec.ips without spec.excludeIPs.
 	Range *netipx.IPSet
-	// Parts is spec.perNode. Range is of the whole subnet then.
+	// Parts is spec.perNode. If it is set, Range covers the whole subnet.
 	Parts *v2beta1.PerNode
 	// Allocated is status.allocatedIPs.
 	Allocated map[netip.Addr]Holder
-	// AllocatedCount and TotalCount are the counts in the status, -1 where it
-	// has none yet.
+	// AllocatedCount and TotalCount are the counts in the pool's status. A count that is not set yet is -1.
 	AllocatedCount int64
 	TotalCount     int64
 }
 
-// Holder is the pod that has an address by the status of its pool.
+// Holder is the pod that a pool's status lists for an address.
 type Holder struct {
 	// Pod is "namespace/name".
 	Pod    string `json:"pod"`
@@ -166,10 +162,10 @@ type Block struct {
 	Prefix netip.Prefix
 	Leases []Lease
 	Pins   []Pin
-	// Before are the pins of pods that have their address from another IPAM.
-	Before []Pin
-	// OfNodes are the addresses that interfaces of nodes have.
-	OfNodes []netip.Addr
+	// OtherIPAMPins are the pins of pods that got their address from another IPAM.
+	OtherIPAMPins []Pin
+	// NodeAddrs are the addresses that are configured on interfaces of nodes.
+	NodeAddrs []netip.Addr
 }
 
 // Lease is the part of a block that one node may assign.
@@ -179,13 +175,13 @@ type Lease struct {
 	Addrs   []netip.Addr
 }
 
-// Pin is the mark that an interface of a StatefulSet's pod or of a virtual machine owns an address.
+// Pin records that an interface of a StatefulSet's pod or of a virtual machine owns an address.
 type Pin struct {
 	Addr netip.Addr
 	// Pod is "namespace/name".
 	Pod       string
 	Interface string
-	// Kind is empty for a pod.
+	// Kind is the kind of the owner. It is empty for a StatefulSet's pod.
 	Kind      string
 	Releasing bool
 }

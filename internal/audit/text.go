@@ -10,7 +10,7 @@ import (
 	"go4.org/netipx"
 )
 
-// parseRange parses "10.6.0.1-10.6.0.9" and the single "10.6.0.1".
+// parseRange parses a range such as "10.6.0.1-10.6.0.9", or a single address.
 func parseRange(s string) (netipx.IPRange, error) {
 	if !strings.Contains(s, "-") {
 		s += "-" + s
@@ -18,8 +18,8 @@ func parseRange(s string) (netipx.IPRange, error) {
 	return netipx.ParseIPRange(s)
 }
 
-// offer returns the addresses of ips without those of exclude.
-func offer(ips, exclude []string) (*netipx.IPSet, error) {
+// parseIPSet returns the addresses that are in the ranges ips and not in the ranges exclude.
+func parseIPSet(ips, exclude []string) (*netipx.IPSet, error) {
 	var b netipx.IPSetBuilder
 	for _, s := range ips {
 		r, err := parseRange(s)
@@ -38,9 +38,9 @@ func offer(ips, exclude []string) (*netipx.IPSet, error) {
 	return b.IPSet()
 }
 
-// addresses lists every address of the ranges. The ranges must be short, as in
+// expandRanges lists every address of the ranges. The ranges must be short, as in
 // a lease.
-func addresses(ranges []string) ([]netip.Addr, error) {
+func expandRanges(ranges []string) ([]netip.Addr, error) {
 	var all []netip.Addr
 	for _, s := range ranges {
 		r, err := parseRange(s)
@@ -54,9 +54,9 @@ func addresses(ranges []string) ([]netip.Addr, error) {
 	return all, nil
 }
 
-// size returns the number of addresses in the set, at most the largest int64,
-// as the status of a pool does.
-func size(set *netipx.IPSet) int64 {
+// countAddresses returns the number of addresses in the set. Like the count in a pool's status, it is capped
+// at the largest int64.
+func countAddresses(set *netipx.IPSet) int64 {
 	total := new(big.Int)
 	for _, r := range set.Ranges() {
 		from, to := new(big.Int).SetBytes(r.From().AsSlice()), new(big.Int).SetBytes(r.To().AsSlice())

@@ -11,14 +11,14 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// told is good as an operator sees it from outside: the pods' status stands for the kernels.
-func told() *Snapshot {
+// fromStatus returns the snapshot of good as an operator sees it: pod status replaces the kernel's addresses.
+func fromStatus() *Snapshot {
 	s := good()
 	for i := range s.Nodes {
 		for j := range s.Nodes[i].Namespaces {
 			ns := &s.Nodes[i].Namespaces[j]
 			addr := ns.Addresses[0].Prefix.Addr()
-			ns.Told, ns.Sandbox, ns.Path = true, "", ""
+			ns.FromStatus, ns.Sandbox, ns.Path = true, "", ""
 			ns.Addresses[0].Prefix = netip.PrefixFrom(addr, addr.BitLen())
 		}
 	}
@@ -26,7 +26,7 @@ func told() *Snapshot {
 }
 
 func TestStatusOfPodsStandsForTheirKernels(t *testing.T) {
-	if found := Compare(*told()); len(found) > 0 {
+	if found := Compare(*fromStatus()); len(found) > 0 {
 		t.Errorf("found %v in a cluster in order", found)
 	}
 	for _, c := range []breach{
@@ -37,7 +37,7 @@ func TestStatusOfPodsStandsForTheirKernels(t *testing.T) {
 		{"an assignment without pod", "an assigned address is a pod's", func(s *Snapshot) { s.Nodes[0].Namespaces = []Namespace{} }},
 		{"a pod without endpoint", "a pod has an endpoint that agrees", func(s *Snapshot) { s.Endpoints = s.Endpoints[1:] }},
 	} {
-		s := told()
+		s := fromStatus()
 		c.spoil(s)
 		if found := Compare(*s); !slices.ContainsFunc(found, func(v Violation) bool { return v.Rule == c.rule && v.Remedy != "" }) {
 			t.Errorf("%s: rule %q is not reported, only %v", c.name, c.rule, found)
@@ -46,11 +46,11 @@ func TestStatusOfPodsStandsForTheirKernels(t *testing.T) {
 }
 
 func TestAddressOfAnotherNetworkIsNoViolation(t *testing.T) {
-	s := told()
+	s := fromStatus()
 	other := InterfaceAddress{Interface: "eth0", Prefix: netip.MustParsePrefix("192.168.0.7/32")}
 	for i := range s.Nodes {
 		s.Nodes[i].Namespaces = append(s.Nodes[i].Namespaces, Namespace{
-			Namespace: "ns", Pod: "calico", PodUID: "pod-c", Told: true, Addresses: []InterfaceAddress{other},
+			Namespace: "ns", Pod: "calico", PodUID: "pod-c", FromStatus: true, Addresses: []InterfaceAddress{other},
 		})
 	}
 	s.Pods = append(s.Pods, Pod{Namespace: "ns", Name: "calico", UID: "pod-c", Node: "a", Running: true, Addrs: []netip.Addr{other.Prefix.Addr()}})
@@ -61,7 +61,7 @@ func TestAddressOfAnotherNetworkIsNoViolation(t *testing.T) {
 
 // A virtual machine has two pods while it migrates, and its endpoint has its own name.
 func TestVirtualMachineMigratesWithoutViolation(t *testing.T) {
-	s := told()
+	s := fromStatus()
 	for i := range s.Pods[:2] {
 		s.Pods[i].StatefulSet, s.Pods[i].Machine = "", "db"
 	}
@@ -80,7 +80,7 @@ func TestVirtualMachineMigratesWithoutViolation(t *testing.T) {
 }
 
 func TestPoolMayChangeUnderItsPods(t *testing.T) {
-	s := told()
+	s := fromStatus()
 	s.Pools[0].Subnet, s.Pools[0].Range, s.Pools[0].TotalCount = netip.MustParsePrefix("10.6.0.0/15"), ips("10.6.0.4-10.6.0.10"), 7
 	if found := Compare(*s); len(found) > 0 {
 		t.Errorf("found %v", found)
@@ -102,7 +102,7 @@ func TestMissingListAccusesNoOther(t *testing.T) {
 		{Blocks, func(s *Snapshot) { s.Blocks = nil }},
 		{Nodes, func(s *Snapshot) { s.Nodes = nil }},
 	} {
-		s := told()
+		s := fromStatus()
 		c.drop(s)
 		s.Missing = c.missing
 		for _, v := range Compare(*s) {
@@ -117,7 +117,7 @@ func TestOnlyLastingViolationsAreConfirmed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		taken := 0
 		take := func(context.Context) Snapshot {
-			s := told()
+			s := fromStatus()
 			if taken++; taken == 1 {
 				s.Pools[0].AllocatedCount = 7 // follows soon
 			}
@@ -135,7 +135,7 @@ func TestRecordThatFallsSilentConfirmsNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		taken := 0
 		found := Confirm(t.Context(), 2, time.Second, func(context.Context) Snapshot {
-			s := told()
+			s := fromStatus()
 			if taken++; taken == 1 {
 				s.Pools[0].AllocatedCount = 7
 			} else {
@@ -153,7 +153,7 @@ func TestRecordThatWasSilentInBetweenIsNamed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		taken := 0
 		found := Confirm(t.Context(), 3, time.Second, func(context.Context) Snapshot {
-			s := told()
+			s := fromStatus()
 			s.Pools[0].AllocatedCount = 7
 			if taken++; taken == 2 {
 				s.Nodes[0].Journal = nil // and with it every violation about its entries

@@ -11,28 +11,28 @@ import (
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 )
 
-// Address is an address that an interface has or keeps, and why it is that one.
+// Address is an address that an interface has or keeps, with the reason why it got this address.
 type Address struct {
 	Address netip.Addr `json:"address"`
 	Pool    string     `json:"pool,omitempty"`
 	Because string     `json:"because"`
 }
 
-// Add adds an address that the interface has. kept is set if the pod keeps its addresses, because it
-// is a StatefulSet's or a virtual machine's.
+// Add records an address that the interface has. The argument kept is set if the pod keeps its addresses
+// across restarts, because it belongs to a StatefulSet or a virtual machine.
 func (a *Interface) Add(addr netip.Addr, pool string, kept bool) {
-	a.Has = append(a.Has, Address{Address: addr, Pool: pool, Because: a.because(addr, pool, kept)})
+	a.Has = append(a.Has, Address{Address: addr, Pool: pool, Because: a.explainAddress(addr, pool, kept)})
 }
 
-// Exhausted reports whether the status of a pool says that a further pod gets no address.
+// Exhausted reports whether the pool's status says that no address is left for another pod.
 func (p Pools) Exhausted(name string) bool {
 	pool, ok := p[name]
 	return ok && meta.IsStatusConditionTrue(pool.Status.Conditions, v2beta1.ConditionExhausted)
 }
 
-// Wait sets the error of an interface that may use its pools and has to wait all the same: one of its
-// static addresses is taken, or all its pools of an IP version are exhausted. holders has the pod,
-// owner or host of each taken address. Call it after [Interface.Add].
+// Wait sets Error if the interface has usable pools but must wait for an address: one of its static addresses
+// is taken, or all its pools of one IP version are exhausted. The map holders names the pod, owner or
+// external host that has each taken address. Call Wait after [Interface.Add].
 func (a *Interface) Wait(pools Pools, holders map[netip.Addr]string) {
 	if a.Error != "" || len(a.Has) > 0 {
 		return
@@ -50,7 +50,8 @@ func (a *Interface) Wait(pools Pools, holders map[netip.Addr]string) {
 	}
 }
 
-// WaitsFor returns the interface's usable pools of an IP version, none if one of them has an address left.
+// WaitsFor returns the interface's usable pools of an IP version if all of them are exhausted, and otherwise
+// nil.
 func (a *Interface) WaitsFor(pools Pools, version int64, exhausted func(pool string) bool) (names []string) {
 	for _, p := range a.Pools {
 		if p.Refused != "" || pools[p.Name].Spec.Family() != version {
@@ -64,7 +65,7 @@ func (a *Interface) WaitsFor(pools Pools, version int64, exhausted func(pool str
 	return names
 }
 
-func (a *Interface) because(addr netip.Addr, pool string, kept bool) string {
+func (a *Interface) explainAddress(addr netip.Addr, pool string, kept bool) string {
 	usable := slices.DeleteFunc(slices.Clone(a.Pools), func(p Pool) bool { return p.Refused != "" })
 	place := slices.IndexFunc(usable, func(p Pool) bool { return p.Name == pool })
 	switch {

@@ -11,16 +11,16 @@ import (
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 )
 
-// Manifest has the objects of files that have not been applied yet.
+// Manifest holds the objects from manifest files that have not been applied yet.
 type Manifest struct {
 	Pods []*corev1.Pod
-	// Pools and Namespaces will exist when the pods start.
+	// Pools and Namespaces come from the same files, and count as existing when the pods start.
 	Pools      []*v2beta1.SpiderIPPool
 	Namespaces []*metav1.PartialObjectMetadata
 }
 
-// Add adds an object: a pod, an object with a pod template, a pool or a namespace. Others have no
-// effect. namespace is that of objects that name none.
+// Add adds a pod, a workload with a pod template, a pool or a namespace, and ignores other kinds. The
+// argument namespace is the default for objects without a namespace.
 func (m *Manifest) Add(object *unstructured.Unstructured, namespace string) error {
 	if object.GetNamespace() != "" {
 		namespace = object.GetNamespace()
@@ -52,8 +52,8 @@ func (m *Manifest) Add(object *unstructured.Unstructured, namespace string) erro
 	return m.addTemplate(object, namespace, what)
 }
 
-// addTemplate adds the pods that a workload makes. The pods of a StatefulSet differ by their ordinals,
-// so the first and the last one stand for all.
+// addTemplate adds the pods that a workload would create. The pods of a StatefulSet differ by their ordinals,
+// so its first and last pod represent all of them.
 func (m *Manifest) addTemplate(object *unstructured.Unstructured, namespace, what string) error {
 	path := []string{"spec", "template"}
 	if object.GetKind() == "CronJob" {
@@ -82,7 +82,8 @@ func (m *Manifest) addTemplate(object *unstructured.Unstructured, namespace, wha
 	return nil
 }
 
-// podNames returns names for the pods of a workload. Only a StatefulSet's are known beforehand.
+// podNames returns names for the pods of a workload. Only a StatefulSet's pod names are known in advance;
+// other pods get the workload's name.
 func podNames(object *unstructured.Unstructured) []string {
 	if object.GetKind() != "StatefulSet" {
 		return []string{object.GetName()}
@@ -96,7 +97,7 @@ func podNames(object *unstructured.Unstructured) []string {
 	return names
 }
 
-// Apply adds to a cluster the pools and namespaces that will exist.
+// Apply adds the manifest's pools and namespaces to the cluster, as if they had been created.
 func (m *Manifest) Apply(c *Cluster) {
 	for _, pool := range m.Pools {
 		if _, exists := c.Pools[pool.Name]; !exists {

@@ -9,7 +9,7 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
-// Settings are the agents' settings that decide which pools a pod may use. The others are ignored.
+// Settings holds only the agents' settings that decide which pools a pod may use.
 type Settings struct {
 	EnableIPv4        bool   `json:"enableIPv4"`
 	EnableIPv6        bool   `json:"enableIPv6"`
@@ -26,7 +26,7 @@ func DefaultSettings() Settings {
 	return Settings{EnableIPv4: true, EnableIPv6: true, EnableStatefulSet: true, PoolChange: "keep", InstallNamespace: "kube-system"}
 }
 
-// Read adds the settings of a file of the agents' ConfigMap.
+// Read parses a YAML file of the agents' ConfigMap, and overwrites the settings that the file contains.
 func (s *Settings) Read(text string) error {
 	if err := yaml.Unmarshal([]byte(text), s); err != nil {
 		return fmt.Errorf("read the agents' settings: %w", err)
@@ -36,40 +36,41 @@ func (s *Settings) Read(text string) error {
 
 // Network is the part of a network's configuration that is about addresses.
 type Network struct {
-	// Name is namespace/name of a NetworkAttachmentDefinition, or empty for the configuration of the
-	// nodes.
+	// Name is the "namespace/name" of a NetworkAttachmentDefinition. It is empty for the nodes' default CNI
+	// configuration.
 	Name string
-	// IPAM is the plugin that gives the addresses, empty if that is not known.
+	// IPAM is the type of the network's IPAM plugin. It is empty if the type is unknown.
 	IPAM string
-	// IPv4 and IPv6 are the pools of pods that name none.
+	// IPv4 and IPv6 are the default pools, for pods that name no pool.
 	IPv4, IPv6 []string
-	// OfMaster is set if only pools of the subnets of the node's interface are used.
-	OfMaster bool
+	// MatchMasterSubnet is set if pools are used only if their subnet is configured on the node's master
+	// interface.
+	MatchMasterSubnet bool
 	// Missing is set if the NetworkAttachmentDefinition does not exist.
 	Missing bool
 }
 
-// ipam is the part of a plugin's configuration that names pools.
-type ipam struct {
-	Type     string   `json:"type"`
-	IPv4     []string `json:"default_ipv4_ippool"`
-	IPv6     []string `json:"default_ipv6_ippool"`
-	OfMaster bool     `json:"match_master_subnet"`
+// ipamConfig is the part of a plugin's configuration that names pools.
+type ipamConfig struct {
+	Type              string   `json:"type"`
+	IPv4              []string `json:"default_ipv4_ippool"`
+	IPv6              []string `json:"default_ipv6_ippool"`
+	MatchMasterSubnet bool     `json:"match_master_subnet"`
 }
 
-// ourIPAM is the name of Holdfast's IPAM plugin.
-const ourIPAM = "spiderpool"
+// holdfastIPAMType is the name of Holdfast's IPAM plugin.
+const holdfastIPAMType = "spiderpool"
 
-// ParseNetwork reads a CNI configuration or a list of them. Without a text, the configuration is on the
-// nodes.
+// ParseNetwork parses a CNI configuration or configuration list. An empty text means that the configuration
+// is a file on the nodes, so only the name is known.
 func ParseNetwork(name, text string) (Network, error) {
 	if strings.TrimSpace(text) == "" {
 		return Network{Name: name}, nil
 	}
 	var conf struct {
-		IPAM    *ipam `json:"ipam"`
+		IPAM    *ipamConfig `json:"ipam"`
 		Plugins []struct {
-			IPAM *ipam `json:"ipam"`
+			IPAM *ipamConfig `json:"ipam"`
 		} `json:"plugins"`
 	}
 	if err := json.Unmarshal([]byte(text), &conf); err != nil {
@@ -82,5 +83,5 @@ func ParseNetwork(name, text string) (Network, error) {
 	if found == nil {
 		return Network{Name: name, IPAM: "none"}, nil
 	}
-	return Network{Name: name, IPAM: cmp.Or(found.Type, "none"), IPv4: found.IPv4, IPv6: found.IPv6, OfMaster: found.OfMaster}, nil
+	return Network{Name: name, IPAM: cmp.Or(found.Type, "none"), IPv4: found.IPv4, IPv6: found.IPv6, MatchMasterSubnet: found.MatchMasterSubnet}, nil
 }

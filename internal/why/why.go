@@ -1,5 +1,5 @@
-// Package why says which pools a pod may get its addresses from, in which order, and why not from
-// others. It asks package selection, as an agent does. It is a pure function of API objects.
+// Package why explains which pools a pod may get its addresses from, in which order, and why other pools are
+// refused. It uses package selection, as an agent does, and is a pure function of API objects.
 package why
 
 import (
@@ -21,39 +21,39 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/selection"
 )
 
-// Cluster has the objects that the answer depends on besides the pod.
+// Cluster holds the objects, other than the pod itself, that decide which pools a pod may use.
 type Cluster struct {
 	Settings Settings
 	Pools    Pools
 	// Nodes are all nodes on which a pod may run.
 	Nodes []corev1.Node
-	// Namespaces are by name.
+	// Namespaces holds the metadata of namespaces by name.
 	Namespaces map[string]*metav1.PartialObjectMetadata
-	// Networks are by namespace/name; the nodes' own has an empty name.
+	// Networks holds the networks by "namespace/name". The key "" is the nodes' default CNI configuration.
 	Networks map[string]Network
-	// Free has the number of addresses that any node can lease, by pool.
+	// Free holds, by pool name, the number of addresses that any node can lease.
 	Free map[string]int64
-	// Claims are by pod.
-	Claims map[*corev1.Pod]Claims
+	// Resources holds what each pod gets from ResourceClaims and IPAMClaims.
+	Resources map[*corev1.Pod]PodResources
 }
 
-// Claims are the cards in the ResourceClaims of a pod, and its IPAMClaims by interface.
-type Claims struct {
-	Cards []dranet.Card
-	IPAM  map[string]selection.IPAMClaim
+// PodResources holds the NICs in a pod's ResourceClaims, and the pod's IPAMClaims by interface name.
+type PodResources struct {
+	NICs       []dranet.Card
+	IPAMClaims map[string]selection.IPAMClaim
 }
 
-// Interface is the answer for one interface of a pod, on some nodes.
+// Interface explains the choice of pools for one interface of a pod, on the nodes in Nodes.
 type Interface struct {
 	Namespace string `json:"namespace"`
 	Pod       string `json:"pod"`
 	Name      string `json:"interface"`
 	Network   string `json:"network,omitempty"`
-	// Nodes are the nodes for which the answer holds, none for all.
+	// Nodes lists the nodes to which this explanation applies. It is empty if it applies to all nodes.
 	Nodes []string `json:"nodes,omitempty"`
-	// From is where the pools are named.
+	// From says which annotation or setting names the pools.
 	From string `json:"from,omitempty"`
-	// Pools are the pools in question: first the usable ones, in the order in which they are tried.
+	// Pools lists the candidate pools. The usable pools come first, in the order in which they are tried.
 	Pools []Pool `json:"pools,omitempty"`
 	// Error is why the interface gets no address.
 	Error string `json:"error,omitempty"`
@@ -61,11 +61,11 @@ type Interface struct {
 	Foreign bool `json:"foreign,omitempty"`
 	// Asks are the static addresses that the pod names for the interface.
 	Asks []netip.Addr `json:"asks,omitempty"`
-	// Has are the addresses that the interface has or keeps.
+	// Has lists the addresses that the interface has now, or that are kept for it.
 	Has []Address `json:"has,omitempty"`
 }
 
-// Pool is a pool in question.
+// Pool is a candidate pool for an interface.
 type Pool struct {
 	Name string `json:"name"`
 	// Free is the number of addresses that any node can lease.
@@ -74,7 +74,7 @@ type Pool struct {
 	Refused string `json:"refused,omitempty"`
 }
 
-// Pools is a [selection.Pools] of a list.
+// Pools implements [selection.Pools] with a map from name to pool.
 type Pools map[string]*v2beta1.SpiderIPPool
 
 // Get returns a pool by name.
@@ -94,8 +94,8 @@ func (p Pools) Default() []*v2beta1.SpiderIPPool {
 	return slices.DeleteFunc(p.List(), func(pool *v2beta1.SpiderIPPool) bool { return !pool.Spec.Default })
 }
 
-// Interfaces returns the answers for all interfaces of a pod. There are several for an interface if
-// the answer differs between the nodes on which the pod may run.
+// Interfaces explains the choice of pools for every interface of a pod. An interface appears several times if
+// the result differs between the nodes on which the pod may run.
 func (c *Cluster) Interfaces(pod *corev1.Pod) ([]Interface, error) {
 	if pod.Spec.HostNetwork {
 		return nil, fmt.Errorf("pod %s uses the addresses of its node (hostNetwork)", pod.Name)
@@ -104,18 +104,18 @@ func (c *Cluster) Interfaces(pod *corev1.Pod) ([]Interface, error) {
 	if err != nil {
 		return nil, err
 	}
-	for _, card := range c.Claims[pod].Cards {
-		if card.Profile != "" {
-			names = append(names, card.Interface)
+	for _, nic := range c.Resources[pod].NICs {
+		if nic.Profile != "" {
+			names = append(names, nic.Interface)
 		}
 	}
-	nodes := c.nodesOf(pod)
+	nodes := c.candidateNodes(pod)
 	var all []Interface
 	for _, name := range names {
 		var answers []Interface
 		for i := range nodes {
-			answer := c.on(pod, name, &nodes[i])
-			same := slices.IndexFunc(answers, func(a Interface) bool { return equal(&a, &answer) })
+			answer := c.explainOnNode(pod, name, &nodes[i])
+			same := slices.IndexFunc(answers, func(a Interface) bool { return sameExplanation(&a, &answer) })
 			if same < 0 {
 				answers = append(answers, answer)
 				same = len(answers) - 1
@@ -130,47 +130,48 @@ func (c *Cluster) Interfaces(pod *corev1.Pod) ([]Interface, error) {
 	return all, nil
 }
 
-// nodesOf returns the node of a pod, or the nodes on which the scheduler may put it by its selector,
-// affinity and tolerations.
-func (c *Cluster) nodesOf(pod *corev1.Pod) []corev1.Node {
+// candidateNodes returns the pod's node. For an unscheduled pod, it returns the nodes that the pod's node
+// selector, affinity and tolerations allow.
+func (c *Cluster) candidateNodes(pod *corev1.Pod) []corev1.Node {
 	nodes := slices.DeleteFunc(slices.Clone(c.Nodes), func(n corev1.Node) bool {
 		if pod.Spec.NodeName != "" {
 			return n.Name != pod.Spec.NodeName
 		}
 		allowed, err := nodeaffinity.GetRequiredNodeAffinity(pod).Match(&n)
-		_, repelled := schedulinghelper.FindMatchingUntoleratedTaint(klog.Logger{}, n.Spec.Taints, pod.Spec.Tolerations, keepsPodsOut, true)
+		_, repelled := schedulinghelper.FindMatchingUntoleratedTaint(klog.Logger{}, n.Spec.Taints, pod.Spec.Tolerations, isLastingTaint, true)
 		return err != nil || !allowed || repelled
 	})
-	if len(nodes) == 0 { // not known, or no node fits yet
+	if len(nodes) == 0 { // The nodes could not be read, or no node fits yet.
 		return []corev1.Node{{ObjectMeta: metav1.ObjectMeta{Name: pod.Spec.NodeName, Labels: pod.Spec.NodeSelector}}}
 	}
 	return nodes
 }
 
-// keepsPodsOut reports whether a taint is one of an administrator. Kubernetes' own come and go with
-// the state of the node.
-func keepsPodsOut(t *corev1.Taint) bool {
+// isLastingTaint reports whether a taint blocks scheduling and was set by an administrator. Kubernetes' own
+// taints do not count, because they change with the state of the node.
+func isLastingTaint(t *corev1.Taint) bool {
 	return t.Effect != corev1.TaintEffectPreferNoSchedule && !strings.HasPrefix(t.Key, "node.kubernetes.io/")
 }
 
-func equal(x, y *Interface) bool {
+func sameExplanation(x, y *Interface) bool {
 	return x.Error == y.Error && x.From == y.From && slices.Equal(x.Pools, y.Pools)
 }
 
-// on returns the answer for an interface on a node.
-func (c *Cluster) on(pod *corev1.Pod, ifname string, node *corev1.Node) Interface {
+// explainOnNode explains the choice of pools for an interface, if the pod runs on the node.
+func (c *Cluster) explainOnNode(pod *corev1.Pod, ifname string, node *corev1.Node) Interface {
 	in := selection.Input{
 		Pod: pod, Namespace: c.Namespaces[pod.Namespace], Node: node, Interface: ifname, Pools: c.Pools,
 		EnableIPv4: c.Settings.EnableIPv4, EnableIPv6: c.Settings.EnableIPv6,
-		ClusterNetwork: c.Settings.ClusterNetwork, InstallNamespace: c.Settings.InstallNamespace, IPAMClaim: c.Claims[pod].IPAM[ifname],
+		ClusterNetwork: c.Settings.ClusterNetwork, InstallNamespace: c.Settings.InstallNamespace,
+		IPAMClaim: c.Resources[pod].IPAMClaims[ifname],
 	}
 	if in.Namespace == nil {
 		in.Namespace = &metav1.PartialObjectMetadata{}
 	}
 	network := c.Networks[NetworkOf(pod, ifname, c.Settings.ClusterNetwork)]
-	for _, card := range c.Claims[pod].Cards {
-		if card.Interface == ifname {
-			in.Profile, network = dranet.Pools(card.Profile), Network{Name: dranet.Driver}
+	for _, nic := range c.Resources[pod].NICs {
+		if nic.Interface == ifname {
+			in.Profile, network = dranet.Pools(nic.Profile), Network{Name: dranet.Driver}
 		}
 	}
 	in.DefaultIPv4, in.DefaultIPv6 = network.IPv4, network.IPv6
@@ -179,33 +180,33 @@ func (c *Cluster) on(pod *corev1.Pod, ifname string, node *corev1.Node) Interfac
 		answer.Error = fmt.Sprintf("there is no NetworkAttachmentDefinition %s: create it, or name another one", network.Name)
 		return answer
 	}
-	if network.IPAM != "" && network.IPAM != ourIPAM {
+	if network.IPAM != "" && network.IPAM != holdfastIPAMType {
 		answer.Foreign = true
 		answer.Error = fmt.Sprintf("its network %s gets its addresses from the plugin %s, not from pools", cmp.Or(network.Name, "of the nodes"), network.IPAM)
 		return answer
 	}
 	err := in.CheckNetwork(c.Settings.SharedNamespaces)
 	if err == nil {
-		var chosen selection.Selection
-		chosen, err = selection.Select(in)
-		answer.From = chosen.From
-		for _, choice := range chosen.Chosen {
+		var selected selection.Selection
+		selected, err = selection.Select(in)
+		answer.From = selected.From
+		for _, choice := range selected.Chosen {
 			answer.From = fmt.Sprintf("%s, which asks for %s", choice.From, choice.Addr)
-			if len(in.IPAMClaim.IPs) == 0 { // the addresses of a claim are kept for its pod
+			if len(in.IPAMClaim.IPs) == 0 { // An IPAMClaim's addresses are already kept for its pod.
 				answer.Asks = append(answer.Asks, choice.Addr)
 			}
 		}
-		for _, pool := range slices.Concat(chosen.IPv4, chosen.IPv6) {
+		for _, pool := range slices.Concat(selected.IPv4, selected.IPv6) {
 			answer.Pools = append(answer.Pools, Pool{Name: pool.Name, Free: c.Free[pool.Name]})
 		}
-		c.refuse(&answer, chosen.Refused)
+		c.addRefusedPools(&answer, selected.Refused)
 	}
-	c.fail(&answer, err)
+	c.setError(&answer, err)
 	return answer
 }
 
-// NetworkOf returns namespace/name of the Multus network of an interface, or an empty text for the
-// nodes' own.
+// NetworkOf returns the "namespace/name" of an interface's Multus network, or "" if the interface uses the
+// nodes' default CNI configuration.
 func NetworkOf(pod *corev1.Pod, ifname, clusterNetwork string) string {
 	in := selection.Input{Pod: pod, Interface: ifname, ClusterNetwork: clusterNetwork}
 	network, err := in.Network()
@@ -215,20 +216,20 @@ func NetworkOf(pod *corev1.Pod, ifname, clusterNetwork string) string {
 	return network
 }
 
-func (c *Cluster) refuse(a *Interface, refused []selection.Refusal) {
+func (c *Cluster) addRefusedPools(a *Interface, refused []selection.Refusal) {
 	for _, r := range refused {
 		a.Pools = append(a.Pools, Pool{Name: r.Pool, Free: c.Free[r.Pool], Refused: r.Reason})
 	}
 }
 
-// fail adds the error with which an agent would refuse the pod.
-func (c *Cluster) fail(a *Interface, err error) {
+// setError records in a the error with which an agent would refuse the pod. It does nothing if err is nil.
+func (c *Cluster) setError(a *Interface, err error) {
 	if err == nil {
 		return
 	}
 	a.Error = err.Error()
 	if refused, ok := errors.AsType[*selection.RefusedError](err); ok {
-		c.refuse(a, refused.Refused)
+		c.addRefusedPools(a, refused.Refused)
 		a.From, a.Error = refused.From, "no pool that is named can be used: correct that, or name another pool"
 	}
 	a.Error = strings.TrimPrefix(a.Error, "wrong input: ")

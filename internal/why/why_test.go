@@ -35,7 +35,7 @@ func TestNodesAreThoseOnWhichThePodMayRun(t *testing.T) {
 			t.Fatal(err)
 		}
 		var got []string
-		for _, n := range c.nodesOf(&pod) {
+		for _, n := range c.candidateNodes(&pod) {
 			got = append(got, n.Name)
 		}
 		if slices.Sort(got); strings.Join(got, " ") != want {

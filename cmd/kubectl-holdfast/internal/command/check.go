@@ -11,10 +11,10 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/audit"
 )
 
-// looks is how often check looks at a cluster in which it has found something.
-const looks = 3
+// checkSnapshots is how many snapshots the command check takes to confirm a violation.
+const checkSnapshots = 3
 
-func (s *session) check() *cobra.Command {
+func (s *session) checkCommand() *cobra.Command {
 	lasting := 15 * time.Second
 	cmd := &cobra.Command{
 		Use:   "check",
@@ -27,42 +27,42 @@ func (s *session) check() *cobra.Command {
   kubectl holdfast check
   # The same in a script
   kubectl holdfast check -o json >findings.json || echo "exit code $?"`,
-		Args: need(0, 0, ""),
+		Args: requireArgs(0, 0, ""),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if _, err := s.printer(); err != nil {
-				return &exitError{incomplete, err}
+			if _, err := s.objectPrinter(); err != nil {
+				return &exitError{exitIncomplete, err}
 			}
-			r, err := s.reader()
+			r, err := s.newReader()
 			if err != nil {
-				return &exitError{incomplete, err}
+				return &exitError{exitIncomplete, err}
 			}
-			return s.report(findings(cmd.Context(), r, lasting))
+			return s.printCheckResult(runCheck(cmd.Context(), r, lasting))
 		},
 	}
-	s.addOutput(cmd)
+	s.addOutputFlag(cmd)
 	cmd.Flags().DurationVar(&lasting, "lasting", lasting, "how long records must disagree before that is a finding")
 	return cmd
 }
 
-// finding is a disagreement of records that has lasted.
+// finding is a disagreement between records that persisted in all snapshots.
 type finding struct {
 	Rule   string `json:"rule"`
 	Detail string `json:"detail"`
 	Remedy string `json:"remedy"`
 }
 
-// result is the result of a check.
-type result struct {
+// checkResult is the outcome of the command check.
+type checkResult struct {
 	Findings []finding `json:"findings"`
 	// Unread are the records that could not be read. Findings may be missing because of them.
 	Unread []string `json:"unread"`
-	// summary counts the records that were compared.
+	// summary is a phrase with the numbers of the records that were compared.
 	summary string
 }
 
-func findings(ctx context.Context, r *reader.Reader, lasting time.Duration) result {
-	found := result{Findings: []finding{}, Unread: []string{}}
-	violations := audit.Confirm(ctx, looks, lasting/(looks-1), func(ctx context.Context) audit.Snapshot {
+func runCheck(ctx context.Context, r *reader.Reader, lasting time.Duration) checkResult {
+	found := checkResult{Findings: []finding{}, Unread: []string{}}
+	violations := audit.Confirm(ctx, checkSnapshots, lasting/(checkSnapshots-1), func(ctx context.Context) audit.Snapshot {
 		taken := r.Snapshot(ctx)
 		assigned := 0
 		for _, n := range taken.Nodes {
@@ -81,14 +81,14 @@ func findings(ctx context.Context, r *reader.Reader, lasting time.Duration) resu
 	return found
 }
 
-// report prints a result, and returns its exit code as an error.
-func (s *session) report(found result) error {
+// printCheckResult prints the result of a check. It returns an exitError unless the exit code is 0.
+func (s *session) printCheckResult(found checkResult) error {
 	a := answer{kind: "CheckResult", fields: found, columns: []column{{name: "RULE"}, {name: "FINDING"}, {name: "WHAT TO DO"}}}
 	for _, f := range found.Findings {
 		a.names = append(a.names, f.Detail)
 		a.rows = append(a.rows, []string{f.Rule, f.Detail, f.Remedy})
 	}
-	if s.output != "" && s.output != "wide" || len(found.Findings) > 0 {
+	if !s.printsTable() || len(found.Findings) > 0 {
 		if err := s.print(a); err != nil {
 			return err
 		}
@@ -97,10 +97,10 @@ func (s *session) report(found result) error {
 	}
 	switch {
 	case len(found.Unread) > 0:
-		notes(s.ErrOut, found.Unread)
-		return &exitError{incomplete, fmt.Errorf("the check is not complete: %d records could not be read", len(found.Unread))}
+		printNotes(s.ErrOut, found.Unread)
+		return &exitError{exitIncomplete, fmt.Errorf("the check is not complete: %d records could not be read", len(found.Unread))}
 	case len(found.Findings) > 0:
-		return &exitError{code: failed}
+		return &exitError{code: exitFailed}
 	}
 	return nil
 }

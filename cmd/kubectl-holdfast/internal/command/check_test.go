@@ -28,7 +28,7 @@ func TestCheckTellsAClusterInOrderFromOneThatIsNot(t *testing.T) {
 	addr := a.add(web)
 	a.add(front)
 
-	// The agent of a busy machine may answer late. The command then says so, with code 2.
+	// The agent of a busy node may answer late. The command then says so, with code 2.
 	check := func(args ...string) (code int, out, errOut string) {
 		for range 5 {
 			if code, out, errOut = c.run(append([]string{"check"}, args...)...); code != 2 {
@@ -44,7 +44,7 @@ func TestCheckTellsAClusterInOrderFromOneThatIsNot(t *testing.T) {
 
 	c.runs("front", addr) // has another address than it was assigned
 	code, out, _ = check("--lasting", "2s", "-o", "json")
-	var found result
+	var found checkResult
 	if err := json.Unmarshal([]byte(out), &found); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
@@ -70,7 +70,7 @@ func TestAgentsThatDoNotAnswerCostTenSecondsAtMost(t *testing.T) {
 	c := newCluster(t, "silence")
 	kubelet := startSilentKubelet(t)
 	for _, name := range []string{"silence-a", "silence-b", "silence-c"} {
-		c.machine(name, kubelet)
+		c.createNode(name, kubelet)
 		c.agentPod(name, "/nowhere/s")
 	}
 	for _, args := range [][]string{

@@ -9,17 +9,18 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// completeWithin bounds the wait of a shell for completions.
-const completeWithin = 3 * time.Second
+// completionTimeout limits how long a shell waits for completions.
+const completionTimeout = 3 * time.Second
 
 // completer completes the word that is being typed.
 type completer = func(cmd *cobra.Command, args []string, word string) ([]string, cobra.ShellCompDirective)
 
-// complete returns the names that begin with the word. A shell shows no errors.
-func (s *session) complete(cmd *cobra.Command, word string, kinds map[string]string) ([]string, cobra.ShellCompDirective) {
-	ctx, cancel := context.WithTimeout(cmd.Context(), completeWithin)
+// completeNames returns the object names that begin with word. The map kinds gives the prefix for each kind's
+// names. Errors are dropped, because a shell does not show them.
+func (s *session) completeNames(cmd *cobra.Command, word string, kinds map[string]string) ([]string, cobra.ShellCompDirective) {
+	ctx, cancel := context.WithTimeout(cmd.Context(), completionTimeout)
 	defer cancel()
-	r, err := s.reader()
+	r, err := s.newReader()
 	if err != nil {
 		return nil, cobra.ShellCompDirectiveNoFileComp
 	}
@@ -39,8 +40,8 @@ func (s *session) complete(cmd *cobra.Command, word string, kinds map[string]str
 	return words, cobra.ShellCompDirectiveNoFileComp
 }
 
-// subjects completes the argument of show: kinds first, then names.
-func (s *session) subjects(cmd *cobra.Command, args []string, word string) ([]string, cobra.ShellCompDirective) {
+// completeSubject completes the argument of the command show: first the kind, then the name.
+func (s *session) completeSubject(cmd *cobra.Command, args []string, word string) ([]string, cobra.ShellCompDirective) {
 	if len(args) > 0 {
 		return nil, cobra.ShellCompDirectiveNoFileComp
 	}
@@ -49,26 +50,26 @@ func (s *session) subjects(cmd *cobra.Command, args []string, word string) ([]st
 		if len(kinds) > 0 {
 			return kinds, cobra.ShellCompDirectiveNoFileComp | cobra.ShellCompDirectiveNoSpace
 		}
-		return s.complete(cmd, word, map[string]string{"pod": "", "pool": "", "node": ""})
+		return s.completeNames(cmd, word, map[string]string{"pod": "", "pool": "", "node": ""})
 	}
-	return s.complete(cmd, word, map[string]string{"pod": "pod/", "pool": "pool/", "node": "node/"})
+	return s.completeNames(cmd, word, map[string]string{"pod": "pod/", "pool": "pool/", "node": "node/"})
 }
 
-// only completes a single argument with the names of a kind.
-func (s *session) only(kind string) completer {
+// completerForKind returns a completer that offers the names of one kind for the first argument.
+func (s *session) completerForKind(kind string) completer {
 	return func(cmd *cobra.Command, args []string, word string) ([]string, cobra.ShellCompDirective) {
 		if len(args) > 0 {
 			return nil, cobra.ShellCompDirectiveNoFileComp
 		}
-		return s.complete(cmd, word, map[string]string{kind: ""})
+		return s.completeNames(cmd, word, map[string]string{kind: ""})
 	}
 }
 
-func (s *session) namespaces(cmd *cobra.Command, _ []string, word string) ([]string, cobra.ShellCompDirective) {
-	return s.complete(cmd, word, map[string]string{"namespace": ""})
+func (s *session) completeNamespaces(cmd *cobra.Command, _ []string, word string) ([]string, cobra.ShellCompDirective) {
+	return s.completeNames(cmd, word, map[string]string{"namespace": ""})
 }
 
-func (s *session) contexts(_ *cobra.Command, _ []string, word string) ([]string, cobra.ShellCompDirective) {
+func (s *session) completeContexts(_ *cobra.Command, _ []string, word string) ([]string, cobra.ShellCompDirective) {
 	config, err := s.flags.ToRawKubeConfigLoader().RawConfig()
 	if err != nil {
 		return nil, cobra.ShellCompDirectiveNoFileComp

@@ -10,7 +10,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/inventory"
 )
 
-func (s *session) free() *cobra.Command {
+func (s *session) freeCommand() *cobra.Command {
 	count := 3
 	cmd := &cobra.Command{
 		Use:   "free POOL",
@@ -21,16 +21,16 @@ func (s *session) free() *cobra.Command {
   kubectl holdfast free office
   # Ten free addresses, one on each line
   kubectl holdfast free office --count 10 -o name`,
-		Args:              need(1, 1, "POOL, a name from kubectl get spiderippools"),
-		ValidArgsFunction: s.only("pool"),
+		Args:              requireArgs(1, 1, "POOL, a name from kubectl get spiderippools"),
+		ValidArgsFunction: s.completerForKind("pool"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if _, err := s.printer(); err != nil {
+			if _, err := s.objectPrinter(); err != nil {
 				return err
 			}
 			if count < 0 {
 				return fmt.Errorf("--count is %d: type how many addresses to show", count)
 			}
-			r, err := s.reader()
+			r, err := s.newReader()
 			if err != nil {
 				return err
 			}
@@ -38,20 +38,20 @@ func (s *session) free() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if err := s.print(room(found.Room(pool, count))); err != nil {
+			if err := s.print(poolUsageAnswer(found.Usage(pool, count))); err != nil {
 				return err
 			}
-			notes(s.ErrOut, found.Hidden)
+			printNotes(s.ErrOut, found.Notes)
 			return nil
 		},
 	}
-	s.addOutput(cmd)
+	s.addOutputFlag(cmd)
 	cmd.Flags().IntVar(&count, "count", count, "how many free addresses to show")
 	return cmd
 }
 
-// room returns the table of a pool: one line for each use.
-func room(r inventory.Room) answer {
+// poolUsageAnswer builds the output of the command free, with a row for each state of the pool's addresses.
+func poolUsageAnswer(r inventory.Usage) answer {
 	a := answer{kind: "PoolRoom", fields: r, columns: []column{{name: "STATE"}, {name: "COUNT"}, {name: "NODE"}, {name: "ADDRESSES"}}}
 	for _, addr := range r.Free {
 		a.names = append(a.names, addr.String())

@@ -199,15 +199,15 @@ func (c *cluster) node(name string) *node {
 	c.must(err)
 	c.Cleanup(func() { os.RemoveAll(dir) })
 	n := &node{cluster: c, name: name, dir: dir, client: &cni.Client{Socket: filepath.Join(dir, "s"), Patience: 20 * time.Second}}
-	c.machine(name, startKubelet(c.T))
+	c.createNode(name, startKubelet(c.T))
 	c.agentPod(name, n.client.Socket)
 	c.must(os.Mkdir(n.netns(), 0o700))
 	n.start()
 	return n
 }
 
-// machine creates a Node with a kubelet.
-func (c *cluster) machine(name string, kubelet int32) {
+// createNode creates a Node with a kubelet.
+func (c *cluster) createNode(name string, kubelet int32) {
 	c.Helper()
 	made, err := c.kube.CoreV1().Nodes().Create(c.Context(), &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: name}}, metav1.CreateOptions{})
 	c.must(err)

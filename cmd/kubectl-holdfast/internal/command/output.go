@@ -7,46 +7,43 @@ import (
 	"unicode"
 
 	"github.com/spf13/cobra"
-	"github.com/spf13/pflag"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/cli-runtime/pkg/genericclioptions"
 	"k8s.io/cli-runtime/pkg/printers"
 )
 
-type flagOf = pflag.Flag
-
-// answerVersion is the apiVersion of answers in JSON and YAML. No API server knows it.
+// answerVersion is the apiVersion in JSON and YAML output. No API server serves this version.
 const answerVersion = "cli.holdfast.dev/v1"
 
-// answer is the result of a command in every format.
+// answer holds the result of a command, ready for every output format.
 type answer struct {
-	// kind and fields are the object for programs: fields is a struct that encodes to JSON.
+	// kind and fields make up the JSON and YAML output. The value of fields must encode to a JSON object.
 	kind   string
 	fields any
 	// columns and rows are the table.
 	columns []column
 	rows    [][]string
-	// names are the lines of the format name.
+	// names are the lines that `-o name` prints.
 	names []string
 }
 
-// column is a column of a table. Only the format wide shows a wide one.
+// column is a column of a table. A column with wide set appears only with `-o wide`.
 type column struct {
 	name string
 	wide bool
 }
 
-func (s *session) addOutput(cmd *cobra.Command) {
+func (s *session) addOutputFlag(cmd *cobra.Command) {
 	cmd.Flags().StringVarP(&s.output, "output", "o", "", "`format`: json, yaml, name, wide, or a template such as jsonpath='{.addresses[*].address}'")
 	complete := cobra.FixedCompletions([]string{"json", "yaml", "name", "wide"}, cobra.ShellCompDirectiveNoFileComp)
 	if err := cmd.RegisterFlagCompletionFunc("output", complete); err != nil {
-		panic(err) // the flag does not exist: a mistake in this function
+		panic(err) // The flag does not exist, which is a bug in this function.
 	}
 }
 
-// printer returns the printer of a format for programs, nil for a table or names. It fails for a
-// format that does not exist, so it is called before the cluster is asked.
-func (s *session) printer() (printers.ResourcePrinter, error) {
+// objectPrinter returns the printer for JSON, YAML or a template, and nil for a table or names. Commands call
+// it before they query the cluster, so that an unknown format fails early.
+func (s *session) objectPrinter() (printers.ResourcePrinter, error) {
 	switch s.output {
 	case "", "wide", "name":
 		return nil, nil
@@ -61,9 +58,12 @@ func (s *session) printer() (printers.ResourcePrinter, error) {
 	return p, err
 }
 
+// printsTable reports whether the output format is a table.
+func (s *session) printsTable() bool { return s.output == "" || s.output == "wide" }
+
 // print writes the answer in the format that the operator chose.
 func (s *session) print(a answer) error {
-	p, err := s.printer()
+	p, err := s.objectPrinter()
 	if err != nil {
 		return err
 	}
@@ -102,30 +102,31 @@ func (s *session) printObject(a answer, p printers.ResourcePrinter) error {
 	if err := json.Unmarshal(text, &object); err != nil {
 		return err
 	}
-	clean(object)
+	sanitizeStrings(object)
 	object["apiVersion"], object["kind"] = answerVersion, a.kind
 	return p.PrintObj(&unstructured.Unstructured{Object: object}, s.Out)
 }
 
-// clean makes all text of an object printable: YAML and templates do not escape every character.
-func clean(v any) any {
+// sanitizeStrings applies printable to every string in a decoded JSON value, because YAML and templates do
+// not escape every character.
+func sanitizeStrings(v any) any {
 	switch v := v.(type) {
 	case string:
 		return printable(v)
 	case []any:
 		for i := range v {
-			v[i] = clean(v[i])
+			v[i] = sanitizeStrings(v[i])
 		}
 	case map[string]any:
 		for key := range v {
-			v[key] = clean(v[key])
+			v[key] = sanitizeStrings(v[key])
 		}
 	}
 	return v
 }
 
-// printable returns text from the cluster or from a file as one line without characters that could
-// break a table or steer a terminal.
+// printable replaces control characters and line breaks with spaces. In text from the cluster or from a file,
+// they could break a table or send commands to the terminal.
 func printable(text string) string {
 	return strings.Map(func(r rune) rune {
 		if unicode.IsControl(r) || unicode.Is(unicode.Cf, r) || r == '\u2028' || r == '\u2029' {

@@ -10,10 +10,10 @@ import (
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/reader"
 )
 
-// maxParts is twenty times the nodes of the largest cluster.
+// maxParts limits --count. It is twenty times the number of nodes that Kubernetes supports.
 const maxParts = 100_000
 
-func (s *session) parts() *cobra.Command {
+func (s *session) partsCommand() *cobra.Command {
 	count := 0
 	cmd := &cobra.Command{
 		Use:   "parts [POOL...]",
@@ -22,12 +22,12 @@ func (s *session) parts() *cobra.Command {
   kubectl holdfast parts rail-1
   # The table for the switches of 1000 nodes, on all rails
   kubectl holdfast parts --count 1000 -o json`,
-		ValidArgsFunction: s.only("pool"),
+		ValidArgsFunction: s.completerForKind("pool"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if count < 0 || count > maxParts {
 				return fmt.Errorf("--count is %d: type a number of nodes up to %d", count, maxParts)
 			}
-			r, err := s.reader()
+			r, err := s.newReader()
 			if err != nil {
 				return err
 			}
@@ -35,11 +35,11 @@ func (s *session) parts() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			defer notes(s.ErrOut, faults)
+			defer printNotes(s.ErrOut, faults)
 			return s.print(partsTable(parts))
 		},
 	}
-	s.addOutput(cmd)
+	s.addOutputFlag(cmd)
 	cmd.Flags().IntVar(&count, "count", count, "also show the first so many parts, whether a node has them or not")
 	return cmd
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/reader"
 )
 
-func (s *session) release() *cobra.Command {
+func (s *session) releaseCommand() *cobra.Command {
 	dryRun := false
 	cmd := &cobra.Command{
 		Use:   "release ADDRESS",
@@ -23,13 +23,13 @@ func (s *session) release() *cobra.Command {
   kubectl holdfast release 10.6.168.101 --dry-run
   # Release it
   kubectl holdfast release 10.6.168.101`,
-		Args: need(1, 1, "10.6.168.101"),
+		Args: requireArgs(1, 1, "10.6.168.101"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			addr, ok := parseAddress(args[0])
 			if !ok {
 				return fmt.Errorf("%q is no address: type one like 10.6.168.101 or fd00::1", args[0])
 			}
-			r, err := s.reader()
+			r, err := s.newReader()
 			if err != nil {
 				return err
 			}
@@ -37,7 +37,7 @@ func (s *session) release() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			found, err := inPool(r.Address(cmd.Context(), addr, namespace))
+			found, err := requireKnownAddress(r.Address(cmd.Context(), addr, namespace))
 			if err != nil {
 				return err
 			}
@@ -57,17 +57,17 @@ func (s *session) release() *cobra.Command {
 	return cmd
 }
 
-// releaseFound releases the only address that was found. The error says which pod, machine or object
-// wants it.
+// releaseFound releases the single address in found. If that is refused, the error names the pod, virtual
+// machine or object that needs the address.
 func releaseFound(ctx context.Context, r *reader.Reader, found *reader.Found, dryRun bool) (done string, err error) {
-	a := found.Of(found.Addresses...)[0]
+	a := found.Describe(found.Addresses...)[0]
 	switch {
 	case a.State == inventory.Free:
 		return "", fmt.Errorf("no pod and no node has it, so there is nothing to release")
-	case a.State == inventory.Reserved || a.State == inventory.OfNode:
+	case a.State == inventory.Reserved || a.State == inventory.NodeInterface:
 		return "", fmt.Errorf("%s keeps it from pods", a.KeptBy)
 	case a.Retained:
-		return "its StatefulSet had asked to keep it for " + a.Namespace + "/" + a.Pod, r.GiveUp(ctx, a.Namespace, a.Pod, dryRun)
+		return "its StatefulSet had asked to keep it for " + a.Namespace + "/" + a.Pod, r.DeleteEndpoint(ctx, a.Namespace, a.Pod, dryRun)
 	case a.Wanted:
 		return "", fmt.Errorf("%s wants it", a.KeptBy)
 	case a.Node == "":

@@ -16,8 +16,8 @@ import (
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/reader"
 )
 
-// reportLasting is how long records must disagree to be a finding in a report.
-const reportLasting = 4 * time.Second
+// reportConfirmTime is how long records must disagree before a report lists that as a finding.
+const reportConfirmTime = 4 * time.Second
 
 func (s *session) reportCommand(version string) *cobra.Command {
 	path := ""
@@ -31,9 +31,9 @@ func (s *session) reportCommand(version string) *cobra.Command {
   kubectl holdfast report
   # Into a certain file
   kubectl holdfast report --to /tmp/monday.zip`,
-		Args: need(0, 0, ""),
+		Args: requireArgs(0, 0, ""),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			r, err := s.reader()
+			r, err := s.newReader()
 			if err != nil {
 				return err
 			}
@@ -44,7 +44,7 @@ func (s *session) reportCommand(version string) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			notes(s.ErrOut, missing)
+			printNotes(s.ErrOut, missing)
 			fmt.Fprintln(s.Out, path)
 			return nil
 		},
@@ -63,14 +63,14 @@ func writeReport(ctx context.Context, r *reader.Reader, version, path string) (m
 		return nil, err
 	}
 	archive := zip.NewWriter(file)
-	missing, err = fill(ctx, r, version, archive)
+	missing, err = fillArchive(ctx, r, version, archive)
 	if err = errors.Join(err, archive.Close(), file.Close()); err != nil {
 		return nil, errors.Join(err, os.Remove(path))
 	}
 	return missing, nil
 }
 
-func fill(ctx context.Context, r *reader.Reader, version string, archive *zip.Writer) (missing []string, err error) {
+func fillArchive(ctx context.Context, r *reader.Reader, version string, archive *zip.Writer) (missing []string, err error) {
 	now := time.Now()
 	add := func(name string, content []byte) error {
 		w, err := archive.CreateHeader(&zip.FileHeader{Name: name, Method: zip.Deflate, Modified: now})
@@ -79,8 +79,8 @@ func fill(ctx context.Context, r *reader.Reader, version string, archive *zip.Wr
 		}
 		return err
 	}
-	checked := make(chan result, 1)
-	go func() { checked <- findings(ctx, r, reportLasting) }()
+	checked := make(chan checkResult, 1)
+	go func() { checked <- runCheck(ctx, r, reportConfirmTime) }()
 	missing, err = r.Report(ctx, add)
 	found := <-checked
 	text, errJSON := json.MarshalIndent(found, "", "  ")

@@ -13,7 +13,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube/apitest"
 )
 
-// viewer makes all further commands those of a user who may read only the test's namespace.
+// viewer runs all further commands as a user who may read only the test's namespace.
 func (c *cluster) viewer() {
 	c.Helper()
 	role := &rbacv1.Role{ObjectMeta: metav1.ObjectMeta{Name: "view"}, Rules: []rbacv1.PolicyRule{

@@ -1,5 +1,6 @@
-// Package command has the commands of `kubectl holdfast`. They keep kubectl's habits: its flags in any
-// place, its formats, and an error of one sentence that names the next thing to type.
+// Package command implements the commands of `kubectl holdfast`. They follow kubectl's conventions: its flags
+// are accepted in any position, its output formats work, and an error is one sentence that says what to type
+// next.
 package command
 
 import (
@@ -11,20 +12,22 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 	"k8s.io/cli-runtime/pkg/genericclioptions"
 	"k8s.io/cli-runtime/pkg/genericiooptions"
 
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/reader"
 )
 
-// The exit codes. Only check tells the last two apart.
+// These are the exit codes. Only the command check distinguishes exitIncomplete from exitFailed.
 const (
-	done       = 0
-	failed     = 1
-	incomplete = 2
+	exitOK         = 0
+	exitFailed     = 1
+	exitIncomplete = 2
 )
 
-// exitError is an error with another exit code than failed. Without a message, the output has told.
+// exitError is an error that sets the exit code. Its err is nil if the output has already explained the
+// failure.
 type exitError struct {
 	code int
 	err  error
@@ -39,11 +42,11 @@ func (e *exitError) Error() string {
 
 // Run runs a command line, without the program's name, and returns the exit code.
 func Run(ctx context.Context, version string, args []string, streams genericiooptions.IOStreams) int {
-	root := newRoot(version, streams)
+	root := newRootCommand(version, streams)
 	root.SetArgs(args)
 	err := root.ExecuteContext(ctx)
 	if err == nil {
-		return done
+		return exitOK
 	}
 	if text := err.Error(); text != "" {
 		fmt.Fprintln(streams.ErrOut, "error: "+printable(text))
@@ -51,10 +54,10 @@ func Run(ctx context.Context, version string, args []string, streams genericioop
 	if exit, ok := errors.AsType[*exitError](err); ok {
 		return exit.code
 	}
-	return failed
+	return exitFailed
 }
 
-// session has the streams and flags that all commands share.
+// session holds the streams and flags that all commands share.
 type session struct {
 	genericiooptions.IOStreams
 	flags         *genericclioptions.ConfigFlags
@@ -62,7 +65,7 @@ type session struct {
 	allNamespaces bool
 }
 
-func newRoot(version string, streams genericiooptions.IOStreams) *cobra.Command {
+func newRootCommand(version string, streams genericiooptions.IOStreams) *cobra.Command {
 	s := &session{IOStreams: streams, flags: genericclioptions.NewConfigFlags(true)}
 	root := &cobra.Command{
 		Use:   "kubectl-holdfast",
@@ -81,7 +84,7 @@ func newRoot(version string, streams genericiooptions.IOStreams) *cobra.Command 
 			if len(args) == 0 {
 				return cmd.Help()
 			}
-			return unknownCommand(cmd, args[0])
+			return unknownCommandError(cmd, args[0])
 		},
 	}
 	root.SetIn(streams.In)
@@ -91,33 +94,36 @@ func newRoot(version string, streams genericiooptions.IOStreams) *cobra.Command 
 		return fmt.Errorf("%w: see %s --help", err, cmd.CommandPath())
 	})
 	s.addFlags(root)
-	root.AddCommand(s.show(), s.free(), s.parts(), s.why(), s.check(), s.release(), s.reportCommand(version))
+	root.AddCommand(
+		s.showCommand(), s.freeCommand(), s.partsCommand(), s.whyCommand(),
+		s.checkCommand(), s.releaseCommand(), s.reportCommand(version),
+	)
 	return root
 }
 
-// addFlags adds kubectl's flags for the connection. The help shows the most common ones.
+// addFlags adds kubectl's connection flags. The help shows only the most common flags.
 func (s *session) addFlags(root *cobra.Command) {
 	flags := root.PersistentFlags()
 	s.flags.AddFlags(flags)
-	flags.VisitAll(func(f *flagOf) {
+	flags.VisitAll(func(f *pflag.Flag) {
 		f.Hidden = !slices.Contains([]string{"namespace", "context", "kubeconfig"}, f.Name)
 	})
-	for name, complete := range map[string]completer{"namespace": s.namespaces, "context": s.contexts} {
+	for name, complete := range map[string]completer{"namespace": s.completeNamespaces, "context": s.completeContexts} {
 		if err := root.RegisterFlagCompletionFunc(name, complete); err != nil {
-			panic(err) // the flag does not exist: a mistake in this file
+			panic(err) // The flag does not exist, which is a bug in this file.
 		}
 	}
 }
 
-func unknownCommand(root *cobra.Command, name string) error {
+func unknownCommandError(root *cobra.Command, name string) error {
 	if like := root.SuggestionsFor(name); len(like) > 0 {
 		return fmt.Errorf("there is no command %q: did you mean kubectl holdfast %s?", name, like[0])
 	}
 	return fmt.Errorf("there is no command %q: kubectl holdfast --help lists them", name)
 }
 
-// need returns a check for the number of arguments, with an example of a right one.
-func need(least, most int, example string) cobra.PositionalArgs {
+// requireArgs returns a validator for the number of arguments. Its errors show example as a correct argument.
+func requireArgs(least, most int, example string) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		switch {
 		case len(args) < least:
@@ -129,8 +135,8 @@ func need(least, most int, example string) cobra.PositionalArgs {
 	}
 }
 
-// reader connects to the cluster.
-func (s *session) reader() (*reader.Reader, error) {
+// newReader returns a Reader for the cluster that the flags select.
+func (s *session) newReader() (*reader.Reader, error) {
 	config, err := s.flags.ToRESTConfig()
 	if err != nil {
 		return nil, fmt.Errorf("there is no cluster to ask: set KUBECONFIG or --kubeconfig: %w", err)
@@ -138,7 +144,7 @@ func (s *session) reader() (*reader.Reader, error) {
 	return reader.New(config)
 }
 
-// namespace returns the namespace that the operator works in, empty for all.
+// namespace returns the namespace that the operator works in, or "" for all namespaces.
 func (s *session) namespace() (string, error) {
 	if s.allNamespaces {
 		return "", nil
@@ -147,8 +153,8 @@ func (s *session) namespace() (string, error) {
 	return namespace, err
 }
 
-// notes tells which parts of an answer are missing.
-func notes(out io.Writer, hidden []string) {
+// printNotes prints the first few notes about missing records, and counts the others.
+func printNotes(out io.Writer, hidden []string) {
 	const shown = 5
 	for _, text := range hidden[:min(len(hidden), shown)] {
 		fmt.Fprintln(out, "note: "+printable(text))

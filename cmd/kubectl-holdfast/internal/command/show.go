@@ -15,7 +15,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/reader"
 )
 
-func (s *session) show() *cobra.Command {
+func (s *session) showCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "show ADDRESS | pod/NAME | pool/NAME | node/NAME",
 		Short: "Show which pod has an address, since when, and what keeps it",
@@ -27,38 +27,40 @@ func (s *session) show() *cobra.Command {
   kubectl holdfast show pod/web-0 -n shop
   # What a node holds for its next pods, in use and in cool-down, as JSON
   kubectl holdfast show node/worker-1 -o json`,
-		Args:              need(1, 1, "10.6.168.101"),
-		ValidArgsFunction: s.subjects,
+		Args:              requireArgs(1, 1, "10.6.168.101"),
+		ValidArgsFunction: s.completeSubject,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if _, err := s.printer(); err != nil {
+			if _, err := s.objectPrinter(); err != nil {
 				return err
 			}
-			found, err := s.find(cmd.Context(), args[0])
+			found, err := s.findSubject(cmd.Context(), args[0])
 			if err != nil {
 				return err
 			}
-			if len(found.Addresses) == 0 && (s.output == "" || s.output == "wide") {
+			if len(found.Addresses) == 0 && s.printsTable() {
 				fmt.Fprintln(s.ErrOut, "No addresses are in use or held there.")
-			} else if err := s.print(holders(found, time.Now())); err != nil {
+			} else if err := s.print(addressListAnswer(found, time.Now())); err != nil {
 				return err
 			}
-			notes(s.ErrOut, found.Hidden)
+			printNotes(s.ErrOut, found.Notes)
 			return nil
 		},
 	}
-	s.addOutput(cmd)
+	s.addOutputFlag(cmd)
 	cmd.Flags().BoolVarP(&s.allNamespaces, "all-namespaces", "A", false, "look for the pod in all namespaces")
 	return cmd
 }
 
-// find returns the records of the subject that the operator names.
-func (s *session) find(ctx context.Context, text string) (*reader.Found, error) {
+// findSubject returns the records of the address, pod, pool or node that text names.
+func (s *session) findSubject(ctx context.Context, text string) (*reader.Found, error) {
 	kind, name, hasKind := strings.Cut(text, "/")
 	addr, isAddr := parseAddress(text)
-	if !isAddr && hasKind && kindOf(kind) == "" || name == "" && hasKind {
+	unknownKind := !isAddr && hasKind && canonicalKind(kind) == ""
+	missingName := hasKind && name == ""
+	if unknownKind || missingName {
 		return nil, fmt.Errorf("%q is no address, and no pod/NAME, pool/NAME or node/NAME: name the namespace of a pod with -n", text)
 	}
-	r, err := s.reader()
+	r, err := s.newReader()
 	if err != nil {
 		return nil, err
 	}
@@ -67,12 +69,12 @@ func (s *session) find(ctx context.Context, text string) (*reader.Found, error) 
 		return nil, err
 	}
 	if isAddr {
-		return inPool(r.Address(ctx, addr, namespace))
+		return requireKnownAddress(r.Address(ctx, addr, namespace))
 	}
 	if hasKind {
-		return lookUp(ctx, r, kindOf(kind), namespace, name)
+		return findByKind(ctx, r, canonicalKind(kind), namespace, name)
 	}
-	return anyKind(ctx, r, namespace, text)
+	return findByName(ctx, r, namespace, text)
 }
 
 // parseAddress parses an address as people paste it, with or without a prefix length.
@@ -84,22 +86,24 @@ func parseAddress(text string) (netip.Addr, bool) {
 	return addr.Unmap().WithZone(""), err == nil
 }
 
-// inPool refuses an address with which Holdfast has nothing to do.
-func inPool(found *reader.Found, err error) (*reader.Found, error) {
+// requireKnownAddress passes on the result of Reader.Address. It returns an error if the address is free and
+// in no pool, or if its records could not be read.
+func requireKnownAddress(found *reader.Found, err error) (*reader.Found, error) {
 	if err != nil {
 		return nil, err
 	}
-	switch a := found.Of(found.Addresses...)[0]; {
-	case a.State == inventory.Unknown && len(found.Hidden) > 0:
-		return nil, fmt.Errorf("the holder of %s is unknown: %s", a.Address, strings.Join(found.Hidden, "; "))
+	switch a := found.Describe(found.Addresses...)[0]; {
+	case a.State == inventory.Unknown && len(found.Notes) > 0:
+		return nil, fmt.Errorf("the holder of %s is unknown: %s", a.Address, strings.Join(found.Notes, "; "))
 	case a.State == inventory.Free && len(a.Pools) == 0 && found.Pools != nil:
 		return nil, fmt.Errorf("%s is in no pool: kubectl get spiderippools lists the subnets of all pools", a.Address)
 	}
 	return found, nil
 }
 
-// kindOf returns pod, pool or node for the names that kubectl has for these kinds.
-func kindOf(text string) string {
+// canonicalKind maps kubectl's names and short names of a kind to "pod", "pool" or "node". It returns "" for
+// other kinds.
+func canonicalKind(text string) string {
 	switch strings.ToLower(text) {
 	case "pod", "pods", "po", "se", "spiderendpoint", "spiderendpoints":
 		return "pod"
@@ -111,7 +115,7 @@ func kindOf(text string) string {
 	return ""
 }
 
-func lookUp(ctx context.Context, r *reader.Reader, kind, namespace, name string) (*reader.Found, error) {
+func findByKind(ctx context.Context, r *reader.Reader, kind, namespace, name string) (*reader.Found, error) {
 	switch kind {
 	case "pod":
 		return r.Pod(ctx, namespace, name)
@@ -122,14 +126,15 @@ func lookUp(ctx context.Context, r *reader.Reader, kind, namespace, name string)
 	return r.Node(ctx, name)
 }
 
-// anyKind looks for the only object of a name.
-func anyKind(ctx context.Context, r *reader.Reader, namespace, name string) (*reader.Found, error) {
+// findByName returns the records of the pod, pool or node with the name. It fails unless exactly one kind
+// matches.
+func findByName(ctx context.Context, r *reader.Reader, namespace, name string) (*reader.Found, error) {
 	kinds, err := r.Kinds(ctx, namespace, name)
 	switch {
 	case err != nil:
 		return nil, err
 	case len(kinds) == 1:
-		return lookUp(ctx, r, kinds[0], namespace, name)
+		return findByKind(ctx, r, kinds[0], namespace, name)
 	case len(kinds) > 1:
 		return nil, fmt.Errorf("there is a %s and a %s of the name %s: type %s/%s", kinds[0], kinds[1], name, kinds[0], name)
 	case strings.Trim(name, "0123456789.") == "" || strings.Contains(name, ":"):
@@ -140,15 +145,15 @@ func anyKind(ctx context.Context, r *reader.Reader, namespace, name string) (*re
 	return nil, fmt.Errorf("there is no pod %s in namespace %s, and no pool or node of that name: name the namespace with -n", name, namespace)
 }
 
-// holders returns the table of addresses.
-func holders(found *reader.Found, now time.Time) answer {
-	addrs := found.Of(found.Addresses...)
+// addressListAnswer builds the output of the command show, with a row for each address.
+func addressListAnswer(found *reader.Found, now time.Time) answer {
+	addrs := found.Describe(found.Addresses...)
 	a := answer{
 		kind: "AddressList",
 		fields: struct {
 			Addresses []inventory.Address `json:"addresses"`
 			Missing   []string            `json:"missing,omitempty"`
-		}{addrs, found.Hidden},
+		}{addrs, found.Notes},
 		columns: []column{
 			{name: "ADDRESS"}, {name: "POOL"}, {name: "STATE"}, {name: "POD"}, {name: "INTERFACE"}, {name: "NODE"},
 			{name: "SINCE"}, {name: "KEPT BY"}, {name: "CONTAINER", wide: true},
@@ -166,18 +171,17 @@ func holders(found *reader.Found, now time.Time) answer {
 		}
 		a.rows = append(a.rows, []string{
 			h.Address.String(), orNone(strings.Join(h.Pools, ",")), string(h.State), orNone(pod), orNone(h.Interface), orNone(h.Node),
-			since(h, now), orNone(kept), orNone(h.Container),
+			formatAge(h, now), orNone(kept), orNone(h.Container),
 		})
 	}
 	return a
 }
 
-// orNone returns a cell as kubectl prints an empty one.
+// orNone returns text, or "<none>" if text is empty, as kubectl does in tables.
 func orNone(text string) string { return cmp.Or(text, "<none>") }
 
-// since returns how long the state of an address has lasted. An address without a pod has no such
-// time.
-func since(a inventory.Address, now time.Time) string {
+// formatAge returns how long an address has been in its state. Held, free and reserved addresses have no age.
+func formatAge(a inventory.Address, now time.Time) string {
 	switch {
 	case a.State == inventory.Held || a.State == inventory.Free || a.State == inventory.Reserved:
 		return "<none>"

@@ -19,7 +19,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/why"
 )
 
-func (s *session) why() *cobra.Command {
+func (s *session) whyCommand() *cobra.Command {
 	files := resource.FilenameOptions{}
 	cmd := &cobra.Command{
 		Use:   "why POD | -f FILE",
@@ -40,41 +40,41 @@ func (s *session) why() *cobra.Command {
 			if len(files.Filenames) > 0 {
 				return nil
 			}
-			return need(1, 1, "web-0")(cmd, args)
+			return requireArgs(1, 1, "web-0")(cmd, args)
 		},
-		ValidArgsFunction: s.only("pod"),
+		ValidArgsFunction: s.completerForKind("pod"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if _, err := s.printer(); err != nil {
+			if _, err := s.objectPrinter(); err != nil {
 				return err
 			}
-			return s.answerWhy(cmd.Context(), args, &files)
+			return s.runWhy(cmd.Context(), args, &files)
 		},
 	}
-	s.addOutput(cmd)
+	s.addOutputFlag(cmd)
 	cmd.Flags().StringSliceVarP(&files.Filenames, "filename", "f", nil, "file, directory or URL with pods or workloads; - for the standard input")
 	cmd.Flags().BoolVarP(&files.Recursive, "recursive", "R", false, "read the directories below that of -f too")
 	return cmd
 }
 
-func (s *session) answerWhy(ctx context.Context, args []string, files *resource.FilenameOptions) error {
+func (s *session) runWhy(ctx context.Context, args []string, files *resource.FilenameOptions) error {
 	namespace, err := s.namespace()
 	if err != nil {
 		return err
 	}
 	manifest := &why.Manifest{}
 	if len(args) == 0 {
-		if manifest, err = s.manifest(files, namespace); err != nil {
+		if manifest, err = s.readManifest(files, namespace); err != nil {
 			return err
 		}
 	}
-	r, err := s.reader()
+	r, err := s.newReader()
 	if err != nil {
 		return err
 	}
 	if len(args) > 0 {
 		pod, err := r.GetPod(ctx, namespace, strings.TrimPrefix(args[0], "pod/"))
 		if err != nil {
-			return nameNamespace(err)
+			return addNamespaceHint(err)
 		}
 		manifest.Pods = []*corev1.Pod{pod}
 	}
@@ -83,36 +83,36 @@ func (s *session) answerWhy(ctx context.Context, args []string, files *resource.
 		return err
 	}
 	manifest.Apply(cluster)
-	answers, err := interfaces(ctx, r, cluster, manifest.Pods)
+	answers, err := explainInterfaces(ctx, r, cluster, manifest.Pods)
 	if err != nil {
 		return err
 	}
-	if err := s.print(reasons(answers, cluster.Pools)); err != nil {
+	if err := s.print(poolReasonsAnswer(answers, cluster.Pools)); err != nil {
 		return err
 	}
-	notes(s.ErrOut, hidden)
+	printNotes(s.ErrOut, hidden)
 	if slices.ContainsFunc(answers, func(a why.Interface) bool { return a.Error != "" && !a.Foreign && len(a.Has) == 0 }) {
-		return &exitError{code: failed}
+		return &exitError{code: exitFailed}
 	}
 	return nil
 }
 
-// nameNamespace adds the flag to type to the error of a pod that does not exist.
-func nameNamespace(err error) error {
+// addNamespaceHint adds a hint about the flag -n to the error for a pod that does not exist.
+func addNamespaceHint(err error) error {
 	if _, ok := errors.AsType[*reader.NotFoundError](err); ok {
 		return fmt.Errorf("%w: name another namespace with -n", err)
 	}
 	return err
 }
 
-func interfaces(ctx context.Context, r *reader.Reader, cluster *why.Cluster, pods []*corev1.Pod) ([]why.Interface, error) {
+func explainInterfaces(ctx context.Context, r *reader.Reader, cluster *why.Cluster, pods []*corev1.Pod) ([]why.Interface, error) {
 	var all []why.Interface
 	for _, pod := range pods {
 		answers, err := cluster.Interfaces(pod)
 		if err != nil {
 			return nil, err
 		}
-		if err := r.Has(ctx, pod, answers); err != nil {
+		if err := r.AddCurrentAddresses(ctx, pod, answers); err != nil {
 			return nil, err
 		}
 		for i := range answers {
@@ -127,9 +127,9 @@ func interfaces(ctx context.Context, r *reader.Reader, cluster *why.Cluster, pod
 	return all, nil
 }
 
-// manifest reads files as `kubectl apply` does. Windows saves some in UTF-16, or with a byte-order
-// mark; cli-runtime decodes files, but not every standard input.
-func (s *session) manifest(files *resource.FilenameOptions, namespace string) (*why.Manifest, error) {
+// readManifest reads files as `kubectl apply` does. Windows saves some files in UTF-16 or with a byte-order
+// mark. cli-runtime decodes such files, but not always standard input, so that is decoded here.
+func (s *session) readManifest(files *resource.FilenameOptions, namespace string) (*why.Manifest, error) {
 	b := resource.NewLocalBuilder().Unstructured().Flatten()
 	named := *files
 	named.Filenames = slices.DeleteFunc(slices.Clone(files.Filenames), func(f string) bool { return f == "-" })
@@ -157,17 +157,20 @@ func (s *session) manifest(files *resource.FilenameOptions, namespace string) (*
 	return m, nil
 }
 
-// reasons returns the table: a line for each pool in question.
-func reasons(answers []why.Interface, pools why.Pools) answer {
+// poolReasonsAnswer builds the output of the command why, with a row for each candidate pool.
+func poolReasonsAnswer(answers []why.Interface, pools why.Pools) answer {
 	a := answer{
-		kind:    "PoolReasons",
-		fields:  map[string]any{"interfaces": answers},
-		columns: []column{{name: "POD"}, {name: "INTERFACE"}, {name: "ORDER"}, {name: "POOL"}, {name: "FREE"}, {name: "ANSWER"}, {name: "NAMED BY"}, {name: "NODES"}},
+		kind:   "PoolReasons",
+		fields: map[string]any{"interfaces": answers},
+		columns: []column{
+			{name: "POD"}, {name: "INTERFACE"}, {name: "ORDER"}, {name: "POOL"},
+			{name: "FREE"}, {name: "ANSWER"}, {name: "NAMED BY"}, {name: "NODES"},
+		},
 	}
 	for _, i := range answers {
 		nodes := "<any>"
 		if len(i.Nodes) > 0 {
-			nodes = shortList(i.Nodes)
+			nodes = abbreviateList(i.Nodes)
 		}
 		line := func(order, pool, free, text string) {
 			a.rows = append(a.rows, []string{i.Namespace + "/" + i.Pod, i.Name, order, pool, free, text, orNone(i.From), nodes})
@@ -186,14 +189,14 @@ func reasons(answers []why.Interface, pools why.Pools) answer {
 				continue
 			}
 			a.names = append(a.names, "spiderippool/"+p.Name)
-			line(strconv.Itoa(n+1), p.Name, strconv.FormatInt(p.Free, 10), verdict(&i, &p, pools.Exhausted(p.Name)))
+			line(strconv.Itoa(n+1), p.Name, strconv.FormatInt(p.Free, 10), describeUsablePool(&i, &p, pools.Exhausted(p.Name)))
 		}
 	}
 	return a
 }
 
-// verdict returns the answer for a pool that can be used.
-func verdict(i *why.Interface, p *why.Pool, exhausted bool) string {
+// describeUsablePool returns the text of the column ANSWER for a pool that is not refused.
+func describeUsablePool(i *why.Interface, p *why.Pool, exhausted bool) string {
 	for _, has := range i.Has {
 		if has.Pool == p.Name {
 			return fmt.Sprintf("has %s: %s", has.Address, has.Because)
@@ -208,8 +211,8 @@ func verdict(i *why.Interface, p *why.Pool, exhausted bool) string {
 	return "can be used"
 }
 
-// shortList returns the first names of a list, and how many there are.
-func shortList(names []string) string {
+// abbreviateList joins the first few names, and appends the count of the others.
+func abbreviateList(names []string) string {
 	const shown = 3
 	text := strings.Join(names[:min(len(names), shown)], ",")
 	if more := len(names) - shown; more > 0 {

@@ -1,6 +1,6 @@
-// Package inventory tells the holder of an address, and the owner that keeps it. It is a pure function of the records
-// of a cluster. Records may be missing, because the operator may not read them or an agent does not
-// answer: then the answer has gaps, and no guesses.
+// Package inventory finds the holder of an address, and the owner that keeps the address. It is a pure
+// function of the records of a cluster. Records may be missing, because the operator may not read them or an
+// agent does not answer. The result then has gaps: the package never guesses.
 package inventory
 
 import (
@@ -18,30 +18,30 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// State is the use of an address.
+// State says how an address is used.
 type State string
 
-// The states of an address.
+// These are the states of an address.
 const (
-	Assigned State = "assigned" // a pod has it
-	Starting State = "starting" // a pod is about to get it
-	Kept     State = "kept"     // no pod has it, and its owner gets it again
-	Resting  State = "resting"  // it rests between two pods
-	Outside  State = "outside"  // an external host uses it
-	OfNode   State = "node"     // an interface of a node has it
-	Held     State = "held"     // a node has it in reserve for its next pod
-	Reserved State = "reserved" // no pod gets it
-	Free     State = "free"     // any node can lease it
-	Unknown  State = "unknown"  // the records that say so could not be read
+	Assigned      State = "assigned" // A pod has the address.
+	Starting      State = "starting" // A pod is about to get the address.
+	Kept          State = "kept"     // No pod has the address, but its owner's next pod will get it.
+	CoolingDown   State = "resting"  // The address cools down before another pod may get it.
+	External      State = "outside"  // An external host uses the address.
+	NodeInterface State = "node"     // An interface of a node has the address.
+	Held          State = "held"     // A node holds the address for its next pod.
+	Reserved      State = "reserved" // A SpiderReservedIP keeps the address from pods.
+	Free          State = "free"     // Any node can lease the address.
+	Unknown       State = "unknown"  // The records about the address could not be read.
 )
 
-// Address is the answer for one address.
+// Address describes the state and the holder of one address.
 type Address struct {
 	Address netip.Addr `json:"address"`
 	State   State      `json:"state"`
 	// Pools are the pools that offer the address.
 	Pools []string `json:"pools,omitempty"`
-	// Namespace and Pod are the pod that has the address or, if it is resting, had it last.
+	// Namespace and Pod name the pod that has the address or, during the cool-down, the pod that had it last.
 	Namespace string `json:"namespace,omitempty"`
 	Pod       string `json:"pod,omitempty"`
 	Interface string `json:"interface,omitempty"`
@@ -49,16 +49,16 @@ type Address struct {
 	Node string `json:"node,omitempty"`
 	// Since is when the state began.
 	Since time.Time `json:"since,omitzero"`
-	// Until is when the address has rested.
+	// Until is when the address's cool-down ends.
 	Until time.Time `json:"until,omitzero"`
 	// Container is the sandbox that has the address.
 	Container string `json:"container,omitempty"`
 	// KeptBy names the owner that keeps the address from other pods.
 	KeptBy string `json:"keptBy,omitempty"`
-	// Wanted is set if the owner of the address gives it to its next pod, or may do so as far as it
-	// is known.
+	// Wanted is set if the owner keeps the address for its next pod, or if the readable records cannot rule
+	// that out.
 	Wanted bool `json:"wanted,omitempty"`
-	// Retained is set if a StatefulSet had asked to keep the address for a pod that it does not want.
+	// Retained is set if a StatefulSet had asked to keep the address after a scale-down or deletion.
 	Retained bool `json:"retained,omitempty"`
 }
 
@@ -66,11 +66,11 @@ type Address struct {
 type Pool struct {
 	Name      string
 	Addresses *netipx.IPSet
-	// Parts leaves some of them out in a pool with spec.perNode.
+	// Parts is the pool's spec.perNode. If it is set, only the addresses in the nodes' parts are offered.
 	Parts *v2beta1.PerNode
 }
 
-// Entry is an entry of a node's journal, as its agent tells it.
+// Entry is an entry of a node's journal, as `holdfast journal` prints it.
 type Entry struct {
 	lease.Entry
 	FreeAt time.Time `json:"freeAt"`
@@ -80,62 +80,64 @@ type Entry struct {
 type Records struct {
 	// Pools are the SpiderIPPools, and Reserved the SpiderReservedIPs.
 	Pools, Reserved []Pool
-	// Blocks has the blocks that exist. If Blocks is nil, they could not be read.
+	// Blocks holds the existing blocks by prefix. It is nil if they could not be read.
 	Blocks map[netip.Prefix]lease.Block
-	// Journals has the journals of agents that answered, by the name of the node.
+	// Journals holds, by node name, the journals of the agents that answered.
 	Journals map[string][]Entry
 	// Endpoints are the endpoints of pods and identities. Some may be missing.
 	Endpoints []lease.Endpoint
-	// Retained has namespace/name of the pods that no StatefulSet wants, and that keep their addresses.
+	// Retained is the set of pods, by "namespace/name", that keep their addresses although no StatefulSet
+	// wants them.
 	Retained map[string]bool
-	// Pods has namespace/name of the pods that exist, by UID. If Pods is nil, they could not be read.
+	// Pods maps the UID of each existing pod to its "namespace/name". It is nil if pods could not be read.
 	Pods map[string]string
-	// Told are the claims by the status of pods with a sandbox.
-	Told []holder.Claim
-	// StatefulSets has the wanted ordinals of the StatefulSets that may own addresses, by
-	// namespace/name. If it is nil, they could not be read.
+	// StatusEvidence lists the addresses that pods with a sandbox report in their status.
+	StatusEvidence []holder.Claim
+	// StatefulSets holds the range of ordinals of each StatefulSet that may own addresses, by
+	// "namespace/name". It is nil if StatefulSets could not be read.
 	StatefulSets map[string]identity.Window
 }
 
-// Of returns the answers for addresses, in their order.
-func (r *Records) Of(addrs ...netip.Addr) []Address {
+// Describe returns the state and the holder of each address, in the order of the arguments.
+func (r *Records) Describe(addrs ...netip.Addr) []Address {
 	v := newView(r)
 	answers := make([]Address, 0, len(addrs))
 	for _, addr := range addrs {
-		answers = append(answers, v.of(addr))
+		answers = append(answers, v.describeAddress(addr))
 	}
 	return answers
 }
 
-// of answers by the record that knows most: the journal of the lessee, the mark in the block, the
-// endpoint of a pod, the lease.
-func (v *view) of(addr netip.Addr) Address {
-	a := Address{Address: addr, Pools: names(v.Pools, addr), State: Unknown}
+// describeAddress describes an address from the most informative record that exists. In order, these are the
+// lessee's journal, the pin in the block, a pod's endpoint or status, and the lease.
+func (v *view) describeAddress(addr netip.Addr) Address {
+	a := Address{Address: addr, Pools: poolsOffering(v.Pools, addr), State: Unknown}
 	block := v.Blocks[lease.BlockOf(addr)]
 	lessee, _ := block.LesseeOf(addr)
 	a.Node = lessee.Name
-	entry, assigned := v.entries[key{a.Node, addr}]
+	entry, assigned := v.entries[journalKey{a.Node, addr}]
 	pin, pinned := block.PinAt(addr)
-	_, heard := v.Journals[a.Node]
+	_, hasJournal := v.Journals[a.Node]
 	switch {
 	case assigned:
-		v.byJournal(&a, entry)
+		v.fillFromJournal(&a, entry)
 	case pinned:
-		v.byPin(&a, pin.Identity)
-	case !heard && v.byPod(&a):
+		v.fillFromPin(&a, pin.Identity)
+	case !hasJournal && v.fillFromPod(&a):
 	case v.Blocks == nil:
 	case a.Node != "":
 		a.State, a.KeptBy = Held, "node "+a.Node+", for its next pod"
 	default:
 		a.State = Free
 	}
-	if by := names(v.Reserved, addr); len(by) > 0 && (a.State == Free || a.State == Held) {
+	unused := a.State == Free || a.State == Held
+	if by := poolsOffering(v.Reserved, addr); len(by) > 0 && unused {
 		a.State, a.KeptBy = Reserved, "SpiderReservedIP "+by[0]
 	}
 	return a
 }
 
-func names(pools []Pool, addr netip.Addr) (having []string) {
+func poolsOffering(pools []Pool, addr netip.Addr) (having []string) {
 	for _, p := range pools {
 		if p.Addresses.Contains(addr) && p.Parts.Offers(addr) {
 			having = append(having, p.Name)
@@ -144,43 +146,44 @@ func names(pools []Pool, addr netip.Addr) (having []string) {
 	return having
 }
 
-// byJournal answers by the journal of the lessee, which decides about its next pod.
-func (v *view) byJournal(a *Address, e *Entry) {
+// fillFromJournal describes the address from the lessee's journal, which decides which pod gets the address
+// next.
+func (v *view) fillFromJournal(a *Address, e *Entry) {
 	a.Since, a.Namespace, a.Pod, a.Interface, a.Container = e.Since, e.Namespace, e.PodName(), e.Owner.Interface, e.Container
 	switch e.State {
 	case lease.Assigned:
 		a.State = Assigned
-		v.own(a, e.Identity(), e.Sticky)
+		v.fillOwner(a, e.Identity(), e.Sticky)
 		if e.Prepared() {
 			a.State = Starting
 		}
 	case lease.Placing:
 		a.State = Starting
-		v.own(a, e.Identity(), true)
+		v.fillOwner(a, e.Identity(), true)
 	case lease.Retained:
 		a.State = Kept
-		v.own(a, e.Identity(), true)
+		v.fillOwner(a, e.Identity(), true)
 	case lease.Cooling:
-		a.State, a.Since, a.Until, a.KeptBy = Resting, e.Began, e.FreeAt, "the cool-down after its last pod"
+		a.State, a.Since, a.Until, a.KeptBy = CoolingDown, e.Began, e.FreeAt, "the cool-down after its last pod"
 		if e.InConflict() {
-			a.State, a.KeptBy = Outside, machine(e.UsedBy)
+			a.State, a.KeptBy = External, describeExternalHost(e.UsedBy)
 		}
 	case lease.Yielding:
 		a.State, a.KeptBy = Held, "node "+a.Node+", which is giving up its lease"
 	}
 }
 
-func machine(mac string) string {
+func describeExternalHost(mac string) string {
 	if mac == "" {
 		return "an external host"
 	}
 	return "the host with MAC address " + mac
 }
 
-// byPin answers by the mark in the block, which outlives the pod.
-func (v *view) byPin(a *Address, id lease.Identity) {
+// fillFromPin describes the address from its pin in the block, which outlives the pod.
+func (v *view) fillFromPin(a *Address, id lease.Identity) {
 	if ipamclaim.IsHolder(id) {
-		if !v.byPod(a) {
+		if !v.fillFromPod(a) {
 			a.State = Kept
 		}
 		a.Wanted, a.KeptBy = true, "IPAMClaim "+id.Namespace+"/"+id.Pod
@@ -188,16 +191,16 @@ func (v *view) byPin(a *Address, id lease.Identity) {
 	}
 	a.Interface = id.Interface
 	if foreign, ok := id.Foreign(); ok {
-		a.State, a.Until, a.KeptBy = Outside, foreign.Until, machine(foreign.MAC)
+		a.State, a.Until, a.KeptBy = External, foreign.Until, describeExternalHost(foreign.MAC)
 		return
 	}
 	if id.Kind == lease.KindNode {
-		a.State, a.KeptBy = OfNode, "interface "+id.Interface+" of node "+id.Pod
+		a.State, a.KeptBy = NodeInterface, "interface "+id.Interface+" of node "+id.Pod
 		return
 	}
 	a.Namespace, a.Pod = id.Namespace, id.Pod
-	v.own(a, id, id.Kind != lease.KindPod)
-	bearer, runs := v.bearer(id)
+	v.fillOwner(a, id, id.Kind != lease.KindPod)
+	bearer, runs := v.findBearer(id)
 	switch {
 	case v.Pods == nil:
 		a.State = Unknown
@@ -208,37 +211,40 @@ func (v *view) byPin(a *Address, id lease.Identity) {
 	}
 }
 
-// bearer returns the name of the pod that has the addresses of an identity.
-func (v *view) bearer(id lease.Identity) (pod string, runs bool) {
+// findBearer returns the name of the pod that has the addresses of an identity.
+func (v *view) findBearer(id lease.Identity) (pod string, runs bool) {
 	name := id.Namespace + "/" + id.Pod
 	if id.Kind == lease.KindPod {
-		return id.Pod, v.exists[name]
+		return id.Pod, v.podExists[name]
 	}
 	e := v.endpoints[name]
 	if e == nil {
-		return id.Pod, id.Kind == "" && v.exists[name]
+		return id.Pod, id.Kind == "" && v.podExists[name]
 	}
 	bearer, runs := v.Pods[e.PodUID]
 	return strings.TrimPrefix(bearer, id.Namespace+"/"), runs
 }
 
-// byPod answers by the endpoint or the status of a pod, and reports whether one has the address.
-func (v *view) byPod(a *Address) bool {
-	c, ok := v.claims.Holder(a.Address)
-	if !ok || c.Over && !c.By.Lasts() {
+// fillFromPod describes the address from a pod's endpoint or status, and reports whether either lists the
+// address.
+func (v *view) fillFromPod(a *Address) bool {
+	evidence, ok := v.evidence.Holder(a.Address)
+	endedWithPod := evidence.Over && !evidence.By.Lasts()
+	if !ok || endedWithPod {
 		return false
 	}
 	a.State = Assigned
-	if c.Over {
+	if evidence.Over {
 		a.State = Kept
 	}
-	a.Namespace, a.Pod, a.Interface, a.Node = c.By.Namespace, c.By.Pod, c.By.Interface, c.Node
-	v.own(a, c.By, c.By.Lasts())
+	id := evidence.By
+	a.Namespace, a.Pod, a.Interface, a.Node = id.Namespace, id.Pod, id.Interface, evidence.Node
+	v.fillOwner(a, id, id.Lasts())
 	return true
 }
 
-// own names the owner of a pod's address: the pod itself, or its StatefulSet or virtual machine.
-func (v *view) own(a *Address, id lease.Identity, sticky bool) {
+// fillOwner sets the owner of a pod's address: the pod itself, or its StatefulSet or virtual machine.
+func (v *view) fillOwner(a *Address, id lease.Identity, sticky bool) {
 	name := id.Namespace + "/" + id.Pod
 	a.Wanted = sticky
 	if !sticky {

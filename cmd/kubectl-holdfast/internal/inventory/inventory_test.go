@@ -24,7 +24,7 @@ func TestAddressOfAnOperatorsPodIsWanted(t *testing.T) {
 			Addresses: []lease.EndpointAddress{{Interface: "eth0", Addr: addr}},
 		}},
 	}
-	got := r.Of(addr)[0]
+	got := r.Describe(addr)[0]
 	if got.State != Kept || !got.Wanted || !strings.HasPrefix(got.KeptBy, "Cluster shop/pg (") || !strings.Contains(got.KeptBy, "kubectl delete se pg-2 -n shop") {
 		t.Errorf("the answer is %+v", got)
 	}

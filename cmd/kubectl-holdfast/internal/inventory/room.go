@@ -11,35 +11,34 @@ import (
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 )
 
-// Room says how the addresses of a pool are used. The counts of Uses add up to all addresses of the
-// pool.
-type Room struct {
+// Usage says how the addresses of a pool are used. The counts in Uses add up to the size of the pool.
+type Usage struct {
 	Pool string `json:"pool"`
 	// Free are the first free addresses: a pod on any node can get them now.
 	Free []netip.Addr `json:"free"`
 	Uses []Use        `json:"uses"`
 }
 
-// Use is the number of addresses that are in one state. Addresses in reserve count for each node.
+// Use is the number of addresses in one state. Held addresses are counted separately for each node.
 type Use struct {
 	State State  `json:"state"`
 	Node  string `json:"node,omitempty"`
 	Count int64  `json:"count"`
 }
 
-// Room returns the use of a pool, with up to count free addresses. Time and memory depend on the
-// addresses in use, and not on the size of the pool.
-func (r *Records) Room(pool Pool, count int) Room {
+// Usage returns the usage of a pool, with up to count free addresses. Time and memory depend on the addresses
+// in use, and not on the size of the pool.
+func (r *Records) Usage(pool Pool, count int) Usage {
 	taken := r.Taken(pool.Addresses)
 	counts := map[Use]int64{}
-	for _, a := range r.Of(taken...) {
+	for _, a := range r.Describe(taken...) {
 		u := Use{State: a.State}
 		if a.State == Held {
 			u.Node = a.Node
 		}
 		counts[u]++
 	}
-	free := r.unreserved(pool.Addresses)
+	free := r.withoutReserved(pool.Addresses)
 	reserved := pool.Parts.Count(pool.Addresses) - pool.Parts.Count(free)
 	left := pool.Parts.Count(free)
 	used := map[netip.Addr]bool{}
@@ -53,28 +52,28 @@ func (r *Records) Room(pool Pool, count int) Room {
 	}
 	counts[Use{State: Reserved}] += reserved
 	counts[Use{State: Free}] = left
-	room := Room{Pool: pool.Name, Free: first(free, pool.Parts, used, count)}
-	order := []State{Free, Held, Assigned, Starting, Kept, Resting, Outside, OfNode, Reserved, Unknown}
+	usage := Usage{Pool: pool.Name, Free: firstUnused(free, pool.Parts, used, count)}
+	order := []State{Free, Held, Assigned, Starting, Kept, CoolingDown, External, NodeInterface, Reserved, Unknown}
 	for u, n := range counts {
 		if u.Count = n; n > 0 || u.State == Free {
-			room.Uses = append(room.Uses, u)
+			usage.Uses = append(usage.Uses, u)
 		}
 	}
-	slices.SortFunc(room.Uses, func(x, y Use) int {
+	slices.SortFunc(usage.Uses, func(x, y Use) int {
 		return cmp.Or(slices.Index(order, x.State)-slices.Index(order, y.State), cmp.Compare(y.Count, x.Count), cmp.Compare(x.Node, y.Node))
 	})
-	return room
+	return usage
 }
 
 // Free returns the number of addresses of a pool that any node can lease.
 func (r *Records) Free(pool Pool) int64 {
-	free := r.unreserved(pool.Addresses)
+	free := r.withoutReserved(pool.Addresses)
 	taken := r.Taken(free)
 	return pool.Parts.Count(free) - int64(len(taken))
 }
 
 // Offering returns the names of the pools that offer an address.
-func (r *Records) Offering(addr netip.Addr) []string { return names(r.Pools, addr) }
+func (r *Records) Offering(addr netip.Addr) []string { return poolsOffering(r.Pools, addr) }
 
 // Taken returns the addresses of a set that are leased or pinned, in order.
 func (r *Records) Taken(set *netipx.IPSet) (taken []netip.Addr) {
@@ -89,8 +88,8 @@ func (r *Records) Taken(set *netipx.IPSet) (taken []netip.Addr) {
 	return taken
 }
 
-// unreserved returns a set without the addresses of SpiderReservedIPs.
-func (r *Records) unreserved(set *netipx.IPSet) *netipx.IPSet {
+// withoutReserved returns a set without the addresses of SpiderReservedIPs.
+func (r *Records) withoutReserved(set *netipx.IPSet) *netipx.IPSet {
 	var b netipx.IPSetBuilder
 	b.AddSet(set)
 	for _, reserved := range r.Reserved {
@@ -98,13 +97,13 @@ func (r *Records) unreserved(set *netipx.IPSet) *netipx.IPSet {
 	}
 	left, err := b.IPSet()
 	if err != nil {
-		return set // cannot happen: sets have no invalid addresses
+		return set // This cannot happen, because an IPSet has no invalid addresses.
 	}
 	return left
 }
 
-// first returns the first addresses of a set that are not used.
-func first(set *netipx.IPSet, parts *v2beta1.PerNode, used map[netip.Addr]bool, count int) []netip.Addr {
+// firstUnused returns up to count addresses of the set that are not used, lowest first.
+func firstUnused(set *netipx.IPSet, parts *v2beta1.PerNode, used map[netip.Addr]bool, count int) []netip.Addr {
 	free := []netip.Addr{}
 	for _, r := range set.Ranges() {
 		for addr := r.From(); addr.IsValid() && !r.To().Less(addr) && len(free) < count; addr = addr.Next() {

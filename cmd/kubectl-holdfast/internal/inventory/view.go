@@ -7,42 +7,42 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// view is the records with indexes.
+// view is a Records with indexes for lookups.
 type view struct {
 	*Records
-	entries map[key]*Entry
-	// exists has namespace/name of the pods that exist.
-	exists map[string]bool
-	// endpoints are by namespace/name.
+	entries map[journalKey]*Entry
+	// podExists is the set of existing pods, by "namespace/name".
+	podExists map[string]bool
+	// endpoints holds the endpoints by "namespace/name".
 	endpoints map[string]*lease.Endpoint
-	// claims are those of endpoints and pods.
-	claims holder.Table
+	// evidence holds what endpoints and pod statuses say about which pod has each address.
+	evidence holder.Table
 }
 
-// key is an address in the journal of a node.
-type key struct {
+// journalKey identifies an address in the journal of a node.
+type journalKey struct {
 	node string
 	addr netip.Addr
 }
 
 func newView(r *Records) *view {
-	v := &view{Records: r, entries: map[key]*Entry{}, exists: map[string]bool{}, endpoints: map[string]*lease.Endpoint{}}
-	v.claims.Add(r.Told...)
+	v := &view{Records: r, entries: map[journalKey]*Entry{}, podExists: map[string]bool{}, endpoints: map[string]*lease.Endpoint{}}
+	v.evidence.Add(r.StatusEvidence...)
 	for node, journal := range r.Journals {
 		for i := range journal {
-			v.entries[key{node, journal[i].Addr}] = &journal[i]
+			v.entries[journalKey{node, journal[i].Addr}] = &journal[i]
 		}
 	}
 	for _, name := range r.Pods {
-		v.exists[name] = true
+		v.podExists[name] = true
 	}
 	for i := range r.Endpoints {
 		e := &r.Endpoints[i]
 		v.endpoints[e.Namespace+"/"+e.Pod] = e
-		for _, c := range holder.OfEndpoint(e) {
-			_, lives := r.Pods[c.PodUID]
-			c.Over = !lives && r.Pods != nil
-			v.claims.Add(c)
+		for _, evidence := range holder.OfEndpoint(e) {
+			_, lives := r.Pods[evidence.PodUID]
+			evidence.Over = !lives && r.Pods != nil
+			v.evidence.Add(evidence)
 		}
 	}
 	return v

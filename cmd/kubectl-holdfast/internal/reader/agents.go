@@ -22,23 +22,23 @@ import (
 )
 
 const (
-	// agentSelector selects the pods of nodes' agents, as the chart labels them.
+	// agentSelector is the label selector for the agent pods that the chart creates.
 	agentSelector = "app.kubernetes.io/name=holdfast,app.kubernetes.io/component=agent"
-	// agentContainer is the container of the agent, and agentProgram its program for operators.
+	// agentContainer is the name of the agent's container, and agentProgram is the operator's CLI inside it.
 	agentContainer = "agent"
 	agentProgram   = "/usr/local/bin/holdfast"
-	// usualNamespace is where the agents are looked for if the operator may not look everywhere.
-	usualNamespace = "kube-system"
+	// defaultAgentNamespace is searched for agents if the operator may not list pods in all namespaces.
+	defaultAgentNamespace = "kube-system"
 	// AgentTimeout is how long an agent may take to answer, and AgentsTimeout how long all agents
 	// together may take.
 	AgentTimeout  = 5 * time.Second
 	AgentsTimeout = 10 * time.Second
-	// agentsAtOnce is how many agents are asked at a time. Some may not answer, so it is a high number.
-	agentsAtOnce = 200
+	// maxConcurrentAgents limits how many agents are queried in parallel. The limit is high, because some
+	// agents may not answer until the timeout.
+	maxConcurrentAgents = 200
 )
 
-// Agents returns the pods of agents by the name of their node: that of one node, or all if the name is
-// empty.
+// Agents returns the agent pods by node name. If node is not empty, it returns only that node's agent.
 func (r *Reader) Agents(ctx context.Context, node string) (map[string]*corev1.Pod, error) {
 	o := metav1.ListOptions{LabelSelector: agentSelector}
 	if node != "" {
@@ -46,10 +46,10 @@ func (r *Reader) Agents(ctx context.Context, node string) (map[string]*corev1.Po
 	}
 	list, err := r.kube.Pods(metav1.NamespaceAll).List(ctx, o)
 	if apierrors.IsForbidden(err) {
-		list, err = r.kube.Pods(usualNamespace).List(ctx, o)
+		list, err = r.kube.Pods(defaultAgentNamespace).List(ctx, o)
 	}
 	if err != nil {
-		return nil, r.explain("the pods of Holdfast's agents", err)
+		return nil, r.explainError("the pods of Holdfast's agents", err)
 	}
 	pods := map[string]*corev1.Pod{}
 	for i := range list.Items {
@@ -62,7 +62,7 @@ func (r *Reader) Agents(ctx context.Context, node string) (map[string]*corev1.Po
 
 // Journal returns the journal of an agent.
 func (r *Reader) Journal(ctx context.Context, agent *corev1.Pod) ([]inventory.Entry, error) {
-	text, err := r.Ask(ctx, agent, "journal", "--output", "json")
+	text, err := r.Exec(ctx, agent, "journal", "--output", "json")
 	if err != nil {
 		return nil, err
 	}
@@ -73,13 +73,13 @@ func (r *Reader) Journal(ctx context.Context, agent *corev1.Pod) ([]inventory.En
 	return entries, nil
 }
 
-// Ask runs a command of the program holdfast beside an agent, and returns its output.
-func (r *Reader) Ask(ctx context.Context, agent *corev1.Pod, command ...string) ([]byte, error) {
+// Exec runs a subcommand of `holdfast` in an agent's container, and returns its output.
+func (r *Reader) Exec(ctx context.Context, agent *corev1.Pod, command ...string) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, AgentTimeout)
 	defer cancel()
-	args := append([]string{agentProgram, command[0]}, socketOf(agent)...)
+	args := append([]string{agentProgram, command[0]}, socketArgs(agent)...)
 	var out, errOut bytes.Buffer
-	err := r.exec(ctx, agent, append(args, command[1:]...), remotecommand.StreamOptions{Stdout: &out, Stderr: &errOut})
+	err := r.execInPod(ctx, agent, append(args, command[1:]...), remotecommand.StreamOptions{Stdout: &out, Stderr: &errOut})
 	node := agent.Spec.NodeName
 	switch {
 	case err == nil:
@@ -87,20 +87,20 @@ func (r *Reader) Ask(ctx context.Context, agent *corev1.Pod, command ...string) 
 	case apierrors.IsForbidden(err):
 		return nil, &forbiddenError{fmt.Sprintf("the journals of agents (it takes the right to exec into pods of %s)", agent.Namespace)}
 	case ctx.Err() != nil:
-		return nil, &silentError{node}
+		return nil, &agentTimeoutError{node}
 	}
-	return nil, fmt.Errorf("the agent of node %s does not answer: %s", node, oneLine(cmp.Or(errOut.String(), err.Error())))
+	return nil, fmt.Errorf("the agent of node %s does not answer: %s", node, collapseWhitespace(cmp.Or(errOut.String(), err.Error())))
 }
 
-// silentError means that an agent does not answer in time.
-type silentError struct{ node string }
+// agentTimeoutError means that an agent does not answer in time.
+type agentTimeoutError struct{ node string }
 
-func (e *silentError) Error() string {
+func (e *agentTimeoutError) Error() string {
 	return fmt.Sprintf("the agent of node %s does not answer within %s", e.node, AgentTimeout)
 }
 
-// socketOf returns the arguments for an agent that listens elsewhere than usual.
-func socketOf(agent *corev1.Pod) []string {
+// socketArgs returns the agent's --socket argument, or nil if the agent uses the default socket.
+func socketArgs(agent *corev1.Pod) []string {
 	for _, c := range agent.Spec.Containers {
 		for _, arg := range c.Args {
 			if c.Name == agentContainer && strings.HasPrefix(arg, "--socket=") {
@@ -111,8 +111,8 @@ func socketOf(agent *corev1.Pod) []string {
 	return nil
 }
 
-// exec runs a command in an agent's pod, as `kubectl exec` does.
-func (r *Reader) exec(ctx context.Context, agent *corev1.Pod, command []string, streams remotecommand.StreamOptions) error {
+// execInPod runs a command in an agent's pod, as `kubectl exec` does.
+func (r *Reader) execInPod(ctx context.Context, agent *corev1.Pod, command []string, streams remotecommand.StreamOptions) error {
 	request := r.kube.REST().Post().AbsPath("/api/v1/namespaces", agent.Namespace, "pods", agent.Name, "exec").
 		Param("container", agentContainer).Param("stdout", "true").Param("stderr", "true")
 	for _, word := range command {
@@ -135,7 +135,7 @@ func (r *Reader) exec(ctx context.Context, agent *corev1.Pod, command []string, 
 	return both.StreamWithContext(ctx, streams)
 }
 
-// isForbidden reports whether the operator lacks a right.
+// isForbidden reports whether err means that the operator lacks an RBAC permission.
 func isForbidden(err error) bool {
 	_, ok := errors.AsType[*forbiddenError](err)
 	return ok

@@ -12,35 +12,37 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/why"
 )
 
-// claimsOf reads the ResourceClaims and the IPAMClaims of a pod, and notes those that it cannot read.
-func (l *loader) claimsOf(ctx context.Context, pod *corev1.Pod) why.Claims {
-	claims := why.Claims{IPAM: map[string]selection.IPAMClaim{}}
-	for _, of := range pod.Spec.ResourceClaims {
-		claim, err := l.resourceClaim(ctx, pod, of)
+// loadPodResources reads the ResourceClaims and IPAMClaims of a pod. A failed read causes a note.
+func (l *loader) loadPodResources(ctx context.Context, pod *corev1.Pod) why.PodResources {
+	resources := why.PodResources{IPAMClaims: map[string]selection.IPAMClaim{}}
+	for _, ref := range pod.Spec.ResourceClaims {
+		resourceClaim, err := l.fetchResourceClaim(ctx, pod, ref)
 		if err != nil {
-			l.note(l.explain("claim "+of.Name+" of pod "+pod.Name+", which may name pools", err))
+			l.addNote(l.explainError("claim "+ref.Name+" of pod "+pod.Name+", which may name pools", err))
 		}
-		claims.Cards = append(claims.Cards, claim.Cards()...)
+		resources.NICs = append(resources.NICs, resourceClaim.Cards()...)
 	}
 	if named := selection.IPAMClaims(pod); len(named) > 0 {
 		list, err := l.kube.IPAMClaims(pod.Namespace).List(ctx, metav1.ListOptions{})
 		if err != nil {
-			l.note(l.explain("IPAMClaims, which may name addresses", err))
-			return claims
+			l.addNote(l.explainError("IPAMClaims, which may name addresses", err))
+			return resources
 		}
-		for _, claim := range list.Items {
+		for _, ipamClaim := range list.Items {
 			for ifname, name := range named {
-				if claim.Name == name || name == "" && selection.IsNamedAfter(claim.Name, pod, ifname) {
-					claims.IPAM[ifname] = selection.IPAMClaim{Name: claim.Name, IPs: claim.Status.IPs}
+				hasDefaultName := name == "" && selection.IsNamedAfter(ipamClaim.Name, pod, ifname)
+				if ipamClaim.Name == name || hasDefaultName {
+					resources.IPAMClaims[ifname] = selection.IPAMClaim{Name: ipamClaim.Name, IPs: ipamClaim.Status.IPs}
 				}
 			}
 		}
 	}
-	return claims
+	return resources
 }
 
-// resourceClaim reads a claim of a pod, or its template if it has not been made yet.
-func (l *loader) resourceClaim(ctx context.Context, pod *corev1.Pod, of corev1.PodResourceClaim) (claim dranet.Claim, err error) {
+// fetchResourceClaim reads a pod's ResourceClaim, or its template if the ResourceClaim has not been created
+// yet.
+func (l *loader) fetchResourceClaim(ctx context.Context, pod *corev1.Pod, ref corev1.PodResourceClaim) (resourceClaim dranet.Claim, err error) {
 	read := func(resource, name string, into any) error {
 		result := l.kube.REST().Get().AbsPath("/apis/resource.k8s.io/v1").Namespace(pod.Namespace).Resource(resource).Name(name).Do(ctx)
 		if err := result.Error(); err != nil {
@@ -50,16 +52,16 @@ func (l *loader) resourceClaim(ctx context.Context, pod *corev1.Pod, of corev1.P
 		return json.Unmarshal(text, into)
 	}
 	for _, made := range pod.Status.ResourceClaimStatuses {
-		if made.Name == of.Name {
-			of.ResourceClaimName = made.ResourceClaimName
+		if made.Name == ref.Name {
+			ref.ResourceClaimName = made.ResourceClaimName
 		}
 	}
 	switch {
-	case of.ResourceClaimName != nil:
-		err = read("resourceclaims", *of.ResourceClaimName, &claim)
-	case of.ResourceClaimTemplateName != nil:
-		err = read("resourceclaimtemplates", *of.ResourceClaimTemplateName, &struct{ Spec *dranet.Claim }{&claim})
-		claim.Metadata.Name = of.Name
+	case ref.ResourceClaimName != nil:
+		err = read("resourceclaims", *ref.ResourceClaimName, &resourceClaim)
+	case ref.ResourceClaimTemplateName != nil:
+		err = read("resourceclaimtemplates", *ref.ResourceClaimTemplateName, &struct{ Spec *dranet.Claim }{&resourceClaim})
+		resourceClaim.Metadata.Name = ref.Name
 	}
-	return claim, err
+	return resourceClaim, err
 }

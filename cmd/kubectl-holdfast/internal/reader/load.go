@@ -21,16 +21,16 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// atOnce is how many requests are under way at a time.
-const atOnce = 32
+// maxConcurrentRequests limits the API requests that run in parallel.
+const maxConcurrentRequests = 32
 
-// Found are the records of a subject: an address, a pod, a pool or a node.
+// Found holds the records that were read about a subject: an address, a pod, a pool or a node.
 type Found struct {
 	inventory.Records
 	// Addresses are the addresses of the subject, in order.
 	Addresses []netip.Addr
-	// Hidden says which parts are missing, and why.
-	Hidden []string
+	// Notes tell the operator which records are missing, and why.
+	Notes []string
 }
 
 // loader reads records into a Found. Its methods may be called from many goroutines.
@@ -38,65 +38,68 @@ type loader struct {
 	*Reader
 	mu    sync.Mutex
 	found Found
-	// asked are the nodes with agents that were asked for their journal. Only journals uses it.
-	asked map[string]bool
-	// stored are the SpiderIPPools as they are.
-	stored []v2beta1.SpiderIPPool
+	// askedNodes is the set of nodes whose journal was already requested. Only loadJournals uses it.
+	askedNodes map[string]bool
+	// rawPools are the SpiderIPPools as the API server returned them.
+	rawPools []v2beta1.SpiderIPPool
 }
 
 func newLoader(r *Reader, addrs ...netip.Addr) *loader {
-	return &loader{Reader: r, found: Found{Addresses: addrs, Records: inventory.Records{Retained: map[string]bool{}}}, asked: map[string]bool{}}
+	found := Found{Addresses: addrs, Records: inventory.Records{Retained: map[string]bool{}}}
+	return &loader{Reader: r, found: found, askedNodes: map[string]bool{}}
 }
 
-// together calls all of the functions at once, and returns the first error.
-func together(calls ...func() error) error {
+// runParallel calls the functions concurrently, and returns the first error.
+func runParallel(calls ...func() error) error {
 	group := errgroup.Group{}
-	group.SetLimit(atOnce)
+	group.SetLimit(maxConcurrentRequests)
 	for _, call := range calls {
 		group.Go(call)
 	}
 	return group.Wait()
 }
 
-// keep stores records.
-func (l *loader) keep(store func(*Found)) {
+// updateFound calls store with the result, while it holds the mutex.
+func (l *loader) updateFound(store func(*Found)) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	store(&l.found)
 }
 
-// hide notes a missing part that the operator may not read. Other errors are returned.
-func (l *loader) hide(what string, err error) error {
-	err = l.explain(what, err)
+// noteIfForbidden turns a Forbidden error into a note for the operator, and returns nil. It returns other
+// errors with an explanation.
+func (l *loader) noteIfForbidden(what string, err error) error {
+	err = l.explainError(what, err)
 	if !isForbidden(err) {
 		return err
 	}
-	l.note(err)
+	l.addNote(err)
 	return nil
 }
 
-func (l *loader) note(err error) {
-	l.keep(func(f *Found) {
-		if text := err.Error(); !slices.Contains(f.Hidden, text) {
-			f.Hidden = append(f.Hidden, text)
+func (l *loader) addNote(err error) {
+	l.updateFound(func(f *Found) {
+		if text := err.Error(); !slices.Contains(f.Notes, text) {
+			f.Notes = append(f.Notes, text)
 		}
 	})
 }
 
-// pools reads all pools and reservations.
-func (l *loader) pools(ctx context.Context) error {
+// loadPools reads all SpiderIPPools and SpiderReservedIPs.
+func (l *loader) loadPools(ctx context.Context) error {
 	pools, err := l.kinds.IPPools().List(ctx, metav1.ListOptions{})
 	if err != nil {
-		return l.hide("SpiderIPPools", err)
+		return l.noteIfForbidden("SpiderIPPools", err)
 	}
 	reserved, err := l.kinds.ReservedIPs().List(ctx, metav1.ListOptions{})
 	if err != nil {
-		return l.hide("SpiderReservedIPs", err)
+		return l.noteIfForbidden("SpiderReservedIPs", err)
 	}
-	l.keep(func(f *Found) {
-		f.Pools, l.stored = []inventory.Pool{}, pools.Items
+	l.updateFound(func(f *Found) {
+		f.Pools, l.rawPools = []inventory.Pool{}, pools.Items
 		for i := range pools.Items {
-			if set, err := pools.Items[i].Spec.Addresses(); err == nil { // no pod gets an address of an invalid pool
+			// An invalid pool is skipped, because no pod gets an address from it.
+			if set, err := pools.Items[i].Spec.Addresses(); err == nil {
 				f.Pools = append(f.Pools, inventory.Pool{Name: pools.Items[i].Name, Addresses: set, Parts: pools.Items[i].Spec.PerNode})
 			}
 		}
@@ -109,8 +112,8 @@ func (l *loader) pools(ctx context.Context) error {
 	return nil
 }
 
-// blocksOf reads the blocks of single addresses.
-func (l *loader) blocksOf(ctx context.Context, addrs []netip.Addr) error {
+// loadBlocksOf reads the blocks that contain the addresses.
+func (l *loader) loadBlocksOf(ctx context.Context, addrs []netip.Addr) error {
 	var calls []func() error
 	seen := map[netip.Prefix]bool{}
 	for _, addr := range addrs {
@@ -121,27 +124,27 @@ func (l *loader) blocksOf(ctx context.Context, addrs []netip.Addr) error {
 		seen[prefix] = true
 		calls = append(calls, func() error {
 			stored, err := l.kinds.IPBlocks().Get(ctx, lease.Name(prefix), metav1.GetOptions{})
-			if apierrors.IsNotFound(err) && l.explain("", err) != ErrNotInstalled {
-				l.keepBlock(lease.Block{})
+			if apierrors.IsNotFound(err) && l.explainError("", err) != ErrNotInstalled {
+				l.storeBlock(lease.Block{})
 				return nil
 			}
 			if err != nil {
-				return l.hide("IPBlocks", err)
+				return l.noteIfForbidden("IPBlocks", err)
 			}
 			block, err := l.api.FromIPBlock(stored)
 			if err != nil {
 				return err
 			}
-			l.keepBlock(block)
+			l.storeBlock(block)
 			return nil
 		})
 	}
-	return together(calls...)
+	return runParallel(calls...)
 }
 
-// keepBlock stores a block. A zero block only says that blocks can be read.
-func (l *loader) keepBlock(b lease.Block) {
-	l.keep(func(f *Found) {
+// storeBlock adds a block to the result. The zero block only records that IPBlocks are readable.
+func (l *loader) storeBlock(b lease.Block) {
+	l.updateFound(func(f *Found) {
 		if f.Blocks == nil {
 			f.Blocks = map[netip.Prefix]lease.Block{}
 		}
@@ -151,27 +154,27 @@ func (l *loader) keepBlock(b lease.Block) {
 	})
 }
 
-// blocks reads the selected blocks.
-func (l *loader) blocks(ctx context.Context, selector string) error {
+// loadBlocks reads the blocks that match a label selector.
+func (l *loader) loadBlocks(ctx context.Context, selector string) error {
 	list, err := l.kinds.IPBlocks().List(ctx, metav1.ListOptions{LabelSelector: selector})
 	if err != nil {
-		return l.hide("IPBlocks", err)
+		return l.noteIfForbidden("IPBlocks", err)
 	}
-	l.keepBlock(lease.Block{})
+	l.storeBlock(lease.Block{})
 	for i := range list.Items {
 		block, err := l.api.FromIPBlock(&list.Items[i])
 		if err != nil {
-			l.note(err)
+			l.addNote(err)
 			continue
 		}
-		l.keepBlock(block)
+		l.storeBlock(block)
 	}
 	return nil
 }
 
-// journals reads the journals of nodes. An agent that does not answer is a gap.
-func (l *loader) journals(ctx context.Context, nodes ...string) error {
-	nodes = slices.DeleteFunc(slices.Clone(nodes), func(node string) bool { return l.asked[node] })
+// loadJournals reads the journals of the nodes. An agent that does not answer causes a note, not an error.
+func (l *loader) loadJournals(ctx context.Context, nodes ...string) error {
+	nodes = slices.DeleteFunc(slices.Clone(nodes), func(node string) bool { return l.askedNodes[node] })
 	if len(nodes) == 0 {
 		return nil
 	}
@@ -181,35 +184,35 @@ func (l *loader) journals(ctx context.Context, nodes ...string) error {
 	}
 	agents, err := l.Agents(ctx, one)
 	if err != nil {
-		l.note(err)
+		l.addNote(err)
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, AgentsTimeout)
 	defer cancel()
 	var calls errgroup.Group
-	calls.SetLimit(agentsAtOnce)
+	calls.SetLimit(maxConcurrentAgents)
 	for _, node := range nodes {
-		l.asked[node] = true
+		l.askedNodes[node] = true
 		calls.Go(func() error {
-			l.journal(ctx, node, agents)
+			l.loadJournal(ctx, node, agents)
 			return nil
 		})
 	}
 	return calls.Wait()
 }
 
-func (l *loader) journal(ctx context.Context, node string, agents map[string]*corev1.Pod) {
+func (l *loader) loadJournal(ctx context.Context, node string, agents map[string]*corev1.Pod) {
 	agent := agents[node]
 	if agent == nil {
-		l.note(fmt.Errorf("node %s has no agent: the age and the cool-down of its addresses are unknown", node))
+		l.addNote(fmt.Errorf("node %s has no agent: the age and the cool-down of its addresses are unknown", node))
 		return
 	}
 	entries, err := l.Journal(ctx, agent)
 	if err != nil {
-		l.note(err)
+		l.addNote(err)
 		return
 	}
-	l.keep(func(f *Found) {
+	l.updateFound(func(f *Found) {
 		if f.Journals == nil {
 			f.Journals = map[string][]inventory.Entry{}
 		}
@@ -217,29 +220,29 @@ func (l *loader) journal(ctx context.Context, node string, agents map[string]*co
 	})
 }
 
-// endpointsOf reads endpoints: that of a name, or all of a namespace if the name is empty.
-func (l *loader) endpointsOf(ctx context.Context, namespace, name string) error {
+// loadEndpoints reads the SpiderEndpoint with the name, or all in the namespace if the name is empty.
+func (l *loader) loadEndpoints(ctx context.Context, namespace, name string) error {
 	o := metav1.ListOptions{}
 	if name != "" {
 		o.FieldSelector = fields.OneTermEqualSelector("metadata.name", name).String()
 	}
 	list, err := l.kinds.Endpoints(namespace).List(ctx, o)
-	return l.keepEndpoints(list, err)
+	return l.storeEndpoints(list, err)
 }
 
-// endpointsOn reads the endpoints of a node's pods.
-func (l *loader) endpointsOn(ctx context.Context, node string) error {
+// loadEndpointsOnNode reads the endpoints of a node's pods.
+func (l *loader) loadEndpointsOnNode(ctx context.Context, node string) error {
 	list, err := cluster.EndpointsOn(ctx, l.kinds, node, metav1.ListOptions{})
-	return l.keepEndpoints(list, err)
+	return l.storeEndpoints(list, err)
 }
 
-func (l *loader) keepEndpoints(list *v2beta1.SpiderEndpointList, err error) error {
+func (l *loader) storeEndpoints(list *v2beta1.SpiderEndpointList, err error) error {
 	if err != nil {
-		return l.hide("SpiderEndpoints", err)
+		return l.noteIfForbidden("SpiderEndpoints", err)
 	}
-	l.keep(func(f *Found) {
+	l.updateFound(func(f *Found) {
 		for i := range list.Items {
-			// An endpoint that is being deleted or is invalid has no effect on a pod either.
+			// Endpoints that are invalid or being deleted are skipped, because they have no effect on pods.
 			if e, err := cluster.FromSpiderEndpoint(&list.Items[i]); err == nil {
 				f.Endpoints = append(f.Endpoints, e)
 				if identity.RetentionNoteOf(&list.Items[i]).Since != "" {
@@ -251,47 +254,46 @@ func (l *loader) keepEndpoints(list *v2beta1.SpiderEndpointList, err error) erro
 	return nil
 }
 
-// podsOf reads pods by a field, or all of a namespace if the field is empty.
-func (l *loader) podsOf(ctx context.Context, namespace, field, value string) error {
+// loadPods reads the pods whose field has the value, or all pods of the namespace if field is empty.
+func (l *loader) loadPods(ctx context.Context, namespace, field, value string) error {
 	o := metav1.ListOptions{}
 	if field != "" {
 		o.FieldSelector = fields.OneTermEqualSelector(field, value).String()
 	}
 	list, err := l.kube.Pods(namespace).List(ctx, o)
 	if err != nil {
-		return l.hide("pods", err)
+		return l.noteIfForbidden("pods", err)
 	}
-	l.keep(func(f *Found) { f.addPods(list.Items) })
+	l.updateFound(func(f *Found) { f.addPods(list.Items) })
 	return nil
 }
 
-// addPods adds pods, and the addresses that their status tells. With an empty list, it is known that
-// there are none.
+// addPods adds pods, and the addresses in their status. An empty list still records that pods were read.
 func (f *Found) addPods(pods []corev1.Pod) {
 	if f.Pods == nil {
 		f.Pods = map[string]string{}
 	}
 	for i := range pods {
 		f.Pods[identity.UID(&pods[i])] = pods[i].Namespace + "/" + pods[i].Name
-		f.Told = append(f.Told, told(&pods[i])...)
+		f.StatusEvidence = append(f.StatusEvidence, statusEvidence(&pods[i])...)
 	}
 }
 
-// told returns the claims of a pod that has a sandbox, by its status.
-func told(pod *corev1.Pod) []holder.Claim {
+// statusEvidence returns evidence for each address in a pod's status, or nil if the pod has no sandbox.
+func statusEvidence(pod *corev1.Pod) []holder.Claim {
 	if p, ok := holder.PodOf(pod); ok && p.Sandbox {
 		return holder.OfPod(&p)
 	}
 	return nil
 }
 
-// statefulSets reads the StatefulSets of a namespace.
-func (l *loader) statefulSets(ctx context.Context, namespace string) error {
+// loadStatefulSets reads the StatefulSets of a namespace.
+func (l *loader) loadStatefulSets(ctx context.Context, namespace string) error {
 	list, err := l.kube.StatefulSets(namespace).List(ctx, metav1.ListOptions{})
 	if err != nil {
-		return l.hide("StatefulSets", err)
+		return l.noteIfForbidden("StatefulSets", err)
 	}
-	l.keep(func(f *Found) {
+	l.updateFound(func(f *Found) {
 		if f.StatefulSets == nil {
 			f.StatefulSets = map[string]identity.Window{}
 		}

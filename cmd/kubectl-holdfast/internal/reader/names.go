@@ -10,14 +10,14 @@ import (
 	"k8s.io/apimachinery/pkg/runtime"
 )
 
-// Kinds returns which of pod, pool and node have an object of the name. A pod's name counts too if it
-// keeps addresses and the pod is gone.
+// Kinds returns the kinds, out of "pod", "pool" and "node", that have an object with the name. A deleted pod
+// counts too if addresses are kept for its name.
 func (r *Reader) Kinds(ctx context.Context, namespace, name string) (kinds []string, err error) {
 	byName := metav1.ListOptions{FieldSelector: "metadata.name=" + name}
 	exists := map[string]bool{}
 	found := func(kind, what string, list runtime.Object, err error) error {
 		if err != nil {
-			if err := r.explain(what, err); !isForbidden(err) {
+			if err := r.explainError(what, err); !isForbidden(err) {
 				return err
 			}
 			return nil

@@ -15,7 +15,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/selection"
 )
 
-// Part is the part of a pool that the node with a number has.
+// Part is the share of a pool with spec.perNode that belongs to one node number.
 type Part struct {
 	Pool      string   `json:"pool"`
 	Number    int      `json:"number"`
@@ -25,30 +25,32 @@ type Part struct {
 	Addresses []string `json:"addresses"`
 }
 
-// Parts returns the first count parts of the named pools, or of all with spec.perNode, and the parts that nodes
-// have. faults names the nodes that have none, or share one.
+// Parts returns the parts of the named pools or, without names, of all pools with spec.perNode. For each
+// pool, it returns the first count parts and every part that a node has. The messages in faults name the
+// nodes that have no part or share a part.
 func (r *Reader) Parts(ctx context.Context, names []string, count int) (parts []Part, faults []string, err error) {
 	pools, err := r.kinds.IPPools().List(ctx, metav1.ListOptions{})
 	if err != nil {
-		return nil, nil, r.explain("SpiderIPPools", err)
+		return nil, nil, r.explainError("SpiderIPPools", err)
 	}
-	cut := slices.DeleteFunc(pools.Items, func(p v2beta1.SpiderIPPool) bool {
-		return p.Spec.PerNode == nil || len(names) > 0 && !slices.Contains(names, p.Name)
+	perNodePools := slices.DeleteFunc(pools.Items, func(p v2beta1.SpiderIPPool) bool {
+		notNamed := len(names) > 0 && !slices.Contains(names, p.Name)
+		return p.Spec.PerNode == nil || notNamed
 	})
 	for _, name := range names {
-		if !slices.ContainsFunc(cut, func(p v2beta1.SpiderIPPool) bool { return p.Name == name }) {
+		if !slices.ContainsFunc(perNodePools, func(p v2beta1.SpiderIPPool) bool { return p.Name == name }) {
 			return nil, nil, &NotFoundError{"pool " + name + " with spec.perNode"}
 		}
 	}
-	if len(cut) == 0 {
+	if len(perNodePools) == 0 {
 		return nil, nil, errors.New("no pool has spec.perNode")
 	}
 	nodes, err := r.kube.Nodes().List(ctx, metav1.ListOptions{})
 	if err != nil {
-		nodes, faults = &corev1.NodeList{}, []string{r.explain("nodes", err).Error()}
+		nodes, faults = &corev1.NodeList{}, []string{r.explainError("nodes", err).Error()}
 	}
-	for i := range cut {
-		its, wrong := partsOf(&cut[i], nodes.Items, count)
+	for i := range perNodePools {
+		its, wrong := partsOf(&perNodePools[i], nodes.Items, count)
 		parts, faults = append(parts, its...), append(faults, wrong...)
 	}
 	return parts, faults, nil

@@ -1,6 +1,6 @@
-// Package reader reads a cluster with the rights of the operator: the objects of the API server, and
-// the journals of agents by way of their pods. Records that the operator may not read, and agents
-// that do not answer, are part of the result.
+// Package reader reads a cluster with the operator's own permissions: objects from the API server, and the
+// agents' journals by exec into their pods. The results also list the records that the operator may not read
+// and the agents that did not answer.
 package reader
 
 import (
@@ -26,11 +26,11 @@ type Reader struct {
 	api    *cluster.Client
 	kinds  *crds.Clients
 	kube   *kube.Clients
-	// metadata reads the metadata of kinds that have no typed client here.
+	// metadata is the client for kinds that have no typed client here. It reads only object metadata.
 	metadata metadata.Interface
-	// silent has the errors of agents that did not answer in time, by node. Later snapshots do not wait
-	// for them again.
-	silent sync.Map
+	// timedOutAgents holds, by node name, the errors of agents that did not answer in time. Later snapshots
+	// do not wait for these agents again.
+	timedOutAgents sync.Map
 }
 
 // New returns a Reader for the API server of config.
@@ -55,14 +55,14 @@ func New(config *rest.Config) (*Reader, error) {
 // ErrNotInstalled means that the API server does not know the kinds of Holdfast.
 var ErrNotInstalled = errors.New("this cluster has no Holdfast: install it, or name another cluster with --context")
 
-// explain returns an error of the API server as a sentence for the operator. what names the object of
-// the request, such as "pod default/web-0".
-func (r *Reader) explain(what string, err error) error {
+// explainError turns an error of the API server into a sentence for the operator. The argument what names the
+// requested object, such as "pod default/web-0".
+func (r *Reader) explainError(what string, err error) error {
 	status := apierrors.APIStatus(nil)
 	switch {
 	case err == nil:
 		return nil
-	case apierrors.IsNotFound(err) && (apierrors.HasStatusCause(err, metav1.CauseTypeUnexpectedServerResponse) || !namesObject(err)):
+	case apierrors.IsNotFound(err) && isUnknownKind(err):
 		return ErrNotInstalled
 	case apierrors.IsNotFound(err):
 		return &NotFoundError{what}
@@ -76,7 +76,12 @@ func (r *Reader) explain(what string, err error) error {
 	return fmt.Errorf("the API server at %s does not answer: try again, or name another cluster with --context: %w", r.config.Host, err)
 }
 
-// namesObject reports whether a 404 is about an object, and not about an unknown kind.
+// isUnknownKind reports whether a 404 error means that the API server does not serve the requested kind.
+func isUnknownKind(err error) bool {
+	return apierrors.HasStatusCause(err, metav1.CauseTypeUnexpectedServerResponse) || !namesObject(err)
+}
+
+// namesObject reports whether the details of an API error name an object.
 func namesObject(err error) bool {
 	status := apierrors.APIStatus(nil)
 	return errors.As(err, &status) && status.Status().Details != nil && status.Status().Details.Name != ""
@@ -87,12 +92,12 @@ type NotFoundError struct{ what string }
 
 func (e *NotFoundError) Error() string { return "there is no " + e.what }
 
-// forbiddenError means that the operator lacks a right.
+// forbiddenError means that the operator lacks an RBAC permission.
 type forbiddenError struct{ what string }
 
 func (e *forbiddenError) Error() string {
 	return "you may not read " + e.what + ": ask an administrator of the cluster"
 }
 
-// oneLine returns a text without its line breaks.
-func oneLine(text string) string { return strings.Join(strings.Fields(text), " ") }
+// collapseWhitespace joins the words of a text with single spaces, on one line.
+func collapseWhitespace(text string) string { return strings.Join(strings.Fields(text), " ") }

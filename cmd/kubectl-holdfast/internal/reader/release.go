@@ -11,8 +11,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// Release asks the agent of a node to give an address back, and returns the outcome in words. The
-// error names the pod or the sandbox that wants the address.
+// Release asks the agent of a node to release an address, and returns the agent's explanation. If the agent
+// refuses, the error names the pod or the sandbox that needs the address.
 func (r *Reader) Release(ctx context.Context, node string, addr netip.Addr, dryRun bool) (string, error) {
 	agents, err := r.Agents(ctx, node)
 	if err != nil {
@@ -26,7 +26,7 @@ func (r *Reader) Release(ctx context.Context, node string, addr netip.Addr, dryR
 	if dryRun {
 		command = append(command, "--dry-run")
 	}
-	text, err := r.Ask(ctx, agent, append(command, addr.String())...)
+	text, err := r.Exec(ctx, agent, append(command, addr.String())...)
 	if err != nil {
 		return "", err
 	}
@@ -43,12 +43,12 @@ func (r *Reader) Release(ctx context.Context, node string, addr netip.Addr, dryR
 	return result.Reason, nil
 }
 
-// GiveUp deletes the endpoint that retains the addresses of a pod that no StatefulSet wants. The
-// controller then gives them back.
-func (r *Reader) GiveUp(ctx context.Context, namespace, pod string, dryRun bool) error {
+// DeleteEndpoint deletes the SpiderEndpoint that retains the addresses of a pod that no StatefulSet wants.
+// The controller then releases the addresses.
+func (r *Reader) DeleteEndpoint(ctx context.Context, namespace, pod string, dryRun bool) error {
 	o := metav1.DeleteOptions{}
 	if dryRun {
 		o.DryRun = []string{metav1.DryRunAll}
 	}
-	return r.explain("SpiderEndpoint "+namespace+"/"+pod, r.kinds.Endpoints(namespace).Delete(ctx, pod, o))
+	return r.explainError("SpiderEndpoint "+namespace+"/"+pod, r.kinds.Endpoints(namespace).Delete(ctx, pod, o))
 }

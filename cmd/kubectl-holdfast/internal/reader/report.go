@@ -20,47 +20,48 @@ import (
 )
 
 const (
-	// logLines is how much of a log a report has.
+	// logLines is how many lines of each log a report includes.
 	logLines = 10000
 	// controllerSelector selects the pods of the controller.
 	controllerSelector = "app.kubernetes.io/name=holdfast,app.kubernetes.io/component=controller"
 )
 
-// Report calls add with each file of a report, one at a time, and returns the missing ones.
+// Report calls add with each file of a bug report, one at a time. It returns the files that could not be
+// fetched, with the reasons.
 func (r *Reader) Report(ctx context.Context, add func(name string, content []byte) error) (missing []string, err error) {
-	w := &report{Reader: r, add: add}
+	w := &reportWriter{Reader: r, add: add}
 	var calls sync.WaitGroup
-	for name, list := range w.lists(ctx) {
+	for name, list := range w.listFuncs(ctx) {
 		calls.Go(func() {
 			objects, err := list()
-			w.objects(name, objects, err)
+			w.writeObjects(name, objects, err)
 		})
 	}
 	calls.Go(func() {
-		files, _, err := r.files(ctx)
-		w.json("settings.json", files, err)
+		files, _, err := r.readConfigFiles(ctx)
+		w.writeJSON("settings.json", files, err)
 	})
 	calls.Go(func() {
 		version, err := r.kube.REST().Get().AbsPath("/version").DoRaw(ctx)
-		w.file("kubernetes.json", version, r.explain("the version of the API server", err))
+		w.writeFile("kubernetes.json", version, r.explainError("the version of the API server", err))
 	})
-	calls.Go(func() { w.agents(ctx) })
+	calls.Go(func() { w.writeAgents(ctx) })
 	calls.Wait()
 	slices.Sort(w.missing)
-	return w.missing, errors.Join(w.failed...)
+	return w.missing, errors.Join(w.writeErrors...)
 }
 
-// report is a report that is being written.
-type report struct {
+// reportWriter collects the files of a bug report from concurrent reads.
+type reportWriter struct {
 	*Reader
 	mu      sync.Mutex
 	add     func(name string, content []byte) error
 	missing []string
-	// failed are the errors of add.
-	failed []error
+	// writeErrors are the errors that add has returned.
+	writeErrors []error
 }
 
-func (w *report) file(name string, content []byte, err error) {
+func (w *reportWriter) writeFile(name string, content []byte, err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if err != nil {
@@ -68,20 +69,20 @@ func (w *report) file(name string, content []byte, err error) {
 		return
 	}
 	if err := w.add(name, content); err != nil {
-		w.failed = append(w.failed, err)
+		w.writeErrors = append(w.writeErrors, err)
 	}
 }
 
-func (w *report) json(name string, v any, err error) {
+func (w *reportWriter) writeJSON(name string, v any, err error) {
 	var text []byte
 	if err == nil {
 		text, err = json.MarshalIndent(v, "", "  ")
 	}
-	w.file(name, text, err)
+	w.writeFile(name, text, err)
 }
 
-// lists are the lists of a report, by the name of their file.
-func (w *report) lists(ctx context.Context) map[string]func() (runtime.Object, error) {
+// listFuncs returns a function for each resource list in a report, by file name.
+func (w *reportWriter) listFuncs(ctx context.Context) map[string]func() (runtime.Object, error) {
 	all := metav1.ListOptions{}
 	return map[string]func() (runtime.Object, error){
 		"spiderippools":       func() (runtime.Object, error) { return w.kinds.IPPools().List(ctx, all) },
@@ -99,27 +100,27 @@ func (w *report) lists(ctx context.Context) map[string]func() (runtime.Object, e
 	}
 }
 
-// objects writes a list, without fields that concern neither addresses nor networks.
-func (w *report) objects(name string, list runtime.Object, err error) {
+// writeObjects writes a list of objects, without the fields that concern neither addresses nor networks.
+func (w *reportWriter) writeObjects(name string, list runtime.Object, err error) {
 	if err != nil {
-		w.file("objects/"+name+".json", nil, w.explain(name, err))
+		w.writeFile("objects/"+name+".json", nil, w.explainError(name, err))
 		return
 	}
 	items := []any{}
 	err = meta.EachListItem(list, func(o runtime.Object) error {
-		items = append(items, bare(o))
+		items = append(items, redactObject(o))
 		return nil
 	})
-	w.json("objects/"+name+".json", items, err)
+	w.writeJSON("objects/"+name+".json", items, err)
 }
 
-// bare returns an object without secrets. Of pods and StatefulSets it takes only fields that are
-// known to have none: their containers, commands and environment stay out.
-func bare(o runtime.Object) any {
+// redactObject returns an object without data that may be secret. Of pods and StatefulSets it copies only
+// fields that are known to be safe, and omits containers, commands and environment.
+func redactObject(o runtime.Object) any {
 	switch o := o.(type) {
 	case *corev1.Pod:
 		return &corev1.Pod{
-			ObjectMeta: bareMeta(&o.ObjectMeta),
+			ObjectMeta: redactMeta(&o.ObjectMeta),
 			Spec:       corev1.PodSpec{NodeName: o.Spec.NodeName, HostNetwork: o.Spec.HostNetwork, NodeSelector: o.Spec.NodeSelector},
 			Status: corev1.PodStatus{
 				Phase: o.Status.Phase, Conditions: o.Status.Conditions, PodIP: o.Status.PodIP, PodIPs: o.Status.PodIPs,
@@ -128,30 +129,30 @@ func bare(o runtime.Object) any {
 		}
 	case *appsv1.StatefulSet:
 		return &appsv1.StatefulSet{
-			ObjectMeta: bareMeta(&o.ObjectMeta),
+			ObjectMeta: redactMeta(&o.ObjectMeta),
 			Spec: appsv1.StatefulSetSpec{
 				Replicas: o.Spec.Replicas, Ordinals: o.Spec.Ordinals,
-				Template: corev1.PodTemplateSpec{ObjectMeta: bareMeta(&o.Spec.Template.ObjectMeta)},
+				Template: corev1.PodTemplateSpec{ObjectMeta: redactMeta(&o.Spec.Template.ObjectMeta)},
 			},
 		}
 	case metav1.Object:
 		o.SetManagedFields(nil)
-		o.SetAnnotations(ofNetworks(o.GetAnnotations()))
+		o.SetAnnotations(networkAnnotations(o.GetAnnotations()))
 	}
 	return o
 }
 
-func bareMeta(m *metav1.ObjectMeta) metav1.ObjectMeta {
+func redactMeta(m *metav1.ObjectMeta) metav1.ObjectMeta {
 	return metav1.ObjectMeta{
 		Namespace: m.Namespace, Name: m.Name, UID: m.UID, ResourceVersion: m.ResourceVersion, Generation: m.Generation, Labels: m.Labels,
 		CreationTimestamp: m.CreationTimestamp, DeletionTimestamp: m.DeletionTimestamp, OwnerReferences: m.OwnerReferences,
-		Finalizers: m.Finalizers, Annotations: ofNetworks(m.Annotations),
+		Finalizers: m.Finalizers, Annotations: networkAnnotations(m.Annotations),
 	}
 }
 
-// ofNetworks returns the annotations about addresses and networks. Others may have secrets, as that of
-// `kubectl apply` has the whole object.
-func ofNetworks(annotations map[string]string) map[string]string {
+// networkAnnotations returns only the annotations about addresses and networks. Other annotations may contain
+// secrets: for example, `kubectl apply` stores the whole object in an annotation.
+func networkAnnotations(annotations map[string]string) map[string]string {
 	kept := maps.Clone(annotations)
 	maps.DeleteFunc(kept, func(key, _ string) bool {
 		domain, _, _ := strings.Cut(key, "/")
@@ -162,45 +163,47 @@ func ofNetworks(annotations map[string]string) map[string]string {
 	return kept
 }
 
-// agents writes journal, metrics, log and program of each agent, and the logs of the controller, as
-// far as they answer in time.
-func (w *report) agents(ctx context.Context) {
+// writeAgents writes each agent's journal, metrics, logs, image and arguments, and the controller's logs.
+// Pods that do not answer in time are recorded as missing.
+func (w *reportWriter) writeAgents(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, AgentsTimeout)
 	defer cancel()
 	agents, err := w.Agents(ctx, "")
 	if err != nil {
-		w.file("agents", nil, err)
+		w.writeFile("agents", nil, err)
 	}
 	var calls errgroup.Group
-	calls.SetLimit(agentsAtOnce)
+	calls.SetLimit(maxConcurrentAgents)
 	write := func(file func()) {
 		calls.Go(func() error { file(); return nil })
 	}
 	for node, agent := range agents {
 		folder := "agents/" + node + "/"
 		write(func() {
-			text, err := w.Ask(ctx, agent, "journal", "--output", "json")
-			w.file(folder+"journal.json", text, err)
+			text, err := w.Exec(ctx, agent, "journal", "--output", "json")
+			w.writeFile(folder+"journal.json", text, err)
 		})
 		write(func() {
-			text, err := w.Ask(ctx, agent, "metrics")
-			w.file(folder+"metrics.txt", text, err)
+			text, err := w.Exec(ctx, agent, "metrics")
+			w.writeFile(folder+"metrics.txt", text, err)
 		})
-		write(func() { w.log(ctx, agent, folder) })
+		write(func() { w.writePodLogs(ctx, agent, folder) })
 	}
 	controllers, err := w.kube.Pods("").List(ctx, metav1.ListOptions{LabelSelector: controllerSelector})
 	if err != nil {
-		w.file("controllers", nil, w.explain("the pods of the controller", err))
+		w.writeFile("controllers", nil, w.explainError("the pods of the controller", err))
 	} else {
 		for i := range controllers.Items {
-			write(func() { w.log(ctx, &controllers.Items[i], "controllers/"+controllers.Items[i].Spec.NodeName+"/") })
+			write(func() {
+				w.writePodLogs(ctx, &controllers.Items[i], "controllers/"+controllers.Items[i].Spec.NodeName+"/")
+			})
 		}
 	}
-	_ = calls.Wait() // the errors are in the report
+	_ = calls.Wait() // The goroutines have recorded their errors in the report.
 }
 
-// log writes the logs of the containers of a pod, and which program they run.
-func (w *report) log(ctx context.Context, pod *corev1.Pod, folder string) {
+// writePodLogs writes the log, image and arguments of each container of a pod.
+func (w *reportWriter) writePodLogs(ctx context.Context, pod *corev1.Pod, folder string) {
 	type program struct {
 		Image string   `json:"image"`
 		Args  []string `json:"args"`
@@ -211,9 +214,9 @@ func (w *report) log(ctx context.Context, pod *corev1.Pod, folder string) {
 		text, err := w.kube.REST().Get().AbsPath("/api/v1/namespaces", pod.Namespace, "pods", pod.Name, "log").
 			Param("container", c.Name).Param("tailLines", strconv.Itoa(logLines)).Param("timestamps", "true").DoRaw(ctx)
 		if err != nil {
-			err = fmt.Errorf("the kubelet of node %s does not send the log: %s", pod.Spec.NodeName, oneLine(err.Error()))
+			err = fmt.Errorf("the kubelet of node %s does not send the log: %s", pod.Spec.NodeName, collapseWhitespace(err.Error()))
 		}
-		w.file(folder+c.Name+".log", text, err)
+		w.writeFile(folder+c.Name+".log", text, err)
 	}
-	w.json(folder+"pod.json", map[string]any{"name": pod.Namespace + "/" + pod.Name, "containers": programs, "status": pod.Status}, nil)
+	w.writeJSON(folder+"pod.json", map[string]any{"name": pod.Namespace + "/" + pod.Name, "containers": programs, "status": pod.Status}, nil)
 }

@@ -16,57 +16,57 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// Address returns the records of one address. namespace is that of the operator, where the pod is
-// looked for if the rest of the cluster may not be read.
+// Address returns the records of one address. If the operator may not read IPBlocks, it searches for the
+// address's pod only in namespace.
 func (r *Reader) Address(ctx context.Context, addr netip.Addr, namespace string) (*Found, error) {
 	l := newLoader(r, addr)
-	err := together(
-		func() error { return l.pools(ctx) },
-		func() error { return l.blocksOf(ctx, l.found.Addresses) },
+	err := runParallel(
+		func() error { return l.loadPools(ctx) },
+		func() error { return l.loadBlocksOf(ctx, l.found.Addresses) },
 	)
 	if err != nil {
 		return nil, err
 	}
 	if l.found.Blocks == nil {
-		return &l.found, together(
-			func() error { return l.endpointsOf(ctx, namespace, "") },
-			func() error { return l.podsOf(ctx, namespace, "", "") },
-			func() error { return l.statefulSets(ctx, namespace) },
+		return &l.found, runParallel(
+			func() error { return l.loadEndpoints(ctx, namespace, "") },
+			func() error { return l.loadPods(ctx, namespace, "", "") },
+			func() error { return l.loadStatefulSets(ctx, namespace) },
 		)
 	}
-	return &l.found, l.details(ctx, true)
+	return &l.found, l.loadDetails(ctx, true)
 }
 
-// manyReads is the number of requests from which on lists of the whole cluster cost less.
-const manyReads = 16
+// maxTargetedReads is the number of single requests above which listing the whole cluster is cheaper.
+const maxTargetedReads = 16
 
-// details reads, for addresses of blocks that were read, the journals of their lessees if journals is
-// set, and the pods and owners that these records name.
-func (l *loader) details(ctx context.Context, journals bool) error {
+// loadDetails reads the pods, endpoints and StatefulSets that hold the found addresses. If journals is set,
+// it first reads the journals of the addresses' lessees. The blocks must have been read before.
+func (l *loader) loadDetails(ctx context.Context, journals bool) error {
 	if l.found.Blocks == nil && len(l.found.Endpoints) > 0 {
-		return l.statefulSets(ctx, l.found.Endpoints[0].Namespace)
+		return l.loadStatefulSets(ctx, l.found.Endpoints[0].Namespace)
 	}
 	if journals {
-		if err := l.journals(ctx, l.found.lessees()...); err != nil {
+		if err := l.loadJournals(ctx, l.found.lesseeNames()...); err != nil {
 			return err
 		}
 	}
 	reads := map[string]func() error{}
 	for _, addr := range l.found.Addresses {
-		l.reads(ctx, addr, reads)
+		l.planReads(ctx, addr, reads)
 	}
-	if len(reads) > manyReads {
-		return together(
-			func() error { return l.endpointsOf(ctx, metav1.NamespaceAll, "") },
-			func() error { return l.podsOf(ctx, metav1.NamespaceAll, "", "") },
-			func() error { return l.statefulSets(ctx, metav1.NamespaceAll) },
+	if len(reads) > maxTargetedReads {
+		return runParallel(
+			func() error { return l.loadEndpoints(ctx, metav1.NamespaceAll, "") },
+			func() error { return l.loadPods(ctx, metav1.NamespaceAll, "", "") },
+			func() error { return l.loadStatefulSets(ctx, metav1.NamespaceAll) },
 		)
 	}
-	return together(slices.Collect(maps.Values(reads))...)
+	return runParallel(slices.Collect(maps.Values(reads))...)
 }
 
-// lessees returns the names of the nodes that lease the addresses.
-func (f *Found) lessees() []string {
+// lesseeNames returns the names of the nodes that lease the addresses.
+func (f *Found) lesseeNames() []string {
 	nodes := map[string]bool{}
 	for _, addr := range f.Addresses {
 		b := f.Blocks[lease.BlockOf(addr)]
@@ -77,50 +77,53 @@ func (f *Found) lessees() []string {
 	return slices.Collect(maps.Keys(nodes))
 }
 
-// reads adds the requests for the pod and the owner of an address, each under a name of its own.
-func (l *loader) reads(ctx context.Context, addr netip.Addr, reads map[string]func() error) {
+// planReads adds to reads the requests that fetch the pod and the owner of an address. The map's keys remove
+// duplicate requests.
+func (l *loader) planReads(ctx context.Context, addr netip.Addr, reads map[string]func() error) {
 	b := l.found.Blocks[lease.BlockOf(addr)]
 	node, leased := b.LesseeOf(addr)
-	journal, heard := l.found.Journals[node.Name]
+	journal, hasJournal := l.found.Journals[node.Name]
 	entry := slices.IndexFunc(journal, func(e inventory.Entry) bool { return e.Addr == addr })
 	pin, pinned := b.PinAt(addr)
 	owners := func(namespace string) {
-		reads["owners in "+namespace] = func() error { return l.statefulSets(ctx, namespace) }
+		reads["owners in "+namespace] = func() error { return l.loadStatefulSets(ctx, namespace) }
 	}
-	switch id := pin.Identity; {
+	id := pin.Identity
+	belongsToPod := id.Lasts() || id.Kind == lease.KindPod
+	switch {
 	case entry >= 0:
 		if e := journal[entry]; e.Sticky {
 			owners(e.Namespace)
-			reads["endpoint "+e.Namespace+"/"+e.Pod] = func() error { return l.endpointsOf(ctx, e.Namespace, e.Pod) }
+			reads["endpoint "+e.Namespace+"/"+e.Pod] = func() error { return l.loadEndpoints(ctx, e.Namespace, e.Pod) }
 		}
-	case pinned && (id.Lasts() || id.Kind == lease.KindPod):
+	case pinned && belongsToPod:
 		field := "metadata.name"
 		if id.Lasts() {
 			owners(id.Namespace)
 			if id.Kind != "" {
-				field = "" // the pods of a machine have names of their own
+				field = "" // A virtual machine's pods are not named like the machine.
 			}
 		}
-		reads["endpoint "+id.Namespace+"/"+id.Pod] = func() error { return l.endpointsOf(ctx, id.Namespace, id.Pod) }
-		reads["pod "+id.Namespace+"/"+id.Pod] = func() error { return l.podsOf(ctx, id.Namespace, field, id.Pod) }
-	case leased && !heard:
-		reads["endpoints on "+node.Name] = func() error { return l.endpointsOn(ctx, node.Name) }
-		reads["pods on "+node.Name] = func() error { return l.podsOf(ctx, metav1.NamespaceAll, "spec.nodeName", node.Name) }
+		reads["endpoint "+id.Namespace+"/"+id.Pod] = func() error { return l.loadEndpoints(ctx, id.Namespace, id.Pod) }
+		reads["pod "+id.Namespace+"/"+id.Pod] = func() error { return l.loadPods(ctx, id.Namespace, field, id.Pod) }
+	case leased && !hasJournal:
+		reads["endpoints on "+node.Name] = func() error { return l.loadEndpointsOnNode(ctx, node.Name) }
+		reads["pods on "+node.Name] = func() error { return l.loadPods(ctx, metav1.NamespaceAll, "spec.nodeName", node.Name) }
 	}
 }
 
-// Pod returns the records of the addresses of a pod, also of one that is gone if its name keeps
-// them. An empty namespace means all.
+// Pod returns the records of a pod's addresses. The pod may be gone, if addresses are still kept for its
+// name. An empty namespace means all namespaces.
 func (r *Reader) Pod(ctx context.Context, namespace, name string) (*Found, error) {
 	l := newLoader(r)
 	pods, err := r.kube.Pods(namespace).List(ctx, metav1.ListOptions{FieldSelector: "metadata.name=" + name})
 	if err != nil {
-		return nil, r.explain("pods named "+name, err)
+		return nil, r.explainError("pods named "+name, err)
 	}
-	err = together(
-		func() error { return l.pools(ctx) },
-		func() error { return l.endpointsOf(ctx, namespace, name) },
-		func() error { return l.ofMachines(ctx, pods.Items) },
+	err = runParallel(
+		func() error { return l.loadPools(ctx) },
+		func() error { return l.loadEndpoints(ctx, namespace, name) },
+		func() error { return l.loadMachineEndpoints(ctx, pods.Items) },
 	)
 	if err != nil {
 		return nil, err
@@ -134,30 +137,31 @@ func (r *Reader) Pod(ctx context.Context, namespace, name string) (*Found, error
 	}
 	for i := range pods.Items {
 		if node := pods.Items[i].Spec.NodeName; node != "" && !pods.Items[i].Spec.HostNetwork {
-			if err := l.journals(ctx, node); err != nil {
+			if err := l.loadJournals(ctx, node); err != nil {
 				return nil, err
 			}
 		}
 	}
-	l.addressesOf(pods.Items)
+	l.collectAddresses(pods.Items)
 	if len(l.found.Addresses) == 0 && len(pods.Items) == 0 {
 		return nil, fmt.Errorf("there is no %s, and its name keeps no address", what)
 	}
 	if len(l.found.Addresses) == 0 {
-		return nil, withoutAddress(&pods.Items[0])
+		return nil, noAddressError(&pods.Items[0])
 	}
-	l.keep(func(f *Found) { f.addPods(pods.Items) })
-	if err := l.blocksOf(ctx, l.found.Addresses); err != nil {
+	l.updateFound(func(f *Found) { f.addPods(pods.Items) })
+	if err := l.loadBlocksOf(ctx, l.found.Addresses); err != nil {
 		return nil, err
 	}
-	return &l.found, l.details(ctx, true)
+	return &l.found, l.loadDetails(ctx, true)
 }
 
-// ofMachines reads the endpoints of the virtual machines that pods run: they have the machine's name.
-func (l *loader) ofMachines(ctx context.Context, pods []corev1.Pod) error {
+// loadMachineEndpoints reads the endpoints of the virtual machines that the pods run. Such an endpoint is
+// named after the machine, not after the pod.
+func (l *loader) loadMachineEndpoints(ctx context.Context, pods []corev1.Pod) error {
 	for i := range pods {
 		if machine, ok := identity.MachineOf(&pods[i]); ok {
-			if err := l.endpointsOf(ctx, pods[i].Namespace, machine); err != nil {
+			if err := l.loadEndpoints(ctx, pods[i].Namespace, machine); err != nil {
 				return err
 			}
 		}
@@ -165,9 +169,9 @@ func (l *loader) ofMachines(ctx context.Context, pods []corev1.Pod) error {
 	return nil
 }
 
-// addressesOf collects the addresses of pods from endpoints, from the journals of their nodes and from
+// collectAddresses collects the addresses of pods from endpoints, from the journals of their nodes and from
 // the pods' status.
-func (l *loader) addressesOf(pods []corev1.Pod) {
+func (l *loader) collectAddresses(pods []corev1.Pod) {
 	add := func(addr netip.Addr) {
 		if !slices.Contains(l.found.Addresses, addr) {
 			l.found.Addresses = append(l.found.Addresses, addr)
@@ -180,13 +184,14 @@ func (l *loader) addressesOf(pods []corev1.Pod) {
 	}
 	for i := range pods {
 		for _, e := range l.found.Journals[pods[i].Spec.NodeName] {
-			if e.Owner.PodUID == identity.UID(&pods[i]) && (e.State == lease.Assigned || e.State == lease.Placing) {
+			inUse := e.State == lease.Assigned || e.State == lease.Placing
+			if e.Owner.PodUID == identity.UID(&pods[i]) && inUse {
 				add(e.Addr)
 			}
 		}
 	}
 	for i := range pods {
-		for _, a := range told(&pods[i]) {
+		for _, a := range statusEvidence(&pods[i]) {
 			if l.found.Pools == nil || len(l.found.Offering(a.Addr)) > 0 {
 				add(a.Addr)
 			}
@@ -194,8 +199,8 @@ func (l *loader) addressesOf(pods []corev1.Pod) {
 	}
 }
 
-// withoutAddress returns why a pod has no address of a pool.
-func withoutAddress(pod *corev1.Pod) error {
+// noAddressError returns the error for a pod that has no address from a pool.
+func noAddressError(pod *corev1.Pod) error {
 	name := pod.Namespace + "/" + pod.Name
 	if pod.Spec.HostNetwork {
 		return fmt.Errorf("pod %s uses the addresses of its node (hostNetwork)", name)
@@ -208,11 +213,11 @@ func (r *Reader) Node(ctx context.Context, name string) (*Found, error) {
 	l := newLoader(r)
 	node, err := r.kube.Nodes().Get(ctx, name, metav1.GetOptions{})
 	if err != nil {
-		return nil, r.explain("node "+name, err)
+		return nil, r.explainError("node "+name, err)
 	}
-	err = together(
-		func() error { return l.pools(ctx) },
-		func() error { return l.blocks(ctx, cluster.LesseeSelector(string(node.UID))) },
+	err = runParallel(
+		func() error { return l.loadPools(ctx) },
+		func() error { return l.loadBlocks(ctx, cluster.LesseeSelector(string(node.UID))) },
 	)
 	if err != nil {
 		return nil, err
@@ -223,24 +228,24 @@ func (r *Reader) Node(ctx context.Context, name string) (*Found, error) {
 		}
 	}
 	slices.SortFunc(l.found.Addresses, netip.Addr.Compare)
-	return &l.found, l.details(ctx, true)
+	return &l.found, l.loadDetails(ctx, true)
 }
 
-// Pool returns the records of the addresses of a pool that are leased or kept, and the pool itself.
-// Without journals, addresses that rest count as in reserve.
+// Pool returns a pool, and the records of its leased or pinned addresses. If journals is false, addresses in
+// cool-down are reported as held.
 func (r *Reader) Pool(ctx context.Context, name string, journals bool) (*Found, inventory.Pool, error) {
 	l := newLoader(r)
 	stored, err := r.kinds.IPPools().Get(ctx, name, metav1.GetOptions{})
 	if err != nil {
-		return nil, inventory.Pool{}, r.explain("pool "+name, err)
+		return nil, inventory.Pool{}, r.explainError("pool "+name, err)
 	}
 	pool := inventory.Pool{Name: name, Parts: stored.Spec.PerNode}
 	if pool.Addresses, err = stored.Spec.Addresses(); err != nil {
 		return nil, pool, fmt.Errorf("no pod gets an address of pool %s: %w", name, err)
 	}
-	err = together(
-		func() error { return l.pools(ctx) },
-		func() error { return l.blocks(ctx, "") },
+	err = runParallel(
+		func() error { return l.loadPools(ctx) },
+		func() error { return l.loadBlocks(ctx, "") },
 	)
 	if err == nil && l.found.Blocks == nil {
 		err = &forbiddenError{"IPBlocks, which have the addresses of pools"}
@@ -250,10 +255,10 @@ func (r *Reader) Pool(ctx context.Context, name string, journals bool) (*Found, 
 	}
 	switch {
 	case stored.Spec.Disable:
-		l.note(fmt.Errorf("pool %s is disabled (spec.disable): no pod gets an address of it", name))
+		l.addNote(fmt.Errorf("pool %s is disabled (spec.disable): no pod gets an address of it", name))
 	case stored.DeletionTimestamp != nil:
-		l.note(fmt.Errorf("pool %s is being deleted: no pod gets an address of it", name))
+		l.addNote(fmt.Errorf("pool %s is being deleted: no pod gets an address of it", name))
 	}
 	l.found.Addresses = l.found.Taken(pool.Addresses)
-	return &l.found, pool, l.details(ctx, journals)
+	return &l.found, pool, l.loadDetails(ctx, journals)
 }

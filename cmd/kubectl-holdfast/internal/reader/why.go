@@ -22,28 +22,29 @@ import (
 // GetPod returns a pod.
 func (r *Reader) GetPod(ctx context.Context, namespace, name string) (*corev1.Pod, error) {
 	pod, err := r.kube.Pods(namespace).Get(ctx, name, metav1.GetOptions{})
-	return pod, r.explain(fmt.Sprintf("pod %s in namespace %s", name, namespace), err)
+	return pod, r.explainError(fmt.Sprintf("pod %s in namespace %s", name, namespace), err)
 }
 
-// Why returns the objects that decide about the pools of pods, and the parts that are missing.
+// Why reads the objects that decide which pools the pods may use. It also returns notes about objects that
+// could not be read.
 func (r *Reader) Why(ctx context.Context, pods []*corev1.Pod) (*why.Cluster, []string, error) {
 	c := &why.Cluster{
-		Pools: why.Pools{}, Free: map[string]int64{}, Claims: map[*corev1.Pod]why.Claims{},
+		Pools: why.Pools{}, Free: map[string]int64{}, Resources: map[*corev1.Pod]why.PodResources{},
 		Namespaces: map[string]*metav1.PartialObjectMetadata{}, Networks: map[string]why.Network{},
 	}
 	l := newLoader(r)
-	err := together(
-		func() error { return l.pools(ctx) },
-		func() error { return l.blocks(ctx, "") },
-		func() error { return l.nodes(ctx, c, pods) },
-		func() error { return l.settings(ctx, c) },
-		func() error { return l.namespacesOf(ctx, c, pods) },
+	err := runParallel(
+		func() error { return l.loadPools(ctx) },
+		func() error { return l.loadBlocks(ctx, "") },
+		func() error { return l.loadNodes(ctx, c, pods) },
+		func() error { return l.loadSettings(ctx, c) },
+		func() error { return l.loadNamespaces(ctx, c, pods) },
 	)
 	if err != nil {
 		return nil, nil, err
 	}
-	for i := range l.stored {
-		c.Pools[l.stored[i].Name] = &l.stored[i]
+	for i := range l.rawPools {
+		c.Pools[l.rawPools[i].Name] = &l.rawPools[i]
 	}
 	if l.found.Pools == nil {
 		return nil, nil, &forbiddenError{"SpiderIPPools"}
@@ -52,63 +53,64 @@ func (r *Reader) Why(ctx context.Context, pods []*corev1.Pod) (*why.Cluster, []s
 		c.Free[pool.Name] = l.found.Free(pool)
 	}
 	for _, pod := range pods {
-		c.Claims[pod] = l.claimsOf(ctx, pod)
+		c.Resources[pod] = l.loadPodResources(ctx, pod)
 	}
-	err = l.networks(ctx, c, pods)
-	return c, l.found.Hidden, err
+	err = l.loadNetworks(ctx, c, pods)
+	return c, l.found.Notes, err
 }
 
-// nodes reads the nodes on which the pods may run: a single one if they have it already.
-func (l *loader) nodes(ctx context.Context, c *why.Cluster, pods []*corev1.Pod) error {
+// loadNodes reads the nodes on which the pods may run. For a single scheduled pod, it reads only that pod's
+// node.
+func (l *loader) loadNodes(ctx context.Context, c *why.Cluster, pods []*corev1.Pod) error {
 	o := metav1.ListOptions{}
 	if len(pods) == 1 && pods[0].Spec.NodeName != "" {
 		o.FieldSelector = "metadata.name=" + pods[0].Spec.NodeName
 	}
 	list, err := l.kube.Nodes().List(ctx, o)
 	if err != nil {
-		return l.hide("nodes, so the node rules of pools are not checked", err)
+		return l.noteIfForbidden("nodes, so the node rules of pools are not checked", err)
 	}
 	c.Nodes = list.Items
 	return nil
 }
 
-// settings reads the agents' settings and the nodes' own network.
-func (l *loader) settings(ctx context.Context, c *why.Cluster) error {
+// loadSettings reads the agents' settings and the nodes' default CNI configuration.
+func (l *loader) loadSettings(ctx context.Context, c *why.Cluster) error {
 	c.Settings = why.DefaultSettings()
-	files, namespace, err := l.files(ctx)
+	files, namespace, err := l.readConfigFiles(ctx)
 	if err != nil {
-		l.note(fmt.Errorf("the usual settings are assumed: %w", err))
+		l.addNote(fmt.Errorf("the usual settings are assumed: %w", err))
 		return nil
 	}
 	c.Settings.InstallNamespace = namespace
 	for _, file := range []string{"conf.yml", "settings.yml"} {
 		if err := c.Settings.Read(files[file]); err != nil {
-			l.note(err)
+			l.addNote(err)
 		}
 	}
 	for _, file := range []string{"cni.conflist", "default-network.conflist"} {
 		if text, ok := files[file]; ok {
 			if c.Networks[""], err = why.ParseNetwork("", text); err != nil {
-				l.note(err)
+				l.addNote(err)
 			}
 		}
 	}
 	return nil
 }
 
-// files returns the files of the chart's ConfigMaps, and the namespace of the agents.
-func (r *Reader) files(ctx context.Context) (files map[string]string, namespace string, err error) {
+// readConfigFiles returns the files of the chart's ConfigMaps, and the namespace of the agents.
+func (r *Reader) readConfigFiles(ctx context.Context) (files map[string]string, namespace string, err error) {
 	agents, err := r.Agents(ctx, "")
 	if err != nil {
 		return nil, "", err
 	}
-	namespace = usualNamespace
+	namespace = defaultAgentNamespace
 	for _, agent := range agents {
 		namespace = agent.Namespace
 	}
 	list, err := r.kube.ConfigMaps(namespace).List(ctx, metav1.ListOptions{LabelSelector: "app.kubernetes.io/name=holdfast"})
 	if err != nil {
-		return nil, "", r.explain("the agents' settings", err)
+		return nil, "", r.explainError("the agents' settings", err)
 	}
 	files = map[string]string{}
 	for _, stored := range list.Items {
@@ -117,26 +119,26 @@ func (r *Reader) files(ctx context.Context) (files map[string]string, namespace 
 	return files, namespace, nil
 }
 
-// namespacesOf reads the metadata of the pods' namespaces, which may name pools.
-func (l *loader) namespacesOf(ctx context.Context, c *why.Cluster, pods []*corev1.Pod) error {
+// loadNamespaces reads the metadata of the pods' namespaces, which may name pools.
+func (l *loader) loadNamespaces(ctx context.Context, c *why.Cluster, pods []*corev1.Pod) error {
 	for _, pod := range pods {
 		if c.Namespaces[pod.Namespace] != nil {
 			continue
 		}
 		stored, err := l.metadata.Resource(corev1.SchemeGroupVersion.WithResource("namespaces")).Get(ctx, pod.Namespace, metav1.GetOptions{})
 		if apierrors.IsNotFound(err) {
-			stored, err = &metav1.PartialObjectMetadata{}, nil // it will be made with the pod
+			stored, err = &metav1.PartialObjectMetadata{}, nil // The namespace will be created with the pod.
 		}
 		if err != nil {
-			return l.hide("namespace "+pod.Namespace+", which may name pools", err)
+			return l.noteIfForbidden("namespace "+pod.Namespace+", which may name pools", err)
 		}
 		c.Namespaces[pod.Namespace] = stored
 	}
 	return nil
 }
 
-// networks reads the NetworkAttachmentDefinitions of the pods' interfaces.
-func (l *loader) networks(ctx context.Context, c *why.Cluster, pods []*corev1.Pod) error {
+// loadNetworks reads the NetworkAttachmentDefinitions of the pods' interfaces.
+func (l *loader) loadNetworks(ctx context.Context, c *why.Cluster, pods []*corev1.Pod) error {
 	var names []string
 	for _, pod := range pods {
 		interfaces, err := selection.Interfaces(pod)
@@ -146,7 +148,7 @@ func (l *loader) networks(ctx context.Context, c *why.Cluster, pods []*corev1.Po
 		for _, ifname := range interfaces {
 			n := why.NetworkOf(pod, ifname, c.Settings.ClusterNetwork)
 			if _, known := c.Networks[n]; n == "" && !known {
-				l.note(fmt.Errorf("the pod names no network for %s, so that is in the cluster's default network: unless its IPAM plugin is spiderpool, pools do not apply", ifname))
+				l.addNote(fmt.Errorf("the pod names no network for %s, so that is in the cluster's default network: unless its IPAM plugin is spiderpool, pools do not apply", ifname))
 			} else if n != "" {
 				names = append(names, n)
 			}
@@ -161,7 +163,7 @@ func (l *loader) networks(ctx context.Context, c *why.Cluster, pods []*corev1.Po
 			c.Networks[full] = why.Network{Name: full, Missing: true}
 			continue
 		case err != nil:
-			if err := l.hide("NetworkAttachmentDefinition "+full, err); err != nil {
+			if err := l.noteIfForbidden("NetworkAttachmentDefinition "+full, err); err != nil {
 				return err
 			}
 			c.Networks[full] = why.Network{Name: full}
@@ -170,42 +172,44 @@ func (l *loader) networks(ctx context.Context, c *why.Cluster, pods []*corev1.Po
 		if c.Networks[full], err = why.ParseNetwork(full, stored.Spec.Config); err != nil {
 			return err
 		}
-		if c.Networks[full].OfMaster {
-			l.note(fmt.Errorf("network %s uses only pools of the subnets of the node's interface (match_master_subnet), which is not judged here", full))
+		if c.Networks[full].MatchMasterSubnet {
+			l.addNote(fmt.Errorf("network %s uses only pools of the subnets of the node's interface (match_master_subnet), which is not judged here", full))
 		}
 	}
 	return nil
 }
 
-// Holders returns the other pod, the owner or the host that has each static address of an interface.
-func (r *Reader) Holders(ctx context.Context, of *why.Interface) (map[netip.Addr]string, error) {
+// Holders returns, for each static address that the interface requests, the other pod, owner or external host
+// that has it.
+func (r *Reader) Holders(ctx context.Context, iface *why.Interface) (map[netip.Addr]string, error) {
 	holders := map[netip.Addr]string{}
-	if of.Error != "" || len(of.Has) > 0 {
+	if iface.Error != "" || len(iface.Has) > 0 {
 		return holders, nil
 	}
-	for _, addr := range of.Asks {
-		found, err := r.Address(ctx, addr, of.Namespace)
+	for _, addr := range iface.Asks {
+		found, err := r.Address(ctx, addr, iface.Namespace)
 		if err != nil {
 			return nil, err
 		}
-		switch a := found.Of(addr)[0]; {
-		case a.Namespace == of.Namespace && a.Pod == of.Pod:
+		switch a := found.Describe(addr)[0]; {
+		case a.Namespace == iface.Namespace && a.Pod == iface.Pod:
 		case a.State == inventory.Assigned, a.State == inventory.Starting:
 			holders[addr] = "pod " + a.Namespace + "/" + a.Pod
-		case a.State == inventory.Kept, a.State == inventory.Outside, a.State == inventory.OfNode:
+		case a.State == inventory.Kept, a.State == inventory.External, a.State == inventory.NodeInterface:
 			holders[addr] = a.KeptBy
 		}
 	}
 	return holders, nil
 }
 
-// Has adds to the answers the addresses that the interfaces of a pod have, or that its name keeps.
-func (r *Reader) Has(ctx context.Context, pod *corev1.Pod, answers []why.Interface) error {
+// AddCurrentAddresses adds to answers the addresses that the pod's interfaces have, or that are kept for the
+// pod's name.
+func (r *Reader) AddCurrentAddresses(ctx context.Context, pod *corev1.Pod, answers []why.Interface) error {
 	l := newLoader(r)
-	err := together(
-		func() error { return l.endpointsOf(ctx, pod.Namespace, pod.Name) },
-		func() error { return l.ofMachines(ctx, []corev1.Pod{*pod}) },
-		func() error { return l.pools(ctx) },
+	err := runParallel(
+		func() error { return l.loadEndpoints(ctx, pod.Namespace, pod.Name) },
+		func() error { return l.loadMachineEndpoints(ctx, []corev1.Pod{*pod}) },
+		func() error { return l.loadPools(ctx) },
 	)
 	if err != nil {
 		return err
@@ -229,9 +233,9 @@ func (r *Reader) Has(ctx context.Context, pod *corev1.Pod, answers []why.Interfa
 			}
 		}
 	}
-	for _, c := range told(pod) {
-		if pools := l.found.Offering(c.Addr); !known && len(pools) > 0 {
-			add(lease.EndpointAddress{Interface: c.By.Interface, Addr: c.Addr}, pools[0], false)
+	for _, e := range statusEvidence(pod) {
+		if pools := l.found.Offering(e.Addr); !known && len(pools) > 0 {
+			add(lease.EndpointAddress{Interface: e.By.Interface, Addr: e.Addr}, pools[0], false)
 		}
 	}
 	return nil
