@@ -22,86 +22,96 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/selection"
 )
 
-// isWorkload reports whether a request is about a pod or a StatefulSet. API servers send only those that
-// ask for static addresses, and StatefulSets that say how long addresses are kept.
+// isWorkload reports whether a request is about a pod or a StatefulSet. The API server sends only workloads
+// that ask for static addresses, and StatefulSets that set a retention policy for addresses.
 func isWorkload(q *admissionv1.AdmissionRequest) bool {
-	return q.SubResource == "" && (q.Resource.Group == "apps" && q.Resource.Resource == "statefulsets" || q.Resource.Group == "" && q.Resource.Resource == "pods")
+	statefulSet := q.Resource.Group == "apps" && q.Resource.Resource == "statefulsets"
+	pod := q.Resource.Group == "" && q.Resource.Resource == "pods"
+	workload := statefulSet || pod
+	return workload && q.SubResource == ""
 }
 
-// workload judges the annotations of a pod or a StatefulSet, as far as they are new.
-func (h *Handler) workload(ctx context.Context, q *admissionv1.AdmissionRequest) (verdict, error) {
+// validateWorkload validates the annotations of a pod or a StatefulSet. For an update, it checks only what
+// has changed.
+func (h *Handler) validateWorkload(ctx context.Context, q *admissionv1.AdmissionRequest) (verdict, error) {
 	if q.Resource.Resource == "pods" {
-		return judge(ctx, q, func(ctx context.Context, is, was *corev1.Pod) (verdict, error) {
+		return decodeAndValidate(ctx, q, func(ctx context.Context, is, was *corev1.Pod) (verdict, error) {
 			if was != nil {
 				return verdict{}, nil
 			}
 			is.Name = cmp.Or(is.Name, q.Name)
-			at := annotation(selection.AddressesAnnotation)
-			asked, err := askedByPod(is)
+			at := annotationPath(selection.AddressesAnnotation)
+			asked, err := requestedByPod(is)
 			if err != nil {
-				return unreadable(at, is.Annotations, err)
+				return rejectAnnotation(at, is.Annotations, err)
 			}
-			return h.addresses(ctx, q, is, asked, at)
+			return h.validateStaticAddresses(ctx, q, is, asked, at)
 		})
 	}
-	return judge(ctx, q, func(ctx context.Context, is, was *appsv1.StatefulSet) (verdict, error) {
+	return decodeAndValidate(ctx, q, func(ctx context.Context, is, was *appsv1.StatefulSet) (verdict, error) {
 		if errs := retentionFaults(is, was); len(errs) > 0 || is.DeletionTimestamp != nil {
 			return verdict{errs: errs}, nil
 		}
 		const key = selection.AddressesAnnotation
 		template := &is.Spec.Template
 		at := field.NewPath("spec", "template", "metadata", "annotations").Key(key)
-		asked, err := askedBySet(is)
-		if err != nil && (was == nil || template.Annotations[key] != was.Spec.Template.Annotations[key]) {
-			return unreadable(at, template.Annotations, err)
+		asked, err := requestedByStatefulSet(is)
+		changed := was == nil || template.Annotations[key] != was.Spec.Template.Annotations[key]
+		if err != nil && changed {
+			return rejectAnnotation(at, template.Annotations, err)
 		}
 		if was != nil {
-			before, _ := askedBySet(was) // an invalid annotation has asked for no address
+			before, _ := requestedByStatefulSet(was) // An invalid annotation requested no address.
 			for addr := range before {
 				delete(asked, addr)
 			}
 		}
-		return h.addresses(ctx, q, &corev1.Pod{ObjectMeta: template.ObjectMeta, Spec: template.Spec}, asked, at)
+		return h.validateStaticAddresses(ctx, q, &corev1.Pod{ObjectMeta: template.ObjectMeta, Spec: template.Spec}, asked, at)
 	})
 }
 
-// unreadable refuses an annotation that is not valid.
-func unreadable(at *field.Path, annotations map[string]string, err error) (verdict, error) {
+// rejectAnnotation turns a syntax error in the static-address annotation into a rejection. Any other error is
+// returned unchanged.
+func rejectAnnotation(at *field.Path, annotations map[string]string, err error) (verdict, error) {
 	if wrong, ok := errors.AsType[*selection.InputError](err); ok {
 		return verdict{errs: field.ErrorList{field.Invalid(at, annotations[selection.AddressesAnnotation], wrong.Reason)}}, nil
 	}
 	return verdict{}, err
 }
 
-// asks has the static addresses that pods ask for, each with the name of its interface in the annotation.
-type asks map[netip.Addr]string
+// staticAddresses maps each requested static address to the name of its interface in the annotation.
+type staticAddresses map[netip.Addr]string
 
-// askedByPod returns the addresses of its annotation that a pod asks for, as [selection.Input.Choices] does. The pod
-// of a StatefulSet or of an operator may carry the list of all ordinals.
-func askedByPod(pod *corev1.Pod) (asks, error) {
+// requestedByPod returns the static addresses that a pod requests, by the same rules as
+// [selection.Input.Choices]. A pod of a StatefulSet or of an operator may carry the list for all ordinals,
+// and then requests only its own entry.
+func requestedByPod(pod *corev1.Pod) (staticAddresses, error) {
 	ordinal, ordered := identity.Ordinal(pod)
-	return askedOf(pod.Annotations, &pod.Spec, func(i, length int) bool {
-		if ordered && (length > 1 || metav1.GetControllerOf(pod).Kind == "StatefulSet") {
+	return selectStaticAddresses(pod.Annotations, &pod.Spec, func(i, length int) bool {
+		if !ordered {
+			return length == 1
+		}
+		if length > 1 || metav1.GetControllerOf(pod).Kind == "StatefulSet" {
 			return i == int(ordinal)
 		}
 		return length == 1
 	})
 }
 
-// askedBySet returns the addresses of the ordinals that a StatefulSet wants.
-func askedBySet(set *appsv1.StatefulSet) (asks, error) {
+// requestedByStatefulSet returns the static addresses for the ordinals that a StatefulSet currently wants.
+func requestedByStatefulSet(set *appsv1.StatefulSet) (staticAddresses, error) {
 	window := identity.WindowOf(set)
-	return askedOf(set.Spec.Template.Annotations, &set.Spec.Template.Spec, func(i, _ int) bool { return window.Wants(int32(i)) })
+	return selectStaticAddresses(set.Spec.Template.Annotations, &set.Spec.Template.Spec, func(i, _ int) bool { return window.Wants(int32(i)) })
 }
 
-// askedOf returns the addresses at some places of the annotation's lists. Each interface has a list for each IP
-// version. A pod in the network of its node asks for no address.
-func askedOf(annotations map[string]string, spec *corev1.PodSpec, wants func(i, length int) bool) (asks, error) {
+// selectStaticAddresses returns the addresses in the annotation whose list index wants accepts. Each
+// interface has one list per IP version. A pod with hostNetwork requests no address.
+func selectStaticAddresses(annotations map[string]string, spec *corev1.PodSpec, wants func(i, length int) bool) (staticAddresses, error) {
 	byInterface, err := selection.ListedAddresses(annotations)
 	if err != nil || spec.HostNetwork {
 		return nil, err
 	}
-	asked := asks{}
+	asked := staticAddresses{}
 	for ifname, all := range byInterface {
 		for _, other := range []func(netip.Addr) bool{netip.Addr.Is6, netip.Addr.Is4} {
 			list := slices.DeleteFunc(slices.Clone(all), other)
@@ -115,52 +125,59 @@ func askedOf(annotations map[string]string, spec *corev1.PodSpec, wants func(i, 
 	return asked, nil
 }
 
-// addresses refuses addresses that another pod has or keeps, and warns of those that another pod is about to give
-// up. pod is that of the request, or the template of its StatefulSet.
-func (h *Handler) addresses(ctx context.Context, q *admissionv1.AdmissionRequest, pod *corev1.Pod, asked asks, at *field.Path) (verdict, error) {
+// validateStaticAddresses rejects addresses that another pod uses or keeps, and warns about addresses that
+// another pod is about to release. pod is the pod in the request, or the pod template of a StatefulSet.
+func (h *Handler) validateStaticAddresses(ctx context.Context, q *admissionv1.AdmissionRequest, pod *corev1.Pod, asked staticAddresses, at *field.Path) (verdict, error) {
 	if len(asked) == 0 {
 		return verdict{}, nil
 	}
-	h.records.dropClaimed(ctx, q.Namespace, pod, asked)
-	holders, err := h.records.holdersOf(ctx, combined(nil, func(b *netipx.IPSetBuilder) {
+	h.reader.dropOverriddenByIPAMClaims(ctx, q.Namespace, pod, asked)
+	holders, err := h.reader.findHolders(ctx, buildSet(nil, func(b *netipx.IPSetBuilder) {
 		for addr := range asked {
 			b.Add(addr)
 		}
-	}), source{})
+	}), poolScope{})
 	if err != nil {
 		return verdict{}, err
 	}
-	staying, leaving := h.records.sift(ctx, holders, func(c *holder.Claim) bool { return c.Unknown == "" && !isOwn(c, q, pod) })
+	staying, leaving := h.reader.partitionHolders(ctx, holders, func(c *holder.Claim) bool { return c.Unknown == "" && !isSameWorkload(c, q, pod) })
 	var v verdict
 	for _, addr := range slices.SortedFunc(maps.Keys(staying), netip.Addr.Compare) {
 		user := staying[addr]
 		v.errs = append(v.errs, field.Forbidden(at, fmt.Sprintf("%s is taken by %s: choose another address, or free it first", addr, &user)))
 	}
 	if len(leaving) > 0 {
-		v.warnings = []string{fmt.Sprintf("%s: pods wait for addresses that are not released yet: %s", selection.AddressesAnnotation, withUsers(leaving))}
+		v.warnings = []string{fmt.Sprintf("%s: pods wait for addresses that are not released yet: %s", selection.AddressesAnnotation, formatHolders(leaving))}
 	}
 	return v, nil
 }
 
-// dropClaimed removes the addresses from asked that the pod will not ask for: an IPAMClaim takes precedence over the
-// annotation on its interface, in each IP version in which it has an address. A claim that cannot be read is ignored.
-func (r records) dropClaimed(ctx context.Context, namespace string, pod *corev1.Pod, asked asks) {
+// dropOverriddenByIPAMClaims removes the addresses from asked that an IPAMClaim overrides. On its interface,
+// an IPAMClaim takes precedence over the annotation for each IP version in which it has an address. An
+// IPAMClaim that cannot be read is ignored.
+func (r apiReader) dropOverriddenByIPAMClaims(ctx context.Context, namespace string, pod *corev1.Pod, asked staticAddresses) {
 	for ifname, name := range selection.IPAMClaims(pod) {
-		var list ipamclaim.IPAMClaimList
-		if name == "" || r.read(ctx, r.request("/apis/"+ipamclaim.GroupVersion().String(), "namespaces", namespace, "ipamclaims").
-			Param("fieldSelector", metav1.SingleObject(metav1.ObjectMeta{Name: name}).FieldSelector), &list) != nil || len(list.Items) != 1 {
+		if name == "" {
 			continue
 		}
-		for _, claimed := range list.Items[0].Status.Addresses() {
+		request := r.newRequest("/apis/"+ipamclaim.GroupVersion().String(), "namespaces", namespace, "ipamclaims").
+			Param("fieldSelector", metav1.SingleObject(metav1.ObjectMeta{Name: name}).FieldSelector)
+		var list ipamclaim.IPAMClaimList
+		if r.fetchInto(ctx, request, &list) != nil || len(list.Items) != 1 {
+			continue
+		}
+		for _, override := range list.Items[0].Status.Addresses() {
 			maps.DeleteFunc(asked, func(addr netip.Addr, named string) bool {
-				return addr.Is4() == claimed.Is4() && (named == ifname || selection.MachineInterface(named) == ifname)
+				sameInterface := named == ifname || selection.MachineInterface(named) == ifname
+				return sameInterface && addr.Is4() == override.Is4()
 			})
 		}
 	}
 }
 
-// isOwn reports whether a holder is the pod of a request, its virtual machine, or a pod of the StatefulSet.
-func isOwn(holder *holder.Claim, q *admissionv1.AdmissionRequest, pod *corev1.Pod) bool {
+// isSameWorkload reports whether an address holder belongs to the object in the request: it is the same pod,
+// that pod's virtual machine, or a pod of the same StatefulSet.
+func isSameWorkload(holder *holder.Claim, q *admissionv1.AdmissionRequest, pod *corev1.Pod) bool {
 	if holder.By.Namespace != q.Namespace {
 		return false
 	}
@@ -168,5 +185,6 @@ func isOwn(holder *holder.Claim, q *admissionv1.AdmissionRequest, pod *corev1.Po
 		return holder.By.Pod == machine
 	}
 	set, _, ok := identity.SplitPodName(holder.By.Pod)
-	return holder.By.Pod == q.Name || ok && set == q.Name && q.Resource.Resource == "statefulsets"
+	inSameSet := ok && set == q.Name && q.Resource.Resource == "statefulsets"
+	return holder.By.Pod == q.Name || inSameSet
 }

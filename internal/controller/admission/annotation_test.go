@@ -53,8 +53,8 @@ func (s *server) annotations(t *testing.T, _ *server) {
 			path = "/api/v1/namespaces"
 		}
 		apitest.Eventually(t, func() string { // the API server learns of the policy a little later
-			w := &told{}
-			config := rest.CopyConfig(s.rest)
+			w := &warningCollector{}
+			config := rest.CopyConfig(s.apiConfig)
 			config.WarningHandler = w
 			s.create(t, apitest.Must[kubernetes.Interface](t)(kubernetes.NewForConfig(config)), path, test.manifest, true)
 			if (len(w.warnings) > 0) != (test.want != "") || !slices.ContainsFunc(append(w.warnings, ""), func(text string) bool { return strings.Contains(text, test.want) }) {

@@ -38,12 +38,12 @@ import (
 
 // server is a real API server that asks a real webhook.
 type server struct {
-	rest  *rest.Config
-	kube  kubernetes.Interface
-	kinds *crds.Clients
-	store *cluster.Client
-	https *httptest.Server
-	node  lease.Node
+	apiConfig *rest.Config
+	kube      kubernetes.Interface
+	kinds     *crds.Clients
+	store     *cluster.Client
+	https     *httptest.Server
+	node      lease.Node
 	// handler is the webhook, for requests that the chart's conditions do not send.
 	handler http.Handler
 	// failing makes the webhook answer nothing but errors.
@@ -93,13 +93,13 @@ func TestAPIServer(t *testing.T) {
 }
 
 func start(t *testing.T) *server {
-	s := &server{rest: cluster.Config(apitest.Start(t), "holdfast-test"), node: lease.Node{Name: "worker-1", UID: "n1"}}
-	httpClient := apitest.Must[*http.Client](t)(rest.HTTPClientFor(s.rest))
-	s.kube = apitest.Must[kubernetes.Interface](t)(kubernetes.NewForConfigAndClient(s.rest, httpClient))
-	s.store = apitest.Must[*cluster.Client](t)(cluster.New(s.rest, httpClient))
+	s := &server{apiConfig: cluster.Config(apitest.Start(t), "holdfast-test"), node: lease.Node{Name: "worker-1", UID: "n1"}}
+	httpClient := apitest.Must[*http.Client](t)(rest.HTTPClientFor(s.apiConfig))
+	s.kube = apitest.Must[kubernetes.Interface](t)(kubernetes.NewForConfigAndClient(s.apiConfig, httpClient))
+	s.store = apitest.Must[*cluster.Client](t)(cluster.New(s.apiConfig, httpClient))
 	s.kinds = s.store.Kinds()
 	handler := admission.NewHandler(admission.Config{
-		CRDs: s.kinds, Metadata: apitest.Must[metadata.Interface](t)(metadata.NewForConfigAndClient(s.rest, httpClient)),
+		CRDs: s.kinds, Metadata: apitest.Must[metadata.Interface](t)(metadata.NewForConfigAndClient(s.apiConfig, httpClient)),
 		Rules: admission.Rules{Inject: true}, SharedNamespaces: "default,kube-system", Log: slog.New(slog.NewTextHandler(t.Output(), nil)),
 		Render: func(smc *v2beta1.SpiderMultusConfig) error { _, err := multus.Render(smc); return err },
 		Allow: func(smc *v2beta1.SpiderMultusConfig) error {
@@ -322,8 +322,8 @@ func (s *server) many(t *testing.T, _ *server) {
 	}
 	const huge = `{subnet: 10.9.0.0/16, ips: [10.9.0.200]}`
 	s.refuses(t, "SpiderIPPool", "huge", huge, `overlaps subnet 10.9.0.0/24 of pool "many-0"`, "spec.subnet: Forbidden: and 50 more rules are broken: correct these first")
-	if told := strings.Count(s.apply(t, "SpiderIPPool", "huge", huge, true).Error(), "overlaps subnet"); told != 10 {
-		t.Errorf("the user is told of %d pools, want 10", told)
+	if listed := strings.Count(s.apply(t, "SpiderIPPool", "huge", huge, true).Error(), "overlaps subnet"); listed != 10 {
+		t.Errorf("the user is told of %d pools, want 10", listed)
 	}
 }
 
@@ -420,7 +420,7 @@ func (s *server) networkWithoutMultus(t *testing.T, _ *server) {
 	if err := s.apply(t, "SpiderMultusConfig", "late", `{}`, true, "multus.spidernet.io/cr-name", "early"); err == nil {
 		t.Error("a name that is taken was taken")
 	}
-	apitest.InstallNetworks(t, s.rest)
+	apitest.InstallNetworks(t, s.apiConfig)
 }
 
 func (s *server) networkName(t *testing.T, _ *server) {
@@ -482,7 +482,7 @@ func (s *server) whileAway(t *testing.T, f func()) {
 	f()
 }
 
-// away ends the webhook for good: it comes last.
+// away stops the webhook permanently, so it runs last.
 func (s *server) away(t *testing.T, _ *server) {
 	s.https.Close()
 	s.taken(t, "SpiderIPPool", "overlapping", `{subnet: 10.2.0.0/16, ips: [10.2.0.20-10.2.0.29]}`)

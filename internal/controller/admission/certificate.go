@@ -17,15 +17,15 @@ import (
 	"time"
 )
 
-// The names of the objects that the chart installs for the webhook: Service and Secret in
-// the release's namespace, and the two webhook configurations.
+// These constants name the objects that the chart installs for the webhook: the Service and the Secret in the
+// release's namespace, and the two webhook configurations.
 const (
 	ServiceName       = "holdfast-webhook"
 	SecretName        = "holdfast-webhook"
 	ConfigurationName = "holdfast"
 )
 
-// The keys of the Secret's data, all PEM.
+// These constants are the keys of the Secret's data. All values are PEM-encoded.
 const (
 	keyCertificate = "tls.crt"
 	keyPrivate     = "tls.key"
@@ -33,31 +33,31 @@ const (
 )
 
 const (
-	// lifetime is how long a certificate is valid, and renewal how long before its end it is
-	// due for renewal. An upgrade of the chart renews it, and may not come for years.
-	lifetime = 10 * 365 * 24 * time.Hour
-	renewal  = lifetime / 3
-	// skew is how far clocks may be apart.
-	skew = time.Hour
+	// certificateLifetime is how long a certificate is valid, and renewBeforeExpiry is how early it becomes
+	// due for renewal. Both are long because a chart upgrade renews the certificate, and years may pass
+	// without an upgrade.
+	certificateLifetime = 10 * 365 * 24 * time.Hour
+	renewBeforeExpiry   = certificateLifetime / 3
+	// maxClockSkew is how far a new certificate is backdated, in case clocks differ.
+	maxClockSkew = time.Hour
 )
 
-// Certificate is the webhook's certificate, with the authorities by which API servers
-// trust it.
+// Certificate is the webhook's serving certificate, together with the CA certificates that API servers verify
+// it with.
 type Certificate struct {
-	// Certificate and Key are those of the server, PEM.
+	// Certificate and Key are the server's certificate and private key, PEM-encoded.
 	Certificate, Key []byte
-	// Authorities are the certificates that API servers are to trust, PEM:
-	// the one that signed Certificate, and that of the certificate before it,
-	// with which some agents still serve for a moment.
+	// Authorities is the PEM-encoded CA bundle for API servers. It holds the CA that signed Certificate,
+	// followed by the CA of the previous certificate, which some webhook servers still use for a moment.
 	Authorities []byte
 }
 
-// Host returns the name that API servers call the webhook of a namespace by.
+// Host returns the DNS name by which API servers call the webhook that runs in the namespace.
 func Host(namespace string) string { return ServiceName + "." + namespace + ".svc" }
 
-// NewCertificate returns a certificate for the hosts, names or IP addresses,
-// that is valid from now for ten years. The key of its authority is thrown away:
-// the next certificate has another. before is the certificate that it follows.
+// NewCertificate returns a certificate for the hosts (DNS names or IP addresses) that is valid for ten years
+// from now. The CA's private key is discarded, so each certificate has its own CA. before is the certificate
+// being replaced.
 func NewCertificate(now time.Time, before Certificate, hosts ...string) (Certificate, error) {
 	authority, sign, err := newAuthority(now)
 	if err != nil {
@@ -69,7 +69,7 @@ func NewCertificate(now time.Time, before Certificate, hosts ...string) (Certifi
 	}
 	template := &x509.Certificate{
 		SerialNumber: big.NewInt(now.UnixNano()), Subject: pkix.Name{CommonName: hosts[0]},
-		NotBefore: now.Add(-skew), NotAfter: now.Add(lifetime),
+		NotBefore: now.Add(-maxClockSkew), NotAfter: now.Add(certificateLifetime),
 		KeyUsage: x509.KeyUsageDigitalSignature, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},
 	}
 	for _, host := range hosts {
@@ -88,9 +88,9 @@ func NewCertificate(now time.Time, before Certificate, hosts ...string) (Certifi
 		return Certificate{}, fmt.Errorf("write the key of the webhook: %w", err)
 	}
 	return Certificate{
-		Certificate: block("CERTIFICATE", der),
-		Key:         block("PRIVATE KEY", private),
-		Authorities: append(block("CERTIFICATE", authority.Raw), before.authority(now)...),
+		Certificate: encodePEM("CERTIFICATE", der),
+		Key:         encodePEM("PRIVATE KEY", private),
+		Authorities: append(encodePEM("CERTIFICATE", authority.Raw), before.validAuthority(now)...),
 	}, nil
 }
 
@@ -101,7 +101,7 @@ func newAuthority(now time.Time) (*x509.Certificate, *ecdsa.PrivateKey, error) {
 	}
 	template := &x509.Certificate{
 		SerialNumber: big.NewInt(now.UnixNano()), Subject: pkix.Name{CommonName: "holdfast-webhook " + now.UTC().Format(time.RFC3339)},
-		NotBefore: now.Add(-skew), NotAfter: now.Add(lifetime),
+		NotBefore: now.Add(-maxClockSkew), NotAfter: now.Add(certificateLifetime),
 		KeyUsage: x509.KeyUsageCertSign, BasicConstraintsValid: true, IsCA: true, MaxPathLenZero: true,
 	}
 	der, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
@@ -112,13 +112,13 @@ func newAuthority(now time.Time) (*x509.Certificate, *ecdsa.PrivateKey, error) {
 	return authority, key, err
 }
 
-func block(kind string, der []byte) []byte {
+func encodePEM(kind string, der []byte) []byte {
 	return pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: der})
 }
 
-// authority returns the authority that signed the certificate, PEM, or nothing
-// if it is not valid any more.
-func (c Certificate) authority(now time.Time) []byte {
+// validAuthority returns the PEM-encoded CA that signed the certificate, or nil if that CA is damaged or has
+// expired.
+func (c Certificate) validAuthority(now time.Time) []byte {
 	first, _ := pem.Decode(c.Authorities)
 	if first == nil {
 		return nil
@@ -130,15 +130,14 @@ func (c Certificate) authority(now time.Time) []byte {
 	return pem.EncodeToMemory(first)
 }
 
-// errNotYet is that of a certificate that is not there.
-var errNotYet = errors.New("there is no certificate yet")
+// errNoCertificate means that no certificate has been created yet.
+var errNoCertificate = errors.New("there is no certificate yet")
 
-// Check returns why the certificate needs to be followed by another: it is
-// missing or damaged, for another host, not trusted by its own authorities, or
-// near its end.
+// Check returns an error if the certificate has to be replaced: it is missing, damaged, issued for another
+// host, not signed by its own CA bundle, or close to expiry.
 func (c Certificate) Check(now time.Time, host string) error {
 	if len(c.Certificate) == 0 {
-		return errNotYet
+		return errNoCertificate
 	}
 	pair, err := tls.X509KeyPair(c.Certificate, c.Key)
 	if err != nil {
@@ -150,7 +149,7 @@ func (c Certificate) Check(now time.Time, host string) error {
 	if err != nil {
 		return err
 	}
-	if end := pair.Leaf.NotAfter; now.After(end.Add(-renewal)) {
+	if end := pair.Leaf.NotAfter; now.After(end.Add(-renewBeforeExpiry)) {
 		return fmt.Errorf("it ends at %s", end.UTC().Format(time.RFC3339))
 	}
 	return nil
@@ -166,7 +165,7 @@ func CertificateOf(data map[string][]byte) Certificate {
 	return Certificate{Certificate: data[keyCertificate], Key: data[keyPrivate], Authorities: data[keyAuthorities]}
 }
 
-// Equal reports whether both are the same.
+// Equal reports whether c and d have the same certificate, key and CA bundle.
 func (c Certificate) Equal(d Certificate) bool {
 	return slices.EqualFunc([][]byte{c.Certificate, c.Key, c.Authorities}, [][]byte{d.Certificate, d.Key, d.Authorities}, bytes.Equal)
 }

@@ -70,13 +70,13 @@ func TestLookupsCostTheSameInALargeNamespace(t *testing.T) {
 	if testing.Short() {
 		t.Skip("creates 2,560 pods")
 	}
-	s := &server{rest: cluster.Config(apitest.Start(t), "holdfast-test")}
-	httpClient := apitest.Must[*http.Client](t)(rest.HTTPClientFor(s.rest))
-	s.kube = apitest.Must[kubernetes.Interface](t)(kubernetes.NewForConfigAndClient(s.rest, httpClient))
-	s.store = apitest.Must[*cluster.Client](t)(cluster.New(s.rest, httpClient))
-	apitest.Grant(t, s.rest, "")
+	s := &server{apiConfig: cluster.Config(apitest.Start(t), "holdfast-test")}
+	httpClient := apitest.Must[*http.Client](t)(rest.HTTPClientFor(s.apiConfig))
+	s.kube = apitest.Must[kubernetes.Interface](t)(kubernetes.NewForConfigAndClient(s.apiConfig, httpClient))
+	s.store = apitest.Must[*cluster.Client](t)(cluster.New(s.apiConfig, httpClient))
+	apitest.Grant(t, s.apiConfig, "")
 	var m apitest.Meter
-	metered := apitest.As(t, s.rest, apitest.ControllerAccount)
+	metered := apitest.As(t, s.apiConfig, apitest.ControllerAccount)
 	metered.Wrap(m.Wrap)
 	store := apitest.Must[*cluster.Client](t)(cluster.New(metered, apitest.Must[*http.Client](t)(rest.HTTPClientFor(metered))))
 	h := admission.NewHandler(admission.Config{CRDs: store.Kinds(), Log: slog.New(slog.NewTextHandler(t.Output(), nil))})

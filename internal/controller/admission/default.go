@@ -19,39 +19,41 @@ type Operation struct {
 	Value any    `json:"value"`
 }
 
-func add(path string, value any) Operation { return Operation{Op: "add", Path: path, Value: value} }
+func addOperation(path string, value any) Operation {
+	return Operation{Op: "add", Path: path, Value: value}
+}
 
-// MarkRouted returns the operation by which a pool says that it is routed.
+// MarkRouted returns the patch operation that annotates a pool as routed.
 func MarkRouted(p *v2beta1.SpiderIPPool) Operation {
 	annotations := map[string]string{v1alpha1.RoutedAnnotation: "true"}
 	maps.Copy(annotations, p.Annotations)
-	return add("/metadata/annotations", annotations)
+	return addOperation("/metadata/annotations", annotations)
 }
 
-// DefaultPool returns the defaults that a pool lacks: the IP version of its subnet, and
-// the label by which pools are found by subnet. A SpiderSubnet of Spiderpool's no longer owns the
-// pool, or Kubernetes would delete the pool together with it. What a manifest has stays as it is
-// written, or GitOps tools would apply it for ever.
+// DefaultPool returns the defaults that a pool lacks: the IP version of its subnet, and the label by which
+// pools are found by subnet. It also removes owner references to Spiderpool's SpiderSubnets, or Kubernetes
+// would delete the pool together with the SpiderSubnet. Values from the user's manifest are never rewritten,
+// or GitOps tools would reapply the manifest endlessly.
 func DefaultPool(p *v2beta1.SpiderIPPool) []Operation {
 	if p.DeletionTimestamp != nil {
 		return nil
 	}
 	var patch []Operation
 	if labels := Labels(p); !maps.Equal(labels, p.Labels) {
-		patch = append(patch, add("/metadata/labels", labels))
+		patch = append(patch, addOperation("/metadata/labels", labels))
 	}
 	if owners := OtherOwners(p); len(owners) != len(p.OwnerReferences) {
-		patch = append(patch, add("/metadata/ownerReferences", owners))
+		patch = append(patch, addOperation("/metadata/ownerReferences", owners))
 	}
 	if family := p.Spec.Family(); family != 0 && p.Spec.IPVersion == nil {
-		patch = append(patch, add("/spec/ipVersion", family))
+		patch = append(patch, addOperation("/spec/ipVersion", family))
 	}
 	return patch
 }
 
-// OtherOwners returns the owner references of a pool but for those to a SpiderSubnet.
+// OtherOwners returns a pool's owner references, except references to a SpiderSubnet.
 func OtherOwners(p *v2beta1.SpiderIPPool) []metav1.OwnerReference {
-	others := []metav1.OwnerReference{} // not null: the patch sets a list
+	others := []metav1.OwnerReference{} // The patch needs an empty list, not null.
 	for _, o := range p.OwnerReferences {
 		if group, _, _ := strings.Cut(o.APIVersion, "/"); o.Kind != "SpiderSubnet" || group != v2beta1.GroupVersion().Group {
 			others = append(others, o)
@@ -67,12 +69,12 @@ func DefaultReservedIP(r *v2beta1.SpiderReservedIP) []Operation {
 	if r.DeletionTimestamp != nil || family == 0 || r.Spec.IPVersion != nil {
 		return nil
 	}
-	return []Operation{add("/spec/ipVersion", family)}
+	return []Operation{addOperation("/spec/ipVersion", family)}
 }
 
-// Labels returns the labels that a pool should have: its own, and the one that
-// finds pools by subnet, with every . : / as a dash. A subnet that gives no
-// label value (one that ends in ::/0, say) goes without.
+// Labels returns the labels that a pool should have: its current labels plus the subnet label. That label's
+// value is the subnet with each ".", ":" and "/" replaced by a dash. The label is omitted if the value would
+// be invalid, as for ::/0.
 func Labels(p *v2beta1.SpiderIPPool) map[string]string {
 	value := strings.NewReplacer(".", "-", ":", "-", "/", "-").Replace(p.Spec.Subnet)
 	if p.Spec.Family() == 0 || len(validation.IsValidLabelValue(value)) > 0 {

@@ -13,31 +13,32 @@ import (
 )
 
 const (
-	// AnnotationDeleteInUse of a pool, if "true", lets a deleted pool go at once, although pods have its addresses.
+	// AnnotationDeleteInUse, set to "true" on a pool, lets the pool's deletion complete at once, even if pods
+	// use its addresses.
 	AnnotationDeleteInUse = "holdfast.dev/delete-in-use"
-	// AnnotationKeepPool of a deleted pool, if "true", takes its deletion back.
+	// AnnotationKeepPool, set to "true" on a pool that is being deleted, cancels the deletion.
 	AnnotationKeepPool = "holdfast.dev/keep-pool"
 )
 
-// isDeletion reports whether a request deletes a pool. A request that deletes several has no object;
-// one for each of them follows.
-func isDeletion(q *admissionv1.AdmissionRequest) bool {
+// isPoolDeletion reports whether a request deletes a single pool. A request that deletes a collection carries
+// no object, and is followed by one request per pool.
+func isPoolDeletion(q *admissionv1.AdmissionRequest) bool {
 	return q.Operation == admissionv1.Delete && len(q.OldObject.Raw) > 0 &&
 		q.Resource.Group == v2beta1.GroupVersion().Group && q.Resource.Resource == "spiderippools" && q.SubResource == ""
 }
 
-// deletion allows the deletion of a pool, and says what becomes of it if pods have or keep its addresses: it stays
-// until they have gone, because of its finalizer.
-func (h *Handler) deletion(ctx context.Context, q *admissionv1.AdmissionRequest) (*admissionv1.AdmissionResponse, error) {
+// validateDeletion always allows the deletion of a pool. If pods use or keep its addresses, it warns the user
+// that the finalizer keeps the pool until these pods are gone.
+func (h *Handler) validateDeletion(ctx context.Context, q *admissionv1.AdmissionRequest) (*admissionv1.AdmissionResponse, error) {
 	p, err := decode[v2beta1.SpiderIPPool](q.OldObject.Raw)
 	if err != nil {
 		return nil, err
 	}
-	others, err := h.records.pools(ctx)
+	others, err := h.reader.listPools(ctx)
 	if err != nil {
 		return nil, err
 	}
-	users, err := h.records.usersOfPool(ctx, p, others)
+	users, err := h.reader.usersOfPool(ctx, p, others)
 	if err != nil {
 		return nil, err
 	}
@@ -45,16 +46,17 @@ func (h *Handler) deletion(ctx context.Context, q *admissionv1.AdmissionRequest)
 	switch {
 	case len(users) == 0 || p.DeletionTimestamp != nil:
 	case p.Annotations[AnnotationDeleteInUse] == "true" || !slices.Contains(p.Finalizers, v2beta1.Finalizer):
-		allowed.Warnings = []string{usedBy(users) + ". Pods keep their addresses, and new ones get none until a pool has these addresses again"}
+		allowed.Warnings = []string{describePoolUsers(users) + ". Pods keep their addresses, and new ones get none until a pool has these addresses again"}
 	default:
-		allowed.Warnings = []string{fmt.Sprintf("%s: it stays until they have gone, and new pods get none", usedBy(users)),
+		allowed.Warnings = []string{fmt.Sprintf("%s: it stays until they have gone, and new pods get none", describePoolUsers(users)),
 			fmt.Sprintf("To take the deletion back: kubectl annotate spiderippool %s %s=true", p.Name, AnnotationKeepPool)}
 	}
 	return allowed, nil
 }
 
-// usedBy says how many pods have addresses of a pool, and names the first ones.
-func usedBy(users users) string {
+// describePoolUsers returns a message that says how many pods use addresses of a pool, and names the first
+// few.
+func describePoolUsers(users evidenceByAddr) string {
 	var pods []string
 	for _, u := range users {
 		pods = append(pods, strings.TrimPrefix(u.String(), "pod "))
@@ -64,5 +66,5 @@ func usedBy(users users) string {
 	if len(pods) == 1 {
 		return "1 pod has addresses of the pool (" + pods[0] + ")"
 	}
-	return fmt.Sprintf("%d pods have addresses of the pool (%s)", len(pods), holder.Few(pods, shown))
+	return fmt.Sprintf("%d pods have addresses of the pool (%s)", len(pods), holder.Few(pods, maxListed))
 }

@@ -58,7 +58,7 @@ func (s *server) deletions(t *testing.T, _ *server) {
 	}
 }
 
-// warnings are those of the API server.
+// warnings collects the warnings that the API server sends.
 type warnings []string
 
 func (w *warnings) HandleWarningHeader(_ int, _, text string) { *w = append(*w, text) }

@@ -3,21 +3,18 @@
 // address in use, a network whose name is taken. It also sets the defaults that follow
 // from other fields.
 //
-// [Pool], [Dropped], [ReservedIP], [Network], [DefaultPool] and
-// [DefaultReservedIP] are pure functions of objects. [NewHandler] answers the
-// API server's requests (admission.k8s.io/v1, AdmissionReview) with them, after quorum
-// reads of the other objects.
+// [Pool], [Dropped], [ReservedIP], [Network], [DefaultPool] and [DefaultReservedIP] are pure functions of
+// objects. The handler from [NewHandler] fetches the related objects with quorum reads, and then uses these
+// functions to answer the API server's AdmissionReviews (admission.k8s.io/v1).
 //
-// Four things hold for every rule:
+// Four principles apply to every rule:
 //
-//   - An address counts only if a pod asks for it or the pool loses it, and its holder only if
-//     that stays. A holder that is on its way out causes a warning.
-//   - An update is refused only if it makes the object worse. An object that broke a rule
-//     before, because no agent served the webhook, can be labelled, disabled, shrunk and
-//     deleted.
-//   - No pod start waits for the webhook: it does not judge blocks, endpoints or any status.
-//   - Two objects that are applied at the same moment do not see each other, and while no
-//     agent can be reached every object passes. The controller shows the broken rules in
-//     a condition of the pool. Pods are safe: leases are per address, so two pools that
-//     overlap still give each address to one pod.
+//   - An address is checked only if a pod requests it or an update removes it from a pool. A holder that
+//     keeps the address causes a rejection. A holder that is about to release it causes only a warning.
+//   - An update is rejected only if it makes the object worse. An invalid object that was stored while the
+//     webhook was unreachable can still be labelled, disabled, shrunk and deleted.
+//   - No pod start waits for the webhook: it does not validate blocks, endpoints or any status.
+//   - Two objects that are applied at the same moment are not checked against each other, and every object
+//     passes while the webhook is unreachable. The controller reports the violations in a condition of the
+//     pool. Pods are safe: leases are per address, so overlapping pools still give each address to one pod.
 package admission

@@ -10,35 +10,32 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/holder"
 )
 
-// Rules are the settings that some rules depend on. The zero Rules are those
-// of a cluster with both IP families.
+// Rules holds the cluster settings that validation depends on. The zero value describes a dual-stack cluster.
 type Rules struct {
-	// NoIPv4 and NoIPv6 say that the family is switched off.
+	// NoIPv4 and NoIPv6 are set if that IP family is disabled.
 	NoIPv4, NoIPv6 bool
-	// Inject says that pods get the networks of a group (group.go).
+	// Inject is set if the webhook adds the networks of a network group to pods (see group.go).
 	Inject bool
 }
 
-// fault is a rule that an object breaks.
+// fault is a violation of one validation rule by an object.
 type fault struct {
-	// rule names the rule and the value that breaks it. Faults of two versions of an
-	// object with the same rule are the same fault.
+	// rule identifies the rule and the offending value. The old and the new version of an object have the
+	// same fault if this text is equal.
 	rule string
-	// addrs are the addresses for which the rule is broken, nil if it is not about
-	// addresses.
+	// addrs holds the addresses that violate the rule. It is nil if the rule is not about addresses.
 	addrs *netipx.IPSet
-	// tell returns the error for some of these addresses.
-	tell func(addrs *netipx.IPSet) *field.Error
+	// toError returns the error to report for a subset of addrs.
+	toError func(addrs *netipx.IPSet) *field.Error
 }
 
-// always returns a fault that is not about addresses.
-func always(rule string, err *field.Error) fault {
-	return fault{rule: rule, tell: func(*netipx.IPSet) *field.Error { return err }}
+// newFault returns a fault that is not about addresses.
+func newFault(rule string, err *field.Error) fault {
+	return fault{rule: rule, toError: func(*netipx.IPSet) *field.Error { return err }}
 }
 
-// worse returns the errors of the faults that the object did not have before, or not for
-// these addresses.
-func worse(now, before []fault) field.ErrorList {
+// addedFaults returns an error for each fault that an update introduces, or extends to more addresses.
+func addedFaults(now, before []fault) field.ErrorList {
 	had := map[string]fault{}
 	for _, f := range before {
 		had[f.rule] = f
@@ -50,21 +47,21 @@ func worse(now, before []fault) field.ErrorList {
 			if addrs == nil {
 				continue
 			}
-			if addrs = without(addrs, old.addrs); empty(addrs) {
+			if addrs = subtractSet(addrs, old.addrs); isEmpty(addrs) {
 				continue
 			}
 		}
-		errs = append(errs, f.tell(addrs))
+		errs = append(errs, f.toError(addrs))
 	}
 	return errs
 }
 
-// maxFaults is how many faults a refusal lists: a pool of a large subnet may overlap a
-// thousand others.
+// maxFaults is how many faults a rejection lists. A pool with a large subnet may overlap a thousand other
+// pools.
 const maxFaults = 10
 
-// first returns the first of the errors, and how many more there are.
-func first(errs field.ErrorList) field.ErrorList {
+// truncateErrors returns the first maxFaults errors, followed by one error that says how many were omitted.
+func truncateErrors(errs field.ErrorList) field.ErrorList {
 	more := len(errs) - maxFaults
 	if more <= 0 {
 		return errs
@@ -75,39 +72,40 @@ func first(errs field.ErrorList) field.ErrorList {
 	})
 }
 
-// shown is how many ranges or pods a message names.
-const shown = 3
+// maxListed is how many ranges or pods a message lists.
+const maxListed = 3
 
-// ranges returns a set of addresses for a message.
-func ranges(set *netipx.IPSet) string { return holder.Few(v2beta1.FormatRanges(set), shown) }
+// formatRanges formats the first few ranges of a set for a message.
+func formatRanges(set *netipx.IPSet) string { return holder.Few(v2beta1.FormatRanges(set), maxListed) }
 
-// single reports whether the set is one address.
-func single(set *netipx.IPSet) bool { return v2beta1.Count(set) == 1 }
+// isSingleAddress reports whether the set contains exactly one address.
+func isSingleAddress(set *netipx.IPSet) bool { return v2beta1.Count(set) == 1 }
 
-func empty(set *netipx.IPSet) bool { return set == nil || len(set.Ranges()) == 0 }
+func isEmpty(set *netipx.IPSet) bool { return set == nil || len(set.Ranges()) == 0 }
 
-// without returns a without b. A nil set is empty.
-func without(a, b *netipx.IPSet) *netipx.IPSet {
-	return combined(a, func(s *netipx.IPSetBuilder) {
+// subtractSet returns the addresses that are in a but not in b. A nil set is empty.
+func subtractSet(a, b *netipx.IPSet) *netipx.IPSet {
+	return buildSet(a, func(s *netipx.IPSetBuilder) {
 		if b != nil {
 			s.RemoveSet(b)
 		}
 	})
 }
 
-// shared returns the addresses that are in both a and b.
-func shared(a, b *netipx.IPSet) *netipx.IPSet {
-	return combined(a, func(s *netipx.IPSetBuilder) { s.Intersect(b) })
+// intersectSets returns the addresses that are in both a and b.
+func intersectSets(a, b *netipx.IPSet) *netipx.IPSet {
+	return buildSet(a, func(s *netipx.IPSetBuilder) { s.Intersect(b) })
 }
 
-func combined(a *netipx.IPSet, with func(*netipx.IPSetBuilder)) *netipx.IPSet {
+// buildSet returns a copy of a, modified by the function. A nil set is empty.
+func buildSet(a *netipx.IPSet, with func(*netipx.IPSetBuilder)) *netipx.IPSet {
 	var s netipx.IPSetBuilder
 	if a != nil {
 		s.AddSet(a)
 	}
 	with(&s)
 	set, err := s.IPSet()
-	if err != nil { // only for ranges that are not valid; sets have none
+	if err != nil { // Only invalid ranges cause an error, and a set contains none.
 		return a
 	}
 	return set

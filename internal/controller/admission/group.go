@@ -12,36 +12,37 @@ import (
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 )
 
-// The annotations by which groups are named. The first one is for networks that give RDMA devices.
+// These annotations name a network group. annotationRDMAGroup is for networks that provide RDMA devices.
 const (
 	annotationRDMAGroup    = v2beta1.AnnotationRDMAGroup
 	annotationNetworkGroup = v2beta1.AnnotationNetworkGroup
 )
 
-// GroupAnnotations returns the annotations that name a group of networks, in the order in which they count.
+// GroupAnnotations returns the annotations that name a network group, in order of precedence.
 func GroupAnnotations() []string { return []string{annotationRDMAGroup, annotationNetworkGroup} }
 
-// group is a group of networks: SpiderMultusConfigs that have an annotation with a common value. If a pod
-// or its namespace has that annotation and value, the webhook gives the pod all networks of the group, and
-// requests the devices that these networks need from the device plugins.
-type group struct {
-	// Key is the annotation and Value the value that its SpiderMultusConfigs have.
+// networkGroup is the set of SpiderMultusConfigs that share one value of a group annotation. If a pod or its
+// namespace has the same annotation and value, the webhook adds all networks of the group to the pod, and
+// requests the device plugin resources that these networks need.
+type networkGroup struct {
+	// Key and Value are the annotation that the group's SpiderMultusConfigs share.
 	Key, Value string
 }
 
-// groupNamedBy returns the group that the annotations of a pod or a namespace name, ok false for none.
-func groupNamedBy(annotations map[string]string) (g group, ok bool) {
+// groupNamedBy returns the group that the annotations of a pod or a namespace name. ok is false if they name
+// no group.
+func groupNamedBy(annotations map[string]string) (g networkGroup, ok bool) {
 	for _, key := range GroupAnnotations() {
 		if value, ok := annotations[key]; ok {
-			return group{Key: key, Value: value}, true
+			return networkGroup{Key: key, Value: value}, true
 		}
 	}
-	return group{}, false
+	return networkGroup{}, false
 }
 
-// has reports whether a SpiderMultusConfig belongs to the group. Spiderpool has copied the annotation
-// to a label, and goes by that.
-func (g group) has(smc *v2beta1.SpiderMultusConfig) bool {
+// contains reports whether a SpiderMultusConfig belongs to the group. A label counts too, because Spiderpool
+// copies the annotation to a label and selects by that label.
+func (g networkGroup) contains(smc *v2beta1.SpiderMultusConfig) bool {
 	value, ok := smc.Annotations[g.Key]
 	if !ok {
 		value, ok = smc.Labels[g.Key]
@@ -49,11 +50,11 @@ func (g group) has(smc *v2beta1.SpiderMultusConfig) bool {
 	return ok && value == g.Value
 }
 
-// members returns the SpiderMultusConfigs of the group, ordered by their interfaces on the nodes and then by
-// name. So a pod that is created anew has the same networks on the same interfaces.
-func (g group) members(all []v2beta1.SpiderMultusConfig) (networks []v2beta1.SpiderMultusConfig) {
+// members returns the group's SpiderMultusConfigs, ordered by host interface and then by name, so that a
+// recreated pod gets the same networks on the same interfaces.
+func (g networkGroup) members(all []v2beta1.SpiderMultusConfig) (networks []v2beta1.SpiderMultusConfig) {
 	for i := range all {
-		if smc := &all[i]; g.has(smc) && smc.DeletionTimestamp == nil {
+		if smc := &all[i]; g.contains(smc) && smc.DeletionTimestamp == nil {
 			networks = append(networks, *smc)
 		}
 	}
@@ -64,9 +65,9 @@ func (g group) members(all []v2beta1.SpiderMultusConfig) (networks []v2beta1.Spi
 	return networks
 }
 
-// checkMember returns why a SpiderMultusConfig cannot be in the groups that its annotations name. The error
-// begins with the field, "spec.macvlan...", or with "annotation KEY: ".
-func checkMember(smc *v2beta1.SpiderMultusConfig) error {
+// checkGroupMember returns why a SpiderMultusConfig cannot be in the groups that its annotations name. The
+// error begins with the field, "spec.macvlan...", or with "annotation KEY: ".
+func checkGroupMember(smc *v2beta1.SpiderMultusConfig) error {
 	for _, key := range GroupAnnotations() {
 		if _, ok := smc.Annotations[key]; ok {
 			if err := checkDevice(&smc.Spec, key); err != nil {
@@ -79,53 +80,56 @@ func checkMember(smc *v2beta1.SpiderMultusConfig) error {
 
 func checkDevice(spec *v2beta1.MultusConfigSpec, key string) error {
 	d := deviceOf(spec)
+	needsPool := key == annotationRDMAGroup || d.resource != ""
+	lacksPool := d.pools == nil || len(d.pools.IPv4)+len(d.pools.IPv6) == 0
 	switch {
-	case d.block == "":
+	case d.specField == "":
 		return fmt.Errorf("annotation %s: a network of type %s is not added to pods: use macvlan, ipvlan, vlan, sriov, ib-sriov or ipoib, or name this one in the pods", key, cmp.Or(spec.CNIType, v2beta1.CNITypeCustom))
-	case key == annotationRDMAGroup && d.resource == "" && d.block != blockIPoIB:
-		return fmt.Errorf("spec.%s.rdmaResourceName is empty: name the resource of the RDMA device plugin, or use the annotation %s", d.block, annotationNetworkGroup)
-	case (key == annotationRDMAGroup || d.resource != "") && (d.pools == nil || len(d.pools.IPv4)+len(d.pools.IPv6) == 0):
-		return fmt.Errorf("spec.%s.ippools names no pool: name one, because the pods that get this network name none", d.block)
+	case key == annotationRDMAGroup && d.resource == "" && d.specField != specFieldIPoIB:
+		return fmt.Errorf("spec.%s.rdmaResourceName is empty: name the resource of the RDMA device plugin, or use the annotation %s", d.specField, annotationNetworkGroup)
+	case needsPool && lacksPool:
+		return fmt.Errorf("spec.%s.ippools names no pool: name one, because the pods that get this network name none", d.specField)
 	}
 	return nil
 }
 
-// blockIPoIB is the field of the spec for IP over InfiniBand, which needs no device plugin.
-const blockIPoIB = "ipoib"
+// specFieldIPoIB names the spec field for IP over InfiniBand, which needs no device plugin.
+const specFieldIPoIB = "ipoib"
 
-// device is what a network takes of a node. The zero device is that of a network that is not added to pods.
+// device describes the interface and the resource that a network needs on a node. The zero value means that
+// the network cannot be injected into pods.
 type device struct {
-	// block is the field of the spec with the network's settings.
-	block string
+	// specField names the field of the spec that holds the network's settings.
+	specField string
 	// nic identifies the interface of the node.
 	nic string
-	// resource is that of a device plugin, empty for none.
+	// resource is the name of the device plugin resource, or empty if the network needs none.
 	resource string
-	// own is set if each network needs one for itself, a virtual function.
-	own   bool
-	pools *v2beta1.NetworkPools
+	// exclusive is set if each network needs its own unit of the resource, an SR-IOV virtual function.
+	exclusive bool
+	pools     *v2beta1.NetworkPools
 }
 
 func deviceOf(spec *v2beta1.MultusConfigSpec) device {
 	switch {
 	case spec.CNIType == v2beta1.CNITypeMacvlan && spec.Macvlan != nil:
-		return ofSubInterface("macvlan", spec.Macvlan)
+		return subInterfaceDevice("macvlan", spec.Macvlan)
 	case spec.CNIType == v2beta1.CNITypeIPvlan && spec.IPvlan != nil:
-		return ofSubInterface("ipvlan", spec.IPvlan)
+		return subInterfaceDevice("ipvlan", spec.IPvlan)
 	case spec.CNIType == v2beta1.CNITypeVlan && spec.Vlan != nil:
-		return ofSubInterface("vlan", &spec.Vlan.SubInterface)
+		return subInterfaceDevice("vlan", &spec.Vlan.SubInterface)
 	case spec.CNIType == v2beta1.CNITypeSRIOV && spec.SRIOV != nil:
-		return device{block: "sriov", nic: spec.SRIOV.ResourceName, resource: spec.SRIOV.ResourceName, own: true, pools: spec.SRIOV.IPPools}
+		return device{specField: "sriov", nic: spec.SRIOV.ResourceName, resource: spec.SRIOV.ResourceName, exclusive: true, pools: spec.SRIOV.IPPools}
 	case spec.CNIType == v2beta1.CNITypeIBSRIOV && spec.IBSRIOV != nil:
-		return device{block: "ibsriov", nic: spec.IBSRIOV.ResourceName, resource: spec.IBSRIOV.ResourceName, own: true, pools: spec.IBSRIOV.IPPools}
+		return device{specField: "ibsriov", nic: spec.IBSRIOV.ResourceName, resource: spec.IBSRIOV.ResourceName, exclusive: true, pools: spec.IBSRIOV.IPPools}
 	case spec.CNIType == v2beta1.CNITypeIPoIB && spec.IPoIB != nil:
-		return device{block: blockIPoIB, nic: spec.IPoIB.Master, pools: spec.IPoIB.IPPools}
+		return device{specField: specFieldIPoIB, nic: spec.IPoIB.Master, pools: spec.IPoIB.IPPools}
 	}
 	return device{}
 }
 
-func ofSubInterface(block string, s *v2beta1.SubInterface) device {
-	d := device{block: block, resource: s.RdmaResourceName, pools: s.IPPools}
+func subInterfaceDevice(specField string, s *v2beta1.SubInterface) device {
+	d := device{specField: specField, resource: s.RdmaResourceName, pools: s.IPPools}
 	switch {
 	case len(s.Master) > 1 && s.Bond != nil:
 		d.nic = s.Bond.Name
@@ -135,17 +139,17 @@ func ofSubInterface(block string, s *v2beta1.SubInterface) device {
 	return d
 }
 
-// limitsWith returns the limits of a pod's first container with the devices that the networks need. Those
-// that a container names already stay as they are.
-func limitsWith(pod *corev1.PodSpec, networks []v2beta1.SpiderMultusConfig) corev1.ResourceList {
+// limitsWithDevices returns the limits of a pod's first container, extended by the devices that the networks
+// need. A resource that any container already limits is left unchanged.
+func limitsWithDevices(pod *corev1.PodSpec, networks []v2beta1.SpiderMultusConfig) corev1.ResourceList {
 	needed := map[string]int64{}
 	for i := range networks {
 		switch d := deviceOf(&networks[i].Spec); {
 		case d.resource == "":
-		case d.own:
+		case d.exclusive:
 			needed[d.resource]++
 		default:
-			needed[d.resource] = max(needed[d.resource], 1) // pods share it
+			needed[d.resource] = max(needed[d.resource], 1) // The device is shared, so one unit is enough.
 		}
 	}
 	limits := pod.Containers[0].Resources.Limits.DeepCopy()

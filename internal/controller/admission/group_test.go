@@ -27,13 +27,13 @@ func member(t *testing.T, name, key, spec string) v2beta1.SpiderMultusConfig {
 func TestPodNamesItsGroupByEitherAnnotation(t *testing.T) {
 	for _, c := range []struct {
 		annotations map[string]string
-		want        group
+		want        networkGroup
 		ok          bool
 	}{
-		{nil, group{}, false},
-		{map[string]string{"cni.spidernet.io/network-resource-inject": "a"}, group{annotationNetworkGroup, "a"}, true},
-		{map[string]string{"cni.spidernet.io/network-resource-inject": "a", "cni.spidernet.io/rdma-resource-inject": "b"}, group{annotationRDMAGroup, "b"}, true},
-		{map[string]string{"cni.spidernet.io/rdma-resource-inject": ""}, group{annotationRDMAGroup, ""}, true},
+		{nil, networkGroup{}, false},
+		{map[string]string{"cni.spidernet.io/network-resource-inject": "a"}, networkGroup{annotationNetworkGroup, "a"}, true},
+		{map[string]string{"cni.spidernet.io/network-resource-inject": "a", "cni.spidernet.io/rdma-resource-inject": "b"}, networkGroup{annotationRDMAGroup, "b"}, true},
+		{map[string]string{"cni.spidernet.io/rdma-resource-inject": ""}, networkGroup{annotationRDMAGroup, ""}, true},
 	} {
 		if got, ok := groupNamedBy(c.annotations); got != c.want || ok != c.ok {
 			t.Errorf("%v name %+v, %t, want %+v", c.annotations, got, ok, c.want)
@@ -50,7 +50,7 @@ func TestGroupIsOrderedByInterface(t *testing.T) {
 	going := member(t, "going", annotationNetworkGroup, "{cniType: macvlan, macvlan: {master: [ens1]}}")
 	going.DeletionTimestamp = &metav1.Time{}
 	var names []string
-	for _, smc := range (group{annotationNetworkGroup, "ai"}).members([]v2beta1.SpiderMultusConfig{
+	for _, smc := range (networkGroup{annotationNetworkGroup, "ai"}).members([]v2beta1.SpiderMultusConfig{
 		member(t, "z-first", annotationNetworkGroup, "{cniType: ipvlan, ipvlan: {master: [bond0], "+pools+"}}"),
 		member(t, "c", annotationNetworkGroup, "{cniType: sriov, sriov: {resourceName: x/vf, "+pools+"}}"),
 		member(t, "b", annotationNetworkGroup, "{cniType: macvlan, macvlan: {master: [ens9, ens8], bond: {name: bond1, mode: 1}, "+pools+"}}"),
@@ -79,7 +79,7 @@ func TestNetworkOfAGroupNeedsADeviceAndPools(t *testing.T) {
 		{"other", "{}", ""},
 	} {
 		smc := member(t, "n", c.key, c.spec)
-		if err := checkMember(&smc); (err == nil) != (c.want == "") || err != nil && !strings.HasPrefix(strings.TrimPrefix(err.Error(), "annotation "+annotationNetworkGroup+": "), c.want) {
+		if err := checkGroupMember(&smc); (err == nil) != (c.want == "") || err != nil && !strings.HasPrefix(strings.TrimPrefix(err.Error(), "annotation "+annotationNetworkGroup+": "), c.want) {
 			t.Errorf("%s %s: the error is %v, want %s", c.key, c.spec, err, c.want)
 		}
 	}
@@ -89,8 +89,8 @@ func TestPodIsRefusedOnlyForFaultsInItsOwnGroup(t *testing.T) {
 	both := member(t, "both", annotationNetworkGroup, "{cniType: macvlan, macvlan: {master: [a]}}")
 	both.Annotations[annotationRDMAGroup] = "ai"
 	networks := []v2beta1.SpiderMultusConfig{both}
-	told(t, groupFaults(group{annotationNetworkGroup, "ai"}, "the pod", networks))
-	told(t, groupFaults(group{annotationRDMAGroup, "ai"}, "the pod", networks), "spec.macvlan.rdmaResourceName is empty")
+	expectErrors(t, groupFaults(networkGroup{annotationNetworkGroup, "ai"}, "the pod", networks))
+	expectErrors(t, groupFaults(networkGroup{annotationRDMAGroup, "ai"}, "the pod", networks), "spec.macvlan.rdmaResourceName is empty")
 }
 
 func TestPodGetsADeviceForEachVirtualFunctionAndSharesOthers(t *testing.T) {
@@ -116,7 +116,7 @@ func TestPodGetsADeviceForEachVirtualFunctionAndSharesOthers(t *testing.T) {
 	} {
 		pod := &corev1.PodSpec{Containers: c.containers}
 		before := fmt.Sprint(pod)
-		got := limitsWith(pod, []v2beta1.SpiderMultusConfig{shared, function, plain, shared, function})
+		got := limitsWithDevices(pod, []v2beta1.SpiderMultusConfig{shared, function, plain, shared, function})
 		if diff := cmp.Diff(c.want.Limits, got); diff != "" {
 			t.Errorf("%s: %s", c.name, diff)
 		}

@@ -22,20 +22,19 @@ import (
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 )
 
-// The paths of the webhook, as in the chart's webhook configurations.
+// These are the URL paths of the webhook. They match the chart's webhook configurations.
 const (
 	PathMutate   = "/mutate"
 	PathValidate = "/validate"
 )
 
 const (
-	// maxBody bounds a request: it has two versions of an object, each of at most the
-	// 1.5 MiB that an API server stores.
-	maxBody = 4 << 20
-	// maxAtOnce is how many requests are answered at a time. Every host that reaches the
-	// node can connect, and an answer may cost several reads; an API server sends a
-	// handful at a time.
-	maxAtOnce = 8
+	// maxBodyBytes limits the size of a request. A request carries two versions of an object, and the API
+	// server stores at most 1.5 MiB per object.
+	maxBodyBytes = 4 << 20
+	// maxConcurrentRequests limits how many requests are handled at once. Any host that reaches the node can
+	// connect, and a request may cost several reads. An API server sends only a few requests at a time.
+	maxConcurrentRequests = 8
 )
 
 // Config is the configuration of the handler.
@@ -46,55 +45,56 @@ type Config struct {
 	Metadata metadata.Interface
 	// Rules are the cluster's settings.
 	Rules Rules
-	// Render returns why a SpiderMultusConfig cannot be rendered.
+	// Render checks whether a SpiderMultusConfig can be rendered into a NetworkAttachmentDefinition.
 	Render Render
-	// Allow returns why the namespace of a SpiderMultusConfig may not have it, also if it had one
-	// like it before; nil if every namespace may have any.
+	// Allow returns an error if a SpiderMultusConfig is not permitted in its namespace, even if its previous
+	// version had the same fault. A nil Allow permits everything.
 	Allow Render
-	// SharedNamespaces are the namespaces, separated by commas, with networks for the pods of all
-	// namespaces; empty for all.
+	// SharedNamespaces is a comma-separated list of the namespaces whose networks all pods may use. Empty
+	// means all namespaces.
 	SharedNamespaces string
-	// Log gets the requests that could not be answered, with these keys: kind, name, err.
+	// Log receives the requests that could not be answered, with the keys kind, name and err.
 	Log *slog.Logger
 }
 
-// Handler answers admission reviews. Make one with [NewHandler].
+// Handler answers admission reviews. [NewHandler] creates it.
 type Handler struct {
-	config  Config
-	records records
-	turns   chan struct{}
+	config    Config
+	reader    apiReader
+	semaphore chan struct{}
 }
 
 // NewHandler returns the handler of [PathMutate] and [PathValidate]. A request that it
 // cannot answer, for example because a read fails, gets an HTTP error; then the failure
 // policy of the webhook configuration decides.
 func NewHandler(c Config) http.Handler {
-	h := &Handler{config: c, records: records{c.CRDs}, turns: make(chan struct{}, maxAtOnce)}
+	h := &Handler{config: c, reader: apiReader{c.CRDs}, semaphore: make(chan struct{}, maxConcurrentRequests)}
 	mux := http.NewServeMux()
-	mux.HandleFunc("POST "+PathMutate, h.answer(h.mutate))
-	mux.HandleFunc("POST "+PathValidate, h.answer(h.validate))
+	mux.HandleFunc("POST "+PathMutate, h.serveReview(h.mutate))
+	mux.HandleFunc("POST "+PathValidate, h.serveReview(h.validate))
 	return mux
 }
 
-// errUnreadable is the error for a body that is no request.
-var errUnreadable = errors.New("want an AdmissionReview of admission.k8s.io/v1 with a request")
+// errNotAReview means that the HTTP body is not an AdmissionReview with a request.
+var errNotAReview = errors.New("want an AdmissionReview of admission.k8s.io/v1 with a request")
 
-// answer decodes a request and encodes its response.
-func (h *Handler) answer(judge func(context.Context, *admissionv1.AdmissionRequest) (*admissionv1.AdmissionResponse, error)) http.HandlerFunc {
+// serveReview returns an HTTP handler that decodes an AdmissionReview, passes its request to decide, and
+// encodes the response.
+func (h *Handler) serveReview(decide func(context.Context, *admissionv1.AdmissionRequest) (*admissionv1.AdmissionResponse, error)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		select {
-		case h.turns <- struct{}{}:
-			defer func() { <-h.turns }()
+		case h.semaphore <- struct{}{}:
+			defer func() { <-h.semaphore }()
 		case <-r.Context().Done():
 			return
 		}
-		review, err := read(http.MaxBytesReader(w, r.Body, maxBody))
+		review, err := decodeReview(http.MaxBytesReader(w, r.Body, maxBodyBytes))
 		if err != nil {
 			http.Error(w, err.Error(), http.StatusBadRequest)
 			return
 		}
 		q := review.Request
-		response, err := judge(r.Context(), q)
+		response, err := decide(r.Context(), q)
 		if err != nil {
 			h.config.Log.Warn("an object was not judged", "kind", q.Kind.Kind, "name", q.Namespace+"/"+q.Name, "err", err)
 			http.Error(w, err.Error(), http.StatusInternalServerError)
@@ -109,69 +109,69 @@ func (h *Handler) answer(judge func(context.Context, *admissionv1.AdmissionReque
 	}
 }
 
-func read(body io.Reader) (*admissionv1.AdmissionReview, error) {
+func decodeReview(body io.Reader) (*admissionv1.AdmissionReview, error) {
 	text, err := io.ReadAll(body)
 	if err != nil {
 		return nil, err
 	}
 	var review admissionv1.AdmissionReview
 	if err := json.Unmarshal(text, &review); err != nil {
-		return nil, fmt.Errorf("%w: %w", errUnreadable, err)
+		return nil, fmt.Errorf("%w: %w", errNotAReview, err)
 	}
 	if review.Request == nil || review.APIVersion != admissionv1.SchemeGroupVersion.String() || review.Kind != "AdmissionReview" {
-		return nil, errUnreadable
+		return nil, errNotAReview
 	}
 	return &review, nil
 }
 
-// judged reports whether there are rules for a request: it creates or updates the spec of
-// an object of Spiderpool's API. Updates of a status always pass.
-func judged(q *admissionv1.AdmissionRequest) bool {
-	return q.Resource.Group == v2beta1.GroupVersion().Group && q.SubResource == "" &&
-		(q.Operation == admissionv1.Create || q.Operation == admissionv1.Update)
+// isSpecWrite reports whether a request creates or updates an object of Spiderpool's API group. Status
+// updates do not count, and always pass.
+func isSpecWrite(q *admissionv1.AdmissionRequest) bool {
+	isWrite := q.Operation == admissionv1.Create || q.Operation == admissionv1.Update
+	return isWrite && q.Resource.Group == v2beta1.GroupVersion().Group && q.SubResource == ""
 }
 
-// mutate adds the missing defaults. It refuses an object that cannot be decoded before the schema
-// does, unless the stored object has the same fault.
+// mutate adds the missing defaults. It rejects an object that cannot be decoded, ahead of schema validation,
+// unless the stored object has the same fault.
 func (h *Handler) mutate(ctx context.Context, q *admissionv1.AdmissionRequest) (*admissionv1.AdmissionResponse, error) {
-	if isPod(q) {
-		return h.inject(ctx, q)
+	if isPodCreation(q) {
+		return h.injectNetworks(ctx, q)
 	}
 	response := &admissionv1.AdmissionResponse{Allowed: true}
-	if !judged(q) {
+	if !isSpecWrite(q) {
 		return response, nil
 	}
-	operations, errs := h.defaults(q.Resource.Resource, q.Object.Raw)
+	operations, errs := h.computeDefaults(q.Resource.Resource, q.Object.Raw)
 	if len(errs) > 0 && q.Operation == admissionv1.Update {
-		_, before := h.defaults(q.Resource.Resource, q.OldObject.Raw)
+		_, before := h.computeDefaults(q.Resource.Resource, q.OldObject.Raw)
 		errs = slices.DeleteFunc(errs, func(err *field.Error) bool {
 			return slices.ContainsFunc(before, func(old *field.Error) bool { return old.Error() == err.Error() })
 		})
 	}
 	if len(errs) > 0 {
-		return refuse(q, errs), nil
+		return rejectionResponse(q, errs), nil
 	}
-	return patched(response, operations)
+	return withPatch(response, operations)
 }
 
-// defaults returns the defaults that an object lacks, or the faults that keep it from getting any.
-func (h *Handler) defaults(resource string, raw []byte) (operations []Operation, errs field.ErrorList) {
+// computeDefaults returns the defaults that an object lacks, or the errors that prevent defaulting.
+func (h *Handler) computeDefaults(resource string, raw []byte) (operations []Operation, errs field.ErrorList) {
 	switch resource {
 	case "spiderippools":
 		if p, err := decode[v2beta1.SpiderIPPool](raw); err != nil {
-			errs = shapeFaults[v2beta1.SpiderIPPool](raw)
-		} else if errs = plainFaults(p); len(errs) == 0 {
+			errs = typeFaults[v2beta1.SpiderIPPool](raw)
+		} else if errs = basicPoolFaults(p); len(errs) == 0 {
 			operations = DefaultPool(p)
 		}
 	case "spiderreservedips":
 		if r, err := decode[v2beta1.SpiderReservedIP](raw); err != nil {
-			errs = shapeFaults[v2beta1.SpiderReservedIP](raw)
+			errs = typeFaults[v2beta1.SpiderReservedIP](raw)
 		} else {
 			operations = DefaultReservedIP(r)
 		}
 	case "spidermultusconfigs":
 		if smc, err := decode[v2beta1.SpiderMultusConfig](raw); err != nil {
-			errs = shapeFaults[v2beta1.SpiderMultusConfig](raw)
+			errs = typeFaults[v2beta1.SpiderMultusConfig](raw)
 		} else if h.config.Rules.Inject {
 			operations = DefaultNetwork(smc)
 		}
@@ -179,25 +179,25 @@ func (h *Handler) defaults(resource string, raw []byte) (operations []Operation,
 	return operations, errs
 }
 
-// validate judges an object that the schema has passed.
+// validate checks an object that has passed schema validation.
 func (h *Handler) validate(ctx context.Context, q *admissionv1.AdmissionRequest) (*admissionv1.AdmissionResponse, error) {
-	if isDeletion(q) {
-		return h.deletion(ctx, q)
+	if isPoolDeletion(q) {
+		return h.validateDeletion(ctx, q)
 	}
-	if !judged(q) && !isWorkload(q) {
+	if !isSpecWrite(q) && !isWorkload(q) {
 		return &admissionv1.AdmissionResponse{Allowed: true}, nil
 	}
 	var v verdict
 	var err error
 	switch q.Resource.Resource {
 	case "statefulsets", "pods":
-		v, err = h.workload(ctx, q)
+		v, err = h.validateWorkload(ctx, q)
 	case "spiderippools":
-		v, err = judge(ctx, q, h.pool)
+		v, err = decodeAndValidate(ctx, q, h.validatePool)
 	case "spiderreservedips":
-		v, err = judge(ctx, q, h.reservedIP)
+		v, err = decodeAndValidate(ctx, q, h.validateReservedIP)
 	case "spidermultusconfigs":
-		v, err = judge(ctx, q, h.network)
+		v, err = decodeAndValidate(ctx, q, h.validateNetwork)
 	}
 	if err != nil {
 		return nil, err
@@ -205,23 +205,24 @@ func (h *Handler) validate(ctx context.Context, q *admissionv1.AdmissionRequest)
 	if len(v.errs) == 0 {
 		return &admissionv1.AdmissionResponse{Allowed: true, Warnings: v.warnings}, nil
 	}
-	return refuse(q, v.errs), nil
+	return rejectionResponse(q, v.errs), nil
 }
 
-// refuse returns the response that refuses an object for the errors.
-func refuse(q *admissionv1.AdmissionRequest, errs field.ErrorList) *admissionv1.AdmissionResponse {
-	status := apierrors.NewInvalid(schema.GroupKind{Group: q.Kind.Group, Kind: q.Kind.Kind}, q.Name, first(errs)).Status()
+// rejectionResponse returns the response that rejects an object with these errors.
+func rejectionResponse(q *admissionv1.AdmissionRequest, errs field.ErrorList) *admissionv1.AdmissionResponse {
+	status := apierrors.NewInvalid(schema.GroupKind{Group: q.Kind.Group, Kind: q.Kind.Kind}, q.Name, truncateErrors(errs)).Status()
 	return &admissionv1.AdmissionResponse{Result: &status}
 }
 
-// verdict has the rules that an object breaks, and the warnings for its user if it breaks none.
+// verdict is the result of a validation. The warnings are shown to the user only if there are no errors.
 type verdict struct {
 	errs     field.ErrorList
 	warnings []string
 }
 
-// judge decodes both versions of an object and applies rules. was is nil for a new object.
-func judge[T any](ctx context.Context, q *admissionv1.AdmissionRequest, rules func(ctx context.Context, is, was *T) (verdict, error)) (verdict, error) {
+// decodeAndValidate decodes the new and the old version of an object, and passes them to rules. The old
+// version is nil for a new object.
+func decodeAndValidate[T any](ctx context.Context, q *admissionv1.AdmissionRequest, rules func(ctx context.Context, is, was *T) (verdict, error)) (verdict, error) {
 	is, err := decode[T](q.Object.Raw)
 	if err != nil {
 		return verdict{}, err
@@ -243,79 +244,83 @@ func decode[T any](raw []byte) (*T, error) {
 	return object, nil
 }
 
-func (h *Handler) pool(ctx context.Context, is, was *v2beta1.SpiderIPPool) (verdict, error) {
+func (h *Handler) validatePool(ctx context.Context, is, was *v2beta1.SpiderIPPool) (verdict, error) {
 	if was != nil && equality.Semantic.DeepEqual(is.Spec, was.Spec) {
 		return verdict{}, nil
 	}
-	others, err := h.records.pools(ctx)
+	others, err := h.reader.listPools(ctx)
 	if err != nil {
 		return verdict{}, err
 	}
 	var warnings []string
 	errs := Pool(is, was, others, h.config.Rules)
 	if was != nil && len(errs) == 0 {
-		if dropped := Dropped(is, was); !empty(dropped) {
-			holders, err := h.records.holdersOf(ctx, dropped, newSource(is.Name, others))
+		if dropped := Dropped(is, was); !isEmpty(dropped) {
+			holders, err := h.reader.findHolders(ctx, dropped, newPoolScope(is.Name, others))
 			if err != nil {
 				return verdict{}, err
 			}
-			staying, leaving := h.records.sift(ctx, holders, isOfPod)
-			if errs = inUse(is, staying); len(leaving) > 0 {
-				warnings = []string{"the pool loses addresses that are not released yet: " + withUsers(leaving)}
+			staying, leaving := h.reader.partitionHolders(ctx, holders, isHeldByWorkload)
+			if errs = inUseErrors(is, staying); len(leaving) > 0 {
+				warnings = []string{"the pool loses addresses that are not released yet: " + formatHolders(leaving)}
 			}
 		}
 	}
-	reserved, err := h.records.reserved(ctx)
+	reserved, err := h.reader.listReservedAddresses(ctx)
 	return verdict{errs, append(warnings, poolWarnings(is, others, reserved)...)}, err
 }
 
-func (h *Handler) reservedIP(ctx context.Context, is, was *v2beta1.SpiderReservedIP) (verdict, error) {
+func (h *Handler) validateReservedIP(ctx context.Context, is, was *v2beta1.SpiderReservedIP) (verdict, error) {
 	if was != nil && equality.Semantic.DeepEqual(is.Spec, was.Spec) {
 		return verdict{}, nil
 	}
-	pools, err := h.records.pools(ctx)
+	pools, err := h.reader.listPools(ctx)
 	return verdict{ReservedIP(is, was), reservedWarnings(is, pools)}, err
 }
 
-func (h *Handler) network(ctx context.Context, is, was *v2beta1.SpiderMultusConfig) (verdict, error) {
+func (h *Handler) validateNetwork(ctx context.Context, is, was *v2beta1.SpiderMultusConfig) (verdict, error) {
 	others, err := h.config.CRDs.MultusConfigs(is.Namespace).List(ctx, metav1.ListOptions{})
 	if err != nil {
 		return verdict{}, fmt.Errorf("list SpiderMultusConfigs: %w", err)
 	}
-	definition, err := h.definition(ctx, is)
+	definition, err := h.fetchDefinition(ctx, is)
 	if err != nil {
 		return verdict{}, err
 	}
 	unrendered := false
 	if was != nil && was.DefinitionName() != is.DefinitionName() {
-		former, err := h.definition(ctx, was)
+		former, err := h.fetchDefinition(ctx, was)
 		if err != nil {
 			return verdict{}, err
 		}
 		// A missing definition counts as rendered if the controller is able to render it.
-		unrendered = !owns(was, former) && (former != nil || h.config.Render(was) != nil)
+		if !ownsDefinition(was, former) {
+			unrendered = former != nil || h.config.Render(was) != nil
+		}
 	}
 	errs := networkFaults(is, was, others.Items, definition, h.config.Render, unrendered)
-	if h.config.Allow != nil && (was == nil || !equality.Semantic.DeepEqual(is.Spec, was.Spec)) {
-		errs = once(append(worse(renderFaults(is, h.config.Allow), nil), errs...))
+	specChanged := was == nil || !equality.Semantic.DeepEqual(is.Spec, was.Spec)
+	if h.config.Allow != nil && specChanged {
+		errs = firstErrorPerField(append(addedFaults(renderFaults(is, h.config.Allow), nil), errs...))
 	}
 	if h.config.Rules.Inject {
 		var before []fault
 		if was != nil {
-			before = renderFaults(was, checkMember)
+			before = renderFaults(was, checkGroupMember)
 		}
-		errs = once(append(errs, worse(renderFaults(is, checkMember), before)...))
+		errs = firstErrorPerField(append(errs, addedFaults(renderFaults(is, checkGroupMember), before)...))
 	}
 	return verdict{errs, networkWarnings(is, definition)}, nil
 }
 
-// definition returns the NetworkAttachmentDefinition that has the name of a network's, nil for none.
-func (h *Handler) definition(ctx context.Context, smc *v2beta1.SpiderMultusConfig) (*metav1.PartialObjectMetadata, error) {
+// fetchDefinition returns the metadata of the NetworkAttachmentDefinition whose name the SpiderMultusConfig
+// asks for, or nil if there is none.
+func (h *Handler) fetchDefinition(ctx context.Context, smc *v2beta1.SpiderMultusConfig) (*metav1.PartialObjectMetadata, error) {
 	definitions := schema.GroupVersionResource{Group: "k8s.cni.cncf.io", Version: "v1", Resource: "network-attachment-definitions"}
 	definition, err := h.config.Metadata.Resource(definitions).Namespace(smc.Namespace).Get(ctx, smc.DefinitionName(), metav1.GetOptions{})
 	switch {
-	case apierrors.IsNotFound(err), // of this name, or there is no such kind
-		apierrors.IsForbidden(err): // agents that render none may not read them
+	case apierrors.IsNotFound(err), // The object or its kind does not exist.
+		apierrors.IsForbidden(err): // An agent that renders no definitions may not read them.
 		return nil, nil
 	case err != nil:
 		return nil, fmt.Errorf("read NetworkAttachmentDefinition %s/%s: %w", smc.Namespace, smc.DefinitionName(), err)

@@ -20,32 +20,32 @@ import (
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 )
 
-// isPod reports whether a request creates a pod.
-func isPod(q *admissionv1.AdmissionRequest) bool {
+// isPodCreation reports whether a request creates a pod.
+func isPodCreation(q *admissionv1.AdmissionRequest) bool {
 	return q.Resource.Group == "" && q.Resource.Resource == "pods" && q.SubResource == "" && q.Operation == admissionv1.Create
 }
 
-// inject adds the networks and devices of a group to a pod that names the group, or whose namespace
-// does. API servers send pods only if the chart's value podResourceInject is on.
-func (h *Handler) inject(ctx context.Context, q *admissionv1.AdmissionRequest) (*admissionv1.AdmissionResponse, error) {
+// injectNetworks adds the networks and devices of a network group to a pod, if the pod or its namespace names
+// the group. The API server sends pods here only if the chart value podResourceInject is on.
+func (h *Handler) injectNetworks(ctx context.Context, q *admissionv1.AdmissionRequest) (*admissionv1.AdmissionResponse, error) {
 	response := &admissionv1.AdmissionResponse{Allowed: true}
 	pod, err := decode[corev1.Pod](q.Object.Raw)
 	if err != nil {
 		return nil, err
 	}
-	g, from, err := h.groupOf(ctx, pod, q.Namespace)
-	if err != nil || from == "" || len(pod.Spec.Containers) == 0 { // without containers the pod is invalid
+	g, from, err := h.findGroup(ctx, pod, q.Namespace)
+	if err != nil || from == "" || len(pod.Spec.Containers) == 0 { // A pod without containers is invalid anyway.
 		return response, err
 	}
-	networks, err := h.networksOf(ctx, g, q.Namespace)
+	networks, err := h.listGroupNetworks(ctx, g, q.Namespace)
 	if err != nil {
 		return nil, err
 	}
 	if errs := groupFaults(g, from, networks); len(errs) > 0 {
 		q.Name = cmp.Or(q.Name, pod.GenerateName)
-		return refuse(q, errs), nil
+		return rejectionResponse(q, errs), nil
 	}
-	text := attachments(networks)
+	text := networksAnnotation(networks)
 	if had := pod.Annotations[nadv1.NetworkAttachmentAnnot]; had != "" && had != text {
 		response.Warnings = []string{fmt.Sprintf("annotation %s is now %s and no longer %s, because %s has the annotation %s", nadv1.NetworkAttachmentAnnot, text, had, from, g.Key)}
 	}
@@ -56,19 +56,19 @@ func (h *Handler) inject(ctx context.Context, q *admissionv1.AdmissionRequest) (
 		}
 	}
 	resources := pod.Spec.Containers[0].Resources
-	resources.Limits = limitsWith(&pod.Spec, networks)
-	return patched(response, []Operation{add("/metadata/annotations", annotations), add("/spec/containers/0/resources", resources)})
+	resources.Limits = limitsWithDevices(&pod.Spec, networks)
+	return withPatch(response, []Operation{addOperation("/metadata/annotations", annotations), addOperation("/spec/containers/0/resources", resources)})
 }
 
-// attachments returns the annotation that names the networks. Multus reads names with a dot only in
-// its JSON form.
-func attachments(networks []v2beta1.SpiderMultusConfig) string {
+// networksAnnotation returns the value of the Multus annotation that lists the networks. It uses the JSON
+// form if a name contains a dot, because Multus rejects such names in the short form.
+func networksAnnotation(networks []v2beta1.SpiderMultusConfig) string {
 	var short, long []string
 	dots := false
 	for i := range networks {
 		namespace, name := networks[i].Namespace, networks[i].DefinitionName()
 		short = append(short, namespace+"/"+name)
-		long = append(long, selector(namespace, name))
+		long = append(long, networkSelectionJSON(namespace, name))
 		dots = dots || strings.Contains(name, ".")
 	}
 	if dots {
@@ -77,18 +77,19 @@ func attachments(networks []v2beta1.SpiderMultusConfig) string {
 	return strings.Join(short, ",")
 }
 
-// selector returns the JSON form of a network's name. Names of objects have nothing to escape.
-func selector(namespace, name string) string {
+// networkSelectionJSON returns one element of the JSON form of the Multus annotation. Object names need no
+// escaping.
+func networkSelectionJSON(namespace, name string) string {
 	return fmt.Sprintf(`{"name":%q,"namespace":%q}`, name, namespace)
 }
 
-// groupOf returns the group that a pod or its namespace names, and which of the two does. from is
-// empty if neither does.
-func (h *Handler) groupOf(ctx context.Context, pod *corev1.Pod, namespace string) (g group, from string, err error) {
+// findGroup returns the network group that a pod or its namespace names. from says which of the two names it,
+// and is empty if there is no group.
+func (h *Handler) findGroup(ctx context.Context, pod *corev1.Pod, namespace string) (g networkGroup, from string, err error) {
 	if g, ok := groupNamedBy(pod.Annotations); ok {
 		return g, "the pod", nil
 	}
-	stored, err := h.config.Metadata.Resource(namespaces()).Get(ctx, namespace, metav1.GetOptions{})
+	stored, err := h.config.Metadata.Resource(namespaceResource()).Get(ctx, namespace, metav1.GetOptions{})
 	if err != nil {
 		return g, "", fmt.Errorf("read namespace %s: %w", namespace, err)
 	}
@@ -98,8 +99,8 @@ func (h *Handler) groupOf(ctx context.Context, pod *corev1.Pod, namespace string
 	return g, "", nil
 }
 
-// networksOf returns the networks of a group that the pods of a namespace may use.
-func (h *Handler) networksOf(ctx context.Context, g group, namespace string) ([]v2beta1.SpiderMultusConfig, error) {
+// listGroupNetworks returns the networks of a group that the pods of a namespace may use.
+func (h *Handler) listGroupNetworks(ctx context.Context, g networkGroup, namespace string) ([]v2beta1.SpiderMultusConfig, error) {
 	list, err := h.config.CRDs.MultusConfigs(metav1.NamespaceAll).List(ctx, metav1.ListOptions{})
 	if err != nil {
 		return nil, fmt.Errorf("list SpiderMultusConfigs: %w", err)
@@ -110,9 +111,10 @@ func (h *Handler) networksOf(ctx context.Context, g group, namespace string) ([]
 	})), nil
 }
 
-// groupFaults returns why a pod cannot get the networks of a group. from is the object that names it.
-func groupFaults(g group, from string, networks []v2beta1.SpiderMultusConfig) field.ErrorList {
-	at := annotation(g.Key)
+// groupFaults returns the reasons why a pod cannot get the networks of a group. from describes the object
+// that names the group.
+func groupFaults(g networkGroup, from string, networks []v2beta1.SpiderMultusConfig) field.ErrorList {
+	at := annotationPath(g.Key)
 	if len(networks) == 0 {
 		return field.ErrorList{field.Invalid(at, g.Value, fmt.Sprintf(
 			"%s asks for the networks of this group, and no SpiderMultusConfig that its pods may use has the annotation with this value: correct the value, or annotate the networks", from))}
@@ -129,7 +131,8 @@ func groupFaults(g group, from string, networks []v2beta1.SpiderMultusConfig) fi
 	return errs
 }
 
-// DefaultNetwork returns the labels that a SpiderMultusConfig lacks: those that find the networks of a group.
+// DefaultNetwork returns the patch that copies a SpiderMultusConfig's group annotations to labels, so that a
+// label selector finds the networks of a group.
 func DefaultNetwork(smc *v2beta1.SpiderMultusConfig) []Operation {
 	labels := maps.Clone(smc.Labels)
 	if labels == nil {
@@ -143,11 +146,11 @@ func DefaultNetwork(smc *v2beta1.SpiderMultusConfig) []Operation {
 	if smc.DeletionTimestamp != nil || len(labels) == 0 || maps.Equal(labels, smc.Labels) {
 		return nil
 	}
-	return []Operation{add("/metadata/labels", labels)}
+	return []Operation{addOperation("/metadata/labels", labels)}
 }
 
-// patched adds operations to a response.
-func patched(response *admissionv1.AdmissionResponse, operations []Operation) (*admissionv1.AdmissionResponse, error) {
+// withPatch adds the operations to a response as a JSON Patch.
+func withPatch(response *admissionv1.AdmissionResponse, operations []Operation) (*admissionv1.AdmissionResponse, error) {
 	if len(operations) == 0 {
 		return response, nil
 	}
@@ -160,6 +163,6 @@ func patched(response *admissionv1.AdmissionResponse, operations []Operation) (*
 	return response, nil
 }
 
-func namespaces() schema.GroupVersionResource {
+func namespaceResource() schema.GroupVersionResource {
 	return schema.GroupVersionResource{Version: "v1", Resource: "namespaces"}
 }

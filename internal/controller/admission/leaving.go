@@ -20,34 +20,41 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// Pins and endpoints outlast their pods by some seconds. This file tells a holder that is on its way out from one
-// that stays. The answer only decides between a refusal and a warning: the controller and the agents release
-// addresses by checks of their own.
+// Pins and endpoints outlive their pods by a few seconds. This file distinguishes a holder that is about to
+// release its address from a holder that stays. The result only decides between a rejection and a warning:
+// the controller and the agents make their own checks before they release an address.
 
-// maxAfterRefusal is how many more addresses are looked into once a refusal is certain. The holders of the others
-// count as staying, so that the refusal arrives before the API server stops waiting for it.
-const maxAfterRefusal = 16
+// maxChecksAfterRejection is how many more addresses are checked once a request is sure to be rejected. The
+// holders of the remaining addresses are assumed to stay, so that the rejection arrives before the API server
+// times out.
+const maxChecksAfterRejection = 16
 
-// user is a claim on an address. releasing is set if the controller has marked its pin for removal.
-type user struct {
+// addressHolder wraps the evidence for one holder of an address. releasing is set if the controller has
+// marked the address's pin for removal.
+type addressHolder struct {
 	holder.Claim
 	releasing bool
 }
 
-// sift divides addresses into those that a holder keeps, and those that are about to be released. The holders of an
-// address are in the order of their rank, and sift stops at the first one that counts rejects.
-func (r records) sift(ctx context.Context, holders map[netip.Addr][]user, counts func(*holder.Claim) bool) (staying, leaving users) {
-	staying, leaving = users{}, users{}
-	in := inquiry{records: r, objects: map[string]reading{}}
+// partitionHolders divides addresses into those that a holder keeps and those that are about to be released.
+// The holders of each address are ordered by rank, and are examined up to the first holder for which relevant
+// returns false.
+func (r apiReader) partitionHolders(ctx context.Context, holders map[netip.Addr][]addressHolder, relevant func(*holder.Claim) bool) (staying, leaving evidenceByAddr) {
+	staying, leaving = evidenceByAddr{}, evidenceByAddr{}
+	checker := holderChecker{apiReader: r, objects: map[string]fetchResult{}}
 	for _, addr := range slices.SortedFunc(maps.Keys(holders), netip.Addr.Compare) {
 		if len(staying) > 0 {
-			in.late++
+			checker.checkedSinceRejection++
 		}
 		for _, h := range holders[addr] {
-			if !counts(&h.Claim) {
+			if !relevant(&h.Claim) {
 				break
 			}
-			if !h.releasing && (in.late > maxAfterRefusal || !in.leaves(ctx, &h.Claim)) {
+			leaves := h.releasing
+			if !leaves && checker.checkedSinceRejection <= maxChecksAfterRejection {
+				leaves = checker.isLeaving(ctx, &h.Claim)
+			}
+			if !leaves {
 				staying[addr] = h.Claim
 				delete(leaving, addr)
 				break
@@ -58,33 +65,35 @@ func (r records) sift(ctx context.Context, holders map[netip.Addr][]user, counts
 	return staying, leaving
 }
 
-// inquiry reads the objects behind the holders of one request by name, each of them once.
-type inquiry struct {
-	records
-	objects map[string]reading
-	// late counts the addresses since the first one whose holder stays.
-	late int
+// holderChecker checks whether the holders of addresses are leaving. It serves one admission request, and
+// fetches each object only once.
+type holderChecker struct {
+	apiReader
+	objects map[string]fetchResult
+	// checkedSinceRejection counts the addresses examined after the first address whose holder stays.
+	checkedSinceRejection int
 }
 
-// reading is a pointer to an object, or the error of its read.
-type reading struct {
+// fetchResult is a fetched object, or the error from fetching it.
+type fetchResult struct {
 	object any
 	err    error
 }
 
-// lookUp returns the object at a path, nil if there is none. known is false if the read has failed.
-func lookUp[T any](ctx context.Context, in *inquiry, group, resource, namespace, name string) (object *T, known bool) {
-	request := in.request(group)
+// fetchOnce returns the named object, or nil if it does not exist, and caches the result. known is false if
+// the read failed.
+func fetchOnce[T any](ctx context.Context, checker *holderChecker, group, resource, namespace, name string) (object *T, known bool) {
+	request := checker.newRequest(group)
 	if namespace != "" {
 		request = request.Namespace(namespace)
 	}
 	request = request.Resource(resource).Name(name)
 	key := resource + "/" + namespace + "/" + name
-	got, ok := in.objects[key]
+	got, ok := checker.objects[key]
 	if !ok {
 		got.object = new(T)
-		got.err = in.read(ctx, request, got.object)
-		in.objects[key] = got
+		got.err = checker.fetchInto(ctx, request, got.object)
+		checker.objects[key] = got
 	}
 	if got.err != nil {
 		return nil, apierrors.IsNotFound(got.err)
@@ -93,12 +102,12 @@ func lookUp[T any](ctx context.Context, in *inquiry, group, resource, namespace,
 	return object, known
 }
 
-// request returns a quorum read of a path in any API group.
-func (r records) request(path ...string) *rest.Request {
+// newRequest returns a GET request, a quorum read, for a path in any API group.
+func (r apiReader) newRequest(path ...string) *rest.Request {
 	return r.kinds.IPPools().GetClient().Get().AbsPath(path...).SetHeader("Accept", "application/json")
 }
 
-func (records) read(ctx context.Context, request *rest.Request, into any) error {
+func (apiReader) fetchInto(ctx context.Context, request *rest.Request, into any) error {
 	raw, err := request.DoRaw(ctx)
 	if err != nil {
 		return err
@@ -106,72 +115,77 @@ func (records) read(ctx context.Context, request *rest.Request, into any) error 
 	return json.Unmarshal(raw, into)
 }
 
-// leaves reports whether a holder loses its address without any further step of a user. A holder stays if one of
-// its objects cannot be read.
-func (in *inquiry) leaves(ctx context.Context, c *holder.Claim) bool {
+// isLeaving reports whether a holder will lose its address without further action by a user. It returns false
+// if an object that the answer depends on cannot be read.
+func (checker *holderChecker) isLeaving(ctx context.Context, c *holder.Claim) bool {
 	var ends bool
 	switch {
 	case c.Unknown != "":
 		return false
 	case c.By.Kind == lease.KindPod:
-		pod, known := lookUp[corev1.Pod](ctx, in, "/api/v1", "pods", c.By.Namespace, c.By.Pod)
-		ends = known && (pod == nil || identity.UID(pod) != c.PodUID || !cluster.GoesOn(pod))
+		pod, known := fetchOnce[corev1.Pod](ctx, checker, "/api/v1", "pods", c.By.Namespace, c.By.Pod)
+		gone := pod == nil || identity.UID(pod) != c.PodUID || !cluster.GoesOn(pod)
+		ends = known && gone
 	case c.By.Kind == identity.KindMachine:
-		ends = in.machineEnds(ctx, c)
+		ends = checker.isMachineDeleted(ctx, c)
 	case c.By.Kind == "":
-		ends = in.nameEnds(ctx, c)
-	default: // a node, an external host, or a kind of a later release
+		ends = checker.isPodNameLeaving(ctx, c)
+	default: // The holder is a node, an external host, or a kind from a later release.
 		return false
 	}
 	if ends {
 		return true
 	}
-	namespace, _ := lookUp[metav1.PartialObjectMetadata](ctx, in, "/api/v1", "namespaces", "", c.By.Namespace)
+	namespace, _ := fetchOnce[metav1.PartialObjectMetadata](ctx, checker, "/api/v1", "namespaces", "", c.By.Namespace)
 	return namespace != nil && namespace.DeletionTimestamp != nil
 }
 
-// machineEnds reports whether a virtual machine and its instance are gone or being deleted.
-func (in *inquiry) machineEnds(ctx context.Context, c *holder.Claim) bool {
+// isMachineDeleted reports whether a virtual machine and its instance are both gone or being deleted.
+func (checker *holderChecker) isMachineDeleted(ctx context.Context, c *holder.Claim) bool {
 	for _, resource := range []string{"virtualmachines", "virtualmachineinstances"} {
-		object, known := lookUp[metav1.PartialObjectMetadata](ctx, in, "/apis/"+identity.KubeVirtGroup+"/v1", resource, c.By.Namespace, c.By.Pod)
-		if !known || object != nil && object.DeletionTimestamp == nil {
+		const api = "/apis/" + identity.KubeVirtGroup + "/v1"
+		object, known := fetchOnce[metav1.PartialObjectMetadata](ctx, checker, api, resource, c.By.Namespace, c.By.Pod)
+		alive := object != nil && object.DeletionTimestamp == nil
+		if !known || alive {
 			return false
 		}
 	}
 	return true
 }
 
-// nameEnds reports whether an address that is kept for the name of a pod is neither wanted nor retained any more.
-func (in *inquiry) nameEnds(ctx context.Context, c *holder.Claim) bool {
+// isPodNameLeaving reports whether an address that is pinned to a pod name is about to be released, because
+// it is neither wanted nor retained any more.
+func (checker *holderChecker) isPodNameLeaving(ctx context.Context, c *holder.Claim) bool {
 	var set *appsv1.StatefulSet
 	name, ordinal, ordered := identity.SplitPodName(c.By.Pod)
 	if ordered {
 		var known bool
-		if set, known = lookUp[appsv1.StatefulSet](ctx, in, "/apis/apps/v1", "statefulsets", c.By.Namespace, name); !known {
+		if set, known = fetchOnce[appsv1.StatefulSet](ctx, checker, "/apis/apps/v1", "statefulsets", c.By.Namespace, name); !known {
 			return false
 		}
 	}
 	wanted := set != nil && set.DeletionTimestamp == nil && identity.WindowOf(set).Wants(ordinal)
-	if wanted && !renumbers(set, ordinal, c) {
+	if wanted && !changesStaticAddress(set, ordinal, c) {
 		return false
 	}
-	pod, known := lookUp[corev1.Pod](ctx, in, "/api/v1", "pods", c.By.Namespace, c.By.Pod)
+	pod, known := fetchOnce[corev1.Pod](ctx, checker, "/api/v1", "pods", c.By.Namespace, c.By.Pod)
 	if !known {
 		return false
 	}
 	runs := pod != nil && cluster.GoesOn(pod)
 	if wanted {
-		return !runs || rolls(set)
+		return !runs || replacesPodsOnUpdate(set)
 	}
-	if runs && !goesWith(pod, set) {
+	if runs && !isDeletedWithSet(pod, set) {
 		return false
 	}
-	return !in.retained(ctx, c, set)
+	return !checker.isRetained(ctx, c, set)
 }
 
-// renumbers reports whether the next pod of an ordinal asks for another static address instead of the claimed one.
-func renumbers(set *appsv1.StatefulSet, ordinal int32, c *holder.Claim) bool {
-	asked, _ := askedOf(set.Spec.Template.Annotations, &set.Spec.Template.Spec, func(i, _ int) bool { return i == int(ordinal) })
+// changesStaticAddress reports whether the next pod with this ordinal will request a different static address
+// than the address in the evidence.
+func changesStaticAddress(set *appsv1.StatefulSet, ordinal int32, c *holder.Claim) bool {
+	asked, _ := selectStaticAddresses(set.Spec.Template.Annotations, &set.Spec.Template.Spec, func(i, _ int) bool { return i == int(ordinal) })
 	for addr, ifname := range asked {
 		if ifname == c.By.Interface && addr.Is4() == c.Addr.Is4() {
 			return addr != c.Addr
@@ -180,24 +194,26 @@ func renumbers(set *appsv1.StatefulSet, ordinal int32, c *holder.Claim) bool {
 	return false
 }
 
-// rolls reports whether a StatefulSet replaces all its pods after a change of its template.
-func rolls(set *appsv1.StatefulSet) bool {
+// replacesPodsOnUpdate reports whether a StatefulSet replaces all its pods after a change of its template.
+func replacesPodsOnUpdate(set *appsv1.StatefulSet) bool {
 	s := set.Spec.UpdateStrategy
-	return s.Type != appsv1.OnDeleteStatefulSetStrategyType && (s.RollingUpdate == nil || s.RollingUpdate.Partition == nil || *s.RollingUpdate.Partition == 0)
+	partitioned := s.RollingUpdate != nil && s.RollingUpdate.Partition != nil && *s.RollingUpdate.Partition != 0
+	return s.Type != appsv1.OnDeleteStatefulSetStrategyType && !partitioned
 }
 
-// goesWith reports whether Kubernetes deletes a pod that its StatefulSet does not want. set is nil if it is gone. An
-// orphan runs on.
-func goesWith(pod *corev1.Pod, set *appsv1.StatefulSet) bool {
+// isDeletedWithSet reports whether Kubernetes will delete a pod that its StatefulSet no longer wants. An
+// orphaned pod keeps running. set is nil if the StatefulSet is gone.
+func isDeletedWithSet(pod *corev1.Pod, set *appsv1.StatefulSet) bool {
 	owner := metav1.GetControllerOf(pod)
-	return owner != nil && owner.Kind == "StatefulSet" && owner.APIVersion == appsv1.SchemeGroupVersion.String() &&
-		(set == nil || !slices.Contains(set.Finalizers, metav1.FinalizerOrphanDependents))
+	orphaned := set != nil && slices.Contains(set.Finalizers, metav1.FinalizerOrphanDependents)
+	return owner != nil && owner.Kind == "StatefulSet" && owner.APIVersion == appsv1.SchemeGroupVersion.String() && !orphaned
 }
 
-// retained reports whether an address outlasts its pod, by the policy of a StatefulSet or because its endpoint ends with
-// another owner. set is nil if there is none.
-func (in *inquiry) retained(ctx context.Context, c *holder.Claim, set *appsv1.StatefulSet) bool {
-	stored, known := lookUp[v2beta1.SpiderEndpoint](ctx, in, "/apis/"+v2beta1.GroupVersion().String(), "spiderendpoints", c.By.Namespace, c.By.Pod)
+// isRetained reports whether an address outlives its pod, either by the StatefulSet's retention policy or
+// because the endpoint lasts as long as another owner. set is nil if there is no StatefulSet.
+func (checker *holderChecker) isRetained(ctx context.Context, c *holder.Claim, set *appsv1.StatefulSet) bool {
+	api := "/apis/" + v2beta1.GroupVersion().String()
+	stored, known := fetchOnce[v2beta1.SpiderEndpoint](ctx, checker, api, "spiderendpoints", c.By.Namespace, c.By.Pod)
 	if stored == nil || stored.DeletionTimestamp != nil {
 		return !known
 	}
@@ -211,5 +227,8 @@ func (in *inquiry) retained(ctx context.Context, c *holder.Claim, set *appsv1.St
 			policy = policy.Deleted()
 		}
 	}
-	return e.Has(c.By.Interface, c.Addr) && (e.Record.EndsWith != lease.Reference{} || policy.Keeps(e.Record.RetainedAfter))
+	if !e.Has(c.By.Interface, c.Addr) {
+		return false
+	}
+	return e.Record.EndsWith != lease.Reference{} || policy.Keeps(e.Record.RetainedAfter)
 }

@@ -194,7 +194,7 @@ func (s *server) newlyAsked(t *testing.T, _ *server) {
 // anyKind installs a kind with any fields.
 func (s *server) anyKind(t *testing.T, group, version, kind string) {
 	t.Helper()
-	apitest.InstallKind(t, s.rest, fmt.Appendf(nil, `{apiVersion: apiextensions.k8s.io/v1, kind: CustomResourceDefinition,
+	apitest.InstallKind(t, s.apiConfig, fmt.Appendf(nil, `{apiVersion: apiextensions.k8s.io/v1, kind: CustomResourceDefinition,
   metadata: {name: %[1]ss.%[2]s}, spec: {group: %[2]s, scope: Namespaced, names: {plural: %[1]ss, kind: %[4]s}, versions: [
   {name: %[3]s, served: true, storage: true, schema: {openAPIV3Schema: {type: object, x-kubernetes-preserve-unknown-fields: true}}}]}}`,
 		strings.ToLower(kind), group, version, kind))
@@ -359,7 +359,7 @@ func (s *server) leaving(t *testing.T, _ *server) {
 
 // own asks for the address of a virtual machine that runs.
 func (s *server) own(t *testing.T, _ *server) {
-	apitest.InstallKind(t, s.rest, []byte(apitest.IPAMClaims))
+	apitest.InstallKind(t, s.apiConfig, []byte(apitest.IPAMClaims))
 	c := scene{s, t, "own", "10.82.0.1"}
 	s.namespace(t, c.ns)
 	c.machine("VirtualMachine")
@@ -372,16 +372,16 @@ func (s *server) own(t *testing.T, _ *server) {
 		return newPod(namespace, "launcher", `{"eth0": ["10.82.0.1"]}`, ownedBy("kubevirt.io/v1", identity.KindMachine, machine),
 			func(p *corev1.Pod) { p.Labels["kubevirt.io"] = "virt-launcher" })
 	}
-	claiming := func(claim string) *corev1.Pod {
+	withIPAMClaim := func(ipamClaim string) *corev1.Pod {
 		return newPod(c.ns, "web", `{"net1": ["10.82.0.1"]}`, func(p *corev1.Pod) {
-			p.Annotations["k8s.v1.cni.cncf.io/networks"] = `[{"name": "lan", "ipam-claim-reference": "` + claim + `"}]`
+			p.Annotations["k8s.v1.cni.cncf.io/networks"] = `[{"name": "lan", "ipam-claim-reference": "` + ipamClaim + `"}]`
 		})
 	}
 	refusedFor(t, "a pod of the machine", review(t, s.handler, launcher(c.ns, "db-0"), nil))
 	refusedFor(t, "a pod of another machine", review(t, s.handler, launcher(c.ns, "db-1"), nil), c.addr)
 	refusedFor(t, "a machine of the name in another namespace", review(t, s.handler, launcher("default", "db-0"), nil), c.addr)
-	refusedFor(t, "a claim with the address", review(t, s.handler, claiming("same"), nil))
-	refusedFor(t, "a claim that replaces the address", review(t, s.handler, claiming("other"), nil))
-	refusedFor(t, "a claim of the other IP version", review(t, s.handler, claiming("six"), nil), c.addr)
-	refusedFor(t, "a claim that does not exist", review(t, s.handler, claiming("none"), nil), c.addr)
+	refusedFor(t, "a claim with the address", review(t, s.handler, withIPAMClaim("same"), nil))
+	refusedFor(t, "a claim that replaces the address", review(t, s.handler, withIPAMClaim("other"), nil))
+	refusedFor(t, "a claim of the other IP version", review(t, s.handler, withIPAMClaim("six"), nil), c.addr)
+	refusedFor(t, "a claim that does not exist", review(t, s.handler, withIPAMClaim("none"), nil), c.addr)
 }

@@ -18,40 +18,42 @@ import (
 // the invalid field, "spec.customCNI ...", or with "annotation KEY: ...".
 type Render func(*v2beta1.SpiderMultusConfig) error
 
-
-// Network returns the rules that a SpiderMultusConfig breaks. others are those of its
-// namespace, and may include it. definition is the NetworkAttachmentDefinition that has its
-// name, nil for none. was is the object before the update, nil for a new one.
+// Network validates a SpiderMultusConfig. others are the SpiderMultusConfigs in its namespace, and may
+// include the object itself. definition is the existing NetworkAttachmentDefinition with the name that it
+// asks for, or nil. was is the object before the update, or nil for a new object.
 func Network(is, was *v2beta1.SpiderMultusConfig, others []v2beta1.SpiderMultusConfig, definition *metav1.PartialObjectMetadata, render Render) field.ErrorList {
 	return networkFaults(is, was, others, definition, render, false)
 }
 
-// networkFaults is [Network]. unrendered says that no definition was rendered from was, so that no pod depends on its name.
+// networkFaults implements [Network]. unrendered is set if no definition was rendered from the old version,
+// so that no pod depends on the old name.
 func networkFaults(is, was *v2beta1.SpiderMultusConfig, others []v2beta1.SpiderMultusConfig, definition *metav1.PartialObjectMetadata, render Render, unrendered bool) field.ErrorList {
-	// The controller renders a network as soon as a deleted one of its name is gone.
+	// Objects that are being deleted do not block a name: the controller renders the new network as soon as
+	// they are gone.
 	staying := slices.DeleteFunc(slices.Clone(others), func(o v2beta1.SpiderMultusConfig) bool { return o.DeletionTimestamp != nil })
 	if was == nil {
-		return once(worse(slices.Concat(emptyName(is), nameFaults(is, staying, definition), renderFaults(is, render)), nil))
+		return firstErrorPerField(addedFaults(slices.Concat(emptyNameFaults(is), nameFaults(is, staying, definition), renderFaults(is, render)), nil))
 	}
 	if equality.Semantic.DeepEqual(is.Spec, was.Spec) && maps.Equal(is.Annotations, was.Annotations) {
 		return nil
 	}
-	errs := worse(emptyName(is), emptyName(was))
+	errs := addedFaults(emptyNameFaults(is), emptyNameFaults(was))
 	switch {
 	case is.DefinitionName() == was.DefinitionName():
-		// If another object has the name, this update does not change that.
-	case unrendered, len(nameFaults(was, others, nil)) > 0: // nothing was rendered under it
-		errs = append(errs, worse(nameFaults(is, staying, definition), nil)...)
+		// The name is unchanged, so the update adds no name conflict.
+	case unrendered, len(nameFaults(was, others, nil)) > 0: // Nothing was rendered under the old name.
+		errs = append(errs, addedFaults(nameFaults(is, staying, definition), nil)...)
 	default:
-		errs = append(errs, field.Forbidden(annotation(v2beta1.AnnotationDefinitionName), fmt.Sprintf(
+		errs = append(errs, field.Forbidden(annotationPath(v2beta1.AnnotationDefinitionName), fmt.Sprintf(
 			"the NetworkAttachmentDefinition of this SpiderMultusConfig is called %q and keeps the name, because pods may name it: create another SpiderMultusConfig for the name %q",
 			was.DefinitionName(), is.DefinitionName())))
 	}
-	return once(append(errs, worse(renderFaults(is, render), renderFaults(was, render))...))
+	return firstErrorPerField(append(errs, addedFaults(renderFaults(is, render), renderFaults(was, render))...))
 }
 
-// once keeps the first error of each field: an invalid name cannot be rendered either.
-func once(errs field.ErrorList) field.ErrorList {
+// firstErrorPerField keeps only the first error of each field. Otherwise an invalid name would be reported
+// twice, because it also fails to render.
+func firstErrorPerField(errs field.ErrorList) field.ErrorList {
 	var kept field.ErrorList
 	for _, err := range errs {
 		if !slices.ContainsFunc(kept, func(k *field.Error) bool { return k.Field == err.Field }) {
@@ -61,47 +63,51 @@ func once(errs field.ErrorList) field.ErrorList {
 	return kept
 }
 
-func annotation(key string) *field.Path { return field.NewPath("metadata", "annotations").Key(key) }
+func annotationPath(key string) *field.Path { return field.NewPath("metadata", "annotations").Key(key) }
 
-// renderFaults returns the error of render, at the field or annotation that it begins with.
+// renderFaults calls render, and attributes its error to the field or annotation that the message begins
+// with.
 func renderFaults(smc *v2beta1.SpiderMultusConfig, render Render) []fault {
 	err := render(smc)
 	if err == nil {
 		return nil
 	}
-	told := &field.Error{Type: field.ErrorTypeInvalid, Field: "spec", BadValue: field.OmitValueType{}, Detail: err.Error()}
+	fieldErr := &field.Error{Type: field.ErrorTypeInvalid, Field: "spec", BadValue: field.OmitValueType{}, Detail: err.Error()}
 	if at, _, _ := strings.Cut(err.Error(), " "); strings.HasPrefix(at, "spec.") {
-		told.Field = strings.TrimRight(at, ":,")
+		fieldErr.Field = strings.TrimRight(at, ":,")
 	}
 	if key, detail, ok := strings.Cut(strings.TrimPrefix(err.Error(), "annotation "), ": "); ok && smc.Annotations[key] != "" {
-		told.Field, told.BadValue, told.Detail = annotation(key).String(), smc.Annotations[key], detail
+		fieldErr.Field, fieldErr.BadValue, fieldErr.Detail = annotationPath(key).String(), smc.Annotations[key], detail
 	}
-	return []fault{always(err.Error(), told)}
+	return []fault{newFault(err.Error(), fieldErr)}
 }
 
-// emptyName refuses an empty annotation for the name. If there is one in spite of that, the definition
-// has the name of its SpiderMultusConfig.
-func emptyName(smc *v2beta1.SpiderMultusConfig) []fault {
+// emptyNameFaults rejects an empty value in the annotation that names the definition. If such an object is
+// stored anyway, the definition gets the name of the SpiderMultusConfig.
+func emptyNameFaults(smc *v2beta1.SpiderMultusConfig) []fault {
 	if name, ok := smc.Annotations[v2beta1.AnnotationDefinitionName]; !ok || name != "" {
 		return nil
 	}
-	return []fault{always("empty name", field.Invalid(annotation(v2beta1.AnnotationDefinitionName), "", strings.Join(validation.IsDNS1123Subdomain(""), "; ")))}
+	detail := strings.Join(validation.IsDNS1123Subdomain(""), "; ")
+	return []fault{newFault("empty name", field.Invalid(annotationPath(v2beta1.AnnotationDefinitionName), "", detail))}
 }
 
-// nameFaults returns why the definition cannot have its name.
+// nameFaults returns a fault if the name for the NetworkAttachmentDefinition is invalid, or is taken by
+// another SpiderMultusConfig.
 func nameFaults(smc *v2beta1.SpiderMultusConfig, others []v2beta1.SpiderMultusConfig, definition *metav1.PartialObjectMetadata) []fault {
 	name := smc.DefinitionName()
 	at := field.NewPath("metadata", "name")
 	if smc.Annotations[v2beta1.AnnotationDefinitionName] != "" {
-		at = annotation(v2beta1.AnnotationDefinitionName)
+		at = annotationPath(v2beta1.AnnotationDefinitionName)
 	}
 	if reasons := validation.IsDNS1123Subdomain(name); len(reasons) > 0 {
-		return []fault{always("name "+name, field.Invalid(at, name, strings.Join(reasons, "; ")))}
+		return []fault{newFault("name "+name, field.Invalid(at, name, strings.Join(reasons, "; ")))}
 	}
 	for i := range others {
 		o := &others[i]
-		if o.Name != smc.Name && (o.DefinitionName() == name || owns(o, definition)) {
-			return []fault{always("name "+name+" of "+o.Name, &field.Error{
+		hasName := o.DefinitionName() == name || ownsDefinition(o, definition)
+		if o.Name != smc.Name && hasName {
+			return []fault{newFault("name "+name+" of "+o.Name, &field.Error{
 				Type: field.ErrorTypeDuplicate, Field: at.String(), BadValue: name,
 				Detail: fmt.Sprintf("the net-attach-def %s/%s already exists and is managed by SpiderMultusConfig %[1]s/%[3]s. Choose another name", smc.Namespace, name, o.Name),
 			})}
@@ -110,8 +116,8 @@ func nameFaults(smc *v2beta1.SpiderMultusConfig, others []v2beta1.SpiderMultusCo
 	return nil
 }
 
-// owns reports whether the definition was rendered from the SpiderMultusConfig.
-func owns(smc *v2beta1.SpiderMultusConfig, definition *metav1.PartialObjectMetadata) bool {
+// ownsDefinition reports whether the definition was rendered from the SpiderMultusConfig.
+func ownsDefinition(smc *v2beta1.SpiderMultusConfig, definition *metav1.PartialObjectMetadata) bool {
 	if definition == nil {
 		return false
 	}

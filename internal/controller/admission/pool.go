@@ -13,28 +13,29 @@ import (
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 )
 
-// Pool returns the rules that a pool breaks, also together with others, which may include
-// the pool itself. Those that are being deleted do not count. was is the pool before the update, nil
-// for a new one. Of an update, only the faults count that it adds or makes worse.
+// Pool validates a pool, alone and against the other pools. others may include the pool itself, and pools
+// that are being deleted are ignored. was is the pool before the update, or nil for a new pool. For an
+// update, Pool reports only the faults that the update adds or makes worse.
 //
 // Pool does not check whether an update drops addresses in use, see [Dropped].
 func Pool(is, was *v2beta1.SpiderIPPool, others []v2beta1.SpiderIPPool, r Rules) field.ErrorList {
 	if was == nil {
-		return worse(poolFaults(is, others, r, false), nil)
+		return addedFaults(poolFaults(is, others, r, false), nil)
 	}
 	if equality.Semantic.DeepEqual(is.Spec, was.Spec) {
 		return nil
 	}
-	// A deleted pool serves its pods until they have gone. Further addresses have an effect only if it is kept.
-	if is.DeletionTimestamp != nil && is.Annotations[AnnotationKeepPool] != "true" && !empty(Dropped(was, is)) {
+	// A deleted pool only serves its remaining pods, so adding addresses has no effect unless the deletion is
+	// canceled.
+	if is.DeletionTimestamp != nil && is.Annotations[AnnotationKeepPool] != "true" && !isEmpty(Dropped(was, is)) {
 		return field.ErrorList{field.Forbidden(field.NewPath("spec"), fmt.Sprintf(
 			"pool %q is being deleted and assigns no more addresses: create it again once it is gone. Its pods keep their addresses", is.Name))}
 	}
-	return worse(poolFaults(is, others, r, true), poolFaults(was, others, r, true))
+	return addedFaults(poolFaults(is, others, r, true), poolFaults(was, others, r, true))
 }
 
-// Dropped returns the addresses that the pool has before the update and not after it. It is
-// empty if one of the two versions is invalid: then they are not known.
+// Dropped returns the addresses that an update removes from a pool. The result is empty if either version is
+// invalid, because its addresses are then unknown.
 func Dropped(is, was *v2beta1.SpiderIPPool) *netipx.IPSet {
 	before, err := was.Spec.Addresses()
 	if err != nil {
@@ -44,27 +45,26 @@ func Dropped(is, was *v2beta1.SpiderIPPool) *netipx.IPSet {
 	if err != nil {
 		return &netipx.IPSet{}
 	}
-	return without(before, after)
+	return subtractSet(before, after)
 }
 
-// poolFaults returns the rules that a pool breaks. exists is whether it exists already: then its
-// subnet may differ from that of other pools of its network, because a network that grows has them
-// changed one by one.
+// poolFaults returns the rules that a pool violates. exists is set for a stored pool, whose subnet may differ
+// from the subnets of overlapping pools: when a network grows, its pools are updated one at a time.
 func poolFaults(p *v2beta1.SpiderIPPool, others []v2beta1.SpiderIPPool, r Rules, exists bool) []fault {
 	spec := field.NewPath("spec")
 	faults := append(selectorFaults(p, spec), routeFaults(p, spec)...)
 	subnet, err := p.Spec.Prefix()
 	if err != nil {
-		return append(faults, always(err.Error(), field.Invalid(spec.Child("subnet"), p.Spec.Subnet, "want a network like 10.6.0.0/16 or fd00:6::/112")))
+		return append(faults, newFault(err.Error(), field.Invalid(spec.Child("subnet"), p.Spec.Subnet, "want a network like 10.6.0.0/16 or fd00:6::/112")))
 	}
 	faults = append(faults, familyFaults(p, spec, r)...)
 	addrs, err := p.Spec.Addresses()
 	if err != nil && p.Spec.PerNode != nil {
-		faults = append(faults, always(err.Error(), field.Invalid(spec.Child("perNode"), field.OmitValueType{}, err.Error())))
-	} else if err != nil { // the schema refuses these as well
-		faults = append(faults, always(err.Error(), field.Invalid(spec.Child("ips"), field.OmitValueType{}, err.Error())))
+		faults = append(faults, newFault(err.Error(), field.Invalid(spec.Child("perNode"), field.OmitValueType{}, err.Error())))
+	} else if err != nil { // The schema rejects these errors too.
+		faults = append(faults, newFault(err.Error(), field.Invalid(spec.Child("ips"), field.OmitValueType{}, err.Error())))
 	} else if gw, err := netip.ParseAddr(p.Spec.Gateway); err == nil && addrs.Contains(gw) {
-		faults = append(faults, always("gateway "+gw.String(), field.Invalid(spec.Child("gateway"), p.Spec.Gateway,
+		faults = append(faults, newFault("gateway "+gw.String(), field.Invalid(spec.Child("gateway"), p.Spec.Gateway,
 			"gateway is among ips, so that a pod could get the router's address: take it out of ips or put it into excludeIPs")))
 	}
 	for i := range others {
@@ -79,17 +79,19 @@ func poolFaults(p *v2beta1.SpiderIPPool, others []v2beta1.SpiderIPPool, r Rules,
 	return faults
 }
 
-// familyFaults refuses a pool of which no pod could get an address.
+// familyFaults rejects a pool whose IP family is disabled, because no pod could get an address from it.
 func familyFaults(p *v2beta1.SpiderIPPool, spec *field.Path, r Rules) []fault {
 	version := p.Spec.Family()
-	if version == 4 && !r.NoIPv4 || version == 6 && !r.NoIPv6 {
+	enabledIPv4 := version == 4 && !r.NoIPv4
+	enabledIPv6 := version == 6 && !r.NoIPv6
+	if enabledIPv4 || enabledIPv6 {
 		return nil
 	}
-	return []fault{always("family", field.Forbidden(spec.Child("ipVersion"), fmt.Sprintf(
+	return []fault{newFault("family", field.Forbidden(spec.Child("ipVersion"), fmt.Sprintf(
 		"IPv%d is switched off in this cluster: set the chart's value ipam.enableIPv%[1]d to true, or use a subnet of the other family", version)))}
 }
 
-// subnetFault returns the fault of a subnet that overlaps that of another pool and is not the same.
+// subnetFault returns a fault if the subnet overlaps the other pool's subnet without being equal to it.
 func subnetFault(subnet netip.Prefix, other *v2beta1.SpiderIPPool) (f fault, differ bool) {
 	its, err := other.Spec.Prefix()
 	if err != nil || its == subnet || !subnet.Overlaps(its) {
@@ -99,12 +101,12 @@ func subnetFault(subnet netip.Prefix, other *v2beta1.SpiderIPPool) (f fault, dif
 	if subnet.Bits() < its.Bits() {
 		remedy = fmt.Sprintf(`which is smaller: if the network has grown, change that pool first (its pods go on): kubectl patch spiderippool %s --type merge -p '{"spec":{"subnet":"%s"}}'`, other.Name, subnet)
 	}
-	return always("subnet "+other.Name, field.Invalid(field.NewPath("spec", "subnet"), subnet.String(), fmt.Sprintf(
+	return newFault("subnet "+other.Name, field.Invalid(field.NewPath("spec", "subnet"), subnet.String(), fmt.Sprintf(
 		"overlaps subnet %s of pool %q, %s", its, other.Name, remedy))), true
 }
 
-// overlapFaults compares the addresses of a pool with those of another one. addrs is nil if they are
-// not known.
+// overlapFaults returns a fault if a pool shares addresses with the other pool. addrs is nil if the pool's
+// addresses are unknown.
 func overlapFaults(subnet netip.Prefix, addrs *netipx.IPSet, other *v2beta1.SpiderIPPool) []fault {
 	if its, err := other.Spec.Prefix(); err != nil || !subnet.Overlaps(its) {
 		return nil
@@ -114,19 +116,19 @@ func overlapFaults(subnet netip.Prefix, addrs *netipx.IPSet, other *v2beta1.Spid
 	if err != nil || addrs == nil {
 		return nil
 	}
-	both := shared(addrs, has)
-	if empty(both) {
+	both := intersectSets(addrs, has)
+	if isEmpty(both) {
 		return nil
 	}
-	return []fault{{rule: "ips " + other.Name, addrs: both, tell: func(both *netipx.IPSet) *field.Error {
+	return []fault{{rule: "ips " + other.Name, addrs: both, toError: func(both *netipx.IPSet) *field.Error {
 		verb, them, instead := "are", "them", ""
-		if single(both) {
+		if isSingleAddress(both) {
 			verb, them = "is", "it"
 		}
-		if empty(without(has, addrs)) {
+		if isEmpty(subtractSet(has, addrs)) {
 			instead = fmt.Sprintf(". If this pool is to replace pool %s, delete that one first: its pods keep their addresses", other.Name)
 		}
-		return field.Invalid(spec.Child("ips"), ranges(both), fmt.Sprintf(
+		return field.Invalid(spec.Child("ips"), formatRanges(both), fmt.Sprintf(
 			"%s also in pool %q: take %s out of one of the two pools, or exclude %[3]s there with excludeIPs%s", verb, other.Name, them, instead))
 	}}}
 }
@@ -139,10 +141,10 @@ func routeFaults(p *v2beta1.SpiderIPPool, spec *field.Path) []fault {
 	for i, r := range p.Spec.Routes {
 		dst, err := netip.ParsePrefix(r.Dst)
 		if err != nil {
-			continue // the schema's
+			continue // The schema reports this error.
 		}
 		if slices.Contains(seen, dst.Masked()) {
-			faults = append(faults, always("route "+dst.Masked().String(), &field.Error{
+			faults = append(faults, newFault("route "+dst.Masked().String(), &field.Error{
 				Type: field.ErrorTypeDuplicate, Field: spec.Child("routes").Index(i).Child("dst").String(), BadValue: r.Dst,
 				Detail: "another route goes to this network: keep one",
 			}))
@@ -152,8 +154,8 @@ func routeFaults(p *v2beta1.SpiderIPPool, spec *field.Path) []fault {
 	return faults
 }
 
-// selectorFaults finds keys and values that no label can have. A selector has one fault at most, because its
-// error names any one of several invalid labels.
+// selectorFaults finds invalid label keys and values in the pool's selectors. Faults are keyed by selector
+// and not by message, because the message names an arbitrary one of several invalid labels.
 func selectorFaults(p *v2beta1.SpiderIPPool, spec *field.Path) []fault {
 	var faults []fault
 	for _, s := range []struct {
@@ -165,7 +167,7 @@ func selectorFaults(p *v2beta1.SpiderIPPool, spec *field.Path) []fault {
 		{"nodeAffinity", p.Spec.NodeAffinity},
 	} {
 		if _, err := metav1.LabelSelectorAsSelector(s.selector); err != nil {
-			faults = append(faults, always(s.name, field.Invalid(spec.Child(s.name), field.OmitValueType{},
+			faults = append(faults, newFault(s.name, field.Invalid(spec.Child(s.name), field.OmitValueType{},
 				fmt.Sprintf("%s: write keys and values as labels have them", err))))
 		}
 	}

@@ -16,11 +16,13 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube"
 )
 
-// renewPeriod is how often [KeepCertificate] looks at the certificate and at the objects that need it.
-const renewPeriod = 10 * time.Second
+// certificateCheckInterval is how often [KeepCertificate] checks the certificate and the webhook
+// configurations.
+const certificateCheckInterval = 10 * time.Second
 
-// KeepCertificate calls [Renew] until ctx ends. It is for manifests of the first release, whose agents
-// do all of the cluster's work: the chart has a job that calls Renew at each installation and upgrade.
+// KeepCertificate calls [Renew] periodically until ctx ends. It serves the manifests of the first release, in
+// which agents do the controller's work. The current chart instead runs a job that calls Renew at each
+// installation and upgrade.
 func KeepCertificate(ctx context.Context, clients *kube.Clients, namespace string, log *slog.Logger) {
 	wait.UntilWithContext(ctx, func(ctx context.Context) {
 		reason, err := Renew(ctx, clients, namespace)
@@ -30,16 +32,16 @@ func KeepCertificate(ctx context.Context, clients *kube.Clients, namespace strin
 		case reason != nil:
 			log.Info("the webhook has a new certificate", "reason", reason.Error())
 		}
-	}, renewPeriod)
+	}, certificateCheckInterval)
 }
 
-// Renew makes a new certificate for the webhook if necessary, and returns the reason, nil if there was
-// none. The certificate is in a Secret, from which the programs that serve the webhook read it, and its
-// authority in the two webhook configurations, so that API servers trust it. The chart installs all three
-// without these fields, so an upgrade of the chart leaves them as they are.
+// Renew replaces the webhook's certificate if necessary. It returns the reason for the replacement, or nil if
+// the certificate was kept. The certificate is stored in a Secret, which the webhook servers read. Its CA is
+// stored in the two webhook configurations, so that API servers trust it. The chart installs all three
+// objects without these fields, so a chart upgrade leaves the fields unchanged.
 //
-// Renew writes the new authority first, so that API servers trust agents with the new certificate and
-// agents with the one before. After a failure in between, they trust one authority too many.
+// Renew writes the new CA bundle first, so that API servers trust both the new and the previous certificate.
+// A failure between the writes only leaves an unused CA in the bundle.
 func Renew(ctx context.Context, clients *kube.Clients, namespace string) (reason, err error) {
 	secrets := clients.Secrets(namespace)
 	secret, err := secrets.Get(ctx, SecretName, metav1.GetOptions{})
@@ -49,13 +51,13 @@ func Renew(ctx context.Context, clients *kube.Clients, namespace string) (reason
 	now, host := time.Now(), Host(namespace)
 	is := CertificateOf(secret.Data)
 	if reason = is.Check(now, host); reason == nil {
-		return nil, trust(ctx, clients, is.Authorities)
+		return nil, updateCABundles(ctx, clients, is.Authorities)
 	}
 	next, err := NewCertificate(now, is, host)
 	if err != nil {
 		return nil, err
 	}
-	if err := trust(ctx, clients, next.Authorities); err != nil {
+	if err := updateCABundles(ctx, clients, next.Authorities); err != nil {
 		return nil, err
 	}
 	secret.Data = next.Data()
@@ -65,8 +67,8 @@ func Renew(ctx context.Context, clients *kube.Clients, namespace string) (reason
 	return reason, nil
 }
 
-// trust writes the authorities into both webhook configurations, if they exist.
-func trust(ctx context.Context, clients *kube.Clients, authorities []byte) error {
+// updateCABundles writes the CA bundle into both webhook configurations, if they exist.
+func updateCABundles(ctx context.Context, clients *kube.Clients, authorities []byte) error {
 	validations, mutations := clients.ValidatingWebhooks(), clients.MutatingWebhooks()
 	validating, err := validations.Get(ctx, ConfigurationName, metav1.GetOptions{})
 	if err == nil {

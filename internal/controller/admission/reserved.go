@@ -9,14 +9,14 @@ import (
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 )
 
-// ReservedIP returns the rules that an update of a SpiderReservedIP breaks. was is nil for a
-// new one: the schema has all rules for that.
+// ReservedIP validates an update of a SpiderReservedIP. was is nil for a new object, which the schema alone
+// validates.
 func ReservedIP(is, was *v2beta1.SpiderReservedIP) field.ErrorList {
 	if was == nil || equality.Semantic.DeepEqual(is.Spec, was.Spec) {
 		return nil
 	}
-	had, _ := was.Spec.Addresses() // an invalid one reserves no address
-	if has, _ := is.Spec.Addresses(); is.DeletionTimestamp != nil && !empty(without(has, had)) {
+	had, _ := was.Spec.Addresses() // An invalid spec reserves no address.
+	if has, _ := is.Spec.Addresses(); is.DeletionTimestamp != nil && !isEmpty(subtractSet(has, had)) {
 		return field.ErrorList{field.Forbidden(field.NewPath("spec"), fmt.Sprintf(
 			"SpiderReservedIP %q is being deleted and reserves nothing any more: create it again once it is gone", is.Name))}
 	}

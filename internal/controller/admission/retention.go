@@ -7,12 +7,13 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/identity"
 )
 
-// retentionFaults returns the faults of a StatefulSet's policy for the addresses of its pods. One
-// that was there before is not judged. was is nil for a new StatefulSet.
+// retentionFaults validates a StatefulSet's retention policy for addresses. An unchanged policy always
+// passes. was is nil for a new StatefulSet.
 func retentionFaults(is, was *appsv1.StatefulSet) field.ErrorList {
 	text := is.Annotations[identity.RetentionAnnotation]
 	_, err := identity.ParseRetention(text)
-	if err == nil || was != nil && text == was.Annotations[identity.RetentionAnnotation] {
+	unchanged := was != nil && text == was.Annotations[identity.RetentionAnnotation]
+	if err == nil || unchanged {
 		return nil
 	}
 	at := field.NewPath("metadata", "annotations").Key(identity.RetentionAnnotation)

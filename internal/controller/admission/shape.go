@@ -12,9 +12,9 @@ import (
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 )
 
-// shapeFaults returns an error for each value in the spec of a T that has another type than its
-// field, and nil for an object that can be decoded. The schema would refuse each with three lines.
-func shapeFaults[T any](raw []byte) field.ErrorList {
+// typeFaults returns an error for each value in the spec whose JSON type does not match its field in T. It
+// returns nil if the object can be decoded. Schema validation would report each such value with three lines.
+func typeFaults[T any](raw []byte) field.ErrorList {
 	var object map[string]any
 	if json.Unmarshal(raw, &object) != nil {
 		return nil
@@ -25,13 +25,13 @@ func shapeFaults[T any](raw []byte) field.ErrorList {
 		if !ok || !strings.HasPrefix(wrong.Field, "spec.") {
 			break
 		}
-		// The names of embedded structs, which begin with a capital letter, are no keys.
+		// The path includes the capitalized names of embedded structs, which are not JSON keys.
 		path := slices.DeleteFunc(strings.Split(wrong.Field, "."), func(name string) bool { return name < "a" })
-		value := take(object, path)
+		value := removeAtPath(object, path)
 		if value == nil {
 			break
 		}
-		errs = append(errs, field.Invalid(field.NewPath(path[0], path[1:]...), value, wanted(wrong.Type)))
+		errs = append(errs, field.Invalid(field.NewPath(path[0], path[1:]...), value, typeHint(wrong.Type)))
 		var err error
 		if raw, err = json.Marshal(object); err != nil {
 			break
@@ -40,18 +40,19 @@ func shapeFaults[T any](raw []byte) field.ErrorList {
 	return errs
 }
 
-// take removes the value at the path and returns it. If there is a list on the way, it takes that.
-func take(object map[string]any, path []string) any {
+// removeAtPath removes the value at the path and returns it. If the path leads through a list, the whole list
+// is removed and returned.
+func removeAtPath(object map[string]any, path []string) any {
 	value := object[path[0]]
 	if inner, ok := value.(map[string]any); ok && len(path) > 1 {
-		return take(inner, path[1:])
+		return removeAtPath(inner, path[1:])
 	}
 	delete(object, path[0])
 	return value
 }
 
-// wanted returns how to write a value of the type.
-func wanted(t reflect.Type) string {
+// typeHint returns a message that tells the user how to write a value of the type.
+func typeHint(t reflect.Type) string {
 	switch t.Kind() {
 	case reflect.Int, reflect.Int32, reflect.Int64:
 		return "want a number, without quotes"
@@ -65,9 +66,9 @@ func wanted(t reflect.Type) string {
 	return "want fields with values"
 }
 
-// plainFaults returns the errors of a pool that the schema would refuse with two lines each: its own,
-// and one that says that other rules were not checked.
-func plainFaults(p *v2beta1.SpiderIPPool) field.ErrorList {
+// basicPoolFaults finds simple mistakes in a pool ahead of schema validation, which would add a second line
+// to each error to say that other rules were not checked.
+func basicPoolFaults(p *v2beta1.SpiderIPPool) field.ErrorList {
 	var errs field.ErrorList
 	spec := field.NewPath("spec")
 	if p.Spec.Subnet == "" {

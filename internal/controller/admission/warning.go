@@ -11,10 +11,10 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/holder"
 )
 
-// poolWarnings returns warnings about fields without effect, for a pool that breaks no rule. reserved are the
+// poolWarnings returns warnings about fields of a valid pool that have no effect. reserved holds the
 // addresses of all SpiderReservedIPs.
 func poolWarnings(p *v2beta1.SpiderIPPool, others []v2beta1.SpiderIPPool, reserved *netipx.IPSet) []string {
-	listed, err := listedIn(p)
+	listed, err := addressesBeforeExclusion(p)
 	if err != nil {
 		return nil
 	}
@@ -24,30 +24,30 @@ func poolWarnings(p *v2beta1.SpiderIPPool, others []v2beta1.SpiderIPPool, reserv
 	}
 	var warnings []string
 	switch {
-	case empty(listed):
+	case isEmpty(listed):
 		return []string{"spec.ips is empty: no pod gets an address of this pool"}
-	case empty(left):
+	case isEmpty(left):
 		warnings = append(warnings, "spec.excludeIPs leaves no address of spec.ips that a pod can have: no pod gets one of this pool")
-	case empty(without(left, reserved)):
+	case isEmpty(subtractSet(left, reserved)):
 		warnings = append(warnings, "SpiderReservedIPs have every address of this pool: no pod gets one")
 	}
 	for _, item := range p.Spec.ExcludeIPs {
-		if excluded, err := v2beta1.ParseRanges([]string{item}); err == nil && empty(shared(excluded, listed)) {
+		if excluded, err := v2beta1.ParseRanges([]string{item}); err == nil && isEmpty(intersectSets(excluded, listed)) {
 			warnings = append(warnings, fmt.Sprintf("spec.excludeIPs: %s is not among spec.ips, so it excludes nothing", item))
 		}
 	}
 	return append(warnings, subnetWarnings(p, others)...)
 }
 
-// listedIn returns the addresses of a pool before any are excluded.
-func listedIn(p *v2beta1.SpiderIPPool) (*netipx.IPSet, error) {
+// addressesBeforeExclusion returns the addresses of a pool before any are excluded.
+func addressesBeforeExclusion(p *v2beta1.SpiderIPPool) (*netipx.IPSet, error) {
 	if p.Spec.PerNode != nil {
 		return (&v2beta1.IPPoolSpec{Subnet: p.Spec.Subnet, PerNode: p.Spec.PerNode}).Addresses()
 	}
 	return v2beta1.ParseRanges(p.Spec.IPs)
 }
 
-// subnetWarnings names the pools of the same network that still have another subnet.
+// subnetWarnings warns about overlapping pools that still have a different subnet.
 func subnetWarnings(p *v2beta1.SpiderIPPool, others []v2beta1.SpiderIPPool) []string {
 	subnet, err := p.Spec.Prefix()
 	if err != nil {
@@ -62,30 +62,30 @@ func subnetWarnings(p *v2beta1.SpiderIPPool, others []v2beta1.SpiderIPPool) []st
 	if len(differ) == 0 {
 		return nil
 	}
-	return []string{fmt.Sprintf("spec.subnet is %s, and other pools of this network have another one: change it there too: %s", subnet, holder.Few(differ, shown))}
+	return []string{fmt.Sprintf("spec.subnet is %s, and other pools of this network have another one: change it there too: %s", subnet, holder.Few(differ, maxListed))}
 }
 
-// reservedWarnings returns a warning if a SpiderReservedIP has no address of any pool.
+// reservedWarnings warns if none of a SpiderReservedIP's addresses is in any pool.
 func reservedWarnings(r *v2beta1.SpiderReservedIP, pools []v2beta1.SpiderIPPool) []string {
 	addrs, err := r.Spec.Addresses()
-	if err != nil || empty(addrs) {
+	if err != nil || isEmpty(addrs) {
 		return nil
 	}
 	for i := range pools {
-		if its, err := listedIn(&pools[i]); err == nil && !empty(shared(addrs, its)) {
+		if its, err := addressesBeforeExclusion(&pools[i]); err == nil && !isEmpty(intersectSets(addrs, its)) {
 			return nil
 		}
 	}
-	return []string{fmt.Sprintf("spec.ips: no pool has %s, so nothing is reserved until one does", ranges(addrs))}
+	return []string{fmt.Sprintf("spec.ips: no pool has %s, so nothing is reserved until one does", formatRanges(addrs))}
 }
 
-// networkWarnings returns a warning if Multus does not read the network's name in the short form of
-// annotations, and one if its NetworkAttachmentDefinition was written by hand. Such a definition is left
-// alone.
+// networkWarnings warns if Multus would reject the network's name in the short form of its annotation. It
+// also warns if a hand-written NetworkAttachmentDefinition has that name, because the controller leaves such
+// a definition unchanged.
 func networkWarnings(smc *v2beta1.SpiderMultusConfig, definition *metav1.PartialObjectMetadata) []string {
 	var warnings []string
 	if name := smc.DefinitionName(); strings.Contains(name, ".") {
-		warnings = append(warnings, fmt.Sprintf("Multus refuses the name %s in a pod's annotation, because of the dot: write '[%s]' there, or choose a name without a dot", name, selector(smc.Namespace, name)))
+		warnings = append(warnings, fmt.Sprintf("Multus refuses the name %s in a pod's annotation, because of the dot: write '[%s]' there, or choose a name without a dot", name, networkSelectionJSON(smc.Namespace, name)))
 	}
 	if definition == nil || metav1.GetControllerOf(definition) != nil || definition.Labels[v2beta1.LabelRendered] != "" {
 		return warnings

@@ -16,13 +16,13 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube/apitest"
 )
 
-// told collects the warnings of the API server, as kubectl prints them.
-type told struct {
+// warningCollector collects the warnings of the API server, as kubectl prints them.
+type warningCollector struct {
 	mu       sync.Mutex
 	warnings []string
 }
 
-func (w *told) HandleWarningHeader(_ int, _, text string) {
+func (w *warningCollector) HandleWarningHeader(_ int, _, text string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if !strings.HasPrefix(text, "metadata.finalizers") { // about the name that Spiderpool has given
@@ -33,8 +33,8 @@ func (w *told) HandleWarningHeader(_ int, _, text string) {
 // warns applies an object that is taken, and compares the warnings with a part of each.
 func (s *server) warns(t *testing.T, kind, name, spec string, want ...string) {
 	t.Helper()
-	w := &told{}
-	config := rest.CopyConfig(s.rest)
+	w := &warningCollector{}
+	config := rest.CopyConfig(s.apiConfig)
 	config.WarningHandler = w
 	usual := s.kinds
 	defer func() { s.kinds = usual }()
@@ -57,7 +57,7 @@ func (s *server) warnings(t *testing.T, _ *server) {
 	s.warns(t, "SpiderIPPool", "warned", `{subnet: 10.30.0.0/24, ips: [10.30.0.2-10.30.0.3]}`, "SpiderReservedIPs have every address of this pool")
 	s.warns(t, "SpiderReservedIP", "warned", `{ips: [10.30.0.3-10.30.0.5]}`)
 
-	apitest.InstallNetworks(t, s.rest)
+	apitest.InstallNetworks(t, s.apiConfig)
 	written := `{"apiVersion":"k8s.cni.cncf.io/v1","kind":"NetworkAttachmentDefinition","metadata":{"name":"by-hand"},"spec":{"config":"{}"}}`
 	apitest.Eventually(t, func() string {
 		err := s.kube.Discovery().RESTClient().Post().AbsPath("/apis/k8s.cni.cncf.io/v1/namespaces/default/network-attachment-definitions").
