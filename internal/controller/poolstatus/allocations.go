@@ -14,68 +14,70 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// allocationsOf returns the pods that use addresses of the pool by the caches.
+// allocationsOf returns the pods that use addresses of the pool, according to the caches.
 func (r *reconciler) allocationsOf(pool *v2beta1.SpiderIPPool) map[netip.Addr]v2beta1.Allocation {
-	var has holder.Table
+	var table holder.Table
 	for _, e := range r.Endpoints.By(reconcile.IndexPool, pool.Name) {
-		addFrom(&has, pool.Name, e, anyAddr)
+		addEndpointEvidence(&table, pool.Name, e, anyAddr)
 	}
-	if addrs, err := r.addresses(pool); err == nil {
-		r.addInherited(&has, addrs)
-		r.addPins(&has, addrs)
+	if addrs, err := r.poolAddresses(pool); err == nil {
+		r.addFromDeletedPools(&table, addrs)
+		r.addPins(&table, addrs)
 	}
-	return allocations(&has)
+	return toAllocations(&table)
 }
 
-// addFrom adds the claims of an endpoint on addresses of the named pool, if they count.
-func addFrom(has *holder.Table, pool string, e *holder.Endpoint, counts func(netip.Addr) bool) {
+// addEndpointEvidence adds an endpoint's evidence to the table, for the addresses that come from the named
+// pool and pass the filter.
+func addEndpointEvidence(table *holder.Table, pool string, e *holder.Endpoint, include func(netip.Addr) bool) {
 	for _, c := range e.Claims {
-		if c.Pool == pool && counts(c.Addr) {
-			has.Add(c)
+		if c.Pool == pool && include(c.Addr) {
+			table.Add(c)
 		}
 	}
 }
 
 func anyAddr(netip.Addr) bool { return true }
 
-// addInherited adds the addresses that pods have from pools that are gone.
-func (r *reconciler) addInherited(has *holder.Table, addrs *netipx.IPSet) {
+// addFromDeletedPools adds the addresses in addrs that pods got from pools that no longer exist.
+func (r *reconciler) addFromDeletedPools(table *holder.Table, addrs *netipx.IPSet) {
 	for _, name := range r.Endpoints.GetIndexer().ListIndexFuncValues(reconcile.IndexPool) {
 		if _, exists := r.pools.Get(name); exists {
 			continue
 		}
 		for _, e := range r.Endpoints.By(reconcile.IndexPool, name) {
-			addFrom(has, name, e, addrs.Contains)
+			addEndpointEvidence(table, name, e, addrs.Contains)
 		}
 	}
 }
 
-// allocations returns the holders as the status of a pool has them.
-func allocations(has *holder.Table) map[netip.Addr]v2beta1.Allocation {
+// toAllocations converts the table of holders to the format of a pool's status.
+func toAllocations(table *holder.Table) map[netip.Addr]v2beta1.Allocation {
 	all := map[netip.Addr]v2beta1.Allocation{}
-	for addr, c := range has.Holders() {
+	for addr, c := range table.Holders() {
 		all[addr] = v2beta1.Allocation{Pod: c.Name(), PodUID: c.PodUID}
 	}
 	return all
 }
 
-// addPins adds the pins of the addresses that their pods' endpoints do not have, from this pool or from one
-// that overlaps it: such a pod is about to get the address, or the pin is about to be removed.
-func (r *reconciler) addPins(has *holder.Table, addrs *netipx.IPSet) {
+// addPins adds the pinned addresses that are missing from their pod's endpoint, whichever pool the endpoint
+// names. Either the pod is about to get such an address, or the pin is about to be removed.
+func (r *reconciler) addPins(table *holder.Table, addrs *netipx.IPSet) {
 	r.eachBlock(addrs, func(b *ipblock.Object) {
 		for _, c := range holder.OfBlock(&b.Block) {
-			if !addrs.Contains(c.Addr) || !c.By.Lasts() && c.By.Kind != lease.KindPod {
+			forWorkload := c.By.Lasts() || c.By.Kind == lease.KindPod
+			if !addrs.Contains(c.Addr) || !forWorkload {
 				continue
 			}
 			if e, ok := r.Endpoints.Get(c.Name()); !ok || !e.Has(c.By.Interface, c.Addr) {
-				has.Add(c)
+				table.Add(c)
 			}
 		}
 	})
 }
 
-// ofNodes returns the addresses that interfaces of nodes have.
-func (r *reconciler) ofNodes(addrs *netipx.IPSet) (own []v2beta1.Unusable) {
+// nodeAddresses returns the addresses in addrs that are configured on the nodes' own interfaces.
+func (r *reconciler) nodeAddresses(addrs *netipx.IPSet) (own []v2beta1.Unusable) {
 	r.eachBlock(addrs, func(b *ipblock.Object) {
 		for _, p := range b.Block.Pins {
 			if p.Identity.Kind == lease.KindNode && addrs.Contains(p.Addr) {
@@ -87,9 +89,9 @@ func (r *reconciler) ofNodes(addrs *netipx.IPSet) (own []v2beta1.Unusable) {
 	return own
 }
 
-// eachBlock calls do for each block that may have some of the addresses.
+// eachBlock calls do for each cached block that may contain an address in addrs.
 func (r *reconciler) eachBlock(addrs *netipx.IPSet, do func(*ipblock.Object)) {
-	if !fitsInto(addrs, int(r.blockCount.Load())) {
+	if !fitsInBlocks(addrs, int(r.blockCount.Load())) {
 		for _, key := range r.Blocks.GetStore().ListKeys() {
 			if b, ok := r.Blocks.Get(key); ok {
 				do(b)
@@ -104,8 +106,8 @@ func (r *reconciler) eachBlock(addrs *netipx.IPSet, do func(*ipblock.Object)) {
 	}
 }
 
-// fitsInto reports whether n blocks have room for the addresses. Then it is less work to look
-// at each block of the addresses than at n blocks.
-func fitsInto(set *netipx.IPSet, n int) bool {
+// fitsInBlocks reports whether n blocks have room for all addresses in the set. If so, looking up the set's
+// blocks by name is cheaper than scanning n blocks.
+func fitsInBlocks(set *netipx.IPSet, n int) bool {
 	return v2beta1.Count(set) <= int64(n)*lease.Size
 }

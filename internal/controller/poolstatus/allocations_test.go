@@ -36,7 +36,7 @@ func TestEveryAddressInUseIsCountedOnce(t *testing.T) {
 		endpointOf("green", "u3", "30", v2beta1.EndpointInterface{Interface: "eth0", IPv4: "10.6.168.103/16", IPv4Pool: "green"}),
 		endpointOf("broken", "u4", "40", v2beta1.EndpointInterface{Interface: "eth0", IPv4: "?", IPv4Pool: "blue"}),
 	} {
-		addFrom(&has, "blue", e, anyAddr)
+		addEndpointEvidence(&has, "blue", e, anyAddr)
 	}
 	pin := func(addr, pod string) {
 		id := lease.Identity{Namespace: "default", Pod: pod, Interface: "eth0"}
@@ -44,7 +44,7 @@ func TestEveryAddressInUseIsCountedOnce(t *testing.T) {
 	}
 	pin("10.6.168.101", "web-0")
 	pin("10.6.168.104", "web-1")
-	text, err := v2beta1.EncodeAllocations(allocations(&has))
+	text, err := v2beta1.EncodeAllocations(toAllocations(&has))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -147,7 +147,7 @@ func TestStatusWithALongListIsWrittenRarelyButForItsConditions(t *testing.T) {
 	}
 	const (
 		no, yes = metav1.ConditionFalse, metav1.ConditionTrue
-		long    = maxList/2 - overhead
+		long    = maxAllocatedIPsBytes/2 - overheadBytes
 	)
 	for name, test := range map[string]struct {
 		was, is *v2beta1.IPPoolStatus
@@ -162,7 +162,7 @@ func TestStatusWithALongListIsWrittenRarelyButForItsConditions(t *testing.T) {
 		"long, and scarce": {status(long, no), status(long, yes), 80, 0},
 		"long, no more so": {status(long, yes), status(long, no), 80, 0},
 	} {
-		if got := pauseBetween(test.was, test.is, test.agents); got != test.want {
+		if got := statusWriteInterval(test.was, test.is, test.agents); got != test.want {
 			t.Errorf("%s: written again after %s, want %s", name, got, test.want)
 		}
 	}
@@ -171,11 +171,11 @@ func TestStatusWithALongListIsWrittenRarelyButForItsConditions(t *testing.T) {
 // An API server tells each of its watchers of a write, all at about one time.
 func TestOneWriteOfAStatusCostsAllAgentsTogetherNoMoreThanItMay(t *testing.T) {
 	for _, agents := range []int{0, 1, 64, 65, 1000, 5000} {
-		longest := longestList(agents)
-		if longest > maxList || longest*agents > bytesPerWrite {
+		longest := allocatedIPsLimit(agents)
+		if longest > maxAllocatedIPsBytes || longest*agents > bytesPerWrite {
 			t.Errorf("%d agents are told of a list of %d bytes", agents, longest)
 		}
-		if agents <= 64 && longest != maxList {
+		if agents <= 64 && longest != maxAllocatedIPsBytes {
 			t.Errorf("%d agents are told of %d bytes at most although more costs little", agents, longest)
 		}
 	}

@@ -13,33 +13,33 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// patience is how long a kubelet may take for the sandbox of a pod that does not wait. Most take a
-// second.
-const patience = 5 * time.Second
+// sandboxGracePeriod is how long a pod may lack a sandbox before it counts as waiting. Most sandboxes are
+// created within a second.
+const sandboxGracePeriod = 5 * time.Second
 
-// awaited counts the pods that wait for an address of a pool without any left. Package why says which
+// waitingCounter counts the pods that wait for an address of an exhausted pool. Package why determines which
 // pools a pod may use.
-type awaited struct {
+type waitingCounter struct {
 	why.Cluster
 	// node returns a node by name.
 	node func(name string) (*corev1.Node, bool)
-	// usedOut has the names of the pools without an address left.
-	usedOut map[string]bool
-	// endpoint returns the endpoint of a pod's name.
+	// exhausted is the set of the names of pools that have no address left.
+	exhausted map[string]bool
+	// endpoint returns the endpoint of the named pod.
 	endpoint func(namespace, name string) (*holder.Endpoint, bool)
 }
 
 // lacksSandbox reports whether a kubelet has been unable to make a sandbox for a pod for some time.
 func lacksSandbox(pod *corev1.Pod, now time.Time) bool {
 	started := pod.Status.StartTime
-	return started != nil && now.Sub(started.Time) > patience && cluster.AwaitsAddress(pod)
+	return started != nil && now.Sub(started.Time) > sandboxGracePeriod && cluster.AwaitsAddress(pod)
 }
 
-// networksOf returns namespace/name of each Multus network of a pod.
-func (c *awaited) networksOf(pod *corev1.Pod) (networks []string) {
+// multusNetworks returns namespace/name of each Multus network of a pod.
+func (c *waitingCounter) multusNetworks(pod *corev1.Pod) (networks []string) {
 	interfaces, err := selection.Interfaces(pod)
 	if err != nil {
-		return nil // no network is used before the annotation is corrected
+		return nil // The pod uses no network until its annotation is corrected.
 	}
 	for _, ifname := range interfaces {
 		if n := why.NetworkOf(pod, ifname, c.Settings.ClusterNetwork); n != "" {
@@ -49,32 +49,32 @@ func (c *awaited) networksOf(pod *corev1.Pod) (networks []string) {
 	return networks
 }
 
-// count returns how many of the pods wait for an address of each pool. A pod that may use several
-// pools waits for all of them, and for none while one has an address left.
-func (c *awaited) count(pods []corev1.Pod) map[string]int64 {
+// countByPool returns how many of the pods wait for an address of each pool. A pod that may use several pools
+// counts for all of them if all are exhausted, and otherwise for no pool.
+func (c *waitingCounter) countByPool(pods []corev1.Pod) map[string]int64 {
 	count := map[string]int64{}
 	for i := range pods {
-		c.Nodes = nil // package why looks at all of them for each pod
+		c.Nodes = nil // Package why scans all nodes for each pod, so it gets only the pod's node.
 		if node, ok := c.node(pods[i].Spec.NodeName); ok {
 			c.Nodes = []corev1.Node{*node}
 		}
-		for _, pool := range c.poolsOf(&pods[i]) {
+		for _, pool := range c.awaitedPools(&pods[i]) {
 			count[pool]++
 		}
 	}
 	return count
 }
 
-// poolsOf returns the pools that a pod waits for, each once.
-func (c *awaited) poolsOf(pod *corev1.Pod) (pools []string) {
+// awaitedPools returns the pools that a pod waits for, without duplicates.
+func (c *waitingCounter) awaitedPools(pod *corev1.Pod) (pools []string) {
 	interfaces, err := c.Interfaces(pod)
 	if err != nil {
-		return nil // the pod waits for a correction
+		return nil // The pod waits for its annotations to be corrected, not for a pool.
 	}
 	for _, i := range interfaces {
 		for _, version := range []int64{4, 6} {
-			if i.Error == "" && !c.has(pod, i.Name, version) {
-				pools = append(pools, i.WaitsFor(c.Pools, version, func(pool string) bool { return c.usedOut[pool] })...)
+			if i.Error == "" && !c.hasAddress(pod, i.Name, version) {
+				pools = append(pools, i.WaitsFor(c.Pools, version, func(pool string) bool { return c.exhausted[pool] })...)
 			}
 		}
 	}
@@ -82,8 +82,8 @@ func (c *awaited) poolsOf(pod *corev1.Pod) (pools []string) {
 	return slices.Compact(pools)
 }
 
-// has reports whether an interface of a pod has an address of the IP version, or keeps one.
-func (c *awaited) has(pod *corev1.Pod, ifname string, version int64) bool {
+// hasAddress reports whether the pod's endpoint records an address of the IP version on the interface.
+func (c *waitingCounter) hasAddress(pod *corev1.Pod, ifname string, version int64) bool {
 	e, ok := c.endpoint(pod.Namespace, pod.Name)
 	return ok && slices.ContainsFunc(e.Record.Of(ifname), func(a lease.EndpointAddress) bool { return a.Addr.Is4() == (version == 4) })
 }

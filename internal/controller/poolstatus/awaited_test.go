@@ -21,7 +21,7 @@ func podWith(annotations map[string]string) corev1.Pod {
 	return pod
 }
 
-func clusterOf(t *testing.T) *awaited {
+func clusterOf(t *testing.T) *waitingCounter {
 	t.Helper()
 	network := func(name, text string) why.Network {
 		n, err := why.ParseNetwork(name, text)
@@ -31,7 +31,7 @@ func clusterOf(t *testing.T) *awaited {
 		return n
 	}
 	worker := corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "worker", Labels: map[string]string{"rack": "a"}}}
-	c := &awaited{
+	c := &waitingCounter{
 		Cluster: why.Cluster{
 			Settings: why.DefaultSettings(), Pools: why.Pools{},
 			Networks: map[string]why.Network{
@@ -40,9 +40,9 @@ func clusterOf(t *testing.T) *awaited {
 				"shop/gone":  {Name: "shop/gone", Missing: true},
 			},
 		},
-		node:     func(string) (*corev1.Node, bool) { return &worker, true },
-		usedOut:  map[string]bool{"full": true, "also-full": true, "default": true, "of-net": true, "six": true},
-		endpoint: func(string, string) (*holder.Endpoint, bool) { return nil, false },
+		node:      func(string) (*corev1.Node, bool) { return &worker, true },
+		exhausted: map[string]bool{"full": true, "also-full": true, "default": true, "of-net": true, "six": true},
+		endpoint:  func(string, string) (*holder.Endpoint, bool) { return nil, false },
 	}
 	for name, subnet := range map[string]string{
 		"full": "10.1.0.0/16", "also-full": "10.2.0.0/16", "left": "10.3.0.0/16", "default": "10.4.0.0/16", "of-net": "10.5.0.0/16", "six": "fd00::/64",
@@ -53,7 +53,7 @@ func clusterOf(t *testing.T) *awaited {
 		ObjectMeta: metav1.ObjectMeta{Name: "of-rack-a"},
 		Spec:       v2beta1.IPPoolSpec{Subnet: "10.6.0.0/16", NodeAffinity: &metav1.LabelSelector{MatchLabels: worker.Labels}},
 	}
-	c.usedOut["of-rack-a"] = true
+	c.exhausted["of-rack-a"] = true
 	return c
 }
 
@@ -74,7 +74,7 @@ func TestPodWaitsForEachPoolThatItMayUseIfNoneHasAnAddress(t *testing.T) {
 		"a network that does not exist": {map[string]string{annotationNetworks: "gone"}, map[string]int64{"default": 1}},
 		"a pool that does not exist":    {map[string]string{annotationPool: `{"ipv4":["none"]}`}, map[string]int64{}},
 	} {
-		if diff := cmp.Diff(test.want, c.count([]corev1.Pod{podWith(test.annotations)})); diff != "" {
+		if diff := cmp.Diff(test.want, c.countByPool([]corev1.Pod{podWith(test.annotations)})); diff != "" {
 			t.Errorf("%s (-want +got):\n%s", name, diff)
 		}
 	}
@@ -87,7 +87,7 @@ func TestPodThatKeepsAnAddressWaitsForNoOther(t *testing.T) {
 		return kept, namespace+"/"+name == "shop/web-0"
 	}
 	pod := podWith(map[string]string{annotationPool: `{"ipv4":["full"],"ipv6":["six"]}`})
-	if diff := cmp.Diff(map[string]int64{"six": 1}, c.count([]corev1.Pod{pod})); diff != "" {
+	if diff := cmp.Diff(map[string]int64{"six": 1}, c.countByPool([]corev1.Pod{pod})); diff != "" {
 		t.Errorf("(-want +got):\n%s", diff)
 	}
 }

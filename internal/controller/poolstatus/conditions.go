@@ -18,8 +18,8 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// setCondition sets a condition of a pool. normal is its status if all is well: then a
-// condition that the pool does not have is not added. An empty normal adds it in any case.
+// setCondition sets a condition of a pool. normal is the condition's healthy status: a healthy condition is
+// only updated, never added. If normal is empty, the condition is always added.
 func setCondition(pool *v2beta1.SpiderIPPool, normal metav1.ConditionStatus, c metav1.Condition) {
 	c.ObservedGeneration = pool.Generation
 	if c.Status != normal || meta.FindStatusCondition(pool.Status.Conditions, c.Type) != nil {
@@ -27,26 +27,27 @@ func setCondition(pool *v2beta1.SpiderIPPool, normal metav1.ConditionStatus, c m
 	}
 }
 
-// shownUnusable is how many addresses the condition Usable names: each of a thousand nodes may have one.
-const shownUnusable = 10
+// maxListedUnusable is how many addresses the Usable condition lists. Each of a thousand nodes may make one
+// address unusable.
+const maxListedUnusable = 10
 
-// setUsable shows whether the spec is valid, and which of its addresses no pod can have. ofNodes
-// are those that interfaces of nodes have, and invalid is why the spec is not valid.
-func setUsable(pool *v2beta1.SpiderIPPool, ofNodes []v2beta1.Unusable, invalid error) {
+// setUsable sets the Usable condition, which reports whether the spec is valid and which addresses no pod can
+// get. nodeAddrs are the addresses of the nodes' own interfaces, and invalid is the spec's error, if any.
+func setUsable(pool *v2beta1.SpiderIPPool, nodeAddrs []v2beta1.Unusable, invalid error) {
 	c := metav1.Condition{
 		Type: v2beta1.ConditionUsable, Status: metav1.ConditionTrue, Reason: "SpecUnderstood", Message: "the spec is valid",
 	}
 	normal := metav1.ConditionTrue
-	if unusable := slices.Concat(pool.Spec.Unusable(), ofNodes); len(unusable) > 0 {
+	if unusable := slices.Concat(pool.Spec.Unusable(), nodeAddrs); len(unusable) > 0 {
 		var texts []string
-		for _, u := range unusable[:min(len(unusable), shownUnusable)] {
+		for _, u := range unusable[:min(len(unusable), maxListedUnusable)] {
 			texts = append(texts, fmt.Sprintf("%s (%s)", u.Addr, u.Why))
 		}
-		if more := len(unusable) - shownUnusable; more > 0 {
+		if more := len(unusable) - maxListedUnusable; more > 0 {
 			texts = append(texts, fmt.Sprintf("%d more", more))
 		}
 		c.Message += "; no pod gets " + strings.Join(texts, " or ")
-		normal = "" // the condition is shown in any case
+		normal = "" // The condition is added even though it is healthy.
 	}
 	if invalid != nil {
 		c.Status, c.Reason, c.Message = metav1.ConditionFalse, "SpecRefused", invalid.Error()
@@ -54,8 +55,8 @@ func setUsable(pool *v2beta1.SpiderIPPool, ofNodes []v2beta1.Unusable, invalid e
 	setCondition(pool, normal, c)
 }
 
-// setSurveyed shows that the addresses are known which pods had before the pool's first use.
-// Agents lease addresses of the pool from then on.
+// setSurveyed sets the Surveyed condition once the survey has found the addresses that pods had before the
+// pool's first use. Agents lease addresses of the pool from then on.
 func (r *reconciler) setSurveyed(pool *v2beta1.SpiderIPPool) {
 	if found, ok := r.surveyor.Result(pool); ok {
 		setCondition(pool, "", metav1.Condition{
@@ -64,50 +65,52 @@ func (r *reconciler) setSurveyed(pool *v2beta1.SpiderIPPool) {
 	}
 }
 
-// setScarce shows whether all addresses are leased or pinned. Then agents yield the leases
-// that they do not use.
+// setScarce sets the Scarce condition, which is true if every address is leased or pinned. Agents then yield
+// the leases that they do not use.
 func (r *reconciler) setScarce(pool *v2beta1.SpiderIPPool, addrs *netipx.IPSet, invalid error) {
 	c := metav1.Condition{
 		Type: v2beta1.ConditionScarce, Status: metav1.ConditionFalse,
 		Reason: "AddressesLeft", Message: "there are addresses that no node leases",
 	}
-	if invalid == nil && allTaken(r.withoutReserved(addrs), int(r.blockCount.Load()), r.taken) {
+	if invalid == nil && allTaken(r.withoutReserved(addrs), int(r.blockCount.Load()), r.takenInBlock) {
 		c.Status, c.Reason = metav1.ConditionTrue, "EverythingLeased"
 		c.Message = "every address is leased by a node or kept for a StatefulSet's pod: nodes give up the addresses that they only hold"
-		if withheld := r.withheld(addrs).String(); withheld != "" {
+		if withheld := r.countWithheld(addrs).String(); withheld != "" {
 			c.Message += v2beta1.ScarceBecause + withheld
 		}
 	}
 	setCondition(pool, metav1.ConditionFalse, c)
 }
 
-// answers reports whether the kubelet of a node answers.
-func (r *reconciler) answers(name string) bool {
+// isNodeResponsive reports whether the node's kubelet responds. A deleted Node counts as responsive.
+func (r *reconciler) isNodeResponsive(name string) bool {
 	node, ok := r.Nodes.Get(name)
-	return !ok || cluster.Answers(node) // the leases of a Node that is gone end soon
+	return !ok || cluster.Answers(node) // The leases of a deleted Node end soon.
 }
 
-// nodeChanged queues the pools without addresses left when a kubelet has fallen silent or
-// answers again. A node with new labels may need a number, or share a part.
+// nodeChanged queues the scarce pools when a kubelet stops or resumes responding. A change of labels also
+// queues the node numbering and the pools with spec.perNode, because the node may now need a number, or have
+// the same number as another node.
 func (r *reconciler) nodeChanged(was, is *corev1.Node) {
 	relabeled := was == nil || !maps.Equal(was.Labels, is.Labels)
 	if relabeled {
-		r.numbers.AddAfter(struct{}{}, gathering)
+		r.numberingQueue.AddAfter(struct{}{}, batchDelay)
 	}
 	if !relabeled && cluster.NodeReady(was) == cluster.NodeReady(is) {
 		return
 	}
 	for _, pool := range r.pools.All() {
-		if meta.IsStatusConditionTrue(pool.Status.Conditions, v2beta1.ConditionScarce) || relabeled && pool.Spec.PerNode != nil {
+		partsMayChange := relabeled && pool.Spec.PerNode != nil
+		if isScarce(pool) || partsMayChange {
 			r.enqueue(pool.Name)
 		}
 	}
 }
 
-// allTaken reports whether there are addresses and each is leased or pinned. blocks is the
-// number of blocks, and taken returns the addresses taken in the block at a prefix.
+// allTaken reports whether addrs is not empty and every address in it is leased or pinned. blocks is the
+// number of existing blocks, and taken returns the leased or pinned addresses of one block.
 func allTaken(addrs *netipx.IPSet, blocks int, taken func(netip.Prefix) lease.Set) bool {
-	if !fitsInto(addrs, blocks) || len(addrs.Ranges()) == 0 {
+	if !fitsInBlocks(addrs, blocks) || len(addrs.Ranges()) == 0 {
 		return false
 	}
 	for p := range ipblock.Prefixes(addrs) {
@@ -121,17 +124,17 @@ func allTaken(addrs *netipx.IPSet, blocks int, taken func(netip.Prefix) lease.Se
 	return true
 }
 
-// withoutReserved returns the addresses that no SpiderReservedIP excludes. One that is being
+// withoutReserved returns the addresses that no SpiderReservedIP excludes. A SpiderReservedIP that is being
 // deleted excludes nothing.
 func (r *reconciler) withoutReserved(addrs *netipx.IPSet) *netipx.IPSet {
 	var b netipx.IPSetBuilder
 	b.AddSet(addrs)
-	for _, key := range r.reserved.GetStore().ListKeys() {
-		reserved, ok := r.reserved.Get(key)
+	for _, key := range r.reservedIPs.GetStore().ListKeys() {
+		reserved, ok := r.reservedIPs.Get(key)
 		if !ok || reserved.DeletionTimestamp != nil {
 			continue
 		}
-		// An invalid one excludes nothing; the agents report it.
+		// An invalid SpiderReservedIP excludes nothing. The agents report it.
 		if set, _ := reserved.Spec.Addresses(); set != nil {
 			b.RemoveSet(set)
 		}
@@ -143,8 +146,8 @@ func (r *reconciler) withoutReserved(addrs *netipx.IPSet) *netipx.IPSet {
 	return left
 }
 
-// taken returns the addresses that are taken in the block at the prefix.
-func (r *reconciler) taken(prefix netip.Prefix) lease.Set {
+// takenInBlock returns the leased or pinned addresses of the block with this prefix.
+func (r *reconciler) takenInBlock(prefix netip.Prefix) lease.Set {
 	b, ok := r.Blocks.Get(lease.Name(prefix))
 	if !ok {
 		return 0

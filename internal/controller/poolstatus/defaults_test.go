@@ -58,7 +58,7 @@ func TestPoolOfTheRoutedNetworkSaysSoOnce(t *testing.T) {
 			pool := &v2beta1.SpiderIPPool{ObjectMeta: metav1.ObjectMeta{Name: "own", Annotations: c.annotations},
 				Spec: v2beta1.IPPoolSpec{Subnet: "10.6.0.0/16", IPs: v2beta1.Ranges{"10.6.1.1-10.6.1.9"}}}
 			marked := false
-			for _, o := range r.missing(pool) {
+			for _, o := range r.missingDefaults(pool) {
 				if o.Path == "/metadata/annotations" {
 					set := o.Value.(map[string]string)
 					marked = set[v1alpha1.RoutedAnnotation] == "true" && set["a"] == c.annotations["a"]

@@ -22,21 +22,24 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube"
 )
 
-// A pool that pods have used has a finalizer. After its deletion it stays until the last of them has gone, as a
-// volume does. New pods get no address of it, and the others are served as before.
+// A pool that pods have used has a finalizer. Like a PersistentVolume, a deleted pool stays until its last
+// pod is gone. New pods get no address from it, and existing pods are served as before.
 //
-// Nothing is lost where a pool goes earlier: blocks and endpoints say which address each pod has, and a pool that is
-// created anew finds them.
+// Nothing is lost if a pool is removed earlier: blocks and endpoints record each pod's address, and a
+// recreated pool finds these records.
 
 const (
-	// definition is the CustomResourceDefinition of pools. Its deletion waits for all pools, also for those in use.
-	definition = "spiderippools.spiderpool.spidernet.io"
-	// definitionPeriod is how often it is looked at while a deleted pool stays.
-	definitionPeriod = 5 * time.Second
+	// poolCRDName names the CustomResourceDefinition of pools. Deleting the CRD blocks until all pools are
+	// gone, including pools in use.
+	poolCRDName = "spiderippools.spiderpool.spidernet.io"
+	// deletionPollInterval is how often a deleted pool that has to stay is checked again, together with the
+	// CRD.
+	deletionPollInterval = 5 * time.Second
 )
 
-// hold sets the finalizer of a pool that is in use, before its status says so, and returns the pool as it is then.
-func (r *reconciler) hold(ctx context.Context, pool *v2beta1.SpiderIPPool) (*v2beta1.SpiderIPPool, error) {
+// addFinalizerIfUsed adds the finalizer to a pool that is in use, and returns the updated pool. It runs
+// before the status reports the use.
+func (r *reconciler) addFinalizerIfUsed(ctx context.Context, pool *v2beta1.SpiderIPPool) (*v2beta1.SpiderIPPool, error) {
 	if slices.Contains(pool.Finalizers, v2beta1.Finalizer) || len(r.allocationsOf(pool)) == 0 {
 		return pool, nil
 	}
@@ -47,14 +50,14 @@ func (r *reconciler) hold(ctx context.Context, pool *v2beta1.SpiderIPPool) (*v2b
 	return held, nil
 }
 
-// isUsed reports whether a pod has an address of the pool. One that only has an address which another pool has too
-// does not count: a pool that overlaps by mistake can be deleted.
+// isUsed reports whether a pod uses an address of the pool. An address that another pool also contains counts
+// only if the pod's endpoint names this pool, so that a pool that overlaps by mistake can be deleted.
 func (r *reconciler) isUsed(pool *v2beta1.SpiderIPPool) bool {
 	for addr, of := range r.allocationsOf(pool) {
 		e, ok := r.Endpoints.Get(of.Pod)
 		named := ok && slices.ContainsFunc(e.Claims, func(c holder.Claim) bool { return c.Addr == addr && c.Pool == pool.Name })
 		if named || !slices.ContainsFunc(r.pools.All(), func(other *v2beta1.SpiderIPPool) bool {
-			addrs, err := r.addresses(other)
+			addrs, err := r.poolAddresses(other)
 			return other.Name != pool.Name && other.DeletionTimestamp == nil && err == nil && addrs.Contains(addr)
 		}) {
 			return true
@@ -63,26 +66,27 @@ func (r *reconciler) isUsed(pool *v2beta1.SpiderIPPool) bool {
 	return false
 }
 
-// end brings a deleted pool with the finalizer to its end, unless it has to stay.
-func (r *reconciler) end(ctx context.Context, pool *v2beta1.SpiderIPPool) (stays bool, err error) {
+// reconcileDeletion removes the finalizer from a deleted pool, unless the pool has to stay.
+func (r *reconciler) reconcileDeletion(ctx context.Context, pool *v2beta1.SpiderIPPool) (stays bool, err error) {
 	keep := pool.Annotations[admission.AnnotationKeepPool] == "true"
 	if !keep && pool.Annotations[admission.AnnotationDeleteInUse] != "true" && r.isUsed(pool) {
-		if ends, err := r.definitionEnds(ctx); err != nil || !ends {
-			r.queue.AddAfter(pool.Name, definitionPeriod)
+		if deleted, err := r.isCRDDeleted(ctx); err != nil || !deleted {
+			r.queue.AddAfter(pool.Name, deletionPollInterval)
 			return true, err
 		}
 	}
 	stays, err = EndDeletion(ctx, r.kinds, pool, r.log)
 	if stays && err != nil {
-		r.events.Event(referenceTo(pool), corev1.EventTypeWarning, "PoolNotKept", err.Error())
-		r.queue.AddAfter(pool.Name, definitionPeriod)
+		r.events.Event(poolReference(pool), corev1.EventTypeWarning, "PoolNotKept", err.Error())
+		r.queue.AddAfter(pool.Name, deletionPollInterval)
 		return true, nil
 	}
 	return stays, err
 }
 
-// EndDeletion lets a deleted pool go, and creates it again if the deletion was taken back. Such a pool stays as long as it
-// could not be created: it has other finalizers, or the webhook would refuse it.
+// EndDeletion removes the finalizer from a deleted pool, and recreates the pool if the user has canceled the
+// deletion with the keep-pool annotation. Such a pool stays while it cannot be recreated, because it has
+// other finalizers or the webhook would reject it.
 func EndDeletion(ctx context.Context, kinds *crds.Clients, pool *v2beta1.SpiderIPPool, log *slog.Logger) (stays bool, err error) {
 	others := slices.DeleteFunc(slices.Clone(pool.Finalizers), func(f string) bool { return f == v2beta1.Finalizer })
 	if pool.Annotations[admission.AnnotationKeepPool] != "true" {
@@ -92,17 +96,21 @@ func EndDeletion(ctx context.Context, kinds *crds.Clients, pool *v2beta1.SpiderI
 	if len(others) > 0 {
 		return true, nil
 	}
-	again := &v2beta1.SpiderIPPool{ObjectMeta: metav1.ObjectMeta{Name: pool.Name, Labels: pool.Labels, Annotations: maps.Clone(pool.Annotations)}, Spec: pool.Spec}
+	again := &v2beta1.SpiderIPPool{
+		ObjectMeta: metav1.ObjectMeta{Name: pool.Name, Labels: pool.Labels, Annotations: maps.Clone(pool.Annotations)},
+		Spec:       pool.Spec,
+	}
 	delete(again.Annotations, admission.AnnotationKeepPool)
-	// The API server asks the webhooks before it finds that the name is taken.
-	if _, err := kinds.IPPools().Create(ctx, again, metav1.CreateOptions{DryRun: []string{metav1.DryRunAll}}); err != nil && !apierrors.IsAlreadyExists(err) {
+	// The dry run tests the webhooks: the API server calls them before it finds that the name is taken.
+	dryRun := metav1.CreateOptions{DryRun: []string{metav1.DryRunAll}}
+	if _, err := kinds.IPPools().Create(ctx, again, dryRun); err != nil && !apierrors.IsAlreadyExists(err) {
 		return true, fmt.Errorf("the deletion of pool %s cannot be taken back yet: %w", pool.Name, err)
 	}
-	return false, recreate(ctx, kinds, pool, again, log)
+	return false, recreatePool(ctx, kinds, pool, again, log)
 }
 
-// recreate replaces a deleted pool by a new one. Kubernetes takes no deletion back.
-func recreate(ctx context.Context, kinds *crds.Clients, deleted, again *v2beta1.SpiderIPPool, log *slog.Logger) error {
+// recreatePool replaces a deleted pool with a copy, because Kubernetes cannot undo a deletion.
+func recreatePool(ctx context.Context, kinds *crds.Clients, deleted, again *v2beta1.SpiderIPPool, log *slog.Logger) error {
 	manifest, err := json.Marshal(again)
 	if err != nil {
 		return fmt.Errorf("create pool %s again: %w", again.Name, err)
@@ -115,7 +123,7 @@ func recreate(ctx context.Context, kinds *crds.Clients, deleted, again *v2beta1.
 		case apierrors.IsConflict(err) || refused(err):
 			return false, reconcile.WriteError(err)
 		case err != nil && !apierrors.IsNotFound(err):
-			return false, nil // the pool may be gone, and only this process knows it then
+			return false, nil // The pool may be gone and only this process has a copy, so keep retrying.
 		}
 		if _, err = kinds.IPPools().Create(ctx, again, metav1.CreateOptions{}); refused(err) {
 			return false, err
@@ -128,9 +136,9 @@ func recreate(ctx context.Context, kinds *crds.Clients, deleted, again *v2beta1.
 	return nil
 }
 
-// definitionEnds reports whether the kind is being deleted, with all its objects.
-func (r *reconciler) definitionEnds(ctx context.Context) (bool, error) {
-	raw, err := r.kube.REST().Get().AbsPath("/apis/apiextensions.k8s.io/v1/customresourcedefinitions", definition).
+// isCRDDeleted reports whether the CustomResourceDefinition of pools is gone or being deleted.
+func (r *reconciler) isCRDDeleted(ctx context.Context) (bool, error) {
+	raw, err := r.kube.REST().Get().AbsPath("/apis/apiextensions.k8s.io/v1/customresourcedefinitions", poolCRDName).
 		SetHeader("Accept", "application/json;as=PartialObjectMetadata;g=meta.k8s.io;v=v1").DoRaw(ctx)
 	if apierrors.IsNotFound(err) {
 		return true, nil
@@ -140,12 +148,12 @@ func (r *reconciler) definitionEnds(ctx context.Context) (bool, error) {
 		err = json.Unmarshal(raw, &found)
 	}
 	if err != nil {
-		return false, fmt.Errorf("read CustomResourceDefinition %s: %w", definition, err)
+		return false, fmt.Errorf("read CustomResourceDefinition %s: %w", poolCRDName, err)
 	}
 	return found.DeletionTimestamp != nil, nil
 }
 
-// setFinalizers writes the finalizers of a pool in the version that was read.
+// setFinalizers writes a pool's finalizers, unless the pool has changed since it was read.
 func setFinalizers(ctx context.Context, kinds *crds.Clients, pool *v2beta1.SpiderIPPool, finalizers []string) (*v2beta1.SpiderIPPool, error) {
 	changed, err := kube.Patch(ctx, kinds.IPPools(), pool, "metadata.finalizers", finalizers)
 	if err != nil {

@@ -15,12 +15,12 @@ import (
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 )
 
-// waitingPeriod is how often the pods that wait for addresses are counted, while a pool has none left.
-const waitingPeriod = 10 * time.Second
+// waitingCountInterval is how often the pods that wait for an address are counted while a pool is exhausted.
+const waitingCountInterval = 10 * time.Second
 
-// setUsage shows how many addresses of a pool are left, in its status and in the metrics, and whether a
-// further pod gets one. A pool whose spec is invalid has no numbers. While nodes hold addresses, the
-// pool is used out only if pods wait all the same.
+// setUsage records the pool's address counts in its status and in the metrics, and sets the Exhausted
+// condition. A pool with an invalid spec gets no counts. While nodes still hold unused addresses, the pool
+// counts as exhausted only if pods are waiting.
 func (r *reconciler) setUsage(pool *v2beta1.SpiderIPPool, addrs *netipx.IPSet, pods map[netip.Addr]v2beta1.Allocation, invalid error) {
 	c := metav1.Condition{
 		Type: v2beta1.ConditionExhausted, Status: metav1.ConditionFalse, Reason: "AddressesLeft", Message: "a further pod gets an address",
@@ -32,13 +32,14 @@ func (r *reconciler) setUsage(pool *v2beta1.SpiderIPPool, addrs *netipx.IPSet, p
 		setCondition(pool, metav1.ConditionFalse, c)
 		return
 	}
-	use := r.usageOf(pool.Spec.PerNode, addrs, pods)
+	use := r.countUsage(pool.Spec.PerNode, addrs, pods)
 	r.metrics.Set(pool.Name, use)
 	status.FreeIPCount, status.HeldIPCount = &use.Free, &use.Held
 	r.mu.Lock()
-	waiting := r.waiting[pool.Name]
+	waiting := r.waitingPods[pool.Name]
 	r.mu.Unlock()
-	if isScarce(pool) && (use.Held == 0 || waiting > 0) {
+	nextPodWaits := use.Held == 0 || waiting > 0
+	if isScarce(pool) && nextPodWaits {
 		c.Status, c.Reason = metav1.ConditionTrue, "NoAddressLeft"
 		c.Message = "the pool is exhausted, so the next pod waits until an address is released: add addresses to spec.ips. The condition Scarce names addresses that are not released automatically"
 		status.WaitingPodCount = &waiting
@@ -50,12 +51,13 @@ func isScarce(pool *v2beta1.SpiderIPPool) bool {
 	return meta.IsStatusConditionTrue(pool.Status.Conditions, v2beta1.ConditionScarce)
 }
 
-// forAgents returns the conditions that agents act on. Exhausted may change with each pod.
-func forAgents(all []metav1.Condition) []metav1.Condition {
+// conditionsForAgents returns the conditions that agents act on. It omits Exhausted, which may change with
+// every pod.
+func conditionsForAgents(all []metav1.Condition) []metav1.Condition {
 	return slices.DeleteFunc(slices.Clone(all), func(c metav1.Condition) bool { return c.Type == v2beta1.ConditionExhausted })
 }
 
-// reportExhausted writes an event when a pool has no address left, and when it has some again.
+// reportExhausted records an event when a pool becomes exhausted, and when it has addresses again.
 func (r *reconciler) reportExhausted(was, is *v2beta1.SpiderIPPool) {
 	c := meta.FindStatusCondition(is.Status.Conditions, v2beta1.ConditionExhausted)
 	before := meta.IsStatusConditionTrue(was.Status.Conditions, v2beta1.ConditionExhausted)
@@ -66,16 +68,16 @@ func (r *reconciler) reportExhausted(was, is *v2beta1.SpiderIPPool) {
 	if before {
 		kind = corev1.EventTypeNormal
 	}
-	r.events.Event(referenceTo(is), kind, c.Reason, c.Message)
+	r.events.Event(poolReference(is), kind, c.Reason, c.Message)
 }
 
-func referenceTo(pool *v2beta1.SpiderIPPool) *corev1.ObjectReference {
+func poolReference(pool *v2beta1.SpiderIPPool) *corev1.ObjectReference {
 	return &corev1.ObjectReference{APIVersion: v2beta1.GroupVersion().String(), Kind: "SpiderIPPool", Name: pool.Name, UID: pool.UID}
 }
 
-// countWaiting counts the pods that wait for addresses, and queues the pools whose number has changed.
-func (r *reconciler) countWaiting(ctx context.Context) {
-	counted, err := r.waitingPods(ctx)
+// updateWaitingCounts counts the pods that wait for addresses, and queues the pools whose count has changed.
+func (r *reconciler) updateWaitingCounts(ctx context.Context) {
+	counted, err := r.countWaitingPods(ctx)
 	if err != nil {
 		if ctx.Err() == nil {
 			r.log.Warn("count the pods that wait for addresses", "err", err)
@@ -83,8 +85,8 @@ func (r *reconciler) countWaiting(ctx context.Context) {
 		return
 	}
 	r.mu.Lock()
-	before := r.waiting
-	r.waiting = counted
+	before := r.waitingPods
+	r.waitingPods = counted
 	r.mu.Unlock()
 	either := map[string]int64{}
 	maps.Copy(either, before)

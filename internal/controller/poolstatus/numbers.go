@@ -17,15 +17,16 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/selection"
 )
 
-// numberNodes gives each node that a pool with spec.perNode is for, and that has no number, the lowest one that
-// no Node has, in the order of their names. It reads the Nodes first: the cache may lack the last numbers.
+// numberNodes labels each unnumbered node that a pool with spec.perNode selects with the lowest unused
+// number, in the order of the node names. It lists the Nodes from the API server, because the cache may lack
+// the latest numbers.
 func (r *reconciler) numberNodes(ctx context.Context, _ struct{}) (again bool, err error) {
-	cut := slices.DeleteFunc(r.pools.All(), func(p *v2beta1.SpiderIPPool) bool { return p.Spec.PerNode == nil })
-	needsOne := func(node *corev1.Node) bool {
+	perNodePools := slices.DeleteFunc(r.pools.All(), func(p *v2beta1.SpiderIPPool) bool { return p.Spec.PerNode == nil })
+	needsNumber := func(node *corev1.Node) bool {
 		_, has := node.Labels[v2beta1.LabelNodeNumber]
-		return !has && slices.ContainsFunc(cut, func(p *v2beta1.SpiderIPPool) bool { return selection.IsForNode(p, node) })
+		return !has && slices.ContainsFunc(perNodePools, func(p *v2beta1.SpiderIPPool) bool { return selection.IsForNode(p, node) })
 	}
-	if len(cut) == 0 || !slices.ContainsFunc(r.Nodes.All(), needsOne) {
+	if len(perNodePools) == 0 || !slices.ContainsFunc(r.Nodes.All(), needsNumber) {
 		return false, nil
 	}
 	nodes, err := r.kube.Nodes().List(ctx, metav1.ListOptions{})
@@ -40,7 +41,7 @@ func (r *reconciler) numberNodes(ctx context.Context, _ struct{}) (again bool, e
 		}
 	}
 	for _, node := range nodes.Items {
-		if !needsOne(&node) {
+		if !needsNumber(&node) {
 			continue
 		}
 		for taken[next] {
@@ -55,11 +56,13 @@ func (r *reconciler) numberNodes(ctx context.Context, _ struct{}) (again bool, e
 	return false, nil
 }
 
-// shownShared is how many shared parts the condition names.
-const shownShared = 5
+// maxListedSharedParts limits how many node numbers, and how many nodes per number, the PartsShared condition
+// lists.
+const maxListedSharedParts = 5
 
-// SetPartsShared shows whether nodes that a pool with spec.perNode is for have the same number. Then agents yield the
-// leases that they do not use, so that each of these nodes can have the addresses of their part.
+// SetPartsShared sets the PartsShared condition of a pool with spec.perNode. The condition is true if two of
+// the pool's nodes have the same number, and so share one part of the pool. Agents then yield their unused
+// leases, so that each of these nodes can get addresses from that part.
 func SetPartsShared(pool *v2beta1.SpiderIPPool, nodes []*corev1.Node) {
 	names := map[int][]string{}
 	for _, node := range nodes {
@@ -71,13 +74,16 @@ func SetPartsShared(pool *v2beta1.SpiderIPPool, nodes []*corev1.Node) {
 	for _, number := range slices.Sorted(maps.Keys(names)) {
 		if of := names[number]; len(of) > 1 {
 			slices.Sort(of)
-			shared = append(shared, fmt.Sprintf("%d (%s)", number, holder.Few(of, shownShared)))
+			shared = append(shared, fmt.Sprintf("%d (%s)", number, holder.Few(of, maxListedSharedParts)))
 		}
 	}
-	c := metav1.Condition{Type: v2beta1.ConditionPartsShared, Status: metav1.ConditionFalse, Reason: "NumbersDiffer", Message: "each node has a part of its own"}
+	c := metav1.Condition{
+		Type: v2beta1.ConditionPartsShared, Status: metav1.ConditionFalse,
+		Reason: "NumbersDiffer", Message: "each node has a part of its own",
+	}
 	if len(shared) > 0 {
 		c.Status, c.Reason = metav1.ConditionTrue, "SameNumber"
-		c.Message = fmt.Sprintf("nodes have the same number in their label %s, and share a part: %s", v2beta1.LabelNodeNumber, holder.Few(shared, shownShared))
+		c.Message = fmt.Sprintf("nodes have the same number in their label %s, and share a part: %s", v2beta1.LabelNodeNumber, holder.Few(shared, maxListedSharedParts))
 	}
 	setCondition(pool, metav1.ConditionFalse, c)
 }

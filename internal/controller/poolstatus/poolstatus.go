@@ -1,13 +1,13 @@
-// Package poolstatus keeps the status of SpiderIPPools: how many addresses are in use and by
-// which pods (allocations.go), whether agents have to yield what they do not use (this file),
-// which rules the pool breaks (conflicts.go), why its pods may not be reached (reach.go), and whether
-// pods wait because no address is left (exhausted.go). It also has a new pool surveyed for the
-// addresses that pods have already (package survey), lets a deleted pool go at once, and applies the
-// defaults that the webhook could not (defaults.go).
+// Package poolstatus maintains the status of SpiderIPPools: how many addresses are in use and by which pods
+// (allocations.go), whether agents have to yield unused leases (conditions.go), which rules the pool violates
+// (conflicts.go), why its pods may be unreachable (reach.go), and whether pods wait because no address is
+// left (exhausted.go). It also starts the survey of a new pool for addresses that pods already have (package
+// survey), completes the deletion of pools (deletion.go), and applies the defaults that the webhook could not
+// (defaults.go).
 //
-// An address counts for the pool that it was assigned from. If there is no pool of that name any more,
-// it counts for the pools that have the address: so a pool that was deleted by mistake can be created
-// anew, also under another name.
+// An address counts for the pool that it was assigned from. If that pool no longer exists, the address counts
+// for every pool that contains it. So a pool that was deleted by mistake can be recreated, even under another
+// name.
 package poolstatus
 
 import (
@@ -45,76 +45,77 @@ import (
 )
 
 const (
-	// gathering is how long changes are collected before a pool is counted, and
-	// minPause the shortest time between two writes of one pool: a thousand pods that
-	// start at once cost a handful of writes.
-	gathering = 50 * time.Millisecond
-	minPause  = time.Second
-	// Every write of a pool's status is sent to the agents of all nodes, because they
-	// read the conditions; counts and allocatedIPs are for users. One pool may cost all
-	// agents together bytesPerSecond, and bytesPerWrite with one write, where a write
-	// costs an agent overhead beside the list. So the traffic does not grow with the
-	// number of nodes, but the age of the counts does, to a quarter of a minute and two
-	// seconds for each thousand nodes.
+	// batchDelay is how long changes are collected before a pool is reconciled, and minWriteInterval is the
+	// minimum time between two status writes of one pool. So a thousand pods that start at once cost only a
+	// few writes.
+	batchDelay       = 50 * time.Millisecond
+	minWriteInterval = time.Second
+	// Every write of a pool's status is sent to all agents, because they watch the conditions; the counts and
+	// allocatedIPs are only for users. These constants limit that traffic. Summed over all agents, one pool
+	// may cause bytesPerSecond on average and bytesPerWrite in a single write. Each write costs an agent the
+	// size of allocatedIPs plus overheadBytes. So the traffic does not grow with the number of nodes, but the
+	// counts get older: by up to 15 seconds, plus two seconds per thousand nodes.
 	bytesPerSecond = 4 << 20
 	bytesPerWrite  = 64 << 20
-	overhead       = 8 << 10
-	// maxList is the greatest length of status.allocatedIPs in bytes. An API server
-	// refuses objects above one and a half MiB, and the counts of a pool that cannot be
-	// written would stay old. So a pool of some ten thousand pods has counts alone.
-	maxList = 1 << 20
+	overheadBytes  = 8 << 10
+	// maxAllocatedIPsBytes is the size limit of status.allocatedIPs. The API server rejects objects above 1.5
+	// MiB, and the counts of a pool that cannot be written would become stale. So a pool with roughly ten
+	// thousand pods or more reports only the counts.
+	maxAllocatedIPsBytes = 1 << 20
 )
 
-// longestList returns the length up to which status.allocatedIPs is written for this number
-// of agents.
-func longestList(agents int) int { return min(maxList, bytesPerWrite/max(agents, 1)) }
+// allocatedIPsLimit returns the size in bytes above which status.allocatedIPs is omitted, in a cluster with
+// this number of agents.
+func allocatedIPsLimit(agents int) int {
+	return min(maxAllocatedIPsBytes, bytesPerWrite/max(agents, 1))
+}
 
-// reconciler keeps the status of pools. A change of an endpoint or a block queues only the
-// pools that it concerns, and counting a pool reads only the pool's endpoints and blocks.
+// reconciler maintains the status of pools. A change of an endpoint or a block queues only the affected
+// pools, and reconciling a pool reads only that pool's endpoints and blocks.
 type reconciler struct {
 	*reconcile.Caches
-	kube     *kube.Clients
-	kinds    *crds.Clients
-	settings Settings
-	metrics  *metrics.Cluster
-	pools    watch.Informer[*v2beta1.SpiderIPPool]
-	reserved watch.Informer[*v2beta1.SpiderReservedIP]
-	queue    reconcile.Queue[string]
-	log      *slog.Logger
-	subnets  *subnets
-	surveyor *survey.Surveyor
-	// coordinators have the networks of services.
+	kube        *kube.Clients
+	kinds       *crds.Clients
+	settings    Settings
+	metrics     *metrics.Cluster
+	pools       watch.Informer[*v2beta1.SpiderIPPool]
+	reservedIPs watch.Informer[*v2beta1.SpiderReservedIP]
+	queue       reconcile.Queue[string]
+	log         *slog.Logger
+	subnets     *subnetIndex
+	surveyor    *survey.Surveyor
+	// coordinators caches the SpiderCoordinators, whose status lists the service networks.
 	coordinators watch.Informer[*v2beta1.SpiderCoordinator]
 	events       record.EventRecorder
 
-	// reservations are the SpiderReservedIPs that may lack defaults.
-	reservations     reconcile.Queue[string]
+	// reservedQueue queues the SpiderReservedIPs that may lack defaults.
+	reservedQueue    reconcile.Queue[string]
 	poolDefaults     *Defaulter[*v2beta1.SpiderIPPool]
 	reservedDefaults *Defaulter[*v2beta1.SpiderReservedIP]
 
-	// unstored is done when the API server has not stored a condition: the definition of the
-	// kind is Spiderpool's.
-	unstored sync.Once
+	// warnConditionsDropped logs one warning if the API server drops the conditions of a pool, which happens
+	// when Spiderpool's CRD is installed.
+	warnConditionsDropped sync.Once
 
-	// blockCount is the number of blocks in the cache, which counting them would copy.
+	// blockCount is the number of cached blocks. It is tracked here because the cache can only be counted by
+	// copying it.
 	blockCount atomic.Int64
-	// numbers has its one key when a node may need a number.
-	numbers reconcile.Queue[struct{}]
+	// numberingQueue triggers numberNodes. Its only key is added when a node may need a number.
+	numberingQueue reconcile.Queue[struct{}]
 
 	mu sync.Mutex
-	// written is when the status of a pool was last written.
-	written map[string]time.Time
-	// parsed are the addresses of pools, and conflicts the rules that they break.
+	// lastWrite is when the status of each pool was last written.
+	lastWrite map[string]time.Time
+	// parsed caches the addresses of each pool, and conflicts caches its rule violations.
 	parsed    map[string]parsedPool
-	conflicts map[string]conflicts
-	// seen is when a pool was first seen with its present spec.
-	seen map[string]time.Time
-	// waiting is how many pods wait for an address, by pool.
-	waiting map[string]int64
+	conflicts map[string]cachedConflicts
+	// specSeenAt is when each pool was first seen with its current spec.
+	specSeenAt map[string]time.Time
+	// waitingPods is the number of pods that wait for an address, by pool.
+	waitingPods map[string]int64
 }
 
-// parsedPool is the set of addresses of a pool in one generation of its spec, or why the
-// spec is invalid.
+// parsedPool caches the addresses, or the parse error, of one generation of a pool's spec.
 type parsedPool struct {
 	uid        types.UID
 	generation int64
@@ -124,64 +125,64 @@ type parsedPool struct {
 
 // Settings are the agents' settings that the status of pools depends on.
 type Settings struct {
-	// Rules are the settings that pools are judged by.
+	// Rules are the settings that pools are validated against.
 	Rules admission.Rules
-	// Selection are the settings by which pods get their pools.
+	// Selection holds the settings that determine which pools a pod may use.
 	Selection why.Settings
 }
 
-// Run keeps the status of pools until ctx ends, and shows their use in metrics.
+// Run maintains the status of pools, and exports their usage as metrics, until ctx ends.
 func Run(ctx context.Context, c *cluster.Client, settings Settings, metrics *metrics.Cluster, surveyor *survey.Surveyor, caches *reconcile.Caches, log *slog.Logger) {
 	kinds := c.Kinds()
 	r := &reconciler{
-		Caches:   caches,
-		kube:     c.Kube(),
-		kinds:    kinds,
-		settings: settings,
-		metrics:  metrics,
-		pools:    reconcile.NewCache(kinds.IPPools(), &v2beta1.SpiderIPPool{}, nil),
-		reserved: reconcile.NewCache(kinds.ReservedIPs(), &v2beta1.SpiderReservedIP{}, nil),
-		queue:    reconcile.NewQueue[string]("pools"),
-		log:      log,
-		subnets:  newSubnets(),
-		surveyor: surveyor,
+		Caches:      caches,
+		kube:        c.Kube(),
+		kinds:       kinds,
+		settings:    settings,
+		metrics:     metrics,
+		pools:       reconcile.NewCache(kinds.IPPools(), &v2beta1.SpiderIPPool{}, nil),
+		reservedIPs: reconcile.NewCache(kinds.ReservedIPs(), &v2beta1.SpiderReservedIP{}, nil),
+		queue:       reconcile.NewQueue[string]("pools"),
+		log:         log,
+		subnets:     newSubnetIndex(),
+		surveyor:    surveyor,
 
 		coordinators: reconcile.NewCache(kinds.Coordinators(), &v2beta1.SpiderCoordinator{}, nil),
 		events:       caches.Events,
 
-		numbers:          reconcile.NewQueue[struct{}]("numbers"),
-		reservations:     reconcile.NewQueue[string]("reservations"),
+		numberingQueue:   reconcile.NewQueue[struct{}]("numbers"),
+		reservedQueue:    reconcile.NewQueue[string]("reservations"),
 		reservedDefaults: NewDefaulter(kinds.ReservedIPs(), admission.DefaultReservedIP),
 
-		written:   make(map[string]time.Time),
-		parsed:    make(map[string]parsedPool),
-		conflicts: make(map[string]conflicts),
-		seen:      make(map[string]time.Time),
+		lastWrite:  make(map[string]time.Time),
+		parsed:     make(map[string]parsedPool),
+		conflicts:  make(map[string]cachedConflicts),
+		specSeenAt: make(map[string]time.Time),
 	}
-	r.poolDefaults = NewDefaulter(kinds.IPPools(), r.missing)
+	r.poolDefaults = NewDefaulter(kinds.IPPools(), r.missingDefaults)
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	wg.Go(func() { r.pools.RunWithContext(ctx) })
-	wg.Go(func() { r.reserved.RunWithContext(ctx) })
+	wg.Go(func() { r.reservedIPs.RunWithContext(ctx) })
 	wg.Go(func() { r.coordinators.RunWithContext(ctx) })
-	if !watch.Synced(ctx, r.Blocks, r.Endpoints, r.Nodes, r.pools, r.reserved, r.coordinators) {
+	if !watch.Synced(ctx, r.Blocks, r.Endpoints, r.Nodes, r.pools, r.reservedIPs, r.coordinators) {
 		return
 	}
-	if err := r.watch(); err != nil {
+	if err := r.addEventHandlers(); err != nil {
 		log.Error("cannot begin", "err", err)
 		return
 	}
-	wg.Go(func() { r.reservations.Work(ctx, 1, log, r.reconcileReserved) })
-	wg.Go(func() { r.numbers.Work(ctx, 1, log, r.numberNodes) })
-	wg.Go(func() { wait.UntilWithContext(ctx, r.countWaiting, waitingPeriod) })
+	wg.Go(func() { r.reservedQueue.Work(ctx, 1, log, r.reconcileReserved) })
+	wg.Go(func() { r.numberingQueue.Work(ctx, 1, log, r.numberNodes) })
+	wg.Go(func() { wait.UntilWithContext(ctx, r.updateWaitingCounts, waitingCountInterval) })
 	r.queue.Work(ctx, 2, log, r.reconcile)
 }
 
-func (r *reconciler) watch() error {
-	if err := r.pools.On(r.poolChanged, r.poolGone); err != nil {
+func (r *reconciler) addEventHandlers() error {
+	if err := r.pools.On(r.poolChanged, r.poolDeleted); err != nil {
 		return err
 	}
-	if err := r.reserved.On(r.reservedChanged, r.reservedGone); err != nil {
+	if err := r.reservedIPs.On(r.reservedChanged, r.reservedDeleted); err != nil {
 		return err
 	}
 	if err := r.Nodes.On(r.nodeChanged, func(was *corev1.Node) { r.nodeChanged(nil, was) }); err != nil {
@@ -199,12 +200,12 @@ func (r *reconciler) watch() error {
 	return r.Blocks.On(r.blockChanged, func(was *ipblock.Object) { r.blockChanged(was, nil) })
 }
 
-// enqueue queues a pool for the next time that its status may be written.
+// enqueue queues a pool, with a delay that respects batchDelay and minWriteInterval.
 func (r *reconciler) enqueue(pool string) {
 	r.mu.Lock()
-	rest := minPause - time.Since(r.written[pool])
+	remaining := minWriteInterval - time.Since(r.lastWrite[pool])
 	r.mu.Unlock()
-	r.queue.AddAfter(pool, max(rest, gathering))
+	r.queue.AddAfter(pool, max(remaining, batchDelay))
 }
 
 func (r *reconciler) enqueueAll() {
@@ -223,14 +224,15 @@ func (r *reconciler) endpointChanged(states ...*holder.Endpoint) {
 				r.enqueue(c.Pool)
 				continue
 			}
-			for _, name := range r.subnets.overlapping(netip.PrefixFrom(c.Addr, c.Addr.BitLen())) {
+			for _, name := range r.subnets.overlappingPools(netip.PrefixFrom(c.Addr, c.Addr.BitLen())) {
 				r.enqueue(name)
 			}
 		}
 	}
 }
 
-// blockChanged queues the pools with addresses in the block. was or is may be nil.
+// blockChanged queues the pools that have addresses in the block. was is nil for a new block, and is is nil
+// for a deleted block.
 func (r *reconciler) blockChanged(was, is *ipblock.Object) {
 	b := is
 	switch {
@@ -246,23 +248,24 @@ func (r *reconciler) blockChanged(was, is *ipblock.Object) {
 	if err != nil {
 		return
 	}
-	for _, name := range r.subnets.overlapping(prefix) {
+	for _, name := range r.subnets.overlappingPools(prefix) {
 		pool, ok := r.pools.Get(name)
 		if !ok {
 			continue
 		}
-		if addrs, err := r.addresses(pool); err == nil && addrs.OverlapsPrefix(prefix) {
+		if addrs, err := r.poolAddresses(pool); err == nil && addrs.OverlapsPrefix(prefix) {
 			r.enqueue(pool.Name)
 		}
 	}
 }
 
-// addresses returns the addresses of a pool, including reserved ones.
-func (r *reconciler) addresses(pool *v2beta1.SpiderIPPool) (*netipx.IPSet, error) {
+// poolAddresses returns the addresses of a pool, including reserved ones.
+func (r *reconciler) poolAddresses(pool *v2beta1.SpiderIPPool) (*netipx.IPSet, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	p := r.parsed[pool.Name]
-	if p.addrs == nil && p.err == nil || p.uid != pool.UID || p.generation != pool.Generation {
+	notCached := p.addrs == nil && p.err == nil
+	if notCached || p.uid != pool.UID || p.generation != pool.Generation {
 		p = parsedPool{uid: pool.UID, generation: pool.Generation}
 		p.addrs, p.err = pool.Spec.Addresses()
 		r.parsed[pool.Name] = p
@@ -270,9 +273,9 @@ func (r *reconciler) addresses(pool *v2beta1.SpiderIPPool) (*netipx.IPSet, error
 	return p.addrs, p.err
 }
 
-// reconcile brings one pool up to date. If its defaults cannot be written, its status still
-// is. A deleted pool that stays has a status too. The survey comes before the status, which replaces the
-// allocations of another IPAM.
+// reconcile brings one pool up to date. It writes the status even if the defaults cannot be written, and also
+// for a deleted pool that has to stay. The survey runs first, because writing the status overwrites the
+// allocations that another IPAM recorded there.
 func (r *reconciler) reconcile(ctx context.Context, name string) (again bool, err error) {
 	pool, ok := r.pools.Get(name)
 	if !ok {
@@ -280,51 +283,51 @@ func (r *reconciler) reconcile(ctx context.Context, name string) (again bool, er
 		return false, nil
 	}
 	if pool.DeletionTimestamp != nil && slices.Contains(pool.Finalizers, v2beta1.Finalizer) {
-		if stays, err := r.end(ctx, pool); err != nil || !stays {
+		if stays, err := r.reconcileDeletion(ctx, pool); err != nil || !stays {
 			return false, err
 		}
 	}
 	if pool.Spec.PerNode != nil {
-		r.numbers.Add(struct{}{})
+		r.numberingQueue.Add(struct{}{})
 	}
 	pool, err = r.poolDefaults.Apply(ctx, pool)
-	if unknown := r.survey(ctx, pool); unknown != nil {
-		return false, errors.Join(err, unknown)
+	if surveyErr := r.ensureSurveyed(ctx, pool); surveyErr != nil {
+		return false, errors.Join(err, surveyErr)
 	}
 	if pool.DeletionTimestamp == nil {
-		var unheld error
-		pool, unheld = r.hold(ctx, pool)
-		err = errors.Join(err, unheld)
+		var finalizerErr error
+		pool, finalizerErr = r.addFinalizerIfUsed(ctx, pool)
+		err = errors.Join(err, finalizerErr)
 	}
-	return false, errors.Join(err, r.write(ctx, pool))
+	return false, errors.Join(err, r.updateStatus(ctx, pool))
 }
 
-// survey finds the addresses of a pool that pods have already, if that is not known. An
-// invalid pool has none.
-func (r *reconciler) survey(ctx context.Context, pool *v2beta1.SpiderIPPool) error {
-	if _, invalid := r.addresses(pool); invalid != nil || r.surveyor.IsSurveyed(pool) {
+// ensureSurveyed surveys a pool for the addresses that pods already have, unless the pool is invalid or has
+// been surveyed.
+func (r *reconciler) ensureSurveyed(ctx context.Context, pool *v2beta1.SpiderIPPool) error {
+	if _, invalid := r.poolAddresses(pool); invalid != nil || r.surveyor.IsSurveyed(pool) {
 		return nil
 	}
 	r.mu.Lock()
-	seen := r.seen[pool.Name]
+	seen := r.specSeenAt[pool.Name]
 	r.mu.Unlock()
 	return r.surveyor.Pool(ctx, pool, seen)
 }
 
-// write counts a pool and writes its status if it has changed.
-func (r *reconciler) write(ctx context.Context, pool *v2beta1.SpiderIPPool) error {
+// updateStatus computes a pool's status, and writes it if it has changed.
+func (r *reconciler) updateStatus(ctx context.Context, pool *v2beta1.SpiderIPPool) error {
 	next, agents := pool.DeepCopy(), len(r.Nodes.GetStore().ListKeys())
-	if err := r.setStatus(next, longestList(agents)); err != nil {
+	if err := r.setStatus(next, allocatedIPsLimit(agents)); err != nil {
 		return err
 	}
 	if equality.Semantic.DeepEqual(pool.Status, next.Status) {
 		return nil
 	}
 	r.mu.Lock()
-	rest := pauseBetween(&pool.Status, &next.Status, agents) - time.Since(r.written[pool.Name])
+	remaining := statusWriteInterval(&pool.Status, &next.Status, agents) - time.Since(r.lastWrite[pool.Name])
 	r.mu.Unlock()
-	if rest > 0 {
-		r.queue.AddAfter(pool.Name, rest)
+	if remaining > 0 {
+		r.queue.AddAfter(pool.Name, remaining)
 		return nil
 	}
 	stored, err := r.kinds.IPPools().UpdateStatus(ctx, next, metav1.UpdateOptions{})
@@ -332,23 +335,23 @@ func (r *reconciler) write(ctx context.Context, pool *v2beta1.SpiderIPPool) erro
 		return fmt.Errorf("write the status of pool %s: %w", pool.Name, reconcile.WriteError(err))
 	}
 	if len(next.Status.Conditions) > len(stored.Status.Conditions) {
-		r.unstored.Do(func() {
+		r.warnConditionsDropped.Do(func() {
 			r.log.Warn("the API server stores no conditions of pools, so agents do not learn when to give up held addresses: apply Holdfast's CustomResourceDefinitions (charts/holdfast/crds)", "pool", pool.Name)
 		})
 	}
 	r.mu.Lock()
-	r.written[pool.Name] = time.Now()
+	r.lastWrite[pool.Name] = time.Now()
 	r.mu.Unlock()
-	r.reportReach(pool, next)
+	r.reportUnreachable(pool, next)
 	r.reportExhausted(pool, stored)
 	return nil
 }
 
-// pauseBetween returns how long after the last write of a pool's status another one is due.
-// A changed condition is written at once, because agents act on it. Otherwise the pause grows
-// with the length of the list and with the number of agents.
-func pauseBetween(was, is *v2beta1.IPPoolStatus, agents int) time.Duration {
-	if !equality.Semantic.DeepEqual(forAgents(was.Conditions), forAgents(is.Conditions)) {
+// statusWriteInterval returns the minimum time between the last write of a pool's status and the next. A
+// changed condition is written at once, because agents act on it. Otherwise the interval grows with the size
+// of allocatedIPs and with the number of agents.
+func statusWriteInterval(was, is *v2beta1.IPPoolStatus, agents int) time.Duration {
+	if !equality.Semantic.DeepEqual(conditionsForAgents(was.Conditions), conditionsForAgents(is.Conditions)) {
 		return 0
 	}
 	length := 0
@@ -357,18 +360,18 @@ func pauseBetween(was, is *v2beta1.IPPoolStatus, agents int) time.Duration {
 			length = max(length, len(*list))
 		}
 	}
-	seconds := float64(length+overhead) * float64(agents) / bytesPerSecond
+	seconds := float64(length+overheadBytes) * float64(agents) / bytesPerSecond
 	return time.Duration(seconds * float64(time.Second))
 }
 
-// setStatus sets the status of a pool from the caches. status.allocatedIPs is left out if it
-// has more than longest bytes.
-func (r *reconciler) setStatus(pool *v2beta1.SpiderIPPool, longest int) error {
-	addrs, invalid := r.addresses(pool)
-	var ofNodes []v2beta1.Unusable
+// setStatus computes the status of a pool from the caches. It omits status.allocatedIPs if that field would
+// exceed maxBytes.
+func (r *reconciler) setStatus(pool *v2beta1.SpiderIPPool, maxBytes int) error {
+	addrs, invalid := r.poolAddresses(pool)
+	var nodeAddrs []v2beta1.Unusable
 	if invalid == nil {
-		ofNodes = r.ofNodes(addrs)
-		total := pool.Spec.PerNode.Count(addrs) - int64(len(ofNodes))
+		nodeAddrs = r.nodeAddresses(addrs)
+		total := pool.Spec.PerNode.Count(addrs) - int64(len(nodeAddrs))
 		pool.Status.TotalIPCount = &total
 	}
 	users := r.allocationsOf(pool)
@@ -376,12 +379,12 @@ func (r *reconciler) setStatus(pool *v2beta1.SpiderIPPool, longest int) error {
 	if err != nil {
 		return fmt.Errorf("pool %s: %w", pool.Name, err)
 	}
-	if text != nil && len(*text) > longest {
+	if text != nil && len(*text) > maxBytes {
 		text = nil
 	}
 	allocated := int64(len(users))
 	pool.Status.AllocatedIPs, pool.Status.AllocatedIPCount = text, &allocated
-	setUsable(pool, ofNodes, invalid)
+	setUsable(pool, nodeAddrs, invalid)
 	r.setSurveyed(pool)
 	r.setScarce(pool, addrs, invalid)
 	r.setUsage(pool, addrs, users, invalid)

@@ -17,32 +17,32 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube/ipblock"
 )
 
-// shownNodes is how many nodes a condition names.
-const shownNodes = 5
+// maxListedNodes is how many nodes the Reachable condition lists.
+const maxListedNodes = 5
 
-// setReachable shows why pods with addresses of the pool are not reached, as far as the API
-// server and this machine tell it.
+// setReachable sets the Reachable condition, which reports why the pool's pods may be unreachable. It detects
+// only problems that are visible in the API or on the controller's own node.
 func (r *reconciler) setReachable(pool *v2beta1.SpiderIPPool, addrs *netipx.IPSet, invalid error) {
 	c := metav1.Condition{
 		Type: v2beta1.ConditionReachable, Status: metav1.ConditionTrue, Reason: "NothingFound", Message: "nothing is known to prevent it",
 	}
 	if invalid == nil {
-		if services := overlapping(addrs, r.coordinators.All()); len(services) > 0 {
+		if services := overlappingServiceCIDRs(addrs, r.coordinators.All()); len(services) > 0 {
 			c.Status, c.Reason = metav1.ConditionFalse, "OverlapsServices"
 			c.Message = fmt.Sprintf("the addresses overlap with %s, the network of services: what pods send there goes to services. "+
 				"Use another subnet", strings.Join(services, " and "))
-		} else if apart := nodesApart(r.Nodes.All(), networks()); len(apart) > 0 && r.isRouted(addrs) {
+		} else if apart := nodesOutsideNetworks(r.Nodes.All(), localNetworks()); len(apart) > 0 && r.isRouted(addrs) {
 			c.Status, c.Reason = metav1.ConditionFalse, "NodesApart"
 			c.Message = fmt.Sprintf("the controller's node is in another L2 segment than %s: packets between their pods and those of other nodes go through a gateway. "+
-				"Announce the routes of protocol 73 to the gateway, or use a pod network that spans the segments", holder.Few(apart, shownNodes))
+				"Announce the routes of protocol 73 to the gateway, or use a pod network that spans the segments", holder.Few(apart, maxListedNodes))
 		}
 	}
 	setCondition(pool, metav1.ConditionTrue, c)
 }
 
-// overlapping returns the networks of services, by the status of SpiderCoordinators, that have
-// addresses of a set.
-func overlapping(addrs *netipx.IPSet, coordinators []*v2beta1.SpiderCoordinator) (found []string) {
+// overlappingServiceCIDRs returns the service networks that overlap addrs. It takes the networks from the
+// status of the SpiderCoordinators.
+func overlappingServiceCIDRs(addrs *netipx.IPSet, coordinators []*v2beta1.SpiderCoordinator) (found []string) {
 	for _, sc := range coordinators {
 		for _, text := range sc.Status.ServiceCIDR {
 			service, err := netip.ParsePrefix(text)
@@ -54,9 +54,9 @@ func overlapping(addrs *netipx.IPSet, coordinators []*v2beta1.SpiderCoordinator)
 	return found
 }
 
-// nodesApart returns the nodes whose InternalIP is in none of the networks, ordered by name. Without
-// networks of the IP version, nothing is known.
-func nodesApart(nodes []*corev1.Node, on []netip.Prefix) (apart []string) {
+// nodesOutsideNetworks returns the sorted names of the nodes that have an InternalIP outside all the given
+// networks. An InternalIP is ignored if no network has its IP version.
+func nodesOutsideNetworks(nodes []*corev1.Node, local []netip.Prefix) (apart []string) {
 	for _, node := range nodes {
 		for _, a := range node.Status.Addresses {
 			addr, err := netip.ParseAddr(a.Address)
@@ -64,7 +64,7 @@ func nodesApart(nodes []*corev1.Node, on []netip.Prefix) (apart []string) {
 				continue
 			}
 			same := func(n netip.Prefix) bool { return n.Addr().Is4() == addr.Is4() }
-			if slices.ContainsFunc(on, same) && !slices.ContainsFunc(on, func(n netip.Prefix) bool { return n.Contains(addr) }) {
+			if slices.ContainsFunc(local, same) && !slices.ContainsFunc(local, func(n netip.Prefix) bool { return n.Contains(addr) }) {
 				apart = append(apart, node.Name)
 				break
 			}
@@ -74,26 +74,34 @@ func nodesApart(nodes []*corev1.Node, on []netip.Prefix) (apart []string) {
 	return apart
 }
 
-// networks returns the networks that this machine is connected to.
-func networks() []netip.Prefix {
+// localNetworks returns the networks that the controller's node is connected to.
+func localNetworks() []netip.Prefix {
 	all, err := host.Addresses()
 	if err != nil {
-		return nil // then nothing is known of other nodes
+		return nil // Without local networks, no node is reported as outside them.
 	}
 	return slices.DeleteFunc(all, func(p netip.Prefix) bool { return !p.Addr().IsGlobalUnicast() })
 }
 
 // isRouted reports whether nodes have routes to addresses of a pool.
 func (r *reconciler) isRouted(addrs *netipx.IPSet) (found bool) {
-	r.eachBlock(addrs, func(b *ipblock.Object) { found = found || b.Routed != 0 && addrs.OverlapsPrefix(b.Block.Prefix()) })
+	r.eachBlock(addrs, func(b *ipblock.Object) {
+		if !found {
+			found = b.Routed != 0 && addrs.OverlapsPrefix(b.Block.Prefix())
+		}
+	})
 	return found
 }
 
-// reportReach writes an event about a pool whose condition Reachable has become False.
-func (r *reconciler) reportReach(was, is *v2beta1.SpiderIPPool) {
-	before, now := meta.FindStatusCondition(was.Status.Conditions, v2beta1.ConditionReachable), meta.FindStatusCondition(is.Status.Conditions, v2beta1.ConditionReachable)
-	if now == nil || now.Status != metav1.ConditionFalse || before != nil && before.Reason == now.Reason {
+// reportUnreachable records an event when a pool's Reachable condition becomes False, or changes its reason.
+func (r *reconciler) reportUnreachable(was, is *v2beta1.SpiderIPPool) {
+	before := meta.FindStatusCondition(was.Status.Conditions, v2beta1.ConditionReachable)
+	now := meta.FindStatusCondition(is.Status.Conditions, v2beta1.ConditionReachable)
+	if now == nil || now.Status != metav1.ConditionFalse {
 		return
 	}
-	r.events.Event(referenceTo(is), corev1.EventTypeWarning, now.Reason, now.Message)
+	if before != nil && before.Reason == now.Reason {
+		return
+	}
+	r.events.Event(poolReference(is), corev1.EventTypeWarning, now.Reason, now.Message)
 }

@@ -18,7 +18,7 @@ func TestPoolThatOverlapsServicesIsFound(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := overlapping(addrs, coordinators); !slices.Equal(got, want) {
+		if got := overlappingServiceCIDRs(addrs, coordinators); !slices.Equal(got, want) {
 			t.Errorf("%s overlaps with %q, want %q", text, got, want)
 		}
 	}
@@ -34,10 +34,10 @@ func TestNodesWithoutALinkInCommonAreFound(t *testing.T) {
 	}
 	nodes := []*corev1.Node{node("near", "172.18.0.3", "fd18::3"), node("far", "172.19.0.3"), node("half", "172.18.0.4", "fd19::4"), node("bare")}
 	on := []netip.Prefix{netip.MustParsePrefix("172.18.0.2/16"), netip.MustParsePrefix("fd18::2/64")}
-	if got := nodesApart(nodes, on); !slices.Equal(got, []string{"far", "half"}) {
+	if got := nodesOutsideNetworks(nodes, on); !slices.Equal(got, []string{"far", "half"}) {
 		t.Errorf("apart are %q", got)
 	}
-	if got := nodesApart(nodes, on[:1]); !slices.Equal(got, []string{"far"}) {
+	if got := nodesOutsideNetworks(nodes, on[:1]); !slices.Equal(got, []string{"far"}) {
 		t.Errorf("apart are %q by a machine without IPv6", got)
 	}
 }

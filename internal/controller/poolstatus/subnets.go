@@ -8,25 +8,25 @@ import (
 	"github.com/gaissmai/bart"
 )
 
-// subnets finds pools by their subnets. The cost of a search depends on the pools that it
-// finds and not on the number of pools.
-type subnets struct {
+// subnetIndex finds pools by subnet. The cost of a search depends on the number of matches, not on the total
+// number of pools.
+type subnetIndex struct {
 	mu     sync.Mutex
 	pools  bart.Table[[]string]
 	byPool map[string]netip.Prefix
 }
 
-func newSubnets() *subnets { return &subnets{byPool: map[string]netip.Prefix{}} }
+func newSubnetIndex() *subnetIndex { return &subnetIndex{byPool: map[string]netip.Prefix{}} }
 
-// put sets the subnet of a pool. The zero Prefix removes it.
-func (s *subnets) put(pool string, subnet netip.Prefix) {
+// setSubnet records the subnet of a pool. The zero Prefix removes the pool from the index.
+func (s *subnetIndex) setSubnet(pool string, subnet netip.Prefix) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	was := s.byPool[pool]
 	if was == subnet {
 		return
 	}
-	s.drop(pool, was)
+	s.removePool(pool, was)
 	if !subnet.IsValid() {
 		return
 	}
@@ -36,8 +36,8 @@ func (s *subnets) put(pool string, subnet netip.Prefix) {
 	})
 }
 
-// drop removes a pool from its subnet. The caller holds s.mu.
-func (s *subnets) drop(pool string, subnet netip.Prefix) {
+// removePool removes a pool from its subnet. The caller holds s.mu.
+func (s *subnetIndex) removePool(pool string, subnet netip.Prefix) {
 	delete(s.byPool, pool)
 	s.pools.Modify(subnet, func(names []string, _ bool) ([]string, bool) {
 		names = slices.DeleteFunc(names, func(name string) bool { return name == pool })
@@ -45,8 +45,8 @@ func (s *subnets) drop(pool string, subnet netip.Prefix) {
 	})
 }
 
-// overlapping returns the pools whose subnets overlap a prefix, ordered by name.
-func (s *subnets) overlapping(prefix netip.Prefix) []string {
+// overlappingPools returns the pools whose subnets overlap a prefix, ordered by name.
+func (s *subnetIndex) overlappingPools(prefix netip.Prefix) []string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	var found []string
@@ -54,7 +54,7 @@ func (s *subnets) overlapping(prefix netip.Prefix) []string {
 		found = append(found, names...)
 	}
 	for subnet, names := range s.pools.Supernets(prefix) {
-		if subnet != prefix.Masked() { // Subnets has that one
+		if subnet != prefix.Masked() { // The loop above has found the exact match.
 			found = append(found, names...)
 		}
 	}

@@ -26,15 +26,15 @@ func drawnSubnet(random *rand.Rand) netip.Prefix {
 
 func TestNearAreThePoolsWhoseSubnetsOverlap(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 1))
-	s, subnets := newSubnets(), map[string]netip.Prefix{}
+	s, subnets := newSubnetIndex(), map[string]netip.Prefix{}
 	for range 5000 {
 		switch pool := fmt.Sprintf("pool-%d", random.IntN(60)); random.IntN(4) {
 		case 0:
-			s.put(pool, netip.Prefix{})
+			s.setSubnet(pool, netip.Prefix{})
 			delete(subnets, pool)
 		case 1:
 			subnets[pool] = drawnSubnet(random)
-			s.put(pool, subnets[pool])
+			s.setSubnet(pool, subnets[pool])
 		default:
 			asked := drawnSubnet(random)
 			var want []string
@@ -43,7 +43,7 @@ func TestNearAreThePoolsWhoseSubnetsOverlap(t *testing.T) {
 					want = append(want, pool)
 				}
 			}
-			if diff := cmp.Diff(want, s.overlapping(asked)); diff != "" {
+			if diff := cmp.Diff(want, s.overlappingPools(asked)); diff != "" {
 				t.Fatalf("near %s (-want +got):\n%s", asked, diff)
 			}
 		}

@@ -11,19 +11,19 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// usage counts the addresses of a pool by state. Their number does not matter, only how many are
-// taken.
-type usage struct {
-	// all are the addresses of the pool, and usable those that are not reserved.
+// usageCounter counts the addresses of a pool by state. Its cost depends on how many addresses are taken, not
+// on the size of the pool.
+type usageCounter struct {
+	// all holds every address of the pool, and usable holds the addresses that are not reserved.
 	all, usable *netipx.IPSet
-	// pods are the addresses that pods have.
-	pods map[netip.Addr]v2beta1.Allocation
+	// allocations holds the addresses that pods use.
+	allocations map[netip.Addr]v2beta1.Allocation
 	metrics.Pool
 }
 
-// newUsage returns the count for a pool whose addresses only pods have.
-func newUsage(parts *v2beta1.PerNode, all, usable *netipx.IPSet, pods map[netip.Addr]v2beta1.Allocation) *usage {
-	u := &usage{all: all, usable: usable, pods: pods}
+// newUsageCounter returns a counter that has counted the pods' addresses, but no blocks yet.
+func newUsageCounter(parts *v2beta1.PerNode, all, usable *netipx.IPSet, pods map[netip.Addr]v2beta1.Allocation) *usageCounter {
+	u := &usageCounter{all: all, usable: usable, allocations: pods}
 	u.Free = parts.Count(usable)
 	if !all.Equal(usable) {
 		var b netipx.IPSetBuilder
@@ -36,14 +36,14 @@ func newUsage(parts *v2beta1.PerNode, all, usable *netipx.IPSet, pods map[netip.
 	for addr := range pods {
 		if all.Contains(addr) {
 			u.Assigned++
-			u.take(addr)
+			u.countTaken(addr)
 		}
 	}
 	return u
 }
 
-// take counts an address as neither free nor reserved.
-func (u *usage) take(addr netip.Addr) {
+// countTaken subtracts a taken address from the free count, or from the reserved count if it is reserved.
+func (u *usageCounter) countTaken(addr netip.Addr) {
 	if u.usable.Contains(addr) {
 		u.Free--
 	} else {
@@ -51,12 +51,12 @@ func (u *usage) take(addr netip.Addr) {
 	}
 }
 
-// add counts the addresses that are taken in a block. An address of a node's own interface is none
-// of the pool's, and a reserved one that a node leases stays reserved.
-func (u *usage) add(b *ipblock.Object) {
+// addBlock counts the leased and pinned addresses of a block. An address on a node's own interface does not
+// count as part of the pool. A reserved address stays reserved even if a node leases it.
+func (u *usageCounter) addBlock(b *ipblock.Object) {
 	prefix := b.Block.Prefix()
 	if b.Err != nil {
-		prefix, _ = lease.ParseName(b.Name) // an invalid one is empty
+		prefix, _ = lease.ParseName(b.Name) // An invalid block decodes as empty, so the prefix comes from its name.
 	}
 	taken := b.Taken()
 	for addr := prefix.Addr(); prefix.Contains(addr); addr = addr.Next() {
@@ -64,21 +64,21 @@ func (u *usage) add(b *ipblock.Object) {
 			continue
 		}
 		pin, pinned := b.Block.PinAt(addr)
-		_, used := u.pods[addr]
+		_, used := u.allocations[addr]
 		switch {
 		case used:
 		case pinned && pin.Identity.Kind == lease.KindNode:
-			u.take(addr)
+			u.countTaken(addr)
 		case u.usable.Contains(addr):
-			u.take(addr)
+			u.countTaken(addr)
 			u.Held++
 		}
 	}
 }
 
-// usageOf counts the addresses of a pool by state, as the caches have them.
-func (r *reconciler) usageOf(parts *v2beta1.PerNode, addrs *netipx.IPSet, pods map[netip.Addr]v2beta1.Allocation) metrics.Pool {
-	u := newUsage(parts, addrs, r.withoutReserved(addrs), pods)
-	r.eachBlock(addrs, u.add)
+// countUsage counts the addresses of a pool by state, according to the caches.
+func (r *reconciler) countUsage(parts *v2beta1.PerNode, addrs *netipx.IPSet, pods map[netip.Addr]v2beta1.Allocation) metrics.Pool {
+	u := newUsageCounter(parts, addrs, r.withoutReserved(addrs), pods)
+	r.eachBlock(addrs, u.addBlock)
 	return u.Pool
 }

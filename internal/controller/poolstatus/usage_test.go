@@ -76,9 +76,9 @@ func TestEachAddressOfAPoolHasOneState(t *testing.T) {
 			}
 			blocks = append(blocks, o)
 		}
-		u := newUsage(nil, setOf(t, &all), setOf(t, &usable), pods)
+		u := newUsageCounter(nil, setOf(t, &all), setOf(t, &usable), pods)
 		for _, b := range blocks {
-			u.add(b)
+			u.addBlock(b)
 		}
 		if diff := cmp.Diff(want, u.Pool); diff != "" {
 			t.Fatalf("the pool's use (-want +got):\n%s", diff)

@@ -15,17 +15,17 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/why"
 )
 
-// waitingPods returns how many pods wait for an address, by pool. It makes no request while each pool
-// has addresses that no node leases. The API server lists the pods from its cache.
-func (r *reconciler) waitingPods(ctx context.Context) (map[string]int64, error) {
-	pools, usedOut := why.Pools{}, map[string]bool{}
+// countWaitingPods returns how many pods wait for an address, by pool. It sends no request unless a pool is
+// scarce. The API server serves the pod list from its watch cache.
+func (r *reconciler) countWaitingPods(ctx context.Context) (map[string]int64, error) {
+	pools, exhausted := why.Pools{}, map[string]bool{}
 	for _, pool := range r.pools.All() {
 		pools[pool.Name] = pool
 		if isScarce(pool) {
-			usedOut[pool.Name] = true
+			exhausted[pool.Name] = true
 		}
 	}
-	if len(usedOut) == 0 {
+	if len(exhausted) == 0 {
 		return nil, nil
 	}
 	list, err := r.kube.Pods(metav1.NamespaceAll).List(ctx, metav1.ListOptions{
@@ -34,41 +34,41 @@ func (r *reconciler) waitingPods(ctx context.Context) (map[string]int64, error) 
 	if err != nil {
 		return nil, err
 	}
-	c := &awaited{
+	c := &waitingCounter{
 		Cluster: why.Cluster{
 			Settings: r.settings.Selection, Pools: pools,
-			Namespaces: map[string]*metav1.PartialObjectMetadata{}, Networks: map[string]why.Network{"": r.ownNetwork()},
+			Namespaces: map[string]*metav1.PartialObjectMetadata{}, Networks: map[string]why.Network{"": r.guessDefaultNetwork()},
 		},
-		node: r.Nodes.Get, usedOut: usedOut,
+		node: r.Nodes.Get, exhausted: exhausted,
 		endpoint: func(namespace, name string) (*holder.Endpoint, bool) {
 			return r.Endpoints.Get(namespace + "/" + name)
 		},
 	}
 	pods := slices.DeleteFunc(list.Items, func(pod corev1.Pod) bool { return !lacksSandbox(&pod, time.Now()) })
 	for i := range pods {
-		r.learn(ctx, c, &pods[i])
+		r.fetchSelectionInputs(ctx, c, &pods[i])
 	}
-	return c.count(pods), nil
+	return c.countByPool(pods), nil
 }
 
-// learn reads the objects that decide about the pools of a pod. What cannot be read has no say, so the
-// count may be wrong then.
-func (r *reconciler) learn(ctx context.Context, c *awaited, pod *corev1.Pod) {
+// fetchSelectionInputs fetches the namespace and the networks that determine which pools a pod may use. An
+// object that cannot be read is ignored, which may make the count wrong.
+func (r *reconciler) fetchSelectionInputs(ctx context.Context, c *waitingCounter, pod *corev1.Pod) {
 	if c.Namespaces[pod.Namespace] == nil {
 		c.Namespaces[pod.Namespace] = &metav1.PartialObjectMetadata{}
 		if stored, err := r.kube.Namespaces().Get(ctx, pod.Namespace, metav1.GetOptions{}); err == nil {
 			c.Namespaces[pod.Namespace].ObjectMeta = stored.ObjectMeta
 		}
 	}
-	for _, full := range c.networksOf(pod) {
+	for _, full := range c.multusNetworks(pod) {
 		if _, known := c.Networks[full]; !known {
-			c.Networks[full] = r.network(ctx, full)
+			c.Networks[full] = r.fetchNetwork(ctx, full)
 		}
 	}
 }
 
-// network reads a NetworkAttachmentDefinition.
-func (r *reconciler) network(ctx context.Context, full string) why.Network {
+// fetchNetwork fetches and parses the NetworkAttachmentDefinition namespace/name.
+func (r *reconciler) fetchNetwork(ctx context.Context, full string) why.Network {
 	namespace, name, _ := strings.Cut(full, "/")
 	stored, err := r.kube.Networks(namespace).Get(ctx, name, metav1.GetOptions{})
 	if err != nil {
@@ -76,15 +76,15 @@ func (r *reconciler) network(ctx context.Context, full string) why.Network {
 	}
 	network, err := why.ParseNetwork(full, stored.Spec.Config)
 	if err != nil {
-		return why.Network{Name: full, Missing: true} // the runtime refuses it
+		return why.Network{Name: full, Missing: true} // The container runtime rejects such a configuration too.
 	}
 	return network
 }
 
-// ownNetwork returns the network of pods that name none. Its configuration is a file on the nodes, which
-// the controller cannot read. If no pod has an address of a pool on its first interface, but some have on
-// others, another IPAM serves the first one.
-func (r *reconciler) ownNetwork() why.Network {
+// guessDefaultNetwork returns the network of pods that name no network. Its configuration is a file on the
+// nodes, which the controller cannot read. If pods have addresses from pools only on secondary interfaces, it
+// assumes that another IPAM serves the first interface.
+func (r *reconciler) guessDefaultNetwork() why.Network {
 	others := false
 	for _, e := range r.Endpoints.All() {
 		for _, a := range e.Record.Addresses {

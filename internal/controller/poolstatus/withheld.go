@@ -16,24 +16,26 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// withheld counts the addresses of a pool that do not come back by themselves.
-type withheld struct {
-	// nodes are nodes that lease addresses, and their kubelet does not answer.
-	nodes map[string]int
-	// owners are StatefulSets, virtual machines and other owners of pods, by kind and name. left is
-	// set if the last ones may have pods that do not come back. retained are the StatefulSets that
-	// keep addresses of pods that they do not want.
+// withheldCounts counts the addresses of a pool that will not be released automatically, by cause.
+type withheldCounts struct {
+	// unresponsiveNodes counts the leased addresses of each node whose kubelet does not respond.
+	unresponsiveNodes map[string]int
+	// owners counts the addresses that are kept for each StatefulSet, virtual machine or other owner, by kind
+	// and name. retained counts the addresses that each StatefulSet retains for pods that it no longer wants.
 	owners, retained map[string]int
-	left             bool
-	// pods is how many are kept for single pods.
-	pods int
-	// machines are external hosts, each with the address that it uses.
-	machines []string
+	// mayBeAbandoned is set if an address is kept until its owner is deleted, although the pod may never
+	// return.
+	mayBeAbandoned bool
+	// singlePods is the number of addresses that are pinned for single pods.
+	singlePods int
+	// externalHosts describes each external host together with the address that it uses.
+	externalHosts []string
 }
 
-// withheld is only for a pool without addresses left, which has no more blocks than there are.
-func (r *reconciler) withheld(addrs *netipx.IPSet) withheld {
-	w := withheld{nodes: map[string]int{}, owners: map[string]int{}, retained: map[string]int{}}
+// countWithheld counts the addresses that will not be released automatically. It visits every block of addrs,
+// so it is only for a scarce pool, whose blocks all exist.
+func (r *reconciler) countWithheld(addrs *netipx.IPSet) withheldCounts {
+	w := withheldCounts{unresponsiveNodes: map[string]int{}, owners: map[string]int{}, retained: map[string]int{}}
 	for prefix := range ipblock.Prefixes(addrs) {
 		b, ok := r.Blocks.Get(lease.Name(prefix))
 		if !ok {
@@ -41,29 +43,29 @@ func (r *reconciler) withheld(addrs *netipx.IPSet) withheld {
 		}
 		for _, l := range b.Block.Leases {
 			for offset := range l.Addrs.Offsets() {
-				if addrs.Contains(b.Block.Addr(offset)) && !r.answers(l.Node.Name) {
-					w.nodes[l.Node.Name]++
+				if addrs.Contains(b.Block.Addr(offset)) && !r.isNodeResponsive(l.Node.Name) {
+					w.unresponsiveNodes[l.Node.Name]++
 				}
 			}
 		}
 		for _, p := range b.Block.Pins {
-			if machine, ok := p.Identity.Foreign(); ok && addrs.Contains(p.Addr) {
-				w.machines = append(w.machines, fmt.Sprintf("%s is used by %s", p.Addr, machine))
-			} else if owner := r.endsWith(p.Identity); addrs.Contains(p.Addr) && owner != "" {
+			if host, ok := p.Identity.Foreign(); ok && addrs.Contains(p.Addr) {
+				w.externalHosts = append(w.externalHosts, fmt.Sprintf("%s is used by %s", p.Addr, host))
+			} else if owner := r.retainingOwner(p.Identity); addrs.Contains(p.Addr) && owner != "" {
 				w.owners[owner]++
-				w.left = true
+				w.mayBeAbandoned = true
 			} else if addrs.Contains(p.Addr) {
 				e, ok := r.Endpoints.Get(p.Identity.Namespace + "/" + p.Identity.Pod)
-				w.pin(p.Identity, ok && identity.RetentionNoteOf(e).Since != "")
+				w.countPin(p.Identity, ok && identity.RetentionNoteOf(e).Since != "")
 			}
 		}
 	}
 	return w
 }
 
-// endsWith returns kind and name of the owner with which an identity ends by its cached endpoint, or
-// an empty text.
-func (r *reconciler) endsWith(id lease.Identity) string {
+// retainingOwner returns the kind and name of the owner whose deletion ends the identity, according to the
+// cached endpoint. It returns "" if there is no such owner.
+func (r *reconciler) retainingOwner(id lease.Identity) string {
 	if e, ok := r.Endpoints.Get(id.Namespace + "/" + id.Pod); ok && id.Kind == "" {
 		if owner := e.Record.EndsWith; owner != (lease.Reference{}) {
 			return owner.Kind + " " + id.Namespace + "/" + owner.Name
@@ -72,7 +74,7 @@ func (r *reconciler) endsWith(id lease.Identity) string {
 	return ""
 }
 
-func (w *withheld) pin(id lease.Identity, retained bool) {
+func (w *withheldCounts) countPin(id lease.Identity, retained bool) {
 	set, _, ok := identity.SplitPodName(id.Pod)
 	switch {
 	case retained:
@@ -80,8 +82,8 @@ func (w *withheld) pin(id lease.Identity, retained bool) {
 	case ipamclaim.IsHolder(id):
 		w.owners["IPAMClaim "+id.Namespace+"/"+id.Pod]++
 	case id.Kind == lease.KindPod:
-		w.pods++
-	case !id.Lasts(): // the condition Usable names the addresses of nodes
+		w.singlePods++
+	case !id.Lasts(): // The Usable condition lists the addresses of nodes.
 	case id.Kind != "":
 		w.owners[id.Kind+" "+id.Namespace+"/"+id.Pod]++
 	case ok:
@@ -89,54 +91,54 @@ func (w *withheld) pin(id lease.Identity, retained bool) {
 	}
 }
 
-// String returns the counts with a remedy for each, or an empty text.
-func (w withheld) String() string {
+// String describes each count together with its remedy. It returns "" if nothing is withheld.
+func (w withheldCounts) String() string {
 	var texts []string
-	if len(w.nodes) == 1 {
-		for node, n := range w.nodes {
+	if len(w.unresponsiveNodes) == 1 {
+		for node, n := range w.unresponsiveNodes {
 			texts = append(texts, fmt.Sprintf("%d leased by node %s, which does not answer: once you are sure that it is off, delete the Node or taint it with %s",
 				n, node, corev1.TaintNodeOutOfService))
 		}
-	} else if len(w.nodes) > 1 {
-		total, most := most(w.nodes)
+	} else if len(w.unresponsiveNodes) > 1 {
+		total, top := summarizeCounts(w.unresponsiveNodes)
 		texts = append(texts, fmt.Sprintf("%d leased by nodes that do not answer, %s: once you are sure that they are off, delete the Nodes or taint them with %s",
-			total, most, corev1.TaintNodeOutOfService))
+			total, top, corev1.TaintNodeOutOfService))
 	}
 	if len(w.owners) > 0 {
-		total, most := most(w.owners)
-		text := fmt.Sprintf("%d kept until their owner is scaled down or deleted, by %s", total, most)
-		if w.left {
+		total, top := summarizeCounts(w.owners)
+		text := fmt.Sprintf("%d kept until their owner is scaled down or deleted, by %s", total, top)
+		if w.mayBeAbandoned {
 			text += " (delete the SpiderEndpoint of a pod that will not return)"
 		}
 		texts = append(texts, text)
 	}
 	if len(w.retained) > 0 {
-		total, most := most(w.retained)
-		texts = append(texts, fmt.Sprintf("%d retained without a pod, for %s: delete their SpiderEndpoints to release them", total, most))
+		total, top := summarizeCounts(w.retained)
+		texts = append(texts, fmt.Sprintf("%d retained without a pod, for %s: delete their SpiderEndpoints to release them", total, top))
 	}
-	if w.pods > 0 {
-		texts = append(texts, fmt.Sprintf("%d kept for single pods, which had them from another IPAM or ask for them by name (see status.allocatedIPs)", w.pods))
+	if w.singlePods > 0 {
+		texts = append(texts, fmt.Sprintf("%d kept for single pods, which had them from another IPAM or ask for them by name (see status.allocatedIPs)", w.singlePods))
 	}
-	texts = append(texts, w.machines[:min(len(w.machines), shownHolders)]...)
-	if more := len(w.machines) - shownHolders; more > 0 {
+	texts = append(texts, w.externalHosts[:min(len(w.externalHosts), maxListedHolders)]...)
+	if more := len(w.externalHosts) - maxListedHolders; more > 0 {
 		texts = append(texts, fmt.Sprintf("%d more are used by such machines", more))
 	}
 	return strings.Join(texts, "; ")
 }
 
-// shownHolders is how many names a message has. All of a large cluster would not fit into a
+// maxListedHolders is how many names a message lists. All names of a large cluster would not fit into a
 // condition.
-const shownHolders = 3
+const maxListedHolders = 3
 
-// most returns the sum of the counts, and the names with the highest ones.
-func most(counts map[string]int) (total int, text string) {
+// summarizeCounts returns the sum of the counts, and a text that lists the names with the highest counts.
+func summarizeCounts(counts map[string]int) (total int, text string) {
 	names := slices.SortedFunc(maps.Keys(counts), func(x, y string) int {
 		return cmp.Or(counts[y]-counts[x], strings.Compare(x, y))
 	})
 	var shown []string
 	for i, name := range names {
 		total += counts[name]
-		if i < shownHolders {
+		if i < maxListedHolders {
 			shown = append(shown, fmt.Sprintf("%s (%d)", name, counts[name]))
 		}
 	}
