@@ -55,10 +55,10 @@ const holdDown = 2 * time.Second
 
 // server is the API server, with two agents that take part in the election.
 type server struct {
-	kube  kubernetes.Interface
-	kinds *crds.Clients
-	store *cluster.Client
-	rest  *rest.Config
+	kube      kubernetes.Interface
+	kinds     *crds.Clients
+	store     *cluster.Client
+	apiConfig *rest.Config
 	// controller is the API server for agents that take part in the election, with the rights
 	// that the chart gives them.
 	controller *cluster.Client
@@ -78,7 +78,7 @@ func newController(t *testing.T, api *cluster.Client, name string) *Controller {
 		History: restore.New(restore.Memory{}, func(restore.Memory) error { return nil }),
 		Cluster: api, Kube: api.Kube(), Kinds: api.Kinds(), Metrics: metrics.New("", metrics.NewQueues()),
 	}, Options{}, conf)
-	c.survey = time.Second
+	c.cidrInterval = time.Second
 	return c
 }
 
@@ -130,10 +130,10 @@ func (s *server) delete(t *testing.T, path string, names ...string) {
 
 func newServer(t *testing.T) *server {
 	t.Helper()
-	s := &server{rest: cluster.Config(shared.Config(t), "holdfast-test")}
-	httpClient := apitest.Must[*http.Client](t)(rest.HTTPClientFor(s.rest))
-	s.kube = apitest.Must[kubernetes.Interface](t)(kubernetes.NewForConfigAndClient(s.rest, httpClient))
-	s.store = apitest.Must[*cluster.Client](t)(cluster.New(s.rest, httpClient))
+	s := &server{apiConfig: cluster.Config(shared.Config(t), "holdfast-test")}
+	httpClient := apitest.Must[*http.Client](t)(rest.HTTPClientFor(s.apiConfig))
+	s.kube = apitest.Must[kubernetes.Interface](t)(kubernetes.NewForConfigAndClient(s.apiConfig, httpClient))
+	s.store = apitest.Must[*cluster.Client](t)(cluster.New(s.apiConfig, httpClient))
 	s.kinds = s.store.Kinds()
 	return s
 }
@@ -141,8 +141,8 @@ func newServer(t *testing.T) *server {
 // grant gives the controllers their rights.
 func (s *server) grant(t *testing.T) {
 	t.Helper()
-	apitest.Grant(t, s.rest, "")
-	s.controller = apitest.Must[*cluster.Client](t)(cluster.New(apitest.As(t, s.rest, apitest.ControllerAccount), nil))
+	apitest.Grant(t, s.apiConfig, "")
+	s.controller = apitest.Must[*cluster.Client](t)(cluster.New(apitest.As(t, s.apiConfig, apitest.ControllerAccount), nil))
 }
 
 func TestControllers(t *testing.T) {
@@ -492,7 +492,7 @@ func scarcePool(t *testing.T, s *server) {
 	}, metav1.CreateOptions{}))
 	says(true)
 
-	// Pods that wait for an address learn which node does not give its own back.
+	// Pods that wait for an address learn which node does not yield its leases.
 	node := apitest.Must[*corev1.Node](t)(s.kube.CoreV1().Nodes().Get(t.Context(), worker, metav1.GetOptions{}))
 	node.Status.Conditions = []corev1.NodeCondition{{Type: corev1.NodeReady, Status: corev1.ConditionUnknown}}
 	node = apitest.Must[*corev1.Node](t)(s.kube.CoreV1().Nodes().UpdateStatus(t.Context(), node, metav1.UpdateOptions{}))
@@ -555,7 +555,7 @@ func network(t *testing.T, s *server) {
 	t.Cleanup(func() {
 		s.delete(t, "/apis/spiderpool.spidernet.io/v2beta1/namespaces/kube-system/spidermultusconfigs", smc.Name, "rival")
 	})
-	apitest.InstallNetworks(t, s.rest)
+	apitest.InstallNetworks(t, s.apiConfig)
 
 	client := s.kube.Discovery().RESTClient()
 	path := "/apis/k8s.cni.cncf.io/v1/namespaces/kube-system/network-attachment-definitions/macvlan-late"

@@ -91,7 +91,7 @@ func TestChartCarriesTheWebhook(t *testing.T) {
 	c.run(t, "helm uninstall holdfast --namespace kube-system")
 	c.run(t, "kubectl get spidercoordinators -o name | wc -l | grep -x 0")
 	c.leavesNothing(t)
-	c.installAnew(t)
+	c.installAgain(t)
 	c.run(t, `kubectl create namespace strict; kubectl label namespace strict pod-security.kubernetes.io/enforce=baseline
 		helm install --disable-openapi-validation holdfast charts/holdfast --namespace strict 2>&1 | grep 'run kubectl label --overwrite namespace strict pod-security.kubernetes.io/enforce=privileged'`)
 	c.run(t, c.manual(t, "kubectl get spiderippools"))
@@ -155,8 +155,8 @@ func (c *chart) coordinator(t *testing.T, phase, reason string) {
 	})
 }
 
-// installAnew installs the chart by other names where an earlier release kept a pool and a kind.
-func (c *chart) installAnew(t *testing.T) {
+// installAgain installs the chart by other names where an earlier release kept a pool and a kind.
+func (c *chart) installAgain(t *testing.T) {
 	t.Helper()
 	c.run(t, `install() {
 			helm install --disable-openapi-validation "$1" charts/holdfast --namespace "$2" --create-namespace \
@@ -185,7 +185,7 @@ func installChart(t *testing.T) *chart {
 	t.Helper()
 	c := &chart{server: *newServer(t), kubeconfig: filepath.Join(t.TempDir(), "kubeconfig")}
 	c.dir = apitest.Must[string](t)(filepath.Abs("../.."))
-	if err := apitest.WriteKubeconfig(c.rest, c.kubeconfig, "", rest.ImpersonationConfig{}); err != nil {
+	if err := apitest.WriteKubeconfig(c.apiConfig, c.kubeconfig, "", rest.ImpersonationConfig{}); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { c.run(t, "helm uninstall holdfast --namespace kube-system --ignore-not-found") })
@@ -198,14 +198,14 @@ func (c *chart) installKinds(t *testing.T) {
 	t.Helper()
 	files := apitest.Must[[]string](t)(filepath.Glob(filepath.Join(c.dir, "charts/holdfast/crds/*.yaml")))
 	for _, file := range files {
-		apitest.InstallKind(t, c.rest, apitest.Must[[]byte](t)(os.ReadFile(file)))
+		apitest.InstallKind(t, c.apiConfig, apitest.Must[[]byte](t)(os.ReadFile(file)))
 	}
 }
 
 // certificate does what the chart's job does.
 func (c *chart) certificate(t *testing.T) {
 	t.Helper()
-	if _, err := install.WebhookCertificate(t.Context(), apitest.As(t, c.rest, "holdfast-webhook-certificate"), "kube-system"); err != nil {
+	if _, err := install.WebhookCertificate(t.Context(), apitest.As(t, c.apiConfig, "holdfast-webhook-certificate"), "kube-system"); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -215,7 +215,7 @@ func (c *chart) definitions(t *testing.T) {
 	t.Helper()
 	c.run(t, `kubectl patch crd ipblocks.holdfast.dev --type json -p '[{"op": "remove", "path": "/spec/names/shortNames"}]'
 		kubectl delete crd spiderreservedips.spiderpool.spidernet.io`)
-	if later, err := install.Definitions(t.Context(), apitest.As(t, c.rest, "holdfast-install-crds")); err != nil || len(later) > 0 {
+	if later, err := install.Definitions(t.Context(), apitest.As(t, c.apiConfig, "holdfast-install-crds")); err != nil || len(later) > 0 {
 		t.Fatalf("%v, and %q are of a later release", err, later)
 	}
 	c.run(t, `kubectl get crd ipblocks.holdfast.dev -o 'jsonpath={.spec.names.shortNames}' | grep .
@@ -247,7 +247,7 @@ func (c *chart) trusts(t *testing.T) {
 // contendAs stands for election with the rights of an account.
 func (c *chart) contendAs(t *testing.T, account string) *contender {
 	t.Helper()
-	store := apitest.Must[*cluster.Client](t)(cluster.New(apitest.As(t, c.rest, account), nil))
+	store := apitest.Must[*cluster.Client](t)(cluster.New(apitest.As(t, c.apiConfig, account), nil))
 	ctx, resign := context.WithCancel(t.Context())
 	contender := &contender{resign: resign, done: make(chan error, 1)}
 	of := newController(t, store, "first")

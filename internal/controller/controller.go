@@ -19,28 +19,29 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/metrics"
 )
 
-// Options are the settings that differ between the pods of controllers.
+// Options are the settings that may differ from one controller pod to the next.
 type Options struct {
 	daemon.Options
-	// WebhookAddress is where the admission webhook is served; empty for none.
+	// WebhookAddress is the listen address of the admission webhook. An empty address disables the webhook.
 	WebhookAddress string
-	// InAgent is set if the controller is a part of an agent, as in manifests of the first release. It
-	// gives way to controllers of their own, and keeps the certificate of the webhook.
+	// InAgent is set if the controller runs inside an agent, as in the manifests of the first release. Such a
+	// controller yields the leadership to a standalone controller, and renews the webhook's certificate
+	// itself.
 	InAgent bool
 }
 
-// Controller is the controller of the cluster: see the package comment.
+// Controller serves the admission webhook and, while it is the leader, runs the cluster-wide reconcilers.
 type Controller struct {
 	*daemon.Daemon
 	options Options
 	config  daemon.Config
 	metrics *metrics.Cluster
-	// pace is the timing of the election, and survey how often the networks of the cluster's pods and
-	// services are looked up again.
-	pace   pace
-	survey time.Duration
-	// restating is set while the agents restate their journals.
-	restating atomic.Bool
+	// timing configures the leader election.
+	timing electionTiming
+	// cidrInterval is how often the cluster's pod and service CIDRs are looked up again.
+	cidrInterval time.Duration
+	// awaitingReplay is set after a restore of etcd, while the agents replay their journals.
+	awaitingReplay atomic.Bool
 }
 
 // Run runs a controller until ctx ends, and returns nil then.
@@ -55,19 +56,19 @@ func Run(ctx context.Context, rc *rest.Config, o Options, c daemon.Config, log *
 
 // New returns a controller.
 func New(d *daemon.Daemon, o Options, c daemon.Config) *Controller {
-	of := metrics.NewCluster(c.Endpoints == daemon.EndpointsStatefulSet)
-	d.Metrics.MustRegister(of)
-	return &Controller{Daemon: d, options: o, config: c, metrics: of, pace: usual(), survey: time.Minute}
+	clusterMetrics := metrics.NewCluster(c.Endpoints == daemon.EndpointsStatefulSet)
+	d.Metrics.MustRegister(clusterMetrics)
+	return &Controller{Daemon: d, options: o, config: c, metrics: clusterMetrics, timing: defaultTiming(), cidrInterval: time.Minute}
 }
 
-// run works until ctx ends, or until the controller has to start anew.
+// run runs the controller until ctx ends, or until an error requires a restart.
 func (c *Controller) run(ctx context.Context) error {
 	group, ctx := errgroup.WithContext(ctx)
-	group.Go(func() error { return c.Serve(ctx, c.ready) })
+	group.Go(func() error { return c.Serve(ctx, c.checkReady) })
 	group.Go(func() error { return c.Webhook(ctx) })
 	group.Go(func() error { return c.History.Run(ctx) })
 	group.Go(func() error {
-		if c.awaitRestated(ctx); ctx.Err() != nil {
+		if c.awaitJournalReplay(ctx); ctx.Err() != nil {
 			return nil
 		}
 		c.Log.Info("ready", "node", c.NodeName, "version", c.Version)
@@ -76,24 +77,25 @@ func (c *Controller) run(ctx context.Context) error {
 	return group.Wait()
 }
 
-// ready returns an error while the controller takes no part in the election.
-func (c *Controller) ready() error {
-	if c.restating.Load() {
+// checkReady returns an error while the controller waits for the journal replay, and therefore stays out of
+// the leader election.
+func (c *Controller) checkReady() error {
+	if c.awaitingReplay.Load() {
 		return restore.ErrRestating
 	}
 	return nil
 }
 
-// awaitRestated returns when the agents of all nodes have had the time to restate their
-// journals, if the API server has gone back in time.
-func (c *Controller) awaitRestated(ctx context.Context) {
+// awaitJournalReplay waits, after a restore of etcd, until all agents have had time to replay their journals.
+// Without a restore it returns at once.
+func (c *Controller) awaitJournalReplay(ctx context.Context) {
 	hold, pending := c.History.Await(ctx)
 	if !pending {
 		return
 	}
 	c.Log.Warn("etcd was restored, and the API server was set back to an earlier state: the agents write their leases again", "duration", hold)
-	c.restating.Store(true)
-	defer c.restating.Store(false)
+	c.awaitingReplay.Store(true)
+	defer c.awaitingReplay.Store(false)
 	if !clock.Sleep(ctx, hold, nil) {
 		return
 	}
@@ -102,7 +104,7 @@ func (c *Controller) awaitRestated(ctx context.Context) {
 	}
 }
 
-// rules are the settings that pools are validated against.
-func (c *Controller) rules() admission.Rules {
+// admissionRules returns the cluster settings that pools are validated against.
+func (c *Controller) admissionRules() admission.Rules {
 	return admission.Rules{NoIPv4: !c.config.EnableIPv4, NoIPv6: !c.config.EnableIPv6, Inject: c.config.PodResourceInject}
 }

@@ -1,20 +1,20 @@
-// Package controller is the program that works for the whole cluster. It serves the admission webhook
-// (package admission), and stands for election: one controller at a time has the duties that
-// [Controller.Lead] starts. Each of them is a package in this folder:
+// Package controller implements the cluster-wide controller. It serves the admission webhook (package
+// admission) and takes part in leader election. Only the leader runs the reconcilers that [Controller.Lead]
+// starts. Each reconciler is a package in this folder:
 //
-//	gc           gives addresses back that no StatefulSet and no virtual machine needs
+//	gc           releases addresses that no StatefulSet or virtual machine needs
 //	fence        ends the leases of nodes that are gone
-//	pins         keeps the pins of single pods and of IPAMClaims
-//	poolstatus   keeps the status of pools, and applies defaults that the webhook could not
+//	pins         maintains the pins of single pods and of IPAMClaims
+//	poolstatus   maintains the status of pools, and applies defaults that the webhook could not
 //	multus       renders SpiderMultusConfigs into NetworkAttachmentDefinitions
 //	clustercidr  finds the networks of pods and services for SpiderCoordinators
-//	reconcile    is the part that they share: queue and caches
+//	reconcile    provides the queue and the caches that the others share
 //
-// No pod start waits for any of them, and none relies on being the only one: each write is
-// guarded by the version that it was judged on, so a controller that has lost the election without
-// noticing can only lose races. The election saves requests and nothing else. While no controller is
-// elected, counts grow old and addresses come back later.
+// No pod start waits for a reconciler, and no reconciler relies on being the only instance. Each write is
+// conditional on the resourceVersion that its decision was based on, so a controller that has lost the
+// leadership without noticing can only get conflicts. The election only saves requests. While there is no
+// leader, counts become stale and addresses are released later.
 //
-// Their caches say where to look. Before something is removed, it is judged by quorum reads:
-// an error, an empty list or a cache is no evidence.
+// The reconcilers use their caches only to find candidates. Before they remove something, they confirm the
+// decision with quorum reads: an error, an empty list or a cache proves nothing.
 package controller

@@ -17,9 +17,9 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/why"
 )
 
-// serve has the duties of the elected controller until ctx ends. The keys of the map are the values of
-// "duty" in the log.
-func (c *Controller) serve(ctx context.Context) {
+// runReconcilers runs the leader's reconcilers until ctx ends. Each reconciler logs its name under the key
+// "duty".
+func (c *Controller) runReconcilers(ctx context.Context) {
 	c.Log.Info("elected", "duty", "election")
 	defer c.Log.Info("no longer elected", "duty", "election")
 	c.metrics.Begin()
@@ -31,7 +31,7 @@ func (c *Controller) serve(ctx context.Context) {
 	wg.Go(func() { caches.Run(ctx) })
 	surveyor := survey.New(c.Cluster, conf.Identities())
 	holder := pins.NewClaimHolder(c.Cluster, caches)
-	settings := poolstatus.Settings{Rules: c.rules(), Selection: why.Settings{
+	settings := poolstatus.Settings{Rules: c.admissionRules(), Selection: why.Settings{
 		EnableIPv4: conf.EnableIPv4, EnableIPv6: conf.EnableIPv6, ClusterNetwork: conf.ClusterNetwork,
 		SharedNamespaces: conf.SharedNamespaces, InstallNamespace: c.Namespace,
 	}}
@@ -45,8 +45,8 @@ func (c *Controller) serve(ctx context.Context) {
 		"fence":        func(log *slog.Logger) { fence.Run(ctx, c.Cluster, conf.HoldDown.Duration, c.metrics, caches, log) },
 		"pools":        func(log *slog.Logger) { poolstatus.Run(ctx, c.Cluster, settings, c.metrics, surveyor, caches, log) },
 		"networks":     func(log *slog.Logger) { multus.Run(ctx, c.Cluster, conf.PluginNamespaces, caches.Events, log) },
-		"nodes":        func(log *slog.Logger) { c.admitNodes(ctx, caches, log) },
-		"coordinators": func(log *slog.Logger) { clustercidr.Run(ctx, c.Cluster, conf.CiliumConfigMap, c.survey, log) },
+		"nodes":        func(log *slog.Logger) { c.untaintReadyNodes(ctx, caches, log) },
+		"coordinators": func(log *slog.Logger) { clustercidr.Run(ctx, c.Cluster, conf.CiliumConfigMap, c.cidrInterval, log) },
 		"webhook": func(log *slog.Logger) {
 			if c.options.InAgent && c.options.WebhookAddress != "" {
 				admission.KeepCertificate(ctx, c.Kube, c.Namespace, log)

@@ -16,32 +16,35 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube/restore"
 )
 
-// preferredAnnotation of the Lease has the identity of its last holder that was a controller of its own.
-// Agents of earlier releases that stand for election leave it as it is.
+// preferredAnnotation on the election's Lease names the last standalone controller that held the Lease.
+// Agents of earlier releases also run for leader, but do not change the annotation.
 const preferredAnnotation = "holdfast.dev/preferred-holder"
 
-// pace is the timing of an election.
-type pace struct {
-	// duration is how long a Lease is valid after its last renewal, and deadline how long its holder tries
-	// to renew it until it stops. Both together with renew are less than twice the duration.
+// electionTiming holds the intervals of the leader election.
+type electionTiming struct {
+	// duration is how long the Lease is valid after its last renewal. deadline is how long the leader retries
+	// a renewal before it steps down. The sum of duration, deadline and renew is less than twice the
+	// duration.
 	duration, deadline time.Duration
-	// retry is the time between two looks at the Lease, and renew the time between two renewals.
+	// retry is the interval between reads of the Lease, and renew is the interval between renewals.
 	retry, renew time.Duration
 }
 
-// usual has rare renewals, because every agent receives an event for each (package era). A controller that
-// crashes is replaced after 40 to 45 seconds, one that stops after a few.
-func usual() pace {
-	return pace{duration: 40 * time.Second, deadline: 20 * time.Second, retry: 2 * time.Second, renew: 10 * time.Second}
+// defaultTiming renews the Lease rarely, because each renewal sends a watch event to every agent (see package
+// restore). A leader that crashes is replaced after 40 to 45 seconds, and a leader that shuts down after a
+// few seconds.
+func defaultTiming() electionTiming {
+	return electionTiming{duration: 40 * time.Second, deadline: 20 * time.Second, retry: 2 * time.Second, renew: 10 * time.Second}
 }
 
-// Lead stands for election until ctx ends, and has the cluster's duties while this controller is elected. It
-// returns after they have ended and the Lease is released.
-func (c *Controller) Lead(ctx context.Context) error { return c.elect(ctx, c.serve) }
+// Lead takes part in the leader election until ctx ends, and runs the reconcilers while this controller is
+// the leader. It returns after the reconcilers have stopped and the Lease is released.
+func (c *Controller) Lead(ctx context.Context) error { return c.runElection(ctx, c.runReconcilers) }
 
-// elect calls lead whenever this controller is elected. The context of lead ends with its term.
-func (c *Controller) elect(ctx context.Context, lead func(context.Context)) error {
-	// The Lease is released when the duties have ended, and not before.
+// runElection calls lead whenever this controller becomes the leader. The context passed to lead is canceled
+// when the leadership ends.
+func (c *Controller) runElection(ctx context.Context, lead func(context.Context)) error {
+	// The Lease is released only after the reconcilers have stopped.
 	holding, resign := context.WithCancel(context.WithoutCancel(ctx))
 	defer resign()
 	var leading sync.Mutex
@@ -51,8 +54,11 @@ func (c *Controller) elect(ctx context.Context, lead func(context.Context)) erro
 		resign()
 	})()
 	elector, err := leaderelection.NewLeaderElector(leaderelection.LeaderElectionConfig{
-		Lock:          &lock{leases: c.Kube.Leases(c.Namespace), identity: c.PodName, gives: c.options.InAgent, history: c.History, renew: c.pace.renew},
-		LeaseDuration: c.pace.duration, RenewDeadline: c.pace.deadline, RetryPeriod: c.pace.retry, ReleaseOnCancel: true,
+		Lock: &leaseLock{
+			leases: c.Kube.Leases(c.Namespace), identity: c.PodName, preemptible: c.options.InAgent,
+			history: c.History, renewInterval: c.timing.renew,
+		},
+		LeaseDuration: c.timing.duration, RenewDeadline: c.timing.deadline, RetryPeriod: c.timing.retry, ReleaseOnCancel: true,
 		Callbacks: leaderelection.LeaderCallbacks{
 			OnStartedLeading: func(term context.Context) {
 				leading.Lock()
@@ -68,85 +74,90 @@ func (c *Controller) elect(ctx context.Context, lead func(context.Context)) erro
 	if err != nil {
 		return err
 	}
-	wait.UntilWithContext(holding, elector.Run, c.pace.retry)
-	leading.Lock() // until the last term has ended
+	wait.UntilWithContext(holding, elector.Run, c.timing.retry)
+	leading.Lock() // This waits for the last call of lead to return.
 	return nil
 }
 
-// lock is the election's Lease. Unlike client-go's lock it marks renewals for package era, renews the Lease
-// less often than others look at it, and a controller takes it at once from an agent that stands for election.
-type lock struct {
+// leaseLock implements the election's lock with a Lease. It differs from client-go's lock in three ways: it
+// marks renewals for package restore, it renews the Lease less often than the candidates poll it, and it lets
+// a standalone controller take the Lease from an agent at once.
+type leaseLock struct {
 	leases   *kube.Leases
 	identity string
-	// gives is set if others may take the Lease in this way.
-	gives   bool
-	history *restore.History
-	renew   time.Duration
-	// last is the Lease as last read or written, and written the time of the last write.
-	last    *coordinationv1.Lease
-	written time.Time
+	// preemptible is set if this candidate runs inside an agent, so that a standalone controller may take the
+	// Lease from it at once.
+	preemptible   bool
+	history       *restore.History
+	renewInterval time.Duration
+	// last is the Lease as last read or written, and lastWrite is when the last update began.
+	last      *coordinationv1.Lease
+	lastWrite time.Time
 }
 
-// Get is a method of [resourcelock.Interface], like all others.
-func (l *lock) Get(ctx context.Context) (*resourcelock.LeaderElectionRecord, []byte, error) {
+// Get fetches the Lease. Like the other exported methods, it implements [resourcelock.Interface].
+func (l *leaseLock) Get(ctx context.Context) (*resourcelock.LeaderElectionRecord, []byte, error) {
 	now, err := l.leases.Get(ctx, restore.LeaseName, metav1.GetOptions{})
 	if err != nil {
 		return nil, nil, err
 	}
-	l.saw(now)
+	l.observeLease(now)
 	record := resourcelock.LeaseSpecToLeaderElectionRecord(&now.Spec)
-	if !l.gives && record.HolderIdentity != now.Annotations[preferredAnnotation] {
-		record.HolderIdentity = "" // an agent has it
+	if !l.preemptible && record.HolderIdentity != now.Annotations[preferredAnnotation] {
+		record.HolderIdentity = "" // An agent holds the Lease, so it counts as free.
 	}
 	raw, err := json.Marshal(record)
 	return record, raw, err
 }
 
-// Create stores the first Lease.
-func (l *lock) Create(ctx context.Context, record resourcelock.LeaderElectionRecord) error {
-	now, err := l.leases.Create(ctx, l.next(&coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Name: restore.LeaseName}}, &record), metav1.CreateOptions{})
+// Create creates the Lease.
+func (l *leaseLock) Create(ctx context.Context, record resourcelock.LeaderElectionRecord) error {
+	blank := &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Name: restore.LeaseName}}
+	now, err := l.leases.Create(ctx, l.applyRecord(blank, &record), metav1.CreateOptions{})
 	if err == nil {
-		l.saw(now)
+		l.observeLease(now)
 	}
 	return err
 }
 
-// Update changes the Lease if it has not changed since the last look. A renewal may be too early.
-func (l *lock) Update(ctx context.Context, record resourcelock.LeaderElectionRecord) error {
-	if by := l.last.Spec.HolderIdentity; by != nil && *by == record.HolderIdentity && time.Since(l.written) < l.renew {
+// Update writes the Lease, unless it has changed since the last read. A renewal that is not due yet is
+// skipped.
+func (l *leaseLock) Update(ctx context.Context, record resourcelock.LeaderElectionRecord) error {
+	if by := l.last.Spec.HolderIdentity; by != nil && *by == record.HolderIdentity && time.Since(l.lastWrite) < l.renewInterval {
 		return nil
 	}
 	began := time.Now()
-	now, err := l.leases.Update(ctx, l.next(l.last.DeepCopy(), &record), metav1.UpdateOptions{})
+	now, err := l.leases.Update(ctx, l.applyRecord(l.last.DeepCopy(), &record), metav1.UpdateOptions{})
 	if err == nil {
-		l.saw(now)
-		l.written = began
+		l.observeLease(now)
+		l.lastWrite = began
 	}
 	return err
 }
 
-// next returns a Lease with the record and the marks.
-func (l *lock) next(is *coordinationv1.Lease, record *resourcelock.LeaderElectionRecord) *coordinationv1.Lease {
+// applyRecord writes the election record, the mark for package restore and the preferred holder into the
+// Lease, and returns the Lease.
+func (l *leaseLock) applyRecord(is *coordinationv1.Lease, record *resourcelock.LeaderElectionRecord) *coordinationv1.Lease {
 	is.Spec = resourcelock.LeaderElectionRecordToLeaseSpec(record)
 	if record.HolderIdentity != "" {
 		l.history.Renew(is)
-		if !l.gives {
+		if !l.preemptible {
 			metav1.SetMetaDataAnnotation(&is.ObjectMeta, preferredAnnotation, l.identity)
 		}
 	}
 	return is
 }
 
-func (l *lock) saw(now *coordinationv1.Lease) {
+func (l *leaseLock) observeLease(now *coordinationv1.Lease) {
 	l.last = now
 	l.history.Observe(now)
 }
 
-// RecordEvent records nothing: the log has each election.
-func (l *lock) RecordEvent(string) {}
+// RecordEvent does nothing, because each election is logged already.
+func (l *leaseLock) RecordEvent(string) {}
 
 // Identity returns the name of the controller's pod.
-func (l *lock) Identity() string { return l.identity }
+func (l *leaseLock) Identity() string { return l.identity }
 
 // Describe returns the name of the Lease.
-func (l *lock) Describe() string { return restore.LeaseName }
+func (l *leaseLock) Describe() string { return restore.LeaseName }

@@ -53,8 +53,8 @@ func TestElection(t *testing.T) {
 }
 
 // brisk is a pace for tests.
-func brisk() pace {
-	return pace{duration: 3 * time.Second, deadline: 1500 * time.Millisecond, retry: 100 * time.Millisecond, renew: 500 * time.Millisecond}
+func brisk() electionTiming {
+	return electionTiming{duration: 3 * time.Second, deadline: 1500 * time.Millisecond, retry: 100 * time.Millisecond, renew: 500 * time.Millisecond}
 }
 
 // poll is one election.
@@ -83,7 +83,7 @@ type candidate struct {
 }
 
 // candidate lets an agent take part until the test ends or end is called.
-func (p *poll) candidate(name string, pace pace) *candidate {
+func (p *poll) candidate(name string, pace electionTiming) *candidate {
 	p.t.Helper()
 	c := &candidate{}
 	config := rest.CopyConfig(p.config)
@@ -105,11 +105,11 @@ func (p *poll) candidate(name string, pace pace) *candidate {
 		p.t.Fatal(err)
 	}
 	e := newController(p.t, store, name)
-	e.Namespace, e.pace, e.options.InAgent = p.namespace, pace, p.inAgent
+	e.Namespace, e.timing, e.options.InAgent = p.namespace, pace, p.inAgent
 	ctx, cancel := context.WithCancel(p.t.Context())
 	var running sync.WaitGroup
 	running.Go(func() {
-		err := e.elect(ctx, func(ctx context.Context) {
+		err := e.runElection(ctx, func(ctx context.Context) {
 			if n := p.serving.Add(1); n != 1 {
 				p.t.Errorf("%d are elected at once", n)
 			}
@@ -136,7 +136,7 @@ func (p *poll) lease() *coordinationv1.Lease {
 	return l
 }
 
-// hold makes the Lease that of another controller, or of an agent.
+// hold gives the Lease to another controller, or to an agent.
 func (p *poll) hold(controller bool) {
 	p.t.Helper()
 	other, seconds, now := "other", int32(3), metav1.NowMicro()
@@ -159,16 +159,16 @@ func (p *poll) renew() {
 }
 
 // until waits for what is to come within half a minute.
-func (p *poll) until(is func() bool, claim string) {
+func (p *poll) until(is func() bool, expectation string) {
 	p.t.Helper()
 	deadline := time.Now().Add(30 * time.Second)
 	for !is() {
 		if time.Now().After(deadline) {
-			p.t.Fatalf("not in half a minute: %s", claim)
+			p.t.Fatalf("not in half a minute: %s", expectation)
 		}
 		select {
 		case <-p.t.Context().Done():
-			p.t.Fatal(claim)
+			p.t.Fatal(expectation)
 		case <-time.After(50 * time.Millisecond):
 		}
 	}
@@ -191,7 +191,7 @@ func waitingAsksSeldom(t *testing.T, p *poll) {
 }
 
 func resigned(_ *testing.T, p *poll) {
-	slow := usual()
+	slow := defaultTiming()
 	first := p.candidate("first", slow)
 	p.until(first.serving.Load, "the only one is elected")
 	second := p.candidate("second", slow)
@@ -280,12 +280,12 @@ func lossy(t *testing.T, p *poll) {
 func preferred(t *testing.T, p *poll) {
 	p.hold(false)
 	p.inAgent = true
-	waiting := p.candidate("waiting", usual())
+	waiting := p.candidate("waiting", defaultTiming())
 	p.until(func() bool { return waiting.asked.Load() > 0 }, "the other agent waits")
 	p.inAgent = false
-	first := p.candidate("first", usual())
+	first := p.candidate("first", defaultTiming())
 	p.until(first.serving.Load, "the controller is elected") // 40 s before the Lease expires
-	second := p.candidate("second", usual())
+	second := p.candidate("second", defaultTiming())
 	p.until(func() bool { return second.asked.Load() > 0 }, "the second controller waits")
 	before := p.lease().ResourceVersion
 	p.until(func() bool { return p.lease().ResourceVersion != before }, "the first renews the Lease")

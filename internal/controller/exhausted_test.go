@@ -31,7 +31,7 @@ func (s *server) useOut(t *testing.T) {
 	apitest.Must[*corev1.Pod](t)(s.kube.CoreV1().Pods("default").UpdateStatus(t.Context(), pod, metav1.UpdateOptions{}))
 }
 
-// usedOutPool looks at the pool of useOut, and gives its address back.
+// usedOutPool looks at the pool of useOut, and releases its address.
 func usedOutPool(t *testing.T, s *server) {
 	says := func(exhausted bool, free, held int64, waiting *int64) {
 		t.Helper()

@@ -16,15 +16,16 @@ import (
 )
 
 const (
-	// StartupTaint is a taint with which an autoscaler may create nodes. Until the first pods of Holdfast and Multus are
-	// ready there, other pods would start in another network than the one that they ask for.
+	// StartupTaint is a taint that an autoscaler may put on new nodes. It keeps pods away until Holdfast and
+	// Multus are ready there: before that, a pod would start in a different network than it asks for.
 	StartupTaint = "holdfast.dev/agent-not-ready"
-	// settled is how long these pods have to be ready: Multus writes its configuration when it has started.
-	settled = 5 * time.Second
+	// minReadyTime is how long the Holdfast and Multus pods must have been ready before the taint is removed.
+	// Multus writes its configuration only after it has started.
+	minReadyTime = 5 * time.Second
 )
 
-// admitNodes removes the taint of nodes that are ready for pods, until ctx ends.
-func (c *Controller) admitNodes(ctx context.Context, caches *reconcile.Caches, log *slog.Logger) {
+// untaintReadyNodes removes the startup taint from nodes that are ready for pods, until ctx ends.
+func (c *Controller) untaintReadyNodes(ctx context.Context, caches *reconcile.Caches, log *slog.Logger) {
 	queue := reconcile.NewQueue[string]("nodes")
 	queue.MinPause = time.Second
 	err := caches.Nodes.On(func(_, is *corev1.Node) {
@@ -47,7 +48,7 @@ func (c *Controller) admitNodes(ctx context.Context, caches *reconcile.Caches, l
 		if err != nil {
 			return false, fmt.Errorf("list the pods of this release on node %s: %w", name, err)
 		}
-		if !areReady(pods.Items, time.Now()) {
+		if !daemonPodsReady(pods.Items, time.Now()) {
 			return true, nil
 		}
 		others := slices.DeleteFunc(slices.Clone(node.Spec.Taints), isStartupTaint)
@@ -61,8 +62,9 @@ func (c *Controller) admitNodes(ctx context.Context, caches *reconcile.Caches, l
 
 func isStartupTaint(t corev1.Taint) bool { return t.Key == StartupTaint }
 
-// areReady reports whether the pods of the DaemonSets on a node are there and ready.
-func areReady(pods []corev1.Pod, now time.Time) bool {
+// daemonPodsReady reports whether a node's pods include the agent, and all DaemonSet pods among them have
+// been ready for minReadyTime.
+func daemonPodsReady(pods []corev1.Pod, now time.Time) bool {
 	agent := false
 	for i := range pods {
 		owner := metav1.GetControllerOf(&pods[i])
@@ -70,7 +72,7 @@ func areReady(pods []corev1.Pod, now time.Time) bool {
 			continue
 		}
 		ready := slices.ContainsFunc(pods[i].Status.Conditions, func(c corev1.PodCondition) bool {
-			return c.Type == corev1.PodReady && c.Status == corev1.ConditionTrue && now.Sub(c.LastTransitionTime.Time) >= settled
+			return c.Type == corev1.PodReady && c.Status == corev1.ConditionTrue && now.Sub(c.LastTransitionTime.Time) >= minReadyTime
 		})
 		if !ready {
 			return false

@@ -31,7 +31,7 @@ func newNode(t *testing.T, s *server) {
 			Spec: podSpec(name),
 		}, metav1.CreateOptions{}))
 		t.Cleanup(func() { s.delete(t, "/api/v1/namespaces/kube-system/pods", pod.Name) })
-		pod.Status.Conditions = []corev1.PodCondition{{Type: corev1.PodReady, Status: corev1.ConditionTrue, LastTransitionTime: metav1.NewTime(time.Now().Add(-settled))}}
+		pod.Status.Conditions = []corev1.PodCondition{{Type: corev1.PodReady, Status: corev1.ConditionTrue, LastTransitionTime: metav1.NewTime(time.Now().Add(-minReadyTime))}}
 		apitest.Must[*corev1.Pod](t)(s.kube.CoreV1().Pods("kube-system").UpdateStatus(t.Context(), pod, metav1.UpdateOptions{}))
 	}
 	ready("multus")
@@ -58,9 +58,9 @@ func TestNodeIsReadyOnceAllPodsOfDaemonSetsAre(t *testing.T) {
 	}
 	agent, multus, late, job := pod("DaemonSet", "agent", time.Minute), pod("DaemonSet", "multus", time.Minute), pod("DaemonSet", "multus", time.Second), pod("Job", "hook", 0)
 	for _, test := range []struct {
-		claim string
-		pods  []corev1.Pod
-		want  bool
+		name string
+		pods []corev1.Pod
+		want bool
 	}{
 		{"nothing is there", nil, false},
 		{"the agent is missing", []corev1.Pod{multus}, false},
@@ -68,8 +68,8 @@ func TestNodeIsReadyOnceAllPodsOfDaemonSetsAre(t *testing.T) {
 		{"both are ready", []corev1.Pod{agent, multus}, true},
 		{"a job runs there", []corev1.Pod{job, agent}, true},
 	} {
-		if got := areReady(test.pods, now); got != test.want {
-			t.Errorf("%s: ready is %t, want %t", test.claim, got, test.want)
+		if got := daemonPodsReady(test.pods, now); got != test.want {
+			t.Errorf("%s: ready is %t, want %t", test.name, got, test.want)
 		}
 	}
 }

@@ -16,8 +16,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// inUseBefore applies a pool with addresses that a running pod has from another address
-// manager.
+// inUseBefore applies a pool with addresses that a running pod has from another IPAM.
 func inUseBefore(t *testing.T, s *server) {
 	p := s.pod(t, "old", worker)
 	p.Status.Phase, p.Status.PodIPs = corev1.PodRunning, []corev1.PodIP{{IP: "10.21.0.3"}}

@@ -40,7 +40,7 @@ func TestControllerGivesTheAgentsTimeAfterARestore(t *testing.T) {
 			Options: daemon.Options{Namespace: namespace, History: history},
 			Log:     slog.New(slog.NewTextHandler(t.Output(), nil)), Now: time.Now, Metrics: metrics.New("", metrics.NewQueues()),
 		}
-		if err := d.Connect(t.Context(), s.rest); err != nil {
+		if err := d.Connect(t.Context(), s.apiConfig); err != nil {
 			t.Fatal(err)
 		}
 		return New(d, Options{}, daemon.DefaultConfig())
@@ -49,9 +49,9 @@ func TestControllerGivesTheAgentsTimeAfterARestore(t *testing.T) {
 	first := controller()
 	ctx, cancel := context.WithCancel(t.Context())
 	waited := make(chan struct{})
-	go func() { defer close(waited); first.awaitRestated(ctx) }()
+	go func() { defer close(waited); first.awaitJournalReplay(ctx) }()
 	apitest.Eventually(t, func() string {
-		if err := first.ready(); !errors.Is(err, restore.ErrRestating) {
+		if err := first.checkReady(); !errors.Is(err, restore.ErrRestating) {
 			return "the controller begins at once"
 		}
 		return ""
@@ -67,8 +67,8 @@ func TestControllerGivesTheAgentsTimeAfterARestore(t *testing.T) {
 		t.Fatal(err)
 	}
 	late := controller()
-	if late.awaitRestated(t.Context()); late.ready() != nil { // a wait would outlast the test
-		t.Errorf("the controller that comes late is not ready: %v", late.ready())
+	if late.awaitJournalReplay(t.Context()); late.checkReady() != nil { // a wait would outlast the test
+		t.Errorf("the controller that comes late is not ready: %v", late.checkReady())
 	}
 	if _, pending := controller().History.Await(t.Context()); pending {
 		t.Error("the next controller of the node waits once more")

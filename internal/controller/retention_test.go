@@ -56,7 +56,7 @@ func (r *retainer) notes(t *testing.T, pod string, after, since bool) {
 }
 
 // pins fails unless exactly these of the two addresses are pinned, once the controller has
-// judged their block: it gives back the address of another StatefulSet there.
+// judged their block: it releases the address of another StatefulSet there.
 func (r *retainer) pins(t *testing.T, first, second bool) {
 	t.Helper()
 	r.witness++

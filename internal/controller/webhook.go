@@ -18,18 +18,19 @@ import (
 )
 
 const (
-	// webhookPause is the pause after the webhook could not be served, for example because
-	// another process has the port.
-	webhookPause = 30 * time.Second
-	// webhookTimeout bounds reading a request and writing its answer. The API server waits
-	// less: see the chart's webhook configurations.
+	// webhookRetryDelay is the delay before the webhook server is restarted after a failure, for example when
+	// another process uses the port.
+	webhookRetryDelay = 30 * time.Second
+	// webhookTimeout limits the time to read a request and to write its response. The API server's own
+	// timeout, set in the chart's webhook configurations, is shorter.
 	webhookTimeout = 30 * time.Second
-	// certificatePause is the time after the start at which the certificate is there, and
-	// certificatePeriod the time between two later looks. certificateNotice is how long before
-	// its end the log begins to warn.
-	certificatePause  = 10 * time.Minute
-	certificatePeriod = 24 * time.Hour
-	certificateNotice = 90 * 24 * time.Hour
+	// firstCertificateCheck is the delay before the first check of the certificate. By then the certificate
+	// should exist.
+	firstCertificateCheck = 10 * time.Minute
+	// certificateCheckInterval is the interval between later checks.
+	certificateCheckInterval = 24 * time.Hour
+	// expiryWarningPeriod is how long before the certificate expires the controller begins to log warnings.
+	expiryWarningPeriod = 90 * 24 * time.Hour
 )
 
 // Webhook serves the admission webhook until ctx ends. No pod start depends on it, so errors
@@ -53,27 +54,27 @@ func (c *Controller) Webhook(ctx context.Context) error {
 			continue
 		}
 		c.Log.Warn("the webhook is not served on this node", "err", err)
-		clock.Sleep(ctx, webhookPause, nil)
+		clock.Sleep(ctx, webhookRetryDelay, nil)
 	}
 	return nil
 }
 
-// watchCertificate warns while the webhook has no certificate, or one that ends soon.
+// watchCertificate logs warnings while the webhook's certificate is missing or expires soon.
 func (c *Controller) watchCertificate(ctx context.Context, keeper *admission.Keeper) {
-	for pause := certificatePause; clock.Sleep(ctx, pause, nil); pause = certificatePeriod {
-		if err := certificateProblem(keeper.End(), c.Now()); err != nil {
+	for pause := firstCertificateCheck; clock.Sleep(ctx, pause, nil); pause = certificateCheckInterval {
+		if err := checkCertificateExpiry(keeper.End(), c.Now()); err != nil {
 			c.Log.Warn("the webhook's certificate", "err", err)
 		}
 	}
 }
 
-// certificateProblem returns an error if the certificate that ends at a time, zero for none, has
-// to be replaced soon.
-func certificateProblem(end, now time.Time) error {
+// checkCertificateExpiry returns an error if the certificate is missing or has to be replaced soon. end is
+// its expiry time, or zero if there is no certificate.
+func checkCertificateExpiry(end, now time.Time) error {
 	switch {
 	case end.IsZero():
 		return errors.New("there is none, so API servers accept every pool: helm upgrade makes one")
-	case now.After(end.Add(-certificateNotice)):
+	case now.After(end.Add(-expiryWarningPeriod)):
 		return fmt.Errorf("it ends at %s: helm upgrade renews it", end.UTC().Format(time.RFC3339))
 	}
 	return nil
@@ -85,7 +86,7 @@ func (c *Controller) serveWebhook(ctx context.Context, keeper *admission.Keeper)
 		return fmt.Errorf("listen for the webhook: %w", err)
 	}
 	handler := admission.NewHandler(admission.Config{
-		CRDs: c.Kinds, Metadata: c.Metadata, Rules: c.rules(), Log: c.Log,
+		CRDs: c.Kinds, Metadata: c.Metadata, Rules: c.admissionRules(), Log: c.Log,
 		Render: func(smc *v2beta1.SpiderMultusConfig) error {
 			_, err := multus.Render(smc)
 			return err
@@ -95,7 +96,7 @@ func (c *Controller) serveWebhook(ctx context.Context, keeper *admission.Keeper)
 	})
 	return daemon.RunServer(ctx, &http.Server{
 		Handler: handler, ReadHeaderTimeout: daemon.DrainTimeout, ReadTimeout: webhookTimeout, WriteTimeout: webhookTimeout,
-		// Failed handshakes are usual: of port scanners, and of API servers that do not trust
+		// Failed handshakes are normal. They come from port scanners, and from API servers that do not trust
 		// a new certificate yet.
 		ErrorLog: slog.NewLogLogger(c.Log.Handler(), slog.LevelDebug),
 	}, keeper.Listen(l))

@@ -71,7 +71,7 @@ func TestWebhookIsServedByAControllerThatGoesOnWithoutIt(t *testing.T) {
 			Options: daemon.Options{NodeName: "worker-1", Namespace: namespace, History: filepath.Join(t.TempDir(), "history")},
 			Log:     slog.New(slog.NewTextHandler(log, nil)), Now: time.Now, Metrics: metrics.New("", metrics.NewQueues()),
 		}
-		if err := d.Connect(t.Context(), s.rest); err != nil {
+		if err := d.Connect(t.Context(), s.apiConfig); err != nil {
 			t.Fatal(err)
 		}
 		c := New(d, Options{WebhookAddress: address}, daemon.DefaultConfig())

@@ -30,7 +30,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// deletedPool has a pool in use deleted at once, and created anew.
+// deletedPool has a pool in use deleted at once, and recreated.
 func deletedPool(t *testing.T, s *server) {
 	spec := v2beta1.IPPoolSpec{Subnet: "10.11.0.0/16", IPs: []string{"10.11.0.1-10.11.0.9"}}
 	s.pool(t, "doomed", spec)
@@ -121,7 +121,7 @@ func webhookCertificate(t *testing.T, s *server) {
 	defer end()
 	all := newController(t, s.store, "all")
 	all.options = Options{InAgent: true, WebhookAddress: "here"}
-	serving.Go(func() { all.serve(ctx) })
+	serving.Go(func() { all.runReconcilers(ctx) })
 	secrets, host := s.kube.CoreV1().Secrets("kube-system"), admission.Host("kube-system")
 	s.webhookConfigurations(t)
 	t.Cleanup(func() { // the chart's test installs them
@@ -159,7 +159,7 @@ func webhookCertificate(t *testing.T, s *server) {
 		t.Errorf("agents that serve with the certificate before are not trusted: %v", err)
 	}
 
-	// Somebody wipes what an API server trusts, as `helm upgrade --force` does.
+	// A user wipes what an API server trusts, as `helm upgrade --force` does.
 	registration := s.kube.AdmissionregistrationV1()
 	wiped := apitest.Must[*admissionregistrationv1.ValidatingWebhookConfiguration](t)(registration.ValidatingWebhookConfigurations().Get(t.Context(), admission.ConfigurationName, metav1.GetOptions{}))
 	wiped.Webhooks[0].ClientConfig.CABundle = nil
@@ -169,7 +169,7 @@ func webhookCertificate(t *testing.T, s *server) {
 		t.Error("the certificate was renewed although it stood")
 	}
 
-	// Somebody damages the certificate.
+	// A user damages the certificate.
 	s.replaceSecret(t, admission.Certificate{Certificate: second.Certificate, Key: []byte("nonsense"), Authorities: second.Authorities})
 	apitest.Eventually(t, func() string {
 		if problem := s.trusted(t, l.Addr().String(), &first); problem != "" {

@@ -195,7 +195,7 @@ func notReady(reason string) v2beta1.CoordinatorStatus {
 	return v2beta1.CoordinatorStatus{Phase: "NotReady", Reason: reason}
 }
 
-// The objects from which the networks are told, as their projects write them.
+// These are the objects that record the networks, as their projects write them.
 const (
 	kubeadm = `{apiVersion: v1, kind: ConfigMap, metadata: {name: kubeadm-config}, data: {ClusterConfiguration: "apiVersion: kubeadm.k8s.io/v1beta4\nkind: ClusterConfiguration\nnetworking:\n  dnsDomain: cluster.local\n  podSubnet: 10.244.0.0/16,fd00:10:244::/56\n  serviceSubnet: 10.97.0.0/16\n"}}`
 

@@ -28,22 +28,22 @@ import (
 )
 
 const (
-	// period is how often the networks are looked up again, unless it is configured. They
-	// hardly ever change. A look-up costs a handful of reads, a dozen at most, for any
-	// number of SpiderCoordinators, and none without one.
-	period = time.Minute
-	// patience is how long a failing read is only retried. After that the status has the
-	// error, because the networks in it may be wrong by then.
-	patience = time.Minute
+	// defaultInterval is how often the networks are looked up again. They hardly ever change. A lookup costs
+	// at most a dozen reads for any number of SpiderCoordinators, and no read if there is no
+	// SpiderCoordinator.
+	defaultInterval = time.Minute
+	// errorGracePeriod is how long a failing read is retried without a change to the status. After that the
+	// status reports the error, because the networks in it may be stale.
+	errorGracePeriod = time.Minute
 )
 
-// The keys of the queue. Both write the status of all SpiderCoordinators.
+// These are the keys of the work queue. Both keys cause the status of all SpiderCoordinators to be written.
 const (
-	keySurvey = "survey" // after new reads
-	keyWrite  = "write"  // from what was read before
+	keyRefresh = "survey" // The sources are read again first.
+	keyWrite   = "write"  // The results of the last lookup are reused.
 )
 
-// reconciler keeps the status of SpiderCoordinators.
+// reconciler maintains the status of SpiderCoordinators.
 type reconciler struct {
 	client   *crds.Coordinators
 	informer watch.Informer[*v2beta1.SpiderCoordinator]
@@ -51,15 +51,15 @@ type reconciler struct {
 	queue    reconcile.Queue[string]
 	log      *slog.Logger
 
-	// One key is processed at a time, so these need no lock. survey has the results of the
-	// last look-up, and failing is since when reads have failed.
-	survey  *survey
-	failing time.Time
+	// The queue has one worker, so these fields need no lock. lookup caches the networks that were last
+	// found, and failingSince is when reads began to fail.
+	lookup       *lookup
+	failingSince time.Time
 }
 
-// Run keeps the status of SpiderCoordinators until ctx ends. ciliumConfig is namespace/name of
-// Cilium's ConfigMap, empty for the usual one. interval is how often the networks are looked up
-// again, zero for a minute.
+// Run maintains the status of SpiderCoordinators until ctx ends. ciliumConfig is the namespace/name of
+// Cilium's ConfigMap; empty means the default. interval is how often the networks are looked up again; zero
+// means a minute.
 func Run(ctx context.Context, c *cluster.Client, ciliumConfig string, interval time.Duration, log *slog.Logger) {
 	r := &reconciler{
 		client:   c.Kinds().Coordinators(),
@@ -81,30 +81,30 @@ func Run(ctx context.Context, c *cluster.Client, ciliumConfig string, interval t
 		log.Error("cannot begin", "err", err)
 		return
 	}
-	wg.Go(func() { r.surveyEvery(ctx, cmp.Or(interval, period)) })
+	wg.Go(func() { r.refreshEvery(ctx, cmp.Or(interval, defaultInterval)) })
 	r.queue.Work(ctx, 1, log, r.reconcile)
 }
 
-func (r *reconciler) surveyEvery(ctx context.Context, interval time.Duration) {
+func (r *reconciler) refreshEvery(ctx context.Context, interval time.Duration) {
 	for clock.Sleep(ctx, interval, nil) {
-		r.queue.Add(keySurvey)
+		r.queue.Add(keyRefresh)
 	}
 }
 
 // reconcile writes the status of all SpiderCoordinators.
 func (r *reconciler) reconcile(ctx context.Context, key string) (again bool, err error) {
-	if key == keySurvey || r.survey == nil {
-		r.survey = newSurvey(r.sources)
+	if key == keyRefresh || r.lookup == nil {
+		r.lookup = newLookup(r.sources)
 	}
 	var failed []error
 	for _, sc := range r.informer.All() {
 		if sc.DeletionTimestamp != nil {
-			failed = append(failed, r.finalize(ctx, sc))
+			failed = append(failed, r.removeFinalizer(ctx, sc))
 			continue
 		}
-		status, err := r.statusOf(ctx, sc)
+		status, err := r.desiredStatus(ctx, sc)
 		if err == nil {
-			err = r.write(ctx, sc, status)
+			err = r.updateStatus(ctx, sc, status)
 		}
 		failed = append(failed, err)
 	}
@@ -113,23 +113,23 @@ func (r *reconciler) reconcile(ctx context.Context, key string) (again bool, err
 	return err != nil, err
 }
 
-// statusOf returns the status that a SpiderCoordinator must have, or an error while a failing read
-// is only retried.
-func (r *reconciler) statusOf(ctx context.Context, sc *v2beta1.SpiderCoordinator) (v2beta1.CoordinatorStatus, error) {
-	pods, services, err := r.survey.networks(ctx, sc.Spec.PodCIDRType)
-	var unfound *unfoundError
+// desiredStatus returns the status that a SpiderCoordinator should have. It returns an error while reads have
+// been failing for less than errorGracePeriod.
+func (r *reconciler) desiredStatus(ctx context.Context, sc *v2beta1.SpiderCoordinator) (v2beta1.CoordinatorStatus, error) {
+	pods, services, err := r.lookup.findNetworks(ctx, sc.Spec.PodCIDRType)
+	var undetermined *undeterminedError
 	switch {
 	case err == nil:
 		return v2beta1.CoordinatorStatus{
-			Phase: v2beta1.CoordinatorSynced, OverlayPodCIDR: textsOf(pods), ServiceCIDR: textsOf(services),
+			Phase: v2beta1.CoordinatorSynced, OverlayPodCIDR: formatNetworks(pods), ServiceCIDR: formatNetworks(services),
 		}, nil
-	case errors.As(err, &unfound):
-		return v2beta1.CoordinatorStatus{Phase: v2beta1.CoordinatorNotReady, Reason: unfound.reason}, nil
+	case errors.As(err, &undetermined):
+		return v2beta1.CoordinatorStatus{Phase: v2beta1.CoordinatorNotReady, Reason: undetermined.reason}, nil
 	}
-	if r.failing.IsZero() {
-		r.failing = time.Now()
+	if r.failingSince.IsZero() {
+		r.failingSince = time.Now()
 	}
-	if time.Since(r.failing) < patience {
+	if time.Since(r.failingSince) < errorGracePeriod {
 		return v2beta1.CoordinatorStatus{}, fmt.Errorf("find out the networks for SpiderCoordinator %s: %w", sc.Name, err)
 	}
 	return v2beta1.CoordinatorStatus{
@@ -137,15 +137,15 @@ func (r *reconciler) statusOf(ctx context.Context, sc *v2beta1.SpiderCoordinator
 	}, nil
 }
 
-// endPass resets failing if no read has failed since the last call.
+// endPass resets failingSince if no read has failed since the last call.
 func (r *reconciler) endPass() {
-	if !r.survey.failed {
-		r.failing = time.Time{}
+	if !r.lookup.readFailed {
+		r.failingSince = time.Time{}
 	}
-	r.survey.failed = false
+	r.lookup.readFailed = false
 }
 
-func (r *reconciler) write(ctx context.Context, sc *v2beta1.SpiderCoordinator, status v2beta1.CoordinatorStatus) error {
+func (r *reconciler) updateStatus(ctx context.Context, sc *v2beta1.SpiderCoordinator, status v2beta1.CoordinatorStatus) error {
 	if equality.Semantic.DeepEqual(sc.Status, status) {
 		return nil
 	}
@@ -158,10 +158,10 @@ func (r *reconciler) write(ctx context.Context, sc *v2beta1.SpiderCoordinator, s
 	return nil
 }
 
-// finalize removes Spiderpool's finalizer from a SpiderCoordinator that is being deleted.
-// Spiderpool adds one to each and has nothing that removes it. Holdfast adds none, because nothing
-// has to be done before the object goes.
-func (r *reconciler) finalize(ctx context.Context, sc *v2beta1.SpiderCoordinator) error {
+// removeFinalizer removes Spiderpool's finalizer from a SpiderCoordinator that is being deleted. Spiderpool
+// adds the finalizer to every SpiderCoordinator and never removes it. Holdfast adds no finalizer, because the
+// deletion needs no cleanup.
+func (r *reconciler) removeFinalizer(ctx context.Context, sc *v2beta1.SpiderCoordinator) error {
 	if !slices.Contains(sc.Finalizers, v2beta1.Finalizer) {
 		return nil
 	}
@@ -169,10 +169,10 @@ func (r *reconciler) finalize(ctx context.Context, sc *v2beta1.SpiderCoordinator
 	if _, err := kube.Patch(ctx, r.client, sc, "metadata.finalizers", left); err != nil && !errors.Is(reconcile.WriteError(err), lease.ErrConflict) {
 		return fmt.Errorf("remove the finalizer of SpiderCoordinator %s: %w", sc.Name, err)
 	}
-	return nil // after a conflict, an event will follow
+	return nil // After a conflict, a watch event triggers the retry.
 }
 
-func textsOf(networks []netip.Prefix) []string {
+func formatNetworks(networks []netip.Prefix) []string {
 	var texts []string
 	for _, n := range networks {
 		texts = append(texts, n.String())

@@ -51,30 +51,30 @@ func TestReadsThatFailForAMinuteClearTheStatus(t *testing.T) {
 			}
 			return http.StatusOK, oneServiceCIDR
 		})
-		r := &reconciler{survey: newSurvey(server.sources(t))}
+		r := &reconciler{lookup: newLookup(server.sources(t))}
 		sc := &v2beta1.SpiderCoordinator{ObjectMeta: metav1.ObjectMeta{Name: "default"}, Spec: v2beta1.CoordinatorSpec{PodCIDRType: "none"}}
 		right := v2beta1.CoordinatorStatus{Phase: "Synced", ServiceCIDR: []string{"10.96.0.0/12"}}
 		for range 2 {
 			broken = true
 			begun := time.Now()
-			for time.Since(begun) < patience {
-				if status, err := r.statusOf(t.Context(), sc); err == nil {
+			for time.Since(begun) < errorGracePeriod {
+				if status, err := r.desiredStatus(t.Context(), sc); err == nil {
 					t.Fatalf("after %s of failing reads the status is %+v", time.Since(begun), status)
 				}
 				r.endPass()
 				time.Sleep(time.Second)
 			}
-			status, err := r.statusOf(t.Context(), sc)
+			status, err := r.desiredStatus(t.Context(), sc)
 			if err != nil || status.Phase != v2beta1.CoordinatorNotReady || !strings.Contains(status.Reason, "no leader") || status.ServiceCIDR != nil {
-				t.Errorf("after %s of failing reads: %+v, %v", patience, status, err)
+				t.Errorf("after %s of failing reads: %+v, %v", errorGracePeriod, status, err)
 			}
 			r.endPass()
 			broken = false
-			if status, err = r.statusOf(t.Context(), sc); err != nil || !cmp.Equal(right, status) {
+			if status, err = r.desiredStatus(t.Context(), sc); err != nil || !cmp.Equal(right, status) {
 				t.Errorf("once the server answers: %+v, %v", status, err)
 			}
 			r.endPass()
-			r.survey = newSurvey(r.survey.sources)
+			r.lookup = newLookup(r.lookup.sources)
 		}
 	})
 }
@@ -86,9 +86,9 @@ func TestWhatAnAgentMayNotReadIsSaidAtOnce(t *testing.T) {
 		}
 		return http.StatusOK, oneServiceCIDR
 	})
-	r := &reconciler{survey: newSurvey(server.sources(t))}
+	r := &reconciler{lookup: newLookup(server.sources(t))}
 	sc := &v2beta1.SpiderCoordinator{Spec: v2beta1.CoordinatorSpec{PodCIDRType: "calico"}}
-	status, err := r.statusOf(t.Context(), sc)
+	status, err := r.desiredStatus(t.Context(), sc)
 	if err != nil || status.Phase != v2beta1.CoordinatorNotReady || !strings.Contains(status.Reason, "helm upgrade") {
 		t.Errorf("%+v, %v", status, err)
 	}
@@ -108,7 +108,7 @@ func TestFlagIsFoundHoweverItIsWritten(t *testing.T) {
 		{nil, nil, ""},
 	} {
 		pod := &corev1.Pod{Spec: corev1.PodSpec{Containers: []corev1.Container{{Name: "sidecar"}, {Command: test.command, Args: test.args}}}}
-		if got := flagOf(pod, "--cluster-cidr"); got != test.want {
+		if got := flagValue(pod, "--cluster-cidr"); got != test.want {
 			t.Errorf("%q %q: %q, want %q", test.command, test.args, got, test.want)
 		}
 	}
@@ -121,7 +121,7 @@ func FuzzNetworks(f *testing.F) {
 		f.Add(text)
 	}
 	f.Fuzz(func(t *testing.T, text string) {
-		networks, err := parse("the test", text)
+		networks, err := parseNetworks("the test", text)
 		if err != nil {
 			if len(networks) > 0 || !strings.HasPrefix(err.Error(), "the test says") {
 				t.Errorf("%q: %v, %v", text, networks, err)

@@ -23,38 +23,38 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube/watch"
 )
 
-// resync is how often the controllers look at every cached object again, unless it is
-// configured. That repairs what they missed or gave up, and costs no request by itself.
-const resync = 10 * time.Minute
+// defaultResync is how often the informers deliver every cached object again. A resync retries work that a
+// reconciler missed or abandoned, and sends no request by itself.
+const defaultResync = 10 * time.Minute
 
-// The indexes of the caches.
+// These constants name the indexes of the caches.
 const (
-	// IndexStatefulSet has the blocks by the StatefulSet, namespace/name, that the pod
-	// of a pin belongs to by its name.
+	// IndexStatefulSet indexes blocks by the StatefulSets (namespace/name) of their pinned pods. The
+	// StatefulSet is derived from the pod's name.
 	IndexStatefulSet = "statefulset"
-	// IndexPod has the blocks by the pod, namespace/name, of a pin.
+	// IndexPod indexes blocks by the pods (namespace/name) of their pins.
 	IndexPod = "pod"
-	// IndexLessee has the blocks by the UID of a node with a lease in them.
+	// IndexLessee indexes blocks by the UIDs of the nodes that lease addresses in them.
 	IndexLessee = "lessee"
-	// IndexPool has the endpoints by the pools of their addresses.
+	// IndexPool indexes endpoints by the pools of their addresses.
 	IndexPool = "pool"
 )
 
-// Caches are what more than one controller uses. They exist while this
-// process is elected: no other one watches all objects of a kind.
+// Caches holds the informers that several reconcilers share. They run only in the leader: no other process
+// watches all objects of a kind.
 type Caches struct {
 	Blocks       watch.Informer[*ipblock.Object]
 	Endpoints    watch.Informer[*holder.Endpoint]
 	StatefulSets watch.Informer[*appsv1.StatefulSet]
 	Nodes        watch.Informer[*corev1.Node]
-	// Events records events of the cluster's controllers.
+	// Events records the reconcilers' Kubernetes events.
 	Events record.EventRecorder
 }
 
-// NewCaches returns caches with nothing in them, and records events until ctx ends. interval is how
-// often each object is reported again without an event, zero for ten minutes.
+// NewCaches returns empty caches, with an event recorder that runs until ctx ends. interval is the resync
+// period of the informers; zero means ten minutes.
 func NewCaches(ctx context.Context, c *cluster.Client, interval time.Duration) *Caches {
-	interval = cmp.Or(interval, resync)
+	interval = cmp.Or(interval, defaultResync)
 	return &Caches{
 		Blocks: NewBlockCache(c.Kinds().IPBlocks(), interval),
 		Endpoints: watch.NewDecoded(c.Kinds().Endpoints(metav1.NamespaceAll), &v2beta1.SpiderEndpoint{}, holder.NewEndpoint, watch.Options[*holder.Endpoint]{
@@ -80,7 +80,7 @@ func (c *Caches) Run(ctx context.Context) {
 
 // NewCache returns the cache of all objects that the client lists.
 func NewCache[T watch.Object, L runtime.Object](client watch.Client[L], example T, indexers cache.TypedIndexers[T]) watch.Informer[T] {
-	return watch.New(client, example, watch.Options[T]{Resync: resync, Indexers: indexers})
+	return watch.New(client, example, watch.Options[T]{Resync: defaultResync, Indexers: indexers})
 }
 
 // NewBlockCache returns the cache of all blocks, decoded.
@@ -89,7 +89,7 @@ func NewBlockCache[L runtime.Object](client watch.Client[L], interval time.Durat
 		Resync: interval, Indexers: cache.TypedIndexers[*ipblock.Object]{
 			IndexStatefulSet: pinnedStatefulSets,
 			IndexPod:         pinnedPods,
-			IndexLessee:      lessees,
+			IndexLessee:      lesseeUIDs,
 		}})
 }
 
@@ -102,8 +102,7 @@ func pinnedPods(b *ipblock.Object) ([]string, error) {
 	return pods, nil
 }
 
-// pinnedStatefulSets returns the StatefulSets that the pods of the block's pins belong
-// to by their names.
+// pinnedStatefulSets returns the StatefulSets of the block's pinned pods, derived from the pods' names.
 func pinnedStatefulSets(b *ipblock.Object) ([]string, error) {
 	var sets []string
 	for _, p := range b.Block.Pins {
@@ -114,8 +113,8 @@ func pinnedStatefulSets(b *ipblock.Object) ([]string, error) {
 	return sets, nil
 }
 
-// lessees returns the UIDs of the nodes with a lease in the block.
-func lessees(b *ipblock.Object) ([]string, error) {
+// lesseeUIDs returns the UIDs of the nodes with a lease in the block.
+func lesseeUIDs(b *ipblock.Object) ([]string, error) {
 	var uids []string
 	for _, l := range b.Block.Leases {
 		uids = append(uids, l.Node.UID)

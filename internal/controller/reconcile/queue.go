@@ -1,5 +1,5 @@
-// Package reconcile has what the duties of the controller share: a work queue,
-// the caches that several of them read, and the error of a guarded write.
+// Package reconcile provides what the controller's reconcilers share: a work queue, informer caches, and the
+// classification of errors from conditional writes.
 package reconcile
 
 import (
@@ -14,35 +14,34 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// The pause before a key is processed again doubles from FirstPause to longPause, and
-// is idlePause after that many attempts (patience). So a key that waits for the end of
-// a pod is done within seconds of it, and one that waits for a pod on a dead node costs
-// two requests a minute.
+// The retry delay of a key doubles from FirstPause up to maxBackoff. After maxFastRetries attempts it becomes
+// slowRetryDelay. So a key that waits for a pod to terminate is done within seconds of the termination, and a
+// key that waits for a pod on a dead node costs two requests a minute.
 const (
-	FirstPause = 100 * time.Millisecond
-	longPause  = 5 * time.Second
-	idlePause  = 30 * time.Second
-	patience   = 40
-	// timeout bounds the processing of a key, in case the API server does not answer.
-	timeout = time.Minute
+	FirstPause     = 100 * time.Millisecond
+	maxBackoff     = 5 * time.Second
+	slowRetryDelay = 30 * time.Second
+	maxFastRetries = 40
+	// reconcileTimeout limits the processing of one key, in case the API server does not respond.
+	reconcileTimeout = time.Minute
 )
 
-// Queue is a work queue. Each key is processed by one goroutine at a time, and again
-// after a pause until that succeeds.
+// Queue is a work queue. Each key is processed by one goroutine at a time, and retried with backoff until it
+// succeeds.
 type Queue[K comparable] struct {
 	workqueue.TypedRateLimitingInterface[K]
-	// MinPause is the shortest pause before a key is processed again that has to wait
-	// for a change in the cluster. It does not apply to errors.
+	// MinPause is the minimum delay before the retry of a key that waits for a change in the cluster. It does
+	// not apply to retries after errors.
 	MinPause time.Duration
 
 	limiter workqueue.TypedRateLimiter[K]
 }
 
-// NewQueue returns an empty queue. The name is that in client-go's metrics.
+// NewQueue returns an empty queue. name identifies the queue in client-go's metrics.
 func NewQueue[K comparable](name string) Queue[K] {
 	limiter := workqueue.NewTypedMaxOfRateLimiter(
-		workqueue.NewTypedItemExponentialFailureRateLimiter[K](FirstPause, longPause),
-		workqueue.NewTypedItemFastSlowRateLimiter[K](0, idlePause, patience),
+		workqueue.NewTypedItemExponentialFailureRateLimiter[K](FirstPause, maxBackoff),
+		workqueue.NewTypedItemFastSlowRateLimiter[K](0, slowRetryDelay, maxFastRetries),
 	)
 	return Queue[K]{
 		TypedRateLimitingInterface: workqueue.NewTypedRateLimitingQueueWithConfig(limiter, workqueue.TypedRateLimitingQueueConfig[K]{Name: name}),
@@ -50,8 +49,8 @@ func NewQueue[K comparable](name string) Queue[K] {
 	}
 }
 
-// Work processes keys in n goroutines until ctx ends. A key for which reconcile returns
-// an error, or again, is processed again after a pause.
+// Work processes keys in n goroutines until ctx ends. If reconcile returns an error or again=true, the key is
+// retried after a delay.
 func (q Queue[K]) Work(ctx context.Context, n int, log *slog.Logger, reconcile func(context.Context, K) (again bool, err error)) {
 	stop := context.AfterFunc(ctx, q.ShutDown)
 	defer stop()
@@ -59,20 +58,20 @@ func (q Queue[K]) Work(ctx context.Context, n int, log *slog.Logger, reconcile f
 	defer wg.Wait()
 	for range n {
 		wg.Go(func() {
-			for q.next(ctx, log, reconcile) {
+			for q.processNext(ctx, log, reconcile) {
 			}
 		})
 	}
 }
 
-// next processes one key. It returns false after the queue was shut down.
-func (q Queue[K]) next(ctx context.Context, log *slog.Logger, reconcile func(context.Context, K) (bool, error)) bool {
+// processNext processes one key. It returns false after the queue was shut down.
+func (q Queue[K]) processNext(ctx context.Context, log *slog.Logger, reconcile func(context.Context, K) (bool, error)) bool {
 	key, shutdown := q.Get()
 	if shutdown {
 		return false
 	}
 	defer q.Done(key)
-	limited, cancel := context.WithTimeout(ctx, timeout)
+	limited, cancel := context.WithTimeout(ctx, reconcileTimeout)
 	defer cancel()
 	again, err := reconcile(limited, key)
 	switch {
