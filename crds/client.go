@@ -12,7 +12,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/crds/typed"
 )
 
-// The typed client of each kind, with every verb but apply.
+// These aliases name the typed client of each kind. The clients support every verb but apply.
 type (
 	IPPools       = gentype.ClientWithList[*v2beta1.SpiderIPPool, *v2beta1.SpiderIPPoolList]
 	Endpoints     = gentype.ClientWithList[*v2beta1.SpiderEndpoint, *v2beta1.SpiderEndpointList]

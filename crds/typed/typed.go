@@ -17,11 +17,10 @@ import (
 
 // Group is a client for one version of an API group. [NewGroup] creates one.
 type Group struct {
-	// REST is a client for paths relative to the group's, and for absolute
-	// ones.
+	// REST is a client for absolute paths and for paths relative to the API group.
 	REST rest.Interface
 
-	parameters runtime.ParameterCodec
+	parameterCodec runtime.ParameterCodec
 }
 
 // NewGroup returns a client for a version of an API group on the API server of
@@ -30,7 +29,7 @@ type Group struct {
 // rate limit from config.
 func NewGroup(config *rest.Config, httpClient *http.Client, gv schema.GroupVersion, add func(*runtime.Scheme) error) (Group, error) {
 	scheme := runtime.NewScheme()
-	metav1.AddToGroupVersion(scheme, schema.GroupVersion{Version: "v1"}) // errors are a Status of that version
+	metav1.AddToGroupVersion(scheme, schema.GroupVersion{Version: "v1"}) // Errors arrive as a v1 Status.
 	if err := add(scheme); err != nil {
 		return Group{}, fmt.Errorf("create a client for %s: %w", gv, err)
 	}
@@ -41,15 +40,15 @@ func NewGroup(config *rest.Config, httpClient *http.Client, gv schema.GroupVersi
 		c.APIPath = "/api"
 	}
 	c.NegotiatedSerializer = serializer.NewCodecFactory(scheme).WithoutConversion()
-	c.ContentType, c.AcceptContentTypes = "", "" // Kind chooses them
+	c.ContentType, c.AcceptContentTypes = "", "" // Kind chooses the content types.
 	client, err := rest.RESTClientForConfigAndClient(c, httpClient)
 	if err != nil {
 		return Group{}, fmt.Errorf("create a client for %s: %w", gv, err)
 	}
-	return Group{REST: client, parameters: runtime.NewParameterCodec(scheme)}, nil
+	return Group{REST: client, parameterCodec: runtime.NewParameterCodec(scheme)}, nil
 }
 
-// object is a pointer to a kind, list a pointer to the kind of its lists.
+// object constrains a type parameter to *T for an API type T, and list to *L for a list type L.
 type (
 	object[T any] interface {
 		*T
@@ -71,11 +70,11 @@ func Kind[T, L any, PT object[T], PL list[L]](g Group, resource, namespace strin
 	if _, ok := any(PT(new(T))).(runtime.ProtobufMarshaller); ok {
 		options = append(options, gentype.PrefersProtobuf[PT]())
 	}
-	return gentype.NewClientWithList(resource, g.REST, g.parameters, namespace,
+	return gentype.NewClientWithList(resource, g.REST, g.parameterCodec, namespace,
 		func() PT { return new(T) }, func() PL { return new(L) }, options...)
 }
 
-// Single is [Kind] for a resource that has no lists and no namespaces, such as "tokenreviews".
+// Single returns the client for a cluster-scoped resource that cannot be listed, such as "tokenreviews".
 func Single[T any, PT object[T]](g Group, resource string) *gentype.Client[PT] {
-	return gentype.NewClient(resource, g.REST, g.parameters, "", func() PT { return new(T) })
+	return gentype.NewClient(resource, g.REST, g.parameterCodec, "", func() PT { return new(T) })
 }

@@ -87,7 +87,7 @@ spec:
                   Leases are the rights of nodes to assign addresses of the block to pods.
                   No address is in two of them.
                 items:
-                  description: Lease is the right of one node to assign certain addresses
+                  description: Lease is the right of one node to assign a set of addresses
                     to pods.
                   properties:
                     addresses:

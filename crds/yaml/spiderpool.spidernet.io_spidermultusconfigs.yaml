@@ -122,8 +122,8 @@ spec:
               cniType:
                 default: custom
                 description: |-
-                  CNIType is the type of the network. The field of the same name (ibsriov
-                  for ib-sriov) is required, and those of other types must be absent.
+                  CNIType is the type of the network. The field of the same name (ibsriov for ib-sriov) is required, and
+                  the fields of other types must be absent.
                 enum:
                 - macvlan
                 - ipvlan
@@ -137,8 +137,8 @@ spec:
                 type: string
               coordinator:
                 description: |-
-                  Coordinator has the coordinator's settings for this network. Missing ones
-                  are those of the SpiderCoordinator.
+                  Coordinator has the coordinator's settings for this network. Missing settings are taken from the
+                  SpiderCoordinator.
                 properties:
                   hijackCIDR:
                     description: |-
@@ -479,7 +479,7 @@ spec:
                     x-kubernetes-list-type: atomic
                   mtu:
                     default: 0
-                    description: MTU is the MTU in bytes. 0 means that of master.
+                    description: MTU is the MTU in bytes. 0 means the MTU of master.
                     format: int32
                     minimum: 0
                     type: integer
@@ -574,7 +574,7 @@ spec:
                     x-kubernetes-list-type: atomic
                   mtu:
                     default: 0
-                    description: MTU is the MTU in bytes. 0 means that of master.
+                    description: MTU is the MTU in bytes. 0 means the MTU of master.
                     format: int32
                     minimum: 0
                     type: integer
@@ -831,7 +831,7 @@ spec:
                     x-kubernetes-list-type: atomic
                   mtu:
                     default: 0
-                    description: MTU is the MTU in bytes. 0 means that of master.
+                    description: MTU is the MTU in bytes. 0 means the MTU of master.
                     format: int32
                     minimum: 0
                     type: integer

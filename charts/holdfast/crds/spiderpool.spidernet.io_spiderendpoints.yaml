@@ -58,9 +58,9 @@ spec:
     schema:
       openAPIV3Schema:
         description: |-
-          SpiderEndpoint has the addresses of the pod with the same namespace and name.
-          That of a StatefulSet's pod remains when the pod is deleted, and records the
-          addresses that the next pod of that name gets. Only agents and controllers write it.
+          SpiderEndpoint has the addresses of the pod with the same namespace and name. The endpoint of a
+          StatefulSet's pod remains when the pod is deleted, and records the addresses that the next pod of that name
+          gets. Only agents and controllers write it.
         properties:
           apiVersion:
             description: |-
@@ -128,8 +128,8 @@ spec:
                             address.
                           type: string
                         link:
-                          description: Link is the master or the bridge of that network,
-                            with its VLAN ID.
+                          description: Link is the master interface or the bridge
+                            of the network, with its VLAN ID.
                           type: string
                         mac:
                           description: Mac is the MAC address that was assigned to
@@ -137,8 +137,8 @@ spec:
                           type: string
                         network:
                           description: |-
-                            Network is the name of the CNI configuration in which a pod that keeps its
-                            addresses has got them.
+                            Network is the name of the CNI configuration that assigned the addresses. It is set for a pod that
+                            keeps its addresses.
                           type: string
                         routes:
                           description: Routes are the routes of the interface without

@@ -392,8 +392,8 @@ spec:
                     minimum: 0
                     type: integer
                   prefixLength:
-                    description: PrefixLength is that of each part, and of the pods'
-                      interfaces, such as 31.
+                    description: PrefixLength is the prefix length of each part, and
+                      of the pods' interfaces, such as 31.
                     format: int32
                     maximum: 128
                     minimum: 1
@@ -474,10 +474,9 @@ spec:
                 x-kubernetes-list-type: atomic
               subnet:
                 description: |-
-                  Subnet is the network of the addresses, such as 10.6.0.0/16 or
-                  fd00:6::/112. Its prefix length is that of the pods' interfaces. If the
-                  network grows, change it, such as from 10.6.0.0/24 to 10.6.0.0/23: running
-                  pods go on, and get the new prefix length when they are recreated.
+                  Subnet is the network of the addresses, such as 10.6.0.0/16 or fd00:6::/112. The pods' interfaces get
+                  its prefix length. If the network grows, change it, such as from 10.6.0.0/24 to 10.6.0.0/23: running
+                  pods are not affected, and get the new prefix length when they are recreated.
                 maxLength: 43
                 type: string
                 x-kubernetes-validations:
@@ -720,9 +719,8 @@ spec:
                 type: integer
               totalIPCount:
                 description: |-
-                  TotalIPCount is the number of addresses in ips that are not in
-                  excludeIPs, without those of networks and nodes. It includes reserved addresses. Its maximum is
-                  9223372036854775807.
+                  TotalIPCount is the number of addresses in ips that are not in excludeIPs, not counting network,
+                  broadcast and node addresses. It includes reserved addresses. Its maximum is 9223372036854775807.
                 format: int64
                 minimum: 0
                 type: integer

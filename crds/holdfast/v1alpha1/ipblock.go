@@ -2,16 +2,15 @@ package v1alpha1
 
 import metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-// LesseeLabelPrefix and the UID of a node form the label that a block has for
-// each node with a lease in it. An agent watches only blocks with the label of
-// its node. If other nodes have routes to the addresses of the block, the value
-// is the address by which they reach the node, with dashes for colons; otherwise
-// it is empty.
+// LesseeLabelPrefix, followed by the UID of a node, is the label that a block carries for each node with a
+// lease in it. An agent watches only blocks with the label of its node. If other nodes have routes to the
+// block's addresses, the value is the node's address that they use as next hop, with dashes for colons.
+// Otherwise the value is empty.
 const LesseeLabelPrefix = "lessee.holdfast.dev/"
 
-// RoutedLabel is the label of a block with addresses that are reached through
-// the nodes of their pods. Its value has a hexadecimal digit for each of them,
-// its place in the block: "0123f" for 10.6.168.96 to .99 and .111.
+// RoutedLabel marks a block with addresses that are routed through the nodes of their pods. The value lists
+// the offset of each such address in the block as a hexadecimal digit: "0123f" for 10.6.168.96 to .99 and
+// .111.
 const RoutedLabel = "routes.holdfast.dev/addresses"
 
 // IPBlock has the leases and pins of sixteen adjacent addresses. A lease is the
@@ -39,8 +38,8 @@ type IPBlock struct {
 // IPBlockSpec is the state of a block. There is no separate status, because one
 // guarded update must cover the whole state.
 //
-// The validation rules repeat those of package lease, so that the API server
-// refuses an address in the leases of two nodes from any writer.
+// The validation rules repeat the checks of package lease, so that the API server refuses, from any writer,
+// an address that is leased to two nodes.
 //
 // +kubebuilder:validation:XValidation:rule="!has(self.leases) || self.leases.all(l, l.addresses.all(r, [(r.contains('-') ? r.substring(0, r.indexOf('-')) : r), (r.contains('-') ? r.substring(r.indexOf('-') + 1) : r)].all(a, isIP(a) && cidr(self.cidr).containsIP(a) && ip.isCanonical(a))))",fieldPath=".leases",message="an address of a lease is not in cidr or not in its usual form"
 // +kubebuilder:validation:XValidation:rule="!has(self.leases) || [0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15].all(o, self.leases.filter(l, l.addresses.exists(r, ((r.contains('-') ? r.substring(0, r.indexOf('-')) : r).contains('.') ? int((r.contains('-') ? r.substring(0, r.indexOf('-')) : r).substring((r.contains('-') ? r.substring(0, r.indexOf('-')) : r).lastIndexOf('.') + 1)) % 16 : ':123456789abcdef'.indexOf((r.contains('-') ? r.substring(0, r.indexOf('-')) : r).substring((r.contains('-') ? r.substring(0, r.indexOf('-')) : r).size() - 1).replace('0', ':'))) <= o && o <= ((r.contains('-') ? r.substring(r.indexOf('-') + 1) : r).contains('.') ? int((r.contains('-') ? r.substring(r.indexOf('-') + 1) : r).substring((r.contains('-') ? r.substring(r.indexOf('-') + 1) : r).lastIndexOf('.') + 1)) % 16 : ':123456789abcdef'.indexOf((r.contains('-') ? r.substring(r.indexOf('-') + 1) : r).substring((r.contains('-') ? r.substring(r.indexOf('-') + 1) : r).size() - 1).replace('0', ':'))))).size() <= 1)",fieldPath=".leases",message="an address is in the leases of two nodes"
@@ -76,7 +75,7 @@ type IPBlockSpec struct {
 	Summary Summary `json:"summary,omitempty"`
 }
 
-// Lease is the right of one node to assign certain addresses to pods.
+// Lease is the right of one node to assign a set of addresses to pods.
 type Lease struct {
 	// Node is the name of the node, for information.
 	// +required
@@ -154,6 +153,6 @@ type IPBlockList struct {
 	Items []IPBlock `json:"items"`
 }
 
-// RoutedAnnotation of a pool says whether other nodes have routes to its addresses ("true"), as on the
-// cluster's own network, or pods with them are reached on their own link ("false").
+// RoutedAnnotation on a pool is "true" if other nodes have routes to the pool's addresses, as on the
+// cluster's own network. It is "false" if the pool's pods are reached directly on their own link.
 const RoutedAnnotation = "holdfast.dev/routed"

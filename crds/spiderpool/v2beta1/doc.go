@@ -1,7 +1,6 @@
-// Package v2beta1 defines the kinds for users: pools, reserved addresses,
-// networks, settings of the coordinator, and endpoints, which show the
-// addresses of each pod. Group, version, names, defaults and columns are those
-// of Spiderpool, so its manifests work unchanged.
+// Package v2beta1 defines the kinds for users: pools, reserved addresses, networks, settings of the
+// coordinator, and endpoints, which show the addresses of each pod. Group, version, names, defaults and
+// columns match Spiderpool's, so its manifests work unchanged.
 //
 // The schema (crds/yaml) refuses an object that is invalid by itself. ranges.go
 // parses and counts the addresses of pools. Conflicts between objects, such as

@@ -5,9 +5,9 @@ import metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 // FieldEndpointNode is the field by which requests can select SpiderEndpoints.
 const FieldEndpointNode = "status.current.node"
 
-// SpiderEndpoint has the addresses of the pod with the same namespace and name.
-// That of a StatefulSet's pod remains when the pod is deleted, and records the
-// addresses that the next pod of that name gets. Only agents and controllers write it.
+// SpiderEndpoint has the addresses of the pod with the same namespace and name. The endpoint of a
+// StatefulSet's pod remains when the pod is deleted, and records the addresses that the next pod of that name
+// gets. Only agents and controllers write it.
 //
 // +kubebuilder:object:root=true
 // +kubebuilder:resource:path=spiderendpoints,singular=spiderendpoint,scope=Namespaced,shortName=se,categories=spiderpool
@@ -78,11 +78,11 @@ type EndpointInterface struct {
 	// IPv6Pool is the name of the pool of the IPv6 address.
 	// +optional
 	IPv6Pool string `json:"ipv6Pool,omitempty"`
-	// Network is the name of the CNI configuration in which a pod that keeps its
-	// addresses has got them.
+	// Network is the name of the CNI configuration that assigned the addresses. It is set for a pod that
+	// keeps its addresses.
 	// +optional
 	Network string `json:"network,omitempty"`
-	// Link is the master or the bridge of that network, with its VLAN ID.
+	// Link is the master interface or the bridge of the network, with its VLAN ID.
 	// +optional
 	Link string `json:"link,omitempty"`
 	// Vlan is the VLAN ID of the interface, or 0.

@@ -23,17 +23,16 @@ const (
 	// ConditionReachable is False while pods with addresses of the pool are not
 	// reached from everywhere in the cluster; the message says why.
 	ConditionReachable = "Reachable"
-	// ConditionExhausted is True while a further pod gets no address of the
-	// pool. Scarce is True before: nodes lease every address then, and give
-	// back the ones that they do not use.
+	// ConditionExhausted is True while the pool has no address for another pod. Scarce becomes True earlier,
+	// when nodes lease every address and start to yield their unused addresses.
 	ConditionExhausted = "Exhausted"
-	// ConditionPartsShared is True while nodes with the same number share a part
-	// of the pool. Agents then lease no address of it ahead of need.
+	// ConditionPartsShared is True while nodes with the same node number share a part of the pool. Agents
+	// then lease the pool's addresses only when a pod needs one.
 	ConditionPartsShared = "PartsShared"
 )
 
-// ScarceBecause comes before the part of the message of ConditionScarce that
-// names the addresses which do not come back by themselves.
+// ScarceBecause is a separator in the message of ConditionScarce. The text after it names the addresses that
+// will not become free by themselves.
 const ScarceBecause = "; of these, "
 
 const (
@@ -79,8 +78,8 @@ type SpiderIPPool struct {
 
 // IPPoolSpec has the addresses of a pool and the rules that select pods.
 //
-// Each validation rule passes what another one refuses, so that one mistake
-// gives one message. The webhook checks that an IPv6 gateway is not in ips.
+// Each validation rule accepts input that another rule already refuses, so that one mistake gives one
+// message. The webhook checks that an IPv6 gateway is not in ips.
 //
 // +kubebuilder:validation:XValidation:rule="!has(self.ipVersion) || !isCIDR(self.subnet) || self.ipVersion == cidr(self.subnet).ip().family()",fieldPath=".ipVersion",message="ipVersion does not match subnet: leave ipVersion out, it follows from subnet"
 // +kubebuilder:validation:XValidation:rule="!has(self.ips) || !isCIDR(self.subnet) || !self.ips.exists(r, (isIP((r.contains('-') ? r.substring(0, r.indexOf('-')) : r)) && !cidr(self.subnet).containsIP((r.contains('-') ? r.substring(0, r.indexOf('-')) : r)) || isIP((r.contains('-') ? r.substring(r.indexOf('-') + 1) : r)) && !cidr(self.subnet).containsIP((r.contains('-') ? r.substring(r.indexOf('-') + 1) : r))))",fieldPath=".ips",message="an item of ips is not in subnet: every address must lie in subnet",messageExpression="self.ips.filter(r, (isIP((r.contains('-') ? r.substring(0, r.indexOf('-')) : r)) && !cidr(self.subnet).containsIP((r.contains('-') ? r.substring(0, r.indexOf('-')) : r)) || isIP((r.contains('-') ? r.substring(r.indexOf('-') + 1) : r)) && !cidr(self.subnet).containsIP((r.contains('-') ? r.substring(r.indexOf('-') + 1) : r))))[0] + ' is not in subnet ' + self.subnet + ': every address of ips must lie in subnet'"
@@ -105,10 +104,9 @@ type IPPoolSpec struct {
 	// +kubebuilder:validation:Enum=4;6
 	IPVersion *int64 `json:"ipVersion,omitempty"`
 
-	// Subnet is the network of the addresses, such as 10.6.0.0/16 or
-	// fd00:6::/112. Its prefix length is that of the pods' interfaces. If the
-	// network grows, change it, such as from 10.6.0.0/24 to 10.6.0.0/23: running
-	// pods go on, and get the new prefix length when they are recreated.
+	// Subnet is the network of the addresses, such as 10.6.0.0/16 or fd00:6::/112. The pods' interfaces get
+	// its prefix length. If the network grows, change it, such as from 10.6.0.0/24 to 10.6.0.0/23: running
+	// pods are not affected, and get the new prefix length when they are recreated.
 	// +required
 	// +kubebuilder:validation:MaxLength=43
 	// +kubebuilder:validation:XValidation:rule="isCIDR(self)",message="want a network like 10.6.0.0/16 or fd00:6::/112"
@@ -234,9 +232,8 @@ type IPPoolStatus struct {
 	// +optional
 	AllocatedIPs *string `json:"allocatedIPs,omitempty"`
 
-	// TotalIPCount is the number of addresses in ips that are not in
-	// excludeIPs, without those of networks and nodes. It includes reserved addresses. Its maximum is
-	// 9223372036854775807.
+	// TotalIPCount is the number of addresses in ips that are not in excludeIPs, not counting network,
+	// broadcast and node addresses. It includes reserved addresses. Its maximum is 9223372036854775807.
 	// +optional
 	// +kubebuilder:validation:Minimum=0
 	TotalIPCount *int64 `json:"totalIPCount,omitempty"`

@@ -22,8 +22,8 @@ const (
 const (
 	// AnnotationDefinitionName on a SpiderMultusConfig gives its NetworkAttachmentDefinition another name.
 	AnnotationDefinitionName = "multus.spidernet.io/cr-name"
-	// LabelRendered is on each NetworkAttachmentDefinition that follows a SpiderMultusConfig. One that was
-	// written by hand is replaced only after it got this label.
+	// LabelRendered marks each NetworkAttachmentDefinition that is rendered from a SpiderMultusConfig. The
+	// controller replaces a hand-written definition only after it has been given this label.
 	LabelRendered = "holdfast.dev/rendered"
 )
 
@@ -75,8 +75,8 @@ func (c *SpiderMultusConfig) DefinitionName() string {
 // +kubebuilder:validation:XValidation:rule="!has(self.bridge) || !has(self.bridge.ippools) || !has(self.bridge.ippools.matchMasterSubnet) || !self.bridge.ippools.matchMasterSubnet",fieldPath=".bridge.ippools.matchMasterSubnet",message="only sriov and ib-sriov can match the subnet of the master: remove matchMasterSubnet"
 // +kubebuilder:validation:XValidation:rule="!has(self.ovs) || !has(self.ovs.ippools) || !has(self.ovs.ippools.matchMasterSubnet) || !self.ovs.ippools.matchMasterSubnet",fieldPath=".ovs.ippools.matchMasterSubnet",message="only sriov and ib-sriov can match the subnet of the master: remove matchMasterSubnet"
 type MultusConfigSpec struct {
-	// CNIType is the type of the network. The field of the same name (ibsriov
-	// for ib-sriov) is required, and those of other types must be absent.
+	// CNIType is the type of the network. The field of the same name (ibsriov for ib-sriov) is required, and
+	// the fields of other types must be absent.
 	// +optional
 	// +kubebuilder:validation:Enum=macvlan;ipvlan;vlan;sriov;ovs;ib-sriov;ipoib;bridge;custom
 	// +kubebuilder:default=custom
@@ -130,8 +130,8 @@ type MultusConfigSpec struct {
 	// +kubebuilder:default=false
 	DisableIPAM bool `json:"disableIPAM,omitempty"`
 
-	// Coordinator has the coordinator's settings for this network. Missing ones
-	// are those of the SpiderCoordinator.
+	// Coordinator has the coordinator's settings for this network. Missing settings are taken from the
+	// SpiderCoordinator.
 	// +optional
 	Coordinator *CoordinatorSpec `json:"coordinator,omitempty"`
 
@@ -165,7 +165,7 @@ type SubInterface struct {
 	// +kubebuilder:validation:items:MinLength=1
 	// +kubebuilder:validation:items:MaxLength=15
 	Master []string `json:"master"`
-	// MTU is the MTU in bytes. 0 means that of master.
+	// MTU is the MTU in bytes. 0 means the MTU of master.
 	// +optional
 	// +kubebuilder:default=0
 	// +kubebuilder:validation:Minimum=0
@@ -396,8 +396,8 @@ type SpiderMultusConfigList struct {
 	Items []SpiderMultusConfig `json:"items"`
 }
 
-// The annotations by which SpiderMultusConfigs, pods and namespaces name a group of networks. The first one is for
-// networks that give RDMA devices.
+// SpiderMultusConfigs, pods and namespaces name a group of networks with these annotations. The first
+// annotation is for networks that provide RDMA devices.
 const (
 	AnnotationRDMAGroup    = "cni.spidernet.io/rdma-resource-inject"
 	AnnotationNetworkGroup = "cni.spidernet.io/network-resource-inject"

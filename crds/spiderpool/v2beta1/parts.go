@@ -12,13 +12,13 @@ import (
 	"go4.org/netipx"
 )
 
-// LabelNodeNumber of a Node says which part of each pool with spec.perNode is the node's, from 0. The
-// controller gives a node without it the lowest number that no Node has.
+// LabelNodeNumber is a label of a Node that selects the node's part of each pool with spec.perNode, counted
+// from 0. The controller gives an unlabelled node the lowest unused number.
 const LabelNodeNumber = "holdfast.dev/node-number"
 
 // PerNode cuts a subnet into parts of one size.
 type PerNode struct {
-	// PrefixLength is that of each part, and of the pods' interfaces, such as 31.
+	// PrefixLength is the prefix length of each part, and of the pods' interfaces, such as 31.
 	// +required
 	// +kubebuilder:validation:Minimum=1
 	// +kubebuilder:validation:Maximum=128
@@ -36,22 +36,24 @@ type PerNode struct {
 	ExcludeIndexes []int32 `json:"excludeIndexes,omitempty"`
 }
 
-// NodeNumber returns the number in the labels of a Node, ok only if there is a valid one.
+// NodeNumber returns the value of [LabelNodeNumber] in a Node's labels. ok is false if the label is missing
+// or invalid.
 func NodeNumber(labels map[string]string) (number int, ok bool) {
 	n, err := strconv.ParseUint(labels[LabelNodeNumber], 10, 31)
 	return int(n), err == nil
 }
 
-// Parts returns the number of parts, 0 for a pool that is not cut or not valid.
+// Parts returns the number of per-node parts of the pool, or 0 if the pool has no spec.perNode or is invalid.
 func (s *IPPoolSpec) Parts() int {
 	subnet, err := s.Prefix()
-	if err != nil || s.PerNode == nil || s.validParts(subnet) != nil {
+	if err != nil || s.PerNode == nil || s.validatePerNode(subnet) != nil {
 		return 0
 	}
 	return 1 << min(int(s.PerNode.PrefixLength)-subnet.Bits(), 30)
 }
 
-// OnNode returns the pool as it is on a node with these labels: itself, or the node's [IPPoolSpec.Part].
+// OnNode returns the spec that applies on a node with these labels: the node's [IPPoolSpec.Part] if the pool
+// has spec.perNode, and otherwise s itself.
 func (s *IPPoolSpec) OnNode(labels map[string]string) (*IPPoolSpec, error) {
 	if s.PerNode == nil {
 		return s, nil
@@ -65,26 +67,26 @@ func (s *IPPoolSpec) OnNode(labels map[string]string) (*IPPoolSpec, error) {
 
 // Part returns one part of a pool with spec.perNode as a pool of its own: subnet, addresses, gateway and routes.
 func (s *IPPoolSpec) Part(number int) (*IPPoolSpec, error) {
-	all, err := s.listed()
+	all, err := s.listedAddresses()
 	if err != nil {
 		return nil, err
 	}
 	if number < 0 || number >= s.Parts() {
 		return nil, fmt.Errorf("the node has number %d, and %s has %d parts: give it a lower one in its label %s", number, s.Subnet, s.Parts(), LabelNodeNumber)
 	}
-	subnet, _ := s.Prefix() // listed has checked it
+	subnet, _ := s.Prefix() // listedAddresses has validated the subnet.
 	p, start := s.PerNode, subnet.Addr()
-	prefix := netip.PrefixFrom(plus(start, new(big.Int).Mul(big.NewInt(int64(number)), p.size(start))), int(p.PrefixLength))
+	prefix := netip.PrefixFrom(addOffset(start, new(big.Int).Mul(big.NewInt(int64(number)), p.partSize(start))), int(p.PrefixLength))
 	var b netipx.IPSetBuilder
 	b.AddPrefix(prefix)
 	b.Intersect(all)
-	for _, index := range p.leftOut(start) {
-		b.Remove(plus(prefix.Addr(), index))
+	for _, index := range p.excludedIndexes(start) {
+		b.Remove(addOffset(prefix.Addr(), index))
 	}
 	addrs, err := b.IPSet()
 	part := &IPPoolSpec{Subnet: prefix.String(), IPs: FormatRanges(addrs)}
 	if p.GatewayIndex != nil {
-		part.Gateway = plus(prefix.Addr(), big.NewInt(int64(*p.GatewayIndex))).String()
+		part.Gateway = addOffset(prefix.Addr(), big.NewInt(int64(*p.GatewayIndex))).String()
 	}
 	for _, r := range s.Routes {
 		part.Routes = append(part.Routes, Route{Dst: r.Dst, Gw: part.Gateway})
@@ -92,37 +94,38 @@ func (s *IPPoolSpec) Part(number int) (*IPPoolSpec, error) {
 	return part, err
 }
 
-func (s *IPPoolSpec) validParts(subnet netip.Prefix) error {
+func (s *IPPoolSpec) validatePerNode(subnet netip.Prefix) error {
 	p, start := s.PerNode, subnet.Addr()
 	if int(p.PrefixLength) < subnet.Bits() || int(p.PrefixLength) > start.BitLen() {
 		return fmt.Errorf("spec.perNode.prefixLength is %d: want %d to %d for subnet %s", p.PrefixLength, subnet.Bits(), start.BitLen(), subnet)
 	}
-	out, size := p.leftOut(start), p.size(start)
+	out, size := p.excludedIndexes(start), p.partSize(start)
 	switch {
 	case len(out) > 0 && out[len(out)-1].Cmp(size) >= 0:
 		return fmt.Errorf("spec.perNode has index %s, and a part has %s addresses: count from 0", out[len(out)-1], size)
 	case big.NewInt(int64(len(out))).Cmp(size) >= 0:
 		return errors.New("spec.perNode leaves no address of a part to pods: lower prefixLength")
-	case p.GatewayIndex != nil && start.Is4() && slices.ContainsFunc(p.ends(start), func(end *big.Int) bool { return end.Int64() == int64(*p.GatewayIndex) }):
+	case p.GatewayIndex != nil && start.Is4() && slices.ContainsFunc(p.unusableIndexes(start), func(end *big.Int) bool { return end.Int64() == int64(*p.GatewayIndex) }):
 		return errors.New("spec.perNode.gatewayIndex is the network or broadcast address of a part: use another one, such as 1")
 	}
 	return nil
 }
 
-// Offers reports whether pods may get an address of the pool's subnet by its place in its part. A nil
-// PerNode offers all.
+// Offers reports whether pods may get an address of the pool's subnet, judged by the address's index in its
+// per-node part. A nil PerNode offers every address.
 func (p *PerNode) Offers(addr netip.Addr) bool {
-	return p == nil || p.offered(netipx.IPRangeFrom(addr, addr)).Sign() > 0
+	return p == nil || p.countOffered(netipx.IPRangeFrom(addr, addr)).Sign() > 0
 }
 
-// Count is [Count] for the addresses that p offers. Its time does not depend on the number of parts.
+// Count returns how many addresses of the set pods may get ([PerNode.Offers]), at most MaxInt64. Its running
+// time does not depend on the number of parts.
 func (p *PerNode) Count(set *netipx.IPSet) int64 {
 	if p == nil {
 		return Count(set)
 	}
 	total := new(big.Int)
 	for _, r := range set.Ranges() {
-		total.Add(total, p.offered(r))
+		total.Add(total, p.countOffered(r))
 	}
 	if !total.IsInt64() {
 		return math.MaxInt64
@@ -130,26 +133,28 @@ func (p *PerNode) Count(set *netipx.IPSet) int64 {
 	return total.Int64()
 }
 
-func (p *PerNode) offered(r netipx.IPRange) *big.Int {
-	out, size := p.leftOut(r.From()), p.size(r.From())
-	below := func(end *big.Int) *big.Int {
-		parts, rest := new(big.Int).DivMod(end, size, new(big.Int))
-		inRest, _ := slices.BinarySearchFunc(out, rest, (*big.Int).Cmp)
+// countOffered returns how many addresses of the range pods may get.
+func (p *PerNode) countOffered(r netipx.IPRange) *big.Int {
+	out, size := p.excludedIndexes(r.From()), p.partSize(r.From())
+	offeredBelow := func(end *big.Int) *big.Int {
+		parts, remainder := new(big.Int).DivMod(end, size, new(big.Int))
+		excludedInRemainder, _ := slices.BinarySearchFunc(out, remainder, (*big.Int).Cmp)
 		missing := parts.Mul(parts, big.NewInt(int64(len(out))))
-		return end.Sub(end, missing.Add(missing, big.NewInt(int64(inRest))))
+		return end.Sub(end, missing.Add(missing, big.NewInt(int64(excludedInRemainder))))
 	}
-	last := integer(r.To())
-	return new(big.Int).Sub(below(last.Add(last, big.NewInt(1))), below(integer(r.From())))
+	last := addrToInt(r.To())
+	return new(big.Int).Sub(offeredBelow(last.Add(last, big.NewInt(1))), offeredBelow(addrToInt(r.From())))
 }
 
-// size returns the number of addresses in a part. The argument, here and below, is any address of the pool.
-func (p *PerNode) size(of netip.Addr) *big.Int {
-	return new(big.Int).Lsh(big.NewInt(1), uint(max(of.BitLen()-int(p.PrefixLength), 0)))
+// partSize returns the number of addresses in a part. The argument only selects the IP version.
+func (p *PerNode) partSize(family netip.Addr) *big.Int {
+	return new(big.Int).Lsh(big.NewInt(1), uint(max(family.BitLen()-int(p.PrefixLength), 0)))
 }
 
-// leftOut returns the indexes that no pod gets, in order.
-func (p *PerNode) leftOut(of netip.Addr) []*big.Int {
-	out := p.ends(of)
+// excludedIndexes returns, in ascending order, the indexes within a part that no pod gets. The argument only
+// selects the IP version.
+func (p *PerNode) excludedIndexes(family netip.Addr) []*big.Int {
+	out := p.unusableIndexes(family)
 	if p.GatewayIndex != nil {
 		out = append(out, big.NewInt(int64(*p.GatewayIndex)))
 	}
@@ -160,20 +165,21 @@ func (p *PerNode) leftOut(of netip.Addr) []*big.Int {
 	return slices.CompactFunc(out, func(x, y *big.Int) bool { return x.Cmp(y) == 0 })
 }
 
-// ends returns the indexes of the addresses that are [IPPoolSpec.Unusable] in a part.
-func (p *PerNode) ends(of netip.Addr) []*big.Int {
+// unusableIndexes returns the indexes of a part's network and broadcast addresses ([IPPoolSpec.Unusable]).
+// The argument only selects the IP version.
+func (p *PerNode) unusableIndexes(family netip.Addr) []*big.Int {
 	switch {
-	case int(p.PrefixLength) >= of.BitLen()-1:
+	case int(p.PrefixLength) >= family.BitLen()-1:
 		return nil
-	case of.Is6():
+	case family.Is6():
 		return []*big.Int{new(big.Int)}
 	}
-	return []*big.Int{new(big.Int), new(big.Int).Sub(p.size(of), big.NewInt(1))}
+	return []*big.Int{new(big.Int), new(big.Int).Sub(p.partSize(family), big.NewInt(1))}
 }
 
-func integer(addr netip.Addr) *big.Int { return new(big.Int).SetBytes(addr.AsSlice()) }
+func addrToInt(addr netip.Addr) *big.Int { return new(big.Int).SetBytes(addr.AsSlice()) }
 
-func plus(addr netip.Addr, n *big.Int) netip.Addr {
-	sum, _ := netip.AddrFromSlice(new(big.Int).Add(integer(addr), n).FillBytes(addr.AsSlice()))
+func addOffset(addr netip.Addr, n *big.Int) netip.Addr {
+	sum, _ := netip.AddrFromSlice(new(big.Int).Add(addrToInt(addr), n).FillBytes(addr.AsSlice()))
 	return sum
 }

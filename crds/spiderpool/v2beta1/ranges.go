@@ -13,7 +13,7 @@ import (
 	"go4.org/netipx"
 )
 
-// Prefix returns the pool's subnet. Its error is for the user.
+// Prefix returns the pool's subnet. The error message is written for the user.
 func (s *IPPoolSpec) Prefix() (netip.Prefix, error) {
 	prefix, err := netip.ParsePrefix(s.Subnet)
 	if err != nil || prefix != prefix.Masked() || prefix.Addr().Is4In6() {
@@ -32,14 +32,13 @@ func (s *IPPoolSpec) Family() int64 {
 	return familyOf(prefix.Addr())
 }
 
-// Addresses returns spec.ips without spec.excludeIPs and without the addresses
-// that no pod can have ([IPPoolSpec.Unusable]). The result includes reserved
-// addresses. If any item is invalid, Addresses returns only an error: without
-// that item, a pod could get an address that the administrator has excluded.
-// With spec.perNode the result is the subnet without spec.excludeIPs, and
-// [PerNode.Offers] tells the gateways of the parts from the addresses for pods.
+// Addresses returns spec.ips without spec.excludeIPs and without the addresses that no pod can have
+// ([IPPoolSpec.Unusable]). The result includes reserved addresses. If any item is invalid, Addresses returns
+// only an error: without that item, a pod could get an address that the administrator has excluded. With
+// spec.perNode the result is the subnet without spec.excludeIPs, and [PerNode.Offers] distinguishes the
+// parts' gateways from the addresses for pods.
 func (s *IPPoolSpec) Addresses() (*netipx.IPSet, error) {
-	all, err := s.listed()
+	all, err := s.listedAddresses()
 	if err != nil {
 		return nil, err
 	}
@@ -51,7 +50,7 @@ func (s *IPPoolSpec) Addresses() (*netipx.IPSet, error) {
 	return b.IPSet()
 }
 
-// Has reports whether an address is one for pods among [IPPoolSpec.Addresses].
+// Has reports whether addr is among [IPPoolSpec.Addresses] and pods may get it.
 func (s *IPPoolSpec) Has(addr netip.Addr) bool {
 	if subnet, err := s.Prefix(); err != nil || !subnet.Contains(addr) {
 		return false
@@ -60,7 +59,7 @@ func (s *IPPoolSpec) Has(addr netip.Addr) bool {
 	return err == nil && addrs.Contains(addr) && s.PerNode.Offers(addr)
 }
 
-// Unusable is an address that no machine of a subnet can have.
+// Unusable is an address that no host in a subnet can have.
 //
 // +kubebuilder:object:generate=false
 type Unusable struct {
@@ -78,7 +77,7 @@ func (s *IPPoolSpec) Unusable() []Unusable {
 	if err != nil || s.PerNode != nil || subnet.Bits() >= subnet.Addr().BitLen()-1 {
 		return nil
 	}
-	listed, err := s.listed()
+	listed, err := s.listedAddresses()
 	if err != nil {
 		return nil
 	}
@@ -89,21 +88,21 @@ func (s *IPPoolSpec) Unusable() []Unusable {
 	return slices.DeleteFunc(candidates, func(u Unusable) bool { return !listed.Contains(u.Addr) })
 }
 
-// listed returns spec.ips without spec.excludeIPs.
-func (s *IPPoolSpec) listed() (*netipx.IPSet, error) {
+// listedAddresses returns spec.ips without spec.excludeIPs.
+func (s *IPPoolSpec) listedAddresses() (*netipx.IPSet, error) {
 	subnet, err := s.Prefix()
 	if err != nil {
 		return nil, err
 	}
-	ips, errIPs := parseInside("spec.ips", s.IPs, subnet)
-	excluded, errExcluded := parseInside("spec.excludeIPs", s.ExcludeIPs, subnet)
+	ips, errIPs := parseRangesInSubnet("spec.ips", s.IPs, subnet)
+	excluded, errExcluded := parseRangesInSubnet("spec.excludeIPs", s.ExcludeIPs, subnet)
 	if err := errors.Join(errIPs, errExcluded); err != nil {
 		return nil, err
 	}
 	var b netipx.IPSetBuilder
 	b.AddSet(ips)
 	if s.PerNode != nil {
-		if err := s.validParts(subnet); err != nil {
+		if err := s.validatePerNode(subnet); err != nil {
 			return nil, err
 		}
 		b.AddPrefix(subnet)
@@ -126,16 +125,15 @@ func (s *ReservedIPSpec) Family() int64 {
 	return familyOf(first.From())
 }
 
-// Addresses returns the reserved addresses. Besides an error it returns those
-// of the valid items, because it is safer to reserve some addresses than none.
+// Addresses returns the reserved addresses. Even with an error it returns the addresses of the valid items,
+// because it is safer to reserve some addresses than none.
 func (s *ReservedIPSpec) Addresses() (*netipx.IPSet, error) {
 	return parseRanges("spec.ips", s.IPs)
 }
 
-// ParseRanges returns the addresses of a field spec.ips. Each item is one
-// address or an inclusive range START-END. Time and memory depend on the number
-// of items, not on that of addresses. The set omits invalid items. The error
-// joins one error for each, which names field, item and remedy.
+// ParseRanges returns the addresses of a field spec.ips. Each item is one address or an inclusive range
+// START-END. Time and memory depend on the number of items, not on the number of addresses. The set omits
+// invalid items. The error joins one error per invalid item, which names field, item and remedy.
 func ParseRanges(items []string) (*netipx.IPSet, error) { return parseRanges("spec.ips", items) }
 
 func parseRanges(field string, items []string) (*netipx.IPSet, error) {
@@ -150,13 +148,13 @@ func parseRanges(field string, items []string) (*netipx.IPSet, error) {
 		b.AddRange(r)
 	}
 	set, err := b.IPSet()
-	if err != nil { // only for invalid ranges, which parseRange refuses
+	if err != nil { // IPSet fails only for invalid ranges, which parseRange refuses.
 		errs = append(errs, fmt.Errorf("%s: %w", field, err))
 	}
 	return set, errors.Join(errs...)
 }
 
-func parseInside(field string, items []string, subnet netip.Prefix) (*netipx.IPSet, error) {
+func parseRangesInSubnet(field string, items []string, subnet netip.Prefix) (*netipx.IPSet, error) {
 	set, err := parseRanges(field, items)
 	if err != nil {
 		return nil, err
@@ -172,11 +170,11 @@ func parseInside(field string, items []string, subnet netip.Prefix) (*netipx.IPS
 	return set, nil
 }
 
-// Errors of an invalid item. [ParseRanges] adds the item.
+// These errors describe an invalid item. [ParseRanges] adds the item's text.
 var (
-	errNoRange     = errors.New("want an address like 10.6.168.101, or a range like 10.6.168.101-10.6.168.110, without blanks and prefix length")
-	errTwoFamilies = errors.New("the two ends of the range must both be IPv4 or both be IPv6")
-	errReversed    = errors.New("the range ends before it starts: write the lower address first")
+	errInvalidRange  = errors.New("want an address like 10.6.168.101, or a range like 10.6.168.101-10.6.168.110, without blanks and prefix length")
+	errTwoFamilies   = errors.New("the two ends of the range must both be IPv4 or both be IPv6")
+	errReversedRange = errors.New("the range ends before it starts: write the lower address first")
 )
 
 func parseRange(item string) (netipx.IPRange, error) {
@@ -195,7 +193,7 @@ func parseRange(item string) (netipx.IPRange, error) {
 	case from.Is4() != to.Is4():
 		return netipx.IPRange{}, errTwoFamilies
 	case to.Less(from):
-		return netipx.IPRange{}, errReversed
+		return netipx.IPRange{}, errReversedRange
 	}
 	return netipx.IPRangeFrom(from, to), nil
 }
@@ -205,7 +203,7 @@ func parseRange(item string) (netipx.IPRange, error) {
 func parseAddr(text string) (netip.Addr, error) {
 	addr, err := netip.ParseAddr(text)
 	if err != nil || addr.Zone() != "" || addr.Is4In6() {
-		return netip.Addr{}, errNoRange
+		return netip.Addr{}, errInvalidRange
 	}
 	return addr, nil
 }
