@@ -10,13 +10,13 @@ import (
 	"k8s.io/client-go/tools/record"
 )
 
-// Record returns client-go's recorder of events, which works until ctx ends. Nothing waits for an event: the
-// recorder writes it in the background, and repeats the write while the API server does not answer. The
-// events name the node as their source, empty for the controller. Their objects are references, such as
-// [PodReference] returns.
+// Record returns a client-go event recorder that works until ctx ends. Recording never blocks: the recorder
+// writes events in the background, and retries while the API server is unreachable. node is the events'
+// source host, empty for the controller. Pass the recorder object references, for example from
+// [PodReference].
 func Record(ctx context.Context, client *Clients, node string) record.EventRecorder {
 	b := record.NewBroadcaster(record.WithContext(ctx))
-	b.StartRecordingToSink(sink{ctx, client})
+	b.StartRecordingToSink(eventSink{ctx, client})
 	return b.NewRecorder(runtime.NewScheme(), corev1.EventSource{Component: "holdfast", Host: node})
 }
 
@@ -30,23 +30,23 @@ func NodeReference(name, uid string) *corev1.ObjectReference {
 	return &corev1.ObjectReference{APIVersion: "v1", Kind: "Node", Name: name, UID: types.UID(uid)}
 }
 
-// sink is a [record.EventSink], whose methods take no context.
-type sink struct {
+// eventSink is a [record.EventSink]. It stores a context because the interface's methods take none.
+type eventSink struct {
 	ctx    context.Context
 	client *Clients
 }
 
 // Create stores a new event.
-func (s sink) Create(e *corev1.Event) (*corev1.Event, error) {
+func (s eventSink) Create(e *corev1.Event) (*corev1.Event, error) {
 	return s.client.Events(e.Namespace).Create(s.ctx, e, metav1.CreateOptions{})
 }
 
 // Update replaces an event.
-func (s sink) Update(e *corev1.Event) (*corev1.Event, error) {
+func (s eventSink) Update(e *corev1.Event) (*corev1.Event, error) {
 	return s.client.Events(e.Namespace).Update(s.ctx, e, metav1.UpdateOptions{})
 }
 
 // Patch increases the count of an event.
-func (s sink) Patch(old *corev1.Event, patch []byte) (*corev1.Event, error) {
+func (s eventSink) Patch(old *corev1.Event, patch []byte) (*corev1.Event, error) {
 	return s.client.Events(old.Namespace).Patch(s.ctx, old.Name, types.StrategicMergePatchType, patch, metav1.PatchOptions{})
 }

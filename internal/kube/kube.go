@@ -1,6 +1,6 @@
-// Package kube makes typed clients for the kinds of Kubernetes that an agent uses, and for
-// Multus' NetworkAttachmentDefinition. client-go's clientset has the types of all kinds, which
-// is a quarter of an agent's memory.
+// Package kube provides typed clients for the Kubernetes kinds that an agent uses, and for Multus'
+// NetworkAttachmentDefinition. It replaces client-go's clientset, which links the types of all kinds and
+// would take a quarter of an agent's memory.
 package kube
 
 import (
@@ -23,7 +23,8 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube/ipamclaim"
 )
 
-// The typed client of each kind, with every verb but apply. Reviews are only created.
+// These aliases name the typed client of each kind. The clients support every verb but apply. Reviews can
+// only be created.
 type (
 	Pods               = gentype.ClientWithList[*corev1.Pod, *corev1.PodList]
 	Nodes              = gentype.ClientWithList[*corev1.Node, *corev1.NodeList]
@@ -43,7 +44,7 @@ type (
 	Networks           = gentype.ClientWithList[*nadv1.NetworkAttachmentDefinition, *nadv1.NetworkAttachmentDefinitionList]
 )
 
-// Clients makes typed clients.
+// Clients provides a typed client for each supported kind.
 type Clients struct {
 	groups map[schema.GroupVersion]typed.Group
 }
@@ -74,8 +75,8 @@ func New(config *rest.Config, httpClient *http.Client) (*Clients, error) {
 // REST returns a client for absolute paths.
 func (c *Clients) REST() rest.Interface { return c.groups[corev1.SchemeGroupVersion].REST }
 
-// Pods returns the client for pods in a namespace, or in all if it is empty. So do
-// the others of kinds that have a namespace.
+// Pods returns the client for pods in a namespace. An empty namespace means all namespaces, here and in the
+// other methods.
 func (c *Clients) Pods(namespace string) *Pods {
 	return typed.Kind[corev1.Pod, corev1.PodList](c.groups[corev1.SchemeGroupVersion], "pods", namespace)
 }
@@ -112,7 +113,8 @@ func (c *Clients) DaemonSets(namespace string) *DaemonSets {
 
 // Revisions returns the client for ControllerRevision.
 func (c *Clients) Revisions(namespace string) *Revisions {
-	return typed.Kind[appsv1.ControllerRevision, appsv1.ControllerRevisionList](c.groups[appsv1.SchemeGroupVersion], "controllerrevisions", namespace)
+	return typed.Kind[appsv1.ControllerRevision, appsv1.ControllerRevisionList](
+		c.groups[appsv1.SchemeGroupVersion], "controllerrevisions", namespace)
 }
 
 // StatefulSets returns the client for StatefulSet.
@@ -132,12 +134,14 @@ func (c *Clients) ServiceCIDRs() *ServiceCIDRs {
 
 // ValidatingWebhooks returns the client for ValidatingWebhookConfiguration.
 func (c *Clients) ValidatingWebhooks() *ValidatingWebhooks {
-	return typed.Kind[admissionregistrationv1.ValidatingWebhookConfiguration, admissionregistrationv1.ValidatingWebhookConfigurationList](c.groups[admissionregistrationv1.SchemeGroupVersion], "validatingwebhookconfigurations", "")
+	return typed.Kind[admissionregistrationv1.ValidatingWebhookConfiguration, admissionregistrationv1.ValidatingWebhookConfigurationList](
+		c.groups[admissionregistrationv1.SchemeGroupVersion], "validatingwebhookconfigurations", "")
 }
 
 // MutatingWebhooks returns the client for MutatingWebhookConfiguration.
 func (c *Clients) MutatingWebhooks() *MutatingWebhooks {
-	return typed.Kind[admissionregistrationv1.MutatingWebhookConfiguration, admissionregistrationv1.MutatingWebhookConfigurationList](c.groups[admissionregistrationv1.SchemeGroupVersion], "mutatingwebhookconfigurations", "")
+	return typed.Kind[admissionregistrationv1.MutatingWebhookConfiguration, admissionregistrationv1.MutatingWebhookConfigurationList](
+		c.groups[admissionregistrationv1.SchemeGroupVersion], "mutatingwebhookconfigurations", "")
 }
 
 // TokenReviews returns the client for TokenReview.
@@ -150,9 +154,8 @@ func (c *Clients) AccessReviews() *AccessReviews {
 	return typed.Single[authorizationv1.SubjectAccessReview](c.groups[authorizationv1.SchemeGroupVersion], "subjectaccessreviews")
 }
 
-// Networks returns the client for NetworkAttachmentDefinition (Kubernetes Network
-// Custom Resource Definition De-facto Standard, version 1). Whether the API server
-// knows the kind shows when it is used.
+// Networks returns the client for NetworkAttachmentDefinition (Kubernetes Network Custom Resource Definition
+// De-facto Standard, version 1). If the kind is not installed, the client's requests fail.
 func (c *Clients) Networks(namespace string) *Networks {
 	return typed.Kind[nadv1.NetworkAttachmentDefinition, nadv1.NetworkAttachmentDefinitionList](
 		c.groups[nadv1.SchemeGroupVersion], "network-attachment-definitions", namespace)

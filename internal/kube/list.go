@@ -8,12 +8,11 @@ import (
 	"k8s.io/client-go/tools/pager"
 )
 
-// PageSize is how many objects one answer of the API server has, unless [metav1.ListOptions].Limit
-// says otherwise.
+// PageSize is the number of objects in one page of a list, unless [metav1.ListOptions].Limit is set.
 const PageSize = 500
 
-// Each calls do for each object that list returns, page by page, so that a list of a large cluster needs
-// little memory. T is a pointer to an item of the list L.
+// Each calls do for each object that list returns. It fetches page by page, so that listing a large cluster
+// needs little memory. T is the item type of the list L, such as *corev1.Pod.
 func Each[T any, L runtime.Object](ctx context.Context, list func(context.Context, metav1.ListOptions) (L, error), o metav1.ListOptions, do func(T)) error {
 	pages := pager.New(func(ctx context.Context, o metav1.ListOptions) (runtime.Object, error) { return list(ctx, o) })
 	pages.PageSize, pages.PageBufferSize = PageSize, 0

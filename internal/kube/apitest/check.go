@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// checkLimit is how long [Eventually] waits: machines that run tests may be busy.
+// checkLimit is how long [Eventually] waits: hosts that run tests may be busy.
 const checkLimit = time.Minute
 
 // Must returns the value of a call, and ends the test if the call failed.

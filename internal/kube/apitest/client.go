@@ -26,9 +26,9 @@ func (s *Server) Clients() (*kubernetes.Clientset, *crds.Clients, error) {
 	return kube, kinds, err
 }
 
-// WriteKubeconfig writes to path how a program that runs in a namespace talks
-// to the server of a config as somebody; the zero ImpersonationConfig is whom
-// the config is of. The file has its token, and the server's name is not checked.
+// WriteKubeconfig writes to path a kubeconfig for the server of config, with a default namespace and a user
+// to impersonate. The zero ImpersonationConfig keeps the user of config. The file contains the token of
+// config, and the server's name is not checked.
 func WriteKubeconfig(config *rest.Config, path, namespace string, as rest.ImpersonationConfig) error {
 	return clientcmd.WriteToFile(clientcmdapi.Config{
 		Clusters: map[string]*clientcmdapi.Cluster{"c": {Server: config.Host, InsecureSkipTLSVerify: true}},

@@ -144,7 +144,9 @@ func served(ctx context.Context, client rest.Interface, d definition) error {
 	}
 	established := false
 	for _, c := range now.Status.Conditions {
-		established = established || c.Type == "Established" && c.Status == "True"
+		if c.Type == "Established" && c.Status == "True" {
+			established = true
+		}
 	}
 	if !established {
 		return fmt.Errorf("not established: %v", now.Status.Conditions)

@@ -25,7 +25,8 @@ type Fleet struct {
 	size int
 }
 
-// NewFleet installs KubeVirt's kinds and IPAMClaim. The status of a claim is no subresource, so it is created with the claim.
+// NewFleet installs KubeVirt's kinds and IPAMClaim. The status of an IPAMClaim is not a subresource here, so
+// it is created with the object.
 func NewFleet(t testing.TB, config *rest.Config) *Fleet {
 	t.Helper()
 	InstallKind(t, config, []byte(strings.Replace(IPAMClaims, "subresources: {status: {}}", "", 1)))
@@ -93,7 +94,7 @@ func (f *Fleet) Claim(ctx context.Context, name string, addr netip.Addr) error {
 	return err
 }
 
-// Grow adds machines until there are size, a multiple of 16. Each has a pod, a claim, and a pinned address of 10.90.0.0/16.
+// Grow adds machines until there are size, a multiple of 16. Each has a pod, an IPAMClaim, and a pinned address of 10.90.0.0/16.
 // To save time, only the first one of each block has its VirtualMachineInstance and its endpoint: a list of these grows too.
 func (f *Fleet) Grow(t testing.TB, size int) {
 	t.Helper()

@@ -22,9 +22,9 @@ const (
 	lastPause  = 250 * time.Millisecond
 )
 
-// Await repeats look until it finds nothing wrong, for a limit at most. Its
-// error has the last one that look returned, or is that of ctx. what goes on
-// after "that".
+// Await calls look until it returns nil, for at most limit. It returns an error that wraps the last error of
+// look, or ctx.Err() if ctx ends. what describes the awaited condition, and follows the word "that" in the
+// message.
 func Await(ctx context.Context, limit time.Duration, what string, look func(context.Context) error) error {
 	limited, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()

@@ -23,7 +23,7 @@ type Process struct {
 // Run starts the program at path in the directory dir, with its output
 // appended to a file there, named like the program. It is killed by
 // [Process.Kill], and by the kernel should the calling process die before.
-// An interrupt typed at a terminal does not reach it: whoever started it has
+// An interrupt typed at a terminal does not reach it: the caller has
 // to end it.
 func Run(dir, path string, args ...string) (*Process, error) { return run(nil, dir, path, args...) }
 

@@ -77,7 +77,7 @@ func As(t testing.TB, config *rest.Config, account string) *rest.Config {
 	return config
 }
 
-// OnNode makes the service account of a config that of a pod on a node, as the pod's token does.
+// OnNode binds the impersonated service account of config to a node, as the token of a pod on that node does.
 func OnNode(config *rest.Config, node *corev1.Node) {
 	config.Impersonate.Extra = map[string][]string{
 		"authentication.kubernetes.io/node-name": {node.Name}, "authentication.kubernetes.io/node-uid": {string(node.UID)},

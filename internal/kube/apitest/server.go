@@ -27,7 +27,7 @@ import (
 )
 
 // startLimit is how long a server may take to become ready. It takes about
-// four seconds on an idle machine with two cores.
+// four seconds on an idle host with two cores.
 const startLimit = 2 * time.Minute
 
 // attempts is how often Start tries: between choosing a free port and
@@ -92,8 +92,7 @@ type Server struct {
 	api    *Process
 	// options are those it was opened with.
 	options Options
-	// arguments are those of the API server, the same at each start, and etcdArguments
-	// those of etcd.
+	// arguments is the API server's command line, the same at each start, and etcdArguments is etcd's.
 	arguments, etcdArguments []string
 }
 
@@ -153,7 +152,7 @@ func (s *Server) Resume() error { return s.api.Signal(syscall.SIGCONT) }
 // What it has stored stays in etcd.
 func (s *Server) Kill() { s.api.Kill() }
 
-// Restart starts the API server anew on the same port, after [Server.Kill],
+// Restart starts the API server again on the same port, after [Server.Kill],
 // and returns when it is ready.
 func (s *Server) Restart(ctx context.Context) error {
 	var failed []error
@@ -276,7 +275,7 @@ func credentials(dir string) (token string, err error) {
 // freePorts returns ports of the loopback interface that were free just now.
 // They lie below those that Linux gives to outgoing connections
 // (net.ipv4.ip_local_port_range), so that none of these takes the port of a
-// server that was killed and starts anew.
+// server that was killed and starts again.
 func freePorts(n int) ([]string, error) {
 	const first, end, tries = 20000, 30000, 100
 	var ports []string
@@ -287,7 +286,7 @@ func freePorts(n int) ([]string, error) {
 		if l, err = net.Listen("tcp", "127.0.0.1:"+port); err != nil {
 			continue // taken
 		}
-		defer l.Close() // not before all are chosen, so that they differ
+		defer l.Close() // The listeners stay open until the end, so that the ports differ.
 		if ports = append(ports, port); len(ports) == n {
 			return ports, nil
 		}

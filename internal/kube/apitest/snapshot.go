@@ -35,8 +35,8 @@ func (s *Server) Snapshot() (dir string, err error) {
 // (--backend-batch-interval).
 const settled = 300 * time.Millisecond
 
-// Restore starts etcd and the API server anew with the data of a snapshot. If bump is not zero,
-// the next revision is higher than that of the snapshot by this number, as after
+// Restore starts etcd and the API server again with the data of a snapshot. If bump is not zero,
+// the next revision is higher than the snapshot's by this number, as after
 // `etcdutl snapshot restore --bump-revision --mark-compacted`.
 func (s *Server) Restore(ctx context.Context, snapshot string, bump int64) error {
 	s.api.Kill()

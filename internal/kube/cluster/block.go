@@ -11,38 +11,38 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// LesseeSelector selects the blocks in which the node has a lease.
+// LesseeSelector returns the label selector for the blocks in which the node has a lease.
 func LesseeSelector(nodeUID string) string { return v1alpha1.LesseeLabelPrefix + nodeUID }
 
-func (c *Client) block(name string) object {
-	return object{client: c.kinds.IPBlocks().GetClient(), resource: "ipblocks", name: name, what: "block " + name}
+func (c *Client) blockClient(name string) objectClient {
+	return objectClient{client: c.crdClients.IPBlocks().GetClient(), resource: "ipblocks", name: name, description: "block " + name}
 }
 
-// Block is a method of [lease.Cluster].
+// Block implements [lease.Cluster] by a quorum read of the IPBlock.
 func (c *Client) Block(ctx context.Context, name string) (lease.Block, error) {
 	var stored v1alpha1.IPBlock
-	if err := c.block(name).read(ctx, &stored); err != nil {
+	if err := c.blockClient(name).read(ctx, &stored); err != nil {
 		return lease.Block{}, err
 	}
 	return c.FromIPBlock(&stored)
 }
 
-// FromIPBlock decodes an IPBlock. It returns an error if the block is invalid or being
-// deleted: then nothing may be assigned from it. Objects from a watch are decoded here too,
-// so that [Client.PutBlock] knows their labels without another read. The object is not kept.
+// FromIPBlock decodes an IPBlock and caches its labels. It returns an error if the block is invalid or being
+// deleted: then nothing may be assigned from it. Decode objects from a watch here too, so that
+// [Client.PutBlock] knows their labels without another read. FromIPBlock keeps no reference to stored.
 func (c *Client) FromIPBlock(stored *v1alpha1.IPBlock) (lease.Block, error) {
 	if stored.DeletionTimestamp != nil {
-		return lease.Block{}, errDeleting("block "+stored.Name, "ipblock", stored)
+		return lease.Block{}, beingDeletedError("block "+stored.Name, "ipblock", stored)
 	}
 	b, err := ipblock.Decode(stored)
 	if err != nil {
 		return lease.Block{}, fmt.Errorf("invalid IPBlock %s, its addresses are not used until it is corrected: %w", stored.Name, err)
 	}
-	c.marks.see(stored)
+	c.labelCache.put(stored)
 	return b, nil
 }
 
-// PutBlock is a method of [lease.Cluster].
+// PutBlock implements [lease.Cluster]. It creates the IPBlock if b has no version, and patches it otherwise.
 func (c *Client) PutBlock(ctx context.Context, b lease.Block) (lease.Block, error) {
 	if !b.Prefix().IsValid() {
 		return lease.Block{}, fmt.Errorf("put a block without prefix: %w", lease.ErrRefused)
@@ -73,7 +73,7 @@ type patchSummary struct {
 	Pins   string `json:"pins"`
 }
 
-func patchSpecOf(s v1alpha1.IPBlockSpec) patchSpec {
+func newPatchSpec(s v1alpha1.IPBlockSpec) patchSpec {
 	return patchSpec{CIDR: s.CIDR, Leases: s.Leases, Pins: s.Pins, Summary: patchSummary(s.Summary)}
 }
 
@@ -81,34 +81,34 @@ func (c *Client) putBlock(ctx context.Context, b lease.Block, stored *v1alpha1.I
 	spec := ipblock.Encode(&b)
 	if b.Version == "" {
 		labels := map[string]string{}
-		for label, value := range c.labels(&b, mark{}) {
+		for label, value := range c.buildLabelPatch(&b, blockLabels{}) {
 			if value != nil {
 				labels[label] = *value
 			}
 		}
-		return c.block(b.Name()).create(ctx, &v1alpha1.IPBlock{
-			ObjectMeta: metav1.ObjectMeta{Name: b.Name(), Labels: labels, Annotations: writeMark()},
+		return c.blockClient(b.Name()).create(ctx, &v1alpha1.IPBlock{
+			ObjectMeta: metav1.ObjectMeta{Name: b.Name(), Labels: labels, Annotations: newWriteAnnotation()},
 			Spec:       spec,
 		}, stored)
 	}
-	labels, err := c.labelChange(ctx, &b)
+	labels, err := c.fetchLabelPatch(ctx, &b)
 	if err != nil {
 		return err
 	}
-	return c.block(b.Name()).update(ctx, patch{
-		Metadata: patchMeta{ResourceVersion: b.Version, Labels: labels, Annotations: writeMark()},
-		Spec:     patchSpecOf(spec),
+	return c.blockClient(b.Name()).update(ctx, mergePatch{
+		Metadata: patchMeta{ResourceVersion: b.Version, Labels: labels, Annotations: newWriteAnnotation()},
+		Spec:     newPatchSpec(spec),
 	}, stored)
 }
 
-// DeleteBlock is a method of [lease.Cluster].
+// DeleteBlock implements [lease.Cluster]. It deletes the IPBlock only if it still has b's version.
 func (c *Client) DeleteBlock(ctx context.Context, b lease.Block) error {
 	if b.Version == "" {
 		return fmt.Errorf("delete block %s: %w: the block has no version", b.Name(), lease.ErrRefused)
 	}
-	if err := c.block(b.Name()).remove(ctx, b.Version); err != nil {
+	if err := c.blockClient(b.Name()).remove(ctx, b.Version); err != nil {
 		return err
 	}
-	c.marks.forget(b.Name())
+	c.labelCache.forget(b.Name())
 	return nil
 }

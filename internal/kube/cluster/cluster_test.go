@@ -511,7 +511,7 @@ func (a *api) faulty(t *testing.T, fault func(http.RoundTripper, *http.Request) 
 var errLost = errors.New("connection lost")
 
 // lateUpdate sends an update that was given up for lost after the one that
-// settles it: the moment on which the protocol's safety rests.
+// settles it: the moment on which the protocol's safety depends.
 func TestLateUpdateDiesWithItsVersion(t *testing.T) {
 	a := startServer(t)
 	var late func() (*http.Response, error)

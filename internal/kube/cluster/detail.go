@@ -6,24 +6,23 @@ import (
 	"net/netip"
 )
 
-// Detail is what an ADD returns with an address: gateway, routes, and the pool. Package
-// lease stores it as [lease.Entry.Detail] and [lease.EndpointAddress.Detail], and a
-// SpiderEndpoint shows it. A pod has that of the time at which its sandbox was made: changes of
-// the pool reach the pods that are created later, also those that keep their address.
+// Detail is the configuration that an ADD returns with an address: gateway, routes, and the pool. Package
+// lease stores it as [lease.Entry.Detail] and [lease.EndpointAddress.Detail], and a SpiderEndpoint shows it.
+// A pod keeps the detail from the creation of its sandbox. Changes to the pool reach only pods that are
+// created later, including pods that keep their address.
 type Detail struct {
 	// Pool is the name of the SpiderIPPool the address was drawn from.
 	Pool string `json:"pool"`
-	// Prefix is the address itself with the length of the pool's subnet:
-	// 10.6.168.101/16.
+	// Prefix is the address with the prefix length of the pool's subnet, such as 10.6.168.101/16.
 	Prefix netip.Prefix `json:"prefix"`
 	// Gateway is the pool's gateway, the zero Addr when it has none.
 	Gateway netip.Addr `json:"gateway,omitzero"`
-	// CleanGateway is set when the interface gets no default route. It is
-	// one for all addresses of an interface.
+	// CleanGateway is set when the interface gets no default route. All addresses of an interface share the
+	// value.
 	CleanGateway bool `json:"cleanGateway,omitempty"`
-	// Routes are the interface's further routes of the address's family.
+	// Routes are the interface's additional routes in the address's IP family.
 	Routes []Route `json:"routes,omitempty"`
-	// Network and Link are those of the ADD, for an address that an identity keeps.
+	// Network and Link record the network and the link that the ADD named, if an identity keeps the address.
 	// Earlier releases record neither.
 	Network string `json:"network,omitempty"`
 	Link    string `json:"link,omitempty"`
@@ -56,10 +55,12 @@ func DecodeDetail(raw json.RawMessage) (Detail, error) {
 	return d, nil
 }
 
-// InNetwork returns an encoded detail with a network and its link. It returns one that is missing or invalid as it is.
+// InNetwork returns the encoded detail with Network and Link set. It returns an empty or invalid detail
+// unchanged.
 func InNetwork(raw json.RawMessage, network, link string) json.RawMessage {
 	d, err := DecodeDetail(raw)
-	if err != nil || len(raw) == 0 || d.Network == network && d.Link == link {
+	alreadySet := d.Network == network && d.Link == link
+	if err != nil || len(raw) == 0 || alreadySet {
 		return raw
 	}
 	d.Network, d.Link = network, link

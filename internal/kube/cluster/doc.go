@@ -1,4 +1,4 @@
-// Package cluster is [lease.Cluster] on a Kubernetes API server.
+// Package cluster implements [lease.Cluster] on a Kubernetes API server.
 //
 // # What makes a write guarded
 //
@@ -8,23 +8,22 @@
 // creation is a POST, a removal a DELETE with the resourceVersion as precondition. It needs
 // no UID: a resourceVersion is never reused, so it identifies the object too.
 //
-// Each write changes an annotation ([WriteAnnotation]). An API server does not store an
-// update that changes nothing, and keeps the resourceVersion. Then an earlier update whose
-// answer was lost could still take effect after the write that was to settle it.
+// Each write changes an annotation ([WriteAnnotation]), because the API server keeps the resourceVersion if
+// an update changes nothing. Without the annotation, an earlier update whose response was lost could still
+// take effect after the write that was meant to rule it out.
 //
 // # What an answer means
 //
-// A write is repeated only after a 429: that one was not processed. client-go would also
-// repeat it after a 5xx with Retry-After. But an API server answers so too if etcd stored the
-// write and was slow to confirm it. The repeated write would conflict with the first, and
-// package lease takes a conflict for "never took effect".
+// A write is retried only after a 429, which means that it was not processed. client-go would also retry
+// after a 5xx with Retry-After, but the API server sends that response too if etcd stored the write and was
+// slow to confirm it. The retry would conflict with the first write, and package lease takes a conflict to
+// mean "never took effect".
 //
 // A 404 means that the object does not exist only if it names the object. Otherwise it comes
 // from an API server that does not serve the kind (yet), and means nothing.
 //
 // # No finalizers
 //
-// Neither blocks nor endpoints have one: the deletion of an object must not wait for a node
-// to come back. The endpoint of a stateless pod is owned by the pod instead, and deleted by
-// garbage collection.
+// Neither blocks nor endpoints have a finalizer: the deletion of an object must not wait for a node to come
+// back. The endpoint of a stateless pod is owned by the pod instead, and deleted by garbage collection.
 package cluster

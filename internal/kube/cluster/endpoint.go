@@ -16,20 +16,20 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-func (c *Client) endpoint(namespace, name string) object {
-	return object{
-		client:    c.kinds.Endpoints(namespace).GetClient(),
-		resource:  "spiderendpoints",
-		namespace: namespace,
-		name:      name,
-		what:      "endpoint " + namespace + "/" + name,
+func (c *Client) endpointClient(namespace, name string) objectClient {
+	return objectClient{
+		client:      c.crdClients.Endpoints(namespace).GetClient(),
+		resource:    "spiderendpoints",
+		namespace:   namespace,
+		name:        name,
+		description: "endpoint " + namespace + "/" + name,
 	}
 }
 
-// Endpoint is a method of [lease.Cluster]. If only Spiderpool's finalizer holds a deleted
-// endpoint, Endpoint removes it, so that a pod that starts can have an endpoint of this name.
+// Endpoint implements [lease.Cluster]. If only Spiderpool's finalizer blocks the deletion of the endpoint,
+// Endpoint removes the finalizer, so that a starting pod can create an endpoint with this name.
 func (c *Client) Endpoint(ctx context.Context, namespace, pod string) (lease.Endpoint, error) {
-	o := c.endpoint(namespace, pod)
+	o := c.endpointClient(namespace, pod)
 	var stored v2beta1.SpiderEndpoint
 	if err := o.read(ctx, &stored); err != nil {
 		return lease.Endpoint{}, err
@@ -37,7 +37,7 @@ func (c *Client) Endpoint(ctx context.Context, namespace, pod string) (lease.End
 	if gone, err := c.FinalizeEndpoint(ctx, &stored); err != nil {
 		return lease.Endpoint{}, err
 	} else if gone {
-		return lease.Endpoint{}, fmt.Errorf("read %s: %w: it was being deleted", o.what, lease.ErrNotFound)
+		return lease.Endpoint{}, fmt.Errorf("read %s: %w: it was being deleted", o.description, lease.ErrNotFound)
 	}
 	return FromSpiderEndpoint(&stored)
 }
@@ -47,7 +47,7 @@ func (c *Client) Endpoint(ctx context.Context, namespace, pod string) (lease.End
 func FromSpiderEndpoint(stored *v2beta1.SpiderEndpoint) (lease.Endpoint, error) {
 	what := "endpoint " + stored.Namespace + "/" + stored.Name
 	if stored.DeletionTimestamp != nil {
-		return lease.Endpoint{}, errDeleting(what, "spiderendpoint", stored)
+		return lease.Endpoint{}, beingDeletedError(what, "spiderendpoint", stored)
 	}
 	e := lease.Endpoint{
 		Namespace: stored.Namespace,
@@ -71,7 +71,7 @@ func FromSpiderEndpoint(stored *v2beta1.SpiderEndpoint) (lease.Endpoint, error) 
 	return e, nil
 }
 
-// decodeOwners returns whether an endpoint outlives its pod, and the object that owns it then.
+// decodeOwners reports whether an endpoint outlives its pod (sticky), and if so, which object owns it.
 func decodeOwners(owners []metav1.OwnerReference) (sticky bool, endsWith lease.Reference) {
 	for _, o := range owners {
 		if o.Kind == "Pod" && o.APIVersion == "v1" {
@@ -82,8 +82,8 @@ func decodeOwners(owners []metav1.OwnerReference) (sticky bool, endsWith lease.R
 	return true, endsWith
 }
 
-// EndsWith returns the object with which an endpoint ends that outlives its pod, the zero value for
-// none.
+// EndsWith returns the owner whose deletion also deletes an endpoint that outlives its pod, or the zero value
+// if there is no such owner.
 //
 // Deprecated: [FromSpiderEndpoint] returns it too.
 func EndsWith(stored *v2beta1.SpiderEndpoint) lease.Reference {
@@ -91,8 +91,8 @@ func EndsWith(stored *v2beta1.SpiderEndpoint) lease.Reference {
 	return endsWith
 }
 
-// encodeOwners returns the owner references of an endpoint: its pod, or the object with which it
-// ends. None blocks the deletion of its owner, which would need the right to change that.
+// encodeOwners returns the owner reference of an endpoint: its pod, or e.EndsWith if it outlives the pod. The
+// reference does not set blockOwnerDeletion, which would need the permission to update the owner.
 func encodeOwners(e *lease.Endpoint) []metav1.OwnerReference {
 	owner := e.EndsWith
 	if !e.Sticky {
@@ -104,9 +104,9 @@ func encodeOwners(e *lease.Endpoint) []metav1.OwnerReference {
 	return []metav1.OwnerReference{{APIVersion: owner.APIVersion, Kind: owner.Kind, Name: owner.Name, UID: types.UID(owner.UID)}}
 }
 
-// PutEndpoint is a method of [lease.Cluster]. An endpoint that is not sticky needs a PodUID:
-// its pod owns it, and garbage collection deletes both. Other owner references than that and
-// [lease.Endpoint.EndsWith] are lost.
+// PutEndpoint implements [lease.Cluster]. An endpoint that is not sticky needs a PodUID: its pod owns it, and
+// garbage collection deletes it with the pod. PutEndpoint drops all owner references but the pod or
+// [lease.Endpoint.EndsWith].
 func (c *Client) PutEndpoint(ctx context.Context, e lease.Endpoint) (lease.Endpoint, error) {
 	status, err := encodeStatus(&e)
 	if err != nil {
@@ -115,13 +115,13 @@ func (c *Client) PutEndpoint(ctx context.Context, e lease.Endpoint) (lease.Endpo
 	owners := encodeOwners(&e)
 	var stored v2beta1.SpiderEndpoint
 	if e.Version == "" {
-		err = c.endpoint(e.Namespace, e.Pod).create(ctx, &v2beta1.SpiderEndpoint{
-			ObjectMeta: metav1.ObjectMeta{Namespace: e.Namespace, Name: e.Pod, Annotations: writeMark(), OwnerReferences: owners},
+		err = c.endpointClient(e.Namespace, e.Pod).create(ctx, &v2beta1.SpiderEndpoint{
+			ObjectMeta: metav1.ObjectMeta{Namespace: e.Namespace, Name: e.Pod, Annotations: newWriteAnnotation(), OwnerReferences: owners},
 			Status:     status,
 		}, &stored)
 	} else {
-		err = c.endpoint(e.Namespace, e.Pod).update(ctx, patch{
-			Metadata: patchMeta{ResourceVersion: e.Version, Annotations: writeMark(), OwnerReferences: &owners},
+		err = c.endpointClient(e.Namespace, e.Pod).update(ctx, mergePatch{
+			Metadata: patchMeta{ResourceVersion: e.Version, Annotations: newWriteAnnotation(), OwnerReferences: &owners},
 			Status:   status,
 		}, &stored)
 	}
@@ -131,16 +131,16 @@ func (c *Client) PutEndpoint(ctx context.Context, e lease.Endpoint) (lease.Endpo
 	return FromSpiderEndpoint(&stored)
 }
 
-// DeleteEndpoint is a method of [lease.Cluster].
+// DeleteEndpoint implements [lease.Cluster]. It deletes the SpiderEndpoint only if it still has e's version.
 func (c *Client) DeleteEndpoint(ctx context.Context, e lease.Endpoint) error {
 	if e.Version == "" {
 		return fmt.Errorf("delete endpoint %s/%s: %w: the endpoint has no version", e.Namespace, e.Pod, lease.ErrRefused)
 	}
-	return c.endpoint(e.Namespace, e.Pod).remove(ctx, e.Version)
+	return c.endpointClient(e.Namespace, e.Pod).remove(ctx, e.Version)
 }
 
-// EndpointsOn lists the endpoints of a node's pods. The CustomResourceDefinition that
-// Spiderpool installs lets no request select them. Then EndpointsOn lists those of all nodes.
+// EndpointsOn lists the endpoints of a node's pods. Spiderpool's CustomResourceDefinition lacks the field
+// selector for the node; with that definition, EndpointsOn lists all endpoints and filters them itself.
 func EndpointsOn(ctx context.Context, kinds *crds.Clients, node string, o metav1.ListOptions) (*v2beta1.SpiderEndpointList, error) {
 	o.FieldSelector = fields.OneTermEqualSelector(v2beta1.FieldEndpointNode, node).String()
 	list, err := kinds.Endpoints(metav1.NamespaceAll).List(ctx, o)

@@ -19,7 +19,7 @@ func encodeStatus(e *lease.Endpoint) (v2beta1.EndpointStatus, error) {
 		Current: v2beta1.EndpointPod{
 			UID:  e.PodUID,
 			Node: e.Node,
-			IPs:  []v2beta1.EndpointInterface{}, // null is not allowed
+			IPs:  []v2beta1.EndpointInterface{}, // The schema refuses null.
 		},
 		OwnerControllerType: e.OwnerKind,
 		OwnerControllerName: e.OwnerName,
@@ -69,7 +69,8 @@ func encodeAddress(a lease.EndpointAddress, into *v2beta1.EndpointInterface) err
 	if d.Gateway.IsValid() {
 		*gateway = d.Gateway.String()
 	}
-	if d.CleanGateway || into.CleanGateway == nil && d.Gateway.IsValid() {
+	isFirstGateway := into.CleanGateway == nil && d.Gateway.IsValid()
+	if d.CleanGateway || isFirstGateway {
 		into.CleanGateway = &d.CleanGateway
 	}
 	for _, r := range d.Routes {

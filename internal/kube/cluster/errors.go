@@ -10,50 +10,50 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// readError marks the error of a read of the named object: [lease.ErrNotFound]
-// or nothing.
+// readError wraps the error of a read, and adds [lease.ErrNotFound] if the named object does not exist.
 func readError(err error, what, name string) error {
-	if absent(err, name) {
+	if isObjectNotFound(err, name) {
 		return fmt.Errorf("read %s: %w: %w", what, lease.ErrNotFound, err)
 	}
 	return fmt.Errorf("read %s: %w", what, err)
 }
 
-// createError marks the error of a creation.
+// createError wraps the error of a create request. If the object was definitely not created, it adds the
+// matching error of package lease.
 func createError(err error, what string) error {
 	switch {
 	case apierrors.IsAlreadyExists(err):
 		return fmt.Errorf("create %s: %w: %w", what, lease.ErrConflict, err)
-	case apierrors.IsNotFound(err), refused(err): // no such namespace, or kind
-		return fmt.Errorf("create %s: %w: %w", what, refusal(err), err)
+	case apierrors.IsNotFound(err), isRejectedWrite(err): // A 404 means that the namespace or the kind is missing.
+		return fmt.Errorf("create %s: %w: %w", what, leaseErrorForRejection(err), err)
 	}
 	return fmt.Errorf("create %s: %w", what, err)
 }
 
-// changeError marks the error of an update or a removal of the named object. verb is for the
-// message.
+// changeError wraps the error of an update or a deletion of the named object. If the write definitely had no
+// effect, it adds the matching error of package lease. verb appears in the message.
 func changeError(err error, verb, what, name string) error {
 	switch {
-	case apierrors.IsConflict(err), absent(err, name):
+	case apierrors.IsConflict(err), isObjectNotFound(err, name):
 		return fmt.Errorf("%s %s: %w: %w", verb, what, lease.ErrConflict, err)
-	case apierrors.IsNotFound(err), refused(err):
-		return fmt.Errorf("%s %s: %w: %w", verb, what, refusal(err), err)
+	case apierrors.IsNotFound(err), isRejectedWrite(err):
+		return fmt.Errorf("%s %s: %w: %w", verb, what, leaseErrorForRejection(err), err)
 	}
 	return fmt.Errorf("%s %s: %w", verb, what, err)
 }
 
-// refusal returns the error of package lease for a write that was refused.
-func refusal(err error) error {
+// leaseErrorForRejection returns the error of package lease for a write that the API server has rejected.
+func leaseErrorForRejection(err error) error {
 	if apierrors.IsInvalid(err) {
 		return lease.ErrInvalid
 	}
 	return lease.ErrRefused
 }
 
-// absent reports whether the error means that the named object does not exist. A 404 of an
-// API server that does not serve the kind names no object, or is the generic error that
-// client-go makes of an unknown body.
-func absent(err error, name string) bool {
+// isObjectNotFound reports whether the error means that the named object does not exist. An API server that
+// does not serve the kind also answers 404, but that error names no object, or is the generic error that
+// client-go builds from an unknown response body.
+func isObjectNotFound(err error, name string) bool {
 	var status apierrors.APIStatus
 	if !apierrors.IsNotFound(err) || !errors.As(err, &status) {
 		return false
@@ -63,9 +63,9 @@ func absent(err error, name string) bool {
 		!apierrors.HasStatusCause(err, metav1.CauseTypeUnexpectedServerResponse)
 }
 
-// refused reports whether the API server rejected a write before it was stored. After any
-// other error, the write may have been stored: timeouts, 5xx, lost connections.
-func refused(err error) bool {
+// isRejectedWrite reports whether the API server rejected a write before storing it. After any other error,
+// such as a timeout, a 5xx or a lost connection, the write may have been stored.
+func isRejectedWrite(err error) bool {
 	for _, is := range []func(error) bool{
 		apierrors.IsInvalid,
 		apierrors.IsForbidden,
@@ -84,15 +84,15 @@ func refused(err error) bool {
 	return false
 }
 
-// errDeleting is the error of an object that is being deleted. The parameter what names
-// the object for messages, and resource is its kind as kubectl takes it.
-func errDeleting(what, resource string, object metav1.Object) error {
-	in := ""
+// beingDeletedError returns the error for an object whose deletion is blocked by finalizers. what names the
+// object in the message, and resource is its kind as kubectl spells it.
+func beingDeletedError(what, resource string, object metav1.Object) error {
+	namespaceFlag := ""
 	if object.GetNamespace() != "" {
-		in = " -n " + object.GetNamespace()
+		namespaceFlag = " -n " + object.GetNamespace()
 	}
 	return fmt.Errorf("%s is being deleted and finalizers %q hold it: remove them (kubectl%s patch %s %s --type=merge -p '{\"metadata\":{\"finalizers\":null}}')",
-		what, object.GetFinalizers(), in, resource, object.GetName())
+		what, object.GetFinalizers(), namespaceFlag, resource, object.GetName())
 }
 
 // IgnoreNotFound returns nil for [lease.ErrNotFound], and any other error unchanged.

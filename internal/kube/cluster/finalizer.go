@@ -10,21 +10,21 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube"
 )
 
-// IsHeld reports whether an endpoint is being deleted and has the finalizer that Spiderpool
-// sets. Spiderpool releases the addresses before it removes the finalizer. Holdfast sets none,
-// because its addresses do not depend on the endpoint's end.
+// IsHeld reports whether Spiderpool's finalizer blocks the deletion of an endpoint. Spiderpool releases the
+// addresses before it removes the finalizer. Holdfast sets no finalizer, because it releases addresses
+// independently of the endpoint's deletion.
 func IsHeld(e *v2beta1.SpiderEndpoint) bool {
 	return e.DeletionTimestamp != nil && slices.Contains(e.Finalizers, v2beta1.Finalizer)
 }
 
-// FinalizeEndpoint removes Spiderpool's finalizer from an endpoint that is being deleted, in
-// the version that was read, and no other finalizer. It reports whether the endpoint is gone.
+// FinalizeEndpoint removes Spiderpool's finalizer, and no other, from an endpoint that is being deleted. It
+// fails if the endpoint has changed since it was read. It reports whether the endpoint is gone.
 func (c *Client) FinalizeEndpoint(ctx context.Context, e *v2beta1.SpiderEndpoint) (gone bool, err error) {
 	if !IsHeld(e) {
 		return false, nil
 	}
 	others := slices.DeleteFunc(slices.Clone(e.Finalizers), func(f string) bool { return f == v2beta1.Finalizer })
-	_, err = kube.Patch(ctx, c.kinds.Endpoints(e.Namespace), e, "metadata.finalizers", others)
+	_, err = kube.Patch(ctx, c.crdClients.Endpoints(e.Namespace), e, "metadata.finalizers", others)
 	if err != nil && !apierrors.IsNotFound(err) {
 		return false, changeError(err, "remove Spiderpool's finalizer of", "endpoint "+e.Namespace+"/"+e.Name, e.Name)
 	}

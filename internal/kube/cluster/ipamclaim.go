@@ -11,8 +11,8 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// IPAMClaims is a quorum read of the IPAMClaims of a namespace that the options select. There are none in a
-// cluster without the kind.
+// IPAMClaims lists, by a quorum read, the IPAMClaims in a namespace that the options select. It returns an
+// empty list if the kind is not installed.
 func (c *Client) IPAMClaims(ctx context.Context, namespace string, options metav1.ListOptions) ([]ipamclaim.IPAMClaim, error) {
 	list, err := c.kube.IPAMClaims(namespace).List(ctx, options)
 	switch {
@@ -24,8 +24,8 @@ func (c *Client) IPAMClaims(ctx context.Context, namespace string, options metav
 	return nil, err
 }
 
-// Defined returns [lease.ErrNotFound] unless a CustomResourceDefinition exists. An API server that is starting
-// does not serve all kinds that are defined.
+// Defined returns [lease.ErrNotFound] if the named CustomResourceDefinition does not exist. A 404 for the
+// kind itself does not prove that, because an API server that is starting does not yet serve all kinds.
 func (c *Client) Defined(ctx context.Context, definition string) error {
 	err := c.kube.REST().Get().AbsPath("/apis/apiextensions.k8s.io/v1/customresourcedefinitions", definition).Do(ctx).Error()
 	if err != nil {

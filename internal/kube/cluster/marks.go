@@ -12,22 +12,23 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// marks caches the labels of each block, at the version last seen. A merge patch removes
-// a label only by its name, and a [lease.Block] has no labels.
-type marks struct {
+// labelCache caches the labels of each block at the resourceVersion last seen. A merge patch must name each
+// label that it removes, and a [lease.Block] does not carry labels.
+type labelCache struct {
 	mu      sync.Mutex
-	byBlock map[string]mark
+	byBlock map[string]blockLabels
 }
 
-type mark struct {
+// blockLabels holds the decoded labels of one block at one resourceVersion.
+type blockLabels struct {
 	version string
-	// lessees are the values of their labels by UID.
+	// lessees maps each lessee's node UID to the value of its label.
 	lessees map[string]string
 	routed  lease.Set
 }
 
-func (m *marks) see(stored *v1alpha1.IPBlock) {
-	seen := mark{version: stored.ResourceVersion, routed: ipblock.Routed(stored.Labels), lessees: map[string]string{}}
+func (m *labelCache) put(stored *v1alpha1.IPBlock) {
+	seen := blockLabels{version: stored.ResourceVersion, routed: ipblock.Routed(stored.Labels), lessees: map[string]string{}}
 	for label, value := range stored.Labels {
 		if uid, ok := strings.CutPrefix(label, v1alpha1.LesseeLabelPrefix); ok {
 			seen.lessees[uid] = value
@@ -36,55 +37,57 @@ func (m *marks) see(stored *v1alpha1.IPBlock) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.byBlock == nil {
-		m.byBlock = map[string]mark{}
+		m.byBlock = map[string]blockLabels{}
 	}
 	m.byBlock[stored.Name] = seen
 }
 
-func (m *marks) forget(name string) {
+func (m *labelCache) forget(name string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	delete(m.byBlock, name)
 }
 
-// at returns the labels of a block at the version.
-func (m *marks) at(name, version string) (mark, bool) {
+// get returns the cached labels of a block, and whether they belong to the given resourceVersion.
+func (m *labelCache) get(name, version string) (blockLabels, bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	seen, ok := m.byBlock[name]
 	return seen, ok && seen.version == version
 }
 
-// notSent marks the error of a read that an update needed: the update was
-// never sent.
-func notSent(err error, b *lease.Block) error {
+// unsentUpdateError wraps the error of a read that had to precede an update. The result shows package lease
+// that the update was never sent.
+func unsentUpdateError(err error, b *lease.Block) error {
 	if errors.Is(err, lease.ErrNotFound) {
 		return fmt.Errorf("update block %s: %w: it is gone", b.Name(), lease.ErrConflict)
 	}
 	return fmt.Errorf("update block %s: %w: it was not sent: %w", b.Name(), lease.ErrRefused, err)
 }
 
-// labelChange returns the patch of a block's labels. If the labels at the block's version are not
-// cached, it reads them.
-func (c *Client) labelChange(ctx context.Context, b *lease.Block) (map[string]*string, error) {
-	was, known := c.marks.at(b.Name(), b.Version)
+// fetchLabelPatch returns the merge patch for a block's labels. It first fetches the current labels unless
+// they are cached for the block's version.
+func (c *Client) fetchLabelPatch(ctx context.Context, b *lease.Block) (map[string]*string, error) {
+	was, known := c.labelCache.get(b.Name(), b.Version)
 	if !known {
 		var stored v1alpha1.IPBlock
-		if err := c.block(b.Name()).read(ctx, &stored); err != nil {
-			return nil, notSent(err, b)
+		if err := c.blockClient(b.Name()).read(ctx, &stored); err != nil {
+			return nil, unsentUpdateError(err, b)
 		}
-		c.marks.see(&stored)
-		if was, known = c.marks.at(b.Name(), b.Version); !known {
-			return nil, fmt.Errorf("update block %s: %w: it has version %s, not %s", b.Name(), lease.ErrConflict, stored.ResourceVersion, b.Version)
+		c.labelCache.put(&stored)
+		if was, known = c.labelCache.get(b.Name(), b.Version); !known {
+			return nil, fmt.Errorf("update block %s: %w: it has version %s, not %s",
+				b.Name(), lease.ErrConflict, stored.ResourceVersion, b.Version)
 		}
 	}
-	return c.labels(b, was), nil
+	return c.buildLabelPatch(b, was), nil
 }
 
-// labels returns the labels of a block from the earlier ones: a value for each lessee, nil for each
-// former one, the label of blocks with free addresses, and that of routed ones.
-func (c *Client) labels(b *lease.Block, was mark) map[string]*string {
-	labels := map[string]*string{roomLabel: room(b)}
+// buildLabelPatch returns the merge patch that turns the labels in was into the labels that b needs. It sets
+// a label for each lessee, removes the labels of former lessees, and updates the labels for free and for
+// routed addresses.
+func (c *Client) buildLabelPatch(b *lease.Block, was blockLabels) map[string]*string {
+	labels := map[string]*string{freeRegionLabel: freeRegionLabelValue(b)}
 	for uid := range was.lessees {
 		labels[v1alpha1.LesseeLabelPrefix+uid] = nil
 	}

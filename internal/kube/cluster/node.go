@@ -16,11 +16,11 @@ func NodeReady(node *corev1.Node) corev1.ConditionStatus {
 	return ""
 }
 
-// Answers reports whether the kubelet of a node reports to the API server. It takes the node controller
-// most of a minute to notice that one does not.
+// Answers reports whether a node's kubelet still posts its status to the API server. The node controller
+// needs most of a minute to notice a silent kubelet.
 func Answers(node *corev1.Node) bool { return NodeReady(node) != corev1.ConditionUnknown }
 
-// OutOfService reports whether an administrator has tainted the node as shut down for good (KEP-2268,
+// OutOfService reports whether an administrator has tainted the node as permanently shut down (KEP-2268,
 // non-graceful node shutdown).
 func OutOfService(node *corev1.Node) bool {
 	return slices.ContainsFunc(node.Spec.Taints, func(t corev1.Taint) bool { return t.Key == corev1.TaintNodeOutOfService })

@@ -16,8 +16,8 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// PodsOn returns the pods bound to the node of a name by a quorum read, whatever
-// their phase and their namespace. The error is the API server's.
+// PodsOn lists, by a quorum read, the pods bound to the named node, in any phase and any namespace. It
+// returns the API server's error unwrapped.
 func PodsOn(ctx context.Context, client *kube.Clients, node string) ([]corev1.Pod, error) {
 	pods, err := client.Pods(metav1.NamespaceAll).List(ctx, metav1.ListOptions{
 		FieldSelector: fields.OneTermEqualSelector("spec.nodeName", node).String(),
@@ -28,34 +28,34 @@ func PodsOn(ctx context.Context, client *kube.Clients, node string) ([]corev1.Po
 	return pods.Items, nil
 }
 
-// FirstInterface is the interface whose addresses a pod's status has.
+// FirstInterface is the interface whose addresses appear in a pod's status.podIPs.
 const FirstInterface = "eth0"
 
-// Told returns the addresses of a pod's last sandbox, with their interface and without
-// detail. They come from the pod's status and from the annotation of Multus (multi-network
-// specification 1.3, section 5). If the sandbox has ended ([WithoutSandbox]), another pod may
-// have them by now. The pod's owner can write the annotation: see package claims.
+// Told returns the reported addresses of a pod's last sandbox, each with its interface but without detail.
+// They come from the pod's status and from Multus' network-status annotation (multi-network specification
+// 1.3, section 5). If the sandbox has ended ([WithoutSandbox]), another pod may have them by now. The
+// annotation is unverified, because the pod's owner can write it: see package holder.
 func Told(pod *corev1.Pod) []lease.EndpointAddress {
-	var told []lease.EndpointAddress
-	tell := func(ifname, ip string) {
+	var reported []lease.EndpointAddress
+	add := func(ifname, ip string) {
 		addr, err := netip.ParseAddr(ip)
-		if err == nil && !slices.ContainsFunc(told, func(a lease.EndpointAddress) bool { return a.Addr == addr }) {
-			told = append(told, lease.EndpointAddress{Interface: ifname, Addr: addr})
+		if err == nil && !slices.ContainsFunc(reported, func(a lease.EndpointAddress) bool { return a.Addr == addr }) {
+			reported = append(reported, lease.EndpointAddress{Interface: ifname, Addr: addr})
 		}
 	}
 	for _, ip := range pod.Status.PodIPs {
-		tell(FirstInterface, ip.IP)
+		add(FirstInterface, ip.IP)
 	}
 	for _, s := range NetworkStatus(pod) {
 		for _, ip := range s.IPs {
-			tell(cmp.Or(s.Interface, FirstInterface), ip)
+			add(cmp.Or(s.Interface, FirstInterface), ip)
 		}
 	}
-	return told
+	return reported
 }
 
-// NetworkStatus returns the annotation of Multus: one element for each interface of the pod.
-// It returns nil if the annotation is missing or invalid.
+// NetworkStatus parses Multus' network-status annotation, which has one element for each interface of the
+// pod. It returns nil if the annotation is missing or invalid.
 func NetworkStatus(pod *corev1.Pod) []nadv1.NetworkStatus {
 	var all []nadv1.NetworkStatus
 	if json.Unmarshal([]byte(pod.Annotations[nadv1.NetworkStatusAnnot]), &all) != nil {
@@ -64,20 +64,19 @@ func NetworkStatus(pod *corev1.Pod) []nadv1.NetworkStatus {
 	return all
 }
 
-// The questions that the programs ask about a pod. They differ in what they make of a pod that is being
-// deleted, and of one whose phase says that it is over: the pod garbage collector sets the phase Failed on
-// the pods of nodes that do not answer, where containers may still run. pod_test.go has the answers for
-// each state of a pod.
+// The predicates below classify the state of a pod. They differ in how they treat a pod that is being
+// deleted, and a pod in a terminal phase: the pod garbage collector sets the phase Failed on the pods of
+// unreachable nodes, where containers may still run. pod_test.go lists the results for each state of a pod.
 
-// AwaitsAddress reports whether an ADD of the pod may be about to come.
+// AwaitsAddress reports whether the pod still needs an address, so that a CNI ADD for it may arrive soon.
 func AwaitsAddress(pod *corev1.Pod) bool {
 	return !pod.Spec.HostNetwork && GoesOn(pod) && pod.Status.PodIP == ""
 }
 
-// GoesOn reports whether the pod gets another sandbox after the end of one.
+// GoesOn reports whether the kubelet would create a new sandbox for the pod if the current sandbox ended.
 func GoesOn(pod *corev1.Pod) bool { return pod.DeletionTimestamp == nil && !Ended(pod) }
 
-// Ended reports whether the phase of the pod is one of the last two. Its containers may run all the same.
+// Ended reports whether the pod's phase is Succeeded or Failed. Its containers may still be running.
 func Ended(pod *corev1.Pod) bool {
 	return pod.Status.Phase == corev1.PodSucceeded || pod.Status.Phase == corev1.PodFailed
 }
@@ -87,11 +86,12 @@ func NeverRestarts(pod *corev1.Pod) bool {
 	if pod.Status.Phase == corev1.PodSucceeded {
 		return pod.Spec.RestartPolicy != corev1.RestartPolicyAlways
 	}
-	return pod.Status.Phase == corev1.PodFailed && (pod.Spec.RestartPolicy == corev1.RestartPolicyNever || pod.Status.Reason == "Evicted")
+	failureIsFinal := pod.Spec.RestartPolicy == corev1.RestartPolicyNever || pod.Status.Reason == "Evicted"
+	return pod.Status.Phase == corev1.PodFailed && failureIsFinal
 }
 
-// Finished reports whether no container of the pod runs or will run: it has ended, and each container has
-// a status that says so.
+// Finished reports whether no container of the pod runs or will run: the pod's phase is terminal, and the
+// container statuses confirm that.
 func Finished(pod *corev1.Pod) bool {
 	if !Ended(pod) {
 		return false
@@ -111,8 +111,8 @@ func Finished(pod *corev1.Pod) bool {
 // MayHaveAddresses reports whether the pod may use addresses of its own, also while it is being deleted.
 func MayHaveAddresses(pod *corev1.Pod) bool { return !pod.Spec.HostNetwork && !Finished(pod) }
 
-// HadSandbox reports whether the pod has or had a sandbox by its status (KEP-3085). The status of a pod
-// that the kubelet has rejected says only that it has failed.
+// HadSandbox reports whether the pod's status shows a current or past sandbox (KEP-3085). A pod that the
+// kubelet has rejected has the phase Failed, but never had a sandbox.
 func HadSandbox(pod *corev1.Pod) bool {
 	for _, c := range pod.Status.Conditions {
 		if c.Type == corev1.PodReadyToStartContainers && c.Status == corev1.ConditionTrue {
@@ -124,11 +124,11 @@ func HadSandbox(pod *corev1.Pod) bool {
 		slices.ContainsFunc(slices.Concat(pod.Status.InitContainerStatuses, pod.Status.ContainerStatuses), started)
 }
 
-// WithoutSandbox reports whether, according to its kubelet, the pod needs a new sandbox
-// (KEP-3085) and no container of it runs, and since when by the kubelet's clock. The condition
-// alone does not show that there is no sandbox: it is false too if the last one is not ready,
-// if its containers run on, and if several are ready. The status keeps naming the addresses of
-// the last sandbox.
+// WithoutSandbox reports whether, according to its kubelet, the pod needs a new sandbox (KEP-3085) and none
+// of its containers runs. since is by the kubelet's clock. The condition PodReadyToStartContainers alone does
+// not prove that the sandbox is gone: it is also false if the last sandbox is not ready while its containers
+// still run, or if several sandboxes are ready. The pod's status keeps listing the addresses of the last
+// sandbox.
 func WithoutSandbox(pod *corev1.Pod) (since metav1.Time, without bool) {
 	for _, c := range pod.Status.Conditions {
 		if c.Type == corev1.PodReadyToStartContainers {

@@ -12,13 +12,13 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// roomLabel is the label of a block that has addresses to claim. Its value is the block's
-// region, named like a block ([lease.Name]). A block without the label may have some too; it
-// is found by searching.
-const roomLabel = "room.holdfast.dev/region"
+// freeRegionLabel marks a block that has addresses left to claim. Its value is the block's region, named like
+// a block ([lease.Name]). A block without the label may have free addresses too, but only a search finds it.
+const freeRegionLabel = "room.holdfast.dev/region"
 
-// room returns the value of roomLabel for a block, nil if no address is left to claim.
-func room(b *lease.Block) *string {
+// freeRegionLabelValue returns the value of freeRegionLabel for a block, or nil if no address is left to
+// claim.
+func freeRegionLabelValue(b *lease.Block) *string {
 	if b.Claimable() == 0 {
 		return nil
 	}
@@ -26,15 +26,15 @@ func room(b *lease.Block) *string {
 	return &region
 }
 
-// Roomy is a method of [lease.Cluster]: one list, which the API server answers
-// from its cache.
+// Roomy implements [lease.Cluster]. It lists the blocks in these regions that are labelled as having free
+// addresses, by one request that the API server answers from its cache.
 func (c *Client) Roomy(ctx context.Context, regions []netip.Prefix) ([]lease.Block, error) {
 	var names []string
 	for _, r := range regions {
 		names = append(names, lease.Name(r))
 	}
-	list, err := c.kinds.IPBlocks().List(ctx, metav1.ListOptions{
-		LabelSelector: fmt.Sprintf("%s in (%s)", roomLabel, strings.Join(names, ",")), ResourceVersion: "0",
+	list, err := c.crdClients.IPBlocks().List(ctx, metav1.ListOptions{
+		LabelSelector: fmt.Sprintf("%s in (%s)", freeRegionLabel, strings.Join(names, ",")), ResourceVersion: "0",
 	})
 	if err != nil {
 		return nil, fmt.Errorf("list blocks that have addresses left: %w", err)

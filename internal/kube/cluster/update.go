@@ -11,8 +11,8 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// UpdateBlock updates a block until that succeeds, another attempt cannot help, or a minute has passed. edit changes
-// the state that was read, and reports false if there is nothing to write.
+// UpdateBlock reads a block, applies edit, and writes the block back. It retries for up to a minute, unless
+// the API server refuses the write. edit returns false if there is nothing to write.
 func UpdateBlock(ctx context.Context, c lease.Cluster, prefix netip.Prefix, edit func(*lease.Block) bool) error {
 	return backoff.Retry(func() error {
 		b, err := c.Block(ctx, lease.Name(prefix))

@@ -16,30 +16,30 @@ import (
 	"k8s.io/client-go/rest"
 )
 
-// WriteAnnotation has a random value that each write of a block or an endpoint changes, so
-// that each write changes the resourceVersion.
+// WriteAnnotation gets a new random value with each write of a block or an endpoint, so that every write
+// changes the resourceVersion.
 const WriteAnnotation = "holdfast.dev/write"
 
-// writeMark returns [WriteAnnotation] with a new value.
-func writeMark() map[string]string {
+// newWriteAnnotation returns [WriteAnnotation] with a new random value.
+func newWriteAnnotation() map[string]string {
 	return map[string]string{WriteAnnotation: strconv.FormatUint(rand.Uint64(), 36)}
 }
 
-// The pauses before a write is repeated after a 429. The first is at least the second that
-// Retry-After asks for; they double up to maxBusyPause. After busyTimeout, which is no longer
-// than a runtime waits for an ADD, the write fails.
+// These durations control the retries of a write after a 429. Even with its 50 % jitter, the first delay is
+// at least the one second that Retry-After asks for. The delays double up to maxThrottleDelay. The write
+// fails after throttleTimeout, which is no longer than a container runtime waits for an ADD.
 const (
-	firstBusyPause = 2 * time.Second // with 50 % jitter
-	maxBusyPause   = 8 * time.Second
-	busyTimeout    = 30 * time.Second
+	initialThrottleDelay = 2 * time.Second
+	maxThrottleDelay     = 8 * time.Second
+	throttleTimeout      = 30 * time.Second
 )
 
-// retryBusy sends a write, and repeats it while the API server answers 429: priority and
-// fairness (KEP-1040) rejected the write before it was processed. A pod waits less that way
-// than for another sandbox. retryBusy returns the error of the last attempt, also if ctx ends.
-func retryBusy(ctx context.Context, send func() error) error {
-	pauses := backoff.NewExponentialBackOff(backoff.WithInitialInterval(firstBusyPause), backoff.WithMultiplier(2),
-		backoff.WithMaxInterval(maxBusyPause), backoff.WithMaxElapsedTime(busyTimeout))
+// retryThrottled sends a write, and retries while the API server answers 429, which means that API Priority
+// and Fairness (KEP-1040) rejected the write unprocessed. Retrying delays a pod less than failing its sandbox
+// would. retryThrottled returns the error of the last attempt, even if ctx ends.
+func retryThrottled(ctx context.Context, send func() error) error {
+	pauses := backoff.NewExponentialBackOff(backoff.WithInitialInterval(initialThrottleDelay), backoff.WithMultiplier(2),
+		backoff.WithMaxInterval(maxThrottleDelay), backoff.WithMaxElapsedTime(throttleTimeout))
 	var last error
 	_ = backoff.Retry(func() error {
 		if last = send(); apierrors.IsTooManyRequests(last) {
@@ -50,31 +50,31 @@ func retryBusy(ctx context.Context, send func() error) error {
 	return last
 }
 
-// object is one object of a kind on the API server.
-type object struct {
-	client    rest.Interface
-	resource  string
-	namespace string // empty for a kind without
-	name      string
-	what      string // for messages
+// objectClient reads and writes one named object on the API server.
+type objectClient struct {
+	client      rest.Interface
+	resource    string
+	namespace   string // The namespace is empty for a cluster-scoped kind.
+	name        string
+	description string // The description names the object in error messages.
 }
 
-// read gets the object by a quorum read: without a resourceVersion, the API
-// server asks etcd.
-func (o object) read(ctx context.Context, into runtime.Object) error {
+// read fetches the object by a quorum read: for a request without a resourceVersion, the API server asks
+// etcd.
+func (o objectClient) read(ctx context.Context, into runtime.Object) error {
 	err := o.client.Get().
 		NamespaceIfScoped(o.namespace, o.namespace != "").
 		Resource(o.resource).Name(o.name).
 		Do(ctx).Into(into)
 	if err != nil {
-		return readError(err, o.what, o.name)
+		return readError(err, o.description, o.name)
 	}
 	return nil
 }
 
-// create stores the object if it does not exist, and reads it as stored.
-func (o object) create(ctx context.Context, from, into runtime.Object) error {
-	err := retryBusy(ctx, func() error {
+// create creates the object and decodes the stored result. It fails if the object exists.
+func (o objectClient) create(ctx context.Context, from, into runtime.Object) error {
+	err := retryThrottled(ctx, func() error {
 		return o.client.Post().
 			NamespaceIfScoped(o.namespace, o.namespace != "").
 			Resource(o.resource).
@@ -82,14 +82,14 @@ func (o object) create(ctx context.Context, from, into runtime.Object) error {
 			Do(ctx).Into(into)
 	})
 	if err != nil {
-		return createError(err, o.what)
+		return createError(err, o.description)
 	}
 	return nil
 }
 
-// patch is a JSON merge patch of an object: null removes a value, a list replaces a list, and
-// omitted fields are unchanged.
-type patch struct {
+// mergePatch is a JSON merge patch of an object: null removes a value, a list replaces a list, and omitted
+// fields are unchanged.
+type mergePatch struct {
 	Metadata patchMeta `json:"metadata"`
 	Spec     any       `json:"spec,omitempty"`
 	Status   any       `json:"status,omitempty"`
@@ -99,22 +99,22 @@ type patchMeta struct {
 	ResourceVersion string             `json:"resourceVersion"`
 	Labels          map[string]*string `json:"labels,omitempty"`
 	Annotations     map[string]string  `json:"annotations"`
-	// OwnerReferences is left alone when nil and removed when it points to
-	// nothing.
+	// OwnerReferences leaves the object's owners unchanged if it is nil, and removes them if it is an empty
+	// list.
 	OwnerReferences *[]metav1.OwnerReference `json:"ownerReferences,omitempty"`
 	// ManagedFields is always one empty entry, which makes the API server stop tracking the writers of
 	// fields. No client applies these objects, and that record is larger than the object itself.
 	ManagedFields [1]struct{} `json:"managedFields"`
 }
 
-// update changes the object if it has the resourceVersion of the patch, and
-// reads it as stored.
-func (o object) update(ctx context.Context, p patch, into runtime.Object) error {
+// update applies the patch if the object still has the patch's resourceVersion, and decodes the stored
+// result.
+func (o objectClient) update(ctx context.Context, p mergePatch, into runtime.Object) error {
 	body, err := json.Marshal(p)
 	if err != nil {
-		return fmt.Errorf("update %s: %w", o.what, err)
+		return fmt.Errorf("update %s: %w", o.description, err)
 	}
-	err = retryBusy(ctx, func() error {
+	err = retryThrottled(ctx, func() error {
 		return o.client.Patch(types.MergePatchType).
 			NamespaceIfScoped(o.namespace, o.namespace != "").
 			Resource(o.resource).Name(o.name).
@@ -122,16 +122,16 @@ func (o object) update(ctx context.Context, p patch, into runtime.Object) error 
 			Do(ctx).Into(into)
 	})
 	if err != nil {
-		return changeError(err, "update", o.what, o.name)
+		return changeError(err, "update", o.description, o.name)
 	}
 	return nil
 }
 
-// remove deletes the object if it has the resourceVersion. The deletion does not wait for
+// remove deletes the object if it still has the given resourceVersion. The deletion does not wait for
 // dependents.
-func (o object) remove(ctx context.Context, version string) error {
+func (o objectClient) remove(ctx context.Context, version string) error {
 	background := metav1.DeletePropagationBackground
-	err := retryBusy(ctx, func() error {
+	err := retryThrottled(ctx, func() error {
 		return o.client.Delete().
 			NamespaceIfScoped(o.namespace, o.namespace != "").
 			Resource(o.resource).Name(o.name).
@@ -142,7 +142,7 @@ func (o object) remove(ctx context.Context, version string) error {
 			Do(ctx).Error()
 	})
 	if err != nil {
-		return changeError(err, "delete", o.what, o.name)
+		return changeError(err, "delete", o.description, o.name)
 	}
 	return nil
 }

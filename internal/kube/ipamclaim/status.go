@@ -13,7 +13,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// The condition of a claim, and its reasons as OVN-Kubernetes has them.
+// These are the condition type of an IPAMClaim and its reasons, spelled as in OVN-Kubernetes.
 const (
 	Allocated = "IPsAllocated"
 
@@ -23,21 +23,21 @@ const (
 	reasonOther     = "InternalError"
 )
 
-// holderInterface is no name that a link can have.
+// holderInterface is the interface name in a [Holder] identity. No real network interface can have this name.
 const holderInterface = "kind:IPAMClaim"
 
-// Holder returns the identity to which the addresses of a claim are pinned for its next pod. To the lease
-// protocol, and to earlier releases, it is a single pod that waits for a static address.
+// Holder returns the identity to which the addresses of an IPAMClaim are pinned for its next pod. The lease
+// protocol, and earlier releases, see this identity as a single pod that waits for a static address.
 func Holder(namespace, name string) lease.Identity {
 	return lease.Identity{Namespace: namespace, Pod: name, Interface: holderInterface, Kind: lease.KindPod}
 }
 
-// IsHolder reports whether an identity is that of a claim.
+// IsHolder reports whether id is the [Holder] identity of an IPAMClaim.
 func IsHolder(id lease.Identity) bool { return id == Holder(id.Namespace, id.Pod) }
 
-// Naming returns the [Holder] of the first claim that names an address.
-func Naming(claims []IPAMClaim, addr netip.Addr) (holder lease.Identity, ok bool) {
-	for _, c := range claims {
+// Naming returns the [Holder] of the first IPAMClaim whose status lists addr.
+func Naming(ipamClaims []IPAMClaim, addr netip.Addr) (holder lease.Identity, ok bool) {
+	for _, c := range ipamClaims {
 		if slices.Contains(c.Status.Addresses(), addr) {
 			return Holder(c.Namespace, c.Name), true
 		}
@@ -45,38 +45,41 @@ func Naming(claims []IPAMClaim, addr netip.Addr) (holder lease.Identity, ok bool
 	return holder, false
 }
 
-// Addresses returns the first valid address of each IP version in the status: an interface has no more.
+// Addresses returns the first valid address of each IP version in the status, because an interface has at
+// most one address per version.
 func (s *Status) Addresses() (addrs []netip.Addr) {
 	for _, text := range s.IPs {
 		text, _, _ = strings.Cut(strings.TrimSpace(text), "/")
 		addr, err := netip.ParseAddr(text)
-		if err == nil && addr.Zone() == "" && !addr.Is4In6() && !hasVersion(addrs, addr) {
+		if err == nil && addr.Zone() == "" && !addr.Is4In6() && !containsFamilyOf(addrs, addr) {
 			addrs = append(addrs, addr)
 		}
 	}
 	return addrs
 }
 
-func hasVersion(addrs []netip.Addr, of netip.Addr) bool {
-	return slices.ContainsFunc(addrs, func(a netip.Addr) bool { return a.Is4() == of.Is4() })
+func containsFamilyOf(addrs []netip.Addr, addr netip.Addr) bool {
+	return slices.ContainsFunc(addrs, func(a netip.Addr) bool { return a.Is4() == addr.Is4() })
 }
 
-// Assigned returns the status of a claim after a pod has got these addresses. It replaces none that the claim has.
+// Assigned returns the status of an IPAMClaim after a pod has received these addresses. It never replaces an
+// address that the status already lists.
 func (s Status) Assigned(pod string, prefixes []netip.Prefix) Status {
 	next, had := s, s.Addresses()
 	for _, p := range prefixes {
 		switch {
-		case !hasVersion(had, p.Addr()):
+		case !containsFamilyOf(had, p.Addr()):
 			next.IPs = append(slices.Clip(next.IPs), p.String())
 		case !slices.Contains(had, p.Addr()):
-			return s.with(metav1.ConditionFalse, reasonConflict, fmt.Sprintf("pod %s has %s from before status.ips was written: restart it, or its virtual machine", pod, p))
+			return s.withAllocatedCondition(metav1.ConditionFalse, reasonConflict,
+				fmt.Sprintf("pod %s has %s from before status.ips was written: restart it, or its virtual machine", pod, p))
 		}
 	}
 	next.OwnerPod.Name = pod
-	return next.with(metav1.ConditionTrue, reasonSuccess, "the addresses are assigned")
+	return next.withAllocatedCondition(metav1.ConditionTrue, reasonSuccess, "the addresses are assigned")
 }
 
-// Refused returns the status of a claim after the ADD of a pod has failed.
+// Refused returns the status of an IPAMClaim after the CNI ADD of a pod has failed.
 func (s Status) Refused(pod string, err error) Status {
 	reason := reasonOther
 	if _, ok := errors.AsType[*lease.ExhaustedError](err); ok {
@@ -85,11 +88,11 @@ func (s Status) Refused(pod string, err error) Status {
 	if _, ok := errors.AsType[*lease.TakenError](err); ok {
 		reason = reasonConflict
 	}
-	return s.with(metav1.ConditionFalse, reason, fmt.Sprintf("pod %s: %.2000v", pod, err))
+	return s.withAllocatedCondition(metav1.ConditionFalse, reason, fmt.Sprintf("pod %s: %.2000v", pod, err))
 }
 
-func (s Status) with(is metav1.ConditionStatus, reason, message string) Status {
-	s.IPs, s.Conditions = append([]string{}, s.IPs...), slices.Clone(s.Conditions) // the schema refuses null
-	meta.SetStatusCondition(&s.Conditions, metav1.Condition{Type: Allocated, Status: is, Reason: reason, Message: message})
+func (s Status) withAllocatedCondition(status metav1.ConditionStatus, reason, message string) Status {
+	s.IPs, s.Conditions = append([]string{}, s.IPs...), slices.Clone(s.Conditions) // The schema refuses null.
+	meta.SetStatusCondition(&s.Conditions, metav1.Condition{Type: Allocated, Status: status, Reason: reason, Message: message})
 	return s
 }

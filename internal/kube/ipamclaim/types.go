@@ -1,10 +1,11 @@
-// Package ipamclaim has the kind IPAMClaim of the multi-network specification 1.3, section 8: an object that
-// owns the addresses of one interface for as long as it exists. A pod names it in its networks annotation.
+// Package ipamclaim defines the kind IPAMClaim of the multi-network specification 1.3, section 8: an object
+// that owns the addresses of one interface for as long as it exists. A pod names it in its networks
+// annotation.
 //
-// The agent of the pod's node reads the claim when the pod is bound, asks for the addresses in its status as
-// static ones, and writes the status after the ADD (agent/node/ipamclaims.go). A virtual machine's pins keep
-// these addresses from other pods. While there is no such pin, before the machine exists or after it is
-// gone, the controller pins them to the claim ([Holder]; internal/survey/ipamclaims.go).
+// The agent of the pod's node reads the IPAMClaim when the pod is bound, requests the addresses in its status
+// as static addresses, and writes the status after the ADD (agent/node/ipamclaims.go). A virtual machine's
+// pins keep these addresses from other pods. Before the virtual machine exists and after it is gone, the
+// controller pins them to the IPAMClaim instead ([Holder]; internal/controller/pins/ipamclaims.go).
 package ipamclaim
 
 import (
@@ -30,7 +31,7 @@ func AddToScheme(s *runtime.Scheme) error {
 	return nil
 }
 
-// IPAMClaim is a claim on addresses in one network.
+// IPAMClaim owns the addresses of one interface in one network.
 type IPAMClaim struct {
 	metav1.TypeMeta   `json:",inline"`
 	metav1.ObjectMeta `json:"metadata"`
@@ -38,25 +39,26 @@ type IPAMClaim struct {
 	Status            Status `json:"status,omitzero"`
 }
 
-// Spec has the name in the network's CNI configuration. KubeVirt leaves the interface empty.
+// Spec names the network, by the name in its CNI configuration, and the pod's interface. KubeVirt leaves the
+// interface empty.
 type Spec struct {
 	Network   string `json:"network"`
 	Interface string `json:"interface"`
 }
 
-// Status has the addresses, with their prefix lengths, and the pod that got them last.
+// Status lists the addresses, with their prefix lengths, and the pod that received them last.
 type Status struct {
 	IPs        []string           `json:"ips"`
 	OwnerPod   OwnerPod           `json:"ownerPod,omitzero"`
 	Conditions []metav1.Condition `json:"conditions,omitempty"`
 }
 
-// OwnerPod is a pod in the claim's namespace.
+// OwnerPod names a pod in the IPAMClaim's namespace.
 type OwnerPod struct {
 	Name string `json:"name"`
 }
 
-// IPAMClaimList is a list of claims.
+// IPAMClaimList is a list of IPAMClaims.
 type IPAMClaimList struct {
 	metav1.TypeMeta `json:",inline"`
 	metav1.ListMeta `json:"metadata"`
@@ -70,10 +72,10 @@ func (c *IPAMClaim) clone() *IPAMClaim {
 	return &next
 }
 
-// DeepCopyObject makes a claim a [runtime.Object].
+// DeepCopyObject implements [runtime.Object].
 func (c *IPAMClaim) DeepCopyObject() runtime.Object { return c.clone() }
 
-// DeepCopyObject makes a list a [runtime.Object].
+// DeepCopyObject implements [runtime.Object].
 func (l *IPAMClaimList) DeepCopyObject() runtime.Object {
 	next := IPAMClaimList{TypeMeta: l.TypeMeta, ListMeta: *l.DeepCopy()}
 	for i := range l.Items {

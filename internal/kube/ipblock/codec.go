@@ -1,5 +1,5 @@
-// Package ipblock decodes IPBlock objects and encodes them. It is the only place that
-// takes their strings apart: everything else works on [lease.Block].
+// Package ipblock decodes and encodes IPBlock objects. It is the only package that parses their strings: all
+// other code works on [lease.Block].
 package ipblock
 
 import (
@@ -14,7 +14,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// Encode returns the spec of a block that [lease.Block.Validate] passes.
+// Encode returns the IPBlock spec for a block, which must pass [lease.Block.Validate].
 func Encode(b *lease.Block) v1alpha1.IPBlockSpec {
 	spec := v1alpha1.IPBlockSpec{
 		CIDR:    b.Prefix().String(),
@@ -25,9 +25,9 @@ func Encode(b *lease.Block) v1alpha1.IPBlockSpec {
 	var leases, pins []string
 	for _, l := range b.Leases {
 		spec.Leases = append(spec.Leases, v1alpha1.Lease{
-			Node: l.Node.Name, NodeUID: l.Node.UID, Addresses: ranges(b, l.Addrs, netip.Addr.String),
+			Node: l.Node.Name, NodeUID: l.Node.UID, Addresses: formatRanges(b, l.Addrs, netip.Addr.String),
 		})
-		leases = append(leases, l.Node.Name+":"+strings.Join(ranges(b, l.Addrs, lastPart), ","))
+		leases = append(leases, l.Node.Name+":"+strings.Join(formatRanges(b, l.Addrs, formatLastPart), ","))
 	}
 	for _, p := range b.Pins {
 		pod := p.Identity.Namespace + "/" + p.Identity.Pod
@@ -35,15 +35,15 @@ func Encode(b *lease.Block) v1alpha1.IPBlockSpec {
 			Address: p.Addr.String(), Pod: pod, Interface: p.Identity.Interface, Kind: p.Identity.Kind, Releasing: p.Releasing,
 			Bearers: string(p.Bearers),
 		})
-		pins = append(pins, lastPart(p.Addr)+"="+pod)
+		pins = append(pins, formatLastPart(p.Addr)+"="+pod)
 	}
 	spec.Summary.Leases = strings.Join(leases, " ")
 	spec.Summary.Pins = strings.Join(pins, " ")
 	return spec
 }
 
-// ranges returns the addresses of the set, adjacent ones as "first-last".
-func ranges(b *lease.Block, set lease.Set, text func(netip.Addr) string) []string {
+// formatRanges formats the addresses of the set, joining adjacent addresses as "first-last".
+func formatRanges(b *lease.Block, set lease.Set, text func(netip.Addr) string) []string {
 	var all []string
 	for from := 0; from < lease.Size; from++ {
 		if !set.Has(from) {
@@ -63,8 +63,8 @@ func ranges(b *lease.Block, set lease.Set, text func(netip.Addr) string) []strin
 	return all
 }
 
-// lastPart returns the last byte of an IPv4 address, or the last group of an IPv6 address.
-func lastPart(addr netip.Addr) string {
+// formatLastPart returns the last byte of an IPv4 address, or the last group of an IPv6 address.
+func formatLastPart(addr netip.Addr) string {
 	if addr.Is4() {
 		return strconv.Itoa(int(addr.As4()[3]))
 	}
@@ -122,7 +122,7 @@ func decodePin(p v1alpha1.Pin) (lease.Pin, error) {
 	}, nil
 }
 
-// decodeSet returns the set of addresses and ranges. A duplicate is an error.
+// decodeSet parses single addresses and ranges into a set. A duplicate address is an error.
 func decodeSet(prefix netip.Prefix, texts []string) (lease.Set, error) {
 	var set lease.Set
 	for _, text := range texts {

@@ -8,16 +8,15 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// Object is an IPBlock as a cache keeps it: decoded once, when it arrives. Of the
-// metadata it has the name and the version, so that it takes no more memory than the
-// IPBlock.
+// Object is the cached form of an IPBlock, decoded once when it arrives. It keeps only the name and the
+// resourceVersion of the metadata, so that it takes no more memory than the IPBlock.
 type Object struct {
 	metav1.TypeMeta
 	metav1.ObjectMeta
 
-	// Block is the state, the zero Block if Err is set.
+	// Block is the decoded spec, or the zero Block if Err is set.
 	Block lease.Block
-	// Err is why the IPBlock is invalid. No agent uses its addresses until it is
+	// Err explains why the IPBlock is invalid. No agent uses an invalid block's addresses until it is
 	// corrected, so they count as taken.
 	Err error
 	// Routed are the addresses that are reached through the nodes of their pods.
@@ -33,7 +32,7 @@ func NewObject(stored *v1alpha1.IPBlock) *Object {
 	return o
 }
 
-// DeepCopyObject makes an Object a [runtime.Object].
+// DeepCopyObject implements [runtime.Object].
 func (o *Object) DeepCopyObject() runtime.Object {
 	c := *o
 	c.Block = o.Block.Clone()

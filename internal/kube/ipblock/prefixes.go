@@ -9,8 +9,8 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// Prefixes yields the blocks that the addresses are in, in ascending order and each once.
-// An IPv6 pool can have far too many of them: check the number before, or stop early.
+// Prefixes iterates over the blocks that contain addresses of the set, in ascending order and without
+// duplicates. An IPv6 pool can span far too many blocks: check its size first, or stop early.
 func Prefixes(set *netipx.IPSet) iter.Seq[netip.Prefix] {
 	return func(yield func(netip.Prefix) bool) {
 		var last netip.Prefix

@@ -8,10 +8,11 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// offsets are the digits of [v1alpha1.RoutedLabel].
-const offsets = "0123456789abcdef"
+// offsetDigits are the digits in the value of [v1alpha1.RoutedLabel], one for each offset in a block.
+const offsetDigits = "0123456789abcdef"
 
-// EncodeVia returns the value of the label of a lessee that others reach by the address, or by none.
+// EncodeVia encodes a node's next-hop address as the value of its lessee label. The zero Addr gives an empty
+// value.
 func EncodeVia(addr netip.Addr) string {
 	switch {
 	case !addr.IsValid():
@@ -19,10 +20,11 @@ func EncodeVia(addr netip.Addr) string {
 	case addr.Is4():
 		return addr.String()
 	}
-	return strings.ReplaceAll(addr.StringExpanded(), ":", "-") // a label begins with no dash
+	// The expanded form avoids a leading dash, which a label value must not have.
+	return strings.ReplaceAll(addr.StringExpanded(), ":", "-")
 }
 
-// Via returns the address by which others reach a lessee, by the labels of a block, or the zero Addr.
+// Via returns the next-hop address that a block's labels record for a lessee, or the zero Addr.
 func Via(labels map[string]string, nodeUID string) netip.Addr {
 	addr, err := netip.ParseAddr(strings.ReplaceAll(labels[v1alpha1.LesseeLabelPrefix+nodeUID], "-", ":"))
 	if err != nil {
@@ -31,24 +33,25 @@ func Via(labels map[string]string, nodeUID string) netip.Addr {
 	return addr
 }
 
-// EncodeRouted returns the value of [v1alpha1.RoutedLabel] for a set of addresses, nil for the empty
-// set: then there is no label.
+// EncodeRouted returns the value of [v1alpha1.RoutedLabel] for a set of addresses. It returns nil for the
+// empty set, which means that the block gets no such label.
 func EncodeRouted(routed lease.Set) *string {
 	if routed == 0 {
 		return nil
 	}
 	var digits strings.Builder
 	for o := range routed.Offsets() {
-		digits.WriteByte(offsets[o])
+		digits.WriteByte(offsetDigits[o])
 	}
 	text := digits.String()
 	return &text
 }
 
-// Routed returns the addresses that the labels of a block name as routed. An invalid value has none.
+// Routed returns the addresses that a block's labels mark as routed, or the empty set if the label is
+// invalid.
 func Routed(labels map[string]string) (routed lease.Set) {
 	for _, digit := range labels[v1alpha1.RoutedLabel] {
-		o := strings.IndexRune(offsets, digit)
+		o := strings.IndexRune(offsetDigits, digit)
 		if o < 0 {
 			return 0
 		}

@@ -13,21 +13,21 @@ import (
 	"k8s.io/client-go/rest"
 )
 
-// dialTimeout and the period of keep-alives are client-go's.
+// dialTimeout is client-go's default, both for the dial timeout and for the TCP keep-alive period.
 const dialTimeout = 30 * time.Second
 
-// Open returns the history of the API server as the agent remembers it in the file at path.
-// Without a readable file, the agent remembers nothing.
+// Open returns a History that loads and saves its [Memory] in the file at path. If the file is missing or
+// invalid, the memory starts empty.
 func Open(path string) *History {
 	var m Memory
 	if text, err := os.ReadFile(path); err != nil || json.Unmarshal(text, &m) != nil {
 		m = Memory{}
 	}
-	return New(m, func(m Memory) error { return write(path, m) })
+	return New(m, func(m Memory) error { return writeMemory(path, m) })
 }
 
-// write replaces the file. It need not be on disk at once: an older memory is right too.
-func write(path string, m Memory) error {
+// writeMemory replaces the file atomically. It needs no fsync, because an older memory is still valid.
+func writeMemory(path string, m Memory) error {
 	text, err := json.Marshal(m)
 	if err != nil {
 		return err
@@ -38,8 +38,8 @@ func write(path string, m Memory) error {
 	return os.Rename(path+".new", path)
 }
 
-// Guard makes the clients of a configuration verify the history before each request, and
-// notice when a connection ends.
+// Guard changes rc so that its clients call [History.Verify] before each request, and [History.Broke] when a
+// connection closes.
 func (h *History) Guard(rc *rest.Config) {
 	dial := rc.Dial
 	if dial == nil {
@@ -50,44 +50,45 @@ func (h *History) Guard(rc *rest.Config) {
 		if err != nil {
 			return nil, err
 		}
-		return &connection{Conn: c, ended: sync.OnceFunc(h.Broke)}, nil
+		return &notifyingConn{Conn: c, onClose: sync.OnceFunc(h.Broke)}, nil
 	}
 	rc.Wrap(h.Transport)
 }
 
-// Transport returns a transport that sends a request through next if the history goes on.
+// Transport returns a transport that sends a request through next only after [History.Verify] has succeeded.
 func (h *History) Transport(next http.RoundTripper) http.RoundTripper {
-	return &guard{next: next, history: h}
+	return &verifyingTransport{next: next, history: h}
 }
 
-// connection calls ended when it has ended, before its user learns of that.
-type connection struct {
+// notifyingConn is a connection that calls onClose when it fails or is closed, before its user sees the
+// error.
+type notifyingConn struct {
 	net.Conn
-	ended func()
+	onClose func()
 }
 
-// Read is a method of [net.Conn], like Close.
-func (c *connection) Read(b []byte) (int, error) {
+// Read implements [net.Conn]. Any error but a timeout counts as the end of the connection.
+func (c *notifyingConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
 	if err != nil && !errors.Is(err, os.ErrDeadlineExceeded) {
-		c.ended()
+		c.onClose()
 	}
 	return n, err
 }
 
-func (c *connection) Close() error {
-	c.ended()
+func (c *notifyingConn) Close() error {
+	c.onClose()
 	return c.Conn.Close()
 }
 
-type guard struct {
+type verifyingTransport struct {
 	next    http.RoundTripper
 	history *History
 }
 
-// RoundTrip sends a request if the history goes on.
-func (g *guard) RoundTrip(r *http.Request) (*http.Response, error) {
-	if r.Context().Value(uncheckedKey{}) == nil {
+// RoundTrip sends the request unless etcd was restored or the check for a restore fails.
+func (g *verifyingTransport) RoundTrip(r *http.Request) (*http.Response, error) {
+	if r.Context().Value(skipCheckKey{}) == nil {
 		if err := g.history.Verify(r.Context()); err != nil {
 			if r.Body != nil {
 				err = errors.Join(err, r.Body.Close())
@@ -98,9 +99,10 @@ func (g *guard) RoundTrip(r *http.Request) (*http.Response, error) {
 	return g.next.RoundTrip(r)
 }
 
-// uncheckedKey is the context key of the requests of a check itself.
-type uncheckedKey struct{}
+// skipCheckKey is the context key that exempts a request from [History.Verify]. The check's own requests use
+// it.
+type skipCheckKey struct{}
 
 func withoutCheck(ctx context.Context) context.Context {
-	return context.WithValue(ctx, uncheckedKey{}, true)
+	return context.WithValue(ctx, skipCheckKey{}, true)
 }

@@ -23,104 +23,105 @@ import (
 )
 
 const (
-	// Hold is how long an agent assigns nothing new after it has learned of a new era. Until
-	// then every agent that reaches the API server has learned of it too, has restated its
-	// leases, and the kubelets have ended the pods that the API server does not know any more
-	// (30 seconds of grace by default).
+	// Hold is how long an agent assigns no new address after it has learned of a restore of etcd. Within this
+	// time, every agent that reaches the API server learns of the restore too and replays its journal, and
+	// the kubelets stop the pods that the API server no longer knows (30 seconds of grace by default).
 	Hold = 90 * time.Second
-	// resumed is how many renewals of an era show that the others do not wait any more. The
-	// Lease is not renewed during the hold.
-	resumed = 3
-	// checkTimeout bounds one look at the Lease. firstPause and longPause are the pauses
-	// after a failed one.
+	// renewalsAfterHold is the number of Lease renewals since a restore that proves that the other nodes have
+	// stopped waiting. The Lease is not renewed during [Hold].
+	renewalsAfterHold = 3
+	// checkTimeout bounds one check of the Lease.
 	checkTimeout = 10 * time.Second
-	firstPause   = 200 * time.Millisecond
-	// awaitPause is the shortest pause between two looks of a program that starts.
-	awaitPause = time.Second
-	longPause  = 5 * time.Second
+	// initialRetryDelay and maxRetryDelay bound the backoff after a failed check.
+	initialRetryDelay = 200 * time.Millisecond
+	maxRetryDelay     = 5 * time.Second
+	// awaitRetryDelay is the minimum delay between two checks while a program starts ([History.Await]).
+	awaitRetryDelay = time.Second
 )
 
-// ErrSetBack means that the API server's objects have gone back in time. The agent has to
-// forget everything that it has read from the API server.
+// ErrSetBack means that etcd was restored, so the API server's objects have gone back in time. The agent must
+// discard everything that it has read from the API server.
 var ErrSetBack = errors.New("the API server has gone back to an earlier state, as after a restore of etcd")
 
-// ErrRestating is the error of work that has to wait until the agents have restated their leases.
+// ErrRestating is returned for work that must wait until the agents have replayed their journals after a
+// restore of etcd.
 var ErrRestating = fmt.Errorf("etcd was restored: the API server was set back to an earlier state, and new pods wait 90 s while the agents write their leases again: %w", lease.ErrNotStarted)
 
-// Memory is the part of a history that outlives the agent.
+// Memory is the part of a [History] that is saved to disk and survives a restart of the agent.
 type Memory struct {
-	// Lease is the UID of the Lease. Another one, as after a new installation, says nothing of
-	// the past.
+	// Lease is the UID of the Lease. A Lease with another UID, as after a reinstallation, cannot be compared
+	// with Seen.
 	Lease types.UID `json:"lease,omitempty"`
-	// Seen is the latest record of the Lease.
+	// Seen is the latest record that the agent has read from the Lease.
 	Seen Record `json:"seen"`
-	// Restated is the era in which the node has last restated its leases.
+	// Restated is the restore ID for which the node last replayed its journal.
 	Restated string `json:"restated,omitempty"`
-	// Alone is set if the node has noticed a restore and could not begin a new era, until it has
-	// restated its leases.
+	// Alone is true if the node has detected a restore but was not allowed to write a new restore ID to the
+	// Lease. It is cleared once the node has replayed its journal.
 	Alone bool `json:"alone,omitempty"`
 }
 
-// History compares the API server's past with the part of it that this agent has seen. The API
-// server stops when etcd is restored. So after a connection has ended, no request is sent before
-// a look at the Lease has shown that the history goes on. In normal operation that costs nothing.
+// History detects restores of etcd by comparing the Lease's [Record] with the last record that this agent
+// saw. A restore stops the API server and so closes every connection. After a connection has closed, History
+// therefore blocks all requests until a read of the Lease has ruled out a restore. In normal operation this
+// costs nothing.
 type History struct {
-	save   func(Memory) error
-	leases *kube.Leases
-	misses func(context.Context) (bool, error)
+	save             func(Memory) error
+	leases           *kube.Leases
+	missesSeenChange func(context.Context) (bool, error)
 
-	checks singleflight.Group
-	// doubts wakes Run.
-	doubts chan struct{}
+	sharedCheck singleflight.Group
+	// checkNeeded wakes Run when the Lease must be checked.
+	checkNeeded chan struct{}
 
-	// storing is held while the memory is stored.
-	storing sync.Mutex
+	// saveMu serializes the calls of save.
+	saveMu sync.Mutex
 
 	mu     sync.Mutex
 	memory Memory
-	// breaks counts the connections that have ended, from 1, and checked is its value at the
-	// last look at the Lease.
-	breaks, checked int
-	// setBack is final: the agent has to start anew.
-	setBack bool
+	// disconnects counts the closed connections, starting at 1. checkedDisconnects is its value at the last
+	// check of the Lease. A check is due while the two differ.
+	disconnects, checkedDisconnects int
+	// restored is set once a restore is detected and never cleared: the agent must start again.
+	restored bool
 }
 
-// New returns the history for an agent that remembers m. save stores the memory for the next
-// agent of the node.
+// New returns a History that starts from the saved state m. save persists the state for the node's next
+// agent.
 func New(m Memory, save func(Memory) error) *History {
-	return &History{memory: m, save: save, breaks: 1, doubts: make(chan struct{}, 1)}
+	return &History{memory: m, save: save, disconnects: 1, checkNeeded: make(chan struct{}, 1)}
 }
 
-// Use sets the client for Leases in the release namespace, and a function that reports whether
-// the API server misses a change that this agent has seen: the Lease does not show the loss of
-// the last ten seconds. It is called before any request.
-func (h *History) Use(leases *kube.Leases, misses func(context.Context) (bool, error)) {
-	h.leases, h.misses = leases, misses
+// Use must be called before any request. leases is the client for Leases in the release namespace.
+// missesSeenChange reports whether the API server lacks a change that this agent has seen. It is needed
+// because the Lease cannot reveal a restore that lost only the last ten seconds.
+func (h *History) Use(leases *kube.Leases, missesSeenChange func(context.Context) (bool, error)) {
+	h.leases, h.missesSeenChange = leases, missesSeenChange
 }
 
-// Broke records that a connection to the API server has ended, or that there is another
-// reason to look at the Lease.
+// Broke schedules a check of the Lease. Call it when a connection to the API server has closed, or on any
+// other sign of a restore.
 func (h *History) Broke() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.breaks++
-	h.doubt()
+	h.disconnects++
+	h.wakeChecker()
 }
 
-// doubt is called with mu held.
-func (h *History) doubt() { clock.Wake(h.doubts) }
+// wakeChecker wakes [History.Run]. The caller holds h.mu.
+func (h *History) wakeChecker() { clock.Wake(h.checkNeeded) }
 
-// Run looks at the Lease whenever a connection has ended, and returns [ErrSetBack] when the
-// API server has gone back in time, or nil after ctx has ended.
+// Run checks the Lease whenever a connection has closed. It returns [ErrSetBack] when it detects a restore of
+// etcd, or nil after ctx has ended.
 func (h *History) Run(ctx context.Context) error {
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-h.doubts:
+		case <-h.checkNeeded:
 		}
 		pauses := backoff.NewExponentialBackOff(
-			backoff.WithInitialInterval(firstPause), backoff.WithMaxInterval(longPause), backoff.WithMaxElapsedTime(0))
+			backoff.WithInitialInterval(initialRetryDelay), backoff.WithMaxInterval(maxRetryDelay), backoff.WithMaxElapsedTime(0))
 		err := backoff.Retry(func() error {
 			err := h.Verify(ctx)
 			if errors.Is(err, ErrSetBack) {
@@ -134,17 +135,17 @@ func (h *History) Run(ctx context.Context) error {
 	}
 }
 
-// Verify returns nil if the history of the API server goes on. It makes a request only if a
-// connection has ended since the last one, and callers share it.
+// Verify returns nil if etcd has not been restored. It reads the Lease only if a connection has closed since
+// the last check, and concurrent callers share that read.
 func (h *History) Verify(ctx context.Context) error {
 	for {
-		if done, err := h.verified(); done {
+		if done, err := h.cachedVerdict(); done {
 			return err
 		}
-		result := h.checks.DoChan("", func() (any, error) {
+		result := h.sharedCheck.DoChan("", func() (any, error) {
 			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), checkTimeout)
 			defer cancel()
-			return nil, h.check(ctx)
+			return nil, h.checkLease(ctx)
 		})
 		select {
 		case r := <-result:
@@ -157,24 +158,26 @@ func (h *History) Verify(ctx context.Context) error {
 	}
 }
 
-func (h *History) verified() (done bool, err error) {
+// cachedVerdict returns the result of the last check. done is false if a new check is due.
+func (h *History) cachedVerdict() (done bool, err error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.setBack {
+	if h.restored {
 		return true, ErrSetBack
 	}
-	return h.checked == h.breaks, nil
+	return h.checkedDisconnects == h.disconnects, nil
 }
 
-// check reads the Lease. If its record does not follow the one that was seen, check begins a
-// new era, unless another agent has done so. The API server lets agents begin an era once a day,
-// so that a stolen node cannot stop the others again and again. If it refuses, this agent goes by
-// the restore alone, as do the others that notice it. The controller begins an era at any time.
-func (h *History) check(ctx context.Context) error {
+// checkLease reads the Lease. If the Lease's record does not continue the last record seen, etcd was
+// restored, and checkLease writes a new restore ID, unless another agent already has. The API server allows
+// agents one new restore ID a day, so that a compromised node cannot stall the others repeatedly. If the
+// write is forbidden, each agent that detects the restore handles it on its own. The controller may write a
+// restore ID at any time.
+func (h *History) checkLease(ctx context.Context) error {
 	h.mu.Lock()
-	breaks, known := h.breaks, h.memory
+	disconnects, known := h.disconnects, h.memory
 	h.mu.Unlock()
-	missed, err := h.misses(withoutCheck(ctx))
+	missed, err := h.missesSeenChange(withoutCheck(ctx))
 	if err != nil {
 		return checkError(err)
 	}
@@ -190,11 +193,12 @@ func (h *History) check(ctx context.Context) error {
 			return err
 		}
 		now := Of(l)
-		lost := l != nil && l.UID == known.Lease && now.isLost(known.Seen)
-		if !lost && (!missed || now.Era != known.Seen.Era) {
+		lost := l != nil && l.UID == known.Lease && now.hasLost(known.Seen)
+		missedWithoutNewID := missed && now.Era == known.Seen.Era
+		if !lost && !missedWithoutNewID {
 			return nil
 		}
-		begun, err := h.write(ctx, l, now.next(known.Seen, rand.Text()[:8]))
+		begun, err := h.writeRecord(ctx, l, now.withRestore(known.Seen, rand.Text()[:8]))
 		if alone = apierrors.IsForbidden(err); alone {
 			return nil
 		}
@@ -205,15 +209,15 @@ func (h *History) check(ctx context.Context) error {
 	case err != nil:
 		return checkError(err)
 	case alone:
-		h.noticeAlone(l, breaks)
+		h.recordUnannouncedRestore(l, disconnects)
 	default:
-		h.learn(l, breaks)
+		h.recordCheck(l, disconnects)
 	}
 	return nil
 }
 
-// checkError is the error of a request that waited for a check. It hides the API server's
-// answer, because "not found" would seem to be about the object of that request.
+// checkError wraps the error of a failed check for the request that waited for the check. It strips the API
+// status, because the caller would take "not found" to refer to the object that it requested.
 func checkError(err error) error {
 	var answer apierrors.APIStatus
 	if errors.As(err, &answer) {
@@ -222,35 +226,37 @@ func checkError(err error) error {
 	return fmt.Errorf("find out whether the API server was set back: %w", err)
 }
 
-// write stores the record in the Lease l, or in a new one if there is none.
-func (h *History) write(ctx context.Context, l *coordinationv1.Lease, r Record) (*coordinationv1.Lease, error) {
+// writeRecord stores r in the Lease l, or creates the Lease if l is nil.
+func (h *History) writeRecord(ctx context.Context, l *coordinationv1.Lease, r Record) (*coordinationv1.Lease, error) {
 	next := &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Name: LeaseName}}
 	if l != nil {
 		next = l.DeepCopy()
 	}
-	r.put(next)
+	r.annotate(next)
 	if l == nil {
 		return h.leases.Create(withoutCheck(ctx), next, metav1.CreateOptions{})
 	}
 	return h.leases.Update(withoutCheck(ctx), next, metav1.UpdateOptions{})
 }
 
-// noticeAlone takes note of a restore of which the Lease l does not tell.
-func (h *History) noticeAlone(l *coordinationv1.Lease, breaks int) {
+// recordUnannouncedRestore records a restore that this agent has detected but could not announce in the Lease
+// l.
+func (h *History) recordUnannouncedRestore(l *coordinationv1.Lease, disconnects int) {
 	h.mu.Lock()
 	h.memory = Memory{Seen: Of(l), Alone: true}
 	if l != nil {
 		h.memory.Lease = l.UID
 	}
-	h.setBack, h.checked = h.checked > 0, breaks
-	h.doubt()
+	h.restored, h.checkedDisconnects = h.checkedDisconnects > 0, disconnects
+	h.wakeChecker()
 	h.mu.Unlock()
-	h.keep()
+	h.saveBestEffort()
 }
 
-// learn takes note of the Lease that a quorum read has shown after so many breaks, nil for none.
-// An agent that has made no other request yet has nothing to forget when the era is a new one.
-func (h *History) learn(l *coordinationv1.Lease, breaks int) {
+// recordCheck records the Lease that a quorum read has returned, nil if there is none. disconnects is the
+// counter's value before the read. A new restore ID forces a restart only if the agent has already made other
+// requests: before that, it has nothing to discard.
+func (h *History) recordCheck(l *coordinationv1.Lease, disconnects int) {
 	now, uid := Of(l), types.UID("")
 	if l != nil {
 		uid = l.UID
@@ -261,46 +267,46 @@ func (h *History) learn(l *coordinationv1.Lease, breaks int) {
 	case uid != h.memory.Lease && now.Era == "":
 		h.memory = Memory{Seen: now, Alone: h.memory.Alone}
 	case now.Era != seen.Era:
-		h.memory.Seen, h.setBack = now, h.checked > 0
-		h.doubt()
-	case now.follows(seen):
+		h.memory.Seen, h.restored = now, h.checkedDisconnects > 0
+		h.wakeChecker()
+	case now.continues(seen):
 		h.memory.Seen = now
 	}
-	h.memory.Lease, h.checked = uid, breaks
+	h.memory.Lease, h.checkedDisconnects = uid, disconnects
 	h.mu.Unlock()
-	h.keep()
+	h.saveBestEffort()
 }
 
-// Observe takes note of a state of the Lease that the watch or a write has shown.
+// Observe records a state of the Lease that a watch event or a write has returned.
 func (h *History) Observe(l *coordinationv1.Lease) {
 	now := Of(l)
 	h.mu.Lock()
 	switch {
-	case l != nil && now.follows(h.memory.Seen):
+	case l != nil && now.continues(h.memory.Seen):
 		h.memory.Lease, h.memory.Seen = l.UID, now
-	case now.Number > h.memory.Seen.Number: // another agent has found that an era has begun
-		h.breaks++
-		h.doubt()
+	case now.Number > h.memory.Seen.Number: // Another agent has detected a restore.
+		h.disconnects++
+		h.wakeChecker()
 	}
 	h.mu.Unlock()
-	h.keep()
+	h.saveBestEffort()
 }
 
-// keep stores the memory. An agent that starts without it has less to compare the Lease with,
-// which is no reason to fail.
-func (h *History) keep() { _ = h.store() }
+// saveBestEffort saves the memory and ignores errors. An agent that starts without the saved memory only has
+// less to compare the Lease with, which is no reason to fail.
+func (h *History) saveBestEffort() { _ = h.saveMemory() }
 
-func (h *History) store() error {
-	h.storing.Lock()
-	defer h.storing.Unlock()
+func (h *History) saveMemory() error {
+	h.saveMu.Lock()
+	defer h.saveMu.Unlock()
 	h.mu.Lock()
 	m := h.memory
 	h.mu.Unlock()
 	return h.save(m)
 }
 
-// Renew adds a mark to a Lease that is about to be renewed. If the Lease has no record, because
-// it was deleted by hand, for example, the record that was seen goes on.
+// Renew adds a random mark to the record of a Lease that is about to be renewed. If the Lease has no record,
+// for example because it was deleted by hand, Renew continues the last record seen.
 func (h *History) Renew(l *coordinationv1.Lease) {
 	r := Of(l)
 	if r.Renewals == 0 {
@@ -308,19 +314,19 @@ func (h *History) Renew(l *coordinationv1.Lease) {
 		r = h.memory.Seen
 		h.mu.Unlock()
 	}
-	r.renewed(rand.Text()[:6]).put(l)
+	r.withRenewal(rand.Text()[:6]).annotate(l)
 }
 
-// Await is [History.Pending] once the API server answers, or when ctx has ended.
+// Await waits until [History.Verify] succeeds or ctx ends, and then returns the result of [History.Pending].
 func (h *History) Await(ctx context.Context) (hold time.Duration, pending bool) {
 	for h.Verify(ctx) != nil && ctx.Err() == nil {
-		clock.Sleep(ctx, wait.Jitter(awaitPause, 1), nil)
+		clock.Sleep(ctx, wait.Jitter(awaitRetryDelay, 1), nil)
 	}
 	return h.Pending()
 }
 
-// Pending reports whether this node has not restated its leases in the present era, and for
-// how long it assigns nothing new. That is zero if the other nodes go on already.
+// Pending reports whether this node must still replay its journal after a restore of etcd, and for how long
+// it must assign no new address. hold is zero if the other nodes have already resumed.
 func (h *History) Pending() (hold time.Duration, pending bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -330,16 +336,16 @@ func (h *History) Pending() (hold time.Duration, pending bool) {
 		return Hold, true
 	case h.memory.Restated == seen.Era:
 		return 0, false
-	case seen.Renewals-seen.Began >= resumed:
+	case seen.Renewals-seen.Began >= renewalsAfterHold:
 		return 0, true
 	}
 	return Hold, true
 }
 
-// Restated records that the node has restated its leases in the present era.
+// Restated records that the node has replayed its journal for the current restore ID.
 func (h *History) Restated() error {
 	h.mu.Lock()
 	h.memory.Restated, h.memory.Alone = h.memory.Seen.Era, false
 	h.mu.Unlock()
-	return h.store()
+	return h.saveMemory()
 }

@@ -22,10 +22,10 @@ func ofLease(was, is Record, change func(*coordinationv1.Lease)) policytest.Writ
 		Spec:       coordinationv1.LeaseSpec{HolderIdentity: &holder},
 	}
 	if was.Renewals > 0 {
-		was.put(old)
+		was.annotate(old)
 	}
 	next := old.DeepCopy()
-	is.put(next)
+	is.annotate(next)
 	if change != nil {
 		change(next)
 	}
@@ -42,27 +42,27 @@ func TestAgentMayBeginAnEraOnceADay(t *testing.T) {
 	}
 	var first Record
 	for range 20 {
-		first = first.renewed("ABCDEF")
+		first = first.withRenewal("ABCDEF")
 	}
 	seen := Record{Number: 3}
-	second := first.next(seen, "ABCDEFGH")
+	second := first.withRestore(seen, "ABCDEFGH")
 	later := second
 	later.Renewals += day
 	for name, was := range map[string]Record{"no record": {}, "the first": first, "a day later": later} {
-		if err := policies.Judge(t.Context(), ofLease(was, was.next(seen, "HGFEDCBA"), nil)); err != nil {
+		if err := policies.Judge(t.Context(), ofLease(was, was.withRestore(seen, "HGFEDCBA"), nil)); err != nil {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
 	soon := later
 	soon.Renewals--
-	renewed, early := later.next(seen, "HGFEDCBA"), later.next(seen, "HGFEDCBA")
+	renewed, early := later.withRestore(seen, "HGFEDCBA"), later.withRestore(seen, "HGFEDCBA")
 	renewed.Renewals += day
 	early.Began = 1
 	for name, c := range map[string]struct {
 		policytest.Write
 		rule string
 	}{
-		"too soon":               {ofLease(soon, soon.next(seen, "HGFEDCBA"), nil), "once a day"},
+		"too soon":               {ofLease(soon, soon.withRestore(seen, "HGFEDCBA"), nil), "once a day"},
 		"renewed by an agent":    {ofLease(later, renewed, nil), "has to begin a new era"},
 		"begun earlier than now": {ofLease(later, early, nil), "has to begin a new era"},
 		"forgotten marks":        {ofLease(later, Record{Era: "HGFEDCBA", Number: 9}, nil), "has to begin a new era"},

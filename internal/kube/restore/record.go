@@ -1,14 +1,13 @@
 // Package restore finds out whether the API server's objects have gone back in time, as they do
 // when etcd is restored from a snapshot.
 //
-// An era is the time between two restores. The election's Lease has a [Record] in an
-// annotation: the name of the present era, and a random mark for each of the last renewals.
-// Every agent watches the Lease, so it knows the latest mark. After a restore that mark is
-// missing, whatever the resourceVersions are (etcdutl snapshot restore --bump-revision).
-// The first agent to find this begins a new era, and every other agent learns of that from
-// the Lease, also one that starts later.
+// The leader election's Lease carries a [Record] in an annotation: a restore ID, which distinguishes one
+// restore from the next, and a random mark for each of the last renewals. Every agent watches the Lease, so
+// it knows the latest mark. After a restore that mark is missing, whatever the resourceVersions are (etcdutl
+// snapshot restore --bump-revision). The first agent to notice writes a new restore ID. Every other agent
+// learns of the restore from the Lease, even if it starts later.
 //
-// [History] decides when to look at the Lease.
+// [History] decides when to check the Lease.
 package restore
 
 import (
@@ -18,30 +17,30 @@ import (
 )
 
 const (
-	// LeaseName is the name of the election's Lease in the release namespace.
+	// LeaseName is the name of the leader election's Lease in the release namespace.
 	LeaseName = "holdfast"
-	// Annotation of the Lease has the record. An agent without this package renews the
-	// Lease and leaves the annotation as it is.
+	// Annotation is the key of the Lease's annotation that holds the [Record]. An agent of a release without
+	// this package renews the Lease and leaves the annotation unchanged.
 	Annotation = "holdfast.dev/history"
-	// kept is how many marks a record has. An agent compares its latest mark within
-	// seconds after it has lost its connection, and renewals are ten seconds apart.
-	kept = 16
+	// maxMarks is how many marks a record keeps. That is enough because renewals are ten seconds apart, and
+	// an agent looks for its latest mark within seconds after losing its connection.
+	maxMarks = 16
 )
 
-// Record is the API server's past by the Lease.
+// Record is the history of renewals and restores that is stored in the Lease's [Annotation].
 type Record struct {
-	// Era is the random name of the present era, empty before the first restore, and Number
-	// how many restores were found.
+	// Era is the restore ID: a random string that changes with each restore of etcd, and is empty before the
+	// first. Number counts the restores detected so far.
 	Era    string `json:"era,omitempty"`
 	Number int    `json:"number,omitempty"`
-	// Renewals counts the renewals of the Lease, and Marks has the random marks of the last
-	// ones, the latest at the end. Began is the number of renewals when the era began.
+	// Renewals counts the renewals of the Lease. Began is the value of Renewals when the current restore ID
+	// was written. Marks holds a random string for each of the last renewals, the latest at the end.
 	Renewals int      `json:"renewals,omitempty"`
 	Began    int      `json:"began,omitempty"`
 	Marks    []string `json:"marks,omitempty"`
 }
 
-// Of returns the record of a Lease: the zero Record if there is none, or no Lease (nil).
+// Of returns the record stored in a Lease, or the zero Record if l is nil or has no valid record.
 func Of(l *coordinationv1.Lease) Record {
 	var r Record
 	if l == nil || json.Unmarshal([]byte(l.Annotations[Annotation]), &r) != nil {
@@ -50,25 +49,25 @@ func Of(l *coordinationv1.Lease) Record {
 	return r
 }
 
-// put writes the record on a Lease.
-func (r Record) put(on *coordinationv1.Lease) {
-	text, _ := json.Marshal(r) // it has only strings and numbers
-	if on.Annotations == nil {
-		on.Annotations = map[string]string{}
+// annotate writes the record into the annotation of a Lease.
+func (r Record) annotate(l *coordinationv1.Lease) {
+	text, _ := json.Marshal(r) // Marshaling strings and numbers cannot fail.
+	if l.Annotations == nil {
+		l.Annotations = map[string]string{}
 	}
-	on.Annotations[Annotation] = string(text)
+	l.Annotations[Annotation] = string(text)
 }
 
-// renewed returns the record after one more renewal.
-func (r Record) renewed(mark string) Record {
+// withRenewal returns the record after one more renewal, which gets the given mark.
+func (r Record) withRenewal(mark string) Record {
 	marks := append(r.Marks[:len(r.Marks):len(r.Marks)], mark)
-	r.Renewals, r.Marks = r.Renewals+1, marks[max(0, len(marks)-kept):]
+	r.Renewals, r.Marks = r.Renewals+1, marks[max(0, len(marks)-maxMarks):]
 	return r
 }
 
-// follows reports whether r may be a later state of the record seen, in the same era. It is
-// false if a renewal that was seen is missing in r, or has another mark there.
-func (r Record) follows(seen Record) bool {
+// continues reports whether r can be a later state of the record seen, with no restore in between. It is
+// false if r lacks the latest renewal in seen, or has another mark for that renewal.
+func (r Record) continues(seen Record) bool {
 	since := r.Renewals - seen.Renewals
 	if r.Era != seen.Era || since < 0 {
 		return false
@@ -79,14 +78,15 @@ func (r Record) follows(seen Record) bool {
 	return r.Marks[len(r.Marks)-1-since] == seen.Marks[len(seen.Marks)-1]
 }
 
-// isLost reports whether a record that was seen is not part of the past of r: the API server
-// was set back, and no agent has begun a new era since.
-func (r Record) isLost(seen Record) bool {
-	return r.Number < seen.Number || r.Era == seen.Era && !r.follows(seen)
+// hasLost reports whether r has lost renewals or restores that seen contains. Then etcd was restored, and no
+// agent has written a new restore ID yet.
+func (r Record) hasLost(seen Record) bool {
+	lostRenewals := r.Era == seen.Era && !r.continues(seen)
+	return r.Number < seen.Number || lostRenewals
 }
 
-// next returns the record r as it begins a new era, after the record seen was lost.
-func (r Record) next(seen Record, era string) Record {
-	r.Era, r.Number, r.Began = era, max(r.Number, seen.Number)+1, r.Renewals
+// withRestore returns r with a new restore ID. seen is the last record from before the restore.
+func (r Record) withRestore(seen Record, restoreID string) Record {
+	r.Era, r.Number, r.Began = restoreID, max(r.Number, seen.Number)+1, r.Renewals
 	return r
 }

@@ -13,7 +13,7 @@ import (
 // after returns the record after more renewals, each with a mark of its own.
 func (r Record) after(renewals int, by string) Record {
 	for i := range renewals {
-		r = r.renewed(fmt.Sprint(by, i))
+		r = r.withRenewal(fmt.Sprint(by, i))
 	}
 	return r
 }
@@ -21,14 +21,14 @@ func (r Record) after(renewals int, by string) Record {
 func TestRecordIsLostIfItIsNotInThePast(t *testing.T) {
 	old := Record{}.after(30, "a")
 	seen := old.after(5, "b")
-	second := old.next(seen, "second")
+	second := old.withRestore(seen, "second")
 	for claim, c := range map[string]struct {
 		now  Record
 		lost bool
 	}{
 		"no-renewal-since":                 {seen, false},
-		"some-renewals-since":              {seen.after(kept-1, "c"), false},
-		"more-renewals-than-marks":         {seen.after(3*kept, "c"), false},
+		"some-renewals-since":              {seen.after(maxMarks-1, "c"), false},
+		"more-renewals-than-marks":         {seen.after(3*maxMarks, "c"), false},
 		"earlier-state":                    {old, true},
 		"earlier-state-renewed-less":       {old.after(2, "c"), true},
 		"earlier-state-renewed-as-often":   {old.after(5, "c"), true},
@@ -38,25 +38,25 @@ func TestRecordIsLostIfItIsNotInThePast(t *testing.T) {
 		"and-the-lease-was-renewed-since":  {second.after(2, "c"), false},
 	} {
 		t.Run(claim, func(t *testing.T) {
-			if got := c.now.isLost(seen); got != c.lost {
+			if got := c.now.hasLost(seen); got != c.lost {
 				t.Errorf("lost %t, want %t", got, c.lost)
 			}
 		})
 	}
-	if !seen.isLost(second) {
+	if !seen.hasLost(second) {
 		t.Error("the state before the last restore is taken for a new era")
 	}
-	if (Record{}).isLost(Record{}) || seen.isLost(Record{}) {
+	if (Record{}).hasLost(Record{}) || seen.hasLost(Record{}) {
 		t.Error("an agent that has seen nothing misses something")
 	}
 }
 
 func TestRecordSurvivesTheLease(t *testing.T) {
 	l := &coordinationv1.Lease{}
-	want := Record{Era: "second", Number: 1, Began: 3}.after(2*kept, "a")
-	want.put(l)
+	want := Record{Era: "second", Number: 1, Began: 3}.after(2*maxMarks, "a")
+	want.annotate(l)
 	got := Of(l)
-	if fmt.Sprint(got) != fmt.Sprint(want) || len(got.Marks) != kept {
+	if fmt.Sprint(got) != fmt.Sprint(want) || len(got.Marks) != maxMarks {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
 }
@@ -66,18 +66,18 @@ func TestNodeRestatesItsLeasesOnceInAnEra(t *testing.T) {
 	h := Open(path)
 	lease := func(r Record, uid types.UID) *coordinationv1.Lease {
 		l := &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{UID: uid}}
-		r.put(l)
+		r.annotate(l)
 		return l
 	}
 	if _, pending := h.Pending(); pending {
 		t.Error("without a restore there is nothing to restate")
 	}
-	restored := Record{}.after(9, "a").next(Record{}, "second")
-	h.learn(lease(restored, "first"), 1)
+	restored := Record{}.after(9, "a").withRestore(Record{}, "second")
+	h.recordCheck(lease(restored, "first"), 1)
 	if hold, pending := Open(path).Pending(); !pending || hold != Hold {
 		t.Errorf("an agent that starts during a restore waits %s, pending %t", hold, pending)
 	}
-	h.learn(lease(restored.after(resumed, "b"), "first"), 1)
+	h.recordCheck(lease(restored.after(renewalsAfterHold, "b"), "first"), 1)
 	if hold, pending := h.Pending(); !pending || hold != 0 {
 		t.Errorf("an agent that comes late waits %s, pending %t", hold, pending)
 	}
@@ -88,7 +88,7 @@ func TestNodeRestatesItsLeasesOnceInAnEra(t *testing.T) {
 		t.Error("the next agent of the node restates the leases again")
 	}
 	h = Open(path)
-	h.learn(lease(Record{}.after(1, "c"), "second"), 1)
+	h.recordCheck(lease(Record{}.after(1, "c"), "second"), 1)
 	if _, pending := h.Pending(); pending {
 		t.Error("a new installation is taken for a restore")
 	}

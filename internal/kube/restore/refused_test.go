@@ -16,17 +16,17 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube"
 )
 
-// After a restore, an API server that lets no agent begin an era still has the Lease of before.
+// If agents may not write a new restore ID, the API server keeps the restored Lease unchanged.
 func TestAgentThatMayNotBeginAnEraRestatesItsJournalAlone(t *testing.T) {
 	stored := &coordinationv1.Lease{
 		TypeMeta:   metav1.TypeMeta{APIVersion: "coordination.k8s.io/v1", Kind: "Lease"},
 		ObjectMeta: metav1.ObjectMeta{Name: LeaseName, UID: "lease"},
 	}
 	early := Record{Era: "ABCDEFGH", Number: 1}
-	for range 2 * resumed { // so the other nodes do not wait any more
-		early = early.renewed("AAAAAA")
+	for range 2 * renewalsAfterHold { // so the other nodes do not wait any more
+		early = early.withRenewal("AAAAAA")
 	}
-	early.put(stored)
+	early.annotate(stored)
 	refused := 0
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		var answer any = stored
@@ -45,7 +45,7 @@ func TestAgentThatMayNotBeginAnEraRestatesItsJournalAlone(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	h := New(Memory{Lease: "lease", Seen: early.renewed("BBBBBB"), Restated: early.Era}, func(Memory) error { return nil })
+	h := New(Memory{Lease: "lease", Seen: early.withRenewal("BBBBBB"), Restated: early.Era}, func(Memory) error { return nil })
 	h.Use(clients.Leases("kube-system"), func(context.Context) (bool, error) { return false, nil })
 	if err := h.Verify(t.Context()); err != nil {
 		t.Fatal(err)

@@ -11,14 +11,15 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube/watch"
 )
 
-// NewInformer returns a cache of the election's Lease alone.
+// NewInformer returns an informer that caches only the leader election's Lease.
 func NewInformer(leases *kube.Leases) watch.Informer[*coordinationv1.Lease] {
 	return watch.New(leases, &coordinationv1.Lease{}, watch.Options[*coordinationv1.Lease]{
 		Narrow: func(o *metav1.ListOptions) { o.FieldSelector = "metadata.name=" + LeaseName },
 	})
 }
 
-// Follow observes the Lease until ctx ends, for an agent that takes no part in the election.
+// Follow watches the Lease and passes each state to [History.Observe] until ctx ends. It is for agents that
+// take no part in the leader election.
 func (h *History) Follow(ctx context.Context) error {
 	informer := NewInformer(h.leases)
 	err := informer.On(func(_, is *coordinationv1.Lease) { h.Observe(is) }, func(*coordinationv1.Lease) {})

@@ -22,18 +22,18 @@ type Client[L runtime.Object] interface {
 	Watch(context.Context, metav1.ListOptions) (watch.Interface, error)
 }
 
-// Object is a pointer to an API object.
+// Object is an API object that can be cached, such as *corev1.Pod.
 type Object interface {
 	cache.Object
 	runtime.Object
 	SetManagedFields([]metav1.ManagedFieldsEntry)
 }
 
-// The pauses between two attempts to reach an API server that is down, with jitter, doubled
-// from the first to the second.
+// These delays bound the exponential backoff, with jitter, between attempts to reach an API server that is
+// down.
 const (
-	firstPause = 200 * time.Millisecond
-	longPause  = 5 * time.Second
+	initialRetryDelay = 200 * time.Millisecond
+	maxRetryDelay     = 5 * time.Second
 )
 
 // Options select which objects of a kind are cached, and which of their fields. The zero
@@ -41,13 +41,13 @@ const (
 type Options[T Object] struct {
 	// Narrow adds a selector to the options of lists and watches.
 	Narrow func(*metav1.ListOptions)
-	// Slim drops fields of an object that are not read. Managed fields, often half of the
-	// object, are dropped in any case.
+	// Slim drops the fields of an object that the program does not read. Managed fields, often half of the
+	// object, are always dropped.
 	Slim func(T)
-	// Resync is how often each cached object is reported again without an event. It costs no
-	// request.
+	// Resync is how often the handlers receive each cached object again although it has not changed. A resync
+	// costs no request.
 	Resync time.Duration
-	// Indexers are for By.
+	// Indexers define the indexes that [Informer.By] can query.
 	Indexers cache.TypedIndexers[T]
 }
 
@@ -61,14 +61,14 @@ func New[T Object, L runtime.Object](client Client[L], example T, o Options[T]) 
 	return NewDecoded(client, example, func(object T) T { return object }, o)
 }
 
-// NewDecoded returns a cache that keeps the result of decode for each object that
-// the client lists. Name, namespace and version must be those of the object.
+// NewDecoded returns a cache that stores decode(object) for each object that the client lists. decode must
+// preserve the object's name, namespace and resourceVersion.
 func NewDecoded[S, T Object, L runtime.Object](client Client[L], example S, decode func(S) T, o Options[T]) Informer[T] {
-	untyped := cache.NewSharedIndexInformer(listWatch(client, o.Narrow), example, o.Resync, cache.TypedIndexersToIndexers(o.Indexers))
-	// It fails only for an informer that runs already.
+	untyped := cache.NewSharedIndexInformer(newListWatch(client, o.Narrow), example, o.Resync, cache.TypedIndexersToIndexers(o.Indexers))
+	// SetTransform fails only if the informer is already running.
 	_ = untyped.SetTransform(func(object any) (any, error) {
 		stored, ok := object.(S)
-		if !ok { // it is decoded already
+		if !ok { // The object is already decoded.
 			return object, nil
 		}
 		t := decode(stored)
@@ -81,31 +81,31 @@ func NewDecoded[S, T Object, L runtime.Object](client Client[L], example S, deco
 	return Informer[T]{cache.NewTypedSharedIndexInformer[T](untyped)}
 }
 
-// listWatch lists and watches the objects that narrow selects, nil for all.
-func listWatch[L runtime.Object](client Client[L], narrow func(*metav1.ListOptions)) *cache.ListWatch {
+// newListWatch returns a ListWatch for the objects that narrow selects. A nil narrow selects all objects.
+func newListWatch[L runtime.Object](client Client[L], narrow func(*metav1.ListOptions)) *cache.ListWatch {
 	if narrow == nil {
 		narrow = func(*metav1.ListOptions) {}
 	}
 	return &cache.ListWatch{
 		ListWithContextFunc: func(ctx context.Context, lo metav1.ListOptions) (runtime.Object, error) {
 			narrow(&lo)
-			return answered(ctx, func() (L, error) { return client.List(ctx, lo) })
+			return retryDialErrors(ctx, func() (L, error) { return client.List(ctx, lo) })
 		},
 		WatchFuncWithContext: func(ctx context.Context, lo metav1.ListOptions) (watch.Interface, error) {
 			narrow(&lo)
-			return answered(ctx, func() (watch.Interface, error) { return client.Watch(ctx, lo) })
+			return retryDialErrors(ctx, func() (watch.Interface, error) { return client.Watch(ctx, lo) })
 		},
 	}
 }
 
-// answered repeats ask until a connection to the API server succeeds. An informer by itself
-// increases its pauses up to a minute. That is right for an overloaded server. After a server
-// was down, the node's caches would stay old for a minute.
-func answered[R any](ctx context.Context, ask func() (R, error)) (R, error) {
+// retryDialErrors repeats a request until a connection to the API server succeeds. An informer's own backoff
+// grows to a minute, which suits an overloaded server, but would leave the node's caches stale for a minute
+// after an outage.
+func retryDialErrors[R any](ctx context.Context, request func() (R, error)) (R, error) {
 	pauses := backoff.NewExponentialBackOff(
-		backoff.WithInitialInterval(firstPause), backoff.WithMaxInterval(longPause), backoff.WithMaxElapsedTime(0))
+		backoff.WithInitialInterval(initialRetryDelay), backoff.WithMaxInterval(maxRetryDelay), backoff.WithMaxElapsedTime(0))
 	return backoff.RetryWithData(func() (R, error) {
-		r, err := ask()
+		r, err := request()
 		var dial *net.OpError
 		if errors.As(err, &dial) && dial.Op == "dial" {
 			return r, err
@@ -140,17 +140,16 @@ func (i Informer[T]) All() []T {
 	return all
 }
 
-// By returns the cached objects that the index has under key.
+// By returns the cached objects that match key in the named index.
 func (i Informer[T]) By(index, key string) []T {
-	// An error would say that there is no such index.
+	// The only possible error is an unknown index name.
 	found, _ := i.GetTypedIndexer().ByTypedIndex(index, key)
 	return found
 }
 
-// On calls changed for each object in the cache, now and whenever it appears
-// or changes, and gone, with its last state that is known, when it disappears.
-// was is the zero T for an object that appears. Calls come one at a time, and none
-// after the end of the informer.
+// On registers event handlers. It calls changed for each object that is already cached, and whenever an
+// object is added or updated; was is the zero T for an added object. It calls gone with the last known state
+// of a deleted object. The calls are serialized, and end when the informer stops.
 func (i Informer[T]) On(changed func(was, is T), gone func(was T)) error {
 	_, err := i.AddTypedEventHandler(cache.TypedResourceEventHandlerFuncs[T]{
 		AddFunc:    func(is T) { changed(*new(T), is) },
@@ -167,10 +166,9 @@ func (i Informer[T]) On(changed func(was, is T), gone func(was T)) error {
 	return nil
 }
 
-// Synced waits for the caches to have the whole state of some moment. It
-// returns false when ctx ended first.
-func Synced(ctx context.Context, of ...interface{ HasSyncedChecker() cache.DoneChecker }) bool {
-	for _, i := range of {
+// Synced waits until all caches have completed their initial list. It returns false if ctx ends first.
+func Synced(ctx context.Context, informers ...interface{ HasSyncedChecker() cache.DoneChecker }) bool {
+	for _, i := range informers {
 		select {
 		case <-ctx.Done():
 			return false

@@ -22,7 +22,7 @@ func TestServerThatComesBackIsAskedWithinSeconds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		begun := time.Now()
 		const away = 3 * time.Minute
-		answer, err := answered(t.Context(), func() (string, error) {
+		answer, err := retryDialErrors(t.Context(), func() (string, error) {
 			if time.Since(begun) < away {
 				return "", refused()
 			}
@@ -31,7 +31,7 @@ func TestServerThatComesBackIsAskedWithinSeconds(t *testing.T) {
 		if answer != "all" || err != nil {
 			t.Fatalf("got %q, %v", answer, err)
 		}
-		if late := time.Since(begun) - away; late > 2*longPause {
+		if late := time.Since(begun) - away; late > 2*maxRetryDelay {
 			t.Errorf("it was asked %s after it had come back", late)
 		}
 	})
@@ -40,7 +40,7 @@ func TestServerThatComesBackIsAskedWithinSeconds(t *testing.T) {
 func TestServerThatRefusesIsLeftToTheInformer(t *testing.T) {
 	overloaded := errors.New("429")
 	asked := 0
-	_, err := answered(t.Context(), func() (string, error) { asked++; return "", overloaded })
+	_, err := retryDialErrors(t.Context(), func() (string, error) { asked++; return "", overloaded })
 	if asked != 1 || !errors.Is(err, overloaded) {
 		t.Errorf("asked %d times, %v", asked, err)
 	}
@@ -50,7 +50,7 @@ func TestAskingEndsWithItsContext(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
-		if _, err := answered(ctx, func() (string, error) { return "", refused() }); err == nil {
+		if _, err := retryDialErrors(ctx, func() (string, error) { return "", refused() }); err == nil {
 			t.Error("no error")
 		}
 	})
@@ -67,7 +67,7 @@ func (unreachable) Watch(context.Context, metav1.ListOptions) (watch.Interface, 
 	return nil, refused()
 }
 
-// An agent may be told to end before all of its parts have begun.
+// An agent may be asked to stop before all of its parts have begun.
 func TestHandlerOfAnInformerThatHasEndedIsNoError(t *testing.T) {
 	pods := New(unreachable{}, &corev1.Pod{}, Options[*corev1.Pod]{})
 	ctx, cancel := context.WithCancel(t.Context())
