@@ -7,10 +7,10 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/nodenet"
 )
 
-// change returns the steps from some routes to others. Between the steps, packets to an address go
-// the way of before or that of afterwards: a longer destination is there before the shorter one
-// around it changes, and stays until then.
-func change(was, is []nodenet.Route) (put []nodenet.Route, remove []netip.Prefix) {
+// diffRoutes returns the routes to put and to remove in order to get from was to is. The order ensures that
+// every packet follows either its old or its new route at each step: a more specific route is added before
+// the route that covers it changes, and removed only afterwards.
+func diffRoutes(was, is []nodenet.Route) (put []nodenet.Route, remove []netip.Prefix) {
 	for _, r := range is {
 		if !slices.Contains(was, r) {
 			put = append(put, r)

@@ -23,9 +23,9 @@ func viaOf(routes []nodenet.Route, addr netip.Addr) (via nodenet.Route) {
 
 func routesOf(block netip.Prefix, r *rand.Rand) []nodenet.Route {
 	var routes []nodenet.Route
-	routed, shares := someBlock(r)
-	for _, s := range cover(block, routed, shares) {
-		routes = append(routes, nodenet.Route{Destination: s.prefix, Via: netip.AddrFrom4([4]byte{172, 18, 0, byte(s.share + 1)})})
+	routed, leases := someBlock(r)
+	for _, s := range minimalRoutes(block, routed, leases) {
+		routes = append(routes, nodenet.Route{Destination: s.prefix, Via: netip.AddrFrom4([4]byte{172, 18, 0, byte(s.leaseIndex + 1)})})
 	}
 	return routes
 }
@@ -44,7 +44,7 @@ func TestAddressGoesNoThirdWayWhileRoutesChange(t *testing.T) {
 				}
 			}
 		}
-		put, remove := change(was, is)
+		put, remove := diffRoutes(was, is)
 		for _, route := range put {
 			now = slices.DeleteFunc(now, func(other nodenet.Route) bool { return other.Destination == route.Destination })
 			now = append(now, route)

@@ -7,66 +7,68 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// span is a prefix inside a block that leads to the node of a share.
-type span struct {
-	prefix netip.Prefix
-	share  int
+// leaseRoute routes a prefix inside a block to the node of one lease.
+type leaseRoute struct {
+	prefix     netip.Prefix
+	leaseIndex int
 }
 
-// hops is a set of shares, bit n for share n, and of nowhere.
-type hops uint32
+// hopSet is a bit set of possible next hops: bit n stands for the block's lease n, and bit noRoute for no
+// route.
+type hopSet uint32
 
 const (
-	// nowhere is the hop of addresses without a route. It is no share: a block has at most 16.
-	nowhere = lease.Size
-	// anywhere are the hops of an address that is not in use: each is right.
-	anywhere hops = 1<<(nowhere+1) - 1
+	// noRoute is the hop of addresses that must have no route. It cannot collide with the index of a lease,
+	// because a block has at most 16 leases.
+	noRoute = lease.Size
+	// anyHop contains every hop. An unused address may be routed to any node, or not at all.
+	anyHop hopSet = 1<<(noRoute+1) - 1
 )
 
-// tree has the hops of each range of addresses in a block to which the range's shortest prefix
-// may lead if the number of routes is to be smallest (Draves et al., "Constructing Optimal IP
-// Routing Tables"). Range 1 is the whole block, and the halves of range r are 2r and 2r+1.
-type tree [2 * lease.Size]hops
+// hopTree is a binary tree over the address ranges of a block. For each range it holds the next hops that
+// allow the fewest routes (Draves et al., "Constructing Optimal IP Routing Tables"). Range 1 is the whole
+// block, and the halves of range r are 2r and 2r+1.
+type hopTree [2 * lease.Size]hopSet
 
-// newTree returns the tree of a block. No prefix may cover an address outside of routed.
-func newTree(routed lease.Set, shares []share) *tree {
-	t := new(tree)
+// newHopTree builds the tree of a block. Addresses outside of routed must not be covered by any route.
+func newHopTree(routed lease.Set, leases []routedLease) *hopTree {
+	t := new(hopTree)
 	for o := range lease.Size {
-		t[lease.Size+o] = 1 << nowhere
+		t[lease.Size+o] = 1 << noRoute
 		if routed.Has(o) {
-			t[lease.Size+o] = anywhere
+			t[lease.Size+o] = anyHop
 		}
 	}
-	for i, s := range shares {
+	for i, s := range leases {
 		for o := range (s.addrs & routed).Offsets() {
 			t[lease.Size+o] = 1 << i
 		}
 	}
 	for r := lease.Size - 1; r > 0; r-- {
-		t[r] = join(t[2*r], t[2*r+1])
+		t[r] = mergeHops(t[2*r], t[2*r+1])
 	}
 	return t
 }
 
-// join returns the hops of a range from the hops of its halves. A route cannot be undone for a
-// part of its prefix, so a range has none if an address in it must not have one.
-func join(x, y hops) hops {
+// mergeHops returns the hops of a range from the hops of its halves. A route cannot be cancelled for a part
+// of its prefix, so a range gets no route if any of its addresses must have none.
+func mergeHops(x, y hopSet) hopSet {
 	switch {
-	case x == 1<<nowhere || y == 1<<nowhere:
-		return 1 << nowhere
+	case x == 1<<noRoute || y == 1<<noRoute:
+		return 1 << noRoute
 	case x&y != 0:
 		return x & y
 	}
 	return x | y
 }
 
-// cover returns the smallest number of prefixes by which each address of a share that is in routed
-// leads to its node, the shorter ones first. They cover no address outside of routed.
-func cover(block netip.Prefix, routed lease.Set, shares []share) []span {
-	t := newTree(routed, shares)
-	// via is the hop that a range inherits from the prefixes around it.
-	via := [2 * lease.Size]int{1: nowhere}
-	var spans []span
+// minimalRoutes returns the fewest routes that lead each leased address in routed to its lessee, the shorter
+// prefixes first. The routes cover no address outside of routed.
+func minimalRoutes(block netip.Prefix, routed lease.Set, leases []routedLease) []leaseRoute {
+	t := newHopTree(routed, leases)
+	// via[r] is the hop that range r inherits from the routes that enclose it.
+	via := [2 * lease.Size]int{1: noRoute}
+	var routes []leaseRoute
 	for r := 1; r < len(t); r++ {
 		if r > 1 {
 			via[r] = via[r/2]
@@ -77,17 +79,21 @@ func cover(block netip.Prefix, routed lease.Set, shares []share) []span {
 		depth := bits.Len(uint(r)) - 1
 		size := lease.Size >> depth
 		first := r<<(bits.Len(lease.Size)-1-depth) - lease.Size
-		via[r] = largest(t[r], shares, (1<<size-1)<<first&routed)
-		spans = append(spans, span{netip.PrefixFrom(addrAt(block, first), block.Bits()+depth), via[r]})
+		via[r] = largestLease(t[r], leases, (1<<size-1)<<first&routed)
+		routes = append(routes, leaseRoute{netip.PrefixFrom(addrAt(block, first), block.Bits()+depth), via[r]})
 	}
-	return spans
+	return routes
 }
 
-// largest returns the hop that has most of the addresses, the first of several.
-func largest(of hops, shares []share, within lease.Set) (most int) {
+// largestLease returns the index of the lease among candidates that has the most addresses in within. The
+// first lease wins a tie.
+func largestLease(candidates hopSet, leases []routedLease, within lease.Set) (most int) {
 	most = -1
-	for i, s := range shares {
-		if of&(1<<i) != 0 && (most < 0 || (s.addrs&within).Len() > (shares[most].addrs&within).Len()) {
+	for i, s := range leases {
+		if candidates&(1<<i) == 0 {
+			continue
+		}
+		if most < 0 || (s.addrs&within).Len() > (leases[most].addrs&within).Len() {
 			most = i
 		}
 	}

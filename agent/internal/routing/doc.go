@@ -1,17 +1,17 @@
-// Package routing is an agent's part in the network of its node. The agent tells the container that
-// changes that network (package nodenet) which settings running pods follow, and by which routes the node
-// reaches the pods of other nodes.
+// Package routing computes the desired state of a node's network. The agent sends that state to the nodenet
+// container, which applies it (package nodenet). The state consists of the coordinator settings for running
+// pods, and the routes to the pods of other nodes.
 //
-//	network.go   the settings, pools and blocks that the agent tells the container about
-//	problems.go  reports to the administrator
-//	labels.go    the labels of blocks with the addresses of this node that others route
-//	table.go     the routes to the pods of other nodes, from all these labels, with cover.go and change.go
-//	sender.go    the connection to the container
+//	network.go   watches the settings, pools and blocks from which the state is computed
+//	problems.go  reports problems to the administrator
+//	labels.go    labels this node's routed addresses in their blocks
+//	table.go     computes routes from the labels of all blocks, with cover.go and change.go
+//	sender.go    sends the state to the nodenet container
 //
-// Only the addresses of one network get routes: its pods have point-to-point links, and their nodes
-// forward for them. Pods of other networks are reached on their own link. So each block has a label with
-// the addresses of that network ([v1alpha1.RoutedLabel]).
+// Only one network, the routed network, gets routes: its pods have point-to-point links, and their nodes
+// forward for them. Pods of other networks are reached on their own link. A label on each block lists the
+// block's addresses that belong to the routed network ([v1alpha1.RoutedLabel]).
 //
-// A block has as few routes as its leases allow. They depend on nothing but the block, so a change of
-// one block changes no others, and all nodes route an address to the same one.
+// A block gets as few routes as its leases allow. The routes depend only on the block, so a change to one
+// block does not affect the routes of other blocks, and all nodes route an address to the same node.
 package routing

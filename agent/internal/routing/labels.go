@@ -21,134 +21,140 @@ import (
 )
 
 const (
-	// labelPeriod is how often the agent compares the labels of its blocks with the journal without a
-	// reason, and labelRetry the pause after a failed write.
-	labelPeriod = time.Minute
-	labelRetry  = time.Second
-	// routedPlugin is the main plugin of the routed network.
+	// labelResyncPeriod is how often the agent compares its blocks' labels with the journal even if nothing
+	// has changed. labelRetryDelay is the delay after a failed write.
+	labelResyncPeriod = time.Minute
+	labelRetryDelay   = time.Second
+	// routedPlugin is the main CNI plugin of the routed network.
 	routedPlugin = "ptp"
 )
 
-// use says which addresses of this node are routed: the addresses of pods on the routed network, and free
-// addresses of routed pools ([v1alpha1.RoutedAnnotation]), so that a pod finds its route when it starts. A
-// free address of a pool without the annotation stays as it is.
-type use struct {
-	// pods says of each address whether its pod, or the last one, is on the routed network.
-	pods map[netip.Addr]bool
-	// pools has the addresses of all routed pools, and of all pools that say that they are not.
-	pools map[bool]*netipx.IPSet
+// addressUsage decides which addresses of this node are routed: the addresses of pods on the routed network,
+// and the free addresses of routed pools ([v1alpha1.RoutedAnnotation]), so that a pod's route already exists
+// when it starts. A free address of a pool without the annotation keeps its current state.
+type addressUsage struct {
+	// onRoutedNetwork records for each address whether its current or last pod is on the routed network.
+	onRoutedNetwork map[netip.Addr]bool
+	// poolAddrs[true] holds the addresses of the pools annotated as routed, and poolAddrs[false] the
+	// addresses of the pools annotated as not routed.
+	poolAddrs map[bool]*netipx.IPSet
 }
 
-// newUse reads a journal. shared has a pod of another network for each of the routed pools that such pods
-// use.
-func newUse(entries []lease.Entry, network string, pools []*v2beta1.SpiderIPPool, ranges func(*v2beta1.SpiderIPPool) (*netipx.IPSet, error)) (u *use, shared map[*v2beta1.SpiderIPPool]string, err error) {
-	u, shared = &use{pods: make(map[netip.Addr]bool, len(entries)), pools: map[bool]*netipx.IPSet{}}, map[*v2beta1.SpiderIPPool]string{}
+// newAddressUsage builds an addressUsage from the journal's entries and the pools. shared lists each routed
+// pool that pods of another network also use, with the name of one such pod.
+func newAddressUsage(
+	entries []lease.Entry, network string, pools []*v2beta1.SpiderIPPool,
+	ranges func(*v2beta1.SpiderIPPool) (*netipx.IPSet, error),
+) (u *addressUsage, shared map[*v2beta1.SpiderIPPool]string, err error) {
+	u = &addressUsage{onRoutedNetwork: make(map[netip.Addr]bool, len(entries)), poolAddrs: map[bool]*netipx.IPSet{}}
+	shared = map[*v2beta1.SpiderIPPool]string{}
 	for _, e := range entries {
-		if e.Network != "" { // of a lost journal
-			u.pods[e.Addr] = e.Network == network
+		if e.Network != "" { // Entries that were rebuilt after a lost journal name no network.
+			u.onRoutedNetwork[e.Addr] = e.Network == network
 		}
 	}
 	builders := map[bool]*netipx.IPSetBuilder{true: {}, false: {}}
 	for _, pool := range pools {
-		text, said := pool.Annotations[v1alpha1.RoutedAnnotation]
-		if !said {
+		text, annotated := pool.Annotations[v1alpha1.RoutedAnnotation]
+		if !annotated {
 			continue
 		}
 		addrs, err := ranges(pool)
 		if err != nil {
-			continue // pods get none of them
+			continue // No pod gets an address from an invalid pool.
 		}
 		is := text == "true"
 		builders[is].AddSet(addrs)
 		for _, e := range entries {
-			if routed, used := u.pods[e.Addr]; is && used && !routed && addrs.Contains(e.Addr) {
+			if routed, used := u.onRoutedNetwork[e.Addr]; is && used && !routed && addrs.Contains(e.Addr) {
 				shared[pool] = e.Namespace + "/" + e.PodName()
 			}
 		}
 	}
 	for is, b := range builders {
-		if u.pools[is], err = b.IPSet(); err != nil {
+		if u.poolAddrs[is], err = b.IPSet(); err != nil {
 			return nil, nil, fmt.Errorf("add up the pools: %w", err)
 		}
 	}
 	return u, shared, nil
 }
 
-// routed returns which addresses of a block are routed, from the earlier ones. The node decides for the
-// addresses that it leases, and ahead for addresses without a lessee.
-func (u *use) routed(b *lease.Block, nodeUID string, was lease.Set) lease.Set {
+// routedAddresses returns the routed addresses of a block, starting from the previous set was. The node
+// decides for the addresses that it leases and, in advance, for addresses without a lessee.
+func (u *addressUsage) routedAddresses(b *lease.Block, nodeUID string, was lease.Set) lease.Set {
 	is := was
 	for o := range (^(b.Leased() &^ b.LeasedTo(nodeUID))).Offsets() {
 		addr := b.Addr(o)
-		routed, used := u.pods[addr]
+		routed, used := u.onRoutedNetwork[addr]
 		switch {
-		case routed, !used && u.pools[true].Contains(addr):
+		case routed, !used && u.poolAddrs[true].Contains(addr):
 			is |= 1 << o
-		case used, u.pools[false].Contains(addr):
+		case used, u.poolAddrs[false].Contains(addr):
 			is &^= 1 << o
 		}
 	}
 	return is
 }
 
-// routed returns the routed addresses of a block that this agent writes, from the earlier ones.
-func (n *Network) routed(b *lease.Block, was lease.Set) lease.Set {
-	if u := n.use.Load(); u != nil {
-		return u.routed(b, n.Node.UID, was)
+// routedAddresses returns the addresses to label as routed when this agent writes a block. was is the
+// previous set, which stays until the journal has been read.
+func (n *Network) routedAddresses(b *lease.Block, was lease.Set) lease.Set {
+	if u := n.usage.Load(); u != nil {
+		return u.routedAddresses(b, n.Node.UID, was)
 	}
 	return was
 }
 
-// via returns the address by which other nodes reach this one from a block's addresses, own only
-// for this node.
-func (n *Network) via(block netip.Prefix, nodeUID string) (via netip.Addr, own bool) {
-	return internalAddress(n.node(), block.Addr().Is4()), nodeUID == n.Node.UID
+// nextHop returns this node's InternalIP in the block's IP family. own reports whether nodeUID is this node;
+// the address is meaningless otherwise.
+func (n *Network) nextHop(block netip.Prefix, nodeUID string) (via netip.Addr, own bool) {
+	return internalAddress(n.cachedNode(), block.Addr().Is4()), nodeUID == n.Node.UID
 }
 
-// node returns the object of this node, nil while there is none.
-func (n *Network) node() *corev1.Node {
+// cachedNode returns this node's Node object from the informer, or nil if it is not cached.
+func (n *Network) cachedNode() *corev1.Node {
 	node, _ := n.Nodes.Get(n.Node.Name)
 	return node
 }
 
-// KeepLabels keeps the labels of this node's blocks until ctx ends. Call it when the lessee knows them. Each
-// claim writes the labels too, so a write of its own is needed only for a pod of a pool that does not
-// say whether it is routed, or is used by several networks.
+// KeepLabels reconciles the routing labels of this node's blocks until ctx ends. Call it once the lessee has
+// loaded its blocks. Each claim writes the labels too, so a separate write is needed only for a pod whose
+// pool lacks [v1alpha1.RoutedAnnotation] or is used by several networks.
 func (n *Network) KeepLabels(ctx context.Context) error {
 	if n.Routed == "" {
 		return nil
 	}
 	err := errors.Join(
-		n.Blocks.On(func(_, _ *v1alpha1.IPBlock) { clock.Wake(n.wake) }, func(*v1alpha1.IPBlock) {}),
-		n.Nodes.On(func(_, _ *corev1.Node) { clock.Wake(n.wake) }, func(*corev1.Node) {}))
+		n.Blocks.On(func(_, _ *v1alpha1.IPBlock) { clock.Wake(n.relabel) }, func(*v1alpha1.IPBlock) {}),
+		n.Nodes.On(func(_, _ *corev1.Node) { clock.Wake(n.relabel) }, func(*corev1.Node) {}))
 	if err != nil {
 		return err
 	}
 	for {
-		pause := labelPeriod
+		pause := labelResyncPeriod
 		if err := n.Label(ctx); err != nil && ctx.Err() == nil {
 			n.Log.Warn("write which addresses other nodes route", "outcome", "retry", "err", err)
-			pause = labelRetry
+			pause = labelRetryDelay
 		}
-		if !clock.Sleep(ctx, pause, n.wake) {
+		if !clock.Sleep(ctx, pause, n.relabel) {
 			return nil
 		}
 	}
 }
 
-// Label writes the labels that are wrong. After a conflict, the event of the other write leads to the next
-// attempt.
+// Label corrects the routing labels of this node's blocks once. It skips a block after a conflict, because
+// the watch event of the conflicting write triggers another attempt.
 func (n *Network) Label(ctx context.Context) error {
-	u, shared, err := newUse(n.Lessee.Entries(), n.Routed, n.Pools.All(), n.Ranges)
+	u, shared, err := newAddressUsage(n.Lessee.Entries(), n.Routed, n.Pools.All(), n.Ranges)
 	if err != nil {
 		return err
 	}
-	n.use.Store(u)
-	n.reportShared(shared)
+	n.usage.Store(u)
+	n.reportSharedPools(shared)
 	for _, stored := range n.Blocks.All() {
 		b, err := ipblock.Decode(stored)
-		if err != nil || !n.isLabelDue(&b, stored.Labels) {
-			continue // an invalid one is reported when it arrives
+		if err != nil || !n.needsRelabel(&b, stored.Labels) {
+			continue // An invalid block is reported when the informer delivers it.
 		}
 		written, err := n.Cluster.PutBlock(ctx, b)
 		if errors.Is(err, lease.ErrConflict) {
@@ -164,20 +170,23 @@ func (n *Network) Label(ctx context.Context) error {
 	return nil
 }
 
-// isLabelDue reports whether the labels of a block are wrong for addresses that this node leases.
-func (n *Network) isLabelDue(b *lease.Block, labels map[string]string) bool {
-	via, _ := n.via(b.Prefix(), n.Node.UID)
+// needsRelabel reports whether a block's labels are wrong for the addresses that this node leases.
+func (n *Network) needsRelabel(b *lease.Block, labels map[string]string) bool {
+	via, _ := n.nextHop(b.Prefix(), n.Node.UID)
 	own, was := b.LeasedTo(n.Node.UID), ipblock.Routed(labels)
-	return (n.routed(b, was)^was)&own != 0 || was&own != 0 && ipblock.Via(labels, n.Node.UID) != via
+	if changed := n.routedAddresses(b, was) ^ was; changed&own != 0 {
+		return true
+	}
+	return was&own != 0 && ipblock.Via(labels, n.Node.UID) != via
 }
 
-// reportShared names, once, each routed pool of which a pod of another network has an address.
-func (n *Network) reportShared(shared map[*v2beta1.SpiderIPPool]string) {
+// reportSharedPools warns, once per pool, about routed pools that a pod of another network uses.
+func (n *Network) reportSharedPools(shared map[*v2beta1.SpiderIPPool]string) {
 	for pool, pod := range shared {
-		if n.shared[pool.Name] {
+		if n.reportedPools[pool.Name] {
 			continue
 		}
-		n.shared[pool.Name] = true
+		n.reportedPools[pool.Name] = true
 		n.Log.Warn("several networks use a pool", "pool", pool.Name, "pod", pod)
 		about := &corev1.ObjectReference{APIVersion: v2beta1.GroupVersion().String(), Kind: "SpiderIPPool", Name: pool.Name, UID: pool.UID}
 		n.Events.Eventf(about, corev1.EventTypeWarning, "PoolShared",
@@ -186,10 +195,11 @@ func (n *Network) reportShared(shared map[*v2beta1.SpiderIPPool]string) {
 	}
 }
 
-// Added is called after each ADD. It writes an event about a pod whose network has the name of the routed
-// one, and is another: nodes make routes to the pod, although they reach it on its own link.
+// Added must be called after each ADD, and triggers a check of the labels. It records a warning event if the
+// pod's network merely shares its name with the routed network: nodes then install routes to the pod,
+// although they could reach it on its own link.
 func (n *Network) Added(q *cni.AddRequest) {
-	clock.Wake(n.wake)
+	clock.Wake(n.relabel)
 	if n.Routed == "" || q.Network != n.Routed || q.Plugin == "" || q.Plugin == routedPlugin {
 		return
 	}

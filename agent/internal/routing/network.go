@@ -28,19 +28,19 @@ import (
 )
 
 const (
-	// poolsPause is the shortest time between two looks at all pools, and poolsPeriod the longest.
-	poolsPause  = 200 * time.Millisecond
-	poolsPeriod = 10 * time.Minute
+	// minPoolSyncInterval and maxPoolSyncInterval bound the time between two passes over all pools.
+	minPoolSyncInterval = 200 * time.Millisecond
+	maxPoolSyncInterval = 10 * time.Minute
 )
 
-// Config has the parts of an agent that its node's network depends on.
+// Config holds the agent's components and settings that [Network] depends on.
 type Config struct {
-	// Socket is that of the container that changes the network; empty for none.
+	// Socket is the path of the nodenet container's socket. It is empty if there is no such container.
 	Socket string
-	// Routed is the name of the routed network: other nodes reach its pods through this one. It is empty
-	// if there is none.
+	// Routed is the name of the routed network, whose pods other nodes reach through this node. It is empty
+	// if there is no routed network.
 	Routed string
-	// Node is this node, and Nodes has its object alone.
+	// Node identifies this node. Nodes is an informer that caches only this node's Node object.
 	Node    lease.Node
 	Nodes   watch.Informer[*corev1.Node]
 	Lessee  *lease.Lessee
@@ -48,11 +48,11 @@ type Config struct {
 	// Blocks are the blocks with leases of this node.
 	Blocks watch.Informer[*v1alpha1.IPBlock]
 	Pools  watch.Informer[*v2beta1.SpiderIPPool]
-	// Ranges returns the addresses of a pool that pods may get, and Subnets the networks of all pools.
+	// Ranges returns the addresses of a pool that pods may get. Subnets returns the subnets of all pools.
 	Ranges  func(*v2beta1.SpiderIPPool) (*netipx.IPSet, error)
 	Subnets func() (*netipx.IPSet, error)
-	// Coordinators are the SpiderCoordinators. Coordinator returns the one that applies, nil for none,
-	// and Settings its settings for pods.
+	// Coordinators caches the SpiderCoordinators. Coordinator returns the SpiderCoordinator in effect, or
+	// nil. Settings converts a SpiderCoordinator to the settings for pods.
 	Coordinators watch.Informer[*v2beta1.SpiderCoordinator]
 	Coordinator  func() *v2beta1.SpiderCoordinator
 	Settings     func(*v2beta1.SpiderCoordinator) (*cni.Coordination, error)
@@ -60,64 +60,65 @@ type Config struct {
 	Log          *slog.Logger
 }
 
-// Network is the network of a node.
+// Network keeps a node's routes and coordinator settings, and its blocks' routing labels, up to date.
 type Network struct {
 	Config
 	sender *Sender
 
-	// wake has the labels compared with the journal.
-	wake chan struct{}
-	use  atomic.Pointer[use]
-	// shared are the pools of several networks that an event has named.
-	shared map[string]bool
+	// relabel wakes [Network.KeepLabels], which compares the labels with the journal.
+	relabel chan struct{}
+	usage   atomic.Pointer[addressUsage]
+	// reportedPools holds the names of the pools for which a PoolShared event has been recorded.
+	reportedPools map[string]bool
 }
 
-// New returns the network of a node. The labels of blocks that the client writes are right from now on.
+// New returns the Network of a node. From then on, each block that c.Cluster writes also gets its routing
+// labels.
 func New(c Config) *Network {
-	n := &Network{Config: c, sender: NewSender(c.Node.UID), wake: make(chan struct{}, 1), shared: map[string]bool{}}
+	n := &Network{Config: c, sender: NewSender(c.Node.UID), relabel: make(chan struct{}, 1), reportedPools: map[string]bool{}}
 	if c.Routed != "" {
-		c.Cluster.KeepRoutes(cluster.Routes{Routed: n.routed, Via: n.via})
+		c.Cluster.KeepRoutes(cluster.Routes{Routed: n.routedAddresses, Via: n.nextHop})
 	}
 	return n
 }
 
-// Run tells the container the desired state, until ctx ends. No request to the agent waits for it. It watches
-// the blocks with routed addresses of the whole cluster, if there is a routed network.
+// Run sends the desired state to the nodenet container until ctx ends. No request to the agent waits for Run.
+// If there is a routed network, Run watches all blocks in the cluster that have routed addresses.
 func (n *Network) Run(ctx context.Context) error {
 	if n.Socket == "" {
 		return nil
 	}
-	changed, err := n.watch()
+	changed, err := n.watchSettings()
 	if err != nil {
 		return err
 	}
 	group, ctx := errgroup.WithContext(ctx)
 	reports := make(chan nodenet.Report, 1)
 	group.Go(func() error {
-		return n.sender.Run(ctx, n.Socket, func() []nodenet.Pod { return podsOf(n.Lessee.Entries()) }, reports, n.Log)
+		return n.sender.Run(ctx, n.Socket, func() []nodenet.Pod { return podsFromJournal(n.Lessee.Entries()) }, reports, n.Log)
 	})
-	group.Go(func() error { n.report(ctx, reports); return nil })
+	group.Go(func() error { n.reportProblems(ctx, reports); return nil })
 	group.Go(func() error {
 		if !watch.Synced(ctx, n.Coordinators, n.Pools) {
 			return nil
 		}
-		n.tell()
+		n.syncSettings()
 		if n.Routed == "" {
-			n.sender.Complete()
+			n.sender.MarkTableComplete()
 		} else {
 			group.Go(func() error { n.followBlocks(ctx); return nil })
 		}
-		// Many pools may change at once, and each look goes through all.
-		for clock.Sleep(ctx, poolsPeriod, changed) && clock.Sleep(ctx, poolsPause, nil) {
-			n.tell()
+		// The second sleep batches changes: many pools may change at once, and each pass visits all pools.
+		for clock.Sleep(ctx, maxPoolSyncInterval, changed) && clock.Sleep(ctx, minPoolSyncInterval, nil) {
+			n.syncSettings()
 		}
 		return nil
 	})
 	return group.Wait()
 }
 
-// watch returns a channel that is signalled when [Network.tell] may have something new to tell.
-func (n *Network) watch() (<-chan struct{}, error) {
+// watchSettings returns a channel that is signalled when a pool's subnet or a SpiderCoordinator changes.
+func (n *Network) watchSettings() (<-chan struct{}, error) {
 	changed := make(chan struct{}, 1)
 	return changed, errors.Join(
 		n.Pools.On(func(was, is *v2beta1.SpiderIPPool) {
@@ -128,15 +129,15 @@ func (n *Network) watch() (<-chan struct{}, error) {
 		n.Coordinators.On(func(_, _ *v2beta1.SpiderCoordinator) { clock.Wake(changed) }, func(*v2beta1.SpiderCoordinator) { clock.Wake(changed) }))
 }
 
-// tell tells the sender the settings of the coordinator and the networks of the pools. While there is no
-// valid SpiderCoordinator with the networks of the cluster, running pods keep their settings.
-func (n *Network) tell() {
+// syncSettings passes the coordinator settings and the pools' subnets to the sender. Running pods keep their
+// settings as long as there is no valid SpiderCoordinator that lists the cluster's networks.
+func (n *Network) syncSettings() {
 	if sc := n.Coordinator(); sc != nil {
-		if settings, err := n.Settings(sc); err == nil { // an error is reported to the pods that start
-			n.sender.SetCluster(settings)
+		if settings, err := n.Settings(sc); err == nil { // An error is reported when a pod starts.
+			n.sender.SetCoordination(settings)
 		}
 	}
-	addrs, err := n.routable()
+	addrs, err := n.routableAddresses()
 	if err != nil {
 		n.Log.Error("find the addresses that may have routes", "err", err)
 		return
@@ -144,10 +145,10 @@ func (n *Network) tell() {
 	n.sender.SetPools(addrs)
 }
 
-// routable returns the addresses that may have routes: the networks of pools without the networks of
-// services. kube-proxy replaces the destination of a packet to a service, but only after the node has
-// found a route for it.
-func (n *Network) routable() (*netipx.IPSet, error) {
+// routableAddresses returns the addresses that may get routes: the pools' subnets minus the service CIDRs.
+// kube-proxy rewrites the destination of a packet to a service, but only after the node has found a route for
+// the packet.
+func (n *Network) routableAddresses() (*netipx.IPSet, error) {
 	subnets, err := n.Subnets()
 	if err != nil {
 		return nil, err
@@ -164,12 +165,12 @@ func (n *Network) routable() (*netipx.IPSet, error) {
 	return b.IPSet()
 }
 
-// followBlocks keeps the sender's blocks until ctx ends.
+// followBlocks watches the blocks with routed addresses and passes each change to the sender, until ctx ends.
 func (n *Network) followBlocks(ctx context.Context) {
 	slim := func(b *v1alpha1.IPBlock) { b.ManagedFields, b.Spec.Pins, b.Spec.Summary = nil, nil, v1alpha1.Summary{} }
 	put := func(stored *v1alpha1.IPBlock) {
 		slim(stored)
-		if b, err := ipblock.Decode(stored); err == nil { // the lessees report an invalid one
+		if b, err := ipblock.Decode(stored); err == nil { // An invalid block is reported by its lessees.
 			n.sender.PutBlock(&b, ipblock.Routed(stored.Labels), func(nodeUID string) netip.Addr { return ipblock.Via(stored.Labels, nodeUID) })
 		}
 	}
@@ -191,14 +192,14 @@ func (n *Network) followBlocks(ctx context.Context) {
 				put(stored)
 			}
 			n.sender.KeepBlocks(left)
-			n.sender.Complete()
+			n.sender.MarkTableComplete()
 		},
 	})
 }
 
-// podsOf returns the sandboxes that have addresses by the journal.
-func podsOf(entries []lease.Entry) []nodenet.Pod {
-	pods := []nodenet.Pod{} // not nil, which leaves the earlier ones
+// podsFromJournal returns the sandboxes to which the journal's entries assign addresses.
+func podsFromJournal(entries []lease.Entry) []nodenet.Pod {
+	pods := []nodenet.Pod{} // A nil list would make the nodenet container keep its previous pods.
 	for _, e := range entries {
 		if e.State != lease.Assigned {
 			continue

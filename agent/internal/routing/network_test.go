@@ -19,7 +19,7 @@ func TestAddressesOfServicesGetNoRoutes(t *testing.T) {
 		Coordinator: func() *v2beta1.SpiderCoordinator { return coordinator },
 	}}
 	reaches := func() (pod, service bool) {
-		addrs, err := n.routable()
+		addrs, err := n.routableAddresses()
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -46,26 +46,26 @@ func TestSettingsAreToldOnlyWhileTheyAreKnown(t *testing.T) {
 			return &cni.Coordination{Mode: sc.Spec.Mode}, failure
 		},
 	}}
-	told := func(want string) {
+	wantSent := func(want string) {
 		t.Helper()
-		n.tell()
+		n.syncSettings()
 		got := ""
-		if c := n.sender.next().Cluster; c != nil {
+		if c := n.sender.takePendingChange().Cluster; c != nil {
 			got = c.Mode
 		}
 		if got != want {
 			t.Errorf("the container is told %q, want %q", got, want)
 		}
 	}
-	told("")
+	wantSent("")
 	coordinator = &v2beta1.SpiderCoordinator{Spec: v2beta1.CoordinatorSpec{Mode: "auto"}}
-	told("auto")
-	told("") // nothing new
+	wantSent("auto")
+	wantSent("") // nothing new
 	coordinator = nil
-	told("")
+	wantSent("")
 	coordinator = &v2beta1.SpiderCoordinator{Spec: v2beta1.CoordinatorSpec{Mode: "overlay"}}
 	failure = errors.New("the networks are not known")
-	told("")
+	wantSent("")
 	failure = nil
-	told("overlay")
+	wantSent("overlay")
 }

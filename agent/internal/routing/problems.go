@@ -17,24 +17,25 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/nodenet"
 )
 
-// checkPeriod is how often the agent looks for reasons why pods of other nodes are not reached. It looks
-// at once when the container reports other errors.
-const checkPeriod = 30 * time.Second
+// problemCheckPeriod is how often the agent checks why pods of other nodes may be unreachable. The agent also
+// checks at once when the errors reported by the nodenet container change.
+const problemCheckPeriod = 30 * time.Second
 
-// shown is how many names an event has.
-const shown = 5
+// maxNamesInEvent is how many pool or node names one event lists.
+const maxNamesInEvent = 5
 
-// report reports new problems of the node's network, in the log and in events on the Node, until ctx ends.
-func (n *Network) report(ctx context.Context, reports <-chan nodenet.Report) {
+// reportProblems logs each new problem of the node's network and records it as an event on the Node, until
+// ctx ends.
+func (n *Network) reportProblems(ctx context.Context, reports <-chan nodenet.Report) {
 	var known, errors []string
 	var checked time.Time
 	for {
 		select {
 		case r := <-reports:
-			if slices.Equal(r.Problems, errors) && time.Since(checked) < checkPeriod {
+			if slices.Equal(r.Problems, errors) && time.Since(checked) < problemCheckPeriod {
 				continue
 			}
-			now := n.problems(r)
+			now := n.listProblems(r)
 			for _, problem := range now {
 				if !slices.Contains(known, problem) {
 					n.Log.Warn("the node's network is not in the desired state", "problem", problem)
@@ -48,25 +49,26 @@ func (n *Network) report(ctx context.Context, reports <-chan nodenet.Report) {
 	}
 }
 
-// problems returns the container's problems, and why this node does not reach pods of other nodes, or is
-// not reached by other nodes.
-func (n *Network) problems(r nodenet.Report) []string {
-	now := slices.Concat(r.Problems, n.taken(r.Taken))
-	n.sender.View(func(t *Table) { now = append(now, apart(t.Others(), r.Apart)...) })
+// listProblems returns the problems that the nodenet container has reported, and the reasons why this node
+// cannot reach the pods of other nodes or cannot be reached by them.
+func (n *Network) listProblems(r nodenet.Report) []string {
+	now := slices.Concat(r.Problems, n.describeForeignRoutes(r.Taken))
+	n.sender.WithTable(func(t *Table) { now = append(now, describeSegmentSplit(t.OtherNodesByNextHop(), r.Apart)...) })
 	own, err := host.Addresses()
 	if err != nil {
-		own = nil // then they are not judged
+		own = nil // The check of the node's interfaces is then skipped.
 	}
 	for _, is4 := range []bool{true, false} {
-		if n.leasesRouted(is4) {
-			now = append(now, unreachable(n.node(), is4, own)...)
+		if n.hasRoutedLease(is4) {
+			now = append(now, describeUnreachableNode(n.cachedNode(), is4, own)...)
 		}
 	}
 	return now
 }
 
-// taken describes the routes of others that lead to addresses of pods.
-func (n *Network) taken(taken map[netip.Prefix]string) (problems []string) {
+// describeForeignRoutes returns a message for each route that another program has installed to addresses of a
+// pool.
+func (n *Network) describeForeignRoutes(taken map[netip.Prefix]string) (problems []string) {
 	for destination, route := range taken {
 		var pools []string
 		for _, pool := range n.Pools.All() {
@@ -76,15 +78,16 @@ func (n *Network) taken(taken map[netip.Prefix]string) (problems []string) {
 		}
 		slices.Sort(pools)
 		problems = append(problems, fmt.Sprintf("this node has the route %s, where pool %s has addresses too, and Holdfast leaves them to it. "+
-			"Unless it leads to the pods of other nodes, remove it or use another subnet for the pool", route, holder.Few(pools, shown)))
+			"Unless it leads to the pods of other nodes, remove it or use another subnet for the pool", route, holder.Few(pools, maxNamesInEvent)))
 	}
 	slices.Sort(problems)
 	return problems
 }
 
-// apart describes that a node shares no link with at least half of the others. If there are fewer
-// of them, it is they that report it.
-func apart(others map[netip.Addr]string, addrs []netip.Addr) []string {
+// describeSegmentSplit returns a message if at least half of the other nodes are in another L2 segment than
+// this node. addrs are the addresses of those nodes. If they are a minority, they report the split
+// themselves.
+func describeSegmentSplit(others map[netip.Addr]string, addrs []netip.Addr) []string {
 	var names []string
 	for _, addr := range addrs {
 		if name, ok := others[addr]; ok {
@@ -96,12 +99,12 @@ func apart(others map[netip.Addr]string, addrs []netip.Addr) []string {
 	}
 	slices.Sort(names)
 	return []string{fmt.Sprintf("this node is in another L2 segment than node %s, so packets to pods there go to the gateway. "+
-		"Announce the routes of protocol 73 to the gateway, or use a pod network that spans both segments", holder.Few(names, shown))}
+		"Announce the routes of protocol 73 to the gateway, or use a pod network that spans both segments", holder.Few(names, maxNamesInEvent))}
 }
 
-// unreachable describes why other nodes do not reach the pods of a node by IPv4 or IPv6: its Node has
-// no such address, or one that no interface of the machine has.
-func unreachable(node *corev1.Node, is4 bool, interfaces []netip.Prefix) []string {
+// describeUnreachableNode returns a message if other nodes cannot reach a node's pods in one IP family: the
+// Node has no InternalIP of that family, or none of the node's interfaces has that address.
+func describeUnreachableNode(node *corev1.Node, is4 bool, interfaces []netip.Prefix) []string {
 	version := "IPv6"
 	if is4 {
 		version = "IPv4"
@@ -118,8 +121,8 @@ func unreachable(node *corev1.Node, is4 bool, interfaces []netip.Prefix) []strin
 	return nil
 }
 
-// internalAddress returns the address of one IP version by which other nodes reach a node, or the
-// zero Addr.
+// internalAddress returns a node's InternalIP of one IP family, or the zero Addr. Other nodes use it as next
+// hop.
 func internalAddress(node *corev1.Node, is4 bool) netip.Addr {
 	if node == nil {
 		return netip.Addr{}
@@ -132,8 +135,8 @@ func internalAddress(node *corev1.Node, is4 bool) netip.Addr {
 	return netip.Addr{}
 }
 
-// leasesRouted reports whether this node leases routed addresses of IPv4, or of IPv6.
-func (n *Network) leasesRouted(is4 bool) bool {
+// hasRoutedLease reports whether this node leases any routed address of the given IP family.
+func (n *Network) hasRoutedLease(is4 bool) bool {
 	return slices.ContainsFunc(n.Blocks.All(), func(stored *v1alpha1.IPBlock) bool {
 		b, err := ipblock.Decode(stored)
 		return err == nil && b.Prefix().Addr().Is4() == is4 && ipblock.Routed(stored.Labels)&b.LeasedTo(n.Node.UID) != 0

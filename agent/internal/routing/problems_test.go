@@ -22,7 +22,7 @@ func TestNodeThatOthersDoNotReachIsNamed(t *testing.T) {
 		{true, prefixes("127.0.0.1/8", "172.18.0.3/16"), ""},
 		{false, prefixes("fd18::3/64"), "Node worker-1 has no InternalIP of IPv6, so"},
 	} {
-		got := strings.Join(unreachable(own, c.is4, c.interfaces), "")
+		got := strings.Join(describeUnreachableNode(own, c.is4, c.interfaces), "")
 		if !strings.HasPrefix(got, c.want) || c.want == "" && got != "" {
 			t.Errorf("with the interfaces %v, the problem is %q, want %q", c.interfaces, got, c.want)
 		}
@@ -34,10 +34,10 @@ func TestOnlyTheFewerNodesReportThatTheyAreApart(t *testing.T) {
 	for i, addr := range addrsOf("172.18.0.1", "172.18.0.2", "172.18.0.3") {
 		others[addr] = string(rune('a' + i))
 	}
-	if got := apart(others, addrsOf("172.18.0.3")); len(got) > 0 {
+	if got := describeSegmentSplit(others, addrsOf("172.18.0.3")); len(got) > 0 {
 		t.Errorf("a node that is apart from one of three reports %q", got)
 	}
-	if got := apart(others, addrsOf("172.18.0.3", "172.18.0.1")); len(got) != 1 || !strings.Contains(got[0], "node a, c, so") {
+	if got := describeSegmentSplit(others, addrsOf("172.18.0.3", "172.18.0.1")); len(got) != 1 || !strings.Contains(got[0], "node a, c, so") {
 		t.Errorf("a node that is apart from two of three reports %q", got)
 	}
 }

@@ -23,15 +23,15 @@ type linked struct {
 	pods   int
 }
 
-// newMachine returns the node a, b or c, with its address by via.
-func newMachine(t *testing.T, link *nettest.Switch, name string) *linked {
+// newTestNode returns the node a, b or c, with its address by via.
+func newTestNode(t *testing.T, link *nettest.Switch, name string) *linked {
 	t.Helper()
 	v4, v6 := via(netip.MustParsePrefix("0.0.0.0/0"))(name), via(netip.MustParsePrefix("::/0"))(name)
 	on, _ := link.Host(t, netip.PrefixFrom(v4, 16), netip.PrefixFrom(v6, 64))
 	m := &linked{Namespace: on, sender: NewSender(name)}
 	m.Set(t, "1", "ipv4/ip_forward", "ipv6/conf/all/forwarding")
 	m.sender.SetPools(set(t, "10.6.0.0/16", "fd00::/64"))
-	m.sender.Complete()
+	m.sender.MarkTableComplete()
 	dir := t.TempDir()
 	socket := filepath.Join(dir, "s")
 	var k *keeper.Keeper
@@ -93,14 +93,14 @@ func mustReach(t *testing.T, pod *nettest.Namespace, from, to string) {
 
 func TestPodsOfDifferentNodesReachEachOther(t *testing.T) {
 	link := nettest.NewSwitch(t)
-	nodes := []*linked{newMachine(t, link, "a"), newMachine(t, link, "b"), newMachine(t, link, "c")}
-	tell := func(block *lease.Block) {
+	nodes := []*linked{newTestNode(t, link, "a"), newTestNode(t, link, "b"), newTestNode(t, link, "c")}
+	putBlock := func(block *lease.Block) {
 		for _, m := range nodes {
 			m.sender.PutBlock(block, all, via(block.Prefix()))
 		}
 	}
-	tell(blockOf(t, "10.6.1.0/28", 0xff, 0xff00))
-	tell(blockOf(t, "fd00::10/124", 0xff, 0, 0xff00))
+	putBlock(blockOf(t, "10.6.1.0/28", 0xff, 0xff00))
+	putBlock(blockOf(t, "fd00::10/124", 0xff, 0, 0xff00))
 	onA, onB := nodes[0].pod(t, "10.6.1.2", "fd00::12"), nodes[1].pod(t, "10.6.1.9")
 	onC := nodes[2].pod(t, "fd00::19")
 	mustReach(t, onA, "10.6.1.2", "10.6.1.9")
@@ -114,7 +114,7 @@ func TestPodsOfDifferentNodesReachEachOther(t *testing.T) {
 
 	// A pod of a StatefulSet moves from node a to node c.
 	nodes[0].Run(t, "ip", "link", "delete", "veth1")
-	tell(blockOf(t, "10.6.1.0/28", 0xff&^4, 0xff00, 4))
+	putBlock(blockOf(t, "10.6.1.0/28", 0xff&^4, 0xff00, 4))
 	moved := nodes[2].pod(t, "10.6.1.2")
 	mustReach(t, onB, "10.6.1.9", "10.6.1.2")
 	mustReach(t, moved, "10.6.1.2", "10.6.1.9")

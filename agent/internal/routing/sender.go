@@ -19,72 +19,75 @@ import (
 )
 
 const (
-	// reconnect is the pause before the sender connects again.
-	reconnect = time.Second
-	// silent is how many attempts may fail before the log says so: both containers start at the same
-	// time.
-	silent = 30
-	// ask is how often the sender asks for a report without a change. It also finds out whether the
-	// container has started anew.
-	ask = 2 * time.Second
+	// reconnectDelay is the delay before the sender connects again.
+	reconnectDelay = time.Second
+	// failuresBeforeWarning is how many connection attempts must fail before a warning is logged. Early
+	// failures are normal, because the agent and the nodenet container start at the same time.
+	failuresBeforeWarning = 30
+	// pollPeriod is how often the sender asks for a report when nothing has changed. The poll also detects a
+	// restart of the nodenet container.
+	pollPeriod = 2 * time.Second
 )
 
-// Sender tells the container of the node's network the settings for running pods and the routes of a
-// [Table].
+// Sender sends the coordinator settings for running pods, and the routes of a [Table], to the nodenet
+// container.
 type Sender struct {
 	wake chan struct{}
 
 	mu sync.Mutex
-	// cluster are the settings, nil until they are known, and news is set when they have changed.
-	cluster *cni.Coordination
-	news    bool
-	table   *Table
-	// complete is set when the table has all blocks, and begun when the container has been told all
-	// routes: it removes the others.
-	complete, begun bool
-	// changed are the blocks that have changed since their routes were sent, with these routes.
-	changed map[netip.Prefix][]nodenet.Route
+	// settings holds the coordinator settings, nil until they are known. settingsUnsent is set while they
+	// still have to be sent.
+	settings       *cni.Coordination
+	settingsUnsent bool
+	table          *Table
+	// tableComplete is set once the table holds all blocks. fullTableSent is set once all routes have been
+	// sent on the current connection, which makes the nodenet container remove any other routes.
+	tableComplete, fullTableSent bool
+	// lastSentRoutes holds the routes last sent for each block that has changed since then.
+	lastSentRoutes map[netip.Prefix][]nodenet.Route
 }
 
 // NewSender returns the sender of a node without blocks.
 func NewSender(nodeUID string) *Sender {
-	return &Sender{wake: make(chan struct{}, 1), table: NewTable(nodeUID), changed: map[netip.Prefix][]nodenet.Route{}}
+	return &Sender{wake: make(chan struct{}, 1), table: NewTable(nodeUID), lastSentRoutes: map[netip.Prefix][]nodenet.Route{}}
 }
 
-// SetCluster sets the settings that running pods follow.
-func (s *Sender) SetCluster(c *cni.Coordination) {
+// SetCoordination sets the cluster-wide coordinator settings that apply to running pods.
+func (s *Sender) SetCoordination(c *cni.Coordination) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !reflect.DeepEqual(s.cluster, c) { // the container looks into all pods
-		s.cluster, s.news = c, true
+	// Unchanged settings are not sent again, because each update makes the nodenet container visit every pod.
+	if !reflect.DeepEqual(s.settings, c) {
+		s.settings, s.settingsUnsent = c, true
 		clock.Wake(s.wake)
 	}
 }
 
-// Complete says that the table has all blocks.
-func (s *Sender) Complete() {
+// MarkTableComplete records that the table holds all blocks. No routes are sent before this call.
+func (s *Sender) MarkTableComplete() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.complete = true
+	s.tableComplete = true
 	clock.Wake(s.wake)
 }
 
-// alter changes the table, as far as the routes of these blocks depend on it. The caller holds s.mu.
-func (s *Sender) alter(blocks []netip.Prefix, change func()) {
-	news := false
+// updateTable remembers the current routes of the affected blocks and then calls change, so that only the
+// difference is sent later. The caller holds s.mu.
+func (s *Sender) updateTable(blocks []netip.Prefix, change func()) {
+	newlyChanged := false
 	for _, prefix := range blocks {
-		if _, known := s.changed[prefix]; !known {
-			s.changed[prefix], news = s.table.Routes(prefix), true
+		if _, known := s.lastSentRoutes[prefix]; !known {
+			s.lastSentRoutes[prefix], newlyChanged = s.table.Routes(prefix), true
 		}
 	}
 	change()
-	if news {
+	if newlyChanged {
 		clock.Wake(s.wake)
 	}
 }
 
-// PutBlock stores a block with its routed addresses. via returns the address by which others reach a
-// lessee, or the zero Addr.
+// PutBlock stores a block with its routed addresses. via returns the next-hop address of a lessee, or the
+// zero Addr.
 func (s *Sender) PutBlock(b *lease.Block, routed lease.Set, via func(nodeUID string) netip.Addr) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -94,7 +97,7 @@ func (s *Sender) PutBlock(b *lease.Block, routed lease.Set, via func(nodeUID str
 // put stores a block. The caller holds s.mu.
 func (s *Sender) put(prefix netip.Prefix, is block) {
 	if was := s.table.blocks[prefix]; !is.equal(was) {
-		s.alter(s.table.concerned(prefix, was, is), func() { s.table.put(prefix, is) })
+		s.updateTable(s.table.affectedBlocks(prefix, was, is), func() { s.table.put(prefix, is) })
 	}
 }
 
@@ -105,39 +108,39 @@ func (s *Sender) RemoveBlock(prefix netip.Prefix) {
 	s.put(prefix, block{})
 }
 
-// KeepBlocks forgets all blocks but these.
-func (s *Sender) KeepBlocks(left map[netip.Prefix]bool) {
+// KeepBlocks forgets every block that is not in keep.
+func (s *Sender) KeepBlocks(keep map[netip.Prefix]bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for prefix := range s.table.blocks {
-		if !left[prefix] {
+		if !keep[prefix] {
 			s.put(prefix, block{})
 		}
 	}
 }
 
-// SetPools sets the networks whose addresses may have routes.
+// SetPools sets the subnets whose addresses may get routes.
 func (s *Sender) SetPools(pools *netipx.IPSet) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !s.table.pools.Equal(pools) {
-		s.alter(slices.Collect(maps.Keys(s.table.blocks)), func() { s.table.pools = pools })
+		s.updateTable(slices.Collect(maps.Keys(s.table.blocks)), func() { s.table.pools = pools })
 	}
 }
 
-// View calls f with the table, which f must not keep.
-func (s *Sender) View(f func(*Table)) {
+// WithTable calls f with the locked table. f must not keep a reference to it.
+func (s *Sender) WithTable(f func(*Table)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	f(s.table)
 }
 
-// Run tells the container at the socket all settings and routes, and then each change, until ctx ends. pods
-// returns the pods of the node. Run passes on the container's reports: the last one, if they come faster
-// than they are read.
+// Run connects to the nodenet container's socket and sends all settings and routes, and then each change,
+// until ctx ends. pods returns the node's pods. Run forwards the container's reports to reports, and replaces
+// an unread report with the newer one.
 func (s *Sender) Run(ctx context.Context, socket string, pods func() []nodenet.Pod, reports chan nodenet.Report, log *slog.Logger) error {
 	for failures := 1; ; failures++ {
-		err := s.talk(ctx, socket, pods, func(r nodenet.Report) {
+		err := s.runConnection(ctx, socket, pods, func(r nodenet.Report) {
 			failures = 0
 			select {
 			case <-reports:
@@ -145,59 +148,59 @@ func (s *Sender) Run(ctx context.Context, socket string, pods func() []nodenet.P
 			}
 			reports <- r
 		})
-		if failures == silent {
+		if failures == failuresBeforeWarning {
 			log.Warn("the node's network is not kept in place", "outcome", "retry", "err", err)
 		}
-		if !clock.Sleep(ctx, reconnect, nil) {
+		if !clock.Sleep(ctx, reconnectDelay, nil) {
 			return nil
 		}
 	}
 }
 
-// talk is Run for one connection.
-func (s *Sender) talk(ctx context.Context, socket string, pods func() []nodenet.Pod, heard func(nodenet.Report)) error {
+// runConnection does the work of [Sender.Run] on one connection, until the connection fails or ctx ends.
+func (s *Sender) runConnection(ctx context.Context, socket string, pods func() []nodenet.Pod, onReport func(nodenet.Report)) error {
 	client, err := nodenet.Dial(ctx, socket)
 	if err != nil {
 		return err
 	}
 	defer client.Close()
 	s.mu.Lock()
-	s.news, s.begun = true, false
+	s.settingsUnsent, s.fullTableSent = true, false
 	s.mu.Unlock()
-	next := s.next()
-	for next.Pods = pods(); ; next = s.next() {
+	next := s.takePendingChange()
+	for next.Pods = pods(); ; next = s.takePendingChange() {
 		report, err := client.Send(ctx, next)
 		if err != nil {
 			return err
 		}
-		heard(report)
-		if !clock.Sleep(ctx, ask, s.wake) {
+		onReport(report)
+		if !clock.Sleep(ctx, pollPeriod, s.wake) {
 			return ctx.Err()
 		}
 	}
 }
 
-// next returns the changes that the container has not been told yet.
-func (s *Sender) next() (c nodenet.Change) {
+// takePendingChange returns the changes that have not been sent yet, and marks them as sent.
+func (s *Sender) takePendingChange() (c nodenet.Change) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.news {
-		c.Cluster, s.news = s.cluster, false
+	if s.settingsUnsent {
+		c.Cluster, s.settingsUnsent = s.settings, false
 	}
 	switch {
-	case !s.complete:
+	case !s.tableComplete:
 		return c
-	case s.begun:
-		for prefix, was := range s.changed {
-			put, remove := change(was, s.table.Routes(prefix))
+	case s.fullTableSent:
+		for prefix, was := range s.lastSentRoutes {
+			put, remove := diffRoutes(was, s.table.Routes(prefix))
 			c.Put, c.Remove = append(c.Put, put...), append(c.Remove, remove...)
 		}
 	default:
-		c.Whole, s.begun = true, true
+		c.Whole, s.fullTableSent = true, true
 		for prefix := range s.table.blocks {
 			c.Put = append(c.Put, s.table.Routes(prefix)...)
 		}
 	}
-	clear(s.changed)
+	clear(s.lastSentRoutes)
 	return c
 }

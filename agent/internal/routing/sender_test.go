@@ -15,7 +15,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// container is the other end of the connection. It has the routes that it is told.
+// container is the other end of the connection. It stores the routes that it receives.
 type container struct {
 	mu      sync.Mutex
 	routes  map[netip.Prefix]netip.Addr
@@ -62,7 +62,7 @@ func (c *container) await(t *testing.T, s *Sender) {
 	var want, got map[netip.Prefix]netip.Addr
 	for deadline := time.Now().Add(20 * time.Second); time.Now().Before(deadline); time.Sleep(time.Millisecond) {
 		want = map[netip.Prefix]netip.Addr{}
-		s.View(func(table *Table) {
+		s.WithTable(func(table *Table) {
 			for prefix := range table.blocks {
 				for _, r := range table.Routes(prefix) {
 					want[r.Destination] = r.Via
@@ -100,7 +100,7 @@ func TestContainerHasTheRoutesOfTheTable(t *testing.T) {
 	for _, prefix := range []string{"10.6.1.0/28", "10.6.1.16/28", "10.6.1.32/28"} {
 		s.add(blockOf(t, prefix, 1, all&^1))
 	}
-	s.Complete()
+	s.MarkTableComplete()
 	c.await(t, s)
 	s.add(blockOf(t, "10.6.1.0/28", 1|2, all&^3)) // a pod has moved
 	c.await(t, s)
@@ -115,7 +115,7 @@ func TestContainerHasTheRoutesOfTheTable(t *testing.T) {
 		t.Errorf("the routes of one block are %v", c.routes)
 	}
 
-	// The container starts anew.
+	// The container starts again.
 	stop()
 	c = &container{}
 	c.serve(t, socket)
@@ -130,23 +130,23 @@ func TestOnlyChangedRoutesAreSent(t *testing.T) {
 	s.SetPools(set(t, "10.6.0.0/16"))
 	b := blockOf(t, "10.6.1.0/28", 0, all)
 	s.add(b)
-	if sent := s.next(); sent.Whole || len(sent.Put) > 0 {
+	if sent := s.takePendingChange(); sent.Whole || len(sent.Put) > 0 {
 		t.Errorf("before the table is complete, the change is %+v", sent)
 	}
 	s.add(blockOf(t, "10.6.1.16/28", 0, all))
-	s.Complete()
-	if sent := s.next(); !sent.Whole || len(sent.Put) != 2 {
+	s.MarkTableComplete()
+	if sent := s.takePendingChange(); !sent.Whole || len(sent.Put) != 2 {
 		t.Errorf("the first change is %+v", sent)
 	}
 	if err := b.Pin("b", b.Addr(3), lease.Identity{Namespace: "default", Pod: "web-0", Interface: "eth0"}); err != nil {
 		t.Fatal(err)
 	}
 	s.add(b)
-	if len(s.changed) != 0 {
+	if len(s.lastSentRoutes) != 0 {
 		t.Error("a pin changes routes")
 	}
 	s.add(blockOf(t, "10.6.1.0/28", 8, all&^8))
-	sent := s.next()
+	sent := s.takePendingChange()
 	if want := []nodenet.Route{{Destination: netip.MustParsePrefix("10.6.1.3/32")}}; !slices.Equal(sent.Put, want) || len(sent.Remove) > 0 || sent.Whole {
 		t.Errorf("the change is %+v, want %v alone", sent, want)
 	}

@@ -11,29 +11,29 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// Table has the blocks with routed addresses, as one of the nodes sees them.
+// Table holds the blocks with routed addresses, and computes one node's routes to them.
 type Table struct {
-	self   string
-	blocks map[netip.Prefix]block
-	// pools are the addresses that may have routes.
+	ownNodeUID string
+	blocks     map[netip.Prefix]block
+	// pools holds the addresses that may get routes.
 	pools *netipx.IPSet
-	// taken counts, by address, the shares of nodes that have it.
-	taken map[netip.Addr]int
+	// nextHopRefs counts how many routed leases use each node address as their next hop.
+	nextHopRefs map[netip.Addr]int
 }
 
-// block has the parts of a block that its routes depend on.
+// block holds the parts of a [lease.Block] that its routes depend on.
 type block struct {
 	routed lease.Set
-	shares []share
+	leases []routedLease
 }
 
-// share has the addresses of a block that one node leases.
-type share struct {
+// routedLease holds the routed addresses that one node leases in a block.
+type routedLease struct {
 	lessee unique.Handle[Lessee]
 	addrs  lease.Set
 }
 
-// Lessee is a node with the address by which others reach it, or the zero Addr.
+// Lessee is a node with its next-hop address. Via is the zero Addr if that address is unknown.
 type Lessee struct {
 	lease.Node
 	Via netip.Addr
@@ -41,11 +41,12 @@ type Lessee struct {
 
 // NewTable returns the empty table of a node.
 func NewTable(nodeUID string) *Table {
-	return &Table{self: nodeUID, blocks: map[netip.Prefix]block{}, pools: &netipx.IPSet{}, taken: map[netip.Addr]int{}}
+	return &Table{ownNodeUID: nodeUID, blocks: map[netip.Prefix]block{}, pools: &netipx.IPSet{}, nextHopRefs: map[netip.Addr]int{}}
 }
 
-// newBlock returns these parts of a block. via returns the address of a lessee. An agent of the first
-// release removes it from the block, so a lessee without one keeps that which it had.
+// newBlock extracts the routing state of b. via returns the next-hop address of a lessee. Agents of the first
+// release erase that address from the block's labels, so a lessee without an address keeps its address from
+// was.
 func newBlock(b *lease.Block, routed lease.Set, via func(nodeUID string) netip.Addr, was block) block {
 	is := block{routed: routed}
 	for _, l := range b.Leases {
@@ -53,60 +54,60 @@ func newBlock(b *lease.Block, routed lease.Set, via func(nodeUID string) netip.A
 			continue
 		}
 		lessee := Lessee{l.Node, via(l.Node.UID)}
-		for _, s := range was.shares {
+		for _, s := range was.leases {
 			if before := s.lessee.Value(); before.Node == l.Node && !lessee.Via.IsValid() {
 				lessee = before
 			}
 		}
-		is.shares = append(is.shares, share{unique.Make(lessee), l.Addrs & routed})
+		is.leases = append(is.leases, routedLease{unique.Make(lessee), l.Addrs & routed})
 	}
-	is.shares = slices.Clip(is.shares)
+	is.leases = slices.Clip(is.leases)
 	return is
 }
 
 func (b block) equal(other block) bool {
-	return b.routed == other.routed && slices.Equal(b.shares, other.shares)
+	return b.routed == other.routed && slices.Equal(b.leases, other.leases)
 }
 
-// put stores a block, or removes it if it has no shares.
+// put stores a block, or removes it if it has no routed leases.
 func (t *Table) put(prefix netip.Prefix, is block) {
-	for _, s := range t.blocks[prefix].shares {
+	for _, s := range t.blocks[prefix].leases {
 		via := s.lessee.Value().Via
-		if t.taken[via]--; t.taken[via] == 0 {
-			delete(t.taken, via)
+		if t.nextHopRefs[via]--; t.nextHopRefs[via] == 0 {
+			delete(t.nextHopRefs, via)
 		}
 	}
-	for _, s := range is.shares {
-		t.taken[s.lessee.Value().Via]++
+	for _, s := range is.leases {
+		t.nextHopRefs[s.lessee.Value().Via]++
 	}
 	t.blocks[prefix] = is
-	if len(is.shares) == 0 {
+	if len(is.leases) == 0 {
 		delete(t.blocks, prefix)
 	}
 }
 
-// concerned returns the blocks whose routes may change with a block: itself, and the blocks with the
-// addresses of its lessees.
-func (t *Table) concerned(prefix netip.Prefix, was, is block) []netip.Prefix {
+// affectedBlocks returns the blocks whose routes may change when a block changes: the block itself, and the
+// blocks that contain the next-hop addresses of its lessees.
+func (t *Table) affectedBlocks(prefix netip.Prefix, was, is block) []netip.Prefix {
 	found := []netip.Prefix{prefix}
-	for _, s := range slices.Concat(was.shares, is.shares) {
-		if around := lease.BlockOf(s.lessee.Value().Via); len(t.blocks[around].shares) > 0 {
+	for _, s := range slices.Concat(was.leases, is.leases) {
+		if around := lease.BlockOf(s.lessee.Value().Via); len(t.blocks[around].leases) > 0 {
 			found = append(found, around)
 		}
 	}
 	return found
 }
 
-// Routes returns the routes of a block, the shorter destinations first. The addresses of the
-// table's own node lead nowhere: the longer route to a pod, which its plugin makes, leads to the
-// pod. An address whose lessee has no address has no route of its own.
+// Routes returns the routes of a block, the shorter prefixes first. A route for this node's own addresses has
+// no next hop: the CNI plugin adds a more specific route to each local pod. A lessee without a next-hop
+// address gets no route.
 func (t *Table) Routes(prefix netip.Prefix) []nodenet.Route {
 	b := t.blocks[prefix]
 	var routes []nodenet.Route
-	for _, s := range cover(prefix, t.allowed(prefix, b.routed), b.shares) {
-		lessee := b.shares[s.share].lessee.Value()
+	for _, s := range minimalRoutes(prefix, t.filterRoutable(prefix, b.routed), b.leases) {
+		lessee := b.leases[s.leaseIndex].lessee.Value()
 		switch {
-		case lessee.UID == t.self:
+		case lessee.UID == t.ownNodeUID:
 			routes = append(routes, nodenet.Route{Destination: s.prefix})
 		case lessee.Via.IsValid():
 			routes = append(routes, nodenet.Route{Destination: s.prefix, Via: lessee.Via})
@@ -115,26 +116,27 @@ func (t *Table) Routes(prefix netip.Prefix) []nodenet.Route {
 	return routes
 }
 
-// allowed returns the addresses of a set that may have routes: they are in a pool, and no node
-// has them.
-func (t *Table) allowed(prefix netip.Prefix, set lease.Set) lease.Set {
+// filterRoutable returns the addresses of set that may get routes: they are in a pool, and are not the
+// next-hop address of a node.
+func (t *Table) filterRoutable(prefix netip.Prefix, set lease.Set) lease.Set {
 	whole := t.pools.ContainsPrefix(prefix)
 	for o := range set.Offsets() {
 		addr := addrAt(prefix, o)
-		if t.taken[addr] > 0 || !whole && !t.pools.Contains(addr) {
+		inPool := whole || t.pools.Contains(addr)
+		if t.nextHopRefs[addr] > 0 || !inPool {
 			set &^= 1 << o
 		}
 	}
 	return set
 }
 
-// Others returns the names of the other nodes that lease routed addresses, by the address that others
-// reach them by.
-func (t *Table) Others() map[netip.Addr]string {
+// OtherNodesByNextHop returns the names of the other nodes that lease routed addresses, keyed by their
+// next-hop address.
+func (t *Table) OtherNodesByNextHop() map[netip.Addr]string {
 	others := map[netip.Addr]string{}
 	for _, b := range t.blocks {
-		for _, s := range b.shares {
-			if lessee := s.lessee.Value(); lessee.UID != t.self && lessee.Via.IsValid() {
+		for _, s := range b.leases {
+			if lessee := s.lessee.Value(); lessee.UID != t.ownNodeUID && lessee.Via.IsValid() {
 				others[lessee.Via] = lessee.Name
 			}
 		}

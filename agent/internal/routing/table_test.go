@@ -77,7 +77,7 @@ func checkRoutes(t *testing.T, table *Table, block string, want ...string) {
 		got = append(got, r.Destination.String()+" "+via)
 	}
 	if !slices.Equal(got, want) {
-		t.Errorf("node %s routes %s by %q, want %q", table.self, block, got, want)
+		t.Errorf("node %s routes %s by %q, want %q", table.ownNodeUID, block, got, want)
 	}
 }
 
@@ -109,7 +109,7 @@ func TestOnlyAddressesOfPoolsHaveRoutesAndNoneOfANode(t *testing.T) {
 	table.pools = set(t, "192.0.2.8/30")
 	checkRoutes(t, table, "192.0.2.0/28", "192.0.2.8/30 172.18.0.2")
 	table.add(blockOf(t, "10.6.1.0/28", 0, 0, all), all)
-	table.taken[netip.MustParseAddr("192.0.2.9")]++
+	table.nextHopRefs[netip.MustParseAddr("192.0.2.9")]++
 	checkRoutes(t, table, "192.0.2.0/28", "192.0.2.10/31 172.18.0.2", "192.0.2.8/32 172.18.0.2")
 }
 
@@ -157,7 +157,7 @@ func TestPacketsEndWhereTheAddressIsLeased(t *testing.T) {
 						t.Fatalf("seed %d: a packet to %s goes in circles", seed, b.Addr(o))
 					}
 				}
-				if lessee, leased := b.LesseeOf(b.Addr(o)); leased && routed.Has(o) && tables[at].self != lessee.UID {
+				if lessee, leased := b.LesseeOf(b.Addr(o)); leased && routed.Has(o) && tables[at].ownNodeUID != lessee.UID {
 					t.Fatalf("seed %d: a packet to %s ends on %s, not on %s", seed, b.Addr(o), at, lessee.UID)
 				}
 			}
