@@ -1,4 +1,4 @@
-// Package built tells which version of Holdfast a program was built from.
+// Package built reports which version of Holdfast a program was built from.
 package built
 
 import "runtime/debug"

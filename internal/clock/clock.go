@@ -1,4 +1,4 @@
-// Package clock has the pause of loops that end with a context.
+// Package clock provides an interruptible sleep for loops that run until a context ends.
 package clock
 
 import (
@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// Sleep returns after the pause, or earlier when wake is signalled or ctx ends. It reports whether
-// ctx has not ended.
+// Sleep returns after the pause, or earlier when wake is signalled or ctx ends. It returns false if ctx has
+// ended.
 func Sleep(ctx context.Context, pause time.Duration, wake <-chan struct{}) bool {
 	timer := time.NewTimer(pause)
 	defer timer.Stop()
@@ -19,7 +19,8 @@ func Sleep(ctx context.Context, pause time.Duration, wake <-chan struct{}) bool 
 	return ctx.Err() == nil
 }
 
-// Wake ends the present or the next pause of a [Sleep] that gets the channel, which has room for one signal.
+// Wake interrupts the current or the next [Sleep] on the channel, and never blocks. The channel needs a
+// buffer of one.
 func Wake(sleeper chan<- struct{}) {
 	select {
 	case sleeper <- struct{}{}:

@@ -20,14 +20,14 @@ import (
 )
 
 const (
-	// allowedFor and refusedFor are how long the answer for a token holds without another review.
-	allowedFor = time.Minute
-	refusedFor = 10 * time.Second
-	// knownFor is how long after its last use a token that was allowed is reviewed again whatever
-	// other tokens cost.
-	knownFor = time.Hour
-	// maxTokens bounds the tokens that are remembered, the allowed and the refused ones, and
-	// maxClients the client addresses.
+	// allowedTTL and refusedTTL are how long the result of a token's review is cached.
+	allowedTTL = time.Minute
+	refusedTTL = 10 * time.Second
+	// knownTTL is how long an allowed token and a client's rate limiter are remembered. The review of a
+	// remembered token is exempt from the rate limits.
+	knownTTL = time.Hour
+	// maxTokens is the size of each token cache (allowed and refused). maxClients is the size of the cache of
+	// per-client rate limiters.
 	maxTokens  = 256
 	maxClients = 1024
 	// reviewTimeout bounds the two requests of a review. It is below Prometheus' own limit for a
@@ -41,31 +41,33 @@ type Guard struct {
 	kube *kube.Clients
 	now  func() time.Time
 	log  *slog.Logger
-	// allowed has the time until which a token needs no review, refused the answer for a token.
+	// allowed maps a token to the time until which it needs no new review. refused maps a token to its cached
+	// refusal.
 	allowed, refused *cache.LRUExpireCache
-	// clients bounds the reviews for each client address, all those for all addresses.
-	clients *cache.LRUExpireCache
-	all     *rate.Limiter
+	// clientLimiters holds a rate limiter of reviews for each client address. globalLimiter limits the
+	// reviews of all clients together.
+	clientLimiters *cache.LRUExpireCache
+	globalLimiter  *rate.Limiter
 }
 
-// NewGuard returns a guard that asks the API server of the clients. It logs reviews that fail.
+// NewGuard returns a guard that sends its reviews through clients. It logs reviews that fail.
 func NewGuard(clients *kube.Clients, now func() time.Time, log *slog.Logger) *Guard {
-	clock := clock(now)
+	clock := clockFunc(now)
 	return &Guard{
 		kube: clients, now: now, log: log,
-		allowed: cache.NewLRUExpireCacheWithClock(maxTokens, clock),
-		refused: cache.NewLRUExpireCacheWithClock(maxTokens, clock),
-		clients: cache.NewLRUExpireCacheWithClock(maxClients, clock),
-		all:     rate.NewLimiter(5, 20),
+		allowed:        cache.NewLRUExpireCacheWithClock(maxTokens, clock),
+		refused:        cache.NewLRUExpireCacheWithClock(maxTokens, clock),
+		clientLimiters: cache.NewLRUExpireCacheWithClock(maxClients, clock),
+		globalLimiter:  rate.NewLimiter(5, 20),
 	}
 }
 
-// clock is the clock of a cache.
-type clock func() time.Time
+// clockFunc adapts a function to the Clock interface of the LRU caches.
+type clockFunc func() time.Time
 
-func (c clock) Now() time.Time { return c() }
+func (c clockFunc) Now() time.Time { return c() }
 
-// refusal is the answer to a request that is not served.
+// refusal is the HTTP status and the message for a rejected request.
 type refusal struct {
 	status int
 	reason string
@@ -75,7 +77,7 @@ type refusal struct {
 // request's path. All others are refused, also if the API server does not answer.
 func (g *Guard) Handler(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		refused := g.check(r)
+		refused := g.authorize(r)
 		if refused == nil {
 			next.ServeHTTP(w, r)
 			return
@@ -87,8 +89,8 @@ func (g *Guard) Handler(next http.Handler) http.Handler {
 	})
 }
 
-// check returns why a request is not served, or nil.
-func (g *Guard) check(r *http.Request) *refusal {
+// authorize returns nil if the request may be served, and the refusal otherwise.
+func (g *Guard) authorize(r *http.Request) *refusal {
 	scheme, token, _ := strings.Cut(r.Header.Get("Authorization"), " ")
 	if token = strings.TrimSpace(token); token == "" || !strings.EqualFold(scheme, "Bearer") {
 		return &refusal{http.StatusUnauthorized, "send the token of a service account that may get " + r.URL.Path + " (Authorization: Bearer)"}
@@ -101,38 +103,38 @@ func (g *Guard) check(r *http.Request) *refusal {
 	if before, ok := g.refused.Get(key); ok {
 		return before.(*refusal)
 	}
-	if !known && !g.affords(r.RemoteAddr) {
+	if !known && !g.allowReview(r.RemoteAddr) {
 		return &refusal{http.StatusTooManyRequests, "too many unknown tokens: try again in a few seconds"}
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), reviewTimeout)
 	defer cancel()
 	refused, err := g.review(ctx, token, r.URL.Path)
 	switch {
-	case err != nil: // the next request asks again
+	case err != nil: // The failure is not cached, so the next request retries.
 		g.log.Warn("a client was refused without an answer of the API server", "path", r.URL.Path, "err", err)
 		return &refusal{http.StatusServiceUnavailable, "the API server does not say whether this token may get " + r.URL.Path + ": see the agent's log"}
 	case refused != nil:
 		g.allowed.Remove(key)
-		g.refused.Add(key, refused, refusedFor)
+		g.refused.Add(key, refused, refusedTTL)
 		return refused
 	}
-	g.allowed.Add(key, g.now().Add(allowedFor), knownFor)
+	g.allowed.Add(key, g.now().Add(allowedTTL), knownTTL)
 	return nil
 }
 
-// affords reports whether an unknown token from the client address may cost a review. A client
-// that tries many tokens leaves reviews for other clients.
-func (g *Guard) affords(remote string) bool {
+// allowReview reports whether the rate limits allow the review of an unknown token from this client address.
+// The per-client limit keeps one client that tries many tokens from using up the global limit.
+func (g *Guard) allowReview(remote string) bool {
 	var client netip.Addr
 	if at, err := netip.ParseAddrPort(remote); err == nil {
 		client = at.Addr().Unmap()
 	}
-	own, ok := g.clients.Get(client)
+	limiter, ok := g.clientLimiters.Get(client)
 	if !ok {
-		own = rate.NewLimiter(0.5, 5)
+		limiter = rate.NewLimiter(0.5, 5)
 	}
-	g.clients.Add(client, own, knownFor)
-	return own.(*rate.Limiter).AllowN(g.now(), 1) && g.all.AllowN(g.now(), 1)
+	g.clientLimiters.Add(client, limiter, knownTTL)
+	return limiter.(*rate.Limiter).AllowN(g.now(), 1) && g.globalLimiter.AllowN(g.now(), 1)
 }
 
 // review asks the API server for the user of a token, and whether this user may get the path.
@@ -146,22 +148,22 @@ func (g *Guard) review(ctx context.Context, token, path string) (*refusal, error
 	if !user.Status.Authenticated {
 		return &refusal{http.StatusUnauthorized, "the API server does not know this token"}, nil
 	}
-	is := user.Status.User
-	extra := make(map[string]authorizationv1.ExtraValue, len(is.Extra))
-	for key, values := range is.Extra {
+	info := user.Status.User
+	extra := make(map[string]authorizationv1.ExtraValue, len(info.Extra))
+	for key, values := range info.Extra {
 		extra[key] = authorizationv1.ExtraValue(values)
 	}
 	access, err := g.kube.AccessReviews().Create(ctx, &authorizationv1.SubjectAccessReview{
 		Spec: authorizationv1.SubjectAccessReviewSpec{
-			User: is.Username, UID: is.UID, Groups: is.Groups, Extra: extra,
+			User: info.Username, UID: info.UID, Groups: info.Groups, Extra: extra,
 			NonResourceAttributes: &authorizationv1.NonResourceAttributes{Path: path, Verb: "get"},
 		},
 	}, metav1.CreateOptions{})
 	if err != nil {
-		return nil, fmt.Errorf("review the access of %s: %w", is.Username, err)
+		return nil, fmt.Errorf("review the access of %s: %w", info.Username, err)
 	}
 	if !access.Status.Allowed {
-		return &refusal{http.StatusForbidden, fmt.Sprintf("%s may not get %s: bind it to a ClusterRole with nonResourceURLs [%[2]s] and verbs [get]", is.Username, path)}, nil
+		return &refusal{http.StatusForbidden, fmt.Sprintf("%s may not get %s: bind it to a ClusterRole with nonResourceURLs [%[2]s] and verbs [get]", info.Username, path)}, nil
 	}
 	return nil, nil
 }

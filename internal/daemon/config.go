@@ -16,7 +16,7 @@ import (
 // Config is the configuration of agents and controllers, read once at start from the files conf.yml and
 // settings.yml of the ConfigMap. Keys that Spiderpool has too keep its names.
 type Config struct {
-	// EnableIPv4 and EnableIPv6 switch a family off for the whole cluster.
+	// EnableIPv4 and EnableIPv6 turn an IP family on or off for the whole cluster.
 	EnableIPv4 bool `json:"enableIPv4"`
 	EnableIPv6 bool `json:"enableIPv6"`
 	// EnableStatefulSet lets the pods of StatefulSets keep their addresses. Otherwise they
@@ -25,30 +25,30 @@ type Config struct {
 	// EnableKubevirtStaticIP lets KubeVirt's virtual machines keep their addresses, by the
 	// name of the VirtualMachineInstance.
 	EnableKubevirtStaticIP bool `json:"enableKubevirtStaticIP"`
-	// StableOwners are further kinds whose pods keep their addresses, nil for none. It is a pointer
-	// so that a Config can be compared.
+	// StableOwners lists additional owner kinds whose pods keep their addresses, nil for none. It is a
+	// pointer so that Config stays comparable.
 	StableOwners *identity.Kinds `json:"stableOwners"`
-	// StatefulSetPoolChange is what a restarted StatefulSet pod gets if its annotation names
-	// other pools by now: "keep" its old address, or "switch" to one of the new pools.
+	// StatefulSetPoolChange decides the address of a restarted StatefulSet pod whose annotation now names
+	// other pools: "keep" retains the old address, and "switch" assigns an address from the new pools.
 	StatefulSetPoolChange string `json:"statefulSetPoolChange"`
-	// ClusterNetwork is namespace/name of the network of pods that name none.
+	// ClusterNetwork is the default network, as namespace/name, for pods that name no network.
 	ClusterNetwork string `json:"clusterNetwork"`
-	// EnableIPConflictDetection makes the plugin probe, before a pod gets an address, whether
-	// another machine uses it, and EnableGatewayDetection whether its gateway answers.
+	// EnableIPConflictDetection makes the plugin probe whether an external host uses an address before a pod
+	// gets it. EnableGatewayDetection makes the plugin probe whether the gateway answers.
 	EnableIPConflictDetection bool `json:"enableIPConflictDetection"`
 	EnableGatewayDetection    bool `json:"enableGatewayDetection"`
-	// EnableLinkDetection makes the plugin refuse a pod while the node's interface below that of
-	// the pod is down or has no carrier.
+	// EnableLinkDetection makes the plugin refuse a pod while the parent interface on the node is down or has
+	// no carrier.
 	EnableLinkDetection bool `json:"enableLinkDetection"`
-	// ConflictRest is how long no pod gets an address that another machine was found to use.
+	// ConflictRest is how long an address stays in quarantine after an external host was found to use it.
 	ConflictRest Duration `json:"conflictRest"`
-	// CoolDown is how long an address rests between two pods.
+	// CoolDown is how long a released address cools down before another pod gets it.
 	CoolDown Duration `json:"coolDown"`
 	// HoldDown is how long a node must be gone before its leases end. An agent that cannot
-	// reach the API server for half of it assigns nothing new.
+	// reach the API server for half of it assigns no new address.
 	HoldDown Duration `json:"holdDown"`
-	// Endpoints is "all", or "statefulset" to write no SpiderEndpoint for
-	// other pods.
+	// Endpoints selects the pods that get a SpiderEndpoint: "all", or "statefulset" for only the pods that
+	// keep their addresses.
 	Endpoints string `json:"endpoints"`
 	// CiliumConfigMap is namespace/name of Cilium's ConfigMap, which has its pod CIDRs.
 	CiliumConfigMap string `json:"ciliumConfigMap"`
@@ -58,8 +58,8 @@ type Config struct {
 	// SharedNamespaces are the namespaces, separated by commas, with networks for the pods of all
 	// namespaces; empty for all.
 	SharedNamespaces string `json:"sharedNamespaces"`
-	// RoutedNetwork is the name of a network. Each node gets routes to the pods that other nodes have
-	// in it. Empty for no routes.
+	// RoutedNetwork names the network for which each node gets routes to the pods of other nodes. If it is
+	// empty, no routes are installed.
 	RoutedNetwork string `json:"routedNetwork"`
 	// PodResourceInject makes the webhook add the networks and devices of a group to pods that name
 	// the group (internal/controller/admission/group.go).
@@ -70,14 +70,14 @@ type Config struct {
 
 // GC configures how leaked addresses are released.
 type GC struct {
-	// Interval is how often the controller checks every object without an event.
+	// Interval is how often the controller rechecks every object, even if no event has arrived.
 	Interval Duration `json:"interval"`
-	// ZombieOnReadyNode releases the addresses of a finished pod without a DEL, once its
-	// kubelet has reported that every container has ended and the grace period has passed.
-	// If the pod's sandbox still exists, it answers for the address all the same. Where the
-	// node shows the sandbox (netns.go), this has no effect.
+	// ZombieOnReadyNode releases the addresses of a finished pod without a DEL, once its kubelet has reported
+	// that every container has ended and the grace period has passed. If the pod's sandbox still exists, it
+	// keeps answering on the released address. The setting has no effect where the agent can see the
+	// sandbox's network namespace (agent/node/netns.go).
 	ZombieOnReadyNode bool `json:"zombieOnReadyNode"`
-	// Delay is added to the grace period, here and for a pod that was deleted by force.
+	// Delay is added to the grace period, both for ZombieOnReadyNode and for force-deleted pods.
 	Delay Duration `json:"delay"`
 }
 
@@ -90,7 +90,7 @@ func (d *Duration) UnmarshalText(text []byte) (err error) {
 	return err
 }
 
-// The values of the settings that have names.
+// These are the valid values of Config.StatefulSetPoolChange and Config.Endpoints.
 const (
 	PoolChangeKeep   = "keep"
 	PoolChangeSwitch = "switch"
@@ -99,14 +99,15 @@ const (
 	EndpointsStatefulSet = "statefulset"
 )
 
-// minInterval is the shortest GC.Interval. Each round goes through every block and endpoint
-// of the cluster in the caches.
-const minInterval = 10 * time.Second
+// minGCInterval is the shortest allowed GC.Interval, because each round visits every cached block and
+// endpoint of the cluster.
+const minGCInterval = 10 * time.Second
 
-// minConflictRest is longer than an ADD that tries one address after another.
-const minConflictRest = time.Minute
+// minConflictQuarantine is the shortest allowed Config.ConflictRest. It outlasts an ADD that tries one
+// address after another, so that the ADD never gets a conflicting address a second time.
+const minConflictQuarantine = time.Minute
 
-// DefaultConfig returns the values of keys that the file does not have.
+// DefaultConfig returns the defaults for keys that the configuration files omit.
 func DefaultConfig() Config {
 	return Config{
 		EnableIPv4: true, EnableIPv6: true, EnableStatefulSet: true, EnableKubevirtStaticIP: true,
@@ -121,8 +122,8 @@ func DefaultConfig() Config {
 	}
 }
 
-// settingsFile is the file beside conf.yml with the keys that agents of earlier releases do not
-// know: they refuse a conf.yml with any of these.
+// settingsFile is the file beside conf.yml for keys that agents of earlier releases do not know. Those agents
+// would refuse a conf.yml that contained such a key.
 const settingsFile = "settings.yml"
 
 // LoadConfig reads the file at path, and settings.yml beside it if there is one; an empty path
@@ -150,7 +151,7 @@ func LoadConfig(path string) (Config, error) {
 	return c, nil
 }
 
-// Identities are the settings that decide which pods keep their addresses.
+// Identities returns the rules that decide which pods keep their addresses.
 func (c *Config) Identities() identity.Rules {
 	return identity.NewRules(c.EnableStatefulSet, c.EnableKubevirtStaticIP, c.StableOwners)
 }
@@ -170,12 +171,12 @@ func (c *Config) validate() error {
 		return fmt.Errorf("endpoints is %q: want %q or %q", c.Endpoints, EndpointsAll, EndpointsStatefulSet)
 	case strings.Count(c.CiliumConfigMap, "/") != 1 || strings.HasPrefix(c.CiliumConfigMap, "/") || strings.HasSuffix(c.CiliumConfigMap, "/"):
 		return fmt.Errorf("ciliumConfigMap is %q: want namespace/name, like kube-system/cilium-config", c.CiliumConfigMap)
-	case c.ConflictRest.Duration < minConflictRest:
-		return fmt.Errorf("conflictRest is %s: want at least %s, or a pod may get the address again that it has just left", c.ConflictRest, minConflictRest)
+	case c.ConflictRest.Duration < minConflictQuarantine:
+		return fmt.Errorf("conflictRest is %s: want at least %s, or a pod may get the address again that it has just left", c.ConflictRest, minConflictQuarantine)
 	case c.CoolDown.Duration < 0:
 		return fmt.Errorf("coolDown is %s: it cannot be negative", c.CoolDown)
-	case c.GC.Interval.Duration < minInterval:
-		return fmt.Errorf("gc.interval is %s: want at least %s", c.GC.Interval, minInterval)
+	case c.GC.Interval.Duration < minGCInterval:
+		return fmt.Errorf("gc.interval is %s: want at least %s", c.GC.Interval, minGCInterval)
 	case c.GC.Delay.Duration < 0:
 		return fmt.Errorf("gc.delay is %s: it cannot be negative", c.GC.Delay)
 	case c.HoldDown.Duration < time.Minute:

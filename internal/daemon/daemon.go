@@ -1,4 +1,4 @@
-// Package daemon has the parts that the agent of a node and the controller of the cluster share: the
+// Package daemon holds the code that the agent of a node and the controller of the cluster share: the
 // configuration, the connection to the API server, and the server of health and metrics.
 package daemon
 
@@ -24,7 +24,7 @@ import (
 
 // Options are the settings of a program that differ between its pods.
 type Options struct {
-	// NodeName is the name of the pod's node, Namespace and PodName are those of the pod.
+	// NodeName names the node that the program runs on. Namespace and PodName identify the program's own pod.
 	NodeName  string
 	Namespace string
 	PodName   string
@@ -33,9 +33,9 @@ type Options struct {
 	// MetricsAddress is where metrics are served over HTTPS to accounts that may get /metrics; empty
 	// to serve them at HTTPAddress to every client.
 	MetricsAddress string
-	// History is the path of the file with the API server's history.
+	// History is the path of the file in which [restore.History] saves its state.
 	History string
-	// Version is the program's version, for STATUS and the log.
+	// Version is the program's version, shown in the response to CNI STATUS and in the log.
 	Version string
 }
 
@@ -45,7 +45,7 @@ type Daemon struct {
 	Log *slog.Logger
 	Now func() time.Time
 
-	// History is verified before each request of the clients.
+	// History checks for a restore of etcd before each request of the clients.
 	History  *restore.History
 	Cluster  *cluster.Client
 	Kube     *kube.Clients
@@ -55,8 +55,8 @@ type Daemon struct {
 	Metrics  *metrics.Program
 }
 
-// Run calls work with a connection until ctx ends, and returns the error of work. If the API server was
-// set back, it calls work again, without anything that the API server has ever told it.
+// Run connects to the API server, calls work, and returns its error. If work fails because etcd was restored,
+// Run calls work again with a new Daemon, so that no state from before the restore survives.
 func Run(ctx context.Context, rc *rest.Config, o Options, log *slog.Logger, work func(context.Context, *Daemon) error) error {
 	queues := metrics.NewQueues()
 	workqueue.SetProvider(queues)
@@ -73,7 +73,7 @@ func Run(ctx context.Context, rc *rest.Config, o Options, log *slog.Logger, work
 	}
 }
 
-// Connect makes the clients, and records events until ctx ends.
+// Connect creates the API clients, and starts an event recorder that runs until ctx ends.
 func (d *Daemon) Connect(ctx context.Context, rc *rest.Config) error {
 	rc = cluster.Config(rc, "holdfast/"+d.Version)
 	rc.Wrap(d.Metrics.Transport)

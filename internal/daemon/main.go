@@ -18,11 +18,11 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/built"
 )
 
-// Program is the function of a program, which ends with ctx.
+// Program is the main function of an agent or a controller. It runs until ctx ends.
 type Program func(ctx context.Context, rc *rest.Config, c Config, log *slog.Logger) error
 
-// Main runs a program by its command line, and returns the exit code. version is set by the linker. The
-// flags in f are the program's own: Main adds those for o and for the other arguments of run.
+// Main parses the command line, calls run, and returns the exit code. version is set by the linker. f holds
+// the program's own flags. Main adds the common flags, which fill o and the arguments of run.
 func Main(f *pflag.FlagSet, version string, args []string, o *Options, run Program) int {
 	o.Version = built.Version(version)
 	var conf, kubeconfig string
@@ -42,10 +42,10 @@ func Main(f *pflag.FlagSet, version string, args []string, o *Options, run Progr
 		return 0
 	}
 	if err == nil {
-		err = complete(f)
+		err = validateArgs(f)
 	}
 	if err == nil {
-		err = start(conf, kubeconfig, level, run)
+		err = runUntilSignal(conf, kubeconfig, level, run)
 	}
 	if err != nil && !errors.Is(err, pflag.ErrHelp) {
 		fmt.Fprintln(os.Stderr, f.Name()+":", err)
@@ -54,8 +54,8 @@ func Main(f *pflag.FlagSet, version string, args []string, o *Options, run Progr
 	return 0
 }
 
-// complete returns an error for a missing or superfluous argument.
-func complete(f *pflag.FlagSet) error {
+// validateArgs returns an error for a missing or superfluous argument.
+func validateArgs(f *pflag.FlagSet) error {
 	if f.NArg() > 0 {
 		return fmt.Errorf("unexpected argument %q: see --help", f.Arg(0))
 	}
@@ -67,34 +67,34 @@ func complete(f *pflag.FlagSet) error {
 	return nil
 }
 
-// start runs a program until the process is told to end.
-func start(conf, kubeconfig string, level slog.Level, run Program) error {
+// runUntilSignal sets up logging, loads the configuration, and runs the program until SIGINT or SIGTERM.
+func runUntilSignal(conf, kubeconfig string, level slog.Level, run Program) error {
 	log := slog.New(slog.NewJSONHandler(os.Stderr, &slog.HandlerOptions{Level: level}))
 	klog.SetSlogLogger(log)
 	config, err := LoadConfig(conf)
 	if err != nil {
 		return err
 	}
-	rc, err := restConfig(kubeconfig)
+	rc, err := loadClientConfig(kubeconfig)
 	if err != nil {
 		return err
 	}
-	collectOften()
+	lowerGCPercent()
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
 	return run(ctx, rc, config, log)
 }
 
-// collectOften lets the heap grow by 30 % between two garbage collections, and
-// not by 100 %, Go's default. An agent is idle most of the time, and every node
-// has one. GOGC in the environment takes precedence.
-func collectOften() {
+// lowerGCPercent lets the heap grow by 30 % between two garbage collections, instead of Go's default of 100
+// %. Memory matters more than CPU, because every node runs an agent that is mostly idle. GOGC in the
+// environment takes precedence.
+func lowerGCPercent() {
 	if os.Getenv("GOGC") == "" {
 		debug.SetGCPercent(30)
 	}
 }
 
-func restConfig(kubeconfig string) (*rest.Config, error) {
+func loadClientConfig(kubeconfig string) (*rest.Config, error) {
 	if kubeconfig == "" {
 		rc, err := rest.InClusterConfig()
 		if err != nil {

@@ -13,18 +13,19 @@ import (
 	"k8s.io/client-go/util/cert"
 )
 
-// metricsPause is the pause after metrics could not be served, for example because another process
-// has the port. No pod start depends on them.
-const metricsPause = 30 * time.Second
+// metricsRetryDelay is the delay before the metrics server is restarted after a failure, for example because
+// another process has the port. No pod start depends on metrics.
+const metricsRetryDelay = 30 * time.Second
 
-// DrainTimeout is how long requests under way may take when the program ends.
+// DrainTimeout is how long in-flight requests may take when the program shuts down.
 const DrainTimeout = 5 * time.Second
 
-// metricsIdle is how long a connection may wait for the next request. Most scrapes come sooner.
-const metricsIdle = 2 * time.Minute
+// metricsIdleTimeout is how long an idle connection to the metrics server stays open. Most scrape intervals
+// are shorter.
+const metricsIdleTimeout = 2 * time.Minute
 
-// Serve serves health and metrics until ctx ends. ready returns why the program does not do its work yet,
-// or nil.
+// Serve serves health and metrics until ctx ends. ready returns nil if the program is ready, and otherwise
+// the reason why it is not.
 func (d *Daemon) Serve(ctx context.Context, ready func() error) error {
 	group, ctx := errgroup.WithContext(ctx)
 	if d.HTTPAddress != "" {
@@ -36,8 +37,8 @@ func (d *Daemon) Serve(ctx context.Context, ready func() error) error {
 	return group.Wait()
 }
 
-// serveHealth serves health over TCP, for the kubelet, and metrics unless they have an address of
-// their own.
+// serveHealth serves the kubelet's health probes over HTTP. It also serves metrics, unless MetricsAddress is
+// set.
 func (d *Daemon) serveHealth(ctx context.Context, ready func() error) error {
 	l, err := net.Listen("tcp", d.HTTPAddress)
 	if err != nil {
@@ -66,8 +67,8 @@ func (d *Daemon) healthHandler(ready func() error) http.Handler {
 	return mux
 }
 
-// serveMetrics serves metrics over HTTPS to accounts that may get /metrics. The certificate is
-// self-signed: it encrypts the clients' tokens.
+// serveMetrics serves metrics over HTTPS to accounts that may get /metrics. The certificate is self-signed,
+// because TLS is only there to encrypt the clients' tokens.
 func (d *Daemon) serveMetrics(ctx context.Context) error {
 	text, key, err := cert.GenerateSelfSignedCertKey(d.NodeName, nil, nil)
 	if err != nil {
@@ -79,20 +80,20 @@ func (d *Daemon) serveMetrics(ctx context.Context) error {
 	}
 	mux := http.NewServeMux()
 	mux.Handle("GET /metrics", NewGuard(d.Kube, d.Now, d.Log).Handler(d.Metrics.Handler()))
-	return Every(ctx, metricsPause, d.Log, "serve metrics", func(ctx context.Context) error {
+	return Every(ctx, metricsRetryDelay, d.Log, "serve metrics", func(ctx context.Context) error {
 		l, err := net.Listen("tcp", d.MetricsAddress)
 		if err != nil {
 			return err
 		}
 		return RunServer(ctx, &http.Server{
-			Handler: mux, ReadHeaderTimeout: DrainTimeout, IdleTimeout: metricsIdle,
-			// Failed handshakes are usual, for example those of port scanners.
+			Handler: mux, ReadHeaderTimeout: DrainTimeout, IdleTimeout: metricsIdleTimeout,
+			// Failed handshakes are common, for example from port scanners.
 			ErrorLog: slog.NewLogLogger(d.Log.Handler(), slog.LevelDebug),
 		}, tls.NewListener(l, &tls.Config{MinVersion: tls.VersionTLS12, Certificates: []tls.Certificate{pair}}))
 	})
 }
 
-// RunServer answers requests on a listener until ctx ends, and finishes the requests under way.
+// RunServer serves requests on a listener until ctx ends, and then drains the in-flight requests.
 func RunServer(ctx context.Context, server *http.Server, l net.Listener) error {
 	stopped := make(chan error, 1)
 	stop := context.AfterFunc(ctx, func() {
@@ -101,7 +102,7 @@ func RunServer(ctx context.Context, server *http.Server, l net.Listener) error {
 		stopped <- server.Shutdown(drain)
 	})
 	err := server.Serve(l)
-	if stop() { // Serve ended by itself
+	if stop() { // Serve failed before ctx ended.
 		return fmt.Errorf("serve %s: %w", l.Addr(), err)
 	}
 	return <-stopped

@@ -1,5 +1,5 @@
-// Package host looks at the machine on which the process runs: its interfaces with their addresses,
-// and the kernel settings that pods depend on.
+// Package host inspects the host on which the process runs: its interfaces with their addresses, and the
+// kernel settings that pods depend on.
 package host
 
 import (
@@ -13,7 +13,7 @@ import (
 // Interface is a network interface.
 type Interface struct {
 	Name string
-	// Addrs are its addresses with their networks.
+	// Addrs are the interface's addresses with their prefix lengths.
 	Addrs []netip.Prefix
 }
 
@@ -27,26 +27,26 @@ func Interfaces() ([]Interface, error) {
 	for _, link := range links {
 		addrs, err := link.Addrs()
 		if err != nil {
-			continue // the interface has just gone
+			continue // The interface has just been removed.
 		}
-		if p := prefixes(addrs); len(p) > 0 {
+		if p := toPrefixes(addrs); len(p) > 0 {
 			all = append(all, Interface{Name: link.Name, Addrs: p})
 		}
 	}
 	return all, nil
 }
 
-// Addresses returns the addresses of all interfaces with their networks. It is one request to the kernel,
-// unlike [Interfaces], which makes one for each.
+// Addresses returns the addresses of all interfaces with their prefix lengths. It makes one netlink request,
+// whereas [Interfaces] makes one per interface.
 func Addresses() ([]netip.Prefix, error) {
 	all, err := net.InterfaceAddrs()
 	if err != nil {
 		return nil, fmt.Errorf("list the addresses of this machine: %w", err)
 	}
-	return prefixes(all), nil
+	return toPrefixes(all), nil
 }
 
-func prefixes(addrs []net.Addr) []netip.Prefix {
+func toPrefixes(addrs []net.Addr) []netip.Prefix {
 	all := make([]netip.Prefix, 0, len(addrs))
 	for _, addr := range addrs {
 		if network, ok := addr.(*net.IPNet); ok {

@@ -11,37 +11,36 @@ import (
 	"strings"
 )
 
-// Values that the administrator can have set ([Tune]).
+// These are the recommended sysctl values, which [Tune] sets.
 const (
-	// loose is the rp_filter that accepts a source address that any interface reaches.
-	loose = 2
-	// neighbours is the number of neighbours that a node can have, of each family.
-	neighbours = 28160
+	// looseRPFilter is the rp_filter mode that accepts a source address if any interface has a route to it.
+	looseRPFilter = 2
+	// neighbourTableSize is the recommended limit (gc_thresh3) of the neighbour table of each IP family.
+	neighbourTableSize = 28160
 )
 
-// Finding is a kernel setting with which pods on an underlay network lose packets. The settings are
-// files below /proc. Some kernels, such as those of nodes that are containers, show only a part of
-// them: a setting that is not there is passed over.
+// Finding is a kernel setting that makes pods on an underlay network lose packets. The settings are read from
+// /proc. A setting that is missing there, as on nodes that are themselves containers, is skipped.
 type Finding struct {
-	// Reason is the reason of the event.
+	// Reason is the reason of the Kubernetes event that reports the finding.
 	Reason string
 	// Message names the setting, its consequence and a better value.
 	Message string
 }
 
-// Look returns the findings on a node. proc is the directory /proc, and underlay reports whether a
-// network has a pool.
+// Look returns the node's kernel settings that can make pods lose packets. proc is the directory /proc, and
+// underlay reports whether a subnet belongs to a pool.
 func Look(proc fs.FS, interfaces []Interface, underlay func(netip.Prefix) bool) []Finding {
-	found := append(neighbourTables(proc), forwarding(proc)...)
-	if f, ok := strictFilter(proc, interfaces, underlay); ok {
+	found := append(checkNeighbourTables(proc), checkForwarding(proc)...)
+	if f, ok := checkRPFilter(proc, interfaces, underlay); ok {
 		found = append(found, f)
 	}
 	return found
 }
 
-// forwarding looks whether the node forwards packets. The reference plugin ptp switches that on, and a file in
-// /etc/sysctl.d may switch it off again.
-func forwarding(proc fs.FS) []Finding {
+// checkForwarding returns a finding if IPv4 forwarding is off. The reference plugin ptp turns it on, but a
+// file in /etc/sysctl.d may turn it off again.
+func checkForwarding(proc fs.FS) []Finding {
 	if text, err := fs.ReadFile(proc, "sys/net/ipv4/ip_forward"); err != nil || strings.TrimSpace(string(text)) != "0" {
 		return nil
 	}
@@ -49,33 +48,33 @@ func forwarding(proc fs.FS) []Finding {
 		"set net.ipv4.ip_forward=1 on the node, and look in /etc/sysctl.d for what sets it to 0"}}
 }
 
-// strictFilter looks for an interface that drops packets of underlay pods. If the node has an
-// address in the pods' network, it reaches them there. A strict filter on another interface then
-// drops what pods of other nodes send to the address of that interface. The kernel uses the higher
-// one of the values of the interface and of all interfaces (ip-sysctl.rst).
-func strictFilter(proc fs.FS, interfaces []Interface, underlay func(netip.Prefix) bool) (Finding, bool) {
-	all := number(proc, "sys/net/ipv4/conf/all/rp_filter")
+// checkRPFilter looks for an interface whose strict rp_filter drops packets from underlay pods. If the node
+// has an address in the pods' subnet, it routes to the pods through that interface. A strict filter on a
+// second interface then drops the packets that pods of other nodes send to the second interface's address.
+// The kernel uses the higher of the interface's value and the value for "all" (ip-sysctl.rst).
+func checkRPFilter(proc fs.FS, interfaces []Interface, underlay func(netip.Prefix) bool) (Finding, bool) {
+	all := readSysctl(proc, "sys/net/ipv4/conf/all/rp_filter")
 	for _, on := range interfaces {
-		network, ok := shared(on, underlay)
+		network, ok := findUnderlaySubnet(on, underlay)
 		if !ok {
 			continue
 		}
 		for _, other := range interfaces {
-			addr, ok := own(other, network)
-			if !ok || max(all, number(proc, "sys/net/ipv4/conf/"+other.Name+"/rp_filter")) != 1 {
+			addr, ok := findAddressOutside(other, network)
+			if !ok || max(all, readSysctl(proc, "sys/net/ipv4/conf/"+other.Name+"/rp_filter")) != 1 {
 				continue
 			}
 			return Finding{"StrictReversePathFilter", fmt.Sprintf(
 				"this node has an address in %s on %s, and a strict rp_filter on %s: it drops what pods of this network on other nodes send to %s, "+
 					"such as requests for a NodePort or the API server: set net.ipv4.conf.all.rp_filter=%d on the node, or spiderpoolAgent.tuneSysctlConfig=true in the chart",
-				network, on.Name, other.Name, addr, loose)}, true
+				network, on.Name, other.Name, addr, looseRPFilter)}, true
 		}
 	}
 	return Finding{}, false
 }
 
-// shared returns the network of an interface that is also one of pods.
-func shared(i Interface, underlay func(netip.Prefix) bool) (netip.Prefix, bool) {
+// findUnderlaySubnet returns an IPv4 subnet of the interface that underlay pods use too.
+func findUnderlaySubnet(i Interface, underlay func(netip.Prefix) bool) (netip.Prefix, bool) {
 	for _, a := range i.Addrs {
 		if a.Addr().Is4() && !a.IsSingleIP() && underlay(a.Masked()) {
 			return a.Masked(), true
@@ -84,8 +83,8 @@ func shared(i Interface, underlay func(netip.Prefix) bool) (netip.Prefix, bool) 
 	return netip.Prefix{}, false
 }
 
-// own returns an address of an interface in another network than the given one.
-func own(i Interface, network netip.Prefix) (netip.Addr, bool) {
+// findAddressOutside returns an IPv4 address of the interface whose subnet does not overlap network.
+func findAddressOutside(i Interface, network netip.Prefix) (netip.Addr, bool) {
 	for _, a := range i.Addrs {
 		if a.Addr().Is4() && !a.IsSingleIP() && a.Addr().IsGlobalUnicast() && !network.Overlaps(a.Masked()) {
 			return a.Addr(), true
@@ -94,26 +93,29 @@ func own(i Interface, network netip.Prefix) (netip.Addr, bool) {
 	return netip.Addr{}, false
 }
 
-// neighbourTables looks for tables that are full, or nine tenths full.
-func neighbourTables(proc fs.FS) []Finding {
+// checkNeighbourTables returns a finding for each neighbour table that has overflowed or is 90 % full, unless
+// its limit is already at least neighbourTableSize.
+func checkNeighbourTables(proc fs.FS) []Finding {
 	var found []Finding
-	for _, table := range []struct{ family, counts string }{{"ipv4", "net/stat/arp_cache"}, {"ipv6", "net/stat/ndisc_cache"}} {
-		limit := number(proc, "sys/net/"+table.family+"/neigh/default/gc_thresh3")
-		entries, full := usage(proc, table.counts)
-		if limit == 0 || entries*10 < limit*9 && full == 0 || limit >= neighbours {
+	for _, table := range []struct{ family, statsFile string }{{"ipv4", "net/stat/arp_cache"}, {"ipv6", "net/stat/ndisc_cache"}} {
+		limit := readSysctl(proc, "sys/net/"+table.family+"/neigh/default/gc_thresh3")
+		entries, full := readNeighbourStats(proc, table.statsFile)
+		hasRoom := entries*10 < limit*9 && full == 0
+		if limit == 0 || hasRoom || limit >= neighbourTableSize {
 			continue
 		}
 		found = append(found, Finding{"FewNeighbours", fmt.Sprintf(
 			"this node knows %d %s neighbours of %d that it can have, and was out of room %d times since it booted: pods lose each other then: "+
 				"set net.%s.neigh.default.gc_thresh3=%d on the node, or spiderpoolAgent.tuneSysctlConfig=true in the chart",
-			entries, strings.Replace(table.family, "ip", "IP", 1), limit, full, table.family, neighbours)})
+			entries, strings.Replace(table.family, "ip", "IP", 1), limit, full, table.family, neighbourTableSize)})
 	}
 	return found
 }
 
-// usage returns the entries of a neighbour table, and how often it was full. The file has a line of
-// names and one for each processor, in hexadecimal. The number of entries is the same in all.
-func usage(proc fs.FS, path string) (entries, full int) {
+// readNeighbourStats returns the number of entries in a neighbour table, and how often the table was full.
+// The file has a header line and one line of hexadecimal values per CPU. Every line repeats the number of
+// entries.
+func readNeighbourStats(proc fs.FS, path string) (entries, full int) {
 	text, err := fs.ReadFile(proc, path)
 	if err != nil {
 		return 0, 0
@@ -135,8 +137,8 @@ func usage(proc fs.FS, path string) (entries, full int) {
 	return entries, full
 }
 
-// number returns the value of a setting, or 0 if the node does not have it.
-func number(proc fs.FS, path string) int {
+// readSysctl returns the integer value of a sysctl, or 0 if it cannot be read.
+func readSysctl(proc fs.FS, path string) int {
 	text, err := fs.ReadFile(proc, path)
 	if err != nil {
 		return 0
@@ -148,8 +150,8 @@ func number(proc fs.FS, path string) int {
 	return n
 }
 
-// Tune changes the settings of a node, if they can lose packets, and returns the changed ones. proc
-// is the path of /proc.
+// Tune corrects the node's sysctls that can make pods lose packets, and returns the changes as "name=value".
+// proc is the path of /proc.
 func Tune(proc string) ([]string, error) {
 	var changed []string
 	var failed error
@@ -164,16 +166,16 @@ func Tune(proc string) ([]string, error) {
 	files := os.DirFS(proc)
 	if filters, err := fs.Glob(files, "sys/net/ipv4/conf/*/rp_filter"); err == nil {
 		for _, path := range filters {
-			if number(files, path) == 1 {
-				set("sys/net/ipv4/conf/all/rp_filter", loose)
+			if readSysctl(files, path) == 1 {
+				set("sys/net/ipv4/conf/all/rp_filter", looseRPFilter)
 				break
 			}
 		}
 	}
 	for _, family := range []string{"ipv4", "ipv6"} {
 		path := "sys/net/" + family + "/neigh/default/gc_thresh3"
-		if limit := number(files, path); limit > 0 && limit < neighbours {
-			set(path, neighbours)
+		if limit := readSysctl(files, path); limit > 0 && limit < neighbourTableSize {
+			set(path, neighbourTableSize)
 		}
 	}
 	return changed, failed

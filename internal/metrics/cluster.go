@@ -6,13 +6,13 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// Pool is the use of a pool's addresses. Each address has one state, so the sum of the four is the
-// size of the pool.
+// Pool counts a pool's addresses by state. Each address has one state, so the four counts add up to the size
+// of the pool.
 type Pool struct {
 	// Assigned are addresses that pods have, or that are kept for an identity.
 	Assigned int64
-	// Held are addresses that no pod has, and that nodes lease or that are in use outside of the
-	// cluster. Nodes yield them when others need them.
+	// Held are addresses that no pod has, but that a node leases or an external host uses. A node yields its
+	// held addresses when other nodes need them.
 	Held int64
 	// Free are addresses that any node can lease.
 	Free int64
@@ -20,22 +20,23 @@ type Pool struct {
 	Reserved int64
 }
 
-// Cluster has the metrics of the elected controller, a [prometheus.Collector]. No other program exports
-// them, so a sum over all of them is right. A scrape costs as much as there are pools, and counts nothing.
+// Cluster is the [prometheus.Collector] for the leader's metrics. Only the leader exports pool metrics, so a
+// sum over all instances is correct. A scrape reads stored counts, so its cost depends only on the number of
+// pools.
 type Cluster struct {
-	// leasedAsAssigned is set if only the pods of StatefulSets have a SpiderEndpoint. Then nothing
-	// in the cluster tells which leased addresses are assigned.
-	leasedAsAssigned bool
-	elected, pools   *prometheus.Desc
-	fenced, unwanted prometheus.Counter
+	// leasedAsAssigned is set if only the pods of StatefulSets have a SpiderEndpoint. Then no API object
+	// shows which leased addresses are assigned, so all of them count as assigned.
+	leasedAsAssigned                   bool
+	elected, pools                     *prometheus.Desc
+	fencedAddresses, unwantedAddresses prometheus.Counter
 
-	mu      sync.Mutex
-	begun   bool
-	byPools map[string]Pool
+	mu          sync.Mutex
+	isLeader    bool
+	usageByPool map[string]Pool
 }
 
-// leaseChanges describes the counter for one kind of change.
-func leaseChanges(change string) prometheus.CounterOpts {
+// leaseChangesOpts returns the options of holdfast_lease_changes_total for one kind of change.
+func leaseChangesOpts(change string) prometheus.CounterOpts {
 	return prometheus.CounterOpts{
 		Name:        "holdfast_lease_changes_total",
 		Help:        "Addresses whose lease has begun or ended, by change: claim, takeover (from another node), yield, fence (the node is gone).",
@@ -43,8 +44,8 @@ func leaseChanges(change string) prometheus.CounterOpts {
 	}
 }
 
-// released describes the counter for one reason.
-func released(reason string) prometheus.CounterOpts {
+// releasedAddressesOpts returns the options of holdfast_released_addresses_total for one reason.
+func releasedAddressesOpts(reason string) prometheus.CounterOpts {
 	return prometheus.CounterOpts{
 		Name:        "holdfast_released_addresses_total",
 		Help:        "Addresses that were released, by reason: del (the runtime's DEL), gc (the runtime's GC), no_del (the pod is gone, and no DEL came), unwanted (kept for a pod that its StatefulSet or other owner no longer wants).",
@@ -52,8 +53,8 @@ func released(reason string) prometheus.CounterOpts {
 	}
 }
 
-// NewCluster returns the metrics of a controller that is not elected yet. leasedAsAssigned counts held
-// addresses as assigned.
+// NewCluster returns the metrics of a controller that is not the leader yet. If leasedAsAssigned is set, held
+// addresses are reported as assigned.
 func NewCluster(leasedAsAssigned bool) *Cluster {
 	return &Cluster{
 		leasedAsAssigned: leasedAsAssigned,
@@ -62,37 +63,38 @@ func NewCluster(leasedAsAssigned bool) *Cluster {
 		pools: prometheus.NewDesc("holdfast_pool_addresses",
 			"Addresses of a pool by state: assigned, held (by nodes, for their next pods), free, reserved. The controller has them.",
 			[]string{"pool", "state"}, nil),
-		fenced:   prometheus.NewCounter(leaseChanges("fence")),
-		unwanted: prometheus.NewCounter(released("unwanted")),
-		byPools:  map[string]Pool{},
+		fencedAddresses:   prometheus.NewCounter(leaseChangesOpts("fence")),
+		unwantedAddresses: prometheus.NewCounter(releasedAddressesOpts("unwanted")),
+		usageByPool:       map[string]Pool{},
 	}
 }
 
-// Begin is called when the controller is elected.
+// Begin records that this controller has become the leader.
 func (m *Cluster) Begin() { m.reset(true) }
 
-// End is called when the agent is no longer elected. It forgets all pools.
+// End records that this controller is no longer the leader, and drops the metrics of all pools.
 func (m *Cluster) End() { m.reset(false) }
 
 func (m *Cluster) reset(elected bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.begun = elected
-	clear(m.byPools)
+	m.isLeader = elected
+	clear(m.usageByPool)
 }
 
 // Fenced counts addresses whose lease ended because their node is gone.
-func (m *Cluster) Fenced(n int) { m.fenced.Add(float64(n)) }
+func (m *Cluster) Fenced(n int) { m.fencedAddresses.Add(float64(n)) }
 
-// Unwanted counts addresses that were kept for pods which their owners no longer want.
-func (m *Cluster) Unwanted(n int) { m.unwanted.Add(float64(n)) }
+// Unwanted counts released addresses that had been kept for a pod which its StatefulSet or other owner no
+// longer needs.
+func (m *Cluster) Unwanted(n int) { m.unwantedAddresses.Add(float64(n)) }
 
-// Set sets the use of a pool.
+// Set stores the address counts of a pool. It does nothing unless this controller is the leader.
 func (m *Cluster) Set(pool string, p Pool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.begun {
-		m.byPools[pool] = p
+	if m.isLeader {
+		m.usageByPool[pool] = p
 	}
 }
 
@@ -100,29 +102,29 @@ func (m *Cluster) Set(pool string, p Pool) {
 func (m *Cluster) Forget(pool string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	delete(m.byPools, pool)
+	delete(m.usageByPool, pool)
 }
 
-// Describe sends the descriptions of all metrics.
+// Describe implements [prometheus.Collector].
 func (m *Cluster) Describe(to chan<- *prometheus.Desc) {
 	to <- m.elected
 	to <- m.pools
-	m.fenced.Describe(to)
-	m.unwanted.Describe(to)
+	m.fencedAddresses.Describe(to)
+	m.unwantedAddresses.Describe(to)
 }
 
-// Collect sends the metrics.
+// Collect implements [prometheus.Collector].
 func (m *Cluster) Collect(to chan<- prometheus.Metric) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	elected := 0.0
-	if m.begun {
+	if m.isLeader {
 		elected = 1
 	}
 	to <- prometheus.MustNewConstMetric(m.elected, prometheus.GaugeValue, elected)
-	m.fenced.Collect(to)
-	m.unwanted.Collect(to)
-	for name, p := range m.byPools {
+	m.fencedAddresses.Collect(to)
+	m.unwantedAddresses.Collect(to)
+	for name, p := range m.usageByPool {
 		if m.leasedAsAssigned {
 			p.Assigned, p.Held = p.Assigned+p.Held, 0
 		}

@@ -5,17 +5,17 @@ import (
 	"k8s.io/client-go/util/workqueue"
 )
 
-// Queues has the metrics of client-go's work queues, by the names that all components of Kubernetes use. It
+// Queues holds the metrics of client-go's work queues, under the names that all Kubernetes components use. It
 // is a [workqueue.MetricsProvider] and a [prometheus.Collector].
 type Queues struct {
-	depth, unfinished, longest *prometheus.GaugeVec
-	adds, retries              *prometheus.CounterVec
-	waited, worked             *prometheus.HistogramVec
+	depth, unfinishedWork, longestRunning *prometheus.GaugeVec
+	adds, retries                         *prometheus.CounterVec
+	queueDuration, workDuration           *prometheus.HistogramVec
 }
 
 var _ workqueue.MetricsProvider = (*Queues)(nil)
 
-// NewQueues returns the metrics of no queue.
+// NewQueues returns empty work queue metrics. client-go adds a series for each queue that it creates.
 func NewQueues() *Queues {
 	gauge := func(name, help string) *prometheus.GaugeVec {
 		return prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "workqueue_" + name, Help: help}, []string{"name"})
@@ -29,65 +29,65 @@ func NewQueues() *Queues {
 		}, []string{"name"})
 	}
 	return &Queues{
-		depth:      gauge("depth", "Items that wait in a work queue."),
-		unfinished: gauge("unfinished_work_seconds", "Total age of all items in progress."),
-		longest:    gauge("longest_running_processor_seconds", "Age of the oldest item in progress."),
-		adds:       counter("adds_total", "Items added to a work queue."),
-		retries:    counter("retries_total", "Items added again, after a pause."),
-		waited:     histogram("queue_duration_seconds", "How long items waited in a work queue."),
-		worked:     histogram("work_duration_seconds", "How long the work on an item took."),
+		depth:          gauge("depth", "Items that wait in a work queue."),
+		unfinishedWork: gauge("unfinished_work_seconds", "Total age of all items in progress."),
+		longestRunning: gauge("longest_running_processor_seconds", "Age of the oldest item in progress."),
+		adds:           counter("adds_total", "Items added to a work queue."),
+		retries:        counter("retries_total", "Items added again, after a pause."),
+		queueDuration:  histogram("queue_duration_seconds", "How long items waited in a work queue."),
+		workDuration:   histogram("work_duration_seconds", "How long the work on an item took."),
 	}
 }
 
-func (m *Queues) all() []prometheus.Collector {
-	return []prometheus.Collector{m.depth, m.unfinished, m.longest, m.adds, m.retries, m.waited, m.worked}
+func (m *Queues) collectors() []prometheus.Collector {
+	return []prometheus.Collector{m.depth, m.unfinishedWork, m.longestRunning, m.adds, m.retries, m.queueDuration, m.workDuration}
 }
 
-// Describe sends the descriptions of all metrics.
+// Describe implements [prometheus.Collector].
 func (m *Queues) Describe(to chan<- *prometheus.Desc) {
-	for _, c := range m.all() {
+	for _, c := range m.collectors() {
 		c.Describe(to)
 	}
 }
 
-// Collect sends the metrics.
+// Collect implements [prometheus.Collector].
 func (m *Queues) Collect(to chan<- prometheus.Metric) {
-	for _, c := range m.all() {
+	for _, c := range m.collectors() {
 		c.Collect(to)
 	}
 }
 
-// NewDepthMetric is for client-go, like the methods below.
+// NewDepthMetric returns the gauge of the items that wait in the named queue.
 func (m *Queues) NewDepthMetric(name string) workqueue.GaugeMetric {
 	return m.depth.WithLabelValues(name)
 }
 
-// NewAddsMetric counts items.
+// NewAddsMetric returns the counter of the items added to the named queue.
 func (m *Queues) NewAddsMetric(name string) workqueue.CounterMetric {
 	return m.adds.WithLabelValues(name)
 }
 
-// NewLatencyMetric measures how long items wait.
+// NewLatencyMetric returns the histogram of how long items wait in the named queue.
 func (m *Queues) NewLatencyMetric(name string) workqueue.HistogramMetric {
-	return m.waited.WithLabelValues(name)
+	return m.queueDuration.WithLabelValues(name)
 }
 
-// NewWorkDurationMetric measures how long the work on them takes.
+// NewWorkDurationMetric returns the histogram of how long an item takes to process.
 func (m *Queues) NewWorkDurationMetric(name string) workqueue.HistogramMetric {
-	return m.worked.WithLabelValues(name)
+	return m.workDuration.WithLabelValues(name)
 }
 
-// NewUnfinishedWorkSecondsMetric shows the time of all items in progress.
+// NewUnfinishedWorkSecondsMetric returns the gauge of the total age of all items in progress.
 func (m *Queues) NewUnfinishedWorkSecondsMetric(name string) workqueue.SettableGaugeMetric {
-	return m.unfinished.WithLabelValues(name)
+	return m.unfinishedWork.WithLabelValues(name)
 }
 
-// NewLongestRunningProcessorSecondsMetric shows the time of the oldest one.
+// NewLongestRunningProcessorSecondsMetric returns the gauge of the age of the oldest item in progress.
 func (m *Queues) NewLongestRunningProcessorSecondsMetric(name string) workqueue.SettableGaugeMetric {
-	return m.longest.WithLabelValues(name)
+	return m.longestRunning.WithLabelValues(name)
 }
 
-// NewRetriesMetric counts repetitions.
+// NewRetriesMetric returns the counter of the retries in the named queue.
 func (m *Queues) NewRetriesMetric(name string) workqueue.CounterMetric {
 	return m.retries.WithLabelValues(name)
 }

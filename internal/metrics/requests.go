@@ -12,40 +12,40 @@ import (
 // causeKey is the context key of the cause of a request to the API server.
 type causeKey struct{}
 
-// background is the cause of requests that no CNI request waits for.
-const background = "background"
+// backgroundCause is the cause of API requests that no CNI request waits for.
+const backgroundCause = "background"
 
-// WithCause sets the cause of the requests made with the context: the verb of the CNI
-// request that waits for them, or "prepare".
+// WithCause returns a context whose API requests are counted under cause. The cause is the verb of the CNI
+// request that waits for them, or "prepare" for work ahead of an ADD.
 func WithCause(ctx context.Context, cause string) context.Context {
 	return context.WithValue(ctx, causeKey{}, cause)
 }
 
-func causeOf(ctx context.Context) string {
+func causeFromContext(ctx context.Context) string {
 	if cause, ok := ctx.Value(causeKey{}).(string); ok {
 		return cause
 	}
-	return background
+	return backgroundCause
 }
 
-// requestCounter counts the requests to the API server by their cause, and the answers by their
-// status code. Tests hold the cost of a pod start against it.
+// requestCounter is a transport that counts API requests by cause, and responses by status code. Tests use
+// the counts to bound the cost of a pod start.
 type requestCounter struct {
-	next     http.RoundTripper
-	requests *prometheus.CounterVec
-	answers  *prometheus.CounterVec
+	next      http.RoundTripper
+	requests  *prometheus.CounterVec
+	responses *prometheus.CounterVec
 }
 
 // RoundTrip counts the request and sends it.
 func (c *requestCounter) RoundTrip(r *http.Request) (*http.Response, error) {
 	verb, resource := Describe(r)
-	c.requests.WithLabelValues(verb, resource, causeOf(r.Context())).Inc()
+	c.requests.WithLabelValues(verb, resource, causeFromContext(r.Context())).Inc()
 	answer, err := c.next.RoundTrip(r)
 	code := "none"
 	if err == nil {
 		code = strconv.Itoa(answer.StatusCode)
 	}
-	c.answers.WithLabelValues(verb, resource, code).Inc()
+	c.responses.WithLabelValues(verb, resource, code).Inc()
 	return answer, err
 }
 
@@ -69,8 +69,8 @@ func Describe(r *http.Request) (verb, resource string) {
 	return strings.ToLower(r.Method), resource
 }
 
-// parsePath takes an API path apart: /api/v1 or /apis/GROUP/VERSION, then
-// namespaces/NAME if any, then the resource, its name, its subresource.
+// parsePath returns the resource of an API path, and whether the path names one object. A path consists of
+// /api/v1 or /apis/GROUP/VERSION, an optional namespaces/NAME, the resource, the name, and the subresource.
 func parsePath(path string) (resource string, named bool) {
 	parts := strings.Split(strings.Trim(path, "/"), "/")
 	skip := 2
