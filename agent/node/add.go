@@ -21,65 +21,70 @@ import (
 )
 
 const (
-	// exhaustedWait is how long an ADD waits for a free address before it fails and the
-	// runtime tries again. It is well below the plugin's limit ([cni.AddTimeout]), and long
-	// enough for a released address to cool down, to be yielded by its node, and to be
-	// claimed, several times over.
+	// exhaustedWait is how long an ADD waits for a free address before it fails and the runtime retries. It
+	// is well below the plugin's timeout ([cni.AddTimeout]), and several times what a released address needs
+	// to cool down, be yielded by its node, and be claimed by this node.
 	exhaustedWait = 20 * time.Second
-	// The mean pause between two tries grows from firstPause to exhaustedPause. A freed address ends
-	// it early, but not its first tenth. The pauses are random, so that waiting pods do not try all at once.
-	firstPause     = 250 * time.Millisecond
-	exhaustedPause = time.Second
+	// The mean pause between two attempts to get an address grows from firstAcquirePause to maxAcquirePause.
+	// A freed address cuts a pause short, but not below a tenth of its length. The pauses are random, so that
+	// waiting pods do not all retry at once.
+	firstAcquirePause = 250 * time.Millisecond
+	maxAcquirePause   = time.Second
 )
 
-// add answers ADD. An address takes this path: cni.Add, this function,
-// [lease.Lessee.Acquire], the journal.
+// add answers a CNI ADD. The call chain for a new address is cni.Add, this function, [lease.Lessee.Acquire],
+// and the journal.
 func (a *Agent) add(ctx context.Context, q *cni.AddRequest) (*cni.AddResult, error) {
-	if a.isReplaced(ctx) {
-		return nil, a.replaced()
+	if a.isNodeReplaced(ctx) {
+		return nil, a.nodeReplacedError()
 	}
-	if a.isRestating() {
+	if a.isReplayPending() {
 		return nil, restore.ErrRestating
 	}
-	pod, ok := a.pods.cachedUID(q.Pod)
-	if ok { // also for a pod that has its addresses: annotations change
+	pod, ok := a.pods.cachedWithUID(q.Pod)
+	if ok { // The check also applies to a pod that already has addresses, because annotations can change.
 		if err := a.checkNetwork(pod, q.Interface); err != nil {
 			return nil, err
 		}
 	}
 	r := newRequest(q)
-	r.Netns, r.Match = a.netns.find(q.Netns), networkOf(q).unchanged
-	entries, err := a.lessee.Recall(ctx, r) // a pod that has its addresses gets them again
+	r.Netns, r.Match = a.netns.locate(q.Netns), networkOf(q).matchIfUnchanged
+	entries, err := a.lessee.Recall(ctx, r) // A pod that already has addresses gets the same ones again.
 	if err != nil {
 		return nil, err
 	}
 	if len(entries) == 0 {
-		if pod, err = a.admit(ctx, q, pod); err != nil {
+		if pod, err = a.admitPod(ctx, q, pod); err != nil {
 			return nil, err
 		}
 		in, err := a.selectionInput(ctx, pod, q)
 		if err != nil {
 			return nil, err
 		}
-		entries, err = a.assign(ctx, q, a.identify(r, pod), in)
-		if a.ipamClaims.answered(pod, q.Interface, err); err != nil {
+		entries, err = a.assign(ctx, q, a.withIdentity(r, pod), in)
+		if a.ipamClaims.recordAddResult(pod, q.Interface, err); err != nil {
 			return nil, err
 		}
 	}
-	a.endpoints.Started(q.Pod.Namespace, q.Pod.Name)
+	a.endpoints.EnqueueStarted(q.Pod.Namespace, q.Pod.Name)
 	a.network.Added(q)
 	result, err := addResult(entries)
 	if err != nil {
 		return nil, err
 	}
 	a.setDetection(pod, result)
-	result.SameSubnet = a.sameSubnet(entries[0].Owner, result.Addresses[0].Prefix)
-	result.Machine = pod == nil && entries[0].Kind == identity.KindMachine || pod != nil && selection.ForMachine(pod, q.Interface)
+	result.SameSubnet = a.interfacesInSameSubnet(entries[0].Owner, result.Addresses[0].Prefix)
+	if pod != nil {
+		result.Machine = selection.ForMachine(pod, q.Interface)
+	} else {
+		result.Machine = entries[0].Kind == identity.KindMachine
+	}
 	return result, nil
 }
 
-// setDetection sets the addresses that the plugin has to probe before the pod gets its own. A probe for a
-// virtual machine that migrates would find the machine, or draw its traffic to this node. pod may be nil.
+// setDetection sets which probes (link, IP conflict, gateway) the plugin runs before it configures the pod's
+// addresses. The target pod of a live migration gets no address probes: they would find the virtual machine
+// itself, or draw its traffic to this node. pod may be nil.
 func (a *Agent) setDetection(pod *corev1.Pod, result *cni.AddResult) {
 	probes := pod == nil || !identity.IsMigrationTarget(pod)
 	result.LinkDetection = a.config.EnableLinkDetection
@@ -90,57 +95,58 @@ func (a *Agent) setDetection(pod *corev1.Pod, result *cni.AddResult) {
 	}
 }
 
-// admit returns the pod of an ADD if it may get new addresses. checked is the pod if its network was checked.
-func (a *Agent) admit(ctx context.Context, q *cni.AddRequest, checked *corev1.Pod) (*corev1.Pod, error) {
-	// Until the caches are filled, every pool seems to be missing.
-	if err := a.ready(); errors.Is(err, lease.ErrNotStarted) {
+// admitPod returns the pod of an ADD, or an error if the pod must not get new addresses. checked is the pod
+// object that has already passed checkNetwork, if any.
+func (a *Agent) admitPod(ctx context.Context, q *cni.AddRequest, checked *corev1.Pod) (*corev1.Pod, error) {
+	// Until the informers have synced, every pool would seem to be missing.
+	if err := a.checkReady(); errors.Is(err, lease.ErrNotStarted) {
 		return nil, err
 	}
-	pod, err := a.pods.find(ctx, q.Pod)
+	pod, err := a.pods.getForAdd(ctx, q.Pod)
 	if err == nil && pod != checked {
 		err = a.checkNetwork(pod, q.Interface)
 	}
 	return pod, err
 }
 
-// assign gets addresses for a pod: it selects pools, and waits for free
-// addresses. If no pool can be selected (disabled, deleted, misspelled in an annotation),
-// a StatefulSet's pod keeps the addresses that it has.
+// assign selects pools for an interface of a pod and gets addresses from them, waiting for free ones if
+// necessary. If no pool can be selected (disabled, deleted, misspelled in an annotation), a StatefulSet's pod
+// keeps its current addresses.
 func (a *Agent) assign(ctx context.Context, q *cni.AddRequest, r lease.Request, in selection.Input) ([]lease.Entry, error) {
-	pod, left := in.Pod, outOfPlace{}
-	r.Fits = a.fits(&r, in, left)
-	setChosen(&r, in)
-	chosen, err := a.choose(in, q)
+	pod, left := in.Pod, lostAddresses{}
+	r.Fits = a.fitsFunc(&r, in, left)
+	setStaticAddresses(&r, in)
+	selected, err := a.selectPools(in, q)
 	var refused *cni.Error
 	if err != nil && !errors.As(err, &refused) {
-		return nil, err // a temporary error, not about pools
+		return nil, err // The error is temporary, and not about the pools.
 	}
 	if err == nil {
-		r.Families, r.Renew, err = a.families(r.Owner, chosen)
+		r.Families, r.Renew, err = a.poolsAndRenewFunc(r.Owner, selected)
 	}
 	if err == nil {
-		err = refuseReserved(chosen.Chosen, r.Families)
+		err = refuseReserved(selected.Chosen, r.Families)
 	}
-	var strayed outOfPlace
+	var lostWithNetwork lostAddresses
 	if r.Match = nil; r.Sticky {
-		m := a.newMatcher(networkOf(q), &in, &chosen)
-		r.Match, strayed = m.match, m.strayed
-		m.in.record(&r)
+		m := a.newMatcher(networkOf(q), &in, &selected)
+		r.Match, lostWithNetwork = m.match, m.lostWithNetwork
+		m.network.recordInRequest(&r)
 	}
 	if err == nil {
 		var entries []lease.Entry
-		err := a.surveys.around(ctx, &r, chosen, func() (err error) {
+		err := a.surveys.retryAfterSurvey(ctx, &r, selected, func() (err error) {
 			entries, err = a.acquire(ctx, r)
 			return err
 		})
 		if errors.Is(err, lease.ErrInvalid) {
-			return nil, invalid(err)
+			return nil, invalidConfigError(err)
 		}
 		if err != nil {
-			return entries, a.withHolder(ctx, a.withReasons(err, pod, chosen), pod, chosen)
+			return entries, a.explainTakenAddress(ctx, a.explainExhaustion(err, pod, selected), pod, selected)
 		}
-		a.leases.triggerIfLow(r.Families)
-		a.tell(&assignment{pod: pod, chosen: chosen, addresses: entries, left: left, strayed: strayed})
+		a.leaseLoop.triggerIfLow(r.Families)
+		a.recordNotices(&assignment{pod: pod, selected: selected, addresses: entries, lostByMove: left, lostWithNetwork: lostWithNetwork})
 		return entries, nil
 	}
 	if r.Sticky {
@@ -152,104 +158,108 @@ func (a *Agent) assign(ctx context.Context, q *cni.AddRequest, r lease.Request, 
 	return nil, err
 }
 
-// selectionInput returns the input of the selection of pools for an interface of a pod,
-// from caches. Only an IPAMClaim may have to be read.
+// selectionInput collects what pool selection needs to know about an interface of a pod. Everything comes
+// from caches, except that an IPAMClaim may have to be fetched.
 func (a *Agent) selectionInput(ctx context.Context, pod *corev1.Pod, q *cni.AddRequest) (selection.Input, error) {
 	namespace, err := a.namespaces.get(pod.Namespace)
 	if err != nil {
 		return selection.Input{}, err
 	}
-	node := a.nodes.cached()
+	node := a.ownNode.cached()
 	if node == nil || string(node.UID) != a.node.UID {
-		return selection.Input{}, a.replaced()
+		return selection.Input{}, a.nodeReplacedError()
 	}
-	claim, err := a.ipamClaimOf(ctx, pod, q)
+	ipamClaim, err := a.ipamClaimOf(ctx, pod, q)
 	return selection.Input{
 		Pod: pod, Namespace: namespace, Node: node, Interface: q.Interface,
 		Pools:       a.pools,
 		DefaultIPv4: q.DefaultIPv4Pools, DefaultIPv6: q.DefaultIPv6Pools,
 		EnableIPv4: a.config.EnableIPv4, EnableIPv6: a.config.EnableIPv6,
 		ClusterNetwork: a.config.ClusterNetwork, InstallNamespace: a.options.Namespace,
-		Master: masterOf(q), Addresses: q.Chosen, IPAMClaim: claim, Profile: dranet.ProfileOf(q),
+		Master: masterOf(q), Addresses: q.Chosen, IPAMClaim: ipamClaim, Profile: dranet.ProfileOf(q),
 	}, err
 }
 
-// checkNetwork refuses an interface on a network that is not for the pod's namespace.
+// checkNetwork returns an error if the interface is on a network that the pod's namespace may not use.
 func (a *Agent) checkNetwork(pod *corev1.Pod, ifname string) error {
 	in := selection.Input{Pod: pod, Interface: ifname, ClusterNetwork: a.config.ClusterNetwork}
 	if err := in.CheckNetwork(a.config.SharedNamespaces); err != nil {
-		return invalid(err)
+		return invalidConfigError(err)
 	}
 	return nil
 }
 
-// choose selects the pools for an interface of a pod. If none fits, the error is a
-// [cni.Error].
-func (a *Agent) choose(in selection.Input, q *cni.AddRequest) (selection.Selection, error) {
-	chosen, err := selection.Select(in)
+// selectPools selects the pools for an interface of a pod. If no pool fits, the error is a [cni.Error].
+func (a *Agent) selectPools(in selection.Input, q *cni.AddRequest) (selection.Selection, error) {
+	selected, err := selection.Select(in)
 	if err != nil {
-		return selection.Selection{}, invalid(err)
+		return selection.Selection{}, invalidConfigError(err)
 	}
-	chosen.CleanGateway = chosen.CleanGateway || q.CleanGateway
-	return chosen, nil
+	selected.CleanGateway = selected.CleanGateway || q.CleanGateway
+	return selected, nil
 }
 
-// families returns the selected pools, with the pod's routes that this interface gets, and
-// [lease.Request.Renew] for an address that the pod keeps, of whatever pool.
-func (a *Agent) families(owner lease.Owner, chosen selection.Selection) ([][]lease.Pool, func(netip.Addr, json.RawMessage) json.RawMessage, error) {
-	routes, err := a.routesLeft(owner, chosen.Routes)
+// poolsAndRenewFunc returns the selected pools by IP family, including the pod's routes that belong to this
+// interface. It also returns the function for [lease.Request.Renew], which refreshes the gateway and routes
+// of an address that the pod keeps, from any pool.
+func (a *Agent) poolsAndRenewFunc(
+	owner lease.Owner, selected selection.Selection,
+) ([][]lease.Pool, func(netip.Addr, json.RawMessage) json.RawMessage, error) {
+	routes, err := a.routesForInterface(owner, selected.Routes)
 	if err != nil {
 		return nil, nil, err
 	}
-	chosen.Routes = routes
-	families, err := a.demand.families(chosen)
+	selected.Routes = routes
+	families, err := a.demand.poolsByFamily(selected)
 	return families, func(addr netip.Addr, stored json.RawMessage) json.RawMessage {
-		return a.pools.renew(addr, stored, chosen)
+		return a.pools.refreshDetail(addr, stored, selected)
 	}, err
 }
 
-// acquire gets addresses from the lessee. While the pools are exhausted it waits: agents of
-// other nodes yield the leases that they do not need. It tries again when an address was
-// freed here, and otherwise after a pause, for those that other nodes yield. For a chosen
-// address it waits too, unless an external host has it.
+// acquire gets addresses from the lessee. While the pools are exhausted it waits, because other nodes yield
+// the leases that they do not need. It retries as soon as an address is freed on this node, and otherwise
+// after a pause. It also waits for a static address that is taken, unless an external host uses that address.
 func (a *Agent) acquire(ctx context.Context, r lease.Request) ([]lease.Entry, error) {
-	defer a.demand.wait(r.Owner.PodUID, r.Families)()
-	pauses := backoff.NewExponentialBackOff(backoff.WithInitialInterval(firstPause),
-		backoff.WithMaxInterval(exhaustedPause), backoff.WithMaxElapsedTime(exhaustedWait))
+	defer a.demand.beginWaiting(r.Owner.PodUID, r.Families)()
+	pauses := backoff.NewExponentialBackOff(backoff.WithInitialInterval(firstAcquirePause),
+		backoff.WithMaxInterval(maxAcquirePause), backoff.WithMaxElapsedTime(exhaustedWait))
 	if len(r.Chosen) > 0 {
-		pauses.MaxElapsedTime = takenWait
+		pauses.MaxElapsedTime = staticAddressWait
 	}
 	queued, searched := false, false
 	for {
-		// 1. Try.
+		// 1. Try to get the addresses.
 		freed := a.lessee.Freed()
 		entries, err := a.lessee.Acquire(ctx, r)
 		var exhausted *lease.ExhaustedError
 		taken, isTaken := errors.AsType[*lease.TakenError](err)
-		if !isTaken && !errors.As(err, &exhausted) && !errors.Is(err, lease.ErrSearching) || isTaken && taken.InConflict() {
+		mayWait := isTaken || errors.As(err, &exhausted) || errors.Is(err, lease.ErrSearching)
+		usedByExternalHost := isTaken && taken.InConflict()
+		if !mayWait || usedByExternalHost {
 			return entries, err
 		}
 		pools := awaitedPools(exhausted, r.Families)
-		if exhausted != nil && !haveAddresses(pools, r.Families) {
-			return nil, err // waiting cannot help
+		if exhausted != nil && !anyPoolHasAddresses(pools, r.Families) {
+			return nil, err // Waiting cannot help.
 		}
 		// 2. Queue for the next free address, once.
 		if !queued && !isTaken {
 			queued = true
 			defer a.lessee.Await(r.Owner, pools)()
 		}
-		// 3. Yield the free addresses of exhausted pools.
+		// 3. Yield this node's spare addresses of exhausted pools, and evict retained ones from per-node
+		// pools.
 		if exhausted != nil && a.demand.setExhausted(pools) {
-			a.leases.trigger()
+			a.leaseLoop.trigger()
 		}
 		if exhausted != nil {
-			a.makeRoom(&r, pools)
+			a.evictOldestRetained(&r, pools)
 		}
 		if exhausted != nil && !searched {
 			searched = true
-			a.inheritParts(ctx, &r, pools)
+			a.inheritRetained(ctx, &r, pools)
 		}
-		// 4. Wait. The first tenth of the pause passes in any case.
+		// 4. Wait. A freed address ends the pause early, but not during its first tenth.
 		pause := pauses.NextBackOff()
 		if pause == backoff.Stop || !clock.Sleep(ctx, pause/10, nil) || !clock.Sleep(ctx, pause-pause/10, freed) {
 			return nil, err
@@ -257,8 +267,8 @@ func (a *Agent) acquire(ctx context.Context, r lease.Request) ([]lease.Entry, er
 	}
 }
 
-// awaitedPools returns the exhausted pools, or all requested ones while the search is not
-// complete.
+// awaitedPools returns the names of the pools that an ADD waits for: the exhausted pools or, while the search
+// for free addresses is still running, all requested pools.
 func awaitedPools(exhausted *lease.ExhaustedError, families [][]lease.Pool) (pools []string) {
 	if exhausted != nil {
 		return exhausted.Pools
@@ -271,9 +281,9 @@ func awaitedPools(exhausted *lease.ExhaustedError, families [][]lease.Pool) (poo
 	return pools
 }
 
-// haveAddresses reports whether one of the named pools has any address at all. It has none
-// if its spec names none, or all are reserved.
-func haveAddresses(names []string, families [][]lease.Pool) bool {
+// anyPoolHasAddresses reports whether any of the named pools contains an address, free or not. A pool is
+// empty if its spec lists no addresses, or if all are reserved.
+func anyPoolHasAddresses(names []string, families [][]lease.Pool) bool {
 	return slices.ContainsFunc(slices.Concat(families...), func(p lease.Pool) bool {
 		return slices.Contains(names, p.Name) && len(p.Ranges.Ranges()) > 0
 	})

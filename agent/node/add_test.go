@@ -34,10 +34,10 @@ func TestAddWaitsForAnAddressThatAnotherNodeGivesBack(t *testing.T) {
 		got, err := attempt(t.Context(), waits, next, "next", "eth0")
 		answered <- answer{got["eth0"], err}
 	}()
-	eventually(t, func() bool { return waits.demand.waitingFor("last") == 1 }, "the ADD waits")
-	giveBack(t, gives, before, "before", "eth0")
-	clock.pass(retryRest) // the pod was not up yet, as its status says
-	if err := gives.leases.round(t.Context()); err != nil {
+	eventually(t, func() bool { return waits.demand.countWaiting("last") == 1 }, "the ADD waits")
+	sendDELs(t, gives, before, "before", "eth0")
+	clock.pass(sandboxRetryCoolDown) // the pod was not up yet, as its status says
+	if err := gives.leaseLoop.reconcile(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	var got answer
@@ -55,7 +55,7 @@ func TestAddWaitsForAnAddressThatAnotherNodeGivesBack(t *testing.T) {
 	if got.err != nil || got.result.Addresses[0].Prefix.String() != "10.41.0.1/16" {
 		t.Errorf("got %+v, %v", got.result, got.err)
 	}
-	if n := waits.demand.waitingFor("last"); n != 0 {
+	if n := waits.demand.countWaiting("last"); n != 0 {
 		t.Errorf("%d pods wait after it", n)
 	}
 }
@@ -75,15 +75,15 @@ func TestPodThatTheWatchTellsOfLateIsNotExpected(t *testing.T) {
 	}
 	wanted := func(when string, want int) {
 		t.Helper()
-		if n := a.demand.waitingFor(p.Name); n != want {
+		if n := a.demand.countWaiting(p.Name); n != want {
 			t.Errorf("%s: %d addresses are kept for the pod, want %d", when, n, want)
 		}
 	}
-	a.expect(pod, r)
+	a.expectAdd(pod, r)
 	wanted("before its ADD", 1)
 	asks, detail := r, p.Detail
-	p.Detail = func(addr netip.Addr) json.RawMessage { // the address is chosen, and not in the journal yet
-		a.expect(pod, r)
+	p.Detail = func(addr netip.Addr) json.RawMessage { // The address is picked, and not in the journal yet.
+		a.expectAdd(pod, r)
 		wanted("during its ADD", 1)
 		return detail(addr)
 	}
@@ -92,6 +92,6 @@ func TestPodThatTheWatchTellsOfLateIsNotExpected(t *testing.T) {
 		t.Fatal(err)
 	}
 	wanted("when its ADD is answered", 0)
-	a.expect(pod, r)
+	a.expectAdd(pod, r)
 	wanted("behind its ADD", 0)
 }

@@ -31,24 +31,25 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// startRetry is the pause between two tries to read the Node or its leases at start, and
-// at most twice as long by jitter.
-const startRetry = time.Second
+// startRetryPause is the pause between two attempts to read the Node or its leases at startup. Jitter makes
+// it up to twice as long.
+const startRetryPause = time.Second
 
-// Options are the settings that differ between nodes and between starts.
+// Options are the agent's per-process settings, which come from flags and the environment.
 type Options struct {
 	daemon.Options
-	// Socket is the path of the unix socket, Journal that of the journal. Files beside the
-	// journal have what else outlives the agent.
+	// Socket and Journal are the paths of the unix socket and of the journal. Other state that must survive a
+	// restart is kept in files next to the journal.
 	Socket  string
 	Journal string
-	// NetnsDir is the directory in which the runtime keeps the network namespaces of
-	// sandboxes, at the same path as on the node; empty for none.
+	// NetnsDir is the directory in which the runtime keeps the network namespaces of sandboxes, mounted at
+	// the same path as on the node. It may be empty.
 	NetnsDir string
-	// NodeNetwork is the path of the unix socket of the container that changes the node's network;
-	// empty for none.
+	// NodeNetwork is the path of the unix socket of the container that configures the node's network. It is
+	// empty if there is no such container.
 	NodeNetwork string
-	// DRANET is the path of the unix socket on which DRANET asks for addresses; empty for none.
+	// DRANET is the path of the unix socket on which DRANET requests addresses. An empty path disables the
+	// socket.
 	DRANET string
 }
 
@@ -59,44 +60,45 @@ type Agent struct {
 	config  daemon.Config
 	metrics *metrics.Node
 
-	// Made by New.
+	// New sets these fields.
 	endpointView *endpoints.View
-	pods         *pods
-	pools        *pools
+	pods         *podCache
+	pools        *poolCache
 	demand       *demand
-	surveys      *surveys
-	nodes        *ownNode
-	namespaces   *namespaces
-	coordinators *coordinators
-	leaks        *leaks
-	ipamClaims   *ipamClaims
+	surveys      *surveyGate
+	ownNode      *ownNode
+	namespaces   *namespaceCache
+	coordinators *coordinatorCache
+	leaks        *leakTracker
+	ipamClaims   *ipamClaimTracker
 	netns        netnsDir
 
-	// node is set by findNode.
+	// node is this node's name and UID. resolveNodeUID sets it.
 	node lease.Node
 
-	// Made by use, for the node.
+	// initLessee sets these fields, once the node's UID is known.
 	lessee    *lease.Lessee
-	blocks    *blocks
-	leases    *leaseLoop
+	blocks    *blockCache
+	leaseLoop *leaseLoop
 	endpoints *endpoints.Writer
 	network   *routing.Network
 
-	// complete marks a lost journal as rebuilt.
-	complete func() error
-	// learned is set when the lessee knows the leases of this node.
-	learned atomic.Bool
-	// preparing counts the calls of prepare.
-	preparing sync.WaitGroup
-	// restating is set during [Agent.restate].
-	restating atomic.Bool
-	// unclaimed has the blocks in which the lessee has yet to lease addresses of this node's pods again.
-	unclaimed blockList
+	// markJournalRebuilt records on disk that a lost journal has been rebuilt.
+	markJournalRebuilt func() error
+	// leasesLoaded is set once the lessee knows the leases of this node.
+	leasesLoaded atomic.Bool
+	// preparations tracks the running calls of [Agent.prepare].
+	preparations sync.WaitGroup
+	// replaying is set while the journal is replayed after a restore of etcd.
+	replaying atomic.Bool
+	// blocksToReclaim lists the blocks in which pods of this node use addresses that the node still has to
+	// lease again.
+	blocksToReclaim blockList
 }
 
-// Run runs the agent until ctx ends, and returns nil then. It returns an error if the
-// process has to restart, for example because the Node was deleted or replaced. If the API
-// server was set back, Run starts the agent anew: see [Agent.restate].
+// Run runs the agent until ctx ends, and then returns nil. It returns an error if the process has to restart,
+// for example because the Node was deleted or replaced. After a restore of etcd, Run restarts the agent
+// within the process: see [Agent.replayJournal].
 func Run(ctx context.Context, rc *rest.Config, o Options, c daemon.Config, log *slog.Logger) error {
 	o.History = o.Journal + ".history"
 	return daemon.Run(ctx, rc, o.Options, log, func(ctx context.Context, d *daemon.Daemon) error {
@@ -104,28 +106,28 @@ func Run(ctx context.Context, rc *rest.Config, o Options, c daemon.Config, log *
 	})
 }
 
-// New returns an agent. Its caches are filled from [Agent.Run] on.
+// New returns an agent. Its informers start when [Agent.Run] is called.
 func New(d *daemon.Daemon, o Options, c daemon.Config) *Agent {
 	a := &Agent{Daemon: d, options: o, config: c, metrics: metrics.NewNode(d.Metrics)}
-	d.History.Use(d.Kube.Leases(d.Namespace), a.missesBlock)
-	a.pods = newPods(d.Kube, d.NodeName)
-	a.nodes = newOwnNode(d.Kube, d.NodeName)
-	a.pools = newPools(d.Kinds, a.nodes.cached)
-	a.surveys = newSurveys(d.Cluster, a.pools, c.Identities())
+	d.History.Use(d.Kube.Leases(d.Namespace), a.isLatestBlockRolledBack)
+	a.pods = newPodCache(d.Kube, d.NodeName)
+	a.ownNode = newOwnNode(d.Kube, d.NodeName)
+	a.pools = newPoolCache(d.Kinds, a.ownNode.cached)
+	a.surveys = newSurveyGate(d.Cluster, a.pools, c.Identities())
 	a.demand = newDemand(a.pools, a.surveys.surveyor.IsSurveyed, d.Now)
-	a.namespaces = newNamespaces(d.Metadata)
-	a.coordinators = newCoordinators(d.Kinds)
+	a.namespaces = newNamespaceCache(d.Metadata)
+	a.coordinators = newCoordinatorCache(d.Kinds)
 	a.endpointView = endpoints.NewView(d.Cluster)
-	a.leaks = newLeaks(d.Now, c.GC.Delay.Duration)
-	a.ipamClaims = newIPAMClaims()
+	a.leaks = newLeakTracker(d.Now, c.GC.Delay.Duration)
+	a.ipamClaims = newIPAMClaimTracker()
 	a.netns = netnsDir(o.NetnsDir)
 	return a
 }
 
-// Run runs the agent until ctx ends, or until it has to start anew. beside runs too, once the agent may
-// assign addresses; nil for nothing.
+// Run runs the agent until ctx ends, or until the agent has to restart. If beside is not nil, it runs in a
+// goroutine of its own once the agent may assign addresses.
 func (a *Agent) Run(ctx context.Context, beside func(context.Context) error) error {
-	if err := a.findNode(ctx); err != nil {
+	if err := a.resolveNodeUID(ctx); err != nil {
 		return err
 	}
 	disk, fresh, err := journal.Open(a.options.Journal, a.node.UID)
@@ -135,17 +137,17 @@ func (a *Agent) Run(ctx context.Context, beside func(context.Context) error) err
 	if notice := disk.Notice(); notice != nil {
 		a.Log.Warn("the old journal was set aside", "err", notice)
 	}
-	a.complete = disk.Complete
-	err = a.work(ctx, disk, fresh, beside)
+	a.markJournalRebuilt = disk.Complete
+	err = a.runWorkers(ctx, disk, fresh, beside)
 	return errors.Join(err, disk.Close())
 }
 
-// findNode finds out the UID of the Node: from its object, or from the journal if the API
-// server cannot be reached. In the latter case the agent answers the pods that the journal
-// knows, and assigns nothing new until a heartbeat has found the Node in order.
-func (a *Agent) findNode(ctx context.Context) error {
+// resolveNodeUID reads the UID of the Node from the API server, or from the journal if the API server is
+// unreachable. In the latter case the agent serves only the pods in the journal, and assigns no new address
+// until a heartbeat has verified the Node.
+func (a *Agent) resolveNodeUID(ctx context.Context) error {
 	for {
-		node, err := a.nodes.read(ctx)
+		node, err := a.ownNode.fetch(ctx)
 		if err == nil {
 			a.node = lease.Node{Name: node.Name, UID: string(node.UID)}
 			return nil
@@ -159,46 +161,46 @@ func (a *Agent) findNode(ctx context.Context) error {
 			return nil
 		}
 		a.Log.Info("waiting for the Node object", "node", a.options.NodeName, "err", err)
-		if !clock.Sleep(ctx, wait.Jitter(startRetry, 1), nil) {
+		if !clock.Sleep(ctx, wait.Jitter(startRetryPause, 1), nil) {
 			return fmt.Errorf("read node %s: %w", a.options.NodeName, err)
 		}
 	}
 }
 
-// use makes the lessee of the node's journal, and the parts that work with the lessee.
-func (a *Agent) use(disk lease.Disk, endpointQueue workqueue.TypedRateLimitingInterface[string]) (err error) {
+// initLessee creates the lessee on the node's journal, and the components that depend on the lessee.
+func (a *Agent) initLessee(disk lease.Disk, endpointQueue workqueue.TypedRateLimitingInterface[string]) (err error) {
 	a.lessee, err = lease.New(lease.Config{
 		Node: a.node, Cluster: a.endpointView, Disk: a.metrics.Disk(disk), Now: a.Now, CoolDown: a.config.CoolDown.Duration,
 	})
 	if err != nil {
 		return err
 	}
-	a.blocks = newBlocks(a.Cluster, a.node.UID)
-	a.leases = &leaseLoop{
+	a.blocks = newBlockCache(a.Cluster, a.node.UID)
+	a.leaseLoop = &leaseLoop{
 		lessee: a.lessee, demand: a.demand, now: a.Now, log: a.Log,
-		rests: newEarlyRests(a.pods, a.netns, &a.config),
-		wake:  make(chan struct{}, 1),
+		earlyCoolDown: newEarlyCoolDown(a.pods, a.netns, &a.config),
+		wake:          make(chan struct{}, 1),
 	}
 	a.endpoints = endpoints.New(endpoints.Config{
 		Node: a.node, Cluster: a.Cluster, View: a.endpointView, Lessee: a.lessee, Pods: a.pods.informer, DetailOf: a.pools.detailOf,
-		Open: a.isOpen, InGroup: a.namespaces.namesGroup,
+		NamespaceMayUse: a.namespaceMayUse, HasNetworkGroup: a.namespaces.hasNetworkGroup,
 		Identities: a.config.Identities(), StickyOnly: a.config.Endpoints == daemon.EndpointsStatefulSet,
 		Now: a.Now, Log: a.Log, Queue: endpointQueue,
 	})
 	a.network = routing.New(routing.Config{
-		Socket: a.options.NodeNetwork, Routed: a.config.RoutedNetwork, Node: a.node, Nodes: a.nodes.informer,
+		Socket: a.options.NodeNetwork, Routed: a.config.RoutedNetwork, Node: a.node, Nodes: a.ownNode.informer,
 		Lessee: a.lessee, Cluster: a.Cluster, Blocks: a.blocks.informer,
 		Pools: a.pools.informer, Ranges: a.pools.ranges, Subnets: a.pools.subnets,
 		Coordinators: a.coordinators.informer, Coordinator: a.coordinators.effective,
-		Settings: func(sc *v2beta1.SpiderCoordinator) (*cni.Coordination, error) { return settings(sc, "auto") },
+		Settings: func(sc *v2beta1.SpiderCoordinator) (*cni.Coordination, error) { return coordinatorSettings(sc, "auto") },
 		Events:   a.Events, Log: a.Log,
 	})
 	return nil
 }
 
-// work starts all goroutines of the agent, and returns when they have ended.
-func (a *Agent) work(ctx context.Context, disk lease.Disk, fresh bool, beside func(context.Context) error) error {
-	if err := a.use(disk, endpoints.NewQueue()); err != nil {
+// runWorkers starts all goroutines of the agent, and returns when they have ended.
+func (a *Agent) runWorkers(ctx context.Context, disk lease.Disk, fresh bool, beside func(context.Context) error) error {
+	if err := a.initLessee(disk, endpoints.NewQueue()); err != nil {
 		return err
 	}
 	defer a.endpoints.Queue.ShutDown()
@@ -210,55 +212,56 @@ func (a *Agent) work(ctx context.Context, disk lease.Disk, fresh bool, beside fu
 	group, ctx := errgroup.WithContext(ctx)
 	group.Go(func() error { return a.serve(ctx, listener, a.socketHandler()) })
 	group.Go(func() error { return a.serveDRANET(ctx) })
-	group.Go(func() error { return a.Serve(ctx, a.ready) })
-	for _, informer := range a.informers() {
+	group.Go(func() error { return a.Serve(ctx, a.checkReady) })
+	for _, informer := range a.requiredInformers() {
 		group.Go(func() error { informer.RunWithContext(ctx); return nil })
 	}
-	// Unlike the others, this cache need not be filled before the first ADD.
+	// Unlike the other informers, this one need not have synced before the first ADD.
 	group.Go(func() error { a.coordinators.informer.RunWithContext(ctx); return nil })
 	group.Go(func() error { return a.network.Run(ctx) })
-	group.Go(func() error { return a.heartbeat(ctx) })
+	group.Go(func() error { return a.runHeartbeats(ctx) })
 	group.Go(func() error { return a.History.Run(ctx) })
-	group.Go(func() error { return a.begin(ctx, group, fresh, beside) })
+	group.Go(func() error { return a.startUp(ctx, group, fresh, beside) })
 	err = group.Wait()
-	a.preparing.Wait()
+	a.preparations.Wait()
 	return err
 }
 
-// informers are the caches that must be filled before an address is assigned.
-func (a *Agent) informers() []cache.SharedIndexInformer {
+// requiredInformers returns the informers that must have synced before an address is assigned.
+func (a *Agent) requiredInformers() []cache.SharedIndexInformer {
 	return []cache.SharedIndexInformer{
-		a.pods.informer, a.pools.informer, a.pools.reserved,
-		a.nodes.informer, a.namespaces.informer, a.blocks.informer,
+		a.pods.informer, a.pools.informer, a.pools.reservedIPs,
+		a.ownNode.informer, a.namespaces.informer, a.blocks.informer,
 	}
 }
 
-// begin makes the agent ready for new assignments, and starts its background work.
-func (a *Agent) begin(ctx context.Context, group *errgroup.Group, fresh bool, beside func(context.Context) error) error {
-	for _, informer := range a.informers() {
+// startUp waits for the informers, loads the node's leases, and starts the background work. After that, the
+// agent can assign new addresses.
+func (a *Agent) startUp(ctx context.Context, group *errgroup.Group, fresh bool, beside func(context.Context) error) error {
+	for _, informer := range a.requiredInformers() {
 		if !watch.Synced(ctx, informer) {
-			return nil // ctx has ended
+			return nil // The context has ended.
 		}
 	}
-	a.restate(ctx, fresh)
-	if a.learnRetrying(ctx, fresh); ctx.Err() != nil {
+	a.replayJournal(ctx, fresh)
+	if a.loadLeasesWithRetry(ctx, fresh); ctx.Err() != nil {
 		return nil
 	}
-	if err := a.start(ctx); err != nil {
+	if err := a.becomeReady(ctx); err != nil {
 		return err
 	}
-	group.Go(func() error { return a.leases.run(ctx) })
+	group.Go(func() error { return a.leaseLoop.run(ctx) })
 	group.Go(func() error { a.endpoints.Run(ctx); return nil })
-	group.Go(func() error { return a.watchLeaks(ctx) })
+	group.Go(func() error { return a.runLeakChecks(ctx) })
 	group.Go(func() error {
-		return daemon.Every(ctx, lostPeriod, a.Log, "read blocks missing in the watch", a.findLost)
+		return daemon.Every(ctx, blockResyncPeriod, a.Log, "read blocks missing in the watch", a.resyncBlocks)
 	})
 	group.Go(func() error {
-		return daemon.Every(ctx, migrationPeriod, a.Log, "take addresses back after a failed migration", a.takeBack)
+		return daemon.Every(ctx, migrationPeriod, a.Log, "take addresses back after a failed migration", a.reclaimAfterFailedMigration)
 	})
-	group.Go(func() error { return a.keepIPAMClaims(ctx) })
-	group.Go(func() error { return a.keepOwn(ctx) })
-	group.Go(func() error { return a.reviewSettings(ctx) })
+	group.Go(func() error { return a.runIPAMClaimWriter(ctx) })
+	group.Go(func() error { return a.excludeNodeAddresses(ctx) })
+	group.Go(func() error { return a.checkKernelSettings(ctx) })
 	group.Go(func() error { return a.network.KeepLabels(ctx) })
 	group.Go(func() error { return a.History.Follow(ctx) })
 	if beside != nil {
@@ -267,23 +270,23 @@ func (a *Agent) begin(ctx context.Context, group *errgroup.Group, fresh bool, be
 	return nil
 }
 
-// learnRetrying calls learn until it succeeds. Meanwhile the agent answers the pods that
-// the journal knows. If it ended instead, the kubelet would delay its restart by minutes.
-func (a *Agent) learnRetrying(ctx context.Context, fresh bool) {
+// loadLeasesWithRetry calls loadLeases until it succeeds. Meanwhile the agent serves the pods in the journal.
+// If the agent exited instead, the kubelet's back-off would delay its restart by minutes.
+func (a *Agent) loadLeasesWithRetry(ctx context.Context, fresh bool) {
 	for {
-		err := a.learn(ctx, fresh)
+		err := a.loadLeases(ctx, fresh)
 		if err == nil || ctx.Err() != nil {
 			return
 		}
 		a.Log.Warn("read the node's leases", "outcome", "retry", "err", err)
-		clock.Sleep(ctx, wait.Jitter(startRetry, 1), nil)
+		clock.Sleep(ctx, wait.Jitter(startRetryPause, 1), nil)
 	}
 }
 
-// start makes the agent ready after its caches are filled and its leases are known, and
-// starts handling the events of its watches.
-func (a *Agent) start(ctx context.Context) error {
-	if _, err := a.beat(ctx); err != nil {
+// becomeReady runs the first heartbeat, which allows new assignments, and registers the informers' event
+// handlers. The informers must have synced, and the leases must be loaded.
+func (a *Agent) becomeReady(ctx context.Context) error {
+	if _, err := a.heartbeatOnce(ctx); err != nil {
 		return err
 	}
 	if err := a.watchBlocks(ctx); err != nil {
@@ -293,9 +296,9 @@ func (a *Agent) start(ctx context.Context) error {
 	if err := errors.Join(a.watchPods(ctx), a.watchPools()); err != nil {
 		return err
 	}
-	a.demand.resume(a.lessee.Entries())
-	a.leases.trigger()
-	a.endpoints.Begin()
+	a.demand.markJournalPoolsUsed(a.lessee.Entries())
+	a.leaseLoop.trigger()
+	a.endpoints.EnqueueAll()
 	return nil
 }
 

@@ -102,7 +102,7 @@ func TestNodeIsNotTrustedBeforeItHasLearnedItsLeases(t *testing.T) {
 	s := startServer(t)
 	s.node(t, "learning")
 	a := s.agent(t, "learning", newTestTime())
-	pause, err := a.beat(t.Context())
+	pause, err := a.heartbeatOnce(t.Context())
 	if until := a.lessee.TrustedUntil(); !until.IsZero() || err != nil || pause != heartbeatRetry {
 		t.Errorf("trusted until %s, next beat in %s, %v", until, pause, err)
 	}
@@ -135,7 +135,7 @@ func TestRecreatedNodeEndsTheAgentOfTheNodeBefore(t *testing.T) {
 	learn(t, a)
 	beat(t, a)
 	until := a.lessee.TrustedUntil()
-	follow(t, a.nodes.informer)
+	follow(t, a.ownNode.informer)
 	again := giveAddress(t, a, "10.40.0.1-10.40.0.9")
 	if _, err := a.add(t.Context(), again); err != nil {
 		t.Fatal(err)
@@ -143,15 +143,15 @@ func TestRecreatedNodeEndsTheAgentOfTheNodeBefore(t *testing.T) {
 	if err := s.kube.CoreV1().Nodes().Delete(t.Context(), "recreated", metav1.DeleteOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := a.beat(t.Context()); err == nil {
+	if _, err := a.heartbeatOnce(t.Context()); err == nil {
 		t.Error("the agent of a node without object goes on")
 	}
 	s.node(t, "recreated")
-	if _, err := a.beat(t.Context()); err == nil || !a.lessee.TrustedUntil().Equal(until) {
+	if _, err := a.heartbeatOnce(t.Context()); err == nil || !a.lessee.TrustedUntil().Equal(until) {
 		t.Errorf("the agent of a node that was made anew goes on: %v, trusted until %s and then %s", err, until, a.lessee.TrustedUntil())
 	}
 	within(t, func() string {
-		if node := a.nodes.cached(); node == nil || string(node.UID) == a.node.UID {
+		if node := a.ownNode.cached(); node == nil || string(node.UID) == a.node.UID {
 			return "the agent has not heard of the new node"
 		}
 		return ""
@@ -198,11 +198,11 @@ func TestNodeWithoutObjectDoesNotGoByItsJournal(t *testing.T) {
 	if err := disk.Close(); err != nil {
 		t.Fatal(err)
 	}
-	if err := a.findNode(ctx); err == nil {
+	if err := a.resolveNodeUID(ctx); err == nil {
 		t.Errorf("went by the journal of a node that is deleted: %+v", a.node)
 	}
 	s.node(t, "deleted")
-	if err := a.findNode(t.Context()); err != nil || a.node.UID == "uid-of-the-deleted" {
+	if err := a.resolveNodeUID(t.Context()); err != nil || a.node.UID == "uid-of-the-deleted" {
 		t.Errorf("the node that was made anew is taken for %+v, %v", a.node, err)
 	}
 }
@@ -239,22 +239,22 @@ func TestPodThatTheWatchHasLostKeepsItsAddress(t *testing.T) {
 	pod := s.pod(t, "lives-on", "forgetful")
 	follow(t, a.pods.informer)
 	addr := acquire(t, a, pod, "10.3.0.1-10.3.0.3")
-	clock.pass(leakAge + time.Second)
+	clock.pass(minLeakAge + time.Second)
 	if err := a.pods.informer.GetStore().Delete(pod); err != nil {
 		t.Fatal(err)
 	}
-	if err := a.findLeaks(t.Context()); err != nil {
+	if err := a.releaseLeaks(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	clock.pass(defaultGrace + tearDown)
-	if err := a.findLeaks(t.Context()); err != nil || !has(a, pod, addr) {
+	clock.pass(defaultGracePeriod + tearDownMargin)
+	if err := a.releaseLeaks(t.Context()); err != nil || !has(a, pod, addr) {
 		t.Errorf("a pod that lives lost %s to a watch that lost the pod, %v", addr, err)
 	}
 	s.deletePod(t, "lives-on")
 	// On its way out the pod may show in the watch once more.
 	for deadline := time.Now().Add(time.Minute); has(a, pod, addr); <-time.After(10 * time.Millisecond) {
 		clock.pass(time.Second)
-		if err := a.findLeaks(t.Context()); err != nil || time.Now().After(deadline) {
+		if err := a.releaseLeaks(t.Context()); err != nil || time.Now().After(deadline) {
 			t.Fatalf("a pod that is gone keeps %s, %v", addr, err)
 		}
 	}
@@ -276,13 +276,13 @@ func TestBlockThatTheWatchReportsGoneIsReadBeforeItIsForgotten(t *testing.T) {
 	handled := func() { // the agent kicks itself after each event
 		t.Helper()
 		select {
-		case <-a.leases.wake:
+		case <-a.leaseLoop.wake:
 		case <-time.After(time.Minute):
 			t.Fatal("the watch does not tell")
 		}
 	}
 	handled()
-	// Whoever takes the label away makes the block vanish from the watch.
+	// Removing the label makes the block vanish from the watch.
 	unlabel := fmt.Sprintf(`{"metadata":{"labels":{%q:null}}}`, cluster.LesseeSelector(a.node.UID))
 	if _, err := a.Kinds.IPBlocks().Patch(t.Context(), block.Name(), types.MergePatchType, []byte(unlabel), metav1.PatchOptions{}); err != nil {
 		t.Fatal(err)
@@ -333,11 +333,11 @@ func TestAddOfAnEarlierPodIsRefused(t *testing.T) {
 	a := s.agent(t, "repeats", newTestTime())
 	follow(t, a.pods.informer)
 	now := s.pod(t, "again", "repeats")
-	_, err := a.pods.find(t.Context(), cni.Pod{Namespace: "default", Name: "again", UID: "of-an-earlier-pod"})
+	_, err := a.pods.getForAdd(t.Context(), cni.Pod{Namespace: "default", Name: "again", UID: "of-an-earlier-pod"})
 	if refusal := new(cni.Error); !errors.As(err, &refusal) {
 		t.Errorf("an ADD of an earlier pod is taken for the later one's: %v", err)
 	}
-	found, err := a.pods.find(t.Context(), cni.Pod{Namespace: "default", Name: "again", UID: string(now.UID)})
+	found, err := a.pods.getForAdd(t.Context(), cni.Pod{Namespace: "default", Name: "again", UID: string(now.UID)})
 	if err != nil || found.UID != now.UID {
 		t.Errorf("found %+v, %v", found, err)
 	}
@@ -381,7 +381,7 @@ func TestStatusOfPodsTellsWhatALostJournalKnew(t *testing.T) {
 		t.Fatal(err)
 	}
 	follow(t, a.pools.informer) // and no watch shows the pods yet
-	if err := a.learn(t.Context(), true); err != nil {
+	if err := a.loadLeases(t.Context(), true); err != nil {
 		t.Fatal(err)
 	}
 	state := map[netip.Addr]lease.State{}

@@ -19,26 +19,27 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// lostPeriod is how often the agent looks for blocks that the watch is missing.
-const lostPeriod = 30 * time.Second
+// blockResyncPeriod is how often the agent looks for leased blocks that are missing from its informer.
+const blockResyncPeriod = 30 * time.Second
 
-// blocks caches the blocks in which this node has leases, by a watch on its label.
-type blocks struct {
+// blockCache caches the IPBlocks in which this node has leases. Its informer selects them by the node's
+// lessee label.
+type blockCache struct {
 	cluster  *cluster.Client
 	selector string
 	informer watch.Informer[*v1alpha1.IPBlock]
 }
 
-func newBlocks(c *cluster.Client, nodeUID string) *blocks {
-	b := &blocks{cluster: c, selector: cluster.LesseeSelector(nodeUID)}
+func newBlockCache(c *cluster.Client, nodeUID string) *blockCache {
+	b := &blockCache{cluster: c, selector: cluster.LesseeSelector(nodeUID)}
 	b.informer = watch.New(c.Kinds().IPBlocks(), &v1alpha1.IPBlock{}, watch.Options[*v1alpha1.IPBlock]{
 		Narrow: func(o *metav1.ListOptions) { o.LabelSelector = b.selector },
 	})
 	return b
 }
 
-// list returns the blocks by a quorum read.
-func (b *blocks) list(ctx context.Context) (lease.Leases, error) {
+// list fetches the blocks in which this node has leases, with a quorum read.
+func (b *blockCache) list(ctx context.Context) (lease.Leases, error) {
 	list, err := b.cluster.Kinds().IPBlocks().List(ctx, metav1.ListOptions{LabelSelector: b.selector})
 	if err != nil {
 		return lease.Leases{}, fmt.Errorf("list this node's blocks: %w", err)
@@ -54,9 +55,9 @@ func (b *blocks) list(ctx context.Context) (lease.Leases, error) {
 	return leases, nil
 }
 
-// learn reads the node's leases and passes them to the lessee. If the journal was lost, it
-// also finds out which of their addresses are in use.
-func (a *Agent) learn(ctx context.Context, lost bool) error {
+// loadLeases reads the node's leases and passes them to the lessee. If the journal was lost, it also finds
+// out which leased addresses are in use.
+func (a *Agent) loadLeases(ctx context.Context, lost bool) error {
 	leases, err := a.blocks.list(ctx)
 	if err != nil {
 		return err
@@ -73,7 +74,7 @@ func (a *Agent) learn(ctx context.Context, lost bool) error {
 		return err
 	}
 	if lost {
-		if err := a.complete(); err != nil {
+		if err := a.markJournalRebuilt(); err != nil {
 			return err
 		}
 		if len(leases.Blocks) > 0 {
@@ -81,32 +82,32 @@ func (a *Agent) learn(ctx context.Context, lost bool) error {
 			a.reportLostJournal(len(inUse))
 		}
 	}
-	a.learned.Store(true)
+	a.leasesLoaded.Store(true)
 	return nil
 }
 
-// quarantine is how long an address that a lost journal may have assigned stays unused if
-// neither a pod's status nor an endpoint names it.
+// quarantine is how long a leased address stays unused after the journal was lost, if neither a pod's status
+// nor an endpoint names the address.
 const quarantine = 10 * time.Minute
 
-// rebuildJournal returns the entries of the addresses in use, for a node that leases in blocks and has
-// lost its journal.
+// rebuildJournal reconstructs the entries of the addresses in use, for a node that has leases in the given
+// blocks and has lost its journal.
 //
-// The pods are listed by a quorum read. A watch may begin with an old state of the API server's cache: the
-// address of a pod that it does not show would be free after the quarantine.
+// The pods are listed with a quorum read, because an informer may start from a stale state of the API
+// server's cache. The address of a pod missing from that state would become free after the quarantine.
 func (a *Agent) rebuildJournal(ctx context.Context, blocks []lease.Block) ([]lease.Entry, error) {
 	pods, err := cluster.PodsOn(ctx, a.Kube, a.node.Name)
 	if err != nil {
 		return nil, fmt.Errorf("list this node's pods: %w", err)
 	}
-	j := holder.Journal{Node: a.node, Blocks: blocks, DetailOf: a.pools.detailOf, Open: a.isOpen, Now: a.Now()}
+	j := holder.Journal{Node: a.node, Blocks: blocks, DetailOf: a.pools.detailOf, Open: a.namespaceMayUse, Now: a.Now()}
 	for i := range pods {
 		if pods[i].Spec.HostNetwork {
 			continue
 		}
 		id := a.identityOf(&pods[i])
 		endpoint, err := a.Cluster.Endpoint(ctx, pods[i].Namespace, pods[i].Name)
-		// A pod may have got the label of a virtual machine after its addresses.
+		// The pod may have been labelled as a virtual machine's pod after it got its addresses.
 		if cluster.IgnoreNotFound(err) == nil && id.Name != pods[i].Name && endpoint.PodUID != string(pods[i].UID) {
 			endpoint, err = a.Cluster.Endpoint(ctx, pods[i].Namespace, id.Name)
 		}
@@ -125,8 +126,9 @@ func (a *Agent) rebuildJournal(ctx context.Context, blocks []lease.Block) ([]lea
 	return j.Entries(), nil
 }
 
-// isOpen reports whether the pods of a namespace may have an address, by the caches.
-func (a *Agent) isOpen(namespace string, addr netip.Addr) bool {
+// namespaceMayUse reports whether pods of the namespace are allowed to use the address, according to the
+// cached pools and namespaces.
+func (a *Agent) namespaceMayUse(namespace string, addr netip.Addr) bool {
 	var labels map[string]string
 	if stored, err := a.namespaces.get(namespace); err == nil {
 		labels = stored.Labels
@@ -134,16 +136,16 @@ func (a *Agent) isOpen(namespace string, addr netip.Addr) bool {
 	return holder.IsOpen(a.pools.List(), namespace, labels, addr)
 }
 
-// reportLostJournal writes an event about a lost journal. found is how many of its addresses are
-// known to be in use.
+// reportLostJournal records an event about a lost journal. found is the number of addresses that were found
+// to be in use.
 func (a *Agent) reportLostJournal(found int) {
 	a.Events.Eventf(a.nodeReference(), corev1.EventTypeWarning, "JournalLost",
 		"the record of this node's addresses was lost. %d addresses that pods have were found again, and the others are assigned again after %s. Is the directory of the journal kept when the node restarts?",
 		found, quarantine)
 }
 
-// watchBlocks passes the events of the watch to the lessee. A block that the watch reports
-// as gone is read first.
+// watchBlocks passes IPBlock events to the lessee. A deletion event is not trusted: the block is fetched
+// first.
 func (a *Agent) watchBlocks(ctx context.Context) error {
 	return a.blocks.informer.On(
 		func(_, is *v1alpha1.IPBlock) {
@@ -154,48 +156,48 @@ func (a *Agent) watchBlocks(ctx context.Context) error {
 			if err != nil {
 				a.Log.Error("invalid IPBlock: its addresses are not used", "block", is.Name, "err", err)
 			}
-			a.leases.trigger()
+			a.leaseLoop.trigger()
 		},
 		func(was *v1alpha1.IPBlock) {
 			prefix, err := lease.ParseName(was.Name)
 			if err == nil {
-				err = a.missing(ctx, prefix)
+				err = a.handleMissingBlock(ctx, prefix)
 			}
 			if err != nil && ctx.Err() == nil {
 				a.Log.Warn("read a block that the watch reports as gone", "block", was.Name, "err", err)
 			}
-			a.leases.trigger()
+			a.leaseLoop.trigger()
 		})
 }
 
-// missing calls [lease.Lessee.Missing] for a block that the watch does not show. If the lessee leases in the
-// block afterwards, a user may have deleted the block together with SpiderEndpoints. The controller cannot
-// restore a SpiderEndpoint without the pins of its addresses, so the agent checks those of the node's pods
-// itself. If the lessee could not write the block, [Agent.findUnclaimed] tries again.
-func (a *Agent) missing(ctx context.Context, prefix netip.Prefix) error {
+// handleMissingBlock calls [lease.Lessee.Missing] for a block that the informer does not have. If the node
+// still has leases in the block afterwards, a user may have deleted the block together with SpiderEndpoints.
+// The controller cannot restore a SpiderEndpoint without the pins of its addresses, so the agent checks the
+// endpoints of its own pods. If the lessee could not write the block, [Agent.retryReclaim] retries later.
+func (a *Agent) handleMissingBlock(ctx context.Context, prefix netip.Prefix) error {
 	err := a.lessee.Missing(ctx, prefix)
 	switch leasing := slices.Contains(a.lessee.Leasing(), prefix); {
 	case leasing && err == nil:
 		a.endpoints.ListSoon()
 	case !leasing && err != nil:
-		a.unclaimed.add(prefix)
+		a.blocksToReclaim.add(prefix)
 	}
 	return err
 }
 
-// findUnclaimed tries again to lease the addresses that pods of this node have: another node had not
-// given them back after a restore, or their block could not be written.
-func (a *Agent) findUnclaimed(ctx context.Context) error {
-	in := a.unclaimed.take()
+// retryReclaim tries again to lease addresses that pods of this node use. The earlier attempt failed because
+// another node had not yet yielded them after a restore of etcd, or because their block could not be written.
+func (a *Agent) retryReclaim(ctx context.Context) error {
+	in := a.blocksToReclaim.drain()
 	left, err := a.lessee.Reclaim(ctx, in)
-	a.unclaimed.add(left...)
+	a.blocksToReclaim.add(left...)
 	if len(left) < len(in) {
 		a.endpoints.ListSoon()
 	}
 	return err
 }
 
-// blockList is a list of blocks that goroutines share.
+// blockList is a list of block prefixes that is safe for concurrent use.
 type blockList struct {
 	mu       sync.Mutex
 	prefixes []netip.Prefix
@@ -207,8 +209,8 @@ func (l *blockList) add(prefixes ...netip.Prefix) {
 	l.prefixes = append(l.prefixes, prefixes...)
 }
 
-// take empties the list, and returns each of its blocks once, in order.
-func (l *blockList) take() []netip.Prefix {
+// drain empties the list, and returns its blocks sorted and without duplicates.
+func (l *blockList) drain() []netip.Prefix {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	taken := l.prefixes
@@ -217,19 +219,19 @@ func (l *blockList) take() []netip.Prefix {
 	return slices.Compact(taken)
 }
 
-// findLost reads the blocks in which the lessee has leases and which the cache does not
-// have. For some of them no event comes: the block may have been leased here and elsewhere
-// again while the watch restarted, or the read after its last event failed. A block may also have been
-// deleted while no agent ran, so findLost then compares the blocks with the journal.
-func (a *Agent) findLost(ctx context.Context) error {
-	errs := []error{a.findUnclaimed(ctx)}
+// resyncBlocks fetches the blocks in which the node has leases but which the informer does not have. No event
+// may ever come for such a block: its lease may have moved to this node and away again while the watch
+// restarted, or the fetch after its last event failed. A block may also have been deleted while no agent ran,
+// so resyncBlocks finally compares the blocks with the journal.
+func (a *Agent) resyncBlocks(ctx context.Context) error {
+	errs := []error{a.retryReclaim(ctx)}
 	for _, prefix := range a.lessee.Leasing() {
 		if _, seen := a.blocks.informer.Get(lease.Name(prefix)); !seen {
-			errs = append(errs, a.missing(ctx, prefix))
-			a.leases.trigger()
+			errs = append(errs, a.handleMissingBlock(ctx, prefix))
+			a.leaseLoop.trigger()
 		}
 	}
-	a.leaveFormerParts()
+	a.evictFromFormerParts()
 	changed, err := a.lessee.Reaffirm(ctx, a.hasLivePod)
 	if changed {
 		a.endpoints.ListSoon()
@@ -237,11 +239,11 @@ func (a *Agent) findLost(ctx context.Context) error {
 	return errors.Join(append(errs, err)...)
 }
 
-// relearn reads the node's leases without the watch, and writes each block unchanged. While
-// the node was out of service, an update may have been sent that ends a lease. Assigning an
-// address writes no block, so it would not stop that update; this write does, because it
-// changes the version.
-func (a *Agent) relearn(ctx context.Context) error {
+// reloadLeases reads the node's leases from the API server, and writes each block back unchanged. While the
+// node was out of service, an update that ends a lease may have been sent and still be in flight. The write
+// changes the block's resourceVersion, so that update fails. Assigning an address would not stop the update,
+// because it writes no block.
+func (a *Agent) reloadLeases(ctx context.Context) error {
 	leases, err := a.blocks.list(ctx)
 	if err != nil {
 		return err
@@ -250,7 +252,7 @@ func (a *Agent) relearn(ctx context.Context) error {
 	for _, b := range leases.Blocks {
 		stored, err := a.Cluster.PutBlock(ctx, b)
 		if errors.Is(err, lease.ErrConflict) {
-			continue // another write has changed the version; the block is read below
+			continue // Another write has changed the resourceVersion. The block is fetched below.
 		}
 		if err != nil {
 			return fmt.Errorf("write block %s unchanged: %w", b.Name(), err)

@@ -18,23 +18,23 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// conflict handles the plugin's report that external hosts use a pod's
-// addresses. Those of a stateless pod are set aside, and its next ADD gets others. A
-// StatefulSet's pod keeps its addresses, and an event reports the conflict.
-func (a *Agent) conflict(ctx context.Context, q *cni.ConflictRequest) (*cni.ConflictResult, error) {
+// handleConflict handles the plugin's report that external hosts use a pod's addresses. A stateless pod's
+// addresses are quarantined, and its next ADD gets different ones. A StatefulSet's pod keeps its addresses,
+// and an event reports the conflict.
+func (a *Agent) handleConflict(ctx context.Context, q *cni.ConflictRequest) (*cni.ConflictResult, error) {
 	addrs, err := parseConflicts(q)
 	if err != nil {
 		return nil, err
 	}
-	machines := map[netip.Addr]string{}
+	hostMACs := map[netip.Addr]string{}
 	for _, c := range q.Conflicts {
-		machines[c.Address] = c.MAC
+		hostMACs[c.Address] = c.MAC
 	}
-	aside, err := a.lessee.SetAsideFor(ctx, sandboxOf(q.Attachment), addrs, machines, a.config.ConflictRest.Duration)
+	aside, err := a.lessee.SetAsideFor(ctx, sandboxOf(q.Attachment), addrs, hostMACs, a.config.ConflictRest.Duration)
 	if errors.Is(err, lease.ErrNotHeld) {
 		return nil, &cni.Error{
 			Code:    uint(cnitypes.ErrInternal),
-			Message: fmt.Sprintf("%s: the conflict on %s was not recorded: not all of these addresses are assigned to interface %s of this sandbox", cni.AddFailed, joined(addrs), q.Interface),
+			Message: fmt.Sprintf("%s: the conflict on %s was not recorded: not all of these addresses are assigned to interface %s of this sandbox", cni.AddFailed, joinAddresses(addrs), q.Interface),
 			Details: "nothing has changed; the runtime tries again",
 		}
 	}
@@ -43,7 +43,8 @@ func (a *Agent) conflict(ctx context.Context, q *cni.ConflictRequest) (*cni.Conf
 	}
 	a.metrics.Conflict(aside, len(addrs))
 	if aside {
-		a.leases.trigger() // pods of other nodes are told of the machine
+		// The lease loop publishes the conflict, so that pods on other nodes learn of the external host.
+		a.leaseLoop.trigger()
 		return &cni.ConflictResult{SetAside: true}, nil
 	}
 	if !a.anySticky(addrs) {
@@ -55,7 +56,7 @@ func (a *Agent) conflict(ctx context.Context, q *cni.ConflictRequest) (*cni.Conf
 	}, nil
 }
 
-// parseConflicts returns the addresses of a report, or an error if it is invalid.
+// parseConflicts returns the addresses in a conflict report, or an error if the report is invalid.
 func parseConflicts(q *cni.ConflictRequest) (addrs []netip.Addr, err error) {
 	if len(q.Conflicts) == 0 {
 		err = errors.New("conflicts is empty")
@@ -75,7 +76,7 @@ func parseConflicts(q *cni.ConflictRequest) (addrs []netip.Addr, err error) {
 	return addrs, nil
 }
 
-func joined(addrs []netip.Addr) string {
+func joinAddresses(addrs []netip.Addr) string {
 	var s []string
 	for _, addr := range addrs {
 		s = append(s, addr.String())
@@ -88,12 +89,12 @@ func (a *Agent) anySticky(addrs []netip.Addr) bool {
 	return slices.ContainsFunc(a.lessee.Entries(), func(e lease.Entry) bool { return e.Sticky && slices.Contains(addrs, e.Addr) })
 }
 
-// warnOfConflict records an event about a pod that cannot start before the user resolves the
-// conflict. The answer to the plugin says the same.
+// warnOfConflict records an event on a pod that cannot start until the user resolves the IP conflict. The
+// response to the plugin carries the same information.
 func (a *Agent) warnOfConflict(q *cni.ConflictRequest) {
 	about := kube.PodReference(q.Pod.Namespace, q.Pod.Name, types.UID(q.Pod.UID))
-	if pod, ok := a.pods.cachedUID(q.Pod); ok {
-		about.UID = pod.UID // the runtime knows a static pod by another UID
+	if pod, ok := a.pods.cachedWithUID(q.Pod); ok {
+		about.UID = pod.UID // The runtime knows a static pod by a different UID.
 	}
 	for _, c := range q.Conflicts {
 		a.Events.Eventf(about, corev1.EventTypeWarning, "IPConflict",

@@ -23,10 +23,10 @@ func TestReportedMachineIsNamedInTheBlock(t *testing.T) {
 	addr := got["eth0"].Addresses[0].Prefix.Addr()
 	const mac = "02:00:00:00:00:38"
 	report := &cni.ConflictRequest{Attachment: addOf(pod, "c").Attachment, Conflicts: []cni.Conflict{{Address: addr, MAC: mac}}}
-	if answer, err := a.conflict(t.Context(), report); err != nil || !answer.SetAside {
+	if answer, err := a.handleConflict(t.Context(), report); err != nil || !answer.SetAside {
 		t.Fatalf("the report is answered with %+v, %v", answer, err)
 	}
-	if err := a.leases.round(t.Context()); err != nil {
+	if err := a.leaseLoop.reconcile(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	block, err := a.Cluster.Block(t.Context(), lease.Name(lease.BlockOf(netip.MustParseAddr("10.143.0.1"))))

@@ -17,33 +17,32 @@ import (
 )
 
 const (
-	// coordinatorDefault is the name of the SpiderCoordinator that applies if there are
-	// several.
-	coordinatorDefault = "default"
-	// defaultRouteAnnotation of a pod names the interface that keeps the default route.
+	// defaultCoordinatorName is the name of the SpiderCoordinator that applies if there are several.
+	defaultCoordinatorName = "default"
+	// defaultRouteAnnotation is the pod annotation that names the interface with the default route.
 	defaultRouteAnnotation = "ipam.spidernet.io/default-route-nic"
 	// coordinationFailed is the message of every error in this file.
 	coordinationFailed = "cannot determine the coordinator settings"
 )
 
-// coordinators caches the SpiderCoordinators. Answers to the plugin come from the cache
-// alone: no pod start waits for the API server.
-type coordinators struct {
+// coordinatorCache caches the SpiderCoordinators. The plugin is answered from this cache alone, so no pod
+// start waits for the API server.
+type coordinatorCache struct {
 	informer watch.Informer[*v2beta1.SpiderCoordinator]
 }
 
-func newCoordinators(clients *crds.Clients) *coordinators {
-	return &coordinators{watch.New(clients.Coordinators(), &v2beta1.SpiderCoordinator{}, watch.Options[*v2beta1.SpiderCoordinator]{})}
+func newCoordinatorCache(clients *crds.Clients) *coordinatorCache {
+	return &coordinatorCache{watch.New(clients.Coordinators(), &v2beta1.SpiderCoordinator{}, watch.Options[*v2beta1.SpiderCoordinator]{})}
 }
 
-// effective returns the SpiderCoordinator that applies: the one named default, or the
-// first by name, nil for none. One that is being deleted does not apply.
-func (c *coordinators) effective() *v2beta1.SpiderCoordinator {
+// effective returns the SpiderCoordinator that applies: the one named "default", or else the first by name.
+// It ignores objects that are being deleted, and returns nil if none is left.
+func (c *coordinatorCache) effective() *v2beta1.SpiderCoordinator {
 	var first *v2beta1.SpiderCoordinator
 	for _, sc := range c.informer.All() {
 		switch {
 		case sc.DeletionTimestamp != nil:
-		case sc.Name == coordinatorDefault:
+		case sc.Name == defaultCoordinatorName:
 			return sc
 		case first == nil || sc.Name < first.Name:
 			first = sc
@@ -52,23 +51,23 @@ func (c *coordinators) effective() *v2beta1.SpiderCoordinator {
 	return first
 }
 
-// coordination answers the coordinator plugin, from caches.
-func (a *Agent) coordination(ctx context.Context, q *cni.CoordinationRequest) (*cni.Coordination, error) {
+// handleCoordination returns the coordinator plugin's settings for a pod. It reads only caches.
+func (a *Agent) handleCoordination(ctx context.Context, q *cni.CoordinationRequest) (*cni.Coordination, error) {
 	if !a.coordinators.informer.HasSynced() || !a.pods.informer.HasSynced() {
-		return nil, soon("the agent has just started and has not read the cluster's SpiderCoordinator yet")
+		return nil, retrySoonError("the agent has just started and has not read the cluster's SpiderCoordinator yet")
 	}
-	result, err := settings(a.coordinators.effective(), q.Mode)
+	result, err := coordinatorSettings(a.coordinators.effective(), q.Mode)
 	if err != nil {
 		return nil, err
 	}
 	pod, ok := a.pods.await(ctx, q.Pod)
 	if !ok {
-		return nil, soon(fmt.Sprintf("the agent's watch does not show pod %s/%s with UID %q yet", q.Pod.Namespace, q.Pod.Name, q.Pod.UID))
+		return nil, retrySoonError(fmt.Sprintf("the agent's watch does not show pod %s/%s with UID %q yet", q.Pod.Namespace, q.Pod.Name, q.Pod.UID))
 	}
 	if err := a.checkNetwork(pod, q.Interface); err != nil {
 		return nil, err
 	}
-	// Multus reports an invalid annotation. Without Multus, the annotation has no effect.
+	// An invalid annotation is ignored here: Multus reports it, and without Multus it has no effect.
 	if interfaces, err := selection.Interfaces(pod); err == nil {
 		result.Interfaces = interfaces
 	}
@@ -76,39 +75,39 @@ func (a *Agent) coordination(ctx context.Context, q *cni.CoordinationRequest) (*
 	return result, nil
 }
 
-// settings returns the settings of a SpiderCoordinator, nil for none, for a network
-// configuration with the mode.
-func settings(sc *v2beta1.SpiderCoordinator, mode string) (*cni.Coordination, error) {
+// coordinatorSettings converts a SpiderCoordinator, which may be nil, to the plugin's settings. mode is the
+// mode that the CNI configuration sets, if any.
+func coordinatorSettings(sc *v2beta1.SpiderCoordinator, mode string) (*cni.Coordination, error) {
 	if sc == nil {
 		return &cni.Coordination{Mode: "auto"}, nil
 	}
-	result, err := specOf(&sc.Spec)
+	result, err := convertCoordinatorSpec(&sc.Spec)
 	if err != nil {
-		return nil, refused(sc, err)
+		return nil, invalidCoordinatorError(sc, err)
 	}
-	if err := checkNetworks(sc); err != nil {
+	if err := checkClusterCIDRs(sc); err != nil {
 		if cmp.Or(mode, result.Mode) == cni.ModeDisabled {
-			return result, nil // the plugin does not use the networks
+			return result, nil // A disabled plugin does not need the pod and service CIDRs.
 		}
 		return nil, err
 	}
-	if result.PodCIDR, err = prefixes("status.overlayPodCIDR", sc.Status.OverlayPodCIDR); err != nil {
-		return nil, refused(sc, err)
+	if result.PodCIDR, err = parsePrefixes("status.overlayPodCIDR", sc.Status.OverlayPodCIDR); err != nil {
+		return nil, invalidCoordinatorError(sc, err)
 	}
-	if result.ServiceCIDR, err = prefixes("status.serviceCIDR", sc.Status.ServiceCIDR); err != nil {
-		return nil, refused(sc, err)
+	if result.ServiceCIDR, err = parsePrefixes("status.serviceCIDR", sc.Status.ServiceCIDR); err != nil {
+		return nil, invalidCoordinatorError(sc, err)
 	}
 	return result, nil
 }
 
-// checkNetworks returns an error unless the status has the networks of the cluster's pods
-// and services. A pod that started without them would lack routes as long as it lives.
-func checkNetworks(sc *v2beta1.SpiderCoordinator) error {
+// checkClusterCIDRs returns an error unless the status lists the cluster's pod and service CIDRs. A pod that
+// started without them would lack routes for its whole life.
+func checkClusterCIDRs(sc *v2beta1.SpiderCoordinator) error {
 	switch sc.Status.Phase {
 	case v2beta1.CoordinatorSynced:
 		return nil
 	case "":
-		return soon(fmt.Sprintf("the cluster's networks are not in the status of SpiderCoordinator %s yet: the controller writes them", sc.Name))
+		return retrySoonError(fmt.Sprintf("the cluster's networks are not in the status of SpiderCoordinator %s yet: the controller writes them", sc.Name))
 	}
 	return &cni.Error{
 		Code:    uint(cnitypes.ErrTryAgainLater),
@@ -117,14 +116,15 @@ func checkNetworks(sc *v2beta1.SpiderCoordinator) error {
 	}
 }
 
-// soon returns an error that passes within seconds: the plugin repeats the request.
-func soon(reason string) error {
-	return fmt.Errorf("%w: %w", errSoon, &cni.Error{Code: uint(cnitypes.ErrTryAgainLater), Message: coordinationFailed, Details: reason})
+// retrySoonError returns an error for a condition that clears within seconds, so the plugin retries the
+// request.
+func retrySoonError(reason string) error {
+	return fmt.Errorf("%w: %w", errRetrySoon, &cni.Error{Code: uint(cnitypes.ErrTryAgainLater), Message: coordinationFailed, Details: reason})
 }
 
-// refused is the error of an invalid SpiderCoordinator. The schema refuses those, but one
-// that is older than the schema may be stored.
-func refused(sc *v2beta1.SpiderCoordinator, err error) error {
+// invalidCoordinatorError returns the error for an invalid SpiderCoordinator. The CRD's schema rejects such
+// objects, but an object may have been stored before the schema was installed.
+func invalidCoordinatorError(sc *v2beta1.SpiderCoordinator, err error) error {
 	return &cni.Error{
 		Code:    uint(cnitypes.ErrInvalidNetworkConfig),
 		Message: coordinationFailed,
@@ -132,8 +132,8 @@ func refused(sc *v2beta1.SpiderCoordinator, err error) error {
 	}
 }
 
-// specOf translates a spec for the plugin.
-func specOf(spec *v2beta1.CoordinatorSpec) (*cni.Coordination, error) {
+// convertCoordinatorSpec converts the spec of a SpiderCoordinator to the plugin's settings.
+func convertCoordinatorSpec(spec *v2beta1.CoordinatorSpec) (*cni.Coordination, error) {
 	c := &cni.Coordination{
 		Mode:               cmp.Or(spec.Mode, "auto"),
 		PodMACPrefix:       spec.PodMACPrefix,
@@ -145,16 +145,16 @@ func specOf(spec *v2beta1.CoordinatorSpec) (*cni.Coordination, error) {
 		VethMTU:            spec.VethMTU,
 	}
 	var err error
-	if c.HijackCIDR, err = prefixes("spec.hijackCIDR", spec.HijackCIDR); err != nil {
+	if c.HijackCIDR, err = parsePrefixes("spec.hijackCIDR", spec.HijackCIDR); err != nil {
 		return nil, err
 	}
 	if spec.VethLinkAddress != "" {
-		if c.VethLinkAddress, err = address("spec.vethLinkAddress", spec.VethLinkAddress); err != nil {
+		if c.VethLinkAddress, err = parseAddress("spec.vethLinkAddress", spec.VethLinkAddress); err != nil {
 			return nil, err
 		}
 	}
 	for i, r := range spec.PolicyRoutes {
-		route, err := policyRoute(fmt.Sprintf("spec.policyRoutes[%d]", i), r)
+		route, err := parsePolicyRoute(fmt.Sprintf("spec.policyRoutes[%d]", i), r)
 		if err != nil {
 			return nil, err
 		}
@@ -163,11 +163,11 @@ func specOf(spec *v2beta1.CoordinatorSpec) (*cni.Coordination, error) {
 	return c, nil
 }
 
-func policyRoute(field string, r v2beta1.PolicyRoute) (route cni.PolicyRoute, err error) {
-	if route.Destination, err = prefix(field+".dst", r.Dst); err != nil {
+func parsePolicyRoute(field string, r v2beta1.PolicyRoute) (route cni.PolicyRoute, err error) {
+	if route.Destination, err = parsePrefix(field+".dst", r.Dst); err != nil {
 		return route, err
 	}
-	if route.Gateway, err = address(field+".gw", r.Gw); err != nil {
+	if route.Gateway, err = parseAddress(field+".gw", r.Gw); err != nil {
 		return route, err
 	}
 	if route.Gateway.Is4() != route.Destination.Addr().Is4() {
@@ -176,10 +176,10 @@ func policyRoute(field string, r v2beta1.PolicyRoute) (route cni.PolicyRoute, er
 	return route, nil
 }
 
-func prefixes(field string, texts []string) ([]netip.Prefix, error) {
+func parsePrefixes(field string, texts []string) ([]netip.Prefix, error) {
 	var all []netip.Prefix
 	for i, text := range texts {
-		p, err := prefix(fmt.Sprintf("%s[%d]", field, i), text)
+		p, err := parsePrefix(fmt.Sprintf("%s[%d]", field, i), text)
 		if err != nil {
 			return nil, err
 		}
@@ -188,8 +188,8 @@ func prefixes(field string, texts []string) ([]netip.Prefix, error) {
 	return all, nil
 }
 
-// prefix parses a network. An address stands for the network that contains only it.
-func prefix(field, text string) (netip.Prefix, error) {
+// parsePrefix parses a CIDR. A plain address is read as a /32 or /128.
+func parsePrefix(field, text string) (netip.Prefix, error) {
 	if addr, err := netip.ParseAddr(text); err == nil && addr.Zone() == "" && !addr.Is4In6() {
 		return addr.Prefix(addr.BitLen())
 	}
@@ -200,7 +200,7 @@ func prefix(field, text string) (netip.Prefix, error) {
 	return p.Masked(), nil
 }
 
-func address(field, text string) (netip.Addr, error) {
+func parseAddress(field, text string) (netip.Addr, error) {
 	addr, err := netip.ParseAddr(text)
 	if err != nil || addr.Zone() != "" || addr.Is4In6() {
 		return addr, fmt.Errorf("%s is %q: want an address, like 10.6.0.2", field, text)

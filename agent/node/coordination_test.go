@@ -38,7 +38,7 @@ func synced(spec v2beta1.CoordinatorSpec) *v2beta1.SpiderCoordinator {
 
 func TestSettingsAreToldAsTheyWereMade(t *testing.T) {
 	no, table, mtu := false, int64(600), int64(1400)
-	got, err := settings(synced(v2beta1.CoordinatorSpec{
+	got, err := coordinatorSettings(synced(v2beta1.CoordinatorSpec{
 		Mode: "underlay", PodCIDRType: "cluster", TunePodRoutes: &no, HostRuleTable: &table, VethMTU: &mtu,
 		HijackCIDR:   []string{"169.254.0.0/16", "10.9.0.1", "fd00::1", "10.6.0.9/16"},
 		PolicyRoutes: []v2beta1.PolicyRoute{{Dst: "10.7.0.0/16", Gw: "10.6.0.2"}, {Dst: "fd00:7::5", Gw: "fd00:6::2"}},
@@ -77,7 +77,7 @@ func TestSettingsThatMakeNoSenseAreToldByField(t *testing.T) {
 		`status.serviceCIDR[0] is "all"`:                       {Status: v2beta1.CoordinatorStatus{Phase: v2beta1.CoordinatorSynced, ServiceCIDR: []string{"all"}}},
 		`status.overlayPodCIDR[0] is ""`:                       {Status: v2beta1.CoordinatorStatus{Phase: v2beta1.CoordinatorSynced, OverlayPodCIDR: []string{""}}},
 	} {
-		got, err := settings(sc, "")
+		got, err := coordinatorSettings(sc, "")
 		e := cniError(err)
 		if got != nil || e.Code != uint(cnitypes.ErrInvalidNetworkConfig) || !strings.HasPrefix(e.Details, "correct SpiderCoordinator "+sc.Name+": "+field) {
 			t.Errorf("want %s, got %+v, %+v", field, got, e)
@@ -105,7 +105,7 @@ func TestNoPodStartsWithoutTheClustersNetworks(t *testing.T) {
 		{"the network's mode needs none", unknown("auto", "NotReady", "why"), "disabled", 0, ""},
 		{"no mode needs them", unknown("disabled", "", ""), "", 0, ""},
 	} {
-		got, err := settings(test.sc, test.mode)
+		got, err := coordinatorSettings(test.sc, test.mode)
 		if test.status == 0 {
 			if err != nil || got.Mode != test.sc.Spec.Mode {
 				t.Errorf("%s: %+v, %v", test.name, got, err)
@@ -125,7 +125,7 @@ func FuzzSettings(f *testing.F) {
 	f.Add("::ffff:1.2.3.4/96", "fe80::1%a", "", "0.0.0.0/0")
 	f.Fuzz(func(t *testing.T, network, dst, gw, link string) {
 		sc := synced(v2beta1.CoordinatorSpec{HijackCIDR: []string{network}, PolicyRoutes: []v2beta1.PolicyRoute{{Dst: dst, Gw: gw}}, VethLinkAddress: link})
-		got, err := settings(sc, "")
+		got, err := coordinatorSettings(sc, "")
 		if err != nil {
 			if e := cniError(err); !strings.Contains(e.Details, "spec.") {
 				t.Errorf("an error without a field: %v", err)
@@ -199,7 +199,7 @@ type coordinated struct {
 	pod   *corev1.Pod
 }
 
-// interfaces are those of the pod.
+// interfaces are the pod's.
 func interfaces() []string { return []string{"eth0", "net1", "storage0"} }
 
 type answer struct {

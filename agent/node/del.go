@@ -12,25 +12,25 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// retryRest is how long the addresses of a failed sandbox are kept for the pod's next
-// one: twice the longest pause that a kubelet makes between them (10 s with 50 % jitter).
-const retryRest = 30 * time.Second
+// sandboxRetryCoolDown is how long the addresses of a failed sandbox are kept for the pod's next sandbox. It
+// is twice the kubelet's longest pause between two attempts (10 s with 50 % jitter).
+const sandboxRetryCoolDown = 30 * time.Second
 
 // del answers DEL: it releases the addresses of a sandbox. It needs neither the pod's
 // object nor the API server.
 func (a *Agent) del(_ context.Context, q *cni.DelRequest) (*struct{}, error) {
 	s := sandboxOf(q.Attachment)
 	if a.pods.isStarting(q.Pod) {
-		s.Rest = retryRest
+		s.Rest = sandboxRetryCoolDown
 	}
 	released, err := a.lessee.Release(s)
 	a.metrics.Release(metrics.ReleasedByDel, released)
-	a.released(released)
+	a.afterRelease(released)
 	return nil, err
 }
 
-// gc answers GC: it releases the addresses of the network that no valid attachment has. Multus leaves
-// out attachments that it cannot read, so the addresses of a sandbox that is there stay.
+// gc answers a CNI GC: it releases the network's addresses that belong to no valid attachment. Multus omits
+// attachments that it cannot read, so a sandbox whose network namespace still exists keeps its addresses.
 func (a *Agent) gc(_ context.Context, q *cni.GCRequest) (*struct{}, error) {
 	valid := map[cni.ValidAttachment]bool{}
 	for _, v := range q.Valid {
@@ -39,7 +39,7 @@ func (a *Agent) gc(_ context.Context, q *cni.GCRequest) (*struct{}, error) {
 	there := map[string]bool{}
 	for _, e := range a.lessee.Entries() {
 		for container, found := range e.Netns {
-			there[container] = there[container] || a.netns.look(found) == present
+			there[container] = there[container] || a.netns.stateOf(found) == sandboxPresent
 		}
 	}
 	released, err := a.lessee.ReleaseInvalid(q.Network, func(container, ifname string) bool {
@@ -47,16 +47,16 @@ func (a *Agent) gc(_ context.Context, q *cni.GCRequest) (*struct{}, error) {
 	})
 	a.metrics.Release(metrics.ReleasedByGC, released)
 	a.logLeaked(released)
-	a.released(released)
+	a.afterRelease(released)
 	return nil, err
 }
 
-// released triggers the work that follows a release: pods may wait for the addresses, and the
-// endpoints of their former pods may have to be deleted.
-func (a *Agent) released(entries []lease.Entry) {
+// afterRelease triggers the work that follows a release: other pods may be waiting for the addresses, and the
+// endpoints of the former pods may have to be deleted.
+func (a *Agent) afterRelease(entries []lease.Entry) {
 	if len(entries) > 0 {
-		a.leases.trigger()
-		a.endpoints.Released(entries)
+		a.leaseLoop.trigger()
+		a.endpoints.EnqueueReleased(entries)
 	}
 }
 

@@ -18,71 +18,69 @@ import (
 )
 
 const (
-	// claimShare limits a claim to this fraction of the pool's unassigned addresses,
-	// so that idle leases do not exhaust a small pool.
-	claimShare = 32
-	// poolMemory is how long after its last use this node keeps a reserve of a pool.
-	poolMemory = time.Hour
-	// exhaustedFor is how long this node keeps no reserve of a pool that was exhausted
-	// or fully leased: one address that moves between two nodes makes such a pool look
-	// available for a moment.
-	exhaustedFor = 30 * time.Second
-	// expectFor is how long a pod that was bound to this node is expected to send an
-	// ADD. The runtime sends it within seconds, unless something else delays the pod,
-	// such as a volume.
-	expectFor = 30 * time.Second
+	// claimDivisor limits one claim to 1/claimDivisor of the pool's unassigned addresses, so that idle leases
+	// do not exhaust a small pool.
+	claimDivisor = 32
+	// poolIdleTimeout is how long after a pool's last use this node still holds spare addresses of the pool.
+	poolIdleTimeout = time.Hour
+	// exhaustedMemory is how long this node holds no spare addresses of a pool after the pool was exhausted
+	// or fully leased. Such a pool looks available for a moment whenever one address moves between two nodes.
+	exhaustedMemory = 30 * time.Second
+	// expectationTimeout is how long a pod that was bound to this node is expected to send an ADD. The
+	// runtime sends the ADD within seconds, unless something else delays the pod, such as a volume.
+	expectationTimeout = 30 * time.Second
 )
 
-// demand records the requests of the pods of this node for each pool, and derives how many
-// addresses the node may lease ahead of need.
+// demand tracks which pools the pods of this node request addresses from, and derives how many spare
+// addresses the node may lease in advance.
 type demand struct {
-	pools *pools
+	pools *poolCache
 	// isSurveyed reports whether addresses of a pool may be leased ([lease.Pool.Unsurveyed]).
 	isSurveyed func(*v2beta1.SpiderIPPool) bool
 	now        func() time.Time
 
 	mu sync.Mutex
-	// used is when a pool was last asked for an address on this node, and exhausted
-	// when it had none for a pod.
-	used      map[string]time.Time
-	exhausted map[string]time.Time
-	// waiting counts the ADDs under way by pool, and asking by pod UID.
-	waiting map[string]int
-	asking  map[string]int
-	// expected are the pods that are about to send an ADD, by UID.
-	expected map[string]expectation
+	// lastUsed and lastExhausted are keyed by pool name. They record when a pod of this node last requested
+	// an address of the pool, and when a pod last found none.
+	lastUsed      map[string]time.Time
+	lastExhausted map[string]time.Time
+	// addsByPool and addsByPod count the ADDs in progress, by pool name and by pod UID.
+	addsByPool map[string]int
+	addsByPod  map[string]int
+	// expectedPods holds the pods that are about to send an ADD, by UID.
+	expectedPods map[string]expectation
 }
 
-// expectation is a pod that is about to ask for an address of each pool.
+// expectation records that a pod is about to request an address from each of the listed pools.
 type expectation struct {
 	pools []string
 	since time.Time
 }
 
-func newDemand(p *pools, isSurveyed func(*v2beta1.SpiderIPPool) bool, now func() time.Time) *demand {
+func newDemand(p *poolCache, isSurveyed func(*v2beta1.SpiderIPPool) bool, now func() time.Time) *demand {
 	return &demand{
 		pools: p, isSurveyed: isSurveyed, now: now,
-		used: map[string]time.Time{}, exhausted: map[string]time.Time{},
-		waiting: map[string]int{}, asking: map[string]int{}, expected: map[string]expectation{},
+		lastUsed: map[string]time.Time{}, lastExhausted: map[string]time.Time{},
+		addsByPool: map[string]int{}, addsByPod: map[string]int{}, expectedPods: map[string]expectation{},
 	}
 }
 
-// families returns the selected pools as package lease knows them, one list per
-// IP family, and records that they are in use on this node.
-func (d *demand) families(s selection.Selection) ([][]lease.Pool, error) {
+// poolsByFamily converts the selected pools to [lease.Pool], one list per IP family, and records that this
+// node uses them.
+func (d *demand) poolsByFamily(s selection.Selection) ([][]lease.Pool, error) {
 	var families [][]lease.Pool
 	for _, selected := range [][]*v2beta1.SpiderIPPool{s.IPv4, s.IPv6} {
 		var family []lease.Pool
 		for _, pool := range selected {
-			p, err := d.pool(pool)
+			p, err := d.toLeasePool(pool)
 			if err != nil {
 				return nil, err
 			}
-			if p.Detail, err = d.pools.detail(pool, s); err != nil {
+			if p.Detail, err = d.pools.detailEncoder(pool, s); err != nil {
 				return nil, err
 			}
-			p.LeasedOut = fullyLeased(pool)
-			d.use(pool.Name)
+			p.LeasedOut = isFullyLeased(pool)
+			d.markUsed(pool.Name)
 			family = append(family, p)
 		}
 		if len(family) > 0 {
@@ -92,50 +90,51 @@ func (d *demand) families(s selection.Selection) ([][]lease.Pool, error) {
 	return families, nil
 }
 
-// pool returns a pool as package lease knows it.
-func (d *demand) pool(pool *v2beta1.SpiderIPPool) (lease.Pool, error) {
+// toLeasePool converts a SpiderIPPool to a [lease.Pool].
+func (d *demand) toLeasePool(pool *v2beta1.SpiderIPPool) (lease.Pool, error) {
 	ranges, err := d.pools.ranges(pool)
 	if err != nil {
 		return lease.Pool{}, err
 	}
 	p := lease.Pool{Name: pool.Name, IPv6: pool.Spec.Family() == 6, Ranges: ranges, Unsurveyed: !d.isSurveyed(pool)}
-	if d.keepsReserve(pool) {
+	if d.holdsSpares(pool) {
 		p.Plenty = claimSize(pool, ranges)
 	}
 	return p, nil
 }
 
-// use records that a pod asks for an address of the pool, or has one.
-func (d *demand) use(pool string) {
+// markUsed records that a pod requests or uses an address of the pool.
+func (d *demand) markUsed(pool string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.used[pool] = d.now()
+	d.lastUsed[pool] = d.now()
 }
 
-// resume records the pools of the journal's entries as used, so that a restarted agent
-// keeps the reserve that this node has leased.
-func (d *demand) resume(entries []lease.Entry) {
+// markJournalPoolsUsed marks the pools of the journal's entries as used, so that a restarted agent keeps the
+// spare addresses that this node has leased.
+func (d *demand) markJournalPoolsUsed(entries []lease.Entry) {
 	for _, e := range entries {
 		if stored, err := cluster.DecodeDetail(e.Detail); err == nil && stored.Pool != "" {
-			d.use(stored.Pool)
+			d.markUsed(stored.Pool)
 		}
 	}
 }
 
-// recent returns the pools that pods of this node have used lately, by name. It forgets
-// pools that are deleted, disabled or unused since.
-func (d *demand) recent() []lease.Pool {
+// recentPools returns the pools that pods of this node have used lately, sorted by name. It forgets pools
+// that are deleted, disabled or idle.
+func (d *demand) recentPools() []lease.Pool {
 	d.mu.Lock()
-	used := maps.Clone(d.used)
+	used := maps.Clone(d.lastUsed)
 	d.mu.Unlock()
 	var recent []lease.Pool
 	for name, at := range used {
 		pool, ok := d.pools.Get(name)
-		if !ok || d.now().Sub(at) > poolMemory && !isCut(pool) || pool.DeletionTimestamp != nil || pool.Spec.Disable {
+		idle := ok && d.now().Sub(at) > poolIdleTimeout && !isPerNode(pool)
+		if !ok || idle || pool.DeletionTimestamp != nil || pool.Spec.Disable {
 			d.forget(name)
 			continue
 		}
-		if p, err := d.pool(pool); err == nil {
+		if p, err := d.toLeasePool(pool); err == nil {
 			recent = append(recent, p)
 		}
 	}
@@ -146,48 +145,48 @@ func (d *demand) recent() []lease.Pool {
 func (d *demand) forget(pool string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	delete(d.used, pool)
-	delete(d.exhausted, pool)
+	delete(d.lastUsed, pool)
+	delete(d.lastExhausted, pool)
 	d.pools.forget(pool)
 }
 
-// wait counts a pod of this node as waiting for an address of each family, from any
-// pool of the family, until done is called. It ends the expectation of the pod's ADD.
-func (d *demand) wait(podUID string, families [][]lease.Pool) (done func()) {
+// beginWaiting counts a pod as waiting for an address of each of the pools, until done is called. The pod no
+// longer counts as expected.
+func (d *demand) beginWaiting(podUID string, families [][]lease.Pool) (done func()) {
 	count := func(n int) {
 		d.mu.Lock()
 		defer d.mu.Unlock()
-		if d.asking[podUID] += n; d.asking[podUID] == 0 {
-			delete(d.asking, podUID)
+		if d.addsByPod[podUID] += n; d.addsByPod[podUID] == 0 {
+			delete(d.addsByPod, podUID)
 		}
 		for _, family := range families {
 			for _, pool := range family {
-				if d.waiting[pool.Name] += n; d.waiting[pool.Name] == 0 {
-					delete(d.waiting, pool.Name)
+				if d.addsByPool[pool.Name] += n; d.addsByPool[pool.Name] == 0 {
+					delete(d.addsByPool, pool.Name)
 				}
 			}
 		}
 	}
 	count(1)
-	d.unexpect(podUID)
+	d.cancelExpectation(podUID)
 	return func() { count(-1) }
 }
 
-// waitingFor returns how many pods of this node wait for an address of the pool, or
-// are expected to.
-func (d *demand) waitingFor(pool string) int {
+// countWaiting returns how many pods of this node wait for an address of the pool, or are about to request
+// one.
+func (d *demand) countWaiting(pool string) int {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.waiting[pool] + d.expecting(pool)
+	return d.addsByPool[pool] + d.countExpected(pool)
 }
 
-// expect records that a pod is about to send an ADD. It counts for the first pool of
-// each family that is not fully leased. A pod whose ADD is under way counts as waiting
-// already: the watch may report it late.
+// expect records that a pod is about to send an ADD. In each IP family, the pod counts for the first pool
+// that is not fully leased. A pod whose ADD is already in progress is skipped: the informer may report a pod
+// late.
 func (d *demand) expect(podUID string, families [][]lease.Pool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.asking[podUID] > 0 {
+	if d.addsByPod[podUID] > 0 {
 		return
 	}
 	e := expectation{since: d.now()}
@@ -196,97 +195,106 @@ func (d *demand) expect(podUID string, families [][]lease.Pool) {
 			e.pools = append(e.pools, family[i].Name)
 		}
 	}
-	d.expected[podUID] = e
+	d.expectedPods[podUID] = e
 }
 
-// unexpect records that a pod has sent its ADD, or will send none.
-func (d *demand) unexpect(podUID string) {
+// cancelExpectation records that a pod has sent its ADD, or will send none.
+func (d *demand) cancelExpectation(podUID string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	delete(d.expected, podUID)
+	delete(d.expectedPods, podUID)
 }
 
-// expecting returns how many pods are about to ask for an address of the pool. The
+// countExpected returns how many pods are about to ask for an address of the pool. The
 // caller holds d.mu.
-func (d *demand) expecting(pool string) (n int) {
+func (d *demand) countExpected(pool string) (n int) {
 	now := d.now()
-	for _, e := range d.expected {
-		if now.Sub(e.since) < expectFor && slices.Contains(e.pools, pool) {
+	for _, e := range d.expectedPods {
+		if now.Sub(e.since) < expectationTimeout && slices.Contains(e.pools, pool) {
 			n++
 		}
 	}
 	return n
 }
 
-// setExhausted records that no address was found in the pools. It reports whether one
-// of them was not known to be exhausted.
-func (d *demand) setExhausted(pools []string) (news bool) {
+// setExhausted records that no free address was found in the pools. It reports whether that is new for any of
+// them.
+func (d *demand) setExhausted(pools []string) (changed bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for _, name := range pools {
-		news = news || !d.isExhausted(name)
-		d.exhausted[name] = d.now()
+		changed = changed || !d.isExhausted(name)
+		d.lastExhausted[name] = d.now()
 	}
-	return news
+	return changed
 }
 
 // isExhausted reports whether this node lately found no address in the pool. The caller
 // holds d.mu.
 func (d *demand) isExhausted(pool string) bool {
-	at, ok := d.exhausted[pool]
-	return ok && d.now().Sub(at) < exhaustedFor
+	at, ok := d.lastExhausted[pool]
+	return ok && d.now().Sub(at) < exhaustedMemory
 }
 
-// keepsReserve reports whether this node leases addresses of the pool ahead of need:
-// not while the pool is exhausted or fully leased, nor right after.
-func (d *demand) keepsReserve(pool *v2beta1.SpiderIPPool) bool {
+// holdsSpares reports whether this node leases spare addresses of the pool in advance. It does not while the
+// pool is exhausted or fully leased, or shortly after. For a pool with spec.perNode it does, unless nodes
+// share a part.
+func (d *demand) holdsSpares(pool *v2beta1.SpiderIPPool) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	c := meta.FindStatusCondition(pool.Status.Conditions, v2beta1.ConditionScarce)
-	justFree := c != nil && c.Status == metav1.ConditionFalse && d.now().Sub(c.LastTransitionTime.Time) < exhaustedFor
-	return isCut(pool) && !isShared(pool) || !isCut(pool) && !d.isExhausted(pool.Name) && !fullyLeased(pool) && !justFree
+	justFree := c != nil && c.Status == metav1.ConditionFalse && d.now().Sub(c.LastTransitionTime.Time) < exhaustedMemory
+	if isPerNode(pool) {
+		return !hasSharedParts(pool)
+	}
+	return !d.isExhausted(pool.Name) && !isFullyLeased(pool) && !justFree
 }
 
-// reserve returns how many free addresses of a pool this node wants to have: half of
-// a claim, and one for each pod that is about to send an ADD.
-func (d *demand) reserve(pool lease.Pool) int {
+// spareTarget returns how many free addresses of a pool this node wants to hold: half the size of a claim,
+// plus one for each pod that is about to send an ADD.
+func (d *demand) spareTarget(pool lease.Pool) int {
 	stored, ok := d.pools.Get(pool.Name)
-	if !ok || !d.keepsReserve(stored) {
+	if !ok || !d.holdsSpares(stored) {
 		return 0
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return pool.Plenty/2 + d.expecting(pool.Name)
+	return pool.Plenty/2 + d.countExpected(pool.Name)
 }
 
-// affected reports whether a pool in use on this node changed so that leases of it are
-// possible for the first time, or may have become surplus.
-func (d *demand) affected(was, is *v2beta1.SpiderIPPool) bool {
+// affectsLeases reports whether an update of a pool that this node uses calls for a round of the lease loop:
+// the pool can be leased from for the first time, or some leases may have become surplus.
+func (d *demand) affectsLeases(was, is *v2beta1.SpiderIPPool) bool {
 	d.mu.Lock()
-	_, used := d.used[is.Name]
+	_, used := d.lastUsed[is.Name]
 	d.mu.Unlock()
 	if !used {
 		return false
 	}
-	if d.isSurveyed(is) && !d.isSurveyed(was) || isShared(is) != isShared(was) {
+	justSurveyed := d.isSurveyed(is) && !d.isSurveyed(was)
+	if justSurveyed || hasSharedParts(is) != hasSharedParts(was) {
 		return true
 	}
 	ranges, err := d.pools.ranges(is)
-	return err == nil && (was.Generation != is.Generation || claimSize(is, ranges) < claimSize(was, ranges) || fullyLeased(is) && !fullyLeased(was))
+	if err != nil {
+		return false
+	}
+	justFullyLeased := isFullyLeased(is) && !isFullyLeased(was)
+	return was.Generation != is.Generation || claimSize(is, ranges) < claimSize(was, ranges) || justFullyLeased
 }
 
-// claimSize returns how many addresses of the pool a node may claim ahead of need: a
-// share of the unassigned ones, and a block at most.
+// claimSize returns how many addresses of the pool a node may claim in advance: a share of the unassigned
+// addresses, and at most one block.
 func claimSize(pool *v2beta1.SpiderIPPool, ranges *netipx.IPSet) int {
 	switch {
-	case fullyLeased(pool) || isShared(pool):
+	case isFullyLeased(pool) || hasSharedParts(pool):
 		return 0
-	case isCut(pool):
+	case isPerNode(pool):
 		return lease.Size
 	}
 	left := v2beta1.Count(ranges)
 	if pool.Status.AllocatedIPCount != nil {
 		left -= *pool.Status.AllocatedIPCount
 	}
-	return int(min(max(left/claimShare, 0), lease.Size))
+	return int(min(max(left/claimDivisor, 0), lease.Size))
 }

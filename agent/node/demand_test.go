@@ -19,14 +19,14 @@ import (
 func TestPoolIsSuppliedBeforeAPodWaits(t *testing.T) {
 	s := startServer(t)
 	a := s.readyAgentAt(t, "supplied", newTestTime())
-	const claim = 256 / claimShare
+	const claim = 256 / claimDivisor
 	s.pool(t, a, "named", v2beta1.IPPoolSpec{Subnet: "10.42.0.0/16", IPs: v2beta1.Ranges{"10.42.1.0-10.42.1.255"}})
 	s.pool(t, a, "default", v2beta1.IPPoolSpec{Subnet: "10.43.0.0/16", IPs: v2beta1.Ranges{"10.43.1.0-10.43.1.255"}, Default: true, NodeName: []string{"supplied"}})
 	expect := func(when string, free int, asks bool) {
 		t.Helper()
 		asked := false
 		select {
-		case <-a.leases.wake:
+		case <-a.leaseLoop.wake:
 			asked = true
 		default:
 		}
@@ -36,7 +36,7 @@ func TestPoolIsSuppliedBeforeAPodWaits(t *testing.T) {
 	}
 	round := func() {
 		t.Helper()
-		if err := a.leases.round(t.Context()); err != nil {
+		if err := a.leaseLoop.reconcile(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -106,18 +106,18 @@ func TestReserveIsLeasedAsSoonAsItsPoolIsSurveyed(t *testing.T) {
 	pod := s.podWith(t, "early", "unsurveyed", map[string]string{selection.PoolAnnotation: `{"ipv4":["unsurveyed"]}`})
 	eventually(t, func() bool { _, ok := a.pods.cached(pod.Namespace, pod.Name); return ok }, "the agent sees the pod")
 	a.prepare(t.Context(), pod)
-	<-a.leases.wake
-	if err := a.leases.round(t.Context()); err != nil || len(a.lessee.Free()) > 0 {
+	<-a.leaseLoop.wake
+	if err := a.leaseLoop.reconcile(t.Context()); err != nil || len(a.lessee.Free()) > 0 {
 		t.Fatalf("a round before the survey: %d addresses are free, error %v", len(a.lessee.Free()), err)
 	}
 
 	s.survey(t, a, pool)
 	select {
-	case <-a.leases.wake:
+	case <-a.leaseLoop.wake:
 	case <-time.After(10 * time.Second):
 		t.Fatal("the survey asks for no round")
 	}
-	if err := a.leases.round(t.Context()); err != nil || len(a.lessee.Free()) == 0 {
+	if err := a.leaseLoop.reconcile(t.Context()); err != nil || len(a.lessee.Free()) == 0 {
 		t.Fatalf("a round after the survey: %d addresses are free, error %v", len(a.lessee.Free()), err)
 	}
 }
@@ -129,7 +129,7 @@ func TestPodIsExpectedUntilItAsksOrForAWhile(t *testing.T) {
 	counts := func(when string, want int) {
 		t.Helper()
 		for pool, want := range map[string]int{"full": 0, "four": want, "six": want} {
-			if n := d.waitingFor(pool); n != want {
+			if n := d.countWaiting(pool); n != want {
 				t.Errorf("%s: %d pods are expected to ask for an address of pool %s, want %d", when, n, pool, want)
 			}
 		}
@@ -138,9 +138,9 @@ func TestPodIsExpectedUntilItAsksOrForAWhile(t *testing.T) {
 	d.expect("b", families)
 	d.expect("b", families)
 	counts("two are bound", 2)
-	d.unexpect("b")
+	d.cancelExpectation("b")
 	counts("one has asked", 1)
-	now = now.Add(expectFor)
+	now = now.Add(expectationTimeout)
 	counts("the other one has not, for long", 0)
 }
 

@@ -15,10 +15,10 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// detail returns a function for [lease.Pool.Detail]: it encodes the gateway and the routes of
-// an address of the pool, to be stored with the address.
-func (p *pools) detail(pool *v2beta1.SpiderIPPool, s selection.Selection) (func(netip.Addr) json.RawMessage, error) {
-	spec := p.local(pool)
+// detailEncoder returns the function for [lease.Pool.Detail]. That function encodes the detail of an address
+// of the pool: the prefix, gateway and routes that are stored with the address.
+func (p *poolCache) detailEncoder(pool *v2beta1.SpiderIPPool, s selection.Selection) (func(netip.Addr) json.RawMessage, error) {
+	spec := p.specOnNode(pool)
 	subnet, err := netip.ParsePrefix(spec.Subnet)
 	if err != nil {
 		return nil, fmt.Errorf("pool %s: spec.subnet: %w", pool.Name, err)
@@ -46,27 +46,27 @@ func (p *pools) detail(pool *v2beta1.SpiderIPPool, s selection.Selection) (func(
 		own.Prefix = netip.PrefixFrom(addr, subnet.Bits())
 		raw, err := own.Encode()
 		if err != nil {
-			return nil // cannot happen: addresses and names always encode
+			return nil // This cannot happen: addresses and names can always be encoded.
 		}
 		return raw
 	}, nil
 }
 
-// renew returns the detail of an address by the present spec of the pool that it is from,
-// or the stored one if there is none or it has another network.
-func (p *pools) renew(addr netip.Addr, stored json.RawMessage, s selection.Selection) json.RawMessage {
+// refreshDetail recomputes the gateway and routes of an address from the current spec of its pool. It returns
+// the stored value if the pool is gone, or if its subnet no longer contains the address.
+func (p *poolCache) refreshDetail(addr netip.Addr, stored json.RawMessage, s selection.Selection) json.RawMessage {
 	was, err := cluster.DecodeDetail(stored)
 	if err != nil {
 		return stored
 	}
-	pool, ok := p.of(addr, was.Pool)
+	pool, ok := p.poolOf(addr, was.Pool)
 	if !ok {
 		return stored
 	}
-	if subnet, err := p.local(pool).Prefix(); err != nil || !subnet.Contains(addr) {
+	if subnet, err := p.specOnNode(pool).Prefix(); err != nil || !subnet.Contains(addr) {
 		return stored
 	}
-	now, err := p.detail(pool, s)
+	now, err := p.detailEncoder(pool, s)
 	if err != nil {
 		return stored
 	}
@@ -85,18 +85,18 @@ func parseRoute(r v2beta1.Route) (cluster.Route, error) {
 	return cluster.Route{Destination: dst.Masked(), Gateway: gw}, nil
 }
 
-// detailOf returns the detail of an address by the pool that contains it, or nil if no
-// pool does.
-func (p *pools) detailOf(addr netip.Addr) json.RawMessage {
-	if pool, ok := p.of(addr, ""); ok {
-		if d, err := p.detail(pool, selection.Selection{}); err == nil {
+// detailOf returns the encoded prefix, gateway and routes of an address, or nil if no pool contains the
+// address.
+func (p *poolCache) detailOf(addr netip.Addr) json.RawMessage {
+	if pool, ok := p.poolOf(addr, ""); ok {
+		if d, err := p.detailEncoder(pool, selection.Selection{}); err == nil {
 			return d(addr)
 		}
 	}
 	return nil
 }
 
-// addResult returns the answer of ADD for journal entries.
+// addResult builds the response to an ADD from journal entries.
 func addResult(entries []lease.Entry) (*cni.AddResult, error) {
 	result := &cni.AddResult{}
 	for _, e := range entries {
@@ -110,17 +110,17 @@ func addResult(entries []lease.Entry) (*cni.AddResult, error) {
 		result.Addresses = append(result.Addresses, cni.Address{
 			Prefix: d.Prefix, Gateway: d.Gateway, Pool: d.Pool,
 		})
-		result.Routes = append(result.Routes, routes(d)...)
+		result.Routes = append(result.Routes, routesOf(d)...)
 	}
 	return result, nil
 }
 
-// routes returns the routes of an address: those of its detail, and the default route
-// unless the network asks for none.
-func routes(d cluster.Detail) []cni.Route {
+// routesOf returns the routes of an address: the stored routes, plus a default route via the gateway unless
+// CleanGateway is set.
+func routesOf(d cluster.Detail) []cni.Route {
 	var routes []cni.Route
 	add := func(r cni.Route) {
-		if !slices.Contains(routes, r) { // the kernel refuses a duplicate
+		if !slices.Contains(routes, r) { // The kernel rejects a duplicate route.
 			routes = append(routes, r)
 		}
 	}
@@ -137,21 +137,22 @@ func routes(d cluster.Detail) []cni.Route {
 	return routes
 }
 
-// routesLeft returns the pod's routes that no other interface of the pod has. A route
-// belongs to the first interface whose subnet contains its gateway: on two interfaces,
-// the later route would replace the earlier one.
-func (a *Agent) routesLeft(owner lease.Owner, routes []selection.Route) ([]selection.Route, error) {
+// routesForInterface returns the pod's routes that no other interface of the pod has taken. A route belongs
+// to the first interface whose subnet contains its gateway: if two interfaces had the route, the later would
+// replace the earlier.
+func (a *Agent) routesForInterface(owner lease.Owner, routes []selection.Route) ([]selection.Route, error) {
 	if len(routes) == 0 {
 		return nil, nil
 	}
-	others, err := a.details(func(e *lease.Entry) bool {
+	others, err := a.assignedDetails(func(e *lease.Entry) bool {
 		return e.Owner.PodUID == owner.PodUID && e.Owner.Interface != owner.Interface
 	})
-	return outside(others, routes), err
+	return routesOutsideSubnets(others, routes), err
 }
 
-// sameSubnet returns the pod's other interfaces in the IPv4 subnet of a further one.
-func (a *Agent) sameSubnet(owner lease.Owner, subnet netip.Prefix) (others []string) {
+// interfacesInSameSubnet returns the pod's other interfaces that have an address in the given IPv4 subnet. It
+// returns nil if owner is the pod's first interface or a DRANET NIC.
+func (a *Agent) interfacesInSameSubnet(owner lease.Owner, subnet netip.Prefix) (others []string) {
 	if owner.Interface == cluster.FirstInterface || dranet.IsCard(owner.Interface) || !subnet.Addr().Is4() {
 		return nil
 	}
@@ -163,9 +164,9 @@ func (a *Agent) sameSubnet(owner lease.Owner, subnet netip.Prefix) (others []str
 	return others
 }
 
-// details returns the details of the assigned addresses that match and that an ADD has asked
-// for.
-func (a *Agent) details(match func(*lease.Entry) bool) (all []cluster.Detail, err error) {
+// assignedDetails returns the prefix, gateway and routes of each assigned address whose entry matches. It
+// skips addresses that were prepared but that no ADD has requested yet.
+func (a *Agent) assignedDetails(match func(*lease.Entry) bool) (all []cluster.Detail, err error) {
 	for _, e := range a.lessee.Where(match) {
 		if e.State != lease.Assigned || e.Prepared() {
 			continue
@@ -177,8 +178,8 @@ func (a *Agent) details(match func(*lease.Entry) bool) (all []cluster.Detail, er
 	return all, err
 }
 
-// outside returns the routes whose gateways are in none of the addresses' subnets.
-func outside(addresses []cluster.Detail, routes []selection.Route) []selection.Route {
+// routesOutsideSubnets returns the routes whose gateway is in none of the addresses' subnets.
+func routesOutsideSubnets(addresses []cluster.Detail, routes []selection.Route) []selection.Route {
 	return slices.DeleteFunc(slices.Clone(routes), func(r selection.Route) bool {
 		return slices.ContainsFunc(addresses, func(d cluster.Detail) bool { return d.Prefix.Masked().Contains(r.Gateway) })
 	})

@@ -1,36 +1,35 @@
-// Package node is the agent of a node. It answers the CNI plugins on a unix socket, and caches what an
-// answer depends on: the node's leases and their journal (package lease), the node's pods, and the pools.
-// The ADD of a stateless pod on a node that has free addresses is one write of the journal and no request
-// to the API server; everything else happens in the background.
+// Package node is the agent that runs on each node. It answers the CNI plugins on a unix socket, and caches
+// everything that an answer depends on: the node's leases and their journal (package lease), the node's pods,
+// and the pools. On a node with free addresses, the ADD of a stateless pod costs one journal write and no
+// request to the API server. All other work happens in the background.
 //
-// Answers to the plugins:
+// These files handle the plugins' requests:
 //
-//   - server.go: the socket, and one line of log for each request; errors.go: what a failed one says
-//   - add.go: ADD; request.go: what the pod and its annotations ask of package lease; match.go: which
-//     address of an identity an interface gets; detail.go: gateway and routes of an address;
-//     notices.go: events for the author of the pod
-//   - del.go: DEL, CHECK and GC; conflict.go: reports of IP conflicts; release.go: holdfast release
-//   - coordination.go: the settings of the coordinator plugin
-//   - dranet.go: ADD and DEL for the cards of DRANET, on a socket of its own
+//   - server.go serves the socket and logs each request; errors.go builds the error messages.
+//   - add.go handles ADD. request.go turns a pod and its annotations into a request to package lease,
+//     match.go decides which address of an identity an interface gets, detail.go computes the gateway and
+//     routes of an address, and notices.go records warnings for the author of the pod.
+//   - del.go handles DEL, CHECK and GC, conflict.go handles reports of IP conflicts, and release.go handles
+//     the command "holdfast release".
+//   - coordination.go provides the settings of the coordinator plugin.
+//   - dranet.go handles ADD and DEL for DRANET's NICs, on a separate socket.
 //
-// Caches, each with what follows from its events. An agent watches its own pods, its own Node and the
-// blocks in which it has leases. It watches all objects of a kind that grows with the cluster only where
-// it makes routes to other nodes:
+// pods.go, pools.go, blocks.go and node.go (Node and namespaces) hold the informers and their event handlers.
+// An agent watches its own pods, its own Node and the blocks in which it has leases. Only an agent that
+// installs routes to other nodes watches all objects of a kind that grows with the cluster.
 //
-//   - pods.go, pools.go, blocks.go, node.go (Node and namespaces)
+// These files do the background work:
 //
-// Background work:
+//   - heartbeat.go decides whether the agent may assign addresses; restore.go handles a restore of etcd.
+//   - prepare.go does in advance what the ADD of a new pod would otherwise wait for.
+//   - demand.go, leases.go and cooldown.go control how many free addresses the node holds of each pool.
+//   - parts.go manages the node's part of pools with spec.perNode.
+//   - survey.go waits until it is known which pods used a pool's addresses before Holdfast did.
+//   - leaks.go releases addresses whose DEL never came; netns.go finds out which sandboxes still exist.
+//   - ipamclaims.go reads the IPAMClaims of pods, and writes their status.
+//   - migration.go takes back the addresses of a virtual machine after a failed migration.
+//   - ownnode.go checks the addresses and kernel settings of the node itself.
 //
-//   - heartbeat.go: whether the agent may assign addresses; setback.go: etcd was restored
-//   - prepare.go: what the ADD of a new pod would otherwise wait for
-//   - demand.go, leases.go, earlyrest.go: how many free addresses the node keeps of each pool
-//   - parts.go: the node's part of pools with spec.perNode
-//   - survey.go: whether pods had addresses of a pool before Holdfast assigned any
-//   - leaks.go: addresses whose DEL never came; netns.go: the sandboxes that are left on the node
-//   - ipamclaims.go: the IPAMClaims that pods name, and their status
-//   - migration.go: the addresses of a virtual machine after a failed migration
-//   - ownnode.go: addresses and kernel settings of the node itself
-//
-// Two parts are packages under agent/internal: endpoints writes the SpiderEndpoints of the node's pods,
-// and nodenetwork tells the container that changes the node's network what it should be.
+// Two components are packages under agent/internal: endpoints writes the SpiderEndpoints of the node's pods,
+// and routing sends the desired state to the container that configures the node's network.
 package node

@@ -26,7 +26,7 @@ func (s *realServer) numbered(t *testing.T, name string, number int) *life {
 	l.Agent = s.readyAgentAt(t, name, l.clock)
 	patch := fmt.Appendf(nil, `{"metadata":{"labels":{%q:"%d"}}}`, v2beta1.LabelNodeNumber, number)
 	apitest.Must[*corev1.Node](t)(s.kube.CoreV1().Nodes().Patch(t.Context(), name, types.MergePatchType, patch, metav1.PatchOptions{}))
-	eventually(t, func() bool { return len(l.nodes.cached().Labels) > 0 }, "the watch shows the number")
+	eventually(t, func() bool { return len(l.ownNode.cached().Labels) > 0 }, "the watch shows the number")
 	return l
 }
 
@@ -46,7 +46,7 @@ func (l *life) post(t *testing.T, path, body string) *httptest.ResponseRecorder 
 	return answer
 }
 
-func (l *life) card(t *testing.T, pod *corev1.Pod, device, profile string) netip.Addr {
+func (l *life) addNIC(t *testing.T, pod *corev1.Pod, device, profile string) netip.Addr {
 	t.Helper()
 	answer := l.post(t, "/GetProfileConfig", apitest.CardRequest(pod, device, profile))
 	var config dranet.Config
@@ -80,7 +80,7 @@ func TestCardHasItsAddressUntilItIsReleasedOrItsPodHasFinished(t *testing.T) {
 	if again := l.post(t, "/GetProfileConfig", request).Body.String(); !strings.HasPrefix(first, want) || strings.Contains(first, "0.0.0.0/0") || again != first {
 		t.Fatalf("the answers are %s and %s", first, again)
 	}
-	a, b := l.card(t, pod, "e1", "cards-a"), l.card(t, pod, "e2", "cards-b")
+	a, b := l.addNIC(t, pod, "e1", "cards-a"), l.addNIC(t, pod, "e2", "cards-b")
 	for body, status := range map[string]int{"{": 400, `{"claim_uid": "of 1.4"}`: 400, apitest.CardRequest(pod, "e3", "no-such-rail"): 404} {
 		if answer := l.post(t, "/GetProfileConfig", body); answer.Code != status {
 			t.Errorf("%s: %d %s, want %d", body, answer.Code, answer.Body, status)
@@ -89,11 +89,11 @@ func TestCardHasItsAddressUntilItIsReleasedOrItsPodHasFinished(t *testing.T) {
 	l.post(t, "/ReleaseProfileConfig", `{"device": {"name": "e2"}, "claim_uid": "another"}`)
 	l.post(t, "/ReleaseProfileConfig", fmt.Sprintf(`{"device": {}, "claim_uid": "claim-%s", "config": {"interface": {"addresses": ["%s/31"]}}}`, pod.UID, a))
 	l.clock.pass(time.Hour)
-	if err := l.findLeaks(t.Context()); err != nil || l.state(a) != lease.Cooling || l.state(b) != lease.Assigned {
+	if err := l.releaseLeaks(t.Context()); err != nil || l.state(a) != lease.Cooling || l.state(b) != lease.Assigned {
 		t.Errorf("the released card is %s, and the other %s: %v", l.state(a), l.state(b), err)
 	}
 	l.status(t, pod, corev1.PodSucceeded)
-	eventually(t, func() bool { return l.findLeaks(t.Context()) == nil && l.state(b) == lease.Cooling }, "the card of a finished pod is released")
+	eventually(t, func() bool { return l.releaseLeaks(t.Context()) == nil && l.state(b) == lease.Cooling }, "the card of a finished pod is released")
 }
 
 func TestWorkerKeepsItsCardsOnItsNodeAndGetsAllAnewOnAnother(t *testing.T) {
@@ -104,7 +104,7 @@ func TestWorkerKeepsItsCardsOnItsNodeAndGetsAllAnewOnAnother(t *testing.T) {
 	run := func(on *life, devices ...string) [2]netip.Addr {
 		pod := on.bear(t, "railed-0", true)
 		defer on.leaves(t, pod, devices...)
-		return [2]netip.Addr{on.card(t, pod, devices[0], "rails-a"), on.card(t, pod, devices[1], "rails-b")}
+		return [2]netip.Addr{on.addNIC(t, pod, devices[0], "rails-a"), on.addNIC(t, pod, devices[1], "rails-b")}
 	}
 	if first, next := run(one, "e1", "e2"), run(one, "e3", "e4"); first != next {
 		t.Errorf("the worker had %v, and with other devices %v", first, next)
@@ -122,19 +122,19 @@ func TestWorkerThatIsAwayGivesWayInAnExhaustedPart(t *testing.T) {
 	l := s.numbered(t, "gives-way", 0)
 	s.rail(t, "narrow", "10.184.0.0/16", 31, l)
 	pod := l.bear(t, "yields-0", true)
-	addr := l.card(t, pod, "e1", "narrow")
+	addr := l.addNIC(t, pod, "e1", "narrow")
 	l.leaves(t, pod, "e1")
 	pod = l.bear(t, "yields-0", true)
-	if l.makeRoom(&lease.Request{}, []string{"narrow"}); l.state(addr) != lease.Retained {
+	if l.evictOldestRetained(&lease.Request{}, []string{"narrow"}); l.state(addr) != lease.Retained {
 		t.Fatalf("the address of a pod that restarts here is %s", l.state(addr))
 	}
 	l.leaves(t, pod)
-	l.makeRoom(&lease.Request{}, []string{"narrow"})
+	l.evictOldestRetained(&lease.Request{}, []string{"narrow"})
 	if err := l.lessee.Tidy(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	l.clock.pass(l.config.CoolDown.Duration)
-	if got := l.card(t, l.bear(t, "yields-1", true), "e1", "narrow"); got != addr {
+	if got := l.addNIC(t, l.bear(t, "yields-1", true), "e1", "narrow"); got != addr {
 		t.Errorf("the next worker has %s, want %s", got, addr)
 	}
 }

@@ -23,29 +23,29 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// errSoon marks an error that passes within seconds: the plugin repeats the request.
-var errSoon = errors.New("not known yet")
+// errRetrySoon marks an error that clears within seconds, so the plugin retries the request.
+var errRetrySoon = errors.New("not known yet")
 
-// cniError returns the CNI error of any error of the agent (CNI spec, "Error"). Code 11
-// asks the runtime to try again; code 7 means that the request or an object is invalid.
+// cniError converts any error of the agent to a CNI error (CNI spec, "Error"). Code 11 asks the runtime to
+// retry; code 7 means that the request or an object is invalid.
 func cniError(err error) *cni.Error {
-	var chosen *cni.Error
-	if errors.As(err, &chosen) {
-		return chosen
+	var cniErr *cni.Error
+	if errors.As(err, &cniErr) {
+		return cniErr
 	}
 	return &cni.Error{Code: uint(cnitypes.ErrTryAgainLater), Message: cni.AddFailed, Details: err.Error()}
 }
 
-// invalid returns the error of an ADD that fails until the user changes an object.
-func invalid(err error) error {
+// invalidConfigError returns the error for an ADD that will fail until the user changes an object.
+func invalidConfigError(err error) error {
 	return &cni.Error{Code: uint(cnitypes.ErrInvalidNetworkConfig), Message: cni.AddFailed, Details: err.Error()}
 }
 
-// httpStatus tells the plugin whether to repeat the request (503) or to return the error
-// to the runtime.
+// httpStatus returns the HTTP status for an error. With 503 the plugin retries the request; with any other
+// status it returns the error to the runtime.
 func httpStatus(err error, e *cni.Error) int {
 	switch {
-	case errors.Is(err, lease.ErrNotStarted), errors.Is(err, errSoon):
+	case errors.Is(err, lease.ErrNotStarted), errors.Is(err, errRetrySoon):
 		return http.StatusServiceUnavailable
 	case e.Code == uint(cnitypes.ErrTryAgainLater):
 		return http.StatusInternalServerError
@@ -53,9 +53,9 @@ func httpStatus(err error, e *cni.Error) int {
 	return http.StatusUnprocessableEntity
 }
 
-// withReasons adds to the error of exhausted pools which addresses do not come back by
-// themselves, why the other pools that were named were not used, and the remedy.
-func (a *Agent) withReasons(err error, pod *corev1.Pod, chosen selection.Selection) error {
+// explainExhaustion extends an [lease.ExhaustedError] for the user: which addresses will not become free by
+// themselves, why other requested pools were not used, and what to do. Other errors are returned unchanged.
+func (a *Agent) explainExhaustion(err error, pod *corev1.Pod, selected selection.Selection) error {
 	var exhausted *lease.ExhaustedError
 	if !errors.As(err, &exhausted) {
 		return err
@@ -63,69 +63,71 @@ func (a *Agent) withReasons(err error, pod *corev1.Pod, chosen selection.Selecti
 	others := ""
 	for _, name := range exhausted.Pools {
 		if stored, ok := a.pools.Get(name); ok {
-			if isCut(stored) {
-				others += fmt.Sprintf("; this node has only the part %s of pool %s, see kubectl holdfast parts", a.pools.local(stored).Subnet, name)
+			if isPerNode(stored) {
+				others += fmt.Sprintf("; this node has only the part %s of pool %s, see kubectl holdfast parts", a.pools.specOnNode(stored).Subnet, name)
 			}
 			if c := meta.FindStatusCondition(stored.Status.Conditions, v2beta1.ConditionScarce); c != nil && c.Message != "" {
 				others += fmt.Sprintf("; of the addresses of pool %s, %s", name, c.Message)
 			}
 		}
 	}
-	if len(chosen.Refused) > 0 {
-		others += "; " + selection.Reasons(chosen.Refused)
+	if len(selected.Refused) > 0 {
+		others += "; " + selection.Reasons(selected.Refused)
 	}
 	if kind, name := identity.TopOwner(pod); kind == "Deployment" {
 		others += fmt.Sprintf("; during a rolling update, Deployment %s needs more addresses than replicas, unless its maxSurge is 0", name)
 	}
 	return fmt.Errorf("%w (exhausted)%s; the pools are named by %s: add addresses to spec.ips of a pool, name another pool, or wait until a pod releases one",
-		err, others, chosen.From)
+		err, others, selected.From)
 }
 
-// holderTimeout bounds the look for the holder, after the ADD may have run out of time.
+// holderTimeout bounds the lookup of the pod that holds an address. The lookup has its own timeout because
+// the ADD's deadline may have passed.
 const holderTimeout = 2 * time.Second
 
-// withHolder adds to the error of a chosen address that is taken which pod has it. The journals of
-// other nodes are not known here, so the pool's status tells.
-func (a *Agent) withHolder(ctx context.Context, err error, pod *corev1.Pod, chosen selection.Selection) error {
+// explainTakenAddress extends the error for a static address that is taken with the name of its holder. This
+// agent cannot see the journals of other nodes, so it looks the holder up in the pool's status.
+func (a *Agent) explainTakenAddress(ctx context.Context, err error, pod *corev1.Pod, selected selection.Selection) error {
 	taken, ok := errors.AsType[*lease.TakenError](err)
 	if !ok {
 		return err
 	}
 	text := "; choose another address, or wait until it is free"
-	for _, c := range chosen.Chosen {
+	for _, c := range selected.Chosen {
 		if c.Addr == taken.Addr {
 			text = "; " + c.From + " asks for it: choose another one, or wait until it is free"
 		}
 	}
 	has, holder := "", taken.Entry.Namespace+"/"+taken.Entry.PodName()
+	heldByPod := taken.Holder == lease.Identity{} || taken.Holder.Kind == lease.KindPod
 	if ipamclaim.IsHolder(taken.Holder) {
 		has = "; IPAMClaim " + taken.Holder.Namespace + "/" + taken.Holder.Pod + " names it"
-	} else if taken.Entry.Pod == "" && (taken.Holder == lease.Identity{} || taken.Holder.Kind == lease.KindPod) {
-		if holder = a.holderOf(ctx, taken.Addr, slices.Concat(chosen.IPv4, chosen.IPv6)); holder != "" {
+	} else if taken.Entry.Pod == "" && heldByPod {
+		if holder = a.fetchHolder(ctx, taken.Addr, slices.Concat(selected.IPv4, selected.IPv6)); holder != "" {
 			has = "; pod " + holder + " has it"
 		}
 	}
-	if kind, name := identity.TopOwner(pod); kind == "Deployment" && isOfDeployment(holder, pod.Namespace, name) {
+	if kind, name := identity.TopOwner(pod); kind == "Deployment" && isDeploymentPod(holder, pod.Namespace, name) {
 		text = fmt.Sprintf("; a rolling update of Deployment %s ends that pod only when the new one runs: set its spec.strategy.type to Recreate, or maxSurge to 0", name)
 	}
 	return fmt.Errorf("%w%s%s", err, has, text)
 }
 
-// isOfDeployment reports whether namespace/name is that of a pod that a Deployment has made: its name, the hash
-// of the template, and five letters.
-func isOfDeployment(pod, namespace, deployment string) bool {
-	rest, ok := strings.CutPrefix(pod, namespace+"/"+deployment+"-")
-	return ok && strings.Count(rest, "-") == 1
+// isDeploymentPod reports whether pod (namespace/name) is named like a pod of the Deployment: the
+// Deployment's name, the template hash, and a random suffix.
+func isDeploymentPod(pod, namespace, deployment string) bool {
+	suffix, ok := strings.CutPrefix(pod, namespace+"/"+deployment+"-")
+	return ok && strings.Count(suffix, "-") == 1
 }
 
-// holderOf returns the pod that has an address by the status of its pool, or an empty text.
-func (a *Agent) holderOf(ctx context.Context, addr netip.Addr, pools []*v2beta1.SpiderIPPool) string {
+// fetchHolder returns the pod that holds an address according to the status of the pools, or "".
+func (a *Agent) fetchHolder(ctx context.Context, addr netip.Addr, pools []*v2beta1.SpiderIPPool) string {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), holderTimeout)
 	defer cancel()
 	for _, pool := range pools {
 		stored, err := a.Kinds.IPPools().Get(ctx, pool.Name, metav1.GetOptions{})
 		if err != nil {
-			continue // the error names the node in any case
+			continue // The error still names the holder's node.
 		}
 		if allocations, err := v2beta1.DecodeAllocations(stored.Status.AllocatedIPs); err == nil && allocations[addr].Pod != "" {
 			return allocations[addr].Pod

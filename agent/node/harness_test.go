@@ -103,7 +103,7 @@ func connected(t testing.TB, rc *rest.Config, o daemon.Options, now func() time.
 	return d
 }
 
-// agent returns the agent of a Node as it is before [Agent.start]: its watches do not run.
+// agent returns the agent of a Node as it is before [Agent.becomeReady]: its watches do not run.
 func (s *realServer) agent(t *testing.T, node string, clock *testTime) *Agent {
 	t.Helper()
 	return s.agentWith(t, node, clock, leasetest.NewDisk(nil))
@@ -114,12 +114,12 @@ func (s *realServer) agentWith(t *testing.T, node string, clock *testTime, disk 
 	t.Helper()
 	d := connected(t, s.config, daemon.Options{NodeName: node, Namespace: "kube-system", History: filepath.Join(t.TempDir(), "history")}, clock.now)
 	a := New(d, Options{Options: d.Options, Journal: filepath.Join(t.TempDir(), "journal.db")}, daemon.DefaultConfig())
-	a.complete = func() error { return nil }
+	a.markJournalRebuilt = func() error { return nil }
 	a.Events = record.NewFakeRecorder(1000)
-	if err := a.findNode(t.Context()); err != nil {
+	if err := a.resolveNodeUID(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if err := a.use(disk.Open(), endpoints.NewQueue()); err != nil {
+	if err := a.initLessee(disk.Open(), endpoints.NewQueue()); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(a.endpoints.Queue.ShutDown)
@@ -128,14 +128,14 @@ func (s *realServer) agentWith(t *testing.T, node string, clock *testTime, disk 
 
 func beat(t *testing.T, a *Agent) {
 	t.Helper()
-	if _, err := a.beat(t.Context()); err != nil {
+	if _, err := a.heartbeatOnce(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 }
 
 func learn(t *testing.T, a *Agent) {
 	t.Helper()
-	if err := a.learn(t.Context(), false); err != nil {
+	if err := a.loadLeases(t.Context(), false); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -176,7 +176,7 @@ func (s *realServer) readyAgentAt(t *testing.T, node string, clock *testTime) *A
 	t.Helper()
 	s.node(t, node)
 	a := s.agent(t, node, clock)
-	for _, informer := range a.informers() {
+	for _, informer := range a.requiredInformers() {
 		follow(t, informer)
 	}
 	learn(t, a)
@@ -236,9 +236,9 @@ func (s *realServer) podWith(t *testing.T, node, name string, annotations map[st
 	return pod
 }
 
-// told returns the events that the agent has recorded since the last call, each with type, reason and
+// recordedEvents returns the events that the agent has recorded since the last call, each with type, reason and
 // message.
-func told(a *Agent) (events []string) {
+func recordedEvents(a *Agent) (events []string) {
 	for recorded := a.Events.(*record.FakeRecorder).Events; ; {
 		select {
 		case event := <-recorded:
@@ -271,8 +271,8 @@ func attempt(ctx context.Context, a *Agent, pod *corev1.Pod, container string, i
 	return results, nil
 }
 
-// giveBack sends the DELs of a sandbox's interfaces.
-func giveBack(t *testing.T, a *Agent, pod *corev1.Pod, container string, interfaces ...string) {
+// sendDELs sends the DELs of a sandbox's interfaces.
+func sendDELs(t *testing.T, a *Agent, pod *corev1.Pod, container string, interfaces ...string) {
 	t.Helper()
 	for _, ifname := range interfaces {
 		at := cni.Attachment{ContainerID: container, Interface: ifname, Pod: cni.Pod{Namespace: pod.Namespace, Name: pod.Name, UID: string(pod.UID)}}

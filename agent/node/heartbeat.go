@@ -14,27 +14,25 @@ import (
 )
 
 const (
-	// heartbeats is how often in a hold-down the agent reads its own Node.
-	heartbeats = 6
-	// heartbeatTimeout bounds one read, and heartbeatRetry is the pause after a failed one.
+	// heartbeatsPerHoldDown is how many times the agent reads its own Node in each hold-down period.
+	heartbeatsPerHoldDown = 6
+	// heartbeatTimeout bounds one read of the Node, and heartbeatRetry is the pause after a failed read.
 	heartbeatTimeout = 10 * time.Second
 	heartbeatRetry   = 5 * time.Second
-	// heartbeatJitter is the largest random extension of a pause, as a fraction of it: it
-	// spreads the requests of agents that start, or lose the API server, at the same time.
+	// heartbeatJitter lengthens each pause by a random fraction of up to this value. That spreads the
+	// requests of agents that start, or lose the API server, at the same time.
 	heartbeatJitter = 0.2
-	// replacedTimeout bounds the read with which an ADD finds out whether the Node was
-	// replaced.
-	replacedTimeout = time.Second
+	// replacedCheckTimeout bounds the read with which an ADD checks whether the Node was replaced.
+	replacedCheckTimeout = time.Second
 )
 
-// heartbeat allows new assignments while the Node is in order: its object has the UID
-// that this agent started with, and no out-of-service taint. After half a hold-down
-// without a successful heartbeat, the agent assigns nothing new; the other half allows
-// for clocks that run at different speeds and for updates under way. heartbeat returns
+// runHeartbeats allows new assignments as long as the Node has the UID that this agent started with, and no
+// out-of-service taint. After half of the hold-down period without a successful heartbeat, the agent assigns
+// no new address; the other half is a margin for clock drift and for updates in flight. runHeartbeats returns
 // an error if the Node was deleted or replaced.
-func (a *Agent) heartbeat(ctx context.Context) error {
+func (a *Agent) runHeartbeats(ctx context.Context) error {
 	for {
-		pause, err := a.beat(ctx)
+		pause, err := a.heartbeatOnce(ctx)
 		if err != nil || ctx.Err() != nil {
 			return err
 		}
@@ -44,12 +42,12 @@ func (a *Agent) heartbeat(ctx context.Context) error {
 	}
 }
 
-// beat is one heartbeat. It returns the pause until the next one, or an error if the
-// Node was deleted or replaced.
-func (a *Agent) beat(ctx context.Context) (time.Duration, error) {
-	pause := a.config.HoldDown.Duration / heartbeats
+// heartbeatOnce reads and checks the Node once. It returns the pause until the next heartbeat, or an error if
+// the Node was deleted or replaced.
+func (a *Agent) heartbeatOnce(ctx context.Context) (time.Duration, error) {
+	pause := a.config.HoldDown.Duration / heartbeatsPerHoldDown
 	begun := a.Now()
-	node, err := a.nodes.read(ctx)
+	node, err := a.ownNode.fetch(ctx)
 	switch {
 	case ctx.Err() != nil:
 	case apierrors.IsNotFound(err):
@@ -62,28 +60,28 @@ func (a *Agent) beat(ctx context.Context) (time.Duration, error) {
 	case cluster.OutOfService(node):
 		a.Log.Warn("the node is tainted as out of service: no new assignments", "node", node.Name)
 	default:
-		if err := a.trust(ctx, begun); err != nil {
+		if err := a.extendTrust(ctx, begun); err != nil {
 			a.Log.Warn("read the node's leases before new assignments", "err", err)
 			pause = heartbeatRetry
 		}
 	}
 	if a.lessee.Ready() != nil {
-		pause = heartbeatRetry // ADDs fail until the node is trusted
+		pause = heartbeatRetry // ADDs fail until a heartbeat succeeds.
 	}
 	return pause, nil
 }
 
-// trust allows new assignments for half a hold-down after the time at which the Node was
-// found in order. If the node was not trusted until now, it may have lost leases to a
-// taint that came and went, and its watch may be late: trust reads the leases first.
-// Before [Agent.learn] has run, trust does nothing: learn might bring back leases that
-// have ended since.
-func (a *Agent) trust(ctx context.Context, found time.Time) error {
-	if !a.learned.Load() {
-		return nil // [Agent.start] calls again
+// extendTrust allows new assignments until half of the hold-down period after found, the time at which the
+// Node was verified. If assignments were not allowed until now, the node may have lost leases to a temporary
+// out-of-service taint, and its informer may lag, so extendTrust reloads the leases first. Before
+// [Agent.loadLeases] has finished, extendTrust does nothing: that call might bring back leases that have
+// ended since.
+func (a *Agent) extendTrust(ctx context.Context, found time.Time) error {
+	if !a.leasesLoaded.Load() {
+		return nil // [Agent.becomeReady] runs another heartbeat.
 	}
 	if a.lessee.Ready() != nil {
-		if err := a.relearn(ctx); err != nil {
+		if err := a.reloadLeases(ctx); err != nil {
 			return err
 		}
 	}
@@ -91,39 +89,41 @@ func (a *Agent) trust(ctx context.Context, found time.Time) error {
 	return nil
 }
 
-// isReplaced reports whether the Node's name belongs to another Node object by now. Then
-// this agent must not serve pods: the fencer assumes that a pod that is bound to the new
-// Node and has not run has no address. If the agent is not trusted at the moment, its
-// Node may have been fenced and its watch may be late, so it reads the Node; without an
-// answer, it goes on.
-func (a *Agent) isReplaced(ctx context.Context) bool {
-	if node := a.nodes.cached(); node != nil && string(node.UID) != a.node.UID {
+// isNodeReplaced reports whether the node's name now belongs to another Node object. If so, this agent must
+// not serve pods: fencing assumes that a pod that is bound to the new Node and has not run has no address.
+// While new assignments are suspended, the Node may have been fenced and the informer may lag, so the Node is
+// fetched. If that request fails, the result is false.
+func (a *Agent) isNodeReplaced(ctx context.Context) bool {
+	if node := a.ownNode.cached(); node != nil && string(node.UID) != a.node.UID {
 		return true
 	}
 	if a.lessee.Ready() == nil {
 		return false
 	}
-	ctx, cancel := context.WithTimeout(ctx, replacedTimeout)
+	ctx, cancel := context.WithTimeout(ctx, replacedCheckTimeout)
 	defer cancel()
-	node, err := a.nodes.read(ctx)
-	return apierrors.IsNotFound(err) || err == nil && string(node.UID) != a.node.UID
+	node, err := a.ownNode.fetch(ctx)
+	if err != nil {
+		return apierrors.IsNotFound(err)
+	}
+	return string(node.UID) != a.node.UID
 }
 
-// replaced is the error of an ADD that reaches the agent of a replaced Node.
-func (a *Agent) replaced() error {
+// nodeReplacedError returns the error for an ADD that reaches the agent of a replaced Node.
+func (a *Agent) nodeReplacedError() error {
 	return fmt.Errorf("node %s does not have UID %s any more: the agent restarts within a minute", a.options.NodeName, a.node.UID)
 }
 
-// isRestating reports whether the API server was set back and this node has yet to restate its
-// journal, so that the journal is no evidence of a lease.
-func (a *Agent) isRestating() bool {
+// isReplayPending reports whether etcd was restored and this node has not finished replaying its journal.
+// Until it has, a journal entry does not prove that the node has the lease.
+func (a *Agent) isReplayPending() bool {
 	_, pending := a.History.Pending()
-	return pending || a.restating.Load()
+	return pending || a.replaying.Load()
 }
 
-// ready returns the error with which a new assignment would fail now, or nil.
-func (a *Agent) ready() error {
-	if a.restating.Load() {
+// checkReady returns nil if the agent may assign new addresses now, and otherwise the reason why not.
+func (a *Agent) checkReady() error {
+	if a.replaying.Load() {
 		return restore.ErrRestating
 	}
 	return a.lessee.Ready()

@@ -52,13 +52,13 @@ func TestInterfacesWaitForTheOneWhosePoolIsExhausted(t *testing.T) {
 		if lines := journaled(a, second); len(lines) != 1 || lines[0] != "eth0 "+kept+" assigned" {
 			t.Errorf("the journal has %q", lines)
 		}
-		giveBack(t, a, second, container, "net1", "eth0")
+		sendDELs(t, a, second, container, "net1", "eth0")
 		if lines := journaled(a, second); len(lines) != 1 || lines[0] != "eth0 "+kept+" cooling" {
 			t.Errorf("after the DELs the journal has %q", lines)
 		}
 		for _, e := range a.lessee.Entries() {
-			if e.Owner.PodUID == string(second.UID) && e.Since.Add(a.config.CoolDown.Duration) != a.Now().Add(retryRest) {
-				t.Errorf("it is kept for the next try since %s, now %s, want it for %s", e.Since, a.Now(), retryRest)
+			if e.Owner.PodUID == string(second.UID) && e.Since.Add(a.config.CoolDown.Duration) != a.Now().Add(sandboxRetryCoolDown) {
+				t.Errorf("it is kept for the next try since %s, now %s, want it for %s", e.Since, a.Now(), sandboxRetryCoolDown)
 			}
 		}
 	}
@@ -76,8 +76,8 @@ func TestInterfacesWaitForTheOneWhosePoolIsExhausted(t *testing.T) {
 	if err != nil || got["eth0"].Addresses[0].Prefix.Addr().String() != kept || got["net1"].Addresses[0].Prefix.String() != "10.121.0.2/16" {
 		t.Errorf("got %+v, %v, want %s on eth0 as before", got, err, kept)
 	}
-	giveBack(t, a, second, "second-last", "net1", "eth0", "eth0")
-	giveBack(t, a, first, "first", "net1", "eth0")
+	sendDELs(t, a, second, "second-last", "net1", "eth0", "eth0")
+	sendDELs(t, a, first, "first", "net1", "eth0")
 	for _, e := range a.lessee.Entries() {
 		if e.State != lease.Cooling {
 			t.Errorf("after all DELs %s is %s", e.Addr, e.State)
@@ -141,7 +141,7 @@ func TestInterfacesHaveEachRouteOnce(t *testing.T) {
 		}
 	}
 	want := "Warning RouteDropped dropped from annotation ipam.spidernet.io/routes: 10.72.0.0/16 via 192.0.2.1: no interface of the pod has an address in the gateway's subnet. Correct gw, or remove the route, and delete the pod"
-	if got := told(a); !slices.Equal(got, []string{want}) {
+	if got := recordedEvents(a); !slices.Equal(got, []string{want}) {
 		t.Errorf("the events are %q, want %q", got, want)
 	}
 }
@@ -297,7 +297,7 @@ func TestReservedAddressIsNotAssigned(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, func() bool { return len(a.pools.reserved.All()) == 1 }, "the agent sees the reservation")
+	eventually(t, func() bool { return len(a.pools.reservedIPs.All()) == 1 }, "the agent sees the reservation")
 	next, err := attempt(t.Context(), a, s.podWith(t, "reserves", "after", use), "after", "eth0")
 	if err != nil || next["eth0"].Addresses[0].Prefix.String() != "10.131.0.4/16" {
 		t.Errorf("with all others reserved, the next pod got %+v, %v", next["eth0"], err)
@@ -309,7 +309,7 @@ func TestReservedAddressIsNotAssigned(t *testing.T) {
 	if err := a.Kinds.ReservedIPs().Delete(t.Context(), "taken", metav1.DeleteOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, func() bool { return len(a.pools.reserved.All()) == 0 }, "the agent sees that it is gone")
+	eventually(t, func() bool { return len(a.pools.reservedIPs.All()) == 0 }, "the agent sees that it is gone")
 	if _, err := attempt(t.Context(), a, s.podWith(t, "reserves", "later", use), "later", "eth0"); err != nil {
 		t.Errorf("with the reservation gone: %v", err)
 	}

@@ -22,159 +22,158 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// An address is released by a DEL or by CNI GC: only the runtime knows whether a sandbox
-// exists. A kubelet requests the DEL when the last container of a pod has ended
-// (SyncTerminatingPod stops the containers and then the sandboxes, also of a Job's pod
-// whose object stays), repeats it until it succeeds, and removes the object of a deleted
-// pod only after that. So a pod that was deleted the usual way has no sandbox any more. A
-// finished pod without DEL may have one: no process runs in it, but its network stack
-// answers for the address.
+// An address is released by a DEL or by CNI GC, because only the runtime knows whether a sandbox exists. The
+// kubelet requests the DEL when the last container of a pod has ended (SyncTerminatingPod stops the
+// containers and then the sandboxes, also for a Job's pod whose object stays). It retries until the DEL
+// succeeds, and only then removes the object of a deleted pod. So a pod that was deleted normally has no
+// sandbox any more. A finished pod without a DEL may still have a sandbox: no process runs in it, but its
+// network stack answers for the address.
 //
-// What remains for findLeaks are addresses whose DEL was lost or came before a late ADD,
-// addresses of unknown sandboxes, and those of pods deleted by force. If the node shows the
-// network namespaces of the sandboxes (netns.go), they decide: the addresses are released
-// when the last namespace is gone, and not before.
+// releaseLeaks handles the remaining cases: addresses whose DEL was lost or came before a late ADD, addresses
+// of unknown sandboxes, and addresses of force-deleted pods. If the agent can see the network namespaces of
+// the sandboxes (netns.go), the addresses are released when the last namespace is gone, and not before.
 //
-// Otherwise the time has to decide. The object of a pod deleted by force is gone at once,
-// while the kubelet still ends the containers within their grace period: hence the wait. If
-// the kubelet does not answer, the containers run on: hence the Node must be ready after a
-// wait that is longer than the control plane needs to notice a silent kubelet.
+// Otherwise the agent relies on timeouts. The object of a force-deleted pod is gone at once, while the
+// kubelet still stops the containers within their grace period, so the agent waits. If the kubelet is
+// unresponsive, the containers keep running. So the Node must also be ready after a wait that is longer than
+// the control plane needs to notice an unresponsive kubelet.
 const (
-	// leakPeriod is how often the journal is compared with the node's pods, and leakAge
-	// how old an entry without pod must be if the time decides.
-	leakPeriod = 10 * time.Second
-	leakAge    = 30 * time.Second
-	// firstLook is the pause after the end of a pod that still has a sandbox. It doubles up
-	// to leakPeriod.
-	firstLook = 100 * time.Millisecond
-	// warnPeriod is how often a sandbox that outlives its pod is reported.
-	warnPeriod = time.Hour
-	// defaultGrace is the API's default grace period of a pod. tearDown is what a kubelet
-	// gets beyond the grace period: more than the 50 seconds after which the Node of a
-	// silent kubelet is not ready by default.
-	defaultGrace = 30 * time.Second
-	tearDown     = time.Minute
-	// heartbeat is how old the kubelet's Lease may be. A kubelet renews it every ten seconds.
-	heartbeat = 40 * time.Second
+	// leakCheckPeriod is how often the journal is compared with the node's pods. minLeakAge is how old an
+	// entry without a pod must be before a timeout can release it.
+	leakCheckPeriod = 10 * time.Second
+	minLeakAge      = 30 * time.Second
+	// firstLeakCheckPause is the pause before the next check when a pod has ended but still has a sandbox.
+	// The pause doubles up to leakCheckPeriod.
+	firstLeakCheckPause = 100 * time.Millisecond
+	// sandboxWarningPeriod is how often a sandbox that outlives its pod is reported.
+	sandboxWarningPeriod = time.Hour
+	// defaultGracePeriod is the default termination grace period of a pod. tearDownMargin is the extra time
+	// that the kubelet gets after the grace period. It exceeds the 50 seconds after which, by default, the
+	// Node of an unresponsive kubelet becomes NotReady.
+	defaultGracePeriod = 30 * time.Second
+	tearDownMargin     = time.Minute
+	// maxKubeletLeaseAge is how old the kubelet's Lease may be for the kubelet to count as responsive. A
+	// kubelet renews its Lease every ten seconds.
+	maxKubeletLeaseAge = 40 * time.Second
 )
 
-// leaks records when the addresses of pods that are gone or finished may be released.
-type leaks struct {
+// leakTracker records when the addresses of pods that are gone or finished may be released.
+type leakTracker struct {
 	now func() time.Time
-	// wake requests a call of [Agent.findLeaks].
+	// wake requests a call of [Agent.releaseLeaks].
 	wake chan struct{}
-	// looking is set while the node shows sandboxes of pods that are gone or finished.
-	looking atomic.Bool
-	// delay is added to every wait.
-	delay time.Duration
+	// pollingSandboxes is set while the agent follows the network namespaces of pods that are gone or
+	// finished. Leak checks are more frequent then.
+	pollingSandboxes atomic.Bool
+	// extraDelay is the configured delay that is added to every wait before a release.
+	extraDelay time.Duration
 
 	mu sync.Mutex
-	// left is by pod UID.
-	left map[string]remains
+	// timers holds the release timer of each pod, by UID.
+	timers map[string]releaseTimer
 }
 
-// remains is the state of a pod that is gone or finished and has addresses.
-type remains struct {
-	// due is when its addresses may be released, wait after it was seen gone.
+// releaseTimer tracks when the addresses of a pod that is gone or finished may be released.
+type releaseTimer struct {
+	// due is when the addresses may be released. wait is the duration that the timer was started with.
 	due  time.Time
 	wait time.Duration
-	// ended is set if its kubelet reported that all containers had ended.
-	ended bool
+	// containersEnded is set if the kubelet reported that all containers of the pod had ended.
+	containersEnded bool
 }
 
-func newLeaks(now func() time.Time, delay time.Duration) *leaks {
-	return &leaks{now: now, wake: make(chan struct{}, 1), delay: delay, left: map[string]remains{}}
+func newLeakTracker(now func() time.Time, delay time.Duration) *leakTracker {
+	return &leakTracker{now: now, wake: make(chan struct{}, 1), extraDelay: delay, timers: map[string]releaseTimer{}}
 }
 
-// gone records that a pod's object was deleted. If the pod had finished, no container
-// is left to wait for.
-func (l *leaks) gone(pod *corev1.Pod) {
-	r := remains{wait: l.delay, ended: cluster.Finished(pod)}
-	if !r.ended {
-		r.wait += grace(pod) + tearDown
+// recordDeletion starts the release timer of a deleted pod. If the pod had finished, the timer does not
+// include time for its containers to stop.
+func (l *leakTracker) recordDeletion(pod *corev1.Pod) {
+	r := releaseTimer{wait: l.extraDelay, containersEnded: cluster.Finished(pod)}
+	if !r.containersEnded {
+		r.wait += gracePeriodOf(pod) + tearDownMargin
 	}
-	l.begin(identity.UID(pod), r)
+	l.startTimer(identity.UID(pod), r)
 }
 
-// begin starts the wait anew.
-func (l *leaks) begin(uid string, r remains) {
+// startTimer starts or restarts the release timer of a pod.
+func (l *leakTracker) startTimer(uid string, r releaseTimer) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	r.due = l.now().Add(r.wait)
-	l.left[uid] = r
+	l.timers[uid] = r
 }
 
-// grace returns the pod's grace period.
-func grace(pod *corev1.Pod) time.Duration {
+// gracePeriodOf returns the pod's grace period.
+func gracePeriodOf(pod *corev1.Pod) time.Duration {
 	if s := pod.Spec.TerminationGracePeriodSeconds; s != nil {
 		return time.Duration(*s) * time.Second
 	}
-	return defaultGrace
+	return defaultGracePeriod
 }
 
-// due returns what is known of a pod, and whether its addresses may be released. For a
-// pod that is not known, the wait starts now: it may have gone at any time before this
-// agent started.
-func (l *leaks) due(uid string, wait time.Duration) (r remains, due bool) {
+// checkTimer returns the release timer of a pod, and whether it has expired. If the pod has no timer yet, one
+// starts now: the pod may have been deleted at any time before this agent started.
+func (l *leakTracker) checkTimer(uid string, wait time.Duration) (r releaseTimer, due bool) {
 	l.mu.Lock()
-	r, known := l.left[uid]
+	r, known := l.timers[uid]
 	l.mu.Unlock()
 	if !known {
-		r = remains{wait: wait + l.delay}
-		l.begin(uid, r)
+		r = releaseTimer{wait: wait + l.extraDelay}
+		l.startTimer(uid, r)
 		return r, r.wait <= 0
 	}
 	return r, !l.now().Before(r.due)
 }
 
 // hasEnded reports whether a pod had finished when its object was deleted.
-func (l *leaks) hasEnded(uid string) bool {
+func (l *leakTracker) hasEnded(uid string) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.left[uid].ended
+	return l.timers[uid].containersEnded
 }
 
-// forget drops the record of a pod that exists.
-func (l *leaks) forget(uid string) {
+// forget drops the release timer of a pod that turned out to exist.
+func (l *leakTracker) forget(uid string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	delete(l.left, uid)
+	delete(l.timers, uid)
 }
 
-// retain drops the records of pods without addresses.
-func (l *leaks) retain(ofPod map[string][]lease.Entry) {
+// pruneTimers drops the release timers of pods that have no addresses.
+func (l *leakTracker) pruneTimers(ofPod map[string][]lease.Entry) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	maps.DeleteFunc(l.left, func(uid string, _ remains) bool { return len(ofPod[uid]) == 0 })
+	maps.DeleteFunc(l.timers, func(uid string, _ releaseTimer) bool { return len(ofPod[uid]) == 0 })
 }
 
-// trigger has [Agent.findLeaks] called soon.
-func (l *leaks) trigger() { clock.Wake(l.wake) }
+// trigger requests a call of [Agent.releaseLeaks] as soon as possible.
+func (l *leakTracker) trigger() { clock.Wake(l.wake) }
 
-// watchLeaks calls findLeaks until ctx ends: once per leakPeriod, and more often after the end
-// of a pod that still has addresses.
-func (a *Agent) watchLeaks(ctx context.Context) error {
-	for pause := leakPeriod; ; {
-		if err := a.findLeaks(ctx); err != nil && ctx.Err() == nil {
+// runLeakChecks calls releaseLeaks until ctx ends: once per leakCheckPeriod, and more often after a pod has
+// ended that still has addresses.
+func (a *Agent) runLeakChecks(ctx context.Context) error {
+	for pause := leakCheckPeriod; ; {
+		if err := a.releaseLeaks(ctx); err != nil && ctx.Err() == nil {
 			a.Log.Warn("find leaked addresses", "outcome", "error", "err", err)
 		}
-		if !a.leaks.looking.Load() {
-			pause = leakPeriod
+		if !a.leaks.pollingSandboxes.Load() {
+			pause = leakCheckPeriod
 		}
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-a.leaks.wake:
-			pause = firstLook
+			pause = firstLeakCheckPause
 		case <-time.After(pause):
-			pause = min(2*pause, leakPeriod)
+			pause = min(2*pause, leakCheckPeriod)
 		}
 	}
 }
 
-// findLeaks releases the addresses of pods that are gone or finished and whose DEL never
-// came. A quorum read confirms each.
-func (a *Agent) findLeaks(ctx context.Context) error {
+// releaseLeaks releases the addresses of pods that are gone or finished and whose DEL never came. A quorum
+// read of the pod confirms each leak.
+func (a *Agent) releaseLeaks(ctx context.Context) error {
 	live, ok := a.pods.byUID()
 	if !ok {
 		return nil
@@ -194,75 +193,78 @@ func (a *Agent) findLeaks(ctx context.Context) error {
 	for _, uid := range uids {
 		if pod := live[ofPod[uid][0].Namespace+"/"+uid]; pod == nil || cluster.Finished(pod) {
 			left += len(ofPod[uid])
-			seen := a.netns.lookFor(ofPod[uid])
-			looking = looking || len(seen.left)+len(seen.gone) > 0
-			errs = append(errs, a.findLeak(ctx, pod, ofPod[uid], seen))
+			seen := a.netns.sandboxesOf(ofPod[uid])
+			looking = looking || len(seen.present)+len(seen.gone) > 0
+			errs = append(errs, a.releaseIfLeaked(ctx, pod, ofPod[uid], seen))
 		}
 	}
-	a.leaks.looking.Store(looking)
+	a.leaks.pollingSandboxes.Store(looking)
 	a.metrics.Leftover.Set(float64(left))
-	a.leaks.retain(ofPod)
+	a.leaks.pruneTimers(ofPod)
 	return errors.Join(errs...)
 }
 
-// findLeak judges the addresses of a pod that has finished or, if pod is nil, that the watch
-// does not show. If the node shows that all sandboxes are gone, the addresses are released at
-// once. If it does not tell, they are after a wait.
-func (a *Agent) findLeak(ctx context.Context, pod *corev1.Pod, entries []lease.Entry, seen traces) error {
+// releaseIfLeaked checks the addresses of a pod that has finished or, if pod is nil, that is not in the
+// informer's cache. If the network namespaces of all its sandboxes are gone, the addresses are released at
+// once. If the agent cannot see the namespaces, the addresses are released after a timeout.
+func (a *Agent) releaseIfLeaked(ctx context.Context, pod *corev1.Pod, entries []lease.Entry, seen podSandboxes) error {
 	uid := entries[0].Owner.PodUID
-	if len(seen.left) == 0 {
-		if err := a.releaseCards(pod, entries); err != nil {
+	if len(seen.present) == 0 {
+		if err := a.releaseNICAddresses(pod, entries); err != nil {
 			return err
 		}
 	}
-	if seen.over() {
-		return a.releaseGone(ctx, uid, entries[0], seen.gone)
+	if seen.allGone() {
+		return a.releaseGoneSandboxes(ctx, uid, entries[0], seen.gone)
 	}
-	old := slices.IndexFunc(entries, func(e lease.Entry) bool { return a.Now().Sub(e.Since) > leakAge })
+	old := slices.IndexFunc(entries, func(e lease.Entry) bool { return a.Now().Sub(e.Since) > minLeakAge })
 	switch {
 	case old < 0:
 	case pod == nil:
-		return a.releaseLeaked(ctx, uid, entries[old], seen.left)
+		return a.releaseDeletedPod(ctx, uid, entries[old], seen.present)
 	case a.config.GC.ZombieOnReadyNode:
-		return a.releaseZombie(ctx, uid, entries[old], grace(pod), seen.left)
+		return a.releaseFinishedPod(ctx, uid, entries[old], gracePeriodOf(pod), seen.present)
 	}
 	return nil
 }
 
-// releaseGone releases the addresses of a pod whose sandboxes are gone, if the pod does not
+// releaseGoneSandboxes releases the addresses of a pod whose sandboxes are gone, if the pod does not
 // exist or has finished.
-func (a *Agent) releaseGone(ctx context.Context, uid string, e lease.Entry, sandboxes []string) error {
-	pod, err := a.readPod(ctx, e)
-	if err != nil || a.isHere(pod, uid) && !cluster.Finished(pod) {
-		return err
-	}
-	return a.leaked(a.lessee.ReleaseGone(uid, sandboxes))
-}
-
-// isHere reports whether a pod that was read is the one with the UID, on this node.
-func (a *Agent) isHere(pod *corev1.Pod, uid string) bool {
-	return pod != nil && identity.UID(pod) == uid && pod.Spec.NodeName == a.node.Name
-}
-
-// releaseLeaked releases the addresses of a pod that the watch does not show, if it does
-// not exist and its containers have had the time to end. left are the sandboxes that are
-// still there: as long as there is one, the addresses stay.
-func (a *Agent) releaseLeaked(ctx context.Context, uid string, e lease.Entry, left []string) error {
-	r, due := a.leaks.due(uid, defaultGrace+tearDown)
-	if !due {
-		return nil
-	}
-	pod, err := a.readPod(ctx, e)
+func (a *Agent) releaseGoneSandboxes(ctx context.Context, uid string, e lease.Entry, sandboxes []string) error {
+	pod, err := a.fetchPod(ctx, e)
 	if err != nil {
 		return err
 	}
-	if a.isHere(pod, uid) {
+	if a.isLocalPodWithUID(pod, uid) && !cluster.Finished(pod) {
+		return nil
+	}
+	return a.reportLeakRelease(a.lessee.ReleaseGone(uid, sandboxes))
+}
+
+// isLocalPodWithUID reports whether pod, which may be nil, has the given UID and is bound to this node.
+func (a *Agent) isLocalPodWithUID(pod *corev1.Pod, uid string) bool {
+	return pod != nil && identity.UID(pod) == uid && pod.Spec.NodeName == a.node.Name
+}
+
+// releaseDeletedPod releases the addresses of a pod that is not in the informer's cache, if the pod does not
+// exist and its containers have had time to stop. left lists the sandboxes that still exist: while there is
+// one, the addresses stay assigned.
+func (a *Agent) releaseDeletedPod(ctx context.Context, uid string, e lease.Entry, left []string) error {
+	r, due := a.leaks.checkTimer(uid, defaultGracePeriod+tearDownMargin)
+	if !due {
+		return nil
+	}
+	pod, err := a.fetchPod(ctx, e)
+	if err != nil {
+		return err
+	}
+	if a.isLocalPodWithUID(pod, uid) {
 		a.leaks.forget(uid)
 		return nil
 	}
-	if !r.ended {
-		if ready, err := a.kubeletReady(ctx); err != nil || !ready {
-			a.leaks.begin(uid, r) // wait again, until the kubelet has answered for as long
+	if !r.containersEnded {
+		if ready, err := a.isKubeletResponsive(ctx); err != nil || !ready {
+			a.leaks.startTimer(uid, r) // The timer restarts, so the kubelet gets the whole wait again.
 			return err
 		}
 	}
@@ -273,15 +275,15 @@ func (a *Agent) releaseLeaked(ctx context.Context, uid string, e lease.Entry, le
 	return a.releasePod(uid)
 }
 
-// releaseZombie releases the addresses of a finished pod without a DEL, which the
-// administrator has to enable. left is as for releaseLeaked.
-func (a *Agent) releaseZombie(ctx context.Context, uid string, e lease.Entry, wait time.Duration, left []string) error {
-	if _, due := a.leaks.due(uid, wait); !due {
+// releaseFinishedPod releases the addresses of a finished pod whose DEL never came. The administrator has to
+// enable this. left lists the sandboxes that still exist: while there is one, the addresses stay assigned.
+func (a *Agent) releaseFinishedPod(ctx context.Context, uid string, e lease.Entry, wait time.Duration, left []string) error {
+	if _, due := a.leaks.checkTimer(uid, wait); !due {
 		return nil
 	}
-	pod, err := a.readPod(ctx, e)
+	pod, err := a.fetchPod(ctx, e)
 	if err != nil || pod == nil || identity.UID(pod) != uid || !cluster.Finished(pod) {
-		return err // a pod that is gone by now is for the next round
+		return err // The next check handles a pod that has been deleted meanwhile.
 	}
 	if len(left) > 0 {
 		a.warnOfSandboxes(e, left)
@@ -290,18 +292,18 @@ func (a *Agent) releaseZombie(ctx context.Context, uid string, e lease.Entry, wa
 	return a.releasePod(uid)
 }
 
-// warnOfSandboxes reports, in the log and in an event on the Node, sandboxes that the runtime
-// should have ended, and again after warnPeriod.
+// warnOfSandboxes reports sandboxes that the runtime should have stopped, in the log and in an event on the
+// Node. The warning is repeated after sandboxWarningPeriod.
 func (a *Agent) warnOfSandboxes(e lease.Entry, left []string) {
-	a.leaks.begin(e.Owner.PodUID, remains{wait: warnPeriod, ended: true})
+	a.leaks.startTimer(e.Owner.PodUID, releaseTimer{wait: sandboxWarningPeriod, containersEnded: true})
 	pod, ids := e.Namespace+"/"+e.PodName(), strings.Join(left, " ")
 	a.Log.Warn("sandbox without a pod keeps its address", "address", e.Addr, "pod", pod, "podUID", e.Owner.PodUID, "container", ids)
 	a.Events.Eventf(a.nodeReference(), corev1.EventTypeWarning, "SandboxLeft",
 		"%s stays in use: pod %s is gone or has finished, but its sandbox still has a network namespace. End it with: crictl stopp %s", e.Addr, pod, ids)
 }
 
-// readPod is a quorum read of the pod that an entry names, nil if it does not exist.
-func (a *Agent) readPod(ctx context.Context, e lease.Entry) (*corev1.Pod, error) {
+// fetchPod gets the pod of a journal entry with a quorum read. It returns nil if the pod does not exist.
+func (a *Agent) fetchPod(ctx context.Context, e lease.Entry) (*corev1.Pod, error) {
 	pod, err := a.pods.client.Pods(e.Namespace).Get(ctx, e.PodName(), metav1.GetOptions{})
 	if apierrors.IsNotFound(err) {
 		return nil, nil
@@ -312,11 +314,11 @@ func (a *Agent) readPod(ctx context.Context, e lease.Entry) (*corev1.Pod, error)
 	return pod, nil
 }
 
-// kubeletReady reports, by quorum reads, whether the kubelet has answered lately: the Node is ready, and
-// the kubelet has renewed its Lease. Some clusters give a silent kubelet minutes until its Node is not ready
-// (--node-monitor-grace-period of kube-controller-manager). Both clocks are this machine's.
-func (a *Agent) kubeletReady(ctx context.Context) (bool, error) {
-	node, err := a.nodes.read(ctx)
+// isKubeletResponsive reports whether the Node is ready and the kubelet has renewed its Lease lately, using
+// quorum reads. The Lease matters because some clusters wait minutes before they mark a Node NotReady
+// (--node-monitor-grace-period of kube-controller-manager). The kubelet and the agent use the same clock.
+func (a *Agent) isKubeletResponsive(ctx context.Context) (bool, error) {
+	node, err := a.ownNode.fetch(ctx)
 	if err != nil {
 		return false, fmt.Errorf("find out whether the node's kubelet answers: %w", err)
 	}
@@ -324,24 +326,26 @@ func (a *Agent) kubeletReady(ctx context.Context) (bool, error) {
 		return false, nil
 	}
 	beat, err := a.Kube.Leases(corev1.NamespaceNodeLease).Get(ctx, a.node.Name, metav1.GetOptions{})
-	if apierrors.IsNotFound(err) || apierrors.IsForbidden(err) { // the chart of an earlier release has no right to read it
+	// The chart of an earlier release does not grant permission to read the Lease.
+	if apierrors.IsNotFound(err) || apierrors.IsForbidden(err) {
 		return true, nil
 	}
 	if err != nil {
 		return false, fmt.Errorf("find out whether the node's kubelet answers: %w", err)
 	}
-	return beat.Spec.RenewTime == nil || a.Now().Sub(beat.Spec.RenewTime.Time) < heartbeat, nil
+	return beat.Spec.RenewTime == nil || a.Now().Sub(beat.Spec.RenewTime.Time) < maxKubeletLeaseAge, nil
 }
 
 // releasePod releases all addresses of a pod.
 func (a *Agent) releasePod(uid string) error {
-	return a.leaked(a.lessee.ReleasePod(uid))
+	return a.reportLeakRelease(a.lessee.ReleasePod(uid))
 }
 
-// leaked counts and logs addresses that were released without a DEL, and passes the error of the release on.
-func (a *Agent) leaked(released []lease.Entry, err error) error {
+// reportLeakRelease counts and logs addresses that were released without a DEL, and triggers the follow-up
+// work. It returns err unchanged.
+func (a *Agent) reportLeakRelease(released []lease.Entry, err error) error {
 	a.metrics.Release(metrics.ReleasedWithoutDel, released)
 	a.logLeaked(released)
-	a.released(released)
+	a.afterRelease(released)
 	return err
 }

@@ -46,13 +46,13 @@ func TestAddressComesBackWithTheSandboxAndNotByTheClock(t *testing.T) {
 		addr, netns := l.giveSeen(t, pod, "10.94.0.1-10.94.0.9")
 		test.end(pod)
 		for range 3 {
-			if err := l.findLeaks(t.Context()); err != nil || l.state(addr) != lease.Assigned {
+			if err := l.releaseLeaks(t.Context()); err != nil || l.state(addr) != lease.Assigned {
 				t.Errorf("%s: %s while there is the sandbox, %v", name, l.state(addr), err)
 			}
 			l.clock.pass(time.Hour)
 		}
 		removeName(t, netns)
-		if err := l.findLeaks(t.Context()); err != nil || l.state(addr) != test.want {
+		if err := l.releaseLeaks(t.Context()); err != nil || l.state(addr) != test.want {
 			t.Errorf("%s: %s after the sandbox is gone, %v, want %s at once", name, l.state(addr), err, test.want)
 		}
 	}
@@ -66,11 +66,11 @@ func TestPodKeepsItsAddressWhileItLives(t *testing.T) {
 	pod := l.bear(t, "lives", false)
 	addr, netns := l.giveSeen(t, pod, "10.95.0.1-10.95.0.9")
 	removeName(t, netns) // its next sandbox is about to come
-	if err := l.findLeaks(t.Context()); err != nil || l.state(addr) != lease.Assigned {
+	if err := l.releaseLeaks(t.Context()); err != nil || l.state(addr) != lease.Assigned {
 		t.Errorf("the address of a pod that lives is %s, %v", l.state(addr), err)
 	}
 	// The watch may lag behind the API server, which knows the pod.
-	if err := l.releaseGone(t.Context(), string(pod.UID), l.lessee.Entries()[0], []string{l.sandbox(pod).ContainerID}); err != nil || l.state(addr) != lease.Assigned {
+	if err := l.releaseGoneSandboxes(t.Context(), string(pod.UID), l.lessee.Entries()[0], []string{l.sandbox(pod).ContainerID}); err != nil || l.state(addr) != lease.Assigned {
 		t.Errorf("the address of a pod that the watch does not show is %s, %v", l.state(addr), err)
 	}
 }
@@ -85,20 +85,20 @@ func TestSandboxThatOutlivesItsPodIsReportedOnTheNode(t *testing.T) {
 	l.vanish(t, pod.Name)
 	for range 20 {
 		l.clock.pass(2 * time.Second)
-		if err := l.findLeaks(t.Context()); err != nil {
+		if err := l.releaseLeaks(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if early := told(l.Agent); len(early) > 0 {
+	if early := recordedEvents(l.Agent); len(early) > 0 {
 		t.Errorf("reported while the containers may be ending: %q", early)
 	}
 	for range 100 {
 		l.clock.pass(2 * time.Second)
-		if err := l.findLeaks(t.Context()); err != nil {
+		if err := l.releaseLeaks(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 	}
-	got := told(l.Agent)
+	got := recordedEvents(l.Agent)
 	if len(got) != 1 {
 		t.Fatalf("%d events, want one: %q", len(got), got)
 	}
@@ -117,7 +117,7 @@ func TestKubeletThatDoesNotRenewItsLeaseIsSilent(t *testing.T) {
 	a := s.agent(t, "beating", clock)
 	answers := func(when string, want bool) {
 		t.Helper()
-		if is, err := a.kubeletReady(t.Context()); err != nil || is != want {
+		if is, err := a.isKubeletResponsive(t.Context()); err != nil || is != want {
 			t.Errorf("%s, the kubelet answers: %t, %v, want %t", when, is, err, want)
 		}
 	}

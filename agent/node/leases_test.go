@@ -83,7 +83,7 @@ func TestSurplusIsWhatThisNodeDoesNotNeed(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			waiting := func(pool string) int { return c.waiting[pool] }
-			if got := surplus(free, c.recent, waiting, at(c.freed...)); !slices.Equal(got, c.want) {
+			if got := surplusAddresses(free, c.recent, waiting, at(c.freed...)); !slices.Equal(got, c.want) {
 				t.Errorf("surplus is %v, want %v", got, c.want)
 			}
 		})
@@ -94,12 +94,12 @@ func TestReserveIsHalfAClaimAndOneForEachPodThatIsExpected(t *testing.T) {
 	const name = "10.0.0.0-10.0.0.9"
 	stored := newSimCache("spiderippools", func(*v2beta1.SpiderIPPool) bool { return true })
 	stored.store.set(name, &v2beta1.SpiderIPPool{ObjectMeta: metav1.ObjectMeta{Name: name}})
-	l := &leaseLoop{demand: newDemand(&pools{informer: stored.informer()}, surveyed, time.Now)}
+	l := &leaseLoop{demand: newDemand(&poolCache{informer: stored.informer()}, surveyed, time.Now)}
 	free := addrs("10.0.0.1", "10.9.0.1", "10.9.0.2")
 	lacking := func(when string, wants map[int]int) {
 		t.Helper()
 		for plenty, want := range wants {
-			if got := l.missing(pool(t, plenty, name), free); got != want {
+			if got := l.spareShortfall(pool(t, plenty, name), free); got != want {
 				t.Errorf("%s: with claims of %d and one address free, %d are lacking, want %d", when, plenty, got, want)
 			}
 		}
@@ -116,14 +116,14 @@ func TestReserveIsHalfAClaimAndOneForEachPodThatIsExpected(t *testing.T) {
 // Else each restart would yield what its node has leased ahead, and the next
 // pods would wait for a claim.
 func TestPoolsThatPodsHaveAddressesOfAreInUseAfterARestart(t *testing.T) {
-	d := newDemand(&pools{}, surveyed, func() time.Time { return time.Unix(1000, 0) })
-	d.resume([]lease.Entry{
+	d := newDemand(&poolCache{}, surveyed, func() time.Time { return time.Unix(1000, 0) })
+	d.markJournalPoolsUsed([]lease.Entry{
 		{State: lease.Assigned, Detail: json.RawMessage(`{"pool":"rich","prefix":"10.6.168.101/16"}`)},
 		{State: lease.Retained, Detail: json.RawMessage(`{"pool":"of-an-identity","prefix":"10.7.0.1/16"}`)},
 		{State: lease.Cooling},
 	})
 	want := map[string]time.Time{"rich": time.Unix(1000, 0), "of-an-identity": time.Unix(1000, 0)}
-	if diff := cmp.Diff(want, d.used); diff != "" {
+	if diff := cmp.Diff(want, d.lastUsed); diff != "" {
 		t.Errorf("in use (-want +got):\n%s", diff)
 	}
 }

@@ -52,7 +52,7 @@ func (s *realServer) begin(t *testing.T, node string, disk *leasetest.Disk) *lif
 	beat(t, l.Agent)
 	follow(t, l.pods.informer)
 	follow(t, l.pools.informer)
-	follow(t, l.pools.reserved)
+	follow(t, l.pools.reservedIPs)
 	follow(t, l.namespaces.informer)
 	ctx, cancel := context.WithCancel(t.Context())
 	if err := errors.Join(l.watchPods(ctx), l.endpoints.List(ctx)); err != nil {
@@ -122,7 +122,7 @@ func (l *life) give(t *testing.T, pod *corev1.Pod, ranges string) netip.Addr {
 	t.Helper()
 	p := detailed(t, ranges)
 	beat(t, l.Agent) // the clock may have been put forward
-	r := l.identify(newRequest(&cni.AddRequest{Attachment: l.sandbox(pod), Network: "net"}), pod)
+	r := l.withIdentity(newRequest(&cni.AddRequest{Attachment: l.sandbox(pod), Network: "net"}), pod)
 	r.Families = [][]lease.Pool{{p}}
 	entries, err := l.lessee.Acquire(t.Context(), r)
 	if err != nil {
@@ -282,14 +282,14 @@ func TestEndpointLooksAsSpiderpoolsDoes(t *testing.T) {
 	}}
 	apitest.SetSurveyed(four)
 	apitest.SetSurveyed(six)
-	families, err := l.demand.families(selection.Selection{IPv4: []*v2beta1.SpiderIPPool{four}, IPv6: []*v2beta1.SpiderIPPool{six}})
+	families, err := l.demand.poolsByFamily(selection.Selection{IPv4: []*v2beta1.SpiderIPPool{four}, IPv6: []*v2beta1.SpiderIPPool{six}})
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, c := range []struct{ name, kind, owner string }{{"shapes-plain", "Pod", "shapes-plain"}, {"shapes-0", "StatefulSet", "shapes"}} {
 		sticky := c.kind == "StatefulSet"
 		pod := l.bear(t, c.name, sticky)
-		r := l.identify(newRequest(&cni.AddRequest{Attachment: l.sandbox(pod), Network: "net"}), pod)
+		r := l.withIdentity(newRequest(&cni.AddRequest{Attachment: l.sandbox(pod), Network: "net"}), pod)
 		r.Families = families
 		if _, err := l.lessee.Acquire(t.Context(), r); err != nil {
 			t.Fatal(err)
@@ -387,13 +387,13 @@ func TestBlockAndEndpointThatAreDeletedTogetherComeBack(t *testing.T) {
 		if refused {
 			ctx, giveUp := context.WithCancel(t.Context())
 			refuse.Store(&giveUp)
-			if err := l.findLost(ctx); err == nil {
+			if err := l.resyncBlocks(ctx); err == nil {
 				t.Fatal("a block that was refused counts as written")
 			}
 			refuse.Store(nil)
 		}
 		within(t, func() string { // the API server's cache may still list the endpoint
-			err := l.findLost(t.Context())
+			err := l.resyncBlocks(t.Context())
 			if _, missing := l.Cluster.Endpoint(t.Context(), pod.Namespace, pod.Name); err != nil || missing != nil {
 				return fmt.Sprintf("refused at first, %t: %v", refused, errors.Join(err, missing))
 			}
@@ -594,7 +594,7 @@ func TestPodDeletedByForceKeepsItsAddressForItsGracePeriod(t *testing.T) {
 		ready(corev1.ConditionUnknown)
 		for range 3 {
 			l.clock.pass(time.Hour)
-			if err := l.findLeaks(t.Context()); err != nil || l.state(addr) != lease.Assigned {
+			if err := l.releaseLeaks(t.Context()); err != nil || l.state(addr) != lease.Assigned {
 				t.Errorf("%s: %s on a node whose kubelet does not answer, %v", name, l.state(addr), err)
 			}
 		}
@@ -602,7 +602,7 @@ func TestPodDeletedByForceKeepsItsAddressForItsGracePeriod(t *testing.T) {
 		began := l.clock.now()
 		for l.state(addr) == lease.Assigned {
 			l.clock.pass(time.Second)
-			if err := l.findLeaks(t.Context()); err != nil {
+			if err := l.releaseLeaks(t.Context()); err != nil {
 				t.Fatal(err)
 			}
 			if l.clock.now().Sub(began) > 10*time.Minute {
@@ -628,7 +628,7 @@ func TestFinishedPodWithoutDELKeepsItsAddress(t *testing.T) {
 	l.status(t, pod, corev1.PodSucceeded)
 	for range 3 {
 		l.clock.pass(time.Hour)
-		if err := l.findLeaks(t.Context()); err != nil {
+		if err := l.releaseLeaks(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -639,7 +639,7 @@ func TestFinishedPodWithoutDELKeepsItsAddress(t *testing.T) {
 	l.vanish(t, "no-del") // as its owner's clean-up does
 	// The watch tells of the end soon after it has stopped to show the pod.
 	within(t, func() string {
-		if err := l.findLeaks(t.Context()); err != nil || l.state(addr) != lease.Cooling {
+		if err := l.releaseLeaks(t.Context()); err != nil || l.state(addr) != lease.Cooling {
 			return fmt.Sprintf("%s is %s after the pod is gone that had finished, %v", addr, l.state(addr), err)
 		}
 		return ""
@@ -658,7 +658,7 @@ func TestFinishedPodWithoutDELLosesItsAddressWhereAsked(t *testing.T) {
 	l.clock.pass(time.Hour)
 	began := l.clock.now()
 	for l.state(addr) == lease.Assigned && l.clock.now().Sub(began) < time.Hour {
-		if err := l.findLeaks(t.Context()); err != nil {
+		if err := l.releaseLeaks(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		l.clock.pass(time.Second)
@@ -695,7 +695,7 @@ func TestPodThatIsOverGetsNoAddress(t *testing.T) {
 			ObjectMeta: metav1.ObjectMeta{DeletionTimestamp: test.deleting},
 			Spec:       corev1.PodSpec{RestartPolicy: test.policy}, Status: corev1.PodStatus{Phase: test.phase, Reason: test.reason},
 		}
-		if err := refuseEnded(cni.Pod{Namespace: "default", Name: "p"}, pod); (err != nil) != test.over {
+		if err := refuseEndedPod(cni.Pod{Namespace: "default", Name: "p"}, pod); (err != nil) != test.over {
 			t.Errorf("%s: %v, want it refused: %t", test.claim, err, test.over)
 		}
 	}

@@ -47,7 +47,7 @@ func TestVirtualMachines(t *testing.T) {
 	t.Run("KeepTheirAddressUntilTheyAreDeleted", func(t *testing.T) { machineLives(t, s) })
 }
 
-// path is that of an object of KubeVirt's, or of all of a kind.
+// path returns the URL path of a KubeVirt object, or of all objects of a kind.
 func (s *realServer) path(kind, name string) string {
 	return "/apis/kubevirt.io/v1/namespaces/default/" + strings.ToLower(kind) + "s/" + name
 }
@@ -238,10 +238,10 @@ func machineLosesNetwork(t *testing.T, s *realServer) {
 	past := l.launch(t, "shrinks", "virt-launcher-shrinks-a")
 	at := l.sandbox(past)
 	at.Interface = "net1"
-	r := l.identify(newRequest(&cni.AddRequest{Attachment: at}), past)
+	r := l.withIdentity(newRequest(&cni.AddRequest{Attachment: at}), past)
 	r.Families = [][]lease.Pool{{detailed(t, ranges)}}
 	lost := apitest.Must[[]lease.Entry](t)(l.lessee.Acquire(t.Context(), r))[0].Addr
-	giveBack(t, l.Agent, past, at.ContainerID, "net1")
+	sendDELs(t, l.Agent, past, at.ContainerID, "net1")
 	l.status(t, past, corev1.PodSucceeded) // and stays, as after a migration
 	kept := l.give(t, l.launch(t, "shrinks", "virt-launcher-shrinks-b"), ranges)
 	collector := l.collector()

@@ -17,17 +17,19 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// network is a network as far as an ADD or a record tells. Either field may be empty.
+// network identifies a pod network, as far as an ADD or a stored address reveals it. Either field may be
+// empty.
 type network struct {
-	// name is that of its CNI configuration, and link the interface of the nodes, with the VLAN.
+	// name is the name of the CNI configuration. link is the node interface that the network uses, including
+	// the VLAN.
 	name, link string
 }
 
 func networkOf(q *cni.AddRequest) network { return network{q.Network, q.Link} }
 
-// recorded returns the network in which an identity had an address, and the pool of the address.
-func recorded(k lease.Kept) (n network, pool string) {
-	d, _ := cluster.DecodeDetail(k.Detail) // an invalid detail records nothing
+// recordedNetwork returns the network and the pool that were stored with an address of an identity.
+func recordedNetwork(k lease.Kept) (n network, pool string) {
+	d, _ := cluster.DecodeDetail(k.Detail) // An invalid detail counts as empty.
 	return network{cmp.Or(d.Network, k.Network), d.Link}, d.Pool
 }
 
@@ -38,68 +40,71 @@ func (n network) String() string {
 	return n.name + " on " + n.link
 }
 
-// differs reports whether two names or two links are both known, and are not the same.
-func differs(x, y string) bool { return x != "" && y != "" && x != y }
+// knownAndDifferent reports whether x and y are both non-empty and not equal.
+func knownAndDifferent(x, y string) bool { return x != "" && y != "" && x != y }
 
-// unchanged is the [lease.Request.Match] for another sandbox of the same pod, before any pool is selected.
-func (n network) unchanged(k lease.Kept) lease.Match {
-	if was, _ := recorded(k); differs(was.name, n.name) || differs(was.link, n.link) {
+// matchIfUnchanged is the [lease.Request.Match] for a new sandbox of the same pod, before any pool is
+// selected. An address matches unless it was stored with a different network.
+func (n network) matchIfUnchanged(k lease.Kept) lease.Match {
+	if was, _ := recordedNetwork(k); knownAndDifferent(was.name, n.name) || knownAndDifferent(was.link, n.link) {
 		return lease.NoMatch
 	}
 	return lease.SamePlace
 }
 
-// stamp returns the detail of an address with the network.
-func (n network) stamp(detail json.RawMessage) json.RawMessage {
+// addToDetail returns the encoded detail of an address with this network's name and link added.
+func (n network) addToDetail(detail json.RawMessage) json.RawMessage {
 	return cluster.InNetwork(detail, n.name, n.link)
 }
 
-// record has the network stored with each address that a request gets.
-func (n network) record(r *lease.Request) {
+// recordInRequest changes the request so that this network is stored with each address that the request gets.
+func (n network) recordInRequest(r *lease.Request) {
 	renew := r.Renew
 	r.Renew = func(addr netip.Addr, stored json.RawMessage) json.RawMessage {
 		if renew != nil {
 			stored = renew(addr, stored)
 		}
-		return n.stamp(stored)
+		return n.addToDetail(stored)
 	}
 	for _, family := range r.Families {
 		for i, p := range family {
-			family[i].Detail = func(addr netip.Addr) json.RawMessage { return n.stamp(p.Detail(addr)) }
+			family[i].Detail = func(addr netip.Addr) json.RawMessage { return n.addToDetail(p.Detail(addr)) }
 		}
 	}
 }
 
-// matcher decides which address of an identity an interface of its pod gets.
+// matcher decides which of the addresses that an identity has kept goes to one interface of its pod.
 type matcher struct {
-	ifname string
-	in     network
-	// networks has the names of the pod's networks by its annotations, for all its interfaces. They are those of the
-	// CNI configurations, unless a user has written these with other names.
-	networks map[string]string
-	// pools are those that are selected or named for the interface, and names reports whether one of a name is named,
-	// which may not exist.
-	pools []*v2beta1.SpiderIPPool
-	names func(pool string) bool
-	// switches is set if the identity gives up an address whose pool is not named any more.
-	switches bool
-	// outOfPart reports whether an address is in the part of another node.
-	outOfPart func(addr netip.Addr, pool string) bool
-	// strayed has the addresses that the interface has lost with its network.
-	strayed outOfPlace
+	ifname  string
+	network network
+	// networkByInterface maps each interface of the pod to the name of its network in the pod's annotations.
+	// These names equal the names of the CNI configurations, unless a user has named the configurations
+	// differently.
+	networkByInterface map[string]string
+	// pools are the pools that were selected or requested for the interface. isPoolRequested reports whether
+	// a pool name was requested, even if no such pool exists.
+	pools           []*v2beta1.SpiderIPPool
+	isPoolRequested func(pool string) bool
+	// switchesPools is set if the identity releases an address whose pool is no longer requested.
+	switchesPools bool
+	// isInOtherNodesPart reports whether an address is in another node's part of a pool with spec.perNode.
+	isInOtherNodesPart func(addr netip.Addr, pool string) bool
+	// lostWithNetwork collects the addresses that the interface loses because its network has changed.
+	lostWithNetwork lostAddresses
 }
 
-// newMatcher returns the matcher of an interface. chosen is the zero value if no pool can be selected.
-func (a *Agent) newMatcher(n network, in *selection.Input, chosen *selection.Selection) *matcher {
+// newMatcher returns the matcher for an interface. selected is the zero value if no pool could be selected.
+func (a *Agent) newMatcher(n network, in *selection.Input, selected *selection.Selection) *matcher {
 	named, names := in.NamedPools()
 	m := &matcher{
-		ifname: in.Interface, in: n, networks: in.Networks(), pools: slices.Concat(chosen.IPv4, chosen.IPv6, named), names: names,
-		outOfPart: func(netip.Addr, string) bool { return false }, strayed: outOfPlace{},
+		ifname: in.Interface, network: n, networkByInterface: in.Networks(),
+		pools: slices.Concat(selected.IPv4, selected.IPv6, named), isPoolRequested: names,
+		isInOtherNodesPart: func(netip.Addr, string) bool { return false }, lostWithNetwork: lostAddresses{},
 	}
-	m.switches = a.config.StatefulSetPoolChange == daemon.PoolChangeSwitch && !identity.IsMigrationTarget(in.Pod)
-	if a.identityOf(in.Pod).Kind == "" { // a virtual machine keeps its address wherever it runs
-		m.switches = m.switches || slices.ContainsFunc(m.pools, isCut)
-		m.outOfPart = func(addr netip.Addr, name string) bool {
+	m.switchesPools = a.config.StatefulSetPoolChange == daemon.PoolChangeSwitch && !identity.IsMigrationTarget(in.Pod)
+	if a.identityOf(in.Pod).Kind == "" { // A virtual machine keeps its address wherever it runs.
+		m.switchesPools = m.switchesPools || slices.ContainsFunc(m.pools, isPerNode)
+		m.isInOtherNodesPart = func(addr netip.Addr, name string) bool {
 			pool, ok := a.pools.Get(name)
 			return ok && in.OutOfPart(pool, addr) != ""
 		}
@@ -107,86 +112,96 @@ func (a *Agent) newMatcher(n network, in *selection.Input, chosen *selection.Sel
 	return m
 }
 
-// match is [lease.Request.Match].
+// match implements [lease.Request.Match]: it rates how well an address that the identity has kept fits this
+// interface.
 func (m *matcher) match(k lease.Kept) lease.Match {
-	was, pool := recorded(k)
-	named := m.isNamed(k.Addr, pool)
+	was, pool := recordedNetwork(k)
+	named := m.isInRequestedPool(k.Addr, pool)
 	switch {
-	case m.switches && !named, m.outOfPart(k.Addr, pool):
+	case m.switchesPools && !named, m.isInOtherNodesPart(k.Addr, pool):
 		return lease.NoMatch
 	case k.Interface == m.ifname:
-		return m.matchOwn(k.Addr, was, named)
+		return m.matchSameInterface(k.Addr, was, named)
 	case dranet.IsCard(k.Interface) || dranet.IsCard(m.ifname):
-		return lease.NoMatch // the annotations do not tell which other cards the pod has
+		return lease.NoMatch // The annotations do not list the pod's other NICs.
 	}
-	present, exists := m.networks[k.Interface]
+	present, exists := m.networkByInterface[k.Interface]
+	changedNetwork := present != was.name && present != m.networkByInterface[m.ifname]
+	vacated := !exists || changedNetwork // The interface that had the address no longer needs it.
+	reachable := named || m.isSameLink(was)
 	switch {
 	case was.name == "" && named && !exists:
 		return lease.SameNetwork
-	case was.name != "" && m.isSame(k.Addr, was, named) && (!exists || present != was.name && present != m.networks[m.ifname]):
+	case was.name != "" && m.isSameNetwork(k.Addr, was, named) && vacated:
 		return lease.SameNetwork
-	case was.name != "" && !exists && !m.hasElsewhere(was) && (named || m.isSameLink(was)):
+	case was.name != "" && !exists && !m.isOnOtherInterface(was) && reachable:
 		return lease.Usable
 	}
 	return lease.NoMatch
 }
 
-// matchOwn is match for an address that the same interface had. A record without a network is too little to take an
-// address away.
-func (m *matcher) matchOwn(addr netip.Addr, was network, named bool) lease.Match {
+// matchSameInterface rates an address that this same interface had before. If no network was stored with the
+// address, the interface keeps it: nothing shows that the network has changed.
+func (m *matcher) matchSameInterface(addr netip.Addr, was network, named bool) lease.Match {
 	switch {
-	case was.name == "" && named, was.name == unnamedNetwork && m.networks[m.ifname] == "", was.name != "" && m.isSame(addr, was, named):
+	case was.name == "" && named, was.name == unnamedNetwork && m.networkByInterface[m.ifname] == "", was.name != "" && m.isSameNetwork(addr, was, named):
 		return lease.SamePlace
 	case was.name == "":
 		return lease.SameInterface
-	case m.hasElsewhere(was):
+	case m.isOnOtherInterface(was):
 		return lease.NoMatch
-	case named || m.isSameLink(was) || !differs(was.link, m.in.link) && m.isInSubnet(addr):
+	case named, m.isSameLink(was), !knownAndDifferent(was.link, m.network.link) && m.isInPoolSubnet(addr):
 		return lease.SameInterface
 	}
-	m.strayed[addr] = fmt.Sprintf("the interface was in network %s, and is in network %s now", was, m.in)
+	m.lostWithNetwork[addr] = fmt.Sprintf("the interface was in network %s, and is in network %s now", was, m.network)
 	return lease.NoMatch
 }
 
-// isSame reports whether the interface is in the network that an address was in. A network that has got another link
-// and another subnet is another one.
-func (m *matcher) isSame(addr netip.Addr, was network, named bool) bool {
-	return !differs(was.name, m.in.name) && (!differs(was.link, m.in.link) || named || m.isInSubnet(addr))
+// isSameNetwork reports whether the interface is still in the network that was stored with the address. A
+// network whose link and subnet have both changed counts as a different network.
+func (m *matcher) isSameNetwork(addr netip.Addr, was network, named bool) bool {
+	if knownAndDifferent(was.name, m.network.name) {
+		return false
+	}
+	return !knownAndDifferent(was.link, m.network.link) || named || m.isInPoolSubnet(addr)
 }
 
-func (m *matcher) isSameLink(was network) bool { return was.link != "" && was.link == m.in.link }
+func (m *matcher) isSameLink(was network) bool { return was.link != "" && was.link == m.network.link }
 
-// isNamed reports whether the interface could get an address anew, if its pool were in order.
-func (m *matcher) isNamed(addr netip.Addr, pool string) bool {
-	return m.names(pool) || slices.ContainsFunc(m.pools, func(p *v2beta1.SpiderIPPool) bool { return p.Name == pool || p.Spec.Has(addr) })
+// isInRequestedPool reports whether an address belongs to a pool that is requested for the interface, even if
+// that pool is unusable at the moment.
+func (m *matcher) isInRequestedPool(addr netip.Addr, pool string) bool {
+	return m.isPoolRequested(pool) || slices.ContainsFunc(m.pools, func(p *v2beta1.SpiderIPPool) bool { return p.Name == pool || p.Spec.Has(addr) })
 }
 
-// isInSubnet reports whether a pool of the interface is in the subnet of an address.
-func (m *matcher) isInSubnet(addr netip.Addr) bool {
+// isInPoolSubnet reports whether the subnet of one of the interface's pools contains the address.
+func (m *matcher) isInPoolSubnet(addr netip.Addr) bool {
 	return slices.ContainsFunc(m.pools, func(p *v2beta1.SpiderIPPool) bool {
 		subnet, err := p.Spec.Prefix()
 		return err == nil && subnet.Contains(addr)
 	})
 }
 
-// hasElsewhere reports whether the pod has a network on another interface, and not on this one.
-func (m *matcher) hasElsewhere(n network) bool {
-	for _, name := range m.networks {
-		if name == n.name && name != m.networks[m.ifname] {
+// isOnOtherInterface reports whether the pod is attached to the network on another interface, and not on this
+// one.
+func (m *matcher) isOnOtherInterface(n network) bool {
+	for _, name := range m.networkByInterface {
+		if name == n.name && name != m.networkByInterface[m.ifname] {
 			return true
 		}
 	}
 	return false
 }
 
-// ahead is [lease.Request.Match] before the ADD, which alone knows the network for certain. It leaves the addresses of
-// other interfaces alone.
-func (m *matcher) ahead(k lease.Kept) lease.Match {
+// matchBeforeAdd is the [lease.Request.Match] for preparing a pod before its ADD. Only the ADD knows the
+// network for sure, so the addresses of other interfaces never match.
+func (m *matcher) matchBeforeAdd(k lease.Kept) lease.Match {
 	if k.Interface == m.ifname && m.match(k) != lease.NoMatch {
 		return lease.SamePlace
 	}
 	return lease.NoMatch
 }
 
-// unnamedNetwork is recorded with an address that is placed ahead of an ADD in a network that no annotation names.
+// unnamedNetwork is stored as the network of an address that is assigned before the ADD, if no annotation
+// names the network.
 const unnamedNetwork = "?"

@@ -25,11 +25,11 @@ func TestAddressMatchesByItsNetwork(t *testing.T) {
 		// on and was are the interface and the network that had the address.
 		on  string
 		was network
-		// in and pool are those of net1 now, and net2 is the network of that interface, if the pod has it.
+		// in and pool are net1's current network and pool, and net2 is the network of that interface, if the pod has it.
 		in   network
 		pool *v2beta1.SpiderIPPool
 		net2 string
-		// switches, outOfPart and named are the fields of the matcher. named is for a pool that does not exist.
+		// switches, outOfPart and named configure the matcher. named is for a pool that does not exist.
 		switches, outOfPart, named bool
 		want                       lease.Match
 		strays                     bool
@@ -69,15 +69,15 @@ func TestAddressMatchesByItsNetwork(t *testing.T) {
 			t.Fatal(err)
 		}
 		m := &matcher{
-			ifname: "net1", in: test.in, networks: map[string]string{"eth0": "", "net1": test.in.name}, pools: []*v2beta1.SpiderIPPool{test.pool},
-			names: func(string) bool { return test.named }, switches: test.switches,
-			outOfPart: func(netip.Addr, string) bool { return test.outOfPart }, strayed: outOfPlace{},
+			ifname: "net1", network: test.in, networkByInterface: map[string]string{"eth0": "", "net1": test.in.name}, pools: []*v2beta1.SpiderIPPool{test.pool},
+			isPoolRequested: func(string) bool { return test.named }, switchesPools: test.switches,
+			isInOtherNodesPart: func(netip.Addr, string) bool { return test.outOfPart }, lostWithNetwork: lostAddresses{},
 		}
 		if test.net2 != "" {
-			m.networks["net2"] = test.net2
+			m.networkByInterface["net2"] = test.net2
 		}
 		got := m.match(lease.Kept{Addr: addr, Interface: test.on, Detail: detail})
-		if _, strays := m.strayed[addr]; got != test.want || strays != test.strays {
+		if _, strays := m.lostWithNetwork[addr]; got != test.want || strays != test.strays {
 			t.Errorf("%s: match %d, with an event: %t, want %d and %t", test.claim, got, strays, test.want, test.strays)
 		}
 	}

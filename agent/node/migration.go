@@ -14,16 +14,17 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// migrationPeriod is how often the node that a virtual machine is leaving looks for the machine's other pod.
+// migrationPeriod is how often the source node of a live migration checks whether the virtual machine's
+// target pod still exists.
 const migrationPeriod = 5 * time.Second
 
-// takeBack takes the leases of a virtual machine back after a failed migration: the other node has taken
-// them over, and the machine runs on here. Endpoint and routes follow the lease. It makes no request unless
-// a machine is leaving this node.
-func (a *Agent) takeBack(ctx context.Context) (err error) {
+// reclaimAfterFailedMigration takes back the leases of a virtual machine whose live migration failed: the
+// target node has taken them over, but the machine still runs here. The endpoint and the routes follow the
+// lease. No API request is made unless a virtual machine is migrating away from this node.
+func (a *Agent) reclaimAfterFailedMigration(ctx context.Context) (err error) {
 	stays := map[*corev1.Pod]bool{}
 	for _, e := range a.lessee.Where(func(e *lease.Entry) bool { return e.Kind == identity.KindMachine && e.Moved && e.Answered() }) {
-		pod, ok := a.pods.cachedUID(cni.Pod{Namespace: e.Namespace, Name: e.PodName(), UID: e.Owner.PodUID})
+		pod, ok := a.pods.cachedWithUID(cni.Pod{Namespace: e.Namespace, Name: e.PodName(), UID: e.Owner.PodUID})
 		if !ok || !cluster.GoesOn(pod) {
 			continue
 		}
@@ -35,8 +36,8 @@ func (a *Agent) takeBack(ctx context.Context) (err error) {
 		}
 		if stays[pod] {
 			failed = a.lessee.TakeBack(ctx, &e)
-			a.endpoints.Reread(e.Namespace, e.Pod)
-			a.ipamClaims.answered(pod, e.Owner.Interface, nil)
+			a.endpoints.InvalidateAndEnqueue(e.Namespace, e.Pod)
+			a.ipamClaims.recordAddResult(pod, e.Owner.Interface, nil)
 		}
 		err = errors.Join(err, failed)
 	}

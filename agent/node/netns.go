@@ -13,22 +13,21 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// netnsDir is the directory in which the runtime keeps the network namespaces of the node's
-// sandboxes, one name each. containerd and CRI-O bind a namespace to a name before the ADD. The
-// name is a mount point, which cannot be removed before they unmount it, and they do that when the
-// containers have ended. So a sandbox without a name there uses no address any more, whether its DEL
-// has succeeded or not. The agent looks at the names only.
+// netnsDir is the directory in which the runtime keeps one file for the network namespace of each sandbox.
+// containerd and CRI-O bind-mount the namespace on that file before the ADD. The file cannot be removed until
+// they unmount it, which they do when the containers have ended. So a sandbox whose file is gone uses no
+// address any more, whether or not its DEL has succeeded. The agent looks only at the file names.
 //
-// A missing name says nothing if the agent sees another directory than the runtime: a manifest
-// may lack the volume or name another path. So the agent records where it found the name at
-// the ADD ([netnsDir.find]), with device and inode of the directory, and a name counts as gone
-// only in that very directory. Where the node has booted since, the directory is another one.
+// A missing file proves nothing if the agent sees a different directory than the runtime: a manifest may lack
+// the volume or name another path. So at the ADD the agent records the device and inode of the directory in
+// which it found the file ([netnsDir.locate]), and the file counts as gone only in that same directory. After
+// a reboot, the directory is a different one.
 type netnsDir string
 
-// find returns what [lease.Entry.Netns] records of a sandbox: DEVICE:INODE/NAME, or nothing
-// if the path is not a name in the directory. The path is the one that the runtime passes.
-func (d netnsDir) find(path string) string {
-	if path == "" || underRun(filepath.Dir(path)) != underRun(string(d)) {
+// locate returns the value of [lease.Entry.Netns] for the network namespace path that the runtime passed. The
+// value is DEVICE:INODE/NAME, or "" if the path is not a file in this directory.
+func (d netnsDir) locate(path string) string {
+	if path == "" || normalizeRunPath(filepath.Dir(path)) != normalizeRunPath(string(d)) {
 		return ""
 	}
 	name := filepath.Base(path)
@@ -42,12 +41,13 @@ func (d netnsDir) find(path string) string {
 	return id + "/" + name
 }
 
-// underRun returns a path with /run for /var/run, which is a link to it on the node.
-func underRun(path string) string {
+// normalizeRunPath rewrites /var/run to /run in a path. On the node, the former is a symlink to the latter.
+func normalizeRunPath(path string) string {
 	return strings.TrimPrefix(filepath.Clean(path), "/var")
 }
 
-// id identifies the directory while the node is up, empty if there is none.
+// id returns DEVICE:INODE of the directory, which is stable until a reboot, or "" if the directory does not
+// exist.
 func (d netnsDir) id() string {
 	info, err := os.Stat(string(d))
 	if err != nil {
@@ -60,61 +60,61 @@ func (d netnsDir) id() string {
 	return fmt.Sprintf("%d:%d", stat.Dev, stat.Ino)
 }
 
-// presence is the state of a sandbox by the directory.
-type presence int
+// sandboxState says whether a sandbox exists, judging by the directory of network namespaces.
+type sandboxState int
 
 const (
-	// unseen: the directory does not show whether there is a sandbox.
-	unseen presence = iota
-	present
-	gone
+	// sandboxUnknown means that the directory does not show whether the sandbox exists.
+	sandboxUnknown sandboxState = iota
+	sandboxPresent
+	sandboxGone
 )
 
-// look returns the state of the sandbox that was recorded as found.
-func (d netnsDir) look(found string) presence {
+// stateOf returns the state of a sandbox. found is the value that locate returned at the sandbox's ADD.
+func (d netnsDir) stateOf(found string) sandboxState {
 	id, name, ok := strings.Cut(found, "/")
 	if !ok {
-		return unseen
+		return sandboxUnknown
 	}
 	_, err := os.Lstat(filepath.Join(string(d), name))
 	switch {
 	case d.id() != id:
-		return unseen
+		return sandboxUnknown
 	case err == nil:
-		return present
+		return sandboxPresent
 	case errors.Is(err, fs.ErrNotExist):
-		return gone
+		return sandboxGone
 	}
-	return unseen
+	return sandboxUnknown
 }
 
-// traces are the states of the sandboxes of a pod.
-type traces struct {
-	// left and gone are the sandboxes that are there and those that are gone.
-	left, gone []string
-	// unseen is set if there may be others.
-	unseen bool
+// podSandboxes groups the sandboxes of a pod by their state.
+type podSandboxes struct {
+	// present and gone list the container IDs of the sandboxes that still exist and that no longer exist.
+	present, gone []string
+	// anyUnknown is set if the pod may have further sandboxes, whose state is unknown.
+	anyUnknown bool
 }
 
-// over reports whether all sandboxes are gone.
-func (t *traces) over() bool { return !t.unseen && len(t.left) == 0 }
+// allGone reports whether all sandboxes are gone.
+func (t *podSandboxes) allGone() bool { return !t.anyUnknown && len(t.present) == 0 }
 
-// lookFor returns the states of the sandboxes that have addresses of a pod.
-func (d netnsDir) lookFor(entries []lease.Entry) (t traces) {
+// sandboxesOf returns the states of the sandboxes that have addresses of a pod.
+func (d netnsDir) sandboxesOf(entries []lease.Entry) (t podSandboxes) {
 	for _, e := range entries {
 		sandboxes := e.Sandboxes()
-		t.unseen = t.unseen || len(sandboxes) == 0 // an ADD may be about to come
+		t.anyUnknown = t.anyUnknown || len(sandboxes) == 0 // An ADD may be about to come.
 		for _, container := range sandboxes {
-			switch d.look(e.Netns[container]) {
-			case unseen:
-				t.unseen = true
-			case present:
-				t.left = append(t.left, container)
-			case gone:
+			switch d.stateOf(e.Netns[container]) {
+			case sandboxUnknown:
+				t.anyUnknown = true
+			case sandboxPresent:
+				t.present = append(t.present, container)
+			case sandboxGone:
 				t.gone = append(t.gone, container)
 			}
 		}
 	}
-	t.left = slices.Compact(slices.Sorted(slices.Values(t.left))) // a sandbox may have several
+	t.present = slices.Compact(slices.Sorted(slices.Values(t.present))) // A sandbox may have several addresses.
 	return t
 }

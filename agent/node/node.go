@@ -14,7 +14,8 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube/watch"
 )
 
-// ownNode is the agent's own Node: its labels by a watch, its state by quorum reads.
+// ownNode gives access to the agent's own Node: an informer provides the labels, and quorum reads provide the
+// current state.
 type ownNode struct {
 	client   *kube.Clients
 	name     string
@@ -29,35 +30,35 @@ func newOwnNode(client *kube.Clients, name string) *ownNode {
 		watch.Options[*corev1.Node]{Narrow: ofName, Slim: slimNode})}
 }
 
-// slimNode drops a node's status but for its addresses: its list of images alone has kilobytes,
+// slimNode drops everything but the addresses from a Node's status. The list of images alone takes kilobytes,
 // and changes every few minutes.
 func slimNode(node *corev1.Node) { node.Status = corev1.NodeStatus{Addresses: node.Status.Addresses} }
 
-// cached returns the node as the watch shows it, nil for none.
+// cached returns the Node from the informer's cache, or nil if it is not there.
 func (n *ownNode) cached() *corev1.Node {
 	node, _ := n.informer.Get(n.name)
 	return node
 }
 
-// read is a quorum read of the node.
-func (n *ownNode) read(ctx context.Context) (*corev1.Node, error) {
+// fetch gets the Node from the API server with a quorum read.
+func (n *ownNode) fetch(ctx context.Context) (*corev1.Node, error) {
 	ctx, cancel := context.WithTimeout(ctx, heartbeatTimeout)
 	defer cancel()
 	return n.client.Nodes().Get(ctx, n.name, metav1.GetOptions{})
 }
 
-// namespaces caches the metadata of all namespaces.
-type namespaces struct {
+// namespaceCache caches the metadata of all namespaces.
+type namespaceCache struct {
 	informer watch.Informer[*metav1.PartialObjectMetadata]
 }
 
-func newNamespaces(client metadata.Interface) *namespaces {
-	return &namespaces{informer: watch.New(client.Resource(corev1.SchemeGroupVersion.WithResource("namespaces")),
+func newNamespaceCache(client metadata.Interface) *namespaceCache {
+	return &namespaceCache{informer: watch.New(client.Resource(corev1.SchemeGroupVersion.WithResource("namespaces")),
 		&metav1.PartialObjectMetadata{}, watch.Options[*metav1.PartialObjectMetadata]{})}
 }
 
 // get returns the metadata of a namespace.
-func (n *namespaces) get(name string) (*metav1.PartialObjectMetadata, error) {
+func (n *namespaceCache) get(name string) (*metav1.PartialObjectMetadata, error) {
 	namespace, ok := n.informer.Get(name)
 	if !ok {
 		return nil, fmt.Errorf("the agent's watch does not show namespace %s yet", name)
@@ -65,8 +66,10 @@ func (n *namespaces) get(name string) (*metav1.PartialObjectMetadata, error) {
 	return namespace, nil
 }
 
-// namesGroup reports whether a namespace names a group of networks, which the webhook adds to its pods.
-func (n *namespaces) namesGroup(name string) bool {
+// hasNetworkGroup reports whether a namespace is annotated with a group of networks, which the webhook adds
+// to its pods. It also returns true for a namespace that is not cached.
+func (n *namespaceCache) hasNetworkGroup(name string) bool {
 	namespace, ok := n.informer.Get(name)
-	return !ok || metav1.HasAnnotation(namespace.ObjectMeta, v2beta1.AnnotationRDMAGroup) || metav1.HasAnnotation(namespace.ObjectMeta, v2beta1.AnnotationNetworkGroup)
+	return !ok || metav1.HasAnnotation(namespace.ObjectMeta, v2beta1.AnnotationRDMAGroup) ||
+		metav1.HasAnnotation(namespace.ObjectMeta, v2beta1.AnnotationNetworkGroup)
 }

@@ -52,7 +52,7 @@ func TestContainerOfTheNodesNetworkKnowsThePodsAndIsHeard(t *testing.T) {
 		t.Errorf("the container's pods (-want +got):\n%s", diff)
 	}
 	within(t, func() string {
-		if events := told(l.Agent); !slices.Contains(events, "Warning NodeNetwork no pod is seen") {
+		if events := recordedEvents(l.Agent); !slices.Contains(events, "Warning NodeNetwork no pod is seen") {
 			return fmt.Sprintf("the events are %q, and none names the problem", events)
 		}
 		return ""

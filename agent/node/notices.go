@@ -18,29 +18,30 @@ import (
 
 // assignment is the outcome of an ADD that has assigned addresses to an interface of a pod.
 type assignment struct {
-	pod    *corev1.Pod
-	chosen selection.Selection
-	// addresses are on the interface now, and left has the pod's addresses before its move.
-	addresses []lease.Entry
-	left      outOfPlace
-	// strayed has the addresses that the interface had in another network.
-	strayed outOfPlace
-	// others are the addresses of all interfaces, known at the last one.
-	others []cluster.Detail
+	pod      *corev1.Pod
+	selected selection.Selection
+	// addresses are the interface's addresses now. lostByMove holds the addresses that the pod lost by moving
+	// to this node.
+	addresses  []lease.Entry
+	lostByMove lostAddresses
+	// lostWithNetwork holds the addresses that the interface had in a different network.
+	lostWithNetwork lostAddresses
+	// podAddresses are the addresses of all interfaces of the pod. They are set only for the last interface.
+	podAddresses []cluster.Detail
 }
 
-// notice is an event about a pod that starts, although not all that its author asks for has an effect.
+// notice is a warning event for a pod that starts although some of its settings have no effect.
 type notice struct{ reason, text string }
 
-// notices returns the notices for the author of the pod. poolOf returns the present name of the pool of
-// an address.
+// notices returns the warnings for the author of the pod. poolOf returns the current name of the pool that
+// contains an address.
 func (s *assignment) notices(rules identity.Rules, poolOf func(addr netip.Addr, pool string) string) []notice {
-	all := slices.Concat(s.replaced(), s.keptInsteadOfChosen(), s.keptOfAnotherPool(poolOf))
-	if !s.chosen.Last {
+	all := slices.Concat(s.replacementNotices(), s.ignoredStaticAddressNotices(), s.ignoredPoolChangeNotices(poolOf))
+	if !s.selected.Last {
 		return all
 	}
-	if dropped := outside(s.others, s.chosen.Routes); len(dropped) > 0 {
-		all = append(all, notice{"RouteDropped", droppedText(dropped)})
+	if dropped := routesOutsideSubnets(s.podAddresses, s.selected.Routes); len(dropped) > 0 {
+		all = append(all, notice{"RouteDropped", droppedRoutesMessage(dropped)})
 	}
 	if unknown := selection.UnknownKeys(s.pod.Annotations); len(unknown) > 0 {
 		all = append(all, notice{"UnknownKey", strings.Join(unknown, "; ")})
@@ -51,10 +52,11 @@ func (s *assignment) notices(rules identity.Rules, poolOf func(addr netip.Addr, 
 	return all
 }
 
-// replaced names the addresses that an identity's pod has left behind with its move, or in another network.
-func (s *assignment) replaced() (all []notice) {
+// replacementNotices returns a notice for each address that an identity's pod lost by moving to another node
+// or network.
+func (s *assignment) replacementNotices() (all []notice) {
 	for _, e := range s.addresses {
-		for after, lost := range map[string]outOfPlace{" after its move": s.left, "": s.strayed} {
+		for after, lost := range map[string]lostAddresses{" after its move": s.lostByMove, "": s.lostWithNetwork} {
 			for addr, reason := range lost {
 				if e.Addr.Is4() == addr.Is4() && e.Addr != addr {
 					all = append(all, notice{"AddressReplaced", fmt.Sprintf("%s has %s instead of %s%s: %s", e.Owner.Interface, e.Addr, addr, after, reason)})
@@ -65,10 +67,10 @@ func (s *assignment) replaced() (all []notice) {
 	return all
 }
 
-// keptInsteadOfChosen names the addresses that a StatefulSet's pod keeps although an annotation asks
-// for another one.
-func (s *assignment) keptInsteadOfChosen() (all []notice) {
-	for _, c := range s.chosen.Chosen {
+// ignoredStaticAddressNotices returns a notice for each address that a StatefulSet's pod keeps although an
+// annotation requests a different one.
+func (s *assignment) ignoredStaticAddressNotices() (all []notice) {
+	for _, c := range s.selected.Chosen {
 		for _, e := range s.addresses {
 			if e.Addr.Is4() == c.Addr.Is4() && e.Addr != c.Addr {
 				all = append(all, notice{"AddressKept", fmt.Sprintf(
@@ -80,9 +82,9 @@ func (s *assignment) keptInsteadOfChosen() (all []notice) {
 	return all
 }
 
-// keptOfAnotherPool names the addresses that a StatefulSet's pod keeps although other pools are named
-// for it by now.
-func (s *assignment) keptOfAnotherPool(poolOf func(netip.Addr, string) string) []notice {
+// ignoredPoolChangeNotices returns a notice for the addresses that a StatefulSet's pod keeps although it now
+// requests other pools.
+func (s *assignment) ignoredPoolChangeNotices(poolOf func(netip.Addr, string) string) []notice {
 	var texts []string
 	for i := range s.addresses {
 		e := &s.addresses[i]
@@ -90,7 +92,7 @@ func (s *assignment) keptOfAnotherPool(poolOf func(netip.Addr, string) string) [
 		if err != nil || !e.Sticky || e.Kind != "" {
 			continue
 		}
-		if pool := poolOf(e.Addr, stored.Pool); !s.names(pool, e.Addr.Is4()) {
+		if pool := poolOf(e.Addr, stored.Pool); !s.allowsPool(pool, e.Addr.Is4()) {
 			texts = append(texts, fmt.Sprintf("%s of pool %s", e.Addr, pool))
 		}
 	}
@@ -99,22 +101,23 @@ func (s *assignment) keptOfAnotherPool(poolOf func(netip.Addr, string) string) [
 	}
 	return []notice{{"AddressKept", fmt.Sprintf(
 		"%s keeps %s, although %s names other pools by now: to get an address of these, scale its StatefulSet to 0 and up again, or set ipam.statefulSetPoolChange=switch",
-		s.addresses[0].Owner.Interface, strings.Join(texts, " and "), s.chosen.From)}}
+		s.addresses[0].Owner.Interface, strings.Join(texts, " and "), s.selected.From)}}
 }
 
-// names reports whether a pool is named for the pod, or none is: default pools and chosen addresses
-// name none. An annotation that names pools of one IP version asks for no address of the other.
-func (s *assignment) names(pool string, is4 bool) bool {
-	named := s.chosen.IPv6
+// allowsPool reports whether the pod requests the given pool, or requests no pool at all, as with default
+// pools and static addresses. An annotation that lists pools of only one IP version allows no pool of the
+// other version.
+func (s *assignment) allowsPool(pool string, is4 bool) bool {
+	named := s.selected.IPv6
 	if is4 {
-		named = s.chosen.IPv4
+		named = s.selected.IPv4
 	}
-	return s.chosen.Default || len(s.chosen.Chosen) > 0 || len(s.chosen.IPv4)+len(s.chosen.IPv6) == 0 ||
+	return s.selected.Default || len(s.selected.Chosen) > 0 || len(s.selected.IPv4)+len(s.selected.IPv6) == 0 ||
 		slices.ContainsFunc(named, func(p *v2beta1.SpiderIPPool) bool { return p.Name == pool }) ||
-		slices.ContainsFunc(s.chosen.Refused, func(r selection.Refusal) bool { return r.Pool == pool })
+		slices.ContainsFunc(s.selected.Refused, func(r selection.Refusal) bool { return r.Pool == pool })
 }
 
-func droppedText(dropped []selection.Route) string {
+func droppedRoutesMessage(dropped []selection.Route) string {
 	var texts []string
 	for _, r := range dropped {
 		texts = append(texts, fmt.Sprintf("%s via %s", r.Destination, r.Gateway))
@@ -123,17 +126,18 @@ func droppedText(dropped []selection.Route) string {
 		selection.RoutesAnnotation, strings.Join(texts, ", "))
 }
 
-// tell records the notices about an assignment as events. The ADD does not wait for them.
-func (a *Agent) tell(s *assignment) {
-	if s.chosen.Last && len(s.chosen.Routes) > 0 {
+// recordNotices records the notices about an assignment as events on the pod. The ADD does not wait for the
+// events to be written.
+func (a *Agent) recordNotices(s *assignment) {
+	if s.selected.Last && len(s.selected.Routes) > 0 {
 		var err error
 		uid := s.addresses[0].Owner.PodUID
-		if s.others, err = a.details(func(e *lease.Entry) bool { return e.Owner.PodUID == uid }); err != nil {
-			s.chosen.Routes = nil // which of them were dropped is not known
+		if s.podAddresses, err = a.assignedDetails(func(e *lease.Entry) bool { return e.Owner.PodUID == uid }); err != nil {
+			s.selected.Routes = nil // It is unknown which routes were dropped.
 		}
 	}
 	poolOf := func(addr netip.Addr, pool string) string {
-		if now, ok := a.pools.of(addr, pool); ok {
+		if now, ok := a.pools.poolOf(addr, pool); ok {
 			return now.Name
 		}
 		return pool
@@ -144,9 +148,9 @@ func (a *Agent) tell(s *assignment) {
 	}
 }
 
-// reportAstray reports a pod that has started in another network than the one that it asks for. At that moment, Multus was
-// not the first configuration of the runtime, as on a new node.
-func (a *Agent) reportAstray(pod *corev1.Pod) {
+// reportWrongNetwork records an event if a pod has started in a different network than it requested. That
+// happens when Multus is not yet the runtime's first CNI configuration, as on a new node.
+func (a *Agent) reportWrongNetwork(pod *corev1.Pod) {
 	asks := selection.Asks(pod)
 	if asks == "" || pod.Spec.HostNetwork || !cluster.GoesOn(pod) || len(cluster.NetworkStatus(pod)) > 0 {
 		return

@@ -34,18 +34,18 @@ func TestPodsAuthorIsToldWhatHasNoEffect(t *testing.T) {
 		of          assignment
 		want        string
 	}{
-		"a kept address of another pool":       {nil, assignment{chosen: named}, "AddressKept: eth0 keeps 10.65.0.1 of pool former, although annotation ippool names other pools"},
-		"a kept address of another IP version": {nil, assignment{chosen: selection.Selection{IPv6: named.IPv4, From: "annotation ippool"}}, "AddressKept: eth0 keeps 10.65.0.1 of pool former, although annotation ippool names other pools"},
-		"a kept address of a default pool":     {nil, assignment{chosen: selection.Selection{IPv4: named.IPv4, Default: true}}, ""},
-		"a kept address of a pool for others":  {nil, assignment{chosen: selection.Selection{IPv4: named.IPv4, Refused: []selection.Refusal{{Pool: "former"}}}}, ""},
-		"a kept address and a chosen one":      {nil, assignment{chosen: selection.Selection{Chosen: []selection.Choice{{Addr: netip.MustParseAddr("10.65.0.2"), From: "annotation ips"}}}}, "AddressKept: eth0 has 10.65.0.1, which this pod keeps, and annotation ips asks for 10.65.0.2"},
-		"the chosen address":                   {nil, assignment{chosen: selection.Selection{Chosen: []selection.Choice{{Addr: kept.Addr}}}}, ""},
-		"an address left behind":               {nil, assignment{left: outOfPlace{netip.MustParseAddr("10.64.0.1"): "pool rack-1 is for other nodes"}}, "AddressReplaced: eth0 has 10.65.0.1 instead of 10.64.0.1 after its move: pool rack-1 is for other nodes"},
-		"an address left behind of IPv6":       {nil, assignment{left: outOfPlace{netip.MustParseAddr("fd00::1"): "pool rack-1 is for other nodes"}}, ""},
-		"an unknown key":                       {map[string]string{selection.PoolAnnotation: `{"ipv4":["known"],"ipv6pool":["six"]}`}, assignment{chosen: selection.Selection{Last: true}}, `UnknownKey: annotation ipam.spidernet.io/ippool has unknown keys, which have no effect: "ipv6pool"`},
+		"a kept address of another pool":       {nil, assignment{selected: named}, "AddressKept: eth0 keeps 10.65.0.1 of pool former, although annotation ippool names other pools"},
+		"a kept address of another IP version": {nil, assignment{selected: selection.Selection{IPv6: named.IPv4, From: "annotation ippool"}}, "AddressKept: eth0 keeps 10.65.0.1 of pool former, although annotation ippool names other pools"},
+		"a kept address of a default pool":     {nil, assignment{selected: selection.Selection{IPv4: named.IPv4, Default: true}}, ""},
+		"a kept address of a pool for others":  {nil, assignment{selected: selection.Selection{IPv4: named.IPv4, Refused: []selection.Refusal{{Pool: "former"}}}}, ""},
+		"a kept address and a chosen one":      {nil, assignment{selected: selection.Selection{Chosen: []selection.Choice{{Addr: netip.MustParseAddr("10.65.0.2"), From: "annotation ips"}}}}, "AddressKept: eth0 has 10.65.0.1, which this pod keeps, and annotation ips asks for 10.65.0.2"},
+		"the chosen address":                   {nil, assignment{selected: selection.Selection{Chosen: []selection.Choice{{Addr: kept.Addr}}}}, ""},
+		"an address left behind":               {nil, assignment{lostByMove: lostAddresses{netip.MustParseAddr("10.64.0.1"): "pool rack-1 is for other nodes"}}, "AddressReplaced: eth0 has 10.65.0.1 instead of 10.64.0.1 after its move: pool rack-1 is for other nodes"},
+		"an address left behind of IPv6":       {nil, assignment{lostByMove: lostAddresses{netip.MustParseAddr("fd00::1"): "pool rack-1 is for other nodes"}}, ""},
+		"an unknown key":                       {map[string]string{selection.PoolAnnotation: `{"ipv4":["known"],"ipv6pool":["six"]}`}, assignment{selected: selection.Selection{Last: true}}, `UnknownKey: annotation ipam.spidernet.io/ippool has unknown keys, which have no effect: "ipv6pool"`},
 		"an unknown key at an earlier address": {map[string]string{selection.PoolAnnotation: `{"ipv4":["known"],"ipv6pool":["six"]}`}, assignment{}, ""},
-		"a key in capitals":                    {map[string]string{selection.PoolAnnotation: `{"ipv4":["known"],"IPV6":[]}`}, assignment{chosen: selection.Selection{Last: true}}, ""},
-		"a pod without owner that keeps":       {map[string]string{identity.KeepAnnotation: "true"}, assignment{chosen: selection.Selection{Last: true}}, "AddressNotKept: annotation " + identity.KeepAnnotation + " has no effect: it is a bare pod"},
+		"a key in capitals":                    {map[string]string{selection.PoolAnnotation: `{"ipv4":["known"],"IPV6":[]}`}, assignment{selected: selection.Selection{Last: true}}, ""},
+		"a pod without owner that keeps":       {map[string]string{identity.KeepAnnotation: "true"}, assignment{selected: selection.Selection{Last: true}}, "AddressNotKept: annotation " + identity.KeepAnnotation + " has no effect: it is a bare pod"},
 	} {
 		test.of.pod, test.of.addresses = &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Annotations: test.annotations}}, []lease.Entry{kept}
 		var got string
@@ -136,12 +136,12 @@ func TestPodInAnotherNetworkThanItAsksForIsReported(t *testing.T) {
 		"it is from a pool":         {"10.46.1.3", map[string]string{pool: `{"ipv4":["lan"]}`}, false, false},
 		"the pod is that of a node": {"172.29.0.2", map[string]string{network: "kube-system/lan"}, true, false},
 	} {
-		a.reportAstray(&corev1.Pod{
+		a.reportWrongNetwork(&corev1.Pod{
 			ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: "web", UID: "u", Annotations: test.annotations},
 			Spec:       corev1.PodSpec{HostNetwork: test.host},
 			Status:     corev1.PodStatus{PodIP: test.addr, PodIPs: []corev1.PodIP{{IP: test.addr}}},
 		})
-		if events := strings.Join(told(a), "; "); strings.Contains(events, "WrongNetwork") != test.reported {
+		if events := strings.Join(recordedEvents(a), "; "); strings.Contains(events, "WrongNetwork") != test.reported {
 			t.Errorf("%s: the events are %q", name, events)
 		}
 	}

@@ -15,15 +15,16 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube"
 )
 
-// ownPeriod is how often the agent looks at the addresses of its node's interfaces. A look reads
-// them from the kernel, and costs nothing else unless one of them is in a pool.
-const ownPeriod = 2 * time.Second
+// nodeAddressPeriod is how often the agent reads the addresses of its node's interfaces from the kernel. The
+// check costs nothing more unless one of the addresses is in a pool.
+const nodeAddressPeriod = 2 * time.Second
 
-// keepOwn keeps the addresses that this node's interfaces have from pods, until ctx ends.
-func (a *Agent) keepOwn(ctx context.Context) error {
-	said := ""
-	return daemon.Every(ctx, ownPeriod, a.Log, "read the addresses of this node", func(ctx context.Context) error {
-		own, err := a.ownAddresses()
+// excludeNodeAddresses prevents pods from getting addresses that this node's own interfaces use. It runs
+// until ctx ends.
+func (a *Agent) excludeNodeAddresses(ctx context.Context) error {
+	lastLogged := ""
+	return daemon.Every(ctx, nodeAddressPeriod, a.Log, "read the addresses of this node", func(ctx context.Context) error {
+		own, err := a.nodeAddressesInPools()
 		if err != nil {
 			return err
 		}
@@ -31,22 +32,23 @@ func (a *Agent) keepOwn(ctx context.Context) error {
 		if err := a.lessee.KeepOut(ctx, own); err != nil {
 			text = err.Error()
 		}
-		if text != said && text != "" && ctx.Err() == nil {
+		if text != lastLogged && text != "" && ctx.Err() == nil {
 			a.Log.Warn("keep the addresses of this node from pods", "outcome", "error", "err", text)
 		}
-		said = text
+		lastLogged = text
 		return nil
 	})
 }
 
-// ownAddresses returns the addresses of this node that are in a pool, with their interfaces.
-func (a *Agent) ownAddresses() (map[netip.Addr]string, error) {
+// nodeAddressesInPools returns this node's own addresses that are in a pool, each with the name of its
+// interface.
+func (a *Agent) nodeAddressesInPools() (map[netip.Addr]string, error) {
 	all, err := host.Addresses()
 	if err != nil {
 		return nil, err
 	}
 	subnets, err := a.pools.subnets()
-	if err != nil || !slices.ContainsFunc(all, func(p netip.Prefix) bool { return a.inPool(subnets, p.Addr()) }) {
+	if err != nil || !slices.ContainsFunc(all, func(p netip.Prefix) bool { return a.isInPool(subnets, p.Addr()) }) {
 		return nil, err
 	}
 	interfaces, err := host.Interfaces()
@@ -56,7 +58,7 @@ func (a *Agent) ownAddresses() (map[netip.Addr]string, error) {
 	own := map[netip.Addr]string{}
 	for _, i := range interfaces {
 		for _, p := range i.Addrs {
-			if a.inPool(subnets, p.Addr()) {
+			if a.isInPool(subnets, p.Addr()) {
 				own[p.Addr()] = i.Name
 			}
 		}
@@ -64,9 +66,9 @@ func (a *Agent) ownAddresses() (map[netip.Addr]string, error) {
 	return own, nil
 }
 
-// subnets returns the networks of all pools. A node may have thousands of addresses, as with
-// kube-proxy's mode ipvs, and there may be thousands of pools.
-func (p *pools) subnets() (*netipx.IPSet, error) {
+// subnets returns the subnets of all pools as one set, for fast lookups: a node may have thousands of
+// addresses, as with kube-proxy in IPVS mode, and there may be thousands of pools.
+func (p *poolCache) subnets() (*netipx.IPSet, error) {
 	var b netipx.IPSetBuilder
 	for _, pool := range p.List() {
 		if subnet, err := pool.Spec.Prefix(); err == nil {
@@ -76,19 +78,20 @@ func (p *pools) subnets() (*netipx.IPSet, error) {
 	return b.IPSet()
 }
 
-// inPool reports whether pods could get an address of an interface from a pool.
-func (a *Agent) inPool(subnets *netipx.IPSet, addr netip.Addr) bool {
+// isInPool reports whether a pool could assign the address to a pod. subnets is the set of all pools'
+// subnets.
+func (a *Agent) isInPool(subnets *netipx.IPSet, addr netip.Addr) bool {
 	return addr.IsGlobalUnicast() && subnets.Contains(addr) && a.pools.detailOf(addr) != nil
 }
 
-// settingsPeriod is how often the agent looks at the kernel settings of its node, and repeats the
-// event about a setting that loses packets.
-const settingsPeriod = 10 * time.Minute
+// kernelSettingsPeriod is how often the agent checks the kernel settings of its node, and repeats the event
+// about a setting that causes packet loss.
+const kernelSettingsPeriod = 10 * time.Minute
 
-// reviewSettings writes events about kernel settings of this node with which pods lose packets,
-// until ctx ends.
-func (a *Agent) reviewSettings(ctx context.Context) error {
-	return daemon.Every(ctx, settingsPeriod, a.Log, "look at the kernel settings of this node", func(ctx context.Context) error {
+// checkKernelSettings periodically records events about kernel settings of this node that make pods lose
+// packets. It runs until ctx ends.
+func (a *Agent) checkKernelSettings(ctx context.Context) error {
+	return daemon.Every(ctx, kernelSettingsPeriod, a.Log, "look at the kernel settings of this node", func(ctx context.Context) error {
 		interfaces, err := host.Interfaces()
 		if err != nil {
 			return err

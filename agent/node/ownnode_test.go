@@ -31,7 +31,7 @@ func TestAddressesOfTheNodeThatAPoolHasAreKeptFromPods(t *testing.T) {
 	}
 	subnet := netip.PrefixFrom(mine, 24).Masked()
 	s.pool(t, a, "has-the-node", v2beta1.IPPoolSpec{Subnet: subnet.String(), IPs: v2beta1.Ranges{fmt.Sprintf("%s-%s", subnet.Addr().Next(), netipx.PrefixLastIP(subnet).Prev())}})
-	own, err := a.ownAddresses()
+	own, err := a.nodeAddressesInPools()
 	if err != nil || own[mine] == "" {
 		t.Fatalf("the agent finds %v, %v, and not %s", own, err, mine)
 	}

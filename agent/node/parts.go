@@ -14,17 +14,20 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-func isCut(pool *v2beta1.SpiderIPPool) bool { return pool.Spec.PerNode != nil }
+// isPerNode reports whether the pool is divided into one part for each node (spec.perNode).
+func isPerNode(pool *v2beta1.SpiderIPPool) bool { return pool.Spec.PerNode != nil }
 
-// isShared reports whether the pool's status says that nodes with one number share a part.
-func isShared(pool *v2beta1.SpiderIPPool) bool {
+// hasSharedParts reports whether the status of a pool with spec.perNode says that several nodes have the same
+// number, and so share one part of the pool.
+func hasSharedParts(pool *v2beta1.SpiderIPPool) bool {
 	return meta.IsStatusConditionTrue(pool.Status.Conditions, v2beta1.ConditionPartsShared)
 }
 
-// local returns the spec of a pool on this node: for one with spec.perNode that of the node's part, which is
-// empty if the node has none. The selection of pools tells the pod why.
-func (p *pools) local(pool *v2beta1.SpiderIPPool) *v2beta1.IPPoolSpec {
-	if !isCut(pool) {
+// specOnNode returns the spec of a pool as it applies to this node. For a pool with spec.perNode, that is the
+// spec of the node's part, which has no addresses if the node has no part. Pool selection reports the reason
+// to the pod.
+func (p *poolCache) specOnNode(pool *v2beta1.SpiderIPPool) *v2beta1.IPPoolSpec {
+	if !isPerNode(pool) {
 		return &pool.Spec
 	}
 	if node := p.node(); node != nil {
@@ -35,23 +38,24 @@ func (p *pools) local(pool *v2beta1.SpiderIPPool) *v2beta1.IPPoolSpec {
 	return &v2beta1.IPPoolSpec{Subnet: pool.Spec.Subnet}
 }
 
-// leaseParts has the node lease from its parts before any pod asks. The parts of eight nodes may share a
-// block, and a job starts on all nodes at once.
-func (a *Agent) leaseParts(node *corev1.Node, pools ...*v2beta1.SpiderIPPool) {
+// leasePartsAhead makes the node lease from its parts of per-node pools before any pod requests an address.
+// Otherwise nodes would contend for blocks: the parts of eight nodes may share a block, and a job starts on
+// all nodes at once.
+func (a *Agent) leasePartsAhead(node *corev1.Node, pools ...*v2beta1.SpiderIPPool) {
 	for _, pool := range pools {
-		if isCut(pool) && node != nil && selection.IsForNode(pool, node) {
-			a.demand.use(pool.Name)
-			a.leases.trigger()
+		if isPerNode(pool) && node != nil && selection.IsForNode(pool, node) {
+			a.demand.markUsed(pool.Name)
+			a.leaseLoop.trigger()
 		}
 	}
 }
 
-// makeRoom frees an address in the node's part of exhausted pools: the one that has been retained for the
-// longest, for a pod that is not on this node. Otherwise two workers that swap nodes would each wait for the
-// address of the other. The absent pod loses its addresses of other exhausted parts with it, because the
-// request for the next rail follows at once.
-func (a *Agent) makeRoom(r *lease.Request, exhausted []string) {
-	if !slices.ContainsFunc(exhausted, func(name string) bool { pool, ok := a.pools.Get(name); return ok && isCut(pool) }) {
+// evictOldestRetained frees an address in the node's part of exhausted per-node pools. It picks the address
+// that has been retained longest for a pod that is not on this node. Otherwise two pods that swap nodes would
+// each wait for the other's address. The absent pod also loses its addresses in other exhausted parts,
+// because the ADD for the next interface follows at once.
+func (a *Agent) evictOldestRetained(r *lease.Request, exhausted []string) {
+	if !slices.ContainsFunc(exhausted, func(name string) bool { pool, ok := a.pools.Get(name); return ok && isPerNode(pool) }) {
 		return
 	}
 	var absent []lease.Entry
@@ -60,51 +64,55 @@ func (a *Agent) makeRoom(r *lease.Request, exhausted []string) {
 	for _, e := range a.lessee.Entries() {
 		d, err := cluster.DecodeDetail(e.Detail)
 		pool, ok := a.pools.Get(d.Pool)
-		comesBack := e.State == lease.Cooling || e.GivenUp()
-		if comesBack && slices.ContainsFunc(slices.Concat(r.Families...), func(p lease.Pool) bool { return slices.Contains(exhausted, p.Name) && p.Ranges.Contains(e.Addr) }) {
+		freeSoon := e.State == lease.Cooling || e.GivenUp()
+		inExhaustedPool := func(p lease.Pool) bool { return slices.Contains(exhausted, p.Name) && p.Ranges.Contains(e.Addr) }
+		if freeSoon && slices.ContainsFunc(slices.Concat(r.Families...), inExhaustedPool) {
 			return
 		}
-		if err != nil || !ok || !isCut(pool) || e.State != lease.Retained || e.Kind != "" || slices.ContainsFunc(free, d.Prefix.Contains) {
+		if err != nil || !ok || !isPerNode(pool) || e.State != lease.Retained || e.Kind != "" || slices.ContainsFunc(free, d.Prefix.Contains) {
 			continue
 		}
 		needed := slices.Contains(exhausted, d.Pool)
-		// The pod that asks may have had the address on an interface that it has no more.
+		// The requesting pod may have had the address on an interface that it no longer has.
 		own := needed && e.Namespace == r.Namespace && e.Pod == r.Pod && e.Owner.PodUID != r.Owner.PodUID
 		if _, here := a.pods.cached(e.Namespace, e.Pod); here && !own {
 			continue
 		}
 		absent = append(absent, e)
-		if needed && (!oldest.Addr.IsValid() || e.Since.Before(oldest.Since)) {
+		isOldest := !oldest.Addr.IsValid() || e.Since.Before(oldest.Since)
+		if needed && isOldest {
 			oldest = e
 		}
 	}
 	for _, e := range absent {
 		if e.Namespace == oldest.Namespace && e.Pod == oldest.Pod && a.lessee.Evict(e) {
 			a.Log.Info("a pod that is away loses its address in an exhausted part", "address", e.Addr, "pod", e.Namespace+"/"+e.Pod)
-			a.leases.trigger()
+			a.leaseLoop.trigger()
 		}
 	}
 }
 
-// inheritParts leases an address in the node's part of exhausted pools that was retained on a Node before this one. No
-// journal has it, so no agent could evict it. If that fails, the pod's next ADD tries again.
-func (a *Agent) inheritParts(ctx context.Context, r *lease.Request, exhausted []string) {
+// inheritRetained leases an address in the node's part of exhausted per-node pools that an earlier Node had
+// retained. The address is in no journal, so no agent could evict it. After a failure, the pod's next ADD
+// tries again.
+func (a *Agent) inheritRetained(ctx context.Context, r *lease.Request, exhausted []string) {
 	for _, p := range slices.Concat(r.Families...) {
-		if pool, ok := a.pools.Get(p.Name); !ok || !isCut(pool) || !slices.Contains(exhausted, p.Name) {
+		if pool, ok := a.pools.Get(p.Name); !ok || !isPerNode(pool) || !slices.Contains(exhausted, p.Name) {
 			continue
 		}
-		some, err := a.lessee.Inherit(ctx, p, func(ctx context.Context, pin lease.Pin) (bool, error) { return a.isAway(ctx, r, pin) })
+		some, err := a.lessee.Inherit(ctx, p, func(ctx context.Context, pin lease.Pin) (bool, error) { return a.isPinnedPodAway(ctx, r, pin) })
 		if err != nil && ctx.Err() == nil {
 			a.Log.Warn("take over a retained address in an exhausted part", "pool", p.Name, "err", err)
 		}
 		if some && err == nil {
-			a.makeRoom(r, exhausted)
+			a.evictOldestRetained(r, exhausted)
 		}
 	}
 }
 
-// isAway reports, by quorum reads, whether the pod of a pin neither uses its address nor is about to ask this node for it.
-func (a *Agent) isAway(ctx context.Context, r *lease.Request, pin lease.Pin) (bool, error) {
+// isPinnedPodAway reports whether the pod of a pin neither uses the pinned address nor is about to request it
+// from this node. It uses quorum reads.
+func (a *Agent) isPinnedPodAway(ctx context.Context, r *lease.Request, pin lease.Pin) (bool, error) {
 	id := pin.Identity
 	at, err := a.Cluster.PodAt(ctx, id.Namespace, id.Pod)
 	switch {
@@ -119,19 +127,19 @@ func (a *Agent) isAway(ctx context.Context, r *lease.Request, pin lease.Pin) (bo
 	return err == nil && e.PodUID == at.UID && !e.Has(pin.Addr), cluster.IgnoreNotFound(err)
 }
 
-// leaveFormerParts evicts the addresses that are retained in parts which the node had under another number. The node
-// that has such a part now may need them, and no pod of this one can have them.
-func (a *Agent) leaveFormerParts() {
-	node := a.nodes.cached()
+// evictFromFormerParts evicts the retained addresses in parts of per-node pools that this node owned before
+// its number changed. The node that owns such a part now may need them, and no pod of this node can use them.
+func (a *Agent) evictFromFormerParts() {
+	node := a.ownNode.cached()
 	for _, e := range a.lessee.Where(func(e *lease.Entry) bool { return e.State == lease.Retained && e.Kind == "" }) {
-		_, name := recorded(lease.Kept{Detail: e.Detail})
+		_, name := recordedNetwork(lease.Kept{Detail: e.Detail})
 		pool, ok := a.pools.Get(name)
 		if !ok || node == nil || (&selection.Input{Node: node}).OutOfPart(pool, e.Addr) == "" || a.hasLivePod(&e) {
 			continue
 		}
 		if a.lessee.Evict(e) {
 			a.Log.Info("a pod that is away loses its address in a former part of this node", "address", e.Addr, "pod", e.Namespace+"/"+e.Pod)
-			a.leases.trigger()
+			a.leaseLoop.trigger()
 		}
 	}
 }

@@ -20,38 +20,40 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube/watch"
 )
 
-// pools caches the SpiderIPPools and SpiderReservedIPs, and computes which
+// poolCache caches the SpiderIPPools and SpiderReservedIPs, and computes which
 // addresses of a pool pods may get. Each pool is parsed once per version, when it is
 // first used.
-type pools struct {
-	informer watch.Informer[*v2beta1.SpiderIPPool]
-	reserved watch.Informer[*v2beta1.SpiderReservedIP]
-	// node returns this agent's Node, nil for none.
+type poolCache struct {
+	informer    watch.Informer[*v2beta1.SpiderIPPool]
+	reservedIPs watch.Informer[*v2beta1.SpiderReservedIP]
+	// node returns this agent's Node, or nil if it is not cached.
 	node func() *corev1.Node
 
 	mu sync.Mutex
-	// parsed is by pool name.
+	// parsed caches the parsed addresses of each pool, by pool name.
 	parsed map[string]parsedPool
-	// excluded are the reserved addresses, as of the object versions in excludedAt.
-	excluded   *netipx.IPSet
-	excludedAt string
+	// excluded holds the addresses of all SpiderReservedIPs. excludedVersions lists the UIDs and
+	// resourceVersions that it was computed from.
+	excluded         *netipx.IPSet
+	excludedVersions string
 }
 
-// parsedPool is the addresses of a pool without those excluded and reserved.
+// parsedPool holds the assignable addresses of a pool (without excluded and reserved ones), and the inputs
+// that they were computed from.
 type parsedPool struct {
-	version    string
-	subnet     string
-	excludedAt string
-	ranges     *netipx.IPSet
+	version          string
+	subnet           string
+	excludedVersions string
+	ranges           *netipx.IPSet
 }
 
-func newPools(clients *crds.Clients, node func() *corev1.Node) *pools {
-	return &pools{
+func newPoolCache(clients *crds.Clients, node func() *corev1.Node) *poolCache {
+	return &poolCache{
 		node: node,
 		informer: watch.New(clients.IPPools(), &v2beta1.SpiderIPPool{}, watch.Options[*v2beta1.SpiderIPPool]{
 			Slim: slimPool, Indexers: poolIndexers(),
 		}),
-		reserved: watch.New(clients.ReservedIPs(), &v2beta1.SpiderReservedIP{}, watch.Options[*v2beta1.SpiderReservedIP]{}),
+		reservedIPs: watch.New(clients.ReservedIPs(), &v2beta1.SpiderReservedIP{}, watch.Options[*v2beta1.SpiderReservedIP]{}),
 	}
 }
 
@@ -74,11 +76,11 @@ func slimPool(pool *v2beta1.SpiderIPPool) {
 	pool.Status = status
 }
 
-// byDefault is the index of the pools with spec.default.
-const byDefault = "default"
+// defaultPoolIndex is the name of the informer index of the pools with spec.default.
+const defaultPoolIndex = "default"
 
 func poolIndexers() cache.TypedIndexers[*v2beta1.SpiderIPPool] {
-	return cache.TypedIndexers[*v2beta1.SpiderIPPool]{byDefault: func(pool *v2beta1.SpiderIPPool) ([]string, error) {
+	return cache.TypedIndexers[*v2beta1.SpiderIPPool]{defaultPoolIndex: func(pool *v2beta1.SpiderIPPool) ([]string, error) {
 		if pool.Spec.Default {
 			return []string{"true"}, nil
 		}
@@ -87,14 +89,14 @@ func poolIndexers() cache.TypedIndexers[*v2beta1.SpiderIPPool] {
 }
 
 // Default returns the pools with spec.default, in any order.
-func (p *pools) Default() []*v2beta1.SpiderIPPool { return p.informer.By(byDefault, "true") }
+func (p *poolCache) Default() []*v2beta1.SpiderIPPool { return p.informer.By(defaultPoolIndex, "true") }
 
 // Get returns a pool by name.
-func (p *pools) Get(name string) (*v2beta1.SpiderIPPool, bool) { return p.informer.Get(name) }
+func (p *poolCache) Get(name string) (*v2beta1.SpiderIPPool, bool) { return p.informer.Get(name) }
 
-// of returns the pool that an address is from: the named one, or if that is gone, one that has the
-// address. A pool may have been created anew under another name.
-func (p *pools) of(addr netip.Addr, named string) (*v2beta1.SpiderIPPool, bool) {
+// poolOf returns the pool of an address: the named pool or, if that is gone, any pool that contains the
+// address. A pool may have been recreated under another name.
+func (p *poolCache) poolOf(addr netip.Addr, named string) (*v2beta1.SpiderIPPool, bool) {
 	if pool, ok := p.Get(named); ok {
 		return pool, true
 	}
@@ -110,17 +112,17 @@ func (p *pools) of(addr netip.Addr, named string) (*v2beta1.SpiderIPPool, bool) 
 }
 
 // List returns all pools, in any order.
-func (p *pools) List() []*v2beta1.SpiderIPPool { return p.informer.All() }
+func (p *poolCache) List() []*v2beta1.SpiderIPPool { return p.informer.All() }
 
 // ranges returns the addresses of the pool that pods of this node may get.
-func (p *pools) ranges(pool *v2beta1.SpiderIPPool) (*netipx.IPSet, error) {
+func (p *poolCache) ranges(pool *v2beta1.SpiderIPPool) (*netipx.IPSet, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if err := p.parseReserved(); err != nil {
 		return nil, err
 	}
-	spec := p.local(pool)
-	if c, ok := p.parsed[pool.Name]; ok && c.subnet == spec.Subnet && c.version == pool.ResourceVersion && c.excludedAt == p.excludedAt {
+	spec := p.specOnNode(pool)
+	if c, ok := p.parsed[pool.Name]; ok && c.subnet == spec.Subnet && c.version == pool.ResourceVersion && c.excludedVersions == p.excludedVersions {
 		return c.ranges, nil
 	}
 	ips, err := spec.Addresses()
@@ -137,14 +139,14 @@ func (p *pools) ranges(pool *v2beta1.SpiderIPPool) (*netipx.IPSet, error) {
 	if p.parsed == nil {
 		p.parsed = map[string]parsedPool{}
 	}
-	p.parsed[pool.Name] = parsedPool{version: pool.ResourceVersion, subnet: spec.Subnet, excludedAt: p.excludedAt, ranges: ranges}
+	p.parsed[pool.Name] = parsedPool{version: pool.ResourceVersion, subnet: spec.Subnet, excludedVersions: p.excludedVersions, ranges: ranges}
 	return ranges, nil
 }
 
 // parseReserved brings p.excluded up to date. Objects that are being deleted reserve
 // nothing. The caller holds p.mu.
-func (p *pools) parseReserved() error {
-	reserved := slices.DeleteFunc(p.reserved.All(), func(r *v2beta1.SpiderReservedIP) bool {
+func (p *poolCache) parseReserved() error {
+	reserved := slices.DeleteFunc(p.reservedIPs.All(), func(r *v2beta1.SpiderReservedIP) bool {
 		return r.DeletionTimestamp != nil
 	})
 	var versions []string
@@ -153,7 +155,7 @@ func (p *pools) parseReserved() error {
 	}
 	slices.Sort(versions)
 	at := strings.Join(versions, " ")
-	if at == p.excludedAt && p.excluded != nil {
+	if at == p.excludedVersions && p.excluded != nil {
 		return nil
 	}
 	var b netipx.IPSetBuilder
@@ -168,19 +170,20 @@ func (p *pools) parseReserved() error {
 	if err != nil {
 		return err
 	}
-	p.excluded, p.excludedAt = excluded, at
+	p.excluded, p.excludedVersions = excluded, at
 	return nil
 }
 
 // forget drops the parsed ranges of a pool that is not in use any more.
-func (p *pools) forget(name string) {
+func (p *poolCache) forget(name string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	delete(p.parsed, name)
 }
 
-// fullyLeased reports whether the pool's status says that nodes lease every address, so that they
-// have to share the free ones. No other node can use a part.
-func fullyLeased(pool *v2beta1.SpiderIPPool) bool {
-	return !isCut(pool) && meta.IsStatusConditionTrue(pool.Status.Conditions, v2beta1.ConditionScarce)
+// isFullyLeased reports whether the pool's status says that every address is leased to some node, so that
+// nodes have to share the free ones. It is false for a pool with spec.perNode, because no other node can use
+// a node's part.
+func isFullyLeased(pool *v2beta1.SpiderIPPool) bool {
+	return !isPerNode(pool) && meta.IsStatusConditionTrue(pool.Status.Conditions, v2beta1.ConditionScarce)
 }

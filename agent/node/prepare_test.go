@@ -15,8 +15,8 @@ func TestFirstAddressOfAStatefulSetIsPlacedWhereThePodNamesInterfaceAndPool(t *t
 	s := startServer(t)
 	s.node(t, "places")
 	l := s.begin(t, "places", leasetest.NewDisk(nil))
-	for _, informer := range l.informers() {
-		if informer != l.pods.informer && informer != l.pools.informer && informer != l.pools.reserved {
+	for _, informer := range l.requiredInformers() {
+		if informer != l.pods.informer && informer != l.pools.informer && informer != l.pools.reservedIPs {
 			follow(t, informer)
 		}
 	}
@@ -69,7 +69,7 @@ func TestAddressThatWasPlacedIsWhatTheAddGets(t *testing.T) {
 	if len(placed) != 1 || !placed[0].Ahead {
 		t.Fatalf("the journal has %+v, want an address placed ahead", placed)
 	}
-	if err := a.leases.round(t.Context()); err != nil {
+	if err := a.leaseLoop.reconcile(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	got, err := attempt(t.Context(), a, pod, "sandbox", "eth0")

@@ -14,17 +14,17 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// changedMeanwhile is the reason if the journal has changed since the agent looked.
+// changedMeanwhile is the reason given when the journal changed while a release request was handled.
 const changedMeanwhile = "it has changed meanwhile: ask again"
 
-// release gives back an address because an operator asks for it. The agent finds lost addresses by
-// itself (leaks.go); an operator only makes it look at once, and ends the rest of an address that an
-// external host does not use any more. No pod and no sandbox loses an address.
-func (a *Agent) release(ctx context.Context, q *cni.ReleaseRequest) (*cni.ReleaseResult, error) {
+// handleRelease releases an address at an operator's request. The agent finds leaked addresses by itself
+// (leaks.go), so the request only runs that check at once, or ends the quarantine of an address that an
+// external host no longer uses. No pod or sandbox loses an address.
+func (a *Agent) handleRelease(ctx context.Context, q *cni.ReleaseRequest) (*cni.ReleaseResult, error) {
 	if !q.Address.IsValid() {
 		return nil, &cni.Error{Code: uint(cnitypes.ErrDecodingFailure), Message: "the request names no address"}
 	}
-	if err := a.ready(); err != nil {
+	if err := a.checkReady(); err != nil {
 		return nil, err
 	}
 	e, ok := a.entryOf(q.Address)
@@ -33,7 +33,7 @@ func (a *Agent) release(ctx context.Context, q *cni.ReleaseRequest) (*cni.Releas
 		return &cni.ReleaseResult{Reason: "no pod of node " + a.node.Name + " has it, and the node gives up its lease when another node needs it"}, nil
 	case e.InConflict():
 		return a.endConflict(q)
-	case e.State == lease.Assigned || e.State == lease.Placing && !e.GivenUp():
+	case e.State == lease.Assigned, e.State == lease.Placing && !e.GivenUp():
 		return a.releaseAssigned(ctx, q, e)
 	case e.State == lease.Retained:
 		return &cni.ReleaseResult{Reason: "it is kept for " + e.Identity().String()}, nil
@@ -50,7 +50,7 @@ func (a *Agent) entryOf(addr netip.Addr) (lease.Entry, bool) {
 	return entries[i], true
 }
 
-// endConflict ends the rest of an address that was set aside.
+// endConflict ends the quarantine of an address that had an IP conflict.
 func (a *Agent) endConflict(q *cni.ReleaseRequest) (*cni.ReleaseResult, error) {
 	result := &cni.ReleaseResult{Released: true, Reason: "pods can have it, although an external host had it at the last probe"}
 	if q.DryRun {
@@ -63,49 +63,49 @@ func (a *Agent) endConflict(q *cni.ReleaseRequest) (*cni.ReleaseResult, error) {
 	if !ended {
 		return &cni.ReleaseResult{Reason: changedMeanwhile}, nil
 	}
-	a.leases.trigger()
+	a.leaseLoop.trigger()
 	return result, nil
 }
 
-// releaseAssigned gives back the address of a pod that does not exist or has finished, as findLeaks
-// does.
+// releaseAssigned releases the address of a pod that does not exist or has finished, under the same
+// conditions as releaseLeaks.
 func (a *Agent) releaseAssigned(ctx context.Context, q *cni.ReleaseRequest, e lease.Entry) (*cni.ReleaseResult, error) {
 	uid, name := e.Owner.PodUID, e.Namespace+"/"+e.PodName()
-	pod, err := a.readPod(ctx, e)
+	pod, err := a.fetchPod(ctx, e)
 	if err != nil {
 		return nil, err
 	}
-	if a.isHere(pod, uid) && !cluster.Finished(pod) {
+	if a.isLocalPodWithUID(pod, uid) && !cluster.Finished(pod) {
 		return &cni.ReleaseResult{Reason: "pod " + name + " has it: delete the pod"}, nil
 	}
-	if !a.isHere(pod, uid) {
+	if !a.isLocalPodWithUID(pod, uid) {
 		pod = nil
 	}
 	entries := a.lessee.OfPod(uid)
-	if len(entries) == 0 { // a DEL came while the pod was read
+	if len(entries) == 0 { // A DEL came while the pod was being fetched.
 		return &cni.ReleaseResult{Reason: changedMeanwhile}, nil
 	}
-	seen := a.netns.lookFor(entries)
+	seen := a.netns.sandboxesOf(entries)
 	switch {
-	case len(seen.left) > 0:
+	case len(seen.present) > 0:
 		return &cni.ReleaseResult{Reason: fmt.Sprintf(
 			"pod %s is gone or has finished, but its sandbox still has a network namespace on node %s. End it there with: crictl stopp %s",
-			name, a.node.Name, strings.Join(seen.left, " "))}, nil
-	case !seen.over() && q.DryRun:
-		return a.unseenSandbox(name), nil
+			name, a.node.Name, strings.Join(seen.present, " "))}, nil
+	case !seen.allGone() && q.DryRun:
+		return a.unknownSandboxResult(name), nil
 	case !q.DryRun:
-		if err := a.findLeak(ctx, pod, entries, seen); err != nil {
+		if err := a.releaseIfLeaked(ctx, pod, entries, seen); err != nil {
 			return nil, err
 		}
 		if now, ok := a.entryOf(q.Address); ok && now.Owner == e.Owner && now.State == lease.Assigned {
-			return a.unseenSandbox(name), nil
+			return a.unknownSandboxResult(name), nil
 		}
 	}
 	return &cni.ReleaseResult{Released: true, Reason: "pod " + name + ", which had it, is gone or has finished"}, nil
 }
 
-// unseenSandbox is the answer for a pod with sandboxes that the node does not show.
-func (a *Agent) unseenSandbox(pod string) *cni.ReleaseResult {
+// unknownSandboxResult returns the response for a pod whose sandboxes may or may not still exist.
+func (a *Agent) unknownSandboxResult(pod string) *cni.ReleaseResult {
 	return &cni.ReleaseResult{Reason: fmt.Sprintf(
 		"pod %s is gone or has finished, but node %s does not show whether its sandbox is: the agent releases the address by itself, after the time that the kubelet has to end the sandbox",
 		pod, a.node.Name)}

@@ -66,7 +66,7 @@ func TestPodThatKeepsItsAddressGetsThePresentSubnetGatewayAndRoutes(t *testing.T
 	s.survey(t, a, pool)
 	expect(first, "one", before) // a repeated ADD has the same answer
 
-	giveBack(t, a, first, "one", "eth0")
+	sendDELs(t, a, first, "one", "eth0")
 	s.deletePod(t, "renewed-0")
 	second := create(`[{"dst":"10.8.0.0/16","gw":"10.33.0.252"}]`)
 	expect(second, "two", "10.33.0.5/15 gw 10.33.0.254, 10.9.0.0/16 via 10.33.0.253, 10.8.0.0/16 via 10.33.0.252, 0.0.0.0/0 via 10.33.0.254")

@@ -18,7 +18,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// ownerOf returns the owner of the addresses of an attachment.
+// ownerOf returns the pod UID and interface of a CNI attachment, which together own its addresses.
 func ownerOf(at cni.Attachment) lease.Owner {
 	return lease.Owner{PodUID: at.Pod.UID, Interface: at.Interface}
 }
@@ -28,7 +28,7 @@ func sandboxOf(at cni.Attachment) lease.Sandbox {
 	return lease.Sandbox{Owner: ownerOf(at), Container: at.ContainerID}
 }
 
-// masterOf returns the master interface that an ADD names, nil for none.
+// masterOf returns the master interface that an ADD names, or nil.
 func masterOf(q *cni.AddRequest) *selection.Master {
 	if q.Master == nil {
 		return nil
@@ -36,8 +36,8 @@ func masterOf(q *cni.AddRequest) *selection.Master {
 	return &selection.Master{Name: q.Master.Name, Addresses: q.Master.Addresses}
 }
 
-// newRequest returns the lessee's request for an ADD, as far as the plugin's request
-// determines it. That is enough for a pod that has its addresses.
+// newRequest builds the lessee's request from the fields of a CNI ADD alone. That is enough for a pod that
+// already has addresses.
 func newRequest(q *cni.AddRequest) lease.Request {
 	return lease.Request{
 		Owner:     ownerOf(q.Attachment),
@@ -46,10 +46,10 @@ func newRequest(q *cni.AddRequest) lease.Request {
 	}
 }
 
-// identify adds to a request what the pod's object determines: the identity that owns
-// the addresses, and the top-level owner for the endpoint.
-func (a *Agent) identify(r lease.Request, pod *corev1.Pod) lease.Request {
-	if r.Owner.PodUID == "" { // not every runtime passes it
+// withIdentity returns the request with the fields that come from the pod object: the identity that owns the
+// addresses, and the top-level owner for the endpoint.
+func (a *Agent) withIdentity(r lease.Request, pod *corev1.Pod) lease.Request {
+	if r.Owner.PodUID == "" { // Not every runtime passes the UID.
 		r.Owner.PodUID = identity.UID(pod)
 	}
 	id := a.identityOf(pod)
@@ -58,14 +58,14 @@ func (a *Agent) identify(r lease.Request, pod *corev1.Pod) lease.Request {
 	return r
 }
 
-// takenWait is how long an ADD waits for a chosen address that is taken. Another node yields an
-// address that it does not use within a second or two, and one that a pod has just given back
-// cools down. After that the pod's event names the holder.
-const takenWait = 10 * time.Second
+// staticAddressWait is how long an ADD waits for a static address that is taken. That covers the second or
+// two in which another node yields an unused address, and the cool-down of an address that was just released.
+// After that, the ADD fails, and the pod's event names the holder.
+const staticAddressWait = 10 * time.Second
 
-// setChosen adds to a request the addresses that are chosen for the interface. If an annotation
-// cannot be read, the selection of pools reports it.
-func setChosen(r *lease.Request, in selection.Input) {
+// setStaticAddresses adds the interface's static addresses to a request. It ignores an invalid annotation,
+// which pool selection reports.
+func setStaticAddresses(r *lease.Request, in selection.Input) {
 	choices, err := in.Choices()
 	if err != nil {
 		return
@@ -75,29 +75,32 @@ func setChosen(r *lease.Request, in selection.Input) {
 	}
 	for _, c := range choices {
 		r.Chosen = append(r.Chosen, c.Addr)
-		r.OnlyChosen = r.OnlyChosen || c.Binding && !identity.IsMigrationTarget(in.Pod)
+		if c.Binding && !identity.IsMigrationTarget(in.Pod) {
+			r.OnlyChosen = true
+		}
 	}
 }
 
-// refuseReserved returns an error for a chosen address that a SpiderReservedIP excludes.
-func refuseReserved(chosen []selection.Choice, families [][]lease.Pool) error {
-	for _, c := range chosen {
+// refuseReserved returns an error for a static address that a SpiderReservedIP excludes.
+func refuseReserved(static []selection.Choice, families [][]lease.Pool) error {
+	for _, c := range static {
 		has := func(p lease.Pool) bool { return p.Ranges.Contains(c.Addr) }
 		if !slices.ContainsFunc(slices.Concat(families...), has) {
-			return invalid(fmt.Errorf("%s asks for %s, which a SpiderReservedIP keeps from pods: choose another one, or remove it there", c.From, c.Addr))
+			return invalidConfigError(fmt.Errorf("%s asks for %s, which a SpiderReservedIP keeps from pods: choose another one, or remove it there", c.From, c.Addr))
 		}
 	}
 	return nil
 }
 
-// outOfPlace has the reasons why addresses of a StatefulSet's pod cannot be used on the node to
-// which the pod has moved, by address.
-type outOfPlace map[netip.Addr]string
+// lostAddresses maps each address that a pod can no longer use, after a move to another node or network, to
+// the reason.
+type lostAddresses map[netip.Addr]string
 
-// fits returns [lease.Request.Fits]: an address is of no use on another node if its pool is not
-// for that node or for the pod's network, as with a network for each rack. An address of a
-// pool that is gone is kept. A virtual machine keeps its address wherever it runs.
-func (a *Agent) fits(r *lease.Request, in selection.Input, left outOfPlace) func(netip.Addr, json.RawMessage) bool {
+// fitsFunc returns the function for [lease.Request.Fits], which decides whether a pod that moved to this node
+// keeps an address. The pod does not if the address's pool is not for this node or for the pod's network, as
+// with one network per rack; the reason is then added to left. An address of a deleted pool is kept. A
+// virtual machine keeps its address wherever it runs.
+func (a *Agent) fitsFunc(r *lease.Request, in selection.Input, left lostAddresses) func(netip.Addr, json.RawMessage) bool {
 	if !r.Sticky || r.Kind != "" {
 		return nil
 	}
@@ -106,7 +109,7 @@ func (a *Agent) fits(r *lease.Request, in selection.Input, left outOfPlace) func
 		if err != nil {
 			return true
 		}
-		pool, ok := a.pools.of(addr, was.Pool)
+		pool, ok := a.pools.poolOf(addr, was.Pool)
 		if !ok {
 			return true
 		}

@@ -20,7 +20,7 @@ func TestNetworkWithTheNameOfTheRoutedOneIsNamed(t *testing.T) {
 		if _, err := a.add(t.Context(), &cni.AddRequest{Attachment: at, Network: "holdfast", Plugin: plugin}); err != nil {
 			t.Fatal(err)
 		}
-		events := told(a)
+		events := recordedEvents(a)
 		if named := len(events) == 1 && strings.Contains(events[0], "of type macvlan, has the name holdfast"); named != (name == "namesake") {
 			t.Errorf("pod %s has the events %q", name, events)
 		}

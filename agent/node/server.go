@@ -24,9 +24,9 @@ import (
 )
 
 const (
-	// maxRequest bounds the body of a request. The longest is a GC with an
-	// attachment of a few hundred bytes for every sandbox of a node.
-	maxRequest = 8 << 20
+	// maxRequestBytes bounds the body of a request. The largest request is a GC, with a few hundred bytes for
+	// every sandbox of the node.
+	maxRequestBytes = 8 << 20
 )
 
 // listen opens the unix socket, and replaces one that an earlier agent left.
@@ -48,9 +48,9 @@ func listen(path string) (net.Listener, error) {
 	return l, nil
 }
 
-// serve answers requests on the listener until ctx ends, and finishes those under way.
+// serve answers requests on the listener until ctx ends, and lets requests in progress finish.
 func (a *Agent) serve(ctx context.Context, l net.Listener, handler http.Handler) error {
-	// Requests end with the agent only if the next one begins at once.
+	// Requests in progress are cancelled only after a restore of etcd, when the agent restarts at once.
 	requests, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()
 	defer context.AfterFunc(ctx, func() {
@@ -68,12 +68,12 @@ func (a *Agent) serve(ctx context.Context, l net.Listener, handler http.Handler)
 func (a *Agent) socketHandler() http.Handler {
 	mux := http.NewServeMux()
 	handle(mux, a, "POST "+cni.PathAdd, a.add)
-	handle(mux, a, "POST "+cni.PathConflict, a.conflict)
+	handle(mux, a, "POST "+cni.PathConflict, a.handleConflict)
 	handle(mux, a, "POST "+cni.PathDel, a.del)
 	handle(mux, a, "POST "+cni.PathCheck, a.check)
 	handle(mux, a, "POST "+cni.PathGC, a.gc)
-	handle(mux, a, "POST "+cni.PathCoordination, a.coordination)
-	handle(mux, a, "POST "+cni.PathRelease, a.release)
+	handle(mux, a, "POST "+cni.PathCoordination, a.handleCoordination)
+	handle(mux, a, "POST "+cni.PathRelease, a.handleRelease)
 	mux.Handle("GET "+inspect.PathMetrics, a.Metrics.Handler())
 	mux.HandleFunc("GET "+cni.PathStatus, func(w http.ResponseWriter, _ *http.Request) {
 		a.reply(w, http.StatusOK, a.status())
@@ -84,16 +84,16 @@ func (a *Agent) socketHandler() http.Handler {
 	return mux
 }
 
-// handle registers the handler of one verb. It decodes the request, calls serve, logs one
-// line with the outcome, and answers with the result, nothing, or a CNI error.
+// handle registers the handler of one CNI verb. The handler decodes the request, calls serve, logs the
+// outcome, and responds with the result, an empty body, or a CNI error.
 func handle[Q, R any](mux *http.ServeMux, a *Agent, pattern string, serve func(context.Context, *Q) (*R, error)) {
 	mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) {
 		var q Q
-		body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxRequest))
+		body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxRequestBytes))
 		if err == nil {
 			err = json.Unmarshal(body, &q)
 		}
-		result, err := observed(r.Context(), a, r.URL.Path, &q, func(ctx context.Context, q *Q) (*R, error) {
+		result, err := serveAndRecord(r.Context(), a, r.URL.Path, &q, func(ctx context.Context, q *Q) (*R, error) {
 			if err != nil {
 				return nil, &cni.Error{Code: uint(cnitypes.ErrDecodingFailure), Message: "the agent cannot read the request", Details: err.Error()}
 			}
@@ -111,8 +111,8 @@ func handle[Q, R any](mux *http.ServeMux, a *Agent, pattern string, serve func(c
 	})
 }
 
-// observed serves a request of the verb at a path, and counts and logs it.
-func observed[Q, R any](ctx context.Context, a *Agent, path string, q *Q, serve func(context.Context, *Q) (*R, error)) (*R, error) {
+// serveAndRecord calls serve for a request, and records the outcome in the metrics and the log.
+func serveAndRecord[Q, R any](ctx context.Context, a *Agent, path string, q *Q, serve func(context.Context, *Q) (*R, error)) (*R, error) {
 	begin := a.Now()
 	result, err := serve(metrics.WithCause(ctx, filepath.Base(path)), q)
 	took := a.Now().Sub(begin)
@@ -121,7 +121,7 @@ func observed[Q, R any](ctx context.Context, a *Agent, path string, q *Q, serve 
 	return result, err
 }
 
-// logRequest writes the one line of a request.
+// logRequest writes one log line for a request.
 func (a *Agent) logRequest(ctx context.Context, path string, q, result any, err error, took time.Duration) {
 	level, outcome := slog.LevelInfo, "ok"
 	if err != nil {
@@ -181,7 +181,7 @@ func attachmentAttrs(at cni.Attachment) []slog.Attr {
 	}
 }
 
-// reply writes an answer with its length, so that the plugin notices a truncated one.
+// reply writes a JSON response with a Content-Length, so that the plugin notices a truncated body.
 func (a *Agent) reply(w http.ResponseWriter, status int, v any) {
 	text, err := json.Marshal(v)
 	if err != nil {
@@ -197,10 +197,10 @@ func (a *Agent) reply(w http.ResponseWriter, status int, v any) {
 	}
 }
 
-// status answers STATUS.
+// status answers a CNI STATUS: it reports whether the agent can assign addresses.
 func (a *Agent) status() cni.Status {
 	s := cni.Status{Ready: true, Node: a.node.Name, Version: a.options.Version}
-	if err := a.ready(); err != nil {
+	if err := a.checkReady(); err != nil {
 		s.Ready, s.Reason = false, err.Error()
 	}
 	return s

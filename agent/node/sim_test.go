@@ -37,11 +37,11 @@ import (
 // Where to look: simrun_test.go is a run and how it moves, simact_test.go what
 // may happen in it, simcheck_test.go what must hold. simapi, simlink and
 // simwatch are the API server and the ways to it and from it, simnode is a
-// machine with its agent, and simcluster, simset, simpod and simkubelet the rest of Kubernetes. simpolicy judges each write of
+// node with its agent, and simcluster, simset, simpod and simkubelet the other parts of Kubernetes. simpolicy judges each write of
 // an agent by the chart's admission policies, and simschema by the schemas. simhome and simhunger
 // judge which address an identity has to get, and which pod may wait.
 //
-// Each seed plays some of the further features: simnetwork (lists of networks, cards), simmachine
+// Each seed plays some of the further features: simnetwork (lists of networks, NICs), simmachine
 // and simclaim (virtual machines, IPAMClaims), simrail (parts), simdeletion (pools and blocks)
 // and simtenant (closed pools, and a namespace that forges all that it can write).
 //
@@ -188,7 +188,7 @@ func (h *sim) play() {
 			return
 		}
 	}
-	for _, phase := range []func(){h.quiet, h.settle, h.checkUnhindered, h.serve, h.rest, h.agree, h.agreeOnRoutes, h.finish, h.checkHistories} {
+	for _, phase := range []func(){h.quiet, h.settle, h.checkUnhindered, h.serve, h.finishCoolDowns, h.agree, h.agreeOnRoutes, h.finish, h.checkHistories} {
 		if phase(); h.failed {
 			return
 		}

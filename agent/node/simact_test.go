@@ -102,7 +102,7 @@ func (h *sim) actions() []simAction {
 		{name: "taint", weight: 20, fault: true, do: func() { h.taint(h.node()) }},
 		{name: "Node deleted", weight: 3, fault: true, do: func() { h.deleteNode(h.node()) }},
 		{name: "renewal", weight: 10, needed: true, do: h.renewLease},
-		{name: "API server set back", weight: 4, fault: true, do: h.setBack},
+		{name: "API server set back", weight: 4, fault: true, do: h.restoreEtcd},
 		{name: "orphan", weight: 20, needed: true, do: func() { h.endOrphan() }},
 		{name: "mend", weight: 100, needed: true, do: h.mend},
 		{name: "pool edited", weight: 3, fault: true, do: h.editPool},
@@ -128,7 +128,7 @@ func (h *sim) featureActions() (all []simAction) {
 			}
 		}
 	}
-	add(h.plays.networks || h.plays.cards, simAction{name: "new template", weight: 12, do: h.changeNetworks})
+	add(h.plays.networks || h.plays.nics, simAction{name: "new template", weight: 12, do: h.changeNetworks})
 	add(h.plays.group, simAction{name: "miss webhook", weight: 12, fault: true, do: h.missWebhook})
 	add(h.plays.machines,
 		simAction{name: "start machine", weight: 40, do: h.withMachine(h.startMachine)},
@@ -178,7 +178,7 @@ func (h *sim) passTime() {
 	d := []time.Duration{
 		time.Millisecond, 20 * time.Millisecond, 200 * time.Millisecond, time.Second, 6 * time.Second, 30 * time.Second, 2 * time.Minute,
 	}[h.random.IntN(7)]
-	if h.isRestating() {
+	if h.isReplayPending() {
 		d = min(d, 200*time.Millisecond) // agents have done that within seconds
 	}
 	h.logf("%s pass", d)
@@ -208,7 +208,7 @@ func (h *sim) pauseSome() {
 }
 
 // outdated reports whether an agent has not noticed that its Node is another
-// one. What it assigns then, nobody knows before a kubelet reports it: that
+// one. What it assigns then, no component knows before a kubelet reports it: that
 // kubelets do within half a hold-down is what fencing counts on.
 func (h *sim) outdated() bool {
 	return slices.ContainsFunc(h.nodes, func(n *simNode) bool {
@@ -274,10 +274,10 @@ func (h *sim) loseJournal(n *simNode) {
 	if h.outlived(n) || h.isRecovering() {
 		return
 	}
-	told := map[string]bool{}
+	reported := map[string]bool{}
 	for _, e := range h.storedEndpoints() {
 		for _, a := range e.Addresses {
-			told[e.PodUID+" "+a.Interface+" "+a.Addr.String()] = true
+			reported[e.PodUID+" "+a.Interface+" "+a.Addr.String()] = true
 		}
 	}
 	for _, name := range h.names() {
@@ -285,16 +285,16 @@ func (h *sim) loseJournal(n *simNode) {
 		if p.node != n || p.finished {
 			continue
 		}
-		if h.report(p); p.adding != nil || p.told != nil && p.told != p.sandbox {
+		if h.report(p); p.adding != nil || p.reported != nil && p.reported != p.sandbox {
 			return
 		}
-		has := p.cards
+		has := p.nics
 		if p.sandbox != nil {
 			has = p.sandbox.addrs
 		}
 		for ifname, addrs := range has {
 			for _, addr := range addrs {
-				if !told[p.uid+" "+ifname+" "+addr.String()] {
+				if !reported[p.uid+" "+ifname+" "+addr.String()] {
 					return
 				}
 			}
@@ -329,7 +329,7 @@ func (h *sim) powerOff(n *simNode) {
 		n.diskOf = ""
 		for _, p := range h.pods {
 			if p.node == n {
-				p.cards = nil // DRANET has lost its record too
+				p.nics = nil // DRANET has lost its record too
 			}
 		}
 	}
@@ -380,8 +380,8 @@ func (h *sim) deleteNode(n *simNode) {
 	}
 }
 
-// deleteEndpoint is somebody who deletes the endpoint of a pod that runs. It is
-// written anew by what the journal knows.
+// deleteEndpoint is a user who deletes the endpoint of a pod that runs. It is
+// written again by what the journal knows.
 func (h *sim) deleteEndpoint() {
 	p := h.some(func(p *simPod) bool { return p.sandbox.whole(p) && !p.leaving && p.adding == nil && !p.hostile() })
 	if p == nil || simGet[*v2beta1.SpiderEndpoint](h.api, "spiderendpoints", p.endpoint()) == nil {
@@ -499,7 +499,7 @@ func (h *sim) collect(e *simElected) {
 	case i < len(blocks):
 		h.collectBlock(e, blocks[i].Name())
 	case i < len(blocks)+len(endpoints):
-		h.collectPointer(e, endpoints[i-len(blocks)].Namespace, endpoints[i-len(blocks)].Pod)
+		h.collectEndpoint(e, endpoints[i-len(blocks)].Namespace, endpoints[i-len(blocks)].Pod)
 	}
 }
 
@@ -514,7 +514,7 @@ func (h *sim) collectBlock(e *simElected, name string) {
 	}, func(error) { e.busy[name] = false })
 }
 
-func (h *sim) collectPointer(e *simElected, namespace, pod string) {
+func (h *sim) collectEndpoint(e *simElected, namespace, pod string) {
 	if e.busy[pod] {
 		return
 	}

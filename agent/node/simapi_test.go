@@ -171,7 +171,7 @@ func (api *simAPI) drop(resource, key string) {
 	api.changes[resource] = append(api.changes[resource], simChange{api.version, key, nil})
 }
 
-// touch changes nothing of an object but its version, as somebody's label
+// touch changes nothing of an object but its version, as a user's label
 // would.
 func (api *simAPI) touch(resource, key string) {
 	api.mu.Lock()

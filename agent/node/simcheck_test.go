@@ -26,7 +26,7 @@ import (
 type simEvent struct {
 	addr      netip.Addr
 	container string
-	// holder is that of the pod ([simPod.holder]).
+	// holder is the pod's holder name ([simPod.holder]).
 	holder   string
 	taken    bool
 	from, to int // steps
@@ -97,7 +97,7 @@ func (h *sim) answered(p *simPod, s *simSandbox, ifname string, got *cni.AddResu
 	}
 	if dranet.IsCard(ifname) {
 		h.count("card prepared")
-		p.cards = maps.Clone(s.addrs)
+		p.nics = maps.Clone(s.addrs)
 	}
 	h.leaveParts()
 	for _, addr := range addrs {
@@ -149,7 +149,7 @@ func isPinned(p *simPod, addr netip.Addr, b *lease.Block) bool {
 	return ok && pin.Identity.Lasts() && pin.Identity.Namespace == p.namespace && pin.Identity.Pod == p.identity()
 }
 
-// mayLose reports whether a pod may lose its home: somebody has deleted the
+// mayLose reports whether a pod may lose its home: a user has deleted the
 // endpoint, and before an agent has written it again the pod has made way for
 // another one, which may be elsewhere, or a journal is lost. What two nodes have
 // pinned for the pod by then, the collector puts right.
@@ -159,7 +159,7 @@ func (h *sim) mayLose(p *simPod) bool {
 }
 
 // untoldAndUnknown reports whether a pinned address is one that a journal which
-// was lost knows by the pod's status alone, because somebody has deleted the
+// was lost knows by the pod's status alone, because a user has deleted the
 // endpoint: of what pool it is nothing tells, so none names it until the pod ends.
 func (h *sim) untoldAndUnknown(pin lease.Pin) bool {
 	_, deleted := h.untold[pin.Identity.Pod]
@@ -243,7 +243,7 @@ func (h *sim) wasDoubledInARestore(p *simPod, addr netip.Addr) bool {
 // warm reports whether a stateless pod's ADD has all it needs at hand: a free
 // address of the first pool that is named for each family.
 func (h *sim) warm(p *simPod, a *simAgent, q *cni.AddRequest) bool {
-	if p.sticky() || p.hostile() || p.networks[q.Interface] != simNet() || h.plays.tenant || len(p.chosen) > 0 || h.rate > 0 || !a.started || a.lessee.Ready() != nil {
+	if p.sticky() || p.hostile() || p.networks[q.Interface] != simNet() || h.plays.tenant || len(p.static) > 0 || h.rate > 0 || !a.started || a.lessee.Ready() != nil {
 		return false
 	}
 	if pod, seen := a.pods.store.get(p.key()); !seen || string(pod.UID) != p.uid {
@@ -381,7 +381,7 @@ func (h *sim) checkNeeded(pin lease.Pin) {
 }
 
 // checkHistories judges the whole run once more, per address: each history
-// must be that of a thing that has one holder at a time.
+// must belong to a thing that has one holder at a time.
 func (h *sim) checkHistories() {
 	of := map[string][]porcupine.Operation{}
 	for _, e := range h.history {
@@ -458,9 +458,9 @@ func (h *sim) settle() {
 	h.agents()
 }
 
-// rest lets what the last DELs left come to its end: the unfinished placement
+// finishCoolDowns lets what the last DELs left come to its end: the unfinished placement
 // of a sandbox that is gone stays a minute for its pod.
-func (h *sim) rest() {
+func (h *sim) finishCoolDowns() {
 	h.pause(2 * time.Minute)
 	for range 2 {
 		h.round()
@@ -514,7 +514,7 @@ func (h *sim) electedOnes(e *simElected) {
 	}
 	for _, p := range h.storedEndpoints() {
 		if p.Sticky {
-			h.collectPointer(e, p.Namespace, p.Pod)
+			h.collectEndpoint(e, p.Namespace, p.Pod)
 			h.drain()
 		}
 	}
@@ -556,7 +556,7 @@ func (h *sim) writeEndpoints(n *simNode) {
 // serve lets every pod come up, and fails if one does not although its pools
 // have room.
 func (h *sim) serve() {
-	// An address that a DEL gave back cools down, is seen free, rests, is
+	// An address that a DEL released cools down, is seen free, waits, is
 	// yielded, and is heard of: a round each. Where two have changed nothing,
 	// no other will.
 	var held string

@@ -26,7 +26,7 @@ func (h *sim) createClaim(m *simMachine) {
 	}
 	var addrs []netip.Addr
 	if h.random.IntN(4) > 0 {
-		addrs = append(addrs, simChosen(4+slices.Index(h.machines, m)))
+		addrs = append(addrs, simStatic(4+slices.Index(h.machines, m)))
 	}
 	h.putClaim(simNamespace, m.claim, addrs...)
 }

@@ -17,7 +17,7 @@ func (h *sim) foundCluster() {
 	h.putPool("four", "10.0.0.0/16", []string{usual("four"), usual("four"), "10.0.0.0-10.0.0.127"}[h.random.IntN(3)])
 	h.putPool("overlapping", "10.0.0.0/16", usual("overlapping"))
 	h.putPool("six", "fd00::/64", usual("six"))
-	h.foundEra()
+	h.foundRestoreID()
 	h.founded = h.api.now()
 	for i := range simNodes {
 		h.boot(h.addNode(string(rune('a' + i))))

@@ -67,7 +67,7 @@ func (h *sim) checkHome(p *simPod, ifname string, addr netip.Addr) {
 		h.count("address kept with other networks")
 	}
 	if !ok && p.rehomed {
-		home.unrecorded = p.uid // the address may have been that of another interface
+		home.unrecorded = p.uid // the address may have been another interface's
 	}
 	if !p.adopted {
 		h.home[at] = simHome{addr, p.networks[ifname], home.unrecorded}
@@ -194,7 +194,7 @@ func (h *sim) recordOf(p *simPod, addr netip.Addr) (was network) {
 	e, _ := h.storedEndpoint(p.namespace, p.identity())
 	for _, a := range e.Addresses {
 		if a.Addr == addr {
-			was, _ = recorded(lease.Kept{Detail: a.Detail})
+			was, _ = recordedNetwork(lease.Kept{Detail: a.Detail})
 		}
 	}
 	return was
@@ -230,7 +230,7 @@ func (h *sim) settleHomes() {
 		}
 		e, ok := h.storedEndpoint(simNamespace, at.identity)
 		p := h.every[home.unrecorded]
-		if ok && e.PodUID == home.unrecorded && p.sandbox.whole(p) && p.told == p.sandbox && isExactly(&e, p) {
+		if ok && e.PodUID == home.unrecorded && p.sandbox.whole(p) && p.reported == p.sandbox && isExactly(&e, p) {
 			h.home[at] = simHome{addr: home.addr, network: home.network}
 		}
 	}

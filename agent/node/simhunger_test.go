@@ -63,7 +63,7 @@ func (h *sim) addressesOf(pools []string, n *simNode) (all []netip.Addr) {
 	return all
 }
 
-// used returns the addresses that a pod cannot get: pods have them, or they are kept for others. Those of a pod that
+// used returns the addresses that a pod cannot get: pods have them, or they are kept for others. The addresses of a pod that
 // waits for more are kept for it. In a part, no address is kept for a pod that is away.
 func (h *sim) used(p *simPod) map[netip.Addr]bool {
 	used := map[netip.Addr]bool{}
@@ -72,7 +72,7 @@ func (h *sim) used(p *simPod) map[netip.Addr]bool {
 			return o != nil && o != p && o.node != nil && o.node.number == p.node.number || h.isShared(p.node)
 		}
 		own := id.Pod == p.identity() || p.machine != nil && id.Pod == p.machine.claim
-		return !own || !h.isChosenBy(p, addr)
+		return !own || !h.isStaticAddressOf(p, addr)
 	}
 	for _, b := range h.storedBlocks() {
 		for _, pin := range b.Pins {
@@ -89,21 +89,21 @@ func (h *sim) used(p *simPod) map[netip.Addr]bool {
 			if e.Sticky && e.State == lease.Retained {
 				used[e.Addr] = used[e.Addr] || keeps(e.Addr, e.Identity())
 			} else {
-				used[e.Addr] = used[e.Addr] || e.Pod != p.identity() || !h.isChosenBy(p, e.Addr)
+				used[e.Addr] = used[e.Addr] || e.Pod != p.identity() || !h.isStaticAddressOf(p, e.Addr)
 			}
 		}
 	}
 	for _, o := range h.running() { // also with addresses from the agent of a Node before this one
 		for _, addrs := range o.sandbox.addrs {
 			for _, addr := range addrs {
-				used[addr] = used[addr] || o.identity() != p.identity() || !h.isChosenBy(p, addr)
+				used[addr] = used[addr] || o.identity() != p.identity() || !h.isStaticAddressOf(p, addr)
 			}
 		}
 	}
 	return used
 }
 
-func (h *sim) isChosenBy(p *simPod, addr netip.Addr) bool {
+func (h *sim) isStaticAddressOf(p *simPod, addr netip.Addr) bool {
 	return slices.ContainsFunc(p.interfaces, func(ifname string) bool { want, ok := h.wantedBy(p, ifname); return ok && want == addr })
 }
 

@@ -70,14 +70,14 @@ func (h *sim) due(p *simPod) bool {
 // nextInterface sends the ADD for the next interface of a pod's sandbox.
 func (h *sim) nextInterface(p *simPod) {
 	a := p.node.agent
-	if a == nil || !a.serving || a.process.paused || p.back && a.booted.Before(h.setBackAt) {
+	if a == nil || !a.serving || a.process.paused || p.back && a.booted.Before(h.restoredAt) {
 		return
 	}
 	if p.sandbox == nil {
 		h.sandboxes++
 		p.sandbox = &simSandbox{container: fmt.Sprintf("s%d", h.sandboxes), nodeUID: a.node.UID, begun: time.Now(), addrs: map[string][]netip.Addr{}}
 		h.nameNetns(p.node, p.sandbox.container)
-		h.moveCards(p)
+		h.moveNICs(p)
 	}
 	if p.sandbox.whole(p) {
 		h.report(p)
@@ -111,7 +111,7 @@ func (h *sim) nextInterface(p *simPod) {
 func (h *sim) request(p *simPod, container, ifname string) *cni.AddRequest {
 	n := p.networks[ifname]
 	if dranet.IsCard(ifname) {
-		return cardRequest(p, n)
+		return nicRequest(p, n)
 	}
 	q := &cni.AddRequest{
 		Attachment: cni.Attachment{
@@ -163,16 +163,16 @@ func (h *sim) tearDown() {
 
 // report writes a pod's first addresses into its status, or that it has no
 // sandbox any more, as its kubelet does as soon as it can, and all addresses of
-// one with several interfaces beside it, as Multus does. Those of its last
+// one with several interfaces beside it, as Multus does. The interfaces of its last
 // sandbox stay there until it has others.
 func (h *sim) report(p *simPod) {
 	whole := p.sandbox.whole(p)
-	if p.node == nil || p.node.off || p.node.cut() || h.away.Load() || p.finished || p.told == p.sandbox || !whole && p.told == nil {
+	if p.node == nil || p.node.off || p.node.cut() || h.away.Load() || p.finished || p.reported == p.sandbox || !whole && p.reported == nil {
 		return
 	}
 	h.update(p, func(pod *corev1.Pod) {
-		if p.told = nil; whole {
-			p.told = p.sandbox
+		if p.reported = nil; whole {
+			p.reported = p.sandbox
 			pod.Status.Phase, pod.Status.PodIPs = corev1.PodRunning, nil
 			for _, addr := range p.sandbox.addrs["eth0"] {
 				pod.Status.PodIPs = append(pod.Status.PodIPs, corev1.PodIP{IP: addr.String()})
@@ -294,7 +294,7 @@ func (h *sim) abandon(p *simPod) {
 }
 
 // addAgain repeats an ADD of a sandbox that runs: it gets the same answer, unless
-// the Node was made anew since. Its agent begins with an empty journal, and knows
+// the Node was recreated since. Its agent begins with an empty journal, and knows
 // of such a sandbox what status and endpoint tell, which may be nothing yet. An
 // agent that has heard of its Node lately makes no request.
 func (h *sim) addAgain() {

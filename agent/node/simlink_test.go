@@ -26,7 +26,7 @@ type simFault int
 const (
 	// faultNone: nothing.
 	faultNone simFault = iota
-	// faultConflict: somebody else changes the object before the request
+	// faultConflict: another client changes the object before the request
 	// comes in.
 	faultConflict
 	// fault429: the server refuses the request, being busy.
@@ -94,7 +94,7 @@ type simProcess struct {
 	calls  atomic.Int64
 	// identity is an agent's for the API server, nil for other processes.
 	identity atomic.Pointer[simIdentity]
-	// history is that of an agent, nil for other processes.
+	// history is the agent's, nil for other processes.
 	history *restore.History
 }
 
@@ -236,7 +236,7 @@ func simResponse(status int, body any) *http.Response {
 	}
 }
 
-// shortKey is the gate for the log, without what nobody reads there: the mark of
+// shortKey is the gate for the log, without what is not needed there: the mark of
 // each write is drawn at random and would make two histories differ.
 func shortKey(g *simGate) string {
 	text, _, _ := strings.Cut(g.Key, `,"summary"`)

@@ -21,7 +21,7 @@ type simMachine struct {
 	template simTemplate
 	// claim is the name of the IPAMClaim of net1, empty for none.
 	claim string
-	// torn is set from a migration to other networks on, until the machine starts anew: the order in which its two
+	// torn is set from a migration to other networks on, until the machine starts again: the order in which its two
 	// pods end decides which addresses it keeps.
 	torn bool
 }
@@ -197,6 +197,6 @@ func (h *sim) endMigration(m *simMachine) {
 
 func (h *sim) takeBack(n *simNode) {
 	if n.agent != nil && n.agent.started {
-		h.alone(n, "take back", func(ctx context.Context, a *Agent) error { return a.takeBack(ctx) }, nil)
+		h.alone(n, "take back", func(ctx context.Context, a *Agent) error { return a.reclaimAfterFailedMigration(ctx) }, nil)
 	}
 }

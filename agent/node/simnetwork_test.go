@@ -81,7 +81,7 @@ type simTemplate map[string]simNetwork
 const simFirst = "eth0"
 
 // template returns a list of networks. No network is in it twice, except [simNet].
-func (h *sim) template(namespace string, cards bool) simTemplate {
+func (h *sim) template(namespace string, nics bool) simTemplate {
 	t, all := simTemplate{}, h.networks(namespace)
 	put := func(ifname string, n simNetwork) {
 		twice := slices.ContainsFunc(slices.Collect(maps.Values(t)), func(o simNetwork) bool { return o.name == n.name })
@@ -102,10 +102,10 @@ func (h *sim) template(namespace string, cards bool) simTemplate {
 	if h.plays.group && len(t.further()) == 0 {
 		t["net1"] = simNet()
 	}
-	if cards && h.plays.cards {
+	if nics && h.plays.nics {
 		for _, n := range []simNetwork{simStorage(), draw()} {
 			if n.name == n.pool4 && h.random.IntN(2) == 0 {
-				put(simCardOf(n), n)
+				put(simNICOf(n), n)
 			}
 		}
 	}
@@ -113,10 +113,10 @@ func (h *sim) template(namespace string, cards bool) simTemplate {
 }
 
 // changed returns a template after a change: another one, or the same networks under each other's names.
-func (h *sim) changed(t simTemplate, cards bool) simTemplate {
+func (h *sim) changed(t simTemplate, nics bool) simTemplate {
 	further := t.further()
 	if len(further) < 2 || h.random.IntN(2) == 0 {
-		return h.template(simNamespace, cards)
+		return h.template(simNamespace, nics)
 	}
 	next := maps.Clone(t)
 	next[further[0]], next[further[1]] = t[further[1]], t[further[0]]
@@ -126,7 +126,7 @@ func (h *sim) changed(t simTemplate, cards bool) simTemplate {
 	return next
 }
 
-// interfaces returns the interfaces in the order of their ADDs: cards, the first one, and the others.
+// interfaces returns the interfaces in the order of their ADDs: NICs, the first one, and the others.
 func (t simTemplate) interfaces() []string {
 	all := slices.DeleteFunc(slices.Sorted(maps.Keys(t)), func(ifname string) bool { return !dranet.IsCard(ifname) })
 	if _, ok := t[simFirst]; ok {
@@ -219,7 +219,7 @@ func (h *sim) changeNetworks() {
 // adds the networks of a group does not answer, or the runtime does not call Multus yet.
 func (h *sim) strand(p *simPod) {
 	switch further := p.networks.further(); {
-	case h.rate == 0 || h.calm || len(p.chosen) > 0 || len(further) == 0:
+	case h.rate == 0 || h.calm || len(p.static) > 0 || len(further) == 0:
 	case h.plays.group && (h.uninjected == p.name || h.random.IntN(3) == 0):
 		h.uninjected = ""
 		h.count("networks not injected")

@@ -49,10 +49,10 @@ type simNode struct {
 	agent  *simAgent
 	// netns is the runtime's directory of network namespaces.
 	netns string
-	// memory is the agents' of the API server's past, and restated is set while the API server
+	// memory is the agents' record of the API server's past, and replayed is set while the API server
 	// knows all that the journal has.
 	memory   restore.Memory
-	restated atomic.Bool
+	replayed atomic.Bool
 	token    simToken
 	// running is the agent's process for the disk, which is another
 	// goroutine's.
@@ -70,11 +70,11 @@ type simAgent struct {
 	// learned its leases.
 	serving, started bool
 	booted           time.Time
-	// deaf is set when the API server is set back: its watches end. setBack is set when the
+	// deaf is set when etcd is restored: its watches end. restored is set when the
 	// agent has noticed.
-	deaf    bool
-	setBack atomic.Bool
-	busy    map[string]bool // what runs once at a time
+	deaf     bool
+	restored atomic.Bool
+	busy     map[string]bool // what runs once at a time
 }
 
 // simQueue is a workqueue that the simulation takes keys from.
@@ -175,16 +175,16 @@ func (h *sim) boot(n *simNode) {
 	a.Agent = &Agent{
 		Daemon: &daemon.Daemon{
 			Options: daemon.Options{NodeName: n.name, Namespace: "kube-system"},
-			Log:     slog.New(simLog{slog.DiscardHandler, &n.restated}), Now: now, Kube: h.clients.kube, Events: &record.FakeRecorder{},
+			Log:     slog.New(simLog{slog.DiscardHandler, &n.replayed}), Now: now, Kube: h.clients.kube, Events: &record.FakeRecorder{},
 			History: restore.New(n.memory, func(m restore.Memory) error { n.memory = m; return nil }),
 		},
 		config: h.config, metrics: metrics.NewNode(prometheus.NewRegistry()),
 	}
 	a.options.Options = a.Daemon.Options
-	a.leaks, a.netns = newLeaks(a.Now, 0), h.seenNetns(n)
-	a.History.Use(h.clients.kube.Leases("kube-system"), a.missesBlock)
+	a.leaks, a.netns = newLeakTracker(a.Now, 0), h.seenNetns(n)
+	a.History.Use(h.clients.kube.Leases("kube-system"), a.isLatestBlockRolledBack)
 	p.history = a.History
-	go func() { a.setBack.Store(a.History.Run(p.ctx) != nil) }()
+	go func() { a.restored.Store(a.History.Run(p.ctx) != nil) }()
 	h.connect(n, a)
 	n.agent = a
 	var fresh bool
@@ -199,11 +199,11 @@ func (h *sim) boot(n *simNode) {
 		a.serving = true
 		h.fill(n, a)
 		h.begin(p, "start", func(ctx context.Context) error {
-			a.restate(p.ctx, fresh)
-			if err := a.learn(p.ctx, fresh); err != nil {
+			a.replayJournal(p.ctx, fresh)
+			if err := a.loadLeases(p.ctx, fresh); err != nil {
 				return err
 			}
-			return a.start(p.ctx)
+			return a.becomeReady(p.ctx)
 		}, func(err error) {
 			if err != nil {
 				h.crash(n)
@@ -228,21 +228,21 @@ func (h *sim) connect(n *simNode, a *simAgent) {
 	ippools.indexers = poolIndexers()
 	reserved := newSimCache("spiderreservedips", func(*v2beta1.SpiderReservedIP) bool { return true })
 	spaces := newSimCache("namespaces", func(*metav1.PartialObjectMetadata) bool { return true })
-	a.Agent.pods = &pods{node: n.name, client: a.Kube, informer: a.pods.informer()}
-	a.nodes = &ownNode{client: a.Kube, name: n.name, informer: own.informer()}
-	a.pools = &pools{informer: ippools.informer(), reserved: reserved.informer(), node: a.nodes.cached}
-	a.ipamClaims = newIPAMClaims()
-	a.surveys = newSurveys(a.Cluster, a.pools, a.config.Identities())
+	a.Agent.pods = &podCache{node: n.name, client: a.Kube, informer: a.pods.informer()}
+	a.ownNode = &ownNode{client: a.Kube, name: n.name, informer: own.informer()}
+	a.pools = &poolCache{informer: ippools.informer(), reservedIPs: reserved.informer(), node: a.ownNode.cached}
+	a.ipamClaims = newIPAMClaimTracker()
+	a.surveys = newSurveyGate(a.Cluster, a.pools, a.config.Identities())
 	a.demand = newDemand(a.pools, a.surveys.surveyor.IsSurveyed, a.Now)
-	a.namespaces = &namespaces{informer: spaces.informer()}
+	a.namespaces = &namespaceCache{informer: spaces.informer()}
 	a.endpointView = endpoints.NewView(a.Cluster)
 	a.watchers = []simWatcher{a.pods, own, ippools, reserved, spaces}
 }
 
-// meet finds out which node this is, as [Agent.findNode] does, and opens the
+// meet finds out which node this is, as [Agent.resolveNodeUID] does, and opens the
 // journal, as journal.Open does.
 func (h *sim) meet(ctx context.Context, n *simNode, a *simAgent) (fresh bool, err error) {
-	node, err := a.nodes.read(ctx)
+	node, err := a.ownNode.fetch(ctx)
 	switch {
 	case err == nil:
 		a.node = lease.Node{Name: node.Name, UID: string(node.UID)}
@@ -256,15 +256,15 @@ func (h *sim) meet(ctx context.Context, n *simNode, a *simAgent) (fresh bool, er
 		n.disk.Replace()
 	}
 	a.process.authenticate(n)
-	a.complete = func() error { n.fresh = false; return nil }
-	return n.fresh, a.use(n.disk.Open(), a.writes)
+	a.markJournalRebuilt = func() error { n.fresh = false; return nil }
+	return n.fresh, a.initLessee(n.disk.Open(), a.writes)
 }
 
 // fill makes the watches know some state of not long ago.
 func (h *sim) fill(n *simNode, a *simAgent) {
 	selector := v1alpha1.LesseeLabelPrefix + a.node.UID
 	mine := newSimCache("ipblocks", func(b *v1alpha1.IPBlock) bool { _, ok := b.Labels[selector]; return ok })
-	a.Agent.blocks = &blocks{cluster: a.Cluster, selector: selector, informer: mine.informer()}
+	a.Agent.blocks = &blockCache{cluster: a.Cluster, selector: selector, informer: mine.informer()}
 	a.watchers = append(a.watchers, mine)
 	for _, w := range a.watchers {
 		version := h.api.now()
@@ -317,7 +317,7 @@ func (h *sim) alone(n *simNode, what string, run func(context.Context, *Agent) e
 // beat is a heartbeat; an agent whose node is another one ends.
 func (h *sim) beat(n *simNode) {
 	h.alone(n, "heartbeat", func(ctx context.Context, a *Agent) error {
-		_, err := a.beat(ctx)
+		_, err := a.heartbeatOnce(ctx)
 		return err
 	}, func(err error) {
 		if err != nil {
@@ -328,19 +328,19 @@ func (h *sim) beat(n *simNode) {
 
 func (h *sim) upkeep(n *simNode) {
 	if n.agent != nil && n.agent.started {
-		h.alone(n, "upkeep", func(ctx context.Context, a *Agent) error { return a.leases.round(ctx) }, nil)
+		h.alone(n, "upkeep", func(ctx context.Context, a *Agent) error { return a.leaseLoop.reconcile(ctx) }, nil)
 	}
 }
 
 func (h *sim) findLeaks(n *simNode) {
 	if n.agent != nil && n.agent.started {
-		h.alone(n, "leaks", func(ctx context.Context, a *Agent) error { return a.findLeaks(ctx) }, nil)
+		h.alone(n, "leaks", func(ctx context.Context, a *Agent) error { return a.releaseLeaks(ctx) }, nil)
 	}
 }
 
 func (h *sim) findLost(n *simNode) {
 	if n.agent != nil && n.agent.started {
-		h.alone(n, "lost blocks", func(ctx context.Context, a *Agent) error { return a.findLost(ctx) }, nil)
+		h.alone(n, "lost blocks", func(ctx context.Context, a *Agent) error { return a.resyncBlocks(ctx) }, nil)
 	}
 }
 
@@ -400,7 +400,7 @@ func (h *sim) hear(n *simNode) {
 	h.notify(n, w)
 }
 
-// relist begins one of an agent's watches anew.
+// relist begins one of an agent's watches again.
 func (h *sim) relist(n *simNode) {
 	a := n.agent
 	if a == nil || !a.serving || n.cut() || h.away.Load() || a.deaf {

@@ -102,7 +102,7 @@ func (h *sim) strangerEnds() {
 	h.strangers = slices.Delete(h.strangers, i, i+1)
 }
 
-// checkStrangers fails if a sandbox has the address of a pod of another IPAM, or hearsay outranks the pod's status.
+// checkStrangers fails if a sandbox has the address of a pod of another IPAM, or a tenant-written annotation outranks the pod's status.
 func (h *sim) checkStrangers(holders map[netip.Addr]*simPod, blocks map[netip.Prefix]lease.Block) {
 	for _, s := range h.strangers {
 		b, pod := blocks[lease.BlockOf(s.addr)], simGet[*corev1.Pod](h.api, "pods", s.namespace+"/"+s.name)

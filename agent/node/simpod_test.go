@@ -37,15 +37,15 @@ type simPod struct {
 	networks   simTemplate
 	// doubled has its addresses that a later pod on its node has got too.
 	doubled map[netip.Addr]bool
-	// cards has the addresses that DRANET has for its cards.
-	cards map[string][]netip.Addr
+	// nics has the addresses that DRANET has for its NICs.
+	nics map[string][]netip.Addr
 	// stranded is set if it lacks networks of its template ([sim.strand]), and rehomed if the identity has had others.
 	stranded, withoutMultus, rehomed bool
 	// named is set if it names the pools of its first interface itself, as its
 	// network would. Then its node prepares for it.
 	named bool
-	// chosen are the addresses that it asks for on its first interface, by ordinal.
-	chosen []netip.Addr
+	// static are the addresses that it asks for on its first interface, by ordinal.
+	static []netip.Addr
 	// restored is set if it was created without a StatefulSet, under the name of one's
 	// pod, and adopted if the StatefulSet has become its owner since.
 	restored bool
@@ -58,13 +58,13 @@ type simPod struct {
 	leaving  bool // deletionTimestamp is set
 	finished bool // succeeded: no container runs or ever will
 	sandbox  *simSandbox
-	told     *simSandbox // the one that its status says it has
+	reported *simSandbox // the one that its status says it has
 	adding   *simOp
 }
 
 func (p *simPod) sticky() bool { return p.set != nil || p.machine != nil }
 
-// identity returns the name of its identity, key that of its object, and endpoint that of its endpoint.
+// identity, key and endpoint return the names of the pod's identity, object and endpoint.
 func (p *simPod) identity() string {
 	if p.machine != nil {
 		return p.machine.name
@@ -76,7 +76,7 @@ func (p *simPod) key() string { return p.namespace + "/" + p.name }
 
 func (p *simPod) endpoint() string { return p.namespace + "/" + p.identity() }
 
-// holder returns the name under which sandboxes may share an address: those of a machine may, and those of the
+// holder returns the name under which sandboxes may share an address: the sandboxes of a virtual machine may, and so may the sandboxes of the
 // tenant, whose pods can play one. It is empty for other pods.
 func (p *simPod) holder() string {
 	switch {
@@ -88,10 +88,10 @@ func (p *simPod) holder() string {
 	return ""
 }
 
-// uses reports whether the pod's sandbox or one of its cards has an address.
+// uses reports whether the pod's sandbox or one of its nics has an address.
 func (p *simPod) uses(addr netip.Addr) bool {
 	has := func(addrs []netip.Addr) bool { return slices.Contains(addrs, addr) }
-	return slices.ContainsFunc(slices.Collect(maps.Values(p.sandboxAddrs())), has) || slices.ContainsFunc(slices.Collect(maps.Values(p.cards)), has)
+	return slices.ContainsFunc(slices.Collect(maps.Values(p.sandboxAddrs())), has) || slices.ContainsFunc(slices.Collect(maps.Values(p.nics)), has)
 }
 
 func (p *simPod) nodeName() string {
@@ -124,7 +124,7 @@ func (h *sim) createStateless() {
 	case 1:
 		p.v4, p.v6 = false, true
 	case 2:
-		if h.plays.tenant || h.plays.parts || h.plays.cards || h.plays.deletions {
+		if h.plays.tenant || h.plays.parts || h.plays.nics || h.plays.deletions {
 			p.namespace = oneOf(h, simNamespace, simShop)
 			p.attach(h.template(p.namespace, true))
 		}
@@ -151,14 +151,14 @@ func (h *sim) create(p *simPod) {
 	case p.hostile():
 		h.disguise(p, pod)
 	}
-	if slices.ContainsFunc(p.interfaces, dranet.IsCard) || p.set != nil && h.plays.cards && h.random.IntN(2) == 0 {
+	if slices.ContainsFunc(p.interfaces, dranet.IsCard) || p.set != nil && h.plays.nics && h.random.IntN(2) == 0 {
 		name := map[bool]string{true: "cards", false: "gpu"}[slices.ContainsFunc(p.interfaces, dranet.IsCard)]
 		pod.Spec.ResourceClaims = []corev1.PodResourceClaim{{Name: name, ResourceClaimTemplateName: &name}}
 	}
 	if key, text := p.naming(h.random.IntN(2) == 0); key != "" && !p.hostile() && h.random.IntN(2) == 0 {
 		p.named, pod.Annotations[key] = true, text
 	}
-	if len(p.chosen) > 0 {
+	if len(p.static) > 0 {
 		key, text := p.choosing()
 		pod.Annotations[key] = text
 	}
@@ -173,7 +173,7 @@ func (h *sim) create(p *simPod) {
 	}
 }
 
-// owners are those of a StatefulSet's pod.
+// owners returns the owner references of a StatefulSet's pod.
 func (p *simPod) owners() []metav1.OwnerReference {
 	controller := true
 	apiVersion, kind := "apps/v1", "StatefulSet"
@@ -186,7 +186,7 @@ func (p *simPod) owners() []metav1.OwnerReference {
 }
 
 // naming is the annotation of a pod that names its pools, for whatever interface or for each. It is empty for a pod
-// that has only cards.
+// that has only NICs.
 func (p *simPod) naming(each bool) (key, value string) {
 	var list []map[string]any
 	for _, ifname := range slices.DeleteFunc(p.networks.interfaces(), dranet.IsCard) {
@@ -257,11 +257,11 @@ func (h *sim) evict() {
 func (h *sim) gone(p *simPod) {
 	h.logf("pod %s is gone", p.name)
 	if simGet[*v2beta1.SpiderEndpoint](h.api, "spiderendpoints", p.endpoint()) == nil {
-		// Somebody has deleted it, and its agent was away all the while: no
+		// A user has deleted it, and its agent was away all the while: no
 		// other node can follow.
 		h.forgetHome(p.identity())
 	}
-	h.releaseCards(p)
+	h.releaseNICs(p)
 	h.api.remove("pods", p.key())
 	delete(h.pods, p.name)
 }
@@ -282,7 +282,7 @@ func (h *sim) finishPod(p *simPod) {
 	h.logf("pod %s has succeeded", p.name)
 	p.finished = true
 	h.kill(p)
-	h.releaseCards(p)
+	h.releaseNICs(p)
 	h.update(p, func(pod *corev1.Pod) {
 		pod.Status.Phase = corev1.PodSucceeded
 		pod.Status.ContainerStatuses = []corev1.ContainerStatus{{

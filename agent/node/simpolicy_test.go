@@ -21,7 +21,7 @@ import (
 //
 //   - The token of an agent names a Node for up to ten minutes after the Node was replaced. Its
 //     writes are refused in that time.
-//   - Agents begin one era a day. If etcd is restored more often, each of them goes by that alone.
+//   - Agents accept one new restore ID a day. If etcd is restored more often, each of them goes by that alone.
 //   - The endpoint of a stateless pod stays until garbage collection deletes it. Until then, a pod
 //     of the same name on another node has none.
 
@@ -102,8 +102,8 @@ func isRefused(o simObject) bool {
 	return false
 }
 
-// foundEra makes the Lease of a cluster in which etcd was restored today.
-func (h *sim) foundEra() {
+// foundRestoreID makes the Lease of a cluster in which etcd was restored today.
+func (h *sim) foundRestoreID() {
 	if h.seed%2 == 0 {
 		return
 	}

@@ -17,8 +17,8 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube/apitest"
 )
 
-// A pool has a part of one address for each node. Nodes are replaced, and get other numbers, also that of another
-// node. Pods have cards of DRANET, which asks once for each pod and keeps the answer for all its sandboxes.
+// A pool has a part of one address for each node. Nodes are replaced, and get other numbers, also the number of another
+// node. Pods have NICs of DRANET, which asks once for each pod and keeps the answer for all its sandboxes.
 
 func simRail() simNetwork { return simNetwork{"rail", "ens3", "10.3.0.0/28", "rail", ""} }
 
@@ -55,7 +55,7 @@ func (h *sim) renumber(n *simNode) {
 func (h *sim) showShared() {
 	if was := h.pool("rail"); was != nil && !h.away.Load() {
 		is := was.DeepCopy()
-		if poolstatus.SetPartsShared(is, simAll[*corev1.Node](h.api, "nodes")); isShared(is) != isShared(was) {
+		if poolstatus.SetPartsShared(is, simAll[*corev1.Node](h.api, "nodes")); hasSharedParts(is) != hasSharedParts(was) {
 			h.api.put("spiderippools", is)
 		}
 	}
@@ -92,13 +92,13 @@ func (h *sim) checkPart(p *simPod, ifname string, addr netip.Addr) {
 	}
 }
 
-// simCardOf returns the interface of the card that has the pool of a network as its profile.
-func simCardOf(n simNetwork) string {
-	return cardRequest(&simPod{namespace: simNamespace, name: "any", uid: "any"}, n).Interface
+// simNICOf returns the interface of the NIC that has the pool of a network as its profile.
+func simNICOf(n simNetwork) string {
+	return nicRequest(&simPod{namespace: simNamespace, name: "any", uid: "any"}, n).Interface
 }
 
-// cardRequest returns the ADD that DRANET's request for a card stands for.
-func cardRequest(p *simPod, n simNetwork) *cni.AddRequest {
+// nicRequest returns the ADD that DRANET's request for a NIC stands for.
+func nicRequest(p *simPod, n simNetwork) *cni.AddRequest {
 	var r dranet.Request
 	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: p.namespace, Name: p.name, UID: types.UID(p.uid)}}
 	if err := json.Unmarshal([]byte(apitest.CardRequest(pod, "nic-"+n.name, n.pool4)), &r); err != nil {
@@ -111,10 +111,10 @@ func cardRequest(p *simPod, n simNetwork) *cni.AddRequest {
 	return q
 }
 
-// moveCards moves the cards that have their addresses into a new sandbox of their pod.
-func (h *sim) moveCards(p *simPod) {
+// moveNICs moves the NICs that have their addresses into a new sandbox of their pod.
+func (h *sim) moveNICs(p *simPod) {
 	for _, ifname := range p.interfaces {
-		addrs, ok := p.cards[ifname]
+		addrs, ok := p.nics[ifname]
 		if !ok {
 			return
 		}
@@ -125,12 +125,12 @@ func (h *sim) moveCards(p *simPod) {
 	}
 }
 
-// releaseCards has the requests sent with which DRANET gives the addresses of a pod's cards back.
-func (h *sim) releaseCards(p *simPod) {
+// releaseNICs has the requests sent with which DRANET releases the addresses of a pod's NICs.
+func (h *sim) releaseNICs(p *simPod) {
 	for _, ifname := range p.interfaces {
 		if dranet.IsCard(ifname) && p.node != nil {
 			h.dels = append(h.dels, simDel{p.node, *h.request(p, "", ifname)})
 		}
 	}
-	p.cards = nil
+	p.nics = nil
 }

@@ -7,7 +7,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/cni"
 )
 
-// releaseByHand is an operator who asks an agent to give an address back, whichever it is. The checks
+// releaseByHand is an operator who asks an agent to release an address, whichever it is. The checks
 // of the simulation find a pod or a sandbox that loses its address by that.
 func (h *sim) releaseByHand(n *simNode) {
 	draw := h.random.IntN(1 << 16)
@@ -20,7 +20,7 @@ func (h *sim) releaseByHand(n *simNode) {
 			return nil
 		}
 		addr := entries[draw%len(entries)].Addr
-		result, err := a.release(ctx, &cni.ReleaseRequest{Address: addr, DryRun: draw%4 == 0})
+		result, err := a.handleRelease(ctx, &cni.ReleaseRequest{Address: addr, DryRun: draw%4 == 0})
 		if err != nil {
 			return fmt.Errorf("%s: %w", addr, err)
 		}

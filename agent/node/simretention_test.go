@@ -13,7 +13,7 @@ import (
 // StatefulSets say how long the addresses of pods are kept that they do not want, and change their
 // mind. An identity that is always wanted or retained has the same addresses all the time.
 
-// annotations are those of a StatefulSet.
+// annotations returns the annotations of a StatefulSet.
 func (s *simSet) annotations() map[string]string {
 	if s.retention == "" {
 		return nil
@@ -28,7 +28,7 @@ func (h *sim) policy() string {
 	}[h.random.IntN(4)]
 }
 
-// retain changes the policy of a StatefulSet, or that of the next one of its name.
+// retain changes the policy of a StatefulSet, or of the next StatefulSet with its name.
 func (h *sim) retain() {
 	s := h.sets[h.random.IntN(len(h.sets))]
 	s.retention = h.policy()

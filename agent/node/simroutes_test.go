@@ -14,7 +14,7 @@ import (
 
 // route has an agent keep the labels, if this is such a run.
 func (h *sim) route(a *Agent) {
-	a.coordinators = &coordinators{newSimCache("spidercoordinators", func(*v2beta1.SpiderCoordinator) bool { return true }).informer()}
+	a.coordinators = &coordinatorCache{newSimCache("spidercoordinators", func(*v2beta1.SpiderCoordinator) bool { return true }).informer()}
 	if h.seed%2 == 0 {
 		a.config.RoutedNetwork = "net"
 	}

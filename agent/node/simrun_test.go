@@ -47,14 +47,14 @@ type simClients struct {
 
 // simFeatures are the features that a run plays beside StatefulSets, stateless pods and static addresses.
 type simFeatures struct {
-	networks, group, machines, claims, parts, cards, deletions, tenant bool
+	networks, group, machines, claims, parts, nics, deletions, tenant bool
 }
 
 // drawFeatures chooses the features of a run. The pools are small, so a run with all of them would mostly wait.
 func (h *sim) drawFeatures() {
 	draw := func(oneIn int) bool { return h.random.IntN(oneIn) == 0 }
 	h.plays = simFeatures{
-		networks: draw(3), group: draw(8), machines: draw(3), claims: draw(2), parts: draw(5), cards: draw(5), deletions: draw(3), tenant: draw(3),
+		networks: draw(3), group: draw(8), machines: draw(3), claims: draw(2), parts: draw(5), nics: draw(5), deletions: draw(3), tenant: draw(3),
 	}
 	if draw(4) {
 		h.config.StatefulSetPoolChange = daemon.PoolChangeSwitch
@@ -113,11 +113,11 @@ type sim struct {
 	// home is the address of each identity and family that was answered to
 	// it, as long as its StatefulSet has wanted it ever since.
 	home map[simPlace]simHome
-	// lastNetworks are those of an identity's last pod. rehomed is set if they have ever changed, and visited has
+	// lastNetworks are the networks of an identity's last pod. rehomed is set if they have ever changed, and visited has
 	// each identity with each network that it was in.
 	lastNetworks     map[string]simTemplate
 	rehomed, visited map[string]bool
-	// untold is the UID of the pod whose endpoint somebody has deleted last, by
+	// untold is the UID of the pod whose endpoint a user has deleted last, by
 	// its name.
 	untold map[string]string
 	// orphaned has the identity of each address whose endpoint went with its owner, until an endpoint names it again.
@@ -130,7 +130,7 @@ type sim struct {
 	noted map[string]string
 	// retained are the identities that keep their addresses, until they have them again.
 	retained map[string]bool
-	// deleted are the endpoints that somebody has deleted, as they were.
+	// deleted are the endpoints that a user has deleted, as they were.
 	deleted []*v2beta1.SpiderEndpoint
 	dels    []simDel
 	past    []simDel // attachments of sandboxes that are no more
@@ -149,15 +149,15 @@ type sim struct {
 	steps  int
 	faults map[string]int
 	log    []string
-	// every has all pods that there ever were, by UID. The others are for [sim.setBack].
-	every     map[string]*simPod
-	orphans   []*simPod
-	setBacks  int
-	setBackAt time.Time
-	blocks    map[string]lease.Block // by name@version
-	history   []simEvent
-	checked   simMoment
-	failed    bool
+	// every has all pods that there ever were, by UID. The others are for [sim.restoreEtcd].
+	every      map[string]*simPod
+	orphans    []*simPod
+	setBacks   int
+	restoredAt time.Time
+	blocks     map[string]lease.Block // by name@version
+	history    []simEvent
+	checked    simMoment
+	failed     bool
 }
 
 // simMoment is how much had changed of objects, and of what sandboxes have.
@@ -245,7 +245,7 @@ func (h *sim) begin(p *simProcess, name string, run func(ctx context.Context) er
 			op.cancel()
 			h.ops = slices.DeleteFunc(h.ops, func(o *simOp) bool { return o == op })
 			if p.dead.Load() {
-				return // nobody hears of it
+				return // no agent hears of it
 			}
 			h.logf("%s #%03d ends: %s: %v", p.name, op.n, name, err)
 			finish(err)
@@ -279,7 +279,7 @@ func (h *sim) ready() []*simGate {
 // step lets a call go on, or begins something new.
 func (h *sim) step() {
 	h.steps++
-	h.startAnew()
+	h.restartAgents()
 	gates := h.ready()
 	if len(gates) > 0 && (h.director.Running() >= simOperations || h.random.IntN(4) > 0) {
 		g := gates[h.random.IntN(len(gates))]
@@ -356,7 +356,7 @@ func (h *sim) drain() {
 		if h.director.Running() == 0 {
 			return
 		}
-		time.Sleep(time.Second) // synctest's time: somebody waits for a timer
+		time.Sleep(time.Second) // synctest's time: a goroutine waits for a timer
 		h.renewTokens()
 		if seconds++; h.inOrder {
 			h.goOn()

@@ -73,7 +73,7 @@ func (h *sim) setOf(pod string) (s *simSet, ordinal int32) {
 }
 
 // control is the StatefulSet controller: it creates a pod that is missing, or
-// tells one to leave that nobody wants.
+// tells one to leave that is not wanted.
 func (h *sim) control() {
 	s := h.sets[h.random.IntN(len(h.sets))]
 	for i := range int32(2 * simReplicas) {
@@ -82,7 +82,7 @@ func (h *sim) control() {
 		switch {
 		case p == nil && h.wanted(name):
 			p = h.member(s, i)
-			p.set, p.chosen = s, h.choices(s)
+			p.set, p.static = s, h.choices(s)
 			h.strand(p)
 			h.create(p)
 			return

@@ -59,7 +59,7 @@ func (h *sim) coveted() netip.Addr {
 	case draw < 2 && len(h.strangers) > 0:
 		return oneOf(h, h.strangers...).addr
 	case draw == 0:
-		return simChosen(h.random.IntN(7))
+		return simStatic(h.random.IntN(7))
 	}
 	return netip.AddrFrom4([4]byte{10, 2, 0, byte(1 + h.random.IntN(7))})
 }
@@ -199,7 +199,7 @@ func (h *sim) decoy() {
 	h.api.put("pods", pod)
 }
 
-// loseDecoys is the garbage collector of pods, which deletes those of a node that is gone by force.
+// loseDecoys is the garbage collector of pods, which deletes the pods of a node that is gone by force.
 func (h *sim) loseDecoys(n *simNode) {
 	for _, pod := range h.decoys() {
 		switch {

@@ -20,30 +20,29 @@ import (
 )
 
 const (
-	// surveyWait is how long an ADD waits for the controller's survey of a new pool, and
-	// surveyPoll the pause between two looks. After that, and up to as long again by jitter,
-	// this agent surveys the pool itself: there may be no controller, or one of a release
-	// that takes no surveys.
+	// surveyWait is how long an ADD waits for the controller to survey a new pool; jitter makes it up to
+	// twice as long. surveyPoll is the polling interval. After the wait, this agent surveys the pool itself:
+	// there may be no controller, or its release may not support surveys.
 	surveyWait = 4 * time.Second
 	surveyPoll = 50 * time.Millisecond
 )
 
-// surveys knows of which pools agents may lease addresses: the pods that had an address
-// before the first use of the pool are known.
-type surveys struct {
-	pools    *pools
+// surveyGate delays leases from a new pool until the pool is surveyed, that is, until the pods that already
+// use its addresses are known.
+type surveyGate struct {
+	pools    *poolCache
 	cluster  *cluster.Client
 	surveyor *survey.Surveyor
 }
 
-func newSurveys(c *cluster.Client, p *pools, rules identity.Rules) *surveys {
-	return &surveys{pools: p, cluster: c, surveyor: survey.NewOnNode(c, rules)}
+func newSurveyGate(c *cluster.Client, p *poolCache, rules identity.Rules) *surveyGate {
+	return &surveyGate{pools: p, cluster: c, surveyor: survey.NewOnNode(c, rules)}
 }
 
-// around calls do. If do needs an address of a new pool, around waits for the surveys of the request's
-// pools, and of those that the pod's endpoint names, and calls it again.
-func (s *surveys) around(ctx context.Context, r *lease.Request, chosen selection.Selection, do func() error) error {
-	awaited := slices.Concat(chosen.IPv4, chosen.IPv6)
+// retryAfterSurvey calls do. If do fails because a pool is not surveyed yet, retryAfterSurvey waits for the
+// surveys of the request's pools and of the pools in the pod's endpoint, and calls do again.
+func (s *surveyGate) retryAfterSurvey(ctx context.Context, r *lease.Request, selected selection.Selection, do func() error) error {
+	awaited := slices.Concat(selected.IPv4, selected.IPv6)
 	r.Unsurveyed = func(stored json.RawMessage) bool {
 		detail, err := cluster.DecodeDetail(stored)
 		pool, ok := s.pools.Get(detail.Pool)
@@ -70,23 +69,27 @@ func (s *surveys) around(ctx context.Context, r *lease.Request, chosen selection
 	return do()
 }
 
-// await returns when a pool is surveyed.
-func (s *surveys) await(ctx context.Context, pool *v2beta1.SpiderIPPool) error {
+// await blocks until the pool is surveyed. If the controller does not survey it in time, this agent does.
+func (s *surveyGate) await(ctx context.Context, pool *v2beta1.SpiderIPPool) error {
 	seen := time.Now()
 	err := wait.PollUntilContextTimeout(ctx, surveyPoll, wait.Jitter(surveyWait, 1), true, func(context.Context) (bool, error) {
 		now, ok := s.pools.Get(pool.Name)
-		return s.surveyor.IsSurveyed(pool) || ok && now.UID == pool.UID && now.Generation == pool.Generation && s.surveyor.IsSurveyed(now), nil
+		if s.surveyor.IsSurveyed(pool) {
+			return true, nil
+		}
+		return ok && now.UID == pool.UID && now.Generation == pool.Generation && s.surveyor.IsSurveyed(now), nil
 	})
 	if err == nil || ctx.Err() != nil {
 		return ctx.Err()
 	}
-	// The cache has no allocations of another IPAM.
+	// The pool is fetched because the cached copy lacks the allocations of another IPAM.
 	stored, err := s.cluster.Kinds().IPPools().Get(ctx, pool.Name, metav1.GetOptions{})
 	if err != nil {
 		return fmt.Errorf("read pool %s: %w", pool.Name, err)
 	}
 	if stored.Generation != pool.Generation {
-		// The request may take addresses that the pool has lost since.
+		// The request may take addresses that have since been removed from the pool, so the old spec is
+		// surveyed too.
 		selected := *pool
 		selected.Status = stored.Status
 		if err := s.surveyor.Pool(ctx, &selected, seen); err != nil {

@@ -6,42 +6,42 @@ import (
 )
 
 const (
-	// burstGap ends a burst: no pod has started for this long.
+	// burstGap is how long no pod must start for a burst to count as ended.
 	burstGap = 500 * time.Millisecond
-	// burstPatience is the longest time that endpoints wait for the end of a burst. Those
-	// of a longer burst are spread over as long again.
-	burstPatience = 10 * time.Second
+	// maxBurstDelay is the longest time that endpoint writes wait for a burst to end. If the burst lasts
+	// longer, the pending writes are spread over the same duration again.
+	maxBurstDelay = 10 * time.Second
 )
 
-// burst is a series of pods that start one right after the other. Endpoints wait until it
-// ends: writing one costs the API server and the agent more than the rest of an ADD, and
-// the next pod's ADD would wait for it.
+// burst tracks a series of pods that start in quick succession. Endpoint writes wait until the burst ends: a
+// write costs the API server and the agent more than all other work of an ADD, and would delay the next pod's
+// ADD.
 type burst struct {
-	mu          sync.Mutex
-	first, last time.Time
+	mu                    sync.Mutex
+	firstStart, lastStart time.Time
 }
 
-// start records the start of a pod.
-func (b *burst) start(now time.Time) {
+// recordStart records the start of a pod.
+func (b *burst) recordStart(now time.Time) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if now.Sub(b.last) >= burstGap {
-		b.first = now
+	if now.Sub(b.lastStart) >= burstGap {
+		b.firstStart = now
 	}
-	b.last = now
+	b.lastStart = now
 }
 
-// left returns how long endpoints still have to wait.
-func (b *burst) left(now time.Time) time.Duration {
+// remainingDelay returns how long endpoint writes still have to wait.
+func (b *burst) remainingDelay(now time.Time) time.Duration {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return min(b.last.Add(burstGap).Sub(now), b.first.Add(burstPatience).Sub(now))
+	return min(b.lastStart.Add(burstGap).Sub(now), b.firstStart.Add(maxBurstDelay).Sub(now))
 }
 
-// pause returns the pause after an endpoint while so many others wait. During a burst it
-// makes as many endpoints per second as pods start, about burstPatience behind them.
-func (b *burst) pause(now time.Time, waiting int) time.Duration {
+// pauseAfterWrite returns the pause after an endpoint write, given the number of waiting writes. During a
+// burst, endpoints are then written at the rate at which pods start, about maxBurstDelay later.
+func (b *burst) pauseAfterWrite(now time.Time, waiting int) time.Duration {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return min(b.last.Add(burstGap).Sub(now), burstPatience/time.Duration(waiting+1))
+	return min(b.lastStart.Add(burstGap).Sub(now), maxBurstDelay/time.Duration(waiting+1))
 }

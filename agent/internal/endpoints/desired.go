@@ -15,10 +15,10 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// shownEntries returns those of a pod's journal entries that its endpoint shows: the
-// assigned ones, and as long as there is one, the retained ones that no assigned address
-// replaces. Addresses whose pool is unknown since the journal was lost are left out.
-func shownEntries(journal []lease.Entry) []lease.Entry {
+// entriesForEndpoint returns the journal entries of a pod that belong in its endpoint: the assigned entries
+// and, if there are any, the retained entries that no assigned address replaces. It omits addresses whose
+// pool is unknown because the journal was lost.
+func entriesForEndpoint(journal []lease.Entry) []lease.Entry {
 	var entries, retained []lease.Entry
 	for _, e := range journal {
 		switch {
@@ -41,13 +41,13 @@ func shownEntries(journal []lease.Entry) []lease.Entry {
 	return entries
 }
 
-// desired returns the endpoint of a pod with these entries. For an identity it keeps the
-// addresses of the old endpoint that the pod may still need, which may be leased to another node.
-func (w *Writer) desired(old lease.Endpoint, pod *corev1.Pod, entries []lease.Entry) lease.Endpoint {
+// desiredEndpoint returns the endpoint that a pod with these journal entries should have. For an identity, it
+// keeps the old endpoint's addresses that the pod may still need, even if another node leases them.
+func (w *Writer) desiredEndpoint(old lease.Endpoint, pod *corev1.Pod, entries []lease.Entry) lease.Endpoint {
 	first := entries[0]
 	next := old
 	next.Namespace, next.Pod = first.Namespace, first.Pod
-	next.PodUID = string(pod.UID) // the journal has the runtime's, which differs for a static pod
+	next.PodUID = string(pod.UID) // The journal stores the runtime's UID, which differs for a static pod.
 	next.Node, next.Sticky, next.EndsWith = w.Node.Name, first.Sticky, lease.Reference{}
 	next.Addresses = nil
 	for _, e := range entries {
@@ -56,15 +56,15 @@ func (w *Writer) desired(old lease.Endpoint, pod *corev1.Pod, entries []lease.En
 	if !next.Sticky {
 		return next
 	}
-	next.EndsWith = w.Identities.Of(pod).EndsWith // the pod may have got another owner
-	start := w.startOf(pod, entries)
+	next.EndsWith = w.Identities.Of(pod).EndsWith // The pod's owner may have changed.
+	start := w.addProgressOf(pod, entries)
 	var parked []lease.EndpointAddress
 	for _, a := range old.Addresses {
 		switch replaced := a.Parked() || start.isAnswered(a.Interface) || displaces(next.Addresses, &a); {
 		case next.Has(a.Addr):
-		case replaced && start.mayMove(&a):
+		case replaced && start.mayMoveToOtherInterface(&a):
 			parked = append(parked, a)
-		case !replaced && !start.isWithout(&a):
+		case !replaced && !start.noLongerNeeds(&a):
 			next.Addresses = append(next.Addresses, a)
 		}
 	}
@@ -74,17 +74,19 @@ func (w *Writer) desired(old lease.Endpoint, pod *corev1.Pod, entries []lease.En
 	return next
 }
 
-// displaces reports whether a list leaves no room for an address. An endpoint has one address of each IP version on an
-// interface, and records one network for both.
+// displaces reports whether an address in list rules out a in the same endpoint. For each interface, an
+// endpoint holds one address per IP version, and one network for both.
 func displaces(list []lease.EndpointAddress, a *lease.EndpointAddress) bool {
-	was, _ := cluster.DecodeDetail(a.Detail) // an invalid detail records nothing
+	was, _ := cluster.DecodeDetail(a.Detail) // An invalid detail counts as empty.
 	return slices.ContainsFunc(list, func(b lease.EndpointAddress) bool {
 		is, _ := cluster.DecodeDetail(b.Detail)
-		return a.SamePlace(b) || a.Interface == b.Interface && was.Network != "" && is.Network != "" && was.Network != is.Network
+		networkChanged := a.Interface == b.Interface && was.Network != "" && is.Network != "" && was.Network != is.Network
+		return a.SamePlace(b) || networkChanged
 	})
 }
 
-// addressOf returns the address of an entry. An earlier release has recorded its network in the entry alone.
+// addressOf converts a journal entry to an endpoint address. It copies the network into the detail, because
+// an earlier release stored the network only in the entry.
 func addressOf(e *lease.Entry) lease.EndpointAddress {
 	a := lease.EndpointAddress{Interface: e.Owner.Interface, Addr: e.Addr, Detail: e.Detail}
 	if e.Sticky && e.Network != "" {
@@ -95,85 +97,103 @@ func addressOf(e *lease.Entry) lease.EndpointAddress {
 	return a
 }
 
-// start says how far a pod has come with its ADDs. The pod's annotations count here, because they decide only about the
-// addresses of its own identity. The journal and the bearers of pins protect the addresses that pods use.
-type start struct {
+// addProgress describes which of a pod's ADDs have been answered. The pod's annotations are trusted here,
+// because they affect only the addresses of its own identity. Addresses in use are protected by the journal
+// and by the bearers of pins.
+type addProgress struct {
 	pod *corev1.Pod
-	// interfaces are those of [holder.Interfaces].
+	// interfaces are the pod's interfaces, as [holder.Interfaces] returns them.
 	interfaces []string
-	// missing has the interfaces that were answered, each with the number of addresses of the answer that the journal lacks.
-	missing map[string]int
-	// ungrouped is set if the webhook may have failed to add the networks that the pod's namespace names.
-	ungrouped bool
+	// missingAddresses has a key for each interface whose ADD was answered. The value is how many addresses
+	// of that answer are not in the journal.
+	missingAddresses map[string]int
+	// mayLackGroupNetworks is set if the webhook may have failed to add the namespace's group of networks to
+	// the pod.
+	mayLackGroupNetworks bool
 }
 
-func (w *Writer) startOf(pod *corev1.Pod, entries []lease.Entry) *start {
-	s := &start{pod: pod, interfaces: holder.Interfaces(pod), missing: map[string]int{}}
-	s.ungrouped = pod.Annotations[nadv1.NetworkAttachmentAnnot] == "" && w.InGroup != nil && w.InGroup(pod.Namespace)
+func (w *Writer) addProgressOf(pod *corev1.Pod, entries []lease.Entry) *addProgress {
+	s := &addProgress{pod: pod, interfaces: holder.Interfaces(pod), missingAddresses: map[string]int{}}
+	s.mayLackGroupNetworks = pod.Annotations[nadv1.NetworkAttachmentAnnot] == "" && w.HasNetworkGroup != nil && w.HasNetworkGroup(pod.Namespace)
 	for _, e := range entries {
 		if e.Answered() {
-			if _, known := s.missing[e.Owner.Interface]; !known {
-				s.missing[e.Owner.Interface] = e.Together
+			if _, known := s.missingAddresses[e.Owner.Interface]; !known {
+				s.missingAddresses[e.Owner.Interface] = e.Together
 			}
-			s.missing[e.Owner.Interface]--
+			s.missingAddresses[e.Owner.Interface]--
 		}
 	}
 	return s
 }
 
-// isAnswered reports whether the journal has the whole answer to the ADD of an interface.
-func (s *start) isAnswered(ifname string) bool {
-	left, answered := s.missing[ifname]
+// isAnswered reports whether the ADD of an interface was answered, and all its addresses are in the journal.
+func (s *addProgress) isAnswered(ifname string) bool {
+	left, answered := s.missingAddresses[ifname]
 	return answered && left <= 0
 }
 
-// runs reports whether the pod's kubelet has seen a complete sandbox.
-func (s *start) runs() bool { return s.pod.Status.PodIP != "" }
+// isRunning reports whether the kubelet has reported a complete sandbox for the pod.
+func (s *addProgress) isRunning() bool { return s.pod.Status.PodIP != "" }
 
-// isOver reports whether no further ADD of a link comes: the last one has, or the pod runs.
-func (s *start) isOver() bool {
+// allAddsDone reports whether the pod will send no further CNI ADD: the ADD of its last interface was
+// answered, or the pod is running.
+func (s *addProgress) allAddsDone() bool {
 	links, err := selection.Interfaces(s.pod)
-	return s.runs() || err == nil && s.isAnswered(links[len(links)-1])
+	if s.isRunning() {
+		return true
+	}
+	return err == nil && s.isAnswered(links[len(links)-1])
 }
 
-// mayMove reports whether another interface may ask for an address whose own interface has got another one.
-func (s *start) mayMove(a *lease.EndpointAddress) bool {
-	return !dranet.IsCard(a.Interface) && (!s.isOver() || s.ungrouped && a.Interface != cluster.FirstInterface && a.Parked())
+// mayMoveToOtherInterface reports whether another interface of the pod may still request an address that was
+// replaced on its original interface.
+func (s *addProgress) mayMoveToOtherInterface(a *lease.EndpointAddress) bool {
+	if dranet.IsCard(a.Interface) {
+		return false
+	}
+	awaitsGroupNetwork := s.mayLackGroupNetworks && a.Interface != cluster.FirstInterface && a.Parked()
+	return !s.allAddsDone() || awaitsGroupNetwork
 }
 
-// isWithout reports whether the pod does without an address that the journal does not have for it: its template has lost
-// the network or the card, or another IPAM serves the interface. A pod that was started without Multus, DRANET or the
-// webhook only seems to.
-func (s *start) isWithout(a *lease.EndpointAddress) bool {
-	_, partly := s.missing[a.Interface]
+// noLongerNeeds reports whether the pod no longer needs an address that the journal does not list for it: the
+// network or NIC was removed from the pod's template, or another IPAM serves the interface. A pod that merely
+// started without Multus, DRANET or the webhook still needs the address.
+func (s *addProgress) noLongerNeeds(a *lease.EndpointAddress) bool {
+	_, partly := s.missingAddresses[a.Interface]
 	switch {
 	case partly || slices.ContainsFunc(cluster.Told(s.pod), func(t lease.EndpointAddress) bool { return t.Addr == a.Addr }):
 		return false
 	case s.pod.Spec.HostNetwork:
-		return s.runs()
+		return s.isRunning()
 	case dranet.IsCard(a.Interface):
-		return s.isWithoutCard(a.Interface)
-	case s.ungrouped && a.Interface != cluster.FirstInterface:
+		return s.lacksNIC(a.Interface)
+	case s.mayLackGroupNetworks && a.Interface != cluster.FirstInterface:
 		return false
 	case holder.Lacks(s.interfaces, a.Interface):
-		return s.isOver()
+		return s.allAddsDone()
+	case !s.isRunning():
+		return false
 	}
-	return s.runs() && (len(cluster.NetworkStatus(s.pod)) > 0 || selection.Asks(s.pod) == "")
+	return len(cluster.NetworkStatus(s.pod)) > 0 || selection.Asks(s.pod) == ""
 }
 
-// isWithoutCard reports whether the pod has no claim for a card, or runs with other cards only.
-func (s *start) isWithoutCard(ifname string) bool {
-	for other := range s.missing {
-		if dranet.IsCard(other) && s.runs() {
+// lacksNIC reports whether the pod has no ResourceClaim for the NIC, or is running with other NICs only.
+func (s *addProgress) lacksNIC(ifname string) bool {
+	for other := range s.missingAddresses {
+		if dranet.IsCard(other) && s.isRunning() {
 			return true
 		}
 	}
 	return !slices.ContainsFunc(s.pod.Spec.ResourceClaims, func(c corev1.PodResourceClaim) bool {
-		return dranet.MayBeOf(ifname, c.Name) || c.ResourceClaimName != nil && dranet.MayBeOf(ifname, *c.ResourceClaimName)
+		if dranet.MayBeOf(ifname, c.Name) {
+			return true
+		}
+		return c.ResourceClaimName != nil && dranet.MayBeOf(ifname, *c.ResourceClaimName)
 	})
 }
 
-// networksOf returns the networks that an endpoint records, in order.
+// networksOf returns the interface, network and link of each address in an endpoint, sorted and without
+// duplicates.
 func networksOf(e *lease.Endpoint) (networks []string) {
 	for _, a := range e.Addresses {
 		if d, err := cluster.DecodeDetail(a.Detail); err == nil && d.Network != "" {

@@ -1,7 +1,7 @@
-// Package endpoints keeps the SpiderEndpoints of a node's pods as the journal says: endpoints.go writes
-// one, desired.go has its content, machine.go chooses the pod of a virtual machine, repair.go finds those that
-// are not right, and restate.go writes them anew after the API server was set back.
-// view.go caches what the API server has, and burst.go delays writes while pods start.
+// Package endpoints keeps the SpiderEndpoints of a node's pods in sync with the journal. endpoints.go writes
+// an endpoint, desired.go computes its content, and machine.go chooses among the pods of a virtual machine.
+// repair.go finds outdated endpoints, and replay.go rewrites endpoints after a restore of etcd. view.go
+// caches the API server's endpoints, and burst.go delays writes while many pods start.
 package endpoints
 
 import (
@@ -32,52 +32,52 @@ import (
 )
 
 const (
-	// firstRetry and maxRetry are the pauses between two tries to write an
-	// endpoint, doubled from the first to the second. They are short, so that all
-	// endpoints are written soon after the API server is back.
+	// firstRetry and maxRetry bound the exponential backoff between attempts to write an endpoint. They are
+	// short, so that all endpoints are written soon after the API server is back.
 	firstRetry = 50 * time.Millisecond
 	maxRetry   = 30 * time.Second
-	// listPeriod is the shortest time between two lists of this node's endpoints; the
-	// longest is twice as long. A list finds endpoints that somebody has deleted. The
-	// controller restores them within seconds.
+	// listPeriod is the shortest time between two lists of this node's endpoints; jitter makes it up to twice
+	// as long. A list finds deleted endpoints. It can be rare, because the controller restores them within
+	// seconds.
 	listPeriod = time.Hour
-	// listKey is the queue's key for a list. All others are namespace/name of an endpoint.
+	// listKey is the queue key that requests a list. All other keys are the namespace/name of an endpoint.
 	listKey = ""
 )
 
-// Config is what a [Writer] needs to know.
+// Config holds the dependencies and settings of a [Writer].
 type Config struct {
 	Node    lease.Node
 	Cluster *cluster.Client
-	// View is also the Cluster of the Lessee.
+	// View caches endpoints. The Lessee must use the same View as its Cluster.
 	View   *View
 	Lessee *lease.Lessee
 	// Pods are the pods of the node.
 	Pods watch.Informer[*corev1.Pod]
-	// DetailOf returns the detail of an address by the pool that has it, nil for none.
+	// DetailOf returns the encoded prefix, gateway and routes of an address, or nil if no pool contains it.
 	DetailOf func(netip.Addr) json.RawMessage
-	// Open reports whether the pods of a namespace may have an address, and InGroup whether a namespace names a group of
-	// networks. With nil, all addresses are open, and no namespace does.
-	Open       func(namespace string, addr netip.Addr) bool
-	InGroup    func(namespace string) bool
-	Identities identity.Rules
-	// StickyOnly is set if pods without identity get no endpoint.
+	// NamespaceMayUse reports whether pods of a namespace may use an address; nil allows every address.
+	// HasNetworkGroup reports whether a namespace is annotated with a group of networks; nil means that none
+	// is.
+	NamespaceMayUse func(namespace string, addr netip.Addr) bool
+	HasNetworkGroup func(namespace string) bool
+	Identities      identity.Rules
+	// StickyOnly is set if only pods that keep their addresses (pods with an identity) get an endpoint.
 	StickyOnly bool
 	Now        func() time.Time
 	Log        *slog.Logger
-	// Queue is made by [NewQueue].
+	// Queue is the work queue, from [NewQueue].
 	Queue workqueue.TypedRateLimitingInterface[string]
 }
 
-// Writer writes the SpiderEndpoints of a node's pods in the background, after their ADDs were
-// answered. Only the first endpoint of an identity is written by the ADD itself (package lease); it is
-// kept up to date here.
+// Writer writes the SpiderEndpoints of a node's pods in the background, after their ADDs were answered. The
+// exception is the first endpoint of an identity: the ADD itself creates it (package lease), and the Writer
+// only updates it.
 type Writer struct {
 	Config
 	burst burst
 }
 
-// New returns a Writer. [Writer.Run] writes what is in its queue.
+// New returns a Writer. [Writer.Run] processes its queue.
 func New(c Config) *Writer { return &Writer{Config: c} }
 
 // NewQueue returns the queue of endpoints that are to be written.
@@ -87,47 +87,49 @@ func NewQueue() workqueue.TypedRateLimitingInterface[string] {
 		workqueue.TypedRateLimitingQueueConfig[string]{Name: "endpoints"})
 }
 
-// Begin has the endpoints of all pods in the journal written, after a list that saves them a read.
-func (w *Writer) Begin() {
+// EnqueueAll enqueues the endpoints of all pods in the journal. It enqueues a list first, which saves one
+// read per endpoint.
+func (w *Writer) EnqueueAll() {
 	w.ListSoon()
 	for _, e := range w.Lessee.Entries() {
 		w.Enqueue(e.Namespace, e.Pod)
 	}
 }
 
-// ListSoon has the endpoints of the node listed.
+// ListSoon enqueues a list of the node's endpoints.
 func (w *Writer) ListSoon() { w.Queue.Add(listKey) }
 
-// Enqueue has the endpoint of a name written, which is a pod's or a virtual machine's.
+// Enqueue schedules a write of the endpoint with the name of a pod or virtual machine.
 func (w *Writer) Enqueue(namespace, name string) {
 	w.Queue.Add(namespace + "/" + name)
 }
 
-// Reread is Enqueue for an endpoint that another node has written since.
-func (w *Writer) Reread(namespace, name string) {
+// InvalidateAndEnqueue drops an endpoint from the cache and enqueues it. Call it when another node has
+// written the endpoint.
+func (w *Writer) InvalidateAndEnqueue(namespace, name string) {
 	w.View.forget(types.NamespacedName{Namespace: namespace, Name: name})
 	w.Enqueue(namespace, name)
 }
 
-// Started enqueues the endpoint of a pod that starts. It is written after the burst of
-// pods that start at the same time.
-func (w *Writer) Started(namespace, pod string) {
-	w.burst.start(w.Now())
+// EnqueueStarted enqueues the endpoint of a starting pod. If many pods start at once, the write waits for the
+// end of the burst.
+func (w *Writer) EnqueueStarted(namespace, pod string) {
+	w.burst.recordStart(w.Now())
 	w.Enqueue(namespace, pod)
 }
 
-// Released enqueues the endpoints of pods whose addresses were released, except of pods
-// that are still there: such a pod gets another sandbox, or its deletion follows.
-func (w *Writer) Released(entries []lease.Entry) {
+// EnqueueReleased enqueues the endpoints of pods whose addresses were released. It skips pods that still
+// exist and have not ended: such a pod gets another sandbox, or is about to be deleted.
+func (w *Writer) EnqueueReleased(entries []lease.Entry) {
 	for _, e := range entries {
-		pod, ok := w.pod(e.Namespace, e.PodName())
+		pod, ok := w.cachedPod(e.Namespace, e.PodName())
 		if !ok || identity.UID(pod) != e.Owner.PodUID || cluster.Ended(pod) {
 			w.Enqueue(e.Namespace, e.Pod)
 		}
 	}
 }
 
-// Run writes the endpoints in the queue until ctx ends, and looks for others that are not right.
+// Run writes the queued endpoints until ctx ends, and periodically enqueues outdated ones.
 func (w *Writer) Run(ctx context.Context) {
 	var repairs sync.WaitGroup
 	defer repairs.Wait()
@@ -139,7 +141,7 @@ func (w *Writer) Run(ctx context.Context) {
 		if shutdown {
 			return
 		}
-		if left := w.burst.left(w.Now()); left > 0 {
+		if left := w.burst.remainingDelay(w.Now()); left > 0 {
 			w.Queue.AddAfter(key, left)
 			w.Queue.Done(key)
 			continue
@@ -156,26 +158,26 @@ func (w *Writer) Run(ctx context.Context) {
 			w.Queue.AddRateLimited(key)
 		}
 		w.Queue.Done(key)
-		clock.Sleep(ctx, w.burst.pause(w.Now(), w.Queue.Len()), nil)
+		clock.Sleep(ctx, w.burst.pauseAfterWrite(w.Now(), w.Queue.Len()), nil)
 	}
 }
 
-// PodOf returns namespace/name of the pod that the endpoint of a key shows. Only a virtual
-// machine's endpoint has another name than its pod.
+// PodOf returns the namespace/name of the pod for an endpoint's queue key. The two differ only for a virtual
+// machine.
 func (w *Writer) PodOf(key string) string {
 	namespace, name, _ := strings.Cut(key, "/")
-	if entries := w.named(namespace, name); len(entries) > 0 {
+	if entries := w.entriesByName(namespace, name); len(entries) > 0 {
 		return namespace + "/" + entries[0].PodName()
 	}
 	return key
 }
 
-// named returns the journal entries of the pods or the virtual machine of a name.
-func (w *Writer) named(namespace, name string) []lease.Entry {
+// entriesByName returns the journal entries of the pod or virtual machine with the given name.
+func (w *Writer) entriesByName(namespace, name string) []lease.Entry {
 	return w.Lessee.Where(func(e *lease.Entry) bool { return e.Namespace == namespace && e.Pod == name })
 }
 
-// Write brings the endpoint of a key up to date with the journal.
+// Write reconciles the endpoint for a queue key with the journal.
 func (w *Writer) Write(ctx context.Context, key string) error {
 	if key == listKey {
 		return w.List(ctx)
@@ -184,33 +186,34 @@ func (w *Writer) Write(ctx context.Context, key string) error {
 	if err != nil {
 		return err
 	}
-	pod, entries := w.find(namespace, name)
-	if w.isAdopted(pod, entries) {
+	pod, entries := w.findPodAndEntries(namespace, name)
+	if w.needsAdoption(pod, entries) {
 		if err := w.Lessee.Adopt(ctx, identity.UID(pod)); err != nil {
 			return err
 		}
 		entries = w.entriesOf(pod)
 	}
 	if len(entries) == 0 {
-		if err := w.awaitPod(namespace, name); err != nil {
+		if err := w.checkNoUnseenPod(namespace, name); err != nil {
 			return err
 		}
 		return errors.Join(w.dropUnused(ctx, pod), w.repair(ctx, namespace, name, pod))
 	}
-	if !entries[0].Sticky && w.omits(entries) {
+	if !entries[0].Sticky && w.skipsEndpoint(entries) {
 		return nil
 	}
-	return w.put(ctx, pod, entries)
+	return w.createOrUpdate(ctx, pod, entries)
 }
 
-// omits reports whether a pod without identity gets no endpoint. One with cards does: its status does not have them.
-func (w *Writer) omits(entries []lease.Entry) bool {
+// skipsEndpoint reports whether a pod without an identity gets no endpoint. A pod with DRANET NICs always
+// gets one, because its status does not list their addresses.
+func (w *Writer) skipsEndpoint(entries []lease.Entry) bool {
 	return w.StickyOnly && !slices.ContainsFunc(entries, func(e lease.Entry) bool { return dranet.IsCard(e.Owner.Interface) })
 }
 
-// isAdopted reports whether a pod with these entries got its addresses before it had an
-// identity: a StatefulSet became its owner since, or the setting was off.
-func (w *Writer) isAdopted(pod *corev1.Pod, entries []lease.Entry) bool {
+// needsAdoption reports whether the pod got these addresses before it had an identity: a StatefulSet has
+// since become its owner, or stable addresses were disabled at the time.
+func (w *Writer) needsAdoption(pod *corev1.Pod, entries []lease.Entry) bool {
 	if !slices.ContainsFunc(entries, func(e lease.Entry) bool { return e.Adoptable() }) {
 		return false
 	}
@@ -218,8 +221,8 @@ func (w *Writer) isAdopted(pod *corev1.Pod, entries []lease.Entry) bool {
 	return id.Sticky && id.Kind == ""
 }
 
-// List fills the view from the API server's cache, and enqueues the endpoints that need
-// repair.
+// List fills the View with this node's endpoints from the API server's watch cache, and enqueues the outdated
+// ones.
 func (w *Writer) List(ctx context.Context) error {
 	list, err := cluster.EndpointsOn(ctx, w.Cluster.Kinds(), w.Node.Name, metav1.ListOptions{ResourceVersion: "0"})
 	if err != nil {
@@ -227,7 +230,7 @@ func (w *Writer) List(ctx context.Context) error {
 	}
 	var listed []lease.Endpoint
 	for i := range list.Items {
-		// An invalid endpoint counts as missing, so that it is written anew.
+		// An invalid endpoint counts as missing, so that it is rewritten.
 		if e, err := cluster.FromSpiderEndpoint(&list.Items[i]); err == nil {
 			listed = append(listed, e)
 		}
@@ -237,36 +240,37 @@ func (w *Writer) List(ctx context.Context) error {
 	return nil
 }
 
-// find returns the pod of this node whose endpoint has the name, nil for none, and the
-// journal entries that the endpoint shows. The name may be a virtual machine's.
-func (w *Writer) find(namespace, name string) (*corev1.Pod, []lease.Entry) {
-	if pod, ok := w.pod(namespace, name); ok {
+// findPodAndEntries returns this node's pod for an endpoint name, or nil, and the journal entries that belong
+// in the endpoint. The name may be a virtual machine's.
+func (w *Writer) findPodAndEntries(namespace, name string) (*corev1.Pod, []lease.Entry) {
+	if pod, ok := w.cachedPod(namespace, name); ok {
 		return pod, w.entriesOf(pod)
 	}
-	for _, e := range w.named(namespace, name) {
+	for _, e := range w.entriesByName(namespace, name) {
 		if e.State != lease.Assigned || e.Kind == "" {
 			continue
 		}
-		if pod, ok := w.pod(namespace, e.Bearer); ok && identity.UID(pod) == e.Owner.PodUID {
+		if pod, ok := w.cachedPod(namespace, e.Bearer); ok && identity.UID(pod) == e.Owner.PodUID {
 			return pod, w.entriesOf(pod)
 		}
 	}
 	return nil, nil
 }
 
-// pod returns a pod of the node as the watch shows it.
-func (w *Writer) pod(namespace, name string) (*corev1.Pod, bool) {
+// cachedPod returns a pod of this node from the informer's cache.
+func (w *Writer) cachedPod(namespace, name string) (*corev1.Pod, bool) {
 	return w.Pods.Get(namespace + "/" + name)
 }
 
-// errPodNotSeen is returned until the watch shows a pod that has addresses.
+// errPodNotSeen means that a pod has addresses in the journal but is not in the informer's cache yet.
 var errPodNotSeen = errors.New("the watch does not show the pod yet")
 
-// awaitPod returns errPodNotSeen if the journal has addresses of a pod of the name. The
-// watch may still show an earlier pod of the name, or none.
-func (w *Writer) awaitPod(namespace, name string) error {
+// checkNoUnseenPod returns errPodNotSeen if the journal has assigned addresses for a pod with this name. The
+// informer may lag, and still have an earlier pod with the name, or none.
+func (w *Writer) checkNoUnseenPod(namespace, name string) error {
 	assigned := w.Lessee.Where(func(e *lease.Entry) bool {
-		return e.State == lease.Assigned && e.Namespace == namespace && (e.Pod == name || e.Bearer == name) && e.PoolKnown()
+		hasName := e.Pod == name || e.Bearer == name
+		return e.State == lease.Assigned && e.Namespace == namespace && hasName && e.PoolKnown()
 	})
 	if len(assigned) > 0 {
 		return errPodNotSeen
@@ -274,14 +278,15 @@ func (w *Writer) awaitPod(namespace, name string) error {
 	return nil
 }
 
-// put writes the endpoint of a pod with these entries. It starts from the endpoint in the
-// view and reads it only if the view has none or an old version. An endpoint that is not
-// sticky belongs to this node, or to an earlier pod of a name that is rarely reused: if
-// the complete view has none, put creates it without a read.
-func (w *Writer) put(ctx context.Context, pod *corev1.Pod, entries []lease.Entry) error {
+// createOrUpdate writes the endpoint of a pod with these entries. It starts from the cached endpoint, and
+// fetches the endpoint only after a cache miss or a conflict. A non-sticky endpoint belongs to this node, or
+// to an earlier pod whose name is rarely reused, so once the cache is filled, a missing one is created
+// without a fetch.
+func (w *Writer) createOrUpdate(ctx context.Context, pod *corev1.Pod, entries []lease.Entry) error {
 	old, known := w.View.get(types.NamespacedName{Namespace: pod.Namespace, Name: entries[0].Pod})
-	if known || !entries[0].Sticky && w.View.isComplete() {
-		err := w.update(ctx, pod, entries, old)
+	presumedMissing := !known && !entries[0].Sticky && w.View.hasListed()
+	if known || presumedMissing {
+		err := w.writeIfChanged(ctx, pod, entries, old)
 		if !errors.Is(err, lease.ErrConflict) {
 			return err
 		}
@@ -290,51 +295,53 @@ func (w *Writer) put(ctx context.Context, pod *corev1.Pod, entries []lease.Entry
 	if err != nil && !errors.Is(err, lease.ErrNotFound) {
 		return fmt.Errorf("read the endpoint: %w", err)
 	}
-	return w.update(ctx, pod, entries, old)
+	return w.writeIfChanged(ctx, pod, entries, old)
 }
 
-// update makes old, the zero endpoint if there is none, the endpoint of a pod with these
-// entries. It writes nothing if the endpoint is right and settled.
-func (w *Writer) update(ctx context.Context, pod *corev1.Pod, entries []lease.Entry, old lease.Endpoint) error {
-	next := w.desired(old, pod, entries)
-	if w.isRight(&old, &next) {
+// writeIfChanged turns old into the endpoint of a pod with these entries; old is the zero value if no
+// endpoint exists. Nothing is written if the endpoint is up to date and no earlier write is in doubt.
+func (w *Writer) writeIfChanged(ctx context.Context, pod *corev1.Pod, entries []lease.Entry, old lease.Endpoint) error {
+	next := w.desiredEndpoint(old, pod, entries)
+	if w.isUpToDate(&old, &next) {
 		return nil
 	}
 	if old.Version != "" && old.PodUID != next.PodUID {
-		// A later pod of the name may run on another node, whose agent writes the endpoint.
+		// A newer pod with the same name may run on another node, whose agent then writes the endpoint.
 		at, err := w.Cluster.PodAt(ctx, pod.Namespace, pod.Name)
 		if err != nil || at.UID != string(pod.UID) {
 			return cluster.IgnoreNotFound(err)
 		}
-		// Of the two pods of a virtual machine that migrates, the later one is on the node
-		// that has the lease.
+		// During a live migration, the virtual machine's newer pod is on the node that has the lease.
 		if entries[0].Kind != "" {
-			if held, err := w.holds(ctx, &entries[0]); err != nil || !held {
+			if held, err := w.isLeasedAndPinned(ctx, &entries[0]); err != nil || !held {
 				return err
 			}
-			if err := w.awaitLater(ctx, pod, &old); err != nil {
+			if err := w.checkNoNewerPod(ctx, pod, &old); err != nil {
 				return err
 			}
 		}
 	}
 	next.OwnerKind, next.OwnerName = identity.TopOwner(pod)
-	return w.send(ctx, next)
+	return w.putEndpoint(ctx, next)
 }
 
-// isRight reports whether an endpoint need not be written.
-func (w *Writer) isRight(is, want *lease.Endpoint) bool {
-	return sameEndpoint(is, want) && w.View.settled(nameOf(want)) && (!w.View.storesNetworks() || slices.Equal(networksOf(is), networksOf(want)))
+// isUpToDate reports whether an endpoint already has the wanted content, and no earlier write is in doubt.
+func (w *Writer) isUpToDate(is, want *lease.Endpoint) bool {
+	if !sameEndpoint(is, want) || !w.View.isSettled(nameOf(want)) {
+		return false
+	}
+	return !w.View.storesNetworks() || slices.Equal(networksOf(is), networksOf(want))
 }
 
-func (w *Writer) send(ctx context.Context, e lease.Endpoint) error {
+func (w *Writer) putEndpoint(ctx context.Context, e lease.Endpoint) error {
 	if _, err := w.View.PutEndpoint(ctx, e); err != nil {
 		return fmt.Errorf("write the endpoint: %w", err)
 	}
 	return nil
 }
 
-// entriesOf returns the journal entries that the endpoint of a pod shows.
+// entriesOf returns the journal entries that belong in the endpoint of a pod.
 func (w *Writer) entriesOf(pod *corev1.Pod) []lease.Entry {
 	uid := identity.UID(pod)
-	return shownEntries(w.Lessee.Where(func(e *lease.Entry) bool { return e.Owner.PodUID == uid && e.Namespace == pod.Namespace }))
+	return entriesForEndpoint(w.Lessee.Where(func(e *lease.Entry) bool { return e.Owner.PodUID == uid && e.Namespace == pod.Namespace }))
 }

@@ -50,24 +50,24 @@ func TestEndpointsWaitForABurstOfPodsToEnd(t *testing.T) {
 	var b burst
 	at := func(after time.Duration, want time.Duration) {
 		t.Helper()
-		if got := b.left(began.Add(after)); got != want && (got > 0 || want > 0) {
+		if got := b.remainingDelay(began.Add(after)); got != want && (got > 0 || want > 0) {
 			t.Errorf("%s after the first pod, endpoints wait for %s, want %s", after, got, want)
 		}
 	}
 	at(0, 0)
-	b.start(began)
+	b.recordStart(began)
 	at(0, burstGap)
 	at(burstGap, 0)
 	last := burstGap / 2
-	b.start(began.Add(last))
+	b.recordStart(began.Add(last))
 	at(burstGap, last)
 	at(last+burstGap, 0)
-	for ; last < 2*burstPatience; last += burstGap / 2 {
-		b.start(began.Add(last))
-		at(last, min(burstGap, burstPatience-last))
+	for ; last < 2*maxBurstDelay; last += burstGap / 2 {
+		b.recordStart(began.Add(last))
+		at(last, min(burstGap, maxBurstDelay-last))
 	}
 	last += burstGap
-	b.start(began.Add(last)) // another one
+	b.recordStart(began.Add(last)) // another one
 	at(last, burstGap)
 }
 
@@ -77,7 +77,7 @@ func TestEndpointsOfALongBurstKeepPaceWithItsPods(t *testing.T) {
 	var b burst
 	began := time.Now()
 	var started []time.Time
-	var rested time.Time
+	var cooledDown time.Time
 	written, recently := 0, 0
 	for tick := range minutes * 60 * 100 {
 		now := began.Add(time.Duration(tick) * 10 * time.Millisecond)
@@ -85,22 +85,22 @@ func TestEndpointsOfALongBurstKeepPaceWithItsPods(t *testing.T) {
 			recently = 0
 		}
 		if tick%(100/rate) == 0 {
-			b.start(now)
+			b.recordStart(now)
 			started = append(started, now)
 		}
-		if written == len(started) || b.left(now) > 0 || now.Before(rested) {
+		if written == len(started) || b.remainingDelay(now) > 0 || now.Before(cooledDown) {
 			continue
 		}
-		if late := now.Sub(started[written]); late > burstPatience*3/2 {
+		if late := now.Sub(started[written]); late > maxBurstDelay*3/2 {
 			t.Fatalf("the endpoint of pod %d is written %s after its start", written, late)
 		}
 		written++
-		rested = now.Add(b.pause(now, len(started)-written))
+		cooledDown = now.Add(b.pauseAfterWrite(now, len(started)-written))
 		if recently++; recently > rate*3/2 {
 			t.Fatalf("%s after the first pod, %d endpoints are written in a second in which %d pods start", now.Sub(began), recently, rate)
 		}
 	}
-	if pause := b.pause(b.last.Add(burstGap), 100); pause > 0 {
+	if pause := b.pauseAfterWrite(b.lastStart.Add(burstGap), 100); pause > 0 {
 		t.Errorf("after the burst, endpoints wait for %s", pause)
 	}
 }
@@ -112,23 +112,23 @@ func TestOldListOfEndpointsTakesNothingBack(t *testing.T) {
 		return lease.Endpoint{Namespace: "default", Pod: pod, Version: version}
 	}
 	for pod, version := range map[string]string{"changed": "101", "made": "100", "deleted-by-hand": "8"} {
-		v.saw(at(pod, version))
+		v.store(at(pod, version))
 	}
-	if v.isComplete() {
+	if v.hasListed() {
 		t.Error("without a list, what is not known is taken for not there")
 	}
-	for e := range v.known {
-		v.wrote(&lease.Endpoint{Namespace: e.Namespace, Pod: e.Name, Version: "8"}, errors.New("no answer"))
+	for e := range v.cached {
+		v.recordWriteResult(&lease.Endpoint{Namespace: e.Namespace, Pod: e.Name, Version: "8"}, errors.New("no answer"))
 	}
 	v.replace([]lease.Endpoint{at("changed", "9"), at("of-an-earlier-agent", "7")}, "99")
 	got := map[string]string{}
-	for name, e := range v.known {
+	for name, e := range v.cached {
 		got[name.Name] = e.Version
 	}
-	if diff := cmp.Diff(map[string]string{"changed": "101", "made": "100", "of-an-earlier-agent": "7"}, got); diff != "" || !v.isComplete() {
-		t.Errorf("complete: %t, known (-want +got):\n%s", v.isComplete(), diff)
+	if diff := cmp.Diff(map[string]string{"changed": "101", "made": "100", "of-an-earlier-agent": "7"}, got); diff != "" || !v.hasListed() {
+		t.Errorf("complete: %t, known (-want +got):\n%s", v.hasListed(), diff)
 	}
-	if v.settled(types.NamespacedName{Namespace: "default", Name: "changed"}) || !v.settled(types.NamespacedName{Namespace: "default", Name: "deleted-by-hand"}) {
+	if v.isSettled(types.NamespacedName{Namespace: "default", Name: "changed"}) || !v.isSettled(types.NamespacedName{Namespace: "default", Name: "deleted-by-hand"}) {
 		t.Error("a list settles the updates without an answer of those that are gone, and no others")
 	}
 }
@@ -139,7 +139,7 @@ func TestUpdateWithoutAnswerIsSettledByNoneThatWasJudgedBefore(t *testing.T) {
 	at := func(version string) *lease.Endpoint {
 		return &lease.Endpoint{Namespace: "default", Pod: "web-0", Version: version}
 	}
-	v.wrote(at("10"), errors.New("no answer"))
+	v.recordWriteResult(at("10"), errors.New("no answer"))
 	for _, test := range []struct {
 		version string
 		err     error
@@ -151,14 +151,14 @@ func TestUpdateWithoutAnswerIsSettledByNoneThatWasJudgedBefore(t *testing.T) {
 		{"10", lease.ErrConflict, true},
 		{"11", nil, true},
 	} {
-		v.doubtful[nameOf(at(""))] = "10"
-		v.wrote(at(test.version), test.err)
-		if got := v.settled(nameOf(at(""))); got != test.settles {
+		v.writesInDoubt[nameOf(at(""))] = "10"
+		v.recordWriteResult(at(test.version), test.err)
+		if got := v.isSettled(nameOf(at(""))); got != test.settles {
 			t.Errorf("one judged on version %q that ended with %v settles one judged on 10: %t", test.version, test.err, got)
 		}
 	}
-	v.saw(*at("12"))
-	v.saw(*at("11"))
+	v.store(*at("12"))
+	v.store(*at("11"))
 	if e, _ := v.get(nameOf(at(""))); e.Version != "12" {
 		t.Errorf("version %s is taken for the last one", e.Version)
 	}
@@ -188,7 +188,7 @@ func TestEndpointThatDiffersFromTheJournalNeedsRepair(t *testing.T) {
 		for ifname, addr := range test.named {
 			e.Addresses = append(e.Addresses, lease.EndpointAddress{Interface: ifname, Addr: netip.MustParseAddr(addr)})
 		}
-		w.View.saw(e)
+		w.View.store(e)
 		if got := w.needsRepair(pod, entries); got != test.want {
 			t.Errorf("an endpoint that names %s needs repair: %t, want %t", name, got, test.want)
 		}
@@ -218,7 +218,7 @@ func TestStatusTellsAddressesThatAnEarlierNodeLeased(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if got := leasedBefore(&e, &b, lease.Node{Name: "a", UID: "a"}); got != test.want {
+		if got := wasLeasedByEarlierNode(&e, &b, lease.Node{Name: "a", UID: "a"}); got != test.want {
 			t.Errorf("%s: %v, want %v", name, got, test.want)
 		}
 	}
@@ -258,7 +258,7 @@ func TestEndpointOfAPinThatIsBeingReleasedIsLookedAtAgain(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		held, err := isHeld(&test.entry, &b, test.node)
+		held, err := isLeasedAndPinnedIn(&test.entry, &b, test.node)
 		if held != test.held || errors.Is(err, errReleasing) == test.decided {
 			t.Errorf("%s: held %v, %v", name, held, err)
 		}

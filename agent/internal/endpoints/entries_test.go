@@ -18,7 +18,7 @@ import (
 // The address of net1's other family is at another node, from where the next
 // ADD takes it over: until then the endpoint is all that leads there.
 func TestEndpointOfAPodKeepsTheFamilyThatALostJournalDoesNotTell(t *testing.T) {
-	told := func(ifname, addr, container string) lease.Entry {
+	answered := func(ifname, addr, container string) lease.Entry {
 		return lease.Entry{Addr: netip.MustParseAddr(addr), State: lease.Assigned, Sticky: true, Container: container, Owner: lease.Owner{PodUID: "u", Interface: ifname}}
 	}
 	old := lease.Endpoint{Sticky: true, Addresses: []lease.EndpointAddress{
@@ -31,15 +31,15 @@ func TestEndpointOfAPodKeepsTheFamilyThatALostJournalDoesNotTell(t *testing.T) {
 		entry lease.Entry
 		want  string
 	}{
-		"a lost journal":               {told("net1", "10.0.0.1", lease.UnknownSandbox), "net1 10.0.0.1, net1 fd00::1, net2 10.0.0.2"},
-		"another address of a family":  {told("net1", "10.0.0.9", lease.UnknownSandbox), "net1 10.0.0.9, net1 fd00::1, net2 10.0.0.2, was:net1 10.0.0.1"},
-		"an ADD that has one family":   {told("net1", "10.0.0.1", "c1"), "net1 10.0.0.1, net2 10.0.0.2, was:net1 fd00::1"},
-		"an ADD of another interface":  {told("net3", "10.0.0.3", "c1"), "net3 10.0.0.3, net1 10.0.0.1, net1 fd00::1, net2 10.0.0.2"},
+		"a lost journal":               {answered("net1", "10.0.0.1", lease.UnknownSandbox), "net1 10.0.0.1, net1 fd00::1, net2 10.0.0.2"},
+		"another address of a family":  {answered("net1", "10.0.0.9", lease.UnknownSandbox), "net1 10.0.0.9, net1 fd00::1, net2 10.0.0.2, was:net1 10.0.0.1"},
+		"an ADD that has one family":   {answered("net1", "10.0.0.1", "c1"), "net1 10.0.0.1, net2 10.0.0.2, was:net1 fd00::1"},
+		"an ADD of another interface":  {answered("net3", "10.0.0.3", "c1"), "net3 10.0.0.3, net1 10.0.0.1, net1 fd00::1, net2 10.0.0.2"},
 		"a pod of no StatefulSet's":    {lease.Entry{Addr: netip.MustParseAddr("10.0.0.3"), Owner: lease.Owner{Interface: "net3"}}, "net3 10.0.0.3"},
-		"a lost journal, of a v6 only": {told("net1", "fd00::1", lease.UnknownSandbox), "net1 fd00::1, net1 10.0.0.1, net2 10.0.0.2"},
+		"a lost journal, of a v6 only": {answered("net1", "fd00::1", lease.UnknownSandbox), "net1 fd00::1, net1 10.0.0.1, net2 10.0.0.2"},
 	} {
 		var got []string
-		for _, a := range w.desired(old, pod, []lease.Entry{test.entry}).Addresses {
+		for _, a := range w.desiredEndpoint(old, pod, []lease.Entry{test.entry}).Addresses {
 			got = append(got, a.Interface+" "+a.Addr.String())
 		}
 		if strings.Join(got, ", ") != test.want {
@@ -54,7 +54,7 @@ func TestEndpointLosesTheInterfaceThatItsStatefulSetHasNoMore(t *testing.T) {
 	entry := lease.Entry{Addr: first.Addr, State: lease.Assigned, Sticky: true, Container: "c1", Owner: lease.Owner{PodUID: "u", Interface: "eth0"}}
 	for networks, want := range map[string]int{"": 1, "net": 2, "[": 2} {
 		pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Annotations: map[string]string{"k8s.v1.cni.cncf.io/networks": networks}}}
-		if got := New(Config{}).desired(old, pod, []lease.Entry{entry}).Addresses; len(got) != want {
+		if got := New(Config{}).desiredEndpoint(old, pod, []lease.Entry{entry}).Addresses; len(got) != want {
 			t.Errorf("a pod with the networks %q: the endpoint names %v, want %d addresses", networks, got, want)
 		}
 	}
@@ -88,7 +88,7 @@ func TestEndpointNamesWhatIsRetainedOfAPodThatHasMore(t *testing.T) {
 			t.Fatal(err)
 		}
 		var got []string
-		for _, e := range shownEntries(l.Where(func(e *lease.Entry) bool { return e.Owner.PodUID == "u" })) {
+		for _, e := range entriesForEndpoint(l.Where(func(e *lease.Entry) bool { return e.Owner.PodUID == "u" })) {
 			got = append(got, e.Addr.String())
 		}
 		if !slices.Equal(got, test.want) {

@@ -14,7 +14,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// OtherPods returns the other pods of a pod's virtual machine that have not ended, by a quorum read.
+// OtherPods lists the other pods of the same virtual machine that have not ended, with a quorum read.
 func OtherPods(ctx context.Context, c *cluster.Client, pod *corev1.Pod, machine string) ([]corev1.Pod, error) {
 	pods, err := c.Kube().Pods(pod.Namespace).List(ctx, metav1.ListOptions{LabelSelector: identity.InstanceSelector(pod)})
 	if err != nil {
@@ -26,15 +26,18 @@ func OtherPods(ctx context.Context, c *cluster.Client, pod *corev1.Pod, machine 
 	}), nil
 }
 
-// errMigrating is returned until the later pod of a virtual machine has ended, or the earlier one.
+// errMigrating means that a virtual machine is migrating, and that its endpoint belongs to the newer pod. The
+// error lasts until one of the two pods has ended.
 var errMigrating = errors.New("the endpoint shows a later pod of the virtual machine")
 
-// awaitLater returns errMigrating if the endpoint of a pod's virtual machine shows a later pod that goes on. If the
-// machine migrates to other networks, each of the two nodes has leases of it.
-func (w *Writer) awaitLater(ctx context.Context, pod *corev1.Pod, e *lease.Endpoint) error {
+// checkNoNewerPod returns errMigrating if the endpoint of the pod's virtual machine names a newer pod that
+// has not ended. The lease alone cannot decide this: if the machine migrates to other networks, both nodes
+// have leases for it.
+func (w *Writer) checkNoNewerPod(ctx context.Context, pod *corev1.Pod, e *lease.Endpoint) error {
 	others, err := OtherPods(ctx, w.Cluster, pod, e.Pod)
 	for _, other := range others {
-		later := pod.CreationTimestamp.Before(&other.CreationTimestamp) || identity.IsMigrationTarget(&other) && !identity.IsMigrationTarget(pod)
+		onlyOtherIsTarget := identity.IsMigrationTarget(&other) && !identity.IsMigrationTarget(pod)
+		later := pod.CreationTimestamp.Before(&other.CreationTimestamp) || onlyOtherIsTarget
 		if string(other.UID) == e.PodUID && later {
 			return errMigrating
 		}

@@ -18,15 +18,15 @@ import (
 type View struct {
 	lease.Cluster
 	mu sync.Mutex
-	// complete is set after the first list.
-	complete bool
-	// pruned is set if the last endpoint that was written with networks was stored without them: its definition is that of
-	// an earlier release, or Spiderpool's.
-	pruned atomic.Bool
-	known  map[types.NamespacedName]lease.Endpoint
-	// doubtful has the versions on which updates without an answer were based. Such an update
-	// may still take effect, also after a read.
-	doubtful map[types.NamespacedName]string
+	// listed is set after the first list.
+	listed bool
+	// networksPruned is set if the API server dropped the network fields from the last endpoint that was
+	// written with them. The installed CRD is then an earlier release's, or Spiderpool's.
+	networksPruned atomic.Bool
+	cached         map[types.NamespacedName]lease.Endpoint
+	// writesInDoubt holds, for each endpoint, the resourceVersion of an update that got no response. Such an
+	// update may still take effect, even after a later read.
+	writesInDoubt map[types.NamespacedName]string
 }
 
 func nameOf(e *lease.Endpoint) types.NamespacedName {
@@ -35,15 +35,16 @@ func nameOf(e *lease.Endpoint) types.NamespacedName {
 
 // NewView returns a View of a cluster.
 func NewView(c lease.Cluster) *View {
-	return &View{Cluster: c, known: map[types.NamespacedName]lease.Endpoint{}, doubtful: map[types.NamespacedName]string{}}
+	return &View{Cluster: c, cached: map[types.NamespacedName]lease.Endpoint{}, writesInDoubt: map[types.NamespacedName]string{}}
 }
 
-// Endpoint is a method of [lease.Cluster], like the next two.
+// Endpoint fetches an endpoint and updates the cache. Like PutEndpoint and DeleteEndpoint, it implements
+// [lease.Cluster].
 func (v *View) Endpoint(ctx context.Context, namespace, pod string) (lease.Endpoint, error) {
 	e, err := v.Cluster.Endpoint(ctx, namespace, pod)
 	switch {
 	case err == nil:
-		v.saw(e)
+		v.store(e)
 	case errors.Is(err, lease.ErrNotFound):
 		v.forget(types.NamespacedName{Namespace: namespace, Name: pod})
 	}
@@ -53,12 +54,12 @@ func (v *View) Endpoint(ctx context.Context, namespace, pod string) (lease.Endpo
 func (v *View) PutEndpoint(ctx context.Context, e lease.Endpoint) (lease.Endpoint, error) {
 	stored, err := v.Cluster.PutEndpoint(ctx, e)
 	if err == nil {
-		v.saw(stored)
+		v.store(stored)
 		if len(networksOf(&e)) > 0 {
-			v.pruned.Store(len(networksOf(&stored)) == 0)
+			v.networksPruned.Store(len(networksOf(&stored)) == 0)
 		}
 	}
-	v.wrote(&e, err)
+	v.recordWriteResult(&e, err)
 	return stored, err
 }
 
@@ -70,77 +71,78 @@ func (v *View) DeleteEndpoint(ctx context.Context, e lease.Endpoint) error {
 	return err
 }
 
-// saw caches an endpoint, unless a later version is cached.
-func (v *View) saw(e lease.Endpoint) {
+// store caches an endpoint, unless a later version is cached.
+func (v *View) store(e lease.Endpoint) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	if !lease.Newer(v.known[nameOf(&e)].Version, e.Version) {
-		v.known[nameOf(&e)] = e
+	if !lease.Newer(v.cached[nameOf(&e)].Version, e.Version) {
+		v.cached[nameOf(&e)] = e
 	}
 }
 
 func (v *View) forget(name types.NamespacedName) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	delete(v.known, name)
+	delete(v.cached, name)
 }
 
-// wrote records the result of an update. After a success or a conflict, no earlier update that
-// was based on the same or an older version can take effect.
-func (v *View) wrote(e *lease.Endpoint, err error) {
+// recordWriteResult records whether an update is in doubt. After a success or a conflict, no earlier update
+// that was based on the same or an older resourceVersion can take effect.
+func (v *View) recordWriteResult(e *lease.Endpoint, err error) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	if lease.Newer(v.doubtful[nameOf(e)], e.Version) {
+	if lease.Newer(v.writesInDoubt[nameOf(e)], e.Version) {
 		return
 	}
 	switch {
 	case err == nil || errors.Is(err, lease.ErrConflict):
-		delete(v.doubtful, nameOf(e))
+		delete(v.writesInDoubt, nameOf(e))
 	case !errors.Is(err, lease.ErrRefused):
-		v.doubtful[nameOf(e)] = e.Version
+		v.writesInDoubt[nameOf(e)] = e.Version
 	}
 }
 
-func (v *View) storesNetworks() bool { return !v.pruned.Load() }
+func (v *View) storesNetworks() bool { return !v.networksPruned.Load() }
 
-// isComplete reports whether an endpoint that is not cached most likely does not exist.
-func (v *View) isComplete() bool {
+// hasListed reports whether a list has filled the cache. From then on, an endpoint that is not cached most
+// likely does not exist.
+func (v *View) hasListed() bool {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	return v.complete
+	return v.listed
 }
 
 // get returns an endpoint from the cache.
 func (v *View) get(name types.NamespacedName) (e lease.Endpoint, ok bool) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	e, ok = v.known[name]
+	e, ok = v.cached[name]
 	return e, ok
 }
 
-// settled reports whether no update of the endpoint by this agent can still take effect.
-func (v *View) settled(name types.NamespacedName) bool {
+// isSettled reports whether this agent has no unanswered update of the endpoint that could still take effect.
+func (v *View) isSettled(name types.NamespacedName) bool {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	_, doubtful := v.doubtful[name]
+	_, doubtful := v.writesInDoubt[name]
 	return !doubtful
 }
 
-// Leave removes the endpoint of a deleted pod. Garbage collection deletes it, unless it is an
-// identity's.
-func (v *View) Leave(namespace, pod, podUID string) {
+// ForgetDeletedPod drops the endpoint of a deleted pod from the cache, because Kubernetes garbage collection
+// deletes it. The endpoint of an identity outlives its pod, and stays cached.
+func (v *View) ForgetDeletedPod(namespace, pod, podUID string) {
 	name := types.NamespacedName{Namespace: namespace, Name: pod}
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	if e, ok := v.known[name]; ok && e.PodUID == podUID && !e.Sticky {
-		delete(v.known, name)
-		delete(v.doubtful, name)
+	if e, ok := v.cached[name]; ok && e.PodUID == podUID && !e.Sticky {
+		delete(v.cached, name)
+		delete(v.writesInDoubt, name)
 	}
 }
 
-// replace fills the cache from a list of the node's endpoints, which may be old: endpoints of
-// a later version than the list's stay. An update of an endpoint that does not exist cannot
-// take effect.
+// replace refills the cache from a list of the node's endpoints. The list may be stale, so cached endpoints
+// that are newer than the list stay. Writes in doubt are forgotten for endpoints that do not exist, because
+// they cannot take effect.
 func (v *View) replace(listed []lease.Endpoint, version string) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -148,13 +150,13 @@ func (v *View) replace(listed []lease.Endpoint, version string) {
 	for _, e := range listed {
 		now[nameOf(&e)] = e
 	}
-	for name, e := range v.known {
+	for name, e := range v.cached {
 		if lease.Newer(e.Version, version) {
 			now[name] = e
 		}
 	}
-	v.known, v.complete = now, true
-	maps.DeleteFunc(v.doubtful, func(name types.NamespacedName, _ string) bool {
+	v.cached, v.listed = now, true
+	maps.DeleteFunc(v.writesInDoubt, func(name types.NamespacedName, _ string) bool {
 		_, there := now[name]
 		return !there
 	})

@@ -13,27 +13,29 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// RestateAll restates the endpoints of the identities that have addresses in the journal.
-func (w *Writer) RestateAll(ctx context.Context) error {
+// ReplayAll rewrites, after a restore of etcd, the endpoints of all identities that have addresses in the
+// journal.
+func (w *Writer) ReplayAll(ctx context.Context) error {
 	of := map[types.NamespacedName][]lease.Entry{}
 	for _, e := range w.Lessee.Entries() {
-		if e.Sticky && e.PoolKnown() && (e.State == lease.Assigned || e.State == lease.Retained) {
+		owned := e.State == lease.Assigned || e.State == lease.Retained
+		if e.Sticky && e.PoolKnown() && owned {
 			name := types.NamespacedName{Namespace: e.Namespace, Name: e.Pod}
 			of[name] = append(of[name], e)
 		}
 	}
 	var errs []error
 	for name, entries := range of {
-		if err := w.restate(ctx, name, entries); err != nil {
+		if err := w.replayEndpoint(ctx, name, entries); err != nil {
 			errs = append(errs, fmt.Errorf("endpoint %s/%s: %w", name.Namespace, name.Name, err))
 		}
 	}
 	return errors.Join(errs...)
 }
 
-// restate makes the endpoint of an identity name the addresses of these entries. The next pod
-// of the identity may start on another node, which finds them by the endpoint alone.
-func (w *Writer) restate(ctx context.Context, name types.NamespacedName, entries []lease.Entry) error {
+// replayEndpoint writes the addresses of these entries to the endpoint of an identity. The identity's next
+// pod may start on another node, which can find the addresses only through the endpoint.
+func (w *Writer) replayEndpoint(ctx context.Context, name types.NamespacedName, entries []lease.Entry) error {
 	old, err := w.View.Endpoint(ctx, name.Namespace, name.Name)
 	if err != nil && cluster.IgnoreNotFound(err) != nil {
 		return err
@@ -57,7 +59,7 @@ func (w *Writer) restate(ctx context.Context, name types.NamespacedName, entries
 	if next.OwnerKind == "" || !old.Sticky {
 		next.OwnerKind, next.OwnerName = ownerOfIdentity(&entries[0])
 	}
-	return w.send(ctx, next)
+	return w.putEndpoint(ctx, next)
 }
 
 // ownerOfIdentity returns the owner that the endpoint of an identity names.

@@ -12,7 +12,7 @@ import (
 )
 
 // Some pods ask for a static address of their first interface: single pods for any, and in some
-// runs those of the StatefulSet db for theirs by ordinal. Others may have it, or its node may.
+// runs the pods of the StatefulSet db for theirs by ordinal. Others may have it, or its node may.
 
 // choose creates a pod that asks for a static address.
 func (h *sim) choose() {
@@ -23,33 +23,33 @@ func (h *sim) choose() {
 	h.count("address chosen")
 	h.create(&simPod{
 		name: fmt.Sprintf("one-%d", h.created), v4: true, interfaces: []string{simFirst}, networks: inNet(false),
-		chosen: []netip.Addr{simChosen(h.random.IntN(7))},
+		static: []netip.Addr{simStatic(h.random.IntN(7))},
 	})
 }
 
-// simChosen returns one of the addresses that the pool four always has.
-func simChosen(n int) netip.Addr { return netip.MustParseAddr(fmt.Sprintf("10.0.0.%d", 12+n)) }
+// simStatic returns one of the addresses that the pool four always has.
+func simStatic(n int) netip.Addr { return netip.MustParseAddr(fmt.Sprintf("10.0.0.%d", 12+n)) }
 
 // choices returns the addresses that a StatefulSet's pods ask for, by ordinal.
-func (h *sim) choices(s *simSet) (chosen []netip.Addr) {
+func (h *sim) choices(s *simSet) (static []netip.Addr) {
 	if s.name != "db" || h.seed%3 > 0 {
 		return nil
 	}
 	for i := range 2 * simReplicas {
-		chosen = append(chosen, simChosen(i))
+		static = append(static, simStatic(i))
 	}
-	return chosen
+	return static
 }
 
 // choice returns the address that a pod asks for.
 func (p *simPod) choice() (addr netip.Addr, ok bool) {
-	if len(p.chosen) == 0 {
+	if len(p.static) == 0 {
 		return netip.Addr{}, false
 	}
 	if !p.sticky() {
-		return p.chosen[0], true
+		return p.static[0], true
 	}
-	return p.chosen[p.ordinal()], true
+	return p.static[p.ordinal()], true
 }
 
 func (p *simPod) ordinal() (n int) {
@@ -61,7 +61,7 @@ func (p *simPod) ordinal() (n int) {
 
 // choosing is the annotation of a pod that asks for static addresses.
 func (p *simPod) choosing() (key, value string) {
-	text, err := json.Marshal(map[string][]netip.Addr{"eth0": p.chosen})
+	text, err := json.Marshal(map[string][]netip.Addr{"eth0": p.static})
 	if err != nil {
 		panic(err)
 	}

@@ -63,17 +63,17 @@ func (api *simAPI) shown(version uint64) string {
 	return fmt.Sprint((int(version)+api.lead)*10 + api.restores)
 }
 
-// simLog hears of the end of [Agent.restate]'s first part.
+// simLog hears of the end of [Agent.replayJournal]'s first part.
 type simLog struct {
 	slog.Handler
-	restated *atomic.Bool
+	replayed *atomic.Bool
 }
 
 func (simLog) Enabled(context.Context, slog.Level) bool { return true }
 
 func (l simLog) Handle(_ context.Context, r slog.Record) error {
-	if r.Message == journalRestated {
-		l.restated.Store(true)
+	if r.Message == journalReplayedMessage {
+		l.replayed.Store(true)
 	}
 	return nil
 }
@@ -101,19 +101,19 @@ func (h *sim) renewLease() {
 	}
 }
 
-// isRestating reports whether an agent has yet to restate its journal, and isRecovering whether
+// isReplayPending reports whether an agent has yet to replay its journal, and isRecovering whether
 // new assignments have yet to begin somewhere.
-func (h *sim) isRestating() bool {
-	return h.setBacks > 0 && slices.ContainsFunc(h.nodes, func(n *simNode) bool { return !n.restated.Load() })
+func (h *sim) isReplayPending() bool {
+	return h.setBacks > 0 && slices.ContainsFunc(h.nodes, func(n *simNode) bool { return !n.replayed.Load() })
 }
 
 func (h *sim) isRecovering() bool {
-	return h.isRestating() || h.setBacks > 0 && time.Since(h.setBackAt) < 2*restore.Hold
+	return h.isReplayPending() || h.setBacks > 0 && time.Since(h.restoredAt) < 2*restore.Hold
 }
 
-// setBack restores the API server's objects to an earlier version. All agents have seen a
+// restoreEtcd restores the API server's objects to an earlier version. All agents have seen a
 // renewal since, so that they know: the latest renewal is ten seconds old at most.
-func (h *sim) setBack() {
+func (h *sim) restoreEtcd() {
 	then := h.api.now() - min(h.api.now(), uint64(1+h.random.IntN(150)))
 	if then <= h.founded || h.away.Load() || h.isRecovering() || !h.isSound(then) {
 		return
@@ -125,9 +125,9 @@ func (h *sim) setBack() {
 	h.api.restore(then, bump)
 	h.founded = h.api.restored
 	h.setBacks++
-	h.setBackAt = time.Now()
+	h.restoredAt = time.Now()
 	for _, n := range h.nodes {
-		n.restated.Store(false)
+		n.replayed.Store(false)
 		n.number, _ = strconv.Atoi(n.object(h).Labels[v2beta1.LabelNodeNumber]) // written by [simNode.labels]
 		if n.agent != nil {
 			n.agent.deaf = true
@@ -197,13 +197,13 @@ func (h *sim) restorePods() {
 		if p == nil || p.uid != string(pod.UID) || p.nodeName() != pod.Spec.NodeName || p.finished {
 			was := *h.every[string(pod.UID)]
 			p = &was
-			p.cards = nil
-			p.node, p.sandbox, p.told, p.adding, p.finished, p.back = nil, nil, nil, nil, pod.Status.Phase == corev1.PodSucceeded, true
+			p.nics = nil
+			p.node, p.sandbox, p.reported, p.adding, p.finished, p.back = nil, nil, nil, nil, pod.Status.Phase == corev1.PodSucceeded, true
 			if i := slices.IndexFunc(h.nodes, func(n *simNode) bool { return n.name == pod.Spec.NodeName }); i >= 0 {
 				p.node = h.nodes[i]
 			}
 			if pod.Status.PodIP != "" {
-				p.told = &simSandbox{}
+				p.reported = &simSandbox{}
 			}
 		}
 		p.leaving, p.set = pod.DeletionTimestamp != nil, nil
@@ -261,7 +261,7 @@ func (h *sim) endOrphan() {
 	}
 }
 
-// endFormer ends the sandbox that a pod had on the node before it was set back to a state in
+// endFormer ends the sandbox that a pod had on the node before etcd was restored to a state in
 // which it was bound to none.
 func (h *sim) endFormer(p *simPod, n *simNode) {
 	h.orphans = slices.DeleteFunc(h.orphans, func(o *simPod) bool {
@@ -275,16 +275,16 @@ func (h *sim) endFormer(p *simPod, n *simNode) {
 
 // endOrphans ends all of them if their grace period is over before the time d has passed.
 func (h *sim) endOrphans(d time.Duration) {
-	for len(h.orphans) > 0 && time.Since(h.setBackAt)+d > simGrace {
+	for len(h.orphans) > 0 && time.Since(h.restoredAt)+d > simGrace {
 		h.endOrphan()
 	}
 }
 
-// startAnew starts the agents anew that have noticed that the API server was set back, as [Run]
+// restartAgents restarts the agents that have noticed a restore of etcd, as [Run]
 // does.
-func (h *sim) startAnew() {
+func (h *sim) restartAgents() {
 	for _, n := range h.nodes {
-		if n.agent != nil && n.agent.setBack.Load() {
+		if n.agent != nil && n.agent.restored.Load() {
 			h.logf("%s starts anew", n.agent.process.name)
 			h.crash(n)
 			h.boot(n)
@@ -292,7 +292,7 @@ func (h *sim) startAnew() {
 	}
 }
 
-// recover lets all agents restate their journals, and waits until new assignments may begin.
+// recover lets all agents replay their journals, and waits until new assignments may begin.
 func (h *sim) recover() {
 	for minutes := 0; h.isRecovering(); minutes++ {
 		if minutes > 10 {
@@ -301,7 +301,7 @@ func (h *sim) recover() {
 			}
 			return
 		}
-		h.startAnew()
+		h.restartAgents()
 		for _, n := range h.nodes {
 			if n.agent == nil && !n.off {
 				h.boot(n)

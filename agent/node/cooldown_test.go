@@ -16,9 +16,9 @@ import (
 func TestAddressOfAScarcePoolRestsUntilItsSandboxIsGone(t *testing.T) {
 	d := netnsDir(t.TempDir())
 	path := nameIn(t, string(d), "past")
-	past := d.find(path)
+	past := d.locate(path)
 	removeName(t, path)
-	there := d.find(nameIn(t, string(d), "there"))
+	there := d.locate(nameIn(t, string(d), "there"))
 	shown := newSimCache("pods", func(*corev1.Pod) bool { return true })
 	deleting := metav1.Now()
 	shown.store.set("default/lives", &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: "lives", UID: "u"}})
@@ -34,7 +34,7 @@ func TestAddressOfAScarcePoolRestsUntilItsSandboxIsGone(t *testing.T) {
 		return e
 	}
 	kept := entry("ends", past)
-	kept.Since = began.Add(retryRest)
+	kept.Since = began.Add(sandboxRetryCoolDown)
 	long := daemon.DefaultConfig()
 	long.CoolDown.Duration += time.Second
 	for claim, test := range map[string]struct {
@@ -53,8 +53,8 @@ func TestAddressOfAScarcePoolRestsUntilItsSandboxIsGone(t *testing.T) {
 		"the pool has others":                      {entry("ends", past), rich, daemon.DefaultConfig(), false},
 		"the administrator has it rest for longer": {entry("ends", past), scarce, long, false},
 	} {
-		r := newEarlyRests(&pods{informer: shown.informer()}, d, &test.config)
-		if got := len(r.over([]lease.Entry{test.entry}, []lease.Pool{test.recent})) > 0; got != test.want {
+		r := newEarlyCoolDown(&podCache{informer: shown.informer()}, d, &test.config)
+		if got := len(r.filterReusable([]lease.Entry{test.entry}, []lease.Pool{test.recent})) > 0; got != test.want {
 			t.Errorf("%s: the rest is over: %t, want %t", claim, got, test.want)
 		}
 	}
@@ -66,14 +66,14 @@ func TestWaitingPodGetsTheAddressAsSoonAsTheSandboxIsGone(t *testing.T) {
 	s.node(t, "next-one")
 	l := s.begin(t, "next-one", leasetest.NewDisk(nil))
 	l.netns = netnsDir(t.TempDir())
-	l.leases.rests.netns = l.netns
+	l.leaseLoop.earlyCoolDown.netns = l.netns
 	const only = "10.97.0.1-10.97.0.1"
 	first, next := l.bear(t, "next-one-leaves", false), l.bear(t, "next-one-waits", false)
 	addr, netns := l.giveSeen(t, first, only)
 	l.vanish(t, first.Name)
 	l.stop(t, first)
 	p := detailed(t, only)
-	l.demand.use(p.Name)
+	l.demand.markUsed(p.Name)
 	got := make(chan []lease.Entry, 1)
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
@@ -84,13 +84,15 @@ func TestWaitingPodGetsTheAddressAsSoonAsTheSandboxIsGone(t *testing.T) {
 		})
 		got <- entries
 	}()
-	eventually(t, func() bool { return l.demand.waitingFor(p.Name) == 1 }, "the pod waits")
-	free := func() bool { return len(l.leases.rests.over(l.lessee.Entries(), []lease.Pool{p})) > 0 }
+	eventually(t, func() bool { return l.demand.countWaiting(p.Name) == 1 }, "the pod waits")
+	free := func() bool {
+		return len(l.leaseLoop.earlyCoolDown.filterReusable(l.lessee.Entries(), []lease.Pool{p})) > 0
+	}
 	if free() {
 		t.Error("the address is free while there is the sandbox")
 	}
 	removeName(t, netns)
-	l.lessee.EndRest(l.leases.rests.over(l.lessee.Entries(), []lease.Pool{p}))
+	l.lessee.EndRest(l.leaseLoop.earlyCoolDown.filterReusable(l.lessee.Entries(), []lease.Pool{p}))
 	if entries := <-got; len(entries) != 1 || entries[0].Addr != addr {
 		t.Errorf("the pod that waits got %v, want %s", entries, addr)
 	}

@@ -49,7 +49,7 @@ func TestPodGetsItsChosenAddressFromTheReserveOfAnotherNode(t *testing.T) {
 		}
 	}()
 	eventually(t, func() bool {
-		if err := rich.leases.round(t.Context()); err != nil {
+		if err := rich.leaseLoop.reconcile(t.Context()); err != nil {
 			t.Error(err)
 		}
 		select {
@@ -145,8 +145,8 @@ func TestAddressOfTheNetworksAnnotationIsNotIgnored(t *testing.T) {
 }
 
 // addOf is the ADD of a pod's first interface with the addresses that the runtime asks for.
-func addOf(pod *corev1.Pod, container string, chosen ...netip.Addr) *cni.AddRequest {
-	return &cni.AddRequest{Network: "lan", Chosen: chosen, Attachment: cni.Attachment{
+func addOf(pod *corev1.Pod, container string, static ...netip.Addr) *cni.AddRequest {
+	return &cni.AddRequest{Network: "lan", Chosen: static, Attachment: cni.Attachment{
 		ContainerID: container, Interface: "eth0", Pod: cni.Pod{Namespace: pod.Namespace, Name: pod.Name, UID: string(pod.UID)},
 	}}
 }

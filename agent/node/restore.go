@@ -1,0 +1,117 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"net/netip"
+	"slices"
+	"time"
+
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/util/wait"
+
+	"github.com/holdfast-ipam/holdfast/internal/clock"
+	"github.com/holdfast-ipam/holdfast/lease"
+)
+
+// When etcd is restored from a snapshot, the API server's objects go back in time, but journals and running
+// pods do not. The journals are correct, so each agent replays its journal: it writes its leases, pins and
+// endpoints again.
+//
+//  1. Package restore detects the restore before any request reaches the restored API server.
+//     [Agent.runWorkers] returns that error, and [Run] restarts the agent, dropping everything that the
+//     agent had read from the API server.
+//  2. [Agent.replayJournal] replays the journal. Until every agent has had time to do so, no ADD is answered
+//     and no controller is elected: a pod in the journal may date from before the snapshot, and its address
+//     may since have gone to another pod.
+//  3. The agent continues as after any other start.
+
+// replayRetryPause is the pause between two attempts to lease addresses that are in the journal but that
+// another node has not yielded yet.
+const replayRetryPause = 2 * time.Second
+
+// isLatestBlockRolledBack detects a restore of etcd. It fetches the most recently changed block in which the
+// node has leases, and reports whether the API server's copy is older than the agent's, or missing. While the
+// node's heartbeats succeed, only a restore or a manual deletion removes a block with addresses in the
+// journal.
+func (a *Agent) isLatestBlockRolledBack(ctx context.Context) (bool, error) {
+	if a.lessee == nil {
+		return false, nil
+	}
+	known, ok := a.lessee.Latest()
+	if !ok {
+		return false, nil
+	}
+	now, err := a.Cluster.Block(ctx, known.Name())
+	var answer apierrors.APIStatus
+	switch {
+	case errors.Is(err, lease.ErrNotFound):
+		return a.lessee.Ready() == nil && slices.ContainsFunc(a.lessee.Entries(), func(e lease.Entry) bool {
+			return e.State != lease.Yielding && !e.Moved && known.Prefix().Contains(e.Addr)
+		}), nil
+	case errors.As(err, &answer):
+		return false, nil // This error says nothing about the block.
+	}
+	return err == nil && lease.Newer(known.Version, now.Version), err
+}
+
+// replayJournal writes the journal's leases and endpoints to the API server again, if etcd was restored since
+// the last replay. It returns when new assignments may begin, or when ctx ends. A lost journal has nothing to
+// replay: [Agent.loadLeases] rebuilds it.
+func (a *Agent) replayJournal(ctx context.Context, lost bool) {
+	hold, pending := a.History.Await(ctx)
+	if !pending {
+		return
+	}
+	a.Log.Warn("etcd was restored, and the API server was set back to an earlier state: writing the journal's leases again before new assignments", "duration", hold)
+	a.replaying.Store(true)
+	defer a.replaying.Store(false)
+	holdEnd := a.Now().Add(hold)
+	var left []netip.Prefix
+	replayed := lost
+	unfinished := func() bool { return !replayed || a.Now().Before(holdEnd) }
+	for ctx.Err() == nil && unfinished() {
+		var err error
+		if replayed {
+			left, err = a.lessee.Restate(ctx, left, false)
+		} else {
+			left, err = a.replayAll(ctx)
+		}
+		if err != nil && ctx.Err() == nil {
+			a.Log.Warn("restate the journal", "outcome", "retry", "err", err)
+		} else if !replayed {
+			replayed = true
+			a.Log.Info(journalReplayedMessage, "blocksLeft", len(left))
+		}
+		clock.Sleep(ctx, wait.Jitter(replayRetryPause, 1), nil)
+	}
+	if ctx.Err() != nil {
+		return
+	}
+	a.blocksToReclaim.add(left...)
+	if err := a.History.Restated(); err != nil {
+		a.Log.Warn("restate the journal: the next start does it again", "err", err)
+	}
+}
+
+// journalReplayedMessage is logged when the whole journal is replayed, except for addresses that another node
+// still leases.
+const journalReplayedMessage = "the journal is restated"
+
+// replayAll replays the journal into all blocks and endpoints. It returns the blocks that need another
+// attempt.
+func (a *Agent) replayAll(ctx context.Context) (left []netip.Prefix, err error) {
+	leases, err := a.blocks.list(ctx)
+	if err != nil {
+		return nil, err
+	}
+	in := a.lessee.Journaled()
+	for _, b := range leases.Blocks {
+		in = append(in, b.Prefix())
+	}
+	slices.SortFunc(in, netip.Prefix.Compare)
+	if left, err = a.lessee.Restate(ctx, slices.Compact(in), true); err != nil {
+		return left, err
+	}
+	return left, a.endpoints.ReplayAll(ctx)
+}
