@@ -16,7 +16,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/daemon"
 )
 
-// Config, GC and Duration are the configuration of both programs.
+// Config, GC and Duration are the configuration types that the agent and the controller share.
 type (
 	Config   = daemon.Config
 	GC       = daemon.GC
@@ -28,7 +28,7 @@ type (
 // Deprecated: it is the type of package node.
 type Agent = node.Agent
 
-// DefaultConfig returns the values of keys that the file does not have.
+// DefaultConfig returns the defaults for keys that the configuration file omits.
 func DefaultConfig() Config { return daemon.DefaultConfig() }
 
 // LoadConfig reads the file at path, and settings.yml beside it if there is one; an empty path
@@ -39,43 +39,44 @@ func LoadConfig(path string) (Config, error) { return daemon.LoadConfig(path) }
 type Role string
 
 const (
-	// RoleAll is both other roles, and that of an agent without one.
+	// RoleAll runs both the node agent and the controller. It is the default.
 	RoleAll Role = "all"
-	// RoleNode is the agent of a node.
+	// RoleNode runs the agent of a node.
 	RoleNode Role = "node"
-	// RoleCluster is the controller of the cluster.
+	// RoleCluster runs the controller of the cluster.
 	RoleCluster Role = "cluster"
 )
 
-// Options are the settings of both programs.
+// Options are the per-process settings of the agent and the controller.
 type Options struct {
-	// Role is the part of the work that the process does; empty for [RoleAll].
+	// Role selects the programs that the process runs. Empty means [RoleAll].
 	Role Role
 	// NodeName is the name of the pod's node.
 	NodeName string
 	// Namespace and PodName are the namespace and the name of the pod.
 	Namespace string
 	PodName   string
-	// Socket is the path of the unix socket, Journal that of the journal. Files beside the
-	// journal have what else outlives the process.
+	// Socket and Journal are the paths of the unix socket and of the journal. Other state that must survive a
+	// restart is kept in files next to the journal.
 	Socket  string
 	Journal string
-	// NetnsDir is the directory of the runtime's network namespaces; empty for none.
+	// NetnsDir is the directory of the runtime's network namespaces. It may be empty.
 	NetnsDir string
-	// NodeNetwork is the path of the unix socket of the container that changes the node's network;
-	// empty for none.
+	// NodeNetwork is the path of the unix socket of the container that configures the node's network. It is
+	// empty if there is no such container.
 	NodeNetwork string
-	// HTTPAddress is where health and metrics are served; empty for none.
+	// HTTPAddress is the listen address for health checks and metrics. Empty disables the listener.
 	HTTPAddress string
-	// MetricsAddress is where metrics are served over HTTPS; empty to serve them at HTTPAddress.
+	// MetricsAddress is the listen address for metrics over HTTPS. If it is empty, metrics are served at
+	// HTTPAddress.
 	MetricsAddress string
-	// WebhookAddress is where the admission webhook is served; empty for none.
+	// WebhookAddress is the listen address of the admission webhook. Empty disables the webhook.
 	WebhookAddress string
-	// Version is the version for STATUS and the log.
+	// Version is the version string that CNI STATUS and the log report.
 	Version string
 }
 
-func (o *Options) shared(history string) daemon.Options {
+func (o *Options) daemonOptions(history string) daemon.Options {
 	return daemon.Options{
 		NodeName: o.NodeName, Namespace: o.Namespace, PodName: o.PodName, Version: o.Version,
 		HTTPAddress: o.HTTPAddress, MetricsAddress: o.MetricsAddress, History: history,
@@ -84,22 +85,22 @@ func (o *Options) shared(history string) daemon.Options {
 
 // Run runs the programs of a role until ctx ends.
 func Run(ctx context.Context, rc *rest.Config, o Options, c Config, log *slog.Logger) error {
-	ofNode := node.Options{
-		Options: o.shared(o.Journal + ".history"), Socket: o.Socket, Journal: o.Journal, NetnsDir: o.NetnsDir, NodeNetwork: o.NodeNetwork,
+	nodeOptions := node.Options{
+		Options: o.daemonOptions(o.Journal + ".history"), Socket: o.Socket, Journal: o.Journal, NetnsDir: o.NetnsDir, NodeNetwork: o.NodeNetwork,
 	}
 	switch o.Role {
 	case RoleNode:
-		return node.Run(ctx, rc, ofNode, c, log)
+		return node.Run(ctx, rc, nodeOptions, c, log)
 	case RoleCluster:
 		return controller.Run(ctx, rc, controller.Options{
-			Options: o.shared(filepath.Join(filepath.Dir(o.Journal), "controller.history")), WebhookAddress: o.WebhookAddress,
+			Options: o.daemonOptions(filepath.Join(filepath.Dir(o.Journal), "controller.history")), WebhookAddress: o.WebhookAddress,
 		}, c, log)
 	case "", RoleAll:
-		return daemon.Run(ctx, rc, ofNode.Options, log, func(ctx context.Context, d *daemon.Daemon) error {
+		return daemon.Run(ctx, rc, nodeOptions.Options, log, func(ctx context.Context, d *daemon.Daemon) error {
 			cluster := controller.New(d, controller.Options{WebhookAddress: o.WebhookAddress, InAgent: true}, c)
 			group, ctx := errgroup.WithContext(ctx)
 			group.Go(func() error { return cluster.Webhook(ctx) })
-			group.Go(func() error { return node.New(d, ofNode, c).Run(ctx, cluster.Lead) })
+			group.Go(func() error { return node.New(d, nodeOptions, c).Run(ctx, cluster.Lead) })
 			return group.Wait()
 		})
 	}

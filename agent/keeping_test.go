@@ -29,7 +29,7 @@ func keepingPlays() []play {
 	return []play{
 		{"StatefulSetGivesBackItsOnlyNetwork", (*scene).lostNetwork},
 		{"SecondPodWithoutANetworkGivesItBack", (*scene).lostNetworkTwice},
-		{"StatefulSetGivesBackACardThatItLoses", (*scene).lostCard},
+		{"StatefulSetGivesBackACardThatItLoses", (*scene).lostNIC},
 		{"ClaimKeepsItsAddressWhileItsPodWaitsForTheOtherFamily", (*scene).otherFamily},
 		{"PodKeepsItsAddressInADeletedPoolWithSwitch", (*scene).deletedPoolWithSwitch},
 		{"DeletionIsTakenBackBesideAnotherFinalizer", (*scene).anotherFinalizer},
@@ -85,7 +85,7 @@ func (r *scene) dranet(on *sceneNode, path, body string) {
 	})
 }
 
-func (r *scene) lostCard() {
+func (r *scene) lostNIC() {
 	one := r.node("one")
 	stays, goes := r.addr(0, 1), r.addr(0, 2)
 	both := []string{r.pool("stays", stays, 1), r.pool("goes", goes, 1)}

@@ -115,7 +115,7 @@ type scene struct {
 	number int
 	// tenant and victim are its namespaces.
 	tenant, victim string
-	// settings are those of the agents that start from now on.
+	// settings configure the agents that start from now on.
 	settings Config
 }
 
@@ -337,7 +337,7 @@ func sandboxOf(pod *corev1.Pod, ifname string) cni.Attachment {
 	return cni.Attachment{ContainerID: "sandbox-of-" + string(pod.UID), Interface: ifname, Pod: cni.Pod{Namespace: pod.Namespace, Name: pod.Name, UID: string(pod.UID)}}
 }
 
-// inLAN returns an ADD in the network lan. pools are those of the network.
+// inLAN returns an ADD in the network lan, with the given default pools.
 func inLAN(pod *corev1.Pod, ifname string, pools ...string) cni.AddRequest {
 	return cni.AddRequest{Attachment: sandboxOf(pod, ifname), Network: "lan", DefaultIPv4Pools: pools}
 }

@@ -1,4 +1,4 @@
-// Package elected has the controllers of the cluster by the names of the first releases.
+// Package elected exposes the cluster's controllers under the names that the first releases used.
 //
 // Deprecated: the program is package controller, and its parts are internal.
 package elected
@@ -53,10 +53,10 @@ type Config struct {
 	Log                    *slog.Logger
 }
 
-// Duties are the controllers that the elected agent runs.
+// Duties are the controllers that the leader runs.
 //
 // Deprecated: they are internal to the controller.
-type Duties struct{ of *controller.Controller }
+type Duties struct{ controller *controller.Controller }
 
 // New returns the controllers.
 func New(c Config) *Duties {
@@ -78,8 +78,9 @@ func New(c Config) *Duties {
 	return &Duties{controller.New(d, controller.Options{InAgent: !c.Preferred}, settings)}
 }
 
-// Run takes part in the election until ctx ends, and runs the controllers while this agent is elected.
-func (d *Duties) Run(ctx context.Context) error { return d.of.Lead(ctx) }
+// Run takes part in the leader election until ctx ends, and runs the controllers while this agent is the
+// leader.
+func (d *Duties) Run(ctx context.Context) error { return d.controller.Lead(ctx) }
 
 // Window is the range of ordinals that a StatefulSet wants, [Start, Start+Replicas).
 //
@@ -117,7 +118,7 @@ func MachineOf(pod metav1.Object) (name string, ok bool) { return identity.Machi
 // Deprecated: it is internal to the agent.
 type Machine gc.Machine
 
-// FindMachine returns a function that looks virtual machines up for a [Collector].
+// FindMachine returns a function that looks up virtual machines for a [Collector].
 //
 // Deprecated: it is internal to the agent.
 func FindMachine(client rest.Interface, held bool) func(ctx context.Context, namespace, name string) (Machine, error) {
@@ -132,11 +133,11 @@ func FindMachine(client rest.Interface, held bool) func(ctx context.Context, nam
 //
 // Deprecated: it is internal to the agent.
 type Collector struct {
-	// Cluster is the shared state.
+	// Cluster reads and writes the blocks and endpoints.
 	Cluster lease.Cluster
 	// StatefulSet returns the ordinals that a StatefulSet wants, or [lease.ErrNotFound].
 	StatefulSet func(ctx context.Context, namespace, name string) (Window, error)
-	// Machine looks a virtual machine up. Without it, the addresses of these are kept.
+	// Machine looks up a virtual machine. If it is nil, the addresses of virtual machines are kept.
 	Machine func(ctx context.Context, namespace, name string) (Machine, error)
 	// Stateless is set if StatefulSets own no addresses.
 	Stateless bool
@@ -173,7 +174,7 @@ func (c *Collector) Block(ctx context.Context, name string, suspect func(lease.P
 // Deprecated: it is internal to the agent.
 type Pod struct{ Namespace, Name string }
 
-func convert[To, From ~struct{ Namespace, Name string }](pods []From) []To {
+func convertPods[To, From ~struct{ Namespace, Name string }](pods []From) []To {
 	var converted []To
 	for _, p := range pods {
 		converted = append(converted, To(p))
@@ -181,13 +182,13 @@ func convert[To, From ~struct{ Namespace, Name string }](pods []From) []To {
 	return converted
 }
 
-// Pointers removes from the endpoints of pods the addresses that are not pinned for them.
+// Pointers removes from each pod's endpoint the addresses that are not pinned to that pod.
 func (c *Collector) Pointers(ctx context.Context, pods []Pod) (waiting, failed []Pod, err error) {
-	w, f, err := c.collector().Pointers(ctx, convert[gc.Pod](pods))
-	return convert[Pod](w), convert[Pod](f), err
+	w, f, err := c.collector().Pointers(ctx, convertPods[gc.Pod](pods))
+	return convertPods[Pod](w), convertPods[Pod](f), err
 }
 
-// Pointer is [Collector.Pointers] for one pod.
+// Pointer removes from one pod's endpoint the addresses that are not pinned to that pod.
 func (c *Collector) Pointer(ctx context.Context, namespace, pod string) (waits bool, err error) {
 	return c.collector().Pointer(ctx, namespace, pod)
 }
@@ -207,7 +208,8 @@ type Fencer fence.Fencer
 // Deprecated: it is internal to the agent.
 type Fenced fence.Result
 
-// Glance reports the state of a lessee in a cache, and returns true if it has just gone.
+// Glance passes the cached Node of a lessee to the Fencer, and returns true if the node has just been found
+// gone.
 func (f *Fencer) Glance(lessee lease.Node, node *corev1.Node) (news bool) {
 	return (*fence.Fencer)(f).Observe(lessee, node)
 }
@@ -218,12 +220,12 @@ func (f *Fencer) Fence(ctx context.Context, lessee lease.Node, blocks []string) 
 	return Fenced(done), err
 }
 
-// Definition has the rendered fields of a NetworkAttachmentDefinition.
+// Definition holds the rendered fields of a NetworkAttachmentDefinition.
 //
 // Deprecated: it is internal to the agent.
 type Definition multus.Definition
 
-// Render returns the definition of a SpiderMultusConfig.
+// Render returns the NetworkAttachmentDefinition for a SpiderMultusConfig.
 //
 // Deprecated: it is internal to the agent.
 func Render(smc *v2beta1.SpiderMultusConfig) (Definition, error) {

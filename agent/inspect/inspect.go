@@ -16,20 +16,20 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// Entry is an element of the list with which the agent answers [cni.PathJournal].
+// Entry is a journal entry as the agent returns it at [cni.PathJournal].
 type Entry struct {
 	lease.Entry
-	// FreeAt is when the rest of a cooling address ends.
+	// FreeAt is when the cool-down of the address ends.
 	FreeAt time.Time `json:"freeAt,omitzero"`
 }
 
-// PathMetrics is where the agent's socket answers with its metrics, also where they need an
-// authorization over TCP.
+// PathMetrics is the HTTP path of the metrics on the agent's unix socket. It needs no authorization, even if
+// the metrics on the TCP port do.
 const PathMetrics = "/v1/metrics"
 
 // Metrics writes the metrics of the agent behind the socket to out.
 func Metrics(ctx context.Context, socket string, out io.Writer) error {
-	text, err := get(ctx, socket, PathMetrics)
+	text, err := getFromAgent(ctx, socket, PathMetrics)
 	if err != nil {
 		return err
 	}
@@ -37,7 +37,7 @@ func Metrics(ctx context.Context, socket string, out io.Writer) error {
 	return err
 }
 
-// Entries returns the journal of a lessee, an empty list if it has no entries.
+// Entries returns the journal entries of a lessee. The result is never nil.
 func Entries(l *lease.Lessee) []Entry {
 	all := []Entry{}
 	for _, e := range l.Entries() {
@@ -46,11 +46,10 @@ func Entries(l *lease.Lessee) []Entry {
 	return all
 }
 
-// Journal writes the journal of the agent behind the socket to out, as a table
-// or, if asJSON is set, as the agent answered it. The table's ages and remaining
-// times are the ones at now.
+// Journal writes the journal of the agent behind the socket to out, as a table or, if asJSON is set, as the
+// agent's raw response. Ages and remaining times in the table are relative to now.
 func Journal(ctx context.Context, socket string, asJSON bool, now time.Time, out io.Writer) error {
-	text, err := get(ctx, socket, cni.PathJournal)
+	text, err := getFromAgent(ctx, socket, cni.PathJournal)
 	if err != nil {
 		return err
 	}
@@ -62,12 +61,12 @@ func Journal(ctx context.Context, socket string, asJSON bool, now time.Time, out
 	if err := json.Unmarshal(text, &entries); err != nil {
 		return fmt.Errorf("decode the agent's answer: %w", err)
 	}
-	return table(entries, now, out)
+	return writeTable(entries, now, out)
 }
 
-func get(ctx context.Context, socket, path string) (text []byte, err error) {
+func getFromAgent(ctx context.Context, socket, path string) (text []byte, err error) {
 	client := http.Client{Transport: &http.Transport{
-		DisableKeepAlives: true, // there is one request
+		DisableKeepAlives: true, // The client makes only one request.
 		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
 			return new(net.Dialer).DialContext(ctx, "unix", socket)
 		},
@@ -87,43 +86,44 @@ func get(ctx context.Context, socket, path string) (text []byte, err error) {
 	return io.ReadAll(response.Body)
 }
 
-func table(entries []Entry, now time.Time, out io.Writer) error {
+func writeTable(entries []Entry, now time.Time, out io.Writer) error {
 	w := tabwriter.NewWriter(out, 0, 0, 3, ' ', 0)
 	fmt.Fprintln(w, "ADDRESS\tSTATE\tPOD\tINTERFACE\tSTICKY\tAGE\tCONTAINER\tNOTE")
 	for _, e := range entries {
-		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%t\t%s\t%s\t%s\n", e.Addr, e.State, pod(&e),
-			cmp.Or(e.Owner.Interface, "-"), e.Sticky, age(&e, now), cmp.Or(short(e.Container), "-"), note(&e, now))
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%t\t%s\t%s\t%s\n", e.Addr, e.State, formatPod(&e),
+			cmp.Or(e.Owner.Interface, "-"), e.Sticky, formatAge(&e, now), cmp.Or(shortContainerID(e.Container), "-"), formatNote(&e, now))
 	}
 	return w.Flush()
 }
 
-// pod returns the pod that has or had the address, "-" if it is not known.
-func pod(e *Entry) string {
-	if e.Pod == "" || e.Kind != "" && e.Bearer == "" {
+// formatPod returns the pod that has or had the address, "-" if it is not known.
+func formatPod(e *Entry) string {
+	lacksBearer := e.Kind != "" && e.Bearer == ""
+	if e.Pod == "" || lacksBearer {
 		return "-"
 	}
 	return e.Namespace + "/" + e.PodName()
 }
 
-// age returns the time since the state began, "-" if that is not known.
-func age(e *Entry, now time.Time) string {
+// formatAge returns how long the entry has been in its state, or "-" if that is unknown.
+func formatAge(e *Entry, now time.Time) string {
 	began := e.Since
 	if e.State == lease.Cooling {
-		began = e.Began // Since goes by the end of the rest
+		began = e.Began // During a cool-down, Since is derived from the time at which it ends.
 	}
 	if d := now.Sub(began).Round(time.Second); !began.IsZero() && d >= 0 {
 		return d.String()
 	}
-	return "-" // the clock was set back, or the agent that wrote the entry did not record it
+	return "-" // The clock jumped backwards, or the agent that wrote the entry recorded no time.
 }
 
-// note returns the part of an entry that the other columns do not show.
-func note(e *Entry, now time.Time) string {
+// formatNote returns the part of an entry that the other columns do not show.
+func formatNote(e *Entry, now time.Time) string {
 	switch {
 	case e.InConflict():
-		return "in use outside the cluster" + free(e, now, ", ")
+		return "in use outside the cluster" + formatFreeIn(e, now, ", ")
 	case e.State == lease.Cooling:
-		return free(e, now, "")
+		return formatFreeIn(e, now, "")
 	case e.Prepared():
 		return "prepared for the pod's ADD"
 	case e.GivenUp():
@@ -136,14 +136,14 @@ func note(e *Entry, now time.Time) string {
 	return ""
 }
 
-// free returns when a cooling address is free, after a separator, and nothing if
-// the agent does not tell.
-func free(e *Entry, now time.Time, separator string) string {
+// formatFreeIn returns the separator and the remaining cool-down of an address, or "" if the agent did not
+// report one.
+func formatFreeIn(e *Entry, now time.Time, separator string) string {
 	if e.FreeAt.IsZero() {
 		return ""
 	}
 	return separator + "free in " + max(0, e.FreeAt.Sub(now)).Round(time.Second).String()
 }
 
-// short returns the part of a container ID that other tools show.
-func short(id string) string { return id[:min(len(id), 13)] }
+// shortContainerID truncates a container ID to the length that other tools show.
+func shortContainerID(id string) string { return id[:min(len(id), 13)] }
