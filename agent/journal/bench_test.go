@@ -9,11 +9,11 @@ import (
 )
 
 // BenchmarkWrite measures what a pod start waits for: one entry, synced, or
-// those of many pods that start at once, which package lease brings together.
+// the entries of many pods that start at once, which package lease brings together.
 func BenchmarkWrite(b *testing.B) {
 	for _, n := range []int{1, 50} {
 		b.Run(fmt.Sprintf("entries=%d", n), func(b *testing.B) {
-			j, _, err := open(filepath.Join(b.TempDir(), "journal.db"), nodeUID, 0)
+			j, _, err := openWithTimeout(filepath.Join(b.TempDir(), "journal.db"), nodeUID, 0)
 			if err != nil {
 				b.Fatal(err)
 			}

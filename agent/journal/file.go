@@ -18,29 +18,29 @@ func bucketEntries() []byte { return []byte("entries") }
 func bucketMeta() []byte    { return []byte("meta") }
 func keyFormat() []byte     { return []byte("format") }
 func keyNode() []byte       { return []byte("nodeUID") }
-func keyTally() []byte      { return []byte("tally") }
+func keyChecksum() []byte   { return []byte("tally") }
 
-// keyFresh exists until [Journal.Complete] is called.
+// keyFresh returns the key that marks a journal as possibly incomplete. [Journal.Complete] deletes the key.
 func keyFresh() []byte { return []byte("fresh") }
 
-// The reasons to set an undamaged database aside.
+// These errors are the reasons to set aside a file that bbolt itself can read.
 var (
 	errOtherNode = errors.New("it belongs to another node UID: the Node object was created again, and leases under its old UID are not ours")
 	errFormat    = errors.New("its records have a format that this version does not read")
 	errNoJournal = errors.New("it is no journal")
-	errTally     = errors.New("it does not hold what was written")
+	errChecksum  = errors.New("it does not hold what was written")
 )
 
-// options returns the options to open a file. The agent has the lock file by then, so
-// only a tool can have the file itself open, and a second is enough to notice that.
-func options(readOnly bool) *bbolt.Options {
+// boltOptions returns the options for opening a journal file. The agent holds the lock file by then, so only
+// an external tool can have the journal open, and a timeout of one second is enough to notice that.
+func boltOptions(readOnly bool) *bbolt.Options {
 	return &bbolt.Options{Timeout: time.Second, ReadOnly: readOnly}
 }
 
 // NodeUID returns the UID of the node that the journal at path belongs to. It is for an
 // agent that starts while the API server is unreachable.
 func NodeUID(path string) (uid string, err error) {
-	err = view(path, func(tx *bbolt.Tx) error {
+	err = viewFile(path, func(tx *bbolt.Tx) error {
 		meta := tx.Bucket(bucketMeta())
 		if meta == nil {
 			return errNoJournal
@@ -51,17 +51,17 @@ func NodeUID(path string) (uid string, err error) {
 	return uid, err
 }
 
-// read returns the entries of the file at path, and whether it is fresh, which means
-// that earlier assignments may be missing. It fails if the file must not be used.
-func read(path, nodeUID string) (all []lease.Entry, fresh bool, err error) {
-	if err := readable(path); err != nil {
+// readFile returns the entries of the file at path, and whether the journal is fresh, which means that
+// earlier assignments may be missing. It fails if the file must not be used.
+func readFile(path, nodeUID string) (all []lease.Entry, fresh bool, err error) {
+	if err := checkReadable(path); err != nil {
 		return nil, false, err
 	}
-	err = view(path, func(tx *bbolt.Tx) error {
+	err = viewFile(path, func(tx *bbolt.Tx) error {
 		if err := checkMeta(tx, nodeUID); err != nil {
 			return err
 		}
-		all, err = entries(tx)
+		all, err = readEntries(tx)
 		fresh = tx.Bucket(bucketMeta()).Get(keyFresh()) != nil
 		return err
 	})
@@ -71,9 +71,9 @@ func read(path, nodeUID string) (all []lease.Entry, fresh bool, err error) {
 	return all, fresh, nil
 }
 
-// readable returns the error of a disk that cannot be read. bbolt maps the file into memory, where such an error is a
-// signal, and the file would count as damaged.
-func readable(path string) error {
+// checkReadable reads the whole file to detect I/O errors. bbolt maps the file into memory, where an I/O
+// error raises a signal, and the file would be mistaken for damaged.
+func checkReadable(path string) error {
 	f, err := os.Open(path)
 	if err != nil {
 		return err
@@ -82,11 +82,11 @@ func readable(path string) error {
 	return errors.Join(err, f.Close())
 }
 
-// view runs f in a read-only transaction on the file at path, which may be damaged.
-func view(path string, f func(*bbolt.Tx) error) error {
+// viewFile runs f in a read-only transaction on the file at path, which may be damaged.
+func viewFile(path string, f func(*bbolt.Tx) error) error {
 	var db *bbolt.DB
-	err := guarded(func() (err error) {
-		if db, err = bbolt.Open(path, 0o600, options(true)); err != nil {
+	err := catchPanics(func() (err error) {
+		if db, err = bbolt.Open(path, 0o600, boltOptions(true)); err != nil {
 			return err
 		}
 		return db.View(f)
@@ -95,7 +95,7 @@ func view(path string, f func(*bbolt.Tx) error) error {
 		err = fmt.Errorf("%w: a tool has the file open", ErrHeld)
 	}
 	if db != nil {
-		err = errors.Join(err, guarded(db.Close))
+		err = errors.Join(err, catchPanics(db.Close))
 	}
 	if err != nil {
 		return fmt.Errorf("%s: %w", path, err)
@@ -108,8 +108,8 @@ func checkMeta(tx *bbolt.Tx, nodeUID string) error {
 	if meta == nil || tx.Bucket(bucketEntries()) == nil {
 		return errNoJournal
 	}
-	if got := string(meta.Get(keyFormat())); got != format {
-		return fmt.Errorf("%w (%q, not %q)", errFormat, got, format)
+	if got := string(meta.Get(keyFormat())); got != formatVersion {
+		return fmt.Errorf("%w (%q, not %q)", errFormat, got, formatVersion)
 	}
 	if got := string(meta.Get(keyNode())); got != nodeUID {
 		return fmt.Errorf("%w (%s, not %s)", errOtherNode, got, nodeUID)
@@ -117,29 +117,29 @@ func checkMeta(tx *bbolt.Tx, nodeUID string) error {
 	return nil
 }
 
-// entries returns all entries. It fails if they do not match the tally.
-func entries(tx *bbolt.Tx) ([]lease.Entry, error) {
-	want, err := decodeTally(tx.Bucket(bucketMeta()).Get(keyTally()))
+// readEntries returns all entries. It fails if they do not match the stored checksum.
+func readEntries(tx *bbolt.Tx) ([]lease.Entry, error) {
+	want, err := decodeChecksum(tx.Bucket(bucketMeta()).Get(keyChecksum()))
 	if err != nil {
 		return nil, err
 	}
-	var got tally
+	var got checksum
 	var all []lease.Entry
 	err = tx.Bucket(bucketEntries()).ForEach(func(k, v []byte) error {
 		got.add(k, v)
-		e, err := decode(k, v)
+		e, err := decodeEntry(k, v)
 		all = append(all, e)
 		return err
 	})
 	if err == nil && got != want {
-		err = fmt.Errorf("%w: %d entries, or others than the %d it should have", errTally, got.count, want.count)
+		err = fmt.Errorf("%w: %d entries, or others than the %d it should have", errChecksum, got.count, want.count)
 	}
 	return all, err
 }
 
-// guarded returns an error if a damaged file makes f fail: bbolt panics on invalid
+// catchPanics runs f, and turns the panics that a damaged file causes into an error: bbolt panics on invalid
 // pages, and pages beyond the end of the file cause a fault in the memory map.
-func guarded(f func() error) (err error) {
+func catchPanics(f func() error) (err error) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() {
 		if p := recover(); p != nil {
@@ -149,17 +149,17 @@ func guarded(f func() error) (err error) {
 	return f()
 }
 
-// create writes the entries to a new journal, and moves it to path when it is complete.
-func create(path, nodeUID string, kept []lease.Entry, fresh bool) (*bbolt.DB, error) {
+// createFile writes the entries to a new journal file, and renames the file to path when it is complete.
+func createFile(path, nodeUID string, kept []lease.Entry, fresh bool) (*bbolt.DB, error) {
 	next := path + ".new"
 	if err := os.Remove(next); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return nil, fmt.Errorf("create %s: remove what an earlier start left: %w", next, err)
 	}
-	db, err := bbolt.Open(next, 0o600, options(false))
+	db, err := bbolt.Open(next, 0o600, boltOptions(false))
 	if err != nil {
 		return nil, fmt.Errorf("create %s: %w", next, err)
 	}
-	err = db.Update(func(tx *bbolt.Tx) error { return fill(tx, nodeUID, kept, fresh) })
+	err = db.Update(func(tx *bbolt.Tx) error { return initBuckets(tx, nodeUID, kept, fresh) })
 	if err == nil {
 		err = os.Rename(next, path)
 	}
@@ -172,7 +172,7 @@ func create(path, nodeUID string, kept []lease.Entry, fresh bool) (*bbolt.DB, er
 	return db, nil
 }
 
-func fill(tx *bbolt.Tx, nodeUID string, kept []lease.Entry, fresh bool) error {
+func initBuckets(tx *bbolt.Tx, nodeUID string, kept []lease.Entry, fresh bool) error {
 	meta, err := tx.CreateBucket(bucketMeta())
 	if err != nil {
 		return err
@@ -181,49 +181,49 @@ func fill(tx *bbolt.Tx, nodeUID string, kept []lease.Entry, fresh bool) error {
 		return err
 	}
 	err = errors.Join(
-		meta.Put(keyFormat(), []byte(format)),
+		meta.Put(keyFormat(), []byte(formatVersion)),
 		meta.Put(keyNode(), []byte(nodeUID)),
-		meta.Put(keyTally(), new(tally).encode()))
+		meta.Put(keyChecksum(), new(checksum).encode()))
 	if fresh {
 		err = errors.Join(err, meta.Put(keyFresh(), []byte("yes")))
 	}
 	if err != nil {
 		return err
 	}
-	return change(tx, func(b *book) error { return b.apply(kept, nil) })
+	return changeEntries(tx, func(b *entryWriter) error { return b.apply(kept, nil) })
 }
 
-// book is the entries bucket in a transaction that changes it.
-type book struct {
-	bucket *bbolt.Bucket
-	tally  tally
+// entryWriter changes the entries bucket within a transaction, and keeps track of the checksum.
+type entryWriter struct {
+	bucket   *bbolt.Bucket
+	checksum checksum
 }
 
-// change runs f on the entries bucket and brings the tally up to date.
-func change(tx *bbolt.Tx, f func(*book) error) error {
+// changeEntries runs f on the entries bucket, and then stores the new checksum.
+func changeEntries(tx *bbolt.Tx, f func(*entryWriter) error) error {
 	meta := tx.Bucket(bucketMeta())
-	t, err := decodeTally(meta.Get(keyTally()))
+	t, err := decodeChecksum(meta.Get(keyChecksum()))
 	if err != nil {
 		return err
 	}
-	b := &book{bucket: tx.Bucket(bucketEntries()), tally: t}
+	b := &entryWriter{bucket: tx.Bucket(bucketEntries()), checksum: t}
 	if err := f(b); err != nil {
 		return err
 	}
-	return meta.Put(keyTally(), b.tally.encode())
+	return meta.Put(keyChecksum(), b.checksum.encode())
 }
 
-func (b *book) drop(k []byte) error {
+func (b *entryWriter) drop(k []byte) error {
 	if old := b.bucket.Get(k); old != nil {
-		b.tally.remove(k, old)
+		b.checksum.remove(k, old)
 	}
 	return b.bucket.Delete(k)
 }
 
-func (b *book) put(r record) error {
+func (b *entryWriter) put(r record) error {
 	if old := b.bucket.Get(r.key); old != nil {
-		b.tally.remove(r.key, old)
+		b.checksum.remove(r.key, old)
 	}
-	b.tally.add(r.key, r.value)
+	b.checksum.add(r.key, r.value)
 	return b.bucket.Put(r.key, r.value)
 }

@@ -12,10 +12,10 @@ import (
 
 // Journal is an open journal, a [lease.Disk] that is safe for concurrent use.
 type Journal struct {
-	path   string
-	db     *bbolt.DB
-	lock   *os.File
-	notice *SetAsideError
+	path        string
+	db          *bbolt.DB
+	lock        *os.File
+	setAsideErr *SetAsideError
 }
 
 var _ lease.Disk = (*Journal)(nil)
@@ -26,7 +26,7 @@ type record struct{ key, value []byte }
 func (j *Journal) Load() ([]lease.Entry, error) {
 	var all []lease.Entry
 	err := j.db.View(func(tx *bbolt.Tx) (err error) {
-		all, err = entries(tx)
+		all, err = readEntries(tx)
 		return err
 	})
 	if err != nil {
@@ -44,7 +44,7 @@ func (j *Journal) Write(puts []lease.Entry, drops []netip.Addr) error {
 	}
 	var notStored error
 	err := j.db.Update(func(tx *bbolt.Tx) error {
-		return change(tx, func(b *book) error {
+		return changeEntries(tx, func(b *entryWriter) error {
 			notStored = b.apply(puts, drops)
 			return notStored
 		})
@@ -58,9 +58,9 @@ func (j *Journal) Write(puts []lease.Entry, drops []netip.Addr) error {
 	return nil
 }
 
-func (b *book) apply(puts []lease.Entry, drops []netip.Addr) error {
+func (b *entryWriter) apply(puts []lease.Entry, drops []netip.Addr) error {
 	for _, addr := range drops {
-		k, err := key(addr)
+		k, err := addrKey(addr)
 		if err != nil {
 			return err
 		}
@@ -69,7 +69,7 @@ func (b *book) apply(puts []lease.Entry, drops []netip.Addr) error {
 		}
 	}
 	for _, e := range puts {
-		k, v, err := encode(e)
+		k, v, err := encodeEntry(e)
 		if err != nil {
 			return err
 		}
@@ -91,9 +91,9 @@ func (j *Journal) Complete() error {
 	return nil
 }
 
-// Notice returns the error of the file that [Open] has set aside, or nil. It is for the
-// log only; the journal itself is valid.
-func (j *Journal) Notice() *SetAsideError { return j.notice }
+// Notice returns why [Open] has set the previous file aside, or nil if it has not. The error is for the log
+// only; the journal itself is valid.
+func (j *Journal) Notice() *SetAsideError { return j.setAsideErr }
 
 // Close waits for running writes and releases the file for the next agent. Later calls
 // of the journal's methods fail.
@@ -101,7 +101,7 @@ func (j *Journal) Close() error {
 	if err := j.db.Close(); err != nil {
 		return fmt.Errorf("close journal: %w", err)
 	}
-	if err := j.lock.Close(); err != nil { // which unlocks it
+	if err := j.lock.Close(); err != nil { // Closing the file releases the lock.
 		return fmt.Errorf("close journal: %w", err)
 	}
 	return nil

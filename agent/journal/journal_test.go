@@ -42,7 +42,7 @@ func reopened(t *testing.T, path string) *Journal {
 
 func opened(t *testing.T, path, node string) (*Journal, bool) {
 	t.Helper()
-	j, fresh, err := open(path, node, 0)
+	j, fresh, err := openWithTimeout(path, node, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -109,8 +109,8 @@ func TestJournalOfAnotherNodeUIDIsSetAside(t *testing.T) {
 	}
 	closed(t, j)
 	j, fresh := opened(t, path, nodeUID)
-	if notice := j.Notice(); !fresh || notice == nil || !errors.Is(notice, errOtherNode) || !strings.Contains(notice.To, ".othernode-") {
-		t.Errorf("fresh %t, notice %v", fresh, notice)
+	if setAsideErr := j.Notice(); !fresh || setAsideErr == nil || !errors.Is(setAsideErr, errOtherNode) || !strings.Contains(setAsideErr.To, ".othernode-") {
+		t.Errorf("fresh %t, notice %v", fresh, setAsideErr)
 	}
 	if all, err := j.Load(); err != nil || len(all) != 0 {
 		t.Errorf("entries of the other UID: %v, %v", all, err)
@@ -142,7 +142,7 @@ func TestJournalTellsWhoseItIs(t *testing.T) {
 func TestSecondAgentIsToldThatTheJournalIsHeld(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "journal.db")
 	j, _ := opened(t, path, nodeUID)
-	_, _, err := open(path, nodeUID, 0)
+	_, _, err := openWithTimeout(path, nodeUID, 0)
 	if !errors.Is(err, ErrHeld) || !strings.Contains(err.Error(), path) {
 		t.Errorf("error %v, want one that says who holds what", err)
 	}
@@ -155,7 +155,7 @@ func TestNextAgentGetsTheJournalWhenTheFirstLetsGo(t *testing.T) {
 	j, _ := opened(t, path, nodeUID)
 	result := make(chan error)
 	go func() {
-		next, _, err := open(path, nodeUID, time.Minute)
+		next, _, err := openWithTimeout(path, nodeUID, time.Minute)
 		if err == nil {
 			err = next.Close()
 		}
@@ -173,7 +173,7 @@ func TestLockOutlivesAFileThatIsSetAside(t *testing.T) {
 		t.Fatal(err)
 	}
 	j, _ := opened(t, path, nodeUID)
-	if _, _, err := open(path, nodeUID, 0); !errors.Is(err, ErrHeld) {
+	if _, _, err := openWithTimeout(path, nodeUID, 0); !errors.Is(err, ErrHeld) {
 		t.Errorf("error %v, want that it is held", err)
 	}
 	if err := j.Write([]lease.Entry{entry(1)}, nil); err != nil {
@@ -230,16 +230,16 @@ func TestDamagedJournalIsSetAside(t *testing.T) {
 				t.Fatal(err)
 			}
 			j, fresh := opened(t, path, nodeUID)
-			notice := j.Notice()
-			if !fresh || notice == nil {
-				t.Fatalf("fresh %t, notice %v", fresh, notice)
+			setAsideErr := j.Notice()
+			if !fresh || setAsideErr == nil {
+				t.Fatalf("fresh %t, notice %v", fresh, setAsideErr)
 			}
-			kept, err := os.ReadFile(notice.To)
+			kept, err := os.ReadFile(setAsideErr.To)
 			if err != nil || !bytes.Equal(kept, content) {
 				t.Errorf("the file was not kept as it was: %v", err)
 			}
-			if !strings.HasPrefix(notice.To, path+".corrupt-") {
-				t.Errorf("set aside as %s", notice.To)
+			if !strings.HasPrefix(setAsideErr.To, path+".corrupt-") {
+				t.Errorf("set aside as %s", setAsideErr.To)
 			}
 			if err := j.Write([]lease.Entry{entry(1)}, nil); err != nil {
 				t.Error(err)
@@ -296,8 +296,8 @@ func TestUnfinishedOrForeignDatabaseIsSetAside(t *testing.T) {
 				t.Fatal(err)
 			}
 			j, fresh := opened(t, path, nodeUID)
-			if notice := j.Notice(); !fresh || !errors.Is(notice, test.want) || !strings.Contains(notice.To, test.as) {
-				t.Errorf("fresh %t, notice %v", fresh, notice)
+			if setAsideErr := j.Notice(); !fresh || !errors.Is(setAsideErr, test.want) || !strings.Contains(setAsideErr.To, test.as) {
+				t.Errorf("fresh %t, notice %v", fresh, setAsideErr)
 			}
 		})
 	}
@@ -308,10 +308,10 @@ func TestFileSystemErrorSetsNothingAside(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(dir, "file"), nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if _, _, err := open(filepath.Join(dir, "file", "journal.db"), nodeUID, 0); err == nil {
+	if _, _, err := openWithTimeout(filepath.Join(dir, "file", "journal.db"), nodeUID, 0); err == nil {
 		t.Error("a journal below a file was opened")
 	}
-	if _, _, err := open(filepath.Join(dir, "journal.db"), "", 0); err == nil {
+	if _, _, err := openWithTimeout(filepath.Join(dir, "journal.db"), "", 0); err == nil {
 		t.Error("a journal without node UID was opened")
 	}
 	if _, err := os.Stat(filepath.Join(dir, "journal.db")); !errors.Is(err, fs.ErrNotExist) {
@@ -347,7 +347,7 @@ func TestOneBadEntrySpoilsNoOtherWrite(t *testing.T) {
 
 func FuzzRecordDecodesToWhatItEncodes(f *testing.F) {
 	for _, e := range []lease.Entry{entry(1), {Addr: netip.MustParseAddr("2001:db8::1"), State: lease.Cooling}} {
-		k, v, err := encode(e)
+		k, v, err := encodeEntry(e)
 		if err != nil {
 			f.Fatal(err)
 		}
@@ -355,18 +355,18 @@ func FuzzRecordDecodesToWhatItEncodes(f *testing.F) {
 	}
 	f.Add([]byte{1, 2, 3, 4}, []byte(`{"addr":"1.2.3.4","state":"x","since":"0001-01-01T00:00:00Z","detail":{"a":[1]}}`))
 	f.Fuzz(func(t *testing.T, k, v []byte) {
-		e, err := decode(k, v)
+		e, err := decodeEntry(k, v)
 		if err != nil {
 			return
 		}
-		k2, v2, err := encode(e)
+		k2, v2, err := encodeEntry(e)
 		if err != nil {
 			t.Fatalf("%+v was decoded but does not encode: %v", e, err)
 		}
 		if !bytes.Equal(k, k2) {
 			t.Fatalf("key %x became %x", k, k2)
 		}
-		again, err := decode(k2, v2)
+		again, err := decodeEntry(k2, v2)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -380,15 +380,15 @@ func FuzzRecordDecodesToWhatItEncodes(f *testing.F) {
 // gives it.
 func compact(t *testing.T, e lease.Entry) lease.Entry {
 	t.Helper()
-	_, v, err := encode(e)
+	_, v, err := encodeEntry(e)
 	if err != nil {
 		t.Fatal(err)
 	}
-	k, err := key(e.Addr)
+	k, err := addrKey(e.Addr)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if e, err = decode(k, v); err != nil {
+	if e, err = decodeEntry(k, v); err != nil {
 		t.Fatal(err)
 	}
 	return e

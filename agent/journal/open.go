@@ -9,21 +9,21 @@ import (
 	"time"
 )
 
-// lockWait is how long [Open] waits until another agent has closed the journal. An agent
-// that is being stopped first answers the requests that it has.
+// lockWait is how long [Open] waits for another agent to close the journal. An agent that is shutting down
+// first answers its pending requests.
 const lockWait = 30 * time.Second
 
-// lockPoll is how often [Open] tries to get the lock meanwhile.
-const lockPoll = 50 * time.Millisecond
+// lockPollInterval is how often [Open] tries to get the lock while another agent holds it.
+const lockPollInterval = 50 * time.Millisecond
 
 // ErrHeld means that another process has the journal open.
 var ErrHeld = errors.New("another agent still holds the journal")
 
-// SetAsideError means that a journal was not used, and has been renamed.
+// SetAsideError means that an existing journal file was unusable, and has been renamed.
 type SetAsideError struct {
-	Path string // the path of the journal
-	To   string // the new path of the unused file
-	Err  error  // the reason
+	Path string // Path is the path of the journal.
+	To   string // To is the new path of the unusable file.
+	Err  error  // Err is the reason.
 }
 
 // Error returns the new path and the reason on one line.
@@ -45,21 +45,21 @@ func (e *SetAsideError) Unwrap() error { return e.Err }
 // file system fails, or another process has the journal open for longer than half a
 // minute ([ErrHeld]), Open returns an error and changes nothing.
 func Open(path, nodeUID string) (j *Journal, fresh bool, err error) {
-	return open(path, nodeUID, lockWait)
+	return openWithTimeout(path, nodeUID, lockWait)
 }
 
-func open(path, nodeUID string, wait time.Duration) (*Journal, bool, error) {
+func openWithTimeout(path, nodeUID string, wait time.Duration) (*Journal, bool, error) {
 	if nodeUID == "" {
 		return nil, false, fmt.Errorf("open journal %s: the node's UID is not known", path)
 	}
 	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
 		return nil, false, fmt.Errorf("open journal: create its directory (is the host path mounted and writable?): %w", err)
 	}
-	lock, err := hold(path+".lock", wait)
+	lock, err := lockFile(path+".lock", wait)
 	if err != nil {
 		return nil, false, fmt.Errorf("open journal %s: %w", path, err)
 	}
-	j, fresh, err := openHeld(path, nodeUID)
+	j, fresh, err := openLocked(path, nodeUID)
 	if err != nil {
 		return nil, false, errors.Join(fmt.Errorf("open journal: %w", err), lock.Close())
 	}
@@ -67,15 +67,15 @@ func open(path, nodeUID string, wait time.Duration) (*Journal, bool, error) {
 	return j, fresh, nil
 }
 
-// hold locks the lock file. The lock of bbolt on its own file does not suffice, because a
-// file may be set aside: a process that waits for that lock would get it after the file
-// was renamed.
-func hold(path string, wait time.Duration) (*os.File, error) {
+// lockFile takes an exclusive lock on the file at path, and waits for it at most for wait. The lock of bbolt
+// on the journal itself does not suffice, because a journal may be set aside: a process that waits for that
+// lock would get it after the file was renamed.
+func lockFile(path string, wait time.Duration) (*os.File, error) {
 	lock, err := os.OpenFile(path, os.O_CREATE|os.O_RDWR, 0o600)
 	if err != nil {
 		return nil, fmt.Errorf("lock it: %w", err)
 	}
-	for deadline := time.Now().Add(wait); ; time.Sleep(lockPoll) {
+	for deadline := time.Now().Add(wait); ; time.Sleep(lockPollInterval) {
 		err = syscall.Flock(int(lock.Fd()), syscall.LOCK_EX|syscall.LOCK_NB)
 		switch {
 		case err == nil:
@@ -90,34 +90,35 @@ func hold(path string, wait time.Duration) (*os.File, error) {
 	}
 }
 
-// openHeld opens the journal while the lock is held.
+// openLocked opens the journal. The caller holds the lock file.
 //
 // It always copies the entries to a new file, which replaces the old one by a rename.
 // Some damage (bbolt's list of free pages, the keys of its inner pages) is not noticed by
 // reading, and would otherwise break later writes.
-func openHeld(path, nodeUID string) (*Journal, bool, error) {
+func openLocked(path, nodeUID string) (*Journal, bool, error) {
 	j := &Journal{path: path}
-	kept, fresh, err := read(path, nodeUID)
+	kept, fresh, err := readFile(path, nodeUID)
 	switch {
 	case err == nil:
 	case errors.Is(err, os.ErrNotExist):
 		fresh = true
-	case environmental(err):
+	case isEnvironmentError(err):
 		return nil, false, err
 	default:
 		fresh = true
-		if j.notice, err = setAside(path, err, time.Now()); err != nil {
+		if j.setAsideErr, err = setAside(path, err, time.Now()); err != nil {
 			return nil, false, err
 		}
 	}
-	if j.db, err = create(path, nodeUID, kept, fresh); err != nil {
+	if j.db, err = createFile(path, nodeUID, kept, fresh); err != nil {
 		return nil, false, err
 	}
 	return j, fresh, nil
 }
 
-// environmental reports whether the cause of an error is not the file itself.
-func environmental(err error) bool {
+// isEnvironmentError reports whether an error comes from the system or another process, and not from the
+// content of the file.
+func isEnvironmentError(err error) bool {
 	for _, e := range []error{
 		ErrHeld, os.ErrPermission, syscall.EROFS, syscall.EMFILE, syscall.ENFILE,
 		syscall.ENOMEM, syscall.ENOTDIR, syscall.EIO,
@@ -129,7 +130,7 @@ func environmental(err error) bool {
 	return false
 }
 
-// setAside renames a file that is not used. The new name has the reason and the time.
+// setAside renames an unusable journal file. The new name contains the reason and the time.
 func setAside(path string, reason error, now time.Time) (*SetAsideError, error) {
 	why := "corrupt"
 	switch {

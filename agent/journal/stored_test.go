@@ -22,7 +22,7 @@ import (
 )
 
 // handMade are records in the form of commit d01710e which its journals in
-// testdata lack: a virtual machine's address, one that rests for ten minutes
+// testdata lack: a virtual machine's address, one that cools down for ten minutes
 // after an IP conflict, and one whose lease is being yielded.
 func handMade() []string {
 	return []string{
@@ -53,7 +53,7 @@ func releasedJournal(t *testing.T, release, node string) (path string, want []an
 		t.Fatal(err)
 	}
 	err = db.Update(func(tx *bbolt.Tx) error {
-		return change(tx, func(b *book) error {
+		return changeEntries(tx, func(b *entryWriter) error {
 			for _, text := range handMade() {
 				var of struct{ Addr netip.Addr }
 				if err := json.Unmarshal([]byte(text), &of); err != nil {
@@ -130,17 +130,17 @@ func opensWhole(t *testing.T, release, node string) {
 		t.Errorf("(-stored +loaded):\n%s", diff)
 	}
 	closed(t, j)
-	// Opening has written the file anew: the first release reads it as before.
+	// Opening has recreated the file: the first release reads it as before.
 	after, err := readReleased(path, uid)
 	if diff := cmp.Diff(asJSON(t, before), asJSON(t, after)); err != nil || diff != "" {
 		t.Errorf("read by the first release: %v (-before +after):\n%s", err, diff)
 	}
 }
 
-// The entries are a lessee's own: a virtual machine's, one that rests for ten
+// The entries are a lessee's own: a virtual machine's, one that cools down for ten
 // minutes after an IP conflict, and one whose yield gets no answer.
 func TestReleaseReadsWhatIsWrittenToday(t *testing.T) {
-	const coolDown, rest = 5 * time.Second, 10 * time.Minute
+	const coolDown, quarantine = 5 * time.Second, 10 * time.Minute
 	path := filepath.Join(t.TempDir(), "journal.db")
 	j, _ := opened(t, path, nodeUID)
 	fault := leasetest.Fault{}
@@ -155,7 +155,7 @@ func TestReleaseReadsWhatIsWrittenToday(t *testing.T) {
 	})
 	web := lease.Request{Owner: lease.Owner{PodUID: "u-2", Interface: "eth0"}, Container: "c-2", Namespace: "default", Pod: "web"}
 	conflict := acquired(t, l, web)
-	if aside, err := l.SetAside(t.Context(), lease.Sandbox{Owner: web.Owner, Container: web.Container}, []netip.Addr{conflict}, rest); err != nil || !aside {
+	if aside, err := l.SetAside(t.Context(), lease.Sandbox{Owner: web.Owner, Container: web.Container}, []netip.Addr{conflict}, quarantine); err != nil || !aside {
 		t.Fatalf("set aside: %t, %v", aside, err)
 	}
 	fault.Kind = leasetest.Lost
@@ -182,8 +182,8 @@ func TestReleaseReadsWhatIsWrittenToday(t *testing.T) {
 		if diff := cmp.Diff(today, asJSON(t, e)); diff != "" {
 			t.Errorf("%s (-written +read by the release):\n%s", e.Addr, diff)
 		}
-		if end := e.freeAt(coolDown); e.Addr == conflict && !end.Equal(now.Add(rest)) {
-			t.Errorf("the release lets %s rest until %s, not for %s from %s on", e.Addr, end, rest, now)
+		if end := e.freeAt(coolDown); e.Addr == conflict && !end.Equal(now.Add(quarantine)) {
+			t.Errorf("the release lets %s rest until %s, not for %s from %s on", e.Addr, end, quarantine, now)
 		}
 	}
 	if diff := cmp.Diff(want, got, cmpopts.EquateComparable(netip.Addr{})); diff != "" {
