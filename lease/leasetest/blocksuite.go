@@ -16,16 +16,16 @@ import (
 
 func blockRoundTrip(t *testing.T, c ClusterSubject) {
 	for _, prefix := range []string{"192.0.2.16/28", "0.0.0.0/28", "255.255.255.240/28", "2001:db8::ff0/124", "::/124"} {
-		want := block(t, prefix)
+		want := sampleBlock(t, prefix)
 		put := must[lease.Block](t)(c.PutBlock(t.Context(), want))
 		if put.Version == "" {
 			t.Errorf("%s: stored without a version", prefix)
 		}
 		want.Version = put.Version
-		same(t, want, put)
-		same(t, want, must[lease.Block](t)(c.Block(t.Context(), want.Name())))
+		wantEqual(t, want, put)
+		wantEqual(t, want, must[lease.Block](t)(c.Block(t.Context(), want.Name())))
 
-		// Less of everything, so that nothing of the first state shines through.
+		// The second state has fewer leases and pins, to show that nothing of the first state is left over.
 		want.Fence(worker1().UID, nil)
 		if err := want.Unpin(want.Pins[1].Addr, want.Pins[1].Identity); err != nil {
 			t.Fatal(err)
@@ -38,17 +38,17 @@ func blockRoundTrip(t *testing.T, c ClusterSubject) {
 			t.Errorf("%s: the version stayed %s", prefix, put.Version)
 		}
 		want.Version = put.Version
-		same(t, want, must[lease.Block](t)(c.Block(t.Context(), want.Name())))
+		wantEqual(t, want, must[lease.Block](t)(c.Block(t.Context(), want.Name())))
 
 		want.Fence(worker2().UID, nil)
 		want.Pins = nil
 		want.Version = must[lease.Block](t)(c.PutBlock(t.Context(), want)).Version
-		same(t, want, must[lease.Block](t)(c.Block(t.Context(), want.Name())))
+		wantEqual(t, want, must[lease.Block](t)(c.Block(t.Context(), want.Name())))
 	}
 }
 
 func blockCreatedOnce(t *testing.T, c ClusterSubject) {
-	first := must[lease.Block](t)(c.PutBlock(t.Context(), block(t, "192.0.2.0/28")))
+	first := must[lease.Block](t)(c.PutBlock(t.Context(), sampleBlock(t, "192.0.2.0/28")))
 	second, err := lease.NewBlock(first.Prefix())
 	if err != nil {
 		t.Fatal(err)
@@ -56,11 +56,11 @@ func blockCreatedOnce(t *testing.T, c ClusterSubject) {
 	second.Claim(worker2(), 1)
 	_, err = c.PutBlock(t.Context(), second)
 	wantErr(t, err, lease.ErrConflict)
-	same(t, first, must[lease.Block](t)(c.Block(t.Context(), first.Name())))
+	wantEqual(t, first, must[lease.Block](t)(c.Block(t.Context(), first.Name())))
 }
 
-func blockOldVersion(t *testing.T, c ClusterSubject) {
-	old := must[lease.Block](t)(c.PutBlock(t.Context(), block(t, "192.0.2.0/28")))
+func staleBlockUpdateConflicts(t *testing.T, c ClusterSubject) {
+	old := must[lease.Block](t)(c.PutBlock(t.Context(), sampleBlock(t, "192.0.2.0/28")))
 	next := old.Clone()
 	next.Claim(worker1(), 0b10)
 	next = must[lease.Block](t)(c.PutBlock(t.Context(), next))
@@ -69,11 +69,11 @@ func blockOldVersion(t *testing.T, c ClusterSubject) {
 	late.Claim(worker2(), 0b10)
 	_, err := c.PutBlock(t.Context(), late)
 	wantErr(t, err, lease.ErrConflict)
-	same(t, next, must[lease.Block](t)(c.Block(t.Context(), next.Name())))
+	wantEqual(t, next, must[lease.Block](t)(c.Block(t.Context(), next.Name())))
 }
 
-func blockUpdateRemoved(t *testing.T, c ClusterSubject) {
-	b := must[lease.Block](t)(c.PutBlock(t.Context(), block(t, "192.0.2.0/28")))
+func deletedBlockUpdateConflicts(t *testing.T, c ClusterSubject) {
+	b := must[lease.Block](t)(c.PutBlock(t.Context(), sampleBlock(t, "192.0.2.0/28")))
 	if err := c.DeleteBlock(t.Context(), b); err != nil {
 		t.Fatal(err)
 	}
@@ -86,24 +86,24 @@ func blockUpdateRemoved(t *testing.T, c ClusterSubject) {
 }
 
 func blockCreatedAgain(t *testing.T, c ClusterSubject) {
-	first := must[lease.Block](t)(c.PutBlock(t.Context(), block(t, "192.0.2.0/28")))
+	first := must[lease.Block](t)(c.PutBlock(t.Context(), sampleBlock(t, "192.0.2.0/28")))
 	if err := c.DeleteBlock(t.Context(), first); err != nil {
 		t.Fatal(err)
 	}
-	second := must[lease.Block](t)(c.PutBlock(t.Context(), block(t, "192.0.2.0/28")))
+	second := must[lease.Block](t)(c.PutBlock(t.Context(), sampleBlock(t, "192.0.2.0/28")))
 	_, err := c.PutBlock(t.Context(), first)
 	wantErr(t, err, lease.ErrConflict)
 	wantErr(t, c.DeleteBlock(t.Context(), first), lease.ErrConflict)
-	same(t, second, must[lease.Block](t)(c.Block(t.Context(), second.Name())))
+	wantEqual(t, second, must[lease.Block](t)(c.Block(t.Context(), second.Name())))
 }
 
 func blockRemovalGuarded(t *testing.T, c ClusterSubject) {
-	old := must[lease.Block](t)(c.PutBlock(t.Context(), block(t, "192.0.2.0/28")))
+	old := must[lease.Block](t)(c.PutBlock(t.Context(), sampleBlock(t, "192.0.2.0/28")))
 	next := old.Clone()
 	next.Claim(worker1(), 0b10)
 	next = must[lease.Block](t)(c.PutBlock(t.Context(), next))
 	wantErr(t, c.DeleteBlock(t.Context(), old), lease.ErrConflict)
-	same(t, next, must[lease.Block](t)(c.Block(t.Context(), next.Name())))
+	wantEqual(t, next, must[lease.Block](t)(c.Block(t.Context(), next.Name())))
 	if err := c.DeleteBlock(t.Context(), next); err != nil {
 		t.Fatal(err)
 	}
@@ -112,26 +112,26 @@ func blockRemovalGuarded(t *testing.T, c ClusterSubject) {
 }
 
 func removalWithoutVersion(t *testing.T, c ClusterSubject) {
-	b := must[lease.Block](t)(c.PutBlock(t.Context(), block(t, "192.0.2.0/28")))
+	b := must[lease.Block](t)(c.PutBlock(t.Context(), sampleBlock(t, "192.0.2.0/28")))
 	unjudged := b.Clone()
 	unjudged.Version = ""
 	wantErr(t, c.DeleteBlock(t.Context(), unjudged), lease.ErrRefused)
-	same(t, b, must[lease.Block](t)(c.Block(t.Context(), b.Name())))
+	wantEqual(t, b, must[lease.Block](t)(c.Block(t.Context(), b.Name())))
 
-	e := must[lease.Endpoint](t)(c.PutEndpoint(t.Context(), endpoint(c, "web-0")))
+	e := must[lease.Endpoint](t)(c.PutEndpoint(t.Context(), sampleEndpoint(c, "web-0")))
 	e.Version = ""
 	wantErr(t, c.DeleteEndpoint(t.Context(), e), lease.ErrRefused)
 	must[lease.Endpoint](t)(c.Endpoint(t.Context(), e.Namespace, e.Pod))
 }
 
-// roomTold waits until the list of blocks with free addresses is up to date.
-func roomTold(t *testing.T, c ClusterSubject) {
-	full := block(t, "192.0.2.0/28")
+// listsBlocksWithFreeAddresses tests that Roomy eventually lists exactly the blocks with free addresses.
+func listsBlocksWithFreeAddresses(t *testing.T, c ClusterSubject) {
+	full := sampleBlock(t, "192.0.2.0/28")
 	full.Claim(worker1(), 0xffff)
 	full = must[lease.Block](t)(c.PutBlock(t.Context(), full))
-	roomy := must[lease.Block](t)(c.PutBlock(t.Context(), block(t, "192.0.2.16/28")))
-	six := must[lease.Block](t)(c.PutBlock(t.Context(), block(t, "2001:db8::ff0/124")))
-	elsewhere := must[lease.Block](t)(c.PutBlock(t.Context(), block(t, "198.51.100.0/28")))
+	roomy := must[lease.Block](t)(c.PutBlock(t.Context(), sampleBlock(t, "192.0.2.16/28")))
+	six := must[lease.Block](t)(c.PutBlock(t.Context(), sampleBlock(t, "2001:db8::ff0/124")))
+	elsewhere := must[lease.Block](t)(c.PutBlock(t.Context(), sampleBlock(t, "198.51.100.0/28")))
 	regions := []netip.Prefix{lease.RegionOf(full.Prefix()), lease.RegionOf(six.Prefix())}
 	if slices.Contains(regions, lease.RegionOf(elsewhere.Prefix())) {
 		t.Fatal("one region has both")
@@ -146,15 +146,14 @@ func roomTold(t *testing.T, c ClusterSubject) {
 	wantRoomy(t, c, []netip.Prefix{lease.RegionOf(elsewhere.Prefix())}, elsewhere)
 }
 
-// wantRoomy fails unless exactly these blocks are listed as having free addresses in the
-// end.
+// wantRoomy fails the test unless Roomy lists exactly these blocks within ten seconds.
 func wantRoomy(t *testing.T, c ClusterSubject, regions []netip.Prefix, want ...lease.Block) {
 	t.Helper()
 	deadline := time.Now().Add(10 * time.Second)
 	for {
 		got := must[[]lease.Block](t)(c.Roomy(t.Context(), regions))
 		slices.SortFunc(got, func(x, y lease.Block) int { return x.Prefix().Compare(y.Prefix()) })
-		diff := cmp.Diff(want, got, alike())
+		diff := cmp.Diff(want, got, compareOptions())
 		if diff == "" {
 			return
 		}
@@ -164,10 +163,10 @@ func wantRoomy(t *testing.T, c ClusterSubject, regions []netip.Prefix, want ...l
 	}
 }
 
-// putWithoutChange matters because a lost update is settled by another update of the same
-// object, which often changes nothing.
+// putWithoutChange tests that a write without changes still advances the version. That matters because a lost
+// update is settled by another update of the same object, which often changes nothing.
 func putWithoutChange(t *testing.T, c ClusterSubject) {
-	b := must[lease.Block](t)(c.PutBlock(t.Context(), block(t, "192.0.2.0/28")))
+	b := must[lease.Block](t)(c.PutBlock(t.Context(), sampleBlock(t, "192.0.2.0/28")))
 	again := must[lease.Block](t)(c.PutBlock(t.Context(), b))
 	if again.Version == b.Version {
 		t.Fatalf("the version stayed %s: a write that was judged on it can still land", b.Version)
@@ -177,14 +176,14 @@ func putWithoutChange(t *testing.T, c ClusterSubject) {
 	_, err := c.PutBlock(t.Context(), lost)
 	wantErr(t, err, lease.ErrConflict)
 
-	e := must[lease.Endpoint](t)(c.PutEndpoint(t.Context(), endpoint(c, "web-0")))
+	e := must[lease.Endpoint](t)(c.PutEndpoint(t.Context(), sampleEndpoint(c, "web-0")))
 	if settled := must[lease.Endpoint](t)(c.PutEndpoint(t.Context(), e)); settled.Version == e.Version {
 		t.Errorf("the endpoint's version stayed %s", e.Version)
 	}
 }
 
-func impossibleBlock(t *testing.T, c ClusterSubject) {
-	b := block(t, "192.0.2.0/28")
+func invalidBlockIsRefused(t *testing.T, c ClusterSubject) {
+	b := sampleBlock(t, "192.0.2.0/28")
 	b.Leases[0].Addrs |= b.Leases[1].Addrs
 	_, err := c.PutBlock(t.Context(), b)
 	wantErr(t, err, lease.ErrRefused)
@@ -194,15 +193,15 @@ func impossibleBlock(t *testing.T, c ClusterSubject) {
 	wantErr(t, err, lease.ErrRefused)
 }
 
-func node(i int) lease.Node {
+func numberedNode(i int) lease.Node {
 	return lease.Node{
 		Name: fmt.Sprintf("node-%d", i),
 		UID:  fmt.Sprintf("7a1d1c52-0000-4000-8000-%012d", i),
 	}
 }
 
-// atOnce runs f for 0 to n-1 in as many goroutines and waits for all.
-func atOnce(n int, f func(i int)) {
+// runConcurrently calls f for 0 to n-1, each in its own goroutine, and waits for all calls.
+func runConcurrently(n int, f func(i int)) {
 	var all sync.WaitGroup
 	for i := range n {
 		all.Go(func() { f(i) })
@@ -212,17 +211,17 @@ func atOnce(n int, f func(i int)) {
 
 func oneCreatorWins(t *testing.T, c ClusterSubject) {
 	errs := make([]error, 8)
-	atOnce(len(errs), func(i int) {
+	runConcurrently(len(errs), func(i int) {
 		b, err := lease.NewBlock(netip.MustParsePrefix("192.0.2.0/28"))
 		if err == nil {
-			b.Claim(node(i), 0xffff)
+			b.Claim(numberedNode(i), 0xffff)
 			_, err = c.PutBlock(t.Context(), b)
 		}
 		errs[i] = err
 	})
 	b := must[lease.Block](t)(c.Block(t.Context(), "192.0.2.0-28"))
 	for i, err := range errs {
-		if won := b.LeasedTo(node(i).UID) != 0; won != (err == nil) {
+		if won := b.LeasedTo(numberedNode(i).UID) != 0; won != (err == nil) {
 			t.Errorf("creator %d: stored %t, error %v", i, won, err)
 		}
 		if err != nil {
@@ -232,17 +231,17 @@ func oneCreatorWins(t *testing.T, c ClusterSubject) {
 }
 
 func oneUpdaterWins(t *testing.T, c ClusterSubject) {
-	b := must[lease.Block](t)(c.PutBlock(t.Context(), block(t, "192.0.2.0/28")))
+	b := must[lease.Block](t)(c.PutBlock(t.Context(), sampleBlock(t, "192.0.2.0/28")))
 	for range 5 {
 		errs := make([]error, 8)
-		atOnce(len(errs), func(i int) {
+		runConcurrently(len(errs), func(i int) {
 			mine := b.Clone()
-			mine.Leases = []lease.Lease{{Node: node(i), Addrs: 1}}
+			mine.Leases = []lease.Lease{{Node: numberedNode(i), Addrs: 1}}
 			_, errs[i] = c.PutBlock(t.Context(), mine)
 		})
 		b = must[lease.Block](t)(c.Block(t.Context(), b.Name()))
 		for i, err := range errs {
-			if won := b.LeasedTo(node(i).UID) != 0; won != (err == nil) {
+			if won := b.LeasedTo(numberedNode(i).UID) != 0; won != (err == nil) {
 				t.Errorf("updater %d: stored %t, error %v", i, won, err)
 			}
 			if err != nil {
@@ -252,10 +251,10 @@ func oneUpdaterWins(t *testing.T, c ClusterSubject) {
 	}
 }
 
-func claimsNeverMeet(t *testing.T, c ClusterSubject) {
+func claimsNeverOverlap(t *testing.T, c ClusterSubject) {
 	prefix := netip.MustParsePrefix("2001:db8::/124")
 	claimed := make([]lease.Set, lease.Size)
-	atOnce(lease.Size, func(i int) {
+	runConcurrently(lease.Size, func(i int) {
 		for claimed[i] == 0 && t.Context().Err() == nil {
 			b, err := c.Block(t.Context(), lease.Name(prefix))
 			if errors.Is(err, lease.ErrNotFound) {
@@ -265,7 +264,7 @@ func claimsNeverMeet(t *testing.T, c ClusterSubject) {
 				t.Error(err)
 				return
 			}
-			got := b.Claim(node(i), b.Claimable().First(1))
+			got := b.Claim(numberedNode(i), b.Claimable().First(1))
 			_, err = c.PutBlock(t.Context(), b)
 			switch {
 			case err == nil:
@@ -279,8 +278,8 @@ func claimsNeverMeet(t *testing.T, c ClusterSubject) {
 	b := must[lease.Block](t)(c.Block(t.Context(), lease.Name(prefix)))
 	var all lease.Set
 	for i, got := range claimed {
-		if got.Len() != 1 || all&got != 0 || b.LeasedTo(node(i).UID) != got {
-			t.Errorf("node %d claimed %s and leases %s; others claimed %s", i, got, b.LeasedTo(node(i).UID), all)
+		if got.Len() != 1 || all&got != 0 || b.LeasedTo(numberedNode(i).UID) != got {
+			t.Errorf("node %d claimed %s and leases %s; others claimed %s", i, got, b.LeasedTo(numberedNode(i).UID), all)
 		}
 		all |= got
 	}

@@ -8,13 +8,13 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// begin records a call, lands the late writes that are due before it, and returns the
-// fault of the call.
-func (c *Cluster) begin(ctx context.Context, method, object string) (Call, Fault, error) {
+// beginCall records a call, applies the delayed writes that are due before it, and returns the fault to
+// inject into the call.
+func (c *Cluster) beginCall(ctx context.Context, method, object string) (Call, Fault, error) {
 	c.mu.Lock()
 	call := Call{N: len(c.calls) + 1, Method: method, Object: object}
 	c.calls = append(c.calls, call)
-	c.land(func(w lateWrite) bool { return w.due != 0 && w.due < call.N })
+	c.applyLateWrites(func(w lateWrite) bool { return w.due != 0 && w.due < call.N })
 	c.mu.Unlock()
 	if err := ctx.Err(); err != nil {
 		return call, Fault{}, fmt.Errorf("%s %s: %w", method, object, err)
@@ -26,7 +26,7 @@ func (c *Cluster) begin(ctx context.Context, method, object string) (Call, Fault
 }
 
 func (c *Cluster) read(ctx context.Context, method, object string, get func() bool) error {
-	call, fault, err := c.begin(ctx, method, object)
+	call, fault, err := c.beginCall(ctx, method, object)
 	if err != nil {
 		return err
 	}
@@ -41,9 +41,9 @@ func (c *Cluster) read(ctx context.Context, method, object string, get func() bo
 	return nil
 }
 
-// write runs a guarded change under the lock, now, later or never.
+// write applies a change under the lock: at once, later or never, depending on the injected fault.
 func (c *Cluster) write(ctx context.Context, method, object string, change func() error) error {
-	call, fault, err := c.begin(ctx, method, object)
+	call, fault, err := c.beginCall(ctx, method, object)
 	if err != nil {
 		return err
 	}
@@ -51,7 +51,7 @@ func (c *Cluster) write(ctx context.Context, method, object string, change func(
 	defer c.mu.Unlock()
 	switch fault.Kind {
 	case Conflict:
-		c.touch(call)
+		c.bumpVersion(call)
 		return fmt.Errorf("%w: a writer was faster", lease.ErrConflict)
 	case Refused:
 		return fmt.Errorf("%w: too many requests", lease.ErrRefused)
@@ -60,7 +60,7 @@ func (c *Cluster) write(ctx context.Context, method, object string, change func(
 	case Lost:
 		return errLost(call)
 	case AnswerLost:
-		_ = change() // only the answer is lost
+		_ = change() // The write takes effect, and only its response is lost.
 		return errLost(call)
 	case Late:
 		due := 0
@@ -73,9 +73,9 @@ func (c *Cluster) write(ctx context.Context, method, object string, change func(
 	return change()
 }
 
-// land lets the late writes that are due take effect, in the order they were
-// made, each only if its version still stands. The caller holds the lock.
-func (c *Cluster) land(due func(lateWrite) bool) (landed int) {
+// applyLateWrites applies the delayed writes that are due, in the order in which they were made. A write
+// takes effect only if its object's version has not changed. The caller holds the lock.
+func (c *Cluster) applyLateWrites(due func(lateWrite) bool) (landed int) {
 	c.late = slices.DeleteFunc(c.late, func(w lateWrite) bool {
 		if !due(w) {
 			return false
@@ -88,15 +88,15 @@ func (c *Cluster) land(due func(lateWrite) bool) (landed int) {
 	return landed
 }
 
-// Land lets all late writes reach the cluster now and returns how many took
-// effect: a write whose version no longer stands is lost.
+// Land delivers all delayed writes ([Late]) now, and returns how many took effect. A write is lost if its
+// object's version has changed.
 func (c *Cluster) Land() int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.land(func(lateWrite) bool { return true })
+	return c.applyLateWrites(func(lateWrite) bool { return true })
 }
 
-// Late returns the number of writes that are still under way.
+// Late returns the number of delayed writes that have not been delivered yet.
 func (c *Cluster) Late() int {
 	c.mu.Lock()
 	defer c.mu.Unlock()

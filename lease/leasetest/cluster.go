@@ -31,14 +31,14 @@ type Cluster struct {
 
 var _ lease.Cluster = (*Cluster)(nil)
 
-// lateWrite is a write that is still under way.
+// lateWrite is a delayed write that has not been delivered yet.
 type lateWrite struct {
-	due  int // the number of calls it waits for, 0 for Land
+	due  int // due is the number of the call after which the write lands, or 0 to wait for Land.
 	land func() error
 }
 
-// Change is one change of a block or an endpoint, as a watch reports it. The caller
-// decides when.
+// Change is one change of a block or an endpoint, as a watch reports it. The test decides when to deliver it
+// ([Cluster.Changes]).
 type Change struct {
 	Version uint64
 	// Block and Endpoint are the object after the change, or before it when
@@ -115,10 +115,10 @@ func (c *Cluster) PutBlock(ctx context.Context, b lease.Block) (lease.Block, err
 		if err := checkBlock(&b); err != nil {
 			return err
 		}
-		if err := guard(b.Version, c.blocks[b.Name()].Version, true); err != nil {
+		if err := checkVersion(b.Version, c.blocks[b.Name()].Version, true); err != nil {
 			return err
 		}
-		b.Version = c.next()
+		b.Version = c.nextVersion()
 		c.storeBlock(b)
 		return nil
 	})
@@ -133,10 +133,10 @@ func (c *Cluster) DeleteBlock(ctx context.Context, b lease.Block) error {
 	b = b.Clone()
 	err := c.write(ctx, "DeleteBlock", b.Name(), func() error {
 		stored := c.blocks[b.Name()]
-		if err := guard(b.Version, stored.Version, false); err != nil {
+		if err := checkVersion(b.Version, stored.Version, false); err != nil {
 			return err
 		}
-		c.next()
+		c.nextVersion()
 		delete(c.blocks, b.Name())
 		c.changes = append(c.changes, Change{Version: c.version, Block: &stored, Deleted: true})
 		return nil
@@ -152,10 +152,10 @@ func (c *Cluster) PutEndpoint(ctx context.Context, e lease.Endpoint) (lease.Endp
 	e = cloneEndpoint(e)
 	key := e.Namespace + "/" + e.Pod
 	err := c.write(ctx, "PutEndpoint", key, func() error {
-		if err := guard(e.Version, c.endpoints[key].Version, true); err != nil {
+		if err := checkVersion(e.Version, c.endpoints[key].Version, true); err != nil {
 			return err
 		}
-		e.Version = c.next()
+		e.Version = c.nextVersion()
 		c.storeEndpoint(e)
 		return nil
 	})
@@ -170,10 +170,10 @@ func (c *Cluster) DeleteEndpoint(ctx context.Context, e lease.Endpoint) error {
 	key := e.Namespace + "/" + e.Pod
 	err := c.write(ctx, "DeleteEndpoint", key, func() error {
 		stored := c.endpoints[key]
-		if err := guard(e.Version, stored.Version, false); err != nil {
+		if err := checkVersion(e.Version, stored.Version, false); err != nil {
 			return err
 		}
-		c.next()
+		c.nextVersion()
 		delete(c.endpoints, key)
 		c.changes = append(c.changes, Change{Version: c.version, Endpoint: &stored, Deleted: true})
 		return nil
@@ -195,9 +195,9 @@ func checkBlock(b *lease.Block) error {
 	return nil
 }
 
-// guard decides whether a write judged on one version may change an object
-// that has another; an object without version does not exist.
-func guard(judged, stored string, create bool) error {
+// checkVersion returns an error unless a write that is based on the version judged may change an object that
+// has the version stored. An empty version stands for an object that does not exist.
+func checkVersion(judged, stored string, create bool) error {
 	switch {
 	case judged == "" && !create:
 		return fmt.Errorf("%w: a removal must name the version it was judged on", lease.ErrRefused)
@@ -211,8 +211,8 @@ func guard(judged, stored string, create bool) error {
 	return nil
 }
 
-// next returns the next version. The caller holds the lock.
-func (c *Cluster) next() string {
+// nextVersion returns the next version. The caller holds the lock.
+func (c *Cluster) nextVersion() string {
 	c.version++
 	return strconv.FormatUint(c.version, 10)
 }
@@ -229,15 +229,14 @@ func (c *Cluster) storeEndpoint(e lease.Endpoint) {
 	c.changes = append(c.changes, Change{Version: c.version, Endpoint: &e})
 }
 
-// touch moves the version of the object a write is about, as another
-// writer's change would.
-func (c *Cluster) touch(call Call) {
+// bumpVersion advances the version of the object that a call writes, as another client's change would.
+func (c *Cluster) bumpVersion(call Call) {
 	if b, ok := c.blocks[call.Object]; ok {
-		b.Version = c.next()
+		b.Version = c.nextVersion()
 		c.storeBlock(b)
 	}
 	if e, ok := c.endpoints[call.Object]; ok {
-		e.Version = c.next()
+		e.Version = c.nextVersion()
 		c.storeEndpoint(e)
 	}
 }

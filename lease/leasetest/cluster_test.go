@@ -195,7 +195,7 @@ func TestChangesTellWhatAWatchWould(t *testing.T) {
 	if len(all) != 3 || all[0].Block == nil || all[1].Endpoint == nil || all[1].Endpoint.Version != endpoint.Version || !all[2].Deleted {
 		t.Fatalf("changes %+v", all)
 	}
-	if rest := c.Changes(all[1].Version); len(rest) != 1 || !slices.Equal(rest, all[2:]) {
-		t.Errorf("after version %d: %+v", all[1].Version, rest)
+	if later := c.Changes(all[1].Version); len(later) != 1 || !slices.Equal(later, all[2:]) {
+		t.Errorf("after version %d: %+v", all[1].Version, later)
 	}
 }

@@ -23,49 +23,49 @@ type ClusterSubject struct {
 	SetPod func(namespace, name, node string, finished bool) (uid string)
 	// DeletePod removes a pod at once.
 	DeletePod func(namespace, name string)
-	// Detail returns a detail such as the cluster can keep with the address.
-	// Two that differ only in JSON's white space or order are the same.
+	// Detail returns a value for [lease.EndpointAddress.Detail] that the cluster can store with the address.
+	// Two details are equal if they differ only in JSON white space or key order.
 	Detail func(netip.Addr) json.RawMessage
 }
 
-// opaqueDetail is a detail for a cluster that keeps any.
+// opaqueDetail returns a detail for a cluster that accepts arbitrary JSON.
 func opaqueDetail(addr netip.Addr) json.RawMessage {
 	return json.RawMessage(fmt.Sprintf(`{"of":%q}`, addr))
 }
 
-// ClusterSuite tests the expectations of the lease protocol of a [lease.Cluster].
-// Each test opens a cluster without blocks, endpoints and pods of its own.
+// ClusterSuite tests that a [lease.Cluster] behaves as the lease protocol expects. Each test calls open for
+// its own cluster, which has no blocks, endpoints or pods.
 func ClusterSuite(t *testing.T, open func(t *testing.T) ClusterSubject) {
 	for name, test := range map[string]func(*testing.T, ClusterSubject){
-		"WhatWasNeverWrittenIsNotFound":            notFound,
+		"WhatWasNeverWrittenIsNotFound":            missingObjectsAreNotFound,
 		"BlockReadsAsItWasWritten":                 blockRoundTrip,
 		"BlockIsCreatedOnce":                       blockCreatedOnce,
-		"OldVersionLeavesBlockUnchanged":           blockOldVersion,
-		"UpdateOfRemovedBlockConflicts":            blockUpdateRemoved,
+		"OldVersionLeavesBlockUnchanged":           staleBlockUpdateConflicts,
+		"UpdateOfRemovedBlockConflicts":            deletedBlockUpdateConflicts,
 		"BlockCreatedAgainIsAnotherOne":            blockCreatedAgain,
 		"RemovalOfBlockNeedsTheVersionJudged":      blockRemovalGuarded,
 		"RemovalWithoutVersionIsRefused":           removalWithoutVersion,
 		"PutWithoutChangeKillsOlderWrites":         putWithoutChange,
-		"ImpossibleBlockIsRefused":                 impossibleBlock,
+		"ImpossibleBlockIsRefused":                 invalidBlockIsRefused,
 		"OneOfManyCreatorsWins":                    oneCreatorWins,
 		"OneUpdaterWinsPerVersion":                 oneUpdaterWins,
-		"ClaimsOfManyNodesNeverMeet":               claimsNeverMeet,
-		"RoomIsToldWhereThereIsSome":               roomTold,
+		"ClaimsOfManyNodesNeverMeet":               claimsNeverOverlap,
+		"RoomIsToldWhereThereIsSome":               listsBlocksWithFreeAddresses,
 		"EndpointReadsAsItWasWritten":              endpointRoundTrip,
 		"EndpointIsCreatedOnce":                    endpointCreatedOnce,
-		"OldVersionLeavesEndpointUnchanged":        endpointOldVersion,
-		"EndpointFollowsItsPod":                    endpointFollows,
+		"OldVersionLeavesEndpointUnchanged":        staleEndpointUpdateConflicts,
+		"EndpointFollowsItsPod":                    endpointFollowsItsPod,
 		"RemovalOfEndpointNeedsTheVersionJudged":   endpointRemovalGuarded,
 		"EndpointsOfOneNameInTwoNamespacesDiffer":  endpointNamespaces,
-		"PodTellsWhereItLives":                     podTells,
+		"PodTellsWhereItLives":                     podAtReportsLocation,
 		"PodOfTheSameNameIsAnotherPod":             podRecreated,
-		"CancelledCallIsNeitherConflictNorRefusal": cancelled,
+		"CancelledCallIsNeitherConflictNorRefusal": cancelledCallHasUnknownOutcome,
 	} {
 		t.Run(name, func(t *testing.T) { test(t, open(t)) })
 	}
 }
 
-// worker1 and worker2 are the nodes of the suites.
+// worker1 and worker2 return the nodes that the suites use.
 func worker1() lease.Node {
 	return lease.Node{Name: "worker-1", UID: "0f2c6b1e-0000-4000-8000-000000000001"}
 }
@@ -74,8 +74,8 @@ func worker2() lease.Node {
 	return lease.Node{Name: "worker-2", UID: "0f2c6b1e-0000-4000-8000-000000000002"}
 }
 
-// alike compares blocks, endpoints and entries by value.
-func alike() cmp.Options {
+// compareOptions returns the options with which cmp compares blocks, endpoints and entries by value.
+func compareOptions() cmp.Options {
 	return cmp.Options{
 		cmp.AllowUnexported(lease.Block{}),
 		cmpopts.EquateComparable(netip.Addr{}, netip.Prefix{}),
@@ -90,15 +90,15 @@ func alike() cmp.Options {
 	}
 }
 
-// sameJSON reports whether both are valid JSON and say the same.
+// sameJSON reports whether a and b are valid JSON and decode to equal values.
 func sameJSON(a, b json.RawMessage) bool {
 	var va, vb any
 	return json.Unmarshal(a, &va) == nil && json.Unmarshal(b, &vb) == nil && reflect.DeepEqual(va, vb)
 }
 
-func same(t *testing.T, want, got any) {
+func wantEqual(t *testing.T, want, got any) {
 	t.Helper()
-	if diff := cmp.Diff(want, got, alike()); diff != "" {
+	if diff := cmp.Diff(want, got, compareOptions()); diff != "" {
 		t.Errorf("-want +got:\n%s", diff)
 	}
 }
@@ -125,8 +125,8 @@ func must[T any](t *testing.T) func(v T, err error) T {
 	}
 }
 
-// block returns a block with a few leases and pins in the prefix.
-func block(t *testing.T, prefix string) lease.Block {
+// sampleBlock returns a block with a few leases and pins in the prefix.
+func sampleBlock(t *testing.T, prefix string) lease.Block {
 	t.Helper()
 	b := must[lease.Block](t)(lease.NewBlock(netip.MustParsePrefix(prefix)))
 	b.Claim(worker1(), 0b0000_0000_1110_0001)
@@ -147,12 +147,12 @@ func block(t *testing.T, prefix string) lease.Block {
 	if err := b.MarkReleasing(b.Addr(8), b.Pins[1].Identity); err != nil {
 		t.Fatal(err)
 	}
-	b.Fence(worker2().UID, nil) // pins survive their node
+	b.Fence(worker2().UID, nil) // Pins survive their node.
 	b.Claim(worker2(), 0b0110_0000_0000_0000)
 	return b
 }
 
-func notFound(t *testing.T, c ClusterSubject) {
+func missingObjectsAreNotFound(t *testing.T, c ClusterSubject) {
 	_, err := c.Block(t.Context(), "192.0.2.0-28")
 	wantErr(t, err, lease.ErrNotFound)
 	_, err = c.Endpoint(t.Context(), "default", "nobody")
@@ -161,13 +161,13 @@ func notFound(t *testing.T, c ClusterSubject) {
 	wantErr(t, err, lease.ErrNotFound)
 }
 
-func podTells(t *testing.T, c ClusterSubject) {
+func podAtReportsLocation(t *testing.T, c ClusterSubject) {
 	for _, want := range []lease.PodAt{
 		{Node: ""}, {Node: "worker-1"}, {Node: "worker-2", Finished: true},
 	} {
 		name := fmt.Sprintf("pod-at-%s-%t", "x"+want.Node, want.Finished)
 		want.UID = c.SetPod("default", name, want.Node, want.Finished)
-		same(t, want, must[lease.PodAt](t)(c.PodAt(t.Context(), "default", name)))
+		wantEqual(t, want, must[lease.PodAt](t)(c.PodAt(t.Context(), "default", name)))
 	}
 }
 
@@ -185,10 +185,10 @@ func podRecreated(t *testing.T, c ClusterSubject) {
 	wantErr(t, err, lease.ErrNotFound)
 }
 
-func cancelled(t *testing.T, c ClusterSubject) {
+func cancelledCallHasUnknownOutcome(t *testing.T, c ClusterSubject) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	_, err := c.PutBlock(ctx, block(t, "192.0.2.0/28"))
+	_, err := c.PutBlock(ctx, sampleBlock(t, "192.0.2.0/28"))
 	if err == nil || errors.Is(err, lease.ErrConflict) || errors.Is(err, lease.ErrRefused) {
 		t.Errorf("PutBlock: error %v, want one that says nothing of the outcome", err)
 	}

@@ -7,17 +7,17 @@ import (
 	"testing/synctest"
 )
 
-// Director decides the order in which concurrent operations make their calls: each call
-// waits at a gate until the director lets it pass, one at a time. It works within a
-// bubble of testing/synctest, which shows when all goroutines wait. C describes a call,
-// and V how it continues. All methods but Wait are for the one goroutine that directs.
+// Director decides the order in which concurrent operations make their calls: each call waits at a gate until
+// the director lets it pass, one at a time. It works within a bubble of testing/synctest, which shows when
+// all goroutines are blocked. C describes a call, and V is the verdict that says how the call continues. Only
+// the directing goroutine may call methods other than Wait.
 type Director[C, V any] struct {
 	mu      sync.Mutex
 	gates   []*Gate[C, V]
 	running []*Operation
 }
 
-// Gate is a call that waits.
+// Gate is a call that is blocked in [Director.Wait] until the director lets it pass.
 type Gate[C, V any] struct {
 	// Key orders the calls that wait. It depends on the run alone, and not on
 	// which goroutine came first.
@@ -26,7 +26,7 @@ type Gate[C, V any] struct {
 	open chan V
 }
 
-// Wait stands at a gate until the director opens it.
+// Wait blocks until the director lets the call pass, and returns the director's verdict.
 func (d *Director[C, V]) Wait(key string, call C) V {
 	g := &Gate[C, V]{Key: key, Call: call, open: make(chan V)}
 	d.mu.Lock()
@@ -35,7 +35,7 @@ func (d *Director[C, V]) Wait(key string, call C) V {
 	return <-g.open
 }
 
-// Waiting returns the gates at which calls wait once nothing else moves, by
+// Waiting waits until all other goroutines are blocked, and returns the gates of the waiting calls, sorted by
 // key.
 func (d *Director[C, V]) Waiting() []*Gate[C, V] {
 	synctest.Wait()
@@ -45,7 +45,7 @@ func (d *Director[C, V]) Waiting() []*Gate[C, V] {
 	return slices.Clone(d.gates)
 }
 
-// Pass opens a gate and waits until nothing moves any more.
+// Pass lets a waiting call continue with the verdict, and waits until all other goroutines are blocked again.
 func (d *Director[C, V]) Pass(g *Gate[C, V], verdict V) {
 	d.mu.Lock()
 	d.gates = slices.DeleteFunc(d.gates, func(o *Gate[C, V]) bool { return o == g })
@@ -54,17 +54,17 @@ func (d *Director[C, V]) Pass(g *Gate[C, V], verdict V) {
 	synctest.Wait()
 }
 
-// Operation is something under way that calls through gates.
+// Operation is a goroutine that [Director.Begin] has started, and whose calls wait at gates.
 type Operation struct {
 	// end is set when the operation has returned.
 	end   func()
 	ended bool
 }
 
-// Ended reports whether [Director.Reap] has heard of the operation's end.
+// Ended reports whether [Director.Reap] has processed the end of the operation.
 func (o *Operation) Ended() bool { return o.ended }
 
-// Begin starts an operation. The function that run returns is for Reap to call.
+// Begin starts run in a new goroutine. [Director.Reap] later calls the function that run returns.
 func (d *Director[C, V]) Begin(run func() (end func())) *Operation {
 	op := &Operation{}
 	d.running = append(d.running, op)
@@ -77,8 +77,8 @@ func (d *Director[C, V]) Begin(run func() (end func())) *Operation {
 	return op
 }
 
-// Reap waits until nothing moves and lets operations that have returned tell
-// so, the one that began first before the others.
+// Reap waits until all other goroutines are blocked, and calls the end functions of the operations that have
+// returned, in the order in which the operations began.
 func (d *Director[C, V]) Reap() {
 	for {
 		synctest.Wait()

@@ -15,24 +15,22 @@ import (
 // ErrCrashed is the error of a disk that was opened by a process before its crash.
 var ErrCrashed = errors.New("the process has crashed")
 
-// errDisk is the answer of a disk that fails.
+// errDisk is the error of a failing disk.
 var errDisk = errors.New("input/output error")
 
-// Disk is a node's disk. It outlives the processes that use it:
-// each gets a [lease.Disk] of its own from [Disk.Open], good until the next
-// [Disk.Crash]. A write is all or nothing, as a transaction of bbolt is.
-// Make one with [NewDisk].
+// Disk is a fake of a node's disk. It outlives the processes that use it: each process gets its own
+// [lease.Disk] from [Disk.Open], valid until the next [Disk.Crash]. A write is atomic, like a bbolt
+// transaction. Make one with [NewDisk].
 type Disk struct {
 	fault func(DiskWrite) DiskFault
 
 	mu      sync.Mutex
 	entries map[netip.Addr]lease.Entry
-	process int // the number of crashes so far
+	process int // process is the number of crashes so far, which identifies the running process.
 	writes  int
 }
 
-// DiskWrite is a write under way, as the fault function sees it: the disk has
-// heard of it and has not synced it.
+// DiskWrite describes a write to the fault function. The disk has received the write, but has not synced it.
 type DiskWrite struct {
 	// N counts the writes of a disk from 1.
 	N     int
@@ -43,17 +41,17 @@ type DiskWrite struct {
 // DiskFault is a fault of a write.
 type DiskFault int
 
-// The faults of a disk.
+// These are the faults of a disk.
 const (
-	// Synced: nothing goes wrong.
+	// Synced means that the write succeeds.
 	Synced DiskFault = iota
-	// Unsynced: the write fails and nothing of it is stored.
+	// Unsynced means that the write fails and nothing is stored.
 	Unsynced
-	// SyncedFailed: the write is stored, and fails nevertheless.
+	// SyncedFailed means that the write is stored, but returns an error.
 	SyncedFailed
-	// CrashUnsynced: the process crashes before the sync.
+	// CrashUnsynced means that the process crashes before the sync.
 	CrashUnsynced
-	// CrashSynced: the process crashes after the sync, before the answer.
+	// CrashSynced means that the process crashes after the sync, before the write returns.
 	CrashSynced
 )
 
@@ -64,7 +62,7 @@ func NewDisk(fault func(DiskWrite) DiskFault) *Disk {
 	return &Disk{fault: fault, entries: map[netip.Addr]lease.Entry{}}
 }
 
-// Open returns the disk as a process sees it that starts now.
+// Open returns a handle to the disk for a newly started process.
 func (d *Disk) Open() lease.Disk {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -79,7 +77,7 @@ func (d *Disk) Crash() {
 	d.process++
 }
 
-// Replace crashes, and puts an empty disk in place.
+// Replace simulates a crash after which the disk is empty.
 func (d *Disk) Replace() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -98,7 +96,7 @@ func (d *Disk) Entries() []lease.Entry {
 	return all
 }
 
-// openDisk is the disk in the hands of one process.
+// openDisk is one process's handle to a [Disk].
 type openDisk struct {
 	disk    *Disk
 	process int

@@ -15,12 +15,11 @@ import (
 // DiskSubject is a disk under test.
 type DiskSubject struct {
 	lease.Disk
-	// Restart returns the disk as a process finds it that starts at this
-	// moment, without the first one having been told to stop.
+	// Restart simulates a crash of the process, and returns the disk as the next process finds it.
 	Restart func() lease.Disk
 }
 
-// Subject returns a process's view of the disk as [DiskSuite] wants it.
+// Subject opens the disk and wraps it for [DiskSuite].
 func (d *Disk) Subject() DiskSubject {
 	return DiskSubject{Disk: d.Open(), Restart: func() lease.Disk {
 		d.Crash()
@@ -28,26 +27,26 @@ func (d *Disk) Subject() DiskSubject {
 	}}
 }
 
-// DiskSuite tests the expectations of the lease protocol of a [lease.Disk]. Each
-// test opens a disk that holds nothing.
+// DiskSuite tests that a [lease.Disk] behaves as the lease protocol expects. Each test calls open for an
+// empty disk.
 func DiskSuite(t *testing.T, open func(t *testing.T) DiskSubject) {
 	for name, test := range map[string]func(*testing.T, DiskSubject){
 		"NewDiskHoldsNothing":             diskEmpty,
 		"EntryReadsAsItWasWritten":        diskRoundTrip,
-		"LastPutOfAnAddressCounts":        diskLastPut,
+		"LastPutOfAnAddressCounts":        diskKeepsLastPut,
 		"DropRemovesItsAddressOnly":       diskDrop,
 		"DropOfWhatIsNotThereSucceeds":    diskDropMissing,
 		"AnsweredWriteOutlivesTheProcess": diskDurable,
-		"AddressesOfBothFamiliesDiffer":   diskFamilies,
-		"EntryWithoutAddressIsAnError":    diskNoAddress,
+		"AddressesOfBothFamiliesDiffer":   diskKeepsFamiliesApart,
+		"EntryWithoutAddressIsAnError":    diskRejectsEntryWithoutAddress,
 		"ConcurrentWritesAreAllKept":      diskConcurrent,
-		"LoadSeesWholeWritesOnly":         diskWhole,
+		"LoadSeesWholeWritesOnly":         diskWritesAreAtomic,
 	} {
 		t.Run(name, func(t *testing.T) { test(t, open(t)) })
 	}
 }
 
-func entry(addr string) lease.Entry {
+func sampleEntry(addr string) lease.Entry {
 	return lease.Entry{
 		Addr:      netip.MustParseAddr(addr),
 		State:     lease.Assigned,
@@ -63,7 +62,7 @@ func entry(addr string) lease.Entry {
 	}
 }
 
-func load(t *testing.T, d lease.Disk) []lease.Entry {
+func mustLoad(t *testing.T, d lease.Disk) []lease.Entry {
 	t.Helper()
 	all, err := d.Load()
 	if err != nil {
@@ -73,7 +72,7 @@ func load(t *testing.T, d lease.Disk) []lease.Entry {
 	return all
 }
 
-func write(t *testing.T, d lease.Disk, puts []lease.Entry, drops ...netip.Addr) {
+func mustWrite(t *testing.T, d lease.Disk, puts []lease.Entry, drops ...netip.Addr) {
 	t.Helper()
 	if err := d.Write(puts, drops); err != nil {
 		t.Fatal(err)
@@ -81,72 +80,72 @@ func write(t *testing.T, d lease.Disk, puts []lease.Entry, drops ...netip.Addr) 
 }
 
 func diskEmpty(t *testing.T, d DiskSubject) {
-	same(t, []lease.Entry{}, load(t, d))
-	same(t, []lease.Entry{}, load(t, d.Restart()))
+	wantEqual(t, []lease.Entry{}, mustLoad(t, d))
+	wantEqual(t, []lease.Entry{}, mustLoad(t, d.Restart()))
 }
 
 func diskRoundTrip(t *testing.T, d DiskSubject) {
 	minimal := lease.Entry{Addr: netip.MustParseAddr("2001:db8::1"), State: lease.Yielding, Since: time.Unix(0, 1).UTC()}
-	want := []lease.Entry{entry("192.0.2.7"), minimal}
-	write(t, d, want)
-	same(t, want, load(t, d))
+	want := []lease.Entry{sampleEntry("192.0.2.7"), minimal}
+	mustWrite(t, d, want)
+	wantEqual(t, want, mustLoad(t, d))
 }
 
-func diskLastPut(t *testing.T, d DiskSubject) {
-	e := entry("192.0.2.7")
-	write(t, d, []lease.Entry{e})
+func diskKeepsLastPut(t *testing.T, d DiskSubject) {
+	e := sampleEntry("192.0.2.7")
+	mustWrite(t, d, []lease.Entry{e})
 	e = lease.Entry{Addr: e.Addr, State: lease.Cooling, Since: e.Since.Add(time.Second)}
-	write(t, d, []lease.Entry{e})
-	same(t, []lease.Entry{e}, load(t, d))
+	mustWrite(t, d, []lease.Entry{e})
+	wantEqual(t, []lease.Entry{e}, mustLoad(t, d))
 }
 
 func diskDrop(t *testing.T, d DiskSubject) {
-	a, b, c := entry("192.0.2.7"), entry("192.0.2.8"), entry("2001:db8::7")
-	write(t, d, []lease.Entry{a, b})
-	write(t, d, []lease.Entry{c}, a.Addr)
-	same(t, []lease.Entry{b, c}, load(t, d))
-	same(t, []lease.Entry{b, c}, load(t, d.Restart()))
+	a, b, c := sampleEntry("192.0.2.7"), sampleEntry("192.0.2.8"), sampleEntry("2001:db8::7")
+	mustWrite(t, d, []lease.Entry{a, b})
+	mustWrite(t, d, []lease.Entry{c}, a.Addr)
+	wantEqual(t, []lease.Entry{b, c}, mustLoad(t, d))
+	wantEqual(t, []lease.Entry{b, c}, mustLoad(t, d.Restart()))
 }
 
 func diskDropMissing(t *testing.T, d DiskSubject) {
-	write(t, d, []lease.Entry{entry("192.0.2.7")})
-	write(t, d, nil, netip.MustParseAddr("192.0.2.9"))
-	write(t, d, nil)
-	same(t, []lease.Entry{entry("192.0.2.7")}, load(t, d))
+	mustWrite(t, d, []lease.Entry{sampleEntry("192.0.2.7")})
+	mustWrite(t, d, nil, netip.MustParseAddr("192.0.2.9"))
+	mustWrite(t, d, nil)
+	wantEqual(t, []lease.Entry{sampleEntry("192.0.2.7")}, mustLoad(t, d))
 }
 
 func diskDurable(t *testing.T, d DiskSubject) {
-	want := []lease.Entry{entry("192.0.2.7"), entry("2001:db8::7")}
-	write(t, d, want)
-	same(t, want, load(t, d.Restart()))
+	want := []lease.Entry{sampleEntry("192.0.2.7"), sampleEntry("2001:db8::7")}
+	mustWrite(t, d, want)
+	wantEqual(t, want, mustLoad(t, d.Restart()))
 }
 
-func diskFamilies(t *testing.T, d DiskSubject) {
-	want := []lease.Entry{entry("192.0.2.7"), entry("::c000:207"), entry("::ffff:192.0.2.7")}
-	write(t, d, want)
-	same(t, want, load(t, d))
+func diskKeepsFamiliesApart(t *testing.T, d DiskSubject) {
+	want := []lease.Entry{sampleEntry("192.0.2.7"), sampleEntry("::c000:207"), sampleEntry("::ffff:192.0.2.7")}
+	mustWrite(t, d, want)
+	wantEqual(t, want, mustLoad(t, d))
 }
 
-func diskNoAddress(t *testing.T, d DiskSubject) {
-	if err := d.Write([]lease.Entry{entry("192.0.2.7"), {State: lease.Cooling}}, nil); err == nil {
+func diskRejectsEntryWithoutAddress(t *testing.T, d DiskSubject) {
+	if err := d.Write([]lease.Entry{sampleEntry("192.0.2.7"), {State: lease.Cooling}}, nil); err == nil {
 		t.Error("an entry without address was stored")
 	}
-	same(t, []lease.Entry{}, load(t, d))
+	wantEqual(t, []lease.Entry{}, mustLoad(t, d))
 }
 
 func diskConcurrent(t *testing.T, d DiskSubject) {
 	errs := make([]error, 50)
-	atOnce(len(errs), func(i int) {
+	runConcurrently(len(errs), func(i int) {
 		for round := range 4 {
-			e := entry(fmt.Sprintf("192.0.2.%d", i))
+			e := sampleEntry(fmt.Sprintf("192.0.2.%d", i))
 			e.Container = fmt.Sprint(round)
 			var drops []netip.Addr
 			if round > 0 {
 				drops = append(drops, netip.MustParseAddr(fmt.Sprintf("198.51.100.%d", i)))
 			}
-			puts := []lease.Entry{e, entry(fmt.Sprintf("203.0.113.%d", i))}
+			puts := []lease.Entry{e, sampleEntry(fmt.Sprintf("203.0.113.%d", i))}
 			if round == 0 {
-				puts = append(puts, entry(fmt.Sprintf("198.51.100.%d", i)))
+				puts = append(puts, sampleEntry(fmt.Sprintf("198.51.100.%d", i)))
 			}
 			errs[i] = cmp.Or(errs[i], d.Write(puts, drops))
 		}
@@ -156,7 +155,7 @@ func diskConcurrent(t *testing.T, d DiskSubject) {
 			t.Errorf("writer %d: %v", i, err)
 		}
 	}
-	all := load(t, d.Restart())
+	all := mustLoad(t, d.Restart())
 	if len(all) != 2*len(errs) {
 		t.Errorf("%d entries, want %d", len(all), 2*len(errs))
 	}
@@ -167,10 +166,10 @@ func diskConcurrent(t *testing.T, d DiskSubject) {
 	}
 }
 
-// diskWhole writes pairs that belong together while another goroutine loads.
-func diskWhole(t *testing.T, d DiskSubject) {
-	a, b := entry("192.0.2.7"), entry("2001:db8::7")
-	atOnce(2, func(i int) {
+// diskWritesAreAtomic writes pairs of entries while another goroutine checks that it never loads half a pair.
+func diskWritesAreAtomic(t *testing.T, d DiskSubject) {
+	a, b := sampleEntry("192.0.2.7"), sampleEntry("2001:db8::7")
+	runConcurrently(2, func(i int) {
 		for round := range 50 {
 			if i == 0 {
 				a.Container, b.Container = fmt.Sprint(round), fmt.Sprint(round)
@@ -183,7 +182,8 @@ func diskWhole(t *testing.T, d DiskSubject) {
 			if err != nil {
 				t.Error(err)
 			}
-			if len(all) == 1 || len(all) == 2 && all[0].Container != all[1].Container {
+			isMixed := len(all) == 2 && all[0].Container != all[1].Container
+			if len(all) == 1 || isMixed {
 				t.Errorf("half of a write: %v", all)
 			}
 		}

@@ -7,9 +7,9 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// endpoint returns a sticky endpoint of two interfaces, one with both
+// sampleEndpoint returns a sticky endpoint of two interfaces, one with both
 // families.
-func endpoint(c ClusterSubject, pod string) lease.Endpoint {
+func sampleEndpoint(c ClusterSubject, pod string) lease.Endpoint {
 	e := lease.Endpoint{
 		Namespace: "default",
 		Pod:       pod,
@@ -29,15 +29,15 @@ func endpoint(c ClusterSubject, pod string) lease.Endpoint {
 }
 
 func endpointRoundTrip(t *testing.T, c ClusterSubject) {
-	sticky := endpoint(c, "web-0")
-	stateless := endpoint(c, "web-7f9c-abcde")
+	sticky := sampleEndpoint(c, "web-0")
+	stateless := sampleEndpoint(c, "web-7f9c-abcde")
 	stateless.Sticky = false
 	stateless.OwnerKind, stateless.OwnerName = "Deployment", "web-7f9c"
 	stateless.PodUID = c.SetPod("default", stateless.Pod, "worker-1", false)
 	stateless.Addresses = stateless.Addresses[1:]
-	bare := endpoint(c, "bare-0")
+	bare := sampleEndpoint(c, "bare-0")
 	bare.Addresses = nil
-	ending := endpoint(c, "pg-1")
+	ending := sampleEndpoint(c, "pg-1")
 	ending.OwnerKind, ending.OwnerName = "Cluster", "pg"
 	ending.EndsWith = lease.Reference{APIVersion: "postgresql.cnpg.io/v1", Kind: "Cluster", Name: "pg", UID: "52e6f2a0-0000-4000-8000-00000000000b"}
 	for _, want := range []lease.Endpoint{sticky, stateless, bare, ending} {
@@ -46,54 +46,54 @@ func endpointRoundTrip(t *testing.T, c ClusterSubject) {
 			t.Errorf("%s: stored without a version", want.Pod)
 		}
 		want.Version = put.Version
-		same(t, want, put)
-		same(t, want, must[lease.Endpoint](t)(c.Endpoint(t.Context(), want.Namespace, want.Pod)))
+		wantEqual(t, want, put)
+		wantEqual(t, want, must[lease.Endpoint](t)(c.Endpoint(t.Context(), want.Namespace, want.Pod)))
 	}
 }
 
 func endpointCreatedOnce(t *testing.T, c ClusterSubject) {
-	first := must[lease.Endpoint](t)(c.PutEndpoint(t.Context(), endpoint(c, "web-0")))
-	second := endpoint(c, "web-0")
+	first := must[lease.Endpoint](t)(c.PutEndpoint(t.Context(), sampleEndpoint(c, "web-0")))
+	second := sampleEndpoint(c, "web-0")
 	second.Node = "worker-2"
 	_, err := c.PutEndpoint(t.Context(), second)
 	wantErr(t, err, lease.ErrConflict)
-	same(t, first, must[lease.Endpoint](t)(c.Endpoint(t.Context(), "default", "web-0")))
+	wantEqual(t, first, must[lease.Endpoint](t)(c.Endpoint(t.Context(), "default", "web-0")))
 }
 
-func endpointOldVersion(t *testing.T, c ClusterSubject) {
-	old := must[lease.Endpoint](t)(c.PutEndpoint(t.Context(), endpoint(c, "web-0")))
+func staleEndpointUpdateConflicts(t *testing.T, c ClusterSubject) {
+	old := must[lease.Endpoint](t)(c.PutEndpoint(t.Context(), sampleEndpoint(c, "web-0")))
 	next := old
 	next.Node = "worker-2"
 	next = must[lease.Endpoint](t)(c.PutEndpoint(t.Context(), next))
 	_, err := c.PutEndpoint(t.Context(), old)
 	wantErr(t, err, lease.ErrConflict)
-	same(t, next, must[lease.Endpoint](t)(c.Endpoint(t.Context(), "default", "web-0")))
+	wantEqual(t, next, must[lease.Endpoint](t)(c.Endpoint(t.Context(), "default", "web-0")))
 }
 
-func endpointFollows(t *testing.T, c ClusterSubject) {
-	e := must[lease.Endpoint](t)(c.PutEndpoint(t.Context(), endpoint(c, "web-0")))
+func endpointFollowsItsPod(t *testing.T, c ClusterSubject) {
+	e := must[lease.Endpoint](t)(c.PutEndpoint(t.Context(), sampleEndpoint(c, "web-0")))
 	e.PodUID, e.Node = c.SetPod("default", "web-0", "worker-2", false), "worker-2"
 	e.Addresses = e.Addresses[:1]
 	e.OwnerKind, e.OwnerName = "CloneSet", "shop"
 	e.EndsWith = lease.Reference{APIVersion: "apps.kruise.io/v1alpha1", Kind: "CloneSet", Name: "shop", UID: "52e6f2a0-0000-4000-8000-00000000000b"}
 	e.Version = must[lease.Endpoint](t)(c.PutEndpoint(t.Context(), e)).Version
-	same(t, e, must[lease.Endpoint](t)(c.Endpoint(t.Context(), "default", "web-0")))
+	wantEqual(t, e, must[lease.Endpoint](t)(c.Endpoint(t.Context(), "default", "web-0")))
 
-	// A name may change hands between a sticky pod and another one.
+	// A sticky pod may be followed by an ordinary pod of the same name, and the other way round.
 	for _, sticky := range []bool{false, true} {
 		e.Sticky, e.EndsWith = sticky, lease.Reference{}
 		e.Version = must[lease.Endpoint](t)(c.PutEndpoint(t.Context(), e)).Version
-		same(t, e, must[lease.Endpoint](t)(c.Endpoint(t.Context(), "default", "web-0")))
+		wantEqual(t, e, must[lease.Endpoint](t)(c.Endpoint(t.Context(), "default", "web-0")))
 	}
 }
 
 func endpointRemovalGuarded(t *testing.T, c ClusterSubject) {
-	old := must[lease.Endpoint](t)(c.PutEndpoint(t.Context(), endpoint(c, "web-0")))
+	old := must[lease.Endpoint](t)(c.PutEndpoint(t.Context(), sampleEndpoint(c, "web-0")))
 	next := old
 	next.Node = "worker-2"
 	next = must[lease.Endpoint](t)(c.PutEndpoint(t.Context(), next))
 	wantErr(t, c.DeleteEndpoint(t.Context(), old), lease.ErrConflict)
-	same(t, next, must[lease.Endpoint](t)(c.Endpoint(t.Context(), "default", "web-0")))
+	wantEqual(t, next, must[lease.Endpoint](t)(c.Endpoint(t.Context(), "default", "web-0")))
 	if err := c.DeleteEndpoint(t.Context(), next); err != nil {
 		t.Fatal(err)
 	}
@@ -105,11 +105,11 @@ func endpointRemovalGuarded(t *testing.T, c ClusterSubject) {
 }
 
 func endpointNamespaces(t *testing.T, c ClusterSubject) {
-	here := must[lease.Endpoint](t)(c.PutEndpoint(t.Context(), endpoint(c, "web-0")))
-	there := endpoint(c, "web-0")
+	here := must[lease.Endpoint](t)(c.PutEndpoint(t.Context(), sampleEndpoint(c, "web-0")))
+	there := sampleEndpoint(c, "web-0")
 	there.Namespace = "kube-system"
 	there.Node = "worker-2"
 	there.Version = must[lease.Endpoint](t)(c.PutEndpoint(t.Context(), there)).Version
-	same(t, here, must[lease.Endpoint](t)(c.Endpoint(t.Context(), "default", "web-0")))
-	same(t, there, must[lease.Endpoint](t)(c.Endpoint(t.Context(), "kube-system", "web-0")))
+	wantEqual(t, here, must[lease.Endpoint](t)(c.Endpoint(t.Context(), "default", "web-0")))
+	wantEqual(t, there, must[lease.Endpoint](t)(c.Endpoint(t.Context(), "kube-system", "web-0")))
 }

@@ -28,37 +28,36 @@ func (c Call) Write() bool {
 // Kind is the kind of a fault.
 type Kind int
 
-// The kinds of faults. A read fails with an error that is none of the lease
-// package's for every kind but None and Conflict; Conflict does not touch it.
+// These are the kinds of faults. None and Conflict do not affect a read. With any other kind, a read fails
+// with an error that package lease does not define.
 const (
-	// None: the call has no fault.
+	// None means that the call has no fault.
 	None Kind = iota
-	// Conflict: another client changes the object just before the write, which then
-	// fails. Only the version changes.
+	// Conflict means that another client changes the object just before the write, which then fails. Only the
+	// version changes.
 	Conflict
-	// Refused: the write is refused for a reason that is not its content.
+	// Refused means that the write is refused for a reason other than its content.
 	Refused
-	// Lost: the write never reaches the cluster, and the caller gets no answer.
+	// Lost means that the write never reaches the cluster, and the caller gets no response.
 	Lost
-	// AnswerLost: the write takes effect, and its answer is lost.
+	// AnswerLost means that the write takes effect, but its response is lost.
 	AnswerLost
-	// Late: the answer is lost, and the write takes effect later, if the
-	// version it was judged on stands by then: when Fault.After more calls
-	// were made, or at [Cluster.Land].
+	// Late means that the response is lost, and the write is delivered later: after Fault.After more calls,
+	// or at [Cluster.Land]. It takes effect only if the object's version has not changed by then.
 	Late
-	// Invalid: the write is refused for its content, as by a schema.
+	// Invalid means that the write is refused for its content, as by a schema.
 	Invalid
 )
 
 // Fault is the fault of a call. The zero Fault is none.
 type Fault struct {
 	Kind Kind
-	// After is, for Late, the number of calls after which the write lands
-	// just before the next one, 0 to wait for [Cluster.Land].
+	// After is the number of further calls by which a Late write is delayed. With 0 the write waits for
+	// [Cluster.Land].
 	After int
 }
 
-// Odds are the chances of each fault from 0 to 1, one after the other.
+// Odds are the probabilities of the faults, each from 0 to 1. A call gets at most one fault.
 type Odds struct {
 	Conflict, Refused, Lost, AnswerLost, Late float64
 	// LateBy is the greatest Fault.After that is drawn, at least 1.

@@ -21,8 +21,7 @@ func (c *Cluster) SetPod(namespace, name, node string, finished bool) (uid strin
 	return uid
 }
 
-// UpdatePod changes a pod that exists, keeping its UID, and reports whether
-// it does.
+// UpdatePod changes an existing pod and keeps its UID. It reports whether the pod exists.
 func (c *Cluster) UpdatePod(namespace, name, node string, finished bool) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -40,8 +39,8 @@ func (c *Cluster) DeletePod(namespace, name string) {
 	delete(c.pods, namespace+"/"+name)
 }
 
-// Blocks returns all blocks as stored, sorted by name. It counts as no call
-// and meets no fault: it is for judging a run.
+// Blocks returns all blocks as stored, sorted by name. It is for a test's assertions, so it is not recorded
+// as a call and no fault is injected.
 func (c *Cluster) Blocks() []lease.Block {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -53,8 +52,8 @@ func (c *Cluster) Blocks() []lease.Block {
 	return all
 }
 
-// Leases returns the result of a quorum read of a node's leases. Like [Cluster.Blocks] it
-// counts as no call.
+// Leases returns the result of a quorum read of a node's leases. Like [Cluster.Blocks], it is not recorded as
+// a call.
 func (c *Cluster) Leases(nodeUID string) lease.Leases {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -67,8 +66,8 @@ func (c *Cluster) Leases(nodeUID string) lease.Leases {
 	return leases
 }
 
-// Endpoints returns all endpoints as stored, sorted by namespace and name.
-// Like [Cluster.Blocks] it counts as no call.
+// Endpoints returns all endpoints as stored, sorted by namespace and name. Like [Cluster.Blocks], it is not
+// recorded as a call.
 func (c *Cluster) Endpoints() []lease.Endpoint {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -79,8 +78,7 @@ func (c *Cluster) Endpoints() []lease.Endpoint {
 	return all
 }
 
-// Pods returns all pods by "namespace/name". Like [Cluster.Blocks] it counts
-// as no call.
+// Pods returns all pods by "namespace/name". Like [Cluster.Blocks], it is not recorded as a call.
 func (c *Cluster) Pods() map[string]lease.PodAt {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -98,7 +96,7 @@ func (c *Cluster) Changes(after uint64) []Change {
 	return slices.Clone(c.changes[from:])
 }
 
-// Subject returns the cluster as [ClusterSuite] wants it.
+// Subject wraps the cluster for [ClusterSuite].
 func (c *Cluster) Subject() ClusterSubject {
 	return ClusterSubject{
 		Cluster:   c,
@@ -108,7 +106,7 @@ func (c *Cluster) Subject() ClusterSubject {
 	}
 }
 
-// String returns the state in lines, for the message of a failing test.
+// String returns the blocks and endpoints, one per line, for the message of a failing test.
 func (c *Cluster) String() string {
 	var s strings.Builder
 	for _, b := range c.Blocks() {
