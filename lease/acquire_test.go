@@ -338,7 +338,7 @@ func TestReleasePodGivesBackAllOfIt(t *testing.T) {
 	})
 }
 
-// What is left of a pod is given back by the pod's UID: the next pod of the
+// What is left of a pod is released by the pod's UID: the next pod of the
 // name runs already.
 func TestReleasePodLeavesTheNextPodOfTheName(t *testing.T) {
 	history(t, func(w *world) {
@@ -396,7 +396,7 @@ func TestDelBetweenPrepareAndAddKeepsTheAddress(t *testing.T) {
 }
 
 // The placement of two addresses did not finish. Tidy has settled one of them, whose pin
-// and pointer exist.
+// and endpoint exist.
 func TestRecallReturnsAllFamiliesOrNone(t *testing.T) {
 	history(t, func(w *world) {
 		a := w.node("a")
@@ -422,7 +422,7 @@ func TestRecallReturnsAllFamiliesOrNone(t *testing.T) {
 	})
 }
 
-// A pod that does not come up asks again later than an address rests.
+// A pod that does not come up asks again later than an address cools down.
 func TestAddressIsKeptForTheNextTryOfItsPod(t *testing.T) {
 	history(t, func(w *world) {
 		a := w.node("a")

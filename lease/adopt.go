@@ -7,8 +7,8 @@ import (
 	"slices"
 )
 
-// Adoptable reports whether a pod has the address, but not the pod's identity, so that
-// [Lessee.Adopt] can pin it. An address whose pool is not known goes with its pod.
+// Adoptable reports whether the address belongs to a pod but not yet to the pod's identity, so that
+// [Lessee.Adopt] can pin it. An address whose pool is unknown is not adoptable, and is released with its pod.
 func (e *Entry) Adoptable() bool {
 	return e.State == Assigned && !e.Sticky && e.Kind == "" && e.PoolKnown()
 }
@@ -31,45 +31,45 @@ func (l *Lessee) Adopt(ctx context.Context, podUID string) error {
 	}
 	var errs []error
 	for _, e := range before {
-		errs = append(errs, l.adopt(ctx, &e))
+		errs = append(errs, l.pinAdopted(ctx, &e))
 	}
 	return errors.Join(append(errs, l.flush())...)
 }
 
-// beginPinning journals for all addresses of a pod at once that their pins may exist from
-// now on, and returns their entries as they were before.
+// beginPinning sets [Entry.Pinning] on all adoptable addresses of a pod in one step, to record that their
+// pins may exist from now on. It returns the entries as they were before.
 func (l *Lessee) beginPinning(podUID string) (before []Entry) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, e := range l.entries {
-		if e.Owner.PodUID != podUID || !e.Adoptable() || !l.leased(e.Addr) {
+		if e.Owner.PodUID != podUID || !e.Adoptable() || !l.isLeased(e.Addr) {
 			continue
 		}
 		before = append(before, e)
 		if !e.Pinning {
 			e.Pinning = true
-			l.set(e)
+			l.setEntry(e)
 		}
 	}
-	slices.SortFunc(before, byAddr)
+	slices.SortFunc(before, compareByAddr)
 	return before
 }
 
-// adopt pins one address. The entry is the one from before [Lessee.beginPinning].
-func (l *Lessee) adopt(ctx context.Context, e *Entry) error {
+// pinAdopted pins one address to its pod's identity. e is the entry as it was before [Lessee.beginPinning].
+func (l *Lessee) pinAdopted(ctx context.Context, e *Entry) error {
 	id := e.Identity()
-	done, err := l.adoptions.lock(ctx, id.name())
+	done, err := l.adoptionLocks.lock(ctx, id.withoutInterface())
 	if err != nil {
 		return fmt.Errorf("wait for other changes of the pins of %s: %w", id, err)
 	}
 	defer done()
-	if !l.changePinning(e, func(*Entry) {}) {
+	if !l.changeIfPinning(e, func(*Entry) {}) {
 		return nil
 	}
 	if e.Pinning {
 		// The outcome of an earlier attempt is not known, and the cached block may be
 		// older than that attempt.
-		if _, err := l.read(ctx, BlockOf(e.Addr)); err != nil {
+		if _, err := l.readBlock(ctx, BlockOf(e.Addr)); err != nil {
 			return err
 		}
 	}
@@ -78,16 +78,16 @@ func (l *Lessee) adopt(ctx context.Context, e *Entry) error {
 	if err != nil && !refused {
 		return fmt.Errorf("pin %s, which its pod has already, for %s: %w", e.Addr, id, err)
 	}
-	l.changePinning(e, func(now *Entry) {
+	l.changeIfPinning(e, func(now *Entry) {
 		now.Pinning, now.Sticky = false, !refused
-		l.set(*now)
+		l.setEntry(*now)
 	})
 	return nil
 }
 
-// changePinning runs f with l.mu held. It does nothing and reports false if the pod has
-// given the address back.
-func (l *Lessee) changePinning(e *Entry, f func(now *Entry)) bool {
+// changeIfPinning calls f with the current entry of e's address, holding l.mu. It does nothing and reports
+// false if the pod has released the address, or the entry is no longer Pinning.
+func (l *Lessee) changeIfPinning(e *Entry, f func(now *Entry)) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	now := l.entries[e.Addr]

@@ -10,27 +10,27 @@ import (
 )
 
 // Prepare may place the first addresses of an identity before the pod's ADD asks for them
-// ([Request.PlaceAhead]), so that the ADD waits for no request. The caller does not know all
-// that the ADD will say. So such an address is the identity's only when an ADD has asked for it
-// ([Entry.Ahead]). Until then it is given up
+// ([Request.PlaceAhead]), so that the ADD does not wait for the API server. The caller cannot predict the
+// whole ADD, so such an address belongs to the identity only once an ADD has asked for it ([Entry.Ahead]).
+// Until then the address is given up
 //
 //   - if the ADD, or the next pod's, asks for other pools or not for its family;
 //   - if the pod will not ask any more ([Lessee.GiveUp]);
-//   - if no ADD has come for aheadFor.
+//   - if no ADD has come within aheadTimeout.
 //
-// The pin is withdrawn then although an endpoint names the address, because no pod was ever
-// answered with it. If another node's pod of the identity has found the address by the endpoint,
-// its node has taken the lease over first.
+// The pin is then withdrawn although an endpoint names the address, because no pod ever received the address.
+// If a pod of the identity on another node has found the address through the endpoint, that node has taken
+// the lease over first.
 
-// aheadFor is how long an address waits for its ADD. The runtime sends it within seconds, unless
-// something else delays the pod, such as a volume.
-const aheadFor = 5 * time.Minute
+// aheadTimeout is how long an address that was placed in advance waits for its pod's ADD. The runtime sends
+// the ADD within seconds, unless something else delays the pod, such as a volume.
+const aheadTimeout = 5 * time.Minute
 
-// placeAhead assigns an identity its first addresses, if it has none of any family. If an
-// endpoint names some without a pin, as after a restore, the ADD decides about them: giving them
-// up would take the name away.
+// placeAhead assigns an identity its first addresses before the ADD, if the identity has no address of any
+// family. If the endpoint names addresses that have no pin, as after a restore, placeAhead leaves the
+// decision to the ADD: giving such addresses up later would remove them from the endpoint.
 func (l *Lessee) placeAhead(ctx context.Context, r Request, families [][]Pool) error {
-	if ep, err := l.endpoint(ctx, &r); err != nil || len(ep.Of(r.Owner.Interface)) > 0 || l.mayInherit(&r, &ep) {
+	if ep, err := l.fetchEndpoint(ctx, &r); err != nil || len(ep.Of(r.Owner.Interface)) > 0 || l.mayReuseEarlierAddr(&r, &ep) {
 		return err
 	}
 	if !r.OnlyFrom {
@@ -47,39 +47,42 @@ func (l *Lessee) placeAhead(ctx context.Context, r Request, families [][]Pool) e
 		_, err = l.assign(&r, slices.Clone(placed))
 	}
 	if err != nil {
-		l.Forget(r.Owner.PodUID) // the ADD goes on, and reads the endpoint again
+		l.Forget(r.Owner.PodUID) // The ADD continues the placement, and reads the endpoint again.
 	}
 	return err
 }
 
-// mayInherit reports whether an endpoint has an address from another interface of an earlier pod. The ADD may
-// find that it is in the same network.
-func (l *Lessee) mayInherit(r *Request, ep *Endpoint) bool {
+// mayReuseEarlierAddr reports whether the endpoint has an address that an earlier pod used on another
+// interface. The ADD may find that this address is in the requested network, and reuse it.
+func (l *Lessee) mayReuseEarlierAddr(r *Request, ep *Endpoint) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return slices.ContainsFunc(ep.Addresses, func(a EndpointAddress) bool {
 		e := l.entries[a.Addr]
-		return e.Owner.PodUID != r.Owner.PodUID || e.Prepared() && !e.Ahead
+		keptFromEarlierPod := e.Prepared() && !e.Ahead
+		return e.Owner.PodUID != r.Owner.PodUID || keptFromEarlierPod
 	})
 }
 
-// GiveUp gives up the addresses that were placed ahead for a pod, and retains the others that were prepared for it.
-// Call it when the pod will not ask for an address any more. [Lessee.Tidy] does the rest. It reports whether there
-// are any.
+// GiveUp gives up the addresses that were placed before a pod's ADD, and retains the other addresses that
+// were prepared for the pod. It reports whether there were any of either kind. Call it when the pod will not
+// ask for an address any more. [Lessee.Tidy] then withdraws the pins of the addresses that were given up.
 func (l *Lessee) GiveUp(podUID string) (some bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, e := range l.entries {
-		if (e.Ahead || e.Prepared()) && e.Owner.PodUID == podUID && !l.busy[e.Addr] {
-			l.unprepare(e)
+		awaitsAdd := e.Ahead || e.Prepared()
+		if awaitsAdd && e.Owner.PodUID == podUID && !l.busy[e.Addr] {
+			l.undoPrepare(e)
 			some = true
 		}
 	}
 	return some
 }
 
-// Evict takes a retained address from its identity, unless its entry has changed. No sandbox has the address, so
-// it goes the way of one that was placed ahead for an ADD that did not come.
+// Evict takes a retained address away from its identity, unless the entry has changed since the caller read
+// it. No sandbox uses the address, so it is given up like an address that was placed for an ADD that never
+// came.
 func (l *Lessee) Evict(retained Entry) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -88,65 +91,67 @@ func (l *Lessee) Evict(retained Entry) bool {
 		return false
 	}
 	e.Ahead = true
-	l.giveUp(e)
+	l.markGivenUp(e)
 	return true
 }
 
-// giveUp makes an address that was placed ahead one that no pod waits for. The caller holds
-// l.mu.
-func (l *Lessee) giveUp(e Entry) Entry {
+// markGivenUp detaches an address that was placed before its ADD from the pod, so that [Lessee.Tidy]
+// withdraws the pin. It returns the new entry. The caller holds l.mu.
+func (l *Lessee) markGivenUp(e Entry) Entry {
 	e.State, e.Owner.PodUID, e.Since = Placing, "", l.now()
-	l.set(e)
+	l.setEntry(e)
 	return e
 }
 
-// unprepare takes an address from the pod that has not asked for it. The caller holds l.mu.
-func (l *Lessee) unprepare(e Entry) {
+// undoPrepare takes a prepared address away from a pod that has not asked for it. The address is given up if
+// it was newly placed, and retained otherwise. The caller holds l.mu.
+func (l *Lessee) undoPrepare(e Entry) {
 	if e.Ahead {
-		l.giveUp(e)
+		l.markGivenUp(e)
 		return
 	}
 	e.State, e.Owner.PodUID = Retained, ""
-	l.set(e)
+	l.setEntry(e)
 }
 
-// expireAhead gives up the addresses whose ADD does not come.
-func (l *Lessee) expireAhead() {
+// expirePlacedAhead gives up the addresses that have waited longer than aheadTimeout for their pod's ADD.
+func (l *Lessee) expirePlacedAhead() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, e := range l.entries {
-		if e.Ahead && e.Prepared() && !l.busy[e.Addr] && l.now().Sub(e.Since) > aheadFor {
-			l.giveUp(e)
+		if e.Ahead && e.Prepared() && !l.busy[e.Addr] && l.now().Sub(e.Since) > aheadTimeout {
+			l.markGivenUp(e)
 		}
 	}
 }
 
-// dropMisplaced withdraws the addresses that were placed ahead for an identity and are not what
-// the request asks for. The caller has locked the identity.
+// dropMisplaced withdraws the addresses that were placed for an identity before its ADD, if the request does
+// not ask for them. The caller has locked the identity.
 func (l *Lessee) dropMisplaced(ctx context.Context, r *Request) error {
 	l.mu.Lock()
 	var misplaced []Entry
 	for _, e := range l.entries {
 		if e.Ahead && e.Identity() == r.identity() && !r.asksFor(e.Addr) {
-			misplaced = append(misplaced, l.giveUp(e))
+			misplaced = append(misplaced, l.markGivenUp(e))
 		}
 	}
 	l.mu.Unlock()
 	for _, e := range misplaced {
-		if err := l.settleLocked(ctx, e); err != nil {
+		if err := l.reconcileAddressLocked(ctx, e); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// asksFor reports whether one of the request's pools has the address, and no other one is chosen.
+// asksFor reports whether addr is in one of the request's pools, and the request names no other static
+// address of that family.
 func (r *Request) asksFor(addr netip.Addr) bool {
-	return r.leavesRoomFor(addr) && slices.ContainsFunc(r.Families, func(pools []Pool) bool { return inSome(pools, addr) })
+	return r.allowsAddr(addr) && slices.ContainsFunc(r.Families, func(pools []Pool) bool { return anyPoolContains(pools, addr) })
 }
 
-// anyAhead reports whether an identity has addresses that no ADD has asked for.
-func (l *Lessee) anyAhead(id Identity) bool {
+// hasPlacedAhead reports whether an identity has addresses that no ADD has asked for.
+func (l *Lessee) hasPlacedAhead(id Identity) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, e := range l.entries {
@@ -157,8 +162,9 @@ func (l *Lessee) anyAhead(id Identity) bool {
 	return false
 }
 
-// unname removes an address from the identity's endpoint whose pin has been withdrawn.
-func (l *Lessee) unname(ctx context.Context, e *Entry) error {
+// removeFromEndpoint removes an address from its identity's endpoint, after the address's pin has been
+// withdrawn.
+func (l *Lessee) removeFromEndpoint(ctx context.Context, e *Entry) error {
 	ep, err := l.cluster.Endpoint(ctx, e.Namespace, e.Pod)
 	if errors.Is(err, ErrNotFound) {
 		return nil
@@ -167,7 +173,7 @@ func (l *Lessee) unname(ctx context.Context, e *Entry) error {
 		return fmt.Errorf("read the endpoint of %s/%s: %w", e.Namespace, e.Pod, err)
 	}
 	if ep.Node != l.node.Name {
-		return nil // it is that of a later pod, and its node writes it
+		return nil // The endpoint belongs to a later pod, whose node writes it.
 	}
 	named := len(ep.Addresses)
 	ep.Addresses = slices.DeleteFunc(slices.Clone(ep.Addresses), func(a EndpointAddress) bool { return a.Addr == e.Addr })
@@ -177,5 +183,5 @@ func (l *Lessee) unname(ctx context.Context, e *Entry) error {
 	if _, err := l.cluster.PutEndpoint(ctx, ep); err != nil && !errors.Is(err, ErrConflict) {
 		return fmt.Errorf("remove %s from the endpoint of %s/%s: %w", e.Addr, e.Namespace, e.Pod, err)
 	}
-	return nil // after a conflict, the collector removes the address
+	return nil // After a conflict, the collector removes the address.
 }

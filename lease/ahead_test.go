@@ -58,7 +58,7 @@ func TestFirstAddressThatWasPlacedAheadCostsTheAddNothing(t *testing.T) {
 		if len(s.addrs) != 2 || s.addrs[0] != addr {
 			t.Errorf("the ADD was answered with %v, want %s first", s.addrs, addr)
 		}
-		// It is the identity's for good.
+		// The address now belongs to the identity permanently.
 		next := w.recreate(s, n, n)
 		n.GiveUp(web.uid)
 		n.tidy()

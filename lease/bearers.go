@@ -9,27 +9,28 @@ import (
 	"strings"
 )
 
-// The pods of a virtual machine have names of their own, and two of them use its address during a migration. Only
-// the later one is protected by a lease and a journal. Labels and owners cannot tell which other pods use the
-// address, because a tenant can change them. So the pin records each pod before the pod is answered.
+// The pods of a virtual machine have names of their own, and two of them use its address during a migration.
+// Only the later pod is protected by a lease and a journal. Labels and owner references do not prove which
+// other pods use the address, because a tenant can change them. So the pin records each pod before the pod's
+// ADD is answered.
 
-// Bearer is a pod that may use a pinned address, in the namespace of the pin.
+// Bearer is a pod that may use a pinned address. The pod is in the namespace of the pin's identity.
 type Bearer struct{ Name, UID string }
 
 func (b Bearer) String() string { return b.Name + "/" + b.UID }
 
-// Bearers is the list of a pin's bearers, with spaces between them.
+// Bearers lists the pods that are recorded in a pin, each as "name/UID", separated by spaces.
 type Bearers string
 
 const (
-	// unknownBearers is an element of a list that was begun when the pin existed already: an agent of an earlier release
-	// has written the block, or the pin was written again.
+	// unknownBearers is the first element of a list that may lack pods, because the pin is older than the
+	// list: an agent of an earlier release has written the block, or the pin was recreated.
 	unknownBearers = "?"
 	// maxBearers is how many pods may use one address at the same time.
 	maxBearers = 4
 )
 
-// BearersOf returns the complete list of one pod.
+// BearersOf returns a complete list that contains only the given pod.
 func BearersOf(pod Bearer) Bearers { return Bearers(pod.String()) }
 
 // All returns the pods of the list.
@@ -42,14 +43,14 @@ func (b Bearers) All() (pods []Bearer) {
 	return pods
 }
 
-// Complete reports whether no other pod was answered with the address.
+// Complete reports whether the list is known to contain every pod that may use the address.
 func (b Bearers) Complete() bool { return b != "" && !strings.HasPrefix(string(b), unknownBearers) }
 
 // Has reports whether a pod is in the list.
 func (b Bearers) Has(pod Bearer) bool { return slices.Contains(b.All(), pod) }
 
-// with returns the list with one more pod, and without those that have ended.
-func (b Bearers) with(pod Bearer, ended []Bearer) (Bearers, error) {
+// withPod returns the list with pod added and the ended pods removed. It fails if the list is full.
+func (b Bearers) withPod(pod Bearer, ended []Bearer) (Bearers, error) {
 	var texts []string
 	pods := slices.DeleteFunc(b.All(), func(o Bearer) bool { return o == pod || slices.Contains(ended, o) })
 	if len(pods) >= maxBearers {
@@ -73,18 +74,20 @@ func (b *Block) SetBearers(addr netip.Addr, bearers Bearers) {
 	}
 }
 
-// bearer returns the pod of an entry.
+// bearer returns the entry's pod in the form in which a pin records it.
 func (e *Entry) bearer() Bearer { return Bearer{e.Bearer, e.Owner.PodUID} }
 
 func (r *Request) bearer() Bearer { return Bearer{r.Bearer, r.Owner.PodUID} }
 
-// lacks reports whether a pin has yet to record a pod. A pod with the name of its identity needs no record.
-func (p *Pin) lacks(pod Bearer) bool { return pod.Name != "" && !p.Bearers.Has(pod) }
+// lacksBearer reports whether the pod still has to be recorded in the pin. A pod that has the same name as
+// its identity needs no record, and its Bearer has no Name.
+func (p *Pin) lacksBearer(pod Bearer) bool { return pod.Name != "" && !p.Bearers.Has(pod) }
 
-// bearing returns the change of a block that records a pod in a pin. It looks up the other pods of the pin, and the
-// change drops those that have ended if this node leases the address. No other node may.
-func (l *Lessee) bearing(ctx context.Context, pin Pin, pod Bearer) (func(*Block) error, error) {
-	if !pin.lacks(pod) {
+// prepareBearerUpdate returns a function that records pod as a bearer of the pin in a block. It first looks
+// up the pin's other bearers. The function also removes the bearers that have ended, but only if this node
+// leases the address, because no other node may remove them.
+func (l *Lessee) prepareBearerUpdate(ctx context.Context, pin Pin, pod Bearer) (func(*Block) error, error) {
+	if !pin.lacksBearer(pod) {
 		return func(*Block) error { return nil }, nil
 	}
 	var ended []Bearer
@@ -103,14 +106,15 @@ func (l *Lessee) bearing(ctx context.Context, pin Pin, pod Bearer) (func(*Block)
 		if b.LeasedTo(l.node.UID).Has(Offset(pin.Addr)) {
 			dropped = ended
 		}
-		bearers, err := now.Bearers.with(pod, dropped)
+		bearers, err := now.Bearers.withPod(pod, dropped)
 		b.SetBearers(pin.Addr, bearers)
 		return err
 	}, nil
 }
 
-// TakeBack takes over the address of an entry again, whose pod still uses it. It goes by the identity in the entry, and
-// needs no endpoint: that shows the pod which had the lease last.
+// TakeBack takes over the lease of an entry's address again, because the entry's pod still uses the address.
+// It relies on the identity in the entry and not on the endpoint, which shows the pod whose node leased the
+// address last.
 func (l *Lessee) TakeBack(ctx context.Context, e *Entry) error {
 	r := Request{Owner: e.Owner, Namespace: e.Namespace, Pod: e.Pod, Kind: e.Kind, Bearer: e.Bearer}
 	done, err := l.lockIdentity(ctx, r.identity())
@@ -126,6 +130,6 @@ func (l *Lessee) TakeBack(ctx context.Context, e *Entry) error {
 		return err
 	}
 	l.unreserve([]Entry{*e})
-	l.cool()
+	l.expireCoolDowns()
 	return l.flush()
 }

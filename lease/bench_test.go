@@ -86,7 +86,7 @@ func BenchmarkPodComesAndGoes(b *testing.B) {
 }
 
 // BenchmarkAcquireAgain is an ADD whose answer was lost: the journal has it,
-// among those of many pods.
+// among the entries of many pods.
 func BenchmarkAcquireAgain(b *testing.B) {
 	for _, pods := range []int{16, 256} {
 		b.Run(fmt.Sprintf("pods=%d", pods), func(b *testing.B) {

@@ -21,7 +21,7 @@ type Node struct {
 	UID  string
 }
 
-// Lease is a node's right to hand out certain addresses of a block.
+// Lease is a node's right to assign some of a block's addresses.
 type Lease struct {
 	Node  Node
 	Addrs Set
@@ -31,10 +31,10 @@ type Lease struct {
 type Pin struct {
 	Addr     netip.Addr
 	Identity Identity
-	// Releasing is the first of the two steps that remove a pin. A lessee that finds
-	// it in a confirming read takes it off before it answers an ADD.
+	// Releasing marks a pin that is about to be removed: removal takes two updates, and the first sets this
+	// field. A lessee that needs the pin clears the mark before it answers an ADD.
 	Releasing bool
-	// Bearers are the pods that may use the address, if the name of the identity does not tell.
+	// Bearers are the pods that may use the address, for an identity whose pods have names of their own.
 	Bearers Bearers
 }
 
@@ -58,7 +58,7 @@ type Block struct {
 func BlockOf(addr netip.Addr) netip.Prefix {
 	p, err := addr.Unmap().WithZone("").Prefix(addr.Unmap().BitLen() - 4)
 	if err != nil {
-		return netip.Prefix{} // only for the zero Addr
+		return netip.Prefix{} // Only the zero Addr has no prefix.
 	}
 	return p
 }
@@ -120,13 +120,13 @@ func (b *Block) Addr(offset int) netip.Addr {
 	return addr
 }
 
-// Offset returns the place of addr in its block.
+// Offset returns the index of addr in its block.
 func Offset(addr netip.Addr) int {
 	bytes := addr.AsSlice()
 	return int(bytes[len(bytes)-1] & (Size - 1))
 }
 
-// LeasedTo returns what the node leases, by UID.
+// LeasedTo returns the addresses that the node with this UID leases.
 func (b *Block) LeasedTo(nodeUID string) Set {
 	for _, l := range b.Leases {
 		if l.Node.UID == nodeUID {
@@ -136,7 +136,7 @@ func (b *Block) LeasedTo(nodeUID string) Set {
 	return 0
 }
 
-// Leased returns what any node leases.
+// Leased returns the addresses that are leased to any node.
 func (b *Block) Leased() Set {
 	var s Set
 	for _, l := range b.Leases {
@@ -149,13 +149,13 @@ func (b *Block) Leased() Set {
 func (b *Block) Pinned() Set {
 	var s Set
 	for _, p := range b.Pins {
-		s |= only(Offset(p.Addr))
+		s |= singleOffset(Offset(p.Addr))
 	}
 	return s
 }
 
-// Claimable returns what any node may claim: neither leased nor pinned.
-func (b *Block) Claimable() Set { return all &^ b.Leased() &^ b.Pinned() }
+// Claimable returns the addresses that are neither leased nor pinned, which any node may claim.
+func (b *Block) Claimable() Set { return wholeBlock &^ b.Leased() &^ b.Pinned() }
 
 // Empty reports whether the block has neither leases nor pins.
 func (b *Block) Empty() bool { return len(b.Leases) == 0 && len(b.Pins) == 0 }
@@ -193,31 +193,31 @@ func (b *Block) Equal(c *Block) bool {
 	return b.prefix == c.prefix && slices.Equal(b.Leases, c.Leases) && slices.Equal(b.Pins, c.Pins)
 }
 
-// Claim leases the addresses of want that are claimable to the node and
-// returns them.
+// Claim leases the claimable addresses among want to the node, and returns them.
 func (b *Block) Claim(node Node, want Set) Set {
 	got := want & b.Claimable()
-	b.grant(node, got)
+	b.addToLease(node, got)
 	return got
 }
 
-// Choose leases addr to the node for a single pod that asks for this very address. If another
-// node leases the address, or this one has it in use, Choose pins it to the pod instead, so that
-// no other pod gets it next, and reports false. It changes nothing if the address is pinned to
-// another identity.
+// Choose leases addr to the node for a pod that asks for it as a static address. If another node leases the
+// address, or it is in use on this node (unused is false), Choose reports false and pins the address to the
+// pod instead, so that no other pod gets it next. It changes nothing if the address is pinned to another
+// identity.
 func (b *Block) Choose(node Node, addr netip.Addr, pod Identity, unused bool) bool {
 	pin, pinned := b.PinAt(addr)
 	lessee, leased := b.LesseeOf(addr)
+	leasedElsewhere := leased && lessee.UID != node.UID
 	switch {
 	case pinned && pin.Identity != pod:
 		return false
-	case leased && lessee.UID != node.UID || !unused:
+	case leasedElsewhere || !unused:
 		b.Hold(addr, pod)
 		return false
 	case pinned:
 		return b.TakeOver(node, addr, pod) == nil
 	}
-	b.grant(node, only(Offset(addr)))
+	b.addToLease(node, singleOffset(Offset(addr)))
 	return true
 }
 
@@ -228,32 +228,32 @@ func (b *Block) Yield(nodeUID string, give Set) Set {
 	gone := give & b.LeasedTo(nodeUID)
 	for _, p := range b.Pins {
 		if p.Identity.Kind != KindPod {
-			gone &^= only(Offset(p.Addr))
+			gone &^= singleOffset(Offset(p.Addr))
 		}
 	}
-	b.take(nodeUID, gone)
+	b.removeFromLease(nodeUID, gone)
 	return gone
 }
 
-// Fence ends the lease of a node that is gone, except for the addresses that pods still
-// hold there. The pins stay, except for those of external hosts and of the node
-// itself. It returns the addresses that are no longer leased.
+// Fence ends the lease of a node that is gone, except for the addresses that pods still hold there. The pins
+// stay, except for pins for external hosts and for the node's own interfaces. Fence returns the addresses
+// that are no longer leased.
 func (b *Block) Fence(nodeUID string, held map[netip.Addr]bool) Set {
 	gone := b.LeasedTo(nodeUID)
 	for offset := range gone.Offsets() {
 		if held[b.Addr(offset)] {
-			gone &^= only(offset)
+			gone &^= singleOffset(offset)
 		}
 	}
-	b.take(nodeUID, gone)
-	b.Pins = slices.DeleteFunc(b.Pins, func(p Pin) bool { return p.Identity.ofLessee() && gone.Has(Offset(p.Addr)) })
+	b.removeFromLease(nodeUID, gone)
+	b.Pins = slices.DeleteFunc(b.Pins, func(p Pin) bool { return p.Identity.endsWithLease() && gone.Has(Offset(p.Addr)) })
 	return gone
 }
 
-// ErrNotPinned means that an address has no pin of the identity of a change.
+// ErrNotPinned means that a change to a block names an identity to which the address is not pinned.
 var ErrNotPinned = errors.New("the address is not pinned to this identity")
 
-// ErrNotLeased means that the node of a change does not lease the address.
+// ErrNotLeased means that a change to a block names a node that does not lease the address.
 var ErrNotLeased = errors.New("the address is not leased to this node")
 
 // Pin marks addr as owned by the identity. The node must lease it ([ErrNotLeased]), and
@@ -280,9 +280,9 @@ func (b *Block) Pin(nodeUID string, addr netip.Addr, id Identity) error {
 	return nil
 }
 
-// Hold pins an address that the identity has already, although no node has assigned it.
-// The address may be leased: its lessee then yields it once it is free. Hold reports false and
-// changes nothing if the address is pinned, or the identity is not valid.
+// Hold pins an address that the identity already uses, although no node has assigned it. If the address is
+// leased, its lessee yields it once it is free there. Hold reports false and changes nothing if the address
+// is already pinned, or the identity is not valid.
 func (b *Block) Hold(addr netip.Addr, id Identity) bool {
 	if _, pinned := b.PinAt(addr); pinned || id.Validate() != nil {
 		return false
@@ -296,9 +296,9 @@ func (b *Block) addPin(addr netip.Addr, id Identity) {
 	slices.SortFunc(b.Pins, func(x, y Pin) int { return x.Addr.Compare(y.Addr) })
 }
 
-// Drop removes the pin of an address that its pod does not have any more, or its external host. No node
-// confirms or takes over such a pin ([Identity.Lasts]), so that it needs no mark before
-// ([ErrNotPinned]).
+// Drop removes, in one step, the pin of an address that a single pod or an external host no longer uses. No
+// node confirms or takes over such a pin ([Identity.Lasts]), so it need not be marked as releasing first.
+// Drop fails with [ErrNotPinned] for any other pin.
 func (b *Block) Drop(addr netip.Addr, id Identity) error {
 	if id.Lasts() {
 		return fmt.Errorf("drop the pin of %s for %s: the identity is no single pod: %w", addr, id, ErrNotPinned)
@@ -309,27 +309,28 @@ func (b *Block) Drop(addr netip.Addr, id Identity) error {
 	return b.Unpin(addr, id)
 }
 
-// TakeOver moves the lease of the pinned address addr to the node of the identity's pod,
-// from any other node or from none, and takes off a mark of releasing. The pin must be
-// the identity's ([ErrNotPinned]).
+// TakeOver moves the lease of a pinned address to the node of the identity's pod, whether another node leases
+// the address or not, and clears [Pin.Releasing]. It fails with [ErrNotPinned] unless the address is pinned
+// to the identity.
 func (b *Block) TakeOver(node Node, addr netip.Addr, id Identity) error {
 	pin, ok := b.PinAt(addr)
 	if !ok || !pin.Identity.Same(id) {
 		return fmt.Errorf("take %s over for %s: %w", addr, id, ErrNotPinned)
 	}
 	if from, leased := b.LesseeOf(addr); leased {
-		b.take(from.UID, only(Offset(addr)))
+		b.removeFromLease(from.UID, singleOffset(Offset(addr)))
 	}
-	b.grant(node, only(Offset(addr)))
+	b.addToLease(node, singleOffset(Offset(addr)))
 	return b.Pin(node.UID, addr, id)
 }
 
-// MarkReleasing is the first step of removing a pin ([ErrNotPinned]).
+// MarkReleasing sets [Pin.Releasing], the first step of removing a pin. It fails with [ErrNotPinned] unless
+// the address is pinned to the identity.
 func (b *Block) MarkReleasing(addr netip.Addr, id Identity) error {
 	return b.setReleasing(addr, id, true)
 }
 
-// Unmark takes a mark of releasing off again ([ErrNotPinned]).
+// Unmark clears [Pin.Releasing]. It fails with [ErrNotPinned] unless the address is pinned to the identity.
 func (b *Block) Unmark(addr netip.Addr, id Identity) error {
 	return b.setReleasing(addr, id, false)
 }
@@ -344,8 +345,8 @@ func (b *Block) setReleasing(addr netip.Addr, id Identity, releasing bool) error
 	return fmt.Errorf("%s for %s: %w", addr, id, ErrNotPinned)
 }
 
-// Unpin is the second step of removing a pin: it must be marked as releasing
-// ([ErrNotPinned]). The address stays with its lessee.
+// Unpin is the second step of removing a pin. It fails with [ErrNotPinned] unless the identity's pin is
+// marked as releasing. The address stays leased to its node.
 func (b *Block) Unpin(addr netip.Addr, id Identity) error {
 	for i, p := range b.Pins {
 		if p.Addr == addr && p.Identity.Same(id) && p.Releasing {
@@ -356,8 +357,8 @@ func (b *Block) Unpin(addr netip.Addr, id Identity) error {
 	return fmt.Errorf("unpin %s for %s: %w", addr, id, ErrNotPinned)
 }
 
-// grant adds addresses to a node's lease.
-func (b *Block) grant(node Node, add Set) {
+// addToLease adds addresses to a node's lease.
+func (b *Block) addToLease(node Node, add Set) {
 	if add == 0 {
 		return
 	}
@@ -371,8 +372,8 @@ func (b *Block) grant(node Node, add Set) {
 	slices.SortFunc(b.Leases, func(x, y Lease) int { return strings.Compare(x.Node.UID, y.Node.UID) })
 }
 
-// take removes addresses from a node's lease.
-func (b *Block) take(nodeUID string, gone Set) {
+// removeFromLease removes addresses from a node's lease.
+func (b *Block) removeFromLease(nodeUID string, gone Set) {
 	for i := range b.Leases {
 		if b.Leases[i].Node.UID == nodeUID {
 			b.Leases[i].Addrs &^= gone
@@ -405,7 +406,7 @@ func (b *Block) Validate() error {
 		if pinned.Has(Offset(p.Addr)) {
 			return fmt.Errorf("block %s: %s is pinned twice", b.Name(), p.Addr)
 		}
-		pinned |= only(Offset(p.Addr))
+		pinned |= singleOffset(Offset(p.Addr))
 	}
 	return nil
 }

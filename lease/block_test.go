@@ -150,7 +150,7 @@ func (s slowBlock) claim(n Node, want Set) Set {
 		_, pinned := s.pin[o]
 		if !leased && !pinned {
 			s.lessee[o] = n
-			got |= only(o)
+			got |= singleOffset(o)
 		}
 	}
 	return got
@@ -161,7 +161,7 @@ func (s slowBlock) yield(uid string, give Set) Set {
 	for o := range give.Offsets() {
 		if _, pinned := s.pin[o]; !pinned && s.lessee[o].UID == uid {
 			delete(s.lessee, o)
-			gone |= only(o)
+			gone |= singleOffset(o)
 		}
 	}
 	return gone
@@ -172,7 +172,7 @@ func (s slowBlock) fence(uid string, keep Set) Set {
 	maps.DeleteFunc(s.lessee, func(o int, n Node) bool {
 		ends := n.UID == uid && !keep.Has(o)
 		if ends {
-			gone |= only(o)
+			gone |= singleOffset(o)
 		}
 		return ends
 	})
@@ -284,13 +284,13 @@ func agree(t *testing.T, b *Block, want slowBlock, log []string) {
 	got := slow(b)
 	var leased, pinned Set
 	for o := range want.lessee {
-		leased |= only(o)
+		leased |= singleOffset(o)
 	}
 	for o := range want.pin {
-		pinned |= only(o)
+		pinned |= singleOffset(o)
 	}
 	if !maps.Equal(got.lessee, want.lessee) || !maps.Equal(got.pin, want.pin) || b.Leased() != leased ||
-		b.Pinned() != pinned || b.Claimable() != all&^leased&^pinned || b.Empty() != (leased|pinned == 0) {
+		b.Pinned() != pinned || b.Claimable() != wholeBlock&^leased&^pinned || b.Empty() != (leased|pinned == 0) {
 		t.Fatalf("the block is %v, want %v\n%s", b, want, strings.Join(log, "\n"))
 	}
 	for o := range Size {

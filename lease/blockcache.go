@@ -7,16 +7,15 @@ import (
 	"strings"
 )
 
-// cachedBlock is the latest state of a block that the node has seen.
+// cachedBlock is the latest state of a block that this node has seen.
 type cachedBlock struct {
 	block Block
-	// trusted is false after an update of the block has failed: the next update
-	// starts with a read.
+	// trusted is false after an update of the block has failed. The next update then starts with a read.
 	trusted bool
-	// leased is set if this node has ever leased in the block. Its version is then
-	// kept after the end of the lease, because a watch that lags may still report
-	// the lease, and only a later version shows that the report is old.
-	leased bool
+	// everLeased is set if this node has ever leased an address of the block. The block's version then stays
+	// cached after the lease ends, because a lagging watch may still report the lease, and only a later
+	// version shows that the report is stale.
+	everLeased bool
 }
 
 // Newer reports whether version x of an object is later than y. Versions of one
@@ -30,44 +29,45 @@ func Newer(x, y string) bool {
 	return strings.Compare(x, y) > 0
 }
 
-// cacheBlock stores a block's state, unless a later one is known already, such as
-// that of this node's last write.
+// cacheBlock stores a block's state, unless a later state is already cached, such as the result of this
+// node's last write.
 func (l *Lessee) cacheBlock(b Block) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	v, ok := l.blocks[b.prefix]
-	if ok && !Newer(b.Version, v.block.Version) && (v.trusted || b.Version != v.block.Version) {
+	needsRefresh := !v.trusted && b.Version == v.block.Version
+	if ok && !Newer(b.Version, v.block.Version) && !needsRefresh {
 		return
 	}
-	l.blocks[b.prefix] = cachedBlock{block: b, trusted: true, leased: v.leased || b.LeasedTo(l.node.UID) != 0}
+	l.blocks[b.prefix] = cachedBlock{block: b, trusted: true, everLeased: v.everLeased || b.LeasedTo(l.node.UID) != 0}
 	if ok && b.LeasedTo(l.node.UID) != 0 && b.Claimable()&^v.block.Claimable() != 0 {
 		l.notifyFreed()
 	}
 }
 
-// cacheMissing drops a block that a read did not find, unless this node has seen
-// another version since the start of the read.
-func (l *Lessee) cacheMissing(prefix netip.Prefix, before string) {
+// uncacheMissingBlock drops a block that a read did not find from the cache, unless the cached version has
+// changed since the read began. before is the version that was cached then.
+func (l *Lessee) uncacheMissingBlock(prefix netip.Prefix, before string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.blocks[prefix].block.Version == before {
-		l.uncache(prefix)
+		l.uncacheBlock(prefix)
 	}
 }
 
-// uncache drops the state of a block. If this node has ever leased in the block, it
+// uncacheBlock drops the state of a block. If this node has ever leased in the block, it
 // keeps the version, so that older states are still ignored. The caller holds l.mu.
-func (l *Lessee) uncache(prefix netip.Prefix) {
+func (l *Lessee) uncacheBlock(prefix netip.Prefix) {
 	v := l.blocks[prefix]
-	if !v.leased {
+	if !v.everLeased {
 		delete(l.blocks, prefix)
 		return
 	}
-	l.blocks[prefix] = cachedBlock{block: Block{prefix: prefix, Version: v.block.Version}, trusted: true, leased: true}
+	l.blocks[prefix] = cachedBlock{block: Block{prefix: prefix, Version: v.block.Version}, trusted: true, everLeased: true}
 }
 
-// distrust makes the next update of a block start with a read.
-func (l *Lessee) distrust(prefix netip.Prefix) {
+// markCacheStale makes the next update of a block start with a read.
+func (l *Lessee) markCacheStale(prefix netip.Prefix) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if v, ok := l.blocks[prefix]; ok {
@@ -82,30 +82,29 @@ func (l *Lessee) Observe(b Block) error {
 	if err := b.Validate(); err != nil {
 		return err
 	}
-	if l.sinceStart(b) {
+	if l.isNewerThanStart(b) {
 		l.cacheBlock(b)
 	}
 	return nil
 }
 
-// sinceStart reports whether a block's state is later than the read of this node's
-// leases. A watch that lags may begin before that read, and report a lease that had
-// ended by then, in a block that the read did not find.
-func (l *Lessee) sinceStart(b Block) bool {
+// isNewerThanStart reports whether a block's state is newer than the list of this node's leases that
+// [Lessee.Start] received. A lagging watch may begin before that list, and report a lease that had ended by
+// then, in a block that the list did not contain.
+func (l *Lessee) isNewerThanStart(b Block) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return Newer(b.Version, l.startedAt)
+	return Newer(b.Version, l.startVersion)
 }
 
-// Missing handles the report of a watch that a block is gone, or that this node no
-// longer leases in it. A watch may lag, so the report is no evidence: Missing reads
-// the block from the cluster. If the journal has addresses whose lease has ended there,
-// Missing leases them again: the block was deleted by hand, for example.
+// Missing handles a watch event which says that a block is gone, or that this node no longer leases in it. A
+// watch may lag, so Missing reads the block from the cluster. If the journal has addresses whose lease has
+// ended there, for example because the block was deleted by hand, Missing leases them again.
 func (l *Lessee) Missing(ctx context.Context, prefix netip.Prefix) error {
 	l.mu.Lock()
 	before := l.blocks[prefix].block
 	l.mu.Unlock()
-	b, err := l.read(ctx, prefix)
+	b, err := l.readBlock(ctx, prefix)
 	if err != nil {
 		return err
 	}
@@ -115,14 +114,15 @@ func (l *Lessee) Missing(ctx context.Context, prefix netip.Prefix) error {
 	}
 	// Another call may have read the block first, so that the cache does not show the loss.
 	_, err = l.reclaim(ctx, prefix, func(e *Entry) bool {
-		return lost.Has(Offset(e.Addr)) || e.State == Assigned && !e.Moved && b.Claimable().Has(Offset(e.Addr))
+		usedWithoutLease := e.State == Assigned && !e.Moved && b.Claimable().Has(Offset(e.Addr))
+		return lost.Has(Offset(e.Addr)) || usedWithoutLease
 	})
 	return err
 }
 
-// Leasing returns the blocks in which this node leases by the latest states that it
-// has seen, in order. If a synced watch does not have one of them, call
-// [Lessee.Missing] for it: the lease may have ended before the watch restarted.
+// Leasing returns the sorted prefixes of the cached blocks in which this node leases addresses. If a synced
+// watch lacks one of these blocks, call [Lessee.Missing] for it: the lease may have ended before the watch
+// restarted.
 func (l *Lessee) Leasing() []netip.Prefix {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -136,7 +136,7 @@ func (l *Lessee) Leasing() []netip.Prefix {
 	return in
 }
 
-// Latest returns the block with the latest version, of the ones in which this node leases.
+// Latest returns the most recently changed block among the cached blocks in which this node leases addresses.
 func (l *Lessee) Latest() (latest Block, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -148,15 +148,14 @@ func (l *Lessee) Latest() (latest Block, ok bool) {
 	return latest, ok
 }
 
-// leased reports whether the node leases addr by the cached block. The caller holds
-// l.mu.
-func (l *Lessee) leased(addr netip.Addr) bool {
+// isLeased reports whether this node leases addr, according to the cached block. The caller holds l.mu.
+func (l *Lessee) isLeased(addr netip.Addr) bool {
 	v, ok := l.blocks[BlockOf(addr)]
 	return ok && v.block.LeasedTo(l.node.UID).Has(Offset(addr))
 }
 
-// pinned returns the pin of addr by the cached block. The caller holds l.mu.
-func (l *Lessee) pinned(addr netip.Addr) (Pin, bool) {
+// cachedPin returns the pin of addr in the cached block. The caller holds l.mu.
+func (l *Lessee) cachedPin(addr netip.Addr) (Pin, bool) {
 	v, ok := l.blocks[BlockOf(addr)]
 	if !ok {
 		return Pin{}, false
@@ -164,8 +163,8 @@ func (l *Lessee) pinned(addr netip.Addr) (Pin, bool) {
 	return v.block.PinAt(addr)
 }
 
-// freeAddrs yields the addresses that may be assigned: leased, not pinned, without a
-// journal entry, and not busy. The caller holds l.mu.
+// freeAddrs iterates over the addresses that may be assigned: they are leased to this node, not pinned, not
+// in the journal, and not busy. The caller holds l.mu.
 func (l *Lessee) freeAddrs() func(yield func(netip.Addr) bool) {
 	return func(yield func(netip.Addr) bool) {
 		for _, v := range l.blocks {

@@ -1,24 +1,25 @@
 package lease
 
-// Changes counts addresses by how their lease began or ended in updates of this lessee. It leaves out
-// an update whose answer was lost.
+// Changes counts the addresses whose lease this lessee has gained or ended. An update whose response was lost
+// is not counted.
 type Changes struct {
-	// Claimed had no lessee before, TakenOver had another one, and Yielded have none since.
+	// Claimed counts addresses that had no lessee before, TakenOver addresses that another node leased, and
+	// Yielded addresses whose lease this node ended.
 	Claimed, TakenOver, Yielded int
 }
 
-// Changes returns the changes since the lessee was made.
+// Changes returns the counts since the lessee was created.
 func (l *Lessee) Changes() Changes {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.changes
+	return l.changeCounts
 }
 
-// count adds the changes of an update that has succeeded.
-func (l *Lessee) count(was, is *Block) {
+// countChanges adds the lease changes of a successful block update to the counts of [Lessee.Changes].
+func (l *Lessee) countChanges(was, is *Block) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.changes.add(l.node.UID, was, is)
+	l.changeCounts.add(l.node.UID, was, is)
 }
 
 func (c *Changes) add(uid string, was, is *Block) {

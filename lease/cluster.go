@@ -9,52 +9,50 @@ import (
 	"slices"
 )
 
-// The errors of a [Cluster]. Any other error of a write means that its outcome is
-// unknown: the write may have taken effect, may take effect later, or never will.
+// These are the errors of a [Cluster]. Any other error from a write means that its outcome is unknown: the
+// write may have taken effect, may take effect later, or may never do so.
 var (
-	// ErrNotFound: the object does not exist.
+	// ErrNotFound means that the object does not exist.
 	ErrNotFound = errors.New("not found")
-	// ErrConflict: the write did not take effect and never will, because the object
-	// has another version than the one written from, exists although it must not, or
-	// is gone. The caller reads the object and computes the change again.
+	// ErrConflict means that the write did not take effect and never will: the object's version is not the
+	// one that the write was based on, the object to create exists, or the object to change is gone. The
+	// caller reads the object and computes the change again.
 	ErrConflict = errors.New("another client has changed the object")
-	// ErrRefused: the write did not take effect and never will, for a reason that a new
-	// read does not remove: overload, validation, or missing permission.
+	// ErrRefused means that the write did not take effect and never will, for a reason that a new read does
+	// not remove: overload, validation, or missing permission.
 	ErrRefused = errors.New("refused by the API server")
 	// ErrInvalid is an ErrRefused that no later attempt can avoid: the schema does not allow the object.
 	ErrInvalid = fmt.Errorf("%w as invalid", ErrRefused)
 )
 
-// Cluster is the state that all nodes share. All reads except Roomy are quorum reads:
-// their result was true at some moment after the call. Every write is guarded by the
-// Version of the value that it was computed from; an empty Version creates. Writes
-// return the stored value with its new Version. The real one is a Kubernetes API
-// server; the one in leasetest loses races and answers.
+// Cluster is the state that all nodes share. All reads except Roomy are quorum reads: their result was true
+// at some moment after the call. Every write is guarded by the Version of the value that it was computed
+// from; an empty Version creates the object. Writes return the stored value with its new Version. The real
+// implementation uses a Kubernetes API server; the fake in leasetest can inject conflicts and lose responses.
 type Cluster interface {
-	// Block returns a block by name ([ErrNotFound]).
+	// Block returns a block by name, or [ErrNotFound].
 	Block(ctx context.Context, name string) (Block, error)
 	// Roomy lists blocks with free addresses in some regions ([RegionOf]). The list may
 	// be stale or incomplete, so read a block before you claim in it.
 	Roomy(ctx context.Context, regions []netip.Prefix) ([]Block, error)
-	// PutBlock writes a block ([ErrConflict], [ErrRefused], unknown).
+	// PutBlock writes a block. It fails with [ErrConflict], [ErrRefused], or an unknown outcome.
 	PutBlock(ctx context.Context, b Block) (Block, error)
-	// DeleteBlock removes a block ([ErrConflict], [ErrRefused], unknown).
+	// DeleteBlock removes a block. It fails like PutBlock.
 	DeleteBlock(ctx context.Context, b Block) error
 
-	// Endpoint returns the endpoint of a pod ([ErrNotFound]).
+	// Endpoint returns the endpoint of a pod, or [ErrNotFound].
 	Endpoint(ctx context.Context, namespace, pod string) (Endpoint, error)
-	// PutEndpoint writes an endpoint ([ErrConflict], [ErrRefused], unknown).
+	// PutEndpoint writes an endpoint. It fails like PutBlock.
 	PutEndpoint(ctx context.Context, e Endpoint) (Endpoint, error)
-	// DeleteEndpoint removes an endpoint ([ErrConflict], [ErrRefused],
-	// unknown).
+	// DeleteEndpoint removes an endpoint. It fails like PutBlock.
 	DeleteEndpoint(ctx context.Context, e Endpoint) error
 
-	// PodAt returns the location of the pod with this name ([ErrNotFound]). A pod that
-	// has finished is returned like any other, because its object exists.
+	// PodAt returns the location of the pod with this name, or [ErrNotFound]. A pod that has finished is
+	// returned like any other, because its object exists.
 	PodAt(ctx context.Context, namespace, pod string) (PodAt, error)
 }
 
-// PodAt is the location of a pod.
+// PodAt describes which node a pod is bound to, and whether the pod has started or finished.
 type PodAt struct {
 	UID string
 	// Node is spec.nodeName, empty before the pod is bound.
@@ -65,8 +63,8 @@ type PodAt struct {
 	Started bool
 }
 
-// Endpoint is a SpiderEndpoint, as far as the protocol needs it. For an identity it is
-// the pointer from its name to its addresses.
+// Endpoint is the part of a SpiderEndpoint that the protocol needs. It maps the name of a pod or an identity
+// to its addresses.
 type Endpoint struct {
 	Namespace string
 	Pod       string
@@ -80,11 +78,11 @@ type Endpoint struct {
 	Sticky    bool
 	OwnerKind string
 	OwnerName string
-	// RetainedAfter names the owner after whose end the identity keeps its addresses. It is empty
-	// if they end with the owner. Writes leave it as it is.
+	// RetainedAfter names an owner after whose deletion the identity keeps its addresses. It is empty if the
+	// addresses are released with the owner. Writes leave the field unchanged.
 	RetainedAfter string
-	// EndsWith is the object whose end deletes the endpoint of an identity, the zero value for
-	// none.
+	// EndsWith is the object with which an identity's endpoint is garbage-collected, or the zero value if
+	// there is none.
 	EndsWith  Reference
 	Addresses []EndpointAddress
 }
@@ -101,7 +99,7 @@ type Reference struct {
 type EndpointAddress struct {
 	Interface string
 	Addr      netip.Addr
-	// Detail belongs to the agent, see [Entry].
+	// Detail is the agent's data about the address, opaque to this package ([Entry.Detail]).
 	Detail json.RawMessage
 }
 

@@ -9,7 +9,7 @@
 //   - A block is an aligned range of 16 addresses (IPv4 /28, IPv6 /124) and one
 //     object in the cluster. Its name follows from its address ([Name]). A block
 //     belongs to no pool, so pools that overlap share the same objects.
-//   - A lease is a node's right to assign certain addresses of a block. Nodes
+//   - A lease is a node's right to assign some addresses of a block. Nodes
 //     claim and yield leases. The node that has the lease of an address is its
 //     lessee, and [Lessee] is the node's side of the protocol.
 //   - An identity ([Identity]) is one interface of one StatefulSet pod, or of another pod
@@ -22,7 +22,7 @@
 //     the identity runs or not. A pinned address cannot be claimed, and it may have
 //     no lessee.
 //   - The bearers of a pin ([Bearers]) are the pods that were answered with its address, if
-//     the name of the identity does not tell them.
+//     the name of the identity does not identify them.
 //   - A StatefulSet may keep the addresses of pods that it does not want. The pin stays then,
 //     and the endpoint has to stay with it ([Endpoint].RetainedAfter).
 //   - A pod may have its address from before any node leased it: from another IPAM, or
@@ -32,11 +32,11 @@
 //     pinned to that single pod, so that no other pod gets it next. Such a pin may also be there
 //     before the pod, in the name of an IPAMClaim ([Request.HeldFor]).
 //   - An external host may use an address. While the address cools down, its lessee
-//     pins it to the machine ([KindForeign]), so that pods on other nodes learn of it.
+//     pins it to that host ([KindForeign]), so that pods on other nodes learn of it.
 //   - A node's own interface may have an address of a pool. The node leases it, and pins it to
 //     itself ([KindNode]).
-//   - An endpoint ([Endpoint]) has the name of its pod. For an identity it is the
-//     pointer from the name to the addresses. It may end with another object
+//   - An endpoint ([Endpoint]) has the name of its pod. For an identity it maps
+//     the name to the addresses. It may end with another object
 //     ([Endpoint].EndsWith), which the journal knows too.
 //   - The journal is a node's durable record of the addresses that it leases.
 //     Pods acquire and release addresses.
@@ -48,7 +48,7 @@
 //
 // # Four facts
 //
-// The protocol rests on these facts. Each is kept in one place.
+// The protocol depends on these facts. Each is kept in one place.
 //
 //  1. An address has at most one lessee. Every change of a block is one guarded
 //     update: it names the version that it was computed from, or creates a block
@@ -60,7 +60,7 @@
 //     (lessee.go).
 //  3. A pinned address goes only to its identity. If the journal does not know
 //     the pod's UID, the lessee first reads the block from the cluster and finds
-//     both pin and lease there (confirm, in place.go).
+//     both pin and lease there (confirmPin, in place.go).
 //  4. A lease leaves a node in three ways. The node yields an address that is free by
 //     its journal (yield.go), also one that is pinned to a single pod. Or the node to
 //     which a pinned identity's pod has moved takes that one address over (takeOver, in
@@ -77,7 +77,7 @@
 // endpoint has an address of a pool that is not surveyed yet, the lessee gives the pod
 // no other address before that survey ([Request].Unsurveyed).
 //
-// Journal first when taking, cluster first when giving back. After a crash in
+// The journal is written first when taking, the cluster first when releasing. After a crash in
 // between, the node finds the address again. Two nodes never have it.
 //
 // A node may not know the newest state of a block, but it never goes back to an
@@ -89,7 +89,7 @@
 // [Cluster].Roomy lists blocks with free addresses and may answer from a stale
 // cache: it says where to look, and the read says what is there.
 //
-// A pin counts only together with the pointer to it, and a pointer only with its
+// A pin counts only together with an endpoint that names its address, and an endpoint only with its
 // pin. There is one exception: a lessee whose own journal says that an earlier pod
 // of the identity had the address needs only pin and lease, and does not read the
 // endpoint.
@@ -98,11 +98,11 @@
 // agent that needs the pin in between takes the mark off by an update of its own,
 // and the removal then fails with a conflict. The collector, which removes pins
 // for StatefulSets, checks once more after the mark that there is no pod. A lessee
-// withdraws pins without that check (withdraw, in tidy.go), because it withdraws
+// withdraws pins without that check (withdrawPin, in tidy.go), because it withdraws
 // only pins in its own lease that no endpoint names or that no pod was ever answered
 // with. Another node's pod that finds such an address takes the lease over first. An
 // earlier pod of a virtual machine may use an address without lease and endpoint, so a
-// lessee leaves the pins of machines to the collector.
+// lessee leaves the pins of virtual machines to the collector.
 //
 // An update that the schema refuses ([ErrInvalid]) is not repeated, and an identity that no
 // block can store ([Identity.Validate]) is refused before the journal is written. [Lessee.Tidy]
@@ -123,19 +123,19 @@
 //	journals, blocks, endpoints    only agents and the controller write them
 //	pools, Nodes, namespaces       only administrators and kubelets write them
 //
-// All else is a request or hearsay, and follows these rules:
+// All else is a request or unverified, tenant-written data, and follows these rules:
 //
 //   - Labels, owners and annotations choose the identity of a pod within its namespace, and its
 //     pools among those that are open to the namespace. They may keep that identity's addresses.
 //   - They never free an address that a pod uses. The journal of its node keeps it. Where the
 //     lease has moved on, as in a migration, the pin keeps it until all its bearers have ended. A
 //     pod is recorded as a bearer by a guarded update, before it is answered.
-//   - Hearsay keeps an address from other pods only in a pool that is open to its namespace, where
-//     the tenant could as well ask for the address. That goes for the network status of Multus, for
-//     IPAMClaims, and for a pod with unknown addresses on a node that is gone.
+//   - Unverified data keeps an address from other pods only in a pool that is open to its namespace,
+//     where the tenant could as well ask for the address. That goes for the network status of Multus,
+//     for IPAMClaims, and for a pod with unknown addresses on a node that is gone.
 //   - An address has one pin, and the better evidence gets it, whichever came first: a pod that
-//     runs with the address goes before a pod or a claim that waits for it, and a kubelet's report
-//     before hearsay. If pods have equal evidence, none of them can ask for the address.
+//     runs with the address goes before a pod or an IPAMClaim that waits for it, and a kubelet's report
+//     before unverified data. If pods have equal evidence, none of them can ask for the address.
 //   - Names are checked before they are stored or become part of a path.
 //
 // # Networks
@@ -165,10 +165,10 @@
 //	                             taking over
 //	                             the node of a pod that asks for a static address: create it for
 //	                             that pod, whichever node leases the address
-//	                             the lessee: create and remove that of an external host, and of
+//	                             the lessee: create and remove the pin of an external host, and of
 //	                             an address of its own interface
 //	                             the surveyor: create it for an address that a pod had before any
-//	                             node leased it or that an IPAMClaim names, remove that of a single pod,
+//	                             node leased it or that an IPAMClaim names, remove the pin of a single pod,
 //	                             or replace it by one with better evidence
 //	                             the collector: mark it, then remove or unmark it, when no pod is
 //	                             left and its StatefulSet does not keep it, when no endpoint names
@@ -206,11 +206,11 @@
 //
 // and for an identity
 //
-//	         ADD            pin and pointer are written
+//	         ADD            pin and endpoint are written
 //	free ----------> Placing -------------------------> Assigned <--- taken over from
 //	                  |   |                              |    ^       another node
-//	     no pointer   |   | there is                 DEL |    | ADD: same UID, or
-//	     to it        |   | a pointer                    v    | confirmed by a read
+//	     no endpoint  |   | an endpoint              DEL |    | ADD: same UID, or
+//	     names it     |   | names it                     v    | confirmed by a read
 //	                  |   +--------------------------> Retained
 //	                  v                                  |  |
 //	               Cooling <-----------------------------+  +---> not this node's:
@@ -292,15 +292,14 @@
 // only in a pool with a part for each node: no other node can use the address, and no pod of the
 // identity is on this one. A node that has replaced another one first inherits such an address.
 //
-// A DEL does not say that the interface is gone, so an address cools down. If the caller
-// sees that the sandboxes that had it last are gone, it may end the rest
-// ([Lessee.EndRest]). An address that is kept for the next sandbox of its pod, or that is
-// in conflict, rests on.
+// A DEL does not say that the interface is gone, so an address cools down. If the caller sees that the
+// sandboxes that had it last are gone, it may end the cool-down ([Lessee.EndRest]). An address that is kept
+// for the next sandbox of its pod, or that is in conflict, continues to cool down.
 //
 // A pod may get its addresses before it has an identity: a backup restores the pod, and
 // its StatefulSet adopts it afterwards. [Lessee.Adopt] then pins the addresses that the
 // pod has, in the order of a placement, while the pod goes on using them. If the identity
-// has other addresses from an earlier pod, those of the running pod replace them, as after
+// has other addresses from an earlier pod, the running pod's addresses replace them, as after
 // a change of pools: the endpoint names the new ones, and the pins of the old ones are
 // removed. If the pod ends before its pins and its endpoint are written, a next pod on
 // the same node goes on with the addresses, and one on another node may get new ones. A
@@ -309,13 +308,13 @@
 // [Lessee.SetAside] handles an address that an external host uses.
 // The address cools down for longer, no pod's next ADD gets it, and it stays
 // leased to this node, so that other nodes do not assign it and meet the same
-// machine. A sticky address stays with its identity. An operator may end this rest
-// when the machine has left the address ([Lessee.EndConflict]).
+// host. A sticky address stays with its identity. An operator may end this cool-down
+// when the host has left the address ([Lessee.EndConflict]).
 //
 // An ADD may come late, from a plugin that its runtime has given up, for a sandbox
 // that no longer exists. The lessee cannot know which of a pod's sandboxes is
 // alive. So an entry records all sandboxes that have asked for the address, and
-// the address is given back by the last DEL among them. [Lessee.ReleaseGone] gives back
+// the address is released by the last DEL among them. [Lessee.ReleaseGone] releases
 // the address of a pod that is gone or finished if the caller has seen that each of its
 // sandboxes is gone.
 //
@@ -331,8 +330,8 @@
 //	  with an endpoint from a backup     2 reads, 3 writes
 //	a virtual machine's next pod         as for an identity, 1 read for each earlier bearer, and
 //	                                     1 write where the address is retained here
-//	a static address that is free: as above, and 2 reads and 4 writes where another node has
-//	  it in reserve
+//	a static address that is free: as above, and 2 reads and 4 writes where another node
+//	  holds it as a spare
 //	no free address here: a claim        1 read, 1 write, shared by all waiting pods
 //	no address to claim: a list of       1 list, shared by all waiting pods
 //	  blocks with free addresses
@@ -347,7 +346,7 @@
 //
 // After a connection to the API server has ended, the next request waits for two reads,
 // which all requests share: the election's Lease, and the block of this node that was
-// changed last (package era of the agent). A new agent reads the Lease alone.
+// changed last (the agent's check for a restore of etcd). A new agent reads the Lease alone.
 //
 // # What settles a lost answer
 //
@@ -377,7 +376,7 @@
 // state was read from the cluster after the question arose. The rules above ensure
 // it: a pin whose removal may be under way has a mark.
 //
-// # A cluster that was set back
+// # A restore of etcd
 //
 // If etcd is restored from a snapshot, all objects are as they were, and the journals and
 // the running pods are not. So the journals are right. The caller notices the restore,
@@ -387,7 +386,7 @@
 //   - Leases of addresses that the journal does not have end. Another node may have
 //     claimed them since the snapshot.
 //   - Addresses that it has are leased again. If another node leases one of them by the
-//     restored state, that node gives it back when it restates its own journal.
+//     restored state, that node yields it when it replays its own journal.
 //   - Assigned and retained addresses of identities are pinned again. A pin that the
 //     restored state has for another identity is older, and goes. An address that was free
 //     goes back to the identity that has it by the restored state.
@@ -435,9 +434,9 @@
 //     if the pod moves, or the journal is lost, before the endpoint is written
 //     again. An address that is kept for a pod that neither exists nor is wanted is given up
 //     in this way. If the pod runs without an address of Holdfast, an earlier lessee may write the
-//     endpoint again, and its addresses stay until the next pod runs. If an earlier Node object of the same name leased the addresses of the
-//     pod, they stay leased as long as the pod exists, because no record of all its
-//     addresses is left.
+//     endpoint again, and its addresses stay until the next pod runs. If an earlier Node object of
+//     the same name leased the addresses of the pod, they stay leased as long as the pod exists,
+//     because no record of all its addresses is left.
 //   - The pin of an address that a pod gets although its endpoint lacks it, because the identity has just
 //     given it up or the endpoint was deleted. The collector may remove the pin before the endpoint names the
 //     address again. Journal and lease keep the address for the pod, and [Lessee.Reaffirm] pins it again,
@@ -445,7 +444,7 @@
 //   - The network of an address that has no record of it: one from another IPAM, from a pod's
 //     status, or from an endpoint of an earlier release. It stays on its interface. An address
 //     that was placed ahead lacks the node's link until its endpoint is written again.
-//   - An address from another IPAM that only an annotation tells. Its tenant can hide it from the
+//   - An address from another IPAM that only an annotation reports. Its tenant can hide it from the
 //     survey, and it does not count in a pool that is closed to the pod's namespace. An address
 //     that the survey has pinned to a starting pod stays so until that pod runs or ends.
 //   - A lost journal. [Lessee.Start] gets the addresses that pods and endpoints
@@ -479,7 +478,7 @@
 //     confirmed the address on the earlier node. The pin keeps the address from all
 //     other pods, and the later pod's next ADD takes it back: each entry records how
 //     many addresses the pod was answered with, so a missing one is noticed.
-//   - Fairness between nodes. An address that a node gives back to an exhausted pool
+//   - Fairness between nodes. An address that a node yields to an exhausted pool
 //     goes to the node that asks at the right moment. An address that becomes free
 //     on a node where pods wait stays there. On one node, pods are served in the
 //     order in which they came ([Lessee.Await]).
@@ -487,15 +486,14 @@
 //     are not known to be full, returns [ErrSearching], and the next claim continues
 //     from there.
 //   - Clocks. The wall clock decides how long addresses cool down, and no other
-//     stored state depends on it. If it is set back, they cool down for longer.
+//     stored state depends on it. If the clock jumps backwards, they cool down for longer.
 //
 // # Reading order
 //
-// Begin with block.go (shared state), journal.go (the node's state) and cluster.go
-// (possible errors). Then read lessee.go (ADD and DEL), identity.go, place.go, takeover.go,
-// placenew.go, match.go, bearers.go, ahead.go and adopt.go (identities), claim.go, chosen.go, yield.go, tidy.go,
-// reaffirm.go and inherit.go. freeblocks.go and waitqueue.go are for
-// exhausted pools. The tests are named as claims. Package agent/node simulates whole clusters
-// (sim_test.go) and checks the promises of the README in them, and model/ checks small
-// clusters in every order of events.
+// Begin with block.go (shared state), journal.go (the node's state) and cluster.go (possible errors). Then
+// read lessee.go (ADD and DEL), identity.go, place.go, takeover.go, placenew.go, match.go, bearers.go,
+// ahead.go and adopt.go (identities), claim.go, static.go, yield.go, tidy.go, reaffirm.go and inherit.go.
+// freeblocks.go and waitqueue.go are for exhausted pools. The name of each test states what it checks.
+// Package agent/node simulates whole clusters (sim_test.go) and checks the promises of the README in them,
+// and model/ checks small clusters in every order of events.
 package lease

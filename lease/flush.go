@@ -8,42 +8,41 @@ import (
 // journalWriter writes the journal's changes to disk.
 type journalWriter struct {
 	disk Disk
-	// dirty has the addresses whose entry on disk may be outdated.
+	// dirty holds the addresses whose entry on disk may be outdated.
 	dirty map[netip.Addr]bool
-	// next is the write that calls are waiting to start, running the current one.
-	next, running *flush
+	// next is the write that callers are waiting to start, and running is the write in progress.
+	next, running *flushCall
 }
 
-// flush is one write to disk, shared by all calls that wait for it.
-type flush struct {
+// flushCall is one write to disk, shared by all callers that wait for it.
+type flushCall struct {
 	done chan struct{}
 	err  error
 }
 
-// set stores an entry in memory. The caller holds l.mu and calls [Lessee.flush]
+// setEntry stores an entry in memory. The caller holds l.mu and calls [Lessee.flush]
 // before it returns a result that depends on the entry.
-func (l *Lessee) set(e Entry) {
+func (l *Lessee) setEntry(e Entry) {
 	l.entries[e.Addr] = e
 	l.journal.dirty[e.Addr] = true
 }
 
-// drop removes an entry in memory: the address is free, or no longer leased to this
+// dropEntry removes an entry in memory: the address is free, or no longer leased to this
 // node. The caller holds l.mu.
-func (l *Lessee) drop(addr netip.Addr) {
+func (l *Lessee) dropEntry(addr netip.Addr) {
 	delete(l.entries, addr)
 	l.journal.dirty[addr] = true
 }
 
-// flush returns when all changes that were made before the call are on disk. Calls
-// during a write share the next one. Writes never overlap, so an older state of an
-// address never replaces a newer one. The next write repeats the changes of a failed
-// one.
+// flush returns when all changes that were made before the call are on disk. Callers that arrive during a
+// write share the next write. Writes never overlap, so an older state of an address never replaces a newer
+// one. If a write fails, the next write repeats its changes.
 func (l *Lessee) flush() error {
 	l.mu.Lock()
 	f, before := l.journal.next, l.journal.running
 	lead := f == nil
 	if lead {
-		f = &flush{done: make(chan struct{})}
+		f = &flushCall{done: make(chan struct{})}
 		l.journal.next = f
 	}
 	l.mu.Unlock()
@@ -64,7 +63,7 @@ func (l *Lessee) flush() error {
 	return f.err
 }
 
-func (l *Lessee) beginFlush(f *flush) (puts []Entry, drops []netip.Addr) {
+func (l *Lessee) beginFlush(f *flushCall) (puts []Entry, drops []netip.Addr) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.journal.next, l.journal.running = nil, f
@@ -79,7 +78,7 @@ func (l *Lessee) beginFlush(f *flush) (puts []Entry, drops []netip.Addr) {
 	return puts, drops
 }
 
-func (l *Lessee) endFlush(f *flush, puts []Entry, drops []netip.Addr) {
+func (l *Lessee) endFlush(f *flushCall, puts []Entry, drops []netip.Addr) {
 	l.mu.Lock()
 	if f.err != nil {
 		for _, e := range puts {

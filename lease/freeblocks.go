@@ -17,14 +17,14 @@ import (
 // the other finds them late. So the node lists the blocks with free addresses.
 
 const (
-	// regionBlocks is the number of blocks in a region: few enough for a short list,
+	// blocksPerRegion is the number of blocks in a region: few enough for a short list,
 	// and enough that a pool has few regions.
-	regionBlocks = 256
+	blocksPerRegion = 256
 	// maxRegions bounds the regions of a pool whose blocks are listed: the first 64,
 	// which is an IPv4 /14. A search finds free addresses beyond them.
 	maxRegions = 64
-	// listPause is the shortest time between two lists for one pool.
-	listPause = 500 * time.Millisecond
+	// minListInterval is the shortest time between two list requests for one pool.
+	minListInterval = 500 * time.Millisecond
 )
 
 // RegionOf returns the region of a block, an IPv4 /20 or an IPv6 /116. A [Cluster]
@@ -32,16 +32,16 @@ const (
 func RegionOf(block netip.Prefix) netip.Prefix {
 	region, err := block.Addr().Prefix(block.Addr().BitLen() - 12)
 	if err != nil {
-		return netip.Prefix{} // only for the zero Prefix
+		return netip.Prefix{} // Only the zero Prefix has no region.
 	}
 	return region
 }
 
-// regionsOf returns the first regions, in order, that have addresses of the set.
+// regionsOf returns the first maxRegions regions that overlap the set, in order.
 func regionsOf(set *netipx.IPSet) []netip.Prefix {
 	var regions []netip.Prefix
 	for _, r := range set.Ranges() {
-		for at := BlockOf(r.From()); ; at = blockAfter(RegionOf(at), regionBlocks) {
+		for at := BlockOf(r.From()); ; at = blockAfter(RegionOf(at), blocksPerRegion) {
 			region := RegionOf(at)
 			if !slices.Contains(regions, region) {
 				regions = append(regions, region)
@@ -57,10 +57,10 @@ func regionsOf(set *netipx.IPSet) []netip.Prefix {
 	return regions
 }
 
-// claimListed leases addresses of a pool until this node has a free one for
-// each waiting pod, from the blocks that the cluster lists as having some. It lists
-// them no more often than listPause allows, and returns the number of addresses.
-func (l *Lessee) claimListed(ctx context.Context, p Pool, waiting func() int) (int, error) {
+// claimFromList lists the blocks with free addresses, and claims addresses of the pool from them until this
+// node has a free address for each waiting pod. It lists at most once per minListInterval, and returns the
+// number of addresses claimed.
+func (l *Lessee) claimFromList(ctx context.Context, p Pool, waiting func() int) (int, error) {
 	if !l.mayList(p.Name) {
 		return 0, nil
 	}
@@ -71,12 +71,12 @@ func (l *Lessee) claimListed(ctx context.Context, p Pool, waiting func() int) (i
 	}
 	total := 0
 	missing := func() int { return waiting() - l.countFree(p) }
-	for _, b := range l.inOwnOrder(blocks) {
-		if b.within(p.Ranges)&b.Claimable() == 0 {
+	for _, b := range l.shuffleForNode(blocks) {
+		if b.addrsInRanges(p.Ranges)&b.Claimable() == 0 {
 			continue
 		}
 		l.unmarkFull(b.prefix, p.Name)
-		got, err := l.claimIn(ctx, b.prefix, p, missing)
+		got, err := l.claimInBlock(ctx, b.prefix, p, missing)
 		total += got
 		if err != nil || missing() <= 0 {
 			return total, err
@@ -85,25 +85,25 @@ func (l *Lessee) claimListed(ctx context.Context, p Pool, waiting func() int) (i
 	return total, nil
 }
 
-// mayList reports whether the blocks of a pool may be listed again. If so, it counts
-// the list as made.
+// mayList rate-limits the list requests for a pool. It reports whether a request is allowed now, and if so
+// records the time.
 func (l *Lessee) mayList(pool string) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	now := l.now()
-	if ago := now.Sub(l.search.listed[pool]); 0 <= ago && ago < listPause {
+	if ago := now.Sub(l.search.listedAt[pool]); 0 <= ago && ago < minListInterval {
 		return false
 	}
-	l.search.listed[pool] = now
+	l.search.listedAt[pool] = now
 	return true
 }
 
-// inOwnOrder sorts blocks in an order that differs from node to node, so that nodes
+// shuffleForNode sorts blocks in an order that differs from node to node, so that nodes
 // with the same list begin with different blocks.
-func (l *Lessee) inOwnOrder(blocks []Block) []Block {
+func (l *Lessee) shuffleForNode(blocks []Block) []Block {
 	key := func(b Block) uint64 {
 		h := fnv.New64a()
-		_, _ = h.Write([]byte(l.node.UID + b.Name())) // never fails (hash.Hash)
+		_, _ = h.Write([]byte(l.node.UID + b.Name())) // A hash.Hash never returns an error.
 		return h.Sum64()
 	}
 	return slices.SortedFunc(slices.Values(blocks), func(x, y Block) int { return cmp.Compare(key(x), key(y)) })
@@ -112,5 +112,5 @@ func (l *Lessee) inOwnOrder(blocks []Block) []Block {
 func (l *Lessee) unmarkFull(prefix netip.Prefix, pool string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	delete(l.search.full, blockOf{pool, prefix})
+	delete(l.search.fullUntil, poolBlock{pool, prefix})
 }

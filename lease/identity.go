@@ -11,8 +11,8 @@ import (
 type Identity struct {
 	Namespace string
 	Pod       string
-	// Interface is the one that had the address last. An address may move to another interface of
-	// the next pod, so this field does not tell its owner ([Identity.Same]).
+	// Interface is the interface that had the address last. An address may move to another interface of the
+	// next pod, so this field does not count when owners are compared ([Identity.Same]).
 	Interface string
 	// Kind is empty for a StatefulSet's pod. Otherwise the identity is an object of
 	// this kind, such as a virtual machine, which has one pod after another. Pod is
@@ -27,11 +27,11 @@ type Identity struct {
 // the pin.
 const KindPod = "Pod"
 
-// The limits of a pin in the schema of a block.
+// These are the length limits for a pin's fields in the schema of a block.
 const (
-	maxInterface = 15
-	maxName      = 63 + len("/") + 253
-	maxKind      = 63
+	maxInterfaceLen = 15
+	maxNameLen      = 63 + len("/") + 253
+	maxKindLen      = 63
 )
 
 // Validate returns [ErrInvalid] if no block can store a pin of the identity.
@@ -39,38 +39,41 @@ func (i Identity) Validate() error {
 	name := i.Namespace + "/" + i.Pod
 	switch {
 	case !IsInterface(i.Interface):
-		return fmt.Errorf("%w: the name of interface %.32q has to have 1 to %d bytes", ErrInvalid, i.Interface, maxInterface)
-	case i.Namespace == "" || i.Pod == "" || len(name) > maxName || strings.Count(name, "/") != 1 || !utf8.ValidString(name):
+		return fmt.Errorf("%w: the name of interface %.32q has to have 1 to %d bytes", ErrInvalid, i.Interface, maxInterfaceLen)
+	case i.Namespace == "" || i.Pod == "" || len(name) > maxNameLen || strings.Count(name, "/") != 1 || !utf8.ValidString(name):
 		return fmt.Errorf("%w: %.400q is not the namespace and name of an object", ErrInvalid, name)
-	case len(i.Kind) > maxKind:
+	case len(i.Kind) > maxKindLen:
 		return fmt.Errorf("%w: %.100q is not a kind", ErrInvalid, i.Kind)
 	}
 	return nil
 }
 
-// IsInterface reports whether a pin can have the name of an interface.
+// IsInterface reports whether name is valid as the interface name in a pin.
 func IsInterface(name string) bool {
-	return name != "" && len(name) <= maxInterface && utf8.ValidString(name)
+	return name != "" && len(name) <= maxInterfaceLen && utf8.ValidString(name)
 }
 
-// Same reports whether an address that is pinned to i is that of other too. An identity that lasts
-// owns the addresses of all its interfaces.
+// Same reports whether an address that is pinned to i also belongs to other. An identity that outlives its
+// pods ([Identity.Lasts]) owns the addresses of all its interfaces.
 func (i Identity) Same(other Identity) bool {
-	return i == other || i.Lasts() && i.name() == other.name()
+	if i == other {
+		return true
+	}
+	return i.Lasts() && i.withoutInterface() == other.withoutInterface()
 }
 
-// name returns the identity without its interface.
-func (i Identity) name() Identity {
+// withoutInterface returns the identity with an empty Interface.
+func (i Identity) withoutInterface() Identity {
 	i.Interface = ""
 	return i
 }
 
-// Lasts reports whether the identity owns its address until it gives it up: it is no single pod,
-// no external host and no node.
-func (i Identity) Lasts() bool { return i.Kind != KindPod && !i.ofLessee() }
+// Lasts reports whether the identity outlives its pods, and owns its address until it gives the address up.
+// That is false for a single pod, an external host and a node.
+func (i Identity) Lasts() bool { return i.Kind != KindPod && !i.endsWithLease() }
 
-// ofLessee reports whether a pin of the identity lasts no longer than the lease of its address.
-func (i Identity) ofLessee() bool { return i.Kind == KindForeign || i.Kind == KindNode }
+// endsWithLease reports whether the identity's pin is removed when the lease of its address ends.
+func (i Identity) endsWithLease() bool { return i.Kind == KindForeign || i.Kind == KindNode }
 
 // String returns "namespace/pod:interface", after the kind if there is one.
 func (i Identity) String() string {

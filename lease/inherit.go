@@ -5,19 +5,20 @@ import (
 	"fmt"
 )
 
-// Inherit leases an address of a pool that is pinned to a StatefulSet's pod and has no lessee, so that this node
-// retains it and can evict it ([Lessee.Evict]). It is for a pool that only this node can use, and that an earlier
-// node has used. unused reports, by quorum reads, whether no pod uses the address of a pin. A pod that gets the
-// address afterwards takes it over, and one of the two updates fails.
+// Inherit leases one address of a pool that is pinned to a StatefulSet's pod and has no lessee, so that this
+// node retains the address and can evict it ([Lessee.Evict]). It is for a pool that only this node can use,
+// and that an earlier node has used. The function unused reports, by quorum reads, whether no pod uses the
+// address of a pin. If a pod gets the address after that check, its node takes the address over too, and one
+// of the two updates fails.
 func (l *Lessee) Inherit(ctx context.Context, p Pool, unused func(context.Context, Pin) (bool, error)) (some bool, err error) {
 	if err := l.Ready(); err != nil {
 		return false, err
 	}
-	for at, prefix := range newWalk(p.Ranges, p.Name).from(0) {
-		if at == maxProbes {
+	for at, prefix := range newBlockWalk(p.Ranges, p.Name).blocksFrom(0) {
+		if at == maxBlocksPerSearch {
 			break
 		}
-		b, err := l.current(ctx, prefix)
+		b, err := l.currentBlock(ctx, prefix)
 		if err != nil {
 			return false, err
 		}
@@ -30,15 +31,15 @@ func (l *Lessee) Inherit(ctx context.Context, p Pool, unused func(context.Contex
 				return false, err
 			}
 			if free {
-				return true, l.inherit(ctx, b, pin, p)
+				return true, l.inheritAddress(ctx, b, pin, p)
 			}
 		}
 	}
 	return false, nil
 }
 
-// inherit takes the address of a pin over, by an update of the version b.
-func (l *Lessee) inherit(ctx context.Context, b Block, pin Pin, p Pool) error {
+// inheritAddress takes over the lease of a pin's address, by an update that is guarded by the version of b.
+func (l *Lessee) inheritAddress(ctx context.Context, b Block, pin Pin, p Pool) error {
 	id := pin.Identity
 	done, err := l.lockIdentity(ctx, id)
 	if err != nil {
@@ -50,7 +51,7 @@ func (l *Lessee) inherit(ctx context.Context, b Block, pin Pin, p Pool) error {
 		return err
 	}
 	absent := Request{Namespace: id.Namespace, Pod: id.Pod, Owner: Owner{Interface: id.Interface}}
-	if err := l.retainAhead(&absent, &EndpointAddress{Addr: pin.Addr, Detail: p.Detail(pin.Addr)}); err != nil {
+	if err := l.retainBeforeTakeOver(&absent, &EndpointAddress{Addr: pin.Addr, Detail: p.Detail(pin.Addr)}); err != nil {
 		return err
 	}
 	if err := l.putBlock(ctx, &b, next); err != nil {

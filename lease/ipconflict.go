@@ -13,81 +13,82 @@ import (
 // that its report about the address is ignored.
 var ErrNotHeld = errors.New("the sandbox does not hold the address")
 
-// SetAside takes addresses out of use because an external host uses them.
-// They cool down for rest, or for a cool-down if that is longer, durably. No pod's next
-// ADD gets them ([Entry.InConflict]), and their own pod gets others. Meanwhile they
-// stay leased to this node, so no other node assigns them and meets the same machine.
-// The owner's other address of the interface, that of the other family, is given back
-// as by [Lessee.Release]: the pod's next ADD gets it again, and never gets one family
-// only.
+// SetAside takes addresses out of use because an external host uses them. They cool down for the given
+// duration, or for the normal cool-down if that is longer, and this is recorded on disk. No pod's next ADD
+// gets them ([Entry.InConflict]), and their own pod gets other addresses. They stay leased to this node
+// meanwhile, so no other node assigns them and runs into the same conflict. The interface's address of the
+// other IP family is released as by [Lessee.Release]: the pod's next ADD gets it again, and never gets one
+// family only.
 //
-// SetAside reports whether it has set the addresses aside. If not, it has changed
-// nothing: a sticky address stays with its identity in any case, and the machine that
-// answers may be another sandbox of the pod if that has asked for the address too.
-// Only a sandbox that has all of the addresses may report them ([ErrNotHeld]). A
-// repeated report has no further effect. SetAside never asks the cluster. [Lessee.Tidy]
-// then pins the addresses to the machines ([KindForeign]).
-func (l *Lessee) SetAside(ctx context.Context, s Sandbox, addrs []netip.Addr, rest time.Duration) (bool, error) {
-	return l.SetAsideFor(ctx, s, addrs, nil, rest)
+// SetAside reports whether it has set the addresses aside. If not, it has changed nothing: a sticky address
+// stays with its identity in any case, and the host that answers may be another sandbox of the pod if that
+// sandbox has asked for the address too. Only a sandbox that has all of the addresses may report them
+// ([ErrNotHeld]). A repeated report has no further effect. SetAside never asks the cluster. [Lessee.Tidy]
+// later pins the addresses to the external hosts ([KindForeign]).
+func (l *Lessee) SetAside(ctx context.Context, s Sandbox, addrs []netip.Addr, duration time.Duration) (bool, error) {
+	return l.SetAsideFor(ctx, s, addrs, nil, duration)
 }
 
-// SetAsideFor is [Lessee.SetAside] with the MAC addresses of the machines, as far as they
-// are known.
-func (l *Lessee) SetAsideFor(ctx context.Context, s Sandbox, addrs []netip.Addr, machines map[netip.Addr]string, rest time.Duration) (bool, error) {
+// SetAsideFor is like [Lessee.SetAside], and also records the MAC addresses of the external hosts, as far as
+// they are known.
+func (l *Lessee) SetAsideFor(
+	ctx context.Context, s Sandbox, addrs []netip.Addr, hostMACs map[netip.Addr]string, duration time.Duration,
+) (bool, error) {
 	if len(addrs) == 0 || s.Container == "" || s.Container == UnknownSandbox {
 		return false, ErrNotHeld
 	}
 	l.mu.Lock()
 	id := l.identityAt(addrs[0])
 	l.mu.Unlock()
-	// If an ADD of the sandbox is under way, it ends first.
+	// The lock lets an ADD of the sandbox that is in progress finish first.
 	done, err := l.lockIdentity(ctx, id)
 	if err != nil {
 		return false, err
 	}
 	defer done()
-	aside, err := l.setAside(s, addrs, machines, rest)
+	aside, err := l.setAside(s, addrs, hostMACs, duration)
 	if err != nil {
 		return false, err
 	}
 	return aside, l.flush()
 }
 
-// EndConflict ends the rest of an address that was set aside: the machine does not use it any more.
-// It reports false if the address does not rest for that reason.
+// EndConflict ends the cool-down of an address that was set aside, because the external host no longer uses
+// it. It reports false if the address is not cooling down after a conflict.
 func (l *Lessee) EndConflict(addr netip.Addr) (bool, error) {
 	l.mu.Lock()
 	e := l.entries[addr]
 	ended := e.InConflict() && !l.busy[addr]
 	if ended {
-		l.drop(addr)
-		l.freed[addr] = l.now()
+		l.dropEntry(addr)
+		l.freedAt[addr] = l.now()
 		l.notifyFreed()
 	}
 	l.mu.Unlock()
 	return ended, l.flush()
 }
 
-// identityAt returns the identity of an address by the journal. The caller holds l.mu.
+// identityAt returns the identity in the journal entry of an address. The caller holds l.mu.
 func (l *Lessee) identityAt(addr netip.Addr) Identity {
 	e := l.entries[addr]
 	return e.Identity()
 }
 
 // setAside checks and changes all entries at once, in memory.
-func (l *Lessee) setAside(s Sandbox, addrs []netip.Addr, machines map[netip.Addr]string, rest time.Duration) (bool, error) {
+func (l *Lessee) setAside(s Sandbox, addrs []netip.Addr, hostMACs map[netip.Addr]string, duration time.Duration) (bool, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	first := l.entries[addrs[0]]
 	again := 0
 	for _, addr := range addrs {
 		e, ok := l.entries[addr]
+		hasSandbox := e.Container == s.Container || slices.Contains(e.Others, s.Container)
 		switch {
 		case !ok || e.Owner.Interface != s.Owner.Interface || e.Identity() != first.Identity():
 			return false, ErrNotHeld
 		case e.InConflict() && e.Container == s.Container:
 			again++
-		case e.State != Assigned || e.Owner != first.Owner || e.Container != s.Container && !slices.Contains(e.Others, s.Container):
+		case e.State != Assigned || e.Owner != first.Owner || !hasSandbox:
 			return false, ErrNotHeld
 		case e.Sticky || e.Pinning || len(e.Others) > 0 || l.busy[addr]:
 			return false, nil
@@ -102,51 +103,51 @@ func (l *Lessee) setAside(s Sandbox, addrs []netip.Addr, machines map[netip.Addr
 		}
 		e.Others, e.Netns = nil, nil
 		if slices.Contains(addrs, addr) {
-			e.Owner.PodUID, e.UsedBy = "", machines[addr] // no pod's next ADD finds it
-			l.rest(&e, max(rest, l.coolDown))
+			e.Owner.PodUID, e.UsedBy = "", hostMACs[addr] // Without a pod UID, no later ADD finds the entry.
+			l.startCoolDown(&e, max(duration, l.coolDown))
 		} else {
 			e.Container = ""
-			l.rest(&e, l.coolDown)
+			l.startCoolDown(&e, l.coolDown)
 		}
-		l.set(e)
+		l.setEntry(e)
 	}
 	return true, nil
 }
 
-// KindForeign is the Kind of a pin for an external host that uses the address.
-// The lessee writes it, so that other nodes can name the machine, and removes it when the address
-// has rested. See [Foreign].
+// KindForeign is the Kind of a pin for an external host that uses the address. The lessee writes the pin, so
+// that other nodes can name the host, and removes it when the address has cooled down. See [Foreign].
 const KindForeign = "ForeignMachine"
 
 // Foreign is an external host that uses an address of a pool.
 type Foreign struct {
-	// MAC is the machine's MAC address.
+	// MAC is the host's MAC address.
 	MAC string
-	// Interface is the interface of the pod that met the machine.
+	// Interface is the pod interface on which the conflict was detected.
 	Interface string
-	// Until is when the address has rested, in whole seconds.
+	// Until is when the address's cool-down ends, in whole seconds.
 	Until time.Time
 }
 
-// identity returns the form in which a pin has the machine.
+// identity encodes the external host as an Identity, so that a pin can store it.
 func (f Foreign) identity() Identity {
 	return Identity{Namespace: f.Until.UTC().Format(time.RFC3339), Pod: f.MAC, Interface: f.Interface, Kind: KindForeign}
 }
 
-// Foreign returns the machine that an identity stands for, ok only if it stands for one.
+// Foreign decodes the external host that the identity stands for. ok is false for any other identity.
 func (i Identity) Foreign() (f Foreign, ok bool) {
 	until, err := time.Parse(time.RFC3339, i.Namespace)
 	return Foreign{MAC: i.Pod, Interface: i.Interface, Until: until}, err == nil && i.Kind == KindForeign
 }
 
-// String names the machine, as in a message.
+// String describes the external host for an error message.
 func (f Foreign) String() string {
 	return fmt.Sprintf("an external host with MAC address %s (no pod gets it before %s)", f.MAC, f.Until.UTC().Format(time.RFC3339))
 }
 
-// pinForeign makes the pins of this node's leases say which addresses are in conflict.
-func (l *Lessee) pinForeign(ctx context.Context) error {
-	missing, outdated := l.foreign()
+// syncExternalHostPins pins this node's addresses that are in conflict to the external hosts that use them,
+// and removes the pins of conflicts that have ended.
+func (l *Lessee) syncExternalHostPins(ctx context.Context) error {
+	missing, outdated := l.diffExternalHostPins()
 	errs := []error{l.removePins(ctx, outdated)}
 	for _, p := range missing {
 		errs = append(errs, l.updateBlock(ctx, BlockOf(p.Addr), func(b *Block) error {
@@ -159,25 +160,25 @@ func (l *Lessee) pinForeign(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// foreign compares the journal with the pins of this node's leases. It returns the pins that are
-// missing, and those of addresses that are not in conflict any more.
-func (l *Lessee) foreign() (missing, outdated []Pin) {
+// diffExternalHostPins compares the conflicts in the journal with the pins for external hosts. It returns the
+// pins that are missing, and the pins whose conflict has ended or changed.
+func (l *Lessee) diffExternalHostPins() (missing, outdated []Pin) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for addr, e := range l.entries {
-		if _, pinned := l.pinned(addr); e.InConflict() && e.UsedBy != "" && !pinned && l.leased(addr) {
-			missing = append(missing, Pin{Addr: addr, Identity: l.foreignAt(&e)})
+		if _, pinned := l.cachedPin(addr); e.InConflict() && e.UsedBy != "" && !pinned && l.isLeased(addr) {
+			missing = append(missing, Pin{Addr: addr, Identity: l.externalHostIdentity(&e)})
 		}
 	}
 	slices.SortFunc(missing, func(x, y Pin) int { return x.Addr.Compare(y.Addr) })
-	for _, p := range l.pinsOf(KindForeign) {
-		if e := l.entries[p.Addr]; !e.InConflict() || p.Identity != l.foreignAt(&e) {
+	for _, p := range l.pinsOfKind(KindForeign) {
+		if e := l.entries[p.Addr]; !e.InConflict() || p.Identity != l.externalHostIdentity(&e) {
 			outdated = append(outdated, p)
 		}
 	}
 	return missing, outdated
 }
 
-func (l *Lessee) foreignAt(e *Entry) Identity {
+func (l *Lessee) externalHostIdentity(e *Entry) Identity {
 	return Foreign{MAC: e.UsedBy, Interface: e.Owner.Interface, Until: l.FreeAt(e)}.identity()
 }

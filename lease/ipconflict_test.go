@@ -13,12 +13,12 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease/leasetest"
 )
 
-const rest = 10 * time.Minute
+const quarantine = 10 * time.Minute
 
 // setAside reports addresses of a sandbox as used by an external host.
 func (n *node) setAside(s sandbox, addrs ...netip.Addr) bool {
 	n.w.Helper()
-	aside, err := n.SetAside(n.w.Context(), lease.Sandbox{Owner: s.owner(), Container: s.id}, addrs, rest)
+	aside, err := n.SetAside(n.w.Context(), lease.Sandbox{Owner: s.owner(), Container: s.id}, addrs, quarantine)
 	if err != nil {
 		n.w.Fatalf("SetAside of %v by %s: %v\n%s", addrs, s.id, err, n.w)
 	}
@@ -33,7 +33,7 @@ func TestAddressSetAsideIsUsedByNobodyBeforeItsRestIsOver(t *testing.T) {
 		if !a.setAside(s, s.addrs...) {
 			w.Fatal("a stateless pod's address was not set aside")
 		}
-		w.pass(rest - time.Millisecond)
+		w.pass(quarantine - time.Millisecond)
 		a.tidy()
 		for _, pod := range []pod{s.pod, w.pod("other", a), w.member("web-0", a)} {
 			_, err := a.tryAdd(w.Context(), pod, p)
@@ -148,7 +148,7 @@ func TestStickyAddressIsNotSetAside(t *testing.T) {
 	})
 }
 
-// The machine that answers may be the pod itself, in a sandbox that its runtime has lost.
+// The host that answers may be the pod itself, in a sandbox that its runtime has lost.
 func TestAddressThatAnotherSandboxAskedForIsNotSetAside(t *testing.T) {
 	history(t, func(w *world) {
 		a := w.node("a")
@@ -194,7 +194,7 @@ func TestOnlyTheSandboxThatHoldsAnAddressSetsItAside(t *testing.T) {
 			{"no address at all", s.id, ifname, []netip.Addr{{}}},
 			{"what was given back", gone.id, ifname, gone.addrs},
 		} {
-			_, err := a.SetAside(w.Context(), lease.Sandbox{Owner: lease.Owner{Interface: c.ifname}, Container: c.container}, c.addrs, rest)
+			_, err := a.SetAside(w.Context(), lease.Sandbox{Owner: lease.Owner{Interface: c.ifname}, Container: c.container}, c.addrs, quarantine)
 			if diff := cmp.Diff(before, a.Entries(), cmp.Comparer(sameAddr)); diff != "" || err == nil {
 				w.Errorf("%s: %v, and the journal (-before +after):\n%s", c.what, err, diff)
 			}
@@ -230,7 +230,7 @@ func TestAddressIsNotSetAsideUnderAnAdd(t *testing.T) {
 		w.settle()
 		hurried, cancel := context.WithTimeout(w.Context(), time.Second)
 		defer cancel()
-		if _, err := a.SetAside(hurried, lease.Sandbox{Owner: s.owner(), Container: s.id}, s.addrs, rest); err == nil {
+		if _, err := a.SetAside(hurried, lease.Sandbox{Owner: s.owner(), Container: s.id}, s.addrs, quarantine); err == nil {
 			w.Error("the address was set aside while an ADD was about to answer with it")
 		}
 		close(held)

@@ -11,24 +11,22 @@ import (
 // State is the state of an address that the node leases. An address without a
 // journal entry is free, or retained if a pin marks it.
 //
-// Some states hide a distinction that only the other fields of an [Entry] show.
-// Its methods name them: [Entry.Prepared], [Entry.Answered],
-// [Entry.SandboxUnknown], [Entry.GivenUp], [Entry.InConflict].
+// Some states have variants that only other fields of an [Entry] show. These methods test for them:
+// [Entry.Prepared], [Entry.Answered], [Entry.SandboxUnknown], [Entry.GivenUp], [Entry.InConflict].
 type State string
 
 const (
-	// Assigned: a pod has the address.
+	// Assigned means that a pod has the address.
 	Assigned State = "assigned"
-	// Placing: an identity's pod is getting the address for the first time.
-	// The updates that write its pin and endpoint may not have been sent, or may
-	// be under way.
+	// Placing means that an identity's pod is getting the address for the first time. The updates that write
+	// its pin and endpoint may not have been sent, or may be in flight.
 	Placing State = "placing"
-	// Retained: no sandbox has the address, but its identity owns it.
+	// Retained means that no sandbox has the address, but its identity still owns it.
 	Retained State = "retained"
-	// Cooling: the address rests between two pods ([Lessee.FreeAt]).
+	// Cooling means that the address is in its cool-down between two pods ([Lessee.FreeAt]).
 	Cooling State = "cooling"
-	// Yielding: an update that ends the lease may be under way. The address is
-	// not used until that update is settled.
+	// Yielding means that an update which ends the lease may be in flight. The address is not used until the
+	// outcome of that update is known.
 	Yielding State = "yielding"
 )
 
@@ -43,14 +41,14 @@ type Owner struct {
 type Entry struct {
 	Addr  netip.Addr `json:"addr"`
 	State State      `json:"state"`
-	// Since is when the state began, by the node's wall clock. For a Cooling
-	// address it is one cool-down before Until, by which earlier releases go.
+	// Since is when the state began, by the node's wall clock. For a Cooling address it is Until minus the
+	// normal cool-down, because earlier releases compute the end of the cool-down from Since.
 	Since time.Time `json:"since"`
-	// Began and Until are when the rest of a Cooling address begins and ends. They are
-	// zero in all other states, and where an earlier release has written the entry.
+	// Began and Until are when the cool-down of a Cooling address begins and ends. They are zero in all other
+	// states, and in entries that an earlier release has written.
 	Began time.Time `json:"began,omitzero"`
 	Until time.Time `json:"until,omitzero"`
-	// Ended is when the last DEL came for an earlier sandbox of an assigned address.
+	// Ended is when the latest DEL came for an earlier sandbox that had this address.
 	Ended time.Time `json:"ended,omitzero"`
 	// Owner, Container (the sandbox), Namespace and Pod identify the pod that
 	// has the address or, if it is Cooling or Retained, had it last. Network is
@@ -60,12 +58,12 @@ type Entry struct {
 	Namespace string `json:"namespace,omitempty"`
 	Pod       string `json:"pod,omitempty"`
 	Network   string `json:"network,omitempty"`
-	// Others are further sandboxes of the pod that have asked for the address,
-	// earlier or late, and have not given it back.
+	// Others are the container IDs of the pod's other sandboxes that have asked for the address and have not
+	// released it: earlier sandboxes, or sandboxes whose ADD came late.
 	Others []string `json:"others,omitempty"`
-	// Netns has the network namespaces of Container and Others, by container ID, as
-	// far as the caller could see them ([Request.Netns]). If the address is Cooling or
-	// Retained, they are those of all sandboxes that had it last.
+	// Netns maps the container IDs in Container and Others to their network namespaces, as far as the caller
+	// could see them ([Request.Netns]). For a Cooling or Retained address it covers all sandboxes that had
+	// the address last.
 	Netns map[string]string `json:"netns,omitempty"`
 	// Sticky is set if the address is pinned to an identity ([Entry.Identity]).
 	Sticky bool `json:"sticky,omitempty"`
@@ -75,19 +73,18 @@ type Entry struct {
 	// Pinning is set while [Lessee.Adopt] pins the address of a pod to the pod's
 	// identity. The pin may exist or not.
 	Pinning bool `json:"pinning,omitempty"`
-	// Moved is set while the lease of an assigned address is gone: its identity's next pod
-	// is on another node, which has taken it over.
+	// Moved is set while an assigned address is no longer leased to this node: the identity's next pod runs
+	// on another node, which has taken the lease over.
 	Moved bool `json:"moved,omitempty"`
 	// Kind is the kind of the identity, empty for a StatefulSet's pod. If Kind is
 	// set, Pod is the identity's name (a virtual machine's, for example) and
 	// Bearer is the pod's: see [Entry.PodName].
 	Kind   string `json:"kind,omitempty"`
 	Bearer string `json:"bearer,omitempty"`
-	// EndsWith is that of the identity's endpoint ([Endpoint]).
+	// EndsWith is a copy of [Endpoint.EndsWith] of the identity's endpoint.
 	EndsWith Reference `json:"endsWith,omitzero"`
-	// Together is the number of addresses in the answer that the owner got, this
-	// one included. It is 0 before the first answer, and where the agent that
-	// wrote the entry did not record it.
+	// Together is the number of addresses that the owner's ADD returned, this one included. It is 0 before
+	// the first ADD, and if the agent that wrote the entry did not record the number.
 	Together int `json:"together,omitempty"`
 	// UsedBy is the MAC address of the external host that uses the
 	// address ([Entry.InConflict]), if it is known.
@@ -110,31 +107,31 @@ func (e *Entry) PodName() string { return cmp.Or(e.Bearer, e.Pod) }
 // has asked for it yet.
 func (e *Entry) Prepared() bool { return e.State == Assigned && e.Container == "" }
 
-// Answered reports whether the address is assigned to a sandbox whose container
-// ID is known, so that a DEL can give it back.
+// Answered reports whether the address is assigned to a sandbox whose container ID is known, so that a DEL
+// can release it.
 func (e *Entry) Answered() bool { return e.State == Assigned && isContainerID(e.Container) }
 
-// SandboxUnknown reports whether the address was in use when the journal was
-// lost ([UnknownSandbox]). A DEL does not give it back, the end of its pod does.
+// SandboxUnknown reports whether the address was in use when the journal was lost ([UnknownSandbox]). Such an
+// address is released when its pod ends, and not by a DEL.
 func (e *Entry) SandboxUnknown() bool { return e.Container == UnknownSandbox }
 
-// GivenUp reports whether the address was released while it was being assigned.
-// Its pin may exist all the same.
+// GivenUp reports whether the address was released before its placement had finished. Its pin may still
+// exist.
 func (e *Entry) GivenUp() bool { return e.State == Placing && e.Container == "" }
 
-// adoptionEnded reports whether the sandbox of an address has ended while Adopt pinned
-// the address. The pod had it, unlike one that is being placed.
-func (e *Entry) adoptionEnded() bool { return e.GivenUp() && e.Together > 0 }
+// adoptionInterrupted reports whether the address's sandbox ended while [Lessee.Adopt] was pinning the
+// address. Unlike in other Placing entries, the pod has already used the address.
+func (e *Entry) adoptionInterrupted() bool { return e.GivenUp() && e.Together > 0 }
 
-// InConflict reports whether the address rests because an external host uses it ([Lessee.SetAside]). No
-// pod's next ADD gets it.
+// InConflict reports whether the address is cooling down because an external host uses it
+// ([Lessee.SetAside]). No pod's next ADD gets the address.
 func (e *Entry) InConflict() bool {
 	return e.State == Cooling && e.Owner.PodUID == "" && e.Container != ""
 }
 
-// AwaitsSandbox reports whether the address cools down only until its last sandboxes are gone
-// for certain: then [Lessee.EndRest] frees it. Where no caller can see that (Netns), where the
-// address is kept for the next sandbox of its pod, and where it is in conflict, time frees it.
+// AwaitsSandbox reports whether [Lessee.EndRest] may end the address's cool-down once its last sandboxes are
+// known to be gone. The full cool-down applies if their network namespaces are unknown (Netns), if the
+// address is kept for the next sandbox of its pod, or if it is in conflict.
 func (e *Entry) AwaitsSandbox() bool {
 	return e.State == Cooling && len(e.Netns) > 0 && e.Since.Equal(e.Began)
 }
@@ -150,8 +147,8 @@ const UnknownSandbox = "?"
 // isContainerID reports whether an entry's Container names a sandbox.
 func isContainerID(container string) bool { return container != "" && container != UnknownSandbox }
 
-// without returns the sandboxes that have the address, except one.
-func (e *Entry) without(container string) []string {
+// sandboxesExcept returns the container IDs of the sandboxes that have the address, except container.
+func (e *Entry) sandboxesExcept(container string) []string {
 	var others []string
 	for _, c := range append([]string{e.Container}, e.Others...) {
 		if c != "" && c != container {
@@ -162,9 +159,9 @@ func (e *Entry) without(container string) []string {
 }
 
 // Sandboxes returns the sandboxes that have the address.
-func (e *Entry) Sandboxes() []string { return e.without("") }
+func (e *Entry) Sandboxes() []string { return e.sandboxesExcept("") }
 
-// netnsOf returns the part of Netns that belongs to some sandboxes, nil if there is none.
+// netnsOf returns the entries of Netns for the given sandboxes, or nil if there are none.
 func (e *Entry) netnsOf(sandboxes []string) map[string]string {
 	var of map[string]string
 	for _, c := range sandboxes {
@@ -175,8 +172,8 @@ func (e *Entry) netnsOf(sandboxes []string) map[string]string {
 	return of
 }
 
-// withNetns returns a copy of m with the network namespace of one more sandbox. The maps
-// of entries are shared by copies of the entries, so they are never changed.
+// withNetns returns a copy of m with the network namespace of one more sandbox. Copies of an Entry share its
+// Netns map, so the map is never changed in place.
 func withNetns(m map[string]string, container, netns string) map[string]string {
 	if netns == "" {
 		return m
@@ -189,8 +186,8 @@ func withNetns(m map[string]string, container, netns string) map[string]string {
 	return m
 }
 
-// Disk stores the journal. The real one is a bbolt file; the one in leasetest
-// loses writes that were not synced.
+// Disk stores the journal. The real implementation is a bbolt file; the fake in leasetest can lose writes
+// that were not synced.
 type Disk interface {
 	// Load returns all entries, in any order.
 	Load() ([]Entry, error)

@@ -10,7 +10,7 @@ import (
 // its lock in the order in which they came. The zero keyLock is ready for use.
 type keyLock[K comparable] struct {
 	mu sync.Mutex
-	// queues has the holder of each lock, followed by the callers that wait for it.
+	// queues holds a queue for each key: the holder of the lock, followed by the callers that wait for it.
 	queues map[K][]chan struct{}
 }
 
@@ -39,8 +39,7 @@ func (k *keyLock[K]) lock(ctx context.Context, key K) (unlock func(), err error)
 	return func() { k.leave(key, mine) }, nil
 }
 
-// leave removes a caller from the queue of a key. If it held the lock, the next
-// caller gets it.
+// leave removes a caller from the queue of a key. If that caller held the lock, the next caller gets it.
 func (k *keyLock[K]) leave(key K, mine chan struct{}) {
 	k.mu.Lock()
 	defer k.mu.Unlock()

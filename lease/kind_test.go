@@ -7,14 +7,14 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// launch creates a pod that runs a machine, beside those that run it already.
+// launch creates a pod that runs a virtual machine, beside those that run it already.
 func (w *world) launch(machine, name string, n *node) pod {
 	p := w.member(name, n)
 	p.machine = machine
 	return p
 }
 
-// A machine that moves has two pods for a while, and one address. The node that it leaves
+// A virtual machine that moves has two pods for a while, and one address. The node that it leaves
 // gives the address to no other pod, whichever of the two ends first.
 func TestMachineThatMovesKeepsItsAddressForBothPods(t *testing.T) {
 	for _, sourceEndsFirst := range []bool{true, false} {
@@ -25,7 +25,7 @@ func TestMachineThatMovesKeepsItsAddressForBothPods(t *testing.T) {
 			w.launch("vm", "launcher-2", b)
 			target := b.add(w.launch("vm", "launcher-2", b), p)
 			w.wantAddrs(target.addrs, source.addrs)
-			nobodyElse := func() {
+			wantNoOtherPodGetsIt := func() {
 				t.Helper()
 				for _, n := range w.nodes {
 					n.watch(0)
@@ -39,14 +39,14 @@ func TestMachineThatMovesKeepsItsAddressForBothPods(t *testing.T) {
 					n.del(s)
 				}
 			}
-			nobodyElse()
+			wantNoOtherPodGetsIt()
 			if sourceEndsFirst {
 				a.del(source)
-				nobodyElse()
+				wantNoOtherPodGetsIt()
 				b.del(target)
 			} else { // it did not move after all
 				b.del(target)
-				nobodyElse()
+				wantNoOtherPodGetsIt()
 				again := source
 				again.id = "sandbox-made-anew"
 				if _, err := a.Acquire(w.Context(), source.request(again.id, p)); err != nil {
@@ -55,13 +55,13 @@ func TestMachineThatMovesKeepsItsAddressForBothPods(t *testing.T) {
 				a.del(source)
 				a.del(again)
 			}
-			nobodyElse()
+			wantNoOtherPodGetsIt()
 			w.wantAddrs(b.add(w.launch("vm", "launcher-3", b), p).addrs, source.addrs)
 		})
 	}
 }
 
-// The name of a machine may be that of a StatefulSet's pod as well.
+// A virtual machine and a StatefulSet's pod may have the same name.
 func TestMachineAndPodOfOneNameHaveTwoAddresses(t *testing.T) {
 	history(t, func(w *world) {
 		a, b := w.node("a"), w.node("b")
@@ -80,7 +80,7 @@ func TestMachineAndPodOfOneNameHaveTwoAddresses(t *testing.T) {
 	})
 }
 
-// A repeated ADD names the pod, and the journal knows of which machine it is.
+// A repeated ADD names the pod, and the journal knows of which virtual machine it is.
 func TestRecalledPodStaysItsMachines(t *testing.T) {
 	history(t, func(w *world) {
 		a := w.node("a")

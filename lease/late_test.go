@@ -109,9 +109,9 @@ func TestInterfaceOfALostJournalKeepsTheLatestKnownAddress(t *testing.T) {
 		web := w.pod("web", a)
 		a.add(web, p)
 		a.disk.Replace()
-		for _, told := range []string{"10.0.0.1", "10.0.0.2"} {
+		for _, reported := range []string{"10.0.0.1", "10.0.0.2"} {
 			a.boot()
-			inUse := lease.Entry{Addr: addr(told), State: lease.Assigned, Owner: web.owner(), Container: lease.UnknownSandbox, Detail: json.RawMessage("{}"), Namespace: namespace, Pod: web.name}
+			inUse := lease.Entry{Addr: addr(reported), State: lease.Assigned, Owner: web.owner(), Container: lease.UnknownSandbox, Detail: json.RawMessage("{}"), Namespace: namespace, Pod: web.name}
 			if err := a.Start(a.leases(), true, []lease.Entry{inUse}, time.Minute); err != nil {
 				w.Fatal(err)
 			}

@@ -45,38 +45,37 @@ type Lessee struct {
 	now      func() time.Time
 	coolDown time.Duration
 
-	// mu guards all fields below, except the locks and yields.
+	// mu guards all fields below, except the key locks and yieldLock.
 	mu sync.Mutex
-	// started is set when the leases of this node are known. Before that only
-	// requests that the journal answers succeed. startedAt is the version at which
-	// the leases were read.
-	started   bool
-	startedAt string
-	// trustedUntil is until when new assignments are allowed without contact to
-	// the cluster, see [Lessee.Trust].
+	// started is set when the leases of this node are known. Before that, only requests that the journal can
+	// answer succeed. startVersion is the resourceVersion at which the leases were read.
+	started      bool
+	startVersion string
+	// trustedUntil is the time until which new assignments are allowed without contact to the cluster. See
+	// [Lessee.Trust].
 	trustedUntil time.Time
 
-	entries map[netip.Addr]Entry
-	journal journalWriter
-	blocks  map[netip.Prefix]cachedBlock
-	updates map[netip.Prefix][]*blockChange
-	// busy has the addresses that a call is about to assign.
+	entries        map[netip.Addr]Entry
+	journal        journalWriter
+	blocks         map[netip.Prefix]cachedBlock
+	pendingChanges map[netip.Prefix][]*blockChange
+	// busy holds the addresses that a call is about to assign. Other calls neither pick nor free them.
 	busy map[netip.Addr]bool
-	// freed is when an address became free: the one that has been free for the
-	// longest is picked first.
-	freed      map[netip.Addr]time.Time
-	search     search
-	queue      waitQueue
-	placements placements
-	changes    Changes
+	// freedAt records when each address became free. The address that has been free the longest is picked
+	// first.
+	freedAt      map[netip.Addr]time.Time
+	search       searchState
+	queue        waitQueue
+	placements   placementState
+	changeCounts Changes
 
-	// identities has a lock for each name of an identity or a pod.
-	identities keyLock[Identity]
-	// adoptions has a lock for each identity whose addresses Adopt pins or Tidy settles.
-	// No ADD waits for it.
-	adoptions keyLock[Identity]
-	// yields holds one token while a call of finishYields runs.
-	yields chan struct{}
+	// identityLocks serializes the calls for each identity or pod name.
+	identityLocks keyLock[Identity]
+	// adoptionLocks has a lock for each identity whose addresses Adopt pins or Tidy checks. No ADD waits for
+	// these locks.
+	adoptionLocks keyLock[Identity]
+	// yieldLock is a semaphore that lets one call of finishYields run at a time.
+	yieldLock chan struct{}
 }
 
 // Config is the configuration of a [Lessee].
@@ -86,7 +85,7 @@ type Config struct {
 	Disk    Disk
 	// Now is the node's wall clock.
 	Now func() time.Time
-	// CoolDown is how long an address rests between two pods.
+	// CoolDown is how long a released address stays unused before another pod may get it.
 	CoolDown time.Duration
 }
 
@@ -99,16 +98,16 @@ func New(c Config) (*Lessee, error) {
 	}
 	l := &Lessee{
 		node: c.Node, cluster: c.Cluster, now: c.Now, coolDown: c.CoolDown,
-		entries:    map[netip.Addr]Entry{},
-		journal:    journalWriter{disk: c.Disk, dirty: map[netip.Addr]bool{}},
-		blocks:     map[netip.Prefix]cachedBlock{},
-		updates:    map[netip.Prefix][]*blockChange{},
-		busy:       map[netip.Addr]bool{},
-		freed:      map[netip.Addr]time.Time{},
-		search:     newSearch(),
-		queue:      waitQueue{freed: make(chan struct{})},
-		placements: placements{endpoints: map[string]Endpoint{}},
-		yields:     make(chan struct{}, 1),
+		entries:        map[netip.Addr]Entry{},
+		journal:        journalWriter{disk: c.Disk, dirty: map[netip.Addr]bool{}},
+		blocks:         map[netip.Prefix]cachedBlock{},
+		pendingChanges: map[netip.Prefix][]*blockChange{},
+		busy:           map[netip.Addr]bool{},
+		freedAt:        map[netip.Addr]time.Time{},
+		search:         newSearchState(),
+		queue:          waitQueue{freed: make(chan struct{})},
+		placements:     placementState{endpoints: map[string]Endpoint{}},
+		yieldLock:      make(chan struct{}, 1),
 	}
 	for _, e := range entries {
 		l.entries[e.Addr] = e
@@ -116,22 +115,23 @@ func New(c Config) (*Lessee, error) {
 	return l, nil
 }
 
-// Pool is a pool of addresses, as far as the protocol needs it.
+// Pool is the part of an address pool's configuration and state that the protocol needs.
 type Pool struct {
 	Name string
-	// IPv6 is the family of the pool.
+	// IPv6 is set for an IPv6 pool, and unset for an IPv4 pool.
 	IPv6 bool
-	// Ranges are the addresses to assign, empty if all are reserved.
+	// Ranges are the addresses that may be assigned. The set is empty if all addresses of the pool are
+	// reserved.
 	Ranges *netipx.IPSet
-	// Plenty is how many addresses a claim may take beyond those that pods wait
-	// for: a whole block if the pool has many left, 0 if it has few.
+	// Plenty is how many addresses a claim takes even if fewer pods are waiting: a whole block if the pool
+	// has many addresses left, and 0 if it has few.
 	Plenty int
-	// LeasedOut is set if every address is leased by some node, by a report that
-	// may be stale. No address is claimed from the pool while a later one has any.
+	// LeasedOut is set if a report, which may be stale, says that every address is leased to some node. No
+	// address is claimed from the pool while a later pool of the request has any.
 	LeasedOut bool
-	// Unsurveyed is set until it is known which addresses of the pool pods had before
-	// any node leased them. No address is claimed from the pool, and no identity gets a
-	// first one ([ErrUnsurveyed]).
+	// Unsurveyed is set until the survey has found the pool's addresses that pods had before any node leased
+	// them. Until then no address is claimed from the pool, and no identity gets its first address from it
+	// ([ErrUnsurveyed]).
 	Unsurveyed bool
 	// Detail returns the [Entry.Detail] of an address of this pool.
 	Detail func(netip.Addr) json.RawMessage
@@ -157,45 +157,44 @@ type Request struct {
 	Bearer    string
 	OwnerKind string
 	OwnerName string
-	// EndsWith is that of the identity's endpoint ([Endpoint]).
+	// EndsWith is written to [Endpoint.EndsWith] of the identity's endpoint.
 	EndsWith Reference
 	Families [][]Pool
-	// Renew returns the present [Entry.Detail] of an address that the pod's identity had
-	// before, from its stored one: gateway and routes may have changed since. Each new
-	// sandbox gets it. Nil keeps the stored one.
+	// Renew brings the stored [Entry.Detail] of an address that the identity already had up to date, because
+	// gateway and routes may have changed. It is called for each new sandbox. If Renew is nil, the stored
+	// detail is kept.
 	Renew func(addr netip.Addr, stored json.RawMessage) json.RawMessage
-	// Fits reports whether an address that the endpoint of a StatefulSet's pod names can be
-	// used on this node. It is asked only if the pod comes from another node. If not, the
-	// identity gives the address up and gets another one. Nil keeps every address.
+	// Fits reports whether an address that the endpoint of a StatefulSet's pod names can be used on this
+	// node. It is called only if the pod comes from another node. If the address does not fit, the identity
+	// gives it up and gets another one. If Fits is nil, every address is kept.
 	Fits func(addr netip.Addr, stored json.RawMessage) bool
-	// Match reports how well an address that the identity has matches the interface (match.go). It must
-	// not call the lessee. With nil, each interface keeps its own addresses.
+	// Match reports how well one of the identity's addresses matches the interface (match.go). It must not
+	// call the lessee. If Match is nil, each interface keeps its own addresses.
 	Match func(Kept) Match
-	// Unsurveyed reports whether a survey may still pin an address that the identity's endpoint
-	// names. The request then fails with [ErrUnsurveyed] where it would get another address.
+	// Unsurveyed reports whether a survey may still pin an address that the identity's endpoint names. If so,
+	// the request fails with [ErrUnsurveyed] instead of getting another address.
 	Unsurveyed func(stored json.RawMessage) bool
 	// OnlyFrom makes an identity give up an address that is in none of the pools.
 	// Without it an identity keeps its address, whatever the pools are.
 	//
 	// Deprecated: Let Match return [NoMatch] for such an address.
 	OnlyFrom bool
-	// Chosen are the addresses that the pod asks for by themselves, at most one of each family.
-	// Each is in one of the pools of its family. The pod gets this address or, while it is taken,
-	// none ([*TakenError]). An identity that has another address keeps it, unless OnlyChosen is
-	// set.
+	// Chosen are the static addresses that the pod asks for, at most one of each family. Each is in one of
+	// the pools of its family. The pod gets that address or, while it is taken, none ([*TakenError]). An
+	// identity that has another address keeps it, unless OnlyChosen is set.
 	Chosen     []netip.Addr
 	OnlyChosen bool
-	// HeldFor is an identity of [KindPod] that the chosen addresses may be pinned to for this pod and
-	// its successors. With the zero value it is the pod itself.
+	// HeldFor is an identity of [KindPod], such as an IPAMClaim's, to which the static addresses may be
+	// pinned for this pod and its successors. The zero value stands for the pod itself.
 	HeldFor Identity
 	// PlaceAhead lets [Lessee.Prepare] assign an identity its first addresses. Set it only if
 	// the pod's ADD will ask for these pools.
 	PlaceAhead bool
-	// pinning and ahead are [Entry.Pinning] and [Entry.Ahead] of the addresses that the
-	// request assigns.
+	// pinning and ahead are copied to [Entry.Pinning] and [Entry.Ahead] of the addresses that the request
+	// assigns.
 	pinning, ahead bool
-	// unnamed are chosen addresses that are pinned to the identity, although its endpoint lacks them.
-	unnamed []EndpointAddress
+	// missingFromEndpoint lists static addresses that are pinned to the identity, but not in its endpoint.
+	missingFromEndpoint []EndpointAddress
 }
 
 func (r *Request) identity() Identity {
@@ -217,23 +216,23 @@ type ExhaustedError struct {
 	Pools []string
 }
 
-// Error names the pools. Programs match its words, which are those of Spiderpool's error.
+// Error names the pools. The wording is the same as in Spiderpool's error, because programs match it.
 func (e *ExhaustedError) Error() string {
 	return fmt.Sprintf("all IP addresses used out in pools %q", e.Pools)
 }
 
-// The reasons why the node makes no new assignments for now.
+// These errors say why the node makes no new assignments for now.
 var (
-	// ErrNotStarted: the node's leases are not known yet.
+	// ErrNotStarted means that the node's leases are not known yet.
 	ErrNotStarted = errors.New("the agent has not read this node's leases yet")
-	// ErrCutOff: the node has had no contact to the cluster for so long that its
-	// leases may have been ended.
+	// ErrCutOff means that the node has had no contact to the cluster for so long that its leases may have
+	// been ended.
 	ErrCutOff = errors.New("the API server has been out of reach for too long to assign new addresses")
 )
 
-// Trust allows new assignments until the given time. The caller has read its own
-// Node from the cluster and found it valid; until is half a hold-down after the
-// start of that read.
+// Trust allows new assignments until the given time. The caller has read its own Node from the cluster and
+// found it valid. until is the start of that read plus half the hold-down, the time that passes before a
+// missing node is fenced.
 func (l *Lessee) Trust(until time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -265,10 +264,10 @@ func (l *Lessee) Ready() error {
 // on disk when it returns. The same owner gets the same addresses again, whatever
 // happened in between. If one family gets no address, none is kept.
 //
-// Errors: [*ExhaustedError]; [*TakenError]; [ErrSearching]; [ErrNotStarted]; [ErrCutOff]; those of
-// [Cluster] and [Disk]. Each of them may be retried, but for [ErrInvalid].
+// Acquire fails with [*ExhaustedError], [*TakenError], [ErrSearching], [ErrNotStarted], [ErrCutOff], or an
+// error from [Cluster] or [Disk]. The call may be retried after any error except [ErrInvalid].
 func (l *Lessee) Acquire(ctx context.Context, r Request) ([]Entry, error) {
-	done, err := l.begin(ctx, &r)
+	done, err := l.validateAndLock(ctx, &r)
 	if err != nil {
 		return nil, err
 	}
@@ -276,7 +275,7 @@ func (l *Lessee) Acquire(ctx context.Context, r Request) ([]Entry, error) {
 	if err := l.dropMisplaced(ctx, &r); err != nil {
 		return nil, err
 	}
-	got, missing := l.owned(&r)
+	got, missing := l.reserveOwned(&r)
 	defer l.unreserve(got)
 	if len(missing) > 0 {
 		if err := l.Ready(); err != nil {
@@ -287,18 +286,18 @@ func (l *Lessee) Acquire(ctx context.Context, r Request) ([]Entry, error) {
 	case len(missing) == 0:
 		return l.assign(&r, got)
 	case r.Sticky:
-		return l.place(ctx, &r, got, missing)
+		return l.placeIdentity(ctx, &r, got, missing)
 	}
-	picked, err := l.pick(ctx, &r, missing)
+	picked, err := l.pickAddresses(ctx, &r, missing)
 	if err != nil {
 		return nil, err
 	}
 	defer l.unreserve(picked)
 	for _, e := range picked {
 		if r.HeldFor != (Identity{}) {
-			break // the pin keeps the address for the pod's successors too
+			break // The pin keeps the address for the pod's successors too.
 		}
-		if err := l.unhold(ctx, &r, e.Addr); err != nil {
+		if err := l.removeWaitingPin(ctx, &r, e.Addr); err != nil {
 			return nil, err
 		}
 	}
@@ -321,27 +320,27 @@ func (l *Lessee) Recall(ctx context.Context, r Request) ([]Entry, error) {
 	if r.Owner.PodUID == "" {
 		return nil, nil
 	}
-	l.restoreIdentity(&r)
+	l.fillIdentityFromJournal(&r)
 	done, err := l.lockIdentity(ctx, r.identity())
 	if err != nil {
 		return nil, err
 	}
 	defer done()
-	got := l.recalled(&r)
+	got := l.reserveRecalled(&r)
 	defer l.unreserve(got)
 	if len(got) == 0 {
 		return nil, nil
 	}
 	r.Sticky, r.EndsWith = got[0].Sticky, got[0].EndsWith
-	if slices.ContainsFunc(got, func(e Entry) bool { return e.adoptionEnded() }) {
-		r.Sticky, r.pinning = false, true // the next Adopt finishes the work
+	if slices.ContainsFunc(got, func(e Entry) bool { return e.adoptionInterrupted() }) {
+		r.Sticky, r.pinning = false, true // The next Adopt finishes the work.
 	}
 	return l.assign(&r, got)
 }
 
-// restoreIdentity completes a request that names only the pod: the journal knows
-// the identity of a pod that has another name than its identity.
-func (l *Lessee) restoreIdentity(r *Request) {
+// fillIdentityFromJournal fills in the identity of a request that names only the pod, from the journal. This
+// matters for a pod whose name differs from its identity's, such as a virtual machine's pod.
+func (l *Lessee) fillIdentityFromJournal(r *Request) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, e := range l.entries {
@@ -352,16 +351,17 @@ func (l *Lessee) restoreIdentity(r *Request) {
 	}
 }
 
-// recalled returns the addresses of the owner of a request and marks them busy, if
-// the journal is certain to have all of them.
-func (l *Lessee) recalled(r *Request) (got []Entry) {
+// reserveRecalled returns the addresses of the request's owner and marks them busy. It returns nil unless the
+// journal is certain to have all of them.
+func (l *Lessee) reserveRecalled(r *Request) (got []Entry) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, e := range l.entries {
 		if e.Owner != r.Owner {
 			continue
 		}
-		if e.State != Retained && !e.Answered() && !e.adoptionEnded() || l.isMoved(&e) || e.State == Retained && r.match(e.kept()) != SamePlace {
+		mayRecall := e.State == Retained || e.Answered() || e.adoptionInterrupted()
+		if !mayRecall || l.hasLeaseMoved(&e) || r.mismatchesRetained(&e) {
 			return nil
 		}
 		got = append(got, e)
@@ -375,9 +375,15 @@ func (l *Lessee) recalled(r *Request) (got []Entry) {
 	return got
 }
 
-// begin is lockIdentity for a request that may get new addresses. It refuses an identity that no pin can have,
-// before the journal has an entry that could never be settled.
-func (l *Lessee) begin(ctx context.Context, r *Request) (done func(), err error) {
+// mismatchesRetained reports whether e is a Retained address that the request's interface did not have in
+// the requested network.
+func (r *Request) mismatchesRetained(e *Entry) bool {
+	return e.State == Retained && r.match(e.asKept()) != SamePlace
+}
+
+// validateAndLock calls lockIdentity for a request that may get new addresses. It first rejects an identity
+// that no pin can store, because the journal entry for such an identity could never be settled.
+func (l *Lessee) validateAndLock(ctx context.Context, r *Request) (done func(), err error) {
 	if r.Sticky {
 		if err := r.identity().Validate(); err != nil {
 			return nil, err
@@ -386,30 +392,30 @@ func (l *Lessee) begin(ctx context.Context, r *Request) (done func(), err error)
 	return l.lockIdentity(ctx, r.identity())
 }
 
-// lockIdentity waits until no other call is under way for any interface of a pod
-// name, whichever pod has that name. The caller calls done at the end.
+// lockIdentity waits until no other call is in progress for the identity, on any of its interfaces and for
+// any of its pods. The caller calls done to unlock.
 func (l *Lessee) lockIdentity(ctx context.Context, id Identity) (done func(), err error) {
 	// If the runtime has given up, its DEL may have come already.
 	if err := ctx.Err(); err != nil {
 		return nil, fmt.Errorf("the request for the addresses of %s has ended: %w", id, err)
 	}
-	if done, err = l.identities.lock(ctx, id.name()); err != nil {
+	if done, err = l.identityLocks.lock(ctx, id.withoutInterface()); err != nil {
 		return nil, fmt.Errorf("an earlier request for %s is still under way: %w", id, err)
 	}
 	return done, nil
 }
 
-// owned returns the owner's addresses by the journal, and the families in which it
-// has none. It marks the addresses busy, so that a late DEL and the end of a
-// cool-down do not free them meanwhile. For a known pod UID the journal suffices:
-// a pinned address was confirmed before its entry was written, and a cooling one
-// was this owner's.
-func (l *Lessee) owned(r *Request) (got []Entry, missing [][]Pool) {
+// reserveOwned returns the owner's addresses from the journal, and the families in which the owner has none.
+// It marks the addresses busy, so that neither a late DEL nor the end of a cool-down frees them meanwhile.
+// For a known pod UID the journal suffices: a pinned address was confirmed before its entry was written, and
+// a cooling address last belonged to this owner.
+func (l *Lessee) reserveOwned(r *Request) (got []Entry, missing [][]Pool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, pools := range r.Families {
-		e, ok := l.ownedIn(r, pools)
-		if i := slices.IndexFunc(pools, func(p Pool) bool { return p.Ranges.Contains(e.Addr) }); ok && i >= 0 && !e.PoolKnown() && e.SandboxUnknown() {
+		e, ok := l.bestOwnedEntry(r, pools)
+		i := slices.IndexFunc(pools, func(p Pool) bool { return p.Ranges.Contains(e.Addr) })
+		if ok && i >= 0 && !e.PoolKnown() && e.SandboxUnknown() {
 			e.Detail = pools[i].Detail(e.Addr)
 		}
 		if ok {
@@ -422,15 +428,16 @@ func (l *Lessee) owned(r *Request) (got []Entry, missing [][]Pool) {
 	return got, missing
 }
 
-// ownedIn returns the owner's address in the family of pools. An address that it
-// has goes before one that an earlier sandbox gave back and that cools down. If the
-// pools have changed, there may be several of these. The caller holds l.mu.
-func (l *Lessee) ownedIn(r *Request, pools []Pool) (best Entry, ok bool) {
+// bestOwnedEntry returns the owner's address in the IP family of pools. It prefers an address in use to an
+// address that an earlier sandbox released and that is cooling down. If the pools have changed, several
+// addresses may be cooling down. The caller holds l.mu.
+func (l *Lessee) bestOwnedEntry(r *Request, pools []Pool) (best Entry, ok bool) {
 	for _, e := range l.entries {
-		if !l.ownedBy(&e, r, pools) {
+		if !l.isOwnedBy(&e, r, pools) {
 			continue
 		}
-		better := rank(&e) < rank(&best) || e.State == best.State && isLater(&e, &best)
+		isNewerInSameState := e.State == best.State && isLater(&e, &best)
+		better := stateRank(&e) < stateRank(&best) || isNewerInSameState
 		if better || !ok {
 			best, ok = e, true
 		}
@@ -438,53 +445,56 @@ func (l *Lessee) ownedIn(r *Request, pools []Pool) (best Entry, ok bool) {
 	return best, ok
 }
 
-// ownedBy reports whether an entry serves the owner of a request for the family
+// isOwnedBy reports whether an entry can be returned to the request's owner as its address in the IP family
 // of pools.
-func (l *Lessee) ownedBy(e *Entry, r *Request, pools []Pool) bool {
+func (l *Lessee) isOwnedBy(e *Entry, r *Request, pools []Pool) bool {
+	preparedAgain := e.Prepared() && !e.Ahead
+	keptForIdentity := preparedAgain || e.State == Retained
 	switch {
-	case e.Owner != r.Owner || !familyIs(pools, e.Addr):
+	case e.Owner != r.Owner || !isFamilyOfPools(pools, e.Addr):
 		return false
-	case l.isMoved(e):
-		return false // another node has taken the lease: see [Lessee.Tidy]
-	case !e.PoolKnown() && e.SandboxUnknown() && !(slices.Contains(r.Chosen, e.Addr) && inSome(pools, e.Addr)):
-		return false // an ADD cannot be answered with it, unless the request tells its pool
+	case l.hasLeaseMoved(e):
+		return false // Another node has taken the lease: see [Lessee.Tidy].
+	case !e.PoolKnown() && e.SandboxUnknown() && !(slices.Contains(r.Chosen, e.Addr) && anyPoolContains(pools, e.Addr)):
+		return false // An ADD cannot return an address of an unknown pool, unless the request names the pool.
 	case e.State == Cooling:
-		_, pinned := l.pinned(e.Addr) // since a restore of the cluster
-		return !pinned && e.Sticky == r.Sticky && inSome(pools, e.Addr) && r.leavesRoomFor(e.Addr)
-	case e.Prepared() && r.OnlyChosen && !r.leavesRoomFor(e.Addr):
+		_, pinned := l.cachedPin(e.Addr) // A cooling address may be pinned after a restore of etcd.
+		return !pinned && e.Sticky == r.Sticky && anyPoolContains(pools, e.Addr) && r.allowsAddr(e.Addr)
+	case e.Prepared() && r.OnlyChosen && !r.allowsAddr(e.Addr):
 		return false
-	case (e.Prepared() && !e.Ahead || e.State == Retained) && r.match(e.kept()) != SamePlace:
-		return false // another address may match better
+	case keptForIdentity && r.match(e.asKept()) != SamePlace:
+		return false // Another address may match better.
 	}
 	return e.State == Assigned || e.State == Retained
 }
 
-// isMoved reports whether another node has taken the lease of an entry's address over. The
+// hasLeaseMoved reports whether another node has taken the lease of an entry's address over. The
 // caller holds l.mu.
-func (l *Lessee) isMoved(e *Entry) bool {
+func (l *Lessee) hasLeaseMoved(e *Entry) bool {
 	if !l.started {
 		return e.Moved
 	}
-	return !l.leased(e.Addr)
+	return !l.isLeased(e.Addr)
 }
 
-// rank orders an owner's addresses by their state: one in use goes first.
-func rank(e *Entry) int {
+// stateRank orders an owner's addresses by their state. An address in use has the lowest rank and is
+// preferred.
+func stateRank(e *Entry) int {
 	return slices.Index([]State{Assigned, Retained, Cooling}, e.State)
 }
 
-// inSome reports whether one of the pools has the address.
-func inSome(pools []Pool, addr netip.Addr) bool {
+// anyPoolContains reports whether one of the pools has the address.
+func anyPoolContains(pools []Pool, addr netip.Addr) bool {
 	return slices.ContainsFunc(pools, func(p Pool) bool { return p.Ranges.Contains(addr) })
 }
 
-func familyIs(pools []Pool, addr netip.Addr) bool {
+func isFamilyOfPools(pools []Pool, addr netip.Addr) bool {
 	return len(pools) > 0 && pools[0].IPv6 == addr.Is6()
 }
 
-// assign makes entries the owner's, durably. The sandboxes that have them already
-// are read from the journal now, because a DEL may have come since the entries were
-// looked up.
+// assign assigns the entries' addresses to the request's owner, and writes the journal to disk. It reads the
+// current sandboxes of each address from the journal again, because a DEL may have come since the entries
+// were looked up.
 func (l *Lessee) assign(r *Request, entries []Entry) ([]Entry, error) {
 	l.mu.Lock()
 	for i, e := range entries {
@@ -495,59 +505,61 @@ func (l *Lessee) assign(r *Request, entries []Entry) ([]Entry, error) {
 		old, ok := l.entries[e.Addr]
 		a.Ended = old.Ended
 		if r.Container == "" {
-			a.Network = old.Network // the ADD compares it with its own
+			a.Network = old.Network // The ADD compares this network with its own.
 		}
 		switch {
 		case old.State == Cooling:
-			a.Ended = old.Began // the sandbox of that DEL may still have the address
+			a.Ended = old.Began // The sandbox that released the address may still have it.
 		case old.State == Retained:
 			a.Ended = old.Since
 		case old.State != Assigned:
 		case old.Owner == r.Owner:
 			a.Since, a.Sticky, a.Pinning = old.Since, old.Sticky, old.Pinning
-			a.Others = old.without(a.Container)
+			a.Others = old.sandboxesExcept(a.Container)
 			if a.Prepared() {
 				a.Container, a.Others, a.Network, a.Together = old.Container, old.Others, old.Network, old.Together
 			}
 			a.Netns = withNetns(old.netnsOf(a.Sandboxes()), r.Container, r.Netns)
 		default:
 			// An earlier pod of the identity was deleted by force, and its sandbox may live on.
-			a.Others = slices.DeleteFunc(old.without(a.Container), func(c string) bool { return old.Netns[c] == "" })
+			a.Others = slices.DeleteFunc(old.sandboxesExcept(a.Container), func(c string) bool { return old.Netns[c] == "" })
 			a.Netns = withNetns(old.netnsOf(a.Others), r.Container, r.Netns)
 		}
 		if r.Renew != nil && r.Container != "" && !slices.Contains(old.Sandboxes(), r.Container) {
 			a.Detail = r.Renew(e.Addr, e.Detail)
 		}
-		a.Ahead = a.Prepared() && (a.Ahead || old.Ahead)
+		placedAhead := a.Ahead || old.Ahead
+		a.Ahead = a.Prepared() && placedAhead
 		entries[i] = a
 		if !ok || !sameEntry(&old, &a) {
-			l.set(a)
+			l.setEntry(a)
 		}
 	}
 	if r.Container != "" && r.Sticky {
 		l.dropPrepared(r.Owner)
 	}
 	l.mu.Unlock()
-	slices.SortFunc(entries, byAddr)
+	slices.SortFunc(entries, compareByAddr)
 	return entries, l.flush()
 }
 
-// dropPrepared retains the addresses for their identity that were prepared for an
-// owner and that its ADD did not ask for. The caller holds l.mu.
+// dropPrepared takes away the addresses that were prepared for an owner and that its ADD did not ask for
+// ([Lessee.undoPrepare]). The caller holds l.mu.
 func (l *Lessee) dropPrepared(owner Owner) {
 	for _, e := range l.entries {
 		if e.Owner == owner && e.Prepared() {
-			l.unprepare(e)
+			l.undoPrepare(e)
 		}
 	}
 }
 
 func sameEntry(x, y *Entry) bool {
 	return x.State == y.State && x.Owner == y.Owner && x.Container == y.Container &&
-		slices.Equal(x.Others, y.Others) && maps.Equal(x.Netns, y.Netns) && x.Sticky == y.Sticky && x.Moved == y.Moved && x.Together == y.Together
+		slices.Equal(x.Others, y.Others) && maps.Equal(x.Netns, y.Netns) &&
+		x.Sticky == y.Sticky && x.Moved == y.Moved && x.Together == y.Together
 }
 
-// unreserve marks addresses as not busy.
+// unreserve clears the busy mark of the entries' addresses.
 func (l *Lessee) unreserve(entries []Entry) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -560,58 +572,55 @@ func (l *Lessee) unreserve(entries []Entry) {
 type Sandbox struct {
 	Owner     Owner
 	Container string
-	// Rest is how long [Lessee.Release] keeps the addresses for the next sandbox of
-	// the pod, if that is longer than the cool-down. Sticky addresses are always
-	// kept.
+	// Rest is an extended cool-down: [Lessee.Release] keeps the addresses this long for the next sandbox of
+	// the pod, if that is longer than the normal cool-down. Sticky addresses are always kept.
 	Rest time.Duration
 }
 
-// Release gives the addresses of a sandbox back, durably: sticky addresses are
-// retained, others cool down. It never asks the cluster, and succeeds if the sandbox
-// has no address. An address that another sandbox has by now, also one of the same
-// pod, stays assigned.
+// Release releases the addresses of a sandbox, and writes the journal to disk: sticky addresses are retained,
+// others cool down. It never asks the cluster, and succeeds if the sandbox has no address. An address that
+// another sandbox has by now stays assigned, even if that sandbox belongs to the same pod.
 //
-// If several sandboxes of a pod have asked for an address, it stays assigned until
-// each of them has given it back: an ADD may come late, so the lessee does not know
-// which of them is alive. For the same reason an address with an [UnknownSandbox],
-// or without a sandbox yet, stays until its pod is gone ([Lessee.ReleasePod]).
+// If several sandboxes of a pod have asked for an address, it stays assigned until each of them has released
+// it: an ADD may come late, so the lessee does not know which of them is alive. For the same reason an
+// address with an [UnknownSandbox], or without a sandbox yet, stays until its pod is gone
+// ([Lessee.ReleasePod]).
 func (l *Lessee) Release(s Sandbox) ([]Entry, error) {
 	return l.releaseIf(s.Rest, func(e *Entry, container string) bool {
 		return e.Owner.Interface == s.Owner.Interface && isContainerID(container) && container == s.Container
 	})
 }
 
-// ReleaseInvalid gives back the addresses of all sandboxes of the network that are
-// not valid (CNI spec, GC).
+// ReleaseInvalid releases the addresses of all sandboxes in the network for which valid returns false. It
+// implements the GC operation of the CNI spec.
 func (l *Lessee) ReleaseInvalid(network string, valid func(container, ifname string) bool) ([]Entry, error) {
 	return l.releaseIf(0, func(e *Entry, container string) bool {
 		return e.Network == network && isContainerID(container) && !valid(container, e.Owner.Interface)
 	})
 }
 
-// ReleaseGone is ReleasePod for certain sandboxes of the pod, because the caller has seen
-// that they are gone. An address that another sandbox has by now stays assigned.
+// ReleaseGone is like [Lessee.ReleasePod], but only for the given sandboxes of the pod, which the caller has
+// seen to be gone. An address that another sandbox has by now stays assigned.
 func (l *Lessee) ReleaseGone(uid string, sandboxes []string) ([]Entry, error) {
 	return l.releaseIf(0, func(e *Entry, container string) bool {
 		return e.Owner.PodUID == uid && slices.Contains(sandboxes, container)
 	})
 }
 
-// ReleasePod gives back all addresses of a pod that no longer exists. The caller
-// has verified this by a quorum read: the name belongs to no pod, or to one with
-// another UID.
+// ReleasePod releases all addresses of a pod that no longer exists. The caller has verified this by a quorum
+// read: the name belongs to no pod, or to a pod with another UID.
 func (l *Lessee) ReleasePod(uid string) ([]Entry, error) {
 	return l.releaseIf(0, func(e *Entry, _ string) bool { return e.Owner.PodUID == uid })
 }
 
-// releaseIf removes the sandboxes that match from all entries, and gives back the
-// addresses that no sandbox is left for. It returns their entries as they were
-// before, by address.
-func (l *Lessee) releaseIf(rest time.Duration, match func(e *Entry, container string) bool) ([]Entry, error) {
+// releaseIf removes the matching sandboxes from all entries, and releases the addresses that have no sandbox
+// left. It returns the previous entries of these addresses, sorted by address.
+func (l *Lessee) releaseIf(minCoolDown time.Duration, match func(e *Entry, container string) bool) ([]Entry, error) {
 	l.mu.Lock()
 	var released []Entry
 	for _, e := range l.entries {
-		if e.State != Assigned && e.State != Placing || e.GivenUp() {
+		isHeld := e.State == Assigned || e.State == Placing
+		if !isHeld || e.GivenUp() {
 			continue
 		}
 		sandboxes := append([]string{e.Container}, e.Others...)
@@ -621,59 +630,61 @@ func (l *Lessee) releaseIf(rest time.Duration, match func(e *Entry, container st
 		}
 		if len(left) > 0 {
 			e.Container, e.Others, e.Netns, e.Ended = left[0], left[1:], e.netnsOf(left), l.now()
-			l.set(e)
+			l.setEntry(e)
 			continue
 		}
 		// A later sandbox of the pod may be about to get the address. It is busy
 		// then, so no other pod gets it.
 		released = append(released, e)
 		if len(e.Netns) < len(sandboxes) || l.now().Sub(e.Ended) < l.coolDown {
-			e.Netns = nil // one of them, or one whose DEL has just come, cannot be seen
+			// The full cool-down applies: one of the sandboxes, or one whose DEL has just come, cannot be
+			// seen.
+			e.Netns = nil
 		}
 		e.Since, e.Ended, e.Container, e.Others = l.now(), time.Time{}, "", nil
 		switch {
 		case e.Ahead:
-			l.giveUp(e)
+			l.markGivenUp(e)
 			continue
 		case e.State == Placing:
-			// Its pin may exist. Tidy settles that.
+			// The address's pin may exist. Tidy finds that out.
 		case e.Pinning:
-			e.State, e.Sticky, e.Pinning = Placing, true, false // the same
+			e.State, e.Sticky, e.Pinning = Placing, true, false // The pin may exist in this case too.
 		case e.Sticky:
 			e.State = Retained
 		default:
-			l.rest(&e, max(rest, l.coolDown))
+			l.startCoolDown(&e, max(minCoolDown, l.coolDown))
 		}
-		l.set(e)
+		l.setEntry(e)
 	}
 	l.mu.Unlock()
-	slices.SortFunc(released, byAddr)
+	slices.SortFunc(released, compareByAddr)
 	return released, l.flush()
 }
 
-// Entries returns the journal, by address.
+// Entries returns all journal entries, sorted by address.
 func (l *Lessee) Entries() []Entry {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return slices.SortedFunc(maps.Values(l.entries), byAddr)
+	return slices.SortedFunc(maps.Values(l.entries), compareByAddr)
 }
 
-// Where returns the entries that match, by address, and copies no others. match runs under the
+// Where returns the entries that match, sorted by address, without copying the others. match runs under the
 // lessee's lock, so it must not call the lessee.
 func (l *Lessee) Where(match func(*Entry) bool) (found []Entry) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	var e Entry // one allocation, and not one for each entry
+	var e Entry // Declaring e outside the loop costs one allocation, and not one for each entry.
 	for _, e = range l.entries {
 		if match(&e) {
 			found = append(found, e)
 		}
 	}
-	slices.SortFunc(found, byAddr)
+	slices.SortFunc(found, compareByAddr)
 	return found
 }
 
-// OfPod returns the entries of the pod with a UID, by address.
+// OfPod returns the entries of the pod with this UID, sorted by address.
 func (l *Lessee) OfPod(uid string) []Entry {
 	return l.Where(func(e *Entry) bool { return e.Owner.PodUID == uid })
 }
@@ -690,13 +701,13 @@ func (l *Lessee) Used(p Pool) (n int) {
 	return n
 }
 
-func byAddr(x, y Entry) int { return x.Addr.Compare(y.Addr) }
+func compareByAddr(x, y Entry) int { return x.Addr.Compare(y.Addr) }
 
 // Has reports whether the journal assigns the address to the sandbox.
 func (l *Lessee) Has(s Sandbox, addr netip.Addr) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	e, ok := l.entries[addr]
-	return ok && e.State == Assigned && e.Owner.Interface == s.Owner.Interface &&
-		(e.Container == s.Container || slices.Contains(e.Others, s.Container))
+	hasSandbox := e.Container == s.Container || slices.Contains(e.Others, s.Container)
+	return ok && e.State == Assigned && e.Owner.Interface == s.Owner.Interface && hasSandbox
 }

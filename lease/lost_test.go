@@ -10,7 +10,7 @@ import (
 )
 
 // An address is taken over by a node and from it again while its watch begins
-// anew: the watch never says a word of the block.
+// again: the watch never says a word of the block.
 func TestLeaseThatNoWatchEverShowedIsFoundToHaveEnded(t *testing.T) {
 	history(t, func(w *world) {
 		a, b := w.node("a"), w.node("b")

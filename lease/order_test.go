@@ -41,7 +41,7 @@ func TestEarlierPoolIsClaimedFromThoughALaterOneIsHere(t *testing.T) {
 }
 
 // With an address here, a pod waits for no request on account of pools that a
-// watch has told are used out.
+// watch has reported as used out.
 func TestLeasedOutPoolIsAskedLast(t *testing.T) {
 	history(t, func(w *world) {
 		a, b := w.node("a"), w.node("b")
@@ -87,7 +87,7 @@ func TestAllPoolsAreNamedWhenNoneHasAnAddress(t *testing.T) {
 }
 
 // Its pools change, and change back: then one address cools down for the pod
-// that it was given back by, and another one is in use.
+// that it was released by, and another one is in use.
 func TestPodIsAnsweredWithTheAddressItHasAndNotWithOneThatCoolsDown(t *testing.T) {
 	history(t, func(w *world) {
 		a := w.node("a")

@@ -9,39 +9,39 @@ import (
 	"slices"
 )
 
-// KindNode is the Kind of a pin for an address that an interface of its lessee has, so that no pod
-// can get it. The pin lasts as long as the interface has the address ([Lessee.KeepOut]).
+// KindNode is the Kind of a pin for an address that is configured on one of the node's own interfaces, so
+// that no pod can get it. The pin lasts as long as the interface has the address ([Lessee.KeepOut]).
 const KindNode = "Node"
 
 // nodeNamespace stands for the namespace in the identity of a node's interface.
 const nodeNamespace = "node"
 
-// KeepOut keeps the addresses of this node's own interfaces from pods: it leases them and pins
-// them ([KindNode]). own has the interface of each address that is in a pool. Addresses that no
-// interface has any more become free. An address that a pod has already is left to it, and fails
-// with a [*TakenError].
+// KeepOut keeps pods from getting the addresses of this node's own interfaces: it leases the addresses and
+// pins them ([KindNode]). own maps each such address that is in a pool to its interface. Addresses that no
+// interface has any more become free. If a pod already has one of the addresses, the pod keeps it, and
+// KeepOut returns a [*TakenError].
 func (l *Lessee) KeepOut(ctx context.Context, own map[netip.Addr]string) error {
 	if err := l.Ready(); err != nil {
 		return err
 	}
-	kept, outdated := l.ownPins(own)
+	kept, outdated := l.diffNodePins(own)
 	errs := []error{l.removePins(ctx, outdated)}
 	for _, addr := range slices.SortedFunc(maps.Keys(own), netip.Addr.Compare) {
 		if !kept[addr] {
-			errs = append(errs, l.keepOut(ctx, addr, own[addr]))
+			errs = append(errs, l.pinNodeAddress(ctx, addr, own[addr]))
 		}
 	}
 	return errors.Join(errs...)
 }
 
-// ownPins returns the addresses that are pinned to the interfaces that have them, and the pins of
-// addresses that these interfaces do not have any more.
-func (l *Lessee) ownPins(own map[netip.Addr]string) (kept map[netip.Addr]bool, outdated []Pin) {
+// diffNodePins compares the pins of [KindNode] with own, the addresses on this node's interfaces. It returns
+// the addresses that are pinned correctly, and the pins whose interface no longer has the address.
+func (l *Lessee) diffNodePins(own map[netip.Addr]string) (kept map[netip.Addr]bool, outdated []Pin) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	kept = map[netip.Addr]bool{}
-	for _, p := range l.pinsOf(KindNode) {
-		if p.Identity == l.ownIdentity(own[p.Addr]) {
+	for _, p := range l.pinsOfKind(KindNode) {
+		if p.Identity == l.nodeIdentity(own[p.Addr]) {
 			kept[p.Addr] = true
 		} else {
 			outdated = append(outdated, p)
@@ -50,12 +50,12 @@ func (l *Lessee) ownPins(own map[netip.Addr]string) (kept map[netip.Addr]bool, o
 	return kept, outdated
 }
 
-// pinsOf returns the pins of a kind on addresses that this node leases, in the order of the addresses.
+// pinsOfKind returns the pins of a kind on addresses that this node leases, in the order of the addresses.
 // The caller holds l.mu.
-func (l *Lessee) pinsOf(kind string) (pins []Pin) {
+func (l *Lessee) pinsOfKind(kind string) (pins []Pin) {
 	for _, v := range l.blocks {
 		for _, p := range v.block.Pins {
-			if p.Identity.Kind == kind && l.leased(p.Addr) {
+			if p.Identity.Kind == kind && l.isLeased(p.Addr) {
 				pins = append(pins, p)
 			}
 		}
@@ -64,22 +64,23 @@ func (l *Lessee) pinsOf(kind string) (pins []Pin) {
 	return pins
 }
 
-func (l *Lessee) ownIdentity(ifname string) Identity {
+func (l *Lessee) nodeIdentity(ifname string) Identity {
 	return Identity{Namespace: nodeNamespace, Pod: l.node.Name, Interface: ifname, Kind: KindNode}
 }
 
-// keepOut leases an address as for a pod that asks for this very one, and pins it.
-func (l *Lessee) keepOut(ctx context.Context, addr netip.Addr, ifname string) error {
+// pinNodeAddress leases an address of one of this node's interfaces in the same way as a static address, and
+// pins it to the node.
+func (l *Lessee) pinNodeAddress(ctx context.Context, addr netip.Addr, ifname string) error {
 	r := Request{Namespace: nodeNamespace, Pod: l.node.Name, Owner: Owner{Interface: ifname}}
 	if !l.reserveFree(addr) {
-		if err := l.claimChosen(ctx, &r, addr); err != nil {
+		if err := l.claimStatic(ctx, &r, addr); err != nil {
 			return fmt.Errorf("keep the address of %s from pods: %w", ifname, err)
 		}
 	}
 	defer l.unreserve([]Entry{{Addr: addr}})
-	err := l.unhold(ctx, &r, addr)
+	err := l.removeWaitingPin(ctx, &r, addr)
 	if err == nil {
-		err = l.updateBlock(ctx, BlockOf(addr), func(b *Block) error { return b.Pin(l.node.UID, addr, l.ownIdentity(ifname)) })
+		err = l.updateBlock(ctx, BlockOf(addr), func(b *Block) error { return b.Pin(l.node.UID, addr, l.nodeIdentity(ifname)) })
 	}
 	if err != nil {
 		return fmt.Errorf("keep the address of %s from pods: %w", ifname, err)
@@ -87,11 +88,11 @@ func (l *Lessee) keepOut(ctx context.Context, addr netip.Addr, ifname string) er
 	return nil
 }
 
-// removePins withdraws pins of this node's leases that do not last.
+// removePins withdraws pins of single pods, external hosts or this node, on addresses that this node leases.
 func (l *Lessee) removePins(ctx context.Context, pins []Pin) error {
 	var errs []error
 	for _, p := range pins {
-		errs = append(errs, l.withdraw(ctx, &Entry{
+		errs = append(errs, l.withdrawPin(ctx, &Entry{
 			Addr: p.Addr, Namespace: p.Identity.Namespace, Pod: p.Identity.Pod, Kind: p.Identity.Kind,
 			Owner: Owner{Interface: p.Identity.Interface},
 		}))

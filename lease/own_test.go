@@ -8,7 +8,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// The pool has three addresses: node a has one itself, b leases all in reserve, and pods want them.
+// The pool has three addresses: node a has one itself, b holds all as spares, and pods want them.
 func TestNoPodGetsTheAddressOfANodesInterface(t *testing.T) {
 	history(t, func(w *world) {
 		a, b := w.node("a"), w.node("b")

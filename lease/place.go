@@ -11,29 +11,29 @@ import (
 	"go4.org/netipx"
 )
 
-// placeAttempts bounds how often a placement starts again after a conflict.
-const placeAttempts = 4
+// maxPlacementAttempts limits how often the search for an identity's addresses is tried when updates
+// conflict.
+const maxPlacementAttempts = 4
 
-// placements is the state of this node's placements of identities.
-type placements struct {
-	// endpoints has the endpoints of pods that Prepare or a placement has read, by
-	// pod UID.
+// placementState is the state for placing identities on this node, that is, for finding or pinning their
+// addresses.
+type placementState struct {
+	// endpoints caches the endpoints that Prepare or a placement has read, by pod UID.
 	endpoints map[string]Endpoint
-	// takeOvers has a lock for each block from which this node takes over addresses.
-	takeOvers keyLock[netip.Prefix]
+	// takeOverLocks has a lock for each block from which this node takes over addresses.
+	takeOverLocks keyLock[netip.Prefix]
 }
 
 // ErrPodMoved means that the pod of a request is not on this node, or that its name
 // belongs to a pod with another UID.
 var ErrPodMoved = errors.New("the pod is not on this node (any more)")
 
-// Prepare makes the requests to the cluster ahead of ADD that a pod with an identity
-// needs after it was bound to this node: the confirming read of an address that is
-// retained here, or the take-over of one that is leased to another node. A pod that has no
-// address yet gets its first ones only if the request says so ([Request.PlaceAhead], ahead.go);
-// otherwise [Lessee.Acquire] assigns them. The request names no container.
+// Prepare makes the cluster requests for a pod with an identity in advance, between the pod's binding to this
+// node and its ADD. It confirms an address that is retained here, or takes over an address that is leased to
+// another node. A pod that has no address yet gets its first addresses only if the request says so
+// ([Request.PlaceAhead], ahead.go); otherwise [Lessee.Acquire] assigns them. The request names no container.
 func (l *Lessee) Prepare(ctx context.Context, r Request) error {
-	done, err := l.begin(ctx, &r)
+	done, err := l.validateAndLock(ctx, &r)
 	if err != nil {
 		return err
 	}
@@ -41,7 +41,7 @@ func (l *Lessee) Prepare(ctx context.Context, r Request) error {
 	if err := l.dropMisplaced(ctx, &r); err != nil {
 		return err
 	}
-	got, missing := l.owned(&r)
+	got, missing := l.reserveOwned(&r)
 	defer l.unreserve(got)
 	if len(missing) == 0 {
 		return nil
@@ -71,14 +71,14 @@ func (l *Lessee) Resume(ctx context.Context, r Request) ([]Entry, error) {
 		return nil, err
 	}
 	defer done()
-	if err := l.Ready(); err != nil || l.anyAhead(r.identity()) {
+	if err := l.Ready(); err != nil || l.hasPlacedAhead(r.identity()) {
 		return nil, err
 	}
 	r.OnlyFrom = false
 	found, _, err := l.findPinned(ctx, &r, bothFamilies())
 	defer l.unreserve(found)
-	if err != nil || len(found) == 0 || r.lacksChoice(found) {
-		l.Forget(r.Owner.PodUID) // read the endpoint again the next time
+	if err != nil || len(found) == 0 || r.lacksStaticAddr(found) {
+		l.Forget(r.Owner.PodUID) // The next call reads the endpoint again.
 		return nil, err
 	}
 	return l.assign(&r, slices.Clone(found))
@@ -92,7 +92,7 @@ func bothFamilies() [][]Pool {
 		var b netipx.IPSetBuilder
 		b.AddPrefix(netip.PrefixFrom(everything, 0))
 		ranges, err := b.IPSet()
-		if err == nil { // a prefix is never wrong
+		if err == nil { // A valid prefix causes no error.
 			families = append(families, []Pool{{IPv6: everything.Is6(), Ranges: ranges}})
 		}
 	}
@@ -106,16 +106,16 @@ func (l *Lessee) Forget(podUID string) {
 	delete(l.placements.endpoints, podUID)
 }
 
-// place returns the identity's addresses: those that it has, on whatever node they are
-// leased, and new ones for the families in which it has none.
-func (l *Lessee) place(ctx context.Context, r *Request, got []Entry, missing [][]Pool) ([]Entry, error) {
+// placeIdentity assigns the identity's addresses to the request's pod: the addresses that the identity
+// already owns, whichever node leases them, and new addresses for the families in which it has none.
+func (l *Lessee) placeIdentity(ctx context.Context, r *Request, got []Entry, missing [][]Pool) ([]Entry, error) {
 	var err error
-	for range placeAttempts {
+	for range maxPlacementAttempts {
 		var found []Entry
 		var left [][]Pool
 		found, left, err = l.findPinned(ctx, r, missing)
 		if err == nil && len(got)+len(found) == 0 && !r.OnlyFrom && !r.OnlyChosen {
-			// An identity that has addresses of other families only keeps these.
+			// An identity that has addresses only in other families keeps them, and gets no new ones.
 			if found, _, err = l.findPinned(ctx, r, bothFamilies()); len(found) > 0 {
 				left = nil
 			}
@@ -131,19 +131,19 @@ func (l *Lessee) place(ctx context.Context, r *Request, got []Entry, missing [][
 		}
 		l.unreserve(found)
 		l.Forget(r.Owner.PodUID)
-		if !errors.Is(err, ErrConflict) && !r.findsOwnPin(err, missing) {
+		if !errors.Is(err, ErrConflict) && !r.recoverOwnPin(err, missing) {
 			return nil, err
 		}
 	}
 	return nil, err
 }
 
-// findPinned returns the addresses that the identity has, marked busy, and the families
-// in which it has none. An address that is retained on this node costs one read of its
-// block. Others are found by the endpoint.
+// findPinned returns the addresses that the identity owns, marked busy, and the families in which it has
+// none. An address that is retained on this node costs one read of its block. Other addresses are found
+// through the endpoint.
 func (l *Lessee) findPinned(ctx context.Context, r *Request, missing [][]Pool) (found []Entry, left [][]Pool, err error) {
 	for _, pools := range missing {
-		e, ok, err := l.findBest(ctx, r, pools)
+		e, ok, err := l.findBestMatch(ctx, r, pools)
 		if err != nil {
 			return found, nil, err
 		}
@@ -160,8 +160,8 @@ func (l *Lessee) findPinned(ctx context.Context, r *Request, missing [][]Pool) (
 	return found, left, nil
 }
 
-// findBest looks for the identity's address of one family that matches the interface best.
-func (l *Lessee) findBest(ctx context.Context, r *Request, pools []Pool) (e Entry, ok bool, err error) {
+// findBestMatch looks for the identity's address of one family that matches the interface best.
+func (l *Lessee) findBestMatch(ctx context.Context, r *Request, pools []Pool) (e Entry, ok bool, err error) {
 	for match := SamePlace; match > NoMatch && !ok && err == nil; match-- {
 		if e, ok, err = l.findRetained(ctx, r, pools, match); !ok && err == nil {
 			e, ok, err = l.findByEndpoint(ctx, r, pools, match)
@@ -170,30 +170,33 @@ func (l *Lessee) findBest(ctx context.Context, r *Request, pools []Pool) (e Entr
 	return e, ok, err
 }
 
-// mayKeep reports whether the identity may keep addr. With OnlyFrom it gives up an
-// address that is in none of the pools, and with OnlyChosen one that is not chosen. The
-// endpoint will not name that address any more, so the collector removes its pin.
+// mayKeep reports whether the identity may keep addr. With OnlyFrom the identity gives up an address that is
+// in none of the pools, and with OnlyChosen an address other than the requested static address. The endpoint
+// will not name that address any more, so the collector removes its pin.
 func (r *Request) mayKeep(pools []Pool, addr netip.Addr) bool {
-	return (!r.OnlyFrom || inSome(pools, addr)) && (!r.OnlyChosen || r.leavesRoomFor(addr))
+	if r.OnlyFrom && !anyPoolContains(pools, addr) {
+		return false
+	}
+	return !r.OnlyChosen || r.allowsAddr(addr)
 }
 
-// findRetained looks for an address that the journal has for an earlier pod of the
-// identity, and confirms by a read that it is still the identity's. If the earlier pod
-// has not given it back, another read decides which of the two pods is the later one.
+// findRetained looks for an address that the journal has for an earlier pod of the identity, and confirms by
+// a read that the identity still owns it. If the earlier pod has not released the address, another read
+// decides which of the two pods is the later one.
 func (l *Lessee) findRetained(ctx context.Context, r *Request, pools []Pool, match Match) (Entry, bool, error) {
-	e, ok := l.retained(r, pools, match)
+	e, ok := l.reserveRetained(r, pools, match)
 	if !ok {
 		return Entry{}, false, nil
 	}
 	if e.Prepared() && e.Owner.PodUID == r.Owner.PodUID {
-		return e, true, nil // it was confirmed for this pod
+		return e, true, nil // Prepare has confirmed the address for this pod.
 	}
 	var err error
 	if e.State == Assigned {
-		err = l.livesHere(ctx, r)
+		err = l.checkPodIsHere(ctx, r)
 	}
 	if err == nil {
-		ok, err = l.confirm(ctx, r, e.Addr)
+		ok, err = l.confirmPin(ctx, r, e.Addr)
 	}
 	if err != nil || !ok {
 		l.unreserve([]Entry{e})
@@ -202,16 +205,18 @@ func (l *Lessee) findRetained(ctx context.Context, r *Request, pools []Pool, mat
 	return e, true, nil
 }
 
-// retained returns an identity's address by the journal, marked busy.
-func (l *Lessee) retained(r *Request, pools []Pool, match Match) (Entry, bool) {
+// reserveRetained returns the identity's most recent journal entry that is Retained or Assigned and matches
+// the request, and marks its address busy.
+func (l *Lessee) reserveRetained(r *Request, pools []Pool, match Match) (Entry, bool) {
 	id := r.identity()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	var newest Entry
 	for _, e := range l.entries {
-		// If the pool is not known here, the endpoint may have it.
-		if e.Sticky && e.Identity().Same(id) && familyIs(pools, e.Addr) && !l.busy[e.Addr] && e.PoolKnown() && l.leased(e.Addr) &&
-			(e.State == Retained || e.State == Assigned) && l.offers(r, e.kept(), match) && isLater(&e, &newest) {
+		isOwned := e.State == Retained || e.State == Assigned
+		// If the entry lacks the pool, the address is left to findByEndpoint: the endpoint may have the pool.
+		if e.Sticky && e.Identity().Same(id) && isFamilyOfPools(pools, e.Addr) && !l.busy[e.Addr] && e.PoolKnown() &&
+			l.isLeased(e.Addr) && isOwned && l.isMatchingAddr(r, e.asKept(), match) && isLater(&e, &newest) {
 			newest = e
 		}
 	}
@@ -222,23 +227,23 @@ func (l *Lessee) retained(r *Request, pools []Pool, match Match) (Entry, bool) {
 	return newest, true
 }
 
-// offers reports whether the interface of a request may have an address of the identity, with that match. The
-// caller holds l.mu.
-func (l *Lessee) offers(r *Request, k Kept, match Match) bool {
-	return (!r.OnlyChosen || r.leavesRoomFor(k.Addr)) && !l.usedElsewhere(r, k.Addr) && r.match(k) == match
+// isMatchingAddr reports whether the request's interface may get the identity's address k, and k matches the
+// interface exactly as well as match says. The caller holds l.mu.
+func (l *Lessee) isMatchingAddr(r *Request, k Kept, match Match) bool {
+	isAllowed := !r.OnlyChosen || r.allowsAddr(k.Addr)
+	return isAllowed && !l.isOnOtherInterface(r, k.Addr) && r.match(k) == match
 }
 
-// isLater reports whether the state of x began after that of y. The zero Entry comes
-// before all others.
+// isLater reports whether x entered its state later than y. The zero Entry comes before all others.
 func isLater(x, y *Entry) bool {
 	return cmp.Or(x.Since.Compare(y.Since), -x.Addr.Compare(y.Addr)) > 0 || !y.Addr.IsValid()
 }
 
-// confirm is the read of fact 3 (see the package comment). It reports whether addr is
-// leased to this node and pinned to the request's identity. If the pin is marked as releasing,
-// or has yet to record the pod, it first puts that right by a guarded update.
-func (l *Lessee) confirm(ctx context.Context, r *Request, addr netip.Addr) (bool, error) {
-	b, err := l.read(ctx, BlockOf(addr))
+// confirmPin reads the block from the cluster, and reports whether addr is leased to this node and pinned to
+// the request's identity (fact 3 in the package comment). If the pin is marked as releasing, or lacks the pod
+// as a bearer, confirmPin first corrects the pin by a guarded update.
+func (l *Lessee) confirmPin(ctx context.Context, r *Request, addr netip.Addr) (bool, error) {
+	b, err := l.readBlock(ctx, BlockOf(addr))
 	if err != nil {
 		return false, err
 	}
@@ -246,10 +251,10 @@ func (l *Lessee) confirm(ctx context.Context, r *Request, addr netip.Addr) (bool
 	if !ok || !pin.Identity.Same(r.identity()) || !b.LeasedTo(l.node.UID).Has(Offset(addr)) {
 		return false, nil
 	}
-	if !pin.Releasing && !pin.lacks(r.bearer()) {
+	if !pin.Releasing && !pin.lacksBearer(r.bearer()) {
 		return true, nil
 	}
-	record, err := l.bearing(ctx, pin, r.bearer())
+	record, err := l.prepareBearerUpdate(ctx, pin, r.bearer())
 	if err != nil {
 		return false, err
 	}
@@ -265,23 +270,24 @@ func (l *Lessee) confirm(ctx context.Context, r *Request, addr netip.Addr) (bool
 	return err == nil, err
 }
 
-// findByEndpoint looks for an address that the identity's endpoint names. It counts only
-// if it is pinned to the identity.
+// findByEndpoint looks for an address that the identity's endpoint names. The address counts only if it is
+// also pinned to the identity.
 func (l *Lessee) findByEndpoint(ctx context.Context, r *Request, pools []Pool, match Match) (Entry, bool, error) {
-	ep, err := l.endpoint(ctx, r)
+	ep, err := l.fetchEndpoint(ctx, r)
 	if err != nil {
 		return Entry{}, false, err
 	}
 	l.mu.Lock()
-	offered := slices.DeleteFunc(slices.Concat(r.unnamed, ep.Addresses), func(a EndpointAddress) bool {
-		return !familyIs(pools, a.Addr) || !l.offers(r, l.newest(r, &a), match)
+	offered := slices.DeleteFunc(slices.Concat(r.missingFromEndpoint, ep.Addresses), func(a EndpointAddress) bool {
+		return !isFamilyOfPools(pools, a.Addr) || !l.isMatchingAddr(r, l.latestRecord(r, &a), match)
 	})
 	l.mu.Unlock()
 	for _, a := range offered {
-		if r.Fits != nil && l.isFromElsewhere(&ep, r, a.Addr) && !r.Fits(a.Addr, a.Detail) {
+		if r.Fits != nil && l.wasUsedOnOtherNode(&ep, r, a.Addr) && !r.Fits(a.Addr, a.Detail) {
 			continue
 		}
-		unsurveyed := r.Unsurveyed != nil && r.Unsurveyed(a.Detail) // before the read: a survey pins first
+		// This check comes before the block is read, because a survey writes its pins before it finishes.
+		unsurveyed := r.Unsurveyed != nil && r.Unsurveyed(a.Detail)
 		ok, err := l.takePinned(ctx, r, &a)
 		if err == nil && !ok && unsurveyed {
 			err = fmt.Errorf("the pool of %s, which the endpoint names: %w", a.Addr, ErrUnsurveyed)
@@ -296,16 +302,20 @@ func (l *Lessee) findByEndpoint(ctx context.Context, r *Request, pools []Pool, m
 	return Entry{}, false, nil
 }
 
-// isFromElsewhere reports whether an address of the endpoint was last used on another node. After the ADD of the
-// pod's first interface, the endpoint names this node beside the old addresses of the others.
-func (l *Lessee) isFromElsewhere(ep *Endpoint, r *Request, addr netip.Addr) bool {
+// wasUsedOnOtherNode reports whether an address of the endpoint was last used on another node. The endpoint's
+// Node alone does not show that: after the ADD for the pod's first interface, the endpoint names this node
+// but still lists the old addresses of the other interfaces.
+func (l *Lessee) wasUsedOnOtherNode(ep *Endpoint, r *Request, addr netip.Addr) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return ep.Node != l.node.Name || ep.PodUID == r.Owner.PodUID && !l.leased(addr)
+	if ep.Node != l.node.Name {
+		return true
+	}
+	return ep.PodUID == r.Owner.PodUID && !l.isLeased(addr)
 }
 
-// endpoint returns the pod's endpoint, from the cluster if Prepare has not read it.
-func (l *Lessee) endpoint(ctx context.Context, r *Request) (Endpoint, error) {
+// fetchEndpoint returns the pod's endpoint from the cache, or else reads it from the cluster and caches it.
+func (l *Lessee) fetchEndpoint(ctx context.Context, r *Request) (Endpoint, error) {
 	l.mu.Lock()
 	ep, ok := l.placements.endpoints[r.Owner.PodUID]
 	l.mu.Unlock()

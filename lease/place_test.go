@@ -333,7 +333,7 @@ func (w *world) unpin(s sandbox) {
 	w.change(s.addrs[0], func(b *lease.Block) error { return b.Unpin(s.addrs[0], s.identity()) })
 }
 
-// A pin without its pointer and a pointer without its pin are no licence.
+// Neither a pin without its endpoint nor an endpoint without its pin gives a pod the address.
 func TestPointerCountsOnlyWithItsPin(t *testing.T) {
 	history(t, func(w *world) {
 		a, b := w.node("a"), w.node("b")

@@ -10,11 +10,11 @@ import (
 	"time"
 )
 
-// placeNew assigns an identity its first addresses: it writes the journal, the pins and
-// the endpoint. If another client has written the endpoint, it returns the conflict. No
-// endpoint names the new pins then, and they are removed later.
+// placeNew assigns an identity its first addresses: it writes the journal, the pins and the endpoint. If
+// another client has written the endpoint, placeNew returns the conflict. No endpoint names the new pins
+// then, so they are removed later.
 func (l *Lessee) placeNew(ctx context.Context, r *Request, families [][]Pool) ([]Entry, error) {
-	picked, err := l.pickPlacing(ctx, r, families)
+	picked, err := l.pickForPlacement(ctx, r, families)
 	if err != nil {
 		return nil, err
 	}
@@ -24,7 +24,7 @@ func (l *Lessee) placeNew(ctx context.Context, r *Request, families [][]Pool) ([
 		}
 		// The pin of an earlier attempt may have been removed before this pod existed,
 		// and the cached block may be older than that.
-		if _, err := l.read(ctx, BlockOf(e.Addr)); err != nil {
+		if _, err := l.readBlock(ctx, BlockOf(e.Addr)); err != nil {
 			return picked, err
 		}
 	}
@@ -40,19 +40,20 @@ func (l *Lessee) placeNew(ctx context.Context, r *Request, families [][]Pool) ([
 	if err != nil || !replaced {
 		return picked, err
 	}
-	// While the endpoint showed other addresses on the interface, the collector may have taken the new pins for old ones.
+	// While the endpoint still showed the replaced addresses, the collector may have mistaken the new pins
+	// for outdated pins and removed them.
 	for _, e := range picked {
-		if ok, err := l.confirm(ctx, r, e.Addr); !ok {
+		if ok, err := l.confirmPin(ctx, r, e.Addr); !ok {
 			return picked, cmp.Or(err, fmt.Errorf("the new pin of %s is gone: %w", e.Addr, ErrConflict))
 		}
 	}
 	return picked, nil
 }
 
-// pinNew pins an address that is being placed. Its entry keeps it from other pods while the pin by which the pod has
-// waited for it is replaced.
+// pinNew pins an address that is being placed to the request's identity. If the address was pinned to the
+// waiting pod, pinNew removes that pin first; the journal entry keeps the address from other pods in between.
 func (l *Lessee) pinNew(ctx context.Context, r *Request, addr netip.Addr) error {
-	if err := l.unhold(ctx, r, addr); err != nil {
+	if err := l.removeWaitingPin(ctx, r, addr); err != nil {
 		return err
 	}
 	err := l.updateBlock(ctx, BlockOf(addr), func(b *Block) error {
@@ -63,20 +64,20 @@ func (l *Lessee) pinNew(ctx context.Context, r *Request, addr netip.Addr) error 
 		return err
 	})
 	if errors.Is(err, ErrNotPinned) {
-		// A pod of another node waits for this very address, and has pinned it first.
-		l.leave(addr)
+		// A pod on another node waits for this address as its static address, and has pinned it first.
+		l.abandonPlacement(addr)
 		return fmt.Errorf("%w: %w", ErrConflict, err)
 	}
 	return err
 }
 
-// pickPlacing picks an address for each family: the one that an earlier, failed attempt
-// has journaled, one that the endpoint names although it is not pinned, or a free one.
-func (l *Lessee) pickPlacing(ctx context.Context, r *Request, families [][]Pool) (picked []Entry, err error) {
+// pickForPlacement picks an address for each family. It prefers an address that an earlier, failed attempt
+// has journaled, then an unpinned address that the endpoint names, and then any free address.
+func (l *Lessee) pickForPlacement(ctx context.Context, r *Request, families [][]Pool) (picked []Entry, err error) {
 	var fresh [][]Pool
 	l.mu.Lock()
 	for _, pools := range families {
-		if e, ok := l.placing(r, pools); ok {
+		if e, ok := l.findUnfinishedPlacement(r, pools); ok {
 			l.busy[e.Addr] = true
 			picked = append(picked, e)
 		} else {
@@ -86,7 +87,7 @@ func (l *Lessee) pickPlacing(ctx context.Context, r *Request, families [][]Pool)
 	l.mu.Unlock()
 	var left [][]Pool
 	for _, pools := range fresh {
-		e, ok, err := l.pickNamed(ctx, r, pools)
+		e, ok, err := l.pickFromEndpoint(ctx, r, pools)
 		if err != nil {
 			l.unreserve(picked)
 			return nil, err
@@ -97,7 +98,7 @@ func (l *Lessee) pickPlacing(ctx context.Context, r *Request, families [][]Pool)
 			left = append(left, pools)
 		}
 	}
-	more, err := l.pick(ctx, r, left)
+	more, err := l.pickAddresses(ctx, r, left)
 	if err != nil {
 		l.unreserve(picked)
 		return nil, err
@@ -105,29 +106,29 @@ func (l *Lessee) pickPlacing(ctx context.Context, r *Request, families [][]Pool)
 	return append(picked, more...), nil
 }
 
-// pickNamed picks an address that the identity's endpoint names, if it is free and in one
-// of the pools. The endpoint is then from a backup, or its pin was removed since. It is no
-// evidence that the identity owns the address.
-func (l *Lessee) pickNamed(ctx context.Context, r *Request, pools []Pool) (Entry, bool, error) {
-	ep, err := l.endpoint(ctx, r)
+// pickFromEndpoint picks an address that the identity's endpoint names, if the address is free and in one of
+// the pools. In that case the endpoint comes from a backup, or the pin has been removed. The endpoint alone
+// is no evidence that the identity owns the address.
+func (l *Lessee) pickFromEndpoint(ctx context.Context, r *Request, pools []Pool) (Entry, bool, error) {
+	ep, err := l.fetchEndpoint(ctx, r)
 	if err != nil {
 		return Entry{}, false, err
 	}
 	for _, a := range ep.Of(r.Owner.Interface) {
 		i := slices.IndexFunc(pools, func(p Pool) bool { return p.Ranges.Contains(a.Addr) })
-		if i < 0 || !familyIs(pools, a.Addr) || !r.leavesRoomFor(a.Addr) || pools[i].Unsurveyed {
+		if i < 0 || !isFamilyOfPools(pools, a.Addr) || !r.allowsAddr(a.Addr) || pools[i].Unsurveyed {
 			continue
 		}
 		if !l.reserveFree(a.Addr) {
 			err := l.updateBlock(ctx, BlockOf(a.Addr), func(b *Block) error {
-				b.Claim(l.node, only(Offset(a.Addr)))
+				b.Claim(l.node, singleOffset(Offset(a.Addr)))
 				return nil
 			})
 			if err != nil {
 				return Entry{}, false, fmt.Errorf("claim %s, which the endpoint names: %w", a.Addr, err)
 			}
 			if !l.reserveFree(a.Addr) {
-				continue // another node or another identity has it
+				continue // Another node or another identity has the address.
 			}
 		}
 		return r.entry(a.Addr, "", time.Time{}, pools[i].Detail(a.Addr)), true, nil
@@ -148,48 +149,52 @@ func (l *Lessee) reserveFree(addr netip.Addr) bool {
 	return false
 }
 
-// placing returns the entry of the identity's unfinished placement, for this pod or an
-// earlier one. No pod was ever answered with it. The caller holds l.mu.
-func (l *Lessee) placing(r *Request, pools []Pool) (Entry, bool) {
+// findUnfinishedPlacement returns the entry of the identity's unfinished placement, for this pod or an
+// earlier pod. No pod has ever received that address. The caller holds l.mu.
+func (l *Lessee) findUnfinishedPlacement(r *Request, pools []Pool) (Entry, bool) {
 	for _, e := range l.entries {
-		if e.State == Placing && e.Identity() == r.identity() && familyIs(pools, e.Addr) && r.leavesRoomFor(e.Addr) &&
-			l.leased(e.Addr) && !l.busy[e.Addr] && (inSome(pools, e.Addr) || r.match(e.kept()) == SamePlace) {
+		isCandidate := e.State == Placing && e.Identity() == r.identity() && isFamilyOfPools(pools, e.Addr) &&
+			r.allowsAddr(e.Addr) && l.isLeased(e.Addr) && !l.busy[e.Addr]
+		if !isCandidate {
+			continue
+		}
+		if anyPoolContains(pools, e.Addr) || r.match(e.asKept()) == SamePlace {
 			return e, true
 		}
 	}
 	return Entry{}, false
 }
 
-// journalPlacing stores that the addresses are being placed, durably.
+// journalPlacing writes a Placing entry for each picked address to disk.
 func (l *Lessee) journalPlacing(r *Request, picked []Entry) error {
 	l.mu.Lock()
 	for i, e := range picked {
 		picked[i] = r.entry(e.Addr, Placing, l.now(), e.Detail)
-		l.set(picked[i])
+		l.setEntry(picked[i])
 	}
 	l.mu.Unlock()
 	return l.flush()
 }
 
-// writeEndpoint makes the endpoint name the new addresses of the interface, and reports whether they
-// replace others. If the endpoint was written for another pod, it first looks this one up: the pod may be gone,
-// and a later pod of the name may have an address by now.
+// writeEndpoint writes the interface's new addresses to the endpoint, and reports whether they replace other
+// addresses. If the endpoint was written for another pod, writeEndpoint first checks that the request's pod
+// still exists: it may be gone, and a later pod of the same name may have an address by now.
 func (l *Lessee) writeEndpoint(ctx context.Context, r *Request, picked []Entry) (replaced bool, err error) {
-	ep, err := l.endpoint(ctx, r)
+	ep, err := l.fetchEndpoint(ctx, r)
 	if err != nil {
 		return false, err
 	}
 	if ep.Version != "" && ep.PodUID != r.Owner.PodUID {
-		if err := l.livesHere(ctx, r); err != nil {
+		if err := l.checkPodIsHere(ctx, r); err != nil {
 			return false, fmt.Errorf("write the endpoint of %s/%s: %w", r.Namespace, r.Pod, err)
 		}
 	}
 	next := ep
-	next.Addresses, replaced = l.replace(r, ep.Addresses, picked)
+	next.Addresses, replaced = l.replaceAddresses(r, ep.Addresses, picked)
 	next.PodUID, next.Node, next.Sticky = r.Owner.PodUID, l.node.Name, true
 	next.OwnerKind, next.OwnerName, next.EndsWith = r.OwnerKind, r.OwnerName, r.EndsWith
-	// The next attempt settles a lost answer: its read shows the new endpoint, or its
-	// guarded write makes the lost one fail.
+	// If the response is lost, the next attempt resolves that: either its read shows the new endpoint, or its
+	// guarded write makes the lost write fail.
 	stored, err := l.cluster.PutEndpoint(ctx, next)
 	if err != nil {
 		return false, fmt.Errorf("write the endpoint of %s/%s: %w", r.Namespace, r.Pod, err)
@@ -200,10 +205,10 @@ func (l *Lessee) writeEndpoint(ctx context.Context, r *Request, picked []Entry) 
 	return replaced, nil
 }
 
-// replace returns the addresses of an endpoint with new ones on the request's interface, and whether the interface had
-// others of these families. An endpoint records one network for each interface, so replace parks those that another
-// interface of the pod has got or may get.
-func (l *Lessee) replace(r *Request, old []EndpointAddress, picked []Entry) (next []EndpointAddress, replaced bool) {
+// replaceAddresses returns an endpoint's address list with the picked addresses on the request's interface,
+// and reports whether they displace other addresses. An endpoint records one network for each interface, so
+// displaced addresses that another interface of the pod has got or may get are parked ([Park]).
+func (l *Lessee) replaceAddresses(r *Request, old []EndpointAddress, picked []Entry) (next []EndpointAddress, replaced bool) {
 	var fresh, displaced []EndpointAddress
 	for _, e := range picked {
 		fresh = append(fresh, EndpointAddress{Interface: r.Owner.Interface, Addr: e.Addr, Detail: e.Detail})
@@ -213,7 +218,7 @@ func (l *Lessee) replace(r *Request, old []EndpointAddress, picked []Entry) (nex
 		case slices.ContainsFunc(fresh, func(f EndpointAddress) bool { return f.Addr == a.Addr }):
 		case a.Interface != r.Owner.Interface:
 			next = append(next, a)
-		case slices.ContainsFunc(fresh, a.SamePlace) || r.match(a.kept()) == NoMatch:
+		case slices.ContainsFunc(fresh, a.SamePlace) || r.match(a.asKept()) == NoMatch:
 			displaced = append(displaced, a)
 		default:
 			if r.Renew != nil {
@@ -226,7 +231,7 @@ func (l *Lessee) replace(r *Request, old []EndpointAddress, picked []Entry) (nex
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, a := range displaced {
-		if r.match(a.kept()) == NoMatch || l.usedElsewhere(r, a.Addr) {
+		if r.match(a.asKept()) == NoMatch || l.isOnOtherInterface(r, a.Addr) {
 			next = Park(next, a)
 		}
 	}

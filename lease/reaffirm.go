@@ -6,20 +6,22 @@ import (
 	"fmt"
 )
 
-// Reaffirm makes the blocks say what the journal says of the addresses that pods use. It leases an address again
-// that no node leases, as after the deletion of its block, and pins it again. It also brings the interface and the
-// bearers of a pin up to date. lives reports whether the pod of an entry is still on this node.
+// Reaffirm repairs blocks that disagree with the journal about addresses that pods use. If no node leases
+// such an address, as after the deletion of its block, Reaffirm leases and pins it again. It also brings the
+// interface and the bearers of a pin up to date. lives reports whether the pod of an entry is still on this
+// node.
 //
-// Reaffirm makes no request for an address that is right by the cached block, and one attempt for any other.
+// Reaffirm makes no request for an address whose cached block is correct, and one attempt for any other
+// address.
 func (l *Lessee) Reaffirm(ctx context.Context, lives func(*Entry) bool) (changed bool, err error) {
 	if l.Ready() != nil {
-		return false, nil // the node may have been fenced
+		return false, nil // The node may have been fenced.
 	}
-	for _, e := range l.Where(func(e *Entry) bool { return e.State == Assigned && !e.Prepared() && !l.affirms(e) }) {
+	for _, e := range l.Where(func(e *Entry) bool { return e.State == Assigned && !e.Prepared() && !l.blockMatchesEntry(e) }) {
 		if !lives(&e) {
 			continue
 		}
-		wrote, failed := l.reaffirm(ctx, &e)
+		wrote, failed := l.repairBlock(ctx, &e)
 		if changed = changed || wrote; failed != nil {
 			err = errors.Join(err, fmt.Errorf("write again that %s has %s: %w", e.Identity(), e.Addr, failed))
 		}
@@ -27,33 +29,35 @@ func (l *Lessee) Reaffirm(ctx context.Context, lives func(*Entry) bool) (changed
 	return changed, err
 }
 
-// affirms reports whether the cached block says all that an entry says. The caller holds l.mu.
-func (l *Lessee) affirms(e *Entry) bool {
-	pin, pinned := l.pinned(e.Addr)
+// blockMatchesEntry reports whether the cached block has the lease and the pin that a journal entry calls
+// for. The caller holds l.mu.
+func (l *Lessee) blockMatchesEntry(e *Entry) bool {
+	pin, pinned := l.cachedPin(e.Addr)
+	pinnedToOther := pinned && !pin.Identity.Same(e.Identity())
 	switch {
-	case !l.leased(e.Addr):
+	case !l.isLeased(e.Addr):
 		return false
-	case !e.Sticky || !e.PoolKnown() || pinned && !pin.Identity.Same(e.Identity()):
+	case !e.Sticky || !e.PoolKnown() || pinnedToOther:
 		return true
 	}
-	return pin.Identity == e.Identity() && !pin.lacks(e.bearer())
+	return pin.Identity == e.Identity() && !pin.lacksBearer(e.bearer())
 }
 
-// reaffirm updates the block of one entry. The update is not shared with others: the policies of an earlier
-// release refuse another interface in a pin.
-func (l *Lessee) reaffirm(ctx context.Context, e *Entry) (changed bool, err error) {
+// repairBlock repairs the block of one entry. The update is not batched with other changes, because the
+// admission policies of an earlier release reject a change of the interface in a pin.
+func (l *Lessee) repairBlock(ctx context.Context, e *Entry) (changed bool, err error) {
 	done, err := l.lockPins(ctx, e.Identity())
 	if err != nil {
 		return false, err
 	}
 	defer done()
-	b, err := l.read(ctx, BlockOf(e.Addr))
+	b, err := l.readBlock(ctx, BlockOf(e.Addr))
 	if err != nil {
 		return false, err
 	}
 	next := b.Clone()
-	if pin, own := next.affirm(l.node, e); own {
-		record, err := l.bearing(ctx, pin, e.bearer())
+	if pin, own := next.restoreLeaseAndPin(l.node, e); own {
+		record, err := l.prepareBearerUpdate(ctx, pin, e.bearer())
 		if err == nil {
 			err = record(&next)
 		}
@@ -67,19 +71,22 @@ func (l *Lessee) reaffirm(ctx context.Context, e *Entry) (changed bool, err erro
 	return true, l.putBlock(ctx, &b, next)
 }
 
-// affirm leases the address of an entry to its node if no node leases it and no other identity owns it, and pins it.
-// It returns the pin, own only if it is that of the entry's identity.
-func (b *Block) affirm(node Node, e *Entry) (pin Pin, own bool) {
+// restoreLeaseAndPin leases an entry's address to the node, if no node leases it and no other identity owns
+// it, and pins a sticky address. It returns the address's pin; own reports whether the pin belongs to the
+// entry's identity.
+func (b *Block) restoreLeaseAndPin(node Node, e *Entry) (pin Pin, own bool) {
 	id := e.Identity()
 	pin, pinned := b.PinAt(e.Addr)
 	lessee, leased := b.LesseeOf(e.Addr)
-	if !leased && (!pinned || !pin.Identity.Lasts() || pin.Identity.Same(id)) {
-		b.grant(node, only(Offset(e.Addr)))
+	ownedByOther := pinned && pin.Identity.Lasts() && !pin.Identity.Same(id)
+	if !leased && !ownedByOther {
+		b.addToLease(node, singleOffset(Offset(e.Addr)))
 	}
 	if e.Sticky && e.PoolKnown() && b.LeasedTo(node.UID).Has(Offset(e.Addr)) {
 		b.Hold(e.Addr, id)
 		for i, p := range b.Pins {
-			if p.Addr == e.Addr && p.Identity.Same(id) && lessee.UID == node.UID { // not together with a take-over
+			// The pin's interface must not change in the update that takes the lease over.
+			if p.Addr == e.Addr && p.Identity.Same(id) && lessee.UID == node.UID {
 				b.Pins[i].Identity = id
 			}
 		}

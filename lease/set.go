@@ -6,19 +6,18 @@ import (
 	"strconv"
 )
 
-// Set is a set of addresses of one block, by their offset from its first
-// address: bit n stands for offset n. Its zero value is the empty set. A Set
-// says nothing about which block it is of.
+// Set is a set of addresses of one block, by their offset from its first address: bit n stands for offset n.
+// Its zero value is the empty set. A Set does not record which block it belongs to.
 type Set uint16
 
-// all is every address of a block.
-const all Set = 1<<Size - 1
+// wholeBlock is the set of all addresses of a block.
+const wholeBlock Set = 1<<Size - 1
 
-// only returns the set of the one offset.
-func only(offset int) Set { return 1 << offset }
+// singleOffset returns the set that contains only the given offset.
+func singleOffset(offset int) Set { return 1 << offset }
 
 // Has reports whether the offset is in s.
-func (s Set) Has(offset int) bool { return s&only(offset) != 0 }
+func (s Set) Has(offset int) bool { return s&singleOffset(offset) != 0 }
 
 // Len returns the number of addresses in s.
 func (s Set) Len() int { return bits.OnesCount16(uint16(s)) }
@@ -41,7 +40,7 @@ func (s Set) First(n int) Set {
 		if n--; n < 0 {
 			break
 		}
-		first |= only(o)
+		first |= singleOffset(o)
 	}
 	return first
 }

@@ -2,7 +2,7 @@ package lease
 
 import "time"
 
-// Leases has all blocks in which a node leases, from one quorum read.
+// Leases is the result of one quorum read of all blocks in which a node leases addresses.
 type Leases struct {
 	Blocks []Block
 	// Version is the resourceVersion of the whole list. The list is newer than any
@@ -10,12 +10,11 @@ type Leases struct {
 	Version string
 }
 
-// Start makes the lessee ready for new assignments. leases are those of this node,
-// from a read that began after the journal was opened.
+// Start makes the lessee ready for new assignments. leases must be this node's leases, from a read that began
+// after the journal was opened.
 //
-// If the journal was lost, every leased address counts as taken. inUse are the
-// entries of the addresses that are known to be in use, and all others cool down for
-// the time of quarantine.
+// If the journal was lost, every leased address counts as taken. inUse are the entries of the addresses that
+// are known to be in use, and all other addresses are quarantined for the given duration.
 func (l *Lessee) Start(leases Leases, lost bool, inUse []Entry, quarantine time.Duration) error {
 	for _, b := range leases.Blocks {
 		if err := l.Observe(b); err != nil {
@@ -23,41 +22,41 @@ func (l *Lessee) Start(leases Leases, lost bool, inUse []Entry, quarantine time.
 		}
 	}
 	if lost {
-		if err := l.rebuild(inUse, quarantine); err != nil {
+		if err := l.rebuildJournal(inUse, quarantine); err != nil {
 			return err
 		}
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.started, l.startedAt = true, leases.Version
+	l.started, l.startVersion = true, leases.Version
 	for addr, e := range l.entries {
-		if e.State == Retained && !l.leased(addr) {
-			l.drop(addr) // the lease may come back, and the pin need not
+		if e.State == Retained && !l.isLeased(addr) {
+			l.dropEntry(addr) // The lease may return to this node later without the pin.
 		}
 	}
 	return nil
 }
 
-// rebuild replaces a lost journal by the addresses known to be in use.
-func (l *Lessee) rebuild(inUse []Entry, quarantine time.Duration) error {
+// rebuildJournal replaces a lost journal by the addresses known to be in use.
+func (l *Lessee) rebuildJournal(inUse []Entry, quarantine time.Duration) error {
 	l.mu.Lock()
-	// An earlier start that did not finish may have written other addresses. Of an
-	// interface, only the addresses in inUse keep a detail.
+	// An earlier start that did not finish may have journaled other addresses for the same interfaces. Only
+	// the addresses in inUse keep their Detail.
 	for _, e := range l.entries {
 		if e.SandboxUnknown() {
 			e.Detail = nil
-			l.set(e)
+			l.setEntry(e)
 		}
 	}
 	for _, e := range inUse {
-		if l.leased(e.Addr) {
-			l.set(e)
+		if l.isLeased(e.Addr) {
+			l.setEntry(e)
 		}
 	}
 	for addr := range l.freeAddrs() {
 		e := Entry{Addr: addr}
-		l.rest(&e, quarantine)
-		l.set(e)
+		l.startCoolDown(&e, quarantine)
+		l.setEntry(e)
 	}
 	l.mu.Unlock()
 	return l.flush()

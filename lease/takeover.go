@@ -8,9 +8,9 @@ import (
 	"net/netip"
 )
 
-// takePinned marks the address a busy, which an endpoint names, after it has taken over
-// its lease if another node has it. It returns false if the address is not pinned to
-// the identity. The steps of each attempt are:
+// takePinned obtains an address that the identity's endpoint names: it takes over the lease if this node does
+// not have it, and marks the address busy. It returns false if the address is not pinned to the identity. The
+// steps of each attempt are:
 //
 //  1. Use the cached block if it shows the address pinned and leased elsewhere. Only a
 //     read can show that the address is not the identity's, or is leased here.
@@ -29,10 +29,10 @@ func (l *Lessee) takePinned(ctx context.Context, r *Request, a *EndpointAddress)
 	}
 	defer done()
 	var lost error
-	for range placeAttempts {
-		b, ok := l.cached(BlockOf(addr))
-		if !ok || lost != nil || !l.isElsewhere(&b, addr, id) {
-			if b, err = l.read(ctx, BlockOf(addr)); err != nil {
+	for range maxPlacementAttempts {
+		b, ok := l.freshCachedBlock(BlockOf(addr))
+		if !ok || lost != nil || !l.needsTakeOver(&b, addr, id) {
+			if b, err = l.readBlock(ctx, BlockOf(addr)); err != nil {
 				return false, err
 			}
 		}
@@ -61,43 +61,41 @@ func (l *Lessee) takePinned(ctx context.Context, r *Request, a *EndpointAddress)
 	return false, lost
 }
 
-// lockTakeOvers waits until no other call takes over a pinned address of a block. The API server allows an agent
-// one in each update, so two of them must not share an update.
+// lockTakeOvers waits until no other call is taking over a pinned address of the block. The API server allows
+// an agent only one take-over per update, so two take-overs must not be batched.
 func (l *Lessee) lockTakeOvers(ctx context.Context, prefix netip.Prefix) (done func(), err error) {
-	if done, err = l.placements.takeOvers.lock(ctx, prefix); err != nil {
+	if done, err = l.placements.takeOverLocks.lock(ctx, prefix); err != nil {
 		return nil, fmt.Errorf("wait for the take-over of other addresses in block %s: %w", Name(prefix), err)
 	}
 	return done, nil
 }
 
-// reservePinned marks an address busy that a read has shown to be leased to this node and
-// pinned to the identity. It returns false if that is no longer so, or if the address is
-// busy already.
+// reservePinned marks an address busy, and confirms that it is still leased to this node and pinned to the
+// identity. It returns false if that is no longer so, or if the address is already busy.
 func (l *Lessee) reservePinned(ctx context.Context, r *Request, addr netip.Addr) (bool, error) {
 	if !l.reserve(addr) {
 		return false, nil
 	}
-	ok, err := l.confirm(ctx, r, addr)
+	ok, err := l.confirmPin(ctx, r, addr)
 	if !ok {
 		l.unreserve([]Entry{{Addr: addr}})
 	}
 	return ok, err
 }
 
-// isElsewhere reports whether b shows addr pinned to the identity and not leased
+// needsTakeOver reports whether b shows addr pinned to the identity and not leased
 // to this node.
-func (l *Lessee) isElsewhere(b *Block, addr netip.Addr, id Identity) bool {
+func (l *Lessee) needsTakeOver(b *Block, addr netip.Addr, id Identity) bool {
 	pin, ok := b.PinAt(addr)
 	return ok && pin.Identity.Same(id) && !b.LeasedTo(l.node.UID).Has(Offset(addr))
 }
 
-// takeOver moves the lease of one address to this node, by an update of the version b.
-// The pod is looked up after b was stored. If another node took the address for a later
-// pod before the look-up, the look-up shows the later pod. If it does so after, the
-// update conflicts.
+// takeOver moves the lease of one address to this node, by an update that is guarded by the version of b. It
+// looks the pod up after b was stored. If another node took the address for a later pod before the lookup,
+// the lookup shows the later pod. If that node does so after the lookup, the update conflicts.
 func (l *Lessee) takeOver(ctx context.Context, r *Request, b Block, a *EndpointAddress) error {
 	addr := a.Addr
-	if err := l.livesHere(ctx, r); err != nil {
+	if err := l.checkPodIsHere(ctx, r); err != nil {
 		return fmt.Errorf("take %s over: %w", addr, err)
 	}
 	next := b.Clone()
@@ -105,12 +103,12 @@ func (l *Lessee) takeOver(ctx context.Context, r *Request, b Block, a *EndpointA
 		return err
 	}
 	pin, _ := b.PinAt(addr)
-	record, err := l.bearing(ctx, pin, r.bearer())
+	record, err := l.prepareBearerUpdate(ctx, pin, r.bearer())
 	if err == nil {
 		err = record(&next)
 	}
 	if err == nil {
-		err = l.retainAhead(r, a)
+		err = l.retainBeforeTakeOver(r, a)
 	}
 	if err == nil {
 		err = l.putBlock(ctx, &b, next)
@@ -121,16 +119,16 @@ func (l *Lessee) takeOver(ctx context.Context, r *Request, b Block, a *EndpointA
 	return nil
 }
 
-// retainAhead journals the identity of an address that is about to be taken over. If the
-// pod never starts and the pin is removed, the address then cools down; without an entry
-// it would be free at once. The entry has no pod UID, because the lease has to be
-// confirmed first. It replaces any entry from an earlier lease.
-func (l *Lessee) retainAhead(r *Request, a *EndpointAddress) error {
+// retainBeforeTakeOver writes a Retained entry for an address that is about to be taken over. If the pod
+// never starts and the pin is removed, the address then cools down; without an entry it would be free at
+// once. The entry has no pod UID, because the lease has to be confirmed first. It replaces any entry from an
+// earlier lease.
+func (l *Lessee) retainBeforeTakeOver(r *Request, a *EndpointAddress) error {
 	l.mu.Lock()
 	e := l.entries[a.Addr]
-	lives := e.Owner == r.Owner && e.State == Assigned // to an earlier sandbox of the pod
+	lives := e.Owner == r.Owner && e.State == Assigned // An earlier sandbox of the pod has the address.
 	if !l.busy[a.Addr] && !lives {
-		l.set(Entry{
+		l.setEntry(Entry{
 			Addr: a.Addr, State: Retained, Since: l.now(), Owner: Owner{Interface: r.Owner.Interface},
 			Namespace: r.Namespace, Pod: r.Pod, Kind: r.Kind, Sticky: true, Detail: a.Detail,
 		})
@@ -139,13 +137,14 @@ func (l *Lessee) retainAhead(r *Request, a *EndpointAddress) error {
 	return l.flush()
 }
 
-// livesHere asks the cluster whether the pod of a request still exists, has not finished,
+// checkPodIsHere asks the cluster whether the pod of a request still exists, has not finished,
 // and is bound to this node. It returns [ErrPodMoved] if not.
-func (l *Lessee) livesHere(ctx context.Context, r *Request) error {
+func (l *Lessee) checkPodIsHere(ctx context.Context, r *Request) error {
 	name := cmp.Or(r.Bearer, r.Pod)
 	at, err := l.cluster.PodAt(ctx, r.Namespace, name)
-	if errors.Is(err, ErrNotFound) ||
-		err == nil && (at.UID != r.Owner.PodUID || at.Node != l.node.Name || at.Finished) {
+	isGoneOrMoved := at.UID != r.Owner.PodUID || at.Node != l.node.Name || at.Finished
+	foundGoneOrMoved := err == nil && isGoneOrMoved
+	if errors.Is(err, ErrNotFound) || foundGoneOrMoved {
 		return fmt.Errorf("%s/%s with UID %s: %w", r.Namespace, name, r.Owner.PodUID, ErrPodMoved)
 	}
 	if err != nil {
@@ -160,10 +159,12 @@ func (l *Lessee) hasOtherOwner(addr netip.Addr, id Identity) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	e, ok := l.entries[addr]
-	return ok && e.State == Assigned && (!e.Sticky || !e.Identity().Same(id))
+	ownedByIdentity := e.Sticky && e.Identity().Same(id)
+	return ok && e.State == Assigned && !ownedByIdentity
 }
 
-// reserve marks an address busy. It returns false if it is busy already.
+// reserve marks an address busy, so that other calls neither pick nor free it. It returns false if the
+// address is already busy.
 func (l *Lessee) reserve(addr netip.Addr) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()

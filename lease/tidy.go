@@ -9,28 +9,27 @@ import (
 	"time"
 )
 
-// placingGrace is how long the unfinished placement of a deleted sandbox is kept for
-// the pod's next attempt. A pin that no endpoint names is kept as long, because the
-// agent of the pod's node may write the endpoint again.
-const placingGrace = time.Minute
+// placementGracePeriod is how long the unfinished placement of a deleted sandbox is kept for the pod's next
+// attempt. A pin that no endpoint names is kept for the same time, because the agent on the pod's node may
+// recreate the endpoint.
+const placementGracePeriod = time.Minute
 
-// Tidy brings the journal up to date with the time and with the changes of other nodes.
-// Addresses that have cooled down become free, yields are finished, entries without a
-// lease are dropped, and identities without a pin lose their address. Tidy reads from
-// the cluster only the blocks of addresses that seem to be lost. It returns the errors
-// of what it could not finish, and the next call continues.
+// Tidy reconciles the journal with the clock and with the changes of other nodes. Addresses that have cooled
+// down become free, yields are finished, entries without a lease are dropped, and identities without a pin
+// lose their address. Tidy reads from the cluster only the blocks of addresses that seem to be lost. It
+// returns the errors of the steps that it could not finish, and the next call retries them.
 func (l *Lessee) Tidy(ctx context.Context) error {
 	if !l.isStarted() {
 		return ErrNotStarted
 	}
-	l.cool()
-	l.expireAhead()
+	l.expireCoolDowns()
+	l.expirePlacedAhead()
 	err := l.flush()
-	for _, addr := range l.doubtful() {
-		err = errors.Join(err, l.settle(ctx, addr))
+	for _, addr := range l.addressesInDoubt() {
+		err = errors.Join(err, l.reconcileAddress(ctx, addr))
 	}
-	l.yieldHeld()
-	return errors.Join(err, l.pinForeign(ctx), l.flush(), l.finishYields(ctx))
+	l.yieldPinnedToPods()
+	return errors.Join(err, l.syncExternalHostPins(ctx), l.flush(), l.finishYields(ctx))
 }
 
 func (l *Lessee) isStarted() bool {
@@ -39,14 +38,13 @@ func (l *Lessee) isStarted() bool {
 	return l.started
 }
 
-// rest makes an address cool down for a time that begins now.
-func (l *Lessee) rest(e *Entry, d time.Duration) {
+// startCoolDown puts an entry into the Cooling state for the duration d, beginning now.
+func (l *Lessee) startCoolDown(e *Entry, d time.Duration) {
 	now := l.now()
 	e.State, e.Began, e.Until, e.Since = Cooling, now, now.Add(d), now.Add(d-l.coolDown)
 }
 
-// FreeAt returns when the rest of a Cooling address ends. For any other state it
-// returns the zero time.
+// FreeAt returns when the cool-down of a Cooling address ends. For any other state it returns the zero time.
 func (l *Lessee) FreeAt(e *Entry) time.Time {
 	if e.State != Cooling {
 		return time.Time{}
@@ -57,9 +55,9 @@ func (l *Lessee) FreeAt(e *Entry) time.Time {
 	return e.Since.Add(l.coolDown)
 }
 
-// EndRest frees addresses before they have cooled down, because the caller has seen that the
-// sandboxes in [Entry.Netns] are gone. It ignores entries that do not await that
-// ([Entry.AwaitsSandbox]) or have changed since they were read.
+// EndRest ends the cool-down of addresses early, because the caller has seen that the sandboxes in
+// [Entry.Netns] are gone. It ignores entries for which [Entry.AwaitsSandbox] is false, or that have changed
+// since they were read.
 func (l *Lessee) EndRest(entries []Entry) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -67,8 +65,8 @@ func (l *Lessee) EndRest(entries []Entry) {
 	for _, e := range entries {
 		now := l.entries[e.Addr]
 		if now.AwaitsSandbox() && now.Began.Equal(e.Began) && !l.busy[e.Addr] {
-			l.drop(e.Addr)
-			l.freed[e.Addr], some = l.now(), true
+			l.dropEntry(e.Addr)
+			l.freedAt[e.Addr], some = l.now(), true
 		}
 	}
 	if some {
@@ -76,10 +74,10 @@ func (l *Lessee) EndRest(entries []Entry) {
 	}
 }
 
-// cool frees the addresses that have cooled down, and drops cooling ones whose lease is
-// gone. It goes by the cached blocks, which are at least as new as this node's last
-// write.
-func (l *Lessee) cool() {
+// expireCoolDowns frees the addresses that have cooled down, and drops cooling addresses whose lease is gone.
+// It also updates [Entry.Moved], and evicts blocks without a lease from the cache. It relies on the cached
+// blocks, which are at least as new as this node's last write.
+func (l *Lessee) expireCoolDowns() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	now := l.now()
@@ -88,39 +86,39 @@ func (l *Lessee) cool() {
 		switch {
 		case l.busy[addr]:
 		case e.State == Cooling && !now.Before(l.FreeAt(&e)):
-			l.drop(addr)
-			l.freed[addr], some = now, true
-		case e.State == Cooling && !l.leased(addr):
-			l.drop(addr)
-		case e.State == Assigned && e.Moved == l.leased(addr):
+			l.dropEntry(addr)
+			l.freedAt[addr], some = now, true
+		case e.State == Cooling && !l.isLeased(addr):
+			l.dropEntry(addr)
+		case e.State == Assigned && e.Moved == l.isLeased(addr):
 			e.Moved = !e.Moved
-			l.set(e)
+			l.setEntry(e)
 		}
 	}
 	if some {
 		l.notifyFreed()
 	}
 	for prefix, v := range l.blocks {
-		_, queued := l.updates[prefix]
+		_, queued := l.pendingChanges[prefix]
 		if !queued && v.block.LeasedTo(l.node.UID) == 0 {
-			l.uncache(prefix)
+			l.uncacheBlock(prefix)
 		}
 	}
 }
 
-// doubtful returns the addresses, in order, for which cluster and journal may differ.
-func (l *Lessee) doubtful() []netip.Addr {
+// addressesInDoubt returns the sorted addresses about which the cluster and the journal may disagree.
+func (l *Lessee) addressesInDoubt() []netip.Addr {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	var doubtful []netip.Addr
 	for addr, e := range l.entries {
-		if l.inDoubt(&e) {
+		if l.isInDoubt(&e) {
 			doubtful = append(doubtful, addr)
 		}
 	}
 	for _, v := range l.blocks {
 		for _, p := range v.block.Pins {
-			if _, ok := l.entries[p.Addr]; !ok && l.leased(p.Addr) && p.Identity.Lasts() {
+			if _, ok := l.entries[p.Addr]; !ok && l.isLeased(p.Addr) && p.Identity.Lasts() {
 				doubtful = append(doubtful, p.Addr)
 			}
 		}
@@ -129,31 +127,31 @@ func (l *Lessee) doubtful() []netip.Addr {
 	return doubtful
 }
 
-// doubt returns the entry of an address and whether it is in doubt. For a pinned address
-// without an entry it returns a Retained one: the journal was lost, or the node took
-// the address over and then did not assign it.
-func (l *Lessee) doubt(addr netip.Addr) (Entry, bool) {
+// entryInDoubt returns the entry of an address, and whether the cluster may disagree with it. For a pinned
+// address without an entry it returns a new Retained entry: the journal was lost, or the node took the
+// address over and then did not assign it.
+func (l *Lessee) entryInDoubt(addr netip.Addr) (Entry, bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if e, ok := l.entries[addr]; ok {
-		return e, l.inDoubt(&e)
+		return e, l.isInDoubt(&e)
 	}
-	pin, ok := l.pinned(addr)
+	pin, ok := l.cachedPin(addr)
 	id := pin.Identity
 	return Entry{
 		Addr: addr, State: Retained, Since: l.now(), Owner: Owner{Interface: id.Interface},
 		Namespace: id.Namespace, Pod: id.Pod, Kind: id.Kind, Sticky: true,
-	}, ok && l.leased(addr)
+	}, ok && l.isLeased(addr)
 }
 
-// inDoubt reports whether cluster and journal may differ about an entry:
+// isInDoubt reports whether cluster and journal may differ about an entry:
 //   - a Retained address has no lease or pin, or its pool is not known;
 //   - the identity has another address instead;
-//   - a placement was given up, and not continued for placingGrace, or was made ahead of an
+//   - a placement was given up, and not continued for placementGracePeriod, or was made ahead of an
 //     ADD that will not come.
 //
 // The caller holds l.mu.
-func (l *Lessee) inDoubt(e *Entry) bool {
+func (l *Lessee) isInDoubt(e *Entry) bool {
 	if e.State != Retained && e.State != Placing {
 		return false
 	}
@@ -161,15 +159,18 @@ func (l *Lessee) inDoubt(e *Entry) bool {
 		return true
 	}
 	if e.State == Placing {
-		return e.GivenUp() && (e.Ahead && e.Owner.PodUID == "" || l.now().Sub(e.Since) > placingGrace)
+		if !e.GivenUp() {
+			return false
+		}
+		addWillNotCome := e.Ahead && e.Owner.PodUID == ""
+		return addWillNotCome || l.now().Sub(e.Since) > placementGracePeriod
 	}
-	pin, ok := l.pinned(e.Addr)
-	return !e.PoolKnown() || !l.leased(e.Addr) || !ok || !pin.Identity.Same(e.Identity())
+	pin, ok := l.cachedPin(e.Addr)
+	return !e.PoolKnown() || !l.isLeased(e.Addr) || !ok || !pin.Identity.Same(e.Identity())
 }
 
-// isReplaced reports whether the identity has other addresses instead of this one:
-// another one of the same family, or all those that its pod was answered with. The
-// caller holds l.mu.
+// isReplaced reports whether the identity has other addresses instead of e's: either another address of the
+// same family, or all the addresses that its pod's ADD returned. The caller holds l.mu.
 func (l *Lessee) isReplaced(e *Entry) bool {
 	others, together := 0, 0
 	for _, o := range l.entries {
@@ -185,100 +186,104 @@ func (l *Lessee) isReplaced(e *Entry) bool {
 	return others > 0 && others == together
 }
 
-// settle decides by quorum reads whether an address in doubt is still the identity's:
+// reconcileAddress decides by quorum reads whether an address in doubt ([Lessee.isInDoubt]) still belongs to
+// its identity:
 //
 //  1. The address is not leased to this node: drop the entry.
 //  2. An endpoint names the address, and it is pinned: retain it, unless it was placed ahead
 //     of an ADD that has not come.
-//  3. It is pinned to a virtual machine: leave it to the collector, which looks the bearers and the claims up.
+//  3. It is pinned to a virtual machine: leave it to the collector, which looks up the bearers and
+//     the IPAMClaims.
 //  4. Otherwise withdraw the pin, if there may be one, and let the address cool down.
-func (l *Lessee) settle(ctx context.Context, addr netip.Addr) error {
-	e, ok := l.doubt(addr)
+func (l *Lessee) reconcileAddress(ctx context.Context, addr netip.Addr) error {
+	e, ok := l.entryInDoubt(addr)
 	if !ok {
 		return nil
 	}
-	judged := e.Identity()
-	done, err := l.lockPins(ctx, judged)
+	id := e.Identity()
+	done, err := l.lockPins(ctx, id)
 	if err != nil {
 		return err
 	}
 	defer done()
-	if e, ok = l.doubt(addr); !ok || e.Identity() != judged {
+	if e, ok = l.entryInDoubt(addr); !ok || e.Identity() != id {
 		return nil
 	}
 	if e.State == Retained && e.Owner.PodUID != "" && l.isTakenOver(&e) {
-		l.changeEntry(&e, func() { l.drop(addr) })
+		l.changeEntry(&e, func() { l.dropEntry(addr) })
 		return nil
 	}
-	return l.settleLocked(ctx, e)
+	return l.reconcileAddressLocked(ctx, e)
 }
 
-// isTakenOver reports whether the watch has shown that another node leases the address of an identity. That needs
-// no read: the cached block is at least as new as this node's last write. An entry without a pod's UID may be that
-// of a take-over which is under way.
+// isTakenOver reports whether the watch has shown that another node leases the address of an identity. That
+// needs no read: the cached block is at least as new as this node's last write. The result is not reliable
+// for an entry without a pod UID, which may belong to a take-over in flight.
 func (l *Lessee) isTakenOver(e *Entry) bool {
-	b, ok := l.cached(BlockOf(e.Addr))
-	return ok && b.Leased().Has(Offset(e.Addr)) && l.isElsewhere(&b, e.Addr, e.Identity())
+	b, ok := l.freshCachedBlock(BlockOf(e.Addr))
+	return ok && b.Leased().Has(Offset(e.Addr)) && l.needsTakeOver(&b, e.Addr, e.Identity())
 }
 
-// settleLocked is settle for an entry whose identity the caller has locked.
-func (l *Lessee) settleLocked(ctx context.Context, e Entry) error {
-	addr, judged := e.Addr, e.Identity()
-	b, err := l.read(ctx, BlockOf(addr))
+// reconcileAddressLocked does the work of [Lessee.reconcileAddress] for an entry whose identity the caller
+// has locked.
+func (l *Lessee) reconcileAddressLocked(ctx context.Context, e Entry) error {
+	addr, id := e.Addr, e.Identity()
+	b, err := l.readBlock(ctx, BlockOf(addr))
 	if err != nil {
 		return err
 	}
 	if !b.LeasedTo(l.node.UID).Has(Offset(addr)) {
-		l.changeEntry(&e, func() { l.drop(addr) })
+		l.changeEntry(&e, func() { l.dropEntry(addr) })
 		return nil
 	}
 	switch pin, pinned := b.PinAt(addr); {
-	case judged.Validate() != nil:
-		e.Ahead = false // an earlier release has journaled it: neither a pin nor an endpoint can exist
+	case id.Validate() != nil:
+		e.Ahead = false // An earlier release journaled this invalid identity: neither pin nor endpoint can exist.
 	case !pinned && e.State == Placing:
-		// The update that pins the address may still be under way. Another one settles
-		// it. If an endpoint names the address, that is from an earlier pin.
-		err = l.updateBlock(ctx, b.prefix, func(b *Block) error { return b.Pin(l.node.UID, addr, judged) })
+		// The update that pins the address may still be in flight, so a second update makes the outcome
+		// certain. If an endpoint names the address, the endpoint dates from an earlier pin.
+		err = l.updateBlock(ctx, b.prefix, func(b *Block) error { return b.Pin(l.node.UID, addr, id) })
 		if err == nil {
-			err = l.withdraw(ctx, &e)
+			err = l.withdrawPin(ctx, &e)
 		}
-	case pinned && pin.Identity.Same(judged):
+	case pinned && pin.Identity.Same(id):
 		named := false
 		if !e.Ahead {
-			named, err = l.namedByEndpoint(ctx, &e)
+			named, err = l.isNamedByEndpoint(ctx, &e)
 		}
-		if err == nil && !named && !e.Ahead && judged.Kind != "" {
+		if err == nil && !named && !e.Ahead && id.Kind != "" {
 			return nil
 		}
 		if err == nil && !named {
-			err = l.withdraw(ctx, &e)
+			err = l.withdrawPin(ctx, &e)
 		}
 		if named {
 			if e.State == Placing {
-				e.Owner.PodUID = "" // the address of the other family may not be known
+				e.Owner.PodUID = "" // The address of the other family may not be known.
 			}
 			e.State = Retained
-			l.changeEntry(&e, func() { l.set(e) })
+			l.changeEntry(&e, func() { l.setEntry(e) })
 			return nil
 		}
 	}
 	if err == nil && e.Ahead {
-		err = l.unname(ctx, &e)
+		err = l.removeFromEndpoint(ctx, &e)
 	}
 	if err != nil {
 		return fmt.Errorf("settle which identity owns %s: %w", addr, err)
 	}
 	l.changeEntry(&e, func() {
 		cooling := Entry{Addr: addr, Netns: e.Netns}
-		l.rest(&cooling, l.coolDown)
-		l.set(cooling)
+		l.startCoolDown(&cooling, l.coolDown)
+		l.setEntry(cooling)
 	})
 	return nil
 }
 
-// lockPins waits until no other call is under way for an identity, Adopt included.
+// lockPins waits until no other call, Adopt included, is in progress for an identity, so that the caller may
+// change its pins.
 func (l *Lessee) lockPins(ctx context.Context, id Identity) (done func(), err error) {
-	adopted, err := l.adoptions.lock(ctx, id.name()) // first: no ADD waits for this one
+	adopted, err := l.adoptionLocks.lock(ctx, id.withoutInterface()) // This lock comes first, because no ADD waits for it.
 	if err != nil {
 		return nil, fmt.Errorf("addresses of %s are still being adopted: %w", id, err)
 	}
@@ -290,24 +295,25 @@ func (l *Lessee) lockPins(ctx context.Context, id Identity) (done func(), err er
 	return func() { called(); adopted() }, nil
 }
 
-// changeEntry runs f with l.mu held. It does nothing if the address is busy or has gone
-// to another identity, which can happen as soon as its pin is withdrawn.
+// changeEntry runs f with l.mu held. It does nothing if e's address is busy or has gone to another identity,
+// which can happen as soon as the pin is withdrawn.
 func (l *Lessee) changeEntry(e *Entry, f func()) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	now, ok := l.entries[e.Addr]
-	if l.busy[e.Addr] || ok && now.Identity() != e.Identity() {
+	reassigned := ok && now.Identity() != e.Identity()
+	if l.busy[e.Addr] || reassigned {
 		return
 	}
 	f()
 }
 
-// namedByEndpoint reports whether the identity's endpoint names the address. If the
-// entry has no detail, it gets the endpoint's.
-func (l *Lessee) namedByEndpoint(ctx context.Context, e *Entry) (bool, error) {
+// isNamedByEndpoint reports whether the identity's endpoint names the address. If the entry has no Detail,
+// isNamedByEndpoint copies it from the endpoint.
+func (l *Lessee) isNamedByEndpoint(ctx context.Context, e *Entry) (bool, error) {
 	ep, err := l.cluster.Endpoint(ctx, e.Namespace, e.Pod)
 	if errors.Is(err, ErrNotFound) {
-		return l.livesElsewhere(ctx, e)
+		return l.podMayRunElsewhere(ctx, e)
 	}
 	if err != nil {
 		return false, fmt.Errorf("read the endpoint of %s/%s: %w", e.Namespace, e.Pod, err)
@@ -323,13 +329,12 @@ func (l *Lessee) namedByEndpoint(ctx context.Context, e *Entry) (bool, error) {
 	return false, nil
 }
 
-// livesElsewhere reports whether a pod on another node may have the address although
-// there is no endpoint. That happens if the endpoint was deleted by hand, and the lease
-// came here after the pod had confirmed the address. The agent of that node writes the
-// endpoint again within placingGrace. For an address that is being placed the answer is
-// no, because no pod was ever answered with it.
-func (l *Lessee) livesElsewhere(ctx context.Context, e *Entry) (bool, error) {
-	if e.State == Placing || l.now().Sub(e.Since) > placingGrace {
+// podMayRunElsewhere reports whether a pod on another node may have the address although there is no
+// endpoint. That happens if the endpoint was deleted by hand, and the lease came here after the pod had
+// confirmed the address. The agent of that node recreates the endpoint within placementGracePeriod. The
+// result is false for an address that is being placed, because no pod has ever received it.
+func (l *Lessee) podMayRunElsewhere(ctx context.Context, e *Entry) (bool, error) {
+	if e.State == Placing || l.now().Sub(e.Since) > placementGracePeriod {
 		return false, nil
 	}
 	at, err := l.cluster.PodAt(ctx, e.Namespace, e.PodName())
@@ -342,19 +347,19 @@ func (l *Lessee) livesElsewhere(ctx context.Context, e *Entry) (bool, error) {
 	return at.Node != "" && at.Node != l.node.Name && !at.Finished, nil
 }
 
-// withdraw removes a pin in this node's lease that no endpoint names, in two updates.
-// Between them the pin is marked. A node that needs the pin has to write the block, and
-// the removal then fails even if its answer was lost. No second check for pod and
-// StatefulSet is needed: a node that finds the address by an endpoint first takes the
-// lease from this node, and a call on this node waits for the identity's lock.
-func (l *Lessee) withdraw(ctx context.Context, e *Entry) error {
+// withdrawPin removes the pin of an address that this node leases and no endpoint names. The first update
+// marks the pin, and the second removes it. A node that needs the pin in between has to write the block, and
+// the removal then fails even if its response was lost. No second check for pod and StatefulSet is needed: a
+// node that finds the address through an endpoint first takes the lease from this node, and a call on this
+// node waits for the identity's lock.
+func (l *Lessee) withdrawPin(ctx context.Context, e *Entry) error {
 	for _, step := range []func(*Block, netip.Addr, Identity) error{(*Block).MarkReleasing, (*Block).Unpin} {
 		err := l.updateBlock(ctx, BlockOf(e.Addr), func(b *Block) error {
 			if !b.LeasedTo(l.node.UID).Has(Offset(e.Addr)) {
 				return ErrNotLeased
 			}
 			if pin, ok := b.PinAt(e.Addr); !ok || !pin.Identity.Same(e.Identity()) {
-				return nil // another update has removed it
+				return nil // Another update has removed the pin.
 			}
 			return step(b, e.Addr, e.Identity())
 		})

@@ -2,9 +2,9 @@ package lease
 
 import "slices"
 
-// waitQueue has the pods of this node that wait for an address.
+// waitQueue holds the pods of this node that wait for an address.
 type waitQueue struct {
-	waiters []*waiter // the first one first
+	waiters []*waiter // The waiters are in order of arrival.
 	// freed is closed when an address may have become free.
 	freed chan struct{}
 }
@@ -29,15 +29,15 @@ func (l *Lessee) Await(owner Owner, pools []string) (leave func()) {
 		defer l.mu.Unlock()
 		l.queue.waiters = slices.DeleteFunc(l.queue.waiters, func(o *waiter) bool { return o == w })
 		for range l.freeAddrs() {
-			l.notifyFreed() // one may have been kept for this owner
+			l.notifyFreed() // A free address may have been kept for this owner.
 			break
 		}
 	}
 }
 
-// waitersBefore returns the number of owners that wait for an address of the pool
+// countWaitersBefore returns the number of owners that wait for an address of the pool
 // and came before this one. The caller holds l.mu.
-func (l *Lessee) waitersBefore(owner Owner, pool string) int {
+func (l *Lessee) countWaitersBefore(owner Owner, pool string) int {
 	n := 0
 	for _, w := range l.queue.waiters {
 		if w.owner == owner {
@@ -50,14 +50,14 @@ func (l *Lessee) waitersBefore(owner Owner, pool string) int {
 	return n
 }
 
-// waitersFor returns the number of owners that wait for an address of the pool. The
+// countWaiters returns the number of owners that wait for an address of the pool. The
 // caller holds l.mu.
-func (l *Lessee) waitersFor(pool string) int { return l.waitersBefore(Owner{}, pool) }
+func (l *Lessee) countWaiters(pool string) int { return l.countWaitersBefore(Owner{}, pool) }
 
-// Freed returns a channel that is closed when an address may have become free for a
-// pod of this node: one that has cooled down here, one that was claimed, or one that
-// another node gave back in a block that this node watches. Call Freed before
-// [Lessee.Acquire] and wait for the channel after it, so that no address is missed.
+// Freed returns a channel that is closed when an address may have become free for a pod of this node: an
+// address has cooled down here, was claimed, or was yielded by another node in a block that this node
+// watches. Call Freed before [Lessee.Acquire] and wait for the channel after it, so that no address is
+// missed.
 func (l *Lessee) Freed() <-chan struct{} {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -10,8 +10,8 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease/leasetest"
 )
 
-// told reports whether the channel is closed.
-func told(freed <-chan struct{}) bool {
+// isClosed reports whether the channel is closed.
+func isClosed(freed <-chan struct{}) bool {
 	select {
 	case <-freed:
 		return true
@@ -63,7 +63,7 @@ func TestPodThatGivesUpLeavesTheQueue(t *testing.T) {
 		a.tidy()
 		freed := a.Freed()
 		leave[0]()
-		if !told(freed) {
+		if !isClosed(freed) {
 			t.Error("the next is not told")
 		}
 		w.wantAddrs(a.add(waiting[1], p).addrs, s.addrs)
@@ -94,7 +94,7 @@ func TestClaimTakesAnAddressForEachWaitingPod(t *testing.T) {
 		vacate(w, b, free...)
 		freed := a.Freed()
 		w.costs(func() { w.wantAddrs(a.add(waiting[0], thousand(0)).addrs, free[:1]) }, "Roomy", "Block", "PutBlock")
-		if !told(freed) {
+		if !isClosed(freed) {
 			t.Error("the others are not told")
 		}
 		w.costs(func() {
@@ -114,12 +114,12 @@ func TestWaitingPodsAreWokenByACooledAddress(t *testing.T) {
 		freed := a.Freed()
 		a.del(s)
 		a.tidy()
-		if told(freed) {
+		if isClosed(freed) {
 			t.Error("told before it has cooled down")
 		}
 		w.pass(coolDown)
 		a.tidy()
-		if !told(freed) {
+		if !isClosed(freed) {
 			t.Error("not told")
 		}
 	})
@@ -136,11 +136,11 @@ func TestWaitingPodsAreWokenByAnAddressThatAnotherNodeYields(t *testing.T) {
 		if err := b.give(s); err != nil {
 			t.Fatal(err)
 		}
-		if told(freed) {
+		if isClosed(freed) {
 			t.Error("told by nobody")
 		}
 		a.watch(0)
-		if !told(freed) {
+		if !isClosed(freed) {
 			t.Error("not told")
 		}
 		w.wantAddrs(a.add(waiting[0], p).addrs, s.addrs)

@@ -10,69 +10,69 @@ import (
 	"go4.org/netipx"
 )
 
-// walk enumerates the blocks of a set of ranges. Each node begins at another block, so
-// that nodes seldom claim in the same one while there are free blocks.
-type walk struct {
-	ranges []netipx.IPRange
-	counts []uint64
-	total  uint64
-	start  uint64
+// blockWalk enumerates the blocks of a set of ranges. Each node begins at a different block, so that nodes
+// seldom claim in the same block while there are free blocks.
+type blockWalk struct {
+	ranges      []netipx.IPRange
+	blockCounts []uint64
+	totalBlocks uint64
+	firstBlock  uint64
 }
 
-func newWalk(set *netipx.IPSet, seed string) *walk {
-	w := &walk{ranges: set.Ranges()}
+func newBlockWalk(set *netipx.IPSet, seed string) *blockWalk {
+	w := &blockWalk{ranges: set.Ranges()}
 	for _, r := range w.ranges {
 		n := blockCount(r)
-		w.counts = append(w.counts, n)
-		w.total += n
+		w.blockCounts = append(w.blockCounts, n)
+		w.totalBlocks += n
 	}
-	if w.total > 0 {
+	if w.totalBlocks > 0 {
 		h := fnv.New64a()
-		_, _ = h.Write([]byte(seed)) // never fails (hash.Hash)
-		w.start = h.Sum64() % w.total
+		_, _ = h.Write([]byte(seed)) // A hash.Hash never returns an error.
+		w.firstBlock = h.Sum64() % w.totalBlocks
 	}
 	return w
 }
 
-// from yields every block and its place in the walk, beginning at a given place. A
-// block that two ranges share may come twice.
-func (w *walk) from(begin uint64) iter.Seq2[uint64, netip.Prefix] {
+// blocksFrom iterates over all blocks and their positions in the walk, starting at position begin. A block
+// that two ranges share may come twice.
+func (w *blockWalk) blocksFrom(begin uint64) iter.Seq2[uint64, netip.Prefix] {
 	return func(yield func(uint64, netip.Prefix) bool) {
-		for i := range w.total {
-			at := (begin + i) % w.total
-			if !yield(at, w.at((w.start+at)%w.total)) {
+		for i := range w.totalBlocks {
+			at := (begin + i) % w.totalBlocks
+			if !yield(at, w.blockAt((w.firstBlock+at)%w.totalBlocks)) {
 				return
 			}
 		}
 	}
 }
 
-// at returns the n-th block of the ranges.
-func (w *walk) at(n uint64) netip.Prefix {
+// blockAt returns the n-th block of the ranges.
+func (w *blockWalk) blockAt(n uint64) netip.Prefix {
 	for i, r := range w.ranges {
-		if n < w.counts[i] {
+		if n < w.blockCounts[i] {
 			return blockAfter(BlockOf(r.From()), n)
 		}
-		n -= w.counts[i]
+		n -= w.blockCounts[i]
 	}
 	panic("unreachable: n is below the total")
 }
 
-// blockCount returns how many blocks a range touches, at most maxBlocks.
+// blockCount returns how many blocks a range touches, at most maxBlocksPerRange.
 func blockCount(r netipx.IPRange) uint64 {
-	fromHi, fromLo := halves(BlockOf(r.From()).Addr())
-	toHi, toLo := halves(BlockOf(r.To()).Addr())
+	fromHi, fromLo := toUint128(BlockOf(r.From()).Addr())
+	toHi, toLo := toUint128(BlockOf(r.To()).Addr())
 	lo, borrow := bits.Sub64(toLo, fromLo, 0)
 	hi, _ := bits.Sub64(toHi, fromHi, borrow)
-	if hi != 0 || lo/Size >= maxBlocks {
-		return maxBlocks
+	if hi != 0 || lo/Size >= maxBlocksPerRange {
+		return maxBlocksPerRange
 	}
 	return lo/Size + 1
 }
 
 // blockAfter returns the n-th block after first.
 func blockAfter(first netip.Prefix, n uint64) netip.Prefix {
-	hi, lo := halves(first.Addr())
+	hi, lo := toUint128(first.Addr())
 	lo, carry := bits.Add64(lo, n*Size, 0)
 	var b [16]byte
 	binary.BigEndian.PutUint64(b[:8], hi+carry)
@@ -84,8 +84,8 @@ func blockAfter(first netip.Prefix, n uint64) netip.Prefix {
 	return BlockOf(addr)
 }
 
-// halves returns an address as a 128-bit number, IPv4 in its mapped form.
-func halves(a netip.Addr) (hi, lo uint64) {
+// toUint128 returns an address as a 128-bit number. An IPv4 address is converted in its IPv4-mapped form.
+func toUint128(a netip.Addr) (hi, lo uint64) {
 	b := a.As16()
 	return binary.BigEndian.Uint64(b[:8]), binary.BigEndian.Uint64(b[8:])
 }

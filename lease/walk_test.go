@@ -46,7 +46,7 @@ func TestWalkVisitsEachBlockOfASmallSet(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			var got []string
-			for _, b := range newWalk(setOf(t, test.ranges...), "seed").from(0) {
+			for _, b := range newBlockWalk(setOf(t, test.ranges...), "seed").blocksFrom(0) {
 				got = append(got, b.String())
 			}
 			slices.Sort(got)
@@ -62,7 +62,7 @@ func TestWalkVisitsEachBlockOfASmallSet(t *testing.T) {
 // price of not remembering, and a claim finds it full the second time.
 func TestWalkMayVisitASharedBlockTwice(t *testing.T) {
 	seen := map[netip.Prefix]int{}
-	for _, b := range newWalk(setOf(t, "10.0.0.1-10.0.0.2", "10.0.0.9-10.0.0.20"), "seed").from(0) {
+	for _, b := range newBlockWalk(setOf(t, "10.0.0.1-10.0.0.2", "10.0.0.9-10.0.0.20"), "seed").blocksFrom(0) {
 		seen[b]++
 	}
 	if len(seen) != 2 || seen[netip.MustParsePrefix("10.0.0.0/28")] != 2 || seen[netip.MustParsePrefix("10.0.0.16/28")] != 1 {
@@ -81,9 +81,9 @@ func TestBlockCount(t *testing.T) {
 		"fd00::-fd00::ffff":                          1 << 12,
 		"fd00::-fd00::fffe:ffff":                     0xffff000,
 		"fd00::-fd00::f:ffff:ffff":                   1 << 32,
-		"fd00::-fd00::10:0:0":                        maxBlocks,
-		"fd00::-fd00:0:0:ffff::":                     maxBlocks,
-		"::-ffff:ffff:ffff:ffff:ffff:ffff:ffff:ffff": maxBlocks,
+		"fd00::-fd00::10:0:0":                        maxBlocksPerRange,
+		"fd00::-fd00:0:0:ffff::":                     maxBlocksPerRange,
+		"::-ffff:ffff:ffff:ffff:ffff:ffff:ffff:ffff": maxBlocksPerRange,
 		"fd00::ffff:ffff:ffff:ffff-fd00:0:0:1::":     2,
 	} {
 		if got := blockCount(netipx.MustParseIPRange(r)); got != want {
@@ -93,10 +93,10 @@ func TestBlockCount(t *testing.T) {
 }
 
 func TestWalkGoesOnAnywhereAndStillVisitsAll(t *testing.T) {
-	w := newWalk(setOf(t, "10.0.0.0-10.0.0.127"), "seed")
-	for begin := range w.total {
+	w := newBlockWalk(setOf(t, "10.0.0.0-10.0.0.127"), "seed")
+	for begin := range w.totalBlocks {
 		var got []netip.Prefix
-		for at, b := range w.from(begin) {
+		for at, b := range w.blocksFrom(begin) {
 			if len(got) == 0 && at != begin {
 				t.Errorf("from %d, it began at %d", begin, at)
 			}
@@ -114,9 +114,9 @@ func TestLargeSetsAreWalkedFromAPlaceOfTheNode(t *testing.T) {
 		set := setOf(t, ranges)
 		starts := map[netip.Prefix]bool{}
 		for _, node := range []string{"a", "b", "c", "d"} {
-			w := newWalk(set, node)
+			w := newBlockWalk(set, node)
 			n := 0
-			for _, b := range w.from(0) {
+			for _, b := range w.blocksFrom(0) {
 				if !set.Contains(b.Addr()) {
 					t.Fatalf("%s is not in %s", b, ranges)
 				}
@@ -165,7 +165,7 @@ func FuzzWalk(f *testing.F) {
 			t.Fatal(err)
 		}
 		got := map[netip.Prefix]bool{}
-		for _, block := range newWalk(set, seed).from(0) {
+		for _, block := range newBlockWalk(set, seed).blocksFrom(0) {
 			got[block] = true
 		}
 		if len(got) != len(want) {

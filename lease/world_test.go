@@ -105,7 +105,7 @@ func (n *node) restart() {
 	n.start()
 }
 
-// leases are those of the node.
+// leases returns the leases of the node.
 func (n *node) leases() lease.Leases { return n.w.cluster.Leases(n.id.UID) }
 
 // pass lets time go by.
@@ -130,7 +130,7 @@ func pool(name string, plenty int, ranges ...string) lease.Pool {
 type pod struct {
 	name, uid string
 	sticky    bool
-	// machine is that of a pod that runs one.
+	// machine names the virtual machine that the pod runs, if any.
 	machine string
 }
 

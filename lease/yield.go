@@ -31,7 +31,7 @@ func (l *Lessee) Yield(ctx context.Context, addrs []netip.Addr) error {
 	}
 	for addr := range l.freeAddrs() {
 		if want[addr] {
-			l.set(Entry{Addr: addr, State: Yielding, Since: l.now()})
+			l.setEntry(Entry{Addr: addr, State: Yielding, Since: l.now()})
 		}
 	}
 	l.mu.Unlock()
@@ -41,13 +41,13 @@ func (l *Lessee) Yield(ctx context.Context, addrs []netip.Addr) error {
 	return l.finishYields(ctx)
 }
 
-// finishYields ends the leases of all Yielding addresses. One call runs at a time: by
-// the time a second one gets to an address, it could be yielded, claimed again and in
+// finishYields ends the leases of all Yielding addresses. Only one call runs at a time: otherwise a slow call
+// could yield an address that another call has already yielded, and that has been claimed again and is in
 // use.
 func (l *Lessee) finishYields(ctx context.Context) error {
 	select {
-	case l.yields <- struct{}{}:
-		defer func() { <-l.yields }()
+	case l.yieldLock <- struct{}{}:
+		defer func() { <-l.yieldLock }()
 	case <-ctx.Done():
 		return fmt.Errorf("an earlier yield is still under way: %w", ctx.Err())
 	}
@@ -57,10 +57,10 @@ func (l *Lessee) finishYields(ctx context.Context) error {
 	if errs[0] != nil {
 		return errs[0]
 	}
-	for _, prefix := range l.yieldingIn() {
+	for _, prefix := range l.yieldingBlocks() {
 		var give Set
 		err := l.updateBlock(ctx, prefix, func(b *Block) error {
-			give = l.yielding(prefix)
+			give = l.yieldingAddrs(prefix)
 			b.Yield(l.node.UID, give)
 			return nil
 		})
@@ -68,13 +68,13 @@ func (l *Lessee) finishYields(ctx context.Context) error {
 			errs = append(errs, fmt.Errorf("yield in %s: %w", Name(prefix), err))
 			continue
 		}
-		l.yielded(prefix, give)
+		l.dropYielded(prefix, give)
 	}
 	return errors.Join(append(errs, l.flush())...)
 }
 
-// yieldingIn returns the blocks that have Yielding addresses, in order.
-func (l *Lessee) yieldingIn() []netip.Prefix {
+// yieldingBlocks returns the blocks that have Yielding addresses, in order.
+func (l *Lessee) yieldingBlocks() []netip.Prefix {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	in := map[netip.Prefix]bool{}
@@ -86,27 +86,27 @@ func (l *Lessee) yieldingIn() []netip.Prefix {
 	return slices.SortedFunc(maps.Keys(in), netip.Prefix.Compare)
 }
 
-// yielding returns the Yielding addresses of a block.
-func (l *Lessee) yielding(prefix netip.Prefix) Set {
+// yieldingAddrs returns the Yielding addresses of a block.
+func (l *Lessee) yieldingAddrs(prefix netip.Prefix) Set {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	var give Set
 	for addr, e := range l.entries {
 		if e.State == Yielding && BlockOf(addr) == prefix {
-			give |= only(Offset(addr))
+			give |= singleOffset(Offset(addr))
 		}
 	}
 	return give
 }
 
-// yielded drops the entries of yielded addresses.
-func (l *Lessee) yielded(prefix netip.Prefix, gone Set) {
+// dropYielded drops the entries of yielded addresses.
+func (l *Lessee) dropYielded(prefix netip.Prefix, gone Set) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for addr, e := range l.entries {
 		if e.State == Yielding && BlockOf(addr) == prefix && gone.Has(Offset(addr)) {
-			l.drop(addr)
-			delete(l.freed, addr)
+			l.dropEntry(addr)
+			delete(l.freedAt, addr)
 		}
 	}
 }

@@ -8,9 +8,9 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// setBack gives a block its content of an earlier time again, and starts the processes of all
-// nodes anew, without their leases.
-func (w *world) setBack(then lease.Block) {
+// restoreBlock gives a block its content of an earlier time again, and starts the processes of all
+// nodes again, without their leases.
+func (w *world) restoreBlock(then lease.Block) {
 	w.Helper()
 	then.Version = w.block(then.Prefix().Addr()).Version
 	if _, err := w.cluster.PutBlock(w.Context(), then); err != nil {
@@ -21,8 +21,8 @@ func (w *world) setBack(then lease.Block) {
 	}
 }
 
-// restate restates the journal, and fails unless so many blocks are left.
-func (n *node) restate(left int) {
+// replay replays the journal, and fails unless so many blocks are left.
+func (n *node) replay(left int) {
 	n.w.Helper()
 	in := n.Journaled()
 	for _, b := range n.leases().Blocks {
@@ -56,11 +56,11 @@ func TestAddressOfARunningPodIsLeasedAgain(t *testing.T) {
 		}
 		one := b.add(w.pod("one", b), p)
 		two := b.add(w.pod("two", b), p)
-		w.setBack(then)
+		w.restoreBlock(then)
 
-		b.restate(1) // a leases one of them, as it did then
-		a.restate(0)
-		b.restate(0)
+		b.replay(1) // a leases one of them, as it did then
+		a.replay(0)
+		b.replay(0)
 		for _, s := range []sandbox{one, two} {
 			w.wantLessee(s.addrs[0], b)
 		}
@@ -80,9 +80,9 @@ func TestAddressOfAnIdentityIsPinnedToItAgain(t *testing.T) {
 		a.del(s)
 
 		moved := b.add(w.member("web-0", b), p)
-		w.setBack(then)
-		b.restate(0) // a has at most retained it
-		a.restate(1)
+		w.restoreBlock(then)
+		b.replay(0) // a has at most retained it
+		a.replay(1)
 		w.wantLessee(moved.addrs[0], b)
 
 		b.start()
@@ -90,14 +90,14 @@ func TestAddressOfAnIdentityIsPinnedToItAgain(t *testing.T) {
 		w.change(s.addrs[0], func(b *lease.Block) error { return b.MarkReleasing(s.addrs[0], s.identity()) })
 		w.change(s.addrs[0], func(b *lease.Block) error { return b.Unpin(s.addrs[0], s.identity()) })
 		b.boot()
-		b.restate(0)
+		b.replay(0)
 		if pin, _ := w.pinAt(s.addrs[0]); pin.Identity != s.identity() || pin.Releasing {
 			t.Errorf("a retained address has the pin %+v", pin)
 		}
 	})
 }
 
-// The earlier pod ends after the later one has got the address, and the API server is set back
+// The earlier pod ends after the later one has got the address, and etcd is restored
 // to a state in which there is only the earlier one.
 func TestAddressThatHasMovedIsNotClaimedBack(t *testing.T) {
 	history(t, func(w *world) {
@@ -111,9 +111,9 @@ func TestAddressThatHasMovedIsNotClaimedBack(t *testing.T) {
 			t.Fatal(err)
 		}
 		a.tidy()
-		w.setBack(then)
-		b.restate(0)
-		a.restate(0)
+		w.restoreBlock(then)
+		b.replay(0)
+		a.replay(0)
 		w.wantLessee(s.addrs[0], b)
 		a.wantNoRecall(earlier)
 	})
@@ -138,8 +138,8 @@ func TestAddressGoesToTheIdentityThatHadItOnlyIfItIsFree(t *testing.T) {
 				if free {
 					a.del(next)
 				}
-				w.setBack(then)
-				a.restate(0)
+				w.restoreBlock(then)
+				a.replay(0)
 				if pin, pinned := w.pinAt(addr); pinned != free || free && pin.Identity != s.identity() {
 					t.Errorf("the address has the pin %+v, %t", pin, pinned)
 				}
@@ -183,14 +183,14 @@ func TestAddressThatAnotherNodeHadNotGivenBackIsLeasedLater(t *testing.T) {
 			t.Fatal(err)
 		}
 		s = b.add(w.pod("one", b), p)
-		w.setBack(then)
-		b.restate(1)
+		w.restoreBlock(then)
+		b.replay(1)
 		b.start()
 		in := []netip.Prefix{lease.BlockOf(s.addrs[0])}
 		if left, err := b.Reclaim(w.Context(), in); err != nil || len(left) != 1 {
 			t.Errorf("left %v, %v while the other node has not restated its journal", left, err)
 		}
-		a.restate(0)
+		a.replay(0)
 		if left, err := b.Reclaim(w.Context(), in); err != nil || len(left) != 0 {
 			t.Errorf("left %v, %v", left, err)
 		}

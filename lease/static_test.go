@@ -12,31 +12,31 @@ import (
 )
 
 // choosing returns a request for static addresses.
-func (p pod) choosing(container string, from lease.Pool, chosen ...string) lease.Request {
+func (p pod) choosing(container string, from lease.Pool, static ...string) lease.Request {
 	r := p.request(container, from)
 	r.OnlyChosen = true
-	for _, text := range chosen {
+	for _, text := range static {
 		r.Chosen = append(r.Chosen, addr(text))
 	}
 	return r
 }
 
 // choose is an ADD that must get the address.
-func (n *node) choose(p pod, container string, from lease.Pool, chosen string) {
+func (n *node) choose(p pod, container string, from lease.Pool, static string) {
 	n.w.Helper()
-	got, err := n.Acquire(n.w.Context(), p.choosing(container, from, chosen))
-	if err != nil || len(got) != 1 || got[0].Addr != addr(chosen) {
-		n.w.Fatalf("%s chose %s and got %v, %v\n%s", p.name, chosen, got, err, n.w)
+	got, err := n.Acquire(n.w.Context(), p.choosing(container, from, static))
+	if err != nil || len(got) != 1 || got[0].Addr != addr(static) {
+		n.w.Fatalf("%s chose %s and got %v, %v\n%s", p.name, static, got, err, n.w)
 	}
 }
 
 // wantTaken is an ADD that must fail because the address is taken.
-func (n *node) wantTaken(p pod, container string, from lease.Pool, chosen string) *lease.TakenError {
+func (n *node) wantTaken(p pod, container string, from lease.Pool, static string) *lease.TakenError {
 	n.w.Helper()
-	got, err := n.Acquire(n.w.Context(), p.choosing(container, from, chosen))
+	got, err := n.Acquire(n.w.Context(), p.choosing(container, from, static))
 	taken, ok := errors.AsType[*lease.TakenError](err)
 	if !ok {
-		n.w.Fatalf("%s chose %s, which is taken, and got %v, %v\n%s", p.name, chosen, got, err, n.w)
+		n.w.Fatalf("%s chose %s, which is taken, and got %v, %v\n%s", p.name, static, got, err, n.w)
 	}
 	return taken
 }
@@ -126,23 +126,23 @@ func TestPlacementLeavesAnAddressThatAPodHasPinnedFirst(t *testing.T) {
 		a := w.node("a")
 		p := pool("p", 16, "10.0.0.0-10.0.0.15")
 		a.add(w.pod("any", a), p)
-		var chosen netip.Addr
+		var static netip.Addr
 		w.fault = func(c leasetest.Call) leasetest.Fault {
-			if c.Method == "PutBlock" && !chosen.IsValid() {
+			if c.Method == "PutBlock" && !static.IsValid() {
 				for _, e := range a.Entries() {
 					if e.State == lease.Placing {
-						chosen = e.Addr
-						w.hold(chosen.String(), singlePod("waits"))
+						static = e.Addr
+						w.hold(static.String(), singlePod("waits"))
 					}
 				}
 			}
 			return leasetest.Fault{}
 		}
-		if s := a.add(w.member("db-0", a), p); !chosen.IsValid() || s.addrs[0] == chosen {
-			w.Errorf("db-0 got %v, and the other pod has pinned %s", s.addrs, chosen)
+		if s := a.add(w.member("db-0", a), p); !static.IsValid() || s.addrs[0] == static {
+			w.Errorf("db-0 got %v, and the other pod has pinned %s", s.addrs, static)
 		}
 		a.exchange()
-		if block := w.block(chosen); block.LeasedTo(a.id.UID).Has(lease.Offset(chosen)) {
+		if block := w.block(static); block.LeasedTo(a.id.UID).Has(lease.Offset(static)) {
 			w.Errorf("the address is not yielded\n%s", w)
 		}
 	})

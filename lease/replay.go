@@ -1,0 +1,177 @@
+package lease
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"net/netip"
+	"slices"
+)
+
+// Restate replays the journal into the blocks at the prefixes, after a restore of etcd. It ends the leases of
+// addresses that the journal does not have, because another node may have claimed them since the snapshot.
+// Addresses in the journal are leased again, and pinned again to their identities.
+//
+// Another node may still lease such an address in the restored state. That node yields the address when it
+// replays its own journal. Restate returns the prefixes of these blocks, and of blocks for which it failed,
+// and the caller retries them. With takeOver it does not wait for the address of an identity whose pod is on
+// this node, because the other node has at most retained it. Set takeOver in one call only: the nodes of two
+// pods of one virtual machine would keep taking the address from each other.
+//
+// Call it before [Lessee.Start].
+func (l *Lessee) Restate(ctx context.Context, in []netip.Prefix, takeOver bool) (left []netip.Prefix, err error) {
+	var errs []error
+	for _, prefix := range in {
+		l.markCacheStale(prefix)
+		waiting, err := l.replayBlock(ctx, prefix, takeOver, func(b *Block) []Entry {
+			journal := slices.DeleteFunc(l.entriesInBlock(prefix), func(e Entry) bool { return e.Moved })
+			b.removeFromLease(l.node.UID, b.LeasedTo(l.node.UID)&^entryAddrSet(journal))
+			return journal
+		})
+		if err != nil {
+			errs = append(errs, fmt.Errorf("restate the leases in %s: %w", Name(prefix), err))
+		}
+		if err != nil || waiting != 0 {
+			left = append(left, prefix)
+		}
+	}
+	return left, errors.Join(errs...)
+}
+
+// replayBlock updates a block until it agrees with the journal, and returns the addresses that another node
+// still leases. The function journal returns the entries to replay, and may change the block first. Calls for
+// one block run one at a time, because two of them together would make more changes in one update than the
+// API server allows.
+func (l *Lessee) replayBlock(
+	ctx context.Context, prefix netip.Prefix, takeOver bool, journal func(*Block) []Entry,
+) (waiting Set, err error) {
+	done, err := l.lockTakeOvers(ctx, prefix)
+	if err != nil {
+		return 0, err
+	}
+	defer done()
+	for more := true; more && err == nil; {
+		err = l.updateBlock(ctx, prefix, func(b *Block) error {
+			waiting, more = b.replayJournal(l.node, journal(b), takeOver)
+			return nil
+		})
+	}
+	return waiting, err
+}
+
+// Journaled returns the blocks in which the journal has addresses, in order.
+func (l *Lessee) Journaled() []netip.Prefix {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	in := map[netip.Prefix]bool{}
+	for addr := range l.entries {
+		in[BlockOf(addr)] = true
+	}
+	return slices.SortedFunc(maps.Keys(in), netip.Prefix.Compare)
+}
+
+// Reclaim leases the addresses that this node's pods use in the given blocks again. Call it after
+// [Lessee.Start]. Like [Lessee.Restate], it returns the prefixes to retry.
+func (l *Lessee) Reclaim(ctx context.Context, in []netip.Prefix) (left []netip.Prefix, err error) {
+	var errs []error
+	for _, prefix := range in {
+		l.markCacheStale(prefix)
+		waiting, err := l.reclaim(ctx, prefix, func(e *Entry) bool { return e.State == Assigned })
+		if errs = append(errs, err); err != nil || waiting != 0 {
+			left = append(left, prefix)
+		}
+	}
+	return left, errors.Join(errs...)
+}
+
+// reclaim leases the addresses of a block's matching journal entries again, and returns the addresses among
+// them that another node leases. A node that is not ready ([Lessee.Ready]) may have been fenced, and reclaims
+// nothing.
+func (l *Lessee) reclaim(ctx context.Context, prefix netip.Prefix, match func(*Entry) bool) (waiting Set, err error) {
+	journal := slices.DeleteFunc(l.entriesInBlock(prefix), func(e Entry) bool { return !match(&e) })
+	if len(journal) == 0 {
+		return 0, nil
+	}
+	if err := l.Ready(); err != nil {
+		return 0, err
+	}
+	waiting, err = l.replayBlock(ctx, prefix, false, func(*Block) []Entry { return journal })
+	if err != nil {
+		return 0, fmt.Errorf("lease addresses of %s again: %w", Name(prefix), err)
+	}
+	return waiting, nil
+}
+
+// entriesInBlock returns the journal's entries in a block, except addresses that are being yielded.
+func (l *Lessee) entriesInBlock(prefix netip.Prefix) []Entry {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	var in []Entry
+	for addr, e := range l.entries {
+		if BlockOf(addr) == prefix && e.State != Yielding {
+			in = append(in, e)
+		}
+	}
+	slices.SortFunc(in, compareByAddr)
+	return in
+}
+
+func entryAddrSet(of []Entry) (s Set) {
+	for _, e := range of {
+		s |= singleOffset(Offset(e.Addr))
+	}
+	return s
+}
+
+// replayJournal brings the block one update closer to a node's journal: it leases the journal's addresses to
+// the node, and pins them to their identities. Only one pinned address changes its lessee per update, as in
+// any take-over, and another identity's pin is marked before it is removed. more reports that another update
+// is needed, and waiting holds the addresses that another node leases.
+func (b *Block) replayJournal(node Node, journal []Entry, takeOver bool) (waiting Set, more bool) {
+	moved := false
+	for _, e := range journal {
+		at := singleOffset(Offset(e.Addr))
+		owned := e.State == Assigned || e.State == Retained
+		pin, pinned := b.PinAt(e.Addr)
+		own := pinned && pin.Identity.Same(e.Identity())
+		if pinned && !own && !owned {
+			continue // The address was free here, so it returns to the identity of the pin.
+		}
+		lessee, leased := b.LesseeOf(e.Addr)
+		mayTakeOver := takeOver && own && e.State == Assigned && !e.Prepared()
+		switch here := lessee.UID == node.UID; {
+		case leased && !here && !mayTakeOver:
+			waiting |= at
+			continue
+		case pinned && !here && moved:
+			more = true
+			continue
+		case pinned && !here:
+			moved = true
+			b.removeFromLease(lessee.UID, at)
+			more = more || !own
+		case pinned && !own:
+			b.advancePinRemoval(pin)
+			more = true
+			continue
+		}
+		b.addToLease(node, at)
+		mayPin := own || !pinned
+		if owned && e.Sticky && mayPin {
+			// Pin cannot fail: the address is leased here, and has no other pin.
+			_ = b.Pin(node.UID, e.Addr, e.Identity())
+		}
+	}
+	return waiting, more
+}
+
+// advancePinRemoval performs the next of the two steps that remove an outdated pin: it marks the pin, or
+// removes a marked pin.
+func (b *Block) advancePinRemoval(p Pin) {
+	if p.Releasing {
+		_ = b.Unpin(p.Addr, p.Identity) // Neither step can fail, because the block has this pin.
+		return
+	}
+	_ = b.MarkReleasing(p.Addr, p.Identity)
+}

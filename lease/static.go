@@ -1,0 +1,198 @@
+package lease
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/netip"
+	"slices"
+	"time"
+)
+
+// A pod may ask for a static address ([Request.Chosen]). If the address is free, the pod's node leases it and
+// assigns it like any other. Another node may lease it, though, either as a spare or for a pod, and only that
+// node's journal knows which. So the address is pinned to the waiting pod ([KindPod]): no node assigns it to
+// another pod from then on, and its lessee yields it once it is free there (yieldPinnedToPods). The pod's
+// node then takes the lease over and removes the pin.
+
+// TakenError means that a requested static address is in use, or is kept for an identity.
+type TakenError struct {
+	Addr netip.Addr
+	// Holder is the identity that the address is pinned to, or the zero value if there is no pin. A holder of
+	// [KindPod] is a pod that had the address before any node leased it, or that waits for it.
+	Holder Identity
+	// Node is the node that leases the address, the zero value for none.
+	Node Node
+	// Entry is the journal's entry of the address. Its Addr is not valid if this node does not
+	// lease the address.
+	Entry Entry
+}
+
+// Error names the holder of the address, as far as it is known.
+func (e *TakenError) Error() string {
+	foreign, isForeign := e.Holder.Foreign()
+	switch {
+	case isForeign:
+		return fmt.Sprintf("%s is taken by %s", e.Addr, foreign)
+	case e.Entry.Addr.IsValid() && e.Entry.Pod != "":
+		return fmt.Sprintf("%s is taken: pod %s/%s has it", e.Addr, e.Entry.Namespace, e.Entry.PodName())
+	case e.Holder.Kind == KindPod:
+		return fmt.Sprintf("%s is taken: it is kept for pod %s/%s", e.Addr, e.Holder.Namespace, e.Holder.Pod)
+	case e.Holder != Identity{}:
+		return fmt.Sprintf("%s is taken: it belongs to %s/%s (%s)", e.Addr, e.Holder.Namespace, e.Holder.Pod, e.Holder.Interface)
+	case e.Node != Node{}:
+		return fmt.Sprintf("%s is taken: node %s leases it", e.Addr, e.Node.Name)
+	}
+	return fmt.Sprintf("%s is taken", e.Addr)
+}
+
+// InConflict reports whether an external host uses the address, so that waiting
+// for a moment cannot help.
+func (e *TakenError) InConflict() bool { return e.Holder.Kind == KindForeign || e.Entry.InConflict() }
+
+// staticAddrFor returns the static address that the request asks for in the IP family of pools.
+func (r *Request) staticAddrFor(pools []Pool) (netip.Addr, bool) {
+	for _, addr := range r.Chosen {
+		if isFamilyOfPools(pools, addr) {
+			return addr, true
+		}
+	}
+	return netip.Addr{}, false
+}
+
+// allowsAddr reports whether addr is compatible with the request's static addresses: the request names no
+// other address of the same IP family.
+func (r *Request) allowsAddr(addr netip.Addr) bool {
+	return !slices.ContainsFunc(r.Chosen, func(c netip.Addr) bool { return c.Is4() == addr.Is4() && c != addr })
+}
+
+// lacksStaticAddr reports whether the request insists on its static addresses ([Request.OnlyChosen]) and one
+// of them is missing from found.
+func (r *Request) lacksStaticAddr(found []Entry) bool {
+	return r.OnlyChosen && slices.ContainsFunc(r.Chosen, func(c netip.Addr) bool {
+		return !slices.ContainsFunc(found, func(e Entry) bool { return e.Addr == c })
+	})
+}
+
+// recoverOwnPin reports whether err says that a static address is pinned to the request's own identity. That
+// happens if the endpoint was deleted and no lessee has recreated it. recoverOwnPin then adds the address to
+// r.missingFromEndpoint, so that the next attempt takes it over.
+func (r *Request) recoverOwnPin(err error, families [][]Pool) bool {
+	taken, ok := errors.AsType[*TakenError](err)
+	if !ok || !taken.Holder.Same(r.identity()) {
+		return false
+	}
+	for _, p := range slices.Concat(families...) {
+		if p.Ranges.Contains(taken.Addr) {
+			pinned := EndpointAddress{Interface: r.Owner.Interface, Addr: taken.Addr, Detail: p.Detail(taken.Addr)}
+			r.missingFromEndpoint = append(r.missingFromEndpoint, pinned)
+			return true
+		}
+	}
+	return false
+}
+
+// waitingIdentity returns the identity that a static address is pinned to while the pod waits for it.
+func (r *Request) waitingIdentity() Identity {
+	return cmp.Or(r.HeldFor, Identity{Namespace: r.Namespace, Pod: cmp.Or(r.Bearer, r.Pod), Interface: r.Owner.Interface, Kind: KindPod})
+}
+
+// pickStatic marks a static address busy and returns its entry. It fails with a [*TakenError] if the address
+// is not free.
+func (l *Lessee) pickStatic(ctx context.Context, r *Request, pools []Pool, addr netip.Addr) (Entry, error) {
+	i := slices.IndexFunc(pools, func(p Pool) bool { return p.Ranges.Contains(addr) })
+	if i < 0 {
+		return Entry{}, fmt.Errorf("no pool of the request has %s", addr)
+	}
+	if pools[i].Unsurveyed {
+		return Entry{}, fmt.Errorf("pool %q: %w", pools[i].Name, ErrUnsurveyed)
+	}
+	l.expireCoolDowns()
+	if !l.reserveFree(addr) {
+		if err := l.claimStatic(ctx, r, addr); err != nil {
+			return Entry{}, err
+		}
+	}
+	return r.entry(addr, "", time.Time{}, pools[i].Detail(addr)), nil
+}
+
+// claimStatic leases a static address and marks it busy. If the address is taken, claimStatic pins it to the
+// waiting pod instead. That pin stays until the pod has an address of each family
+// ([Lessee.removeWaitingPin]).
+func (l *Lessee) claimStatic(ctx context.Context, r *Request, addr netip.Addr) error {
+	done, err := l.lockTakeOvers(ctx, BlockOf(addr))
+	if err != nil {
+		return err
+	}
+	defer done()
+	entry, unused := l.reserveUnused(addr)
+	taken := &TakenError{Addr: addr, Entry: entry}
+	got := false
+	err = l.updateBlock(ctx, BlockOf(addr), func(b *Block) error {
+		got = b.Choose(l.node, addr, r.waitingIdentity(), unused)
+		pin, _ := b.PinAt(addr)
+		taken.Holder = pin.Identity
+		taken.Node, _ = b.LesseeOf(addr)
+		return nil
+	})
+	if got && err == nil {
+		return nil
+	}
+	if unused {
+		l.unreserve([]Entry{{Addr: addr}})
+	}
+	if err != nil {
+		return fmt.Errorf("claim %s: %w", addr, err)
+	}
+	if taken.Holder == r.waitingIdentity() {
+		taken.Holder = Identity{}
+	}
+	return taken
+}
+
+// removeWaitingPin removes the pin that kept a static address for the request's pod while the pod waited, if
+// there is such a pin. The caller has marked the address busy.
+func (l *Lessee) removeWaitingPin(ctx context.Context, r *Request, addr netip.Addr) error {
+	l.mu.Lock()
+	pin, _ := l.cachedPin(addr)
+	l.mu.Unlock()
+	if pin.Identity != r.waitingIdentity() {
+		return nil
+	}
+	return l.removePins(ctx, []Pin{pin})
+}
+
+// reserveUnused marks an address busy, whether it is leased or not. If the address is already busy or has a
+// journal entry, reserveUnused returns that entry and false instead.
+func (l *Lessee) reserveUnused(addr netip.Addr) (e Entry, ok bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if e, ok := l.entries[addr]; ok || l.busy[addr] {
+		return e, false
+	}
+	l.busy[addr] = true
+	return Entry{}, true
+}
+
+// yieldPinnedToPods marks unused addresses that are pinned to single pods ([KindPod]) as Yielding, because no
+// pod of this node can get them.
+func (l *Lessee) yieldPinnedToPods() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, v := range l.blocks {
+		for _, p := range v.block.Pins {
+			if _, used := l.entries[p.Addr]; p.Identity.Kind == KindPod && !used && !l.busy[p.Addr] && l.isLeased(p.Addr) {
+				l.setEntry(Entry{Addr: p.Addr, State: Yielding, Since: l.now()})
+			}
+		}
+	}
+}
+
+// abandonPlacement drops the entry of an address that another pod has pinned during its placement. No pod has
+// received the address.
+func (l *Lessee) abandonPlacement(addr netip.Addr) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.dropEntry(addr)
+}
