@@ -13,12 +13,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// apply configures both namespaces. It keeps what is already correct, so it can
-// be repeated after a partial run. It removes old routes only after it has
-// added their replacements.
+// apply configures the pod's and the node's network namespace. It keeps what is already correct, so it can be
+// repeated after a partial run. It removes old routes only after it has added their replacements.
 func (p *plan) apply(node, pod *namespace) error {
 	if p.pair != nil {
-		if err := p.pair.make(node, pod); err != nil {
+		if err := p.pair.createOrAdjust(node, pod); err != nil {
 			return err
 		}
 	}
@@ -28,12 +27,12 @@ func (p *plan) apply(node, pod *namespace) error {
 	if err := p.pod.apply(pod, p.pair, podVeth); err != nil {
 		return fmt.Errorf("in the pod: %w", err)
 	}
-	if err := applyMarks(pod, p.pod.marks); err != nil {
+	if err := applyMarks(pod, p.pod.markFamilies); err != nil {
 		return fmt.Errorf("in the pod: %w", err)
 	}
 	host := ""
 	if p.pair != nil {
-		host = p.pair.host
+		host = p.pair.hostName
 	}
 	if err := p.node.apply(node, p.pair, host); err != nil {
 		return fmt.Errorf("on the node: %w", err)
@@ -41,7 +40,7 @@ func (p *plan) apply(node, pod *namespace) error {
 	return nil
 }
 
-// applyNIC sets MAC address and transmit queue of the interface.
+// applyNIC sets the MAC address and the transmit queue length of the pod's interface.
 func (p *plan) applyNIC(pod *namespace) error {
 	nic, err := pod.LinkByName(p.nic)
 	if err != nil {
@@ -56,20 +55,20 @@ func (p *plan) applyNIC(pod *namespace) error {
 			return fmt.Errorf("set the MAC address of %s to %s, for podMACPrefix (interfaces of type %s may not support that): %w", p.nic, mac, nic.Type(), err)
 		}
 	}
-	if p.queue > 0 && nic.Attrs().TxQLen != p.queue {
-		if err := pod.LinkSetTxQLen(nic, p.queue); err != nil {
-			return fmt.Errorf("set the transmit queue of %s to %d: %w", p.nic, p.queue, err)
+	if p.txQueueLen > 0 && nic.Attrs().TxQLen != p.txQueueLen {
+		if err := pod.LinkSetTxQLen(nic, p.txQueueLen); err != nil {
+			return fmt.Errorf("set the transmit queue of %s to %d: %w", p.nic, p.txQueueLen, err)
 		}
 	}
 	return nil
 }
 
-// apply configures one namespace. It sets the sysctls of a veth end before it
-// sets the interface up.
-func (d *side) apply(in *namespace, p *pair, end string) error {
+// apply configures the namespace in. If p is not nil, apply also sets the veth interface named end up, after
+// it has set the sysctls.
+func (d *namespacePlan) apply(in *namespace, p *vethPair, end string) error {
 	if err := in.netns.Do(func(ns.NetNS) error {
-		if d.ipv6 != "" {
-			if err := enableIPv6(d.ipv6); err != nil {
+		if d.enableIPv6On != "" {
+			if err := enableIPv6(d.enableIPv6On); err != nil {
 				return err
 			}
 		}
@@ -83,7 +82,7 @@ func (d *side) apply(in *namespace, p *pair, end string) error {
 		return err
 	}
 	if p != nil {
-		if err := in.up(end); err != nil {
+		if err := in.setLinkUp(end); err != nil {
 			return err
 		}
 	}
@@ -92,16 +91,16 @@ func (d *side) apply(in *namespace, p *pair, end string) error {
 			return err
 		}
 	}
-	now, err := in.read()
+	now, err := in.readState()
 	if err != nil {
 		return err
 	}
 	return d.applyRouting(in, now)
 }
 
-// applyRouting changes neighbours, routes and rules of a namespace in the
-// state now.
-func (d *side) applyRouting(in *namespace, now *state) error {
+// applyRouting adds the planned neighbours, routes and rules to a namespace, and removes the stale ones. now
+// is the current state of the namespace.
+func (d *namespacePlan) applyRouting(in *namespace, now *state) error {
 	for _, step := range []func(*namespace, *state) error{d.applyNeighbours, d.applyRoutes, d.applyRules, d.removeStale} {
 		if err := step(in, now); err != nil {
 			return err
@@ -110,7 +109,7 @@ func (d *side) applyRouting(in *namespace, now *state) error {
 	return nil
 }
 
-func (ns *namespace) up(name string) error {
+func (ns *namespace) setLinkUp(name string) error {
 	l, err := ns.LinkByName(name)
 	if err == nil {
 		err = ns.LinkSetUp(l)
@@ -121,7 +120,7 @@ func (ns *namespace) up(name string) error {
 	return nil
 }
 
-func (ns *namespace) addAddress(a ownAddress) error {
+func (ns *namespace) addAddress(a plannedAddress) error {
 	l, err := ns.LinkByName(a.dev)
 	if err == nil {
 		addr := &netlink.Addr{IPNet: netipx.PrefixIPNet(a.prefix)}
@@ -138,12 +137,12 @@ func (ns *namespace) addAddress(a ownAddress) error {
 	return nil
 }
 
-func (d *side) applyNeighbours(in *namespace, now *state) error {
+func (d *namespacePlan) applyNeighbours(in *namespace, now *state) error {
 	for _, n := range d.neighbours {
 		if slices.Contains(now.neighbours, n) {
 			continue
 		}
-		entry, err := n.kernel(now)
+		entry, err := n.toNetlink(now)
 		if err == nil {
 			err = in.NeighSet(entry)
 		}
@@ -154,7 +153,7 @@ func (d *side) applyNeighbours(in *namespace, now *state) error {
 	return nil
 }
 
-func (n neighbour) kernel(now *state) (*netlink.Neigh, error) {
+func (n neighbour) toNetlink(now *state) (*netlink.Neigh, error) {
 	l := now.link(n.dev)
 	if l == nil {
 		return nil, fmt.Errorf("there is no interface %s", n.dev)
@@ -171,12 +170,12 @@ func (n neighbour) kernel(now *state) (*netlink.Neigh, error) {
 	return entry, err
 }
 
-func (d *side) applyRoutes(in *namespace, now *state) error {
+func (d *namespacePlan) applyRoutes(in *namespace, now *state) error {
 	for _, r := range d.routes {
-		if slices.ContainsFunc(now.routes, r.is) {
+		if slices.ContainsFunc(now.routes, r.matches) {
 			continue
 		}
-		entry, err := r.kernel(now)
+		entry, err := r.toNetlink(now)
 		if err == nil {
 			err = in.RouteReplace(entry)
 		}
@@ -187,19 +186,20 @@ func (d *side) applyRoutes(in *namespace, now *state) error {
 	return nil
 }
 
-// is reports whether a planned route equals an existing one.
-func (r route) is(there route) bool {
-	return r.leadsLike(there) && r.gateway == there.gateway && (r.source == there.source || !r.source.IsValid()) &&
-		(r.mtu == there.mtu && r.advMSS == there.advMSS)
+// matches reports whether an existing route satisfies the planned route r.
+func (r route) matches(existing route) bool {
+	sourceMatches := r.source == existing.source || !r.source.IsValid()
+	return r.sameDestinationAndDev(existing) && r.gateway == existing.gateway && sourceMatches && r.mtu == existing.mtu && r.advMSS == existing.advMSS
 }
 
-// leadsLike reports whether a planned route and an existing one have the same
-// destination and interface.
-func (r route) leadsLike(there route) bool {
-	return r.table == there.table && r.destination == there.destination && r.dev == there.dev && (r.metric == 0 || r.metric == there.metric)
+// sameDestinationAndDev reports whether an existing route has the table, destination and interface of the
+// planned route r, and its metric if r sets one.
+func (r route) sameDestinationAndDev(existing route) bool {
+	metricMatches := r.metric == 0 || r.metric == existing.metric
+	return r.table == existing.table && r.destination == existing.destination && r.dev == existing.dev && metricMatches
 }
 
-func (r route) kernel(now *state) (*netlink.Route, error) {
+func (r route) toNetlink(now *state) (*netlink.Route, error) {
 	l := now.link(r.dev)
 	if l == nil {
 		return nil, fmt.Errorf("there is no interface %s", r.dev)
@@ -215,28 +215,28 @@ func (r route) kernel(now *state) (*netlink.Route, error) {
 	return entry, nil
 }
 
-// stdIP returns nil for the zero Addr.
+// stdIP converts an address to a net.IP. The zero Addr becomes nil.
 func stdIP(addr netip.Addr) net.IP { return addr.AsSlice() }
 
-func (d *side) applyRules(in *namespace, now *state) error {
+func (d *namespacePlan) applyRules(in *namespace, now *state) error {
 	for _, r := range d.rules {
-		if slices.ContainsFunc(now.rules, r.is) {
+		if slices.ContainsFunc(now.rules, r.matches) {
 			continue
 		}
-		if err := in.RuleAdd(r.kernel()); err != nil && !errors.Is(err, unix.EEXIST) {
+		if err := in.RuleAdd(r.toNetlink()); err != nil && !errors.Is(err, unix.EEXIST) {
 			return fmt.Errorf("add the rule %d for table %d: %w", r.priority, r.table, err)
 		}
 	}
 	return nil
 }
 
-// is reports whether a planned rule equals an existing one, of any protocol.
-func (r rule) is(there rule) bool {
-	there.protocol = r.protocol
-	return r == there
+// matches reports whether an existing rule equals the planned rule r, ignoring the protocol.
+func (r rule) matches(existing rule) bool {
+	existing.protocol = r.protocol
+	return r == existing
 }
 
-func (r rule) kernel() *netlink.Rule {
+func (r rule) toNetlink() *netlink.Rule {
 	entry := netlink.NewRule()
 	entry.Family, entry.Priority, entry.Table, entry.Mark, entry.Protocol = netlink.FAMILY_V4, r.priority, r.table, r.mark, uint8(r.protocol)
 	if r.family == ipv6 {
@@ -248,11 +248,10 @@ func (r rule) kernel() *netlink.Rule {
 	return entry
 }
 
-// removeStale removes old routes and neighbours. It ignores those that are
-// gone.
-func (d *side) removeStale(in *namespace, now *state) error {
+// removeStale deletes the stale routes and neighbours of the plan. An entry that is already gone is no error.
+func (d *namespacePlan) removeStale(in *namespace, now *state) error {
 	for _, r := range d.staleRoutes {
-		entry, err := r.kernel(now)
+		entry, err := r.toNetlink(now)
 		if err == nil {
 			entry.Flags, entry.Protocol = 0, 0
 			err = in.RouteDel(entry)
@@ -262,7 +261,7 @@ func (d *side) removeStale(in *namespace, now *state) error {
 		}
 	}
 	for _, n := range d.staleNeighbours {
-		entry, err := n.kernel(now)
+		entry, err := n.toNetlink(now)
 		if err == nil {
 			err = in.NeighDel(entry)
 		}

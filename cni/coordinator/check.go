@@ -10,28 +10,28 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// missing describes everything in the plan that the namespaces lack.
-func (p *plan) missing(node, pod *namespace) ([]string, error) {
+// listMissing describes each part of the plan that is missing in the pod or on the node.
+func (p *plan) listMissing(node, pod *namespace) ([]string, error) {
 	var all []string
 	if p.pair != nil {
-		outer, inner, err := p.pair.find(node, pod)
+		outer, inner, err := p.pair.findEnds(node, pod)
 		if err != nil {
 			return nil, err
 		}
-		if outer == nil || inner == nil || !paired(outer, inner) {
+		if outer == nil || inner == nil || !areVethPeers(outer, inner) {
 			// Without the pair, all its routes and neighbours are missing too.
-			return []string{fmt.Sprintf("the veth pair of %s on the node and %s", p.pair.host, podVeth)}, nil
+			return []string{fmt.Sprintf("the veth pair of %s on the node and %s", p.pair.hostName, podVeth)}, nil
 		}
 	}
-	inPod, err := p.pod.missing(pod)
+	inPod, err := p.pod.listMissing(pod)
 	if err != nil {
 		return nil, fmt.Errorf("read the network state of the pod: %w", err)
 	}
-	marks, err := missingMarks(pod, p.pod.marks)
+	marks, err := missingMarks(pod, p.pod.markFamilies)
 	if err != nil {
 		return nil, err
 	}
-	onNode, err := p.node.missing(node)
+	onNode, err := p.node.listMissing(node)
 	if err != nil {
 		return nil, fmt.Errorf("read the network state of the node: %w", err)
 	}
@@ -45,11 +45,12 @@ func (p *plan) missing(node, pod *namespace) ([]string, error) {
 	for _, what := range slices.Concat(onNode, masquerade) {
 		all = append(all, what+" on the node")
 	}
-	return all, p.missingNIC(pod, &all)
+	return all, p.appendMissingNICSettings(pod, &all)
 }
 
-// missingNIC adds what the interface itself lacks.
-func (p *plan) missingNIC(pod *namespace, all *[]string) error {
+// appendMissingNICSettings appends to all the planned settings that the pod's interface lacks: the up flag,
+// the MAC address and the queue length.
+func (p *plan) appendMissingNICSettings(pod *namespace, all *[]string) error {
 	nic, err := pod.LinkByName(p.nic)
 	if err != nil {
 		return fmt.Errorf("find the interface %s: %w", p.nic, err)
@@ -61,51 +62,53 @@ func (p *plan) missingNIC(pod *namespace, all *[]string) error {
 	if p.mac != "" && attrs.HardwareAddr.String() != p.mac {
 		*all = append(*all, fmt.Sprintf("the MAC address %s (it has %s)", p.mac, attrs.HardwareAddr))
 	}
-	if p.queue > 0 && attrs.TxQLen != p.queue {
-		*all = append(*all, fmt.Sprintf("a transmit queue of %d (it has %d)", p.queue, attrs.TxQLen))
+	if p.txQueueLen > 0 && attrs.TxQLen != p.txQueueLen {
+		*all = append(*all, fmt.Sprintf("a transmit queue of %d (it has %d)", p.txQueueLen, attrs.TxQLen))
 	}
 	return nil
 }
 
-// missing describes what the namespace of this side lacks.
-func (d *side) missing(in *namespace) ([]string, error) {
-	now, err := in.read()
+// listMissing describes each planned sysctl, address, neighbour, route and rule that the namespace lacks.
+func (d *namespacePlan) listMissing(in *namespace) ([]string, error) {
+	now, err := in.readState()
 	if err != nil {
 		return nil, err
 	}
 	all, err := d.missingSysctls(in)
 	for _, a := range d.addresses {
-		if l := now.link(a.dev); !a.optional && (l == nil || !slices.ContainsFunc(l.addrs, func(there address) bool { return there.prefix == a.prefix })) {
+		l := now.link(a.dev)
+		present := l != nil && slices.ContainsFunc(l.addrs, func(existing address) bool { return existing.prefix == a.prefix })
+		if !a.optional && !present {
 			all = append(all, fmt.Sprintf("the address %s on %s", a.prefix.Addr(), a.dev))
 		}
 	}
 	// The gateway is not compared: it is the node's first address, which may have
 	// changed, and any address of the node works.
-	return append(all, d.missingRouting(now, route.leadsLike)...), err
+	return append(all, d.missingRouting(now, route.sameDestinationAndDev)...), err
 }
 
 // missingRouting describes the missing neighbours, routes and rules. like
 // reports whether a planned route and an existing one are the same.
-func (d *side) missingRouting(now *state, like func(planned, there route) bool) (all []string) {
+func (d *namespacePlan) missingRouting(now *state, like func(planned, existing route) bool) (all []string) {
 	for _, n := range d.neighbours {
 		if !slices.Contains(now.neighbours, n) {
 			all = append(all, fmt.Sprintf("the neighbour %s on %s", n.addr, n.dev))
 		}
 	}
 	for _, r := range d.routes {
-		if !slices.ContainsFunc(now.routes, func(there route) bool { return like(r, there) }) {
+		if !slices.ContainsFunc(now.routes, func(existing route) bool { return like(r, existing) }) {
 			all = append(all, fmt.Sprintf("the route to %s through %s in table %d", r.destination, r.dev, r.table))
 		}
 	}
 	for _, r := range d.rules {
-		if !slices.ContainsFunc(now.rules, r.is) {
+		if !slices.ContainsFunc(now.rules, r.matches) {
 			all = append(all, r.String())
 		}
 	}
 	return all
 }
 
-func (d *side) missingSysctls(in *namespace) (all []string, err error) {
+func (d *namespacePlan) missingSysctls(in *namespace) (all []string, err error) {
 	return all, in.netns.Do(func(ns.NetNS) error {
 		for _, s := range d.sysctls {
 			value, err := s.read()

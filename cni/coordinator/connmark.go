@@ -13,10 +13,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// The pod must send replies to connections from its node back to the node,
-// whatever their source: a NodePort forwards connections from any address on
-// the internet. These rules mark connections that arrive on veth0, and their
-// replies:
+// The pod must send replies to connections from its node back to the node, whatever their source: a NodePort
+// forwards connections from any address on the internet. These rules mark connections that arrive on veth0,
+// and their replies:
 //
 //	table ip holdfast {
 //		chain prerouting {
@@ -30,26 +29,25 @@ import (
 //		}
 //	}
 //
-// The table of IPv6 is the same. A routing rule sends marked packets to
-// replyTable. The kernel routes a reply once before the chain output marks it,
-// which would lose it in a pod without default route. The sysctls
-// tcp_fwmark_accept and fwmark_reflect copy the mark of the request to the
-// reply before that.
+// The IPv6 table is the same. A routing rule sends marked packets to replyTable. The kernel routes a reply
+// once before the output chain marks it, and in a pod without a default route that lookup would drop the
+// reply. The sysctls tcp_fwmark_accept and fwmark_reflect prevent this: they copy the request's mark to the
+// reply before the lookup.
 
 // ctDirectionReply is the kernel's IP_CT_DIR_REPLY.
 const ctDirectionReply = 1
 
-// chains returns the table of a family and its chains, without rules.
-func chains(f family) (*nftables.Table, []*nftables.Chain) {
-	table := tableOf(f)
+// markChains returns the pod's nftables table for an IP family and its chains, without rules.
+func markChains(f family) (*nftables.Table, []*nftables.Chain) {
+	table := nftTableFor(f)
 	return table, []*nftables.Chain{
 		{Table: table, Name: "prerouting", Type: nftables.ChainTypeFilter, Hooknum: nftables.ChainHookPrerouting, Priority: nftables.ChainPriorityMangle},
 		{Table: table, Name: "output", Type: nftables.ChainTypeRoute, Hooknum: nftables.ChainHookOutput, Priority: nftables.ChainPriorityMangle},
 	}
 }
 
-// markRule is a rule and the comment that identifies it, also in pods that an
-// earlier version of the plugin has connected.
+// markRule is an nftables rule that marks connections or packets. Its comment identifies the rule, also in
+// pods that an earlier version of the plugin has connected.
 type markRule struct {
 	comment string
 	exprs   []expr.Any
@@ -59,34 +57,34 @@ type markRule struct {
 func markRules(chain string) []markRule {
 	if chain == "output" {
 		return []markRule{{"answers go back to the node", slices.Concat(
-			match(&expr.Ct{Key: expr.CtKeyDIRECTION, Register: 1}, []byte{ctDirectionReply}), marked(), setMark())}}
+			matchEqual(&expr.Ct{Key: expr.CtKeyDIRECTION, Register: 1}, []byte{ctDirectionReply}), matchReplyMark(), setReplyMark())}}
 	}
-	fromNode := match(&expr.Meta{Key: expr.MetaKeyIIFNAME, Register: 1}, ifname(podVeth))
+	fromNode := matchEqual(&expr.Meta{Key: expr.MetaKeyIIFNAME, Register: 1}, paddedIfName(podVeth))
 	return []markRule{
-		{"connections from the node", slices.Concat(fromNode, stateNew(), []expr.Any{
+		{"connections from the node", slices.Concat(fromNode, matchNewConnection(), []expr.Any{
 			&expr.Immediate{Register: 1, Data: binaryutil.NativeEndian.PutUint32(replyMark)},
 			&expr.Ct{Key: expr.CtKeyMARK, Register: 1, SourceRegister: true},
 		})},
-		{"their packets", slices.Concat(fromNode, marked(), setMark())},
+		{"their packets", slices.Concat(fromNode, matchReplyMark(), setReplyMark())},
 	}
 }
 
-func match(load expr.Any, value []byte) []expr.Any {
+func matchEqual(load expr.Any, value []byte) []expr.Any {
 	return []expr.Any{load, &expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: value}}
 }
 
-func marked() []expr.Any {
-	return match(&expr.Ct{Key: expr.CtKeyMARK, Register: 1}, binaryutil.NativeEndian.PutUint32(replyMark))
+func matchReplyMark() []expr.Any {
+	return matchEqual(&expr.Ct{Key: expr.CtKeyMARK, Register: 1}, binaryutil.NativeEndian.PutUint32(replyMark))
 }
 
-func setMark() []expr.Any {
+func setReplyMark() []expr.Any {
 	return []expr.Any{
 		&expr.Immediate{Register: 1, Data: binaryutil.NativeEndian.PutUint32(replyMark)},
 		&expr.Meta{Key: expr.MetaKeyMARK, Register: 1, SourceRegister: true},
 	}
 }
 
-func stateNew() []expr.Any {
+func matchNewConnection() []expr.Any {
 	zero := make([]byte, 4)
 	return []expr.Any{
 		&expr.Ct{Key: expr.CtKeySTATE, Register: 1},
@@ -95,15 +93,15 @@ func stateNew() []expr.Any {
 	}
 }
 
-// ifname returns an interface name as the kernel compares it, with all IFNAMSIZ
+// paddedIfName returns an interface name as the kernel compares it, with all IFNAMSIZ
 // bytes.
-func ifname(name string) []byte {
+func paddedIfName(name string) []byte {
 	b := make([]byte, unix.IFNAMSIZ)
 	copy(b, name)
 	return b
 }
 
-// applyMarks replaces the tables of the families, each in one transaction.
+// applyMarks replaces the pod's nftables table of marking rules for each IP family, atomically.
 func applyMarks(pod *namespace, families []family) error {
 	if len(families) == 0 {
 		return nil
@@ -113,8 +111,8 @@ func applyMarks(pod *namespace, families []family) error {
 		return err
 	}
 	for _, f := range families {
-		table, all := chains(f)
-		conn.AddTable(table) // deleting a missing table would fail
+		table, all := markChains(f)
+		conn.AddTable(table) // Deleting a missing table would fail.
 		conn.DelTable(table)
 		conn.AddTable(table)
 		for _, chain := range all {
@@ -125,10 +123,10 @@ func applyMarks(pod *namespace, families []family) error {
 			}
 		}
 	}
-	return flush(conn)
+	return commitNftables(conn)
 }
 
-// missingMarks describes the missing rules.
+// missingMarks describes the marking rules that the pod's nftables tables lack.
 func missingMarks(pod *namespace, families []family) ([]string, error) {
 	if len(families) == 0 {
 		return nil, nil
@@ -139,7 +137,7 @@ func missingMarks(pod *namespace, families []family) ([]string, error) {
 	}
 	var missing []string
 	for _, f := range families {
-		table, all := chains(f)
+		table, all := markChains(f)
 		for _, chain := range all {
 			rules, err := conn.GetRules(table, chain)
 			if err != nil && !errors.Is(err, unix.ENOENT) {

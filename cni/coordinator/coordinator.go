@@ -20,8 +20,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/cni/internal/netns"
 )
 
-// Failed begins every error message of the plugin that is not about its
-// configuration.
+// Failed is the prefix of the plugin's error messages, except for errors in its configuration.
 const Failed = "the coordinator failed: "
 
 // Add implements ADD (CNI spec, section 2). It connects the pod with its node
@@ -31,7 +30,7 @@ const Failed = "the coordinator failed: "
 func Add(ctx context.Context, args *skel.CmdArgs) error {
 	ctx, cancel := context.WithTimeout(ctx, cni.AddTimeout)
 	defer cancel()
-	conf, s, err := prepare(ctx, "ADD", args)
+	conf, s, err := loadSettings(ctx, "ADD", args)
 	if err != nil {
 		return err
 	}
@@ -40,17 +39,17 @@ func Add(ctx context.Context, args *skel.CmdArgs) error {
 	}
 	result, err := conf.add(ctx, s, args)
 	if err == nil {
-		err = conf.mapPorts(ctx, "ADD", result)
+		err = conf.runPortmap(ctx, "ADD", result)
 	}
 	if err != nil {
-		return printable(err)
+		return toCNIError(err)
 	}
 	return types.PrintResult(result, conf.CNIVersion)
 }
 
-// prepare decodes the network configuration of a verb with prevResult, and
-// returns the settings of the interface, nil in mode disabled.
-func prepare(ctx context.Context, verb string, args *skel.CmdArgs) (*config, *settings, error) {
+// loadSettings decodes the network configuration and prevResult of an ADD or CHECK, and returns them with the
+// interface's settings. The settings are nil if the mode is disabled.
+func loadSettings(ctx context.Context, verb string, args *skel.CmdArgs) (*config, *settings, error) {
 	conf, err := parseConfig(args.StdinData)
 	if err != nil {
 		return nil, nil, err
@@ -58,16 +57,15 @@ func prepare(ctx context.Context, verb string, args *skel.CmdArgs) (*config, *se
 	if err := conf.parsePrevResult(verb); err != nil || conf.Mode == modeDisabled {
 		return conf, nil, err
 	}
-	s, err := conf.ask(ctx, args)
+	s, err := conf.fetchSettings(ctx, args)
 	if err != nil || s.mode == modeDisabled {
 		return conf, nil, err
 	}
 	return conf, s, nil
 }
 
-// ask requests the cluster's settings from the agent and returns those of the
-// interface.
-func (c *config) ask(ctx context.Context, args *skel.CmdArgs) (*settings, error) {
+// fetchSettings fetches the cluster-wide settings from the agent, and merges them with the network's.
+func (c *config) fetchSettings(ctx context.Context, args *skel.CmdArgs) (*settings, error) {
 	attachment := cni.Attachment{ContainerID: args.ContainerID, Interface: args.IfName}
 	var err error
 	if attachment.Pod, err = cni.ParsePod(args.Args); err != nil {
@@ -78,29 +76,29 @@ func (c *config) ask(ctx context.Context, args *skel.CmdArgs) (*settings, error)
 	if err != nil {
 		return nil, cni.Printable(err, Failed)
 	}
-	return c.settings(cluster)
+	return c.mergeSettings(cluster)
 }
 
-// add coordinates an interface and returns the result to print.
+// add connects the pod's interface with the node, and returns the result to print.
 func (c *config) add(ctx context.Context, s *settings, args *skel.CmdArgs) (types.Result, error) {
 	result, err := current.NewResultFromResult(c.PrevResult)
 	if err != nil {
 		return nil, types.NewError(types.ErrDecodingFailure, "invalid prevResult", err.Error())
 	}
-	node, pod, err := openBoth(args.Netns)
+	node, pod, err := openNodeAndPod(args.Netns)
 	if err != nil {
 		return nil, err
 	}
 	defer node.close()
 	defer pod.close()
-	if err := up(pod, args.IfName); err != nil {
+	if err := setUpIfExists(pod, args.IfName); err != nil {
 		return nil, err
 	}
-	p, err := c.carryOut(s, args, result, node, pod)
+	p, err := c.planAndApply(s, args, result, node, pod)
 	if err != nil {
 		return nil, err
 	}
-	if err := announce(ctx, args, pod); err != nil {
+	if err := announceAddresses(ctx, args, pod); err != nil {
 		return nil, err
 	}
 	if p.mac == "" {
@@ -114,51 +112,54 @@ func (c *config) add(ctx context.Context, s *settings, args *skel.CmdArgs) (type
 	return result, nil
 }
 
-// carryOut plans an interface and applies the plan while it holds the node's
-// lock.
-func (c *config) carryOut(s *settings, args *skel.CmdArgs, result *current.Result, node, pod *namespace) (*plan, error) {
+// planAndApply plans the configuration of an interface and applies it, while it holds the node's lock.
+func (c *config) planAndApply(s *settings, args *skel.CmdArgs, result *current.Result, node, pod *namespace) (*plan, error) {
 	if err := netns.Lock(node.netns); err != nil {
 		return nil, err
 	}
 	defer netns.Unlock(node.netns)
-	r := c.request(s, args.ContainerID, args.IfName, result)
-	p, err := r.plan(node, pod)
+	r := c.newRequest(s, args.ContainerID, args.IfName, result)
+	p, err := r.readStateAndPlan(node, pod)
 	if err != nil {
 		return nil, err
 	}
 	if err := p.apply(node, pod); err != nil {
 		return nil, err
 	}
-	_ = r.save(c.Socket, args.StdinData, pod) // a pod starts on a full disk too, and keeps the network that it has
-	return p, node.tidy()
+	// The error is ignored, so that a pod starts on a full disk too. The pod then keeps its initial network
+	// configuration.
+	_ = r.save(c.Socket, args.StdinData, pod)
+	return p, node.syncSharedState()
 }
 
-// request returns the request for the plan of an interface, without the state
-// of the namespaces.
-func (c *config) request(s *settings, container, ifName string, result *current.Result) request {
-	r := request{settings: s, container: container, network: c.Name, ifName: ifName}
-	r.routed, r.offered = gateways(result, ifName)
+// newRequest returns the input for planning an interface. The caller fills in the state of the namespaces.
+func (c *config) newRequest(s *settings, container, ifName string, result *current.Result) request {
+	r := request{settings: s, containerID: container, network: c.Name, ifName: ifName}
+	r.routeGateways, r.addressGateways = gatewaysFromResult(result, ifName)
 	return r
 }
 
-// plan reads the state of both namespaces and returns the plan of an interface.
-func (r *request) plan(node, pod *namespace) (p *plan, err error) {
-	if r.node, err = node.read(); err != nil {
+// readStateAndPlan reads the state of both namespaces and returns the plan of an interface.
+func (r *request) readStateAndPlan(node, pod *namespace) (p *plan, err error) {
+	if r.node, err = node.readState(); err != nil {
 		return nil, fmt.Errorf("read the network state of the node: %w", err)
 	}
-	if r.pod, err = pod.read(); err != nil {
+	if r.pod, err = pod.readState(); err != nil {
 		return nil, fmt.Errorf("read the network state of the pod: %w", err)
 	}
 	return newPlan(*r)
 }
 
-// gateways returns the gateways of an interface in a result: routed are those
-// of its default routes, offered those of its addresses.
-func gateways(result *current.Result, ifName string) (routed, offered map[family]netip.Addr) {
+// gatewaysFromResult returns an interface's gateways in a CNI result, by IP family. routed holds the gateways
+// of the default routes, and offered holds the gateways listed with the addresses.
+func gatewaysFromResult(result *current.Result, ifName string) (routed, offered map[family]netip.Addr) {
 	routed, offered = make(map[family]netip.Addr), make(map[family]netip.Addr)
 	for _, ip := range result.IPs {
-		if i := ip.Interface; i != nil && (*i < 0 || *i >= len(result.Interfaces) || result.Interfaces[*i].Name != ifName) {
-			continue
+		if i := ip.Interface; i != nil {
+			inRange := *i >= 0 && *i < len(result.Interfaces)
+			if !inRange || result.Interfaces[*i].Name != ifName {
+				continue
+			}
 		}
 		if gateway := addrOf(ip.Gateway); gateway.IsValid() && !offered[familyOf(gateway)].IsValid() {
 			offered[familyOf(gateway)] = gateway
@@ -175,11 +176,11 @@ func gateways(result *current.Result, ifName string) (routed, offered map[family
 	return routed, offered
 }
 
-// up sets the interface up.
-func up(pod *namespace, ifName string) error {
-	l, err := byName(pod, ifName)
+// setUpIfExists sets the pod's interface up, unless it is missing.
+func setUpIfExists(pod *namespace, ifName string) error {
+	l, err := linkByNameOrNil(pod, ifName)
 	if err != nil || l == nil {
-		return err // newPlan reports a missing interface
+		return err // newPlan reports a missing interface.
 	}
 	if err := pod.LinkSetUp(l); err != nil {
 		return fmt.Errorf("set %s up: %w", ifName, err)
@@ -187,10 +188,10 @@ func up(pod *namespace, ifName string) error {
 	return nil
 }
 
-// announce updates the neighbours' caches, in which the interface's addresses
-// may have the MAC address of an earlier pod. It does nothing on a link
-// without carrier or neighbours.
-func announce(ctx context.Context, args *skel.CmdArgs, pod *namespace) error {
+// announceAddresses sends a gratuitous ARP or a neighbour advertisement for each address of the interface,
+// because neighbours may still cache the MAC address of an earlier pod. It does nothing on a link without
+// carrier or ARP.
+func announceAddresses(ctx context.Context, args *skel.CmdArgs, pod *namespace) error {
 	l, err := pod.LinkByName(args.IfName)
 	if err != nil {
 		return fmt.Errorf("find the interface %s: %w", args.IfName, err)
@@ -208,14 +209,15 @@ func announce(ctx context.Context, args *skel.CmdArgs, pod *namespace) error {
 	if len(targets) == 0 {
 		return nil
 	}
-	if _, err := detect.Probe(ctx, args.Netns, args.IfName, targets); err != nil && !errors.Is(err, detect.ErrNoNeighbours) && !errors.Is(err, detect.ErrNoCarrier) {
+	_, err = detect.Probe(ctx, args.Netns, args.IfName, targets)
+	if err != nil && !errors.Is(err, detect.ErrNoNeighbours) && !errors.Is(err, detect.ErrNoCarrier) {
 		return fmt.Errorf("announce the addresses of %s: %w", args.IfName, err)
 	}
 	return nil
 }
 
-// openBoth opens the node's and the pod's namespaces.
-func openBoth(path string) (node, pod *namespace, err error) {
+// openNodeAndPod opens the node's and the pod's namespaces.
+func openNodeAndPod(path string) (node, pod *namespace, err error) {
 	if node, err = openNode(); err != nil {
 		return nil, nil, err
 	}
@@ -231,19 +233,19 @@ func openBoth(path string) (node, pod *namespace, err error) {
 func Check(ctx context.Context, args *skel.CmdArgs) error {
 	ctx, cancel := context.WithTimeout(ctx, cni.AddTimeout)
 	defer cancel()
-	conf, s, err := prepare(ctx, "CHECK", args)
+	conf, s, err := loadSettings(ctx, "CHECK", args)
 	if err != nil || s == nil {
 		return err
 	}
 	missing, err := conf.check(s, args)
 	if err != nil {
-		return printable(err)
+		return toCNIError(err)
 	}
 	if len(missing) > 0 {
 		return types.NewError(types.ErrInternal, fmt.Sprintf("%s of the pod lacks %s", args.IfName, strings.Join(missing, "; ")),
 			"it was removed after the pod's start: recreate the pod to restore it")
 	}
-	return printable(conf.mapPorts(ctx, "CHECK", conf.PrevResult))
+	return toCNIError(conf.runPortmap(ctx, "CHECK", conf.PrevResult))
 }
 
 func (c *config) check(s *settings, args *skel.CmdArgs) ([]string, error) {
@@ -251,18 +253,18 @@ func (c *config) check(s *settings, args *skel.CmdArgs) ([]string, error) {
 	if err != nil {
 		return nil, types.NewError(types.ErrDecodingFailure, "invalid prevResult", err.Error())
 	}
-	node, pod, err := openBoth(args.Netns)
+	node, pod, err := openNodeAndPod(args.Netns)
 	if err != nil {
 		return nil, err
 	}
 	defer node.close()
 	defer pod.close()
-	r := c.request(s, args.ContainerID, args.IfName, result)
-	p, err := r.plan(node, pod)
+	r := c.newRequest(s, args.ContainerID, args.IfName, result)
+	p, err := r.readStateAndPlan(node, pod)
 	if err != nil {
 		return nil, err
 	}
-	return p.missing(node, pod)
+	return p.listMissing(node, pod)
 }
 
 // Del implements DEL (CNI spec, section 2). It removes the configuration of an
@@ -279,26 +281,25 @@ func Del(args *skel.CmdArgs) error {
 		// A DEL has to clean up even if the configuration is no longer valid.
 		conf = &config{PodDefaultCniNIC: defaultNIC, Socket: cni.DefaultSocket}
 	}
-	remove(files(RequestsDir(conf.Socket), func(f file) bool { return f.container == args.ContainerID && f.ifName == args.IfName }))
+	removeRequestFiles(listRequestFiles(RequestsDir(conf.Socket), func(f requestFile) bool { return f.containerID == args.ContainerID && f.ifName == args.IfName }))
 	ctx, cancel := context.WithTimeout(context.Background(), cni.AddTimeout)
 	defer cancel()
-	return printable(errors.Join(conf.mapPorts(ctx, "DEL", nil), conf.del(args)))
+	return toCNIError(errors.Join(conf.runPortmap(ctx, "DEL", nil), conf.del(args)))
 }
 
-// GC implements GC (CNI spec 1.1.0, section 2). It removes the veth pairs of
-// all sandboxes of the network that are not in cni.dev/valid-attachments. It
-// refuses a configuration without that list, because no sandbox is then known
-// to be over.
+// GC implements GC (CNI spec 1.1.0, section 2). It removes the veth pairs of all sandboxes of the network
+// that are not in cni.dev/valid-attachments. It refuses a configuration without that list, because no sandbox
+// is then known to be stale.
 func GC(args *skel.CmdArgs) error {
 	conf, err := parseConfig(args.StdinData)
 	if err != nil {
 		return err
 	}
 	if !conf.ValidAttachments.Given {
-		return wrong("GC needs the list cni.dev/valid-attachments, and the network configuration has none",
+		return configError("GC needs the list cni.dev/valid-attachments, and the network configuration has none",
 			"nothing was removed; a runtime without attachments must pass an empty list")
 	}
-	return printable(conf.collect())
+	return toCNIError(conf.collectGarbage())
 }
 
 // Ready implements STATUS (CNI spec 1.1.0, section 2). It fails while the
@@ -313,13 +314,13 @@ func Ready(ctx context.Context, args *skel.CmdArgs) error {
 	return (&cni.Client{Socket: conf.Socket, Patience: cni.AddPatience}).Ready(ctx)
 }
 
-// printable converts an error to a CNI error, with advice for the user.
-func printable(err error) error {
+// toCNIError converts an error to a CNI error, with advice for the user.
+func toCNIError(err error) error {
 	if err == nil {
 		return nil
 	}
-	if said, ok := errors.AsType[*types.Error](err); ok {
-		return said
+	if cniErr, ok := errors.AsType[*types.Error](err); ok {
+		return cniErr
 	}
 	advice := "the request is retried; if it keeps failing, read the kernel's log on this node"
 	switch {

@@ -25,27 +25,32 @@
 //	          pods to services get the        and their replies get mark 1
 //	          node's address
 //
-// All routes and rules have "proto 72". Tables 99 and 101 onwards exist only in
-// pods with several interfaces, and with tunePodRoutes. In mode overlay, the
-// pod's first interface and its peer take the place of the veth pair, no
-// packets are marked, and table 98 is that of the first interface.
+// All routes and rules have "proto 72". Tables 99 and 101 onwards exist only in pods with several interfaces,
+// and with tunePodRoutes. In mode overlay, the pod's first interface and its peer take the place of the veth
+// pair, no packets are marked, and table 98 belongs to the first interface.
 //
-//	coordinator.go  the CNI verbs           config.go  settings
-//	plan.go         plans an interface      tables.go  plans several interfaces
-//	hosts.go        the node's addresses    state.go   types of plan and state
-//	netns.go        reads a namespace       apply.go   changes it, with veth.go,
-//	                                                   connmark.go, masquerade.go,
-//	                                                   sysctls.go and nft.go
-//	check.go        CHECK                   remove.go  DEL and GC
-//	ports.go        host ports, by the reference plugin portmap
-//	upkeep.go       looks after running pods, with running.go, which compares them
-//	                with their plans, requests.go, which has the requests of ADDs, and
-//	                further.go, for addresses that a pod gives itself
+// The files divide the work as follows:
 //
-// The agent provides the settings that the network configuration omits, and the
-// networks of the cluster. A plan is a pure function of these settings and of
-// the state of both namespaces. Each step of its application is idempotent, so
-// an ADD can be repeated after a partial one.
+//	coordinator.go  implements the CNI verbs
+//	config.go       parses and merges the settings
+//	state.go        defines the types that describe a namespace
+//	netns.go        reads the state of a namespace
+//	hosts.go        selects the node's addresses for a pod
+//	plan.go         plans one interface
+//	tables.go       plans the routing tables of a pod with several interfaces
+//	apply.go        applies a plan, with veth.go, connmark.go, masquerade.go, sysctls.go and nft.go
+//	check.go        compares a plan with the namespaces, for CHECK
+//	remove.go       cleans up the node, for DEL and GC
+//	ports.go        forwards host ports through the reference plugin portmap
+//	requests.go     saves the request of each ADD
+//	upkeep.go       reconciles running pods
+//	running.go      plans a running pod again
+//	extra.go        handles addresses that a process in a pod adds
+//	legacy.go       infers the requests of pods that have no saved ones
+//
+// The agent provides the cluster's CIDRs and the settings that the network configuration omits. A plan is a
+// pure function of these settings and of the state of both namespaces. Each step that applies a plan is
+// idempotent, so an ADD can be repeated after a partial run.
 //
 // DEL needs neither the agent nor the pod: it finds the node's end of the veth
 // pair by its name, and the routes and rules by their protocol. The MAC
@@ -53,14 +58,12 @@
 // routes have no source address, so routes and neighbours survive when the pair
 // is made again and when the node's address changes.
 //
-// Other programs on the node remove rules and routes that they have not made,
-// addresses of the node come and go, and the cluster gets other networks. So an ADD
-// leaves its request in a file beside the agent's socket, and [Upkeep] makes the
-// plan of a running pod again when one of these has changed.
+// Other programs on the node delete rules and routes that they did not create, the node's addresses change,
+// and so do the cluster's CIDRs. An ADD therefore saves its request in a file beside the agent's socket, and
+// [Upkeep] plans a running pod again after any such change.
 //
-// Limits: without Upkeep, a pod has no route to addresses that its node gets after
-// the pod's start. It can reply to them, but connect only through its router. UDP
-// replies to clients without a route in the pod are lost, because the kernel looks
-// the route up before it marks the packet; a default route prevents that. An ipvlan
-// interface cannot have a podMACPrefix.
+// The plugin has these limits. Without Upkeep, a pod has no route to addresses that its node gets after the
+// pod's start: it can reply to them, but connect only through its router. UDP replies to clients without a
+// route in the pod are lost, because the kernel looks the route up before it marks the packet; a default
+// route prevents that. An ipvlan interface cannot have a podMACPrefix.
 package coordinator

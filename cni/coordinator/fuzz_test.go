@@ -28,7 +28,7 @@ func FuzzConfigOnStdin(f *testing.F) {
 			err = conf.parsePrevResult("ADD")
 		}
 		if err == nil {
-			_, err = conf.settings(&cni.Coordination{Mode: modeAuto})
+			_, err = conf.mergeSettings(&cni.Coordination{Mode: modeAuto})
 		}
 		if err != nil {
 			printed, ok := err.(*types.Error)

@@ -8,19 +8,18 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// excluded returns name prefixes of node interfaces that pods do not address:
+// internalLinkPrefixes returns the name prefixes of node interfaces whose addresses pods normally do not use:
 // bridges and veth ends of other container networks.
-func excluded() []string {
+func internalLinkPrefixes() []string {
 	return []string{"docker", "cbr", "dummy", "virbr", "lxcbr", "veth", "cali", "flannel", "kube-ipvs", "cni", "vx-submariner", "cilium", "eni", "azv", "gke"}
 }
 
-// hostsOf returns the node's addresses for a pod. The first ones are the source
-// addresses that the node's main table selects for connections to the pod.
-// Addresses of the pod's peer, nodeDev, are included, because the kernel
-// prefers them. The last ones are on the pod's link and on an interface that pods do
-// not address otherwise: a load balancer announces them on the link, where the pod does
-// not hear its node.
-func hostsOf(node *state, nodeDev string, pod []address) map[family][]netip.Addr {
+// nodeAddressesFor returns the node's addresses to which a pod needs routes, by IP family. First come the
+// source addresses that the node's main table selects for connections to the pod. The addresses of the node's
+// ordinary interfaces follow, including the pod's veth peer nodeDev, whose addresses the kernel prefers. Last
+// come addresses of internal interfaces that lie in the pod's subnets: a load balancer announces them on the
+// link, over which the pod cannot reach its own node.
+func nodeAddressesFor(node *state, nodeDev string, pod []address) map[family][]netip.Addr {
 	hosts := make(map[family][]netip.Addr)
 	add := func(addr netip.Addr) {
 		if f := familyOf(addr); addr.IsValid() && !slices.Contains(hosts[f], addr) {
@@ -28,15 +27,15 @@ func hostsOf(node *state, nodeDev string, pod []address) map[family][]netip.Addr
 		}
 	}
 	for _, a := range pod {
-		add(towards(node, nodeDev, a.prefix.Addr()))
+		add(sourceAddressFor(node, nodeDev, a.prefix.Addr()))
 	}
 	for _, announced := range []bool{false, true} {
 		for i := range node.links {
 			l := &node.links[i]
-			if (l.name != nodeDev && l.isInner()) != announced {
+			if (l.name != nodeDev && l.isInternal()) != announced {
 				continue
 			}
-			for _, a := range l.globals() {
+			for _, a := range l.globalAddrs() {
 				if !announced || slices.ContainsFunc(pod, func(own address) bool { return own.prefix.Contains(a.prefix.Addr()) }) {
 					add(a.prefix.Addr())
 				}
@@ -46,23 +45,21 @@ func hostsOf(node *state, nodeDev string, pod []address) map[family][]netip.Addr
 	return hosts
 }
 
-// isInner reports whether an interface of the node is lo or belongs to another container network.
-func (l *link) isInner() bool {
-	return l.name == "lo" || slices.ContainsFunc(excluded(), func(begin string) bool { return strings.HasPrefix(l.name, begin) })
+// isInternal reports whether an interface of the node is lo or belongs to another container network.
+func (l *link) isInternal() bool {
+	return l.name == "lo" || slices.ContainsFunc(internalLinkPrefixes(), func(begin string) bool { return strings.HasPrefix(l.name, begin) })
 }
 
-// towards returns the source address that the node's main table selects for
-// connections to an address, or the zero Addr. A lookup by the kernel would
-// find the pod's own route instead.
-func towards(node *state, nodeDev string, to netip.Addr) netip.Addr {
+// sourceAddressFor returns the source address that the node's main table selects for connections to an
+// address, or the zero Addr. Asking the kernel would find the coordinator's route to the pod instead.
+func sourceAddressFor(node *state, nodeDev string, to netip.Addr) netip.Addr {
 	var best *route
 	for i := range node.routes {
 		r := &node.routes[i]
 		if r.table != unix.RT_TABLE_MAIN || r.dev == nodeDev || !r.destination.Contains(to) {
 			continue
 		}
-		if best == nil || r.destination.Bits() > best.destination.Bits() ||
-			r.destination.Bits() == best.destination.Bits() && r.metric < best.metric {
+		if best == nil || r.isPreferredTo(*best) {
 			best = r
 		}
 	}
@@ -73,9 +70,17 @@ func towards(node *state, nodeDev string, to netip.Addr) netip.Addr {
 		return best.source
 	}
 	if l := node.link(best.dev); l != nil {
-		if addrs := l.global(familyOf(to)); len(addrs) > 0 {
+		if addrs := l.globalAddrsOf(familyOf(to)); len(addrs) > 0 {
 			return addrs[0].prefix.Addr()
 		}
 	}
 	return netip.Addr{}
+}
+
+// isPreferredTo reports whether r has a longer prefix than other, or the same length and a lower metric.
+func (r route) isPreferredTo(other route) bool {
+	if r.destination.Bits() != other.destination.Bits() {
+		return r.destination.Bits() > other.destination.Bits()
+	}
+	return r.metric < other.metric
 }

@@ -12,12 +12,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// The node forwards a pod's request to a service to a backend, and the reply
-// must come back through the node. A backend on the pod's own network would
-// reply to the pod directly, from an address that the pod has not connected to.
-// kube-proxy prevents that by masquerading requests from outside the cluster's
-// pod network, but not if the pod network in kubeadm's settings is the underlay
-// or is missing.
+// When a pod connects to a service, the node forwards the request to a backend, and the reply must come back
+// through the node. A backend on the pod's own network would reply to the pod directly, from an address that
+// the pod has not connected to. kube-proxy prevents that by masquerading requests from outside the cluster's
+// pod network, but not if the pod network in kubeadm's settings is the underlay or is missing.
 //
 // A pod of the cluster's own network on another node would also reply directly, because its
 // node is on the underlay, too. The first node then sees only one direction of the connection,
@@ -35,10 +33,9 @@ import (
 //		}
 //	}
 //
-// The table of IPv6 is the same. The set has the pods to which the coordinator
-// has made routes, and an empty table is removed. kube-proxy's own rules run
-// first. Requests to a backend on the same node keep their source, because the
-// reply passes the node anyway.
+// The IPv6 table is the same. The set contains the pod addresses to which the coordinator has added routes,
+// and the table is removed when the set is empty. kube-proxy's own rules run first. Requests to a backend on
+// the same node keep their source, because the reply passes the node anyway.
 const (
 	podsSet         = "pods"
 	masqueradeChain = "postrouting"
@@ -47,21 +44,21 @@ const (
 const (
 	// ctStatusDNAT is the kernel's IPS_DST_NAT.
 	ctStatusDNAT = 1 << 5
-	// masqueradePriority is lower than that of source NAT (srcnat).
+	// masqueradePriority makes the chain run after the usual source NAT chains (srcnat, priority 100).
 	masqueradePriority = 110
 )
 
-// packetAddrs returns offsets and length of the addresses in the header of a
-// packet (RFC 791, section 3.1, and RFC 8200, section 3).
-func packetAddrs(f family) (source, destination, length uint32, keyType nftables.SetDatatype) {
+// headerAddressLayout returns the offsets and the length of the addresses in an IP header (RFC 791, section
+// 3.1, and RFC 8200, section 3), and their nftables type.
+func headerAddressLayout(f family) (source, destination, length uint32, keyType nftables.SetDatatype) {
 	if f == ipv4 {
 		return 12, 16, 4, nftables.TypeIPAddr
 	}
 	return 8, 24, 16, nftables.TypeIP6Addr
 }
 
-// podAddrs returns the addresses of a family to which the coordinator has made
-// routes on the node, in order.
+// podAddrs returns the sorted pod addresses of an IP family to which the coordinator has added routes on the
+// node.
 func podAddrs(node *state, f family) []netip.Addr {
 	var addrs []netip.Addr
 	for _, r := range node.routes {
@@ -73,20 +70,20 @@ func podAddrs(node *state, f family) []netip.Addr {
 	return slices.Compact(addrs)
 }
 
-// masquerade updates the node's sets of pods to match its routes, and reports
-// whether they did not. The caller holds the node's lock.
-func (ns *namespace) masquerade(node *state) (changed bool, err error) {
+// syncMasquerade updates the node's nftables sets of pod addresses to match its routes, and reports whether
+// it changed anything. The caller holds the node's lock.
+func (ns *namespace) syncMasquerade(node *state) (changed bool, err error) {
 	conn, err := ns.nftables()
 	if err != nil {
 		return false, err
 	}
-	for _, f := range families() {
+	for _, f := range ipFamilies() {
 		wanted := podAddrs(node, f)
-		there, err := masqueraded(conn, f)
+		existing, err := listMasqueraded(conn, f)
 		if err != nil {
 			return false, err
 		}
-		if slices.Equal(wanted, there) {
+		if slices.Equal(wanted, existing) {
 			continue
 		}
 		changed = true
@@ -97,24 +94,24 @@ func (ns *namespace) masquerade(node *state) (changed bool, err error) {
 	if !changed {
 		return false, nil
 	}
-	return true, flush(conn)
+	return true, commitNftables(conn)
 }
 
-// masqueraded returns the addresses in a family's set, in order, and none if
-// the chain lacks a rule.
-func masqueraded(conn *nftables.Conn, f family) ([]netip.Addr, error) {
-	set, err := conn.GetSetByName(tableOf(f), podsSet)
+// listMasqueraded returns the sorted addresses in the nftables set of an IP family. It returns nil if the
+// chain lacks a rule, so that the caller rebuilds the table.
+func listMasqueraded(conn *nftables.Conn, f family) ([]netip.Addr, error) {
+	set, err := conn.GetSetByName(nftTableFor(f), podsSet)
 	var elements []nftables.SetElement
 	if err == nil {
 		elements, err = conn.GetSetElements(set)
 	}
 	if errors.Is(err, unix.ENOENT) || isUnsupported(err) {
-		return nil, nil // there is no set yet
+		return nil, nil // The set does not exist yet.
 	}
 	if err != nil {
 		return nil, fmt.Errorf("list the pods in nftables: %w", err)
 	}
-	if rules, err := conn.GetRules(tableOf(f), &nftables.Chain{Name: masqueradeChain}); err != nil || len(rules) != len(podInterfaces())+2 {
+	if rules, err := conn.GetRules(nftTableFor(f), &nftables.Chain{Name: masqueradeChain}); err != nil || len(rules) != len(podLinkPrefixes())+2 {
 		return nil, nil
 	}
 	var addrs []netip.Addr
@@ -127,17 +124,17 @@ func masqueraded(conn *nftables.Conn, f family) ([]netip.Addr, error) {
 	return addrs, nil
 }
 
-// replaceMasquerade adds to a transaction the replacement of a family's table,
-// or its removal if there are no addresses.
+// replaceMasquerade queues, on conn, the replacement of an IP family's masquerade table, or its removal if
+// addrs is empty.
 func replaceMasquerade(conn *nftables.Conn, f family, addrs []netip.Addr) error {
-	table := tableOf(f)
-	conn.AddTable(table) // deleting a missing table would fail
+	table := nftTableFor(f)
+	conn.AddTable(table) // Deleting a missing table would fail.
 	conn.DelTable(table)
 	if len(addrs) == 0 {
 		return nil
 	}
 	conn.AddTable(table)
-	source, destination, length, keyType := packetAddrs(f)
+	source, destination, length, keyType := headerAddressLayout(f)
 	set := &nftables.Set{Table: table, Name: podsSet, KeyType: keyType}
 	elements := make([]nftables.SetElement, len(addrs))
 	for i, addr := range addrs {
@@ -147,7 +144,9 @@ func replaceMasquerade(conn *nftables.Conn, f family, addrs []netip.Addr) error 
 		return fmt.Errorf("list the pods in nftables: %w", err)
 	}
 	priority := nftables.ChainPriority(masqueradePriority)
-	chain := conn.AddChain(&nftables.Chain{Table: table, Name: masqueradeChain, Type: nftables.ChainTypeNAT, Hooknum: nftables.ChainHookPostrouting, Priority: &priority})
+	chain := conn.AddChain(&nftables.Chain{
+		Table: table, Name: masqueradeChain, Type: nftables.ChainTypeNAT, Hooknum: nftables.ChainHookPostrouting, Priority: &priority,
+	})
 	add := func(exprs ...expr.Any) { conn.AddRule(&nftables.Rule{Table: table, Chain: chain, Exprs: exprs}) }
 	masquerade := []expr.Any{
 		&expr.Payload{DestRegister: 1, Base: expr.PayloadBaseNetworkHeader, Offset: source, Len: length},
@@ -162,34 +161,35 @@ func replaceMasquerade(conn *nftables.Conn, f family, addrs []netip.Addr) error 
 		&expr.Bitwise{SourceRegister: 1, DestRegister: 1, Len: 4, Mask: binaryutil.NativeEndian.PutUint32(ctStatusDNAT), Xor: zero},
 		&expr.Cmp{Op: expr.CmpOpNeq, Register: 1, Data: zero},
 	}, masquerade...)...)
-	for _, prefix := range podInterfaces() {
-		add(&expr.Meta{Key: expr.MetaKeyOIFNAME, Register: 1}, &expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: []byte(prefix)}, &expr.Verdict{Kind: expr.VerdictReturn})
+	for _, prefix := range podLinkPrefixes() {
+		add(&expr.Meta{Key: expr.MetaKeyOIFNAME, Register: 1},
+			&expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: []byte(prefix)},
+			&expr.Verdict{Kind: expr.VerdictReturn})
 	}
 	add(masquerade...)
 	return nil
 }
 
-// podInterfaces returns the name prefixes of interfaces that lead to pods on the same node, also
+// podLinkPrefixes returns the name prefixes of interfaces that lead to pods on the same node, also
 // those that other network plugins make. These pods reply through the node.
-func podInterfaces() []string {
+func podLinkPrefixes() []string {
 	return []string{"veth", "cali", "lxc", "cni", "cbr", "docker", "eni", "azv", "gke"}
 }
 
-// missingMasquerade describes the planned addresses that are missing in the
-// set.
-func (d *side) missingMasquerade(node *namespace) ([]string, error) {
+// missingMasquerade describes the planned pod addresses that the node's masquerade set lacks.
+func (d *namespacePlan) missingMasquerade(node *namespace) ([]string, error) {
 	conn, err := node.nftables()
 	if err != nil {
 		return nil, err
 	}
 	var missing []string
-	for _, f := range families() {
-		there, err := masqueraded(conn, f)
+	for _, f := range ipFamilies() {
+		existing, err := listMasqueraded(conn, f)
 		if err != nil {
 			return nil, err
 		}
 		for _, addr := range podAddrs(&state{routes: d.routes}, f) {
-			if !slices.Contains(there, addr) {
+			if !slices.Contains(existing, addr) {
 				missing = append(missing, fmt.Sprintf("%s in the set %s of nftables' table %s", addr, podsSet, nftTable))
 			}
 		}

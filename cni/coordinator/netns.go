@@ -14,8 +14,8 @@ import (
 	"github.com/holdfast-ipam/holdfast/cni/internal/netns"
 )
 
-// namespace is a network namespace: that of the node, in which the plugin was
-// started (CNI spec, section 2), or that of the pod.
+// namespace is an open network namespace with a netlink socket. It is either the pod's, or the node's, in
+// which the runtime starts the plugin (CNI spec, section 2).
 type namespace struct {
 	*netlink.Handle
 	netns ns.NetNS
@@ -27,7 +27,7 @@ func openNode() (*namespace, error) {
 	if err != nil {
 		return nil, err
 	}
-	return connect(node)
+	return newNamespace(node)
 }
 
 // openPod opens the namespace at a path. The error wraps fs.ErrNotExist if
@@ -37,12 +37,11 @@ func openPod(path string) (*namespace, error) {
 	if err != nil {
 		return nil, err
 	}
-	return connect(pod)
+	return newNamespace(pod)
 }
 
-// connect adds a netlink socket to an open namespace, which it closes if it
-// fails.
-func connect(in ns.NetNS) (*namespace, error) {
+// newNamespace opens a netlink socket in an open network namespace. On failure, it closes the namespace.
+func newNamespace(in ns.NetNS) (*namespace, error) {
 	handle, err := netns.Netlink(in)
 	if err != nil {
 		in.Close()
@@ -54,7 +53,7 @@ func connect(in ns.NetNS) (*namespace, error) {
 // inode returns the inode of the namespace, which identifies it as long as it exists.
 func (ns *namespace) inode() string {
 	var file unix.Stat_t
-	_ = unix.Fstat(int(ns.netns.Fd()), &file) // it is open
+	_ = unix.Fstat(int(ns.netns.Fd()), &file) // Fstat does not fail on an open file.
 	return strconv.FormatUint(file.Ino, 10)
 }
 
@@ -63,8 +62,8 @@ func (ns *namespace) close() {
 	ns.netns.Close()
 }
 
-// read returns the links, routes, rules and neighbours of the namespace.
-func (ns *namespace) read() (*state, error) {
+// readState returns the links, routes, rules and neighbours of the namespace.
+func (ns *namespace) readState() (*state, error) {
 	s := &state{}
 	names, err := ns.readLinks(s)
 	if err != nil {
@@ -94,9 +93,12 @@ func (ns *namespace) readLinks(s *state) (map[int]string, error) {
 	for _, l := range links {
 		attrs := l.Attrs()
 		names[attrs.Index] = attrs.Name
-		one := link{index: attrs.Index, name: attrs.Name, kind: l.Type(), mac: attrs.HardwareAddr.String(), alias: attrs.Alias, away: attrs.NetNsID, down: attrs.RawFlags&unix.IFF_UP == 0}
+		one := link{
+			index: attrs.Index, name: attrs.Name, kind: l.Type(), mac: attrs.HardwareAddr.String(), alias: attrs.Alias,
+			peerNetnsID: attrs.NetNsID, down: attrs.RawFlags&unix.IFF_UP == 0,
+		}
 		if one.kind == "veth" {
-			one.peer = attrs.ParentIndex
+			one.peerIndex = attrs.ParentIndex
 		}
 		for _, a := range addrs {
 			if prefix, ok := netipx.FromStdIPNet(a.IPNet); ok && a.LinkIndex == attrs.Index {
@@ -142,19 +144,20 @@ func (ns *namespace) readRules(s *state) error {
 	}
 	for _, r := range all {
 		if r.Family != netlink.FAMILY_V4 && r.Family != netlink.FAMILY_V6 {
-			continue // rules of multicast routing
+			continue // The rule is for multicast routing.
 		}
 		one := rule{family: ipv4, priority: r.Priority, mark: r.Mark, table: r.Table, protocol: int(r.Protocol)}
 		if r.Family == netlink.FAMILY_V6 {
 			one.family = ipv6
 		}
-		one.from = one.family.everything()
+		one.from = one.family.defaultPrefix()
 		if from, ok := netipx.FromStdIPNet(orEmpty(r.Src)); ok {
 			one.from = from
 		}
-		one.other = r.Dst != nil || r.Invert || r.Tos != 0 || r.IifName != "" || r.OifName != "" || r.Goto >= 0 || r.IPProto != 0 ||
+		partialMask := r.Mask != nil && *r.Mask != ^uint32(0)
+		one.hasOtherSelectors = r.Dst != nil || r.Invert || r.Tos != 0 || r.IifName != "" || r.OifName != "" || r.Goto >= 0 || r.IPProto != 0 ||
 			r.Dport != nil || r.Sport != nil || r.UIDRange != nil || r.SuppressIfgroup >= 0 || r.SuppressPrefixlen >= 0 || r.TunID != 0 ||
-			(r.Mask != nil && *r.Mask != ^uint32(0))
+			partialMask
 		s.rules = append(s.rules, one)
 	}
 	return nil
@@ -169,7 +172,7 @@ func (ns *namespace) readNeighbours(s *state, names map[int]string) error {
 		for _, n := range all {
 			if addr := addrOf(n.IP); addr.IsValid() && n.State != unix.NUD_NOARP {
 				if n.State&(unix.NUD_FAILED|unix.NUD_INCOMPLETE) != 0 {
-					s.silent = append(s.silent, addr)
+					s.unresolved = append(s.unresolved, addr)
 				}
 				s.neighbours = append(s.neighbours, neighbour{names[n.LinkIndex], addr, n.HardwareAddr.String(), n.State&unix.NUD_PERMANENT != 0})
 			}
@@ -178,16 +181,15 @@ func (ns *namespace) readNeighbours(s *state, names map[int]string) error {
 	return nil
 }
 
-// destinationOf returns the destination of a route. The kernel omits that of a
-// default route.
+// destinationOf returns the destination of a route. The kernel omits the destination of a default route.
 func destinationOf(r netlink.Route) netip.Prefix {
 	if prefix, ok := netipx.FromStdIPNet(orEmpty(r.Dst)); ok {
 		return prefix.Masked()
 	}
 	if r.Family == netlink.FAMILY_V6 {
-		return ipv6.everything()
+		return ipv6.defaultPrefix()
 	}
-	return ipv4.everything()
+	return ipv4.defaultPrefix()
 }
 
 func orEmpty(n *net.IPNet) *net.IPNet {
@@ -197,7 +199,7 @@ func orEmpty(n *net.IPNet) *net.IPNet {
 	return n
 }
 
-// addrOf returns the zero Addr for a nil IP.
+// addrOf converts a net.IP to an Addr. A nil IP becomes the zero Addr.
 func addrOf(ip net.IP) netip.Addr {
 	addr, _ := netipx.FromStdIP(ip)
 	return addr

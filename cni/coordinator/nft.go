@@ -8,8 +8,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// nftTable is the coordinator's table of nftables, in the pod (connmark.go) and
-// on the node (masquerade.go).
+// nftTable is the name of the coordinator's nftables table, in the pod (connmark.go) and on the node
+// (masquerade.go).
 const nftTable = "holdfast"
 
 // nftables returns a connection to the namespace's nftables.
@@ -26,8 +26,8 @@ func isUnsupported(err error) bool {
 	return errors.Is(err, unix.EOPNOTSUPP) || errors.Is(err, unix.EPROTONOSUPPORT) || errors.Is(err, unix.EINVAL)
 }
 
-// flush commits a transaction.
-func flush(conn *nftables.Conn) error {
+// commitNftables commits the changes that are queued on conn, as one transaction.
+func commitNftables(conn *nftables.Conn) error {
 	err := conn.Flush()
 	if isUnsupported(err) || errors.Is(err, unix.ENOENT) {
 		return fmt.Errorf("configure nftables: %w (the node's kernel needs nf_tables, nft_ct, nft_masq and nf_conntrack: try `modprobe -a nf_tables nft_ct nft_masq` on the node)", err)
@@ -38,8 +38,8 @@ func flush(conn *nftables.Conn) error {
 	return nil
 }
 
-// tableOf returns the table of a family.
-func tableOf(f family) *nftables.Table {
+// nftTableFor returns the coordinator's nftables table for an IP family.
+func nftTableFor(f family) *nftables.Table {
 	if f == ipv4 {
 		return &nftables.Table{Name: nftTable, Family: nftables.TableFamilyIPv4}
 	}

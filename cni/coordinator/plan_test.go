@@ -16,7 +16,7 @@ import (
 )
 
 // lines returns the plan of a side as text, in order, in the words of iproute2.
-func (d *side) lines() []string {
+func (d *namespacePlan) lines() []string {
 	var all []string
 	for _, n := range d.neighbours {
 		all = append(all, fmt.Sprintf("neigh %s lladdr %s dev %s", n.addr, n.mac, n.dev))
@@ -35,7 +35,7 @@ func (d *side) lines() []string {
 	for _, r := range d.rules {
 		all = append(all, r.String())
 	}
-	for _, f := range d.marks {
+	for _, f := range d.markFamilies {
 		all = append(all, fmt.Sprintf("marks of IPv%d", f))
 	}
 	for _, r := range d.staleRoutes {
@@ -62,7 +62,7 @@ func connected(l link, gateways ...string) (routes []route) {
 	}
 	for _, text := range gateways {
 		gateway := netip.MustParseAddr(text)
-		routes = append(routes, route{table: 254, destination: familyOf(gateway).everything(), gateway: gateway, dev: l.name})
+		routes = append(routes, route{table: 254, destination: familyOf(gateway).defaultPrefix(), gateway: gateway, dev: l.name})
 	}
 	return routes
 }
@@ -94,7 +94,7 @@ func setting(t *testing.T, conf string, cluster cni.Coordination) *settings {
 	if cluster.Mode == "" {
 		cluster.Mode = modeAuto
 	}
-	s, err := c.settings(&cluster)
+	s, err := c.mergeSettings(&cluster)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -107,11 +107,11 @@ func TestPlanOfAnUnderlayPod(t *testing.T) {
 	t.Parallel()
 	node := nodeWith(link{index: 9, name: "docker0", addrs: addresses("172.17.0.1/16")})
 	node.neighbours = []neighbour{{"ens192", netip.MustParseAddr("10.6.168.101"), "02:00:00:00:00:99", false}, {"ens192", netip.MustParseAddr("10.6.0.1"), "02:00:00:00:00:98", false}}
-	p, err := newPlan(request{settings: setting(t, `"serviceCIDR":["10.96.0.0/12"]`, cni.Coordination{}), container: container, network: "lan", ifName: "eth0", pod: podWith(), node: node})
+	p, err := newPlan(request{settings: setting(t, `"serviceCIDR":["10.96.0.0/12"]`, cni.Coordination{}), containerID: container, network: "lan", ifName: "eth0", pod: podWith(), node: node})
 	if err != nil {
 		t.Fatal(err)
 	}
-	out, in := macOf(container, "node"), macOf(container, "pod")
+	out, in := deriveMAC(container, "node"), deriveMAC(container, "pod")
 	if diff := cmp.Diff([]string{
 		"neigh 10.6.0.11 lladdr " + out + " dev veth0", "neigh 172.18.0.2 lladdr " + out + " dev veth0",
 		"neigh fd00:6::b lladdr " + out + " dev veth0", "neigh fd00:18::2 lladdr " + out + " dev veth0",
@@ -138,7 +138,7 @@ func TestPlanOfAnUnderlayPod(t *testing.T) {
 func TestPlanLeavesAFamilyOutThatTheNodeHasNot(t *testing.T) {
 	t.Parallel()
 	node := &state{links: []link{{index: 2, name: "eth0", addrs: addresses("10.6.0.11/16", "fe80::2/64")}}}
-	p, err := newPlan(request{settings: setting(t, `"serviceCIDR":["10.96.0.0/12","fd00:96::/112"]`, cni.Coordination{}), container: container, ifName: "eth0", pod: podWith(), node: node})
+	p, err := newPlan(request{settings: setting(t, `"serviceCIDR":["10.96.0.0/12","fd00:96::/112"]`, cni.Coordination{}), containerID: container, ifName: "eth0", pod: podWith(), node: node})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -167,8 +167,8 @@ func TestModeFollowsFromTheInterface(t *testing.T) {
 			}
 			p := &planner{request: request{settings: &settings{mode: c.mode, firstNIC: "eth0"}, ifName: c.nic, pod: pod}}
 			err := p.setMode()
-			if _, told := errors.AsType[*types.Error](err); told != c.bad || err == nil && p.overlay != c.overlay {
-				t.Errorf("overlay is %v (%v)", p.overlay, err)
+			if _, isCNIError := errors.AsType[*types.Error](err); isCNIError != c.bad || err == nil && p.isOverlay != c.overlay {
+				t.Errorf("overlay is %v (%v)", p.isOverlay, err)
 			}
 		})
 	}
@@ -198,7 +198,7 @@ func TestNodesAddressesAreInTheOrderOfTheirUse(t *testing.T) {
 			t.Parallel()
 			node := nodeWith(c.links...)
 			node.routes = append(node.routes, c.more...)
-			if got := fmt.Sprint(hostsOf(node, "cali1", addresses(c.pod))[ipv4]); got != c.want {
+			if got := fmt.Sprint(nodeAddressesFor(node, "cali1", addresses(c.pod))[ipv4]); got != c.want {
 				t.Errorf("got %s, want %s", got, c.want)
 			}
 		})
@@ -210,7 +210,7 @@ func TestNodesAddressesAreInTheOrderOfTheirUse(t *testing.T) {
 func TestTableOfAFurtherInterface(t *testing.T) {
 	t.Parallel()
 	net1 := link{index: 3, name: "net1", kind: "macvlan", addrs: addresses("10.7.0.9/16")}
-	own := rule{family: ipv4, priority: sourcePriority, from: netip.MustParsePrefix("10.7.0.9/32"), table: 107}
+	own := rule{family: ipv4, priority: sourceRulePriority, from: netip.MustParsePrefix("10.7.0.9/32"), table: 107}
 	for name, c := range map[string]struct {
 		routes []route
 		rules  []rule
@@ -218,18 +218,18 @@ func TestTableOfAFurtherInterface(t *testing.T) {
 	}{
 		"nothing there":         {nil, nil, 101},
 		"its rule":              {nil, []rule{own}, 107},
-		"another one's rule":    {nil, []rule{{family: ipv6, priority: sourcePriority, from: netip.MustParsePrefix("fd00:8::9/128"), table: 101}}, 102},
+		"another one's rule":    {nil, []rule{{family: ipv6, priority: sourceRulePriority, from: netip.MustParsePrefix("fd00:8::9/128"), table: 101}}, 102},
 		"another's routes":      {[]route{{table: 101, destination: netip.MustParsePrefix("1.0.0.0/8"), dev: "eth0"}}, nil, 102},
 		"its own routes":        {[]route{{table: 101, destination: netip.MustParsePrefix("1.0.0.0/8"), dev: "net1"}}, nil, 101},
 		"routes to the node":    {[]route{{table: 101, destination: netip.MustParsePrefix("10.6.0.11/32"), dev: "veth0"}}, nil, 101},
-		"a rule of other kinds": {nil, []rule{{family: ipv4, priority: 7, table: 101, other: true}}, 102},
+		"a rule of other kinds": {nil, []rule{{family: ipv4, priority: 7, table: 101, hasOtherSelectors: true}}, 102},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			pod := podWith(net1, link{index: 4, name: "veth0", kind: "veth"})
 			pod.routes = append(pod.routes, connected(net1, "10.7.0.1")...)
 			pod.routes, pod.rules = append(pod.routes, c.routes...), c.rules
-			p, err := newPlan(request{settings: setting(t, "", cni.Coordination{}), container: container, ifName: "net1", pod: pod, node: nodeWith()})
+			p, err := newPlan(request{settings: setting(t, "", cni.Coordination{}), containerID: container, ifName: "net1", pod: pod, node: nodeWith()})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -276,8 +276,8 @@ func TestSettingsOfTheNetworkGoFirst(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			s := setting(t, c.conf, c.cluster)
-			if got := fmt.Sprint(s.mode, " ", s.tune, " ", s.firstNIC, " ", s.routeNIC, " ", s.macPrefix, " ", s.hijack, " ", s.found, " ", s.policyRoutes, " ", s.clusterRoutes,
-				" ", s.hostTable, " ", s.rpFilter, " ", s.queue, " ", s.vethAddress, " ", s.vethMTU); got != c.want {
+			if got := fmt.Sprint(s.mode, " ", s.tunePodRoutes, " ", s.firstNIC, " ", s.defaultRouteNIC, " ", s.macPrefix, " ", s.hijackCIDRs, " ", s.detectedPodCIDRs, " ", s.policyRoutes, " ", s.clusterRoutes,
+				" ", s.hostTable, " ", s.rpFilter, " ", s.txQueueLen, " ", s.vethAddress, " ", s.vethMTU); got != c.want {
 				t.Errorf("got  %s\nwant %s", got, c.want)
 			}
 		})
@@ -291,9 +291,9 @@ func TestPairFollowsFromItsContainer(t *testing.T) {
 	long := strings.Repeat("n", 300)
 	seen := make(map[string]string)
 	for _, container := range []string{"a", container, container + "0", strings.Repeat("f", 64)} {
-		p := pairOf(container, long, 1500)
-		if len(p.host) > maxName || len(p.alias) > 255 || p.host != pairOf(container, "other", 9000).host {
-			t.Errorf("the pair of %s has the name %s and the alias %s", container, p.host, p.alias)
+		p := newVethPair(container, long, 1500)
+		if len(p.hostName) > maxIfNameLen || len(p.alias) > 255 || p.hostName != newVethPair(container, "other", 9000).hostName {
+			t.Errorf("the pair of %s has the name %s and the alias %s", container, p.hostName, p.alias)
 		}
 		for _, text := range []string{p.hostMAC, p.podMAC} {
 			mac, err := net.ParseMAC(text)

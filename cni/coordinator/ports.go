@@ -12,18 +12,18 @@ import (
 	"github.com/containernetworking/cni/pkg/types"
 )
 
-// portMapper is the reference plugin that forwards ports of the node to a pod. On an underlay
-// network it can do so only through the pod's coordinator: without that, the node does not reach
-// the pod. And a network that names a plugin which a node lacks starts no pod there. So the
-// coordinator runs it, if the node has it.
-const portMapper = "portmap"
+// portmapPlugin is the reference CNI plugin that forwards host ports to a pod. The coordinator runs it, if it
+// is installed, for two reasons. On an underlay network, forwarding works only with the coordinator's routes
+// from the node to the pod. And if the network configuration listed portmap itself, no pod could start on a
+// node that lacks it.
+const portmapPlugin = "portmap"
 
-// runtimeConfig has what the runtime passes to a plugin with capabilities.
+// runtimeConfig holds the values that the runtime passes to a plugin with capabilities.
 type runtimeConfig struct {
 	PortMappings []json.RawMessage `json:"portMappings,omitempty"`
 }
 
-// portMapConf is the configuration of the port mapper.
+// portMapConf is the network configuration that the coordinator passes to portmap.
 type portMapConf struct {
 	CNIVersion    string        `json:"cniVersion"`
 	Name          string        `json:"name"`
@@ -32,18 +32,19 @@ type portMapConf struct {
 	PrevResult    types.Result  `json:"prevResult,omitempty"`
 }
 
-// mapPorts runs a verb of the port mapper. It does nothing for a pod without host ports, and on a
-// node without the plugin.
-func (c *config) mapPorts(ctx context.Context, verb string, prev types.Result) error {
-	path := pluginPath(portMapper)
+// runPortmap runs a CNI verb of portmap. It does nothing for a pod without host ports, or on a node without
+// that plugin.
+func (c *config) runPortmap(ctx context.Context, verb string, prev types.Result) error {
+	path := pluginPath(portmapPlugin)
 	if len(c.RuntimeConfig.PortMappings) == 0 || path == "" {
 		return nil
 	}
-	conf, err := json.Marshal(portMapConf{CNIVersion: c.CNIVersion, Name: c.Name, Type: portMapper, RuntimeConfig: c.RuntimeConfig, PrevResult: prev})
+	conf, err := json.Marshal(portMapConf{CNIVersion: c.CNIVersion, Name: c.Name, Type: portmapPlugin, RuntimeConfig: c.RuntimeConfig, PrevResult: prev})
 	if err != nil {
-		return fmt.Errorf("encode the configuration of plugin %s: %w", portMapper, err)
+		return fmt.Errorf("encode the configuration of plugin %s: %w", portmapPlugin, err)
 	}
-	// Package invoke would bring an HTTP client into the plugin, which starts for every pod.
+	// The CNI library's package invoke is avoided: it would link an HTTP client into this binary, which
+	// starts for every pod.
 	plugin := exec.CommandContext(ctx, path)
 	plugin.Env = append(os.Environ(), "CNI_COMMAND="+verb)
 	plugin.Stdin = bytes.NewReader(conf)
@@ -51,14 +52,14 @@ func (c *config) mapPorts(ctx context.Context, verb string, prev types.Result) e
 	if err == nil {
 		return nil
 	}
-	var said types.Error
-	if json.Unmarshal(answer, &said) == nil && said.Msg != "" {
-		err = &said
+	var cniErr types.Error
+	if json.Unmarshal(answer, &cniErr) == nil && cniErr.Msg != "" {
+		err = &cniErr
 	}
-	return fmt.Errorf("forward the pod's host ports with plugin %s: %w", portMapper, err)
+	return fmt.Errorf("forward the pod's host ports with plugin %s: %w", portmapPlugin, err)
 }
 
-// pluginPath returns the path of a CNI plugin (CNI spec, section 2, CNI_PATH), or an empty one.
+// pluginPath searches CNI_PATH for a plugin (CNI spec, section 2), and returns its path or "".
 func pluginPath(name string) string {
 	for _, dir := range filepath.SplitList(os.Getenv("CNI_PATH")) {
 		path := filepath.Join(dir, name)

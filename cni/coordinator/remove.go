@@ -26,7 +26,7 @@ func (c *config) del(args *skel.CmdArgs) error {
 	if err := netns.Lock(node.netns); err != nil {
 		return err
 	}
-	name := hostVethOf(args.ContainerID)
+	name := hostVethName(args.ContainerID)
 	if args.IfName == c.PodDefaultCniNIC {
 		err = node.removePair(name, args.ContainerID)
 	} else {
@@ -35,18 +35,19 @@ func (c *config) del(args *skel.CmdArgs) error {
 	if err != nil {
 		return err
 	}
-	return node.tidy()
+	return node.syncSharedState()
 }
 
 // removePair removes the veth pair of a container, and with it the routes and
 // neighbours. It keeps an interface with the alias of another container.
 func (ns *namespace) removePair(name, container string) error {
-	l, err := byName(ns, name)
+	l, err := linkByNameOrNil(ns, name)
 	if err != nil || l == nil {
 		return err
 	}
 	alias := l.Attrs().Alias
-	if l.Type() != "veth" || strings.HasPrefix(alias, aliasPrefix) && !strings.HasSuffix(alias, " "+container) {
+	ofOtherContainer := strings.HasPrefix(alias, aliasPrefix) && !strings.HasSuffix(alias, " "+container)
+	if l.Type() != "veth" || ofOtherContainer {
 		return nil
 	}
 	return ns.removeLink(l)
@@ -75,56 +76,56 @@ func (ns *namespace) removeRoutes(name, firstNIC string, args *skel.CmdArgs) err
 		return err
 	}
 	defer pod.close()
-	podState, err := pod.read()
+	podState, err := pod.readState()
 	if err != nil {
 		return fmt.Errorf("read the network state of the pod: %w", err)
 	}
-	now, err := ns.read()
+	now, err := ns.readState()
 	if err != nil {
 		return fmt.Errorf("read the network state of the node: %w", err)
 	}
 	dev := now.link(name)
 	if first := podState.link(firstNIC); dev == nil && first != nil {
-		dev = now.linkAt(first.peer)
-		if dev != nil && dev.peer != first.index {
+		dev = now.linkByIndex(first.peerIndex)
+		if dev != nil && dev.peerIndex != first.index {
 			dev = nil
 		}
 	}
 	if dev == nil {
 		return nil
 	}
-	return leftovers(now, podState, dev.name, args.IfName).removeStale(ns, now)
+	return planRemoval(now, podState, dev.name, args.IfName).removeStale(ns, now)
 }
 
-// leftovers returns the node's routes and neighbours through dev that lead only
-// to the pod's interface that is removed.
-func leftovers(node, pod *state, dev, going string) *side {
+// planRemoval returns a plan that removes the node's routes and neighbours through dev, except for addresses
+// that remain on the pod's interfaces other than removedNIC.
+func planRemoval(node, pod *state, dev, removedNIC string) *namespacePlan {
 	var stay []netip.Addr
 	for _, l := range pod.links {
-		if l.name != going {
+		if l.name != removedNIC {
 			for _, a := range l.addrs {
 				stay = append(stay, a.prefix.Addr())
 			}
 		}
 	}
-	d := &side{}
+	d := &namespacePlan{}
 	for _, r := range node.routes {
 		if r.dev == dev && r.protocol == protocol && !slices.Contains(stay, r.destination.Addr()) {
 			d.staleRoutes = append(d.staleRoutes, r)
 		}
 	}
 	for _, n := range node.neighbours {
-		if n.dev == dev && n.permanent && slices.ContainsFunc(d.staleRoutes, func(r route) bool { return r.destination == whole(n.addr) }) {
+		if n.dev == dev && n.permanent && slices.ContainsFunc(d.staleRoutes, func(r route) bool { return r.destination == hostPrefix(n.addr) }) {
 			d.staleNeighbours = append(d.staleNeighbours, n)
 		}
 	}
 	return d
 }
 
-// tidy updates what all pods of the node share to match the node's routes: it
-// removes the rules for empty tables and updates the set of masqueraded pods.
-// The caller holds the node's lock since before it changed a route.
-func (ns *namespace) tidy() error {
+// syncSharedState updates the configuration that all pods of the node share to match the node's routes: it
+// removes the rules for empty tables and updates the set of masqueraded pods. The caller must have held the
+// node's lock since before it changed a route.
+func (ns *namespace) syncSharedState() error {
 	now := &state{}
 	names, err := ns.readLinks(now)
 	if err != nil {
@@ -133,26 +134,26 @@ func (ns *namespace) tidy() error {
 	if err := errors.Join(ns.readRoutes(now, names), ns.readRules(now)); err != nil {
 		return err
 	}
-	_, err = ns.masquerade(now)
-	return errors.Join(ns.removeRules(now), err)
+	_, err = ns.syncMasquerade(now)
+	return errors.Join(ns.removeUnusedRules(now), err)
 }
 
-func (ns *namespace) removeRules(now *state) error {
+func (ns *namespace) removeUnusedRules(now *state) error {
 	for _, r := range now.rules {
-		if r.priority != sharedPriority || r.protocol != protocol || r.other || slices.ContainsFunc(now.routes, func(there route) bool {
-			return there.table == r.table && there.family() == r.family
+		if r.priority != sharedRulePriority || r.protocol != protocol || r.hasOtherSelectors || slices.ContainsFunc(now.routes, func(existing route) bool {
+			return existing.table == r.table && existing.family() == r.family
 		}) {
 			continue
 		}
-		if err := ns.RuleDel(r.kernel()); err != nil && !errors.Is(err, unix.ENOENT) {
+		if err := ns.RuleDel(r.toNetlink()); err != nil && !errors.Is(err, unix.ENOENT) {
 			return fmt.Errorf("remove the rule %d for table %d: %w", r.priority, r.table, err)
 		}
 	}
 	return nil
 }
 
-// collect removes the veth pairs of sandboxes that are no longer valid.
-func (c *config) collect() error {
+// collectGarbage removes the veth pairs and saved requests of sandboxes that are no longer valid.
+func (c *config) collectGarbage() error {
 	node, err := openNode()
 	if err != nil {
 		return err
@@ -165,31 +166,31 @@ func (c *config) collect() error {
 	if err != nil {
 		return fmt.Errorf("list the interfaces: %w", err)
 	}
-	remove(files(RequestsDir(c.Socket), c.isOver))
+	removeRequestFiles(listRequestFiles(RequestsDir(c.Socket), c.isStaleRequest))
 	var failed error
 	for _, l := range links {
-		container, ours := strings.CutPrefix(l.Attrs().Alias, aliasOf("", c.Name))
-		if !ours || l.Type() != "veth" || l.Attrs().Name != hostVethOf(container) || c.isValid(container) {
+		container, ours := strings.CutPrefix(l.Attrs().Alias, vethAlias("", c.Name))
+		if !ours || l.Type() != "veth" || l.Attrs().Name != hostVethName(container) || c.hasValidAttachment(container) {
 			continue
 		}
 		failed = errors.Join(failed, node.removeLink(l))
 	}
-	return errors.Join(failed, node.tidy())
+	return errors.Join(failed, node.syncSharedState())
 }
 
-func (c *config) isValid(container string) bool {
+func (c *config) hasValidAttachment(container string) bool {
 	return slices.ContainsFunc(c.ValidAttachments.List, func(valid types.GCAttachment) bool { return valid.ContainerID == container })
 }
 
-// isOver reports whether a request is from an attachment of the network that is no
-// longer valid.
-func (c *config) isOver(f file) bool {
-	if slices.Contains(c.ValidAttachments.List, types.GCAttachment{ContainerID: f.container, IfName: f.ifName}) {
+// isStaleRequest reports whether a saved request belongs to an attachment of this network that is no longer
+// valid.
+func (c *config) isStaleRequest(f requestFile) bool {
+	if slices.Contains(c.ValidAttachments.List, types.GCAttachment{ContainerID: f.containerID, IfName: f.ifName}) {
 		return false
 	}
 	s, err := f.read()
 	if err != nil {
-		return false // it may be another network's
+		return false // The request may belong to another network.
 	}
 	conf, err := parseConfig(s.Config)
 	return err == nil && conf.Name == c.Name

@@ -10,44 +10,44 @@ import (
 	"github.com/holdfast-ipam/holdfast/cni"
 )
 
-// RequestsDir returns the directory in which ADDs leave their requests, beside the agent's socket.
-// The node keeps it in memory, so it ends with the sandboxes when the node reboots.
+// RequestsDir returns the directory in which ADDs save their requests, beside the agent's socket. The
+// directory is on a tmpfs, so a reboot clears it along with the sandboxes.
 func RequestsDir(socket string) string { return filepath.Join(filepath.Dir(socket), "coordinator") }
 
-// saved is the request of an ADD, from which [Upkeep] makes the plan of the interface again. It is
-// data of users: [parseConfig] judges it as it judges the runtime's.
-type saved struct {
+// savedRequest is the stored form of an ADD's request, from which [Upkeep] plans the interface again. It
+// contains user input, so [parseConfig] validates it like a configuration from the runtime.
+type savedRequest struct {
 	// Config is the network configuration with prevResult.
 	Config json.RawMessage `json:"config"`
-	// Answer is the agent's.
+	// Answer holds the settings that the agent returned during the ADD.
 	Answer cni.Coordination `json:"answer"`
-	// Addrs are the addresses that the interface had.
+	// Addrs are the addresses that the interface had during the ADD.
 	Addrs []netip.Addr `json:"addrs"`
 }
 
-// file is the file of a request. Its name has the inode of the pod's network namespace, the
-// container ID and the interface, none of which has a colon.
-type file struct{ path, netns, container, ifName string }
+// requestFile is a file with a saved request. Its name consists of the inode of the pod's network namespace,
+// the container ID and the interface name, joined by colons, which none of them contains.
+type requestFile struct{ path, netnsInode, containerID, ifName string }
 
-// files returns the files in a directory that match, none if there is no directory.
-func files(dir string, match func(file) bool) (found []file) {
+// listRequestFiles returns the request files in dir that match accepts, or nil if dir does not exist.
+func listRequestFiles(dir string, match func(requestFile) bool) (found []requestFile) {
 	entries, _ := os.ReadDir(dir)
 	for _, entry := range entries {
 		part := strings.Split(entry.Name(), ":")
 		if len(part) != 3 {
-			continue // an ADD was killed while it wrote
+			continue // An ADD was killed while it wrote this file.
 		}
-		if f := (file{filepath.Join(dir, entry.Name()), part[0], part[1], part[2]}); match(f) {
+		if f := (requestFile{filepath.Join(dir, entry.Name()), part[0], part[1], part[2]}); match(f) {
 			found = append(found, f)
 		}
 	}
 	return found
 }
 
-// save writes the request of an ADD in one step. The caller holds the node's lock.
+// save writes the request of an ADD to its file, atomically. The caller holds the node's lock.
 func (r *request) save(socket string, stdin []byte, pod *namespace) error {
-	s := saved{Config: stdin, Answer: *r.answer}
-	for _, a := range r.pod.link(r.ifName).globals() {
+	s := savedRequest{Config: stdin, Answer: *r.agentSettings}
+	for _, a := range r.pod.link(r.ifName).globalAddrs() {
 		s.Addrs = append(s.Addrs, a.prefix.Addr())
 	}
 	text, err := json.Marshal(s)
@@ -55,7 +55,8 @@ func (r *request) save(socket string, stdin []byte, pod *namespace) error {
 		return err
 	}
 	dir, netns := RequestsDir(socket), pod.inode()
-	remove(files(dir, func(f file) bool { return f.netns == netns && f.container != r.container })) // of a pod that ended without a DEL
+	// A pod that ended without a DEL may have left files with the same inode number.
+	removeRequestFiles(listRequestFiles(dir, func(f requestFile) bool { return f.netnsInode == netns && f.containerID != r.containerID }))
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return err
 	}
@@ -63,18 +64,19 @@ func (r *request) save(socket string, stdin []byte, pod *namespace) error {
 	if err := os.WriteFile(partial, text, 0o600); err != nil {
 		return err
 	}
-	return os.Rename(partial, filepath.Join(dir, strings.Join([]string{netns, r.container, r.ifName}, ":")))
+	return os.Rename(partial, filepath.Join(dir, strings.Join([]string{netns, r.containerID, r.ifName}, ":")))
 }
 
-// remove removes files. One that stays is of no effect, because its pod's namespace is gone.
-func remove(files []file) {
+// removeRequestFiles removes files and ignores errors. A leftover file is harmless, because its pod's
+// namespace is gone.
+func removeRequestFiles(files []requestFile) {
 	for _, f := range files {
 		_ = os.Remove(f.path)
 	}
 }
 
 // read returns the request in a file.
-func (f file) read() (s saved, err error) {
+func (f requestFile) read() (s savedRequest, err error) {
 	text, err := os.ReadFile(f.path)
 	if err == nil {
 		err = json.Unmarshal(text, &s)

@@ -10,29 +10,29 @@ import (
 	"github.com/holdfast-ipam/holdfast/cni"
 )
 
-// A running pod follows its node and the cluster's settings: the plans of its ADDs are made again. Its
-// links, their sysctls and its default routes stay as the ADDs left them, because connections depend on
+// When the node or the cluster's settings change, the interfaces of a running pod are planned again. The
+// pod's links, their sysctls and its default routes stay as the ADDs left them, because connections depend on
 // them and a process in the pod may have changed them.
 //
-// The node sends a pod the addresses that its interfaces had at their ADDs, and those that a process in
-// the pod has added from the same networks, if no other machine has them (further.go).
+// The node routes to a pod the addresses that its interfaces had at their ADDs. It also routes addresses from
+// the same subnets that a process in the pod has added, if no other host uses them (extra.go).
 
-// running is the part of a request that only a running pod has.
-type running struct {
+// runningPod is the part of a request that is set only when a running pod is planned again.
+type runningPod struct {
 	// addrs are the addresses that the interface had at its ADD.
 	addrs []netip.Addr
-	// further are those that a process in the pod has given to it.
-	further []netip.Addr
-	// connected are the interfaces of the pod that the coordinator has connected, in the order of their
-	// plans.
-	connected []string
-	// unknown is set while the networks of the cluster are not known. The pod keeps those that it has.
-	unknown bool
+	// extraAddrs are the addresses that a process in the pod has added to the interface.
+	extraAddrs []netip.Addr
+	// connectedNICs are the pod's interfaces that the coordinator has connected, in planning order.
+	connectedNICs []string
+	// cidrsUnknown is set while the cluster's CIDRs are unknown. The pod then keeps its existing routes to
+	// them.
+	cidrsUnknown bool
 }
 
-// again returns the request of an earlier ADD with the present settings of the cluster, nil if they are
-// not known.
-func (s *saved) again(f file, now *cni.Coordination) (request, error) {
+// toRequest rebuilds the request of an earlier ADD with now, the current cluster-wide settings. now is nil if
+// these settings are unknown.
+func (s *savedRequest) toRequest(f requestFile, now *cni.Coordination) (request, error) {
 	conf, err := parseConfig(s.Config)
 	if err == nil {
 		err = conf.parsePrevResult("ADD")
@@ -49,24 +49,25 @@ func (s *saved) again(f file, now *cni.Coordination) (request, error) {
 		answer.HijackCIDR, answer.PodCIDR, answer.ServiceCIDR = now.HijackCIDR, now.PodCIDR, now.ServiceCIDR
 		answer.PolicyRoutes, answer.HostRuleTable = now.PolicyRoutes, now.HostRuleTable
 	}
-	settings, err := conf.settings(&answer)
+	settings, err := conf.mergeSettings(&answer)
 	if err != nil {
 		return request{}, err
 	}
-	r := conf.request(settings, f.container, f.ifName, result)
-	r.running = &running{addrs: s.Addrs, unknown: now == nil}
+	r := conf.newRequest(settings, f.containerID, f.ifName, result)
+	r.running = &runningPod{addrs: s.Addrs, cidrsUnknown: now == nil}
 	return r, nil
 }
 
-// follow returns the differences between a running pod with its node and the plans of the pod's
-// interfaces.
-func follow(all []request, pod, node *state) (in, out *side, err error) {
-	in, out = &side{}, &side{}
-	all = slices.DeleteFunc(all, func(r request) bool { return pod.link(r.ifName) == nil }) // a process in the pod has removed it
+// replan plans all interfaces of a running pod again, and returns the changes to make in the pod and on the
+// node.
+func replan(all []request, pod, node *state) (podPlan, nodePlan *namespacePlan, err error) {
+	podPlan, nodePlan = &namespacePlan{}, &namespacePlan{}
+	// A process in the pod may have removed an interface.
+	all = slices.DeleteFunc(all, func(r request) bool { return pod.link(r.ifName) == nil })
 	if len(all) == 0 {
-		return in, out, nil
+		return podPlan, nodePlan, nil
 	}
-	now, over := pod.assigned(all), pod.planned()
+	now, obsolete := pod.withAssignedAddressesOnly(all), pod.coordinatorRoutes()
 	var connected []string
 	var assigned []netip.Addr
 	for _, r := range all {
@@ -74,34 +75,34 @@ func follow(all []request, pod, node *state) (in, out *side, err error) {
 	}
 	nodeDev := ""
 	for _, r := range all {
-		r.pod, r.node, r.running.connected = now, node, connected
+		r.pod, r.node, r.running.connectedNICs = now, node, connected
 		p, err := newPlanner(r)
 		if err != nil {
 			return nil, nil, err
 		}
 		nodeDev = p.nodeDev
-		over = slices.DeleteFunc(over, p.needs)
-		now.add(p.plan.pod.routes)
-		in.join(&p.plan.pod)
-		out.join(&p.plan.node)
+		obsolete = slices.DeleteFunc(obsolete, p.needsRoute)
+		now.addPlannedRoutes(p.plan.pod.routes)
+		podPlan.merge(&p.plan.pod)
+		nodePlan.merge(&p.plan.node)
 	}
-	in.routes = slices.DeleteFunc(now.routes, func(r route) bool { return slices.Contains(pod.routes, r) })
-	in.marks = slices.DeleteFunc(in.marks, func(f family) bool {
-		return slices.ContainsFunc(pod.rules, func(r rule) bool { return r.is(replyRule(f, r.table)) })
+	podPlan.routes = slices.DeleteFunc(now.routes, func(r route) bool { return slices.Contains(pod.routes, r) })
+	podPlan.markFamilies = slices.DeleteFunc(podPlan.markFamilies, func(f family) bool {
+		return slices.ContainsFunc(pod.rules, func(r rule) bool { return r.matches(replyRule(f, r.table)) })
 	})
-	in.leave(over, pod.neighbours)
-	out.leave(slices.DeleteFunc(node.toPods(), func(there route) bool {
-		return !slices.ContainsFunc(out.routes, func(r route) bool {
-			return r.destination == there.destination && r.dev == there.dev && r.table != there.table
+	podPlan.markStale(obsolete, pod.neighbours)
+	nodePlan.markStale(slices.DeleteFunc(node.podRoutes(), func(existing route) bool {
+		return !slices.ContainsFunc(nodePlan.routes, func(r route) bool {
+			return r.destination == existing.destination && r.dev == existing.dev && r.table != existing.table
 		})
 	}), nil)
-	out.leave(left(node, pod, nodeDev, assigned), node.neighbours)
-	return in, out, nil
+	nodePlan.markStale(routesToRemovedAddresses(node, pod, nodeDev, assigned), node.neighbours)
+	return podPlan, nodePlan, nil
 }
 
-// assigned returns a copy of the state of a pod, in which connected interfaces have only the addresses of
-// their ADDs.
-func (s *state) assigned(all []request) *state {
+// withAssignedAddressesOnly returns a copy of a pod's state in which each connected interface has only the
+// addresses that it had at its ADD.
+func (s *state) withAssignedAddressesOnly(all []request) *state {
 	now := &state{links: slices.Clone(s.links), routes: slices.Clone(s.routes), rules: s.rules, neighbours: s.neighbours}
 	for _, r := range all {
 		if nic := now.link(r.ifName); nic != nil {
@@ -111,59 +112,64 @@ func (s *state) assigned(all []request) *state {
 	return now
 }
 
-// planned returns the routes of a pod that plans have made for the node, for networks and for policy
-// routes. Others are copies from the main table.
-func (s *state) planned() []route {
+// coordinatorRoutes returns the routes that the coordinator has added in a pod: routes to the node, routes
+// through the node, and policy routes. It omits default routes, and copies of other programs' routes from the
+// main table.
+func (s *state) coordinatorRoutes() []route {
 	return slices.DeleteFunc(slices.Clone(s.routes), func(r route) bool {
 		return r.protocol != protocol || r.isDefault() || slices.ContainsFunc(s.routes, func(original route) bool {
-			return original.table == unix.RT_TABLE_MAIN && original.protocol != protocol && original.destination == r.destination && original.dev == r.dev
+			return original.table == unix.RT_TABLE_MAIN && original.protocol != protocol &&
+				original.destination == r.destination && original.dev == r.dev
 		})
 	})
 }
 
-// needs reports whether the pod keeps a route because of this interface. It keeps all routes of a family of
-// which the node has no address: the address may be back soon.
-func (p *planner) needs(r route) bool {
-	hosts := p.hosts[r.family()]
+// needsRoute reports whether the plan of this interface still needs an existing route of the pod. If the node
+// has no address of an IP family, all routes of that family are kept, because the address may be back soon.
+func (p *planner) needsRoute(r route) bool {
+	hosts := p.nodeAddrs[r.family()]
 	switch {
 	case !r.gateway.IsValid():
-		return r.dev != p.dev || !r.destination.IsSingleIP() || len(hosts) == 0 || slices.Contains(hosts, r.destination.Addr())
-	case p.running.unknown || !slices.Contains(append(p.running.connected, p.dev), r.dev):
+		return r.dev != p.podDev || !r.destination.IsSingleIP() || len(hosts) == 0 || slices.Contains(hosts, r.destination.Addr())
+	case p.running.cidrsUnknown || !slices.Contains(append(p.running.connectedNICs, p.podDev), r.dev):
 		return true
-	case r.dev == p.dev:
-		return len(hosts) == 0 || slices.ContainsFunc(slices.Concat(p.hijack, p.found), func(n netip.Prefix) bool { return n.Masked() == r.destination })
+	case r.dev == p.podDev:
+		return len(hosts) == 0 || slices.ContainsFunc(slices.Concat(p.hijackCIDRs, p.detectedPodCIDRs), func(n netip.Prefix) bool { return n.Masked() == r.destination })
 	}
 	return r.dev == p.ifName && slices.ContainsFunc(slices.Concat(p.policyRoutes, p.clusterRoutes), func(c cni.PolicyRoute) bool {
 		return c.Destination.Masked() == r.destination && c.Gateway == r.gateway
 	})
 }
 
-// isTaken reports whether the node sends an address of a running pod to a later one, after a DEL that failed.
-func (p *planner) isTaken(addr netip.Addr) bool {
+// isRoutedToOtherPod reports whether the node routes a running pod's address to a newer pod, which happens
+// after a failed DEL.
+func (p *planner) isRoutedToOtherPod(addr netip.Addr) bool {
 	return p.running != nil && slices.ContainsFunc(p.node.routes, func(r route) bool {
-		return r.isToPod() && r.destination == whole(addr) && r.dev != p.nodeDev
+		return r.isToPod() && r.destination == hostPrefix(addr) && r.dev != p.nodeDev
 	})
 }
 
-// add adds the routes of a plan to the state of a running pod, in place of those of earlier plans. Routes
-// of others go first, and the default route of the main table stays.
-func (s *state) add(planned []route) {
+// addPlannedRoutes adds routes to the state of a running pod, replacing the routes of earlier plans. Routes
+// of other programs take precedence, and the main table's default route is left unchanged.
+func (s *state) addPlannedRoutes(planned []route) {
 	for _, r := range planned {
-		if r.table == unix.RT_TABLE_MAIN && r.isDefault() || slices.ContainsFunc(s.routes, func(there route) bool {
-			return r.is(there) || there.protocol != protocol && there.table == r.table && there.destination == r.destination
+		isMainDefault := r.table == unix.RT_TABLE_MAIN && r.isDefault()
+		if isMainDefault || slices.ContainsFunc(s.routes, func(existing route) bool {
+			foreignWins := existing.protocol != protocol && existing.table == r.table && existing.destination == r.destination
+			return r.matches(existing) || foreignWins
 		}) {
 			continue
 		}
-		s.routes = append(slices.DeleteFunc(s.routes, r.replaces), r)
+		s.routes = append(slices.DeleteFunc(s.routes, r.wouldOverwrite), r)
 	}
 }
 
-// join adds the plan of another interface. The routes of a pod depend on all its plans.
-func (d *side) join(other *side) {
+// merge adds the plan of another interface to d. A pod's routes depend on the plans of all its interfaces.
+func (d *namespacePlan) merge(other *namespacePlan) {
 	d.neighbours = union(d.neighbours, other.neighbours)
 	d.routes = union(d.routes, other.routes)
 	d.rules = union(d.rules, other.rules)
-	d.marks = union(d.marks, other.marks)
+	d.markFamilies = union(d.markFamilies, other.markFamilies)
 	d.staleNeighbours = union(d.staleNeighbours, other.staleNeighbours)
 }
 
@@ -171,23 +177,23 @@ func union[T comparable](a, b []T) []T {
 	return append(a, slices.DeleteFunc(slices.Clone(b), func(x T) bool { return slices.Contains(a, x) })...)
 }
 
-// leave plans the removal of routes, and of the permanent neighbours to which they lead.
-func (d *side) leave(routes []route, neighbours []neighbour) {
+// markStale plans the removal of routes, and of the permanent neighbour entries for their destinations.
+func (d *namespacePlan) markStale(routes []route, neighbours []neighbour) {
 	d.staleRoutes = append(d.staleRoutes, routes...)
 	for _, n := range neighbours {
-		if n.permanent && slices.ContainsFunc(routes, func(r route) bool { return r.dev == n.dev && r.destination == whole(n.addr) }) {
+		if n.permanent && slices.ContainsFunc(routes, func(r route) bool { return r.dev == n.dev && r.destination == hostPrefix(n.addr) }) {
 			d.staleNeighbours = append(d.staleNeighbours, n)
 		}
 	}
 }
 
-// kept returns the networks that a running pod reaches through its node, while those of the cluster are
-// not known.
-func (p *planner) kept(f family) (networks []netip.Prefix) {
-	if p.running == nil || !p.running.unknown {
+// retainedCIDRs returns the networks that a running pod currently reaches through its node. It returns nil
+// unless the cluster's CIDRs are unknown.
+func (p *planner) retainedCIDRs(f family) (networks []netip.Prefix) {
+	if p.running == nil || !p.running.cidrsUnknown {
 		return nil
 	}
-	for _, r := range p.pod.routesOf(unix.RT_TABLE_MAIN, p.dev, f) {
+	for _, r := range p.pod.routesOf(unix.RT_TABLE_MAIN, p.podDev, f) {
 		if r.protocol == protocol && r.gateway.IsValid() {
 			networks = append(networks, r.destination)
 		}

@@ -11,7 +11,7 @@ import (
 )
 
 // with returns the state of a namespace after a side of a plan was applied.
-func (s *state) with(d *side) *state {
+func (s *state) with(d *namespacePlan) *state {
 	after := *s
 	after.neighbours = slices.Clone(s.neighbours)
 	for _, n := range d.neighbours {
@@ -27,11 +27,11 @@ func (s *state) with(d *side) *state {
 // added returns a node and its pod after an ADD for each of the pod's interfaces.
 func added(t *testing.T, conf string, names ...string) (pod, node *state) {
 	t.Helper()
-	pair := pairOf(container, "lan", defaultVethMTU)
-	node = nodeWith(link{index: 50, name: pair.host, kind: "veth", mac: pair.hostMAC, alias: pair.alias, peer: 9})
-	pod = podWith(link{index: 3, name: "net1", kind: "macvlan", addrs: addresses("10.7.0.9/16")}, link{index: 9, name: podVeth, kind: "veth", mac: pair.podMAC, peer: 50})
+	pair := newVethPair(container, "lan", defaultVethMTU)
+	node = nodeWith(link{index: 50, name: pair.hostName, kind: "veth", mac: pair.hostMAC, alias: pair.alias, peerIndex: 9})
+	pod = podWith(link{index: 3, name: "net1", kind: "macvlan", addrs: addresses("10.7.0.9/16")}, link{index: 9, name: podVeth, kind: "veth", mac: pair.podMAC, peerIndex: 50})
 	for _, name := range names {
-		p, err := newPlan(request{settings: setting(t, conf, cni.Coordination{}), container: container, network: "lan", ifName: name, pod: pod, node: node})
+		p, err := newPlan(request{settings: setting(t, conf, cni.Coordination{}), containerID: container, network: "lan", ifName: name, pod: pod, node: node})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -47,8 +47,8 @@ func again(t *testing.T, conf string, unknown bool, names ...string) (all []requ
 		"eth0": {netip.MustParseAddr("10.6.168.101"), netip.MustParseAddr("fd00:6::65")}, "net1": {netip.MustParseAddr("10.7.0.9")},
 	}
 	for _, name := range names {
-		all = append(all, request{settings: setting(t, conf, cni.Coordination{}), container: container, network: "lan", ifName: name,
-			running: &running{addrs: addrs[name], unknown: unknown}})
+		all = append(all, request{settings: setting(t, conf, cni.Coordination{}), containerID: container, network: "lan", ifName: name,
+			running: &runningPod{addrs: addrs[name], cidrsUnknown: unknown}})
 	}
 	return all
 }
@@ -56,11 +56,11 @@ func again(t *testing.T, conf string, unknown bool, names ...string) (all []requ
 // mustFollow returns the changes in a pod and on its node as text.
 func mustFollow(t *testing.T, all []request, pod, node *state) (inside, outside []string) {
 	t.Helper()
-	in, out, err := follow(all, pod, node)
+	in, out, err := replan(all, pod, node)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return in.pending(pod), out.pending(node)
+	return in.describeChanges(pod), out.describeChanges(node)
 }
 
 func TestRunningPodNeedsNothing(t *testing.T) {
@@ -72,7 +72,7 @@ func TestRunningPodNeedsNothing(t *testing.T) {
 		}
 		pod, node := added(t, conf, names...)
 		inside, outside := mustFollow(t, again(t, conf, false, names...), pod, node)
-		earlier := (&Records{}).requests("", 0, pod, node, nil)
+		earlier := (&Records{}).inferRequests("", 0, pod, node, nil)
 		if len(earlier) != len(names) {
 			t.Errorf("with %s, the namespaces show %d connected interfaces, want %d", conf, len(earlier), len(names))
 		}
@@ -80,7 +80,7 @@ func TestRunningPodNeedsNothing(t *testing.T) {
 		if got := slices.Concat(inside, outside, old, oldOutside); len(got) > 0 {
 			t.Errorf("with %s, a pod as ADD has made it gets %q", conf, got)
 		}
-		if node.lost(node.toPods()) {
+		if node.hasLostRouting(node.podRoutes()) {
 			t.Errorf("with %s, a node as ADD has made it has lost something", conf)
 		}
 	}
@@ -91,7 +91,7 @@ func TestPodFollowsTheAddressesOfItsNode(t *testing.T) {
 	const conf = `"serviceCIDR":["10.96.0.0/12"]`
 	pod, node := added(t, conf, "eth0", "net1")
 	node.links[2].addrs = addresses("10.6.0.12/16", "fd00:6::b/64")
-	node.routes = slices.Concat(connected(node.links[1], "172.18.0.1"), connected(node.links[2]), node.toPods())
+	node.routes = slices.Concat(connected(node.links[1], "172.18.0.1"), connected(node.links[2]), node.podRoutes())
 	want := []string{
 		"added the neighbour 10.6.0.12 on veth0",
 		"added the route to 0.0.0.0/0 through veth0 in table 98",
@@ -106,7 +106,7 @@ func TestPodFollowsTheAddressesOfItsNode(t *testing.T) {
 		"removed the route to 10.6.0.11/32 through veth0 in table 99",
 	}
 	for name, all := range map[string][]request{
-		"of this release": again(t, conf, false, "eth0", "net1"), "of an earlier release": (&Records{}).requests("", 0, pod, node, nil),
+		"of this release": again(t, conf, false, "eth0", "net1"), "of an earlier release": (&Records{}).inferRequests("", 0, pod, node, nil),
 	} {
 		inside, outside := mustFollow(t, all, pod, node)
 		slices.Sort(inside)
@@ -149,7 +149,7 @@ func TestRouteOfThePodItselfStays(t *testing.T) {
 	own := route{table: 254, destination: netip.MustParsePrefix("10.6.0.250/32"), dev: "eth0"}
 	pod.routes = append(pod.routes, own)
 	node.links[2].addrs = append(node.links[2].addrs, addresses("10.6.0.250/32")...)
-	in, _, err := follow(again(t, "", false, "eth0"), pod, node)
+	in, _, err := replan(again(t, "", false, "eth0"), pod, node)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -161,9 +161,9 @@ func TestRouteOfThePodItselfStays(t *testing.T) {
 func TestNodeNoticesThatItHasLostRoutesToPods(t *testing.T) {
 	t.Parallel()
 	_, node := added(t, "", "eth0")
-	seen, kept := node.toPods(), *node
+	seen, kept := node.podRoutes(), *node
 	kept.routes = slices.DeleteFunc(slices.Clone(node.routes), route.isToPod)
-	if !kept.lost(seen) {
+	if !kept.hasLostRouting(seen) {
 		t.Error("the node does not notice that its routes to pods are gone")
 	}
 	down := kept
@@ -171,11 +171,11 @@ func TestNodeNoticesThatItHasLostRoutesToPods(t *testing.T) {
 	for i := range down.links {
 		down.links[i].down = down.links[i].kind == "veth"
 	}
-	if seen := down.remember(down.remember(seen)); down.lost(seen) || !kept.lost(seen) {
+	if seen := down.routesToTrack(down.routesToTrack(seen)); down.hasLostRouting(seen) || !kept.hasLostRouting(seen) {
 		t.Error("the routes through an interface that is down are not lost once it is up")
 	}
 	kept.links = slices.DeleteFunc(slices.Clone(node.links), func(l link) bool { return l.kind == "veth" })
-	if kept.lost(seen) {
+	if kept.hasLostRouting(seen) {
 		t.Error("the routes to a pod that has ended count as lost")
 	}
 }
@@ -185,9 +185,9 @@ func TestOnlyConnectedInterfacesOfEarlierPodsAreRestored(t *testing.T) {
 	t.Parallel()
 	for _, names := range [][]string{{"eth0"}, {"eth0", "net1"}} {
 		pod, node := added(t, `"hostRuleTable":600`, names...)
-		seen := node.toPods()
+		seen := node.podRoutes()
 		lost := &state{links: node.links}
-		_, out, err := follow((&Records{HostTable: 700}).requests("", 0, pod, lost, seen), pod, lost)
+		_, out, err := replan((&Records{HostTable: 700}).inferRequests("", 0, pod, lost, seen), pod, lost)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -203,17 +203,17 @@ func TestPodGetsNoRouteByItsOwnWord(t *testing.T) {
 	pod, node := added(t, "", "eth0")
 	node = &state{links: node.links} // all routes, rules and neighbours are lost
 	own, stolen := netip.MustParseAddr("10.6.168.101"), netip.MustParseAddr("10.6.0.10")
-	pod.links[1].addrs = append(pod.links[1].addrs, address{prefix: whole(stolen)})
-	pod.rules = append(pod.rules, rule{family: ipv4, priority: sourcePriority, from: whole(stolen), table: 99, protocol: protocol})
+	pod.links[1].addrs = append(pod.links[1].addrs, address{prefix: hostPrefix(stolen)})
+	pod.rules = append(pod.rules, rule{family: ipv4, priority: sourceRulePriority, from: hostPrefix(stolen), table: 99, protocol: protocol})
 	known := Records{Sandboxes: []Sandbox{{Container: container, Addrs: []netip.Addr{own}}}}
 	for name, all := range map[string][]request{
-		"of this release": again(t, "", false, "eth0"), "of an earlier release": known.requests("", 0, pod, node, nil),
+		"of this release": again(t, "", false, "eth0"), "of an earlier release": known.inferRequests("", 0, pod, node, nil),
 	} {
-		_, out, err := follow(all, pod, node)
+		_, out, err := replan(all, pod, node)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if len(out.routes) == 0 || slices.ContainsFunc(out.routes, func(r route) bool { return r.destination == whole(stolen) }) {
+		if len(out.routes) == 0 || slices.ContainsFunc(out.routes, func(r route) bool { return r.destination == hostPrefix(stolen) }) {
 			t.Errorf("for a pod %s, the node gets the routes %v, want one to %s and none to %s", name, out.routes, own, stolen)
 		}
 	}
@@ -224,7 +224,7 @@ func TestPodMayHaveLostAnInterface(t *testing.T) {
 	pod, node := added(t, "", "eth0")
 	pod.links = pod.links[:1]
 	for _, r := range again(t, "", false, "eth0") {
-		if got := further(&r, pod, node); len(got) > 0 {
+		if got := extraAddresses(&r, pod, node); len(got) > 0 {
 			t.Errorf("it has %v", got)
 		}
 	}

@@ -17,8 +17,8 @@ const (
 	ipv6 family = 6
 )
 
-// families returns IPv4 and IPv6, in this order.
-func families() []family { return []family{ipv4, ipv6} }
+// ipFamilies returns IPv4 and IPv6, in this order.
+func ipFamilies() []family { return []family{ipv4, ipv6} }
 
 func familyOf(addr netip.Addr) family {
 	if addr.Is4() {
@@ -27,16 +27,16 @@ func familyOf(addr netip.Addr) family {
 	return ipv6
 }
 
-// everything returns the destination of the family's default route.
-func (f family) everything() netip.Prefix {
+// defaultPrefix returns the destination of the family's default route.
+func (f family) defaultPrefix() netip.Prefix {
 	if f == ipv4 {
 		return netip.PrefixFrom(netip.IPv4Unspecified(), 0)
 	}
 	return netip.PrefixFrom(netip.IPv6Unspecified(), 0)
 }
 
-// whole returns the network that has only this address.
-func whole(addr netip.Addr) netip.Prefix { return netip.PrefixFrom(addr, addr.BitLen()) }
+// hostPrefix returns the /32 or /128 prefix of an address.
+func hostPrefix(addr netip.Addr) netip.Prefix { return netip.PrefixFrom(addr, addr.BitLen()) }
 
 // state is the configuration of a namespace at one moment.
 type state struct {
@@ -44,8 +44,8 @@ type state struct {
 	routes     []route
 	rules      []rule
 	neighbours []neighbour
-	// silent are the addresses on links that have not answered the kernel.
-	silent []netip.Addr
+	// unresolved are the addresses whose neighbour entries are failed or incomplete.
+	unresolved []netip.Addr
 }
 
 // link is a network interface.
@@ -55,18 +55,19 @@ type link struct {
 	kind  string
 	mac   string
 	alias string
-	// peer is the index of the other end of a veth pair, which may be in
-	// another namespace. away is the ID of that namespace (RTM_GETNSID), or -1.
-	peer  int
-	away  int
-	down  bool
-	addrs []address
+	// peerIndex is the index of the other end of a veth pair, which may be in another namespace. peerNetnsID
+	// is the nsid of that namespace (RTM_GETNSID), or -1.
+	peerIndex   int
+	peerNetnsID int
+	down        bool
+	addrs       []address
 }
 
 // address is an address of an interface.
 type address struct {
 	prefix netip.Prefix
-	// tentative addresses cannot be a source yet (RFC 4862, section 5.4).
+	// tentative is set if the address has not passed duplicate address detection, and so cannot be a source
+	// (RFC 4862, section 5.4).
 	tentative bool
 }
 
@@ -74,14 +75,14 @@ type address struct {
 // for each next hop.
 type route struct {
 	table int
-	// destination is masked.
+	// destination has its host bits cleared.
 	destination netip.Prefix
 	// gateway is the zero Addr for destinations on the link.
 	gateway netip.Addr
 	// source is the preferred source address, or the zero Addr.
 	source netip.Addr
 	dev    string
-	// metric 0 in a plan leaves the choice to the kernel.
+	// metric is 0 in a planned route to let the kernel choose.
 	metric      int
 	mtu, advMSS int
 	// protocol identifies the program that made the route.
@@ -95,19 +96,17 @@ func (r route) isDefault() bool { return r.destination.Bits() == 0 }
 type rule struct {
 	family   family
 	priority int
-	// from is the family's everything if the rule matches all sources.
+	// from is the source prefix to match. It is 0.0.0.0/0 or ::/0 if the rule matches all sources.
 	from  netip.Prefix
 	mark  uint32
 	table int
 	// protocol identifies the program that made the rule.
 	protocol int
-	// other is set if the rule has conditions that the coordinator does not
-	// use.
-	other bool
+	// hasOtherSelectors is set if the rule has conditions that the coordinator never uses.
+	hasOtherSelectors bool
 }
 
-// neighbour is an entry of the neighbour table. Those of a plan are permanent
-// (NUD_PERMANENT).
+// neighbour is an entry of the neighbour table. Planned entries are always permanent (NUD_PERMANENT).
 type neighbour struct {
 	dev       string
 	addr      netip.Addr
@@ -117,15 +116,15 @@ type neighbour struct {
 
 // link returns the interface with the name, or nil.
 func (s *state) link(name string) *link {
-	return s.find(func(l *link) bool { return l.name == name })
+	return s.findLink(func(l *link) bool { return l.name == name })
 }
 
-// linkAt returns the interface with the index, or nil.
-func (s *state) linkAt(index int) *link {
-	return s.find(func(l *link) bool { return l.index == index })
+// linkByIndex returns the interface with the index, or nil.
+func (s *state) linkByIndex(index int) *link {
+	return s.findLink(func(l *link) bool { return l.index == index })
 }
 
-func (s *state) find(is func(*link) bool) *link {
+func (s *state) findLink(is func(*link) bool) *link {
 	for i := range s.links {
 		if is(&s.links[i]) {
 			return &s.links[i]
@@ -134,7 +133,7 @@ func (s *state) find(is func(*link) bool) *link {
 	return nil
 }
 
-// routesOf returns the family's routes of a table through an interface.
+// routesOf returns the routes with the given table, interface and IP family.
 func (s *state) routesOf(table int, dev string, f family) []route {
 	var of []route
 	for _, r := range s.routes {
@@ -145,14 +144,13 @@ func (s *state) routesOf(table int, dev string, f family) []route {
 	return of
 }
 
-// defaultsOf returns the family's default routes of a table through an
-// interface.
-func (s *state) defaultsOf(table int, dev string, f family) []route {
+// defaultRoutesOf returns the default routes with the given table, interface and IP family.
+func (s *state) defaultRoutesOf(table int, dev string, f family) []route {
 	return slices.DeleteFunc(s.routesOf(table, dev, f), func(r route) bool { return !r.isDefault() })
 }
 
-// global returns the global unicast addresses of a family.
-func (l *link) global(f family) []address {
+// globalAddrsOf returns the global unicast addresses of a family.
+func (l *link) globalAddrsOf(f family) []address {
 	var of []address
 	for _, a := range l.addrs {
 		if familyOf(a.prefix.Addr()) == f && a.prefix.Addr().IsGlobalUnicast() {
@@ -162,5 +160,7 @@ func (l *link) global(f family) []address {
 	return of
 }
 
-// globals returns all global unicast addresses, IPv4 first.
-func (l *link) globals() []address { return append(l.global(ipv4), l.global(ipv6)...) }
+// globalAddrs returns all global unicast addresses, IPv4 first.
+func (l *link) globalAddrs() []address {
+	return append(l.globalAddrsOf(ipv4), l.globalAddrsOf(ipv6)...)
+}

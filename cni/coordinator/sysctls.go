@@ -27,12 +27,12 @@ func (p *planner) planSysctls() {
 			sysctl{"ipv4/conf/all/src_valid_mark", "1", true})
 		d.addresses = p.vethAddresses()
 	}
-	if len(p.nic.global(ipv6)) > 0 {
-		d.sysctls = append(d.sysctls, sysctl{"ipv6/conf/all/disable_ipv6", "0", true}, sysctl{"ipv6/conf/" + p.dev + "/disable_ipv6", "0", false})
+	if len(p.nic.globalAddrsOf(ipv6)) > 0 {
+		d.sysctls = append(d.sysctls, sysctl{"ipv6/conf/all/disable_ipv6", "0", true}, sysctl{"ipv6/conf/" + p.podDev + "/disable_ipv6", "0", false})
 		if p.plan.pair == nil {
-			p.plan.node.ipv6 = p.nodeDev
+			p.plan.node.enableIPv6On = p.nodeDev
 		}
-		p.plan.node.sysctls = append(p.plan.node.sysctls, enabledIPv6(p.nodeDev))
+		p.plan.node.sysctls = append(p.plan.node.sysctls, ipv6EnabledSysctl(p.nodeDev))
 	}
 	if p.rpFilter < 0 {
 		return
@@ -53,38 +53,43 @@ func (p *planner) planSysctls() {
 	}
 }
 
-// vethAddresses returns the addresses of the pod's end of the pair. The kernel redirects a packet to the address of the
-// interface on which it came, and drops it if there is none: the sidecar of a service mesh would get nothing from
-// the pod's node. An address of IPv6 would have to be valid beyond the link, and count as one of the pod's.
-func (p *planner) vethAddresses() []ownAddress {
-	switch has4 := len(p.nic.global(ipv4)) > 0; {
-	case p.vethAddress.IsValid() && (p.vethAddress.Is6() || has4):
-		return []ownAddress{{dev: podVeth, prefix: whole(p.vethAddress)}}
+// vethAddresses returns the addresses for the pod's end of the veth pair. A REDIRECT rule sends a packet to
+// the address of the incoming interface, and drops the packet if there is none. Without an address, the
+// sidecar of a service mesh would receive nothing from the node. There is no default for IPv6: the address
+// would need global scope, and would then count as one of the pod's addresses.
+func (p *planner) vethAddresses() []plannedAddress {
+	has4 := len(p.nic.globalAddrsOf(ipv4)) > 0
+	familyUsable := p.vethAddress.Is6() || has4
+	switch {
+	case p.vethAddress.IsValid() && familyUsable:
+		return []plannedAddress{{dev: podVeth, prefix: hostPrefix(p.vethAddress)}}
 	case has4:
-		return []ownAddress{{dev: podVeth, prefix: whole(netip.AddrFrom4([4]byte{169, 254, 100, 1})), optional: true}}
+		return []plannedAddress{{dev: podVeth, prefix: hostPrefix(netip.AddrFrom4([4]byte{169, 254, 100, 1})), optional: true}}
 	}
 	return nil
 }
 
-// pairSysctls turns link-local addresses, and with them duplicate address
-// detection, and router advertisements off on an end of the pair.
+// pairSysctls returns the sysctls for one end of the veth pair. They disable router advertisements and
+// link-local addresses, and thereby duplicate address detection.
 func pairSysctls(dev string) []sysctl {
 	return []sysctl{
-		{"ipv6/conf/" + dev + "/addr_gen_mode", "1", true}, // none
+		{"ipv6/conf/" + dev + "/addr_gen_mode", "1", true}, // Mode 1 generates no link-local address.
 		{"ipv6/conf/" + dev + "/accept_ra", "0", true},
 	}
 }
 
-func enabledIPv6(dev string) sysctl {
+func ipv6EnabledSysctl(dev string) sysctl {
 	return sysctl{"ipv6/conf/" + dev + "/disable_ipv6", "0", true}
 }
 
-// enableIPv6 enables IPv6 on an existing interface, with the settings of a pair:
-// the pod must not configure its node. If IPv6 is enabled already, it changes
-// nothing, because the interface may be another plugin's.
+// enableIPv6 enables IPv6 on an existing interface. It also applies pairSysctls, so that the pod cannot
+// configure its node by router advertisements. If IPv6 is enabled already, it changes nothing, because the
+// interface may belong to another plugin.
 func enableIPv6(dev string) error {
-	enabled := enabledIPv6(dev)
-	if value, err := enabled.read(); errors.Is(err, fs.ErrNotExist) || err == nil && value == enabled.value {
+	enabled := ipv6EnabledSysctl(dev)
+	value, err := enabled.read()
+	alreadyEnabled := err == nil && value == enabled.value
+	if errors.Is(err, fs.ErrNotExist) || alreadyEnabled {
 		return nil
 	}
 	for _, s := range append(pairSysctls(dev), enabled) {
@@ -107,7 +112,9 @@ func (s sysctl) read() (string, error) {
 // set changes the value in the namespace of the calling thread, if it differs.
 func (s sysctl) set() error {
 	value, err := s.read()
-	if errors.Is(err, fs.ErrNotExist) && s.optional || err == nil && value == s.value {
+	skippable := errors.Is(err, fs.ErrNotExist) && s.optional
+	alreadySet := err == nil && value == s.value
+	if skippable || alreadySet {
 		return nil
 	}
 	if err == nil {

@@ -11,34 +11,33 @@ import (
 	"github.com/holdfast-ipam/holdfast/cni"
 )
 
-// A pod with several interfaces has a main table and one table for each
-// interface. Packets from an interface's address use that interface's table. The
-// user chooses the interface for the default route in
+// A pod with several interfaces has a main table and one table for each interface. Packets from an
+// interface's address use that interface's table. The user chooses which interface has the default route in
 // the main table.
 
 // planTables plans the tables of a pod with several interfaces of a family. It
 // returns the tables for this interface's policy routes: the main table, the
 // interface's own, or both.
 func (p *planner) planTables(f family) ([]int, error) {
-	nics := p.nics(f)
-	if !p.tune || len(nics) < 2 || p.ifName == p.firstNIC {
+	nics := p.nicsWithFamily(f)
+	if !p.tunePodRoutes || len(nics) < 2 || p.ifName == p.firstNIC {
 		return []int{unix.RT_TABLE_MAIN}, nil
 	}
-	owner, err := p.owner(f, nics)
+	owner, err := p.defaultRouteOwner(f, nics)
 	if err != nil {
 		return nil, err
 	}
-	own := p.table(p.nic)
+	own := p.assignTable(p.nic)
 	for _, nic := range nics {
-		if nic == p.nic || nic == owner || nic.name == p.firstNIC || len(p.pod.defaultsOf(unix.RT_TABLE_MAIN, nic.name, f)) > 0 || p.hasOnlyTable(nic) {
-			p.planTable(f, nic, p.table(nic))
+		if nic == p.nic || nic == owner || nic.name == p.firstNIC || len(p.pod.defaultRoutesOf(unix.RT_TABLE_MAIN, nic.name, f)) > 0 || p.hasTableWithoutPlan(nic) {
+			p.planTable(f, nic, p.assignTable(nic))
 			if owner != nil && nic != owner {
-				p.demote(f, nic)
+				p.removeMainDefaultRoutes(f, nic)
 			}
 		}
 	}
 	if owner != nil {
-		p.promote(f, owner)
+		p.addMainDefaultRoutes(f, owner)
 	}
 	if owner == p.nic {
 		return []int{unix.RT_TABLE_MAIN, own}, nil
@@ -46,136 +45,138 @@ func (p *planner) planTables(f family) ([]int, error) {
 	return []int{own}, nil
 }
 
-// hasOnlyTable reports whether an interface of a running pod has a table, and no
-// plan of its own: its network goes without the coordinator.
-func (p *planner) hasOnlyTable(nic *link) bool {
-	return p.running != nil && !slices.Contains(p.running.connected, nic.name) && p.ruled(nic) != 0
+// hasTableWithoutPlan reports whether an interface of a running pod has a routing table but no plan of its
+// own, because its network does not use the coordinator.
+func (p *planner) hasTableWithoutPlan(nic *link) bool {
+	return p.running != nil && !slices.Contains(p.running.connectedNICs, nic.name) && p.tableFromRules(nic) != 0
 }
 
-// checkRouteNIC returns an error if the pod or its network names an interface
-// for the default route that the pod does not get. The cluster's setting is for
-// all pods, so pods without that interface ignore it. So do pods with one
-// interface for the setting of their network.
-func (p *planner) checkRouteNIC() error {
-	name := p.routeNIC
+// checkDefaultRouteNIC returns an error if the pod or its network configuration assigns the default route to
+// an interface that the pod will not have. Two cases are no error: the cluster-wide setting, which is meant
+// for all pods, and the network's setting in a pod with a single interface.
+func (p *planner) checkDefaultRouteNIC() error {
+	name := p.defaultRouteNIC
 	switch {
-	case name == "" || !p.tune || p.interfaces == nil || slices.Contains(p.interfaces, name) || p.pod.link(name) != nil:
+	case name == "" || !p.tunePodRoutes || p.expectedInterfaces == nil || slices.Contains(p.expectedInterfaces, name) || p.pod.link(name) != nil:
 		return nil
-	case p.byPod:
-		return wrong(fmt.Sprintf("the pod's annotation %s is %q, and the pod gets no such interface", routeAnnotation, name),
-			"use one of "+strings.Join(p.interfaces, ", "))
-	case !p.byNetwork || len(p.interfaces) < 2:
+	case p.routeNICFromPod:
+		return configError(fmt.Sprintf("the pod's annotation %s is %q, and the pod gets no such interface", defaultRouteAnnotation, name),
+			"use one of "+strings.Join(p.expectedInterfaces, ", "))
+	case !p.routeNICFromNetwork || len(p.expectedInterfaces) < 2:
 		return nil
 	}
-	return wrong(fmt.Sprintf("podDefaultRouteNic is %q, and the pod gets no such interface", name),
-		fmt.Sprintf("use one of %s, in the network or in the pod's annotation %s", strings.Join(p.interfaces, ", "), routeAnnotation))
+	return configError(fmt.Sprintf("podDefaultRouteNic is %q, and the pod gets no such interface", name),
+		fmt.Sprintf("use one of %s, in the network or in the pod's annotation %s", strings.Join(p.expectedInterfaces, ", "), defaultRouteAnnotation))
 }
 
-// owner returns the interface for the main table's default route: routeNIC, the
-// interface that has the route, or this one. It returns nil if none has a
-// router.
+// defaultRouteOwner returns the interface that gets the main table's default route. It prefers
+// defaultRouteNIC, then the interface that has the route now, then the interface being planned. It returns
+// nil if none of them has a gateway.
 //
-// A pod gets its interfaces one by one, so routeNIC may not exist yet. Its own
-// ADD then moves the route to it.
-func (p *planner) owner(f family, nics []*link) (*link, error) {
+// A pod gets its interfaces one by one, so defaultRouteNIC may not exist yet. The ADD of that interface then
+// moves the route.
+func (p *planner) defaultRouteOwner(f family, nics []*link) (*link, error) {
 	var owner *link
 	for _, nic := range nics {
 		switch {
-		case nic.name == p.routeNIC && len(p.defaults(f, nic)) > 0:
+		case nic.name == p.defaultRouteNIC && len(p.findDefaultRoutes(f, nic)) > 0:
 			return nic, nil
-		case nic == p.nic || len(p.pod.defaultsOf(unix.RT_TABLE_MAIN, nic.name, f)) == 0:
+		case nic == p.nic || len(p.pod.defaultRoutesOf(unix.RT_TABLE_MAIN, nic.name, f)) == 0:
 		case owner == nil || nic.name == p.firstNIC:
 			owner = nic
 		}
 	}
-	if p.ifName == p.routeNIC && owner != nil && !p.canOwn() {
-		return nil, wrong(fmt.Sprintf("%s cannot have the pod's default route: it has no router", p.ifName),
-			"set the gateway of its pool, or choose another interface in podDefaultRouteNic or the pod's annotation "+routeAnnotation)
+	if p.ifName == p.defaultRouteNIC && owner != nil && !p.hasAnyGateway() {
+		return nil, configError(fmt.Sprintf("%s cannot have the pod's default route: it has no router", p.ifName),
+			"set the gateway of its pool, or choose another interface in podDefaultRouteNic or the pod's annotation "+defaultRouteAnnotation)
 	}
-	if owner == nil && len(p.defaults(f, p.nic)) > 0 {
+	if owner == nil && len(p.findDefaultRoutes(f, p.nic)) > 0 {
 		owner = p.nic
 	}
 	return owner, nil
 }
 
-// canOwn reports whether the interface has a router of any family. A family
-// without one keeps its default route.
-func (p *planner) canOwn() bool {
-	for _, f := range families() {
-		if len(p.defaults(f, p.nic)) > 0 {
+// hasAnyGateway reports whether the interface has a gateway in any IP family. In a family without a gateway,
+// the default route stays where it is.
+func (p *planner) hasAnyGateway() bool {
+	for _, f := range ipFamilies() {
+		if len(p.findDefaultRoutes(f, p.nic)) > 0 {
 			return true
 		}
 	}
 	return false
 }
 
-// defaults returns the default routes of an interface, from the main table,
-// from its own table, or from the result of the main plugin. The latter two
-// matter after a partial ADD or a manual change.
-func (p *planner) defaults(f family, nic *link) []route {
-	if routes := p.pod.defaultsOf(unix.RT_TABLE_MAIN, nic.name, f); len(routes) > 0 {
+// findDefaultRoutes returns the default routes of an interface, from the main table, from its own table, or
+// from the result of the main plugin. The latter two matter after a partial ADD or a manual change.
+func (p *planner) findDefaultRoutes(f family, nic *link) []route {
+	if routes := p.pod.defaultRoutesOf(unix.RT_TABLE_MAIN, nic.name, f); len(routes) > 0 {
 		return routes
 	}
-	if own := p.ruled(nic); own != 0 {
-		if routes := p.pod.defaultsOf(own, nic.name, f); len(routes) > 0 {
+	if own := p.tableFromRules(nic); own != 0 {
+		if routes := p.pod.defaultRoutesOf(own, nic.name, f); len(routes) > 0 {
 			return routes
 		}
 	}
 	if nic != p.nic {
 		return nil
 	}
-	gateway := p.routed[f]
-	if !gateway.IsValid() && nic.name == p.routeNIC {
-		gateway = p.offered[f]
+	gateway := p.routeGateways[f]
+	if !gateway.IsValid() && nic.name == p.defaultRouteNIC {
+		gateway = p.addressGateways[f]
 	}
 	if !gateway.IsValid() {
 		return nil
 	}
-	return []route{{destination: f.everything(), gateway: gateway, dev: nic.name}}
+	return []route{{destination: f.defaultPrefix(), gateway: gateway, dev: nic.name}}
 }
 
 // planTable plans the table of one interface, with the routes of the interface
 // and those through the node.
 func (p *planner) planTable(f family, nic *link, table int) {
-	routes := slices.Concat(p.defaults(f, nic), p.pod.routesOf(unix.RT_TABLE_MAIN, nic.name, f))
+	routes := slices.Concat(p.findDefaultRoutes(f, nic), p.pod.routesOf(unix.RT_TABLE_MAIN, nic.name, f))
 	if nic == p.nic {
-		routes = append(routes, p.throughNode(f, table)...)
+		routes = append(routes, p.routesThroughNode(f, table)...)
 	} else {
-		routes = slices.Concat(routes, p.pod.routesOf(unix.RT_TABLE_MAIN, p.dev, f), p.planned(f))
+		routes = slices.Concat(routes, p.pod.routesOf(unix.RT_TABLE_MAIN, p.podDev, f), p.plannedMainRoutesViaNode(f))
 	}
 	for _, r := range routes {
-		if r.destination.Addr().IsLinkLocalUnicast() || r.dev == p.dev && slices.Contains(p.plan.pod.staleRoutes, r) {
-			continue // link-local traffic names its interface; for the others see leaveToLink
+		stale := r.dev == p.podDev && slices.Contains(p.plan.pod.staleRoutes, r)
+		if r.destination.Addr().IsLinkLocalUnicast() || stale {
+			// Link-local traffic selects its interface itself. The stale routes come from
+			// removeOnLinkRoutesViaNode.
+			continue
 		}
-		if r.dev == p.dev && r.protocol == protocol {
-			r.source = netip.Addr{} // a rule selects the table by the source
+		if r.dev == p.podDev && r.protocol == protocol {
+			r.source = netip.Addr{} // The rule for this table already matches the source address.
 		}
 		r.table, r.protocol = table, protocol
-		if !slices.ContainsFunc(p.plan.pod.routes, r.replaces) {
+		if !slices.ContainsFunc(p.plan.pod.routes, r.wouldOverwrite) {
 			p.plan.pod.routes = append(p.plan.pod.routes, r)
 		}
 	}
-	for _, a := range nic.global(f) {
-		p.plan.pod.rules = append(p.plan.pod.rules, rule{family: f, priority: sourcePriority, from: whole(a.prefix.Addr()), table: table, protocol: protocol})
+	for _, a := range nic.globalAddrsOf(f) {
+		p.plan.pod.rules = append(p.plan.pod.rules, rule{family: f, priority: sourceRulePriority, from: hostPrefix(a.prefix.Addr()), table: table, protocol: protocol})
 	}
 }
 
-// planned returns the routes through the node that this plan adds to the main
+// plannedMainRoutesViaNode returns the routes through the node that this plan adds to the main
 // table.
-func (p *planner) planned(f family) []route {
+func (p *planner) plannedMainRoutesViaNode(f family) []route {
 	return slices.DeleteFunc(slices.Clone(p.plan.pod.routes), func(r route) bool {
-		return r.table != unix.RT_TABLE_MAIN || r.dev != p.dev || r.family() != f
+		return r.table != unix.RT_TABLE_MAIN || r.dev != p.podDev || r.family() != f
 	})
 }
 
-// replaces reports whether the kernel keeps only one of two routes.
-func (r route) replaces(other route) bool {
-	return r.table == other.table && r.destination == other.destination && (r.metric == other.metric || r.metric == 0 || other.metric == 0)
+// wouldOverwrite reports whether adding r would overwrite other in the kernel.
+func (r route) wouldOverwrite(other route) bool {
+	metricsCollide := r.metric == other.metric || r.metric == 0 || other.metric == 0
+	return r.table == other.table && r.destination == other.destination && metricsCollide
 }
 
-// demote removes an interface's default routes from the main table.
-func (p *planner) demote(f family, nic *link) {
-	p.plan.pod.staleRoutes = append(p.plan.pod.staleRoutes, p.pod.defaultsOf(unix.RT_TABLE_MAIN, nic.name, f)...)
+// removeMainDefaultRoutes removes an interface's default routes from the main table.
+func (p *planner) removeMainDefaultRoutes(f family, nic *link) {
+	p.plan.pod.staleRoutes = append(p.plan.pod.staleRoutes, p.pod.defaultRoutesOf(unix.RT_TABLE_MAIN, nic.name, f)...)
 	if f == ipv6 {
 		// The next router advertisement would restore the route (RFC 4861,
 		// section 6.3.4).
@@ -183,50 +184,50 @@ func (p *planner) demote(f family, nic *link) {
 	}
 }
 
-// promote adds an interface's default routes to the main table.
-func (p *planner) promote(f family, nic *link) {
-	if len(p.pod.defaultsOf(unix.RT_TABLE_MAIN, nic.name, f)) > 0 {
+// addMainDefaultRoutes adds an interface's default routes to the main table.
+func (p *planner) addMainDefaultRoutes(f family, nic *link) {
+	if len(p.pod.defaultRoutesOf(unix.RT_TABLE_MAIN, nic.name, f)) > 0 {
 		return
 	}
-	for _, r := range p.defaults(f, nic) {
+	for _, r := range p.findDefaultRoutes(f, nic) {
 		r.table, r.protocol = unix.RT_TABLE_MAIN, protocol
 		p.plan.pod.routes = append(p.plan.pod.routes, r)
 	}
 }
 
-// ruled returns the table to which an existing rule sends packets from an
-// interface's addresses, or 0.
-func (p *planner) ruled(nic *link) int {
+// tableFromRules returns the table to which an existing rule sends packets from an interface's addresses, or
+// 0.
+func (p *planner) tableFromRules(nic *link) int {
 	for _, r := range p.pod.rules {
-		if r.priority == sourcePriority && !r.other && slices.ContainsFunc(nic.globals(), func(a address) bool { return whole(a.prefix.Addr()) == r.from }) {
+		if r.priority == sourceRulePriority && !r.hasOtherSelectors && slices.ContainsFunc(nic.globalAddrs(), func(a address) bool { return hostPrefix(a.prefix.Addr()) == r.from }) {
 			return r.table
 		}
 	}
 	return 0
 }
 
-// table returns the table of an interface, which both families share: that of
-// an existing rule, or a free one.
-func (p *planner) table(nic *link) int {
-	table := orElse(p.tables[nic.name], p.ruled(nic))
+// assignTable returns the routing table of an interface, which both IP families share. It uses the table of
+// an existing rule, or else picks a free table.
+func (p *planner) assignTable(nic *link) int {
+	table := orElse(p.tableByNIC[nic.name], p.tableFromRules(nic))
 	switch {
 	case table != 0:
-	case nic.name == p.firstNIC && p.overlay:
+	case nic.name == p.firstNIC && p.isOverlay:
 		table = replyTable
 	case nic.name == p.firstNIC:
-		table = firstTable
+		table = firstNICTable
 	default:
-		for table = nicTable; !p.free(table, nic); table++ {
+		for table = secondaryTableBase; !p.isTableFree(table, nic); table++ {
 		}
 	}
-	p.tables[nic.name] = table
+	p.tableByNIC[nic.name] = table
 	return table
 }
 
-// free reports whether no other interface uses a table. It ignores routes of
-// this interface and through the node, which a partial ADD may have left.
-func (p *planner) free(table int, nic *link) bool {
-	for _, given := range p.tables {
+// isTableFree reports whether no interface other than nic uses a table. It ignores routes through nic and
+// through the node, which a partial ADD may have left.
+func (p *planner) isTableFree(table int, nic *link) bool {
+	for _, given := range p.tableByNIC {
 		if table == given {
 			return false
 		}
@@ -237,7 +238,7 @@ func (p *planner) free(table int, nic *link) bool {
 		}
 	}
 	for _, r := range p.pod.routes {
-		if r.table == table && r.dev != nic.name && r.dev != p.dev {
+		if r.table == table && r.dev != nic.name && r.dev != p.podDev {
 			return false
 		}
 	}
@@ -250,12 +251,12 @@ func (p *planner) planPolicyRoutes(f family, tables []int) error {
 		if familyOf(r.Gateway) != f {
 			continue
 		}
-		if !slices.ContainsFunc(p.nic.global(f), func(a address) bool { return a.prefix.Masked().Contains(r.Gateway) }) {
+		if !slices.ContainsFunc(p.nic.globalAddrsOf(f), func(a address) bool { return a.prefix.Masked().Contains(r.Gateway) }) {
 			if p.running != nil || slices.Contains(p.clusterRoutes, r) {
-				continue // it is for another interface
+				continue // The route is meant for another interface.
 			}
-			return wrong(fmt.Sprintf("policyRoutes has a route to %s through %s, and %s is not on %s", r.Destination, r.Gateway, r.Gateway, p.ifName),
-				"use a router in a network of the interface: "+prefixesOf(p.nic.global(f)))
+			return configError(fmt.Sprintf("policyRoutes has a route to %s through %s, and %s is not on %s", r.Destination, r.Gateway, r.Gateway, p.ifName),
+				"use a router in a network of the interface: "+describeSubnets(p.nic.globalAddrsOf(f)))
 		}
 		for _, table := range tables {
 			if err := p.planPolicyRoute(r, table); err != nil {
@@ -268,12 +269,13 @@ func (p *planner) planPolicyRoutes(f family, tables []int) error {
 
 func (p *planner) planPolicyRoute(r cni.PolicyRoute, table int) error {
 	wanted := route{table: table, destination: r.Destination.Masked(), gateway: r.Gateway, dev: p.ifName, protocol: protocol}
-	for _, there := range slices.Concat(p.pod.routes, p.plan.pod.routes) {
-		if there.table == table && there.destination == wanted.destination && (there.dev != wanted.dev || there.gateway != wanted.gateway) {
+	for _, existing := range slices.Concat(p.pod.routes, p.plan.pod.routes) {
+		leadsElsewhere := existing.dev != wanted.dev || existing.gateway != wanted.gateway
+		if existing.table == table && existing.destination == wanted.destination && leadsElsewhere {
 			if p.running != nil {
-				return nil // until the other is gone
+				return nil // The policy route waits until the conflicting route is gone.
 			}
-			return wrong(fmt.Sprintf("policyRoutes has a route to %s through %s, and the pod already has one through %s on %s", r.Destination, r.Gateway, orLink(there.gateway), there.dev),
+			return configError(fmt.Sprintf("policyRoutes has a route to %s through %s, and the pod already has one through %s on %s", r.Destination, r.Gateway, describeGateway(existing.gateway), existing.dev),
 				"remove one of the two: the other is from the pool, from hijackCIDR, or from another network of the pod")
 		}
 	}
@@ -281,14 +283,14 @@ func (p *planner) planPolicyRoute(r cni.PolicyRoute, table int) error {
 	return nil
 }
 
-func orLink(gateway netip.Addr) string {
+func describeGateway(gateway netip.Addr) string {
 	if !gateway.IsValid() {
 		return "no router"
 	}
 	return gateway.String()
 }
 
-func prefixesOf(addrs []address) string {
+func describeSubnets(addrs []address) string {
 	text := ""
 	for i, a := range addrs {
 		if i > 0 {

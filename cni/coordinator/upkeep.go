@@ -22,120 +22,123 @@ import (
 // Protocol is the routing protocol of all routes and rules of the coordinator.
 const Protocol = protocol
 
-// Upkeep keeps the network of running pods as their ADDs would make it now. Other programs on the node
-// remove rules, routes and tables that they have not made, addresses of the node come and go, and the
-// cluster gets other networks. It needs no agent, and is for one goroutine.
+// Upkeep reconciles the network of running pods with what their ADDs would configure now. This is needed
+// because other programs on the node delete rules, routes and tables that they did not create, and because
+// the node's addresses and the cluster's CIDRs change. Upkeep works without an agent, and is not safe for
+// concurrent use.
 type Upkeep struct {
-	// Requests is the directory with the requests of ADDs: see [RequestsDir].
+	// Requests is the directory in which ADDs save their requests: see [RequestsDir].
 	Requests string
 
-	dir  string
-	node *namespace
-	// seen are the node's routes to pods at the last look, or those that it needs, and hosts are its
-	// addresses that the pods know.
-	seen  []route
-	hosts []netip.Addr
-	// asked is when the link was asked for an address that a process in a pod has added, and awaits is set while
-	// an answer may come.
-	asked  map[netip.Addr]time.Time
-	awaits bool
+	netnsDir string
+	node     *namespace
+	// knownRoutes are the routes to pods that the node had, or needed, at the last call of Look. nodeAddrs
+	// are the node's addresses for which the pods were last configured.
+	knownRoutes []route
+	nodeAddrs   []netip.Addr
+	// probedAt records when the link was last probed for each address that a process in a pod has added.
+	// probePending is set while a probe may still be answered.
+	probedAt     map[netip.Addr]time.Time
+	probePending bool
 }
 
-// Records are what an agent knows of the cluster and of its node.
+// Records holds what the agent knows about the cluster and its node.
 type Records struct {
-	// Cluster has the networks, the policy routes and the table for routes to pods. Nil means that they
-	// are not known, and running pods keep theirs.
+	// Cluster holds the cluster's CIDRs, the policy routes, and the number of the node's table for routes to
+	// pods. Nil means that these are unknown, and running pods keep their current settings.
 	Cluster *cni.Coordination
-	// Readdressed are the changes of addresses in pods since the last look.
+	// Readdressed lists the address changes in pods since the last call of Look.
 	Readdressed []Readdressed
-	// Sandboxes are needed for pods that started before ADDs left their requests (earlier.go).
+	// Sandboxes are needed for legacy pods, whose ADDs saved no requests (legacy.go).
 	Sandboxes []Sandbox
 
-	// HostTable, Services and Pods were the parts of Cluster.
+	// HostTable, Services and Pods are an older form of Cluster's HostRuleTable, ServiceCIDR and PodCIDR.
 	//
 	// Deprecated: set Cluster.
 	HostTable      int
 	Services, Pods []netip.Prefix
 }
 
-// NewUpkeep is for the node in whose network namespace it is called. netnsDir is the directory in
-// which the container runtime keeps the network namespaces of pods.
+// NewUpkeep returns an Upkeep for the caller's network namespace, which must be the node's. netnsDir is the
+// directory in which the container runtime keeps the network namespaces of pods.
 func NewUpkeep(netnsDir string) (*Upkeep, error) {
 	node, err := openNode()
 	if err != nil {
 		return nil, err
 	}
-	return &Upkeep{Requests: RequestsDir(cni.DefaultSocket), dir: netnsDir, node: node, asked: map[netip.Addr]time.Time{}}, nil
+	return &Upkeep{Requests: RequestsDir(cni.DefaultSocket), netnsDir: netnsDir, node: node, probedAt: map[netip.Addr]time.Time{}}, nil
 }
 
 // Close releases the node's namespace.
 func (u *Upkeep) Close() { u.node.close() }
 
-// Awaits reports whether another look is due after AnswerTime.
-func (u *Upkeep) Awaits() bool { return u.awaits }
+// Awaits reports whether an address probe is pending, so that Look must be called again after AnswerTime.
+func (u *Upkeep) Awaits() bool { return u.probePending }
 
-// Any reports whether the node had pods at the last look that the coordinator has connected.
-func (u *Upkeep) Any() bool { return len(u.seen) > 0 }
+// Any reports whether the last call of Look found any pod that the coordinator has connected.
+func (u *Upkeep) Any() bool { return len(u.knownRoutes) > 0 }
 
-// Look corrects the node and its pods, and describes its changes, a line each. It looks into the pods
-// only if the node has lost something or has other addresses than at the last look, or if all is set.
+// Look reconciles the network of the node and its pods, and returns one line for each change that it made. It
+// enters the pods' namespaces only if all is set, a probe is pending, the node has lost a route, rule or
+// neighbour, or addresses have changed since the last call.
 func (u *Upkeep) Look(r *Records, all bool) (done []string, err error) {
 	for _, m := range r.Readdressed {
-		delete(u.asked, m.Addr)
+		delete(u.probedAt, m.Addr)
 	}
-	maps.DeleteFunc(u.asked, func(_ netip.Addr, at time.Time) bool { return time.Since(at) > forgetting })
-	all = all || u.awaits
+	maps.DeleteFunc(u.probedAt, func(_ netip.Addr, at time.Time) bool { return time.Since(at) > probeResultTTL })
+	all = all || u.probePending
 	var hosts []netip.Addr
-	// An ADD holds the lock while it uses the state that it has read. So a pod that comes later knows
-	// this state, and an earlier one is complete.
-	now, err := u.locked(func(now *state) error {
-		hosts = addressesOf(now)
-		if all = all || !slices.Equal(hosts, u.hosts) || now.lost(u.seen) || now.concern(r.Readdressed); all {
+	// An ADD holds the lock from reading the node's state until it has applied its plan. So every pod is
+	// either fully configured by now, or will be planned from this state or a newer one.
+	now, err := u.withLockedState(func(now *state) error {
+		hosts = candidateNodeAddresses(now)
+		if all = all || !slices.Equal(hosts, u.nodeAddrs) || now.hasLostRouting(u.knownRoutes) || now.needsRouteUpdate(r.Readdressed); all {
 			return nil
 		}
-		u.seen = now.remember(u.seen)
-		return u.share(now, &done)
+		u.knownRoutes = now.routesToTrack(u.knownRoutes)
+		return u.syncSharedState(now, &done)
 	})
 	if err != nil || !all {
 		return done, err
 	}
-	done, err = u.lookInside(now, r)
+	done, err = u.reconcilePods(now, r)
 	if err == nil {
-		u.hosts = hosts
+		u.nodeAddrs = hosts
 	}
-	_, unshared := u.locked(func(now *state) error { return u.share(now, &done) })
-	return done, errors.Join(err, unshared)
+	_, syncErr := u.withLockedState(func(now *state) error { return u.syncSharedState(now, &done) })
+	return done, errors.Join(err, syncErr)
 }
 
-// locked calls f with the present state of the node, while it holds the node's lock.
-func (u *Upkeep) locked(f func(now *state) error) (*state, error) {
+// withLockedState calls f with the present state of the node, while it holds the node's lock.
+func (u *Upkeep) withLockedState(f func(now *state) error) (*state, error) {
 	if err := netns.Lock(u.node.netns); err != nil {
 		return nil, err
 	}
 	defer netns.Unlock(u.node.netns)
-	now, err := u.node.read()
+	now, err := u.node.readState()
 	if err != nil {
 		return nil, fmt.Errorf("read the network state of the node: %w", err)
 	}
 	return now, f(now)
 }
 
-// share updates what all pods of the node share, as after each ADD and DEL.
-func (u *Upkeep) share(now *state, done *[]string) error {
-	changed, err := u.node.masquerade(now)
+// syncSharedState updates the masquerade set and the rules that all pods of the node share, as each ADD and
+// DEL does. It appends a line to done if it replaced the nftables table.
+func (u *Upkeep) syncSharedState(now *state, done *[]string) error {
+	changed, err := u.node.syncMasquerade(now)
 	if changed && err == nil {
 		*done = append(*done, fmt.Sprintf("replaced the table %s of nftables", nftTable))
 	}
-	return errors.Join(err, u.node.removeRules(now))
+	return errors.Join(err, u.node.removeUnusedRules(now))
 }
 
-// addressesOf returns the addresses that the node may have for a pod, in order.
-func addressesOf(node *state) []netip.Addr {
-	hosts := hostsOf(node, "", nil)
+// candidateNodeAddresses returns the sorted addresses of the node that the plan of any pod may use.
+func candidateNodeAddresses(node *state) []netip.Addr {
+	hosts := nodeAddressesFor(node, "", nil)
 	all := slices.Concat(hosts[ipv4], hosts[ipv6])
 	for i := range node.links {
-		if l := &node.links[i]; l.isInner() && l.kind != "veth" {
-			for _, a := range l.globals() {
+		if l := &node.links[i]; l.isInternal() && l.kind != "veth" {
+			for _, a := range l.globalAddrs() {
 				all = append(all, a.prefix.Addr())
 			}
 		}
@@ -149,53 +152,55 @@ func addressesOf(node *state) []netip.Addr {
 	return slices.Compact(all)
 }
 
-// look is a look into all pods.
-type look struct {
+// podScan holds the state of one reconcile pass over all pods.
+type podScan struct {
 	*Upkeep
-	records *Records
-	onNode  *state
-	// had are the routes to pods that the node had before.
-	had []route
-	// found are the node's IDs of the network namespaces that were found.
-	found map[int]bool
-	// done describes the changes of the node, and inside counts the pods with the same changes: an address
-	// that moves changes all of them.
-	done   []string
-	inside map[string]int
+	records   *Records
+	nodeState *state
+	// previousRoutes are the routes to pods that the node had before this pass.
+	previousRoutes []route
+	// foundNetnsIDs holds the nsids of the pod namespaces that this pass has found.
+	foundNetnsIDs map[int]bool
+	// nodeChanges describes the changes made on the node. podChangeCounts counts the pods by the description
+	// of their changes, which keeps the log short: a node address that moves changes all pods alike.
+	nodeChanges     []string
+	podChangeCounts map[string]int
 }
 
-// lookInside looks into all pods. It goes on after an error, and returns the first one.
-func (u *Upkeep) lookInside(node *state, r *Records) (done []string, first error) {
-	names, err := os.ReadDir(u.dir)
+// reconcilePods reconciles every pod in the runtime's directory. It continues after an error, and returns the
+// first error.
+func (u *Upkeep) reconcilePods(node *state, r *Records) (done []string, first error) {
+	names, err := os.ReadDir(u.netnsDir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("list the network namespaces of pods: %w", err)
 	}
-	l := &look{Upkeep: u, records: r, onNode: node, had: u.seen, found: make(map[int]bool), inside: make(map[string]int)}
-	u.seen, u.awaits = node.remember(u.seen), false
+	l := &podScan{Upkeep: u, records: r, nodeState: node, previousRoutes: u.knownRoutes, foundNetnsIDs: make(map[int]bool), podChangeCounts: make(map[string]int)}
+	u.knownRoutes, u.probePending = node.routesToTrack(u.knownRoutes), false
 	for _, name := range names {
-		if err := l.enter(name.Name()); err != nil && first == nil {
+		if err := l.visitNamespace(name.Name()); err != nil && first == nil {
 			first = fmt.Errorf("correct the network of the pod in %s: %w", name.Name(), err)
 		}
 	}
-	for _, changes := range slices.Sorted(maps.Keys(l.inside)) {
-		l.done = append(l.done, fmt.Sprintf("in %d of the pods: %s", l.inside[changes], changes))
+	for _, changes := range slices.Sorted(maps.Keys(l.podChangeCounts)) {
+		l.nodeChanges = append(l.nodeChanges, fmt.Sprintf("in %d of the pods: %s", l.podChangeCounts[changes], changes))
 	}
-	return l.done, cmp.Or(first, u.unseen(node, l.found))
+	return l.nodeChanges, cmp.Or(first, u.checkAllPodsFound(node, l.foundNetnsIDs))
 }
 
-// enter looks into the pod with a network namespace, if the node has an interface that leads there.
-func (l *look) enter(name string) error {
-	pod, err := openPod(filepath.Join(l.dir, name))
+// visitNamespace opens the named network namespace and reconciles its pod, if a veth interface of the node
+// leads into it.
+func (l *podScan) visitNamespace(name string) error {
+	pod, err := openPod(filepath.Join(l.netnsDir, name))
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil // the pod has ended
+		return nil // The pod has ended.
 	}
 	if err != nil {
 		return err
 	}
 	defer pod.close()
 	id, err := l.node.GetNetNsIdByFd(int(pod.netns.Fd()))
-	l.found[id] = true
-	if err != nil || id < 0 || !slices.ContainsFunc(l.onNode.links, func(out link) bool { return out.away == id && !out.down }) {
+	l.foundNetnsIDs[id] = true
+	if err != nil || id < 0 || !slices.ContainsFunc(l.nodeState.links, func(out link) bool { return out.peerNetnsID == id && !out.down }) {
 		return err
 	}
 	// An ADD or DEL for an interface of the pod holds the lock, too.
@@ -203,60 +208,63 @@ func (l *look) enter(name string) error {
 		return err
 	}
 	defer netns.Unlock(l.node.netns)
-	return l.correct(pod, name, id)
+	return l.reconcilePod(pod, name, id)
 }
 
-// correct corrects a pod, and the node for it. id is the node's ID of the pod's namespace.
-func (l *look) correct(pod *namespace, name string, id int) error {
-	inPod, err := pod.read()
+// reconcilePod reconciles a pod's network and the node's routes to it. id is the nsid of the pod's namespace
+// on the node.
+func (l *podScan) reconcilePod(pod *namespace, name string, id int) error {
+	inPod, err := pod.readState()
 	if err != nil {
 		return err
 	}
-	requests := l.requests(pod.inode(), inPod, l.records.cluster())
+	requests := l.loadRequests(pod.inode(), inPod, l.records.clusterSettings())
 	if requests == nil {
-		requests = l.records.requests(name, id, inPod, l.onNode, l.had)
+		requests = l.records.inferRequests(name, id, inPod, l.nodeState, l.previousRoutes)
 	}
 	for i := range requests {
-		requests[i].running.further = l.free(further(&requests[i], inPod, l.onNode), l.onNode)
+		requests[i].running.extraAddrs = l.filterUnusedOnLink(extraAddresses(&requests[i], inPod, l.nodeState), l.nodeState)
 	}
-	in, out, err := follow(requests, inPod, l.onNode)
+	podPlan, out, err := replan(requests, inPod, l.nodeState)
 	if err != nil {
 		return err
 	}
-	l.seen = append(l.seen, out.routes...) // also if they are lost again before the next look
-	if changes := in.pending(inPod); len(changes) > 0 {
-		l.inside[strings.Join(changes, ", ")]++
-		err = errors.Join(in.applyRouting(pod, inPod), applyMarks(pod, in.marks))
+	// The routes are recorded now, in case they are lost again before the next pass.
+	l.knownRoutes = append(l.knownRoutes, out.routes...)
+	if changes := podPlan.describeChanges(inPod); len(changes) > 0 {
+		l.podChangeCounts[strings.Join(changes, ", ")]++
+		err = errors.Join(podPlan.applyRouting(pod, inPod), applyMarks(pod, podPlan.markFamilies))
 	}
-	l.done = append(l.done, out.pending(l.onNode)...)
-	err = errors.Join(err, out.applyRouting(l.node, l.onNode))
-	l.onNode.rules = append(l.onNode.rules, out.rules...) // pods share them
+	l.nodeChanges = append(l.nodeChanges, out.describeChanges(l.nodeState)...)
+	err = errors.Join(err, out.applyRouting(l.node, l.nodeState))
+	l.nodeState.rules = append(l.nodeState.rules, out.rules...) // All pods share these rules.
 	return err
 }
 
-// unseen returns an error if a pod is connected, and its namespace was not found.
-func (u *Upkeep) unseen(node *state, found map[int]bool) error {
+// checkAllPodsFound returns an error if the node has a veth pair of the coordinator whose pod namespace is
+// not in found.
+func (u *Upkeep) checkAllPodsFound(node *state, found map[int]bool) error {
 	for _, l := range node.links {
-		if l.kind != "veth" || l.down || found[l.away] || !strings.HasPrefix(l.alias, aliasPrefix) {
+		if l.kind != "veth" || l.down || found[l.peerNetnsID] || !strings.HasPrefix(l.alias, aliasPrefix) {
 			continue
 		}
-		if there, err := byName(u.node, l.name); err != nil || there == nil {
-			continue // the pod has ended meanwhile
+		if existing, err := linkByNameOrNil(u.node, l.name); err != nil || existing == nil {
+			continue // The pod has ended meanwhile.
 		}
-		return fmt.Errorf("%s does not show the network namespace of the pod of %s: its routes are not restored, and do not follow the addresses of the node", u.dir, l.name)
+		return fmt.Errorf("%s does not show the network namespace of the pod of %s: its routes are not restored, and do not follow the addresses of the node", u.netnsDir, l.name)
 	}
 	return nil
 }
 
-// requests returns the requests of a pod's ADDs in the order of their plans, nil if there is none or one
-// cannot be read.
-func (u *Upkeep) requests(netns string, pod *state, now *cni.Coordination) (all []request) {
-	for _, f := range files(u.Requests, func(f file) bool { return f.netns == netns }) {
+// loadRequests returns the saved requests of a pod's ADDs in planning order. It returns nil if there are
+// none, or if any of them cannot be read.
+func (u *Upkeep) loadRequests(netns string, pod *state, now *cni.Coordination) (all []request) {
+	for _, f := range listRequestFiles(u.Requests, func(f requestFile) bool { return f.netnsInode == netns }) {
 		s, err := f.read()
 		if err != nil {
 			return nil
 		}
-		r, err := s.again(f, now)
+		r, err := s.toRequest(f, now)
 		if err != nil {
 			return nil
 		}
@@ -277,37 +285,38 @@ func (r route) isToPod() bool {
 	return r.protocol == protocol && r.table != unix.RT_TABLE_MAIN && r.destination.IsSingleIP()
 }
 
-// toPods returns the node's routes to pods.
-func (s *state) toPods() []route {
+// podRoutes returns the node's routes to pods.
+func (s *state) podRoutes() []route {
 	return slices.DeleteFunc(slices.Clone(s.routes), func(r route) bool { return !r.isToPod() })
 }
 
-// remember returns the node's routes to pods, and of the earlier ones those through interfaces that are down: they
-// are lost once these are up.
-func (s *state) remember(seen []route) []route {
-	return append(s.toPods(), slices.DeleteFunc(slices.Clone(seen), func(r route) bool {
+// routesToTrack returns the node's current routes to pods, plus each route in known whose interface is down.
+// Such a route must count as lost once its interface is up again.
+func (s *state) routesToTrack(known []route) []route {
+	return append(s.podRoutes(), slices.DeleteFunc(slices.Clone(known), func(r route) bool {
 		dev := s.link(r.dev)
 		return dev == nil || !dev.down
 	})...)
 }
 
-// lost reports whether the node has lost a route, a neighbour or a rule of a pod that is there. seen
-// are the routes to pods that it had before.
-func (s *state) lost(seen []route) bool {
-	now := s.toPods()
-	return slices.ContainsFunc(seen, func(r route) bool {
+// hasLostRouting reports whether the node lacks a route, neighbour or rule for a pod that still exists. known
+// are the routes to pods that the node had before.
+func (s *state) hasLostRouting(known []route) bool {
+	now := s.podRoutes()
+	return slices.ContainsFunc(known, func(r route) bool {
 		dev := s.link(r.dev)
-		return dev != nil && !dev.down && !slices.ContainsFunc(now, func(there route) bool { return there.destination == r.destination })
+		return dev != nil && !dev.down && !slices.ContainsFunc(now, func(existing route) bool { return existing.destination == r.destination })
 	}) || slices.ContainsFunc(now, func(r route) bool {
 		return !slices.ContainsFunc(s.neighbours, func(n neighbour) bool {
 			return n.permanent && n.dev == r.dev && n.addr == r.destination.Addr()
-		}) || !slices.ContainsFunc(s.rules, hostRule(r.family(), r.table).is)
+		}) || !slices.ContainsFunc(s.rules, hostRule(r.family(), r.table).matches)
 	})
 }
 
-// pending describes, a line each, the changes by which a side would be applied.
-func (d *side) pending(now *state) (lines []string) {
-	for _, missing := range d.missingRouting(now, route.is) {
+// describeChanges returns one line for each change that applyRouting would make in a namespace with the state
+// now.
+func (d *namespacePlan) describeChanges(now *state) (lines []string) {
+	for _, missing := range d.missingRouting(now, route.matches) {
 		lines = append(lines, "added "+missing)
 	}
 	for _, r := range d.staleRoutes {

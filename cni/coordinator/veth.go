@@ -9,69 +9,70 @@ import (
 	"github.com/vishvananda/netlink"
 )
 
-// pair is the veth pair between a pod and its node.
-type pair struct {
-	host, hostMAC, podMAC, alias string
-	mtu                          int
+// vethPair is the veth pair between a pod and its node.
+type vethPair struct {
+	hostName, hostMAC, podMAC, alias string
+	mtu                              int
 }
 
-// pairOf returns the pair of a container. Its MAC addresses are derived
-// from the container ID: they are the same if a repeated ADD creates the pair
-// again, and udev does not replace them (systemd.link(5), MACAddressPolicy).
-func pairOf(container, network string, mtu int) *pair {
-	return &pair{
-		host: hostVethOf(container), alias: aliasOf(container, network), mtu: mtu,
-		hostMAC: macOf(container, "node"), podMAC: macOf(container, "pod"),
+// newVethPair describes the veth pair of a container. Its MAC addresses are derived from the container ID:
+// they are the same if a repeated ADD creates the pair again, and udev does not replace them
+// (systemd.link(5), MACAddressPolicy).
+func newVethPair(container, network string, mtu int) *vethPair {
+	return &vethPair{
+		hostName: hostVethName(container), alias: vethAlias(container, network), mtu: mtu,
+		hostMAC: deriveMAC(container, "node"), podMAC: deriveMAC(container, "pod"),
 	}
 }
 
-// hostVethOf returns the name of the node's end of a container's pair.
-func hostVethOf(container string) string {
-	return hostVeth + container[:min(len(container), hostVethID)]
+// hostVethName returns the name of the node's end of a container's pair.
+func hostVethName(container string) string {
+	return hostVethPrefix + container[:min(len(container), hostVethIDLen)]
 }
 
-// macOf returns a locally administered unicast MAC address (IEEE 802,
-// section 8.4).
-func macOf(container, end string) string {
+// deriveMAC hashes a container ID and the name of a veth end to a locally administered unicast MAC address
+// (IEEE 802, section 8.4).
+func deriveMAC(container, end string) string {
 	sum := sha256.Sum256([]byte(end + " " + container))
 	mac := net.HardwareAddr(sum[:6])
 	mac[0] = mac[0]&^1 | 2
 	return mac.String()
 }
 
-// aliasPrefix begins the alias of the node's end of a pair, which `ip link`
-// shows. GC finds the pairs of its network by it.
+// aliasPrefix begins the interface alias of the node's end of a veth pair, which `ip link` shows. GC uses the
+// alias to find the pairs of its network.
 const aliasPrefix = "holdfast "
 
-// aliasOf returns the alias of a pair. It has a digest of the network's name,
-// which may be longer than the 255 bytes that the kernel allows.
-func aliasOf(container, network string) string {
-	return aliasPrefix + networkID(network) + " " + container
+// vethAlias returns the interface alias for the node's end of a veth pair. The alias contains a digest of the
+// network's name, because the name itself may exceed the kernel's limit of 255 bytes.
+func vethAlias(container, network string) string {
+	return aliasPrefix + networkDigest(network) + " " + container
 }
 
-func networkID(network string) string {
+func networkDigest(network string) string {
 	sum := sha256.Sum256([]byte(network))
 	return fmt.Sprintf("%x", sum[:8])
 }
 
-// make creates the pair, or adjusts an existing one.
-func (p *pair) make(node, pod *namespace) error {
-	outer, inner, err := p.find(node, pod)
+// createOrAdjust creates the pair, or adjusts an existing one.
+func (p *vethPair) createOrAdjust(node, pod *namespace) error {
+	outer, inner, err := p.findEnds(node, pod)
 	if err != nil {
 		return err
 	}
-	if outer != nil && (inner == nil || !paired(outer, inner)) {
-		// It belongs to an earlier network namespace of the container.
+	isPair := outer != nil && inner != nil && areVethPeers(outer, inner)
+	if outer != nil && !isPair {
+		// The node's end belongs to an earlier network namespace of the container.
 		if err := node.LinkDel(outer); err != nil {
-			return fmt.Errorf("remove the old %s: %w", p.host, err)
+			return fmt.Errorf("remove the old %s: %w", p.hostName, err)
 		}
-		if outer, inner, err = p.find(node, pod); err != nil {
+		if outer, inner, err = p.findEnds(node, pod); err != nil {
 			return err
 		}
 	}
 	if outer == nil {
 		if inner != nil {
-			return wrong(fmt.Sprintf("the pod has an interface %s that the coordinator has not made", podVeth), "choose other names for the interfaces of the pod's networks")
+			return configError(fmt.Sprintf("the pod has an interface %s that the coordinator has not made", podVeth), "choose other names for the interfaces of the pod's networks")
 		}
 		return p.create(node, pod)
 	}
@@ -80,24 +81,24 @@ func (p *pair) make(node, pod *namespace) error {
 		link netlink.Link
 		mac  string
 	}{{node, outer, p.hostMAC}, {pod, inner, p.podMAC}} {
-		if err := p.adjust(end.in, end.link, end.mac); err != nil {
+		if err := p.adjustEnd(end.in, end.link, end.mac); err != nil {
 			return err
 		}
 	}
-	return p.sign(node)
+	return p.setAlias(node)
 }
 
-// find returns both ends, nil for a missing one.
-func (p *pair) find(node, pod *namespace) (outer, inner netlink.Link, err error) {
-	if outer, err = byName(node, p.host); err != nil {
+// findEnds returns the node's and the pod's end of the pair. A missing end is nil.
+func (p *vethPair) findEnds(node, pod *namespace) (outer, inner netlink.Link, err error) {
+	if outer, err = linkByNameOrNil(node, p.hostName); err != nil {
 		return nil, nil, err
 	}
-	inner, err = byName(pod, podVeth)
+	inner, err = linkByNameOrNil(pod, podVeth)
 	return outer, inner, err
 }
 
-// byName returns the link with the name, or nil.
-func byName(s *namespace, name string) (netlink.Link, error) {
+// linkByNameOrNil returns the link with the name, or nil.
+func linkByNameOrNil(s *namespace, name string) (netlink.Link, error) {
 	l, err := s.LinkByName(name)
 	if _, missing := errors.AsType[netlink.LinkNotFoundError](err); missing {
 		return nil, nil
@@ -108,14 +109,14 @@ func byName(s *namespace, name string) (netlink.Link, error) {
 	return l, nil
 }
 
-func paired(a, b netlink.Link) bool {
+func areVethPeers(a, b netlink.Link) bool {
 	return a.Type() == "veth" && b.Type() == "veth" && a.Attrs().ParentIndex == b.Attrs().Index && b.Attrs().ParentIndex == a.Attrs().Index
 }
 
 // create creates both ends in one step, each in its namespace.
-func (p *pair) create(node, pod *namespace) error {
+func (p *vethPair) create(node, pod *namespace) error {
 	attrs := netlink.NewLinkAttrs()
-	attrs.Name, attrs.MTU = p.host, p.mtu
+	attrs.Name, attrs.MTU = p.hostName, p.mtu
 	veth := netlink.NewVeth(attrs)
 	veth.PeerName, veth.PeerMTU, veth.PeerNamespace = podVeth, uint32(p.mtu), netlink.NsFd(int(pod.netns.Fd()))
 	var err error
@@ -126,13 +127,13 @@ func (p *pair) create(node, pod *namespace) error {
 		return err
 	}
 	if err := node.LinkAdd(veth); err != nil {
-		return fmt.Errorf("create the veth pair of %s and the pod's %s: %w", p.host, podVeth, err)
+		return fmt.Errorf("create the veth pair of %s and the pod's %s: %w", p.hostName, podVeth, err)
 	}
-	return p.sign(node)
+	return p.setAlias(node)
 }
 
-// adjust corrects MTU and MAC address of an existing end.
-func (p *pair) adjust(in *namespace, end netlink.Link, mac string) error {
+// adjustEnd corrects MTU and MAC address of an existing end.
+func (p *vethPair) adjustEnd(in *namespace, end netlink.Link, mac string) error {
 	attrs := end.Attrs()
 	if attrs.MTU != p.mtu {
 		if err := in.LinkSetMTU(end, p.mtu); err != nil {
@@ -152,14 +153,14 @@ func (p *pair) adjust(in *namespace, end netlink.Link, mac string) error {
 	return nil
 }
 
-// sign sets the alias of the node's end.
-func (p *pair) sign(node *namespace) error {
-	outer, err := node.LinkByName(p.host)
+// setAlias sets the alias of the node's end.
+func (p *vethPair) setAlias(node *namespace) error {
+	outer, err := node.LinkByName(p.hostName)
 	if err == nil && outer.Attrs().Alias != p.alias {
 		err = node.LinkSetAlias(outer, p.alias)
 	}
 	if err != nil {
-		return fmt.Errorf("set the alias of %s: %w", p.host, err)
+		return fmt.Errorf("set the alias of %s: %w", p.hostName, err)
 	}
 	return nil
 }

@@ -1,0 +1,125 @@
+package coordinator
+
+import (
+	"net"
+	"net/netip"
+	"slices"
+	"time"
+
+	"github.com/vishvananda/netlink"
+)
+
+// A process in a pod may add an extra address to its interface and later move it to another pod, as
+// keepalived does. Other hosts resolve such an address on the link, but the node cannot reach its own pods
+// over the link. The node therefore gets a route to the address for as long as the pod has it, unless another
+// host on the link uses the address.
+
+// AnswerTime is how long Upkeep waits for another host to answer an ARP or NDP probe for an address. The
+// kernel sends one probe a second.
+const AnswerTime = 2 * time.Second
+
+const (
+	// probeResultTTL is how long the result of a probe stays valid.
+	probeResultTTL = time.Minute
+	// discardPort is the port of the discard service, which never replies (RFC 863).
+	discardPort = 9
+)
+
+// Readdressed is an address that was added to an interface in a pod or, if Gone is set, removed from it.
+type Readdressed struct {
+	Addr netip.Addr
+	Gone bool
+}
+
+// extraAddresses returns the addresses that a process in the pod has added to the request's interface, within
+// the subnets that the interface had at its ADD. It omits the node's addresses and gateways, whose traffic a
+// pod must not attract.
+func extraAddresses(r *request, pod, node *state) (all []netip.Addr) {
+	nic := pod.link(r.ifName)
+	if nic == nil {
+		return nil // A process in the pod has removed the interface.
+	}
+	for _, a := range nic.globalAddrs() {
+		addr := a.prefix.Addr()
+		inSubnet := slices.ContainsFunc(nic.addrs, func(own address) bool {
+			return slices.Contains(r.running.addrs, own.prefix.Addr()) && own.prefix.Contains(addr)
+		})
+		if inSubnet && !slices.Contains(r.running.addrs, addr) && !pod.isGateway(addr) && !node.isGateway(addr) && !node.hasAddress(addr) {
+			all = append(all, addr)
+		}
+	}
+	return all
+}
+
+// filterUnusedOnLink returns the addresses that no other host on the link is known to use, and starts a probe
+// for each address without a recent result. It omits addresses outside the node's subnets, because the node
+// reaches them through its router.
+func (u *Upkeep) filterUnusedOnLink(addrs []netip.Addr, node *state) (free []netip.Addr) {
+	for _, addr := range addrs {
+		link, sinceProbe := node.linkForSubnetOf(addr), time.Since(u.probedAt[addr])
+		switch {
+		case link == nil:
+		case node.routesToPod(addr):
+			free = append(free, addr)
+		case sinceProbe < AnswerTime:
+			u.probePending = true
+		case sinceProbe < probeResultTTL && slices.Contains(node.unresolved, addr):
+			free = append(free, addr)
+		case sinceProbe >= probeResultTTL:
+			u.startProbe(addr, link.index)
+		}
+	}
+	return free
+}
+
+// startProbe makes the kernel resolve an address again: it deletes the neighbour entry, and sends a packet to
+// the address.
+func (u *Upkeep) startProbe(addr netip.Addr, link int) {
+	u.probedAt[addr], u.probePending = time.Now(), true
+	_ = u.node.NeighDel(&netlink.Neigh{LinkIndex: link, IP: addr.AsSlice()}) // The entry may not exist.
+	if conn, err := net.DialUDP("udp", nil, net.UDPAddrFromAddrPort(netip.AddrPortFrom(addr, discardPort))); err == nil {
+		_, _ = conn.Write(nil) // The state of the neighbour entry will show the result.
+		_ = conn.Close()
+	}
+}
+
+// linkForSubnetOf returns the node's interface whose subnet contains addr, or nil. It skips internal
+// interfaces.
+func (s *state) linkForSubnetOf(addr netip.Addr) *link {
+	return s.findLink(func(l *link) bool {
+		return !l.isInternal() && slices.ContainsFunc(l.addrs, func(a address) bool { return a.prefix.Contains(addr) })
+	})
+}
+
+// routesToPod reports whether the node has a route of the coordinator that leads addr to a pod.
+func (s *state) routesToPod(addr netip.Addr) bool {
+	return slices.ContainsFunc(s.podRoutes(), func(r route) bool { return r.destination.Addr() == addr })
+}
+
+// isGateway reports whether addr is the gateway of any route.
+func (s *state) isGateway(addr netip.Addr) bool {
+	return slices.ContainsFunc(s.routes, func(r route) bool { return r.gateway == addr })
+}
+
+// hasAddress reports whether any interface has the address.
+func (s *state) hasAddress(addr netip.Addr) bool {
+	return s.findLink(func(l *link) bool {
+		return slices.ContainsFunc(l.addrs, func(a address) bool { return a.prefix.Addr() == addr })
+	}) != nil
+}
+
+// routesToRemovedAddresses returns the node's routes through nodeDev to addresses that the pod no longer has.
+// It omits the routes to assigned, the addresses from the pod's ADDs.
+func routesToRemovedAddresses(node, pod *state, nodeDev string, assigned []netip.Addr) []route {
+	return slices.DeleteFunc(node.podRoutes(), func(r route) bool {
+		addr := r.destination.Addr()
+		return r.dev != nodeDev || slices.Contains(assigned, addr) || pod.hasAddress(addr)
+	})
+}
+
+// needsRouteUpdate reports whether an address change in a pod disagrees with the node's routes: a new address
+// has no route, or a removed address still has one. Only a process in the pod causes that, because an ADD
+// creates the route to its address, and the route disappears with the pod.
+func (s *state) needsRouteUpdate(moved []Readdressed) bool {
+	return slices.ContainsFunc(moved, func(m Readdressed) bool { return s.linkForSubnetOf(m.Addr) != nil && m.Gone == s.routesToPod(m.Addr) })
+}

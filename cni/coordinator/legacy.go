@@ -1,0 +1,162 @@
+package coordinator
+
+import (
+	"cmp"
+	"net/netip"
+	"slices"
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/holdfast-ipam/holdfast/cni"
+)
+
+// This file handles legacy pods, which were started by a release whose ADDs did not save their requests. Most
+// of a request can be inferred from the pod's and the node's namespace, and the agent's records supply the
+// remainder. The file stays for one release. Delete it then, along with Sandboxes and the deprecated fields
+// of [Records], and with the Pods of package nodenet.
+
+// Sandbox holds the addresses that the agent has assigned to a sandbox.
+type Sandbox struct {
+	// Container is the sandbox's ID. Netns is the name of its network namespace, or empty.
+	Container, Netns string
+	Addrs            []netip.Addr
+}
+
+// clusterSettings returns r.Cluster, or settings built from the deprecated fields. It returns nil if the
+// settings are unknown.
+func (r *Records) clusterSettings() *cni.Coordination {
+	if r.Cluster != nil || r.Services == nil {
+		return r.Cluster
+	}
+	return &cni.Coordination{HostRuleTable: new(int64(cmp.Or(r.HostTable, defaultHostTable))), ServiceCIDR: r.Services, PodCIDR: r.Pods}
+}
+
+// legacyPod is a running pod whose ADDs saved no requests.
+type legacyPod struct {
+	pod, node *state
+	// podEnd and nodeEnd are the ends of the veth pair between pod and node. The pair is the coordinator's
+	// own or, in mode overlay, the pod's first interface and its peer.
+	podEnd, nodeEnd *link
+	// routedAddrs are the addresses that the node routes to the pod, or did before it lost its routes.
+	// assignedAddrs are the addresses that the agent has assigned to the pod.
+	routedAddrs, assignedAddrs []netip.Addr
+}
+
+// inferRequests reconstructs the ADD requests of a legacy pod. It returns nil if the coordinator has not
+// connected the pod. id is the nsid of the pod's namespace on the node, and previousRoutes are the routes to
+// pods that the node had before.
+func (r *Records) inferRequests(netns string, id int, pod, node *state, previousRoutes []route) (all []request) {
+	e := legacyPod{pod: pod, node: node}
+	if !e.findVethPair(id) {
+		return nil
+	}
+	s := &settings{mode: modeUnderlay, firstNIC: defaultNIC, hostTable: defaultHostTable, rpFilter: -1, vethMTU: defaultVethMTU,
+		tunePodRoutes: slices.ContainsFunc(pod.rules, func(r rule) bool { return r.protocol == protocol && r.priority == sourceRulePriority })}
+	if e.podEnd.name != podVeth {
+		s.mode, s.firstNIC = modeOverlay, e.podEnd.name
+	}
+	known := r.clusterSettings()
+	if known != nil && known.HostRuleTable != nil {
+		s.hostTable = int(*known.HostRuleTable)
+	}
+	for _, route := range slices.Concat(previousRoutes, node.podRoutes()) {
+		if route.dev == e.nodeEnd.name {
+			e.routedAddrs, s.hostTable = append(e.routedAddrs, route.destination.Addr()), route.table
+		}
+	}
+	for _, sandbox := range r.Sandboxes {
+		matchesByVeth := sandbox.Netns == "" && hostVethName(sandbox.Container) == e.nodeEnd.name
+		if sandbox.Netns == netns || matchesByVeth {
+			e.assignedAddrs = append(e.assignedAddrs, sandbox.Addrs...)
+		}
+	}
+	_, container, _ := strings.Cut(strings.TrimPrefix(e.nodeEnd.alias, aliasPrefix), " ")
+	late := e.addClusterCIDRs(s, known)
+	for i := range pod.links {
+		addrs := slices.DeleteFunc(e.connectedAddresses(&pod.links[i]), func(a netip.Addr) bool { return slices.Contains(late, familyOf(a)) })
+		if len(addrs) > 0 {
+			all = append(all, request{
+				settings: s, containerID: container, ifName: pod.links[i].name,
+				running: &runningPod{addrs: addrs, cidrsUnknown: true},
+			})
+		}
+	}
+	return all
+}
+
+// findVethPair sets podEnd and nodeEnd for the namespace with the nsid id, and reports whether it found the
+// pair. A pod of another network plugin has no such pair. A pair whose node end is down is skipped, because
+// it can have no routes.
+func (e *legacyPod) findVethPair(id int) bool {
+	for i := range e.node.links {
+		e.nodeEnd = &e.node.links[i]
+		if e.nodeEnd.kind != "veth" || e.nodeEnd.peerNetnsID != id || e.nodeEnd.down {
+			continue
+		}
+		e.podEnd = e.pod.linkByIndex(e.nodeEnd.peerIndex)
+		if e.podEnd == nil || e.podEnd.kind != "veth" {
+			continue
+		}
+		if strings.HasPrefix(e.nodeEnd.alias, aliasPrefix) || e.hasRouteToNode(ipv4) || e.hasRouteToNode(ipv6) {
+			return true
+		}
+	}
+	return false
+}
+
+// hasRouteToNode reports whether the pod has a route to an address of its node.
+func (e *legacyPod) hasRouteToNode(f family) bool {
+	return slices.ContainsFunc(e.pod.routesOf(unix.RT_TABLE_MAIN, e.podEnd.name, f), func(r route) bool {
+		return r.protocol == protocol && r.destination.IsSingleIP() && !r.gateway.IsValid()
+	})
+}
+
+// addClusterCIDRs adds the cluster's CIDRs to s, for each IP family in which the node had no address when the
+// pod started. If the CIDRs are not known yet, it returns these families instead: they must wait, or the pod
+// would lack the CIDRs permanently.
+func (e *legacyPod) addClusterCIDRs(s *settings, known *cni.Coordination) (late []family) {
+	for _, f := range ipFamilies() {
+		switch other := func(n netip.Prefix) bool { return familyOf(n.Addr()) != f }; {
+		case e.hasRouteToNode(f):
+		case known == nil:
+			late = append(late, f)
+		default:
+			s.hijackCIDRs = append(s.hijackCIDRs, slices.DeleteFunc(slices.Concat(known.HijackCIDR, known.ServiceCIDR), other)...)
+			s.detectedPodCIDRs = append(s.detectedPodCIDRs, slices.DeleteFunc(slices.Clone(known.PodCIDR), other)...)
+		}
+	}
+	return late
+}
+
+// connectedAddresses returns the addresses of nic if the coordinator has connected nic, and nil otherwise. An
+// interface counts as connected if the node routes one of its addresses to the pod. In case the node has lost
+// all those routes, it also counts if the coordinator's rules or routes in the pod have an assigned address
+// as their source.
+func (e *legacyPod) connectedAddresses(nic *link) (addrs []netip.Addr) {
+	connected := false
+	for _, a := range nic.globalAddrs() {
+		addr := a.prefix.Addr()
+		routed := slices.Contains(e.routedAddrs, addr) ||
+			slices.ContainsFunc(e.node.neighbours, func(n neighbour) bool { return n == neighbour{e.nodeEnd.name, addr, e.podEnd.mac, true} })
+		assigned := slices.Contains(e.assignedAddrs, addr)
+		if routed || assigned {
+			addrs = append(addrs, addr)
+		}
+		if assigned && !connected {
+			connected = e.usesAsSource(addr)
+		}
+		connected = connected || routed
+	}
+	if !connected || nic == e.podEnd {
+		return nil
+	}
+	return addrs
+}
+
+// usesAsSource reports whether addr is the source in one of the coordinator's rules in the pod, or in one of
+// its routes to the node.
+func (e *legacyPod) usesAsSource(addr netip.Addr) bool {
+	return slices.ContainsFunc(e.pod.rules, func(r rule) bool { return r.protocol == protocol && r.from == hostPrefix(addr) }) ||
+		slices.ContainsFunc(e.pod.routes, func(r route) bool { return r.protocol == protocol && r.dev == e.podEnd.name && r.source == addr })
+}
