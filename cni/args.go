@@ -4,9 +4,8 @@ import (
 	"github.com/containernetworking/cni/pkg/types"
 )
 
-// podArgs has the keys of CNI_ARGS that container runtimes for Kubernetes pass
-// (containerd, CRI-O, and Multus on their behalf). types.LoadArgs finds the
-// fields by name.
+// podArgs holds the keys of CNI_ARGS that container runtimes for Kubernetes pass (containerd, CRI-O, and
+// Multus on their behalf). types.LoadArgs finds the fields by name.
 type podArgs struct {
 	types.CommonArgs
 	K8S_POD_NAMESPACE types.UnmarshallableString
@@ -14,7 +13,7 @@ type podArgs struct {
 	K8S_POD_UID       types.UnmarshallableString
 	// K8S_POD_INFRA_CONTAINER_ID repeats CNI_CONTAINERID.
 	K8S_POD_INFRA_CONTAINER_ID types.UnmarshallableString
-	// IP is the address that the pod is to get (chosen.go). MAC is for other plugins.
+	// IP is the static address that the pod requests (static.go). MAC is meant for other plugins.
 	IP  types.UnmarshallableString
 	MAC types.UnmarshallableString
 }

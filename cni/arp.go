@@ -11,13 +11,13 @@ import (
 	"github.com/holdfast-ipam/holdfast/cni/internal/netns"
 )
 
-// separate makes interfaces of a pod that share a subnet answer ARP only for their own address. By default each
-// answers for all, and neighbours reach the pod by whichever was faster. It leaves out an interface that the main
-// plugin has not made yet, and one with a setting of its own.
-func separate(path string, interfaces []string) error {
+// restrictARP makes interfaces of a pod that share a subnet answer ARP only for their own address. By default
+// every interface answers for all addresses, and neighbours reach the pod through whichever answered first.
+// It skips an interface that the main plugin has not created yet, or whose arp_ignore is already set.
+func restrictARP(path string, interfaces []string) error {
 	pod, err := netns.Open(path)
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil // some callers of an IPAM plugin have no network namespace
+		return nil // Some callers of an IPAM plugin have no network namespace.
 	}
 	if err != nil {
 		return err
@@ -25,7 +25,7 @@ func separate(path string, interfaces []string) error {
 	defer pod.Close()
 	return pod.Do(func(ns.NetNS) (err error) {
 		file := func(ifname, name string) string { return filepath.Join("/proc/sys/net/ipv4/conf", ifname, name) }
-		is := func(ifname, name, value string) bool {
+		hasValue := func(ifname, name, value string) bool {
 			text, _ := os.ReadFile(file(ifname, name))
 			return string(text) == value+"\n"
 		}
@@ -35,13 +35,14 @@ func separate(path string, interfaces []string) error {
 			}
 		}
 		for _, ifname := range interfaces {
-			if !is(ifname, "arp_ignore", "0") {
+			if !hasValue(ifname, "arp_ignore", "0") {
 				continue
 			}
 			set(ifname, "arp_ignore", "1")
 			set(ifname, "arp_announce", "2")
-			if is("all", "rp_filter", "1") || is(ifname, "rp_filter", "1") {
-				set(ifname, "rp_filter", "2") // a strict filter accepts packets of the subnet on one interface only
+			if hasValue("all", "rp_filter", "1") || hasValue(ifname, "rp_filter", "1") {
+				// Strict reverse path filtering would accept the subnet's packets on one interface only.
+				set(ifname, "rp_filter", "2")
 			}
 		}
 		return err

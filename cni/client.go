@@ -19,13 +19,11 @@ var (
 	// timed out or was incomplete, or that it was a 5xx without an Error. The
 	// request may have taken effect. It is safe to retry.
 	ErrNoAnswer = errors.New("the Holdfast agent does not answer")
-	// ErrNotUnderstood means that the answer violates the contract. A retry
-	// does not help.
+	// ErrNotUnderstood means that the response does not conform to the agent's API. A retry does not help.
 	ErrNotUnderstood = errors.New("the program on the socket is not a Holdfast agent of this version")
 )
 
-// Client sends requests to the agent of its node. A call has no timeout but
-// that of its context.
+// Client sends requests to the agent of its node. Only the context of a call limits its duration.
 type Client struct {
 	// Socket is the path of the agent's unix socket.
 	Socket string
@@ -41,14 +39,13 @@ func (c *Client) Add(ctx context.Context, request AddRequest) (*AddResult, error
 	if err := c.call(ctx, "POST", PathAdd, request, &result); err != nil {
 		return nil, err
 	}
-	if err := result.valid(); err != nil {
+	if err := result.validate(); err != nil {
 		return nil, fmt.Errorf("%w: %s on %s: %w", ErrNotUnderstood, PathAdd, c.Socket, err)
 	}
 	return &result, nil
 }
 
-// Conflict reports addresses that other machines use, and returns what the
-// agent did with them.
+// Conflict reports addresses that other hosts use, and returns what the agent did with them.
 func (c *Client) Conflict(ctx context.Context, request ConflictRequest) (*ConflictResult, error) {
 	var result ConflictResult
 	if err := c.call(ctx, "POST", PathConflict, request, &result); err != nil {
@@ -82,8 +79,8 @@ func (c *Client) Status(ctx context.Context) (*Status, error) {
 	return &status, nil
 }
 
-// call sends a request, retries it for Patience, and decodes the answer into
-// answer unless that is nil.
+// call sends a request and retries it for up to c.Patience. It decodes the response into answer, unless
+// answer is nil.
 func (c *Client) call(ctx context.Context, method, path string, request, answer any) error {
 	var body []byte
 	if request != nil {
@@ -96,7 +93,7 @@ func (c *Client) call(ctx context.Context, method, path string, request, answer 
 	// that Retry would return.
 	var last error
 	if err := backoff.Retry(func() error {
-		last = c.attempt(ctx, method, path, body, answer)
+		last = c.sendOnce(ctx, method, path, body, answer)
 		if errors.Is(last, ErrNoAnswer) {
 			return last
 		}
@@ -120,14 +117,14 @@ func (c *Client) backOff(ctx context.Context) backoff.BackOff {
 	), ctx)
 }
 
-// attempt sends the request once.
-func (c *Client) attempt(ctx context.Context, method, path string, body []byte, answer any) error {
-	response, err := ask(ctx, c.Socket, method, path, body)
+// sendOnce sends the request once.
+func (c *Client) sendOnce(ctx context.Context, method, path string, body []byte, answer any) error {
+	response, err := roundTrip(ctx, c.Socket, method, path, body)
 	if err != nil {
-		return c.noAnswer(err)
+		return c.noAnswerError(err)
 	}
 	if response.status < 200 || response.status > 299 {
-		return c.failure(path, response)
+		return c.responseError(path, response)
 	}
 	if answer == nil {
 		return nil
@@ -138,9 +135,9 @@ func (c *Client) attempt(ctx context.Context, method, path string, body []byte, 
 	return nil
 }
 
-// noAnswer wraps a connection error in ErrNoAnswer, without the prefix of
+// noAnswerError wraps a connection error in ErrNoAnswer, without the prefix of
 // package net, which would repeat the socket's path.
-func (c *Client) noAnswer(err error) error {
+func (c *Client) noAnswerError(err error) error {
 	if outer, ok := errors.AsType[*net.OpError](err); ok {
 		err = outer.Err
 	}
@@ -158,19 +155,19 @@ func (c *Client) noAnswer(err error) error {
 	return fmt.Errorf("%w on %s: %w", ErrNoAnswer, c.Socket, err)
 }
 
-// failure returns the error in an answer with a status other than 2xx.
-func (c *Client) failure(path string, response *httpAnswer) error {
-	const serviceUnavailable = 503 // see [PathAdd]
-	var said Error
-	hasSaid := json.Unmarshal(response.body, &said) == nil && said.Message != ""
+// responseError converts a response with a status other than 2xx to an error.
+func (c *Client) responseError(path string, response *httpResponse) error {
+	const serviceUnavailable = 503 // PathAdd documents this status.
+	var agentErr Error
+	hasAgentErr := json.Unmarshal(response.body, &agentErr) == nil && agentErr.Message != ""
 	switch {
-	case hasSaid && response.status == serviceUnavailable:
-		return fmt.Errorf("%w: %w", ErrNoAnswer, &said)
-	case hasSaid && response.status >= 400:
-		return &said
+	case hasAgentErr && response.status == serviceUnavailable:
+		return fmt.Errorf("%w: %w", ErrNoAnswer, &agentErr)
+	case hasAgentErr && response.status >= 400:
+		return &agentErr
 	case response.status >= 500:
-		return fmt.Errorf("%w on %s: %s returned %s", ErrNoAnswer, c.Socket, path, response.said)
+		return fmt.Errorf("%w on %s: %s returned %s", ErrNoAnswer, c.Socket, path, response.statusText)
 	default:
-		return fmt.Errorf("%w: %s on %s returned %s", ErrNotUnderstood, path, c.Socket, response.said)
+		return fmt.Errorf("%w: %s on %s returned %s", ErrNotUnderstood, path, c.Socket, response.statusText)
 	}
 }

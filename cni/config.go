@@ -9,8 +9,8 @@ import (
 	"github.com/containernetworking/cni/pkg/types"
 )
 
-// config is a network configuration as a main plugin hands it to its IPAM
-// plugin (CNI spec, section 1 and section 4 "Delegated plugins").
+// config is a network configuration as a main plugin passes it to its IPAM plugin (CNI spec, section 1 and
+// section 4 "Delegated plugins").
 type config struct {
 	CNIVersion string `json:"cniVersion"`
 	Name       string `json:"name"`
@@ -20,18 +20,19 @@ type config struct {
 	// DeviceID is the PCI address of the virtual function, which Multus adds
 	// for the sriov plugin. match_master_subnet and lowerLink use it.
 	DeviceID json.RawMessage `json:"deviceID"`
-	// Master is the main plugin's interface of the node, and LinkState the state
-	// that it gives a virtual function.
+	// Master is the node's interface that the main plugin uses. LinkState is the link state that the sriov
+	// plugin sets on a virtual function.
 	Master    json.RawMessage `json:"master"`
 	LinkState json.RawMessage `json:"link_state"`
-	// Bridge is that of the plugins bridge and ovs, and VLAN their VLAN ID. VLANID is that of the plugin vlan.
+	// Bridge and VLAN are the bridge name and VLAN ID of the bridge and ovs plugins. VLANID is the VLAN ID of
+	// the vlan plugin.
 	Bridge json.RawMessage `json:"bridge"`
 	VLAN   json.RawMessage `json:"vlan"`
 	VLANID json.RawMessage `json:"vlanId"`
-	// RuntimeConfig and Args have what the runtime adds for one pod. Only ADD decodes them.
+	// RuntimeConfig and Args hold the values that the runtime adds for one pod. Only ADD decodes them.
 	RuntimeConfig json.RawMessage `json:"runtimeConfig"`
 	Args          json.RawMessage `json:"args"`
-	// PrevResult is decoded only by CHECK, so that a DEL does not fail for it.
+	// PrevResult is decoded only by CHECK, so that a malformed value cannot fail a DEL.
 	PrevResult json.RawMessage `json:"prevResult"`
 	// ValidAttachments is read by GC only.
 	ValidAttachments ValidAttachments `json:"cni.dev/valid-attachments"`
@@ -40,8 +41,8 @@ type config struct {
 // ValidAttachments are the attachments that a GC keeps, cni.dev/valid-attachments in a
 // network configuration (CNI spec 1.1.0, section 2).
 type ValidAttachments struct {
-	// Given is false if the configuration has no list: no attachment is then known to be
-	// over. A list that is null is empty. CRI-O passes it for a network without pods.
+	// Given is false if the configuration has no list, in which case no attachment is known to be stale. A
+	// JSON null counts as an empty list: CRI-O passes null for a network without pods.
 	Given bool
 	List  []types.GCAttachment
 }
@@ -52,10 +53,9 @@ func (v *ValidAttachments) UnmarshalJSON(text []byte) error {
 	return json.Unmarshal(text, &v.List)
 }
 
-// ipamConfig has the keys of "ipam" that the plugin uses. Spiderpool's keys for
-// a log file (log_level, log_file_path, log_file_max_size, log_file_max_age,
-// log_file_max_count) are ignored: the agent logs every request, and the pod's
-// event has earlier errors.
+// ipamConfig holds the keys of "ipam" that the plugin uses. Spiderpool's keys for a log file (log_level,
+// log_file_path, log_file_max_size, log_file_max_age, log_file_max_count) are ignored: the agent logs every
+// request, and errors that occur before a request appear in the pod's events.
 type ipamConfig struct {
 	DefaultIPv4Pools  []string `json:"default_ipv4_ippool"`
 	DefaultIPv6Pools  []string `json:"default_ipv6_ippool"`
@@ -87,8 +87,8 @@ func parseConfig(stdin []byte) (*config, error) {
 	return &conf, nil
 }
 
-// prevResult has the part of a result that CHECK uses. It is the same in all
-// CNI versions since 0.3.0.
+// prevResult is the part of a CNI result that CHECK uses. This part is the same in all CNI versions since
+// 0.3.0.
 type prevResult struct {
 	Interfaces []struct {
 		Name string `json:"name"`
@@ -100,11 +100,10 @@ type prevResult struct {
 	} `json:"ips"`
 }
 
-// addresses returns the addresses of the interface in prevResult: those that
-// name it, and those without an interface, as in the result of an IPAM plugin.
-// It ignores an index out of range, which is for the CHECK of the main plugin.
-// Errors are *types.Error.
-func (c *config) addresses(ifName string) ([]netip.Prefix, error) {
+// prevResultAddresses returns the addresses that prevResult lists for the interface ifName. Addresses without
+// an interface count too, because the result of an IPAM plugin names none. An interface index out of range is
+// left to the CHECK of the main plugin. Errors are *types.Error.
+func (c *config) prevResultAddresses(ifName string) ([]netip.Prefix, error) {
 	if len(c.PrevResult) == 0 {
 		return nil, types.NewError(types.ErrInvalidNetworkConfig, "CHECK needs prevResult, and the network configuration has none", "")
 	}
@@ -114,8 +113,11 @@ func (c *config) addresses(ifName string) ([]netip.Prefix, error) {
 	}
 	prefixes := []netip.Prefix{}
 	for _, ip := range result.IPs {
-		if i := ip.Interface; i != nil && (*i < 0 || *i >= len(result.Interfaces) || result.Interfaces[*i].Name != ifName) {
-			continue
+		if i := ip.Interface; i != nil {
+			inRange := *i >= 0 && *i < len(result.Interfaces)
+			if !inRange || result.Interfaces[*i].Name != ifName {
+				continue
+			}
 		}
 		if !ip.Address.IsValid() {
 			return nil, types.NewError(types.ErrDecodingFailure, "invalid prevResult", "an element of ips has no address")

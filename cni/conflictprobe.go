@@ -12,52 +12,50 @@ import (
 	"github.com/holdfast-ipam/holdfast/cni/detect"
 )
 
-// maxMoves limits how often an ADD requests other addresses after a conflict.
-// Each conflict quarantines an address, and with three moves the ADD fails
-// after 4 s at most.
-const maxMoves = 3
+// maxConflictRetries limits how often an ADD requests other addresses after a conflict. Each conflict
+// quarantines an address, and with three retries the ADD fails after 4 s at most.
+const maxConflictRetries = 3
 
-// conflictAdvice says how to end a conflict.
+// conflictAdvice tells the user how to resolve an IP conflict.
 const conflictAdvice = "find that host by its MAC address and remove the address from it, or add the address to the pool's excludeIPs or to a SpiderReservedIP"
 
-// addUnused requests addresses until no other machine uses them. It probes only
-// the addresses for which the agent asks for detection, and only on a link that is
-// up.
-func addUnused(ctx context.Context, agent *Client, request AddRequest, link func() lowerLink, netns string) (*AddResult, error) {
+// addWithoutConflict requests addresses from the agent until it gets some that no other host uses. It probes
+// an address only if the agent asks for detection, and only on a link that is up.
+func addWithoutConflict(ctx context.Context, agent *Client, request AddRequest, link func() lowerLink, netns string) (*AddResult, error) {
 	var used []Conflict
-	for range maxMoves + 1 {
+	for range maxConflictRetries + 1 {
 		answer, err := agent.Add(ctx, request)
 		if err != nil {
-			return nil, after(used, err)
+			return nil, withEarlierConflicts(used, err)
 		}
 		if answer.LinkDetection && len(used) == 0 {
-			if err := link().await(ctx); err != nil {
+			if err := link().awaitUp(ctx); err != nil {
 				return nil, err
 			}
 		}
-		found, err := probe(ctx, &request, answer, netns)
+		found, err := runDetection(ctx, &request, answer, netns)
 		if err != nil {
 			return nil, err
 		}
-		conflicts, unreachable := judge(answer, found)
+		conflicts, unreachable := evaluateFindings(answer, found)
 		if len(conflicts) == 0 {
 			return answer, unreachable
 		}
 		result, err := agent.Conflict(ctx, ConflictRequest{Attachment: request.Attachment, Conflicts: conflicts})
 		if err != nil {
-			return nil, after(append(used, conflicts...), err)
+			return nil, withEarlierConflicts(append(used, conflicts...), err)
 		}
 		if !result.SetAside {
-			return nil, inUse(conflicts, result.Reason)
+			return nil, conflictError(conflicts, result.Reason)
 		}
 		used = append(used, conflicts...)
 	}
-	return nil, inUse(used, "these addresses are quarantined, and the request is retried")
+	return nil, conflictError(used, "these addresses are quarantined, and the request is retried")
 }
 
-// probe runs the detection that the agent asks for. It finds nothing on a link
-// that does not exist yet or has no neighbours.
-func probe(ctx context.Context, request *AddRequest, answer *AddResult, netns string) ([]detect.Finding, error) {
+// runDetection runs the conflict and gateway detection that the agent asks for. It returns no findings if the
+// link does not exist yet or does not use ARP.
+func runDetection(ctx context.Context, request *AddRequest, answer *AddResult, netns string) ([]detect.Finding, error) {
 	var targets []detect.Target
 	for _, a := range answer.Addresses {
 		target := detect.Target{Addr: a.Prefix.Addr(), Conflict: a.ConflictDetection}
@@ -84,16 +82,16 @@ func probe(ctx context.Context, request *AddRequest, answer *AddResult, netns st
 	return found, nil
 }
 
-// judge returns the addresses that other machines use. If there are none, it
-// returns an error for the gateways that do not answer.
-func judge(answer *AddResult, found []detect.Finding) (conflicts []Conflict, unreachable error) {
+// evaluateFindings returns the addresses that other hosts use. If there are none, it returns an error for the
+// gateways that do not answer.
+func evaluateFindings(answer *AddResult, found []detect.Finding) (conflicts []Conflict, unreachable error) {
 	var silent []string
 	for _, f := range found {
 		if f.UsedBy != nil {
 			conflicts = append(conflicts, Conflict{Address: f.Addr, MAC: f.UsedBy.String()})
 		}
 		if f.NoGateway {
-			silent = append(silent, gatewayOf(answer, f.Addr))
+			silent = append(silent, describeGateway(answer, f.Addr))
 		}
 	}
 	if len(conflicts) > 0 || len(silent) == 0 {
@@ -106,8 +104,8 @@ func judge(answer *AddResult, found []detect.Finding) (conflicts []Conflict, unr
 	}
 }
 
-// gatewayOf describes the gateway of an address, as in "10.6.0.1 of pool a".
-func gatewayOf(answer *AddResult, addr netip.Addr) string {
+// describeGateway describes the gateway of an address, as in "10.6.0.1 of pool a".
+func describeGateway(answer *AddResult, addr netip.Addr) string {
 	for _, a := range answer.Addresses {
 		if a.Prefix.Addr() == addr {
 			return fmt.Sprintf("%s of pool %s", a.Gateway, a.Pool)
@@ -116,17 +114,17 @@ func gatewayOf(answer *AddResult, addr netip.Addr) string {
 	return "of " + addr.String()
 }
 
-// inUse returns the error of an ADD for addresses that other machines use.
-func inUse(used []Conflict, why string) error {
+// conflictError returns the error with which an ADD fails because other hosts use its addresses.
+func conflictError(used []Conflict, why string) error {
 	details := conflictAdvice
 	if why != "" {
 		details = why + "; " + details
 	}
-	return &Error{Code: types.ErrTryAgainLater, Message: AddFailed + ": IP conflict: " + list(used), Details: details}
+	return &Error{Code: types.ErrTryAgainLater, Message: AddFailed + ": IP conflict: " + describeConflicts(used), Details: details}
 }
 
-// list describes conflicts, as in "10.6.168.101 is used by 02:00:00:00:00:01".
-func list(used []Conflict) string {
+// describeConflicts describes conflicts, as in "10.6.168.101 is used by 02:00:00:00:00:01".
+func describeConflicts(used []Conflict) string {
 	var parts []string
 	for _, c := range used {
 		parts = append(parts, fmt.Sprintf("%s is used by %s", c.Address, c.MAC))
@@ -134,14 +132,15 @@ func list(used []Conflict) string {
 	return strings.Join(parts, ", ")
 }
 
-// after adds earlier conflicts of the same ADD to an error.
-func after(used []Conflict, err error) error {
+// withEarlierConflicts adds earlier conflicts of the same ADD to an error.
+func withEarlierConflicts(used []Conflict, err error) error {
 	if len(used) == 0 {
 		return err
 	}
-	said, ok := errors.AsType[*Error](err)
+	agentErr, ok := errors.AsType[*Error](err)
 	if !ok {
-		return fmt.Errorf("after IP conflicts (%s): %w", list(used), err)
+		return fmt.Errorf("after IP conflicts (%s): %w", describeConflicts(used), err)
 	}
-	return &Error{Code: said.Code, Message: said.Message, Details: strings.TrimPrefix(said.Details+"; ", "; ") + "earlier conflicts: " + list(used) + ": " + conflictAdvice}
+	details := strings.TrimPrefix(agentErr.Details+"; ", "; ") + "earlier conflicts: " + describeConflicts(used) + ": " + conflictAdvice
+	return &Error{Code: agentErr.Code, Message: agentErr.Message, Details: details}
 }

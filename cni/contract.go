@@ -15,11 +15,10 @@ const DefaultSocket = "/var/run/spidernet/spiderpool.sock"
 //
 //	curl --unix-socket /var/run/spidernet/spiderpool.sock http://holdfast/v1/status
 //
-// Requests are idempotent: the plugin or the runtime may repeat one after its
-// answer was lost, and the same attachment gets the same answer. The agent
-// answers 503 (Service Unavailable) while it starts or stops. The plugin then
-// retries for [AddPatience] or [DelPatience] before it prints the Error. It
-// prints the Error of any other status at once.
+// Requests are idempotent: the plugin or the runtime may repeat a request whose answer was lost, and the same
+// attachment gets the same answer. The agent answers 503 (Service Unavailable) while it starts or stops. The
+// plugin then retries for [AddPatience] or [DelPatience] before it prints the Error. With any other status,
+// the plugin prints the Error at once.
 const (
 	PathAdd      = "/v1/add"      // POST AddRequest: 200 AddResult
 	PathConflict = "/v1/conflict" // POST ConflictRequest: 200 ConflictResult
@@ -30,37 +29,36 @@ const (
 
 	PathCoordination = "/v1/coordination" // POST CoordinationRequest: 200 Coordination
 
-	// PathJournal answers GET with the entries of the node's journal, for
-	// operators and tests. Their fields are those of lease.Entry.
+	// PathJournal answers GET with the entries of the node's journal, for operators and tests. Each entry is
+	// a lease.Entry.
 	PathJournal = "/v1/journal"
 )
 
-// Timeouts of the plugin. What the agent itself waits for (a claim, a pod in
-// its cache) must time out well before, or the plugin never reads the agent's
-// error. The kubelet waits for a sandbox with all its interfaces for twice its
-// runtimeRequestTimeout, four minutes by default.
+// These are the plugin's timeouts. The agent's own waits (for a claim of free addresses, or for a pod to
+// appear in its cache) must time out well before them, or the plugin never reads the agent's error. The
+// kubelet allows twice its runtimeRequestTimeout, four minutes by default, for a sandbox with all its
+// interfaces.
 const (
 	// AddPatience is how long ADD, CHECK, GC, STATUS and the report of a
 	// conflict are retried while no agent answers. An upgrade replaces the
 	// agent's pod within this time, so pods that start meanwhile do not fail.
 	AddPatience = 10 * time.Second
-	// AddTimeout limits each of these requests, retries included.
+	// AddTimeout limits an ADD, CHECK, GC or STATUS, retries included.
 	AddTimeout = 30 * time.Second
-	// DelPatience and DelTimeout are the same for DEL. DelPatience is longer: a
-	// DEL delays only the end of its own pod, and the runtime may not repeat
-	// it, because Multus forgets an attachment after a failed DEL.
+	// DelPatience is how long a DEL is retried while no agent answers, and DelTimeout limits the whole DEL.
+	// DelPatience exceeds AddPatience for two reasons: a DEL delays only the termination of its own pod, and
+	// the runtime may not repeat it, because Multus forgets an attachment after a failed DEL.
 	DelPatience = 15 * time.Second
 	DelTimeout  = 20 * time.Second
 )
 
-// AddFailed begins every message that says why a pod got no address. Users find
-// it in the pod's events. The plugin adds it when no agent answers, the agent
-// to the Message of its own Error.
+// AddFailed is the prefix of every message that says why a pod got no address. Users find it in the pod's
+// events. The agent puts it in the Message of its own Error, and the plugin adds it to all other errors.
 const AddFailed = "spiderpool IP allocation error"
 
 // Attachment names one interface of one pod sandbox.
 type Attachment struct {
-	// ContainerID is CNI_CONTAINERID, the sandbox and not a container in it.
+	// ContainerID is CNI_CONTAINERID, the ID of the pod's sandbox.
 	ContainerID string `json:"containerID"`
 	// Interface is CNI_IFNAME, as the pod sees it.
 	Interface string `json:"interface"`
@@ -80,12 +78,13 @@ type Pod struct {
 // AddRequest asks for the addresses of one interface (CNI spec, ADD).
 type AddRequest struct {
 	Attachment
-	// Network is the "name" of the network configuration; GC names it again.
+	// Network is the "name" of the network configuration. A GCRequest refers to the network by this name.
 	Network string `json:"network"`
-	// Plugin is the main plugin, such as macvlan; empty from plugins of earlier releases.
+	// Plugin is the main plugin, such as macvlan. Plugins of earlier releases leave it empty.
 	Plugin string `json:"plugin,omitempty"`
-	// Link is the master or the bridge in the configuration, with a dot and the VLAN ID if it
-	// has one: ens192.120. It is empty if there is none, and from plugins of earlier releases.
+	// Link is the master or the bridge in the configuration, followed by a dot and the VLAN ID if there is
+	// one: ens192.120. It is empty if the configuration names neither. Plugins of earlier releases leave it
+	// empty.
 	Link string `json:"link,omitempty"`
 	// Netns is CNI_NETNS, the path of the sandbox's network namespace.
 	Netns string `json:"netns,omitempty"`
@@ -99,30 +98,29 @@ type AddRequest struct {
 	// Master is set if the configuration has match_master_subnet. Only pools of
 	// a subnet in which the master has an address are used.
 	Master *Master `json:"master,omitempty"`
-	// Chosen are the addresses that the runtime asks for. The pod gets these, at
+	// Chosen lists the static addresses that the runtime requests. The pod gets exactly these addresses, at
 	// most one of each IP version, or an error that says why not.
 	Chosen []netip.Addr `json:"chosen,omitempty"`
 }
 
-// Master is the node's interface below that of the pod: for an SR-IOV virtual
-// function, the interface of its physical function.
+// Master is the node's parent interface of the pod's interface. For an SR-IOV virtual function, it is the
+// interface of the physical function.
 type Master struct {
 	Name string `json:"name"`
 	// Addresses are the addresses of the interface, without link-local ones.
 	Addresses []netip.Prefix `json:"addresses"`
 }
 
-// AddResult has the addresses and routes of an interface, IPv4 before IPv6.
+// AddResult holds the addresses and routes of an interface, IPv4 before IPv6.
 type AddResult struct {
 	Addresses []Address `json:"addresses"`
 	Routes    []Route   `json:"routes,omitempty"`
-	// LinkDetection tells the plugin to fail if the node's interface below that of
-	// the pod is down or has no carrier.
+	// LinkDetection makes the plugin fail if the parent interface on the node is down or has no carrier.
 	LinkDetection bool `json:"enableLinkDetection,omitempty"`
 	// Machine is set if a virtual machine takes the interface over, so that the pod
 	// itself need not send on it.
 	Machine bool `json:"machine,omitempty"`
-	// SameSubnet are the pod's other interfaces in the IPv4 subnet of this one.
+	// SameSubnet lists the pod's other interfaces that are in the same IPv4 subnet as the new interface.
 	SameSubnet []string `json:"sameSubnet,omitempty"`
 }
 
@@ -134,9 +132,8 @@ type Address struct {
 	// Gateway is the gateway of the pool, or the zero Addr if it has none.
 	Gateway netip.Addr `json:"gateway,omitzero"`
 	Pool    string     `json:"pool"`
-	// ConflictDetection tells the plugin to probe whether another machine uses
-	// the address, GatewayDetection whether Gateway answers, before the plugin
-	// answers the runtime.
+	// ConflictDetection makes the plugin probe whether another host uses the address. GatewayDetection makes
+	// it probe whether Gateway answers. Both probes run before the plugin answers the runtime.
 	ConflictDetection bool `json:"enableIPConflictDetection,omitempty"`
 	GatewayDetection  bool `json:"enableGatewayDetection,omitempty"`
 }
@@ -155,10 +152,10 @@ type ConflictRequest struct {
 	Conflicts []Conflict `json:"conflicts"`
 }
 
-// Conflict is an address that another machine uses.
+// Conflict is an address that another host uses.
 type Conflict struct {
 	Address netip.Addr `json:"address"`
-	// MAC is the MAC address of that machine.
+	// MAC is the MAC address of the host that uses Address.
 	MAC string `json:"mac"`
 }
 
@@ -182,12 +179,12 @@ type DelRequest struct {
 // (CNI spec, CHECK).
 type CheckRequest struct {
 	Attachment
-	// Addresses are those of prevResult.
+	// Addresses are the interface's addresses in prevResult.
 	Addresses []netip.Prefix `json:"addresses"`
 }
 
-// GCRequest lists the valid attachments of a network (CNI spec, GC). The agent
-// releases the addresses of all its other attachments on this node.
+// GCRequest lists the valid attachments of a network (CNI spec, GC). The agent releases the addresses of all
+// other attachments of that network on its node.
 type GCRequest struct {
 	Network string            `json:"network"`
 	Valid   []ValidAttachment `json:"valid"`

@@ -12,23 +12,21 @@ import (
 // connects a pod. The answer is the same for all interfaces of the pod.
 type CoordinationRequest struct {
 	Attachment
-	// Mode is the mode in the network configuration, or empty. If it or the
-	// cluster's mode is disabled, the agent answers without waiting for the
-	// networks of the cluster to be known.
+	// Mode is the mode in the network configuration, or empty. If this mode or the cluster-wide mode is
+	// "disabled", the agent answers without waiting until it has discovered the cluster's pod and service
+	// CIDRs.
 	Mode string `json:"mode,omitempty"`
 }
 
 // ModeDisabled is the Mode that turns the coordinator off.
 const ModeDisabled = "disabled"
 
-// Coordination has the settings of the SpiderCoordinator, what its status says
-// of the cluster's networks, and the pod's own choice. The fields down to
-// VethMTU have the names and the meaning of spec.* there
-// (`kubectl explain spidercoordinator.spec`); nil is the default. They apply
-// where the network configuration does not set them. Without a
-// SpiderCoordinator, the agent answers with the defaults and without networks.
+// Coordination holds the settings of the SpiderCoordinator, the cluster's CIDRs from its status, and settings
+// from the pod's annotations. The fields from Mode to VethMTU mirror the SpiderCoordinator's spec (`kubectl
+// explain spidercoordinator.spec`), and nil selects the default. They apply where the network configuration
+// does not set them. Without a SpiderCoordinator, the agent answers with the defaults and no CIDRs.
 type Coordination struct {
-	Mode               string         `json:"mode"` // never empty
+	Mode               string         `json:"mode"` // Mode is never empty.
 	HijackCIDR         []netip.Prefix `json:"hijackCIDR,omitempty"`
 	PolicyRoutes       []PolicyRoute  `json:"policyRoutes,omitempty"`
 	PodMACPrefix       string         `json:"podMACPrefix,omitempty"`
@@ -49,8 +47,8 @@ type Coordination struct {
 	// annotation ipam.spidernet.io/default-route-nic, or empty. It takes
 	// precedence over PodDefaultRouteNIC and over the network configuration.
 	DefaultRouteInterface string `json:"defaultRouteInterface,omitempty"`
-	// Interfaces are the interfaces that the pod gets by its annotations: eth0,
-	// then those of k8s.v1.cni.cncf.io/networks, in order. Nil means unknown.
+	// Interfaces lists the interfaces that the pod will have: eth0, then one for each entry of its annotation
+	// k8s.v1.cni.cncf.io/networks, in order. Nil means unknown.
 	Interfaces []string `json:"interfaces,omitempty"`
 }
 
@@ -69,33 +67,33 @@ func (c *Client) Coordination(ctx context.Context, request CoordinationRequest) 
 	if err := c.call(ctx, "POST", PathCoordination, request, &result); err != nil {
 		return nil, err
 	}
-	if err := result.valid(); err != nil {
+	if err := result.validate(); err != nil {
 		return nil, fmt.Errorf("%w: %s on %s: %w", ErrNotUnderstood, PathCoordination, c.Socket, err)
 	}
 	return &result, nil
 }
 
-// valid returns an error if the settings have no mode or an invalid address.
-func (c *Coordination) valid() error {
+// validate returns an error if the settings have no mode or an invalid address.
+func (c *Coordination) validate() error {
 	if c.Mode == "" {
 		return errors.New("the answer has no mode")
 	}
 	for _, prefix := range slices.Concat(c.HijackCIDR, c.PodCIDR, c.ServiceCIDR) {
-		if !plain(prefix) {
+		if !isPlainPrefix(prefix) {
 			return fmt.Errorf("the answer has the invalid network %q", prefix)
 		}
 	}
 	for _, route := range c.PolicyRoutes {
-		if !plain(route.Destination) || !plainAddr(route.Gateway) || route.Gateway.Is4() != route.Destination.Addr().Is4() {
+		if !isPlainPrefix(route.Destination) || !isPlainAddr(route.Gateway) || route.Gateway.Is4() != route.Destination.Addr().Is4() {
 			return fmt.Errorf("the answer has an invalid route to %q through %q", route.Destination, route.Gateway)
 		}
 	}
-	if link := c.VethLinkAddress; link.IsValid() && !plainAddr(link) {
+	if link := c.VethLinkAddress; link.IsValid() && !isPlainAddr(link) {
 		return fmt.Errorf("the answer has the invalid address %q for the veth pair", link)
 	}
 	return nil
 }
 
-// plainAddr reports whether the address is valid, not an IPv4-mapped IPv6
+// isPlainAddr reports whether the address is valid, not an IPv4-mapped IPv6
 // address, and has no zone.
-func plainAddr(addr netip.Addr) bool { return addr.IsValid() && !addr.Is4In6() && addr.Zone() == "" }
+func isPlainAddr(addr netip.Addr) bool { return addr.IsValid() && !addr.Is4In6() && addr.Zone() == "" }

@@ -7,9 +7,9 @@
 //
 //	Add (ipam.go)  ->  agent's server  ->  lease: acquire  ->  journal: put
 //
-// With IP conflict or gateway detection, the plugin probes the addresses on the
-// pod's link before it prints them (conflictprobe.go, package detect), and
-// reports those that another machine uses to the agent.
+// With IP conflict or gateway detection, the plugin probes the addresses on the pod's link before it prints
+// them (conflictprobe.go, package detect). If another host uses an address, the plugin reports the conflict
+// to the agent.
 //
 // [Add], [Del], [Check], [GC] and [Ready] implement the verbs of CNI.
 // contract.go defines the API, client.go and http.go are its client. The

@@ -34,7 +34,7 @@ func FuzzConfigOnStdin(f *testing.F) {
 		if !filepath.IsAbs(conf.IPAM.Socket) {
 			t.Errorf("socket %q is not absolute", conf.IPAM.Socket)
 		}
-		addresses, err := conf.addresses("eth0")
+		addresses, err := conf.prevResultAddresses("eth0")
 		if err != nil {
 			mustBeCNIError(t, err)
 			return
@@ -89,7 +89,7 @@ func FuzzAgentsAnswer(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, answer []byte) {
 		var result AddResult
-		if json.Unmarshal(answer, &result) != nil || result.valid() != nil {
+		if json.Unmarshal(answer, &result) != nil || result.validate() != nil {
 			return
 		}
 		var want []string

@@ -12,27 +12,26 @@ import (
 	"time"
 )
 
-// The plugin is one process for each interface of each pod. Initializing
-// net/http with its TLS, HTTP/2 and proxies takes more than a quarter of such a
-// process's time, and a unix socket needs none of them. This client speaks
-// HTTP/1.0 (RFC 1945): one connection per request, no chunked answers, and an
-// answer without Content-Length ends with the connection.
+// The runtime starts a plugin process for each interface of each pod. Initializing net/http with its TLS,
+// HTTP/2 and proxies takes more than a quarter of such a process's time, and a unix socket needs none of
+// them. This client speaks HTTP/1.0 (RFC 1945): it uses one connection per request, responses are not
+// chunked, and a response without Content-Length ends with the connection.
 
-// maxAnswer limits an answer with its headers, in bytes. The addresses and
-// routes of an interface take a few hundred.
-const maxAnswer = 1 << 20
+// maxResponseBytes limits the size of a response, headers included. The addresses and routes of an interface
+// take a few hundred bytes.
+const maxResponseBytes = 1 << 20
 
-// httpAnswer is an HTTP response.
-type httpAnswer struct {
+// httpResponse is an HTTP response.
+type httpResponse struct {
 	status int
-	// said is the status with its reason phrase, as in 502 Bad Gateway.
-	said string
-	body []byte
+	// statusText is the status code with its reason phrase, as in "502 Bad Gateway".
+	statusText string
+	body       []byte
 }
 
-// ask sends one request over a unix socket and returns the answer. If ctx ends
+// roundTrip sends one request over a unix socket and returns the answer. If ctx ends
 // first, it returns the error of ctx.
-func ask(ctx context.Context, socket, method, path string, body []byte) (*httpAnswer, error) {
+func roundTrip(ctx context.Context, socket, method, path string, body []byte) (*httpResponse, error) {
 	var dialer net.Dialer
 	conn, err := dialer.DialContext(ctx, "unix", socket)
 	if err != nil {
@@ -40,30 +39,30 @@ func ask(ctx context.Context, socket, method, path string, body []byte) (*httpAn
 	}
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { conn.SetDeadline(time.Unix(0, 0)) })()
-	answer, err := exchange(conn, method, path, body)
+	answer, err := writeRequestAndReadResponse(conn, method, path, body)
 	if err != nil && ctx.Err() != nil {
 		return nil, ctx.Err()
 	}
 	return answer, err
 }
 
-func exchange(conn io.ReadWriter, method, path string, body []byte) (*httpAnswer, error) {
+func writeRequestAndReadResponse(conn io.ReadWriter, method, path string, body []byte) (*httpResponse, error) {
 	head := fmt.Sprintf("%s %s HTTP/1.0\r\nHost: holdfast\r\nContent-Type: application/json\r\nContent-Length: %d\r\n\r\n", method, path, len(body))
 	if _, err := conn.Write(append([]byte(head), body...)); err != nil {
 		return nil, err
 	}
-	return readAnswer(conn)
+	return readResponse(conn)
 }
 
-// readAnswer reads a status line, headers and a body (RFC 1945, section 6).
-func readAnswer(from io.Reader) (*httpAnswer, error) {
-	reader := textproto.NewReader(bufio.NewReader(io.LimitReader(from, maxAnswer)))
+// readResponse reads a status line, headers and a body (RFC 1945, section 6).
+func readResponse(from io.Reader) (*httpResponse, error) {
+	reader := textproto.NewReader(bufio.NewReader(io.LimitReader(from, maxResponseBytes)))
 	line, err := reader.ReadLine()
 	if err != nil {
 		return nil, err
 	}
-	version, said, _ := strings.Cut(line, " ")
-	code, _, _ := strings.Cut(said, " ")
+	version, statusText, _ := strings.Cut(line, " ")
+	code, _, _ := strings.Cut(statusText, " ")
 	status, err := strconv.Atoi(code)
 	if err != nil || !strings.HasPrefix(version, "HTTP/1.") {
 		return nil, fmt.Errorf("%.40q is not HTTP", line)
@@ -72,17 +71,17 @@ func readAnswer(from io.Reader) (*httpAnswer, error) {
 	if err != nil {
 		return nil, err
 	}
-	var rest io.Reader = reader.R
+	var bodyReader io.Reader = reader.R
 	length, err := strconv.ParseInt(header.Get("Content-Length"), 10, 64)
 	if err == nil {
-		rest = io.LimitReader(rest, length)
+		bodyReader = io.LimitReader(bodyReader, length)
 	}
-	body, err := io.ReadAll(rest)
+	body, err := io.ReadAll(bodyReader)
 	if err != nil {
 		return nil, err
 	}
 	if int64(len(body)) < length {
 		return nil, io.ErrUnexpectedEOF
 	}
-	return &httpAnswer{status: status, said: said, body: body}, nil
+	return &httpResponse{status: status, statusText: statusText, body: body}, nil
 }

@@ -17,7 +17,7 @@ func FuzzAnswerIsReadAsNetHTTPWroteIt(f *testing.F) {
 	f.Add(uint16(http.StatusOK), []byte("HTTP/1.0 200 OK\r\nContent-Length: -1\r\n\r\n{}"), true, uint16(60))
 	f.Add(uint16(0), []byte("SSH-2.0-OpenSSH\r\n"), false, uint16(0))
 	f.Fuzz(func(t *testing.T, status uint16, body []byte, withLength bool, lost uint16) {
-		_, _ = readAnswer(bytes.NewReader(body))
+		_, _ = readResponse(bytes.NewReader(body))
 		if status < 200 || status > 999 {
 			return // no handler can end with this status
 		}
@@ -34,12 +34,12 @@ func FuzzAnswerIsReadAsNetHTTPWroteIt(f *testing.F) {
 		}
 		if withLength && len(body) > 0 && 0 < lost && int(lost) <= sent.Len() {
 			sent.Truncate(sent.Len() - int(lost))
-			if got, err := readAnswer(&sent); err == nil {
+			if got, err := readResponse(&sent); err == nil {
 				t.Errorf("read %q, want no answer without its last %d bytes", got.body, lost)
 			}
 			return
 		}
-		got, err := readAnswer(&sent)
+		got, err := readResponse(&sent)
 		if err != nil {
 			t.Fatalf("failed with %v", err)
 		}

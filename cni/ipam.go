@@ -19,11 +19,10 @@ func Versions() version.PluginInfo {
 	return version.VersionsStartingFrom("0.3.0")
 }
 
-// Add implements ADD (CNI spec, section 2). It requests the addresses of an
-// interface from the agent, checks the link (link.go) and probes whether they are
-// in use (conflictprobe.go) if the agent asks for that, and prints them in the CNI version of the
-// configuration. The errors of all verbs are *types.Error, and those of Add have [AddFailed] in their
-// messages.
+// Add implements ADD (CNI spec, section 2). It requests the addresses of an interface from the agent and
+// prints them in the CNI version of the configuration. If the agent asks for it, Add first checks the link
+// (link.go) and probes whether the addresses are in use (conflictprobe.go). All verbs return errors of type
+// *types.Error. The messages of Add's errors contain [AddFailed].
 func Add(ctx context.Context, args *skel.CmdArgs) error {
 	answer, err := Allocate(ctx, args)
 	if err != nil {
@@ -39,8 +38,8 @@ func Add(ctx context.Context, args *skel.CmdArgs) error {
 // Allocate is [Add] for a plugin that configures the interface itself: it prints nothing.
 func Allocate(ctx context.Context, args *skel.CmdArgs) (*AddResult, error) {
 	answer, err := allocate(ctx, args)
-	if said, ok := errors.AsType[*types.Error](err); ok && !strings.Contains(said.Msg, AddFailed) {
-		return nil, types.NewError(said.Code, AddFailed+": "+said.Msg, said.Details)
+	if cause, ok := errors.AsType[*types.Error](err); ok && !strings.Contains(cause.Msg, AddFailed) {
+		return nil, types.NewError(cause.Code, AddFailed+": "+cause.Msg, cause.Details)
 	}
 	return answer, err
 }
@@ -54,30 +53,30 @@ func allocate(ctx context.Context, args *skel.CmdArgs) (*AddResult, error) {
 	if err != nil {
 		return nil, err
 	}
-	master, err := conf.master()
+	master, err := conf.masterToMatch()
 	if err != nil {
 		return nil, err
 	}
-	chosen, err := conf.chosen(args.Args)
+	static, err := conf.staticAddresses(args.Args)
 	if err != nil {
 		return nil, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, AddTimeout)
 	defer cancel()
-	answer, err := addUnused(ctx, conf.client(AddPatience), AddRequest{
+	answer, err := addWithoutConflict(ctx, conf.client(AddPatience), AddRequest{
 		Attachment:       Attachment{ContainerID: args.ContainerID, Interface: args.IfName, Pod: pod},
 		Network:          conf.Name,
 		Plugin:           conf.Type,
-		Link:             conf.link(),
+		Link:             conf.linkName(),
 		Netns:            args.Netns,
 		DefaultIPv4Pools: conf.IPAM.DefaultIPv4Pools,
 		DefaultIPv6Pools: conf.IPAM.DefaultIPv6Pools,
 		CleanGateway:     conf.IPAM.CleanGateway,
 		Master:           master,
-		Chosen:           chosen,
+		Chosen:           static,
 	}, conf.lowerLink, args.Netns)
 	if err == nil && len(answer.SameSubnet) > 0 {
-		err = separate(args.Netns, append(answer.SameSubnet, args.IfName))
+		err = restrictARP(args.Netns, append(answer.SameSubnet, args.IfName))
 	}
 	return answer, Printable(err, "")
 }
@@ -85,11 +84,10 @@ func allocate(ctx context.Context, args *skel.CmdArgs) (*AddResult, error) {
 // Del implements DEL (CNI spec, section 2). It releases the addresses of an
 // interface and succeeds if there are none.
 //
-// While no agent answers it fails with ErrTryAgainLater, and the runtime
-// retries: the pod stays Terminating until the agent is back. If it succeeded,
-// the address would stay assigned until the agent's own check finds it, and the
-// next pod of a StatefulSet would start while the journal still names the
-// previous one.
+// While no agent answers, Del fails with ErrTryAgainLater and the runtime retries: the pod stays Terminating
+// until the agent is back. If Del succeeded instead, the address would stay assigned until the agent's own
+// check found it, and the next pod of a StatefulSet would start while the journal still names the previous
+// pod.
 func Del(ctx context.Context, args *skel.CmdArgs) error {
 	conf, err := parseConfig(args.StdinData)
 	if err != nil {
@@ -108,7 +106,7 @@ func Check(ctx context.Context, args *skel.CmdArgs) error {
 	if err != nil {
 		return err
 	}
-	addresses, err := conf.addresses(args.IfName)
+	addresses, err := conf.prevResultAddresses(args.IfName)
 	if err != nil {
 		return err
 	}
@@ -118,10 +116,9 @@ func Check(ctx context.Context, args *skel.CmdArgs) error {
 	return Printable(err, "")
 }
 
-// GC implements GC (CNI spec 1.1.0, section 2). It releases the addresses of
-// all attachments of the network that are not in cni.dev/valid-attachments. It
-// refuses a configuration without that list, because no attachment is then
-// known to be over.
+// GC implements GC (CNI spec 1.1.0, section 2). It releases the addresses of all attachments of the network
+// that are not in cni.dev/valid-attachments. It refuses a configuration without that list, because no
+// attachment is then known to be stale.
 func GC(ctx context.Context, args *skel.CmdArgs) error {
 	conf, err := parseConfig(args.StdinData)
 	if err != nil {
@@ -160,7 +157,7 @@ func Ready(ctx context.Context, args *skel.CmdArgs) error {
 func (c *Client) Ready(ctx context.Context) error {
 	status, err := c.Status(ctx)
 	if err != nil {
-		return unavailable(err)
+		return statusError(err)
 	}
 	if !status.Ready {
 		return types.NewError(types.ErrPluginNotAvailable,
@@ -185,14 +182,14 @@ func attachmentOf(args *skel.CmdArgs) Attachment {
 	return attachment
 }
 
-// Printable converts an error of a [Client] to a CNI error. The agent's own
-// errors stay as they are; other messages begin with prefix.
+// Printable converts an error of a [Client] to a CNI error. The agent's own errors keep their message, and
+// all other messages get the prefix.
 func Printable(err error, prefix string) error {
 	if err == nil {
 		return nil
 	}
-	if said, ok := errors.AsType[*Error](err); ok {
-		return types.NewError(said.Code, said.Message, said.Details)
+	if cause, ok := errors.AsType[*Error](err); ok {
+		return types.NewError(cause.Code, cause.Message, cause.Details)
 	}
 	switch {
 	case errors.Is(err, ErrNoAnswer):
@@ -206,15 +203,15 @@ func Printable(err error, prefix string) error {
 	}
 }
 
-// unavailable converts an error of a [Client] to the error of STATUS, with code
-// 50, or 51 if the agent says so.
-func unavailable(err error) error {
-	if said, ok := errors.AsType[*Error](err); ok {
+// statusError converts an error of a [Client] to the error of the STATUS verb. The code is 50 (plugin not
+// available), unless the agent returned 51 (limited connectivity).
+func statusError(err error) error {
+	if cause, ok := errors.AsType[*Error](err); ok {
 		code := types.ErrPluginNotAvailable
-		if said.Code == types.ErrLimitedConnectivity {
-			code = said.Code
+		if cause.Code == types.ErrLimitedConnectivity {
+			code = cause.Code
 		}
-		return types.NewError(code, said.Message, said.Details)
+		return types.NewError(code, cause.Message, cause.Details)
 	}
 	return types.NewError(types.ErrPluginNotAvailable, err.Error(),
 		"no pod can start on this node until it does: check that the agent's pod on this node is running, and read its log")

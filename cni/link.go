@@ -16,24 +16,23 @@ import (
 	"github.com/holdfast-ipam/holdfast/cni/sriov"
 )
 
-// linkWait is how long an ADD waits for the link of the node's interface: one
-// that was just set up has its carrier after up to a few seconds. linkPoll is
-// the pause between two looks.
+// linkWait is how long an ADD waits for the node's interface to get a carrier, which can take a few seconds
+// after the interface is set up. linkPoll is the interval between two checks.
 const (
 	linkWait = 4 * time.Second
 	linkPoll = 50 * time.Millisecond
 )
 
-// lowerLink is the interface of the node below that of the pod.
+// lowerLink is the parent interface, on the node, of the pod's interface.
 type lowerLink struct {
 	name string
-	// card is set for the physical function of an SR-IOV card. Some drivers keep
-	// the links of virtual functions up while that interface is down.
-	card bool
+	// isPhysicalFunction is set if the interface is the physical function of an SR-IOV NIC. Some drivers keep
+	// the links of virtual functions up while the physical function is down.
+	isPhysicalFunction bool
 }
 
-// lowerLink returns the master that the main plugin uses, or the interface of the
-// card that provides the pod's virtual function. Its name is empty if there is none.
+// lowerLink returns the master that the main plugin uses, or the interface of the NIC that provides the pod's
+// virtual function. The name in the result is empty if there is neither.
 func (c *config) lowerLink() lowerLink {
 	var master, device, state string
 	if json.Unmarshal(c.Master, &master) == nil && master != "" {
@@ -43,30 +42,32 @@ func (c *config) lowerLink() lowerLink {
 		return lowerLink{}
 	}
 	if json.Unmarshal(c.LinkState, &state) == nil && state != "" && state != "auto" {
-		return lowerLink{} // the link of the virtual function does not follow the cable
+		return lowerLink{} // The virtual function's link state is forced, whatever the carrier.
 	}
-	card, err := sriov.MasterOf(sriov.Devices, device)
+	nic, err := sriov.MasterOf(sriov.Devices, device)
 	if err != nil {
 		return lowerLink{}
 	}
-	return lowerLink{name: card.Name, card: true}
+	return lowerLink{name: nic.Name, isPhysicalFunction: true}
 }
 
-// link returns [AddRequest.Link].
-func (c *config) link() string {
+// linkName returns the value for [AddRequest.Link]: the master or bridge, with its VLAN ID if it has one.
+func (c *config) linkName() string {
 	var name string
-	if json.Unmarshal(c.Master, &name) != nil && json.Unmarshal(c.Bridge, &name) != nil || name == "" {
+	noName := json.Unmarshal(c.Master, &name) != nil && json.Unmarshal(c.Bridge, &name) != nil
+	if noName || name == "" {
 		return ""
 	}
 	var vlan int
-	if json.Unmarshal(c.VLAN, &vlan) != nil && json.Unmarshal(c.VLANID, &vlan) != nil || vlan == 0 {
+	noVLAN := json.Unmarshal(c.VLAN, &vlan) != nil && json.Unmarshal(c.VLANID, &vlan) != nil
+	if noVLAN || vlan == 0 {
 		return name
 	}
 	return name + "." + strconv.Itoa(vlan)
 }
 
-// await returns when the link is up. If it stays down, it returns an [*Error].
-func (l lowerLink) await(ctx context.Context) error {
+// awaitUp waits until the link is up. If the link is still down after linkWait, it returns an [*Error].
+func (l lowerLink) awaitUp(ctx context.Context) error {
 	if l.name == "" {
 		return nil
 	}
@@ -74,7 +75,7 @@ func (l lowerLink) await(ctx context.Context) error {
 	defer cancel()
 	fault := ""
 	err := backoff.Retry(func() error {
-		if fault = l.fault(); fault != "" {
+		if fault = l.describeFault(); fault != "" {
 			return errors.New(fault)
 		}
 		return nil
@@ -89,17 +90,17 @@ func (l lowerLink) await(ctx context.Context) error {
 	}
 }
 
-// fault returns what is wrong with the link, or an empty text. An interface that
-// does not exist is left to the main plugin. One with an unknown state
-// (RFC 2863) counts as up, as in the kernel.
-func (l lowerLink) fault() string {
+// describeFault returns what is wrong with the link, or "". A missing interface is left for the main plugin
+// to report. An interface in the operational state "unknown" (RFC 2863) counts as up, as it does in the
+// kernel.
+func (l lowerLink) describeFault() string {
 	link, err := netlink.LinkByName(l.name)
 	if err != nil {
 		return ""
 	}
 	attrs := link.Attrs()
 	switch {
-	case attrs.Flags&net.FlagUp == 0 && l.card:
+	case attrs.Flags&net.FlagUp == 0 && l.isPhysicalFunction:
 		return ""
 	case attrs.Flags&net.FlagUp == 0:
 		return "is down"

@@ -9,14 +9,14 @@ import (
 	"github.com/holdfast-ipam/holdfast/cni/sriov"
 )
 
-// master returns the interface that the pools' subnets must match, or nil
-// without match_master_subnet. Errors are *types.Error.
-func (c *config) master() (*Master, error) {
+// masterToMatch returns the node's interface whose subnets the pools must match, or nil if
+// match_master_subnet is off. Errors are *types.Error.
+func (c *config) masterToMatch() (*Master, error) {
 	if !c.IPAM.MatchMasterSubnet {
 		return nil, nil
 	}
-	// parseConfig does not check deviceID, which other configurations may
-	// misuse.
+	// deviceID is decoded here instead of in parseConfig, because configurations that do not need it may give
+	// it another type.
 	var device string
 	if err := json.Unmarshal(c.DeviceID, &device); err != nil || device == "" {
 		return nil, types.NewError(types.ErrInvalidNetworkConfig,

@@ -5,27 +5,26 @@ import (
 	"net/netip"
 )
 
-// PathRelease answers POST ReleaseRequest with 200 ReleaseResult, for operators. No
+// PathRelease is the path at which operators POST a ReleaseRequest and get 200 with a ReleaseResult. No
 // plugin uses it.
 const PathRelease = "/v1/release"
 
-// ReleaseRequest asks the agent that leases an address to give it back although no
-// DEL came.
+// ReleaseRequest asks the agent that leases an address to release it although no DEL arrived.
 type ReleaseRequest struct {
 	Address netip.Addr `json:"address"`
-	// DryRun only asks whether the agent would.
+	// DryRun only asks whether the agent would release the address.
 	DryRun bool `json:"dryRun,omitempty"`
 }
 
 // ReleaseResult is what the agent did with an address.
 type ReleaseResult struct {
-	// Released is set if the agent has given the address back, or would do so.
+	// Released is set if the agent has released the address or, in a dry run, would release it.
 	Released bool `json:"released"`
-	// Reason says which pod or sandbox wants the address, or what the agent ended.
+	// Reason names the pod or sandbox that still needs the address, or describes what the agent released.
 	Reason string `json:"reason"`
 }
 
-// Release asks for an address to be given back.
+// Release asks the agent to release an address.
 func (c *Client) Release(ctx context.Context, request ReleaseRequest) (*ReleaseResult, error) {
 	var result ReleaseResult
 	if err := c.call(ctx, "POST", PathRelease, request, &result); err != nil {

@@ -11,34 +11,34 @@ import (
 	"go4.org/netipx"
 )
 
-// valid returns an error if the result has no address or an invalid one.
-func (r *AddResult) valid() error {
+// validate returns an error if the result has no address or an invalid one.
+func (r *AddResult) validate() error {
 	if len(r.Addresses) == 0 {
 		return errors.New("the answer has no address")
 	}
 	for _, address := range r.Addresses {
-		if !plain(address.Prefix) {
+		if !isPlainPrefix(address.Prefix) {
 			return fmt.Errorf("the answer has the invalid address %q of pool %q", address.Prefix, address.Pool)
 		}
 	}
 	for _, route := range r.Routes {
-		if !plain(route.Destination) {
+		if !isPlainPrefix(route.Destination) {
 			return fmt.Errorf("the answer has a route to the invalid network %q", route.Destination)
 		}
 	}
 	return nil
 }
 
-// plain reports whether the prefix is valid and not an IPv4-mapped IPv6 prefix
+// isPlainPrefix reports whether the prefix is valid and not an IPv4-mapped IPv6 prefix
 // (RFC 4291, section 2.5.5.2), which package net would print as IPv4 with
 // another length.
-func plain(prefix netip.Prefix) bool {
+func isPlainPrefix(prefix netip.Prefix) bool {
 	return prefix.IsValid() && !prefix.Addr().Is4In6()
 }
 
-// Result returns the result of an IPAM plugin, which has no interfaces (CNI
-// spec, section 5 "Success", "Delegated plugins (IPAM)"). The agent chooses the
-// routes, with or without a default route. The gateway of an address adds none.
+// Result converts r to the CNI result of an IPAM plugin, which lists no interfaces (CNI spec, section 5
+// "Success", "Delegated plugins (IPAM)"). The result has exactly the routes that the agent sent: the gateway
+// of an address does not imply a default route.
 func (r *AddResult) Result() *current.Result {
 	result := &current.Result{CNIVersion: current.ImplementedSpecVersion}
 	for _, address := range r.Addresses {
@@ -56,7 +56,7 @@ func (r *AddResult) Result() *current.Result {
 	return result
 }
 
-// stdIP returns nil for the zero Addr, which the CNI types omit.
+// stdIP converts an address to a net.IP. The zero Addr becomes nil, which the CNI types omit.
 func stdIP(addr netip.Addr) net.IP {
 	return addr.AsSlice()
 }

@@ -1,6 +1,5 @@
-// Command holdfast-cni contains everything of Holdfast that changes the network of
-// a node or of a pod, in one static binary: the CNI plugins, and the command
-// node-network (nodenetwork.go).
+// Command holdfast-cni contains all parts of Holdfast that change the network of a node or a pod, in one
+// static binary: the CNI plugins, and the subcommand node-network (nodenetwork.go).
 //
 // The name by which it is called selects the plugin: "spiderpool", the IPAM
 // plugin (package cni), "coordinator", which connects pods with their node
@@ -53,9 +52,9 @@ func main() {
 	os.Exit(run(os.Args))
 }
 
-// growStack gives the main goroutine the stack that an ADD needs in one step. The runtime would double it
-// several times, deep in calls, and each time page in the tables of all their functions. That takes 3 % of
-// a plugin's time.
+// growStack grows the main goroutine's stack, in one step, to the size that an ADD needs. Otherwise the Go
+// runtime would double the stack several times, deep in the call chain, and each time page in the stack maps
+// of all active functions. That costs 3 % of a plugin's run time.
 //
 //go:noinline
 func growStack(i int) byte {
@@ -66,31 +65,31 @@ func growStack(i int) byte {
 // run runs the plugin that args[0] names and returns the exit code.
 func run(args []string) int {
 	role := filepath.Base(args[0])
-	called := os.Getenv("CNI_COMMAND") != ""
-	if !called && len(args) > 1 && args[1] == "--version" {
+	calledAsPlugin := os.Getenv("CNI_COMMAND") != ""
+	if !calledAsPlugin && len(args) > 1 && args[1] == "--version" {
 		fmt.Println("holdfast-cni", built.Version(version))
 		return 0
 	}
-	if !called && len(args) > 1 && args[1] == nodeNetwork {
-		return keepNetwork(args[2:])
+	if !calledAsPlugin && len(args) > 1 && args[1] == nodeNetworkCommand {
+		return runNodeNetwork(args[2:])
 	}
 	switch role {
 	case "spiderpool":
-		return plugin(role, ipam(context.Background()))
+		return runVerb(role, ipamVerbs(context.Background()))
 	case "holdfast-quiet":
-		verbs := ipam(context.Background())
+		verbs := ipamVerbs(context.Background())
 		verbs.Add = func(args *skel.CmdArgs) error { return quiet.Add(context.Background(), args) }
-		return plugin(role, verbs)
+		return runVerb(role, verbs)
 	case "coordinator":
-		return plugin(role, chained(context.Background()))
+		return runVerb(role, coordinatorVerbs(context.Background()))
 	case "ifacer":
-		return plugin(role, skel.CNIFuncs{Add: ifacer.Add, Del: ifacer.Del, Check: ifacer.Check, GC: ifacer.GC, Status: ifacer.Ready})
+		return runVerb(role, skel.CNIFuncs{Add: ifacer.Add, Del: ifacer.Del, Check: ifacer.Check, GC: ifacer.GC, Status: ifacer.Ready})
 	}
-	if called {
-		return fail(types.NewError(types.ErrInvalidNetworkConfig, fmt.Sprintf("Holdfast has no CNI plugin %q", role),
+	if calledAsPlugin {
+		return printError(types.NewError(types.ErrInvalidNetworkConfig, fmt.Sprintf("Holdfast has no CNI plugin %q", role),
 			"set the type in the network configuration to spiderpool (for ipam), coordinator or ifacer (in a chain), and install the plugin under that name"))
 	}
-	if len(args) > 1 && (args[1] == "--help" || args[1] == "-h") {
+	if len(args) > 1 && isHelpFlag(args[1]) {
 		fmt.Print(help)
 		return 0
 	}
@@ -98,8 +97,10 @@ func run(args []string) int {
 	return 2
 }
 
-// ipam returns the verbs of the plugin "spiderpool".
-func ipam(ctx context.Context) skel.CNIFuncs {
+func isHelpFlag(arg string) bool { return arg == "--help" || arg == "-h" }
+
+// ipamVerbs returns the verbs of the plugin "spiderpool".
+func ipamVerbs(ctx context.Context) skel.CNIFuncs {
 	return skel.CNIFuncs{
 		Add:    func(args *skel.CmdArgs) error { return cni.Add(ctx, args) },
 		Del:    func(args *skel.CmdArgs) error { return cni.Del(ctx, args) },
@@ -109,8 +110,8 @@ func ipam(ctx context.Context) skel.CNIFuncs {
 	}
 }
 
-// chained returns the verbs of the plugin "coordinator".
-func chained(ctx context.Context) skel.CNIFuncs {
+// coordinatorVerbs returns the verbs of the plugin "coordinator".
+func coordinatorVerbs(ctx context.Context) skel.CNIFuncs {
 	return skel.CNIFuncs{
 		Add:    func(args *skel.CmdArgs) error { return coordinator.Add(ctx, args) },
 		Del:    coordinator.Del,
@@ -120,17 +121,17 @@ func chained(ctx context.Context) skel.CNIFuncs {
 	}
 }
 
-// plugin runs the verb in the environment with the configuration on stdin.
-func plugin(role string, verbs skel.CNIFuncs) int {
+// runVerb runs the verb that CNI_COMMAND names, with the configuration on stdin, and returns the exit code.
+func runVerb(role string, verbs skel.CNIFuncs) int {
 	about := fmt.Sprintf("CNI plugin %s of Holdfast %s", role, built.Version(version))
 	if err := skel.PluginMainFuncsWithError(verbs, cni.Versions(), about); err != nil {
-		return fail(err)
+		return printError(err)
 	}
 	return 0
 }
 
-// fail prints a CNI error result on stdout (CNI spec, section 5 "Error").
-func fail(err *types.Error) int {
+// printError prints a CNI error result on stdout (CNI spec, section 5 "Error"), and returns the exit code.
+func printError(err *types.Error) int {
 	if printErr := err.Print(); printErr != nil {
 		fmt.Fprintln(os.Stderr, "print the error result:", printErr)
 	}

@@ -17,18 +17,18 @@ import (
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 )
 
-// virtualFunction is the PCI address of a virtual function of the card with the
-// interface rail1, and wholeCard the address of a card that only one pod uses.
+// virtualFunction is the PCI address of a virtual function of the NIC with the
+// interface rail1, and wholeNIC the address of a NIC that only one pod uses.
 const (
 	virtualFunction = "0000:18:00.2"
-	wholeCard       = "0000:18:00.0"
+	wholeNIC        = "0000:18:00.0"
 )
 
 // bus returns a directory like a PCI bus with both devices.
 func bus(t *testing.T) string {
 	t.Helper()
 	dir := t.TempDir()
-	for _, path := range []string{"card/net/rail1", virtualFunction, wholeCard} {
+	for _, path := range []string{"card/net/rail1", virtualFunction, wholeNIC} {
 		if err := os.MkdirAll(filepath.Join(dir, path), 0o755); err != nil {
 			t.Fatal(err)
 		}
@@ -39,9 +39,9 @@ func bus(t *testing.T) string {
 	return dir
 }
 
-// onCard runs the plugin for a pod with one of the devices, on a node with a
+// onNIC runs the plugin for a pod with one of the devices, on a node with a
 // kernel that shows them.
-func onCard(t *testing.T, node *nettest.Namespace, devices, device, socket string, env ...string) outcome {
+func onNIC(t *testing.T, node *nettest.Namespace, devices, device, socket string, env ...string) outcome {
 	t.Helper()
 	s := prepare(t, "spiderpool", network("1.0.0", socket, device,
 		`,"match_master_subnet":true,"default_ipv4_ippool":["rail-*"]`), append(env, "CNI_PATH=/opt/cni/bin")...)
@@ -55,7 +55,7 @@ func onCard(t *testing.T, node *nettest.Namespace, devices, device, socket strin
 
 func passed(device string) string { return fmt.Sprintf(`,"deviceID":%q`, device) }
 
-// railNode returns a node with a card on the network 10.41.0.0/16.
+// railNode returns a node with a NIC on the network 10.41.0.0/16.
 func railNode(t *testing.T, addrs ...netip.Prefix) *nettest.Namespace {
 	t.Helper()
 	node := nettest.New(t)
@@ -66,7 +66,7 @@ func railNode(t *testing.T, addrs ...netip.Prefix) *nettest.Namespace {
 
 // TestPodOfACardGetsAnAddressOfItsNetwork runs the plugin against the real
 // agent: a wildcard names the pools of all rails, and the agent chooses the
-// pool by the card.
+// pool by the NIC.
 func TestPodOfACardGetsAnAddressOfItsNetwork(t *testing.T) {
 	if _, err := os.Stat(sriov.Devices); err != nil {
 		t.Skipf("this machine has no PCI bus to show: %v", err)
@@ -77,9 +77,9 @@ func TestPodOfACardGetsAnAddressOfItsNetwork(t *testing.T) {
 	c.pool(t, "rail-0", v2beta1.IPPoolSpec{Subnet: "10.40.0.0/16", IPs: v2beta1.Ranges{"10.40.0.100-10.40.0.109"}})
 	c.pool(t, "rail-1", v2beta1.IPPoolSpec{Subnet: "10.41.0.0/16", IPs: v2beta1.Ranges{"10.41.0.100-10.41.0.109"}})
 
-	// A card without an address is on no network, and its pod gets no address.
+	// A NIC without an address is on no network, and its pod gets no address.
 	p := c.pod(t, "railed", "", func(pod *corev1.Pod) { pod.Annotations = nil })
-	refused := cniError(t, onCard(t, elsewhere, devices, passed(virtualFunction), c.client.Socket, p.environment("ADD")...))
+	refused := cniError(t, onNIC(t, elsewhere, devices, passed(virtualFunction), c.client.Socket, p.environment("ADD")...))
 	for _, word := range []string{"pool rail-0 is not for master rail1, which has no address", "pool rail-1 is not", "match_master_subnet"} {
 		if !strings.Contains(refused.Msg+refused.Details, word) {
 			t.Errorf("printed %+v, and nothing of %q", refused, word)
@@ -90,7 +90,7 @@ func TestPodOfACardGetsAnAddressOfItsNetwork(t *testing.T) {
 	}
 
 	p.tries++
-	got := onCard(t, node, devices, passed(virtualFunction), c.client.Socket, p.environment("ADD")...)
+	got := onNIC(t, node, devices, passed(virtualFunction), c.client.Socket, p.environment("ADD")...)
 	mustSucceed(t, got)
 	if !strings.Contains(got.Stdout, "10.41.0.100/16") || strings.Contains(got.Stdout, "10.40.") {
 		t.Errorf("the plugin printed %s", got.Stdout)
@@ -117,11 +117,11 @@ func TestPodWhoseMasterIsNotKnownIsRefused(t *testing.T) {
 		"a number":                       {node, `,"deviceID":7`, "needs a deviceID"},
 		"no PCI address":                 {node, passed("../card"), `"../card" is not a PCI address`},
 		"a device that is not there":     {node, passed("0000:18:00.7"), "has no physfn/net"},
-		"a whole card":                   {node, passed(wholeCard), "has no physfn/net"},
+		"a whole card":                   {node, passed(wholeNIC), "has no physfn/net"},
 		"a card with its interface away": {away, passed(virtualFunction), "has no interface here"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			printed := cniError(t, onCard(t, test.node, devices, test.device, agent.socket, environment("ADD")...))
+			printed := cniError(t, onNIC(t, test.node, devices, test.device, agent.socket, environment("ADD")...))
 			if printed.Code != types.ErrInvalidNetworkConfig || !strings.Contains(printed.Msg, test.want) || !strings.Contains(printed.Details, "remove match_master_subnet") {
 				t.Errorf("printed %+v, want %q", printed, test.want)
 			}

@@ -16,15 +16,15 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/nodenet/keeper"
 )
 
-// nodeNetwork is the command that keeps the network of a node and of its pods in the desired state.
-// It is in this program because it shares the code of the plugins, and because the other programs,
-// which know Kubernetes, need several times its memory on every node.
-const nodeNetwork = "node-network"
+// nodeNetworkCommand is the subcommand that keeps the network of a node and its pods in the desired state. It
+// is part of this binary because it shares code with the plugins, and because the binaries with a Kubernetes
+// client would need several times as much memory on every node.
+const nodeNetworkCommand = "node-network"
 
-// keepNetwork runs the command until it is told to end, and returns the exit code.
-func keepNetwork(args []string) int {
+// runNodeNetwork runs the node-network subcommand until SIGINT or SIGTERM, and returns the exit code.
+func runNodeNetwork(args []string) int {
 	o := keeper.Options{Print: func(line string) { fmt.Fprintln(os.Stderr, time.Now().UTC().Format(time.RFC3339), line) }}
-	f := flag.NewFlagSet("holdfast-cni "+nodeNetwork, flag.ContinueOnError)
+	f := flag.NewFlagSet("holdfast-cni "+nodeNetworkCommand, flag.ContinueOnError)
 	f.StringVar(&o.Socket, "socket", "/run/holdfast/node-network.sock", "`path` of the unix socket for the agent")
 	f.StringVar(&o.NetnsDir, "netns-dir", "/var/run/netns", "`directory` of the runtime's network namespaces, with the mounts of the node")
 	f.StringVar(&o.RequestsDir, "requests-dir", coordinator.RequestsDir(cni.DefaultSocket), "`directory` in which the plugin coordinator leaves its requests, beside the agent's socket")
@@ -34,7 +34,8 @@ func keepNetwork(args []string) int {
 	} else if err != nil {
 		return 2
 	}
-	debug.SetGCPercent(30) // it is idle most of the time, and every node has one
+	// Memory matters more than CPU here: the process runs on every node and is mostly idle.
+	debug.SetGCPercent(30)
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
 	k, err := keeper.New(o)

@@ -23,7 +23,7 @@ import (
 
 // upkeep is the container of the node's network on a node, with an agent that talks to it.
 type upkeep struct {
-	// changes are told the container, and reports are its answers to them and to questions in between.
+	// changes are sent to the container, and reports are its answers to them and to polls in between.
 	changes chan nodenet.Change
 	reports chan nodenet.Report
 }

@@ -29,7 +29,7 @@ func TestWhatCannotBeIsRefusedAndChangesNothing(t *testing.T) {
 		unchanged = append(unchanged, func() { mustBe(t, n, before) })
 	}
 	const agent = `{"mode":"auto"}`
-	for _, c := range []struct{ name, nic, top, agent, told, advice string }{
+	for _, c := range []struct{ name, nic, top, agent, message, advice string }{
 		{"unknown mode", "eth0", `,"mode":"sideways"`, agent, `no mode "sideways"`, "auto, underlay, overlay or disabled"},
 		{"unknown mode of the cluster", "eth0", ``, `{"mode":"sideways"}`, `no mode "sideways"`, "auto, underlay, overlay or disabled"},
 		{"overlay of the first", "eth0", `,"mode":"overlay"`, agent, "cannot have mode overlay", "underlay or auto"},
@@ -74,8 +74,8 @@ func TestWhatCannotBeIsRefusedAndChangesNothing(t *testing.T) {
 			agent := newAgent(t, 200, c.agent)
 			stdin := chain("1.0.0", fmt.Sprintf(`,"ipam_unix_socket_path":%q%s,"prevResult":%s`, agent.socket, c.top, p.result(c.nic)))
 			printed := cniError(t, node.run(t, "coordinator", stdin, environment("ADD", "CNI_CONTAINERID="+p.id, "CNI_IFNAME="+c.nic, "CNI_NETNS="+p.Path)...))
-			if !strings.Contains(printed.Msg, c.told) || !strings.Contains(printed.Details, c.advice) {
-				t.Errorf("the user is told %q (%q), want %q and the advice %q", printed.Msg, printed.Details, c.told, c.advice)
+			if !strings.Contains(printed.Msg, c.message) || !strings.Contains(printed.Details, c.advice) {
+				t.Errorf("the user is told %q (%q), want %q and the advice %q", printed.Msg, printed.Details, c.message, c.advice)
 			}
 		})
 	}

@@ -123,7 +123,7 @@ func TestEachInterfaceAnswersForItself(t *testing.T) {
 }
 
 // The pod, its network or the cluster choose the interface with the default
-// route, in this order. If the pod does not have the chosen interface, its
+// route, in this order. If the pod does not have that interface, its
 // first one gets the route.
 func TestDefaultRouteIsOnTheChosenInterface(t *testing.T) {
 	t.Parallel()

@@ -247,7 +247,7 @@ func TestCheckNamesWhatIsMissing(t *testing.T) {
 	p.underlay(t, networks, 101)
 	p.add(t, "eth0", top)
 	host := "veth" + p.id[:11]
-	removed := func(in *nettest.Namespace, told string) {
+	removed := func(in *nettest.Namespace, message string) {
 		t.Helper()
 		p.check(t, "eth0", top)
 		in.Do(t, func() error {
@@ -258,14 +258,14 @@ func TestCheckNamesWhatIsMissing(t *testing.T) {
 			conn.DelTable(&nftables.Table{Name: "holdfast", Family: nftables.TableFamilyIPv4})
 			return conn.Flush()
 		})
-		if printed := cniError(t, p.run(t, "CHECK", "eth0", top)); !strings.Contains(printed.Msg, told) {
-			t.Errorf("without its table of nftables, CHECK says %q, want %q in it", printed.Msg, told)
+		if printed := cniError(t, p.run(t, "CHECK", "eth0", top)); !strings.Contains(printed.Msg, message) {
+			t.Errorf("without its table of nftables, CHECK says %q, want %q in it", printed.Msg, message)
 		}
 		p.add(t, "eth0", top)
 	}
 	removed(p.Namespace, "nftables of IPv4, chain output of table holdfast: answers go back to the node in the pod")
 	removed(node.Namespace, "10.6.0.101 in the set pods of nftables' table holdfast on the node")
-	for _, c := range []struct{ broken, told string }{
+	for _, c := range []struct{ broken, message string }{
 		{"pod ip route del 10.6.0.11", "the route to 10.6.0.11/32 through veth0 in table 254 in the pod"},
 		{"pod ip -6 route del fd00:96::/112", "the route to fd00:96::/112 through veth0 in table 254 in the pod"},
 		{"pod ip route flush table 98", "the route to 0.0.0.0/0 through veth0 in table 98 in the pod"},
@@ -286,8 +286,8 @@ func TestCheckNamesWhatIsMissing(t *testing.T) {
 			where = p.Namespace
 		}
 		where.Run(t, words[1], words[2:]...)
-		if printed := cniError(t, p.run(t, "CHECK", "eth0", top)); !strings.Contains(printed.Msg, c.told) {
-			t.Errorf("after %s, CHECK says %q, want %q in it", c.broken, printed.Msg, c.told)
+		if printed := cniError(t, p.run(t, "CHECK", "eth0", top)); !strings.Contains(printed.Msg, c.message) {
+			t.Errorf("after %s, CHECK says %q, want %q in it", c.broken, printed.Msg, c.message)
 		}
 		p.add(t, "eth0", top)
 	}

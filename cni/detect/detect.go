@@ -1,5 +1,5 @@
-// Package detect probes the link of a starting pod: whether another machine
-// uses the pod's addresses, and whether its gateways answer.
+// Package detect probes the link of a starting pod: whether another host uses the pod's addresses, and
+// whether its gateways answer.
 //
 // The pod's interface exists and has no addresses yet, so the kernel cannot
 // send these probes. The package builds the frames itself and sends them
@@ -8,8 +8,8 @@
 // 4862, section 5.4). It waits much less than these documents say, because the
 // pod's start waits for it, and it needs no link-local address.
 //
-// It cannot detect a machine that is switched off, that answers late, or that
-// is behind a switch port that does not forward yet.
+// The package cannot detect a host that is switched off, that answers late, or that is behind a switch port
+// that does not forward yet.
 package detect
 
 import (
@@ -23,24 +23,22 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// Number and timing of probes. A machine on the same link answers within a
-// millisecond, a loaded one within about ten. Probes are repeated because
-// frames get lost. A free address takes all probes, 0.3 s; RFC 5227 waits 4 to
-// 7 s.
+// These constants set the number and timing of probes. A host on the same link answers within a millisecond,
+// or about ten under load. Probes are repeated because frames get lost. Confirming that an address is free
+// takes all probes, 0.3 s, where RFC 5227 waits 4 to 7 s.
 const (
-	probes = 3
-	// gatewayProbes is higher, because a busy router answers ARP late. The
-	// first answer ends the probes.
+	conflictProbes = 3
+	// gatewayProbes exceeds conflictProbes because a busy router answers ARP late. Probing stops at the first
+	// answer.
 	gatewayProbes = 5
-	// pause follows each probe.
-	pause = 100 * time.Millisecond
-	// upWait limits how long a link may take to detect its carrier after it was
-	// set up. Virtual links detect it at once, drivers of network cards may
-	// poll every two seconds.
-	upWait = 3 * time.Second
+	// probeInterval is how long to wait for an answer after each probe.
+	probeInterval = 100 * time.Millisecond
+	// carrierTimeout limits how long a link may take to detect its carrier after it was set up. Virtual links
+	// detect it at once, but NIC drivers may poll every two seconds.
+	carrierTimeout = 3 * time.Second
 )
 
-// Errors of links that cannot be probed.
+// Probe returns these errors for links that cannot be probed.
 var (
 	// ErrNoLink means that the interface does not exist. Some main plugins,
 	// such as ptp, create it only after they have requested addresses.
@@ -57,45 +55,43 @@ var (
 type Target struct {
 	// Addr is the pod's future address.
 	Addr netip.Addr
-	// Conflict requests a probe for other machines with Addr.
+	// Conflict requests a probe for other hosts that use Addr.
 	Conflict bool
-	// Gateway is probed from Addr if it is valid. It has the same family.
+	// Gateway, if valid, is probed with Addr as the source. Both addresses must be of the same IP family.
 	Gateway netip.Addr
 }
 
-// Finding is the result for the target with the same address.
+// Finding is the result of probing the Target with the same Addr.
 type Finding struct {
 	Addr netip.Addr
-	// UsedBy is the MAC address of the machine that uses Addr, or nil.
+	// UsedBy is the MAC address of the host that uses Addr, or nil.
 	UsedBy net.HardwareAddr
 	// NoGateway is set if the target's gateway did not answer.
 	NoGateway bool
 }
 
-// Probe sets the interface up in the network namespace at path, probes all
-// targets in parallel, and announces the addresses without a problem (RFC 5227,
-// section 2.3; RFC 4861, section 7.2.6). It returns one finding for each
-// target, in order. After a conflict it does not probe the gateway, since the
-// pod may not use the address.
+// Probe sets the interface up in the network namespace at path, probes all targets in parallel, and announces
+// each address that passes its probes (RFC 5227, section 2.3; RFC 4861, section 7.2.6). It returns one
+// finding for each target, in order. After a conflict it does not probe the gateway, since the pod must not
+// use the address.
 //
-// On a link with a carrier it takes at most 1 s, and 0.3 s if the addresses are
-// free and the gateways answer. It returns [ErrNoLink], [ErrNoNeighbours] or
-// [ErrNoCarrier] for such links, and errors of the namespace, the link and its
-// sockets.
+// On a link with a carrier, Probe takes at most 1 s, and 0.3 s if the addresses are free and the gateways
+// answer. It returns [ErrNoLink], [ErrNoNeighbours] or [ErrNoCarrier] for a link that cannot be probed, and
+// passes on errors from the namespace, the link and its sockets.
 func Probe(ctx context.Context, path, ifname string, targets []Target) ([]Finding, error) {
-	s, err := open(path, ifname)
+	s, err := openProber(path, ifname)
 	if err != nil {
 		return nil, fmt.Errorf("probe for addresses on %s in %s: %w", ifname, path, err)
 	}
 	defer s.close()
-	if err := s.awaitUp(ctx); err != nil {
+	if err := s.awaitCarrier(ctx); err != nil {
 		return nil, fmt.Errorf("probe for addresses on %s: %w", ifname, err)
 	}
 	findings := make([]Finding, len(targets))
 	group, ctx := errgroup.WithContext(ctx)
 	for i, target := range targets {
 		group.Go(func() (err error) {
-			findings[i], err = s.find(ctx, target)
+			findings[i], err = s.probeTarget(ctx, target)
 			return err
 		})
 	}
@@ -105,8 +101,8 @@ func Probe(ctx context.Context, path, ifname string, targets []Target) ([]Findin
 	return findings, nil
 }
 
-// find probes one target.
-func (s *station) find(ctx context.Context, t Target) (f Finding, err error) {
+// probeTarget probes one target, and announces its address if the probes find no problem.
+func (s *prober) probeTarget(ctx context.Context, t Target) (f Finding, err error) {
 	f.Addr = t.Addr
 	p, err := protocolOf(t.Addr)
 	if err != nil {
@@ -118,30 +114,30 @@ func (s *station) find(ctx context.Context, t Target) (f Finding, err error) {
 	}
 	defer conns.close()
 	if t.Conflict {
-		frame, err := p.probe(s.hardware(), t.Addr)
+		frame, err := p.probe(s.mac(), t.Addr)
 		if err != nil {
 			return f, err
 		}
-		f.UsedBy, err = conns.ask(ctx, frame, probes, func(payload []byte, from net.HardwareAddr) net.HardwareAddr {
-			return p.claimant(payload, from, s.hardware(), t.Addr)
+		f.UsedBy, err = conns.sendUntilAnswered(ctx, frame, conflictProbes, func(payload []byte, from net.HardwareAddr) net.HardwareAddr {
+			return p.conflictingMAC(payload, from, s.mac(), t.Addr)
 		})
 		if err != nil || f.UsedBy != nil {
 			return f, err
 		}
 	}
 	if t.Gateway.IsValid() {
-		frame, err := p.request(s.hardware(), t.Addr, t.Gateway)
+		frame, err := p.request(s.mac(), t.Addr, t.Gateway)
 		if err != nil {
 			return f, err
 		}
-		gateway, err := conns.ask(ctx, frame, gatewayProbes, func(payload []byte, from net.HardwareAddr) net.HardwareAddr {
-			return p.answer(payload, from, t.Gateway)
+		gateway, err := conns.sendUntilAnswered(ctx, frame, gatewayProbes, func(payload []byte, from net.HardwareAddr) net.HardwareAddr {
+			return p.resolvedMAC(payload, from, t.Gateway)
 		})
 		if f.NoGateway = gateway == nil; err != nil || f.NoGateway {
 			return f, err
 		}
 	}
-	frame, err := p.announcement(s.hardware(), t.Addr)
+	frame, err := p.announcement(s.mac(), t.Addr)
 	if err != nil {
 		return f, err
 	}
@@ -152,22 +148,20 @@ func (s *station) find(ctx context.Context, t Target) (f Finding, err error) {
 
 // protocol resolves addresses of one family: ARP or neighbour discovery.
 type protocol interface {
-	// etherType is the type of its frames. groups are the multicast addresses
-	// to listen on.
+	// etherType returns the EtherType of the protocol's frames.
 	etherType() int
-	groups() []net.HardwareAddr
-	// probe returns a request for addr that does not claim an address for the
+	// multicastGroups returns the multicast MAC addresses to listen on.
+	multicastGroups() []net.HardwareAddr
+	// probe returns a request for addr with an unspecified source address, so that no neighbour caches the
 	// sender.
 	probe(own net.HardwareAddr, addr netip.Addr) (frame, error)
-	// claimant returns the MAC address of a machine that, according to a
-	// received frame, uses addr or probes for it too. It returns nil for other
-	// frames.
-	claimant(payload []byte, from, own net.HardwareAddr, addr netip.Addr) net.HardwareAddr
-	// request returns a request for wanted from addr.
+	// conflictingMAC returns the MAC address of a host that, according to a received frame, uses addr or
+	// probes for it too. It returns nil for other frames.
+	conflictingMAC(payload []byte, from, own net.HardwareAddr, addr netip.Addr) net.HardwareAddr
+	// request returns a frame that asks for the MAC address of wanted, with addr as the source.
 	request(own net.HardwareAddr, addr, wanted netip.Addr) (frame, error)
-	// answer returns the MAC address of wanted if a received frame has it,
-	// or nil.
-	answer(payload []byte, from net.HardwareAddr, wanted netip.Addr) net.HardwareAddr
+	// resolvedMAC returns the MAC address of wanted if a received frame contains it, or nil.
+	resolvedMAC(payload []byte, from net.HardwareAddr, wanted netip.Addr) net.HardwareAddr
 	// announcement returns a frame that updates the neighbours' caches for
 	// addr.
 	announcement(own net.HardwareAddr, addr netip.Addr) (frame, error)
@@ -175,8 +169,8 @@ type protocol interface {
 
 // frame is the payload of an Ethernet frame and its destination.
 type frame struct {
-	payload []byte
-	to      net.HardwareAddr
+	payload     []byte
+	destination net.HardwareAddr
 }
 
 func protocolOf(addr netip.Addr) (protocol, error) {

@@ -52,14 +52,14 @@ func TestFramesOfOthersAreTakenForWhatTheyAre(t *testing.T) {
 			{"a frame that is cut off", frame{payload: theirs["announcement"].payload[:20]}, stranger(), nil},
 			{"nothing", frame{}, stranger(), nil},
 		} {
-			if got := p.claimant(w.frame.payload, w.from, own(), addr); got.String() != w.want.String() {
+			if got := p.conflictingMAC(w.frame.payload, w.from, own(), addr); got.String() != w.want.String() {
 				t.Errorf("%s by %s: %q claims it, want %q", c.addr, w.what, got, w.want)
 			}
 		}
-		if got := p.answer(elsewhere["announcement"].payload, stranger(), gateway); got.String() != stranger().String() {
+		if got := p.resolvedMAC(elsewhere["announcement"].payload, stranger(), gateway); got.String() != stranger().String() {
 			t.Errorf("the gateway's own announcement is from %q", got)
 		}
-		if got := p.answer(theirs["announcement"].payload, stranger(), gateway); got != nil {
+		if got := p.resolvedMAC(theirs["announcement"].payload, stranger(), gateway); got != nil {
 			t.Errorf("the gateway is %q by an announcement of %s", got, addr)
 		}
 	}
@@ -71,7 +71,7 @@ func TestAdvertisementFromAnotherLinkIsNotBelieved(t *testing.T) {
 	addr := netip.MustParseAddr("fd00::1")
 	f := frames(t, stranger(), addr, addr)["announcement"]
 	f.payload[7]-- // hop limit
-	if got := (ipv6{}).claimant(f.payload, stranger(), own(), addr); got != nil {
+	if got := (ipv6{}).conflictingMAC(f.payload, stranger(), own(), addr); got != nil {
 		t.Errorf("%s claims the address from afar", got)
 	}
 }
@@ -91,8 +91,8 @@ func FuzzFrames(f *testing.F) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			for _, mac := range []net.HardwareAddr{p.claimant(payload, stranger(), own(), addr), p.answer(payload, stranger(), addr)} {
-				if mac != nil && len(mac) != ethernetLen {
+			for _, mac := range []net.HardwareAddr{p.conflictingMAC(payload, stranger(), own(), addr), p.resolvedMAC(payload, stranger(), addr)} {
+				if mac != nil && len(mac) != macLen {
 					t.Errorf("MAC address %q", mac)
 				}
 			}

@@ -14,8 +14,8 @@ import (
 type ipv6 struct{}
 
 const (
-	headerLen = 40 // RFC 8200, section 3
-	icmpv6    = 58
+	ipv6HeaderLen = 40 // This is the fixed IPv6 header (RFC 8200, section 3).
+	icmpv6        = 58
 	// hopLimit proves that no router has forwarded the message (RFC 4861,
 	// section 7.1).
 	hopLimit = 255
@@ -23,35 +23,35 @@ const (
 
 func (ipv6) etherType() int { return int(ethernet.EtherTypeIPv6) }
 
-// groups returns the group of all nodes. Replies to a probe go there, because
-// its sender has no address (RFC 4861, section 7.2.4).
-func (ipv6) groups() []net.HardwareAddr {
-	return []net.HardwareAddr{multicast(netip.IPv6LinkLocalAllNodes())}
+// multicastGroups returns the all-nodes group. Replies to a probe go to that group, because the probe has no
+// source address (RFC 4861, section 7.2.4).
+func (ipv6) multicastGroups() []net.HardwareAddr {
+	return []net.HardwareAddr{multicastMAC(netip.IPv6LinkLocalAllNodes())}
 }
 
-// multicast returns the MAC address of a group (RFC 2464, section 7).
-func multicast(group netip.Addr) net.HardwareAddr {
+// multicastMAC returns the MAC address of a group (RFC 2464, section 7).
+func multicastMAC(group netip.Addr) net.HardwareAddr {
 	b := group.As16()
 	return net.HardwareAddr{0x33, 0x33, b[12], b[13], b[14], b[15]}
 }
 
-// packet6 adds an IPv6 header to a message to a group.
-func packet6(m ndp.Message, source, group netip.Addr) (frame, error) {
+// ndpFrame wraps an NDP message in an IPv6 packet from source to a multicast group.
+func ndpFrame(m ndp.Message, source, group netip.Addr) (frame, error) {
 	body, err := ndp.MarshalMessageChecksum(m, source, group)
 	if err != nil {
 		return frame{}, fmt.Errorf("make a message from %s to %s: %w", source, group, err)
 	}
-	packet := make([]byte, headerLen, headerLen+len(body))
-	packet[0] = 6 << 4 // version; traffic class and flow label are 0
+	packet := make([]byte, ipv6HeaderLen, ipv6HeaderLen+len(body))
+	packet[0] = 6 << 4 // The version is 6. Traffic class and flow label are 0.
 	binary.BigEndian.PutUint16(packet[4:], uint16(len(body)))
 	packet[6], packet[7] = icmpv6, hopLimit
 	copy(packet[8:], source.AsSlice())
 	copy(packet[24:], group.AsSlice())
-	return frame{payload: append(packet, body...), to: multicast(group)}, nil
+	return frame{payload: append(packet, body...), destination: multicastMAC(group)}, nil
 }
 
-// solicitation returns a request for an address. One from the unspecified
-// address has no link-layer option (RFC 4861, section 4.3).
+// solicitation returns a neighbour solicitation for wanted. If the source is the unspecified address, the
+// message has no link-layer address option (RFC 4861, section 4.3).
 func solicitation(own net.HardwareAddr, source, wanted netip.Addr) (frame, error) {
 	group, err := ndp.SolicitedNodeMulticast(wanted)
 	if err != nil {
@@ -61,7 +61,7 @@ func solicitation(own net.HardwareAddr, source, wanted netip.Addr) (frame, error
 	if !source.IsUnspecified() {
 		m.Options = []ndp.Option{&ndp.LinkLayerAddress{Direction: ndp.Source, Addr: own}}
 	}
-	return packet6(m, source, group)
+	return ndpFrame(m, source, group)
 }
 
 func (ipv6) probe(own net.HardwareAddr, addr netip.Addr) (frame, error) {
@@ -73,19 +73,19 @@ func (ipv6) request(own net.HardwareAddr, addr, wanted netip.Addr) (frame, error
 }
 
 func (ipv6) announcement(own net.HardwareAddr, addr netip.Addr) (frame, error) {
-	return packet6(&ndp.NeighborAdvertisement{
+	return ndpFrame(&ndp.NeighborAdvertisement{
 		Override: true, TargetAddress: addr,
 		Options: []ndp.Option{&ndp.LinkLayerAddress{Direction: ndp.Target, Addr: own}},
 	}, addr, netip.IPv6LinkLocalAllNodes())
 }
 
-// claimant returns the sender if it advertises the address, or if it is another
-// machine that probes for it (RFC 4862, section 5.4.3).
-func (ipv6) claimant(payload []byte, from, own net.HardwareAddr, addr netip.Addr) net.HardwareAddr {
-	source, m := parse6(payload)
+// conflictingMAC returns the sender's MAC address if the sender advertises addr, or is another host that
+// probes for addr (RFC 4862, section 5.4.3).
+func (ipv6) conflictingMAC(payload []byte, from, own net.HardwareAddr, addr netip.Addr) net.HardwareAddr {
+	source, m := parseNDP(payload)
 	switch m := m.(type) {
 	case *ndp.NeighborAdvertisement:
-		return advertiser(m, from, addr)
+		return advertisedMAC(m, from, addr)
 	case *ndp.NeighborSolicitation:
 		if m.TargetAddress == addr && source.IsUnspecified() && from.String() != own.String() {
 			return from
@@ -94,40 +94,40 @@ func (ipv6) claimant(payload []byte, from, own net.HardwareAddr, addr netip.Addr
 	return nil
 }
 
-func (ipv6) answer(payload []byte, from net.HardwareAddr, wanted netip.Addr) net.HardwareAddr {
-	_, m := parse6(payload)
+func (ipv6) resolvedMAC(payload []byte, from net.HardwareAddr, wanted netip.Addr) net.HardwareAddr {
+	_, m := parseNDP(payload)
 	if m, ok := m.(*ndp.NeighborAdvertisement); ok {
-		return advertiser(m, from, wanted)
+		return advertisedMAC(m, from, wanted)
 	}
 	return nil
 }
 
-// advertiser returns the MAC address in an advertisement of the address,
-// or else that of its sender.
-func advertiser(m *ndp.NeighborAdvertisement, from net.HardwareAddr, addr netip.Addr) net.HardwareAddr {
+// advertisedMAC returns the MAC address that m advertises for addr, by default the sender's. It returns nil
+// if m is about another address.
+func advertisedMAC(m *ndp.NeighborAdvertisement, from net.HardwareAddr, addr netip.Addr) net.HardwareAddr {
 	if m.TargetAddress != addr {
 		return nil
 	}
 	for _, o := range m.Options {
-		if o, ok := o.(*ndp.LinkLayerAddress); ok && o.Direction == ndp.Target && len(o.Addr) == ethernetLen {
+		if o, ok := o.(*ndp.LinkLayerAddress); ok && o.Direction == ndp.Target && len(o.Addr) == macLen {
 			return o.Addr
 		}
 	}
 	return from
 }
 
-// parse6 parses a message of neighbour discovery. It returns nil for other
+// parseNDP parses a message of neighbour discovery. It returns nil for other
 // packets and for invalid ones.
-func parse6(packet []byte) (source netip.Addr, m ndp.Message) {
-	if len(packet) < headerLen || packet[0]>>4 != 6 || packet[6] != icmpv6 || packet[7] != hopLimit {
+func parseNDP(packet []byte) (source netip.Addr, m ndp.Message) {
+	if len(packet) < ipv6HeaderLen || packet[0]>>4 != 6 || packet[6] != icmpv6 || packet[7] != hopLimit {
 		return source, nil
 	}
-	end := headerLen + int(binary.BigEndian.Uint16(packet[4:]))
+	end := ipv6HeaderLen + int(binary.BigEndian.Uint16(packet[4:]))
 	if end > len(packet) {
 		return source, nil
 	}
 	source = netip.AddrFrom16([16]byte(packet[8:24]))
-	m, err := ndp.ParseMessage(packet[headerLen:end])
+	m, err := ndp.ParseMessage(packet[ipv6HeaderLen:end])
 	if err != nil {
 		return source, nil
 	}

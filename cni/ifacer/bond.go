@@ -10,7 +10,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/cni/internal/netns"
 )
 
-// bond has the settings of a network's bond.
+// bond holds the settings of a network's bond.
 type bond struct {
 	// Name is "sp_bond0" by default.
 	Name string `json:"name"`
@@ -19,70 +19,71 @@ type bond struct {
 	// Options are options of the bonding driver, see options.go.
 	Options string `json:"options"`
 
-	// wants is the bond that Mode and Options describe.
-	wants *netlink.Bond
-	// given are the keys in Options, in order.
-	given []string
+	// desired is the netlink bond that Mode and Options describe.
+	desired *netlink.Bond
+	// optionKeys are the keys in Options, in order.
+	optionKeys []string
 	// primary is the value of the option primary.
 	primary string
 }
 
-// find returns the bond if it exists with exactly these members, and nil if it
-// can be created or completed. A bond that is down and has only members of the
-// network is the rest of an interrupted ADD. A bond that is up is in use,
-// perhaps an administrator's own, and is not changed.
-func (b *bond) find(there links, members []netlink.Link) (netlink.Link, error) {
-	link := there.named(b.Name)
-	if err := b.free(there, link, members); err != nil || link == nil {
+// findExisting returns the bond if it exists with exactly these members, and nil if it can be created or
+// completed. A bond that is down and has only some of these members was left by an interrupted ADD. A bond
+// that is up is in use, perhaps set up by an administrator, and is never changed.
+func (b *bond) findExisting(nodeLinks links, members []netlink.Link) (netlink.Link, error) {
+	link := nodeLinks.byName(b.Name)
+	if err := b.checkMembersFree(nodeLinks, link, members); err != nil || link == nil {
 		return nil, err
 	}
-	is, ok := link.(*netlink.Bond)
+	existing, ok := link.(*netlink.Bond)
 	if !ok {
-		return nil, wrong(fmt.Sprintf("%s exists on this node and is not a bond, but of type %s", b.Name, link.Type()),
+		return nil, configError(fmt.Sprintf("%s exists on this node and is not a bond, but of type %s", b.Name, link.Type()),
 			"choose another bond.name, or make "+b.Name+" the network's only master")
 	}
-	if is.Mode != b.wants.Mode {
-		return nil, wrong(fmt.Sprintf("the bond %s of this node has mode %d (%s), and the network wants mode %d (%s)", b.Name, int(is.Mode), is.Mode, b.Mode, b.wants.Mode),
-			b.advice())
+	if existing.Mode != b.desired.Mode {
+		return nil, configError(fmt.Sprintf("the bond %s of this node has mode %d (%s), and the network wants mode %d (%s)", b.Name, int(existing.Mode), existing.Mode, b.Mode, b.desired.Mode),
+			b.mismatchAdvice())
 	}
-	complete, err := b.sameMembers(there, is, members)
+	complete, err := b.checkMembers(nodeLinks, existing, members)
 	if err != nil {
 		return nil, err
 	}
-	if err := b.sameOptions(there, is, complete); err != nil || !complete {
+	if err := b.checkOptions(nodeLinks, existing, complete); err != nil || !complete {
 		return nil, err
 	}
-	return is, nil
+	return existing, nil
 }
 
-// advice says what to do about a bond that differs from the network's settings.
-func (b *bond) advice() string {
+// mismatchAdvice tells the user what to do about a bond that differs from the network's settings.
+func (b *bond) mismatchAdvice() string {
 	return fmt.Sprintf("give all networks the same settings for %s, choose another name for it, or, if no pod uses it, remove it with `ip link delete %s`", b.Name, b.Name)
 }
 
-// free returns an error if a member belongs to another interface than link.
-func (b *bond) free(there links, link netlink.Link, members []netlink.Link) error {
+// checkMembersFree returns an error if a member is enslaved to an interface other than link, the bond. link
+// is nil if the bond does not exist.
+func (b *bond) checkMembersFree(nodeLinks links, link netlink.Link, members []netlink.Link) error {
 	for _, member := range members {
 		attrs := member.Attrs()
-		if attrs.MasterIndex == 0 || link != nil && attrs.MasterIndex == link.Attrs().Index {
+		inThisBond := link != nil && attrs.MasterIndex == link.Attrs().Index
+		if attrs.MasterIndex == 0 || inThisBond {
 			continue
 		}
-		master := there.name(attrs.MasterIndex)
-		return wrong(fmt.Sprintf("%s belongs to %s on this node, and the network wants it in the bond %s", attrs.Name, master, b.Name),
+		master := nodeLinks.nameOfIndex(attrs.MasterIndex)
+		return configError(fmt.Sprintf("%s belongs to %s on this node, and the network wants it in the bond %s", attrs.Name, master, b.Name),
 			fmt.Sprintf("make %s the network's only master, or remove %s from it with `ip link set %s nomaster`", master, attrs.Name, attrs.Name))
 	}
 	return nil
 }
 
-// sameMembers reports whether the bond has all members. It returns an error if
-// it has others.
-func (b *bond) sameMembers(there links, is *netlink.Bond, members []netlink.Link) (complete bool, err error) {
+// checkMembers reports whether the bond has all members. It returns an error if the bond has additional
+// members, or is up although it lacks some.
+func (b *bond) checkMembers(nodeLinks links, existing *netlink.Bond, members []netlink.Link) (complete bool, err error) {
 	var want, have []string
 	for _, member := range members {
 		want = append(want, member.Attrs().Name)
 	}
-	for _, link := range there {
-		if link.Attrs().MasterIndex == is.Index {
+	for _, link := range nodeLinks {
+		if link.Attrs().MasterIndex == existing.Index {
 			have = append(have, link.Attrs().Name)
 		}
 	}
@@ -92,87 +93,88 @@ func (b *bond) sameMembers(there links, is *netlink.Bond, members []netlink.Link
 		return true, nil
 	}
 	foreign := slices.ContainsFunc(have, func(name string) bool { return !slices.Contains(want, name) })
-	if !foreign && !isUp(is) {
+	if !foreign && !isUp(existing) {
 		return false, nil
 	}
-	return false, wrong(
+	return false, configError(
 		fmt.Sprintf("the bond %s of this node has the interfaces [%s], and the network wants [%s]", b.Name, strings.Join(have, " "), strings.Join(want, " ")),
-		b.advice()+"; to add an interface, run `ip link set NAME down` and `ip link set NAME master "+b.Name+"`")
+		b.mismatchAdvice()+"; to add an interface, run `ip link set NAME down` and `ip link set NAME master "+b.Name+"`")
 }
 
-// sameOptions returns an error if the bond has another value for an option that
-// the network sets. The kernel reports the primary only once it is a member.
-func (b *bond) sameOptions(there links, is *netlink.Bond, complete bool) error {
-	options := known()
-	for _, key := range b.given {
+// checkOptions returns an error if the bond has a different value for an option that the network sets. It
+// compares the option primary only for a complete bond, because the kernel reports the primary only once it
+// is a member.
+func (b *bond) checkOptions(nodeLinks links, existing *netlink.Bond, complete bool) error {
+	options := supportedOptions()
+	for _, key := range b.optionKeys {
 		var want, have string
 		switch {
 		case key != keyPrimary:
-			want, have = options[key].get(b.wants), options[key].get(is)
+			want, have = options[key].get(b.desired), options[key].get(existing)
 		case complete:
-			want, have = b.primaryIn(there), there.primaryOf(is)
+			want, have = b.desiredPrimaryName(nodeLinks), nodeLinks.primaryNameOf(existing)
 		}
 		if want != have {
-			return wrong(fmt.Sprintf("the bond %s of this node has %s=%s, and the network wants %s=%s", b.Name, key, have, key, want), b.advice())
+			return configError(fmt.Sprintf("the bond %s of this node has %s=%s, and the network wants %s=%s", b.Name, key, have, key, want), b.mismatchAdvice())
 		}
 	}
 	return nil
 }
 
-// primaryIn returns the name of the network's primary, for which the network
+// desiredPrimaryName returns the kernel's name of the configured primary interface. The network configuration
 // may use an alternative name.
-func (b *bond) primaryIn(there links) string {
-	if link := there.named(b.primary); link != nil {
+func (b *bond) desiredPrimaryName(nodeLinks links) string {
+	if link := nodeLinks.byName(b.primary); link != nil {
 		return link.Attrs().Name
 	}
 	return b.primary
 }
 
-// primaryOf returns the name of an existing bond's primary.
-func (l links) primaryOf(is *netlink.Bond) string {
-	if is.Primary > 0 {
-		return l.name(is.Primary)
+// primaryNameOf returns the name of an existing bond's primary.
+func (l links) primaryNameOf(existing *netlink.Bond) string {
+	if existing.Primary > 0 {
+		return l.nameOfIndex(existing.Primary)
 	}
 	return "none"
 }
 
-// makeBond returns the bond, which it creates or completes if necessary. The
+// ensureBond returns the bond, which it creates or completes if necessary. The
 // bond is up.
-func (n *node) makeBond(b *bond, members []netlink.Link) (netlink.Link, error) {
-	find := func(there links) (netlink.Link, error) { return b.findAgain(there, members) }
-	return n.findOrMake(find, func() error { return n.assemble(b, members) })
+func (n *node) ensureBond(b *bond, members []netlink.Link) (netlink.Link, error) {
+	find := func(nodeLinks links) (netlink.Link, error) { return b.refreshAndFind(nodeLinks, members) }
+	return n.findOrCreate(find, func() error { return n.assembleBond(b, members) })
 }
 
-// findAgain is find with the members' present state.
-func (b *bond) findAgain(there links, members []netlink.Link) (netlink.Link, error) {
+// refreshAndFind calls findExisting with the current state of the members.
+func (b *bond) refreshAndFind(nodeLinks links, members []netlink.Link) (netlink.Link, error) {
 	current := make([]netlink.Link, len(members))
 	for i, member := range members {
-		current[i] = there.at(member.Attrs().Index)
+		current[i] = nodeLinks.byIndex(member.Attrs().Index)
 		if current[i] == nil {
-			return nil, failed("create the bond "+b.Name, fmt.Errorf("%s has just disappeared", member.Attrs().Name))
+			return nil, syscallError("create the bond "+b.Name, fmt.Errorf("%s has just disappeared", member.Attrs().Name))
 		}
 	}
-	return b.find(there, current)
+	return b.findExisting(nodeLinks, current)
 }
 
-// assemble creates the bond if it is missing, and adds missing members. If it
+// assembleBond creates the bond if it is missing, and adds missing members. If it
 // fails, it restores the members and removes a bond that it has created.
-func (n *node) assemble(b *bond, members []netlink.Link) (err error) {
-	if err := n.mustBeUnused(b, members); err != nil {
+func (n *node) assembleBond(b *bond, members []netlink.Link) (err error) {
+	if err := n.checkMembersUnused(b, members); err != nil {
 		return err
 	}
-	there, err := n.links()
+	nodeLinks, err := n.listLinks()
 	if err != nil {
 		return err
 	}
-	link := there.named(b.Name)
+	link := nodeLinks.byName(b.Name)
 	if link == nil {
-		if link, err = n.addBond(b, there, members); err != nil {
+		if link, err = n.addBond(b, nodeLinks, members); err != nil {
 			return err
 		}
 		defer func() {
 			if err != nil {
-				err = also(err, n.dissolve(link, members))
+				err = withCleanupError(err, n.rollBackBond(link, members))
 			}
 		}()
 	}
@@ -181,33 +183,33 @@ func (n *node) assemble(b *bond, members []netlink.Link) (err error) {
 			return err
 		}
 	}
-	if there, err = n.links(); err != nil {
+	if nodeLinks, err = n.listLinks(); err != nil {
 		return err
 	}
-	// Compare the options that the kernel has applied before the bond is up.
-	found, err := b.findAgain(there, members)
+	// The options that the kernel has applied are verified before the bond goes up.
+	found, err := b.refreshAndFind(nodeLinks, members)
 	if err != nil || found == nil {
 		return err
 	}
-	return n.up(found)
+	return n.setUp(found)
 }
 
-// mustBeUnused returns an error if a new member has an address of the node,
+// checkMembersUnused returns an error if a new member has an address of the node,
 // because an interface loses its addresses and routes in a bond. Link-local and
 // autoconfigured IPv6 addresses do not count: every interface that is up has
 // some.
-func (n *node) mustBeUnused(b *bond, members []netlink.Link) error {
+func (n *node) checkMembersUnused(b *bond, members []netlink.Link) error {
 	for _, member := range members {
 		if member.Attrs().MasterIndex != 0 {
 			continue
 		}
 		addrs, err := netns.Dump(func() ([]netlink.Addr, error) { return n.netlink.AddrList(member, netlink.FAMILY_ALL) })
 		if err != nil {
-			return failed("list the addresses of "+member.Attrs().Name, err)
+			return syscallError("list the addresses of "+member.Attrs().Name, err)
 		}
 		for _, addr := range addrs {
-			if own(addr) {
-				return wrong(fmt.Sprintf("%s has the address %s of this node, which it would lose in the bond %s", member.Attrs().Name, addr.IPNet, b.Name),
+			if isConfiguredAddress(addr) {
+				return configError(fmt.Sprintf("%s has the address %s of this node, which it would lose in the bond %s", member.Attrs().Name, addr.IPNet, b.Name),
 					fmt.Sprintf("bond interfaces without addresses, or create the bond on the nodes yourself, with the address on it, and make %s the network's only master", b.Name))
 			}
 		}
@@ -215,27 +217,27 @@ func (n *node) mustBeUnused(b *bond, members []netlink.Link) error {
 	return nil
 }
 
-// own reports whether the address was configured and not assigned
-// automatically.
-func own(addr netlink.Addr) bool {
+// isConfiguredAddress reports whether an address is neither link-local nor an autoconfigured IPv6 address.
+func isConfiguredAddress(addr netlink.Addr) bool {
 	if addr.IP.IsLinkLocalUnicast() {
 		return false
 	}
-	const permanent = 0x80 // IFA_F_PERMANENT: no lifetime, so not autoconfigured
+	// IFA_F_PERMANENT marks an address without a lifetime, which autoconfiguration never creates.
+	const permanent = 0x80
 	return addr.IP.To4() != nil || addr.Flags&permanent != 0
 }
 
-// addBond creates the bond, down and without members. Its MTU is the smallest
-// of the members', because members get the MTU of the bond.
-func (n *node) addBond(b *bond, there links, members []netlink.Link) (netlink.Link, error) {
-	wants := *b.wants
+// addBond creates the bond, down and without members. It gets the smallest MTU of its members, because the
+// kernel applies the bond's MTU to all of them.
+func (n *node) addBond(b *bond, nodeLinks links, members []netlink.Link) (netlink.Link, error) {
+	wants := *b.desired
 	wants.Name = b.Name
 	wants.MTU = slices.MinFunc(members, func(x, y netlink.Link) int { return x.Attrs().MTU - y.Attrs().MTU }).Attrs().MTU
-	if primary := there.named(b.primary); primary != nil {
+	if primary := nodeLinks.byName(b.primary); primary != nil {
 		wants.Primary = primary.Attrs().Index
 	}
 	if err := n.netlink.LinkAdd(&wants); err != nil {
-		return nil, failed(fmt.Sprintf("create the bond %s with mode %d (%s) and options %q", b.Name, b.Mode, b.wants.Mode, b.Options), err)
+		return nil, syscallError(fmt.Sprintf("create the bond %s with mode %d (%s) and options %q", b.Name, b.Mode, b.desired.Mode, b.Options), err)
 	}
 	return &wants, nil
 }
@@ -248,36 +250,36 @@ func (n *node) enslave(bond, member netlink.Link) error {
 		return nil
 	}
 	if err := n.netlink.LinkSetDown(member); err != nil {
-		return failed("set "+attrs.Name+" down", err)
+		return syscallError("set "+attrs.Name+" down", err)
 	}
 	if err := n.netlink.LinkSetMaster(member, bond); err != nil {
-		err = failed(fmt.Sprintf("add %s to the bond %s", attrs.Name, bond.Attrs().Name), err)
-		return also(err, n.restore(member))
+		err = syscallError(fmt.Sprintf("add %s to the bond %s", attrs.Name, bond.Attrs().Name), err)
+		return withCleanupError(err, n.restoreUpState(member))
 	}
 	return nil
 }
 
-// dissolve removes a new bond and restores its members. The kernel restores
-// their MTU and MAC addresses.
-func (n *node) dissolve(bond netlink.Link, members []netlink.Link) error {
+// rollBackBond removes a newly created bond and sets its members up again. The kernel restores their MTU and
+// MAC addresses.
+func (n *node) rollBackBond(bond netlink.Link, members []netlink.Link) error {
 	if err := n.netlink.LinkDel(bond); err != nil {
-		return failed("remove the bond "+bond.Attrs().Name+" again", err)
+		return syscallError("remove the bond "+bond.Attrs().Name+" again", err)
 	}
 	for _, member := range members {
-		if err := n.restore(member); err != nil {
+		if err := n.restoreUpState(member); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// restore sets a member up if it was up before.
-func (n *node) restore(member netlink.Link) error {
+// restoreUpState sets a member up if it was up before.
+func (n *node) restoreUpState(member netlink.Link) error {
 	if !isUp(member) {
 		return nil
 	}
 	if err := n.netlink.LinkSetUp(member); err != nil {
-		return failed("set "+member.Attrs().Name+" up again", err)
+		return syscallError("set "+member.Attrs().Name+" up again", err)
 	}
 	return nil
 }

@@ -13,13 +13,13 @@ import (
 )
 
 const (
-	// defaultBond is the name of a bond without bond.name, as in Spiderpool.
-	defaultBond = "sp_bond0"
+	// defaultBondName is used if bond.name is missing, as in Spiderpool.
+	defaultBondName = "sp_bond0"
 	// maxVLAN is the last VLAN ID (IEEE 802.1Q, section 9.6: 4095 is
 	// reserved).
 	maxVLAN = 4094
-	// maxName is the length of the longest name of a link in bytes.
-	maxName = unix.IFNAMSIZ - 1
+	// maxIfNameLen is the maximum length of an interface name in bytes.
+	maxIfNameLen = unix.IFNAMSIZ - 1
 )
 
 // config is the network configuration of the plugin.
@@ -27,9 +27,9 @@ type config struct {
 	types.PluginConf
 	// Interfaces is one interface of the node, or the members of a bond.
 	Interfaces []string `json:"interfaces"`
-	// VlanID is the VLAN, or 0 for none.
+	// VlanID is the VLAN ID, or 0 for no VLAN.
 	VlanID int `json:"vlanID"`
-	// Bond is required for several interfaces.
+	// Bond is required if Interfaces has more than one element.
 	Bond *bond `json:"bond"`
 }
 
@@ -63,7 +63,7 @@ func parseConfig(stdin []byte) (*config, error) {
 
 func (c *config) checkInterfaces() error {
 	if len(c.Interfaces) == 0 {
-		return wrong(`"interfaces" is empty`, `add an interface of the node, like {"type":"ifacer","interfaces":["ens192"],"vlanID":100}`)
+		return configError(`"interfaces" is empty`, `add an interface of the node, like {"type":"ifacer","interfaces":["ens192"],"vlanID":100}`)
 	}
 	seen := make(map[string]bool)
 	for i, name := range c.Interfaces {
@@ -71,7 +71,7 @@ func (c *config) checkInterfaces() error {
 			return err
 		}
 		if seen[name] {
-			return wrong(fmt.Sprintf("interfaces[%d] repeats %s", i, name), "list each interface once")
+			return configError(fmt.Sprintf("interfaces[%d] repeats %s", i, name), "list each interface once")
 		}
 		seen[name] = true
 	}
@@ -81,32 +81,32 @@ func (c *config) checkInterfaces() error {
 func (c *config) checkBond() error {
 	switch {
 	case c.Bond == nil && len(c.Interfaces) > 1:
-		return wrong(`"interfaces" has several interfaces, and "bond" is missing`,
+		return configError(`"interfaces" has several interfaces, and "bond" is missing`,
 			`add a bond, like "bond":{"name":"bond0","mode":1}, or keep one interface`)
 	case c.Bond == nil:
 		return nil
 	case len(c.Interfaces) == 1:
-		return wrong(`"bond" needs two interfaces or more, and "interfaces" has one`, `add interfaces, or remove "bond"`)
+		return configError(`"bond" needs two interfaces or more, and "interfaces" has one`, `add interfaces, or remove "bond"`)
 	}
 	if c.Bond.Name == "" {
-		c.Bond.Name = defaultBond
+		c.Bond.Name = defaultBondName
 	}
 	if err := checkName("bond.name", c.Bond.Name); err != nil {
 		return err
 	}
 	for i, name := range c.Interfaces {
 		if name == c.Bond.Name {
-			return wrong(fmt.Sprintf("bond.name is %s, as is interfaces[%d]", name, i), "choose another name for the bond")
+			return configError(fmt.Sprintf("bond.name is %s, as is interfaces[%d]", name, i), "choose another name for the bond")
 		}
 	}
 	if c.Bond.Mode < 0 || c.Bond.Mode >= int(netlink.BOND_MODE_UNKNOWN) {
-		return wrong(fmt.Sprintf("bond.mode is %d", c.Bond.Mode), "use a mode of the Linux bonding driver: "+modes())
+		return configError(fmt.Sprintf("bond.mode is %d", c.Bond.Mode), "use a mode of the Linux bonding driver: "+describeBondModes())
 	}
 	return c.Bond.parseOptions(c.Interfaces)
 }
 
-// modes lists the bonding modes by number.
-func modes() string {
+// describeBondModes lists the bonding modes by number.
+func describeBondModes() string {
 	var texts []string
 	for mode := netlink.BOND_MODE_BALANCE_RR; mode < netlink.BOND_MODE_UNKNOWN; mode++ {
 		texts = append(texts, fmt.Sprintf("%d (%s)", int(mode), mode))
@@ -116,16 +116,16 @@ func modes() string {
 
 func (c *config) checkVLAN() error {
 	if c.VlanID < 0 || c.VlanID > maxVLAN {
-		return wrong(fmt.Sprintf("vlanID is %d", c.VlanID), fmt.Sprintf("use a VLAN from 1 to %d, or 0 for none", maxVLAN))
+		return configError(fmt.Sprintf("vlanID is %d", c.VlanID), fmt.Sprintf("use a VLAN from 1 to %d, or 0 for none", maxVLAN))
 	}
 	if c.VlanID == 0 {
 		return nil
 	}
-	return checkVLANName(c.lower(), c.VlanID)
+	return checkVLANName(c.parentName(), c.VlanID)
 }
 
-// lower returns the name of the interface below the VLAN interface.
-func (c *config) lower() string {
+// parentName returns the name of the VLAN interface's parent: the bond, or the single interface.
+func (c *config) parentName() string {
 	if c.Bond != nil {
 		return c.Bond.Name
 	}
@@ -133,33 +133,32 @@ func (c *config) lower() string {
 }
 
 // vlanName returns the name of the VLAN interface on an interface or bond.
-func vlanName(lower string, id int) string { return fmt.Sprintf("%s.%d", lower, id) }
+func vlanName(parent string, id int) string { return fmt.Sprintf("%s.%d", parent, id) }
 
 // checkVLANName returns an error if the name of the VLAN interface would be
 // longer than the kernel allows.
-func checkVLANName(lower string, id int) error {
-	name := vlanName(lower, id)
-	if len(name) <= maxName {
+func checkVLANName(parent string, id int) error {
+	name := vlanName(parent, id)
+	if len(name) <= maxIfNameLen {
 		return nil
 	}
-	return wrong(fmt.Sprintf("the VLAN interface would be %s, a name of %d characters, and the kernel allows %d", name, len(name), maxName),
-		fmt.Sprintf("give %s a name of %d characters at most on the nodes (by a systemd .link file or `ip link property add altname`), or create the VLAN interface on the nodes yourself and make it the network's master, without a VLAN", lower, maxName-len(name)+len(lower)))
+	return configError(fmt.Sprintf("the VLAN interface would be %s, a name of %d characters, and the kernel allows %d", name, len(name), maxIfNameLen),
+		fmt.Sprintf("give %s a name of %d characters at most on the nodes (by a systemd .link file or `ip link property add altname`), or create the VLAN interface on the nodes yourself and make it the network's master, without a VLAN", parent, maxIfNameLen-len(name)+len(parent)))
 }
 
-// checkName returns an error if the kernel refuses the name (dev_valid_name) or
-// treats it as a pattern: "bond%d" is the next free one of bond0, bond1 and so
-// on.
+// checkName returns an error if the kernel would refuse the name (dev_valid_name) or treat it as a pattern,
+// as in "bond%d", which stands for the first free name of bond0, bond1 and so on.
 func checkName(key, name string) error {
-	bad := name == "" || name == "." || name == ".." || len(name) > maxName ||
+	bad := name == "" || name == "." || name == ".." || len(name) > maxIfNameLen ||
 		strings.ContainsAny(name, "/:%") || strings.ContainsFunc(name, func(r rune) bool { return unicode.IsSpace(r) || unicode.IsControl(r) })
 	if !bad {
 		return nil
 	}
-	return wrong(fmt.Sprintf("%s is %q, which cannot be the name of an interface", key, name),
-		fmt.Sprintf("use 1 to %d characters, without blank, slash, colon or percent sign", maxName))
+	return configError(fmt.Sprintf("%s is %q, which cannot be the name of an interface", key, name),
+		fmt.Sprintf("use 1 to %d characters, without blank, slash, colon or percent sign", maxIfNameLen))
 }
 
-// wrong returns the error of an invalid configuration.
-func wrong(message, advice string) error {
+// configError returns the error of an invalid configuration.
+func configError(message, advice string) error {
 	return types.NewError(types.ErrInvalidNetworkConfig, message, advice)
 }

@@ -4,11 +4,9 @@
 // plugin's master: the bond, or the VLAN interface "<interface>.<id>" on the
 // bond or on a single interface.
 //
-// These interfaces belong to the node. All pods in networks with that VLAN
-// share them. Therefore an ADD only checks an existing interface against the
-// network's settings, and a DEL keeps it, because other pods may use it. It
-// stays until the node reboots or an administrator removes it with
-// `ip link delete`.
+// These interfaces belong to the node, and all pods in networks with that VLAN share them. Therefore an ADD
+// only checks an existing interface against the network's settings, and a DEL keeps it. An interface stays
+// until the node reboots or an administrator removes it with `ip link delete`.
 //
 //	config.go   the network configuration
 //	options.go  the options of a bond, as text and in the kernel
@@ -41,11 +39,11 @@ func Add(args *skel.CmdArgs) error {
 	if err != nil {
 		return err
 	}
-	result, err := conf.result()
+	result, err := conf.addResult()
 	if err != nil {
 		return err
 	}
-	if err := onNode(conf.provide); err != nil {
+	if err := onNode(conf.ensureInterfaces); err != nil {
 		return err
 	}
 	return types.PrintResult(result, conf.CNIVersion)
@@ -73,8 +71,8 @@ func GC(*skel.CmdArgs) error { return nil }
 // because an ADD depends on no other program.
 func Ready(*skel.CmdArgs) error { return nil }
 
-// result returns the result of an ADD.
-func (c *config) result() (types.Result, error) {
+// addResult returns the result that an ADD prints: prevResult, or an empty result.
+func (c *config) addResult() (types.Result, error) {
 	if c.PrevResult != nil {
 		return c.PrevResult, nil
 	}
@@ -86,55 +84,55 @@ func (c *config) result() (types.Result, error) {
 	return result, nil
 }
 
-// provide creates the network's missing interfaces and sets them up.
-func (c *config) provide(n *node) error {
-	// findOrMake detects changes by programs that do not take the lock.
+// ensureInterfaces creates the network's missing interfaces and sets them up.
+func (c *config) ensureInterfaces(n *node) error {
+	// The lock excludes other plugin processes. findOrCreate detects changes by programs that do not take it.
 	if err := netns.Lock(n.namespace); err != nil {
-		return failed("change the node's links", err)
+		return syscallError("change the node's links", err)
 	}
 	defer netns.Unlock(n.namespace)
-	parent, err := c.parent(n)
+	parent, err := c.ensureParent(n)
 	if err != nil {
 		return err
 	}
 	if c.VlanID == 0 {
-		return n.up(parent)
+		return n.setUp(parent)
 	}
-	link, err := n.makeVLAN(c.vlan(parent))
+	link, err := n.ensureVLAN(c.vlanOn(parent))
 	if err != nil {
 		return err
 	}
-	if err := n.up(parent); err != nil {
+	if err := n.setUp(parent); err != nil {
 		return err
 	}
-	return n.up(link)
+	return n.setUp(link)
 }
 
-// parent returns the interface below the VLAN: the bond, which it creates if it
-// is missing, or the single interface.
-func (c *config) parent(n *node) (netlink.Link, error) {
-	there, err := n.links()
+// ensureParent returns the parent of the VLAN interface: the single interface, or the bond, which it creates
+// if it is missing.
+func (c *config) ensureParent(n *node) (netlink.Link, error) {
+	nodeLinks, err := n.listLinks()
 	if err != nil {
 		return nil, err
 	}
-	members, err := c.members(there)
+	members, err := c.findMembers(nodeLinks)
 	if err != nil {
 		return nil, err
 	}
 	if c.Bond == nil {
 		return members[0], nil
 	}
-	return n.makeBond(c.Bond, members)
+	return n.ensureBond(c.Bond, members)
 }
 
-// members returns the network's interfaces.
-func (c *config) members(there links) ([]netlink.Link, error) {
+// findMembers returns the links that c.Interfaces names. It fails if a link is missing or is named twice.
+func (c *config) findMembers(nodeLinks links) ([]netlink.Link, error) {
 	var members []netlink.Link
 	var missing []string
 	for _, name := range c.Interfaces {
-		if link := there.named(name); link != nil {
-			if other := links(members).at(link.Attrs().Index); other != nil {
-				return nil, wrong(fmt.Sprintf("\"interfaces\" has %s twice: %s is an alternative name of it", other.Attrs().Name, name), "list each interface once")
+		if link := nodeLinks.byName(name); link != nil {
+			if other := links(members).byIndex(link.Attrs().Index); other != nil {
+				return nil, configError(fmt.Sprintf("\"interfaces\" has %s twice: %s is an alternative name of it", other.Attrs().Name, name), "list each interface once")
 			}
 			members = append(members, link)
 		} else {
@@ -149,47 +147,47 @@ func (c *config) members(there links) ([]netlink.Link, error) {
 	return members, nil
 }
 
-// check returns an error for the first interface that is missing, down or
-// different.
+// check returns an error for the first interface that is missing, is down, or differs from the network's
+// settings.
 func (c *config) check(n *node) error {
-	there, err := n.links()
+	nodeLinks, err := n.listLinks()
 	if err != nil {
 		return err
 	}
-	members, err := c.members(there)
+	members, err := c.findMembers(nodeLinks)
 	if err != nil {
 		return err
 	}
 	parent := members[0]
 	if c.Bond != nil {
-		if parent, err = c.Bond.find(there, members); err != nil {
+		if parent, err = c.Bond.findExisting(nodeLinks, members); err != nil {
 			return err
 		}
 		if parent == nil {
-			return missing("bond", c.Bond.Name)
+			return missingInterfaceError("bond", c.Bond.Name)
 		}
 	}
-	if err := mustBeUp(parent); err != nil || c.VlanID == 0 {
+	if err := checkUp(parent); err != nil || c.VlanID == 0 {
 		return err
 	}
-	v := c.vlan(parent)
-	link, err := v.find(there)
+	v := c.vlanOn(parent)
+	link, err := v.findExisting(nodeLinks)
 	if err != nil {
 		return err
 	}
 	if link == nil {
-		return missing("VLAN interface", v.name)
+		return missingInterfaceError("VLAN interface", v.name)
 	}
-	return mustBeUp(link)
+	return checkUp(link)
 }
 
-// missing returns the error of a CHECK for a removed interface.
-func missing(what, name string) error {
+// missingInterfaceError returns the error of a CHECK for a removed interface.
+func missingInterfaceError(what, name string) error {
 	return types.NewError(types.ErrInternal, fmt.Sprintf("the %s %s is missing on this node", what, name),
 		"recreate the pod, which has lost its interface; the next ADD creates the missing one again")
 }
 
-func mustBeUp(link netlink.Link) error {
+func checkUp(link netlink.Link) error {
 	if isUp(link) {
 		return nil
 	}

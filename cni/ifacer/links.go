@@ -20,62 +20,62 @@ type node struct {
 	namespace ns.NetNS
 }
 
-// onNode calls do for the namespace of the calling thread.
+// onNode calls do with the network namespace of the calling thread.
 func onNode(do func(*node) error) error {
 	namespace, err := ns.GetCurrentNS()
 	if err != nil {
-		return failed("open the node's network namespace", err)
+		return syscallError("open the node's network namespace", err)
 	}
 	defer namespace.Close()
 	handle, err := netlink.NewHandle(unix.NETLINK_ROUTE)
 	if err != nil {
-		return failed("open a netlink socket", err)
+		return syscallError("open a netlink socket", err)
 	}
 	defer handle.Close()
 	return do(&node{netlink: handle, namespace: namespace})
 }
 
-// links are all network interfaces of a node at one moment.
+// links is a snapshot of all network interfaces of a node.
 type links []netlink.Link
 
-// links returns the node's links.
-func (n *node) links() (links, error) {
-	there, err := netns.Dump(n.netlink.LinkList)
+// listLinks returns the node's links.
+func (n *node) listLinks() (links, error) {
+	nodeLinks, err := netns.Dump(n.netlink.LinkList)
 	if err != nil {
-		return nil, failed("list the node's interfaces", err)
+		return nil, syscallError("list the node's interfaces", err)
 	}
-	return there, nil
+	return nodeLinks, nil
 }
 
-// findOrMake returns the link that find returns, and calls create first if
+// findOrCreate returns the link that find returns, and calls create first if
 // there is none. It always searches again after create: an administrator or
 // another program that does not take the lock may have created the link
 // meanwhile, correctly or not.
-func (n *node) findOrMake(find func(links) (netlink.Link, error), create func() error) (netlink.Link, error) {
-	there, err := n.links()
+func (n *node) findOrCreate(find func(links) (netlink.Link, error), create func() error) (netlink.Link, error) {
+	nodeLinks, err := n.listLinks()
 	if err != nil {
 		return nil, err
 	}
-	if link, err := find(there); link != nil || err != nil {
+	if link, err := find(nodeLinks); link != nil || err != nil {
 		return link, err
 	}
-	refused := create()
-	if there, err = n.links(); err != nil {
-		return nil, errors.Join(refused, err)
+	createErr := create()
+	if nodeLinks, err = n.listLinks(); err != nil {
+		return nil, errors.Join(createErr, err)
 	}
-	link, err := find(there)
+	link, err := find(nodeLinks)
 	switch {
 	case err != nil || link != nil:
 		return link, err
-	case refused != nil:
-		return nil, refused
+	case createErr != nil:
+		return nil, createErr
 	}
-	return nil, failed("create an interface", errors.New("another program removes it at once"))
+	return nil, syscallError("create an interface", errors.New("another program removes it at once"))
 }
 
-// named returns the link with the name, or else with the alternative name, or
+// byName returns the link with the name, or else with the alternative name, or
 // nil.
-func (l links) named(name string) netlink.Link {
+func (l links) byName(name string) netlink.Link {
 	for _, link := range l {
 		if link.Attrs().Name == name {
 			return link
@@ -91,8 +91,8 @@ func (l links) named(name string) netlink.Link {
 	return nil
 }
 
-// at returns the link with the index, or nil.
-func (l links) at(index int) netlink.Link {
+// byIndex returns the link with the index, or nil.
+func (l links) byIndex(index int) netlink.Link {
 	for _, link := range l {
 		if link.Attrs().Index == index {
 			return link
@@ -101,9 +101,9 @@ func (l links) at(index int) netlink.Link {
 	return nil
 }
 
-// name returns the name of the link with the index, for messages.
-func (l links) name(index int) string {
-	if link := l.at(index); link != nil {
+// nameOfIndex returns the name of the link with the index, for messages.
+func (l links) nameOfIndex(index int) string {
+	if link := l.byIndex(index); link != nil {
 		return link.Attrs().Name
 	}
 	return fmt.Sprintf("interface %d of another namespace", index)
@@ -111,19 +111,19 @@ func (l links) name(index int) string {
 
 func isUp(link netlink.Link) bool { return link.Attrs().Flags&net.FlagUp != 0 }
 
-// up sets a link up.
-func (n *node) up(link netlink.Link) error {
+// setUp sets a link up.
+func (n *node) setUp(link netlink.Link) error {
 	if isUp(link) {
 		return nil
 	}
 	if err := n.netlink.LinkSetUp(link); err != nil {
-		return failed("set "+link.Attrs().Name+" up", err)
+		return syscallError("set "+link.Attrs().Name+" up", err)
 	}
 	return nil
 }
 
-// failed returns the error of a failed system call, with advice for the user.
-func failed(what string, err error) error {
+// syscallError returns the error of a failed system call, with advice for the user.
+func syscallError(what string, err error) error {
 	details := "the kernel's log on this node may have the reason"
 	switch {
 	case errors.Is(err, unix.EPERM):
@@ -136,11 +136,11 @@ func failed(what string, err error) error {
 	return types.NewError(types.ErrInternal, fmt.Sprintf("cannot %s: %s", what, err), details)
 }
 
-// also adds the error of a cleanup to the error before it.
-func also(err, further error) error {
+// withCleanupError appends the error of a failed cleanup to err, the error that made the cleanup necessary.
+func withCleanupError(err, cleanupErr error) error {
 	first, ok := errors.AsType[*types.Error](err)
-	if further == nil || !ok {
+	if cleanupErr == nil || !ok {
 		return err
 	}
-	return types.NewError(first.Code, first.Msg, first.Details+"; the cleanup failed too: "+further.Error())
+	return types.NewError(first.Code, first.Msg, first.Details+"; the cleanup failed too: "+cleanupErr.Error())
 }

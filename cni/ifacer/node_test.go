@@ -84,9 +84,9 @@ func needs(t *testing.T, n *node, kinds ...string) {
 
 func (n *node) link(t *testing.T, name string) netlink.Link {
 	t.Helper()
-	there, err := n.links()
+	there, err := n.listLinks()
 	must(t, err)
-	link := there.named(name)
+	link := there.byName(name)
 	if link == nil {
 		t.Fatalf("there is no %s, only %s", name, n.names(t))
 	}
@@ -96,7 +96,7 @@ func (n *node) link(t *testing.T, name string) netlink.Link {
 // names returns the names of all links, for comparison.
 func (n *node) names(t *testing.T) string {
 	t.Helper()
-	there, err := n.links()
+	there, err := n.listLinks()
 	must(t, err)
 	var names []string
 	for _, link := range there {
@@ -134,20 +134,20 @@ func TestVLANInterfaceIsMadeOnce(t *testing.T) {
 	must(t, n.netlink.LinkSetMTU(n.link(t, "e1"), 1400))
 	conf := parsed(t, vlan100)
 	refused(t, conf.check(n), "e1 is down", "ip link set e1 up")
-	must(t, conf.provide(n))
+	must(t, conf.ensureInterfaces(n))
 	made, ok := n.link(t, "e1.100").(*netlink.Vlan)
 	if !ok || made.VlanId != 100 || made.ParentIndex != n.link(t, "e1").Attrs().Index || made.MTU != 1400 || !isUp(made) || !isUp(n.link(t, "e1")) {
 		t.Errorf("made %+v", made)
 	}
 	before := n.names(t)
-	must(t, conf.provide(n))
+	must(t, conf.ensureInterfaces(n))
 	if again := n.link(t, "e1.100"); again.Attrs().Index != made.Index || n.names(t) != before {
 		t.Errorf("the second time there is %s, before %s", n.names(t), before)
 	}
 	must(t, conf.check(n))
 	must(t, n.netlink.LinkSetDown(made))
 	refused(t, conf.check(n), "e1.100 is down", "ip link set e1.100 up")
-	must(t, conf.provide(n))
+	must(t, conf.ensureInterfaces(n))
 	must(t, conf.check(n))
 	must(t, n.netlink.LinkDel(made))
 	refused(t, conf.check(n), "VLAN interface e1.100 is missing", "recreate the pod")
@@ -162,7 +162,7 @@ func TestManyPodsMakeOneVLANAndOneBond(t *testing.T) {
 	for range pods {
 		each := look(t, inside) // a process of its own has a socket of its own
 		conf := parsed(t, bonded100)
-		wg.Go(func() { errs <- conf.provide(each) })
+		wg.Go(func() { errs <- conf.ensureInterfaces(each) })
 	}
 	wg.Wait()
 	close(errs)
@@ -176,18 +176,18 @@ func TestManyPodsMakeOneVLANAndOneBond(t *testing.T) {
 func TestLinkThatAppearsMeanwhileIsTaken(t *testing.T) {
 	_, n := newNode(t)
 	needs(t, n, "vlan")
-	v := parsed(t, vlan100).vlan(n.link(t, "e1"))
+	v := parsed(t, vlan100).vlanOn(n.link(t, "e1"))
 	looks := 0
-	link, err := n.findOrMake(
+	link, err := n.findOrCreate(
 		func(there links) (netlink.Link, error) {
 			looks++
-			return v.find(there)
+			return v.findExisting(there)
 		},
 		func() error {
 			attrs := netlink.NewLinkAttrs()
 			attrs.Name, attrs.ParentIndex = v.name, v.parent.Attrs().Index
 			must(t, n.netlink.LinkAdd(&netlink.Vlan{LinkAttrs: attrs, VlanId: 100, VlanProtocol: netlink.VLAN_PROTOCOL_8021Q}))
-			return failed("make it", n.netlink.LinkAdd(&netlink.Vlan{LinkAttrs: attrs, VlanId: 100}))
+			return syscallError("make it", n.netlink.LinkAdd(&netlink.Vlan{LinkAttrs: attrs, VlanId: 100}))
 		})
 	if err != nil || link.Attrs().Name != "e1.100" || looks != 2 {
 		t.Errorf("after %d looks there is %v (%v)", looks, link, err)
@@ -202,7 +202,7 @@ func TestBondIsMadeWithItsOptionsAndAVLANOnIt(t *testing.T) {
 	must(t, n.netlink.LinkSetUp(n.link(t, "e1"))) // the kernel adds a link to a bond only if the link is down
 	conf := parsed(t, bonded100)
 	for range 2 { // the second time nothing is left to do
-		must(t, conf.provide(n))
+		must(t, conf.ensureInterfaces(n))
 	}
 	must(t, conf.check(n))
 	bond, ok := n.link(t, "bond0").(*netlink.Bond)
@@ -224,7 +224,7 @@ func TestBondWithoutAVLANIsMade(t *testing.T) {
 	_, n := newNode(t)
 	needs(t, n, "bond")
 	conf := parsed(t, bondedOnly)
-	must(t, conf.provide(n))
+	must(t, conf.ensureInterfaces(n))
 	must(t, conf.check(n))
 	bond, ok := n.link(t, "bond0").(*netlink.Bond)
 	if !ok || bond.XmitHashPolicy != netlink.BOND_XMIT_HASH_POLICY_LAYER3_4 || bond.LacpRate != netlink.BOND_LACP_RATE_FAST || !isUp(bond) {
@@ -242,14 +242,14 @@ func TestBondThatWasLeftHalfMadeIsCompleted(t *testing.T) {
 	_, n := newNode(t)
 	needs(t, n, "bond")
 	conf := parsed(t, `{"interfaces":["e1","e2"],"bond":{"name":"bond0","mode":1,"options":"miimon=200;primary=e2"}}`)
-	there, err := n.links()
+	there, err := n.listLinks()
 	must(t, err)
-	members, err := conf.members(there)
+	members, err := conf.findMembers(there)
 	must(t, err)
 	bond, err := n.addBond(conf.Bond, there, members)
 	must(t, err)
 	must(t, n.enslave(bond, members[0]))
-	must(t, conf.provide(n))
+	must(t, conf.ensureInterfaces(n))
 	must(t, conf.check(n))
 	if n.link(t, "bond0").Attrs().Index != bond.Attrs().Index {
 		t.Error("it was made anew")
@@ -315,7 +315,7 @@ func TestWhatStandsInTheWayIsNamedAndLeftAlone(t *testing.T) {
 				c.before(t, n)
 			}
 			conf, before := parsed(t, c.conf), n.names(t)
-			err := conf.provide(n)
+			err := conf.ensureInterfaces(n)
 			refused(t, err, c.message, c.advice)
 			if after := n.names(t); after != before {
 				t.Errorf("now there is %s, before there was %s", after, before)
@@ -364,7 +364,7 @@ func TestLinksAreMadeOneAfterTheOther(t *testing.T) {
 	must(t, netns.Lock(n.namespace))
 	done := make(chan error, 1)
 	second := look(t, inside)
-	go func() { done <- parsed(t, `{"interfaces":["e1"]}`).provide(second) }()
+	go func() { done <- parsed(t, `{"interfaces":["e1"]}`).ensureInterfaces(second) }()
 	for !waitsFor(t, inside.Path) {
 		select {
 		case err := <-done:

@@ -12,72 +12,74 @@ import (
 	"github.com/vishvananda/netlink"
 )
 
-// The options of the bonding driver (Linux, Documentation/networking/
-// bonding.rst), as in "miimon=100;xmit_hash_policy=layer3+4".
+// This file parses the options of the bonding driver (Linux, Documentation/networking/bonding.rst), as in
+// "miimon=100;xmit_hash_policy=layer3+4".
 
 // option is an option of the bonding driver.
 type option struct {
 	// set parses a value and sets it in a bond.
 	set func(*netlink.Bond, string) error
-	// get returns the value in a bond.
+	// get returns the option's value in a bond, as text.
 	get func(*netlink.Bond) string
 }
 
 // keyPrimary is the option that names one of the bond's interfaces.
 const keyPrimary = "primary"
 
-// known returns all options except primary.
-func known() map[string]option {
+// supportedOptions returns all bonding options by name, except primary.
+func supportedOptions() map[string]option {
 	const u32, u16 = 1<<31 - 1, 1<<16 - 1
 	return map[string]option{
-		"miimon":            number(0, u32, func(b *netlink.Bond) *int { return &b.Miimon }),
-		"updelay":           number(0, u32, func(b *netlink.Bond) *int { return &b.UpDelay }),
-		"downdelay":         number(0, u32, func(b *netlink.Bond) *int { return &b.DownDelay }),
-		"use_carrier":       number(0, 1, func(b *netlink.Bond) *int { return &b.UseCarrier }),
-		"arp_interval":      number(0, u32, func(b *netlink.Bond) *int { return &b.ArpInterval }),
-		"arp_ip_target":     {set: setTargets, get: targets},
-		"arp_validate":      choice(netlink.StringToBondArpValidateMap, func(b *netlink.Bond) *netlink.BondArpValidate { return &b.ArpValidate }),
-		"arp_all_targets":   choice(netlink.StringToBondArpAllTargetsMap, func(b *netlink.Bond) *netlink.BondArpAllTargets { return &b.ArpAllTargets }),
-		"primary_reselect":  choice(netlink.StringToBondPrimaryReselectMap, func(b *netlink.Bond) *netlink.BondPrimaryReselect { return &b.PrimaryReselect }),
-		"fail_over_mac":     choice(netlink.StringToBondFailOverMacMap, func(b *netlink.Bond) *netlink.BondFailOverMac { return &b.FailOverMac }),
-		"xmit_hash_policy":  choice(netlink.StringToBondXmitHashPolicyMap, func(b *netlink.Bond) *netlink.BondXmitHashPolicy { return &b.XmitHashPolicy }),
-		"resend_igmp":       number(0, 255, func(b *netlink.Bond) *int { return &b.ResendIgmp }),
-		"num_grat_arp":      number(0, 255, func(b *netlink.Bond) *int { return &b.NumPeerNotif }),
-		"num_unsol_na":      number(0, 255, func(b *netlink.Bond) *int { return &b.NumPeerNotif }),
-		"all_slaves_active": number(0, 1, func(b *netlink.Bond) *int { return &b.AllSlavesActive }),
-		"min_links":         number(0, u32, func(b *netlink.Bond) *int { return &b.MinLinks }),
-		"lp_interval":       number(1, u32, func(b *netlink.Bond) *int { return &b.LpInterval }),
-		"packets_per_slave": number(0, u16, func(b *netlink.Bond) *int { return &b.PacketsPerSlave }),
-		"lacp_rate":         choice(netlink.StringToBondLacpRateMap, func(b *netlink.Bond) *netlink.BondLacpRate { return &b.LacpRate }),
-		"ad_select":         choice(netlink.StringToBondAdSelectMap, func(b *netlink.Bond) *netlink.BondAdSelect { return &b.AdSelect }),
-		"ad_actor_sys_prio": number(1, u16, func(b *netlink.Bond) *int { return &b.AdActorSysPrio }),
-		"ad_user_port_key":  number(0, 1023, func(b *netlink.Bond) *int { return &b.AdUserPortKey }),
-		"ad_actor_system":   {set: setSystem, get: func(b *netlink.Bond) string { return b.AdActorSystem.String() }},
-		"tlb_dynamic_lb":    number(0, 1, func(b *netlink.Bond) *int { return &b.TlbDynamicLb }),
+		"miimon":            numberOption(0, u32, func(b *netlink.Bond) *int { return &b.Miimon }),
+		"updelay":           numberOption(0, u32, func(b *netlink.Bond) *int { return &b.UpDelay }),
+		"downdelay":         numberOption(0, u32, func(b *netlink.Bond) *int { return &b.DownDelay }),
+		"use_carrier":       numberOption(0, 1, func(b *netlink.Bond) *int { return &b.UseCarrier }),
+		"arp_interval":      numberOption(0, u32, func(b *netlink.Bond) *int { return &b.ArpInterval }),
+		"arp_ip_target":     {set: setARPTargets, get: formatARPTargets},
+		"arp_validate":      enumOption(netlink.StringToBondArpValidateMap, func(b *netlink.Bond) *netlink.BondArpValidate { return &b.ArpValidate }),
+		"arp_all_targets":   enumOption(netlink.StringToBondArpAllTargetsMap, func(b *netlink.Bond) *netlink.BondArpAllTargets { return &b.ArpAllTargets }),
+		"primary_reselect":  enumOption(netlink.StringToBondPrimaryReselectMap, func(b *netlink.Bond) *netlink.BondPrimaryReselect { return &b.PrimaryReselect }),
+		"fail_over_mac":     enumOption(netlink.StringToBondFailOverMacMap, func(b *netlink.Bond) *netlink.BondFailOverMac { return &b.FailOverMac }),
+		"xmit_hash_policy":  enumOption(netlink.StringToBondXmitHashPolicyMap, func(b *netlink.Bond) *netlink.BondXmitHashPolicy { return &b.XmitHashPolicy }),
+		"resend_igmp":       numberOption(0, 255, func(b *netlink.Bond) *int { return &b.ResendIgmp }),
+		"num_grat_arp":      numberOption(0, 255, func(b *netlink.Bond) *int { return &b.NumPeerNotif }),
+		"num_unsol_na":      numberOption(0, 255, func(b *netlink.Bond) *int { return &b.NumPeerNotif }),
+		"all_slaves_active": numberOption(0, 1, func(b *netlink.Bond) *int { return &b.AllSlavesActive }),
+		"min_links":         numberOption(0, u32, func(b *netlink.Bond) *int { return &b.MinLinks }),
+		"lp_interval":       numberOption(1, u32, func(b *netlink.Bond) *int { return &b.LpInterval }),
+		"packets_per_slave": numberOption(0, u16, func(b *netlink.Bond) *int { return &b.PacketsPerSlave }),
+		"lacp_rate":         enumOption(netlink.StringToBondLacpRateMap, func(b *netlink.Bond) *netlink.BondLacpRate { return &b.LacpRate }),
+		"ad_select":         enumOption(netlink.StringToBondAdSelectMap, func(b *netlink.Bond) *netlink.BondAdSelect { return &b.AdSelect }),
+		"ad_actor_sys_prio": numberOption(1, u16, func(b *netlink.Bond) *int { return &b.AdActorSysPrio }),
+		"ad_user_port_key":  numberOption(0, 1023, func(b *netlink.Bond) *int { return &b.AdUserPortKey }),
+		"ad_actor_system":   {set: setActorSystem, get: func(b *netlink.Bond) string { return b.AdActorSystem.String() }},
+		"tlb_dynamic_lb":    numberOption(0, 1, func(b *netlink.Bond) *int { return &b.TlbDynamicLb }),
 	}
 }
 
-// number returns an option with a number from least to most.
-func number(least, most int, at func(*netlink.Bond) *int) option {
+// numberOption returns an option whose value is an integer from least to most. field selects where a bond
+// stores it.
+func numberOption(least, most int, field func(*netlink.Bond) *int) option {
 	return option{
 		set: func(b *netlink.Bond, value string) error {
 			n, err := strconv.Atoi(value)
 			if err != nil || n < least || n > most {
 				return fmt.Errorf("want a number from %d to %d", least, most)
 			}
-			*at(b) = n
+			*field(b) = n
 			return nil
 		},
-		get: func(b *netlink.Bond) string { return strconv.Itoa(*at(b)) },
+		get: func(b *netlink.Bond) string { return strconv.Itoa(*field(b)) },
 	}
 }
 
-// choice returns an option with one of several values, by name or by number.
-func choice[T ~int](names map[string]T, at func(*netlink.Bond) *T) option {
+// enumOption returns an option that takes one of the values in names, by name or by number. field selects
+// where a bond stores it.
+func enumOption[T ~int](names map[string]T, field func(*netlink.Bond) *T) option {
 	return option{
 		set: func(b *netlink.Bond, value string) error {
 			if n, ok := names[value]; ok {
-				*at(b) = n
+				*field(b) = n
 				return nil
 			}
 			n, err := strconv.Atoi(value)
@@ -85,23 +87,23 @@ func choice[T ~int](names map[string]T, at func(*netlink.Bond) *T) option {
 				byNumber := func(a, b string) int { return int(names[a]) - int(names[b]) }
 				return fmt.Errorf("want one of %s", strings.Join(slices.SortedFunc(maps.Keys(names), byNumber), ", "))
 			}
-			*at(b) = T(n)
+			*field(b) = T(n)
 			return nil
 		},
 		get: func(b *netlink.Bond) string {
 			for name, n := range names {
-				if n == *at(b) {
+				if n == *field(b) {
 					return name
 				}
 			}
-			return strconv.Itoa(int(*at(b)))
+			return strconv.Itoa(int(*field(b)))
 		},
 	}
 }
 
-// setTargets parses addresses separated by commas. The kernel allows 16, and
-// netlink only IPv4.
-func setTargets(b *netlink.Bond, value string) error {
+// setARPTargets parses the comma-separated addresses of arp_ip_target. The kernel allows 16 targets, and
+// netlink supports only IPv4 for them.
+func setARPTargets(b *netlink.Bond, value string) error {
 	parts := strings.Split(value, ",")
 	for _, part := range parts {
 		addr, err := netip.ParseAddr(strings.TrimSpace(part))
@@ -113,7 +115,7 @@ func setTargets(b *netlink.Bond, value string) error {
 	return nil
 }
 
-func targets(b *netlink.Bond) string {
+func formatARPTargets(b *netlink.Bond) string {
 	var texts []string
 	for _, target := range b.ArpIpTargets {
 		texts = append(texts, target.String())
@@ -121,7 +123,7 @@ func targets(b *netlink.Bond) string {
 	return strings.Join(texts, ",")
 }
 
-func setSystem(b *netlink.Bond, value string) error {
+func setActorSystem(b *netlink.Bond, value string) error {
 	address, err := net.ParseMAC(value)
 	if err != nil || len(address) != 6 || address[0]&1 != 0 {
 		return fmt.Errorf("want a unicast MAC address, like 02:00:00:00:00:01")
@@ -133,9 +135,9 @@ func setSystem(b *netlink.Bond, value string) error {
 // parseOptions parses the options of a bond of these interfaces. Errors are
 // *types.Error.
 func (b *bond) parseOptions(interfaces []string) error {
-	b.wants = netlink.NewLinkBond(netlink.NewLinkAttrs())
-	b.wants.Mode = netlink.BondMode(b.Mode)
-	options := known()
+	b.desired = netlink.NewLinkBond(netlink.NewLinkAttrs())
+	b.desired.Mode = netlink.BondMode(b.Mode)
+	options := supportedOptions()
 	for text := range strings.SplitSeq(b.Options, ";") {
 		if strings.TrimSpace(text) == "" {
 			continue
@@ -143,33 +145,33 @@ func (b *bond) parseOptions(interfaces []string) error {
 		key, value, ok := strings.Cut(text, "=")
 		key, value = strings.TrimSpace(key), strings.TrimSpace(value)
 		if !ok || key == "" || value == "" {
-			return wrong(fmt.Sprintf("bond.options has %q, which is not an option", strings.TrimSpace(text)), `separate options of the form key=value by semicolons, like "miimon=100;primary=ens192"`)
+			return configError(fmt.Sprintf("bond.options has %q, which is not an option", strings.TrimSpace(text)), `separate options of the form key=value by semicolons, like "miimon=100;primary=ens192"`)
 		}
-		if slices.Contains(b.given, key) {
-			return wrong(fmt.Sprintf("bond.options has %s twice", key), "set each option once")
+		if slices.Contains(b.optionKeys, key) {
+			return configError(fmt.Sprintf("bond.options has %s twice", key), "set each option once")
 		}
-		b.given = append(b.given, key)
+		b.optionKeys = append(b.optionKeys, key)
 		if key == keyPrimary {
 			if !slices.Contains(interfaces, value) {
-				return wrong(fmt.Sprintf("bond.options has primary=%s, which is none of the bond's interfaces", value), "use one of "+strings.Join(interfaces, ", "))
+				return configError(fmt.Sprintf("bond.options has primary=%s, which is none of the bond's interfaces", value), "use one of "+strings.Join(interfaces, ", "))
 			}
 			b.primary = value
 			continue
 		}
 		option, ok := options[key]
 		if !ok {
-			return wrong(fmt.Sprintf("bond.options has %s, which is not an option of the bonding driver", key), unknown(key, options))
+			return configError(fmt.Sprintf("bond.options has %s, which is not an option of the bonding driver", key), unknownOptionAdvice(key, options))
 		}
-		if err := option.set(b.wants, value); err != nil {
-			return wrong(fmt.Sprintf("bond.options has %s=%s", key, value), err.Error())
+		if err := option.set(b.desired, value); err != nil {
+			return configError(fmt.Sprintf("bond.options has %s=%s", key, value), err.Error())
 		}
 	}
 	return nil
 }
 
-func unknown(key string, options map[string]option) string {
+func unknownOptionAdvice(key string, options map[string]option) string {
 	if key == "mode" {
-		return "set the mode in bond.mode, as a number: " + modes()
+		return "set the mode in bond.mode, as a number: " + describeBondModes()
 	}
 	return "known are " + strings.Join(append(slices.Sorted(maps.Keys(options)), keyPrimary), ", ")
 }

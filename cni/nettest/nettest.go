@@ -1,6 +1,5 @@
-// Package nettest builds networks for tests: network namespaces that belong to
-// a test and go with it, on Ethernet segments of its own. Nothing of the
-// machine's own network is touched. It needs root.
+// Package nettest builds networks for tests: network namespaces on private Ethernet segments, which are
+// removed when the test ends. It does not touch the host's own network. It needs root.
 package nettest
 
 import (
@@ -18,13 +17,13 @@ import (
 
 // Namespace is a network namespace. It lasts until the test ends.
 type Namespace struct {
-	// Path is where processes find it.
-	Path string
-	work chan func()
+	// Path is the file by which other processes open the namespace.
+	Path  string
+	calls chan func()
 }
 
-// New makes a network namespace, its loopback interface up. Without root and in
-// short mode, the test is skipped.
+// New creates a network namespace and sets its loopback interface up. Without root, or in short mode, it
+// skips the test.
 func New(t testing.TB) *Namespace {
 	t.Helper()
 	if os.Geteuid() != 0 {
@@ -33,19 +32,19 @@ func New(t testing.TB) *Namespace {
 	if testing.Short() {
 		t.Skip("short mode leaves network namespaces out")
 	}
-	n := &Namespace{work: make(chan func())}
+	n := &Namespace{calls: make(chan func())}
 	made := make(chan error)
 	go func() {
-		// The thread is the namespace's, and ends with this goroutine.
+		// The thread stays locked to the new namespace, and ends with this goroutine.
 		runtime.LockOSThread()
 		err := unix.Unshare(unix.CLONE_NEWNET)
 		n.Path = fmt.Sprintf("/proc/%d/task/%d/ns/net", os.Getpid(), unix.Gettid())
 		made <- err
-		for f := range n.work {
+		for f := range n.calls {
 			f()
 		}
 	}()
-	t.Cleanup(func() { close(n.work) })
+	t.Cleanup(func() { close(n.calls) })
 	if err := <-made; err != nil {
 		t.Fatal(err)
 	}
@@ -59,12 +58,12 @@ func New(t testing.TB) *Namespace {
 	return n
 }
 
-// Do runs f inside, on a thread of the namespace's own. f must not end its
-// goroutine (t.Fatal).
+// Do runs f on the namespace's own thread, and fails the test if f returns an error. f must not end its
+// goroutine, as t.Fatal does.
 func (n *Namespace) Do(t testing.TB, f func() error) {
 	t.Helper()
 	failed := make(chan error)
-	n.work <- func() { failed <- f() }
+	n.calls <- func() { failed <- f() }
 	if err := <-failed; err != nil {
 		t.Fatal(err)
 	}
@@ -72,16 +71,16 @@ func (n *Namespace) Do(t testing.TB, f func() error) {
 
 // Switch is an Ethernet segment.
 type Switch struct {
-	inside *Namespace
-	ports  int
+	namespace *Namespace
+	ports     int
 }
 
-// NewSwitch makes a segment with nothing on it.
+// NewSwitch creates an Ethernet segment without hosts.
 func NewSwitch(t testing.TB) *Switch {
 	t.Helper()
-	s := &Switch{inside: New(t)}
-	s.inside.Do(t, func() error {
-		bridge := &netlink.Bridge{LinkAttrs: attrs("br")}
+	s := &Switch{namespace: New(t)}
+	s.namespace.Do(t, func() error {
+		bridge := &netlink.Bridge{LinkAttrs: linkAttrs("br")}
 		if err := netlink.LinkAdd(bridge); err != nil {
 			return fmt.Errorf("make a bridge: %w", err)
 		}
@@ -90,14 +89,14 @@ func NewSwitch(t testing.TB) *Switch {
 	return s
 }
 
-func attrs(name string) netlink.LinkAttrs {
+func linkAttrs(name string) netlink.LinkAttrs {
 	a := netlink.NewLinkAttrs()
 	a.Name = name
 	return a
 }
 
-// Plug connects a namespace: it gets the interface, down and without
-// addresses. It returns its MAC address.
+// Plug connects a namespace to the switch through a new interface, which is down and has no addresses. It
+// returns the interface's MAC address.
 func (s *Switch) Plug(t testing.TB, n *Namespace, ifname string) (mac net.HardwareAddr) {
 	t.Helper()
 	s.ports++
@@ -107,8 +106,8 @@ func (s *Switch) Plug(t testing.TB, n *Namespace, ifname string) (mac net.Hardwa
 		t.Fatal(err)
 	}
 	defer into.Close()
-	s.inside.Do(t, func() error {
-		veth := &netlink.Veth{LinkAttrs: attrs(port), PeerName: ifname, PeerNamespace: netlink.NsFd(into.Fd())}
+	s.namespace.Do(t, func() error {
+		veth := &netlink.Veth{LinkAttrs: linkAttrs(port), PeerName: ifname, PeerNamespace: netlink.NsFd(into.Fd())}
 		if err := netlink.LinkAdd(veth); err != nil {
 			return fmt.Errorf("make %s: %w", port, err)
 		}
@@ -131,10 +130,10 @@ func (s *Switch) Plug(t testing.TB, n *Namespace, ifname string) (mac net.Hardwa
 	return mac
 }
 
-// Cut takes the carrier from the interface that was plugged in last.
+// Cut removes the carrier of the interface that was plugged in last.
 func (s *Switch) Cut(t testing.TB) {
 	t.Helper()
-	s.inside.Do(t, func() error {
+	s.namespace.Do(t, func() error {
 		port, err := netlink.LinkByName(fmt.Sprintf("port%d", s.ports))
 		if err != nil {
 			return err
@@ -143,8 +142,8 @@ func (s *Switch) Cut(t testing.TB) {
 	})
 }
 
-// Up sets an interface up and gives it addresses, for use at once: without
-// duplicate address detection.
+// Up sets an interface up and adds addresses to it. They are usable at once, because duplicate address
+// detection is off.
 func (n *Namespace) Up(t testing.TB, ifname string, addrs ...netip.Prefix) {
 	t.Helper()
 	n.Do(t, func() error {
@@ -152,7 +151,7 @@ func (n *Namespace) Up(t testing.TB, ifname string, addrs ...netip.Prefix) {
 		if err != nil {
 			return err
 		}
-		// A router forwards nothing before its link-local address is there.
+		// A router forwards nothing until its link-local address is usable.
 		if err := os.WriteFile("/proc/sys/net/ipv6/conf/"+ifname+"/accept_dad", []byte("0"), 0); err != nil {
 			return err
 		}
@@ -172,7 +171,7 @@ func (n *Namespace) Up(t testing.TB, ifname string, addrs ...netip.Prefix) {
 	})
 }
 
-// Host is a machine on the segment: a namespace with the addresses on eth0.
+// Host creates a namespace on the segment with the addresses on eth0, and returns it with its MAC address.
 func (s *Switch) Host(t testing.TB, addrs ...netip.Prefix) (*Namespace, net.HardwareAddr) {
 	t.Helper()
 	n := New(t)

@@ -18,8 +18,8 @@ import (
 	"github.com/vishvananda/netlink"
 )
 
-// Run runs a command inside and returns what it prints, without the last line's
-// end. The test ends if it fails.
+// Run runs a command in the namespace and returns its output without trailing newlines. If the command fails,
+// so does the test.
 func (n *Namespace) Run(t testing.TB, command string, args ...string) string {
 	t.Helper()
 	var output []byte
@@ -33,7 +33,7 @@ func (n *Namespace) Run(t testing.TB, command string, args ...string) string {
 	return strings.TrimRight(string(output), "\n")
 }
 
-// Set sets files below /proc/sys/net to a value.
+// Set writes value to each of the files, which are relative to /proc/sys/net.
 func (n *Namespace) Set(t testing.TB, value string, files ...string) {
 	t.Helper()
 	n.Do(t, func() error {
@@ -57,9 +57,8 @@ func (n *Namespace) Get(t testing.TB, file string) (value string) {
 	return value
 }
 
-// Macvlan makes an interface of type macvlan, in bridge mode, on an interface of
-// this namespace, gives it to another one, and sets it up there with the
-// addresses, for use at once.
+// Macvlan creates a macvlan interface in bridge mode on parent, an interface of n. It puts the new interface
+// in the namespace into, and sets it up there as [Namespace.Up] does.
 func (n *Namespace) Macvlan(t testing.TB, parent string, into *Namespace, ifname string, addrs ...netip.Prefix) {
 	t.Helper()
 	target, err := os.Open(into.Path)
@@ -72,15 +71,15 @@ func (n *Namespace) Macvlan(t testing.TB, parent string, into *Namespace, ifname
 		if err != nil {
 			return err
 		}
-		a := attrs(ifname)
+		a := linkAttrs(ifname)
 		a.ParentIndex, a.Namespace = on.Attrs().Index, netlink.NsFd(target.Fd())
 		return netlink.LinkAdd(&netlink.Macvlan{LinkAttrs: a, Mode: netlink.MACVLAN_MODE_BRIDGE})
 	})
 	into.Up(t, ifname, addrs...)
 }
 
-// Serve listens for TCP and UDP at addr and answers each client with the
-// client's address. It ends with the test.
+// Serve listens for TCP and UDP at addr, and answers each client with the client's IP address. The server
+// stops when the test ends.
 func (n *Namespace) Serve(t testing.TB, addr netip.AddrPort) {
 	t.Helper()
 	var listener net.Listener
@@ -111,7 +110,7 @@ func serveTCP(listener net.Listener) {
 			return
 		}
 		// The client may have closed the connection.
-		_, _ = io.WriteString(conn, seen(conn.RemoteAddr()))
+		_, _ = io.WriteString(conn, clientIP(conn.RemoteAddr()))
 		_ = conn.Close()
 	}
 }
@@ -123,11 +122,11 @@ func serveUDP(conn net.PacketConn) {
 		if err != nil {
 			return
 		}
-		_, _ = conn.WriteTo([]byte(seen(from)), from)
+		_, _ = conn.WriteTo([]byte(clientIP(from)), from)
 	}
 }
 
-func seen(addr net.Addr) string {
+func clientIP(addr net.Addr) string {
 	at, err := netip.ParseAddrPort(addr.String())
 	if err != nil {
 		return err.Error()
@@ -135,23 +134,23 @@ func seen(addr net.Addr) string {
 	return at.Addr().Unmap().String()
 }
 
-// patience is for how long an answer is waited for. On a network of one machine
-// it comes within a millisecond.
-const patience = 2 * time.Second
+// answerTimeout is how long a client waits for an answer. Between namespaces on one host, an answer comes
+// within a millisecond.
+const answerTimeout = 2 * time.Second
 
-// Ask connects from inside to a server, with a source address if from is valid,
-// and returns what it says. The network is tcp or udp.
+// Ask connects from the namespace to a server and returns the server's answer. network is "tcp" or "udp". If
+// from is valid, it is the source address.
 func (n *Namespace) Ask(t testing.TB, network string, from netip.Addr, to netip.AddrPort) (answer string, err error) {
 	t.Helper()
 	n.Do(t, func() error {
-		answer, err = ask(t.Context(), network, from, to)
+		answer, err = dialAndRead(t.Context(), network, from, to)
 		return nil
 	})
 	return answer, err
 }
 
-func ask(ctx context.Context, network string, from netip.Addr, to netip.AddrPort) (string, error) {
-	dialer := net.Dialer{Timeout: patience}
+func dialAndRead(ctx context.Context, network string, from netip.Addr, to netip.AddrPort) (string, error) {
+	dialer := net.Dialer{Timeout: answerTimeout}
 	if from.IsValid() {
 		dialer.LocalAddr = net.Addr(net.TCPAddrFromAddrPort(netip.AddrPortFrom(from, 0)))
 		if network == "udp" {
@@ -163,7 +162,7 @@ func ask(ctx context.Context, network string, from netip.Addr, to netip.AddrPort
 		return "", err
 	}
 	defer conn.Close()
-	if err := conn.SetDeadline(time.Now().Add(patience)); err != nil {
+	if err := conn.SetDeadline(time.Now().Add(answerTimeout)); err != nil {
 		return "", err
 	}
 	if network == "udp" {

@@ -1,13 +1,14 @@
 // Package quiet is the CNI plugin "holdfast-quiet". It follows a plugin that leaves the pod's interface
 // down, such as bridge with disableContainerInterface, gives the interface its addresses and sets it up.
 //
-// In the pod of a virtual machine the interface has the machine's hardware address until KubeVirt takes
-// it over. During a live migration the machine still runs on another node then, and one frame from here
-// would make the switches send its traffic to this node. The interface cannot stay down, because KubeVirt
-// reads the gateway from its routes. So it is up and sends nothing (silence.go). The interface of any
-// other pod announces its addresses.
+// In the pod of a virtual machine, the interface has the machine's MAC address until KubeVirt takes it over.
+// During a live migration, the machine is still running on another node at that time, and a single frame from
+// this pod would make the switches send the machine's traffic to this node. The interface cannot stay down,
+// because KubeVirt reads the gateway from its routes. So the interface is up but sends nothing (silence.go).
+// In any other pod, the interface announces its addresses.
 //
-// DEL, CHECK, GC and STATUS are those of the IPAM plugin: all else ends with the pod's network namespace.
+// DEL, CHECK, GC and STATUS are the same as in the IPAM plugin, because everything except the addresses
+// disappears with the pod's network namespace.
 package quiet
 
 import (
@@ -33,12 +34,13 @@ import (
 	"github.com/holdfast-ipam/holdfast/cni"
 )
 
-// furtherMetric is above the metric of the routes of eth0, which is 0 for IPv4 and 1024 for IPv6.
-const furtherMetric = 2000
+// secondaryMetric is the base metric for routes of interfaces other than eth0. It exceeds the metric of
+// eth0's routes, which is 0 for IPv4 and 1024 for IPv6.
+const secondaryMetric = 2000
 
 // Add implements ADD.
 func Add(ctx context.Context, args *skel.CmdArgs) error {
-	conf, err := parse(args)
+	conf, err := parseConfig(args)
 	if err != nil {
 		return types.NewError(types.ErrInvalidNetworkConfig, "invalid configuration of the plugin holdfast-quiet", err.Error())
 	}
@@ -47,30 +49,30 @@ func Add(ctx context.Context, args *skel.CmdArgs) error {
 		return err
 	}
 	if conf.mac == nil && answer.Machine {
-		conf.mac = macOf(answer.Addresses[0].Prefix.Addr())
+		conf.mac = deriveMAC(answer.Addresses[0].Prefix.Addr())
 	}
-	if err := ns.WithNetNSPath(args.Netns, func(ns.NetNS) error { return configure(args.IfName, conf.mac, answer) }); err != nil {
+	if err := ns.WithNetNSPath(args.Netns, func(ns.NetNS) error { return configureInterface(args.IfName, conf.mac, answer) }); err != nil {
 		return types.NewError(types.ErrInternal, "configure interface "+args.IfName+" of the pod", err.Error())
 	}
-	result, own := conf.previous, answer.Result()
+	result, own := conf.prevResult, answer.Result()
 	for _, ip := range own.IPs {
-		ip.Interface = &conf.place
+		ip.Interface = &conf.interfaceIndex
 	}
 	result.IPs, result.Routes = append(result.IPs, own.IPs...), append(result.Routes, own.Routes...)
-	result.Interfaces[conf.place].Mac = cmp.Or(conf.mac.String(), result.Interfaces[conf.place].Mac)
-	return types.PrintResult(result, conf.version)
+	result.Interfaces[conf.interfaceIndex].Mac = cmp.Or(conf.mac.String(), result.Interfaces[conf.interfaceIndex].Mac)
+	return types.PrintResult(result, conf.cniVersion)
 }
 
 type config struct {
-	version  string
-	previous *current.Result
-	// place is the index of the pod's interface in previous.
-	place int
-	// mac is the hardware address that the pod asks for, nil for none.
+	cniVersion string
+	prevResult *current.Result
+	// interfaceIndex is the index of the pod's interface in prevResult.Interfaces.
+	interfaceIndex int
+	// mac is the MAC address that the pod requests, or nil.
 	mac net.HardwareAddr
 }
 
-func parse(args *skel.CmdArgs) (conf config, err error) {
+func parseConfig(args *skel.CmdArgs) (conf config, err error) {
 	var text struct {
 		types.NetConf
 		RuntimeConfig struct{ MAC string }
@@ -78,16 +80,16 @@ func parse(args *skel.CmdArgs) (conf config, err error) {
 	if err := errors.Join(json.Unmarshal(args.StdinData, &text), version.ParsePrevResult(&text.NetConf)); err != nil {
 		return conf, err
 	}
-	conf = config{version: text.CNIVersion, previous: &current.Result{}}
+	conf = config{cniVersion: text.CNIVersion, prevResult: &current.Result{}}
 	if text.PrevResult != nil {
-		if conf.previous, err = current.NewResultFromResult(text.PrevResult); err != nil {
+		if conf.prevResult, err = current.NewResultFromResult(text.PrevResult); err != nil {
 			return conf, err
 		}
 	}
-	conf.place = slices.IndexFunc(conf.previous.Interfaces, func(i *current.Interface) bool {
+	conf.interfaceIndex = slices.IndexFunc(conf.prevResult.Interfaces, func(i *current.Interface) bool {
 		return i != nil && i.Name == args.IfName && i.Sandbox != ""
 	})
-	if conf.place < 0 {
+	if conf.interfaceIndex < 0 {
 		return conf, fmt.Errorf("no earlier plugin has made interface %s: put this one behind bridge in a list of plugins", args.IfName)
 	}
 	mac := text.RuntimeConfig.MAC
@@ -102,26 +104,28 @@ func parse(args *skel.CmdArgs) (conf config, err error) {
 	return conf, err
 }
 
-// macOf returns a locally administered hardware address that ends like addr. A machine that names none
-// gets that of its pod, and KubeVirt's DHCP server answers no other: so it has to be the same in each pod.
-func macOf(addr netip.Addr) net.HardwareAddr {
+// deriveMAC returns a locally administered MAC address that ends in the last bytes of addr. A virtual machine
+// without a configured MAC address inherits its pod's, and KubeVirt's DHCP server answers only that address.
+// All pods of the machine must therefore get the same MAC address.
+func deriveMAC(addr netip.Addr) net.HardwareAddr {
 	if addr.Is4() {
 		return append(net.HardwareAddr{0x0a, 0x48}, addr.AsSlice()...)
 	}
 	return append(net.HardwareAddr{0x0e}, addr.AsSlice()[11:]...)
 }
 
-// configure runs in the pod's network namespace.
-func configure(ifname string, mac net.HardwareAddr, answer *cni.AddResult) error {
+// configureInterface sets the MAC address, addresses and routes of the interface, and sets it up. It must run
+// in the pod's network namespace.
+func configureInterface(ifname string, mac net.HardwareAddr, answer *cni.AddResult) error {
 	link, err := netlink.LinkByName(ifname)
 	if err != nil {
 		return err
 	}
-	prepare := announce
+	prepare := enableAnnouncements
 	if answer.Machine {
-		prepare = silence
+		prepare = silenceInterface
 	}
-	// The search for IP conflicts may have set the link up.
+	// IP conflict detection may have set the link up.
 	if err := errors.Join(netlink.LinkSetDown(link), prepare(link.Attrs())); err != nil {
 		return err
 	}
@@ -141,7 +145,7 @@ func configure(ifname string, mac net.HardwareAddr, answer *cni.AddResult) error
 	for _, r := range answer.Routes {
 		route := netlink.Route{LinkIndex: link.Attrs().Index, Dst: netipx.PrefixIPNet(r.Destination), Gw: r.Gateway.AsSlice()}
 		if ifname != "eth0" {
-			route.Priority = furtherMetric + route.LinkIndex
+			route.Priority = secondaryMetric + route.LinkIndex
 		}
 		if err := netlink.RouteReplace(&route); err != nil {
 			return fmt.Errorf("add the route to %s: %w", r.Destination, err)
@@ -154,7 +158,7 @@ func addAddress(link netlink.Link, prefix netip.Prefix) error {
 	addr := netlink.Addr{IPNet: netipx.PrefixIPNet(prefix)}
 	if prefix.Addr().Is6() {
 		addr.Flags = unix.IFA_F_NODAD
-		if err := set("ipv6", link.Attrs().Name, "disable_ipv6", "0"); err != nil {
+		if err := setSysctl("ipv6", link.Attrs().Name, "disable_ipv6", "0"); err != nil {
 			return err
 		}
 	}

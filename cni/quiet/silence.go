@@ -13,10 +13,10 @@ import (
 	"github.com/vishvananda/netlink"
 )
 
-// silence keeps the pod's kernel from sending on the interface. Settings turn ARP off, and a rule drops all
-// IP packets: neighbour discovery, multicast reports, and answers to frames that a switch floods. Neither
-// applies to the machine's own frames, which pass through a bridge.
-func silence(link *netlink.LinkAttrs) error {
+// silenceInterface keeps the pod's kernel from sending on the interface. Sysctls turn ARP off, and an
+// nftables rule drops all IP packets: neighbour discovery, multicast reports, and answers to frames that a
+// switch floods. Neither affects the virtual machine's own frames, which pass through a bridge.
+func silenceInterface(link *netlink.LinkAttrs) error {
 	conn, err := nftables.New()
 	if err != nil {
 		return fmt.Errorf("connect to nftables: %w", err)
@@ -35,20 +35,21 @@ func silence(link *netlink.LinkAttrs) error {
 		return fmt.Errorf("configure nftables: %w (the node's kernel needs nf_tables)", err)
 	}
 	return errors.Join(
-		set("ipv4", link.Name, "arp_ignore", "8"),
-		set("ipv4", link.Name, "arp_notify", "0"),
-		set("ipv4", "all", "arp_notify", "0"), // a pod inherits it from its node
-		set("ipv4", "all", "arp_ignore", "1"), // no other interface answers for the address
-		set("ipv6", link.Name, "accept_ra", "0"))
+		setSysctl("ipv4", link.Name, "arp_ignore", "8"),
+		setSysctl("ipv4", link.Name, "arp_notify", "0"),
+		setSysctl("ipv4", "all", "arp_notify", "0"), // A pod inherits this value from its node.
+		setSysctl("ipv4", "all", "arp_ignore", "1"), // No other interface may answer for the address.
+		setSysctl("ipv6", link.Name, "accept_ra", "0"))
 }
 
-// announce has the interface tell its neighbours of its addresses when it comes up.
-func announce(link *netlink.LinkAttrs) error {
-	return errors.Join(set("ipv4", link.Name, "arp_notify", "1"), set("ipv6", link.Name, "ndisc_notify", "1"))
+// enableAnnouncements makes the kernel announce the interface's addresses to its neighbours when the
+// interface comes up.
+func enableAnnouncements(link *netlink.LinkAttrs) error {
+	return errors.Join(setSysctl("ipv4", link.Name, "arp_notify", "1"), setSysctl("ipv6", link.Name, "ndisc_notify", "1"))
 }
 
-// set changes a setting of an interface, unless the kernel lacks the IP version.
-func set(family, ifname, name, value string) error {
+// setSysctl writes a sysctl of an interface. It does nothing if the kernel lacks the IP version.
+func setSysctl(family, ifname, name, value string) error {
 	err := os.WriteFile(filepath.Join("/proc/sys/net", family, "conf", ifname, name), []byte(value), 0)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil

@@ -1,6 +1,6 @@
-// Package sriov finds the node's interface to which an SR-IOV virtual function
-// belongs. A network card, the physical function, provides virtual functions as
-// further devices on the PCI bus. Each can be the interface of a pod.
+// Package sriov finds the node's interface to which an SR-IOV virtual function belongs. A NIC, the physical
+// function, provides virtual functions as additional devices on the PCI bus. Each virtual function can be the
+// interface of a pod.
 package sriov
 
 import (
@@ -18,9 +18,8 @@ import (
 	"github.com/holdfast-ipam/holdfast/cni/internal/netns"
 )
 
-// Devices is the kernel's directory of PCI devices. That of a virtual function
-// has a link physfn to the physical function
-// (Documentation/ABI/testing/sysfs-bus-pci).
+// Devices is the sysfs directory of PCI devices. The subdirectory of a virtual function has a symlink physfn
+// to its physical function (Documentation/ABI/testing/sysfs-bus-pci).
 const Devices = "/sys/bus/pci/devices"
 
 // ErrNoFunction means that a device is not a virtual function, or that the
@@ -29,8 +28,8 @@ var ErrNoFunction = errors.New("not a virtual function of an interface of this n
 
 // Master is the interface of a physical function.
 type Master struct {
-	// Name is the name of the interface. A card with several ports behind one
-	// function has several names, separated by commas.
+	// Name is the name of the interface. A NIC with several ports behind one function has several names,
+	// separated by commas.
 	Name string
 	// Addresses are the addresses of the interface, without link-local ones.
 	Addresses []netip.Prefix
@@ -40,7 +39,7 @@ type Master struct {
 // address (0000:18:00.2) belongs. The caller must be in the network namespace
 // of the node. devices is [Devices], or a copy of it.
 func MasterOf(devices, address string) (Master, error) {
-	// The address becomes part of a path.
+	// The address is validated because it becomes part of a path.
 	if !regexp.MustCompile(`^[0-9a-fA-F]{4,8}:[0-9a-fA-F]{2}:[0-9a-fA-F]{2}\.[0-7]$`).MatchString(address) {
 		return Master{}, fmt.Errorf("%w: %q is not a PCI address like 0000:18:00.2", ErrNoFunction, address)
 	}
@@ -54,9 +53,9 @@ func MasterOf(devices, address string) (Master, error) {
 	var names []string
 	var m Master
 	for _, entry := range entries {
-		addrs, err := addresses(entry.Name())
+		addrs, err := listAddresses(entry.Name())
 		if _, gone := errors.AsType[netlink.LinkNotFoundError](err); gone {
-			continue // the interface is in another namespace
+			continue // The interface is in another namespace.
 		}
 		if err != nil {
 			return Master{}, fmt.Errorf("read the addresses of %s, the physical function of %s: %w", entry.Name(), address, err)
@@ -70,8 +69,8 @@ func MasterOf(devices, address string) (Master, error) {
 	return m, nil
 }
 
-// addresses returns the addresses of an interface without link-local ones.
-func addresses(name string) ([]netip.Prefix, error) {
+// listAddresses returns the addresses of an interface without link-local ones.
+func listAddresses(name string) ([]netip.Prefix, error) {
 	link, err := netlink.LinkByName(name)
 	if err != nil {
 		return nil, err

@@ -19,9 +19,9 @@ func devices(t *testing.T, functions map[string][]string) string {
 	t.Helper()
 	dir := t.TempDir()
 	for address, interfaces := range functions {
-		card := filepath.Join(dir, "card-of-"+address)
+		nic := filepath.Join(dir, "card-of-"+address)
 		for _, name := range append(interfaces, ".") {
-			if err := os.MkdirAll(filepath.Join(card, "net", name), 0o755); err != nil {
+			if err := os.MkdirAll(filepath.Join(nic, "net", name), 0o755); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -65,7 +65,7 @@ func TestMasterHasTheAddressesOfThePhysicalFunction(t *testing.T) {
 
 func TestDeviceThatIsNoVirtualFunctionHasNoMaster(t *testing.T) {
 	bus := devices(t, map[string][]string{"0000:18:00.4": {"holdfast-nowhere"}, "0000:18:00.5": nil})
-	if err := os.Mkdir(filepath.Join(bus, "0000:18:00.0"), 0o755); err != nil { // a whole card
+	if err := os.Mkdir(filepath.Join(bus, "0000:18:00.0"), 0o755); err != nil { // This device is a whole NIC.
 		t.Fatal(err)
 	}
 	for address, want := range map[string]string{

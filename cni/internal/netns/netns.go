@@ -1,5 +1,5 @@
-// Package netns locks network namespaces against other processes, and reads lists of the kernel's
-// that change meanwhile.
+// Package netns opens network namespaces, locks them against other processes, and retries netlink dumps that
+// concurrent changes interrupt.
 package netns
 
 import (
@@ -13,15 +13,16 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// maxDumps limits how often Dump repeats an interrupted dump.
-const maxDumps = 20
+// maxDumpAttempts limits how often Dump repeats an interrupted dump.
+const maxDumpAttempts = 20
 
 // Open opens the network namespace at path. The error wraps fs.ErrNotExist if
 // there is none.
 func Open(path string) (ns.NetNS, error) {
 	n, err := ns.GetNS(path)
 	_, missing := errors.AsType[ns.NSPathNotExistErr](err)
-	if _, file := errors.AsType[ns.NSPathNotNSErr](err); missing || file { // the runtime leaves a file for a moment
+	// During teardown, the runtime briefly leaves a plain file at the path.
+	if _, file := errors.AsType[ns.NSPathNotNSErr](err); missing || file {
 		err = fs.ErrNotExist
 	}
 	if err != nil {
@@ -35,9 +36,8 @@ func Netlink(n ns.NetNS) (*netlink.Handle, error) {
 	return netlink.NewHandleAt(netns.NsHandle(n.Fd()), unix.NETLINK_ROUTE)
 }
 
-// Lock waits until no other process holds the lock of the namespace. The lock
-// is on the namespace itself: it leaves no file behind, and ends with the
-// process, however that ends.
+// Lock takes an exclusive lock on the namespace, and waits while another process holds it. The flock is on
+// the namespace itself: it leaves no file behind, and is released however the process exits.
 func Lock(n ns.NetNS) error {
 	for {
 		err := unix.Flock(int(n.Fd()), unix.LOCK_EX)
@@ -51,12 +51,12 @@ func Lock(n ns.NetNS) error {
 }
 
 // Unlock releases the lock. Closing the namespace does too.
-func Unlock(n ns.NetNS) { _ = unix.Flock(int(n.Fd()), unix.LOCK_UN) } // fails only for a closed file, which holds no lock
+func Unlock(n ns.NetNS) { _ = unix.Flock(int(n.Fd()), unix.LOCK_UN) }
 
-// Dump returns a list of the kernel's, such as that of all links. It repeats
-// list while another process changes what is listed.
+// Dump calls list, a netlink dump such as LinkList, and retries it while concurrent changes interrupt the
+// dump.
 func Dump[T any](list func() ([]T, error)) (all []T, err error) {
-	for range maxDumps {
+	for range maxDumpAttempts {
 		all, err = list()
 		if !errors.Is(err, netlink.ErrDumpInterrupted) {
 			break

@@ -16,22 +16,22 @@ import (
 	"github.com/holdfast-ipam/holdfast/cni/internal/netns"
 )
 
-// ethernetLen is the length of an Ethernet address in bytes.
-const ethernetLen = 6
+// macLen is the length of an Ethernet address in bytes.
+const macLen = 6
 
-// station is the interface of a pod that sends the probes.
-type station struct {
-	pod  ns.NetNS
-	link netlink.Link
+// prober sends probes from one interface of a pod.
+type prober struct {
+	podNetns ns.NetNS
+	link     netlink.Link
 }
 
-// open opens the pod's namespace and sets the interface up.
-func open(path, ifname string) (*station, error) {
+// openProber opens the pod's namespace and sets the interface up.
+func openProber(path, ifname string) (*prober, error) {
 	pod, err := netns.Open(path)
 	if err != nil {
 		return nil, err
 	}
-	s := &station{pod: pod}
+	s := &prober{podNetns: pod}
 	if err := pod.Do(func(ns.NetNS) error { return s.setUp(ifname) }); err != nil {
 		s.close()
 		return nil, err
@@ -40,7 +40,7 @@ func open(path, ifname string) (*station, error) {
 }
 
 // setUp finds the interface and sets it up, on a thread in the pod's namespace.
-func (s *station) setUp(ifname string) (err error) {
+func (s *prober) setUp(ifname string) (err error) {
 	s.link, err = netlink.LinkByName(ifname)
 	if _, missing := errors.AsType[netlink.LinkNotFoundError](err); missing {
 		return fmt.Errorf("%w %s", ErrNoLink, ifname)
@@ -49,7 +49,7 @@ func (s *station) setUp(ifname string) (err error) {
 		return fmt.Errorf("find the interface %s: %w", ifname, err)
 	}
 	attrs := s.link.Attrs()
-	if attrs.RawFlags&unix.IFF_NOARP != 0 || len(attrs.HardwareAddr) != ethernetLen {
+	if attrs.RawFlags&unix.IFF_NOARP != 0 || len(attrs.HardwareAddr) != macLen {
 		return fmt.Errorf("%w on %s", ErrNoNeighbours, ifname)
 	}
 	if err := netlink.LinkSetUp(s.link); err != nil {
@@ -58,21 +58,21 @@ func (s *station) setUp(ifname string) (err error) {
 	return nil
 }
 
-func (s *station) hardware() net.HardwareAddr { return s.link.Attrs().HardwareAddr }
+func (s *prober) mac() net.HardwareAddr { return s.link.Attrs().HardwareAddr }
 
 // close closes the namespace.
-func (s *station) close() { s.pod.Close() }
+func (s *prober) close() { s.podNetns.Close() }
 
-// awaitUp waits until the link has a carrier. It returns ErrNoCarrier after
-// upWait.
-func (s *station) awaitUp(ctx context.Context) error {
-	over := time.NewTimer(upWait)
+// awaitCarrier waits until the link has a carrier. It returns ErrNoCarrier after
+// carrierTimeout.
+func (s *prober) awaitCarrier(ctx context.Context) error {
+	over := time.NewTimer(carrierTimeout)
 	defer over.Stop()
-	tick := time.NewTicker(pause / 20)
+	tick := time.NewTicker(probeInterval / 20)
 	defer tick.Stop()
 	for {
 		var up bool
-		err := s.pod.Do(func(ns.NetNS) error {
+		err := s.podNetns.Do(func(ns.NetNS) error {
 			link, err := netlink.LinkByIndex(s.link.Attrs().Index)
 			if err == nil {
 				up = link.Attrs().RawFlags&unix.IFF_RUNNING != 0
@@ -92,13 +92,13 @@ func (s *station) awaitUp(ctx context.Context) error {
 	}
 }
 
-// sockets are the packet sockets of one protocol. The first one is that of the
-// pod's interface, which also sends.
+// sockets are the packet sockets of one protocol. The first socket is bound to the pod's interface, and is
+// the only one that sends.
 type sockets []*packet.Conn
 
-func (s *station) listen(p protocol) (conns sockets, err error) {
+func (s *prober) listen(p protocol) (conns sockets, err error) {
 	attrs := s.link.Attrs()
-	err = s.pod.Do(func(ns.NetNS) (err error) {
+	err = s.podNetns.Do(func(ns.NetNS) (err error) {
 		own := &net.Interface{Index: attrs.Index, MTU: attrs.MTU, Name: attrs.Name, HardwareAddr: attrs.HardwareAddr}
 		conns, err = conns.add(own, p)
 		return err
@@ -115,9 +115,9 @@ func (s *station) listen(p protocol) (conns sockets, err error) {
 			return err
 		}
 		if attrs.NetNsID < 0 {
-			err = s.pod.Do(parent)
+			err = s.podNetns.Do(parent)
 		} else {
-			err = parent(s.pod)
+			err = parent(s.podNetns)
 		}
 	}
 	if err != nil {
@@ -127,14 +127,14 @@ func (s *station) listen(p protocol) (conns sockets, err error) {
 	return conns, nil
 }
 
-// add listens on an interface in the namespace of the calling thread.
+// add opens a socket on an interface in the namespace of the calling thread, and appends it to s.
 func (s sockets) add(on *net.Interface, p protocol) (sockets, error) {
 	conn, err := packet.Listen(on, packet.Datagram, p.etherType(), nil)
 	if err != nil {
 		return s, fmt.Errorf("listen on %s: %w", on.Name, err)
 	}
 	s = append(s, conn)
-	for _, group := range p.groups() {
+	for _, group := range p.multicastGroups() {
 		if err := conn.JoinGroup(group); err != nil {
 			return s, fmt.Errorf("listen to %s on %s: %w", group, on.Name, err)
 		}
@@ -144,22 +144,20 @@ func (s sockets) add(on *net.Interface, p protocol) (sockets, error) {
 
 func (s sockets) close() {
 	for _, conn := range s {
-		_ = conn.Close() // nothing is left to be sent
+		_ = conn.Close() // No frame is waiting to be sent.
 	}
 }
 
-// send sends a frame.
 func (s sockets) send(f frame) error {
-	if _, err := s[0].WriteTo(f.payload, &packet.Addr{HardwareAddr: f.to}); err != nil {
+	if _, err := s[0].WriteTo(f.payload, &packet.Addr{HardwareAddr: f.destination}); err != nil {
 		return fmt.Errorf("send a probe: %w", err)
 	}
 	return nil
 }
 
-// ask sends a frame up to times, each time followed by a pause, until match
-// returns a MAC address for a received frame. It returns that address, or
-// nil.
-func (s sockets) ask(ctx context.Context, f frame, times int, match func(payload []byte, from net.HardwareAddr) net.HardwareAddr) (net.HardwareAddr, error) {
+// sendUntilAnswered sends a frame at most the given number of times, probeInterval apart, until match returns
+// a MAC address for a received frame. It returns that address, or nil.
+func (s sockets) sendUntilAnswered(ctx context.Context, f frame, times int, match func(payload []byte, from net.HardwareAddr) net.HardwareAddr) (net.HardwareAddr, error) {
 	found := make(chan net.HardwareAddr, len(s))
 	var listening sync.WaitGroup
 	defer listening.Wait()
@@ -168,9 +166,9 @@ func (s sockets) ask(ctx context.Context, f frame, times int, match func(payload
 			return nil, err
 		}
 		listening.Go(func() { receive(conn, match, found) })
-		defer conn.SetReadDeadline(time.Unix(1, 0)) // ends receive
+		defer conn.SetReadDeadline(time.Unix(1, 0)) // A deadline in the past stops receive.
 	}
-	timer := time.NewTicker(pause)
+	timer := time.NewTicker(probeInterval)
 	defer timer.Stop()
 	for range times {
 		if err := s.send(f); err != nil {
@@ -187,7 +185,8 @@ func (s sockets) ask(ctx context.Context, f frame, times int, match func(payload
 	return nil, nil
 }
 
-// receive reads frames until one is an answer or the deadline ends it.
+// receive reads frames until match accepts one or the read deadline passes. It sends the MAC address that
+// match returned to found.
 func receive(conn *packet.Conn, match func([]byte, net.HardwareAddr) net.HardwareAddr, found chan<- net.HardwareAddr) {
 	buffer := make([]byte, 1<<16)
 	for {

@@ -10,15 +10,15 @@ import (
 	"github.com/containernetworking/cni/pkg/types"
 )
 
-// chosen returns the addresses that the runtime asks for. The first of these places that has any
-// decides (CNI conventions, "Dynamic Plugin specific Fields" and "args in network config"):
+// staticAddresses returns the static addresses that the runtime requests. It uses the first of these sources
+// that is not empty (CNI conventions, "Dynamic Plugin specific Fields" and "args in network config"):
 //
 //   - runtimeConfig.ips, for a plugin with the capability ips
 //   - args.cni.ips, the cni-args of a Multus network
 //   - IP in CNI_ARGS
 //
 // Errors are *types.Error.
-func (c *config) chosen(args string) ([]netip.Addr, error) {
+func (c *config) staticAddresses(args string) ([]netip.Addr, error) {
 	var environment podArgs
 	if err := types.LoadArgs(args, &environment); err != nil {
 		return nil, types.NewError(types.ErrInvalidEnvironmentVariables, "invalid CNI_ARGS", err.Error())
@@ -27,8 +27,8 @@ func (c *config) chosen(args string) ([]netip.Addr, error) {
 		where string
 		texts []string
 	}{
-		{"runtimeConfig.ips", ipsIn(c.RuntimeConfig)},
-		{"args.cni.ips", ipsIn(c.Args, "cni")},
+		{"runtimeConfig.ips", extractIPs(c.RuntimeConfig)},
+		{"args.cni.ips", extractIPs(c.Args, "cni")},
 		{"IP in CNI_ARGS", strings.Split(string(environment.IP), ",")},
 	} {
 		var addrs []netip.Addr
@@ -52,9 +52,9 @@ func (c *config) chosen(args string) ([]netip.Addr, error) {
 	return nil, nil
 }
 
-// ipsIn returns the list "ips" in a JSON object, or in one of its members. It returns nil if there
-// is no such list: other plugins may use these objects in their own way.
-func ipsIn(object json.RawMessage, path ...string) []string {
+// extractIPs returns the list "ips" of a JSON object, or of the nested object at path. It returns nil if
+// there is no such list: other plugins may use these objects in their own way.
+func extractIPs(object json.RawMessage, path ...string) []string {
 	for _, key := range append(path, "ips") {
 		var members map[string]json.RawMessage
 		if json.Unmarshal(object, &members) != nil {
@@ -69,13 +69,14 @@ func ipsIn(object json.RawMessage, path ...string) []string {
 	return texts
 }
 
-// parseAddress parses an address with or without a prefix length. The pool's length applies.
+// parseAddress parses an address and discards its prefix length, if any: the pod gets the pool's prefix
+// length.
 func parseAddress(text string) (netip.Addr, error) {
 	addr, err := netip.ParseAddr(text)
 	if prefix, other := netip.ParsePrefix(text); other == nil {
 		addr, err = prefix.Addr(), nil
 	}
-	if err == nil && !plainAddr(addr) {
+	if err == nil && !isPlainAddr(addr) {
 		err = fmt.Errorf("%s has a zone or is an IPv4-mapped IPv6 address", addr)
 	}
 	return addr, err
