@@ -24,7 +24,7 @@ func typesIn(t *testing.T, conf []byte) (names []string) {
 	if err != nil {
 		t.Fatalf("%s: %v", conf, err)
 	}
-	for _, name := range types(plugins(decoded)) {
+	for _, name := range pluginTypes(pluginsOf(decoded)) {
 		names = append(names, name.(string))
 	}
 	return names

@@ -11,39 +11,40 @@ import (
 	"strings"
 )
 
-// Directory is the directory of the runtime's configurations on a node on which Holdfast is installed.
+// Directory is the container runtime's CNI configuration directory on a node on which Holdfast is installed.
 type Directory struct {
 	path string
-	// lists are the lists of Holdfast without the plugins of others, by path.
-	lists map[string][]byte
+	// conflists holds the content of Holdfast's .conflist files by path, without plugins that other programs
+	// have added.
+	conflists map[string][]byte
 }
 
-// OpenDirectory reads which lists in the directory are Holdfast's.
+// OpenDirectory finds Holdfast's .conflist files in a directory, and remembers their content.
 func OpenDirectory(path string) (*Directory, error) {
-	d := &Directory{path: path, lists: make(map[string][]byte)}
+	d := &Directory{path: path, conflists: make(map[string][]byte)}
 	paths, err := filepath.Glob(filepath.Join(path, "*.conflist"))
 	for _, p := range paths {
 		content, failed := os.ReadFile(p)
 		conf, unreadable := Decode(content)
-		if failed != nil || unreadable != nil || conf[ourKey] == nil {
-			continue // the runtime cannot read it either, or it is another program's
+		if failed != nil || unreadable != nil || conf[ownPluginsKey] == nil {
+			continue // The file is another program's, or the runtime cannot read it either.
 		}
-		conf["plugins"], _ = split(plugins(conf), oursIn(content))
+		conf["plugins"], _ = splitByOwner(pluginsOf(conf), ownPluginMatcher(content))
 		if content, failed = json.Marshal(conf); failed == nil {
-			d.lists[p] = content
+			d.conflists[p] = content
 		}
 	}
 	return d, err
 }
 
-// Restore writes Holdfast's lists again where they are missing or were changed, and returns their names. It leaves those
-// that another program moves away to that program ([Directory.Moved]).
+// Restore rewrites each of Holdfast's .conflist files that is missing or was changed, and returns their
+// names. It does not restore a file that Cilium keeps moving away: [Directory.Moved] reports that.
 func (d *Directory) Restore() (restored []string, err error) {
-	for _, path := range slices.Sorted(maps.Keys(d.lists)) {
+	for _, path := range slices.Sorted(maps.Keys(d.conflists)) {
 		if _, missing := os.Stat(path); missing != nil && MovedAway(path) {
 			continue
 		}
-		changed, failed := KeepList(path, d.lists[path])
+		changed, failed := KeepList(path, d.conflists[path])
 		if err = errors.Join(err, failed); changed {
 			restored = append(restored, filepath.Base(path))
 		}
@@ -51,11 +52,11 @@ func (d *Directory) Restore() (restored []string, err error) {
 	return restored, err
 }
 
-// Moved returns what the administrator has to know if Cilium moves away configurations of Holdfast or of its Multus, or an
-// empty text.
+// Moved returns a warning for the administrator if Cilium is moving away a configuration of Holdfast or of
+// its Multus. Otherwise it returns "".
 func (d *Directory) Moved() string {
 	moved, _ := filepath.Glob(filepath.Join(d.path, "00-multus.conf*"+movedSuffix))
-	for path := range d.lists {
+	for path := range d.conflists {
 		moved = append(moved, path+movedSuffix)
 	}
 	slices.Sort(moved)

@@ -14,24 +14,25 @@ import (
 )
 
 const (
-	// mode is that of a configuration. Only the runtime reads it.
-	mode = 0o600
-	// ourKey names the plugins of Holdfast in a list. Runtimes ignore it.
-	ourKey = "holdfast.dev/plugins"
-	// movedSuffix is what Cilium appends to the names of configurations of others.
+	// confFileMode is the permission of a configuration file. Only the runtime needs to read it.
+	confFileMode = 0o600
+	// ownPluginsKey is the key of a conflist that names the plugin types that Holdfast has put there.
+	// Runtimes ignore it.
+	ownPluginsKey = "holdfast.dev/plugins"
+	// movedSuffix is the suffix with which Cilium renames the configuration files of other programs.
 	movedSuffix = ".cilium_bak"
-	// recently is how long a program counts as moving a file away after it has done so.
-	recently = 2 * time.Minute
+	// movedAwayWindow is how long after Cilium has renamed a file MovedAway still reports it.
+	movedAwayWindow = 2 * time.Minute
 )
 
-// KeepList writes a list of Holdfast to path unless the file has it already. Plugins that others have added stay. It
-// reports whether the file lacked something.
+// KeepList writes a conflist of Holdfast to path, unless the file already contains it. Plugins that other
+// programs have added are kept. KeepList reports whether the content had to change.
 func KeepList(path string, list []byte) (changed bool, err error) {
 	conf, err := Decode(list)
 	if err != nil {
 		return false, err
 	}
-	conf[ourKey] = types(plugins(conf))
+	conf[ownPluginsKey] = pluginTypes(pluginsOf(conf))
 	if list, err = json.MarshalIndent(conf, "", "  "); err != nil {
 		return false, err
 	}
@@ -39,22 +40,22 @@ func KeepList(path string, list []byte) (changed bool, err error) {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return false, err
 	}
-	content, _, err := Merge(list, found, oursIn(found))
+	content, _, err := Merge(list, found, ownPluginMatcher(found))
 	if err != nil {
 		return false, err
 	}
-	return !bytes.Equal(content, found), Write(path, content, mode)
+	return !bytes.Equal(content, found), Write(path, content, confFileMode)
 }
 
-// oursIn returns which plugins of a list are Holdfast's: all of them if the list does not say so, as those of earlier
-// releases.
-func oursIn(list []byte) func(plugin string) bool {
+// ownPluginMatcher returns a function that reports whether a plugin type in the conflist is Holdfast's. If
+// the conflist lacks ownPluginsKey, as in earlier releases, all its plugins count as Holdfast's.
+func ownPluginMatcher(list []byte) func(plugin string) bool {
 	conf, _ := Decode(list)
-	named, ok := conf[ourKey].([]any)
+	named, ok := conf[ownPluginsKey].([]any)
 	return func(plugin string) bool { return !ok || slices.Contains(named, any(plugin)) }
 }
 
-func types(plugins []any) (types []any) {
+func pluginTypes(plugins []any) (types []any) {
 	for _, p := range plugins {
 		settings, _ := p.(map[string]any)
 		types = append(types, settings["type"])
@@ -62,20 +63,20 @@ func types(plugins []any) (types []any) {
 	return types
 }
 
-// MovedAway reports whether Cilium has lately moved the file at path out of the way. It does that with each file that is
-// not its own, again and again, unless it is told otherwise.
+// MovedAway reports whether Cilium has recently renamed the file at path. Cilium keeps renaming every
+// configuration file but its own, unless it is configured with cni.exclusive=false.
 func MovedAway(path string) bool {
 	info, err := os.Stat(path + movedSuffix)
 	if err != nil {
 		return false
 	}
 	stat, ok := info.Sys().(*syscall.Stat_t)
-	return ok && time.Since(time.Unix(stat.Ctim.Unix())) < recently
+	return ok && time.Since(time.Unix(stat.Ctim.Unix())) < movedAwayWindow
 }
 
 // Write writes a file atomically, unless it has this content and mode already.
 func Write(path string, content []byte, mode os.FileMode) (err error) {
-	if is(path, content, mode) {
+	if hasContentAndMode(path, content, mode) {
 		return nil
 	}
 	f, err := os.CreateTemp(filepath.Dir(path), "."+filepath.Base(path)+"-*")
@@ -94,7 +95,7 @@ func Write(path string, content []byte, mode os.FileMode) (err error) {
 	return os.Rename(f.Name(), path)
 }
 
-func is(path string, content []byte, mode os.FileMode) bool {
+func hasContentAndMode(path string, content []byte, mode os.FileMode) bool {
 	info, err := os.Stat(path)
 	if err != nil || info.Mode() != mode {
 		return false

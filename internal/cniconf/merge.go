@@ -1,6 +1,6 @@
-// Package cniconf keeps a network configuration of Holdfast in the directory from which a node's container
-// runtime takes the first one. Other programs write there too: a service mesh adds its plugin to the
-// first list, and a second network provider may move all files but its own out of the way.
+// Package cniconf maintains Holdfast's network configuration in a node's CNI configuration directory, of
+// which the container runtime uses the first file. Other programs write there too: a service mesh adds its
+// plugin to the first conflist, and a second network provider may move all files but its own out of the way.
 package cniconf
 
 import (
@@ -13,41 +13,44 @@ import (
 	"slices"
 )
 
-// Merge returns the content that a file needs: our configuration, followed by the plugins that other programs have
-// added to the content found. If the content found is right, Merge returns it unchanged, however it is written: Linkerd's
-// installer takes any other byte for a new file, and writes it again.
+// Merge returns the content that a configuration file should have: Holdfast's configuration our, followed by
+// the plugins that other programs have added to found, the file's current content. If found is already
+// equivalent, Merge returns it byte for byte, because Linkerd's installer treats any change as a new file and
+// rewrites it.
 //
-// Ours reports by its type whether a plugin of the content found is Holdfast's. The result is a list (a file .conflist) if
-// ours is one or if there are such plugins.
+// The function ours reports whether a plugin type in found is Holdfast's. The result list is true if the
+// content is a conflist, which it is if our is a conflist or if other programs have added plugins.
 func Merge(our, found []byte, ours func(plugin string) bool) (content []byte, list bool, err error) {
 	want, err := Decode(our)
 	if err != nil {
 		return nil, false, err
 	}
 	_, list = want["plugins"]
-	is, err := Decode(found)
+	existing, err := Decode(found)
 	if err != nil {
-		return our, list, nil // there is none, or the runtime cannot read it either
+		return our, list, nil // The file is missing, or the runtime cannot read it either.
 	}
-	own, others := split(plugins(is), ours)
+	own, others := splitByOwner(pluginsOf(existing), ours)
 	if len(others) == 0 {
-		if reflect.DeepEqual(want, is) {
+		if reflect.DeepEqual(want, existing) {
 			return found, list, nil
 		}
 		return our, list, nil
 	}
-	wanted := bare(plugins(want))
-	if reflect.DeepEqual(bare(own), wanted) && (!list || reflect.DeepEqual(head(want), head(is))) {
+	wanted := withoutNetworkKeys(pluginsOf(want))
+	sameNetwork := !list || reflect.DeepEqual(networkKeys(want), networkKeys(existing))
+	if reflect.DeepEqual(withoutNetworkKeys(own), wanted) && sameNetwork {
 		return found, true, nil
 	}
-	merged := head(want)
+	merged := networkKeys(want)
 	merged["plugins"] = slices.Concat(wanted, others)
 	content, err = json.MarshalIndent(merged, "", "  ")
 	return content, true, err
 }
 
-// plugins returns the plugins of a list, or the only one of another configuration.
-func plugins(conf map[string]any) []any {
+// pluginsOf returns the plugins of a conflist. A configuration that is not a conflist is its own single
+// plugin.
+func pluginsOf(conf map[string]any) []any {
 	if all, list := conf["plugins"].([]any); list {
 		return all
 	}
@@ -56,15 +59,15 @@ func plugins(conf map[string]any) []any {
 
 // HasOthers reports whether a configuration has plugins that are not Holdfast's.
 func HasOthers(conf []byte, ours func(plugin string) bool) bool {
-	is, err := Decode(conf)
+	existing, err := Decode(conf)
 	if err != nil {
 		return false
 	}
-	_, others := split(plugins(is), ours)
+	_, others := splitByOwner(pluginsOf(existing), ours)
 	return len(others) > 0
 }
 
-func split(all []any, ours func(plugin string) bool) (own, others []any) {
+func splitByOwner(all []any, ours func(plugin string) bool) (own, others []any) {
 	for _, p := range all {
 		plugin, _ := p.(map[string]any)
 		if name, _ := plugin["type"].(string); ours(name) {
@@ -76,32 +79,34 @@ func split(all []any, ours func(plugin string) bool) (own, others []any) {
 	return own, others
 }
 
-// bare returns plugins without name and version, which belong to the network. A mesh that makes a list of a single plugin
-// may leave them there.
-func bare(all []any) (bare []any) {
+// withoutNetworkKeys returns copies of the plugins without "name" and "cniVersion", which belong to the
+// network. A service mesh that converts a single plugin to a conflist may leave these keys in the plugin.
+func withoutNetworkKeys(all []any) (stripped []any) {
 	for _, p := range all {
 		settings, _ := p.(map[string]any)
 		settings = maps.Clone(settings)
 		delete(settings, "name")
 		delete(settings, "cniVersion")
-		bare = append(bare, settings)
+		stripped = append(stripped, settings)
 	}
-	return bare
+	return stripped
 }
 
-// head returns what a list has beside its plugins, or would have if the configuration were one.
-func head(conf map[string]any) map[string]any {
+// networkKeys returns the top-level entries of a conflist, except "plugins". For a single plugin, it returns
+// "name" and "cniVersion".
+func networkKeys(conf map[string]any) map[string]any {
 	head := make(map[string]any)
 	_, list := conf["plugins"]
 	for key, value := range conf {
-		if list && key != "plugins" || key == "name" || key == "cniVersion" {
+		isListSetting := list && key != "plugins"
+		if isListSetting || key == "name" || key == "cniVersion" {
 			head[key] = value
 		}
 	}
 	return head
 }
 
-// Decode returns the object of a configuration, with its numbers as they are written.
+// Decode parses a CNI configuration as a JSON object. Numbers keep their exact text.
 func Decode(conf []byte) (object map[string]any, err error) {
 	d := json.NewDecoder(bytes.NewReader(conf))
 	d.UseNumber()

@@ -1,14 +1,14 @@
-// Package nodenet is the connection between an agent and the container that changes the network of
-// their node. The agent has no privileges: it says what is to be, and the container keeps it so
-// (package keeper).
+// Package nodenet is the protocol between an agent and the node-network container, which changes the network
+// of their node. The agent has no privileges: it sends the desired state, and the container maintains that
+// state (package keeper).
 //
-// The agent connects to a unix socket in a directory that only these two containers share, and each
-// end talks to root alone. The agent sends a [Change], and the container answers with a [Report]
-// when the routes are made. There may be thousands of routes, and a pod that moves waits for one of
-// them: so only changes are sent.
+// The agent connects to a unix socket in a directory that only these two containers share, and each end
+// accepts only a peer that runs as root. The agent sends a [Change], and the container answers with a
+// [Report] once the routes are installed. Only differences are sent, because there may be thousands of
+// routes, and a pod that moves is waiting for one of them.
 //
-// An agent tells everything again over a new connection. While there is none, all stays as it was
-// told last. Both ends are always of one release.
+// After reconnecting, the agent sends its full state again. While no agent is connected, the container
+// maintains the last state that it received. Both ends always belong to the same release.
 package nodenet
 
 import (
@@ -17,25 +17,27 @@ import (
 	"github.com/holdfast-ipam/holdfast/cni"
 )
 
-// Change has what has changed. Each field that is nil leaves what it is about as it is.
+// Change is an update of the desired state. A nil field leaves its part of the state unchanged.
 type Change struct {
-	// Cluster are the settings that running pods follow.
+	// Cluster holds the cluster-wide settings to apply to running pods.
 	Cluster *cni.Coordination `json:"cluster,omitempty"`
 	// Pods are the sandboxes to which the agent had assigned addresses when it connected.
 	Pods []Pod `json:"pods,omitzero"`
 
-	// Whole is set if all routes end that are not in Put. The first routes of a connection come so.
+	// Whole is set if Put is the complete set of routes, so that all other routes are removed. The first
+	// routes on a connection are sent this way.
 	Whole bool `json:"whole,omitempty"`
-	// Put are routes to pods of other nodes, and Remove are destinations. Put goes first.
+	// Put lists routes to pods of other nodes to add or replace. Remove lists the destinations whose routes
+	// to delete. Put is applied first.
 	Put    []Route        `json:"put,omitempty"`
 	Remove []netip.Prefix `json:"remove,omitempty"`
 }
 
-// Pod is the sandbox of a pod of this node. The container needs it for pods that started before ADDs left
-// their requests, if the node has lost its routes to them.
+// Pod is the sandbox of a pod on this node. The container needs it to restore lost routes to a legacy pod,
+// whose ADDs saved no requests.
 type Pod struct {
 	Container string `json:"container"`
-	// Netns is the name of its network namespace in the runtime's directory, or empty.
+	// Netns is the name of the sandbox's network namespace in the runtime's directory, or empty.
 	Netns string       `json:"netns,omitempty"`
 	Addrs []netip.Addr `json:"addrs"`
 }
@@ -43,17 +45,18 @@ type Pod struct {
 // Route is a route to pods of another node.
 type Route struct {
 	Destination netip.Prefix `json:"dst"`
-	// Via is the other node, or invalid if the destination is unreachable.
+	// Via is the address of the other node, or the zero Addr if the destination is unreachable.
 	Via netip.Addr `json:"via,omitzero"`
 }
 
-// Report says in which respects the network is not as the agent wants it at present.
+// Report describes how the node's network currently differs from the state that the agent has sent.
 type Report struct {
-	// Problems are errors, each with its reason.
+	// Problems holds an error message for each current failure.
 	Problems []string `json:"problems,omitempty"`
-	// Apart are the nodes that this node reaches through a gateway. The routes lead to the gateway.
+	// Apart lists the nodes that are not on a link of this node. Routes to their pods lead to the gateway
+	// instead.
 	Apart []netip.Addr `json:"apart,omitempty"`
-	// Taken are the destinations of other routes of the node, with these routes as text. They stay,
-	// and lead packets elsewhere than the agent asks for.
+	// Taken maps the destination of each conflicting route of another program to a description of that route.
+	// These routes stay in place, so packets do not go where the agent wants them.
 	Taken map[netip.Prefix]string `json:"taken,omitempty"`
 }

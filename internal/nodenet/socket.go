@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// sendTimeout bounds the writing of one value.
+// sendTimeout limits how long writing one message to the socket may take.
 const sendTimeout = 5 * time.Second
 
 // Client is the agent's end of a connection.
@@ -22,23 +22,23 @@ type Client struct {
 	reports *json.Decoder
 }
 
-// Dial connects to the container.
+// Dial connects to the node-network container's unix socket at path.
 func Dial(ctx context.Context, path string) (*Client, error) {
 	dialed, err := (&net.Dialer{}).DialContext(ctx, "unix", path)
 	if err != nil {
 		return nil, fmt.Errorf("connect to the container of the node's network: %w", err)
 	}
-	conn := dialed.(*net.UnixConn) // by the name of the network
+	conn := dialed.(*net.UnixConn) // Dialing "unix" always returns this type.
 	if err := checkPeer(conn); err != nil {
 		return nil, errors.Join(err, conn.Close())
 	}
 	return &Client{conn, json.NewDecoder(conn)}, nil
 }
 
-// Send has a change applied. After an error, the connection is of no use.
+// Send sends a change and waits for the container's report. After an error, the connection is unusable.
 func (c *Client) Send(ctx context.Context, change Change) (report Report, err error) {
 	defer context.AfterFunc(ctx, func() { c.conn.Close() })()
-	if err = write(c.conn, change); err == nil {
+	if err = writeJSON(c.conn, change); err == nil {
 		err = c.reports.Decode(&report)
 	}
 	if err != nil {
@@ -50,8 +50,8 @@ func (c *Client) Send(ctx context.Context, change Change) (report Report, err er
 // Close ends the connection. The network stays as it is.
 func (c *Client) Close() { _ = c.conn.Close() }
 
-// Serve passes the changes of one agent after the other to apply, until ctx ends. An agent that ends closes its
-// connection.
+// Serve listens on the unix socket at path and passes each change to apply, until ctx ends. It serves one
+// connection at a time, which suffices because an agent's connection closes when the agent exits.
 func Serve(ctx context.Context, path string, apply func(Change) Report) error {
 	listener, err := listen(path)
 	if err != nil {
@@ -66,12 +66,12 @@ func Serve(ctx context.Context, path string, apply func(Change) Report) error {
 		if err != nil {
 			return fmt.Errorf("accept the agent's connection: %w", err)
 		}
-		converse(ctx, conn, apply)
+		serveConnection(ctx, conn, apply)
 	}
 }
 
-// converse applies the changes that come over a connection.
-func converse(ctx context.Context, conn *net.UnixConn, apply func(Change) Report) {
+// serveConnection applies each change that arrives on a connection, and replies with the report.
+func serveConnection(ctx context.Context, conn *net.UnixConn, apply func(Change) Report) {
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
 	if checkPeer(conn) != nil {
@@ -79,13 +79,13 @@ func converse(ctx context.Context, conn *net.UnixConn, apply func(Change) Report
 	}
 	for changes := json.NewDecoder(conn); ; {
 		var change Change
-		if changes.Decode(&change) != nil || write(conn, apply(change)) != nil {
-			return // the agent sees the end of the connection, and connects again
+		if changes.Decode(&change) != nil || writeJSON(conn, apply(change)) != nil {
+			return // The agent sees the connection close, and reconnects.
 		}
 	}
 }
 
-// listen opens the socket, and replaces one that an earlier process left.
+// listen opens the unix socket, and replaces a socket file that an earlier process left.
 func listen(path string) (*net.UnixListener, error) {
 	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("remove an old socket: %w", err)
@@ -101,8 +101,8 @@ func listen(path string) (*net.UnixListener, error) {
 	return listener, nil
 }
 
-// write sends a value.
-func write(conn *net.UnixConn, value any) error {
+// writeJSON sends a value as JSON, within sendTimeout.
+func writeJSON(conn *net.UnixConn, value any) error {
 	if err := conn.SetWriteDeadline(time.Now().Add(sendTimeout)); err != nil {
 		return err
 	}

@@ -9,18 +9,18 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/cniconf"
 )
 
-// confPeriod is the time between two looks at the runtime's configurations. Without one, the kubelet finds the node
-// not ready after a few seconds.
-const confPeriod = time.Second
+// confCheckInterval is the time between two checks of the runtime's CNI configuration files. If no file
+// exists, the kubelet reports the node as not ready within a few seconds.
+const confCheckInterval = time.Second
 
-// keepConf restores the configurations of Holdfast that other programs remove or change, until ctx ends.
-func (k *Keeper) keepConf(ctx context.Context) {
+// keepCNIConfig restores the configurations of Holdfast that other programs remove or change, until ctx ends.
+func (k *Keeper) keepCNIConfig(ctx context.Context) {
 	conf, err := cniconf.OpenDirectory(k.ConfDir)
 	if err != nil {
 		k.Print(err.Error())
 		return
 	}
-	for said := ""; clock.Sleep(ctx, confPeriod, nil); {
+	for lastProblem := ""; clock.Sleep(ctx, confCheckInterval, nil); {
 		restored, err := conf.Restore()
 		if len(restored) > 0 {
 			k.Print("restored " + strings.Join(restored, ", ") + " in " + k.ConfDir)
@@ -29,10 +29,10 @@ func (k *Keeper) keepConf(ctx context.Context) {
 		if err != nil {
 			problem = err.Error()
 		}
-		if problem != "" && problem != said {
+		if problem != "" && problem != lastProblem {
 			k.Print(problem)
 		}
-		said = problem
+		lastProblem = problem
 		k.mu.Lock()
 		k.confProblem = problem
 		k.mu.Unlock()

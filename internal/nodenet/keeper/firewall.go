@@ -15,15 +15,17 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/clock"
 )
 
-// firewallPeriod is the time between two looks at the firewall. A look costs two small requests to the kernel.
-const firewallPeriod = 10 * time.Second
+// firewallCheckInterval is the time between two checks of the firewall. A check costs two small netlink
+// requests.
+const firewallCheckInterval = 10 * time.Second
 
-// firewall lets the packets of pods through the chain FORWARD of iptables, as other network plugins do.
-// dockerd, ufw and others have that chain drop what no rule accepts, and write it anew when they start. The rules
-// go to its end, so those of others decide first. Chains of other names are the administrator's.
+// firewall accepts the packets of pods in the iptables chain FORWARD, as other network plugins do. dockerd,
+// ufw and other programs set that chain's policy to DROP, and recreate the chain when they start. The accept
+// rules are appended, so the rules of other programs decide first. All other chains are left to the
+// administrator.
 type firewall struct{ conn *nftables.Conn }
 
-// newFirewall is for the network namespace in which it is called.
+// newFirewall connects to nftables in the caller's network namespace.
 func newFirewall() (*firewall, error) {
 	conn, err := nftables.New(nftables.AsLasting())
 	if err != nil {
@@ -32,36 +34,37 @@ func newFirewall() (*firewall, error) {
 	return &firewall{conn}, nil
 }
 
-// keep opens the firewall again whenever it was closed, until ctx ends.
-func (f *firewall) keep(ctx context.Context, print func(string)) (err error) {
+// keepAcceptRules periodically restores the accept rules, until ctx ends.
+func (f *firewall) keepAcceptRules(ctx context.Context, print func(string)) (err error) {
 	defer func() { err = errors.Join(err, f.conn.CloseLasting()) }()
 	for {
-		switch changed, err := f.open(); {
+		switch changed, err := f.addMissingRules(); {
 		case err != nil:
 			print(err.Error())
 		case changed:
 			print("iptables drops forwarded packets by default: accepted those of pods in its chain FORWARD")
 		}
-		if !clock.Sleep(ctx, firewallPeriod, nil) {
+		if !clock.Sleep(ctx, firewallCheckInterval, nil) {
 			return nil
 		}
 	}
 }
 
-// open adds the rules that are missing, and reports whether there were any.
-func (f *firewall) open() (changed bool, err error) {
+// addMissingRules adds the missing accept rules to each FORWARD chain whose policy is DROP, and reports
+// whether it added any.
+func (f *firewall) addMissingRules() (changed bool, err error) {
 	for _, family := range []nftables.TableFamily{nftables.TableFamilyIPv4, nftables.TableFamilyIPv6} {
 		table := &nftables.Table{Name: "filter", Family: family}
 		chain, err := f.conn.ListChain(table, "FORWARD")
 		if err != nil || chain.Policy == nil || *chain.Policy != nftables.ChainPolicyDrop {
-			continue // an error means that the node has no such chain
+			continue // An error means that the node has no such chain.
 		}
 		chain.Table = table
 		rules, err := f.conn.GetRules(table, chain)
 		if err != nil {
 			return changed, fmt.Errorf("list the rules of iptables: %w", err)
 		}
-		for _, wanted := range accepting(chain) {
+		for _, wanted := range acceptRules(chain) {
 			if !slices.ContainsFunc(rules, func(r *nftables.Rule) bool { return bytes.Equal(r.UserData, wanted.UserData) }) {
 				f.conn.AddRule(wanted)
 				changed = true
@@ -77,10 +80,12 @@ func (f *firewall) open() (changed bool, err error) {
 	return true, nil
 }
 
-// accepting returns the rules for packets from pods and to pods: the node's ends of their links are named veth.
-func accepting(chain *nftables.Chain) (rules []*nftables.Rule) {
+// acceptRules returns the rules that accept packets from and to pods. They match interface names that begin
+// with "veth", the node's ends of the pods' links.
+func acceptRules(chain *nftables.Chain) (rules []*nftables.Rule) {
 	for comment, name := range map[string]expr.MetaKey{"holdfast: from pods": expr.MetaKeyIIFNAME, "holdfast: to pods": expr.MetaKeyOIFNAME} {
-		rules = append(rules, &nftables.Rule{Table: chain.Table, Chain: chain, UserData: userdata.AppendString(nil, userdata.TypeComment, comment), Exprs: []expr.Any{
+		label := userdata.AppendString(nil, userdata.TypeComment, comment)
+		rules = append(rules, &nftables.Rule{Table: chain.Table, Chain: chain, UserData: label, Exprs: []expr.Any{
 			&expr.Meta{Key: name, Register: 1},
 			&expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: []byte("veth")},
 			&expr.Counter{},

@@ -22,7 +22,7 @@ func TestFirewallThatDropsForwardedPacketsIsOpenedForPods(t *testing.T) {
 	})
 	looks := func(when string, want bool, rules int) {
 		t.Helper()
-		changed, err := f.open()
+		changed, err := f.addMissingRules()
 		if err != nil || changed != want {
 			t.Errorf("%s: the firewall was opened: %t, %v; want %t", when, changed, err, want)
 		}
@@ -44,7 +44,7 @@ func TestFirewallThatDropsForwardedPacketsIsOpenedForPods(t *testing.T) {
 	looks("without iptables", false, 0)
 	policy(nftables.ChainPolicyAccept)
 	looks("all packets are accepted", false, 0)
-	for range 2 { // ufw writes its rules anew
+	for range 2 { // ufw recreates its rules.
 		policy(nftables.ChainPolicyDrop)
 		looks("others are dropped", true, 2)
 		looks("the rules are there", false, 2)

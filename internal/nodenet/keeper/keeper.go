@@ -1,15 +1,16 @@
-// Package keeper keeps the network of a node and of its running pods as the agent wants it (package
-// nodenet). It is the whole work of a container that may change them (CAP_NET_ADMIN, CAP_SYS_ADMIN), and
-// that has no token of the API server.
+// Package keeper keeps the network of a node and its running pods in the state that the agent sends (package
+// nodenet). It is all that runs in the node-network container, which has the privileges for that
+// (CAP_NET_ADMIN, CAP_SYS_ADMIN) but no token for the API server.
 //
-//	keeper.go  looks at the node's network after a change, and corrects the node and its pods
-//	routes.go  makes the routes to the pods of other nodes, with view.go, which has the other routes
-//	notify.go  reads the kernel's notifications of changes
-//	firewall.go  lets packets of pods through iptables
-//	conf.go  keeps the configurations of the container runtime
+//	keeper.go    reconciles the node and its pods after each change
+//	routes.go    maintains the routes to the pods of other nodes
+//	foreign.go   indexes the routes of other programs
+//	notify.go    reads the kernel's netlink notifications
+//	firewall.go  accepts the packets of pods in iptables
+//	conf.go      restores the container runtime's CNI configuration files
 //
-// The keeper stores nothing. The requests of the ADDs say how the coordinator has connected the pods
-// ([coordinator.Upkeep]).
+// The keeper stores nothing. It learns how the coordinator has connected each pod from the requests that the
+// ADDs have saved ([coordinator.Upkeep]).
 package keeper
 
 import (
@@ -28,14 +29,14 @@ import (
 )
 
 const (
-	// soonest is the pause between the first change and the look at the network: most changes come
-	// in groups. It doubles up to latest while looks find nothing to correct, as in a rollout.
-	soonest, latest = 200 * time.Millisecond, 2 * time.Second
-	// calm is how long there must be no change before the pause is soonest again.
-	calm = 10 * time.Second
-	// patrol is the time between two looks without a reported change, and retry the time after a look
-	// that failed. These looks include all pods.
-	patrol, retry = 10 * time.Minute, 30 * time.Second
+	// minDebounce is the delay between a change and the next reconcile, because most changes come in bursts.
+	// The delay doubles up to maxDebounce while reconciles find nothing to correct, as during a rollout.
+	minDebounce, maxDebounce = 200 * time.Millisecond, 2 * time.Second
+	// debounceResetAfter is how long there must be no change before the delay returns to minDebounce.
+	debounceResetAfter = 10 * time.Second
+	// resyncInterval is the time between two reconciles if no change is reported, and retryInterval is the
+	// time after a failed reconcile. Both kinds of reconcile include all pods.
+	resyncInterval, retryInterval = 10 * time.Minute, 30 * time.Second
 )
 
 // Options are the settings of a keeper.
@@ -44,31 +45,33 @@ type Options struct {
 	Socket string
 	// NetnsDir is the directory in which the runtime keeps the network namespaces of sandboxes.
 	NetnsDir string
-	// RequestsDir is the directory with the requests of ADDs.
+	// RequestsDir is the directory in which the coordinator's ADDs save their requests.
 	RequestsDir string
-	// ConfDir is the directory of the runtime's configurations.
+	// ConfDir is the runtime's CNI configuration directory.
 	ConfDir string
 	// Print writes a line to the log.
 	Print func(line string)
 }
 
-// Keeper keeps the network of one node.
+// Keeper maintains the network of one node.
 type Keeper struct {
 	Options
-	pods    *coordinator.Upkeep
-	routes  *routes
-	notices *netlink.Conn
+	pods          *coordinator.Upkeep
+	routes        *routeManager
+	notifications *netlink.Conn
 	// firewall is nil where the kernel has no nftables.
 	firewall *firewall
-	// podsChanged and routesChanged are signalled when pods or routes may need something.
+	// podsChanged and routesChanged wake the reconcile loops for local pods and for routes to other nodes.
 	podsChanged, routesChanged chan struct{}
 
 	mu sync.Mutex
-	// records are those that the agent has sent, and told is set when they have changed.
-	records coordinator.Records
-	told    bool
-	// problem is the error of the last look, and confProblem what is wrong with the runtime's configurations.
-	problem, confProblem string
+	// records holds what the agent has sent. recordsChanged is set if the agent has sent an update since the
+	// last reconcile.
+	records        coordinator.Records
+	recordsChanged bool
+	// reconcileProblem is the error message of the last reconcile. confProblem describes what is wrong with
+	// the runtime's CNI configuration files.
+	reconcileProblem, confProblem string
 }
 
 // New returns the keeper of the network namespace in which it is called.
@@ -80,113 +83,115 @@ func New(o Options) (*Keeper, error) {
 	pods.Requests = o.RequestsDir
 	k := &Keeper{Options: o, pods: pods, podsChanged: make(chan struct{}, 1), routesChanged: make(chan struct{}, 1)}
 	k.firewall, _ = newFirewall()
-	if k.routes, err = newRoutes(); err == nil {
-		k.notices, err = routing().open()
+	if k.routes, err = newRouteManager(); err == nil {
+		k.notifications, err = routingEvents().open()
 	}
 	return k, err
 }
 
-// Run keeps the network until ctx ends.
+// Run maintains the network until ctx ends.
 func (k *Keeper) Run(ctx context.Context) error {
 	defer k.pods.Close()
 	defer k.routes.kernel.Close()
 	group, ctx := errgroup.WithContext(ctx)
-	used := make(chan struct{})
+	hasPods := make(chan struct{})
 	group.Go(func() error { return nodenet.Serve(ctx, k.Socket, k.apply) })
-	group.Go(func() error { return listen(ctx, k.notices, k.noticed) })
-	group.Go(func() error { return k.watchPods(ctx) })
+	group.Go(func() error { return listen(ctx, k.notifications, k.handleNotifications) })
+	group.Go(func() error { return k.watchPodAddresses(ctx) })
 	group.Go(func() error {
-		// For each listener, the kernel describes every rule that kube-proxy changes.
+		// The keeper subscribes to nftables only once the node has connected pods: a subscriber makes every
+		// rule change of kube-proxy cost a notification.
 		select {
-		case <-used:
+		case <-hasPods:
 		case <-ctx.Done():
 			return nil
 		}
-		rules, err := filtering().open()
-		if err != nil { // a kernel without it
+		rules, err := nftablesEvents().open()
+		if err != nil { // The kernel may lack nftables.
 			k.Print(fmt.Sprintf("watch nftables: %v: changes are noticed late", err))
 			return nil
 		}
 		return listen(ctx, rules, func(...netlink.Message) { clock.Wake(k.podsChanged) })
 	})
-	group.Go(func() error { k.keepPods(ctx, used); return nil })
+	group.Go(func() error { k.keepPods(ctx, hasPods); return nil })
 	group.Go(func() error { k.keepRoutes(ctx); return nil })
-	group.Go(func() error { k.keepConf(ctx); return nil })
+	group.Go(func() error { k.keepCNIConfig(ctx); return nil })
 	if k.firewall != nil {
-		group.Go(func() error { return k.firewall.keep(ctx, k.Print) })
+		group.Go(func() error { return k.firewall.keepAcceptRules(ctx, k.Print) })
 	}
 	return group.Wait()
 }
 
-// apply applies what the agent tells.
+// apply applies a change from the agent, and returns the report to send back.
 func (k *Keeper) apply(c nodenet.Change) nodenet.Report {
 	k.mu.Lock()
 	if c.Cluster != nil {
-		k.records.Cluster, k.told = c.Cluster, true
+		k.records.Cluster, k.recordsChanged = c.Cluster, true
 	}
 	if c.Pods != nil {
-		k.records.Sandboxes, k.told = nil, true
+		k.records.Sandboxes, k.recordsChanged = nil, true
 		for _, p := range c.Pods {
 			k.records.Sandboxes = append(k.records.Sandboxes, coordinator.Sandbox(p))
 		}
 	}
-	if k.told {
+	if k.recordsChanged {
 		clock.Wake(k.podsChanged)
 	}
-	problems := []string{k.problem, k.confProblem}
+	problems := []string{k.reconcileProblem, k.confProblem}
 	k.mu.Unlock()
 	report := k.routes.apply(c)
 	report.Problems = append(report.Problems, slices.DeleteFunc(problems, func(p string) bool { return p == "" })...)
 	return report
 }
 
-// keepRoutes restores routes to pods of other nodes after changes that concern them, until ctx ends.
+// keepRoutes restores the routes to pods of other nodes, periodically and after each relevant kernel
+// notification, until ctx ends.
 func (k *Keeper) keepRoutes(ctx context.Context) {
-	for clock.Sleep(ctx, patrol, k.routesChanged) && clock.Sleep(ctx, soonest, nil) {
+	for clock.Sleep(ctx, resyncInterval, k.routesChanged) && clock.Sleep(ctx, minDebounce, nil) {
 		if err := k.routes.restoreLost(); err != nil {
 			k.Print(fmt.Sprintf("restore the routes to pods of other nodes: %v", err))
 		}
 	}
 }
 
-// keepPods looks at the network now and after each change, until ctx ends. After it has corrected something,
-// it looks at all pods again: a pod may have ended at that moment. It closes used when the node has pods
-// that the coordinator has connected.
-func (k *Keeper) keepPods(ctx context.Context, used chan<- struct{}) {
-	pause := soonest
+// keepPods reconciles the network at once and after each change, until ctx ends. If a reconcile corrected
+// something, the next one includes all pods, because a pod may have ended during the correction. keepPods
+// closes hasPods as soon as the node has a pod that the coordinator has connected.
+func (k *Keeper) keepPods(ctx context.Context, hasPods chan<- struct{}) {
+	pause := minDebounce
 	for all := true; ctx.Err() == nil; {
-		corrected, err := k.look(all)
-		rest := patrol
+		corrected, err := k.reconcile(all)
+		interval := resyncInterval
 		switch {
 		case err != nil:
-			rest = retry
+			interval = retryInterval
 		case k.pods.Awaits():
-			rest = coordinator.AnswerTime
+			interval = coordinator.AnswerTime
 		}
-		if used != nil && k.pods.Any() {
-			close(used)
-			used = nil
+		if hasPods != nil && k.pods.Any() {
+			close(hasPods)
+			hasPods = nil
 		}
 		began := time.Now()
-		clock.Sleep(ctx, rest, k.podsChanged)
+		clock.Sleep(ctx, interval, k.podsChanged)
 		waited := time.Since(began)
-		if all = corrected || waited >= rest; waited >= rest {
+		if all = corrected || waited >= interval; waited >= interval {
 			continue
 		}
-		if corrected || waited > calm {
-			pause = soonest
+		if corrected || waited > debounceResetAfter {
+			pause = minDebounce
 		}
 		clock.Sleep(ctx, pause, nil)
-		pause = min(2*pause, latest)
+		pause = min(2*pause, maxDebounce)
 	}
 }
 
-// look corrects the network, and looks into all pods if all is set or the agent has told something new. It
-// reports whether anything was wrong.
-func (k *Keeper) look(all bool) (corrected bool, err error) {
+// reconcile corrects the network of the node and its pods, and reports whether it changed anything. It checks
+// every pod if all is set or the agent has sent new records.
+func (k *Keeper) reconcile(all bool) (corrected bool, err error) {
 	k.mu.Lock()
-	records, known := k.records, k.problem
-	all, k.told, k.records.Readdressed = all || k.told, false, nil
+	records, known := k.records, k.reconcileProblem
+	all, k.recordsChanged, k.records.Readdressed = all || k.recordsChanged, false, nil
 	k.mu.Unlock()
 	done, err := k.pods.Look(&records, all)
 	for _, line := range done {
@@ -200,7 +205,7 @@ func (k *Keeper) look(all bool) (corrected bool, err error) {
 		k.Print(problem)
 	}
 	k.mu.Lock()
-	k.problem = problem
+	k.reconcileProblem = problem
 	k.mu.Unlock()
 	return len(done) > 0, err
 }

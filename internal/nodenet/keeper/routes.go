@@ -17,96 +17,103 @@ import (
 const (
 	// Protocol marks the routes to pods of other nodes: `ip route flush proto 73` removes them.
 	Protocol = 73
-	// metric is above 1024, which the kernel gives to IPv6 routes without one.
-	metric = 7300
-	// blockBits is the length of an address inside its block: no route is shorter than a block.
+	// routeMetric is higher than 1024, the kernel's default metric for IPv6 routes.
+	routeMetric = 7300
+	// blockBits is the number of host bits in a block of addresses. No route covers more than one block.
 	blockBits = 4
-	// maxLists is how often a list is repeated because the routes have changed meanwhile.
-	maxLists = 10
-	// shownProblems is how many errors a report has.
-	shownProblems = 3
+	// maxDumpRetries limits how often a route dump is repeated after concurrent changes have interrupted it.
+	maxDumpRetries = 10
+	// maxReportedProblems limits the number of errors in a report.
+	maxReportedProblems = 3
 )
 
-// routes are the routes of a node to the pods of other nodes. They are in the main routing table and have
-// a protocol number of their own.
+// routeManager maintains a node's routes to the pods of other nodes. The routes are in the main routing table
+// and have their own protocol number.
 //
-// Routes of others are never changed. Where one of them leads to a destination already, there is no
-// route here: behind it may be a tunnel, a routing daemon, or a network that the node is connected to.
-// The default route does not count.
+// Foreign routes, which other programs have added, are never changed. If a foreign route other than the
+// default route already covers a destination, the manager adds no route for it: the foreign route may belong
+// to a tunnel, a routing daemon, or a network that the node is connected to.
 //
-// The plugin ptp makes a route to each pod of the node, and fails if there is one with the same
-// destination and metric. So the routes here have a metric that loses against all usual ones.
-type routes struct {
+// The ptp plugin adds a route to each pod of the node, and fails if a route with the same destination and
+// metric exists. The manager's routes therefore have a higher metric than all usual routes.
+type routeManager struct {
 	kernel *netlink.Handle
 
 	mu sync.Mutex
-	// want are the routes that the agent asks for, nil before its first change.
-	want map[netip.Prefix]netip.Addr
-	// others are the other routes, and report is about all of want, as of the last restore.
-	others *view
-	report nodenet.Report
+	// desired maps each destination that the agent asks for to its node. It is nil until the agent has sent
+	// its routes.
+	desired map[netip.Prefix]netip.Addr
+	// foreign holds the routes of other programs, as of the last sync. report describes all desired routes at
+	// that time.
+	foreign *foreignRoutes
+	report  nodenet.Report
 }
 
-// newRoutes returns the routes of the network namespace in which it is called. Those of an earlier process stay
-// as they are until the first change.
-func newRoutes() (*routes, error) {
+// newRouteManager returns a manager for the caller's network namespace. Routes that an earlier process
+// installed stay untouched until the agent sends its routes.
+func newRouteManager() (*routeManager, error) {
 	kernel, err := netlink.NewHandle(unix.NETLINK_ROUTE)
 	if err != nil {
 		return nil, fmt.Errorf("connect to the kernel's routing: %w", err)
 	}
-	return &routes{kernel: kernel}, nil
+	return &routeManager{kernel: kernel}, nil
 }
 
-// dependOn reports whether a change of another route concerns these: it is one of them, or leads to more than
-// one address. Each pod of the node has routes to a single one.
-func (r *routes) dependOn(destination netip.Prefix, protocol int) bool {
+// isAffectedBy reports whether a change of a kernel route requires a sync. That is so for a desired route,
+// and for a foreign route to more than one address. Foreign host routes are ignored, because each pod of the
+// node has some.
+func (r *routeManager) isAffectedBy(destination netip.Prefix, protocol int) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	_, wanted := r.want[destination]
-	return wanted && protocol == Protocol || len(r.want) > 0 && protocol != Protocol && !destination.IsSingleIP()
+	_, wanted := r.desired[destination]
+	isDesired := wanted && protocol == Protocol
+	isForeignNetwork := len(r.desired) > 0 && protocol != Protocol && !destination.IsSingleIP()
+	return isDesired || isForeignNetwork
 }
 
-// restoreLost compares the kernel's routes with the agent's, and mends the difference.
-func (r *routes) restoreLost() error {
+// restoreLost syncs the kernel's routes with the desired routes. It does nothing until the agent has sent its
+// routes.
+func (r *routeManager) restoreLost() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.want == nil {
+	if r.desired == nil {
 		return nil
 	}
-	return r.restore()
+	return r.syncKernel()
 }
 
-// apply applies the routes of a change, and reports on all routes.
-func (r *routes) apply(c nodenet.Change) nodenet.Report {
+// apply installs and removes the routes of a change, and returns a report on all routes.
+func (r *routeManager) apply(c nodenet.Change) nodenet.Report {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.want == nil && !c.Whole && len(c.Put)+len(c.Remove) > 0 {
+	if r.desired == nil && !c.Whole && len(c.Put)+len(c.Remove) > 0 {
 		return nodenet.Report{Problems: []string{"the connection does not begin with all routes"}}
 	}
 	if c.Whole {
-		r.want = make(map[netip.Prefix]netip.Addr, len(c.Put))
+		r.desired = make(map[netip.Prefix]netip.Addr, len(c.Put))
 	}
 	for _, route := range c.Put {
-		r.want[route.Destination] = route.Via
+		r.desired[route.Destination] = route.Via
 	}
 	for _, destination := range c.Remove {
-		delete(r.want, destination)
+		delete(r.desired, destination)
 	}
 	if c.Whole {
-		return r.with(r.restore())
+		return r.reportWithError(r.syncKernel())
 	}
 	var failed []error
 	for _, route := range c.Put {
-		failed = append(failed, r.put(route))
+		failed = append(failed, r.installRoute(route))
 	}
 	for _, destination := range c.Remove {
-		failed = append(failed, r.remove(destination))
+		failed = append(failed, r.removeRoute(destination))
 	}
-	return r.with(errors.Join(failed...))
+	return r.reportWithError(errors.Join(failed...))
 }
 
-// with returns the report with an error of the kernel. The caller holds r.mu.
-func (r *routes) with(err error) nodenet.Report {
+// reportWithError returns a copy of the current report, with err added to its problems unless err is nil. The
+// caller holds r.mu.
+func (r *routeManager) reportWithError(err error) nodenet.Report {
 	report := r.report
 	report.Taken = maps.Clone(report.Taken)
 	if err != nil {
@@ -115,39 +122,39 @@ func (r *routes) with(err error) nodenet.Report {
 	return report
 }
 
-// restore compares the kernel's routes with the agent's, and mends the
-// difference. The caller holds r.mu.
-func (r *routes) restore() error {
-	there, err := r.look()
+// syncKernel adds, replaces and removes kernel routes until they match the desired routes. The caller holds
+// r.mu.
+func (r *routeManager) syncKernel() error {
+	existing, err := r.readMainTable()
 	if err != nil {
 		return err
 	}
 	r.report = nodenet.Report{}
 	var failed []error
-	// Longer destinations first: package routing of the agent says why.
-	byLength := slices.SortedFunc(maps.Keys(r.want), func(x, y netip.Prefix) int { return y.Bits() - x.Bits() })
+	// Longer prefixes are installed first, so that no packet takes a wrong route between two steps.
+	byLength := slices.SortedFunc(maps.Keys(r.desired), func(x, y netip.Prefix) int { return y.Bits() - x.Bits() })
 	for _, destination := range byLength {
-		route := r.place(nodenet.Route{Destination: destination, Via: r.want[destination]})
+		route := r.resolveRoute(nodenet.Route{Destination: destination, Via: r.desired[destination]})
 		if route == nil {
 			continue
 		}
-		if old := there[destination]; old == nil || !same(old, route) {
-			failed = append(failed, r.replace(route))
+		if old := existing[destination]; old == nil || !isSameRoute(old, route) {
+			failed = append(failed, r.replaceRoute(route))
 		}
-		delete(there, destination)
+		delete(existing, destination)
 	}
-	for destination := range there {
-		failed = append(failed, r.remove(destination))
+	for destination := range existing {
+		failed = append(failed, r.removeRoute(destination))
 	}
-	r.noteSingle()
-	return errors.Join(failed[:min(len(failed), shownProblems)]...)
+	r.reportForeignHostRoutes()
+	return errors.Join(failed[:min(len(failed), maxReportedProblems)]...)
 }
 
-// look reads the main routing table. It returns the routes of this package, and keeps the others. The
-// caller holds r.mu.
-func (r *routes) look() (map[netip.Prefix]*netlink.Route, error) {
+// readMainTable reads the main routing table. It returns this package's routes, and stores the others in
+// r.foreign. The caller holds r.mu.
+func (r *routeManager) readMainTable() (map[netip.Prefix]*netlink.Route, error) {
 	listed, err := r.kernel.RouteListFiltered(netlink.FAMILY_ALL, &netlink.Route{Table: unix.RT_TABLE_MAIN}, netlink.RT_FILTER_TABLE)
-	for range maxLists {
+	for range maxDumpRetries {
 		if !errors.Is(err, netlink.ErrDumpInterrupted) {
 			break
 		}
@@ -156,33 +163,33 @@ func (r *routes) look() (map[netip.Prefix]*netlink.Route, error) {
 	if err != nil {
 		return nil, fmt.Errorf("list the routes of the node: %w", err)
 	}
-	there := map[netip.Prefix]*netlink.Route{}
-	r.others = &view{}
+	existing := map[netip.Prefix]*netlink.Route{}
+	r.foreign = &foreignRoutes{}
 	for i := range listed {
 		destination, ok := destinationOf(&listed[i])
 		switch {
 		case !ok:
 		case listed[i].Protocol == Protocol:
-			there[destination] = &listed[i]
+			existing[destination] = &listed[i]
 		default:
-			r.others.add(destination, &listed[i])
+			r.foreign.add(destination, &listed[i])
 		}
 	}
-	return there, nil
+	return existing, nil
 }
 
-// place returns a route as the kernel is to have it, and notes in the report where it leads
-// elsewhere than the agent asks for. It returns nil if a route of others leads to the
-// destination, or none to the other node.
-func (r *routes) place(route nodenet.Route) *netlink.Route {
-	if around, h, taken := r.others.around(route.Destination); taken {
-		r.note(around, h)
+// resolveRoute converts a desired route to a kernel route. It notes in the report if packets will not go
+// straight to the desired node. It returns nil if a foreign route covers the destination, or if the node has
+// no route to the other node.
+func (r *routeManager) resolveRoute(route nodenet.Route) *netlink.Route {
+	if covering, h, taken := r.foreign.findCovering(route.Destination); taken {
+		r.reportForeignRoute(covering, h)
 		return nil
 	}
 	if !route.Via.IsValid() {
 		return kernelRoute(route.Destination, nil)
 	}
-	h, ok := r.others.toward(route.Via)
+	h, ok := r.foreign.nextHopTo(route.Via)
 	if !ok {
 		return nil
 	}
@@ -192,17 +199,18 @@ func (r *routes) place(route nodenet.Route) *netlink.Route {
 	return kernelRoute(route.Destination, &h)
 }
 
-// noteSingle notes in the report the routes of others that lead a single address to another node
-// than the agent asks for. They win. The routes to the pods of this node have no gateway.
-func (r *routes) noteSingle() {
-	for destination, h := range r.others.All() {
+// reportForeignHostRoutes adds to the report each foreign host route that leads to a different node than the
+// agent asks for. Such a route wins over this package's route. Routes without a gateway are skipped, because
+// they lead to the pods of this node.
+func (r *routeManager) reportForeignHostRoutes() {
+	for destination, h := range r.foreign.All() {
 		if !destination.IsSingleIP() || !h.gateway.IsValid() {
 			continue
 		}
 		for bits := destination.Bits(); bits >= destination.Bits()-blockBits; bits-- {
-			via, wanted := r.want[netip.PrefixFrom(destination.Addr(), bits).Masked()]
+			via, wanted := r.desired[netip.PrefixFrom(destination.Addr(), bits).Masked()]
 			if wanted && via != h.gateway {
-				r.note(destination, h)
+				r.reportForeignRoute(destination, h)
 			}
 			if wanted {
 				break
@@ -211,33 +219,34 @@ func (r *routes) noteSingle() {
 	}
 }
 
-// note notes a route of others in the report.
-func (r *routes) note(destination netip.Prefix, h hop) {
+// reportForeignRoute adds a conflicting route of another program to the report.
+func (r *routeManager) reportForeignRoute(destination netip.Prefix, h nextHop) {
 	if r.report.Taken == nil {
 		r.report.Taken = map[netip.Prefix]string{}
 	}
-	r.report.Taken[destination] = h.describe(destination)
+	r.report.Taken[destination] = h.describeRoute(destination)
 }
 
-// put makes a route in place of the one with the same destination. The caller holds r.mu.
-func (r *routes) put(route nodenet.Route) error {
-	if placed := r.place(route); placed != nil {
-		return r.replace(placed)
+// installRoute adds or replaces the kernel route for a desired route. If resolveRoute finds none to add,
+// install removes the old route. The caller holds r.mu.
+func (r *routeManager) installRoute(route nodenet.Route) error {
+	if placed := r.resolveRoute(route); placed != nil {
+		return r.replaceRoute(placed)
 	}
-	return r.remove(route.Destination)
+	return r.removeRoute(route.Destination)
 }
 
-func (r *routes) replace(route *netlink.Route) error {
+func (r *routeManager) replaceRoute(route *netlink.Route) error {
 	if err := r.kernel.RouteReplace(route); err != nil {
 		return fmt.Errorf("make the route %s: %w", route, err)
 	}
 	return nil
 }
 
-// remove removes the route of this package to a destination, if there is one.
-func (r *routes) remove(destination netip.Prefix) error {
+// removeRoute removes the route of this package to a destination, if there is one.
+func (r *routeManager) removeRoute(destination netip.Prefix) error {
 	route := kernelRoute(destination, nil)
-	route.Type = unix.RTN_UNSPEC // of any type
+	route.Type = unix.RTN_UNSPEC // The deletion matches a route of any type.
 	if err := r.kernel.RouteDel(route); err != nil && !errors.Is(err, unix.ESRCH) {
 		return fmt.Errorf("remove the route to %s: %w", destination, err)
 	}
