@@ -1,9 +1,10 @@
-// Package dranet has the requests that DRANET 1.5, a network driver of Dynamic Resource Allocation, sends to
-// its provider of profiles, and turns them into ADDs. A card is a device that DRANET gives a pod. A profile is
-// the name of a pool, or several with commas.
+// Package dranet defines the requests that DRANET 1.5, a network driver for Dynamic Resource Allocation,
+// sends to its profile provider, and converts them into CNI ADDs. A NIC here is a device that DRANET gives to
+// a pod. A profile is a pool name, or a comma-separated list of pool names.
 //
-// DRANET asks before the pod has a sandbox. So claim and device stand in for the sandbox, and the place of the
-// card in the pod's claims for the interface: unlike the device, it is the same for the next pod of the name.
+// DRANET asks for addresses before the pod has a sandbox. So the ResourceClaim and the device stand in for
+// the sandbox ID. The NIC's position in the pod's ResourceClaims stands in for the interface name: unlike the
+// device, the position is the same for the next pod of that name.
 package dranet
 
 import (
@@ -24,20 +25,23 @@ import (
 )
 
 const (
-	// Driver is DRANET's name in claims.
+	// Driver is DRANET's driver name in ResourceClaims.
 	Driver = "dra.net"
-	// CardPrefix begins the interface of a card in all records. No link has a colon in its name.
+	// CardPrefix starts the name under which a DRANET NIC is recorded as an interface. No real interface name
+	// contains a colon.
 	CardPrefix = "dra:"
-	// maxInterface is the length of an interface in an IPBlock.
-	maxInterface = 15
-	// firstTable is above the routing tables that people, the coordinator and DRANET choose.
-	firstTable = 1 << 30
-	// rulePriority is just ahead of the main table.
-	rulePriority = 32000
-	linkScope    = 253
+	// maxInterfaceLength is the maximum length of an interface name in an IPBlock.
+	maxInterfaceLength = 15
+	// firstRouteTable is the lowest ID of a NIC's own routing table. It is above the IDs that administrators,
+	// the coordinator and DRANET use.
+	firstRouteTable = 1 << 30
+	// rulePriority puts a NIC's routing rule just before the rule for the main table.
+	rulePriority   = 32000
+	routeScopeLink = 253
 )
 
-// Request is the body of GetProfileConfig, which has the claim, and of ReleaseProfileConfig, which has its UID.
+// Request is the body of DRANET's calls GetProfileConfig, which sends the ResourceClaim, and
+// ReleaseProfileConfig, which sends only its UID.
 type Request struct {
 	Device   struct{ Name string }
 	Claim    Claim
@@ -45,7 +49,8 @@ type Request struct {
 	Config   Config
 }
 
-// Claim has the fields of a ResourceClaim that matter here. The whole type would cost every agent memory.
+// Claim holds the fields of a ResourceClaim that this package reads. Importing the full API type would cost
+// memory in every agent.
 type Claim struct {
 	Metadata metav1.ObjectMeta
 	Spec     struct{ Devices Devices }
@@ -55,7 +60,8 @@ type Claim struct {
 	}
 }
 
-// Devices are the requests of a claim or their results, with their settings.
+// Devices holds the device requests of a ResourceClaim, or their allocation results, with their
+// configuration.
 type Devices struct {
 	Requests []struct{ Name string }
 	Results  []struct{ Request, Driver, Device string }
@@ -68,7 +74,8 @@ type Devices struct {
 	}
 }
 
-// Config has the settings of a card: the user's in a request, and those to add in an answer.
+// Config holds the settings of a NIC. In a request they are the user's settings; in a response they are the
+// settings for DRANET to add.
 type Config struct {
 	Profile   string `json:"profile,omitempty"`
 	Interface struct {
@@ -94,13 +101,14 @@ type rule struct {
 	Table    int    `json:"table"`
 }
 
-// Card is a device of DRANET in a claim. Device is empty until the claim is allocated.
+// Card is a NIC that a ResourceClaim requests from DRANET. Device is empty until the ResourceClaim is
+// allocated.
 type Card struct{ Interface, Device, Profile string }
 
-// IsCard reports whether the interface of a record is a card.
+// IsCard reports whether a recorded interface name stands for a DRANET NIC.
 func IsCard(ifname string) bool { return strings.HasPrefix(ifname, CardPrefix) }
 
-// ProfileOf returns the pools of an ADD for a card, nil for any other ADD.
+// ProfileOf returns the pool names in a CNI ADD for a DRANET NIC, or nil for any other ADD.
 func ProfileOf(q *cni.AddRequest) []string {
 	if profile, ok := strings.CutPrefix(q.Network, Driver+"/"); ok {
 		return Pools(profile)
@@ -108,60 +116,67 @@ func ProfileOf(q *cni.AddRequest) []string {
 	return nil
 }
 
-// Pools returns the names in a profile.
+// Pools splits a profile into pool names.
 func Pools(profile string) []string { return strings.Fields(strings.ReplaceAll(profile, ",", " ")) }
 
-// Cards returns the devices of DRANET in a claim or, before the allocation, one for each request.
-func (c *Claim) Cards() (cards []Card) {
+// Cards returns the NICs that DRANET has allocated to the ResourceClaim or, before the allocation, one NIC
+// for each device request.
+func (c *Claim) Cards() (nics []Card) {
 	name := cmp.Or(c.Metadata.Annotations["resource.kubernetes.io/pod-claim-name"], c.Metadata.Name)
 	allocated, seen := &c.Status.Allocation.Devices, map[string]int{}
 	for _, r := range allocated.Results {
 		if r.Driver == Driver {
-			cards = append(cards, Card{interfaceOf(name, r.Request, seen[r.Request]), r.Device, allocated.profile(r.Request)})
+			nics = append(nics, Card{nicInterfaceName(name, r.Request, seen[r.Request]), r.Device, allocated.profileForRequest(r.Request)})
 			seen[r.Request]++
 		}
 	}
 	if len(allocated.Results) == 0 {
 		for _, r := range c.Spec.Devices.Requests {
-			cards = append(cards, Card{Interface: interfaceOf(name, r.Name, 0), Profile: c.Spec.Devices.profile(r.Name)})
+			nics = append(nics, Card{Interface: nicInterfaceName(name, r.Name, 0), Profile: c.Spec.Devices.profileForRequest(r.Name)})
 		}
 	}
-	return cards
+	return nics
 }
 
-func (d *Devices) profile(request string) string {
+func (d *Devices) profileForRequest(request string) string {
 	for _, c := range d.Config {
-		if c.Opaque.Driver == Driver && (len(c.Requests) == 0 || slices.Contains(c.Requests, request)) {
-			profile, _ := c.Opaque.Parameters.Profile.(string) // other drivers have other parameters
+		applies := len(c.Requests) == 0 || slices.Contains(c.Requests, request)
+		if c.Opaque.Driver == Driver && applies {
+			// The field is untyped because other drivers have other parameters.
+			profile, _ := c.Opaque.Parameters.Profile.(string)
 			return profile
 		}
 	}
 	return ""
 }
 
-// interfaceOf returns dra:CLAIM/REQUEST, or its beginning and a hash if that is too long.
-func interfaceOf(claim, request string, index int) string {
-	name := CardPrefix + claim + "/" + request
+// nicInterfaceName returns the interface name of a NIC, dra:RESOURCECLAIM/REQUEST. A name that is too long is
+// shortened to a prefix and a hash.
+func nicInterfaceName(resourceClaim, request string, index int) string {
+	name := CardPrefix + resourceClaim + "/" + request
 	if index > 0 {
 		name += "+" + strconv.Itoa(index)
 	}
-	if len(name) <= maxInterface {
+	if len(name) <= maxInterfaceLength {
 		return name
 	}
-	return fmt.Sprintf("%.7s~%x", name, sha256.Sum256([]byte(name)))[:maxInterface]
+	return fmt.Sprintf("%.7s~%x", name, sha256.Sum256([]byte(name)))[:maxInterfaceLength]
 }
 
-// MayBeOf reports whether the interface of a card may be that of a claim. A shortened name has only its first letters.
-func MayBeOf(ifname, claim string) bool {
+// MayBeOf reports whether a NIC's interface name may belong to the named ResourceClaim. The answer is not
+// certain, because a shortened name keeps only its first letters.
+func MayBeOf(ifname, resourceClaim string) bool {
 	start, _, shortened := strings.Cut(ifname, "~")
-	of := CardPrefix + claim + "/"
-	return strings.HasPrefix(start, of) || shortened && strings.HasPrefix(of, start)
+	prefix := CardPrefix + resourceClaim + "/"
+	matchesShortened := shortened && strings.HasPrefix(prefix, start)
+	return strings.HasPrefix(start, prefix) || matchesShortened
 }
 
-// Add returns the ADD that a GetProfileConfig stands for. Addresses in the user's settings are static ones.
+// Add converts a GetProfileConfig request into a CNI ADD. Addresses in the user's settings become static
+// addresses.
 func (r *Request) Add() (*cni.AddRequest, error) {
-	cards, pods := r.Claim.Cards(), r.Claim.Status.ReservedFor
-	i := slices.IndexFunc(cards, func(c Card) bool { return c.Device == r.Device.Name && c.Device != "" })
+	nics, pods := r.Claim.Cards(), r.Claim.Status.ReservedFor
+	i := slices.IndexFunc(nics, func(c Card) bool { return c.Device == r.Device.Name && c.Device != "" })
 	switch {
 	case r.Claim.Metadata.UID == "":
 		return nil, errors.New("the request has no claim: use DRANET 1.5 or later")
@@ -173,7 +188,7 @@ func (r *Request) Add() (*cni.AddRequest, error) {
 		return nil, fmt.Errorf("device %q is not allocated to the claim", r.Device.Name)
 	}
 	q := &cni.AddRequest{Network: Driver + "/" + r.Config.Profile, CleanGateway: true, Attachment: cni.Attachment{
-		ContainerID: string(r.Claim.Metadata.UID) + "/" + r.Device.Name, Interface: cards[i].Interface,
+		ContainerID: string(r.Claim.Metadata.UID) + "/" + r.Device.Name, Interface: nics[i].Interface,
 		Pod: cni.Pod{Namespace: r.Claim.Metadata.Namespace, Name: pods[0].Name, UID: pods[0].UID},
 	}}
 	for _, p := range r.Config.Interface.Addresses {
@@ -182,16 +197,24 @@ func (r *Request) Add() (*cni.AddRequest, error) {
 	return q, nil
 }
 
-// Releases reports whether a ReleaseProfileConfig is about a sandbox of a journal entry. DRANET names no device
-// that is not back on the node yet: then the addresses in its settings tell.
+// Releases reports whether a ReleaseProfileConfig request refers to a sandbox of a journal entry. DRANET
+// omits the device name if the device has not yet returned to the node; the addresses in the request then
+// identify the entry.
 func (r *Request) Releases(e *lease.Entry, sandbox string) bool {
 	device, ok := strings.CutPrefix(sandbox, r.ClaimUID+"/")
-	return ok && (device == r.Device.Name ||
-		r.Device.Name == "" && slices.ContainsFunc(r.Config.Interface.Addresses, func(p netip.Prefix) bool { return p.Addr() == e.Addr }))
+	if !ok {
+		return false
+	}
+	if device == r.Device.Name {
+		return true
+	}
+	isEntryAddress := func(p netip.Prefix) bool { return p.Addr() == e.Addr }
+	return r.Device.Name == "" && slices.ContainsFunc(r.Config.Interface.Addresses, isEntryAddress)
 }
 
-// Answer returns the settings for the result of an ADD. The card answers ARP only for its own address. Packets
-// from this address leave by this card, unless the user has rules or a VRF.
+// Answer converts the result of a CNI ADD into the settings for DRANET. They make the NIC answer ARP only for
+// its own address, and route packets from that address through this NIC, unless the user has configured rules
+// or a VRF.
 func (r *Request) Answer(ifname string, result *cni.AddResult) (c Config) {
 	c.Interface.ARPIgnore, c.Interface.ARPAnnounce = 1, 2
 	for _, to := range result.Routes {
@@ -203,14 +226,14 @@ func (r *Request) Answer(ifname string, result *cni.AddResult) (c Config) {
 	if r.Config.Interface.VRF != nil || len(r.Config.Rules) > 0 {
 		return c
 	}
-	table := firstTable + int(crc32.ChecksumIEEE([]byte(ifname))%firstTable)
+	table := firstRouteTable + int(crc32.ChecksumIEEE([]byte(ifname))%firstRouteTable)
 	for _, to := range slices.Clone(c.Routes) {
 		to.Table = table
 		c.Routes = append(c.Routes, to)
 	}
 	for _, a := range result.Addresses {
 		addr := a.Prefix.Addr()
-		c.Routes = append(c.Routes, route{Destination: a.Prefix.Masked().String(), Scope: linkScope, Table: table})
+		c.Routes = append(c.Routes, route{Destination: a.Prefix.Masked().String(), Scope: routeScopeLink, Table: table})
 		c.Rules = append(c.Rules, rule{Priority: rulePriority, Source: netip.PrefixFrom(addr, addr.BitLen()).String(), Table: table})
 	}
 	return c

@@ -1,10 +1,10 @@
-// Package identity tells, from the object of a pod, which identity owns the pod's
-// addresses: the pod's own name, for as long as its StatefulSet wants the ordinal or another
-// owner exists, or the virtual machine that the pod runs. A StatefulSet may ask to retain addresses
-// beyond that (retention.go). Its policy has to outlive it, so the controller notes the policy on the
+// Package identity determines from a Pod object which identity owns the pod's addresses. The identity is
+// either the virtual machine that the pod runs, or the pod's own name, for as long as its StatefulSet wants
+// the ordinal or another owner exists. A StatefulSet may ask to retain addresses for longer (retention.go).
+// That policy must still apply after the StatefulSet is deleted, so the controller copies it to the
 // SpiderEndpoints beforehand (retentionnote.go).
 //
-// The package has pure functions only; both the agent of a node and the controller go by them.
+// The package contains only pure functions, which the node agents and the controller share.
 package identity
 
 import (
@@ -17,32 +17,34 @@ import (
 
 // Identity is the stable identity that owns a pod's addresses.
 type Identity struct {
-	// Name is the name of the identity, and of its SpiderEndpoint: that of the pod,
-	// or of the object that Kind names.
+	// Name is the name of the identity and of its SpiderEndpoint. It is the pod's name or, if Kind is set,
+	// the name of the object of that kind.
 	Name string
-	// Kind is the kind of the object that Name names, empty for a pod.
+	// Kind is the kind of the object that Name refers to, or empty for a pod.
 	Kind string
 	// Pod is the name of the pod if Kind is set.
 	Pod string
 	// Sticky is set if the identity keeps its addresses when the pod ends.
 	Sticky bool
-	// EndsWith is the owner with which the identity ends, and its SpiderEndpoint. It is the zero
-	// value for a StatefulSet's pod and for a virtual machine: the controller knows their end.
+	// EndsWith is the owner whose deletion ends the identity and deletes its SpiderEndpoint. It is the zero
+	// value for a StatefulSet's pod and for a virtual machine, whose end Holdfast's controller detects
+	// itself.
 	EndsWith lease.Reference
 }
 
-// Rules are the settings that decide which identities are sticky.
+// Rules holds the settings that decide which identities are sticky, that is, keep their addresses when a pod
+// ends.
 type Rules struct {
 	// StatefulSets lets the pods of StatefulSets keep their addresses.
 	StatefulSets bool
 	// Machines lets KubeVirt's virtual machines keep their addresses. Without it,
 	// each pod of a machine has an identity of its own, unless it names an IPAMClaim.
 	Machines bool
-	// Kinds are further kinds whose pods keep their addresses.
+	// Kinds lists additional owner kinds whose pods keep their addresses.
 	Kinds Kinds
 }
 
-// NewRules returns the rules of a configuration. kinds is nil for none.
+// NewRules builds Rules from the configured settings. kinds may be nil.
 func NewRules(statefulSets, machines bool, kinds *Kinds) Rules {
 	r := Rules{StatefulSets: statefulSets, Machines: machines}
 	if kinds != nil {
@@ -53,41 +55,46 @@ func NewRules(statefulSets, machines bool, kinds *Kinds) Rules {
 
 // Of returns the identity that owns the addresses of the pod.
 func (r Rules) Of(pod *corev1.Pod) Identity {
-	if machine, ok := MachineOf(pod); ok && (r.Machines || NamesIPAMClaim(pod)) {
+	if machine, ok := MachineOf(pod); ok && r.machineKeepsAddresses(pod) {
 		return Identity{Name: machine, Kind: KindMachine, Pod: pod.Name, Sticky: true}
 	}
 	id := Identity{Name: pod.Name}
 	keep := pod.Annotations[KeepAnnotation]
 	switch {
 	case keep == "false":
-	case r.StatefulSets && ofStatefulSet(pod):
+	case r.StatefulSets && isStatefulSetPod(pod):
 		id.Sticky = true
-	case keep == "true" || r.names(pod):
-		end, reason := endOf(pod)
+	case keep == "true" || r.hasConfiguredOwnerKind(pod):
+		end, reason := stableOwnerOf(pod)
 		id.EndsWith, id.Sticky = end, reason == ""
 	}
 	return id
 }
 
-// names reports whether the pod's controller is of one of the further kinds.
-func (r Rules) names(pod *corev1.Pod) bool {
+// machineKeepsAddresses reports whether the virtual machine that a pod runs owns the pod's addresses.
+func (r Rules) machineKeepsAddresses(pod *corev1.Pod) bool {
+	return r.Machines || NamesIPAMClaim(pod)
+}
+
+// hasConfiguredOwnerKind reports whether the pod's controller is of a kind that r.Kinds lists.
+func (r Rules) hasConfiguredOwnerKind(pod *corev1.Pod) bool {
 	owner := metav1.GetControllerOf(pod)
 	if owner == nil {
 		return false
 	}
-	_, ok := r.Kinds.find(owner.APIVersion, owner.Kind)
+	_, ok := r.Kinds.findKind(owner.APIVersion, owner.Kind)
 	return ok
 }
 
-// ofStatefulSet reports whether the pod's controller is a StatefulSet of apps/v1.
-// Kinds of that name in other groups make no promise about pod names.
-func ofStatefulSet(pod *corev1.Pod) bool {
+// isStatefulSetPod reports whether the pod's controller is a StatefulSet of apps/v1. A kind of that name in
+// another API group does not guarantee stable pod names.
+func isStatefulSetPod(pod *corev1.Pod) bool {
 	owner := metav1.GetControllerOf(pod)
 	return owner != nil && owner.Kind == "StatefulSet" && owner.APIVersion == appsv1.SchemeGroupVersion.String()
 }
 
-// UID returns the UID that the container runtime knows the pod by. That of a static
-// pod is the kubelet's, in an annotation; its object in the API server has another.
+// UID returns the UID by which the container runtime knows the pod. For a static pod this is the kubelet's
+// UID, which the mirror pod carries in an annotation, and not the mirror pod's own UID.
 func UID(pod *corev1.Pod) string {
 	if uid := pod.Annotations[corev1.MirrorPodAnnotationKey]; uid != "" {
 		return uid
@@ -95,7 +102,7 @@ func UID(pod *corev1.Pod) string {
 	return string(pod.UID)
 }
 
-// OfEndpoint returns the identity that an endpoint has an address for on the interface.
+// OfEndpoint returns the identity that owns an endpoint's addresses on the interface ifname.
 func OfEndpoint(e *lease.Endpoint, ifname string) lease.Identity {
 	id := lease.Identity{Namespace: e.Namespace, Pod: e.Pod, Interface: ifname}
 	if e.Sticky && e.OwnerKind == KindMachine && e.EndsWith == (lease.Reference{}) {
@@ -104,11 +111,14 @@ func OfEndpoint(e *lease.Endpoint, ifname string) lease.Identity {
 	return id
 }
 
-// IsMirror reports whether a pod claims to be the object of a static pod. A tenant can create such a pod with the [UID]
-// of any other one, so that UID counts only together with the namespace.
+// IsMirror reports whether a pod is annotated as the mirror of a static pod. A tenant can create such a pod
+// with the [UID] of any other pod, so that UID identifies a pod only together with the namespace.
 func IsMirror(pod *corev1.Pod) bool { return pod.Annotations[corev1.MirrorPodAnnotationKey] != "" }
 
-// MayHaveKept reports whether earlier pods of a pod's identity may have left it addresses.
+// MayHaveKept reports whether the pod's identity may still hold addresses from its earlier pods.
 func (r Rules) MayHaveKept(pod *corev1.Pod) bool {
-	return r.Of(pod).Sticky || r.StatefulSets && ofStatefulSet(pod)
+	if r.Of(pod).Sticky {
+		return true
+	}
+	return r.StatefulSets && isStatefulSetPod(pod)
 }

@@ -10,66 +10,73 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// KeepAnnotation of a pod says whether the next pod of its name gets its addresses: "true" for a pod
-// of any owner, "false" for one that would otherwise keep them.
+// KeepAnnotation is the pod annotation that decides whether the next pod of the same name gets this pod's
+// addresses. "true" turns that on for a pod of any owner, and "false" turns it off for a pod that would
+// otherwise keep them.
 const KeepAnnotation = "holdfast.dev/keep-address"
 
-// maxReference bounds each part of an owner reference that is stored with an address. The API server does not, and no
-// object has a longer name.
-const maxReference = 253
+// maxOwnerFieldLength is the maximum length of each field of an owner reference that is stored with an
+// address. The API server does not limit these fields, but no object has a longer name.
+const maxOwnerFieldLength = 253
 
-// endOf returns the object with whose end the pod's name ends: its controller. If the name cannot
-// keep an address, endOf returns the reason.
-func endOf(pod *corev1.Pod) (end lease.Reference, reason string) {
+// stableOwnerOf returns the pod's controller, whose deletion releases the addresses kept for the pod's name.
+// If the pod cannot keep addresses, the function returns the reason instead.
+func stableOwnerOf(pod *corev1.Pod) (end lease.Reference, reason string) {
 	owner := metav1.GetControllerOf(pod)
 	switch {
 	case owner == nil:
 		return end, "it is a bare pod, without an owner whose deletion would release the address"
 	case owner.Kind == "Pod" && owner.APIVersion == "v1":
 		return end, "its owner is a pod, which may not outlive it"
-	case len(content.IsPathSegmentName(owner.Name)) > 0 || max(len(owner.APIVersion), len(owner.Kind), len(owner.Name), len(owner.UID)) > maxReference:
+	case len(content.IsPathSegmentName(owner.Name)) > 0 ||
+		max(len(owner.APIVersion), len(owner.Kind), len(owner.Name), len(owner.UID)) > maxOwnerFieldLength:
 		return end, "its owner reference names no object that can exist"
-	case isGenerated(pod):
+	case hasGeneratedName(pod):
 		return end, "its name was generated, and no other pod gets that name"
 	}
 	return lease.Reference{APIVersion: owner.APIVersion, Kind: owner.Kind, Name: owner.Name, UID: string(owner.UID)}, ""
 }
 
-// NotKept returns why a pod does not keep its addresses although its annotation asks for it, or an
-// empty text. Operators pass the annotation on to their Jobs too, which is no mistake.
+// NotKept returns why a pod does not keep its addresses although [KeepAnnotation] asks for that, or an empty
+// string. The pods of Jobs get no reason: operators copy the annotation to their Jobs too, which is not a
+// mistake.
 func (r Rules) NotKept(pod *corev1.Pod) string {
 	switch pod.Annotations[KeepAnnotation] {
 	case "", "false":
 		return ""
 	case "true":
-		if owner := metav1.GetControllerOf(pod); r.Of(pod).Sticky || owner != nil && owner.Kind == "Job" {
+		owner := metav1.GetControllerOf(pod)
+		ofJob := owner != nil && owner.Kind == "Job"
+		if r.Of(pod).Sticky || ofJob {
 			return ""
 		}
-		_, reason := endOf(pod)
+		_, reason := stableOwnerOf(pod)
 		return reason
 	}
 	return `want "true" or "false"`
 }
 
-// The name that the API server generates is [metav1.ObjectMeta.GenerateName], cut off to 58
-// characters, and five of these (names.SimpleNameGenerator of k8s.io/apiserver).
+// The API server generates a name by cutting [metav1.ObjectMeta.GenerateName] to 58 characters and appending
+// five random characters (names.SimpleNameGenerator of k8s.io/apiserver).
 const (
-	generatedLetters = "bcdfghjklmnpqrstvwxz2456789"
-	generatedLength  = 5
-	maxGeneratedBase = 58
+	randomSuffixLetters   = "bcdfghjklmnpqrstvwxz2456789"
+	randomSuffixLength    = 5
+	maxGenerateNameLength = 58
 )
 
-// isGenerated reports whether the API server, or a controller in the same way, has generated the
-// pod's name. The field alone does not tell: StatefulSets set it too.
-func isGenerated(pod *corev1.Pod) bool {
-	base := pod.GenerateName[:min(len(pod.GenerateName), maxGeneratedBase)]
+// hasGeneratedName reports whether the pod's name has a random suffix, added by the API server or by a
+// controller that uses the same scheme. metadata.generateName alone does not show that, because StatefulSets
+// set it too.
+func hasGeneratedName(pod *corev1.Pod) bool {
+	base := pod.GenerateName[:min(len(pod.GenerateName), maxGenerateNameLength)]
 	end, ok := strings.CutPrefix(pod.Name, base)
-	return base != "" && ok && len(end) == generatedLength && strings.Trim(end, generatedLetters) == ""
+	return base != "" && ok && len(end) == randomSuffixLength && strings.Trim(end, randomSuffixLetters) == ""
 }
 
-// Ordinal returns the ordinal of a pod that has a controller and a name that stays.
+// Ordinal returns the number at the end of a pod's name. ok is true only for a pod with a controller and a
+// stable name.
 func Ordinal(pod *corev1.Pod) (ordinal int32, ok bool) {
-	if _, reason := endOf(pod); reason != "" {
+	if _, reason := stableOwnerOf(pod); reason != "" {
 		return 0, false
 	}
 	_, ordinal, ok = SplitPodName(pod.Name)

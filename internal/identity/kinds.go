@@ -11,34 +11,33 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// Kind is a kind of objects whose pods have names that stay, and keep their addresses. If neither
-// Replicas nor Pods is set, no object of the kind is read, and a name keeps its addresses until its
-// owner ends.
+// Kind describes a kind of owner whose pods have stable names and keep their addresses. If neither Replicas
+// nor Pods is set, owners of the kind are never fetched, and a pod name keeps its addresses until its owner
+// is deleted.
 type Kind struct {
-	// APIVersion and Kind are as in the owner references of the pods. Objects are read in this
-	// version.
+	// APIVersion and Kind match the owner references of the pods. Owners are fetched in this API version.
 	APIVersion string `json:"apiVersion"`
 	Kind       string `json:"kind"`
 	// Resource is the name of the kind in URLs, such as statefulsets.
 	Resource string `json:"resource,omitempty"`
-	// Replicas is the path of the number of pods, such as .spec.replicas. The names of the pods end
-	// with ordinals.
+	// Replicas is the JSONPath of the owner's replica count, such as .spec.replicas. The names of the pods
+	// must end with ordinals.
 	Replicas string `json:"replicas,omitempty"`
-	// Pods is the path of the names of the pods, such as .status.instanceNames.
+	// Pods is the JSONPath of the owner's list of pod names, such as .status.instanceNames.
 	Pods string `json:"pods,omitempty"`
 }
 
-// Kinds are the kinds that the administrator has named.
+// Kinds lists the owner kinds that the administrator has configured.
 type Kinds []Kind
 
-// Validate returns an error for a kind that is not complete.
+// Validate returns an error if a kind is incomplete, invalid or listed twice.
 func (k Kinds) Validate() error {
 	for i, kind := range k {
 		if err := kind.validate(); err != nil {
 			return fmt.Errorf("[%d]: %w", i, err)
 		}
-		if first, _ := k.find(kind.APIVersion, kind.Kind); first != kind {
-			return fmt.Errorf("[%d]: %s of group %q is named twice", i, kind.Kind, groupOf(kind.APIVersion))
+		if first, _ := k.findKind(kind.APIVersion, kind.Kind); first != kind {
+			return fmt.Errorf("[%d]: %s of group %q is named twice", i, kind.Kind, apiGroupOf(kind.APIVersion))
 		}
 	}
 	return nil
@@ -48,48 +47,50 @@ func (k Kind) validate() error {
 	switch {
 	case k.APIVersion == "" || k.Kind == "":
 		return errors.New("apiVersion or kind is missing")
-	case groupOf(k.APIVersion) == appsv1.GroupName && k.Kind == "StatefulSet":
+	case apiGroupOf(k.APIVersion) == appsv1.GroupName && k.Kind == "StatefulSet":
 		return errors.New("enableStatefulSet is the setting for the StatefulSets of Kubernetes")
 	case k.Replicas != "" && k.Pods != "":
 		return errors.New("replicas and pods are both set: name one")
-	case k.counts() && k.Resource == "":
+	case k.listsPods() && k.Resource == "":
 		return errors.New("resource is missing: name the plural of the kind, such as statefulsets")
 	}
 	_, err := parsePath(k.Replicas + k.Pods)
 	return err
 }
 
-// counts reports whether the owner says which pods it has.
-func (k Kind) counts() bool { return k.Replicas != "" || k.Pods != "" }
+// listsPods reports whether owners of this kind state their pods, by a replica count or a list of names.
+func (k Kind) listsPods() bool { return k.Replicas != "" || k.Pods != "" }
 
-// find returns the kind of an owner. The owner reference of a pod may name another version.
-func (k Kinds) find(apiVersion, kind string) (Kind, bool) {
+// findKind returns the configured kind with the same API group and kind. It ignores the version, because a
+// pod's owner reference may use another version.
+func (k Kinds) findKind(apiVersion, kind string) (Kind, bool) {
 	for _, named := range k {
-		if named.Kind == kind && groupOf(named.APIVersion) == groupOf(apiVersion) {
+		if named.Kind == kind && apiGroupOf(named.APIVersion) == apiGroupOf(apiVersion) {
 			return named, true
 		}
 	}
 	return Kind{}, false
 }
 
-// Counting returns the kind of an owner that says which pods it has. The StatefulSets of Kubernetes
-// are among them: the annotation may ask for pods of theirs.
+// Counting returns the kind of an owner, and whether owners of that kind state their pods by a replica count
+// or a list of names. Kubernetes' StatefulSet is always such a kind, because [KeepAnnotation] may be set on
+// its pods.
 func (r Rules) Counting(owner lease.Reference) (Kind, bool) {
 	ofKubernetes := Kind{APIVersion: appsv1.SchemeGroupVersion.String(), Kind: "StatefulSet", Resource: "statefulsets", Replicas: ".spec.replicas"}
-	kind, ok := append(Kinds{ofKubernetes}, r.Kinds...).find(owner.APIVersion, owner.Kind)
-	return kind, ok && kind.counts()
+	kind, ok := append(Kinds{ofKubernetes}, r.Kinds...).findKind(owner.APIVersion, owner.Kind)
+	return kind, ok && kind.listsPods()
 }
 
-func groupOf(apiVersion string) string {
+func apiGroupOf(apiVersion string) string {
 	group, _, found := strings.Cut(apiVersion, "/")
 	if !found {
-		return "" // the core group
+		return "" // The core group has no name.
 	}
 	return group
 }
 
-// parsePath parses a path such as .spec.replicas (JSONPath without braces). A missing field gives no
-// value.
+// parsePath parses a JSONPath without braces, such as .spec.replicas. When the path is evaluated, a missing
+// field yields no value instead of an error.
 func parsePath(path string) (*jsonpath.JSONPath, error) {
 	parsed := jsonpath.New(path).AllowMissingKeys(true)
 	if path != "" && !strings.HasPrefix(path, ".") {

@@ -8,26 +8,26 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation"
 )
 
-// KindMachine is KubeVirt's kind of a virtual machine that runs or has run
-// (kubevirt.io/api/core/v1), and the kind of its identities.
+// KindMachine is KubeVirt's kind for a running or finished virtual machine (kubevirt.io/api/core/v1). The
+// identity of a virtual machine has the same kind.
 const KindMachine = "VirtualMachineInstance"
 
 const (
 	// KubeVirtGroup is KubeVirt's API group.
 	KubeVirtGroup = "kubevirt.io"
 	// LauncherSelector selects the pods that run virtual machines.
-	LauncherSelector = launcherLabel + "=" + launcher
+	LauncherSelector = launcherLabel + "=" + launcherLabelValue
 
-	launcherLabel = "kubevirt.io"
-	launcher      = "virt-launcher"
+	launcherLabel      = "kubevirt.io"
+	launcherLabelValue = "virt-launcher"
 )
 
-// MachineOf returns the name of the VirtualMachineInstance that the pod runs. A pod
-// without KubeVirt's label is none of a machine's, whatever owner it names: no search
-// for the machine's pods would find it. Neither is one whose owner has a name that no object can have.
+// MachineOf returns the name of the VirtualMachineInstance that the pod runs. A pod without KubeVirt's
+// launcher label belongs to no virtual machine, whatever its owner is, because listing the machine's pods by
+// label would not find it. A pod whose owner has an invalid name belongs to none either.
 func MachineOf(pod metav1.Object) (name string, ok bool) {
 	owner := metav1.GetControllerOf(pod)
-	if owner == nil || owner.Kind != KindMachine || pod.GetLabels()[launcherLabel] != launcher {
+	if owner == nil || owner.Kind != KindMachine || pod.GetLabels()[launcherLabel] != launcherLabelValue {
 		return "", false
 	}
 	if group, _, _ := strings.Cut(owner.APIVersion, "/"); group != KubeVirtGroup || len(validation.IsDNS1123Subdomain(owner.Name)) > 0 {
@@ -36,7 +36,8 @@ func MachineOf(pod metav1.Object) (name string, ok bool) {
 	return owner.Name, true
 }
 
-// InstanceSelector selects the pods of the same VirtualMachineInstance as a pod, and may select others.
+// InstanceSelector returns a label selector that matches all pods of the pod's VirtualMachineInstance, and
+// possibly other pods.
 func InstanceSelector(pod metav1.Object) string {
 	const createdBy = "kubevirt.io/created-by"
 	if uid := pod.GetLabels()[createdBy]; uid != "" {
@@ -45,13 +46,13 @@ func InstanceSelector(pod metav1.Object) string {
 	return LauncherSelector
 }
 
-// IsMigrationTarget reports whether KubeVirt has made the pod for a virtual machine that runs already. The
-// machine uses its addresses on another node until the migration is complete, and cannot change them.
+// IsMigrationTarget reports whether KubeVirt created the pod as the target of a live migration. The virtual
+// machine uses its addresses on the source node until the migration is complete, and cannot change them.
 func IsMigrationTarget(pod metav1.Object) bool {
 	return pod.GetAnnotations()["kubevirt.io/migrationJobName"] != ""
 }
 
-// NamesIPAMClaim reports whether the pod's annotation of Multus refers to an IPAMClaim.
+// NamesIPAMClaim reports whether the pod's Multus networks annotation refers to an IPAMClaim.
 func NamesIPAMClaim(pod metav1.Object) bool {
 	return strings.Contains(pod.GetAnnotations()[nadv1.NetworkAttachmentAnnot], `"ipam-claim-reference"`)
 }

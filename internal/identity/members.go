@@ -11,33 +11,32 @@ import (
 	"k8s.io/apimachinery/pkg/util/json"
 )
 
-// Members are the pods that an owner has or will have. The zero value has every pod.
+// Members is the set of pods that an owner has or will create. The zero value contains every pod.
 type Members struct {
 	names    []string
-	ordinals *ordinals
+	ordinals *ordinalSet
 }
 
-// Wants reports whether the owner has a pod of the name, or will have one.
+// Wants reports whether the owner has, or will create, a pod with this name.
 func (m Members) Wants(pod string) bool {
 	if m.ordinals != nil {
 		_, ordinal, ok := SplitPodName(pod)
-		return !ok || m.ordinals.want(int64(ordinal))
+		return !ok || m.ordinals.contains(int64(ordinal))
 	}
 	return len(m.names) == 0 || slices.Contains(m.names, pod)
 }
 
-// MembersOf returns the pods that an object of the kind has, from its JSON. An object that does not
-// say so has every pod: a missing field or an empty list is no evidence that a pod does not come
-// back.
+// MembersOf reads from the JSON of an owner which pods the owner wants. An owner that does not state its pods
+// wants every pod: a missing field or an empty list does not prove that a pod will not return.
 func (k Kind) MembersOf(object []byte) (Members, error) {
-	if !k.counts() {
+	if !k.listsPods() {
 		return Members{}, nil
 	}
 	var decoded map[string]any
 	if err := json.Unmarshal(object, &decoded); err != nil {
 		return Members{}, err
 	}
-	values, err := valuesAt(k.Replicas+k.Pods, decoded)
+	values, err := valuesAtPath(k.Replicas+k.Pods, decoded)
 	if err != nil || len(values) == 0 {
 		return Members{}, err
 	}
@@ -56,12 +55,12 @@ func (k Kind) MembersOf(object []byte) (Members, error) {
 	if !ok {
 		return Members{}, fmt.Errorf("%s is %v, which is no number of pods", k.Replicas, values[0])
 	}
-	o, err := ordinalsOf(object, replicas)
+	o, err := parseOrdinalSet(object, replicas)
 	return Members{ordinals: o}, err
 }
 
-// valuesAt returns the values at a path, those of a list one by one.
-func valuesAt(path string, object map[string]any) ([]any, error) {
+// valuesAtPath returns the values at a JSONPath in object. A list is flattened into its elements.
+func valuesAtPath(path string, object map[string]any) ([]any, error) {
 	parsed, err := parsePath(path)
 	if err != nil {
 		return nil, err
@@ -86,18 +85,20 @@ func valuesAt(path string, object map[string]any) ([]any, error) {
 	return values, nil
 }
 
-// ordinals are those of an owner's pods: the first ones from start on that are not reserved.
-type ordinals struct {
+// ordinalSet is the set of ordinals that an owner wants: as many as it has replicas, counted from start and
+// skipping the reserved ranges.
+type ordinalSet struct {
 	start, replicas int64
-	reserved        []span // in ascending order
+	reserved        []ordinalRange // The ranges are sorted by their first ordinal.
 }
 
-// span is a range of ordinals with both ends.
-type span struct{ first, last int64 }
+// ordinalRange is an inclusive range of ordinals.
+type ordinalRange struct{ first, last int64 }
 
-// ordinalsOf reads the fields spec.ordinals (KEP-3335) and spec.reserveOrdinals, which OpenKruise's
-// StatefulSets have: ordinals and ranges such as "3-5" that are left out.
-func ordinalsOf(object []byte, replicas int64) (*ordinals, error) {
+// parseOrdinalSet builds the set of ordinals from an owner's JSON. It reads spec.ordinals (KEP-3335) and
+// spec.reserveOrdinals, in which OpenKruise's StatefulSets list the ordinals to skip, singly or as ranges
+// such as "3-5".
+func parseOrdinalSet(object []byte, replicas int64) (*ordinalSet, error) {
 	var set struct {
 		Spec struct {
 			Ordinals struct {
@@ -109,7 +110,7 @@ func ordinalsOf(object []byte, replicas int64) (*ordinals, error) {
 	if err := json.Unmarshal(object, &set); err != nil {
 		return nil, err
 	}
-	o := &ordinals{start: set.Spec.Ordinals.Start, replicas: replicas}
+	o := &ordinalSet{start: set.Spec.Ordinals.Start, replicas: replicas}
 	for _, r := range set.Spec.ReserveOrdinals {
 		first, last, isRange := strings.Cut(r.String(), "-")
 		if !isRange {
@@ -120,19 +121,19 @@ func ordinalsOf(object []byte, replicas int64) (*ordinals, error) {
 		if err != nil || errTo != nil {
 			return nil, fmt.Errorf("spec.reserveOrdinals has %q: want an ordinal, or a range like 3-5", r.String())
 		}
-		o.reserved = append(o.reserved, span{from, to})
+		o.reserved = append(o.reserved, ordinalRange{from, to})
 	}
-	slices.SortFunc(o.reserved, func(x, y span) int { return cmp.Compare(x.first, y.first) })
+	slices.SortFunc(o.reserved, func(x, y ordinalRange) int { return cmp.Compare(x.first, y.first) })
 	return o, nil
 }
 
-func (o *ordinals) want(ordinal int64) bool {
-	return ordinal >= o.start && o.reservedIn(ordinal, ordinal+1) == 0 &&
-		ordinal-o.start-o.reservedIn(o.start, ordinal) < o.replicas
+func (o *ordinalSet) contains(ordinal int64) bool {
+	return ordinal >= o.start && o.countReserved(ordinal, ordinal+1) == 0 &&
+		ordinal-o.start-o.countReserved(o.start, ordinal) < o.replicas
 }
 
-// reservedIn returns how many ordinals in [from, to) are reserved. Ranges may overlap.
-func (o *ordinals) reservedIn(from, to int64) (n int64) {
+// countReserved returns how many ordinals in [from, to) are reserved. Ranges may overlap.
+func (o *ordinalSet) countReserved(from, to int64) (n int64) {
 	for _, s := range o.reserved {
 		first, end := max(s.first, from), min(s.last+1, to)
 		if end > first {

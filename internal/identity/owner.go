@@ -10,16 +10,15 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// TopOwner returns kind and name of the object at the top of the pod's owners, such as
-// its Deployment. The Deployment of a ReplicaSet and the CronJob of a Job follow from
-// the owner's name, so no object is looked up.
+// TopOwner returns the kind and name of the pod's top-level owner, such as its Deployment. It fetches no
+// object: the Deployment of a ReplicaSet and the CronJob of a Job are derived from the direct owner's name.
 func TopOwner(pod *corev1.Pod) (kind, name string) {
 	owner := metav1.GetControllerOf(pod)
 	if owner == nil {
 		return "Pod", pod.Name
 	}
-	if max(len(owner.Kind), len(owner.Name)) > maxReference {
-		return "Pod", pod.Name // no such owner exists
+	if max(len(owner.Kind), len(owner.Name)) > maxOwnerFieldLength {
+		return "Pod", pod.Name // No real owner has such a long kind or name.
 	}
 	hash := pod.Labels[appsv1.DefaultDeploymentUniqueLabelKey]
 	if deployment, ok := strings.CutSuffix(owner.Name, "-"+hash); ok && owner.Kind == "ReplicaSet" && hash != "" {
@@ -33,14 +32,14 @@ func TopOwner(pod *corev1.Pod) (kind, name string) {
 	return owner.Kind, owner.Name
 }
 
-// latestStart is how long after its scheduled time the pod of a CronJob may be created
-// and still be recognized.
-const latestStart = 7 * 24 * time.Hour
+// maxCronJobDelay is the longest delay between a CronJob's scheduled time and the creation of its pod at
+// which the pod is still attributed to the CronJob.
+const maxCronJobDelay = 7 * 24 * time.Hour
 
-// cronJobOf returns the CronJob that created a Job. The Job's name is the CronJob's and
-// the scheduled time in minutes since 1970 (getJobName, package cronjob of
-// kube-controller-manager). A number that is no time shortly before the pod was created
-// is part of a name that a user chose.
+// cronJobOf returns the name of the CronJob that created a Job. Such a Job is named after the CronJob,
+// followed by the scheduled time in minutes since 1970 (getJobName, package cronjob of
+// kube-controller-manager). If the number is not a time shortly before the pod's creation, a user chose the
+// name, and ok is false.
 func cronJobOf(job string, created time.Time) (cronJob string, ok bool) {
 	i := strings.LastIndexByte(job, '-')
 	if i < 1 {
@@ -50,5 +49,5 @@ func cronJobOf(job string, created time.Time) (cronJob string, ok bool) {
 	if err != nil || minutes < 0 || minutes > created.Unix()/60+1 {
 		return "", false
 	}
-	return job[:i], created.Sub(time.Unix(minutes*60, 0)) < latestStart
+	return job[:i], created.Sub(time.Unix(minutes*60, 0)) < maxCronJobDelay
 }

@@ -11,58 +11,58 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
-// RetentionAnnotation of a StatefulSet has its policy in YAML or JSON, with the keys and values of
-// Kubernetes' persistentVolumeClaimRetentionPolicy (KEP-1847).
+// RetentionAnnotation is the StatefulSet annotation that holds its address retention policy, in YAML or JSON.
+// It has the keys and values of Kubernetes' persistentVolumeClaimRetentionPolicy (KEP-1847).
 const RetentionAnnotation = "holdfast.dev/address-retention"
 
-// wantPolicy is the value expected, for errors.
-const wantPolicy = "{whenScaled: Retain, whenDeleted: Retain}, where Delete is the default of each"
+// examplePolicy shows a valid policy in error messages.
+const examplePolicy = "{whenScaled: Retain, whenDeleted: Retain}, where Delete is the default of each"
 
-// The keys of the policy.
+// These are the keys of a retention policy.
 const (
-	keyScaled  = "whenScaled"
-	keyDeleted = "whenDeleted"
+	keyWhenScaled  = "whenScaled"
+	keyWhenDeleted = "whenDeleted"
 )
 
 // RetentionPolicy says which addresses are kept without a pod.
 type RetentionPolicy struct {
-	// WhenScaled keeps those of ordinals that the StatefulSet does not want.
+	// WhenScaled keeps the addresses of the pods that a scale-down removes.
 	WhenScaled bool
-	// WhenDeleted keeps those of all ordinals after the StatefulSet is deleted.
+	// WhenDeleted keeps the addresses of all pods after the StatefulSet is deleted.
 	WhenDeleted bool
 }
 
-// ParseRetention returns the policy of an annotation. The error names all unknown keys and values in one
-// line. The policy beside it has the others.
+// ParseRetention parses the value of [RetentionAnnotation]. The error names all unknown keys and values in
+// one line. Even with an error, the returned policy contains the valid settings.
 func ParseRetention(text string) (RetentionPolicy, error) {
 	var p RetentionPolicy
 	var fields map[string]any
 	if err := yaml.UnmarshalStrict([]byte(text), &fields); err != nil {
-		return p, fmt.Errorf("is not valid: want %s", wantPolicy)
+		return p, fmt.Errorf("is not valid: want %s", examplePolicy)
 	}
 	var faults []string
 	for _, key := range slices.Sorted(maps.Keys(fields)) {
-		retain, known := actionOf(fields[key])
+		retain, known := parseRetentionAction(fields[key])
 		switch {
-		case key != keyScaled && key != keyDeleted:
+		case key != keyWhenScaled && key != keyWhenDeleted:
 			faults = append(faults, fmt.Sprintf("unknown key %q", key))
 		case !known:
-			value, _ := json.Marshal(fields[key]) // it was JSON before
+			value, _ := json.Marshal(fields[key]) // Marshaling cannot fail: the value was decoded from JSON.
 			faults = append(faults, fmt.Sprintf("unknown value %s of %s", value, key))
-		case key == keyScaled:
+		case key == keyWhenScaled:
 			p.WhenScaled = retain
 		default:
 			p.WhenDeleted = retain
 		}
 	}
 	if len(faults) > 0 {
-		return p, fmt.Errorf("%s: want %s", strings.Join(faults, ", "), wantPolicy)
+		return p, fmt.Errorf("%s: want %s", strings.Join(faults, ", "), examplePolicy)
 	}
 	return p, nil
 }
 
-// actionOf decodes Retain or Delete.
-func actionOf(value any) (retain, known bool) {
+// parseRetentionAction decodes Retain or Delete.
+func parseRetentionAction(value any) (retain, known bool) {
 	switch value {
 	case string(appsv1.RetainPersistentVolumeClaimRetentionPolicyType):
 		return true, true

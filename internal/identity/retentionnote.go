@@ -8,23 +8,24 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// The annotations of a SpiderEndpoint, see [RetentionNote].
+// These annotations of a SpiderEndpoint store its [RetentionNote].
 const (
 	RetainedAfterAnnotation = "holdfast.dev/retained-after"
 	RetainedSinceAnnotation = "holdfast.dev/retained-since"
 )
 
-// Retention is what a StatefulSet says of the addresses of ordinals that it does not want. The zero value
+// Retention is the retention policy of a StatefulSet together with the StatefulSet's UID. The zero value
 // stands for a StatefulSet that does not exist.
 type Retention struct {
 	UID string
 	RetentionPolicy
 }
 
-// RetentionOf returns the policy of a StatefulSet. An invalid annotation counts as far as it is valid.
+// RetentionOf returns the retention policy of a StatefulSet. If the annotation is partly invalid, its valid
+// settings apply.
 //
-// Kubernetes keeps the volumes of a StatefulSet that is deleted with --cascade=orphan, whatever
-// whenDeleted is. So are the addresses that the StatefulSet keeps itself.
+// Kubernetes keeps the volumes of a StatefulSet that is deleted with --cascade=orphan, regardless of
+// whenDeleted. In the same way, such a deletion keeps the addresses that whenScaled retains.
 func RetentionOf(set *appsv1.StatefulSet) Retention {
 	s := Retention{UID: string(set.UID)}
 	if text, ok := set.Annotations[RetentionAnnotation]; ok {
@@ -36,41 +37,42 @@ func RetentionOf(set *appsv1.StatefulSet) Retention {
 	return s
 }
 
-// Deleted returns what is left to say once the StatefulSet is deleted: it is one that wants no
-// ordinal.
+// Deleted returns the policy that applies after the StatefulSet's deletion. A deleted StatefulSet is treated
+// as scaled to zero, with WhenDeleted in the place of WhenScaled.
 func (s Retention) Deleted() Retention {
 	s.WhenScaled = s.WhenDeleted
 	return s
 }
 
-// RetentionNote is the note about the policy on the endpoint of a StatefulSet's pod.
+// RetentionNote records a StatefulSet's retention policy in annotations of the endpoint of one of its pods.
 type RetentionNote struct {
-	// After is the UID of the StatefulSet after whose deletion the addresses are kept, empty if
-	// they end with it.
+	// After is the UID of the StatefulSet whose deletion the addresses survive. It is empty if they are
+	// released when the StatefulSet is deleted.
 	After string
-	// Since is the time from which on they are kept although no StatefulSet wants the pod, empty
-	// if one does. It is for people only.
+	// Since is the time since which the addresses have been retained although no StatefulSet wants the pod.
+	// It is empty while the pod is wanted, and is informational only.
 	Since string
 }
 
-// RetentionNoteOf returns the note of an endpoint.
+// RetentionNoteOf reads the retention note from an endpoint's annotations.
 func RetentionNoteOf(endpoint metav1.Object) RetentionNote {
 	of := endpoint.GetAnnotations()
 	return RetentionNote{After: of[RetainedAfterAnnotation], Since: of[RetainedSinceAnnotation]}
 }
 
-// Keeps reports whether an ordinal that the StatefulSet does not want keeps its addresses. after is
-// [RetentionNote].After of its endpoint. If it names an earlier StatefulSet, this one has not had a pod of
-// the ordinal yet, and so has not scaled it down.
+// Keeps reports whether a pod that the StatefulSet does not want keeps its addresses. after is
+// [RetentionNote].After of the pod's endpoint. If after is the UID of an earlier StatefulSet of the same
+// name, the current StatefulSet has never had this pod, so the pod does not count as scaled down.
 func (s Retention) Keeps(after string) bool {
 	if s.UID == "" {
 		return after != ""
 	}
-	return s.WhenScaled || s.WhenDeleted && after != "" && after != s.UID
+	keptFromEarlierSet := s.WhenDeleted && after != "" && after != s.UID
+	return s.WhenScaled || keptFromEarlierSet
 }
 
-// Next returns what the endpoint should say that says was. wanted is whether the StatefulSet wants
-// the ordinal.
+// Next returns the note that an endpoint should carry, given its current note was. wanted is whether the
+// StatefulSet wants the pod's ordinal.
 func (s Retention) Next(was RetentionNote, wanted bool, now time.Time) RetentionNote {
 	next := was
 	switch {

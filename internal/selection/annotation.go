@@ -11,22 +11,20 @@ import (
 	"strings"
 )
 
-// The annotations that a selection reads. Their values are JSON; unknown keys are ignored, as
-// by Spiderpool.
+// Pool selection reads these annotations. Their values are JSON. Unknown keys are ignored, as they are by
+// Spiderpool.
 const (
-	// PoolListAnnotation of a pod names pools by interface:
-	// [{"interface":"eth0","ipv4":["a"],"ipv6":["b"],"cleangateway":false}].
-	// Without interface in any element, the first is for eth0, the second for
-	// the pod's first further network, and so on.
+	// PoolListAnnotation is the pod annotation that names pools for each interface:
+	// [{"interface":"eth0","ipv4":["a"],"ipv6":["b"],"cleangateway":false}]. If no element has the key
+	// "interface", the first element is for eth0, the second for the pod's first secondary network, and so
+	// on.
 	PoolListAnnotation = "ipam.spidernet.io/ippools"
-	// PoolAnnotation of a pod names pools for whatever interface:
-	// {"ipv4":["a"],"ipv6":["b"]}.
+	// PoolAnnotation is the pod annotation that names pools for all interfaces: {"ipv4":["a"],"ipv6":["b"]}.
 	PoolAnnotation = "ipam.spidernet.io/ippool"
-	// RoutesAnnotation of a pod asks for routes:
-	// [{"dst":"10.7.0.0/16","gw":"10.6.0.2"}].
+	// RoutesAnnotation is the pod annotation that requests routes: [{"dst":"10.7.0.0/16","gw":"10.6.0.2"}].
 	RoutesAnnotation = "ipam.spidernet.io/routes"
-	// NamespaceIPv4Annotation and NamespaceIPv6Annotation of a namespace name
-	// pools for its pods: ["a"].
+	// NamespaceIPv4Annotation and NamespaceIPv6Annotation are the namespace annotations that name pools for
+	// the namespace's pods: ["a"].
 	NamespaceIPv4Annotation = "ipam.spidernet.io/default-ipv4-ippool"
 	NamespaceIPv6Annotation = "ipam.spidernet.io/default-ipv6-ippool"
 
@@ -34,44 +32,44 @@ const (
 	subnetListAnnotation = "ipam.spidernet.io/subnets"
 )
 
-// The values expected, for errors.
+// Error messages show these examples of valid values.
 const (
-	wantPoolList = `[{"interface":"eth0","ipv4":["POOL"]}]`
-	wantPool     = `{"ipv4":["POOL"]}`
-	wantNames    = `["POOL"]`
-	wantRoutes   = `[{"dst":"10.7.0.0/16","gw":"10.6.0.2"}]`
+	examplePoolList  = `[{"interface":"eth0","ipv4":["POOL"]}]`
+	examplePool      = `{"ipv4":["POOL"]}`
+	examplePoolNames = `["POOL"]`
+	exampleRoutes    = `[{"dst":"10.7.0.0/16","gw":"10.6.0.2"}]`
 )
 
 // Route is a route that a pod asks for.
 type Route struct {
-	// Destination is a network, its host bits zero.
+	// Destination is a network prefix whose host bits are zero.
 	Destination netip.Prefix
-	// Gateway is of the same IP version.
+	// Gateway has the same IP version as Destination.
 	Gateway netip.Addr
 }
 
-func ofPod(key string) string { return "annotation " + key + " of the pod" }
+func describePodAnnotation(key string) string { return "annotation " + key + " of the pod" }
 
-// podAnnotation returns the pools of the pod's annotation ippool. If it exists, it must name at
-// least one.
-func (in *Input) podAnnotation() (names, error) {
+// poolsFromPoolAnnotation returns the pool names in the pod's [PoolAnnotation]. If the annotation is present,
+// it must name at least one pool.
+func (in *Input) poolsFromPoolAnnotation() (poolNameList, error) {
 	text, ok := in.Pod.Annotations[PoolAnnotation]
 	if !ok {
-		return names{}, nil
+		return poolNameList{}, nil
 	}
-	from := ofPod(PoolAnnotation)
+	from := describePodAnnotation(PoolAnnotation)
 	var value struct {
 		IPv4 []string `json:"ipv4"`
 		IPv6 []string `json:"ipv6"`
 	}
-	if err := decode(from, text, wantPool, &value); err != nil {
-		return names{}, err
+	if err := decodeAnnotation(from, text, examplePool, &value); err != nil {
+		return poolNameList{}, err
 	}
-	said := names{from: from, ipv4: value.IPv4, ipv6: value.IPv6, byPod: true}
-	return said, said.validate(text, wantPool)
+	pools := poolNameList{source: from, ipv4: value.IPv4, ipv6: value.IPv6, namedByPod: true}
+	return pools, pools.checkNotEmpty(text, examplePool)
 }
 
-// interfacePools is an element of the annotation ippools.
+// interfacePools is an element of the list in [PoolListAnnotation].
 type interfacePools struct {
 	Interface    string   `json:"interface"`
 	IPv4         []string `json:"ipv4"`
@@ -79,54 +77,55 @@ type interfacePools struct {
 	CleanGateway bool     `json:"cleangateway"`
 }
 
-// podList returns the pools that the pod's annotation ippools names for the interface. If it
-// exists, it must name pools for every interface.
-func (in *Input) podList() (names, error) {
+// poolsFromListAnnotation returns the pool names that the pod's [PoolListAnnotation] gives for the interface.
+// If the annotation is present, it must name pools for every interface.
+func (in *Input) poolsFromListAnnotation() (poolNameList, error) {
 	for _, key := range []string{subnetListAnnotation, subnetAnnotation} {
 		if _, ok := in.Pod.Annotations[key]; ok {
-			return names{}, &InputError{Where: ofPod(key), Reason: "pools are not made from subnets here: create a SpiderIPPool and name it in the annotation " + PoolAnnotation}
+			return poolNameList{}, &InputError{Where: describePodAnnotation(key), Reason: "pools are not made from subnets here: create a SpiderIPPool and name it in the annotation " + PoolAnnotation}
 		}
 	}
 	text, ok := in.Pod.Annotations[PoolListAnnotation]
 	if !ok {
-		return names{}, nil
+		return poolNameList{}, nil
 	}
-	from := ofPod(PoolListAnnotation)
+	from := describePodAnnotation(PoolListAnnotation)
 	var list []interfacePools
-	if err := decode(from, text, wantPoolList, &list); err != nil {
-		return names{}, err
+	if err := decodeAnnotation(from, text, examplePoolList, &list); err != nil {
+		return poolNameList{}, err
 	}
-	element, reason := in.elementFor(list)
+	element, reason := in.findInterfacePools(list)
 	if reason != "" {
-		return names{}, &InputError{Where: from, Reason: reason}
+		return poolNameList{}, &InputError{Where: from, Reason: reason}
 	}
-	said := names{from: from, ipv4: element.IPv4, ipv6: element.IPv6, cleanGateway: element.CleanGateway, byPod: true}
-	return said, said.validate(text, wantPoolList)
+	pools := poolNameList{source: from, ipv4: element.IPv4, ipv6: element.IPv6, cleanGateway: element.CleanGateway, namedByPod: true}
+	return pools, pools.checkNotEmpty(text, examplePoolList)
 }
 
-// elementFor returns the element for the interface, or the reason why there is none.
-func (in *Input) elementFor(list []interfacePools) (element interfacePools, reason string) {
+// findInterfacePools returns the element of [PoolListAnnotation] that applies to the interface, or the reason
+// why no element does.
+func (in *Input) findInterfacePools(list []interfacePools) (element interfacePools, reason string) {
 	seen := map[string]bool{}
 	for _, e := range list {
 		if e.Interface != "" && seen[e.Interface] {
 			return element, fmt.Sprintf("interface %q appears twice: put its pools into one element", e.Interface)
 		}
 		seen[e.Interface] = true
-		if means(in.Pod, e.Interface, in.Interface) {
+		if refersToInterface(in.Pod, e.Interface, in.Interface) {
 			element = e
 		}
 	}
 	switch unnamed := seen[""]; {
 	case len(list) == 0:
-		return element, "the list is empty: want " + wantPoolList
+		return element, "the list is empty: want " + examplePoolList
 	case unnamed && (len(seen) > 1):
 		return element, "some elements have an interface and some have none: name all interfaces or none"
 	case !unnamed && element.Interface == "":
-		return element, fmt.Sprintf("no element is for interface %q: add one%s", in.Interface, machineHint(in.Pod))
+		return element, fmt.Sprintf("no element is for interface %q: add one%s", in.Interface, machineInterfaceHint(in.Pod))
 	case !unnamed:
 		return element, ""
 	}
-	n, ok := in.place()
+	n, ok := in.interfaceIndex()
 	if !ok {
 		return element, fmt.Sprintf("the elements have no interface, and the position of interface %q is unknown: name the interface in each element", in.Interface)
 	}
@@ -136,49 +135,49 @@ func (in *Input) elementFor(list []interfacePools) (element interfacePools, reas
 	return list[n], ""
 }
 
-// place returns the index of the interface in the pod: 0 for eth0, 1 for the interface of the
-// first further network.
-func (in *Input) place() (int, bool) {
+// interfaceIndex returns the position of the interface in the pod: 0 for eth0, 1 for the first secondary
+// network, and so on.
+func (in *Input) interfaceIndex() (int, bool) {
 	if in.Interface == firstInterface {
 		return 0, true
 	}
-	if n, err := in.furtherNetworks(); err == nil {
+	if n, err := in.secondaryNetworks(); err == nil {
 		for i, network := range n {
 			if network.Interface == in.Interface {
 				return i + 1, true
 			}
 		}
 	}
-	digits, ok := strings.CutPrefix(in.Interface, furtherInterfaces)
+	digits, ok := strings.CutPrefix(in.Interface, secondaryInterfacePrefix)
 	n, err := strconv.Atoi(digits)
 	return n, ok && err == nil && n > 0
 }
 
-// last reports whether no interface comes after this one.
-func (in *Input) last() bool {
-	n, ok := in.place()
-	networks, err := in.furtherNetworks()
+// isLastInterface reports whether the interface is the pod's last interface.
+func (in *Input) isLastInterface() bool {
+	n, ok := in.interfaceIndex()
+	networks, err := in.secondaryNetworks()
 	return ok && err == nil && n >= len(networks)
 }
 
-// namespaceAnnotations returns the pools that the namespace's annotations name.
-func (in *Input) namespaceAnnotations() (names, error) {
-	said := names{from: "annotation " + NamespaceIPv4Annotation + " or " + NamespaceIPv6Annotation + " of namespace " + in.Pod.Namespace}
-	for key, list := range map[string]*[]string{NamespaceIPv4Annotation: &said.ipv4, NamespaceIPv6Annotation: &said.ipv6} {
+// poolsFromNamespace returns the pools that the namespace's annotations name.
+func (in *Input) poolsFromNamespace() (poolNameList, error) {
+	pools := poolNameList{source: "annotation " + NamespaceIPv4Annotation + " or " + NamespaceIPv6Annotation + " of namespace " + in.Pod.Namespace}
+	for key, list := range map[string]*[]string{NamespaceIPv4Annotation: &pools.ipv4, NamespaceIPv6Annotation: &pools.ipv6} {
 		text, ok := in.Namespace.Annotations[key]
 		if !ok {
 			continue
 		}
-		if err := decode("annotation "+key+" of namespace "+in.Pod.Namespace, text, wantNames, list); err != nil {
-			return names{}, err
+		if err := decodeAnnotation("annotation "+key+" of namespace "+in.Pod.Namespace, text, examplePoolNames, list); err != nil {
+			return poolNameList{}, err
 		}
 	}
-	return said, nil
+	return pools, nil
 }
 
-// validate returns an error if no pool is named in the text of an annotation. The pool may
-// be under a key that means nothing.
-func (n *names) validate(text, want string) error {
+// checkNotEmpty returns an error if an annotation names no pool. The error lists the unknown keys in the
+// annotation's text, because the pool may be under a misspelled key.
+func (n *poolNameList) checkNotEmpty(text, want string) error {
 	if len(n.ipv4)+len(n.ipv6) > 0 {
 		return nil
 	}
@@ -186,11 +185,11 @@ func (n *names) validate(text, want string) error {
 	if keys := unknownKeys(text); len(keys) > 0 {
 		reason += fmt.Sprintf(", and has unknown keys: %s", strings.Join(keys, ", "))
 	}
-	return &InputError{Where: n.from, Reason: reason + ": want " + want}
+	return &InputError{Where: n.source, Reason: reason + ": want " + want}
 }
 
-// unknownKeys returns the keys of a JSON object, or of the objects in a list, that an
-// annotation with pools does not have. Like package json, it ignores their case.
+// unknownKeys returns the keys in a pool annotation that Holdfast does not know. text is a JSON object or a
+// list of objects. Keys are compared without case, as in package json.
 func unknownKeys(text string) []string {
 	var one map[string]json.RawMessage
 	var list []map[string]json.RawMessage
@@ -203,7 +202,7 @@ func unknownKeys(text string) []string {
 	for _, object := range list {
 		for key := range object {
 			if !slices.Contains([]string{"interface", "ipv4", "ipv6", "cleangateway"}, strings.ToLower(key)) {
-				unknown[quoted(key)] = true
+				unknown[quoteName(key)] = true
 			}
 		}
 	}
@@ -216,12 +215,12 @@ func parseRoutes(annotations map[string]string) ([]Route, error) {
 	if !ok {
 		return nil, nil
 	}
-	from := ofPod(RoutesAnnotation)
+	from := describePodAnnotation(RoutesAnnotation)
 	var list []struct {
 		Dst string `json:"dst"`
 		Gw  string `json:"gw"`
 	}
-	if err := decode(from, text, wantRoutes, &list); err != nil {
+	if err := decodeAnnotation(from, text, exampleRoutes, &list); err != nil {
 		return nil, err
 	}
 	var routes []Route
@@ -242,17 +241,17 @@ func parseRoutes(annotations map[string]string) ([]Route, error) {
 	return routes, nil
 }
 
-// decode parses the JSON value of an annotation.
-func decode(from, text, want string, into any) error {
+// decodeAnnotation parses the JSON value of an annotation.
+func decodeAnnotation(from, text, want string, into any) error {
 	err := json.Unmarshal([]byte(text), into)
 	if err == nil {
 		return nil
 	}
-	return &InputError{Where: from, Reason: fmt.Sprintf("invalid format: %s: want JSON like %s", plain(err), want)}
+	return &InputError{Where: from, Reason: fmt.Sprintf("invalid format: %s: want JSON like %s", describeJSONError(err), want)}
 }
 
-// plain returns the text of a JSON error without the names of Go types.
-func plain(err error) string {
+// describeJSONError returns the message of a JSON error without the names of Go types.
+func describeJSONError(err error) string {
 	wrong, ok := errors.AsType[*json.UnmarshalTypeError](err)
 	switch {
 	case !ok:

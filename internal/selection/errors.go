@@ -16,7 +16,7 @@ type InputError struct {
 	// Where is what the user has to correct, such as "annotation ipam.spidernet.io/ippool of
 	// the pod".
 	Where string
-	// Reason is the mistake, and the value that is expected.
+	// Reason describes the mistake and the expected value.
 	Reason string
 }
 
@@ -29,7 +29,7 @@ type RefusedError struct {
 	Version int64
 	// From is where the pools are named, see [Selection.From].
 	From string
-	// Refused are these pools.
+	// Refused lists the named pools, each with the reason why it cannot be used.
 	Refused []Refusal
 }
 
@@ -44,7 +44,7 @@ type Refusal struct {
 // each attempt to start the pod repeats the message.
 const maxReasons = 50
 
-// Error has the reason of each pool, and what the user can do.
+// Error lists why each pool was refused, and what the user can do.
 func (e *RefusedError) Error() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "none of the IPv%d pools named by %s can be used", e.Version, e.From)
@@ -55,8 +55,7 @@ func (e *RefusedError) Error() string {
 	return b.String()
 }
 
-// Reasons returns the refusals as text, "pool a is disabled; pool b ...", and of a long list
-// only the beginning.
+// Reasons formats refusals as "pool a is disabled; pool b ...". A long list is truncated.
 func Reasons(refused []Refusal) string {
 	var each []string
 	for _, r := range refused[:min(len(refused), maxReasons)] {
@@ -68,13 +67,13 @@ func Reasons(refused []Refusal) string {
 	return strings.Join(each, "; ")
 }
 
-// longestName is the length of the longest object name in Kubernetes (RFC 1123).
-const longestName = 253
+// maxNameLength is the length of the longest object name in Kubernetes (RFC 1123).
+const maxNameLength = 253
 
-// quoted returns a name in quotes, cut off if it is too long for an object name.
-func quoted(name string) string {
-	if len(name) > longestName {
-		return strconv.Quote(name[:longestName]) + "..."
+// quoteName returns a name in quotes, cut off if it is too long for an object name.
+func quoteName(name string) string {
+	if len(name) > maxNameLength {
+		return strconv.Quote(name[:maxNameLength]) + "..."
 	}
 	return strconv.Quote(name)
 }

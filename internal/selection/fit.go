@@ -14,10 +14,10 @@ import (
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 )
 
-// unfit returns why the pool cannot be used for this interface, or an empty text. It does not
-// check for free addresses: their number changes faster than any cache. If there are none, the
-// caller tries the next pool.
-func (in *Input) unfit(pool *v2beta1.SpiderIPPool, version int64) string {
+// refusalReason returns why the pool cannot be used for this interface, or an empty string. It does not check
+// for free addresses, whose number changes faster than any cache: if the pool is full, the caller tries the
+// next pool.
+func (in *Input) refusalReason(pool *v2beta1.SpiderIPPool, version int64) string {
 	if pool.DeletionTimestamp != nil {
 		return "is being deleted"
 	}
@@ -31,7 +31,9 @@ func (in *Input) unfit(pool *v2beta1.SpiderIPPool, version int64) string {
 	default:
 		return fmt.Sprintf("is an IPv%d pool (spec.subnet is %s)", family, pool.Spec.Subnet)
 	}
-	for _, check := range []func(*v2beta1.SpiderIPPool) string{in.unfitNode, in.unfitPart, in.unfitNamespace, in.unfitPod, in.unfitNetwork, in.unfitMaster} {
+	for _, check := range []func(*v2beta1.SpiderIPPool) string{
+		in.nodeMismatch, in.perNodeMismatch, in.namespaceMismatch, in.podMismatch, in.networkMismatch, in.masterMismatch,
+	} {
 		if reason := check(pool); reason != "" {
 			return reason
 		}
@@ -39,15 +41,15 @@ func (in *Input) unfit(pool *v2beta1.SpiderIPPool, version int64) string {
 	return ""
 }
 
-// OutOfPlace returns why an address of the pool is of no use on the pod's node: the pool is for
-// other nodes, or for another network. It returns an empty text if the pool fits.
+// OutOfPlace returns why the pool's addresses would not work on the pod's node: the pool is for other nodes,
+// or for another network. It returns an empty string if the pool fits.
 func (in *Input) OutOfPlace(pool *v2beta1.SpiderIPPool) string {
-	return cmp.Or(in.unfitNode(pool), in.unfitPart(pool), in.unfitNetwork(pool))
+	return cmp.Or(in.nodeMismatch(pool), in.perNodeMismatch(pool), in.networkMismatch(pool))
 }
 
 // IsForNode reports whether spec.nodeName and spec.nodeAffinity of a pool allow a node.
 func IsForNode(pool *v2beta1.SpiderIPPool, node *corev1.Node) bool {
-	return (&Input{Node: node}).unfitNode(pool) == ""
+	return (&Input{Node: node}).nodeMismatch(pool) == ""
 }
 
 // IsForNamespace reports whether spec.namespaceName and spec.namespaceAffinity of a pool allow a namespace.
@@ -56,17 +58,18 @@ func IsForNamespace(pool *v2beta1.SpiderIPPool, name string, labels map[string]s
 		Pod:       &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: name}},
 		Namespace: &metav1.PartialObjectMetadata{ObjectMeta: metav1.ObjectMeta{Labels: labels}},
 	}
-	return in.unfitNamespace(pool) == ""
+	return in.namespaceMismatch(pool) == ""
 }
 
-func (in *Input) unfitPart(pool *v2beta1.SpiderIPPool) string {
+func (in *Input) perNodeMismatch(pool *v2beta1.SpiderIPPool) string {
 	if _, err := pool.Spec.OnNode(in.Node.Labels); err != nil {
 		return fmt.Sprintf("has no part for node %s (spec.perNode): %v", in.Node.Name, err)
 	}
 	return ""
 }
 
-// OutOfPart returns a reason if an address of the pool is in the part of another node, or an empty text.
+// OutOfPart returns a reason if the pool is divided among the nodes (spec.perNode) and the address lies
+// outside this node's part. Otherwise it returns an empty string.
 func (in *Input) OutOfPart(pool *v2beta1.SpiderIPPool, addr netip.Addr) string {
 	if part, err := pool.Spec.OnNode(in.Node.Labels); pool.Spec.PerNode != nil && err == nil && !part.Has(addr) {
 		return fmt.Sprintf("gives node %s the part %s (spec.perNode)", in.Node.Name, part.Subnet)
@@ -74,32 +77,32 @@ func (in *Input) OutOfPart(pool *v2beta1.SpiderIPPool, addr netip.Addr) string {
 	return ""
 }
 
-func (in *Input) unfitNode(pool *v2beta1.SpiderIPPool) string {
+func (in *Input) nodeMismatch(pool *v2beta1.SpiderIPPool) string {
 	if len(pool.Spec.NodeName) > 0 {
-		return withWords(unlisted("nodeName", pool.Spec.NodeName, "node", in.Node.Name), "unmatched Node name of IPPool "+pool.Name)
+		return appendSpiderpoolWording(reasonIfNotListed("nodeName", pool.Spec.NodeName, "node", in.Node.Name), "unmatched Node name of IPPool "+pool.Name)
 	}
-	return unmatched("nodeAffinity", pool.Spec.NodeAffinity, "node", in.Node.Name, in.Node.Labels)
+	return reasonIfLabelsMismatch("nodeAffinity", pool.Spec.NodeAffinity, "node", in.Node.Name, in.Node.Labels)
 }
 
-func (in *Input) unfitNamespace(pool *v2beta1.SpiderIPPool) string {
+func (in *Input) namespaceMismatch(pool *v2beta1.SpiderIPPool) string {
 	if len(pool.Spec.NamespaceName) > 0 {
-		return unlisted("namespaceName", pool.Spec.NamespaceName, "namespace", in.Pod.Namespace)
+		return reasonIfNotListed("namespaceName", pool.Spec.NamespaceName, "namespace", in.Pod.Namespace)
 	}
-	return unmatched("namespaceAffinity", pool.Spec.NamespaceAffinity, "namespace", in.Pod.Namespace, in.Namespace.Labels)
+	return reasonIfLabelsMismatch("namespaceAffinity", pool.Spec.NamespaceAffinity, "namespace", in.Pod.Namespace, in.Namespace.Labels)
 }
 
-func (in *Input) unfitPod(pool *v2beta1.SpiderIPPool) string {
-	return unmatched("podAffinity", pool.Spec.PodAffinity, "pod", in.Pod.Name, in.Pod.Labels)
+func (in *Input) podMismatch(pool *v2beta1.SpiderIPPool) string {
+	return reasonIfLabelsMismatch("podAffinity", pool.Spec.PodAffinity, "pod", in.Pod.Name, in.Pod.Labels)
 }
 
-func (in *Input) unfitNetwork(pool *v2beta1.SpiderIPPool) string {
+func (in *Input) networkMismatch(pool *v2beta1.SpiderIPPool) string {
 	if len(pool.Spec.MultusName) == 0 {
 		return ""
 	}
 	same := fmt.Sprintf("the spec.multusName %v in the IPPool %s used by the Pod interface %s is not matched", pool.Spec.MultusName, pool.Name, in.Interface)
-	network, err := in.networkOf()
+	network, err := in.interfaceNetwork()
 	if err != nil {
-		return withWords("is only for networks of spec.multusName, and "+err.Error(), same)
+		return appendSpiderpoolWording("is only for networks of spec.multusName, and "+err.Error(), same)
 	}
 	var listed []string
 	for _, name := range pool.Spec.MultusName {
@@ -108,25 +111,26 @@ func (in *Input) unfitNetwork(pool *v2beta1.SpiderIPPool) string {
 		}
 		listed = append(listed, name)
 	}
-	return withWords(unlisted("multusName", listed, "network", network), same)
+	return appendSpiderpoolWording(reasonIfNotListed("multusName", listed, "network", network), same)
 }
 
-// withWords adds Spiderpool's words for a reason, if there is one. Alerts look for them.
-func withWords(reason, words string) string {
+// appendSpiderpoolWording appends Spiderpool's wording to a reason, because existing alerts match that
+// wording. An empty reason stays empty.
+func appendSpiderpoolWording(reason, words string) string {
 	if reason == "" {
 		return ""
 	}
 	return reason + ": " + words
 }
 
-func unlisted(field string, listed []string, what, name string) string {
+func reasonIfNotListed(field string, listed []string, what, name string) string {
 	if slices.Contains(listed, name) {
 		return ""
 	}
 	return fmt.Sprintf("is not for %s %s (spec.%s)", what, name, field)
 }
 
-func unmatched(field string, selector *metav1.LabelSelector, what, name string, of map[string]string) string {
+func reasonIfLabelsMismatch(field string, selector *metav1.LabelSelector, what, name string, of map[string]string) string {
 	if selector == nil {
 		return ""
 	}

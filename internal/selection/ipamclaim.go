@@ -8,21 +8,21 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/identity"
 )
 
-// IPAMClaim is the claim that owns the addresses of an interface, with its status.ips.
+// IPAMClaim holds the name and the status.ips of the IPAMClaim that owns an interface's addresses.
 type IPAMClaim struct {
 	Name string
 	IPs  []string
 }
 
-// IPAMClaims returns the names of the claims that a pod refers to, by interface. A claim serves one
-// interface, and KubeVirt's ipam-extensions give the same reference to all interfaces of a machine in one
-// network. It then belongs to the interface that it is named after, or to the first one. The others get an
-// empty name.
+// IPAMClaims returns the names of the IPAMClaims that a pod refers to, by interface. An IPAMClaim serves only
+// one interface, but KubeVirt's ipam-extensions put the same reference on all interfaces that a virtual
+// machine has in one network. The IPAMClaim then goes to the interface that it is named after, or else to the
+// first interface. The other interfaces map to an empty name.
 func IPAMClaims(pod *corev1.Pod) map[string]string {
 	if !identity.NamesIPAMClaim(pod) {
 		return nil
 	}
-	networks, _ := (&Input{Pod: pod}).furtherNetworks() // Multus refuses an invalid annotation
+	networks, _ := (&Input{Pod: pod}).secondaryNetworks() // Multus rejects an invalid annotation.
 	names, served := map[string]string{}, map[string]string{}
 	for _, n := range networks {
 		if n.IPAMClaim == "" {
@@ -39,22 +39,24 @@ func IPAMClaims(pod *corev1.Pod) map[string]string {
 	return names
 }
 
-// IsNamedAfter reports whether a claim is called MACHINE.NETWORK for an interface of a virtual machine's pod.
-func IsNamedAfter(claim string, pod *corev1.Pod, ifname string) bool {
+// IsNamedAfter reports whether an IPAMClaim's name is MACHINE.NETWORK, where MACHINE is the pod's virtual
+// machine and NETWORK is the machine's network on the interface ifname.
+func IsNamedAfter(ipamClaim string, pod *corev1.Pod, ifname string) bool {
 	machine, _ := identity.MachineOf(pod)
-	network, ok := strings.CutPrefix(claim, machine+".")
-	return ok && MachineInterface(strings.ReplaceAll(network, ".", "_")) == ifname // a claim has a dot for each underscore
+	network, ok := strings.CutPrefix(ipamClaim, machine+".")
+	// An IPAMClaim's name has a dot for each underscore in the network's name.
+	return ok && MachineInterface(strings.ReplaceAll(network, ".", "_")) == ifname
 }
 
-// claimedAddresses returns the addresses of the interface's IPAMClaim.
-func (in *Input) claimedAddresses() ([]Choice, error) {
+// addressesFromIPAMClaim returns the addresses of the interface's IPAMClaim.
+func (in *Input) addressesFromIPAMClaim() ([]Choice, error) {
 	if in.IPAMClaim.Name == "" {
 		return nil, nil
 	}
-	if others, _ := in.multusAddresses(); len(others) > 0 {
-		return nil, &InputError{Where: ofPod(networksAnnotation), Reason: "the element of " + in.Interface + " has both ips and ipam-claim-reference: remove one"}
+	if others, _ := in.addressesFromMultus(); len(others) > 0 {
+		return nil, &InputError{Where: describePodAnnotation(networksAnnotation), Reason: "the element of " + in.Interface + " has both ips and ipam-claim-reference: remove one"}
 	}
-	choices, err := parseChoices("status.ips of IPAMClaim "+in.IPAMClaim.Name, in.IPAMClaim.IPs)
+	choices, err := parseStaticAddresses("status.ips of IPAMClaim "+in.IPAMClaim.Name, in.IPAMClaim.IPs)
 	for i := range choices {
 		choices[i].Binding = true
 	}

@@ -8,31 +8,32 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/dranet"
 )
 
-// CheckNetwork returns an [*InputError] if the pod names a Multus network of another namespace for
-// the interface, and the network's namespace is not among the shared ones: a list with commas, empty
-// for all namespaces. Multus has such a check for further interfaces only. Of the input, it needs
-// Pod, Interface and ClusterNetwork.
+// CheckNetwork returns an [*InputError] if the pod attaches the interface to a Multus network of another
+// namespace, unless that namespace is shared. shared is a comma-separated list of namespaces; an empty list
+// shares all. Multus itself checks this only for secondary interfaces. Only the fields Pod, Interface and
+// ClusterNetwork have to be set.
 func (in *Input) CheckNetwork(shared string) error {
 	key := networksAnnotation
 	if in.Interface == firstInterface {
 		key = defaultNetworkAnnotation
 	}
-	if shared == "" || dranet.IsCard(in.Interface) || in.Pod.Annotations[key] == "" { // without the annotation, it is the cluster's network
+	if shared == "" || dranet.IsCard(in.Interface) || in.Pod.Annotations[key] == "" {
+		// Without the annotation, the interface is in the cluster's default network.
 		return nil
 	}
-	network, err := in.networkOf()
+	network, err := in.interfaceNetwork()
 	if err != nil {
-		return &InputError{Where: ofPod(key), Reason: err.Error()}
+		return &InputError{Where: describePodAnnotation(key), Reason: err.Error()}
 	}
 	namespace, _, _ := strings.Cut(network, "/")
 	if namespace == in.Pod.Namespace || slices.Contains(strings.Split(shared, ","), namespace) {
 		return nil
 	}
-	return &InputError{Where: ofPod(key), Reason: fmt.Sprintf(
+	return &InputError{Where: describePodAnnotation(key), Reason: fmt.Sprintf(
 		"network %s is for pods of namespace %s only: name one of namespace %s, or ask an administrator to share it (the chart's value multus.sharedNamespaces)",
 		network, namespace, in.Pod.Namespace)}
 }
 
-// Network returns namespace/name of the Multus network of the interface. Of the input, it needs Pod,
-// Interface and ClusterNetwork.
-func (in *Input) Network() (string, error) { return in.networkOf() }
+// Network returns the namespace/name of the interface's Multus network. Only the fields Pod, Interface and
+// ClusterNetwork have to be set.
+func (in *Input) Network() (string, error) { return in.interfaceNetwork() }

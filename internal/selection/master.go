@@ -8,16 +8,16 @@ import (
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 )
 
-// Master is the interface of the node that the pod's is made of.
+// Master is the node interface on which the pod's interface is created.
 type Master struct {
 	Name string
-	// Addresses are its own.
+	// Addresses lists the addresses configured on the master.
 	Addresses []netip.Prefix
 }
 
-// unfitMaster refuses a pool in whose subnet the master has no address: the
-// card is on another network, or on another rail of this one.
-func (in *Input) unfitMaster(pool *v2beta1.SpiderIPPool) string {
+// masterMismatch returns a reason if the master has no address in the pool's subnet. The NIC is then on
+// another network, or on another rail of the same network.
+func (in *Input) masterMismatch(pool *v2beta1.SpiderIPPool) string {
 	if in.Master == nil {
 		return ""
 	}

@@ -10,12 +10,13 @@ import (
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 )
 
-// NamedInterfaces returns the interfaces of which the pod alone says that they get addresses from a pool, and
-// from which: those that its annotation ippools has by name, or the only interface of a pod that names pools.
-// For all others, the configuration of the network decides.
+// NamedInterfaces returns the interfaces whose pools follow from the pod's annotations alone: the interfaces
+// that [PoolListAnnotation] lists by name, or the only interface of a pod that names pools. For every other
+// interface, the network's configuration decides.
 func NamedInterfaces(pod *corev1.Pod) (named []string) {
 	interfaces, err := Interfaces(pod)
-	if len(interfaces) == 1 && (pod.Annotations[PoolAnnotation] != "" || pod.Annotations[PoolListAnnotation] != "") {
+	namesPools := pod.Annotations[PoolAnnotation] != "" || pod.Annotations[PoolListAnnotation] != ""
+	if len(interfaces) == 1 && namesPools {
 		return interfaces
 	}
 	var list []interfacePools
@@ -23,7 +24,7 @@ func NamedInterfaces(pod *corev1.Pod) (named []string) {
 		return nil
 	}
 	for _, e := range list {
-		i := slices.IndexFunc(interfaces, func(ifname string) bool { return means(pod, e.Interface, ifname) })
+		i := slices.IndexFunc(interfaces, func(ifname string) bool { return refersToInterface(pod, e.Interface, ifname) })
 		if i >= 0 && len(e.IPv4)+len(e.IPv6) > 0 {
 			named = append(named, interfaces[i])
 		}
@@ -31,11 +32,12 @@ func NamedInterfaces(pod *corev1.Pod) (named []string) {
 	return named
 }
 
-// NamedPools returns the pools that are named for the interface, whether it can use them or not. names reports whether
-// the pool of a name is named, which need not exist.
+// NamedPools returns the existing pools that are named for the interface, whether or not it can use them. The
+// function names reports whether a pool name matches any of the given names or patterns, even if no such pool
+// exists.
 func (in *Input) NamedPools() (pools []*v2beta1.SpiderIPPool, names func(pool string) bool) {
-	said, _ := in.named() // an invalid annotation names no pool
-	all := slices.Concat(said.ipv4, said.ipv6)
+	named, _ := in.findPoolNames() // An invalid annotation names no pool.
+	all := slices.Concat(named.ipv4, named.ipv6)
 	for _, name := range all {
 		if pool, ok := in.Pools.Get(name); ok {
 			pools = append(pools, pool)

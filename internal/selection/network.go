@@ -11,37 +11,34 @@ import (
 )
 
 const (
-	// defaultNetworkAnnotation of a pod names the Multus network of its first
-	// interface.
+	// defaultNetworkAnnotation is the pod annotation that names the Multus network of the first interface.
 	defaultNetworkAnnotation = "v1.multus-cni.io/default-network"
-	// networksAnnotation of a pod names those of its further interfaces
-	// (network-plumbing working group, multi-network specification 1.3,
-	// section 4.1).
+	// networksAnnotation is the pod annotation that names the Multus networks of the secondary interfaces
+	// (Network Plumbing Working Group, multi-network specification 1.3, section 4.1).
 	networksAnnotation = nadv1.NetworkAttachmentAnnot
-	// multusNamespace is where Multus looks for a default network that is
-	// named without a namespace, unless it has a cluster network: then it looks
-	// in the namespace of that one.
+	// multusNamespace is where Multus looks for a default network that is named without a namespace. If
+	// Multus has a cluster network configured, it looks in that network's namespace instead.
 	multusNamespace = "kube-system"
 
-	firstInterface    = "eth0"
-	furtherInterfaces = "net" // net1, net2, ... unless the pod names them
+	firstInterface           = "eth0"
+	secondaryInterfacePrefix = "net" // Secondary interfaces are called net1, net2, ... by default.
 )
 
-// network is one Multus network of a pod.
-type network struct {
+// multusNetwork is one Multus network of a pod.
+type multusNetwork struct {
 	Namespace string `json:"namespace"`
 	Name      string `json:"name"`
 	Interface string `json:"interface"`
-	// IPs are the addresses that the pod asks for, a list of texts.
+	// IPs holds the static addresses that the pod requests, as a JSON list of strings.
 	IPs json.RawMessage `json:"ips"`
-	// IPAMClaim is the name of a claim in the pod's namespace.
+	// IPAMClaim is the name of an IPAMClaim in the pod's namespace.
 	IPAMClaim string `json:"ipam-claim-reference"`
 }
 
-func (n network) String() string { return n.Namespace + "/" + n.Name }
+func (n multusNetwork) String() string { return n.Namespace + "/" + n.Name }
 
-// networkOf returns namespace/name of the Multus network of the interface.
-func (in *Input) networkOf() (string, error) {
+// interfaceNetwork returns the namespace/name of the interface's Multus network.
+func (in *Input) interfaceNetwork() (string, error) {
 	if in.Interface == firstInterface {
 		text, ok := in.Pod.Annotations[defaultNetworkAnnotation]
 		if !ok && in.ClusterNetwork == "" {
@@ -60,7 +57,7 @@ func (in *Input) networkOf() (string, error) {
 		}
 		return networks[0].String(), nil
 	}
-	networks, err := in.furtherNetworks()
+	networks, err := in.secondaryNetworks()
 	if err != nil {
 		return "", err
 	}
@@ -72,7 +69,8 @@ func (in *Input) networkOf() (string, error) {
 	return "", fmt.Errorf("the network of %s is not known: the pod's annotation %s has none for it", in.Interface, networksAnnotation)
 }
 
-// Asks returns the annotation by which a pod asks for a network of Multus or for pools, or an empty text.
+// Asks returns the key of the first annotation by which a pod requests a Multus network or pools, or an empty
+// string.
 func Asks(pod *corev1.Pod) string {
 	for _, key := range []string{defaultNetworkAnnotation, networksAnnotation, PoolListAnnotation, PoolAnnotation} {
 		if pod.Annotations[key] != "" {
@@ -82,12 +80,11 @@ func Asks(pod *corev1.Pod) string {
 	return ""
 }
 
-// Interfaces returns the interfaces that a pod gets, in their order: eth0, then
-// those of its networks annotation. An annotation that cannot be read is an
-// error.
+// Interfaces returns the names of a pod's interfaces in order: eth0, then the interfaces in its Multus
+// networks annotation. It returns an error if the annotation is malformed.
 func Interfaces(pod *corev1.Pod) ([]string, error) {
 	in := Input{Pod: pod}
-	networks, err := in.furtherNetworks()
+	networks, err := in.secondaryNetworks()
 	if err != nil {
 		return nil, err
 	}
@@ -98,34 +95,33 @@ func Interfaces(pod *corev1.Pod) ([]string, error) {
 	return interfaces, nil
 }
 
-// Networks returns the names of the pod's networks, without namespace, by interface. That of eth0 may be empty. Of the
-// input, it needs Pod and ClusterNetwork.
+// Networks maps each interface of the pod to the name of its network, without the namespace. The name for
+// eth0 may be empty. Only the fields Pod and ClusterNetwork have to be set.
 func (in *Input) Networks() map[string]string {
-	first, _ := (&Input{Pod: in.Pod, Interface: firstInterface, ClusterNetwork: in.ClusterNetwork}).networkOf()
+	first, _ := (&Input{Pod: in.Pod, Interface: firstInterface, ClusterNetwork: in.ClusterNetwork}).interfaceNetwork()
 	names := map[string]string{firstInterface: first[strings.IndexByte(first, '/')+1:]}
-	further, _ := in.furtherNetworks() // Multus refuses an invalid annotation
+	further, _ := in.secondaryNetworks() // Multus rejects an invalid annotation.
 	for _, n := range further {
 		names[n.Interface] = n.Name
 	}
 	return names
 }
 
-// furtherNetworks returns the networks of the pod's further interfaces, each
-// with its interface: the name that the pod gives it, or net1, net2 and so on
-// by its place.
-func (in *Input) furtherNetworks() ([]network, error) {
+// secondaryNetworks returns the pod's secondary networks. A network for which the pod names no interface gets
+// net1, net2 and so on, by its position.
+func (in *Input) secondaryNetworks() ([]multusNetwork, error) {
 	networks, err := parseNetworks(networksAnnotation, in.Pod.Annotations[networksAnnotation], in.Pod.Namespace)
 	for i := range networks {
 		if networks[i].Interface == "" {
-			networks[i].Interface = fmt.Sprintf("%s%d", furtherInterfaces, i+1)
+			networks[i].Interface = fmt.Sprintf("%s%d", secondaryInterfacePrefix, i+1)
 		}
 	}
 	return networks, err
 }
 
-// parseNetworks reads one of the annotations of Multus: a JSON list or one
-// JSON object of networks, or [NAMESPACE/]NAME[@INTERFACE] with commas.
-func parseNetworks(key, text, namespace string) (networks []network, err error) {
+// parseNetworks parses a Multus network annotation: a JSON list of networks, a single JSON object, or a
+// comma-separated list of [NAMESPACE/]NAME[@INTERFACE].
+func parseNetworks(key, text, namespace string) (networks []multusNetwork, err error) {
 	text = strings.TrimSpace(text)
 	switch {
 	case text == "":
@@ -133,7 +129,7 @@ func parseNetworks(key, text, namespace string) (networks []network, err error) 
 	case text[0] == '[':
 		err = json.Unmarshal([]byte(text), &networks)
 	case text[0] == '{':
-		networks = make([]network, 1)
+		networks = make([]multusNetwork, 1)
 		err = json.Unmarshal([]byte(text), &networks[0])
 	default:
 		for _, item := range strings.Split(text, ",") {
@@ -141,7 +137,7 @@ func parseNetworks(key, text, namespace string) (networks []network, err error) 
 		}
 	}
 	if err != nil {
-		return nil, fmt.Errorf("the pod's annotation %s has an invalid format: %s", key, plain(err))
+		return nil, fmt.Errorf("the pod's annotation %s has an invalid format: %s", key, describeJSONError(err))
 	}
 	for i := range networks {
 		if networks[i].Name == "" {
@@ -154,10 +150,10 @@ func parseNetworks(key, text, namespace string) (networks []network, err error) 
 	return networks, nil
 }
 
-func parseNetwork(item string) network {
+func parseNetwork(item string) multusNetwork {
 	name, ifname, _ := strings.Cut(item, "@")
 	if namespace, name, ok := strings.Cut(name, "/"); ok {
-		return network{Namespace: namespace, Name: name, Interface: ifname}
+		return multusNetwork{Namespace: namespace, Name: name, Interface: ifname}
 	}
-	return network{Name: name, Interface: ifname}
+	return multusNetwork{Name: name, Interface: ifname}
 }

@@ -1,9 +1,9 @@
-// Package selection selects the pools that an interface of a pod may get its addresses from.
-// It is a pure function of API objects: no clock, no requests, no state. It answers the
-// question why a pod got an address of one pool and not of another.
+// Package selection selects the pools from which an interface of a pod may get its addresses. Selection is a
+// pure function of API objects, without clock, requests or state. It also explains why a pod got an address
+// from one pool and not from another.
 //
-// Pools can be named in five places. The first of these that names any decides, even if its
-// pools cannot be used: so a pod never gets an address from a network that it did not ask for.
+// Pools can be named in five places. The first place that names any pool decides, even if its pools cannot be
+// used, so that a pod never gets an address from a network that it did not ask for.
 //
 //  1. the pod's annotation ippools, a list by interface (annotation.go)
 //  2. the pod's annotation ippool, for any interface
@@ -11,10 +11,10 @@
 //  4. the network's configuration, default_ipv4_ippool, default_ipv6_ippool
 //  5. the pools themselves, those with spec.default
 //
-// A card of DRANET has its pools in the profile of its claim, and these places do not apply.
+// These places do not apply to a DRANET NIC, whose pools are named by the profile in its ResourceClaim.
 //
-// An address that is chosen by itself (chosen.go) decides about its pool: one that the pod names,
-// or any other that the pod may use.
+// A static address (static.go) determines its own pool: a pool that the pod names or, if the pod names none,
+// any pool that it may use.
 //
 // Names may have wildcards (path.Match). Each named pool is then checked (fit.go): it must
 // exist and not be deleted or disabled, be of the right IP version, and be for this node,
@@ -34,66 +34,65 @@ import (
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 )
 
-// Pools is a cache of pools. Get looks up a single name, so that a selection does not go
-// through all pools.
+// Pools is a cache of pools. Get looks up a single name, so that a selection need not scan all pools.
 type Pools interface {
 	// Get returns the pool of that name.
 	Get(name string) (*v2beta1.SpiderIPPool, bool)
 	// Default returns the pools with spec.default, in any order.
 	Default() []*v2beta1.SpiderIPPool
-	// List returns all pools, in any order. It is used for wildcards only.
+	// List returns all pools, in any order. It is used only for wildcards and static addresses.
 	List() []*v2beta1.SpiderIPPool
 }
 
 // Input is everything that a selection depends on. Select changes nothing in it.
 type Input struct {
 	Pod *corev1.Pod
-	// Namespace is the pod's.
+	// Namespace is the metadata of the pod's namespace.
 	Namespace *metav1.PartialObjectMetadata
-	// Node is the pod's.
+	// Node is the node that the pod is bound to.
 	Node *corev1.Node
 	// Interface is CNI_IFNAME, the interface the addresses are for.
 	Interface string
 	Pools     Pools
-	// Addresses are those that the runtime's request asks for.
+	// Addresses lists the static addresses in the runtime's CNI request.
 	Addresses []netip.Addr
-	// IPAMClaim is the zero value if the interface has none.
+	// IPAMClaim is the interface's IPAMClaim, or the zero value if there is none.
 	IPAMClaim IPAMClaim
-	// Profile has the pools of a card of DRANET, of both IP versions.
+	// Profile lists the pool names of a DRANET NIC, of both IP versions.
 	Profile []string
 	// DefaultIPv4 and DefaultIPv6 are the pools that the network's configuration names.
 	DefaultIPv4, DefaultIPv6 []string
-	// EnableIPv4 and EnableIPv6 enable an IP version in the cluster. Pools that are named for a
-	// disabled one are ignored.
+	// EnableIPv4 and EnableIPv6 enable an IP version in the cluster. Pools that are named for a disabled
+	// version are ignored.
 	EnableIPv4, EnableIPv6 bool
-	// ClusterNetwork is namespace/name of the Multus network of the first interface if the pod
-	// names none. It may be empty.
+	// ClusterNetwork is the namespace/name of the Multus network that eth0 uses unless the pod names another.
+	// It may be empty.
 	ClusterNetwork string
-	// Master is set if pools must be of one of its subnets.
+	// Master, if set, restricts the selection to pools whose subnet contains an address of this node
+	// interface.
 	Master *Master
-	// InstallNamespace is the namespace of names without one in the pools'
-	// spec.multusName.
+	// InstallNamespace is the default namespace for the network names in a pool's spec.multusName.
 	InstallNamespace string
 }
 
-// Selection is the result: for each IP version the pools, in the order in which to try them.
-// An IP version without pools was not requested.
+// Selection is the result of [Select]. It lists the pools of each IP version in the order in which to try
+// them. An IP version without pools was not requested.
 type Selection struct {
 	IPv4, IPv6 []*v2beta1.SpiderIPPool
-	// Chosen are the addresses that the interface gets, and no others of their IP versions. Each
-	// is in all pools of its IP version here.
+	// Chosen lists the static addresses of the interface, which gets no other address of their IP versions.
+	// Every selected pool of such a version contains the static address.
 	Chosen []Choice
 	// CleanGateway is set if the interface gets no default route.
 	CleanGateway bool
-	// Routes are all routes that the pod asks for. Each belongs to the first interface whose
-	// subnet contains its gateway.
+	// Routes lists all routes that the pod requests. Each route belongs to the first interface whose subnet
+	// contains its gateway.
 	Routes []Route
 	// Last is set if this is the pod's last interface.
 	Last bool
 	// From is where the pools are named, such as "annotation ipam.spidernet.io/ippool of the
 	// pod".
 	From string
-	// Default is set if no pool was named, and these are the default pools.
+	// Default is set if no pool was named, so that the selected pools are the default pools.
 	Default bool
 	// Refused are the pools that were named and cannot be used.
 	Refused []Refusal
@@ -111,17 +110,17 @@ func Select(in Input) (Selection, error) {
 	if err != nil {
 		return Selection{}, err
 	}
-	named, err := in.named()
-	if err != nil && !noRuleNeeded(err, choices) {
+	named, err := in.findPoolNames()
+	if err != nil && !canIgnoreNoRuleError(err, choices) {
 		return Selection{}, err
 	}
 	s := Selection{
-		Chosen: choices, CleanGateway: named.cleanGateway, Routes: routes, From: named.from, Default: named.byDefault, Last: in.last(),
+		Chosen: choices, CleanGateway: named.cleanGateway, Routes: routes, From: named.source, Default: named.areDefaults, Last: in.isLastInterface(),
 	}
-	if s.IPv4, err = in.poolsOf(&s, 4, named, named.ipv4); err != nil {
+	if s.IPv4, err = in.poolsForIPVersion(&s, 4, named, named.ipv4); err != nil {
 		return Selection{}, err
 	}
-	if s.IPv6, err = in.poolsOf(&s, 6, named, named.ipv6); err != nil {
+	if s.IPv6, err = in.poolsForIPVersion(&s, 6, named, named.ipv6); err != nil {
 		return Selection{}, err
 	}
 	if len(s.IPv4)+len(s.IPv6) == 0 {
@@ -130,81 +129,87 @@ func Select(in Input) (Selection, error) {
 	return s, nil
 }
 
-// names are the pools that are named in one of the five places.
-type names struct {
-	from         string
+// poolNameList holds the pool names from one source, such as an annotation, and a description of that source.
+type poolNameList struct {
+	source       string
 	ipv4, ipv6   []string
 	cleanGateway bool
-	byDefault    bool
-	// byPod is set if the pod itself names the pools.
-	byPod bool
+	areDefaults  bool
+	// namedByPod is set if the pod itself names the pools.
+	namedByPod bool
 }
 
-// named returns the pools of the first of the five places that names any.
-func (in *Input) named() (names, error) {
-	for _, ask := range []func() (names, error){in.profile, in.podList, in.podAnnotation, in.namespaceAnnotations, in.network, in.defaults} {
-		said, err := ask()
+// findPoolNames returns the pool names from the first source that has any. The package comment lists the
+// sources in order.
+func (in *Input) findPoolNames() (poolNameList, error) {
+	for _, ask := range []func() (poolNameList, error){
+		in.poolsFromProfile, in.poolsFromListAnnotation, in.poolsFromPoolAnnotation,
+		in.poolsFromNamespace, in.poolsFromNetworkConfig, in.defaultPools,
+	} {
+		pools, err := ask()
 		if err != nil {
-			return names{}, err
+			return poolNameList{}, err
 		}
-		if len(said.ipv4)+len(said.ipv6) > 0 {
-			return said, nil
+		if len(pools.ipv4)+len(pools.ipv6) > 0 {
+			return pools, nil
 		}
 	}
-	return names{}, ErrNoRule
+	return poolNameList{}, ErrNoRule
 }
 
-// profile returns the pools of a card. A name without a pool counts for both IP versions, and is refused later.
-func (in *Input) profile() (names, error) {
-	said := names{from: "the profile in the ResourceClaim", byPod: true}
+// poolsFromProfile returns the pool names in the profile of a DRANET NIC. The name of a missing pool is
+// listed under both IP versions, and causes an error later.
+func (in *Input) poolsFromProfile() (poolNameList, error) {
+	pools := poolNameList{source: "the profile in the ResourceClaim", namedByPod: true}
 	for _, name := range in.Profile {
 		pool, ok := in.Pools.Get(name)
 		if !ok || pool.Spec.Family() != 6 {
-			said.ipv4 = append(said.ipv4, name)
+			pools.ipv4 = append(pools.ipv4, name)
 		}
 		if !ok || pool.Spec.Family() == 6 {
-			said.ipv6 = append(said.ipv6, name)
+			pools.ipv6 = append(pools.ipv6, name)
 		}
 	}
-	return said, nil
+	return pools, nil
 }
 
-// network returns the pools that the network's configuration names.
-func (in *Input) network() (names, error) {
-	return names{
-		from: "default_ipv4_ippool, default_ipv6_ippool of the network's configuration",
-		ipv4: in.DefaultIPv4, ipv6: in.DefaultIPv6,
+// poolsFromNetworkConfig returns the pools that the network's configuration names.
+func (in *Input) poolsFromNetworkConfig() (poolNameList, error) {
+	return poolNameList{
+		source: "default_ipv4_ippool, default_ipv6_ippool of the network's configuration",
+		ipv4:   in.DefaultIPv4, ipv6: in.DefaultIPv6,
 	}, nil
 }
 
-// defaults returns the default pools of the enabled IP versions, those with the most specific
+// defaultPools returns the default pools of the enabled IP versions, those with the most specific
 // affinity first.
-func (in *Input) defaults() (names, error) {
+func (in *Input) defaultPools() (poolNameList, error) {
 	var pools []*v2beta1.SpiderIPPool
 	for _, pool := range in.Pools.Default() {
-		if in.enabled(pool.Spec.Family()) {
+		if in.isIPVersionEnabled(pool.Spec.Family()) {
 			pools = append(pools, pool)
 		}
 	}
 	slices.SortFunc(pools, func(x, y *v2beta1.SpiderIPPool) int {
-		if c := slices.Compare(affinities(y), affinities(x)); c != 0 {
+		if c := slices.Compare(affinitySortKey(y), affinitySortKey(x)); c != 0 {
 			return c
 		}
 		return strings.Compare(x.Name, y.Name)
 	})
-	said := names{from: "spec.default of the pools", byDefault: true}
+	result := poolNameList{source: "spec.default of the pools", areDefaults: true}
 	for _, pool := range pools {
 		if pool.Spec.Family() == 4 {
-			said.ipv4 = append(said.ipv4, pool.Name)
+			result.ipv4 = append(result.ipv4, pool.Name)
 		} else {
-			said.ipv6 = append(said.ipv6, pool.Name)
+			result.ipv6 = append(result.ipv6, pool.Name)
 		}
 	}
-	return said, nil
+	return result, nil
 }
 
-// affinities returns which affinities a pool has, the most specific first, 1 for set.
-func affinities(pool *v2beta1.SpiderIPPool) []int {
+// affinitySortKey returns a sort key with one element for each kind of affinity, the most specific first: 1
+// if the pool sets that affinity, and 0 if not.
+func affinitySortKey(pool *v2beta1.SpiderIPPool) []int {
 	s := &pool.Spec
 	var set []int
 	for _, bound := range []bool{
@@ -222,35 +227,41 @@ func affinities(pool *v2beta1.SpiderIPPool) []int {
 	return set
 }
 
-func (in *Input) enabled(version int64) bool {
-	return version == 4 && in.EnableIPv4 || version == 6 && in.EnableIPv6
+func (in *Input) isIPVersionEnabled(version int64) bool {
+	switch version {
+	case 4:
+		return in.EnableIPv4
+	case 6:
+		return in.EnableIPv6
+	}
+	return false
 }
 
-// poolsOf returns the pools of one IP version: those that are named, or those of the address that
-// is chosen.
-func (in *Input) poolsOf(s *Selection, version int64, named names, ofVersion []string) ([]*v2beta1.SpiderIPPool, error) {
+// poolsForIPVersion returns the pools for one IP version: the pools that contain the static address if there
+// is one, and otherwise the usable named pools.
+func (in *Input) poolsForIPVersion(s *Selection, version int64, named poolNameList, ofVersion []string) ([]*v2beta1.SpiderIPPool, error) {
 	for i := range s.Chosen {
-		if s.Chosen[i].version() == version {
-			return in.holding(&s.Chosen[i], named, ofVersion)
+		if s.Chosen[i].ipVersion() == version {
+			return in.poolsForStaticAddress(&s.Chosen[i], named, ofVersion)
 		}
 	}
-	return in.choose(s, version, ofVersion)
+	return in.filterNamedPools(s, version, ofVersion)
 }
 
-// choose returns the named pools of one IP version that can be used, and adds the others to
-// s.Refused. It returns none if no pool is named for the IP version, or it is disabled.
-func (in *Input) choose(s *Selection, version int64, named []string) ([]*v2beta1.SpiderIPPool, error) {
-	if len(named) == 0 || !in.enabled(version) {
+// filterNamedPools returns the usable named pools of one IP version, and adds the unusable pools to
+// s.Refused. It returns nil if no pool is named for the version, or if the version is disabled.
+func (in *Input) filterNamedPools(s *Selection, version int64, named []string) ([]*v2beta1.SpiderIPPool, error) {
+	if len(named) == 0 || !in.isIPVersionEnabled(version) {
 		return nil, nil
 	}
-	candidates, err := in.resolve(s.From, version, named)
+	candidates, err := in.resolvePoolNames(s.From, version, named)
 	if err != nil {
 		return nil, err
 	}
 	var fitting []*v2beta1.SpiderIPPool
 	var refused []Refusal
 	for _, pool := range candidates {
-		if reason := in.unfit(pool, version); reason != "" {
+		if reason := in.refusalReason(pool, version); reason != "" {
 			refused = append(refused, Refusal{Pool: pool.Name, Reason: reason})
 			continue
 		}
@@ -263,10 +274,10 @@ func (in *Input) choose(s *Selection, version int64, named []string) ([]*v2beta1
 	return fitting, nil
 }
 
-// resolve returns the pools of the names, in their order. A wildcard stands for the matching
-// pools of the IP version, by name; a pool that it repeats counts once. A duplicate name, or
-// one without a pool, is an error.
-func (in *Input) resolve(from string, version int64, named []string) ([]*v2beta1.SpiderIPPool, error) {
+// resolvePoolNames looks up the named pools, in order. A wildcard expands to the matching pools of the IP
+// version, sorted by name, and a pool that matches again is listed only once. A repeated name and the name of
+// a missing pool are errors.
+func (in *Input) resolvePoolNames(from string, version int64, named []string) ([]*v2beta1.SpiderIPPool, error) {
 	var pools []*v2beta1.SpiderIPPool
 	written := map[string]bool{}
 	taken := map[string]bool{}
@@ -278,11 +289,11 @@ func (in *Input) resolve(from string, version int64, named []string) ([]*v2beta1
 	}
 	for _, name := range named {
 		if written[name] {
-			return nil, &InputError{Where: from, Reason: fmt.Sprintf("it names the IPv%d pool %s twice: name it once", version, quoted(name))}
+			return nil, &InputError{Where: from, Reason: fmt.Sprintf("it names the IPv%d pool %s twice: name it once", version, quoteName(name))}
 		}
 		written[name] = true
 		if isPattern(name) {
-			matches, err := in.match(from, version, name)
+			matches, err := in.matchPools(from, version, name)
 			if err != nil {
 				return nil, err
 			}
@@ -293,7 +304,7 @@ func (in *Input) resolve(from string, version int64, named []string) ([]*v2beta1
 		}
 		pool, ok := in.Pools.Get(name)
 		if !ok {
-			return nil, &InputError{Where: from, Reason: fmt.Sprintf("it names the IPv%d pool %s, which does not exist: create the SpiderIPPool or correct the name", version, quoted(name))}
+			return nil, &InputError{Where: from, Reason: fmt.Sprintf("it names the IPv%d pool %s, which does not exist: create the SpiderIPPool or correct the name", version, quoteName(name))}
 		}
 		take(pool)
 	}

@@ -102,7 +102,7 @@ func poolNames(pools []*v2beta1.SpiderIPPool) string {
 	return strings.Join(names, " ")
 }
 
-// checkNames compares the names chosen, "IPv4 names/IPv6 names".
+// checkNames compares the names of the selected pools, "IPv4 names/IPv6 names".
 func checkNames(t *testing.T, in Input, want string) Selection {
 	t.Helper()
 	s, err := Select(in)

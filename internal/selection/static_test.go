@@ -83,7 +83,7 @@ func TestStatefulSetPodsGetTheirAddressesInOrder(t *testing.T) {
 
 func TestOperatorsPodsGetTheirAddressesInOrder(t *testing.T) {
 	in := newInput(t, pool4("five", withRange("10.6.5.1-10.6.5.9")))
-	for _, test := range []struct{ pod, kind, generateName, chosen, want string }{
+	for _, test := range []struct{ pod, kind, generateName, static, want string }{
 		{"pg-1", "Cluster", "", `{"eth0":["10.6.5.9","10.6.5.3"]}`, "10.6.5.3 of"},
 		{"pg-1", "Cluster", "", `{"eth0":["10.6.5.9"]}`, "10.6.5.9 of"}, // each pod has an annotation of its own
 		{"pg-1", "StatefulSet", "pg-", `{"eth0":["10.6.5.9"]}`, "ordinal 1 needs number 2"},
@@ -91,9 +91,9 @@ func TestOperatorsPodsGetTheirAddressesInOrder(t *testing.T) {
 	} {
 		ofSet(in.Pod, test.pod)
 		in.Pod.OwnerReferences[0].Kind, in.Pod.GenerateName = test.kind, test.generateName
-		in.Pod.Annotations[AddressesAnnotation] = test.chosen
+		in.Pod.Annotations[AddressesAnnotation] = test.static
 		if got := selected(in); !strings.Contains(got, test.want) {
-			t.Errorf("%s of a %s asks for %s: got %s\nwant %s", test.pod, test.kind, test.chosen, got, test.want)
+			t.Errorf("%s of a %s asks for %s: got %s\nwant %s", test.pod, test.kind, test.static, got, test.want)
 		}
 	}
 }
@@ -104,21 +104,21 @@ func TestChosenAddressIsOfAPoolThatThePodMayUse(t *testing.T) {
 		pool4("bank", withRange("10.6.7.1-10.6.7.9"), func(p *v2beta1.SpiderIPPool) { p.Spec.NamespaceName = []string{"bank"} }),
 	)
 	in.Pod.Annotations[PoolAnnotation] = `{"ipv4":["five"]}`
-	for chosen, want := range map[string]string{
+	for static, want := range map[string]string{
 		"10.6.5.7": "10.6.5.7 of five/",
 		"10.6.6.7": "asks for 10.6.6.7, which is in no pool that the pod may use: pool five does not have it",
 	} {
-		in.Pod.Annotations[AddressesAnnotation] = fmt.Sprintf(`{"eth0":[%q]}`, chosen)
+		in.Pod.Annotations[AddressesAnnotation] = fmt.Sprintf(`{"eth0":[%q]}`, static)
 		if got := selected(in); !strings.Contains(got, want) {
 			t.Errorf("got %s\nwant %s", got, want)
 		}
 	}
 	delete(in.Pod.Annotations, PoolAnnotation)
-	for chosen, want := range map[string]string{
+	for static, want := range map[string]string{
 		"10.6.6.7": "10.6.6.7 of six/",
 		"10.6.7.7": "in no pool that the pod may use: pool bank has it and is not for namespace shop (spec.namespaceName); pool a does not have it",
 	} {
-		in.Pod.Annotations[AddressesAnnotation] = fmt.Sprintf(`{"eth0":[%q]}`, chosen)
+		in.Pod.Annotations[AddressesAnnotation] = fmt.Sprintf(`{"eth0":[%q]}`, static)
 		if got := selected(in); !strings.Contains(got, want) {
 			t.Errorf("got %s\nwant %s", got, want)
 		}

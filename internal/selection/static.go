@@ -1,0 +1,292 @@
+package selection
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"net/netip"
+	"slices"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/identity"
+)
+
+// AddressesAnnotation is the pod annotation that sets static addresses for its interfaces:
+// {"eth0":["10.6.0.11"],"net1":["10.7.0.11","fd07::11"]}. The pods of a StatefulSet, and of other owners
+// whose pods have ordinals, get the addresses in order: the pod with ordinal 0 gets the first address of each
+// IP version, and so on.
+const AddressesAnnotation = "holdfast.dev/addresses"
+
+const exampleAddresses = `{"eth0":["10.6.0.11"]}`
+
+// Choice is a static address: the pod requests this exact address instead of any address of a pool.
+type Choice struct {
+	Addr netip.Addr
+	// From is where the address is named, such as "annotation holdfast.dev/addresses of the pod".
+	From string
+	// Binding is set if the address overrides an address that the pod's identity has kept: a StatefulSet's
+	// pod then releases its earlier address.
+	Binding bool
+}
+
+func (c *Choice) ipVersion() int64 { return ipVersionOf(c.Addr) }
+
+func ipVersionOf(addr netip.Addr) int64 {
+	if addr.Is4() {
+		return 4
+	}
+	return 6
+}
+
+// Choices returns the static addresses of the interface, at most one for each IP version. For each version,
+// the first of these sources that has an address wins: the interface's IPAMClaim, the pod's
+// [AddressesAnnotation], the key "ips" of the interface's network in the Multus annotations, and the
+// runtime's request ([Input.Addresses]).
+func (in *Input) Choices() ([]Choice, error) {
+	var all []Choice
+	for _, ask := range []func() ([]Choice, error){in.addressesFromIPAMClaim, in.addressesFromAnnotation, in.addressesFromMultus, in.addressesFromRuntime} {
+		choices, err := ask()
+		if err != nil {
+			return nil, err
+		}
+		for _, c := range choices {
+			if !slices.ContainsFunc(all, func(o Choice) bool { return o.ipVersion() == c.ipVersion() }) {
+				all = append(all, c)
+			}
+		}
+	}
+	return all, nil
+}
+
+// addressesFromAnnotation returns the static addresses that the pod's [AddressesAnnotation] sets for the
+// interface.
+func (in *Input) addressesFromAnnotation() ([]Choice, error) {
+	from := describePodAnnotation(AddressesAnnotation)
+	byInterface, err := addressesByInterface(in.Pod.Annotations, from)
+	if err != nil || byInterface == nil {
+		return nil, err
+	}
+	var own []netip.Addr
+	interfaces, unknown := Interfaces(in.Pod)
+	for _, name := range slices.Sorted(maps.Keys(byInterface)) {
+		if unknown == nil && !slices.ContainsFunc(interfaces, func(ifname string) bool { return refersToInterface(in.Pod, name, ifname) }) {
+			return nil, &InputError{Where: from, Reason: fmt.Sprintf("it names interface %s, and the pod gets %s%s", quoteName(name), strings.Join(interfaces, ", "), machineInterfaceHint(in.Pod))}
+		}
+		if refersToInterface(in.Pod, name, in.Interface) {
+			own = append(own, byInterface[name]...)
+		}
+	}
+	var choices []Choice
+	for _, version := range []int64{4, 6} {
+		of := slices.DeleteFunc(slices.Clone(own), func(a netip.Addr) bool { return ipVersionOf(a) != version })
+		addr, reason := addressForOrdinal(in.Pod, of)
+		if reason != "" {
+			return nil, &InputError{Where: from, Reason: fmt.Sprintf("it names %d IPv%d addresses for %s, and %s", len(of), version, in.Interface, reason)}
+		}
+		if addr.IsValid() {
+			choices = append(choices, Choice{Addr: addr, From: from, Binding: true})
+		}
+	}
+	return choices, nil
+}
+
+// CheckAddresses validates [AddressesAnnotation] in the annotations of a pod or pod template, and returns all
+// addresses that it lists.
+func CheckAddresses(annotations map[string]string) ([]netip.Addr, error) {
+	byInterface, err := addressesByInterface(annotations, "annotation "+AddressesAnnotation)
+	var all []netip.Addr
+	for _, ifname := range slices.Sorted(maps.Keys(byInterface)) {
+		all = append(all, byInterface[ifname]...)
+	}
+	return all, err
+}
+
+// addressesByInterface parses [AddressesAnnotation]. It returns nil if the annotation is absent.
+func addressesByInterface(annotations map[string]string, from string) (map[string][]netip.Addr, error) {
+	text, ok := annotations[AddressesAnnotation]
+	if !ok {
+		return nil, nil
+	}
+	var value map[string][]string
+	if err := decodeAnnotation(from, text, exampleAddresses, &value); err != nil {
+		return nil, err
+	}
+	all := map[string][]netip.Addr{}
+	seen := map[netip.Addr]bool{}
+	for _, ifname := range slices.Sorted(maps.Keys(value)) {
+		for _, text := range value[ifname] {
+			addr, err := parseAddress(text)
+			if err == nil && seen[addr] {
+				err = fmt.Errorf("it names %s twice", addr)
+			}
+			if err != nil {
+				return nil, &InputError{Where: from, Reason: err.Error()}
+			}
+			seen[addr] = true
+			all[ifname] = append(all[ifname], addr)
+		}
+	}
+	if len(seen) == 0 {
+		return nil, &InputError{Where: from, Reason: "it names no address: want " + exampleAddresses}
+	}
+	return all, nil
+}
+
+// addressForOrdinal picks the pod's address from a list of addresses of one IP version, by the pod's ordinal.
+// It returns the zero Addr for an empty list, and a reason if the list has no address for this pod.
+func addressForOrdinal(pod *corev1.Pod, list []netip.Addr) (addr netip.Addr, reason string) {
+	if len(list) == 0 {
+		return netip.Addr{}, ""
+	}
+	// An operator may annotate each of its pods with a single address, which then applies to any ordinal.
+	ordinal, ok := identity.Ordinal(pod)
+	ofStatefulSet := ok && metav1.GetControllerOf(pod).Kind == "StatefulSet"
+	picksFromList := ok && len(list) > 1
+	if ofStatefulSet || picksFromList {
+		if int(ordinal) >= len(list) {
+			return netip.Addr{}, fmt.Sprintf("ordinal %d needs number %d: add addresses", ordinal, int(ordinal)+1)
+		}
+		return list[ordinal], ""
+	}
+	if len(list) > 1 {
+		return netip.Addr{}, "only pods whose names end with an ordinal have an order, as those of a StatefulSet do: name one address, or make a pool of these and name that"
+	}
+	return list[0], ""
+}
+
+// parseAddress parses an address. A prefix length is accepted and ignored, because the pool's prefix length
+// applies.
+func parseAddress(text string) (netip.Addr, error) {
+	text = strings.TrimSpace(text)
+	addr, err := netip.ParseAddr(text)
+	if prefix, other := netip.ParsePrefix(text); other == nil {
+		addr, err = prefix.Addr(), nil
+	}
+	if err != nil || addr.Zone() != "" || addr.Is4In6() {
+		return netip.Addr{}, fmt.Errorf("%s is no address: want one like 10.6.0.11", quoteName(text))
+	}
+	return addr, nil
+}
+
+// addressesFromMultus returns the static addresses under the key "ips" of the interface's network in the
+// Multus annotations. Parse errors are ignored, because Multus rejects such an annotation before it calls
+// IPAM.
+func (in *Input) addressesFromMultus() ([]Choice, error) {
+	key, networks := networksAnnotation, []multusNetwork(nil)
+	if in.Interface == firstInterface {
+		key = defaultNetworkAnnotation
+		networks, _ = parseNetworks(key, in.Pod.Annotations[key], "")
+	} else {
+		networks, _ = in.secondaryNetworks()
+		networks = slices.DeleteFunc(networks, func(n multusNetwork) bool { return n.Interface != in.Interface })
+	}
+	var texts []string
+	if len(networks) != 1 || json.Unmarshal(networks[0].IPs, &texts) != nil {
+		return nil, nil
+	}
+	return parseStaticAddresses("ips in "+describePodAnnotation(key), texts)
+}
+
+// parseStaticAddresses parses a list with at most one address of each IP version.
+func parseStaticAddresses(from string, texts []string) ([]Choice, error) {
+	var addrs []netip.Addr
+	for _, text := range texts {
+		addr, err := parseAddress(text)
+		if err != nil {
+			return nil, &InputError{Where: from, Reason: err.Error()}
+		}
+		addrs = append(addrs, addr)
+	}
+	return onePerIPVersion(from, addrs)
+}
+
+// addressesFromRuntime returns the static addresses in the runtime's CNI request.
+func (in *Input) addressesFromRuntime() ([]Choice, error) {
+	return onePerIPVersion("the addresses in the runtime's request (ips, or IP in CNI_ARGS)", in.Addresses)
+}
+
+// onePerIPVersion converts addresses to Choices. It returns an error if two addresses have the same IP
+// version.
+func onePerIPVersion(from string, addrs []netip.Addr) ([]Choice, error) {
+	var choices []Choice
+	for _, addr := range addrs {
+		if slices.ContainsFunc(choices, func(c Choice) bool { return c.ipVersion() == ipVersionOf(addr) }) {
+			return nil, &InputError{Where: from, Reason: fmt.Sprintf(
+				"an interface gets one IPv%d address: name one; the pods of a StatefulSet get theirs by annotation %s", ipVersionOf(addr), AddressesAnnotation)}
+		}
+		choices = append(choices, Choice{Addr: addr, From: from})
+	}
+	return choices, nil
+}
+
+// poolsForStaticAddress returns the usable pools that contain a static address. If the pod itself names pools
+// for the IP version, only these are searched; otherwise all pools are.
+func (in *Input) poolsForStaticAddress(c *Choice, named poolNameList, ofVersion []string) ([]*v2beta1.SpiderIPPool, error) {
+	version := c.ipVersion()
+	if !in.isIPVersionEnabled(version) {
+		return nil, &InputError{Where: c.From, Reason: fmt.Sprintf("it asks for %s, and IPv%d is switched off in this cluster", c.Addr, version)}
+	}
+	fitting, err := in.candidatePools(named, version, ofVersion, func(pool *v2beta1.SpiderIPPool) bool {
+		return pool.Spec.Has(c.Addr) && in.staticAddressRefusal(pool, c) == ""
+	})
+	if err != nil || len(fitting) > 0 {
+		return fitting, err
+	}
+	all, err := in.candidatePools(named, version, ofVersion, func(*v2beta1.SpiderIPPool) bool { return true })
+	if err != nil {
+		return nil, err
+	}
+	var with, without []Refusal
+	for _, pool := range all {
+		switch reason, has := in.staticAddressRefusal(pool, c), pool.Spec.Has(c.Addr); {
+		case has && reason != "":
+			with = append(with, Refusal{Pool: pool.Name, Reason: "has it and " + reason})
+		case !has && reason == "":
+			without = append(without, Refusal{Pool: pool.Name, Reason: "does not have it"})
+		}
+	}
+	reason := fmt.Sprintf("it asks for %s, which is in no pool that the pod may use", c.Addr)
+	if refused := slices.Concat(with, without); len(refused) > 0 {
+		reason += ": " + Reasons(refused)
+	}
+	return nil, &InputError{Where: c.From, Reason: reason}
+}
+
+// staticAddressRefusal returns why the interface cannot get a static address from a pool, or an empty string.
+// It does not check that the pool contains the address.
+func (in *Input) staticAddressRefusal(pool *v2beta1.SpiderIPPool, c *Choice) string {
+	return cmp.Or(in.refusalReason(pool, c.ipVersion()), in.OutOfPart(pool, c.Addr))
+}
+
+// candidatePools returns the pools to search for a static address, filtered by passes. The named pools come
+// first.
+func (in *Input) candidatePools(named poolNameList, version int64, ofVersion []string,
+	passes func(*v2beta1.SpiderIPPool) bool) ([]*v2beta1.SpiderIPPool, error) {
+	if named.namedByPod && len(ofVersion) > 0 {
+		pools, err := in.resolvePoolNames(named.source, version, ofVersion)
+		return slices.DeleteFunc(pools, func(p *v2beta1.SpiderIPPool) bool { return !passes(p) }), err
+	}
+	all := slices.DeleteFunc(in.Pools.List(), func(p *v2beta1.SpiderIPPool) bool { return !passes(p) || p.Spec.Family() != version })
+	place := func(p *v2beta1.SpiderIPPool) int {
+		if i := slices.Index(ofVersion, p.Name); i >= 0 {
+			return i
+		}
+		return len(ofVersion)
+	}
+	slices.SortFunc(all, func(x, y *v2beta1.SpiderIPPool) int {
+		return cmp.Or(cmp.Compare(place(x), place(y)), strings.Compare(x.Name, y.Name))
+	})
+	return all, nil
+}
+
+// canIgnoreNoRuleError reports whether err is an [ErrNoRule] that can be ignored, because a static address
+// determines its own pool.
+func canIgnoreNoRuleError(err error, choices []Choice) bool {
+	return errors.Is(err, ErrNoRule) && len(choices) > 0
+}
