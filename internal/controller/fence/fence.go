@@ -1,6 +1,6 @@
-// Package fence ends the leases of nodes that are gone, so that other nodes can use their
-// addresses. fencer.go has the protocol, pods.go the addresses that pods may still use, and
-// this file the events that lead to a fencing.
+// Package fence ends the leases of nodes that are gone, so that other nodes can use their addresses.
+// fencer.go implements the protocol, pods.go finds the addresses that pods may still use, and this file
+// handles the informer events that start a fencing.
 package fence
 
 import (
@@ -23,13 +23,14 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// reconciler reports the Nodes in the cache to a [Fencer] and calls it after the hold-down.
+// reconciler reports the cached Nodes to a [Fencer], and has it fence a node that has been gone for the
+// hold-down time.
 type reconciler struct {
 	blocks watch.Informer[*ipblock.Object]
 	nodes  watch.Informer[*corev1.Node]
 	fencer Fencer
 	queue  reconcile.Queue[lease.Node]
-	// metrics and events say how many addresses a node has lost.
+	// metrics and events report how many addresses a fenced node has lost.
 	metrics *metrics.Cluster
 	events  record.EventRecorder
 	log     *slog.Logger
@@ -58,7 +59,7 @@ func Run(ctx context.Context, c *cluster.Client, holdDown time.Duration, metrics
 	if !watch.Synced(ctx, r.blocks, r.nodes) {
 		return
 	}
-	if err := r.watch(); err != nil {
+	if err := r.addEventHandlers(); err != nil {
 		log.Error("cannot begin", "err", err)
 		return
 	}
@@ -73,35 +74,36 @@ func readNode(ctx context.Context, c *cluster.Client, name string) (*corev1.Node
 	return node, err
 }
 
-// watch observes a lessee when a block with a lease of it or its Node changes.
-func (r *reconciler) watch() error {
+// addEventHandlers registers the handlers that check a lessee when its Node, or a block with one of its
+// leases, changes.
+func (r *reconciler) addEventHandlers() error {
 	err := r.blocks.On(func(_, is *ipblock.Object) {
 		for _, l := range is.Block.Leases {
-			node, _ := r.nodes.Get(l.Node.Name) // nil if there is none
-			r.observe(l.Node, node)
+			node, _ := r.nodes.Get(l.Node.Name) // node is nil if the Node does not exist.
+			r.observeLessee(l.Node, node)
 		}
 	}, func(*ipblock.Object) {})
 	if err != nil {
 		return err
 	}
-	return r.nodes.On(r.changed, func(was *corev1.Node) {
-		r.observe(lease.Node{Name: was.Name, UID: string(was.UID)}, nil)
+	return r.nodes.On(r.onNodeChange, func(was *corev1.Node) {
+		r.observeLessee(lease.Node{Name: was.Name, UID: string(was.UID)}, nil)
 	})
 }
 
-// changed uses the Node of the event and not that of the cache, which may be ahead: a node
-// that comes back and goes would not be observed as back.
-func (r *reconciler) changed(was, is *corev1.Node) {
-	if was != nil && was.UID != is.UID { // deleted and created again between two events
-		r.observe(lease.Node{Name: was.Name, UID: string(was.UID)}, is)
+// onNodeChange handles an added or updated Node. It uses the Node from the event, because the cache may be
+// ahead: a node that returns briefly and goes again would never be seen as back.
+func (r *reconciler) onNodeChange(was, is *corev1.Node) {
+	if was != nil && was.UID != is.UID { // The Node was recreated between two events.
+		r.observeLessee(lease.Node{Name: was.Name, UID: string(was.UID)}, is)
 	}
-	r.observe(lease.Node{Name: is.Name, UID: string(is.UID)}, is)
+	r.observeLessee(lease.Node{Name: is.Name, UID: string(is.UID)}, is)
 }
 
-// observe reports a lessee to the Fencer and queues it if it has just gone. That includes a
-// node without a known lease, which is forgotten after the hold-down: a lease of it may be
-// found until then.
-func (r *reconciler) observe(lessee lease.Node, node *corev1.Node) {
+// observeLessee reports the state of a lessee to the Fencer, and queues the lessee if it has just gone. A
+// node without a known lease is queued too, because one of its leases may still turn up; it is forgotten
+// after the hold-down.
+func (r *reconciler) observeLessee(lessee lease.Node, node *corev1.Node) {
 	if !r.fencer.Observe(lessee, node) {
 		return
 	}
@@ -125,13 +127,13 @@ func (r *reconciler) reconcile(ctx context.Context, lessee lease.Node) (again bo
 	}
 	if done.Addresses > 0 {
 		r.metrics.Fenced(done.Addresses)
-		r.report(lessee, done.Addresses)
+		r.recordLeasesEnded(lessee, done.Addresses)
 	}
 	return len(done.Waiting) > 0, err
 }
 
-// report records an event about a Node whose leases have ended.
-func (r *reconciler) report(lessee lease.Node, addresses int) {
+// recordLeasesEnded records an event about a Node whose leases have ended.
+func (r *reconciler) recordLeasesEnded(lessee lease.Node, addresses int) {
 	r.events.Eventf(kube.NodeReference(lessee.Name, lessee.UID), corev1.EventTypeWarning, "LeasesEnded",
 		"the Node was deleted or is tainted as out of service: other nodes can assign %d addresses that it had", addresses)
 }

@@ -29,10 +29,10 @@ func TestNodeThatCameAndWentIsSeenBack(t *testing.T) {
 	if err := f.nodes.GetStore().Add(gone); err != nil {
 		t.Fatal(err)
 	}
-	f.changed(nil, gone)
+	f.onNodeChange(nil, gone)
 	w.now = w.now.Add(holdDown)
-	f.changed(gone, back)
-	f.changed(back, gone)
+	f.onNodeChange(gone, back)
+	f.onNodeChange(back, gone)
 	if done, err := f.fencer.Fence(t.Context(), w.lessee, nil); done.Rest != holdDown || err != nil {
 		t.Errorf("%s of the hold-down are left, %v, want all of it", done.Rest, err)
 	}

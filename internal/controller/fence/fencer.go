@@ -14,56 +14,53 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// Fencer ends the leases of nodes that are gone. A node is gone if there is no Node of its
-// name, or one with another UID, or if an administrator has tainted it as out of service
-// (KEP-2268). A node that only does not respond is never fenced: its pods may still run.
+// Fencer ends the leases of nodes that are gone. A node is gone if its Node was deleted or replaced by a Node
+// with another UID, or if an administrator has tainted it as out of service (KEP-2268). A node that is merely
+// unresponsive is never fenced: its pods may still run.
 //
-// A Fencer remembers since when each node has been gone, and nothing else. Another elected
-// agent does not know that, so the hold-down starts again. Each lease is judged by quorum
-// reads and ended by a guarded update; after an error the caller calls again. The methods
-// may be called at the same time.
+// A Fencer remembers only since when each node has been gone. A new leader does not know these times, so it
+// restarts the hold-down. Each lease is checked by quorum reads and ended by an update that is conditional on
+// the resourceVersion; after an error the caller retries. The methods are safe for concurrent use.
 type Fencer struct {
-	// Cluster is the shared state.
+	// Cluster reads and writes the blocks and endpoints in the API server.
 	Cluster lease.Cluster
-	// HoldDown is how long a node must have been gone without a break.
+	// HoldDown is how long a node must have been gone continuously before its leases end.
 	HoldDown time.Duration
-	// Now returns the time that hold-downs are measured by. It must not go back.
+	// Now is the clock that measures hold-downs. It must be monotonic.
 	Now func() time.Time
-	// Node returns the Node of a name by a quorum read, or [lease.ErrNotFound].
+	// Node fetches the named Node by a quorum read, or returns [lease.ErrNotFound].
 	Node func(ctx context.Context, name string) (*corev1.Node, error)
-	// Pods returns the pods bound to the node of a name by a quorum read, in all phases
-	// and namespaces.
+	// Pods lists the pods bound to the named node by a quorum read, in all phases and namespaces.
 	Pods func(ctx context.Context, node string) ([]corev1.Pod, error)
-	// Access returns the function that tells, during one fencing, which addresses a namespace may have. If it is nil, each
-	// may have all.
+	// Access returns the function that decides, during one fencing, which addresses a namespace may use. If
+	// Access is nil, every namespace may use every address.
 	Access func() IsOpen
 
 	mu sync.Mutex
-	// gone is since when a node has been gone, by UID.
+	// gone maps the UID of a node to the time when it was first seen gone.
 	gone map[string]time.Time
 }
 
-// IsOpen reports whether the pods of a namespace may have an address.
+// IsOpen reports whether the pods of a namespace are allowed to use an address.
 type IsOpen = func(ctx context.Context, namespace string, addr netip.Addr) (bool, error)
 
-// Result is the result of [Fencer.Fence].
+// Result lists what [Fencer.Fence] has done to the leases of a node.
 type Result struct {
-	// Ended are the blocks in which the node has no lease any more.
+	// Ended lists the blocks in which the node has no lease any more.
 	Ended []string
-	// Waiting are the blocks in which it keeps the addresses of pods that are still
-	// bound to it.
+	// Waiting lists the blocks in which the node keeps addresses, because pods that may use them are still
+	// bound to the node.
 	Waiting []string
 	// Addresses is the number of addresses whose lease has ended.
 	Addresses int
-	// Rest is the rest of the hold-down. Until it is over, nothing is read.
+	// Rest is the remaining time of the hold-down. Fence reads nothing until that time is over.
 	Rest time.Duration
 }
 
-// Observe reports the state of a lessee in a cache: node is the Node that has its name now,
-// nil for none. Every change must be reported, because the hold-down starts again for a
-// node that comes back and goes. Observe returns true if the node has just gone: then call
-// [Fencer.Fence] after the hold-down.
-func (f *Fencer) Observe(lessee lease.Node, node *corev1.Node) (news bool) {
+// Observe records the cached state of a lessee: node is the Node that now has the lessee's name, or nil. The
+// caller must report every change, because the hold-down restarts for a node that returns and goes again.
+// Observe returns true if the node has just gone; the caller then calls [Fencer.Fence] after the hold-down.
+func (f *Fencer) Observe(lessee lease.Node, node *corev1.Node) (justGone bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if !isGone(node, lessee.UID) {
@@ -80,38 +77,38 @@ func (f *Fencer) Observe(lessee lease.Node, node *corev1.Node) (news bool) {
 	return true
 }
 
-// isGone reports whether the node with the UID is gone. node is the Node that has its name
-// now, nil for none.
+// isGone reports whether the node with the UID is deleted, replaced or out of service. node is the Node that
+// now has its name, or nil.
 func isGone(node *corev1.Node, uid string) bool {
 	return node == nil || string(node.UID) != uid || cluster.OutOfService(node)
 }
 
-// Fence ends the leases of a node in the named blocks, if the node has been gone for the
-// hold-down and is gone by a quorum read. Addresses of pods that are still bound to the node
-// stay leased, and all pins stay. A lease that cannot be judged because of an error stays,
-// and the error is returned beside the result for the others.
+// Fence ends the leases of a node in the named blocks, if the node has been gone for the hold-down and a
+// quorum read confirms that. The addresses of pods that are still bound to the node stay leased, and all pins
+// stay. A lease whose check fails stays too, and the error is returned together with the result for the other
+// leases.
 //
-// After the last lease has ended, the node is forgotten: a lease that is found later gets a
-// hold-down of its own.
+// After its last lease has ended, the node is forgotten: a lease that is found later starts a new hold-down.
 func (f *Fencer) Fence(ctx context.Context, lessee lease.Node, blocks []string) (Result, error) {
-	since, gone := f.since(lessee)
+	since, gone := f.goneTime(lessee)
 	if !gone {
 		return Result{}, nil
 	}
-	if rest := f.HoldDown - f.Now().Sub(since); rest > 0 {
-		return Result{Rest: rest}, nil
+	if remaining := f.HoldDown - f.Now().Sub(since); remaining > 0 {
+		return Result{Rest: remaining}, nil
 	}
 	if len(blocks) == 0 {
-		f.forget(lessee)
+		f.forgetNode(lessee)
 		return Result{}, nil
 	}
-	return f.fence(ctx, lessee, since, blocks)
+	return f.endLeases(ctx, lessee, since, blocks)
 }
 
-// fence reads the blocks before the node, and updates the blocks in the version that it
-// read. A node that comes back writes each of its blocks before it assigns an address. So
-// either the node is found back here, or the update fails.
-func (f *Fencer) fence(ctx context.Context, lessee lease.Node, since time.Time, blocks []string) (Result, error) {
+// endLeases ends the leases of a node whose hold-down is over. It reads the blocks before the Node, and
+// updates each block only if its resourceVersion is unchanged. A node that comes back writes each of its
+// blocks before it assigns an address. So either this function sees that the node is back, or the update
+// fails.
+func (f *Fencer) endLeases(ctx context.Context, lessee lease.Node, since time.Time, blocks []string) (Result, error) {
 	var done Result
 	var errs []error
 	var read []lease.Block
@@ -126,19 +123,19 @@ func (f *Fencer) fence(ctx context.Context, lessee lease.Node, since time.Time, 
 			read = append(read, b)
 		}
 	}
-	pods := f.newBound(lessee, since, read)
-	gone, err := f.lookUp(ctx, lessee, pods)
-	if err != nil || pods.holdsAll() {
-		return Result{}, errors.Join(append(errs, err, pods.unknown)...)
+	pods := f.newPodAddresses(lessee, since, read)
+	gone, err := f.lookUpNodeAndPods(ctx, lessee, pods)
+	if err != nil || pods.unknownPodKeepsAllLeases() {
+		return Result{}, errors.Join(append(errs, err, pods.unknownErr)...)
 	}
-	errs = append(errs, pods.unknown)
+	errs = append(errs, pods.unknownErr)
 	if !gone {
-		f.forget(lessee)
+		f.forgetNode(lessee)
 		return Result{}, nil
 	}
 	for _, b := range read {
 		had := b.LeasedTo(lessee.UID).Len()
-		left, err := endLease(ctx, f.Cluster, b, lessee.UID, pods.held)
+		left, err := endLease(ctx, f.Cluster, b, lessee.UID, pods.used)
 		if err == nil {
 			done.Addresses += had - left
 		}
@@ -152,27 +149,27 @@ func (f *Fencer) fence(ctx context.Context, lessee lease.Node, since time.Time, 
 		}
 	}
 	if len(done.Ended) == len(blocks) {
-		f.forget(lessee)
+		f.forgetNode(lessee)
 	}
 	return done, errors.Join(errs...)
 }
 
-func (f *Fencer) since(lessee lease.Node) (since time.Time, gone bool) {
+func (f *Fencer) goneTime(lessee lease.Node) (since time.Time, gone bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	since, gone = f.gone[lessee.UID]
 	return since, gone
 }
 
-func (f *Fencer) forget(lessee lease.Node) {
+func (f *Fencer) forgetNode(lessee lease.Node) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	delete(f.gone, lessee.UID)
 }
 
-// lookUp reads node and pods right before a fencing. It returns false if the node is back,
-// and otherwise adds the pods that are bound to it.
-func (f *Fencer) lookUp(ctx context.Context, lessee lease.Node, to *bound) (gone bool, err error) {
+// lookUpNodeAndPods fetches the Node and its pods right before a fencing. It returns false if the node is
+// back. Otherwise it adds the addresses of the node's pods to addrs.
+func (f *Fencer) lookUpNodeAndPods(ctx context.Context, lessee lease.Node, addrs *podAddresses) (gone bool, err error) {
 	node, err := f.Node(ctx, lessee.Name)
 	switch {
 	case errors.Is(err, lease.ErrNotFound):
@@ -187,21 +184,21 @@ func (f *Fencer) lookUp(ctx context.Context, lessee lease.Node, to *bound) (gone
 	if err != nil {
 		return true, fmt.Errorf("list the pods of node %s: %w", lessee.Name, err)
 	}
-	if to.shutDown = node != nil && string(node.UID) == lessee.UID; !to.shutDown {
-		to.successor = node
+	if addrs.outOfService = node != nil && string(node.UID) == lessee.UID; !addrs.outOfService {
+		addrs.successor = node
 	}
 	for i := range pods {
-		if err := to.add(ctx, &pods[i]); err != nil {
+		if err := addrs.addPod(ctx, &pods[i]); err != nil {
 			return true, err
 		}
 	}
 	return true, nil
 }
 
-// endLease ends the lease of the node with the UID in a block, except for the addresses in
-// held, and returns how many those are. Pins stay.
-func endLease(ctx context.Context, c lease.Cluster, b lease.Block, uid string, held inUse) (left int, err error) {
-	ended := b.Fence(uid, held.in(&b))
+// endLease ends the lease that the node with the UID has in a block, except for the addresses in held. It
+// returns how many addresses stay leased. Pins are not changed.
+func endLease(ctx context.Context, c lease.Cluster, b lease.Block, uid string, held usedAddresses) (left int, err error) {
+	ended := b.Fence(uid, held.inBlock(&b))
 	left = b.LeasedTo(uid).Len()
 	if ended == 0 {
 		return left, nil
@@ -212,20 +209,21 @@ func endLease(ctx context.Context, c lease.Cluster, b lease.Block, uid string, h
 	return left, nil
 }
 
-// inUse are addresses that pods may use, each with the identity whose pin it needs: an
-// address that only the endpoint of an identity has is in use only as long as it is pinned.
-// With the zero Identity it needs no pin.
-type inUse map[netip.Addr]lease.Identity
+// usedAddresses is the set of addresses that pods may use. An address that maps to an identity is known only
+// from that identity's endpoint, and counts as in use only while it is pinned to the identity. An address
+// that maps to the zero Identity always counts.
+type usedAddresses map[netip.Addr]lease.Identity
 
-// in returns the addresses of a block, and whether they are in use.
-func (u inUse) in(b *lease.Block) map[netip.Addr]bool {
+// inBlock returns, for each address of the set that lies in the block, whether it counts as in use.
+func (u usedAddresses) inBlock(b *lease.Block) map[netip.Addr]bool {
 	used := map[netip.Addr]bool{}
 	for addr, id := range u {
 		if lease.BlockOf(addr) != b.Prefix() {
 			continue
 		}
 		pin, pinned := b.PinAt(addr)
-		used[addr] = id == lease.Identity{} || pinned && pin.Identity.Same(id)
+		pinnedToIdentity := pinned && pin.Identity.Same(id)
+		used[addr] = id == lease.Identity{} || pinnedToIdentity
 	}
 	return used
 }

@@ -38,9 +38,9 @@ func readyFor(d time.Duration) *corev1.Node {
 
 func TestOnlyANodeThatIsGoneIsGone(t *testing.T) {
 	for _, test := range []struct {
-		claim string
-		node  *corev1.Node
-		want  bool
+		name string
+		node *corev1.Node
+		want bool
 	}{
 		{"there is no Node", nil, true},
 		{"another Node has its name", nodeOf("b"), true},
@@ -51,7 +51,7 @@ func TestOnlyANodeThatIsGoneIsGone(t *testing.T) {
 	} {
 		f := Fencer{Now: time.Now}
 		if got := f.Observe(lease.Node{Name: "a", UID: "a"}, test.node); got != test.want {
-			t.Errorf("%s: gone %v, want %v", test.claim, got, test.want)
+			t.Errorf("%s: gone %v, want %v", test.name, got, test.want)
 		}
 	}
 }
@@ -66,30 +66,30 @@ func TestPodBoundToTheNodeHoldsItsAddresses(t *testing.T) {
 	}
 	podIPs := corev1.PodStatus{PodIPs: []corev1.PodIP{{IP: "10.6.168.101"}, {IP: "fd00::1"}}}
 	for _, test := range []struct {
-		claim     string
+		name      string
 		pod       corev1.Pod
 		successor *corev1.Node
 		held      []string
 		unknown   bool
 	}{
 		{
-			claim: "status tells", pod: corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "a"}, Status: podIPs},
+			name: "status tells", pod: corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "a"}, Status: podIPs},
 			held: []string{"10.6.168.101", "fd00::1"},
 		}, {
-			claim: "status and endpoint tell",
-			pod:   corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "web-0", UID: "web-0-uid"}, Status: podIPs},
-			held:  []string{"10.6.168.101", "10.7.0.1", "fd00::1"},
+			name: "status and endpoint tell",
+			pod:  corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "web-0", UID: "web-0-uid"}, Status: podIPs},
+			held: []string{"10.6.168.101", "10.7.0.1", "fd00::1"},
 		}, {
-			claim: "the endpoint speaks of an earlier pod",
-			pod:   corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "web-0", UID: "other"}}, unknown: true,
+			name: "the endpoint speaks of an earlier pod",
+			pod:  corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "web-0", UID: "other"}}, unknown: true,
 		}, {
-			claim: "status tells of one of several interfaces",
+			name: "status tells of one of several interfaces",
 			pod: corev1.Pod{ObjectMeta: metav1.ObjectMeta{
 				Name: "a", Annotations: map[string]string{"k8s.v1.cni.cncf.io/networks": "net1"},
 			}, Status: podIPs},
 			held: []string{"10.6.168.101", "fd00::1"}, unknown: true,
 		}, {
-			claim: "status tells of one of several interfaces, and Multus of all",
+			name: "status tells of one of several interfaces, and Multus of all",
 			pod: corev1.Pod{ObjectMeta: metav1.ObjectMeta{
 				Name: "a", Annotations: map[string]string{
 					"k8s.v1.cni.cncf.io/networks":       "net1",
@@ -98,31 +98,31 @@ func TestPodBoundToTheNodeHoldsItsAddresses(t *testing.T) {
 			}, Status: podIPs},
 			held: []string{"10.6.168.101", "10.7.0.2", "fd00::1"},
 		}, {
-			claim: "the endpoint tells of one of several interfaces",
+			name: "the endpoint tells of one of several interfaces",
 			pod: corev1.Pod{ObjectMeta: metav1.ObjectMeta{
 				Name: "web-0", UID: "web-0-uid", Annotations: map[string]string{"k8s.v1.cni.cncf.io/networks": "net1"},
 			}},
 			held: []string{"10.7.0.1"}, unknown: true,
 		}, {
-			claim: "the number of interfaces is not known: the pod names a network that Multus refuses",
+			name: "the number of interfaces is not known: the pod names a network that Multus refuses",
 			pod: corev1.Pod{ObjectMeta: metav1.ObjectMeta{
 				Name: "a", Annotations: map[string]string{"k8s.v1.cni.cncf.io/networks": `[{"interface":"net1"}]`},
 			}, Status: podIPs},
 			held: []string{"10.6.168.101", "fd00::1"}, unknown: true,
 		}, {
-			claim: "nothing tells", pod: corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "a"}}, unknown: true,
+			name: "nothing tells", pod: corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "a"}}, unknown: true,
 		}, {
-			claim: "nothing tells of a pod that may have been on the node before",
-			pod:   corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "a", CreationTimestamp: metav1.NewTime(time.Unix(999, 0))}},
+			name: "nothing tells of a pod that may have been on the node before",
+			pod:  corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "a", CreationTimestamp: metav1.NewTime(time.Unix(999, 0))}},
 
 			successor: nodeOf("b"), unknown: true,
 		}, {
-			claim: "the pod was bound to the successor and does not run",
-			pod:   corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "a", CreationTimestamp: metav1.NewTime(time.Unix(1001, 0))}},
+			name: "the pod was bound to the successor and does not run",
+			pod:  corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "a", CreationTimestamp: metav1.NewTime(time.Unix(1001, 0))}},
 
 			successor: nodeOf("b"),
 		}, {
-			claim: "the pod is older than the successor, was bound to it and does not run",
+			name: "the pod is older than the successor, was bound to it and does not run",
 			pod: corev1.Pod{
 				ObjectMeta: metav1.ObjectMeta{Name: "a", CreationTimestamp: metav1.NewTime(time.Unix(999, 0))},
 				Status: corev1.PodStatus{Phase: corev1.PodPending, Conditions: []corev1.PodCondition{
@@ -131,7 +131,7 @@ func TestPodBoundToTheNodeHoldsItsAddresses(t *testing.T) {
 			},
 			successor: nodeOf("b"),
 		}, {
-			claim: "the pod was bound before there was the successor",
+			name: "the pod was bound before there was the successor",
 			pod: corev1.Pod{
 				ObjectMeta: metav1.ObjectMeta{Name: "a", CreationTimestamp: metav1.NewTime(time.Unix(998, 0))},
 				Status: corev1.PodStatus{Phase: corev1.PodPending, Conditions: []corev1.PodCondition{
@@ -140,14 +140,14 @@ func TestPodBoundToTheNodeHoldsItsAddresses(t *testing.T) {
 			},
 			successor: nodeOf("b"), unknown: true,
 		}, {
-			claim: "the pod was bound to the successor and runs",
+			name: "the pod was bound to the successor and runs",
 			pod: corev1.Pod{
 				ObjectMeta: metav1.ObjectMeta{Name: "a", CreationTimestamp: metav1.NewTime(time.Unix(1001, 0))},
 				Status:     corev1.PodStatus{Phase: corev1.PodRunning},
 			},
 			successor: nodeOf("b"), unknown: true,
 		}, {
-			claim: "the pod was bound to the successor and has a sandbox",
+			name: "the pod was bound to the successor and has a sandbox",
 			pod: corev1.Pod{
 				ObjectMeta: metav1.ObjectMeta{Name: "a", CreationTimestamp: metav1.NewTime(time.Unix(1001, 0))},
 				Status: corev1.PodStatus{Phase: corev1.PodPending, Conditions: []corev1.PodCondition{
@@ -156,14 +156,14 @@ func TestPodBoundToTheNodeHoldsItsAddresses(t *testing.T) {
 			},
 			successor: nodeOf("b"), unknown: true,
 		}, {
-			claim: "the pod was bound to the successor and has an endpoint, but no sandbox that came up",
+			name: "the pod was bound to the successor and has an endpoint, but no sandbox that came up",
 			pod: corev1.Pod{
 				ObjectMeta: metav1.ObjectMeta{Name: "web-0", UID: "web-0-uid", CreationTimestamp: metav1.NewTime(time.Unix(1001, 0))},
 				Status:     corev1.PodStatus{Phase: corev1.PodPending},
 			},
 			successor: nodeOf("b"),
 		}, {
-			claim: "the successor's kubelet has rejected the pod",
+			name: "the successor's kubelet has rejected the pod",
 			pod: corev1.Pod{
 				ObjectMeta: metav1.ObjectMeta{Name: "a", CreationTimestamp: metav1.NewTime(time.Unix(1001, 0))},
 				Spec:       corev1.PodSpec{Containers: []corev1.Container{{Name: "c"}}},
@@ -171,51 +171,51 @@ func TestPodBoundToTheNodeHoldsItsAddresses(t *testing.T) {
 			},
 			successor: nodeOf("b"),
 		}, {
-			claim: "the pod is from before the successor, whose kubelet has rejected it",
+			name: "the pod is from before the successor, whose kubelet has rejected it",
 			pod: corev1.Pod{
 				ObjectMeta: metav1.ObjectMeta{Name: "a", CreationTimestamp: metav1.NewTime(time.Unix(999, 0))},
 				Spec:       corev1.PodSpec{Containers: []corev1.Container{{Name: "c"}}},
 				Status:     corev1.PodStatus{Phase: corev1.PodFailed, Reason: "NodeAffinity"},
 			},
-			successor: readyFor(settled),
+			successor: readyFor(kubeletReportDelay),
 		}, {
-			claim: "the successor's kubelet may have yet to look at the pod",
+			name: "the successor's kubelet may have yet to look at the pod",
 			pod: corev1.Pod{
 				ObjectMeta: metav1.ObjectMeta{Name: "a", CreationTimestamp: metav1.NewTime(time.Unix(999, 0))},
 				Status:     corev1.PodStatus{Phase: corev1.PodPending},
 			},
-			successor: readyFor(settled - time.Second), unknown: true,
+			successor: readyFor(kubeletReportDelay - time.Second), unknown: true,
 		}, {
-			claim:     "the pod lost its sandbox before there was the successor, whose kubelet has found no other",
+			name:      "the pod lost its sandbox before there was the successor, whose kubelet has found no other",
 			pod:       corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "web-0", UID: "web-0-uid"}, Status: withoutSandbox(podIPs, 999)},
-			successor: readyFor(settled),
+			successor: readyFor(kubeletReportDelay),
 		}, {
-			claim:     "the pod has lost its sandbox since there is the successor",
+			name:      "the pod has lost its sandbox since there is the successor",
 			pod:       corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "web-0", UID: "web-0-uid"}, Status: withoutSandbox(podIPs, 1001)},
 			successor: nodeOf("b"),
 		}, {
-			claim:     "the pod had lost its sandbox before there was the successor, and may have another one",
+			name:      "the pod had lost its sandbox before there was the successor, and may have another one",
 			pod:       corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "web-0", UID: "web-0-uid"}, Status: withoutSandbox(podIPs, 999)},
 			successor: nodeOf("b"), held: []string{"10.6.168.101", "10.7.0.1", "fd00::1"},
 		}, {
-			claim:     "the pod needs a new sandbox, but a container runs on in the last one",
+			name:      "the pod needs a new sandbox, but a container runs on in the last one",
 			pod:       corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "a"}, Status: running(withoutSandbox(podIPs, 1001))},
 			successor: nodeOf("b"), held: []string{"10.6.168.101", "fd00::1"},
 		}, {
-			claim: "the pod has lost its sandbox, and no Node says so",
-			pod:   corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "a"}, Status: withoutSandbox(podIPs, 1001)},
-			held:  []string{"10.6.168.101", "fd00::1"},
+			name: "the pod has lost its sandbox, and no Node says so",
+			pod:  corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "a"}, Status: withoutSandbox(podIPs, 1001)},
+			held: []string{"10.6.168.101", "fd00::1"},
 		}, {
-			claim: "the pod is in the node's network", pod: corev1.Pod{Spec: corev1.PodSpec{HostNetwork: true}, Status: podIPs},
+			name: "the pod is in the node's network", pod: corev1.Pod{Spec: corev1.PodSpec{HostNetwork: true}, Status: podIPs},
 		}, {
-			claim: "the pod has failed, but nothing says that its containers ended",
+			name: "the pod has failed, but nothing says that its containers ended",
 			pod: corev1.Pod{
 				Spec:   corev1.PodSpec{Containers: []corev1.Container{{Name: "c"}}},
 				Status: corev1.PodStatus{Phase: corev1.PodFailed, PodIPs: podIPs.PodIPs},
 			},
 			held: []string{"10.6.168.101", "fd00::1"},
 		}, {
-			claim: "the pod has finished",
+			name: "the pod has finished",
 			pod: corev1.Pod{
 				Spec: corev1.PodSpec{Containers: []corev1.Container{{Name: "c"}}},
 				Status: corev1.PodStatus{Phase: corev1.PodSucceeded, PodIPs: podIPs.PodIPs, ContainerStatuses: []corev1.ContainerStatus{
@@ -225,19 +225,19 @@ func TestPodBoundToTheNodeHoldsItsAddresses(t *testing.T) {
 		},
 	} {
 		test.pod.Namespace = "default"
-		b := (&Fencer{Cluster: c}).newBound(lease.Node{}, time.Unix(5000, 0), nil)
+		b := (&Fencer{Cluster: c}).newPodAddresses(lease.Node{}, time.Unix(5000, 0), nil)
 		b.successor = test.successor
-		if err := b.add(t.Context(), &test.pod); err != nil || errors.Is(b.unknown, errUnknownAddresses) != test.unknown {
-			t.Errorf("%s: %v and %v, want unknown %v", test.claim, err, b.unknown, test.unknown)
+		if err := b.addPod(t.Context(), &test.pod); err != nil || errors.Is(b.unknownErr, errUnknownAddresses) != test.unknown {
+			t.Errorf("%s: %v and %v, want unknown %v", test.name, err, b.unknownErr, test.unknown)
 		}
-		held := b.held
+		held := b.used
 		for _, addr := range test.held {
 			if _, ok := held[netip.MustParseAddr(addr)]; !ok {
-				t.Errorf("%s: %s is not held: %v", test.claim, addr, held)
+				t.Errorf("%s: %s is not held: %v", test.name, addr, held)
 			}
 		}
 		if len(held) != len(test.held) {
-			t.Errorf("%s: held %v, want %v", test.claim, held, test.held)
+			t.Errorf("%s: held %v, want %v", test.name, held, test.held)
 		}
 	}
 }
@@ -282,8 +282,8 @@ func TestFencingEndsOneNodesLeaseAndKeepsPins(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	held := inUse{b.Addr(3): {}}
-	end := func(held inUse) (int, error) {
+	held := usedAddresses{b.Addr(3): {}}
+	end := func(held usedAddresses) (int, error) {
 		b, err := c.Block(t.Context(), b.Name())
 		if err != nil {
 			t.Fatal(err)
@@ -345,9 +345,9 @@ func TestAddressThatAnIdentitysEndpointNamesIsInUseWithItsPinOnly(t *testing.T) 
 		e := &lease.Endpoint{Namespace: "default", Pod: "web-0", PodUID: "u", Sticky: test.sticky, Addresses: []lease.EndpointAddress{
 			{Interface: "net1", Addr: b.Addr(0)}, {Interface: "eth0", Addr: b.Addr(1)}, {Interface: "net1", Addr: b.Addr(2)},
 		}}
-		held := inUse{}
-		addKnown(pod, e, held)
-		if diff := cmp.Diff(test.want, held.in(&b), cmp.Comparer(func(x, y netip.Addr) bool { return x == y })); diff != "" {
+		held := usedAddresses{}
+		addKnownAddresses(pod, e, held)
+		if diff := cmp.Diff(test.want, held.inBlock(&b), cmp.Comparer(func(x, y netip.Addr) bool { return x == y })); diff != "" {
 			t.Errorf("an endpoint %s (-want +got):\n%s", name, diff)
 		}
 	}
@@ -582,10 +582,10 @@ func TestCardOfAPodWithoutASandboxStaysInUse(t *testing.T) {
 		ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: "a", UID: "a"},
 		Spec:       corev1.PodSpec{ResourceClaims: []corev1.PodResourceClaim{{Name: "rail"}}}, Status: withoutSandbox(corev1.PodStatus{}, 1001),
 	}
-	b := (&Fencer{Cluster: c}).newBound(lease.Node{}, time.Time{}, nil)
+	b := (&Fencer{Cluster: c}).newPodAddresses(lease.Node{}, time.Time{}, nil)
 	b.successor = readyFor(time.Hour)
-	err := b.add(t.Context(), &pod)
-	if _, ok := b.held[addr]; !ok || err != nil {
-		t.Errorf("in use: %v, %v", b.held, err)
+	err := b.addPod(t.Context(), &pod)
+	if _, ok := b.used[addr]; !ok || err != nil {
+		t.Errorf("in use: %v, %v", b.used, err)
 	}
 }

@@ -82,7 +82,7 @@ func TestPodOfANodeThatIsGoneHoldsOnlyAddressesThatItMayUse(t *testing.T) {
 		}
 	}
 	outOfService := nodeOf("a", corev1.TaintNodeOutOfService)
-	for claim, test := range map[string]struct {
+	for name, test := range map[string]struct {
 		change  func(*corev1.Pod)
 		node    *corev1.Node
 		held    lease.Set
@@ -106,7 +106,7 @@ func TestPodOfANodeThatIsGoneHoldsOnlyAddressesThatItMayUse(t *testing.T) {
 		test.change(pod)
 		held, err := fenceWith(t, pod, test.node, nil)
 		if held != test.held || (err != nil) != test.unknown || errors.Is(err, errUnknownAddresses) != test.unknown {
-			t.Errorf("%s: %s stay leased, %v; want %s, unknown: %t", claim, held, err, test.held, test.unknown)
+			t.Errorf("%s: %s stay leased, %v; want %s, unknown: %t", name, held, err, test.held, test.unknown)
 		}
 	}
 }

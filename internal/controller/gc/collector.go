@@ -12,61 +12,61 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// Collector removes the pins that no identity needs any more, the endpoints that refer
-// to them, and empty blocks. It also restores deleted endpoints. It keeps no state. Each
-// method judges one object by quorum reads and changes it by guarded updates. After an
-// error, also one that leaves the outcome of an update open, the caller calls again, and
-// the call reads and judges anew.
+// Collector removes the pins that no identity needs any more, the endpoints that refer to them, and empty
+// blocks. It also restores deleted endpoints. It keeps no state: each method decides by quorum reads, and
+// writes an object only if its resourceVersion is unchanged. After any error, even if the outcome of an
+// update is unknown, the caller retries, and the retry reads and decides again.
 type Collector struct {
-	// Cluster is the shared state.
+	// Cluster reads and writes the blocks and endpoints in the API server.
 	Cluster lease.Cluster
-	// StatefulSet returns what a StatefulSet says of its pods, by a quorum read, or
-	// [lease.ErrNotFound].
+	// StatefulSet fetches the wanted ordinals and the retention policy of a StatefulSet by a quorum read. It
+	// returns [lease.ErrNotFound] if the StatefulSet does not exist.
 	StatefulSet func(ctx context.Context, namespace, name string) (Set, error)
-	// Machine looks a virtual machine up by quorum reads, with withPods its pods first. If it is nil,
-	// the addresses of virtual machines are kept.
+	// Machine looks up a virtual machine by quorum reads. If withPods is set, it lists the machine's pods
+	// first. If Machine is nil, the addresses of virtual machines are kept.
 	Machine func(ctx context.Context, namespace, name string, withPods bool) (Machine, error)
-	// IPAMClaims returns the identity of a claim of the namespace that names an address. If it is nil, there is none.
+	// IPAMClaims returns the identity of the IPAMClaim in the namespace whose status lists the address. A nil
+	// function means that there are no IPAMClaims.
 	IPAMClaims func(ctx context.Context, namespace string, addr netip.Addr) (holder lease.Identity, ok bool, err error)
-	// Owner returns the pods of an owner with which endpoints end, by a quorum read. If it is nil,
-	// such an owner has every pod.
+	// Owner fetches the object that owns an endpoint by a quorum read, and returns the pods that this owner
+	// wants. A nil function means that every owner wants all its pods.
 	Owner func(ctx context.Context, namespace string, owner lease.Reference) (identity.Members, error)
-	// Interfaces returns the interfaces that the pod with a UID asks for, by a quorum read, or nothing if they are
-	// not known. If it is nil, every pod may ask for each.
+	// Interfaces returns the interfaces that the pod with the UID requests, by a quorum read, or nil if they
+	// are unknown. A nil function means that every pod may request any interface.
 	Interfaces func(ctx context.Context, namespace, pod, uid string) ([]string, error)
-	// HasPins reports whether a cache shows pins of the identity with a name. If it is nil, there are none.
+	// HasPins reports whether the cached blocks contain pins of the named identity. A nil function means that
+	// they contain none.
 	HasPins func(namespace, name string) bool
-	// Stateless is set if StatefulSets own no addresses: then a pin lasts as long as
-	// its pod.
+	// Stateless is set if the pods of StatefulSets do not keep their addresses: their pins are then removed
+	// when the pods end.
 	Stateless bool
-	// Surveyed reports whether the addresses are known which pods had before the first use
-	// of a pool, true for a pool that does not exist. Until then, a missing pin says nothing
-	// about an address of the pool. If it is nil, all pools are surveyed.
+	// Surveyed reports whether a pool has been surveyed, which pins the addresses that pods had before the
+	// pool's first use. Until then, an address without a pin may still be in use. A pool that does not exist
+	// counts as surveyed, and so does every pool if the function is nil.
 	Surveyed func(ctx context.Context, pool string) (bool, error)
 }
 
-// Result is the result of [Collector.Block].
+// Result lists what [Collector.Block] has done to a block.
 type Result struct {
-	// Removed are the pins that are certainly gone.
+	// Removed lists the pins whose removal the API server has confirmed.
 	Removed []lease.Pin
-	// Waiting are the pins that go when their pod has ended.
+	// Waiting lists the pins that can be removed once their pod has ended.
 	Waiting []lease.Pin
 	// Deleted is set if the block was empty and was deleted.
 	Deleted bool
 }
 
-// Block removes the unneeded pins of a block in two guarded updates. The first marks
-// them as releasing. Then pod, StatefulSet and endpoint are looked up again, and the
-// second update removes the pin. A lessee that confirms a pin reads the block while the
-// pod exists. If it reads before the mark, the second look-up finds the pod. If it reads
-// after, it takes the mark off, and the removal fails.
+// Block removes the unneeded pins of a block in two updates, each conditional on the resourceVersion. The
+// first update marks the pins as releasing. Then pod, StatefulSet and endpoint are looked up again, and the
+// second update removes the pins. This is safe because a lessee that confirms a pin reads the block while the
+// pod exists. If the lessee reads before the mark, the second lookup finds the pod. If it reads after the
+// mark, it clears the mark, and the removal fails.
 //
-// A pin that cannot be judged because of an error is kept, and the error is returned
-// beside the result for the others.
+// A pin whose lookup fails is kept. The error is returned together with the result for the other pins.
 //
-// Only marked pins and those for which suspect returns true are looked up; nil suspects
-// every pin. Those that do not last ([lease.Identity.Lasts]) are left to package pins. A
-// block without leases and pins is deleted. It is no error if the block does not exist.
+// Only marked pins and the pins for which suspect returns true are looked up; a nil suspect selects every
+// pin. Pins that do not outlive their pod ([lease.Identity.Lasts]) are left to package pins. A block without
+// leases and pins is deleted. A missing block is not an error.
 func (c *Collector) Block(ctx context.Context, name string, suspect func(lease.Pin) bool) (Result, error) {
 	b, err := c.Cluster.Block(ctx, name)
 	if errors.Is(err, lease.ErrNotFound) {
@@ -82,18 +82,21 @@ func (c *Collector) Block(ctx context.Context, name string, suspect func(lease.P
 		return Result{Deleted: true}, nil
 	}
 	pins := slices.DeleteFunc(slices.Clone(b.Pins), func(p lease.Pin) bool {
-		return !p.Identity.Lasts() || !p.Releasing && suspect != nil && !suspect(p)
+		if !p.Identity.Lasts() {
+			return true
+		}
+		return !p.Releasing && suspect != nil && !suspect(p)
 	})
 	if len(pins) == 0 {
 		return Result{}, nil
 	}
 	verdicts, unknown := c.judgePins(ctx, &b, pins)
-	fresh, err := c.mark(ctx, &b, pins, verdicts)
+	fresh, err := c.markReleasing(ctx, &b, pins, verdicts)
 	if err != nil {
 		return Result{}, errors.Join(err, unknown)
 	}
 	if fresh {
-		again, err := c.judgePins(ctx, &b, marked(&b, pins))
+		again, err := c.judgePins(ctx, &b, markedPins(&b, pins))
 		maps.Copy(verdicts, again)
 		unknown = errors.Join(unknown, err)
 	}
@@ -101,9 +104,9 @@ func (c *Collector) Block(ctx context.Context, name string, suspect func(lease.P
 	return done, errors.Join(err, unknown)
 }
 
-// mark is the first update. It reports whether it marked a pin; then b is the block as
-// stored.
-func (c *Collector) mark(ctx context.Context, b *lease.Block, pins []lease.Pin, verdicts map[lease.Pin]verdict) (bool, error) {
+// markReleasing marks the pins with the verdict release as releasing, and writes the block. It reports
+// whether it marked any pin; in that case it replaces b with the stored block.
+func (c *Collector) markReleasing(ctx context.Context, b *lease.Block, pins []lease.Pin, verdicts map[lease.Pin]verdict) (bool, error) {
 	fresh := false
 	for _, p := range pins {
 		if p.Releasing || verdicts[p] != release {
@@ -125,18 +128,18 @@ func (c *Collector) mark(ctx context.Context, b *lease.Block, pins []lease.Pin, 
 	return true, nil
 }
 
-// marked returns the pins that are marked in b, as they were before the mark: the
-// verdicts are keyed by them.
-func marked(b *lease.Block, pins []lease.Pin) []lease.Pin {
+// markedPins returns the elements of pins that b marks as releasing. The elements keep their old value of
+// Releasing, because they are the keys of the map of verdicts.
+func markedPins(b *lease.Block, pins []lease.Pin) []lease.Pin {
 	return slices.DeleteFunc(slices.Clone(pins), func(p lease.Pin) bool {
 		now, ok := b.PinAt(p.Addr)
 		return !ok || now.Identity != p.Identity || !now.Releasing
 	})
 }
 
-// removeMarked is the second update: each marked pin is removed, or loses its mark. The
-// verdicts must be from reads after b was stored with its marks. The update also ends an
-// earlier one whose answer was lost.
+// removeMarked removes each marked pin whose verdict is release, unmarks the other pins, and writes the
+// block. The verdicts must come from reads made after the marks were stored. The write also keeps an earlier
+// update, whose response was lost, from taking effect later.
 func (c *Collector) removeMarked(ctx context.Context, b *lease.Block, pins []lease.Pin, verdicts map[lease.Pin]verdict) (Result, error) {
 	var done Result
 	changed := false
@@ -145,7 +148,7 @@ func (c *Collector) removeMarked(ctx context.Context, b *lease.Block, pins []lea
 			done.Waiting = append(done.Waiting, p)
 		}
 	}
-	for _, p := range marked(b, pins) {
+	for _, p := range markedPins(b, pins) {
 		step := b.Unmark
 		if verdicts[p] == release {
 			step = b.Unpin
@@ -159,7 +162,7 @@ func (c *Collector) removeMarked(ctx context.Context, b *lease.Block, pins []lea
 	if !changed {
 		return done, nil
 	}
-	if err := c.holdClaimed(ctx, b, done.Removed); err != nil {
+	if err := c.pinToIPAMClaims(ctx, b, done.Removed); err != nil {
 		return Result{}, err
 	}
 	if _, err := c.Cluster.PutBlock(ctx, *b); err != nil {
@@ -168,10 +171,10 @@ func (c *Collector) removeMarked(ctx context.Context, b *lease.Block, pins []lea
 	return done, nil
 }
 
-// judgePins judges pins of b by quorum reads. If the state of an owner cannot be read,
-// its pins are kept: unknown means taken.
+// judgePins returns a verdict for each of the pins of b, based on quorum reads. If the state of an owner
+// cannot be read, its addresses may be in use, so its pins are kept.
 func (c *Collector) judgePins(ctx context.Context, b *lease.Block, pins []lease.Pin) (map[lease.Pin]verdict, error) {
-	found := c.lookUp(ctx, pins)
+	found := c.lookUpPins(ctx, pins)
 	verdicts := make(map[lease.Pin]verdict, len(pins))
 	var errs []error
 	for _, l := range found {
@@ -179,10 +182,10 @@ func (c *Collector) judgePins(ctx context.Context, b *lease.Block, pins []lease.
 	}
 	for _, p := range pins {
 		verdicts[p] = keep
-		i := slices.IndexFunc(found, func(l *lookup) bool { return l.owner == ownerOf(p) })
+		i := slices.IndexFunc(found, func(l *ownerLookup) bool { return l.pinOwner == ownerOf(p) })
 		if found[i].err == nil {
 			lessee, _ := b.LesseeOf(p.Addr)
-			verdicts[p] = judge(p, lessee.Name, found[i].ownerState)
+			verdicts[p] = judgePin(p, lessee.Name, found[i].ownerState)
 		}
 	}
 	return verdicts, errors.Join(errs...)

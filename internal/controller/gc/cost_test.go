@@ -25,7 +25,7 @@ import (
 type subject struct {
 	*testing.T
 	fleet *apitest.Fleet
-	// name is that of its owner.
+	// name is the name of the owner.
 	name     string
 	pin      lease.Pin
 	endpoint lease.Endpoint
@@ -131,7 +131,7 @@ func TestLookupsCostTheSameInALargeNamespace(t *testing.T) {
 	wg.Go(func() { holder.Claims.RunWithContext(t.Context()) })
 	rules := identity.Rules{StatefulSets: true, Machines: true, Kinds: identity.Kinds{{APIVersion: "example.com/v1", Kind: "Database", Resource: "databases", Pods: ".spec.pods"}}}
 	collector := &Collector{
-		Cluster: c, StatefulSet: (&reconciler{cluster: c}).findSet, Machine: FindMachine(c.Kube().REST(), true), IPAMClaims: holder.Naming,
+		Cluster: c, StatefulSet: (&reconciler{cluster: c}).fetchSet, Machine: FindMachine(c.Kube().REST(), true), IPAMClaims: holder.Naming,
 		Owner: FindOwner(c.Kube().REST(), rules), Interfaces: FindInterfaces(c.Kube()), Surveyed: survey.New(c, rules).Settled,
 	}
 

@@ -10,21 +10,20 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// Pod is the name of a pod.
+// Pod identifies a pod by namespace and name.
 type Pod struct{ Namespace, Name string }
 
-// Pointers removes from the sticky endpoints of pods the addresses that are not pinned
-// for them, and deletes an endpoint that has none left. While a pod exists, its agent
-// writes the endpoint. Such an endpoint is not changed, and its pod is among those that
-// are waiting: the caller calls again, because no event may report the end of the pod.
-// failed are the pods whose endpoints could not be judged or changed because of err.
+// Pointers cleans up the sticky endpoints of pods: it removes the addresses that are not pinned to the
+// endpoint's identity, and deletes an endpoint that has no address left. The endpoint of an existing pod is
+// left to the pod's agent, and the pod is returned in waiting: the caller has to retry, because the end of
+// the pod may cause no event. failed lists the pods whose endpoints could not be checked or changed because
+// of err.
 //
-// The endpoints are read before the blocks and written only in the version that was
-// read. An agent that assigns an address meanwhile writes the endpoint after the pin, so
-// the write here fails. The pools are read before the blocks too: a survey pins first, and
-// marks its pool last.
+// The endpoints are read before the blocks, and written only if their resourceVersion is unchanged. An agent
+// that assigns an address meanwhile writes the endpoint after the pin, so the write here fails. The pools are
+// read before the blocks too, because a survey writes its pins first and marks the pool as surveyed last.
 func (c *Collector) Pointers(ctx context.Context, pods []Pod) (waiting, failed []Pod, err error) {
-	pinned := c.newPinned()
+	pinned := c.newPinChecker()
 	endpoints := map[Pod]*lease.Endpoint{}
 	errs := map[Pod]error{}
 	surveyed, ofPool := map[Pod]bool{}, map[string]bool{}
@@ -32,7 +31,7 @@ func (c *Collector) Pointers(ctx context.Context, pods []Pod) (waiting, failed [
 		e, err := c.Cluster.Endpoint(ctx, p.Namespace, p.Name)
 		switch {
 		case err == nil && e.Sticky:
-			if surveyed[p], errs[p] = c.allSurveyed(ctx, &e, ofPool); errs[p] == nil {
+			if surveyed[p], errs[p] = c.allPoolsSurveyed(ctx, &e, ofPool); errs[p] == nil {
 				endpoints[p] = &e
 			}
 		case err != nil && !errors.Is(err, lease.ErrNotFound):
@@ -42,7 +41,7 @@ func (c *Collector) Pointers(ctx context.Context, pods []Pod) (waiting, failed [
 	for _, p := range pods {
 		if e, ok := endpoints[p]; ok {
 			var waits bool
-			if waits, errs[p] = c.dropUnpinned(ctx, e, surveyed[p], pinned); waits {
+			if waits, errs[p] = c.dropUnpinnedAddresses(ctx, e, surveyed[p], pinned); waits {
 				waiting = append(waiting, p)
 			}
 		}
@@ -54,27 +53,27 @@ func (c *Collector) Pointers(ctx context.Context, pods []Pod) (waiting, failed [
 	return waiting, failed, err
 }
 
-// Pointer is [Collector.Pointers] for one pod.
+// Pointer cleans up the endpoint of one pod, see [Collector.Pointers].
 func (c *Collector) Pointer(ctx context.Context, namespace, pod string) (waits bool, err error) {
 	waiting, _, err := c.Pointers(ctx, []Pod{{namespace, pod}})
 	return len(waiting) > 0, err
 }
 
-// Restore creates the endpoint of an identity again after a user has deleted it, with
-// those of its addresses that are pinned. Without it, no other node could take them over.
-// It does not change an endpoint that exists. If the pins go meanwhile, the endpoint has
-// no effect, and [Collector.Pointers] removes it.
+// Restore recreates the endpoint of an identity after a user has deleted it, with the addresses that are
+// still pinned. Without the endpoint, no other node could take these addresses over. An existing endpoint is
+// not changed. If the pins are removed meanwhile, the new endpoint has no effect, and [Collector.Pointers]
+// deletes it.
 func (c *Collector) Restore(ctx context.Context, deleted lease.Endpoint) error {
-	pinned, err := c.newPinned().of(ctx, &deleted)
+	pinned, err := c.newPinChecker().pinnedAddresses(ctx, &deleted)
 	if err != nil || len(pinned) == 0 {
 		return err
 	}
 	deleted.Addresses = pinned
-	return c.create(ctx, deleted)
+	return c.recreateEndpoint(ctx, deleted)
 }
 
-// create creates a deleted endpoint again, unless there is one.
-func (c *Collector) create(ctx context.Context, deleted lease.Endpoint) error {
+// recreateEndpoint recreates a deleted endpoint, unless an endpoint of that name exists.
+func (c *Collector) recreateEndpoint(ctx context.Context, deleted lease.Endpoint) error {
 	deleted.Version = ""
 	if _, err := c.Cluster.PutEndpoint(ctx, deleted); err != nil && !errors.Is(err, lease.ErrConflict) {
 		return fmt.Errorf("create endpoint %s/%s again: %w", deleted.Namespace, deleted.Pod, err)
@@ -82,16 +81,20 @@ func (c *Collector) create(ctx context.Context, deleted lease.Endpoint) error {
 	return nil
 }
 
-// dropUnpinned is [Collector.Pointers] for an endpoint that has been read.
-func (c *Collector) dropUnpinned(ctx context.Context, e *lease.Endpoint, surveyed bool, pinned *pinnedNow) (waits bool, err error) {
-	left, err := pinned.of(ctx, e)
-	if err != nil || len(left) == len(e.Addresses) && len(left) > 0 {
+// dropUnpinnedAddresses removes the unpinned addresses from an endpoint, and deletes the endpoint if no
+// address is left. waits is set if that is not safe yet, and the caller has to retry.
+func (c *Collector) dropUnpinnedAddresses(ctx context.Context, e *lease.Endpoint, surveyed bool, pinned *pinChecker) (waits bool, err error) {
+	left, err := pinned.pinnedAddresses(ctx, e)
+	allPinned := len(left) == len(e.Addresses) && len(left) > 0
+	if err != nil || allPinned {
 		return false, err
 	}
 	if len(e.Addresses) == 0 && c.HasPins != nil && c.HasPins(e.Namespace, e.Pod) {
-		return true, nil // it is the evidence that they are not needed, and their lessee would write a missing one again
+		// The empty endpoint shows that the remaining pins are unneeded. If it were deleted, their lessee
+		// would recreate it with their addresses.
+		return true, nil
 	}
-	if exists, err := c.hasWriter(ctx, e); err != nil || exists {
+	if exists, err := c.agentMayWriteEndpoint(ctx, e); err != nil || exists {
 		return err == nil, err
 	}
 	if !surveyed {
@@ -110,16 +113,16 @@ func (c *Collector) dropUnpinned(ctx context.Context, e *lease.Endpoint, surveye
 	return false, nil
 }
 
-// allSurveyed reports whether all pools that an endpoint names are surveyed. It reads those
-// that known lacks, and adds them.
-func (c *Collector) allSurveyed(ctx context.Context, e *lease.Endpoint, known map[string]bool) (bool, error) {
+// allPoolsSurveyed reports whether all pools that an endpoint names are surveyed. known caches the answer for
+// each pool between calls.
+func (c *Collector) allPoolsSurveyed(ctx context.Context, e *lease.Endpoint, known map[string]bool) (bool, error) {
 	if c.Surveyed == nil {
 		return true, nil
 	}
 	for _, a := range e.Addresses {
 		detail, err := cluster.DecodeDetail(a.Detail)
 		if err != nil || detail.Pool == "" {
-			continue // it names no pool
+			continue // The address names no pool.
 		}
 		surveyed, ok := known[detail.Pool]
 		if !ok {
@@ -135,30 +138,32 @@ func (c *Collector) allSurveyed(ctx context.Context, e *lease.Endpoint, known ma
 	return true, nil
 }
 
-// hasWriter reports whether a sticky endpoint's identity has a pod whose agent writes the endpoint. That is over if the
-// agent has emptied it for a pod that runs without an address. The endpoint of a virtual machine needs no such care, and
-// looking for its pods would take a list: a pod that gets an address writes the endpoint again.
-func (c *Collector) hasWriter(ctx context.Context, e *lease.Endpoint) (bool, error) {
+// agentMayWriteEndpoint reports whether a sticky endpoint belongs to an existing pod, whose agent may still
+// write the endpoint. The agent has finished once it has emptied the endpoint of a pod that runs without an
+// address. For a virtual machine the answer is always false: finding its pods would cost a list request, and
+// a pod that gets an address writes the endpoint again anyway.
+func (c *Collector) agentMayWriteEndpoint(ctx context.Context, e *lease.Endpoint) (bool, error) {
 	if identity.OfEndpoint(e, "").Kind != "" {
 		return false, nil
 	}
-	at, exists, err := c.pod(ctx, e.Namespace, e.Pod)
-	return exists && !(at.Started && at.UID == e.PodUID && len(e.Addresses) == 0), err
+	at, exists, err := c.fetchPod(ctx, e.Namespace, e.Pod)
+	runsWithoutAddress := at.Started && at.UID == e.PodUID && len(e.Addresses) == 0
+	return exists && !runsWithoutAddress, err
 }
 
-// pinnedNow finds the addresses that are pinned for endpoints. It reads each block once,
-// so all the endpoints must have been read before.
-type pinnedNow struct {
+// pinChecker finds out which addresses of endpoints are pinned. It fetches each block only once, so the
+// caller must read all endpoints before the first lookup.
+type pinChecker struct {
 	cluster lease.Cluster
 	blocks  map[string]lease.Block
 }
 
-func (c *Collector) newPinned() *pinnedNow {
-	return &pinnedNow{cluster: c.Cluster, blocks: map[string]lease.Block{}}
+func (c *Collector) newPinChecker() *pinChecker {
+	return &pinChecker{cluster: c.Cluster, blocks: map[string]lease.Block{}}
 }
 
-// of returns the addresses of an endpoint that are pinned for its identity.
-func (n *pinnedNow) of(ctx context.Context, e *lease.Endpoint) ([]lease.EndpointAddress, error) {
+// pinnedAddresses returns the addresses of an endpoint that are pinned to its identity.
+func (n *pinChecker) pinnedAddresses(ctx context.Context, e *lease.Endpoint) ([]lease.EndpointAddress, error) {
 	var pinned []lease.EndpointAddress
 	for _, a := range e.Addresses {
 		name := lease.Name(lease.BlockOf(a.Addr))
@@ -169,7 +174,7 @@ func (n *pinnedNow) of(ctx context.Context, e *lease.Endpoint) ([]lease.Endpoint
 			if err != nil && !errors.Is(err, lease.ErrNotFound) {
 				return nil, fmt.Errorf("read block %s: %w", name, err)
 			}
-			n.blocks[name] = b // a block that does not exist has no pins
+			n.blocks[name] = b // A missing block is cached as a block without pins.
 		}
 		if p, ok := b.PinAt(a.Addr); ok && p.Identity.Same(identity.OfEndpoint(e, a.Interface)) {
 			pinned = append(pinned, a)

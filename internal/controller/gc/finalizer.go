@@ -11,8 +11,9 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube/watch"
 )
 
-// Finalize removes Spiderpool's finalizer from endpoints that are being deleted, until ctx ends. Each
-// endpoint that Spiderpool has made has one. It would stay for good, and its addresses would count as in use.
+// Finalize removes Spiderpool's finalizer from endpoints that are being deleted, until ctx ends. Every
+// endpoint created by Spiderpool has this finalizer. Such an endpoint would otherwise stay permanently, and
+// its addresses would count as in use.
 func Finalize(ctx context.Context, c *cluster.Client, caches *reconcile.Caches, log *slog.Logger) {
 	queue := reconcile.NewQueue[string]("finalizers")
 	if !watch.Synced(ctx, caches.Endpoints) {
@@ -20,7 +21,7 @@ func Finalize(ctx context.Context, c *cluster.Client, caches *reconcile.Caches, 
 	}
 	err := caches.Endpoints.On(
 		func(_, is *holder.Endpoint) {
-			if cluster.IsHeld(stored(is)) {
+			if cluster.IsHeld(toSpiderEndpoint(is)) {
 				queue.Add(is.Namespace + "/" + is.Name)
 			}
 		},
@@ -34,7 +35,7 @@ func Finalize(ctx context.Context, c *cluster.Client, caches *reconcile.Caches, 
 		if !ok {
 			return false, nil
 		}
-		gone, err := c.FinalizeEndpoint(ctx, stored(e))
+		gone, err := c.FinalizeEndpoint(ctx, toSpiderEndpoint(e))
 		if gone {
 			log.Debug("removed Spiderpool's finalizer from the endpoint of a deleted pod", "pod", name)
 		}
@@ -42,7 +43,7 @@ func Finalize(ctx context.Context, c *cluster.Client, caches *reconcile.Caches, 
 	})
 }
 
-// stored returns the metadata of an endpoint as the API server has it.
-func stored(e *holder.Endpoint) *v2beta1.SpiderEndpoint {
+// toSpiderEndpoint converts a cached endpoint to a SpiderEndpoint that has only the metadata.
+func toSpiderEndpoint(e *holder.Endpoint) *v2beta1.SpiderEndpoint {
 	return &v2beta1.SpiderEndpoint{ObjectMeta: e.ObjectMeta}
 }

@@ -18,10 +18,10 @@ func TestEmptyBlockIsLeftAloneUntilItHasBeenEmptyForLong(t *testing.T) {
 			ObjectMeta: metav1.ObjectMeta{Name: "b", ResourceVersion: version}, Block: lease.Block{Leases: leases},
 		}
 	}
-	pins, emptied := item{block: "b"}, item{block: "b", emptied: "7"}
+	pins, emptied := workItem{block: "b"}, workItem{block: "b", emptiedVersion: "7"}
 	for _, c := range []struct {
 		claim  string
-		item   item
+		item   workItem
 		cached *ipblock.Object
 		want   bool
 	}{
@@ -33,7 +33,7 @@ func TestEmptyBlockIsLeftAloneUntilItHasBeenEmptyForLong(t *testing.T) {
 		{"something is to be collected in it", pins, block("8", lease.Lease{}), true},
 		{"the cache does not have it yet", pins, nil, true},
 	} {
-		if got := isDue(c.item, c.cached); got != c.want {
+		if got := isBlockDue(c.item, c.cached); got != c.want {
 			t.Errorf("%s: its item is due: %t, want %t", c.claim, got, c.want)
 		}
 	}
@@ -41,9 +41,9 @@ func TestEmptyBlockIsLeftAloneUntilItHasBeenEmptyForLong(t *testing.T) {
 
 func TestPolicyWithoutEffectIsAFault(t *testing.T) {
 	set := &appsv1.StatefulSet{ObjectMeta: metav1.ObjectMeta{Annotations: map[string]string{identity.RetentionAnnotation: "{whenScaled: Retain}"}}}
-	for stateless, want := range map[bool]error{false: nil, true: errStateless} {
+	for stateless, want := range map[bool]error{false: nil, true: errRetentionDisabled} {
 		r := &reconciler{collector: Collector{Stateless: stateless}}
-		if err := r.faultOf(set); !errors.Is(err, want) {
+		if err := r.checkRetentionPolicy(set); !errors.Is(err, want) {
 			t.Errorf("stateless %t: %v, want %v", stateless, err, want)
 		}
 	}

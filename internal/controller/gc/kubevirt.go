@@ -14,29 +14,30 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// Machine is the state of a virtual machine, by quorum reads.
+// Machine is the state of a virtual machine, as quorum reads have found it.
 type Machine struct {
-	// Pods are the UIDs of the pods that run it, in whatever phase: two during a
-	// migration, and those that have finished.
+	// Pods lists the UIDs of the machine's launcher pods in any phase, including finished pods. Two pods run
+	// during a migration.
 	Pods []string
-	// Current is the only pod, or the only one that has not ended: KubeVirt leaves the pods of past
-	// migrations. It is the zero value if there is no such pod.
+	// Current is the machine's only pod, or else its only unfinished pod: KubeVirt does not delete the pods
+	// of past migrations. It is the zero value if there is no such pod.
 	Current lease.Reference
-	// Wanted is set while the VirtualMachineInstance exists and is not being deleted,
-	// or a VirtualMachine of its name does, which creates it again.
+	// Wanted is set while the VirtualMachineInstance, or the VirtualMachine that would recreate it, exists
+	// and is not being deleted.
 	Wanted bool
 }
 
-// FindMachine returns a function that looks virtual machines up for a [Collector]. The
-// client may be that of any API group. Of KubeVirt's objects it reads only metadata. If
-// machines do not own their addresses (held), it reads only their pods.
+// FindMachine returns a function that looks up virtual machines for a [Collector]. The client may belong to
+// any API group. The function fetches only the metadata of KubeVirt's objects. held is set if machines keep
+// their addresses; otherwise the function reads only their pods.
 func FindMachine(client rest.Interface, held bool) func(ctx context.Context, namespace, name string, withPods bool) (Machine, error) {
-	return machines{client, held}.find
+	return machineFinder{client, held}.findMachine
 }
 
-// holdClaimed pins the addresses that virtual machines have lost to IPAMClaims that outlive them. It is one
-// update with the removal, so no other pod gets such an address in between.
-func (c *Collector) holdClaimed(ctx context.Context, b *lease.Block, removed []lease.Pin) error {
+// pinToIPAMClaims replaces each removed pin of a virtual machine with a pin of the IPAMClaim that still lists
+// the address, if there is one. Both changes are written in one update, so no other pod can get the address
+// in between.
+func (c *Collector) pinToIPAMClaims(ctx context.Context, b *lease.Block, removed []lease.Pin) error {
 	for _, p := range removed {
 		if p.Identity.Kind != identity.KindMachine || c.IPAMClaims == nil {
 			continue
@@ -52,22 +53,23 @@ func (c *Collector) holdClaimed(ctx context.Context, b *lease.Block, removed []l
 	return nil
 }
 
-type machines struct {
-	client rest.Interface
-	held   bool
+type machineFinder struct {
+	client        rest.Interface
+	keepAddresses bool
 }
 
-// find looks a machine up, its pods first, see [Collector.lookUp].
-func (m machines) find(ctx context.Context, namespace, name string, withPods bool) (found Machine, err error) {
+// findMachine looks up a virtual machine. It lists the pods first, for the reason given at
+// [Collector.lookUpPins].
+func (m machineFinder) findMachine(ctx context.Context, namespace, name string, withPods bool) (found Machine, err error) {
 	var pods []lease.Reference
 	if withPods {
-		pods, err = m.pods(ctx, namespace, name, "")
+		pods, err = m.listLauncherPods(ctx, namespace, name, "")
 	}
 	for _, pod := range pods {
 		found.Pods = append(found.Pods, pod.UID)
 	}
 	if len(pods) > 1 {
-		pods, err = m.pods(ctx, namespace, name, "status.phase!=Succeeded,status.phase!=Failed")
+		pods, err = m.listLauncherPods(ctx, namespace, name, "status.phase!=Succeeded,status.phase!=Failed")
 	}
 	if err != nil {
 		return Machine{}, fmt.Errorf("list the pods of virtual machine %s/%s: %w", namespace, name, err)
@@ -75,11 +77,11 @@ func (m machines) find(ctx context.Context, namespace, name string, withPods boo
 	if len(pods) == 1 {
 		found.Current = pods[0]
 	}
-	if !m.held {
+	if !m.keepAddresses {
 		return found, nil
 	}
 	for _, kind := range []string{"virtualmachineinstances", "virtualmachines"} {
-		if found.Wanted, err = m.stays(ctx, kind, namespace, name); err != nil {
+		if found.Wanted, err = m.isObjectAlive(ctx, kind, namespace, name); err != nil {
 			return Machine{}, fmt.Errorf("read %s %s/%s: %w", kind, namespace, name, err)
 		}
 		if found.Wanted {
@@ -89,10 +91,11 @@ func (m machines) find(ctx context.Context, namespace, name string, withPods boo
 	return found, nil
 }
 
-// pods returns the pods of a machine that a field selector selects.
-func (m machines) pods(ctx context.Context, namespace, name, fields string) (pods []lease.Reference, err error) {
+// listLauncherPods returns the launcher pods of a virtual machine that match a field selector.
+func (m machineFinder) listLauncherPods(ctx context.Context, namespace, name, fields string) (pods []lease.Reference, err error) {
 	var list metav1.PartialObjectMetadataList
-	request := m.client.Get().AbsPath("/api/v1/namespaces", namespace, "pods").Param("labelSelector", identity.LauncherSelector).Param("fieldSelector", fields)
+	request := m.client.Get().AbsPath("/api/v1/namespaces", namespace, "pods").
+		Param("labelSelector", identity.LauncherSelector).Param("fieldSelector", fields)
 	if err := readMetadata(ctx, request, "List", "", &list); err != nil {
 		return nil, err
 	}
@@ -104,13 +107,15 @@ func (m machines) pods(ctx context.Context, namespace, name, fields string) (pod
 	return pods, nil
 }
 
-// stays reports whether an object of a kind exists and is not being deleted.
-func (m machines) stays(ctx context.Context, kind, namespace, name string) (bool, error) {
+// isObjectAlive reports whether a KubeVirt object exists and is not being deleted.
+func (m machineFinder) isObjectAlive(ctx context.Context, kind, namespace, name string) (bool, error) {
 	if len(rest.IsValidPathSegmentName(name)) > 0 {
-		return false, nil // an earlier release has taken the name from an owner reference
+		// No object can have this name. An earlier version of Holdfast copied it from an owner reference.
+		return false, nil
 	}
 	var object metav1.PartialObjectMetadata
-	err := readMetadata(ctx, m.client.Get().AbsPath("/apis", identity.KubeVirtGroup, "v1").Namespace(namespace).Resource(kind).Name(name), "", name, &object)
+	request := m.client.Get().AbsPath("/apis", identity.KubeVirtGroup, "v1").Namespace(namespace).Resource(kind).Name(name)
+	err := readMetadata(ctx, request, "", name, &object)
 	if err == nil {
 		return object.DeletionTimestamp == nil, nil
 	}
@@ -120,18 +125,19 @@ func (m machines) stays(ctx context.Context, kind, namespace, name string) (bool
 	if !apierrors.IsNotFound(err) {
 		return true, err
 	}
-	// The API server does not serve the kind. That means that there is no object only
-	// if the kind is not defined either: while it starts, it does not serve all kinds.
+	// The API server does not serve the kind. That proves the object's absence only if the CRD is missing
+	// too: an API server that is starting does not serve all kinds yet.
 	definition := kind + "." + identity.KubeVirtGroup
-	undefined := readMetadata(ctx, m.client.Get().AbsPath("/apis/apiextensions.k8s.io/v1/customresourcedefinitions", definition), "", definition, &object)
+	request = m.client.Get().AbsPath("/apis/apiextensions.k8s.io/v1/customresourcedefinitions", definition)
+	undefined := readMetadata(ctx, request, "", definition, &object)
 	if errors.Is(undefined, lease.ErrNotFound) {
 		return false, nil
 	}
 	return true, errors.Join(err, undefined)
 }
 
-// readMetadata is a quorum read of metadata, of an object by its name or of a list. The error is
-// [lease.ErrNotFound] only if the API server says that there is no object of this very name.
+// readMetadata fetches the metadata of a named object, or of a list, by a quorum read. It returns
+// [lease.ErrNotFound] only if the API server's response names this very object as missing.
 func readMetadata(ctx context.Context, request *rest.Request, list, name string, into any) error {
 	result := request.SetHeader("Accept", "application/json;as=PartialObjectMetadata"+list+";g=meta.k8s.io;v=v1").Do(ctx)
 	err := result.Error()

@@ -15,18 +15,17 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// Pods of other owners than StatefulSets keep their addresses as long as their endpoints exist.
-// Such an endpoint has an owner reference, so Kubernetes' garbage collector deletes it with the
-// owner. Only owners that say which pods they have are read, to find out whether the owner has
-// dropped a pod. An owner that is gone is no reason to give up an address: the garbage collector
-// knows better.
+// A pod whose owner is not a StatefulSet keeps its addresses as long as its endpoint exists. The endpoint has
+// an owner reference, so Kubernetes' garbage collector deletes it with the owner. This file fetches only the
+// owners that list or count their pods, to find out whether an owner has dropped a pod. A missing owner
+// releases no address here: that decision is left to Kubernetes' garbage collector.
 
-// FindOwner returns a function that reads the owners of endpoints for a [Collector]. The client may
-// be that of any API group. It reads no kind that the rules do not name.
+// FindOwner returns a function that fetches the owners of endpoints for a [Collector]. The client may belong
+// to any API group. The function fetches only the kinds that the rules name.
 func FindOwner(client rest.Interface, rules identity.Rules) func(ctx context.Context, namespace string, owner lease.Reference) (identity.Members, error) {
 	return func(ctx context.Context, namespace string, owner lease.Reference) (identity.Members, error) {
 		kind, counts := rules.Counting(owner)
-		if !counts || len(rest.IsValidPathSegmentName(owner.Name)) > 0 { // no object has such a name
+		if !counts || len(rest.IsValidPathSegmentName(owner.Name)) > 0 { // No object can have an invalid name.
 			return identity.Members{}, nil
 		}
 		root := "/apis"
@@ -45,9 +44,9 @@ func FindOwner(client rest.Interface, rules identity.Rules) func(ctx context.Con
 	}
 }
 
-// lookUpOwners reads the endpoints of pods that no StatefulSet wants, and finds out which of these
-// have another owner. It reads each owner once.
-func (c *Collector) lookUpOwners(ctx context.Context, found []*lookup) {
+// lookUpCustomOwners fetches the endpoints of the pods that no StatefulSet wants, and finds out whether
+// another owner wants these pods. It fetches each owner once.
+func (c *Collector) lookUpCustomOwners(ctx context.Context, found []*ownerLookup) {
 	type owner struct {
 		namespace string
 		lease.Reference
@@ -64,7 +63,7 @@ func (c *Collector) lookUpOwners(ctx context.Context, found []*lookup) {
 		case errors.Is(err, lease.ErrNotFound):
 			continue
 		case err == nil && of.Reference == lease.Reference{}:
-			if l.mayRetain() {
+			if l.mayRetainAddresses() {
 				l.endpoint = &e
 			}
 			continue
@@ -83,20 +82,20 @@ func (c *Collector) lookUpOwners(ctx context.Context, found []*lookup) {
 	}
 }
 
-// isCounted reports whether the owner of an identity says which pods it has. Such owners are not
-// watched.
-func (r *reconciler) isCounted(id lease.Identity) bool {
+// ownerListsPods reports whether the identity's owner is of a kind that lists or counts its pods. No informer
+// watches such owners.
+func (r *reconciler) ownerListsPods(id lease.Identity) bool {
 	e, ok := r.Endpoints.Get(id.Namespace + "/" + id.Pod)
 	if !ok || id.Kind != "" {
 		return false
 	}
-	_, counts := r.owners.Counting(e.Record.EndsWith)
+	_, counts := r.identityRules.Counting(e.Record.EndsWith)
 	return counts
 }
 
-// restoreOfPod creates the endpoint of a single pod again that a user has deleted while the pod goes on: the
-// counts of pools, and what guards them, rely on it.
-func (r *reconciler) restoreOfPod(ctx context.Context, deleted lease.Endpoint) error {
+// restoreNonStickyEndpoint recreates a non-sticky endpoint that a user has deleted while its pod is still
+// running. The usage counts of pools, and the checks that protect pools in use, rely on the endpoint.
+func (r *reconciler) restoreNonStickyEndpoint(ctx context.Context, deleted lease.Endpoint) error {
 	pod, err := r.cluster.Kube().Pods(deleted.Namespace).Get(ctx, deleted.Pod, metav1.GetOptions{})
 	switch {
 	case apierrors.IsNotFound(err):
@@ -106,12 +105,12 @@ func (r *reconciler) restoreOfPod(ctx context.Context, deleted lease.Endpoint) e
 	case string(pod.UID) != deleted.PodUID || !cluster.GoesOn(pod):
 		return nil
 	}
-	return r.collector.create(ctx, deleted)
+	return r.collector.recreateEndpoint(ctx, deleted)
 }
 
-// podStays reports whether an endpoint has a pod that is not being deleted. The agent of such a pod
+// isPodAlive reports whether the endpoint's pod exists and is not being deleted. The agent of such a pod
 // would write the endpoint again.
-func (r *reconciler) podStays(ctx context.Context, e *lease.Endpoint) (bool, error) {
+func (r *reconciler) isPodAlive(ctx context.Context, e *lease.Endpoint) (bool, error) {
 	pod, err := r.cluster.Kube().Pods(e.Namespace).Get(ctx, e.Pod, metav1.GetOptions{})
 	if apierrors.IsNotFound(err) {
 		return false, nil

@@ -18,35 +18,37 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// A StatefulSet's policy for the addresses of its pods has to outlive it. These steps keep it on
-// the endpoints ([identity.RetentionNote]):
+// The retention policy of a StatefulSet must still apply after the StatefulSet is deleted. These steps copy
+// the policy to annotations of the endpoints ([identity.RetentionNote]):
 //
-//	a StatefulSet, endpoint or pin changes   and the endpoint does not have the policy
-//	reconciler.note                          writes it, in the version of the endpoint that it is for
-//	reconciler.remember                      keeps the policy of a deleted StatefulSet until then
-//	judge                                    goes by the StatefulSet, or by the endpoint if that is gone
+//	a StatefulSet, endpoint or pin changes   and the endpoint's note is outdated
+//	reconciler.writeRetentionNotes           patches the endpoint, if its resourceVersion is unchanged
+//	reconciler.rememberDeletedSet            keeps the policy of a deleted StatefulSet until then
+//	judgePin                                 uses the StatefulSet's policy, or the note after its deletion
 //
-// A policy that no controller has seen has no effect after the deletion. A StatefulSet without a
-// policy costs no request.
+// If a StatefulSet is deleted before any controller has seen its policy, the policy has no effect. A
+// StatefulSet without a policy costs no request.
 
-// change is the new note of an endpoint about the policy.
-type change struct {
-	endpoint *holder.Endpoint
-	is, next identity.RetentionNote
+// noteChange holds the current retention note of an endpoint, and the note that should replace it.
+type noteChange struct {
+	endpoint      *holder.Endpoint
+	current, next identity.RetentionNote
 }
 
-func changeOf(e *holder.Endpoint, ordinal int32, set Set) change {
+func noteChangeFor(e *holder.Endpoint, ordinal int32, set Set) noteChange {
 	is := identity.RetentionNoteOf(e)
-	return change{e, is, set.Others.Next(is, set.Wants(ordinal), time.Now())}
+	return noteChange{e, is, set.Others.Next(is, set.Wants(ordinal), time.Now())}
 }
 
-// ofStatefulSet reports whether an endpoint ends neither with its pod nor with another owner.
-func ofStatefulSet(e *holder.Endpoint) bool {
+// isStatefulSetEndpoint reports whether an endpoint may belong to a StatefulSet: it outlives its pod and has
+// no other owner.
+func isStatefulSetEndpoint(e *holder.Endpoint) bool {
 	return e.Record.Sticky && e.Record.EndsWith == lease.Reference{}
 }
 
-// changes returns the endpoints of a StatefulSet, namespace/name, that do not have its policy.
-func (r *reconciler) changes(key string) (changes []change) {
+// outdatedNotes returns the outdated retention notes on the endpoints of a StatefulSet. key is the
+// StatefulSet's namespace/name.
+func (r *reconciler) outdatedNotes(key string) (changes []noteChange) {
 	if r.collector.Stateless {
 		return nil
 	}
@@ -56,11 +58,11 @@ func (r *reconciler) changes(key string) (changes []change) {
 			pod := p.Identity.Namespace + "/" + p.Identity.Pod
 			name, ordinal, _ := identity.SplitPodName(p.Identity.Pod)
 			e, ok := r.Endpoints.Get(pod)
-			if !ok || !ofStatefulSet(e) || seen[pod] || p.Identity.Kind != "" || p.Identity.Namespace+"/"+name != key {
+			if !ok || !isStatefulSetEndpoint(e) || seen[pod] || p.Identity.Kind != "" || p.Identity.Namespace+"/"+name != key {
 				continue
 			}
 			seen[pod] = true
-			if c := changeOf(e, ordinal, set); c.is != c.next {
+			if c := noteChangeFor(e, ordinal, set); c.current != c.next {
 				changes = append(changes, c)
 			}
 		}
@@ -68,9 +70,9 @@ func (r *reconciler) changes(key string) (changes []change) {
 	return changes
 }
 
-// enqueuePolicy queues a StatefulSet whose endpoints do not have its policy, and a fault of the
-// policy once.
-func (r *reconciler) enqueuePolicy(was, is *appsv1.StatefulSet) {
+// enqueueRetentionPolicy queues a StatefulSet if the retention notes on its endpoints are outdated. It also
+// queues a warning when the policy changes to an invalid value.
+func (r *reconciler) enqueueRetentionPolicy(was, is *appsv1.StatefulSet) {
 	text, before := is.Annotations[identity.RetentionAnnotation], ""
 	if was != nil {
 		before = was.Annotations[identity.RetentionAnnotation]
@@ -79,65 +81,67 @@ func (r *reconciler) enqueuePolicy(was, is *appsv1.StatefulSet) {
 		return
 	}
 	key := is.Namespace + "/" + is.Name
-	if len(r.changes(key)) > 0 {
-		r.queue.Add(item{set: key})
+	if len(r.outdatedNotes(key)) > 0 {
+		r.queue.Add(workItem{statefulSet: key})
 	}
-	if text != before && r.faultOf(is) != nil {
-		r.queue.Add(item{set: key, faulty: true})
+	if text != before && r.checkRetentionPolicy(is) != nil {
+		r.queue.Add(workItem{statefulSet: key, invalidPolicy: true})
 	}
 }
 
-// enqueueNote queues the StatefulSet of an endpoint that does not have its policy.
-func (r *reconciler) enqueueNote(e *holder.Endpoint) {
+// enqueueIfNoteOutdated queues the StatefulSet of an endpoint whose retention note is outdated.
+func (r *reconciler) enqueueIfNoteOutdated(e *holder.Endpoint) {
 	name, ordinal, ok := identity.SplitPodName(e.Name)
-	if !ok || r.collector.Stateless || !ofStatefulSet(e) {
+	if !ok || r.collector.Stateless || !isStatefulSetEndpoint(e) {
 		return
 	}
 	key := e.Namespace + "/" + name
-	if c := changeOf(e, ordinal, r.cachedSet(key)); c.is != c.next {
-		r.queue.Add(item{set: key})
+	if c := noteChangeFor(e, ordinal, r.cachedSet(key)); c.current != c.next {
+		r.queue.Add(workItem{statefulSet: key})
 	}
 }
 
-// enqueueNotes is enqueueNote for the pins of a block: a pin may come after its endpoint.
-func (r *reconciler) enqueueNotes(b *ipblock.Object) {
+// enqueueOutdatedNotes checks the retention notes of the endpoints that a block has pins for. A pin may reach
+// the cache later than its endpoint.
+func (r *reconciler) enqueueOutdatedNotes(b *ipblock.Object) {
 	for _, p := range b.Block.Pins {
 		if e, ok := r.Endpoints.Get(p.Identity.Namespace + "/" + p.Identity.Pod); ok && p.Identity.Kind == "" {
-			r.enqueueNote(e)
+			r.enqueueIfNoteOutdated(e)
 		}
 	}
 }
 
-// remember is called when a StatefulSet has been deleted.
-func (r *reconciler) remember(was *appsv1.StatefulSet) {
+// rememberDeletedSet keeps the retention policy of a deleted StatefulSet that still has pins, and queues the
+// update of its endpoints.
+func (r *reconciler) rememberDeletedSet(was *appsv1.StatefulSet) {
 	key := was.Namespace + "/" + was.Name
 	if len(r.Blocks.By(reconcile.IndexStatefulSet, key)) > 0 {
-		r.former.put(key, identity.RetentionOf(was).Deleted())
-		r.queue.Add(item{set: key})
+		r.deletedSets.put(key, identity.RetentionOf(was).Deleted())
+		r.queue.Add(workItem{statefulSet: key})
 	}
 }
 
-// note writes the policy of a StatefulSet to its endpoints. again is set while a deleted StatefulSet
-// has to be remembered.
-func (r *reconciler) note(ctx context.Context, key string) (again bool, err error) {
+// writeRetentionNotes copies the retention policy of a StatefulSet to its endpoints. again is set while the
+// policy of a deleted StatefulSet must stay in memory, because pins are left to release.
+func (r *reconciler) writeRetentionNotes(ctx context.Context, key string) (again bool, err error) {
 	var errs []error
-	for _, c := range r.changes(key) {
-		errs = append(errs, r.write(ctx, c))
+	for _, c := range r.outdatedNotes(key) {
+		errs = append(errs, r.patchRetentionNote(ctx, c))
 	}
 	if err := errors.Join(errs...); err != nil {
 		return false, err
 	}
-	was, ok := r.former.get(key)
+	was, ok := r.deletedSets.get(key)
 	_, exists := r.StatefulSets.Get(key)
 	if ok && !exists && !was.WhenDeleted && len(r.Blocks.By(reconcile.IndexStatefulSet, key)) > 0 {
 		return true, nil
 	}
-	r.former.drop(key)
+	r.deletedSets.drop(key)
 	return false, nil
 }
 
-// write changes nothing but the two annotations of an endpoint.
-func (r *reconciler) write(ctx context.Context, c change) error {
+// patchRetentionNote patches the two retention annotations of an endpoint, and nothing else.
+func (r *reconciler) patchRetentionNote(ctx context.Context, c noteChange) error {
 	annotations := map[string]*string{identity.RetainedAfterAnnotation: &c.next.After, identity.RetainedSinceAnnotation: &c.next.Since}
 	for key, value := range annotations {
 		if *value == "" {
@@ -152,26 +156,27 @@ func (r *reconciler) write(ctx context.Context, c change) error {
 	return nil
 }
 
-// errStateless is the fault of every policy where no StatefulSet owns addresses.
-var errStateless = errors.New("has no effect, because pods of StatefulSets do not keep their addresses in this cluster (ipam.enableStatefulSet)")
+// errRetentionDisabled is reported for any retention policy in a cluster whose StatefulSets keep no
+// addresses.
+var errRetentionDisabled = errors.New("has no effect, because pods of StatefulSets do not keep their addresses in this cluster (ipam.enableStatefulSet)")
 
-// faultOf returns the fault in the policy of a StatefulSet.
-func (r *reconciler) faultOf(set *appsv1.StatefulSet) error {
+// checkRetentionPolicy returns an error if the retention policy of a StatefulSet is invalid or has no effect.
+func (r *reconciler) checkRetentionPolicy(set *appsv1.StatefulSet) error {
 	p, err := identity.ParseRetention(set.Annotations[identity.RetentionAnnotation])
 	if r.collector.Stateless && p != (identity.RetentionPolicy{}) {
-		return errStateless
+		return errRetentionDisabled
 	}
 	return err
 }
 
-// complain records an event that names the fault of a StatefulSet's policy. Its pods start all the
-// same.
-func (r *reconciler) complain(key string) {
+// warnOfInvalidPolicy records a warning event about a StatefulSet's invalid retention policy. The pods of the
+// StatefulSet start regardless.
+func (r *reconciler) warnOfInvalidPolicy(key string) {
 	set, ok := r.StatefulSets.Get(key)
 	if !ok {
 		return
 	}
-	fault := r.faultOf(set)
+	fault := r.checkRetentionPolicy(set)
 	if fault == nil {
 		return
 	}

@@ -12,45 +12,48 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// Set is what a StatefulSet says of its pods: which it wants, and what becomes of the others.
+// Set holds the ordinals that a StatefulSet wants, and its retention policy for the addresses of all other
+// ordinals.
 type Set struct {
 	identity.Window
 	Others identity.Retention
 }
 
-// SetOf returns the wishes of a StatefulSet.
+// SetOf returns the wanted ordinals and the retention policy of a StatefulSet.
 func SetOf(set *appsv1.StatefulSet) Set {
 	return Set{identity.WindowOf(set), identity.RetentionOf(set)}
 }
 
-// formerSets are the StatefulSets, by namespace/name, that were deleted lately. A set is dropped when
-// all endpoints have its policy, or if it has none, when all its addresses are given back.
-type formerSets struct {
-	mu   sync.Mutex
-	sets map[string]identity.Retention
+// deletedSetPolicies holds the retention policies of recently deleted StatefulSets, by namespace/name. An
+// entry is dropped once all endpoints carry its policy or, if it retains nothing, once all its addresses are
+// released.
+type deletedSetPolicies struct {
+	mu       sync.Mutex
+	policies map[string]identity.Retention
 }
 
-func (f *formerSets) get(key string) (was identity.Retention, ok bool) {
+func (f *deletedSetPolicies) get(key string) (was identity.Retention, ok bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	was, ok = f.sets[key]
+	was, ok = f.policies[key]
 	return was, ok
 }
 
-func (f *formerSets) put(key string, was identity.Retention) {
+func (f *deletedSetPolicies) put(key string, was identity.Retention) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.sets[key] = was
+	f.policies[key] = was
 }
 
-func (f *formerSets) drop(key string) {
+func (f *deletedSetPolicies) drop(key string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	delete(f.sets, key)
+	delete(f.policies, key)
 }
 
-// findSet is a quorum read for the [Collector].
-func (r *reconciler) findSet(ctx context.Context, namespace, name string) (Set, error) {
+// fetchSet fetches a StatefulSet by a quorum read for the [Collector]. For a recently deleted StatefulSet it
+// returns the remembered retention policy.
+func (r *reconciler) fetchSet(ctx context.Context, namespace, name string) (Set, error) {
 	set, err := r.cluster.Kube().StatefulSets(namespace).Get(ctx, name, metav1.GetOptions{})
 	if err == nil {
 		return SetOf(set), nil
@@ -58,17 +61,18 @@ func (r *reconciler) findSet(ctx context.Context, namespace, name string) (Set, 
 	if !apierrors.IsNotFound(err) {
 		return Set{}, err
 	}
-	if was, ok := r.former.get(namespace + "/" + name); ok {
+	if was, ok := r.deletedSets.get(namespace + "/" + name); ok {
 		return Set{Others: was}, nil
 	}
 	return Set{}, lease.ErrNotFound
 }
 
-// cachedSet is findSet by the caches. Without a StatefulSet it returns the zero Set.
+// cachedSet is like fetchSet, but reads the informer cache. It returns the zero Set for an unknown
+// StatefulSet.
 func (r *reconciler) cachedSet(key string) Set {
 	if set, ok := r.StatefulSets.Get(key); ok {
 		return SetOf(set)
 	}
-	was, _ := r.former.get(key)
+	was, _ := r.deletedSets.get(key)
 	return Set{Others: was}
 }

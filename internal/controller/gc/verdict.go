@@ -9,68 +9,71 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// verdict is what happens to a pin.
+// verdict is the decision whether to keep or remove a pin.
 type verdict int
 
 const (
-	// keep: the pod uses the address, or the next pod of the identity will.
+	// keep means that the pod uses the address, or that the identity's next pod will.
 	keep verdict = iota
-	// wait: the pin goes when the pod that exists has ended.
+	// wait means that the pin can be removed once the existing pod has ended.
 	wait
-	// release: the pin goes.
+	// release means that the pin is removed now.
 	release
 )
 
-// ownerState is the state of the identity that a pin is held for. Every field comes
-// from a quorum read.
+// ownerState is the state of the identity that a pin belongs to. A decision to remove a pin uses only states
+// that come from quorum reads.
 type ownerState struct {
-	// exists is set if there is a pod of the identity, in whatever phase. podUID is
-	// its UID, empty if there are two. node is its node, empty if that is not known.
-	exists bool
-	podUID string
-	node   string
-	// started is set if all ADDs of the pod have come.
-	started bool
-	// bearer is the name of a virtual machine's pod, and bearers has the pods of its pins that exist.
-	bearer  string
-	bearers map[lease.Bearer]lease.PodAt
-	// wanted is set if the pod's StatefulSet wants its ordinal, if its endpoint ends with another
-	// owner that has the pod, or if the virtual machine exists.
+	// podExists is set if the identity has a pod, in any phase. podUID is the pod's UID, or empty if there
+	// are two pods. node is the pod's node, or empty if it is unknown.
+	podExists bool
+	podUID    string
+	node      string
+	// podStarted is set if the runtime has sent the CNI ADDs for all interfaces of the pod.
+	podStarted bool
+	// launcherPod is the name of a virtual machine's current pod. bearers holds the pods that the machine's
+	// pins record and that still exist.
+	launcherPod string
+	bearers     map[lease.Bearer]lease.PodAt
+	// wanted is set if the pod's StatefulSet wants its ordinal, if another owner of its endpoint wants the
+	// pod, or if the virtual machine exists.
 	wanted bool
-	// named is set if a StatefulSet may have a pod of this name. others is what it says of pods
-	// that it does not want.
-	named  bool
-	others identity.Retention
-	// endpoint is that of the identity, with the addresses that are pinned. It is nil
-	// if there is none, or if the identity is neither wanted nor may keep its addresses.
+	// hasOrdinalName is set if the pod's name has the form STATEFULSET-ORDINAL. retention is that
+	// StatefulSet's policy for the addresses of pods that it no longer wants.
+	hasOrdinalName bool
+	retention      identity.Retention
+	// endpoint is the identity's endpoint, reduced to its pinned addresses. It is nil if there is no
+	// endpoint, or if the identity is not wanted and cannot retain its addresses.
 	endpoint *lease.Endpoint
-	// interfaces are those that the pod asks for. They are read only if the endpoint lacks an address, and
-	// nil if they are not known.
+	// interfaces lists the interfaces that the pod requests, or is nil if they are unknown. They are read
+	// only if the endpoint lacks a pinned address.
 	interfaces []string
 }
 
-// mayRetain reports whether the addresses may be kept without a pod, so that the endpoint has to be
-// read. They are not kept by a StatefulSet without a policy.
-func (s *ownerState) mayRetain() bool {
-	return s.named && !s.exists && (s.others.UID == "" || s.others.RetentionPolicy != identity.RetentionPolicy{})
+// mayRetainAddresses reports whether a retention policy may keep the addresses without a pod, so that the
+// endpoint has to be read. An existing StatefulSet without a policy retains nothing.
+func (s *ownerState) mayRetainAddresses() bool {
+	setDeletedOrHasPolicy := s.retention.UID == "" || s.retention.RetentionPolicy != identity.RetentionPolicy{}
+	return s.hasOrdinalName && !s.podExists && setDeletedOrHasPolicy
 }
 
-// retains reports whether the identity keeps the address although its StatefulSet does not want
-// it. If the endpoint was deleted by hand, it does not.
-func (s *ownerState) retains(addr netip.Addr) bool {
-	return s.mayRetain() && s.hasAddress(addr) && s.others.Keeps(s.endpoint.RetainedAfter)
+// retainsAddress reports whether the retention policy keeps the address although the StatefulSet does not
+// want the pod. Deleting the endpoint by hand ends the retention.
+func (s *ownerState) retainsAddress(addr netip.Addr) bool {
+	return s.mayRetainAddresses() && s.endpointHasAddress(addr) && s.retention.Keeps(s.endpoint.RetainedAfter)
 }
 
-// hasAddress reports whether the endpoint has the address. It may have moved to another interface than that of its pin.
-func (s *ownerState) hasAddress(addr netip.Addr) bool {
+// endpointHasAddress reports whether the endpoint lists the address on any interface. The address may have
+// moved away from the interface that its pin names.
+func (s *ownerState) endpointHasAddress(addr netip.Addr) bool {
 	return s.endpoint != nil && s.endpoint.Has(addr)
 }
 
-// usesAnother reports whether the pod that exists has another address of the same
-// family on the interface. Its agent writes UID and addresses of the endpoint together,
-// so an endpoint with the pod's UID has the addresses that this pod uses.
-func (s *ownerState) usesAnother(ifname string, addr netip.Addr) bool {
-	if s.podUID == "" || s.endpoint == nil || s.endpoint.PodUID != s.podUID || s.hasAddress(addr) {
+// usesAnotherAddress reports whether the existing pod has another address of the same family on the
+// interface. The agent writes the endpoint's pod UID and addresses together, so an endpoint with the pod's
+// UID lists the addresses that this pod uses.
+func (s *ownerState) usesAnotherAddress(ifname string, addr netip.Addr) bool {
+	if s.podUID == "" || s.endpoint == nil || s.endpoint.PodUID != s.podUID || s.endpointHasAddress(addr) {
 		return false
 	}
 	for _, a := range s.endpoint.Of(ifname) {
@@ -81,65 +84,74 @@ func (s *ownerState) usesAnother(ifname string, addr netip.Addr) bool {
 	return false
 }
 
-// isWithout reports whether the pod that exists never asks for the address: it has started, or its StatefulSet has no such
-// network any more. The agent of the pod has written the endpoint without it.
-func (s *ownerState) isWithout(ifname string, addr netip.Addr) bool {
-	return s.podUID != "" && s.endpoint != nil && s.endpoint.PodUID == s.podUID && !s.hasAddress(addr) &&
-		(s.started || holder.Lacks(s.interfaces, ifname))
+// neverRequestsAddress reports whether the existing pod will never request the address. That is so if its
+// agent has written the endpoint without the address, and the pod either has started or does not have the
+// interface, because its StatefulSet has dropped that network.
+func (s *ownerState) neverRequestsAddress(ifname string, addr netip.Addr) bool {
+	if s.podUID == "" || s.endpoint == nil || s.endpoint.PodUID != s.podUID || s.endpointHasAddress(addr) {
+		return false
+	}
+	return s.podStarted || holder.Lacks(s.interfaces, ifname)
 }
 
-// isBorne reports whether a pod that a pin records may use its address. KubeVirt leaves the finished pods of a machine
-// that exists. A pod is also recorded for an address that was prepared for it, and may have started without.
-func (s *ownerState) isBorne(pin lease.Pin) bool {
+// isUsedByBearer reports whether any pod recorded in the pin may still use the address. While the virtual
+// machine exists, two kinds of pods do not count: finished pods, which KubeVirt does not delete, and pods
+// that have started without the address that was prepared for them.
+func (s *ownerState) isUsedByBearer(pin lease.Pin) bool {
 	return slices.ContainsFunc(pin.Bearers.All(), func(pod lease.Bearer) bool {
 		at, exists := s.bearers[pod]
-		without := at.Started && s.endpoint != nil && s.endpoint.PodUID == pod.UID && !s.hasAddress(pin.Addr)
-		return exists && !(s.wanted && (at.Finished || without))
+		without := at.Started && s.endpoint != nil && s.endpoint.PodUID == pod.UID && !s.endpointHasAddress(pin.Addr)
+		unused := at.Finished || without
+		ignored := s.wanted && unused
+		return exists && !ignored
 	})
 }
 
-// leasedElsewhere reports whether another node than the pod's leases the address and
-// the endpoint does not have it. The pod never asks for such an address: its agent takes
-// over from other nodes only what the endpoint has. That happens if the endpoint was
-// deleted by hand and the pod moved before it was written again. Without any endpoint
-// the address is kept: its lessee writes the endpoint again.
-func (s *ownerState) leasedElsewhere(lessee string, addr netip.Addr) bool {
-	return s.podUID != "" && s.node != "" && s.node != lessee && s.endpoint != nil && !s.hasAddress(addr)
+// isLeasedElsewhere reports whether the address is leased to a node other than the pod's, and is missing from
+// the endpoint. The pod never requests such an address: its agent takes over only the addresses that the
+// endpoint lists. This happens if the endpoint was deleted by hand and the pod moved before the endpoint was
+// recreated. If there is no endpoint at all, the address is kept, because its lessee recreates the endpoint.
+func (s *ownerState) isLeasedElsewhere(lessee string, addr netip.Addr) bool {
+	return s.podUID != "" && s.node != "" && s.node != lessee && s.endpoint != nil && !s.endpointHasAddress(addr)
 }
 
-// judge decides about a pin. lessee is the name of the node that leases the address,
-// empty for none.
+// podIgnoresPin reports whether the existing pod neither uses the pinned address nor will request it.
+func (s *ownerState) podIgnoresPin(pin lease.Pin, lessee string) bool {
+	ifname := pin.Identity.Interface
+	return s.usesAnotherAddress(ifname, pin.Addr) || s.neverRequestsAddress(ifname, pin.Addr) || s.isLeasedElsewhere(lessee, pin.Addr)
+}
+
+// judgePin decides whether to keep or remove a pin. lessee is the name of the node that leases the address,
+// or empty if no node does.
 //
-// A pin that records all its pods stays as long as one of them, whatever their labels and owners are by now. A further
-// pod has to write the block before it gets the address.
+// A pin that records all its bearers stays as long as any of these pods exists, even if their labels or
+// owners have changed. A new pod has to be recorded in the block before it gets the address.
 //
-// While the pod exists, its pins stay, also those that its endpoint does not have: the
-// agent of a new pod pins an address before it writes the endpoint. Such a pin goes only
-// if the endpoint shows that the pod uses another address, as after a change of pools,
-// if the pod asks for no address on the interface, or if the address is leased elsewhere.
+// While the pod exists, its pins stay even if the endpoint lacks their addresses: the agent of a new pod pins
+// an address before it writes the endpoint. Such a pin is removed only if the endpoint shows that the pod
+// uses another address, as after a change of pools, if the pod requests no address on the interface, or if
+// another node leases the address.
 //
-// Without a pod, a pin that the endpoint does not have goes as well, because no later pod
-// on another node would find the address. So does one on an address without lease: only
-// the node that leases an address can be about to assign it, and the fencer has made sure
-// that no pod of a fenced node uses it.
-func judge(pin lease.Pin, lessee string, s ownerState) verdict {
-	id := pin.Identity
+// Without a pod, a pin that the endpoint does not list is removed, because no later pod on another node would
+// find the address. Such a pin is also removed if its address has no lease: only the lessee can be about to
+// assign an address, and the fencer has made sure that no pod of a fenced node uses it.
+func judgePin(pin lease.Pin, lessee string, s ownerState) verdict {
 	switch {
-	case s.wanted && s.hasAddress(pin.Addr):
+	case s.wanted && s.endpointHasAddress(pin.Addr):
 		return keep
-	case s.isBorne(pin):
+	case s.isUsedByBearer(pin):
 		return wait
 	case pin.Bearers.Complete():
 		return release
-	case s.wanted && (s.usesAnother(id.Interface, pin.Addr) || s.isWithout(id.Interface, pin.Addr) || s.leasedElsewhere(lessee, pin.Addr)):
+	case s.wanted && s.podIgnoresPin(pin, lessee):
 		return release
 	case s.wanted && lessee == "":
 		return release
-	case s.exists && s.wanted:
+	case s.podExists && s.wanted:
 		return keep
-	case s.exists:
+	case s.podExists:
 		return wait
-	case s.retains(pin.Addr):
+	case s.retainsAddress(pin.Addr):
 		return keep
 	}
 	return release
