@@ -1,15 +1,13 @@
-// Package survey finds the addresses that pods have although no agent of Holdfast has
-// assigned them: they come from another IPAM, from a backup, or from a time
-// before the IPBlocks were deleted.
+// Package survey finds the addresses that pods use although no Holdfast agent has assigned them. Such
+// addresses come from another IPAM, from a backup, or from the time before the IPBlocks were deleted.
 //
-// Before the first address of a pool is used, a survey lists the pods and the endpoints of
-// the cluster (survey.go) and finds the holder of each address (this file). The addresses
-// that lie in the pool are pinned to their holders, so that no node leases them (pin.go).
-// An address that an endpoint has for a StatefulSet's pod or a virtual machine is pinned to
-// that identity, which keeps it from then on. Any other pin lasts as long as its pod
-// (package pins of the controller).
+// Before the first address of a pool is used, a survey lists the pods and endpoints of the cluster
+// (survey.go) and finds the holder of each address (this file). The addresses in the pool are pinned to their
+// holders, so that no node leases them (pin.go). If an endpoint lists an address for a StatefulSet's pod or a
+// virtual machine, the address is pinned to that identity, which keeps it from then on. Every other pin is
+// removed when its pod ends (package pins of the controller).
 //
-// A survey sees what the API server knows. External hosts are not in it.
+// A survey sees only what the API server knows, so it does not find external hosts.
 package survey
 
 import (
@@ -26,28 +24,28 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// Survey is which pod had which address at one moment.
+// Survey is a snapshot of which pod uses which address.
 type Survey struct {
-	// began is when the first read began. What was in use then is in the survey.
-	began time.Time
-	has   holder.Table
-	byUID map[string]holder.Pod
+	// startTime is when the first list request started. The survey covers every address in use at that time.
+	startTime time.Time
+	evidence  holder.Table
+	podsByUID map[string]holder.Pod
 }
 
-// newSurvey finds the holder of each address. An endpoint counts if its pod exists, or if it
-// belongs to an identity that keeps its addresses by the rules.
+// newSurvey collects the evidence for each address from pods and endpoints. An endpoint counts only if its
+// pod exists, or if the rules let its identity keep addresses without a pod.
 func newSurvey(began time.Time, pods []holder.Pod, endpoints []lease.Endpoint, rules identity.Rules) *Survey {
-	s := &Survey{began: began, byUID: map[string]holder.Pod{}}
+	s := &Survey{startTime: began, podsByUID: map[string]holder.Pod{}}
 	for _, p := range pods {
-		s.byUID[p.UID] = p
-		s.has.Add(holder.OfPod(&p)...)
+		s.podsByUID[p.UID] = p
+		s.evidence.Add(holder.OfPod(&p)...)
 	}
 	for _, e := range endpoints {
-		_, exists := s.byUID[e.PodUID]
+		_, exists := s.podsByUID[e.PodUID]
 		e.Sticky = keepsAddresses(&e, rules)
-		for _, c := range holder.OfEndpoint(&e) {
-			if c.Over = !exists; exists || e.Sticky {
-				s.has.Add(c)
+		for _, evidence := range holder.OfEndpoint(&e) {
+			if evidence.Over = !exists; exists || e.Sticky {
+				s.evidence.Add(evidence)
 			}
 		}
 	}
@@ -69,44 +67,49 @@ func keepsAddresses(e *lease.Endpoint, rules identity.Rules) bool {
 	return rules.StatefulSets && e.OwnerKind == "StatefulSet" && ofStatefulSet
 }
 
-// SeveralPods is the interface in the pin of an address that several pods claim. No link has a colon in its name, so no
-// pod gets the address by that pin, and it passes from one of the pods to the next (package pins).
+// SeveralPods is the placeholder interface name in the pin of an address that several pods appear to use. No
+// real interface name contains a colon, so the pin gives the address to no pod. When the pinned pod ends, the
+// pin passes to another of these pods (package pins).
 const SeveralPods = "pods:several"
 
-// opener reports whether the pods of a namespace may have an address.
-type opener = func(ctx context.Context, namespace string, addr netip.Addr) (bool, error)
+// accessCheck reports whether the pods of a namespace are allowed to use an address.
+type accessCheck = func(ctx context.Context, namespace string, addr netip.Addr) (bool, error)
 
-// in returns the holders of a pool's addresses. left are the allocations that the pool's
-// status has from another IPAM. They count for pods that exist: such a pod may
-// be starting, so that its own status does not show its address yet.
-func (s *Survey) in(ctx context.Context, pool *netipx.IPSet, left map[netip.Addr]v2beta1.Allocation, isOpen opener) (map[netip.Addr]holder.Claim, error) {
+// holdersInPool returns the holder of each address of a pool that is in use. foreign holds the allocations
+// that another IPAM has left in the pool's status. They count if their pod exists: the pod may be starting,
+// so that its own status does not show the address yet.
+func (s *Survey) holdersInPool(ctx context.Context, pool *netipx.IPSet, foreign map[netip.Addr]v2beta1.Allocation,
+	isOpen accessCheck) (map[netip.Addr]holder.Claim, error) {
 	found := map[netip.Addr]holder.Claim{}
-	for addr, a := range left {
-		if p, exists := s.byUID[a.PodUID]; exists && pool.Contains(addr) {
+	for addr, a := range foreign {
+		if p, exists := s.podsByUID[a.PodUID]; exists && pool.Contains(addr) {
 			found[addr] = p.Claim(lease.EndpointAddress{Interface: cluster.FirstInterface, Addr: addr})
 		}
 	}
-	for addr := range s.has.Holders() {
+	for addr := range s.evidence.Holders() {
 		if !pool.Contains(addr) {
 			continue
 		}
-		c, ok, err := s.holder(ctx, addr, isOpen)
+		evidence, ok, err := s.findHolder(ctx, addr, isOpen)
 		if err != nil {
 			return nil, err
 		}
-		if allocated, known := found[addr]; ok && (!known || !c.Hearsay || c.PodUID == allocated.PodUID) {
-			found[addr] = c
+		allocated, known := found[addr]
+		allocationWins := known && evidence.Hearsay && evidence.PodUID != allocated.PodUID
+		if ok && !allocationWins {
+			found[addr] = evidence
 		}
 	}
 	return found, nil
 }
 
-// holder returns the claim that has an address, ok only if there is one. An annotation counts only for an address that
-// is open to its namespace. If several pods have equal evidence, the claim has the interface SeveralPods.
-func (s *Survey) holder(ctx context.Context, addr netip.Addr, isOpen opener) (first holder.Claim, ok bool, err error) {
-	for _, c := range s.has.Of(addr) {
-		if c.Hearsay {
-			open, err := isOpen(ctx, c.By.Namespace, addr)
+// findHolder returns the strongest evidence for an address; ok is false if there is none. A tenant-written
+// annotation counts only if the pod's namespace may use the address. If several pods have equally strong
+// evidence, the result has the interface [SeveralPods].
+func (s *Survey) findHolder(ctx context.Context, addr netip.Addr, isOpen accessCheck) (first holder.Claim, ok bool, err error) {
+	for _, evidence := range s.evidence.Of(addr) {
+		if evidence.Hearsay {
+			open, err := isOpen(ctx, evidence.By.Namespace, addr)
 			if err != nil {
 				return first, false, err
 			}
@@ -114,9 +117,10 @@ func (s *Survey) holder(ctx context.Context, addr netip.Addr, isOpen opener) (fi
 				continue
 			}
 		}
+		reported := evidence.Hearsay || evidence.Told // The pod's annotation or status lists the address.
 		if !ok {
-			first, ok = c, true
-		} else if !first.By.Lasts() && first.Hearsay == c.Hearsay && (c.Hearsay || c.Told) {
+			first, ok = evidence, true
+		} else if !first.By.Lasts() && first.Hearsay == evidence.Hearsay && reported {
 			first.By.Interface = SeveralPods
 		}
 	}

@@ -130,7 +130,7 @@ func TestSurveyFindsTheHolderOfEachAddress(t *testing.T) {
 			t.Fatal(err)
 		}
 		isOpen := func(context.Context, string, netip.Addr) (bool, error) { return !c.closed, nil }
-		found, err := newSurvey(time.Time{}, pods, c.endpoints, c.rules).in(t.Context(), pool, left, isOpen)
+		found, err := newSurvey(time.Time{}, pods, c.endpoints, c.rules).holdersInPool(t.Context(), pool, left, isOpen)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -153,10 +153,10 @@ func TestAddressesThatAnAgentHasAssignedAreNotPinned(t *testing.T) {
 	}
 	onNode := b.Clone()
 	addrs := slices.Collect(maps.Keys(holders))
-	if changed, err := (&pinner{holders: holders, onNode: true}).hold(&onNode, addrs); !changed || err != nil || onNode.Pinned() != 1<<3 {
+	if changed, err := (&pinner{holders: holders, onNode: true}).pinInBlock(&onNode, addrs); !changed || err != nil || onNode.Pinned() != 1<<3 {
 		t.Errorf("the agent of a node pins %v, want the address that no node leases", onNode.Pinned())
 	}
-	if changed, err := (&pinner{holders: holders}).hold(&b, addrs); !changed || err != nil {
+	if changed, err := (&pinner{holders: holders}).pinInBlock(&b, addrs); !changed || err != nil {
 		t.Errorf("nothing was pinned: %v", err)
 	}
 	if _, pinned := b.PinAt(b.Addr(1)); pinned || b.Pinned() != 1<<2|1<<3 {

@@ -17,56 +17,58 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// writers is how many blocks are written at a time.
-const writers = 8
+// maxParallelWrites is how many blocks are written at a time.
+const maxParallelWrites = 8
 
 // pinner pins addresses to their holders, so that no node leases them.
 type pinner struct {
 	holders map[netip.Addr]holder.Claim
-	// pods are those of the survey, by UID.
+	// pods holds the surveyed pods by UID.
 	pods map[string]holder.Pod
-	// onNode is set for an agent, which may neither pin an address that a node leases nor remove a pin.
+	// onNode is set in a node's agent, which may neither pin a leased address nor remove a pin.
 	onNode bool
 }
 
-// errPinnedElsewhere is the error of an agent that would have to replace a pin.
+// errPinnedElsewhere is returned if an agent would have to replace a pin, which only the controller may do.
 var errPinnedElsewhere = errors.New("an address in use is kept for an IPAMClaim or another pod, and only the controller can change that")
 
-func (p *pinner) pin(ctx context.Context, c lease.Cluster) error {
+func (p *pinner) pinAll(ctx context.Context, c lease.Cluster) error {
 	byBlock := map[netip.Prefix][]netip.Addr{}
 	for _, addr := range slices.SortedFunc(maps.Keys(p.holders), netip.Addr.Compare) {
 		byBlock[lease.BlockOf(addr)] = append(byBlock[lease.BlockOf(addr)], addr)
 	}
 	group, ctx := errgroup.WithContext(ctx)
-	group.SetLimit(writers)
+	group.SetLimit(maxParallelWrites)
 	for _, prefix := range slices.SortedFunc(maps.Keys(byBlock), netip.Prefix.Compare) {
 		group.Go(func() error {
-			var left error
+			var pinErr error
 			err := cluster.UpdateBlock(ctx, c, prefix, func(b *lease.Block) (changed bool) {
-				changed, left = p.hold(b, byBlock[prefix])
+				changed, pinErr = p.pinInBlock(b, byBlock[prefix])
 				return changed
 			})
-			return errors.Join(err, left)
+			return errors.Join(err, pinErr)
 		})
 	}
 	return group.Wait()
 }
 
-// hold pins addresses of a block to their holders, except those that an agent has assigned
-// to them. It reports whether it has changed the block.
-func (p *pinner) hold(b *lease.Block, addrs []netip.Addr) (changed bool, err error) {
+// pinInBlock pins addresses of a block to their holders, except for the addresses that an agent has assigned
+// to these holders itself. It reports whether it has changed the block.
+func (p *pinner) pinInBlock(b *lease.Block, addrs []netip.Addr) (changed bool, err error) {
 	for _, addr := range addrs {
 		h := p.holders[addr]
 		lessee, leased := b.LesseeOf(addr)
-		if leased && (p.onNode || lessee.Name == h.Node) {
+		leaveToLessee := p.onNode || lessee.Name == h.Node
+		if leased && leaveToLessee {
 			continue
 		}
 		if leased && h.By.Kind == "" {
-			// Another pod may have the address. With the pin of an identity, the next pod of
-			// the name would take its lease over.
+			// The lessee may have assigned the address to another pod, so the address is pinned to this
+			// single pod only. A pin of its identity would let the next pod of the same name take the lease
+			// over.
 			h.By.Kind = lease.KindPod
 		}
-		if old, pinned := b.PinAt(addr); pinned && p.outranks(&h, old.Identity) {
+		if old, pinned := b.PinAt(addr); pinned && p.shouldReplacePin(&h, old.Identity) {
 			if p.onNode {
 				err = fmt.Errorf("%s: %w", addr, errPinnedElsewhere)
 				continue
@@ -78,31 +80,35 @@ func (p *pinner) hold(b *lease.Block, addrs []netip.Addr) (changed bool, err err
 	return changed, err
 }
 
-// outranks reports whether a pod that has an address goes before the pin of a pod or a claim that only waits for it.
-func (p *pinner) outranks(h *holder.Claim, pinned lease.Identity) bool {
+// shouldReplacePin reports whether the holder h, which uses an address, replaces the existing pin of a pod or
+// an IPAMClaim that only waits for the address.
+func (p *pinner) shouldReplacePin(h *holder.Claim, pinned lease.Identity) bool {
 	switch {
 	case pinned.Kind != lease.KindPod || pinned.Interface == SeveralPods:
 		return false
 	case ipamclaim.IsHolder(pinned):
-		stopped := h.Over && h.By.Kind != "" // a StatefulSet has no claims
-		own := pinned.Namespace == h.By.Namespace && (stopped || slices.Contains(p.pods[h.PodUID].IPAMClaims, pinned.Pod))
+		stopped := h.Over && h.By.Kind != "" // Only virtual machines have IPAMClaims; StatefulSets do not.
+		mayOwnIPAMClaim := stopped || slices.Contains(p.pods[h.PodUID].IPAMClaims, pinned.Pod)
+		own := pinned.Namespace == h.By.Namespace && mayOwnIPAMClaim
 		return !own || h.By.Interface == SeveralPods
 	}
-	return h.By.Interface == SeveralPods || h.Told && !h.Hearsay && h.Name() != pinned.Namespace+"/"+pinned.Pod
+	reportedByOtherPod := h.Told && !h.Hearsay && h.Name() != pinned.Namespace+"/"+pinned.Pod
+	return h.By.Interface == SeveralPods || reportedByOtherPod
 }
 
-// Pin pins the address of a claim. If only the annotation of its pod tells of it, the pin records the pod, and does
-// not depend on the annotation from then on.
-func Pin(b *lease.Block, c *holder.Claim) bool {
-	held := b.Hold(c.Addr, c.By)
-	if held && c.Hearsay {
-		b.SetBearers(c.Addr, lease.BearersOf(lease.Bearer{Name: c.By.Pod, UID: c.PodUID}))
+// Pin pins an address to the holder that the evidence names, and reports whether it added the pin. If the
+// only evidence is a tenant-written annotation, the pin records the pod as its bearer, so that it no longer
+// depends on the annotation.
+func Pin(b *lease.Block, evidence *holder.Claim) bool {
+	held := b.Hold(evidence.Addr, evidence.By)
+	if held && evidence.Hearsay {
+		b.SetBearers(evidence.Addr, lease.BearersOf(lease.Bearer{Name: evidence.By.Pod, UID: evidence.PodUID}))
 	}
 	return held
 }
 
-// describe names the first holders of addresses.
-func describe(holders map[netip.Addr]holder.Claim) string {
+// describeHolders returns a message with the number of addresses in use and their first few holders.
+func describeHolders(holders map[netip.Addr]holder.Claim) string {
 	const shown = 3
 	if len(holders) == 0 {
 		return "no pod had an address of this pool before its first use"

@@ -22,56 +22,55 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// restFactor times its own length is the pause after a survey: pools that are created one after the
-// other in a large cluster do not keep the API server busy with lists. maxRest limits the pause after a
-// survey that had to wait for the API server.
+// After a survey, the Surveyor pauses for pauseFactor times the survey's duration, so that pools created one
+// after another in a large cluster do not flood the API server with list requests. maxPause caps the pause
+// after a survey that a slow API server has delayed.
 const (
-	restFactor = 4
-	maxRest    = time.Minute
+	pauseFactor = 4
+	maxPause    = time.Minute
 )
 
-// Surveyor surveys pools before their first use. Pools that exist when a survey begins share
-// it.
+// Surveyor surveys pools before their first use. One survey serves all pools that exist when it begins.
 type Surveyor struct {
 	cluster *cluster.Client
 	rules   identity.Rules
-	// unleased is set if the Surveyor pins only addresses that no node leases.
-	unleased bool
+	// pinUnleasedOnly is set if the Surveyor pins only addresses that no node leases.
+	pinUnleasedOnly bool
 
-	// turn has one token, for the call that takes a survey.
-	turn chan struct{}
+	// semaphore is a semaphore that lets only one call run a survey at a time.
+	semaphore chan struct{}
 
-	mu   sync.Mutex
-	last *Survey
-	// next is the earliest time of the next survey.
-	next time.Time
-	// surveyed are the pools that were surveyed, by name.
-	surveyed map[string]surveyed
+	mu         sync.Mutex
+	lastSurvey *Survey
+	// nextSurveyTime is the earliest time at which the next survey may start.
+	nextSurveyTime time.Time
+	// results holds the result for each surveyed pool, by pool name.
+	results map[string]poolResult
 }
 
-// surveyed is the result of the survey of a pool.
-type surveyed struct {
+// poolResult is the result of the survey of a pool.
+type poolResult struct {
 	uid        types.UID
 	generation int64
-	found      string
+	summary    string
 }
 
-// New returns a Surveyor. rules say which identities keep their addresses.
+// New returns a Surveyor for the controller. rules decides which identities keep their addresses.
 func New(c *cluster.Client, rules identity.Rules) *Surveyor {
-	return &Surveyor{cluster: c, rules: rules, turn: make(chan struct{}, 1), surveyed: map[string]surveyed{}}
+	return &Surveyor{cluster: c, rules: rules, semaphore: make(chan struct{}, 1), results: map[string]poolResult{}}
 }
 
-// NewOnNode returns a Surveyor for the agent of a node. The agent may not pin addresses that other
-// nodes lease. An overlapping pool was surveyed before they did, and the next survey of the
-// controller pins those that other pods have got since.
+// NewOnNode returns a Surveyor for the agent of a node, which may not pin addresses that other nodes lease.
+// Skipping them is safe: they were leased from an overlapping pool that was surveyed first, and the
+// controller's next survey pins any of them that other pods have obtained since.
 func NewOnNode(c *cluster.Client, rules identity.Rules) *Surveyor {
 	s := New(c, rules)
-	s.unleased = true
+	s.pinUnleasedOnly = true
 	return s
 }
 
-// IsSurveyed reports whether the pool was surveyed with its present addresses, by this
-// Surveyor or by its condition.
+// IsSurveyed reports whether the current generation of the pool has been surveyed, according to this
+// Surveyor's results or the pool's Surveyed condition.
 func (s *Surveyor) IsSurveyed(pool *v2beta1.SpiderIPPool) bool {
 	c := meta.FindStatusCondition(pool.Status.Conditions, v2beta1.ConditionSurveyed)
 	if c != nil && c.Status == metav1.ConditionTrue && c.ObservedGeneration >= pool.Generation {
@@ -81,9 +80,9 @@ func (s *Surveyor) IsSurveyed(pool *v2beta1.SpiderIPPool) bool {
 	return ok
 }
 
-// Settled reports whether the pool of a name was ever surveyed, does not exist, or is being
-// deleted, by a quorum read. An endpoint with an address of the pool that is not pinned then
-// has no effect.
+// Settled fetches the named pool by a quorum read, and reports whether it was ever surveyed, is missing, or
+// is being deleted. In these cases no survey will pin the pool's addresses any more, so an unpinned address
+// in an endpoint has no effect.
 func (s *Surveyor) Settled(ctx context.Context, pool string) (bool, error) {
 	stored, err := s.cluster.Kinds().IPPools().Get(ctx, pool, metav1.GetOptions{})
 	if apierrors.IsNotFound(err) {
@@ -95,90 +94,92 @@ func (s *Surveyor) Settled(ctx context.Context, pool string) (bool, error) {
 	return s.IsSettled(stored), nil
 }
 
-// IsSettled is [Surveyor.Settled] for a pool that has been read.
+// IsSettled is like [Surveyor.Settled], for a pool that the caller has already fetched.
 func (s *Surveyor) IsSettled(pool *v2beta1.SpiderIPPool) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	r, surveyed := s.surveyed[pool.Name] // with whatever addresses
-	return pool.DeletionTimestamp != nil || surveyed && r.uid == pool.UID || meta.IsStatusConditionTrue(pool.Status.Conditions, v2beta1.ConditionSurveyed)
+	r, surveyed := s.results[pool.Name] // A survey of any generation counts.
+	surveyedHere := surveyed && r.uid == pool.UID
+	return pool.DeletionTimestamp != nil || surveyedHere || meta.IsStatusConditionTrue(pool.Status.Conditions, v2beta1.ConditionSurveyed)
 }
 
-// Result returns what this Surveyor has found in the pool with its present addresses.
+// Result returns a message about the addresses that this Surveyor found in use in the pool. ok is false
+// unless it has surveyed the pool's current generation.
 func (s *Surveyor) Result(pool *v2beta1.SpiderIPPool) (found string, ok bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	r, ok := s.surveyed[pool.Name]
-	return r.found, ok && r.uid == pool.UID && r.generation == pool.Generation
+	r, ok := s.results[pool.Name]
+	return r.summary, ok && r.uid == pool.UID && r.generation == pool.Generation
 }
 
 // Forget drops the result of a pool that is gone.
 func (s *Surveyor) Forget(pool string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	delete(s.surveyed, pool)
+	delete(s.results, pool)
 }
 
-// Pool pins the addresses of the pool that pods have. seen is when the pool was first seen
-// with its present addresses: a survey that began after it may be used again.
+// Pool surveys a pool and pins the addresses that pods already use. seen is when the caller first saw the
+// pool with its current addresses: a survey that began later is reused.
 func (s *Surveyor) Pool(ctx context.Context, pool *v2beta1.SpiderIPPool, seen time.Time) error {
 	addrs, err := pool.Spec.Addresses()
 	if err != nil {
 		return fmt.Errorf("pool %s: %w", pool.Name, err)
 	}
-	survey, err := s.since(ctx, seen)
+	survey, err := s.surveyNewerThan(ctx, seen)
 	if err != nil {
 		return fmt.Errorf("survey the addresses in use: %w", err)
 	}
-	var left map[netip.Addr]v2beta1.Allocation
+	var foreign map[netip.Addr]v2beta1.Allocation
 	if meta.FindStatusCondition(pool.Status.Conditions, v2beta1.ConditionSurveyed) == nil {
-		// A list that is no such list does not come from an IPAM.
-		left, _ = v2beta1.DecodeAllocations(pool.Status.AllocatedIPs)
+		// A malformed list was not written by an IPAM, and is ignored.
+		foreign, _ = v2beta1.DecodeAllocations(pool.Status.AllocatedIPs)
 	}
 	access := holder.Access{Cluster: s.cluster, Pools: []*v2beta1.SpiderIPPool{pool}}
-	holders, err := survey.in(ctx, addrs, left, access.IsOpen)
+	holders, err := survey.holdersInPool(ctx, addrs, foreign, access.IsOpen)
 	if err == nil {
-		err = (&pinner{holders: holders, pods: survey.byUID, onNode: s.unleased}).pin(ctx, s.cluster)
+		err = (&pinner{holders: holders, pods: survey.podsByUID, onNode: s.pinUnleasedOnly}).pinAll(ctx, s.cluster)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if err != nil {
-		s.last = nil // the next attempt may find that the cause is gone
+		s.lastSurvey = nil // The retry takes a new survey, in which the cause may be gone.
 		return fmt.Errorf("pin the addresses in use of pool %s: %w", pool.Name, err)
 	}
-	s.surveyed[pool.Name] = surveyed{uid: pool.UID, generation: pool.Generation, found: describe(holders)}
+	s.results[pool.Name] = poolResult{uid: pool.UID, generation: pool.Generation, summary: describeHolders(holders)}
 	return nil
 }
 
-// since returns a survey that began after a time. Callers that come while one is taken wait
-// for it, and take the next one if theirs began too early.
-func (s *Surveyor) since(ctx context.Context, seen time.Time) (*Survey, error) {
+// surveyNewerThan returns a survey that began after seen, and runs a new survey if the last one is older.
+// Concurrent callers wait for a running survey, and start another if it began too early for them.
+func (s *Surveyor) surveyNewerThan(ctx context.Context, seen time.Time) (*Survey, error) {
 	select {
-	case s.turn <- struct{}{}:
-		defer func() { <-s.turn }()
+	case s.semaphore <- struct{}{}:
+		defer func() { <-s.semaphore }()
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
 	s.mu.Lock()
-	last, next := s.last, s.next
+	last, next := s.lastSurvey, s.nextSurveyTime
 	s.mu.Unlock()
-	if last != nil && last.began.After(seen) {
+	if last != nil && last.startTime.After(seen) {
 		return last, nil
 	}
 	if !clock.Sleep(ctx, time.Until(next), nil) {
 		return nil, ctx.Err()
 	}
-	taken, err := s.take(ctx)
+	taken, err := s.runSurvey(ctx)
 	if err != nil {
 		return nil, err
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.last, s.next = taken, time.Now().Add(min(restFactor*time.Since(taken.began), maxRest))
+	s.lastSurvey, s.nextSurveyTime = taken, time.Now().Add(min(pauseFactor*time.Since(taken.startTime), maxPause))
 	return taken, nil
 }
 
-// take lists pods and endpoints.
-func (s *Surveyor) take(ctx context.Context) (*Survey, error) {
+// runSurvey lists all pods and endpoints, and builds a survey from them.
+func (s *Surveyor) runSurvey(ctx context.Context) (*Survey, error) {
 	began := time.Now()
 	pods, err := ListPods(ctx, s.cluster, metav1.NamespaceAll)
 	if err != nil {
@@ -186,7 +187,7 @@ func (s *Surveyor) take(ctx context.Context) (*Survey, error) {
 	}
 	var endpoints []lease.Endpoint
 	err = kube.Each(ctx, s.cluster.Kinds().Endpoints(metav1.NamespaceAll).List, metav1.ListOptions{}, func(stored *v2beta1.SpiderEndpoint) {
-		// An invalid endpoint has no effect on a pod's next ADD either.
+		// An invalid endpoint is skipped, as it is by a pod's next CNI ADD.
 		if e, err := cluster.FromSpiderEndpoint(stored); err == nil {
 			endpoints = append(endpoints, e)
 		}
@@ -210,14 +211,15 @@ func ListPods(ctx context.Context, c *cluster.Client, namespace string) (pods []
 	return pods, nil
 }
 
-// NextPod returns the claim of a pod that is left of several with the same address, nil for none.
+// NextPod returns the evidence of a remaining pod that uses an address which several pods shared, or nil if
+// no such pod is left.
 func NextPod(ctx context.Context, c *cluster.Client, addr netip.Addr) (*holder.Claim, error) {
 	pods, err := ListPods(ctx, c, metav1.NamespaceAll)
 	if err != nil {
 		return nil, err
 	}
 	access := holder.Access{Cluster: c}
-	heir, ok, err := newSurvey(time.Time{}, pods, nil, identity.Rules{}).holder(ctx, addr, access.IsOpen)
+	heir, ok, err := newSurvey(time.Time{}, pods, nil, identity.Rules{}).findHolder(ctx, addr, access.IsOpen)
 	if !ok {
 		return nil, err
 	}

@@ -111,7 +111,7 @@ func untrustedNetwork(t *testing.T, n *networks, end func()) {
 	n.render(t, "kube-system,"+trusted)
 	apitest.Eventually(t, func() string { return n.gone(t, tenant, "any") })
 	apitest.Eventually(t, func() string {
-		return n.told(t, tenant, "any", "is not rendered: spec.cniType custom runs any CNI plugin as root on the nodes, which namespace tenant may not", "multus.pluginNamespaces")
+		return n.warnedOf(t, tenant, "any", "is not rendered: spec.cniType custom runs any CNI plugin as root on the nodes, which namespace tenant may not", "multus.pluginNamespaces")
 	})
 	apitest.Eventually(t, as(ours))
 	apitest.Eventually(t, func() string { return n.rendered(t, plain, "lan", nil, macvlanConfig("lan", "ens192")) })
@@ -172,8 +172,8 @@ func (n *networks) nad(t *testing.T, namespace, name string) (*nadv1.NetworkAtta
 	return &nad, nil
 }
 
-// rendered returns a problem unless the definition is that of smc, with the
-// annotations and the config, and nothing else.
+// rendered returns a problem unless the definition belongs to smc, and has exactly the annotations and the
+// config.
 func (n *networks) rendered(t *testing.T, smc *v2beta1.SpiderMultusConfig, name string, annotations map[string]string, config string) string {
 	t.Helper()
 	nad, err := n.nad(t, smc.Namespace, name)
@@ -303,7 +303,7 @@ func handwrittenDefinition(t *testing.T, n *networks) {
 	before := apitest.Must[*nadv1.NetworkAttachmentDefinition](t)(n.nad(t, ns, "lan"))
 	smc := n.macvlan(t, ns, "lan", "ens192", map[string]string{"team": "net"})
 	apitest.Eventually(t, func() string {
-		return n.told(t, ns, "lan", "NetworkAttachmentDefinition lan was not rendered from a SpiderMultusConfig and stays as it is", "multus.spidernet.io/cr-name", "label the other holdfast.dev/rendered=true")
+		return n.warnedOf(t, ns, "lan", "NetworkAttachmentDefinition lan was not rendered from a SpiderMultusConfig and stays as it is", "multus.spidernet.io/cr-name", "label the other holdfast.dev/rendered=true")
 	})
 	if diff := cmp.Diff(before, apitest.Must[*nadv1.NetworkAttachmentDefinition](t)(n.nad(t, ns, "lan"))); diff != "" {
 		t.Errorf("it was changed:\n%s", diff)
@@ -330,9 +330,9 @@ func (n *networks) complaints(t *testing.T, namespace, name string) []corev1.Eve
 	return events.Items
 }
 
-// told returns a problem unless the user of a SpiderMultusConfig is told all
+// warnedOf returns a problem unless the user of a SpiderMultusConfig is sent all
 // of it, in one event.
-func (n *networks) told(t *testing.T, namespace, name string, words ...string) string {
+func (n *networks) warnedOf(t *testing.T, namespace, name string, words ...string) string {
 	t.Helper()
 	events := n.complaints(t, namespace, name)
 	if len(events) != 1 {
@@ -352,7 +352,7 @@ func foreignDefinition(t *testing.T, n *networks) {
 	before := apitest.Must[*nadv1.NetworkAttachmentDefinition](t)(n.nad(t, ns, "lan"))
 	n.macvlan(t, ns, "lan", "ens192", nil)
 	apitest.Eventually(t, func() string {
-		return n.told(t, ns, "lan", "NetworkAttachmentDefinition lan belongs to Fabric red", "multus.spidernet.io/cr-name")
+		return n.warnedOf(t, ns, "lan", "NetworkAttachmentDefinition lan belongs to Fabric red", "multus.spidernet.io/cr-name")
 	})
 	if diff := cmp.Diff(before, apitest.Must[*nadv1.NetworkAttachmentDefinition](t)(n.nad(t, ns, "lan"))); diff != "" {
 		t.Errorf("it was changed:\n%s", diff)
@@ -391,7 +391,7 @@ func rivalNetworks(t *testing.T, n *networks) {
 	wish := map[string]string{"multus.spidernet.io/cr-name": "first"}
 	n.macvlan(t, ns, "second", "ens193", wish)
 	apitest.Eventually(t, func() string {
-		return n.told(t, ns, "second", "/first already exists and is managed by SpiderMultusConfig "+ns+"/first", "another name with the annotation multus.spidernet.io/cr-name")
+		return n.warnedOf(t, ns, "second", "/first already exists and is managed by SpiderMultusConfig "+ns+"/first", "another name with the annotation multus.spidernet.io/cr-name")
 	})
 	if problem := right(); problem != "" {
 		t.Error(problem)
@@ -413,7 +413,7 @@ func successorNetwork(t *testing.T, n *networks) {
 	apitest.Eventually(t, func() string { return n.rendered(t, first, "lan", nil, macvlanConfig("lan", "ens192")) })
 	wish := map[string]string{"multus.spidernet.io/cr-name": "lan"}
 	heir := n.macvlan(t, ns, "heir", "ens193", wish)
-	apitest.Eventually(t, func() string { return n.told(t, ns, "heir", "is managed by SpiderMultusConfig "+ns+"/lan") })
+	apitest.Eventually(t, func() string { return n.warnedOf(t, ns, "heir", "is managed by SpiderMultusConfig "+ns+"/lan") })
 	n.remove(t, fmt.Sprintf(multusConfigs, ns), "lan")
 	apitest.Eventually(t, func() string { return n.rendered(t, heir, "lan", wish, macvlanConfig("lan", "ens193")) })
 }
@@ -431,11 +431,11 @@ func wrongNetwork(t *testing.T, n *networks) {
 		smc.Annotations = map[string]string{"mark": mark}
 		apitest.Must[*v2beta1.SpiderMultusConfig](t)(n.kinds.MultusConfigs(ns).Update(t.Context(), smc, metav1.UpdateOptions{}))
 	}
-	told := func() string {
-		return n.told(t, ns, "lan", "spec.macvlan cannot be made on a node", tooLong+".100", "15", "give "+tooLong+" a name of 11 characters")
+	warned := func() string {
+		return n.warnedOf(t, ns, "lan", "spec.macvlan cannot be made on a node", tooLong+".100", "15", "give "+tooLong+" a name of 11 characters")
 	}
 	wrong("0")
-	apitest.Eventually(t, told)
+	apitest.Eventually(t, warned)
 	seen := n.complaints(t, ns, "lan")[0]
 	apitest.Eventually(t, func() string {
 		if time.Since(seen.LastTimestamp.Time) < 2*time.Second {
@@ -448,7 +448,7 @@ func wrongNetwork(t *testing.T, n *networks) {
 		if now := n.complaints(t, ns, "lan")[0]; now.Name != seen.Name || !seen.LastTimestamp.Before(&now.LastTimestamp) {
 			return fmt.Sprintf("after another edit the event is %+v, was %+v", now, seen)
 		}
-		return told()
+		return warned()
 	})
 	if problem := right(); problem != "" {
 		t.Error(problem)

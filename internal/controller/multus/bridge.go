@@ -12,29 +12,36 @@ type bridgePlugin struct {
 	Bridge string `json:"bridge"`
 	Vlan   int32  `json:"vlan,omitempty"`
 	MTU    int32  `json:"mtu,omitempty"`
-	// PreserveDefaultVlan would leave the port in VLAN 1 too.
+	// PreserveDefaultVlan must be false for a network with a VLAN, or the bridge port would stay in VLAN 1
+	// too.
 	PreserveDefaultVlan       bool `json:"preserveDefaultVlan"`
 	DisableContainerInterface bool `json:"disableContainerInterface"`
 }
 
+// quietPlugin is the configuration of the plugin holdfast-quiet (package cni/quiet).
 type quietPlugin struct {
 	Type         string          `json:"type"`
 	IPAM         *ipamConf       `json:"ipam"`
 	Capabilities map[string]bool `json:"capabilities"`
 }
 
-// bridge returns the reference plugin, which leaves the pod's interface down, and the plugin that sets it up
-// with its addresses (package cni/quiet).
-func bridge(spec *v2beta1.MultusConfigSpec) ([]any, error) {
+// bridgePlugins returns the configurations of two plugins: the reference bridge plugin, which leaves the
+// pod's interface down, and holdfast-quiet (package cni/quiet), which brings it up with its addresses.
+func bridgePlugins(spec *v2beta1.MultusConfigSpec) ([]any, error) {
 	b := spec.Bridge
 	if spec.Coordinator != nil {
 		return nil, errors.New("spec.coordinator does not belong to a network of type bridge, which has no coordinator: remove it")
 	}
 	plugins := []any{bridgePlugin{
-		Type: "bridge", Bridge: b.Name, Vlan: valueOf(b.VlanID), MTU: b.MTU, PreserveDefaultVlan: valueOf(b.VlanID) == 0, DisableContainerInterface: true,
+		Type: "bridge", Bridge: b.Name, Vlan: valueOrZero(b.VlanID), MTU: b.MTU,
+		PreserveDefaultVlan: valueOrZero(b.VlanID) == 0, DisableContainerInterface: true,
 	}}
 	if !spec.DisableIPAM {
-		plugins = append(plugins, quietPlugin{Type: "holdfast-quiet", IPAM: ipam(spec, b.IPPools), Capabilities: map[string]bool{"mac": true}})
+		plugins = append(plugins, quietPlugin{Type: "holdfast-quiet", IPAM: buildIPAMConf(spec, b.IPPools), Capabilities: map[string]bool{"mac": true}})
 	}
-	return plugins, cmp.Or(checkMaster("spec.bridge.name", b.Name, "br120"), checkVLAN("spec.bridge.vlanID", b.VlanID), checkMTU("spec.bridge.mtu", b.MTU))
+	return plugins, cmp.Or(
+		checkMaster("spec.bridge.name", b.Name, "br120"),
+		checkVLAN("spec.bridge.vlanID", b.VlanID),
+		checkMTU("spec.bridge.mtu", b.MTU),
+	)
 }

@@ -1,6 +1,6 @@
-// Package multus renders each SpiderMultusConfig into a NetworkAttachmentDefinition, which Multus
-// reads. render.go makes the CNI configuration, validate.go refuses impossible ones, and this file
-// keeps the objects in line.
+// Package multus renders each SpiderMultusConfig into a NetworkAttachmentDefinition ("definition" for short),
+// which Multus reads. render.go builds the CNI configuration, validate.go rejects configurations that cannot
+// work, and this file reconciles the objects.
 package multus
 
 import (
@@ -29,17 +29,17 @@ import (
 
 const (
 	kindMultusConfig = "SpiderMultusConfig"
-	// indexDefinition has the SpiderMultusConfigs by the NetworkAttachmentDefinition,
-	// namespace/name, that they are to be rendered into.
+	// indexDefinition indexes SpiderMultusConfigs by the namespace/name of the NetworkAttachmentDefinition
+	// that they are rendered into.
 	indexDefinition = "definition"
-	// indexOwner has the NetworkAttachmentDefinitions by the UID of the SpiderMultusConfig
-	// that they were rendered from.
+	// indexOwner indexes NetworkAttachmentDefinitions by the UID of the SpiderMultusConfig that they were
+	// rendered from.
 	indexOwner = "owner"
-	// installedPeriod is how often a cluster without Multus is checked for it.
-	installedPeriod = 5 * time.Second
+	// crdPollPeriod is how often the controller checks whether Multus has been installed.
+	crdPollPeriod = 5 * time.Second
 )
 
-// reconciler keeps a NetworkAttachmentDefinition for each SpiderMultusConfig.
+// reconciler maintains a NetworkAttachmentDefinition for each SpiderMultusConfig.
 type reconciler struct {
 	kube        *kube.Clients
 	configs     watch.Informer[*v2beta1.SpiderMultusConfig]
@@ -47,27 +47,27 @@ type reconciler struct {
 	queue       reconcile.Queue[string]
 	events      record.EventRecorder
 	log         *slog.Logger
-	// trusted are the namespaces in which SpiderMultusConfigs may act on the nodes, see [CheckTrust].
-	trusted string
+	// trustedNamespaces is the comma-separated list of namespaces whose SpiderMultusConfigs may change the
+	// nodes, see [CheckTrust].
+	trustedNamespaces string
 }
 
-// Run renders SpiderMultusConfigs until ctx ends. In a cluster without the kind
-// NetworkAttachmentDefinition it waits until that is installed. trusted are the namespaces of
-// [CheckTrust].
+// Run renders SpiderMultusConfigs until ctx ends. It first waits until the NetworkAttachmentDefinition CRD is
+// installed. trusted is the list of namespaces that is passed to [CheckTrust].
 func Run(ctx context.Context, c *cluster.Client, trusted string, events record.EventRecorder, log *slog.Logger) {
 	r := &reconciler{
 		kube: c.Kube(),
 		configs: reconcile.NewCache(c.Kinds().MultusConfigs(metav1.NamespaceAll), &v2beta1.SpiderMultusConfig{}, cache.TypedIndexers[*v2beta1.SpiderMultusConfig]{
-			indexDefinition: func(smc *v2beta1.SpiderMultusConfig) ([]string, error) { return []string{definitionOf(smc)}, nil },
+			indexDefinition: func(smc *v2beta1.SpiderMultusConfig) ([]string, error) { return []string{definitionKey(smc)}, nil },
 		}),
 		definitions: reconcile.NewCache(c.Kube().Networks(metav1.NamespaceAll), &nadv1.NetworkAttachmentDefinition{}, cache.TypedIndexers[*nadv1.NetworkAttachmentDefinition]{
-			indexOwner: owners,
+			indexOwner: ownerIndexKeys,
 		}),
 		queue:  reconcile.NewQueue[string]("networks"),
 		events: events,
-		log:    log, trusted: trusted,
+		log:    log, trustedNamespaces: trusted,
 	}
-	if !r.installed(ctx) {
+	if !r.waitForMultusCRD(ctx) {
 		return
 	}
 	var wg sync.WaitGroup
@@ -77,16 +77,16 @@ func Run(ctx context.Context, c *cluster.Client, trusted string, events record.E
 	if !watch.Synced(ctx, r.configs, r.definitions) {
 		return
 	}
-	if err := r.watch(); err != nil {
+	if err := r.addEventHandlers(); err != nil {
 		log.Error("cannot begin", "err", err)
 		return
 	}
 	r.queue.Work(ctx, 1, log, r.reconcile)
 }
 
-// installed waits until NetworkAttachmentDefinitions can be listed, and returns false if ctx ended
-// before. It logs once that it is waiting.
-func (r *reconciler) installed(ctx context.Context) bool {
+// waitForMultusCRD waits until NetworkAttachmentDefinitions can be listed, and returns false if ctx ends
+// first. It logs once that it is waiting.
+func (r *reconciler) waitForMultusCRD(ctx context.Context) bool {
 	for logged := false; ; logged = true {
 		_, err := r.kube.Networks(metav1.NamespaceAll).List(ctx, metav1.ListOptions{Limit: 1})
 		if err == nil {
@@ -95,23 +95,24 @@ func (r *reconciler) installed(ctx context.Context) bool {
 		if !logged && ctx.Err() == nil {
 			r.log.Info("there are no NetworkAttachmentDefinitions in this cluster: SpiderMultusConfigs are rendered once Multus is installed", "err", err)
 		}
-		if !clock.Sleep(ctx, installedPeriod, nil) {
+		if !clock.Sleep(ctx, crdPollPeriod, nil) {
 			return false
 		}
 	}
 }
 
-// watch queues a SpiderMultusConfig when it changes, when its definition is changed or deleted, and
-// when the name of its definition may have become free.
-func (r *reconciler) watch() error {
+// addEventHandlers registers the handlers that queue a SpiderMultusConfig when it changes, when its
+// NetworkAttachmentDefinition is changed or deleted, and when the name of that definition may have become
+// free.
+func (r *reconciler) addEventHandlers() error {
 	err := r.configs.On(
 		func(was, is *v2beta1.SpiderMultusConfig) {
 			r.queue.Add(is.Namespace + "/" + is.Name)
-			if was != nil && definitionOf(was) != definitionOf(is) {
-				r.enqueueFor(definitionOf(was))
+			if was != nil && definitionKey(was) != definitionKey(is) {
+				r.enqueueConfigsOfDefinition(definitionKey(was))
 			}
 		},
-		func(was *v2beta1.SpiderMultusConfig) { r.enqueueFor(definitionOf(was)) })
+		func(was *v2beta1.SpiderMultusConfig) { r.enqueueConfigsOfDefinition(definitionKey(was)) })
 	if err != nil {
 		return err
 	}
@@ -119,8 +120,8 @@ func (r *reconciler) watch() error {
 		if nad == nil {
 			return
 		}
-		r.enqueueFor(nad.Namespace + "/" + nad.Name)
-		if owner := configOf(nad); owner != nil {
+		r.enqueueConfigsOfDefinition(nad.Namespace + "/" + nad.Name)
+		if owner := owningConfig(nad); owner != nil {
 			r.queue.Add(nad.Namespace + "/" + owner.Name)
 		}
 	}
@@ -131,29 +132,30 @@ func (r *reconciler) watch() error {
 		}, changed)
 }
 
-// enqueueFor queues all SpiderMultusConfigs of the definition, namespace/name.
-func (r *reconciler) enqueueFor(definition string) {
+// enqueueConfigsOfDefinition queues all SpiderMultusConfigs that render into the NetworkAttachmentDefinition
+// with this namespace/name.
+func (r *reconciler) enqueueConfigsOfDefinition(definition string) {
 	for _, smc := range r.configs.By(indexDefinition, definition) {
 		r.queue.Add(smc.Namespace + "/" + smc.Name)
 	}
 }
 
-// definitionOf returns the definition, namespace/name, of a SpiderMultusConfig.
-func definitionOf(smc *v2beta1.SpiderMultusConfig) string {
+// definitionKey returns the namespace/name of the NetworkAttachmentDefinition that a SpiderMultusConfig
+// renders into.
+func definitionKey(smc *v2beta1.SpiderMultusConfig) string {
 	return smc.Namespace + "/" + smc.DefinitionName()
 }
 
-// owners returns the keys of indexOwner.
-func owners(nad *nadv1.NetworkAttachmentDefinition) ([]string, error) {
-	if owner := configOf(nad); owner != nil {
+// ownerIndexKeys is the index function of indexOwner: it returns the UID of the owning SpiderMultusConfig.
+func ownerIndexKeys(nad *nadv1.NetworkAttachmentDefinition) ([]string, error) {
+	if owner := owningConfig(nad); owner != nil {
 		return []string{string(owner.UID)}, nil
 	}
 	return nil, nil
 }
 
-// configOf returns the reference to the SpiderMultusConfig that a definition
-// was rendered from.
-func configOf(nad *nadv1.NetworkAttachmentDefinition) *metav1.OwnerReference {
+// owningConfig returns the owner reference to the SpiderMultusConfig that nad was rendered from, or nil.
+func owningConfig(nad *nadv1.NetworkAttachmentDefinition) *metav1.OwnerReference {
 	owner := metav1.GetControllerOf(nad)
 	if owner == nil || owner.Kind != kindMultusConfig || owner.APIVersion != v2beta1.GroupVersion().String() {
 		return nil
@@ -161,42 +163,42 @@ func configOf(nad *nadv1.NetworkAttachmentDefinition) *metav1.OwnerReference {
 	return owner
 }
 
-// reconcile brings the definition of one SpiderMultusConfig in line with it. If that was deleted,
-// its definition is garbage-collected by its owner reference. If it is invalid, the definition stays
-// as it was. If its namespace may not have such a network, the definition goes.
+// reconcile creates or updates the NetworkAttachmentDefinition of one SpiderMultusConfig. If the
+// SpiderMultusConfig was deleted, Kubernetes garbage-collects the definition. If it is invalid, the
+// definition stays unchanged. If its namespace is not trusted with such a network, the definition is deleted.
 func (r *reconciler) reconcile(ctx context.Context, key string) (again bool, err error) {
 	smc, ok := r.configs.Get(key)
 	if !ok || smc.DeletionTimestamp != nil {
 		return false, nil
 	}
-	if err := CheckTrust(smc, r.trusted); err != nil {
-		again, failed := r.removeOthers(ctx, smc, "")
-		r.complain(smc, fmt.Sprintf("is not rendered: %s", err))
+	if err := CheckTrust(smc, r.trustedNamespaces); err != nil {
+		again, failed := r.deleteDefinitionsExcept(ctx, smc, "")
+		r.warnNotRendered(smc, fmt.Sprintf("is not rendered: %s", err))
 		return again, failed
 	}
 	want, err := Render(smc)
 	if err != nil {
-		r.complain(smc, fmt.Sprintf("cannot be rendered: %s", err))
+		r.warnNotRendered(smc, fmt.Sprintf("cannot be rendered: %s", err))
 		return false, nil
 	}
 	nad, exists := r.definitions.Get(smc.Namespace + "/" + want.Name)
 	if !exists {
-		err = r.create(ctx, smc, want)
-	} else if reason := r.conflict(smc, want, nad); reason != "" {
-		r.complain(smc, reason)
+		err = r.createDefinition(ctx, smc, want)
+	} else if reason := r.ownershipConflict(smc, want, nad); reason != "" {
+		r.warnNotRendered(smc, reason)
 		return false, nil
 	} else {
-		err = r.repair(ctx, smc, want, nad)
+		err = r.updateDefinition(ctx, smc, want, nad)
 	}
 	if err != nil {
 		return true, err
 	}
-	return r.removeOthers(ctx, smc, want.Name)
+	return r.deleteDefinitionsExcept(ctx, smc, want.Name)
 }
 
-func (r *reconciler) create(ctx context.Context, smc *v2beta1.SpiderMultusConfig, want Definition) error {
+func (r *reconciler) createDefinition(ctx context.Context, smc *v2beta1.SpiderMultusConfig, want Definition) error {
 	nad := &nadv1.NetworkAttachmentDefinition{ObjectMeta: metav1.ObjectMeta{Namespace: smc.Namespace, Name: want.Name}}
-	apply(smc, want, nad)
+	setRenderedFields(smc, want, nad)
 	if _, err := r.kube.Networks(smc.Namespace).Create(ctx, nad, metav1.CreateOptions{}); err != nil {
 		return fmt.Errorf("create NetworkAttachmentDefinition %s/%s: %w", smc.Namespace, want.Name, reconcile.WriteError(err))
 	}
@@ -204,14 +206,16 @@ func (r *reconciler) create(ctx context.Context, smc *v2beta1.SpiderMultusConfig
 	return nil
 }
 
-// conflict returns why the SpiderMultusConfig must not change the definition, with a remedy: another
-// object owns it, or it was written by hand. The definition of a SpiderMultusConfig that is
-// gone is taken over, and so is one that has lost its owner or says the same already.
-func (r *reconciler) conflict(smc *v2beta1.SpiderMultusConfig, want Definition, nad *nadv1.NetworkAttachmentDefinition) (reason string) {
+// ownershipConflict returns the reason, with a remedy, why the SpiderMultusConfig must not change an existing
+// definition: another object owns the definition, or a user wrote it by hand. The result is empty if the
+// definition may be adopted: its SpiderMultusConfig is gone, it has lost its owner reference, or it already
+// has the wanted configuration.
+func (r *reconciler) ownershipConflict(smc *v2beta1.SpiderMultusConfig, want Definition, nad *nadv1.NetworkAttachmentDefinition) (reason string) {
 	owner := metav1.GetControllerOf(nad)
 	advice := fmt.Sprintf("give this one another name with the annotation %s, or delete the other", v2beta1.AnnotationDefinitionName)
 	if owner == nil {
-		if nad.Labels[v2beta1.LabelRendered] != "" || want.Config != "" && nad.Spec.Config == want.Config {
+		sameConfig := want.Config != "" && nad.Spec.Config == want.Config
+		if nad.Labels[v2beta1.LabelRendered] != "" || sameConfig {
 			return ""
 		}
 		return fmt.Sprintf("the NetworkAttachmentDefinition %s was not rendered from a SpiderMultusConfig and stays as it is: %s, or label the other %s=true to have it replaced", nad.Name, advice, v2beta1.LabelRendered)
@@ -219,7 +223,7 @@ func (r *reconciler) conflict(smc *v2beta1.SpiderMultusConfig, want Definition, 
 	if owner.UID == smc.UID {
 		return ""
 	}
-	if configOf(nad) == nil {
+	if owningConfig(nad) == nil {
 		return fmt.Sprintf("the NetworkAttachmentDefinition %s belongs to %s %s: %s", nad.Name, owner.Kind, owner.Name, advice)
 	}
 	other, ok := r.configs.Get(smc.Namespace + "/" + owner.Name)
@@ -229,9 +233,9 @@ func (r *reconciler) conflict(smc *v2beta1.SpiderMultusConfig, want Definition, 
 	return fmt.Sprintf("the net-attach-def %s/%s already exists and is managed by SpiderMultusConfig %[1]s/%[3]s: %[4]s", smc.Namespace, nad.Name, owner.Name, advice)
 }
 
-func (r *reconciler) repair(ctx context.Context, smc *v2beta1.SpiderMultusConfig, want Definition, nad *nadv1.NetworkAttachmentDefinition) error {
+func (r *reconciler) updateDefinition(ctx context.Context, smc *v2beta1.SpiderMultusConfig, want Definition, nad *nadv1.NetworkAttachmentDefinition) error {
 	repaired := nad.DeepCopy()
-	apply(smc, want, repaired)
+	setRenderedFields(smc, want, repaired)
 	if equality.Semantic.DeepEqual(nad, repaired) {
 		return nil
 	}
@@ -242,9 +246,9 @@ func (r *reconciler) repair(ctx context.Context, smc *v2beta1.SpiderMultusConfig
 	return nil
 }
 
-// removeOthers deletes the definitions that the SpiderMultusConfig has under other names, or all if
-// name is empty.
-func (r *reconciler) removeOthers(ctx context.Context, smc *v2beta1.SpiderMultusConfig, name string) (again bool, err error) {
+// deleteDefinitionsExcept deletes the NetworkAttachmentDefinitions that the SpiderMultusConfig owns, except
+// for the one called name. An empty name deletes them all.
+func (r *reconciler) deleteDefinitionsExcept(ctx context.Context, smc *v2beta1.SpiderMultusConfig, name string) (again bool, err error) {
 	for _, nad := range r.definitions.By(indexOwner, string(smc.UID)) {
 		if nad.Name == name || nad.Namespace != smc.Namespace {
 			continue
@@ -263,11 +267,12 @@ func (r *reconciler) removeOthers(ctx context.Context, smc *v2beta1.SpiderMultus
 	return false, nil
 }
 
-// apply writes the rendered fields into nad. It leaves all others, such as further labels.
-func apply(smc *v2beta1.SpiderMultusConfig, want Definition, nad *nadv1.NetworkAttachmentDefinition) {
+// setRenderedFields writes the rendered fields into nad, and leaves other fields, such as additional labels,
+// unchanged.
+func setRenderedFields(smc *v2beta1.SpiderMultusConfig, want Definition, nad *nadv1.NetworkAttachmentDefinition) {
 	applied, ok := nad.Annotations[corev1.LastAppliedConfigAnnotation]
 	nad.Annotations = maps.Clone(want.Annotations)
-	if ok { // a user has applied it with kubectl
+	if ok { // A user has applied the definition with kubectl.
 		if nad.Annotations == nil {
 			nad.Annotations = make(map[string]string)
 		}
@@ -280,9 +285,9 @@ func apply(smc *v2beta1.SpiderMultusConfig, want Definition, nad *nadv1.NetworkA
 	nad.Spec.Config = want.Config
 }
 
-// complain records an event that says why a SpiderMultusConfig cannot be rendered. Nothing is retried:
-// only a change of the object helps, and that queues it.
-func (r *reconciler) complain(smc *v2beta1.SpiderMultusConfig, message string) {
+// warnNotRendered records a warning event that says why a SpiderMultusConfig cannot be rendered. There is no
+// retry: only a change of the object helps, and a change queues it again.
+func (r *reconciler) warnNotRendered(smc *v2beta1.SpiderMultusConfig, message string) {
 	r.log.Warn("cannot render a network", "network", smc.Namespace+"/"+smc.Name, "reason", message)
 	r.events.Event(&corev1.ObjectReference{
 		APIVersion: v2beta1.GroupVersion().String(), Kind: kindMultusConfig, Namespace: smc.Namespace, Name: smc.Name, UID: smc.UID,

@@ -17,8 +17,8 @@ import (
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 )
 
-// The annotations of a SpiderMultusConfig that change its definition, and the one of a
-// NetworkAttachmentDefinition that names the resource of a device plugin.
+// The first two annotations are set on a SpiderMultusConfig and change the rendered configuration.
+// annotationResourceName is set on a NetworkAttachmentDefinition and names a device plugin's resource.
 const (
 	annotationCNIVersion   = "multus.spidernet.io/cni-version"
 	annotationNetworkName  = "cni.spidernet.io/cniconfig-name"
@@ -26,38 +26,40 @@ const (
 	defaultCNIVersion      = "0.3.1"
 )
 
-// Definition has the rendered fields of a NetworkAttachmentDefinition.
+// Definition holds the rendered fields of a NetworkAttachmentDefinition.
 type Definition struct {
 	Name        string
 	Annotations map[string]string
-	// Config is spec.config: a CNI configuration list, or empty for a custom
-	// network without customCNI, whose configuration lies on the nodes.
+	// Config is spec.config, a CNI configuration list. It is empty for a custom network without
+	// spec.customCNI, whose configuration is in files on the nodes.
 	Config string
 }
 
-// Render returns the definition of a SpiderMultusConfig. An error names the field to correct.
+// Render returns the NetworkAttachmentDefinition for a SpiderMultusConfig. An error names the field to
+// correct.
 func Render(smc *v2beta1.SpiderMultusConfig) (Definition, error) {
 	d := Definition{Name: smc.DefinitionName(), Annotations: maps.Clone(smc.Annotations)}
-	// kubectl would take a copy of this for the last configuration that a user applied.
+	// If this annotation were copied, kubectl would mistake it for the definition's own last applied
+	// configuration.
 	delete(d.Annotations, corev1.LastAppliedConfigAnnotation)
 	if wrong := validation.NameIsDNSSubdomain(d.Name, false); len(wrong) > 0 {
 		return Definition{}, fmt.Errorf("annotation %s: %q cannot be the name of a NetworkAttachmentDefinition: use lower-case letters, digits, '-' and '.', like macvlan-ens192", v2beta1.AnnotationDefinitionName, d.Name)
 	}
-	if err := oneBlock(&smc.Spec); err != nil {
+	if err := checkSectionMatchesType(&smc.Spec); err != nil {
 		return Definition{}, err
 	}
-	list, err := head(smc, d.Name)
+	list, err := newConfigList(smc, d.Name)
 	if err != nil {
 		return Definition{}, err
 	}
-	if isCustom(&smc.Spec) {
+	if isCustomNetwork(&smc.Spec) {
 		d.Config = smc.Spec.CustomCNI
-		if err := checkCustom(d.Config); err != nil {
+		if err := checkCustomConfig(d.Config); err != nil {
 			return Definition{}, err
 		}
 		return d, nil
 	}
-	plugins, resource, err := chain(&smc.Spec)
+	plugins, resource, err := buildPluginChain(&smc.Spec)
 	if err != nil {
 		return Definition{}, err
 	}
@@ -68,30 +70,31 @@ func Render(smc *v2beta1.SpiderMultusConfig) (Definition, error) {
 		d.Annotations[annotationResourceName] = resource
 	}
 	if smc.Spec.SinglePlugin {
-		d.Config, err = single(list, plugins)
+		d.Config, err = renderSinglePlugin(list, plugins)
 		return d, err
 	}
 	list.Plugins = plugins
-	d.Config, err = compact(list)
+	d.Config, err = marshalCompactJSON(list)
 	return d, err
 }
 
-// single returns the configuration of the only plugin, with the keys of the list's head.
-func single(head configList, plugins []any) (string, error) {
+// renderSinglePlugin renders the configuration of a single plugin instead of a list: it merges the top-level
+// keys of head, such as name and cniVersion, with the plugin's keys.
+func renderSinglePlugin(head configList, plugins []any) (string, error) {
 	if len(plugins) > 1 {
 		return "", errors.New("spec.singlePlugin is set, and the network needs several plugins: a bridge, a bond, the vlanID of macvlan and ipvlan, the mtu and rdmaIsolation of sriov, and chainCNIJsonData each add one")
 	}
-	first, err := compact(head)
+	headJSON, err := marshalCompactJSON(head)
 	if err != nil {
 		return "", err
 	}
-	rest, err := compact(plugins[0])
-	return strings.TrimSuffix(first, "}") + "," + strings.TrimPrefix(rest, "{"), err
+	pluginJSON, err := marshalCompactJSON(plugins[0])
+	return strings.TrimSuffix(headJSON, "}") + "," + strings.TrimPrefix(pluginJSON, "{"), err
 }
 
-// head returns a configuration list without plugins, by the annotations. They are validated for a
-// custom network as well, which does not use the list.
-func head(smc *v2beta1.SpiderMultusConfig, name string) (configList, error) {
+// newConfigList returns a configuration list without plugins, with the name and CNI version from the
+// annotations. The annotations are validated even for a custom network, which does not use the list.
+func newConfigList(smc *v2beta1.SpiderMultusConfig, name string) (configList, error) {
 	list := configList{CNIVersion: defaultCNIVersion, Name: name, AllowPersistentIPs: smc.Spec.AllowPersistentIPs}
 	switch version := smc.Annotations[annotationCNIVersion]; version {
 	case "":
@@ -117,13 +120,13 @@ func checkNetworkName(name string) error {
 	return nil
 }
 
-func isCustom(spec *v2beta1.MultusConfigSpec) bool {
+func isCustomNetwork(spec *v2beta1.MultusConfigSpec) bool {
 	return spec.CNIType == v2beta1.CNITypeCustom || spec.CNIType == ""
 }
 
-// checkCustom refuses a configuration that Multus could not start any plugin from. If it is empty,
-// the configuration is in files of the nodes.
-func checkCustom(config string) error {
+// checkCustomConfig rejects a custom configuration from which Multus could not start any plugin. An empty
+// configuration is valid: Multus then reads it from files on the nodes.
+func checkCustomConfig(config string) error {
 	if config == "" {
 		return nil
 	}
@@ -135,7 +138,7 @@ func checkCustom(config string) error {
 	if err := json.Unmarshal([]byte(config), &conf); err != nil {
 		return fmt.Errorf("spec.customCNI is not a CNI configuration in JSON: correct it: %w", err)
 	}
-	if conf.Name != "" { // without one, it gets that of the definition
+	if conf.Name != "" { // Without a name, the network gets the definition's name.
 		if err := checkNetworkName(conf.Name); err != nil {
 			return fmt.Errorf("spec.customCNI: name %w", err)
 		}
@@ -151,8 +154,8 @@ func checkCustom(config string) error {
 	return nil
 }
 
-// configList is a CNI network configuration list (CNI spec, section 1). The
-// order of fields here and below is the order of keys in the text.
+// configList is a CNI network configuration list (CNI spec, section 1). In this and the following structs,
+// the order of the fields sets the order of the rendered JSON keys.
 type configList struct {
 	CNIVersion         string `json:"cniVersion"`
 	Name               string `json:"name"`
@@ -160,7 +163,7 @@ type configList struct {
 	Plugins            []any  `json:"plugins,omitempty"`
 }
 
-func compact(v any) (string, error) {
+func marshalCompactJSON(v any) (string, error) {
 	var b bytes.Buffer
 	e := json.NewEncoder(&b)
 	e.SetEscapeHTML(false)
@@ -170,16 +173,16 @@ func compact(v any) (string, error) {
 	return strings.TrimSuffix(b.String(), "\n"), nil
 }
 
-// chain returns the plugins of a network that is not custom, in order: the one that prepares the
-// node's interface, the network's own plugin, rdma, further plugins, the coordinator, tuning. It also
-// returns the device plugin resource of the network, if it has one.
-func chain(spec *v2beta1.MultusConfigSpec) (plugins []any, resource string, err error) {
-	plugins, resource, err = network(spec)
+// buildPluginChain returns the plugin configurations of a network that is not custom, in this order: ifacer,
+// which prepares the node's interface, the main plugin, rdma, the plugins of spec.chainCNIJsonData,
+// coordinator, tuning. It also returns the network's device plugin resource, if any.
+func buildPluginChain(spec *v2beta1.MultusConfigSpec) (plugins []any, resource string, err error) {
+	plugins, resource, err = mainPlugins(spec)
 	if err != nil {
 		return nil, "", err
 	}
 	if spec.SRIOV != nil && spec.SRIOV.RdmaIsolation {
-		plugins = append(plugins, typed{Type: "rdma"})
+		plugins = append(plugins, typeOnlyPlugin{Type: "rdma"})
 	}
 	for i, text := range spec.ChainCNIJSONData {
 		var conf struct{ Type string }
@@ -188,56 +191,60 @@ func chain(spec *v2beta1.MultusConfigSpec) (plugins []any, resource string, err 
 		}
 		plugins = append(plugins, json.RawMessage(text))
 	}
-	// KubeVirt needs the routes of a bridge's interface in the main table, and the coordinator moves them.
-	if spec.Bridge == nil && !spec.SinglePlugin && (spec.EnableCoordinator == nil || *spec.EnableCoordinator) {
-		plugins = append(plugins, coordinator(spec.Coordinator))
+	wantsCoordinator := spec.EnableCoordinator == nil || *spec.EnableCoordinator
+	// A bridge network gets no coordinator: that plugin moves the interface's routes out of the main table,
+	// where KubeVirt needs them.
+	if spec.Bridge == nil && !spec.SinglePlugin && wantsCoordinator {
+		plugins = append(plugins, buildCoordinatorConf(spec.Coordinator))
 	}
 	if spec.SRIOV != nil && spec.SRIOV.MTU > 0 {
-		plugins = append(plugins, tuning{Type: "tuning", MTU: spec.SRIOV.MTU})
+		plugins = append(plugins, tuningPlugin{Type: "tuning", MTU: spec.SRIOV.MTU})
 	}
 	return plugins, resource, nil
 }
 
-type typed struct {
+type typeOnlyPlugin struct {
 	Type string `json:"type"`
 }
 
-type tuning struct {
+type tuningPlugin struct {
 	Type string `json:"type"`
 	MTU  int32  `json:"mtu"`
 }
 
-// network returns the network's own plugin after the one that prepares the node's interface.
-func network(spec *v2beta1.MultusConfigSpec) (plugins []any, resource string, err error) {
+// mainPlugins returns the configuration of the main plugin for spec.cniType, preceded by ifacer if the node's
+// interface has to be prepared.
+func mainPlugins(spec *v2beta1.MultusConfigSpec) (plugins []any, resource string, err error) {
 	switch spec.CNIType {
 	case v2beta1.CNITypeMacvlan:
-		plugins, err = macvlan(spec)
+		plugins, err = macvlanPlugins(spec)
 	case v2beta1.CNITypeIPvlan:
-		plugins, err = ipvlan(spec)
+		plugins, err = ipvlanPlugins(spec)
 	case v2beta1.CNITypeVlan:
-		plugins, err = vlan(spec)
+		plugins, err = vlanPlugins(spec)
 	case v2beta1.CNITypeBridge:
-		plugins, err = bridge(spec)
+		plugins, err = bridgePlugins(spec)
 	case v2beta1.CNITypeSRIOV:
-		return []any{sriov(spec)}, spec.SRIOV.ResourceName, checkSRIOV(spec.SRIOV)
+		return []any{buildSRIOVPlugin(spec)}, spec.SRIOV.ResourceName, checkSRIOV(spec.SRIOV)
 	case v2beta1.CNITypeIBSRIOV:
-		return []any{ibsriov(spec)}, spec.IBSRIOV.ResourceName, checkResource("ibsriov", spec.IBSRIOV.ResourceName)
+		return []any{buildIBSRIOVPlugin(spec)}, spec.IBSRIOV.ResourceName, checkResourceName("ibsriov", spec.IBSRIOV.ResourceName)
 	case v2beta1.CNITypeIPoIB:
-		plugins = []any{ipoibPlugin{Type: "ipoib", Master: spec.IPoIB.Master, IPAM: ipam(spec, spec.IPoIB.IPPools)}}
+		plugins = []any{ipoibPlugin{Type: "ipoib", Master: spec.IPoIB.Master, IPAM: buildIPAMConf(spec, spec.IPoIB.IPPools)}}
 		err = checkMaster("spec.ipoib.master", spec.IPoIB.Master, "ib0")
 	case v2beta1.CNITypeOVS:
 		if spec.OVS.DeviceID != "" {
 			resource = "ovs-cni.network.kubevirt.io/" + spec.OVS.Bridge
 		}
-		plugins, err = []any{ovs(spec)}, checkOVS(spec.OVS)
+		plugins, err = []any{buildOVSPlugin(spec)}, checkOVS(spec.OVS)
 	default:
 		err = fmt.Errorf("spec.cniType %q is not known: use macvlan, ipvlan, vlan, sriov, ib-sriov, ipoib, ovs, bridge or custom", spec.CNIType)
 	}
 	return plugins, resource, err
 }
 
-// oneBlock refuses a spec without the block of its type or with another one.
-func oneBlock(spec *v2beta1.MultusConfigSpec) error {
+// checkSectionMatchesType rejects a spec that lacks the section for its cniType, such as spec.macvlan, or
+// that has the section of another type.
+func checkSectionMatchesType(spec *v2beta1.MultusConfigSpec) error {
 	for _, b := range []struct {
 		name, cniType string
 		set           bool
@@ -252,8 +259,9 @@ func oneBlock(spec *v2beta1.MultusConfigSpec) error {
 		{"bridge", v2beta1.CNITypeBridge, spec.Bridge != nil},
 		{"customCNI", v2beta1.CNITypeCustom, spec.CustomCNI != ""},
 	} {
-		switch own := spec.CNIType == b.cniType || isCustom(spec) && b.cniType == v2beta1.CNITypeCustom; {
-		case own && !b.set && !isCustom(spec): // the configuration of a custom network may be on the nodes
+		switch own := cmp.Or(spec.CNIType, v2beta1.CNITypeCustom) == b.cniType; {
+		case own && !b.set && !isCustomNetwork(spec):
+			// A custom network needs no section: its configuration may be in files on the nodes.
 			return fmt.Errorf("spec.%s is missing: a network of type %s needs it", b.name, b.cniType)
 		case !own && b.set:
 			return fmt.Errorf("spec.%s does not belong to a network of type %s: remove it or change spec.cniType", b.name, cmp.Or(spec.CNIType, v2beta1.CNITypeCustom))
@@ -269,15 +277,17 @@ type ipamConf struct {
 	MatchMasterSubnet bool     `json:"match_master_subnet,omitempty"`
 }
 
-// ipam returns nil, and with it no key, when the network has no addresses.
-func ipam(spec *v2beta1.MultusConfigSpec, pools *v2beta1.NetworkPools) *ipamConf {
+// buildIPAMConf returns the ipam section of a plugin's configuration. It returns nil, which omits the
+// section, if spec.disableIPAM is set.
+func buildIPAMConf(spec *v2beta1.MultusConfigSpec, pools *v2beta1.NetworkPools) *ipamConf {
 	if spec.DisableIPAM {
 		return nil
 	}
 	conf := &ipamConf{Type: "spiderpool"}
 	if pools != nil {
 		conf.DefaultIPv4Pools, conf.DefaultIPv6Pools = pools.IPv4, pools.IPv6
-		conf.MatchMasterSubnet = pools.MatchMasterSubnet && (spec.CNIType == v2beta1.CNITypeSRIOV || spec.CNIType == v2beta1.CNITypeIBSRIOV)
+		isSRIOV := spec.CNIType == v2beta1.CNITypeSRIOV || spec.CNIType == v2beta1.CNITypeIBSRIOV
+		conf.MatchMasterSubnet = pools.MatchMasterSubnet && isSRIOV
 	}
 	return conf
 }
@@ -294,15 +304,15 @@ type coordinatorConf struct {
 	VethMTU            *int64                `json:"vethMTU,omitempty"`
 	Mode               string                `json:"mode"`
 	Type               string                `json:"type"`
-	// Capabilities names what Multus passes on from the runtime.
+	// Capabilities lists the runtime arguments that Multus passes on to the plugin.
 	Capabilities map[string]bool `json:"capabilities"`
 }
 
-// coordinator renders the settings of this network alone; the coordinator plugin takes the others
-// from the SpiderCoordinator. hostRuleTable always comes from there, because a node has only one. A
-// podRPFilter of 0 may be a default, so it comes from there too, unless podCIDRType is set: then the
-// network has settings of its own.
-func coordinator(spec *v2beta1.CoordinatorSpec) coordinatorConf {
+// buildCoordinatorConf renders only the settings that are specific to this network; the coordinator plugin
+// takes the others from the SpiderCoordinator. hostRuleTable always comes from the SpiderCoordinator, because
+// a node has only one such table. A podRPFilter of 0 may be just a default, so it is omitted too, unless
+// podCIDRType is set, which shows that the network has its own settings.
+func buildCoordinatorConf(spec *v2beta1.CoordinatorSpec) coordinatorConf {
 	conf := coordinatorConf{TunePodRoutes: true, Mode: "auto", Type: "coordinator", Capabilities: map[string]bool{"portMappings": true}}
 	if spec == nil {
 		return conf
@@ -316,20 +326,22 @@ func coordinator(spec *v2beta1.CoordinatorSpec) coordinatorConf {
 	if spec.TunePodRoutes != nil {
 		conf.TunePodRoutes = *spec.TunePodRoutes
 	}
-	if filter := spec.PodRPFilter; spec.PodCIDRType != "" || filter != nil && *filter != 0 {
+	filterIsSet := spec.PodRPFilter != nil && *spec.PodRPFilter != 0
+	if spec.PodCIDRType != "" || filterIsSet {
 		conf.PodRPFilter = spec.PodRPFilter
 	}
 	conf.PodDefaultRouteNIC = spec.PodDefaultRouteNIC
 	conf.PodMACPrefix = spec.PodMACPrefix
-	conf.HijackCIDR = networks(spec.HijackCIDR)
+	conf.HijackCIDR = addressesToPrefixes(spec.HijackCIDR)
 	conf.PolicyRoutes = spec.PolicyRoutes
 	conf.VethLinkAddress = spec.VethLinkAddress
 	conf.VethMTU = spec.VethMTU
 	return conf
 }
 
-// networks returns texts with each single address as a network of one address.
-func networks(texts []string) []string {
+// addressesToPrefixes converts each bare address in texts to a /32 or /128 prefix, and keeps the other
+// elements.
+func addressesToPrefixes(texts []string) []string {
 	var all []string
 	for _, text := range texts {
 		if addr, err := netip.ParseAddr(text); err == nil {
@@ -353,11 +365,11 @@ type bondConf struct {
 	Options string `json:"options"`
 }
 
-// onNode returns the plugin that creates the bond and, if vlanID is not 0, the VLAN interface on the
-// node, and the name of the interface that it creates. A network on one interface without a VLAN needs
-// no such plugin.
-func onNode(block string, sub *v2beta1.SubInterface, vlanID int32) (plugins []any, master string, err error) {
-	if err := checkSubInterface(block, sub); err != nil {
+// buildIfacerPlugin returns the configuration of the ifacer plugin, which creates the bond and, if vlanID is
+// not 0, the VLAN interface on the node. master is the interface that the main plugin attaches to. A network
+// with one master and no VLAN needs no ifacer.
+func buildIfacerPlugin(section string, sub *v2beta1.SubInterface, vlanID int32) (plugins []any, master string, err error) {
+	if err := checkSubInterface(section, sub); err != nil {
 		return nil, "", err
 	}
 	p := ifacerPlugin{VlanID: vlanID, Type: "ifacer", Interfaces: sub.Master}
@@ -372,10 +384,10 @@ func onNode(block string, sub *v2beta1.SubInterface, vlanID int32) (plugins []an
 	if vlanID > 0 {
 		master = fmt.Sprintf("%s.%d", master, vlanID)
 	}
-	return []any{p}, master, checkOnNode(block, p)
+	return []any{p}, master, checkIfacerConfig(section, p)
 }
 
-func valueOf(id *int32) int32 {
+func valueOrZero(id *int32) int32 {
 	if id == nil {
 		return 0
 	}
@@ -390,17 +402,17 @@ type macvlanPlugin struct {
 	IPAM   *ipamConf `json:"ipam,omitempty"`
 }
 
-func macvlan(spec *v2beta1.MultusConfigSpec) ([]any, error) {
-	plugins, master, err := onNode("macvlan", spec.Macvlan, valueOf(spec.Macvlan.VlanID))
+func macvlanPlugins(spec *v2beta1.MultusConfigSpec) ([]any, error) {
+	plugins, master, err := buildIfacerPlugin("macvlan", spec.Macvlan, valueOrZero(spec.Macvlan.VlanID))
 	return append(plugins, macvlanPlugin{
-		Type: "macvlan", Master: master, Mode: "bridge", MTU: spec.Macvlan.MTU, IPAM: ipam(spec, spec.Macvlan.IPPools),
+		Type: "macvlan", Master: master, Mode: "bridge", MTU: spec.Macvlan.MTU, IPAM: buildIPAMConf(spec, spec.Macvlan.IPPools),
 	}), err
 }
 
-func ipvlan(spec *v2beta1.MultusConfigSpec) ([]any, error) {
-	plugins, master, err := onNode("ipvlan", spec.IPvlan, valueOf(spec.IPvlan.VlanID))
+func ipvlanPlugins(spec *v2beta1.MultusConfigSpec) ([]any, error) {
+	plugins, master, err := buildIfacerPlugin("ipvlan", spec.IPvlan, valueOrZero(spec.IPvlan.VlanID))
 	return append(plugins, macvlanPlugin{
-		Type: "ipvlan", Master: master, MTU: spec.IPvlan.MTU, IPAM: ipam(spec, spec.IPvlan.IPPools),
+		Type: "ipvlan", Master: master, MTU: spec.IPvlan.MTU, IPAM: buildIPAMConf(spec, spec.IPvlan.IPPools),
 	}), err
 }
 
@@ -413,14 +425,15 @@ type vlanPlugin struct {
 	IPAM     *ipamConf `json:"ipam,omitempty"`
 }
 
-// vlan uses the node's plugin only for a bond: the network's own plugin creates the VLAN.
-func vlan(spec *v2beta1.MultusConfigSpec) ([]any, error) {
-	plugins, master, err := onNode("vlan", &spec.Vlan.SubInterface, 0)
+// vlanPlugins returns the plugin configurations of a vlan network. It needs ifacer only for a bond, because
+// the vlan plugin creates the VLAN interface itself.
+func vlanPlugins(spec *v2beta1.MultusConfigSpec) ([]any, error) {
+	plugins, master, err := buildIfacerPlugin("vlan", &spec.Vlan.SubInterface, 0)
 	p := vlanPlugin{
-		Type: "vlan", Master: master, VlanMode: spec.Vlan.VlanMode, MTU: spec.Vlan.MTU, IPAM: ipam(spec, spec.Vlan.IPPools),
+		Type: "vlan", Master: master, VlanMode: spec.Vlan.VlanMode, MTU: spec.Vlan.MTU, IPAM: buildIPAMConf(spec, spec.Vlan.IPPools),
 	}
 	if p.VlanMode != "auto" {
-		id := valueOf(spec.Vlan.VlanID)
+		id := valueOrZero(spec.Vlan.VlanID)
 		p.VlanMode, p.VlanID = "manual", &id
 	}
 	return append(plugins, p), err
@@ -434,10 +447,10 @@ type sriovPlugin struct {
 	IPAM      *ipamConf `json:"ipam,omitempty"`
 }
 
-func sriov(spec *v2beta1.MultusConfigSpec) sriovPlugin {
+func buildSRIOVPlugin(spec *v2beta1.MultusConfigSpec) sriovPlugin {
 	return sriovPlugin{
-		Vlan: valueOf(spec.SRIOV.VlanID), MinTxRate: spec.SRIOV.MinTxRateMbps, MaxTxRate: spec.SRIOV.MaxTxRateMbps,
-		Type: "sriov", IPAM: ipam(spec, spec.SRIOV.IPPools),
+		Vlan: valueOrZero(spec.SRIOV.VlanID), MinTxRate: spec.SRIOV.MinTxRateMbps, MaxTxRate: spec.SRIOV.MaxTxRateMbps,
+		Type: "sriov", IPAM: buildIPAMConf(spec, spec.SRIOV.IPPools),
 	}
 }
 
@@ -450,10 +463,10 @@ type ibsriovPlugin struct {
 	IPAM          *ipamConf `json:"ipam,omitempty"`
 }
 
-func ibsriov(spec *v2beta1.MultusConfigSpec) ibsriovPlugin {
+func buildIBSRIOVPlugin(spec *v2beta1.MultusConfigSpec) ibsriovPlugin {
 	p := ibsriovPlugin{
 		Type: "ib-sriov", Pkey: spec.IBSRIOV.Pkey, LinkState: spec.IBSRIOV.LinkState, RdmaIsolation: true,
-		IBKubernetes: spec.IBSRIOV.EnableIbKubernetes, IPAM: ipam(spec, spec.IBSRIOV.IPPools),
+		IBKubernetes: spec.IBSRIOV.EnableIbKubernetes, IPAM: buildIPAMConf(spec, spec.IBSRIOV.IPPools),
 	}
 	if p.LinkState == "" {
 		p.LinkState = "enable"
@@ -479,9 +492,9 @@ type ovsPlugin struct {
 	Trunk    []v2beta1.VLANRange `json:"trunk,omitempty"`
 }
 
-func ovs(spec *v2beta1.MultusConfigSpec) ovsPlugin {
+func buildOVSPlugin(spec *v2beta1.MultusConfigSpec) ovsPlugin {
 	return ovsPlugin{
-		Vlan: valueOf(spec.OVS.Vlan), Type: "ovs", Bridge: spec.OVS.Bridge, DeviceID: spec.OVS.DeviceID,
-		IPAM: ipam(spec, spec.OVS.IPPools), Trunk: spec.OVS.Trunk,
+		Vlan: valueOrZero(spec.OVS.Vlan), Type: "ovs", Bridge: spec.OVS.Bridge, DeviceID: spec.OVS.DeviceID,
+		IPAM: buildIPAMConf(spec, spec.OVS.IPPools), Trunk: spec.OVS.Trunk,
 	}
 }

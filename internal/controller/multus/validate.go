@@ -13,17 +13,17 @@ import (
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 )
 
-// The checks here repeat some of the schema of SpiderMultusConfig: an object may be older than the
-// schema, from when another program served the kind.
+// These checks repeat part of the schema of SpiderMultusConfig: an object may predate the schema, if another
+// program served the kind before.
 
-// maxVLAN is the last VLAN ID (IEEE 802.1Q, section 9.6: 4095 is reserved).
+// maxVLAN is the highest VLAN ID (IEEE 802.1Q, section 9.6: 4095 is reserved).
 const maxVLAN = 4094
 
 func checkMaster(field, name, example string) error {
 	if name == "" {
 		return fmt.Errorf("%s names no interface: name the node's interface, like %s", field, example)
 	}
-	// The kernel takes none of these (dev_valid_name in net/core/dev.c).
+	// The kernel rejects these interface names (dev_valid_name in net/core/dev.c).
 	if strings.ContainsAny(name, "/: \t\n\v\f\r") || name == "." || name == ".." {
 		return fmt.Errorf("%s is %q, which no interface can be called: name the node's interface, like %s", field, name, example)
 	}
@@ -31,7 +31,7 @@ func checkMaster(field, name, example string) error {
 }
 
 func checkVLAN(field string, id *int32) error {
-	if n := valueOf(id); n < 0 || n > maxVLAN {
+	if n := valueOrZero(id); n < 0 || n > maxVLAN {
 		return fmt.Errorf("%s is %d: use a VLAN from 1 to %d, or 0 for none", field, n, maxVLAN)
 	}
 	return nil
@@ -44,16 +44,17 @@ func checkMTU(field string, mtu int32) error {
 	return nil
 }
 
-func checkResource(block, name string) error {
+func checkResourceName(section, name string) error {
 	if name == "" {
-		return fmt.Errorf("spec.%s.resourceName is empty: name the resource of the device plugin that has the virtual functions, like spidernet.io/sriov1", block)
+		return fmt.Errorf("spec.%s.resourceName is empty: name the resource of the device plugin that has the virtual functions, like spidernet.io/sriov1", section)
 	}
 	return nil
 }
 
-// checkSubInterface refuses a block without masters, and one with several masters and no bond.
-func checkSubInterface(block string, sub *v2beta1.SubInterface) error {
-	field := "spec." + block + "."
+// checkSubInterface validates spec.macvlan, spec.ipvlan or spec.vlan. The section needs a master, and a bond
+// if it has several masters.
+func checkSubInterface(section string, sub *v2beta1.SubInterface) error {
+	field := "spec." + section + "."
 	if len(sub.Master) == 0 {
 		return checkMaster(field+"master", "", "ens192")
 	}
@@ -65,7 +66,8 @@ func checkSubInterface(block string, sub *v2beta1.SubInterface) error {
 			return fmt.Errorf("%smaster[%d] names %s a second time: name each interface once", field, i, name)
 		}
 	}
-	if len(sub.Master) > 1 && (sub.Bond == nil || sub.Bond.Name == "") {
+	hasBond := sub.Bond != nil && sub.Bond.Name != ""
+	if len(sub.Master) > 1 && !hasBond {
 		return fmt.Errorf("%smaster names several interfaces: name in %sbond the bond they make", field, field)
 	}
 	if err := checkVLAN(field+"vlanID", sub.VlanID); err != nil {
@@ -74,20 +76,20 @@ func checkSubInterface(block string, sub *v2beta1.SubInterface) error {
 	return checkMTU(field+"mtu", sub.MTU)
 }
 
-// checkOnNode refuses a configuration that the plugin on the node would refuse for every pod.
-func checkOnNode(block string, p ifacerPlugin) error {
+// checkIfacerConfig rejects a configuration that the ifacer plugin would reject for every pod.
+func checkIfacerConfig(section string, p ifacerPlugin) error {
 	conf, err := json.Marshal(p)
 	if err == nil {
 		err = ifacer.Validate(conf)
 	}
-	if said, ok := errors.AsType[*types.Error](err); ok {
-		return fmt.Errorf("spec.%s cannot be made on a node: %s: %s", block, said.Msg, said.Details)
+	if cniErr, ok := errors.AsType[*types.Error](err); ok {
+		return fmt.Errorf("spec.%s cannot be made on a node: %s: %s", section, cniErr.Msg, cniErr.Details)
 	}
 	return err
 }
 
 func checkSRIOV(spec *v2beta1.SRIOVNetwork) error {
-	if err := checkResource("sriov", spec.ResourceName); err != nil {
+	if err := checkResourceName("sriov", spec.ResourceName); err != nil {
 		return err
 	}
 	if err := checkVLAN("spec.sriov.vlanID", spec.VlanID); err != nil {
@@ -111,7 +113,10 @@ func checkOVS(spec *v2beta1.OVSNetwork) error {
 	}
 	for i, trunk := range spec.Trunk {
 		for _, id := range []*int64{trunk.MinID, trunk.MaxID, trunk.ID} {
-			if id != nil && (*id < 0 || *id > maxVLAN) {
+			if id == nil {
+				continue
+			}
+			if *id < 0 || *id > maxVLAN {
 				return fmt.Errorf("spec.ovs.trunk[%d] has VLAN %d: use VLANs up to %d", i, *id, maxVLAN)
 			}
 		}

@@ -92,7 +92,7 @@ func (y *tally) pinsOfPods() {
 	y.must(err)
 	var missed map[lease.Pin]bool
 	lookAgain := func(lookup, want string) {
-		missed, err = look(y.Context(), y.metered, []lease.Pin{pin}, missed, slog.New(slog.DiscardHandler))
+		missed, err = releaseEndedPods(y.Context(), y.metered, []lease.Pin{pin}, missed, slog.New(slog.DiscardHandler))
 		y.must(err)
 		y.count(lookup)
 		y.wantPin(addr, want)
@@ -103,8 +103,8 @@ func (y *tally) pinsOfPods() {
 	lookAgain("that pod is missed again, and loses its pin", "")
 }
 
-// claims counts the life of an IPAMClaim.
-func (y *tally) claims() {
+// ipamClaims counts the requests during the life of an IPAMClaim.
+func (y *tally) ipamClaims() {
 	h, addr := y.holder, y.addr(1, 16)
 	name, prefix := y.name(addr), lease.BlockOf(addr)
 	cached := func() bool { _, ok := h.Claims.Get("default/" + name); return ok }
@@ -197,7 +197,7 @@ func TestLookupsCostTheSameInALargeNamespace(t *testing.T) {
 		fleet.Grow(t, size)
 		y.await("their first lists", func() bool { return h.Claims.HasSynced() && h.Pools.HasSynced() && h.blocks.HasSynced() })
 		y.pinsOfPods()
-		y.claims()
+		y.ipamClaims()
 		return y, y.survey()
 	}
 	few, shortLists := measure(0, apitest.Few)

@@ -26,17 +26,19 @@ import (
 )
 
 const (
-	// definedPeriod is how often a cluster without the kind IPAMClaim is checked for it.
-	definedPeriod = 20 * time.Second
-	// handOver is the time for an agent to replace the pin of a claim by that of a virtual machine.
-	handOver   = time.Second
-	indexBlock = "block"
+	// crdPollPeriod is how often the controller checks whether the IPAMClaim CRD has been installed.
+	crdPollPeriod = 20 * time.Second
+	// pinReplaceDelay is how long an agent is given to replace the pin of an IPAMClaim with the pin of a
+	// virtual machine, before the block is reconciled.
+	pinReplaceDelay = time.Second
+	indexBlock      = "block"
 )
 
-// ClaimHolder keeps the pins of IPAMClaims, block by block.
+// ClaimHolder pins the addresses that IPAMClaims list, and unpins them when the IPAMClaims are deleted. It
+// reconciles one block at a time.
 type ClaimHolder struct {
 	Cluster *cluster.Client
-	// Claims has the indexes of [ClaimIndexers].
+	// Claims is the informer of IPAMClaims. It must have the indexes of [ClaimIndexers].
 	Claims watch.Informer[*ipamclaim.IPAMClaim]
 	Pools  watch.Informer[*v2beta1.SpiderIPPool]
 
@@ -44,32 +46,35 @@ type ClaimHolder struct {
 	queue  reconcile.Queue[netip.Prefix]
 }
 
-// ClaimIndexers returns the indexes of the cache of claims.
+// ClaimIndexers returns the indexers that the informer of IPAMClaims needs.
 func ClaimIndexers() cache.TypedIndexers[*ipamclaim.IPAMClaim] {
-	return cache.TypedIndexers[*ipamclaim.IPAMClaim]{indexBlock: blocksOf}
+	return cache.TypedIndexers[*ipamclaim.IPAMClaim]{indexBlock: ipamClaimBlockNames}
 }
 
-// NewClaimHolder returns the holder of a controller's term. [ClaimHolder.Run] fills its caches.
+// NewClaimHolder returns a ClaimHolder for one term as the leader. [ClaimHolder.Run] starts its informers.
 func NewClaimHolder(c *cluster.Client, caches *reconcile.Caches) *ClaimHolder {
 	return &ClaimHolder{
 		Cluster: c, blocks: caches.Blocks, queue: reconcile.NewQueue[netip.Prefix]("ipamclaims"),
 		Claims: reconcile.NewCache(c.Kube().IPAMClaims(metav1.NamespaceAll), &ipamclaim.IPAMClaim{}, ClaimIndexers()),
-		Pools:  watch.New(c.Kinds().IPPools(), &v2beta1.SpiderIPPool{}, watch.Options[*v2beta1.SpiderIPPool]{Slim: func(p *v2beta1.SpiderIPPool) { p.Status = v2beta1.IPPoolStatus{} }}),
+		Pools: watch.New(c.Kinds().IPPools(), &v2beta1.SpiderIPPool{}, watch.Options[*v2beta1.SpiderIPPool]{
+			Slim: func(p *v2beta1.SpiderIPPool) { p.Status = v2beta1.IPPoolStatus{} },
+		}),
 	}
 }
 
-// Run pins each address that an IPAMClaim names and that has no other pin, if its pool is open to the claim's namespace,
-// and removes the pin when the claim is gone. It runs until ctx ends, and watches nothing in a cluster without the kind.
+// Run pins each unpinned address that an IPAMClaim lists, if the IPAMClaim's namespace may use the pool, and
+// removes the pin when the IPAMClaim is gone. It runs until ctx ends, and starts no informer until the
+// IPAMClaim CRD is installed.
 func (h *ClaimHolder) Run(ctx context.Context, log *slog.Logger) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	wg.Go(func() { h.queue.Work(ctx, 1, log, h.reconcile) })
-	if err := h.watch(); err != nil {
+	if err := h.addEventHandlers(); err != nil {
 		log.Error("cannot begin", "err", err)
 		return
 	}
 	for h.Cluster.Defined(ctx, ipamclaim.Definition) != nil {
-		if !clock.Sleep(ctx, definedPeriod, nil) {
+		if !clock.Sleep(ctx, crdPollPeriod, nil) {
 			return
 		}
 	}
@@ -79,78 +84,84 @@ func (h *ClaimHolder) Run(ctx context.Context, log *slog.Logger) {
 	}
 }
 
-func blocksOf(claim *ipamclaim.IPAMClaim) (names []string, _ error) {
-	for _, addr := range claim.Status.Addresses() {
+func ipamClaimBlockNames(ipamClaim *ipamclaim.IPAMClaim) (names []string, _ error) {
+	for _, addr := range ipamClaim.Status.Addresses() {
 		names = append(names, lease.Name(lease.BlockOf(addr)))
 	}
 	return names, nil
 }
 
-func (h *ClaimHolder) watch() error {
-	ofClaim := func(claim *ipamclaim.IPAMClaim) {
-		if claim != nil {
-			for _, addr := range claim.Status.Addresses() {
+func (h *ClaimHolder) addEventHandlers() error {
+	onIPAMClaim := func(ipamClaim *ipamclaim.IPAMClaim) {
+		if ipamClaim != nil {
+			for _, addr := range ipamClaim.Status.Addresses() {
 				h.queue.Add(lease.BlockOf(addr))
 			}
 		}
 	}
-	ofBlock := func(b *ipblock.Object) {
+	onBlock := func(b *ipblock.Object) {
 		held := slices.ContainsFunc(b.Block.Pins, func(p lease.Pin) bool { return ipamclaim.IsHolder(p.Identity) })
-		if b.Err == nil && (held || len(h.Claims.By(indexBlock, b.Name)) > 0) {
-			h.queue.AddAfter(b.Block.Prefix(), handOver)
+		if b.Err != nil {
+			return
+		}
+		if held || len(h.Claims.By(indexBlock, b.Name)) > 0 {
+			h.queue.AddAfter(b.Block.Prefix(), pinReplaceDelay)
 		}
 	}
-	ofPool := func(was, is *v2beta1.SpiderIPPool) {
+	onPool := func(was, is *v2beta1.SpiderIPPool) {
 		if was == nil || was.Generation != is.Generation {
-			for _, claim := range h.Claims.All() {
-				ofClaim(claim)
+			for _, ipamClaim := range h.Claims.All() {
+				onIPAMClaim(ipamClaim)
 			}
 		}
 	}
 	return errors.Join(
-		h.Claims.On(func(was, is *ipamclaim.IPAMClaim) { ofClaim(was); ofClaim(is) }, ofClaim),
-		h.blocks.On(func(_, is *ipblock.Object) { ofBlock(is) }, ofBlock),
-		h.Pools.On(ofPool, func(*v2beta1.SpiderIPPool) {}))
+		h.Claims.On(func(was, is *ipamclaim.IPAMClaim) { onIPAMClaim(was); onIPAMClaim(is) }, onIPAMClaim),
+		h.blocks.On(func(_, is *ipblock.Object) { onBlock(is) }, onBlock),
+		h.Pools.On(onPool, func(*v2beta1.SpiderIPPool) {}))
 }
 
-// Naming returns the identity of a claim of the namespace that names an address. It lists the claims only while its cache
-// is not filled.
+// Naming returns the identity of the IPAMClaim in the namespace whose status lists the address. It asks the
+// API server only while the informer has not synced.
 func (h *ClaimHolder) Naming(ctx context.Context, namespace string, addr netip.Addr) (holder lease.Identity, ok bool, err error) {
-	var of []ipamclaim.IPAMClaim
+	var ipamClaims []ipamclaim.IPAMClaim
 	if !h.Claims.HasSynced() {
-		of, err = h.Cluster.IPAMClaims(ctx, namespace, metav1.ListOptions{})
+		ipamClaims, err = h.Cluster.IPAMClaims(ctx, namespace, metav1.ListOptions{})
 	}
-	if err != nil && !apierrors.IsForbidden(err) { // manifests of earlier releases give no right to claims
+	if err != nil && !apierrors.IsForbidden(err) {
+		// The RBAC rules of earlier releases do not allow listing IPAMClaims.
 		return holder, false, fmt.Errorf("list the IPAMClaims of namespace %s: %w", namespace, err)
 	}
-	for _, claim := range h.Claims.By(indexBlock, lease.Name(lease.BlockOf(addr))) {
-		if claim.Namespace == namespace {
-			of = append(of, *claim)
+	for _, ipamClaim := range h.Claims.By(indexBlock, lease.Name(lease.BlockOf(addr))) {
+		if ipamClaim.Namespace == namespace {
+			ipamClaims = append(ipamClaims, *ipamClaim)
 		}
 	}
-	holder, ok = ipamclaim.Naming(of, addr)
+	holder, ok = ipamclaim.Naming(ipamClaims, addr)
 	return holder, ok, nil
 }
 
-// reconcile reads no block that is right by the caches.
+// reconcile updates the pins of IPAMClaims in a block. It makes no request if the cached block already
+// matches the cached IPAMClaims.
 func (h *ClaimHolder) reconcile(ctx context.Context, prefix netip.Prefix) (again bool, err error) {
 	var cached lease.Block
 	if b, ok := h.blocks.Get(lease.Name(prefix)); ok {
 		cached = b.Block
 	}
-	if d, err := h.compare(ctx, prefix, &cached); err != nil || len(d.missing)+len(d.gone)+len(d.closed) == 0 {
+	if d, err := h.diffPins(ctx, prefix, &cached); err != nil || len(d.missing)+len(d.gone)+len(d.forbidden) == 0 {
 		return false, err
 	}
 	return false, h.Update(ctx, prefix)
 }
 
-// Update pins the addresses of a block that claims name, and removes the pins of claims that are gone.
+// Update pins the addresses of a block that IPAMClaims list, and removes the pins of IPAMClaims that are
+// gone.
 func (h *ClaimHolder) Update(ctx context.Context, prefix netip.Prefix) error {
 	var unread error
 	err := cluster.UpdateBlock(ctx, h.Cluster, prefix, func(b *lease.Block) (changed bool) {
-		d, err := h.compare(ctx, prefix, b)
+		d, err := h.diffPins(ctx, prefix, b)
 		unread = err
-		for _, p := range d.closed {
+		for _, p := range d.forbidden {
 			changed = b.Drop(p.Addr, p.Identity) == nil || changed
 		}
 		for _, p := range d.gone {
@@ -168,30 +179,33 @@ func (h *ClaimHolder) Update(ctx context.Context, prefix netip.Prefix) error {
 	return errors.Join(err, unread)
 }
 
-// difference has the pins that a block lacks by the cached claims, its pins of claims that are not cached, and those in
-// pools that are closed to the claim's namespace.
-type difference struct{ missing, gone, closed []lease.Pin }
+// pinDiff lists how the pins of a block differ from the cached IPAMClaims. missing are the pins to add,
+// gone are the pins without a cached IPAMClaim, and forbidden are the pins in pools that the IPAMClaim's
+// namespace may not use.
+type pinDiff struct{ missing, gone, forbidden []lease.Pin }
 
-func (h *ClaimHolder) compare(ctx context.Context, prefix netip.Prefix, b *lease.Block) (d difference, err error) {
+func (h *ClaimHolder) diffPins(ctx context.Context, prefix netip.Prefix, b *lease.Block) (d pinDiff, err error) {
 	access := holder.Access{Cluster: h.Cluster, Pools: append([]*v2beta1.SpiderIPPool{}, h.Pools.All()...)}
 	named := map[lease.Pin]bool{}
-	for _, claim := range h.Claims.By(indexBlock, lease.Name(prefix)) {
-		for _, addr := range claim.Status.Addresses() {
-			want := lease.Pin{Addr: addr, Identity: ipamclaim.Holder(claim.Namespace, claim.Name)}
+	for _, ipamClaim := range h.Claims.By(indexBlock, lease.Name(prefix)) {
+		for _, addr := range ipamClaim.Status.Addresses() {
+			want := lease.Pin{Addr: addr, Identity: ipamclaim.Holder(ipamClaim.Namespace, ipamClaim.Name)}
 			named[want] = true
 			pin, pinned := b.PinAt(addr)
-			inPool := func(p *v2beta1.SpiderIPPool) bool { return p.Spec.Has(addr) } // other IPAMs have claims too
-			if !prefix.Contains(addr) || pinned && pin.Identity != want.Identity || !slices.ContainsFunc(access.Pools, inPool) {
+			// Other IPAMs use IPAMClaims too.
+			inPool := func(p *v2beta1.SpiderIPPool) bool { return p.Spec.Has(addr) }
+			pinnedToOther := pinned && pin.Identity != want.Identity
+			if !prefix.Contains(addr) || pinnedToOther || !slices.ContainsFunc(access.Pools, inPool) {
 				continue
 			}
-			open, err := access.IsOpen(ctx, claim.Namespace, addr)
+			open, err := access.IsOpen(ctx, ipamClaim.Namespace, addr)
 			switch {
 			case err != nil:
-				return difference{}, err
+				return pinDiff{}, err
 			case open && !pinned:
 				d.missing = append(d.missing, want)
 			case !open && pinned:
-				d.closed = append(d.closed, want)
+				d.forbidden = append(d.forbidden, want)
 			}
 		}
 	}

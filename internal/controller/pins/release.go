@@ -1,5 +1,6 @@
-// Package pins keeps the pins that belong to no StatefulSet and no virtual machine. It removes the pins of
-// single pods that have ended (release.go), and pins the addresses that IPAMClaims name (ipamclaims.go).
+// Package pins manages the pins that belong to neither a StatefulSet nor a virtual machine. It removes the
+// pins of single pods that have ended (release.go), and pins the addresses that IPAMClaims list
+// (ipamclaims.go).
 package pins
 
 import (
@@ -24,36 +25,38 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// lookPeriod is how often the controller looks for pods that have ended, while addresses
-// are pinned to single pods. A pin goes when two looks have not found its pod with the
-// address: if a pod was deleted by force, its kubelet needs that time to end the containers.
-const lookPeriod = 30 * time.Second
+// podCheckPeriod is how often the controller checks whether the pods that addresses are pinned to have ended.
+// A pin is removed only after two checks in a row have not found its pod with the address: the kubelet needs
+// that time to stop the containers of a force-deleted pod.
+const podCheckPeriod = 30 * time.Second
 
-// Run removes the pins of pods that have ended until ctx ends. It makes no request while
-// there is no such pin.
+// Run periodically removes the pins of single pods that have ended, and returns when ctx is done. It makes no
+// request while no address is pinned to a single pod.
 func Run(ctx context.Context, c *cluster.Client, caches *reconcile.Caches, log *slog.Logger) {
 	if !watch.Synced(ctx, caches.Blocks) {
 		return
 	}
 	missed := map[lease.Pin]bool{}
 	for ctx.Err() == nil {
-		next, err := look(ctx, c, pinsOf(caches), missed, log)
+		next, err := releaseEndedPods(ctx, c, pinsToCheck(caches), missed, log)
 		if err != nil && ctx.Err() == nil {
 			log.Warn("look for the end of pods that had an address before their pool's first use", "err", err)
 		} else {
 			missed = next
 		}
-		clock.Sleep(ctx, lookPeriod, nil)
+		clock.Sleep(ctx, podCheckPeriod, nil)
 	}
 }
 
-// pinsOf returns the cached pins of single pods, and those of external hosts and of
-// nodes that no lessee removes any more.
-func pinsOf(caches *reconcile.Caches) (pins []lease.Pin) {
+// pinsToCheck returns the cached pins of single pods. It also returns the pins of external hosts and nodes
+// whose address has no lease, because no lessee will remove them.
+func pinsToCheck(caches *reconcile.Caches) (pins []lease.Pin) {
 	for _, b := range caches.Blocks.All() {
 		for _, p := range b.Block.Pins {
 			_, leased := b.Block.LesseeOf(p.Addr)
-			if !ipamclaim.IsHolder(p.Identity) && (p.Identity.Kind == lease.KindPod || !p.Identity.Lasts() && !leased) {
+			orphaned := !p.Identity.Lasts() && !leased
+			needsCheck := p.Identity.Kind == lease.KindPod || orphaned
+			if !ipamclaim.IsHolder(p.Identity) && needsCheck {
 				pins = append(pins, p)
 			}
 		}
@@ -61,13 +64,13 @@ func pinsOf(caches *reconcile.Caches) (pins []lease.Pin) {
 	return pins
 }
 
-// look compares pins with the pods that exist. It returns the pins that were missed now, and
-// removes those that were missed the last time too.
-func look(ctx context.Context, c *cluster.Client, pins []lease.Pin, missed map[lease.Pin]bool, log *slog.Logger) (map[lease.Pin]bool, error) {
+// releaseEndedPods compares pins with the existing pods, and returns the pins whose pod was not found with
+// the address. It removes such a pin if it is also in missed, the result of the previous call.
+func releaseEndedPods(ctx context.Context, c *cluster.Client, pins []lease.Pin, missed map[lease.Pin]bool, log *slog.Logger) (map[lease.Pin]bool, error) {
 	if len(pins) == 0 {
 		return nil, nil
 	}
-	alive, err := listCrowded(ctx, c, pins)
+	alive, err := listCrowdedNamespaces(ctx, c, pins)
 	if err != nil {
 		return nil, err
 	}
@@ -76,7 +79,7 @@ func look(ctx context.Context, c *cluster.Client, pins []lease.Pin, missed map[l
 		name := p.Identity.Namespace + "/" + p.Identity.Pod
 		has := alive[name+" "+p.Addr.String()]
 		if !has && p.Identity.Kind == lease.KindPod {
-			if has, err = hasAddress(ctx, c, p); err != nil {
+			if has, err = podMayHaveAddress(ctx, c, p); err != nil {
 				return nil, err
 			}
 		}
@@ -92,22 +95,24 @@ func look(ctx context.Context, c *cluster.Client, pins []lease.Pin, missed map[l
 	for prefix := range due {
 		released, err := Release(ctx, c, prefix)
 		for _, p := range released {
-			log.Info("gave an address back", "block", lease.Name(prefix), "addr", p.Addr, "pod", p.Identity.Namespace+"/"+p.Identity.Pod, "interface", p.Identity.Interface)
+			log.Info("gave an address back", "block", lease.Name(prefix), "addr", p.Addr,
+				"pod", p.Identity.Namespace+"/"+p.Identity.Pod, "interface", p.Identity.Interface)
 		}
 		errs = append(errs, err)
 	}
 	return next, errors.Join(errs...)
 }
 
-// maxReads is up to how many pins in one namespace the pods are read one by one.
-const maxReads = 64
+// maxSingleReads is the highest number of pins in a namespace for which the pods are fetched one by one. With
+// more pins, the namespace's pods are listed.
+const maxSingleReads = 64
 
-// listCrowded lists the pods of namespaces with more than maxReads pins. It returns each pod with each of its addresses,
-// as "namespace/name address".
-func listCrowded(ctx context.Context, c *cluster.Client, pins []lease.Pin) (map[string]bool, error) {
+// listCrowdedNamespaces lists the pods of each namespace that has more than maxSingleReads pins. It returns a
+// set with the key "namespace/name address" for each address of each pod.
+func listCrowdedNamespaces(ctx context.Context, c *cluster.Client, pins []lease.Pin) (map[string]bool, error) {
 	count, alive := map[string]int{}, map[string]bool{}
 	for _, pin := range pins {
-		if count[pin.Identity.Namespace]++; count[pin.Identity.Namespace] != maxReads+1 {
+		if count[pin.Identity.Namespace]++; count[pin.Identity.Namespace] != maxSingleReads+1 {
 			continue
 		}
 		pods, err := survey.ListPods(ctx, c, pin.Identity.Namespace)
@@ -123,8 +128,8 @@ func listCrowded(ctx context.Context, c *cluster.Client, pins []lease.Pin) (map[
 	return alive, nil
 }
 
-// Release removes the pins of a block whose pods do not have the address any more, by quorum
-// reads of the block and then of the pods. It returns these pins.
+// Release removes the pins of a block whose pods no longer have the address, and returns the removed pins. It
+// reads the block first and then the pods, by quorum reads.
 func Release(ctx context.Context, c *cluster.Client, prefix netip.Prefix) (released []lease.Pin, err error) {
 	var unknown error
 	err = cluster.UpdateBlock(ctx, c, prefix, func(b *lease.Block) (changed bool) {
@@ -133,10 +138,10 @@ func Release(ctx context.Context, c *cluster.Client, prefix netip.Prefix) (relea
 			if p.Identity.Lasts() || ipamclaim.IsHolder(p.Identity) {
 				continue
 			}
-			_, has := b.LesseeOf(p.Addr) // which removes the pins of external hosts and of itself
+			_, has := b.LesseeOf(p.Addr) // A lessee removes its own pins and the pins of external hosts itself.
 			var err error
 			if p.Identity.Kind == lease.KindPod {
-				has, err = hasAddress(ctx, c, p)
+				has, err = podMayHaveAddress(ctx, c, p)
 			}
 			var heir *holder.Claim
 			if err == nil && !has && p.Identity.Interface == survey.SeveralPods {
@@ -155,10 +160,10 @@ func Release(ctx context.Context, c *cluster.Client, prefix netip.Prefix) (relea
 	return released, errors.Join(err, unknown)
 }
 
-// hasAddress reports whether the pod of a pin exists, has not finished, and may still have
-// the address: its status or its endpoint names it, or its status names no address yet. A pod that the
-// pin records has it until its endpoint shows another one on the interface.
-func hasAddress(ctx context.Context, c *cluster.Client, p lease.Pin) (bool, error) {
+// podMayHaveAddress reports whether the pod of a pin exists, has not finished, and may still have the
+// address: its status or endpoint lists the address, or its status lists no address yet. A pod that the pin
+// records as a bearer counts until its endpoint shows another address on the interface.
+func podMayHaveAddress(ctx context.Context, c *cluster.Client, p lease.Pin) (bool, error) {
 	id := p.Identity
 	stored, err := c.Kube().Pods(id.Namespace).Get(ctx, id.Pod, metav1.GetOptions{})
 	if apierrors.IsNotFound(err) {
@@ -182,5 +187,6 @@ func hasAddress(ctx context.Context, c *cluster.Client, p lease.Pin) (bool, erro
 	if e.PodUID != pod.UID {
 		e = lease.Endpoint{}
 	}
-	return e.Has(p.Addr) || p.Bearers.Has(lease.Bearer{Name: pod.Name, UID: pod.UID}) && len(e.Of(id.Interface)) == 0, nil
+	bearerWithoutOtherAddress := p.Bearers.Has(lease.Bearer{Name: pod.Name, UID: pod.UID}) && len(e.Of(id.Interface)) == 0
+	return e.Has(p.Addr) || bearerWithoutOtherAddress, nil
 }
