@@ -21,6 +21,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/vishvananda/netlink"
 	"go4.org/netipx"
+	"golang.org/x/sync/errgroup"
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -168,20 +169,23 @@ func newCluster(t *testing.T) *cluster {
 	}
 	c.metrics = apitest.FreeAddress(t)
 	options := holdfast.Options{
-		NodeName: "worker", Namespace: "kube-system", PodName: "holdfast-worker", Version: "test",
+		Role: holdfast.RoleNode, NodeName: "worker", Namespace: "kube-system", PodName: "holdfast-worker", Version: "test",
 		Socket: socketPath(t), Journal: filepath.Join(t.TempDir(), "journal.db"), HTTPAddress: c.metrics,
 	}
 	conf := holdfast.DefaultConfig()
 	conf.EnableIPConflictDetection, conf.EnableGatewayDetection = true, true
 	conf.CoolDown = holdfast.Duration{Duration: time.Second}
 	ctx, cancel := context.WithCancel(t.Context())
-	ended := make(chan error)
-	go func() {
-		ended <- holdfast.Run(ctx, c.config, options, conf, slog.New(slog.NewTextHandler(t.Output(), nil)))
-	}()
+	controller := holdfast.Options{Role: holdfast.RoleCluster, Namespace: "kube-system", PodName: "holdfast-controller", Journal: options.Journal}
+	var programs errgroup.Group
+	for _, o := range []holdfast.Options{options, controller} {
+		programs.Go(func() error {
+			return holdfast.Run(ctx, c.config, o, conf, slog.New(slog.NewTextHandler(t.Output(), nil)))
+		})
+	}
 	t.Cleanup(func() {
 		cancel()
-		if err := <-ended; err != nil {
+		if err := programs.Wait(); err != nil {
 			t.Error(err)
 		}
 	})
