@@ -374,7 +374,7 @@ func (r *roles) remembers(t *testing.T, a *roleAgent) {
 		if err != nil {
 			return err.Error()
 		}
-		marks := restore.Of(l).Marks
+		marks := restore.RecordFromLease(l).Marks
 		text, err := os.ReadFile(a.options.Journal + ".history")
 		if err != nil || len(marks) == 0 || !bytes.Contains(text, []byte(marks[len(marks)-1])) {
 			return fmt.Sprintf("the Lease has the marks %q, and the agent remembers %s, %v", marks, text, err)

@@ -65,7 +65,7 @@ func New(c Config) *Duties {
 		History: c.History, Cluster: c.Cluster, Kube: c.Cluster.Kube(), Kinds: c.Cluster.Kinds(), Metrics: metrics.New("", metrics.NewQueues()),
 	}
 	if d.History == nil {
-		d.History = restore.New(restore.Memory{}, func(restore.Memory) error { return nil })
+		d.History = restore.New(restore.State{}, func(restore.State) error { return nil })
 	}
 	settings := daemon.DefaultConfig()
 	settings.EnableIPv4, settings.EnableIPv6 = !c.Rules.NoIPv4, !c.Rules.NoIPv6
@@ -145,9 +145,9 @@ type Collector struct {
 
 func (c *Collector) collector() *gc.Collector {
 	of := &gc.Collector{Cluster: c.Cluster, Stateless: c.Stateless}
-	of.StatefulSet = func(ctx context.Context, namespace, name string) (gc.Set, error) {
+	of.StatefulSet = func(ctx context.Context, namespace, name string) (gc.StatefulSet, error) {
 		w, err := c.StatefulSet(ctx, namespace, name)
-		return gc.Set{Window: identity.Window(w)}, err
+		return gc.StatefulSet{Window: identity.Window(w)}, err
 	}
 	if c.Machine != nil {
 		of.Machine = func(ctx context.Context, namespace, name string, _ bool) (gc.Machine, error) {
@@ -165,7 +165,7 @@ type Collected gc.Result
 
 // Block removes the pins of a block that no identity needs.
 func (c *Collector) Block(ctx context.Context, name string, suspect func(lease.Pin) bool) (Collected, error) {
-	done, err := c.collector().Block(ctx, name, suspect)
+	done, err := c.collector().CollectBlock(ctx, name, suspect)
 	return Collected(done), err
 }
 
@@ -184,18 +184,18 @@ func convertPods[To, From ~struct{ Namespace, Name string }](pods []From) []To {
 
 // Pointers removes from each pod's endpoint the addresses that are not pinned to that pod.
 func (c *Collector) Pointers(ctx context.Context, pods []Pod) (waiting, failed []Pod, err error) {
-	w, f, err := c.collector().Pointers(ctx, convertPods[gc.Pod](pods))
+	w, f, err := c.collector().CollectEndpoints(ctx, convertPods[gc.Pod](pods))
 	return convertPods[Pod](w), convertPods[Pod](f), err
 }
 
 // Pointer removes from one pod's endpoint the addresses that are not pinned to that pod.
 func (c *Collector) Pointer(ctx context.Context, namespace, pod string) (waits bool, err error) {
-	return c.collector().Pointer(ctx, namespace, pod)
+	return c.collector().CollectEndpoint(ctx, namespace, pod)
 }
 
 // Restore creates the endpoint of an identity again after a user has deleted it.
 func (c *Collector) Restore(ctx context.Context, deleted lease.Endpoint) error {
-	return c.collector().Restore(ctx, deleted)
+	return c.collector().RecreateEndpoint(ctx, deleted)
 }
 
 // Fencer ends the leases of nodes that are gone.

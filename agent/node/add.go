@@ -39,7 +39,7 @@ func (a *Agent) add(ctx context.Context, q *cni.AddRequest) (*cni.AddResult, err
 		return nil, a.nodeReplacedError()
 	}
 	if a.isReplayPending() {
-		return nil, restore.ErrRestating
+		return nil, restore.ErrReplaying
 	}
 	pod, ok := a.pods.cachedWithUID(q.Pod)
 	if ok { // The check also applies to a pod that already has addresses, because annotations can change.

@@ -109,7 +109,7 @@ func Run(ctx context.Context, rc *rest.Config, o Options, c daemon.Config, log *
 // New returns an agent. Its informers start when [Agent.Run] is called.
 func New(d *daemon.Daemon, o Options, c daemon.Config) *Agent {
 	a := &Agent{Daemon: d, options: o, config: c, metrics: metrics.NewNode(d.Metrics)}
-	d.History.Use(d.Kube.Leases(d.Namespace), a.isLatestBlockRolledBack)
+	d.History.SetClients(d.Kube.Leases(d.Namespace), a.isLatestBlockRolledBack)
 	a.pods = newPodCache(d.Kube, d.NodeName)
 	a.ownNode = newOwnNode(d.Kube, d.NodeName)
 	a.pools = newPoolCache(d.Kinds, a.ownNode.cached)
@@ -152,7 +152,7 @@ func (a *Agent) resolveNodeUID(ctx context.Context) error {
 			a.node = lease.Node{Name: node.Name, UID: string(node.UID)}
 			return nil
 		}
-		if errors.Is(err, restore.ErrSetBack) {
+		if errors.Is(err, restore.ErrRestored) {
 			return err
 		}
 		if uid, unknown := journal.NodeUID(a.options.Journal); unknown == nil && !apierrors.IsNotFound(err) {

@@ -100,7 +100,7 @@ func (a *Agent) rebuildJournal(ctx context.Context, blocks []lease.Block) ([]lea
 	if err != nil {
 		return nil, fmt.Errorf("list this node's pods: %w", err)
 	}
-	j := holder.Journal{Node: a.node, Blocks: blocks, DetailOf: a.pools.detailOf, Open: a.namespaceMayUse, Now: a.Now()}
+	j := holder.JournalRebuilder{Node: a.node, Blocks: blocks, DetailOf: a.pools.detailOf, IsOpen: a.namespaceMayUse, Now: a.Now()}
 	for i := range pods {
 		if pods[i].Spec.HostNetwork {
 			continue
@@ -117,11 +117,11 @@ func (a *Agent) rebuildJournal(ctx context.Context, blocks []lease.Block) ([]lea
 		j.Add(&pods[i], id, &endpoint)
 	}
 	for c := range j.Contested() {
-		at, err := a.Cluster.PodAt(ctx, c.By.Namespace, c.By.Pod)
+		at, err := a.Cluster.PodAt(ctx, c.Holder.Namespace, c.Holder.Pod)
 		if cluster.IgnoreNotFound(err) != nil {
 			return nil, err
 		}
-		c.Over = err != nil || at.UID != c.PodUID || at.Finished
+		c.PodEnded = err != nil || at.UID != c.PodUID || at.Finished
 	}
 	return j.Entries(), nil
 }

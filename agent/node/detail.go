@@ -153,7 +153,7 @@ func (a *Agent) routesForInterface(owner lease.Owner, routes []selection.Route) 
 // interfacesInSameSubnet returns the pod's other interfaces that have an address in the given IPv4 subnet. It
 // returns nil if owner is the pod's first interface or a DRANET NIC.
 func (a *Agent) interfacesInSameSubnet(owner lease.Owner, subnet netip.Prefix) (others []string) {
-	if owner.Interface == cluster.FirstInterface || dranet.IsCard(owner.Interface) || !subnet.Addr().Is4() {
+	if owner.Interface == cluster.FirstInterface || dranet.IsNIC(owner.Interface) || !subnet.Addr().Is4() {
 		return nil
 	}
 	for _, e := range a.lessee.OfPod(owner.PodUID) {

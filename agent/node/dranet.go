@@ -85,7 +85,7 @@ func (a *Agent) handleNICAdd(ctx context.Context, r *dranet.Request) (status int
 }
 
 func (a *Agent) handleNICDel(ctx context.Context, r *dranet.Request) (status int, body any) {
-	for _, e := range a.lessee.Where(func(e *lease.Entry) bool { return dranet.IsCard(e.Owner.Interface) }) {
+	for _, e := range a.lessee.Where(func(e *lease.Entry) bool { return dranet.IsNIC(e.Owner.Interface) }) {
 		for _, sandbox := range e.Sandboxes() {
 			if !r.Releases(&e, sandbox) {
 				continue
@@ -113,7 +113,7 @@ func (a *Agent) releaseNICAddresses(pod *corev1.Pod, entries []lease.Entry) erro
 	}
 	var sandboxes []string
 	for _, e := range entries {
-		if dranet.IsCard(e.Owner.Interface) && !e.SandboxUnknown() {
+		if dranet.IsNIC(e.Owner.Interface) && !e.SandboxUnknown() {
 			sandboxes = append(sandboxes, e.Sandboxes()...)
 		}
 	}

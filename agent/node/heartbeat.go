@@ -117,14 +117,14 @@ func (a *Agent) nodeReplacedError() error {
 // isReplayPending reports whether etcd was restored and this node has not finished replaying its journal.
 // Until it has, a journal entry does not prove that the node has the lease.
 func (a *Agent) isReplayPending() bool {
-	_, pending := a.History.Pending()
+	_, pending := a.History.PendingReplay()
 	return pending || a.replaying.Load()
 }
 
 // checkReady returns nil if the agent may assign new addresses now, and otherwise the reason why not.
 func (a *Agent) checkReady() error {
 	if a.replaying.Load() {
-		return restore.ErrRestating
+		return restore.ErrReplaying
 	}
 	return a.lessee.Ready()
 }

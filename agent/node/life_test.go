@@ -198,8 +198,8 @@ func (l *life) state(addr netip.Addr) lease.State {
 func (l *life) collector() *gc.Collector {
 	return &gc.Collector{
 		Cluster: l.Cluster,
-		StatefulSet: func(context.Context, string, string) (gc.Set, error) {
-			return gc.Set{Window: identity.Window{Replicas: 1}}, nil
+		StatefulSet: func(context.Context, string, string) (gc.StatefulSet, error) {
+			return gc.StatefulSet{Window: identity.Window{Replicas: 1}}, nil
 		},
 		Machine: gc.FindMachine(l.Kube.REST(), true),
 	}
@@ -210,7 +210,7 @@ func (l *life) collector() *gc.Collector {
 func (l *life) keepsPin(t *testing.T, addr netip.Addr) {
 	t.Helper()
 	name := lease.Name(lease.BlockOf(addr))
-	if _, err := l.collector().Block(t.Context(), name, nil); err != nil {
+	if _, err := l.collector().CollectBlock(t.Context(), name, nil); err != nil {
 		t.Fatal(err)
 	}
 	b, err := l.Cluster.Block(t.Context(), name)
@@ -475,10 +475,10 @@ func TestEndpointWithoutItsPinIsNotWrittenAnew(t *testing.T) {
 	addr := l.give(t, pod, "10.23.0.1-10.23.0.9")
 	l.stop(t, pod)
 	l.vanish(t, "unpinned-1")
-	if _, err := l.collector().Block(t.Context(), lease.Name(lease.BlockOf(addr)), nil); err != nil {
+	if _, err := l.collector().CollectBlock(t.Context(), lease.Name(lease.BlockOf(addr)), nil); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := l.collector().Pointer(t.Context(), "default", "unpinned-1"); err != nil {
+	if _, err := l.collector().CollectEndpoint(t.Context(), "default", "unpinned-1"); err != nil {
 		t.Fatal(err)
 	}
 	if l.state(addr) != lease.Retained {

@@ -217,7 +217,7 @@ func machineLives(t *testing.T, s *realServer) {
 	// It is deleted. Its pod goes last.
 	s.deleteMachine(t, machineKind, "db")
 	s.deleteMachine(t, instanceKind, "db")
-	if _, err := from.collector().Block(t.Context(), lease.Name(lease.BlockOf(addr)), nil); err != nil {
+	if _, err := from.collector().CollectBlock(t.Context(), lease.Name(lease.BlockOf(addr)), nil); err != nil {
 		t.Fatal(err)
 	}
 	from.wantPinned(t, addr, "db", true)
@@ -247,7 +247,7 @@ func machineLosesNetwork(t *testing.T, s *realServer) {
 	collector := l.collector()
 	collector.Interfaces = gc.FindInterfaces(l.Kube)
 	eventually(t, func() bool {
-		done, _ := collector.Block(t.Context(), lease.Name(lease.BlockOf(lost)), nil)
+		done, _ := collector.CollectBlock(t.Context(), lease.Name(lease.BlockOf(lost)), nil)
 		return len(done.Removed) == 1 && done.Removed[0].Addr == lost
 	}, "the collector removes the pin of net1")
 	l.keepsPin(t, kept)

@@ -122,7 +122,7 @@ func (m *matcher) match(k lease.Kept) lease.Match {
 		return lease.NoMatch
 	case k.Interface == m.ifname:
 		return m.matchSameInterface(k.Addr, was, named)
-	case dranet.IsCard(k.Interface) || dranet.IsCard(m.ifname):
+	case dranet.IsNIC(k.Interface) || dranet.IsNIC(m.ifname):
 		return lease.NoMatch // The annotations do not list the pod's other NICs.
 	}
 	present, exists := m.networkByInterface[k.Interface]

@@ -46,7 +46,7 @@ func (s *assignment) notices(rules identity.Rules, poolOf func(addr netip.Addr, 
 	if unknown := selection.UnknownKeys(s.pod.Annotations); len(unknown) > 0 {
 		all = append(all, notice{"UnknownKey", strings.Join(unknown, "; ")})
 	}
-	if reason := rules.NotKept(s.pod); reason != "" {
+	if reason := rules.WhyNotKept(s.pod); reason != "" {
 		all = append(all, notice{"AddressNotKept", "annotation " + identity.KeepAnnotation + " has no effect: " + reason})
 	}
 	return all

@@ -100,7 +100,7 @@ func (a *Agent) checkKernelSettings(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		for _, f := range host.Look(os.DirFS("/proc"), interfaces, func(n netip.Prefix) bool { return subnets.OverlapsPrefix(n) }) {
+		for _, f := range host.CheckSettings(os.DirFS("/proc"), interfaces, func(n netip.Prefix) bool { return subnets.OverlapsPrefix(n) }) {
 			a.Events.Event(a.nodeReference(), corev1.EventTypeWarning, f.Reason, f.Message)
 		}
 		return nil

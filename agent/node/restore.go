@@ -59,7 +59,7 @@ func (a *Agent) isLatestBlockRolledBack(ctx context.Context) (bool, error) {
 // the last replay. It returns when new assignments may begin, or when ctx ends. A lost journal has nothing to
 // replay: [Agent.loadLeases] rebuilds it.
 func (a *Agent) replayJournal(ctx context.Context, lost bool) {
-	hold, pending := a.History.Await(ctx)
+	hold, pending := a.History.AwaitPendingReplay(ctx)
 	if !pending {
 		return
 	}
@@ -89,7 +89,7 @@ func (a *Agent) replayJournal(ctx context.Context, lost bool) {
 		return
 	}
 	a.blocksToReclaim.add(left...)
-	if err := a.History.Restated(); err != nil {
+	if err := a.History.MarkReplayed(); err != nil {
 		a.Log.Warn("restate the journal: the next start does it again", "err", err)
 	}
 }

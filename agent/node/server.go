@@ -54,7 +54,7 @@ func (a *Agent) serve(ctx context.Context, l net.Listener, handler http.Handler)
 	requests, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()
 	defer context.AfterFunc(ctx, func() {
-		if errors.Is(context.Cause(ctx), restore.ErrSetBack) {
+		if errors.Is(context.Cause(ctx), restore.ErrRestored) {
 			cancel()
 		}
 	})()

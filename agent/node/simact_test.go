@@ -415,7 +415,7 @@ type simElected struct {
 	fencer    *fence.Fencer
 	surveyor  *survey.Surveyor
 	nodes     *simCache[*corev1.Node]
-	holder    *pins.ClaimHolder
+	holder    *pins.IPAMClaimPinner
 	watchers  []simWatcher
 	busy      map[string]bool
 }
@@ -434,8 +434,8 @@ func (h *sim) elect() {
 	e.surveyor = survey.New(e.cluster, h.config.Identities())
 	h.watchClaims(e)
 	e.collector = &gc.Collector{
-		Cluster: e.cluster, StatefulSet: h.findSet, Owner: gc.FindOwner(h.clients.kube.REST(), h.config.Identities()), Surveyed: e.surveyor.Settled,
-		Interfaces: gc.FindInterfaces(h.clients.kube), Machine: gc.FindMachine(h.clients.kube.REST(), true), IPAMClaims: e.holder.Naming,
+		Cluster: e.cluster, StatefulSet: h.findSet, Owner: gc.FindOwner(h.clients.kube.REST(), h.config.Identities()), Surveyed: e.surveyor.FetchIsSettled,
+		Interfaces: gc.FindInterfaces(h.clients.kube), Machine: gc.FindMachine(h.clients.kube.REST(), true), IPAMClaims: e.holder.FindByAddress,
 		HasPins: h.hasPins,
 	}
 	began := time.Now()
@@ -470,12 +470,12 @@ func (h *sim) hasPins(namespace, name string) bool {
 }
 
 // findSet is the quorum read of a StatefulSet.
-func (h *sim) findSet(ctx context.Context, namespace, name string) (gc.Set, error) {
+func (h *sim) findSet(ctx context.Context, namespace, name string) (gc.StatefulSet, error) {
 	set, err := h.clients.kube.StatefulSets(namespace).Get(ctx, name, metav1.GetOptions{})
 	if err != nil {
-		return gc.Set{}, simNotFound(err)
+		return gc.StatefulSet{}, simNotFound(err)
 	}
-	return gc.SetOf(set), nil
+	return gc.StatefulSetOf(set), nil
 }
 
 func simNotFound(err error) error {
@@ -509,7 +509,7 @@ func (h *sim) collectBlock(e *simElected, name string) {
 	}
 	e.busy[name] = true
 	h.begin(e.process, "collect "+name, func(ctx context.Context) error {
-		_, err := e.collector.Block(ctx, name, nil)
+		_, err := e.collector.CollectBlock(ctx, name, nil)
 		return err
 	}, func(error) { e.busy[name] = false })
 }
@@ -520,7 +520,7 @@ func (h *sim) collectEndpoint(e *simElected, namespace, pod string) {
 	}
 	e.busy[pod] = true
 	h.begin(e.process, "collect endpoint "+pod, func(ctx context.Context) error {
-		_, err := e.collector.Pointer(ctx, namespace, pod)
+		_, err := e.collector.CollectEndpoint(ctx, namespace, pod)
 		return err
 	}, func(error) { e.busy[pod] = false })
 }
@@ -536,7 +536,7 @@ func (h *sim) restoreEndpoint(e *simElected) {
 	}
 	e.busy[deleted.Pod] = true
 	h.begin(e.process, "restore endpoint "+deleted.Pod, func(ctx context.Context) error {
-		return e.collector.Restore(ctx, deleted)
+		return e.collector.RecreateEndpoint(ctx, deleted)
 	}, func(error) { e.busy[deleted.Pod] = false })
 }
 

@@ -55,9 +55,9 @@ func (h *sim) deleteClaim(m *simMachine) {
 // watchClaims gives a controller its caches of claims and pools.
 func (h *sim) watchClaims(e *simElected) {
 	claims := newSimCache("ipamclaims", func(*ipamclaim.IPAMClaim) bool { return true })
-	claims.indexers = pins.ClaimIndexers()
+	claims.indexers = pins.IPAMClaimIndexers()
 	pools := newSimCache("spiderippools", func(*v2beta1.SpiderIPPool) bool { return true })
-	e.holder = &pins.ClaimHolder{Cluster: e.cluster, Claims: claims.informer(), Pools: pools.informer()}
+	e.holder = &pins.IPAMClaimPinner{Cluster: e.cluster, IPAMClaims: claims.informer(), Pools: pools.informer()}
 	e.watchers = []simWatcher{claims, pools}
 	for _, w := range e.watchers {
 		w.begin(h.api, h.api.now())

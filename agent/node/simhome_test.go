@@ -121,7 +121,7 @@ func (h *sim) rehome(p *simPod) {
 	before, known := h.lastNetworks[p.identity()]
 	if p.stranded {
 		h.dropHomes(func(at simPlace, home simHome) bool {
-			further := at.ifname != simFirst && !dranet.IsCard(at.ifname)
+			further := at.ifname != simFirst && !dranet.IsNIC(at.ifname)
 			return at.identity == p.identity() && (!further && p.networks[at.ifname] != home.network || further && h.takes(p, home))
 		})
 		h.rehomed[p.identity()] = h.rehomed[p.identity()] || !known || before[simFirst] != p.networks[simFirst]
@@ -171,7 +171,7 @@ func (h *sim) successor(p *simPod, before simTemplate, ifname string, home simHo
 		return "", false // it is from another IPAM, or its endpoint was not written after the ADD
 	case h.hasAnother(p, home):
 		return "", false
-	case len(now) == 1 && len(inNetwork(before)) == 1 && !dranet.IsCard(ifname) && !dranet.IsCard(now[0]):
+	case len(now) == 1 && len(inNetwork(before)) == 1 && !dranet.IsNIC(ifname) && !dranet.IsNIC(now[0]):
 		ifname = now[0]
 	case len(now) > 0 || p.networks[ifname].link != home.network.link || h.hasBeenIn(p, ifname):
 		return "", false

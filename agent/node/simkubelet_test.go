@@ -110,7 +110,7 @@ func (h *sim) nextInterface(p *simPod) {
 // or the other, or in that in which the pod names them.
 func (h *sim) request(p *simPod, container, ifname string) *cni.AddRequest {
 	n := p.networks[ifname]
-	if dranet.IsCard(ifname) {
+	if dranet.IsNIC(ifname) {
 		return nicRequest(p, n)
 	}
 	q := &cni.AddRequest{
@@ -148,7 +148,7 @@ func (h *sim) kill(p *simPod) {
 
 // sendDelsOf has the DELs of a sandbox sent, sooner or later.
 func (h *sim) sendDelsOf(p *simPod, s *simSandbox) {
-	for _, ifname := range slices.DeleteFunc(slices.Clone(p.interfaces), dranet.IsCard) {
+	for _, ifname := range slices.DeleteFunc(slices.Clone(p.interfaces), dranet.IsNIC) {
 		d := simDel{p.node, *h.request(p, s.container, ifname)}
 		h.dels, h.past = append(h.dels, d), append(h.past, d)
 	}
@@ -196,7 +196,7 @@ func (p *simPod) networkStatus() string {
 	if !slices.Contains(p.interfaces, simFirst) {
 		statuses = append(statuses, nadv1.NetworkStatus{Name: "calico", Interface: simFirst, Default: true, IPs: []string{simElsewhere}})
 	}
-	for _, ifname := range slices.DeleteFunc(slices.Clone(p.interfaces), dranet.IsCard) {
+	for _, ifname := range slices.DeleteFunc(slices.Clone(p.interfaces), dranet.IsNIC) {
 		s := nadv1.NetworkStatus{Name: p.networks[ifname].name, Interface: ifname, Default: ifname == "eth0"}
 		for _, addr := range p.sandbox.addrs[ifname] {
 			s.IPs = append(s.IPs, addr.String())

@@ -128,7 +128,7 @@ func (h *sim) changed(t simTemplate, nics bool) simTemplate {
 
 // interfaces returns the interfaces in the order of their ADDs: NICs, the first one, and the others.
 func (t simTemplate) interfaces() []string {
-	all := slices.DeleteFunc(slices.Sorted(maps.Keys(t)), func(ifname string) bool { return !dranet.IsCard(ifname) })
+	all := slices.DeleteFunc(slices.Sorted(maps.Keys(t)), func(ifname string) bool { return !dranet.IsNIC(ifname) })
 	if _, ok := t[simFirst]; ok {
 		all = append(all, simFirst)
 	}
@@ -137,7 +137,7 @@ func (t simTemplate) interfaces() []string {
 
 // further returns the interfaces of the annotation networks.
 func (t simTemplate) further() []string {
-	return slices.DeleteFunc(slices.Sorted(maps.Keys(t)), func(ifname string) bool { return ifname == simFirst || dranet.IsCard(ifname) })
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(t)), func(ifname string) bool { return ifname == simFirst || dranet.IsNIC(ifname) })
 }
 
 // annotations returns the annotations of Multus. claim is the IPAMClaim of net1, empty for none.

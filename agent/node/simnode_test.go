@@ -51,7 +51,7 @@ type simNode struct {
 	netns string
 	// memory is the agents' record of the API server's past, and replayed is set while the API server
 	// knows all that the journal has.
-	memory   restore.Memory
+	memory   restore.State
 	replayed atomic.Bool
 	token    simToken
 	// running is the agent's process for the disk, which is another
@@ -176,13 +176,13 @@ func (h *sim) boot(n *simNode) {
 		Daemon: &daemon.Daemon{
 			Options: daemon.Options{NodeName: n.name, Namespace: "kube-system"},
 			Log:     slog.New(simLog{slog.DiscardHandler, &n.replayed}), Now: now, Kube: h.clients.kube, Events: &record.FakeRecorder{},
-			History: restore.New(n.memory, func(m restore.Memory) error { n.memory = m; return nil }),
+			History: restore.New(n.memory, func(m restore.State) error { n.memory = m; return nil }),
 		},
 		config: h.config, metrics: metrics.NewNode(prometheus.NewRegistry()),
 	}
 	a.options.Options = a.Daemon.Options
 	a.leaks, a.netns = newLeakTracker(a.Now, 0), h.seenNetns(n)
-	a.History.Use(h.clients.kube.Leases("kube-system"), a.isLatestBlockRolledBack)
+	a.History.SetClients(h.clients.kube.Leases("kube-system"), a.isLatestBlockRolledBack)
 	p.history = a.History
 	go func() { a.restored.Store(a.History.Run(p.ctx) != nil) }()
 	h.connect(n, a)

@@ -124,7 +124,7 @@ func (h *sim) survey(e *simElected) {
 	e.busy["survey"] = true
 	pool := pools[h.random.IntN(len(pools))]
 	h.begin(e.process, "survey of pool "+pool.Name, func(ctx context.Context) error {
-		return e.surveyor.Pool(ctx, pool, time.Now())
+		return e.surveyor.SurveyPool(ctx, pool, time.Now())
 	}, func(err error) {
 		e.busy["survey"] = false
 		now := simGet[*v2beta1.SpiderIPPool](h.api, "spiderippools", pool.Name)

@@ -95,7 +95,7 @@ func (s *simPolicies) allows(q simRequest, was, is simObject) bool {
 func isRefused(o simObject) bool {
 	switch o := o.(type) {
 	case *coordinationv1.Lease:
-		return restore.Of(o).Era != ""
+		return restore.RecordFromLease(o).RestoreID != ""
 	case *v2beta1.SpiderEndpoint:
 		return len(o.OwnerReferences) > 0 && o.OwnerReferences[0].Kind == "Pod"
 	}

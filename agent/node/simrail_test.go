@@ -128,7 +128,7 @@ func (h *sim) moveNICs(p *simPod) {
 // releaseNICs has the requests sent with which DRANET releases the addresses of a pod's NICs.
 func (h *sim) releaseNICs(p *simPod) {
 	for _, ifname := range p.interfaces {
-		if dranet.IsCard(ifname) && p.node != nil {
+		if dranet.IsNIC(ifname) && p.node != nil {
 			h.dels = append(h.dels, simDel{p.node, *h.request(p, "", ifname)})
 		}
 	}

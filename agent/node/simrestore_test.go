@@ -108,7 +108,7 @@ func (h *sim) isReplayPending() bool {
 }
 
 func (h *sim) isRecovering() bool {
-	return h.isReplayPending() || h.setBacks > 0 && time.Since(h.restoredAt) < 2*restore.Hold
+	return h.isReplayPending() || h.setBacks > 0 && time.Since(h.restoredAt) < 2*restore.ReplayWait
 }
 
 // restoreEtcd restores the API server's objects to an earlier version. All agents have seen a
@@ -131,7 +131,7 @@ func (h *sim) restoreEtcd() {
 		n.number, _ = strconv.Atoi(n.object(h).Labels[v2beta1.LabelNodeNumber]) // written by [simNode.labels]
 		if n.agent != nil {
 			n.agent.deaf = true
-			n.agent.History.Broke()
+			n.agent.History.RequestCheck()
 		}
 	}
 	for range 2 { // the present ones end with their agents

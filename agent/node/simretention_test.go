@@ -39,12 +39,12 @@ func (h *sim) retain() {
 }
 
 // saying is what a StatefulSet says of its pods, the zero Set if it does not exist.
-func (h *sim) saying(s *simSet) gc.Set {
+func (h *sim) saying(s *simSet) gc.StatefulSet {
 	set := simGet[*appsv1.StatefulSet](h.api, "statefulsets", simNamespace+"/"+s.name)
 	if set == nil {
-		return gc.Set{}
+		return gc.StatefulSet{}
 	}
-	return gc.SetOf(set)
+	return gc.StatefulSetOf(set)
 }
 
 // retains reports whether an identity keeps its addresses although no StatefulSet wants it. Without
@@ -58,7 +58,7 @@ func (h *sim) retains(pod string) bool {
 	if e := simGet[*v2beta1.SpiderEndpoint](h.api, "spiderendpoints", simNamespace+"/"+pod); e != nil {
 		h.noted[pod] = identity.RetentionNoteOf(e).After
 	}
-	return h.saying(s).Others.Keeps(h.noted[pod])
+	return h.saying(s).Retention.Keeps(h.noted[pod])
 }
 
 // noteRetention is a controller that writes the policy of a StatefulSet to one of its endpoints.
@@ -73,7 +73,7 @@ func (h *sim) noteRetention() {
 		return
 	}
 	set, is := h.saying(s), identity.RetentionNoteOf(e)
-	next := set.Others.Next(is, set.Wants(ordinal), time.Now())
+	next := set.Retention.Next(is, set.Wants(ordinal), time.Now())
 	if next == is {
 		return
 	}

@@ -92,9 +92,9 @@ func (s *surveyGate) await(ctx context.Context, pool *v2beta1.SpiderIPPool) erro
 		// surveyed too.
 		selected := *pool
 		selected.Status = stored.Status
-		if err := s.surveyor.Pool(ctx, &selected, seen); err != nil {
+		if err := s.surveyor.SurveyPool(ctx, &selected, seen); err != nil {
 			return err
 		}
 	}
-	return s.surveyor.Pool(ctx, stored, seen)
+	return s.surveyor.SurveyPool(ctx, stored, seen)
 }

@@ -34,7 +34,7 @@ func TestPoolThatShrinksWhileAnAddWaitsIsSurveyedAsItWasSelected(t *testing.T) {
 	if smaller, err = a.Kinds.IPPools().Update(t.Context(), smaller, metav1.UpdateOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	if err := a.surveys.surveyor.Pool(t.Context(), smaller, time.Now()); err != nil { // for another ADD
+	if err := a.surveys.surveyor.SurveyPool(t.Context(), smaller, time.Now()); err != nil { // for another ADD
 		t.Fatal(err)
 	}
 	if err := a.surveys.await(t.Context(), selected); err != nil {

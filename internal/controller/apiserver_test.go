@@ -75,7 +75,7 @@ func newController(t *testing.T, api *cluster.Client, name string) *Controller {
 	c := New(&daemon.Daemon{
 		Options: daemon.Options{Namespace: "kube-system", PodName: name},
 		Log:     slog.New(slog.NewTextHandler(t.Output(), nil)).With("controller", name), Now: time.Now,
-		History: restore.New(restore.Memory{}, func(restore.Memory) error { return nil }),
+		History: restore.New(restore.State{}, func(restore.State) error { return nil }),
 		Cluster: api, Kube: api.Kube(), Kinds: api.Kinds(), Metrics: metrics.New("", metrics.NewQueues()),
 	}, Options{}, conf)
 	c.cidrInterval = time.Second

@@ -81,7 +81,7 @@ func (c *Controller) run(ctx context.Context) error {
 // the leader election.
 func (c *Controller) checkReady() error {
 	if c.awaitingReplay.Load() {
-		return restore.ErrRestating
+		return restore.ErrReplaying
 	}
 	return nil
 }
@@ -89,7 +89,7 @@ func (c *Controller) checkReady() error {
 // awaitJournalReplay waits, after a restore of etcd, until all agents have had time to replay their journals.
 // Without a restore it returns at once.
 func (c *Controller) awaitJournalReplay(ctx context.Context) {
-	hold, pending := c.History.Await(ctx)
+	hold, pending := c.History.AwaitPendingReplay(ctx)
 	if !pending {
 		return
 	}
@@ -99,7 +99,7 @@ func (c *Controller) awaitJournalReplay(ctx context.Context) {
 	if !clock.Sleep(ctx, hold, nil) {
 		return
 	}
-	if err := c.History.Restated(); err != nil {
+	if err := c.History.MarkReplayed(); err != nil {
 		c.Log.Warn("remember the API server's history: the next start waits again", "err", err)
 	}
 }

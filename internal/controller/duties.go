@@ -30,7 +30,7 @@ func (c *Controller) runReconcilers(ctx context.Context) {
 	defer wg.Wait()
 	wg.Go(func() { caches.Run(ctx) })
 	surveyor := survey.New(c.Cluster, conf.Identities())
-	holder := pins.NewClaimHolder(c.Cluster, caches)
+	holder := pins.NewIPAMClaimPinner(c.Cluster, caches)
 	settings := poolstatus.Settings{Rules: c.admissionRules(), Selection: why.Settings{
 		EnableIPv4: conf.EnableIPv4, EnableIPv6: conf.EnableIPv6, ClusterNetwork: conf.ClusterNetwork,
 		SharedNamespaces: conf.SharedNamespaces, InstallNamespace: c.Namespace,

@@ -51,14 +51,14 @@ func TestControllerGivesTheAgentsTimeAfterARestore(t *testing.T) {
 	waited := make(chan struct{})
 	go func() { defer close(waited); first.awaitJournalReplay(ctx) }()
 	apitest.Eventually(t, func() string {
-		if err := first.checkReady(); !errors.Is(err, restore.ErrRestating) {
+		if err := first.checkReady(); !errors.Is(err, restore.ErrReplaying) {
 			return "the controller begins at once"
 		}
 		return ""
 	})
 	cancel()
 	<-waited
-	if _, pending := controller().History.Await(t.Context()); !pending {
+	if _, pending := controller().History.AwaitPendingReplay(t.Context()); !pending {
 		t.Error("a controller that ended while it waited has waited enough")
 	}
 
@@ -70,7 +70,7 @@ func TestControllerGivesTheAgentsTimeAfterARestore(t *testing.T) {
 	if late.awaitJournalReplay(t.Context()); late.checkReady() != nil { // a wait would outlast the test
 		t.Errorf("the controller that comes late is not ready: %v", late.checkReady())
 	}
-	if _, pending := controller().History.Await(t.Context()); pending {
+	if _, pending := controller().History.AwaitPendingReplay(t.Context()); pending {
 		t.Error("the next controller of the node waits once more")
 	}
 }

@@ -66,7 +66,7 @@ func Run(ctx context.Context, rc *rest.Config, o Options, log *slog.Logger, work
 		if err == nil {
 			err = work(ctx, d)
 		}
-		if !errors.Is(err, restore.ErrSetBack) || ctx.Err() != nil {
+		if !errors.Is(err, restore.ErrRestored) || ctx.Err() != nil {
 			return err
 		}
 		log.Warn("the program starts anew", "err", err)
@@ -87,7 +87,7 @@ func (d *Daemon) Connect(ctx context.Context, rc *rest.Config) error {
 		return err
 	}
 	d.Kube, d.Kinds = d.Cluster.Kube(), d.Cluster.Kinds()
-	d.History.Use(d.Kube.Leases(d.Namespace), func(context.Context) (bool, error) { return false, nil })
+	d.History.SetClients(d.Kube.Leases(d.Namespace), func(context.Context) (bool, error) { return false, nil })
 	d.Metadata, err = metadata.NewForConfigAndClient(rc, client)
 	d.Events = kube.Record(ctx, d.Kube, d.NodeName)
 	return err

@@ -27,9 +27,9 @@ import (
 const (
 	// Driver is DRANET's driver name in ResourceClaims.
 	Driver = "dra.net"
-	// CardPrefix starts the name under which a DRANET NIC is recorded as an interface. No real interface name
+	// NICPrefix starts the name under which a DRANET NIC is recorded as an interface. No real interface name
 	// contains a colon.
-	CardPrefix = "dra:"
+	NICPrefix = "dra:"
 	// maxInterfaceLength is the maximum length of an interface name in an IPBlock.
 	maxInterfaceLength = 15
 	// firstRouteTable is the lowest ID of a NIC's own routing table. It is above the IDs that administrators,
@@ -44,14 +44,14 @@ const (
 // ReleaseProfileConfig, which sends only its UID.
 type Request struct {
 	Device   struct{ Name string }
-	Claim    Claim
+	Claim    ResourceClaim
 	ClaimUID string `json:"claim_uid"`
 	Config   Config
 }
 
-// Claim holds the fields of a ResourceClaim that this package reads. Importing the full API type would cost
+// ResourceClaim holds the fields of a ResourceClaim that this package reads. Importing the full API type would cost
 // memory in every agent.
-type Claim struct {
+type ResourceClaim struct {
 	Metadata metav1.ObjectMeta
 	Spec     struct{ Devices Devices }
 	Status   struct {
@@ -101,12 +101,12 @@ type rule struct {
 	Table    int    `json:"table"`
 }
 
-// Card is a NIC that a ResourceClaim requests from DRANET. Device is empty until the ResourceClaim is
+// NIC is a NIC that a ResourceClaim requests from DRANET. Device is empty until the ResourceClaim is
 // allocated.
-type Card struct{ Interface, Device, Profile string }
+type NIC struct{ Interface, Device, Profile string }
 
-// IsCard reports whether a recorded interface name stands for a DRANET NIC.
-func IsCard(ifname string) bool { return strings.HasPrefix(ifname, CardPrefix) }
+// IsNIC reports whether a recorded interface name stands for a DRANET NIC.
+func IsNIC(ifname string) bool { return strings.HasPrefix(ifname, NICPrefix) }
 
 // ProfileOf returns the pool names in a CNI ADD for a DRANET NIC, or nil for any other ADD.
 func ProfileOf(q *cni.AddRequest) []string {
@@ -119,20 +119,20 @@ func ProfileOf(q *cni.AddRequest) []string {
 // Pools splits a profile into pool names.
 func Pools(profile string) []string { return strings.Fields(strings.ReplaceAll(profile, ",", " ")) }
 
-// Cards returns the NICs that DRANET has allocated to the ResourceClaim or, before the allocation, one NIC
+// NICs returns the NICs that DRANET has allocated to the ResourceClaim or, before the allocation, one NIC
 // for each device request.
-func (c *Claim) Cards() (nics []Card) {
+func (c *ResourceClaim) NICs() (nics []NIC) {
 	name := cmp.Or(c.Metadata.Annotations["resource.kubernetes.io/pod-claim-name"], c.Metadata.Name)
 	allocated, seen := &c.Status.Allocation.Devices, map[string]int{}
 	for _, r := range allocated.Results {
 		if r.Driver == Driver {
-			nics = append(nics, Card{nicInterfaceName(name, r.Request, seen[r.Request]), r.Device, allocated.profileForRequest(r.Request)})
+			nics = append(nics, NIC{nicInterfaceName(name, r.Request, seen[r.Request]), r.Device, allocated.profileForRequest(r.Request)})
 			seen[r.Request]++
 		}
 	}
 	if len(allocated.Results) == 0 {
 		for _, r := range c.Spec.Devices.Requests {
-			nics = append(nics, Card{Interface: nicInterfaceName(name, r.Name, 0), Profile: c.Spec.Devices.profileForRequest(r.Name)})
+			nics = append(nics, NIC{Interface: nicInterfaceName(name, r.Name, 0), Profile: c.Spec.Devices.profileForRequest(r.Name)})
 		}
 	}
 	return nics
@@ -153,7 +153,7 @@ func (d *Devices) profileForRequest(request string) string {
 // nicInterfaceName returns the interface name of a NIC, dra:RESOURCECLAIM/REQUEST. A name that is too long is
 // shortened to a prefix and a hash.
 func nicInterfaceName(resourceClaim, request string, index int) string {
-	name := CardPrefix + resourceClaim + "/" + request
+	name := NICPrefix + resourceClaim + "/" + request
 	if index > 0 {
 		name += "+" + strconv.Itoa(index)
 	}
@@ -163,11 +163,11 @@ func nicInterfaceName(resourceClaim, request string, index int) string {
 	return fmt.Sprintf("%.7s~%x", name, sha256.Sum256([]byte(name)))[:maxInterfaceLength]
 }
 
-// MayBeOf reports whether a NIC's interface name may belong to the named ResourceClaim. The answer is not
+// MayBeNICOf reports whether a NIC's interface name may belong to the named ResourceClaim. The answer is not
 // certain, because a shortened name keeps only its first letters.
-func MayBeOf(ifname, resourceClaim string) bool {
+func MayBeNICOf(ifname, resourceClaim string) bool {
 	start, _, shortened := strings.Cut(ifname, "~")
-	prefix := CardPrefix + resourceClaim + "/"
+	prefix := NICPrefix + resourceClaim + "/"
 	matchesShortened := shortened && strings.HasPrefix(prefix, start)
 	return strings.HasPrefix(start, prefix) || matchesShortened
 }
@@ -175,8 +175,8 @@ func MayBeOf(ifname, resourceClaim string) bool {
 // Add converts a GetProfileConfig request into a CNI ADD. Addresses in the user's settings become static
 // addresses.
 func (r *Request) Add() (*cni.AddRequest, error) {
-	nics, pods := r.Claim.Cards(), r.Claim.Status.ReservedFor
-	i := slices.IndexFunc(nics, func(c Card) bool { return c.Device == r.Device.Name && c.Device != "" })
+	nics, pods := r.Claim.NICs(), r.Claim.Status.ReservedFor
+	i := slices.IndexFunc(nics, func(c NIC) bool { return c.Device == r.Device.Name && c.Device != "" })
 	switch {
 	case r.Claim.Metadata.UID == "":
 		return nil, errors.New("the request has no claim: use DRANET 1.5 or later")

@@ -147,7 +147,7 @@ func TestOnlyTheKubeletsWordIsNoHearsay(t *testing.T) {
 		})
 		var got []string
 		for _, c := range holder.OfPod(&pod) {
-			got = append(got, fmt.Sprint(c.By.Interface, " ", c.Addr, " ", c.Hearsay))
+			got = append(got, fmt.Sprint(c.Holder.Interface, " ", c.Addr, " ", c.Unverified))
 		}
 		if got := strings.Join(got, ", "); got != test.want {
 			t.Errorf("%s: the claims are %q, want %q", name, got, test.want)
@@ -157,12 +157,12 @@ func TestOnlyTheKubeletsWordIsNoHearsay(t *testing.T) {
 
 func TestHearsayGoesLastUnlessARecordConfirmsIt(t *testing.T) {
 	var table holder.Table
-	table.Add(claimOf("a", holder.Claim{Hearsay: true, Told: true}), claimOf("b", holder.Claim{Over: true, Version: "9"}))
-	if got, _ := table.Holder(addr); got.By.Pod != "b" {
+	table.Add(claimOf("a", holder.Evidence{Unverified: true, InStatus: true}), claimOf("b", holder.Evidence{PodEnded: true, Version: "9"}))
+	if got, _ := table.Holder(addr); got.Holder.Pod != "b" {
 		t.Errorf("%s has the address by its annotation", &got)
 	}
-	table.Add(claimOf("a", holder.Claim{Version: "1"}))
-	if got, _ := table.Holder(addr); got.By.Pod != "a" || got.Hearsay {
+	table.Add(claimOf("a", holder.Evidence{Version: "1"}))
+	if got, _ := table.Holder(addr); got.Holder.Pod != "a" || got.Unverified {
 		t.Errorf("with an endpoint of a, the holder is %+v", got)
 	}
 }

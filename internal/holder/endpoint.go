@@ -18,8 +18,8 @@ type Endpoint struct {
 	metav1.TypeMeta
 	metav1.ObjectMeta
 	// Record is the endpoint, the zero value if Err is set.
-	Record lease.Endpoint
-	Claims []Claim
+	Record   lease.Endpoint
+	Evidence []Evidence
 	// Err is why the endpoint is invalid. It has no effect then.
 	Err error
 }
@@ -31,7 +31,7 @@ func NewEndpoint(stored *v2beta1.SpiderEndpoint) *Endpoint {
 	plain := *stored
 	plain.DeletionTimestamp = nil
 	if e.Record, e.Err = cluster.FromSpiderEndpoint(&plain); e.Err == nil {
-		e.Claims = OfEndpoint(&e.Record)
+		e.Evidence = OfEndpoint(&e.Record)
 	}
 	return e
 }
@@ -50,7 +50,7 @@ func (e *Endpoint) Has(ifname string, addr netip.Addr) bool {
 
 // Pools returns the pools of the endpoint's addresses.
 func (e *Endpoint) Pools() (pools []string) {
-	for _, c := range e.Claims {
+	for _, c := range e.Evidence {
 		if c.Pool != "" && !slices.Contains(pools, c.Pool) {
 			pools = append(pools, c.Pool)
 		}

@@ -15,17 +15,17 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// Journal rebuilds the journal of a node that has lost it, from the status and the endpoints of the
+// JournalRebuilder rebuilds the journal of a node that has lost it, from the status and the endpoints of the
 // node's pods. Both keep naming an address after it was released, so several pods may claim one address.
-type Journal struct {
+type JournalRebuilder struct {
 	// Node is the node, and Blocks are those in which it leases.
 	Node   lease.Node
 	Blocks []lease.Block
 	// DetailOf returns the detail of an address by the pool that has it, nil for none.
 	DetailOf func(netip.Addr) json.RawMessage
-	// Open is [IsOpen] by the node's caches. If it is nil, all addresses are open.
-	Open func(namespace string, addr netip.Addr) bool
-	Now  time.Time
+	// IsOpen is [IsOpen] by the node's caches. If it is nil, all addresses are open.
+	IsOpen func(namespace string, addr netip.Addr) bool
+	Now    time.Time
 
 	found []candidate
 }
@@ -33,7 +33,7 @@ type Journal struct {
 // candidate is the entry of an address that a pod has according to its status or its endpoint.
 type candidate struct {
 	entry lease.Entry
-	claim Claim
+	claim Evidence
 	// told is set if the pod's status names the address, also one without a sandbox.
 	told bool
 	// plain is set if the address is in an endpoint that goes with its pod.
@@ -42,7 +42,7 @@ type candidate struct {
 
 // Add adds the addresses of a pod. e is the endpoint of its identity, which may be that of an earlier pod
 // of the name.
-func (j *Journal) Add(pod *corev1.Pod, id identity.Identity, e *lease.Endpoint) {
+func (j *JournalRebuilder) Add(pod *corev1.Pod, id identity.Identity, e *lease.Endpoint) {
 	of := j.candidates(pod, id, e)
 	for i := range of {
 		of[i].followPin(pod, j.Blocks)
@@ -54,12 +54,12 @@ func (j *Journal) Add(pod *corev1.Pod, id identity.Identity, e *lease.Endpoint) 
 
 // Contested returns the claims on addresses that several pods claim. Whether a pod is over may be
 // set in them. A pod that is the only one keeps the address even if it has ended: its sandbox may exist.
-func (j *Journal) Contested() iter.Seq[*Claim] {
+func (j *JournalRebuilder) Contested() iter.Seq[*Evidence] {
 	count := map[netip.Addr]int{}
 	for _, c := range j.found {
 		count[c.entry.Addr]++
 	}
-	return func(yield func(*Claim) bool) {
+	return func(yield func(*Evidence) bool) {
 		for i := range j.found {
 			if c := &j.found[i]; count[c.entry.Addr] > 1 && !yield(&c.claim) {
 				return
@@ -69,7 +69,7 @@ func (j *Journal) Contested() iter.Seq[*Claim] {
 }
 
 // Entries returns the entry of each address in use: that of the best claim.
-func (j *Journal) Entries() (entries []lease.Entry) {
+func (j *JournalRebuilder) Entries() (entries []lease.Entry) {
 	slices.SortStableFunc(j.found, func(x, y candidate) int {
 		return cmp.Or(x.entry.Addr.Compare(y.entry.Addr), Compare(x.claim, y.claim))
 	})
@@ -82,26 +82,26 @@ func (j *Journal) Entries() (entries []lease.Entry) {
 }
 
 // leases reports whether the node leases an address in one of the blocks.
-func (j *Journal) leases(addr netip.Addr) bool {
+func (j *JournalRebuilder) leases(addr netip.Addr) bool {
 	return slices.ContainsFunc(j.Blocks, func(b lease.Block) bool {
 		return b.Prefix().Contains(addr) && b.LeasedTo(j.Node.UID).Has(lease.Offset(addr))
 	})
 }
 
 // candidates returns the addresses that a pod has by its endpoint and by its status.
-func (j *Journal) candidates(pod *corev1.Pod, id identity.Identity, e *lease.Endpoint) (all []candidate) {
+func (j *JournalRebuilder) candidates(pod *corev1.Pod, id identity.Identity, e *lease.Endpoint) (all []candidate) {
 	status := cluster.Told(pod)
 	_, noSandbox := cluster.WithoutSandbox(pod) // the status names the addresses of the last one
 	add := func(ifname string, addr netip.Addr, detail json.RawMessage, told, plain bool, version string) {
 		c := candidate{entry: EntryOf(pod, id, ifname, addr, j.Now), told: told, plain: plain}
 		c.entry.Detail = detail
 		hearsay := version == "" && !IsReported(pod, addr)
-		if hearsay && (identity.IsMirror(pod) && !cluster.HadSandbox(pod) || !lease.IsInterface(ifname) || j.Open != nil && !j.Open(pod.Namespace, addr)) {
+		if hearsay && (identity.IsMirror(pod) && !cluster.HadSandbox(pod) || !lease.IsInterface(ifname) || j.IsOpen != nil && !j.IsOpen(pod.Namespace, addr)) {
 			return
 		}
-		c.claim = Claim{
-			Addr: addr, By: lease.Identity{Namespace: pod.Namespace, Pod: pod.Name}, PodUID: string(pod.UID),
-			Told: told && !noSandbox, Hearsay: hearsay, Version: version,
+		c.claim = Evidence{
+			Addr: addr, Holder: lease.Identity{Namespace: pod.Namespace, Pod: pod.Name}, PodUID: string(pod.UID),
+			InStatus: told && !noSandbox, Unverified: hearsay, Version: version,
 		}
 		all = append(all, c)
 	}
@@ -135,8 +135,8 @@ func chooseDetails(ofPod []candidate) {
 			continue
 		}
 		for j := range ofPod {
-			e, told := &ofPod[j].entry, ofPod[j].claim.Told
-			worse := better.claim.Told && !told || better.claim.Told == told && i < j
+			e, told := &ofPod[j].entry, ofPod[j].claim.InStatus
+			worse := better.claim.InStatus && !told || better.claim.InStatus == told && i < j
 			if worse && e.Owner == better.entry.Owner && e.Addr.Is4() == better.entry.Addr.Is4() {
 				e.Detail = nil
 			}

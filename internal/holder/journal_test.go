@@ -16,13 +16,13 @@ import (
 )
 
 // anyJournal returns a Journal in which each address is one of a pool.
-func anyJournal() *Journal {
-	return &Journal{DetailOf: func(netip.Addr) json.RawMessage { return json.RawMessage(`{}`) }, Now: time.Unix(1000, 0)}
+func anyJournal() *JournalRebuilder {
+	return &JournalRebuilder{DetailOf: func(netip.Addr) json.RawMessage { return json.RawMessage(`{}`) }, Now: time.Unix(1000, 0)}
 }
 
 func TestOfTwoAddressesOfALostJournalThePodGoesOnWithItsStatus(t *testing.T) {
 	tell := func(ifname, addr string, status, detail bool) candidate {
-		r := candidate{entry: lease.Entry{Addr: netip.MustParseAddr(addr), Owner: lease.Owner{PodUID: "u", Interface: ifname}}, claim: Claim{Told: status}}
+		r := candidate{entry: lease.Entry{Addr: netip.MustParseAddr(addr), Owner: lease.Owner{PodUID: "u", Interface: ifname}}, claim: Evidence{InStatus: status}}
 		if detail {
 			r.entry.Detail = json.RawMessage(`{}`)
 		}
@@ -75,7 +75,7 @@ func TestAddressOfALostJournalIsOnTheInterfaceThatTheStatusTells(t *testing.T) {
 	if want := []string{"eth0 10.0.0.1", "net1 10.0.0.2"}; !slices.Equal(got, want) {
 		t.Errorf("the pod goes on with %v, want %v", got, want)
 	}
-	if kept := (&Journal{found: told}).Entries()[1]; kept.Addr != netip.MustParseAddr("10.0.0.2") || kept.Owner.Interface != "net1" {
+	if kept := (&JournalRebuilder{found: told}).Entries()[1]; kept.Addr != netip.MustParseAddr("10.0.0.2") || kept.Owner.Interface != "net1" {
 		t.Errorf("%s is kept for %s, want 10.0.0.2 for net1", kept.Addr, kept.Owner.Interface)
 	}
 }
@@ -113,9 +113,9 @@ func TestOfTwoPodsOfALostJournalTheOneThatLostItsSandboxGivesWay(t *testing.T) {
 		"it has lost it":                    {true, false, "second"},
 		"it has lost it, the other says so": {true, true, "second"},
 	} {
-		j := Journal{found: []candidate{
-			{entry: lease.Entry{Addr: netip.MustParseAddr(addr), Pod: "first"}, claim: Claim{Told: !test.last, Version: "9"}},
-			{entry: lease.Entry{Addr: netip.MustParseAddr(addr), Pod: "second"}, claim: Claim{Told: test.status, Version: "10"}},
+		j := JournalRebuilder{found: []candidate{
+			{entry: lease.Entry{Addr: netip.MustParseAddr(addr), Pod: "first"}, claim: Evidence{InStatus: !test.last, Version: "9"}},
+			{entry: lease.Entry{Addr: netip.MustParseAddr(addr), Pod: "second"}, claim: Evidence{InStatus: test.status, Version: "10"}},
 		}}
 		if got := j.Entries(); len(got) != 1 || got[0].Pod != test.want {
 			t.Errorf("%s: the entries are %+v, want one of the %s", name, got, test.want)

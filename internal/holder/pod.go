@@ -23,8 +23,8 @@ type Pod struct {
 	Reported int
 	// IPAMClaims are the names of the claims that it refers to.
 	IPAMClaims []string
-	// Sandbox is false if the pod needs another sandbox. Its status has the addresses of the last one.
-	Sandbox bool
+	// HasSandbox is false if the pod needs another sandbox. Its status has the addresses of the last one.
+	HasSandbox bool
 }
 
 // PodOf returns a pod, ok only if it may have addresses of its own. The pod's owner can write the annotation
@@ -35,7 +35,7 @@ func PodOf(p *corev1.Pod) (of Pod, ok bool) {
 		return Pod{}, false
 	}
 	_, without := cluster.WithoutSandbox(p)
-	of = Pod{Namespace: p.Namespace, Name: p.Name, UID: string(p.UID), Node: p.Spec.NodeName, Sandbox: !without}
+	of = Pod{Namespace: p.Namespace, Name: p.Name, UID: string(p.UID), Node: p.Spec.NodeName, HasSandbox: !without}
 	of.IPAMClaims = slices.Collect(maps.Values(selection.IPAMClaims(p)))
 	interfaces, err := selection.Interfaces(p)
 	if err != nil {
@@ -80,34 +80,34 @@ func Interfaces(p *corev1.Pod) []string {
 		interfaces = append(interfaces, s.Interface)
 	}
 	if len(p.Spec.ResourceClaims) > 0 {
-		interfaces = append(interfaces, dranet.CardPrefix)
+		interfaces = append(interfaces, dranet.NICPrefix)
 	}
 	return interfaces
 }
 
-// Lacks reports whether a pod with these [Interfaces] never asks for an interface. One with ResourceClaims may
+// LacksInterface reports whether a pod with these [Interfaces] never asks for an interface. One with ResourceClaims may
 // have any card.
-func Lacks(interfaces []string, ifname string) bool {
-	if dranet.IsCard(ifname) {
-		ifname = dranet.CardPrefix
+func LacksInterface(interfaces []string, ifname string) bool {
+	if dranet.IsNIC(ifname) {
+		ifname = dranet.NICPrefix
 	}
 	return len(interfaces) > 0 && !slices.Contains(interfaces, ifname)
 }
 
-// Claim returns the claim of the pod on an address, without any evidence.
-func (p *Pod) Claim(a lease.EndpointAddress) Claim {
-	return Claim{
+// Evidence returns the claim of the pod on an address, without any evidence.
+func (p *Pod) Evidence(a lease.EndpointAddress) Evidence {
+	return Evidence{
 		Addr: a.Addr, PodUID: p.UID, Node: p.Node,
-		By: lease.Identity{Namespace: p.Namespace, Pod: p.Name, Interface: a.Interface, Kind: lease.KindPod},
+		Holder: lease.Identity{Namespace: p.Namespace, Pod: p.Name, Interface: a.Interface, Kind: lease.KindPod},
 	}
 }
 
 // OfPod returns the claims by the status of a pod.
-func OfPod(p *Pod) []Claim {
-	all := make([]Claim, 0, len(p.Addresses))
+func OfPod(p *Pod) []Evidence {
+	all := make([]Evidence, 0, len(p.Addresses))
 	for i, a := range p.Addresses {
-		c := p.Claim(a)
-		c.Told, c.Hearsay = p.Sandbox, i >= p.Reported
+		c := p.Evidence(a)
+		c.InStatus, c.Unverified = p.HasSandbox, i >= p.Reported
 		all = append(all, c)
 	}
 	return all

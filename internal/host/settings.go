@@ -28,9 +28,9 @@ type Finding struct {
 	Message string
 }
 
-// Look returns the node's kernel settings that can make pods lose packets. proc is the directory /proc, and
+// CheckSettings returns the node's kernel settings that can make pods lose packets. proc is the directory /proc, and
 // underlay reports whether a subnet belongs to a pool.
-func Look(proc fs.FS, interfaces []Interface, underlay func(netip.Prefix) bool) []Finding {
+func CheckSettings(proc fs.FS, interfaces []Interface, underlay func(netip.Prefix) bool) []Finding {
 	found := append(checkNeighbourTables(proc), checkForwarding(proc)...)
 	if f, ok := checkRPFilter(proc, interfaces, underlay); ok {
 		found = append(found, f)

@@ -37,10 +37,10 @@ func stableOwnerOf(pod *corev1.Pod) (end lease.Reference, reason string) {
 	return lease.Reference{APIVersion: owner.APIVersion, Kind: owner.Kind, Name: owner.Name, UID: string(owner.UID)}, ""
 }
 
-// NotKept returns why a pod does not keep its addresses although [KeepAnnotation] asks for that, or an empty
+// WhyNotKept returns why a pod does not keep its addresses although [KeepAnnotation] asks for that, or an empty
 // string. The pods of Jobs get no reason: operators copy the annotation to their Jobs too, which is not a
 // mistake.
-func (r Rules) NotKept(pod *corev1.Pod) string {
+func (r Rules) WhyNotKept(pod *corev1.Pod) string {
 	switch pod.Annotations[KeepAnnotation] {
 	case "", "false":
 		return ""

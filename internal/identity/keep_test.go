@@ -42,7 +42,7 @@ func TestAnnotationKeepsTheAddressesOfANameThatStays(t *testing.T) {
 		if id.Sticky != c.sticky {
 			t.Errorf("%s: %+v, want it sticky: %t", c.claim, id, c.sticky)
 		}
-		if reason := c.rules.NotKept(c.pod); c.reason == "" && reason != "" || !strings.Contains(reason, c.reason) {
+		if reason := c.rules.WhyNotKept(c.pod); c.reason == "" && reason != "" || !strings.Contains(reason, c.reason) {
 			t.Errorf("%s: the reason is %q, want %q", c.claim, reason, c.reason)
 		}
 	}
@@ -72,7 +72,7 @@ func TestGeneratedNameKeepsNothing(t *testing.T) {
 	} {
 		pod := kept(owned("apps/v1", "ReplicaSet", "web", nil), "true", c.generateName)
 		pod.Name = c.name
-		got := strings.Contains(rules.NotKept(pod), "generated")
+		got := strings.Contains(rules.WhyNotKept(pod), "generated")
 		if got != c.want || rules.Of(pod).Sticky == c.want {
 			t.Errorf("%s from %s is generated: %t, want %t", c.name, c.generateName, got, c.want)
 		}

@@ -72,10 +72,10 @@ func (k Kinds) findKind(apiVersion, kind string) (Kind, bool) {
 	return Kind{}, false
 }
 
-// Counting returns the kind of an owner, and whether owners of that kind state their pods by a replica count
+// ListingKind returns the kind of an owner, and whether owners of that kind state their pods by a replica count
 // or a list of names. Kubernetes' StatefulSet is always such a kind, because [KeepAnnotation] may be set on
 // its pods.
-func (r Rules) Counting(owner lease.Reference) (Kind, bool) {
+func (r Rules) ListingKind(owner lease.Reference) (Kind, bool) {
 	ofKubernetes := Kind{APIVersion: appsv1.SchemeGroupVersion.String(), Kind: "StatefulSet", Resource: "statefulsets", Replicas: ".spec.replicas"}
 	kind, ok := append(Kinds{ofKubernetes}, r.Kinds...).findKind(owner.APIVersion, owner.Kind)
 	return kind, ok && kind.listsPods()

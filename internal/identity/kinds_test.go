@@ -80,7 +80,7 @@ func TestKindIsFoundWhateverItsVersion(t *testing.T) {
 		if got := rules.Of(owned(c.apiVersion, c.kind, "web", nil)).Sticky; got != c.sticky {
 			t.Errorf("a pod of %s %s keeps its address: %t, want %t", c.apiVersion, c.kind, got, c.sticky)
 		}
-		if _, got := rules.Counting(lease.Reference{APIVersion: c.apiVersion, Kind: c.kind}); got != c.counts {
+		if _, got := rules.ListingKind(lease.Reference{APIVersion: c.apiVersion, Kind: c.kind}); got != c.counts {
 			t.Errorf("%s %s says which pods it has: %t, want %t", c.apiVersion, c.kind, got, c.counts)
 		}
 	}

@@ -85,9 +85,9 @@ func (m *Cluster) reset(elected bool) {
 // Fenced counts addresses whose lease ended because their node is gone.
 func (m *Cluster) Fenced(n int) { m.fencedAddresses.Add(float64(n)) }
 
-// Unwanted counts released addresses that had been kept for a pod which its StatefulSet or other owner no
+// CountUnwanted counts released addresses that had been kept for a pod which its StatefulSet or other owner no
 // longer needs.
-func (m *Cluster) Unwanted(n int) { m.unwantedAddresses.Add(float64(n)) }
+func (m *Cluster) CountUnwanted(n int) { m.unwantedAddresses.Add(float64(n)) }
 
 // Set stores the address counts of a pool. It does nothing unless this controller is the leader.
 func (m *Cluster) Set(pool string, p Pool) {

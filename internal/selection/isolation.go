@@ -17,7 +17,7 @@ func (in *Input) CheckNetwork(shared string) error {
 	if in.Interface == firstInterface {
 		key = defaultNetworkAnnotation
 	}
-	if shared == "" || dranet.IsCard(in.Interface) || in.Pod.Annotations[key] == "" {
+	if shared == "" || dranet.IsNIC(in.Interface) || in.Pod.Annotations[key] == "" {
 		// Without the annotation, the interface is in the cluster's default network.
 		return nil
 	}

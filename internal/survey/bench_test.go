@@ -53,7 +53,7 @@ func BenchmarkSurvey(b *testing.B) {
 				pool := &v2beta1.SpiderIPPool{
 					ObjectMeta: metav1.ObjectMeta{Name: fmt.Sprint(name, i)}, Spec: v2beta1.IPPoolSpec{Subnet: "10.6.0.0/15", IPs: v2beta1.Ranges{ips}},
 				}
-				if err := s.Pool(b.Context(), pool, time.Now()); err != nil {
+				if err := s.SurveyPool(b.Context(), pool, time.Now()); err != nil {
 					b.Fatal(err)
 				}
 			}

@@ -44,7 +44,7 @@ func newSurvey(began time.Time, pods []holder.Pod, endpoints []lease.Endpoint, r
 		_, exists := s.podsByUID[e.PodUID]
 		e.Sticky = keepsAddresses(&e, rules)
 		for _, evidence := range holder.OfEndpoint(&e) {
-			if evidence.Over = !exists; exists || e.Sticky {
+			if evidence.PodEnded = !exists; exists || e.Sticky {
 				s.evidence.Add(evidence)
 			}
 		}
@@ -79,11 +79,11 @@ type accessCheck = func(ctx context.Context, namespace string, addr netip.Addr) 
 // that another IPAM has left in the pool's status. They count if their pod exists: the pod may be starting,
 // so that its own status does not show the address yet.
 func (s *Survey) holdersInPool(ctx context.Context, pool *netipx.IPSet, foreign map[netip.Addr]v2beta1.Allocation,
-	isOpen accessCheck) (map[netip.Addr]holder.Claim, error) {
-	found := map[netip.Addr]holder.Claim{}
+	isOpen accessCheck) (map[netip.Addr]holder.Evidence, error) {
+	found := map[netip.Addr]holder.Evidence{}
 	for addr, a := range foreign {
 		if p, exists := s.podsByUID[a.PodUID]; exists && pool.Contains(addr) {
-			found[addr] = p.Claim(lease.EndpointAddress{Interface: cluster.FirstInterface, Addr: addr})
+			found[addr] = p.Evidence(lease.EndpointAddress{Interface: cluster.FirstInterface, Addr: addr})
 		}
 	}
 	for addr := range s.evidence.Holders() {
@@ -95,7 +95,7 @@ func (s *Survey) holdersInPool(ctx context.Context, pool *netipx.IPSet, foreign 
 			return nil, err
 		}
 		allocated, known := found[addr]
-		allocationWins := known && evidence.Hearsay && evidence.PodUID != allocated.PodUID
+		allocationWins := known && evidence.Unverified && evidence.PodUID != allocated.PodUID
 		if ok && !allocationWins {
 			found[addr] = evidence
 		}
@@ -106,10 +106,10 @@ func (s *Survey) holdersInPool(ctx context.Context, pool *netipx.IPSet, foreign 
 // findHolder returns the strongest evidence for an address; ok is false if there is none. A tenant-written
 // annotation counts only if the pod's namespace may use the address. If several pods have equally strong
 // evidence, the result has the interface [SeveralPods].
-func (s *Survey) findHolder(ctx context.Context, addr netip.Addr, isOpen accessCheck) (first holder.Claim, ok bool, err error) {
-	for _, evidence := range s.evidence.Of(addr) {
-		if evidence.Hearsay {
-			open, err := isOpen(ctx, evidence.By.Namespace, addr)
+func (s *Survey) findHolder(ctx context.Context, addr netip.Addr, isOpen accessCheck) (first holder.Evidence, ok bool, err error) {
+	for _, evidence := range s.evidence.Ranked(addr) {
+		if evidence.Unverified {
+			open, err := isOpen(ctx, evidence.Holder.Namespace, addr)
 			if err != nil {
 				return first, false, err
 			}
@@ -117,11 +117,11 @@ func (s *Survey) findHolder(ctx context.Context, addr netip.Addr, isOpen accessC
 				continue
 			}
 		}
-		reported := evidence.Hearsay || evidence.Told // The pod's annotation or status lists the address.
+		reported := evidence.Unverified || evidence.InStatus // The pod's annotation or status lists the address.
 		if !ok {
 			first, ok = evidence, true
-		} else if !first.By.Lasts() && first.Hearsay == evidence.Hearsay && reported {
-			first.By.Interface = SeveralPods
+		} else if !first.Holder.Lasts() && first.Unverified == evidence.Unverified && reported {
+			first.Holder.Interface = SeveralPods
 		}
 	}
 	return first, ok, nil

@@ -56,9 +56,9 @@ func endpoint(pod, ownerKind, addr string) lease.Endpoint {
 }
 
 // text is the holders as a list of address, kind, pod and interface.
-func text(holders map[netip.Addr]holder.Claim) (lines []string) {
+func text(holders map[netip.Addr]holder.Evidence) (lines []string) {
 	for _, addr := range slices.SortedFunc(maps.Keys(holders), netip.Addr.Compare) {
-		id := holders[addr].By
+		id := holders[addr].Holder
 		lines = append(lines, strings.Join(strings.Fields(fmt.Sprintln(addr, id.Kind, id.Pod, id.Interface)), " "))
 	}
 	return lines
@@ -146,10 +146,10 @@ func TestAddressesThatAnAgentHasAssignedAreNotPinned(t *testing.T) {
 		t.Fatal(err)
 	}
 	b.Claim(lease.Node{Name: "a", UID: "1"}, 1<<1|1<<2)
-	holders := map[netip.Addr]holder.Claim{}
+	holders := map[netip.Addr]holder.Evidence{}
 	for i, node := range []string{"a", "b", "b"} {
 		p := holder.Pod{Namespace: "default", Name: fmt.Sprint("p", i+1), Node: node}
-		holders[b.Addr(i+1)] = p.Claim(lease.EndpointAddress{Interface: "eth0", Addr: b.Addr(i + 1)})
+		holders[b.Addr(i+1)] = p.Evidence(lease.EndpointAddress{Interface: "eth0", Addr: b.Addr(i + 1)})
 	}
 	onNode := b.Clone()
 	addrs := slices.Collect(maps.Keys(holders))

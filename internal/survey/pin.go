@@ -22,7 +22,7 @@ const maxParallelWrites = 8
 
 // pinner pins addresses to their holders, so that no node leases them.
 type pinner struct {
-	holders map[netip.Addr]holder.Claim
+	holders map[netip.Addr]holder.Evidence
 	// pods holds the surveyed pods by UID.
 	pods map[string]holder.Pod
 	// onNode is set in a node's agent, which may neither pin a leased address nor remove a pin.
@@ -62,11 +62,11 @@ func (p *pinner) pinInBlock(b *lease.Block, addrs []netip.Addr) (changed bool, e
 		if leased && leaveToLessee {
 			continue
 		}
-		if leased && h.By.Kind == "" {
+		if leased && h.Holder.Kind == "" {
 			// The lessee may have assigned the address to another pod, so the address is pinned to this
 			// single pod only. A pin of its identity would let the next pod of the same name take the lease
 			// over.
-			h.By.Kind = lease.KindPod
+			h.Holder.Kind = lease.KindPod
 		}
 		if old, pinned := b.PinAt(addr); pinned && p.shouldReplacePin(&h, old.Identity) {
 			if p.onNode {
@@ -82,33 +82,33 @@ func (p *pinner) pinInBlock(b *lease.Block, addrs []netip.Addr) (changed bool, e
 
 // shouldReplacePin reports whether the holder h, which uses an address, replaces the existing pin of a pod or
 // an IPAMClaim that only waits for the address.
-func (p *pinner) shouldReplacePin(h *holder.Claim, pinned lease.Identity) bool {
+func (p *pinner) shouldReplacePin(h *holder.Evidence, pinned lease.Identity) bool {
 	switch {
 	case pinned.Kind != lease.KindPod || pinned.Interface == SeveralPods:
 		return false
 	case ipamclaim.IsHolder(pinned):
-		stopped := h.Over && h.By.Kind != "" // Only virtual machines have IPAMClaims; StatefulSets do not.
+		stopped := h.PodEnded && h.Holder.Kind != "" // Only virtual machines have IPAMClaims; StatefulSets do not.
 		mayOwnIPAMClaim := stopped || slices.Contains(p.pods[h.PodUID].IPAMClaims, pinned.Pod)
-		own := pinned.Namespace == h.By.Namespace && mayOwnIPAMClaim
-		return !own || h.By.Interface == SeveralPods
+		own := pinned.Namespace == h.Holder.Namespace && mayOwnIPAMClaim
+		return !own || h.Holder.Interface == SeveralPods
 	}
-	reportedByOtherPod := h.Told && !h.Hearsay && h.Name() != pinned.Namespace+"/"+pinned.Pod
-	return h.By.Interface == SeveralPods || reportedByOtherPod
+	reportedByOtherPod := h.InStatus && !h.Unverified && h.Name() != pinned.Namespace+"/"+pinned.Pod
+	return h.Holder.Interface == SeveralPods || reportedByOtherPod
 }
 
 // Pin pins an address to the holder that the evidence names, and reports whether it added the pin. If the
 // only evidence is a tenant-written annotation, the pin records the pod as its bearer, so that it no longer
 // depends on the annotation.
-func Pin(b *lease.Block, evidence *holder.Claim) bool {
-	held := b.Hold(evidence.Addr, evidence.By)
-	if held && evidence.Hearsay {
-		b.SetBearers(evidence.Addr, lease.BearersOf(lease.Bearer{Name: evidence.By.Pod, UID: evidence.PodUID}))
+func Pin(b *lease.Block, evidence *holder.Evidence) bool {
+	held := b.Hold(evidence.Addr, evidence.Holder)
+	if held && evidence.Unverified {
+		b.SetBearers(evidence.Addr, lease.BearersOf(lease.Bearer{Name: evidence.Holder.Pod, UID: evidence.PodUID}))
 	}
 	return held
 }
 
 // describeHolders returns a message with the number of addresses in use and their first few holders.
-func describeHolders(holders map[netip.Addr]holder.Claim) string {
+func describeHolders(holders map[netip.Addr]holder.Evidence) string {
 	const shown = 3
 	if len(holders) == 0 {
 		return "no pod had an address of this pool before its first use"
@@ -119,7 +119,7 @@ func describeHolders(holders map[netip.Addr]holder.Claim) string {
 			texts = append(texts, "and others")
 			break
 		}
-		id := holders[addr].By
+		id := holders[addr].Holder
 		texts = append(texts, fmt.Sprintf("%s by %s/%s", addr, id.Namespace, id.Pod))
 	}
 	return fmt.Sprintf("%d addresses were in use before the pool's first use: %s", len(holders), strings.Join(texts, ", "))

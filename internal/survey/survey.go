@@ -80,10 +80,10 @@ func (s *Surveyor) IsSurveyed(pool *v2beta1.SpiderIPPool) bool {
 	return ok
 }
 
-// Settled fetches the named pool by a quorum read, and reports whether it was ever surveyed, is missing, or
+// FetchIsSettled fetches the named pool by a quorum read, and reports whether it was ever surveyed, is missing, or
 // is being deleted. In these cases no survey will pin the pool's addresses any more, so an unpinned address
 // in an endpoint has no effect.
-func (s *Surveyor) Settled(ctx context.Context, pool string) (bool, error) {
+func (s *Surveyor) FetchIsSettled(ctx context.Context, pool string) (bool, error) {
 	stored, err := s.cluster.Kinds().IPPools().Get(ctx, pool, metav1.GetOptions{})
 	if apierrors.IsNotFound(err) {
 		return true, nil
@@ -94,7 +94,7 @@ func (s *Surveyor) Settled(ctx context.Context, pool string) (bool, error) {
 	return s.IsSettled(stored), nil
 }
 
-// IsSettled is like [Surveyor.Settled], for a pool that the caller has already fetched.
+// IsSettled is like [Surveyor.FetchIsSettled], for a pool that the caller has already fetched.
 func (s *Surveyor) IsSettled(pool *v2beta1.SpiderIPPool) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -119,9 +119,9 @@ func (s *Surveyor) Forget(pool string) {
 	delete(s.results, pool)
 }
 
-// Pool surveys a pool and pins the addresses that pods already use. seen is when the caller first saw the
+// SurveyPool surveys a pool and pins the addresses that pods already use. seen is when the caller first saw the
 // pool with its current addresses: a survey that began later is reused.
-func (s *Surveyor) Pool(ctx context.Context, pool *v2beta1.SpiderIPPool, seen time.Time) error {
+func (s *Surveyor) SurveyPool(ctx context.Context, pool *v2beta1.SpiderIPPool, seen time.Time) error {
 	addrs, err := pool.Spec.Addresses()
 	if err != nil {
 		return fmt.Errorf("pool %s: %w", pool.Name, err)
@@ -213,7 +213,7 @@ func ListPods(ctx context.Context, c *cluster.Client, namespace string) (pods []
 
 // NextPod returns the evidence of a remaining pod that uses an address which several pods shared, or nil if
 // no such pod is left.
-func NextPod(ctx context.Context, c *cluster.Client, addr netip.Addr) (*holder.Claim, error) {
+func NextPod(ctx context.Context, c *cluster.Client, addr netip.Addr) (*holder.Evidence, error) {
 	pods, err := ListPods(ctx, c, metav1.NamespaceAll)
 	if err != nil {
 		return nil, err

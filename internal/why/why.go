@@ -39,7 +39,7 @@ type Cluster struct {
 
 // PodResources holds the NICs in a pod's ResourceClaims, and the pod's IPAMClaims by interface name.
 type PodResources struct {
-	NICs       []dranet.Card
+	NICs       []dranet.NIC
 	IPAMClaims map[string]selection.IPAMClaim
 }
 

@@ -148,7 +148,7 @@ func (s *addProgress) allAddsDone() bool {
 // mayMoveToOtherInterface reports whether another interface of the pod may still request an address that was
 // replaced on its original interface.
 func (s *addProgress) mayMoveToOtherInterface(a *lease.EndpointAddress) bool {
-	if dranet.IsCard(a.Interface) {
+	if dranet.IsNIC(a.Interface) {
 		return false
 	}
 	awaitsGroupNetwork := s.mayLackGroupNetworks && a.Interface != cluster.FirstInterface && a.Parked()
@@ -165,11 +165,11 @@ func (s *addProgress) noLongerNeeds(a *lease.EndpointAddress) bool {
 		return false
 	case s.pod.Spec.HostNetwork:
 		return s.isRunning()
-	case dranet.IsCard(a.Interface):
+	case dranet.IsNIC(a.Interface):
 		return s.lacksNIC(a.Interface)
 	case s.mayLackGroupNetworks && a.Interface != cluster.FirstInterface:
 		return false
-	case holder.Lacks(s.interfaces, a.Interface):
+	case holder.LacksInterface(s.interfaces, a.Interface):
 		return s.allAddsDone()
 	case !s.isRunning():
 		return false
@@ -180,15 +180,15 @@ func (s *addProgress) noLongerNeeds(a *lease.EndpointAddress) bool {
 // lacksNIC reports whether the pod has no ResourceClaim for the NIC, or is running with other NICs only.
 func (s *addProgress) lacksNIC(ifname string) bool {
 	for other := range s.missingAddresses {
-		if dranet.IsCard(other) && s.isRunning() {
+		if dranet.IsNIC(other) && s.isRunning() {
 			return true
 		}
 	}
 	return !slices.ContainsFunc(s.pod.Spec.ResourceClaims, func(c corev1.PodResourceClaim) bool {
-		if dranet.MayBeOf(ifname, c.Name) {
+		if dranet.MayBeNICOf(ifname, c.Name) {
 			return true
 		}
-		return c.ResourceClaimName != nil && dranet.MayBeOf(ifname, *c.ResourceClaimName)
+		return c.ResourceClaimName != nil && dranet.MayBeNICOf(ifname, *c.ResourceClaimName)
 	})
 }
 

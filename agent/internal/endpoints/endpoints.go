@@ -208,7 +208,7 @@ func (w *Writer) Write(ctx context.Context, key string) error {
 // skipsEndpoint reports whether a pod without an identity gets no endpoint. A pod with DRANET NICs always
 // gets one, because its status does not list their addresses.
 func (w *Writer) skipsEndpoint(entries []lease.Entry) bool {
-	return w.StickyOnly && !slices.ContainsFunc(entries, func(e lease.Entry) bool { return dranet.IsCard(e.Owner.Interface) })
+	return w.StickyOnly && !slices.ContainsFunc(entries, func(e lease.Entry) bool { return dranet.IsNIC(e.Owner.Interface) })
 }
 
 // needsAdoption reports whether the pod got these addresses before it had an identity: a StatefulSet has

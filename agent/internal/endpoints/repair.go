@@ -168,7 +168,7 @@ func (w *Writer) restoreRetained(ctx context.Context, namespace, name string) er
 		return nil
 	}
 	old, err := w.View.Endpoint(ctx, namespace, name)
-	_, counted := w.Identities.Counting(old.EndsWith)
+	_, counted := w.Identities.ListingKind(old.EndsWith)
 	ownerUnwatched := retained[0].Kind != "" || counted
 	switch {
 	case err == nil && old.Node == w.Node.Name && w.View.storesNetworks() && addNetworks(&old, retained):

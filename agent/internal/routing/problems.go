@@ -78,7 +78,7 @@ func (n *Network) describeForeignRoutes(taken map[netip.Prefix]string) (problems
 		}
 		slices.Sort(pools)
 		problems = append(problems, fmt.Sprintf("this node has the route %s, where pool %s has addresses too, and Holdfast leaves them to it. "+
-			"Unless it leads to the pods of other nodes, remove it or use another subnet for the pool", route, holder.Few(pools, maxNamesInEvent)))
+			"Unless it leads to the pods of other nodes, remove it or use another subnet for the pool", route, holder.Abbreviate(pools, maxNamesInEvent)))
 	}
 	slices.Sort(problems)
 	return problems
@@ -99,7 +99,7 @@ func describeSegmentSplit(others map[netip.Addr]string, addrs []netip.Addr) []st
 	}
 	slices.Sort(names)
 	return []string{fmt.Sprintf("this node is in another L2 segment than node %s, so packets to pods there go to the gateway. "+
-		"Announce the routes of protocol 73 to the gateway, or use a pod network that spans both segments", holder.Few(names, maxNamesInEvent))}
+		"Announce the routes of protocol 73 to the gateway, or use a pod network that spans both segments", holder.Abbreviate(names, maxNamesInEvent))}
 }
 
 // describeUnreachableNode returns a message if other nodes cannot reach a node's pods in one IP family: the

@@ -140,7 +140,7 @@ func (h *Handler) validateStaticAddresses(ctx context.Context, q *admissionv1.Ad
 	if err != nil {
 		return verdict{}, err
 	}
-	staying, leaving := h.reader.partitionHolders(ctx, holders, func(c *holder.Claim) bool { return c.Unknown == "" && !isSameWorkload(c, q, pod) })
+	staying, leaving := h.reader.partitionHolders(ctx, holders, func(c *holder.Evidence) bool { return c.Unknown == "" && !isSameWorkload(c, q, pod) })
 	var v verdict
 	for _, addr := range slices.SortedFunc(maps.Keys(staying), netip.Addr.Compare) {
 		user := staying[addr]
@@ -177,14 +177,14 @@ func (r apiReader) dropOverriddenByIPAMClaims(ctx context.Context, namespace str
 
 // isSameWorkload reports whether an address holder belongs to the object in the request: it is the same pod,
 // that pod's virtual machine, or a pod of the same StatefulSet.
-func isSameWorkload(holder *holder.Claim, q *admissionv1.AdmissionRequest, pod *corev1.Pod) bool {
-	if holder.By.Namespace != q.Namespace {
+func isSameWorkload(holder *holder.Evidence, q *admissionv1.AdmissionRequest, pod *corev1.Pod) bool {
+	if holder.Holder.Namespace != q.Namespace {
 		return false
 	}
-	if machine, ok := identity.MachineOf(pod); ok && holder.By.Kind == identity.KindMachine {
-		return holder.By.Pod == machine
+	if machine, ok := identity.MachineOf(pod); ok && holder.Holder.Kind == identity.KindMachine {
+		return holder.Holder.Pod == machine
 	}
-	set, _, ok := identity.SplitPodName(holder.By.Pod)
+	set, _, ok := identity.SplitPodName(holder.Holder.Pod)
 	inSameSet := ok && set == q.Name && q.Resource.Resource == "statefulsets"
-	return holder.By.Pod == q.Name || inSameSet
+	return holder.Holder.Pod == q.Name || inSameSet
 }

@@ -66,5 +66,5 @@ func describePoolUsers(users evidenceByAddr) string {
 	if len(pods) == 1 {
 		return "1 pod has addresses of the pool (" + pods[0] + ")"
 	}
-	return fmt.Sprintf("%d pods have addresses of the pool (%s)", len(pods), holder.Few(pods, maxListed))
+	return fmt.Sprintf("%d pods have addresses of the pool (%s)", len(pods), holder.Abbreviate(pods, maxListed))
 }

@@ -76,7 +76,9 @@ func truncateErrors(errs field.ErrorList) field.ErrorList {
 const maxListed = 3
 
 // formatRanges formats the first few ranges of a set for a message.
-func formatRanges(set *netipx.IPSet) string { return holder.Few(v2beta1.FormatRanges(set), maxListed) }
+func formatRanges(set *netipx.IPSet) string {
+	return holder.Abbreviate(v2beta1.FormatRanges(set), maxListed)
+}
 
 // isSingleAddress reports whether the set contains exactly one address.
 func isSingleAddress(set *netipx.IPSet) bool { return v2beta1.Count(set) == 1 }

@@ -32,14 +32,14 @@ const maxChecksAfterRejection = 16
 // addressHolder wraps the evidence for one holder of an address. releasing is set if the controller has
 // marked the address's pin for removal.
 type addressHolder struct {
-	holder.Claim
+	holder.Evidence
 	releasing bool
 }
 
 // partitionHolders divides addresses into those that a holder keeps and those that are about to be released.
 // The holders of each address are ordered by rank, and are examined up to the first holder for which relevant
 // returns false.
-func (r apiReader) partitionHolders(ctx context.Context, holders map[netip.Addr][]addressHolder, relevant func(*holder.Claim) bool) (staying, leaving evidenceByAddr) {
+func (r apiReader) partitionHolders(ctx context.Context, holders map[netip.Addr][]addressHolder, relevant func(*holder.Evidence) bool) (staying, leaving evidenceByAddr) {
 	staying, leaving = evidenceByAddr{}, evidenceByAddr{}
 	checker := holderChecker{apiReader: r, objects: map[string]fetchResult{}}
 	for _, addr := range slices.SortedFunc(maps.Keys(holders), netip.Addr.Compare) {
@@ -47,19 +47,19 @@ func (r apiReader) partitionHolders(ctx context.Context, holders map[netip.Addr]
 			checker.checkedSinceRejection++
 		}
 		for _, h := range holders[addr] {
-			if !relevant(&h.Claim) {
+			if !relevant(&h.Evidence) {
 				break
 			}
 			leaves := h.releasing
 			if !leaves && checker.checkedSinceRejection <= maxChecksAfterRejection {
-				leaves = checker.isLeaving(ctx, &h.Claim)
+				leaves = checker.isLeaving(ctx, &h.Evidence)
 			}
 			if !leaves {
-				staying[addr] = h.Claim
+				staying[addr] = h.Evidence
 				delete(leaving, addr)
 				break
 			}
-			leaving[addr] = h.Claim
+			leaving[addr] = h.Evidence
 		}
 	}
 	return staying, leaving
@@ -117,18 +117,18 @@ func (apiReader) fetchInto(ctx context.Context, request *rest.Request, into any)
 
 // isLeaving reports whether a holder will lose its address without further action by a user. It returns false
 // if an object that the answer depends on cannot be read.
-func (checker *holderChecker) isLeaving(ctx context.Context, c *holder.Claim) bool {
+func (checker *holderChecker) isLeaving(ctx context.Context, c *holder.Evidence) bool {
 	var ends bool
 	switch {
 	case c.Unknown != "":
 		return false
-	case c.By.Kind == lease.KindPod:
-		pod, known := fetchOnce[corev1.Pod](ctx, checker, "/api/v1", "pods", c.By.Namespace, c.By.Pod)
+	case c.Holder.Kind == lease.KindPod:
+		pod, known := fetchOnce[corev1.Pod](ctx, checker, "/api/v1", "pods", c.Holder.Namespace, c.Holder.Pod)
 		gone := pod == nil || identity.UID(pod) != c.PodUID || !cluster.GoesOn(pod)
 		ends = known && gone
-	case c.By.Kind == identity.KindMachine:
+	case c.Holder.Kind == identity.KindMachine:
 		ends = checker.isMachineDeleted(ctx, c)
-	case c.By.Kind == "":
+	case c.Holder.Kind == "":
 		ends = checker.isPodNameLeaving(ctx, c)
 	default: // The holder is a node, an external host, or a kind from a later release.
 		return false
@@ -136,15 +136,15 @@ func (checker *holderChecker) isLeaving(ctx context.Context, c *holder.Claim) bo
 	if ends {
 		return true
 	}
-	namespace, _ := fetchOnce[metav1.PartialObjectMetadata](ctx, checker, "/api/v1", "namespaces", "", c.By.Namespace)
+	namespace, _ := fetchOnce[metav1.PartialObjectMetadata](ctx, checker, "/api/v1", "namespaces", "", c.Holder.Namespace)
 	return namespace != nil && namespace.DeletionTimestamp != nil
 }
 
 // isMachineDeleted reports whether a virtual machine and its instance are both gone or being deleted.
-func (checker *holderChecker) isMachineDeleted(ctx context.Context, c *holder.Claim) bool {
+func (checker *holderChecker) isMachineDeleted(ctx context.Context, c *holder.Evidence) bool {
 	for _, resource := range []string{"virtualmachines", "virtualmachineinstances"} {
 		const api = "/apis/" + identity.KubeVirtGroup + "/v1"
-		object, known := fetchOnce[metav1.PartialObjectMetadata](ctx, checker, api, resource, c.By.Namespace, c.By.Pod)
+		object, known := fetchOnce[metav1.PartialObjectMetadata](ctx, checker, api, resource, c.Holder.Namespace, c.Holder.Pod)
 		alive := object != nil && object.DeletionTimestamp == nil
 		if !known || alive {
 			return false
@@ -155,12 +155,12 @@ func (checker *holderChecker) isMachineDeleted(ctx context.Context, c *holder.Cl
 
 // isPodNameLeaving reports whether an address that is pinned to a pod name is about to be released, because
 // it is neither wanted nor retained any more.
-func (checker *holderChecker) isPodNameLeaving(ctx context.Context, c *holder.Claim) bool {
+func (checker *holderChecker) isPodNameLeaving(ctx context.Context, c *holder.Evidence) bool {
 	var set *appsv1.StatefulSet
-	name, ordinal, ordered := identity.SplitPodName(c.By.Pod)
+	name, ordinal, ordered := identity.SplitPodName(c.Holder.Pod)
 	if ordered {
 		var known bool
-		if set, known = fetchOnce[appsv1.StatefulSet](ctx, checker, "/apis/apps/v1", "statefulsets", c.By.Namespace, name); !known {
+		if set, known = fetchOnce[appsv1.StatefulSet](ctx, checker, "/apis/apps/v1", "statefulsets", c.Holder.Namespace, name); !known {
 			return false
 		}
 	}
@@ -168,7 +168,7 @@ func (checker *holderChecker) isPodNameLeaving(ctx context.Context, c *holder.Cl
 	if wanted && !changesStaticAddress(set, ordinal, c) {
 		return false
 	}
-	pod, known := fetchOnce[corev1.Pod](ctx, checker, "/api/v1", "pods", c.By.Namespace, c.By.Pod)
+	pod, known := fetchOnce[corev1.Pod](ctx, checker, "/api/v1", "pods", c.Holder.Namespace, c.Holder.Pod)
 	if !known {
 		return false
 	}
@@ -184,10 +184,10 @@ func (checker *holderChecker) isPodNameLeaving(ctx context.Context, c *holder.Cl
 
 // changesStaticAddress reports whether the next pod with this ordinal will request a different static address
 // than the address in the evidence.
-func changesStaticAddress(set *appsv1.StatefulSet, ordinal int32, c *holder.Claim) bool {
+func changesStaticAddress(set *appsv1.StatefulSet, ordinal int32, c *holder.Evidence) bool {
 	asked, _ := selectStaticAddresses(set.Spec.Template.Annotations, &set.Spec.Template.Spec, func(i, _ int) bool { return i == int(ordinal) })
 	for addr, ifname := range asked {
-		if ifname == c.By.Interface && addr.Is4() == c.Addr.Is4() {
+		if ifname == c.Holder.Interface && addr.Is4() == c.Addr.Is4() {
 			return addr != c.Addr
 		}
 	}
@@ -211,9 +211,9 @@ func isDeletedWithSet(pod *corev1.Pod, set *appsv1.StatefulSet) bool {
 
 // isRetained reports whether an address outlives its pod, either by the StatefulSet's retention policy or
 // because the endpoint lasts as long as another owner. set is nil if there is no StatefulSet.
-func (checker *holderChecker) isRetained(ctx context.Context, c *holder.Claim, set *appsv1.StatefulSet) bool {
+func (checker *holderChecker) isRetained(ctx context.Context, c *holder.Evidence, set *appsv1.StatefulSet) bool {
 	api := "/apis/" + v2beta1.GroupVersion().String()
-	stored, known := fetchOnce[v2beta1.SpiderEndpoint](ctx, checker, api, "spiderendpoints", c.By.Namespace, c.By.Pod)
+	stored, known := fetchOnce[v2beta1.SpiderEndpoint](ctx, checker, api, "spiderendpoints", c.Holder.Namespace, c.Holder.Pod)
 	if stored == nil || stored.DeletionTimestamp != nil {
 		return !known
 	}
@@ -227,7 +227,7 @@ func (checker *holderChecker) isRetained(ctx context.Context, c *holder.Claim, s
 			policy = policy.Deleted()
 		}
 	}
-	if !e.Has(c.By.Interface, c.Addr) {
+	if !e.Has(c.Holder.Interface, c.Addr) {
 		return false
 	}
 	return e.Record.EndsWith != lease.Reference{} || policy.Keeps(e.Record.RetainedAfter)

@@ -101,7 +101,7 @@ func (r apiReader) findHolders(ctx context.Context, addrs *netipx.IPSet, scope p
 	all := map[netip.Addr][]addressHolder{}
 	unpinned := buildSet(addrs, func(b *netipx.IPSetBuilder) {
 		for addr, c := range pins.Holders() {
-			all[addr] = []addressHolder{{Claim: c}}
+			all[addr] = []addressHolder{{Evidence: c}}
 			b.Remove(addr)
 		}
 	})
@@ -117,20 +117,20 @@ func (r apiReader) findHolders(ctx context.Context, addrs *netipx.IPSet, scope p
 		}
 	}
 	err = r.eachEndpointOnNodes(ctx, slices.Sorted(maps.Keys(nodes)), scope, func(e *v2beta1.SpiderEndpoint) {
-		for _, c := range holder.NewEndpoint(e).Claims {
+		for _, c := range holder.NewEndpoint(e).Evidence {
 			if unpinned.Contains(c.Addr) && scope.includesPool(c.Pool) {
-				all[c.Addr] = append(all[c.Addr], addressHolder{Claim: c})
+				all[c.Addr] = append(all[c.Addr], addressHolder{Evidence: c})
 			}
 		}
 	})
 	for _, list := range all {
-		slices.SortFunc(list, func(x, y addressHolder) int { return holder.Compare(x.Claim, y.Claim) })
+		slices.SortFunc(list, func(x, y addressHolder) int { return holder.Compare(x.Evidence, y.Evidence) })
 	}
 	return all, err
 }
 
 // evidenceByAddr maps each address to the evidence that a pod or a virtual machine holds it.
-type evidenceByAddr = map[netip.Addr]holder.Claim
+type evidenceByAddr = map[netip.Addr]holder.Evidence
 
 // pinEvidence returns the evidence that the blocks' pins give for addrs. It skips the pins of single pods,
 // because only the endpoint shows whether such a pod has the address.
@@ -141,11 +141,11 @@ func (r apiReader) pinEvidence(ctx context.Context, scope poolScope, blocks []*i
 			addInvalidBlock(&table, b.Name, addrs)
 		}
 		for _, c := range holder.OfBlock(&b.Block) {
-			if !addrs.Contains(c.Addr) || c.By.Kind == lease.KindPod {
+			if !addrs.Contains(c.Addr) || c.Holder.Kind == lease.KindPod {
 				continue
 			}
 			ours := true
-			if scope.otherAddrs != nil && scope.otherAddrs.Contains(c.Addr) && c.By.Lasts() {
+			if scope.otherAddrs != nil && scope.otherAddrs.Contains(c.Addr) && c.Holder.Lasts() {
 				var err error
 				if ours, err = r.isPinFromPool(ctx, scope, &c); err != nil {
 					return nil, err
@@ -167,7 +167,7 @@ func addInvalidBlock(table *holder.Table, block string, addrs *netipx.IPSet) {
 	}
 	for addr := prefix.Addr(); prefix.Contains(addr); addr = addr.Next() {
 		if addrs.Contains(addr) {
-			table.Add(holder.Claim{Addr: addr, Unknown: "IPBlock " + block + " is invalid", Pinned: true})
+			table.Add(holder.Evidence{Addr: addr, Unknown: "IPBlock " + block + " is invalid", Pinned: true})
 		}
 	}
 }
@@ -189,7 +189,7 @@ func (r apiReader) usersOfPool(ctx context.Context, pool *v2beta1.SpiderIPPool, 
 		return nil, err
 	}
 	err = r.listEndpoints(ctx, "", func(e *v2beta1.SpiderEndpoint) {
-		for _, c := range holder.NewEndpoint(e).Claims {
+		for _, c := range holder.NewEndpoint(e).Evidence {
 			inScope := addrs.Contains(c.Addr) && scope.includesPool(c.Pool)
 			if c.Pool == pool.Name || inScope {
 				table.Add(c)
@@ -201,12 +201,14 @@ func (r apiReader) usersOfPool(ctx context.Context, pool *v2beta1.SpiderIPPool, 
 
 // onlyWorkloads removes the addresses of nodes and external hosts from the map, and returns the map.
 func onlyWorkloads(all evidenceByAddr) evidenceByAddr {
-	maps.DeleteFunc(all, func(_ netip.Addr, c holder.Claim) bool { return !isHeldByWorkload(&c) })
+	maps.DeleteFunc(all, func(_ netip.Addr, c holder.Evidence) bool { return !isHeldByWorkload(&c) })
 	return all
 }
 
 // isHeldByWorkload reports whether the evidence names a pod or a virtual machine.
-func isHeldByWorkload(c *holder.Claim) bool { return c.By.Lasts() || c.By.Kind == lease.KindPod }
+func isHeldByWorkload(c *holder.Evidence) bool {
+	return c.Holder.Lasts() || c.Holder.Kind == lease.KindPod
+}
 
 // Users returns the pods that use an address of the pool. others are the other pools of its subnet.
 //
@@ -242,7 +244,7 @@ func formatHolders(users evidenceByAddr) string {
 		c := users[addr]
 		named = append(named, fmt.Sprintf("%s (%s)", addr, &c))
 	}
-	return holder.Few(named, maxListed)
+	return holder.Abbreviate(named, maxListed)
 }
 
 // listPools returns all pools, without their status.
@@ -333,8 +335,8 @@ func lesseeNames(b *lease.Block, set *netipx.IPSet) []string {
 
 // isPinFromPool reports whether a pinned address may come from the scope's pool. It returns false only if the
 // pod's endpoint names another existing pool.
-func (r apiReader) isPinFromPool(ctx context.Context, scope poolScope, pin *holder.Claim) (bool, error) {
-	e, err := r.kinds.Endpoints(pin.By.Namespace).Get(ctx, pin.By.Pod, metav1.GetOptions{})
+func (r apiReader) isPinFromPool(ctx context.Context, scope poolScope, pin *holder.Evidence) (bool, error) {
+	e, err := r.kinds.Endpoints(pin.Holder.Namespace).Get(ctx, pin.Holder.Pod, metav1.GetOptions{})
 	if apierrors.IsNotFound(err) {
 		return true, nil
 	}

@@ -62,7 +62,7 @@ func subnetWarnings(p *v2beta1.SpiderIPPool, others []v2beta1.SpiderIPPool) []st
 	if len(differ) == 0 {
 		return nil
 	}
-	return []string{fmt.Sprintf("spec.subnet is %s, and other pools of this network have another one: change it there too: %s", subnet, holder.Few(differ, maxListed))}
+	return []string{fmt.Sprintf("spec.subnet is %s, and other pools of this network have another one: change it there too: %s", subnet, holder.Abbreviate(differ, maxListed))}
 }
 
 // reservedWarnings warns if none of a SpiderReservedIP's addresses is in any pool.

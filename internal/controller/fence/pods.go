@@ -123,7 +123,7 @@ func (b *podAddresses) addNICAddresses(ctx context.Context, pod *corev1.Pod) err
 	}
 	e, err := b.cluster.Endpoint(ctx, pod.Namespace, pod.Name)
 	for _, a := range e.Addresses {
-		if e.PodUID == string(pod.UID) && dranet.IsCard(a.Interface) {
+		if e.PodUID == string(pod.UID) && dranet.IsNIC(a.Interface) {
 			b.used[a.Addr] = lease.Identity{}
 		}
 	}
@@ -160,16 +160,16 @@ func addKnownAddresses(pod *corev1.Pod, e *lease.Endpoint, held usedAddresses) (
 	if e.PodUID == string(pod.UID) {
 		names := map[string]bool{}
 		for _, evidence := range holder.OfEndpoint(e) {
-			if !dranet.IsCard(evidence.By.Interface) {
-				names[evidence.By.Interface] = true
+			if !dranet.IsNIC(evidence.Holder.Interface) {
+				names[evidence.Holder.Interface] = true
 			}
 			if _, known := held[evidence.Addr]; known {
 				continue
 			}
-			if !evidence.By.Lasts() {
-				evidence.By = lease.Identity{}
+			if !evidence.Holder.Lasts() {
+				evidence.Holder = lease.Identity{}
 			}
-			held[evidence.Addr] = evidence.By
+			held[evidence.Addr] = evidence.Holder
 		}
 		interfaces = len(names)
 	}

@@ -21,7 +21,7 @@ type Collector struct {
 	Cluster lease.Cluster
 	// StatefulSet fetches the wanted ordinals and the retention policy of a StatefulSet by a quorum read. It
 	// returns [lease.ErrNotFound] if the StatefulSet does not exist.
-	StatefulSet func(ctx context.Context, namespace, name string) (Set, error)
+	StatefulSet func(ctx context.Context, namespace, name string) (StatefulSet, error)
 	// Machine looks up a virtual machine by quorum reads. If withPods is set, it lists the machine's pods
 	// first. If Machine is nil, the addresses of virtual machines are kept.
 	Machine func(ctx context.Context, namespace, name string, withPods bool) (Machine, error)
@@ -46,7 +46,7 @@ type Collector struct {
 	Surveyed func(ctx context.Context, pool string) (bool, error)
 }
 
-// Result lists what [Collector.Block] has done to a block.
+// Result lists what [Collector.CollectBlock] has done to a block.
 type Result struct {
 	// Removed lists the pins whose removal the API server has confirmed.
 	Removed []lease.Pin
@@ -56,7 +56,7 @@ type Result struct {
 	Deleted bool
 }
 
-// Block removes the unneeded pins of a block in two updates, each conditional on the resourceVersion. The
+// CollectBlock removes the unneeded pins of a block in two updates, each conditional on the resourceVersion. The
 // first update marks the pins as releasing. Then pod, StatefulSet and endpoint are looked up again, and the
 // second update removes the pins. This is safe because a lessee that confirms a pin reads the block while the
 // pod exists. If the lessee reads before the mark, the second lookup finds the pod. If it reads after the
@@ -67,7 +67,7 @@ type Result struct {
 // Only marked pins and the pins for which suspect returns true are looked up; a nil suspect selects every
 // pin. Pins that do not outlive their pod ([lease.Identity.Lasts]) are left to package pins. A block without
 // leases and pins is deleted. A missing block is not an error.
-func (c *Collector) Block(ctx context.Context, name string, suspect func(lease.Pin) bool) (Result, error) {
+func (c *Collector) CollectBlock(ctx context.Context, name string, suspect func(lease.Pin) bool) (Result, error) {
 	b, err := c.Cluster.Block(ctx, name)
 	if errors.Is(err, lease.ErrNotFound) {
 		return Result{}, nil

@@ -92,10 +92,10 @@ func (s *subject) store() {
 // collect does what the reconciler does for the block, and tells what has become of the pin.
 func (s *subject) collect(c *Collector) string {
 	name := lease.Name(lease.BlockOf(s.pin.Addr))
-	done, err := c.Block(s.Context(), name, nil)
+	done, err := c.CollectBlock(s.Context(), name, nil)
 	s.must(err)
 	if len(done.Removed) > 0 {
-		_, err = c.Pointer(s.Context(), "default", s.endpoint.Pod)
+		_, err = c.CollectEndpoint(s.Context(), "default", s.endpoint.Pod)
 		s.must(err)
 	}
 	b, err := s.fleet.Block(s.Context(), name)
@@ -125,15 +125,15 @@ func TestLookupsCostTheSameInALargeNamespace(t *testing.T) {
 	metered.Wrap(m.Wrap)
 	c := apitest.Must[*cluster.Client](t)(cluster.New(metered, nil))
 
-	holder := pins.NewClaimHolder(fleet.Client, &reconcile.Caches{})
+	holder := pins.NewIPAMClaimPinner(fleet.Client, &reconcile.Caches{})
 	holder.Cluster = c
 	var wg sync.WaitGroup
 	t.Cleanup(wg.Wait)
-	wg.Go(func() { holder.Claims.RunWithContext(t.Context()) })
+	wg.Go(func() { holder.IPAMClaims.RunWithContext(t.Context()) })
 	rules := identity.Rules{StatefulSets: true, Machines: true, Kinds: identity.Kinds{{APIVersion: "example.com/v1", Kind: "Database", Resource: "databases", Pods: ".spec.pods"}}}
 	collector := &Collector{
-		Cluster: c, StatefulSet: (&reconciler{cluster: c}).fetchSet, Machine: FindMachine(c.Kube().REST(), true), IPAMClaims: holder.Naming,
-		Owner: FindOwner(c.Kube().REST(), rules), Interfaces: FindInterfaces(c.Kube()), Surveyed: survey.New(c, rules).Settled,
+		Cluster: c, StatefulSet: (&reconciler{cluster: c}).fetchSet, Machine: FindMachine(c.Kube().REST(), true), IPAMClaims: holder.FindByAddress,
+		Owner: FindOwner(c.Kube().REST(), rules), Interfaces: FindInterfaces(c.Kube()), Surveyed: survey.New(c, rules).FetchIsSettled,
 	}
 
 	lookups := []struct {
@@ -161,7 +161,7 @@ func TestLookupsCostTheSameInALargeNamespace(t *testing.T) {
 			s.ofMachine(nil)
 			s.must(fleet.Claim(t.Context(), s.name, s.pin.Addr))
 			apitest.Eventually(t, func() string {
-				if _, ok := holder.Claims.Get("default/" + s.name); !ok || !holder.Claims.HasSynced() {
+				if _, ok := holder.IPAMClaims.Get("default/" + s.name); !ok || !holder.IPAMClaims.HasSynced() {
 					return "the claim is not cached"
 				}
 				return ""
@@ -175,7 +175,7 @@ func TestLookupsCostTheSameInALargeNamespace(t *testing.T) {
 	measure := func(round byte, size int) (costs []apitest.Cost) {
 		fleet.Grow(t, size)
 		apitest.Eventually(t, func() string {
-			if !holder.Claims.HasSynced() || len(holder.Claims.All()) < size {
+			if !holder.IPAMClaims.HasSynced() || len(holder.IPAMClaims.All()) < size {
 				return "the claims are not cached"
 			}
 			return ""

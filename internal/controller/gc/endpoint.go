@@ -13,7 +13,7 @@ import (
 // Pod identifies a pod by namespace and name.
 type Pod struct{ Namespace, Name string }
 
-// Pointers cleans up the sticky endpoints of pods: it removes the addresses that are not pinned to the
+// CollectEndpoints cleans up the sticky endpoints of pods: it removes the addresses that are not pinned to the
 // endpoint's identity, and deletes an endpoint that has no address left. The endpoint of an existing pod is
 // left to the pod's agent, and the pod is returned in waiting: the caller has to retry, because the end of
 // the pod may cause no event. failed lists the pods whose endpoints could not be checked or changed because
@@ -22,7 +22,7 @@ type Pod struct{ Namespace, Name string }
 // The endpoints are read before the blocks, and written only if their resourceVersion is unchanged. An agent
 // that assigns an address meanwhile writes the endpoint after the pin, so the write here fails. The pools are
 // read before the blocks too, because a survey writes its pins first and marks the pool as surveyed last.
-func (c *Collector) Pointers(ctx context.Context, pods []Pod) (waiting, failed []Pod, err error) {
+func (c *Collector) CollectEndpoints(ctx context.Context, pods []Pod) (waiting, failed []Pod, err error) {
 	pinned := c.newPinChecker()
 	endpoints := map[Pod]*lease.Endpoint{}
 	errs := map[Pod]error{}
@@ -53,17 +53,17 @@ func (c *Collector) Pointers(ctx context.Context, pods []Pod) (waiting, failed [
 	return waiting, failed, err
 }
 
-// Pointer cleans up the endpoint of one pod, see [Collector.Pointers].
-func (c *Collector) Pointer(ctx context.Context, namespace, pod string) (waits bool, err error) {
-	waiting, _, err := c.Pointers(ctx, []Pod{{namespace, pod}})
+// CollectEndpoint cleans up the endpoint of one pod, see [Collector.CollectEndpoints].
+func (c *Collector) CollectEndpoint(ctx context.Context, namespace, pod string) (waits bool, err error) {
+	waiting, _, err := c.CollectEndpoints(ctx, []Pod{{namespace, pod}})
 	return len(waiting) > 0, err
 }
 
-// Restore recreates the endpoint of an identity after a user has deleted it, with the addresses that are
+// RecreateEndpoint recreates the endpoint of an identity after a user has deleted it, with the addresses that are
 // still pinned. Without the endpoint, no other node could take these addresses over. An existing endpoint is
-// not changed. If the pins are removed meanwhile, the new endpoint has no effect, and [Collector.Pointers]
+// not changed. If the pins are removed meanwhile, the new endpoint has no effect, and [Collector.CollectEndpoints]
 // deletes it.
-func (c *Collector) Restore(ctx context.Context, deleted lease.Endpoint) error {
+func (c *Collector) RecreateEndpoint(ctx context.Context, deleted lease.Endpoint) error {
 	pinned, err := c.newPinChecker().pinnedAddresses(ctx, &deleted)
 	if err != nil || len(pinned) == 0 {
 		return err

@@ -8,9 +8,9 @@
 //	[identity.Window].Wants  the ordinal of the pod is outside of the window, and the
 //	                         StatefulSet does not retain its addresses (retention.go)
 //	reconciler.enqueueBlock  the block of the pod's pin goes into the queue (gc.go)
-//	[Collector.Block]        reads pod, StatefulSet and endpoint, marks the pin, reads
+//	[Collector.CollectBlock]        reads pod, StatefulSet and endpoint, marks the pin, reads
 //	                         again, removes the pin (collector.go, lookup.go, verdict.go)
-//	[Collector.Pointers]     removes the address from the pod's endpoint (endpoint.go)
+//	[Collector.CollectEndpoints]     removes the address from the pod's endpoint (endpoint.go)
 //	the lessee's agent       sees the block without the pin, lets the address cool down
 //	                         and assigns it again, or yields it (package lease)
 //
@@ -81,7 +81,7 @@ type reconciler struct {
 // Run removes unneeded pins, endpoints and blocks until ctx ends. owners decides which identities keep their
 // addresses, and metrics counts the released addresses.
 func Run(ctx context.Context, c *cluster.Client, owners identity.Rules, surveyor *survey.Surveyor,
-	holder *pins.ClaimHolder, metrics *metrics.Cluster, caches *reconcile.Caches, log *slog.Logger) {
+	holder *pins.IPAMClaimPinner, metrics *metrics.Cluster, caches *reconcile.Caches, log *slog.Logger) {
 	r := &reconciler{
 		Caches: caches, cluster: c, identityRules: owners,
 		queue:  reconcile.NewQueue[workItem]("gc"),
@@ -93,12 +93,12 @@ func Run(ctx context.Context, c *cluster.Client, owners identity.Rules, surveyor
 		Cluster:     c,
 		StatefulSet: r.fetchSet,
 		Machine:     FindMachine(c.Kube().REST(), owners.Machines),
-		IPAMClaims:  holder.Naming,
+		IPAMClaims:  holder.FindByAddress,
 		Owner:       FindOwner(c.Kube().REST(), owners),
 		Interfaces:  FindInterfaces(c.Kube()),
 		HasPins:     r.hasPins,
 		Stateless:   !owners.StatefulSets,
-		Surveyed:    surveyor.Settled,
+		Surveyed:    surveyor.FetchIsSettled,
 	}
 	r.queue.MinPause = batchDelay
 	// Incomplete caches would make every pin seem unneeded.
@@ -235,7 +235,7 @@ func (r *reconciler) cachedOwnerState(id lease.Identity) ownerState {
 	}
 	if name, ordinal, ok := identity.SplitPodName(id.Pod); ok && !r.collector.Stateless {
 		set := r.cachedSet(id.Namespace + "/" + name)
-		s.hasOrdinalName, s.retention, s.wanted = true, set.Others, s.wanted || set.Wants(ordinal)
+		s.hasOrdinalName, s.retention, s.wanted = true, set.Retention, s.wanted || set.Wants(ordinal)
 	}
 	return s
 }
@@ -243,11 +243,11 @@ func (r *reconciler) cachedOwnerState(id lease.Identity) ownerState {
 // enqueueEndpoint queues a sticky endpoint if it has no address, or an address without a pin in the cached
 // blocks.
 func (r *reconciler) enqueueEndpoint(e *holder.Endpoint) {
-	unpinned := func(evidence holder.Claim) bool { return !r.isPinned(&evidence) }
+	unpinned := func(evidence holder.Evidence) bool { return !r.isPinned(&evidence) }
 	if !e.Record.Sticky {
 		return
 	}
-	if len(e.Claims) == 0 || slices.ContainsFunc(e.Claims, unpinned) {
+	if len(e.Evidence) == 0 || slices.ContainsFunc(e.Evidence, unpinned) {
 		r.queue.AddAfter(workItem{namespace: e.Namespace, pod: e.Name}, settleDelay)
 	}
 }
@@ -258,13 +258,13 @@ func (r *reconciler) hasPins(namespace, name string) bool {
 }
 
 // isPinned reports whether the cached block pins an endpoint's address to the endpoint's identity.
-func (r *reconciler) isPinned(evidence *holder.Claim) bool {
+func (r *reconciler) isPinned(evidence *holder.Evidence) bool {
 	b, ok := r.Blocks.Get(lease.Name(lease.BlockOf(evidence.Addr)))
 	if !ok || b.Err != nil {
 		return ok // An address in an invalid block counts as pinned.
 	}
 	p, ok := b.Block.PinAt(evidence.Addr)
-	return ok && p.Identity.Same(evidence.By)
+	return ok && p.Identity.Same(evidence.Holder)
 }
 
 // restoreEndpoint recreates a deleted endpoint if the caches show pins of its identity and no newer endpoint.
@@ -287,7 +287,7 @@ func (r *reconciler) restoreEndpoint(ctx context.Context, deleted *holder.Endpoi
 			return err
 		}
 	}
-	return r.collector.Restore(ctx, deleted.Record)
+	return r.collector.RecreateEndpoint(ctx, deleted.Record)
 }
 
 func (r *reconciler) reconcile(ctx context.Context, i workItem) (again bool, err error) {
@@ -302,13 +302,13 @@ func (r *reconciler) reconcile(ctx context.Context, i workItem) (again bool, err
 		return r.writeRetentionNotes(ctx, i.statefulSet)
 	}
 	if i.block == "" {
-		return r.collector.Pointer(ctx, i.namespace, i.pod)
+		return r.collector.CollectEndpoint(ctx, i.namespace, i.pod)
 	}
 	if cached, _ := r.Blocks.Get(i.block); !isBlockDue(i, cached) {
 		return false, nil
 	}
-	done, err := r.collector.Block(ctx, i.block, r.mayBeUnneeded)
-	r.metrics.Unwanted(len(done.Removed))
+	done, err := r.collector.CollectBlock(ctx, i.block, r.mayBeUnneeded)
+	r.metrics.CountUnwanted(len(done.Removed))
 	var pods []Pod
 	for _, p := range done.Removed {
 		r.log.Info("gave an address back", "block", i.block, "addr", p.Addr,
@@ -318,7 +318,7 @@ func (r *reconciler) reconcile(ctx context.Context, i workItem) (again bool, err
 		}
 	}
 	// One call handles all pods, because their endpoints refer to the same blocks.
-	waiting, failed, unread := r.collector.Pointers(ctx, pods)
+	waiting, failed, unread := r.collector.CollectEndpoints(ctx, pods)
 	for _, p := range slices.Concat(waiting, failed) {
 		r.queue.AddAfter(workItem{namespace: p.Namespace, pod: p.Name}, reconcile.FirstPause)
 	}

@@ -100,7 +100,7 @@ func (c *Collector) lookUpPod(ctx context.Context, of pinOwner, pins []lease.Pin
 // lookUpStatefulSets reads each StatefulSet once and finds out which pods are wanted.
 func (c *Collector) lookUpStatefulSets(ctx context.Context, found []*ownerLookup) {
 	type key struct{ namespace, name string }
-	sets := map[key]Set{}
+	sets := map[key]StatefulSet{}
 	errs := map[key]error{}
 	for _, l := range found {
 		name, ordinal, ok := identity.SplitPodName(l.name)
@@ -111,7 +111,7 @@ func (c *Collector) lookUpStatefulSets(ctx context.Context, found []*ownerLookup
 		if _, known := sets[of]; !known {
 			sets[of], errs[of] = c.StatefulSet(ctx, of.namespace, of.name)
 		}
-		l.hasOrdinalName, l.retention = true, sets[of].Others
+		l.hasOrdinalName, l.retention = true, sets[of].Retention
 		switch err := errs[of]; {
 		case err == nil:
 			l.wanted = sets[of].Wants(ordinal)

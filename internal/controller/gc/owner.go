@@ -24,7 +24,7 @@ import (
 // to any API group. The function fetches only the kinds that the rules name.
 func FindOwner(client rest.Interface, rules identity.Rules) func(ctx context.Context, namespace string, owner lease.Reference) (identity.Members, error) {
 	return func(ctx context.Context, namespace string, owner lease.Reference) (identity.Members, error) {
-		kind, counts := rules.Counting(owner)
+		kind, counts := rules.ListingKind(owner)
 		if !counts || len(rest.IsValidPathSegmentName(owner.Name)) > 0 { // No object can have an invalid name.
 			return identity.Members{}, nil
 		}
@@ -89,7 +89,7 @@ func (r *reconciler) ownerListsPods(id lease.Identity) bool {
 	if !ok || id.Kind != "" {
 		return false
 	}
-	_, counts := r.identityRules.Counting(e.Record.EndsWith)
+	_, counts := r.identityRules.ListingKind(e.Record.EndsWith)
 	return counts
 }
 

@@ -68,18 +68,18 @@ func TestPodThatItsOwnerHasDroppedGivesItsAddressBack(t *testing.T) {
 	h := newHistory(t, 0)
 	h.placeOwned("pg-2")
 	has, dropped := owner(t, h.collector(), `{"names":["pg-1","pg-2"]}`, nil), owner(t, h.collector(), `{"names":["pg-1","pg-4"]}`, nil)
-	if done, err := has.Block(t.Context(), block, nil); err != nil || len(done.Removed) > 0 {
+	if done, err := has.CollectBlock(t.Context(), block, nil); err != nil || len(done.Removed) > 0 {
 		t.Errorf("the owner has the pod: %+v, %v", done, err)
 	}
 	unread := errors.New("forbidden")
-	if done, err := owner(t, h.collector(), "", unread).Block(t.Context(), block, nil); !errors.Is(err, unread) || len(done.Removed) > 0 {
+	if done, err := owner(t, h.collector(), "", unread).CollectBlock(t.Context(), block, nil); !errors.Is(err, unread) || len(done.Removed) > 0 {
 		t.Errorf("the owner cannot be read: %+v, %v", done, err)
 	}
 	h.wantPinned("pg-2", addr101)
-	if done, err := dropped.Block(t.Context(), block, nil); err != nil || len(done.Removed) != 1 {
+	if done, err := dropped.CollectBlock(t.Context(), block, nil); err != nil || len(done.Removed) != 1 {
 		t.Errorf("the owner has dropped the pod: %+v, %v", done, err)
 	}
-	if _, err := dropped.Pointer(t.Context(), "default", "pg-2"); err != nil || len(h.Endpoints()) > 0 {
+	if _, err := dropped.CollectEndpoint(t.Context(), "default", "pg-2"); err != nil || len(h.Endpoints()) > 0 {
 		t.Errorf("endpoints left: %v, %v", h.Endpoints(), err)
 	}
 }
@@ -97,7 +97,7 @@ func TestPodThatItsOwnerTakesBackKeepsItsAddress(t *testing.T) {
 	c.Owner = func(context.Context, string, lease.Reference) (identity.Members, error) {
 		return identity.Kind{Pods: ".names"}.MembersOf([]byte(object))
 	}
-	if done, err := c.Block(t.Context(), block, nil); err != nil || len(done.Removed) > 0 {
+	if done, err := c.CollectBlock(t.Context(), block, nil); err != nil || len(done.Removed) > 0 {
 		t.Errorf("%+v, %v", done, err)
 	}
 	h.wantPinned("pg-2", addr101)

@@ -83,7 +83,7 @@ func objectsOfARound(t *testing.T, machines int) int {
 	})
 	collector := gc.Collector{Cluster: c, Machine: gc.FindMachine(client, true)}
 	for name := range c.blocks {
-		if _, err := collector.Block(t.Context(), name, nil); err != nil {
+		if _, err := collector.CollectBlock(t.Context(), name, nil); err != nil {
 			t.Fatal(err)
 		}
 	}

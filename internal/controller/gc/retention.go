@@ -35,9 +35,9 @@ type noteChange struct {
 	current, next identity.RetentionNote
 }
 
-func noteChangeFor(e *holder.Endpoint, ordinal int32, set Set) noteChange {
+func noteChangeFor(e *holder.Endpoint, ordinal int32, set StatefulSet) noteChange {
 	is := identity.RetentionNoteOf(e)
-	return noteChange{e, is, set.Others.Next(is, set.Wants(ordinal), time.Now())}
+	return noteChange{e, is, set.Retention.Next(is, set.Wants(ordinal), time.Now())}
 }
 
 // isStatefulSetEndpoint reports whether an endpoint may belong to a StatefulSet: it outlives its pod and has

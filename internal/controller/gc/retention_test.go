@@ -10,7 +10,7 @@ import (
 
 func TestRetainedAddressGoesWithItsEndpoint(t *testing.T) {
 	h := newHistory(t, 0)
-	h.set.Others.RetentionPolicy = identity.RetentionPolicy{WhenScaled: true}
+	h.set.Retention.RetentionPolicy = identity.RetentionPolicy{WhenScaled: true}
 	h.place("web-0", addr101)
 	if done := h.collect(); len(done.Removed)+len(done.Waiting) > 0 {
 		t.Errorf("the collector says %+v of a retained address", done)
@@ -28,7 +28,7 @@ func TestPolicyThatIsAddedBehindTheMarkCounts(t *testing.T) {
 	h := newHistory(t, 0)
 	h.place("web-0", addr101)
 	h.on["PutBlock 1"] = func() leasetest.Fault {
-		h.set.Others.RetentionPolicy = identity.RetentionPolicy{WhenScaled: true}
+		h.set.Retention.RetentionPolicy = identity.RetentionPolicy{WhenScaled: true}
 		return leasetest.Fault{}
 	}
 	h.collect()
@@ -51,8 +51,8 @@ func TestDeletedStatefulSetKeepsWhatItsEndpointsSay(t *testing.T) {
 	h.collect()
 	h.wantPinned("web-0", addr101)
 	h.wantUnpinned(addr101.Next())
-	h.set = &gc.Set{} // made again with no replicas
-	h.set.Others = identity.Retention{UID: "next", RetentionPolicy: identity.RetentionPolicy{WhenDeleted: true}}
+	h.set = &gc.StatefulSet{} // made again with no replicas
+	h.set.Retention = identity.Retention{UID: "next", RetentionPolicy: identity.RetentionPolicy{WhenDeleted: true}}
 	h.collect()
 	h.wantPinned("web-0", addr101)
 }

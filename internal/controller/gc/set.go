@@ -12,16 +12,16 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// Set holds the ordinals that a StatefulSet wants, and its retention policy for the addresses of all other
+// StatefulSet holds the ordinals that a StatefulSet wants, and its retention policy for the addresses of all other
 // ordinals.
-type Set struct {
+type StatefulSet struct {
 	identity.Window
-	Others identity.Retention
+	Retention identity.Retention
 }
 
-// SetOf returns the wanted ordinals and the retention policy of a StatefulSet.
-func SetOf(set *appsv1.StatefulSet) Set {
-	return Set{identity.WindowOf(set), identity.RetentionOf(set)}
+// StatefulSetOf returns the wanted ordinals and the retention policy of a StatefulSet.
+func StatefulSetOf(set *appsv1.StatefulSet) StatefulSet {
+	return StatefulSet{identity.WindowOf(set), identity.RetentionOf(set)}
 }
 
 // deletedSetPolicies holds the retention policies of recently deleted StatefulSets, by namespace/name. An
@@ -53,26 +53,26 @@ func (f *deletedSetPolicies) drop(key string) {
 
 // fetchSet fetches a StatefulSet by a quorum read for the [Collector]. For a recently deleted StatefulSet it
 // returns the remembered retention policy.
-func (r *reconciler) fetchSet(ctx context.Context, namespace, name string) (Set, error) {
+func (r *reconciler) fetchSet(ctx context.Context, namespace, name string) (StatefulSet, error) {
 	set, err := r.cluster.Kube().StatefulSets(namespace).Get(ctx, name, metav1.GetOptions{})
 	if err == nil {
-		return SetOf(set), nil
+		return StatefulSetOf(set), nil
 	}
 	if !apierrors.IsNotFound(err) {
-		return Set{}, err
+		return StatefulSet{}, err
 	}
 	if was, ok := r.deletedSets.get(namespace + "/" + name); ok {
-		return Set{Others: was}, nil
+		return StatefulSet{Retention: was}, nil
 	}
-	return Set{}, lease.ErrNotFound
+	return StatefulSet{}, lease.ErrNotFound
 }
 
 // cachedSet is like fetchSet, but reads the informer cache. It returns the zero Set for an unknown
 // StatefulSet.
-func (r *reconciler) cachedSet(key string) Set {
+func (r *reconciler) cachedSet(key string) StatefulSet {
 	if set, ok := r.StatefulSets.Get(key); ok {
-		return SetOf(set)
+		return StatefulSetOf(set)
 	}
 	was, _ := r.deletedSets.get(key)
-	return Set{Others: was}
+	return StatefulSet{Retention: was}
 }

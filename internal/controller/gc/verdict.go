@@ -91,7 +91,7 @@ func (s *ownerState) neverRequestsAddress(ifname string, addr netip.Addr) bool {
 	if s.podUID == "" || s.endpoint == nil || s.endpoint.PodUID != s.podUID || s.endpointHasAddress(addr) {
 		return false
 	}
-	return s.podStarted || holder.Lacks(s.interfaces, ifname)
+	return s.podStarted || holder.LacksInterface(s.interfaces, ifname)
 }
 
 // isUsedByBearer reports whether any pod recorded in the pin may still use the address. While the virtual

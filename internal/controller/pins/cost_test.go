@@ -30,7 +30,7 @@ type tally struct {
 	// metered is the client of the lookups.
 	metered *cluster.Client
 	meter   *apitest.Meter
-	holder  *ClaimHolder
+	holder  *IPAMClaimPinner
 	round   byte
 
 	lookups []string
@@ -108,7 +108,7 @@ func (y *tally) pinsOfPods() {
 func (y *tally) ipamClaims() {
 	h, addr := y.holder, y.addr(1, 16)
 	name, prefix := y.name(addr), lease.BlockOf(addr)
-	cached := func() bool { _, ok := h.Claims.Get("default/" + name); return ok }
+	cached := func() bool { _, ok := h.IPAMClaims.Get("default/" + name); return ok }
 	reconcileBlock := func(lookup, want string) {
 		_, err := h.reconcile(y.Context(), prefix)
 		y.must(err)
@@ -120,7 +120,7 @@ func (y *tally) ipamClaims() {
 	reconcileBlock("a new claim gets its pin", name)
 	y.await("the pin", func() bool { _, ok := h.blocks.Get(lease.Name(prefix)); return ok })
 	reconcileBlock("a claim has its pin", name)
-	if holder, _, err := h.Naming(y.Context(), "default", addr); err != nil || holder != ipamclaim.Holder("default", name) {
+	if holder, _, err := h.FindByAddress(y.Context(), "default", addr); err != nil || holder != ipamclaim.Holder("default", name) {
 		y.Errorf("%s is named by %s, %v", addr, holder, err)
 	}
 	y.count("the collector asks which claim names an address")
@@ -156,10 +156,10 @@ func (y *tally) survey() apitest.Cost {
 		}
 	}
 	s := survey.New(y.metered, identity.Rules{StatefulSets: true, Machines: true})
-	y.must(s.Pool(y.Context(), poolOf("first", y.addr(19, 1), y.addr(19, 99)), time.Time{}))
+	y.must(s.SurveyPool(y.Context(), poolOf("first", y.addr(19, 1), y.addr(19, 99)), time.Time{}))
 	lists := y.meter.Take()
 	for i, p := range pools {
-		y.must(s.Pool(y.Context(), poolOf(fmt.Sprint("further-", i), y.addr(2+byte(i), 1), y.addr(2+byte(i), 99)), time.Time{}))
+		y.must(s.SurveyPool(y.Context(), poolOf(fmt.Sprint("further-", i), y.addr(2+byte(i), 1), y.addr(2+byte(i), 99)), time.Time{}))
 		y.count(p.lookup)
 		for host := range p.pods {
 			addr := y.addr(2+byte(i), 16+host)
@@ -184,19 +184,19 @@ func TestLookupsCostTheSameInALargeNamespace(t *testing.T) {
 	pool := poolOf("all", netip.MustParseAddr("10.90.1.0"), netip.MustParseAddr("10.90.200.255"))
 	apitest.Must[*v2beta1.SpiderIPPool](t)(fleet.Kinds().IPPools().Create(t.Context(), pool, metav1.CreateOptions{}))
 
-	h := NewClaimHolder(fleet.Client, &reconcile.Caches{Blocks: reconcile.NewBlockCache(fleet.Kinds().IPBlocks(), 0)})
+	h := NewIPAMClaimPinner(fleet.Client, &reconcile.Caches{Blocks: reconcile.NewBlockCache(fleet.Kinds().IPBlocks(), 0)})
 	h.Cluster = c
 	var wg sync.WaitGroup
 	t.Cleanup(wg.Wait)
 	t.Cleanup(h.queue.ShutDown)
-	wg.Go(func() { h.Claims.RunWithContext(t.Context()) })
+	wg.Go(func() { h.IPAMClaims.RunWithContext(t.Context()) })
 	wg.Go(func() { h.Pools.RunWithContext(t.Context()) })
 	wg.Go(func() { h.blocks.RunWithContext(t.Context()) })
 
 	measure := func(round byte, size int) (*tally, apitest.Cost) {
 		y := &tally{T: t, fleet: fleet, metered: c, meter: &m, holder: h, round: round}
 		fleet.Grow(t, size)
-		y.await("their first lists", func() bool { return h.Claims.HasSynced() && h.Pools.HasSynced() && h.blocks.HasSynced() })
+		y.await("their first lists", func() bool { return h.IPAMClaims.HasSynced() && h.Pools.HasSynced() && h.blocks.HasSynced() })
 		y.pinsOfPods()
 		y.ipamClaims()
 		return y, y.survey()

@@ -34,28 +34,28 @@ const (
 	indexBlock      = "block"
 )
 
-// ClaimHolder pins the addresses that IPAMClaims list, and unpins them when the IPAMClaims are deleted. It
+// IPAMClaimPinner pins the addresses that IPAMClaims list, and unpins them when the IPAMClaims are deleted. It
 // reconciles one block at a time.
-type ClaimHolder struct {
+type IPAMClaimPinner struct {
 	Cluster *cluster.Client
-	// Claims is the informer of IPAMClaims. It must have the indexes of [ClaimIndexers].
-	Claims watch.Informer[*ipamclaim.IPAMClaim]
-	Pools  watch.Informer[*v2beta1.SpiderIPPool]
+	// IPAMClaims is the informer of IPAMClaims. It must have the indexes of [IPAMClaimIndexers].
+	IPAMClaims watch.Informer[*ipamclaim.IPAMClaim]
+	Pools      watch.Informer[*v2beta1.SpiderIPPool]
 
 	blocks watch.Informer[*ipblock.Object]
 	queue  reconcile.Queue[netip.Prefix]
 }
 
-// ClaimIndexers returns the indexers that the informer of IPAMClaims needs.
-func ClaimIndexers() cache.TypedIndexers[*ipamclaim.IPAMClaim] {
+// IPAMClaimIndexers returns the indexers that the informer of IPAMClaims needs.
+func IPAMClaimIndexers() cache.TypedIndexers[*ipamclaim.IPAMClaim] {
 	return cache.TypedIndexers[*ipamclaim.IPAMClaim]{indexBlock: ipamClaimBlockNames}
 }
 
-// NewClaimHolder returns a ClaimHolder for one term as the leader. [ClaimHolder.Run] starts its informers.
-func NewClaimHolder(c *cluster.Client, caches *reconcile.Caches) *ClaimHolder {
-	return &ClaimHolder{
+// NewIPAMClaimPinner returns a ClaimHolder for one term as the leader. [ClaimHolder.Run] starts its informers.
+func NewIPAMClaimPinner(c *cluster.Client, caches *reconcile.Caches) *IPAMClaimPinner {
+	return &IPAMClaimPinner{
 		Cluster: c, blocks: caches.Blocks, queue: reconcile.NewQueue[netip.Prefix]("ipamclaims"),
-		Claims: reconcile.NewCache(c.Kube().IPAMClaims(metav1.NamespaceAll), &ipamclaim.IPAMClaim{}, ClaimIndexers()),
+		IPAMClaims: reconcile.NewCache(c.Kube().IPAMClaims(metav1.NamespaceAll), &ipamclaim.IPAMClaim{}, IPAMClaimIndexers()),
 		Pools: watch.New(c.Kinds().IPPools(), &v2beta1.SpiderIPPool{}, watch.Options[*v2beta1.SpiderIPPool]{
 			Slim: func(p *v2beta1.SpiderIPPool) { p.Status = v2beta1.IPPoolStatus{} },
 		}),
@@ -65,7 +65,7 @@ func NewClaimHolder(c *cluster.Client, caches *reconcile.Caches) *ClaimHolder {
 // Run pins each unpinned address that an IPAMClaim lists, if the IPAMClaim's namespace may use the pool, and
 // removes the pin when the IPAMClaim is gone. It runs until ctx ends, and starts no informer until the
 // IPAMClaim CRD is installed.
-func (h *ClaimHolder) Run(ctx context.Context, log *slog.Logger) {
+func (h *IPAMClaimPinner) Run(ctx context.Context, log *slog.Logger) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	wg.Go(func() { h.queue.Work(ctx, 1, log, h.reconcile) })
@@ -80,7 +80,7 @@ func (h *ClaimHolder) Run(ctx context.Context, log *slog.Logger) {
 	}
 	wg.Go(func() { h.Pools.RunWithContext(ctx) })
 	if watch.Synced(ctx, h.Pools, h.blocks) {
-		h.Claims.RunWithContext(ctx)
+		h.IPAMClaims.RunWithContext(ctx)
 	}
 }
 
@@ -91,7 +91,7 @@ func ipamClaimBlockNames(ipamClaim *ipamclaim.IPAMClaim) (names []string, _ erro
 	return names, nil
 }
 
-func (h *ClaimHolder) addEventHandlers() error {
+func (h *IPAMClaimPinner) addEventHandlers() error {
 	onIPAMClaim := func(ipamClaim *ipamclaim.IPAMClaim) {
 		if ipamClaim != nil {
 			for _, addr := range ipamClaim.Status.Addresses() {
@@ -104,46 +104,46 @@ func (h *ClaimHolder) addEventHandlers() error {
 		if b.Err != nil {
 			return
 		}
-		if held || len(h.Claims.By(indexBlock, b.Name)) > 0 {
+		if held || len(h.IPAMClaims.By(indexBlock, b.Name)) > 0 {
 			h.queue.AddAfter(b.Block.Prefix(), pinReplaceDelay)
 		}
 	}
 	onPool := func(was, is *v2beta1.SpiderIPPool) {
 		if was == nil || was.Generation != is.Generation {
-			for _, ipamClaim := range h.Claims.All() {
+			for _, ipamClaim := range h.IPAMClaims.All() {
 				onIPAMClaim(ipamClaim)
 			}
 		}
 	}
 	return errors.Join(
-		h.Claims.On(func(was, is *ipamclaim.IPAMClaim) { onIPAMClaim(was); onIPAMClaim(is) }, onIPAMClaim),
+		h.IPAMClaims.On(func(was, is *ipamclaim.IPAMClaim) { onIPAMClaim(was); onIPAMClaim(is) }, onIPAMClaim),
 		h.blocks.On(func(_, is *ipblock.Object) { onBlock(is) }, onBlock),
 		h.Pools.On(onPool, func(*v2beta1.SpiderIPPool) {}))
 }
 
-// Naming returns the identity of the IPAMClaim in the namespace whose status lists the address. It asks the
+// FindByAddress returns the identity of the IPAMClaim in the namespace whose status lists the address. It asks the
 // API server only while the informer has not synced.
-func (h *ClaimHolder) Naming(ctx context.Context, namespace string, addr netip.Addr) (holder lease.Identity, ok bool, err error) {
+func (h *IPAMClaimPinner) FindByAddress(ctx context.Context, namespace string, addr netip.Addr) (holder lease.Identity, ok bool, err error) {
 	var ipamClaims []ipamclaim.IPAMClaim
-	if !h.Claims.HasSynced() {
+	if !h.IPAMClaims.HasSynced() {
 		ipamClaims, err = h.Cluster.IPAMClaims(ctx, namespace, metav1.ListOptions{})
 	}
 	if err != nil && !apierrors.IsForbidden(err) {
 		// The RBAC rules of earlier releases do not allow listing IPAMClaims.
 		return holder, false, fmt.Errorf("list the IPAMClaims of namespace %s: %w", namespace, err)
 	}
-	for _, ipamClaim := range h.Claims.By(indexBlock, lease.Name(lease.BlockOf(addr))) {
+	for _, ipamClaim := range h.IPAMClaims.By(indexBlock, lease.Name(lease.BlockOf(addr))) {
 		if ipamClaim.Namespace == namespace {
 			ipamClaims = append(ipamClaims, *ipamClaim)
 		}
 	}
-	holder, ok = ipamclaim.Naming(ipamClaims, addr)
+	holder, ok = ipamclaim.FindByAddress(ipamClaims, addr)
 	return holder, ok, nil
 }
 
 // reconcile updates the pins of IPAMClaims in a block. It makes no request if the cached block already
 // matches the cached IPAMClaims.
-func (h *ClaimHolder) reconcile(ctx context.Context, prefix netip.Prefix) (again bool, err error) {
+func (h *IPAMClaimPinner) reconcile(ctx context.Context, prefix netip.Prefix) (again bool, err error) {
 	var cached lease.Block
 	if b, ok := h.blocks.Get(lease.Name(prefix)); ok {
 		cached = b.Block
@@ -156,7 +156,7 @@ func (h *ClaimHolder) reconcile(ctx context.Context, prefix netip.Prefix) (again
 
 // Update pins the addresses of a block that IPAMClaims list, and removes the pins of IPAMClaims that are
 // gone.
-func (h *ClaimHolder) Update(ctx context.Context, prefix netip.Prefix) error {
+func (h *IPAMClaimPinner) Update(ctx context.Context, prefix netip.Prefix) error {
 	var unread error
 	err := cluster.UpdateBlock(ctx, h.Cluster, prefix, func(b *lease.Block) (changed bool) {
 		d, err := h.diffPins(ctx, prefix, b)
@@ -166,7 +166,7 @@ func (h *ClaimHolder) Update(ctx context.Context, prefix netip.Prefix) error {
 		}
 		for _, p := range d.gone {
 			stored, err := h.Cluster.IPAMClaims(ctx, p.Identity.Namespace, metav1.SingleObject(metav1.ObjectMeta{Name: p.Identity.Pod}))
-			if _, named := ipamclaim.Naming(stored, p.Addr); err == nil && !named {
+			if _, named := ipamclaim.FindByAddress(stored, p.Addr); err == nil && !named {
 				changed, err = true, b.Drop(p.Addr, p.Identity)
 			}
 			unread = errors.Join(unread, err)
@@ -184,10 +184,10 @@ func (h *ClaimHolder) Update(ctx context.Context, prefix netip.Prefix) error {
 // namespace may not use.
 type pinDiff struct{ missing, gone, forbidden []lease.Pin }
 
-func (h *ClaimHolder) diffPins(ctx context.Context, prefix netip.Prefix, b *lease.Block) (d pinDiff, err error) {
+func (h *IPAMClaimPinner) diffPins(ctx context.Context, prefix netip.Prefix, b *lease.Block) (d pinDiff, err error) {
 	access := holder.Access{Cluster: h.Cluster, Pools: append([]*v2beta1.SpiderIPPool{}, h.Pools.All()...)}
 	named := map[lease.Pin]bool{}
-	for _, ipamClaim := range h.Claims.By(indexBlock, lease.Name(prefix)) {
+	for _, ipamClaim := range h.IPAMClaims.By(indexBlock, lease.Name(prefix)) {
 		for _, addr := range ipamClaim.Status.Addresses() {
 			want := lease.Pin{Addr: addr, Identity: ipamclaim.Holder(ipamClaim.Namespace, ipamClaim.Name)}
 			named[want] = true

@@ -143,7 +143,7 @@ func Release(ctx context.Context, c *cluster.Client, prefix netip.Prefix) (relea
 			if p.Identity.Kind == lease.KindPod {
 				has, err = podMayHaveAddress(ctx, c, p)
 			}
-			var heir *holder.Claim
+			var heir *holder.Evidence
 			if err == nil && !has && p.Identity.Interface == survey.SeveralPods {
 				heir, err = survey.NextPod(ctx, c, p.Addr)
 			}

@@ -30,7 +30,7 @@ func (r *reconciler) allocationsOf(pool *v2beta1.SpiderIPPool) map[netip.Addr]v2
 // addEndpointEvidence adds an endpoint's evidence to the table, for the addresses that come from the named
 // pool and pass the filter.
 func addEndpointEvidence(table *holder.Table, pool string, e *holder.Endpoint, include func(netip.Addr) bool) {
-	for _, c := range e.Claims {
+	for _, c := range e.Evidence {
 		if c.Pool == pool && include(c.Addr) {
 			table.Add(c)
 		}
@@ -65,11 +65,11 @@ func toAllocations(table *holder.Table) map[netip.Addr]v2beta1.Allocation {
 func (r *reconciler) addPins(table *holder.Table, addrs *netipx.IPSet) {
 	r.eachBlock(addrs, func(b *ipblock.Object) {
 		for _, c := range holder.OfBlock(&b.Block) {
-			forWorkload := c.By.Lasts() || c.By.Kind == lease.KindPod
+			forWorkload := c.Holder.Lasts() || c.Holder.Kind == lease.KindPod
 			if !addrs.Contains(c.Addr) || !forWorkload {
 				continue
 			}
-			if e, ok := r.Endpoints.Get(c.Name()); !ok || !e.Has(c.By.Interface, c.Addr) {
+			if e, ok := r.Endpoints.Get(c.Name()); !ok || !e.Has(c.Holder.Interface, c.Addr) {
 				table.Add(c)
 			}
 		}

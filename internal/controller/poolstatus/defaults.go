@@ -119,7 +119,7 @@ func (r *reconciler) missingDefaults(pool *v2beta1.SpiderIPPool) []admission.Ope
 		return missing
 	}
 	for _, e := range r.Endpoints.By(reconcile.IndexPool, pool.Name) {
-		for _, c := range e.Claims {
+		for _, c := range e.Evidence {
 			b, ok := r.Blocks.Get(lease.Name(lease.BlockOf(c.Addr)))
 			routed := ok && b.Routed.Has(lease.Offset(c.Addr))
 			if c.Pool == pool.Name && !routed {

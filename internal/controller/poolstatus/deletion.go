@@ -55,7 +55,7 @@ func (r *reconciler) addFinalizerIfUsed(ctx context.Context, pool *v2beta1.Spide
 func (r *reconciler) isUsed(pool *v2beta1.SpiderIPPool) bool {
 	for addr, of := range r.allocationsOf(pool) {
 		e, ok := r.Endpoints.Get(of.Pod)
-		named := ok && slices.ContainsFunc(e.Claims, func(c holder.Claim) bool { return c.Addr == addr && c.Pool == pool.Name })
+		named := ok && slices.ContainsFunc(e.Evidence, func(c holder.Evidence) bool { return c.Addr == addr && c.Pool == pool.Name })
 		if named || !slices.ContainsFunc(r.pools.All(), func(other *v2beta1.SpiderIPPool) bool {
 			addrs, err := r.poolAddresses(other)
 			return other.Name != pool.Name && other.DeletionTimestamp == nil && err == nil && addrs.Contains(addr)

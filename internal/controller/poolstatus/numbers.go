@@ -74,7 +74,7 @@ func SetPartsShared(pool *v2beta1.SpiderIPPool, nodes []*corev1.Node) {
 	for _, number := range slices.Sorted(maps.Keys(names)) {
 		if of := names[number]; len(of) > 1 {
 			slices.Sort(of)
-			shared = append(shared, fmt.Sprintf("%d (%s)", number, holder.Few(of, maxListedSharedParts)))
+			shared = append(shared, fmt.Sprintf("%d (%s)", number, holder.Abbreviate(of, maxListedSharedParts)))
 		}
 	}
 	c := metav1.Condition{
@@ -83,7 +83,7 @@ func SetPartsShared(pool *v2beta1.SpiderIPPool, nodes []*corev1.Node) {
 	}
 	if len(shared) > 0 {
 		c.Status, c.Reason = metav1.ConditionTrue, "SameNumber"
-		c.Message = fmt.Sprintf("nodes have the same number in their label %s, and share a part: %s", v2beta1.LabelNodeNumber, holder.Few(shared, maxListedSharedParts))
+		c.Message = fmt.Sprintf("nodes have the same number in their label %s, and share a part: %s", v2beta1.LabelNodeNumber, holder.Abbreviate(shared, maxListedSharedParts))
 	}
 	setCondition(pool, metav1.ConditionFalse, c)
 }

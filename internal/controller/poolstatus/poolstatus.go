@@ -219,7 +219,7 @@ func (r *reconciler) endpointChanged(states ...*holder.Endpoint) {
 		if e == nil {
 			continue
 		}
-		for _, c := range e.Claims {
+		for _, c := range e.Evidence {
 			if _, ok := r.pools.Get(c.Pool); ok {
 				r.enqueue(c.Pool)
 				continue
@@ -311,7 +311,7 @@ func (r *reconciler) ensureSurveyed(ctx context.Context, pool *v2beta1.SpiderIPP
 	r.mu.Lock()
 	seen := r.specSeenAt[pool.Name]
 	r.mu.Unlock()
-	return r.surveyor.Pool(ctx, pool, seen)
+	return r.surveyor.SurveyPool(ctx, pool, seen)
 }
 
 // updateStatus computes a pool's status, and writes it if it has changed.

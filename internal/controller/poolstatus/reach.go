@@ -34,7 +34,7 @@ func (r *reconciler) setReachable(pool *v2beta1.SpiderIPPool, addrs *netipx.IPSe
 		} else if apart := nodesOutsideNetworks(r.Nodes.All(), localNetworks()); len(apart) > 0 && r.isRouted(addrs) {
 			c.Status, c.Reason = metav1.ConditionFalse, "NodesApart"
 			c.Message = fmt.Sprintf("the controller's node is in another L2 segment than %s: packets between their pods and those of other nodes go through a gateway. "+
-				"Announce the routes of protocol 73 to the gateway, or use a pod network that spans the segments", holder.Few(apart, maxListedNodes))
+				"Announce the routes of protocol 73 to the gateway, or use a pod network that spans the segments", holder.Abbreviate(apart, maxListedNodes))
 		}
 	}
 	setCondition(pool, metav1.ConditionTrue, c)

@@ -107,8 +107,8 @@ func allocationsByPool(c *Cluster) map[string]poolAllocations {
 		}
 	}
 	for i := range c.Endpoints {
-		for _, e := range holder.NewEndpoint(&c.Endpoints[i]).Claims {
-			e.Over = !running[e.PodUID]
+		for _, e := range holder.NewEndpoint(&c.Endpoints[i]).Evidence {
+			e.PodEnded = !running[e.PodUID]
 			evidence.Add(e)
 		}
 	}

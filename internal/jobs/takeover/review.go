@@ -161,7 +161,7 @@ func reviewPools(c *Cluster) []Finding {
 		found = append(found, Finding{Stays, "SpiderIPPools", "", fmt.Sprintf("all %d, with their addresses in use", len(c.Pools))})
 	}
 	if len(c.Subnets) > 0 {
-		found = append(found, Finding{Differs, "SpiderSubnets", "", fmt.Sprintf("%s: nothing acts on them. Keep them for a way back", holder.Few(c.Subnets, 5))})
+		found = append(found, Finding{Differs, "SpiderSubnets", "", fmt.Sprintf("%s: nothing acts on them. Keep them for a way back", holder.Abbreviate(c.Subnets, 5))})
 	}
 	return found
 }

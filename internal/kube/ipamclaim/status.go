@@ -35,8 +35,8 @@ func Holder(namespace, name string) lease.Identity {
 // IsHolder reports whether id is the [Holder] identity of an IPAMClaim.
 func IsHolder(id lease.Identity) bool { return id == Holder(id.Namespace, id.Pod) }
 
-// Naming returns the [Holder] of the first IPAMClaim whose status lists addr.
-func Naming(ipamClaims []IPAMClaim, addr netip.Addr) (holder lease.Identity, ok bool) {
+// FindByAddress returns the [Holder] of the first IPAMClaim whose status lists addr.
+func FindByAddress(ipamClaims []IPAMClaim, addr netip.Addr) (holder lease.Identity, ok bool) {
 	for _, c := range ipamClaims {
 		if slices.Contains(c.Status.Addresses(), addr) {
 			return Holder(c.Namespace, c.Name), true

@@ -16,18 +16,18 @@ import (
 // dialTimeout is client-go's default, both for the dial timeout and for the TCP keep-alive period.
 const dialTimeout = 30 * time.Second
 
-// Open returns a History that loads and saves its [Memory] in the file at path. If the file is missing or
+// Open returns a History that loads and saves its [State] in the file at path. If the file is missing or
 // invalid, the memory starts empty.
 func Open(path string) *History {
-	var m Memory
+	var m State
 	if text, err := os.ReadFile(path); err != nil || json.Unmarshal(text, &m) != nil {
-		m = Memory{}
+		m = State{}
 	}
-	return New(m, func(m Memory) error { return writeMemory(path, m) })
+	return New(m, func(m State) error { return writeMemory(path, m) })
 }
 
 // writeMemory replaces the file atomically. It needs no fsync, because an older memory is still valid.
-func writeMemory(path string, m Memory) error {
+func writeMemory(path string, m State) error {
 	text, err := json.Marshal(m)
 	if err != nil {
 		return err
@@ -38,7 +38,7 @@ func writeMemory(path string, m Memory) error {
 	return os.Rename(path+".new", path)
 }
 
-// Guard changes rc so that its clients call [History.Verify] before each request, and [History.Broke] when a
+// Guard changes rc so that its clients call [History.Verify] before each request, and [History.RequestCheck] when a
 // connection closes.
 func (h *History) Guard(rc *rest.Config) {
 	dial := rc.Dial
@@ -50,7 +50,7 @@ func (h *History) Guard(rc *rest.Config) {
 		if err != nil {
 			return nil, err
 		}
-		return &notifyingConn{Conn: c, onClose: sync.OnceFunc(h.Broke)}, nil
+		return &notifyingConn{Conn: c, onClose: sync.OnceFunc(h.RequestCheck)}, nil
 	}
 	rc.Wrap(h.Transport)
 }

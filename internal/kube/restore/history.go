@@ -23,42 +23,42 @@ import (
 )
 
 const (
-	// Hold is how long an agent assigns no new address after it has learned of a restore of etcd. Within this
+	// ReplayWait is how long an agent assigns no new address after it has learned of a restore of etcd. Within this
 	// time, every agent that reaches the API server learns of the restore too and replays its journal, and
 	// the kubelets stop the pods that the API server no longer knows (30 seconds of grace by default).
-	Hold = 90 * time.Second
+	ReplayWait = 90 * time.Second
 	// renewalsAfterHold is the number of Lease renewals since a restore that proves that the other nodes have
-	// stopped waiting. The Lease is not renewed during [Hold].
+	// stopped waiting. The Lease is not renewed during [ReplayWait].
 	renewalsAfterHold = 3
 	// checkTimeout bounds one check of the Lease.
 	checkTimeout = 10 * time.Second
 	// initialRetryDelay and maxRetryDelay bound the backoff after a failed check.
 	initialRetryDelay = 200 * time.Millisecond
 	maxRetryDelay     = 5 * time.Second
-	// awaitRetryDelay is the minimum delay between two checks while a program starts ([History.Await]).
+	// awaitRetryDelay is the minimum delay between two checks while a program starts ([History.AwaitPendingReplay]).
 	awaitRetryDelay = time.Second
 )
 
-// ErrSetBack means that etcd was restored, so the API server's objects have gone back in time. The agent must
+// ErrRestored means that etcd was restored, so the API server's objects have gone back in time. The agent must
 // discard everything that it has read from the API server.
-var ErrSetBack = errors.New("the API server has gone back to an earlier state, as after a restore of etcd")
+var ErrRestored = errors.New("the API server has gone back to an earlier state, as after a restore of etcd")
 
-// ErrRestating is returned for work that must wait until the agents have replayed their journals after a
+// ErrReplaying is returned for work that must wait until the agents have replayed their journals after a
 // restore of etcd.
-var ErrRestating = fmt.Errorf("etcd was restored: the API server was set back to an earlier state, and new pods wait 90 s while the agents write their leases again: %w", lease.ErrNotStarted)
+var ErrReplaying = fmt.Errorf("etcd was restored: the API server was set back to an earlier state, and new pods wait 90 s while the agents write their leases again: %w", lease.ErrNotStarted)
 
-// Memory is the part of a [History] that is saved to disk and survives a restart of the agent.
-type Memory struct {
+// State is the part of a [History] that is saved to disk and survives a restart of the agent.
+type State struct {
 	// Lease is the UID of the Lease. A Lease with another UID, as after a reinstallation, cannot be compared
 	// with Seen.
 	Lease types.UID `json:"lease,omitempty"`
 	// Seen is the latest record that the agent has read from the Lease.
 	Seen Record `json:"seen"`
-	// Restated is the restore ID for which the node last replayed its journal.
-	Restated string `json:"restated,omitempty"`
-	// Alone is true if the node has detected a restore but was not allowed to write a new restore ID to the
+	// ReplayedID is the restore ID for which the node last replayed its journal.
+	ReplayedID string `json:"restated,omitempty"`
+	// Unannounced is true if the node has detected a restore but was not allowed to write a new restore ID to the
 	// Lease. It is cleared once the node has replayed its journal.
-	Alone bool `json:"alone,omitempty"`
+	Unannounced bool `json:"alone,omitempty"`
 }
 
 // History detects restores of etcd by comparing the Lease's [Record] with the last record that this agent
@@ -66,7 +66,7 @@ type Memory struct {
 // therefore blocks all requests until a read of the Lease has ruled out a restore. In normal operation this
 // costs nothing.
 type History struct {
-	save             func(Memory) error
+	save             func(State) error
 	leases           *kube.Leases
 	missesSeenChange func(context.Context) (bool, error)
 
@@ -78,7 +78,7 @@ type History struct {
 	saveMu sync.Mutex
 
 	mu     sync.Mutex
-	memory Memory
+	memory State
 	// disconnects counts the closed connections, starting at 1. checkedDisconnects is its value at the last
 	// check of the Lease. A check is due while the two differ.
 	disconnects, checkedDisconnects int
@@ -88,20 +88,20 @@ type History struct {
 
 // New returns a History that starts from the saved state m. save persists the state for the node's next
 // agent.
-func New(m Memory, save func(Memory) error) *History {
+func New(m State, save func(State) error) *History {
 	return &History{memory: m, save: save, disconnects: 1, checkNeeded: make(chan struct{}, 1)}
 }
 
-// Use must be called before any request. leases is the client for Leases in the release namespace.
+// SetClients must be called before any request. leases is the client for Leases in the release namespace.
 // missesSeenChange reports whether the API server lacks a change that this agent has seen. It is needed
 // because the Lease cannot reveal a restore that lost only the last ten seconds.
-func (h *History) Use(leases *kube.Leases, missesSeenChange func(context.Context) (bool, error)) {
+func (h *History) SetClients(leases *kube.Leases, missesSeenChange func(context.Context) (bool, error)) {
 	h.leases, h.missesSeenChange = leases, missesSeenChange
 }
 
-// Broke schedules a check of the Lease. Call it when a connection to the API server has closed, or on any
+// RequestCheck schedules a check of the Lease. Call it when a connection to the API server has closed, or on any
 // other sign of a restore.
-func (h *History) Broke() {
+func (h *History) RequestCheck() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.disconnects++
@@ -111,7 +111,7 @@ func (h *History) Broke() {
 // wakeChecker wakes [History.Run]. The caller holds h.mu.
 func (h *History) wakeChecker() { clock.Wake(h.checkNeeded) }
 
-// Run checks the Lease whenever a connection has closed. It returns [ErrSetBack] when it detects a restore of
+// Run checks the Lease whenever a connection has closed. It returns [ErrRestored] when it detects a restore of
 // etcd, or nil after ctx has ended.
 func (h *History) Run(ctx context.Context) error {
 	for {
@@ -124,7 +124,7 @@ func (h *History) Run(ctx context.Context) error {
 			backoff.WithInitialInterval(initialRetryDelay), backoff.WithMaxInterval(maxRetryDelay), backoff.WithMaxElapsedTime(0))
 		err := backoff.Retry(func() error {
 			err := h.Verify(ctx)
-			if errors.Is(err, ErrSetBack) {
+			if errors.Is(err, ErrRestored) {
 				return backoff.Permanent(err)
 			}
 			return err
@@ -163,7 +163,7 @@ func (h *History) cachedVerdict() (done bool, err error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.restored {
-		return true, ErrSetBack
+		return true, ErrRestored
 	}
 	return h.checkedDisconnects == h.disconnects, nil
 }
@@ -192,9 +192,9 @@ func (h *History) checkLease(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		now := Of(l)
+		now := RecordFromLease(l)
 		lost := l != nil && l.UID == known.Lease && now.hasLost(known.Seen)
-		missedWithoutNewID := missed && now.Era == known.Seen.Era
+		missedWithoutNewID := missed && now.RestoreID == known.Seen.RestoreID
 		if !lost && !missedWithoutNewID {
 			return nil
 		}
@@ -243,7 +243,7 @@ func (h *History) writeRecord(ctx context.Context, l *coordinationv1.Lease, r Re
 // l.
 func (h *History) recordUnannouncedRestore(l *coordinationv1.Lease, disconnects int) {
 	h.mu.Lock()
-	h.memory = Memory{Seen: Of(l), Alone: true}
+	h.memory = State{Seen: RecordFromLease(l), Unannounced: true}
 	if l != nil {
 		h.memory.Lease = l.UID
 	}
@@ -257,16 +257,16 @@ func (h *History) recordUnannouncedRestore(l *coordinationv1.Lease, disconnects 
 // counter's value before the read. A new restore ID forces a restart only if the agent has already made other
 // requests: before that, it has nothing to discard.
 func (h *History) recordCheck(l *coordinationv1.Lease, disconnects int) {
-	now, uid := Of(l), types.UID("")
+	now, uid := RecordFromLease(l), types.UID("")
 	if l != nil {
 		uid = l.UID
 	}
 	h.mu.Lock()
 	seen := h.memory.Seen
 	switch {
-	case uid != h.memory.Lease && now.Era == "":
-		h.memory = Memory{Seen: now, Alone: h.memory.Alone}
-	case now.Era != seen.Era:
+	case uid != h.memory.Lease && now.RestoreID == "":
+		h.memory = State{Seen: now, Unannounced: h.memory.Unannounced}
+	case now.RestoreID != seen.RestoreID:
 		h.memory.Seen, h.restored = now, h.checkedDisconnects > 0
 		h.wakeChecker()
 	case now.continues(seen):
@@ -279,12 +279,12 @@ func (h *History) recordCheck(l *coordinationv1.Lease, disconnects int) {
 
 // Observe records a state of the Lease that a watch event or a write has returned.
 func (h *History) Observe(l *coordinationv1.Lease) {
-	now := Of(l)
+	now := RecordFromLease(l)
 	h.mu.Lock()
 	switch {
 	case l != nil && now.continues(h.memory.Seen):
 		h.memory.Lease, h.memory.Seen = l.UID, now
-	case now.Number > h.memory.Seen.Number: // Another agent has detected a restore.
+	case now.Restores > h.memory.Seen.Restores: // Another agent has detected a restore.
 		h.disconnects++
 		h.wakeChecker()
 	}
@@ -308,7 +308,7 @@ func (h *History) saveMemory() error {
 // Renew adds a random mark to the record of a Lease that is about to be renewed. If the Lease has no record,
 // for example because it was deleted by hand, Renew continues the last record seen.
 func (h *History) Renew(l *coordinationv1.Lease) {
-	r := Of(l)
+	r := RecordFromLease(l)
 	if r.Renewals == 0 {
 		h.mu.Lock()
 		r = h.memory.Seen
@@ -317,35 +317,35 @@ func (h *History) Renew(l *coordinationv1.Lease) {
 	r.withRenewal(rand.Text()[:6]).annotate(l)
 }
 
-// Await waits until [History.Verify] succeeds or ctx ends, and then returns the result of [History.Pending].
-func (h *History) Await(ctx context.Context) (hold time.Duration, pending bool) {
+// AwaitPendingReplay waits until [History.Verify] succeeds or ctx ends, and then returns the result of [History.PendingReplay].
+func (h *History) AwaitPendingReplay(ctx context.Context) (hold time.Duration, pending bool) {
 	for h.Verify(ctx) != nil && ctx.Err() == nil {
 		clock.Sleep(ctx, wait.Jitter(awaitRetryDelay, 1), nil)
 	}
-	return h.Pending()
+	return h.PendingReplay()
 }
 
-// Pending reports whether this node must still replay its journal after a restore of etcd, and for how long
+// PendingReplay reports whether this node must still replay its journal after a restore of etcd, and for how long
 // it must assign no new address. hold is zero if the other nodes have already resumed.
-func (h *History) Pending() (hold time.Duration, pending bool) {
+func (h *History) PendingReplay() (hold time.Duration, pending bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	seen := h.memory.Seen
 	switch {
-	case h.memory.Alone:
-		return Hold, true
-	case h.memory.Restated == seen.Era:
+	case h.memory.Unannounced:
+		return ReplayWait, true
+	case h.memory.ReplayedID == seen.RestoreID:
 		return 0, false
-	case seen.Renewals-seen.Began >= renewalsAfterHold:
+	case seen.Renewals-seen.RenewalsAtRestore >= renewalsAfterHold:
 		return 0, true
 	}
-	return Hold, true
+	return ReplayWait, true
 }
 
-// Restated records that the node has replayed its journal for the current restore ID.
-func (h *History) Restated() error {
+// MarkReplayed records that the node has replayed its journal for the current restore ID.
+func (h *History) MarkReplayed() error {
 	h.mu.Lock()
-	h.memory.Restated, h.memory.Alone = h.memory.Seen.Era, false
+	h.memory.ReplayedID, h.memory.Unannounced = h.memory.Seen.RestoreID, false
 	h.mu.Unlock()
 	return h.saveMemory()
 }

@@ -44,7 +44,7 @@ func TestAgentMayBeginAnEraOnceADay(t *testing.T) {
 	for range 20 {
 		first = first.withRenewal("ABCDEF")
 	}
-	seen := Record{Number: 3}
+	seen := Record{Restores: 3}
 	second := first.withRestore(seen, "ABCDEFGH")
 	later := second
 	later.Renewals += day
@@ -57,7 +57,7 @@ func TestAgentMayBeginAnEraOnceADay(t *testing.T) {
 	soon.Renewals--
 	renewed, early := later.withRestore(seen, "HGFEDCBA"), later.withRestore(seen, "HGFEDCBA")
 	renewed.Renewals += day
-	early.Began = 1
+	early.RenewalsAtRestore = 1
 	for name, c := range map[string]struct {
 		policytest.Write
 		rule string
@@ -65,7 +65,7 @@ func TestAgentMayBeginAnEraOnceADay(t *testing.T) {
 		"too soon":               {ofLease(soon, soon.withRestore(seen, "HGFEDCBA"), nil), "once a day"},
 		"renewed by an agent":    {ofLease(later, renewed, nil), "has to begin a new era"},
 		"begun earlier than now": {ofLease(later, early, nil), "has to begin a new era"},
-		"forgotten marks":        {ofLease(later, Record{Era: "HGFEDCBA", Number: 9}, nil), "has to begin a new era"},
+		"forgotten marks":        {ofLease(later, Record{RestoreID: "HGFEDCBA", Restores: 9}, nil), "has to begin a new era"},
 		"election":               {ofLease(first, second, func(l *coordinationv1.Lease) { *l.Spec.HolderIdentity = "a" }), "the election is the controller's"},
 		"another annotation":     {ofLease(first, second, func(l *coordinationv1.Lease) { l.Annotations["x"] = "y" }), "not its own"},
 		"deletion by an owner":   {ofLease(first, second, func(l *coordinationv1.Lease) { l.OwnerReferences = []metav1.OwnerReference{{Name: "gone"}} }), "the election is"},

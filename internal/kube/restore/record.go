@@ -29,19 +29,19 @@ const (
 
 // Record is the history of renewals and restores that is stored in the Lease's [Annotation].
 type Record struct {
-	// Era is the restore ID: a random string that changes with each restore of etcd, and is empty before the
+	// RestoreID is the restore ID: a random string that changes with each restore of etcd, and is empty before the
 	// first. Number counts the restores detected so far.
-	Era    string `json:"era,omitempty"`
-	Number int    `json:"number,omitempty"`
+	RestoreID string `json:"era,omitempty"`
+	Restores  int    `json:"number,omitempty"`
 	// Renewals counts the renewals of the Lease. Began is the value of Renewals when the current restore ID
 	// was written. Marks holds a random string for each of the last renewals, the latest at the end.
-	Renewals int      `json:"renewals,omitempty"`
-	Began    int      `json:"began,omitempty"`
-	Marks    []string `json:"marks,omitempty"`
+	Renewals          int      `json:"renewals,omitempty"`
+	RenewalsAtRestore int      `json:"began,omitempty"`
+	Marks             []string `json:"marks,omitempty"`
 }
 
-// Of returns the record stored in a Lease, or the zero Record if l is nil or has no valid record.
-func Of(l *coordinationv1.Lease) Record {
+// RecordFromLease returns the record stored in a Lease, or the zero Record if l is nil or has no valid record.
+func RecordFromLease(l *coordinationv1.Lease) Record {
 	var r Record
 	if l == nil || json.Unmarshal([]byte(l.Annotations[Annotation]), &r) != nil {
 		return Record{}
@@ -69,7 +69,7 @@ func (r Record) withRenewal(mark string) Record {
 // false if r lacks the latest renewal in seen, or has another mark for that renewal.
 func (r Record) continues(seen Record) bool {
 	since := r.Renewals - seen.Renewals
-	if r.Era != seen.Era || since < 0 {
+	if r.RestoreID != seen.RestoreID || since < 0 {
 		return false
 	}
 	if len(seen.Marks) == 0 || since >= len(r.Marks) {
@@ -81,12 +81,12 @@ func (r Record) continues(seen Record) bool {
 // hasLost reports whether r has lost renewals or restores that seen contains. Then etcd was restored, and no
 // agent has written a new restore ID yet.
 func (r Record) hasLost(seen Record) bool {
-	lostRenewals := r.Era == seen.Era && !r.continues(seen)
-	return r.Number < seen.Number || lostRenewals
+	lostRenewals := r.RestoreID == seen.RestoreID && !r.continues(seen)
+	return r.Restores < seen.Restores || lostRenewals
 }
 
 // withRestore returns r with a new restore ID. seen is the last record from before the restore.
 func (r Record) withRestore(seen Record, restoreID string) Record {
-	r.Era, r.Number, r.Began = restoreID, max(r.Number, seen.Number)+1, r.Renewals
+	r.RestoreID, r.Restores, r.RenewalsAtRestore = restoreID, max(r.Restores, seen.Restores)+1, r.Renewals
 	return r
 }

@@ -33,7 +33,7 @@ func TestRecordIsLostIfItIsNotInThePast(t *testing.T) {
 		"earlier-state-renewed-less":       {old.after(2, "c"), true},
 		"earlier-state-renewed-as-often":   {old.after(5, "c"), true},
 		"earlier-state-renewed-more-often": {old.after(9, "c"), true},
-		"no-lease":                         {Of(nil), true},
+		"no-lease":                         {RecordFromLease(nil), true},
 		"another-agent-has-begun-an-era":   {second, false},
 		"and-the-lease-was-renewed-since":  {second.after(2, "c"), false},
 	} {
@@ -53,9 +53,9 @@ func TestRecordIsLostIfItIsNotInThePast(t *testing.T) {
 
 func TestRecordSurvivesTheLease(t *testing.T) {
 	l := &coordinationv1.Lease{}
-	want := Record{Era: "second", Number: 1, Began: 3}.after(2*maxMarks, "a")
+	want := Record{RestoreID: "second", Restores: 1, RenewalsAtRestore: 3}.after(2*maxMarks, "a")
 	want.annotate(l)
-	got := Of(l)
+	got := RecordFromLease(l)
 	if fmt.Sprint(got) != fmt.Sprint(want) || len(got.Marks) != maxMarks {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
@@ -69,27 +69,27 @@ func TestNodeRestatesItsLeasesOnceInAnEra(t *testing.T) {
 		r.annotate(l)
 		return l
 	}
-	if _, pending := h.Pending(); pending {
+	if _, pending := h.PendingReplay(); pending {
 		t.Error("without a restore there is nothing to restate")
 	}
 	restored := Record{}.after(9, "a").withRestore(Record{}, "second")
 	h.recordCheck(lease(restored, "first"), 1)
-	if hold, pending := Open(path).Pending(); !pending || hold != Hold {
+	if hold, pending := Open(path).PendingReplay(); !pending || hold != ReplayWait {
 		t.Errorf("an agent that starts during a restore waits %s, pending %t", hold, pending)
 	}
 	h.recordCheck(lease(restored.after(renewalsAfterHold, "b"), "first"), 1)
-	if hold, pending := h.Pending(); !pending || hold != 0 {
+	if hold, pending := h.PendingReplay(); !pending || hold != 0 {
 		t.Errorf("an agent that comes late waits %s, pending %t", hold, pending)
 	}
-	if err := h.Restated(); err != nil {
+	if err := h.MarkReplayed(); err != nil {
 		t.Fatal(err)
 	}
-	if _, pending := Open(path).Pending(); pending {
+	if _, pending := Open(path).PendingReplay(); pending {
 		t.Error("the next agent of the node restates the leases again")
 	}
 	h = Open(path)
 	h.recordCheck(lease(Record{}.after(1, "c"), "second"), 1)
-	if _, pending := h.Pending(); pending {
+	if _, pending := h.PendingReplay(); pending {
 		t.Error("a new installation is taken for a restore")
 	}
 }

@@ -22,7 +22,7 @@ func TestAgentThatMayNotBeginAnEraRestatesItsJournalAlone(t *testing.T) {
 		TypeMeta:   metav1.TypeMeta{APIVersion: "coordination.k8s.io/v1", Kind: "Lease"},
 		ObjectMeta: metav1.ObjectMeta{Name: LeaseName, UID: "lease"},
 	}
-	early := Record{Era: "ABCDEFGH", Number: 1}
+	early := Record{RestoreID: "ABCDEFGH", Restores: 1}
 	for range 2 * renewalsAfterHold { // so the other nodes do not wait any more
 		early = early.withRenewal("AAAAAA")
 	}
@@ -45,22 +45,22 @@ func TestAgentThatMayNotBeginAnEraRestatesItsJournalAlone(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	h := New(Memory{Lease: "lease", Seen: early.withRenewal("BBBBBB"), Restated: early.Era}, func(Memory) error { return nil })
-	h.Use(clients.Leases("kube-system"), func(context.Context) (bool, error) { return false, nil })
+	h := New(State{Lease: "lease", Seen: early.withRenewal("BBBBBB"), ReplayedID: early.RestoreID}, func(State) error { return nil })
+	h.SetClients(clients.Leases("kube-system"), func(context.Context) (bool, error) { return false, nil })
 	if err := h.Verify(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if hold, pending := h.Pending(); !pending || hold != Hold {
-		t.Errorf("pending %t for %s, want %s", pending, hold, Hold)
+	if hold, pending := h.PendingReplay(); !pending || hold != ReplayWait {
+		t.Errorf("pending %t for %s, want %s", pending, hold, ReplayWait)
 	}
-	if err := h.Restated(); err != nil {
+	if err := h.MarkReplayed(); err != nil {
 		t.Fatal(err)
 	}
-	h.Broke()
+	h.RequestCheck()
 	if err := h.Verify(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if _, pending := h.Pending(); pending || refused != 1 {
+	if _, pending := h.PendingReplay(); pending || refused != 1 {
 		t.Errorf("pending %t after %d refusals, want that one restore is noticed once", pending, refused)
 	}
 }

@@ -92,7 +92,7 @@ type Records struct {
 	// Pods maps the UID of each existing pod to its "namespace/name". It is nil if pods could not be read.
 	Pods map[string]string
 	// StatusEvidence lists the addresses that pods with a sandbox report in their status.
-	StatusEvidence []holder.Claim
+	StatusEvidence []holder.Evidence
 	// StatefulSets holds the range of ordinals of each StatefulSet that may own addresses, by
 	// "namespace/name". It is nil if StatefulSets could not be read.
 	StatefulSets map[string]identity.Window
@@ -229,15 +229,15 @@ func (v *view) findBearer(id lease.Identity) (pod string, runs bool) {
 // address.
 func (v *view) fillFromPod(a *Address) bool {
 	evidence, ok := v.evidence.Holder(a.Address)
-	endedWithPod := evidence.Over && !evidence.By.Lasts()
+	endedWithPod := evidence.PodEnded && !evidence.Holder.Lasts()
 	if !ok || endedWithPod {
 		return false
 	}
 	a.State = Assigned
-	if evidence.Over {
+	if evidence.PodEnded {
 		a.State = Kept
 	}
-	id := evidence.By
+	id := evidence.Holder
 	a.Namespace, a.Pod, a.Interface, a.Node = id.Namespace, id.Pod, id.Interface, evidence.Node
 	v.fillOwner(a, id, id.Lasts())
 	return true

@@ -41,7 +41,7 @@ func newView(r *Records) *view {
 		v.endpoints[e.Namespace+"/"+e.Pod] = e
 		for _, evidence := range holder.OfEndpoint(e) {
 			_, lives := r.Pods[evidence.PodUID]
-			evidence.Over = !lives && r.Pods != nil
+			evidence.PodEnded = !lives && r.Pods != nil
 			v.evidence.Add(evidence)
 		}
 	}

@@ -20,7 +20,7 @@ func (l *loader) loadPodResources(ctx context.Context, pod *corev1.Pod) why.PodR
 		if err != nil {
 			l.addNote(l.explainError("claim "+ref.Name+" of pod "+pod.Name+", which may name pools", err))
 		}
-		resources.NICs = append(resources.NICs, resourceClaim.Cards()...)
+		resources.NICs = append(resources.NICs, resourceClaim.NICs()...)
 	}
 	if named := selection.IPAMClaims(pod); len(named) > 0 {
 		list, err := l.kube.IPAMClaims(pod.Namespace).List(ctx, metav1.ListOptions{})
@@ -42,7 +42,7 @@ func (l *loader) loadPodResources(ctx context.Context, pod *corev1.Pod) why.PodR
 
 // fetchResourceClaim reads a pod's ResourceClaim, or its template if the ResourceClaim has not been created
 // yet.
-func (l *loader) fetchResourceClaim(ctx context.Context, pod *corev1.Pod, ref corev1.PodResourceClaim) (resourceClaim dranet.Claim, err error) {
+func (l *loader) fetchResourceClaim(ctx context.Context, pod *corev1.Pod, ref corev1.PodResourceClaim) (resourceClaim dranet.ResourceClaim, err error) {
 	read := func(resource, name string, into any) error {
 		result := l.kube.REST().Get().AbsPath("/apis/resource.k8s.io/v1").Namespace(pod.Namespace).Resource(resource).Name(name).Do(ctx)
 		if err := result.Error(); err != nil {
@@ -60,7 +60,7 @@ func (l *loader) fetchResourceClaim(ctx context.Context, pod *corev1.Pod, ref co
 	case ref.ResourceClaimName != nil:
 		err = read("resourceclaims", *ref.ResourceClaimName, &resourceClaim)
 	case ref.ResourceClaimTemplateName != nil:
-		err = read("resourceclaimtemplates", *ref.ResourceClaimTemplateName, &struct{ Spec *dranet.Claim }{&resourceClaim})
+		err = read("resourceclaimtemplates", *ref.ResourceClaimTemplateName, &struct{ Spec *dranet.ResourceClaim }{&resourceClaim})
 		resourceClaim.Metadata.Name = ref.Name
 	}
 	return resourceClaim, err

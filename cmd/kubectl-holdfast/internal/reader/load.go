@@ -280,8 +280,8 @@ func (f *Found) addPods(pods []corev1.Pod) {
 }
 
 // statusEvidence returns evidence for each address in a pod's status, or nil if the pod has no sandbox.
-func statusEvidence(pod *corev1.Pod) []holder.Claim {
-	if p, ok := holder.PodOf(pod); ok && p.Sandbox {
+func statusEvidence(pod *corev1.Pod) []holder.Evidence {
+	if p, ok := holder.PodOf(pod); ok && p.HasSandbox {
 		return holder.OfPod(&p)
 	}
 	return nil

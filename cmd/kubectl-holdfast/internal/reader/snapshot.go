@@ -135,7 +135,7 @@ func (s *snapshotBuilder) loadPods(ctx context.Context) {
 		for _, a := range statusEvidence(o) {
 			// The status has no prefix length, and the full length is always valid.
 			prefix, _ := a.Addr.Prefix(a.Addr.BitLen())
-			ns.Addresses = append(ns.Addresses, audit.InterfaceAddress{Interface: a.By.Interface, Prefix: prefix})
+			ns.Addresses = append(ns.Addresses, audit.InterfaceAddress{Interface: a.Holder.Interface, Prefix: prefix})
 		}
 		s.sandboxes[pod.Node] = append(s.sandboxes[pod.Node], ns)
 		return err

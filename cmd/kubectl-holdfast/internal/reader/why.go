@@ -235,7 +235,7 @@ func (r *Reader) AddCurrentAddresses(ctx context.Context, pod *corev1.Pod, answe
 	}
 	for _, e := range statusEvidence(pod) {
 		if pools := l.found.Offering(e.Addr); !known && len(pools) > 0 {
-			add(lease.EndpointAddress{Interface: e.By.Interface, Addr: e.Addr}, pools[0], false)
+			add(lease.EndpointAddress{Interface: e.Holder.Interface, Addr: e.Addr}, pools[0], false)
 		}
 	}
 	return nil
