@@ -10,7 +10,7 @@ import (
 // Adoptable reports whether the address belongs to a pod but not yet to the pod's identity, so that
 // [Lessee.Adopt] can pin it. An address whose pool is unknown is not adoptable, and is released with its pod.
 func (e *Entry) Adoptable() bool {
-	return e.State == Assigned && !e.Sticky && e.Kind == "" && e.PoolKnown()
+	return e.State == Assigned && !e.Sticky && !e.IsOfMachine() && e.PoolKnown()
 }
 
 // Adopt pins the addresses that a pod has to the pod's identity, so that the next pod of

@@ -227,7 +227,7 @@ func (b *Block) Choose(node Node, addr netip.Addr, pod Identity, unused bool) bo
 func (b *Block) Yield(nodeUID string, give Set) Set {
 	gone := give & b.LeasedTo(nodeUID)
 	for _, p := range b.Pins {
-		if p.Identity.Kind != KindPod {
+		if !p.Holder().isPodOrIPAMClaim() {
 			gone &^= singleOffset(Offset(p.Addr))
 		}
 	}
@@ -246,7 +246,7 @@ func (b *Block) Fence(nodeUID string, held map[netip.Addr]bool) Set {
 		}
 	}
 	b.removeFromLease(nodeUID, gone)
-	b.Pins = slices.DeleteFunc(b.Pins, func(p Pin) bool { return p.Identity.endsWithLease() && gone.Has(Offset(p.Addr)) })
+	b.Pins = slices.DeleteFunc(b.Pins, func(p Pin) bool { return p.Holder().EndsWithLease() && gone.Has(Offset(p.Addr)) })
 	return gone
 }
 
@@ -297,10 +297,10 @@ func (b *Block) addPin(addr netip.Addr, id Identity) {
 }
 
 // Drop removes, in one step, the pin of an address that a single pod or an external host no longer uses. No
-// node confirms or takes over such a pin ([Identity.Lasts]), so it need not be marked as releasing first.
+// node confirms or takes over such a pin ([Holder.OutlivesPod]), so it need not be marked as releasing first.
 // Drop fails with [ErrNotPinned] for any other pin.
 func (b *Block) Drop(addr netip.Addr, id Identity) error {
-	if id.Lasts() {
+	if id.Holder().OutlivesPod() {
 		return fmt.Errorf("drop the pin of %s for %s: the identity is no single pod: %w", addr, id, ErrNotPinned)
 	}
 	if err := b.MarkReleasing(addr, id); err != nil {

@@ -21,20 +21,21 @@
 //   - A pin is a mark in a block: one identity owns the address, whether a pod of
 //     the identity runs or not. A pinned address cannot be claimed, and it may have
 //     no lessee.
+//   - The holder of a pin ([Holder]) is its identity, or one of the other kinds below.
 //   - The bearers of a pin ([Bearers]) are the pods that were answered with its address, if
 //     the name of the identity does not identify them.
 //   - A StatefulSet may keep the addresses of pods that it does not want. The pin stays then,
 //     and the endpoint has to stay with it ([Endpoint].RetainedAfter).
 //   - A pod may have its address from before any node leased it: from another IPAM, or
-//     from a backup. The address is then pinned to that single pod ([KindPod], [Block.Hold]),
+//     from a backup. The address is then pinned to that single pod ([HolderPod], [Block.Hold]),
 //     and the pin goes when the pod no longer has the address.
 //   - A pod may ask for a static address ([Request.Chosen]). If the address is in use, it is
 //     pinned to that single pod, so that no other pod gets it next. Such a pin may also be there
 //     before the pod, in the name of an IPAMClaim ([Request.HeldFor]).
 //   - An external host may use an address. While the address cools down, its lessee
-//     pins it to that host ([KindForeign]), so that pods on other nodes learn of it.
+//     pins it to that host ([HolderExternalHost]), so that pods on other nodes learn of it.
 //   - A node's own interface may have an address of a pool. The node leases it, and pins it to
-//     itself ([KindNode]).
+//     itself ([HolderNode]).
 //   - An endpoint ([Endpoint]) has the name of its pod. For an identity it maps
 //     the name to the addresses. It may end with another object
 //     ([Endpoint].EndsWith), which the journal knows too.
@@ -216,8 +217,7 @@
 //	               Cooling <-----------------------------+  +---> not this node's:
 //	                            the pin is gone                   taken over by another
 //
-// Three states have variants that only other fields of the entry show. Methods of
-// [Entry] name them:
+// Each state is divided into phases ([Phase]). These are their transitions:
 //
 //	          Prepare                 ADD
 //	Retained ---------> Assigned, -----------> Assigned, ------> Retained or Cooling

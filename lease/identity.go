@@ -7,7 +7,8 @@ import (
 )
 
 // Identity names one interface of one StatefulSet pod. It outlives the pod: all pods
-// that ever have the name share one identity.
+// that ever have the name share one identity. It is also the stored form of every other holder of a
+// pin, and [Identity.Holder] decodes it.
 type Identity struct {
 	Namespace string
 	Pod       string
@@ -16,16 +17,9 @@ type Identity struct {
 	Interface string
 	// Kind is empty for a StatefulSet's pod. Otherwise the identity is an object of
 	// this kind, such as a virtual machine, which has one pod after another. Pod is
-	// then the object's name, and a pod of the same name is another identity. See
-	// [KindPod] for an identity that is a single pod.
+	// then the object's name, and a pod of the same name is another identity.
 	Kind string
 }
-
-// KindPod is the Kind of a pod that had its address before any node leased it, for
-// example from another IPAM ([Block.Hold]). Its pin lasts as long as the pod
-// has the address. No ADD is answered with such an address, and no endpoint is needed for
-// the pin.
-const KindPod = "Pod"
 
 // These are the length limits for a pin's fields in the schema of a block.
 const (
@@ -54,12 +48,12 @@ func IsInterface(name string) bool {
 }
 
 // Same reports whether an address that is pinned to i also belongs to other. An identity that outlives its
-// pods ([Identity.Lasts]) owns the addresses of all its interfaces.
+// pods ([Holder.OutlivesPod]) owns the addresses of all its interfaces.
 func (i Identity) Same(other Identity) bool {
 	if i == other {
 		return true
 	}
-	return i.Lasts() && i.withoutInterface() == other.withoutInterface()
+	return i.Holder().OutlivesPod() && i.withoutInterface() == other.withoutInterface()
 }
 
 // withoutInterface returns the identity with an empty Interface.
@@ -68,12 +62,10 @@ func (i Identity) withoutInterface() Identity {
 	return i
 }
 
-// Lasts reports whether the identity outlives its pods, and owns its address until it gives the address up.
-// That is false for a single pod, an external host and a node.
-func (i Identity) Lasts() bool { return i.Kind != KindPod && !i.endsWithLease() }
-
-// endsWithLease reports whether the identity's pin is removed when the lease of its address ends.
-func (i Identity) endsWithLease() bool { return i.Kind == KindForeign || i.Kind == KindNode }
+// Lasts reports whether the identity outlives its pods.
+//
+// Deprecated: use [Holder.OutlivesPod].
+func (i Identity) Lasts() bool { return i == Identity{} || i.Holder().OutlivesPod() }
 
 // String returns "namespace/pod:interface", after the kind if there is one.
 func (i Identity) String() string {

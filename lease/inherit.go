@@ -23,7 +23,7 @@ func (l *Lessee) Inherit(ctx context.Context, p Pool, unused func(context.Contex
 			return false, err
 		}
 		for _, pin := range b.Pins {
-			if _, leased := b.LesseeOf(pin.Addr); leased || pin.Identity.Kind != "" || !p.Ranges.Contains(pin.Addr) {
+			if _, leased := b.LesseeOf(pin.Addr); leased || pin.Holder().Kind != HolderPodName || !p.Ranges.Contains(pin.Addr) {
 				continue
 			}
 			free, err := unused(ctx, pin)

@@ -114,10 +114,6 @@ func (l *Lessee) setAside(s Sandbox, addrs []netip.Addr, hostMACs map[netip.Addr
 	return true, nil
 }
 
-// KindForeign is the Kind of a pin for an external host that uses the address. The lessee writes the pin, so
-// that other nodes can name the host, and removes it when the address has cooled down. See [Foreign].
-const KindForeign = "ForeignMachine"
-
 // Foreign is an external host that uses an address of a pool.
 type Foreign struct {
 	// MAC is the host's MAC address.
@@ -128,15 +124,12 @@ type Foreign struct {
 	Until time.Time
 }
 
-// identity encodes the external host as an Identity, so that a pin can store it.
-func (f Foreign) identity() Identity {
-	return Identity{Namespace: f.Until.UTC().Format(time.RFC3339), Pod: f.MAC, Interface: f.Interface, Kind: KindForeign}
-}
-
 // Foreign decodes the external host that the identity stands for. ok is false for any other identity.
+//
+// Deprecated: use [Identity.Holder].
 func (i Identity) Foreign() (f Foreign, ok bool) {
-	until, err := time.Parse(time.RFC3339, i.Namespace)
-	return Foreign{MAC: i.Pod, Interface: i.Interface, Until: until}, err == nil && i.Kind == KindForeign
+	h := i.Holder()
+	return Foreign{MAC: h.MAC, Interface: h.Interface, Until: h.Until}, !h.Until.IsZero()
 }
 
 // String describes the external host for an error message.
@@ -171,7 +164,7 @@ func (l *Lessee) diffExternalHostPins() (missing, outdated []Pin) {
 		}
 	}
 	slices.SortFunc(missing, func(x, y Pin) int { return x.Addr.Compare(y.Addr) })
-	for _, p := range l.pinsOfKind(KindForeign) {
+	for _, p := range l.pinsOfKind(HolderExternalHost) {
 		if e := l.entries[p.Addr]; !e.InConflict() || p.Identity != l.externalHostIdentity(&e) {
 			outdated = append(outdated, p)
 		}
@@ -180,5 +173,5 @@ func (l *Lessee) diffExternalHostPins() (missing, outdated []Pin) {
 }
 
 func (l *Lessee) externalHostIdentity(e *Entry) Identity {
-	return Foreign{MAC: e.UsedBy, Interface: e.Owner.Interface, Until: l.FreeAt(e)}.identity()
+	return Holder{Kind: HolderExternalHost, MAC: e.UsedBy, Interface: e.Owner.Interface, Until: l.FreeAt(e)}.Identity()
 }

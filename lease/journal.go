@@ -11,8 +11,7 @@ import (
 // State is the state of an address that the node leases. An address without a
 // journal entry is free, or retained if a pin marks it.
 //
-// Some states have variants that only other fields of an [Entry] show. These methods test for them:
-// [Entry.Prepared], [Entry.Answered], [Entry.SandboxUnknown], [Entry.GivenUp], [Entry.InConflict].
+// [Entry.Phase] divides the states further.
 type State string
 
 const (
@@ -99,42 +98,17 @@ func (e *Entry) Identity() Identity {
 	return Identity{Namespace: e.Namespace, Pod: e.Pod, Interface: e.Owner.Interface, Kind: e.Kind}
 }
 
+// IsOfMachine reports whether the entry belongs to a virtual machine, or to another object whose pods have
+// names of their own.
+func (e *Entry) IsOfMachine() bool { return e.Kind != "" }
+
 // PodName returns the name of the pod that has or had the address. For an
 // identity with a Kind whose pod is not known, it returns the identity's name.
 func (e *Entry) PodName() string { return cmp.Or(e.Bearer, e.Pod) }
 
-// Prepared reports whether [Lessee.Prepare] has assigned the address and no ADD
-// has asked for it yet.
-func (e *Entry) Prepared() bool { return e.State == Assigned && e.Container == "" }
-
-// Answered reports whether the address is assigned to a sandbox whose container ID is known, so that a DEL
-// can release it.
-func (e *Entry) Answered() bool { return e.State == Assigned && isContainerID(e.Container) }
-
 // SandboxUnknown reports whether the address was in use when the journal was lost ([UnknownSandbox]). Such an
 // address is released when its pod ends, and not by a DEL.
 func (e *Entry) SandboxUnknown() bool { return e.Container == UnknownSandbox }
-
-// GivenUp reports whether the address was released before its placement had finished. Its pin may still
-// exist.
-func (e *Entry) GivenUp() bool { return e.State == Placing && e.Container == "" }
-
-// adoptionInterrupted reports whether the address's sandbox ended while [Lessee.Adopt] was pinning the
-// address. Unlike in other Placing entries, the pod has already used the address.
-func (e *Entry) adoptionInterrupted() bool { return e.GivenUp() && e.Together > 0 }
-
-// InConflict reports whether the address is cooling down because an external host uses it
-// ([Lessee.SetAside]). No pod's next ADD gets the address.
-func (e *Entry) InConflict() bool {
-	return e.State == Cooling && e.Owner.PodUID == "" && e.Container != ""
-}
-
-// AwaitsSandbox reports whether [Lessee.EndRest] may end the address's cool-down once its last sandboxes are
-// known to be gone. The full cool-down applies if their network namespaces are unknown (Netns), if the
-// address is kept for the next sandbox of its pod, or if it is in conflict.
-func (e *Entry) AwaitsSandbox() bool {
-	return e.State == Cooling && len(e.Netns) > 0 && e.Since.Equal(e.Began)
-}
 
 // PoolKnown reports whether the entry has a Detail. An ADD cannot be answered
 // with an address that has none, because its gateway and routes are not known.

@@ -332,7 +332,7 @@ func (l *Lessee) Recall(ctx context.Context, r Request) ([]Entry, error) {
 		return nil, nil
 	}
 	r.Sticky, r.EndsWith = got[0].Sticky, got[0].EndsWith
-	if slices.ContainsFunc(got, func(e Entry) bool { return e.adoptionInterrupted() }) {
+	if slices.ContainsFunc(got, func(e Entry) bool { return e.Phase() == PhaseAdoptionInterrupted }) {
 		r.Sticky, r.pinning = false, true // The next Adopt finishes the work.
 	}
 	return l.assign(&r, got)
@@ -344,7 +344,7 @@ func (l *Lessee) fillIdentityFromJournal(r *Request) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, e := range l.entries {
-		if e.Owner == r.Owner && e.Kind != "" {
+		if e.Owner == r.Owner && e.IsOfMachine() {
 			r.Pod, r.Kind, r.Bearer = e.Pod, e.Kind, e.Bearer
 			return
 		}
@@ -360,7 +360,7 @@ func (l *Lessee) reserveRecalled(r *Request) (got []Entry) {
 		if e.Owner != r.Owner {
 			continue
 		}
-		mayRecall := e.State == Retained || e.Answered() || e.adoptionInterrupted()
+		mayRecall := e.State == Retained || e.Answered() || e.Phase() == PhaseAdoptionInterrupted
 		if !mayRecall || l.hasLeaseMoved(&e) || r.mismatchesRetained(&e) {
 			return nil
 		}

@@ -9,15 +9,8 @@ import (
 	"slices"
 )
 
-// KindNode is the Kind of a pin for an address that is configured on one of the node's own interfaces, so
-// that no pod can get it. The pin lasts as long as the interface has the address ([Lessee.KeepOut]).
-const KindNode = "Node"
-
-// nodeNamespace stands for the namespace in the identity of a node's interface.
-const nodeNamespace = "node"
-
 // KeepOut keeps pods from getting the addresses of this node's own interfaces: it leases the addresses and
-// pins them ([KindNode]). own maps each such address that is in a pool to its interface. Addresses that no
+// pins them ([HolderNode]). own maps each such address that is in a pool to its interface. Addresses that no
 // interface has any more become free. If a pod already has one of the addresses, the pod keeps it, and
 // KeepOut returns a [*TakenError].
 func (l *Lessee) KeepOut(ctx context.Context, own map[netip.Addr]string) error {
@@ -34,13 +27,13 @@ func (l *Lessee) KeepOut(ctx context.Context, own map[netip.Addr]string) error {
 	return errors.Join(errs...)
 }
 
-// diffNodePins compares the pins of [KindNode] with own, the addresses on this node's interfaces. It returns
+// diffNodePins compares the pins of [HolderNode] with own, the addresses on this node's interfaces. It returns
 // the addresses that are pinned correctly, and the pins whose interface no longer has the address.
 func (l *Lessee) diffNodePins(own map[netip.Addr]string) (kept map[netip.Addr]bool, outdated []Pin) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	kept = map[netip.Addr]bool{}
-	for _, p := range l.pinsOfKind(KindNode) {
+	for _, p := range l.pinsOfKind(HolderNode) {
 		if p.Identity == l.nodeIdentity(own[p.Addr]) {
 			kept[p.Addr] = true
 		} else {
@@ -52,10 +45,10 @@ func (l *Lessee) diffNodePins(own map[netip.Addr]string) (kept map[netip.Addr]bo
 
 // pinsOfKind returns the pins of a kind on addresses that this node leases, in the order of the addresses.
 // The caller holds l.mu.
-func (l *Lessee) pinsOfKind(kind string) (pins []Pin) {
+func (l *Lessee) pinsOfKind(kind HolderKind) (pins []Pin) {
 	for _, v := range l.blocks {
 		for _, p := range v.block.Pins {
-			if p.Identity.Kind == kind && l.isLeased(p.Addr) {
+			if p.Holder().Kind == kind && l.isLeased(p.Addr) {
 				pins = append(pins, p)
 			}
 		}
@@ -65,13 +58,14 @@ func (l *Lessee) pinsOfKind(kind string) (pins []Pin) {
 }
 
 func (l *Lessee) nodeIdentity(ifname string) Identity {
-	return Identity{Namespace: nodeNamespace, Pod: l.node.Name, Interface: ifname, Kind: KindNode}
+	return Holder{Kind: HolderNode, Name: l.node.Name, Interface: ifname}.Identity()
 }
 
 // pinNodeAddress leases an address of one of this node's interfaces in the same way as a static address, and
 // pins it to the node.
 func (l *Lessee) pinNodeAddress(ctx context.Context, addr netip.Addr, ifname string) error {
-	r := Request{Namespace: nodeNamespace, Pod: l.node.Name, Owner: Owner{Interface: ifname}}
+	id := l.nodeIdentity(ifname)
+	r := Request{Namespace: id.Namespace, Pod: id.Pod, Owner: Owner{Interface: ifname}}
 	if !l.reserveFree(addr) {
 		if err := l.claimStatic(ctx, &r, addr); err != nil {
 			return fmt.Errorf("keep the address of %s from pods: %w", ifname, err)

@@ -78,7 +78,7 @@ func (b *Block) restoreLeaseAndPin(node Node, e *Entry) (pin Pin, own bool) {
 	id := e.Identity()
 	pin, pinned := b.PinAt(e.Addr)
 	lessee, leased := b.LesseeOf(e.Addr)
-	ownedByOther := pinned && pin.Identity.Lasts() && !pin.Identity.Same(id)
+	ownedByOther := pinned && pin.Holder().OutlivesPod() && !pin.Identity.Same(id)
 	if !leased && !ownedByOther {
 		b.addToLease(node, singleOffset(Offset(e.Addr)))
 	}

@@ -31,16 +31,18 @@ type TakenError struct {
 
 // Error names the holder of the address, as far as it is known.
 func (e *TakenError) Error() string {
-	foreign, isForeign := e.Holder.Foreign()
+	h := e.Holder.Holder()
 	switch {
-	case isForeign:
-		return fmt.Sprintf("%s is taken by %s", e.Addr, foreign)
+	case h.Kind == HolderExternalHost:
+		return fmt.Sprintf("%s is taken by %s", e.Addr, h)
 	case e.Entry.Addr.IsValid() && e.Entry.Pod != "":
 		return fmt.Sprintf("%s is taken: pod %s/%s has it", e.Addr, e.Entry.Namespace, e.Entry.PodName())
-	case e.Holder.Kind == KindPod:
-		return fmt.Sprintf("%s is taken: it is kept for pod %s/%s", e.Addr, e.Holder.Namespace, e.Holder.Pod)
-	case e.Holder != Identity{}:
-		return fmt.Sprintf("%s is taken: it belongs to %s/%s (%s)", e.Addr, e.Holder.Namespace, e.Holder.Pod, e.Holder.Interface)
+	case h.isPodOrIPAMClaim():
+		return fmt.Sprintf("%s is taken: it is kept for pod %s", e.Addr, h.Key())
+	case h.Kind == HolderNode:
+		return fmt.Sprintf("%s is taken: it belongs to node/%s (%s)", e.Addr, h.Name, h.Interface)
+	case h.Kind != HolderNone:
+		return fmt.Sprintf("%s is taken: it belongs to %s (%s)", e.Addr, h.Key(), h.Interface)
 	case e.Node != Node{}:
 		return fmt.Sprintf("%s is taken: node %s leases it", e.Addr, e.Node.Name)
 	}
@@ -49,7 +51,9 @@ func (e *TakenError) Error() string {
 
 // InConflict reports whether an external host uses the address, so that waiting
 // for a moment cannot help.
-func (e *TakenError) InConflict() bool { return e.Holder.Kind == KindForeign || e.Entry.InConflict() }
+func (e *TakenError) InConflict() bool {
+	return e.Holder.Holder().Kind == HolderExternalHost || e.Entry.InConflict()
+}
 
 // staticAddrFor returns the static address that the request asks for in the IP family of pools.
 func (r *Request) staticAddrFor(pools []Pool) (netip.Addr, bool) {
@@ -95,7 +99,8 @@ func (r *Request) recoverOwnPin(err error, families [][]Pool) bool {
 
 // waitingIdentity returns the identity that a static address is pinned to while the pod waits for it.
 func (r *Request) waitingIdentity() Identity {
-	return cmp.Or(r.HeldFor, Identity{Namespace: r.Namespace, Pod: cmp.Or(r.Bearer, r.Pod), Interface: r.Owner.Interface, Kind: KindPod})
+	pod := Holder{Kind: HolderPod, Namespace: r.Namespace, Name: cmp.Or(r.Bearer, r.Pod), Interface: r.Owner.Interface}
+	return cmp.Or(r.HeldFor, pod.Identity())
 }
 
 // pickStatic marks a static address busy and returns its entry. It fails with a [*TakenError] if the address
@@ -182,7 +187,7 @@ func (l *Lessee) yieldPinnedToPods() {
 	defer l.mu.Unlock()
 	for _, v := range l.blocks {
 		for _, p := range v.block.Pins {
-			if _, used := l.entries[p.Addr]; p.Identity.Kind == KindPod && !used && !l.busy[p.Addr] && l.isLeased(p.Addr) {
+			if _, used := l.entries[p.Addr]; p.Holder().isPodOrIPAMClaim() && !used && !l.busy[p.Addr] && l.isLeased(p.Addr) {
 				l.setEntry(Entry{Addr: p.Addr, State: Yielding, Since: l.now()})
 			}
 		}

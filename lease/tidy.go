@@ -118,7 +118,7 @@ func (l *Lessee) addressesInDoubt() []netip.Addr {
 	}
 	for _, v := range l.blocks {
 		for _, p := range v.block.Pins {
-			if _, ok := l.entries[p.Addr]; !ok && l.isLeased(p.Addr) && p.Identity.Lasts() {
+			if _, ok := l.entries[p.Addr]; !ok && l.isLeased(p.Addr) && p.Holder().OutlivesPod() {
 				doubtful = append(doubtful, p.Addr)
 			}
 		}
@@ -162,8 +162,7 @@ func (l *Lessee) isInDoubt(e *Entry) bool {
 		if !e.GivenUp() {
 			return false
 		}
-		addWillNotCome := e.Ahead && e.Owner.PodUID == ""
-		return addWillNotCome || l.now().Sub(e.Since) > placementGracePeriod
+		return e.Phase() == PhaseUnrequested || l.now().Sub(e.Since) > placementGracePeriod
 	}
 	pin, ok := l.cachedPin(e.Addr)
 	return !e.PoolKnown() || !l.isLeased(e.Addr) || !ok || !pin.Identity.Same(e.Identity())
@@ -209,7 +208,7 @@ func (l *Lessee) reconcileAddress(ctx context.Context, addr netip.Addr) error {
 	if e, ok = l.entryInDoubt(addr); !ok || e.Identity() != id {
 		return nil
 	}
-	if e.State == Retained && e.Owner.PodUID != "" && l.isTakenOver(&e) {
+	if e.Phase() == PhaseRetained && l.isTakenOver(&e) {
 		l.changeEntry(&e, func() { l.dropEntry(addr) })
 		return nil
 	}
@@ -251,7 +250,7 @@ func (l *Lessee) reconcileAddressLocked(ctx context.Context, e Entry) error {
 		if !e.Ahead {
 			named, err = l.isNamedByEndpoint(ctx, &e)
 		}
-		if err == nil && !named && !e.Ahead && id.Kind != "" {
+		if err == nil && !named && !e.Ahead && id.Holder().IsObject() {
 			return nil
 		}
 		if err == nil && !named {

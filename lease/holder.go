@@ -1,0 +1,149 @@
+package lease
+
+import "time"
+
+// HolderKind is the kind of a [Holder].
+type HolderKind uint8
+
+// These are the kinds of holders.
+const (
+	// HolderNone is the kind of the zero Holder.
+	HolderNone HolderKind = iota
+	// HolderPodName is the name of a StatefulSet's pod, or of another pod whose name stays.
+	HolderPodName
+	// HolderMachine is a virtual machine, whose pods have names of their own.
+	HolderMachine
+	// HolderOtherObject is an object of a kind that a later release has written. Its address stays pinned.
+	HolderOtherObject
+	// HolderPod is a single pod that had the address before any node leased it, or that waits for it.
+	HolderPod
+	// HolderSeveralPods is one of several pods that appear to use the address. None of them can ask for it.
+	HolderSeveralPods
+	// HolderIPAMClaim is an IPAMClaim that keeps the address for its next pod.
+	HolderIPAMClaim
+	// HolderExternalHost is a host outside the cluster that was seen to use the address.
+	HolderExternalHost
+	// HolderNode is a node that has the address on one of its own interfaces.
+	HolderNode
+)
+
+// Holder is the decoded owner of a pinned address. A block stores it as an [Identity], whose four strings
+// mean something else for each kind. This file is the only one that knows that encoding.
+type Holder struct {
+	Kind HolderKind
+	// Namespace and Name name the pod, virtual machine or other object. A node has only a Name, and an
+	// external host has neither.
+	Namespace, Name string
+	// Interface is the interface that had the address last. For an external host it is the pod's interface
+	// that detected the conflict. It is empty for an IPAMClaim and for several pods.
+	Interface string
+	// MAC is the MAC address of an external host, and Until is when its address's quarantine ends.
+	MAC   string
+	Until time.Time
+	// ObjectKind is the API kind of a virtual machine or other object.
+	ObjectKind string
+}
+
+// These are the stored values of [Identity].Kind. The kind of a pod's name is empty.
+const (
+	// KindPod is stored for [HolderPod], [HolderSeveralPods] and [HolderIPAMClaim]. No ADD is answered
+	// because of such a pin, and the pin needs no endpoint ([Block.Hold]).
+	KindPod = "Pod"
+	// KindMachine is stored for [HolderMachine].
+	KindMachine = "VirtualMachineInstance"
+	// KindForeign is stored for [HolderExternalHost]. The lessee writes the pin, so that pods on other nodes
+	// learn of the conflict.
+	KindForeign = "ForeignMachine"
+	// KindNode is stored for [HolderNode] ([Lessee.KeepOut]).
+	KindNode = "Node"
+)
+
+// Earlier releases have to read every pin, so some kinds are stored as a single pod with one of these
+// interfaces. No link has a colon in its name. A node is stored with a namespace, which the schema requires.
+const (
+	ipamClaimInterface   = "kind:IPAMClaim"
+	severalPodsInterface = "pods:several"
+	nodeNamespace        = "node"
+)
+
+// Holder decodes a stored identity.
+func (i Identity) Holder() Holder {
+	h := Holder{Namespace: i.Namespace, Name: i.Pod, Interface: i.Interface}
+	switch {
+	case i == Identity{}:
+	case i.Kind == "":
+		h.Kind = HolderPodName
+	case i.Kind == KindMachine:
+		h.Kind, h.ObjectKind = HolderMachine, i.Kind
+	case i.Kind == KindPod && i.Interface == ipamClaimInterface:
+		h.Kind, h.Interface = HolderIPAMClaim, ""
+	case i.Kind == KindPod && i.Interface == severalPodsInterface:
+		h.Kind, h.Interface = HolderSeveralPods, ""
+	case i.Kind == KindPod:
+		h.Kind = HolderPod
+	case i.Kind == KindNode:
+		h.Kind, h.Namespace = HolderNode, ""
+	case i.Kind == KindForeign:
+		until, _ := time.Parse(time.RFC3339, i.Namespace) // An invalid time counts as long past.
+		h = Holder{Kind: HolderExternalHost, Interface: i.Interface, MAC: i.Pod, Until: until}
+	default:
+		h.Kind, h.ObjectKind = HolderOtherObject, i.Kind
+	}
+	return h
+}
+
+// Identity encodes a holder for a block.
+func (h Holder) Identity() Identity {
+	i := Identity{Namespace: h.Namespace, Pod: h.Name, Interface: h.Interface}
+	switch h.Kind {
+	case HolderMachine:
+		i.Kind = KindMachine
+	case HolderOtherObject:
+		i.Kind = h.ObjectKind
+	case HolderPod:
+		i.Kind = KindPod
+	case HolderSeveralPods:
+		i.Kind, i.Interface = KindPod, severalPodsInterface
+	case HolderIPAMClaim:
+		i.Kind, i.Interface = KindPod, ipamClaimInterface
+	case HolderNode:
+		i.Kind, i.Namespace = KindNode, nodeNamespace
+	case HolderExternalHost:
+		i.Kind, i.Namespace, i.Pod = KindForeign, h.Until.UTC().Format(time.RFC3339), h.MAC
+	}
+	return i
+}
+
+// Holder decodes the pin's identity.
+func (p Pin) Holder() Holder { return p.Identity.Holder() }
+
+// OutlivesPod reports whether the holder keeps its addresses from one pod to the next.
+func (h Holder) OutlivesPod() bool { return h.Kind == HolderPodName || h.IsObject() }
+
+// IsObject reports whether the holder is a virtual machine or another object whose pods have other names.
+func (h Holder) IsObject() bool { return h.Kind == HolderMachine || h.Kind == HolderOtherObject }
+
+// EndsWithPod reports whether the holder's pin is removed when the named pod no longer has the address.
+func (h Holder) EndsWithPod() bool { return h.Kind == HolderPod || h.Kind == HolderSeveralPods }
+
+// EndsWithLease reports whether the holder's pin is removed when the lease of its address ends.
+func (h Holder) EndsWithLease() bool { return h.Kind == HolderExternalHost || h.Kind == HolderNode }
+
+// isPodOrIPAMClaim reports whether the holder's pin keeps the address for a pod that has no identity there.
+func (h Holder) isPodOrIPAMClaim() bool { return h.EndsWithPod() || h.Kind == HolderIPAMClaim }
+
+// Key returns "namespace/name", the key of the holder's pod and endpoint in a cache.
+func (h Holder) Key() string { return h.Namespace + "/" + h.Name }
+
+// String names the holder in a message. A virtual machine is called a pod, as in the status of a pool.
+func (h Holder) String() string {
+	switch h.Kind {
+	case HolderExternalHost:
+		return Foreign{MAC: h.MAC, Until: h.Until}.String()
+	case HolderIPAMClaim:
+		return "IPAMClaim " + h.Key()
+	case HolderNode:
+		return "node " + h.Name
+	}
+	return "pod " + h.Key()
+}

@@ -1,0 +1,101 @@
+package lease
+
+// Phase names what is happening to a leased address. It is finer than [State], which is all that earlier
+// releases can read: the journal stores a phase as a State together with fields that are left empty. This file
+// is the only one that knows that encoding.
+type Phase uint8
+
+// These are the phases of an entry. The package comment has their transitions.
+const (
+	// PhaseFree is the phase of the zero Entry.
+	PhaseFree Phase = iota
+	// PhasePrepared means that [Lessee.Prepare] has assigned the address, and no ADD has asked for it yet.
+	PhasePrepared
+	// PhaseAnswered means that a known sandbox has the address, so that a DEL can release it.
+	PhaseAnswered
+	// PhaseSandboxUnknown means that the address was in use when the journal was lost. It is released when
+	// its pod ends.
+	PhaseSandboxUnknown
+	// PhasePlacing means that an ADD is writing the pin and the endpoint of an identity's first address.
+	PhasePlacing
+	// PhaseGivenUp means that no sandbox waits for a placement any more. The pin may exist, and the
+	// identity's next pod may continue the placement.
+	PhaseGivenUp
+	// PhaseUnrequested means that an address was evicted, or placed ahead of an ADD that will not come.
+	PhaseUnrequested
+	// PhaseAdoptionInterrupted means that the sandbox ended while [Lessee.Adopt] was pinning its address.
+	PhaseAdoptionInterrupted
+	// PhaseRetained means that the address is kept for the identity of the pod that had it on this node.
+	PhaseRetained
+	// PhaseRetainedUnconfirmed means that the address is kept for an identity, but not for a known pod, as
+	// before a take-over. An ADD has to confirm pin and lease first.
+	PhaseRetainedUnconfirmed
+	// PhaseCooling means that the address cools down for the full time.
+	PhaseCooling
+	// PhaseAwaitingSandbox means that the address cools down until its last sandboxes are seen to be gone.
+	PhaseAwaitingSandbox
+	// PhaseInConflict means that the address is in quarantine because an external host uses it.
+	PhaseInConflict
+	// PhaseYielding means that an update which ends the lease may be in flight.
+	PhaseYielding
+)
+
+// Phase decodes the phase of the entry.
+func (e *Entry) Phase() Phase {
+	hasSandbox, hasPod := e.Container != "", e.Owner.PodUID != ""
+	switch e.State {
+	case Assigned:
+		switch {
+		case !hasSandbox:
+			return PhasePrepared
+		case e.Container == UnknownSandbox:
+			return PhaseSandboxUnknown
+		}
+		return PhaseAnswered
+	case Placing:
+		switch {
+		case hasSandbox:
+			return PhasePlacing
+		case e.Ahead && !hasPod:
+			return PhaseUnrequested
+		case e.Together > 0:
+			return PhaseAdoptionInterrupted
+		}
+		return PhaseGivenUp
+	case Retained:
+		if hasPod {
+			return PhaseRetained
+		}
+		return PhaseRetainedUnconfirmed
+	case Cooling:
+		switch {
+		case hasSandbox && !hasPod:
+			return PhaseInConflict
+		case len(e.Netns) > 0 && e.Since.Equal(e.Began): // A longer cool-down has a later Since.
+			return PhaseAwaitingSandbox
+		}
+		return PhaseCooling
+	case Yielding:
+		return PhaseYielding
+	}
+	return PhaseFree
+}
+
+// Prepared reports whether the entry is in [PhasePrepared].
+func (e *Entry) Prepared() bool { return e.Phase() == PhasePrepared }
+
+// Answered reports whether the entry is in [PhaseAnswered].
+func (e *Entry) Answered() bool { return e.Phase() == PhaseAnswered }
+
+// GivenUp reports whether the address was released before its placement had finished, for whichever reason.
+// Its pin may still exist.
+func (e *Entry) GivenUp() bool { return e.State == Placing && e.Phase() != PhasePlacing }
+
+// InConflict reports whether the entry is in [PhaseInConflict] ([Lessee.SetAside]). No pod's next ADD gets the
+// address.
+func (e *Entry) InConflict() bool { return e.Phase() == PhaseInConflict }
+
+// AwaitsSandbox reports whether the entry is in [PhaseAwaitingSandbox], so that [Lessee.EndRest] may end its
+// cool-down. The full cool-down applies if the sandboxes' network namespaces are unknown, if the address is
+// kept for the next sandbox of its pod, or if it is in conflict.
+func (e *Entry) AwaitsSandbox() bool { return e.Phase() == PhaseAwaitingSandbox }
