@@ -32,6 +32,12 @@ type Identity struct {
 	EndsWith lease.Reference
 }
 
+// IsMachine reports whether the identity is a virtual machine.
+func (i Identity) IsMachine() bool { return i.Kind == KindMachine }
+
+// IsPodName reports whether the identity is a pod's name that keeps its addresses, as in a StatefulSet.
+func (i Identity) IsPodName() bool { return i.Sticky && !i.IsMachine() }
+
 // Rules holds the settings that decide which identities are sticky, that is, keep their addresses when a pod
 // ends.
 type Rules struct {
@@ -105,10 +111,15 @@ func UID(pod *corev1.Pod) string {
 // OfEndpoint returns the identity that owns an endpoint's addresses on the interface ifname.
 func OfEndpoint(e *lease.Endpoint, ifname string) lease.Identity {
 	id := lease.Identity{Namespace: e.Namespace, Pod: e.Pod, Interface: ifname}
-	if e.Sticky && e.OwnerKind == KindMachine && e.EndsWith == (lease.Reference{}) {
+	if IsMachineEndpoint(e) {
 		id.Kind = KindMachine
 	}
 	return id
+}
+
+// IsMachineEndpoint reports whether an endpoint belongs to a virtual machine, and not to a pod's name.
+func IsMachineEndpoint(e *lease.Endpoint) bool {
+	return e.Sticky && e.OwnerKind == KindMachine && e.EndsWith == (lease.Reference{})
 }
 
 // IsMirror reports whether a pod is annotated as the mirror of a static pod. A tenant can create such a pod

@@ -6,11 +6,13 @@ import (
 	nadv1 "github.com/k8snetworkplumbingwg/network-attachment-definition-client/pkg/apis/k8s.cni.cncf.io/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/validation"
+
+	"github.com/holdfast-ipam/holdfast/lease"
 )
 
 // KindMachine is KubeVirt's kind for a running or finished virtual machine (kubevirt.io/api/core/v1). The
 // identity of a virtual machine has the same kind.
-const KindMachine = "VirtualMachineInstance"
+const KindMachine = lease.KindMachine
 
 const (
 	// KubeVirtGroup is KubeVirt's API group.

@@ -50,10 +50,14 @@ type Route struct {
 
 func describePodAnnotation(key string) string { return "annotation " + key + " of the pod" }
 
-// poolsFromPoolAnnotation returns the pool names in the pod's [PoolAnnotation]. If the annotation is present,
-// it must name at least one pool.
+// poolsFromPoolAnnotation returns the pool names in the pod's [PoolAnnotation].
 func (in *Input) poolsFromPoolAnnotation() (poolNameList, error) {
-	text, ok := in.Pod.Annotations[PoolAnnotation]
+	return in.Decoded.pools.value, in.Decoded.pools.err
+}
+
+// parsePoolAnnotation parses [PoolAnnotation]. If the annotation is present, it must name at least one pool.
+func parsePoolAnnotation(annotations map[string]string) (poolNameList, error) {
+	text, ok := annotations[PoolAnnotation]
 	if !ok {
 		return poolNameList{}, nil
 	}
@@ -77,6 +81,18 @@ type interfacePools struct {
 	CleanGateway bool     `json:"cleangateway"`
 }
 
+// parsePoolListAnnotation parses [PoolListAnnotation]. It returns nil if the annotation is absent.
+func parsePoolListAnnotation(annotations map[string]string) (list []interfacePools, err error) {
+	text, ok := annotations[PoolListAnnotation]
+	if !ok {
+		return nil, nil
+	}
+	if err := decodeAnnotation(describePodAnnotation(PoolListAnnotation), text, examplePoolList, &list); err != nil {
+		return nil, err
+	}
+	return list, nil
+}
+
 // poolsFromListAnnotation returns the pool names that the pod's [PoolListAnnotation] gives for the interface.
 // If the annotation is present, it must name pools for every interface.
 func (in *Input) poolsFromListAnnotation() (poolNameList, error) {
@@ -90,11 +106,11 @@ func (in *Input) poolsFromListAnnotation() (poolNameList, error) {
 		return poolNameList{}, nil
 	}
 	from := describePodAnnotation(PoolListAnnotation)
-	var list []interfacePools
-	if err := decodeAnnotation(from, text, examplePoolList, &list); err != nil {
-		return poolNameList{}, err
+	list := in.Decoded.poolsByInterface
+	if list.err != nil {
+		return poolNameList{}, list.err
 	}
-	element, reason := in.findInterfacePools(list)
+	element, reason := in.findInterfacePools(list.value)
 	if reason != "" {
 		return poolNameList{}, &InputError{Where: from, Reason: reason}
 	}
@@ -111,7 +127,7 @@ func (in *Input) findInterfacePools(list []interfacePools) (element interfacePoo
 			return element, fmt.Sprintf("interface %q appears twice: put its pools into one element", e.Interface)
 		}
 		seen[e.Interface] = true
-		if refersToInterface(in.Pod, e.Interface, in.Interface) {
+		if in.Decoded.refersToInterface(e.Interface, in.Interface) {
 			element = e
 		}
 	}
@@ -121,7 +137,7 @@ func (in *Input) findInterfacePools(list []interfacePools) (element interfacePoo
 	case unnamed && (len(seen) > 1):
 		return element, "some elements have an interface and some have none: name all interfaces or none"
 	case !unnamed && element.Interface == "":
-		return element, fmt.Sprintf("no element is for interface %q: add one%s", in.Interface, machineInterfaceHint(in.Pod))
+		return element, fmt.Sprintf("no element is for interface %q: add one%s", in.Interface, in.Decoded.machineInterfaceHint())
 	case !unnamed:
 		return element, ""
 	}
@@ -141,11 +157,9 @@ func (in *Input) interfaceIndex() (int, bool) {
 	if in.Interface == firstInterface {
 		return 0, true
 	}
-	if n, err := in.secondaryNetworks(); err == nil {
-		for i, network := range n {
-			if network.Interface == in.Interface {
-				return i + 1, true
-			}
+	for i, network := range in.Decoded.secondaryNetworks.value {
+		if network.Interface == in.Interface {
+			return i + 1, true
 		}
 	}
 	digits, ok := strings.CutPrefix(in.Interface, secondaryInterfacePrefix)
@@ -156,8 +170,8 @@ func (in *Input) interfaceIndex() (int, bool) {
 // isLastInterface reports whether the interface is the pod's last interface.
 func (in *Input) isLastInterface() bool {
 	n, ok := in.interfaceIndex()
-	networks, err := in.secondaryNetworks()
-	return ok && err == nil && n >= len(networks)
+	networks := in.Decoded.secondaryNetworks
+	return ok && networks.err == nil && n >= len(networks.value)
 }
 
 // poolsFromNamespace returns the pools that the namespace's annotations name.

@@ -100,7 +100,7 @@ func (in *Input) networkMismatch(pool *v2beta1.SpiderIPPool) string {
 		return ""
 	}
 	same := fmt.Sprintf("the spec.multusName %v in the IPPool %s used by the Pod interface %s is not matched", pool.Spec.MultusName, pool.Name, in.Interface)
-	network, err := in.interfaceNetwork()
+	network, err := in.Network()
 	if err != nil {
 		return appendSpiderpoolWording("is only for networks of spec.multusName, and "+err.Error(), same)
 	}

@@ -22,14 +22,17 @@ func IPAMClaims(pod *corev1.Pod) map[string]string {
 	if !identity.NamesIPAMClaim(pod) {
 		return nil
 	}
-	networks, _ := (&Input{Pod: pod}).secondaryNetworks() // Multus rejects an invalid annotation.
+	return decodeNetworks(pod).IPAMClaims
+}
+
+func (p *Pod) assignIPAMClaims() map[string]string {
 	names, served := map[string]string{}, map[string]string{}
-	for _, n := range networks {
+	for _, n := range p.secondaryNetworks.value { // Multus rejects an invalid annotation.
 		if n.IPAMClaim == "" {
 			continue
 		}
 		names[n.Interface] = ""
-		if served[n.IPAMClaim] == "" || IsNamedAfter(n.IPAMClaim, pod, n.Interface) {
+		if served[n.IPAMClaim] == "" || p.IsIPAMClaimNamedAfter(n.IPAMClaim, n.Interface) {
 			served[n.IPAMClaim] = n.Interface
 		}
 	}
@@ -39,11 +42,15 @@ func IPAMClaims(pod *corev1.Pod) map[string]string {
 	return names
 }
 
-// IsNamedAfter reports whether an IPAMClaim's name is MACHINE.NETWORK, where MACHINE is the pod's virtual
-// machine and NETWORK is the machine's network on the interface ifname.
+// IsNamedAfter is [Pod.IsIPAMClaimNamedAfter] for a caller that needs nothing else of the pod.
 func IsNamedAfter(ipamClaim string, pod *corev1.Pod, ifname string) bool {
-	machine, _ := identity.MachineOf(pod)
-	network, ok := strings.CutPrefix(ipamClaim, machine+".")
+	return decodeNetworks(pod).IsIPAMClaimNamedAfter(ipamClaim, ifname)
+}
+
+// IsIPAMClaimNamedAfter reports whether an IPAMClaim's name is MACHINE.NETWORK, where MACHINE is the pod's virtual
+// machine and NETWORK is the machine's network on the interface ifname.
+func (p *Pod) IsIPAMClaimNamedAfter(ipamClaim, ifname string) bool {
+	network, ok := strings.CutPrefix(ipamClaim, p.Machine+".")
 	// An IPAMClaim's name has a dot for each underscore in the network's name.
 	return ok && MachineInterface(strings.ReplaceAll(network, ".", "_")) == ifname
 }

@@ -21,7 +21,7 @@ func (in *Input) CheckNetwork(shared string) error {
 		// Without the annotation, the interface is in the cluster's default network.
 		return nil
 	}
-	network, err := in.interfaceNetwork()
+	network, err := in.Network()
 	if err != nil {
 		return &InputError{Where: describePodAnnotation(key), Reason: err.Error()}
 	}
@@ -36,4 +36,6 @@ func (in *Input) CheckNetwork(shared string) error {
 
 // Network returns the namespace/name of the interface's Multus network. Only the fields Pod, Interface and
 // ClusterNetwork have to be set.
-func (in *Input) Network() (string, error) { return in.interfaceNetwork() }
+func (in *Input) Network() (string, error) {
+	return in.withDecodedPod().Decoded.networkOf(in.Interface, in.ClusterNetwork)
+}

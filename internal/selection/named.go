@@ -1,30 +1,31 @@
 package selection
 
 import (
-	"encoding/json"
 	"path"
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/identity"
 )
+
+// NamedInterfaces is [Pod.NamedInterfaces] for a caller that needs nothing else of the pod.
+func NamedInterfaces(pod *corev1.Pod) []string {
+	return DecodePod(pod, identity.Rules{}).NamedInterfaces()
+}
 
 // NamedInterfaces returns the interfaces whose pools follow from the pod's annotations alone: the interfaces
 // that [PoolListAnnotation] lists by name, or the only interface of a pod that names pools. For every other
 // interface, the network's configuration decides.
-func NamedInterfaces(pod *corev1.Pod) (named []string) {
-	interfaces, err := Interfaces(pod)
-	namesPools := pod.Annotations[PoolAnnotation] != "" || pod.Annotations[PoolListAnnotation] != ""
+func (p *Pod) NamedInterfaces() (named []string) {
+	interfaces, _ := p.Interfaces()
+	namesPools := p.Object.Annotations[PoolAnnotation] != "" || p.Object.Annotations[PoolListAnnotation] != ""
 	if len(interfaces) == 1 && namesPools {
 		return interfaces
 	}
-	var list []interfacePools
-	if err != nil || json.Unmarshal([]byte(pod.Annotations[PoolListAnnotation]), &list) != nil {
-		return nil
-	}
-	for _, e := range list {
-		i := slices.IndexFunc(interfaces, func(ifname string) bool { return refersToInterface(pod, e.Interface, ifname) })
+	for _, e := range p.poolsByInterface.value { // An invalid annotation has no elements.
+		i := slices.IndexFunc(interfaces, func(ifname string) bool { return p.refersToInterface(e.Interface, ifname) })
 		if i >= 0 && len(e.IPv4)+len(e.IPv6) > 0 {
 			named = append(named, interfaces[i])
 		}
@@ -36,7 +37,7 @@ func NamedInterfaces(pod *corev1.Pod) (named []string) {
 // function names reports whether a pool name matches any of the given names or patterns, even if no such pool
 // exists.
 func (in *Input) NamedPools() (pools []*v2beta1.SpiderIPPool, names func(pool string) bool) {
-	named, _ := in.findPoolNames() // An invalid annotation names no pool.
+	named, _ := in.withDecodedPod().findPoolNames() // An invalid annotation names no pool.
 	all := slices.Concat(named.ipv4, named.ipv6)
 	for _, name := range all {
 		if pool, ok := in.Pools.Get(name); ok {

@@ -37,36 +37,39 @@ type multusNetwork struct {
 
 func (n multusNetwork) String() string { return n.Namespace + "/" + n.Name }
 
-// interfaceNetwork returns the namespace/name of the interface's Multus network.
-func (in *Input) interfaceNetwork() (string, error) {
-	if in.Interface == firstInterface {
-		text, ok := in.Pod.Annotations[defaultNetworkAnnotation]
-		if !ok && in.ClusterNetwork == "" {
-			return "", fmt.Errorf("the network of %s is not known: name it in the pod's annotation %s", firstInterface, defaultNetworkAnnotation)
-		}
-		if !ok {
-			return in.ClusterNetwork, nil
-		}
-		namespace, _, _ := strings.Cut(cmp.Or(in.ClusterNetwork, multusNamespace), "/")
-		networks, err := parseNetworks(defaultNetworkAnnotation, text, namespace)
-		if err != nil {
-			return "", err
-		}
-		if len(networks) != 1 {
-			return "", fmt.Errorf("the pod's annotation %s names %d networks: name one", defaultNetworkAnnotation, len(networks))
-		}
-		return networks[0].String(), nil
+// networkOf returns the namespace/name of the Multus network of an interface. clusterNetwork is the network of
+// eth0 unless the pod names another, and may be empty.
+func (p *Pod) networkOf(ifname, clusterNetwork string) (string, error) {
+	if ifname == firstInterface {
+		return p.firstNetwork(clusterNetwork)
 	}
-	networks, err := in.secondaryNetworks()
-	if err != nil {
-		return "", err
+	if p.secondaryNetworks.err != nil {
+		return "", p.secondaryNetworks.err
 	}
-	for _, n := range networks {
-		if n.Interface == in.Interface {
+	for _, n := range p.secondaryNetworks.value {
+		if n.Interface == ifname {
 			return n.String(), nil
 		}
 	}
-	return "", fmt.Errorf("the network of %s is not known: the pod's annotation %s has none for it", in.Interface, networksAnnotation)
+	return "", fmt.Errorf("the network of %s is not known: the pod's annotation %s has none for it", ifname, networksAnnotation)
+}
+
+// firstNetwork returns the namespace/name of the Multus network of eth0.
+func (p *Pod) firstNetwork(clusterNetwork string) (string, error) {
+	_, annotated := p.Object.Annotations[defaultNetworkAnnotation]
+	networks := p.defaultNetwork.value
+	switch {
+	case !annotated && clusterNetwork == "":
+		return "", fmt.Errorf("the network of %s is not known: name it in the pod's annotation %s", firstInterface, defaultNetworkAnnotation)
+	case !annotated:
+		return clusterNetwork, nil
+	case p.defaultNetwork.err != nil:
+		return "", p.defaultNetwork.err
+	case len(networks) != 1:
+		return "", fmt.Errorf("the pod's annotation %s names %d networks: name one", defaultNetworkAnnotation, len(networks))
+	}
+	defaultNamespace, _, _ := strings.Cut(cmp.Or(clusterNetwork, multusNamespace), "/")
+	return cmp.Or(networks[0].Namespace, defaultNamespace) + "/" + networks[0].Name, nil
 }
 
 // Asks returns the key of the first annotation by which a pod requests a Multus network or pools, or an empty
@@ -80,16 +83,17 @@ func Asks(pod *corev1.Pod) string {
 	return ""
 }
 
-// Interfaces returns the names of a pod's interfaces in order: eth0, then the interfaces in its Multus
+// Interfaces is [Pod.Interfaces] for a caller that needs nothing else of the pod.
+func Interfaces(pod *corev1.Pod) ([]string, error) { return decodeNetworks(pod).Interfaces() }
+
+// Interfaces returns the names of the pod's interfaces in order: eth0, then the interfaces in its Multus
 // networks annotation. It returns an error if the annotation is malformed.
-func Interfaces(pod *corev1.Pod) ([]string, error) {
-	in := Input{Pod: pod}
-	networks, err := in.secondaryNetworks()
-	if err != nil {
-		return nil, err
+func (p *Pod) Interfaces() ([]string, error) {
+	if p.secondaryNetworks.err != nil {
+		return nil, p.secondaryNetworks.err
 	}
 	interfaces := []string{firstInterface}
-	for _, n := range networks {
+	for _, n := range p.secondaryNetworks.value {
 		interfaces = append(interfaces, n.Interface)
 	}
 	return interfaces, nil
@@ -98,19 +102,19 @@ func Interfaces(pod *corev1.Pod) ([]string, error) {
 // Networks maps each interface of the pod to the name of its network, without the namespace. The name for
 // eth0 may be empty. Only the fields Pod and ClusterNetwork have to be set.
 func (in *Input) Networks() map[string]string {
-	first, _ := (&Input{Pod: in.Pod, Interface: firstInterface, ClusterNetwork: in.ClusterNetwork}).interfaceNetwork()
+	pod := in.withDecodedPod().Decoded
+	first, _ := pod.firstNetwork(in.ClusterNetwork)
 	names := map[string]string{firstInterface: first[strings.IndexByte(first, '/')+1:]}
-	further, _ := in.secondaryNetworks() // Multus rejects an invalid annotation.
-	for _, n := range further {
+	for _, n := range pod.secondaryNetworks.value { // Multus rejects an invalid annotation.
 		names[n.Interface] = n.Name
 	}
 	return names
 }
 
-// secondaryNetworks returns the pod's secondary networks. A network for which the pod names no interface gets
+// parseSecondaryNetworks returns the pod's secondary networks. A network for which the pod names no interface gets
 // net1, net2 and so on, by its position.
-func (in *Input) secondaryNetworks() ([]multusNetwork, error) {
-	networks, err := parseNetworks(networksAnnotation, in.Pod.Annotations[networksAnnotation], in.Pod.Namespace)
+func parseSecondaryNetworks(pod *corev1.Pod) ([]multusNetwork, error) {
+	networks, err := parseNetworks(networksAnnotation, pod.Annotations[networksAnnotation], pod.Namespace)
 	for i := range networks {
 		if networks[i].Interface == "" {
 			networks[i].Interface = fmt.Sprintf("%s%d", secondaryInterfacePrefix, i+1)

@@ -47,6 +47,8 @@ type Pools interface {
 // Input is everything that a selection depends on. Select changes nothing in it.
 type Input struct {
 	Pod *corev1.Pod
+	// Decoded is the result of [DecodePod] for Pod. If it is nil, each call decodes the pod.
+	Decoded *Pod
 	// Namespace is the metadata of the pod's namespace.
 	Namespace *metav1.PartialObjectMetadata
 	// Node is the node that the pod is bound to.
@@ -102,9 +104,10 @@ type Selection struct {
 // change: an [*InputError] for an invalid annotation or configuration, a [*RefusedError] if no
 // named pool can be used, [ErrNoRule] if no pool is named.
 func Select(in Input) (Selection, error) {
-	routes, err := parseRoutes(in.Pod.Annotations)
-	if err != nil {
-		return Selection{}, err
+	in = *in.withDecodedPod()
+	routes := in.Decoded.routes
+	if routes.err != nil {
+		return Selection{}, routes.err
 	}
 	choices, err := in.Choices()
 	if err != nil {
@@ -115,7 +118,7 @@ func Select(in Input) (Selection, error) {
 		return Selection{}, err
 	}
 	s := Selection{
-		Chosen: choices, CleanGateway: named.cleanGateway, Routes: routes, From: named.source, Default: named.areDefaults, Last: in.isLastInterface(),
+		Chosen: choices, CleanGateway: named.cleanGateway, Routes: slices.Clone(routes.value), From: named.source, Default: named.areDefaults, Last: in.isLastInterface(),
 	}
 	if s.IPv4, err = in.poolsForIPVersion(&s, 4, named, named.ipv4); err != nil {
 		return Selection{}, err

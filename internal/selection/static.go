@@ -49,6 +49,7 @@ func ipVersionOf(addr netip.Addr) int64 {
 // [AddressesAnnotation], the key "ips" of the interface's network in the Multus annotations, and the
 // runtime's request ([Input.Addresses]).
 func (in *Input) Choices() ([]Choice, error) {
+	in = in.withDecodedPod()
 	var all []Choice
 	for _, ask := range []func() ([]Choice, error){in.addressesFromIPAMClaim, in.addressesFromAnnotation, in.addressesFromMultus, in.addressesFromRuntime} {
 		choices, err := ask()
@@ -68,17 +69,17 @@ func (in *Input) Choices() ([]Choice, error) {
 // interface.
 func (in *Input) addressesFromAnnotation() ([]Choice, error) {
 	from := describePodAnnotation(AddressesAnnotation)
-	byInterface, err := addressesByInterface(in.Pod.Annotations, from)
+	byInterface, err := in.Decoded.staticAddresses.value, in.Decoded.staticAddresses.err
 	if err != nil || byInterface == nil {
 		return nil, err
 	}
 	var own []netip.Addr
-	interfaces, unknown := Interfaces(in.Pod)
+	interfaces, unknown := in.Decoded.Interfaces()
 	for _, name := range slices.Sorted(maps.Keys(byInterface)) {
-		if unknown == nil && !slices.ContainsFunc(interfaces, func(ifname string) bool { return refersToInterface(in.Pod, name, ifname) }) {
-			return nil, &InputError{Where: from, Reason: fmt.Sprintf("it names interface %s, and the pod gets %s%s", quoteName(name), strings.Join(interfaces, ", "), machineInterfaceHint(in.Pod))}
+		if unknown == nil && !slices.ContainsFunc(interfaces, func(ifname string) bool { return in.Decoded.refersToInterface(name, ifname) }) {
+			return nil, &InputError{Where: from, Reason: fmt.Sprintf("it names interface %s, and the pod gets %s%s", quoteName(name), strings.Join(interfaces, ", "), in.Decoded.machineInterfaceHint())}
 		}
-		if refersToInterface(in.Pod, name, in.Interface) {
+		if in.Decoded.refersToInterface(name, in.Interface) {
 			own = append(own, byInterface[name]...)
 		}
 	}
@@ -178,12 +179,9 @@ func parseAddress(text string) (netip.Addr, error) {
 // Multus annotations. Parse errors are ignored, because Multus rejects such an annotation before it calls
 // IPAM.
 func (in *Input) addressesFromMultus() ([]Choice, error) {
-	key, networks := networksAnnotation, []multusNetwork(nil)
-	if in.Interface == firstInterface {
-		key = defaultNetworkAnnotation
-		networks, _ = parseNetworks(key, in.Pod.Annotations[key], "")
-	} else {
-		networks, _ = in.secondaryNetworks()
+	key, networks := defaultNetworkAnnotation, in.Decoded.defaultNetwork.value
+	if in.Interface != firstInterface {
+		key, networks = networksAnnotation, slices.Clone(in.Decoded.secondaryNetworks.value)
 		networks = slices.DeleteFunc(networks, func(n multusNetwork) bool { return n.Interface != in.Interface })
 	}
 	var texts []string
