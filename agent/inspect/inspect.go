@@ -98,7 +98,7 @@ func writeTable(entries []Entry, now time.Time, out io.Writer) error {
 
 // formatPod returns the pod that has or had the address, "-" if it is not known.
 func formatPod(e *Entry) string {
-	lacksBearer := e.Kind != "" && e.Bearer == ""
+	lacksBearer := e.IsOfMachine() && e.Bearer == ""
 	if e.Pod == "" || lacksBearer {
 		return "-"
 	}
@@ -130,7 +130,7 @@ func formatNote(e *Entry, now time.Time) string {
 		return "released while it was being assigned"
 	case e.SandboxUnknown():
 		return "in use since before the journal was lost"
-	case e.Kind != "":
+	case e.IsOfMachine():
 		return e.Kind + " " + e.Pod
 	}
 	return ""

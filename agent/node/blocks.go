@@ -117,7 +117,7 @@ func (a *Agent) rebuildJournal(ctx context.Context, blocks []lease.Block) ([]lea
 		j.Add(&pods[i], id, &endpoint)
 	}
 	for c := range j.Contested() {
-		at, err := a.Cluster.PodAt(ctx, c.Holder.Namespace, c.Holder.Pod)
+		at, err := a.Cluster.PodAt(ctx, c.Holder.Namespace, c.Holder.Name)
 		if cluster.IgnoreNotFound(err) != nil {
 			return nil, err
 		}

@@ -13,7 +13,6 @@ import (
 	"github.com/holdfast-ipam/holdfast/crds"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/kube/watch"
-	"github.com/holdfast-ipam/holdfast/internal/selection"
 )
 
 const (
@@ -60,18 +59,19 @@ func (a *Agent) handleCoordination(ctx context.Context, q *cni.CoordinationReque
 	if err != nil {
 		return nil, err
 	}
-	pod, ok := a.pods.await(ctx, q.Pod)
+	cached, ok := a.pods.await(ctx, q.Pod)
 	if !ok {
 		return nil, retrySoonError(fmt.Sprintf("the agent's watch does not show pod %s/%s with UID %q yet", q.Pod.Namespace, q.Pod.Name, q.Pod.UID))
 	}
+	pod := a.decodePod(cached)
 	if err := a.checkNetwork(pod, q.Interface); err != nil {
 		return nil, err
 	}
 	// An invalid annotation is ignored here: Multus reports it, and without Multus it has no effect.
-	if interfaces, err := selection.Interfaces(pod); err == nil {
+	if interfaces, err := pod.Interfaces(); err == nil {
 		result.Interfaces = interfaces
 	}
-	result.DefaultRouteInterface = strings.TrimSpace(pod.Annotations[defaultRouteAnnotation])
+	result.DefaultRouteInterface = strings.TrimSpace(cached.Annotations[defaultRouteAnnotation])
 	return result, nil
 }
 

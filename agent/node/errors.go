@@ -11,14 +11,11 @@ import (
 	"time"
 
 	cnitypes "github.com/containernetworking/cni/pkg/types"
-	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/holdfast-ipam/holdfast/cni"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
-	"github.com/holdfast-ipam/holdfast/internal/identity"
-	"github.com/holdfast-ipam/holdfast/internal/kube/ipamclaim"
 	"github.com/holdfast-ipam/holdfast/internal/selection"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
@@ -53,9 +50,17 @@ func httpStatus(err error, e *cni.Error) int {
 	return http.StatusUnprocessableEntity
 }
 
+// explainFailure turns an error of the lessee into one that tells the user what to do.
+func (a *Agent) explainFailure(ctx context.Context, err error, pod *selection.Pod, selected selection.Selection) error {
+	if errors.Is(err, lease.ErrInvalid) {
+		return invalidConfigError(err)
+	}
+	return a.explainTakenAddress(ctx, a.explainExhaustion(err, pod, selected), pod, selected)
+}
+
 // explainExhaustion extends an [lease.ExhaustedError] for the user: which addresses will not become free by
 // themselves, why other requested pools were not used, and what to do. Other errors are returned unchanged.
-func (a *Agent) explainExhaustion(err error, pod *corev1.Pod, selected selection.Selection) error {
+func (a *Agent) explainExhaustion(err error, pod *selection.Pod, selected selection.Selection) error {
 	var exhausted *lease.ExhaustedError
 	if !errors.As(err, &exhausted) {
 		return err
@@ -74,8 +79,8 @@ func (a *Agent) explainExhaustion(err error, pod *corev1.Pod, selected selection
 	if len(selected.Refused) > 0 {
 		others += "; " + selection.Reasons(selected.Refused)
 	}
-	if kind, name := identity.TopOwner(pod); kind == "Deployment" {
-		others += fmt.Sprintf("; during a rolling update, Deployment %s needs more addresses than replicas, unless its maxSurge is 0", name)
+	if pod.OwnerKind == "Deployment" {
+		others += fmt.Sprintf("; during a rolling update, Deployment %s needs more addresses than replicas, unless its maxSurge is 0", pod.OwnerName)
 	}
 	return fmt.Errorf("%w (exhausted)%s; the pools are named by %s: add addresses to spec.ips of a pool, name another pool, or wait until a pod releases one",
 		err, others, selected.From)
@@ -87,7 +92,7 @@ const holderTimeout = 2 * time.Second
 
 // explainTakenAddress extends the error for a static address that is taken with the name of its holder. This
 // agent cannot see the journals of other nodes, so it looks the holder up in the pool's status.
-func (a *Agent) explainTakenAddress(ctx context.Context, err error, pod *corev1.Pod, selected selection.Selection) error {
+func (a *Agent) explainTakenAddress(ctx context.Context, err error, pod *selection.Pod, selected selection.Selection) error {
 	taken, ok := errors.AsType[*lease.TakenError](err)
 	if !ok {
 		return err
@@ -99,16 +104,17 @@ func (a *Agent) explainTakenAddress(ctx context.Context, err error, pod *corev1.
 		}
 	}
 	has, holder := "", taken.Entry.Namespace+"/"+taken.Entry.PodName()
-	heldByPod := taken.Holder == lease.Identity{} || taken.Holder.Kind == lease.KindPod
-	if ipamclaim.IsHolder(taken.Holder) {
-		has = "; IPAMClaim " + taken.Holder.Namespace + "/" + taken.Holder.Pod + " names it"
+	pinned := taken.Holder.Holder()
+	heldByPod := pinned.Kind == lease.HolderNone || pinned.EndsWithPod()
+	if pinned.Kind == lease.HolderIPAMClaim {
+		has = "; " + pinned.String() + " names it"
 	} else if taken.Entry.Pod == "" && heldByPod {
 		if holder = a.fetchHolder(ctx, taken.Addr, slices.Concat(selected.IPv4, selected.IPv6)); holder != "" {
 			has = "; pod " + holder + " has it"
 		}
 	}
-	if kind, name := identity.TopOwner(pod); kind == "Deployment" && isDeploymentPod(holder, pod.Namespace, name) {
-		text = fmt.Sprintf("; a rolling update of Deployment %s ends that pod only when the new one runs: set its spec.strategy.type to Recreate, or maxSurge to 0", name)
+	if pod.OwnerKind == "Deployment" && isDeploymentPod(holder, pod.Object.Namespace, pod.OwnerName) {
+		text = fmt.Sprintf("; a rolling update of Deployment %s ends that pod only when the new one runs: set its spec.strategy.type to Recreate, or maxSurge to 0", pod.OwnerName)
 	}
 	return fmt.Errorf("%w%s%s", err, has, text)
 }

@@ -53,10 +53,10 @@ func newIPAMClaimTracker() *ipamClaimTracker {
 }
 
 // withState calls f with the state of an interface, while holding the lock.
-func (c *ipamClaimTracker) withState(pod *corev1.Pod, ifname string, f func(*ipamClaimState)) {
+func (c *ipamClaimTracker) withState(pod *selection.Pod, ifname string, f func(*ipamClaimState)) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	owner := lease.Owner{PodUID: identity.UID(pod), Interface: ifname}
+	owner := lease.Owner{PodUID: pod.UID, Interface: ifname}
 	state := c.states[owner]
 	f(&state)
 	c.states[owner] = state
@@ -64,8 +64,8 @@ func (c *ipamClaimTracker) withState(pod *corev1.Pod, ifname string, f func(*ipa
 
 // recordAddResult schedules a write of an ADD's outcome to the status of the interface's IPAMClaim. The next
 // ADD fetches the IPAMClaim again.
-func (c *ipamClaimTracker) recordAddResult(pod *corev1.Pod, ifname string, addErr error) {
-	if identity.NamesIPAMClaim(pod) {
+func (c *ipamClaimTracker) recordAddResult(pod *selection.Pod, ifname string, addErr error) {
+	if len(pod.IPAMClaims) > 0 {
 		c.withState(pod, ifname, func(s *ipamClaimState) { *s = ipamClaimState{addErr: addErr} })
 		clock.Wake(c.wake)
 	}
@@ -80,8 +80,8 @@ func (c *ipamClaimTracker) forget(pod *corev1.Pod) {
 // ipamClaimOf returns the IPAMClaim of an interface, or the zero value if the pod names none. While the
 // IPAMClaim does not exist, the plugin retries the ADD for some seconds: a pod often starts before its
 // IPAMClaims are created.
-func (a *Agent) ipamClaimOf(ctx context.Context, pod *corev1.Pod, q *cni.AddRequest) (none selection.IPAMClaim, err error) {
-	name, ok := selection.IPAMClaims(pod)[q.Interface]
+func (a *Agent) ipamClaimOf(ctx context.Context, pod *selection.Pod, q *cni.AddRequest) (none selection.IPAMClaim, err error) {
+	name, ok := pod.IPAMClaims[q.Interface]
 	if !ok {
 		return none, nil
 	}
@@ -107,22 +107,21 @@ func (a *Agent) ipamClaimOf(ctx context.Context, pod *corev1.Pod, q *cni.AddRequ
 // fetchIPAMClaim fetches the IPAMClaim with the given name or, if name is empty, the IPAMClaim that is named
 // after the interface. It returns nil and no error if the agent lacks the RBAC permission, as with manifests
 // of earlier releases.
-func (a *Agent) fetchIPAMClaim(ctx context.Context, pod *corev1.Pod, ifname, name string) (*ipamclaim.IPAMClaim, error) {
-	missing := fmt.Errorf("IPAMClaim %s/%s is %w: the pod starts when the claim exists", pod.Namespace, name, errRetrySoon)
+func (a *Agent) fetchIPAMClaim(ctx context.Context, pod *selection.Pod, ifname, name string) (*ipamclaim.IPAMClaim, error) {
+	missing := fmt.Errorf("IPAMClaim %s/%s is %w: the pod starts when the claim exists", pod.Object.Namespace, name, errRetrySoon)
 	options := metav1.SingleObject(metav1.ObjectMeta{Name: name})
 	if name == "" {
-		machine, _ := identity.MachineOf(pod)
-		options = metav1.ListOptions{LabelSelector: "kubevirt.io/vm=" + machine}
+		options = metav1.ListOptions{LabelSelector: "kubevirt.io/vm=" + pod.Machine}
 		missing = fmt.Errorf("interface %s names the IPAMClaim of another interface, and its own is %w: give each interface a claim", ifname, errRetrySoon)
 	}
-	list, err := a.Kube.IPAMClaims(pod.Namespace).List(ctx, options)
+	list, err := a.Kube.IPAMClaims(pod.Object.Namespace).List(ctx, options)
 	if apierrors.IsForbidden(err) {
 		// An API server that is starting answers every request with Forbidden. Reading the Node rules that
 		// out.
 		if _, err := a.ownNode.fetch(ctx); err != nil {
 			return nil, fmt.Errorf("read the IPAMClaim of interface %s: %w", ifname, err)
 		}
-		if list, err = a.Kube.IPAMClaims(pod.Namespace).List(ctx, options); apierrors.IsForbidden(err) {
+		if list, err = a.Kube.IPAMClaims(pod.Object.Namespace).List(ctx, options); apierrors.IsForbidden(err) {
 			return nil, nil
 		}
 	}
@@ -130,7 +129,7 @@ func (a *Agent) fetchIPAMClaim(ctx context.Context, pod *corev1.Pod, ifname, nam
 		return nil, fmt.Errorf("read the IPAMClaim of interface %s: %w", ifname, err)
 	}
 	for _, ipamClaim := range list.Items {
-		if ipamClaim.Name == name || selection.IsNamedAfter(ipamClaim.Name, pod, ifname) {
+		if ipamClaim.Name == name || pod.IsIPAMClaimNamedAfter(ipamClaim.Name, ifname) {
 			return &ipamClaim, nil
 		}
 	}
@@ -149,10 +148,14 @@ func (a *Agent) runIPAMClaimWriter(ctx context.Context) error {
 // next call.
 func (a *Agent) writeIPAMClaims(ctx context.Context) time.Duration {
 	pause := ipamClaimResync
-	for _, pod := range a.pods.informer.All() {
-		for ifname, name := range selection.IPAMClaims(pod) {
+	for _, cached := range a.pods.informer.All() {
+		if !identity.NamesIPAMClaim(cached) {
+			continue
+		}
+		pod := a.decodePod(cached)
+		for ifname, name := range pod.IPAMClaims {
 			if err := a.writeIPAMClaim(ctx, pod, ifname, name); err != nil && ctx.Err() == nil {
-				a.Log.Warn("write the status of an IPAMClaim", "outcome", "retry", "pod", pod.Namespace+"/"+pod.Name, "err", err)
+				a.Log.Warn("write the status of an IPAMClaim", "outcome", "retry", "pod", pod.Object.Namespace+"/"+pod.Object.Name, "err", err)
 				a.ipamClaims.withState(pod, ifname, func(s *ipamClaimState) { s.nextWrite = time.Time{} })
 				pause = ipamClaimRetry
 			}
@@ -163,7 +166,7 @@ func (a *Agent) writeIPAMClaims(ctx context.Context) time.Duration {
 
 // writeIPAMClaim writes the status of one IPAMClaim if a write is due. During a live migration, only the node
 // that has the lease writes it.
-func (a *Agent) writeIPAMClaim(ctx context.Context, pod *corev1.Pod, ifname, name string) error {
+func (a *Agent) writeIPAMClaim(ctx context.Context, pod *selection.Pod, ifname, name string) error {
 	var due bool
 	var addErr error
 	a.ipamClaims.withState(pod, ifname, func(s *ipamClaimState) {
@@ -171,12 +174,12 @@ func (a *Agent) writeIPAMClaim(ctx context.Context, pod *corev1.Pod, ifname, nam
 			s.nextWrite = a.Now().Add(ipamClaimResync)
 		}
 	})
-	if !due || !cluster.GoesOn(pod) {
+	if !due || !cluster.GoesOn(pod.Object) {
 		return nil
 	}
-	owner := lease.Owner{PodUID: identity.UID(pod), Interface: ifname}
+	owner := lease.Owner{PodUID: pod.UID, Interface: ifname}
 	assigned, err := a.assignedDetails(func(e *lease.Entry) bool {
-		return e.Owner == owner && e.Namespace == pod.Namespace && e.PoolKnown() && !e.Moved
+		return e.Owner == owner && e.Namespace == pod.Object.Namespace && e.PoolKnown() && !e.Moved
 	})
 	nothingToReport := len(assigned) == 0 && addErr == nil
 	if err != nil || nothingToReport {
@@ -194,11 +197,11 @@ func (a *Agent) writeIPAMClaim(ctx context.Context, pod *corev1.Pod, ifname, nam
 		prefixes = append(prefixes, d.Prefix)
 	}
 	was := ipamClaim.Status
-	if ipamClaim.Status = was.Assigned(pod.Name, prefixes); len(assigned) == 0 {
-		ipamClaim.Status = was.Refused(pod.Name, addErr)
+	if ipamClaim.Status = was.Assigned(pod.Object.Name, prefixes); len(assigned) == 0 {
+		ipamClaim.Status = was.Refused(pod.Object.Name, addErr)
 	}
 	if !reflect.DeepEqual(was, ipamClaim.Status) {
-		_, err = a.Kube.IPAMClaims(pod.Namespace).UpdateStatus(ctx, ipamClaim, metav1.UpdateOptions{})
+		_, err = a.Kube.IPAMClaims(pod.Object.Namespace).UpdateStatus(ctx, ipamClaim, metav1.UpdateOptions{})
 	}
 	return err
 }

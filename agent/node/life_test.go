@@ -122,7 +122,7 @@ func (l *life) give(t *testing.T, pod *corev1.Pod, ranges string) netip.Addr {
 	t.Helper()
 	p := detailed(t, ranges)
 	beat(t, l.Agent) // the clock may have been put forward
-	r := l.withIdentity(newRequest(&cni.AddRequest{Attachment: l.sandbox(pod), Network: "net"}), pod)
+	r := withIdentity(newRequest(&cni.AddRequest{Attachment: l.sandbox(pod), Network: "net"}), l.decodePod(pod))
 	r.Families = [][]lease.Pool{{p}}
 	entries, err := l.lessee.Acquire(t.Context(), r)
 	if err != nil {
@@ -289,7 +289,7 @@ func TestEndpointLooksAsSpiderpoolsDoes(t *testing.T) {
 	for _, c := range []struct{ name, kind, owner string }{{"shapes-plain", "Pod", "shapes-plain"}, {"shapes-0", "StatefulSet", "shapes"}} {
 		sticky := c.kind == "StatefulSet"
 		pod := l.bear(t, c.name, sticky)
-		r := l.withIdentity(newRequest(&cni.AddRequest{Attachment: l.sandbox(pod), Network: "net"}), pod)
+		r := withIdentity(newRequest(&cni.AddRequest{Attachment: l.sandbox(pod), Network: "net"}), l.decodePod(pod))
 		r.Families = families
 		if _, err := l.lessee.Acquire(t.Context(), r); err != nil {
 			t.Fatal(err)

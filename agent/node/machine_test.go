@@ -238,7 +238,7 @@ func machineLosesNetwork(t *testing.T, s *realServer) {
 	past := l.launch(t, "shrinks", "virt-launcher-shrinks-a")
 	at := l.sandbox(past)
 	at.Interface = "net1"
-	r := l.withIdentity(newRequest(&cni.AddRequest{Attachment: at}), past)
+	r := withIdentity(newRequest(&cni.AddRequest{Attachment: at}), l.decodePod(past))
 	r.Families = [][]lease.Pool{{detailed(t, ranges)}}
 	lost := apitest.Must[[]lease.Entry](t)(l.lessee.Acquire(t.Context(), r))[0].Addr
 	sendDELs(t, l.Agent, past, at.ContainerID, "net1")

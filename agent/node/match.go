@@ -11,7 +11,6 @@ import (
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/daemon"
 	"github.com/holdfast-ipam/holdfast/internal/dranet"
-	"github.com/holdfast-ipam/holdfast/internal/identity"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/selection"
 	"github.com/holdfast-ipam/holdfast/lease"
@@ -101,8 +100,8 @@ func (a *Agent) newMatcher(n network, in *selection.Input, selected *selection.S
 		pools: slices.Concat(selected.IPv4, selected.IPv6, named), isPoolRequested: names,
 		isInOtherNodesPart: func(netip.Addr, string) bool { return false }, lostWithNetwork: lostAddresses{},
 	}
-	m.switchesPools = a.config.StatefulSetPoolChange == daemon.PoolChangeSwitch && !identity.IsMigrationTarget(in.Pod)
-	if a.identityOf(in.Pod).Kind == "" { // A virtual machine keeps its address wherever it runs.
+	m.switchesPools = a.config.StatefulSetPoolChange == daemon.PoolChangeSwitch && !in.Decoded.IsMigrationTarget
+	if !in.Decoded.Identity.IsMachine() { // A virtual machine keeps its address wherever it runs.
 		m.switchesPools = m.switchesPools || slices.ContainsFunc(m.pools, isPerNode)
 		m.isInOtherNodesPart = func(addr netip.Addr, name string) bool {
 			pool, ok := a.pools.Get(name)

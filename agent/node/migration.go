@@ -9,7 +9,6 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/agent/internal/endpoints"
 	"github.com/holdfast-ipam/holdfast/cni"
-	"github.com/holdfast-ipam/holdfast/internal/identity"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
@@ -22,8 +21,11 @@ const migrationPeriod = 5 * time.Second
 // target node has taken them over, but the machine still runs here. The endpoint and the routes follow the
 // lease. No API request is made unless a virtual machine is migrating away from this node.
 func (a *Agent) reclaimAfterFailedMigration(ctx context.Context) (err error) {
+	hasMigrated := func(e *lease.Entry) bool {
+		return e.Moved && e.Answered() && e.Identity().Holder().Kind == lease.HolderMachine
+	}
 	stays := map[*corev1.Pod]bool{}
-	for _, e := range a.lessee.Where(func(e *lease.Entry) bool { return e.Kind == identity.KindMachine && e.Moved && e.Answered() }) {
+	for _, e := range a.lessee.Where(hasMigrated) {
 		pod, ok := a.pods.cachedWithUID(cni.Pod{Namespace: e.Namespace, Name: e.PodName(), UID: e.Owner.PodUID})
 		if !ok || !cluster.GoesOn(pod) {
 			continue
@@ -37,7 +39,7 @@ func (a *Agent) reclaimAfterFailedMigration(ctx context.Context) (err error) {
 		if stays[pod] {
 			failed = a.lessee.TakeBack(ctx, &e)
 			a.endpoints.InvalidateAndEnqueue(e.Namespace, e.Pod)
-			a.ipamClaims.recordAddResult(pod, e.Owner.Interface, nil)
+			a.ipamClaims.recordAddResult(a.decodePod(pod), e.Owner.Interface, nil)
 		}
 		err = errors.Join(err, failed)
 	}

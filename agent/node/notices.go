@@ -89,7 +89,7 @@ func (s *assignment) ignoredPoolChangeNotices(poolOf func(netip.Addr, string) st
 	for i := range s.addresses {
 		e := &s.addresses[i]
 		stored, err := cluster.DecodeDetail(e.Detail)
-		if err != nil || !e.Sticky || e.Kind != "" {
+		if err != nil || !e.Sticky || e.IsOfMachine() {
 			continue
 		}
 		if pool := poolOf(e.Addr, stored.Pool); !s.allowsPool(pool, e.Addr.Is4()) {

@@ -69,7 +69,7 @@ func (a *Agent) evictOldestRetained(r *lease.Request, exhausted []string) {
 		if freeSoon && slices.ContainsFunc(slices.Concat(r.Families...), inExhaustedPool) {
 			return
 		}
-		if err != nil || !ok || !isPerNode(pool) || e.State != lease.Retained || e.Kind != "" || slices.ContainsFunc(free, d.Prefix.Contains) {
+		if err != nil || !ok || !isPerNode(pool) || e.State != lease.Retained || e.IsOfMachine() || slices.ContainsFunc(free, d.Prefix.Contains) {
 			continue
 		}
 		needed := slices.Contains(exhausted, d.Pool)
@@ -131,7 +131,7 @@ func (a *Agent) isPinnedPodAway(ctx context.Context, r *lease.Request, pin lease
 // its number changed. The node that owns such a part now may need them, and no pod of this node can use them.
 func (a *Agent) evictFromFormerParts() {
 	node := a.ownNode.cached()
-	for _, e := range a.lessee.Where(func(e *lease.Entry) bool { return e.State == lease.Retained && e.Kind == "" }) {
+	for _, e := range a.lessee.Where(func(e *lease.Entry) bool { return e.State == lease.Retained && !e.IsOfMachine() }) {
 		_, name := recordedNetwork(lease.Kept{Detail: e.Detail})
 		pool, ok := a.pools.Get(name)
 		if !ok || node == nil || (&selection.Input{Node: node}).OutOfPart(pool, e.Addr) == "" || a.hasLivePod(&e) {

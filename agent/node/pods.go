@@ -205,7 +205,7 @@ func (a *Agent) watchPods(ctx context.Context) error {
 			a.leaks.trigger()
 			id := a.identityOf(pod)
 			a.endpointView.ForgetDeletedPod(pod.Namespace, id.Name, string(pod.UID))
-			if _, counted := a.config.Identities().ListingKind(id.EndsWith); counted || id.Kind != "" {
+			if _, counted := a.config.Identities().ListingKind(id.EndsWith); counted || id.IsMachine() {
 				// The controller watches endpoints, but not these owner kinds or virtual machines, so a write
 				// of the endpoint notifies it.
 				a.endpoints.Enqueue(pod.Namespace, id.Name)

@@ -18,13 +18,14 @@ import (
 
 // prepare does the slow part of a pod's ADDs in advance. It covers the first interface, each interface with
 // an IPAMClaim and, for a pod that keeps its addresses, each interface whose pools the pod requests itself.
-func (a *Agent) prepare(ctx context.Context, pod *corev1.Pod) {
-	named := selection.NamedInterfaces(pod)
+func (a *Agent) prepare(ctx context.Context, object *corev1.Pod) {
+	pod := a.decodePod(object)
+	named := pod.NamedInterfaces()
 	a.prepareInterface(ctx, pod, cluster.FirstInterface, slices.Contains(named, cluster.FirstInterface))
-	for ifname := range selection.IPAMClaims(pod) {
+	for ifname := range pod.IPAMClaims {
 		a.prepareInterface(ctx, pod, ifname, false)
 	}
-	if !a.identityOf(pod).Sticky {
+	if !pod.Identity.Sticky {
 		return
 	}
 	for _, ifname := range named {
@@ -32,8 +33,8 @@ func (a *Agent) prepare(ctx context.Context, pod *corev1.Pod) {
 			a.prepareInterface(ctx, pod, ifname, true)
 		}
 	}
-	if now, ok := a.pods.cached(pod.Namespace, pod.Name); !ok || identity.UID(now) != identity.UID(pod) || !cluster.AwaitsAddress(now) {
-		a.releasePrepared(pod)
+	if now, ok := a.pods.cached(object.Namespace, object.Name); !ok || identity.UID(now) != pod.UID || !cluster.AwaitsAddress(now) {
+		a.releasePrepared(object)
 	}
 }
 
@@ -48,23 +49,23 @@ func (a *Agent) releasePrepared(pod *corev1.Pod) {
 // identity is leased. It claims nothing from default pools, because the pod may be on a network with another
 // IPAM. If the pod itself names the interface and its pools (named), it also assigns the first address of a
 // StatefulSet's pod. After a failure, the ADD does the work itself.
-func (a *Agent) prepareInterface(ctx context.Context, pod *corev1.Pod, ifname string, named bool) {
+func (a *Agent) prepareInterface(ctx context.Context, pod *selection.Pod, ifname string, named bool) {
 	q := &cni.AddRequest{Attachment: cni.Attachment{
 		Interface: ifname, // All runtimes use the same name for the first interface.
-		Pod:       cni.Pod{Namespace: pod.Namespace, Name: pod.Name, UID: identity.UID(pod)},
+		Pod:       cni.Pod{Namespace: pod.Object.Namespace, Name: pod.Object.Name, UID: pod.UID},
 	}}
 	ctx = metrics.WithCause(ctx, "prepare")
 	in, err := a.selectionInput(ctx, pod, q)
 	if err != nil {
 		return // The ADD reports the error to the user.
 	}
-	selected, err := a.selectPools(in, q)
+	selected, err := a.selectPools(&in, q)
 	if err != nil {
 		return // The ADD reports this error too.
 	}
-	r := a.withIdentity(newRequest(q), pod)
-	r.Fits = a.fitsFunc(&r, in, lostAddresses{})
-	setStaticAddresses(&r, in)
+	r := withIdentity(newRequest(q), pod)
+	r.Fits = a.fitsFunc(&in, lostAddresses{})
+	setStaticAddresses(&r, &in)
 	defaultOrStatic := selected.Default || len(r.Chosen) > 0
 	if defaultOrStatic && !r.Sticky {
 		return
@@ -72,7 +73,7 @@ func (a *Agent) prepareInterface(ctx context.Context, pod *corev1.Pod, ifname st
 	if r.Families, err = a.demand.poolsByFamily(selected); err != nil {
 		return
 	}
-	r.PlaceAhead = named && r.Sticky && r.Kind == ""
+	r.PlaceAhead = named && pod.Identity.IsPodName()
 	if r.Sticky {
 		m := a.newMatcher(network{name: in.Networks()[ifname]}, &in, &selected)
 		r.Match = m.matchBeforeAdd
@@ -80,12 +81,12 @@ func (a *Agent) prepareInterface(ctx context.Context, pod *corev1.Pod, ifname st
 		a.leaseLoop.triggerIfLow(r.Families)
 		if err := a.surveys.retryAfterSurvey(ctx, &r, selected, func() error { return a.prepareIdentity(ctx, r) }); err != nil {
 			a.Log.LogAttrs(ctx, slog.LevelInfo, "prepare ahead of ADD", slog.String("outcome", "error"),
-				slog.String("pod", pod.Namespace+"/"+pod.Name), slog.Any("err", err))
+				slog.String("pod", q.Pod.Namespace+"/"+q.Pod.Name), slog.Any("err", err))
 			return
 		}
 	}
 	if ifname == cluster.FirstInterface {
-		a.expectAdd(pod, r)
+		a.expectAdd(pod.Object, r)
 	}
 }
 

@@ -8,10 +8,7 @@ import (
 	"slices"
 	"time"
 
-	corev1 "k8s.io/api/core/v1"
-
 	"github.com/holdfast-ipam/holdfast/cni"
-	"github.com/holdfast-ipam/holdfast/internal/identity"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/kube/ipamclaim"
 	"github.com/holdfast-ipam/holdfast/internal/selection"
@@ -48,13 +45,13 @@ func newRequest(q *cni.AddRequest) lease.Request {
 
 // withIdentity returns the request with the fields that come from the pod object: the identity that owns the
 // addresses, and the top-level owner for the endpoint.
-func (a *Agent) withIdentity(r lease.Request, pod *corev1.Pod) lease.Request {
+func withIdentity(r lease.Request, pod *selection.Pod) lease.Request {
 	if r.Owner.PodUID == "" { // Not every runtime passes the UID.
-		r.Owner.PodUID = identity.UID(pod)
+		r.Owner.PodUID = pod.UID
 	}
-	id := a.identityOf(pod)
+	id := pod.Identity
 	r.Pod, r.Kind, r.Bearer, r.Sticky, r.EndsWith = id.Name, id.Kind, id.Pod, id.Sticky, id.EndsWith
-	r.OwnerKind, r.OwnerName = identity.TopOwner(pod)
+	r.OwnerKind, r.OwnerName = pod.OwnerKind, pod.OwnerName
 	return r
 }
 
@@ -65,17 +62,17 @@ const staticAddressWait = 10 * time.Second
 
 // setStaticAddresses adds the interface's static addresses to a request. It ignores an invalid annotation,
 // which pool selection reports.
-func setStaticAddresses(r *lease.Request, in selection.Input) {
+func setStaticAddresses(r *lease.Request, in *selection.Input) {
 	choices, err := in.Choices()
 	if err != nil {
 		return
 	}
 	if len(in.IPAMClaim.IPs) > 0 {
-		r.HeldFor = ipamclaim.Holder(in.Pod.Namespace, in.IPAMClaim.Name)
+		r.HeldFor = ipamclaim.Holder(in.Pod.Namespace, in.IPAMClaim.Name).Identity()
 	}
 	for _, c := range choices {
 		r.Chosen = append(r.Chosen, c.Addr)
-		if c.Binding && !identity.IsMigrationTarget(in.Pod) {
+		if c.Binding && !in.Decoded.IsMigrationTarget {
 			r.OnlyChosen = true
 		}
 	}
@@ -100,8 +97,8 @@ type lostAddresses map[netip.Addr]string
 // keeps an address. The pod does not if the address's pool is not for this node or for the pod's network, as
 // with one network per rack; the reason is then added to left. An address of a deleted pool is kept. A
 // virtual machine keeps its address wherever it runs.
-func (a *Agent) fitsFunc(r *lease.Request, in selection.Input, left lostAddresses) func(netip.Addr, json.RawMessage) bool {
-	if !r.Sticky || r.Kind != "" {
+func (a *Agent) fitsFunc(in *selection.Input, left lostAddresses) func(netip.Addr, json.RawMessage) bool {
+	if !in.Decoded.Identity.IsPodName() {
 		return nil
 	}
 	return func(addr netip.Addr, stored json.RawMessage) bool {

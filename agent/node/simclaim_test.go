@@ -72,7 +72,7 @@ func (h *sim) claimedBlocks() (in []netip.Prefix) {
 		}
 	}
 	for _, b := range h.storedBlocks() {
-		if slices.ContainsFunc(b.Pins, func(p lease.Pin) bool { return ipamclaim.IsHolder(p.Identity) }) {
+		if slices.ContainsFunc(b.Pins, func(p lease.Pin) bool { return p.Holder().Kind == lease.HolderIPAMClaim }) {
 			in = append(in, b.Prefix())
 		}
 	}
@@ -117,7 +117,7 @@ func (h *sim) noteClaimed(blocks map[netip.Prefix]lease.Block) {
 			b := blocks[lease.BlockOf(addr)]
 			_, leased := b.LesseeOf(addr)
 			isKept := func(e lease.Endpoint) bool { return e.Has(addr) && e.Pod != m.name }
-			if pin, _ := b.PinAt(addr); !leased && pin.Identity == ipamclaim.Holder(simNamespace, m.claim) && !h.isFromBefore(addr) && !slices.ContainsFunc(h.storedEndpoints(), isKept) {
+			if pin, _ := b.PinAt(addr); !leased && pin.Holder() == ipamclaim.Holder(simNamespace, m.claim) && !h.isFromBefore(addr) && !slices.ContainsFunc(h.storedEndpoints(), isKept) {
 				h.claimed[addr] = m
 			}
 		}

@@ -16,17 +16,17 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/selection"
 )
 
-// A tenant can name any address in the annotations of its pods, and may be able to in the status of its IPAMClaims. Such
-// a claim counts only for an address that the tenant could ask for anyway.
+// A tenant can name any address in the annotations of its pods, and perhaps in the status of its IPAMClaims.
+// Such evidence counts only for an address that the tenant could ask for anyway.
 
-// IsOpen reports whether the pods of a namespace with some labels may have an address: a pool that has it is for the
-// namespace, or no pool has it.
+// IsOpen reports whether the pods of a namespace may have an address: either a pool that contains
+// the address serves the namespace, or no pool contains it. labels are the namespace's labels.
 func IsOpen(pools []*v2beta1.SpiderIPPool, namespace string, labels map[string]string, addr netip.Addr) bool {
-	pools = having(pools, addr)
+	pools = poolsContaining(pools, addr)
 	return len(pools) == 0 || slices.ContainsFunc(pools, func(p *v2beta1.SpiderIPPool) bool { return selection.IsForNamespace(p, namespace, labels) })
 }
 
-func having(pools []*v2beta1.SpiderIPPool, addr netip.Addr) (with []*v2beta1.SpiderIPPool) {
+func poolsContaining(pools []*v2beta1.SpiderIPPool, addr netip.Addr) (with []*v2beta1.SpiderIPPool) {
 	for _, p := range pools {
 		if subnet, err := p.Spec.Prefix(); err == nil && subnet.Contains(addr) && p.Spec.Has(addr) {
 			with = append(with, p)
@@ -35,8 +35,8 @@ func having(pools []*v2beta1.SpiderIPPool, addr netip.Addr) (with []*v2beta1.Spi
 	return with
 }
 
-// Access is [IsOpen] for one task of a program without a cache of namespaces. It reads each namespace once, and only if
-// a pool selects namespaces by their labels.
+// Access answers [IsOpen] during one task of a program that has no cache of namespaces. It fetches each
+// namespace once, and only if a pool selects namespaces by their labels.
 type Access struct {
 	Cluster *cluster.Client
 	// Pools are all pools that count. If it is nil, the first call lists the pools of the cluster.
@@ -57,20 +57,20 @@ func (a *Access) IsOpen(ctx context.Context, namespace string, addr netip.Addr) 
 		}
 		a.Pools = pools
 	}
-	pools := having(a.Pools, addr)
+	pools := poolsContaining(a.Pools, addr)
 	selects := func(p *v2beta1.SpiderIPPool) bool {
 		return p.Spec.NamespaceAffinity != nil && len(p.Spec.NamespaceName) == 0
 	}
 	if _, known := a.labels[namespace]; !known && slices.ContainsFunc(pools, selects) {
-		if err := a.read(ctx, namespace); err != nil {
+		if err := a.fetchLabels(ctx, namespace); err != nil {
 			return false, fmt.Errorf("read namespace %s: %w", namespace, err)
 		}
 	}
 	return IsOpen(pools, namespace, a.labels[namespace], addr), nil
 }
 
-// read reads the labels of a namespace. The controller may get namespaces, and agents may list them.
-func (a *Access) read(ctx context.Context, name string) error {
+// fetchLabels fetches the labels of a namespace. The controller may get namespaces, and agents may list them.
+func (a *Access) fetchLabels(ctx context.Context, name string) error {
 	namespaces := a.Cluster.Kube().Namespaces()
 	stored, err := namespaces.Get(ctx, name, metav1.GetOptions{})
 	if apierrors.IsForbidden(err) {

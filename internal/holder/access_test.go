@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"net/netip"
 	"slices"
 	"strings"
 	"sync"
@@ -27,6 +28,8 @@ func poolFor(ips, team string, names ...string) *v2beta1.SpiderIPPool {
 	}
 	return p
 }
+
+var addr = netip.MustParseAddr("10.6.0.1")
 
 func TestAddressIsOpenUnlessAllItsPoolsAreForOtherNamespaces(t *testing.T) {
 	const has, lacks = "10.6.0.1-10.6.0.9", "10.6.0.2-10.6.0.9"
@@ -152,17 +155,5 @@ func TestOnlyTheKubeletsWordIsNoHearsay(t *testing.T) {
 		if got := strings.Join(got, ", "); got != test.want {
 			t.Errorf("%s: the claims are %q, want %q", name, got, test.want)
 		}
-	}
-}
-
-func TestHearsayGoesLastUnlessARecordConfirmsIt(t *testing.T) {
-	var table holder.Table
-	table.Add(claimOf("a", holder.Evidence{Unverified: true, InStatus: true}), claimOf("b", holder.Evidence{PodEnded: true, Version: "9"}))
-	if got, _ := table.Holder(addr); got.Holder.Pod != "b" {
-		t.Errorf("%s has the address by its annotation", &got)
-	}
-	table.Add(claimOf("a", holder.Evidence{Version: "1"}))
-	if got, _ := table.Holder(addr); got.Holder.Pod != "a" || got.Unverified {
-		t.Errorf("with an endpoint of a, the holder is %+v", got)
 	}
 }

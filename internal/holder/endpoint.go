@@ -12,15 +12,15 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// Endpoint is a SpiderEndpoint as a cache keeps it: decoded once, when it arrives. One that is being deleted
-// counts until it is gone.
+// Endpoint is a SpiderEndpoint that was decoded once, for a cache. An endpoint that is being deleted counts
+// until it is gone.
 type Endpoint struct {
 	metav1.TypeMeta
 	metav1.ObjectMeta
 	// Record is the endpoint, the zero value if Err is set.
 	Record   lease.Endpoint
 	Evidence []Evidence
-	// Err is why the endpoint is invalid. It has no effect then.
+	// Err says why the endpoint is invalid. An invalid endpoint has no effect.
 	Err error
 }
 
@@ -34,6 +34,11 @@ func NewEndpoint(stored *v2beta1.SpiderEndpoint) *Endpoint {
 		e.Evidence = OfEndpoint(&e.Record)
 	}
 	return e
+}
+
+// EndpointFromRecord wraps an endpoint that is decoded already.
+func EndpointFromRecord(e lease.Endpoint) *Endpoint {
+	return &Endpoint{Record: e, Evidence: OfEndpoint(&e)}
 }
 
 // DeepCopyObject makes an Endpoint a [runtime.Object].
@@ -50,9 +55,9 @@ func (e *Endpoint) Has(ifname string, addr netip.Addr) bool {
 
 // Pools returns the pools of the endpoint's addresses.
 func (e *Endpoint) Pools() (pools []string) {
-	for _, c := range e.Evidence {
-		if c.Pool != "" && !slices.Contains(pools, c.Pool) {
-			pools = append(pools, c.Pool)
+	for _, evidence := range e.Evidence {
+		if evidence.Pool != "" && !slices.Contains(pools, evidence.Pool) {
+			pools = append(pools, evidence.Pool)
 		}
 	}
 	return pools

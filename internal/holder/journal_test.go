@@ -22,7 +22,7 @@ func anyJournal() *JournalRebuilder {
 
 func TestOfTwoAddressesOfALostJournalThePodGoesOnWithItsStatus(t *testing.T) {
 	tell := func(ifname, addr string, status, detail bool) candidate {
-		r := candidate{entry: lease.Entry{Addr: netip.MustParseAddr(addr), Owner: lease.Owner{PodUID: "u", Interface: ifname}}, claim: Evidence{InStatus: status}}
+		r := candidate{entry: lease.Entry{Addr: netip.MustParseAddr(addr), Owner: lease.Owner{PodUID: "u", Interface: ifname}}, evidence: Evidence{InStatus: status}}
 		if detail {
 			r.entry.Detail = json.RawMessage(`{}`)
 		}
@@ -75,7 +75,7 @@ func TestAddressOfALostJournalIsOnTheInterfaceThatTheStatusTells(t *testing.T) {
 	if want := []string{"eth0 10.0.0.1", "net1 10.0.0.2"}; !slices.Equal(got, want) {
 		t.Errorf("the pod goes on with %v, want %v", got, want)
 	}
-	if kept := (&JournalRebuilder{found: told}).Entries()[1]; kept.Addr != netip.MustParseAddr("10.0.0.2") || kept.Owner.Interface != "net1" {
+	if kept := (&JournalRebuilder{all: told}).Entries()[1]; kept.Addr != netip.MustParseAddr("10.0.0.2") || kept.Owner.Interface != "net1" {
 		t.Errorf("%s is kept for %s, want 10.0.0.2 for net1", kept.Addr, kept.Owner.Interface)
 	}
 }
@@ -113,9 +113,9 @@ func TestOfTwoPodsOfALostJournalTheOneThatLostItsSandboxGivesWay(t *testing.T) {
 		"it has lost it":                    {true, false, "second"},
 		"it has lost it, the other says so": {true, true, "second"},
 	} {
-		j := JournalRebuilder{found: []candidate{
-			{entry: lease.Entry{Addr: netip.MustParseAddr(addr), Pod: "first"}, claim: Evidence{InStatus: !test.last, Version: "9"}},
-			{entry: lease.Entry{Addr: netip.MustParseAddr(addr), Pod: "second"}, claim: Evidence{InStatus: test.status, Version: "10"}},
+		j := JournalRebuilder{all: []candidate{
+			{entry: lease.Entry{Addr: netip.MustParseAddr(addr), Pod: "first"}, evidence: Evidence{InStatus: !test.last, Version: "9"}},
+			{entry: lease.Entry{Addr: netip.MustParseAddr(addr), Pod: "second"}, evidence: Evidence{InStatus: test.status, Version: "10"}},
 		}}
 		if got := j.Entries(); len(got) != 1 || got[0].Pod != test.want {
 			t.Errorf("%s: the entries are %+v, want one of the %s", name, got, test.want)
@@ -148,7 +148,7 @@ func TestAddressOfALostJournalThatIsNotPinnedYetStaysItsPods(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		c := candidate{plain: test.plain, told: test.status, entry: lease.Entry{
+		c := candidate{endsWithPod: test.plain, listed: test.status, entry: lease.Entry{
 			Addr: addr, Namespace: "default", Pod: "web-0", Sticky: true, Owner: lease.Owner{PodUID: "u", Interface: "eth0"},
 		}}
 		c.followPin(&corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "web-0"}}, []lease.Block{b})

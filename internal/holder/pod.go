@@ -14,22 +14,22 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// Pod is a pod that may have addresses, without all that does not matter for them.
+// Pod holds the facts about a pod that matter for its addresses.
 type Pod struct {
 	Namespace, Name, UID, Node string
-	// Addresses are those of its status, see [OfPod].
+	// Addresses lists the addresses in the pod's status and in Multus' network-status annotation.
 	Addresses []lease.EndpointAddress
-	// Reported is how many of the first addresses its kubelet has reported. The others are from the annotation of Multus.
+	// Reported is how many of the first Addresses the kubelet has reported. A tenant can write the others.
 	Reported int
-	// IPAMClaims are the names of the claims that it refers to.
+	// IPAMClaims lists the names of the IPAMClaims that the pod refers to.
 	IPAMClaims []string
-	// HasSandbox is false if the pod needs another sandbox. Its status has the addresses of the last one.
+	// HasSandbox is false if the pod needs a new sandbox. Its status then lists the last sandbox's addresses.
 	HasSandbox bool
 }
 
-// PodOf returns a pod, ok only if it may have addresses of its own. The pod's owner can write the annotation
-// of Multus, so that counts only for a pod on a node, for no more interfaces than the pod has, and for one address of
-// each IP version on each.
+// PodOf decodes a pod. ok is false if the pod cannot have addresses of its own. A tenant can write Multus'
+// annotation, so the annotation counts only for a pod on a node, for as many interfaces as the pod requests,
+// and for one address of each IP version on each interface.
 func PodOf(p *corev1.Pod) (of Pod, ok bool) {
 	if !cluster.MayHaveAddresses(p) {
 		return Pod{}, false
@@ -41,16 +41,17 @@ func PodOf(p *corev1.Pod) (of Pod, ok bool) {
 	if err != nil {
 		interfaces = interfaces[:0]
 	}
-	type place struct {
+	type slot struct {
 		ifname string
 		is4    bool
 	}
-	seen, counted := map[place]bool{}, map[string]bool{}
+	seen, counted := map[slot]bool{}, map[string]bool{}
 	for _, a := range cluster.Told(p) {
-		at := place{a.Interface, a.Addr.Is4()}
+		at := slot{a.Interface, a.Addr.Is4()}
+		isSurplusInterface := !counted[a.Interface] && len(counted) >= max(len(interfaces), 1)
 		if IsReported(p, a.Addr) {
 			of.Reported++
-		} else if of.Node == "" || seen[at] || !counted[a.Interface] && len(counted) >= max(len(interfaces), 1) {
+		} else if of.Node == "" || seen[at] || isSurplusInterface {
 			continue
 		}
 		seen[at], counted[a.Interface] = true, true
@@ -62,7 +63,19 @@ func PodOf(p *corev1.Pod) (of Pod, ok bool) {
 	return of, true
 }
 
-// noInterface stands for a name in the annotation of Multus that no link can have.
+// UnreachablePod decodes a pod whose kubelet no longer reports. Such a pod may have a sandbox, with any address
+// that its status or Multus' annotation lists.
+func UnreachablePod(p *corev1.Pod) Pod {
+	of := Pod{Namespace: p.Namespace, Name: p.Name, UID: string(p.UID), Node: p.Spec.NodeName, HasSandbox: true, Addresses: cluster.Told(p)}
+	for _, a := range of.Addresses {
+		if IsReported(p, a.Addr) {
+			of.Reported++
+		}
+	}
+	return of
+}
+
+// noInterface replaces an invalid interface name in Multus' annotation.
 const noInterface = "unknown"
 
 // IsReported reports whether a pod's kubelet has written an address to its status.
@@ -76,7 +89,7 @@ func Interfaces(p *corev1.Pod) []string {
 	if err != nil {
 		return nil
 	}
-	for _, s := range cluster.NetworkStatus(p) { // the annotation may have changed since
+	for _, s := range cluster.NetworkStatus(p) { // The networks annotation may have changed since the ADD.
 		interfaces = append(interfaces, s.Interface)
 	}
 	if len(p.Spec.ResourceClaims) > 0 {
@@ -85,8 +98,8 @@ func Interfaces(p *corev1.Pod) []string {
 	return interfaces
 }
 
-// LacksInterface reports whether a pod with these [Interfaces] never asks for an interface. One with ResourceClaims may
-// have any card.
+// LacksInterface reports whether a pod with these [Interfaces] never asks for an interface. A pod with
+// ResourceClaims may have any NIC.
 func LacksInterface(interfaces []string, ifname string) bool {
 	if dranet.IsNIC(ifname) {
 		ifname = dranet.NICPrefix
@@ -94,21 +107,21 @@ func LacksInterface(interfaces []string, ifname string) bool {
 	return len(interfaces) > 0 && !slices.Contains(interfaces, ifname)
 }
 
-// Evidence returns the claim of the pod on an address, without any evidence.
+// Evidence returns the weakest evidence that the pod has an address: no record confirms it.
 func (p *Pod) Evidence(a lease.EndpointAddress) Evidence {
 	return Evidence{
 		Addr: a.Addr, PodUID: p.UID, Node: p.Node,
-		Holder: lease.Identity{Namespace: p.Namespace, Pod: p.Name, Interface: a.Interface, Kind: lease.KindPod},
+		Holder: lease.Holder{Kind: lease.HolderPod, Namespace: p.Namespace, Name: p.Name, Interface: a.Interface},
 	}
 }
 
-// OfPod returns the claims by the status of a pod.
+// OfPod returns the evidence for each address that a pod lists.
 func OfPod(p *Pod) []Evidence {
 	all := make([]Evidence, 0, len(p.Addresses))
 	for i, a := range p.Addresses {
-		c := p.Evidence(a)
-		c.InStatus, c.Unverified = p.HasSandbox, i >= p.Reported
-		all = append(all, c)
+		e := p.Evidence(a)
+		e.InStatus, e.Unverified = p.HasSandbox, i >= p.Reported
+		all = append(all, e)
 	}
 	return all
 }

@@ -28,7 +28,7 @@ import (
 type Survey struct {
 	// startTime is when the first list request started. The survey covers every address in use at that time.
 	startTime time.Time
-	evidence  holder.Table
+	evidence  *holder.Table
 	podsByUID map[string]holder.Pod
 }
 
@@ -38,39 +38,14 @@ func newSurvey(began time.Time, pods []holder.Pod, endpoints []lease.Endpoint, r
 	s := &Survey{startTime: began, podsByUID: map[string]holder.Pod{}}
 	for _, p := range pods {
 		s.podsByUID[p.UID] = p
-		s.evidence.Add(holder.OfPod(&p)...)
 	}
+	records := holder.Records{Pods: pods, PodsListed: true}
 	for _, e := range endpoints {
-		_, exists := s.podsByUID[e.PodUID]
-		e.Sticky = keepsAddresses(&e, rules)
-		for _, evidence := range holder.OfEndpoint(&e) {
-			if evidence.PodEnded = !exists; exists || e.Sticky {
-				s.evidence.Add(evidence)
-			}
-		}
+		records.Endpoints = append(records.Endpoints, holder.EndpointFromRecord(e))
 	}
+	s.evidence = holder.Find(records, holder.ForSurvey(rules))
 	return s
 }
-
-// keepsAddresses reports whether an endpoint belongs to an identity that keeps its addresses
-// when its pod ends.
-func keepsAddresses(e *lease.Endpoint, rules identity.Rules) bool {
-	switch {
-	case !e.Sticky:
-		return false
-	case e.EndsWith != lease.Reference{}:
-		return true
-	case e.OwnerKind == identity.KindMachine:
-		return rules.Machines
-	}
-	_, _, ofStatefulSet := identity.SplitPodName(e.Pod)
-	return rules.StatefulSets && e.OwnerKind == "StatefulSet" && ofStatefulSet
-}
-
-// SeveralPods is the placeholder interface name in the pin of an address that several pods appear to use. No
-// real interface name contains a colon, so the pin gives the address to no pod. When the pinned pod ends, the
-// pin passes to another of these pods (package pins).
-const SeveralPods = "pods:several"
 
 // accessCheck reports whether the pods of a namespace are allowed to use an address.
 type accessCheck = func(ctx context.Context, namespace string, addr netip.Addr) (bool, error)
@@ -105,7 +80,7 @@ func (s *Survey) holdersInPool(ctx context.Context, pool *netipx.IPSet, foreign 
 
 // findHolder returns the strongest evidence for an address; ok is false if there is none. A tenant-written
 // annotation counts only if the pod's namespace may use the address. If several pods have equally strong
-// evidence, the result has the interface [SeveralPods].
+// evidence, the result has the kind [lease.HolderSeveralPods].
 func (s *Survey) findHolder(ctx context.Context, addr netip.Addr, isOpen accessCheck) (first holder.Evidence, ok bool, err error) {
 	for _, evidence := range s.evidence.Ranked(addr) {
 		if evidence.Unverified {
@@ -120,8 +95,8 @@ func (s *Survey) findHolder(ctx context.Context, addr netip.Addr, isOpen accessC
 		reported := evidence.Unverified || evidence.InStatus // The pod's annotation or status lists the address.
 		if !ok {
 			first, ok = evidence, true
-		} else if !first.Holder.Lasts() && first.Unverified == evidence.Unverified && reported {
-			first.Holder.Interface = SeveralPods
+		} else if !first.Holder.OutlivesPod() && first.Unverified == evidence.Unverified && reported {
+			first.Holder.Kind, first.Holder.Interface = lease.HolderSeveralPods, ""
 		}
 	}
 	return first, ok, nil

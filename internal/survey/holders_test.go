@@ -58,7 +58,7 @@ func endpoint(pod, ownerKind, addr string) lease.Endpoint {
 // text is the holders as a list of address, kind, pod and interface.
 func text(holders map[netip.Addr]holder.Evidence) (lines []string) {
 	for _, addr := range slices.SortedFunc(maps.Keys(holders), netip.Addr.Compare) {
-		id := holders[addr].Holder
+		id := holders[addr].Holder.Identity()
 		lines = append(lines, strings.Join(strings.Fields(fmt.Sprintln(addr, id.Kind, id.Pod, id.Interface)), " "))
 	}
 	return lines
@@ -109,7 +109,7 @@ func TestSurveyFindsTheHolderOfEachAddress(t *testing.T) {
 			want: []string{"10.0.0.1 Pod b eth0"}},
 		{claim: "neither of two pods can ask for an address that both annotations name",
 			pods: []*corev1.Pod{withNetworks(running("a", "10.1.0.1"), "n", "net1=10.0.0.1"), withNetworks(running("b", "10.1.0.2"), "n", "net1=10.0.0.1")},
-			want: []string{"10.0.0.1 Pod a " + SeveralPods}},
+			want: []string{"10.0.0.1 Pod a pods:several"}},
 		{claim: "addresses outside of the pool are not in it", pods: []*corev1.Pod{running("web", "10.1.0.1")}},
 	} {
 		var pods []holder.Pod

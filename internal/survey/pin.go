@@ -13,7 +13,6 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/internal/holder"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
-	"github.com/holdfast-ipam/holdfast/internal/kube/ipamclaim"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
@@ -62,13 +61,13 @@ func (p *pinner) pinInBlock(b *lease.Block, addrs []netip.Addr) (changed bool, e
 		if leased && leaveToLessee {
 			continue
 		}
-		if leased && h.Holder.Kind == "" {
+		if leased && h.Holder.Kind == lease.HolderPodName {
 			// The lessee may have assigned the address to another pod, so the address is pinned to this
 			// single pod only. A pin of its identity would let the next pod of the same name take the lease
 			// over.
-			h.Holder.Kind = lease.KindPod
+			h.Holder.Kind = lease.HolderPod
 		}
-		if old, pinned := b.PinAt(addr); pinned && p.shouldReplacePin(&h, old.Identity) {
+		if old, pinned := b.PinAt(addr); pinned && p.shouldReplacePin(&h, old.Holder()) {
 			if p.onNode {
 				err = fmt.Errorf("%s: %w", addr, errPinnedElsewhere)
 				continue
@@ -82,27 +81,28 @@ func (p *pinner) pinInBlock(b *lease.Block, addrs []netip.Addr) (changed bool, e
 
 // shouldReplacePin reports whether the holder h, which uses an address, replaces the existing pin of a pod or
 // an IPAMClaim that only waits for the address.
-func (p *pinner) shouldReplacePin(h *holder.Evidence, pinned lease.Identity) bool {
-	switch {
-	case pinned.Kind != lease.KindPod || pinned.Interface == SeveralPods:
-		return false
-	case ipamclaim.IsHolder(pinned):
-		stopped := h.PodEnded && h.Holder.Kind != "" // Only virtual machines have IPAMClaims; StatefulSets do not.
-		mayOwnIPAMClaim := stopped || slices.Contains(p.pods[h.PodUID].IPAMClaims, pinned.Pod)
+func (p *pinner) shouldReplacePin(h *holder.Evidence, pinned lease.Holder) bool {
+	isContested := h.Holder.Kind == lease.HolderSeveralPods
+	switch pinned.Kind {
+	case lease.HolderIPAMClaim:
+		stopped := h.PodEnded && h.Holder.Kind != lease.HolderPodName // Only virtual machines have IPAMClaims; StatefulSets do not.
+		mayOwnIPAMClaim := stopped || slices.Contains(p.pods[h.PodUID].IPAMClaims, pinned.Name)
 		own := pinned.Namespace == h.Holder.Namespace && mayOwnIPAMClaim
-		return !own || h.Holder.Interface == SeveralPods
+		return !own || isContested
+	case lease.HolderPod:
+		reportedByOtherPod := h.InStatus && !h.Unverified && h.Name() != pinned.Key()
+		return isContested || reportedByOtherPod
 	}
-	reportedByOtherPod := h.InStatus && !h.Unverified && h.Name() != pinned.Namespace+"/"+pinned.Pod
-	return h.Holder.Interface == SeveralPods || reportedByOtherPod
+	return false
 }
 
 // Pin pins an address to the holder that the evidence names, and reports whether it added the pin. If the
 // only evidence is a tenant-written annotation, the pin records the pod as its bearer, so that it no longer
 // depends on the annotation.
 func Pin(b *lease.Block, evidence *holder.Evidence) bool {
-	held := b.Hold(evidence.Addr, evidence.Holder)
+	held := b.Hold(evidence.Addr, evidence.Holder.Identity())
 	if held && evidence.Unverified {
-		b.SetBearers(evidence.Addr, lease.BearersOf(lease.Bearer{Name: evidence.Holder.Pod, UID: evidence.PodUID}))
+		b.SetBearers(evidence.Addr, lease.BearersOf(lease.Bearer{Name: evidence.Holder.Name, UID: evidence.PodUID}))
 	}
 	return held
 }
@@ -119,8 +119,7 @@ func describeHolders(holders map[netip.Addr]holder.Evidence) string {
 			texts = append(texts, "and others")
 			break
 		}
-		id := holders[addr].Holder
-		texts = append(texts, fmt.Sprintf("%s by %s/%s", addr, id.Namespace, id.Pod))
+		texts = append(texts, fmt.Sprintf("%s by %s", addr, holders[addr].Holder.Key()))
 	}
 	return fmt.Sprintf("%d addresses were in use before the pool's first use: %s", len(holders), strings.Join(texts, ", "))
 }

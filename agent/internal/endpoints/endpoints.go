@@ -218,7 +218,7 @@ func (w *Writer) needsAdoption(pod *corev1.Pod, entries []lease.Entry) bool {
 		return false
 	}
 	id := w.Identities.Of(pod)
-	return id.Sticky && id.Kind == ""
+	return id.IsPodName()
 }
 
 // List fills the View with this node's endpoints from the API server's watch cache, and enqueues the outdated
@@ -247,7 +247,7 @@ func (w *Writer) findPodAndEntries(namespace, name string) (*corev1.Pod, []lease
 		return pod, w.entriesOf(pod)
 	}
 	for _, e := range w.entriesByName(namespace, name) {
-		if e.State != lease.Assigned || e.Kind == "" {
+		if e.State != lease.Assigned || !e.IsOfMachine() {
 			continue
 		}
 		if pod, ok := w.cachedPod(namespace, e.Bearer); ok && identity.UID(pod) == e.Owner.PodUID {
@@ -312,7 +312,7 @@ func (w *Writer) writeIfChanged(ctx context.Context, pod *corev1.Pod, entries []
 			return cluster.IgnoreNotFound(err)
 		}
 		// During a live migration, the virtual machine's newer pod is on the node that has the lease.
-		if entries[0].Kind != "" {
+		if entries[0].IsOfMachine() {
 			if held, err := w.isLeasedAndPinned(ctx, &entries[0]); err != nil || !held {
 				return err
 			}

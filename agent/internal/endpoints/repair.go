@@ -55,7 +55,7 @@ func (w *Writer) needsRepair(pod *corev1.Pod, entries []lease.Entry) bool {
 		return true
 	}
 	mayHaveLeft := len(entries) == 0 || entries[0].Moved || !cluster.GoesOn(pod)
-	if id.Kind != "" && mayHaveLeft {
+	if id.IsMachine() && mayHaveLeft {
 		return false // The endpoint may name the pod to which the virtual machine has migrated.
 	}
 	ok = ok && e.PodUID == string(pod.UID)
@@ -103,7 +103,7 @@ func (w *Writer) dropUnused(ctx context.Context, pod *corev1.Pod) error {
 	if at, err := w.Cluster.PodAt(ctx, pod.Namespace, pod.Name); err != nil || at.UID != string(pod.UID) {
 		return cluster.IgnoreNotFound(err)
 	}
-	if id.Kind != "" {
+	if id.IsMachine() {
 		if err := w.checkNoNewerPod(ctx, pod, &e); err != nil {
 			return err
 		}
@@ -119,7 +119,7 @@ func (w *Writer) dropUnused(ctx context.Context, pod *corev1.Pod) error {
 // retains: it was prepared for an ADD that never came.
 func (w *Writer) unusedAddresses(pod *corev1.Pod, e *lease.Endpoint) (addrs []netip.Addr) {
 	if !e.Sticky || pod.Status.PodIP == "" || !cluster.GoesOn(pod) || !w.Identities.MayHaveKept(pod) ||
-		identity.OfEndpoint(e, "").Kind != w.Identities.Of(pod).Kind {
+		identity.IsMachineEndpoint(e) != w.Identities.Of(pod).IsMachine() {
 		return nil
 	}
 	start, retained := w.addProgressOf(pod, nil), w.retainedEntries(e.Namespace, e.Pod)
@@ -136,7 +136,7 @@ func (w *Writer) unusedAddresses(pod *corev1.Pod, e *lease.Endpoint) (addrs []ne
 	// These retained addresses were already unused by an earlier pod. The garbage collector releases them
 	// only once the endpoint names the current pod.
 	for _, r := range retained {
-		ofEarlierPods := r.Kind == "" && e.PodUID != string(pod.UID) && r.Owner.PodUID != identity.UID(pod)
+		ofEarlierPods := !r.IsOfMachine() && e.PodUID != string(pod.UID) && r.Owner.PodUID != identity.UID(pod)
 		if a := addressOf(&r); ofEarlierPods && !e.Has(r.Addr) && start.noLongerNeeds(&a) {
 			addrs = append(addrs, r.Addr)
 		}
@@ -169,7 +169,7 @@ func (w *Writer) restoreRetained(ctx context.Context, namespace, name string) er
 	}
 	old, err := w.View.Endpoint(ctx, namespace, name)
 	_, counted := w.Identities.ListingKind(old.EndsWith)
-	ownerUnwatched := retained[0].Kind != "" || counted
+	ownerUnwatched := retained[0].IsOfMachine() || counted
 	switch {
 	case err == nil && old.Node == w.Node.Name && w.View.storesNetworks() && addNetworks(&old, retained):
 		return w.putEndpoint(ctx, old)

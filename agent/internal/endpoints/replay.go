@@ -65,7 +65,7 @@ func (w *Writer) replayEndpoint(ctx context.Context, name types.NamespacedName, 
 // ownerOfIdentity returns the owner that the endpoint of an identity names.
 func ownerOfIdentity(e *lease.Entry) (kind, name string) {
 	switch {
-	case e.Kind != "":
+	case e.IsOfMachine():
 		return e.Kind, e.Pod
 	case e.EndsWith != lease.Reference{}:
 		return e.EndsWith.Kind, e.EndsWith.Name

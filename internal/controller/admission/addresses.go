@@ -20,6 +20,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/identity"
 	"github.com/holdfast-ipam/holdfast/internal/kube/ipamclaim"
 	"github.com/holdfast-ipam/holdfast/internal/selection"
+	"github.com/holdfast-ipam/holdfast/lease"
 )
 
 // isWorkload reports whether a request is about a pod or a StatefulSet. The API server sends only workloads
@@ -136,7 +137,7 @@ func (h *Handler) validateStaticAddresses(ctx context.Context, q *admissionv1.Ad
 		for addr := range asked {
 			b.Add(addr)
 		}
-	}), poolScope{})
+	}), holder.Scope{})
 	if err != nil {
 		return verdict{}, err
 	}
@@ -177,14 +178,14 @@ func (r apiReader) dropOverriddenByIPAMClaims(ctx context.Context, namespace str
 
 // isSameWorkload reports whether an address holder belongs to the object in the request: it is the same pod,
 // that pod's virtual machine, or a pod of the same StatefulSet.
-func isSameWorkload(holder *holder.Evidence, q *admissionv1.AdmissionRequest, pod *corev1.Pod) bool {
-	if holder.Holder.Namespace != q.Namespace {
+func isSameWorkload(e *holder.Evidence, q *admissionv1.AdmissionRequest, pod *corev1.Pod) bool {
+	if e.Holder.Namespace != q.Namespace {
 		return false
 	}
-	if machine, ok := identity.MachineOf(pod); ok && holder.Holder.Kind == identity.KindMachine {
-		return holder.Holder.Pod == machine
+	if machine, ok := identity.MachineOf(pod); ok && e.Holder.Kind == lease.HolderMachine {
+		return e.Holder.Name == machine
 	}
-	set, _, ok := identity.SplitPodName(holder.Holder.Pod)
+	set, _, ok := identity.SplitPodName(e.Holder.Name)
 	inSameSet := ok && set == q.Name && q.Resource.Resource == "statefulsets"
-	return holder.Holder.Pod == q.Name || inSameSet
+	return e.Holder.Name == q.Name || inSameSet
 }

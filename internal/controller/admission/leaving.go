@@ -122,13 +122,13 @@ func (checker *holderChecker) isLeaving(ctx context.Context, c *holder.Evidence)
 	switch {
 	case c.Unknown != "":
 		return false
-	case c.Holder.Kind == lease.KindPod:
-		pod, known := fetchOnce[corev1.Pod](ctx, checker, "/api/v1", "pods", c.Holder.Namespace, c.Holder.Pod)
+	case c.Holder.Kind == lease.HolderPod:
+		pod, known := fetchOnce[corev1.Pod](ctx, checker, "/api/v1", "pods", c.Holder.Namespace, c.Holder.Name)
 		gone := pod == nil || identity.UID(pod) != c.PodUID || !cluster.GoesOn(pod)
 		ends = known && gone
-	case c.Holder.Kind == identity.KindMachine:
+	case c.Holder.Kind == lease.HolderMachine:
 		ends = checker.isMachineDeleted(ctx, c)
-	case c.Holder.Kind == "":
+	case c.Holder.Kind == lease.HolderPodName:
 		ends = checker.isPodNameLeaving(ctx, c)
 	default: // The holder is a node, an external host, or a kind from a later release.
 		return false
@@ -144,7 +144,7 @@ func (checker *holderChecker) isLeaving(ctx context.Context, c *holder.Evidence)
 func (checker *holderChecker) isMachineDeleted(ctx context.Context, c *holder.Evidence) bool {
 	for _, resource := range []string{"virtualmachines", "virtualmachineinstances"} {
 		const api = "/apis/" + identity.KubeVirtGroup + "/v1"
-		object, known := fetchOnce[metav1.PartialObjectMetadata](ctx, checker, api, resource, c.Holder.Namespace, c.Holder.Pod)
+		object, known := fetchOnce[metav1.PartialObjectMetadata](ctx, checker, api, resource, c.Holder.Namespace, c.Holder.Name)
 		alive := object != nil && object.DeletionTimestamp == nil
 		if !known || alive {
 			return false
@@ -157,7 +157,7 @@ func (checker *holderChecker) isMachineDeleted(ctx context.Context, c *holder.Ev
 // it is neither wanted nor retained any more.
 func (checker *holderChecker) isPodNameLeaving(ctx context.Context, c *holder.Evidence) bool {
 	var set *appsv1.StatefulSet
-	name, ordinal, ordered := identity.SplitPodName(c.Holder.Pod)
+	name, ordinal, ordered := identity.SplitPodName(c.Holder.Name)
 	if ordered {
 		var known bool
 		if set, known = fetchOnce[appsv1.StatefulSet](ctx, checker, "/apis/apps/v1", "statefulsets", c.Holder.Namespace, name); !known {
@@ -168,7 +168,7 @@ func (checker *holderChecker) isPodNameLeaving(ctx context.Context, c *holder.Ev
 	if wanted && !changesStaticAddress(set, ordinal, c) {
 		return false
 	}
-	pod, known := fetchOnce[corev1.Pod](ctx, checker, "/api/v1", "pods", c.Holder.Namespace, c.Holder.Pod)
+	pod, known := fetchOnce[corev1.Pod](ctx, checker, "/api/v1", "pods", c.Holder.Namespace, c.Holder.Name)
 	if !known {
 		return false
 	}
@@ -213,7 +213,7 @@ func isDeletedWithSet(pod *corev1.Pod, set *appsv1.StatefulSet) bool {
 // because the endpoint lasts as long as another owner. set is nil if there is no StatefulSet.
 func (checker *holderChecker) isRetained(ctx context.Context, c *holder.Evidence, set *appsv1.StatefulSet) bool {
 	api := "/apis/" + v2beta1.GroupVersion().String()
-	stored, known := fetchOnce[v2beta1.SpiderEndpoint](ctx, checker, api, "spiderendpoints", c.Holder.Namespace, c.Holder.Pod)
+	stored, known := fetchOnce[v2beta1.SpiderEndpoint](ctx, checker, api, "spiderendpoints", c.Holder.Namespace, c.Holder.Name)
 	if stored == nil || stored.DeletionTimestamp != nil {
 		return !known
 	}

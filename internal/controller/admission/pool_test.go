@@ -207,7 +207,7 @@ func TestAddressesInUseAreNamedWithTheirPods(t *testing.T) {
 	users := evidenceByAddr{}
 	expectErrors(t, inUseErrors(pool("b", "10.6.0.0/16"), users))
 	for _, addr := range []string{"10.6.0.9", "10.6.0.10", "10.6.0.11", "10.6.0.12"} {
-		users[netip.MustParseAddr(addr)] = holder.Evidence{Holder: lease.Identity{Namespace: "default", Pod: "web-" + addr[7:]}}
+		users[netip.MustParseAddr(addr)] = holder.Evidence{Holder: lease.Holder{Kind: lease.HolderPodName, Namespace: "default", Name: "web-" + addr[7:]}}
 	}
 	expectErrors(t, inUseErrors(pool("b", "10.6.0.0/16", "10.6.0.1"), users),
 		`spec.ips: Forbidden: pool "b" would lose addresses in use: 10.6.0.9 (pod default/web-9), 10.6.0.10 (pod default/web-10), 10.6.0.11 (pod default/web-11) and 1 more: keep them, or delete these pods`)

@@ -38,40 +38,26 @@ const (
 // apiReader reads from the API server which pods use which addresses. All its reads are quorum reads.
 type apiReader struct{ kinds *crds.Clients }
 
-// poolScope decides whether a pod's address counts as assigned from one particular pool. The zero value
-// accepts addresses from any pool.
-type poolScope struct {
-	pool string
-	// otherPools holds the names of all other pools, and otherAddrs holds their addresses.
-	otherPools map[string]bool
-	otherAddrs *netipx.IPSet
-}
-
 // newPoolScope returns the scope of the named pool. all lists the cluster's pools, and may include that pool.
-func newPoolScope(pool string, all []v2beta1.SpiderIPPool) poolScope {
-	s := poolScope{pool: pool, otherPools: map[string]bool{}}
-	s.otherAddrs = buildSet(nil, func(b *netipx.IPSetBuilder) {
+func newPoolScope(pool string, all []v2beta1.SpiderIPPool) holder.Scope {
+	otherPools := map[string]bool{}
+	otherAddrs := buildSet(nil, func(b *netipx.IPSetBuilder) {
 		for i := range all {
 			if all[i].Name == pool {
 				continue
 			}
-			s.otherPools[all[i].Name] = true
+			otherPools[all[i].Name] = true
 			if addrs, err := all[i].Spec.Addresses(); err == nil {
 				b.AddSet(addrs)
 			}
 		}
 	})
-	return s
+	return holder.Scope{Pool: pool, IsOtherPool: func(name string) bool { return otherPools[name] }, InOtherPool: otherAddrs.Contains}
 }
-
-// includesPool reports whether an address that a pod got from the named pool counts for this scope's pool. It
-// does unless the name belongs to another existing pool, because a deleted pool may have been recreated under
-// a new name.
-func (s *poolScope) includesPool(named string) bool { return !s.otherPools[named] }
 
 // prefersFullList reports whether one cluster-wide list should replace n single reads. It is always false for
 // the static addresses of a workload, which are not tied to a pool and are named one by one.
-func (s *poolScope) prefersFullList(n int) bool { return s.pool != "" && n > maxSingleReads }
+func prefersFullList(scope holder.Scope, n int) bool { return scope.Pool != "" && n > maxSingleReads }
 
 // findHolders returns, for each address, the pods that use it or for which it is kept, ordered by
 // [holder.Compare]. An address is in use while
@@ -89,88 +75,75 @@ func (s *poolScope) prefersFullList(n int) bool { return s.pool != "" && n > max
 // The cost depends on the number of addresses, not on the size of a pool or a namespace. findHolders fetches
 // the blocks of the addresses. Then it lists, by field selector, the endpoints of each node that leases an
 // unpinned address among them.
-func (r apiReader) findHolders(ctx context.Context, addrs *netipx.IPSet, scope poolScope) (map[netip.Addr][]addressHolder, error) {
-	blocks, err := r.fetchBlocks(ctx, addrs, scope)
+func (r apiReader) findHolders(ctx context.Context, addrs *netipx.IPSet, scope holder.Scope) (map[netip.Addr][]addressHolder, error) {
+	scope.Addresses = addrs
+	records, err := r.fetchPins(ctx, scope)
 	if err != nil {
 		return nil, err
 	}
-	pins, err := r.pinEvidence(ctx, scope, blocks, addrs)
-	if err != nil {
-		return nil, err
-	}
-	all := map[netip.Addr][]addressHolder{}
 	unpinned := buildSet(addrs, func(b *netipx.IPSetBuilder) {
-		for addr, c := range pins.Holders() {
-			all[addr] = []addressHolder{{Evidence: c}}
+		for addr := range holder.Find(records, holder.ForAddressCheck(scope)).Holders() {
 			b.Remove(addr)
 		}
 	})
-	nodes := map[string]bool{}
-	for _, b := range blocks {
+	nodes, releasing := map[string]bool{}, map[netip.Addr]bool{}
+	for _, b := range records.Blocks {
 		for _, node := range lesseeNames(&b.Block, unpinned) {
 			nodes[node] = true
 		}
 		for _, p := range b.Block.Pins {
-			if h := all[p.Addr]; len(h) > 0 {
-				h[0].releasing = p.Releasing
-			}
+			releasing[p.Addr] = p.Releasing
 		}
 	}
 	err = r.eachEndpointOnNodes(ctx, slices.Sorted(maps.Keys(nodes)), scope, func(e *v2beta1.SpiderEndpoint) {
-		for _, c := range holder.NewEndpoint(e).Evidence {
-			if unpinned.Contains(c.Addr) && scope.includesPool(c.Pool) {
-				all[c.Addr] = append(all[c.Addr], addressHolder{Evidence: c})
-			}
-		}
+		addIfInScope(&records, holder.NewEndpoint(e), scope)
 	})
-	for _, list := range all {
-		slices.SortFunc(list, func(x, y addressHolder) int { return holder.Compare(x.Evidence, y.Evidence) })
+	all := map[netip.Addr][]addressHolder{}
+	table := holder.Find(records, holder.ForAddressCheck(scope))
+	for addr := range table.Holders() {
+		for _, e := range table.Ranked(addr) {
+			all[addr] = append(all[addr], addressHolder{Evidence: e, releasing: e.Pinned && releasing[addr]})
+		}
 	}
 	return all, err
 }
 
-// evidenceByAddr maps each address to the evidence that a pod or a virtual machine holds it.
-type evidenceByAddr = map[netip.Addr]holder.Evidence
+// addIfInScope adds an endpoint to the records, unless it has nothing to do with the scope. A list of all
+// endpoints thus takes little memory.
+func addIfInScope(records *holder.Records, endpoint *holder.Endpoint, scope holder.Scope) {
+	inScope := func(e holder.Evidence) bool { return e.Pool == scope.Pool || scope.Addresses.Contains(e.Addr) }
+	if slices.ContainsFunc(endpoint.Evidence, inScope) {
+		records.Endpoints = append(records.Endpoints, endpoint)
+	}
+}
 
-// pinEvidence returns the evidence that the blocks' pins give for addrs. It skips the pins of single pods,
-// because only the endpoint shows whether such a pod has the address.
-func (r apiReader) pinEvidence(ctx context.Context, scope poolScope, blocks []*ipblock.Object, addrs *netipx.IPSet) (*holder.Table, error) {
-	var table holder.Table
-	for _, b := range blocks {
-		if b.Err != nil {
-			addInvalidBlock(&table, b.Name, addrs)
-		}
-		for _, c := range holder.OfBlock(&b.Block) {
-			if !addrs.Contains(c.Addr) || c.Holder.Kind == lease.KindPod {
+// fetchPins returns the blocks of the scope's addresses. If another pool also contains an address that is
+// pinned to an identity, it fetches the identity's endpoint too, which says from which pool the address is.
+func (r apiReader) fetchPins(ctx context.Context, scope holder.Scope) (records holder.Records, err error) {
+	if records.Blocks, err = r.fetchBlocks(ctx, scope.Addresses, scope); err != nil || scope.InOtherPool == nil {
+		return records, err
+	}
+	endpoints := map[string]*holder.Endpoint{}
+	for _, b := range records.Blocks {
+		for _, p := range b.Block.Pins {
+			h := p.Holder()
+			if !h.OutlivesPod() || !scope.Addresses.Contains(p.Addr) || !scope.InOtherPool(p.Addr) {
 				continue
 			}
-			ours := true
-			if scope.otherAddrs != nil && scope.otherAddrs.Contains(c.Addr) && c.Holder.Lasts() {
-				var err error
-				if ours, err = r.isPinFromPool(ctx, scope, &c); err != nil {
-					return nil, err
-				}
-			}
-			if ours {
-				table.Add(c)
+			e, err := r.kinds.Endpoints(h.Namespace).Get(ctx, h.Name, metav1.GetOptions{})
+			if err == nil {
+				endpoints[h.Key()] = holder.NewEndpoint(e)
+			} else if !apierrors.IsNotFound(err) {
+				return records, fmt.Errorf("read endpoint %s: %w", h.Key(), err)
 			}
 		}
 	}
-	return &table, nil
+	records.EndpointOf = func(h lease.Holder) *holder.Endpoint { return endpoints[h.Key()] }
+	return records, nil
 }
 
-// addInvalidBlock marks the addresses of an invalid block as in use by an unknown holder.
-func addInvalidBlock(table *holder.Table, block string, addrs *netipx.IPSet) {
-	prefix, err := lease.ParseName(block)
-	if err != nil {
-		return // A block with an invalid name contains no address.
-	}
-	for addr := prefix.Addr(); prefix.Contains(addr); addr = addr.Next() {
-		if addrs.Contains(addr) {
-			table.Add(holder.Evidence{Addr: addr, Unknown: "IPBlock " + block + " is invalid", Pinned: true})
-		}
-	}
-}
+// evidenceByAddr maps each address to the evidence that a pod or a virtual machine holds it.
+type evidenceByAddr = map[netip.Addr]holder.Evidence
 
 // usersOfPool returns the pods that use an address of the pool, according to pins and endpoints. others are
 // the other pools of its subnet. It lists all endpoints, so it is used only when a pool is deleted.
@@ -180,23 +153,13 @@ func (r apiReader) usersOfPool(ctx context.Context, pool *v2beta1.SpiderIPPool, 
 	if err != nil {
 		addrs = &netipx.IPSet{} // An invalid pool assigns no address.
 	}
-	blocks, err := r.fetchBlocks(ctx, addrs, scope)
+	scope.Addresses = addrs
+	records, err := r.fetchPins(ctx, scope)
 	if err != nil {
 		return nil, err
 	}
-	table, err := r.pinEvidence(ctx, scope, blocks, addrs)
-	if err != nil {
-		return nil, err
-	}
-	err = r.listEndpoints(ctx, "", func(e *v2beta1.SpiderEndpoint) {
-		for _, c := range holder.NewEndpoint(e).Evidence {
-			inScope := addrs.Contains(c.Addr) && scope.includesPool(c.Pool)
-			if c.Pool == pool.Name || inScope {
-				table.Add(c)
-			}
-		}
-	})
-	return onlyWorkloads(maps.Collect(table.Holders())), err
+	err = r.listEndpoints(ctx, "", func(e *v2beta1.SpiderEndpoint) { addIfInScope(&records, holder.NewEndpoint(e), scope) })
+	return onlyWorkloads(maps.Collect(holder.Find(records, holder.ForDeletionWarning(scope)).Holders())), err
 }
 
 // onlyWorkloads removes the addresses of nodes and external hosts from the map, and returns the map.
@@ -207,7 +170,7 @@ func onlyWorkloads(all evidenceByAddr) evidenceByAddr {
 
 // isHeldByWorkload reports whether the evidence names a pod or a virtual machine.
 func isHeldByWorkload(c *holder.Evidence) bool {
-	return c.Holder.Lasts() || c.Holder.Kind == lease.KindPod
+	return !c.Holder.EndsWithLease()
 }
 
 // Users returns the pods that use an address of the pool. others are the other pools of its subnet.
@@ -277,10 +240,10 @@ func (r apiReader) listReservedAddresses(ctx context.Context) (*netipx.IPSet, er
 }
 
 // fetchBlocks returns the existing blocks that contain an address in addrs.
-func (r apiReader) fetchBlocks(ctx context.Context, addrs *netipx.IPSet, scope poolScope) ([]*ipblock.Object, error) {
+func (r apiReader) fetchBlocks(ctx context.Context, addrs *netipx.IPSet, scope holder.Scope) ([]*ipblock.Object, error) {
 	var prefixes []netip.Prefix
 	for p := range ipblock.Prefixes(addrs) {
-		if prefixes = append(prefixes, p); scope.prefersFullList(len(prefixes)) {
+		if prefixes = append(prefixes, p); prefersFullList(scope, len(prefixes)) {
 			return r.listBlocks(ctx, addrs)
 		}
 	}
@@ -333,24 +296,10 @@ func lesseeNames(b *lease.Block, set *netipx.IPSet) []string {
 	return nodes
 }
 
-// isPinFromPool reports whether a pinned address may come from the scope's pool. It returns false only if the
-// pod's endpoint names another existing pool.
-func (r apiReader) isPinFromPool(ctx context.Context, scope poolScope, pin *holder.Evidence) (bool, error) {
-	e, err := r.kinds.Endpoints(pin.Holder.Namespace).Get(ctx, pin.Holder.Pod, metav1.GetOptions{})
-	if apierrors.IsNotFound(err) {
-		return true, nil
-	}
-	if err != nil {
-		return false, fmt.Errorf("read endpoint %s: %w", pin.Name(), err)
-	}
-	its, ok := e.Addresses()[pin.Addr]
-	return !ok || scope.includesPool(its), nil
-}
-
 // eachEndpointOnNodes calls f for each endpoint on the nodes, or for every endpoint in the cluster if there
 // are too many nodes. The calls are serialized, and f may see an endpoint twice.
-func (r apiReader) eachEndpointOnNodes(ctx context.Context, nodes []string, scope poolScope, f func(*v2beta1.SpiderEndpoint)) error {
-	if scope.prefersFullList(len(nodes)) {
+func (r apiReader) eachEndpointOnNodes(ctx context.Context, nodes []string, scope holder.Scope, f func(*v2beta1.SpiderEndpoint)) error {
+	if prefersFullList(scope, len(nodes)) {
 		return r.listEndpoints(ctx, "", f)
 	}
 	var mu sync.Mutex

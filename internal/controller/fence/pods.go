@@ -157,31 +157,28 @@ func isConfirmedBySuccessor(successor *corev1.Node, since metav1.Time) bool {
 // 5), which a tenant can write. interfaces is the highest number of interfaces that any of these three
 // sources lists.
 func addKnownAddresses(pod *corev1.Pod, e *lease.Endpoint, held usedAddresses) (interfaces int, unverified []netip.Addr) {
+	records := holder.Records{Pods: []holder.Pod{holder.UnreachablePod(pod)}}
+	names := map[string]bool{}
 	if e.PodUID == string(pod.UID) {
-		names := map[string]bool{}
-		for _, evidence := range holder.OfEndpoint(e) {
-			if !dranet.IsNIC(evidence.Holder.Interface) {
-				names[evidence.Holder.Interface] = true
+		records.Endpoints = append(records.Endpoints, holder.EndpointFromRecord(*e))
+		for _, a := range e.Addresses {
+			if !dranet.IsNIC(a.Interface) {
+				names[a.Interface] = true
 			}
-			if _, known := held[evidence.Addr]; known {
-				continue
-			}
-			if !evidence.Holder.Lasts() {
-				evidence.Holder = lease.Identity{}
-			}
-			held[evidence.Addr] = evidence.Holder
 		}
-		interfaces = len(names)
 	}
-	for _, a := range cluster.Told(pod) {
-		inEndpoint := e.PodUID == string(pod.UID) && e.Has(a.Addr)
-		if holder.IsReported(pod, a.Addr) || inEndpoint {
-			held[a.Addr] = lease.Identity{}
-		} else {
-			unverified = append(unverified, a.Addr)
+	for addr, evidence := range holder.Find(records, holder.ForPods()).Holders() {
+		_, known := held[addr]
+		switch {
+		case evidence.Unverified:
+			unverified = append(unverified, addr)
+		case evidence.InStatus || !evidence.Holder.OutlivesPod():
+			held[addr] = lease.Identity{}
+		case !known:
+			held[addr] = evidence.Holder.Identity()
 		}
-		interfaces = max(interfaces, 1)
 	}
+	interfaces = max(len(names), min(len(records.Pods[0].Addresses), 1))
 	return max(interfaces, len(cluster.NetworkStatus(pod))), unverified
 }
 

@@ -27,7 +27,7 @@ type Collector struct {
 	Machine func(ctx context.Context, namespace, name string, withPods bool) (Machine, error)
 	// IPAMClaims returns the identity of the IPAMClaim in the namespace whose status lists the address. A nil
 	// function means that there are no IPAMClaims.
-	IPAMClaims func(ctx context.Context, namespace string, addr netip.Addr) (holder lease.Identity, ok bool, err error)
+	IPAMClaims func(ctx context.Context, namespace string, addr netip.Addr) (holder lease.Holder, ok bool, err error)
 	// Owner fetches the object that owns an endpoint by a quorum read, and returns the pods that this owner
 	// wants. A nil function means that every owner wants all its pods.
 	Owner func(ctx context.Context, namespace string, owner lease.Reference) (identity.Members, error)
@@ -65,7 +65,7 @@ type Result struct {
 // A pin whose lookup fails is kept. The error is returned together with the result for the other pins.
 //
 // Only marked pins and the pins for which suspect returns true are looked up; a nil suspect selects every
-// pin. Pins that do not outlive their pod ([lease.Identity.Lasts]) are left to package pins. A block without
+// pin. Pins that do not outlive their pod ([lease.Holder.OutlivesPod]) are left to package pins. A block without
 // leases and pins is deleted. A missing block is not an error.
 func (c *Collector) CollectBlock(ctx context.Context, name string, suspect func(lease.Pin) bool) (Result, error) {
 	b, err := c.Cluster.Block(ctx, name)
@@ -82,7 +82,7 @@ func (c *Collector) CollectBlock(ctx context.Context, name string, suspect func(
 		return Result{Deleted: true}, nil
 	}
 	pins := slices.DeleteFunc(slices.Clone(b.Pins), func(p lease.Pin) bool {
-		if !p.Identity.Lasts() {
+		if !p.Holder().OutlivesPod() {
 			return true
 		}
 		return !p.Releasing && suspect != nil && !suspect(p)

@@ -17,7 +17,6 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/identity"
 	"github.com/holdfast-ipam/holdfast/internal/kube/apitest"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
-	"github.com/holdfast-ipam/holdfast/internal/kube/ipamclaim"
 	"github.com/holdfast-ipam/holdfast/internal/survey"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
@@ -103,7 +102,7 @@ func (s *subject) collect(c *Collector) string {
 	switch pin, pinned := b.PinAt(s.pin.Addr); {
 	case !pinned:
 		return "released"
-	case ipamclaim.IsHolder(pin.Identity):
+	case pin.Holder().Kind == lease.HolderIPAMClaim:
 		return "claimed"
 	case len(done.Waiting) > 0:
 		return "waiting"

@@ -143,7 +143,7 @@ func (c *Collector) allPoolsSurveyed(ctx context.Context, e *lease.Endpoint, kno
 // address. For a virtual machine the answer is always false: finding its pods would cost a list request, and
 // a pod that gets an address writes the endpoint again anyway.
 func (c *Collector) agentMayWriteEndpoint(ctx context.Context, e *lease.Endpoint) (bool, error) {
-	if identity.OfEndpoint(e, "").Kind != "" {
+	if identity.IsMachineEndpoint(e) {
 		return false, nil
 	}
 	at, exists, err := c.fetchPod(ctx, e.Namespace, e.Pod)

@@ -192,9 +192,9 @@ func (r *reconciler) enqueueBlock(b *ipblock.Object, after time.Duration) {
 	}
 	for _, p := range b.Block.Pins {
 		s := r.cachedOwnerState(p.Identity)
-		unwanted := p.Identity.Kind == "" && !s.wanted && !s.retainsAddress(p.Addr)
+		unwanted := p.Holder().Kind == lease.HolderPodName && !s.wanted && !s.retainsAddress(p.Addr)
 		switch {
-		case !p.Identity.Lasts(): // Package pins removes such a pin.
+		case !p.Holder().OutlivesPod(): // Package pins removes such a pin.
 		case p.Releasing || unwanted:
 			r.queue.AddAfter(workItem{block: b.Name}, after)
 			return
@@ -210,8 +210,7 @@ func (r *reconciler) enqueueBlock(b *ipblock.Object, after time.Duration) {
 // writes the endpoint, as it does after a pod has ended.
 func (r *reconciler) enqueueIfOwnerUnwatched(b *ipblock.Object, name string) {
 	for _, p := range b.Block.Pins {
-		ofMachine := p.Identity.Kind != "" && p.Identity.Lasts()
-		unwatched := ofMachine || r.ownerListsPods(p.Identity)
+		unwatched := p.Holder().IsObject() || r.ownerListsPods(p.Identity)
 		selected := name == "" || p.Identity.Namespace+"/"+p.Identity.Pod == name
 		if unwatched && selected {
 			r.queue.AddAfter(workItem{block: b.Name}, settleDelay)
@@ -222,7 +221,7 @@ func (r *reconciler) enqueueIfOwnerUnwatched(b *ipblock.Object, name string) {
 // mayBeUnneeded reports whether the caches leave it possible that a pin is unneeded, so that quorum reads
 // have to check it.
 func (r *reconciler) mayBeUnneeded(p lease.Pin) bool {
-	return p.Releasing || p.Identity.Kind != "" || r.ownerListsPods(p.Identity) || judgePin(p, "", r.cachedOwnerState(p.Identity)) != keep
+	return p.Releasing || p.Holder().Kind != lease.HolderPodName || r.ownerListsPods(p.Identity) || judgePin(p, "", r.cachedOwnerState(p.Identity)) != keep
 }
 
 // cachedOwnerState returns the state of an identity according to the caches, which contain no pods. The
@@ -231,7 +230,7 @@ func (r *reconciler) cachedOwnerState(id lease.Identity) ownerState {
 	var s ownerState
 	if e, ok := r.Endpoints.Get(id.Namespace + "/" + id.Pod); ok && e.Err == nil {
 		s.endpoint = &e.Record
-		s.wanted = id.Kind == "" && e.Record.EndsWith != lease.Reference{}
+		s.wanted = id.Holder().Kind == lease.HolderPodName && e.Record.EndsWith != lease.Reference{}
 	}
 	if name, ordinal, ok := identity.SplitPodName(id.Pod); ok && !r.collector.Stateless {
 		set := r.cachedSet(id.Namespace + "/" + name)
@@ -264,7 +263,7 @@ func (r *reconciler) isPinned(evidence *holder.Evidence) bool {
 		return ok // An address in an invalid block counts as pinned.
 	}
 	p, ok := b.Block.PinAt(evidence.Addr)
-	return ok && p.Identity.Same(evidence.Holder)
+	return ok && p.Identity.Same(evidence.Holder.Identity())
 }
 
 // restoreEndpoint recreates a deleted endpoint if the caches show pins of its identity and no newer endpoint.
@@ -282,7 +281,7 @@ func (r *reconciler) restoreEndpoint(ctx context.Context, deleted *holder.Endpoi
 		return nil
 	}
 	id := identity.OfEndpoint(&deleted.Record, "")
-	if id.Kind == "" && deleted.Record.EndsWith == (lease.Reference{}) && !r.cachedOwnerState(id).wanted {
+	if !identity.IsMachineEndpoint(&deleted.Record) && deleted.Record.EndsWith == (lease.Reference{}) && !r.cachedOwnerState(id).wanted {
 		if stays, err := r.isPodAlive(ctx, &deleted.Record); err != nil || !stays {
 			return err
 		}

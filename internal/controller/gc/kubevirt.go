@@ -39,7 +39,7 @@ func FindMachine(client rest.Interface, held bool) func(ctx context.Context, nam
 // in between.
 func (c *Collector) pinToIPAMClaims(ctx context.Context, b *lease.Block, removed []lease.Pin) error {
 	for _, p := range removed {
-		if p.Identity.Kind != identity.KindMachine || c.IPAMClaims == nil {
+		if p.Holder().Kind != lease.HolderMachine || c.IPAMClaims == nil {
 			continue
 		}
 		holder, ok, err := c.IPAMClaims(ctx, p.Identity.Namespace, p.Addr)
@@ -47,7 +47,7 @@ func (c *Collector) pinToIPAMClaims(ctx context.Context, b *lease.Block, removed
 			return err
 		}
 		if ok {
-			b.Hold(p.Addr, holder)
+			b.Hold(p.Addr, holder.Identity())
 		}
 	}
 	return nil

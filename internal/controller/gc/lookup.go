@@ -18,10 +18,16 @@ import (
 )
 
 // pinOwner identifies the pod name or the virtual machine that a pin belongs to.
-type pinOwner struct{ namespace, name, kind string }
+type pinOwner struct {
+	namespace, name string
+	kind            lease.HolderKind
+	// objectKind is the API kind of a virtual machine or other object.
+	objectKind string
+}
 
 func ownerOf(p lease.Pin) pinOwner {
-	return pinOwner{p.Identity.Namespace, p.Identity.Pod, p.Identity.Kind}
+	h := p.Holder()
+	return pinOwner{h.Namespace, h.Name, h.Kind, h.ObjectKind}
 }
 
 // ownerLookup is the result of looking up a pin's owner: its state, or an error.
@@ -86,7 +92,7 @@ func FindInterfaces(clients *kube.Clients) func(ctx context.Context, namespace, 
 // lookUpPod looks up the pod of an identity, or everything about a virtual machine.
 func (c *Collector) lookUpPod(ctx context.Context, of pinOwner, pins []lease.Pin) *ownerLookup {
 	l := &ownerLookup{pinOwner: of}
-	if of.kind != "" {
+	if of.kind != lease.HolderPodName {
 		ownPins := slices.DeleteFunc(slices.Clone(pins), func(p lease.Pin) bool { return ownerOf(p) != of })
 		l.ownerState, l.err = c.lookUpMachine(ctx, of, ownPins)
 		return l
@@ -104,7 +110,7 @@ func (c *Collector) lookUpStatefulSets(ctx context.Context, found []*ownerLookup
 	errs := map[key]error{}
 	for _, l := range found {
 		name, ordinal, ok := identity.SplitPodName(l.name)
-		if !ok || c.Stateless || l.kind != "" || l.err != nil {
+		if !ok || c.Stateless || l.kind != lease.HolderPodName || l.err != nil {
 			continue
 		}
 		of := key{l.namespace, name}
@@ -151,8 +157,8 @@ var errUnknownKind = errors.New("this controller does not know this kind of owne
 // pods of the namespace are listed only if a pin may have to be removed and does not record all its bearers.
 // While two pods run the machine, podUID is empty.
 func (c *Collector) lookUpMachine(ctx context.Context, of pinOwner, pins []lease.Pin) (ownerState, error) {
-	if of.kind != identity.KindMachine || c.Machine == nil {
-		return ownerState{}, fmt.Errorf("%s %s/%s: %w", of.kind, of.namespace, of.name, errUnknownKind)
+	if of.kind != lease.HolderMachine || c.Machine == nil {
+		return ownerState{}, fmt.Errorf("%s %s/%s: %w", of.objectKind, of.namespace, of.name, errUnknownKind)
 	}
 	if s, err := c.machineStateIfAllPinsUsed(ctx, of, pins); err != nil || s.wanted {
 		return s, err
@@ -188,7 +194,7 @@ func (c *Collector) machineStateIfAllPinsUsed(ctx context.Context, of pinOwner, 
 	}
 	e, err := c.Cluster.Endpoint(ctx, of.namespace, of.name)
 	unlisted := func(p lease.Pin) bool { return !e.Has(p.Addr) }
-	if err != nil || identity.OfEndpoint(&e, "").Kind != of.kind || slices.ContainsFunc(pins, unlisted) {
+	if err != nil || identity.OfEndpoint(&e, "").Holder().Kind != of.kind || slices.ContainsFunc(pins, unlisted) {
 		return ownerState{}, cluster.IgnoreNotFound(err)
 	}
 	return ownerState{wanted: true, endpoint: &e}, nil

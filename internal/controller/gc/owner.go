@@ -54,7 +54,7 @@ func (c *Collector) lookUpCustomOwners(ctx context.Context, found []*ownerLookup
 	members := map[owner]identity.Members{}
 	errs := map[owner]error{}
 	for _, l := range found {
-		if l.wanted || l.kind != "" || l.err != nil {
+		if l.wanted || l.kind != lease.HolderPodName || l.err != nil {
 			continue
 		}
 		e, err := c.Cluster.Endpoint(ctx, l.namespace, l.name)
@@ -86,7 +86,7 @@ func (c *Collector) lookUpCustomOwners(ctx context.Context, found []*ownerLookup
 // watches such owners.
 func (r *reconciler) ownerListsPods(id lease.Identity) bool {
 	e, ok := r.Endpoints.Get(id.Namespace + "/" + id.Pod)
-	if !ok || id.Kind != "" {
+	if !ok || id.Holder().Kind != lease.HolderPodName {
 		return false
 	}
 	_, counts := r.identityRules.ListingKind(e.Record.EndsWith)

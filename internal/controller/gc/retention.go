@@ -58,7 +58,7 @@ func (r *reconciler) outdatedNotes(key string) (changes []noteChange) {
 			pod := p.Identity.Namespace + "/" + p.Identity.Pod
 			name, ordinal, _ := identity.SplitPodName(p.Identity.Pod)
 			e, ok := r.Endpoints.Get(pod)
-			if !ok || !isStatefulSetEndpoint(e) || seen[pod] || p.Identity.Kind != "" || p.Identity.Namespace+"/"+name != key {
+			if !ok || !isStatefulSetEndpoint(e) || seen[pod] || p.Holder().Kind != lease.HolderPodName || p.Identity.Namespace+"/"+name != key {
 				continue
 			}
 			seen[pod] = true
@@ -105,7 +105,7 @@ func (r *reconciler) enqueueIfNoteOutdated(e *holder.Endpoint) {
 // the cache later than its endpoint.
 func (r *reconciler) enqueueOutdatedNotes(b *ipblock.Object) {
 	for _, p := range b.Block.Pins {
-		if e, ok := r.Endpoints.Get(p.Identity.Namespace + "/" + p.Identity.Pod); ok && p.Identity.Kind == "" {
+		if e, ok := r.Endpoints.Get(p.Identity.Namespace + "/" + p.Identity.Pod); ok && p.Holder().Kind == lease.HolderPodName {
 			r.enqueueIfNoteOutdated(e)
 		}
 	}

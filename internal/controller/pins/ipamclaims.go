@@ -100,7 +100,7 @@ func (h *IPAMClaimPinner) addEventHandlers() error {
 		}
 	}
 	onBlock := func(b *ipblock.Object) {
-		held := slices.ContainsFunc(b.Block.Pins, func(p lease.Pin) bool { return ipamclaim.IsHolder(p.Identity) })
+		held := slices.ContainsFunc(b.Block.Pins, func(p lease.Pin) bool { return p.Holder().Kind == lease.HolderIPAMClaim })
 		if b.Err != nil {
 			return
 		}
@@ -121,9 +121,9 @@ func (h *IPAMClaimPinner) addEventHandlers() error {
 		h.Pools.On(onPool, func(*v2beta1.SpiderIPPool) {}))
 }
 
-// FindByAddress returns the identity of the IPAMClaim in the namespace whose status lists the address. It asks the
+// FindByAddress returns the IPAMClaim in the namespace whose status lists the address. It asks the
 // API server only while the informer has not synced.
-func (h *IPAMClaimPinner) FindByAddress(ctx context.Context, namespace string, addr netip.Addr) (holder lease.Identity, ok bool, err error) {
+func (h *IPAMClaimPinner) FindByAddress(ctx context.Context, namespace string, addr netip.Addr) (holder lease.Holder, ok bool, err error) {
 	var ipamClaims []ipamclaim.IPAMClaim
 	if !h.IPAMClaims.HasSynced() {
 		ipamClaims, err = h.Cluster.IPAMClaims(ctx, namespace, metav1.ListOptions{})
@@ -189,7 +189,7 @@ func (h *IPAMClaimPinner) diffPins(ctx context.Context, prefix netip.Prefix, b *
 	named := map[lease.Pin]bool{}
 	for _, ipamClaim := range h.IPAMClaims.By(indexBlock, lease.Name(prefix)) {
 		for _, addr := range ipamClaim.Status.Addresses() {
-			want := lease.Pin{Addr: addr, Identity: ipamclaim.Holder(ipamClaim.Namespace, ipamClaim.Name)}
+			want := lease.Pin{Addr: addr, Identity: ipamclaim.Holder(ipamClaim.Namespace, ipamClaim.Name).Identity()}
 			named[want] = true
 			pin, pinned := b.PinAt(addr)
 			// Other IPAMs use IPAMClaims too.
@@ -210,7 +210,7 @@ func (h *IPAMClaimPinner) diffPins(ctx context.Context, prefix netip.Prefix, b *
 		}
 	}
 	for _, p := range b.Pins {
-		if ipamclaim.IsHolder(p.Identity) && !named[lease.Pin{Addr: p.Addr, Identity: p.Identity}] {
+		if p.Holder().Kind == lease.HolderIPAMClaim && !named[lease.Pin{Addr: p.Addr, Identity: p.Identity}] {
 			d.gone = append(d.gone, p)
 		}
 	}

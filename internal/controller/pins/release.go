@@ -19,7 +19,6 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/controller/reconcile"
 	"github.com/holdfast-ipam/holdfast/internal/holder"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
-	"github.com/holdfast-ipam/holdfast/internal/kube/ipamclaim"
 	"github.com/holdfast-ipam/holdfast/internal/kube/watch"
 	"github.com/holdfast-ipam/holdfast/internal/survey"
 	"github.com/holdfast-ipam/holdfast/lease"
@@ -54,9 +53,8 @@ func pinsToCheck(caches *reconcile.Caches) (pins []lease.Pin) {
 	for _, b := range caches.Blocks.All() {
 		for _, p := range b.Block.Pins {
 			_, leased := b.Block.LesseeOf(p.Addr)
-			orphaned := !p.Identity.Lasts() && !leased
-			needsCheck := p.Identity.Kind == lease.KindPod || orphaned
-			if !ipamclaim.IsHolder(p.Identity) && needsCheck {
+			orphaned := p.Holder().EndsWithLease() && !leased
+			if p.Holder().EndsWithPod() || orphaned {
 				pins = append(pins, p)
 			}
 		}
@@ -76,9 +74,9 @@ func releaseEndedPods(ctx context.Context, c *cluster.Client, pins []lease.Pin, 
 	}
 	next, due := map[lease.Pin]bool{}, map[netip.Prefix]bool{}
 	for _, p := range pins {
-		name := p.Identity.Namespace + "/" + p.Identity.Pod
-		has := alive[name+" "+p.Addr.String()]
-		if !has && p.Identity.Kind == lease.KindPod {
+		h := p.Holder()
+		has := slices.ContainsFunc(alive.Ranked(p.Addr), func(e holder.Evidence) bool { return e.Name() == h.Key() })
+		if !has && h.EndsWithPod() {
 			if has, err = podMayHaveAddress(ctx, c, p); err != nil {
 				return nil, err
 			}
@@ -107,25 +105,25 @@ func releaseEndedPods(ctx context.Context, c *cluster.Client, pins []lease.Pin, 
 // more pins, the namespace's pods are listed.
 const maxSingleReads = 64
 
-// listCrowdedNamespaces lists the pods of each namespace that has more than maxSingleReads pins. It returns a
-// set with the key "namespace/name address" for each address of each pod.
-func listCrowdedNamespaces(ctx context.Context, c *cluster.Client, pins []lease.Pin) (map[string]bool, error) {
-	count, alive := map[string]int{}, map[string]bool{}
+// listCrowdedNamespaces lists the pods of each namespace that has more than maxSingleReads pins. It returns
+// the addresses of these pods.
+func listCrowdedNamespaces(ctx context.Context, c *cluster.Client, pins []lease.Pin) (*holder.Table, error) {
+	count, records := map[string]int{}, holder.Records{}
 	for _, pin := range pins {
-		if count[pin.Identity.Namespace]++; count[pin.Identity.Namespace] != maxSingleReads+1 {
+		h := pin.Holder()
+		if !h.EndsWithPod() {
 			continue
 		}
-		pods, err := survey.ListPods(ctx, c, pin.Identity.Namespace)
+		if count[h.Namespace]++; count[h.Namespace] != maxSingleReads+1 {
+			continue
+		}
+		pods, err := survey.ListPods(ctx, c, h.Namespace)
 		if err != nil {
 			return nil, err
 		}
-		for _, p := range pods {
-			for _, a := range p.Addresses {
-				alive[p.Namespace+"/"+p.Name+" "+a.Addr.String()] = true
-			}
-		}
+		records.Pods = append(records.Pods, pods...)
 	}
-	return alive, nil
+	return holder.Find(records, holder.ForPods()), nil
 }
 
 // Release removes the pins of a block whose pods no longer have the address, and returns the removed pins. It
@@ -135,16 +133,17 @@ func Release(ctx context.Context, c *cluster.Client, prefix netip.Prefix) (relea
 	err = cluster.UpdateBlock(ctx, c, prefix, func(b *lease.Block) (changed bool) {
 		released, unknown = nil, nil
 		for _, p := range slices.Clone(b.Pins) {
-			if p.Identity.Lasts() || ipamclaim.IsHolder(p.Identity) {
+			h := p.Holder()
+			if !h.EndsWithPod() && !h.EndsWithLease() {
 				continue
 			}
 			_, has := b.LesseeOf(p.Addr) // A lessee removes its own pins and the pins of external hosts itself.
 			var err error
-			if p.Identity.Kind == lease.KindPod {
+			if h.EndsWithPod() {
 				has, err = podMayHaveAddress(ctx, c, p)
 			}
 			var heir *holder.Evidence
-			if err == nil && !has && p.Identity.Interface == survey.SeveralPods {
+			if err == nil && !has && h.Kind == lease.HolderSeveralPods {
 				heir, err = survey.NextPod(ctx, c, p.Addr)
 			}
 			if err == nil && !has {
@@ -164,29 +163,32 @@ func Release(ctx context.Context, c *cluster.Client, prefix netip.Prefix) (relea
 // address: its status or endpoint lists the address, or its status lists no address yet. A pod that the pin
 // records as a bearer counts until its endpoint shows another address on the interface.
 func podMayHaveAddress(ctx context.Context, c *cluster.Client, p lease.Pin) (bool, error) {
-	id := p.Identity
-	stored, err := c.Kube().Pods(id.Namespace).Get(ctx, id.Pod, metav1.GetOptions{})
+	h := p.Holder()
+	stored, err := c.Kube().Pods(h.Namespace).Get(ctx, h.Name, metav1.GetOptions{})
 	if apierrors.IsNotFound(err) {
 		return false, nil
 	}
 	if err != nil {
-		return true, fmt.Errorf("read pod %s/%s: %w", id.Namespace, id.Pod, err)
+		return true, fmt.Errorf("read pod %s/%s: %w", h.Namespace, h.Name, err)
 	}
 	pod, ok := holder.PodOf(stored)
 	if !ok {
 		return false, nil
 	}
-	named := func(a lease.EndpointAddress) bool { return a.Addr == p.Addr }
-	if len(pod.Addresses) == 0 || slices.ContainsFunc(pod.Addresses, named) {
+	isListed := func(endpoints ...*holder.Endpoint) bool {
+		_, found := holder.Find(holder.Records{Pods: []holder.Pod{pod}, Endpoints: endpoints}, holder.ForPods()).Holder(p.Addr)
+		return found
+	}
+	if len(pod.Addresses) == 0 || isListed() {
 		return true, nil
 	}
-	e, err := c.Endpoint(ctx, id.Namespace, id.Pod)
+	e, err := c.Endpoint(ctx, h.Namespace, h.Name)
 	if cluster.IgnoreNotFound(err) != nil {
 		return true, err
 	}
 	if e.PodUID != pod.UID {
 		e = lease.Endpoint{}
 	}
-	bearerWithoutOtherAddress := p.Bearers.Has(lease.Bearer{Name: pod.Name, UID: pod.UID}) && len(e.Of(id.Interface)) == 0
-	return e.Has(p.Addr) || bearerWithoutOtherAddress, nil
+	bearerWithoutOtherAddress := p.Bearers.Has(lease.Bearer{Name: pod.Name, UID: pod.UID}) && len(e.Of(h.Interface)) == 0
+	return isListed(holder.EndpointFromRecord(e)) || bearerWithoutOtherAddress, nil
 }

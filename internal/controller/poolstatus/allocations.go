@@ -16,39 +16,64 @@ import (
 
 // allocationsOf returns the pods that use addresses of the pool, according to the caches.
 func (r *reconciler) allocationsOf(pool *v2beta1.SpiderIPPool) map[netip.Addr]v2beta1.Allocation {
-	var table holder.Table
-	for _, e := range r.Endpoints.By(reconcile.IndexPool, pool.Name) {
-		addEndpointEvidence(&table, pool.Name, e, anyAddr)
-	}
-	if addrs, err := r.poolAddresses(pool); err == nil {
-		r.addFromDeletedPools(&table, addrs)
-		r.addPins(&table, addrs)
-	}
-	return toAllocations(&table)
+	records, scope := r.cachedRecords(pool)
+	return toAllocations(holder.Find(records, holder.ForPoolStatus(scope)))
 }
 
-// addEndpointEvidence adds an endpoint's evidence to the table, for the addresses that come from the named
-// pool and pass the filter.
-func addEndpointEvidence(table *holder.Table, pool string, e *holder.Endpoint, include func(netip.Addr) bool) {
-	for _, c := range e.Evidence {
-		if c.Pool == pool && include(c.Addr) {
-			table.Add(c)
-		}
+// isUsed reports whether a pod or an identity keeps a deleted pool from being removed.
+func (r *reconciler) isUsed(pool *v2beta1.SpiderIPPool) bool {
+	records, scope := r.cachedRecords(pool)
+	for range holder.Find(records, holder.ForPoolFinalizer(scope)).Holders() {
+		return true
 	}
+	return false
 }
 
-func anyAddr(netip.Addr) bool { return true }
-
-// addFromDeletedPools adds the addresses in addrs that pods got from pools that no longer exist.
-func (r *reconciler) addFromDeletedPools(table *holder.Table, addrs *netipx.IPSet) {
+// cachedRecords returns the blocks of a pool, and the endpoints that name it or a pool that no longer exists.
+func (r *reconciler) cachedRecords(pool *v2beta1.SpiderIPPool) (holder.Records, holder.Scope) {
+	scope := r.scopeOf(pool)
+	records := holder.Records{EndpointOf: func(h lease.Holder) *holder.Endpoint {
+		e, _ := r.Endpoints.Get(h.Key())
+		return e
+	}}
 	for _, name := range r.Endpoints.GetIndexer().ListIndexFuncValues(reconcile.IndexPool) {
-		if _, exists := r.pools.Get(name); exists {
-			continue
-		}
-		for _, e := range r.Endpoints.By(reconcile.IndexPool, name) {
-			addEndpointEvidence(table, name, e, addrs.Contains)
+		if !scope.IsOtherPool(name) {
+			records.Endpoints = append(records.Endpoints, r.Endpoints.By(reconcile.IndexPool, name)...)
 		}
 	}
+	r.eachBlock(scope.Addresses, func(b *ipblock.Object) { records.Blocks = append(records.Blocks, b) })
+	return records, scope
+}
+
+func (r *reconciler) scopeOf(pool *v2beta1.SpiderIPPool) holder.Scope {
+	addrs, err := r.poolAddresses(pool)
+	if err != nil {
+		addrs = &netipx.IPSet{} // An invalid pool assigns no address.
+	}
+	isOtherPool := func(name string) bool {
+		_, exists := r.pools.Get(name)
+		return exists && name != pool.Name
+	}
+	var otherAddrs *netipx.IPSet // It is computed at the first use, because only a deleted pool needs it.
+	inOtherPool := func(addr netip.Addr) bool {
+		if otherAddrs == nil {
+			otherAddrs = r.addressesOfOtherPools(pool.Name)
+		}
+		return otherAddrs.Contains(addr)
+	}
+	return holder.Scope{Pool: pool.Name, Addresses: addrs, IsOtherPool: isOtherPool, InOtherPool: inOtherPool}
+}
+
+// addressesOfOtherPools returns the addresses of all pools that are not being deleted, except the named pool.
+func (r *reconciler) addressesOfOtherPools(name string) *netipx.IPSet {
+	var b netipx.IPSetBuilder
+	for _, other := range r.pools.All() {
+		if addrs, err := r.poolAddresses(other); err == nil && other.Name != name && other.DeletionTimestamp == nil {
+			b.AddSet(addrs)
+		}
+	}
+	all, _ := b.IPSet() // Only an invalid range causes an error, and a set has none.
+	return all
 }
 
 // toAllocations converts the table of holders to the format of a pool's status.
@@ -60,28 +85,12 @@ func toAllocations(table *holder.Table) map[netip.Addr]v2beta1.Allocation {
 	return all
 }
 
-// addPins adds the pinned addresses that are missing from their pod's endpoint, whichever pool the endpoint
-// names. Either the pod is about to get such an address, or the pin is about to be removed.
-func (r *reconciler) addPins(table *holder.Table, addrs *netipx.IPSet) {
-	r.eachBlock(addrs, func(b *ipblock.Object) {
-		for _, c := range holder.OfBlock(&b.Block) {
-			forWorkload := c.Holder.Lasts() || c.Holder.Kind == lease.KindPod
-			if !addrs.Contains(c.Addr) || !forWorkload {
-				continue
-			}
-			if e, ok := r.Endpoints.Get(c.Name()); !ok || !e.Has(c.Holder.Interface, c.Addr) {
-				table.Add(c)
-			}
-		}
-	})
-}
-
 // nodeAddresses returns the addresses in addrs that are configured on the nodes' own interfaces.
 func (r *reconciler) nodeAddresses(addrs *netipx.IPSet) (own []v2beta1.Unusable) {
 	r.eachBlock(addrs, func(b *ipblock.Object) {
 		for _, p := range b.Block.Pins {
-			if p.Identity.Kind == lease.KindNode && addrs.Contains(p.Addr) {
-				own = append(own, v2beta1.Unusable{Addr: p.Addr, Why: fmt.Sprintf("address of node %s on %s", p.Identity.Pod, p.Identity.Interface)})
+			if h := p.Holder(); h.Kind == lease.HolderNode && addrs.Contains(p.Addr) {
+				own = append(own, v2beta1.Unusable{Addr: p.Addr, Why: fmt.Sprintf("address of node %s on %s", h.Name, h.Interface)})
 			}
 		}
 	})

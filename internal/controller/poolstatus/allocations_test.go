@@ -15,6 +15,7 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/holder"
+	"github.com/holdfast-ipam/holdfast/internal/kube/ipblock"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
@@ -26,8 +27,7 @@ func endpointOf(name, uid, version string, ips ...v2beta1.EndpointInterface) *ho
 }
 
 func TestEveryAddressInUseIsCountedOnce(t *testing.T) {
-	var has holder.Table
-	for _, e := range []*holder.Endpoint{
+	records := holder.Records{Endpoints: []*holder.Endpoint{
 		endpointOf("web-0", "u0", "10", v2beta1.EndpointInterface{
 			Interface: "eth0", IPv4: "10.6.168.101/16", IPv4Pool: "blue", IPv6: "fd00:6::1/112", IPv6Pool: "six",
 		}),
@@ -35,16 +35,16 @@ func TestEveryAddressInUseIsCountedOnce(t *testing.T) {
 		endpointOf("old", "u2", "20", v2beta1.EndpointInterface{Interface: "eth0", IPv4: "10.6.168.102/16", IPv4Pool: "blue"}),
 		endpointOf("green", "u3", "30", v2beta1.EndpointInterface{Interface: "eth0", IPv4: "10.6.168.103/16", IPv4Pool: "green"}),
 		endpointOf("broken", "u4", "40", v2beta1.EndpointInterface{Interface: "eth0", IPv4: "?", IPv4Pool: "blue"}),
-	} {
-		addEndpointEvidence(&has, "blue", e, anyAddr)
-	}
+	}}
 	pin := func(addr, pod string) {
 		id := lease.Identity{Namespace: "default", Pod: pod, Interface: "eth0"}
-		has.Add(holder.OfBlock(&lease.Block{Pins: []lease.Pin{{Addr: netip.MustParseAddr(addr), Identity: id}}})...)
+		block := lease.Block{Pins: []lease.Pin{{Addr: netip.MustParseAddr(addr), Identity: id}}}
+		records.Blocks = append(records.Blocks, &ipblock.Object{Block: block})
 	}
 	pin("10.6.168.101", "web-0")
 	pin("10.6.168.104", "web-1")
-	text, err := v2beta1.EncodeAllocations(toAllocations(&has))
+	blue := holder.Scope{Pool: "blue", IsOtherPool: func(name string) bool { return name != "blue" }}
+	text, err := v2beta1.EncodeAllocations(toAllocations(holder.Find(records, holder.ForPoolStatus(blue))))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -18,7 +18,6 @@ import (
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/controller/admission"
 	"github.com/holdfast-ipam/holdfast/internal/controller/reconcile"
-	"github.com/holdfast-ipam/holdfast/internal/holder"
 	"github.com/holdfast-ipam/holdfast/internal/kube"
 )
 
@@ -48,22 +47,6 @@ func (r *reconciler) addFinalizerIfUsed(ctx context.Context, pool *v2beta1.Spide
 		return pool, err
 	}
 	return held, nil
-}
-
-// isUsed reports whether a pod uses an address of the pool. An address that another pool also contains counts
-// only if the pod's endpoint names this pool, so that a pool that overlaps by mistake can be deleted.
-func (r *reconciler) isUsed(pool *v2beta1.SpiderIPPool) bool {
-	for addr, of := range r.allocationsOf(pool) {
-		e, ok := r.Endpoints.Get(of.Pod)
-		named := ok && slices.ContainsFunc(e.Evidence, func(c holder.Evidence) bool { return c.Addr == addr && c.Pool == pool.Name })
-		if named || !slices.ContainsFunc(r.pools.All(), func(other *v2beta1.SpiderIPPool) bool {
-			addrs, err := r.poolAddresses(other)
-			return other.Name != pool.Name && other.DeletionTimestamp == nil && err == nil && addrs.Contains(addr)
-		}) {
-			return true
-		}
-	}
-	return false
 }
 
 // reconcileDeletion removes the finalizer from a deleted pool, unless the pool has to stay.

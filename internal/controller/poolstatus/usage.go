@@ -67,7 +67,7 @@ func (u *usageCounter) addBlock(b *ipblock.Object) {
 		_, used := u.allocations[addr]
 		switch {
 		case used:
-		case pinned && pin.Identity.Kind == lease.KindNode:
+		case pinned && pin.Holder().Kind == lease.HolderNode:
 			u.countTaken(addr)
 		case u.usable.Contains(addr):
 			u.countTaken(addr)

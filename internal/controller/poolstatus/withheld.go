@@ -11,7 +11,6 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/holdfast-ipam/holdfast/internal/identity"
-	"github.com/holdfast-ipam/holdfast/internal/kube/ipamclaim"
 	"github.com/holdfast-ipam/holdfast/internal/kube/ipblock"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
@@ -49,14 +48,14 @@ func (r *reconciler) countWithheld(addrs *netipx.IPSet) withheldCounts {
 			}
 		}
 		for _, p := range b.Block.Pins {
-			if host, ok := p.Identity.Foreign(); ok && addrs.Contains(p.Addr) {
-				w.externalHosts = append(w.externalHosts, fmt.Sprintf("%s is used by %s", p.Addr, host))
-			} else if owner := r.retainingOwner(p.Identity); addrs.Contains(p.Addr) && owner != "" {
+			if h := p.Holder(); h.Kind == lease.HolderExternalHost && addrs.Contains(p.Addr) {
+				w.externalHosts = append(w.externalHosts, fmt.Sprintf("%s is used by %s", p.Addr, h))
+			} else if owner := r.retainingOwner(h); addrs.Contains(p.Addr) && owner != "" {
 				w.owners[owner]++
 				w.mayBeAbandoned = true
 			} else if addrs.Contains(p.Addr) {
-				e, ok := r.Endpoints.Get(p.Identity.Namespace + "/" + p.Identity.Pod)
-				w.countPin(p.Identity, ok && identity.RetentionNoteOf(e).Since != "")
+				e, ok := r.Endpoints.Get(h.Key())
+				w.countPin(h, ok && identity.RetentionNoteOf(e).Since != "")
 			}
 		}
 	}
@@ -65,29 +64,29 @@ func (r *reconciler) countWithheld(addrs *netipx.IPSet) withheldCounts {
 
 // retainingOwner returns the kind and name of the owner whose deletion ends the identity, according to the
 // cached endpoint. It returns "" if there is no such owner.
-func (r *reconciler) retainingOwner(id lease.Identity) string {
-	if e, ok := r.Endpoints.Get(id.Namespace + "/" + id.Pod); ok && id.Kind == "" {
+func (r *reconciler) retainingOwner(h lease.Holder) string {
+	if e, ok := r.Endpoints.Get(h.Key()); ok && h.Kind == lease.HolderPodName {
 		if owner := e.Record.EndsWith; owner != (lease.Reference{}) {
-			return owner.Kind + " " + id.Namespace + "/" + owner.Name
+			return owner.Kind + " " + h.Namespace + "/" + owner.Name
 		}
 	}
 	return ""
 }
 
-func (w *withheldCounts) countPin(id lease.Identity, retained bool) {
-	set, _, ok := identity.SplitPodName(id.Pod)
+func (w *withheldCounts) countPin(h lease.Holder, retained bool) {
+	set, _, ok := identity.SplitPodName(h.Name)
 	switch {
 	case retained:
-		w.retained["StatefulSet "+id.Namespace+"/"+set]++
-	case ipamclaim.IsHolder(id):
-		w.owners["IPAMClaim "+id.Namespace+"/"+id.Pod]++
-	case id.Kind == lease.KindPod:
+		w.retained["StatefulSet "+h.Namespace+"/"+set]++
+	case h.Kind == lease.HolderIPAMClaim:
+		w.owners[h.String()]++
+	case h.EndsWithPod():
 		w.singlePods++
-	case !id.Lasts(): // The Usable condition lists the addresses of nodes.
-	case id.Kind != "":
-		w.owners[id.Kind+" "+id.Namespace+"/"+id.Pod]++
+	case h.EndsWithLease(): // The Usable condition lists the addresses of nodes.
+	case h.IsObject():
+		w.owners[h.ObjectKind+" "+h.Key()]++
 	case ok:
-		w.owners["StatefulSet "+id.Namespace+"/"+set]++
+		w.owners["StatefulSet "+h.Namespace+"/"+set]++
 	}
 }
 

@@ -11,12 +11,12 @@ import (
 func TestUsedOutPoolNamesItsHoldersAndARemedy(t *testing.T) {
 	w := withheldCounts{owners: map[string]int{}, retained: map[string]int{}}
 	for i := range 5 {
-		w.countPin(lease.Identity{Namespace: "shop", Pod: fmt.Sprintf("db-%d", i)}, false)
+		w.countPin(lease.Identity{Namespace: "shop", Pod: fmt.Sprintf("db-%d", i)}.Holder(), false)
 	}
-	w.countPin(lease.Identity{Namespace: "shop", Pod: "db-5"}, true)
-	w.countPin(lease.Identity{Namespace: "shop", Pod: "vm", Kind: "VirtualMachineInstance"}, false)
-	w.countPin(lease.Identity{Namespace: "shop", Pod: "old", Kind: lease.KindPod}, false)
-	w.countPin(lease.Identity{Namespace: "node", Pod: "worker", Interface: "ens192", Kind: lease.KindNode}, false)
+	w.countPin(lease.Identity{Namespace: "shop", Pod: "db-5"}.Holder(), true)
+	w.countPin(lease.Identity{Namespace: "shop", Pod: "vm", Kind: "VirtualMachineInstance"}.Holder(), false)
+	w.countPin(lease.Identity{Namespace: "shop", Pod: "old", Kind: lease.KindPod}.Holder(), false)
+	w.countPin(lease.Identity{Namespace: "node", Pod: "worker", Interface: "ens192", Kind: lease.KindNode}.Holder(), false)
 	many := map[string]int{}
 	for i := range 1000 {
 		many[fmt.Sprintf("node-%03d", i)] = 1 + i/999

@@ -69,7 +69,7 @@ func TestPluginsAndConfigurationAreInstalled(t *testing.T) {
 
 // The manual must name every file that an installation leaves on a node, so that it can be removed.
 func TestManualTellsToRemoveEveryPlugin(t *testing.T) {
-	manual, err := os.ReadFile(filepath.Join("..", "..", "docs", "upgrade.md"))
+	manual, err := os.ReadFile(filepath.Join("..", "..", "..", "docs", "upgrade.md"))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -98,22 +98,17 @@ type poolAllocations = map[netip.Addr]v2beta1.Allocation
 // allocationsByPool returns the addresses in use by pool name, in the form of status.allocatedIPs. It
 // collects them from SpiderEndpoints, and from running pods that have no endpoint.
 func allocationsByPool(c *Cluster) map[string]poolAllocations {
-	var evidence holder.Table
-	running := map[string]bool{}
+	stored := holder.Records{PodsListed: true}
 	for i := range c.Pods {
 		if pod, ok := holder.PodOf(&c.Pods[i]); ok {
-			running[pod.UID] = true
-			evidence.Add(holder.OfPod(&pod)...)
+			stored.Pods = append(stored.Pods, pod)
 		}
 	}
 	for i := range c.Endpoints {
-		for _, e := range holder.NewEndpoint(&c.Endpoints[i]).Evidence {
-			e.PodEnded = !running[e.PodUID]
-			evidence.Add(e)
-		}
+		stored.Endpoints = append(stored.Endpoints, holder.NewEndpoint(&c.Endpoints[i]))
 	}
 	records := map[string]poolAllocations{}
-	for addr, e := range evidence.Holders() {
+	for addr, e := range holder.Find(stored, holder.ForHandover()).Holders() {
 		pool := cmp.Or(e.Pool, findPoolName(c, addr))
 		if pool == "" {
 			continue

@@ -23,20 +23,13 @@ const (
 	reasonOther     = "InternalError"
 )
 
-// holderInterface is the interface name in a [Holder] identity. No real network interface can have this name.
-const holderInterface = "kind:IPAMClaim"
-
-// Holder returns the identity to which the addresses of an IPAMClaim are pinned for its next pod. The lease
-// protocol, and earlier releases, see this identity as a single pod that waits for a static address.
-func Holder(namespace, name string) lease.Identity {
-	return lease.Identity{Namespace: namespace, Pod: name, Interface: holderInterface, Kind: lease.KindPod}
+// Holder returns the holder to which the addresses of an IPAMClaim are pinned for its next pod.
+func Holder(namespace, name string) lease.Holder {
+	return lease.Holder{Kind: lease.HolderIPAMClaim, Namespace: namespace, Name: name}
 }
 
-// IsHolder reports whether id is the [Holder] identity of an IPAMClaim.
-func IsHolder(id lease.Identity) bool { return id == Holder(id.Namespace, id.Pod) }
-
 // FindByAddress returns the [Holder] of the first IPAMClaim whose status lists addr.
-func FindByAddress(ipamClaims []IPAMClaim, addr netip.Addr) (holder lease.Identity, ok bool) {
+func FindByAddress(ipamClaims []IPAMClaim, addr netip.Addr) (holder lease.Holder, ok bool) {
 	for _, c := range ipamClaims {
 		if slices.Contains(c.Status.Addresses(), addr) {
 			return Holder(c.Namespace, c.Name), true

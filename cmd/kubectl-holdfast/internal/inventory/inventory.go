@@ -14,7 +14,6 @@ import (
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/holder"
 	"github.com/holdfast-ipam/holdfast/internal/identity"
-	"github.com/holdfast-ipam/holdfast/internal/kube/ipamclaim"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
@@ -91,8 +90,8 @@ type Records struct {
 	Retained map[string]bool
 	// Pods maps the UID of each existing pod to its "namespace/name". It is nil if pods could not be read.
 	Pods map[string]string
-	// StatusEvidence lists the addresses that pods with a sandbox report in their status.
-	StatusEvidence []holder.Evidence
+	// RunningPods lists the pods that have a sandbox, with the addresses in their status.
+	RunningPods []holder.Pod
 	// StatefulSets holds the range of ordinals of each StatefulSet that may own addresses, by
 	// "namespace/name". It is nil if StatefulSets could not be read.
 	StatefulSets map[string]identity.Window
@@ -122,7 +121,7 @@ func (v *view) describeAddress(addr netip.Addr) Address {
 	case assigned:
 		v.fillFromJournal(&a, entry)
 	case pinned:
-		v.fillFromPin(&a, pin.Identity)
+		v.fillFromPin(&a, pin.Holder())
 	case !hasJournal && v.fillFromPod(&a):
 	case v.Blocks == nil:
 	case a.Node != "":
@@ -153,16 +152,20 @@ func (v *view) fillFromJournal(a *Address, e *Entry) {
 	switch e.State {
 	case lease.Assigned:
 		a.State = Assigned
-		v.fillOwner(a, e.Identity(), e.Sticky)
+		owner := e.Identity().Holder()
+		if !e.Sticky {
+			owner.Kind = lease.HolderPod
+		}
+		v.fillOwner(a, owner)
 		if e.Prepared() {
 			a.State = Starting
 		}
 	case lease.Placing:
 		a.State = Starting
-		v.fillOwner(a, e.Identity(), true)
+		v.fillOwner(a, e.Identity().Holder())
 	case lease.Retained:
 		a.State = Kept
-		v.fillOwner(a, e.Identity(), true)
+		v.fillOwner(a, e.Identity().Holder())
 	case lease.Cooling:
 		a.State, a.Since, a.Until, a.KeptBy = CoolingDown, e.Began, e.FreeAt, "the cool-down after its last pod"
 		if e.InConflict() {
@@ -181,26 +184,25 @@ func describeExternalHost(mac string) string {
 }
 
 // fillFromPin describes the address from its pin in the block, which outlives the pod.
-func (v *view) fillFromPin(a *Address, id lease.Identity) {
-	if ipamclaim.IsHolder(id) {
+func (v *view) fillFromPin(a *Address, h lease.Holder) {
+	a.Interface = h.Interface
+	switch h.Kind {
+	case lease.HolderIPAMClaim:
 		if !v.fillFromPod(a) {
 			a.State = Kept
 		}
-		a.Wanted, a.KeptBy = true, "IPAMClaim "+id.Namespace+"/"+id.Pod
+		a.Wanted, a.KeptBy = true, h.String()
+		return
+	case lease.HolderExternalHost:
+		a.State, a.Until, a.KeptBy = External, h.Until, describeExternalHost(h.MAC)
+		return
+	case lease.HolderNode:
+		a.State, a.KeptBy = NodeInterface, "interface "+h.Interface+" of node "+h.Name
 		return
 	}
-	a.Interface = id.Interface
-	if foreign, ok := id.Foreign(); ok {
-		a.State, a.Until, a.KeptBy = External, foreign.Until, describeExternalHost(foreign.MAC)
-		return
-	}
-	if id.Kind == lease.KindNode {
-		a.State, a.KeptBy = NodeInterface, "interface "+id.Interface+" of node "+id.Pod
-		return
-	}
-	a.Namespace, a.Pod = id.Namespace, id.Pod
-	v.fillOwner(a, id, id.Kind != lease.KindPod)
-	bearer, runs := v.findBearer(id)
+	a.Namespace, a.Pod = h.Namespace, h.Name
+	v.fillOwner(a, h)
+	bearer, runs := v.findBearer(h)
 	switch {
 	case v.Pods == nil:
 		a.State = Unknown
@@ -212,62 +214,61 @@ func (v *view) fillFromPin(a *Address, id lease.Identity) {
 }
 
 // findBearer returns the name of the pod that has the addresses of an identity.
-func (v *view) findBearer(id lease.Identity) (pod string, runs bool) {
-	name := id.Namespace + "/" + id.Pod
-	if id.Kind == lease.KindPod {
-		return id.Pod, v.podExists[name]
+func (v *view) findBearer(h lease.Holder) (pod string, runs bool) {
+	name := h.Key()
+	if h.EndsWithPod() {
+		return h.Name, v.podExists[name]
 	}
 	e := v.endpoints[name]
 	if e == nil {
-		return id.Pod, id.Kind == "" && v.podExists[name]
+		return h.Name, h.Kind == lease.HolderPodName && v.podExists[name]
 	}
 	bearer, runs := v.Pods[e.PodUID]
-	return strings.TrimPrefix(bearer, id.Namespace+"/"), runs
+	return strings.TrimPrefix(bearer, h.Namespace+"/"), runs
 }
 
 // fillFromPod describes the address from a pod's endpoint or status, and reports whether either lists the
 // address.
 func (v *view) fillFromPod(a *Address) bool {
 	evidence, ok := v.evidence.Holder(a.Address)
-	endedWithPod := evidence.PodEnded && !evidence.Holder.Lasts()
-	if !ok || endedWithPod {
+	if !ok {
 		return false
 	}
 	a.State = Assigned
 	if evidence.PodEnded {
 		a.State = Kept
 	}
-	id := evidence.Holder
-	a.Namespace, a.Pod, a.Interface, a.Node = id.Namespace, id.Pod, id.Interface, evidence.Node
-	v.fillOwner(a, id, id.Lasts())
+	h := evidence.Holder
+	a.Namespace, a.Pod, a.Interface, a.Node = h.Namespace, h.Name, h.Interface, evidence.Node
+	v.fillOwner(a, h)
 	return true
 }
 
 // fillOwner sets the owner of a pod's address: the pod itself, or its StatefulSet or virtual machine.
-func (v *view) fillOwner(a *Address, id lease.Identity, sticky bool) {
-	name := id.Namespace + "/" + id.Pod
-	a.Wanted = sticky
-	if !sticky {
+func (v *view) fillOwner(a *Address, h lease.Holder) {
+	name := h.Key()
+	a.Wanted = h.OutlivesPod()
+	if !h.OutlivesPod() {
 		a.KeptBy = "pod " + name + ", until it ends"
 		return
 	}
-	if id.Kind != "" {
-		a.KeptBy = id.Kind + " " + name
+	if h.IsObject() {
+		a.KeptBy = h.ObjectKind + " " + name
 		return
 	}
 	if e := v.endpoints[name]; e != nil && e.EndsWith != (lease.Reference{}) {
 		a.KeptBy = fmt.Sprintf("%s %s/%s (if pod %s will not return, kubectl delete se %s -n %s releases it)",
-			e.EndsWith.Kind, id.Namespace, e.EndsWith.Name, id.Pod, id.Pod, id.Namespace)
+			e.EndsWith.Kind, h.Namespace, e.EndsWith.Name, h.Name, h.Name, h.Namespace)
 		return
 	}
-	set, ordinal, ok := identity.SplitPodName(id.Pod)
-	wanted, exists := v.StatefulSets[id.Namespace+"/"+set]
+	set, ordinal, ok := identity.SplitPodName(h.Name)
+	wanted, exists := v.StatefulSets[h.Namespace+"/"+set]
 	switch {
 	case ok && exists && wanted.Wants(ordinal):
-		a.KeptBy = fmt.Sprintf("StatefulSet %s/%s, ordinal %d", id.Namespace, set, ordinal)
+		a.KeptBy = fmt.Sprintf("StatefulSet %s/%s, ordinal %d", h.Namespace, set, ordinal)
 	case v.Retained[name]:
 		a.Wanted, a.Retained = false, true
-		a.KeptBy = fmt.Sprintf("the name %s, as its StatefulSet asked (kubectl delete se %s -n %s releases it)", name, id.Pod, id.Namespace)
+		a.KeptBy = fmt.Sprintf("the name %s, as its StatefulSet asked (kubectl delete se %s -n %s releases it)", name, h.Name, h.Namespace)
 	case !ok || v.StatefulSets == nil:
 		a.KeptBy = "the name " + name
 	default:

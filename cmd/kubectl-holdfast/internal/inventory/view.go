@@ -2,6 +2,7 @@ package inventory
 
 import (
 	"net/netip"
+	"slices"
 
 	"github.com/holdfast-ipam/holdfast/internal/holder"
 	"github.com/holdfast-ipam/holdfast/lease"
@@ -16,7 +17,7 @@ type view struct {
 	// endpoints holds the endpoints by "namespace/name".
 	endpoints map[string]*lease.Endpoint
 	// evidence holds what endpoints and pod statuses say about which pod has each address.
-	evidence holder.Table
+	evidence *holder.Table
 }
 
 // journalKey identifies an address in the journal of a node.
@@ -27,23 +28,21 @@ type journalKey struct {
 
 func newView(r *Records) *view {
 	v := &view{Records: r, entries: map[journalKey]*Entry{}, podExists: map[string]bool{}, endpoints: map[string]*lease.Endpoint{}}
-	v.evidence.Add(r.StatusEvidence...)
+	records := holder.Records{Pods: slices.Clone(r.RunningPods), PodsListed: r.Pods != nil}
 	for node, journal := range r.Journals {
 		for i := range journal {
 			v.entries[journalKey{node, journal[i].Addr}] = &journal[i]
 		}
 	}
-	for _, name := range r.Pods {
+	for uid, name := range r.Pods {
+		records.Pods = append(records.Pods, holder.Pod{UID: uid})
 		v.podExists[name] = true
 	}
 	for i := range r.Endpoints {
 		e := &r.Endpoints[i]
 		v.endpoints[e.Namespace+"/"+e.Pod] = e
-		for _, evidence := range holder.OfEndpoint(e) {
-			_, lives := r.Pods[evidence.PodUID]
-			evidence.PodEnded = !lives && r.Pods != nil
-			v.evidence.Add(evidence)
-		}
+		records.Endpoints = append(records.Endpoints, holder.EndpointFromRecord(*e))
 	}
+	v.evidence = holder.Find(records, holder.ForPods())
 	return v
 }

@@ -275,7 +275,9 @@ func (f *Found) addPods(pods []corev1.Pod) {
 	}
 	for i := range pods {
 		f.Pods[identity.UID(&pods[i])] = pods[i].Namespace + "/" + pods[i].Name
-		f.StatusEvidence = append(f.StatusEvidence, statusEvidence(&pods[i])...)
+		if p, ok := holder.PodOf(&pods[i]); ok && p.HasSandbox {
+			f.RunningPods = append(f.RunningPods, p)
+		}
 	}
 }
 

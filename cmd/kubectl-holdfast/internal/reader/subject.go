@@ -88,24 +88,23 @@ func (l *loader) planReads(ctx context.Context, addr netip.Addr, reads map[strin
 	owners := func(namespace string) {
 		reads["owners in "+namespace] = func() error { return l.loadStatefulSets(ctx, namespace) }
 	}
-	id := pin.Identity
-	belongsToPod := id.Lasts() || id.Kind == lease.KindPod
+	h := pin.Holder()
 	switch {
 	case entry >= 0:
 		if e := journal[entry]; e.Sticky {
 			owners(e.Namespace)
 			reads["endpoint "+e.Namespace+"/"+e.Pod] = func() error { return l.loadEndpoints(ctx, e.Namespace, e.Pod) }
 		}
-	case pinned && belongsToPod:
+	case pinned && !h.EndsWithLease():
 		field := "metadata.name"
-		if id.Lasts() {
-			owners(id.Namespace)
-			if id.Kind != "" {
+		if h.OutlivesPod() {
+			owners(h.Namespace)
+			if h.IsObject() {
 				field = "" // A virtual machine's pods are not named like the machine.
 			}
 		}
-		reads["endpoint "+id.Namespace+"/"+id.Pod] = func() error { return l.loadEndpoints(ctx, id.Namespace, id.Pod) }
-		reads["pod "+id.Namespace+"/"+id.Pod] = func() error { return l.loadPods(ctx, id.Namespace, field, id.Pod) }
+		reads["endpoint "+h.Key()] = func() error { return l.loadEndpoints(ctx, h.Namespace, h.Name) }
+		reads["pod "+h.Key()] = func() error { return l.loadPods(ctx, h.Namespace, field, h.Name) }
 	case leased && !hasJournal:
 		reads["endpoints on "+node.Name] = func() error { return l.loadEndpointsOnNode(ctx, node.Name) }
 		reads["pods on "+node.Name] = func() error { return l.loadPods(ctx, metav1.NamespaceAll, "spec.nodeName", node.Name) }

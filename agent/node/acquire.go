@@ -1,0 +1,108 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/cenkalti/backoff/v4"
+
+	"github.com/holdfast-ipam/holdfast/internal/clock"
+	"github.com/holdfast-ipam/holdfast/internal/selection"
+	"github.com/holdfast-ipam/holdfast/lease"
+)
+
+const (
+	// exhaustedWait is how long an ADD waits for a free address before it fails and the runtime retries. It
+	// is well below the plugin's timeout ([cni.AddTimeout]), and several times what a released address needs
+	// to cool down, be yielded by its node, and be claimed by this node.
+	exhaustedWait = 20 * time.Second
+	// The mean pause between two attempts to get an address grows from firstAcquirePause to maxAcquirePause.
+	// A freed address cuts a pause short, but not below a tenth of its length. The pauses are random, so that
+	// waiting pods do not all retry at once.
+	firstAcquirePause = 250 * time.Millisecond
+	maxAcquirePause   = time.Second
+)
+
+// acquireSurveyed is [Agent.acquire] for pools that may still need their survey.
+func (a *Agent) acquireSurveyed(ctx context.Context, r lease.Request, selected selection.Selection) (entries []lease.Entry, err error) {
+	err = a.surveys.retryAfterSurvey(ctx, &r, selected, func() (err error) {
+		entries, err = a.acquire(ctx, r)
+		return err
+	})
+	return entries, err
+}
+
+// acquire gets addresses from the lessee. While the pools are exhausted it waits, because other nodes yield
+// the leases that they do not need. It retries as soon as an address is freed on this node, and otherwise
+// after a pause. It also waits for a static address that is taken, unless an external host uses that address.
+func (a *Agent) acquire(ctx context.Context, r lease.Request) ([]lease.Entry, error) {
+	defer a.demand.beginWaiting(r.Owner.PodUID, r.Families)()
+	pauses := backoff.NewExponentialBackOff(backoff.WithInitialInterval(firstAcquirePause),
+		backoff.WithMaxInterval(maxAcquirePause), backoff.WithMaxElapsedTime(exhaustedWait))
+	if len(r.Chosen) > 0 {
+		pauses.MaxElapsedTime = staticAddressWait
+	}
+	queued, searched := false, false
+	for {
+		// 1. Try to get the addresses.
+		freed := a.lessee.Freed()
+		entries, err := a.lessee.Acquire(ctx, r)
+		var exhausted *lease.ExhaustedError
+		taken, isTaken := errors.AsType[*lease.TakenError](err)
+		mayWait := isTaken || errors.As(err, &exhausted) || errors.Is(err, lease.ErrSearching)
+		usedByExternalHost := isTaken && taken.InConflict()
+		if !mayWait || usedByExternalHost {
+			return entries, err
+		}
+		pools := awaitedPools(exhausted, r.Families)
+		if exhausted != nil && !anyPoolHasAddresses(pools, r.Families) {
+			return nil, err // Waiting cannot help.
+		}
+		// 2. Queue for the next free address, once.
+		if !queued && !isTaken {
+			queued = true
+			defer a.lessee.Await(r.Owner, pools)()
+		}
+		// 3. Yield this node's spare addresses of exhausted pools, and evict retained ones from per-node
+		// pools.
+		if exhausted != nil && a.demand.setExhausted(pools) {
+			a.leaseLoop.trigger()
+		}
+		if exhausted != nil {
+			a.evictOldestRetained(&r, pools)
+		}
+		if exhausted != nil && !searched {
+			searched = true
+			a.inheritRetained(ctx, &r, pools)
+		}
+		// 4. Wait. A freed address ends the pause early, but not during its first tenth.
+		pause := pauses.NextBackOff()
+		if pause == backoff.Stop || !clock.Sleep(ctx, pause/10, nil) || !clock.Sleep(ctx, pause-pause/10, freed) {
+			return nil, err
+		}
+	}
+}
+
+// awaitedPools returns the names of the pools that an ADD waits for: the exhausted pools or, while the search
+// for free addresses is still running, all requested pools.
+func awaitedPools(exhausted *lease.ExhaustedError, families [][]lease.Pool) (pools []string) {
+	if exhausted != nil {
+		return exhausted.Pools
+	}
+	for _, family := range families {
+		for _, p := range family {
+			pools = append(pools, p.Name)
+		}
+	}
+	return pools
+}
+
+// anyPoolHasAddresses reports whether any of the named pools contains an address, free or not. A pool is
+// empty if its spec lists no addresses, or if all are reserved.
+func anyPoolHasAddresses(names []string, families [][]lease.Pool) bool {
+	return slices.ContainsFunc(slices.Concat(families...), func(p lease.Pool) bool {
+		return slices.Contains(names, p.Name) && len(p.Ranges.Ranges()) > 0
+	})
+}

@@ -1,0 +1,113 @@
+package holder
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"net/netip"
+	"strings"
+
+	"github.com/holdfast-ipam/holdfast/internal/identity"
+	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
+	"github.com/holdfast-ipam/holdfast/lease"
+)
+
+// Evidence says that a holder has an address, and which records show that.
+type Evidence struct {
+	Addr   netip.Addr
+	Holder lease.Holder
+	// Unknown is the reason why the holder is not known, or empty.
+	Unknown string
+	// PodUID and Node identify the holder's pod. They are empty if the pod is not known.
+	PodUID, Node string
+	// Detail is the address's detail in the endpoint, and Pool is the pool that the detail names. Both are
+	// empty without an endpoint.
+	Detail json.RawMessage
+	Pool   string
+	// Retained is set if the holder may keep the address after its StatefulSet has dropped the pod.
+	Retained bool
+
+	// Pinned is set if a block pins the address to the holder.
+	Pinned bool
+	// PodEnded is set if the holder's pod has ended or does not exist.
+	PodEnded bool
+	// InStatus is set if the pod has a sandbox, and its status or Multus' annotation lists the address.
+	InStatus bool
+	// Unverified is set if only the annotation lists the address. A tenant can write that annotation.
+	Unverified bool
+	// Version is the resourceVersion of the endpoint, or empty without an endpoint.
+	Version string
+}
+
+// String names the holder in a message.
+func (e *Evidence) String() string {
+	if e.Unknown != "" {
+		return "unknown: " + e.Unknown
+	}
+	return e.Holder.String()
+}
+
+// Name returns the namespace/name of the holder.
+func (e *Evidence) Name() string { return e.Holder.Key() }
+
+// Compare orders the evidence for one address. The first in this order holds the address:
+//
+//  1. A pinned address belongs to the holder in its pin.
+//  2. A record that no tenant can write outranks a record that a tenant can write.
+//  3. A live pod outranks a pod that has ended.
+//  4. A pod with a sandbox has the address that its status lists.
+//  5. The newest endpoint outranks the others, because an endpoint may list an address after its release.
+func Compare(x, y Evidence) int {
+	return cmp.Or(
+		-falseFirst(x.Pinned, y.Pinned),
+		falseFirst(x.Unverified, y.Unverified),
+		falseFirst(x.PodEnded, y.PodEnded),
+		-falseFirst(x.InStatus, y.InStatus),
+		-falseFirst(lease.Newer(x.Version, y.Version), lease.Newer(y.Version, x.Version)),
+		cmp.Compare(x.Name(), y.Name()))
+}
+
+func falseFirst(x, y bool) int {
+	switch {
+	case x == y:
+		return 0
+	case y:
+		return -1
+	}
+	return 1
+}
+
+// fromPin returns the evidence of a pin. An IPAMClaim only waits for its address, so a pod that has the
+// address outranks it.
+func fromPin(p lease.Pin) Evidence {
+	h := p.Holder()
+	waits := h.Kind == lease.HolderIPAMClaim
+	return Evidence{Addr: p.Addr, Holder: h, Pinned: !waits, PodEnded: waits}
+}
+
+// OfEndpoint returns the evidence for each address of an endpoint.
+func OfEndpoint(e *lease.Endpoint) []Evidence {
+	all := make([]Evidence, 0, len(e.Addresses))
+	for _, a := range e.Addresses {
+		evidence := Evidence{
+			Addr: a.Addr, Holder: identity.OfEndpoint(e, a.Interface).Holder(), PodUID: e.PodUID, Node: e.Node, Version: e.Version,
+			Detail: a.Detail, Retained: e.RetainedAfter != "" || e.EndsWith != lease.Reference{},
+		}
+		if !e.Sticky {
+			evidence.Holder.Kind = lease.HolderPod
+		}
+		if detail, err := cluster.DecodeDetail(a.Detail); err == nil {
+			evidence.Pool = detail.Pool
+		}
+		all = append(all, evidence)
+	}
+	return all
+}
+
+// Abbreviate joins the first names of a list for a message, and says how many more there are.
+func Abbreviate(names []string, shown int) string {
+	if len(names) <= shown {
+		return strings.Join(names, ", ")
+	}
+	return fmt.Sprintf("%s and %d more", strings.Join(names[:shown], ", "), len(names)-shown)
+}
