@@ -45,7 +45,8 @@ func (p *plan) listMissing(node, pod *namespace) ([]string, error) {
 	for _, what := range slices.Concat(onNode, masquerade) {
 		all = append(all, what+" on the node")
 	}
-	return all, p.appendMissingNICSettings(pod, &all)
+	err = p.appendMissingNICSettings(pod, &all)
+	return all, err
 }
 
 // appendMissingNICSettings appends to all the planned settings that the pod's interface lacks: the up flag,
@@ -109,7 +110,7 @@ func (d *namespacePlan) missingRouting(now *state, like func(planned, existing r
 }
 
 func (d *namespacePlan) missingSysctls(in *namespace) (all []string, err error) {
-	return all, in.netns.Do(func(ns.NetNS) error {
+	err = in.netns.Do(func(ns.NetNS) error {
 		for _, s := range d.sysctls {
 			value, err := s.read()
 			switch {
@@ -122,6 +123,7 @@ func (d *namespacePlan) missingSysctls(in *namespace) (all []string, err error) 
 		}
 		return nil
 	})
+	return all, err
 }
 
 // String describes the rule like `ip rule`.

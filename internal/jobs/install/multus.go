@@ -133,11 +133,17 @@ func (k *keeper) waitForNextSync(ctx context.Context) bool {
 
 // syncFiles brings the files on the node up to date, the kubeconfig before the configuration.
 func (k *keeper) syncFiles(ctx context.Context, now time.Time) error {
+	var renewErr error
 	if !now.Before(k.renewAt) {
-		if err := k.renewTokens(ctx, now); err != nil && k.token == "" {
-			return err
-		}
+		renewErr = k.renewTokens(ctx, now)
 	}
+	if k.token == "" {
+		return renewErr
+	}
+	return errors.Join(renewErr, k.writeFiles()) // The previous token is valid for a while.
+}
+
+func (k *keeper) writeFiles() error {
 	if err := k.writeKubeconfig(); err != nil {
 		return err
 	}

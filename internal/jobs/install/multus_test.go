@@ -206,8 +206,8 @@ func TestTokenIsRenewedWhileTheOldOneIsValid(t *testing.T) {
 		t.Errorf("another token after a minute, %v", err)
 	}
 	n.uninstall(t)
-	if err := n.syncFiles(t.Context(), n.renewAt); err != nil || n.token != first {
-		t.Errorf("the token is dropped when there is no new one: %v", err)
+	if err := n.syncFiles(t.Context(), n.renewAt); err == nil || n.token != first {
+		t.Errorf("without a new token, want the previous one and an error for the log: %v", err)
 	}
 }
 

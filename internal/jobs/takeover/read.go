@@ -176,7 +176,7 @@ type crd struct {
 func (r *clusterReader) readWorkloads(ctx context.Context) {
 	c := r.cluster
 	add := func(kind string, o *metav1.ObjectMeta, t *corev1.PodTemplateSpec) {
-		if metav1.GetControllerOf(o) == nil {
+		if !isCopyOfOwnersTemplate(o) {
 			c.Templates = append(c.Templates, Template{Object: kind + " " + o.Namespace + "/" + o.Name, Annotations: t.Annotations})
 		}
 	}
@@ -212,6 +212,13 @@ func (r *clusterReader) readWorkloads(ctx context.Context) {
 	forEachObject(ctx, r, newGVR("batch", "v1", "cronjobs"), func(j *batchv1.CronJob) {
 		add("CronJob", &j.ObjectMeta, &j.Spec.JobTemplate.Spec.Template)
 	})
+}
+
+// isCopyOfOwnersTemplate reports whether a workload has its pod template from a Deployment or CronJob, which
+// is reviewed in its place. An operator's workload has no such owner.
+func isCopyOfOwnersTemplate(o *metav1.ObjectMeta) bool {
+	owner := metav1.GetControllerOf(o)
+	return owner != nil && slices.Contains([]string{"Deployment", "CronJob"}, owner.Kind)
 }
 
 // addRelease records the Helm release that an object belongs to, and reports whether that is a release of

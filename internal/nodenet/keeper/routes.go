@@ -147,6 +147,7 @@ func (r *routeManager) syncKernel() error {
 		failed = append(failed, r.removeRoute(destination))
 	}
 	r.reportForeignHostRoutes()
+	failed = slices.DeleteFunc(failed, func(err error) bool { return err == nil })
 	return errors.Join(failed[:min(len(failed), maxReportedProblems)]...)
 }
 

@@ -221,3 +221,14 @@ func TestThousandsOfRoutesAreMadeAndKept(t *testing.T) {
 	m.whole(t, all...)
 	t.Logf("the same again in %s", time.Since(begun))
 }
+
+func TestRouteThatFailsAfterOthersHaveSucceededIsReported(t *testing.T) {
+	m := newMachine(t)
+	routes := []nodenet.Route{to("10.244.1.1/16", "172.18.0.2")} // The kernel refuses a destination with host bits.
+	for i := range maxReportedProblems {
+		routes = append(routes, to(fmt.Sprintf("10.245.0.%d/32", i), "172.18.0.2"))
+	}
+	if report := m.keeper.apply(nodenet.Change{Whole: true, Put: routes}); len(report.Problems) == 0 {
+		t.Error("the report has no problem")
+	}
+}
