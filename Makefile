@@ -44,7 +44,7 @@ GOTESTSUM = kind/huge-pages $(BIN)/gotestsum --format pkgname --hide-summary ski
 # These take the longest, so they start first.
 LONGEST = ./internal/controller ./agent ./cmd/...
 
-unit: $(BIN)/gotestsum ## the tests of the product, for a change at work (2 min; the next run tests only changed packages; no root, no docker, installs nothing)
+unit: $(BIN)/gotestsum ## the tests of the product, for a change at work (3 min; the next run tests only changed packages; no root, no docker, installs nothing)
 	@mkdir -p $(RESULTS)
 	$(GOTESTSUM) -short $(LONGEST) ./agent/... ./cni/... ./crds/... ./internal/... ./lease/...
 

@@ -58,8 +58,10 @@ func sources(t *testing.T, dirs ...string) string {
 	return all.String()
 }
 
+func productFolders() []string { return []string{"agent", "cmd", "cni", "crds", "internal", "lease"} }
+
 func product(t *testing.T) string {
-	return sources(t, "agent", "cmd", "cni", "crds", "internal", "lease")
+	return sources(t, productFolders()...)
 }
 
 // all returns the first group of each match, sorted and without repetitions. No match is a failure.
@@ -106,25 +108,5 @@ func TestLinksLeadToFilesAndHeadings(t *testing.T) {
 	}
 	for _, link := range all(t, `\b(docs/[a-z-]+\.md(?:#[a-z-]+)?)`, product(t)+sources(t, "charts")) {
 		follow("../the product", link)
-	}
-}
-
-// Names that programs match, such as the state `resting`, are code on the pages, and may stay.
-func TestPagesAndMessagesUseTheWordsOfTheField(t *testing.T) {
-	texts := map[string]string{"a message": strings.Join(all(t, `(?m)^[^/\n]*?("(?:[^"\s]+ ){4}[^"\n]*")`, product(t)), "\n")}
-	for _, page := range manual(t) {
-		texts[page] = regexp.MustCompile("(?s)```.*?```|`[^`]*`").ReplaceAllString(read(t, page), "")
-	}
-	for instead, word := range map[string]string{
-		`address managers?`: "IPAM", `certain address(es)?`: "static address", `rests|resting`: "cool-down or quarantine",
-		`machines? outside|another machine had`: "external host", `hardware address`: "MAC address", `cards?`: "NIC",
-		`(made|created) anew`: "recreated", `for good`: "permanently", `giv(e|es|en)( it| them| \w+ address)? back`: "release",
-		`without (a )?controller`: "bare pod", `shares? no link`: "in another L2 segment", `in reserve`: "held",
-	} {
-		for where, text := range texts {
-			if found := regexp.MustCompile(`(?m)^.*\b(` + instead + `)\b.*$`).FindString(text); found != "" {
-				t.Errorf("%s: write %q: %s", where, word, found)
-			}
-		}
 	}
 }

@@ -31,6 +31,8 @@ const (
 	expectationTimeout = 30 * time.Second
 )
 
+// A spare address is a held address that no pod waits for: the node leases it so that its next pod need not.
+
 // demand tracks which pools the pods of this node request addresses from, and derives how many spare
 // addresses the node may lease in advance.
 type demand struct {

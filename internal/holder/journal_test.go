@@ -29,20 +29,20 @@ func TestOfTwoAddressesOfALostJournalThePodGoesOnWithItsStatus(t *testing.T) {
 		return r
 	}
 	for name, test := range map[string]struct {
-		told []candidate
-		want []string // those a sandbox may be answered with
+		listed []candidate
+		want   []string // those a sandbox may be answered with
 	}{
-		"they agree":              {[]candidate{tell("eth0", "10.0.0.1", true, true)}, []string{"10.0.0.1"}},
-		"they differ":             {[]candidate{tell("eth0", "10.0.0.1", false, true), tell("eth0", "10.0.0.2", true, true)}, []string{"10.0.0.2"}},
-		"nothing tells its pool":  {[]candidate{tell("eth0", "10.0.0.1", false, true), tell("eth0", "10.0.0.2", true, false)}, []string{"10.0.0.1"}},
-		"another family":          {[]candidate{tell("eth0", "fd00::1", false, true), tell("eth0", "10.0.0.2", true, true)}, []string{"fd00::1", "10.0.0.2"}},
-		"another interface":       {[]candidate{tell("net1", "10.0.0.1", false, true), tell("eth0", "10.0.0.2", true, true)}, []string{"10.0.0.1", "10.0.0.2"}},
-		"the status has two":      {[]candidate{tell("eth0", "10.0.0.1", true, true), tell("eth0", "10.0.0.2", true, true)}, []string{"10.0.0.1"}},
-		"no status to be told of": {[]candidate{tell("eth0", "10.0.0.1", false, true)}, []string{"10.0.0.1"}},
+		"they agree":                {[]candidate{tell("eth0", "10.0.0.1", true, true)}, []string{"10.0.0.1"}},
+		"they differ":               {[]candidate{tell("eth0", "10.0.0.1", false, true), tell("eth0", "10.0.0.2", true, true)}, []string{"10.0.0.2"}},
+		"nothing tells its pool":    {[]candidate{tell("eth0", "10.0.0.1", false, true), tell("eth0", "10.0.0.2", true, false)}, []string{"10.0.0.1"}},
+		"another family":            {[]candidate{tell("eth0", "fd00::1", false, true), tell("eth0", "10.0.0.2", true, true)}, []string{"fd00::1", "10.0.0.2"}},
+		"another interface":         {[]candidate{tell("net1", "10.0.0.1", false, true), tell("eth0", "10.0.0.2", true, true)}, []string{"10.0.0.1", "10.0.0.2"}},
+		"the status has two":        {[]candidate{tell("eth0", "10.0.0.1", true, true), tell("eth0", "10.0.0.2", true, true)}, []string{"10.0.0.1"}},
+		"no status to be listed of": {[]candidate{tell("eth0", "10.0.0.1", false, true)}, []string{"10.0.0.1"}},
 	} {
-		chooseDetails(test.told)
+		chooseDetails(test.listed)
 		var got []string
-		for _, r := range test.told {
+		for _, r := range test.listed {
 			if r.entry.Detail != nil {
 				got = append(got, r.entry.Addr.String())
 			}
@@ -63,10 +63,10 @@ func TestAddressOfALostJournalIsOnTheInterfaceThatTheStatusTells(t *testing.T) {
 	ep := lease.Endpoint{PodUID: "u", Addresses: []lease.EndpointAddress{
 		{Interface: "eth0", Addr: netip.MustParseAddr("10.0.0.2"), Detail: json.RawMessage(`{}`)},
 	}}
-	told := anyJournal().candidates(pod, identity.Rules{}.Of(pod), &ep)
-	chooseDetails(told)
+	listed := anyJournal().candidates(pod, identity.Rules{}.Of(pod), &ep)
+	chooseDetails(listed)
 	var got []string
-	for _, r := range told {
+	for _, r := range listed {
 		if r.entry.Detail != nil {
 			got = append(got, r.entry.Owner.Interface+" "+r.entry.Addr.String())
 		}
@@ -75,7 +75,7 @@ func TestAddressOfALostJournalIsOnTheInterfaceThatTheStatusTells(t *testing.T) {
 	if want := []string{"eth0 10.0.0.1", "net1 10.0.0.2"}; !slices.Equal(got, want) {
 		t.Errorf("the pod goes on with %v, want %v", got, want)
 	}
-	if kept := (&JournalRebuilder{all: told}).Entries()[1]; kept.Addr != netip.MustParseAddr("10.0.0.2") || kept.Owner.Interface != "net1" {
+	if kept := (&JournalRebuilder{all: listed}).Entries()[1]; kept.Addr != netip.MustParseAddr("10.0.0.2") || kept.Owner.Interface != "net1" {
 		t.Errorf("%s is kept for %s, want 10.0.0.2 for net1", kept.Addr, kept.Owner.Interface)
 	}
 }
@@ -90,9 +90,9 @@ func TestAddressOfALostJournalIsNotThatOfASandboxThatIsGone(t *testing.T) {
 	}}
 	for ready, want := range map[corev1.ConditionStatus]string{corev1.ConditionTrue: "10.0.0.1", corev1.ConditionFalse: "10.0.0.2"} {
 		pod.Status.Conditions = []corev1.PodCondition{{Type: corev1.PodReadyToStartContainers, Status: ready}}
-		told := anyJournal().candidates(pod, identity.Rules{}.Of(pod), &ep)
-		chooseDetails(told)
-		for _, r := range told {
+		listed := anyJournal().candidates(pod, identity.Rules{}.Of(pod), &ep)
+		chooseDetails(listed)
+		for _, r := range listed {
 			if goesOn := r.entry.Detail != nil; goesOn != (r.entry.Addr.String() == want) {
 				t.Errorf("with a sandbox: %s; the pod goes on with %s: %t, want %s", ready, r.entry.Addr, goesOn, want)
 			}

@@ -29,7 +29,7 @@ import (
 // server is an API server with the chart's policies.
 type server struct {
 	config *rest.Config
-	// kinds and kube are a superuser's clients, and agent those of the agent of node a.
+	// kinds and kube are a superuser's clients, and agent is the client of node a's agent.
 	kinds, agent *crds.Clients
 	kube         kubernetes.Interface
 }

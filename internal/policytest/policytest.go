@@ -30,7 +30,7 @@ func oldest() *version.Version { return version.MajorMinor(1, 33) }
 // Write is a request to create, update or delete an object.
 type Write struct {
 	// Account is the name of the service account, as in kube-system:holdfast, and Node and UID
-	// are those of the node that its token names, empty for none.
+	// identify the node that the account's token is bound to, and may be empty.
 	Account, Node, UID string
 
 	Resource    schema.GroupVersionResource

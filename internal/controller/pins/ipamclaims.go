@@ -51,7 +51,7 @@ func IPAMClaimIndexers() cache.TypedIndexers[*ipamclaim.IPAMClaim] {
 	return cache.TypedIndexers[*ipamclaim.IPAMClaim]{indexBlock: ipamClaimBlockNames}
 }
 
-// NewIPAMClaimPinner returns a ClaimHolder for one term as the leader. [ClaimHolder.Run] starts its informers.
+// NewIPAMClaimPinner returns a pinner for one term as the leader. [IPAMClaimPinner.Run] starts its informers.
 func NewIPAMClaimPinner(c *cluster.Client, caches *reconcile.Caches) *IPAMClaimPinner {
 	return &IPAMClaimPinner{
 		Cluster: c, blocks: caches.Blocks, queue: reconcile.NewQueue[netip.Prefix]("ipamclaims"),
