@@ -35,8 +35,9 @@ func main() {
 	}))
 }
 
-// runLegacyAgent runs holdfast-agent as the first releases had it, with the controller in the same process.
-// The code is in this binary so that today's agents do not need memory for the controller.
+// runLegacyAgent runs the agent and the controller in one process, as holdfast-agent did in the first
+// releases. It returns the exit code. The function is in the controller's binary so that holdfast-agent need
+// not link the controller, which would cost memory on every node.
 func runLegacyAgent(args []string) int {
 	f := pflag.NewFlagSet("holdfast-agent", pflag.ContinueOnError)
 	var o agent.Options

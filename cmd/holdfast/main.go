@@ -31,9 +31,10 @@ func main() {
 	}
 }
 
-// argsOrEnvCommand returns args or, if the program got no arguments, appends the words of command. The
-// chart's Jobs pass their command in the environment, because an upgrade may keep an older image that lacks
-// the command. Such an image gets no arguments and prints its help, so the upgrade continues.
+// argsOrEnvCommand returns the command line to run. If args has only the program's name, the words of command
+// are appended. The chart's Jobs pass their command in an environment variable, because an upgrade may keep
+// an older image that lacks the command. Such an image ignores the variable and prints its help, so the
+// upgrade continues.
 func argsOrEnvCommand(args []string, command string) []string {
 	if len(args) > 1 {
 		return args

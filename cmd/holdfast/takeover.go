@@ -58,12 +58,12 @@ func runTakeover(c *cli.Context) error {
 	return nil
 }
 
-// loadKubeconfig loads the client configuration as kubectl does. The arguments path and name select a
-// loadKubeconfig file and a context, and may be empty.
-func loadKubeconfig(path, name string) (*rest.Config, error) {
+// loadKubeconfig loads the client configuration as kubectl does. An empty path or contextName selects
+// kubectl's default file or context.
+func loadKubeconfig(path, contextName string) (*rest.Config, error) {
 	rules := clientcmd.NewDefaultClientConfigLoadingRules()
 	rules.ExplicitPath = path
-	config, err := clientcmd.NewNonInteractiveDeferredLoadingClientConfig(rules, &clientcmd.ConfigOverrides{CurrentContext: name}).ClientConfig()
+	config, err := clientcmd.NewNonInteractiveDeferredLoadingClientConfig(rules, &clientcmd.ConfigOverrides{CurrentContext: contextName}).ClientConfig()
 	if err != nil {
 		return nil, fmt.Errorf("find the API server: %w", err)
 	}

@@ -6,28 +6,31 @@ import (
 	"slices"
 )
 
-// Violation is one broken rule.
+// Violation reports that a cluster's address records break a consistency rule, such as "one address, one
+// pod".
 type Violation struct {
 	// Rule is the name of the rule.
 	Rule string
-	// Never is set if the violation must never occur, not even for a moment. The other rules hold only once
-	// the cluster is idle, because endpoints and status are written after the data path: see [Settle].
+	// Never is set if the violation must never occur, not even for a moment. Other violations may appear
+	// briefly in a busy cluster, because SpiderEndpoints and statuses are written only after the pod's
+	// network is set up. [Settle] waits for those to disappear.
 	Never bool
 	// Detail names the records that disagree, and the address or pod.
 	Detail string
-	// Remedy is what an operator can do about it.
+	// Remedy tells an operator how to fix the violation.
 	Remedy string
 }
 
-// String returns rule and detail on one line.
+// String returns the rule's name and the description of the violation on one line.
 func (v Violation) String() string { return v.Rule + ": " + v.Detail }
 
 // Seen names the rule that every record could be read. Its violations mean that the audit is incomplete, not
 // that the cluster is faulty.
 const Seen = "everything is seen"
 
-// rule is one invariant of the records. A rule is skipped if one of the lists in needs could not be read,
-// because the other records would seem to disagree with the empty list.
+// rule is one invariant of a cluster's address records. The field needs has the resource kinds that the rule
+// compares. The rule is skipped if one of those kinds could not be listed, because all its objects would seem
+// to be missing.
 type rule struct {
 	name           string
 	mustAlwaysHold bool
@@ -66,8 +69,8 @@ func rules() []rule {
 	}
 }
 
-// Compare returns the violations in the snapshot, sorted by rule. It returns
-// none if all records agree.
+// Compare checks the snapshot against every consistency rule, and returns the violations sorted by rule. It
+// returns none if all records agree.
 func Compare(s Snapshot) []Violation {
 	v := newView(s)
 	var found []Violation

@@ -35,8 +35,8 @@ func checkAssignment(n *Node, ns *Namespace, a InterfaceAddress, report reportFu
 	}
 }
 
-// isOtherSandbox reports whether the journal entry names another sandbox than the network namespace does.
-// It returns false if either side does not know its sandbox.
+// isOtherSandbox reports whether the journal entry and the network namespace belong to different pod
+// sandboxes. It returns false if the sandbox of either is unknown.
 func isOtherSandbox(e *lease.Entry, ns *Namespace) bool {
 	return e.Container != ns.Sandbox && !ns.FromStatus && !isDRANIC(e)
 }
@@ -71,14 +71,14 @@ func (n *Node) isInUse(e *lease.Entry) bool {
 	return false
 }
 
-// checkJournalLeased checks that a node leases every address in its journal. Otherwise its agent could assign
-// an address that another pod has.
+// checkJournalLeased checks that a node leases every address in its journal. Otherwise the node's agent could
+// assign an address that a pod on another node has.
 func checkJournalLeased(v *view, report reportFunc) {
 	for i := range v.Nodes {
 		n := &v.Nodes[i]
 		for _, e := range n.Journal {
 			if e.Moved {
-				continue // The identity's next pod has the address on another node.
+				continue // The address has followed its StatefulSet pod or virtual machine to another node.
 			}
 			if v.lesseeUIDs[e.Addr] != n.UID {
 				report("the journal of %s says that %s is %s, and the blocks lease it to %s", n.Name, e.Addr, e.State, v.describeLessee(e))

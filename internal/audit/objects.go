@@ -23,7 +23,8 @@ func PodOf(from *corev1.Pod) (Pod, error) {
 	pod := Pod{
 		Namespace: from.Namespace,
 		Name:      from.Name,
-		// The runtime knows a static pod by the UID from the kubelet, not by the UID of its mirror pod.
+		// A static pod has two UIDs. The container runtime uses the kubelet's UID, which the mirror pod
+		// carries in an annotation.
 		UID:         cmp.Or(from.Annotations[corev1.MirrorPodAnnotationKey], string(from.UID)),
 		Node:        from.Spec.NodeName,
 		HostNetwork: from.Spec.HostNetwork,
@@ -82,8 +83,8 @@ func EndpointOf(from *v2beta1.SpiderEndpoint) (Endpoint, error) {
 	return e, nil
 }
 
-// IsRetained reports whether an endpoint keeps its addresses after a scale-down or deletion of its
-// StatefulSet, because the StatefulSet had asked for that.
+// IsRetained reports whether a SpiderEndpoint keeps its addresses although its StatefulSet was scaled down or
+// deleted. That happens only at the StatefulSet's request.
 func IsRetained(from *v2beta1.SpiderEndpoint) bool {
 	return from.Annotations["holdfast.dev/retained-since"] != ""
 }
@@ -153,7 +154,8 @@ func BlockOf(from *v1alpha1.IPBlock) (Block, error) {
 	return b, nil
 }
 
-// Apply parses the agents' conf.yml and sets Sticky and OnlySticky from it.
+// Apply reads two settings from the agents' conf.yml into the snapshot: whether StatefulSet pods keep their
+// addresses (Sticky), and whether other pods go without SpiderEndpoints (OnlySticky).
 func (s *Snapshot) Apply(conf string) error {
 	settings := struct {
 		EnableStatefulSet *bool

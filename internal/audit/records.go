@@ -41,15 +41,16 @@ func checkPodEndpoints(v *view, report reportFunc) {
 			report("%s is pod %s on %s, and its endpoint says pod %s on %s", p.key(), p.UID, p.Node, e.PodUID, e.Node)
 		}
 		checkEndpointAddresses(e, ns, report)
-		// In a live cluster, a pool may have been edited while its pods keep their addresses.
+		// Addresses from a pod's status mean that a production cluster is being audited. Pools are not
+		// checked there, because a pool may have been edited while its pods keep their addresses.
 		if !ns.FromStatus {
 			v.checkEndpointPools(e, report)
 		}
 	})
 }
 
-// keepsAddresses reports whether the pod's addresses pass to its replacement. They do for virtual machines
-// and, if Sticky is set, for StatefulSets.
+// keepsAddresses reports whether the pod's addresses pass to the pod that replaces it. That is always true
+// for a virtual machine's pod. For a StatefulSet's pod, it depends on the Helm value ipam.enableStatefulSet.
 func (v *view) keepsAddresses(p *Pod) bool {
 	stickyStatefulSet := v.Sticky && p.StatefulSet != ""
 	return p.Machine != "" || stickyStatefulSet
@@ -94,7 +95,8 @@ func (p *Pool) podPrefixLength() int {
 	return p.Subnet.Bits()
 }
 
-// forEachRunningPod calls f for every running pod whose network namespace was seen.
+// forEachRunningPod calls f for every running pod whose network namespace is in the snapshot and has an
+// address from Holdfast.
 func (v *view) forEachRunningPod(f func(*Pod, *Namespace)) {
 	for i := range v.Nodes {
 		for j := range v.Nodes[i].Namespaces {
@@ -106,11 +108,12 @@ func (v *view) forEachRunningPod(f func(*Pod, *Namespace)) {
 	}
 }
 
-// kindMachine is the owner kind that endpoints and pins record for a virtual machine.
+// kindMachine is the owner kind that SpiderEndpoints and pins record for a virtual machine.
 const kindMachine = "VirtualMachineInstance"
 
-// checkEndpointOwners checks that an endpoint outlives its pod only if a StatefulSet wants or retains the
-// ordinal, or if another owner still exists.
+// checkEndpointOwners reports SpiderEndpoints that should have been deleted with their pod. A SpiderEndpoint
+// may remain if its StatefulSet still has that replica, or asked to keep the addresses after a scale-down. It
+// may also remain while another owner, such as a virtual machine, exists.
 func checkEndpointOwners(v *view, report reportFunc) {
 	for i := range v.Endpoints {
 		e := &v.Endpoints[i]
@@ -143,8 +146,8 @@ func checkStatefulSetPins(v *view, report reportFunc) {
 	})
 }
 
-// checkPinEndpoints checks that an endpoint lists each pinned address, on any of its interfaces. A pin is
-// valid only together with that endpoint.
+// checkPinEndpoints checks that each pinned address appears in its owner's SpiderEndpoint, on any interface.
+// A pin is valid only together with that SpiderEndpoint.
 func checkPinEndpoints(v *view, report reportFunc) {
 	for addr, pin := range v.pins {
 		e := v.endpoints[pin.Pod]
@@ -158,8 +161,8 @@ func (e *Endpoint) listsAddress(addr netip.Addr) bool {
 	return slices.ContainsFunc(e.Addresses, func(a EndpointAddress) bool { return a.Prefix.Addr() == addr })
 }
 
-// isParked reports whether the endpoint keeps the address for later use, while no interface of the pod has
-// it.
+// isParked reports whether the SpiderEndpoint only keeps the address for later use. No interface of the pod
+// has such an address.
 func (a EndpointAddress) isParked() bool {
 	return (&lease.EndpointAddress{Interface: a.Interface}).Parked()
 }
@@ -182,7 +185,8 @@ func checkPinOwners(v *view, report reportFunc) {
 	}
 }
 
-// checkPoolStatus checks that a pool's status lists exactly the addresses that the endpoints have.
+// checkPoolStatus checks that a pool's status lists exactly the pool's addresses that appear in
+// SpiderEndpoints.
 func checkPoolStatus(v *view, report reportFunc) {
 	used := map[string]map[netip.Addr]Holder{}
 	for i := range v.Endpoints {

@@ -107,14 +107,14 @@ func checkOneLessee(v *view, report reportFunc) {
 	}
 }
 
-func checkInsideBlock(b Block, addr netip.Addr, what string, report reportFunc) {
+func checkInsideBlock(b Block, addr netip.Addr, recordKind string, report reportFunc) {
 	if !b.Prefix.Contains(addr) {
-		report("block %s has a %s of %s, which lies outside", b.Name, what, addr)
+		report("block %s has a %s of %s, which lies outside", b.Name, recordKind, addr)
 	}
 }
 
-// checkOneAssignment reports an address that two journals assign, because both agents could configure it in a
-// pod.
+// checkOneAssignment reports an address that the journals of two nodes assign. Each node's agent could then
+// give the address to a pod.
 func checkOneAssignment(v *view, report reportFunc) {
 	on := map[netip.Addr][]string{}
 	for i := range v.Nodes {

@@ -8,15 +8,15 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/clock"
 )
 
-// Settle takes snapshots until a snapshot has no violations, and then returns nil. After the grace period it
-// returns the violations of the last snapshot. It returns at once on a violation that must never occur: see
-// [Violation.Never].
-func Settle(ctx context.Context, grace time.Duration, take func(context.Context) Snapshot) []Violation {
-	ctx, cancel := context.WithTimeout(ctx, grace)
+// Settle takes snapshots until one has no violations, and then returns nil. When timeout has passed, it
+// returns the violations of the last snapshot. It does not wait if a snapshot has a violation that must never
+// occur, such as two pods with one address: see [Violation.Never].
+func Settle(ctx context.Context, timeout time.Duration, takeSnapshot func(context.Context) Snapshot) []Violation {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	var last []Violation
 	for {
-		found := Compare(take(ctx))
+		found := Compare(takeSnapshot(ctx))
 		if ctx.Err() != nil && last != nil {
 			return last // A snapshot taken after the deadline is incomplete.
 		}

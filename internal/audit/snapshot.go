@@ -15,8 +15,9 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// Snapshot is the state of a cluster as its sources record it. The sources are read one after the other, so a
-// snapshot of a changing cluster may be inconsistent: see [Violation.Never].
+// Snapshot holds all address records of a cluster: API objects, journals and the pods' network namespaces.
+// They are read one after the other, so a snapshot of a changing cluster may be inconsistent: see
+// [Violation.Never].
 type Snapshot struct {
 	Nodes        []Node
 	Pods         []Pod
@@ -26,21 +27,21 @@ type Snapshot struct {
 	Blocks       []Block
 	// Sticky is the Helm value ipam.enableStatefulSet. It is set if StatefulSet pods keep their addresses.
 	Sticky bool
-	// OnlySticky is set if the Helm value ipam.endpoints is "statefulset". Then only pods that keep their
-	// addresses have endpoints.
+	// OnlySticky is set if the Helm value ipam.endpoints is "statefulset". Then a pod has a SpiderEndpoint
+	// only if its addresses outlive it.
 	OnlySticky bool
 	// Machines is the set of virtual machines, by "namespace/name". It is nil if they were not read.
 	Machines map[string]bool
 	// Missing is the set of resource kinds that could not be listed.
 	Missing Lists
-	// Unseen holds one message for each source that could not be read at all.
+	// Unseen holds an error message for each object list, journal or setting that could not be read.
 	Unseen []string
 }
 
 // Lists is a bit set of the resource kinds that are listed from the API server.
 type Lists uint8
 
-// These are the resource kinds that rules depend on.
+// These are the resource kinds that the audit's consistency rules depend on.
 const (
 	Nodes Lists = 1 << iota
 	Pods
@@ -50,7 +51,7 @@ const (
 	Blocks
 )
 
-// Node holds the records of one node.
+// Node holds the network namespaces and the journal of one node.
 type Node struct {
 	Name string
 	UID  string
@@ -66,8 +67,8 @@ type Node struct {
 type Namespace struct {
 	// Path is where the namespace is mounted on its node.
 	Path string
-	// Sandbox is the container ID of the pod sandbox. A namespace that the
-	// runtime no longer knows has neither a sandbox nor a pod.
+	// Sandbox is the container ID of the pod sandbox. If the container runtime no longer knows the network
+	// namespace, this field and the pod's name are empty.
 	Sandbox   string
 	Namespace string
 	Pod       string
@@ -85,7 +86,7 @@ type InterfaceAddress struct {
 	Prefix    netip.Prefix
 }
 
-// Pod holds the fields of a Kubernetes Pod that the rules need.
+// Pod holds the fields of a Kubernetes Pod that the audit needs.
 type Pod struct {
 	Namespace string
 	Name      string
@@ -112,22 +113,22 @@ type StatefulSet struct {
 	Replicas  int
 }
 
-// Endpoint is a SpiderEndpoint.
+// Endpoint holds the audited fields of a SpiderEndpoint, the object that lists a pod's addresses.
 type Endpoint struct {
 	Namespace string
 	Name      string
 	PodUID    string
 	Node      string
 	OwnerKind string
-	// Retained is set if the addresses are kept for a pod that no StatefulSet wants.
+	// Retained is set if the addresses are kept although the pod's StatefulSet was scaled down or deleted.
 	Retained bool
-	// Owned is set if the endpoint has an owner reference to an object other than a pod. The addresses are
-	// kept until that object is deleted.
+	// Owned is set if the SpiderEndpoint has an owner reference to an object other than a pod. The addresses
+	// are kept until that object is deleted.
 	Owned     bool
 	Addresses []EndpointAddress
 }
 
-// EndpointAddress is one address of one interface of an endpoint.
+// EndpointAddress is an address that a SpiderEndpoint lists for one of the pod's interfaces.
 type EndpointAddress struct {
 	Interface string
 	Prefix    netip.Prefix
@@ -140,7 +141,8 @@ type Pool struct {
 	Subnet netip.Prefix
 	// Range is spec.ips without spec.excludeIPs.
 	Range *netipx.IPSet
-	// Parts is spec.perNode. If it is set, Range covers the whole subnet.
+	// Parts is spec.perNode, which divides the pool among the nodes. If it is set, Range covers the whole
+	// subnet.
 	Parts *v2beta1.PerNode
 	// Allocated is status.allocatedIPs.
 	Allocated map[netip.Addr]Holder
@@ -181,7 +183,7 @@ type Pin struct {
 	// Pod is "namespace/name".
 	Pod       string
 	Interface string
-	// Kind is the kind of the owner. It is empty for a StatefulSet's pod.
+	// Kind is the kind of the object that owns the pinned address. It is empty for a StatefulSet's pod.
 	Kind      string
 	Releasing bool
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// view is a Snapshot with indexes for the rules' lookups.
+// view is a Snapshot with indexes, in which the consistency checks look up objects.
 type view struct {
 	Snapshot
 	nodes           map[string]*Node // The key is the node's UID.
@@ -18,11 +18,11 @@ type view struct {
 	statefulSets    map[string]*StatefulSet
 	endpoints       map[string]*Endpoint // The key is "namespace/name".
 	pools           map[string]*Pool
-	lesseeUIDs      map[netip.Addr]string // The value is the lessee's node UID.
+	lesseeUIDs      map[netip.Addr]string // The value is the UID of the node that leases the address.
 	pins            map[netip.Addr]Pin
 	otherIPAMPins   map[netip.Addr]Pin
 	runningMachines map[string]bool       // The keys are the virtual machines that have a pod.
-	nicInterfaces   map[netip.Addr]string // The value is the journal's interface name for a DRANET NIC.
+	nicInterfaces   map[netip.Addr]string // The value is the journal's name for the DRANET NIC with the address.
 }
 
 func newView(s Snapshot) *view {
@@ -84,8 +84,8 @@ func (v *view) indexBlocks() {
 
 func (p *Pod) key() string { return p.Namespace + "/" + p.Name }
 
-// ownerKey returns the "namespace/name" under which the pod's endpoint and pins are stored. For a virtual
-// machine's pod, that is the machine's name.
+// ownerKey returns the "namespace/name" under which the pod's SpiderEndpoint and pins are stored. That is the
+// pod's own name, or the name of the virtual machine that the pod runs.
 func (p *Pod) ownerKey() string { return p.Namespace + "/" + cmp.Or(p.Machine, p.Name) }
 
 func (e *Endpoint) key() string { return e.Namespace + "/" + e.Name }
@@ -123,8 +123,9 @@ func (v *view) withAssignedAddresses(n *Namespace) *Namespace {
 	return &own
 }
 
-// isDRANIC reports whether DRANET requested the entry's address for a NIC. Such an entry has neither a
-// sandbox nor a link name, because DRANET does not know them at that time.
+// isDRANIC reports whether the journal entry is for a NIC of DRANET, the network driver for Dynamic Resource
+// Allocation. Such an entry has neither a sandbox nor a link name, because DRANET does not know them when it
+// requests the address.
 func isDRANIC(e *lease.Entry) bool { return strings.HasPrefix(e.Owner.Interface, "dra:") }
 
 // isManaged reports whether a pool offers the address, or a node leases it.
@@ -133,8 +134,8 @@ func (v *view) isManaged(addr netip.Addr) bool {
 	return leased || slices.ContainsFunc(v.Pools, func(p Pool) bool { return p.Range.Contains(addr) })
 }
 
-// machineMayExist reports whether the virtual machine exists. It also returns true if the machines could not
-// be read.
+// machineMayExist reports whether the virtual machine exists. It also returns true if virtual machines could
+// not be listed, so that their addresses are not wrongly reported as ownerless.
 func (v *view) machineMayExist(machine string) bool {
 	return v.runningMachines[machine] || v.Machines == nil || v.Machines[machine]
 }
@@ -174,7 +175,7 @@ func (s *StatefulSet) Wants(ordinal int) bool {
 	return s.Start <= ordinal && ordinal < s.Start+s.Replicas
 }
 
-// assignments yields the journal's entries of assigned addresses.
+// assignments iterates over the entries of the node's journal whose address is assigned to a pod.
 func (n *Node) assignments(yield func(*lease.Entry) bool) {
 	for i := range n.Journal {
 		if n.Journal[i].State == lease.Assigned && !yield(&n.Journal[i]) {

@@ -11,17 +11,18 @@ import (
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 )
 
-// Address is an address that an interface has or keeps, with the reason why it got this address.
+// Address is an address that a pod's interface has now, or that is kept for it. The field Because says why
+// the interface got this address.
 type Address struct {
 	Address netip.Addr `json:"address"`
 	Pool    string     `json:"pool,omitempty"`
 	Because string     `json:"because"`
 }
 
-// Add records an address that the interface has. The argument kept is set if the pod keeps its addresses
-// across restarts, because it belongs to a StatefulSet or a virtual machine.
-func (a *Interface) Add(addr netip.Addr, pool string, kept bool) {
-	a.Has = append(a.Has, Address{Address: addr, Pool: pool, Because: a.explainAddress(addr, pool, kept)})
+// Add records an address that the interface has. The argument outlivesPod is set if the pod keeps its
+// addresses across restarts, because it belongs to a StatefulSet or a virtual machine.
+func (a *Interface) Add(addr netip.Addr, pool string, outlivesPod bool) {
+	a.Has = append(a.Has, Address{Address: addr, Pool: pool, Because: a.explainAddress(addr, pool, outlivesPod)})
 }
 
 // Exhausted reports whether the pool's status says that no address is left for another pod.
@@ -30,9 +31,10 @@ func (p Pools) Exhausted(name string) bool {
 	return ok && meta.IsStatusConditionTrue(pool.Status.Conditions, v2beta1.ConditionExhausted)
 }
 
-// Wait sets Error if the interface has usable pools but must wait for an address: one of its static addresses
-// is taken, or all its pools of one IP version are exhausted. The map holders names the pod, owner or
-// external host that has each taken address. Call Wait after [Interface.Add].
+// Wait sets the field Error if the interface has usable pools but cannot get an address now. That happens if
+// a static address that it requests is taken, or if all its pools of one IP version are exhausted. The map
+// holders describes who has each taken address. Record the interface's current addresses first: an interface
+// that has an address gets no error.
 func (a *Interface) Wait(pools Pools, holders map[netip.Addr]string) {
 	if a.Error != "" || len(a.Has) > 0 {
 		return
@@ -50,11 +52,12 @@ func (a *Interface) Wait(pools Pools, holders map[netip.Addr]string) {
 	}
 }
 
-// WaitsFor returns the interface's usable pools of an IP version if all of them are exhausted, and otherwise
-// nil.
-func (a *Interface) WaitsFor(pools Pools, version int64, exhausted func(pool string) bool) (names []string) {
+// WaitsFor returns the names of the pools in which the pod waits for a free address. These are the
+// interface's usable pools of one IP version. The result is nil if any of them has an address left, because
+// the pod then need not wait.
+func (a *Interface) WaitsFor(pools Pools, ipVersion int64, exhausted func(pool string) bool) (names []string) {
 	for _, p := range a.Pools {
-		if p.Refused != "" || pools[p.Name].Spec.Family() != version {
+		if p.Refused != "" || pools[p.Name].Spec.Family() != ipVersion {
 			continue
 		}
 		if !exhausted(p.Name) {
@@ -65,17 +68,17 @@ func (a *Interface) WaitsFor(pools Pools, version int64, exhausted func(pool str
 	return names
 }
 
-func (a *Interface) explainAddress(addr netip.Addr, pool string, kept bool) string {
+func (a *Interface) explainAddress(addr netip.Addr, pool string, outlivesPod bool) string {
 	usable := slices.DeleteFunc(slices.Clone(a.Pools), func(p Pool) bool { return p.Refused != "" })
 	place := slices.IndexFunc(usable, func(p Pool) bool { return p.Name == pool })
 	switch {
 	case strings.HasSuffix(a.From, "asks for "+addr.String()):
 		return "it is asked for by itself"
-	case place < 0 && kept:
+	case place < 0 && outlivesPod:
 		return "the pod keeps the address that its name had before, although this pool is not among those that it names now"
 	case place < 0:
 		return "the pod got it before its pools or their rules changed: a new pod gets another one"
-	case kept:
+	case outlivesPod:
 		return "the pod keeps the address that its name got first"
 	case place > 0:
 		return "the pools before this one had no address left when the pod started"

@@ -14,7 +14,8 @@ import (
 // Manifest holds the objects from manifest files that have not been applied yet.
 type Manifest struct {
 	Pods []*corev1.Pod
-	// Pools and Namespaces come from the same files, and count as existing when the pods start.
+	// Pools and Namespaces are defined in the same manifest files as the pods. They are assumed to exist when
+	// the pods start.
 	Pools      []*v2beta1.SpiderIPPool
 	Namespaces []*metav1.PartialObjectMetadata
 }
@@ -54,21 +55,21 @@ func (m *Manifest) Add(object *unstructured.Unstructured, namespace string) erro
 
 // addTemplate adds the pods that a workload would create. The pods of a StatefulSet differ by their ordinals,
 // so its first and last pod represent all of them.
-func (m *Manifest) addTemplate(object *unstructured.Unstructured, namespace, what string) error {
+func (m *Manifest) addTemplate(object *unstructured.Unstructured, namespace, kindAndName string) error {
 	path := []string{"spec", "template"}
 	if object.GetKind() == "CronJob" {
 		path = []string{"spec", "jobTemplate", "spec", "template"}
 	}
 	raw, ok, err := unstructured.NestedMap(object.Object, path...)
 	if err != nil {
-		return fmt.Errorf("%s is invalid: %w", what, err)
+		return fmt.Errorf("%s is invalid: %w", kindAndName, err)
 	}
 	if _, isPod := raw["spec"]; !ok || !isPod {
 		return nil
 	}
 	template := corev1.PodTemplateSpec{}
 	if err := runtime.DefaultUnstructuredConverter.FromUnstructured(raw, &template); err != nil {
-		return fmt.Errorf("%s is invalid: %w", what, err)
+		return fmt.Errorf("%s is invalid: %w", kindAndName, err)
 	}
 	yes := true
 	for _, name := range podNames(object) {

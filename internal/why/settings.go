@@ -43,7 +43,7 @@ type Network struct {
 	IPAM string
 	// IPv4 and IPv6 are the default pools, for pods that name no pool.
 	IPv4, IPv6 []string
-	// MatchMasterSubnet is set if pools are used only if their subnet is configured on the node's master
+	// MatchMasterSubnet restricts the network to pools whose subnet is configured on the node's master
 	// interface.
 	MatchMasterSubnet bool
 	// Missing is set if the NetworkAttachmentDefinition does not exist.

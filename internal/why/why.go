@@ -33,7 +33,7 @@ type Cluster struct {
 	Networks map[string]Network
 	// Free holds, by pool name, the number of addresses that any node can lease.
 	Free map[string]int64
-	// Resources holds what each pod gets from ResourceClaims and IPAMClaims.
+	// Resources holds, for each pod, the NICs from its ResourceClaims and the addresses from its IPAMClaims.
 	Resources map[*corev1.Pod]PodResources
 }
 
@@ -43,7 +43,8 @@ type PodResources struct {
 	IPAMClaims map[string]selection.IPAMClaim
 }
 
-// Interface explains the choice of pools for one interface of a pod, on the nodes in Nodes.
+// Interface explains which pools one interface of a pod may use. The explanation applies to the nodes in the
+// field Nodes.
 type Interface struct {
 	Namespace string `json:"namespace"`
 	Pod       string `json:"pod"`
@@ -55,7 +56,7 @@ type Interface struct {
 	From string `json:"from,omitempty"`
 	// Pools lists the candidate pools. The usable pools come first, in the order in which they are tried.
 	Pools []Pool `json:"pools,omitempty"`
-	// Error is why the interface gets no address.
+	// Error says why the interface gets no address.
 	Error string `json:"error,omitempty"`
 	// Foreign is set if another IPAM serves the interface.
 	Foreign bool `json:"foreign,omitempty"`
@@ -70,7 +71,7 @@ type Pool struct {
 	Name string `json:"name"`
 	// Free is the number of addresses that any node can lease.
 	Free int64 `json:"free"`
-	// Refused is why the pool cannot be used.
+	// Refused says why the interface may not use the pool. It is empty for a usable pool.
 	Refused string `json:"refused,omitempty"`
 }
 
@@ -89,7 +90,7 @@ func (p Pools) List() []*v2beta1.SpiderIPPool {
 	return all
 }
 
-// Default returns the pools with spec.default.
+// Default returns the pools that have spec.default set.
 func (p Pools) Default() []*v2beta1.SpiderIPPool {
 	return slices.DeleteFunc(p.List(), func(pool *v2beta1.SpiderIPPool) bool { return !pool.Spec.Default })
 }
@@ -222,7 +223,8 @@ func (c *Cluster) addRefusedPools(a *Interface, refused []selection.Refusal) {
 	}
 }
 
-// setError records in a the error with which an agent would refuse the pod. It does nothing if err is nil.
+// setError records in the interface's explanation the error with which an agent would refuse the pod. It does
+// nothing if err is nil.
 func (c *Cluster) setError(a *Interface, err error) {
 	if err == nil {
 		return

@@ -11,7 +11,8 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/audit"
 )
 
-// checkSnapshots is how many snapshots the command check takes to confirm a violation.
+// checkSnapshots is how many snapshots of the cluster `kubectl holdfast check` takes. A violation is reported
+// only if every snapshot has it.
 const checkSnapshots = 3
 
 func (s *session) checkCommand() *cobra.Command {
@@ -44,62 +45,64 @@ func (s *session) checkCommand() *cobra.Command {
 	return cmd
 }
 
-// finding is a disagreement between records that persisted in all snapshots.
+// finding is a disagreement between the cluster's address records, such as a journal and an IPBlock. The
+// disagreement appeared in every snapshot that `kubectl holdfast check` took.
 type finding struct {
 	Rule   string `json:"rule"`
 	Detail string `json:"detail"`
 	Remedy string `json:"remedy"`
 }
 
-// checkResult is the outcome of the command check.
+// checkResult is the outcome of `kubectl holdfast check`.
 type checkResult struct {
 	Findings []finding `json:"findings"`
-	// Unread are the records that could not be read. Findings may be missing because of them.
+	// Unread has a message for each record that could not be read. Findings may then be incomplete.
 	Unread []string `json:"unread"`
-	// summary is a phrase with the numbers of the records that were compared.
+	// summary says how many nodes, pods, pools and addresses were compared.
 	summary string
 }
 
-func runCheck(ctx context.Context, r *reader.Reader, lasting time.Duration) checkResult {
-	found := checkResult{Findings: []finding{}, Unread: []string{}}
-	violations := audit.Confirm(ctx, checkSnapshots, lasting/(checkSnapshots-1), func(ctx context.Context) audit.Snapshot {
+func runCheck(ctx context.Context, r *reader.Reader, minViolationAge time.Duration) checkResult {
+	result := checkResult{Findings: []finding{}, Unread: []string{}}
+	violations := audit.Confirm(ctx, checkSnapshots, minViolationAge/(checkSnapshots-1), func(ctx context.Context) audit.Snapshot {
 		taken := r.Snapshot(ctx)
 		assigned := 0
 		for _, n := range taken.Nodes {
 			assigned += len(n.Journal)
 		}
-		found.summary = fmt.Sprintf("%d nodes, %d pods, %d pools and %d addresses in journals", len(taken.Nodes), len(taken.Pods), len(taken.Pools), assigned)
+		result.summary = fmt.Sprintf("%d nodes, %d pods, %d pools and %d addresses in journals", len(taken.Nodes), len(taken.Pods), len(taken.Pools), assigned)
 		return taken
 	})
 	for _, v := range violations {
 		if v.Rule == audit.Seen {
-			found.Unread = append(found.Unread, v.Detail)
+			result.Unread = append(result.Unread, v.Detail)
 			continue
 		}
-		found.Findings = append(found.Findings, finding{v.Rule, v.Detail, v.Remedy})
+		result.Findings = append(result.Findings, finding{v.Rule, v.Detail, v.Remedy})
 	}
-	return found
+	return result
 }
 
-// printCheckResult prints the result of a check. It returns an exitError unless the exit code is 0.
-func (s *session) printCheckResult(found checkResult) error {
-	a := answer{kind: "CheckResult", fields: found, columns: []column{{name: "RULE"}, {name: "FINDING"}, {name: "WHAT TO DO"}}}
-	for _, f := range found.Findings {
+// printCheckResult prints the outcome of `kubectl holdfast check`. It returns an exitError if records
+// disagree or could not be read.
+func (s *session) printCheckResult(result checkResult) error {
+	a := answer{kind: "CheckResult", fields: result, columns: []column{{name: "RULE"}, {name: "FINDING"}, {name: "WHAT TO DO"}}}
+	for _, f := range result.Findings {
 		a.names = append(a.names, f.Detail)
 		a.rows = append(a.rows, []string{f.Rule, f.Detail, f.Remedy})
 	}
-	if !s.printsTable() || len(found.Findings) > 0 {
+	if !s.printsTable() || len(result.Findings) > 0 {
 		if err := s.print(a); err != nil {
 			return err
 		}
-	} else if len(found.Unread) == 0 {
-		fmt.Fprintf(s.Out, "all records agree: %s\n", found.summary)
+	} else if len(result.Unread) == 0 {
+		fmt.Fprintf(s.Out, "all records agree: %s\n", result.summary)
 	}
 	switch {
-	case len(found.Unread) > 0:
-		printNotes(s.ErrOut, found.Unread)
-		return &exitError{exitIncomplete, fmt.Errorf("the check is not complete: %d records could not be read", len(found.Unread))}
-	case len(found.Findings) > 0:
+	case len(result.Unread) > 0:
+		printNotes(s.ErrOut, result.Unread)
+		return &exitError{exitIncomplete, fmt.Errorf("the check is not complete: %d records could not be read", len(result.Unread))}
+	case len(result.Findings) > 0:
 		return &exitError{code: exitFailed}
 	}
 	return nil

@@ -15,9 +15,10 @@ const completionTimeout = 3 * time.Second
 // completer completes the word that is being typed.
 type completer = func(cmd *cobra.Command, args []string, word string) ([]string, cobra.ShellCompDirective)
 
-// completeNames returns the object names that begin with word. The map kinds gives the prefix for each kind's
-// names. Errors are dropped, because a shell does not show them.
-func (s *session) completeNames(cmd *cobra.Command, word string, kinds map[string]string) ([]string, cobra.ShellCompDirective) {
+// completeNames returns the shell completions that begin with word. A completion is an object's name,
+// preceded by the prefix for its kind, such as "pod/". Errors are dropped, because a shell does not show
+// them.
+func (s *session) completeNames(cmd *cobra.Command, word string, prefixByKind map[string]string) ([]string, cobra.ShellCompDirective) {
 	ctx, cancel := context.WithTimeout(cmd.Context(), completionTimeout)
 	defer cancel()
 	r, err := s.newReader()
@@ -26,7 +27,7 @@ func (s *session) completeNames(cmd *cobra.Command, word string, kinds map[strin
 	}
 	namespace, _ := s.namespace()
 	var words []string
-	for kind, prefix := range kinds {
+	for kind, prefix := range prefixByKind {
 		if !strings.HasPrefix(word, prefix) && !strings.HasPrefix(prefix, word) {
 			continue
 		}
@@ -40,7 +41,8 @@ func (s *session) completeNames(cmd *cobra.Command, word string, kinds map[strin
 	return words, cobra.ShellCompDirectiveNoFileComp
 }
 
-// completeSubject completes the argument of the command show: first the kind, then the name.
+// completeSubject completes the argument of `kubectl holdfast show`: first the kind, such as "pod/", then the
+// object's name.
 func (s *session) completeSubject(cmd *cobra.Command, args []string, word string) ([]string, cobra.ShellCompDirective) {
 	if len(args) > 0 {
 		return nil, cobra.ShellCompDirectiveNoFileComp
@@ -55,7 +57,8 @@ func (s *session) completeSubject(cmd *cobra.Command, args []string, word string
 	return s.completeNames(cmd, word, map[string]string{"pod": "pod/", "pool": "pool/", "node": "node/"})
 }
 
-// completerForKind returns a completer that offers the names of one kind for the first argument.
+// completerForKind returns a function that completes a command's first argument with the names of the objects
+// of one kind.
 func (s *session) completerForKind(kind string) completer {
 	return func(cmd *cobra.Command, args []string, word string) ([]string, cobra.ShellCompDirective) {
 		if len(args) > 0 {

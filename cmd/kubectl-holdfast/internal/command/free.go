@@ -50,7 +50,8 @@ func (s *session) freeCommand() *cobra.Command {
 	return cmd
 }
 
-// poolUsageAnswer builds the output of the command free, with a row for each state of the pool's addresses.
+// poolUsageAnswer builds the output of `kubectl holdfast free`. Each row counts the pool's addresses in one
+// state, such as free, held or assigned.
 func poolUsageAnswer(r inventory.Usage) answer {
 	a := answer{kind: "PoolRoom", fields: r, columns: []column{{name: "STATE"}, {name: "COUNT"}, {name: "NODE"}, {name: "ADDRESSES"}}}
 	for _, addr := range r.Free {

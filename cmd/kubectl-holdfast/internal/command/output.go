@@ -20,7 +20,7 @@ type answer struct {
 	// kind and fields make up the JSON and YAML output. The value of fields must encode to a JSON object.
 	kind   string
 	fields any
-	// columns and rows are the table.
+	// columns and rows make up the default output, which is a table.
 	columns []column
 	rows    [][]string
 	// names are the lines that `-o name` prints.
@@ -41,8 +41,9 @@ func (s *session) addOutputFlag(cmd *cobra.Command) {
 	}
 }
 
-// objectPrinter returns the printer for JSON, YAML or a template, and nil for a table or names. Commands call
-// it before they query the cluster, so that an unknown format fails early.
+// objectPrinter returns the printer for JSON, YAML or template output. It returns nil for tables and for `-o
+// name`, which this package prints itself. Commands call objectPrinter before they query the cluster, so that
+// an unknown format fails early.
 func (s *session) objectPrinter() (printers.ResourcePrinter, error) {
 	switch s.output {
 	case "", "wide", "name":
@@ -61,7 +62,7 @@ func (s *session) objectPrinter() (printers.ResourcePrinter, error) {
 // printsTable reports whether the output format is a table.
 func (s *session) printsTable() bool { return s.output == "" || s.output == "wide" }
 
-// print writes the answer in the format that the operator chose.
+// print writes a command's output in the format that the flag -o selects.
 func (s *session) print(a answer) error {
 	p, err := s.objectPrinter()
 	if err != nil {
@@ -107,8 +108,8 @@ func (s *session) printObject(a answer, p printers.ResourcePrinter) error {
 	return p.PrintObj(&unstructured.Unstructured{Object: object}, s.Out)
 }
 
-// sanitizeStrings applies printable to every string in a decoded JSON value, because YAML and templates do
-// not escape every character.
+// sanitizeStrings replaces the control characters in every string of a decoded JSON value with spaces. The
+// YAML and template printers would not escape all of these characters.
 func sanitizeStrings(v any) any {
 	switch v := v.(type) {
 	case string:

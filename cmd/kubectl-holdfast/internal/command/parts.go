@@ -10,7 +10,8 @@ import (
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/reader"
 )
 
-// maxParts limits --count. It is twenty times the number of nodes that Kubernetes supports.
+// maxParts limits the flag --count of `kubectl holdfast parts`, which lists each node's share of a pool. The
+// limit is twenty times the number of nodes that Kubernetes supports.
 const maxParts = 100_000
 
 func (s *session) partsCommand() *cobra.Command {

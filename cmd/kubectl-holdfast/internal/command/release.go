@@ -57,10 +57,11 @@ func (s *session) releaseCommand() *cobra.Command {
 	return cmd
 }
 
-// releaseFound releases the single address in found. If that is refused, the error names the pod, virtual
-// machine or object that needs the address.
-func releaseFound(ctx context.Context, r *reader.Reader, found *reader.Found, dryRun bool) (done string, err error) {
-	a := found.Describe(found.Addresses...)[0]
+// releaseFound releases the only address in records.Addresses, and returns the reason why the address could
+// be released. If the address is still needed, the error names the pod, virtual machine or object that needs
+// it.
+func releaseFound(ctx context.Context, r *reader.Reader, records *reader.Found, dryRun bool) (reason string, err error) {
+	a := records.Describe(records.Addresses...)[0]
 	switch {
 	case a.State == inventory.Free:
 		return "", fmt.Errorf("no pod and no node has it, so there is nothing to release")

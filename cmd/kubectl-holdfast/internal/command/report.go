@@ -16,7 +16,8 @@ import (
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/reader"
 )
 
-// reportConfirmTime is how long records must disagree before a report lists that as a finding.
+// reportConfirmTime is how long the cluster's address records must disagree before a bug report lists the
+// disagreement.
 const reportConfirmTime = 4 * time.Second
 
 func (s *session) reportCommand(version string) *cobra.Command {
@@ -53,7 +54,8 @@ func (s *session) reportCommand(version string) *cobra.Command {
 	return cmd
 }
 
-// writeReport writes the archive, and removes it again if it cannot be finished.
+// writeReport writes a bug report as a ZIP file at path, and removes the file if it cannot be finished. The
+// result missing names the report's files that could not be fetched from the cluster.
 func writeReport(ctx context.Context, r *reader.Reader, version, path string) (missing []string, err error) {
 	file, err := os.OpenFile(path, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
 	if errors.Is(err, os.ErrExist) {

@@ -19,7 +19,8 @@ import (
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/reader"
 )
 
-// These are the exit codes. Only the command check distinguishes exitIncomplete from exitFailed.
+// These are the exit codes. Only `kubectl holdfast check` uses exitIncomplete: it means that some records
+// could not be read.
 const (
 	exitOK         = 0
 	exitFailed     = 1
@@ -153,13 +154,14 @@ func (s *session) namespace() (string, error) {
 	return namespace, err
 }
 
-// printNotes prints the first few notes about missing records, and counts the others.
-func printNotes(out io.Writer, hidden []string) {
+// printNotes prints the first few warnings about records that could not be read. It then prints how many
+// warnings it left out.
+func printNotes(out io.Writer, warnings []string) {
 	const shown = 5
-	for _, text := range hidden[:min(len(hidden), shown)] {
+	for _, text := range warnings[:min(len(warnings), shown)] {
 		fmt.Fprintln(out, "note: "+printable(text))
 	}
-	if more := len(hidden) - shown; more > 0 {
+	if more := len(warnings) - shown; more > 0 {
 		fmt.Fprintf(out, "note: and %d more parts are missing\n", more)
 	}
 }

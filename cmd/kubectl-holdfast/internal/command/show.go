@@ -51,7 +51,8 @@ func (s *session) showCommand() *cobra.Command {
 	return cmd
 }
 
-// findSubject returns the records of the address, pod, pool or node that text names.
+// findSubject reads the address records for the argument of `kubectl holdfast show`. The argument is an IP
+// address, or the name of a pod, pool or node.
 func (s *session) findSubject(ctx context.Context, text string) (*reader.Found, error) {
 	kind, name, hasKind := strings.Cut(text, "/")
 	addr, isAddr := parseAddress(text)
@@ -86,19 +87,20 @@ func parseAddress(text string) (netip.Addr, bool) {
 	return addr.Unmap().WithZone(""), err == nil
 }
 
-// requireKnownAddress passes on the result of Reader.Address. It returns an error if the address is free and
-// in no pool, or if its records could not be read.
-func requireKnownAddress(found *reader.Found, err error) (*reader.Found, error) {
+// requireKnownAddress takes the result of looking up one address, and rejects a result that has nothing to
+// show. That is the case if the address's records could not be read, or if the address is unused and outside
+// every pool.
+func requireKnownAddress(records *reader.Found, err error) (*reader.Found, error) {
 	if err != nil {
 		return nil, err
 	}
-	switch a := found.Describe(found.Addresses...)[0]; {
-	case a.State == inventory.Unknown && len(found.Notes) > 0:
-		return nil, fmt.Errorf("the holder of %s is unknown: %s", a.Address, strings.Join(found.Notes, "; "))
-	case a.State == inventory.Free && len(a.Pools) == 0 && found.Pools != nil:
+	switch a := records.Describe(records.Addresses...)[0]; {
+	case a.State == inventory.Unknown && len(records.Notes) > 0:
+		return nil, fmt.Errorf("the holder of %s is unknown: %s", a.Address, strings.Join(records.Notes, "; "))
+	case a.State == inventory.Free && len(a.Pools) == 0 && records.Pools != nil:
 		return nil, fmt.Errorf("%s is in no pool: kubectl get spiderippools lists the subnets of all pools", a.Address)
 	}
-	return found, nil
+	return records, nil
 }
 
 // canonicalKind maps kubectl's names and short names of a kind to "pod", "pool" or "node". It returns "" for
@@ -126,8 +128,8 @@ func findByKind(ctx context.Context, r *reader.Reader, kind, namespace, name str
 	return r.Node(ctx, name)
 }
 
-// findByName returns the records of the pod, pool or node with the name. It fails unless exactly one kind
-// matches.
+// findByName returns the address records of the pod, pool or node with the given name. It fails if no such
+// object exists, or if objects of several kinds have the name.
 func findByName(ctx context.Context, r *reader.Reader, namespace, name string) (*reader.Found, error) {
 	kinds, err := r.Kinds(ctx, namespace, name)
 	switch {
@@ -145,15 +147,15 @@ func findByName(ctx context.Context, r *reader.Reader, namespace, name string) (
 	return nil, fmt.Errorf("there is no pod %s in namespace %s, and no pool or node of that name: name the namespace with -n", name, namespace)
 }
 
-// addressListAnswer builds the output of the command show, with a row for each address.
-func addressListAnswer(found *reader.Found, now time.Time) answer {
-	addrs := found.Describe(found.Addresses...)
+// addressListAnswer builds the output of `kubectl holdfast show`, with a row for each address.
+func addressListAnswer(records *reader.Found, now time.Time) answer {
+	addrs := records.Describe(records.Addresses...)
 	a := answer{
 		kind: "AddressList",
 		fields: struct {
 			Addresses []inventory.Address `json:"addresses"`
 			Missing   []string            `json:"missing,omitempty"`
-		}{addrs, found.Notes},
+		}{addrs, records.Notes},
 		columns: []column{
 			{name: "ADDRESS"}, {name: "POOL"}, {name: "STATE"}, {name: "POD"}, {name: "INTERFACE"}, {name: "NODE"},
 			{name: "SINCE"}, {name: "KEPT BY"}, {name: "CONTAINER", wide: true},
@@ -180,7 +182,8 @@ func addressListAnswer(found *reader.Found, now time.Time) answer {
 // orNone returns text, or "<none>" if text is empty, as kubectl does in tables.
 func orNone(text string) string { return cmp.Or(text, "<none>") }
 
-// formatAge returns how long an address has been in its state. Held, free and reserved addresses have no age.
+// formatAge returns how long an address has been in its current state, such as assigned to a pod. It returns
+// "<none>" for held, free and reserved addresses, which have no start time.
 func formatAge(a inventory.Address, now time.Time) string {
 	switch {
 	case a.State == inventory.Held || a.State == inventory.Free || a.State == inventory.Reserved:

@@ -128,7 +128,8 @@ func explainInterfaces(ctx context.Context, r *reader.Reader, cluster *why.Clust
 }
 
 // readManifest reads files as `kubectl apply` does. Windows saves some files in UTF-16 or with a byte-order
-// mark. cli-runtime decodes such files, but not always standard input, so that is decoded here.
+// mark. The library cli-runtime decodes such files, but does not always decode standard input. This function
+// therefore decodes standard input itself.
 func (s *session) readManifest(files *resource.FilenameOptions, namespace string) (*why.Manifest, error) {
 	b := resource.NewLocalBuilder().Unstructured().Flatten()
 	named := *files
@@ -157,17 +158,18 @@ func (s *session) readManifest(files *resource.FilenameOptions, namespace string
 	return m, nil
 }
 
-// poolReasonsAnswer builds the output of the command why, with a row for each candidate pool.
-func poolReasonsAnswer(answers []why.Interface, pools why.Pools) answer {
+// poolReasonsAnswer builds the output of `kubectl holdfast why`. Each row says whether a pod's interface may
+// use one candidate pool.
+func poolReasonsAnswer(explanations []why.Interface, pools why.Pools) answer {
 	a := answer{
 		kind:   "PoolReasons",
-		fields: map[string]any{"interfaces": answers},
+		fields: map[string]any{"interfaces": explanations},
 		columns: []column{
 			{name: "POD"}, {name: "INTERFACE"}, {name: "ORDER"}, {name: "POOL"},
 			{name: "FREE"}, {name: "ANSWER"}, {name: "NAMED BY"}, {name: "NODES"},
 		},
 	}
-	for _, i := range answers {
+	for _, i := range explanations {
 		nodes := "<any>"
 		if len(i.Nodes) > 0 {
 			nodes = abbreviateList(i.Nodes)
@@ -195,7 +197,9 @@ func poolReasonsAnswer(answers []why.Interface, pools why.Pools) answer {
 	return a
 }
 
-// describeUsablePool returns the text of the column ANSWER for a pool that is not refused.
+// describeUsablePool returns the column ANSWER of `kubectl holdfast why` for a pool that the interface may
+// use. The text names the interface's address from that pool, or else says whether the pool has addresses
+// left.
 func describeUsablePool(i *why.Interface, p *why.Pool, exhausted bool) string {
 	for _, has := range i.Has {
 		if has.Pool == p.Name {

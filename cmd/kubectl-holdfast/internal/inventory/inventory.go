@@ -1,6 +1,7 @@
-// Package inventory finds the holder of an address, and the owner that keeps the address. It is a pure
-// function of the records of a cluster. Records may be missing, because the operator may not read them or an
-// agent does not answer. The result then has gaps: the package never guesses.
+// Package inventory finds out which pod or host uses an address, and which owner, such as a StatefulSet,
+// keeps it from other pods. The package only evaluates records that the caller has read from a cluster.
+// Records may be missing, because the operator lacks a permission or an agent does not answer. The result
+// then has gaps: the package never guesses.
 package inventory
 
 import (
@@ -24,9 +25,9 @@ type State string
 const (
 	Assigned      State = "assigned" // A pod has the address.
 	Starting      State = "starting" // A pod is about to get the address.
-	Kept          State = "kept"     // No pod has the address, but its owner's next pod will get it.
-	CoolingDown   State = "resting"  // The address cools down before another pod may get it.
-	External      State = "outside"  // An external host uses the address.
+	Kept          State = "kept"     // The address awaits the next pod of a StatefulSet or virtual machine.
+	CoolingDown   State = "resting"  // The address was released, and may be reused only after a pause.
+	External      State = "outside"  // A host outside the cluster uses the address.
 	NodeInterface State = "node"     // An interface of a node has the address.
 	Held          State = "held"     // A node holds the address for its next pod.
 	Reserved      State = "reserved" // A SpiderReservedIP keeps the address from pods.
@@ -34,28 +35,29 @@ const (
 	Unknown       State = "unknown"  // The records about the address could not be read.
 )
 
-// Address describes the state and the holder of one address.
+// Address describes how one address is used, and by which pod, node or external host.
 type Address struct {
 	Address netip.Addr `json:"address"`
 	State   State      `json:"state"`
 	// Pools are the pools that offer the address.
 	Pools []string `json:"pools,omitempty"`
-	// Namespace and Pod name the pod that has the address or, during the cool-down, the pod that had it last.
+	// Namespace and Pod name the pod that has the address. During the cool-down, the pause before a released
+	// address is reused, they name the pod that had the address last.
 	Namespace string `json:"namespace,omitempty"`
 	Pod       string `json:"pod,omitempty"`
 	Interface string `json:"interface,omitempty"`
 	// Node is the node that leases the address.
 	Node string `json:"node,omitempty"`
-	// Since is when the state began.
+	// Since is when the address entered its current state.
 	Since time.Time `json:"since,omitzero"`
-	// Until is when the address's cool-down ends.
+	// Until is when the address's cool-down ends, which is the pause before another pod may get it.
 	Until time.Time `json:"until,omitzero"`
-	// Container is the sandbox that has the address.
+	// Container is the ID of the pod sandbox that has the address.
 	Container string `json:"container,omitempty"`
-	// KeptBy names the owner that keeps the address from other pods.
+	// KeptBy says in words what keeps the address from other pods, such as "StatefulSet shop/web, ordinal 0".
 	KeptBy string `json:"keptBy,omitempty"`
-	// Wanted is set if the owner keeps the address for its next pod, or if the readable records cannot rule
-	// that out.
+	// Wanted is set if an owner, such as a StatefulSet, keeps the address for its next pod. It is also set if
+	// the records that would rule this out could not be read.
 	Wanted bool `json:"wanted,omitempty"`
 	// Retained is set if a StatefulSet had asked to keep the address after a scale-down or deletion.
 	Retained bool `json:"retained,omitempty"`
@@ -65,7 +67,8 @@ type Address struct {
 type Pool struct {
 	Name      string
 	Addresses *netipx.IPSet
-	// Parts is the pool's spec.perNode. If it is set, only the addresses in the nodes' parts are offered.
+	// Parts is the pool's spec.perNode, which divides the pool into one part for each node. If Parts is set,
+	// the pool offers only the addresses inside those parts.
 	Parts *v2beta1.PerNode
 }
 
@@ -75,7 +78,8 @@ type Entry struct {
 	FreeAt time.Time `json:"freeAt"`
 }
 
-// Records are the records of a cluster, as far as they could be read.
+// Records holds the API objects and journals that describe a cluster's addresses, as far as they could be
+// read.
 type Records struct {
 	// Pools are the SpiderIPPools, and Reserved the SpiderReservedIPs.
 	Pools, Reserved []Pool
@@ -83,10 +87,11 @@ type Records struct {
 	Blocks map[netip.Prefix]lease.Block
 	// Journals holds, by node name, the journals of the agents that answered.
 	Journals map[string][]Entry
-	// Endpoints are the endpoints of pods and identities. Some may be missing.
+	// Endpoints are the SpiderEndpoints, which list the addresses of a pod or virtual machine. The slice may
+	// be incomplete.
 	Endpoints []lease.Endpoint
-	// Retained is the set of pods, by "namespace/name", that keep their addresses although no StatefulSet
-	// wants them.
+	// Retained is the set of pod names, as "namespace/name", whose addresses are kept although their
+	// StatefulSet was scaled down or deleted.
 	Retained map[string]bool
 	// Pods maps the UID of each existing pod to its "namespace/name". It is nil if pods could not be read.
 	Pods map[string]string
@@ -97,7 +102,7 @@ type Records struct {
 	StatefulSets map[string]identity.Window
 }
 
-// Describe returns the state and the holder of each address, in the order of the arguments.
+// Describe returns how each address is used and by whom, in the order of the arguments.
 func (r *Records) Describe(addrs ...netip.Addr) []Address {
 	v := newView(r)
 	answers := make([]Address, 0, len(addrs))
@@ -107,8 +112,9 @@ func (r *Records) Describe(addrs ...netip.Addr) []Address {
 	return answers
 }
 
-// describeAddress describes an address from the most informative record that exists. In order, these are the
-// lessee's journal, the pin in the block, a pod's endpoint or status, and the lease.
+// describeAddress describes an address from the most informative record that exists. It tries the journal of
+// the leasing node first, then the pin in the IPBlock, then a pod's SpiderEndpoint or status, and last the
+// lease.
 func (v *view) describeAddress(addr netip.Addr) Address {
 	a := Address{Address: addr, Pools: poolsOffering(v.Pools, addr), State: Unknown}
 	block := v.Blocks[lease.BlockOf(addr)]
@@ -136,17 +142,17 @@ func (v *view) describeAddress(addr netip.Addr) Address {
 	return a
 }
 
-func poolsOffering(pools []Pool, addr netip.Addr) (having []string) {
+func poolsOffering(pools []Pool, addr netip.Addr) (names []string) {
 	for _, p := range pools {
 		if p.Addresses.Contains(addr) && p.Parts.Offers(addr) {
-			having = append(having, p.Name)
+			names = append(names, p.Name)
 		}
 	}
-	return having
+	return names
 }
 
-// fillFromJournal describes the address from the lessee's journal, which decides which pod gets the address
-// next.
+// fillFromJournal fills in the address's description from the journal of the node that leases the address.
+// That journal decides which pod gets the address next.
 func (v *view) fillFromJournal(a *Address, e *Entry) {
 	a.Since, a.Namespace, a.Pod, a.Interface, a.Container = e.Since, e.Namespace, e.PodName(), e.Owner.Interface, e.Container
 	switch e.State {
@@ -183,7 +189,8 @@ func describeExternalHost(mac string) string {
 	return "the host with MAC address " + mac
 }
 
-// fillFromPin describes the address from its pin in the block, which outlives the pod.
+// fillFromPin fills in the address's description from its pin in the IPBlock. The pin names the address's
+// owner even after the pod is gone.
 func (v *view) fillFromPin(a *Address, h lease.Holder) {
 	a.Interface = h.Interface
 	switch h.Kind {
@@ -213,8 +220,9 @@ func (v *view) fillFromPin(a *Address, h lease.Holder) {
 	}
 }
 
-// findBearer returns the name of the pod that has the addresses of an identity.
-func (v *view) findBearer(h lease.Holder) (pod string, runs bool) {
+// findBearer returns the name of the pod that uses a pinned address, and whether that pod exists. For a
+// virtual machine, the pod's name differs from the name in the pin.
+func (v *view) findBearer(h lease.Holder) (pod string, exists bool) {
 	name := h.Key()
 	if h.EndsWithPod() {
 		return h.Name, v.podExists[name]
@@ -223,12 +231,12 @@ func (v *view) findBearer(h lease.Holder) (pod string, runs bool) {
 	if e == nil {
 		return h.Name, h.Kind == lease.HolderPodName && v.podExists[name]
 	}
-	bearer, runs := v.Pods[e.PodUID]
-	return strings.TrimPrefix(bearer, h.Namespace+"/"), runs
+	bearer, exists := v.Pods[e.PodUID]
+	return strings.TrimPrefix(bearer, h.Namespace+"/"), exists
 }
 
-// fillFromPod describes the address from a pod's endpoint or status, and reports whether either lists the
-// address.
+// fillFromPod fills in the address's description from a pod's SpiderEndpoint or status. It returns false if
+// no SpiderEndpoint and no pod status lists the address.
 func (v *view) fillFromPod(a *Address) bool {
 	evidence, ok := v.evidence.Holder(a.Address)
 	if !ok {
@@ -244,7 +252,8 @@ func (v *view) fillFromPod(a *Address) bool {
 	return true
 }
 
-// fillOwner sets the owner of a pod's address: the pod itself, or its StatefulSet or virtual machine.
+// fillOwner records what keeps a pod's address from other pods: the pod itself, its StatefulSet or its
+// virtual machine.
 func (v *view) fillOwner(a *Address, h lease.Holder) {
 	name := h.Key()
 	a.Wanted = h.OutlivesPod()

@@ -19,15 +19,16 @@ type Usage struct {
 	Uses []Use        `json:"uses"`
 }
 
-// Use is the number of addresses in one state. Held addresses are counted separately for each node.
+// Use counts the addresses of a pool that are in one state, such as free or assigned. Held addresses are
+// counted separately for each node.
 type Use struct {
 	State State  `json:"state"`
 	Node  string `json:"node,omitempty"`
 	Count int64  `json:"count"`
 }
 
-// Usage returns the usage of a pool, with up to count free addresses. Time and memory depend on the addresses
-// in use, and not on the size of the pool.
+// Usage counts a pool's addresses by state, and lists up to count free addresses. Its time and memory grow
+// with the number of addresses in use, and not with the size of the pool.
 func (r *Records) Usage(pool Pool, count int) Usage {
 	taken := r.Taken(pool.Addresses)
 	counts := map[Use]int64{}
@@ -65,7 +66,8 @@ func (r *Records) Usage(pool Pool, count int) Usage {
 	return usage
 }
 
-// Free returns the number of addresses of a pool that any node can lease.
+// Free returns how many of a pool's addresses are neither leased, pinned nor reserved, so that any node can
+// lease them.
 func (r *Records) Free(pool Pool) int64 {
 	free := r.withoutReserved(pool.Addresses)
 	taken := r.Taken(free)

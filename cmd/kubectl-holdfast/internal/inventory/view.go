@@ -8,15 +8,15 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// view is a Records with indexes for lookups.
+// view holds a cluster's address records, with indexes for lookups.
 type view struct {
 	*Records
 	entries map[journalKey]*Entry
 	// podExists is the set of existing pods, by "namespace/name".
 	podExists map[string]bool
-	// endpoints holds the endpoints by "namespace/name".
+	// endpoints holds the SpiderEndpoints by "namespace/name".
 	endpoints map[string]*lease.Endpoint
-	// evidence holds what endpoints and pod statuses say about which pod has each address.
+	// evidence maps each address to the pod that has it, according to SpiderEndpoints and pod statuses.
 	evidence *holder.Table
 }
 

@@ -33,8 +33,8 @@ const (
 	// together may take.
 	AgentTimeout  = 5 * time.Second
 	AgentsTimeout = 10 * time.Second
-	// maxConcurrentAgents limits how many agents are queried in parallel. The limit is high, because some
-	// agents may not answer until the timeout.
+	// maxConcurrentAgents limits how many agents are queried in parallel. The limit is high, because an agent
+	// that does not answer occupies a slot until the timeout.
 	maxConcurrentAgents = 200
 )
 

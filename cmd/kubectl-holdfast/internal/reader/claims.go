@@ -12,7 +12,8 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/why"
 )
 
-// loadPodResources reads the ResourceClaims and IPAMClaims of a pod. A failed read causes a note.
+// loadPodResources reads the ResourceClaims and IPAMClaims of a pod. A failed read only adds a warning for
+// the operator.
 func (l *loader) loadPodResources(ctx context.Context, pod *corev1.Pod) why.PodResources {
 	resources := why.PodResources{IPAMClaims: map[string]selection.IPAMClaim{}}
 	for _, ref := range pod.Spec.ResourceClaims {

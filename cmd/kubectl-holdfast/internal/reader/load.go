@@ -24,16 +24,18 @@ import (
 // maxConcurrentRequests limits the API requests that run in parallel.
 const maxConcurrentRequests = 32
 
-// Found holds the records that were read about a subject: an address, a pod, a pool or a node.
+// Found holds the records that were read about one address, or about the addresses of a pod, a pool or a
+// node.
 type Found struct {
 	inventory.Records
-	// Addresses are the addresses of the subject, in order.
+	// Addresses lists, in order, the address that was looked up, or the addresses of the pod, pool or node.
 	Addresses []netip.Addr
 	// Notes tell the operator which records are missing, and why.
 	Notes []string
 }
 
-// loader reads records into a Found. Its methods may be called from many goroutines.
+// loader collects the API objects and journals that describe some addresses. Its methods may be called from
+// many goroutines.
 type loader struct {
 	*Reader
 	mu    sync.Mutex
@@ -59,15 +61,15 @@ func runParallel(calls ...func() error) error {
 	return group.Wait()
 }
 
-// updateFound calls store with the result, while it holds the mutex.
+// updateFound locks the mutex and calls store, which may change the records that were read so far.
 func (l *loader) updateFound(store func(*Found)) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	store(&l.found)
 }
 
-// noteIfForbidden turns a Forbidden error into a note for the operator, and returns nil. It returns other
-// errors with an explanation.
+// noteIfForbidden records a Forbidden error as a warning for the operator. It then returns nil, so that the
+// command continues with the readable records. Any other error is returned with an explanation.
 func (l *loader) noteIfForbidden(what string, err error) error {
 	err = l.explainError(what, err)
 	if !isForbidden(err) {
@@ -142,7 +144,8 @@ func (l *loader) loadBlocksOf(ctx context.Context, addrs []netip.Addr) error {
 	return runParallel(calls...)
 }
 
-// storeBlock adds a block to the result. The zero block only records that IPBlocks are readable.
+// storeBlock adds an IPBlock to the records that were read. An empty lease.Block adds nothing, but still
+// records that the operator may read IPBlocks.
 func (l *loader) storeBlock(b lease.Block) {
 	l.updateFound(func(f *Found) {
 		if f.Blocks == nil {
@@ -172,7 +175,8 @@ func (l *loader) loadBlocks(ctx context.Context, selector string) error {
 	return nil
 }
 
-// loadJournals reads the journals of the nodes. An agent that does not answer causes a note, not an error.
+// loadJournals reads the journals of the nodes. An agent that does not answer causes a warning for the
+// operator, not an error.
 func (l *loader) loadJournals(ctx context.Context, nodes ...string) error {
 	nodes = slices.DeleteFunc(slices.Clone(nodes), func(node string) bool { return l.askedNodes[node] })
 	if len(nodes) == 0 {
@@ -220,7 +224,8 @@ func (l *loader) loadJournal(ctx context.Context, node string, agents map[string
 	})
 }
 
-// loadEndpoints reads the SpiderEndpoint with the name, or all in the namespace if the name is empty.
+// loadEndpoints reads the named SpiderEndpoint. If name is empty, it reads all SpiderEndpoints of the
+// namespace.
 func (l *loader) loadEndpoints(ctx context.Context, namespace, name string) error {
 	o := metav1.ListOptions{}
 	if name != "" {
@@ -230,7 +235,7 @@ func (l *loader) loadEndpoints(ctx context.Context, namespace, name string) erro
 	return l.storeEndpoints(list, err)
 }
 
-// loadEndpointsOnNode reads the endpoints of a node's pods.
+// loadEndpointsOnNode reads the SpiderEndpoints of a node's pods.
 func (l *loader) loadEndpointsOnNode(ctx context.Context, node string) error {
 	list, err := cluster.EndpointsOn(ctx, l.kinds, node, metav1.ListOptions{})
 	return l.storeEndpoints(list, err)
@@ -254,7 +259,8 @@ func (l *loader) storeEndpoints(list *v2beta1.SpiderEndpointList, err error) err
 	return nil
 }
 
-// loadPods reads the pods whose field has the value, or all pods of the namespace if field is empty.
+// loadPods reads the pods that match the field selector field=value. If field is empty, it reads all pods of
+// the namespace.
 func (l *loader) loadPods(ctx context.Context, namespace, field, value string) error {
 	o := metav1.ListOptions{}
 	if field != "" {
@@ -268,7 +274,8 @@ func (l *loader) loadPods(ctx context.Context, namespace, field, value string) e
 	return nil
 }
 
-// addPods adds pods, and the addresses in their status. An empty list still records that pods were read.
+// addPods records the pods and the addresses in their status. Even an empty list marks pods as read, which
+// distinguishes "no pods" from "pods could not be read".
 func (f *Found) addPods(pods []corev1.Pod) {
 	if f.Pods == nil {
 		f.Pods = map[string]string{}
@@ -281,7 +288,8 @@ func (f *Found) addPods(pods []corev1.Pod) {
 	}
 }
 
-// statusEvidence returns evidence for each address in a pod's status, or nil if the pod has no sandbox.
+// statusEvidence returns each address in a pod's status, with the pod and interface that have it. It returns
+// nil if the pod has no sandbox.
 func statusEvidence(pod *corev1.Pod) []holder.Evidence {
 	if p, ok := holder.PodOf(pod); ok && p.HasSandbox {
 		return holder.OfPod(&p)

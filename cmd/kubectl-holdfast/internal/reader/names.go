@@ -10,7 +10,7 @@ import (
 	"k8s.io/apimachinery/pkg/runtime"
 )
 
-// Kinds returns the kinds, out of "pod", "pool" and "node", that have an object with the name. A deleted pod
+// Kinds returns which of the kinds "pod", "pool" and "node" have an object with the given name. A deleted pod
 // counts too if addresses are kept for its name.
 func (r *Reader) Kinds(ctx context.Context, namespace, name string) (kinds []string, err error) {
 	byName := metav1.ListOptions{FieldSelector: "metadata.name=" + name}

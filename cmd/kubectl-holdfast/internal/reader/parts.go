@@ -15,7 +15,8 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/selection"
 )
 
-// Part is the share of a pool with spec.perNode that belongs to one node number.
+// Part is one node's share of a pool that spec.perNode divides among the nodes. A number in a label of the
+// node selects the share.
 type Part struct {
 	Pool      string   `json:"pool"`
 	Number    int      `json:"number"`
@@ -25,19 +26,19 @@ type Part struct {
 	Addresses []string `json:"addresses"`
 }
 
-// Parts returns the parts of the named pools or, without names, of all pools with spec.perNode. For each
-// pool, it returns the first count parts and every part that a node has. The messages in faults name the
-// nodes that have no part or share a part.
-func (r *Reader) Parts(ctx context.Context, names []string, count int) (parts []Part, faults []string, err error) {
+// Parts lists how pools with spec.perNode are divided into one part for each node. An empty poolNames selects
+// all such pools. For each pool, the result has every part that belongs to a node, and also the first count
+// parts. The messages in faults name the nodes that have no part or share a part.
+func (r *Reader) Parts(ctx context.Context, poolNames []string, count int) (parts []Part, faults []string, err error) {
 	pools, err := r.kinds.IPPools().List(ctx, metav1.ListOptions{})
 	if err != nil {
 		return nil, nil, r.explainError("SpiderIPPools", err)
 	}
 	perNodePools := slices.DeleteFunc(pools.Items, func(p v2beta1.SpiderIPPool) bool {
-		notNamed := len(names) > 0 && !slices.Contains(names, p.Name)
+		notNamed := len(poolNames) > 0 && !slices.Contains(poolNames, p.Name)
 		return p.Spec.PerNode == nil || notNamed
 	})
-	for _, name := range names {
+	for _, name := range poolNames {
 		if !slices.ContainsFunc(perNodePools, func(p v2beta1.SpiderIPPool) bool { return p.Name == name }) {
 			return nil, nil, &NotFoundError{"pool " + name + " with spec.perNode"}
 		}

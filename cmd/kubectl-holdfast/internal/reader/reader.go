@@ -20,7 +20,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 )
 
-// Reader reads one cluster. Make one with [New].
+// Reader reads the API objects and the agents' journals of one cluster. Make one with [New].
 type Reader struct {
 	config *rest.Config
 	api    *cluster.Client
@@ -28,8 +28,8 @@ type Reader struct {
 	kube   *kube.Clients
 	// metadata is the client for kinds that have no typed client here. It reads only object metadata.
 	metadata metadata.Interface
-	// timedOutAgents holds, by node name, the errors of agents that did not answer in time. Later snapshots
-	// do not wait for these agents again.
+	// timedOutAgents holds, by node name, the errors of agents that did not answer in time. An audit reads
+	// all journals several times, and waits only once for such an agent.
 	timedOutAgents sync.Map
 }
 

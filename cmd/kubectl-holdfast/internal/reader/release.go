@@ -43,8 +43,8 @@ func (r *Reader) Release(ctx context.Context, node string, addr netip.Addr, dryR
 	return result.Reason, nil
 }
 
-// DeleteEndpoint deletes the SpiderEndpoint that retains the addresses of a pod that no StatefulSet wants.
-// The controller then releases the addresses.
+// DeleteEndpoint deletes a pod's SpiderEndpoint, so that the controller releases the pod's addresses. It is
+// meant for addresses that were kept after the pod's StatefulSet was scaled down or deleted.
 func (r *Reader) DeleteEndpoint(ctx context.Context, namespace, pod string, dryRun bool) error {
 	o := metav1.DeleteOptions{}
 	if dryRun {

@@ -57,7 +57,7 @@ type reportWriter struct {
 	mu      sync.Mutex
 	add     func(name string, content []byte) error
 	missing []string
-	// writeErrors are the errors that add has returned.
+	// writeErrors are the errors from adding files to the bug report.
 	writeErrors []error
 }
 
@@ -81,7 +81,8 @@ func (w *reportWriter) writeJSON(name string, v any, err error) {
 	w.writeFile(name, text, err)
 }
 
-// listFuncs returns a function for each resource list in a report, by file name.
+// listFuncs returns a function for each kind of object in a bug report. The function lists all objects of
+// that kind, and its key is the name of their file.
 func (w *reportWriter) listFuncs(ctx context.Context) map[string]func() (runtime.Object, error) {
 	all := metav1.ListOptions{}
 	return map[string]func() (runtime.Object, error){
@@ -114,8 +115,8 @@ func (w *reportWriter) writeObjects(name string, list runtime.Object, err error)
 	w.writeJSON("objects/"+name+".json", items, err)
 }
 
-// redactObject returns an object without data that may be secret. Of pods and StatefulSets it copies only
-// fields that are known to be safe, and omits containers, commands and environment.
+// redactObject returns an object without data that may be secret. For a pod or StatefulSet, it copies only
+// the fields that are known to be safe. Containers, commands and environment variables are left out.
 func redactObject(o runtime.Object) any {
 	switch o := o.(type) {
 	case *corev1.Pod:

@@ -24,8 +24,9 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// Snapshot returns the records of the whole cluster. It takes the pods' addresses from their status, because
-// it cannot read network namespaces. The field Unseen lists the records that could not be read.
+// Snapshot reads the address records of the whole cluster for an audit. Pod addresses come from the pods'
+// status, because a kubectl plugin cannot read network namespaces. The result's field Unseen lists the
+// records that could not be read.
 func (r *Reader) Snapshot(ctx context.Context) audit.Snapshot {
 	s := &snapshotBuilder{Reader: r}
 	s.snapshot.Sticky = true
@@ -81,21 +82,22 @@ type snapshotBuilder struct {
 	sandboxes map[string][]audit.Namespace
 }
 
-// noteUnread records that a source could not be read.
-func (s *snapshotBuilder) noteUnread(list audit.Lists, err error) {
+// noteUnread records in the snapshot that a read has failed. The argument kind is the resource kind that
+// could not be listed, or 0 for any other read.
+func (s *snapshotBuilder) noteUnread(kind audit.Lists, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.snapshot.Missing |= list
+	s.snapshot.Missing |= kind
 	if text := err.Error(); !slices.Contains(s.snapshot.Unseen, text) {
 		s.snapshot.Unseen = append(s.snapshot.Unseen, text)
 	}
 }
 
-// addItems calls add for each item of a list. If err says that the list could not be read, it records that
-// instead.
-func addItems[T metav1.Object](s *snapshotBuilder, what string, of audit.Lists, list runtime.Object, err error, add func(T) error) {
-	if err != nil {
-		s.noteUnread(of, s.explainError(what, err))
+// addItems calls add for each object of a list from the API server. If listErr is not nil, it records in the
+// snapshot that the list could not be read.
+func addItems[T metav1.Object](s *snapshotBuilder, kindName string, kind audit.Lists, list runtime.Object, listErr error, add func(T) error) {
+	if listErr != nil {
+		s.noteUnread(kind, s.explainError(kindName, listErr))
 		return
 	}
 	s.mu.Lock()
@@ -103,7 +105,7 @@ func addItems[T metav1.Object](s *snapshotBuilder, what string, of audit.Lists, 
 	_ = meta.EachListItem(list, func(item runtime.Object) error { // The callback never returns an error.
 		if o, ok := item.(T); ok {
 			if err := add(o); err != nil {
-				s.snapshot.Unseen = append(s.snapshot.Unseen, fmt.Sprintf("%s of the %s is invalid: %v", o.GetName(), what, err))
+				s.snapshot.Unseen = append(s.snapshot.Unseen, fmt.Sprintf("%s of the %s is invalid: %v", o.GetName(), kindName, err))
 			}
 		}
 		return nil
@@ -133,7 +135,8 @@ func (s *snapshotBuilder) loadPods(ctx context.Context) {
 		}
 		ns := audit.Namespace{Namespace: pod.Namespace, Pod: pod.Name, PodUID: pod.UID, FromStatus: true}
 		for _, a := range statusEvidence(o) {
-			// The status has no prefix length, and the full length is always valid.
+			// A pod's status has no prefix lengths, so /32 or /128 is used. Prefix cannot fail for that
+			// length.
 			prefix, _ := a.Addr.Prefix(a.Addr.BitLen())
 			ns.Addresses = append(ns.Addresses, audit.InterfaceAddress{Interface: a.Holder.Interface, Prefix: prefix})
 		}
@@ -205,7 +208,8 @@ func (r *Reader) journalUnlessTimedOut(ctx context.Context, agent *corev1.Pod) (
 	return entries, err
 }
 
-// loadSettings reads the agents' settings for StatefulSets and endpoints.
+// loadSettings reads two settings of the agents: whether StatefulSet pods keep their addresses, and which
+// pods get SpiderEndpoints.
 func (s *snapshotBuilder) loadSettings(ctx context.Context) {
 	files, _, err := s.readConfigFiles(ctx)
 	if err != nil {

@@ -16,8 +16,8 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// Address returns the records of one address. If the operator may not read IPBlocks, it searches for the
-// address's pod only in namespace.
+// Address returns the records of one address. If the operator may not read IPBlocks, it searches the given
+// namespace for a pod with that address instead.
 func (r *Reader) Address(ctx context.Context, addr netip.Addr, namespace string) (*Found, error) {
 	l := newLoader(r, addr)
 	err := runParallel(
@@ -37,16 +37,18 @@ func (r *Reader) Address(ctx context.Context, addr netip.Addr, namespace string)
 	return &l.found, l.loadDetails(ctx, true)
 }
 
-// maxTargetedReads is the number of single requests above which listing the whole cluster is cheaper.
+// maxTargetedReads limits the requests for individual pods, SpiderEndpoints and StatefulSets. Above the
+// limit, listing these kinds in all namespaces is cheaper than the individual requests.
 const maxTargetedReads = 16
 
-// loadDetails reads the pods, endpoints and StatefulSets that hold the found addresses. If journals is set,
-// it first reads the journals of the addresses' lessees. The blocks must have been read before.
-func (l *loader) loadDetails(ctx context.Context, journals bool) error {
+// loadDetails reads the pods, SpiderEndpoints and StatefulSets that use or own the addresses in l.found. If
+// withJournals is set, it first reads the journals of the nodes that lease those addresses. The caller must
+// have loaded the IPBlocks.
+func (l *loader) loadDetails(ctx context.Context, withJournals bool) error {
 	if l.found.Blocks == nil && len(l.found.Endpoints) > 0 {
 		return l.loadStatefulSets(ctx, l.found.Endpoints[0].Namespace)
 	}
-	if journals {
+	if withJournals {
 		if err := l.loadJournals(ctx, l.found.lesseeNames()...); err != nil {
 			return err
 		}
@@ -77,23 +79,23 @@ func (f *Found) lesseeNames() []string {
 	return slices.Collect(maps.Keys(nodes))
 }
 
-// planReads adds to reads the requests that fetch the pod and the owner of an address. The map's keys remove
-// duplicate requests.
-func (l *loader) planReads(ctx context.Context, addr netip.Addr, reads map[string]func() error) {
+// planReads adds to the map requests the API calls that fetch an address's pod and owner. Each key describes
+// its call, so that a call is made only once even if several addresses need it.
+func (l *loader) planReads(ctx context.Context, addr netip.Addr, requests map[string]func() error) {
 	b := l.found.Blocks[lease.BlockOf(addr)]
 	node, leased := b.LesseeOf(addr)
 	journal, hasJournal := l.found.Journals[node.Name]
 	entry := slices.IndexFunc(journal, func(e inventory.Entry) bool { return e.Addr == addr })
 	pin, pinned := b.PinAt(addr)
 	owners := func(namespace string) {
-		reads["owners in "+namespace] = func() error { return l.loadStatefulSets(ctx, namespace) }
+		requests["owners in "+namespace] = func() error { return l.loadStatefulSets(ctx, namespace) }
 	}
 	h := pin.Holder()
 	switch {
 	case entry >= 0:
 		if e := journal[entry]; e.Sticky {
 			owners(e.Namespace)
-			reads["endpoint "+e.Namespace+"/"+e.Pod] = func() error { return l.loadEndpoints(ctx, e.Namespace, e.Pod) }
+			requests["endpoint "+e.Namespace+"/"+e.Pod] = func() error { return l.loadEndpoints(ctx, e.Namespace, e.Pod) }
 		}
 	case pinned && !h.EndsWithLease():
 		field := "metadata.name"
@@ -103,11 +105,11 @@ func (l *loader) planReads(ctx context.Context, addr netip.Addr, reads map[strin
 				field = "" // A virtual machine's pods are not named like the machine.
 			}
 		}
-		reads["endpoint "+h.Key()] = func() error { return l.loadEndpoints(ctx, h.Namespace, h.Name) }
-		reads["pod "+h.Key()] = func() error { return l.loadPods(ctx, h.Namespace, field, h.Name) }
+		requests["endpoint "+h.Key()] = func() error { return l.loadEndpoints(ctx, h.Namespace, h.Name) }
+		requests["pod "+h.Key()] = func() error { return l.loadPods(ctx, h.Namespace, field, h.Name) }
 	case leased && !hasJournal:
-		reads["endpoints on "+node.Name] = func() error { return l.loadEndpointsOnNode(ctx, node.Name) }
-		reads["pods on "+node.Name] = func() error { return l.loadPods(ctx, metav1.NamespaceAll, "spec.nodeName", node.Name) }
+		requests["endpoints on "+node.Name] = func() error { return l.loadEndpointsOnNode(ctx, node.Name) }
+		requests["pods on "+node.Name] = func() error { return l.loadPods(ctx, metav1.NamespaceAll, "spec.nodeName", node.Name) }
 	}
 }
 
@@ -155,8 +157,8 @@ func (r *Reader) Pod(ctx context.Context, namespace, name string) (*Found, error
 	return &l.found, l.loadDetails(ctx, true)
 }
 
-// loadMachineEndpoints reads the endpoints of the virtual machines that the pods run. Such an endpoint is
-// named after the machine, not after the pod.
+// loadMachineEndpoints reads the SpiderEndpoints of the virtual machines that the pods run. Such a
+// SpiderEndpoint is named after the virtual machine, not after the pod.
 func (l *loader) loadMachineEndpoints(ctx context.Context, pods []corev1.Pod) error {
 	for i := range pods {
 		if machine, ok := identity.MachineOf(&pods[i]); ok {
@@ -168,8 +170,8 @@ func (l *loader) loadMachineEndpoints(ctx context.Context, pods []corev1.Pod) er
 	return nil
 }
 
-// collectAddresses collects the addresses of pods from endpoints, from the journals of their nodes and from
-// the pods' status.
+// collectAddresses adds the pods' addresses to l.found.Addresses. It takes them from SpiderEndpoints, from
+// the journals of the pods' nodes and from the pods' status.
 func (l *loader) collectAddresses(pods []corev1.Pod) {
 	add := func(addr netip.Addr) {
 		if !slices.Contains(l.found.Addresses, addr) {
@@ -230,9 +232,10 @@ func (r *Reader) Node(ctx context.Context, name string) (*Found, error) {
 	return &l.found, l.loadDetails(ctx, true)
 }
 
-// Pool returns a pool, and the records of its leased or pinned addresses. If journals is false, addresses in
-// cool-down are reported as held.
-func (r *Reader) Pool(ctx context.Context, name string, journals bool) (*Found, inventory.Pool, error) {
+// Pool returns the records of a pool's leased or pinned addresses, and the pool itself. Only a journal shows
+// that a released address is not reusable yet. Unless withJournals is set, such an address is therefore
+// reported as held by its node.
+func (r *Reader) Pool(ctx context.Context, name string, withJournals bool) (*Found, inventory.Pool, error) {
 	l := newLoader(r)
 	stored, err := r.kinds.IPPools().Get(ctx, name, metav1.GetOptions{})
 	if err != nil {
@@ -259,5 +262,5 @@ func (r *Reader) Pool(ctx context.Context, name string, journals bool) (*Found, 
 		l.addNote(fmt.Errorf("pool %s is being deleted: no pod gets an address of it", name))
 	}
 	l.found.Addresses = l.found.Taken(pool.Addresses)
-	return &l.found, pool, l.loadDetails(ctx, journals)
+	return &l.found, pool, l.loadDetails(ctx, withJournals)
 }

@@ -25,8 +25,8 @@ func (r *Reader) GetPod(ctx context.Context, namespace, name string) (*corev1.Po
 	return pod, r.explainError(fmt.Sprintf("pod %s in namespace %s", name, namespace), err)
 }
 
-// Why reads the objects that decide which pools the pods may use. It also returns notes about objects that
-// could not be read.
+// Why reads the objects that decide which pools the pods may use. The second result has a warning for each
+// object that could not be read.
 func (r *Reader) Why(ctx context.Context, pods []*corev1.Pod) (*why.Cluster, []string, error) {
 	c := &why.Cluster{
 		Pools: why.Pools{}, Free: map[string]int64{}, Resources: map[*corev1.Pod]why.PodResources{},
@@ -119,7 +119,8 @@ func (r *Reader) readConfigFiles(ctx context.Context) (files map[string]string, 
 	return files, namespace, nil
 }
 
-// loadNamespaces reads the metadata of the pods' namespaces, which may name pools.
+// loadNamespaces reads the metadata of the pods' namespaces, because a namespace's annotations may name
+// pools.
 func (l *loader) loadNamespaces(ctx context.Context, c *why.Cluster, pods []*corev1.Pod) error {
 	for _, pod := range pods {
 		if c.Namespaces[pod.Namespace] != nil {
@@ -179,8 +180,9 @@ func (l *loader) loadNetworks(ctx context.Context, c *why.Cluster, pods []*corev
 	return nil
 }
 
-// Holders returns, for each static address that the interface requests, the other pod, owner or external host
-// that has it.
+// Holders finds out which of the static addresses that an interface requests are already taken. The result
+// maps each taken address to a description of its user: another pod, an owner such as a StatefulSet, or an
+// external host.
 func (r *Reader) Holders(ctx context.Context, iface *why.Interface) (map[netip.Addr]string, error) {
 	holders := map[netip.Addr]string{}
 	if iface.Error != "" || len(iface.Has) > 0 {
@@ -202,9 +204,9 @@ func (r *Reader) Holders(ctx context.Context, iface *why.Interface) (map[netip.A
 	return holders, nil
 }
 
-// AddCurrentAddresses adds to answers the addresses that the pod's interfaces have, or that are kept for the
-// pod's name.
-func (r *Reader) AddCurrentAddresses(ctx context.Context, pod *corev1.Pod, answers []why.Interface) error {
+// AddCurrentAddresses adds the pod's current addresses to the explanations of its interfaces. Addresses that
+// are kept for the pod's name count as current too.
+func (r *Reader) AddCurrentAddresses(ctx context.Context, pod *corev1.Pod, explanations []why.Interface) error {
 	l := newLoader(r)
 	err := runParallel(
 		func() error { return l.loadEndpoints(ctx, pod.Namespace, pod.Name) },
@@ -215,9 +217,9 @@ func (r *Reader) AddCurrentAddresses(ctx context.Context, pod *corev1.Pod, answe
 		return err
 	}
 	add := func(a lease.EndpointAddress, pool string, kept bool) {
-		for i := range answers {
-			if answers[i].Name == a.Interface && answers[i].Pod == pod.Name {
-				answers[i].Add(a.Addr, pool, kept)
+		for i := range explanations {
+			if explanations[i].Name == a.Interface && explanations[i].Pod == pod.Name {
+				explanations[i].Add(a.Addr, pool, kept)
 			}
 		}
 	}
