@@ -27,8 +27,8 @@ type Clients struct {
 	spiderpool, holdfast typed.Group
 }
 
-// NewClients returns clients for the API server of config. They share
-// httpClient, see [typed.NewGroup].
+// NewClients returns clients for the API server that config describes. All clients share httpClient (see
+// [typed.NewGroup]).
 func NewClients(config *rest.Config, httpClient *http.Client) (*Clients, error) {
 	spiderpool, err := typed.NewGroup(config, httpClient, v2beta1.GroupVersion(), v2beta1.AddToScheme)
 	if err != nil {
@@ -54,8 +54,8 @@ func (c *Clients) IPPools() *IPPools {
 	return typed.Kind[v2beta1.SpiderIPPool, v2beta1.SpiderIPPoolList](c.spiderpool, "spiderippools", "")
 }
 
-// Endpoints returns the client for SpiderEndpoint in a namespace, or in all
-// if it is empty.
+// Endpoints returns the client for the SpiderEndpoints of a namespace. An empty namespace selects all
+// namespaces.
 func (c *Clients) Endpoints(namespace string) *Endpoints {
 	return typed.Kind[v2beta1.SpiderEndpoint, v2beta1.SpiderEndpointList](c.spiderpool, "spiderendpoints", namespace)
 }
@@ -65,8 +65,8 @@ func (c *Clients) ReservedIPs() *ReservedIPs {
 	return typed.Kind[v2beta1.SpiderReservedIP, v2beta1.SpiderReservedIPList](c.spiderpool, "spiderreservedips", "")
 }
 
-// MultusConfigs returns the client for SpiderMultusConfig in a namespace, or
-// in all if it is empty.
+// MultusConfigs returns the client for the SpiderMultusConfigs of a namespace. An empty namespace selects all
+// namespaces.
 func (c *Clients) MultusConfigs(namespace string) *MultusConfigs {
 	return typed.Kind[v2beta1.SpiderMultusConfig, v2beta1.SpiderMultusConfigList](c.spiderpool, "spidermultusconfigs", namespace)
 }

@@ -61,10 +61,9 @@ type (
 	}
 )
 
-// Kind returns the client for a resource of the group, such as "pods", with
-// every verb except apply. An empty namespace means all, or a resource without
-// namespaces. The client uses protobuf if the kind supports it, which custom
-// resources do not.
+// Kind returns the client for a resource of the API group, such as "pods". The client supports every verb
+// except apply. Pass an empty namespace for all namespaces, or for a cluster-scoped resource. The client uses
+// protobuf if the kind supports it. Custom resources do not.
 func Kind[T, L any, PT object[T], PL list[L]](g Group, resource, namespace string) *gentype.ClientWithList[PT, PL] {
 	var options []gentype.Option[PT]
 	if _, ok := any(PT(new(T))).(runtime.ProtobufMarshaller); ok {

@@ -38,7 +38,7 @@ func OpenDirectory(path string) (*Directory, error) {
 }
 
 // Restore rewrites each of Holdfast's .conflist files that is missing or was changed, and returns their
-// names. It does not restore a file that Cilium keeps moving away: [Directory.Moved] reports that.
+// names. It skips a file that Cilium keeps disabling by renaming it: [Directory.Moved] reports that.
 func (d *Directory) Restore() (restored []string, err error) {
 	for _, path := range slices.Sorted(maps.Keys(d.conflists)) {
 		if _, missing := os.Stat(path); missing != nil && MovedAway(path) {
@@ -52,8 +52,8 @@ func (d *Directory) Restore() (restored []string, err error) {
 	return restored, err
 }
 
-// Moved returns a warning for the administrator if Cilium is moving away a configuration of Holdfast or of
-// its Multus. Otherwise it returns "".
+// Moved returns a warning for the administrator if Cilium has recently disabled the CNI configuration file of
+// Holdfast or Multus by renaming it. Otherwise it returns "".
 func (d *Directory) Moved() string {
 	moved, _ := filepath.Glob(filepath.Join(d.path, "00-multus.conf*"+movedSuffix))
 	for path := range d.conflists {

@@ -16,12 +16,12 @@ import (
 const (
 	// confFileMode is the permission of a configuration file. Only the runtime needs to read it.
 	confFileMode = 0o600
-	// ownPluginsKey is the key of a conflist that names the plugin types that Holdfast has put there.
-	// Runtimes ignore it.
+	// ownPluginsKey is a JSON key in a conflist. Its value lists the types of the plugins that Holdfast has
+	// put in the conflist. Container runtimes ignore the key.
 	ownPluginsKey = "holdfast.dev/plugins"
 	// movedSuffix is the suffix with which Cilium renames the configuration files of other programs.
 	movedSuffix = ".cilium_bak"
-	// movedAwayWindow is how long after Cilium has renamed a file MovedAway still reports it.
+	// movedAwayWindow is how long Cilium's renaming of a configuration file counts as recent.
 	movedAwayWindow = 2 * time.Minute
 )
 

@@ -1,6 +1,7 @@
-// Package cniconf maintains Holdfast's network configuration in a node's CNI configuration directory, of
-// which the container runtime uses the first file. Other programs write there too: a service mesh adds its
-// plugin to the first conflist, and a second network provider may move all files but its own out of the way.
+// Package cniconf maintains Holdfast's network configuration in a node's CNI configuration directory. The
+// container runtime uses the first file in that directory. Other programs write there too: a service mesh
+// adds its plugin to the first conflist, and a second network provider may disable all files but its own by
+// renaming them.
 package cniconf
 
 import (
@@ -13,34 +14,34 @@ import (
 	"slices"
 )
 
-// Merge returns the content that a configuration file should have: Holdfast's configuration our, followed by
-// the plugins that other programs have added to found, the file's current content. If found is already
-// equivalent, Merge returns it byte for byte, because Linkerd's installer treats any change as a new file and
+// Merge returns the content that a CNI configuration file should have: Holdfast's desired configuration,
+// followed by the plugins that other programs have added to the file's current content. If current is already
+// equivalent, it is returned byte for byte, because Linkerd's installer treats any change as a new file and
 // rewrites it.
 //
-// The function ours reports whether a plugin type in found is Holdfast's. The result list is true if the
-// content is a conflist, which it is if our is a conflist or if other programs have added plugins.
-func Merge(our, found []byte, ours func(plugin string) bool) (content []byte, list bool, err error) {
-	want, err := Decode(our)
+// isHoldfastPlugin reports whether a plugin type in current is Holdfast's. The content is a conflist, and
+// isConfList is true, if desired is a conflist or if other programs have added plugins.
+func Merge(desired, current []byte, isHoldfastPlugin func(plugin string) bool) (content []byte, isConfList bool, err error) {
+	want, err := Decode(desired)
 	if err != nil {
 		return nil, false, err
 	}
-	_, list = want["plugins"]
-	existing, err := Decode(found)
+	_, isConfList = want["plugins"]
+	existing, err := Decode(current)
 	if err != nil {
-		return our, list, nil // The file is missing, or the runtime cannot read it either.
+		return desired, isConfList, nil // The file is missing, or the runtime cannot read it either.
 	}
-	own, others := splitByOwner(pluginsOf(existing), ours)
+	own, others := splitByOwner(pluginsOf(existing), isHoldfastPlugin)
 	if len(others) == 0 {
 		if reflect.DeepEqual(want, existing) {
-			return found, list, nil
+			return current, isConfList, nil
 		}
-		return our, list, nil
+		return desired, isConfList, nil
 	}
 	wanted := withoutNetworkKeys(pluginsOf(want))
-	sameNetwork := !list || reflect.DeepEqual(networkKeys(want), networkKeys(existing))
+	sameNetwork := !isConfList || reflect.DeepEqual(networkKeys(want), networkKeys(existing))
 	if reflect.DeepEqual(withoutNetworkKeys(own), wanted) && sameNetwork {
-		return found, true, nil
+		return current, true, nil
 	}
 	merged := networkKeys(want)
 	merged["plugins"] = slices.Concat(wanted, others)
@@ -48,8 +49,8 @@ func Merge(our, found []byte, ours func(plugin string) bool) (content []byte, li
 	return content, true, err
 }
 
-// pluginsOf returns the plugins of a conflist. A configuration that is not a conflist is its own single
-// plugin.
+// pluginsOf returns the plugins of a conflist. For the configuration of a single plugin, it returns that
+// configuration as the only element.
 func pluginsOf(conf map[string]any) []any {
 	if all, list := conf["plugins"].([]any); list {
 		return all
@@ -58,31 +59,31 @@ func pluginsOf(conf map[string]any) []any {
 }
 
 // HasOthers reports whether a configuration has plugins that are not Holdfast's.
-func HasOthers(conf []byte, ours func(plugin string) bool) bool {
+func HasOthers(conf []byte, isHoldfastPlugin func(plugin string) bool) bool {
 	existing, err := Decode(conf)
 	if err != nil {
 		return false
 	}
-	_, others := splitByOwner(pluginsOf(existing), ours)
+	_, others := splitByOwner(pluginsOf(existing), isHoldfastPlugin)
 	return len(others) > 0
 }
 
-func splitByOwner(all []any, ours func(plugin string) bool) (own, others []any) {
-	for _, p := range all {
+func splitByOwner(plugins []any, isHoldfastPlugin func(plugin string) bool) (holdfast, thirdParty []any) {
+	for _, p := range plugins {
 		plugin, _ := p.(map[string]any)
-		if name, _ := plugin["type"].(string); ours(name) {
-			own = append(own, p)
+		if name, _ := plugin["type"].(string); isHoldfastPlugin(name) {
+			holdfast = append(holdfast, p)
 		} else {
-			others = append(others, p)
+			thirdParty = append(thirdParty, p)
 		}
 	}
-	return own, others
+	return holdfast, thirdParty
 }
 
 // withoutNetworkKeys returns copies of the plugins without "name" and "cniVersion", which belong to the
 // network. A service mesh that converts a single plugin to a conflist may leave these keys in the plugin.
-func withoutNetworkKeys(all []any) (stripped []any) {
-	for _, p := range all {
+func withoutNetworkKeys(plugins []any) (stripped []any) {
+	for _, p := range plugins {
 		settings, _ := p.(map[string]any)
 		settings = maps.Clone(settings)
 		delete(settings, "name")

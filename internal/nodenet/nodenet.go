@@ -17,7 +17,8 @@ import (
 	"github.com/holdfast-ipam/holdfast/cni"
 )
 
-// Change is an update of the desired state. A nil field leaves its part of the state unchanged.
+// Change is an update of the desired state of a node's network, which the agent sends to the node-network
+// container. A nil field leaves its part of the state unchanged.
 type Change struct {
 	// Cluster holds the cluster-wide settings to apply to running pods.
 	Cluster *cni.Coordination `json:"cluster,omitempty"`
@@ -33,11 +34,13 @@ type Change struct {
 	Remove []netip.Prefix `json:"remove,omitempty"`
 }
 
-// Pod is the sandbox of a pod on this node. The container needs it to restore lost routes to a legacy pod,
-// whose ADDs saved no requests.
+// Pod is the sandbox of a pod on this node. The node-network container normally restores a pod's lost routes
+// from the request that the pod's CNI ADD has saved on disk. Pod serves that purpose for older pods, whose
+// ADDs saved no requests.
 type Pod struct {
 	Container string `json:"container"`
-	// Netns is the name of the sandbox's network namespace in the runtime's directory, or empty.
+	// Netns is the file name of the sandbox's network namespace in the container runtime's netns directory,
+	// or empty.
 	Netns string       `json:"netns,omitempty"`
 	Addrs []netip.Addr `json:"addrs"`
 }
@@ -53,10 +56,10 @@ type Route struct {
 type Report struct {
 	// Problems holds an error message for each current failure.
 	Problems []string `json:"problems,omitempty"`
-	// Apart lists the nodes that are not on a link of this node. Routes to their pods lead to the gateway
-	// instead.
+	// Apart lists the addresses of the nodes that share no L2 segment with this node. Routes to their pods
+	// lead to this node's gateway instead of to those nodes.
 	Apart []netip.Addr `json:"apart,omitempty"`
-	// Taken maps the destination of each conflicting route of another program to a description of that route.
-	// These routes stay in place, so packets do not go where the agent wants them.
+	// Taken describes, by destination, the routes of other programs that conflict with routes that the agent
+	// has asked for. The conflicting routes stay in place, so packets do not go where the agent wants them.
 	Taken map[netip.Prefix]string `json:"taken,omitempty"`
 }

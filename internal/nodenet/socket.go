@@ -16,7 +16,7 @@ import (
 // sendTimeout limits how long writing one message to the socket may take.
 const sendTimeout = 5 * time.Second
 
-// Client is the agent's end of a connection.
+// Client is the agent's end of a connection to the node-network container.
 type Client struct {
 	conn    *net.UnixConn
 	reports *json.Decoder
@@ -35,7 +35,8 @@ func Dial(ctx context.Context, path string) (*Client, error) {
 	return &Client{conn, json.NewDecoder(conn)}, nil
 }
 
-// Send sends a change and waits for the container's report. After an error, the connection is unusable.
+// Send sends a change to the node-network container and waits for its report. After an error, the connection
+// is unusable.
 func (c *Client) Send(ctx context.Context, change Change) (report Report, err error) {
 	defer context.AfterFunc(ctx, func() { c.conn.Close() })()
 	if err = writeJSON(c.conn, change); err == nil {
@@ -47,7 +48,7 @@ func (c *Client) Send(ctx context.Context, change Change) (report Report, err er
 	return report, nil
 }
 
-// Close ends the connection. The network stays as it is.
+// Close ends the connection. The node's network keeps the state that was last sent.
 func (c *Client) Close() { _ = c.conn.Close() }
 
 // Serve listens on the unix socket at path and passes each change to apply, until ctx ends. It serves one

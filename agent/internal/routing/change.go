@@ -7,17 +7,17 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/nodenet"
 )
 
-// diffRoutes returns the routes to put and to remove in order to get from was to is. The order ensures that
-// every packet follows either its old or its new route at each step: a more specific route is added before
-// the route that covers it changes, and removed only afterwards.
-func diffRoutes(was, is []nodenet.Route) (put []nodenet.Route, remove []netip.Prefix) {
-	for _, r := range is {
-		if !slices.Contains(was, r) {
+// diffRoutes returns the routes to put and to remove in order to get from before to after. The order ensures
+// that every packet follows either its old or its new route at each step: a more specific route is added
+// before the route that covers it changes, and removed only afterwards.
+func diffRoutes(before, after []nodenet.Route) (put []nodenet.Route, remove []netip.Prefix) {
+	for _, r := range after {
+		if !slices.Contains(before, r) {
 			put = append(put, r)
 		}
 	}
-	for _, r := range was {
-		if !slices.ContainsFunc(is, func(other nodenet.Route) bool { return other.Destination == r.Destination }) {
+	for _, r := range before {
+		if !slices.ContainsFunc(after, func(other nodenet.Route) bool { return other.Destination == r.Destination }) {
 			remove = append(remove, r.Destination)
 		}
 	}

@@ -7,21 +7,23 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// leaseRoute routes a prefix inside a block to the node of one lease.
+// leaseRoute is a route from a prefix inside an IPBlock to the node that has the block's lease with the index
+// leaseIndex.
 type leaseRoute struct {
 	prefix     netip.Prefix
 	leaseIndex int
 }
 
-// hopSet is a bit set of possible next hops: bit n stands for the block's lease n, and bit noRoute for no
-// route.
+// hopSet is a bit set of the possible next hops for addresses of an IPBlock. Bit n stands for the node that
+// has the block's lease n. Bit noRoute stands for having no route.
 type hopSet uint32
 
 const (
-	// noRoute is the hop of addresses that must have no route. It cannot collide with the index of a lease,
-	// because a block has at most 16 leases.
+	// noRoute is the bit index that stands for "no route" in a hopSet. The lower bits stand for an IPBlock's
+	// leases, of which there are at most 16.
 	noRoute = lease.Size
-	// anyHop contains every hop. An unused address may be routed to any node, or not at all.
+	// anyHop is the set of all next hops. It applies to an address that no node leases, which may be routed
+	// to any node or not at all.
 	anyHop hopSet = 1<<(noRoute+1) - 1
 )
 
@@ -30,7 +32,8 @@ const (
 // block, and the halves of range r are 2r and 2r+1.
 type hopTree [2 * lease.Size]hopSet
 
-// newHopTree builds the tree of a block. Addresses outside of routed must not be covered by any route.
+// newHopTree computes the best next hops for every address range of an IPBlock. The set routed holds the
+// addresses that a route may cover.
 func newHopTree(routed lease.Set, leases []routedLease) *hopTree {
 	t := new(hopTree)
 	for o := range lease.Size {
@@ -50,8 +53,9 @@ func newHopTree(routed lease.Set, leases []routedLease) *hopTree {
 	return t
 }
 
-// mergeHops returns the hops of a range from the hops of its halves. A route cannot be cancelled for a part
-// of its prefix, so a range gets no route if any of its addresses must have none.
+// mergeHops returns the best next hops of an address range, given the next hops x and y of its two halves. A
+// route cannot be cancelled for a part of its prefix, so a range gets no route if any of its addresses must
+// have none.
 func mergeHops(x, y hopSet) hopSet {
 	switch {
 	case x == 1<<noRoute || y == 1<<noRoute:
@@ -62,11 +66,11 @@ func mergeHops(x, y hopSet) hopSet {
 	return x | y
 }
 
-// minimalRoutes returns the fewest routes that lead each leased address in routed to its lessee, the shorter
-// prefixes first. The routes cover no address outside of routed.
+// minimalRoutes returns the fewest routes that lead each leased address of the set routed to the node that
+// leases it. Shorter prefixes come first. The routes cover no address outside of that set.
 func minimalRoutes(block netip.Prefix, routed lease.Set, leases []routedLease) []leaseRoute {
 	t := newHopTree(routed, leases)
-	// via[r] is the hop that range r inherits from the routes that enclose it.
+	// via[r] is the next hop that address range r inherits from the routes that enclose it.
 	via := [2 * lease.Size]int{1: noRoute}
 	var routes []leaseRoute
 	for r := 1; r < len(t); r++ {
@@ -85,19 +89,19 @@ func minimalRoutes(block netip.Prefix, routed lease.Set, leases []routedLease) [
 	return routes
 }
 
-// largestLease returns the index of the lease among candidates that has the most addresses in within. The
-// first lease wins a tie.
-func largestLease(candidates hopSet, leases []routedLease, within lease.Set) (most int) {
-	most = -1
+// largestLease returns the index of the lease that contains the most addresses of the set within. Only leases
+// whose bit is set in candidates are considered. The first lease wins a tie.
+func largestLease(candidates hopSet, leases []routedLease, within lease.Set) (index int) {
+	index = -1
 	for i, s := range leases {
 		if candidates&(1<<i) == 0 {
 			continue
 		}
-		if most < 0 || (s.addrs&within).Len() > (leases[most].addrs&within).Len() {
-			most = i
+		if index < 0 || (s.addrs&within).Len() > (leases[index].addrs&within).Len() {
+			index = i
 		}
 	}
-	return most
+	return index
 }
 
 // addrAt returns the address at an offset of a block.

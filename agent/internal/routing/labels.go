@@ -25,23 +25,26 @@ const (
 	// has changed. labelRetryDelay is the delay after a failed write.
 	labelResyncPeriod = time.Minute
 	labelRetryDelay   = time.Second
-	// routedPlugin is the main CNI plugin of the routed network.
+	// routedPlugin is the main CNI plugin of the routed network, whose pods are reached through their nodes.
 	routedPlugin = "ptp"
 )
 
-// addressUsage decides which addresses of this node are routed: the addresses of pods on the routed network,
-// and the free addresses of routed pools ([v1alpha1.RoutedAnnotation]), so that a pod's route already exists
-// when it starts. A free address of a pool without the annotation keeps its current state.
+// addressUsage decides which addresses of this node get routes on other nodes. A pod's address gets routes if
+// the pod is on the routed network, whose pods are reached through their nodes. A free address gets routes if
+// its pool is annotated as routed ([v1alpha1.RoutedAnnotation]), so that the routes already exist when a pod
+// starts. For a free address of a pool without the annotation, the previous decision stands.
 type addressUsage struct {
-	// onRoutedNetwork records for each address whether its current or last pod is on the routed network.
+	// onRoutedNetwork records for each address whether its current or last pod is on the routed network,
+	// whose pods are reached through their nodes.
 	onRoutedNetwork map[netip.Addr]bool
 	// poolAddrs[true] holds the addresses of the pools annotated as routed, and poolAddrs[false] the
 	// addresses of the pools annotated as not routed.
 	poolAddrs map[bool]*netipx.IPSet
 }
 
-// newAddressUsage builds an addressUsage from the journal's entries and the pools. shared lists each routed
-// pool that pods of another network also use, with the name of one such pod.
+// newAddressUsage builds an addressUsage from the journal's entries and the pools. network is the name of the
+// network whose pods get routes. The result shared lists each pool that is annotated as routed although a pod
+// of another network uses it, with the name of one such pod.
 func newAddressUsage(
 	entries []lease.Entry, network string, pools []*v2beta1.SpiderIPPool,
 	ranges func(*v2beta1.SpiderIPPool) (*netipx.IPSet, error),
@@ -79,10 +82,11 @@ func newAddressUsage(
 	return u, shared, nil
 }
 
-// routedAddresses returns the routed addresses of a block, starting from the previous set was. The node
-// decides for the addresses that it leases and, in advance, for addresses without a lessee.
-func (u *addressUsage) routedAddresses(b *lease.Block, nodeUID string, was lease.Set) lease.Set {
-	is := was
+// routedAddresses returns the addresses of a block that get routes on other nodes. This node decides for the
+// addresses that it leases and, in advance, for addresses that no node leases. Addresses that other nodes
+// lease stay as they are in previous.
+func (u *addressUsage) routedAddresses(b *lease.Block, nodeUID string, previous lease.Set) lease.Set {
+	is := previous
 	for o := range (^(b.Leased() &^ b.LeasedTo(nodeUID))).Offsets() {
 		addr := b.Addr(o)
 		routed, used := u.onRoutedNetwork[addr]
@@ -96,18 +100,18 @@ func (u *addressUsage) routedAddresses(b *lease.Block, nodeUID string, was lease
 	return is
 }
 
-// routedAddresses returns the addresses to label as routed when this agent writes a block. was is the
-// previous set, which stays until the journal has been read.
-func (n *Network) routedAddresses(b *lease.Block, was lease.Set) lease.Set {
+// routedAddresses returns the addresses that this agent labels as needing routes when it writes a block.
+// Until the journal has been read, it returns previous, the addresses that were labelled before.
+func (n *Network) routedAddresses(b *lease.Block, previous lease.Set) lease.Set {
 	if u := n.usage.Load(); u != nil {
-		return u.routedAddresses(b, n.Node.UID, was)
+		return u.routedAddresses(b, n.Node.UID, previous)
 	}
-	return was
+	return previous
 }
 
-// nextHop returns this node's InternalIP in the block's IP family. own reports whether nodeUID is this node;
-// the address is meaningless otherwise.
-func (n *Network) nextHop(block netip.Prefix, nodeUID string) (via netip.Addr, own bool) {
+// nextHop returns this node's InternalIP in the block's IP family, which other nodes use as next hop to this
+// node's pods. The address is meaningful only if nodeUID identifies this node, which isThisNode reports.
+func (n *Network) nextHop(block netip.Prefix, nodeUID string) (via netip.Addr, isThisNode bool) {
 	return internalAddress(n.cachedNode(), block.Addr().Is4()), nodeUID == n.Node.UID
 }
 
@@ -117,9 +121,10 @@ func (n *Network) cachedNode() *corev1.Node {
 	return node
 }
 
-// KeepLabels reconciles the routing labels of this node's blocks until ctx ends. Call it once the lessee has
-// loaded its blocks. Each claim writes the labels too, so a separate write is needed only for a pod whose
-// pool lacks [v1alpha1.RoutedAnnotation] or is used by several networks.
+// KeepLabels maintains the IPBlock labels that list which addresses of this node need routes, until ctx ends.
+// Call it once the agent has loaded its blocks. The labels are also written whenever the node leases
+// addresses. A separate write is therefore needed only for a pod whose pool lacks [v1alpha1.RoutedAnnotation]
+// or is used by several networks.
 func (n *Network) KeepLabels(ctx context.Context) error {
 	if n.Routed == "" {
 		return nil
@@ -142,8 +147,9 @@ func (n *Network) KeepLabels(ctx context.Context) error {
 	}
 }
 
-// Label corrects the routing labels of this node's blocks once. It skips a block after a conflict, because
-// the watch event of the conflicting write triggers another attempt.
+// Label corrects, in one pass, the IPBlock labels that list which addresses of this node need routes. It
+// skips a block after a write conflict, because the watch event of the conflicting write triggers another
+// attempt.
 func (n *Network) Label(ctx context.Context) error {
 	u, shared, err := newAddressUsage(n.Lessee.Entries(), n.Routed, n.Pools.All(), n.Ranges)
 	if err != nil {
@@ -180,9 +186,10 @@ func (n *Network) needsRelabel(b *lease.Block, labels map[string]string) bool {
 	return was&own != 0 && ipblock.Via(labels, n.Node.UID) != via
 }
 
-// reportSharedPools warns, once per pool, about routed pools that a pod of another network uses.
-func (n *Network) reportSharedPools(shared map[*v2beta1.SpiderIPPool]string) {
-	for pool, pod := range shared {
+// reportSharedPools warns, once per pool, about pools whose addresses other nodes route although a pod of a
+// network without such routes uses the pool. podByPool names one such pod for each pool.
+func (n *Network) reportSharedPools(podByPool map[*v2beta1.SpiderIPPool]string) {
+	for pool, pod := range podByPool {
 		if n.reportedPools[pool.Name] {
 			continue
 		}
@@ -195,9 +202,10 @@ func (n *Network) reportSharedPools(shared map[*v2beta1.SpiderIPPool]string) {
 	}
 }
 
-// Added must be called after each ADD, and triggers a check of the labels. It records a warning event if the
-// pod's network merely shares its name with the routed network: nodes then install routes to the pod,
-// although they could reach it on its own link.
+// Added must be called after each CNI ADD. It triggers a check of the IPBlock labels that list the addresses
+// with routes. It also records a warning event if the pod's network has the name of the routed network
+// (Config.Routed) but another CNI plugin. Other nodes then install routes to the pod, although they could
+// reach it directly on its link.
 func (n *Network) Added(q *cni.AddRequest) {
 	clock.Wake(n.relabel)
 	if n.Routed == "" || q.Network != n.Routed || q.Plugin == "" || q.Plugin == routedPlugin {

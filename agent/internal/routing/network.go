@@ -28,7 +28,8 @@ import (
 )
 
 const (
-	// minPoolSyncInterval and maxPoolSyncInterval bound the time between two passes over all pools.
+	// minPoolSyncInterval and maxPoolSyncInterval bound the time between two computations of the routable
+	// addresses from the subnets of all pools.
 	minPoolSyncInterval = 200 * time.Millisecond
 	maxPoolSyncInterval = 10 * time.Minute
 )
@@ -60,20 +61,21 @@ type Config struct {
 	Log          *slog.Logger
 }
 
-// Network keeps a node's routes and coordinator settings, and its blocks' routing labels, up to date.
+// Network keeps three things up to date for one node: the routes to pods of other nodes, the coordinator
+// plugin's settings for running pods, and the IPBlock labels that list which addresses need routes.
 type Network struct {
 	Config
 	sender *Sender
 
-	// relabel wakes [Network.KeepLabels], which compares the labels with the journal.
+	// relabel wakes [Network.KeepLabels], which compares the labels of this node's IPBlocks with the journal.
 	relabel chan struct{}
 	usage   atomic.Pointer[addressUsage]
 	// reportedPools holds the names of the pools for which a PoolShared event has been recorded.
 	reportedPools map[string]bool
 }
 
-// New returns the Network of a node. From then on, each block that c.Cluster writes also gets its routing
-// labels.
+// New returns the Network of a node. From then on, each IPBlock that c.Cluster writes gets labels that list
+// which of its addresses need routes, and their next hop.
 func New(c Config) *Network {
 	n := &Network{Config: c, sender: NewSender(c.Node.UID), relabel: make(chan struct{}, 1), reportedPools: map[string]bool{}}
 	if c.Routed != "" {
@@ -82,8 +84,9 @@ func New(c Config) *Network {
 	return n
 }
 
-// Run sends the desired state to the nodenet container until ctx ends. No request to the agent waits for Run.
-// If there is a routed network, Run watches all blocks in the cluster that have routed addresses.
+// Run sends routes and coordinator settings to the nodenet container until ctx ends. No request to the agent
+// waits for Run. If Config.Routed names a network, Run watches all IPBlocks in the cluster whose addresses
+// need routes.
 func (n *Network) Run(ctx context.Context) error {
 	if n.Socket == "" {
 		return nil
@@ -146,8 +149,8 @@ func (n *Network) syncSettings() {
 }
 
 // routableAddresses returns the addresses that may get routes: the pools' subnets minus the service CIDRs.
-// kube-proxy rewrites the destination of a packet to a service, but only after the node has found a route for
-// the packet.
+// Service addresses must keep their usual route, because the node looks up a packet's route before kube-proxy
+// rewrites the destination.
 func (n *Network) routableAddresses() (*netipx.IPSet, error) {
 	subnets, err := n.Subnets()
 	if err != nil {
@@ -165,7 +168,8 @@ func (n *Network) routableAddresses() (*netipx.IPSet, error) {
 	return b.IPSet()
 }
 
-// followBlocks watches the blocks with routed addresses and passes each change to the sender, until ctx ends.
+// followBlocks watches the IPBlocks whose addresses need routes, and passes each change to n.sender, until
+// ctx ends.
 func (n *Network) followBlocks(ctx context.Context) {
 	slim := func(b *v1alpha1.IPBlock) { b.ManagedFields, b.Spec.Pins, b.Spec.Summary = nil, nil, v1alpha1.Summary{} }
 	put := func(stored *v1alpha1.IPBlock) {

@@ -68,8 +68,8 @@ func (n *Network) listProblems(r nodenet.Report) []string {
 
 // describeForeignRoutes returns a message for each route that another program has installed to addresses of a
 // pool.
-func (n *Network) describeForeignRoutes(taken map[netip.Prefix]string) (problems []string) {
-	for destination, route := range taken {
+func (n *Network) describeForeignRoutes(routes map[netip.Prefix]string) (problems []string) {
+	for destination, route := range routes {
 		var pools []string
 		for _, pool := range n.Pools.All() {
 			if subnet, err := pool.Spec.Prefix(); err == nil && subnet.Overlaps(destination) {
@@ -84,17 +84,17 @@ func (n *Network) describeForeignRoutes(taken map[netip.Prefix]string) (problems
 	return problems
 }
 
-// describeSegmentSplit returns a message if at least half of the other nodes are in another L2 segment than
-// this node. addrs are the addresses of those nodes. If they are a minority, they report the split
-// themselves.
-func describeSegmentSplit(others map[netip.Addr]string, addrs []netip.Addr) []string {
+// describeSegmentSplit returns a message if at least half of the other nodes are outside this node's L2
+// segment. If fewer are, those nodes report the split themselves. otherNodes maps the address of every other
+// node to its name. offLinkAddrs are the addresses of the nodes outside the segment.
+func describeSegmentSplit(otherNodes map[netip.Addr]string, offLinkAddrs []netip.Addr) []string {
 	var names []string
-	for _, addr := range addrs {
-		if name, ok := others[addr]; ok {
+	for _, addr := range offLinkAddrs {
+		if name, ok := otherNodes[addr]; ok {
 			names = append(names, name)
 		}
 	}
-	if len(names) == 0 || 2*len(names) < len(others) {
+	if len(names) == 0 || 2*len(names) < len(otherNodes) {
 		return nil
 	}
 	slices.Sort(names)
@@ -135,7 +135,8 @@ func internalAddress(node *corev1.Node, is4 bool) netip.Addr {
 	return netip.Addr{}
 }
 
-// hasRoutedLease reports whether this node leases any routed address of the given IP family.
+// hasRoutedLease reports whether this node leases any address of the given IP family to which other nodes
+// need a route.
 func (n *Network) hasRoutedLease(is4 bool) bool {
 	return slices.ContainsFunc(n.Blocks.All(), func(stored *v1alpha1.IPBlock) bool {
 		b, err := ipblock.Decode(stored)

@@ -19,13 +19,13 @@ import (
 )
 
 const (
-	// reconnectDelay is the delay before the sender connects again.
+	// reconnectDelay is the delay before the agent connects to the nodenet container again.
 	reconnectDelay = time.Second
 	// failuresBeforeWarning is how many connection attempts must fail before a warning is logged. Early
 	// failures are normal, because the agent and the nodenet container start at the same time.
 	failuresBeforeWarning = 30
-	// pollPeriod is how often the sender asks for a report when nothing has changed. The poll also detects a
-	// restart of the nodenet container.
+	// pollPeriod is how often the agent asks the nodenet container for its current problems when there is no
+	// change to send. The poll also detects a restart of that container.
 	pollPeriod = 2 * time.Second
 )
 
@@ -43,11 +43,12 @@ type Sender struct {
 	// tableComplete is set once the table holds all blocks. fullTableSent is set once all routes have been
 	// sent on the current connection, which makes the nodenet container remove any other routes.
 	tableComplete, fullTableSent bool
-	// lastSentRoutes holds the routes last sent for each block that has changed since then.
+	// lastSentRoutes has an entry for each block with unsent changes. The entry holds the block's routes as
+	// they were last sent to the nodenet container.
 	lastSentRoutes map[netip.Prefix][]nodenet.Route
 }
 
-// NewSender returns the sender of a node without blocks.
+// NewSender returns a Sender for a node. Its routing table is empty at first.
 func NewSender(nodeUID string) *Sender {
 	return &Sender{wake: make(chan struct{}, 1), table: NewTable(nodeUID), lastSentRoutes: map[netip.Prefix][]nodenet.Route{}}
 }
@@ -63,7 +64,8 @@ func (s *Sender) SetCoordination(c *cni.Coordination) {
 	}
 }
 
-// MarkTableComplete records that the table holds all blocks. No routes are sent before this call.
+// MarkTableComplete records that the routing table has received every IPBlock whose addresses need routes. No
+// routes are sent to the nodenet container before this call.
 func (s *Sender) MarkTableComplete() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -86,8 +88,8 @@ func (s *Sender) updateTable(blocks []netip.Prefix, change func()) {
 	}
 }
 
-// PutBlock stores a block with its routed addresses. via returns the next-hop address of a lessee, or the
-// zero Addr.
+// PutBlock stores a block in the routing table. routed holds the block's addresses that need routes. via
+// returns the next-hop address of a node with a lease in the block, or the zero Addr if it is unknown.
 func (s *Sender) PutBlock(b *lease.Block, routed lease.Set, via func(nodeUID string) netip.Addr) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -95,20 +97,20 @@ func (s *Sender) PutBlock(b *lease.Block, routed lease.Set, via func(nodeUID str
 }
 
 // put stores a block. The caller holds s.mu.
-func (s *Sender) put(prefix netip.Prefix, is block) {
-	if was := s.table.blocks[prefix]; !is.equal(was) {
-		s.updateTable(s.table.affectedBlocks(prefix, was, is), func() { s.table.put(prefix, is) })
+func (s *Sender) put(prefix netip.Prefix, updated block) {
+	if was := s.table.blocks[prefix]; !updated.equal(was) {
+		s.updateTable(s.table.affectedBlocks(prefix, was, updated), func() { s.table.put(prefix, updated) })
 	}
 }
 
-// RemoveBlock forgets a block.
+// RemoveBlock removes a block and its routes from the routing table.
 func (s *Sender) RemoveBlock(prefix netip.Prefix) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.put(prefix, block{})
 }
 
-// KeepBlocks forgets every block that is not in keep.
+// KeepBlocks removes every block that is not in keep from the routing table.
 func (s *Sender) KeepBlocks(keep map[netip.Prefix]bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -11,13 +11,13 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// Table holds the blocks with routed addresses, and computes one node's routes to them.
+// Table holds the IPBlocks whose addresses need routes, and computes one node's routes to these addresses.
 type Table struct {
 	ownNodeUID string
 	blocks     map[netip.Prefix]block
 	// pools holds the addresses that may get routes.
 	pools *netipx.IPSet
-	// nextHopRefs counts how many routed leases use each node address as their next hop.
+	// nextHopRefs counts, for each node address, the leases in the table whose routes use it as next hop.
 	nextHopRefs map[netip.Addr]int
 }
 
@@ -27,7 +27,7 @@ type block struct {
 	leases []routedLease
 }
 
-// routedLease holds the routed addresses that one node leases in a block.
+// routedLease holds the addresses that one node leases in a block and that need routes to that node.
 type routedLease struct {
 	lessee unique.Handle[Lessee]
 	addrs  lease.Set
@@ -44,17 +44,17 @@ func NewTable(nodeUID string) *Table {
 	return &Table{ownNodeUID: nodeUID, blocks: map[netip.Prefix]block{}, pools: &netipx.IPSet{}, nextHopRefs: map[netip.Addr]int{}}
 }
 
-// newBlock extracts the routing state of b. via returns the next-hop address of a lessee. Agents of the first
-// release erase that address from the block's labels, so a lessee without an address keeps its address from
-// was.
-func newBlock(b *lease.Block, routed lease.Set, via func(nodeUID string) netip.Addr, was block) block {
+// newBlock extracts the parts of b that its routes depend on. via returns the next-hop address of a node with
+// a lease in b. Agents of Holdfast's first release erase that address from the block's labels. If via finds
+// no address, the node therefore keeps its address from previous, the block's earlier version.
+func newBlock(b *lease.Block, routed lease.Set, via func(nodeUID string) netip.Addr, previous block) block {
 	is := block{routed: routed}
 	for _, l := range b.Leases {
 		if l.Addrs&routed == 0 {
 			continue
 		}
 		lessee := Lessee{l.Node, via(l.Node.UID)}
-		for _, s := range was.leases {
+		for _, s := range previous.leases {
 			if before := s.lessee.Value(); before.Node == l.Node && !lessee.Via.IsValid() {
 				lessee = before
 			}
@@ -69,28 +69,30 @@ func (b block) equal(other block) bool {
 	return b.routed == other.routed && slices.Equal(b.leases, other.leases)
 }
 
-// put stores a block, or removes it if it has no routed leases.
-func (t *Table) put(prefix netip.Prefix, is block) {
+// put stores a block in the table. If none of the block's leased addresses needs a route, the block is
+// removed instead.
+func (t *Table) put(prefix netip.Prefix, updated block) {
 	for _, s := range t.blocks[prefix].leases {
 		via := s.lessee.Value().Via
 		if t.nextHopRefs[via]--; t.nextHopRefs[via] == 0 {
 			delete(t.nextHopRefs, via)
 		}
 	}
-	for _, s := range is.leases {
+	for _, s := range updated.leases {
 		t.nextHopRefs[s.lessee.Value().Via]++
 	}
-	t.blocks[prefix] = is
-	if len(is.leases) == 0 {
+	t.blocks[prefix] = updated
+	if len(updated.leases) == 0 {
 		delete(t.blocks, prefix)
 	}
 }
 
-// affectedBlocks returns the blocks whose routes may change when a block changes: the block itself, and the
-// blocks that contain the next-hop addresses of its lessees.
-func (t *Table) affectedBlocks(prefix netip.Prefix, was, is block) []netip.Prefix {
+// affectedBlocks returns the blocks whose routes may change when the block at prefix changes. These are the
+// block itself, and any block that contains the next-hop address of a node with a lease in it, because no
+// route may cover a next-hop address.
+func (t *Table) affectedBlocks(prefix netip.Prefix, before, after block) []netip.Prefix {
 	found := []netip.Prefix{prefix}
-	for _, s := range slices.Concat(was.leases, is.leases) {
+	for _, s := range slices.Concat(before.leases, after.leases) {
 		if around := lease.BlockOf(s.lessee.Value().Via); len(t.blocks[around].leases) > 0 {
 			found = append(found, around)
 		}
@@ -99,8 +101,8 @@ func (t *Table) affectedBlocks(prefix netip.Prefix, was, is block) []netip.Prefi
 }
 
 // Routes returns the routes of a block, the shorter prefixes first. A route for this node's own addresses has
-// no next hop: the CNI plugin adds a more specific route to each local pod. A lessee without a next-hop
-// address gets no route.
+// no next hop, because the CNI plugin adds a more specific route to each local pod. Addresses of a node whose
+// next-hop address is unknown get no route.
 func (t *Table) Routes(prefix netip.Prefix) []nodenet.Route {
 	b := t.blocks[prefix]
 	var routes []nodenet.Route
@@ -130,8 +132,8 @@ func (t *Table) filterRoutable(prefix netip.Prefix, set lease.Set) lease.Set {
 	return set
 }
 
-// OtherNodesByNextHop returns the names of the other nodes that lease routed addresses, keyed by their
-// next-hop address.
+// OtherNodesByNextHop returns the names of the other nodes to whose pods this node needs routes, keyed by
+// their next-hop address.
 func (t *Table) OtherNodesByNextHop() map[netip.Addr]string {
 	others := map[netip.Addr]string{}
 	for _, b := range t.blocks {

@@ -2,10 +2,10 @@ package v1alpha1
 
 import metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-// LesseeLabelPrefix, followed by the UID of a node, is the label that a block carries for each node with a
-// lease in it. An agent watches only blocks with the label of its node. If other nodes have routes to the
-// block's addresses, the value is the node's address that they use as next hop, with dashes for colons.
-// Otherwise the value is empty.
+// LesseeLabelPrefix, followed by the UID of a node, is the key of a label that an IPBlock carries for each
+// node that leases some of its addresses. An agent watches only blocks with the label of its node. If other
+// nodes have routes to the block's addresses, the label's value is their next hop: the leasing node's IP
+// address, with each colon replaced by a dash. Otherwise the value is empty.
 const LesseeLabelPrefix = "lessee.holdfast.dev/"
 
 // RoutedLabel marks a block with addresses that are routed through the nodes of their pods. The value lists

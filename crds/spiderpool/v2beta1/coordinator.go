@@ -144,10 +144,10 @@ type PolicyRoute struct {
 
 // Phases of a SpiderCoordinator.
 const (
-	// CoordinatorSynced means that the networks in the status are current.
+	// CoordinatorSynced means that the pod and service CIDRs in the SpiderCoordinator's status are current.
 	CoordinatorSynced = "Synced"
-	// CoordinatorNotReady means that the networks are unknown, for the reason
-	// in the status.
+	// CoordinatorNotReady means that the cluster's pod and service CIDRs are unknown. The SpiderCoordinator's
+	// status gives the reason.
 	CoordinatorNotReady = "NotReady"
 )
 

@@ -2,7 +2,7 @@ package v2beta1
 
 import metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-// FieldEndpointNode is the field by which requests can select SpiderEndpoints.
+// FieldEndpointNode is the field selector key that selects SpiderEndpoints by the node of their pod.
 const FieldEndpointNode = "status.current.node"
 
 // SpiderEndpoint has the addresses of the pod with the same namespace and name. The endpoint of a

@@ -4,8 +4,8 @@ import metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 // Conditions of a SpiderIPPool.
 const (
-	// ConditionScarce is True while nodes lease every address of the pool.
-	// Agents then yield all addresses that they do not use.
+	// ConditionScarce is True while nodes lease every address of the pool. Agents then end their leases of
+	// all addresses that they do not use.
 	ConditionScarce = "Scarce"
 	// ConditionUsable is False while the spec is invalid; the message says why.
 	// The schema refuses most such specs.
@@ -16,18 +16,19 @@ const (
 	// applied. Pods still get addresses of the pool, and no address goes to two
 	// pods.
 	ConditionConflicting = "Conflicting"
-	// ConditionSurveyed is True when it is known which addresses of the pool
-	// pods had before its first use. Until then, agents lease no address of it.
-	// The message names some of these pods.
+	// ConditionSurveyed is True once Holdfast has found out which addresses of the pool already belonged to
+	// pods before Holdfast first used the pool. Until then, agents lease none of its addresses. The message
+	// names some of these pods.
 	ConditionSurveyed = "Surveyed"
 	// ConditionReachable is False while pods with addresses of the pool are not
 	// reached from everywhere in the cluster; the message says why.
 	ConditionReachable = "Reachable"
-	// ConditionExhausted is True while the pool has no address for another pod. Scarce becomes True earlier,
-	// when nodes lease every address and start to yield their unused addresses.
+	// ConditionExhausted is True while the pool has no address for another pod. ConditionScarce becomes True
+	// before that, when every address is leased but nodes may still hold unused addresses.
 	ConditionExhausted = "Exhausted"
-	// ConditionPartsShared is True while nodes with the same node number share a part of the pool. Agents
-	// then lease the pool's addresses only when a pod needs one.
+	// ConditionPartsShared is True while several nodes use the same per-node subnet of the pool
+	// (spec.perNode), because they have the same [LabelNodeNumber]. Agents then lease the pool's addresses
+	// only when a pod needs one.
 	ConditionPartsShared = "PartsShared"
 )
 
@@ -39,8 +40,8 @@ const (
 	// Finalizer keeps a deleted pool until no pod has an address of it. The
 	// controller then removes the finalizer.
 	Finalizer = "spiderpool.spidernet.io"
-	// LabelSubnet has the subnet of the pool, with dashes in place of . : and
-	// /.
+	// LabelSubnet is a label of a pool. Its value is the pool's subnet, with each ".", ":" and "/" replaced
+	// by a dash.
 	LabelSubnet = "ipam.spidernet.io/ippool-cidr"
 )
 

@@ -8,19 +8,20 @@ import (
 
 // Types of networks (spec.cniType of a SpiderMultusConfig).
 const (
-	CNITypeMacvlan = "macvlan"  // block macvlan
-	CNITypeIPvlan  = "ipvlan"   // block ipvlan
-	CNITypeVlan    = "vlan"     // block vlan
-	CNITypeSRIOV   = "sriov"    // block sriov
-	CNITypeOVS     = "ovs"      // block ovs
-	CNITypeIBSRIOV = "ib-sriov" // block ibsriov
-	CNITypeIPoIB   = "ipoib"    // block ipoib
-	CNITypeBridge  = "bridge"   // block bridge
-	CNITypeCustom  = "custom"   // field customCNI
+	CNITypeMacvlan = "macvlan"  // The settings are in spec.macvlan.
+	CNITypeIPvlan  = "ipvlan"   // The settings are in spec.ipvlan.
+	CNITypeVlan    = "vlan"     // The settings are in spec.vlan.
+	CNITypeSRIOV   = "sriov"    // The settings are in spec.sriov.
+	CNITypeOVS     = "ovs"      // The settings are in spec.ovs.
+	CNITypeIBSRIOV = "ib-sriov" // The settings are in spec.ibsriov.
+	CNITypeIPoIB   = "ipoib"    // The settings are in spec.ipoib.
+	CNITypeBridge  = "bridge"   // The settings are in spec.bridge.
+	CNITypeCustom  = "custom"   // The settings are in spec.customCNI.
 )
 
 const (
-	// AnnotationDefinitionName on a SpiderMultusConfig gives its NetworkAttachmentDefinition another name.
+	// AnnotationDefinitionName on a SpiderMultusConfig sets the name of the generated
+	// NetworkAttachmentDefinition. By default, the two objects have the same name.
 	AnnotationDefinitionName = "multus.spidernet.io/cr-name"
 	// LabelRendered marks each NetworkAttachmentDefinition that is rendered from a SpiderMultusConfig. The
 	// controller replaces a hand-written definition only after it has been given this label.

@@ -12,8 +12,9 @@ import (
 	"go4.org/netipx"
 )
 
-// LabelNodeNumber is a label of a Node that selects the node's part of each pool with spec.perNode, counted
-// from 0. The controller gives an unlabelled node the lowest unused number.
+// LabelNodeNumber is a Node label whose value is a number, counted from 0. A pool with spec.perNode is
+// divided into smaller subnets, and the number selects the node's subnet. The controller gives an unlabelled
+// node the lowest unused number.
 const LabelNodeNumber = "holdfast.dev/node-number"
 
 // PerNode cuts a subnet into parts of one size.
@@ -43,7 +44,8 @@ func NodeNumber(labels map[string]string) (number int, ok bool) {
 	return int(n), err == nil
 }
 
-// Parts returns the number of per-node parts of the pool, or 0 if the pool has no spec.perNode or is invalid.
+// Parts returns the number of per-node subnets into which spec.perNode divides the pool. It returns 0 if the
+// pool has no spec.perNode or is invalid.
 func (s *IPPoolSpec) Parts() int {
 	subnet, err := s.Prefix()
 	if err != nil || s.PerNode == nil || s.validatePerNode(subnet) != nil {
@@ -52,8 +54,8 @@ func (s *IPPoolSpec) Parts() int {
 	return 1 << min(int(s.PerNode.PrefixLength)-subnet.Bits(), 30)
 }
 
-// OnNode returns the spec that applies on a node with these labels: the node's [IPPoolSpec.Part] if the pool
-// has spec.perNode, and otherwise s itself.
+// OnNode returns the pool's spec as it applies on a node with these labels. If spec.perNode divides the pool,
+// the result describes only the node's subnet ([IPPoolSpec.Part]). Otherwise the result is s itself.
 func (s *IPPoolSpec) OnNode(labels map[string]string) (*IPPoolSpec, error) {
 	if s.PerNode == nil {
 		return s, nil
@@ -65,7 +67,8 @@ func (s *IPPoolSpec) OnNode(labels map[string]string) (*IPPoolSpec, error) {
 	return s.Part(number)
 }
 
-// Part returns one part of a pool with spec.perNode as a pool of its own: subnet, addresses, gateway and routes.
+// Part returns the spec of one of the per-node subnets into which spec.perNode divides the pool, with that
+// subnet's addresses, gateway and routes. number counts from 0.
 func (s *IPPoolSpec) Part(number int) (*IPPoolSpec, error) {
 	all, err := s.listedAddresses()
 	if err != nil {
@@ -111,14 +114,15 @@ func (s *IPPoolSpec) validatePerNode(subnet netip.Prefix) error {
 	return nil
 }
 
-// Offers reports whether pods may get an address of the pool's subnet, judged by the address's index in its
-// per-node part. A nil PerNode offers every address.
+// Offers reports whether pods may get an address of the pool's subnet. In each per-node subnet, pods do not
+// get the gateway, the network and broadcast addresses, or the excluded indexes. A nil PerNode offers every
+// address.
 func (p *PerNode) Offers(addr netip.Addr) bool {
 	return p == nil || p.countOffered(netipx.IPRangeFrom(addr, addr)).Sign() > 0
 }
 
 // Count returns how many addresses of the set pods may get ([PerNode.Offers]), at most MaxInt64. Its running
-// time does not depend on the number of parts.
+// time does not depend on the number of per-node subnets.
 func (p *PerNode) Count(set *netipx.IPSet) int64 {
 	if p == nil {
 		return Count(set)
@@ -146,13 +150,13 @@ func (p *PerNode) countOffered(r netipx.IPRange) *big.Int {
 	return new(big.Int).Sub(offeredBelow(last.Add(last, big.NewInt(1))), offeredBelow(addrToInt(r.From())))
 }
 
-// partSize returns the number of addresses in a part. The argument only selects the IP version.
+// partSize returns the number of addresses in one per-node subnet. The argument only selects the IP version.
 func (p *PerNode) partSize(family netip.Addr) *big.Int {
 	return new(big.Int).Lsh(big.NewInt(1), uint(max(family.BitLen()-int(p.PrefixLength), 0)))
 }
 
-// excludedIndexes returns, in ascending order, the indexes within a part that no pod gets. The argument only
-// selects the IP version.
+// excludedIndexes returns, in ascending order, the indexes of the addresses in a per-node subnet that no pod
+// gets. The argument only selects the IP version.
 func (p *PerNode) excludedIndexes(family netip.Addr) []*big.Int {
 	out := p.unusableIndexes(family)
 	if p.GatewayIndex != nil {
@@ -165,8 +169,8 @@ func (p *PerNode) excludedIndexes(family netip.Addr) []*big.Int {
 	return slices.CompactFunc(out, func(x, y *big.Int) bool { return x.Cmp(y) == 0 })
 }
 
-// unusableIndexes returns the indexes of a part's network and broadcast addresses ([IPPoolSpec.Unusable]).
-// The argument only selects the IP version.
+// unusableIndexes returns the indexes of the network and broadcast addresses in a per-node subnet
+// ([IPPoolSpec.Unusable]). The argument only selects the IP version.
 func (p *PerNode) unusableIndexes(family netip.Addr) []*big.Int {
 	switch {
 	case int(p.PrefixLength) >= family.BitLen()-1:

@@ -33,10 +33,10 @@ func (s *IPPoolSpec) Family() int64 {
 }
 
 // Addresses returns spec.ips without spec.excludeIPs and without the addresses that no pod can have
-// ([IPPoolSpec.Unusable]). The result includes reserved addresses. If any item is invalid, Addresses returns
-// only an error: without that item, a pod could get an address that the administrator has excluded. With
-// spec.perNode the result is the subnet without spec.excludeIPs, and [PerNode.Offers] distinguishes the
-// parts' gateways from the addresses for pods.
+// ([IPPoolSpec.Unusable]). The addresses of SpiderReservedIPs are not subtracted. If any listed range is
+// invalid, Addresses returns only an error: skipping the range could give a pod an address that the
+// administrator has excluded. With spec.perNode the result is the subnet without spec.excludeIPs. It then
+// includes the per-node gateways, which [PerNode.Offers] rejects.
 func (s *IPPoolSpec) Addresses() (*netipx.IPSet, error) {
 	all, err := s.listedAddresses()
 	if err != nil {
@@ -170,7 +170,8 @@ func parseRangesInSubnet(field string, items []string, subnet netip.Prefix) (*ne
 	return set, nil
 }
 
-// These errors describe an invalid item. [ParseRanges] adds the item's text.
+// These errors describe an invalid address or range in a list such as spec.ips. [ParseRanges] adds the
+// invalid text.
 var (
 	errInvalidRange  = errors.New("want an address like 10.6.168.101, or a range like 10.6.168.101-10.6.168.110, without blanks and prefix length")
 	errTwoFamilies   = errors.New("the two ends of the range must both be IPv4 or both be IPv6")
@@ -198,8 +199,8 @@ func parseRange(item string) (netipx.IPRange, error) {
 	return netipx.IPRangeFrom(from, to), nil
 }
 
-// parseAddr parses an address. Like the schema it refuses zones and IPv4-mapped
-// IPv6 addresses, which would be a second form of the same address.
+// parseAddr parses an IP address. Like the CRD's schema, it refuses zones and IPv4-mapped IPv6 addresses,
+// which would be a second spelling of the same address.
 func parseAddr(text string) (netip.Addr, error) {
 	addr, err := netip.ParseAddr(text)
 	if err != nil || addr.Zone() != "" || addr.Is4In6() {
@@ -208,8 +209,8 @@ func parseAddr(text string) (netip.Addr, error) {
 	return addr, nil
 }
 
-// FormatRanges returns the fewest items for the set, in ascending order, IPv4
-// before IPv6. It is the inverse of [ParseRanges].
+// FormatRanges writes the set as the shortest list of addresses and START-END ranges, in ascending order,
+// IPv4 before IPv6. It is the inverse of [ParseRanges].
 func FormatRanges(set *netipx.IPSet) []string {
 	var items []string
 	for _, r := range set.Ranges() {

@@ -21,18 +21,18 @@ const rolloutInterval = 2 * time.Second
 // AwaitAgents waits until the pods of all Holdfast DaemonSets in a namespace are updated and ready, or until
 // ctx ends. It does not wait for unreachable nodes, and returns their names. It calls report with each new
 // reason for waiting.
-func AwaitAgents(ctx context.Context, api *rest.Config, namespace string, report func(reason string)) (silent []string, err error) {
+func AwaitAgents(ctx context.Context, api *rest.Config, namespace string, report func(reason string)) (unreachableNodes []string, err error) {
 	client, err := cluster.New(cluster.Config(api, "holdfast-await-agents"), nil)
 	if err != nil {
 		return nil, err
 	}
 	for last := ""; ; {
-		silent, reason, err := checkRollout(ctx, client.Kube(), namespace)
+		unreachableNodes, reason, err := checkRollout(ctx, client.Kube(), namespace)
 		if err != nil {
 			reason = err.Error()
 		}
 		if reason == "" {
-			return silent, nil
+			return unreachableNodes, nil
 		}
 		if reason != last {
 			report(reason)
@@ -44,9 +44,9 @@ func AwaitAgents(ctx context.Context, api *rest.Config, namespace string, report
 	}
 }
 
-// checkRollout returns the unreachable nodes whose pods are not updated. If the rollout is still in progress
-// on other nodes, it returns the reason to wait instead.
-func checkRollout(ctx context.Context, clients *kube.Clients, namespace string) (silent []string, reason string, err error) {
+// checkRollout checks the rollout of Holdfast's DaemonSets. While a reachable node still lacks an updated
+// pod, it returns only waitReason. Afterwards it returns the unreachable nodes whose pods are not updated.
+func checkRollout(ctx context.Context, clients *kube.Clients, namespace string) (unreachableNodes []string, waitReason string, err error) {
 	ours := metav1.ListOptions{LabelSelector: "app.kubernetes.io/name=holdfast"}
 	sets, err := clients.DaemonSets(namespace).List(ctx, ours)
 	if err != nil {
@@ -74,10 +74,10 @@ func checkRollout(ctx context.Context, clients *kube.Clients, namespace string) 
 				return nil, "", fmt.Errorf("read Node %s: %w", name, err)
 			case cluster.Answers(node):
 				return nil, fmt.Sprintf("DaemonSet %s has no new pod that is ready on %s", set.Name, name), nil
-			case !slices.Contains(silent, name):
-				silent = append(silent, name)
+			case !slices.Contains(unreachableNodes, name):
+				unreachableNodes = append(unreachableNodes, name)
 			}
 		}
 	}
-	return silent, "", nil
+	return unreachableNodes, "", nil
 }

@@ -14,10 +14,10 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 )
 
-// Definitions creates or updates the CustomResourceDefinitions (CRDs) of this release. It leaves the CRDs of
-// a later release unchanged, because their objects may have more fields, and returns their names. It retries
-// failed requests until ctx ends.
-func Definitions(ctx context.Context, api *rest.Config) (later []string, err error) {
+// Definitions creates or updates the CustomResourceDefinitions (CRDs) of this Holdfast release. An installed
+// CRD of a later release stays unchanged, because its objects may have more fields. newerCRDs names such
+// CRDs. Failed requests are retried until ctx ends.
+func Definitions(ctx context.Context, api *rest.Config) (newerCRDs []string, err error) {
 	client, err := cluster.New(cluster.Config(api, "holdfast-install-crds"), nil)
 	if err != nil {
 		return nil, err
@@ -40,10 +40,10 @@ func Definitions(ctx context.Context, api *rest.Config) (later []string, err err
 			return nil, fmt.Errorf("apply CustomResourceDefinition %s: %w", name, err)
 		}
 		if !applied {
-			later = append(later, name)
+			newerCRDs = append(newerCRDs, name)
 		}
 	}
-	return later, nil
+	return newerCRDs, nil
 }
 
 // definitionName derives the name of a CRD from its file name, such as yaml/holdfast.dev_ipblocks.yaml.
@@ -52,9 +52,9 @@ func definitionName(file string) string {
 	return plural + "." + group
 }
 
-// applyDefinition applies a CustomResourceDefinition, unless the stored version is a strict superset of it.
-// The field manager is "kubectl", so that a later apply by Holdfast or by kubectl removes the fields that a
-// release has dropped.
+// applyDefinition applies a CustomResourceDefinition, unless the installed CRD has all its fields and more,
+// as the CRD of a later release does. The field manager is "kubectl", so that a later apply by Holdfast or by
+// kubectl removes the fields that a release has dropped.
 func applyDefinition(ctx context.Context, api rest.Interface, name string, text []byte) (applied bool, err error) {
 	const definitions = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
 	stored, err := api.Get().AbsPath(definitions, name).SetHeader("Accept", "application/json").DoRaw(ctx)

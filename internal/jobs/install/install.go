@@ -32,9 +32,10 @@ type Options struct {
 // "type", and the binary (command holdfast-cni) chooses its role by its file name.
 func Plugins() []string { return []string{"spiderpool", "coordinator", "ifacer", "holdfast-quiet"} }
 
-// Run installs the files. Each file is replaced atomically, and only if it has changed. Run adds the plugins
-// portmap and bandwidth to the configuration list if the node has them, and keeps plugins that other programs
-// have added. The list is written last, because the runtime then reports the node's network as ready.
+// Run installs the plugin binaries and the CNI configuration list. Each file is replaced atomically, and only
+// if it has changed. The list gets the plugins portmap and bandwidth if the node has them, and keeps plugins
+// that other programs have added. The list is written last, because the container runtime reports the node's
+// network as ready as soon as the list exists.
 func Run(o Options) error {
 	binary, err := os.ReadFile(o.Binary)
 	if err != nil {

@@ -27,20 +27,22 @@ import (
 const (
 	// syncPeriod is how often the keeper brings Multus' files on the node up to date.
 	syncPeriod = time.Second
-	// existenceCheckPeriod is how often the keeper checks that the configuration file still exists. The
-	// kubelet polls the runtime every five seconds, and a node without a CNI configuration is not ready.
+	// existenceCheckPeriod is how often the node is checked for Multus' configuration file. The period is
+	// short, because the kubelet polls the runtime every five seconds and marks a node without a CNI
+	// configuration as not ready.
 	existenceCheckPeriod = 100 * time.Millisecond
-	// tokenLife is how long the Multus plugin's service account token is valid. The token is already renewed
-	// after tokenRenewal, because it is bound to the Node, which may be deleted and recreated.
+	// tokenLife is how long the Multus plugin's service account token is valid. tokenRenewal is how often the
+	// token is replaced. Renewal comes long before expiry, because the token also becomes invalid if its Node
+	// is deleted and recreated.
 	tokenLife    = 24 * time.Hour
 	tokenRenewal = 10 * time.Minute
-	// movedAwayBackoff is how long the keeper waits before it rewrites a configuration that Cilium has
-	// renamed.
+	// movedAwayBackoff is the delay before Multus' configuration file is written again after Cilium has
+	// renamed the file to disable it.
 	movedAwayBackoff = time.Minute
 	// multusConf and multusList are the file names of Multus' configuration as a single plugin and as a list.
 	multusConf, multusList = "00-multus.conf", "00-multus.conflist"
-	// exitTimeout limits the API request at shutdown, which has to finish before the kubelet kills the
-	// container.
+	// exitTimeout limits the API request that checks at shutdown whether Multus was uninstalled. The request
+	// has to finish before the kubelet kills the container.
 	exitTimeout = 3 * time.Second
 )
 
@@ -53,10 +55,12 @@ type MultusOptions struct {
 	From string
 	// ConfDir is the node's directory of CNI configurations.
 	ConfDir string
-	// Kubeconfig is the path of the Multus plugin's kubeconfig, as the configuration names it.
+	// Kubeconfig is the path of the Multus plugin's kubeconfig. Multus' CNI configuration contains the same
+	// path.
 	Kubeconfig string
-	// BinDir is the node's directory of CNI plugins. It is set only if the default network is Holdfast's own
-	// configuration list, which then gets the plugins portmap and bandwidth if the directory contains them.
+	// BinDir is the node's directory of CNI plugins. It is set only if Multus' default network is Holdfast's
+	// own configuration list. The plugins portmap and bandwidth are then added to that list if BinDir
+	// contains them.
 	BinDir string
 	// DaemonSet names this pod's DaemonSet, and Account names the Multus plugin's service account. Both
 	// objects are in Namespace.
@@ -116,9 +120,9 @@ type keeper struct {
 	confPath string
 }
 
-// waitForNextSync waits for syncPeriod, but returns as soon as the configuration is deleted, which Multus
-// pods of the first release do when they exit. If another program has renamed the file, it waits for
-// movedAwayBackoff, because that program would rename every new copy too. It returns false if ctx has ended.
+// waitForNextSync waits for syncPeriod, and returns false if ctx has ended. It returns early if Multus'
+// configuration file is deleted, as Multus pods of Holdfast's first release do when they exit. If Cilium has
+// renamed the file, the wait lasts movedAwayBackoff, because Cilium would rename every new copy too.
 func (k *keeper) waitForNextSync(ctx context.Context) bool {
 	for range syncPeriod / existenceCheckPeriod {
 		if !clock.Sleep(ctx, existenceCheckPeriod, nil) {
@@ -186,9 +190,9 @@ func (k *keeper) writeConf(name string, conf []byte) error {
 	return k.removeConfsExcept(name)
 }
 
-// chainVersion is the CNI version of the result that Multus passes to a plugin chained after it. Multus uses
-// the version of the pod's network, which is 0.3.1 for the networks that Holdfast renders and for most
-// network plugins.
+// chainVersion is the CNI version of the result that Multus passes to the next plugin in its configuration
+// list. Multus uses the CNI version of the pod's network. Most network plugins, and the networks that
+// Holdfast generates, have version 0.3.1.
 const chainVersion = "0.3.1"
 
 // toConfList converts Multus' configuration into a list, so that other plugins can be chained after Multus.
@@ -257,7 +261,8 @@ func (k *keeper) removeConfsExcept(name string) error {
 	return nil
 }
 
-// renewTokens replaces the Node-bound token and the unbound token.
+// renewTokens requests two new tokens for the Multus plugin's service account: one that is bound to the Node,
+// and one that stays valid if the Node is deleted.
 func (k *keeper) renewTokens(ctx context.Context, now time.Time) error {
 	token, err := k.requestToken(ctx, &authenticationv1.BoundObjectReference{APIVersion: "v1", Kind: "Node", Name: k.Node})
 	if err != nil {
@@ -365,8 +370,9 @@ func (k *keeper) removeIfUninstalled(ctx context.Context) error {
 }
 
 // isUninstalled reports whether the response to a GET of Multus' DaemonSet means that Multus was uninstalled.
-// Unauthorized and Forbidden count too: the service account and its permissions are deleted with the
-// DaemonSet, and the token is not bound to this pod. Any other error proves nothing.
+// The errors Unauthorized and Forbidden mean that too, because the service account and its permissions are
+// deleted with the DaemonSet. The end of this pod cannot cause them, because the request's token is not bound
+// to the pod. Other errors, except NotFound, prove nothing and are returned.
 func isUninstalled(answer []byte, err error) (bool, error) {
 	if apierrors.IsNotFound(err) || apierrors.IsUnauthorized(err) || apierrors.IsForbidden(err) {
 		return true, nil

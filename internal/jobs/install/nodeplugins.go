@@ -41,8 +41,8 @@ func Missing(binDir string) []string {
 	return names
 }
 
-// addNodePlugins adds the plugins portmap and bandwidth to a configuration list, if the node has them and the
-// list does not.
+// addNodePlugins adds the plugins portmap and bandwidth to a CNI configuration list. Each is added only if it
+// is installed on the node and missing from the list.
 func addNodePlugins(conf []byte, isInstalled func(name string) bool) ([]byte, error) {
 	list, err := cniconf.Decode(conf)
 	if err != nil {
@@ -54,9 +54,9 @@ func addNodePlugins(conf []byte, isInstalled func(name string) bool) ([]byte, er
 	return json.MarshalIndent(list, "", "  ")
 }
 
-// addNodePluginsToMultus adds portmap and bandwidth to the list that Multus runs as the default network. It
-// also copies that list's capabilities to Multus' own configuration, because the runtime passes only declared
-// capabilities to Multus, which forwards them.
+// addNodePluginsToMultus adds the plugins portmap and bandwidth to the default network inside Multus'
+// configuration. It also declares that network's CNI capabilities, such as portMappings, for Multus itself.
+// Otherwise the runtime would not pass Multus the arguments that these plugins need.
 func addNodePluginsToMultus(conf []byte, isInstalled func(name string) bool) ([]byte, error) {
 	top, err := cniconf.Decode(conf)
 	if err != nil {
@@ -84,8 +84,8 @@ func addNodePluginsToMultus(conf []byte, isInstalled func(name string) bool) ([]
 	return json.MarshalIndent(top, "", "  ")
 }
 
-// appendNodePlugins appends the installed node plugins that a decoded configuration list lacks, and reports
-// whether it has appended any.
+// appendNodePlugins appends the plugins portmap and bandwidth to a decoded configuration list, where they are
+// installed, applicable and missing from the list. It reports whether it has appended any.
 func appendNodePlugins(list map[string]any, isInstalled func(name string) bool) bool {
 	plugins, _ := list["plugins"].([]any)
 	known := jsonObjects(list["plugins"])

@@ -10,10 +10,10 @@ import (
 )
 
 // outdatedNodes returns the nodes that have no ready pod of the DaemonSet's latest revision. The DaemonSet's
-// status cannot be used for this, because its counts include the pods of unreachable nodes. The result
-// complete is false while the DaemonSet controller has not seen the latest change or still has pods to
-// create. The slices revisions and pods may include objects of other DaemonSets.
-func outdatedNodes(set *appsv1.DaemonSet, revisions []appsv1.ControllerRevision, pods []corev1.Pod) (nodes []string, complete bool) {
+// status cannot be used for this, because its counts include the pods of unreachable nodes. allPodsCreated is
+// false while the DaemonSet controller has not seen the latest change or still has pods to create. The slices
+// revisions and pods may include objects of other DaemonSets.
+func outdatedNodes(set *appsv1.DaemonSet, revisions []appsv1.ControllerRevision, pods []corev1.Pod) (nodes []string, allPodsCreated bool) {
 	if set.Status.ObservedGeneration < set.Generation {
 		return nil, false
 	}
@@ -26,9 +26,9 @@ func outdatedNodes(set *appsv1.DaemonSet, revisions []appsv1.ControllerRevision,
 			serves[pod.Spec.NodeName] = serves[pod.Spec.NodeName] || updated
 		}
 	}
-	complete = len(serves) >= int(set.Status.DesiredNumberScheduled)
+	allPodsCreated = len(serves) >= int(set.Status.DesiredNumberScheduled)
 	maps.DeleteFunc(serves, func(_ string, ready bool) bool { return ready })
-	return slices.Sorted(maps.Keys(serves)), complete
+	return slices.Sorted(maps.Keys(serves)), allPodsCreated
 }
 
 // latestRevision returns the controller-revision-hash label of the DaemonSet's latest revision.

@@ -24,14 +24,14 @@ type openAPISchema struct {
 	Enum       []any
 }
 
-// isStrictSuperset reports whether the stored CustomResourceDefinition has all versions, fields and enum
-// values of the other one, and more. This is how a later release's CRD is recognized.
-func isStrictSuperset(stored, other []byte) (bool, error) {
-	has, err := schemaPaths(stored)
+// isStrictSuperset reports whether storedCRD has all versions, fields and enum values of otherCRD, and at
+// least one more. Such a CRD is taken to come from a later Holdfast release.
+func isStrictSuperset(storedCRD, otherCRD []byte) (bool, error) {
+	has, err := schemaPaths(storedCRD)
 	if err != nil {
 		return false, err
 	}
-	wanted, err := schemaPaths(other)
+	wanted, err := schemaPaths(otherCRD)
 	if err != nil {
 		return false, err
 	}
@@ -43,7 +43,8 @@ func isStrictSuperset(stored, other []byte) (bool, error) {
 	return len(has) > len(wanted), nil
 }
 
-// schemaPaths returns a path for each version, field and enum value of a CustomResourceDefinition.
+// schemaPaths returns the versions, fields and enum values of a CustomResourceDefinition as a set of paths
+// such as "v2beta1.spec.subnet".
 func schemaPaths(text []byte) (map[string]bool, error) {
 	var d crdSchemas
 	if err := yaml.Unmarshal(text, &d); err != nil {

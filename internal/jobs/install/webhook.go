@@ -15,21 +15,21 @@ import (
 const retryPause = time.Second
 
 // WebhookCertificate creates a certificate for the admission webhook in a namespace and makes the API servers
-// trust it, unless the current certificate is still valid for years. It retries until ctx ends. The result
-// reason says why a new certificate was needed, and is nil if none was.
-func WebhookCertificate(ctx context.Context, api *rest.Config, namespace string) (reason, err error) {
+// trust it, unless the current certificate is still valid for years. It retries until ctx ends. renewalReason
+// is not a failure: it says why a new certificate was needed, and is nil if the current certificate was kept.
+func WebhookCertificate(ctx context.Context, api *rest.Config, namespace string) (renewalReason, err error) {
 	client, err := cluster.New(cluster.Config(api, "holdfast-webhook-certificate"), nil)
 	if err != nil {
 		return nil, err
 	}
 	err = retryUntilSuccess(ctx, func() (failed error) {
-		reason, failed = admission.Renew(ctx, client.Kube(), namespace)
+		renewalReason, failed = admission.Renew(ctx, client.Kube(), namespace)
 		return failed
 	})
 	if err != nil {
 		return nil, err
 	}
-	return reason, nil
+	return renewalReason, nil
 }
 
 // retryUntilSuccess repeats an attempt until it succeeds or ctx ends.

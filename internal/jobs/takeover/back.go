@@ -20,8 +20,9 @@ import (
 const (
 	// spiderpoolMaxAllocations is Spiderpool's default limit for the assigned addresses of one pool.
 	spiderpoolMaxAllocations = 5000
-	// maxAllocatedIPsBytes is the longest status.allocatedIPs that an API server is sure to store. The limit
-	// of etcd is 1.5 MiB for an object, and each escaped quote takes two bytes.
+	// maxAllocatedIPsBytes is the largest size of a pool's status.allocatedIPs that an API server is sure to
+	// store. It is below etcd's limit of 1.5 MiB per object, because the field contains JSON, whose quotes
+	// take two bytes each once they are escaped.
 	maxAllocatedIPsBytes = 1200 << 10
 )
 
@@ -95,8 +96,9 @@ func reviewLeftovers(c *Cluster) []Finding {
 // poolAllocations maps the used addresses of one pool to their pods.
 type poolAllocations = map[netip.Addr]v2beta1.Allocation
 
-// allocationsByPool returns the addresses in use by pool name, in the form of status.allocatedIPs. It
-// collects them from SpiderEndpoints, and from running pods that have no endpoint.
+// allocationsByPool returns, for each pool name, the addresses in use and their pods, as Spiderpool stores
+// them in status.allocatedIPs. The sources are the SpiderEndpoints, and running pods that have no
+// SpiderEndpoint.
 func allocationsByPool(c *Cluster) map[string]poolAllocations {
 	stored := holder.Records{PodsListed: true}
 	for i := range c.Pods {
@@ -131,22 +133,22 @@ func findPoolName(c *Cluster, addr netip.Addr) string {
 	return ""
 }
 
-// isStatusUpToDate reports whether the pool's status.allocatedIPs equals text, and Holdfast's conditions are
-// gone from the status.
-func isStatusUpToDate(p *v2beta1.SpiderIPPool, text *string) bool {
+// isStatusUpToDate reports whether the pool's status is ready for Spiderpool: status.allocatedIPs has the
+// given value, and Holdfast's conditions are gone.
+func isStatusUpToDate(p *v2beta1.SpiderIPPool, allocatedIPs *string) bool {
 	stored := p.Status.AllocatedIPs
 	if len(p.Status.Conditions) > 0 {
 		return false
 	}
-	if stored == nil || text == nil {
-		return stored == text
+	if stored == nil || allocatedIPs == nil {
+		return stored == allocatedIPs
 	}
-	return *stored == *text
+	return *stored == *allocatedIPs
 }
 
 // PrepareBack writes what Spiderpool needs to take over again: the complete status.allocatedIPs of each pool,
-// and Spiderpool's finalizer on SpiderEndpoints. It is idempotent, and does nothing while either IPAM is
-// installed.
+// and Spiderpool's finalizer on SpiderEndpoints. It is idempotent, and does nothing while Spiderpool or
+// Holdfast is installed.
 func PrepareBack(ctx context.Context, config *rest.Config, c *Cluster) error {
 	if len(c.Spiderpool)+len(c.Holdfast) > 0 {
 		return nil

@@ -14,8 +14,9 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube"
 )
 
-// crdFieldManager is the field manager with which Prepare applies CRDs. It is "kubectl", because kubectl
-// applies the CRDs of later releases, and a server-side apply removes only the fields of its own manager.
+// crdFieldManager is the field manager for the server-side apply of CRDs. An apply removes only the fields of
+// its own manager. The name is therefore "kubectl", so that kubectl can remove obsolete fields when it
+// applies the CRDs of a later release.
 const crdFieldManager = "kubectl"
 
 // Prepare makes the changes that Holdfast needs before it is installed: it replaces Spiderpool's

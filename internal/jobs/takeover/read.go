@@ -28,7 +28,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 )
 
-// Cluster holds the API objects that matter for changing the IPAM.
+// Cluster holds the API objects that matter for a switch between Spiderpool and Holdfast.
 type Cluster struct {
 	// Version is the version of the API server, such as v1.37.2.
 	Version   string
@@ -40,7 +40,8 @@ type Cluster struct {
 	Subnets []string
 	// Blocks is the number of IPBlocks.
 	Blocks int
-	// Templates hold the annotations of workloads' pod templates, of other pods, and of namespaces.
+	// Templates hold the annotations that apply to pods. They come from the pod templates of workloads, from
+	// pods that belong to no such workload, and from namespaces.
 	Templates []Template
 	// Spiderpool and Holdfast list the installed Helm releases of each IPAM.
 	Spiderpool, Holdfast []Release
@@ -70,11 +71,12 @@ type Release struct {
 type Uninstall int
 
 const (
-	// Unknown means that no Helm record of the release could be read.
+	// Unknown means that the effect of `helm uninstall` is unknown, because no Helm record of the release
+	// could be read.
 	Unknown Uninstall = iota
-	// Keeps means that the pools remain.
+	// Keeps means that `helm uninstall` leaves the pools in place.
 	Keeps
-	// Deletes means that a pre-delete hook deletes the pools.
+	// Deletes means that `helm uninstall` runs a pre-delete hook that deletes the pools.
 	Deletes
 )
 
@@ -98,7 +100,7 @@ type clusterReader struct {
 }
 
 // Read reads the cluster that config connects to. It returns an error only if the API server does not answer
-// at all; other failures are listed in Unread.
+// at all. Other failures are listed in the result's field Unread.
 func Read(ctx context.Context, config *rest.Config) (*Cluster, error) {
 	api, err := cluster.New(config, nil)
 	if err != nil {
@@ -214,8 +216,9 @@ func (r *clusterReader) readWorkloads(ctx context.Context) {
 	})
 }
 
-// isCopyOfOwnersTemplate reports whether a workload has its pod template from a Deployment or CronJob, which
-// is reviewed in its place. An operator's workload has no such owner.
+// isCopyOfOwnersTemplate reports whether a Deployment or CronJob owns the workload. The workload's pod
+// template is then a copy of the owner's, so only the owner needs a review. A workload that an operator owns
+// is reviewed itself.
 func isCopyOfOwnersTemplate(o *metav1.ObjectMeta) bool {
 	owner := metav1.GetControllerOf(o)
 	return owner != nil && slices.Contains([]string{"Deployment", "CronJob"}, owner.Kind)
@@ -253,8 +256,9 @@ type helmRevision struct {
 	} `json:"hooks"`
 }
 
-// readUninstallEffect sets the release's Uninstall field. `helm uninstall` runs the hooks of the newest
-// revision, even if that revision has failed.
+// readUninstallEffect records in release whether `helm uninstall` would delete the pools. It looks for a
+// pre-delete hook in the newest revision, because Helm runs that revision's hooks even if the revision has
+// failed.
 func (r *clusterReader) readUninstallEffect(ctx context.Context, release *Release) {
 	newest, err := r.readNewestRevision(ctx, release)
 	if err != nil {

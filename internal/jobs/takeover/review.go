@@ -45,7 +45,8 @@ func Review(c *Cluster) []Finding {
 	return slices.Concat(reviewReleases(c), reviewDefinitions(c), reviewPools(c), reviewNetworks(c), reviewTemplates(c), reviewEndpoints(c))
 }
 
-// reviewReleases reports what Kubernetes and the Helm releases need before the takeover.
+// reviewReleases returns the steps that must precede Holdfast's installation, such as upgrading Kubernetes
+// and uninstalling Spiderpool's Helm release.
 func reviewReleases(c *Cluster) []Finding {
 	var found []Finding
 	// Managed clusters have versions such as v1.34.0-gke.100, which semver sorts before 1.34.0, but after
@@ -67,7 +68,8 @@ func reviewReleases(c *Cluster) []Finding {
 		found = append(found, Finding{Needed, object, "", fmt.Sprintf(
 			"two IPAMs must not assign addresses of one pool: run helm uninstall %s -n %s before you install Holdfast. Running pods notice nothing, and new ones wait", r.Name, r.Namespace)})
 	}
-	// A pool that Holdfast still manages has the condition Surveyed.
+	// Holdfast sets the condition Surveyed on each pool that it manages. A pool without the condition is
+	// therefore no longer managed by Holdfast.
 	unsurveyed := func(p v2beta1.SpiderIPPool) bool {
 		return meta.FindStatusCondition(p.Status.Conditions, v2beta1.ConditionSurveyed) == nil
 	}
@@ -81,7 +83,8 @@ func reviewReleases(c *Cluster) []Finding {
 	return found
 }
 
-// reviewDefinitions reports the installed CustomResourceDefinitions that lack parts of Holdfast's versions.
+// reviewDefinitions returns a finding for each installed CustomResourceDefinition that lacks a part of the
+// CRD that Holdfast ships.
 func reviewDefinitions(c *Cluster) []Finding {
 	var found []Finding
 	for name := range outdatedCRDs(c) {
@@ -219,7 +222,8 @@ func reviewAnnotations(object string, annotations map[string]string, result Resu
 	return found
 }
 
-// reviewEndpoints counts the pods that keep their addresses.
+// reviewEndpoints returns a finding with the number of pods that keep their addresses when Holdfast replaces
+// Spiderpool.
 func reviewEndpoints(c *Cluster) []Finding {
 	running := map[string]bool{}
 	for i := range c.Pods {

@@ -24,9 +24,10 @@ type Options struct {
 	JSON bool
 }
 
-// Run makes the changes that the next IPAM needs before it is installed, and writes to out what stays, what
-// differs and what is not supported. It is idempotent, and returns the exit code of the command.
-func Run(ctx context.Context, o Options, out io.Writer) (code int, err error) {
+// Run prepares the cluster for the IPAM that is to be installed: Holdfast or, with o.Back, Spiderpool. It
+// writes a report to out on what works as before, what differs and what is not supported. It is idempotent,
+// and returns the exit code of `holdfast takeover`.
+func Run(ctx context.Context, o Options, out io.Writer) (exitCode int, err error) {
 	review, change := Review, Prepare
 	if o.Back {
 		review, change = ReviewBack, PrepareBack

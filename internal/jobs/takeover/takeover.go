@@ -20,7 +20,7 @@ type Result string
 
 // The results are listed in the order in which a report shows them.
 const (
-	// Done marks an obstacle that the command has removed.
+	// Done marks an obstacle to the change of IPAM that `holdfast takeover` has removed.
 	Done Result = "done"
 	// Needed marks a step that has to be taken before the next IPAM is installed.
 	Needed Result = "needed"
@@ -43,7 +43,8 @@ type Finding struct {
 	Message string `json:"message"`
 }
 
-// Report holds the findings and the failed reads.
+// Report is the output of `holdfast takeover`: the consequences of changing the IPAM, and the API reads that
+// failed.
 type Report struct {
 	Findings []Finding `json:"findings"`
 	// Unread describes the API reads that failed. Findings may be missing because of them.
@@ -60,7 +61,8 @@ const (
 	Incomplete = 2 // Something could not be read.
 )
 
-// Changed returns a Done finding for each Needed finding that is in before and no longer in after.
+// Changed compares the findings before and after the cluster was prepared. For each required step that is no
+// longer listed in after, it returns a finding that marks the step as done.
 func Changed(before, after []Finding) (done []Finding) {
 	for _, f := range before {
 		if f.Result == Needed && !slices.Contains(after, f) {

@@ -14,8 +14,8 @@ import (
 // chart describes how Holdfast's chart treats the Helm values of Spiderpool's chart.
 type chart struct {
 	schema valueSchema
-	// These maps give advice for the user by the path of a value. An entry also covers all values below its
-	// path.
+	// These maps list the Helm values that Holdfast's chart ignores, refuses or treats differently. Each maps
+	// the dotted path of a value to advice for the user. An entry also covers all values below its path.
 	Ignored, Refused, Differs map[string]string
 }
 
@@ -50,9 +50,9 @@ func readChart() (*chart, error) {
 	return c, nil
 }
 
-// reviewValue returns how Holdfast's chart treats a Helm value. Unless the result is Stays, it also returns
-// advice on what to write instead.
-func (c *chart) reviewValue(path []string, value any) (result Result, instead string) {
+// reviewValue returns how Holdfast's chart treats a Helm value that was written for Spiderpool's chart. If
+// the value does not work as before, advice says what to write instead.
+func (c *chart) reviewValue(path []string, value any) (result Result, advice string) {
 	name := strings.Join(path, ".")
 	switch {
 	case !c.schema.allowsPath(path):
@@ -67,8 +67,8 @@ func (c *chart) reviewValue(path []string, value any) (result Result, instead st
 		entries map[string]string
 	}{{Needed, c.Refused}, {Differs, c.Ignored}, {Differs, c.Differs}} {
 		for i := range path {
-			if instead, ok := section.entries[strings.Join(path[:i+1], ".")]; ok {
-				return section.result, instead
+			if advice, ok := section.entries[strings.Join(path[:i+1], ".")]; ok {
+				return section.result, advice
 			}
 		}
 	}

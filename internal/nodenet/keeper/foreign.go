@@ -10,7 +10,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// foreignRoutes is the main routing table of a node without the routes of this package.
+// foreignRoutes holds the routes that the kernel and other programs have put in the node's main routing
+// table.
 type foreignRoutes struct{ bart.Table[nextHop] }
 
 // nextHop is where a route sends packets: to a gateway or, without one, straight to the destination.
@@ -21,8 +22,8 @@ type nextHop struct {
 	protocol netlink.RouteProtocol
 }
 
-// add inserts a kernel route. If several routes have the same destination, the first is kept, because the
-// kernel lists them by metric.
+// add inserts a kernel route. If several routes have the same destination, the first is kept: the kernel
+// lists the preferred route, which has the lowest metric, first.
 func (v *foreignRoutes) add(destination netip.Prefix, r *netlink.Route) {
 	if _, existing := v.Get(destination); existing {
 		return
@@ -91,7 +92,7 @@ func kernelRoute(destination netip.Prefix, h *nextHop) *netlink.Route {
 	return route
 }
 
-// isSameRoute reports whether an existing kernel route equals want, a result of kernelRoute.
+// isSameRoute reports whether an existing kernel route equals the wanted route, which kernelRoute has built.
 func isSameRoute(existing, want *netlink.Route) bool {
 	if want.Type == unix.RTN_UNREACHABLE || existing.Type == unix.RTN_UNREACHABLE {
 		return existing.Type == want.Type

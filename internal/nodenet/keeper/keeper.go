@@ -9,8 +9,8 @@
 //	firewall.go  accepts the packets of pods in iptables
 //	conf.go      restores the container runtime's CNI configuration files
 //
-// The keeper stores nothing. It learns how the coordinator has connected each pod from the requests that the
-// ADDs have saved ([coordinator.Upkeep]).
+// The keeper stores nothing. Each CNI ADD of the coordinator plugin saves its request on disk, and the keeper
+// learns from these requests how each pod is connected ([coordinator.Upkeep]).
 package keeper
 
 import (
@@ -34,8 +34,8 @@ const (
 	minDebounce, maxDebounce = 200 * time.Millisecond, 2 * time.Second
 	// debounceResetAfter is how long there must be no change before the delay returns to minDebounce.
 	debounceResetAfter = 10 * time.Second
-	// resyncInterval is the time between two reconciles if no change is reported, and retryInterval is the
-	// time after a failed reconcile. Both kinds of reconcile include all pods.
+	// resyncInterval is the time between two reconciles if no change is reported. retryInterval is the delay
+	// before a failed reconcile is repeated. A reconcile after either interval checks all pods.
 	resyncInterval, retryInterval = 10 * time.Minute, 30 * time.Second
 )
 
@@ -45,7 +45,7 @@ type Options struct {
 	Socket string
 	// NetnsDir is the directory in which the runtime keeps the network namespaces of sandboxes.
 	NetnsDir string
-	// RequestsDir is the directory in which the coordinator's ADDs save their requests.
+	// RequestsDir is the directory in which the coordinator plugin saves the request of each CNI ADD.
 	RequestsDir string
 	// ConfDir is the runtime's CNI configuration directory.
 	ConfDir string
@@ -65,8 +65,8 @@ type Keeper struct {
 	podsChanged, routesChanged chan struct{}
 
 	mu sync.Mutex
-	// records holds what the agent has sent. recordsChanged is set if the agent has sent an update since the
-	// last reconcile.
+	// records holds the cluster settings and pod sandboxes that the agent has sent. recordsChanged is set if
+	// the agent has sent an update since the last reconcile.
 	records        coordinator.Records
 	recordsChanged bool
 	// reconcileProblem is the error message of the last reconcile. confProblem describes what is wrong with
@@ -99,8 +99,8 @@ func (k *Keeper) Run(ctx context.Context) error {
 	group.Go(func() error { return listen(ctx, k.notifications, k.handleNotifications) })
 	group.Go(func() error { return k.watchPodAddresses(ctx) })
 	group.Go(func() error {
-		// The keeper subscribes to nftables only once the node has connected pods: a subscriber makes every
-		// rule change of kube-proxy cost a notification.
+		// While nftables has a subscriber, the kernel builds a notification for every rule change of
+		// kube-proxy. The keeper therefore subscribes only once the coordinator plugin has set up a pod.
 		select {
 		case <-hasPods:
 		case <-ctx.Done():
@@ -154,9 +154,10 @@ func (k *Keeper) keepRoutes(ctx context.Context) {
 	}
 }
 
-// keepPods reconciles the network at once and after each change, until ctx ends. If a reconcile corrected
-// something, the next one includes all pods, because a pod may have ended during the correction. keepPods
-// closes hasPods as soon as the node has a pod that the coordinator has connected.
+// keepPods reconciles the network of the node and its pods at once and after each change, until ctx ends.
+// After a reconcile that corrected something, the next reconcile checks all pods, because a pod may have
+// ended during the correction. The channel hasPods is closed as soon as the node has a pod that the
+// coordinator plugin has set up.
 func (k *Keeper) keepPods(ctx context.Context, hasPods chan<- struct{}) {
 	pause := minDebounce
 	for all := true; ctx.Err() == nil; {
@@ -187,13 +188,13 @@ func (k *Keeper) keepPods(ctx context.Context, hasPods chan<- struct{}) {
 }
 
 // reconcile corrects the network of the node and its pods, and reports whether it changed anything. It checks
-// every pod if all is set or the agent has sent new records.
-func (k *Keeper) reconcile(all bool) (corrected bool, err error) {
+// every pod if allPods is set, or if the agent has sent new settings or sandboxes.
+func (k *Keeper) reconcile(allPods bool) (corrected bool, err error) {
 	k.mu.Lock()
 	records, known := k.records, k.reconcileProblem
-	all, k.recordsChanged, k.records.Readdressed = all || k.recordsChanged, false, nil
+	allPods, k.recordsChanged, k.records.Readdressed = allPods || k.recordsChanged, false, nil
 	k.mu.Unlock()
-	done, err := k.pods.Look(&records, all)
+	done, err := k.pods.Look(&records, allPods)
 	for _, line := range done {
 		k.Print(line)
 	}

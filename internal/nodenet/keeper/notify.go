@@ -66,8 +66,8 @@ func nftablesEvents() subscription {
 	}}
 }
 
-// addressEvents selects added and removed addresses. With ListenAllNSID, that includes every network
-// namespace to which the node has an interface.
+// addressEvents selects notifications about added and removed IP addresses. On a socket with the option
+// ListenAllNSID, they also come from every network namespace that an interface of the node leads to.
 func addressEvents() subscription {
 	return subscription{unix.NETLINK_ROUTE, []uint32{unix.RTNLGRP_IPV4_IFADDR, unix.RTNLGRP_IPV6_IFADDR}, []bpf.Instruction{bpf.RetConstant{Val: passAll}}}
 }
@@ -148,9 +148,10 @@ func listen(ctx context.Context, conn *netlink.Conn, handle func(...netlink.Mess
 	}
 }
 
-// handleNotifications wakes the reconcile loops that the notifications may affect, or both loops if there are
-// no messages. Pods depend on the coordinator's routes, and on the default routes, by which the node selects
-// its source address.
+// handleNotifications wakes the reconcile loop for local pods, the loop for routes to other nodes, or both,
+// depending on what the netlink messages may affect. A call without messages wakes both loops. Local pods
+// depend on the coordinator plugin's routes. They also depend on the default routes, which determine the
+// node's source address.
 func (k *Keeper) handleNotifications(messages ...netlink.Message) {
 	if len(messages) == 0 {
 		clock.Wake(k.podsChanged)

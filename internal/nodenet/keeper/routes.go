@@ -15,9 +15,11 @@ import (
 )
 
 const (
-	// Protocol marks the routes to pods of other nodes: `ip route flush proto 73` removes them.
+	// Protocol is the routing protocol number that marks the routes to pods of other nodes: `ip route flush
+	// proto 73` removes them.
 	Protocol = 73
-	// routeMetric is higher than 1024, the kernel's default metric for IPv6 routes.
+	// routeMetric is the metric of the routes to pods of other nodes. It is higher than 1024, the kernel's
+	// default for IPv6, so that these routes never collide with a local pod's route.
 	routeMetric = 7300
 	// blockBits is the number of host bits in a block of addresses. No route covers more than one block.
 	blockBits = 4
@@ -40,11 +42,11 @@ type routeManager struct {
 	kernel *netlink.Handle
 
 	mu sync.Mutex
-	// desired maps each destination that the agent asks for to its node. It is nil until the agent has sent
-	// its routes.
+	// desired maps the destination of each route that the agent asks for to the address of the node that gets
+	// the packets. It is nil until the agent has sent its routes.
 	desired map[netip.Prefix]netip.Addr
-	// foreign holds the routes of other programs, as of the last sync. report describes all desired routes at
-	// that time.
+	// foreign holds the routes of other programs, as last read from the kernel. report lists the problems
+	// that were found with the desired routes.
 	foreign *foreignRoutes
 	report  nodenet.Report
 }
@@ -59,9 +61,9 @@ func newRouteManager() (*routeManager, error) {
 	return &routeManager{kernel: kernel}, nil
 }
 
-// isAffectedBy reports whether a change of a kernel route requires a sync. That is so for a desired route,
-// and for a foreign route to more than one address. Foreign host routes are ignored, because each pod of the
-// node has some.
+// isAffectedBy reports whether the routes must be synced after a kernel route has changed. A sync is needed
+// if the agent has asked for that route, or if it is another program's route to more than one address. Host
+// routes of other programs are ignored, because each pod of the node has some.
 func (r *routeManager) isAffectedBy(destination netip.Prefix, protocol int) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -179,9 +181,9 @@ func (r *routeManager) readMainTable() (map[netip.Prefix]*netlink.Route, error) 
 	return existing, nil
 }
 
-// resolveRoute converts a desired route to a kernel route. It notes in the report if packets will not go
-// straight to the desired node. It returns nil if a foreign route covers the destination, or if the node has
-// no route to the other node.
+// resolveRoute converts a route that the agent asks for to a kernel route. It returns nil if a route of
+// another program covers the destination, or if this node has no route to route.Via. If packets will not go
+// straight to route.Via, it notes that in r.report.
 func (r *routeManager) resolveRoute(route nodenet.Route) *netlink.Route {
 	if covering, h, taken := r.foreign.findCovering(route.Destination); taken {
 		r.reportForeignRoute(covering, h)
@@ -200,9 +202,9 @@ func (r *routeManager) resolveRoute(route nodenet.Route) *netlink.Route {
 	return kernelRoute(route.Destination, &h)
 }
 
-// reportForeignHostRoutes adds to the report each foreign host route that leads to a different node than the
-// agent asks for. Such a route wins over this package's route. Routes without a gateway are skipped, because
-// they lead to the pods of this node.
+// reportForeignHostRoutes adds to r.report each host route of another program that leads to a different node
+// than the agent asks for. Such a route wins over this package's route. Routes without a gateway are skipped,
+// because they lead to the pods of this node.
 func (r *routeManager) reportForeignHostRoutes() {
 	for destination, h := range r.foreign.All() {
 		if !destination.IsSingleIP() || !h.gateway.IsValid() {
@@ -228,8 +230,8 @@ func (r *routeManager) reportForeignRoute(destination netip.Prefix, h nextHop) {
 	r.report.Taken[destination] = h.describeRoute(destination)
 }
 
-// installRoute adds or replaces the kernel route for a desired route. If resolveRoute finds none to add,
-// install removes the old route. The caller holds r.mu.
+// installRoute adds or replaces the kernel route for a route that the agent asks for. If the route cannot be
+// installed (see resolveRoute), the old route to its destination is removed. The caller holds r.mu.
 func (r *routeManager) installRoute(route nodenet.Route) error {
 	if placed := r.resolveRoute(route); placed != nil {
 		return r.replaceRoute(placed)
