@@ -13,7 +13,8 @@ type podArgs struct {
 	K8S_POD_UID       types.UnmarshallableString
 	// K8S_POD_INFRA_CONTAINER_ID repeats CNI_CONTAINERID.
 	K8S_POD_INFRA_CONTAINER_ID types.UnmarshallableString
-	// IP is the static address that the pod requests (static.go). MAC is meant for other plugins.
+	// IP is the static address that the pod requests (static.go). MAC is the MAC address that the pod
+	// requests, which only other plugins use.
 	IP  types.UnmarshallableString
 	MAC types.UnmarshallableString
 }

@@ -15,9 +15,9 @@ import (
 
 // A [Client] returns these errors, or the agent's own [*Error].
 var (
-	// ErrNoAnswer means that nothing listens on the socket, that the answer
-	// timed out or was incomplete, or that it was a 5xx without an Error. The
-	// request may have taken effect. It is safe to retry.
+	// ErrNoAnswer means that nothing listens on the socket, that the response timed out or was incomplete, or
+	// that the response had a 5xx status and no [Error] in its body. The request may have taken effect. A
+	// retry is safe.
 	ErrNoAnswer = errors.New("the Holdfast agent does not answer")
 	// ErrNotUnderstood means that the response does not conform to the agent's API. A retry does not help.
 	ErrNotUnderstood = errors.New("the program on the socket is not a Holdfast agent of this version")
@@ -45,7 +45,8 @@ func (c *Client) Add(ctx context.Context, request AddRequest) (*AddResult, error
 	return &result, nil
 }
 
-// Conflict reports addresses that other hosts use, and returns what the agent did with them.
+// Conflict tells the agent that other hosts use addresses that it has assigned. The result says whether the
+// agent has quarantined these addresses.
 func (c *Client) Conflict(ctx context.Context, request ConflictRequest) (*ConflictResult, error) {
 	var result ConflictResult
 	if err := c.call(ctx, "POST", PathConflict, request, &result); err != nil {
@@ -59,13 +60,13 @@ func (c *Client) Del(ctx context.Context, request DelRequest) error {
 	return c.call(ctx, "POST", PathDel, request, nil)
 }
 
-// Check returns an *Error if the addresses are no longer assigned to the
-// attachment.
+// Check returns an *Error if the addresses are no longer assigned to the pod's interface.
 func (c *Client) Check(ctx context.Context, request CheckRequest) error {
 	return c.call(ctx, "POST", PathCheck, request, nil)
 }
 
-// GC releases the addresses of all attachments that the request does not list.
+// GC releases the addresses of all pod interfaces in the request's network that the request does not list as
+// valid.
 func (c *Client) GC(ctx context.Context, request GCRequest) error {
 	return c.call(ctx, "POST", PathGC, request, nil)
 }
@@ -89,8 +90,8 @@ func (c *Client) call(ctx context.Context, method, path string, request, answer 
 			return fmt.Errorf("encode the request to %s: %w", path, err)
 		}
 	}
-	// The last attempt's error says more than the "context deadline exceeded"
-	// that Retry would return.
+	// The error of the last attempt is kept, because backoff.Retry would report only "context deadline
+	// exceeded".
 	var last error
 	if err := backoff.Retry(func() error {
 		last = c.sendOnce(ctx, method, path, body, answer)
@@ -135,8 +136,8 @@ func (c *Client) sendOnce(ctx context.Context, method, path string, body []byte,
 	return nil
 }
 
-// noAnswerError wraps a connection error in ErrNoAnswer, without the prefix of
-// package net, which would repeat the socket's path.
+// noAnswerError wraps a connection error in ErrNoAnswer. It strips the *net.OpError, whose message would
+// repeat the socket's path.
 func (c *Client) noAnswerError(err error) error {
 	if outer, ok := errors.AsType[*net.OpError](err); ok {
 		err = outer.Err
@@ -144,8 +145,8 @@ func (c *Client) noAnswerError(err error) error {
 	if errors.Is(err, context.DeadlineExceeded) {
 		err = fmt.Errorf("timed out: %w", err)
 	}
-	// go-cni and Multus count a DEL as done if its error contains "no such file
-	// or directory".
+	// The message is replaced, because go-cni and Multus count a DEL as successful if its error contains "no
+	// such file or directory".
 	if errors.Is(err, fs.ErrNotExist) {
 		err = errors.New("the socket does not exist")
 	}

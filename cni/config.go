@@ -17,8 +17,8 @@ type config struct {
 	// Type is the main plugin.
 	Type string      `json:"type"`
 	IPAM *ipamConfig `json:"ipam"`
-	// DeviceID is the PCI address of the virtual function, which Multus adds
-	// for the sriov plugin. match_master_subnet and lowerLink use it.
+	// DeviceID is the PCI address of the pod's SR-IOV virtual function. Multus adds it for the sriov plugin.
+	// The option match_master_subnet and the carrier check (link.go) use it to find the NIC.
 	DeviceID json.RawMessage `json:"deviceID"`
 	// Master is the node's interface that the main plugin uses. LinkState is the link state that the sriov
 	// plugin sets on a virtual function.
@@ -34,12 +34,12 @@ type config struct {
 	Args          json.RawMessage `json:"args"`
 	// PrevResult is decoded only by CHECK, so that a malformed value cannot fail a DEL.
 	PrevResult json.RawMessage `json:"prevResult"`
-	// ValidAttachments is read by GC only.
+	// ValidAttachments lists the pod interfaces that still exist. Only GC reads the list.
 	ValidAttachments ValidAttachments `json:"cni.dev/valid-attachments"`
 }
 
-// ValidAttachments are the attachments that a GC keeps, cni.dev/valid-attachments in a
-// network configuration (CNI spec 1.1.0, section 2).
+// ValidAttachments lists the attachments (pod interfaces) that a GC must keep. It is the key
+// cni.dev/valid-attachments of a network configuration (CNI spec 1.1.0, section 2).
 type ValidAttachments struct {
 	// Given is false if the configuration has no list, in which case no attachment is known to be stale. A
 	// JSON null counts as an empty list: CRI-O passes null for a network without pods.
@@ -101,8 +101,8 @@ type prevResult struct {
 }
 
 // prevResultAddresses returns the addresses that prevResult lists for the interface ifName. Addresses without
-// an interface count too, because the result of an IPAM plugin names none. An interface index out of range is
-// left to the CHECK of the main plugin. Errors are *types.Error.
+// an interface count too, because the result of an IPAM plugin names no interfaces. An address whose
+// interface index is out of range is skipped: the main plugin's CHECK deals with it. Errors are *types.Error.
 func (c *config) prevResultAddresses(ifName string) ([]netip.Prefix, error) {
 	if len(c.PrevResult) == 0 {
 		return nil, types.NewError(types.ErrInvalidNetworkConfig, "CHECK needs prevResult, and the network configuration has none", "")

@@ -12,8 +12,9 @@ import (
 	"github.com/holdfast-ipam/holdfast/cni/detect"
 )
 
-// maxConflictRetries limits how often an ADD requests other addresses after a conflict. Each conflict
-// quarantines an address, and with three retries the ADD fails after 4 s at most.
+// maxConflictRetries limits how often an ADD requests new addresses after finding that another host uses one.
+// The limit is low because each conflict quarantines an address. With three retries, the ADD fails after 4 s
+// at most.
 const maxConflictRetries = 3
 
 // conflictAdvice tells the user how to resolve an IP conflict.
@@ -82,11 +83,11 @@ func runDetection(ctx context.Context, request *AddRequest, answer *AddResult, n
 	return found, nil
 }
 
-// evaluateFindings returns the addresses that other hosts use. If there are none, it returns an error for the
-// gateways that do not answer.
-func evaluateFindings(answer *AddResult, found []detect.Finding) (conflicts []Conflict, unreachable error) {
+// evaluateFindings returns the probed addresses that other hosts use. If no address is in use but a gateway
+// did not answer, it returns an error that names the gateway.
+func evaluateFindings(answer *AddResult, findings []detect.Finding) (conflicts []Conflict, gatewayErr error) {
 	var silent []string
-	for _, f := range found {
+	for _, f := range findings {
 		if f.UsedBy != nil {
 			conflicts = append(conflicts, Conflict{Address: f.Addr, MAC: f.UsedBy.String()})
 		}
@@ -115,32 +116,32 @@ func describeGateway(answer *AddResult, addr netip.Addr) string {
 }
 
 // conflictError returns the error with which an ADD fails because other hosts use its addresses.
-func conflictError(used []Conflict, why string) error {
+func conflictError(conflicts []Conflict, reason string) error {
 	details := conflictAdvice
-	if why != "" {
-		details = why + "; " + details
+	if reason != "" {
+		details = reason + "; " + details
 	}
-	return &Error{Code: types.ErrTryAgainLater, Message: AddFailed + ": IP conflict: " + describeConflicts(used), Details: details}
+	return &Error{Code: types.ErrTryAgainLater, Message: AddFailed + ": IP conflict: " + describeConflicts(conflicts), Details: details}
 }
 
 // describeConflicts describes conflicts, as in "10.6.168.101 is used by 02:00:00:00:00:01".
-func describeConflicts(used []Conflict) string {
+func describeConflicts(conflicts []Conflict) string {
 	var parts []string
-	for _, c := range used {
+	for _, c := range conflicts {
 		parts = append(parts, fmt.Sprintf("%s is used by %s", c.Address, c.MAC))
 	}
 	return strings.Join(parts, ", ")
 }
 
-// withEarlierConflicts adds earlier conflicts of the same ADD to an error.
-func withEarlierConflicts(used []Conflict, err error) error {
-	if len(used) == 0 {
+// withEarlierConflicts extends the text of err with the IP conflicts that this ADD found before it failed.
+func withEarlierConflicts(conflicts []Conflict, err error) error {
+	if len(conflicts) == 0 {
 		return err
 	}
 	agentErr, ok := errors.AsType[*Error](err)
 	if !ok {
-		return fmt.Errorf("after IP conflicts (%s): %w", describeConflicts(used), err)
+		return fmt.Errorf("after IP conflicts (%s): %w", describeConflicts(conflicts), err)
 	}
-	details := strings.TrimPrefix(agentErr.Details+"; ", "; ") + "earlier conflicts: " + describeConflicts(used) + ": " + conflictAdvice
+	details := strings.TrimPrefix(agentErr.Details+"; ", "; ") + "earlier conflicts: " + describeConflicts(conflicts) + ": " + conflictAdvice
 	return &Error{Code: agentErr.Code, Message: agentErr.Message, Details: details}
 }

@@ -34,8 +34,8 @@ const (
 	PathJournal = "/v1/journal"
 )
 
-// These are the plugin's timeouts. The agent's own waits (for a claim of free addresses, or for a pod to
-// appear in its cache) must time out well before them, or the plugin never reads the agent's error. The
+// These are the plugin's timeouts. The agent also waits, to lease free addresses or to see a pod in its
+// cache. The agent must give up well before the plugin does, or the plugin never reads the agent's error. The
 // kubelet allows twice its runtimeRequestTimeout, four minutes by default, for a sandbox with all its
 // interfaces.
 const (
@@ -82,9 +82,9 @@ type AddRequest struct {
 	Network string `json:"network"`
 	// Plugin is the main plugin, such as macvlan. Plugins of earlier releases leave it empty.
 	Plugin string `json:"plugin,omitempty"`
-	// Link is the master or the bridge in the configuration, followed by a dot and the VLAN ID if there is
-	// one: ens192.120. It is empty if the configuration names neither. Plugins of earlier releases leave it
-	// empty.
+	// Link names the node's interface or bridge to which the configuration attaches the pod. A VLAN ID
+	// follows after a dot, as in ens192.120. Link is empty if the configuration has no master and no bridge,
+	// and in requests from plugins of earlier releases.
 	Link string `json:"link,omitempty"`
 	// Netns is CNI_NETNS, the path of the sandbox's network namespace.
 	Netns string `json:"netns,omitempty"`
@@ -95,11 +95,11 @@ type AddRequest struct {
 	DefaultIPv6Pools []string `json:"defaultIPv6Pools,omitempty"`
 	// CleanGateway omits the default route from the result.
 	CleanGateway bool `json:"cleanGateway,omitempty"`
-	// Master is set if the configuration has match_master_subnet. Only pools of
-	// a subnet in which the master has an address are used.
+	// Master is the node's parent interface of the pod's interface. It is set only if the configuration has
+	// match_master_subnet. The agent then uses only pools in whose subnet Master has an address.
 	Master *Master `json:"master,omitempty"`
-	// Chosen lists the static addresses that the runtime requests. The pod gets exactly these addresses, at
-	// most one of each IP version, or an error that says why not.
+	// Chosen lists the static addresses that the runtime requests, at most one of each IP version. The pod
+	// gets exactly these addresses, or the ADD fails with the reason.
 	Chosen []netip.Addr `json:"chosen,omitempty"`
 }
 
@@ -117,14 +117,14 @@ type AddResult struct {
 	Routes    []Route   `json:"routes,omitempty"`
 	// LinkDetection makes the plugin fail if the parent interface on the node is down or has no carrier.
 	LinkDetection bool `json:"enableLinkDetection,omitempty"`
-	// Machine is set if a virtual machine takes the interface over, so that the pod
-	// itself need not send on it.
+	// Machine is set if the pod runs a virtual machine that takes the interface over. The pod itself then
+	// need not send on the interface.
 	Machine bool `json:"machine,omitempty"`
 	// SameSubnet lists the pod's other interfaces that are in the same IPv4 subnet as the new interface.
 	SameSubnet []string `json:"sameSubnet,omitempty"`
 }
 
-// Address is one address with its pool.
+// Address is an IP address that the agent has assigned to a pod, with its pool and gateway.
 type Address struct {
 	// Prefix is the address with the prefix length of the pool's subnet, as in
 	// 10.6.168.101/16.
@@ -144,9 +144,8 @@ type Route struct {
 	Gateway     netip.Addr   `json:"gateway,omitzero"`
 }
 
-// ConflictRequest reports that external hosts use addresses that
-// the agent assigned to this attachment. The agent refuses a report about
-// addresses of another sandbox.
+// ConflictRequest reports that external hosts use addresses that the agent has assigned to a pod's interface.
+// The agent refuses a report about addresses of another sandbox.
 type ConflictRequest struct {
 	Attachment
 	Conflicts []Conflict `json:"conflicts"`
@@ -159,13 +158,14 @@ type Conflict struct {
 	MAC string `json:"mac"`
 }
 
-// ConflictResult is what the agent did with the addresses.
+// ConflictResult says what the agent did with the addresses that a ConflictRequest reported as used by other
+// hosts.
 type ConflictResult struct {
-	// SetAside is true if the addresses are quarantined. The next ADD of the
-	// attachment then gets other ones. If it is false, the attachment keeps its
-	// addresses and the ADD fails.
+	// SetAside is true if the agent has quarantined the conflicting addresses, so that the next ADD of the
+	// pod's interface gets different ones. If SetAside is false, the interface keeps its addresses and the
+	// ADD fails.
 	SetAside bool `json:"setAside"`
-	// Reason says why the attachment keeps its addresses.
+	// Reason says why the agent has not quarantined the conflicting addresses.
 	Reason string `json:"reason,omitempty"`
 }
 
@@ -175,22 +175,21 @@ type DelRequest struct {
 	Attachment
 }
 
-// CheckRequest asks whether the addresses are still assigned to the attachment
-// (CNI spec, CHECK).
+// CheckRequest asks whether the addresses are still assigned to the pod's interface (CNI spec, CHECK).
 type CheckRequest struct {
 	Attachment
 	// Addresses are the interface's addresses in prevResult.
 	Addresses []netip.Prefix `json:"addresses"`
 }
 
-// GCRequest lists the valid attachments of a network (CNI spec, GC). The agent releases the addresses of all
-// other attachments of that network on its node.
+// GCRequest lists the pod interfaces (attachments) of a network that still exist (CNI spec, GC). The agent
+// releases the addresses of all other interfaces of that network on its node.
 type GCRequest struct {
 	Network string            `json:"network"`
 	Valid   []ValidAttachment `json:"valid"`
 }
 
-// ValidAttachment is an element of cni.dev/valid-attachments.
+// ValidAttachment is a pod interface that a GC must keep: an element of cni.dev/valid-attachments.
 type ValidAttachment struct {
 	ContainerID string `json:"containerID"`
 	Interface   string `json:"interface"`

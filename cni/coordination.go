@@ -12,9 +12,9 @@ import (
 // connects a pod. The answer is the same for all interfaces of the pod.
 type CoordinationRequest struct {
 	Attachment
-	// Mode is the mode in the network configuration, or empty. If this mode or the cluster-wide mode is
-	// "disabled", the agent answers without waiting until it has discovered the cluster's pod and service
-	// CIDRs.
+	// Mode is the coordinator's mode in the network configuration, or empty. The agent normally answers only
+	// after it has discovered the cluster's pod and service CIDRs. It does not wait for them if Mode or the
+	// cluster-wide mode is "disabled".
 	Mode string `json:"mode,omitempty"`
 }
 

@@ -21,7 +21,7 @@ import (
 // take a few hundred bytes.
 const maxResponseBytes = 1 << 20
 
-// httpResponse is an HTTP response.
+// httpResponse holds the status and body of the agent's HTTP response.
 type httpResponse struct {
 	status int
 	// statusText is the status code with its reason phrase, as in "502 Bad Gateway".

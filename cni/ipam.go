@@ -12,9 +12,9 @@ import (
 	"github.com/containernetworking/cni/pkg/version"
 )
 
-// Versions returns the versions of the CNI specification that the plugins of
-// this module support: 0.3.0, 0.3.1, 0.4.0, 1.0.0 and 1.1.0. (Results of 0.1.0
-// and 0.2.0 have one address of each family and no interfaces.)
+// Versions returns the versions of the CNI specification that the plugins of this module support: 0.3.0,
+// 0.3.1, 0.4.0, 1.0.0 and 1.1.0. Versions 0.1.0 and 0.2.0 are left out, because their results hold only one
+// address of each IP family and no interfaces.
 func Versions() version.PluginInfo {
 	return version.VersionsStartingFrom("0.3.0")
 }
@@ -35,7 +35,8 @@ func Add(ctx context.Context, args *skel.CmdArgs) error {
 	return types.PrintResult(answer.Result(), cniVersion)
 }
 
-// Allocate is [Add] for a plugin that configures the interface itself: it prints nothing.
+// Allocate requests addresses as [Add] does, but returns them instead of printing them. It is meant for a
+// plugin that configures the interface itself.
 func Allocate(ctx context.Context, args *skel.CmdArgs) (*AddResult, error) {
 	answer, err := allocate(ctx, args)
 	if cause, ok := errors.AsType[*types.Error](err); ok && !strings.Contains(cause.Msg, AddFailed) {
@@ -153,7 +154,8 @@ func Ready(ctx context.Context, args *skel.CmdArgs) error {
 	return conf.client(AddPatience).Ready(ctx)
 }
 
-// Ready returns the *types.Error of STATUS while the agent cannot serve an ADD.
+// Ready returns nil if the agent can serve an ADD. Otherwise it returns the *types.Error with which the CNI
+// verb STATUS fails.
 func (c *Client) Ready(ctx context.Context) error {
 	status, err := c.Status(ctx)
 	if err != nil {
@@ -171,9 +173,9 @@ func (c *config) client(patience time.Duration) *Client {
 	return &Client{Socket: c.IPAM.Socket, Patience: patience}
 }
 
-// attachmentOf returns the attachment of a DEL or CHECK. It ignores invalid
-// CNI_ARGS: container ID and interface identify the attachment, and a DEL that
-// fails for its arguments would fail on every retry.
+// attachmentOf returns the sandbox, interface and pod that a DEL or CHECK is about. If CNI_ARGS is invalid,
+// the pod stays empty, because the container ID and the interface name suffice. An error here would make
+// every retry of the DEL fail too.
 func attachmentOf(args *skel.CmdArgs) Attachment {
 	attachment := Attachment{ContainerID: args.ContainerID, Interface: args.IfName}
 	if pod, err := ParsePod(args.Args); err == nil {
@@ -182,8 +184,8 @@ func attachmentOf(args *skel.CmdArgs) Attachment {
 	return attachment
 }
 
-// Printable converts an error of a [Client] to a CNI error. The agent's own errors keep their message, and
-// all other messages get the prefix.
+// Printable converts an error of a [Client] to a CNI error that the plugin can print. An [Error] that the
+// agent sent keeps its message. Any other message is preceded by prefix.
 func Printable(err error, prefix string) error {
 	if err == nil {
 		return nil

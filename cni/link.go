@@ -31,8 +31,9 @@ type lowerLink struct {
 	isPhysicalFunction bool
 }
 
-// lowerLink returns the master that the main plugin uses, or the interface of the NIC that provides the pod's
-// virtual function. The name in the result is empty if there is neither.
+// lowerLink returns the node's interface that carries the pod's traffic: the main plugin's master, or the NIC
+// that provides the pod's SR-IOV virtual function. The result has an empty name if there is no such interface
+// to check.
 func (c *config) lowerLink() lowerLink {
 	var master, device, state string
 	if json.Unmarshal(c.Master, &master) == nil && master != "" {

@@ -9,8 +9,9 @@ import (
 	"github.com/holdfast-ipam/holdfast/cni/sriov"
 )
 
-// masterToMatch returns the node's interface whose subnets the pools must match, or nil if
-// match_master_subnet is off. Errors are *types.Error.
+// masterToMatch returns the node's NIC that provides the pod's SR-IOV virtual function. The pod's pools must
+// match a subnet of that NIC. The result is nil if the option match_master_subnet is off. Errors are
+// *types.Error.
 func (c *config) masterToMatch() (*Master, error) {
 	if !c.IPAM.MatchMasterSubnet {
 		return nil, nil

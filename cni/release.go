@@ -9,14 +9,15 @@ import (
 // plugin uses it.
 const PathRelease = "/v1/release"
 
-// ReleaseRequest asks the agent that leases an address to release it although no DEL arrived.
+// ReleaseRequest asks an agent to release an address that its node leases, although no CNI DEL has arrived
+// for the address.
 type ReleaseRequest struct {
 	Address netip.Addr `json:"address"`
 	// DryRun only asks whether the agent would release the address.
 	DryRun bool `json:"dryRun,omitempty"`
 }
 
-// ReleaseResult is what the agent did with an address.
+// ReleaseResult says whether the agent has released the address of a ReleaseRequest, and why.
 type ReleaseResult struct {
 	// Released is set if the agent has released the address or, in a dry run, would release it.
 	Released bool `json:"released"`

@@ -29,9 +29,8 @@ func (r *AddResult) validate() error {
 	return nil
 }
 
-// isPlainPrefix reports whether the prefix is valid and not an IPv4-mapped IPv6 prefix
-// (RFC 4291, section 2.5.5.2), which package net would print as IPv4 with
-// another length.
+// isPlainPrefix reports whether the prefix is valid and not IPv4-mapped (RFC 4291, section 2.5.5.2). Package
+// net would print a mapped prefix as an IPv4 prefix, with a different length.
 func isPlainPrefix(prefix netip.Prefix) bool {
 	return prefix.IsValid() && !prefix.Addr().Is4In6()
 }

@@ -99,7 +99,7 @@ func run(args []string) int {
 
 func isHelpFlag(arg string) bool { return arg == "--help" || arg == "-h" }
 
-// ipamVerbs returns the verbs of the plugin "spiderpool".
+// ipamVerbs returns the handlers of ADD, DEL and the other CNI commands for the IPAM plugin "spiderpool".
 func ipamVerbs(ctx context.Context) skel.CNIFuncs {
 	return skel.CNIFuncs{
 		Add:    func(args *skel.CmdArgs) error { return cni.Add(ctx, args) },
@@ -110,7 +110,7 @@ func ipamVerbs(ctx context.Context) skel.CNIFuncs {
 	}
 }
 
-// coordinatorVerbs returns the verbs of the plugin "coordinator".
+// coordinatorVerbs returns the handlers of ADD, DEL and the other CNI commands for the plugin "coordinator".
 func coordinatorVerbs(ctx context.Context) skel.CNIFuncs {
 	return skel.CNIFuncs{
 		Add:    func(args *skel.CmdArgs) error { return coordinator.Add(ctx, args) },
@@ -121,7 +121,8 @@ func coordinatorVerbs(ctx context.Context) skel.CNIFuncs {
 	}
 }
 
-// runVerb runs the verb that CNI_COMMAND names, with the configuration on stdin, and returns the exit code.
+// runVerb runs the handler for the CNI command in CNI_COMMAND, and returns the exit code. The network
+// configuration is read from stdin.
 func runVerb(role string, verbs skel.CNIFuncs) int {
 	about := fmt.Sprintf("CNI plugin %s of Holdfast %s", role, built.Version(version))
 	if err := skel.PluginMainFuncsWithError(verbs, cni.Versions(), about); err != nil {

@@ -63,10 +63,10 @@ func (p *plan) applyNIC(pod *namespace) error {
 	return nil
 }
 
-// apply configures the namespace in. If p is not nil, apply also sets the veth interface named end up, after
-// it has set the sysctls.
-func (d *namespacePlan) apply(in *namespace, p *vethPair, end string) error {
-	if err := in.netns.Do(func(ns.NetNS) error {
+// apply sets the planned sysctls, addresses, neighbours, routes and rules in the network namespace target. If
+// p is not nil, apply also brings up the veth interface vethName, after it has set the sysctls.
+func (d *namespacePlan) apply(target *namespace, p *vethPair, vethName string) error {
+	if err := target.netns.Do(func(ns.NetNS) error {
 		if d.enableIPv6On != "" {
 			if err := enableIPv6(d.enableIPv6On); err != nil {
 				return err
@@ -82,24 +82,24 @@ func (d *namespacePlan) apply(in *namespace, p *vethPair, end string) error {
 		return err
 	}
 	if p != nil {
-		if err := in.setLinkUp(end); err != nil {
+		if err := target.setLinkUp(vethName); err != nil {
 			return err
 		}
 	}
 	for _, a := range d.addresses {
-		if err := in.addAddress(a); err != nil {
+		if err := target.addAddress(a); err != nil {
 			return err
 		}
 	}
-	now, err := in.readState()
+	now, err := target.readState()
 	if err != nil {
 		return err
 	}
-	return d.applyRouting(in, now)
+	return d.applyRouting(target, now)
 }
 
-// applyRouting adds the planned neighbours, routes and rules to a namespace, and removes the stale ones. now
-// is the current state of the namespace.
+// applyRouting adds the planned neighbours, routes and rules to a network namespace, and removes the stale
+// routes and neighbours. The parameter now is a current snapshot of that namespace.
 func (d *namespacePlan) applyRouting(in *namespace, now *state) error {
 	for _, step := range []func(*namespace, *state) error{d.applyNeighbours, d.applyRoutes, d.applyRules, d.removeStale} {
 		if err := step(in, now); err != nil {
@@ -192,8 +192,8 @@ func (r route) matches(existing route) bool {
 	return r.sameDestinationAndDev(existing) && r.gateway == existing.gateway && sourceMatches && r.mtu == existing.mtu && r.advMSS == existing.advMSS
 }
 
-// sameDestinationAndDev reports whether an existing route has the table, destination and interface of the
-// planned route r, and its metric if r sets one.
+// sameDestinationAndDev reports whether an existing route has the same table, destination and interface as
+// the planned route r. If r sets a metric, the metrics must be equal too.
 func (r route) sameDestinationAndDev(existing route) bool {
 	metricMatches := r.metric == 0 || r.metric == existing.metric
 	return r.table == existing.table && r.destination == existing.destination && r.dev == existing.dev && metricMatches

@@ -49,22 +49,22 @@ func (p *plan) listMissing(node, pod *namespace) ([]string, error) {
 	return all, err
 }
 
-// appendMissingNICSettings appends to all the planned settings that the pod's interface lacks: the up flag,
-// the MAC address and the queue length.
-func (p *plan) appendMissingNICSettings(pod *namespace, all *[]string) error {
+// appendMissingNICSettings compares the up flag, MAC address and queue length of the pod's interface with the
+// plan. It appends a description of each difference to missing.
+func (p *plan) appendMissingNICSettings(pod *namespace, missing *[]string) error {
 	nic, err := pod.LinkByName(p.nic)
 	if err != nil {
 		return fmt.Errorf("find the interface %s: %w", p.nic, err)
 	}
 	attrs := nic.Attrs()
 	if attrs.RawFlags&unix.IFF_UP == 0 {
-		*all = append(*all, "the state up of "+p.nic)
+		*missing = append(*missing, "the state up of "+p.nic)
 	}
 	if p.mac != "" && attrs.HardwareAddr.String() != p.mac {
-		*all = append(*all, fmt.Sprintf("the MAC address %s (it has %s)", p.mac, attrs.HardwareAddr))
+		*missing = append(*missing, fmt.Sprintf("the MAC address %s (it has %s)", p.mac, attrs.HardwareAddr))
 	}
 	if p.txQueueLen > 0 && attrs.TxQLen != p.txQueueLen {
-		*all = append(*all, fmt.Sprintf("a transmit queue of %d (it has %d)", p.txQueueLen, attrs.TxQLen))
+		*missing = append(*missing, fmt.Sprintf("a transmit queue of %d (it has %d)", p.txQueueLen, attrs.TxQLen))
 	}
 	return nil
 }
@@ -83,33 +83,33 @@ func (d *namespacePlan) listMissing(in *namespace) ([]string, error) {
 			all = append(all, fmt.Sprintf("the address %s on %s", a.prefix.Addr(), a.dev))
 		}
 	}
-	// The gateway is not compared: it is the node's first address, which may have
-	// changed, and any address of the node works.
+	// The gateways of routes are not compared. A planned gateway is the node's first address, which may have
+	// changed since the ADD, and any address of the node works as the gateway.
 	return append(all, d.missingRouting(now, route.sameDestinationAndDev)...), err
 }
 
-// missingRouting describes the missing neighbours, routes and rules. like
-// reports whether a planned route and an existing one are the same.
-func (d *namespacePlan) missingRouting(now *state, like func(planned, existing route) bool) (all []string) {
+// missingRouting describes the planned neighbours, routes and rules that a network namespace lacks. The
+// function routesMatch decides whether an existing route satisfies a planned one.
+func (d *namespacePlan) missingRouting(now *state, routesMatch func(planned, existing route) bool) (missing []string) {
 	for _, n := range d.neighbours {
 		if !slices.Contains(now.neighbours, n) {
-			all = append(all, fmt.Sprintf("the neighbour %s on %s", n.addr, n.dev))
+			missing = append(missing, fmt.Sprintf("the neighbour %s on %s", n.addr, n.dev))
 		}
 	}
 	for _, r := range d.routes {
-		if !slices.ContainsFunc(now.routes, func(existing route) bool { return like(r, existing) }) {
-			all = append(all, fmt.Sprintf("the route to %s through %s in table %d", r.destination, r.dev, r.table))
+		if !slices.ContainsFunc(now.routes, func(existing route) bool { return routesMatch(r, existing) }) {
+			missing = append(missing, fmt.Sprintf("the route to %s through %s in table %d", r.destination, r.dev, r.table))
 		}
 	}
 	for _, r := range d.rules {
 		if !slices.ContainsFunc(now.rules, r.matches) {
-			all = append(all, r.String())
+			missing = append(missing, r.String())
 		}
 	}
-	return all
+	return missing
 }
 
-func (d *namespacePlan) missingSysctls(in *namespace) (all []string, err error) {
+func (d *namespacePlan) missingSysctls(in *namespace) (missing []string, err error) {
 	err = in.netns.Do(func(ns.NetNS) error {
 		for _, s := range d.sysctls {
 			value, err := s.read()
@@ -118,12 +118,12 @@ func (d *namespacePlan) missingSysctls(in *namespace) (all []string, err error) 
 			case err != nil:
 				return err
 			case value != s.value:
-				all = append(all, fmt.Sprintf("net/%s = %s (it is %s)", s.file, s.value, value))
+				missing = append(missing, fmt.Sprintf("net/%s = %s (it is %s)", s.file, s.value, value))
 			}
 		}
 		return nil
 	})
-	return all, err
+	return missing, err
 }
 
 // String describes the rule like `ip rule`.

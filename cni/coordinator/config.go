@@ -27,8 +27,8 @@ type config struct {
 	// PodDefaultCniNIC is the pod's first interface; empty means eth0.
 	PodDefaultCniNIC string `json:"podDefaultCniNic"`
 	PodMACPrefix     string `json:"podMACPrefix"`
-	// Each of these lists is nil if its key is missing, and the agent's list then applies. An empty list
-	// overrides the agent's list.
+	// Each of these lists is nil if the network configuration omits its key. The cluster-wide list from the
+	// agent then applies. An empty list overrides the cluster-wide list.
 	OverlayPodCIDR *[]string      `json:"overlayPodCIDR"`
 	ServiceCIDR    *[]string      `json:"serviceCIDR"`
 	HijackCIDR     *[]string      `json:"hijackCIDR"`
@@ -58,8 +58,8 @@ type policyRoute struct {
 // reads it. The plugin only mentions it in messages.
 const defaultRouteAnnotation = "ipam.spidernet.io/default-route-nic"
 
-// These are the coordinator's modes. The CRD spells the last one "disabled", and Spiderpool's plugin
-// "disable".
+// These are the coordinator's modes. The mode that turns the plugin off has two spellings: "disabled" in the
+// CRD, and "disable" in Spiderpool's plugin.
 const (
 	modeAuto     = "auto"
 	modeUnderlay = "underlay"
@@ -139,14 +139,15 @@ func (c *config) parsePrevResult(verb string) error {
 // settings holds the validated settings of one interface, merged from the network configuration, the
 // SpiderCoordinator and the pod's annotations.
 type settings struct {
-	// agentSettings is the agent's response from which these settings were merged.
+	// agentSettings holds the cluster-wide settings as the agent sent them, before they were merged with the
+	// network configuration.
 	agentSettings *cni.Coordination
 	mode          string
 	tunePodRoutes bool
 	firstNIC      string
-	// defaultRouteNIC is the interface for the default route, or empty. routeNICFromPod is set if the pod's
-	// annotation names it, and routeNICFromNetwork if the network configuration does. Otherwise the name is
-	// the cluster-wide setting.
+	// defaultRouteNIC names the interface for the pod's default route, or is empty. routeNICFromPod is set if
+	// the pod's annotation names an interface, and routeNICFromNetwork is set if the network configuration
+	// names one. If neither is set, the name comes from the cluster-wide setting.
 	defaultRouteNIC                      string
 	routeNICFromPod, routeNICFromNetwork bool
 	// expectedInterfaces lists the interfaces that the pod will have, or is nil if they are unknown.

@@ -37,7 +37,8 @@ import (
 // ctDirectionReply is the kernel's IP_CT_DIR_REPLY.
 const ctDirectionReply = 1
 
-// markChains returns the pod's nftables table for an IP family and its chains, without rules.
+// markChains returns the pod's nftables table and chains that mark replies to the node, for one IP family.
+// The chains have no rules yet.
 func markChains(f family) (*nftables.Table, []*nftables.Chain) {
 	table := nftTableFor(f)
 	return table, []*nftables.Chain{
@@ -46,14 +47,15 @@ func markChains(f family) (*nftables.Table, []*nftables.Chain) {
 	}
 }
 
-// markRule is an nftables rule that marks connections or packets. Its comment identifies the rule, also in
-// pods that an earlier version of the plugin has connected.
+// markRule is an nftables rule that marks connections from the node, or their packets. The rule is recognized
+// by its comment, also in pods that an earlier version of the plugin has configured.
 type markRule struct {
 	comment string
 	exprs   []expr.Any
 }
 
-// markRules returns the rules of a chain.
+// markRules returns the nftables rules of the chain "prerouting" or "output" that mark connections from the
+// node and their packets.
 func markRules(chain string) []markRule {
 	if chain == "output" {
 		return []markRule{{"answers go back to the node", slices.Concat(
@@ -101,7 +103,8 @@ func paddedIfName(name string) []byte {
 	return b
 }
 
-// applyMarks replaces the pod's nftables table of marking rules for each IP family, atomically.
+// applyMarks atomically replaces the pod's nftables rules that mark connections from the node and their
+// replies, for each of the IP families.
 func applyMarks(pod *namespace, families []family) error {
 	if len(families) == 0 {
 		return nil
@@ -126,7 +129,7 @@ func applyMarks(pod *namespace, families []family) error {
 	return commitNftables(conn)
 }
 
-// missingMarks describes the marking rules that the pod's nftables tables lack.
+// missingMarks describes the nftables rules that the pod needs to mark replies to its node, but lacks.
 func missingMarks(pod *namespace, families []family) ([]string, error) {
 	if len(families) == 0 {
 		return nil, nil

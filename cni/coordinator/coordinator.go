@@ -23,10 +23,10 @@ import (
 // Failed is the prefix of the plugin's error messages, except for errors in its configuration.
 const Failed = "the coordinator failed: "
 
-// Add implements ADD (CNI spec, section 2). It connects the pod with its node
-// according to the mode, announces the interface's addresses, and prints
-// prevResult, with the interface's MAC address if that changed. It can be
-// repeated after a partial run. The errors of all verbs are *types.Error.
+// Add implements ADD (CNI spec, section 2). It connects the pod with its node according to the coordinator's
+// mode, and announces the interface's addresses on the link. It prints prevResult, updated with the
+// interface's MAC address if that changed. Add can be repeated after a partial run. The errors of all CNI
+// verbs are *types.Error.
 func Add(ctx context.Context, args *skel.CmdArgs) error {
 	ctx, cancel := context.WithTimeout(ctx, cni.AddTimeout)
 	defer cancel()
@@ -126,13 +126,14 @@ func (c *config) planAndApply(s *settings, args *skel.CmdArgs, result *current.R
 	if err := p.apply(node, pod); err != nil {
 		return nil, err
 	}
-	// The error is ignored, so that a pod starts on a full disk too. The pod then keeps its initial network
-	// configuration.
+	// The error is ignored, so that a pod can start even if the disk is full. Without its saved request, the
+	// pod keeps its initial network configuration.
 	_ = r.save(c.Socket, args.StdinData, pod)
 	return p, node.syncSharedState()
 }
 
-// newRequest returns the input for planning an interface. The caller fills in the state of the namespaces.
+// newRequest returns the input for planning an interface. The caller adds the snapshots of the pod's and the
+// node's network namespace.
 func (c *config) newRequest(s *settings, container, ifName string, result *current.Result) request {
 	r := request{settings: s, containerID: container, network: c.Name, ifName: ifName}
 	r.routeGateways, r.addressGateways = gatewaysFromResult(result, ifName)
@@ -150,10 +151,10 @@ func (r *request) readStateAndPlan(node, pod *namespace) (p *plan, err error) {
 	return newPlan(*r)
 }
 
-// gatewaysFromResult returns an interface's gateways in a CNI result, by IP family. routed holds the gateways
-// of the default routes, and offered holds the gateways listed with the addresses.
-func gatewaysFromResult(result *current.Result, ifName string) (routed, offered map[family]netip.Addr) {
-	routed, offered = make(map[family]netip.Addr), make(map[family]netip.Addr)
+// gatewaysFromResult returns an interface's gateways in a CNI result, by IP family. The map ofDefaultRoutes
+// holds the gateways of the default routes. The map ofAddresses holds the gateways listed with the addresses.
+func gatewaysFromResult(result *current.Result, ifName string) (ofDefaultRoutes, ofAddresses map[family]netip.Addr) {
+	ofDefaultRoutes, ofAddresses = make(map[family]netip.Addr), make(map[family]netip.Addr)
 	for _, ip := range result.IPs {
 		if i := ip.Interface; i != nil {
 			inRange := *i >= 0 && *i < len(result.Interfaces)
@@ -161,8 +162,8 @@ func gatewaysFromResult(result *current.Result, ifName string) (routed, offered 
 				continue
 			}
 		}
-		if gateway := addrOf(ip.Gateway); gateway.IsValid() && !offered[familyOf(gateway)].IsValid() {
-			offered[familyOf(gateway)] = gateway
+		if gateway := addrOf(ip.Gateway); gateway.IsValid() && !ofAddresses[familyOf(gateway)].IsValid() {
+			ofAddresses[familyOf(gateway)] = gateway
 		}
 	}
 	for _, r := range result.Routes {
@@ -171,9 +172,9 @@ func gatewaysFromResult(result *current.Result, ifName string) (routed, offered 
 			continue
 		}
 		f := familyOf(to.Addr())
-		routed[f] = orElse(addrOf(r.GW), offered[f])
+		ofDefaultRoutes[f] = orElse(addrOf(r.GW), ofAddresses[f])
 	}
-	return routed, offered
+	return ofDefaultRoutes, ofAddresses
 }
 
 // setUpIfExists sets the pod's interface up, unless it is missing.

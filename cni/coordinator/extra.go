@@ -19,7 +19,7 @@ import (
 const AnswerTime = 2 * time.Second
 
 const (
-	// probeResultTTL is how long the result of a probe stays valid.
+	// probeResultTTL is how long the result of an ARP or NDP probe for an address stays valid.
 	probeResultTTL = time.Minute
 	// discardPort is the port of the discard service, which never replies (RFC 863).
 	discardPort = 9
@@ -31,10 +31,10 @@ type Readdressed struct {
 	Gone bool
 }
 
-// extraAddresses returns the addresses that a process in the pod has added to the request's interface, within
-// the subnets that the interface had at its ADD. It omits the node's addresses and gateways, whose traffic a
-// pod must not attract.
-func extraAddresses(r *request, pod, node *state) (all []netip.Addr) {
+// extraAddresses returns the addresses that a process in the pod has added to the interface r.ifName. Only
+// addresses in the subnets that the interface had at its CNI ADD count. Gateways and the node's addresses are
+// omitted, because a pod must not attract their traffic.
+func extraAddresses(r *request, pod, node *state) (added []netip.Addr) {
 	nic := pod.link(r.ifName)
 	if nic == nil {
 		return nil // A process in the pod has removed the interface.
@@ -45,15 +45,15 @@ func extraAddresses(r *request, pod, node *state) (all []netip.Addr) {
 			return slices.Contains(r.running.addrs, own.prefix.Addr()) && own.prefix.Contains(addr)
 		})
 		if inSubnet && !slices.Contains(r.running.addrs, addr) && !pod.isGateway(addr) && !node.isGateway(addr) && !node.hasAddress(addr) {
-			all = append(all, addr)
+			added = append(added, addr)
 		}
 	}
-	return all
+	return added
 }
 
-// filterUnusedOnLink returns the addresses that no other host on the link is known to use, and starts a probe
-// for each address without a recent result. It omits addresses outside the node's subnets, because the node
-// reaches them through its router.
+// filterUnusedOnLink returns those of addrs that the node may route to a pod: the node does so already, or no
+// other host has answered a recent ARP or NDP probe. It starts a probe for each address that needs one. It
+// omits addresses outside the node's subnets, because the node reaches them through its router.
 func (u *Upkeep) filterUnusedOnLink(addrs []netip.Addr, node *state) (free []netip.Addr) {
 	for _, addr := range addrs {
 		link, sinceProbe := node.linkForSubnetOf(addr), time.Since(u.probedAt[addr])
@@ -83,8 +83,8 @@ func (u *Upkeep) startProbe(addr netip.Addr, link int) {
 	}
 }
 
-// linkForSubnetOf returns the node's interface whose subnet contains addr, or nil. It skips internal
-// interfaces.
+// linkForSubnetOf returns the node's interface whose subnet contains addr, or nil. It skips lo and the
+// interfaces of container networks.
 func (s *state) linkForSubnetOf(addr netip.Addr) *link {
 	return s.findLink(func(l *link) bool {
 		return !l.isInternal() && slices.ContainsFunc(l.addrs, func(a address) bool { return a.prefix.Contains(addr) })
@@ -108,8 +108,9 @@ func (s *state) hasAddress(addr netip.Addr) bool {
 	}) != nil
 }
 
-// routesToRemovedAddresses returns the node's routes through nodeDev to addresses that the pod no longer has.
-// It omits the routes to assigned, the addresses from the pod's ADDs.
+// routesToRemovedAddresses returns the node's routes to addresses that the pod no longer has. nodeDev is the
+// node's interface that leads to the pod. Routes to the addresses in assigned, which the pod got from its CNI
+// ADDs, are never returned.
 func routesToRemovedAddresses(node, pod *state, nodeDev string, assigned []netip.Addr) []route {
 	return slices.DeleteFunc(node.podRoutes(), func(r route) bool {
 		addr := r.destination.Addr()
@@ -117,9 +118,9 @@ func routesToRemovedAddresses(node, pod *state, nodeDev string, assigned []netip
 	})
 }
 
-// needsRouteUpdate reports whether an address change in a pod disagrees with the node's routes: a new address
-// has no route, or a removed address still has one. Only a process in the pod causes that, because an ADD
-// creates the route to its address, and the route disappears with the pod.
-func (s *state) needsRouteUpdate(moved []Readdressed) bool {
-	return slices.ContainsFunc(moved, func(m Readdressed) bool { return s.linkForSubnetOf(m.Addr) != nil && m.Gone == s.routesToPod(m.Addr) })
+// needsRouteUpdate reports whether the node's routes disagree with the address changes in its pods: a new
+// address has no route, or a removed address still has one. Only a process in a pod can cause that, because
+// an ADD creates the route to its own address, and that route disappears with the pod.
+func (s *state) needsRouteUpdate(addressChanges []Readdressed) bool {
+	return slices.ContainsFunc(addressChanges, func(m Readdressed) bool { return s.linkForSubnetOf(m.Addr) != nil && m.Gone == s.routesToPod(m.Addr) })
 }

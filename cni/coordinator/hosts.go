@@ -15,10 +15,10 @@ func internalLinkPrefixes() []string {
 }
 
 // nodeAddressesFor returns the node's addresses to which a pod needs routes, by IP family. First come the
-// source addresses that the node's main table selects for connections to the pod. The addresses of the node's
-// ordinary interfaces follow, including the pod's veth peer nodeDev, whose addresses the kernel prefers. Last
-// come addresses of internal interfaces that lie in the pod's subnets: a load balancer announces them on the
-// link, over which the pod cannot reach its own node.
+// source addresses that the node's main table selects for connections to the pod. Next come the addresses of
+// the node's own interfaces and of the pod's veth peer nodeDev, whose addresses the kernel prefers. Last come
+// addresses in the pod's subnets that are on lo or on an interface of a container network. A load balancer
+// announces these on the link, but the pod cannot reach its own node over the link.
 func nodeAddressesFor(node *state, nodeDev string, pod []address) map[family][]netip.Addr {
 	hosts := make(map[family][]netip.Addr)
 	add := func(addr netip.Addr) {
@@ -50,8 +50,9 @@ func (l *link) isInternal() bool {
 	return l.name == "lo" || slices.ContainsFunc(internalLinkPrefixes(), func(begin string) bool { return strings.HasPrefix(l.name, begin) })
 }
 
-// sourceAddressFor returns the source address that the node's main table selects for connections to an
-// address, or the zero Addr. Asking the kernel would find the coordinator's route to the pod instead.
+// sourceAddressFor returns the source address that the node's main routing table selects for connections to a
+// pod's address, or the zero Addr. The function searches the table itself, because a route lookup in the
+// kernel would find the coordinator's route to the pod instead.
 func sourceAddressFor(node *state, nodeDev string, to netip.Addr) netip.Addr {
 	var best *route
 	for i := range node.routes {

@@ -23,8 +23,8 @@ type Sandbox struct {
 	Addrs            []netip.Addr
 }
 
-// clusterSettings returns r.Cluster, or settings built from the deprecated fields. It returns nil if the
-// settings are unknown.
+// clusterSettings returns the coordinator's cluster-wide settings: r.Cluster or, if that is nil, settings
+// built from the deprecated fields of r. It returns nil if the settings are unknown.
 func (r *Records) clusterSettings() *cni.Coordination {
 	if r.Cluster != nil || r.Services == nil {
 		return r.Cluster
@@ -32,23 +32,24 @@ func (r *Records) clusterSettings() *cni.Coordination {
 	return &cni.Coordination{HostRuleTable: new(int64(cmp.Or(r.HostTable, defaultHostTable))), ServiceCIDR: r.Services, PodCIDR: r.Pods}
 }
 
-// legacyPod is a running pod whose ADDs saved no requests.
+// legacyPod is a running pod that an earlier release started, so that its CNI ADD requests were not saved in
+// files.
 type legacyPod struct {
 	pod, node *state
-	// podEnd and nodeEnd are the ends of the veth pair between pod and node. The pair is the coordinator's
-	// own or, in mode overlay, the pod's first interface and its peer.
+	// podEnd and nodeEnd are the ends of the veth pair between pod and node. In mode underlay, the
+	// coordinator has created the pair. In mode overlay, the pair is the pod's first interface and its peer.
 	podEnd, nodeEnd *link
 	// routedAddrs are the addresses that the node routes to the pod, or did before it lost its routes.
 	// assignedAddrs are the addresses that the agent has assigned to the pod.
 	routedAddrs, assignedAddrs []netip.Addr
 }
 
-// inferRequests reconstructs the ADD requests of a legacy pod. It returns nil if the coordinator has not
-// connected the pod. id is the nsid of the pod's namespace on the node, and previousRoutes are the routes to
-// pods that the node had before.
-func (r *Records) inferRequests(netns string, id int, pod, node *state, previousRoutes []route) (all []request) {
+// inferRequests reconstructs the CNI ADD requests of a pod for which none were saved. It returns nil if the
+// coordinator has not connected the pod with the node. nsid is the node's ID for the pod's network namespace.
+// previousRoutes are the node's routes to pods as of the last reconcile pass.
+func (r *Records) inferRequests(netns string, nsid int, pod, node *state, previousRoutes []route) (requests []request) {
 	e := legacyPod{pod: pod, node: node}
-	if !e.findVethPair(id) {
+	if !e.findVethPair(nsid) {
 		return nil
 	}
 	s := &settings{mode: modeUnderlay, firstNIC: defaultNIC, hostTable: defaultHostTable, rpFilter: -1, vethMTU: defaultVethMTU,
@@ -76,22 +77,22 @@ func (r *Records) inferRequests(netns string, id int, pod, node *state, previous
 	for i := range pod.links {
 		addrs := slices.DeleteFunc(e.connectedAddresses(&pod.links[i]), func(a netip.Addr) bool { return slices.Contains(late, familyOf(a)) })
 		if len(addrs) > 0 {
-			all = append(all, request{
+			requests = append(requests, request{
 				settings: s, containerID: container, ifName: pod.links[i].name,
 				running: &runningPod{addrs: addrs, cidrsUnknown: true},
 			})
 		}
 	}
-	return all
+	return requests
 }
 
-// findVethPair sets podEnd and nodeEnd for the namespace with the nsid id, and reports whether it found the
-// pair. A pod of another network plugin has no such pair. A pair whose node end is down is skipped, because
-// it can have no routes.
-func (e *legacyPod) findVethPair(id int) bool {
+// findVethPair looks for the veth pair that leads into the network namespace with the ID nsid. It sets podEnd
+// and nodeEnd, and reports whether it found the pair. A pod of another network plugin has no such pair. A
+// pair whose node end is down is skipped, because it can have no routes.
+func (e *legacyPod) findVethPair(nsid int) bool {
 	for i := range e.node.links {
 		e.nodeEnd = &e.node.links[i]
-		if e.nodeEnd.kind != "veth" || e.nodeEnd.peerNetnsID != id || e.nodeEnd.down {
+		if e.nodeEnd.kind != "veth" || e.nodeEnd.peerNetnsID != nsid || e.nodeEnd.down {
 			continue
 		}
 		e.podEnd = e.pod.linkByIndex(e.nodeEnd.peerIndex)
@@ -113,26 +114,26 @@ func (e *legacyPod) hasRouteToNode(f family) bool {
 }
 
 // addClusterCIDRs adds the cluster's CIDRs to s, for each IP family in which the node had no address when the
-// pod started. If the CIDRs are not known yet, it returns these families instead: they must wait, or the pod
-// would lack the CIDRs permanently.
-func (e *legacyPod) addClusterCIDRs(s *settings, known *cni.Coordination) (late []family) {
+// pod started. If cluster is nil, the CIDRs are not known yet, and the function returns these families
+// instead. The caller must postpone them, or the pod would permanently lack routes to the CIDRs.
+func (e *legacyPod) addClusterCIDRs(s *settings, cluster *cni.Coordination) (postponed []family) {
 	for _, f := range ipFamilies() {
 		switch other := func(n netip.Prefix) bool { return familyOf(n.Addr()) != f }; {
 		case e.hasRouteToNode(f):
-		case known == nil:
-			late = append(late, f)
+		case cluster == nil:
+			postponed = append(postponed, f)
 		default:
-			s.hijackCIDRs = append(s.hijackCIDRs, slices.DeleteFunc(slices.Concat(known.HijackCIDR, known.ServiceCIDR), other)...)
-			s.detectedPodCIDRs = append(s.detectedPodCIDRs, slices.DeleteFunc(slices.Clone(known.PodCIDR), other)...)
+			s.hijackCIDRs = append(s.hijackCIDRs, slices.DeleteFunc(slices.Concat(cluster.HijackCIDR, cluster.ServiceCIDR), other)...)
+			s.detectedPodCIDRs = append(s.detectedPodCIDRs, slices.DeleteFunc(slices.Clone(cluster.PodCIDR), other)...)
 		}
 	}
-	return late
+	return postponed
 }
 
-// connectedAddresses returns the addresses of nic if the coordinator has connected nic, and nil otherwise. An
-// interface counts as connected if the node routes one of its addresses to the pod. In case the node has lost
-// all those routes, it also counts if the coordinator's rules or routes in the pod have an assigned address
-// as their source.
+// connectedAddresses returns the addresses of nic if the coordinator has connected nic with the node, and nil
+// otherwise. An interface counts as connected if the node routes one of its addresses to the pod. The node
+// may have lost all those routes. So the interface also counts if the agent has assigned one of its
+// addresses, and a rule or route of the coordinator in the pod has that address as its source.
 func (e *legacyPod) connectedAddresses(nic *link) (addrs []netip.Addr) {
 	connected := false
 	for _, a := range nic.globalAddrs() {

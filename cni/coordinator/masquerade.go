@@ -57,8 +57,8 @@ func headerAddressLayout(f family) (source, destination, length uint32, keyType 
 	return 8, 24, 16, nftables.TypeIP6Addr
 }
 
-// podAddrs returns the sorted pod addresses of an IP family to which the coordinator has added routes on the
-// node.
+// podAddrs returns the pod addresses of one IP family that the node reaches through routes of the
+// coordinator. The result is sorted.
 func podAddrs(node *state, f family) []netip.Addr {
 	var addrs []netip.Addr
 	for _, r := range node.routes {
@@ -97,8 +97,8 @@ func (ns *namespace) syncMasquerade(node *state) (changed bool, err error) {
 	return true, commitNftables(conn)
 }
 
-// listMasqueraded returns the sorted addresses in the nftables set of an IP family. It returns nil if the
-// chain lacks a rule, so that the caller rebuilds the table.
+// listMasqueraded returns the sorted pod addresses in the node's nftables masquerade set for an IP family. It
+// returns nil if the masquerade chain lacks a rule, so that the caller rebuilds the table.
 func listMasqueraded(conn *nftables.Conn, f family) ([]netip.Addr, error) {
 	set, err := conn.GetSetByName(nftTableFor(f), podsSet)
 	var elements []nftables.SetElement
@@ -124,8 +124,8 @@ func listMasqueraded(conn *nftables.Conn, f family) ([]netip.Addr, error) {
 	return addrs, nil
 }
 
-// replaceMasquerade queues, on conn, the replacement of an IP family's masquerade table, or its removal if
-// addrs is empty.
+// replaceMasquerade rebuilds the nftables table that masquerades the pod addresses addrs, or removes the
+// table if addrs is empty. The changes are only queued on conn, and the caller commits them.
 func replaceMasquerade(conn *nftables.Conn, f family, addrs []netip.Addr) error {
 	table := nftTableFor(f)
 	conn.AddTable(table) // Deleting a missing table would fail.
@@ -170,8 +170,8 @@ func replaceMasquerade(conn *nftables.Conn, f family, addrs []netip.Addr) error 
 	return nil
 }
 
-// podLinkPrefixes returns the name prefixes of interfaces that lead to pods on the same node, also
-// those that other network plugins make. These pods reply through the node.
+// podLinkPrefixes returns the name prefixes of node interfaces that lead to local pods, including pods of
+// other network plugins. These pods reply through the node, so requests to them need no masquerading.
 func podLinkPrefixes() []string {
 	return []string{"veth", "cali", "lxc", "cni", "cbr", "docker", "eni", "azv", "gke"}
 }

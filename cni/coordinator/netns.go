@@ -14,8 +14,8 @@ import (
 	"github.com/holdfast-ipam/holdfast/cni/internal/netns"
 )
 
-// namespace is an open network namespace with a netlink socket. It is either the pod's, or the node's, in
-// which the runtime starts the plugin (CNI spec, section 2).
+// namespace is an open network namespace with a netlink socket in it. It belongs to a pod or to the node. The
+// runtime starts the plugin in the node's network namespace (CNI spec, section 2).
 type namespace struct {
 	*netlink.Handle
 	netns ns.NetNS

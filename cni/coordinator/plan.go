@@ -20,9 +20,10 @@ const (
 	// Istio's ambient mode has a route of its own.
 	replyTable = 98
 	replyMark  = 0x1
-	// sharedRulePriority is the priority of two rules: the node's rule for the table of routes to pods, and
-	// the pod's rule for marked packets. sourceRulePriority is the priority of the pod's rules that match a
-	// source address. Both precede the main table's 32766.
+	// sharedRulePriority is the priority of two routing rules: the node's rule that selects the table of
+	// routes to pods, and the pod's rule for marked replies. sourceRulePriority is the priority of the pod's
+	// rules that match a source address. All these rules precede the main table's rule, which has priority
+	// 32766.
 	sharedRulePriority = 1000
 	sourceRulePriority = 1100
 	// firstNICTable is the routing table of the first interface in a pod with several interfaces. The tables
@@ -35,14 +36,14 @@ const (
 	protocol = 72
 )
 
-// plan is the configuration for one interface of one pod.
+// plan describes what the coordinator configures, in the pod and on the node, for one interface of the pod.
 type plan struct {
 	// nic is the name of the interface, mac its new MAC address, and txQueueLen the new length of its
 	// transmit queue. A zero value keeps the current setting.
 	nic        string
 	mac        string
 	txQueueLen int
-	// pair is nil if the plan uses an existing veth pair.
+	// pair is the veth pair to create between pod and node. It is nil if the interface uses an existing pair.
 	pair *vethPair
 	pod  namespacePlan
 	node namespacePlan
@@ -59,7 +60,8 @@ type namespacePlan struct {
 	neighbours   []neighbour
 	routes       []route
 	rules        []rule
-	// markFamilies are the IP families that need nftables rules to mark replies (connmark.go).
+	// markFamilies are the IP families in which the pod needs nftables rules that mark replies to its node
+	// (connmark.go).
 	markFamilies []family
 
 	staleRoutes     []route
@@ -81,7 +83,7 @@ type plannedAddress struct {
 	optional bool
 }
 
-// request is the input of a plan.
+// request holds everything from which the configuration of one pod interface is planned.
 type request struct {
 	*settings
 	containerID, network, ifName string
@@ -89,7 +91,7 @@ type request struct {
 	// that prevResult lists with its addresses.
 	routeGateways, addressGateways map[family]netip.Addr
 	pod, node                      *state
-	// running holds the extra input for planning a running pod again. It is nil during an ADD.
+	// running holds the input that is needed only to plan a running pod again. It is nil during an ADD.
 	running *runningPod
 }
 
@@ -111,8 +113,8 @@ type planner struct {
 	plan       *plan
 }
 
-// newPlan plans an interface from its settings and the state of both
-// namespaces. It changes nothing. Errors are *types.Error.
+// newPlan computes the configuration of a pod's interface from its settings and from snapshots of the pod's
+// and the node's network namespace. It changes nothing. Errors are *types.Error.
 func newPlan(r request) (*plan, error) {
 	p, err := newPlanner(r)
 	if err != nil {
@@ -149,7 +151,8 @@ func newPlanner(r request) (*planner, error) {
 	return p, nil
 }
 
-// setMode resolves mode auto and sets isOverlay.
+// setMode decides between the modes overlay and underlay, and sets isOverlay. It returns an error if the
+// configured mode does not fit the pod's interfaces.
 func (p *planner) setMode() error {
 	first, paired := p.ifName == p.firstNIC, p.pod.link(podVeth) != nil
 	mode := p.mode
@@ -210,9 +213,10 @@ func (p *planner) planMAC() {
 	p.plan.mac = net.HardwareAddr(slices.Concat(p.macPrefix, b[len(b)-4:])).String()
 }
 
-// ownsRoutesToNode reports whether this interface's plan adds the pod's routes to the node. In mode underlay,
-// the pod's first interface does that. In mode overlay, or if the first interface has no address of the
-// family, the next interface does. In a running pod, interfaces that were added after this one are ignored.
+// ownsRoutesToNode reports whether the pod's routes to its node belong to the plan of this interface. In mode
+// underlay, they belong to the pod's first interface. They belong to the next interface in mode overlay, and
+// also if the first interface has no address of the IP family. In a running pod, interfaces that were added
+// after this one are ignored.
 func (p *planner) ownsRoutesToNode(f family) bool {
 	if p.ifName == p.firstNIC {
 		return true
@@ -241,9 +245,9 @@ func (p *planner) nicsWithFamily(f family) []*link {
 	return nics
 }
 
-// planNode plans the node's routes to the pod: one rule, and a route and a
-// neighbour for each address. The routes have no source, because the kernel
-// removes a route when its source address is removed.
+// planNode plans the node's routing to the pod. Each pod address gets a route and a neighbour entry, and each
+// IP family gets one rule. The routes have no source address, because the kernel removes a route when its
+// source address is removed.
 func (p *planner) planNode() {
 	n := &p.plan.node
 	var addrs []netip.Addr
@@ -271,7 +275,7 @@ func (p *planner) planNode() {
 	}
 }
 
-// hostRule returns the node's rule for the table with the routes to pods.
+// hostRule returns the routing rule that makes the node look up the table with its routes to pods.
 func hostRule(f family, table int) rule {
 	return rule{family: f, priority: sharedRulePriority, from: f.defaultPrefix(), table: table, protocol: protocol}
 }
@@ -323,13 +327,14 @@ func (p *planner) planMainTable(f family) error {
 	return nil
 }
 
-// replyRule returns the pod's rule for marked packets.
+// replyRule returns the pod's routing rule that sends packets with replyMark, the replies to its node, to the
+// given table.
 func replyRule(f family, table int) rule {
 	return rule{family: f, priority: sharedRulePriority, from: f.defaultPrefix(), mark: replyMark, table: table, protocol: protocol}
 }
 
-// replyTable returns the table of the pod's existing rule for marked packets, or the default if there is no
-// such rule yet.
+// replyTable returns the routing table for the pod's marked replies to its node. It is the table of the pod's
+// existing rule for these packets, or the constant replyTable if there is no such rule yet.
 func (p *planner) replyTable(f family) int {
 	for _, r := range p.pod.rules {
 		if r.matches(replyRule(f, r.table)) {
@@ -339,8 +344,9 @@ func (p *planner) replyTable(f family) int {
 	return replyTable
 }
 
-// removeOnLinkRoutesViaNode plans to remove the main table's routes through the node to networks that this
-// interface reaches directly. The ADD of an earlier interface created these routes.
+// removeOnLinkRoutesViaNode plans to remove detours from the pod's main table: routes that lead through the
+// node although this interface is directly on the destination network. The ADD of an earlier interface
+// created these routes.
 func (p *planner) removeOnLinkRoutesViaNode(f family) {
 	for _, r := range p.pod.routesOf(unix.RT_TABLE_MAIN, p.podDev, f) {
 		if r.protocol == protocol && !r.destination.IsSingleIP() && p.nic.isOnLink(r.destination) && !slices.Contains(p.hijackCIDRs, r.destination) {
@@ -384,9 +390,9 @@ func (p *planner) routesThroughNode(f family, table int) []route {
 	return routes
 }
 
-// isReachableWithoutNode reports whether the pod reaches a detected pod network without its node, because an
-// interface is on that network or another route leads to it. In a cluster without other network plugins, the
-// pod network often is the pools' subnet.
+// isReachableWithoutNode reports whether the pod reaches one of the cluster's pod CIDRs without passing
+// through its node. That is so if an interface of the pod is on that network, or if another route leads
+// there. In a cluster without other network plugins, the pod CIDR often is the subnet of the pools.
 func (p *planner) isReachableWithoutNode(network netip.Prefix) bool {
 	return slices.ContainsFunc(p.nicsWithFamily(familyOf(network.Addr())), func(nic *link) bool { return nic.isOnLink(network) }) ||
 		slices.ContainsFunc(p.pod.routes, func(r route) bool {

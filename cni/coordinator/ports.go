@@ -12,13 +12,14 @@ import (
 	"github.com/containernetworking/cni/pkg/types"
 )
 
-// portmapPlugin is the reference CNI plugin that forwards host ports to a pod. The coordinator runs it, if it
-// is installed, for two reasons. On an underlay network, forwarding works only with the coordinator's routes
-// from the node to the pod. And if the network configuration listed portmap itself, no pod could start on a
-// node that lacks it.
+// portmapPlugin is the reference CNI plugin that forwards host ports to a pod. The coordinator runs portmap
+// itself, if it is installed, for two reasons. First, forwarding on an underlay network needs the
+// coordinator's routes from the node to the pod. Second, if the network configuration listed portmap, no pod
+// could start on a node that lacks that plugin.
 const portmapPlugin = "portmap"
 
-// runtimeConfig holds the values that the runtime passes to a plugin with capabilities.
+// runtimeConfig holds the pod's host ports. The runtime passes them to a plugin that declares the capability
+// portMappings.
 type runtimeConfig struct {
 	PortMappings []json.RawMessage `json:"portMappings,omitempty"`
 }

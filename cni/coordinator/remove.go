@@ -16,7 +16,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/cni/internal/netns"
 )
 
-// del removes the configuration of an interface from the node.
+// del removes from the node what the ADD of a pod's interface has configured there.
 func (c *config) del(args *skel.CmdArgs) error {
 	node, err := openNode()
 	if err != nil {
@@ -38,8 +38,8 @@ func (c *config) del(args *skel.CmdArgs) error {
 	return node.syncSharedState()
 }
 
-// removePair removes the veth pair of a container, and with it the routes and
-// neighbours. It keeps an interface with the alias of another container.
+// removePair removes the veth pair of a container, and with it the routes and neighbours. It leaves the
+// interface alone if its alias shows that it belongs to another container.
 func (ns *namespace) removePair(name, container string) error {
 	l, err := linkByNameOrNil(ns, name)
 	if err != nil || l == nil {
@@ -61,10 +61,10 @@ func (ns *namespace) removeLink(l netlink.Link) error {
 	return fmt.Errorf("remove %s: %w", l.Attrs().Name, err)
 }
 
-// removeRoutes removes the node's routes and neighbours for addresses that none
-// of the pod's other interfaces has. If the pod's namespace is gone, so are the
-// veth pair and its routes.
-func (ns *namespace) removeRoutes(name, firstNIC string, args *skel.CmdArgs) error {
+// removeRoutes removes the node's routes and neighbour entries that lead to the pod, except for addresses
+// that remain on the pod's other interfaces. It does nothing if the pod's network namespace is gone, because
+// the veth pair and its routes have then disappeared too.
+func (ns *namespace) removeRoutes(vethName, firstNIC string, args *skel.CmdArgs) error {
 	if args.Netns == "" {
 		return nil
 	}
@@ -84,7 +84,7 @@ func (ns *namespace) removeRoutes(name, firstNIC string, args *skel.CmdArgs) err
 	if err != nil {
 		return fmt.Errorf("read the network state of the node: %w", err)
 	}
-	dev := now.link(name)
+	dev := now.link(vethName)
 	if first := podState.link(firstNIC); dev == nil && first != nil {
 		dev = now.linkByIndex(first.peerIndex)
 		if dev != nil && dev.peerIndex != first.index {
@@ -97,8 +97,8 @@ func (ns *namespace) removeRoutes(name, firstNIC string, args *skel.CmdArgs) err
 	return planRemoval(now, podState, dev.name, args.IfName).removeStale(ns, now)
 }
 
-// planRemoval returns a plan that removes the node's routes and neighbours through dev, except for addresses
-// that remain on the pod's interfaces other than removedNIC.
+// planRemoval returns a plan that removes the routes and neighbour entries of dev, the node's interface that
+// leads to the pod. The plan spares the addresses of all pod interfaces other than removedNIC.
 func planRemoval(node, pod *state, dev, removedNIC string) *namespacePlan {
 	var stay []netip.Addr
 	for _, l := range pod.links {
@@ -122,9 +122,9 @@ func planRemoval(node, pod *state, dev, removedNIC string) *namespacePlan {
 	return d
 }
 
-// syncSharedState updates the configuration that all pods of the node share to match the node's routes: it
-// removes the rules for empty tables and updates the set of masqueraded pods. The caller must have held the
-// node's lock since before it changed a route.
+// syncSharedState makes the node's routing rules and masquerade set match its routes to pods. It removes the
+// rules whose tables are empty, and updates the set of masqueraded pod addresses. The caller must have held
+// the node's lock since before it changed a route.
 func (ns *namespace) syncSharedState() error {
 	now := &state{}
 	names, err := ns.readLinks(now)
@@ -182,8 +182,8 @@ func (c *config) hasValidAttachment(container string) bool {
 	return slices.ContainsFunc(c.ValidAttachments.List, func(valid types.GCAttachment) bool { return valid.ContainerID == container })
 }
 
-// isStaleRequest reports whether a saved request belongs to an attachment of this network that is no longer
-// valid.
+// isStaleRequest reports whether the file holds an ADD request of this network for a pod interface that the
+// GC does not list as valid.
 func (c *config) isStaleRequest(f requestFile) bool {
 	if slices.Contains(c.ValidAttachments.List, types.GCAttachment{ContainerID: f.containerID, IfName: f.ifName}) {
 		return false

@@ -29,8 +29,9 @@ type savedRequest struct {
 // the container ID and the interface name, joined by colons, which none of them contains.
 type requestFile struct{ path, netnsInode, containerID, ifName string }
 
-// listRequestFiles returns the request files in dir that match accepts, or nil if dir does not exist.
-func listRequestFiles(dir string, match func(requestFile) bool) (found []requestFile) {
+// listRequestFiles returns the files of saved ADD requests in dir for which match returns true. It returns
+// nil if dir does not exist.
+func listRequestFiles(dir string, match func(requestFile) bool) (files []requestFile) {
 	entries, _ := os.ReadDir(dir)
 	for _, entry := range entries {
 		part := strings.Split(entry.Name(), ":")
@@ -38,10 +39,10 @@ func listRequestFiles(dir string, match func(requestFile) bool) (found []request
 			continue // An ADD was killed while it wrote this file.
 		}
 		if f := (requestFile{filepath.Join(dir, entry.Name()), part[0], part[1], part[2]}); match(f) {
-			found = append(found, f)
+			files = append(files, f)
 		}
 	}
-	return found
+	return files
 }
 
 // save writes the request of an ADD to its file, atomically. The caller holds the node's lock.
@@ -75,7 +76,7 @@ func removeRequestFiles(files []requestFile) {
 	}
 }
 
-// read returns the request in a file.
+// read returns the ADD request that is saved in the file.
 func (f requestFile) read() (s savedRequest, err error) {
 	text, err := os.ReadFile(f.path)
 	if err == nil {

@@ -17,7 +17,8 @@ import (
 // The node routes to a pod the addresses that its interfaces had at their ADDs. It also routes addresses from
 // the same subnets that a process in the pod has added, if no other host uses them (extra.go).
 
-// runningPod is the part of a request that is set only when a running pod is planned again.
+// runningPod holds the planning input that exists only when an interface of a running pod is planned again,
+// and not during its ADD.
 type runningPod struct {
 	// addrs are the addresses that the interface had at its ADD.
 	addrs []netip.Addr
@@ -25,14 +26,14 @@ type runningPod struct {
 	extraAddrs []netip.Addr
 	// connectedNICs are the pod's interfaces that the coordinator has connected, in planning order.
 	connectedNICs []string
-	// cidrsUnknown is set while the cluster's CIDRs are unknown. The pod then keeps its existing routes to
-	// them.
+	// cidrsUnknown is set while the cluster's pod and service CIDRs are unknown. The pod then keeps its
+	// existing routes through the node.
 	cidrsUnknown bool
 }
 
-// toRequest rebuilds the request of an earlier ADD with now, the current cluster-wide settings. now is nil if
-// these settings are unknown.
-func (s *savedRequest) toRequest(f requestFile, now *cni.Coordination) (request, error) {
+// toRequest rebuilds the planning input of an earlier ADD. The parameter cluster holds the current
+// cluster-wide settings. If it is nil, the settings that were saved with the ADD apply.
+func (s *savedRequest) toRequest(f requestFile, cluster *cni.Coordination) (request, error) {
 	conf, err := parseConfig(s.Config)
 	if err == nil {
 		err = conf.parsePrevResult("ADD")
@@ -45,36 +46,36 @@ func (s *savedRequest) toRequest(f requestFile, now *cni.Coordination) (request,
 		return request{}, err
 	}
 	answer := s.Answer
-	if now != nil {
-		answer.HijackCIDR, answer.PodCIDR, answer.ServiceCIDR = now.HijackCIDR, now.PodCIDR, now.ServiceCIDR
-		answer.PolicyRoutes, answer.HostRuleTable = now.PolicyRoutes, now.HostRuleTable
+	if cluster != nil {
+		answer.HijackCIDR, answer.PodCIDR, answer.ServiceCIDR = cluster.HijackCIDR, cluster.PodCIDR, cluster.ServiceCIDR
+		answer.PolicyRoutes, answer.HostRuleTable = cluster.PolicyRoutes, cluster.HostRuleTable
 	}
 	settings, err := conf.mergeSettings(&answer)
 	if err != nil {
 		return request{}, err
 	}
 	r := conf.newRequest(settings, f.containerID, f.ifName, result)
-	r.running = &runningPod{addrs: s.Addrs, cidrsUnknown: now == nil}
+	r.running = &runningPod{addrs: s.Addrs, cidrsUnknown: cluster == nil}
 	return r, nil
 }
 
 // replan plans all interfaces of a running pod again, and returns the changes to make in the pod and on the
 // node.
-func replan(all []request, pod, node *state) (podPlan, nodePlan *namespacePlan, err error) {
+func replan(requests []request, pod, node *state) (podPlan, nodePlan *namespacePlan, err error) {
 	podPlan, nodePlan = &namespacePlan{}, &namespacePlan{}
 	// A process in the pod may have removed an interface.
-	all = slices.DeleteFunc(all, func(r request) bool { return pod.link(r.ifName) == nil })
-	if len(all) == 0 {
+	requests = slices.DeleteFunc(requests, func(r request) bool { return pod.link(r.ifName) == nil })
+	if len(requests) == 0 {
 		return podPlan, nodePlan, nil
 	}
-	now, obsolete := pod.withAssignedAddressesOnly(all), pod.coordinatorRoutes()
+	now, obsolete := pod.withAssignedAddressesOnly(requests), pod.coordinatorRoutes()
 	var connected []string
 	var assigned []netip.Addr
-	for _, r := range all {
+	for _, r := range requests {
 		connected, assigned = append(connected, r.ifName), append(assigned, r.running.addrs...)
 	}
 	nodeDev := ""
-	for _, r := range all {
+	for _, r := range requests {
 		r.pod, r.node, r.running.connectedNICs = now, node, connected
 		p, err := newPlanner(r)
 		if err != nil {
@@ -100,11 +101,11 @@ func replan(all []request, pod, node *state) (podPlan, nodePlan *namespacePlan, 
 	return podPlan, nodePlan, nil
 }
 
-// withAssignedAddressesOnly returns a copy of a pod's state in which each connected interface has only the
-// addresses that it had at its ADD.
-func (s *state) withAssignedAddressesOnly(all []request) *state {
+// withAssignedAddressesOnly returns a copy of a pod's network snapshot in which each interface named in
+// requests has only the addresses that it had at its ADD.
+func (s *state) withAssignedAddressesOnly(requests []request) *state {
 	now := &state{links: slices.Clone(s.links), routes: slices.Clone(s.routes), rules: s.rules, neighbours: s.neighbours}
-	for _, r := range all {
+	for _, r := range requests {
 		if nic := now.link(r.ifName); nic != nil {
 			nic.addrs = slices.DeleteFunc(slices.Clone(nic.addrs), func(a address) bool { return !slices.Contains(r.running.addrs, a.prefix.Addr()) })
 		}
@@ -113,8 +114,8 @@ func (s *state) withAssignedAddressesOnly(all []request) *state {
 }
 
 // coordinatorRoutes returns the routes that the coordinator has added in a pod: routes to the node, routes
-// through the node, and policy routes. It omits default routes, and copies of other programs' routes from the
-// main table.
+// through the node, and policy routes. It omits default routes. It also omits routes that the coordinator has
+// only copied from the main table, where another program had added them.
 func (s *state) coordinatorRoutes() []route {
 	return slices.DeleteFunc(slices.Clone(s.routes), func(r route) bool {
 		return r.protocol != protocol || r.isDefault() || slices.ContainsFunc(s.routes, func(original route) bool {
@@ -149,8 +150,9 @@ func (p *planner) isRoutedToOtherPod(addr netip.Addr) bool {
 	})
 }
 
-// addPlannedRoutes adds routes to the state of a running pod, replacing the routes of earlier plans. Routes
-// of other programs take precedence, and the main table's default route is left unchanged.
+// addPlannedRoutes adds routes to the snapshot of a running pod, replacing the routes of earlier plans. It
+// skips a route if another program has a route to the same destination in the same table. It also leaves the
+// main table's default route unchanged.
 func (s *state) addPlannedRoutes(planned []route) {
 	for _, r := range planned {
 		isMainDefault := r.table == unix.RT_TABLE_MAIN && r.isDefault()
@@ -164,7 +166,8 @@ func (s *state) addPlannedRoutes(planned []route) {
 	}
 }
 
-// merge adds the plan of another interface to d. A pod's routes depend on the plans of all its interfaces.
+// merge adds the plan of another interface of the same pod to d. The plans are merged because a pod's routes
+// depend on all its interfaces.
 func (d *namespacePlan) merge(other *namespacePlan) {
 	d.neighbours = union(d.neighbours, other.neighbours)
 	d.routes = union(d.routes, other.routes)
@@ -187,8 +190,8 @@ func (d *namespacePlan) markStale(routes []route, neighbours []neighbour) {
 	}
 }
 
-// retainedCIDRs returns the networks that a running pod currently reaches through its node. It returns nil
-// unless the cluster's CIDRs are unknown.
+// retainedCIDRs returns the networks that a running pod currently reaches through its node, so that the pod
+// keeps these routes while the cluster's CIDRs are unknown. If the CIDRs are known, it returns nil.
 func (p *planner) retainedCIDRs(f family) (networks []netip.Prefix) {
 	if p.running == nil || !p.running.cidrsUnknown {
 		return nil

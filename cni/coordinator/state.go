@@ -38,7 +38,7 @@ func (f family) defaultPrefix() netip.Prefix {
 // hostPrefix returns the /32 or /128 prefix of an address.
 func hostPrefix(addr netip.Addr) netip.Prefix { return netip.PrefixFrom(addr, addr.BitLen()) }
 
-// state is the configuration of a namespace at one moment.
+// state is a snapshot of the interfaces, routes, rules and neighbours of a network namespace.
 type state struct {
 	links      []link
 	routes     []route
@@ -71,8 +71,8 @@ type address struct {
 	tentative bool
 }
 
-// route is a route to a network through one interface. A state has one route
-// for each next hop.
+// route is a route to a network through one interface. A multipath route of the kernel is represented by one
+// such value for each next hop.
 type route struct {
 	table int
 	// destination has its host bits cleared.
@@ -102,7 +102,8 @@ type rule struct {
 	table int
 	// protocol identifies the program that made the rule.
 	protocol int
-	// hasOtherSelectors is set if the rule has conditions that the coordinator never uses.
+	// hasOtherSelectors is set if the rule matches on more than a source prefix and a full firewall mark. The
+	// coordinator never creates such a rule.
 	hasOtherSelectors bool
 }
 
@@ -124,9 +125,9 @@ func (s *state) linkByIndex(index int) *link {
 	return s.findLink(func(l *link) bool { return l.index == index })
 }
 
-func (s *state) findLink(is func(*link) bool) *link {
+func (s *state) findLink(matches func(*link) bool) *link {
 	for i := range s.links {
-		if is(&s.links[i]) {
+		if matches(&s.links[i]) {
 			return &s.links[i]
 		}
 	}

@@ -11,8 +11,8 @@ import (
 	"strings"
 )
 
-// planSysctls plans the kernel settings. conf/all is set only in the pod; on
-// the node, only the end of the veth pair is changed.
+// planSysctls plans the sysctls of the pod and the node. Sysctls for all interfaces (conf/all) are set only
+// in the pod. On the node, only the node's end of the veth pair is changed.
 func (p *planner) planSysctls() {
 	d := &p.plan.pod
 	if p.plan.pair != nil {
@@ -37,7 +37,8 @@ func (p *planner) planSysctls() {
 	if p.rpFilter < 0 {
 		return
 	}
-	// The kernel uses the higher value of "all" and the interface.
+	// rp_filter is set both for "all" and for each interface, because the kernel uses the higher of the two
+	// values.
 	value := strconv.Itoa(p.rpFilter)
 	devs := []string{"all", "default"}
 	if p.plan.pair != nil {
@@ -53,9 +54,9 @@ func (p *planner) planSysctls() {
 	}
 }
 
-// vethAddresses returns the addresses for the pod's end of the veth pair. A REDIRECT rule sends a packet to
-// the address of the incoming interface, and drops the packet if there is none. Without an address, the
-// sidecar of a service mesh would receive nothing from the node. There is no default for IPv6: the address
+// vethAddresses returns the addresses for the pod's end of the veth pair. The sidecar of a service mesh needs
+// such an address to receive anything from the node: its REDIRECT rule sends a packet to the address of the
+// incoming interface, and drops the packet if there is none. Only IPv4 has a default address. An IPv6 address
 // would need global scope, and would then count as one of the pod's addresses.
 func (p *planner) vethAddresses() []plannedAddress {
 	has4 := len(p.nic.globalAddrsOf(ipv4)) > 0

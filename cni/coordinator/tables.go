@@ -15,9 +15,9 @@ import (
 // interface's address use that interface's table. The user chooses which interface has the default route in
 // the main table.
 
-// planTables plans the tables of a pod with several interfaces of a family. It
-// returns the tables for this interface's policy routes: the main table, the
-// interface's own, or both.
+// planTables plans a routing table for each interface, if the pod has several interfaces in the IP family. It
+// returns the tables in which this interface's policy routes belong: the main table, the interface's own
+// table, or both.
 func (p *planner) planTables(f family) ([]int, error) {
 	nics := p.nicsWithFamily(f)
 	if !p.tunePodRoutes || len(nics) < 2 || p.ifName == p.firstNIC {
@@ -51,9 +51,10 @@ func (p *planner) hasTableWithoutPlan(nic *link) bool {
 	return p.running != nil && !slices.Contains(p.running.connectedNICs, nic.name) && p.tableFromRules(nic) != 0
 }
 
-// checkDefaultRouteNIC returns an error if the pod or its network configuration assigns the default route to
-// an interface that the pod will not have. Two cases are no error: the cluster-wide setting, which is meant
-// for all pods, and the network's setting in a pod with a single interface.
+// checkDefaultRouteNIC returns an error if the pod's annotation or its network configuration assigns the
+// default route to an interface that the pod will not have. The cluster-wide setting may name a missing
+// interface, because it is meant for all pods. So may the network configuration, if the pod has only one
+// interface.
 func (p *planner) checkDefaultRouteNIC() error {
 	name := p.defaultRouteNIC
 	switch {
@@ -107,8 +108,9 @@ func (p *planner) hasAnyGateway() bool {
 	return false
 }
 
-// findDefaultRoutes returns the default routes of an interface, from the main table, from its own table, or
-// from the result of the main plugin. The latter two matter after a partial ADD or a manual change.
+// findDefaultRoutes returns the default routes of an interface. It looks in the main table, then in the
+// interface's own table, then in the main plugin's result. The last two places matter after a partial ADD or
+// a manual change.
 func (p *planner) findDefaultRoutes(f family, nic *link) []route {
 	if routes := p.pod.defaultRoutesOf(unix.RT_TABLE_MAIN, nic.name, f); len(routes) > 0 {
 		return routes
@@ -143,8 +145,8 @@ func (p *planner) planTable(f family, nic *link, table int) {
 	for _, r := range routes {
 		stale := r.dev == p.podDev && slices.Contains(p.plan.pod.staleRoutes, r)
 		if r.destination.Addr().IsLinkLocalUnicast() || stale {
-			// Link-local traffic selects its interface itself. The stale routes come from
-			// removeOnLinkRoutesViaNode.
+			// Link-local traffic names its interface, so it needs no route in this table. A stale route is
+			// one that removeOnLinkRoutesViaNode has planned to remove.
 			continue
 		}
 		if r.dev == p.podDev && r.protocol == protocol {
@@ -195,8 +197,8 @@ func (p *planner) addMainDefaultRoutes(f family, nic *link) {
 	}
 }
 
-// tableFromRules returns the table to which an existing rule sends packets from an interface's addresses, or
-// 0.
+// tableFromRules returns the routing table that the pod's existing rules select for packets from the
+// addresses of nic. It returns 0 if there is no such rule.
 func (p *planner) tableFromRules(nic *link) int {
 	for _, r := range p.pod.rules {
 		if r.priority == sourceRulePriority && !r.hasOtherSelectors && slices.ContainsFunc(nic.globalAddrs(), func(a address) bool { return hostPrefix(a.prefix.Addr()) == r.from }) {
@@ -224,8 +226,8 @@ func (p *planner) assignTable(nic *link) int {
 	return table
 }
 
-// isTableFree reports whether no interface other than nic uses a table. It ignores routes through nic and
-// through the node, which a partial ADD may have left.
+// isTableFree reports whether a routing table is available for nic, because no other interface uses it.
+// Routes through nic or through the node do not count, because an interrupted ADD may have left them.
 func (p *planner) isTableFree(table int, nic *link) bool {
 	for _, given := range p.tableByNIC {
 		if table == given {

@@ -22,9 +22,9 @@ import (
 // Protocol is the routing protocol of all routes and rules of the coordinator.
 const Protocol = protocol
 
-// Upkeep reconciles the network of running pods with what their ADDs would configure now. This is needed
-// because other programs on the node delete rules, routes and tables that they did not create, and because
-// the node's addresses and the cluster's CIDRs change. Upkeep works without an agent, and is not safe for
+// Upkeep keeps the network of each running pod equal to what a CNI ADD would configure now. This is needed
+// because other programs on the node delete rules, routes and tables that they did not create. The node's
+// addresses and the cluster's CIDRs also change. Upkeep works without an agent, and is not safe for
 // concurrent use.
 type Upkeep struct {
 	// Requests is the directory in which ADDs save their requests: see [RequestsDir].
@@ -33,11 +33,11 @@ type Upkeep struct {
 	netnsDir string
 	node     *namespace
 	// knownRoutes are the routes to pods that the node had, or needed, at the last call of Look. nodeAddrs
-	// are the node's addresses for which the pods were last configured.
+	// are the addresses that the node had when its pods were last reconciled.
 	knownRoutes []route
 	nodeAddrs   []netip.Addr
-	// probedAt records when the link was last probed for each address that a process in a pod has added.
-	// probePending is set while a probe may still be answered.
+	// probedAt holds the time of the last ARP or NDP probe for each address that a process in a pod has
+	// added. probePending is set while a probe may still be answered.
 	probedAt     map[netip.Addr]time.Time
 	probePending bool
 }
@@ -49,7 +49,8 @@ type Records struct {
 	Cluster *cni.Coordination
 	// Readdressed lists the address changes in pods since the last call of Look.
 	Readdressed []Readdressed
-	// Sandboxes are needed for legacy pods, whose ADDs saved no requests (legacy.go).
+	// Sandboxes lists the node's sandboxes with their addresses. The list is needed only for pods that an
+	// earlier release started without saving their ADD requests (legacy.go).
 	Sandboxes []Sandbox
 
 	// HostTable, Services and Pods are an older form of Cluster's HostRuleTable, ServiceCIDR and PodCIDR.
@@ -72,41 +73,43 @@ func NewUpkeep(netnsDir string) (*Upkeep, error) {
 // Close releases the node's namespace.
 func (u *Upkeep) Close() { u.node.close() }
 
-// Awaits reports whether an address probe is pending, so that Look must be called again after AnswerTime.
+// Awaits reports whether an ARP or NDP probe is still waiting for an answer. The caller must then call Look
+// again after AnswerTime.
 func (u *Upkeep) Awaits() bool { return u.probePending }
 
 // Any reports whether the last call of Look found any pod that the coordinator has connected.
 func (u *Upkeep) Any() bool { return len(u.knownRoutes) > 0 }
 
-// Look reconciles the network of the node and its pods, and returns one line for each change that it made. It
-// enters the pods' namespaces only if all is set, a probe is pending, the node has lost a route, rule or
-// neighbour, or addresses have changed since the last call.
-func (u *Upkeep) Look(r *Records, all bool) (done []string, err error) {
+// Look reconciles the network of the node and its pods, and returns one line for each change that it made. If
+// visitPods is set, Look always enters the pods' network namespaces. Otherwise it enters them only if an ARP
+// or NDP probe is pending, if the node has lost a route, rule or neighbour, or if addresses have changed
+// since the last call.
+func (u *Upkeep) Look(r *Records, visitPods bool) (changes []string, err error) {
 	for _, m := range r.Readdressed {
 		delete(u.probedAt, m.Addr)
 	}
 	maps.DeleteFunc(u.probedAt, func(_ netip.Addr, at time.Time) bool { return time.Since(at) > probeResultTTL })
-	all = all || u.probePending
+	visitPods = visitPods || u.probePending
 	var hosts []netip.Addr
 	// An ADD holds the lock from reading the node's state until it has applied its plan. So every pod is
 	// either fully configured by now, or will be planned from this state or a newer one.
 	now, err := u.withLockedState(func(now *state) error {
 		hosts = candidateNodeAddresses(now)
-		if all = all || !slices.Equal(hosts, u.nodeAddrs) || now.hasLostRouting(u.knownRoutes) || now.needsRouteUpdate(r.Readdressed); all {
+		if visitPods = visitPods || !slices.Equal(hosts, u.nodeAddrs) || now.hasLostRouting(u.knownRoutes) || now.needsRouteUpdate(r.Readdressed); visitPods {
 			return nil
 		}
 		u.knownRoutes = now.routesToTrack(u.knownRoutes)
-		return u.syncSharedState(now, &done)
+		return u.syncSharedState(now, &changes)
 	})
-	if err != nil || !all {
-		return done, err
+	if err != nil || !visitPods {
+		return changes, err
 	}
-	done, err = u.reconcilePods(now, r)
+	changes, err = u.reconcilePods(now, r)
 	if err == nil {
 		u.nodeAddrs = hosts
 	}
-	_, syncErr := u.withLockedState(func(now *state) error { return u.syncSharedState(now, &done) })
-	return done, errors.Join(err, syncErr)
+	_, syncErr := u.withLockedState(func(now *state) error { return u.syncSharedState(now, &changes) })
+	return changes, errors.Join(err, syncErr)
 }
 
 // withLockedState calls f with the present state of the node, while it holds the node's lock.
@@ -122,12 +125,12 @@ func (u *Upkeep) withLockedState(f func(now *state) error) (*state, error) {
 	return now, f(now)
 }
 
-// syncSharedState updates the masquerade set and the rules that all pods of the node share, as each ADD and
-// DEL does. It appends a line to done if it replaced the nftables table.
-func (u *Upkeep) syncSharedState(now *state, done *[]string) error {
+// syncSharedState updates the node's masquerade set and routing rules, which all its pods share, as each ADD
+// and DEL does. If it replaces the nftables table, it appends a line about that to changes.
+func (u *Upkeep) syncSharedState(now *state, changes *[]string) error {
 	changed, err := u.node.syncMasquerade(now)
 	if changed && err == nil {
-		*done = append(*done, fmt.Sprintf("replaced the table %s of nftables", nftTable))
+		*changes = append(*changes, fmt.Sprintf("replaced the table %s of nftables", nftTable))
 	}
 	return errors.Join(err, u.node.removeUnusedRules(now))
 }
@@ -161,15 +164,16 @@ type podScan struct {
 	previousRoutes []route
 	// foundNetnsIDs holds the nsids of the pod namespaces that this pass has found.
 	foundNetnsIDs map[int]bool
-	// nodeChanges describes the changes made on the node. podChangeCounts counts the pods by the description
-	// of their changes, which keeps the log short: a node address that moves changes all pods alike.
+	// nodeChanges describes the changes made on the node. podChangeCounts maps a description of changes to
+	// the number of pods in which they were made. Counting keeps the log short, because a new node address
+	// changes all pods alike.
 	nodeChanges     []string
 	podChangeCounts map[string]int
 }
 
-// reconcilePods reconciles every pod in the runtime's directory. It continues after an error, and returns the
-// first error.
-func (u *Upkeep) reconcilePods(node *state, r *Records) (done []string, first error) {
+// reconcilePods reconciles the pod of every network namespace in netnsDir, and describes the changes that it
+// made. It continues after an error, and returns the first error.
+func (u *Upkeep) reconcilePods(node *state, r *Records) (changeLines []string, firstErr error) {
 	names, err := os.ReadDir(u.netnsDir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("list the network namespaces of pods: %w", err)
@@ -177,14 +181,14 @@ func (u *Upkeep) reconcilePods(node *state, r *Records) (done []string, first er
 	l := &podScan{Upkeep: u, records: r, nodeState: node, previousRoutes: u.knownRoutes, foundNetnsIDs: make(map[int]bool), podChangeCounts: make(map[string]int)}
 	u.knownRoutes, u.probePending = node.routesToTrack(u.knownRoutes), false
 	for _, name := range names {
-		if err := l.visitNamespace(name.Name()); err != nil && first == nil {
-			first = fmt.Errorf("correct the network of the pod in %s: %w", name.Name(), err)
+		if err := l.visitNamespace(name.Name()); err != nil && firstErr == nil {
+			firstErr = fmt.Errorf("correct the network of the pod in %s: %w", name.Name(), err)
 		}
 	}
 	for _, changes := range slices.Sorted(maps.Keys(l.podChangeCounts)) {
 		l.nodeChanges = append(l.nodeChanges, fmt.Sprintf("in %d of the pods: %s", l.podChangeCounts[changes], changes))
 	}
-	return l.nodeChanges, cmp.Or(first, u.checkAllPodsFound(node, l.foundNetnsIDs))
+	return l.nodeChanges, cmp.Or(firstErr, u.checkAllPodsFound(node, l.foundNetnsIDs))
 }
 
 // visitNamespace opens the named network namespace and reconciles its pod, if a veth interface of the node
@@ -203,7 +207,7 @@ func (l *podScan) visitNamespace(name string) error {
 	if err != nil || id < 0 || !slices.ContainsFunc(l.nodeState.links, func(out link) bool { return out.peerNetnsID == id && !out.down }) {
 		return err
 	}
-	// An ADD or DEL for an interface of the pod holds the lock, too.
+	// The node's lock keeps a concurrent ADD or DEL from changing the pod meanwhile.
 	if err := netns.Lock(l.node.netns); err != nil {
 		return err
 	}
@@ -211,16 +215,16 @@ func (l *podScan) visitNamespace(name string) error {
 	return l.reconcilePod(pod, name, id)
 }
 
-// reconcilePod reconciles a pod's network and the node's routes to it. id is the nsid of the pod's namespace
-// on the node.
-func (l *podScan) reconcilePod(pod *namespace, name string, id int) error {
+// reconcilePod reconciles a pod's network and the node's routes to the pod. nsid is the node's ID for the
+// pod's network namespace.
+func (l *podScan) reconcilePod(pod *namespace, netnsName string, nsid int) error {
 	inPod, err := pod.readState()
 	if err != nil {
 		return err
 	}
 	requests := l.loadRequests(pod.inode(), inPod, l.records.clusterSettings())
 	if requests == nil {
-		requests = l.records.inferRequests(name, id, inPod, l.nodeState, l.previousRoutes)
+		requests = l.records.inferRequests(netnsName, nsid, inPod, l.nodeState, l.previousRoutes)
 	}
 	for i := range requests {
 		requests[i].running.extraAddrs = l.filterUnusedOnLink(extraAddresses(&requests[i], inPod, l.nodeState), l.nodeState)
@@ -241,11 +245,11 @@ func (l *podScan) reconcilePod(pod *namespace, name string, id int) error {
 	return err
 }
 
-// checkAllPodsFound returns an error if the node has a veth pair of the coordinator whose pod namespace is
-// not in found.
-func (u *Upkeep) checkAllPodsFound(node *state, found map[int]bool) error {
+// checkAllPodsFound returns an error if a veth pair of the coordinator leads into a network namespace whose
+// ID is not in foundNetnsIDs.
+func (u *Upkeep) checkAllPodsFound(node *state, foundNetnsIDs map[int]bool) error {
 	for _, l := range node.links {
-		if l.kind != "veth" || l.down || found[l.peerNetnsID] || !strings.HasPrefix(l.alias, aliasPrefix) {
+		if l.kind != "veth" || l.down || foundNetnsIDs[l.peerNetnsID] || !strings.HasPrefix(l.alias, aliasPrefix) {
 			continue
 		}
 		if existing, err := linkByNameOrNil(u.node, l.name); err != nil || existing == nil {
@@ -256,19 +260,20 @@ func (u *Upkeep) checkAllPodsFound(node *state, found map[int]bool) error {
 	return nil
 }
 
-// loadRequests returns the saved requests of a pod's ADDs in planning order. It returns nil if there are
-// none, or if any of them cannot be read.
-func (u *Upkeep) loadRequests(netns string, pod *state, now *cni.Coordination) (all []request) {
+// loadRequests returns the saved ADD requests of a pod. The request for the pod's first interface comes
+// first, and the others follow by interface index. The result is nil if there are no requests, or if any of
+// them cannot be read.
+func (u *Upkeep) loadRequests(netns string, pod *state, cluster *cni.Coordination) (requests []request) {
 	for _, f := range listRequestFiles(u.Requests, func(f requestFile) bool { return f.netnsInode == netns }) {
 		s, err := f.read()
 		if err != nil {
 			return nil
 		}
-		r, err := s.toRequest(f, now)
+		r, err := s.toRequest(f, cluster)
 		if err != nil {
 			return nil
 		}
-		all = append(all, r)
+		requests = append(requests, r)
 	}
 	place := func(r request) int {
 		if nic := pod.link(r.ifName); nic != nil && r.ifName != r.firstNIC {
@@ -276,8 +281,8 @@ func (u *Upkeep) loadRequests(netns string, pod *state, now *cni.Coordination) (
 		}
 		return 0
 	}
-	slices.SortFunc(all, func(a, b request) int { return place(a) - place(b) })
-	return all
+	slices.SortFunc(requests, func(a, b request) int { return place(a) - place(b) })
+	return requests
 }
 
 // isToPod reports whether a route of the node is one that the coordinator makes to a pod.
@@ -290,20 +295,20 @@ func (s *state) podRoutes() []route {
 	return slices.DeleteFunc(slices.Clone(s.routes), func(r route) bool { return !r.isToPod() })
 }
 
-// routesToTrack returns the node's current routes to pods, plus each route in known whose interface is down.
-// Such a route must count as lost once its interface is up again.
-func (s *state) routesToTrack(known []route) []route {
-	return append(s.podRoutes(), slices.DeleteFunc(slices.Clone(known), func(r route) bool {
+// routesToTrack returns the node's current routes to pods, plus each of the previous routes whose interface
+// is down. The kernel has removed such a route, and it must count as lost once its interface is up again.
+func (s *state) routesToTrack(previous []route) []route {
+	return append(s.podRoutes(), slices.DeleteFunc(slices.Clone(previous), func(r route) bool {
 		dev := s.link(r.dev)
 		return dev == nil || !dev.down
 	})...)
 }
 
-// hasLostRouting reports whether the node lacks a route, neighbour or rule for a pod that still exists. known
-// are the routes to pods that the node had before.
-func (s *state) hasLostRouting(known []route) bool {
+// hasLostRouting reports whether the node lacks a route, neighbour or rule for a pod that still exists. The
+// parameter previous holds the node's routes to pods as of the last reconcile pass.
+func (s *state) hasLostRouting(previous []route) bool {
 	now := s.podRoutes()
-	return slices.ContainsFunc(known, func(r route) bool {
+	return slices.ContainsFunc(previous, func(r route) bool {
 		dev := s.link(r.dev)
 		return dev != nil && !dev.down && !slices.ContainsFunc(now, func(existing route) bool { return existing.destination == r.destination })
 	}) || slices.ContainsFunc(now, func(r route) bool {
@@ -313,8 +318,8 @@ func (s *state) hasLostRouting(known []route) bool {
 	})
 }
 
-// describeChanges returns one line for each change that applyRouting would make in a namespace with the state
-// now.
+// describeChanges returns one line for each change that applyRouting would make in a network namespace, given
+// its current snapshot.
 func (d *namespacePlan) describeChanges(now *state) (lines []string) {
 	for _, missing := range d.missingRouting(now, route.matches) {
 		lines = append(lines, "added "+missing)

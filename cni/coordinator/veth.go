@@ -15,9 +15,9 @@ type vethPair struct {
 	mtu                              int
 }
 
-// newVethPair describes the veth pair of a container. Its MAC addresses are derived from the container ID:
-// they are the same if a repeated ADD creates the pair again, and udev does not replace them
-// (systemd.link(5), MACAddressPolicy).
+// newVethPair describes the veth pair of a container. The MAC addresses are derived from the container ID, so
+// they stay the same if a repeated ADD creates the pair again. Since they are set explicitly, udev does not
+// replace them (systemd.link(5), MACAddressPolicy).
 func newVethPair(container, network string, mtu int) *vethPair {
 	return &vethPair{
 		hostName: hostVethName(container), alias: vethAlias(container, network), mtu: mtu,
@@ -25,7 +25,7 @@ func newVethPair(container, network string, mtu int) *vethPair {
 	}
 }
 
-// hostVethName returns the name of the node's end of a container's pair.
+// hostVethName returns the name of the node's end of a container's veth pair.
 func hostVethName(container string) string {
 	return hostVethPrefix + container[:min(len(container), hostVethIDLen)]
 }
@@ -54,7 +54,7 @@ func networkDigest(network string) string {
 	return fmt.Sprintf("%x", sum[:8])
 }
 
-// createOrAdjust creates the pair, or adjusts an existing one.
+// createOrAdjust creates the veth pair. If the pair exists, it corrects the MTU, MAC addresses and alias.
 func (p *vethPair) createOrAdjust(node, pod *namespace) error {
 	outer, inner, err := p.findEnds(node, pod)
 	if err != nil {
@@ -89,12 +89,12 @@ func (p *vethPair) createOrAdjust(node, pod *namespace) error {
 }
 
 // findEnds returns the node's and the pod's end of the pair. A missing end is nil.
-func (p *vethPair) findEnds(node, pod *namespace) (outer, inner netlink.Link, err error) {
-	if outer, err = linkByNameOrNil(node, p.hostName); err != nil {
+func (p *vethPair) findEnds(node, pod *namespace) (nodeEnd, podEnd netlink.Link, err error) {
+	if nodeEnd, err = linkByNameOrNil(node, p.hostName); err != nil {
 		return nil, nil, err
 	}
-	inner, err = linkByNameOrNil(pod, podVeth)
-	return outer, inner, err
+	podEnd, err = linkByNameOrNil(pod, podVeth)
+	return nodeEnd, podEnd, err
 }
 
 // linkByNameOrNil returns the link with the name, or nil.
@@ -113,7 +113,7 @@ func areVethPeers(a, b netlink.Link) bool {
 	return a.Type() == "veth" && b.Type() == "veth" && a.Attrs().ParentIndex == b.Attrs().Index && b.Attrs().ParentIndex == a.Attrs().Index
 }
 
-// create creates both ends in one step, each in its namespace.
+// create creates the veth pair in one step, with one end on the node and the other in the pod.
 func (p *vethPair) create(node, pod *namespace) error {
 	attrs := netlink.NewLinkAttrs()
 	attrs.Name, attrs.MTU = p.hostName, p.mtu
@@ -132,7 +132,7 @@ func (p *vethPair) create(node, pod *namespace) error {
 	return p.setAlias(node)
 }
 
-// adjustEnd corrects MTU and MAC address of an existing end.
+// adjustEnd corrects the MTU and the MAC address of one end of an existing veth pair.
 func (p *vethPair) adjustEnd(in *namespace, end netlink.Link, mac string) error {
 	attrs := end.Attrs()
 	if attrs.MTU != p.mtu {
@@ -153,7 +153,7 @@ func (p *vethPair) adjustEnd(in *namespace, end netlink.Link, mac string) error 
 	return nil
 }
 
-// setAlias sets the alias of the node's end.
+// setAlias sets the interface alias of the node's end of the veth pair.
 func (p *vethPair) setAlias(node *namespace) error {
 	outer, err := node.LinkByName(p.hostName)
 	if err == nil && outer.Attrs().Alias != p.alias {

@@ -61,7 +61,7 @@ type Target struct {
 	Gateway netip.Addr
 }
 
-// Finding is the result of probing the Target with the same Addr.
+// Finding is the result of probing one Target. Its Addr repeats the Addr of that Target.
 type Finding struct {
 	Addr netip.Addr
 	// UsedBy is the MAC address of the host that uses Addr, or nil.
@@ -118,8 +118,8 @@ func (s *prober) probeTarget(ctx context.Context, t Target) (f Finding, err erro
 		if err != nil {
 			return f, err
 		}
-		f.UsedBy, err = conns.sendUntilAnswered(ctx, frame, conflictProbes, func(payload []byte, from net.HardwareAddr) net.HardwareAddr {
-			return p.conflictingMAC(payload, from, s.mac(), t.Addr)
+		f.UsedBy, err = conns.sendUntilAnswered(ctx, frame, conflictProbes, func(payload []byte, senderMAC net.HardwareAddr) net.HardwareAddr {
+			return p.conflictingMAC(payload, senderMAC, s.mac(), t.Addr)
 		})
 		if err != nil || f.UsedBy != nil {
 			return f, err
@@ -130,8 +130,8 @@ func (s *prober) probeTarget(ctx context.Context, t Target) (f Finding, err erro
 		if err != nil {
 			return f, err
 		}
-		gateway, err := conns.sendUntilAnswered(ctx, frame, gatewayProbes, func(payload []byte, from net.HardwareAddr) net.HardwareAddr {
-			return p.resolvedMAC(payload, from, t.Gateway)
+		gateway, err := conns.sendUntilAnswered(ctx, frame, gatewayProbes, func(payload []byte, senderMAC net.HardwareAddr) net.HardwareAddr {
+			return p.resolvedMAC(payload, senderMAC, t.Gateway)
 		})
 		if f.NoGateway = gateway == nil; err != nil || f.NoGateway {
 			return f, err
@@ -154,17 +154,17 @@ type protocol interface {
 	multicastGroups() []net.HardwareAddr
 	// probe returns a request for addr with an unspecified source address, so that no neighbour caches the
 	// sender.
-	probe(own net.HardwareAddr, addr netip.Addr) (frame, error)
+	probe(ownMAC net.HardwareAddr, addr netip.Addr) (frame, error)
 	// conflictingMAC returns the MAC address of a host that, according to a received frame, uses addr or
 	// probes for it too. It returns nil for other frames.
-	conflictingMAC(payload []byte, from, own net.HardwareAddr, addr netip.Addr) net.HardwareAddr
+	conflictingMAC(payload []byte, senderMAC, ownMAC net.HardwareAddr, addr netip.Addr) net.HardwareAddr
 	// request returns a frame that asks for the MAC address of wanted, with addr as the source.
-	request(own net.HardwareAddr, addr, wanted netip.Addr) (frame, error)
+	request(ownMAC net.HardwareAddr, addr, wanted netip.Addr) (frame, error)
 	// resolvedMAC returns the MAC address of wanted if a received frame contains it, or nil.
-	resolvedMAC(payload []byte, from net.HardwareAddr, wanted netip.Addr) net.HardwareAddr
+	resolvedMAC(payload []byte, senderMAC net.HardwareAddr, wanted netip.Addr) net.HardwareAddr
 	// announcement returns a frame that updates the neighbours' caches for
 	// addr.
-	announcement(own net.HardwareAddr, addr netip.Addr) (frame, error)
+	announcement(ownMAC net.HardwareAddr, addr netip.Addr) (frame, error)
 }
 
 // frame is the payload of an Ethernet frame and its destination.

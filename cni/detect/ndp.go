@@ -16,8 +16,8 @@ type ipv6 struct{}
 const (
 	ipv6HeaderLen = 40 // This is the fixed IPv6 header (RFC 8200, section 3).
 	icmpv6        = 58
-	// hopLimit proves that no router has forwarded the message (RFC 4861,
-	// section 7.1).
+	// hopLimit is the hop limit with which every NDP message must arrive. The value proves that no router has
+	// forwarded the message (RFC 4861, section 7.1).
 	hopLimit = 255
 )
 
@@ -29,7 +29,7 @@ func (ipv6) multicastGroups() []net.HardwareAddr {
 	return []net.HardwareAddr{multicastMAC(netip.IPv6LinkLocalAllNodes())}
 }
 
-// multicastMAC returns the MAC address of a group (RFC 2464, section 7).
+// multicastMAC returns the MAC address of an IPv6 multicast group (RFC 2464, section 7).
 func multicastMAC(group netip.Addr) net.HardwareAddr {
 	b := group.As16()
 	return net.HardwareAddr{0x33, 0x33, b[12], b[13], b[14], b[15]}
@@ -52,59 +52,60 @@ func ndpFrame(m ndp.Message, source, group netip.Addr) (frame, error) {
 
 // solicitation returns a neighbour solicitation for wanted. If the source is the unspecified address, the
 // message has no link-layer address option (RFC 4861, section 4.3).
-func solicitation(own net.HardwareAddr, source, wanted netip.Addr) (frame, error) {
+func solicitation(ownMAC net.HardwareAddr, source, wanted netip.Addr) (frame, error) {
 	group, err := ndp.SolicitedNodeMulticast(wanted)
 	if err != nil {
 		return frame{}, fmt.Errorf("make a neighbour solicitation for %s: %w", wanted, err)
 	}
 	m := &ndp.NeighborSolicitation{TargetAddress: wanted}
 	if !source.IsUnspecified() {
-		m.Options = []ndp.Option{&ndp.LinkLayerAddress{Direction: ndp.Source, Addr: own}}
+		m.Options = []ndp.Option{&ndp.LinkLayerAddress{Direction: ndp.Source, Addr: ownMAC}}
 	}
 	return ndpFrame(m, source, group)
 }
 
-func (ipv6) probe(own net.HardwareAddr, addr netip.Addr) (frame, error) {
-	return solicitation(own, netip.IPv6Unspecified(), addr)
+func (ipv6) probe(ownMAC net.HardwareAddr, addr netip.Addr) (frame, error) {
+	return solicitation(ownMAC, netip.IPv6Unspecified(), addr)
 }
 
-func (ipv6) request(own net.HardwareAddr, addr, wanted netip.Addr) (frame, error) {
-	return solicitation(own, addr, wanted)
+func (ipv6) request(ownMAC net.HardwareAddr, addr, wanted netip.Addr) (frame, error) {
+	return solicitation(ownMAC, addr, wanted)
 }
 
-func (ipv6) announcement(own net.HardwareAddr, addr netip.Addr) (frame, error) {
+func (ipv6) announcement(ownMAC net.HardwareAddr, addr netip.Addr) (frame, error) {
 	return ndpFrame(&ndp.NeighborAdvertisement{
 		Override: true, TargetAddress: addr,
-		Options: []ndp.Option{&ndp.LinkLayerAddress{Direction: ndp.Target, Addr: own}},
+		Options: []ndp.Option{&ndp.LinkLayerAddress{Direction: ndp.Target, Addr: ownMAC}},
 	}, addr, netip.IPv6LinkLocalAllNodes())
 }
 
 // conflictingMAC returns the sender's MAC address if the sender advertises addr, or is another host that
 // probes for addr (RFC 4862, section 5.4.3).
-func (ipv6) conflictingMAC(payload []byte, from, own net.HardwareAddr, addr netip.Addr) net.HardwareAddr {
+func (ipv6) conflictingMAC(payload []byte, senderMAC, ownMAC net.HardwareAddr, addr netip.Addr) net.HardwareAddr {
 	source, m := parseNDP(payload)
 	switch m := m.(type) {
 	case *ndp.NeighborAdvertisement:
-		return advertisedMAC(m, from, addr)
+		return advertisedMAC(m, senderMAC, addr)
 	case *ndp.NeighborSolicitation:
-		if m.TargetAddress == addr && source.IsUnspecified() && from.String() != own.String() {
-			return from
+		if m.TargetAddress == addr && source.IsUnspecified() && senderMAC.String() != ownMAC.String() {
+			return senderMAC
 		}
 	}
 	return nil
 }
 
-func (ipv6) resolvedMAC(payload []byte, from net.HardwareAddr, wanted netip.Addr) net.HardwareAddr {
+func (ipv6) resolvedMAC(payload []byte, senderMAC net.HardwareAddr, wanted netip.Addr) net.HardwareAddr {
 	_, m := parseNDP(payload)
 	if m, ok := m.(*ndp.NeighborAdvertisement); ok {
-		return advertisedMAC(m, from, wanted)
+		return advertisedMAC(m, senderMAC, wanted)
 	}
 	return nil
 }
 
-// advertisedMAC returns the MAC address that m advertises for addr, by default the sender's. It returns nil
-// if m is about another address.
-func advertisedMAC(m *ndp.NeighborAdvertisement, from net.HardwareAddr, addr netip.Addr) net.HardwareAddr {
+// advertisedMAC returns the MAC address that the neighbour advertisement m gives for addr. If m has no
+// link-layer address option, the result is the sender's MAC address. The result is nil if m is about another
+// IP address.
+func advertisedMAC(m *ndp.NeighborAdvertisement, senderMAC net.HardwareAddr, addr netip.Addr) net.HardwareAddr {
 	if m.TargetAddress != addr {
 		return nil
 	}
@@ -113,7 +114,7 @@ func advertisedMAC(m *ndp.NeighborAdvertisement, from net.HardwareAddr, addr net
 			return o.Addr
 		}
 	}
-	return from
+	return senderMAC
 }
 
 // parseNDP parses a message of neighbour discovery. It returns nil for other

@@ -26,8 +26,8 @@ type prober struct {
 }
 
 // openProber opens the pod's namespace and sets the interface up.
-func openProber(path, ifname string) (*prober, error) {
-	pod, err := netns.Open(path)
+func openProber(netnsPath, ifname string) (*prober, error) {
+	pod, err := netns.Open(netnsPath)
 	if err != nil {
 		return nil, err
 	}
@@ -92,8 +92,8 @@ func (s *prober) awaitCarrier(ctx context.Context) error {
 	}
 }
 
-// sockets are the packet sockets of one protocol. The first socket is bound to the pod's interface, and is
-// the only one that sends.
+// sockets are the packet sockets for either ARP or NDP. The first socket is bound to the pod's interface, and
+// is the only one that sends. An ipvlan interface needs a second socket, which listens on its parent.
 type sockets []*packet.Conn
 
 func (s *prober) listen(p protocol) (conns sockets, err error) {
@@ -128,15 +128,15 @@ func (s *prober) listen(p protocol) (conns sockets, err error) {
 }
 
 // add opens a socket on an interface in the namespace of the calling thread, and appends it to s.
-func (s sockets) add(on *net.Interface, p protocol) (sockets, error) {
-	conn, err := packet.Listen(on, packet.Datagram, p.etherType(), nil)
+func (s sockets) add(iface *net.Interface, p protocol) (sockets, error) {
+	conn, err := packet.Listen(iface, packet.Datagram, p.etherType(), nil)
 	if err != nil {
-		return s, fmt.Errorf("listen on %s: %w", on.Name, err)
+		return s, fmt.Errorf("listen on %s: %w", iface.Name, err)
 	}
 	s = append(s, conn)
 	for _, group := range p.multicastGroups() {
 		if err := conn.JoinGroup(group); err != nil {
-			return s, fmt.Errorf("listen to %s on %s: %w", group, on.Name, err)
+			return s, fmt.Errorf("listen to %s on %s: %w", group, iface.Name, err)
 		}
 	}
 	return s, nil
@@ -155,9 +155,9 @@ func (s sockets) send(f frame) error {
 	return nil
 }
 
-// sendUntilAnswered sends a frame at most the given number of times, probeInterval apart, until match returns
-// a MAC address for a received frame. It returns that address, or nil.
-func (s sockets) sendUntilAnswered(ctx context.Context, f frame, times int, match func(payload []byte, from net.HardwareAddr) net.HardwareAddr) (net.HardwareAddr, error) {
+// sendUntilAnswered sends a frame up to maxSends times, probeInterval apart, and passes each received frame
+// to match. It returns the first MAC address that match returns, or nil if no frame matches.
+func (s sockets) sendUntilAnswered(ctx context.Context, f frame, maxSends int, match func(payload []byte, from net.HardwareAddr) net.HardwareAddr) (net.HardwareAddr, error) {
 	found := make(chan net.HardwareAddr, len(s))
 	var listening sync.WaitGroup
 	defer listening.Wait()
@@ -170,7 +170,7 @@ func (s sockets) sendUntilAnswered(ctx context.Context, f frame, times int, matc
 	}
 	timer := time.NewTicker(probeInterval)
 	defer timer.Stop()
-	for range times {
+	for range maxSends {
 		if err := s.send(f); err != nil {
 			return nil, err
 		}
@@ -185,9 +185,9 @@ func (s sockets) sendUntilAnswered(ctx context.Context, f frame, times int, matc
 	return nil, nil
 }
 
-// receive reads frames until match accepts one or the read deadline passes. It sends the MAC address that
-// match returned to found.
-func receive(conn *packet.Conn, match func([]byte, net.HardwareAddr) net.HardwareAddr, found chan<- net.HardwareAddr) {
+// receive reads frames until match returns a MAC address for one of them, or until the read deadline passes.
+// It sends that address to the channel matchedMAC.
+func receive(conn *packet.Conn, match func([]byte, net.HardwareAddr) net.HardwareAddr, matchedMAC chan<- net.HardwareAddr) {
 	buffer := make([]byte, 1<<16)
 	for {
 		n, from, err := conn.ReadFrom(buffer)
@@ -199,7 +199,7 @@ func receive(conn *packet.Conn, match func([]byte, net.HardwareAddr) net.Hardwar
 			continue
 		}
 		if mac := match(buffer[:n], sender.HardwareAddr); mac != nil {
-			found <- mac
+			matchedMAC <- mac
 			return
 		}
 	}

@@ -23,13 +23,13 @@ type bond struct {
 	desired *netlink.Bond
 	// optionKeys are the keys in Options, in order.
 	optionKeys []string
-	// primary is the value of the option primary.
+	// primary names the bond's preferred member, as the bonding option "primary" sets it.
 	primary string
 }
 
-// findExisting returns the bond if it exists with exactly these members, and nil if it can be created or
-// completed. A bond that is down and has only some of these members was left by an interrupted ADD. A bond
-// that is up is in use, perhaps set up by an administrator, and is never changed.
+// findExisting returns the bond if it exists with exactly these members. It returns nil if the bond has to be
+// created or completed. An interrupted ADD leaves a bond to complete: that bond is down and lacks some
+// members. A bond that is up is in use, perhaps created by an administrator, and is never changed.
 func (b *bond) findExisting(nodeLinks links, members []netlink.Link) (netlink.Link, error) {
 	link := nodeLinks.byName(b.Name)
 	if err := b.checkMembersFree(nodeLinks, link, members); err != nil || link == nil {
@@ -59,12 +59,12 @@ func (b *bond) mismatchAdvice() string {
 	return fmt.Sprintf("give all networks the same settings for %s, choose another name for it, or, if no pod uses it, remove it with `ip link delete %s`", b.Name, b.Name)
 }
 
-// checkMembersFree returns an error if a member is enslaved to an interface other than link, the bond. link
-// is nil if the bond does not exist.
-func (b *bond) checkMembersFree(nodeLinks links, link netlink.Link, members []netlink.Link) error {
+// checkMembersFree returns an error if a member is enslaved to an interface other than bondLink. bondLink is
+// nil if the bond does not exist yet.
+func (b *bond) checkMembersFree(nodeLinks links, bondLink netlink.Link, members []netlink.Link) error {
 	for _, member := range members {
 		attrs := member.Attrs()
-		inThisBond := link != nil && attrs.MasterIndex == link.Attrs().Index
+		inThisBond := bondLink != nil && attrs.MasterIndex == bondLink.Attrs().Index
 		if attrs.MasterIndex == 0 || inThisBond {
 			continue
 		}
@@ -101,9 +101,9 @@ func (b *bond) checkMembers(nodeLinks links, existing *netlink.Bond, members []n
 		b.mismatchAdvice()+"; to add an interface, run `ip link set NAME down` and `ip link set NAME master "+b.Name+"`")
 }
 
-// checkOptions returns an error if the bond has a different value for an option that the network sets. It
-// compares the option primary only for a complete bond, because the kernel reports the primary only once it
-// is a member.
+// checkOptions returns an error if the existing bond differs in an option that the network configuration
+// sets. The option "primary" is compared only if the bond has all its members, because the kernel reports the
+// primary interface only once it is a member.
 func (b *bond) checkOptions(nodeLinks links, existing *netlink.Bond, complete bool) error {
 	options := supportedOptions()
 	for _, key := range b.optionKeys {
@@ -121,8 +121,8 @@ func (b *bond) checkOptions(nodeLinks links, existing *netlink.Bond, complete bo
 	return nil
 }
 
-// desiredPrimaryName returns the kernel's name of the configured primary interface. The network configuration
-// may use an alternative name.
+// desiredPrimaryName returns the kernel's name for the interface in the bonding option "primary". The option
+// itself may use an alternative name (altname) of the interface.
 func (b *bond) desiredPrimaryName(nodeLinks links) string {
 	if link := nodeLinks.byName(b.primary); link != nil {
 		return link.Attrs().Name
@@ -130,7 +130,7 @@ func (b *bond) desiredPrimaryName(nodeLinks links) string {
 	return b.primary
 }
 
-// primaryNameOf returns the name of an existing bond's primary.
+// primaryNameOf returns the name of an existing bond's primary interface, or "none".
 func (l links) primaryNameOf(existing *netlink.Bond) string {
 	if existing.Primary > 0 {
 		return l.nameOfIndex(existing.Primary)
@@ -145,7 +145,8 @@ func (n *node) ensureBond(b *bond, members []netlink.Link) (netlink.Link, error)
 	return n.findOrCreate(find, func() error { return n.assembleBond(b, members) })
 }
 
-// refreshAndFind calls findExisting with the current state of the members.
+// refreshAndFind returns the existing bond as findExisting does, after replacing members by their current
+// versions in nodeLinks. It fails if a member has disappeared.
 func (b *bond) refreshAndFind(nodeLinks links, members []netlink.Link) (netlink.Link, error) {
 	current := make([]netlink.Link, len(members))
 	for i, member := range members {
@@ -157,8 +158,8 @@ func (b *bond) refreshAndFind(nodeLinks links, members []netlink.Link) (netlink.
 	return b.findExisting(nodeLinks, current)
 }
 
-// assembleBond creates the bond if it is missing, and adds missing members. If it
-// fails, it restores the members and removes a bond that it has created.
+// assembleBond creates the bond if it is missing, and adds missing members. After a failure, it removes a
+// bond that it has created, and sets the members that were up before up again.
 func (n *node) assembleBond(b *bond, members []netlink.Link) (err error) {
 	if err := n.checkMembersUnused(b, members); err != nil {
 		return err
@@ -194,10 +195,9 @@ func (n *node) assembleBond(b *bond, members []netlink.Link) (err error) {
 	return n.setUp(found)
 }
 
-// checkMembersUnused returns an error if a new member has an address of the node,
-// because an interface loses its addresses and routes in a bond. Link-local and
-// autoconfigured IPv6 addresses do not count: every interface that is up has
-// some.
+// checkMembersUnused returns an error if an interface that is to join the bond has an IP address, because it
+// would lose its addresses and routes. Link-local and autoconfigured IPv6 addresses do not count: every
+// interface that is up has some.
 func (n *node) checkMembersUnused(b *bond, members []netlink.Link) error {
 	for _, member := range members {
 		if member.Attrs().MasterIndex != 0 {

@@ -63,8 +63,8 @@ func Check(args *skel.CmdArgs) error {
 // other pods may use them.
 func Del(*skel.CmdArgs) error { return nil }
 
-// GC implements GC (CNI spec 1.1.0, section 2). It does nothing, because
-// attachments own no interfaces.
+// GC implements GC (CNI spec 1.1.0, section 2). It does nothing, because the bonds and VLAN interfaces belong
+// to the node and not to any pod.
 func GC(*skel.CmdArgs) error { return nil }
 
 // Ready implements STATUS (CNI spec 1.1.0, section 2). It always succeeds,
@@ -86,7 +86,8 @@ func (c *config) addResult() (types.Result, error) {
 
 // ensureInterfaces creates the network's missing interfaces and sets them up.
 func (c *config) ensureInterfaces(n *node) error {
-	// The lock excludes other plugin processes. findOrCreate detects changes by programs that do not take it.
+	// The lock excludes other plugin processes. Other programs do not take the lock, so findOrCreate detects
+	// their changes.
 	if err := netns.Lock(n.namespace); err != nil {
 		return syscallError("change the node's links", err)
 	}
@@ -181,9 +182,9 @@ func (c *config) check(n *node) error {
 	return checkUp(link)
 }
 
-// missingInterfaceError returns the error of a CHECK for a removed interface.
-func missingInterfaceError(what, name string) error {
-	return types.NewError(types.ErrInternal, fmt.Sprintf("the %s %s is missing on this node", what, name),
+// missingInterfaceError returns the error with which CHECK reports that a bond or VLAN interface is gone.
+func missingInterfaceError(kind, name string) error {
+	return types.NewError(types.ErrInternal, fmt.Sprintf("the %s %s is missing on this node", kind, name),
 		"recreate the pod, which has lost its interface; the next ADD creates the missing one again")
 }
 

@@ -47,10 +47,9 @@ func (n *node) listLinks() (links, error) {
 	return nodeLinks, nil
 }
 
-// findOrCreate returns the link that find returns, and calls create first if
-// there is none. It always searches again after create: an administrator or
-// another program that does not take the lock may have created the link
-// meanwhile, correctly or not.
+// findOrCreate looks for a link by calling find, and calls create if there is none. It then searches again,
+// even if create failed. The reason is that an administrator or another program may have created the link
+// meanwhile, with the right or the wrong settings.
 func (n *node) findOrCreate(find func(links) (netlink.Link, error), create func() error) (netlink.Link, error) {
 	nodeLinks, err := n.listLinks()
 	if err != nil {
@@ -73,8 +72,8 @@ func (n *node) findOrCreate(find func(links) (netlink.Link, error), create func(
 	return nil, syscallError("create an interface", errors.New("another program removes it at once"))
 }
 
-// byName returns the link with the name, or else with the alternative name, or
-// nil.
+// byName returns the link with the given name. If there is none, it returns the link that has it as an
+// alternative name (altname), or nil.
 func (l links) byName(name string) netlink.Link {
 	for _, link := range l {
 		if link.Attrs().Name == name {
@@ -123,7 +122,7 @@ func (n *node) setUp(link netlink.Link) error {
 }
 
 // syscallError returns the error of a failed system call, with advice for the user.
-func syscallError(what string, err error) error {
+func syscallError(action string, err error) error {
 	details := "the kernel's log on this node may have the reason"
 	switch {
 	case errors.Is(err, unix.EPERM):
@@ -133,7 +132,7 @@ func syscallError(what string, err error) error {
 	case errors.Is(err, netlink.ErrDumpInterrupted):
 		details = "the node's interfaces change too often to be listed; the request is retried"
 	}
-	return types.NewError(types.ErrInternal, fmt.Sprintf("cannot %s: %s", what, err), details)
+	return types.NewError(types.ErrInternal, fmt.Sprintf("cannot %s: %s", action, err), details)
 }
 
 // withCleanupError appends the error of a failed cleanup to err, the error that made the cleanup necessary.

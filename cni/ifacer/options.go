@@ -23,7 +23,7 @@ type option struct {
 	get func(*netlink.Bond) string
 }
 
-// keyPrimary is the option that names one of the bond's interfaces.
+// keyPrimary is the key of the bonding option that names the bond's preferred member.
 const keyPrimary = "primary"
 
 // supportedOptions returns all bonding options by name, except primary.
@@ -57,8 +57,8 @@ func supportedOptions() map[string]option {
 	}
 }
 
-// numberOption returns an option whose value is an integer from least to most. field selects where a bond
-// stores it.
+// numberOption returns a bonding option whose value is an integer between least and most, inclusive. The
+// function field returns the place where a bond stores the value.
 func numberOption(least, most int, field func(*netlink.Bond) *int) option {
 	return option{
 		set: func(b *netlink.Bond, value string) error {
@@ -73,8 +73,8 @@ func numberOption(least, most int, field func(*netlink.Bond) *int) option {
 	}
 }
 
-// enumOption returns an option that takes one of the values in names, by name or by number. field selects
-// where a bond stores it.
+// enumOption returns a bonding option that accepts the values in names, written as a name or as a number. The
+// function field returns the place where a bond stores the value.
 func enumOption[T ~int](names map[string]T, field func(*netlink.Bond) *T) option {
 	return option{
 		set: func(b *netlink.Bond, value string) error {
@@ -132,8 +132,8 @@ func setActorSystem(b *netlink.Bond, value string) error {
 	return nil
 }
 
-// parseOptions parses the options of a bond of these interfaces. Errors are
-// *types.Error.
+// parseOptions parses b.Options and stores the result in b. The parameter interfaces names the bond's
+// members. Errors are *types.Error.
 func (b *bond) parseOptions(interfaces []string) error {
 	b.desired = netlink.NewLinkBond(netlink.NewLinkAttrs())
 	b.desired.Mode = netlink.BondMode(b.Mode)

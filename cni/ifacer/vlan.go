@@ -45,8 +45,8 @@ func (v vlan) findExisting(nodeLinks links) (netlink.Link, error) {
 	return link, nil
 }
 
-// checkMatches returns an error if link, which has the VLAN interface's name, differs from v in type, VLAN
-// ID, parent or protocol.
+// checkMatches returns an error if an existing link differs from the desired VLAN interface v in type, VLAN
+// ID, parent or VLAN protocol.
 func (v vlan) checkMatches(link netlink.Link, nodeLinks links) error {
 	advice := fmt.Sprintf("remove it with `ip link delete %s`, or make it the network's master, without a VLAN", v.name)
 	o, ok := link.(*netlink.Vlan)

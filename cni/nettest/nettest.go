@@ -130,7 +130,7 @@ func (s *Switch) Plug(t testing.TB, n *Namespace, ifname string) (mac net.Hardwa
 	return mac
 }
 
-// Cut removes the carrier of the interface that was plugged in last.
+// Cut simulates a pulled cable: the interface that was last plugged into the switch loses its carrier.
 func (s *Switch) Cut(t testing.TB) {
 	t.Helper()
 	s.namespace.Do(t, func() error {

@@ -33,7 +33,7 @@ func (n *Namespace) Run(t testing.TB, command string, args ...string) string {
 	return strings.TrimRight(string(output), "\n")
 }
 
-// Set writes value to each of the files, which are relative to /proc/sys/net.
+// Set writes value to sysctl files of the namespace. The paths are relative to /proc/sys/net.
 func (n *Namespace) Set(t testing.TB, value string, files ...string) {
 	t.Helper()
 	n.Do(t, func() error {
@@ -57,8 +57,9 @@ func (n *Namespace) Get(t testing.TB, file string) (value string) {
 	return value
 }
 
-// Macvlan creates a macvlan interface in bridge mode on parent, an interface of n. It puts the new interface
-// in the namespace into, and sets it up there as [Namespace.Up] does.
+// Macvlan creates a macvlan interface in bridge mode on parent, an interface of n. The new interface is
+// placed in the namespace named by the parameter into. There it is set up and gets addrs, as in
+// [Namespace.Up].
 func (n *Namespace) Macvlan(t testing.TB, parent string, into *Namespace, ifname string, addrs ...netip.Prefix) {
 	t.Helper()
 	target, err := os.Open(into.Path)

@@ -34,11 +34,12 @@ import (
 	"github.com/holdfast-ipam/holdfast/cni"
 )
 
-// secondaryMetric is the base metric for routes of interfaces other than eth0. It exceeds the metric of
-// eth0's routes, which is 0 for IPv4 and 1024 for IPv6.
+// secondaryMetric is the base metric for routes of interfaces other than eth0. It is higher than the metric
+// of eth0's routes (0 for IPv4, 1024 for IPv6), so that the kernel prefers eth0.
 const secondaryMetric = 2000
 
-// Add implements ADD.
+// Add implements the CNI verb ADD. It requests addresses from the agent, and configures the pod's interface
+// with them.
 func Add(ctx context.Context, args *skel.CmdArgs) error {
 	conf, err := parseConfig(args)
 	if err != nil {
@@ -104,9 +105,9 @@ func parseConfig(args *skel.CmdArgs) (conf config, err error) {
 	return conf, err
 }
 
-// deriveMAC returns a locally administered MAC address that ends in the last bytes of addr. A virtual machine
-// without a configured MAC address inherits its pod's, and KubeVirt's DHCP server answers only that address.
-// All pods of the machine must therefore get the same MAC address.
+// deriveMAC returns a locally administered MAC address that ends in the last bytes of addr. All pods of one
+// virtual machine thus get the same MAC address. They need that because a virtual machine without a
+// configured MAC address inherits its pod's, and KubeVirt's DHCP server answers only the pod's MAC address.
 func deriveMAC(addr netip.Addr) net.HardwareAddr {
 	if addr.Is4() {
 		return append(net.HardwareAddr{0x0a, 0x48}, addr.AsSlice()...)

@@ -26,7 +26,7 @@ const Devices = "/sys/bus/pci/devices"
 // interface of its physical function is not on this node.
 var ErrNoFunction = errors.New("not a virtual function of an interface of this node")
 
-// Master is the interface of a physical function.
+// Master is the node's network interface for an SR-IOV physical function.
 type Master struct {
 	// Name is the name of the interface. A NIC with several ports behind one function has several names,
 	// separated by commas.
@@ -35,9 +35,9 @@ type Master struct {
 	Addresses []netip.Prefix
 }
 
-// MasterOf returns the interface to which the virtual function with a PCI
-// address (0000:18:00.2) belongs. The caller must be in the network namespace
-// of the node. devices is [Devices], or a copy of it.
+// MasterOf returns the node's interface to which an SR-IOV virtual function belongs. The parameter address is
+// the virtual function's PCI address, such as 0000:18:00.2. The parameter devices is the directory [Devices],
+// or a copy of it. The caller must be in the node's network namespace.
 func MasterOf(devices, address string) (Master, error) {
 	// The address is validated because it becomes part of a path.
 	if !regexp.MustCompile(`^[0-9a-fA-F]{4,8}:[0-9a-fA-F]{2}:[0-9a-fA-F]{2}\.[0-7]$`).MatchString(address) {
