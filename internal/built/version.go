@@ -3,11 +3,11 @@ package built
 
 import "runtime/debug"
 
-// Version returns the version that the linker has set. If that is empty, it returns the version of the
-// module from which `go install` has built the program.
-func Version(linked string) string {
-	if linked != "" {
-		return linked
+// Version returns linkerVersion, the version that was set at link time. If that is empty, it returns the
+// version of the module from which `go install` has built the program, or else "unknown".
+func Version(linkerVersion string) string {
+	if linkerVersion != "" {
+		return linkerVersion
 	}
 	info, ok := debug.ReadBuildInfo()
 	if !ok || info.Main.Version == "" || info.Main.Version == "(devel)" {

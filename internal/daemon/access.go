@@ -20,37 +20,40 @@ import (
 )
 
 const (
-	// allowedTTL and refusedTTL are how long the result of a token's review is cached.
+	// allowedTTL and refusedTTL are how long the API server's decision to allow or refuse a client's token is
+	// cached.
 	allowedTTL = time.Minute
 	refusedTTL = 10 * time.Second
-	// knownTTL is how long an allowed token and a client's rate limiter are remembered. The review of a
-	// remembered token is exempt from the rate limits.
+	// knownTTL is how long an allowed token and a client's rate limiter are remembered. No rate limit applies
+	// when the API server is asked again about a remembered token.
 	knownTTL = time.Hour
 	// maxTokens is the size of each token cache (allowed and refused). maxClients is the size of the cache of
 	// per-client rate limiters.
 	maxTokens  = 256
 	maxClients = 1024
-	// reviewTimeout bounds the two requests of a review. It is below Prometheus' own limit for a
-	// scrape, so that the scrape shows the reason.
+	// reviewTimeout bounds the TokenReview and the SubjectAccessReview for one token together. It is shorter
+	// than Prometheus' scrape timeout, so that a failed scrape shows the reason instead of timing out.
 	reviewTimeout = 5 * time.Second
 )
 
-// Guard restricts an HTTP handler to accounts that may get its path. Like Kubernetes' own components, it
-// asks the API server by a TokenReview and a SubjectAccessReview. Make one with [NewGuard].
+// Guard restricts an HTTP handler to the accounts that RBAC allows to get the request's path. Like
+// Kubernetes' own components, it asks the API server by a TokenReview and a SubjectAccessReview. Make one
+// with [NewGuard].
 type Guard struct {
 	kube *kube.Clients
 	now  func() time.Time
 	log  *slog.Logger
-	// allowed maps a token to the time until which it needs no new review. refused maps a token to its cached
-	// refusal.
+	// allowed maps a token to the time until which it is accepted without asking the API server again.
+	// refused maps a token to its cached refusal.
 	allowed, refused *cache.LRUExpireCache
-	// clientLimiters holds a rate limiter of reviews for each client address. globalLimiter limits the
-	// reviews of all clients together.
+	// clientLimiters holds a rate limiter for each client address, which limits the TokenReviews that the
+	// client can cause. globalLimiter limits the TokenReviews of all clients together.
 	clientLimiters *cache.LRUExpireCache
 	globalLimiter  *rate.Limiter
 }
 
-// NewGuard returns a guard that sends its reviews through clients. It logs reviews that fail.
+// NewGuard returns a [Guard] that sends its TokenReviews and SubjectAccessReviews through clients. It logs
+// the requests that fail.
 func NewGuard(clients *kube.Clients, now func() time.Time, log *slog.Logger) *Guard {
 	clock := clockFunc(now)
 	return &Guard{
@@ -73,8 +76,8 @@ type refusal struct {
 	reason string
 }
 
-// Handler returns a handler that passes a request on to next if its bearer token may get the
-// request's path. All others are refused, also if the API server does not answer.
+// Handler returns a handler that passes a request on to next if RBAC allows the request's bearer token to get
+// the path. It refuses every other request, including one about which the API server gives no answer.
 func (g *Guard) Handler(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		refused := g.authorize(r)
@@ -124,9 +127,9 @@ func (g *Guard) authorize(r *http.Request) *refusal {
 
 // allowReview reports whether the rate limits allow the review of an unknown token from this client address.
 // The per-client limit keeps one client that tries many tokens from using up the global limit.
-func (g *Guard) allowReview(remote string) bool {
+func (g *Guard) allowReview(remoteAddr string) bool {
 	var client netip.Addr
-	if at, err := netip.ParseAddrPort(remote); err == nil {
+	if at, err := netip.ParseAddrPort(remoteAddr); err == nil {
 		client = at.Addr().Unmap()
 	}
 	limiter, ok := g.clientLimiters.Get(client)
@@ -137,7 +140,8 @@ func (g *Guard) allowReview(remote string) bool {
 	return limiter.(*rate.Limiter).AllowN(g.now(), 1) && g.globalLimiter.AllowN(g.now(), 1)
 }
 
-// review asks the API server for the user of a token, and whether this user may get the path.
+// review asks the API server for the user of a token, and whether this user may get the path. The returned
+// refusal is nil if the user may. An error means that the API server gave no decision.
 func (g *Guard) review(ctx context.Context, token, path string) (*refusal, error) {
 	user, err := g.kube.TokenReviews().Create(ctx, &authenticationv1.TokenReview{
 		Spec: authenticationv1.TokenReviewSpec{Token: token},

@@ -13,8 +13,8 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/identity"
 )
 
-// Config is the configuration of agents and controllers, read once at start from the files conf.yml and
-// settings.yml of the ConfigMap. Keys that Spiderpool has too keep its names.
+// Config is the configuration of agents and controllers. It is read once at start from the ConfigMap's files
+// conf.yml and settings.yml. A setting that also exists in Spiderpool has the same key here.
 type Config struct {
 	// EnableIPv4 and EnableIPv6 turn an IP family on or off for the whole cluster.
 	EnableIPv4 bool `json:"enableIPv4"`
@@ -22,8 +22,8 @@ type Config struct {
 	// EnableStatefulSet lets the pods of StatefulSets keep their addresses. Otherwise they
 	// are treated as stateless.
 	EnableStatefulSet bool `json:"enableStatefulSet"`
-	// EnableKubevirtStaticIP lets KubeVirt's virtual machines keep their addresses, by the
-	// name of the VirtualMachineInstance.
+	// EnableKubevirtStaticIP lets KubeVirt's virtual machines keep their addresses. The addresses are pinned
+	// to the name of the VirtualMachineInstance.
 	EnableKubevirtStaticIP bool `json:"enableKubevirtStaticIP"`
 	// StableOwners lists additional owner kinds whose pods keep their addresses, nil for none. It is a
 	// pointer so that Config stays comparable.
@@ -44,25 +44,25 @@ type Config struct {
 	ConflictRest Duration `json:"conflictRest"`
 	// CoolDown is how long a released address cools down before another pod gets it.
 	CoolDown Duration `json:"coolDown"`
-	// HoldDown is how long a node must be gone before its leases end. An agent that cannot
-	// reach the API server for half of it assigns no new address.
+	// HoldDown is how long a node must be gone before its leases end. An agent that has not reached the API
+	// server for half of this time assigns no new address.
 	HoldDown Duration `json:"holdDown"`
 	// Endpoints selects the pods that get a SpiderEndpoint: "all", or "statefulset" for only the pods that
 	// keep their addresses.
 	Endpoints string `json:"endpoints"`
 	// CiliumConfigMap is namespace/name of Cilium's ConfigMap, which has its pod CIDRs.
 	CiliumConfigMap string `json:"ciliumConfigMap"`
-	// PluginNamespaces are the namespaces, separated by commas, in which SpiderMultusConfigs may
-	// choose plugins that run as root on the nodes; empty for all.
+	// PluginNamespaces lists, separated by commas, the namespaces whose SpiderMultusConfigs may choose
+	// plugins that run as root on the nodes. If it is empty, all namespaces may.
 	PluginNamespaces string `json:"pluginNamespaces"`
-	// SharedNamespaces are the namespaces, separated by commas, with networks for the pods of all
-	// namespaces; empty for all.
+	// SharedNamespaces lists, separated by commas, the namespaces whose networks any pod may use. If it is
+	// empty, all namespaces are shared.
 	SharedNamespaces string `json:"sharedNamespaces"`
 	// RoutedNetwork names the network for which each node gets routes to the pods of other nodes. If it is
 	// empty, no routes are installed.
 	RoutedNetwork string `json:"routedNetwork"`
-	// PodResourceInject makes the webhook add the networks and devices of a group to pods that name
-	// the group (internal/controller/admission/group.go).
+	// PodResourceInject lets a pod name a group of networks. The webhook then adds these networks and their
+	// devices to the pod (internal/controller/admission/group.go).
 	PodResourceInject bool `json:"podResourceInject"`
 	// GC configures how leaked addresses are released.
 	GC GC `json:"gc"`
@@ -72,12 +72,13 @@ type Config struct {
 type GC struct {
 	// Interval is how often the controller rechecks every object, even if no event has arrived.
 	Interval Duration `json:"interval"`
-	// ZombieOnReadyNode releases the addresses of a finished pod without a DEL, once its kubelet has reported
-	// that every container has ended and the grace period has passed. If the pod's sandbox still exists, it
-	// keeps answering on the released address. The setting has no effect where the agent can see the
-	// sandbox's network namespace (agent/node/netns.go).
+	// ZombieOnReadyNode releases the addresses of a finished pod even if no CNI DEL has arrived. The kubelet
+	// must have reported that every container has ended, and the pod's grace period must have passed. The
+	// risk is that a leftover sandbox keeps answering on the released address. The setting has no effect
+	// where the agent can see the sandbox's network namespace (agent/node/netns.go).
 	ZombieOnReadyNode bool `json:"zombieOnReadyNode"`
-	// Delay is added to the grace period, both for ZombieOnReadyNode and for force-deleted pods.
+	// Delay is an additional wait after a pod's grace period, before its addresses are released without a CNI
+	// DEL. It applies to ZombieOnReadyNode and to force-deleted pods.
 	Delay Duration `json:"delay"`
 }
 
@@ -103,8 +104,9 @@ const (
 // endpoint of the cluster.
 const minGCInterval = 10 * time.Second
 
-// minConflictQuarantine is the shortest allowed Config.ConflictRest. It outlasts an ADD that tries one
-// address after another, so that the ADD never gets a conflicting address a second time.
+// minConflictQuarantine is the shortest allowed quarantine for an address that an external host uses
+// (Config.ConflictRest). After a conflict, a CNI ADD tries one address after another. The quarantine outlasts
+// that ADD, so that the ADD never gets the conflicting address again.
 const minConflictQuarantine = time.Minute
 
 // DefaultConfig returns the defaults for keys that the configuration files omit.

@@ -33,13 +33,14 @@ type Options struct {
 	// MetricsAddress is where metrics are served over HTTPS to accounts that may get /metrics; empty
 	// to serve them at HTTPAddress to every client.
 	MetricsAddress string
-	// History is the path of the file in which [restore.History] saves its state.
+	// History is the path of the file that keeps the state for detecting a restore of etcd
+	// ([restore.History]).
 	History string
 	// Version is the program's version, shown in the response to CNI STATUS and in the log.
 	Version string
 }
 
-// Daemon is a program with its connection to the API server.
+// Daemon holds what a running agent or controller needs: its options, logger, API clients and metrics.
 type Daemon struct {
 	Options
 	Log *slog.Logger

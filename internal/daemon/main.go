@@ -22,7 +22,8 @@ import (
 type Program func(ctx context.Context, rc *rest.Config, c Config, log *slog.Logger) error
 
 // Main parses the command line, calls run, and returns the exit code. version is set by the linker. f holds
-// the program's own flags. Main adds the common flags, which fill o and the arguments of run.
+// the program's own flags. Main adds the flags that all programs share, and uses their values to fill o and
+// to build the arguments of run.
 func Main(f *pflag.FlagSet, version string, args []string, o *Options, run Program) int {
 	o.Version = built.Version(version)
 	var conf, kubeconfig string
@@ -85,9 +86,9 @@ func runUntilSignal(conf, kubeconfig string, level slog.Level, run Program) erro
 	return run(ctx, rc, config, log)
 }
 
-// lowerGCPercent lets the heap grow by 30 % between two garbage collections, instead of Go's default of 100
-// %. Memory matters more than CPU, because every node runs an agent that is mostly idle. GOGC in the
-// environment takes precedence.
+// lowerGCPercent lets the heap grow by 30% between two garbage collections, instead of Go's default of 100%.
+// Memory matters more than CPU, because every node runs an agent that is mostly idle. GOGC in the environment
+// takes precedence.
 func lowerGCPercent() {
 	if os.Getenv("GOGC") == "" {
 		debug.SetGCPercent(30)

@@ -20,8 +20,8 @@ const metricsRetryDelay = 30 * time.Second
 // DrainTimeout is how long in-flight requests may take when the program shuts down.
 const DrainTimeout = 5 * time.Second
 
-// metricsIdleTimeout is how long an idle connection to the metrics server stays open. Most scrape intervals
-// are shorter.
+// metricsIdleTimeout is how long an idle connection to the metrics server stays open. It exceeds most scrape
+// intervals, so that Prometheus can reuse its connection.
 const metricsIdleTimeout = 2 * time.Minute
 
 // Serve serves health and metrics until ctx ends. ready returns nil if the program is ready, and otherwise

@@ -19,8 +19,9 @@ const (
 	neighbourTableSize = 28160
 )
 
-// Finding is a kernel setting that makes pods on an underlay network lose packets. The settings are read from
-// /proc. A setting that is missing there, as on nodes that are themselves containers, is skipped.
+// Finding describes a kernel setting that makes pods on an underlay network lose packets. The settings are
+// read from /proc. A setting that is missing there yields no finding, which happens on nodes that are
+// themselves containers.
 type Finding struct {
 	// Reason is the reason of the Kubernetes event that reports the finding.
 	Reason string
@@ -28,11 +29,11 @@ type Finding struct {
 	Message string
 }
 
-// CheckSettings returns the node's kernel settings that can make pods lose packets. proc is the directory /proc, and
-// underlay reports whether a subnet belongs to a pool.
-func CheckSettings(proc fs.FS, interfaces []Interface, underlay func(netip.Prefix) bool) []Finding {
+// CheckSettings returns the node's kernel settings that can make pods lose packets. proc is the directory
+// /proc, and isPoolSubnet reports whether a subnet belongs to a pool.
+func CheckSettings(proc fs.FS, interfaces []Interface, isPoolSubnet func(netip.Prefix) bool) []Finding {
 	found := append(checkNeighbourTables(proc), checkForwarding(proc)...)
-	if f, ok := checkRPFilter(proc, interfaces, underlay); ok {
+	if f, ok := checkRPFilter(proc, interfaces, isPoolSubnet); ok {
 		found = append(found, f)
 	}
 	return found
@@ -52,10 +53,10 @@ func checkForwarding(proc fs.FS) []Finding {
 // has an address in the pods' subnet, it routes to the pods through that interface. A strict filter on a
 // second interface then drops the packets that pods of other nodes send to the second interface's address.
 // The kernel uses the higher of the interface's value and the value for "all" (ip-sysctl.rst).
-func checkRPFilter(proc fs.FS, interfaces []Interface, underlay func(netip.Prefix) bool) (Finding, bool) {
+func checkRPFilter(proc fs.FS, interfaces []Interface, isPoolSubnet func(netip.Prefix) bool) (Finding, bool) {
 	all := readSysctl(proc, "sys/net/ipv4/conf/all/rp_filter")
 	for _, on := range interfaces {
-		network, ok := findUnderlaySubnet(on, underlay)
+		network, ok := findUnderlaySubnet(on, isPoolSubnet)
 		if !ok {
 			continue
 		}
@@ -74,9 +75,9 @@ func checkRPFilter(proc fs.FS, interfaces []Interface, underlay func(netip.Prefi
 }
 
 // findUnderlaySubnet returns an IPv4 subnet of the interface that underlay pods use too.
-func findUnderlaySubnet(i Interface, underlay func(netip.Prefix) bool) (netip.Prefix, bool) {
+func findUnderlaySubnet(i Interface, isPoolSubnet func(netip.Prefix) bool) (netip.Prefix, bool) {
 	for _, a := range i.Addrs {
-		if a.Addr().Is4() && !a.IsSingleIP() && underlay(a.Masked()) {
+		if a.Addr().Is4() && !a.IsSingleIP() && isPoolSubnet(a.Masked()) {
 			return a.Masked(), true
 		}
 	}
@@ -115,7 +116,7 @@ func checkNeighbourTables(proc fs.FS) []Finding {
 // readNeighbourStats returns the number of entries in a neighbour table, and how often the table was full.
 // The file has a header line and one line of hexadecimal values per CPU. Every line repeats the number of
 // entries.
-func readNeighbourStats(proc fs.FS, path string) (entries, full int) {
+func readNeighbourStats(proc fs.FS, path string) (entries, timesFull int) {
 	text, err := fs.ReadFile(proc, path)
 	if err != nil {
 		return 0, 0
@@ -130,11 +131,11 @@ func readNeighbourStats(proc fs.FS, path string) (entries, full int) {
 			case names[i] == "entries":
 				entries = int(n)
 			case names[i] == "table_fulls":
-				full += int(n)
+				timesFull += int(n)
 			}
 		}
 	}
-	return entries, full
+	return entries, timesFull
 }
 
 // readSysctl returns the integer value of a sysctl, or 0 if it cannot be read.

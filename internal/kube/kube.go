@@ -23,8 +23,8 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube/ipamclaim"
 )
 
-// These aliases name the typed client of each kind. The clients support every verb but apply. Reviews can
-// only be created.
+// These aliases name the typed client of each kind. The clients support every verb except server-side apply.
+// The clients for TokenReview and SubjectAccessReview are only for creating.
 type (
 	Pods               = gentype.ClientWithList[*corev1.Pod, *corev1.PodList]
 	Nodes              = gentype.ClientWithList[*corev1.Node, *corev1.NodeList]
@@ -72,7 +72,7 @@ func New(config *rest.Config, httpClient *http.Client) (*Clients, error) {
 	return c, nil
 }
 
-// REST returns a client for absolute paths.
+// REST returns an untyped client, for requests that give an absolute path on the API server.
 func (c *Clients) REST() rest.Interface { return c.groups[corev1.SchemeGroupVersion].REST }
 
 // Pods returns the client for pods in a namespace. An empty namespace means all namespaces, here and in the

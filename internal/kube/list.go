@@ -13,12 +13,12 @@ const PageSize = 500
 
 // Each calls do for each object that list returns. It fetches page by page, so that listing a large cluster
 // needs little memory. T is the item type of the list L, such as *corev1.Pod.
-func Each[T any, L runtime.Object](ctx context.Context, list func(context.Context, metav1.ListOptions) (L, error), o metav1.ListOptions, do func(T)) error {
+func Each[T any, L runtime.Object](ctx context.Context, list func(context.Context, metav1.ListOptions) (L, error), o metav1.ListOptions, visit func(T)) error {
 	pages := pager.New(func(ctx context.Context, o metav1.ListOptions) (runtime.Object, error) { return list(ctx, o) })
 	pages.PageSize, pages.PageBufferSize = PageSize, 0
 	return pages.EachListItem(ctx, o, func(object runtime.Object) error {
 		if t, ok := object.(T); ok {
-			do(t)
+			visit(t)
 		}
 		return nil
 	})

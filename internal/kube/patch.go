@@ -16,14 +16,14 @@ type Patcher[T any] interface {
 
 // Patch merges a value into one field of an object, such as metadata.finalizers or spec.taints. The API
 // server answers with a conflict if the object has changed since it was read.
-func Patch[T any](ctx context.Context, client Patcher[T], read metav1.Object, field string, value any) (changed T, err error) {
+func Patch[T any](ctx context.Context, client Patcher[T], object metav1.Object, field string, value any) (changed T, err error) {
 	section, name, _ := strings.Cut(field, ".")
 	patch := map[string]map[string]any{"metadata": {}}
 	patch[section] = map[string]any{name: value}
-	patch["metadata"]["resourceVersion"] = read.GetResourceVersion()
+	patch["metadata"]["resourceVersion"] = object.GetResourceVersion()
 	body, err := json.Marshal(patch)
 	if err != nil {
 		return changed, err
 	}
-	return client.Patch(ctx, read.GetName(), types.MergePatchType, body, metav1.PatchOptions{})
+	return client.Patch(ctx, object.GetName(), types.MergePatchType, body, metav1.PatchOptions{})
 }

@@ -9,7 +9,8 @@ import (
 // Pool counts a pool's addresses by state. Each address has one state, so the four counts add up to the size
 // of the pool.
 type Pool struct {
-	// Assigned are addresses that pods have, or that are kept for an identity.
+	// Assigned counts the addresses that pods have, or that are pinned for a future pod, as for a
+	// StatefulSet.
 	Assigned int64
 	// Held are addresses that no pod has, but that a node leases or an external host uses. A node yields its
 	// held addresses when other nodes need them.
@@ -24,8 +25,8 @@ type Pool struct {
 // sum over all instances is correct. A scrape reads stored counts, so its cost depends only on the number of
 // pools.
 type Cluster struct {
-	// leasedAsAssigned is set if only the pods of StatefulSets have a SpiderEndpoint. Then no API object
-	// shows which leased addresses are assigned, so all of them count as assigned.
+	// leasedAsAssigned makes all leased addresses count as assigned. It is set if only the pods of
+	// StatefulSets have a SpiderEndpoint, because then no API object shows which leased addresses a pod has.
 	leasedAsAssigned                   bool
 	elected, pools                     *prometheus.Desc
 	fencedAddresses, unwantedAddresses prometheus.Counter
@@ -98,7 +99,7 @@ func (m *Cluster) Set(pool string, p Pool) {
 	}
 }
 
-// Forget drops a pool that no longer exists, or that is invalid.
+// Forget drops the metrics of a pool that no longer exists, or that is invalid.
 func (m *Cluster) Forget(pool string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

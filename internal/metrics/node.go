@@ -27,7 +27,8 @@ type Node struct {
 	releasedByReason map[string]prometheus.Counter
 	journalSync      prometheus.Histogram
 
-	// Leftover and JournalsLost are set by the agent.
+	// Leftover is the number of addresses that are still assigned to deleted or finished pods. JournalsLost
+	// is 1 if the agent found leases but no journal when it started. The agent sets both.
 	Leftover     prometheus.Gauge
 	JournalsLost prometheus.Counter
 }
@@ -92,18 +93,18 @@ const (
 	conflictSetAside = "set_aside"
 )
 
-// Conflict counts n addresses that external hosts were found to use. aside is true if the pod gets another
-// address instead.
-func (m *Node) Conflict(aside bool, n int) {
+// Conflict counts n addresses that external hosts were found to use. podGetsOtherAddress is false if the pod
+// waits for the conflicting address instead of getting another.
+func (m *Node) Conflict(podGetsOtherAddress bool, n int) {
 	outcome := conflictKept
-	if aside {
+	if podGetsOtherAddress {
 		outcome = conflictSetAside
 	}
 	m.conflicts.WithLabelValues(outcome).Add(float64(n))
 }
 
-// Release counts the addresses that pods have released. It skips the addresses that an identity keeps for its
-// next pod.
+// Release counts the addresses that pods have released. It skips the addresses that stay pinned for a later
+// pod, as those of a StatefulSet do.
 func (m *Node) Release(reason string, released []lease.Entry) {
 	for _, e := range released {
 		if !e.Sticky {
@@ -126,8 +127,9 @@ func (d timedDisk) Write(puts []lease.Entry, drops []netip.Addr) error {
 	return d.Disk.Write(puts, drops)
 }
 
-// Watch registers the metrics that are read from the lessee at each scrape: the number of leased addresses by
-// state, the changes of leases, and until when the node may assign addresses.
+// Watch registers the metrics that each scrape reads from l, which manages the node's leases. They show the
+// number of leased addresses by state, the changes of leases, and the time until which the node may assign
+// addresses.
 func (m *Node) Watch(l *lease.Lessee) {
 	for change, count := range map[string]func(lease.Changes) int{
 		"claim":    func(c lease.Changes) int { return c.Claimed },

@@ -14,8 +14,8 @@ import (
 // metrics specific to each.
 type Program struct {
 	*prometheus.Registry
-	// Requests counts API requests by cause, and responses counts the responses by status code. Tests use
-	// Requests to bound the cost of a pod start.
+	// Requests counts API requests by their cause, such as the CNI request that waits for them. responses
+	// counts the responses by status code. Tests use Requests to bound the cost of a pod start.
 	Requests, responses *prometheus.CounterVec
 }
 
@@ -36,7 +36,8 @@ func New(version string, queues *Queues) *Program {
 	return m
 }
 
-// Handler serves the metrics without compression: a gzip writer takes a megabyte, many times their size.
+// Handler serves the metrics without compression. A gzip writer would allocate a megabyte, many times the
+// size of the response.
 func (m *Program) Handler() http.Handler {
 	return promhttp.HandlerFor(m.Registry, promhttp.HandlerOpts{DisableCompression: true})
 }
@@ -47,11 +48,11 @@ func (m *Program) Transport(next http.RoundTripper) http.RoundTripper {
 }
 
 // Certificate registers a gauge for the expiry time of the webhook's certificate.
-func (m *Program) Certificate(end func() time.Time) {
+func (m *Program) Certificate(expiry func() time.Time) {
 	m.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "holdfast_webhook_certificate_expiration_timestamp_seconds",
 		Help: "When the certificate of the webhook ends, in seconds since 1970; 0 without a certificate.",
-	}, func() float64 { return unixSeconds(end()) }))
+	}, func() float64 { return unixSeconds(expiry()) }))
 }
 
 func newCounterVec(name, help string, labels ...string) *prometheus.CounterVec {

@@ -9,10 +9,11 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// causeKey is the context key of the cause of a request to the API server.
+// causeKey is the context key for the metric label "cause", which says why a request to the API server is
+// made.
 type causeKey struct{}
 
-// backgroundCause is the cause of API requests that no CNI request waits for.
+// backgroundCause is the value of the metric label "cause" for API requests that no CNI request waits for.
 const backgroundCause = "background"
 
 // WithCause returns a context whose API requests are counted under cause. The cause is the verb of the CNI
@@ -28,8 +29,8 @@ func causeFromContext(ctx context.Context) string {
 	return backgroundCause
 }
 
-// requestCounter is a transport that counts API requests by cause, and responses by status code. Tests use
-// the counts to bound the cost of a pod start.
+// requestCounter is a transport that counts API requests by their cause ([WithCause]), and responses by
+// status code. Tests use the counts to bound the cost of a pod start.
 type requestCounter struct {
 	next      http.RoundTripper
 	requests  *prometheus.CounterVec

@@ -189,9 +189,10 @@ func (in *Input) poolsFromNamespace() (poolNameList, error) {
 	return pools, nil
 }
 
-// checkNotEmpty returns an error if an annotation names no pool. The error lists the unknown keys in the
-// annotation's text, because the pool may be under a misspelled key.
-func (n *poolNameList) checkNotEmpty(text, want string) error {
+// checkNotEmpty returns an error if an annotation names no pool. text is the annotation's value, and example
+// is a valid value for the message. The error lists the unknown keys in text, because the pool may be under a
+// misspelled key.
+func (n *poolNameList) checkNotEmpty(text, example string) error {
 	if len(n.ipv4)+len(n.ipv6) > 0 {
 		return nil
 	}
@@ -199,7 +200,7 @@ func (n *poolNameList) checkNotEmpty(text, want string) error {
 	if keys := unknownKeys(text); len(keys) > 0 {
 		reason += fmt.Sprintf(", and has unknown keys: %s", strings.Join(keys, ", "))
 	}
-	return &InputError{Where: n.source, Reason: reason + ": want " + want}
+	return &InputError{Where: n.source, Reason: reason + ": want " + example}
 }
 
 // unknownKeys returns the keys in a pool annotation that Holdfast does not know. text is a JSON object or a
@@ -255,13 +256,14 @@ func parseRoutes(annotations map[string]string) ([]Route, error) {
 	return routes, nil
 }
 
-// decodeAnnotation parses the JSON value of an annotation.
-func decodeAnnotation(from, text, want string, into any) error {
+// decodeAnnotation parses text, the JSON value of an annotation. For the error message, source names the
+// annotation and example is a valid value.
+func decodeAnnotation(source, text, example string, into any) error {
 	err := json.Unmarshal([]byte(text), into)
 	if err == nil {
 		return nil
 	}
-	return &InputError{Where: from, Reason: fmt.Sprintf("invalid format: %s: want JSON like %s", describeJSONError(err), want)}
+	return &InputError{Where: source, Reason: fmt.Sprintf("invalid format: %s: want JSON like %s", describeJSONError(err), example)}
 }
 
 // describeJSONError returns the message of a JSON error without the names of Go types.

@@ -40,8 +40,8 @@ type Refusal struct {
 	Reason string
 }
 
-// maxReasons limits the refusals in a message: a wildcard may match thousands of pools, and
-// each attempt to start the pod repeats the message.
+// maxReasons limits how many unusable pools an error message lists. A wildcard may match thousands of pools,
+// and each attempt to start the pod repeats the message.
 const maxReasons = 50
 
 // Error lists why each pool was refused, and what the user can do.

@@ -14,9 +14,9 @@ import (
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 )
 
-// refusalReason returns why the pool cannot be used for this interface, or an empty string. It does not check
-// for free addresses, whose number changes faster than any cache: if the pool is full, the caller tries the
-// next pool.
+// refusalReason returns why the pool cannot be used for this interface, or an empty string if it can. It does
+// not check for free addresses, because a cached count would be stale. If the pool turns out to be full, the
+// caller tries the next pool.
 func (in *Input) refusalReason(pool *v2beta1.SpiderIPPool, version int64) string {
 	if pool.DeletionTimestamp != nil {
 		return "is being deleted"
@@ -68,8 +68,8 @@ func (in *Input) perNodeMismatch(pool *v2beta1.SpiderIPPool) string {
 	return ""
 }
 
-// OutOfPart returns a reason if the pool is divided among the nodes (spec.perNode) and the address lies
-// outside this node's part. Otherwise it returns an empty string.
+// OutOfPart applies to a pool that is divided into one subnet per node (spec.perNode). It returns a reason
+// for refusing addr if addr lies outside this node's subnet, and otherwise an empty string.
 func (in *Input) OutOfPart(pool *v2beta1.SpiderIPPool, addr netip.Addr) string {
 	if part, err := pool.Spec.OnNode(in.Node.Labels); pool.Spec.PerNode != nil && err == nil && !part.Has(addr) {
 		return fmt.Sprintf("gives node %s the part %s (spec.perNode)", in.Node.Name, part.Subnet)
@@ -114,32 +114,32 @@ func (in *Input) networkMismatch(pool *v2beta1.SpiderIPPool) string {
 	return appendSpiderpoolWording(reasonIfNotListed("multusName", listed, "network", network), same)
 }
 
-// appendSpiderpoolWording appends Spiderpool's wording to a reason, because existing alerts match that
-// wording. An empty reason stays empty.
-func appendSpiderpoolWording(reason, words string) string {
+// appendSpiderpoolWording appends Spiderpool's error text to the reason why a pool is refused, because users'
+// alerts match that text. An empty reason stays empty.
+func appendSpiderpoolWording(reason, wording string) string {
 	if reason == "" {
 		return ""
 	}
-	return reason + ": " + words
+	return reason + ": " + wording
 }
 
-func reasonIfNotListed(field string, listed []string, what, name string) string {
+func reasonIfNotListed(specField string, listed []string, kind, name string) string {
 	if slices.Contains(listed, name) {
 		return ""
 	}
-	return fmt.Sprintf("is not for %s %s (spec.%s)", what, name, field)
+	return fmt.Sprintf("is not for %s %s (spec.%s)", kind, name, specField)
 }
 
-func reasonIfLabelsMismatch(field string, selector *metav1.LabelSelector, what, name string, of map[string]string) string {
+func reasonIfLabelsMismatch(specField string, selector *metav1.LabelSelector, kind, name string, objectLabels map[string]string) string {
 	if selector == nil {
 		return ""
 	}
 	s, err := metav1.LabelSelectorAsSelector(selector)
 	if err != nil {
-		return fmt.Sprintf("has an invalid spec.%s: %s", field, err)
+		return fmt.Sprintf("has an invalid spec.%s: %s", specField, err)
 	}
-	if s.Matches(labels.Set(of)) {
+	if s.Matches(labels.Set(objectLabels)) {
 		return ""
 	}
-	return fmt.Sprintf("is not for %s %s, whose labels do not match (spec.%s)", what, name, field)
+	return fmt.Sprintf("is not for %s %s, whose labels do not match (spec.%s)", kind, name, specField)
 }

@@ -14,10 +14,10 @@ type IPAMClaim struct {
 	IPs  []string
 }
 
-// IPAMClaims returns the names of the IPAMClaims that a pod refers to, by interface. An IPAMClaim serves only
-// one interface, but KubeVirt's ipam-extensions put the same reference on all interfaces that a virtual
-// machine has in one network. The IPAMClaim then goes to the interface that it is named after, or else to the
-// first interface. The other interfaces map to an empty name.
+// IPAMClaims maps a pod's interfaces to the names of the IPAMClaims that they refer to. An IPAMClaim serves
+// only one interface. However, KubeVirt's ipam-extensions put the same reference on all interfaces that a
+// virtual machine has in one network. The IPAMClaim then goes to the interface that it is named after, or
+// else to the first of them. The other interfaces map to an empty name.
 func IPAMClaims(pod *corev1.Pod) map[string]string {
 	if !identity.NamesIPAMClaim(pod) {
 		return nil
@@ -42,7 +42,8 @@ func (p *Pod) assignIPAMClaims() map[string]string {
 	return names
 }
 
-// IsNamedAfter is [Pod.IsIPAMClaimNamedAfter] for a caller that needs nothing else of the pod.
+// IsNamedAfter reports whether an IPAMClaim is named after the pod's virtual machine and the network on
+// interface ifname. A caller that has already decoded the pod uses [Pod.IsIPAMClaimNamedAfter].
 func IsNamedAfter(ipamClaim string, pod *corev1.Pod, ifname string) bool {
 	return decodeNetworks(pod).IsIPAMClaimNamedAfter(ipamClaim, ifname)
 }

@@ -9,15 +9,15 @@ import (
 )
 
 // CheckNetwork returns an [*InputError] if the pod attaches the interface to a Multus network of another
-// namespace, unless that namespace is shared. shared is a comma-separated list of namespaces; an empty list
-// shares all. Multus itself checks this only for secondary interfaces. Only the fields Pod, Interface and
+// namespace that is not shared. sharedNamespaces is a comma-separated list; an empty list shares all
+// namespaces. Multus itself checks this only for secondary interfaces. Only the fields Pod, Interface and
 // ClusterNetwork have to be set.
-func (in *Input) CheckNetwork(shared string) error {
+func (in *Input) CheckNetwork(sharedNamespaces string) error {
 	key := networksAnnotation
 	if in.Interface == firstInterface {
 		key = defaultNetworkAnnotation
 	}
-	if shared == "" || dranet.IsNIC(in.Interface) || in.Pod.Annotations[key] == "" {
+	if sharedNamespaces == "" || dranet.IsNIC(in.Interface) || in.Pod.Annotations[key] == "" {
 		// Without the annotation, the interface is in the cluster's default network.
 		return nil
 	}
@@ -26,7 +26,7 @@ func (in *Input) CheckNetwork(shared string) error {
 		return &InputError{Where: describePodAnnotation(key), Reason: err.Error()}
 	}
 	namespace, _, _ := strings.Cut(network, "/")
-	if namespace == in.Pod.Namespace || slices.Contains(strings.Split(shared, ","), namespace) {
+	if namespace == in.Pod.Namespace || slices.Contains(strings.Split(sharedNamespaces, ","), namespace) {
 		return nil
 	}
 	return &InputError{Where: describePodAnnotation(key), Reason: fmt.Sprintf(

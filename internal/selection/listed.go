@@ -2,8 +2,8 @@ package selection
 
 import "net/netip"
 
-// ListedAddresses is like [CheckAddresses], but groups the addresses by interface, in the order of the
-// annotation.
+// ListedAddresses returns the static addresses in [AddressesAnnotation], by interface and in the annotation's
+// order. It validates the annotation as [CheckAddresses] does.
 func ListedAddresses(annotations map[string]string) (map[string][]netip.Addr, error) {
 	return addressesByInterface(annotations, "annotation "+AddressesAnnotation)
 }

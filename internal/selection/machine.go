@@ -31,7 +31,8 @@ func (p *Pod) machineInterfaceHint() string {
 	return ""
 }
 
-// ForMachine is [Pod.PassesToMachine] for a caller that needs nothing else of the pod.
+// ForMachine reports whether KubeVirt passes an interface of the pod on to a virtual machine. A caller that
+// has already decoded the pod uses [Pod.PassesToMachine].
 func ForMachine(pod *corev1.Pod, ifname string) bool {
 	return decodeNetworks(pod).PassesToMachine(ifname)
 }

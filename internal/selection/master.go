@@ -11,12 +11,13 @@ import (
 // Master is the node interface on which the pod's interface is created.
 type Master struct {
 	Name string
-	// Addresses lists the addresses configured on the master.
+	// Addresses lists the addresses that are configured on this interface of the node.
 	Addresses []netip.Prefix
 }
 
-// masterMismatch returns a reason if the master has no address in the pool's subnet. The NIC is then on
-// another network, or on another rail of the same network.
+// masterMismatch returns a reason for refusing the pool if the master (the node's parent interface of the
+// pod's interface) has no address in the pool's subnet. The master is then on another network, or on another
+// rail (parallel fabric) of the same network.
 func (in *Input) masterMismatch(pool *v2beta1.SpiderIPPool) string {
 	if in.Master == nil {
 		return ""

@@ -10,7 +10,8 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/identity"
 )
 
-// NamedInterfaces is [Pod.NamedInterfaces] for a caller that needs nothing else of the pod.
+// NamedInterfaces returns the interfaces whose pools follow from the pod's annotations alone. A caller that
+// has already decoded the pod uses [Pod.NamedInterfaces].
 func NamedInterfaces(pod *corev1.Pod) []string {
 	return DecodePod(pod, identity.Rules{}).NamedInterfaces()
 }
@@ -34,9 +35,9 @@ func (p *Pod) NamedInterfaces() (named []string) {
 }
 
 // NamedPools returns the existing pools that are named for the interface, whether or not it can use them. The
-// function names reports whether a pool name matches any of the given names or patterns, even if no such pool
-// exists.
-func (in *Input) NamedPools() (pools []*v2beta1.SpiderIPPool, names func(pool string) bool) {
+// result isNamed reports whether a pool name matches one of the names or patterns for the interface. It also
+// works for a pool that does not exist.
+func (in *Input) NamedPools() (pools []*v2beta1.SpiderIPPool, isNamed func(pool string) bool) {
 	named, _ := in.withDecodedPod().findPoolNames() // An invalid annotation names no pool.
 	all := slices.Concat(named.ipv4, named.ipv6)
 	for _, name := range all {

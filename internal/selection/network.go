@@ -72,8 +72,8 @@ func (p *Pod) firstNetwork(clusterNetwork string) (string, error) {
 	return cmp.Or(networks[0].Namespace, defaultNamespace) + "/" + networks[0].Name, nil
 }
 
-// Asks returns the key of the first annotation by which a pod requests a Multus network or pools, or an empty
-// string.
+// Asks returns the key of the first annotation that the pod uses to request a Multus network or pools. It
+// returns an empty string if the pod has no such annotation.
 func Asks(pod *corev1.Pod) string {
 	for _, key := range []string{defaultNetworkAnnotation, networksAnnotation, PoolListAnnotation, PoolAnnotation} {
 		if pod.Annotations[key] != "" {
@@ -83,7 +83,8 @@ func Asks(pod *corev1.Pod) string {
 	return ""
 }
 
-// Interfaces is [Pod.Interfaces] for a caller that needs nothing else of the pod.
+// Interfaces returns the names of the pod's interfaces in order. A caller that has already decoded the pod
+// uses [Pod.Interfaces].
 func Interfaces(pod *corev1.Pod) ([]string, error) { return decodeNetworks(pod).Interfaces() }
 
 // Interfaces returns the names of the pod's interfaces in order: eth0, then the interfaces in its Multus
@@ -125,7 +126,7 @@ func parseSecondaryNetworks(pod *corev1.Pod) ([]multusNetwork, error) {
 
 // parseNetworks parses a Multus network annotation: a JSON list of networks, a single JSON object, or a
 // comma-separated list of [NAMESPACE/]NAME[@INTERFACE].
-func parseNetworks(key, text, namespace string) (networks []multusNetwork, err error) {
+func parseNetworks(key, text, defaultNamespace string) (networks []multusNetwork, err error) {
 	text = strings.TrimSpace(text)
 	switch {
 	case text == "":
@@ -148,14 +149,14 @@ func parseNetworks(key, text, namespace string) (networks []multusNetwork, err e
 			return nil, fmt.Errorf("the pod's annotation %s has an invalid format: element %d has no name", key, i+1)
 		}
 		if networks[i].Namespace == "" {
-			networks[i].Namespace = namespace
+			networks[i].Namespace = defaultNamespace
 		}
 	}
 	return networks, nil
 }
 
-func parseNetwork(item string) multusNetwork {
-	name, ifname, _ := strings.Cut(item, "@")
+func parseNetwork(reference string) multusNetwork {
+	name, ifname, _ := strings.Cut(reference, "@")
 	if namespace, name, ok := strings.Cut(name, "/"); ok {
 		return multusNetwork{Namespace: namespace, Name: name, Interface: ifname}
 	}

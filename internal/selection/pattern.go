@@ -15,9 +15,9 @@ func isPattern(name string) bool { return strings.ContainsAny(name, `*?[\`) }
 
 // matchPools returns the pools of the IP version whose names match the pattern, sorted by name. A pattern
 // that matches no pool is an error, like the name of a missing pool.
-func (in *Input) matchPools(from string, version int64, pattern string) ([]*v2beta1.SpiderIPPool, error) {
+func (in *Input) matchPools(source string, version int64, pattern string) ([]*v2beta1.SpiderIPPool, error) {
 	if _, err := path.Match(pattern, ""); err != nil {
-		return nil, &InputError{Where: from, Reason: fmt.Sprintf("%s is no pattern for names of pools: want *, ? and [a-z]", quoteName(pattern))}
+		return nil, &InputError{Where: source, Reason: fmt.Sprintf("%s is no pattern for names of pools: want *, ? and [a-z]", quoteName(pattern))}
 	}
 	var matches []*v2beta1.SpiderIPPool
 	for _, pool := range in.Pools.List() {
@@ -27,7 +27,7 @@ func (in *Input) matchPools(from string, version int64, pattern string) ([]*v2be
 		}
 	}
 	if len(matches) == 0 {
-		return nil, &InputError{Where: from, Reason: fmt.Sprintf("no IPv%d pool has a name like %s: create a SpiderIPPool or correct the pattern", version, quoteName(pattern))}
+		return nil, &InputError{Where: source, Reason: fmt.Sprintf("no IPv%d pool has a name like %s: create a SpiderIPPool or correct the pattern", version, quoteName(pattern))}
 	}
 	slices.SortFunc(matches, func(x, y *v2beta1.SpiderIPPool) int { return strings.Compare(x.Name, y.Name) })
 	return matches, nil

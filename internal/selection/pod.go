@@ -8,14 +8,14 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/identity"
 )
 
-// Pod describes what a pod is and what it asks for. [DecodePod] parses and checks its labels, owners and
-// annotations once, and the steps of an ADD read only this value.
+// Pod is the parsed form of a pod's labels, owners and annotations. [DecodePod] parses and checks them once,
+// so that the steps of a CNI ADD read only this value.
 type Pod struct {
 	// Object is the pod from which the other fields were decoded.
 	Object *corev1.Pod
 	// UID is the UID by which the container runtime knows the pod.
 	UID string
-	// Identity owns the pod's addresses.
+	// Identity is what the pod's addresses belong to, such as a StatefulSet pod's name or a virtual machine.
 	Identity identity.Identity
 	// OwnerKind and OwnerName name the pod's top-level owner, such as its Deployment.
 	OwnerKind, OwnerName string
@@ -23,7 +23,7 @@ type Pod struct {
 	Machine string
 	// IsMigrationTarget is set if the virtual machine is migrating to this pod.
 	IsMigrationTarget bool
-	// IPAMClaims has the name of the IPAMClaim of each interface that refers to one: see [IPAMClaims].
+	// IPAMClaims maps each interface that refers to an IPAMClaim to that object's name: see [IPAMClaims].
 	IPAMClaims map[string]string
 
 	defaultNetwork, secondaryNetworks annotation[[]multusNetwork]
@@ -33,8 +33,8 @@ type Pod struct {
 	staticAddresses                   annotation[map[string][]netip.Addr]
 }
 
-// annotation is the parsed value of an annotation, or the reason why it is invalid. The error is kept until
-// a step needs the value, because a pod that already has its addresses keeps them whatever its annotations say.
+// annotation holds the parsed value of one pod annotation, or the parse error. The error is reported only
+// when the value is needed, because an invalid annotation must not fail a pod that already has its addresses.
 type annotation[T any] struct {
 	value T
 	err   error
@@ -42,7 +42,8 @@ type annotation[T any] struct {
 
 func parsed[T any](value T, err error) annotation[T] { return annotation[T]{value, err} }
 
-// DecodePod decodes a pod. The rules decide which identity it has.
+// DecodePod parses a pod's labels, owners and annotations. The rules decide whether the pod's addresses
+// belong to the pod itself or to something that outlives it, such as its name in a StatefulSet.
 func DecodePod(pod *corev1.Pod, rules identity.Rules) *Pod {
 	p := decodeNetworks(pod)
 	p.UID, p.Identity, p.IsMigrationTarget = identity.UID(pod), rules.Of(pod), identity.IsMigrationTarget(pod)

@@ -60,7 +60,8 @@ type Input struct {
 	Addresses []netip.Addr
 	// IPAMClaim is the interface's IPAMClaim, or the zero value if there is none.
 	IPAMClaim IPAMClaim
-	// Profile lists the pool names of a DRANET NIC, of both IP versions.
+	// Profile lists the pools, of both IP versions, that a ResourceClaim names for a NIC of the DRA driver
+	// DRANET.
 	Profile []string
 	// DefaultIPv4 and DefaultIPv6 are the pools that the network's configuration names.
 	DefaultIPv4, DefaultIPv6 []string
@@ -81,8 +82,9 @@ type Input struct {
 // them. An IP version without pools was not requested.
 type Selection struct {
 	IPv4, IPv6 []*v2beta1.SpiderIPPool
-	// Chosen lists the static addresses of the interface, which gets no other address of their IP versions.
-	// Every selected pool of such a version contains the static address.
+	// Chosen lists the static addresses that the interface requests, at most one per IP version. For a
+	// version with a static address, the interface gets no other address, and every selected pool contains
+	// that address.
 	Chosen []Choice
 	// CleanGateway is set if the interface gets no default route.
 	CleanGateway bool
@@ -160,8 +162,9 @@ func (in *Input) findPoolNames() (poolNameList, error) {
 	return poolNameList{}, ErrNoRule
 }
 
-// poolsFromProfile returns the pool names in the profile of a DRANET NIC. The name of a missing pool is
-// listed under both IP versions, and causes an error later.
+// poolsFromProfile returns the pool names that a ResourceClaim's profile gives for a NIC of the DRA driver
+// DRANET. A missing pool has no known IP version, so its name is listed under both, and causes an error
+// later.
 func (in *Input) poolsFromProfile() (poolNameList, error) {
 	pools := poolNameList{source: "the profile in the ResourceClaim", namedByPod: true}
 	for _, name := range in.Profile {
@@ -210,8 +213,9 @@ func (in *Input) defaultPools() (poolNameList, error) {
 	return result, nil
 }
 
-// affinitySortKey returns a sort key with one element for each kind of affinity, the most specific first: 1
-// if the pool sets that affinity, and 0 if not.
+// affinitySortKey returns a key that orders pools by how specific their affinities are. The key has one
+// element for each kind of affinity, beginning with the most specific kind. An element is 1 if the pool sets
+// that affinity, and otherwise 0.
 func affinitySortKey(pool *v2beta1.SpiderIPPool) []int {
 	s := &pool.Spec
 	var set []int
@@ -242,13 +246,13 @@ func (in *Input) isIPVersionEnabled(version int64) bool {
 
 // poolsForIPVersion returns the pools for one IP version: the pools that contain the static address if there
 // is one, and otherwise the usable named pools.
-func (in *Input) poolsForIPVersion(s *Selection, version int64, named poolNameList, ofVersion []string) ([]*v2beta1.SpiderIPPool, error) {
+func (in *Input) poolsForIPVersion(s *Selection, version int64, named poolNameList, namesOfVersion []string) ([]*v2beta1.SpiderIPPool, error) {
 	for i := range s.Chosen {
 		if s.Chosen[i].ipVersion() == version {
-			return in.poolsForStaticAddress(&s.Chosen[i], named, ofVersion)
+			return in.poolsForStaticAddress(&s.Chosen[i], named, namesOfVersion)
 		}
 	}
-	return in.filterNamedPools(s, version, ofVersion)
+	return in.filterNamedPools(s, version, namesOfVersion)
 }
 
 // filterNamedPools returns the usable named pools of one IP version, and adds the unusable pools to
@@ -278,9 +282,9 @@ func (in *Input) filterNamedPools(s *Selection, version int64, named []string) (
 }
 
 // resolvePoolNames looks up the named pools, in order. A wildcard expands to the matching pools of the IP
-// version, sorted by name, and a pool that matches again is listed only once. A repeated name and the name of
-// a missing pool are errors.
-func (in *Input) resolvePoolNames(from string, version int64, named []string) ([]*v2beta1.SpiderIPPool, error) {
+// version, sorted by name. A pool that matches several names is returned once. It is an error to list a name
+// twice, or to name a pool that does not exist.
+func (in *Input) resolvePoolNames(source string, version int64, named []string) ([]*v2beta1.SpiderIPPool, error) {
 	var pools []*v2beta1.SpiderIPPool
 	written := map[string]bool{}
 	taken := map[string]bool{}
@@ -292,11 +296,11 @@ func (in *Input) resolvePoolNames(from string, version int64, named []string) ([
 	}
 	for _, name := range named {
 		if written[name] {
-			return nil, &InputError{Where: from, Reason: fmt.Sprintf("it names the IPv%d pool %s twice: name it once", version, quoteName(name))}
+			return nil, &InputError{Where: source, Reason: fmt.Sprintf("it names the IPv%d pool %s twice: name it once", version, quoteName(name))}
 		}
 		written[name] = true
 		if isPattern(name) {
-			matches, err := in.matchPools(from, version, name)
+			matches, err := in.matchPools(source, version, name)
 			if err != nil {
 				return nil, err
 			}
@@ -307,7 +311,7 @@ func (in *Input) resolvePoolNames(from string, version int64, named []string) ([
 		}
 		pool, ok := in.Pools.Get(name)
 		if !ok {
-			return nil, &InputError{Where: from, Reason: fmt.Sprintf("it names the IPv%d pool %s, which does not exist: create the SpiderIPPool or correct the name", version, quoteName(name))}
+			return nil, &InputError{Where: source, Reason: fmt.Sprintf("it names the IPv%d pool %s, which does not exist: create the SpiderIPPool or correct the name", version, quoteName(name))}
 		}
 		take(pool)
 	}

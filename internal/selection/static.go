@@ -30,8 +30,8 @@ type Choice struct {
 	Addr netip.Addr
 	// From is where the address is named, such as "annotation holdfast.dev/addresses of the pod".
 	From string
-	// Binding is set if the address overrides an address that the pod's identity has kept: a StatefulSet's
-	// pod then releases its earlier address.
+	// Binding is set if this address overrides an address that was kept from an earlier pod. For example, a
+	// StatefulSet's pod then releases the address that was pinned to its name.
 	Binding bool
 }
 
@@ -109,13 +109,13 @@ func CheckAddresses(annotations map[string]string) ([]netip.Addr, error) {
 }
 
 // addressesByInterface parses [AddressesAnnotation]. It returns nil if the annotation is absent.
-func addressesByInterface(annotations map[string]string, from string) (map[string][]netip.Addr, error) {
+func addressesByInterface(annotations map[string]string, source string) (map[string][]netip.Addr, error) {
 	text, ok := annotations[AddressesAnnotation]
 	if !ok {
 		return nil, nil
 	}
 	var value map[string][]string
-	if err := decodeAnnotation(from, text, exampleAddresses, &value); err != nil {
+	if err := decodeAnnotation(source, text, exampleAddresses, &value); err != nil {
 		return nil, err
 	}
 	all := map[string][]netip.Addr{}
@@ -127,14 +127,14 @@ func addressesByInterface(annotations map[string]string, from string) (map[strin
 				err = fmt.Errorf("it names %s twice", addr)
 			}
 			if err != nil {
-				return nil, &InputError{Where: from, Reason: err.Error()}
+				return nil, &InputError{Where: source, Reason: err.Error()}
 			}
 			seen[addr] = true
 			all[ifname] = append(all[ifname], addr)
 		}
 	}
 	if len(seen) == 0 {
-		return nil, &InputError{Where: from, Reason: "it names no address: want " + exampleAddresses}
+		return nil, &InputError{Where: source, Reason: "it names no address: want " + exampleAddresses}
 	}
 	return all, nil
 }
@@ -145,7 +145,8 @@ func addressForOrdinal(pod *corev1.Pod, list []netip.Addr) (addr netip.Addr, rea
 	if len(list) == 0 {
 		return netip.Addr{}, ""
 	}
-	// An operator may annotate each of its pods with a single address, which then applies to any ordinal.
+	// A Kubernetes operator may annotate each of its pods with a single address. That address applies
+	// whatever the pod's ordinal is.
 	ordinal, ok := identity.Ordinal(pod)
 	ofStatefulSet := ok && metav1.GetControllerOf(pod).Kind == "StatefulSet"
 	picksFromList := ok && len(list) > 1
@@ -192,16 +193,16 @@ func (in *Input) addressesFromMultus() ([]Choice, error) {
 }
 
 // parseStaticAddresses parses a list with at most one address of each IP version.
-func parseStaticAddresses(from string, texts []string) ([]Choice, error) {
+func parseStaticAddresses(source string, texts []string) ([]Choice, error) {
 	var addrs []netip.Addr
 	for _, text := range texts {
 		addr, err := parseAddress(text)
 		if err != nil {
-			return nil, &InputError{Where: from, Reason: err.Error()}
+			return nil, &InputError{Where: source, Reason: err.Error()}
 		}
 		addrs = append(addrs, addr)
 	}
-	return onePerIPVersion(from, addrs)
+	return onePerIPVersion(source, addrs)
 }
 
 // addressesFromRuntime returns the static addresses in the runtime's CNI request.
@@ -211,32 +212,32 @@ func (in *Input) addressesFromRuntime() ([]Choice, error) {
 
 // onePerIPVersion converts addresses to Choices. It returns an error if two addresses have the same IP
 // version.
-func onePerIPVersion(from string, addrs []netip.Addr) ([]Choice, error) {
+func onePerIPVersion(source string, addrs []netip.Addr) ([]Choice, error) {
 	var choices []Choice
 	for _, addr := range addrs {
 		if slices.ContainsFunc(choices, func(c Choice) bool { return c.ipVersion() == ipVersionOf(addr) }) {
-			return nil, &InputError{Where: from, Reason: fmt.Sprintf(
+			return nil, &InputError{Where: source, Reason: fmt.Sprintf(
 				"an interface gets one IPv%d address: name one; the pods of a StatefulSet get theirs by annotation %s", ipVersionOf(addr), AddressesAnnotation)}
 		}
-		choices = append(choices, Choice{Addr: addr, From: from})
+		choices = append(choices, Choice{Addr: addr, From: source})
 	}
 	return choices, nil
 }
 
 // poolsForStaticAddress returns the usable pools that contain a static address. If the pod itself names pools
 // for the IP version, only these are searched; otherwise all pools are.
-func (in *Input) poolsForStaticAddress(c *Choice, named poolNameList, ofVersion []string) ([]*v2beta1.SpiderIPPool, error) {
+func (in *Input) poolsForStaticAddress(c *Choice, named poolNameList, namesOfVersion []string) ([]*v2beta1.SpiderIPPool, error) {
 	version := c.ipVersion()
 	if !in.isIPVersionEnabled(version) {
 		return nil, &InputError{Where: c.From, Reason: fmt.Sprintf("it asks for %s, and IPv%d is switched off in this cluster", c.Addr, version)}
 	}
-	fitting, err := in.candidatePools(named, version, ofVersion, func(pool *v2beta1.SpiderIPPool) bool {
+	fitting, err := in.candidatePools(named, version, namesOfVersion, func(pool *v2beta1.SpiderIPPool) bool {
 		return pool.Spec.Has(c.Addr) && in.staticAddressRefusal(pool, c) == ""
 	})
 	if err != nil || len(fitting) > 0 {
 		return fitting, err
 	}
-	all, err := in.candidatePools(named, version, ofVersion, func(*v2beta1.SpiderIPPool) bool { return true })
+	all, err := in.candidatePools(named, version, namesOfVersion, func(*v2beta1.SpiderIPPool) bool { return true })
 	if err != nil {
 		return nil, err
 	}
@@ -262,20 +263,21 @@ func (in *Input) staticAddressRefusal(pool *v2beta1.SpiderIPPool, c *Choice) str
 	return cmp.Or(in.refusalReason(pool, c.ipVersion()), in.OutOfPart(pool, c.Addr))
 }
 
-// candidatePools returns the pools to search for a static address, filtered by passes. The named pools come
-// first.
-func (in *Input) candidatePools(named poolNameList, version int64, ofVersion []string,
-	passes func(*v2beta1.SpiderIPPool) bool) ([]*v2beta1.SpiderIPPool, error) {
-	if named.namedByPod && len(ofVersion) > 0 {
-		pools, err := in.resolvePoolNames(named.source, version, ofVersion)
-		return slices.DeleteFunc(pools, func(p *v2beta1.SpiderIPPool) bool { return !passes(p) }), err
+// candidatePools returns the pools to search for a static address, limited to those for which keep returns
+// true. If the pod itself names pools of the IP version, only these are candidates. Otherwise all pools of
+// the version are candidates, and the pools in namesOfVersion come first.
+func (in *Input) candidatePools(named poolNameList, version int64, namesOfVersion []string,
+	keep func(*v2beta1.SpiderIPPool) bool) ([]*v2beta1.SpiderIPPool, error) {
+	if named.namedByPod && len(namesOfVersion) > 0 {
+		pools, err := in.resolvePoolNames(named.source, version, namesOfVersion)
+		return slices.DeleteFunc(pools, func(p *v2beta1.SpiderIPPool) bool { return !keep(p) }), err
 	}
-	all := slices.DeleteFunc(in.Pools.List(), func(p *v2beta1.SpiderIPPool) bool { return !passes(p) || p.Spec.Family() != version })
+	all := slices.DeleteFunc(in.Pools.List(), func(p *v2beta1.SpiderIPPool) bool { return !keep(p) || p.Spec.Family() != version })
 	place := func(p *v2beta1.SpiderIPPool) int {
-		if i := slices.Index(ofVersion, p.Name); i >= 0 {
+		if i := slices.Index(namesOfVersion, p.Name); i >= 0 {
 			return i
 		}
-		return len(ofVersion)
+		return len(namesOfVersion)
 	}
 	slices.SortFunc(all, func(x, y *v2beta1.SpiderIPPool) int {
 		return cmp.Or(cmp.Compare(place(x), place(y)), strings.Compare(x.Name, y.Name))

@@ -11,7 +11,8 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// LesseeSelector returns the label selector for the blocks in which the node has a lease.
+// LesseeSelector returns the label selector for the IPBlocks in which the node with this UID leases
+// addresses.
 func LesseeSelector(nodeUID string) string { return v1alpha1.LesseeLabelPrefix + nodeUID }
 
 func (c *Client) blockClient(name string) objectClient {
@@ -28,8 +29,9 @@ func (c *Client) Block(ctx context.Context, name string) (lease.Block, error) {
 }
 
 // FromIPBlock decodes an IPBlock and caches its labels. It returns an error if the block is invalid or being
-// deleted: then nothing may be assigned from it. Decode objects from a watch here too, so that
-// [Client.PutBlock] knows their labels without another read. FromIPBlock keeps no reference to stored.
+// deleted, because no address may be assigned from such a block. Callers should also pass the IPBlocks from a
+// watch to FromIPBlock: the cached labels save [Client.PutBlock] a read. FromIPBlock keeps no reference to
+// stored.
 func (c *Client) FromIPBlock(stored *v1alpha1.IPBlock) (lease.Block, error) {
 	if stored.DeletionTimestamp != nil {
 		return lease.Block{}, beingDeletedError("block "+stored.Name, "ipblock", stored)

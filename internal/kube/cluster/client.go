@@ -23,13 +23,14 @@ type Client struct {
 	routes     Routes
 }
 
-// Routes holds the callbacks that compute the block labels from which nodes derive routes to each other's
-// pods. A nil callback leaves its labels unchanged.
+// Routes holds the callbacks that compute an IPBlock's routing labels. Each node reads these labels to
+// install routes to the pods of other nodes. A nil callback leaves its labels unchanged.
 type Routes struct {
-	// Routed returns the addresses to list in [v1alpha1.RoutedLabel]. was holds the addresses listed so far.
+	// Routed returns the block's addresses that other nodes must reach through the leasing node. They are
+	// listed in [v1alpha1.RoutedLabel]. The parameter was holds the addresses that the label lists now.
 	Routed func(b *lease.Block, was lease.Set) lease.Set
-	// Via returns the next-hop address of a lessee of the block. own is false if another agent is responsible
-	// for that lessee's label, which then stays unchanged.
+	// Via returns the next-hop address of a node that leases addresses of the block. The result own is false
+	// if another agent is responsible for that node's label, which then stays unchanged.
 	Via func(block netip.Prefix, nodeUID string) (via netip.Addr, own bool)
 }
 
@@ -72,10 +73,10 @@ func New(config *rest.Config, httpClient *http.Client) (*Client, error) {
 // method.
 func (c *Client) KeepRoutes(r Routes) { c.routes = r }
 
-// Kinds returns the typed clients of this project's kinds.
+// Kinds returns the typed clients for Holdfast's custom resources.
 func (c *Client) Kinds() *crds.Clients { return c.crdClients }
 
-// Kube returns the typed clients of Kubernetes' kinds.
+// Kube returns the typed clients for the built-in Kubernetes resources.
 func (c *Client) Kube() *kube.Clients { return c.kube }
 
 // PodAt implements [lease.Cluster] by a quorum read of the pod.

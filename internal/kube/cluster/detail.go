@@ -6,10 +6,10 @@ import (
 	"net/netip"
 )
 
-// Detail is the configuration that an ADD returns with an address: gateway, routes, and the pool. Package
-// lease stores it as [lease.Entry.Detail] and [lease.EndpointAddress.Detail], and a SpiderEndpoint shows it.
-// A pod keeps the detail from the creation of its sandbox. Changes to the pool reach only pods that are
-// created later, including pods that keep their address.
+// Detail is the pool, gateway and routes that are stored with an address, and that a CNI ADD returns. Package
+// lease stores the encoded form with each address of a [lease.Entry] or a [lease.Endpoint], and the pod's
+// SpiderEndpoint shows the values. A pod keeps the values from the creation of its sandbox. A change to the
+// pool reaches only pods that are created later, including pods that inherit the address of an earlier pod.
 type Detail struct {
 	// Pool is the name of the SpiderIPPool the address was drawn from.
 	Pool string `json:"pool"`
@@ -22,8 +22,9 @@ type Detail struct {
 	CleanGateway bool `json:"cleanGateway,omitempty"`
 	// Routes are the interface's additional routes in the address's IP family.
 	Routes []Route `json:"routes,omitempty"`
-	// Network and Link record the network and the link that the ADD named, if an identity keeps the address.
-	// Earlier releases record neither.
+	// Network and Link record the network that the CNI ADD named, and that network's parent interface or
+	// bridge with its VLAN ID. They are set only for an address that outlives its pod, as the address of a
+	// StatefulSet's pod does. Earlier releases record neither.
 	Network string `json:"network,omitempty"`
 	Link    string `json:"link,omitempty"`
 }
@@ -34,7 +35,7 @@ type Route struct {
 	Gateway     netip.Addr   `json:"gateway,omitzero"`
 }
 
-// Encode returns the detail as JSON, for [DecodeDetail].
+// Encode returns the address's pool, gateway and routes as JSON, which [DecodeDetail] parses.
 func (d Detail) Encode() (json.RawMessage, error) {
 	raw, err := json.Marshal(d)
 	if err != nil {
@@ -43,7 +44,8 @@ func (d Detail) Encode() (json.RawMessage, error) {
 	return raw, nil
 }
 
-// DecodeDetail is the inverse of [Detail.Encode]. Empty JSON decodes to the zero Detail.
+// DecodeDetail parses the JSON that holds an address's pool, gateway and routes. It is the inverse of
+// [Detail.Encode]. Empty input decodes to the zero value.
 func DecodeDetail(raw json.RawMessage) (Detail, error) {
 	var d Detail
 	if len(raw) == 0 {
@@ -55,8 +57,8 @@ func DecodeDetail(raw json.RawMessage) (Detail, error) {
 	return d, nil
 }
 
-// InNetwork returns the encoded detail with Network and Link set. It returns an empty or invalid detail
-// unchanged.
+// InNetwork takes an encoded [Detail] (an address's pool, gateway and routes), and returns it with the fields
+// Network and Link set. Empty or invalid input is returned unchanged.
 func InNetwork(raw json.RawMessage, network, link string) json.RawMessage {
 	d, err := DecodeDetail(raw)
 	alreadySet := d.Network == network && d.Link == link

@@ -9,8 +9,8 @@
 // no UID: a resourceVersion is never reused, so it identifies the object too.
 //
 // Each write changes an annotation ([WriteAnnotation]), because the API server keeps the resourceVersion if
-// an update changes nothing. Without the annotation, an earlier update whose response was lost could still
-// take effect after the write that was meant to rule it out.
+// an update changes nothing. An earlier update whose response was lost may still be in flight. Only a new
+// resourceVersion ensures that this update cannot take effect later.
 //
 // # What an answer means
 //
@@ -24,6 +24,7 @@
 //
 // # No finalizers
 //
-// Neither blocks nor endpoints have a finalizer: the deletion of an object must not wait for a node to come
-// back. The endpoint of a stateless pod is owned by the pod instead, and deleted by garbage collection.
+// Neither IPBlocks nor SpiderEndpoints have a finalizer: the deletion of an object must not wait for a node
+// to come back. Instead, a stateless pod owns its SpiderEndpoint, so that garbage collection deletes both
+// together.
 package cluster

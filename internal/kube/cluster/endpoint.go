@@ -26,8 +26,9 @@ func (c *Client) endpointClient(namespace, name string) objectClient {
 	}
 }
 
-// Endpoint implements [lease.Cluster]. If only Spiderpool's finalizer blocks the deletion of the endpoint,
-// Endpoint removes the finalizer, so that a starting pod can create an endpoint with this name.
+// Endpoint implements [lease.Cluster] by reading the pod's SpiderEndpoint. If that object is being deleted,
+// Endpoint removes Spiderpool's finalizer from it, so that a starting pod can create a new SpiderEndpoint
+// with this name.
 func (c *Client) Endpoint(ctx context.Context, namespace, pod string) (lease.Endpoint, error) {
 	o := c.endpointClient(namespace, pod)
 	var stored v2beta1.SpiderEndpoint
@@ -71,7 +72,8 @@ func FromSpiderEndpoint(stored *v2beta1.SpiderEndpoint) (lease.Endpoint, error) 
 	return e, nil
 }
 
-// decodeOwners reports whether an endpoint outlives its pod (sticky), and if so, which object owns it.
+// decodeOwners interprets the owner references of a SpiderEndpoint. sticky is true if no pod owns the
+// SpiderEndpoint, which therefore outlives its pod. endsWith is then the owning object, if there is one.
 func decodeOwners(owners []metav1.OwnerReference) (sticky bool, endsWith lease.Reference) {
 	for _, o := range owners {
 		if o.Kind == "Pod" && o.APIVersion == "v1" {
@@ -82,8 +84,8 @@ func decodeOwners(owners []metav1.OwnerReference) (sticky bool, endsWith lease.R
 	return true, endsWith
 }
 
-// EndsWith returns the owner whose deletion also deletes an endpoint that outlives its pod, or the zero value
-// if there is no such owner.
+// EndsWith returns the owner of a SpiderEndpoint that outlives its pod. Deleting that owner also deletes the
+// SpiderEndpoint. The result is the zero value if there is no such owner.
 //
 // Deprecated: [FromSpiderEndpoint] returns it too.
 func EndsWith(stored *v2beta1.SpiderEndpoint) lease.Reference {
@@ -91,8 +93,9 @@ func EndsWith(stored *v2beta1.SpiderEndpoint) lease.Reference {
 	return endsWith
 }
 
-// encodeOwners returns the owner reference of an endpoint: its pod, or e.EndsWith if it outlives the pod. The
-// reference does not set blockOwnerDeletion, which would need the permission to update the owner.
+// encodeOwners returns the owner references for a SpiderEndpoint. The owner is the pod, or e.EndsWith if the
+// SpiderEndpoint outlives the pod. The reference does not set blockOwnerDeletion, which would need the
+// permission to update the owner.
 func encodeOwners(e *lease.Endpoint) []metav1.OwnerReference {
 	owner := e.EndsWith
 	if !e.Sticky {
@@ -104,8 +107,9 @@ func encodeOwners(e *lease.Endpoint) []metav1.OwnerReference {
 	return []metav1.OwnerReference{{APIVersion: owner.APIVersion, Kind: owner.Kind, Name: owner.Name, UID: types.UID(owner.UID)}}
 }
 
-// PutEndpoint implements [lease.Cluster]. An endpoint that is not sticky needs a PodUID: its pod owns it, and
-// garbage collection deletes it with the pod. PutEndpoint drops all owner references but the pod or
+// PutEndpoint implements [lease.Cluster] by creating or patching the pod's SpiderEndpoint. Unless the
+// SpiderEndpoint outlives its pod (e.Sticky), e.PodUID is required: the pod becomes the owner, so that
+// garbage collection deletes both together. PutEndpoint drops all owner references except the pod or
 // [lease.Endpoint.EndsWith].
 func (c *Client) PutEndpoint(ctx context.Context, e lease.Endpoint) (lease.Endpoint, error) {
 	status, err := encodeStatus(&e)
@@ -139,8 +143,9 @@ func (c *Client) DeleteEndpoint(ctx context.Context, e lease.Endpoint) error {
 	return c.endpointClient(e.Namespace, e.Pod).remove(ctx, e.Version)
 }
 
-// EndpointsOn lists the endpoints of a node's pods. Spiderpool's CustomResourceDefinition lacks the field
-// selector for the node; with that definition, EndpointsOn lists all endpoints and filters them itself.
+// EndpointsOn lists the SpiderEndpoints of a node's pods. Spiderpool's CustomResourceDefinition lacks the
+// field selector for the node. If that definition is installed, EndpointsOn lists all SpiderEndpoints and
+// filters them itself.
 func EndpointsOn(ctx context.Context, kinds *crds.Clients, node string, o metav1.ListOptions) (*v2beta1.SpiderEndpointList, error) {
 	o.FieldSelector = fields.OneTermEqualSelector(v2beta1.FieldEndpointNode, node).String()
 	list, err := kinds.Endpoints(metav1.NamespaceAll).List(ctx, o)

@@ -11,9 +11,9 @@ import (
 
 var errNoPodUID = errors.New("an endpoint that goes with its pod needs the pod's UID")
 
-// encodeStatus returns the status of an endpoint: one element for each interface, in the
-// order of their first address. It returns an error if an interface has two addresses of one
-// family, or a detail is invalid.
+// encodeStatus returns the status of a SpiderEndpoint. The status lists the interfaces in the order in which
+// they first appear in e.Addresses. encodeStatus fails if an interface has two addresses of one IP family, or
+// if the pool, gateway and routes stored with an address cannot be decoded.
 func encodeStatus(e *lease.Endpoint) (v2beta1.EndpointStatus, error) {
 	status := v2beta1.EndpointStatus{
 		Current: v2beta1.EndpointPod{
@@ -83,8 +83,8 @@ func encodeAddress(a lease.EndpointAddress, into *v2beta1.EndpointInterface) err
 	return nil
 }
 
-// decodeInterface returns the addresses of one interface, IPv4 before IPv6.
-// Routes go with the address of their family.
+// decodeInterface returns the addresses of one interface of a SpiderEndpoint, IPv4 before IPv6. Each address
+// carries the interface's routes of the same IP family.
 func decodeInterface(ifc v2beta1.EndpointInterface) ([]lease.EndpointAddress, error) {
 	var all []lease.EndpointAddress
 	for _, family := range []struct {

@@ -11,35 +11,36 @@ import (
 )
 
 // readError wraps the error of a read, and adds [lease.ErrNotFound] if the named object does not exist.
-func readError(err error, what, name string) error {
+func readError(err error, description, name string) error {
 	if isObjectNotFound(err, name) {
-		return fmt.Errorf("read %s: %w: %w", what, lease.ErrNotFound, err)
+		return fmt.Errorf("read %s: %w: %w", description, lease.ErrNotFound, err)
 	}
-	return fmt.Errorf("read %s: %w", what, err)
+	return fmt.Errorf("read %s: %w", description, err)
 }
 
-// createError wraps the error of a create request. If the object was definitely not created, it adds the
-// matching error of package lease.
-func createError(err error, what string) error {
+// createError wraps the error of a create request. If the object was definitely not created, the result also
+// wraps [lease.ErrConflict], [lease.ErrInvalid] or [lease.ErrRefused].
+func createError(err error, description string) error {
 	switch {
 	case apierrors.IsAlreadyExists(err):
-		return fmt.Errorf("create %s: %w: %w", what, lease.ErrConflict, err)
+		return fmt.Errorf("create %s: %w: %w", description, lease.ErrConflict, err)
 	case apierrors.IsNotFound(err), isRejectedWrite(err): // A 404 means that the namespace or the kind is missing.
-		return fmt.Errorf("create %s: %w: %w", what, leaseErrorForRejection(err), err)
+		return fmt.Errorf("create %s: %w: %w", description, leaseErrorForRejection(err), err)
 	}
-	return fmt.Errorf("create %s: %w", what, err)
+	return fmt.Errorf("create %s: %w", description, err)
 }
 
 // changeError wraps the error of an update or a deletion of the named object. If the write definitely had no
-// effect, it adds the matching error of package lease. verb appears in the message.
-func changeError(err error, verb, what, name string) error {
+// effect, the result also wraps [lease.ErrConflict], [lease.ErrInvalid] or [lease.ErrRefused]. verb and
+// description appear in the message.
+func changeError(err error, verb, description, name string) error {
 	switch {
 	case apierrors.IsConflict(err), isObjectNotFound(err, name):
-		return fmt.Errorf("%s %s: %w: %w", verb, what, lease.ErrConflict, err)
+		return fmt.Errorf("%s %s: %w: %w", verb, description, lease.ErrConflict, err)
 	case apierrors.IsNotFound(err), isRejectedWrite(err):
-		return fmt.Errorf("%s %s: %w: %w", verb, what, leaseErrorForRejection(err), err)
+		return fmt.Errorf("%s %s: %w: %w", verb, description, leaseErrorForRejection(err), err)
 	}
-	return fmt.Errorf("%s %s: %w", verb, what, err)
+	return fmt.Errorf("%s %s: %w", verb, description, err)
 }
 
 // leaseErrorForRejection returns the error of package lease for a write that the API server has rejected.
@@ -84,15 +85,15 @@ func isRejectedWrite(err error) bool {
 	return false
 }
 
-// beingDeletedError returns the error for an object whose deletion is blocked by finalizers. what names the
-// object in the message, and resource is its kind as kubectl spells it.
-func beingDeletedError(what, resource string, object metav1.Object) error {
+// beingDeletedError returns the error for an object whose deletion is blocked by finalizers. description
+// names the object in the message, and resource is its kind as kubectl spells it.
+func beingDeletedError(description, resource string, object metav1.Object) error {
 	namespaceFlag := ""
 	if object.GetNamespace() != "" {
 		namespaceFlag = " -n " + object.GetNamespace()
 	}
 	return fmt.Errorf("%s is being deleted and finalizers %q hold it: remove them (kubectl%s patch %s %s --type=merge -p '{\"metadata\":{\"finalizers\":null}}')",
-		what, object.GetFinalizers(), namespaceFlag, resource, object.GetName())
+		description, object.GetFinalizers(), namespaceFlag, resource, object.GetName())
 }
 
 // IgnoreNotFound returns nil for [lease.ErrNotFound], and any other error unchanged.

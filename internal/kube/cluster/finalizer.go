@@ -10,9 +10,9 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube"
 )
 
-// IsHeld reports whether Spiderpool's finalizer blocks the deletion of an endpoint. Spiderpool releases the
-// addresses before it removes the finalizer. Holdfast sets no finalizer, because it releases addresses
-// independently of the endpoint's deletion.
+// IsHeld reports whether Spiderpool's finalizer blocks the deletion of a SpiderEndpoint. Spiderpool uses the
+// finalizer to release the addresses before the object disappears. Holdfast sets no finalizer, because it
+// releases addresses independently of the object's deletion.
 func IsHeld(e *v2beta1.SpiderEndpoint) bool {
 	return e.DeletionTimestamp != nil && slices.Contains(e.Finalizers, v2beta1.Finalizer)
 }

@@ -24,12 +24,13 @@ func (c *Client) IPAMClaims(ctx context.Context, namespace string, options metav
 	return nil, err
 }
 
-// Defined returns [lease.ErrNotFound] if the named CustomResourceDefinition does not exist. A 404 for the
-// kind itself does not prove that, because an API server that is starting does not yet serve all kinds.
-func (c *Client) Defined(ctx context.Context, definition string) error {
-	err := c.kube.REST().Get().AbsPath("/apis/apiextensions.k8s.io/v1/customresourcedefinitions", definition).Do(ctx).Error()
+// Defined returns [lease.ErrNotFound] if the named CustomResourceDefinition does not exist. A 404 from a
+// request for the custom resources would not prove that, because a starting API server does not yet serve all
+// kinds.
+func (c *Client) Defined(ctx context.Context, crdName string) error {
+	err := c.kube.REST().Get().AbsPath("/apis/apiextensions.k8s.io/v1/customresourcedefinitions", crdName).Do(ctx).Error()
 	if err != nil {
-		return readError(err, "CustomResourceDefinition "+definition, definition)
+		return readError(err, "CustomResourceDefinition "+crdName, crdName)
 	}
 	return nil
 }

@@ -22,7 +22,7 @@ type labelCache struct {
 // blockLabels holds the decoded labels of one block at one resourceVersion.
 type blockLabels struct {
 	version string
-	// lessees maps each lessee's node UID to the value of its label.
+	// lessees maps the UID of each node that leases addresses of the block to the value of that node's label.
 	lessees map[string]string
 	routed  lease.Set
 }
@@ -56,8 +56,8 @@ func (m *labelCache) get(name, version string) (blockLabels, bool) {
 	return seen, ok && seen.version == version
 }
 
-// unsentUpdateError wraps the error of a read that had to precede an update. The result shows package lease
-// that the update was never sent.
+// unsentUpdateError converts the error of the read that precedes the update of a block. The result wraps
+// [lease.ErrConflict] or [lease.ErrRefused], so that the caller knows that the update had no effect.
 func unsentUpdateError(err error, b *lease.Block) error {
 	if errors.Is(err, lease.ErrNotFound) {
 		return fmt.Errorf("update block %s: %w: it is gone", b.Name(), lease.ErrConflict)
@@ -83,16 +83,16 @@ func (c *Client) fetchLabelPatch(ctx context.Context, b *lease.Block) (map[strin
 	return c.buildLabelPatch(b, was), nil
 }
 
-// buildLabelPatch returns the merge patch that turns the labels in was into the labels that b needs. It sets
-// a label for each lessee, removes the labels of former lessees, and updates the labels for free and for
-// routed addresses.
-func (c *Client) buildLabelPatch(b *lease.Block, was blockLabels) map[string]*string {
+// buildLabelPatch returns the merge patch that turns a block's current labels into the labels that b needs.
+// The patch sets a label for each node that has a lease in b, and removes the labels of other nodes. It also
+// updates the labels for free and for routed addresses.
+func (c *Client) buildLabelPatch(b *lease.Block, current blockLabels) map[string]*string {
 	labels := map[string]*string{freeRegionLabel: freeRegionLabelValue(b)}
-	for uid := range was.lessees {
+	for uid := range current.lessees {
 		labels[v1alpha1.LesseeLabelPrefix+uid] = nil
 	}
 	for _, l := range b.Leases {
-		value := was.lessees[l.Node.UID]
+		value := current.lessees[l.Node.UID]
 		if c.routes.Via != nil {
 			if via, own := c.routes.Via(b.Prefix(), l.Node.UID); own {
 				value = ipblock.EncodeVia(via)
@@ -101,7 +101,7 @@ func (c *Client) buildLabelPatch(b *lease.Block, was blockLabels) map[string]*st
 		labels[v1alpha1.LesseeLabelPrefix+l.Node.UID] = &value
 	}
 	if c.routes.Routed != nil {
-		labels[v1alpha1.RoutedLabel] = ipblock.EncodeRouted(c.routes.Routed(b, was.routed))
+		labels[v1alpha1.RoutedLabel] = ipblock.EncodeRouted(c.routes.Routed(b, current.routed))
 	}
 	return labels
 }

@@ -31,10 +31,10 @@ func PodsOn(ctx context.Context, client *kube.Clients, node string) ([]corev1.Po
 // FirstInterface is the interface whose addresses appear in a pod's status.podIPs.
 const FirstInterface = "eth0"
 
-// Told returns the reported addresses of a pod's last sandbox, each with its interface but without detail.
-// They come from the pod's status and from Multus' network-status annotation (multi-network specification
-// 1.3, section 5). If the sandbox has ended ([WithoutSandbox]), another pod may have them by now. The
-// annotation is unverified, because the pod's owner can write it: see package holder.
+// Told returns the addresses that are reported for a pod's last sandbox. Only Addr and Interface are set in
+// each element. The sources are the pod's status and Multus' network-status annotation (multi-network
+// specification 1.3, section 5). If the sandbox has ended ([WithoutSandbox]), another pod may have the
+// addresses by now. The annotation is unverified, because the pod's owner can write it: see package holder.
 func Told(pod *corev1.Pod) []lease.EndpointAddress {
 	var reported []lease.EndpointAddress
 	add := func(ifname, ip string) {
@@ -81,7 +81,8 @@ func Ended(pod *corev1.Pod) bool {
 	return pod.Status.Phase == corev1.PodSucceeded || pod.Status.Phase == corev1.PodFailed
 }
 
-// NeverRestarts reports whether the pod has ended, and its restart policy or its eviction allows no other sandbox.
+// NeverRestarts reports whether the pod is in a terminal phase and can never get another sandbox. Either its
+// restart policy forbids a restart, or the pod was evicted.
 func NeverRestarts(pod *corev1.Pod) bool {
 	if pod.Status.Phase == corev1.PodSucceeded {
 		return pod.Spec.RestartPolicy != corev1.RestartPolicyAlways
@@ -108,7 +109,8 @@ func Finished(pod *corev1.Pod) bool {
 	return !slices.ContainsFunc(slices.Concat(pod.Status.InitContainerStatuses, pod.Status.EphemeralContainerStatuses), isRunning)
 }
 
-// MayHaveAddresses reports whether the pod may use addresses of its own, also while it is being deleted.
+// MayHaveAddresses reports whether the pod may be using addresses: it is not on the host network, and its
+// containers may still run. A pod that is being deleted counts too.
 func MayHaveAddresses(pod *corev1.Pod) bool { return !pod.Spec.HostNetwork && !Finished(pod) }
 
 // HadSandbox reports whether the pod's status shows a current or past sandbox (KEP-3085). A pod that the
@@ -124,11 +126,11 @@ func HadSandbox(pod *corev1.Pod) bool {
 		slices.ContainsFunc(slices.Concat(pod.Status.InitContainerStatuses, pod.Status.ContainerStatuses), started)
 }
 
-// WithoutSandbox reports whether, according to its kubelet, the pod needs a new sandbox (KEP-3085) and none
-// of its containers runs. since is by the kubelet's clock. The condition PodReadyToStartContainers alone does
-// not prove that the sandbox is gone: it is also false if the last sandbox is not ready while its containers
-// still run, or if several sandboxes are ready. The pod's status keeps listing the addresses of the last
-// sandbox.
+// WithoutSandbox reports whether the kubelet says that the pod needs a new sandbox (KEP-3085) and that none
+// of its containers runs. since is when the condition PodReadyToStartContainers last changed, by the
+// kubelet's clock. That condition alone does not prove that the sandbox is gone. It is also false while
+// containers run in a sandbox that is not ready, and while several sandboxes are ready. The pod's status
+// keeps listing the addresses of the last sandbox.
 func WithoutSandbox(pod *corev1.Pod) (since metav1.Time, without bool) {
 	for _, c := range pod.Status.Conditions {
 		if c.Type == corev1.PodReadyToStartContainers {

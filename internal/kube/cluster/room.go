@@ -12,12 +12,13 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// freeRegionLabel marks a block that has addresses left to claim. Its value is the block's region, named like
-// a block ([lease.Name]). A block without the label may have free addresses too, but only a search finds it.
+// freeRegionLabel marks an IPBlock that has addresses left for a node to lease. The value names the block's
+// region, the larger prefix around it ([lease.RegionOf]), in the format of [lease.Name]. A block without the
+// label may have free addresses too, but a list by label does not find it.
 const freeRegionLabel = "room.holdfast.dev/region"
 
-// freeRegionLabelValue returns the value of freeRegionLabel for a block, or nil if no address is left to
-// claim.
+// freeRegionLabelValue returns the value of freeRegionLabel for a block. It returns nil, which removes the
+// label, if the block has no address left to lease.
 func freeRegionLabelValue(b *lease.Block) *string {
 	if b.Claimable() == 0 {
 		return nil
@@ -26,8 +27,9 @@ func freeRegionLabelValue(b *lease.Block) *string {
 	return &region
 }
 
-// Roomy implements [lease.Cluster]. It lists the blocks in these regions that are labelled as having free
-// addresses, by one request that the API server answers from its cache.
+// Roomy implements [lease.Cluster]. It lists the blocks that are labelled as having free addresses, within
+// the given regions (prefixes that span many blocks). The API server answers the single request from its
+// cache.
 func (c *Client) Roomy(ctx context.Context, regions []netip.Prefix) ([]lease.Block, error) {
 	var names []string
 	for _, r := range regions {
@@ -41,8 +43,8 @@ func (c *Client) Roomy(ctx context.Context, regions []netip.Prefix) ([]lease.Blo
 	}
 	var roomy []lease.Block
 	for i := range list.Items {
-		// Invalid blocks are skipped. The labels, which may be old, are not cached: the caller reads
-		// the block again before it claims.
+		// Invalid blocks are skipped. The listed labels may be stale, so they are not cached. The caller
+		// reads a block again before it leases addresses from it.
 		b, err := ipblock.Decode(&list.Items[i])
 		if err == nil && list.Items[i].DeletionTimestamp == nil {
 			roomy = append(roomy, b)

@@ -25,9 +25,10 @@ func newWriteAnnotation() map[string]string {
 	return map[string]string{WriteAnnotation: strconv.FormatUint(rand.Uint64(), 36)}
 }
 
-// These durations control the retries of a write after a 429. Even with its 50 % jitter, the first delay is
-// at least the one second that Retry-After asks for. The delays double up to maxThrottleDelay. The write
-// fails after throttleTimeout, which is no longer than a container runtime waits for an ADD.
+// These durations control the retries of a write after an HTTP 429. The first delay is at least the one
+// second that Retry-After asks for, even after the jitter of 50%. The delays double up to maxThrottleDelay.
+// The write fails after throttleTimeout, which does not exceed the time that a container runtime waits for a
+// CNI ADD.
 const (
 	initialThrottleDelay = 2 * time.Second
 	maxThrottleDelay     = 8 * time.Second
@@ -102,8 +103,9 @@ type patchMeta struct {
 	// OwnerReferences leaves the object's owners unchanged if it is nil, and removes them if it is an empty
 	// list.
 	OwnerReferences *[]metav1.OwnerReference `json:"ownerReferences,omitempty"`
-	// ManagedFields is always one empty entry, which makes the API server stop tracking the writers of
-	// fields. No client applies these objects, and that record is larger than the object itself.
+	// ManagedFields is always one empty entry, which makes the API server stop tracking who wrote each field.
+	// No client uses server-side apply on these objects, and the tracking data would be larger than the
+	// object.
 	ManagedFields [1]struct{} `json:"managedFields"`
 }
 

@@ -23,12 +23,14 @@ const (
 	reasonOther     = "InternalError"
 )
 
-// Holder returns the holder to which the addresses of an IPAMClaim are pinned for its next pod.
+// Holder returns the [lease.Holder] that stands for an IPAMClaim. Addresses that are pinned to this holder
+// stay reserved for the next pod that uses the IPAMClaim.
 func Holder(namespace, name string) lease.Holder {
 	return lease.Holder{Kind: lease.HolderIPAMClaim, Namespace: namespace, Name: name}
 }
 
-// FindByAddress returns the [Holder] of the first IPAMClaim whose status lists addr.
+// FindByAddress finds the first IPAMClaim whose status lists addr, and returns its namespace and name as a
+// [lease.Holder].
 func FindByAddress(ipamClaims []IPAMClaim, addr netip.Addr) (holder lease.Holder, ok bool) {
 	for _, c := range ipamClaims {
 		if slices.Contains(c.Status.Addresses(), addr) {
@@ -55,8 +57,9 @@ func containsFamilyOf(addrs []netip.Addr, addr netip.Addr) bool {
 	return slices.ContainsFunc(addrs, func(a netip.Addr) bool { return a.Is4() == addr.Is4() })
 }
 
-// Assigned returns the status of an IPAMClaim after a pod has received these addresses. It never replaces an
-// address that the status already lists.
+// Assigned returns the status of an IPAMClaim after a pod has received these addresses. An address that the
+// status already lists is never replaced. If the pod has a different address of the same IP family, the
+// result reports a conflict in its condition instead.
 func (s Status) Assigned(pod string, prefixes []netip.Prefix) Status {
 	next, had := s, s.Addresses()
 	for _, p := range prefixes {

@@ -19,12 +19,12 @@ import (
 // Definition is the name of the CustomResourceDefinition, which KubeVirt's ipam-extensions install.
 const Definition = "ipamclaims.k8s.cni.cncf.io"
 
-// GroupVersion returns the API group of the kind.
+// GroupVersion returns the API group and version of IPAMClaim.
 func GroupVersion() schema.GroupVersion {
 	return schema.GroupVersion{Group: "k8s.cni.cncf.io", Version: "v1alpha1"}
 }
 
-// AddToScheme registers the kind.
+// AddToScheme registers IPAMClaim and IPAMClaimList in a scheme.
 func AddToScheme(s *runtime.Scheme) error {
 	s.AddKnownTypes(GroupVersion(), &IPAMClaim{}, &IPAMClaimList{})
 	metav1.AddToGroupVersion(s, GroupVersion())
@@ -39,8 +39,8 @@ type IPAMClaim struct {
 	Status            Status `json:"status,omitzero"`
 }
 
-// Spec names the network, by the name in its CNI configuration, and the pod's interface. KubeVirt leaves the
-// interface empty.
+// Spec names the network and the pod's interface that an IPAMClaim is for. Network is the name in the
+// network's CNI configuration. KubeVirt leaves Interface empty.
 type Spec struct {
 	Network   string `json:"network"`
 	Interface string `json:"interface"`

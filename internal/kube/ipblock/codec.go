@@ -43,7 +43,7 @@ func Encode(b *lease.Block) v1alpha1.IPBlockSpec {
 }
 
 // formatRanges formats the addresses of the set, joining adjacent addresses as "first-last".
-func formatRanges(b *lease.Block, set lease.Set, text func(netip.Addr) string) []string {
+func formatRanges(b *lease.Block, set lease.Set, formatAddr func(netip.Addr) string) []string {
 	var all []string
 	for from := 0; from < lease.Size; from++ {
 		if !set.Has(from) {
@@ -53,9 +53,9 @@ func formatRanges(b *lease.Block, set lease.Set, text func(netip.Addr) string) [
 		for to+1 < lease.Size && set.Has(to+1) {
 			to++
 		}
-		r := text(b.Addr(from))
+		r := formatAddr(b.Addr(from))
 		if to > from {
-			r += "-" + text(b.Addr(to))
+			r += "-" + formatAddr(b.Addr(to))
 		}
 		all = append(all, r)
 		from = to

@@ -8,8 +8,8 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// Object is the cached form of an IPBlock, decoded once when it arrives. It keeps only the name and the
-// resourceVersion of the metadata, so that it takes no more memory than the IPBlock.
+// Object is the form in which an informer caches an IPBlock, decoded once on arrival. Its metadata is reduced
+// to the name and the resourceVersion, so that it takes no more memory than the IPBlock.
 type Object struct {
 	metav1.TypeMeta
 	metav1.ObjectMeta
@@ -42,8 +42,8 @@ func (o *Object) DeepCopyObject() runtime.Object {
 // Empty reports whether the block has neither leases nor pins.
 func (o *Object) Empty() bool { return o.Err == nil && o.Block.Empty() }
 
-// Taken returns the addresses that no node can claim: leased, pinned, or all of them if
-// the IPBlock is invalid.
+// Taken returns the block's addresses that no node can newly lease, because they are already leased or
+// pinned. If the IPBlock is invalid, all its addresses count as taken.
 func (o *Object) Taken() lease.Set {
 	if o.Err != nil {
 		return 1<<lease.Size - 1

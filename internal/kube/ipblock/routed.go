@@ -11,8 +11,8 @@ import (
 // offsetDigits are the digits in the value of [v1alpha1.RoutedLabel], one for each offset in a block.
 const offsetDigits = "0123456789abcdef"
 
-// EncodeVia encodes a node's next-hop address as the value of its lessee label. The zero Addr gives an empty
-// value.
+// EncodeVia encodes a node's next-hop address as a label value. An IPBlock has such a label for each node
+// that leases some of its addresses. The zero Addr gives an empty value.
 func EncodeVia(addr netip.Addr) string {
 	switch {
 	case !addr.IsValid():
@@ -24,7 +24,8 @@ func EncodeVia(addr netip.Addr) string {
 	return strings.ReplaceAll(addr.StringExpanded(), ":", "-")
 }
 
-// Via returns the next-hop address that a block's labels record for a lessee, or the zero Addr.
+// Via returns the next-hop address that an IPBlock's labels record for the node with this UID. It returns the
+// zero Addr if they record none.
 func Via(labels map[string]string, nodeUID string) netip.Addr {
 	addr, err := netip.ParseAddr(strings.ReplaceAll(labels[v1alpha1.LesseeLabelPrefix+nodeUID], "-", ":"))
 	if err != nil {
@@ -47,8 +48,8 @@ func EncodeRouted(routed lease.Set) *string {
 	return &text
 }
 
-// Routed returns the addresses that a block's labels mark as routed, or the empty set if the label is
-// invalid.
+// Routed returns the addresses that an IPBlock's labels mark as reachable through the nodes of their pods. It
+// returns the empty set if the label is invalid.
 func Routed(labels map[string]string) (routed lease.Set) {
 	for _, digit := range labels[v1alpha1.RoutedLabel] {
 		o := strings.IndexRune(offsetDigits, digit)

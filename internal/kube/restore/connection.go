@@ -17,7 +17,7 @@ import (
 const dialTimeout = 30 * time.Second
 
 // Open returns a History that loads and saves its [State] in the file at path. If the file is missing or
-// invalid, the memory starts empty.
+// invalid, the History starts with an empty state.
 func Open(path string) *History {
 	var m State
 	if text, err := os.ReadFile(path); err != nil || json.Unmarshal(text, &m) != nil {
@@ -26,7 +26,8 @@ func Open(path string) *History {
 	return New(m, func(m State) error { return writeMemory(path, m) })
 }
 
-// writeMemory replaces the file atomically. It needs no fsync, because an older memory is still valid.
+// writeMemory atomically replaces the state file at path. It needs no fsync, because the previous state is
+// still valid if a crash loses the write.
 func writeMemory(path string, m State) error {
 	text, err := json.Marshal(m)
 	if err != nil {
@@ -38,8 +39,8 @@ func writeMemory(path string, m State) error {
 	return os.Rename(path+".new", path)
 }
 
-// Guard changes rc so that its clients call [History.Verify] before each request, and [History.RequestCheck] when a
-// connection closes.
+// Guard makes every client that is built from rc check for a restore of etcd. The clients call
+// [History.Verify] before each request, and [History.RequestCheck] when a connection closes.
 func (h *History) Guard(rc *rest.Config) {
 	dial := rc.Dial
 	if dial == nil {
@@ -55,7 +56,8 @@ func (h *History) Guard(rc *rest.Config) {
 	rc.Wrap(h.Transport)
 }
 
-// Transport returns a transport that sends a request through next only after [History.Verify] has succeeded.
+// Transport returns a transport that sends a request through next only after [History.Verify] has ruled out a
+// restore of etcd.
 func (h *History) Transport(next http.RoundTripper) http.RoundTripper {
 	return &verifyingTransport{next: next, history: h}
 }
@@ -99,8 +101,8 @@ func (g *verifyingTransport) RoundTrip(r *http.Request) (*http.Response, error) 
 	return g.next.RoundTrip(r)
 }
 
-// skipCheckKey is the context key that exempts a request from [History.Verify]. The check's own requests use
-// it.
+// skipCheckKey is the context key that exempts a request from the check for a restore of etcd
+// ([History.Verify]). The requests that perform this check carry the key.
 type skipCheckKey struct{}
 
 func withoutCheck(ctx context.Context) context.Context {

@@ -27,15 +27,17 @@ const (
 	// time, every agent that reaches the API server learns of the restore too and replays its journal, and
 	// the kubelets stop the pods that the API server no longer knows (30 seconds of grace by default).
 	ReplayWait = 90 * time.Second
-	// renewalsAfterHold is the number of Lease renewals since a restore that proves that the other nodes have
-	// stopped waiting. The Lease is not renewed during [ReplayWait].
+	// renewalsAfterHold is how often the leader election's Lease must be renewed after a restore of etcd to
+	// prove that the other nodes assign addresses again. The Lease is not renewed while the nodes wait
+	// ([ReplayWait]).
 	renewalsAfterHold = 3
-	// checkTimeout bounds one check of the Lease.
+	// checkTimeout bounds one check for a restore of etcd.
 	checkTimeout = 10 * time.Second
-	// initialRetryDelay and maxRetryDelay bound the backoff after a failed check.
+	// initialRetryDelay and maxRetryDelay bound the backoff after a check for a restore of etcd has failed.
 	initialRetryDelay = 200 * time.Millisecond
 	maxRetryDelay     = 5 * time.Second
-	// awaitRetryDelay is the minimum delay between two checks while a program starts ([History.AwaitPendingReplay]).
+	// awaitRetryDelay is the minimum delay before a starting program repeats a failed check for a restore of
+	// etcd ([History.AwaitPendingReplay]).
 	awaitRetryDelay = time.Second
 )
 
@@ -49,29 +51,31 @@ var ErrReplaying = fmt.Errorf("etcd was restored: the API server was set back to
 
 // State is the part of a [History] that is saved to disk and survives a restart of the agent.
 type State struct {
-	// Lease is the UID of the Lease. A Lease with another UID, as after a reinstallation, cannot be compared
-	// with Seen.
+	// Lease is the UID of the leader election's Lease from which Seen was read. A Lease with another UID, as
+	// after a reinstallation, cannot be compared with Seen.
 	Lease types.UID `json:"lease,omitempty"`
-	// Seen is the latest record that the agent has read from the Lease.
+	// Seen is the latest history of renewals and restores that the agent has read from the leader election's
+	// Lease.
 	Seen Record `json:"seen"`
-	// ReplayedID is the restore ID for which the node last replayed its journal.
+	// ReplayedID identifies the last restore of etcd after which the node replayed its journal to the API
+	// server.
 	ReplayedID string `json:"restated,omitempty"`
-	// Unannounced is true if the node has detected a restore but was not allowed to write a new restore ID to the
-	// Lease. It is cleared once the node has replayed its journal.
+	// Unannounced is true if the node has detected a restore of etcd, but was not allowed to announce it in
+	// the leader election's Lease. It is cleared once the node has replayed its journal.
 	Unannounced bool `json:"alone,omitempty"`
 }
 
-// History detects restores of etcd by comparing the Lease's [Record] with the last record that this agent
-// saw. A restore stops the API server and so closes every connection. After a connection has closed, History
-// therefore blocks all requests until a read of the Lease has ruled out a restore. In normal operation this
-// costs nothing.
+// History detects restores of etcd. It compares the [Record] in the leader election's Lease with the last
+// record that this agent saw. A restore stops the API server and so closes every connection. After a
+// connection has closed, History therefore blocks all requests until a read of the Lease has ruled out a
+// restore. While the connections stay open, History makes no request.
 type History struct {
 	save             func(State) error
 	leases           *kube.Leases
 	missesSeenChange func(context.Context) (bool, error)
 
 	sharedCheck singleflight.Group
-	// checkNeeded wakes Run when the Lease must be checked.
+	// checkNeeded wakes [History.Run] when a check for a restore of etcd is due.
 	checkNeeded chan struct{}
 
 	// saveMu serializes the calls of save.
@@ -79,8 +83,9 @@ type History struct {
 
 	mu     sync.Mutex
 	memory State
-	// disconnects counts the closed connections, starting at 1. checkedDisconnects is its value at the last
-	// check of the Lease. A check is due while the two differ.
+	// disconnects counts the closed connections. It starts at 1, so that the first request causes a check for
+	// a restore of etcd. checkedDisconnects is the count at the last check. A check is due while the two
+	// differ.
 	disconnects, checkedDisconnects int
 	// restored is set once a restore is detected and never cleared: the agent must start again.
 	restored bool
@@ -92,15 +97,16 @@ func New(m State, save func(State) error) *History {
 	return &History{memory: m, save: save, disconnects: 1, checkNeeded: make(chan struct{}, 1)}
 }
 
-// SetClients must be called before any request. leases is the client for Leases in the release namespace.
-// missesSeenChange reports whether the API server lacks a change that this agent has seen. It is needed
-// because the Lease cannot reveal a restore that lost only the last ten seconds.
+// SetClients must be called before any request. leases is the client for Leases in Holdfast's namespace.
+// missesSeenChange reports whether the API server lacks a change that this agent has seen. That callback is
+// needed because the leader election's Lease is renewed only every ten seconds, and cannot reveal a restore
+// of etcd that lost less time.
 func (h *History) SetClients(leases *kube.Leases, missesSeenChange func(context.Context) (bool, error)) {
 	h.leases, h.missesSeenChange = leases, missesSeenChange
 }
 
-// RequestCheck schedules a check of the Lease. Call it when a connection to the API server has closed, or on any
-// other sign of a restore.
+// RequestCheck schedules a check for a restore of etcd. Call it when a connection to the API server has
+// closed, or on any other sign of a restore.
 func (h *History) RequestCheck() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -111,8 +117,8 @@ func (h *History) RequestCheck() {
 // wakeChecker wakes [History.Run]. The caller holds h.mu.
 func (h *History) wakeChecker() { clock.Wake(h.checkNeeded) }
 
-// Run checks the Lease whenever a connection has closed. It returns [ErrRestored] when it detects a restore of
-// etcd, or nil after ctx has ended.
+// Run checks for a restore of etcd whenever a connection to the API server has closed. It returns
+// [ErrRestored] when it detects a restore, or nil after ctx has ended.
 func (h *History) Run(ctx context.Context) error {
 	for {
 		select {
@@ -135,8 +141,8 @@ func (h *History) Run(ctx context.Context) error {
 	}
 }
 
-// Verify returns nil if etcd has not been restored. It reads the Lease only if a connection has closed since
-// the last check, and concurrent callers share that read.
+// Verify returns nil if etcd has not been restored. It reads the leader election's Lease only if a connection
+// has closed since the last check. Concurrent callers share that read.
 func (h *History) Verify(ctx context.Context) error {
 	for {
 		if done, err := h.cachedVerdict(); done {
@@ -158,7 +164,8 @@ func (h *History) Verify(ctx context.Context) error {
 	}
 }
 
-// cachedVerdict returns the result of the last check. done is false if a new check is due.
+// cachedVerdict returns the result of the last check for a restore of etcd: [ErrRestored] or nil. done is
+// false if a new check is due.
 func (h *History) cachedVerdict() (done bool, err error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -168,11 +175,11 @@ func (h *History) cachedVerdict() (done bool, err error) {
 	return h.checkedDisconnects == h.disconnects, nil
 }
 
-// checkLease reads the Lease. If the Lease's record does not continue the last record seen, etcd was
-// restored, and checkLease writes a new restore ID, unless another agent already has. The API server allows
-// agents one new restore ID a day, so that a compromised node cannot stall the others repeatedly. If the
-// write is forbidden, each agent that detects the restore handles it on its own. The controller may write a
-// restore ID at any time.
+// checkLease reads the leader election's Lease to detect a restore of etcd. After a restore, the Lease lacks
+// a renewal that this agent has seen. checkLease then announces the restore by writing a new restore ID to
+// the Lease, unless another agent already has. The API server allows agents one new restore ID a day, so that
+// a compromised node cannot stall the others repeatedly. If the write is forbidden, each agent that detects
+// the restore handles it alone. The controller may write a restore ID at any time.
 func (h *History) checkLease(ctx context.Context) error {
 	h.mu.Lock()
 	disconnects, known := h.disconnects, h.memory
@@ -216,8 +223,9 @@ func (h *History) checkLease(ctx context.Context) error {
 	return nil
 }
 
-// checkError wraps the error of a failed check for the request that waited for the check. It strips the API
-// status, because the caller would take "not found" to refer to the object that it requested.
+// checkError wraps the error of a failed check for a restore of etcd. An unrelated request, which waited for
+// the check, fails with this error. checkError strips the API status, because that request's caller would
+// take "not found" to refer to its own object.
 func checkError(err error) error {
 	var answer apierrors.APIStatus
 	if errors.As(err, &answer) {
@@ -239,8 +247,8 @@ func (h *History) writeRecord(ctx context.Context, l *coordinationv1.Lease, r Re
 	return h.leases.Update(withoutCheck(ctx), next, metav1.UpdateOptions{})
 }
 
-// recordUnannouncedRestore records a restore that this agent has detected but could not announce in the Lease
-// l.
+// recordUnannouncedRestore records a restore of etcd that this agent has detected, but was not allowed to
+// announce to the other agents in the Lease l.
 func (h *History) recordUnannouncedRestore(l *coordinationv1.Lease, disconnects int) {
 	h.mu.Lock()
 	h.memory = State{Seen: RecordFromLease(l), Unannounced: true}
@@ -253,9 +261,10 @@ func (h *History) recordUnannouncedRestore(l *coordinationv1.Lease, disconnects 
 	h.saveBestEffort()
 }
 
-// recordCheck records the Lease that a quorum read has returned, nil if there is none. disconnects is the
-// counter's value before the read. A new restore ID forces a restart only if the agent has already made other
-// requests: before that, it has nothing to discard.
+// recordCheck stores the result of a check for a restore of etcd. l is the leader election's Lease from a
+// quorum read, or nil if it does not exist. disconnects is the number of closed connections before that read.
+// If l announces a new restore, the agent must restart to discard what it has read. The first check is an
+// exception, because the agent has read nothing before it.
 func (h *History) recordCheck(l *coordinationv1.Lease, disconnects int) {
 	now, uid := RecordFromLease(l), types.UID("")
 	if l != nil {
@@ -277,7 +286,8 @@ func (h *History) recordCheck(l *coordinationv1.Lease, disconnects int) {
 	h.saveBestEffort()
 }
 
-// Observe records a state of the Lease that a watch event or a write has returned.
+// Observe takes the leader election's Lease from a watch event or a write, and remembers its latest renewal.
+// If the Lease announces a new restore of etcd, Observe schedules a check instead.
 func (h *History) Observe(l *coordinationv1.Lease) {
 	now := RecordFromLease(l)
 	h.mu.Lock()
@@ -292,8 +302,8 @@ func (h *History) Observe(l *coordinationv1.Lease) {
 	h.saveBestEffort()
 }
 
-// saveBestEffort saves the memory and ignores errors. An agent that starts without the saved memory only has
-// less to compare the Lease with, which is no reason to fail.
+// saveBestEffort saves the [State] to disk and ignores errors. A failed save is tolerable: the next agent
+// merely compares the leader election's Lease with an older state, or with none.
 func (h *History) saveBestEffort() { _ = h.saveMemory() }
 
 func (h *History) saveMemory() error {
@@ -305,8 +315,9 @@ func (h *History) saveMemory() error {
 	return h.save(m)
 }
 
-// Renew adds a random mark to the record of a Lease that is about to be renewed. If the Lease has no record,
-// for example because it was deleted by hand, Renew continues the last record seen.
+// Renew adds a random mark to the leader election's Lease, which is about to be renewed. If the mark is
+// missing later, etcd was restored. The Lease may have lost its [Record], for example because it was deleted
+// by hand. Renew then continues the last record seen.
 func (h *History) Renew(l *coordinationv1.Lease) {
 	r := RecordFromLease(l)
 	if r.Renewals == 0 {
@@ -317,17 +328,20 @@ func (h *History) Renew(l *coordinationv1.Lease) {
 	r.withRenewal(rand.Text()[:6]).annotate(l)
 }
 
-// AwaitPendingReplay waits until [History.Verify] succeeds or ctx ends, and then returns the result of [History.PendingReplay].
-func (h *History) AwaitPendingReplay(ctx context.Context) (hold time.Duration, pending bool) {
+// AwaitPendingReplay waits until the check for a restore of etcd succeeds ([History.Verify]) or ctx ends. It
+// then reports whether the node must still replay its journal, and how long it must assign no new address
+// ([History.PendingReplay]).
+func (h *History) AwaitPendingReplay(ctx context.Context) (assignDelay time.Duration, pending bool) {
 	for h.Verify(ctx) != nil && ctx.Err() == nil {
 		clock.Sleep(ctx, wait.Jitter(awaitRetryDelay, 1), nil)
 	}
 	return h.PendingReplay()
 }
 
-// PendingReplay reports whether this node must still replay its journal after a restore of etcd, and for how long
-// it must assign no new address. hold is zero if the other nodes have already resumed.
-func (h *History) PendingReplay() (hold time.Duration, pending bool) {
+// PendingReplay reports whether this node must still replay its journal after a restore of etcd. assignDelay
+// is how long the node must assign no new address. It is zero if the other nodes already assign addresses
+// again.
+func (h *History) PendingReplay() (assignDelay time.Duration, pending bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	seen := h.memory.Seen
@@ -342,7 +356,7 @@ func (h *History) PendingReplay() (hold time.Duration, pending bool) {
 	return ReplayWait, true
 }
 
-// MarkReplayed records that the node has replayed its journal for the current restore ID.
+// MarkReplayed records that the node has replayed its journal after the latest restore of etcd.
 func (h *History) MarkReplayed() error {
 	h.mu.Lock()
 	h.memory.ReplayedID, h.memory.Unannounced = h.memory.Seen.RestoreID, false

@@ -17,24 +17,28 @@ import (
 )
 
 const (
-	// LeaseName is the name of the leader election's Lease in the release namespace.
+	// LeaseName is the name of the leader election's Lease in Holdfast's namespace.
 	LeaseName = "holdfast"
-	// Annotation is the key of the Lease's annotation that holds the [Record]. An agent of a release without
-	// this package renews the Lease and leaves the annotation unchanged.
+	// Annotation is the key of the annotation that holds the [Record] in the leader election's Lease. Agents
+	// of older releases, which do not detect restores, leave the annotation unchanged when they renew the
+	// Lease.
 	Annotation = "holdfast.dev/history"
-	// maxMarks is how many marks a record keeps. That is enough because renewals are ten seconds apart, and
-	// an agent looks for its latest mark within seconds after losing its connection.
+	// maxMarks is how many of the Lease's last renewals a [Record] remembers, each by a random mark. That is
+	// enough: renewals are ten seconds apart, and an agent looks for the last mark that it saw within seconds
+	// after losing its connection.
 	maxMarks = 16
 )
 
-// Record is the history of renewals and restores that is stored in the Lease's [Annotation].
+// Record is the history of the leader election's Lease: its renewals, and the restores of etcd. It is stored
+// in the Lease's [Annotation].
 type Record struct {
-	// RestoreID is the restore ID: a random string that changes with each restore of etcd, and is empty before the
-	// first. Number counts the restores detected so far.
+	// RestoreID is a random string that changes with each restore of etcd. It is empty before the first
+	// restore. Restores counts the restores detected so far.
 	RestoreID string `json:"era,omitempty"`
 	Restores  int    `json:"number,omitempty"`
-	// Renewals counts the renewals of the Lease. Began is the value of Renewals when the current restore ID
-	// was written. Marks holds a random string for each of the last renewals, the latest at the end.
+	// Renewals counts the renewals of the leader election's Lease. RenewalsAtRestore is the value of Renewals
+	// when the latest restore of etcd was announced. Marks holds a random string for each of the last
+	// renewals, the latest at the end.
 	Renewals          int      `json:"renewals,omitempty"`
 	RenewalsAtRestore int      `json:"began,omitempty"`
 	Marks             []string `json:"marks,omitempty"`
@@ -58,15 +62,16 @@ func (r Record) annotate(l *coordinationv1.Lease) {
 	l.Annotations[Annotation] = string(text)
 }
 
-// withRenewal returns the record after one more renewal, which gets the given mark.
+// withRenewal returns the record after one more renewal of the Lease. mark is the random string that
+// identifies this renewal.
 func (r Record) withRenewal(mark string) Record {
 	marks := append(r.Marks[:len(r.Marks):len(r.Marks)], mark)
 	r.Renewals, r.Marks = r.Renewals+1, marks[max(0, len(marks)-maxMarks):]
 	return r
 }
 
-// continues reports whether r can be a later state of the record seen, with no restore in between. It is
-// false if r lacks the latest renewal in seen, or has another mark for that renewal.
+// continues reports whether r can have developed from the earlier record seen without a restore of etcd. It
+// is false if r lacks the latest renewal in seen, or identifies that renewal by a different random mark.
 func (r Record) continues(seen Record) bool {
 	since := r.Renewals - seen.Renewals
 	if r.RestoreID != seen.RestoreID || since < 0 {
@@ -78,8 +83,8 @@ func (r Record) continues(seen Record) bool {
 	return r.Marks[len(r.Marks)-1-since] == seen.Marks[len(seen.Marks)-1]
 }
 
-// hasLost reports whether r has lost renewals or restores that seen contains. Then etcd was restored, and no
-// agent has written a new restore ID yet.
+// hasLost reports whether r lacks renewals or restores that the earlier record seen contains. Such a loss
+// means that etcd was restored, and that no agent has announced the restore in the Lease yet.
 func (r Record) hasLost(seen Record) bool {
 	lostRenewals := r.RestoreID == seen.RestoreID && !r.continues(seen)
 	return r.Restores < seen.Restores || lostRenewals

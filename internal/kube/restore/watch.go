@@ -18,8 +18,8 @@ func NewInformer(leases *kube.Leases) watch.Informer[*coordinationv1.Lease] {
 	})
 }
 
-// Follow watches the Lease and passes each state to [History.Observe] until ctx ends. It is for agents that
-// take no part in the leader election.
+// Follow watches the leader election's Lease, and passes each version to [History.Observe] until ctx ends. It
+// is for agents that take no part in the election.
 func (h *History) Follow(ctx context.Context) error {
 	informer := NewInformer(h.leases)
 	err := informer.On(func(_, is *coordinationv1.Lease) { h.Observe(is) }, func(*coordinationv1.Lease) {})

@@ -23,8 +23,8 @@ type Feed[T Object] struct {
 	Slim func(T)
 }
 
-// Follow passes the objects that the client lists to a feed until ctx ends, one call at a time.
-// example is an empty object of the kind.
+// Follow lists and watches the client's objects until ctx ends, and passes them to the callbacks in feed. The
+// callbacks never run concurrently. example is an empty object of the kind.
 func Follow[T Object, L runtime.Object](ctx context.Context, client Client[L], example T, feed Feed[T]) {
 	cache.NewReflectorWithOptions(newListWatch(client, feed.Narrow), example, feedStore[T]{feed}, cache.ReflectorOptions{}).RunWithContext(ctx)
 }

@@ -117,8 +117,8 @@ func retryDialErrors[R any](ctx context.Context, request func() (R, error)) (R, 
 	}, backoff.WithContext(pauses, ctx))
 }
 
-// Get returns the cached object at namespace/name, or name for a kind without
-// namespaces.
+// Get returns the cached object with the given key. The key is namespace/name, or only the name for a
+// cluster-scoped kind.
 func (i Informer[T]) Get(key string) (object T, ok bool) {
 	found, exists, err := i.GetStore().GetByKey(key)
 	if err != nil || !exists {
@@ -147,9 +147,10 @@ func (i Informer[T]) By(index, key string) []T {
 	return found
 }
 
-// On registers event handlers. It calls changed for each object that is already cached, and whenever an
-// object is added or updated; was is the zero T for an added object. It calls gone with the last known state
-// of a deleted object. The calls are serialized, and end when the informer stops.
+// On registers event handlers. The handler changed is called for each object that is already cached, and
+// whenever an object is added or updated. Its parameter was is the zero T for an added object. The handler
+// gone receives the last known state of a deleted object. The calls are serialized, and end when the informer
+// stops.
 func (i Informer[T]) On(changed func(was, is T), gone func(was T)) error {
 	_, err := i.AddTypedEventHandler(cache.TypedResourceEventHandlerFuncs[T]{
 		AddFunc:    func(is T) { changed(*new(T), is) },
