@@ -24,9 +24,9 @@ type Options struct {
 	daemon.Options
 	// WebhookAddress is the listen address of the admission webhook. An empty address disables the webhook.
 	WebhookAddress string
-	// InAgent is set if the controller runs inside an agent, as in the manifests of the first release. Such a
-	// controller yields the leadership to a standalone controller, and renews the webhook's certificate
-	// itself.
+	// InAgent is set if the controller runs inside an agent's process, as the manifests of the first release
+	// configure it. Such a controller gives up the leadership as soon as a standalone controller runs. It
+	// also renews the webhook's certificate itself.
 	InAgent bool
 }
 
@@ -40,7 +40,8 @@ type Controller struct {
 	timing electionTiming
 	// cidrInterval is how often the cluster's pod and service CIDRs are looked up again.
 	cidrInterval time.Duration
-	// awaitingReplay is set after a restore of etcd, while the agents replay their journals.
+	// awaitingReplay is set after a restore of etcd, while the agents write the leases in their journals to
+	// the API server again.
 	awaitingReplay atomic.Bool
 }
 
@@ -54,7 +55,7 @@ func Run(ctx context.Context, rc *rest.Config, o Options, c daemon.Config, log *
 	})
 }
 
-// New returns a controller.
+// New returns a controller that is not running yet, and registers its metrics with the daemon.
 func New(d *daemon.Daemon, o Options, c daemon.Config) *Controller {
 	clusterMetrics := metrics.NewCluster(c.Endpoints == daemon.EndpointsStatefulSet)
 	d.Metrics.MustRegister(clusterMetrics)
@@ -77,8 +78,8 @@ func (c *Controller) run(ctx context.Context) error {
 	return group.Wait()
 }
 
-// checkReady returns an error while the controller waits for the journal replay, and therefore stays out of
-// the leader election.
+// checkReady is the readiness check. It returns an error after a restore of etcd, while the agents write the
+// leases in their journals again. The controller stays out of the leader election during that time.
 func (c *Controller) checkReady() error {
 	if c.awaitingReplay.Load() {
 		return restore.ErrReplaying
@@ -86,8 +87,8 @@ func (c *Controller) checkReady() error {
 	return nil
 }
 
-// awaitJournalReplay waits, after a restore of etcd, until all agents have had time to replay their journals.
-// Without a restore it returns at once.
+// awaitJournalReplay waits, after a restore of etcd, until all agents have had time to write the leases in
+// their journals to the API server again. Without a restore it returns at once.
 func (c *Controller) awaitJournalReplay(ctx context.Context) {
 	hold, pending := c.History.AwaitPendingReplay(ctx)
 	if !pending {

@@ -11,9 +11,9 @@
 //	reconcile    provides the queue and the caches that the others share
 //
 // No pod start waits for a reconciler, and no reconciler relies on being the only instance. Each write is
-// conditional on the resourceVersion that its decision was based on, so a controller that has lost the
-// leadership without noticing can only get conflicts. The election only saves requests. While there is no
-// leader, counts become stale and addresses are released later.
+// conditional on the resourceVersion that its decision was based on. So a controller that has lost the
+// leadership without noticing can only get update conflicts. The election only saves requests. While there is
+// no leader, the counts in the pools' status become stale, and the release of addresses is delayed.
 //
 // The reconcilers use their caches only to find candidates. Before they remove something, they confirm the
 // decision with quorum reads: an error, an empty list or a cache proves nothing.

@@ -16,23 +16,23 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube/restore"
 )
 
-// preferredAnnotation on the election's Lease names the last standalone controller that held the Lease.
-// Agents of earlier releases also run for leader, but do not change the annotation.
+// preferredAnnotation is set on the Lease of the leader election. It names the last leader that was a
+// standalone controller. Agents of earlier releases also run for leader, but do not change the annotation.
 const preferredAnnotation = "holdfast.dev/preferred-holder"
 
 // electionTiming holds the intervals of the leader election.
 type electionTiming struct {
 	// duration is how long the Lease is valid after its last renewal. deadline is how long the leader retries
-	// a renewal before it steps down. The sum of duration, deadline and renew is less than twice the
+	// a failed renewal before it steps down. The sum of deadline and the renewal interval must be less than
 	// duration.
 	duration, deadline time.Duration
 	// retry is the interval between reads of the Lease, and renew is the interval between renewals.
 	retry, renew time.Duration
 }
 
-// defaultTiming renews the Lease rarely, because each renewal sends a watch event to every agent (see package
-// restore). A leader that crashes is replaced after 40 to 45 seconds, and a leader that shuts down after a
-// few seconds.
+// defaultTiming returns the intervals of the leader election. The Lease is renewed rarely, because every
+// agent watches it (see package restore) and gets an event for each renewal. A leader that crashes is
+// replaced after 40 to 45 seconds. A leader that shuts down is replaced after a few seconds.
 func defaultTiming() electionTiming {
 	return electionTiming{duration: 40 * time.Second, deadline: 20 * time.Second, retry: 2 * time.Second, renew: 10 * time.Second}
 }
@@ -79,9 +79,10 @@ func (c *Controller) runElection(ctx context.Context, lead func(context.Context)
 	return nil
 }
 
-// leaseLock implements the election's lock with a Lease. It differs from client-go's lock in three ways: it
-// marks renewals for package restore, it renews the Lease less often than the candidates poll it, and it lets
-// a standalone controller take the Lease from an agent at once.
+// leaseLock implements the lock of the leader election with a Kubernetes Lease. It differs from client-go's
+// lock in three ways. It adds a random mark to each renewal, so that package restore can detect a restore of
+// etcd. It renews the Lease less often than the candidates poll it. It lets a standalone controller take the
+// Lease from an agent at once.
 type leaseLock struct {
 	leases   *kube.Leases
 	identity string
@@ -135,22 +136,23 @@ func (l *leaseLock) Update(ctx context.Context, record resourcelock.LeaderElecti
 	return err
 }
 
-// applyRecord writes the election record, the mark for package restore and the preferred holder into the
-// Lease, and returns the Lease.
-func (l *leaseLock) applyRecord(is *coordinationv1.Lease, record *resourcelock.LeaderElectionRecord) *coordinationv1.Lease {
-	is.Spec = resourcelock.LeaderElectionRecordToLeaseSpec(record)
+// applyRecord copies the election record into the Lease, and returns the Lease. If the record names a leader,
+// the Lease also gets the random mark by which package restore detects a restore of etcd. A standalone leader
+// also writes its name into preferredAnnotation.
+func (l *leaseLock) applyRecord(lease *coordinationv1.Lease, record *resourcelock.LeaderElectionRecord) *coordinationv1.Lease {
+	lease.Spec = resourcelock.LeaderElectionRecordToLeaseSpec(record)
 	if record.HolderIdentity != "" {
-		l.history.Renew(is)
+		l.history.Renew(lease)
 		if !l.preemptible {
-			metav1.SetMetaDataAnnotation(&is.ObjectMeta, preferredAnnotation, l.identity)
+			metav1.SetMetaDataAnnotation(&lease.ObjectMeta, preferredAnnotation, l.identity)
 		}
 	}
-	return is
+	return lease
 }
 
-func (l *leaseLock) observeLease(now *coordinationv1.Lease) {
-	l.last = now
-	l.history.Observe(now)
+func (l *leaseLock) observeLease(current *coordinationv1.Lease) {
+	l.last = current
+	l.history.Observe(current)
 }
 
 // RecordEvent does nothing, because each election is logged already.

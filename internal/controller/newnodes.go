@@ -17,7 +17,7 @@ import (
 
 const (
 	// StartupTaint is a taint that an autoscaler may put on new nodes. It keeps pods away until Holdfast and
-	// Multus are ready there: before that, a pod would start in a different network than it asks for.
+	// Multus are ready on the node. A pod that started earlier would be attached to the wrong network.
 	StartupTaint = "holdfast.dev/agent-not-ready"
 	// minReadyTime is how long the Holdfast and Multus pods must have been ready before the taint is removed.
 	// Multus writes its configuration only after it has started.
@@ -62,8 +62,8 @@ func (c *Controller) untaintReadyNodes(ctx context.Context, caches *reconcile.Ca
 
 func isStartupTaint(t corev1.Taint) bool { return t.Key == StartupTaint }
 
-// daemonPodsReady reports whether a node's pods include the agent, and all DaemonSet pods among them have
-// been ready for minReadyTime.
+// daemonPodsReady reports whether a node is ready for workloads. That requires two things: the agent is among
+// the given pods of the node, and every DaemonSet pod among them has been ready for minReadyTime.
 func daemonPodsReady(pods []corev1.Pod, now time.Time) bool {
 	agent := false
 	for i := range pods {

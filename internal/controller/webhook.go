@@ -21,13 +21,14 @@ const (
 	// webhookRetryDelay is the delay before the webhook server is restarted after a failure, for example when
 	// another process uses the port.
 	webhookRetryDelay = 30 * time.Second
-	// webhookTimeout limits the time to read a request and to write its response. The API server's own
-	// timeout, set in the chart's webhook configurations, is shorter.
+	// webhookTimeout limits the time to read a request and to write its response. It exceeds the time that
+	// the API server waits for the response, which the chart's webhook configurations set.
 	webhookTimeout = 30 * time.Second
-	// firstCertificateCheck is the delay before the first check of the certificate. By then the certificate
-	// should exist.
+	// firstCertificateCheck is the delay between the webhook's start and the first check of its certificate's
+	// expiry. By then the certificate should exist.
 	firstCertificateCheck = 10 * time.Minute
-	// certificateCheckInterval is the interval between later checks.
+	// certificateCheckInterval is how often the expiry of the webhook's certificate is checked after the
+	// first check.
 	certificateCheckInterval = 24 * time.Hour
 	// expiryWarningPeriod is how long before the certificate expires the controller begins to log warnings.
 	expiryWarningPeriod = 90 * 24 * time.Hour
@@ -68,14 +69,14 @@ func (c *Controller) watchCertificate(ctx context.Context, keeper *admission.Kee
 	}
 }
 
-// checkCertificateExpiry returns an error if the certificate is missing or has to be replaced soon. end is
-// its expiry time, or zero if there is no certificate.
-func checkCertificateExpiry(end, now time.Time) error {
+// checkCertificateExpiry returns an error if the webhook's certificate is missing or has to be replaced soon.
+// notAfter is the certificate's expiry time, or zero if there is no certificate.
+func checkCertificateExpiry(notAfter, now time.Time) error {
 	switch {
-	case end.IsZero():
+	case notAfter.IsZero():
 		return errors.New("there is none, so API servers accept every pool: helm upgrade makes one")
-	case now.After(end.Add(-expiryWarningPeriod)):
-		return fmt.Errorf("it ends at %s: helm upgrade renews it", end.UTC().Format(time.RFC3339))
+	case now.After(notAfter.Add(-expiryWarningPeriod)):
+		return fmt.Errorf("it ends at %s: helm upgrade renews it", notAfter.UTC().Format(time.RFC3339))
 	}
 	return nil
 }

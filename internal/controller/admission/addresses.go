@@ -23,8 +23,8 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// isWorkload reports whether a request is about a pod or a StatefulSet. The API server sends only workloads
-// that ask for static addresses, and StatefulSets that set a retention policy for addresses.
+// isWorkload reports whether an admission request is about a pod or a StatefulSet. The API server sends the
+// webhook only those that ask for static addresses, and StatefulSets with a retention policy for addresses.
 func isWorkload(q *admissionv1.AdmissionRequest) bool {
 	statefulSet := q.Resource.Group == "apps" && q.Resource.Resource == "statefulsets"
 	pod := q.Resource.Group == "" && q.Resource.Resource == "pods"
@@ -62,7 +62,7 @@ func (h *Handler) validateWorkload(ctx context.Context, q *admissionv1.Admission
 			return rejectAnnotation(at, template.Annotations, err)
 		}
 		if was != nil {
-			before, _ := requestedByStatefulSet(was) // An invalid annotation requested no address.
+			before, _ := requestedByStatefulSet(was) // If the old annotation is invalid, it requested no address.
 			for addr := range before {
 				delete(asked, addr)
 			}
@@ -84,8 +84,8 @@ func rejectAnnotation(at *field.Path, annotations map[string]string, err error) 
 type staticAddresses map[netip.Addr]string
 
 // requestedByPod returns the static addresses that a pod requests, by the same rules as
-// [selection.Input.Choices]. A pod of a StatefulSet or of an operator may carry the list for all ordinals,
-// and then requests only its own entry.
+// [selection.Input.Choices]. If a StatefulSet or an operator has created the pod, the annotation may list one
+// address per replica. The pod then requests only the address at its own ordinal.
 func requestedByPod(pod *corev1.Pod) (staticAddresses, error) {
 	ordinal, ordered := identity.Ordinal(pod)
 	return selectStaticAddresses(pod.Annotations, &pod.Spec, func(i, length int) bool {
@@ -99,14 +99,16 @@ func requestedByPod(pod *corev1.Pod) (staticAddresses, error) {
 	})
 }
 
-// requestedByStatefulSet returns the static addresses for the ordinals that a StatefulSet currently wants.
+// requestedByStatefulSet returns the static addresses that the pod template requests for a StatefulSet's
+// replicas at the current scale.
 func requestedByStatefulSet(set *appsv1.StatefulSet) (staticAddresses, error) {
 	window := identity.WindowOf(set)
 	return selectStaticAddresses(set.Spec.Template.Annotations, &set.Spec.Template.Spec, func(i, _ int) bool { return window.Wants(int32(i)) })
 }
 
-// selectStaticAddresses returns the addresses in the annotation whose list index wants accepts. Each
-// interface has one list per IP version. A pod with hostNetwork requests no address.
+// selectStaticAddresses returns a selection of the addresses in the static-address annotation. The annotation
+// has one list per interface and IP version. An address is selected if wants returns true for its index and
+// the length of its list. A pod with hostNetwork requests no address.
 func selectStaticAddresses(annotations map[string]string, spec *corev1.PodSpec, wants func(i, length int) bool) (staticAddresses, error) {
 	byInterface, err := selection.ListedAddresses(annotations)
 	if err != nil || spec.HostNetwork {
@@ -126,8 +128,9 @@ func selectStaticAddresses(annotations map[string]string, spec *corev1.PodSpec, 
 	return asked, nil
 }
 
-// validateStaticAddresses rejects addresses that another pod uses or keeps, and warns about addresses that
-// another pod is about to release. pod is the pod in the request, or the pod template of a StatefulSet.
+// validateStaticAddresses rejects the requested addresses that another pod uses or that are pinned to it. It
+// only warns about addresses that another pod is about to release. The argument pod is the pod in the
+// request, or the pod template of a StatefulSet.
 func (h *Handler) validateStaticAddresses(ctx context.Context, q *admissionv1.AdmissionRequest, pod *corev1.Pod, asked staticAddresses, at *field.Path) (verdict, error) {
 	if len(asked) == 0 {
 		return verdict{}, nil
@@ -153,9 +156,9 @@ func (h *Handler) validateStaticAddresses(ctx context.Context, q *admissionv1.Ad
 	return v, nil
 }
 
-// dropOverriddenByIPAMClaims removes the addresses from asked that an IPAMClaim overrides. On its interface,
-// an IPAMClaim takes precedence over the annotation for each IP version in which it has an address. An
-// IPAMClaim that cannot be read is ignored.
+// dropOverriddenByIPAMClaims removes from asked the static addresses that the pod will not get because it
+// refers to an IPAMClaim. An address in the IPAMClaim replaces the static address with the same interface and
+// IP version. An IPAMClaim that cannot be read is ignored.
 func (r apiReader) dropOverriddenByIPAMClaims(ctx context.Context, namespace string, pod *corev1.Pod, asked staticAddresses) {
 	for ifname, name := range selection.IPAMClaims(pod) {
 		if name == "" {
@@ -176,8 +179,9 @@ func (r apiReader) dropOverriddenByIPAMClaims(ctx context.Context, namespace str
 	}
 }
 
-// isSameWorkload reports whether an address holder belongs to the object in the request: it is the same pod,
-// that pod's virtual machine, or a pod of the same StatefulSet.
+// isSameWorkload reports whether the holder of an address, named in e, belongs to the object in the admission
+// request. That is the case for the same pod, for that pod's virtual machine, and for a pod of the same
+// StatefulSet.
 func isSameWorkload(e *holder.Evidence, q *admissionv1.AdmissionRequest, pod *corev1.Pod) bool {
 	if e.Holder.Namespace != q.Namespace {
 		return false

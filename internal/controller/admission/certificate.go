@@ -33,9 +33,9 @@ const (
 )
 
 const (
-	// certificateLifetime is how long a certificate is valid, and renewBeforeExpiry is how early it becomes
-	// due for renewal. Both are long because a chart upgrade renews the certificate, and years may pass
-	// without an upgrade.
+	// certificateLifetime is how long a certificate is valid. renewBeforeExpiry is how long before its expiry
+	// a certificate becomes due for renewal. Both are long because renewal happens at a chart upgrade, and
+	// years may pass without an upgrade.
 	certificateLifetime = 10 * 365 * 24 * time.Hour
 	renewBeforeExpiry   = certificateLifetime / 3
 	// maxClockSkew is how far a new certificate is backdated, in case clocks differ.
@@ -47,8 +47,8 @@ const (
 type Certificate struct {
 	// Certificate and Key are the server's certificate and private key, PEM-encoded.
 	Certificate, Key []byte
-	// Authorities is the PEM-encoded CA bundle for API servers. It holds the CA that signed Certificate,
-	// followed by the CA of the previous certificate, which some webhook servers still use for a moment.
+	// Authorities is the PEM-encoded CA bundle for API servers. The first CA signed Certificate. The second
+	// CA signed the previous certificate, which some webhook servers still use for a moment after a renewal.
 	Authorities []byte
 }
 
@@ -112,8 +112,8 @@ func newAuthority(now time.Time) (*x509.Certificate, *ecdsa.PrivateKey, error) {
 	return authority, key, err
 }
 
-func encodePEM(kind string, der []byte) []byte {
-	return pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: der})
+func encodePEM(blockType string, der []byte) []byte {
+	return pem.EncodeToMemory(&pem.Block{Type: blockType, Bytes: der})
 }
 
 // validAuthority returns the PEM-encoded CA that signed the certificate, or nil if that CA is damaged or has

@@ -30,10 +30,10 @@ func MarkRouted(p *v2beta1.SpiderIPPool) Operation {
 	return addOperation("/metadata/annotations", annotations)
 }
 
-// DefaultPool returns the defaults that a pool lacks: the IP version of its subnet, and the label by which
-// pools are found by subnet. It also removes owner references to Spiderpool's SpiderSubnets, or Kubernetes
-// would delete the pool together with the SpiderSubnet. Values from the user's manifest are never rewritten,
-// or GitOps tools would reapply the manifest endlessly.
+// DefaultPool returns the JSON Patch that adds a pool's missing defaults: spec.ipVersion, and the label that
+// names its subnet. The patch also removes owner references to Spiderpool's SpiderSubnets. Otherwise
+// Kubernetes would delete the pool together with the SpiderSubnet. Values from the user's manifest are never
+// rewritten, because GitOps tools would then reapply the manifest endlessly.
 func DefaultPool(p *v2beta1.SpiderIPPool) []Operation {
 	if p.DeletionTimestamp != nil {
 		return nil
@@ -62,8 +62,8 @@ func OtherOwners(p *v2beta1.SpiderIPPool) []metav1.OwnerReference {
 	return others
 }
 
-// DefaultReservedIP returns the default that a SpiderReservedIP may lack: the IP version of its
-// addresses.
+// DefaultReservedIP returns the JSON Patch that sets a SpiderReservedIP's missing spec.ipVersion to the IP
+// version of its addresses.
 func DefaultReservedIP(r *v2beta1.SpiderReservedIP) []Operation {
 	family := r.Spec.Family()
 	if r.DeletionTimestamp != nil || family == 0 || r.Spec.IPVersion != nil {

@@ -20,15 +20,16 @@ const (
 	AnnotationKeepPool = "holdfast.dev/keep-pool"
 )
 
-// isPoolDeletion reports whether a request deletes a single pool. A request that deletes a collection carries
-// no object, and is followed by one request per pool.
+// isPoolDeletion reports whether an admission request deletes a single pool. It ignores a request that
+// deletes a collection of pools. Such a request carries no object, and is followed by one request per pool.
 func isPoolDeletion(q *admissionv1.AdmissionRequest) bool {
 	return q.Operation == admissionv1.Delete && len(q.OldObject.Raw) > 0 &&
 		q.Resource.Group == v2beta1.GroupVersion().Group && q.Resource.Resource == "spiderippools" && q.SubResource == ""
 }
 
-// validateDeletion always allows the deletion of a pool. If pods use or keep its addresses, it warns the user
-// that the finalizer keeps the pool until these pods are gone.
+// validateDeletion answers a request to delete a pool, and always allows it. If addresses of the pool are
+// used by pods or pinned to them, the response warns that the finalizer keeps the pool until these pods are
+// gone.
 func (h *Handler) validateDeletion(ctx context.Context, q *admissionv1.AdmissionRequest) (*admissionv1.AdmissionResponse, error) {
 	p, err := decode[v2beta1.SpiderIPPool](q.OldObject.Raw)
 	if err != nil {

@@ -14,34 +14,37 @@ import (
 type Rules struct {
 	// NoIPv4 and NoIPv6 are set if that IP family is disabled.
 	NoIPv4, NoIPv6 bool
-	// Inject is set if the webhook adds the networks of a network group to pods (see group.go).
+	// Inject is set if the webhook attaches pods to the Multus networks that share a group annotation with
+	// the pod or its namespace (see group.go).
 	Inject bool
 }
 
 // fault is a violation of one validation rule by an object.
 type fault struct {
-	// rule identifies the rule and the offending value. The old and the new version of an object have the
-	// same fault if this text is equal.
+	// rule is a key that identifies the violated rule and the offending value. If the same key occurs before
+	// and after an update, the update did not introduce the fault.
 	rule string
 	// addrs holds the addresses that violate the rule. It is nil if the rule is not about addresses.
 	addrs *netipx.IPSet
-	// toError returns the error to report for a subset of addrs.
+	// toError builds the error that the user sees. Its argument holds the violating addresses to mention.
 	toError func(addrs *netipx.IPSet) *field.Error
 }
 
-// newFault returns a fault that is not about addresses.
+// newFault returns a violation of a rule that does not depend on a set of addresses. err is the error that
+// the user sees.
 func newFault(rule string, err *field.Error) fault {
 	return fault{rule: rule, toError: func(*netipx.IPSet) *field.Error { return err }}
 }
 
-// addedFaults returns an error for each fault that an update introduces, or extends to more addresses.
-func addedFaults(now, before []fault) field.ErrorList {
+// addedFaults compares an object's rule violations before and after an update. It returns an error for each
+// violation that is new, or that affects more addresses than before.
+func addedFaults(after, before []fault) field.ErrorList {
 	had := map[string]fault{}
 	for _, f := range before {
 		had[f.rule] = f
 	}
 	var errs field.ErrorList
-	for _, f := range now {
+	for _, f := range after {
 		addrs := f.addrs
 		if old, ok := had[f.rule]; ok {
 			if addrs == nil {
@@ -56,8 +59,8 @@ func addedFaults(now, before []fault) field.ErrorList {
 	return errs
 }
 
-// maxFaults is how many faults a rejection lists. A pool with a large subnet may overlap a thousand other
-// pools.
+// maxFaults limits how many errors the rejection of an object lists. There can be many: a pool with a large
+// subnet may overlap a thousand other pools.
 const maxFaults = 10
 
 // truncateErrors returns the first maxFaults errors, followed by one error that says how many were omitted.
@@ -99,16 +102,16 @@ func intersectSets(a, b *netipx.IPSet) *netipx.IPSet {
 	return buildSet(a, func(s *netipx.IPSetBuilder) { s.Intersect(b) })
 }
 
-// buildSet returns a copy of a, modified by the function. A nil set is empty.
-func buildSet(a *netipx.IPSet, with func(*netipx.IPSetBuilder)) *netipx.IPSet {
+// buildSet returns a copy of the set base with the changes that modify makes. A nil base counts as empty.
+func buildSet(base *netipx.IPSet, modify func(*netipx.IPSetBuilder)) *netipx.IPSet {
 	var s netipx.IPSetBuilder
-	if a != nil {
-		s.AddSet(a)
+	if base != nil {
+		s.AddSet(base)
 	}
-	with(&s)
+	modify(&s)
 	set, err := s.IPSet()
 	if err != nil { // Only invalid ranges cause an error, and a set contains none.
-		return a
+		return base
 	}
 	return set
 }

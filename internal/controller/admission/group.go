@@ -12,13 +12,15 @@ import (
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 )
 
-// These annotations name a network group. annotationRDMAGroup is for networks that provide RDMA devices.
+// These annotations name a network group: a set of Multus networks that the webhook adds to a pod together.
+// annotationRDMAGroup is for networks that provide RDMA devices.
 const (
 	annotationRDMAGroup    = v2beta1.AnnotationRDMAGroup
 	annotationNetworkGroup = v2beta1.AnnotationNetworkGroup
 )
 
-// GroupAnnotations returns the annotations that name a network group, in order of precedence.
+// GroupAnnotations returns the keys of the annotations that name a network group, a set of Multus networks
+// that the webhook adds to a pod together. An earlier key takes precedence over a later key.
 func GroupAnnotations() []string { return []string{annotationRDMAGroup, annotationNetworkGroup} }
 
 // networkGroup is the set of SpiderMultusConfigs that share one value of a group annotation. If a pod or its
@@ -29,8 +31,8 @@ type networkGroup struct {
 	Key, Value string
 }
 
-// groupNamedBy returns the group that the annotations of a pod or a namespace name. ok is false if they name
-// no group.
+// groupNamedBy returns the group of Multus networks that a pod or a namespace requests in its annotations. ok
+// is false if the annotations name no group.
 func groupNamedBy(annotations map[string]string) (g networkGroup, ok bool) {
 	for _, key := range GroupAnnotations() {
 		if value, ok := annotations[key]; ok {
@@ -40,8 +42,9 @@ func groupNamedBy(annotations map[string]string) (g networkGroup, ok bool) {
 	return networkGroup{}, false
 }
 
-// contains reports whether a SpiderMultusConfig belongs to the group. A label counts too, because Spiderpool
-// copies the annotation to a label and selects by that label.
+// contains reports whether a SpiderMultusConfig has the group's annotation. Without that annotation, a label
+// with the same key and value is enough, because Spiderpool copies the annotation to a label and selects by
+// the label.
 func (g networkGroup) contains(smc *v2beta1.SpiderMultusConfig) bool {
 	value, ok := smc.Annotations[g.Key]
 	if !ok {
@@ -52,9 +55,9 @@ func (g networkGroup) contains(smc *v2beta1.SpiderMultusConfig) bool {
 
 // members returns the group's SpiderMultusConfigs, ordered by host interface and then by name, so that a
 // recreated pod gets the same networks on the same interfaces.
-func (g networkGroup) members(all []v2beta1.SpiderMultusConfig) (networks []v2beta1.SpiderMultusConfig) {
-	for i := range all {
-		if smc := &all[i]; g.contains(smc) && smc.DeletionTimestamp == nil {
+func (g networkGroup) members(candidates []v2beta1.SpiderMultusConfig) (networks []v2beta1.SpiderMultusConfig) {
+	for i := range candidates {
+		if smc := &candidates[i]; g.contains(smc) && smc.DeletionTimestamp == nil {
 			networks = append(networks, *smc)
 		}
 	}
@@ -65,8 +68,8 @@ func (g networkGroup) members(all []v2beta1.SpiderMultusConfig) (networks []v2be
 	return networks
 }
 
-// checkGroupMember returns why a SpiderMultusConfig cannot be in the groups that its annotations name. The
-// error begins with the field, "spec.macvlan...", or with "annotation KEY: ".
+// checkGroupMember returns an error if a SpiderMultusConfig has a group annotation but cannot be injected
+// into pods. The message begins with the offending field, "spec.macvlan...", or with "annotation KEY: ".
 func checkGroupMember(smc *v2beta1.SpiderMultusConfig) error {
 	for _, key := range GroupAnnotations() {
 		if _, ok := smc.Annotations[key]; ok {
@@ -78,14 +81,14 @@ func checkGroupMember(smc *v2beta1.SpiderMultusConfig) error {
 	return nil
 }
 
-func checkDevice(spec *v2beta1.MultusConfigSpec, key string) error {
+func checkDevice(spec *v2beta1.MultusConfigSpec, groupAnnotation string) error {
 	d := deviceOf(spec)
-	needsPool := key == annotationRDMAGroup || d.resource != ""
+	needsPool := groupAnnotation == annotationRDMAGroup || d.resource != ""
 	lacksPool := d.pools == nil || len(d.pools.IPv4)+len(d.pools.IPv6) == 0
 	switch {
 	case d.specField == "":
-		return fmt.Errorf("annotation %s: a network of type %s is not added to pods: use macvlan, ipvlan, vlan, sriov, ib-sriov or ipoib, or name this one in the pods", key, cmp.Or(spec.CNIType, v2beta1.CNITypeCustom))
-	case key == annotationRDMAGroup && d.resource == "" && d.specField != specFieldIPoIB:
+		return fmt.Errorf("annotation %s: a network of type %s is not added to pods: use macvlan, ipvlan, vlan, sriov, ib-sriov or ipoib, or name this one in the pods", groupAnnotation, cmp.Or(spec.CNIType, v2beta1.CNITypeCustom))
+	case groupAnnotation == annotationRDMAGroup && d.resource == "" && d.specField != specFieldIPoIB:
 		return fmt.Errorf("spec.%s.rdmaResourceName is empty: name the resource of the RDMA device plugin, or use the annotation %s", d.specField, annotationNetworkGroup)
 	case needsPool && lacksPool:
 		return fmt.Errorf("spec.%s.ippools names no pool: name one, because the pods that get this network name none", d.specField)
@@ -101,11 +104,13 @@ const specFieldIPoIB = "ipoib"
 type device struct {
 	// specField names the field of the spec that holds the network's settings.
 	specField string
-	// nic identifies the interface of the node.
+	// nic identifies the node's interface that the network uses: a master or a bond by its name, or an SR-IOV
+	// NIC by its resource name.
 	nic string
 	// resource is the name of the device plugin resource, or empty if the network needs none.
 	resource string
-	// exclusive is set if each network needs its own unit of the resource, an SR-IOV virtual function.
+	// exclusive is set if a pod needs a separate unit of the device plugin resource for each network, as with
+	// SR-IOV virtual functions.
 	exclusive bool
 	pools     *v2beta1.NetworkPools
 }
@@ -139,8 +144,8 @@ func subInterfaceDevice(specField string, s *v2beta1.SubInterface) device {
 	return d
 }
 
-// limitsWithDevices returns the limits of a pod's first container, extended by the devices that the networks
-// need. A resource that any container already limits is left unchanged.
+// limitsWithDevices returns the resource limits of a pod's first container, plus the device plugin resources
+// that the networks need. A resource is not added if any container already has a limit for it.
 func limitsWithDevices(pod *corev1.PodSpec, networks []v2beta1.SpiderMultusConfig) corev1.ResourceList {
 	needed := map[string]int64{}
 	for i := range networks {

@@ -43,17 +43,17 @@ type Config struct {
 	CRDs *crds.Clients
 	// Metadata reads the owners of NetworkAttachmentDefinitions.
 	Metadata metadata.Interface
-	// Rules are the cluster's settings.
+	// Rules holds the cluster settings that validation depends on, such as the enabled IP families.
 	Rules Rules
 	// Render checks whether a SpiderMultusConfig can be rendered into a NetworkAttachmentDefinition.
 	Render Render
-	// Allow returns an error if a SpiderMultusConfig is not permitted in its namespace, even if its previous
-	// version had the same fault. A nil Allow permits everything.
+	// Allow returns an error if a SpiderMultusConfig is not permitted in its namespace. Such an error rejects
+	// any change of the spec, even if the stored version has the same error. A nil Allow permits everything.
 	Allow Render
 	// SharedNamespaces is a comma-separated list of the namespaces whose networks all pods may use. Empty
 	// means all namespaces.
 	SharedNamespaces string
-	// Log receives the requests that could not be answered, with the keys kind, name and err.
+	// Log records the admission requests that could not be answered. The log keys are kind, name and err.
 	Log *slog.Logger
 }
 
@@ -131,8 +131,9 @@ func isSpecWrite(q *admissionv1.AdmissionRequest) bool {
 	return isWrite && q.Resource.Group == v2beta1.GroupVersion().Group && q.SubResource == ""
 }
 
-// mutate adds the missing defaults. It rejects an object that cannot be decoded, ahead of schema validation,
-// unless the stored object has the same fault.
+// mutate answers a request to the mutating webhook: it adds an object's missing defaults. It rejects an
+// object that cannot be decoded, before the API server validates the schema. An update passes if the stored
+// object already has the same error.
 func (h *Handler) mutate(ctx context.Context, q *admissionv1.AdmissionRequest) (*admissionv1.AdmissionResponse, error) {
 	if isPodCreation(q) {
 		return h.injectNetworks(ctx, q)
@@ -179,7 +180,7 @@ func (h *Handler) computeDefaults(resource string, raw []byte) (operations []Ope
 	return operations, errs
 }
 
-// validate checks an object that has passed schema validation.
+// validate answers a request to the validating webhook. The object has already passed schema validation.
 func (h *Handler) validate(ctx context.Context, q *admissionv1.AdmissionRequest) (*admissionv1.AdmissionResponse, error) {
 	if isPoolDeletion(q) {
 		return h.validateDeletion(ctx, q)
@@ -220,9 +221,9 @@ type verdict struct {
 	warnings []string
 }
 
-// decodeAndValidate decodes the new and the old version of an object, and passes them to rules. The old
-// version is nil for a new object.
-func decodeAndValidate[T any](ctx context.Context, q *admissionv1.AdmissionRequest, rules func(ctx context.Context, is, was *T) (verdict, error)) (verdict, error) {
+// decodeAndValidate decodes the new and the old version of the object in an admission request, and returns
+// what validate says about them. The old version is nil for a new object.
+func decodeAndValidate[T any](ctx context.Context, q *admissionv1.AdmissionRequest, validate func(ctx context.Context, is, was *T) (verdict, error)) (verdict, error) {
 	is, err := decode[T](q.Object.Raw)
 	if err != nil {
 		return verdict{}, err
@@ -233,7 +234,7 @@ func decodeAndValidate[T any](ctx context.Context, q *admissionv1.AdmissionReque
 			return verdict{}, err
 		}
 	}
-	return rules(ctx, is, was)
+	return validate(ctx, is, was)
 }
 
 func decode[T any](raw []byte) (*T, error) {
@@ -293,7 +294,9 @@ func (h *Handler) validateNetwork(ctx context.Context, is, was *v2beta1.SpiderMu
 		if err != nil {
 			return verdict{}, err
 		}
-		// A missing definition counts as rendered if the controller is able to render it.
+		// The name may change only if no NetworkAttachmentDefinition was rendered under the old name. If none
+		// exists yet but the old spec is valid, the controller is about to render it, so it counts as
+		// rendered.
 		if !ownsDefinition(was, former) {
 			unrendered = former != nil || h.config.Render(was) != nil
 		}
@@ -320,7 +323,7 @@ func (h *Handler) fetchDefinition(ctx context.Context, smc *v2beta1.SpiderMultus
 	definition, err := h.config.Metadata.Resource(definitions).Namespace(smc.Namespace).Get(ctx, smc.DefinitionName(), metav1.GetOptions{})
 	switch {
 	case apierrors.IsNotFound(err), // The object or its kind does not exist.
-		apierrors.IsForbidden(err): // An agent that renders no definitions may not read them.
+		apierrors.IsForbidden(err): // An agent that does not render this kind lacks permission to read it.
 		return nil, nil
 	case err != nil:
 		return nil, fmt.Errorf("read NetworkAttachmentDefinition %s/%s: %w", smc.Namespace, smc.DefinitionName(), err)

@@ -25,8 +25,9 @@ func isPodCreation(q *admissionv1.AdmissionRequest) bool {
 	return q.Resource.Group == "" && q.Resource.Resource == "pods" && q.SubResource == "" && q.Operation == admissionv1.Create
 }
 
-// injectNetworks adds the networks and devices of a network group to a pod, if the pod or its namespace names
-// the group. The API server sends pods here only if the chart value podResourceInject is on.
+// injectNetworks patches a new pod if the pod or its namespace has an annotation that names a group of Multus
+// networks. The pod gets these networks and the devices that they need. The API server sends pods here only
+// if the chart value podResourceInject is on.
 func (h *Handler) injectNetworks(ctx context.Context, q *admissionv1.AdmissionRequest) (*admissionv1.AdmissionResponse, error) {
 	response := &admissionv1.AdmissionResponse{Allowed: true}
 	pod, err := decode[corev1.Pod](q.Object.Raw)
@@ -83,9 +84,10 @@ func networkSelectionJSON(namespace, name string) string {
 	return fmt.Sprintf(`{"name":%q,"namespace":%q}`, name, namespace)
 }
 
-// findGroup returns the network group that a pod or its namespace names. from says which of the two names it,
-// and is empty if there is no group.
-func (h *Handler) findGroup(ctx context.Context, pod *corev1.Pod, namespace string) (g networkGroup, from string, err error) {
+// findGroup returns the group of Multus networks that a pod's annotations request, or else its namespace's
+// annotations. namedBy describes the annotated object for messages. It is empty if neither object names a
+// group.
+func (h *Handler) findGroup(ctx context.Context, pod *corev1.Pod, namespace string) (g networkGroup, namedBy string, err error) {
 	if g, ok := groupNamedBy(pod.Annotations); ok {
 		return g, "the pod", nil
 	}
@@ -99,7 +101,8 @@ func (h *Handler) findGroup(ctx context.Context, pod *corev1.Pod, namespace stri
 	return g, "", nil
 }
 
-// listGroupNetworks returns the networks of a group that the pods of a namespace may use.
+// listGroupNetworks returns the SpiderMultusConfigs in the network group g, except those that pods in the
+// namespace may not use.
 func (h *Handler) listGroupNetworks(ctx context.Context, g networkGroup, namespace string) ([]v2beta1.SpiderMultusConfig, error) {
 	list, err := h.config.CRDs.MultusConfigs(metav1.NamespaceAll).List(ctx, metav1.ListOptions{})
 	if err != nil {
@@ -111,13 +114,13 @@ func (h *Handler) listGroupNetworks(ctx context.Context, g networkGroup, namespa
 	})), nil
 }
 
-// groupFaults returns the reasons why a pod cannot get the networks of a group. from describes the object
-// that names the group.
-func groupFaults(g networkGroup, from string, networks []v2beta1.SpiderMultusConfig) field.ErrorList {
+// groupFaults returns the reasons why the networks in the group g cannot be added to a pod. namedBy describes
+// the object that requests the group: the pod or its namespace.
+func groupFaults(g networkGroup, namedBy string, networks []v2beta1.SpiderMultusConfig) field.ErrorList {
 	at := annotationPath(g.Key)
 	if len(networks) == 0 {
 		return field.ErrorList{field.Invalid(at, g.Value, fmt.Sprintf(
-			"%s asks for the networks of this group, and no SpiderMultusConfig that its pods may use has the annotation with this value: correct the value, or annotate the networks", from))}
+			"%s asks for the networks of this group, and no SpiderMultusConfig that its pods may use has the annotation with this value: correct the value, or annotate the networks", namedBy))}
 	}
 	var errs field.ErrorList
 	for i := range networks {

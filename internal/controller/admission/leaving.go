@@ -20,25 +20,26 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// Pins and endpoints outlive their pods by a few seconds. This file distinguishes a holder that is about to
-// release its address from a holder that stays. The result only decides between a rejection and a warning:
-// the controller and the agents make their own checks before they release an address.
+// The records of a pod's address, its pin and its SpiderEndpoint, outlive the pod by a few seconds. This file
+// finds out whether the holder of an address is about to release it. The answer only decides whether the
+// webhook rejects a request or warns. The controller and the agents make their own checks before they release
+// an address.
 
-// maxChecksAfterRejection is how many more addresses are checked once a request is sure to be rejected. The
-// holders of the remaining addresses are assumed to stay, so that the rejection arrives before the API server
-// times out.
+// maxChecksAfterRejection limits the work on a request that is already sure to be rejected. Only this many
+// further addresses are checked for an imminent release, and all others count as in use. So the rejection
+// arrives before the API server times out.
 const maxChecksAfterRejection = 16
 
-// addressHolder wraps the evidence for one holder of an address. releasing is set if the controller has
-// marked the address's pin for removal.
+// addressHolder is a record that says who has an address, such as a pod or a virtual machine. releasing is
+// set if the record is a pin that the controller has marked for removal.
 type addressHolder struct {
 	holder.Evidence
 	releasing bool
 }
 
-// partitionHolders divides addresses into those that a holder keeps and those that are about to be released.
-// The holders of each address are ordered by rank, and are examined up to the first holder for which relevant
-// returns false.
+// partitionHolders divides addresses into those that stay in use and those that are about to be released. An
+// address may have several holders, listed with the most credible first. If relevant returns false for a
+// holder, that holder and the later holders of the address are ignored.
 func (r apiReader) partitionHolders(ctx context.Context, holders map[netip.Addr][]addressHolder, relevant func(*holder.Evidence) bool) (staying, leaving evidenceByAddr) {
 	staying, leaving = evidenceByAddr{}, evidenceByAddr{}
 	checker := holderChecker{apiReader: r, objects: map[string]fetchResult{}}
@@ -65,12 +66,13 @@ func (r apiReader) partitionHolders(ctx context.Context, holders map[netip.Addr]
 	return staying, leaving
 }
 
-// holderChecker checks whether the holders of addresses are leaving. It serves one admission request, and
-// fetches each object only once.
+// holderChecker checks whether pods and virtual machines are about to release their addresses. It serves one
+// admission request, and fetches each object only once.
 type holderChecker struct {
 	apiReader
 	objects map[string]fetchResult
-	// checkedSinceRejection counts the addresses examined after the first address whose holder stays.
+	// checkedSinceRejection counts the addresses examined since the first address that stays in use, which
+	// already causes the request's rejection.
 	checkedSinceRejection int
 }
 
@@ -102,7 +104,8 @@ func fetchOnce[T any](ctx context.Context, checker *holderChecker, group, resour
 	return object, known
 }
 
-// newRequest returns a GET request, a quorum read, for a path in any API group.
+// newRequest returns a GET request for a path in any API group. The request is a quorum read, so its response
+// is never stale.
 func (r apiReader) newRequest(path ...string) *rest.Request {
 	return r.kinds.IPPools().GetClient().Get().AbsPath(path...).SetHeader("Accept", "application/json")
 }
@@ -115,8 +118,8 @@ func (apiReader) fetchInto(ctx context.Context, request *rest.Request, into any)
 	return json.Unmarshal(raw, into)
 }
 
-// isLeaving reports whether a holder will lose its address without further action by a user. It returns false
-// if an object that the answer depends on cannot be read.
+// isLeaving reports whether the holder named in c, such as a pod, will lose its address without further
+// action by a user. It returns false if an object that the answer depends on cannot be read.
 func (checker *holderChecker) isLeaving(ctx context.Context, c *holder.Evidence) bool {
 	var ends bool
 	switch {
@@ -140,7 +143,8 @@ func (checker *holderChecker) isLeaving(ctx context.Context, c *holder.Evidence)
 	return namespace != nil && namespace.DeletionTimestamp != nil
 }
 
-// isMachineDeleted reports whether a virtual machine and its instance are both gone or being deleted.
+// isMachineDeleted reports whether the virtual machine that holds an address is deleted. Its VirtualMachine
+// and its VirtualMachineInstance must each be gone or have a deletion timestamp.
 func (checker *holderChecker) isMachineDeleted(ctx context.Context, c *holder.Evidence) bool {
 	for _, resource := range []string{"virtualmachines", "virtualmachineinstances"} {
 		const api = "/apis/" + identity.KubeVirtGroup + "/v1"
@@ -153,8 +157,9 @@ func (checker *holderChecker) isMachineDeleted(ctx context.Context, c *holder.Ev
 	return true
 }
 
-// isPodNameLeaving reports whether an address that is pinned to a pod name is about to be released, because
-// it is neither wanted nor retained any more.
+// isPodNameLeaving reports whether an address that is pinned to a pod name is about to be released. That
+// happens when no current or future pod of that name needs the address, and no retention policy or owner
+// keeps it.
 func (checker *holderChecker) isPodNameLeaving(ctx context.Context, c *holder.Evidence) bool {
 	var set *appsv1.StatefulSet
 	name, ordinal, ordered := identity.SplitPodName(c.Holder.Name)
@@ -182,8 +187,8 @@ func (checker *holderChecker) isPodNameLeaving(ctx context.Context, c *holder.Ev
 	return !checker.isRetained(ctx, c, set)
 }
 
-// changesStaticAddress reports whether the next pod with this ordinal will request a different static address
-// than the address in the evidence.
+// changesStaticAddress reports whether the StatefulSet's template now requests another static address than
+// c.Addr for the pod with this ordinal. Only the same interface and IP version are compared.
 func changesStaticAddress(set *appsv1.StatefulSet, ordinal int32, c *holder.Evidence) bool {
 	asked, _ := selectStaticAddresses(set.Spec.Template.Annotations, &set.Spec.Template.Spec, func(i, _ int) bool { return i == int(ordinal) })
 	for addr, ifname := range asked {
@@ -209,8 +214,9 @@ func isDeletedWithSet(pod *corev1.Pod, set *appsv1.StatefulSet) bool {
 	return owner != nil && owner.Kind == "StatefulSet" && owner.APIVersion == appsv1.SchemeGroupVersion.String() && !orphaned
 }
 
-// isRetained reports whether an address outlives its pod, either by the StatefulSet's retention policy or
-// because the endpoint lasts as long as another owner. set is nil if there is no StatefulSet.
+// isRetained reports whether an address stays pinned after its pod is gone. Either the StatefulSet's
+// retention policy keeps the address, or the pod's SpiderEndpoint ties it to the lifetime of another object.
+// An unreadable SpiderEndpoint counts as keeping the address. set is nil if there is no StatefulSet.
 func (checker *holderChecker) isRetained(ctx context.Context, c *holder.Evidence, set *appsv1.StatefulSet) bool {
 	api := "/apis/" + v2beta1.GroupVersion().String()
 	stored, known := fetchOnce[v2beta1.SpiderEndpoint](ctx, checker, api, "spiderendpoints", c.Holder.Namespace, c.Holder.Name)

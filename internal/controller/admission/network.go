@@ -14,8 +14,9 @@ import (
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 )
 
-// Render returns why a SpiderMultusConfig cannot be rendered, or nil. The error begins with
-// the invalid field, "spec.customCNI ...", or with "annotation KEY: ...".
+// Render is a function that returns an error if no NetworkAttachmentDefinition can be generated from a
+// SpiderMultusConfig. The message begins with the invalid field, "spec.customCNI ...", or with "annotation
+// KEY: ...".
 type Render func(*v2beta1.SpiderMultusConfig) error
 
 // Network validates a SpiderMultusConfig. others are the SpiderMultusConfigs in its namespace, and may
@@ -25,11 +26,12 @@ func Network(is, was *v2beta1.SpiderMultusConfig, others []v2beta1.SpiderMultusC
 	return networkFaults(is, was, others, definition, render, false)
 }
 
-// networkFaults implements [Network]. unrendered is set if no definition was rendered from the old version,
-// so that no pod depends on the old name.
+// networkFaults implements [Network], the validation of a SpiderMultusConfig. unrendered is set if no
+// NetworkAttachmentDefinition was generated from the old version. No pod then depends on the old name, so the
+// name may change.
 func networkFaults(is, was *v2beta1.SpiderMultusConfig, others []v2beta1.SpiderMultusConfig, definition *metav1.PartialObjectMetadata, render Render, unrendered bool) field.ErrorList {
-	// Objects that are being deleted do not block a name: the controller renders the new network as soon as
-	// they are gone.
+	// A SpiderMultusConfig that is being deleted does not block its network's name. The controller renders
+	// the new network as soon as that object is gone.
 	staying := slices.DeleteFunc(slices.Clone(others), func(o v2beta1.SpiderMultusConfig) bool { return o.DeletionTimestamp != nil })
 	if was == nil {
 		return firstErrorPerField(addedFaults(slices.Concat(emptyNameFaults(is), nameFaults(is, staying, definition), renderFaults(is, render)), nil))
@@ -65,10 +67,10 @@ func firstErrorPerField(errs field.ErrorList) field.ErrorList {
 
 func annotationPath(key string) *field.Path { return field.NewPath("metadata", "annotations").Key(key) }
 
-// renderFaults calls render, and attributes its error to the field or annotation that the message begins
-// with.
-func renderFaults(smc *v2beta1.SpiderMultusConfig, render Render) []fault {
-	err := render(smc)
+// renderFaults runs a check on a SpiderMultusConfig, and returns the check's error as a fault. The fault
+// refers to the field or annotation that the error message begins with.
+func renderFaults(smc *v2beta1.SpiderMultusConfig, check Render) []fault {
+	err := check(smc)
 	if err == nil {
 		return nil
 	}
@@ -82,8 +84,8 @@ func renderFaults(smc *v2beta1.SpiderMultusConfig, render Render) []fault {
 	return []fault{newFault(err.Error(), fieldErr)}
 }
 
-// emptyNameFaults rejects an empty value in the annotation that names the definition. If such an object is
-// stored anyway, the definition gets the name of the SpiderMultusConfig.
+// emptyNameFaults returns a fault if the annotation that names the NetworkAttachmentDefinition is present but
+// empty. If such a SpiderMultusConfig is stored anyway, its own name is used instead.
 func emptyNameFaults(smc *v2beta1.SpiderMultusConfig) []fault {
 	if name, ok := smc.Annotations[v2beta1.AnnotationDefinitionName]; !ok || name != "" {
 		return nil
@@ -116,7 +118,7 @@ func nameFaults(smc *v2beta1.SpiderMultusConfig, others []v2beta1.SpiderMultusCo
 	return nil
 }
 
-// ownsDefinition reports whether the definition was rendered from the SpiderMultusConfig.
+// ownsDefinition reports whether a NetworkAttachmentDefinition was generated from the SpiderMultusConfig.
 func ownsDefinition(smc *v2beta1.SpiderMultusConfig, definition *metav1.PartialObjectMetadata) bool {
 	if definition == nil {
 		return false

@@ -48,9 +48,10 @@ func Dropped(is, was *v2beta1.SpiderIPPool) *netipx.IPSet {
 	return subtractSet(before, after)
 }
 
-// poolFaults returns the rules that a pool violates. exists is set for a stored pool, whose subnet may differ
-// from the subnets of overlapping pools: when a network grows, its pools are updated one at a time.
-func poolFaults(p *v2beta1.SpiderIPPool, others []v2beta1.SpiderIPPool, r Rules, exists bool) []fault {
+// poolFaults returns the rules that a pool violates. alreadyStored is false for a new pool. Only a stored
+// pool may have a subnet that overlaps another pool's subnet without being equal to it. That exception lets a
+// user enlarge a network by updating its pools one at a time.
+func poolFaults(p *v2beta1.SpiderIPPool, others []v2beta1.SpiderIPPool, r Rules, alreadyStored bool) []fault {
 	spec := field.NewPath("spec")
 	faults := append(selectorFaults(p, spec), routeFaults(p, spec)...)
 	subnet, err := p.Spec.Prefix()
@@ -69,7 +70,7 @@ func poolFaults(p *v2beta1.SpiderIPPool, others []v2beta1.SpiderIPPool, r Rules,
 	}
 	for i := range others {
 		if o := &others[i]; o.Name != p.Name && o.DeletionTimestamp == nil {
-			if f, differ := subnetFault(subnet, o); differ && !exists {
+			if f, differ := subnetFault(subnet, o); differ && !alreadyStored {
 				faults = append(faults, f)
 				continue
 			}
@@ -154,8 +155,9 @@ func routeFaults(p *v2beta1.SpiderIPPool, spec *field.Path) []fault {
 	return faults
 }
 
-// selectorFaults finds invalid label keys and values in the pool's selectors. Faults are keyed by selector
-// and not by message, because the message names an arbitrary one of several invalid labels.
+// selectorFaults finds invalid label keys and values in the pool's selectors. A fault is identified by the
+// selector's name, because its message is not stable: the message names an arbitrary one of several invalid
+// labels.
 func selectorFaults(p *v2beta1.SpiderIPPool, spec *field.Path) []fault {
 	var faults []fault
 	for _, s := range []struct {

@@ -20,9 +20,9 @@ import (
 // configurations.
 const certificateCheckInterval = 10 * time.Second
 
-// KeepCertificate calls [Renew] periodically until ctx ends. It serves the manifests of the first release, in
-// which agents do the controller's work. The current chart instead runs a job that calls Renew at each
-// installation and upgrade.
+// KeepCertificate keeps the webhook's certificate valid by calling [Renew] periodically, until ctx ends. Only
+// installations with the manifests of the first release need it; there the agents do the controller's work.
+// The current chart instead runs a job that calls [Renew] at each installation and upgrade.
 func KeepCertificate(ctx context.Context, clients *kube.Clients, namespace string, log *slog.Logger) {
 	wait.UntilWithContext(ctx, func(ctx context.Context) {
 		reason, err := Renew(ctx, clients, namespace)

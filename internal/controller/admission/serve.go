@@ -30,8 +30,8 @@ func NewKeeper(client *kube.Clients, namespace string) (*Keeper, error) {
 	return k, k.Informer.On(func(_, is *corev1.Secret) { k.loadCertificate(is) }, func(*corev1.Secret) {})
 }
 
-// Named restricts a list or watch to the object with this name, so that an RBAC rule for that one name is
-// enough.
+// Named returns an option that restricts a list or watch to the object with this name. An RBAC rule for that
+// one name is then enough.
 func Named(name string) func(*metav1.ListOptions) {
 	return func(o *metav1.ListOptions) {
 		o.FieldSelector = fields.OneTermEqualSelector(metav1.ObjectNameField, name).String()

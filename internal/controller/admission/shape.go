@@ -13,7 +13,8 @@ import (
 )
 
 // typeFaults returns an error for each value in the spec whose JSON type does not match its field in T. It
-// returns nil if the object can be decoded. Schema validation would report each such value with three lines.
+// returns nil if the object can be decoded. The API server's schema validation would find these mistakes too,
+// but would print three lines for each.
 func typeFaults[T any](raw []byte) field.ErrorList {
 	var object map[string]any
 	if json.Unmarshal(raw, &object) != nil {
@@ -66,8 +67,9 @@ func typeHint(t reflect.Type) string {
 	return "want fields with values"
 }
 
-// basicPoolFaults finds simple mistakes in a pool ahead of schema validation, which would add a second line
-// to each error to say that other rules were not checked.
+// basicPoolFaults finds simple mistakes in a pool, such as a missing subnet. The API server's schema
+// validation would find them later, but would add a line to each error that says that other rules were not
+// checked.
 func basicPoolFaults(p *v2beta1.SpiderIPPool) field.ErrorList {
 	var errs field.ErrorList
 	spec := field.NewPath("spec")

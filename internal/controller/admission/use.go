@@ -25,8 +25,9 @@ import (
 )
 
 const (
-	// maxSingleReads limits how many blocks, and the endpoints of how many nodes, are fetched individually
-	// for one pool. Above the limit, all blocks or all endpoints are listed instead.
+	// maxSingleReads limits the requests for checking one pool. If more IPBlocks than this are needed, all
+	// IPBlocks are listed at once. If the SpiderEndpoints of more nodes than this are needed, all
+	// SpiderEndpoints are listed at once.
 	maxSingleReads = 256
 	// maxConcurrentReads is how many reads of blocks or endpoints run in parallel.
 	maxConcurrentReads = 8
@@ -38,16 +39,17 @@ const (
 // apiReader reads from the API server which pods use which addresses. All its reads are quorum reads.
 type apiReader struct{ kinds *crds.Clients }
 
-// newPoolScope returns the scope of the named pool. all lists the cluster's pools, and may include that pool.
-func newPoolScope(pool string, all []v2beta1.SpiderIPPool) holder.Scope {
+// newPoolScope returns a scope that limits a search for address holders to the named pool. allPools lists the
+// cluster's pools, and may include that pool.
+func newPoolScope(pool string, allPools []v2beta1.SpiderIPPool) holder.Scope {
 	otherPools := map[string]bool{}
 	otherAddrs := buildSet(nil, func(b *netipx.IPSetBuilder) {
-		for i := range all {
-			if all[i].Name == pool {
+		for i := range allPools {
+			if allPools[i].Name == pool {
 				continue
 			}
-			otherPools[all[i].Name] = true
-			if addrs, err := all[i].Spec.Addresses(); err == nil {
+			otherPools[allPools[i].Name] = true
+			if addrs, err := allPools[i].Spec.Addresses(); err == nil {
 				b.AddSet(addrs)
 			}
 		}
@@ -56,21 +58,23 @@ func newPoolScope(pool string, all []v2beta1.SpiderIPPool) holder.Scope {
 }
 
 // prefersFullList reports whether one cluster-wide list should replace n single reads. It is always false for
-// the static addresses of a workload, which are not tied to a pool and are named one by one.
+// a scope without a pool. Such a scope covers only a workload's static addresses, which the user names one by
+// one.
 func prefersFullList(scope holder.Scope, n int) bool { return scope.Pool != "" && n > maxSingleReads }
 
-// findHolders returns, for each address, the pods that use it or for which it is kept, ordered by
-// [holder.Compare]. An address is in use while
+// findHolders returns, for each address, the pods that use it or to which it is pinned. The most credible
+// holder comes first (see [holder.Compare]). An address is in use while
 //
 //   - it is pinned for a StatefulSet's pod or a virtual machine, running or not, or
 //   - it is leased to a node, and the endpoint of a pod on this node has it.
 //
-// Pins and endpoints are written before the pod gets the address, or within a second after. With the chart
-// value ipam.endpoints=statefulset, other pods have no endpoint, and their addresses do not count. The pool's
-// status is not used, because it lags behind. All addresses of an invalid block count as in use.
+// Pins and SpiderEndpoints are written before the pod gets the address, or within a second after. With the
+// chart value ipam.endpoints=statefulset, ordinary pods have no SpiderEndpoint, so their addresses do not
+// count. The pool's status is not used, because it lags behind. All addresses of an invalid IPBlock count as
+// in use.
 //
-// A pin on an address that another pool also contains counts, unless the pod's endpoint names that other
-// pool. So an overlap can be removed while the other pool is in use.
+// A pinned address that is in two pools counts as in use, unless the pod's SpiderEndpoint says that it came
+// from the other pool. So a user can remove an overlap while the other pool is in use.
 //
 // The cost depends on the number of addresses, not on the size of a pool or a namespace. findHolders fetches
 // the blocks of the addresses. Then it lists, by field selector, the endpoints of each node that leases an
@@ -108,8 +112,8 @@ func (r apiReader) findHolders(ctx context.Context, addrs *netipx.IPSet, scope h
 	return all, err
 }
 
-// addIfInScope adds an endpoint to the records, unless it has nothing to do with the scope. A list of all
-// endpoints thus takes little memory.
+// addIfInScope adds a SpiderEndpoint to the records if it has an address from the scope's pool or among the
+// scope's addresses. Dropping all others saves memory when the whole cluster's SpiderEndpoints are listed.
 func addIfInScope(records *holder.Records, endpoint *holder.Endpoint, scope holder.Scope) {
 	inScope := func(e holder.Evidence) bool { return e.Pool == scope.Pool || scope.Addresses.Contains(e.Addr) }
 	if slices.ContainsFunc(endpoint.Evidence, inScope) {
@@ -117,8 +121,9 @@ func addIfInScope(records *holder.Records, endpoint *holder.Endpoint, scope hold
 	}
 }
 
-// fetchPins returns the blocks of the scope's addresses. If another pool also contains an address that is
-// pinned to an identity, it fetches the identity's endpoint too, which says from which pool the address is.
+// fetchPins returns the IPBlocks that contain the scope's addresses, and thus their pins. An address that is
+// pinned beyond its pod's lifetime may be in two pools. In that case the pod's SpiderEndpoint is fetched too,
+// because it says which pool the address came from.
 func (r apiReader) fetchPins(ctx context.Context, scope holder.Scope) (records holder.Records, err error) {
 	if records.Blocks, err = r.fetchBlocks(ctx, scope.Addresses, scope); err != nil || scope.InOtherPool == nil {
 		return records, err
@@ -142,11 +147,12 @@ func (r apiReader) fetchPins(ctx context.Context, scope holder.Scope) (records h
 	return records, nil
 }
 
-// evidenceByAddr maps each address to the evidence that a pod or a virtual machine holds it.
+// evidenceByAddr maps each address to the record that shows which pod or virtual machine has it.
 type evidenceByAddr = map[netip.Addr]holder.Evidence
 
-// usersOfPool returns the pods that use an address of the pool, according to pins and endpoints. others are
-// the other pools of its subnet. It lists all endpoints, so it is used only when a pool is deleted.
+// usersOfPool returns the pods that use an address of the pool, according to pins and SpiderEndpoints. others
+// are the other pools of its subnet. The function lists all SpiderEndpoints of the cluster, so it is called
+// only when a pool is deleted.
 func (r apiReader) usersOfPool(ctx context.Context, pool *v2beta1.SpiderIPPool, others []v2beta1.SpiderIPPool) (evidenceByAddr, error) {
 	scope := newPoolScope(pool.Name, others)
 	addrs, err := pool.Spec.Addresses()
@@ -162,13 +168,15 @@ func (r apiReader) usersOfPool(ctx context.Context, pool *v2beta1.SpiderIPPool, 
 	return onlyWorkloads(maps.Collect(holder.Find(records, holder.ForDeletionWarning(scope)).Holders())), err
 }
 
-// onlyWorkloads removes the addresses of nodes and external hosts from the map, and returns the map.
-func onlyWorkloads(all evidenceByAddr) evidenceByAddr {
-	maps.DeleteFunc(all, func(_ netip.Addr, c holder.Evidence) bool { return !isHeldByWorkload(&c) })
-	return all
+// onlyWorkloads keeps only the addresses of pods and virtual machines in the map, and returns the map. It
+// removes the addresses of nodes and of hosts outside the cluster.
+func onlyWorkloads(holders evidenceByAddr) evidenceByAddr {
+	maps.DeleteFunc(holders, func(_ netip.Addr, c holder.Evidence) bool { return !isHeldByWorkload(&c) })
+	return holders
 }
 
-// isHeldByWorkload reports whether the evidence names a pod or a virtual machine.
+// isHeldByWorkload reports whether the holder of an address is a pod or a virtual machine, rather than a node
+// or a host outside the cluster.
 func isHeldByWorkload(c *holder.Evidence) bool {
 	return !c.Holder.EndsWithLease()
 }
@@ -186,18 +194,18 @@ func Users(ctx context.Context, kinds *crds.Clients, pool *v2beta1.SpiderIPPool,
 }
 
 // inUseErrors returns the error for a pool update that drops addresses in use, or nil if users is empty.
-func inUseErrors(is *v2beta1.SpiderIPPool, users evidenceByAddr) field.ErrorList {
+func inUseErrors(pool *v2beta1.SpiderIPPool, users evidenceByAddr) field.ErrorList {
 	if len(users) == 0 {
 		return nil
 	}
 	lowest := slices.MinFunc(slices.Collect(maps.Keys(users)), netip.Addr.Compare)
 	at := field.NewPath("spec", "ips")
-	if still, err := addressesBeforeExclusion(is); err == nil && still.Contains(lowest) {
+	if still, err := addressesBeforeExclusion(pool); err == nil && still.Contains(lowest) {
 		at = field.NewPath("spec", "excludeIPs")
 	}
 	return field.ErrorList{field.Forbidden(at, fmt.Sprintf(
 		"pool %q would lose addresses in use: %s: keep them, or delete these pods (scale their StatefulSets down) first; spec.disable stops further assignments",
-		is.Name, formatHolders(users)))}
+		pool.Name, formatHolders(users)))}
 }
 
 // formatHolders formats the first few addresses, each with its holder, for a message.
@@ -296,8 +304,9 @@ func lesseeNames(b *lease.Block, set *netipx.IPSet) []string {
 	return nodes
 }
 
-// eachEndpointOnNodes calls f for each endpoint on the nodes, or for every endpoint in the cluster if there
-// are too many nodes. The calls are serialized, and f may see an endpoint twice.
+// eachEndpointOnNodes calls f for the SpiderEndpoint of each pod on the nodes. If there are too many nodes to
+// query one by one, it calls f for every SpiderEndpoint in the cluster. The calls are never concurrent. f may
+// see a SpiderEndpoint twice.
 func (r apiReader) eachEndpointOnNodes(ctx context.Context, nodes []string, scope holder.Scope, f func(*v2beta1.SpiderEndpoint)) error {
 	if prefersFullList(scope, len(nodes)) {
 		return r.listEndpoints(ctx, "", f)

@@ -47,7 +47,7 @@ func addressesBeforeExclusion(p *v2beta1.SpiderIPPool) (*netipx.IPSet, error) {
 	return v2beta1.ParseRanges(p.Spec.IPs)
 }
 
-// subnetWarnings warns about overlapping pools that still have a different subnet.
+// subnetWarnings warns if the subnet of p overlaps the subnet of another pool without being equal to it.
 func subnetWarnings(p *v2beta1.SpiderIPPool, others []v2beta1.SpiderIPPool) []string {
 	subnet, err := p.Spec.Prefix()
 	if err != nil {
@@ -79,9 +79,9 @@ func reservedWarnings(r *v2beta1.SpiderReservedIP, pools []v2beta1.SpiderIPPool)
 	return []string{fmt.Sprintf("spec.ips: no pool has %s, so nothing is reserved until one does", formatRanges(addrs))}
 }
 
-// networkWarnings warns if Multus would reject the network's name in the short form of its annotation. It
-// also warns if a hand-written NetworkAttachmentDefinition has that name, because the controller leaves such
-// a definition unchanged.
+// networkWarnings returns the warnings for a SpiderMultusConfig. One warning is about a name with a dot,
+// which Multus rejects in the short form of a pod's annotation. The other is about a hand-written
+// NetworkAttachmentDefinition with the same name, which the controller will not overwrite.
 func networkWarnings(smc *v2beta1.SpiderMultusConfig, definition *metav1.PartialObjectMetadata) []string {
 	var warnings []string
 	if name := smc.DefinitionName(); strings.Contains(name, ".") {

@@ -1,6 +1,6 @@
-// Package clustercidr finds the networks of the cluster's pods and services and writes them into
-// the status of SpiderCoordinators, where the coordinator plugin of every node reads them.
-// sources.go reads the places that can have them, and survey.go decides which of them apply.
+// Package clustercidr finds the CIDRs of the cluster's pods and services. It writes them into the status of
+// SpiderCoordinators, where the coordinator plugin of every node reads them. sources.go reads the objects
+// that may record the CIDRs, such as kubeadm's ConfigMap. survey.go decides which of these objects apply.
 package clustercidr
 
 import (
@@ -28,19 +28,19 @@ import (
 )
 
 const (
-	// defaultInterval is how often the networks are looked up again. They hardly ever change. A lookup costs
-	// at most a dozen reads for any number of SpiderCoordinators, and no read if there is no
-	// SpiderCoordinator.
+	// defaultInterval is how often the pod and service CIDRs are looked up again. They hardly ever change. A
+	// refresh costs at most a dozen reads, however many SpiderCoordinators exist. Without a SpiderCoordinator
+	// nothing is read.
 	defaultInterval = time.Minute
-	// errorGracePeriod is how long a failing read is retried without a change to the status. After that the
-	// status reports the error, because the networks in it may be stale.
+	// errorGracePeriod is how long reads of the pod and service CIDRs may fail before the status of
+	// SpiderCoordinators reports the error. After that time, the CIDRs in the status may be stale.
 	errorGracePeriod = time.Minute
 )
 
 // These are the keys of the work queue. Both keys cause the status of all SpiderCoordinators to be written.
 const (
-	keyRefresh = "survey" // The sources are read again first.
-	keyWrite   = "write"  // The results of the last lookup are reused.
+	keyRefresh = "survey" // This key makes the worker read the pod and service CIDRs again first.
+	keyWrite   = "write"  // This key makes the worker reuse the CIDRs that it last read.
 )
 
 // reconciler maintains the status of SpiderCoordinators.
@@ -51,8 +51,8 @@ type reconciler struct {
 	queue    reconcile.Queue[string]
 	log      *slog.Logger
 
-	// The queue has one worker, so these fields need no lock. lookup caches the networks that were last
-	// found, and failingSince is when reads began to fail.
+	// lookup caches the pod and service CIDRs that were last found. failingSince is when reads of these CIDRs
+	// began to fail. The queue has one worker, so these fields need no lock.
 	lookup       *lookup
 	failingSince time.Time
 }
@@ -113,8 +113,9 @@ func (r *reconciler) reconcile(ctx context.Context, key string) (again bool, err
 	return err != nil, err
 }
 
-// desiredStatus returns the status that a SpiderCoordinator should have. It returns an error while reads have
-// been failing for less than errorGracePeriod.
+// desiredStatus returns the status that a SpiderCoordinator should have. If a read fails, it returns the
+// error, so that the current status stays. Once reads have been failing for errorGracePeriod, it instead
+// returns a status that reports the error.
 func (r *reconciler) desiredStatus(ctx context.Context, sc *v2beta1.SpiderCoordinator) (v2beta1.CoordinatorStatus, error) {
 	pods, services, err := r.lookup.findNetworks(ctx, sc.Spec.PodCIDRType)
 	var undetermined *undeterminedError
@@ -137,7 +138,8 @@ func (r *reconciler) desiredStatus(ctx context.Context, sc *v2beta1.SpiderCoordi
 	}, nil
 }
 
-// endPass resets failingSince if no read has failed since the last call.
+// endPass runs at the end of each reconcile. It resets failingSince, the start of a series of failed reads,
+// if no read has failed in this reconcile.
 func (r *reconciler) endPass() {
 	if !r.lookup.readFailed {
 		r.failingSince = time.Time{}

@@ -28,7 +28,8 @@ const (
 	flannelConfig       = "kube-flannel-cfg"
 )
 
-// These constants select the pod networks or the service networks of a source that has both.
+// These constants select which CIDRs to read from an object that records both kinds: the pod CIDRs or the
+// service CIDRs.
 const (
 	podNetworks     = "pods"
 	serviceNetworks = "services"
@@ -44,8 +45,8 @@ type sources struct {
 	ciliumConfig string
 }
 
-// source is one place where networks may be recorded, such as a ConfigMap. If that place does not exist, read
-// returns no networks and no error.
+// source is one place where the cluster may record its pod or service CIDRs, such as a ConfigMap. If that
+// place does not exist, the read function returns no CIDRs and no error.
 type source struct {
 	name string
 	read func(context.Context) ([]netip.Prefix, error)
@@ -74,8 +75,8 @@ func (s sources) serviceCIDRsSource() source {
 	}}
 }
 
-func (s sources) kubeadmSource(of string) source {
-	return source{"ConfigMap " + kubeadmConfig + " of " + of, func(ctx context.Context) ([]netip.Prefix, error) {
+func (s sources) kubeadmSource(podsOrServices string) source {
+	return source{"ConfigMap " + kubeadmConfig + " of " + podsOrServices, func(ctx context.Context) ([]netip.Prefix, error) {
 		data, err := s.getConfigMap(ctx, kubeadmConfig)
 		if data == nil || err != nil {
 			return nil, err
@@ -86,16 +87,16 @@ func (s sources) kubeadmSource(of string) source {
 		if err := yaml.Unmarshal([]byte(data["ClusterConfiguration"]), &config); err != nil {
 			return nil, undeterminedErrorf("ConfigMap %s has a ClusterConfiguration that is not YAML: correct it: %s", kubeadmConfig, err)
 		}
-		if of == serviceNetworks {
+		if podsOrServices == serviceNetworks {
 			return parseNetworks("networking.serviceSubnet in ConfigMap "+kubeadmConfig, config.Networking.ServiceSubnet)
 		}
 		return parseNetworks("networking.podSubnet in ConfigMap "+kubeadmConfig, config.Networking.PodSubnet)
 	}}
 }
 
-func (s sources) controllerManagerSource(of string) source {
+func (s sources) controllerManagerSource(podsOrServices string) source {
 	flag := "--cluster-cidr"
-	if of == serviceNetworks {
+	if podsOrServices == serviceNetworks {
 		flag = "--service-cluster-ip-range"
 	}
 	return source{"kube-controller-manager's " + flag, func(ctx context.Context) ([]netip.Prefix, error) {
@@ -166,13 +167,13 @@ func (s sources) calicoSource() source {
 }
 
 // allowsPods reports whether a Calico pool with these allowedUses serves pods. An empty list allows pods.
-func allowsPods(uses []string) bool {
-	for _, use := range uses {
+func allowsPods(allowedUses []string) bool {
+	for _, use := range allowedUses {
 		if use == "Workload" {
 			return true
 		}
 	}
-	return len(uses) == 0
+	return len(allowedUses) == 0
 }
 
 // ciliumSource returns the source that reads Cilium's configuration. It finds no networks in the IPAM modes
@@ -202,7 +203,7 @@ func (s sources) ciliumSource() source {
 }
 
 // ciliumClusterPool returns the networks that Cilium's operator divides among the nodes.
-func (s sources) ciliumClusterPool(data map[string]string) (all []netip.Prefix, err error) {
+func (s sources) ciliumClusterPool(data map[string]string) (podCIDRs []netip.Prefix, err error) {
 	for _, family := range []string{"ipv4", "ipv6"} {
 		if data["enable-"+family] == "false" {
 			continue
@@ -212,13 +213,13 @@ func (s sources) ciliumClusterPool(data map[string]string) (all []netip.Prefix, 
 		if err != nil {
 			return nil, err
 		}
-		all = append(all, networks...)
+		podCIDRs = append(podCIDRs, networks...)
 	}
-	return all, nil
+	return podCIDRs, nil
 }
 
 // listCiliumPools returns the networks of all CiliumPodIPPools.
-func (s sources) listCiliumPools(ctx context.Context) (all []netip.Prefix, err error) {
+func (s sources) listCiliumPools(ctx context.Context) (podCIDRs []netip.Prefix, err error) {
 	for _, version := range []string{"v2", "v2alpha1"} {
 		type family struct{ CIDRs []string }
 		var list struct {
@@ -235,13 +236,13 @@ func (s sources) listCiliumPools(ctx context.Context) (all []netip.Prefix, err e
 			if err != nil {
 				return nil, err
 			}
-			all = append(all, networks...)
+			podCIDRs = append(podCIDRs, networks...)
 		}
-		if len(all) > 0 {
+		if len(podCIDRs) > 0 {
 			break
 		}
 	}
-	return all, nil
+	return podCIDRs, nil
 }
 
 // flannelSource returns the source that reads flannel's net-conf.json. It tries the namespace of flannel's
@@ -267,9 +268,9 @@ func (s sources) flannelSource() source {
 	}}
 }
 
-// nodesSource returns a source that never finds a network, but fails if nodes have a podCIDR, as with k3s. In
-// that case pod networks exist, but the cluster-wide CIDR is unknown. Reading one node is enough to detect
-// this.
+// nodesSource returns the last resort in the search for pod CIDRs. It never finds a CIDR. It returns an error
+// if nodes have a spec.podCIDR, as with k3s, because a cluster-wide pod CIDR then exists but is unknown.
+// Reading one node is enough to detect this.
 func (s sources) nodesSource() source {
 	return source{"Nodes", func(ctx context.Context) ([]netip.Prefix, error) {
 		list, err := s.kube.Nodes().List(ctx, metav1.ListOptions{Limit: 1})
@@ -297,8 +298,8 @@ func (s sources) getConfigMap(ctx context.Context, name string) (map[string]stri
 	return config.Data, nil
 }
 
-// listCustomResources lists the objects of another project's kind. It finds no objects if the kind is not
-// installed.
+// listCustomResources decodes the list of custom resources at an API path into the last argument. If the CRD
+// is not installed, it finds no objects and returns no error.
 func (s sources) listCustomResources(ctx context.Context, path string, into any) error {
 	raw, err := s.kube.REST().Get().AbsPath(path).DoRaw(ctx)
 	if apierrors.IsNotFound(err) {
@@ -314,12 +315,12 @@ func (s sources) listCustomResources(ctx context.Context, path string, into any)
 }
 
 // parseNetworks parses a list of CIDRs, separated by commas or white space. The list may be empty.
-func parseNetworks(where, text string) ([]netip.Prefix, error) {
+func parseNetworks(origin, text string) ([]netip.Prefix, error) {
 	var all []netip.Prefix
 	for _, word := range strings.FieldsFunc(text, func(r rune) bool { return r == ',' || r == ' ' || r == '\t' || r == '\n' }) {
 		p, err := netip.ParsePrefix(word)
 		if err != nil || p.Addr().Is4In6() {
-			return nil, undeterminedErrorf("%s says %q, which is no network: correct it to one like 10.244.0.0/16", where, word)
+			return nil, undeterminedErrorf("%s says %q, which is no network: correct it to one like 10.244.0.0/16", origin, word)
 		}
 		all = append(all, p.Masked())
 	}

@@ -20,17 +20,18 @@ func undeterminedErrorf(format string, args ...any) error {
 	return &undeterminedError{fmt.Sprintf(format, args...)}
 }
 
-// lookup caches the networks that one pass over the sources has found. Each source is read once, when it is
-// first needed.
+// lookup finds the cluster's pod and service CIDRs in objects such as kubeadm's ConfigMap. It reads each
+// object when it is first needed, and caches the result.
 type lookup struct {
 	sources sources
 	results map[string]sourceResult
-	// readFailed is set when a source could not be read.
+	// readFailed is set when reading an object that may record CIDRs failed with an error that is worth a
+	// retry.
 	readFailed bool
 }
 
-// sourceResult is the outcome of reading a source: its networks, if any, or the reason why they cannot be
-// determined.
+// sourceResult is the outcome of reading one place that may record CIDRs. It holds the CIDRs, if any, or the
+// reason why they cannot be determined.
 type sourceResult struct {
 	networks []netip.Prefix
 	err      error
@@ -38,7 +39,8 @@ type sourceResult struct {
 
 func newLookup(s sources) *lookup { return &lookup{sources: s, results: map[string]sourceResult{}} }
 
-// readCached returns the networks of a source. The result is cached, unless the read failed.
+// readCached returns the CIDRs that the given function reads, and caches them under name. An error is cached
+// too, unless a retry might succeed.
 func (s *lookup) readCached(ctx context.Context, name string, source func(context.Context) ([]netip.Prefix, error)) ([]netip.Prefix, error) {
 	if f, ok := s.results[name]; ok {
 		return f.networks, f.err
@@ -56,9 +58,9 @@ func (s *lookup) readCached(ctx context.Context, name string, source func(contex
 	return s.results[name].networks, err
 }
 
-// firstNetworks returns the networks of the first source that has any.
-func (s *lookup) firstNetworks(ctx context.Context, of ...source) ([]netip.Prefix, error) {
-	for _, source := range of {
+// firstNetworks reads the candidates in order, and returns the CIDRs of the first that records any.
+func (s *lookup) firstNetworks(ctx context.Context, candidates ...source) ([]netip.Prefix, error) {
+	for _, source := range candidates {
 		networks, err := s.readCached(ctx, source.name, source.read)
 		if err != nil || len(networks) > 0 {
 			return networks, err
@@ -67,8 +69,8 @@ func (s *lookup) firstNetworks(ctx context.Context, of ...source) ([]netip.Prefi
 	return nil, nil
 }
 
-// findNetworks returns the cluster's pod networks and service networks. podCIDRType selects the sources for
-// the pod networks.
+// findNetworks returns the cluster's pod CIDRs and service CIDRs. podCIDRType, from a SpiderCoordinator's
+// spec, selects where the pod CIDRs are looked up.
 func (s *lookup) findNetworks(ctx context.Context, podCIDRType string) (pods, services []netip.Prefix, err error) {
 	if pods, err = s.findPodCIDRs(ctx, podCIDRType); err != nil {
 		return nil, nil, err
@@ -123,9 +125,10 @@ func (s *lookup) ciliumPodCIDRs(ctx context.Context) ([]netip.Prefix, error) {
 	return networks, err
 }
 
-// detectPodCIDRs returns the networks of both Calico and Cilium if they are installed: leftover networks of
-// an uninstalled plugin do no harm. Otherwise it tries the settings of Kubernetes, and then flannel. If no
-// source has networks and nodes have no podCIDR, pods use only the networks of their pools.
+// detectPodCIDRs finds the pod CIDRs for the podCIDRType "auto". If Calico or Cilium records any, it returns
+// the CIDRs of both plugins together, because leftovers of an uninstalled plugin do no harm. Otherwise it
+// tries the settings of Kubernetes, and then flannel. The result is empty if nothing records a CIDR and nodes
+// have no podCIDR: pods then use only the subnets of their pools.
 //
 // Only files on a node show which network plugin that node runs. The controller cannot see the files of other
 // nodes, so it relies on the plugins' API objects.

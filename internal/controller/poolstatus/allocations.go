@@ -20,7 +20,8 @@ func (r *reconciler) allocationsOf(pool *v2beta1.SpiderIPPool) map[netip.Addr]v2
 	return toAllocations(holder.Find(records, holder.ForPoolStatus(scope)))
 }
 
-// isUsed reports whether a pod or an identity keeps a deleted pool from being removed.
+// isUsed reports whether an address of the pool is used by a pod, or pinned to a pod's name or a virtual
+// machine. A deleted pool keeps its finalizer for as long as that is true.
 func (r *reconciler) isUsed(pool *v2beta1.SpiderIPPool) bool {
 	records, scope := r.cachedRecords(pool)
 	for range holder.Find(records, holder.ForPoolFinalizer(scope)).Holders() {
@@ -29,7 +30,9 @@ func (r *reconciler) isUsed(pool *v2beta1.SpiderIPPool) bool {
 	return false
 }
 
-// cachedRecords returns the blocks of a pool, and the endpoints that name it or a pool that no longer exists.
+// cachedRecords returns the cached objects that may show who uses a pool's addresses. These are the pool's
+// IPBlocks, and the SpiderEndpoints that name this pool or a pool that no longer exists. The second result
+// limits a search in these objects to the pool.
 func (r *reconciler) cachedRecords(pool *v2beta1.SpiderIPPool) (holder.Records, holder.Scope) {
 	scope := r.scopeOf(pool)
 	records := holder.Records{EndpointOf: func(h lease.Holder) *holder.Endpoint {
@@ -54,7 +57,7 @@ func (r *reconciler) scopeOf(pool *v2beta1.SpiderIPPool) holder.Scope {
 		_, exists := r.pools.Get(name)
 		return exists && name != pool.Name
 	}
-	var otherAddrs *netipx.IPSet // It is computed at the first use, because only a deleted pool needs it.
+	var otherAddrs *netipx.IPSet // The set is computed lazily, because only a deleted pool needs it.
 	inOtherPool := func(addr netip.Addr) bool {
 		if otherAddrs == nil {
 			otherAddrs = r.addressesOfOtherPools(pool.Name)
@@ -76,7 +79,7 @@ func (r *reconciler) addressesOfOtherPools(name string) *netipx.IPSet {
 	return all
 }
 
-// toAllocations converts the table of holders to the format of a pool's status.
+// toAllocations returns the pod that holds each address in the table, in the format of a pool's status.
 func toAllocations(table *holder.Table) map[netip.Addr]v2beta1.Allocation {
 	all := map[netip.Addr]v2beta1.Allocation{}
 	for addr, c := range table.Holders() {
@@ -86,16 +89,16 @@ func toAllocations(table *holder.Table) map[netip.Addr]v2beta1.Allocation {
 }
 
 // nodeAddresses returns the addresses in addrs that are configured on the nodes' own interfaces.
-func (r *reconciler) nodeAddresses(addrs *netipx.IPSet) (own []v2beta1.Unusable) {
+func (r *reconciler) nodeAddresses(addrs *netipx.IPSet) (onNodes []v2beta1.Unusable) {
 	r.eachBlock(addrs, func(b *ipblock.Object) {
 		for _, p := range b.Block.Pins {
 			if h := p.Holder(); h.Kind == lease.HolderNode && addrs.Contains(p.Addr) {
-				own = append(own, v2beta1.Unusable{Addr: p.Addr, Why: fmt.Sprintf("address of node %s on %s", h.Name, h.Interface)})
+				onNodes = append(onNodes, v2beta1.Unusable{Addr: p.Addr, Why: fmt.Sprintf("address of node %s on %s", h.Name, h.Interface)})
 			}
 		}
 	})
-	slices.SortFunc(own, func(x, y v2beta1.Unusable) int { return x.Addr.Compare(y.Addr) })
-	return own
+	slices.SortFunc(onNodes, func(x, y v2beta1.Unusable) int { return x.Addr.Compare(y.Addr) })
+	return onNodes
 }
 
 // eachBlock calls do for each cached block that may contain an address in addrs.
@@ -115,8 +118,8 @@ func (r *reconciler) eachBlock(addrs *netipx.IPSet, do func(*ipblock.Object)) {
 	}
 }
 
-// fitsInBlocks reports whether n blocks have room for all addresses in the set. If so, looking up the set's
-// blocks by name is cheaper than scanning n blocks.
+// fitsInBlocks reports whether n IPBlocks have room for all addresses in the set. If so, looking up the set's
+// IPBlocks by name is cheaper than scanning all n.
 func fitsInBlocks(set *netipx.IPSet, n int) bool {
 	return v2beta1.Count(set) <= int64(n)*lease.Size
 }

@@ -13,19 +13,19 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// sandboxGracePeriod is how long a pod may lack a sandbox before it counts as waiting. Most sandboxes are
-// created within a second.
+// sandboxGracePeriod is how long the kubelet may take to create a pod's sandbox before the pod counts as
+// waiting for an address. Most sandboxes are created within a second.
 const sandboxGracePeriod = 5 * time.Second
 
-// waitingCounter counts the pods that wait for an address of an exhausted pool. Package why determines which
-// pools a pod may use.
+// waitingCounter counts the pods that wait for an address of an exhausted pool. The embedded why.Cluster
+// determines which pools a pod may use.
 type waitingCounter struct {
 	why.Cluster
 	// node returns a node by name.
 	node func(name string) (*corev1.Node, bool)
 	// exhausted is the set of the names of pools that have no address left.
 	exhausted map[string]bool
-	// endpoint returns the endpoint of the named pod.
+	// endpoint returns the SpiderEndpoint that records the addresses of the named pod.
 	endpoint func(namespace, name string) (*holder.Endpoint, bool)
 }
 
@@ -49,12 +49,12 @@ func (c *waitingCounter) multusNetworks(pod *corev1.Pod) (networks []string) {
 	return networks
 }
 
-// countByPool returns how many of the pods wait for an address of each pool. A pod that may use several pools
-// counts for all of them if all are exhausted, and otherwise for no pool.
+// countByPool returns how many of the pods wait for an address, by pool name. A pod may have a choice of
+// several pools. If all of them are exhausted, the pod counts for each. Otherwise it is not counted.
 func (c *waitingCounter) countByPool(pods []corev1.Pod) map[string]int64 {
 	count := map[string]int64{}
 	for i := range pods {
-		c.Nodes = nil // Package why scans all nodes for each pod, so it gets only the pod's node.
+		c.Nodes = nil // Pool selection scans c.Nodes for each pod, so the list holds only the pod's node.
 		if node, ok := c.node(pods[i].Spec.NodeName); ok {
 			c.Nodes = []corev1.Node{*node}
 		}
@@ -82,7 +82,8 @@ func (c *waitingCounter) awaitedPools(pod *corev1.Pod) (pools []string) {
 	return slices.Compact(pools)
 }
 
-// hasAddress reports whether the pod's endpoint records an address of the IP version on the interface.
+// hasAddress reports whether the pod's SpiderEndpoint records an address with this IP version for the
+// interface.
 func (c *waitingCounter) hasAddress(pod *corev1.Pod, ifname string, version int64) bool {
 	e, ok := c.endpoint(pod.Namespace, pod.Name)
 	return ok && slices.ContainsFunc(e.Record.Of(ifname), func(a lease.EndpointAddress) bool { return a.Addr.Is4() == (version == 4) })

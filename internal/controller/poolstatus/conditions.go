@@ -18,22 +18,22 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// setCondition sets a condition of a pool. normal is the condition's healthy status: a healthy condition is
-// only updated, never added. If normal is empty, the condition is always added.
-func setCondition(pool *v2beta1.SpiderIPPool, normal metav1.ConditionStatus, c metav1.Condition) {
+// setCondition stores the condition c in a pool's status. If c has the status healthy, it only replaces an
+// existing condition of its type and is never added. If healthy is empty, c is always stored.
+func setCondition(pool *v2beta1.SpiderIPPool, healthy metav1.ConditionStatus, c metav1.Condition) {
 	c.ObservedGeneration = pool.Generation
-	if c.Status != normal || meta.FindStatusCondition(pool.Status.Conditions, c.Type) != nil {
+	if c.Status != healthy || meta.FindStatusCondition(pool.Status.Conditions, c.Type) != nil {
 		meta.SetStatusCondition(&pool.Status.Conditions, c)
 	}
 }
 
-// maxListedUnusable is how many addresses the Usable condition lists. Each of a thousand nodes may make one
-// address unusable.
+// maxListedUnusable limits how many unusable addresses a pool's Usable condition lists. There can be many:
+// each of a thousand nodes may have an address of the pool on its own interface.
 const maxListedUnusable = 10
 
-// setUsable sets the Usable condition, which reports whether the spec is valid and which addresses no pod can
-// get. nodeAddrs are the addresses of the nodes' own interfaces, and invalid is the spec's error, if any.
-func setUsable(pool *v2beta1.SpiderIPPool, nodeAddrs []v2beta1.Unusable, invalid error) {
+// setUsable sets a pool's Usable condition, which reports whether the spec is valid and which addresses no
+// pod can get. nodeAddrs are the addresses of the nodes' own interfaces. specErr is nil if the spec is valid.
+func setUsable(pool *v2beta1.SpiderIPPool, nodeAddrs []v2beta1.Unusable, specErr error) {
 	c := metav1.Condition{
 		Type: v2beta1.ConditionUsable, Status: metav1.ConditionTrue, Reason: "SpecUnderstood", Message: "the spec is valid",
 	}
@@ -49,14 +49,14 @@ func setUsable(pool *v2beta1.SpiderIPPool, nodeAddrs []v2beta1.Unusable, invalid
 		c.Message += "; no pod gets " + strings.Join(texts, " or ")
 		normal = "" // The condition is added even though it is healthy.
 	}
-	if invalid != nil {
-		c.Status, c.Reason, c.Message = metav1.ConditionFalse, "SpecRefused", invalid.Error()
+	if specErr != nil {
+		c.Status, c.Reason, c.Message = metav1.ConditionFalse, "SpecRefused", specErr.Error()
 	}
 	setCondition(pool, normal, c)
 }
 
-// setSurveyed sets the Surveyed condition once the survey has found the addresses that pods had before the
-// pool's first use. Agents lease addresses of the pool from then on.
+// setSurveyed sets a pool's Surveyed condition once its survey is complete. The survey looks for addresses of
+// a new pool that pods already have. Agents lease addresses of the pool only after that.
 func (r *reconciler) setSurveyed(pool *v2beta1.SpiderIPPool) {
 	if found, ok := r.surveyor.Result(pool); ok {
 		setCondition(pool, "", metav1.Condition{
@@ -65,14 +65,14 @@ func (r *reconciler) setSurveyed(pool *v2beta1.SpiderIPPool) {
 	}
 }
 
-// setScarce sets the Scarce condition, which is true if every address is leased or pinned. Agents then yield
-// the leases that they do not use.
-func (r *reconciler) setScarce(pool *v2beta1.SpiderIPPool, addrs *netipx.IPSet, invalid error) {
+// setScarce sets a pool's Scarce condition, which is true if every address is leased or pinned. Agents then
+// give up their leases on addresses that no pod uses.
+func (r *reconciler) setScarce(pool *v2beta1.SpiderIPPool, addrs *netipx.IPSet, specErr error) {
 	c := metav1.Condition{
 		Type: v2beta1.ConditionScarce, Status: metav1.ConditionFalse,
 		Reason: "AddressesLeft", Message: "there are addresses that no node leases",
 	}
-	if invalid == nil && allTaken(r.withoutReserved(addrs), int(r.blockCount.Load()), r.takenInBlock) {
+	if specErr == nil && allTaken(r.withoutReserved(addrs), int(r.blockCount.Load()), r.takenInBlock) {
 		c.Status, c.Reason = metav1.ConditionTrue, "EverythingLeased"
 		c.Message = "every address is leased by a node or kept for a StatefulSet's pod: nodes give up the addresses that they only hold"
 		if withheld := r.countWithheld(addrs).String(); withheld != "" {
@@ -82,15 +82,17 @@ func (r *reconciler) setScarce(pool *v2beta1.SpiderIPPool, addrs *netipx.IPSet, 
 	setCondition(pool, metav1.ConditionFalse, c)
 }
 
-// isNodeResponsive reports whether the node's kubelet responds. A deleted Node counts as responsive.
+// isNodeResponsive reports whether the node's kubelet responds. A deleted Node counts as responsive, because
+// its leases end soon without help from a user.
 func (r *reconciler) isNodeResponsive(name string) bool {
 	node, ok := r.Nodes.Get(name)
 	return !ok || cluster.Answers(node) // The leases of a deleted Node end soon.
 }
 
-// nodeChanged queues the scarce pools when a kubelet stops or resumes responding. A change of labels also
-// queues the node numbering and the pools with spec.perNode, because the node may now need a number, or have
-// the same number as another node.
+// nodeChanged handles a change of a Node. When a kubelet stops or resumes responding, it queues the pools
+// whose addresses are all leased or pinned. A change of labels also queues the pools with spec.perNode, and
+// the numbering of nodes. The node's number selects its part of such a pool, and may now be missing or equal
+// to another node's number.
 func (r *reconciler) nodeChanged(was, is *corev1.Node) {
 	relabeled := was == nil || !maps.Equal(was.Labels, is.Labels)
 	if relabeled {
@@ -107,10 +109,10 @@ func (r *reconciler) nodeChanged(was, is *corev1.Node) {
 	}
 }
 
-// allTaken reports whether addrs is not empty and every address in it is leased or pinned. blocks is the
-// number of existing blocks, and taken returns the leased or pinned addresses of one block.
-func allTaken(addrs *netipx.IPSet, blocks int, taken func(netip.Prefix) lease.Set) bool {
-	if !fitsInBlocks(addrs, blocks) || len(addrs.Ranges()) == 0 {
+// allTaken reports whether addrs is not empty and every address in it is leased or pinned. blockCount is the
+// number of existing IPBlocks. taken returns the leased or pinned addresses of one IPBlock.
+func allTaken(addrs *netipx.IPSet, blockCount int, taken func(netip.Prefix) lease.Set) bool {
+	if !fitsInBlocks(addrs, blockCount) || len(addrs.Ranges()) == 0 {
 		return false
 	}
 	for p := range ipblock.Prefixes(addrs) {

@@ -49,21 +49,21 @@ func (r *reconciler) poolDeleted(was *v2beta1.SpiderIPPool) {
 	r.enqueueNeighbours(was)
 }
 
-func (r *reconciler) enqueueNeighbours(of *v2beta1.SpiderIPPool) {
-	for _, other := range r.neighbours(of) {
+func (r *reconciler) enqueueNeighbours(pool *v2beta1.SpiderIPPool) {
+	for _, other := range r.neighbours(pool) {
 		r.enqueue(other.Name)
 	}
 }
 
 // neighbours returns the other pools whose subnets overlap this pool's subnet, ordered by name.
-func (r *reconciler) neighbours(of *v2beta1.SpiderIPPool) []v2beta1.SpiderIPPool {
-	subnet, err := of.Spec.Prefix()
+func (r *reconciler) neighbours(pool *v2beta1.SpiderIPPool) []v2beta1.SpiderIPPool {
+	subnet, err := pool.Spec.Prefix()
 	if err != nil {
 		return nil
 	}
 	var near []v2beta1.SpiderIPPool
 	for _, name := range r.subnets.overlappingPools(subnet) {
-		if p, ok := r.pools.Get(name); ok && name != of.Name {
+		if p, ok := r.pools.Get(name); ok && name != pool.Name {
 			near = append(near, *p)
 		}
 	}
@@ -73,11 +73,11 @@ func (r *reconciler) neighbours(of *v2beta1.SpiderIPPool) []v2beta1.SpiderIPPool
 // setConflicting sets the Conflicting condition, which lists the reasons why the webhook would reject the
 // pool if it were applied now. Such a pool can exist if the webhook was unreachable, or if a conflicting pool
 // was applied at the same moment. A pool with an invalid spec is not checked.
-func (r *reconciler) setConflicting(pool *v2beta1.SpiderIPPool, invalid error) {
+func (r *reconciler) setConflicting(pool *v2beta1.SpiderIPPool, specErr error) {
 	c := metav1.Condition{
 		Type: v2beta1.ConditionConflicting, Status: metav1.ConditionFalse, Reason: "RulesKept", Message: "no rule is broken",
 	}
-	if invalid == nil {
+	if specErr == nil {
 		if text := r.describeConflicts(pool); text != "" {
 			c.Status, c.Reason, c.Message = metav1.ConditionTrue, "RuleBroken", text
 		}
@@ -85,8 +85,9 @@ func (r *reconciler) setConflicting(pool *v2beta1.SpiderIPPool, invalid error) {
 	setCondition(pool, metav1.ConditionFalse, c)
 }
 
-// describeConflicts returns the rules that a pool violates, as text. The result is cached until the pool or a
-// neighbour changes, because the status is computed far more often than specs change.
+// describeConflicts returns a message that lists the webhook's rules that a pool violates. The message is
+// cached until the pool or a pool with an overlapping subnet changes. The cache pays off because the status
+// is computed far more often than specs change.
 func (r *reconciler) describeConflicts(pool *v2beta1.SpiderIPPool) string {
 	near := r.neighbours(pool)
 	var key strings.Builder

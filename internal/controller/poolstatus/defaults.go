@@ -25,8 +25,8 @@ type Defaulter[T metav1.Object] struct {
 	missingDefaults func(T) []admission.Operation
 
 	mu sync.Mutex
-	// skipped records, by object name, the state in which applying defaults was unnecessary or rejected. An
-	// object in that state is not tried again.
+	// skipped records, by object name, the version of each object for which the patch with the defaults was
+	// unnecessary or rejected. That version is not patched again.
 	skipped map[string]objectState
 }
 
@@ -36,7 +36,8 @@ type patcher[T any] interface {
 	Patch(ctx context.Context, name string, kind types.PatchType, patch []byte, o metav1.PatchOptions, subresources ...string) (T, error)
 }
 
-// objectState identifies a version of an object's spec, and the defaults that the object lacks.
+// objectState identifies one attempt to apply defaults: the object, the generation of its spec, and the paths
+// of the missing defaults.
 type objectState struct {
 	uid          types.UID
 	generation   int64
@@ -51,7 +52,8 @@ func newObjectState(object metav1.Object, missing []admission.Operation) objectS
 	return s
 }
 
-// NewDefaulter returns a Defaulter for the kind of the client.
+// NewDefaulter returns a Defaulter that patches objects through the client. missing returns the JSON Patch
+// with the defaults that an object lacks.
 func NewDefaulter[T metav1.Object](client patcher[T], missing func(T) []admission.Operation) *Defaulter[T] {
 	return &Defaulter[T]{client: client, missingDefaults: missing, skipped: make(map[string]objectState)}
 }
@@ -65,7 +67,7 @@ func (c *Defaulter[T]) Apply(ctx context.Context, object T) (T, error) {
 	if len(missing) == 0 || c.isSkipped(name, at) {
 		return object, nil
 	}
-	// The cache may be stale.
+	// The object is fetched again, because the cached copy may be stale.
 	is, err := c.client.Get(ctx, name, metav1.GetOptions{})
 	if err != nil {
 		return object, fmt.Errorf("apply the defaults of %s: %w", name, reconcile.WriteError(err))
@@ -102,15 +104,16 @@ func (c *Defaulter[T]) markSkipped(name string, s objectState) {
 	c.skipped[name] = s
 }
 
-// forget removes the record of a deleted object.
+// forget drops what the Defaulter remembers about a deleted object.
 func (c *Defaulter[T]) forget(name string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	delete(c.skipped, name)
 }
 
-// missingDefaults returns the defaults that a pool lacks. A pool that only the routed network uses also gets
-// the routed annotation, so that nodes have routes to its free addresses before the next pod starts.
+// missingDefaults returns the JSON Patch with the defaults that a pool lacks. If all its pods are in
+// Holdfast's routed network, the patch also annotates the pool as routed. Nodes then have routes to the
+// pool's free addresses before the next pod starts.
 func (r *reconciler) missingDefaults(pool *v2beta1.SpiderIPPool) []admission.Operation {
 	missing := admission.DefaultPool(pool)
 	addrs, err := r.poolAddresses(pool)

@@ -24,20 +24,20 @@ import (
 // A pool that pods have used has a finalizer. Like a PersistentVolume, a deleted pool stays until its last
 // pod is gone. New pods get no address from it, and existing pods are served as before.
 //
-// Nothing is lost if a pool is removed earlier: blocks and endpoints record each pod's address, and a
-// recreated pool finds these records.
+// Nothing is lost if a pool is removed while pods still use it. IPBlocks and SpiderEndpoints record each
+// pod's address, and a recreated pool finds these records.
 
 const (
 	// poolCRDName names the CustomResourceDefinition of pools. Deleting the CRD blocks until all pools are
 	// gone, including pools in use.
 	poolCRDName = "spiderippools.spiderpool.spidernet.io"
-	// deletionPollInterval is how often a deleted pool that has to stay is checked again, together with the
-	// CRD.
+	// deletionPollInterval is how often the controller checks whether it can remove the finalizer of a
+	// deleted pool. Each check also finds out whether the CRD of pools is being deleted.
 	deletionPollInterval = 5 * time.Second
 )
 
-// addFinalizerIfUsed adds the finalizer to a pool that is in use, and returns the updated pool. It runs
-// before the status reports the use.
+// addFinalizerIfUsed adds the finalizer to a pool whose addresses pods use, and returns the updated pool. It
+// runs before the pool's status lists these pods.
 func (r *reconciler) addFinalizerIfUsed(ctx context.Context, pool *v2beta1.SpiderIPPool) (*v2beta1.SpiderIPPool, error) {
 	if slices.Contains(pool.Finalizers, v2beta1.Finalizer) || len(r.allocationsOf(pool)) == 0 {
 		return pool, nil
@@ -49,7 +49,8 @@ func (r *reconciler) addFinalizerIfUsed(ctx context.Context, pool *v2beta1.Spide
 	return held, nil
 }
 
-// reconcileDeletion removes the finalizer from a deleted pool, unless the pool has to stay.
+// reconcileDeletion removes the finalizer from a deleted pool if possible. stays is true if the finalizer has
+// to remain, for example because pods still use the pool.
 func (r *reconciler) reconcileDeletion(ctx context.Context, pool *v2beta1.SpiderIPPool) (stays bool, err error) {
 	keep := pool.Annotations[admission.AnnotationKeepPool] == "true"
 	if !keep && pool.Annotations[admission.AnnotationDeleteInUse] != "true" && r.isUsed(pool) {
@@ -67,9 +68,9 @@ func (r *reconciler) reconcileDeletion(ctx context.Context, pool *v2beta1.Spider
 	return stays, err
 }
 
-// EndDeletion removes the finalizer from a deleted pool, and recreates the pool if the user has canceled the
-// deletion with the keep-pool annotation. Such a pool stays while it cannot be recreated, because it has
-// other finalizers or the webhook would reject it.
+// EndDeletion removes the finalizer from a deleted pool. If the user has canceled the deletion with the
+// keep-pool annotation, it then recreates the pool. Recreation is impossible while the pool has other
+// finalizers or the webhook would reject it. In that case the finalizer remains, and stays is true.
 func EndDeletion(ctx context.Context, kinds *crds.Clients, pool *v2beta1.SpiderIPPool, log *slog.Logger) (stays bool, err error) {
 	others := slices.DeleteFunc(slices.Clone(pool.Finalizers), func(f string) bool { return f == v2beta1.Finalizer })
 	if pool.Annotations[admission.AnnotationKeepPool] != "true" {
@@ -84,7 +85,8 @@ func EndDeletion(ctx context.Context, kinds *crds.Clients, pool *v2beta1.SpiderI
 		Spec:       pool.Spec,
 	}
 	delete(again.Annotations, admission.AnnotationKeepPool)
-	// The dry run tests the webhooks: the API server calls them before it finds that the name is taken.
+	// A dry run shows whether the webhooks would accept the copy. The API server calls them before it finds
+	// that the name is still taken.
 	dryRun := metav1.CreateOptions{DryRun: []string{metav1.DryRunAll}}
 	if _, err := kinds.IPPools().Create(ctx, again, dryRun); err != nil && !apierrors.IsAlreadyExists(err) {
 		return true, fmt.Errorf("the deletion of pool %s cannot be taken back yet: %w", pool.Name, err)
@@ -93,12 +95,12 @@ func EndDeletion(ctx context.Context, kinds *crds.Clients, pool *v2beta1.SpiderI
 }
 
 // recreatePool replaces a deleted pool with a copy, because Kubernetes cannot undo a deletion.
-func recreatePool(ctx context.Context, kinds *crds.Clients, deleted, again *v2beta1.SpiderIPPool, log *slog.Logger) error {
-	manifest, err := json.Marshal(again)
+func recreatePool(ctx context.Context, kinds *crds.Clients, deleted, replacement *v2beta1.SpiderIPPool, log *slog.Logger) error {
+	manifest, err := json.Marshal(replacement)
 	if err != nil {
-		return fmt.Errorf("create pool %s again: %w", again.Name, err)
+		return fmt.Errorf("create pool %s again: %w", replacement.Name, err)
 	}
-	log.Info("creating a deleted pool again", "pool", again.Name, "manifest", string(manifest))
+	log.Info("creating a deleted pool again", "pool", replacement.Name, "manifest", string(manifest))
 	refused := func(err error) bool { return apierrors.IsForbidden(err) || apierrors.IsInvalid(err) }
 	replace := func(ctx context.Context) (done bool, err error) {
 		_, err = kube.Patch(ctx, kinds.IPPools(), deleted, "metadata.finalizers", []string{})
@@ -108,13 +110,13 @@ func recreatePool(ctx context.Context, kinds *crds.Clients, deleted, again *v2be
 		case err != nil && !apierrors.IsNotFound(err):
 			return false, nil // The pool may be gone and only this process has a copy, so keep retrying.
 		}
-		if _, err = kinds.IPPools().Create(ctx, again, metav1.CreateOptions{}); refused(err) {
+		if _, err = kinds.IPPools().Create(ctx, replacement, metav1.CreateOptions{}); refused(err) {
 			return false, err
 		}
 		return err == nil || apierrors.IsAlreadyExists(err), nil
 	}
 	if err := wait.PollUntilContextCancel(ctx, reconcile.FirstPause, true, replace); err != nil {
-		return fmt.Errorf("create pool %s again: %w", again.Name, err)
+		return fmt.Errorf("create pool %s again: %w", replacement.Name, err)
 	}
 	return nil
 }

@@ -19,15 +19,15 @@ import (
 const waitingCountInterval = 10 * time.Second
 
 // setUsage records the pool's address counts in its status and in the metrics, and sets the Exhausted
-// condition. A pool with an invalid spec gets no counts. While nodes still hold unused addresses, the pool
-// counts as exhausted only if pods are waiting.
-func (r *reconciler) setUsage(pool *v2beta1.SpiderIPPool, addrs *netipx.IPSet, pods map[netip.Addr]v2beta1.Allocation, invalid error) {
+// condition. A pool with an invalid spec gets no counts. A pool is exhausted if all its addresses are leased
+// or pinned. But while nodes still hold unused addresses, it counts as exhausted only if pods are waiting.
+func (r *reconciler) setUsage(pool *v2beta1.SpiderIPPool, addrs *netipx.IPSet, pods map[netip.Addr]v2beta1.Allocation, specErr error) {
 	c := metav1.Condition{
 		Type: v2beta1.ConditionExhausted, Status: metav1.ConditionFalse, Reason: "AddressesLeft", Message: "a further pod gets an address",
 	}
 	status := &pool.Status
 	status.FreeIPCount, status.HeldIPCount, status.WaitingPodCount = nil, nil, nil
-	if invalid != nil {
+	if specErr != nil {
 		r.metrics.Forget(pool.Name)
 		setCondition(pool, metav1.ConditionFalse, c)
 		return
@@ -51,10 +51,10 @@ func isScarce(pool *v2beta1.SpiderIPPool) bool {
 	return meta.IsStatusConditionTrue(pool.Status.Conditions, v2beta1.ConditionScarce)
 }
 
-// conditionsForAgents returns the conditions that agents act on. It omits Exhausted, which may change with
-// every pod.
-func conditionsForAgents(all []metav1.Condition) []metav1.Condition {
-	return slices.DeleteFunc(slices.Clone(all), func(c metav1.Condition) bool { return c.Type == v2beta1.ConditionExhausted })
+// conditionsForAgents returns the conditions of a pool that agents act on: all except Exhausted, which may
+// change whenever a pod starts or ends.
+func conditionsForAgents(conditions []metav1.Condition) []metav1.Condition {
+	return slices.DeleteFunc(slices.Clone(conditions), func(c metav1.Condition) bool { return c.Type == v2beta1.ConditionExhausted })
 }
 
 // reportExhausted records an event when a pool becomes exhausted, and when it has addresses again.

@@ -17,9 +17,10 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/selection"
 )
 
-// numberNodes labels each unnumbered node that a pool with spec.perNode selects with the lowest unused
-// number, in the order of the node names. It lists the Nodes from the API server, because the cache may lack
-// the latest numbers.
+// numberNodes gives a number, in a label, to each node that lacks one and is selected by a pool with
+// spec.perNode. The number determines the node's part of the pool. In the order of their names, the nodes get
+// the lowest unused numbers. The Nodes are listed from the API server, because the cache may lack the latest
+// numbers.
 func (r *reconciler) numberNodes(ctx context.Context, _ struct{}) (again bool, err error) {
 	perNodePools := slices.DeleteFunc(r.pools.All(), func(p *v2beta1.SpiderIPPool) bool { return p.Spec.PerNode == nil })
 	needsNumber := func(node *corev1.Node) bool {
@@ -56,13 +57,13 @@ func (r *reconciler) numberNodes(ctx context.Context, _ struct{}) (again bool, e
 	return false, nil
 }
 
-// maxListedSharedParts limits how many node numbers, and how many nodes per number, the PartsShared condition
-// lists.
+// maxListedSharedParts limits the message of a pool's PartsShared condition, which lists nodes that have the
+// same number in their label. The limit applies to the numbers, and to the nodes listed for each number.
 const maxListedSharedParts = 5
 
-// SetPartsShared sets the PartsShared condition of a pool with spec.perNode. The condition is true if two of
-// the pool's nodes have the same number, and so share one part of the pool. Agents then yield their unused
-// leases, so that each of these nodes can get addresses from that part.
+// SetPartsShared sets the PartsShared condition of a pool with spec.perNode. Each node uses the part of such
+// a pool that its number label selects. The condition is true if two nodes have the same number. Agents then
+// give up their unused leases, so that each of these nodes can get addresses from the shared part.
 func SetPartsShared(pool *v2beta1.SpiderIPPool, nodes []*corev1.Node) {
 	names := map[int][]string{}
 	for _, node := range nodes {

@@ -50,11 +50,11 @@ const (
 	// few writes.
 	batchDelay       = 50 * time.Millisecond
 	minWriteInterval = time.Second
-	// Every write of a pool's status is sent to all agents, because they watch the conditions; the counts and
-	// allocatedIPs are only for users. These constants limit that traffic. Summed over all agents, one pool
-	// may cause bytesPerSecond on average and bytesPerWrite in a single write. Each write costs an agent the
-	// size of allocatedIPs plus overheadBytes. So the traffic does not grow with the number of nodes, but the
-	// counts get older: by up to 15 seconds, plus two seconds per thousand nodes.
+	// These constants limit the watch traffic that a pool's status causes. Every agent receives every status
+	// write, although it needs only the conditions; the counts and allocatedIPs are for users. One write
+	// sends each agent the size of allocatedIPs plus overheadBytes. Summed over all agents, a pool may cause
+	// bytesPerSecond on average, and bytesPerWrite in a single write. So the traffic does not grow with the
+	// number of nodes. In return, the counts lag by up to 15 seconds, plus two seconds per thousand nodes.
 	bytesPerSecond = 4 << 20
 	bytesPerWrite  = 64 << 20
 	overheadBytes  = 8 << 10
@@ -70,8 +70,8 @@ func allocatedIPsLimit(agents int) int {
 	return min(maxAllocatedIPsBytes, bytesPerWrite/max(agents, 1))
 }
 
-// reconciler maintains the status of pools. A change of an endpoint or a block queues only the affected
-// pools, and reconciling a pool reads only that pool's endpoints and blocks.
+// reconciler maintains the status of pools. A change of a SpiderEndpoint or an IPBlock queues only the
+// affected pools. Reconciling a pool reads only that pool's SpiderEndpoints and IPBlocks.
 type reconciler struct {
 	*reconcile.Caches
 	kube        *kube.Clients
@@ -97,10 +97,11 @@ type reconciler struct {
 	// when Spiderpool's CRD is installed.
 	warnConditionsDropped sync.Once
 
-	// blockCount is the number of cached blocks. It is tracked here because the cache can only be counted by
-	// copying it.
+	// blockCount is the number of cached IPBlocks. It is tracked here because the informer's cache can only
+	// be counted by copying it.
 	blockCount atomic.Int64
-	// numberingQueue triggers numberNodes. Its only key is added when a node may need a number.
+	// numberingQueue triggers numberNodes. The queue has a single key, which is added when a node may need
+	// the number label that selects its part of a pool with spec.perNode.
 	numberingQueue reconcile.Queue[struct{}]
 
 	mu sync.Mutex
@@ -214,8 +215,8 @@ func (r *reconciler) enqueueAll() {
 	}
 }
 
-func (r *reconciler) endpointChanged(states ...*holder.Endpoint) {
-	for _, e := range states {
+func (r *reconciler) endpointChanged(versions ...*holder.Endpoint) {
+	for _, e := range versions {
 		if e == nil {
 			continue
 		}
@@ -231,8 +232,8 @@ func (r *reconciler) endpointChanged(states ...*holder.Endpoint) {
 	}
 }
 
-// blockChanged queues the pools that have addresses in the block. was is nil for a new block, and is is nil
-// for a deleted block.
+// blockChanged queues the pools that have addresses in an IPBlock. The old version is nil for a new IPBlock,
+// and the new version is nil for a deleted IPBlock.
 func (r *reconciler) blockChanged(was, is *ipblock.Object) {
 	b := is
 	switch {
@@ -259,7 +260,7 @@ func (r *reconciler) blockChanged(was, is *ipblock.Object) {
 	}
 }
 
-// poolAddresses returns the addresses of a pool, including reserved ones.
+// poolAddresses returns the addresses of a pool, including those that a SpiderReservedIP excludes.
 func (r *reconciler) poolAddresses(pool *v2beta1.SpiderIPPool) (*netipx.IPSet, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -273,9 +274,10 @@ func (r *reconciler) poolAddresses(pool *v2beta1.SpiderIPPool) (*netipx.IPSet, e
 	return p.addrs, p.err
 }
 
-// reconcile brings one pool up to date. It writes the status even if the defaults cannot be written, and also
-// for a deleted pool that has to stay. The survey runs first, because writing the status overwrites the
-// allocations that another IPAM recorded there.
+// reconcile brings one pool up to date. It writes the status even if the defaults cannot be written, or if
+// the pool is deleted but keeps its finalizer. Before that, it surveys a new pool for addresses that pods
+// already have. The order matters, because the write overwrites the allocations that another IPAM recorded in
+// the status.
 func (r *reconciler) reconcile(ctx context.Context, name string) (again bool, err error) {
 	pool, ok := r.pools.Get(name)
 	if !ok {
@@ -302,8 +304,8 @@ func (r *reconciler) reconcile(ctx context.Context, name string) (again bool, er
 	return false, errors.Join(err, r.updateStatus(ctx, pool))
 }
 
-// ensureSurveyed surveys a pool for the addresses that pods already have, unless the pool is invalid or has
-// been surveyed.
+// ensureSurveyed runs a pool's survey: the search for addresses of the pool that pods already have. It does
+// nothing if the pool is invalid or its survey is complete.
 func (r *reconciler) ensureSurveyed(ctx context.Context, pool *v2beta1.SpiderIPPool) error {
 	if _, invalid := r.poolAddresses(pool); invalid != nil || r.surveyor.IsSurveyed(pool) {
 		return nil

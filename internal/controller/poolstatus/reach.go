@@ -17,16 +17,16 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube/ipblock"
 )
 
-// maxListedNodes is how many nodes the Reachable condition lists.
+// maxListedNodes limits how many nodes in other L2 segments a pool's Reachable condition lists.
 const maxListedNodes = 5
 
 // setReachable sets the Reachable condition, which reports why the pool's pods may be unreachable. It detects
 // only problems that are visible in the API or on the controller's own node.
-func (r *reconciler) setReachable(pool *v2beta1.SpiderIPPool, addrs *netipx.IPSet, invalid error) {
+func (r *reconciler) setReachable(pool *v2beta1.SpiderIPPool, addrs *netipx.IPSet, specErr error) {
 	c := metav1.Condition{
 		Type: v2beta1.ConditionReachable, Status: metav1.ConditionTrue, Reason: "NothingFound", Message: "nothing is known to prevent it",
 	}
-	if invalid == nil {
+	if specErr == nil {
 		if services := overlappingServiceCIDRs(addrs, r.coordinators.All()); len(services) > 0 {
 			c.Status, c.Reason = metav1.ConditionFalse, "OverlapsServices"
 			c.Message = fmt.Sprintf("the addresses overlap with %s, the network of services: what pods send there goes to services. "+
@@ -42,21 +42,21 @@ func (r *reconciler) setReachable(pool *v2beta1.SpiderIPPool, addrs *netipx.IPSe
 
 // overlappingServiceCIDRs returns the service networks that overlap addrs. It takes the networks from the
 // status of the SpiderCoordinators.
-func overlappingServiceCIDRs(addrs *netipx.IPSet, coordinators []*v2beta1.SpiderCoordinator) (found []string) {
+func overlappingServiceCIDRs(addrs *netipx.IPSet, coordinators []*v2beta1.SpiderCoordinator) (cidrs []string) {
 	for _, sc := range coordinators {
 		for _, text := range sc.Status.ServiceCIDR {
 			service, err := netip.ParsePrefix(text)
-			if err == nil && addrs.OverlapsPrefix(service) && !slices.Contains(found, text) {
-				found = append(found, text)
+			if err == nil && addrs.OverlapsPrefix(service) && !slices.Contains(cidrs, text) {
+				cidrs = append(cidrs, text)
 			}
 		}
 	}
-	return found
+	return cidrs
 }
 
 // nodesOutsideNetworks returns the sorted names of the nodes that have an InternalIP outside all the given
 // networks. An InternalIP is ignored if no network has its IP version.
-func nodesOutsideNetworks(nodes []*corev1.Node, local []netip.Prefix) (apart []string) {
+func nodesOutsideNetworks(nodes []*corev1.Node, networks []netip.Prefix) (nodeNames []string) {
 	for _, node := range nodes {
 		for _, a := range node.Status.Addresses {
 			addr, err := netip.ParseAddr(a.Address)
@@ -64,17 +64,17 @@ func nodesOutsideNetworks(nodes []*corev1.Node, local []netip.Prefix) (apart []s
 				continue
 			}
 			same := func(n netip.Prefix) bool { return n.Addr().Is4() == addr.Is4() }
-			if slices.ContainsFunc(local, same) && !slices.ContainsFunc(local, func(n netip.Prefix) bool { return n.Contains(addr) }) {
-				apart = append(apart, node.Name)
+			if slices.ContainsFunc(networks, same) && !slices.ContainsFunc(networks, func(n netip.Prefix) bool { return n.Contains(addr) }) {
+				nodeNames = append(nodeNames, node.Name)
 				break
 			}
 		}
 	}
-	slices.Sort(apart)
-	return apart
+	slices.Sort(nodeNames)
+	return nodeNames
 }
 
-// localNetworks returns the networks that the controller's node is connected to.
+// localNetworks returns the subnets of the interfaces on the controller's node.
 func localNetworks() []netip.Prefix {
 	all, err := host.Addresses()
 	if err != nil {
@@ -84,13 +84,13 @@ func localNetworks() []netip.Prefix {
 }
 
 // isRouted reports whether nodes have routes to addresses of a pool.
-func (r *reconciler) isRouted(addrs *netipx.IPSet) (found bool) {
+func (r *reconciler) isRouted(addrs *netipx.IPSet) (routed bool) {
 	r.eachBlock(addrs, func(b *ipblock.Object) {
-		if !found {
-			found = b.Routed != 0 && addrs.OverlapsPrefix(b.Block.Prefix())
+		if !routed {
+			routed = b.Routed != 0 && addrs.OverlapsPrefix(b.Block.Prefix())
 		}
 	})
-	return found
+	return routed
 }
 
 // reportUnreachable records an event when a pool's Reachable condition becomes False, or changes its reason.

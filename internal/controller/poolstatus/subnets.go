@@ -36,7 +36,7 @@ func (s *subnetIndex) setSubnet(pool string, subnet netip.Prefix) {
 	})
 }
 
-// removePool removes a pool from its subnet. The caller holds s.mu.
+// removePool removes a pool from the index, where it is listed under the subnet. The caller holds s.mu.
 func (s *subnetIndex) removePool(pool string, subnet netip.Prefix) {
 	delete(s.byPool, pool)
 	s.pools.Modify(subnet, func(names []string, _ bool) ([]string, bool) {

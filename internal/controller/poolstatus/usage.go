@@ -11,17 +11,18 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// usageCounter counts the addresses of a pool by state. Its cost depends on how many addresses are taken, not
-// on the size of the pool.
+// usageCounter counts how many addresses of a pool are free, reserved, held and assigned. Its cost depends on
+// how many addresses are leased or pinned, not on the size of the pool.
 type usageCounter struct {
-	// all holds every address of the pool, and usable holds the addresses that are not reserved.
+	// all holds every address of the pool, and usable holds those that no SpiderReservedIP excludes.
 	all, usable *netipx.IPSet
 	// allocations holds the addresses that pods use.
 	allocations map[netip.Addr]v2beta1.Allocation
 	metrics.Pool
 }
 
-// newUsageCounter returns a counter that has counted the pods' addresses, but no blocks yet.
+// newUsageCounter returns a counter that has already counted the addresses in pods as assigned. The caller
+// then adds the pool's IPBlocks, whose leases and pins are not counted yet.
 func newUsageCounter(parts *v2beta1.PerNode, all, usable *netipx.IPSet, pods map[netip.Addr]v2beta1.Allocation) *usageCounter {
 	u := &usageCounter{all: all, usable: usable, allocations: pods}
 	u.Free = parts.Count(usable)
@@ -42,7 +43,8 @@ func newUsageCounter(parts *v2beta1.PerNode, all, usable *netipx.IPSet, pods map
 	return u
 }
 
-// countTaken subtracts a taken address from the free count, or from the reserved count if it is reserved.
+// countTaken accounts for an address that is assigned, leased or pinned. It decrements the free count, or the
+// reserved count if a SpiderReservedIP excludes the address.
 func (u *usageCounter) countTaken(addr netip.Addr) {
 	if u.usable.Contains(addr) {
 		u.Free--
@@ -76,7 +78,7 @@ func (u *usageCounter) addBlock(b *ipblock.Object) {
 	}
 }
 
-// countUsage counts the addresses of a pool by state, according to the caches.
+// countUsage counts the free, reserved, held and assigned addresses of a pool, according to the caches.
 func (r *reconciler) countUsage(parts *v2beta1.PerNode, addrs *netipx.IPSet, pods map[netip.Addr]v2beta1.Allocation) metrics.Pool {
 	u := newUsageCounter(parts, addrs, r.withoutReserved(addrs), pods)
 	r.eachBlock(addrs, u.addBlock)

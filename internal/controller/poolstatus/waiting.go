@@ -15,8 +15,8 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/why"
 )
 
-// countWaitingPods returns how many pods wait for an address, by pool. It sends no request unless a pool is
-// scarce. The API server serves the pod list from its watch cache.
+// countWaitingPods returns how many pods wait for an address, by pool. It lists the pending pods only if some
+// pool has all its addresses leased or pinned. The API server serves that list from its watch cache.
 func (r *reconciler) countWaitingPods(ctx context.Context) (map[string]int64, error) {
 	pools, exhausted := why.Pools{}, map[string]bool{}
 	for _, pool := range r.pools.All() {
@@ -68,22 +68,23 @@ func (r *reconciler) fetchSelectionInputs(ctx context.Context, c *waitingCounter
 }
 
 // fetchNetwork fetches and parses the NetworkAttachmentDefinition namespace/name.
-func (r *reconciler) fetchNetwork(ctx context.Context, full string) why.Network {
-	namespace, name, _ := strings.Cut(full, "/")
+func (r *reconciler) fetchNetwork(ctx context.Context, namespacedName string) why.Network {
+	namespace, name, _ := strings.Cut(namespacedName, "/")
 	stored, err := r.kube.Networks(namespace).Get(ctx, name, metav1.GetOptions{})
 	if err != nil {
-		return why.Network{Name: full, Missing: apierrors.IsNotFound(err)}
+		return why.Network{Name: namespacedName, Missing: apierrors.IsNotFound(err)}
 	}
-	network, err := why.ParseNetwork(full, stored.Spec.Config)
+	network, err := why.ParseNetwork(namespacedName, stored.Spec.Config)
 	if err != nil {
-		return why.Network{Name: full, Missing: true} // The container runtime rejects such a configuration too.
+		return why.Network{Name: namespacedName, Missing: true} // The container runtime rejects such a configuration too.
 	}
 	return network
 }
 
-// guessDefaultNetwork returns the network of pods that name no network. Its configuration is a file on the
-// nodes, which the controller cannot read. If pods have addresses from pools only on secondary interfaces, it
-// assumes that another IPAM serves the first interface.
+// guessDefaultNetwork returns a guess at the cluster's default network, which serves pods that name no
+// network. The controller cannot read the real configuration, a file on the nodes. If Holdfast has assigned
+// addresses only to secondary interfaces, the guess is that another IPAM serves the first interface.
+// Otherwise the result is the zero Network.
 func (r *reconciler) guessDefaultNetwork() why.Network {
 	others := false
 	for _, e := range r.Endpoints.All() {

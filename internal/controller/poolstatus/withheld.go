@@ -19,20 +19,23 @@ import (
 type withheldCounts struct {
 	// unresponsiveNodes counts the leased addresses of each node whose kubelet does not respond.
 	unresponsiveNodes map[string]int
-	// owners counts the addresses that are kept for each StatefulSet, virtual machine or other owner, by kind
-	// and name. retained counts the addresses that each StatefulSet retains for pods that it no longer wants.
+	// owners counts the addresses that are pinned for each StatefulSet, virtual machine or other owner.
+	// retained counts the addresses that a StatefulSet's retention policy keeps for pods that it no longer
+	// runs. Both maps are keyed by kind and name.
 	owners, retained map[string]int
 	// mayBeAbandoned is set if an address is kept until its owner is deleted, although the pod may never
 	// return.
 	mayBeAbandoned bool
-	// singlePods is the number of addresses that are pinned for single pods.
+	// singlePods is the number of addresses whose pin lasts only as long as one pod.
 	singlePods int
-	// externalHosts describes each external host together with the address that it uses.
+	// externalHosts has one message for each address that a host outside the cluster uses. The message names
+	// the address and the host.
 	externalHosts []string
 }
 
-// countWithheld counts the addresses that will not be released automatically. It visits every block of addrs,
-// so it is only for a scarce pool, whose blocks all exist.
+// countWithheld counts the addresses that will not be released automatically. It looks up the IPBlock of
+// every part of addrs, which is slow for a large pool. So it is called only if all addresses are leased or
+// pinned, and all these IPBlocks exist.
 func (r *reconciler) countWithheld(addrs *netipx.IPSet) withheldCounts {
 	w := withheldCounts{unresponsiveNodes: map[string]int{}, owners: map[string]int{}, retained: map[string]int{}}
 	for prefix := range ipblock.Prefixes(addrs) {
@@ -62,8 +65,8 @@ func (r *reconciler) countWithheld(addrs *netipx.IPSet) withheldCounts {
 	return w
 }
 
-// retainingOwner returns the kind and name of the owner whose deletion ends the identity, according to the
-// cached endpoint. It returns "" if there is no such owner.
+// retainingOwner returns the kind and name of the object whose deletion releases the addresses pinned to the
+// pod name h. The pod's cached SpiderEndpoint names that object. The result is "" if there is no such object.
 func (r *reconciler) retainingOwner(h lease.Holder) string {
 	if e, ok := r.Endpoints.Get(h.Key()); ok && h.Kind == lease.HolderPodName {
 		if owner := e.Record.EndsWith; owner != (lease.Reference{}) {
@@ -90,7 +93,8 @@ func (w *withheldCounts) countPin(h lease.Holder, retained bool) {
 	}
 }
 
-// String describes each count together with its remedy. It returns "" if nothing is withheld.
+// String says how many addresses will not be released automatically for each cause, and how a user can
+// release them. It returns "" if there are no such addresses.
 func (w withheldCounts) String() string {
 	var texts []string
 	if len(w.unresponsiveNodes) == 1 {
@@ -125,8 +129,8 @@ func (w withheldCounts) String() string {
 	return strings.Join(texts, "; ")
 }
 
-// maxListedHolders is how many names a message lists. All names of a large cluster would not fit into a
-// condition.
+// maxListedHolders limits how many nodes, owners or hosts a pool's Scarce condition names for each cause. All
+// names of a large cluster would not fit into a condition.
 const maxListedHolders = 3
 
 // summarizeCounts returns the sum of the counts, and a text that lists the names with the highest counts.

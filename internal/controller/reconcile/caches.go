@@ -29,14 +29,14 @@ const defaultResync = 10 * time.Minute
 
 // These constants name the indexes of the caches.
 const (
-	// IndexStatefulSet indexes blocks by the StatefulSets (namespace/name) of their pinned pods. The
-	// StatefulSet is derived from the pod's name.
+	// IndexStatefulSet indexes IPBlocks by the StatefulSets (namespace/name) whose pods have a pinned address
+	// in them. The StatefulSet is derived from the pod's name.
 	IndexStatefulSet = "statefulset"
-	// IndexPod indexes blocks by the pods (namespace/name) of their pins.
+	// IndexPod indexes IPBlocks by the pods (namespace/name) that have a pinned address in them.
 	IndexPod = "pod"
 	// IndexLessee indexes blocks by the UIDs of the nodes that lease addresses in them.
 	IndexLessee = "lessee"
-	// IndexPool indexes endpoints by the pools of their addresses.
+	// IndexPool indexes SpiderEndpoints by the pools that their addresses came from.
 	IndexPool = "pool"
 )
 
@@ -83,7 +83,8 @@ func NewCache[T watch.Object, L runtime.Object](client watch.Client[L], example 
 	return watch.New(client, example, watch.Options[T]{Resync: defaultResync, Indexers: indexers})
 }
 
-// NewBlockCache returns the cache of all blocks, decoded.
+// NewBlockCache returns an informer that caches all IPBlocks, with their leases and pins parsed. interval is
+// its resync period.
 func NewBlockCache[L runtime.Object](client watch.Client[L], interval time.Duration) watch.Informer[*ipblock.Object] {
 	return watch.NewDecoded(client, &v1alpha1.IPBlock{}, ipblock.NewObject, watch.Options[*ipblock.Object]{
 		Resync: interval, Indexers: cache.TypedIndexers[*ipblock.Object]{
@@ -93,7 +94,7 @@ func NewBlockCache[L runtime.Object](client watch.Client[L], interval time.Durat
 		}})
 }
 
-// pinnedPods returns the pods of the block's pins.
+// pinnedPods returns namespace/name of each pod that has a pinned address in the IPBlock.
 func pinnedPods(b *ipblock.Object) ([]string, error) {
 	var pods []string
 	for _, p := range b.Block.Pins {
@@ -102,7 +103,8 @@ func pinnedPods(b *ipblock.Object) ([]string, error) {
 	return pods, nil
 }
 
-// pinnedStatefulSets returns the StatefulSets of the block's pinned pods, derived from the pods' names.
+// pinnedStatefulSets returns namespace/name of each StatefulSet whose pod has a pinned address in the
+// IPBlock. The StatefulSet is derived from the pod's name.
 func pinnedStatefulSets(b *ipblock.Object) ([]string, error) {
 	var sets []string
 	for _, p := range b.Block.Pins {

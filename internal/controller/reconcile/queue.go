@@ -14,9 +14,10 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// The retry delay of a key doubles from FirstPause up to maxBackoff. After maxFastRetries attempts it becomes
-// slowRetryDelay. So a key that waits for a pod to terminate is done within seconds of the termination, and a
-// key that waits for a pod on a dead node costs two requests a minute.
+// The delay before a queue key is retried starts at FirstPause and doubles up to maxBackoff. After
+// maxFastRetries attempts it becomes slowRetryDelay. So a reconciler that waits for a pod to terminate
+// notices the termination within seconds. A reconciler that waits for a pod on a dead node sends only two
+// requests a minute.
 const (
 	FirstPause     = 100 * time.Millisecond
 	maxBackoff     = 5 * time.Second
@@ -30,8 +31,8 @@ const (
 // succeeds.
 type Queue[K comparable] struct {
 	workqueue.TypedRateLimitingInterface[K]
-	// MinPause is the minimum delay before the retry of a key that waits for a change in the cluster. It does
-	// not apply to retries after errors.
+	// MinPause is the minimum delay before a key is retried because its reconciler returned again=true, to
+	// wait for a change in the cluster. It does not apply to retries after errors.
 	MinPause time.Duration
 
 	limiter workqueue.TypedRateLimiter[K]
