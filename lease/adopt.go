@@ -7,20 +7,20 @@ import (
 	"slices"
 )
 
-// Adoptable reports whether the address belongs to a pod but not yet to the pod's identity, so that
-// [Lessee.Adopt] can pin it. An address whose pool is unknown is not adoptable, and is released with its pod.
+// Adoptable reports whether [Lessee.Adopt] can pin the address to the name of its pod: the address is
+// assigned, not pinned yet, and not a virtual machine's. An address whose pool is unknown is not adoptable,
+// and is released with its pod.
 func (e *Entry) Adoptable() bool {
 	return e.State == Assigned && !e.Sticky && !e.IsOfMachine() && e.PoolKnown()
 }
 
-// Adopt pins the addresses that a pod has to the pod's identity, so that the next pod of
-// the name gets them. It is for a pod that had no identity when it got them, because a
-// StatefulSet became its owner later. The addresses stay assigned to the pod all the
-// time, and no ADD for it waits for Adopt. The caller then writes the endpoint.
+// Adopt pins a pod's addresses to the pod's name, so that the next pod with that name gets them. Call it when
+// a StatefulSet has become the owner of a pod that already has addresses. The addresses stay assigned to the
+// pod throughout, and no ADD waits for Adopt. Afterwards the caller writes the pod's SpiderEndpoint.
 //
-// Adopt leaves out an address that is not leased to this node, or is pinned to another
-// identity. After an error the caller calls again. If the pod ends before that, the next
-// pod of the identity or [Lessee.Tidy] finishes the work, as for a placement.
+// Adopt skips an address that is not leased to this node, or is pinned to someone else. The caller retries
+// after an error. If the pod ends before the retry, the next pod with that name or [Lessee.Tidy] finishes the
+// work, as for any interrupted pinning.
 func (l *Lessee) Adopt(ctx context.Context, podUID string) error {
 	if !l.isStarted() {
 		return ErrNotStarted
@@ -38,24 +38,25 @@ func (l *Lessee) Adopt(ctx context.Context, podUID string) error {
 
 // beginPinning sets [Entry.Pinning] on all adoptable addresses of a pod in one step, to record that their
 // pins may exist from now on. It returns the entries as they were before.
-func (l *Lessee) beginPinning(podUID string) (before []Entry) {
+func (l *Lessee) beginPinning(podUID string) (previousEntries []Entry) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, e := range l.entries {
 		if e.Owner.PodUID != podUID || !e.Adoptable() || !l.isLeased(e.Addr) {
 			continue
 		}
-		before = append(before, e)
+		previousEntries = append(previousEntries, e)
 		if !e.Pinning {
 			e.Pinning = true
 			l.setEntry(e)
 		}
 	}
-	slices.SortFunc(before, compareByAddr)
-	return before
+	slices.SortFunc(previousEntries, compareByAddr)
+	return previousEntries
 }
 
-// pinAdopted pins one address to its pod's identity. e is the entry as it was before [Lessee.beginPinning].
+// pinAdopted pins one address to the name of the pod that has it. e is the address's journal entry as it was
+// before [Lessee.beginPinning].
 func (l *Lessee) pinAdopted(ctx context.Context, e *Entry) error {
 	id := e.Identity()
 	done, err := l.adoptionLocks.lock(ctx, id.withoutInterface())
@@ -67,8 +68,7 @@ func (l *Lessee) pinAdopted(ctx context.Context, e *Entry) error {
 		return nil
 	}
 	if e.Pinning {
-		// The outcome of an earlier attempt is not known, and the cached block may be
-		// older than that attempt.
+		// An earlier attempt to write the pin may have succeeded, and the cached block may not show that yet.
 		if _, err := l.readBlock(ctx, BlockOf(e.Addr)); err != nil {
 			return err
 		}
@@ -87,13 +87,13 @@ func (l *Lessee) pinAdopted(ctx context.Context, e *Entry) error {
 
 // changeIfPinning calls f with the current entry of e's address, holding l.mu. It does nothing and reports
 // false if the pod has released the address, or the entry is no longer Pinning.
-func (l *Lessee) changeIfPinning(e *Entry, f func(now *Entry)) bool {
+func (l *Lessee) changeIfPinning(e *Entry, f func(current *Entry)) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	now := l.entries[e.Addr]
-	if now.Owner != e.Owner || now.State != Assigned || !now.Pinning {
+	current := l.entries[e.Addr]
+	if current.Owner != e.Owner || current.State != Assigned || !current.Pinning {
 		return false
 	}
-	f(&now)
+	f(&current)
 	return true
 }

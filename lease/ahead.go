@@ -9,10 +9,10 @@ import (
 	"time"
 )
 
-// Prepare may place the first addresses of an identity before the pod's ADD asks for them
-// ([Request.PlaceAhead]), so that the ADD does not wait for the API server. The caller cannot predict the
-// whole ADD, so such an address belongs to the identity only once an ADD has asked for it ([Entry.Ahead]).
-// Until then the address is given up
+// Prepare may assign and pin ("place") the first addresses of an identity, such as a StatefulSet pod's name,
+// before the pod's ADD ([Request.PlaceAhead]). The ADD then does not wait for the API server. The caller
+// cannot predict the whole ADD, so such an address belongs to the identity only once an ADD has asked for it
+// ([Entry.Ahead]). Until then the address is given up
 //
 //   - if the ADD, or the next pod's, asks for other pools or not for its family;
 //   - if the pod will not ask any more ([Lessee.GiveUp]);
@@ -22,13 +22,14 @@ import (
 // If a pod of the identity on another node has found the address through the endpoint, that node has taken
 // the lease over first.
 
-// aheadTimeout is how long an address that was placed in advance waits for its pod's ADD. The runtime sends
-// the ADD within seconds, unless something else delays the pod, such as a volume.
+// aheadTimeout is how long an address that was pinned before its pod's ADD waits for that ADD. The runtime
+// sends the ADD within seconds, unless something else delays the pod, such as a volume.
 const aheadTimeout = 5 * time.Minute
 
-// placeAhead assigns an identity its first addresses before the ADD, if the identity has no address of any
-// family. If the endpoint names addresses that have no pin, as after a restore, placeAhead leaves the
-// decision to the ADD: giving such addresses up later would remove them from the endpoint.
+// placeAhead assigns and pins addresses before the pod's ADD, if the pod's identity (a StatefulSet pod's name
+// or a virtual machine) has no address of any IP family. After a restore, the SpiderEndpoint may list
+// addresses that have no pin. placeAhead then leaves the decision to the ADD, because giving such addresses
+// up later would remove them from the SpiderEndpoint.
 func (l *Lessee) placeAhead(ctx context.Context, r Request, families [][]Pool) error {
 	if ep, err := l.fetchEndpoint(ctx, &r); err != nil || len(ep.Of(r.Owner.Interface)) > 0 || l.mayReuseEarlierAddr(&r, &ep) {
 		return err
@@ -52,7 +53,7 @@ func (l *Lessee) placeAhead(ctx context.Context, r Request, families [][]Pool) e
 	return err
 }
 
-// mayReuseEarlierAddr reports whether the endpoint has an address that an earlier pod used on another
+// mayReuseEarlierAddr reports whether the SpiderEndpoint lists an address that an earlier pod used on another
 // interface. The ADD may find that this address is in the requested network, and reuse it.
 func (l *Lessee) mayReuseEarlierAddr(r *Request, ep *Endpoint) bool {
 	l.mu.Lock()
@@ -64,25 +65,25 @@ func (l *Lessee) mayReuseEarlierAddr(r *Request, ep *Endpoint) bool {
 	})
 }
 
-// GiveUp gives up the addresses that were placed before a pod's ADD, and retains the other addresses that
-// were prepared for the pod. It reports whether there were any of either kind. Call it when the pod will not
-// ask for an address any more. [Lessee.Tidy] then withdraws the pins of the addresses that were given up.
-func (l *Lessee) GiveUp(podUID string) (some bool) {
+// GiveUp undoes [Lessee.Prepare] for a pod that will send no further ADD. Addresses that were newly pinned
+// for the pod are given up, and [Lessee.Tidy] later removes their pins. Addresses that the pod took over from
+// an earlier pod are retained for the next pod. GiveUp reports whether it changed any address.
+func (l *Lessee) GiveUp(podUID string) (anyChanged bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, e := range l.entries {
 		awaitsAdd := e.Ahead || e.Prepared()
 		if awaitsAdd && e.Owner.PodUID == podUID && !l.busy[e.Addr] {
 			l.undoPrepare(e)
-			some = true
+			anyChanged = true
 		}
 	}
-	return some
+	return anyChanged
 }
 
-// Evict takes a retained address away from its identity, unless the entry has changed since the caller read
-// it. No sandbox uses the address, so it is given up like an address that was placed for an ADD that never
-// came.
+// Evict gives up an address that no sandbox uses and that is only retained for a future pod. [Lessee.Tidy]
+// later removes the pin, as for an address whose ADD never came. Evict reports false and does nothing if the
+// journal entry has changed since the caller read it, or another call is about to assign the address.
 func (l *Lessee) Evict(retained Entry) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -95,16 +96,16 @@ func (l *Lessee) Evict(retained Entry) bool {
 	return true
 }
 
-// markGivenUp detaches an address that was placed before its ADD from the pod, so that [Lessee.Tidy]
-// withdraws the pin. It returns the new entry. The caller holds l.mu.
+// markGivenUp detaches an address from a pod whose ADD never asked for it, so that [Lessee.Tidy] removes the
+// pin. It returns the new journal entry. The caller holds l.mu.
 func (l *Lessee) markGivenUp(e Entry) Entry {
 	e.State, e.Owner.PodUID, e.Since = Placing, "", l.now()
 	l.setEntry(e)
 	return e
 }
 
-// undoPrepare takes a prepared address away from a pod that has not asked for it. The address is given up if
-// it was newly placed, and retained otherwise. The caller holds l.mu.
+// undoPrepare takes back an address that [Lessee.Prepare] assigned and no ADD asked for. A newly pinned
+// address is given up. Any other address is retained for the next pod. The caller holds l.mu.
 func (l *Lessee) undoPrepare(e Entry) {
 	if e.Ahead {
 		l.markGivenUp(e)
@@ -125,8 +126,8 @@ func (l *Lessee) expirePlacedAhead() {
 	}
 }
 
-// dropMisplaced withdraws the addresses that were placed for an identity before its ADD, if the request does
-// not ask for them. The caller has locked the identity.
+// dropMisplaced unpins the addresses that were pinned in advance for the request's interface, but that the
+// request does not ask for. The caller holds the lock of [Lessee.lockIdentity].
 func (l *Lessee) dropMisplaced(ctx context.Context, r *Request) error {
 	l.mu.Lock()
 	var misplaced []Entry
@@ -150,7 +151,7 @@ func (r *Request) asksFor(addr netip.Addr) bool {
 	return r.allowsAddr(addr) && slices.ContainsFunc(r.Families, func(pools []Pool) bool { return anyPoolContains(pools, addr) })
 }
 
-// hasPlacedAhead reports whether an identity has addresses that no ADD has asked for.
+// hasPlacedAhead reports whether addresses were pinned to id in advance, and no ADD has asked for them yet.
 func (l *Lessee) hasPlacedAhead(id Identity) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -162,8 +163,7 @@ func (l *Lessee) hasPlacedAhead(id Identity) bool {
 	return false
 }
 
-// removeFromEndpoint removes an address from its identity's endpoint, after the address's pin has been
-// withdrawn.
+// removeFromEndpoint removes an entry's address from the SpiderEndpoint. The address's pin is already gone.
 func (l *Lessee) removeFromEndpoint(ctx context.Context, e *Entry) error {
 	ep, err := l.cluster.Endpoint(ctx, e.Namespace, e.Pod)
 	if errors.Is(err, ErrNotFound) {
@@ -183,5 +183,5 @@ func (l *Lessee) removeFromEndpoint(ctx context.Context, e *Entry) error {
 	if _, err := l.cluster.PutEndpoint(ctx, ep); err != nil && !errors.Is(err, ErrConflict) {
 		return fmt.Errorf("remove %s from the endpoint of %s/%s: %w", e.Addr, e.Namespace, e.Pod, err)
 	}
-	return nil // After a conflict, the collector removes the address.
+	return nil // After a conflict, the controller removes the address.
 }

@@ -14,7 +14,8 @@ import (
 // other pods use the address, because a tenant can change them. So the pin records each pod before the pod's
 // ADD is answered.
 
-// Bearer is a pod that may use a pinned address. The pod is in the namespace of the pin's identity.
+// Bearer is a pod that is recorded in a pin because it may use the pinned address, such as a virtual
+// machine's pod. The pod is in the namespace that the pin names.
 type Bearer struct{ Name, UID string }
 
 func (b Bearer) String() string { return b.Name + "/" + b.UID }
@@ -23,8 +24,8 @@ func (b Bearer) String() string { return b.Name + "/" + b.UID }
 type Bearers string
 
 const (
-	// unknownBearers is the first element of a list that may lack pods, because the pin is older than the
-	// list: an agent of an earlier release has written the block, or the pin was recreated.
+	// unknownBearers is the first element of a pin's list of pods if that list may be incomplete. This
+	// happens after an agent of an earlier release has written the block, or the pin was recreated.
 	unknownBearers = "?"
 	// maxBearers is how many pods may use one address at the same time.
 	maxBearers = 4
@@ -65,7 +66,7 @@ func (b Bearers) withPod(pod Bearer, ended []Bearer) (Bearers, error) {
 	return Bearers(strings.Join(texts, " ")), nil
 }
 
-// SetBearers replaces the bearers of an address's pin, if there is one.
+// SetBearers replaces the list of pods that the pin of addr records. It does nothing if addr has no pin.
 func (b *Block) SetBearers(addr netip.Addr, bearers Bearers) {
 	for i := range b.Pins {
 		if b.Pins[i].Addr == addr {
@@ -79,13 +80,13 @@ func (e *Entry) bearer() Bearer { return Bearer{e.Bearer, e.Owner.PodUID} }
 
 func (r *Request) bearer() Bearer { return Bearer{r.Bearer, r.Owner.PodUID} }
 
-// lacksBearer reports whether the pod still has to be recorded in the pin. A pod that has the same name as
-// its identity needs no record, and its Bearer has no Name.
+// lacksBearer reports whether the pod still has to be recorded in the pin. A pod with an empty Name needs no
+// record: it stands for a pod that the pin itself names, such as a StatefulSet's pod.
 func (p *Pin) lacksBearer(pod Bearer) bool { return pod.Name != "" && !p.Bearers.Has(pod) }
 
-// prepareBearerUpdate returns a function that records pod as a bearer of the pin in a block. It first looks
-// up the pin's other bearers. The function also removes the bearers that have ended, but only if this node
-// leases the address, because no other node may remove them.
+// prepareBearerUpdate returns a block change that adds pod to the pods recorded in the pin. Beforehand,
+// prepareBearerUpdate asks the API server which of the recorded pods have ended. The change removes those
+// pods only if this node leases the address, because no other node may remove them.
 func (l *Lessee) prepareBearerUpdate(ctx context.Context, pin Pin, pod Bearer) (func(*Block) error, error) {
 	if !pin.lacksBearer(pod) {
 		return func(*Block) error { return nil }, nil
@@ -112,9 +113,9 @@ func (l *Lessee) prepareBearerUpdate(ctx context.Context, pin Pin, pod Bearer) (
 	}, nil
 }
 
-// TakeBack takes over the lease of an entry's address again, because the entry's pod still uses the address.
-// It relies on the identity in the entry and not on the endpoint, which shows the pod whose node leased the
-// address last.
+// TakeBack moves the lease of an entry's address back to this node, because the entry's pod still uses the
+// address. TakeBack finds the pin's owner in the journal entry. The SpiderEndpoint would not do, because it
+// shows the pod whose node leased the address last.
 func (l *Lessee) TakeBack(ctx context.Context, e *Entry) error {
 	r := Request{Owner: e.Owner, Namespace: e.Namespace, Pod: e.Pod, Kind: e.Kind, Bearer: e.Bearer}
 	done, err := l.lockIdentity(ctx, r.identity())

@@ -27,14 +27,16 @@ type Lease struct {
 	Addrs Set
 }
 
-// Pin marks an address as owned by an identity, whether a pod of it runs or not.
+// Pin keeps an address for one owner, such as a StatefulSet pod's name or a virtual machine, even while no
+// pod of that owner runs.
 type Pin struct {
 	Addr     netip.Addr
 	Identity Identity
 	// Releasing marks a pin that is about to be removed: removal takes two updates, and the first sets this
-	// field. A lessee that needs the pin clears the mark before it answers an ADD.
+	// field. A node that still needs the pin clears the mark before it answers an ADD.
 	Releasing bool
-	// Bearers are the pods that may use the address, for an identity whose pods have names of their own.
+	// Bearers are the pods that may use the address. They are recorded only if the pin's owner does not name
+	// them, as with a virtual machine.
 	Bearers Bearers
 }
 
@@ -46,8 +48,7 @@ type Block struct {
 	// Version is the resourceVersion of the state, empty for a block that does not
 	// exist yet.
 	Version string
-	// Leases holds at most one lease per node UID, none of them empty, no
-	// two with an address in common.
+	// Leases holds at most one lease per node UID. No lease is empty, and no address is in two leases.
 	Leases []Lease
 	// Pins holds at most one pin per address. A pinned address may be
 	// unleased: pins survive their node.
@@ -78,10 +79,10 @@ func (b *Block) Prefix() netip.Prefix { return b.prefix }
 // Name returns the name of the block's object, see [Name].
 func (b *Block) Name() string { return Name(b.prefix) }
 
-// Name returns the name of the object for the block at prefix. It is a
-// DNS-1123 subdomain and one-to-one: "10.6.168.96-28", and for IPv6 all eight
-// groups, "fd00-0000-0000-0000-0000-0000-0000-0010-124", because a name may
-// neither contain "::" nor depend on how someone shortens an address.
+// Name returns the name of the IPBlock object for the block at prefix, such as "10.6.168.96-28". Each block
+// has exactly one name, which is a DNS-1123 subdomain. An IPv6 name has all eight groups, as in
+// "fd00-0000-0000-0000-0000-0000-0000-0010-124", because a name may neither contain "::" nor depend on how
+// someone shortens an address.
 func Name(prefix netip.Prefix) string {
 	text := prefix.Addr().String()
 	if prefix.Addr().Is6() {
@@ -200,10 +201,10 @@ func (b *Block) Claim(node Node, want Set) Set {
 	return got
 }
 
-// Choose leases addr to the node for a pod that asks for it as a static address. If another node leases the
-// address, or it is in use on this node (unused is false), Choose reports false and pins the address to the
-// pod instead, so that no other pod gets it next. It changes nothing if the address is pinned to another
-// identity.
+// Choose leases addr to the node for a pod that asks for it as a static address, and reports whether that
+// succeeded. unused says that the address is not in use on this node. If the address is in use here or leased
+// to another node, Choose pins it to the pod instead, so that no other pod gets it next. Choose changes
+// nothing if the address is pinned to someone else.
 func (b *Block) Choose(node Node, addr netip.Addr, pod Identity, unused bool) bool {
 	pin, pinned := b.PinAt(addr)
 	lessee, leased := b.LesseeOf(addr)
@@ -221,9 +222,9 @@ func (b *Block) Choose(node Node, addr netip.Addr, pod Identity, unused bool) bo
 	return true
 }
 
-// Yield removes the addresses of give from the node's lease and returns those that it
-// has removed. It ignores addresses that the node does not lease, and those that are pinned
-// to an identity other than a single pod.
+// Yield removes the addresses in give from the node's lease, and returns the removed addresses. It skips
+// addresses that the node does not lease. It also skips pinned addresses, unless the pin is for an individual
+// pod or an IPAMClaim.
 func (b *Block) Yield(nodeUID string, give Set) Set {
 	gone := give & b.LeasedTo(nodeUID)
 	for _, p := range b.Pins {
@@ -235,9 +236,9 @@ func (b *Block) Yield(nodeUID string, give Set) Set {
 	return gone
 }
 
-// Fence ends the lease of a node that is gone, except for the addresses that pods still hold there. The pins
-// stay, except for pins for external hosts and for the node's own interfaces. Fence returns the addresses
-// that are no longer leased.
+// Fence ends the lease of a node that is gone, and returns the addresses that are no longer leased. The
+// addresses in held stay leased, because pods on that node still have them. Fence removes a pin only if its
+// address loses the lease, and the pin is for an external host or the node's own interface.
 func (b *Block) Fence(nodeUID string, held map[netip.Addr]bool) Set {
 	gone := b.LeasedTo(nodeUID)
 	for offset := range gone.Offsets() {
@@ -250,15 +251,16 @@ func (b *Block) Fence(nodeUID string, held map[netip.Addr]bool) Set {
 	return gone
 }
 
-// ErrNotPinned means that a change to a block names an identity to which the address is not pinned.
+// ErrNotPinned means that a change to a block expects an address to be pinned to a certain owner, but it is
+// not.
 var ErrNotPinned = errors.New("the address is not pinned to this identity")
 
 // ErrNotLeased means that a change to a block names a node that does not lease the address.
 var ErrNotLeased = errors.New("the address is not leased to this node")
 
-// Pin marks addr as owned by the identity. The node must lease it ([ErrNotLeased]), and
-// it must not be pinned to another identity ([ErrNotPinned]). If the identity's own pin
-// is marked as releasing, Pin takes the mark off.
+// Pin pins addr to the owner id. It fails with [ErrNotLeased] unless the node leases the address, and with
+// [ErrNotPinned] if the address is pinned to another owner. If the pin exists already, Pin clears
+// [Pin.Releasing].
 func (b *Block) Pin(nodeUID string, addr netip.Addr, id Identity) error {
 	if !b.LeasedTo(nodeUID).Has(Offset(addr)) {
 		return fmt.Errorf("pin %s for %s: %w", addr, id, ErrNotLeased)
@@ -280,9 +282,9 @@ func (b *Block) Pin(nodeUID string, addr netip.Addr, id Identity) error {
 	return nil
 }
 
-// Hold pins an address that the identity already uses, although no node has assigned it. If the address is
-// leased, its lessee yields it once it is free there. Hold reports false and changes nothing if the address
-// is already pinned, or the identity is not valid.
+// Hold pins an address to id, which already uses the address although no node has assigned it. If a node
+// leases the address, that node ends the lease once the address is free there. Hold reports false and changes
+// nothing if the address is already pinned, or id is not valid.
 func (b *Block) Hold(addr netip.Addr, id Identity) bool {
 	if _, pinned := b.PinAt(addr); pinned || id.Validate() != nil {
 		return false
@@ -296,9 +298,9 @@ func (b *Block) addPin(addr netip.Addr, id Identity) {
 	slices.SortFunc(b.Pins, func(x, y Pin) int { return x.Addr.Compare(y.Addr) })
 }
 
-// Drop removes, in one step, the pin of an address that a single pod or an external host no longer uses. No
-// node confirms or takes over such a pin ([Holder.OutlivesPod]), so it need not be marked as releasing first.
-// Drop fails with [ErrNotPinned] for any other pin.
+// Drop removes, in one step, the pin of an address that an individual pod or an external host no longer uses.
+// Such a pin need not be marked as releasing first, because no node confirms it or takes it over for a later
+// pod. Drop fails with [ErrNotPinned] for a pin that outlives its pods ([Holder.OutlivesPod]).
 func (b *Block) Drop(addr netip.Addr, id Identity) error {
 	if id.Holder().OutlivesPod() {
 		return fmt.Errorf("drop the pin of %s for %s: the identity is no single pod: %w", addr, id, ErrNotPinned)
@@ -309,9 +311,8 @@ func (b *Block) Drop(addr netip.Addr, id Identity) error {
 	return b.Unpin(addr, id)
 }
 
-// TakeOver moves the lease of a pinned address to the node of the identity's pod, whether another node leases
-// the address or not, and clears [Pin.Releasing]. It fails with [ErrNotPinned] unless the address is pinned
-// to the identity.
+// TakeOver moves the lease of a pinned address to the given node, and clears [Pin.Releasing]. Any other node
+// loses its lease of the address. TakeOver fails with [ErrNotPinned] unless the address is pinned to id.
 func (b *Block) TakeOver(node Node, addr netip.Addr, id Identity) error {
 	pin, ok := b.PinAt(addr)
 	if !ok || !pin.Identity.Same(id) {
@@ -325,12 +326,12 @@ func (b *Block) TakeOver(node Node, addr netip.Addr, id Identity) error {
 }
 
 // MarkReleasing sets [Pin.Releasing], the first step of removing a pin. It fails with [ErrNotPinned] unless
-// the address is pinned to the identity.
+// the address is pinned to id.
 func (b *Block) MarkReleasing(addr netip.Addr, id Identity) error {
 	return b.setReleasing(addr, id, true)
 }
 
-// Unmark clears [Pin.Releasing]. It fails with [ErrNotPinned] unless the address is pinned to the identity.
+// Unmark clears [Pin.Releasing]. It fails with [ErrNotPinned] unless the address is pinned to id.
 func (b *Block) Unmark(addr netip.Addr, id Identity) error {
 	return b.setReleasing(addr, id, false)
 }
@@ -345,8 +346,8 @@ func (b *Block) setReleasing(addr netip.Addr, id Identity, releasing bool) error
 	return fmt.Errorf("%s for %s: %w", addr, id, ErrNotPinned)
 }
 
-// Unpin is the second step of removing a pin. It fails with [ErrNotPinned] unless the identity's pin is
-// marked as releasing. The address stays leased to its node.
+// Unpin is the second step of removing a pin. It fails with [ErrNotPinned] unless the address is pinned to id
+// and the pin is marked as releasing. The address stays leased to its node.
 func (b *Block) Unpin(addr netip.Addr, id Identity) error {
 	for i, p := range b.Pins {
 		if p.Addr == addr && p.Identity.Same(id) && p.Releasing {
@@ -358,25 +359,25 @@ func (b *Block) Unpin(addr netip.Addr, id Identity) error {
 }
 
 // addToLease adds addresses to a node's lease.
-func (b *Block) addToLease(node Node, add Set) {
-	if add == 0 {
+func (b *Block) addToLease(node Node, addrs Set) {
+	if addrs == 0 {
 		return
 	}
 	for i := range b.Leases {
 		if b.Leases[i].Node.UID == node.UID {
-			b.Leases[i].Addrs |= add
+			b.Leases[i].Addrs |= addrs
 			return
 		}
 	}
-	b.Leases = append(b.Leases, Lease{Node: node, Addrs: add})
+	b.Leases = append(b.Leases, Lease{Node: node, Addrs: addrs})
 	slices.SortFunc(b.Leases, func(x, y Lease) int { return strings.Compare(x.Node.UID, y.Node.UID) })
 }
 
 // removeFromLease removes addresses from a node's lease.
-func (b *Block) removeFromLease(nodeUID string, gone Set) {
+func (b *Block) removeFromLease(nodeUID string, addrs Set) {
 	for i := range b.Leases {
 		if b.Leases[i].Node.UID == nodeUID {
-			b.Leases[i].Addrs &^= gone
+			b.Leases[i].Addrs &^= addrs
 		}
 	}
 	b.Leases = slices.DeleteFunc(b.Leases, func(l Lease) bool { return l.Addrs == 0 })

@@ -18,10 +18,9 @@ type cachedBlock struct {
 	everLeased bool
 }
 
-// Newer reports whether version x of an object is later than y. Versions of one
-// object are decimal numbers that grow: Kubernetes promises it since 1.35 (KEP-5504),
-// and etcd and kine did it before. The empty version, of an object
-// that does not exist yet, is earlier than all others.
+// Newer reports whether resourceVersion x of an object is later than y. The versions of one object are
+// growing decimal numbers: Kubernetes promises that since 1.35 (KEP-5504), and etcd and kine behaved so
+// before. The empty version stands for an object that does not exist yet, and is earlier than all others.
 func Newer(x, y string) bool {
 	if len(x) != len(y) {
 		return len(x) > len(y)
@@ -45,8 +44,8 @@ func (l *Lessee) cacheBlock(b Block) {
 	}
 }
 
-// uncacheMissingBlock drops a block that a read did not find from the cache, unless the cached version has
-// changed since the read began. before is the version that was cached then.
+// uncacheMissingBlock removes a block from the cache after the API server has answered "not found". before is
+// the version that was cached when that read began. If the cached version has changed since, the block stays.
 func (l *Lessee) uncacheMissingBlock(prefix netip.Prefix, before string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -88,9 +87,9 @@ func (l *Lessee) Observe(b Block) error {
 	return nil
 }
 
-// isNewerThanStart reports whether a block's state is newer than the list of this node's leases that
-// [Lessee.Start] received. A lagging watch may begin before that list, and report a lease that had ended by
-// then, in a block that the list did not contain.
+// isNewerThanStart reports whether b is newer than the list of this node's leases that [Lessee.Start]
+// received. A lagging watch may report a lease that had already ended when that list was read. The cache
+// cannot detect this, because the list did not contain that block.
 func (l *Lessee) isNewerThanStart(b Block) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -120,9 +119,9 @@ func (l *Lessee) Missing(ctx context.Context, prefix netip.Prefix) error {
 	return err
 }
 
-// Leasing returns the sorted prefixes of the cached blocks in which this node leases addresses. If a synced
-// watch lacks one of these blocks, call [Lessee.Missing] for it: the lease may have ended before the watch
-// restarted.
+// Leasing returns the sorted prefixes of the cached blocks in which this node leases addresses. If a watch
+// has finished its initial list and lacks one of these blocks, call [Lessee.Missing] for the block: the lease
+// may have ended before the watch restarted.
 func (l *Lessee) Leasing() []netip.Prefix {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -164,7 +163,7 @@ func (l *Lessee) cachedPin(addr netip.Addr) (Pin, bool) {
 }
 
 // freeAddrs iterates over the addresses that may be assigned: they are leased to this node, not pinned, not
-// in the journal, and not busy. The caller holds l.mu.
+// in the journal, and not reserved by another call (l.busy). The caller holds l.mu.
 func (l *Lessee) freeAddrs() func(yield func(netip.Addr) bool) {
 	return func(yield func(netip.Addr) bool) {
 		for _, v := range l.blocks {

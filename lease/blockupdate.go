@@ -30,9 +30,9 @@ type blockChange struct {
 	done chan error
 }
 
-// updateBlock changes one block by a guarded update, together with all other changes
-// that wait for the block: fifty pods that need a pin in one block cost a few updates,
-// and not fifty that conflict with each other.
+// updateBlock applies a change to one block, by an update that is conditional on the resourceVersion. All
+// changes that are queued for the block share that update. So fifty pods that need a pin in one block cost a
+// few updates, and not fifty that conflict with each other.
 //
 // change modifies a copy of the block. It may run several times, each time on a newer state. If it returns an
 // error, updateBlock returns the same error and drops the change. change must depend on the block alone: when
@@ -104,7 +104,8 @@ func withJitter(d time.Duration) time.Duration {
 		backoff.WithInitialInterval(d), backoff.WithRandomizationFactor(0.01)).NextBackOff()
 }
 
-// commitBatch applies the batch by one guarded update and sends each caller its result.
+// commitBatch writes all changes of the batch in one conditional update, retries that update if it fails, and
+// sends each caller its result.
 func (l *Lessee) commitBatch(ctx context.Context, prefix netip.Prefix, batch []*blockChange) {
 	refusals := make([]error, len(batch))
 	var failed error
@@ -123,7 +124,7 @@ func (l *Lessee) commitBatch(ctx context.Context, prefix netip.Prefix, batch []*
 			}
 		}
 		// A batch whose changes cancel each other out is still sent. One change may be the retry of an update
-		// whose response was lost, and only a write keeps that update from landing later.
+		// whose response was lost. Only a new write keeps that earlier update from taking effect later.
 		if !changed {
 			return nil
 		}
@@ -144,7 +145,8 @@ func (l *Lessee) commitBatch(ctx context.Context, prefix netip.Prefix, batch []*
 	}
 }
 
-// putBlock makes one attempt to replace the block's state was with next, and caches the result.
+// putBlock makes one attempt to write next, and caches the result. was is the state that next was computed
+// from.
 func (l *Lessee) putBlock(ctx context.Context, was *Block, next Block) error {
 	stored, err := l.cluster.PutBlock(ctx, next)
 	if err != nil {
@@ -173,9 +175,9 @@ func (l *Lessee) currentBlock(ctx context.Context, prefix netip.Prefix) (Block, 
 	return l.readBlock(ctx, prefix)
 }
 
-// freshCachedBlock returns the cached state of a block. It reports false if an update of the
-// block has failed since, or if this node leases nothing in it, because then no watch
-// keeps the cache fresh.
+// freshCachedBlock returns the cached state of a block, and whether that state can be relied on. It cannot
+// after a failed update of the block. Nor can it if this node leases nothing in the block, because the node
+// does not watch such blocks.
 func (l *Lessee) freshCachedBlock(prefix netip.Prefix) (Block, bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -1,10 +1,10 @@
 package lease
 
-// Changes counts the addresses whose lease this lessee has gained or ended. An update whose response was lost
+// Changes counts the addresses whose lease this node has gained or ended. An update whose response was lost
 // is not counted.
 type Changes struct {
-	// Claimed counts addresses that had no lessee before, TakenOver addresses that another node leased, and
-	// Yielded addresses whose lease this node ended.
+	// Claimed counts addresses that no node leased before. TakenOver counts addresses that another node
+	// leased. Yielded counts addresses whose lease this node ended.
 	Claimed, TakenOver, Yielded int
 }
 
@@ -16,15 +16,15 @@ func (l *Lessee) Changes() Changes {
 }
 
 // countChanges adds the lease changes of a successful block update to the counts of [Lessee.Changes].
-func (l *Lessee) countChanges(was, is *Block) {
+func (l *Lessee) countChanges(before, after *Block) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.changeCounts.add(l.node.UID, was, is)
+	l.changeCounts.add(l.node.UID, before, after)
 }
 
-func (c *Changes) add(uid string, was, is *Block) {
-	had, has := was.LeasedTo(uid), is.LeasedTo(uid)
-	taken := has &^ had & was.Leased()
+func (c *Changes) add(nodeUID string, before, after *Block) {
+	had, has := before.LeasedTo(nodeUID), after.LeasedTo(nodeUID)
+	taken := has &^ had & before.Leased()
 	c.TakenOver += taken.Len()
 	c.Claimed += (has &^ had &^ taken).Len()
 	c.Yielded += (had &^ has).Len()

@@ -15,36 +15,35 @@ import (
 // pool have not been checked.
 var ErrSearching = errors.New("no free address found so far, and not every block has been looked at")
 
-// ErrUnsurveyed means that an address would have to be claimed from a pool that is
-// [Pool.Unsurveyed].
+// ErrUnsurveyed means that a pool cannot be used yet, because it is not known which of its addresses existing
+// pods have ([Pool.Unsurveyed]).
 var ErrUnsurveyed = errors.New("it is not known yet which addresses of the pool are in use")
 
 // These constants limit the search for a block with claimable addresses.
 const (
-	// maxBlocksPerSearch is how many blocks one claim checks. The next claim continues from
-	// there.
+	// maxBlocksPerSearch is how many blocks one search for unleased addresses checks. The next search
+	// continues where this one stopped.
 	maxBlocksPerSearch = 64
-	// fullTTLPerBlock times the number of blocks in a pool is how long a block stays cached as full, at most
-	// maxFullTTL. So an address that becomes free in a small pool is found soon, and the full blocks of a
-	// large pool are not read again and again. Addresses that other nodes yield in the meantime are found by
-	// listing blocks (freeblocks.go).
+	// A block stays cached as full for fullTTLPerBlock times the number of blocks in its pool, but at most
+	// for maxFullTTL. So an address that becomes free in a small pool is found soon, and the full blocks of a
+	// large pool are not read again and again. Addresses that other nodes release in the meantime are found
+	// by listing blocks (freeblocks.go).
 	fullTTLPerBlock = 500 * time.Millisecond
 	maxFullTTL      = 30 * time.Second
-	// EmptyFor is how long a block without leases and pins is kept before it is
-	// deleted. Other nodes may have cached it as full. While the block exists, a list
-	// shows them its free addresses; after that, they skip its range until the cache
-	// entry expires. EmptyFor is longer than a cache entry lasts, because a node may
-	// have created the entry from a slow read.
+	// EmptyFor is how long a block without leases and pins is kept before it is deleted. Other nodes may
+	// still have the block cached as full. While the block exists, they find its free addresses by listing
+	// blocks. Once it is deleted, they skip its range until their cache entry expires. EmptyFor exceeds the
+	// lifetime of such an entry, because a node may have created the entry from a slow read.
 	EmptyFor = maxFullTTL + 10*time.Second
-	// hurriedClaimTimeout limits the wait for a claim in a preferred pool while this node has a free address
-	// of a later pool.
+	// hurriedClaimTimeout limits the attempt to lease addresses of a pod's preferred pool, if this node
+	// already has a free address in one of the pod's fallback pools.
 	hurriedClaimTimeout = 2 * time.Second
 	// maxBlocksPerRange is how many blocks of one range are used: the first 2^32, which make an IPv6 /92.
 	maxBlocksPerRange = 1 << 32
 )
 
-// pickAddresses chooses one free address for each family and marks it busy. If none is free, it
-// claims more. It picks for all families or for none.
+// pickAddresses chooses one free address for each IP family, and reserves it in l.busy. If no address is
+// free, the node leases more. If one family fails, no address stays reserved.
 func (l *Lessee) pickAddresses(ctx context.Context, r *Request, families [][]Pool) (picked []Entry, err error) {
 	defer func() {
 		if err != nil {
@@ -61,9 +60,9 @@ func (l *Lessee) pickAddresses(ctx context.Context, r *Request, families [][]Poo
 	return picked, nil
 }
 
-// pickForFamily chooses an address from the first pool that has one, leased to this node or
-// claimable. It does not go past a pool that is Unsurveyed. It tries the pools up to
-// four times:
+// pickForFamily chooses an address from the first pool that has one, either leased to this node or unleased.
+// It stops at a pool whose used addresses are not known yet ([Pool.Unsurveyed]). It makes up to four passes
+// over the pools:
 //
 //  1. Search all pools that are not LeasedOut.
 //  2. Claim from the blocks of the LeasedOut ones that the cluster lists as having free
@@ -112,8 +111,8 @@ func (l *Lessee) pickForFamily(ctx context.Context, r *Request, pools []Pool) (E
 	return Entry{}, exhausted
 }
 
-// claimAndPick claims addresses of a pool until one is free for the owner. It returns
-// false if there is none to claim.
+// claimAndPick leases more addresses of a pool until one is free for the pod interface owner, and reserves
+// that address. It returns false if the pool has no address left to lease.
 func (l *Lessee) claimAndPick(ctx context.Context, owner Owner, p Pool, key claimKey) (addr netip.Addr, ok bool, err error) {
 	pick := func() bool {
 		addr, ok = l.pickFree(owner, p)
@@ -145,8 +144,8 @@ func (l *Lessee) countFree(p Pool) (n int) {
 	return n
 }
 
-// pickFree marks the pool's longest-free address busy, and returns it. It returns false if all free addresses
-// are needed for owners that are ahead of this owner in the wait queue.
+// pickFree reserves and returns the pool's address that has been free for the longest time. It returns false
+// if all free addresses are needed for pods that are ahead of owner in the wait queue.
 func (l *Lessee) pickFree(owner Owner, p Pool) (best netip.Addr, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -194,18 +193,19 @@ func newSearchState() searchState {
 	}
 }
 
-// claimKey identifies a claim that callers can share: they need addresses of one pool,
-// and pass the same options.
+// claimKey identifies an attempt to lease addresses (a claim). Callers with the same pool and options share
+// one claim.
 type claimKey struct {
 	pool string
 	// hurried makes the claim time out after hurriedClaimTimeout.
 	hurried bool
-	// listed makes the claim use the cluster's list of blocks with free addresses, and not a search.
+	// listed makes the claim ask the API server for blocks with free addresses, instead of reading the pool's
+	// blocks one by one.
 	listed bool
 }
 
-// claimCall is a claim in flight, with the number of pods that wait for its result. A claim that
-// [Lessee.ClaimAhead] started may have no waiting pods.
+// claimCall is a running attempt to lease addresses (a claim), with the number of pods that wait for its
+// result. A claim that [Lessee.ClaimAhead] started may have no waiting pods.
 type claimCall struct {
 	inAdvance   bool
 	waitingPods int
@@ -221,7 +221,7 @@ type claimCall struct {
 // ClaimAhead checks at most probes blocks that are not known to be full. If that is not
 // enough it fails with [ErrSearching], and the next claim continues from there.
 //
-// It claims nothing from a pool that is Unsurveyed.
+// ClaimAhead leases nothing from a pool whose used addresses are not known yet ([Pool.Unsurveyed]).
 func (l *Lessee) ClaimAhead(ctx context.Context, p Pool, probes int) error {
 	if p.Unsurveyed {
 		return nil
@@ -234,10 +234,10 @@ func (l *Lessee) ClaimAhead(ctx context.Context, p Pool, probes int) error {
 	return l.runClaim(ctx, call, p, key, probes)
 }
 
-// claim leases more addresses of a pool. Callers with the same key share one claim, which takes an address
-// for each caller, or for each pod in the pool's wait queue. claim returns false if there is no address to
-// claim, and fails with [ErrSearching] if there may be one. A caller that shares another's claim stops
-// waiting as soon as pick succeeds.
+// claim leases more addresses of a pool. Callers with the same key share one attempt. That attempt takes one
+// address per caller, or one per pod in the pool's wait queue if that is more. claim returns false if the
+// pool has no address left to lease, and fails with [ErrSearching] if unchecked blocks remain. A caller that
+// joined another caller's attempt stops waiting as soon as pick finds it an address.
 func (l *Lessee) claim(ctx context.Context, p Pool, key claimKey, pick func() bool) (bool, error) {
 	if key.hurried {
 		var cancel context.CancelFunc
@@ -259,8 +259,9 @@ func (l *Lessee) claim(ctx context.Context, p Pool, key claimKey, pick func() bo
 	}
 }
 
-// awaitClaim waits for the end of a claim, and calls pick whenever an address may have become free
-// meanwhile. Otherwise such an address would go to a pod that comes later.
+// awaitClaim waits until another caller's attempt to lease addresses has ended, or pick has found an address.
+// pick is called whenever an address may have become free, because that address would otherwise go to a pod
+// that came later.
 func (l *Lessee) awaitClaim(ctx context.Context, call *claimCall, pick func() bool) (picked bool, err error) {
 	for {
 		freed := l.Freed()
@@ -320,9 +321,9 @@ func (l *Lessee) runClaim(ctx context.Context, call *claimCall, p Pool, key clai
 	return call.err
 }
 
-// searchPool leases addresses of one pool, all from one block: as many as waiting
-// returns when the update is made, or the pool's Plenty if that is more. It returns the
-// number of addresses, 0 if no block of the pool has any.
+// searchPool reads a pool's blocks one by one, and leases addresses in the first block that has unleased
+// ones. It takes up to waiting() addresses, evaluated at the time of the update, or up to p.Plenty if that is
+// more. It returns how many it leased, 0 if no block of the pool has any left.
 //
 // It checks at most probes blocks that are not known to be full, and stops as soon as
 // an address has become free here for a waiting pod. It then fails with [ErrSearching],
@@ -348,20 +349,20 @@ func (l *Lessee) searchPool(ctx context.Context, p Pool, waiting func() int, pro
 	return 0, nil
 }
 
-// searchCursor returns the position in the pool's [blockWalk] at which the last search ended.
+// searchCursor returns the position among the pool's blocks ([blockWalk]) at which the last search ended.
 func (l *Lessee) searchCursor(pool string) uint64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.search.cursors[pool]
 }
 
-func (l *Lessee) setSearchCursor(pool string, at uint64) {
+func (l *Lessee) setSearchCursor(pool string, position uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.search.cursors[pool] = at
+	l.search.cursors[pool] = position
 }
 
-// claimInBlock leases addresses of one block.
+// claimInBlock leases addresses of the pool in one block, and returns how many it leased.
 func (l *Lessee) claimInBlock(ctx context.Context, prefix netip.Prefix, p Pool, waiting func() int) (int, error) {
 	var got, had Set
 	sawBlock := false

@@ -14,9 +14,9 @@ import (
 var (
 	// ErrNotFound means that the object does not exist.
 	ErrNotFound = errors.New("not found")
-	// ErrConflict means that the write did not take effect and never will: the object's version is not the
-	// one that the write was based on, the object to create exists, or the object to change is gone. The
-	// caller reads the object and computes the change again.
+	// ErrConflict means that the write did not take effect and never will. Either the object has changed
+	// since it was read, or the object to create exists, or the object to change is gone. The caller reads
+	// the object and computes the change again.
 	ErrConflict = errors.New("another client has changed the object")
 	// ErrRefused means that the write did not take effect and never will, for a reason that a new read does
 	// not remove: overload, validation, or missing permission.
@@ -32,19 +32,19 @@ var (
 type Cluster interface {
 	// Block returns a block by name, or [ErrNotFound].
 	Block(ctx context.Context, name string) (Block, error)
-	// Roomy lists blocks with free addresses in some regions ([RegionOf]). The list may
-	// be stale or incomplete, so read a block before you claim in it.
+	// Roomy lists the blocks with free addresses within the given address ranges ([RegionOf]). The list may
+	// be stale or incomplete, so read a block before you lease addresses in it.
 	Roomy(ctx context.Context, regions []netip.Prefix) ([]Block, error)
 	// PutBlock writes a block. It fails with [ErrConflict], [ErrRefused], or an unknown outcome.
 	PutBlock(ctx context.Context, b Block) (Block, error)
 	// DeleteBlock removes a block. It fails like PutBlock.
 	DeleteBlock(ctx context.Context, b Block) error
 
-	// Endpoint returns the endpoint of a pod, or [ErrNotFound].
+	// Endpoint returns the SpiderEndpoint of a pod, or [ErrNotFound].
 	Endpoint(ctx context.Context, namespace, pod string) (Endpoint, error)
-	// PutEndpoint writes an endpoint. It fails like PutBlock.
+	// PutEndpoint writes a SpiderEndpoint. It fails like PutBlock.
 	PutEndpoint(ctx context.Context, e Endpoint) (Endpoint, error)
-	// DeleteEndpoint removes an endpoint. It fails like PutBlock.
+	// DeleteEndpoint removes a SpiderEndpoint. It fails like PutBlock.
 	DeleteEndpoint(ctx context.Context, e Endpoint) error
 
 	// PodAt returns the location of the pod with this name, or [ErrNotFound]. A pod that has finished is
@@ -63,8 +63,8 @@ type PodAt struct {
 	Started bool
 }
 
-// Endpoint is the part of a SpiderEndpoint that the protocol needs. It maps the name of a pod or an identity
-// to its addresses.
+// Endpoint is the part of a SpiderEndpoint that this package needs. It maps the name of a pod or a virtual
+// machine to its addresses.
 type Endpoint struct {
 	Namespace string
 	Pod       string
@@ -78,11 +78,11 @@ type Endpoint struct {
 	Sticky    bool
 	OwnerKind string
 	OwnerName string
-	// RetainedAfter names an owner after whose deletion the identity keeps its addresses. It is empty if the
-	// addresses are released with the owner. Writes leave the field unchanged.
+	// RetainedAfter names an owner of the pod, such as a StatefulSet, whose deletion does not release the
+	// addresses. It is empty if the addresses are released with the owner. Writes leave the field unchanged.
 	RetainedAfter string
-	// EndsWith is the object with which an identity's endpoint is garbage-collected, or the zero value if
-	// there is none.
+	// EndsWith is the object whose deletion lets the SpiderEndpoint be garbage-collected, or the zero value
+	// if there is none.
 	EndsWith  Reference
 	Addresses []EndpointAddress
 }
@@ -99,7 +99,7 @@ type Reference struct {
 type EndpointAddress struct {
 	Interface string
 	Addr      netip.Addr
-	// Detail is the agent's data about the address, opaque to this package ([Entry.Detail]).
+	// Detail holds the pool, gateway and routes of the address, opaque to this package ([Entry.Detail]).
 	Detail json.RawMessage
 }
 

@@ -10,7 +10,7 @@ type journalWriter struct {
 	disk Disk
 	// dirty holds the addresses whose entry on disk may be outdated.
 	dirty map[netip.Addr]bool
-	// next is the write that callers are waiting to start, and running is the write in progress.
+	// next is the write that has not begun yet, and that new callers join. running is the write in progress.
 	next, running *flushCall
 }
 

@@ -17,11 +17,11 @@ import (
 // the other finds them late. So the node lists the blocks with free addresses.
 
 const (
-	// blocksPerRegion is the number of blocks in a region: few enough for a short list,
-	// and enough that a pool has few regions.
+	// blocksPerRegion is the number of blocks in a region, the address range by which blocks are listed. It
+	// is small enough for a short list, and large enough that a pool has few regions.
 	blocksPerRegion = 256
-	// maxRegions bounds the regions of a pool whose blocks are listed: the first 64,
-	// which is an IPv4 /14. A search finds free addresses beyond them.
+	// maxRegions limits the listing of blocks to a pool's first 64 regions ([RegionOf]), which make an IPv4
+	// /14. Free addresses beyond them are found by reading blocks one by one.
 	maxRegions = 64
 	// minListInterval is the shortest time between two list requests for one pool.
 	minListInterval = 500 * time.Millisecond
@@ -37,7 +37,8 @@ func RegionOf(block netip.Prefix) netip.Prefix {
 	return region
 }
 
-// regionsOf returns the first maxRegions regions that overlap the set, in order.
+// regionsOf returns the regions (IPv4 /20 or IPv6 /116) that overlap the set, in order, and at most
+// maxRegions.
 func regionsOf(set *netipx.IPSet) []netip.Prefix {
 	var regions []netip.Prefix
 	for _, r := range set.Ranges() {

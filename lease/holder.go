@@ -9,15 +9,18 @@ type HolderKind uint8
 const (
 	// HolderNone is the kind of the zero Holder.
 	HolderNone HolderKind = iota
-	// HolderPodName is the name of a StatefulSet's pod, or of another pod whose name stays.
+	// HolderPodName is a pod name that outlives each pod, such as the name of a StatefulSet's pod.
 	HolderPodName
-	// HolderMachine is a virtual machine, whose pods have names of their own.
+	// HolderMachine is a virtual machine. The names of its pods differ from its own name.
 	HolderMachine
-	// HolderOtherObject is an object of a kind that a later release has written. Its address stays pinned.
+	// HolderOtherObject is an object of a kind that only a later release of Holdfast knows. Its address stays
+	// pinned.
 	HolderOtherObject
-	// HolderPod is a single pod that had the address before any node leased it, or that waits for it.
+	// HolderPod is an individual pod that either had the address before any node leased it, or waits for it
+	// as a static address.
 	HolderPod
-	// HolderSeveralPods is one of several pods that appear to use the address. None of them can ask for it.
+	// HolderSeveralPods stands for several pods that appear to use the same address. The pin names one of
+	// them, and none of them can ask for the address.
 	HolderSeveralPods
 	// HolderIPAMClaim is an IPAMClaim that keeps the address for its next pod.
 	HolderIPAMClaim
@@ -27,8 +30,8 @@ const (
 	HolderNode
 )
 
-// Holder is the decoded owner of a pinned address. A block stores it as an [Identity], whose four strings
-// mean something else for each kind. This file is the only one that knows that encoding.
+// Holder is the decoded owner of a pinned address. A block stores it as an [Identity], whose four strings are
+// used differently for each [HolderKind]. Only this file knows that encoding.
 type Holder struct {
 	Kind HolderKind
 	// Namespace and Name name the pod, virtual machine or other object. A node has only a Name, and an
@@ -44,29 +47,30 @@ type Holder struct {
 	ObjectKind string
 }
 
-// These are the stored values of [Identity].Kind. The kind of a pod's name is empty.
+// These are the stored values of [Identity].Kind. Kind is empty for a StatefulSet pod's name.
 const (
-	// KindPod is stored for [HolderPod], [HolderSeveralPods] and [HolderIPAMClaim]. No ADD is answered
-	// because of such a pin, and the pin needs no endpoint ([Block.Hold]).
+	// KindPod is stored for [HolderPod], [HolderSeveralPods] and [HolderIPAMClaim]. Such a pin only keeps
+	// other pods away ([Block.Hold]): it does not suffice to answer an ADD, and needs no SpiderEndpoint.
 	KindPod = "Pod"
 	// KindMachine is stored for [HolderMachine].
 	KindMachine = "VirtualMachineInstance"
-	// KindForeign is stored for [HolderExternalHost]. The lessee writes the pin, so that pods on other nodes
-	// learn of the conflict.
+	// KindForeign is stored for [HolderExternalHost]. The node that leases the address writes the pin, so
+	// that pods on other nodes learn of the address conflict.
 	KindForeign = "ForeignMachine"
 	// KindNode is stored for [HolderNode] ([Lessee.KeepOut]).
 	KindNode = "Node"
 )
 
-// Earlier releases have to read every pin, so some kinds are stored as a single pod with one of these
-// interfaces. No link has a colon in its name. A node is stored with a namespace, which the schema requires.
+// Earlier releases must be able to read every pin. So an IPAMClaim and a group of pods are stored like one
+// pod, with a fake interface name: no real interface has a colon in its name. A node is stored with a fake
+// namespace, because the schema requires one.
 const (
 	ipamClaimInterface   = "kind:IPAMClaim"
 	severalPodsInterface = "pods:several"
 	nodeNamespace        = "node"
 )
 
-// Holder decodes a stored identity.
+// Holder decodes the stored form of a pin's owner.
 func (i Identity) Holder() Holder {
 	h := Holder{Namespace: i.Namespace, Name: i.Pod, Interface: i.Interface}
 	switch {
@@ -92,7 +96,7 @@ func (i Identity) Holder() Holder {
 	return h
 }
 
-// Identity encodes a holder for a block.
+// Identity returns the form in which a block stores this owner of a pin.
 func (h Holder) Identity() Identity {
 	i := Identity{Namespace: h.Namespace, Pod: h.Name, Interface: h.Interface}
 	switch h.Kind {
@@ -114,7 +118,7 @@ func (h Holder) Identity() Identity {
 	return i
 }
 
-// Holder decodes the pin's identity.
+// Holder returns the pin's owner in decoded form.
 func (p Pin) Holder() Holder { return p.Identity.Holder() }
 
 // OutlivesPod reports whether the holder keeps its addresses from one pod to the next.
@@ -129,10 +133,11 @@ func (h Holder) EndsWithPod() bool { return h.Kind == HolderPod || h.Kind == Hol
 // EndsWithLease reports whether the holder's pin is removed when the lease of its address ends.
 func (h Holder) EndsWithLease() bool { return h.Kind == HolderExternalHost || h.Kind == HolderNode }
 
-// isPodOrIPAMClaim reports whether the holder's pin keeps the address for a pod that has no identity there.
+// isPodOrIPAMClaim reports whether the pin is for an individual pod, several pods or an IPAMClaim. Such a pin
+// keeps the address for a pod without tying it to a name that outlives the pod.
 func (h Holder) isPodOrIPAMClaim() bool { return h.EndsWithPod() || h.Kind == HolderIPAMClaim }
 
-// Key returns "namespace/name", the key of the holder's pod and endpoint in a cache.
+// Key returns "namespace/name", the key under which a cache stores the holder's pod and SpiderEndpoint.
 func (h Holder) Key() string { return h.Namespace + "/" + h.Name }
 
 // String names the holder in a message. A virtual machine is called a pod, as in the status of a pool.

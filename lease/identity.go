@@ -6,18 +6,18 @@ import (
 	"unicode/utf8"
 )
 
-// Identity names one interface of one StatefulSet pod. It outlives the pod: all pods
-// that ever have the name share one identity. It is also the stored form of every other holder of a
-// pin, and [Identity.Holder] decodes it.
+// Identity is the owner of a pinned address, typically one interface of a StatefulSet pod's name. It outlives
+// the pod: all pods that ever have the name share one Identity. Every other kind of owner is stored in this
+// form too, and [Identity.Holder] decodes it.
 type Identity struct {
 	Namespace string
 	Pod       string
 	// Interface is the interface that had the address last. An address may move to another interface of the
 	// next pod, so this field does not count when owners are compared ([Identity.Same]).
 	Interface string
-	// Kind is empty for a StatefulSet's pod. Otherwise the identity is an object of
-	// this kind, such as a virtual machine, which has one pod after another. Pod is
-	// then the object's name, and a pod of the same name is another identity.
+	// Kind is empty for a StatefulSet's pod. Otherwise the owner is an object of this kind, such as a virtual
+	// machine, which has one pod after another. Pod is then the object's name. A pod that happens to have the
+	// same name is a different owner.
 	Kind string
 }
 
@@ -47,8 +47,9 @@ func IsInterface(name string) bool {
 	return name != "" && len(name) <= maxInterfaceLen && utf8.ValidString(name)
 }
 
-// Same reports whether an address that is pinned to i also belongs to other. An identity that outlives its
-// pods ([Holder.OutlivesPod]) owns the addresses of all its interfaces.
+// Same reports whether an address that is pinned to i also belongs to other. The interface is ignored for an
+// owner that outlives its pods ([Holder.OutlivesPod]), because such an owner has the addresses of all its
+// interfaces.
 func (i Identity) Same(other Identity) bool {
 	if i == other {
 		return true
@@ -67,7 +68,7 @@ func (i Identity) withoutInterface() Identity {
 // Deprecated: use [Holder.OutlivesPod].
 func (i Identity) Lasts() bool { return i == Identity{} || i.Holder().OutlivesPod() }
 
-// String returns "namespace/pod:interface", after the kind if there is one.
+// String returns "namespace/pod:interface". If Kind is set, it comes first, followed by a space.
 func (i Identity) String() string {
 	text := i.Namespace + "/" + i.Pod + ":" + i.Interface
 	if i.Kind != "" {

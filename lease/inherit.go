@@ -5,12 +5,13 @@ import (
 	"fmt"
 )
 
-// Inherit leases one address of a pool that is pinned to a StatefulSet's pod and has no lessee, so that this
-// node retains the address and can evict it ([Lessee.Evict]). It is for a pool that only this node can use,
-// and that an earlier node has used. The function unused reports, by quorum reads, whether no pod uses the
-// address of a pin. If a pod gets the address after that check, its node takes the address over too, and one
-// of the two updates fails.
-func (l *Lessee) Inherit(ctx context.Context, p Pool, unused func(context.Context, Pin) (bool, error)) (some bool, err error) {
+// Inherit leases one address of the pool that is pinned to a StatefulSet's pod and leased to no node, and
+// reports whether it found one. This node can then free the address ([Lessee.Evict]). Use Inherit for a pool
+// that only this node can use, and that an earlier node has used.
+//
+// The function unused reports, by quorum reads, whether no pod uses the address of a pin. If a pod gets the
+// address after that check, its node takes the lease over too, and one of the two updates fails.
+func (l *Lessee) Inherit(ctx context.Context, p Pool, unused func(context.Context, Pin) (bool, error)) (inherited bool, err error) {
 	if err := l.Ready(); err != nil {
 		return false, err
 	}
@@ -38,7 +39,8 @@ func (l *Lessee) Inherit(ctx context.Context, p Pool, unused func(context.Contex
 	return false, nil
 }
 
-// inheritAddress takes over the lease of a pin's address, by an update that is guarded by the version of b.
+// inheritAddress takes over the lease of a pin's address. The update fails if the block has changed since b
+// was read.
 func (l *Lessee) inheritAddress(ctx context.Context, b Block, pin Pin, p Pool) error {
 	id := pin.Identity
 	done, err := l.lockIdentity(ctx, id)

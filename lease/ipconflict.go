@@ -13,18 +13,18 @@ import (
 // that its report about the address is ignored.
 var ErrNotHeld = errors.New("the sandbox does not hold the address")
 
-// SetAside takes addresses out of use because an external host uses them. They cool down for the given
-// duration, or for the normal cool-down if that is longer, and this is recorded on disk. No pod's next ADD
-// gets them ([Entry.InConflict]), and their own pod gets other addresses. They stay leased to this node
-// meanwhile, so no other node assigns them and runs into the same conflict. The interface's address of the
-// other IP family is released as by [Lessee.Release]: the pod's next ADD gets it again, and never gets one
-// family only.
+// SetAside quarantines addresses because an external host uses them, and records that on disk. The quarantine
+// lasts for the given duration, or for the normal cool-down if that is longer. No ADD gets the addresses
+// meanwhile ([Entry.InConflict]), so their pod gets other addresses. They stay leased to this node, so that
+// no other node runs into the same conflict. The interface's address of the other IP family is released as by
+// [Lessee.Release]. The pod's next ADD gets that address again, and never gets one family only.
 //
-// SetAside reports whether it has set the addresses aside. If not, it has changed nothing: a sticky address
-// stays with its identity in any case, and the host that answers may be another sandbox of the pod if that
-// sandbox has asked for the address too. Only a sandbox that has all of the addresses may report them
-// ([ErrNotHeld]). A repeated report has no further effect. SetAside never asks the cluster. [Lessee.Tidy]
-// later pins the addresses to the external hosts ([KindForeign]).
+// SetAside reports false and changes nothing in two cases. A pinned address always stays with its owner. And
+// if a second sandbox of the pod has asked for the address, the supposed external host may be that sandbox.
+//
+// Only a sandbox that has all of the addresses may report them ([ErrNotHeld]). A repeated report has no
+// further effect. SetAside never asks the cluster. [Lessee.Tidy] later pins the addresses to the external
+// hosts ([KindForeign]).
 func (l *Lessee) SetAside(ctx context.Context, s Sandbox, addrs []netip.Addr, duration time.Duration) (bool, error) {
 	return l.SetAsideFor(ctx, s, addrs, nil, duration)
 }
@@ -53,8 +53,8 @@ func (l *Lessee) SetAsideFor(
 	return aside, l.flush()
 }
 
-// EndConflict ends the cool-down of an address that was set aside, because the external host no longer uses
-// it. It reports false if the address is not cooling down after a conflict.
+// EndConflict ends the quarantine of an address ([Lessee.SetAside]), because the external host no longer uses
+// it. It reports false if the address is not in such a quarantine.
 func (l *Lessee) EndConflict(addr netip.Addr) (bool, error) {
 	l.mu.Lock()
 	e := l.entries[addr]
@@ -68,13 +68,15 @@ func (l *Lessee) EndConflict(addr netip.Addr) (bool, error) {
 	return ended, l.flush()
 }
 
-// identityAt returns the identity in the journal entry of an address. The caller holds l.mu.
+// identityAt returns the pod name and interface that the journal records for an address. The caller holds
+// l.mu.
 func (l *Lessee) identityAt(addr netip.Addr) Identity {
 	e := l.entries[addr]
 	return e.Identity()
 }
 
-// setAside checks and changes all entries at once, in memory.
+// setAside does the work of [Lessee.SetAside] in memory: it checks and changes all journal entries under one
+// lock.
 func (l *Lessee) setAside(s Sandbox, addrs []netip.Addr, hostMACs map[netip.Addr]string, duration time.Duration) (bool, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -124,7 +126,7 @@ type Foreign struct {
 	Until time.Time
 }
 
-// Foreign decodes the external host that the identity stands for. ok is false for any other identity.
+// Foreign returns the external host that i stands for. ok is false if i is any other kind of pin owner.
 //
 // Deprecated: use [Identity.Holder].
 func (i Identity) Foreign() (f Foreign, ok bool) {
@@ -137,8 +139,8 @@ func (f Foreign) String() string {
 	return fmt.Sprintf("an external host with MAC address %s (no pod gets it before %s)", f.MAC, f.Until.UTC().Format(time.RFC3339))
 }
 
-// syncExternalHostPins pins this node's addresses that are in conflict to the external hosts that use them,
-// and removes the pins of conflicts that have ended.
+// syncExternalHostPins pins each of this node's addresses that an external host uses to that host. It also
+// removes the pins of conflicts that have ended.
 func (l *Lessee) syncExternalHostPins(ctx context.Context) error {
 	missing, outdated := l.diffExternalHostPins()
 	errs := []error{l.removePins(ctx, outdated)}

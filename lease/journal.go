@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// State is the state of an address that the node leases. An address without a
-// journal entry is free, or retained if a pin marks it.
+// State is the state of an address that the node leases. An address without a journal entry is free, unless
+// it is pinned: it then counts as Retained.
 //
 // [Entry.Phase] divides the states further.
 type State string
@@ -17,10 +17,10 @@ type State string
 const (
 	// Assigned means that a pod has the address.
 	Assigned State = "assigned"
-	// Placing means that an identity's pod is getting the address for the first time. The updates that write
-	// its pin and endpoint may not have been sent, or may be in flight.
+	// Placing means that the address is being pinned to a StatefulSet pod's name or a virtual machine for the
+	// first time. The writes of the pin and the SpiderEndpoint may be unsent, or in flight.
 	Placing State = "placing"
-	// Retained means that no sandbox has the address, but its identity still owns it.
+	// Retained means that no sandbox has the address, but it stays pinned for the next pod.
 	Retained State = "retained"
 	// Cooling means that the address is in its cool-down between two pods ([Lessee.FreeAt]).
 	Cooling State = "cooling"
@@ -41,7 +41,7 @@ type Entry struct {
 	Addr  netip.Addr `json:"addr"`
 	State State      `json:"state"`
 	// Since is when the state began, by the node's wall clock. For a Cooling address it is Until minus the
-	// normal cool-down, because earlier releases compute the end of the cool-down from Since.
+	// normal cool-down, because earlier releases of Holdfast compute the end of the cool-down from Since.
 	Since time.Time `json:"since"`
 	// Began and Until are when the cool-down of a Cooling address begins and ends. They are zero in all other
 	// states, and in entries that an earlier release has written.
@@ -64,54 +64,56 @@ type Entry struct {
 	// could see them ([Request.Netns]). For a Cooling or Retained address it covers all sandboxes that had
 	// the address last.
 	Netns map[string]string `json:"netns,omitempty"`
-	// Sticky is set if the address is pinned to an identity ([Entry.Identity]).
+	// Sticky is set if the address is pinned to a StatefulSet pod's name or a virtual machine
+	// ([Entry.Identity]).
 	Sticky bool `json:"sticky,omitempty"`
-	// Ahead is set if [Lessee.Prepare] has placed the address for an identity that had none,
-	// and no ADD has asked for it yet.
+	// Ahead is set if [Lessee.Prepare] has newly pinned the address in advance, and no ADD has asked for it
+	// yet.
 	Ahead bool `json:"ahead,omitempty"`
-	// Pinning is set while [Lessee.Adopt] pins the address of a pod to the pod's
-	// identity. The pin may exist or not.
+	// Pinning is set while [Lessee.Adopt] pins the address to the name of its pod. The pin may or may not
+	// exist yet.
 	Pinning bool `json:"pinning,omitempty"`
-	// Moved is set while an assigned address is no longer leased to this node: the identity's next pod runs
-	// on another node, which has taken the lease over.
+	// Moved is set while an assigned address is no longer leased to this node: the pod's successor runs on
+	// another node, which has taken the lease over.
 	Moved bool `json:"moved,omitempty"`
-	// Kind is the kind of the identity, empty for a StatefulSet's pod. If Kind is
-	// set, Pod is the identity's name (a virtual machine's, for example) and
-	// Bearer is the pod's: see [Entry.PodName].
+	// Kind is the kind of object that owns the address, such as a virtual machine, and is empty for a
+	// StatefulSet's pod. If Kind is set, Pod holds the object's name and Bearer holds the pod's name
+	// ([Entry.PodName]).
 	Kind   string `json:"kind,omitempty"`
 	Bearer string `json:"bearer,omitempty"`
-	// EndsWith is a copy of [Endpoint.EndsWith] of the identity's endpoint.
+	// EndsWith is the object whose deletion ends the SpiderEndpoint: a copy of [Endpoint.EndsWith].
 	EndsWith Reference `json:"endsWith,omitzero"`
-	// Together is the number of addresses that the owner's ADD returned, this one included. It is 0 before
-	// the first ADD, and if the agent that wrote the entry did not record the number.
+	// Together is the number of addresses that the ADD for this interface returned, this address included. It
+	// is 0 before the first ADD. It is also 0 if the agent that wrote the entry did not record the number.
 	Together int `json:"together,omitempty"`
 	// UsedBy is the MAC address of the external host that uses the
 	// address ([Entry.InConflict]), if it is known.
 	UsedBy string `json:"usedBy,omitempty"`
-	// Detail belongs to the caller and is returned unchanged: the pool and
-	// everything else that an ADD answers with the address. See [Entry.PoolKnown].
+	// Detail holds the pool, gateway, routes and whatever else an ADD returns with the address. This package
+	// stores it for the caller and does not read it. See [Entry.PoolKnown].
 	Detail json.RawMessage `json:"detail,omitempty"`
 }
 
-// Identity returns the identity that the address is pinned to, if Sticky.
+// Identity returns the owner of the address's pin, such as a StatefulSet pod's name. The pin exists only if
+// Sticky is set.
 func (e *Entry) Identity() Identity {
 	return Identity{Namespace: e.Namespace, Pod: e.Pod, Interface: e.Owner.Interface, Kind: e.Kind}
 }
 
-// IsOfMachine reports whether the entry belongs to a virtual machine, or to another object whose pods have
-// names of their own.
+// IsOfMachine reports whether the entry belongs to a virtual machine, or to another object whose name differs
+// from the names of its pods.
 func (e *Entry) IsOfMachine() bool { return e.Kind != "" }
 
-// PodName returns the name of the pod that has or had the address. For an
-// identity with a Kind whose pod is not known, it returns the identity's name.
+// PodName returns the name of the pod that has or had the address. If the address belongs to an object such
+// as a virtual machine, and the pod is not known, PodName returns the object's name.
 func (e *Entry) PodName() string { return cmp.Or(e.Bearer, e.Pod) }
 
 // SandboxUnknown reports whether the address was in use when the journal was lost ([UnknownSandbox]). Such an
 // address is released when its pod ends, and not by a DEL.
 func (e *Entry) SandboxUnknown() bool { return e.Container == UnknownSandbox }
 
-// PoolKnown reports whether the entry has a Detail. An ADD cannot be answered
-// with an address that has none, because its gateway and routes are not known.
+// PoolKnown reports whether the entry stores the pool, gateway and routes of the address ([Entry.Detail]). An
+// ADD cannot be answered without them.
 func (e *Entry) PoolKnown() bool { return e.Detail != nil }
 
 // UnknownSandbox stands for the sandbox of an address that was in use when the
@@ -165,8 +167,8 @@ func withNetns(m map[string]string, container, netns string) map[string]string {
 type Disk interface {
 	// Load returns all entries, in any order.
 	Load() ([]Entry, error)
-	// Write stores puts and removes the entries of the addresses in drops, all
-	// of them or none, and returns when the change is durable. After an error
-	// either may be the case. Write may be called from many goroutines.
+	// Write atomically stores puts and removes the entries of the addresses in drops. It returns when the
+	// change is durable. After an error, either the whole change or none of it is stored. Write may be called
+	// from many goroutines.
 	Write(puts []Entry, drops []netip.Addr) error
 }

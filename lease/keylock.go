@@ -40,10 +40,10 @@ func (k *keyLock[K]) lock(ctx context.Context, key K) (unlock func(), err error)
 }
 
 // leave removes a caller from the queue of a key. If that caller held the lock, the next caller gets it.
-func (k *keyLock[K]) leave(key K, mine chan struct{}) {
+func (k *keyLock[K]) leave(key K, callerTurn chan struct{}) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	at := slices.Index(k.queues[key], mine)
+	at := slices.Index(k.queues[key], callerTurn)
 	queue := slices.Delete(k.queues[key], at, at+1)
 	if len(queue) == 0 {
 		delete(k.queues, key)

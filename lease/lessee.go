@@ -19,9 +19,8 @@ import (
 // from many goroutines. No lock is held during a request to the cluster or a write
 // to disk.
 //
-// These methods get a pod its addresses, or wait for them. A call may return
-// addresses that the pod has already; "new" says whether it may also assign one
-// that neither the pod nor its identity has.
+// The following methods get a pod its addresses, or wait for them. A call may return addresses that the pod
+// or its predecessor has already. The column "new" says whether the call may also assign another address.
 //
 //	method   caller                              asks the cluster      new
 //	Recall   ADD, first                          never                 no
@@ -51,8 +50,8 @@ type Lessee struct {
 	// answer succeed. startVersion is the resourceVersion at which the leases were read.
 	started      bool
 	startVersion string
-	// trustedUntil is the time until which new assignments are allowed without contact to the cluster. See
-	// [Lessee.Trust].
+	// trustedUntil is the time until which the node may assign new addresses without contact to the API
+	// server. See [Lessee.Trust].
 	trustedUntil time.Time
 
 	entries        map[netip.Addr]Entry
@@ -69,10 +68,10 @@ type Lessee struct {
 	placements   placementState
 	changeCounts Changes
 
-	// identityLocks serializes the calls for each identity or pod name.
+	// identityLocks serializes the calls for each pod name or virtual machine.
 	identityLocks keyLock[Identity]
-	// adoptionLocks has a lock for each identity whose addresses Adopt pins or Tidy checks. No ADD waits for
-	// these locks.
+	// adoptionLocks has a lock for each pod name or virtual machine whose pins Adopt writes or Tidy checks.
+	// No ADD waits for these locks.
 	adoptionLocks keyLock[Identity]
 	// yieldLock is a semaphore that lets one call of finishYields run at a time.
 	yieldLock chan struct{}
@@ -123,77 +122,79 @@ type Pool struct {
 	// Ranges are the addresses that may be assigned. The set is empty if all addresses of the pool are
 	// reserved.
 	Ranges *netipx.IPSet
-	// Plenty is how many addresses a claim takes even if fewer pods are waiting: a whole block if the pool
-	// has many addresses left, and 0 if it has few.
+	// Plenty is how many addresses the node leases at once even if fewer pods are waiting: a whole block if
+	// the pool has many addresses left, and 0 if it has few.
 	Plenty int
-	// LeasedOut is set if a report, which may be stale, says that every address is leased to some node. No
-	// address is claimed from the pool while a later pool of the request has any.
+	// LeasedOut is set if every address of the pool is reported to be leased to some node. That report may be
+	// stale. The node leases nothing from this pool while a later pool of the request has addresses.
 	LeasedOut bool
-	// Unsurveyed is set until the survey has found the pool's addresses that pods had before any node leased
-	// them. Until then no address is claimed from the pool, and no identity gets its first address from it
-	// ([ErrUnsurveyed]).
+	// Unsurveyed is set until it is known which addresses of the pool pods had before any node leased them.
+	// Until then the node leases no address of the pool, and pins none to a new StatefulSet pod or virtual
+	// machine ([ErrUnsurveyed]).
 	Unsurveyed bool
-	// Detail returns the [Entry.Detail] of an address of this pool.
+	// Detail returns the pool, gateway and routes to store with an address of this pool ([Entry.Detail]).
 	Detail func(netip.Addr) json.RawMessage
 }
 
-// Request asks for the addresses of one interface of one pod: one address for
-// each element of Families, from its first pool that has one.
+// Request asks for the addresses of one interface of one pod. Each element of Families lists the pools of one
+// IP family. The interface gets one address per family, from the first pool that has one.
 type Request struct {
 	Owner     Owner
 	Container string
-	// Netns is where the caller sees the network namespace of the sandbox, empty if it
-	// does not see it. The entry keeps it for the caller ([Entry.Netns]).
+	// Netns is the path at which the caller sees the sandbox's network namespace, or empty if the caller
+	// cannot see it. The journal stores the path for the caller ([Entry.Netns]).
 	Netns     string
 	Namespace string
 	Pod       string
 	Network   string
-	// Sticky is set for a pod with an identity, such as a StatefulSet's. OwnerKind
-	// and OwnerName are written to the endpoint.
+	// Sticky is set if the pod's addresses are pinned and outlive it, as for a StatefulSet's pod. OwnerKind
+	// and OwnerName are then written to the SpiderEndpoint.
 	Sticky bool
-	// Kind is the kind of the identity ([Identity]). If it is set, Pod is the
-	// identity's name and Bearer is the pod's.
+	// Kind is the kind of object that owns the addresses, such as a virtual machine ([Identity]). If Kind is
+	// set, Pod holds the object's name and Bearer holds the pod's name.
 	Kind      string
 	Bearer    string
 	OwnerKind string
 	OwnerName string
-	// EndsWith is written to [Endpoint.EndsWith] of the identity's endpoint.
+	// EndsWith is the object whose deletion ends the SpiderEndpoint. It is written to [Endpoint.EndsWith].
 	EndsWith Reference
 	Families [][]Pool
-	// Renew brings the stored [Entry.Detail] of an address that the identity already had up to date, because
-	// gateway and routes may have changed. It is called for each new sandbox. If Renew is nil, the stored
-	// detail is kept.
+	// Renew returns the current gateway and routes ([Entry.Detail]) of an address that is assigned again,
+	// because they may have changed. It is called for each new sandbox. If Renew is nil, the stored values
+	// are kept.
 	Renew func(addr netip.Addr, stored json.RawMessage) json.RawMessage
-	// Fits reports whether an address that the endpoint of a StatefulSet's pod names can be used on this
-	// node. It is called only if the pod comes from another node. If the address does not fit, the identity
-	// gives it up and gets another one. If Fits is nil, every address is kept.
+	// Fits reports whether this node can use an address from the SpiderEndpoint of a StatefulSet's pod. It is
+	// called only if the pod comes from another node. If Fits returns false, the pod gives the address up and
+	// gets another one. If Fits is nil, every address is kept.
 	Fits func(addr netip.Addr, stored json.RawMessage) bool
-	// Match reports how well one of the identity's addresses matches the interface (match.go). It must not
-	// call the lessee. If Match is nil, each interface keeps its own addresses.
+	// Match reports how well an already pinned address suits the requested interface (match.go). It must not
+	// call the Lessee. If Match is nil, each interface keeps its own addresses.
 	Match func(Kept) Match
-	// Unsurveyed reports whether a survey may still pin an address that the identity's endpoint names. If so,
-	// the request fails with [ErrUnsurveyed] instead of getting another address.
+	// Unsurveyed reports whether an address in the pod's SpiderEndpoint may still get its pin, because the
+	// search for used addresses in its pool has not finished. If so, the request fails with [ErrUnsurveyed]
+	// instead of getting another address.
 	Unsurveyed func(stored json.RawMessage) bool
-	// OnlyFrom makes an identity give up an address that is in none of the pools.
-	// Without it an identity keeps its address, whatever the pools are.
+	// OnlyFrom makes the pod give up a pinned address that is in none of the requested pools. Without
+	// OnlyFrom the pod keeps that address, whatever the pools are.
 	//
 	// Deprecated: Let Match return [NoMatch] for such an address.
 	OnlyFrom bool
-	// Chosen are the static addresses that the pod asks for, at most one of each family. Each is in one of
-	// the pools of its family. The pod gets that address or, while it is taken, none ([*TakenError]). An
-	// identity that has another address keeps it, unless OnlyChosen is set.
+	// Chosen are the static addresses that the pod asks for, at most one per IP family. Each is in one of the
+	// pools of its family. While such an address is taken, the request fails with [*TakenError]. A pod that
+	// has another pinned address keeps that address, unless OnlyChosen is set.
 	Chosen     []netip.Addr
 	OnlyChosen bool
-	// HeldFor is an identity of [KindPod], such as an IPAMClaim's, to which the static addresses may be
-	// pinned for this pod and its successors. The zero value stands for the pod itself.
+	// HeldFor is the owner, such as an IPAMClaim, to which the static addresses may be pinned for this pod
+	// and its successors. Its Kind is [KindPod]. The zero value stands for the pod itself.
 	HeldFor Identity
-	// PlaceAhead lets [Lessee.Prepare] assign an identity its first addresses. Set it only if
-	// the pod's ADD will ask for these pools.
+	// PlaceAhead lets [Lessee.Prepare] assign and pin new addresses before the ADD, if the pod has no pinned
+	// address yet. Set it only if the pod's ADD will ask for these pools.
 	PlaceAhead bool
 	// pinning and ahead are copied to [Entry.Pinning] and [Entry.Ahead] of the addresses that the request
 	// assigns.
 	pinning, ahead bool
-	// missingFromEndpoint lists static addresses that are pinned to the identity, but not in its endpoint.
+	// missingFromEndpoint lists static addresses that are pinned for this pod, but are not in its
+	// SpiderEndpoint.
 	missingFromEndpoint []EndpointAddress
 }
 
@@ -230,9 +231,9 @@ var (
 	ErrCutOff = errors.New("the API server has been out of reach for too long to assign new addresses")
 )
 
-// Trust allows new assignments until the given time. The caller has read its own Node from the cluster and
-// found it valid. until is the start of that read plus half the hold-down, the time that passes before a
-// missing node is fenced.
+// Trust allows new assignments until the given time. Call it after reading this node's Node object from the
+// API server and finding it valid. until is the start of that read plus half the hold-down. The hold-down is
+// how long a node must be missing before its leases are ended.
 func (l *Lessee) Trust(until time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -260,9 +261,9 @@ func (l *Lessee) Ready() error {
 	return nil
 }
 
-// Acquire returns one address for each family of the request. The assignment is
-// on disk when it returns. The same owner gets the same addresses again, whatever
-// happened in between. If one family gets no address, none is kept.
+// Acquire returns one address for each IP family of the request. The assignment is on disk when Acquire
+// returns. The same interface of the same pod gets the same addresses again, whatever happened in between. If
+// one family gets no address, no address is kept.
 //
 // Acquire fails with [*ExhaustedError], [*TakenError], [ErrSearching], [ErrNotStarted], [ErrCutOff], or an
 // error from [Cluster] or [Disk]. The call may be retried after any error except [ErrInvalid].
@@ -304,16 +305,15 @@ func (l *Lessee) Acquire(ctx context.Context, r Request) ([]Entry, error) {
 	return l.assign(&r, slices.Concat(got, picked))
 }
 
-// Recall returns the addresses that the journal has for the owner of a request,
-// and assigns them to the request's sandbox, durably. It never asks the cluster,
-// so it works while the API server is unreachable and before [Lessee.Start]. The
-// request needs no pools.
+// Recall returns the addresses that the journal has for the request's pod and interface, and durably assigns
+// them to the request's sandbox. It never asks the cluster, so it works while the API server is unreachable
+// and before [Lessee.Start]. The request needs no pools.
 //
 // Recall returns nil if the journal may not have all addresses of the owner. Call
 // [Lessee.Acquire] then. The cases are:
 //   - the sandbox of an address is unknown ([Entry.SandboxUnknown]);
 //   - [Lessee.Prepare] has assigned an address, by the pools known at that time;
-//   - one family is still being placed;
+//   - the address of one family is still being pinned;
 //   - the lease of an address is gone;
 //   - a retained address does not match the interface any more.
 func (l *Lessee) Recall(ctx context.Context, r Request) ([]Entry, error) {
@@ -338,8 +338,8 @@ func (l *Lessee) Recall(ctx context.Context, r Request) ([]Entry, error) {
 	return l.assign(&r, got)
 }
 
-// fillIdentityFromJournal fills in the identity of a request that names only the pod, from the journal. This
-// matters for a pod whose name differs from its identity's, such as a virtual machine's pod.
+// fillIdentityFromJournal completes a request that names only a pod. If the journal shows that the pod
+// belongs to an object such as a virtual machine, the request gets that object's kind and name.
 func (l *Lessee) fillIdentityFromJournal(r *Request) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -351,8 +351,8 @@ func (l *Lessee) fillIdentityFromJournal(r *Request) {
 	}
 }
 
-// reserveRecalled returns the addresses of the request's owner and marks them busy. It returns nil unless the
-// journal is certain to have all of them.
+// reserveRecalled reserves and returns the addresses that the journal has for the request's pod and
+// interface. It returns nil unless the journal is certain to have all of them.
 func (l *Lessee) reserveRecalled(r *Request) (got []Entry) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -375,14 +375,15 @@ func (l *Lessee) reserveRecalled(r *Request) (got []Entry) {
 	return got
 }
 
-// mismatchesRetained reports whether e is a Retained address that the request's interface did not have in
-// the requested network.
+// mismatchesRetained reports whether e is a Retained address that was last used on another interface or in
+// another network than the request names.
 func (r *Request) mismatchesRetained(e *Entry) bool {
 	return e.State == Retained && r.match(e.asKept()) != SamePlace
 }
 
-// validateAndLock calls lockIdentity for a request that may get new addresses. It first rejects an identity
-// that no pin can store, because the journal entry for such an identity could never be settled.
+// validateAndLock calls lockIdentity for a request that may get new addresses. If the addresses are to be
+// pinned, it first rejects names that a pin cannot store. The journal entry of such a request could never be
+// reconciled with its block.
 func (l *Lessee) validateAndLock(ctx context.Context, r *Request) (done func(), err error) {
 	if r.Sticky {
 		if err := r.identity().Validate(); err != nil {
@@ -392,10 +393,10 @@ func (l *Lessee) validateAndLock(ctx context.Context, r *Request) (done func(), 
 	return l.lockIdentity(ctx, r.identity())
 }
 
-// lockIdentity waits until no other call is in progress for the identity, on any of its interfaces and for
-// any of its pods. The caller calls done to unlock.
+// lockIdentity waits until no other call is in progress for the same pod name or virtual machine. The lock
+// covers all of its interfaces and pods. The caller calls done to unlock.
 func (l *Lessee) lockIdentity(ctx context.Context, id Identity) (done func(), err error) {
-	// If the runtime has given up, its DEL may have come already.
+	// If the container runtime has cancelled the ADD, its DEL may have come already.
 	if err := ctx.Err(); err != nil {
 		return nil, fmt.Errorf("the request for the addresses of %s has ended: %w", id, err)
 	}
@@ -405,10 +406,10 @@ func (l *Lessee) lockIdentity(ctx context.Context, id Identity) (done func(), er
 	return done, nil
 }
 
-// reserveOwned returns the owner's addresses from the journal, and the families in which the owner has none.
-// It marks the addresses busy, so that neither a late DEL nor the end of a cool-down frees them meanwhile.
-// For a known pod UID the journal suffices: a pinned address was confirmed before its entry was written, and
-// a cooling address last belonged to this owner.
+// reserveOwned returns the addresses that the journal has for the request's pod and interface, and the pools
+// of each IP family that still lacks an address. It reserves the addresses, so that neither a late DEL nor
+// the end of a cool-down frees them meanwhile. No read from the cluster is needed for a known pod UID: a pin
+// was confirmed before its entry was written, and a cooling address last belonged to this pod.
 func (l *Lessee) reserveOwned(r *Request) (got []Entry, missing [][]Pool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -428,9 +429,9 @@ func (l *Lessee) reserveOwned(r *Request) (got []Entry, missing [][]Pool) {
 	return got, missing
 }
 
-// bestOwnedEntry returns the owner's address in the IP family of pools. It prefers an address in use to an
-// address that an earlier sandbox released and that is cooling down. If the pools have changed, several
-// addresses may be cooling down. The caller holds l.mu.
+// bestOwnedEntry returns the journal entry of the request's pod and interface in the IP family of pools. It
+// prefers an address in use to an address that an earlier sandbox released and that is cooling down. If the
+// pools have changed, several addresses may be cooling down, and the latest wins. The caller holds l.mu.
 func (l *Lessee) bestOwnedEntry(r *Request, pools []Pool) (best Entry, ok bool) {
 	for _, e := range l.entries {
 		if !l.isOwnedBy(&e, r, pools) {
@@ -445,8 +446,8 @@ func (l *Lessee) bestOwnedEntry(r *Request, pools []Pool) (best Entry, ok bool) 
 	return best, ok
 }
 
-// isOwnedBy reports whether an entry can be returned to the request's owner as its address in the IP family
-// of pools.
+// isOwnedBy reports whether a journal entry belongs to the request's pod and interface, and may answer the
+// request for the IP family of pools.
 func (l *Lessee) isOwnedBy(e *Entry, r *Request, pools []Pool) bool {
 	preparedAgain := e.Prepared() && !e.Ahead
 	keptForIdentity := preparedAgain || e.State == Retained
@@ -468,8 +469,8 @@ func (l *Lessee) isOwnedBy(e *Entry, r *Request, pools []Pool) bool {
 	return e.State == Assigned || e.State == Retained
 }
 
-// hasLeaseMoved reports whether another node has taken the lease of an entry's address over. The
-// caller holds l.mu.
+// hasLeaseMoved reports whether another node has taken over the lease of an entry's address. The caller holds
+// l.mu.
 func (l *Lessee) hasLeaseMoved(e *Entry) bool {
 	if !l.started {
 		return e.Moved
@@ -477,8 +478,8 @@ func (l *Lessee) hasLeaseMoved(e *Entry) bool {
 	return !l.isLeased(e.Addr)
 }
 
-// stateRank orders an owner's addresses by their state. An address in use has the lowest rank and is
-// preferred.
+// stateRank ranks the journal entries of one pod interface by state. An address in use has the lowest rank
+// and is preferred.
 func stateRank(e *Entry) int {
 	return slices.Index([]State{Assigned, Retained, Cooling}, e.State)
 }
@@ -492,9 +493,9 @@ func isFamilyOfPools(pools []Pool, addr netip.Addr) bool {
 	return len(pools) > 0 && pools[0].IPv6 == addr.Is6()
 }
 
-// assign assigns the entries' addresses to the request's owner, and writes the journal to disk. It reads the
-// current sandboxes of each address from the journal again, because a DEL may have come since the entries
-// were looked up.
+// assign records the entries' addresses as assigned to the request's pod and interface, and writes the
+// journal to disk. It reads the current sandboxes of each address from the journal again, because a DEL may
+// have come since the entries were looked up.
 func (l *Lessee) assign(r *Request, entries []Entry) ([]Entry, error) {
 	l.mu.Lock()
 	for i, e := range entries {
@@ -543,8 +544,8 @@ func (l *Lessee) assign(r *Request, entries []Entry) ([]Entry, error) {
 	return entries, l.flush()
 }
 
-// dropPrepared takes away the addresses that were prepared for an owner and that its ADD did not ask for
-// ([Lessee.undoPrepare]). The caller holds l.mu.
+// dropPrepared takes back the addresses that [Lessee.Prepare] assigned to a pod's interface, and that the ADD
+// did not ask for ([Lessee.undoPrepare]). The caller holds l.mu.
 func (l *Lessee) dropPrepared(owner Owner) {
 	for _, e := range l.entries {
 		if e.Owner == owner && e.Prepared() {
@@ -559,7 +560,7 @@ func sameEntry(x, y *Entry) bool {
 		x.Sticky == y.Sticky && x.Moved == y.Moved && x.Together == y.Together
 }
 
-// unreserve clears the busy mark of the entries' addresses.
+// unreserve removes the entries' addresses from l.busy, so that other calls may pick or free them again.
 func (l *Lessee) unreserve(entries []Entry) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -568,18 +569,19 @@ func (l *Lessee) unreserve(entries []Entry) {
 	}
 }
 
-// Sandbox identifies a sandbox of an owner.
+// Sandbox identifies one interface in one sandbox of a pod.
 type Sandbox struct {
 	Owner     Owner
 	Container string
 	// Rest is an extended cool-down: [Lessee.Release] keeps the addresses this long for the next sandbox of
-	// the pod, if that is longer than the normal cool-down. Sticky addresses are always kept.
+	// the pod, if that is longer than the normal cool-down. Pinned addresses are kept regardless of Rest.
 	Rest time.Duration
 }
 
-// Release releases the addresses of a sandbox, and writes the journal to disk: sticky addresses are retained,
-// others cool down. It never asks the cluster, and succeeds if the sandbox has no address. An address that
-// another sandbox has by now stays assigned, even if that sandbox belongs to the same pod.
+// Release releases the addresses of a sandbox, and writes the journal to disk. Pinned addresses are retained
+// for the next pod, and other addresses cool down. Release never asks the cluster, and succeeds if the
+// sandbox has no address. An address that another sandbox has by now stays assigned, even if that sandbox
+// belongs to the same pod.
 //
 // If several sandboxes of a pod have asked for an address, it stays assigned until each of them has released
 // it: an ADD may come late, so the lessee does not know which of them is alive. For the same reason an
@@ -633,12 +635,12 @@ func (l *Lessee) releaseIf(minCoolDown time.Duration, match func(e *Entry, conta
 			l.setEntry(e)
 			continue
 		}
-		// A later sandbox of the pod may be about to get the address. It is busy
-		// then, so no other pod gets it.
+		// A later sandbox of the pod may be about to get the address. The address is then reserved in l.busy,
+		// so no other pod gets it.
 		released = append(released, e)
 		if len(e.Netns) < len(sandboxes) || l.now().Sub(e.Ended) < l.coolDown {
-			// The full cool-down applies: one of the sandboxes, or one whose DEL has just come, cannot be
-			// seen.
+			// The cool-down must not end early: the network namespace is unknown for one of these sandboxes,
+			// or for a sandbox whose DEL came just before.
 			e.Netns = nil
 		}
 		e.Since, e.Ended, e.Container, e.Others = l.now(), time.Time{}, "", nil
@@ -671,17 +673,17 @@ func (l *Lessee) Entries() []Entry {
 
 // Where returns the entries that match, sorted by address, without copying the others. match runs under the
 // lessee's lock, so it must not call the lessee.
-func (l *Lessee) Where(match func(*Entry) bool) (found []Entry) {
+func (l *Lessee) Where(match func(*Entry) bool) (matching []Entry) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	var e Entry // Declaring e outside the loop costs one allocation, and not one for each entry.
 	for _, e = range l.entries {
 		if match(&e) {
-			found = append(found, e)
+			matching = append(matching, e)
 		}
 	}
-	slices.SortFunc(found, compareByAddr)
-	return found
+	slices.SortFunc(matching, compareByAddr)
+	return matching
 }
 
 // OfPod returns the entries of the pod with this UID, sorted by address.

@@ -7,23 +7,23 @@ import (
 	"strings"
 )
 
-// An address belongs to a network, and the next pod of an identity may have that network on another
-// interface, or not at all. The caller knows the networks, and says how well each address of the identity
-// matches the interface of a request ([Request.Match]). The interface gets the best one that no other
+// An address belongs to a network. The next pod of a StatefulSet or virtual machine may have that network on
+// another interface, or not at all. The caller knows the networks, and rates how well each pinned address
+// suits the requested interface ([Request.Match]). The interface gets the best address that no other
 // interface of the pod has.
 
-// Kept describes an address that an identity already owns, for [Request.Match].
+// Kept describes an address that is already pinned for a pod, so that [Request.Match] can rate it.
 type Kept struct {
 	Addr netip.Addr
 	// Interface is the name of the interface that had the address last.
 	Interface string
-	// Network is the name of the CNI network ([Entry.Network]). It is empty for an address that only an
-	// endpoint names.
+	// Network is the name of the CNI network ([Entry.Network]). It is empty for an address that is known only
+	// from a SpiderEndpoint.
 	Network string
 	Detail  json.RawMessage
 }
 
-// Match says how well an address of an identity matches an interface.
+// Match says how well an already pinned address suits an interface of the next pod.
 type Match int
 
 const (
@@ -32,8 +32,7 @@ const (
 	// Usable means that the address works on this interface, and comes from an interface and a network that
 	// the pod no longer has.
 	Usable
-	// SameInterface means that this interface had the address, but in the network that it was attached to
-	// before.
+	// SameInterface means that this interface had the address, but was attached to another network then.
 	SameInterface
 	// SameNetwork means that another interface had the address in this network.
 	SameNetwork
@@ -62,8 +61,8 @@ func (r *Request) match(k Kept) Match {
 	return NoMatch
 }
 
-// isOnOtherInterface reports whether the pod of a request has an address on another interface. The caller
-// holds l.mu.
+// isOnOtherInterface reports whether the request's pod has addr on an interface other than the requested one.
+// The caller holds l.mu.
 func (l *Lessee) isOnOtherInterface(r *Request, addr netip.Addr) bool {
 	e := l.entries[addr]
 	return e.State == Assigned && !e.Prepared() && e.Owner.PodUID == r.Owner.PodUID && e.Owner != r.Owner
@@ -88,14 +87,15 @@ func Park(list []EndpointAddress, a EndpointAddress) []EndpointAddress {
 	return append(list, a)
 }
 
-// SamePlace reports whether two addresses have the same interface and IP family. An endpoint can store only
-// one of two such addresses.
+// SamePlace reports whether two addresses have the same interface and IP family. A SpiderEndpoint can store
+// only one address per interface and family.
 func (a *EndpointAddress) SamePlace(b EndpointAddress) bool {
 	return a.Interface == b.Interface && a.Addr.Is4() == b.Addr.Is4()
 }
 
-// latestRecord returns the latest record of an address that an endpoint names: the journal entry if this node
-// retains the address for the identity, or else the endpoint's record. The caller holds l.mu.
+// latestRecord returns where an address of a SpiderEndpoint was last used. If this node retains the address
+// for the request's pod, the journal entry is the more recent source. Otherwise the SpiderEndpoint's data is
+// returned. The caller holds l.mu.
 func (l *Lessee) latestRecord(r *Request, a *EndpointAddress) Kept {
 	if e := l.entries[a.Addr]; e.State == Retained && e.PoolKnown() && e.Identity().Same(r.identity()) && l.isLeased(a.Addr) {
 		return e.asKept()

@@ -61,8 +61,8 @@ func (l *Lessee) nodeIdentity(ifname string) Identity {
 	return Holder{Kind: HolderNode, Name: l.node.Name, Interface: ifname}.Identity()
 }
 
-// pinNodeAddress leases an address of one of this node's interfaces in the same way as a static address, and
-// pins it to the node.
+// pinNodeAddress leases an address that one of this node's own interfaces has, and pins it to the node. The
+// lease is obtained as for a pod's static address.
 func (l *Lessee) pinNodeAddress(ctx context.Context, addr netip.Addr, ifname string) error {
 	id := l.nodeIdentity(ifname)
 	r := Request{Namespace: id.Namespace, Pod: id.Pod, Owner: Owner{Interface: ifname}}
@@ -82,7 +82,8 @@ func (l *Lessee) pinNodeAddress(ctx context.Context, addr netip.Addr, ifname str
 	return nil
 }
 
-// removePins withdraws pins of single pods, external hosts or this node, on addresses that this node leases.
+// removePins removes the given pins, whose addresses this node leases. Each pin is for an individual pod, an
+// external host or this node.
 func (l *Lessee) removePins(ctx context.Context, pins []Pin) error {
 	var errs []error
 	for _, p := range pins {

@@ -1,8 +1,8 @@
 package lease
 
-// Phase names what is happening to a leased address. It is finer than [State], which is all that earlier
-// releases can read: the journal stores a phase as a State together with fields that are left empty. This file
-// is the only one that knows that encoding.
+// Phase names what is happening to a leased address, in more detail than [State]. Earlier releases of
+// Holdfast can read only a State. So the journal encodes a phase as a State plus the choice of which fields
+// are empty. Only this file knows that encoding.
 type Phase uint8
 
 // These are the phases of an entry. The package comment has their transitions.
@@ -16,19 +16,22 @@ const (
 	// PhaseSandboxUnknown means that the address was in use when the journal was lost. It is released when
 	// its pod ends.
 	PhaseSandboxUnknown
-	// PhasePlacing means that an ADD is writing the pin and the endpoint of an identity's first address.
+	// PhasePlacing means that an ADD is pinning a new address, and writing it to the SpiderEndpoint.
 	PhasePlacing
-	// PhaseGivenUp means that no sandbox waits for a placement any more. The pin may exist, and the
-	// identity's next pod may continue the placement.
+	// PhaseGivenUp means that the pinning of a new address is unfinished, and no sandbox waits for it any
+	// more. The pin may exist, and the pod's successor may finish the work.
 	PhaseGivenUp
-	// PhaseUnrequested means that an address was evicted, or placed ahead of an ADD that will not come.
+	// PhaseUnrequested means that the address was given up by [Lessee.Evict], or was pinned in advance for an
+	// ADD that will not come.
 	PhaseUnrequested
 	// PhaseAdoptionInterrupted means that the sandbox ended while [Lessee.Adopt] was pinning its address.
 	PhaseAdoptionInterrupted
-	// PhaseRetained means that the address is kept for the identity of the pod that had it on this node.
+	// PhaseRetained means that a known pod had the address on this node, and it stays pinned for that pod or
+	// its successor.
 	PhaseRetained
-	// PhaseRetainedUnconfirmed means that the address is kept for an identity, but not for a known pod, as
-	// before a take-over. An ADD has to confirm pin and lease first.
+	// PhaseRetainedUnconfirmed means that the address is kept for a future pod, but the entry has no pod UID.
+	// That is so just before this node takes the lease over, for example. An ADD has to confirm pin and lease
+	// first.
 	PhaseRetainedUnconfirmed
 	// PhaseCooling means that the address cools down for the full time.
 	PhaseCooling
@@ -87,8 +90,8 @@ func (e *Entry) Prepared() bool { return e.Phase() == PhasePrepared }
 // Answered reports whether the entry is in [PhaseAnswered].
 func (e *Entry) Answered() bool { return e.Phase() == PhaseAnswered }
 
-// GivenUp reports whether the address was released before its placement had finished, for whichever reason.
-// Its pin may still exist.
+// GivenUp reports whether the address was released, for whichever reason, before the writes of its pin and
+// SpiderEndpoint had finished. The pin may still exist.
 func (e *Entry) GivenUp() bool { return e.State == Placing && e.Phase() != PhasePlacing }
 
 // InConflict reports whether the entry is in [PhaseInConflict] ([Lessee.SetAside]). No pod's next ADD gets the

@@ -11,14 +11,13 @@ import (
 	"go4.org/netipx"
 )
 
-// maxPlacementAttempts limits how often the search for an identity's addresses is tried when updates
-// conflict.
+// maxPlacementAttempts limits the attempts to find or pin a pod's addresses when updates conflict.
 const maxPlacementAttempts = 4
 
-// placementState is the state for placing identities on this node, that is, for finding or pinning their
-// addresses.
+// placementState holds the cache and locks for finding or pinning the addresses of StatefulSet pods and
+// virtual machines on this node.
 type placementState struct {
-	// endpoints caches the endpoints that Prepare or a placement has read, by pod UID.
+	// endpoints caches the SpiderEndpoints that Prepare or an ADD has read, by pod UID.
 	endpoints map[string]Endpoint
 	// takeOverLocks has a lock for each block from which this node takes over addresses.
 	takeOverLocks keyLock[netip.Prefix]
@@ -28,10 +27,10 @@ type placementState struct {
 // belongs to a pod with another UID.
 var ErrPodMoved = errors.New("the pod is not on this node (any more)")
 
-// Prepare makes the cluster requests for a pod with an identity in advance, between the pod's binding to this
-// node and its ADD. It confirms an address that is retained here, or takes over an address that is leased to
-// another node. A pod that has no address yet gets its first addresses only if the request says so
-// ([Request.PlaceAhead], ahead.go); otherwise [Lessee.Acquire] assigns them. The request names no container.
+// Prepare does the API requests for a pod with pinned addresses in advance, after the pod is bound to this
+// node and before its ADD. It confirms an address that is retained here, or takes over an address that is
+// leased to another node. A pod that has no address yet gets new addresses only with [Request.PlaceAhead]
+// (ahead.go); otherwise [Lessee.Acquire] assigns them later. The request names no container.
 func (l *Lessee) Prepare(ctx context.Context, r Request) error {
 	done, err := l.validateAndLock(ctx, &r)
 	if err != nil {
@@ -61,10 +60,9 @@ func (l *Lessee) Prepare(ctx context.Context, r Request) error {
 	return err
 }
 
-// Resume returns the addresses that an identity has, of any pool and family, as
-// [Lessee.Acquire] does, but assigns no new ones. It returns nil if the identity has
-// none. It is for a StatefulSet pod whose pools cannot be determined any more. The
-// request needs no pools.
+// Resume is like [Lessee.Acquire], but returns only addresses that are already pinned for the pod, of any
+// pool and IP family. It returns nil if there are none. Use it for a StatefulSet pod whose pools cannot be
+// determined any more. The request needs no pools.
 func (l *Lessee) Resume(ctx context.Context, r Request) ([]Entry, error) {
 	done, err := l.lockIdentity(ctx, r.identity())
 	if err != nil {
@@ -84,8 +82,8 @@ func (l *Lessee) Resume(ctx context.Context, r Request) ([]Entry, error) {
 	return l.assign(&r, slices.Clone(found))
 }
 
-// bothFamilies returns a pool of all IPv4 and one of all IPv6 addresses. They are for
-// finding the addresses that an identity has, and not for picking new ones.
+// bothFamilies returns two catch-all pools: all IPv4 addresses and all IPv6 addresses. They serve to find a
+// pod's pinned addresses, and not to pick new ones.
 func bothFamilies() [][]Pool {
 	var families [][]Pool
 	for _, everything := range []netip.Addr{netip.IPv4Unspecified(), netip.IPv6Unspecified()} {
@@ -106,8 +104,9 @@ func (l *Lessee) Forget(podUID string) {
 	delete(l.placements.endpoints, podUID)
 }
 
-// placeIdentity assigns the identity's addresses to the request's pod: the addresses that the identity
-// already owns, whichever node leases them, and new addresses for the families in which it has none.
+// placeIdentity assigns addresses to the pod of a StatefulSet or virtual machine. The pod gets the addresses
+// that are already pinned for it, whichever node leases them. It gets newly pinned addresses in the remaining
+// IP families.
 func (l *Lessee) placeIdentity(ctx context.Context, r *Request, got []Entry, missing [][]Pool) ([]Entry, error) {
 	var err error
 	for range maxPlacementAttempts {
@@ -115,7 +114,7 @@ func (l *Lessee) placeIdentity(ctx context.Context, r *Request, got []Entry, mis
 		var left [][]Pool
 		found, left, err = l.findPinned(ctx, r, missing)
 		if err == nil && len(got)+len(found) == 0 && !r.OnlyFrom && !r.OnlyChosen {
-			// An identity that has addresses only in other families keeps them, and gets no new ones.
+			// A pod whose pinned addresses are all in other IP families keeps them, and gets no new ones.
 			if found, _, err = l.findPinned(ctx, r, bothFamilies()); len(found) > 0 {
 				left = nil
 			}
@@ -138,9 +137,9 @@ func (l *Lessee) placeIdentity(ctx context.Context, r *Request, got []Entry, mis
 	return nil, err
 }
 
-// findPinned returns the addresses that the identity owns, marked busy, and the families in which it has
-// none. An address that is retained on this node costs one read of its block. Other addresses are found
-// through the endpoint.
+// findPinned reserves and returns the addresses that are already pinned for the request's pod. left holds the
+// pools of each IP family that has no such address. An address that is retained on this node costs one read
+// of its block. Other addresses are found through the SpiderEndpoint.
 func (l *Lessee) findPinned(ctx context.Context, r *Request, missing [][]Pool) (found []Entry, left [][]Pool, err error) {
 	for _, pools := range missing {
 		e, ok, err := l.findBestMatch(ctx, r, pools)
@@ -160,7 +159,8 @@ func (l *Lessee) findPinned(ctx context.Context, r *Request, missing [][]Pool) (
 	return found, left, nil
 }
 
-// findBestMatch looks for the identity's address of one family that matches the interface best.
+// findBestMatch looks among the pod's pinned addresses of one IP family for the address that suits the
+// requested interface best.
 func (l *Lessee) findBestMatch(ctx context.Context, r *Request, pools []Pool) (e Entry, ok bool, err error) {
 	for match := SamePlace; match > NoMatch && !ok && err == nil; match-- {
 		if e, ok, err = l.findRetained(ctx, r, pools, match); !ok && err == nil {
@@ -170,9 +170,9 @@ func (l *Lessee) findBestMatch(ctx context.Context, r *Request, pools []Pool) (e
 	return e, ok, err
 }
 
-// mayKeep reports whether the identity may keep addr. With OnlyFrom the identity gives up an address that is
-// in none of the pools, and with OnlyChosen an address other than the requested static address. The endpoint
-// will not name that address any more, so the collector removes its pin.
+// mayKeep reports whether the pod may keep its pinned address addr. OnlyFrom forbids an address that is in
+// none of the pools. OnlyChosen forbids an address other than the requested static address. A forbidden
+// address drops out of the SpiderEndpoint, and the controller then removes its pin.
 func (r *Request) mayKeep(pools []Pool, addr netip.Addr) bool {
 	if r.OnlyFrom && !anyPoolContains(pools, addr) {
 		return false
@@ -180,9 +180,9 @@ func (r *Request) mayKeep(pools []Pool, addr netip.Addr) bool {
 	return !r.OnlyChosen || r.allowsAddr(addr)
 }
 
-// findRetained looks for an address that the journal has for an earlier pod of the identity, and confirms by
-// a read that the identity still owns it. If the earlier pod has not released the address, another read
-// decides which of the two pods is the later one.
+// findRetained looks in the journal for the address of the pod's predecessor, and reads the block to confirm
+// that the pin still exists. If the predecessor has not released the address, findRetained also asks the API
+// server whether the request's pod is the current one.
 func (l *Lessee) findRetained(ctx context.Context, r *Request, pools []Pool, match Match) (Entry, bool, error) {
 	e, ok := l.reserveRetained(r, pools, match)
 	if !ok {
@@ -205,8 +205,8 @@ func (l *Lessee) findRetained(ctx context.Context, r *Request, pools []Pool, mat
 	return e, true, nil
 }
 
-// reserveRetained returns the identity's most recent journal entry that is Retained or Assigned and matches
-// the request, and marks its address busy.
+// reserveRetained reserves the address that the pod or its predecessor had most recently, and returns its
+// journal entry. Only pinned addresses count that are Retained or Assigned, and that have the rating match.
 func (l *Lessee) reserveRetained(r *Request, pools []Pool, match Match) (Entry, bool) {
 	id := r.identity()
 	l.mu.Lock()
@@ -227,8 +227,8 @@ func (l *Lessee) reserveRetained(r *Request, pools []Pool, match Match) (Entry, 
 	return newest, true
 }
 
-// isMatchingAddr reports whether the request's interface may get the identity's address k, and k matches the
-// interface exactly as well as match says. The caller holds l.mu.
+// isMatchingAddr reports whether the requested interface may get the pinned address k, and the request rates
+// k as exactly match. The caller holds l.mu.
 func (l *Lessee) isMatchingAddr(r *Request, k Kept, match Match) bool {
 	isAllowed := !r.OnlyChosen || r.allowsAddr(k.Addr)
 	return isAllowed && !l.isOnOtherInterface(r, k.Addr) && r.match(k) == match
@@ -239,9 +239,9 @@ func isLater(x, y *Entry) bool {
 	return cmp.Or(x.Since.Compare(y.Since), -x.Addr.Compare(y.Addr)) > 0 || !y.Addr.IsValid()
 }
 
-// confirmPin reads the block from the cluster, and reports whether addr is leased to this node and pinned to
-// the request's identity (fact 3 in the package comment). If the pin is marked as releasing, or lacks the pod
-// as a bearer, confirmPin first corrects the pin by a guarded update.
+// confirmPin reads the block from the cluster, and reports whether addr is leased to this node and pinned for
+// the request's pod (fact 3 in the package comment). confirmPin first updates the pin if it is marked as
+// releasing, or still has to record the pod ([Pin.Bearers]).
 func (l *Lessee) confirmPin(ctx context.Context, r *Request, addr netip.Addr) (bool, error) {
 	b, err := l.readBlock(ctx, BlockOf(addr))
 	if err != nil {
@@ -270,8 +270,8 @@ func (l *Lessee) confirmPin(ctx context.Context, r *Request, addr netip.Addr) (b
 	return err == nil, err
 }
 
-// findByEndpoint looks for an address that the identity's endpoint names. The address counts only if it is
-// also pinned to the identity.
+// findByEndpoint looks for an address in the pod's SpiderEndpoint. The address counts only if its block also
+// pins it for the pod.
 func (l *Lessee) findByEndpoint(ctx context.Context, r *Request, pools []Pool, match Match) (Entry, bool, error) {
 	ep, err := l.fetchEndpoint(ctx, r)
 	if err != nil {
@@ -286,7 +286,8 @@ func (l *Lessee) findByEndpoint(ctx context.Context, r *Request, pools []Pool, m
 		if r.Fits != nil && l.wasUsedOnOtherNode(&ep, r, a.Addr) && !r.Fits(a.Addr, a.Detail) {
 			continue
 		}
-		// This check comes before the block is read, because a survey writes its pins before it finishes.
+		// This check comes before the block is read. The search for a pool's used addresses writes its pins
+		// before it finishes, so a later read shows them all.
 		unsurveyed := r.Unsurveyed != nil && r.Unsurveyed(a.Detail)
 		ok, err := l.takePinned(ctx, r, &a)
 		if err == nil && !ok && unsurveyed {
@@ -314,7 +315,8 @@ func (l *Lessee) wasUsedOnOtherNode(ep *Endpoint, r *Request, addr netip.Addr) b
 	return ep.PodUID == r.Owner.PodUID && !l.isLeased(addr)
 }
 
-// fetchEndpoint returns the pod's endpoint from the cache, or else reads it from the cluster and caches it.
+// fetchEndpoint returns the pod's SpiderEndpoint from the cache, or else reads it from the cluster and caches
+// it.
 func (l *Lessee) fetchEndpoint(ctx context.Context, r *Request) (Endpoint, error) {
 	l.mu.Lock()
 	ep, ok := l.placements.endpoints[r.Owner.PodUID]

@@ -10,9 +10,9 @@ import (
 	"time"
 )
 
-// placeNew assigns an identity its first addresses: it writes the journal, the pins and the endpoint. If
-// another client has written the endpoint, placeNew returns the conflict. No endpoint names the new pins
-// then, so they are removed later.
+// placeNew pins new addresses to a StatefulSet pod's name or a virtual machine. It writes the journal, the
+// pins and the SpiderEndpoint. If another client has written the SpiderEndpoint meanwhile, placeNew returns
+// the conflict. No SpiderEndpoint lists the new addresses then, so their pins are removed later.
 func (l *Lessee) placeNew(ctx context.Context, r *Request, families [][]Pool) ([]Entry, error) {
 	picked, err := l.pickForPlacement(ctx, r, families)
 	if err != nil {
@@ -40,8 +40,8 @@ func (l *Lessee) placeNew(ctx context.Context, r *Request, families [][]Pool) ([
 	if err != nil || !replaced {
 		return picked, err
 	}
-	// While the endpoint still showed the replaced addresses, the collector may have mistaken the new pins
-	// for outdated pins and removed them.
+	// While the SpiderEndpoint still showed the replaced addresses, the controller may have mistaken the new
+	// pins for outdated pins and removed them.
 	for _, e := range picked {
 		if ok, err := l.confirmPin(ctx, r, e.Addr); !ok {
 			return picked, cmp.Or(err, fmt.Errorf("the new pin of %s is gone: %w", e.Addr, ErrConflict))
@@ -50,8 +50,9 @@ func (l *Lessee) placeNew(ctx context.Context, r *Request, families [][]Pool) ([
 	return picked, nil
 }
 
-// pinNew pins an address that is being placed to the request's identity. If the address was pinned to the
-// waiting pod, pinNew removes that pin first; the journal entry keeps the address from other pods in between.
+// pinNew pins a newly picked address to the request's pod name or virtual machine. A static address may still
+// have the temporary pin from the time when the pod waited for it. pinNew removes that pin first. The journal
+// entry keeps other pods from the address in between.
 func (l *Lessee) pinNew(ctx context.Context, r *Request, addr netip.Addr) error {
 	if err := l.removeWaitingPin(ctx, r, addr); err != nil {
 		return err
@@ -71,8 +72,9 @@ func (l *Lessee) pinNew(ctx context.Context, r *Request, addr netip.Addr) error 
 	return err
 }
 
-// pickForPlacement picks an address for each family. It prefers an address that an earlier, failed attempt
-// has journaled, then an unpinned address that the endpoint names, and then any free address.
+// pickForPlacement picks an address to pin for each IP family. The first choice is an address that an
+// earlier, failed attempt has journaled. The second is an unpinned address in the pod's SpiderEndpoint, and
+// the last is any free address.
 func (l *Lessee) pickForPlacement(ctx context.Context, r *Request, families [][]Pool) (picked []Entry, err error) {
 	var fresh [][]Pool
 	l.mu.Lock()
@@ -106,9 +108,9 @@ func (l *Lessee) pickForPlacement(ctx context.Context, r *Request, families [][]
 	return append(picked, more...), nil
 }
 
-// pickFromEndpoint picks an address that the identity's endpoint names, if the address is free and in one of
-// the pools. In that case the endpoint comes from a backup, or the pin has been removed. The endpoint alone
-// is no evidence that the identity owns the address.
+// pickFromEndpoint picks an address from the pod's SpiderEndpoint, if the address is free and in one of the
+// pools. Such an address has no pin: the SpiderEndpoint comes from a backup, or the pin has been removed. The
+// SpiderEndpoint alone is no evidence that the pod owns the address.
 func (l *Lessee) pickFromEndpoint(ctx context.Context, r *Request, pools []Pool) (Entry, bool, error) {
 	ep, err := l.fetchEndpoint(ctx, r)
 	if err != nil {
@@ -136,7 +138,7 @@ func (l *Lessee) pickFromEndpoint(ctx context.Context, r *Request, pools []Pool)
 	return Entry{}, false, nil
 }
 
-// reserveFree marks an address busy if it is free on this node.
+// reserveFree reserves an address in l.busy if it is free on this node, and reports whether it was free.
 func (l *Lessee) reserveFree(addr netip.Addr) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -149,8 +151,8 @@ func (l *Lessee) reserveFree(addr netip.Addr) bool {
 	return false
 }
 
-// findUnfinishedPlacement returns the entry of the identity's unfinished placement, for this pod or an
-// earlier pod. No pod has ever received that address. The caller holds l.mu.
+// findUnfinishedPlacement returns the journal entry of an address that this pod or its predecessor began to
+// pin without finishing. No pod has ever received that address. The caller holds l.mu.
 func (l *Lessee) findUnfinishedPlacement(r *Request, pools []Pool) (Entry, bool) {
 	for _, e := range l.entries {
 		isCandidate := e.State == Placing && e.Identity() == r.identity() && isFamilyOfPools(pools, e.Addr) &&
@@ -165,7 +167,7 @@ func (l *Lessee) findUnfinishedPlacement(r *Request, pools []Pool) (Entry, bool)
 	return Entry{}, false
 }
 
-// journalPlacing writes a Placing entry for each picked address to disk.
+// journalPlacing records on disk that each picked address is about to be pinned (state Placing).
 func (l *Lessee) journalPlacing(r *Request, picked []Entry) error {
 	l.mu.Lock()
 	for i, e := range picked {
@@ -205,9 +207,10 @@ func (l *Lessee) writeEndpoint(ctx context.Context, r *Request, picked []Entry) 
 	return replaced, nil
 }
 
-// replaceAddresses returns an endpoint's address list with the picked addresses on the request's interface,
-// and reports whether they displace other addresses. An endpoint records one network for each interface, so
-// displaced addresses that another interface of the pod has got or may get are parked ([Park]).
+// replaceAddresses returns a SpiderEndpoint's address list with the picked addresses on the request's
+// interface. It also reports whether they displace other addresses. A SpiderEndpoint records only one network
+// per interface. So a displaced address that another interface of the pod has or may get stays under a
+// placeholder interface name ([Park]).
 func (l *Lessee) replaceAddresses(r *Request, old []EndpointAddress, picked []Entry) (next []EndpointAddress, replaced bool) {
 	var fresh, displaced []EndpointAddress
 	for _, e := range picked {

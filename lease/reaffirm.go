@@ -6,10 +6,10 @@ import (
 	"fmt"
 )
 
-// Reaffirm repairs blocks that disagree with the journal about addresses that pods use. If no node leases
-// such an address, as after the deletion of its block, Reaffirm leases and pins it again. It also brings the
-// interface and the bearers of a pin up to date. lives reports whether the pod of an entry is still on this
-// node.
+// Reaffirm repairs blocks that disagree with the journal about addresses that pods use, and reports whether
+// it changed a block. If no node leases such an address, as after the deletion of its block, Reaffirm leases
+// and pins it again. It also updates the interface and the pods that a pin records. lives reports whether the
+// pod of an entry is still on this node.
 //
 // Reaffirm makes no request for an address whose cached block is correct, and one attempt for any other
 // address.
@@ -43,8 +43,9 @@ func (l *Lessee) blockMatchesEntry(e *Entry) bool {
 	return pin.Identity == e.Identity() && !pin.lacksBearer(e.bearer())
 }
 
-// repairBlock repairs the block of one entry. The update is not batched with other changes, because the
-// admission policies of an earlier release reject a change of the interface in a pin.
+// repairBlock makes a block agree with one journal entry. The update is not batched with other changes,
+// because it may fail them all: the admission policies of an earlier release reject a change of the interface
+// in a pin.
 func (l *Lessee) repairBlock(ctx context.Context, e *Entry) (changed bool, err error) {
 	done, err := l.lockPins(ctx, e.Identity())
 	if err != nil {
@@ -71,10 +72,10 @@ func (l *Lessee) repairBlock(ctx context.Context, e *Entry) (changed bool, err e
 	return true, l.putBlock(ctx, &b, next)
 }
 
-// restoreLeaseAndPin leases an entry's address to the node, if no node leases it and no other identity owns
-// it, and pins a sticky address. It returns the address's pin; own reports whether the pin belongs to the
-// entry's identity.
-func (b *Block) restoreLeaseAndPin(node Node, e *Entry) (pin Pin, own bool) {
+// restoreLeaseAndPin leases an entry's address to the node, if no node leases it and it is not pinned to
+// another StatefulSet pod or virtual machine. If the entry says that the address is pinned, the pin is
+// restored too. The results are the address's pin, and whether that pin belongs to the entry.
+func (b *Block) restoreLeaseAndPin(node Node, e *Entry) (pin Pin, belongsToEntry bool) {
 	id := e.Identity()
 	pin, pinned := b.PinAt(e.Addr)
 	lessee, leased := b.LesseeOf(e.Addr)

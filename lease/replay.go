@@ -9,20 +9,22 @@ import (
 	"slices"
 )
 
-// Restate replays the journal into the blocks at the prefixes, after a restore of etcd. It ends the leases of
-// addresses that the journal does not have, because another node may have claimed them since the snapshot.
-// Addresses in the journal are leased again, and pinned again to their identities.
+// Restate replays the journal into the given blocks, after a restore of etcd. It ends the leases of addresses
+// that the journal does not have, because another node may have claimed them since the snapshot. Addresses in
+// the journal are leased again, and their pins are restored.
 //
-// Another node may still lease such an address in the restored state. That node yields the address when it
-// replays its own journal. Restate returns the prefixes of these blocks, and of blocks for which it failed,
-// and the caller retries them. With takeOver it does not wait for the address of an identity whose pod is on
-// this node, because the other node has at most retained it. Set takeOver in one call only: the nodes of two
-// pods of one virtual machine would keep taking the address from each other.
+// In the restored state, another node may still lease an address of this journal. That node ends the lease
+// when it replays its own journal. Restate returns the prefixes of such blocks and of failed blocks, and the
+// caller retries them.
+//
+// With takeOver, Restate does not wait for a pinned address whose pod is on this node, because the other node
+// has at most retained that address. Set takeOver in one call only. Otherwise two nodes that run pods of the
+// same virtual machine would keep taking the address from each other.
 //
 // Call it before [Lessee.Start].
-func (l *Lessee) Restate(ctx context.Context, in []netip.Prefix, takeOver bool) (left []netip.Prefix, err error) {
+func (l *Lessee) Restate(ctx context.Context, blocks []netip.Prefix, takeOver bool) (toRetry []netip.Prefix, err error) {
 	var errs []error
-	for _, prefix := range in {
+	for _, prefix := range blocks {
 		l.markCacheStale(prefix)
 		waiting, err := l.replayBlock(ctx, prefix, takeOver, func(b *Block) []Entry {
 			journal := slices.DeleteFunc(l.entriesInBlock(prefix), func(e Entry) bool { return e.Moved })
@@ -33,10 +35,10 @@ func (l *Lessee) Restate(ctx context.Context, in []netip.Prefix, takeOver bool) 
 			errs = append(errs, fmt.Errorf("restate the leases in %s: %w", Name(prefix), err))
 		}
 		if err != nil || waiting != 0 {
-			left = append(left, prefix)
+			toRetry = append(toRetry, prefix)
 		}
 	}
-	return left, errors.Join(errs...)
+	return toRetry, errors.Join(errs...)
 }
 
 // replayBlock updates a block until it agrees with the journal, and returns the addresses that another node
@@ -71,23 +73,23 @@ func (l *Lessee) Journaled() []netip.Prefix {
 	return slices.SortedFunc(maps.Keys(in), netip.Prefix.Compare)
 }
 
-// Reclaim leases the addresses that this node's pods use in the given blocks again. Call it after
+// Reclaim restores this node's leases of the addresses that its pods use in the given blocks. Call it after
 // [Lessee.Start]. Like [Lessee.Restate], it returns the prefixes to retry.
-func (l *Lessee) Reclaim(ctx context.Context, in []netip.Prefix) (left []netip.Prefix, err error) {
+func (l *Lessee) Reclaim(ctx context.Context, blocks []netip.Prefix) (toRetry []netip.Prefix, err error) {
 	var errs []error
-	for _, prefix := range in {
+	for _, prefix := range blocks {
 		l.markCacheStale(prefix)
 		waiting, err := l.reclaim(ctx, prefix, func(e *Entry) bool { return e.State == Assigned })
 		if errs = append(errs, err); err != nil || waiting != 0 {
-			left = append(left, prefix)
+			toRetry = append(toRetry, prefix)
 		}
 	}
-	return left, errors.Join(errs...)
+	return toRetry, errors.Join(errs...)
 }
 
-// reclaim leases the addresses of a block's matching journal entries again, and returns the addresses among
-// them that another node leases. A node that is not ready ([Lessee.Ready]) may have been fenced, and reclaims
-// nothing.
+// reclaim restores this node's leases in one block, for the journal entries that match. It returns the
+// addresses that it could not lease because another node leases them. A node that is not ready
+// ([Lessee.Ready]) leases nothing, because the controller may have ended its leases on purpose.
 func (l *Lessee) reclaim(ctx context.Context, prefix netip.Prefix, match func(*Entry) bool) (waiting Set, err error) {
 	journal := slices.DeleteFunc(l.entriesInBlock(prefix), func(e Entry) bool { return !match(&e) })
 	if len(journal) == 0 {
@@ -117,17 +119,17 @@ func (l *Lessee) entriesInBlock(prefix netip.Prefix) []Entry {
 	return in
 }
 
-func entryAddrSet(of []Entry) (s Set) {
-	for _, e := range of {
+func entryAddrSet(entries []Entry) (s Set) {
+	for _, e := range entries {
 		s |= singleOffset(Offset(e.Addr))
 	}
 	return s
 }
 
 // replayJournal brings the block one update closer to a node's journal: it leases the journal's addresses to
-// the node, and pins them to their identities. Only one pinned address changes its lessee per update, as in
-// any take-over, and another identity's pin is marked before it is removed. more reports that another update
-// is needed, and waiting holds the addresses that another node leases.
+// the node, and restores their pins. Only one pinned address may move to this node per update. A pin of
+// another owner takes two updates: one marks it, and one removes it. more reports that another update is
+// needed, and waiting holds the addresses that another node leases.
 func (b *Block) replayJournal(node Node, journal []Entry, takeOver bool) (waiting Set, more bool) {
 	moved := false
 	for _, e := range journal {
@@ -136,7 +138,7 @@ func (b *Block) replayJournal(node Node, journal []Entry, takeOver bool) (waitin
 		pin, pinned := b.PinAt(e.Addr)
 		own := pinned && pin.Identity.Same(e.Identity())
 		if pinned && !own && !owned {
-			continue // The address was free here, so it returns to the identity of the pin.
+			continue // The address was free here, so it returns to the owner of the pin.
 		}
 		lessee, leased := b.LesseeOf(e.Addr)
 		mayTakeOver := takeOver && own && e.State == Assigned && !e.Prepared()

@@ -11,16 +11,16 @@ import (
 )
 
 // A pod may ask for a static address ([Request.Chosen]). If the address is free, the pod's node leases it and
-// assigns it like any other. Another node may lease it, though, either as a spare or for a pod, and only that
-// node's journal knows which. So the address is pinned to the waiting pod ([KindPod]): no node assigns it to
-// another pod from then on, and its lessee yields it once it is free there (yieldPinnedToPods). The pod's
-// node then takes the lease over and removes the pin.
+// assigns it like any other. But another node may lease the address, and only that node's journal knows
+// whether a pod uses it. So the address is pinned to the waiting pod ([KindPod]), and no node assigns it to
+// another pod from then on. The other node ends its lease once the address is free there (yieldPinnedToPods).
+// The pod's node then takes the lease over and removes the pin.
 
-// TakenError means that a requested static address is in use, or is kept for an identity.
+// TakenError means that a requested static address is in use, or is pinned to someone else.
 type TakenError struct {
 	Addr netip.Addr
-	// Holder is the identity that the address is pinned to, or the zero value if there is no pin. A holder of
-	// [KindPod] is a pod that had the address before any node leased it, or that waits for it.
+	// Holder is the owner of the address's pin, or the zero value if there is no pin. An owner of [KindPod]
+	// is a pod that had the address before any node leased it, or that waits for it.
 	Holder Identity
 	// Node is the node that leases the address, the zero value for none.
 	Node Node
@@ -79,9 +79,9 @@ func (r *Request) lacksStaticAddr(found []Entry) bool {
 	})
 }
 
-// recoverOwnPin reports whether err says that a static address is pinned to the request's own identity. That
-// happens if the endpoint was deleted and no lessee has recreated it. recoverOwnPin then adds the address to
-// r.missingFromEndpoint, so that the next attempt takes it over.
+// recoverOwnPin reports whether err says that a static address is taken by the requesting pod's own pin. That
+// happens if the SpiderEndpoint was deleted and no node has recreated it. recoverOwnPin then adds the address
+// to r.missingFromEndpoint, so that the next attempt takes it over.
 func (r *Request) recoverOwnPin(err error, families [][]Pool) bool {
 	taken, ok := errors.AsType[*TakenError](err)
 	if !ok || !taken.Holder.Same(r.identity()) {
@@ -97,14 +97,15 @@ func (r *Request) recoverOwnPin(err error, families [][]Pool) bool {
 	return false
 }
 
-// waitingIdentity returns the identity that a static address is pinned to while the pod waits for it.
+// waitingIdentity returns the owner to which a static address is pinned while the pod waits for it:
+// [Request.HeldFor] if that is set, or else the pod itself.
 func (r *Request) waitingIdentity() Identity {
 	pod := Holder{Kind: HolderPod, Namespace: r.Namespace, Name: cmp.Or(r.Bearer, r.Pod), Interface: r.Owner.Interface}
 	return cmp.Or(r.HeldFor, pod.Identity())
 }
 
-// pickStatic marks a static address busy and returns its entry. It fails with a [*TakenError] if the address
-// is not free.
+// pickStatic reserves a static address and returns a journal entry for it. It fails with a [*TakenError] if
+// the address is not free.
 func (l *Lessee) pickStatic(ctx context.Context, r *Request, pools []Pool, addr netip.Addr) (Entry, error) {
 	i := slices.IndexFunc(pools, func(p Pool) bool { return p.Ranges.Contains(addr) })
 	if i < 0 {
@@ -122,9 +123,9 @@ func (l *Lessee) pickStatic(ctx context.Context, r *Request, pools []Pool, addr 
 	return r.entry(addr, "", time.Time{}, pools[i].Detail(addr)), nil
 }
 
-// claimStatic leases a static address and marks it busy. If the address is taken, claimStatic pins it to the
-// waiting pod instead. That pin stays until the pod has an address of each family
-// ([Lessee.removeWaitingPin]).
+// claimStatic leases and reserves a static address. If the address is taken, claimStatic pins it to the
+// waiting pod instead, and fails with a [*TakenError]. That pin stays until the pod has an address of each IP
+// family ([Lessee.removeWaitingPin]).
 func (l *Lessee) claimStatic(ctx context.Context, r *Request, addr netip.Addr) error {
 	done, err := l.lockTakeOvers(ctx, BlockOf(addr))
 	if err != nil {
@@ -157,7 +158,7 @@ func (l *Lessee) claimStatic(ctx context.Context, r *Request, addr netip.Addr) e
 }
 
 // removeWaitingPin removes the pin that kept a static address for the request's pod while the pod waited, if
-// there is such a pin. The caller has marked the address busy.
+// there is such a pin. The caller has reserved the address in l.busy.
 func (l *Lessee) removeWaitingPin(ctx context.Context, r *Request, addr netip.Addr) error {
 	l.mu.Lock()
 	pin, _ := l.cachedPin(addr)
@@ -168,8 +169,8 @@ func (l *Lessee) removeWaitingPin(ctx context.Context, r *Request, addr netip.Ad
 	return l.removePins(ctx, []Pin{pin})
 }
 
-// reserveUnused marks an address busy, whether it is leased or not. If the address is already busy or has a
-// journal entry, reserveUnused returns that entry and false instead.
+// reserveUnused reserves an address in l.busy, whether it is leased or not. It returns false if the address
+// is already reserved or has a journal entry. In the latter case it also returns that entry.
 func (l *Lessee) reserveUnused(addr netip.Addr) (e Entry, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -180,8 +181,8 @@ func (l *Lessee) reserveUnused(addr netip.Addr) (e Entry, ok bool) {
 	return Entry{}, true
 }
 
-// yieldPinnedToPods marks unused addresses that are pinned to single pods ([KindPod]) as Yielding, because no
-// pod of this node can get them.
+// yieldPinnedToPods begins to end the leases of unused addresses that are pinned to individual pods
+// ([KindPod]), because this node cannot assign them to other pods. It only sets their state to Yielding.
 func (l *Lessee) yieldPinnedToPods() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -194,8 +195,8 @@ func (l *Lessee) yieldPinnedToPods() {
 	}
 }
 
-// abandonPlacement drops the entry of an address that another pod has pinned during its placement. No pod has
-// received the address.
+// abandonPlacement drops the journal entry of an address that this node was about to pin, because another pod
+// has pinned it first. No pod has received the address.
 func (l *Lessee) abandonPlacement(addr netip.Addr) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -8,12 +8,11 @@ import (
 	"net/netip"
 )
 
-// takePinned obtains an address that the identity's endpoint names: it takes over the lease if this node does
-// not have it, and marks the address busy. It returns false if the address is not pinned to the identity. The
-// steps of each attempt are:
+// takePinned reserves an address from the pod's SpiderEndpoint, and takes over its lease if this node does
+// not have it. It returns false if the address is not pinned for the pod. The steps of each attempt are:
 //
 //  1. Use the cached block if it shows the address pinned and leased elsewhere. Only a
-//     read can show that the address is not the identity's, or is leased here.
+//     read can show that the address is not pinned for the pod, or is leased here.
 //  2. If this node has the lease, confirm it.
 //  3. Otherwise take the lease over. After a conflict or a lost answer, start again:
 //     the next update settles the lost one.
@@ -70,8 +69,8 @@ func (l *Lessee) lockTakeOvers(ctx context.Context, prefix netip.Prefix) (done f
 	return done, nil
 }
 
-// reservePinned marks an address busy, and confirms that it is still leased to this node and pinned to the
-// identity. It returns false if that is no longer so, or if the address is already busy.
+// reservePinned reserves an address, and confirms that it is still leased to this node and pinned for the
+// request's pod. It returns false if that is no longer so, or if another call has reserved the address.
 func (l *Lessee) reservePinned(ctx context.Context, r *Request, addr netip.Addr) (bool, error) {
 	if !l.reserve(addr) {
 		return false, nil
@@ -83,16 +82,16 @@ func (l *Lessee) reservePinned(ctx context.Context, r *Request, addr netip.Addr)
 	return ok, err
 }
 
-// needsTakeOver reports whether b shows addr pinned to the identity and not leased
-// to this node.
+// needsTakeOver reports whether b shows addr as pinned to id and not leased to this node.
 func (l *Lessee) needsTakeOver(b *Block, addr netip.Addr, id Identity) bool {
 	pin, ok := b.PinAt(addr)
 	return ok && pin.Identity.Same(id) && !b.LeasedTo(l.node.UID).Has(Offset(addr))
 }
 
-// takeOver moves the lease of one address to this node, by an update that is guarded by the version of b. It
-// looks the pod up after b was stored. If another node took the address for a later pod before the lookup,
-// the lookup shows the later pod. If that node does so after the lookup, the update conflicts.
+// takeOver moves the lease of one address to this node. The update fails if the block has changed since b was
+// read. Before the update, takeOver asks the API server whether the pod is still here. So it cannot take the
+// address from the node of a successor pod. If that node took the lease before the lookup, the lookup shows
+// the successor. If it takes the lease after the lookup, the update conflicts.
 func (l *Lessee) takeOver(ctx context.Context, r *Request, b Block, a *EndpointAddress) error {
 	addr := a.Addr
 	if err := l.checkPodIsHere(ctx, r); err != nil {
@@ -153,8 +152,8 @@ func (l *Lessee) checkPodIsHere(ctx context.Context, r *Request) error {
 	return nil
 }
 
-// hasOtherOwner reports whether the journal assigns an address to another pod, although
-// it is pinned to the identity. Entries in other states are from an earlier lease.
+// hasOtherOwner reports whether the journal assigns an address to an unrelated pod, although the address is
+// pinned to id. Only the state Assigned counts, because entries in other states are from an earlier lease.
 func (l *Lessee) hasOtherOwner(addr netip.Addr, id Identity) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -163,8 +162,8 @@ func (l *Lessee) hasOtherOwner(addr netip.Addr, id Identity) bool {
 	return ok && e.State == Assigned && !ownedByIdentity
 }
 
-// reserve marks an address busy, so that other calls neither pick nor free it. It returns false if the
-// address is already busy.
+// reserve adds an address to l.busy, so that other calls neither pick nor free it. It returns false if
+// another call has reserved the address already.
 func (l *Lessee) reserve(addr netip.Addr) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()

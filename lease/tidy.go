@@ -9,15 +9,15 @@ import (
 	"time"
 )
 
-// placementGracePeriod is how long the unfinished placement of a deleted sandbox is kept for the pod's next
-// attempt. A pin that no endpoint names is kept for the same time, because the agent on the pod's node may
-// recreate the endpoint.
+// placementGracePeriod is how long a half-pinned address is kept for the pod's next attempt after its sandbox
+// was deleted. A pin whose SpiderEndpoint is missing is kept equally long, because the agent on the pod's
+// node may recreate the SpiderEndpoint.
 const placementGracePeriod = time.Minute
 
-// Tidy reconciles the journal with the clock and with the changes of other nodes. Addresses that have cooled
-// down become free, yields are finished, entries without a lease are dropped, and identities without a pin
-// lose their address. Tidy reads from the cluster only the blocks of addresses that seem to be lost. It
-// returns the errors of the steps that it could not finish, and the next call retries them.
+// Tidy reconciles the journal with the clock and with the changes of other nodes. It frees addresses that
+// have cooled down, and finishes ending leases. It drops entries that have lost their lease, and releases
+// retained addresses that have lost their pin. Tidy reads only the blocks of addresses that seem to be lost.
+// It returns the errors of the steps that it could not finish, and the next call retries them.
 func (l *Lessee) Tidy(ctx context.Context) error {
 	if !l.isStarted() {
 		return ErrNotStarted
@@ -146,9 +146,9 @@ func (l *Lessee) entryInDoubt(addr netip.Addr) (Entry, bool) {
 
 // isInDoubt reports whether cluster and journal may differ about an entry:
 //   - a Retained address has no lease or pin, or its pool is not known;
-//   - the identity has another address instead;
-//   - a placement was given up, and not continued for placementGracePeriod, or was made ahead of an
-//     ADD that will not come.
+//   - the interface has another pinned address instead;
+//   - the pinning of a new address was abandoned, and not continued for placementGracePeriod;
+//   - an address was pinned ahead of an ADD that will not come.
 //
 // The caller holds l.mu.
 func (l *Lessee) isInDoubt(e *Entry) bool {
@@ -168,8 +168,9 @@ func (l *Lessee) isInDoubt(e *Entry) bool {
 	return !e.PoolKnown() || !l.isLeased(e.Addr) || !ok || !pin.Identity.Same(e.Identity())
 }
 
-// isReplaced reports whether the identity has other addresses instead of e's: either another address of the
-// same family, or all the addresses that its pod's ADD returned. The caller holds l.mu.
+// isReplaced reports whether the interface of e now has other pinned addresses instead. That is so if it has
+// another address of the same IP family. It is also so if its ADD returned only addresses of the other
+// family. The caller holds l.mu.
 func (l *Lessee) isReplaced(e *Entry) bool {
 	others, together := 0, 0
 	for _, o := range l.entries {
@@ -185,14 +186,14 @@ func (l *Lessee) isReplaced(e *Entry) bool {
 	return others > 0 && others == together
 }
 
-// reconcileAddress decides by quorum reads whether an address in doubt ([Lessee.isInDoubt]) still belongs to
-// its identity:
+// reconcileAddress resolves a possible disagreement between journal and cluster ([Lessee.isInDoubt]). It
+// decides by quorum reads whether the address stays pinned:
 //
 //  1. The address is not leased to this node: drop the entry.
-//  2. An endpoint names the address, and it is pinned: retain it, unless it was placed ahead
+//  2. A SpiderEndpoint lists the address, and it is pinned: retain it, unless it was pinned ahead
 //     of an ADD that has not come.
-//  3. It is pinned to a virtual machine: leave it to the collector, which looks up the bearers and
-//     the IPAMClaims.
+//  3. It is pinned to a virtual machine: leave it to the controller, which looks up the IPAMClaims and
+//     the pods recorded in the pin.
 //  4. Otherwise withdraw the pin, if there may be one, and let the address cool down.
 func (l *Lessee) reconcileAddress(ctx context.Context, addr netip.Addr) error {
 	e, ok := l.entryInDoubt(addr)
@@ -215,16 +216,16 @@ func (l *Lessee) reconcileAddress(ctx context.Context, addr netip.Addr) error {
 	return l.reconcileAddressLocked(ctx, e)
 }
 
-// isTakenOver reports whether the watch has shown that another node leases the address of an identity. That
-// needs no read: the cached block is at least as new as this node's last write. The result is not reliable
-// for an entry without a pod UID, which may belong to a take-over in flight.
+// isTakenOver reports whether the watch has shown that another node leases the entry's pinned address. No
+// read is needed, because the cached block is at least as new as this node's last write. The result is not
+// reliable for an entry without a pod UID: this node may be taking that lease over right now.
 func (l *Lessee) isTakenOver(e *Entry) bool {
 	b, ok := l.freshCachedBlock(BlockOf(e.Addr))
 	return ok && b.Leased().Has(Offset(e.Addr)) && l.needsTakeOver(&b, e.Addr, e.Identity())
 }
 
-// reconcileAddressLocked does the work of [Lessee.reconcileAddress] for an entry whose identity the caller
-// has locked.
+// reconcileAddressLocked does the work of [Lessee.reconcileAddress]. The caller holds the lock of
+// [Lessee.lockIdentity] for the entry.
 func (l *Lessee) reconcileAddressLocked(ctx context.Context, e Entry) error {
 	addr, id := e.Addr, e.Identity()
 	b, err := l.readBlock(ctx, BlockOf(addr))
@@ -240,7 +241,7 @@ func (l *Lessee) reconcileAddressLocked(ctx context.Context, e Entry) error {
 		e.Ahead = false // An earlier release journaled this invalid identity: neither pin nor endpoint can exist.
 	case !pinned && e.State == Placing:
 		// The update that pins the address may still be in flight, so a second update makes the outcome
-		// certain. If an endpoint names the address, the endpoint dates from an earlier pin.
+		// certain. A SpiderEndpoint that lists the address is ignored, because it dates from an earlier pin.
 		err = l.updateBlock(ctx, b.prefix, func(b *Block) error { return b.Pin(l.node.UID, addr, id) })
 		if err == nil {
 			err = l.withdrawPin(ctx, &e)
@@ -279,8 +280,8 @@ func (l *Lessee) reconcileAddressLocked(ctx context.Context, e Entry) error {
 	return nil
 }
 
-// lockPins waits until no other call, Adopt included, is in progress for an identity, so that the caller may
-// change its pins.
+// lockPins waits until no other call, Adopt included, is in progress for a pod name or virtual machine. The
+// caller may then change its pins.
 func (l *Lessee) lockPins(ctx context.Context, id Identity) (done func(), err error) {
 	adopted, err := l.adoptionLocks.lock(ctx, id.withoutInterface()) // This lock comes first, because no ADD waits for it.
 	if err != nil {
@@ -294,8 +295,8 @@ func (l *Lessee) lockPins(ctx context.Context, id Identity) (done func(), err er
 	return func() { called(); adopted() }, nil
 }
 
-// changeEntry runs f with l.mu held. It does nothing if e's address is busy or has gone to another identity,
-// which can happen as soon as the pin is withdrawn.
+// changeEntry runs f with l.mu held. It does nothing if another call has reserved e's address, or the journal
+// now shows another owner. That can happen as soon as the pin is removed.
 func (l *Lessee) changeEntry(e *Entry, f func()) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -307,8 +308,9 @@ func (l *Lessee) changeEntry(e *Entry, f func()) {
 	f()
 }
 
-// isNamedByEndpoint reports whether the identity's endpoint names the address. If the entry has no Detail,
-// isNamedByEndpoint copies it from the endpoint.
+// isNamedByEndpoint reports whether the pod's SpiderEndpoint lists the entry's address. If the entry lacks
+// the pool, gateway and routes ([Entry.Detail]), they are copied from there. If the SpiderEndpoint is
+// missing, the result is that of [Lessee.podMayRunElsewhere].
 func (l *Lessee) isNamedByEndpoint(ctx context.Context, e *Entry) (bool, error) {
 	ep, err := l.cluster.Endpoint(ctx, e.Namespace, e.Pod)
 	if errors.Is(err, ErrNotFound) {
@@ -329,9 +331,10 @@ func (l *Lessee) isNamedByEndpoint(ctx context.Context, e *Entry) (bool, error) 
 }
 
 // podMayRunElsewhere reports whether a pod on another node may have the address although there is no
-// endpoint. That happens if the endpoint was deleted by hand, and the lease came here after the pod had
-// confirmed the address. The agent of that node recreates the endpoint within placementGracePeriod. The
-// result is false for an address that is being placed, because no pod has ever received it.
+// SpiderEndpoint. That happens if the SpiderEndpoint was deleted by hand, and the lease came here after the
+// pod had confirmed the address. The agent of that node recreates the SpiderEndpoint within
+// placementGracePeriod. The result is false for an address in state Placing, because no pod has ever received
+// it.
 func (l *Lessee) podMayRunElsewhere(ctx context.Context, e *Entry) (bool, error) {
 	if e.State == Placing || l.now().Sub(e.Since) > placementGracePeriod {
 		return false, nil
@@ -346,11 +349,12 @@ func (l *Lessee) podMayRunElsewhere(ctx context.Context, e *Entry) (bool, error)
 	return at.Node != "" && at.Node != l.node.Name && !at.Finished, nil
 }
 
-// withdrawPin removes the pin of an address that this node leases and no endpoint names. The first update
-// marks the pin, and the second removes it. A node that needs the pin in between has to write the block, and
-// the removal then fails even if its response was lost. No second check for pod and StatefulSet is needed: a
-// node that finds the address through an endpoint first takes the lease from this node, and a call on this
-// node waits for the identity's lock.
+// withdrawPin removes the pin of an address that this node leases and no SpiderEndpoint lists. The first
+// update marks the pin, and the second removes it. A node that needs the pin in between has to write the
+// block. That write makes the removal fail, even if the response to the removal was lost.
+//
+// Pod and StatefulSet need no second check. Another node that finds the address in a SpiderEndpoint first
+// takes the lease from this node. A call on this node waits for [Lessee.lockIdentity].
 func (l *Lessee) withdrawPin(ctx context.Context, e *Entry) error {
 	for _, step := range []func(*Block, netip.Addr, Identity) error{(*Block).MarkReleasing, (*Block).Unpin} {
 		err := l.updateBlock(ctx, BlockOf(e.Addr), func(b *Block) error {

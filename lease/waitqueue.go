@@ -9,16 +9,16 @@ type waitQueue struct {
 	freed chan struct{}
 }
 
-// waiter is an owner that waits for an address of any of the pools.
+// waiter is a pod's interface that waits for an address from any of the named pools.
 type waiter struct {
 	owner Owner
 	pools []string
 }
 
-// Await puts an owner for which [Lessee.Acquire] found no address at the end of the
-// queue for the pools. Until leave is called, owners behind it get no free address of
-// these pools that it could have, and a claim takes one for it too. Call leave as soon
-// as the owner has an address or has given up.
+// Await appends a pod's interface to the wait queue of the pools, after [Lessee.Acquire] found no address for
+// it. Until leave is called, the interface gets a free address of these pools before later pods do. When the
+// node leases more addresses, it also takes one for this interface. Call leave as soon as the interface has
+// an address or has given up.
 func (l *Lessee) Await(owner Owner, pools []string) (leave func()) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -35,8 +35,8 @@ func (l *Lessee) Await(owner Owner, pools []string) (leave func()) {
 	}
 }
 
-// countWaitersBefore returns the number of owners that wait for an address of the pool
-// and came before this one. The caller holds l.mu.
+// countWaitersBefore returns how many pod interfaces wait for an address of the pool ahead of owner. The
+// caller holds l.mu.
 func (l *Lessee) countWaitersBefore(owner Owner, pool string) int {
 	n := 0
 	for _, w := range l.queue.waiters {
@@ -50,8 +50,7 @@ func (l *Lessee) countWaitersBefore(owner Owner, pool string) int {
 	return n
 }
 
-// countWaiters returns the number of owners that wait for an address of the pool. The
-// caller holds l.mu.
+// countWaiters returns how many pod interfaces wait for an address of the pool. The caller holds l.mu.
 func (l *Lessee) countWaiters(pool string) int { return l.countWaitersBefore(Owner{}, pool) }
 
 // Freed returns a channel that is closed when an address may have become free for a pod of this node: an

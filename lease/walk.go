@@ -10,8 +10,8 @@ import (
 	"go4.org/netipx"
 )
 
-// blockWalk enumerates the blocks of a set of ranges. Each node begins at a different block, so that nodes
-// seldom claim in the same block while there are free blocks.
+// blockWalk enumerates the blocks that overlap a pool's address ranges. Each node begins at a different
+// block, so that nodes seldom compete for one block while others are free.
 type blockWalk struct {
 	ranges      []netipx.IPRange
 	blockCounts []uint64
@@ -34,8 +34,8 @@ func newBlockWalk(set *netipx.IPSet, seed string) *blockWalk {
 	return w
 }
 
-// blocksFrom iterates over all blocks and their positions in the walk, starting at position begin. A block
-// that two ranges share may come twice.
+// blocksFrom iterates over all blocks with their positions. It starts at position begin and wraps around. A
+// block that two ranges share may come twice.
 func (w *blockWalk) blocksFrom(begin uint64) iter.Seq2[uint64, netip.Prefix] {
 	return func(yield func(uint64, netip.Prefix) bool) {
 		for i := range w.totalBlocks {

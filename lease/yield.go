@@ -9,7 +9,7 @@ import (
 	"slices"
 )
 
-// Free returns the addresses that this node leases and no pod or identity has.
+// Free returns the addresses that this node leases and that are neither pinned nor in the journal.
 func (l *Lessee) Free() []netip.Addr {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -41,9 +41,9 @@ func (l *Lessee) Yield(ctx context.Context, addrs []netip.Addr) error {
 	return l.finishYields(ctx)
 }
 
-// finishYields ends the leases of all Yielding addresses. Only one call runs at a time: otherwise a slow call
-// could yield an address that another call has already yielded, and that has been claimed again and is in
-// use.
+// finishYields ends the leases of all Yielding addresses. Only one call runs at a time. Otherwise one call
+// could end a lease, the node could lease and assign the address again, and a slower call could then end the
+// new lease.
 func (l *Lessee) finishYields(ctx context.Context) error {
 	select {
 	case l.yieldLock <- struct{}{}:
@@ -99,12 +99,12 @@ func (l *Lessee) yieldingAddrs(prefix netip.Prefix) Set {
 	return give
 }
 
-// dropYielded drops the entries of yielded addresses.
-func (l *Lessee) dropYielded(prefix netip.Prefix, gone Set) {
+// dropYielded drops the journal entries of addresses whose lease this node has ended.
+func (l *Lessee) dropYielded(prefix netip.Prefix, yielded Set) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for addr, e := range l.entries {
-		if e.State == Yielding && BlockOf(addr) == prefix && gone.Has(Offset(addr)) {
+		if e.State == Yielding && BlockOf(addr) == prefix && yielded.Has(Offset(addr)) {
 			l.dropEntry(addr)
 			delete(l.freedAt, addr)
 		}

@@ -20,10 +20,11 @@ func keyFormat() []byte     { return []byte("format") }
 func keyNode() []byte       { return []byte("nodeUID") }
 func keyChecksum() []byte   { return []byte("tally") }
 
-// keyFresh returns the key that marks a journal as possibly incomplete. [Journal.Complete] deletes the key.
+// keyFresh returns the bbolt key that marks a journal as possibly lacking earlier assignments.
+// [Journal.Complete] deletes the key.
 func keyFresh() []byte { return []byte("fresh") }
 
-// These errors are the reasons to set aside a file that bbolt itself can read.
+// These errors say why a file that bbolt can read is unusable as a journal. [Open] renames such a file.
 var (
 	errOtherNode = errors.New("it belongs to another node UID: the Node object was created again, and leases under its old UID are not ours")
 	errFormat    = errors.New("its records have a format that this version does not read")
@@ -53,7 +54,7 @@ func NodeUID(path string) (uid string, err error) {
 
 // readFile returns the entries of the file at path, and whether the journal is fresh, which means that
 // earlier assignments may be missing. It fails if the file must not be used.
-func readFile(path, nodeUID string) (all []lease.Entry, fresh bool, err error) {
+func readFile(path, nodeUID string) (entries []lease.Entry, fresh bool, err error) {
 	if err := checkReadable(path); err != nil {
 		return nil, false, err
 	}
@@ -61,14 +62,14 @@ func readFile(path, nodeUID string) (all []lease.Entry, fresh bool, err error) {
 		if err := checkMeta(tx, nodeUID); err != nil {
 			return err
 		}
-		all, err = readEntries(tx)
+		entries, err = readEntries(tx)
 		fresh = tx.Bucket(bucketMeta()).Get(keyFresh()) != nil
 		return err
 	})
 	if err != nil {
 		return nil, false, err
 	}
-	return all, fresh, nil
+	return entries, fresh, nil
 }
 
 // checkReadable reads the whole file to detect I/O errors. bbolt maps the file into memory, where an I/O
@@ -150,7 +151,7 @@ func catchPanics(f func() error) (err error) {
 }
 
 // createFile writes the entries to a new journal file, and renames the file to path when it is complete.
-func createFile(path, nodeUID string, kept []lease.Entry, fresh bool) (*bbolt.DB, error) {
+func createFile(path, nodeUID string, entries []lease.Entry, fresh bool) (*bbolt.DB, error) {
 	next := path + ".new"
 	if err := os.Remove(next); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return nil, fmt.Errorf("create %s: remove what an earlier start left: %w", next, err)
@@ -159,7 +160,7 @@ func createFile(path, nodeUID string, kept []lease.Entry, fresh bool) (*bbolt.DB
 	if err != nil {
 		return nil, fmt.Errorf("create %s: %w", next, err)
 	}
-	err = db.Update(func(tx *bbolt.Tx) error { return initBuckets(tx, nodeUID, kept, fresh) })
+	err = db.Update(func(tx *bbolt.Tx) error { return initBuckets(tx, nodeUID, entries, fresh) })
 	if err == nil {
 		err = os.Rename(next, path)
 	}
@@ -172,7 +173,7 @@ func createFile(path, nodeUID string, kept []lease.Entry, fresh bool) (*bbolt.DB
 	return db, nil
 }
 
-func initBuckets(tx *bbolt.Tx, nodeUID string, kept []lease.Entry, fresh bool) error {
+func initBuckets(tx *bbolt.Tx, nodeUID string, entries []lease.Entry, fresh bool) error {
 	meta, err := tx.CreateBucket(bucketMeta())
 	if err != nil {
 		return err
@@ -190,7 +191,7 @@ func initBuckets(tx *bbolt.Tx, nodeUID string, kept []lease.Entry, fresh bool) e
 	if err != nil {
 		return err
 	}
-	return changeEntries(tx, func(b *entryWriter) error { return b.apply(kept, nil) })
+	return changeEntries(tx, func(b *entryWriter) error { return b.apply(entries, nil) })
 }
 
 // entryWriter changes the entries bucket within a transaction, and keeps track of the checksum.

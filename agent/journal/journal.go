@@ -35,9 +35,9 @@ func (j *Journal) Load() ([]lease.Entry, error) {
 	return all, nil
 }
 
-// Write stores puts and removes the entries of the addresses in drops in one
-// transaction, and returns when it is synced. An address that is in both is stored.
-// Writes run one after the other; package lease combines concurrent changes in one.
+// Write stores puts and removes the entries of the addresses in drops, in one transaction. It returns when
+// the transaction is synced. An address that is in both lists is stored. Writes run one after the other, so
+// package lease batches concurrent changes.
 func (j *Journal) Write(puts []lease.Entry, drops []netip.Addr) error {
 	if len(puts)+len(drops) == 0 {
 		return nil
@@ -80,9 +80,8 @@ func (b *entryWriter) apply(puts []lease.Entry, drops []netip.Addr) error {
 	return nil
 }
 
-// Complete records, durably, that a fresh journal now has all known earlier assignments.
-// The next [Open] then reports it as not fresh. Complete has no effect on a journal that
-// is not fresh.
+// Complete durably records that a newly created journal now has all known earlier assignments. The next
+// [Open] then returns fresh as false. Further calls have no effect.
 func (j *Journal) Complete() error {
 	err := j.db.Update(func(tx *bbolt.Tx) error { return tx.Bucket(bucketMeta()).Delete(keyFresh()) })
 	if err != nil {
@@ -91,8 +90,8 @@ func (j *Journal) Complete() error {
 	return nil
 }
 
-// Notice returns why [Open] has set the previous file aside, or nil if it has not. The error is for the log
-// only; the journal itself is valid.
+// Notice returns why [Open] renamed the previous journal file as unusable, or nil if it did not. The error is
+// for the log only; the new journal is valid.
 func (j *Journal) Notice() *SetAsideError { return j.setAsideErr }
 
 // Close waits for running writes and releases the file for the next agent. Later calls

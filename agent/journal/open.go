@@ -67,9 +67,9 @@ func openWithTimeout(path, nodeUID string, wait time.Duration) (*Journal, bool, 
 	return j, fresh, nil
 }
 
-// lockFile takes an exclusive lock on the file at path, and waits for it at most for wait. The lock of bbolt
-// on the journal itself does not suffice, because a journal may be set aside: a process that waits for that
-// lock would get it after the file was renamed.
+// lockFile takes an exclusive lock on the file at path, and gives up after the given time. bbolt's lock on
+// the journal itself does not suffice, because an unusable journal is renamed. A process that waits for
+// bbolt's lock would then lock the renamed file.
 func lockFile(path string, wait time.Duration) (*os.File, error) {
 	lock, err := os.OpenFile(path, os.O_CREATE|os.O_RDWR, 0o600)
 	if err != nil {
@@ -149,7 +149,8 @@ func setAside(path string, reason error, now time.Time) (*SetAsideError, error) 
 	return &SetAsideError{Path: path, To: to, Err: reason}, nil
 }
 
-// syncDir makes names in the directory of path durable.
+// syncDir calls fsync on the directory that contains path, so that a created or renamed file survives a
+// crash.
 func syncDir(path string) error {
 	dir, err := os.Open(filepath.Dir(path))
 	if err != nil {
