@@ -27,13 +27,13 @@ import (
 const (
 	// Driver is DRANET's driver name in ResourceClaims.
 	Driver = "dra.net"
-	// NICPrefix starts the name under which a DRANET NIC is recorded as an interface. No real interface name
-	// contains a colon.
+	// NICPrefix starts the made-up interface name under which Holdfast records a NIC from DRANET. It cannot
+	// collide with a real interface name, which never contains a colon.
 	NICPrefix = "dra:"
 	// maxInterfaceLength is the maximum length of an interface name in an IPBlock.
 	maxInterfaceLength = 15
-	// firstRouteTable is the lowest ID of a NIC's own routing table. It is above the IDs that administrators,
-	// the coordinator and DRANET use.
+	// firstRouteTable is the lowest ID that the routing table of a single NIC can get. It is above the IDs
+	// that administrators, the coordinator plugin and DRANET use.
 	firstRouteTable = 1 << 30
 	// rulePriority puts a NIC's routing rule just before the rule for the main table.
 	rulePriority   = 32000
@@ -101,8 +101,8 @@ type rule struct {
 	Table    int    `json:"table"`
 }
 
-// NIC is a NIC that a ResourceClaim requests from DRANET. Device is empty until the ResourceClaim is
-// allocated.
+// NIC describes a network device that a ResourceClaim requests from DRANET. Device is empty until the
+// ResourceClaim is allocated.
 type NIC struct{ Interface, Device, Profile string }
 
 // IsNIC reports whether a recorded interface name stands for a DRANET NIC.
@@ -116,7 +116,7 @@ func ProfileOf(q *cni.AddRequest) []string {
 	return nil
 }
 
-// Pools splits a profile into pool names.
+// Pools splits a DRANET profile, which is a comma-separated list of pool names.
 func Pools(profile string) []string { return strings.Fields(strings.ReplaceAll(profile, ",", " ")) }
 
 // NICs returns the NICs that DRANET has allocated to the ResourceClaim or, before the allocation, one NIC
@@ -163,8 +163,8 @@ func nicInterfaceName(resourceClaim, request string, index int) string {
 	return fmt.Sprintf("%.7s~%x", name, sha256.Sum256([]byte(name)))[:maxInterfaceLength]
 }
 
-// MayBeNICOf reports whether a NIC's interface name may belong to the named ResourceClaim. The answer is not
-// certain, because a shortened name keeps only its first letters.
+// MayBeNICOf reports whether ifname may be the recorded name of a NIC of the named ResourceClaim. A true
+// result can be wrong, because a long name is stored as only its first letters and a hash.
 func MayBeNICOf(ifname, resourceClaim string) bool {
 	start, _, shortened := strings.Cut(ifname, "~")
 	prefix := NICPrefix + resourceClaim + "/"
@@ -172,8 +172,8 @@ func MayBeNICOf(ifname, resourceClaim string) bool {
 	return strings.HasPrefix(start, prefix) || matchesShortened
 }
 
-// Add converts a GetProfileConfig request into a CNI ADD. Addresses in the user's settings become static
-// addresses.
+// Add converts DRANET's GetProfileConfig request into a CNI ADD. If the user has configured addresses for the
+// NIC, the ADD asks for exactly these.
 func (r *Request) Add() (*cni.AddRequest, error) {
 	nics, pods := r.Claim.NICs(), r.Claim.Status.ReservedFor
 	i := slices.IndexFunc(nics, func(c NIC) bool { return c.Device == r.Device.Name && c.Device != "" })
@@ -197,9 +197,10 @@ func (r *Request) Add() (*cni.AddRequest, error) {
 	return q, nil
 }
 
-// Releases reports whether a ReleaseProfileConfig request refers to a sandbox of a journal entry. DRANET
-// omits the device name if the device has not yet returned to the node; the addresses in the request then
-// identify the entry.
+// Releases reports whether DRANET's ReleaseProfileConfig request refers to the journal entry e. sandbox is
+// one of the entry's sandbox IDs, which for DRANET consist of the ResourceClaim's UID and the device name.
+// DRANET omits the device name if the device has not yet returned to the node. The addresses in the request
+// then identify the entry.
 func (r *Request) Releases(e *lease.Entry, sandbox string) bool {
 	device, ok := strings.CutPrefix(sandbox, r.ClaimUID+"/")
 	if !ok {
@@ -212,9 +213,9 @@ func (r *Request) Releases(e *lease.Entry, sandbox string) bool {
 	return r.Device.Name == "" && slices.ContainsFunc(r.Config.Interface.Addresses, isEntryAddress)
 }
 
-// Answer converts the result of a CNI ADD into the settings for DRANET. They make the NIC answer ARP only for
-// its own address, and route packets from that address through this NIC, unless the user has configured rules
-// or a VRF.
+// Answer converts the result of a CNI ADD into the NIC settings for DRANET. The settings make the NIC answer
+// ARP only for its own address. They also route packets from that address through this NIC, unless the user
+// has configured routing rules or a VRF.
 func (r *Request) Answer(ifname string, result *cni.AddResult) (c Config) {
 	c.Interface.ARPIgnore, c.Interface.ARPAnnounce = 1, 2
 	for _, to := range result.Routes {

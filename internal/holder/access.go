@@ -17,7 +17,7 @@ import (
 )
 
 // A tenant can name any address in the annotations of its pods, and perhaps in the status of its IPAMClaims.
-// Such evidence counts only for an address that the tenant could ask for anyway.
+// So these fields are believed only for an address that the tenant could ask for anyway.
 
 // IsOpen reports whether the pods of a namespace may have an address: either a pool that contains
 // the address serves the namespace, or no pool contains it. labels are the namespace's labels.
@@ -26,20 +26,22 @@ func IsOpen(pools []*v2beta1.SpiderIPPool, namespace string, labels map[string]s
 	return len(pools) == 0 || slices.ContainsFunc(pools, func(p *v2beta1.SpiderIPPool) bool { return selection.IsForNamespace(p, namespace, labels) })
 }
 
-func poolsContaining(pools []*v2beta1.SpiderIPPool, addr netip.Addr) (with []*v2beta1.SpiderIPPool) {
+func poolsContaining(pools []*v2beta1.SpiderIPPool, addr netip.Addr) (matching []*v2beta1.SpiderIPPool) {
 	for _, p := range pools {
 		if subnet, err := p.Spec.Prefix(); err == nil && subnet.Contains(addr) && p.Spec.Has(addr) {
-			with = append(with, p)
+			matching = append(matching, p)
 		}
 	}
-	return with
+	return matching
 }
 
-// Access answers [IsOpen] during one task of a program that has no cache of namespaces. It fetches each
-// namespace once, and only if a pool selects namespaces by their labels.
+// Access checks whether a namespace may use an address, in a program that has no cache of namespaces. An
+// Access serves one task, because it never refreshes what it has read. It fetches each namespace once, and
+// only if a pool selects namespaces by their labels.
 type Access struct {
 	Cluster *cluster.Client
-	// Pools are all pools that count. If it is nil, the first call lists the pools of the cluster.
+	// Pools lists the pools whose namespace restrictions are checked. If it is nil, the first check lists all
+	// pools of the cluster.
 	Pools []*v2beta1.SpiderIPPool
 
 	labels map[string]map[string]string
@@ -69,7 +71,8 @@ func (a *Access) IsOpen(ctx context.Context, namespace string, addr netip.Addr) 
 	return IsOpen(pools, namespace, a.labels[namespace], addr), nil
 }
 
-// fetchLabels fetches the labels of a namespace. The controller may get namespaces, and agents may list them.
+// fetchLabels fetches the labels of a namespace. It falls back from get to list, because RBAC allows the
+// controller to get namespaces, but allows agents only to list them.
 func (a *Access) fetchLabels(ctx context.Context, name string) error {
 	namespaces := a.Cluster.Kube().Namespaces()
 	stored, err := namespaces.Get(ctx, name, metav1.GetOptions{})

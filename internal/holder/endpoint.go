@@ -12,19 +12,19 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// Endpoint is a SpiderEndpoint that was decoded once, for a cache. An endpoint that is being deleted counts
-// until it is gone.
+// Endpoint is the decoded form of a SpiderEndpoint, as an informer cache stores it. The addresses of an
+// endpoint that is being deleted count as in use until the endpoint is gone.
 type Endpoint struct {
 	metav1.TypeMeta
 	metav1.ObjectMeta
-	// Record is the endpoint, the zero value if Err is set.
+	// Record is the decoded content of the SpiderEndpoint. It is the zero value if Err is set.
 	Record   lease.Endpoint
 	Evidence []Evidence
 	// Err says why the endpoint is invalid. An invalid endpoint has no effect.
 	Err error
 }
 
-// NewEndpoint decodes an endpoint that a cache receives.
+// NewEndpoint decodes a SpiderEndpoint for an informer cache. A decoding error is stored in the result's Err.
 func NewEndpoint(stored *v2beta1.SpiderEndpoint) *Endpoint {
 	e := &Endpoint{ObjectMeta: stored.ObjectMeta}
 	e.Labels, e.OwnerReferences = nil, nil

@@ -12,16 +12,16 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// Evidence says that a holder has an address, and which records show that.
+// Evidence says who has an address, such as a pod or a virtual machine, and which API objects show that.
 type Evidence struct {
 	Addr   netip.Addr
 	Holder lease.Holder
 	// Unknown is the reason why the holder is not known, or empty.
 	Unknown string
-	// PodUID and Node identify the holder's pod. They are empty if the pod is not known.
+	// PodUID and Node identify the pod that has the address. They are empty if the pod is not known.
 	PodUID, Node string
-	// Detail is the address's detail in the endpoint, and Pool is the pool that the detail names. Both are
-	// empty without an endpoint.
+	// Detail holds the pool, gateway and routes that the SpiderEndpoint stores with the address. Pool is the
+	// name of that pool. Both are empty without an endpoint.
 	Detail json.RawMessage
 	Pool   string
 	// Retained is set if the holder may keep the address after its StatefulSet has dropped the pod.
@@ -33,13 +33,14 @@ type Evidence struct {
 	PodEnded bool
 	// InStatus is set if the pod has a sandbox, and its status or Multus' annotation lists the address.
 	InStatus bool
-	// Unverified is set if only the annotation lists the address. A tenant can write that annotation.
+	// Unverified is set if only Multus' network-status annotation lists the address. A tenant can write that
+	// annotation.
 	Unverified bool
 	// Version is the resourceVersion of the endpoint, or empty without an endpoint.
 	Version string
 }
 
-// String names the holder in a message.
+// String describes who has the address, for a message.
 func (e *Evidence) String() string {
 	if e.Unknown != "" {
 		return "unknown: " + e.Unknown
@@ -47,7 +48,7 @@ func (e *Evidence) String() string {
 	return e.Holder.String()
 }
 
-// Name returns the namespace/name of the holder.
+// Name returns the namespace/name of the pod or other object that has the address.
 func (e *Evidence) Name() string { return e.Holder.Key() }
 
 // Compare orders the evidence for one address. The first in this order holds the address:
@@ -77,15 +78,16 @@ func falseFirst(x, y bool) int {
 	return 1
 }
 
-// fromPin returns the evidence of a pin. An IPAMClaim only waits for its address, so a pod that has the
-// address outranks it.
+// fromPin converts a pin into Evidence. An IPAMClaim only reserves its address, so its pin is ranked below a
+// pod that uses the address.
 func fromPin(p lease.Pin) Evidence {
 	h := p.Holder()
 	waits := h.Kind == lease.HolderIPAMClaim
 	return Evidence{Addr: p.Addr, Holder: h, Pinned: !waits, PodEnded: waits}
 }
 
-// OfEndpoint returns the evidence for each address of an endpoint.
+// OfEndpoint returns one Evidence for each address of a SpiderEndpoint. Each names the endpoint's pod or
+// virtual machine as the holder.
 func OfEndpoint(e *lease.Endpoint) []Evidence {
 	all := make([]Evidence, 0, len(e.Addresses))
 	for _, a := range e.Addresses {

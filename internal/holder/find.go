@@ -9,20 +9,22 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// Records are the objects that a caller has read.
+// Records holds the IPBlocks, SpiderEndpoints and pods in which [Find] looks for the holders of addresses.
 type Records struct {
 	Blocks    []*ipblock.Object
 	Endpoints []*Endpoint
 	Pods      []Pod
-	// PodsListed is set if Pods has every live pod that an endpoint may name. An endpoint's pod has ended if
-	// it is not among them.
+	// PodsListed is set if Pods contains every live pod that Endpoints may name. A pod that is missing from
+	// Pods then counts as ended.
 	PodsListed bool
-	// EndpointOf returns the endpoint of a pin's holder, or nil. That endpoint only decides whether the pin
-	// counts, and is no evidence by itself. The function may be nil.
+	// EndpointOf returns the SpiderEndpoint of the pod or virtual machine that an address is pinned to, or
+	// nil. That endpoint only decides whether the pin is ignored. Its own addresses are not added to the
+	// result. The function may be nil.
 	EndpointOf func(lease.Holder) *Endpoint
 }
 
-// Find returns the evidence for each address that the records show to be in use, as far as the policy counts it.
+// Find returns who has each address, according to the blocks, endpoints and pods in r. The policy selects
+// which of these objects are believed.
 func Find(r Records, p Policy) *Table {
 	var t Table
 	for _, b := range r.Blocks {
@@ -60,7 +62,8 @@ func (p *Policy) addBlock(t *Table, b *ipblock.Object, endpointOf func(lease.Hol
 	}
 }
 
-// addInvalidBlock gives all addresses of a block to an unknown holder. A block with an invalid name has none.
+// addInvalidBlock records each address of an undecodable IPBlock as in use by an unknown holder. The
+// addresses follow from the block's name, so nothing is recorded if the name is invalid too.
 func (p *Policy) addInvalidBlock(t *Table, name string) {
 	prefix, _ := lease.ParseName(name)
 	for addr := prefix.Addr(); prefix.Contains(addr); addr = addr.Next() {
@@ -70,7 +73,8 @@ func (p *Policy) addInvalidBlock(t *Table, name string) {
 	}
 }
 
-// countsPin applies the rules that depend on the endpoint of a pin's holder, which may be nil.
+// countsPin reports whether the policy accepts a pin as proof that its address is in use. endpoint is the
+// SpiderEndpoint of the pin's pod or virtual machine, or nil.
 func (p *Policy) countsPin(pin *Evidence, endpoint *Endpoint) bool {
 	if p.yieldsToOtherPools && p.scope.inOtherPool(pin.Addr) {
 		return false
@@ -110,8 +114,8 @@ func (t *Table) isPinned(addr netip.Addr) bool {
 	return best.Pinned
 }
 
-// countsEndpointAddress reports whether an address of an endpoint counts for the policy's pool. An address
-// from a pool that no longer exists does, because that pool may have been recreated under a new name.
+// countsEndpointAddress reports whether an address in a SpiderEndpoint counts as in use in the policy's pool.
+// An address from a deleted pool counts, because that pool may have been recreated under a new name.
 func (p *Policy) countsEndpointAddress(e *Evidence) bool {
 	if p.wholePool && e.Pool == p.scope.Pool {
 		return true
@@ -122,7 +126,7 @@ func (p *Policy) countsEndpointAddress(e *Evidence) bool {
 	return !p.yieldsToOtherPools || !p.scope.inOtherPool(e.Addr)
 }
 
-// keepsAddresses reports whether the rules let an endpoint's identity keep its addresses when its pod ends.
+// keepsAddresses reports whether the rules let the addresses in a SpiderEndpoint outlive the endpoint's pod.
 func keepsAddresses(e *lease.Endpoint, rules identity.Rules) bool {
 	switch {
 	case !e.Sticky:

@@ -15,22 +15,25 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// JournalRebuilder rebuilds the journal of a node that has lost it, from the status and the endpoints of the
-// node's pods. Both keep naming an address after it was released, so several pods may appear to have one address.
+// JournalRebuilder rebuilds the lost journal of a node from the status and the SpiderEndpoints of the node's
+// pods. These sources may still list an address after it was released, so several pods may appear to have one
+// address.
 type JournalRebuilder struct {
 	// Blocks lists the blocks in which Node has a lease.
 	Node   lease.Node
 	Blocks []lease.Block
-	// DetailOf returns the detail of an address according to the pool that contains it, or nil.
+	// DetailOf returns the pool name, gateway and routes to store with an address, as JSON. It returns nil if
+	// no pool contains the address.
 	DetailOf func(netip.Addr) json.RawMessage
-	// IsOpen answers [IsOpen] from the node's caches. If it is nil, all addresses are open.
+	// IsOpen reports from the node's caches whether the pods of a namespace may use an address. If it is nil,
+	// every namespace may use every address.
 	IsOpen func(namespace string, addr netip.Addr) bool
 	Now    time.Time
 
 	all []candidate
 }
 
-// candidate is the entry of an address that a pod has according to its status or its endpoint.
+// candidate is a possible journal entry for an address that a pod's status or SpiderEndpoint lists.
 type candidate struct {
 	entry    lease.Entry
 	evidence Evidence
@@ -40,8 +43,8 @@ type candidate struct {
 	endsWithPod bool
 }
 
-// Add adds the addresses of a pod. e is the endpoint of its identity, which an earlier pod of the same name
-// may have left.
+// Add collects the addresses of a pod as possible journal entries. e is the SpiderEndpoint of the pod's name
+// or virtual machine. An earlier pod may have written e.
 func (j *JournalRebuilder) Add(pod *corev1.Pod, id identity.Identity, e *lease.Endpoint) {
 	of := j.candidates(pod, id, e)
 	for i := range of {
@@ -52,8 +55,9 @@ func (j *JournalRebuilder) Add(pod *corev1.Pod, id identity.Identity, e *lease.E
 	j.all = append(j.all, of...)
 }
 
-// Contested returns the evidence for the addresses that several pods appear to have, so that the caller can
-// set PodEnded. An uncontested pod keeps its address even if it has ended, because its sandbox may still exist.
+// Contested yields one Evidence for each pod that appears to share an address with another pod. The caller
+// sets PodEnded in each, so that a live pod wins the address. A pod without a rival keeps its address even if
+// it has ended, because its sandbox may still exist.
 func (j *JournalRebuilder) Contested() iter.Seq[*Evidence] {
 	count := map[netip.Addr]int{}
 	for _, c := range j.all {
@@ -68,7 +72,8 @@ func (j *JournalRebuilder) Contested() iter.Seq[*Evidence] {
 	}
 }
 
-// Entries returns the entry of each address in use, for the pod with the best evidence.
+// Entries returns one journal entry for each address in use. If several pods appear to have an address,
+// [Compare] picks the pod.
 func (j *JournalRebuilder) Entries() (entries []lease.Entry) {
 	slices.SortStableFunc(j.all, func(x, y candidate) int {
 		return cmp.Or(x.entry.Addr.Compare(y.entry.Addr), Compare(x.evidence, y.evidence))
@@ -88,7 +93,7 @@ func (j *JournalRebuilder) isLeased(addr netip.Addr) bool {
 	})
 }
 
-// candidates returns the addresses that a pod's endpoint or status lists.
+// candidates returns a possible journal entry for each address that a pod's SpiderEndpoint or status lists.
 func (j *JournalRebuilder) candidates(pod *corev1.Pod, id identity.Identity, e *lease.Endpoint) (all []candidate) {
 	status := cluster.Told(pod)
 	_, noSandbox := cluster.WithoutSandbox(pod) // The status then lists the last sandbox's addresses.
@@ -111,8 +116,8 @@ func (j *JournalRebuilder) candidates(pod *corev1.Pod, id identity.Identity, e *
 		if i >= 0 {
 			status = slices.Delete(status, i, i+1)
 		}
-		// The endpoint of an earlier pod counts only for addresses that this pod's status
-		// names too. It supplies their detail, even if their pool was deleted since.
+		// If an earlier pod wrote the endpoint, only the addresses that this pod's status lists too are used.
+		// The endpoint supplies their pool, gateway and routes, even if the pool was deleted since.
 		if i >= 0 || e.PodUID == string(pod.UID) {
 			add(a.Interface, a.Addr, a.Detail, i >= 0, !e.Sticky, e.Version)
 		}
@@ -123,8 +128,9 @@ func (j *JournalRebuilder) candidates(pod *corev1.Pod, id identity.Identity, e *
 	return all
 }
 
-// acceptsUnverified reports whether an address counts that only the pod's annotation lists. A mirror pod
-// without a sandbox may be a forgery.
+// acceptsUnverified reports whether to believe an address that only the pod's network-status annotation
+// lists. A tenant can write that annotation. A mirror pod that never had a sandbox is not believed, because
+// it may be a forgery.
 func (j *JournalRebuilder) acceptsUnverified(pod *corev1.Pod, ifname string, addr netip.Addr) bool {
 	mayBeForged := identity.IsMirror(pod) && !cluster.HadSandbox(pod)
 	if mayBeForged || !lease.IsInterface(ifname) {
@@ -133,18 +139,20 @@ func (j *JournalRebuilder) acceptsUnverified(pod *corev1.Pod, ifname string, add
 	return j.IsOpen == nil || j.IsOpen(pod.Namespace, addr)
 }
 
-// chooseDetails decides between two addresses of one IP family on one interface, one of which is from an
-// earlier sandbox. The interface keeps the address that the status lists. If the status lists both, it keeps
-// the first, because the kubelet's addresses come before Multus' addresses. The other address may be in use
-// too. It stays assigned until the pod ends, but loses its detail, so that no ADD is answered with it.
-func chooseDetails(ofPod []candidate) {
-	for i := range ofPod {
-		better := &ofPod[i]
+// chooseDetails handles an interface with two addresses of one IP family, one of them from an earlier
+// sandbox. The interface keeps the address that the pod's status lists. If the status lists both, the first
+// wins, because the kubelet's addresses come before Multus' addresses.
+//
+// The losing address may be in use too, so it stays assigned until the pod ends. But its Detail (pool,
+// gateway and routes) is cleared, so that no CNI ADD is answered with it.
+func chooseDetails(podCandidates []candidate) {
+	for i := range podCandidates {
+		better := &podCandidates[i]
 		if !better.entry.PoolKnown() {
 			continue
 		}
-		for j := range ofPod {
-			e, listed := &ofPod[j].entry, ofPod[j].evidence.InStatus
+		for j := range podCandidates {
+			e, listed := &podCandidates[j].entry, podCandidates[j].evidence.InStatus
 			worse := better.evidence.InStatus
 			if listed == better.evidence.InStatus {
 				worse = i < j
@@ -156,7 +164,7 @@ func chooseDetails(ofPod []candidate) {
 	}
 }
 
-// EntryOf returns the journal entry of a pod's address whose sandbox is unknown.
+// EntryOf returns a journal entry that assigns an address to a pod. The entry's sandbox ID is set to unknown.
 func EntryOf(pod *corev1.Pod, id identity.Identity, ifname string, addr netip.Addr, now time.Time) lease.Entry {
 	return lease.Entry{
 		Addr: addr, State: lease.Assigned, Since: now,
@@ -165,9 +173,10 @@ func EntryOf(pod *corev1.Pod, id identity.Identity, ifname string, addr netip.Ad
 	}
 }
 
-// followPin gives the entry the identity under which the pod has got the address. The pod's labels and owners may have
-// changed since, so the pin decides: without one the pod had no identity, or [lease.Lessee.Adopt] has not pinned the address
-// yet. The pin of a virtual machine needs no entry, because it records the pod.
+// followPin corrects whom the journal entry assigns its address to, so that the entry agrees with the
+// address's pin. The pin decides, because the pod's labels and owners may have changed since the pod got the
+// address. Without a pin, the address ends with the pod: either it always did, or [lease.Lessee.Adopt] has
+// not pinned it yet. An address pinned to a virtual machine needs no entry, because the pin records the pod.
 func (c *candidate) followPin(pod *corev1.Pod, blocks []lease.Block) {
 	isPodsOwn := c.listed || c.endsWithPod
 	if !isPodsOwn || PinsAllow(&c.entry, blocks) {
@@ -182,8 +191,9 @@ func (c *candidate) followPin(pod *corev1.Pod, blocks []lease.Block) {
 	}
 }
 
-// PinsAllow reports whether one of the blocks has the entry's address, and the address is either unpinned
-// and not sticky, or pinned to the entry's identity.
+// PinsAllow reports whether a journal entry agrees with the pins in blocks. An address that outlives its pod
+// must be pinned to the entry's pod name or virtual machine. Any other address must have no pin that outlives
+// a pod. The result is false if no block contains the address.
 func PinsAllow(e *lease.Entry, blocks []lease.Block) bool {
 	for i := range blocks {
 		if blocks[i].Prefix().Contains(e.Addr) {

@@ -19,7 +19,8 @@ type Pod struct {
 	Namespace, Name, UID, Node string
 	// Addresses lists the addresses in the pod's status and in Multus' network-status annotation.
 	Addresses []lease.EndpointAddress
-	// Reported is how many of the first Addresses the kubelet has reported. A tenant can write the others.
+	// Reported is the number of leading elements of Addresses that the kubelet has reported. The others come
+	// from an annotation that a tenant can write.
 	Reported int
 	// IPAMClaims lists the names of the IPAMClaims that the pod refers to.
 	IPAMClaims []string
@@ -27,9 +28,11 @@ type Pod struct {
 	HasSandbox bool
 }
 
-// PodOf decodes a pod. ok is false if the pod cannot have addresses of its own. A tenant can write Multus'
-// annotation, so the annotation counts only for a pod on a node, for as many interfaces as the pod requests,
-// and for one address of each IP version on each interface.
+// PodOf extracts the facts about a pod's addresses. ok is false if the pod cannot have addresses of its own.
+//
+// A tenant can write Multus' network-status annotation, so its use is limited. The annotation is ignored
+// unless the pod is bound to a node. It may list only as many interfaces as the pod requests, each with one
+// address per IP version.
 func PodOf(p *corev1.Pod) (of Pod, ok bool) {
 	if !cluster.MayHaveAddresses(p) {
 		return Pod{}, false
@@ -98,8 +101,8 @@ func Interfaces(p *corev1.Pod) []string {
 	return interfaces
 }
 
-// LacksInterface reports whether a pod with these [Interfaces] never asks for an interface. A pod with
-// ResourceClaims may have any NIC.
+// LacksInterface reports whether a pod will never ask for the interface ifname. interfaces is the result of
+// [Interfaces] for the pod. A pod with ResourceClaims may ask for any NIC from DRANET.
 func LacksInterface(interfaces []string, ifname string) bool {
 	if dranet.IsNIC(ifname) {
 		ifname = dranet.NICPrefix
@@ -107,7 +110,8 @@ func LacksInterface(interfaces []string, ifname string) bool {
 	return len(interfaces) > 0 && !slices.Contains(interfaces, ifname)
 }
 
-// Evidence returns the weakest evidence that the pod has an address: no record confirms it.
+// Evidence returns an Evidence that names the pod as the holder of an address. None of its confirming flags,
+// such as Pinned or InStatus, is set.
 func (p *Pod) Evidence(a lease.EndpointAddress) Evidence {
 	return Evidence{
 		Addr: a.Addr, PodUID: p.UID, Node: p.Node,
@@ -115,7 +119,7 @@ func (p *Pod) Evidence(a lease.EndpointAddress) Evidence {
 	}
 }
 
-// OfPod returns the evidence for each address that a pod lists.
+// OfPod returns one Evidence for each address in the pod's status or network-status annotation.
 func OfPod(p *Pod) []Evidence {
 	all := make([]Evidence, 0, len(p.Addresses))
 	for i, a := range p.Addresses {

@@ -9,24 +9,30 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// Policy says which records count as evidence. This file has all policies, and policy_test.go shows how their
-// answers differ.
+// Policy selects which pins and SpiderEndpoints [Find] accepts as proof that an address is in use. This file
+// defines all policies, and policy_test.go shows how their results differ.
 type Policy struct {
 	scope Scope
-	// pins lists the kinds of holders whose pins count.
+	// pins lists the kinds of holders, such as virtual machines, whose pins are accepted. Other pins are
+	// ignored.
 	pins []lease.HolderKind
 	// invalidBlocks makes every address of an invalid block count as in use.
 	invalidBlocks bool
-	// pinsReplaceEndpoints ignores all endpoints for an address whose pin counts. endpointsReplacePins
-	// ignores a pin if its holder's endpoint lists the address.
+	// pinsReplaceEndpoints ignores all SpiderEndpoints for an address that has an accepted pin.
+	// endpointsReplacePins ignores a pin if the endpoint of the pin's pod or virtual machine lists the
+	// address.
 	pinsReplaceEndpoints, endpointsReplacePins bool
-	// wholePool counts every address that an endpoint has from the scope's pool, even if the pool has lost it.
+	// wholePool counts every address that a SpiderEndpoint attributes to the scope's pool, even if the
+	// address has since been removed from the pool.
 	wholePool bool
-	// yieldsToOtherPools counts an address that another pool also contains only if an endpoint names this pool.
+	// yieldsToOtherPools applies to an address that lies in another pool too. Such an address then counts
+	// only if a SpiderEndpoint attributes it to the scope's pool.
 	yieldsToOtherPools bool
-	// endedPods counts the endpoint of a pod that has ended, even if the addresses have ended with the pod.
+	// endedPods accepts the SpiderEndpoint of a pod that has ended, even if its addresses do not outlive the
+	// pod.
 	endedPods bool
-	// identities, if set, decides which endpoints keep their addresses, in place of the endpoints themselves.
+	// identities, if set, decides whether the addresses in a SpiderEndpoint outlive their pod. Otherwise the
+	// endpoint's own Sticky flag decides.
 	identities *identity.Rules
 }
 
@@ -52,44 +58,47 @@ func identityKinds() []lease.HolderKind {
 	return []lease.HolderKind{lease.HolderPodName, lease.HolderMachine, lease.HolderOtherObject}
 }
 
-// ForAddressCheck is the webhook's policy for addresses that a pod requests or a pool loses. The pin of a
-// single pod does not count, because only an endpoint shows that such a pod has got the address.
+// ForAddressCheck returns the policy with which the webhook checks whether addresses are in use. The webhook
+// checks the addresses that a pod requests, and those that an update removes from a pool. A pin that ends
+// with its pod is ignored, because only a SpiderEndpoint shows that such a pod has got the address.
 func ForAddressCheck(s Scope) Policy {
 	pins := append(identityKinds(), lease.HolderExternalHost, lease.HolderNode)
 	return Policy{scope: s, pins: pins, invalidBlocks: true, pinsReplaceEndpoints: true}
 }
 
-// ForDeletionWarning is the webhook's policy for a pool that is being deleted. It finds pods and virtual
-// machines, also with addresses that the pool has lost since.
+// ForDeletionWarning returns the policy with which the webhook finds the pods and virtual machines that use a
+// pool that is being deleted. It includes addresses that were removed from the pool after their assignment.
 func ForDeletionWarning(s Scope) Policy {
 	p := ForAddressCheck(s)
 	p.pinsReplaceEndpoints, p.wholePool = false, true
 	return p
 }
 
-// ForPoolStatus is the policy for status.allocatedIPs. A pin counts only if the endpoint lacks its address:
-// either a pod is about to get the address, or the pin is about to be removed.
+// ForPoolStatus returns the policy for a pool's status.allocatedIPs. A pin is used only if the SpiderEndpoint
+// of its pod lacks the address. In that case either the pod is about to get the address, or the pin is about
+// to be removed.
 func ForPoolStatus(s Scope) Policy {
 	pins := append(identityKinds(), lease.HolderPod, lease.HolderSeveralPods, lease.HolderIPAMClaim)
 	return Policy{scope: s, pins: pins, endpointsReplacePins: true, wholePool: true}
 }
 
-// ForPoolFinalizer is the policy by which a deleted pool stays. It leaves shared addresses to the other pool,
-// so that a pool that overlaps by mistake can be deleted.
+// ForPoolFinalizer returns the policy that finds the addresses which block a pool's deletion. An address that
+// lies in another pool too is left to that pool, so that a pool that overlaps by mistake can be deleted.
 func ForPoolFinalizer(s Scope) Policy {
 	p := ForPoolStatus(s)
 	p.yieldsToOtherPools = true
 	return p
 }
 
-// ForSurvey is the policy before a pool's first use. The endpoints may come from another IPAM, so this
-// cluster's rules decide which of them keep their addresses without a pod.
+// ForSurvey returns the policy that finds the addresses already in use before a pool's first use. The
+// SpiderEndpoints may come from another IPAM, so this cluster's rules decide which addresses outlive their
+// pod.
 func ForSurvey(rules identity.Rules) Policy { return Policy{identities: &rules} }
 
-// ForHandover is the policy for the records that Spiderpool gets when it replaces Holdfast. Every endpoint
-// counts, because Spiderpool releases the addresses of ended pods itself.
+// ForHandover returns the policy that finds the addresses to hand over when Spiderpool replaces Holdfast. It
+// accepts every SpiderEndpoint, because Spiderpool releases the addresses of ended pods itself.
 func ForHandover() Policy { return Policy{endedPods: true} }
 
-// ForPods is the policy for the question which addresses some pods may still use. The fencer and the removal
-// of single pods' pins ask it, and so does kubectl holdfast where it has neither a journal nor a pin.
+// ForPods returns the policy that finds the addresses which given pods may still use. It ignores pins.
+// Packages fence and pins use it. kubectl holdfast uses it for an address with neither a journal nor a pin.
 func ForPods() Policy { return Policy{} }

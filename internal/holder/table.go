@@ -10,10 +10,12 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// Table is the result of [Find]: the evidence for each address, with one element for each holder.
+// Table is the result of [Find]. For each address, it has one Evidence for every pod or other holder that
+// appears to have the address.
 type Table struct{ byAddr map[netip.Addr][]Evidence }
 
-// add adds evidence, or merges it into the known evidence for the same holder.
+// add records that a holder has an address. If the table already lists that holder for the address, e is
+// merged into the existing element.
 func (t *Table) add(e Evidence) {
 	if t.byAddr == nil {
 		t.byAddr = map[netip.Addr][]Evidence{}
@@ -26,13 +28,15 @@ func (t *Table) add(e Evidence) {
 	}
 }
 
-// hasSameHolder compares pod UIDs as well as names, because a virtual machine's pod has a name of its own.
+// hasSameHolder reports whether e and other have the same pod UID or the same holder name. Names alone are
+// not enough, because a virtual machine and its pod have different names.
 func (e *Evidence) hasSameHolder(other Evidence) bool {
 	samePod := e.PodUID != "" && e.PodUID == other.PodUID
 	return samePod || e.Name() == other.Name()
 }
 
-// merge adds other evidence for the same holder. An identity takes the place of its single pod.
+// merge adds the facts in other to e. Both must be about the same holder. If e names a single pod, and other
+// names a holder that outlives the pod, such as its virtual machine, the latter is kept.
 func (e *Evidence) merge(other *Evidence) {
 	if !e.Holder.OutlivesPod() && other.Holder.OutlivesPod() {
 		e.Holder = other.Holder
@@ -46,7 +50,8 @@ func (e *Evidence) merge(other *Evidence) {
 	e.PodEnded = e.PodEnded && other.PodEnded // The pod that has ended may be an earlier pod of the same name.
 }
 
-// Holder returns the best evidence for an address. ok is false if there is none.
+// Holder returns the most credible holder of an address, as ranked by [Compare]. ok is false if the table has
+// no holder for the address.
 func (t *Table) Holder(addr netip.Addr) (best Evidence, ok bool) {
 	if len(t.byAddr[addr]) == 0 {
 		return best, false
@@ -54,12 +59,12 @@ func (t *Table) Holder(addr netip.Addr) (best Evidence, ok bool) {
 	return slices.MinFunc(t.byAddr[addr], Compare), true
 }
 
-// Ranked returns all evidence for an address, the best first.
+// Ranked returns all apparent holders of an address, the most credible first (see [Compare]).
 func (t *Table) Ranked(addr netip.Addr) []Evidence {
 	return slices.SortedFunc(slices.Values(t.byAddr[addr]), Compare)
 }
 
-// Holders returns each address with its best evidence, in the order of the addresses.
+// Holders yields each address with its most credible holder (see [Compare]), in the order of the addresses.
 func (t *Table) Holders() iter.Seq2[netip.Addr, Evidence] {
 	return func(yield func(netip.Addr, Evidence) bool) {
 		for _, addr := range slices.SortedFunc(maps.Keys(t.byAddr), netip.Addr.Compare) {

@@ -1,8 +1,8 @@
-// Package identity determines from a Pod object which identity owns the pod's addresses. The identity is
-// either the virtual machine that the pod runs, or the pod's own name, for as long as its StatefulSet wants
-// the ordinal or another owner exists. A StatefulSet may ask to retain addresses for longer (retention.go).
-// That policy must still apply after the StatefulSet is deleted, so the controller copies it to the
-// SpiderEndpoints beforehand (retentionnote.go).
+// Package identity determines from a Pod object who owns the pod's addresses. This "identity" is either the
+// virtual machine that the pod runs, or the pod's own name. A name keeps its addresses as long as its
+// StatefulSet wants the ordinal, or another owner of the pod exists. A StatefulSet may ask to retain
+// addresses beyond that time (retention.go). That policy must still apply after the StatefulSet is deleted,
+// so the controller copies it to the SpiderEndpoints beforehand (retentionnote.go).
 //
 // The package contains only pure functions, which the node agents and the controller share.
 package identity
@@ -15,36 +15,35 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// Identity is the stable identity that owns a pod's addresses.
+// Identity is the owner of a pod's addresses: the pod's name, or the virtual machine that the pod runs.
 type Identity struct {
-	// Name is the name of the identity and of its SpiderEndpoint. It is the pod's name or, if Kind is set,
-	// the name of the object of that kind.
+	// Name is the pod's name or, if Kind is set, the name of the object of that kind. The SpiderEndpoint with
+	// the addresses has the same name.
 	Name string
 	// Kind is the kind of the object that Name refers to, or empty for a pod.
 	Kind string
 	// Pod is the name of the pod if Kind is set.
 	Pod string
-	// Sticky is set if the identity keeps its addresses when the pod ends.
+	// Sticky is set if the addresses are kept for the next pod when this pod ends.
 	Sticky bool
-	// EndsWith is the owner whose deletion ends the identity and deletes its SpiderEndpoint. It is the zero
-	// value for a StatefulSet's pod and for a virtual machine, whose end Holdfast's controller detects
-	// itself.
+	// EndsWith is the owner whose deletion releases the addresses and deletes their SpiderEndpoint. It is the
+	// zero value for a StatefulSet's pod and for a virtual machine, because Holdfast's controller detects
+	// their end itself.
 	EndsWith lease.Reference
 }
 
 // IsMachine reports whether the identity is a virtual machine.
 func (i Identity) IsMachine() bool { return i.Kind == KindMachine }
 
-// IsPodName reports whether the identity is a pod's name that keeps its addresses, as in a StatefulSet.
+// IsPodName reports whether the addresses are kept for the next pod of the same name, as in a StatefulSet.
 func (i Identity) IsPodName() bool { return i.Sticky && !i.IsMachine() }
 
-// Rules holds the settings that decide which identities are sticky, that is, keep their addresses when a pod
-// ends.
+// Rules holds the settings that decide which pods and virtual machines keep their addresses when a pod ends.
 type Rules struct {
 	// StatefulSets lets the pods of StatefulSets keep their addresses.
 	StatefulSets bool
-	// Machines lets KubeVirt's virtual machines keep their addresses. Without it,
-	// each pod of a machine has an identity of its own, unless it names an IPAMClaim.
+	// Machines lets KubeVirt's virtual machines keep their addresses. If it is false, each pod of a virtual
+	// machine gets addresses of its own, unless the pod names an IPAMClaim.
 	Machines bool
 	// Kinds lists additional owner kinds whose pods keep their addresses.
 	Kinds Kinds
@@ -59,7 +58,7 @@ func NewRules(statefulSets, machines bool, kinds *Kinds) Rules {
 	return r
 }
 
-// Of returns the identity that owns the addresses of the pod.
+// Of returns who owns the pod's addresses: the pod's name, or the virtual machine that the pod runs.
 func (r Rules) Of(pod *corev1.Pod) Identity {
 	if machine, ok := MachineOf(pod); ok && r.machineKeepsAddresses(pod) {
 		return Identity{Name: machine, Kind: KindMachine, Pod: pod.Name, Sticky: true}
@@ -108,7 +107,8 @@ func UID(pod *corev1.Pod) string {
 	return string(pod.UID)
 }
 
-// OfEndpoint returns the identity that owns an endpoint's addresses on the interface ifname.
+// OfEndpoint returns the pod name or virtual machine that owns a SpiderEndpoint's addresses on the interface
+// ifname.
 func OfEndpoint(e *lease.Endpoint, ifname string) lease.Identity {
 	id := lease.Identity{Namespace: e.Namespace, Pod: e.Pod, Interface: ifname}
 	if IsMachineEndpoint(e) {
@@ -126,7 +126,8 @@ func IsMachineEndpoint(e *lease.Endpoint) bool {
 // with the [UID] of any other pod, so that UID identifies a pod only together with the namespace.
 func IsMirror(pod *corev1.Pod) bool { return pod.Annotations[corev1.MirrorPodAnnotationKey] != "" }
 
-// MayHaveKept reports whether the pod's identity may still hold addresses from its earlier pods.
+// MayHaveKept reports whether addresses may still be pinned from earlier pods of the same name or virtual
+// machine.
 func (r Rules) MayHaveKept(pod *corev1.Pod) bool {
 	if r.Of(pod).Sticky {
 		return true

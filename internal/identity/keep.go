@@ -21,25 +21,25 @@ const maxOwnerFieldLength = 253
 
 // stableOwnerOf returns the pod's controller, whose deletion releases the addresses kept for the pod's name.
 // If the pod cannot keep addresses, the function returns the reason instead.
-func stableOwnerOf(pod *corev1.Pod) (end lease.Reference, reason string) {
+func stableOwnerOf(pod *corev1.Pod) (stableOwner lease.Reference, reason string) {
 	owner := metav1.GetControllerOf(pod)
 	switch {
 	case owner == nil:
-		return end, "it is a bare pod, without an owner whose deletion would release the address"
+		return stableOwner, "it is a bare pod, without an owner whose deletion would release the address"
 	case owner.Kind == "Pod" && owner.APIVersion == "v1":
-		return end, "its owner is a pod, which may not outlive it"
+		return stableOwner, "its owner is a pod, which may not outlive it"
 	case len(content.IsPathSegmentName(owner.Name)) > 0 ||
 		max(len(owner.APIVersion), len(owner.Kind), len(owner.Name), len(owner.UID)) > maxOwnerFieldLength:
-		return end, "its owner reference names no object that can exist"
+		return stableOwner, "its owner reference names no object that can exist"
 	case hasGeneratedName(pod):
-		return end, "its name was generated, and no other pod gets that name"
+		return stableOwner, "its name was generated, and no other pod gets that name"
 	}
 	return lease.Reference{APIVersion: owner.APIVersion, Kind: owner.Kind, Name: owner.Name, UID: string(owner.UID)}, ""
 }
 
-// WhyNotKept returns why a pod does not keep its addresses although [KeepAnnotation] asks for that, or an empty
-// string. The pods of Jobs get no reason: operators copy the annotation to their Jobs too, which is not a
-// mistake.
+// WhyNotKept returns why a pod does not keep its addresses although [KeepAnnotation] asks for that, or an
+// empty string. The string is also empty for the pod of a Job. Operators copy the annotation to their Jobs
+// too, and that deserves no warning.
 func (r Rules) WhyNotKept(pod *corev1.Pod) string {
 	switch pod.Annotations[KeepAnnotation] {
 	case "", "false":

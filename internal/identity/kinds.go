@@ -11,9 +11,9 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// Kind describes a kind of owner whose pods have stable names and keep their addresses. If neither Replicas
-// nor Pods is set, owners of the kind are never fetched, and a pod name keeps its addresses until its owner
-// is deleted.
+// Kind describes a kind of Kubernetes object whose pods have stable names and keep their addresses. If
+// neither Replicas nor Pods is set, such objects are never fetched. A pod name then keeps its addresses until
+// the object is deleted.
 type Kind struct {
 	// APIVersion and Kind match the owner references of the pods. Owners are fetched in this API version.
 	APIVersion string `json:"apiVersion"`
@@ -72,9 +72,9 @@ func (k Kinds) findKind(apiVersion, kind string) (Kind, bool) {
 	return Kind{}, false
 }
 
-// ListingKind returns the kind of an owner, and whether owners of that kind state their pods by a replica count
-// or a list of names. Kubernetes' StatefulSet is always such a kind, because [KeepAnnotation] may be set on
-// its pods.
+// ListingKind returns the settings for the kind of a pod's owner. The bool is true if such owners state their
+// pods, by a replica count or a list of names. Kubernetes' StatefulSet needs no configuration to be found,
+// because [KeepAnnotation] may be set on its pods.
 func (r Rules) ListingKind(owner lease.Reference) (Kind, bool) {
 	ofKubernetes := Kind{APIVersion: appsv1.SchemeGroupVersion.String(), Kind: "StatefulSet", Resource: "statefulsets", Replicas: ".spec.replicas"}
 	kind, ok := append(Kinds{ofKubernetes}, r.Kinds...).findKind(owner.APIVersion, owner.Kind)

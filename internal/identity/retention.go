@@ -24,7 +24,7 @@ const (
 	keyWhenDeleted = "whenDeleted"
 )
 
-// RetentionPolicy says which addresses are kept without a pod.
+// RetentionPolicy says when a StatefulSet's addresses stay pinned although their pods will not be recreated.
 type RetentionPolicy struct {
 	// WhenScaled keeps the addresses of the pods that a scale-down removes.
 	WhenScaled bool

@@ -8,7 +8,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// These annotations of a SpiderEndpoint store its [RetentionNote].
+// These annotations of a SpiderEndpoint store a copy of its StatefulSet's address retention policy, see
+// [RetentionNote].
 const (
 	RetainedAfterAnnotation = "holdfast.dev/retained-after"
 	RetainedSinceAnnotation = "holdfast.dev/retained-since"
@@ -44,25 +45,28 @@ func (s Retention) Deleted() Retention {
 	return s
 }
 
-// RetentionNote records a StatefulSet's retention policy in annotations of the endpoint of one of its pods.
+// RetentionNote is a copy of a StatefulSet's address retention policy that outlives the StatefulSet. It is
+// stored in annotations of each pod's SpiderEndpoint.
 type RetentionNote struct {
-	// After is the UID of the StatefulSet whose deletion the addresses survive. It is empty if they are
-	// released when the StatefulSet is deleted.
+	// After is the UID of the StatefulSet, if the addresses are to be kept after its deletion. It is empty if
+	// they are released when the StatefulSet is deleted.
 	After string
 	// Since is the time since which the addresses have been retained although no StatefulSet wants the pod.
 	// It is empty while the pod is wanted, and is informational only.
 	Since string
 }
 
-// RetentionNoteOf reads the retention note from an endpoint's annotations.
+// RetentionNoteOf reads the copy of a StatefulSet's address retention policy from the annotations of a
+// SpiderEndpoint.
 func RetentionNoteOf(endpoint metav1.Object) RetentionNote {
 	of := endpoint.GetAnnotations()
 	return RetentionNote{After: of[RetainedAfterAnnotation], Since: of[RetainedSinceAnnotation]}
 }
 
-// Keeps reports whether a pod that the StatefulSet does not want keeps its addresses. after is
-// [RetentionNote].After of the pod's endpoint. If after is the UID of an earlier StatefulSet of the same
-// name, the current StatefulSet has never had this pod, so the pod does not count as scaled down.
+// Keeps reports whether a pod outside the StatefulSet's ordinals keeps its addresses. after is the
+// StatefulSet UID stored in the pod's SpiderEndpoint ([RetentionNote].After). That UID may belong to an
+// earlier StatefulSet of the same name. The current StatefulSet has then never had this pod, so the pod does
+// not count as scaled down.
 func (s Retention) Keeps(after string) bool {
 	if s.UID == "" {
 		return after != ""
@@ -71,8 +75,8 @@ func (s Retention) Keeps(after string) bool {
 	return s.WhenScaled || keptFromEarlierSet
 }
 
-// Next returns the note that an endpoint should carry, given its current note was. wanted is whether the
-// StatefulSet wants the pod's ordinal.
+// Next returns the retention annotations that a pod's SpiderEndpoint should have under this policy. was holds
+// the current annotations. wanted is set if the pod's ordinal is within the StatefulSet's replicas.
 func (s Retention) Next(was RetentionNote, wanted bool, now time.Time) RetentionNote {
 	next := was
 	switch {

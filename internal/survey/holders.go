@@ -32,8 +32,8 @@ type Survey struct {
 	podsByUID map[string]holder.Pod
 }
 
-// newSurvey collects the evidence for each address from pods and endpoints. An endpoint counts only if its
-// pod exists, or if the rules let its identity keep addresses without a pod.
+// newSurvey works out from pods and SpiderEndpoints who uses each address. An endpoint is ignored if its pod
+// is gone, unless the rules let its addresses outlive the pod.
 func newSurvey(began time.Time, pods []holder.Pod, endpoints []lease.Endpoint, rules identity.Rules) *Survey {
 	s := &Survey{startTime: began, podsByUID: map[string]holder.Pod{}}
 	for _, p := range pods {
@@ -50,9 +50,9 @@ func newSurvey(began time.Time, pods []holder.Pod, endpoints []lease.Endpoint, r
 // accessCheck reports whether the pods of a namespace are allowed to use an address.
 type accessCheck = func(ctx context.Context, namespace string, addr netip.Addr) (bool, error)
 
-// holdersInPool returns the holder of each address of a pool that is in use. foreign holds the allocations
-// that another IPAM has left in the pool's status. They count if their pod exists: the pod may be starting,
-// so that its own status does not show the address yet.
+// holdersInPool returns who uses each occupied address of a pool. foreign holds the allocations that another
+// IPAM has left in the pool's status. Such an allocation is believed if its pod exists. The pod may be
+// starting, so its own status may not show the address yet.
 func (s *Survey) holdersInPool(ctx context.Context, pool *netipx.IPSet, foreign map[netip.Addr]v2beta1.Allocation,
 	isOpen accessCheck) (map[netip.Addr]holder.Evidence, error) {
 	found := map[netip.Addr]holder.Evidence{}
@@ -78,15 +78,15 @@ func (s *Survey) holdersInPool(ctx context.Context, pool *netipx.IPSet, foreign 
 	return found, nil
 }
 
-// findHolder returns the strongest evidence for an address; ok is false if there is none. A tenant-written
-// annotation counts only if the pod's namespace may use the address. If several pods have equally strong
-// evidence, the result has the kind [lease.HolderSeveralPods].
-func (s *Survey) findHolder(ctx context.Context, addr netip.Addr, isOpen accessCheck) (first holder.Evidence, ok bool, err error) {
+// findHolder returns the most credible user of an address; ok is false if there is none. A pod's annotation,
+// which a tenant can write, is believed only if the pod's namespace may use the address. If several pods are
+// equally credible, the result has the kind [lease.HolderSeveralPods].
+func (s *Survey) findHolder(ctx context.Context, addr netip.Addr, isOpen accessCheck) (best holder.Evidence, ok bool, err error) {
 	for _, evidence := range s.evidence.Ranked(addr) {
 		if evidence.Unverified {
 			open, err := isOpen(ctx, evidence.Holder.Namespace, addr)
 			if err != nil {
-				return first, false, err
+				return best, false, err
 			}
 			if !open {
 				continue
@@ -94,10 +94,10 @@ func (s *Survey) findHolder(ctx context.Context, addr netip.Addr, isOpen accessC
 		}
 		reported := evidence.Unverified || evidence.InStatus // The pod's annotation or status lists the address.
 		if !ok {
-			first, ok = evidence, true
-		} else if !first.Holder.OutlivesPod() && first.Unverified == evidence.Unverified && reported {
-			first.Holder.Kind, first.Holder.Interface = lease.HolderSeveralPods, ""
+			best, ok = evidence, true
+		} else if !best.Holder.OutlivesPod() && best.Unverified == evidence.Unverified && reported {
+			best.Holder.Kind, best.Holder.Interface = lease.HolderSeveralPods, ""
 		}
 	}
-	return first, ok, nil
+	return best, ok, nil
 }

@@ -19,7 +19,8 @@ import (
 // maxParallelWrites is how many blocks are written at a time.
 const maxParallelWrites = 8
 
-// pinner pins addresses to their holders, so that no node leases them.
+// pinner pins each address that is already in use to its pod or virtual machine, so that no node leases the
+// address.
 type pinner struct {
 	holders map[netip.Addr]holder.Evidence
 	// pods holds the surveyed pods by UID.
@@ -51,8 +52,11 @@ func (p *pinner) pinAll(ctx context.Context, c lease.Cluster) error {
 	return group.Wait()
 }
 
-// pinInBlock pins addresses of a block to their holders, except for the addresses that an agent has assigned
-// to these holders itself. It reports whether it has changed the block.
+// pinInBlock pins each of addrs to the pod or virtual machine that uses it. It skips the addresses that the
+// pod's own node leases, because that node's agent has assigned them. It reports whether it has changed the
+// block.
+//
+// In an agent, every leased address is skipped.
 func (p *pinner) pinInBlock(b *lease.Block, addrs []netip.Addr) (changed bool, err error) {
 	for _, addr := range addrs {
 		h := p.holders[addr]
@@ -62,8 +66,8 @@ func (p *pinner) pinInBlock(b *lease.Block, addrs []netip.Addr) (changed bool, e
 			continue
 		}
 		if leased && h.Holder.Kind == lease.HolderPodName {
-			// The lessee may have assigned the address to another pod, so the address is pinned to this
-			// single pod only. A pin of its identity would let the next pod of the same name take the lease
+			// The node that leases the address may have assigned it to another pod. So this pin must end with
+			// the current pod. A pin to the pod's name would let the next pod of that name take the lease
 			// over.
 			h.Holder.Kind = lease.HolderPod
 		}
@@ -79,8 +83,9 @@ func (p *pinner) pinInBlock(b *lease.Block, addrs []netip.Addr) (changed bool, e
 	return changed, err
 }
 
-// shouldReplacePin reports whether the holder h, which uses an address, replaces the existing pin of a pod or
-// an IPAMClaim that only waits for the address.
+// shouldReplacePin reports whether an address's existing pin has to make way for h, the address's actual
+// user. pinned is the holder in the existing pin. Only the pin of a single pod or of an IPAMClaim is ever
+// replaced.
 func (p *pinner) shouldReplacePin(h *holder.Evidence, pinned lease.Holder) bool {
 	isContested := h.Holder.Kind == lease.HolderSeveralPods
 	switch pinned.Kind {
@@ -96,9 +101,9 @@ func (p *pinner) shouldReplacePin(h *holder.Evidence, pinned lease.Holder) bool 
 	return false
 }
 
-// Pin pins an address to the holder that the evidence names, and reports whether it added the pin. If the
-// only evidence is a tenant-written annotation, the pin records the pod as its bearer, so that it no longer
-// depends on the annotation.
+// Pin pins an address to the holder that evidence names, and reports whether it added the pin. If only a
+// tenant-written annotation lists the address, the pin also records the pod's name and UID. The pin then
+// stays valid even if the annotation changes.
 func Pin(b *lease.Block, evidence *holder.Evidence) bool {
 	held := b.Hold(evidence.Addr, evidence.Holder.Identity())
 	if held && evidence.Unverified {

@@ -22,22 +22,23 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// After a survey, the Surveyor pauses for pauseFactor times the survey's duration, so that pools created one
-// after another in a large cluster do not flood the API server with list requests. maxPause caps the pause
-// after a survey that a slow API server has delayed.
+// After a survey, the Surveyor pauses for [pauseFactor] times the survey's duration. Otherwise, pools created
+// one after another in a large cluster would flood the API server with list requests. [maxPause] caps the
+// pause after a survey that a slow API server has delayed.
 const (
 	pauseFactor = 4
 	maxPause    = time.Minute
 )
 
-// Surveyor surveys pools before their first use. One survey serves all pools that exist when it begins.
+// Surveyor finds and pins the addresses that pods already use, before a pool's first use. One survey of the
+// cluster's pods serves all pools that exist when the survey begins.
 type Surveyor struct {
 	cluster *cluster.Client
 	rules   identity.Rules
 	// pinUnleasedOnly is set if the Surveyor pins only addresses that no node leases.
 	pinUnleasedOnly bool
 
-	// semaphore is a semaphore that lets only one call run a survey at a time.
+	// semaphore lets only one call run a survey at a time.
 	semaphore chan struct{}
 
 	mu         sync.Mutex
@@ -48,21 +49,23 @@ type Surveyor struct {
 	results map[string]poolResult
 }
 
-// poolResult is the result of the survey of a pool.
+// poolResult records which generation of a pool was searched for addresses in use, and summarizes what was
+// found.
 type poolResult struct {
 	uid        types.UID
 	generation int64
 	summary    string
 }
 
-// New returns a Surveyor for the controller. rules decides which identities keep their addresses.
+// New returns a Surveyor for the controller. rules decides which pod names and virtual machines keep their
+// addresses when a pod ends.
 func New(c *cluster.Client, rules identity.Rules) *Surveyor {
 	return &Surveyor{cluster: c, rules: rules, semaphore: make(chan struct{}, 1), results: map[string]poolResult{}}
 }
 
-// NewOnNode returns a Surveyor for the agent of a node, which may not pin addresses that other nodes lease.
-// Skipping them is safe: they were leased from an overlapping pool that was surveyed first, and the
-// controller's next survey pins any of them that other pods have obtained since.
+// NewOnNode returns a Surveyor for a node's agent. An agent may not pin addresses that other nodes lease, so
+// this Surveyor skips them. That is safe, because they were leased from an overlapping pool that was surveyed
+// first. If other pods have obtained any of them since, the controller's next survey pins them.
 func NewOnNode(c *cluster.Client, rules identity.Rules) *Surveyor {
 	s := New(c, rules)
 	s.pinUnleasedOnly = true
@@ -80,9 +83,9 @@ func (s *Surveyor) IsSurveyed(pool *v2beta1.SpiderIPPool) bool {
 	return ok
 }
 
-// FetchIsSettled fetches the named pool by a quorum read, and reports whether it was ever surveyed, is missing, or
-// is being deleted. In these cases no survey will pin the pool's addresses any more, so an unpinned address
-// in an endpoint has no effect.
+// FetchIsSettled reports whether no survey will pin the named pool's addresses any more. That is so if the
+// pool was ever surveyed, is missing, or is being deleted. An unpinned address of such a pool in a
+// SpiderEndpoint has no effect. The pool is fetched by a quorum read.
 func (s *Surveyor) FetchIsSettled(ctx context.Context, pool string) (bool, error) {
 	stored, err := s.cluster.Kinds().IPPools().Get(ctx, pool, metav1.GetOptions{})
 	if apierrors.IsNotFound(err) {
@@ -94,7 +97,8 @@ func (s *Surveyor) FetchIsSettled(ctx context.Context, pool string) (bool, error
 	return s.IsSettled(stored), nil
 }
 
-// IsSettled is like [Surveyor.FetchIsSettled], for a pool that the caller has already fetched.
+// IsSettled reports whether no survey will pin the pool's addresses any more. That is so if the pool was ever
+// surveyed, or is being deleted. Unlike [Surveyor.FetchIsSettled], it makes no request.
 func (s *Surveyor) IsSettled(pool *v2beta1.SpiderIPPool) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -105,22 +109,22 @@ func (s *Surveyor) IsSettled(pool *v2beta1.SpiderIPPool) bool {
 
 // Result returns a message about the addresses that this Surveyor found in use in the pool. ok is false
 // unless it has surveyed the pool's current generation.
-func (s *Surveyor) Result(pool *v2beta1.SpiderIPPool) (found string, ok bool) {
+func (s *Surveyor) Result(pool *v2beta1.SpiderIPPool) (summary string, ok bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	r, ok := s.results[pool.Name]
 	return r.summary, ok && r.uid == pool.UID && r.generation == pool.Generation
 }
 
-// Forget drops the result of a pool that is gone.
+// Forget drops the stored survey result of a deleted pool.
 func (s *Surveyor) Forget(pool string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.results, pool)
 }
 
-// SurveyPool surveys a pool and pins the addresses that pods already use. seen is when the caller first saw the
-// pool with its current addresses: a survey that began later is reused.
+// SurveyPool finds the pool's addresses that pods already use, and pins them. seen is when the caller first
+// saw the pool with its current addresses. A listing of the cluster's pods that began after seen is reused.
 func (s *Surveyor) SurveyPool(ctx context.Context, pool *v2beta1.SpiderIPPool, seen time.Time) error {
 	addrs, err := pool.Spec.Addresses()
 	if err != nil {
@@ -211,8 +215,8 @@ func ListPods(ctx context.Context, c *cluster.Client, namespace string) (pods []
 	return pods, nil
 }
 
-// NextPod returns the evidence of a remaining pod that uses an address which several pods shared, or nil if
-// no such pod is left.
+// NextPod finds a pod that still uses an address which several pods shared. It returns nil if no such pod is
+// left.
 func NextPod(ctx context.Context, c *cluster.Client, addr netip.Addr) (*holder.Evidence, error) {
 	pods, err := ListPods(ctx, c, metav1.NamespaceAll)
 	if err != nil {

@@ -23,20 +23,21 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// reconciler reports the cached Nodes to a [Fencer], and has it fence a node that has been gone for the
-// hold-down time.
+// reconciler passes the changes of Nodes to a [Fencer]. When a node has been gone for [Fencer.HoldDown], the
+// reconciler makes the Fencer end the node's leases.
 type reconciler struct {
 	blocks watch.Informer[*ipblock.Object]
 	nodes  watch.Informer[*corev1.Node]
 	fencer Fencer
 	queue  reconcile.Queue[lease.Node]
-	// metrics and events report how many addresses a fenced node has lost.
+	// metrics and events report how many leased addresses were taken from a node that is gone.
 	metrics *metrics.Cluster
 	events  record.EventRecorder
 	log     *slog.Logger
 }
 
-// Run fences nodes until ctx ends.
+// Run ends the leases of each node that has been deleted, replaced or out of service for holdDown. It returns
+// when ctx ends.
 func Run(ctx context.Context, c *cluster.Client, holdDown time.Duration, metrics *metrics.Cluster, caches *reconcile.Caches, log *slog.Logger) {
 	r := &reconciler{
 		blocks: caches.Blocks,
@@ -74,8 +75,8 @@ func readNode(ctx context.Context, c *cluster.Client, name string) (*corev1.Node
 	return node, err
 }
 
-// addEventHandlers registers the handlers that check a lessee when its Node, or a block with one of its
-// leases, changes.
+// addEventHandlers registers the handlers that check whether a node is gone. They run when the Node changes,
+// and when an IPBlock with one of its leases changes.
 func (r *reconciler) addEventHandlers() error {
 	err := r.blocks.On(func(_, is *ipblock.Object) {
 		for _, l := range is.Block.Leases {
@@ -100,9 +101,9 @@ func (r *reconciler) onNodeChange(was, is *corev1.Node) {
 	r.observeLessee(lease.Node{Name: is.Name, UID: string(is.UID)}, is)
 }
 
-// observeLessee reports the state of a lessee to the Fencer, and queues the lessee if it has just gone. A
-// node without a known lease is queued too, because one of its leases may still turn up; it is forgotten
-// after the hold-down.
+// observeLessee tells the Fencer the current Node of lessee, a node that may lease addresses. If the node has
+// just gone, it is queued for the end of the waiting time (hold-down). A node without a known lease is queued
+// too, because one of its leases may still turn up. Such a node is forgotten after the hold-down.
 func (r *reconciler) observeLessee(lessee lease.Node, node *corev1.Node) {
 	if !r.fencer.Observe(lessee, node) {
 		return

@@ -26,14 +26,14 @@ type Fencer struct {
 	Cluster lease.Cluster
 	// HoldDown is how long a node must have been gone continuously before its leases end.
 	HoldDown time.Duration
-	// Now is the clock that measures hold-downs. It must be monotonic.
+	// Now is the clock that measures how long a node has been gone. It must be monotonic.
 	Now func() time.Time
 	// Node fetches the named Node by a quorum read, or returns [lease.ErrNotFound].
 	Node func(ctx context.Context, name string) (*corev1.Node, error)
 	// Pods lists the pods bound to the named node by a quorum read, in all phases and namespaces.
 	Pods func(ctx context.Context, node string) ([]corev1.Pod, error)
-	// Access returns the function that decides, during one fencing, which addresses a namespace may use. If
-	// Access is nil, every namespace may use every address.
+	// Access returns a function that decides which addresses a namespace may use. Each call of [Fencer.Fence]
+	// gets a new function. If Access is nil, every namespace may use every address.
 	Access func() IsOpen
 
 	mu sync.Mutex
@@ -53,13 +53,15 @@ type Result struct {
 	Waiting []string
 	// Addresses is the number of addresses whose lease has ended.
 	Addresses int
-	// Rest is the remaining time of the hold-down. Fence reads nothing until that time is over.
+	// Rest is how much longer the node must stay gone before its leases can end. Fence reads nothing until
+	// that time is over.
 	Rest time.Duration
 }
 
-// Observe records the cached state of a lessee: node is the Node that now has the lessee's name, or nil. The
-// caller must report every change, because the hold-down restarts for a node that returns and goes again.
-// Observe returns true if the node has just gone; the caller then calls [Fencer.Fence] after the hold-down.
+// Observe records whether lessee, a node that may lease addresses, is gone. node is the cached Node of that
+// name, or nil. The caller must report every change, because [Fencer.HoldDown] restarts for a node that
+// returns and goes again. Observe returns true if the node has just gone. The caller then waits for HoldDown
+// and calls [Fencer.Fence].
 func (f *Fencer) Observe(lessee lease.Node, node *corev1.Node) (justGone bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -83,12 +85,13 @@ func isGone(node *corev1.Node, uid string) bool {
 	return node == nil || string(node.UID) != uid || cluster.OutOfService(node)
 }
 
-// Fence ends the leases of a node in the named blocks, if the node has been gone for the hold-down and a
-// quorum read confirms that. The addresses of pods that are still bound to the node stay leased, and all pins
-// stay. A lease whose check fails stays too, and the error is returned together with the result for the other
-// leases.
+// Fence ends the leases of a node in the named blocks. The node must have been gone for [Fencer.HoldDown],
+// and a quorum read must confirm that it is gone. The addresses of pods that are still bound to the node stay
+// leased, and all pins stay. A lease whose check fails stays too. The error is then returned together with
+// the result for the other leases.
 //
-// After its last lease has ended, the node is forgotten: a lease that is found later starts a new hold-down.
+// After its last lease has ended, the node is forgotten. For a lease that is found later, the wait starts
+// again.
 func (f *Fencer) Fence(ctx context.Context, lessee lease.Node, blocks []string) (Result, error) {
 	since, gone := f.goneTime(lessee)
 	if !gone {
@@ -104,10 +107,10 @@ func (f *Fencer) Fence(ctx context.Context, lessee lease.Node, blocks []string) 
 	return f.endLeases(ctx, lessee, since, blocks)
 }
 
-// endLeases ends the leases of a node whose hold-down is over. It reads the blocks before the Node, and
-// updates each block only if its resourceVersion is unchanged. A node that comes back writes each of its
-// blocks before it assigns an address. So either this function sees that the node is back, or the update
-// fails.
+// endLeases ends the leases of a node that has been gone for [Fencer.HoldDown]. It reads the blocks before
+// the Node, and updates each block only if its resourceVersion is unchanged. A node that comes back writes
+// each of its blocks before it assigns an address. So either this function sees that the node is back, or the
+// update fails.
 func (f *Fencer) endLeases(ctx context.Context, lessee lease.Node, since time.Time, blocks []string) (Result, error) {
 	var done Result
 	var errs []error
@@ -167,8 +170,8 @@ func (f *Fencer) forgetNode(lessee lease.Node) {
 	delete(f.gone, lessee.UID)
 }
 
-// lookUpNodeAndPods fetches the Node and its pods right before a fencing. It returns false if the node is
-// back. Otherwise it adds the addresses of the node's pods to addrs.
+// lookUpNodeAndPods fetches a Node and its pods right before the node's leases are ended. It returns false if
+// the node is back. Otherwise it adds the addresses of the node's pods to addrs.
 func (f *Fencer) lookUpNodeAndPods(ctx context.Context, lessee lease.Node, addrs *podAddresses) (gone bool, err error) {
 	node, err := f.Node(ctx, lessee.Name)
 	switch {
@@ -209,9 +212,9 @@ func endLease(ctx context.Context, c lease.Cluster, b lease.Block, uid string, h
 	return left, nil
 }
 
-// usedAddresses is the set of addresses that pods may use. An address that maps to an identity is known only
-// from that identity's endpoint, and counts as in use only while it is pinned to the identity. An address
-// that maps to the zero Identity always counts.
+// usedAddresses is the set of addresses that pods may use. If only a SpiderEndpoint lists an address, the
+// value is that endpoint's pod name or virtual machine. Such an address counts as in use only while it is
+// pinned to that value. An address with the zero value always counts as in use.
 type usedAddresses map[netip.Addr]lease.Identity
 
 // inBlock returns, for each address of the set that lies in the block, whether it counts as in use.

@@ -29,14 +29,14 @@ type podAddresses struct {
 	// leased lists the node's addresses. goneSince is when the node was first seen gone.
 	leased    []netip.Addr
 	goneSince time.Time
-	// successor is a newer Node with the same name, or nil. outOfService is set if the original Node still
-	// exists and is tainted as out of service.
+	// successor is a newer Node that has the name of the node that is gone, or nil. outOfService is set if
+	// the original Node still exists and is tainted as out of service.
 	successor    *corev1.Node
 	outOfService bool
 
 	used usedAddresses
-	// unknownErr wraps errUnknownAddresses if the addresses of some pod are unknown. That pod may use any
-	// address that its namespace is allowed to use.
+	// unknownErr names a pod whose addresses are unknown, or is nil. That pod may use any address that its
+	// namespace is allowed to use.
 	unknownErr error
 }
 
@@ -54,24 +54,24 @@ func (f *Fencer) newPodAddresses(lessee lease.Node, since time.Time, blocks []le
 	return b
 }
 
-// unknownPodKeepsAllLeases reports whether a pod with unknown addresses keeps all of the node's addresses
-// leased.
+// unknownPodKeepsAllLeases reports whether no lease of the node can end, because a pod with unknown addresses
+// may use any of them.
 func (b *podAddresses) unknownPodKeepsAllLeases() bool {
 	unused := func(addr netip.Addr) bool { _, held := b.used[addr]; return !held }
 	return b.unknownErr != nil && !slices.ContainsFunc(b.leased, unused)
 }
 
-// addPod records the addresses that a pod may still use.
+// addPod records the addresses that a pod of a node that is gone may still use.
 //
-// A running pod may use the old node's addresses even if it was bound to the successor: an agent that has not
-// noticed that its Node was replaced serves the new Node's pods for up to half a hold-down. The kubelet
-// reports within seconds that a pod has a sandbox (some kubelets before Kubernetes 1.37 do so only after the
-// images are pulled).
+// A running pod may use the old node's addresses even if it was bound to a newer Node of the same name. The
+// reason is that an agent may not notice at once that its Node was replaced. It serves the new Node's pods
+// for up to half of [Fencer.HoldDown]. The kubelet reports within seconds that a pod has a sandbox (some
+// kubelets before Kubernetes 1.37 do so only after the images are pulled).
 //
-// A pod that does not run uses no address, and may be waiting for the very addresses that the fencing frees.
-// That includes a pod that was created after the node had gone, and that no kubelet has reported for a
-// hold-down. It also includes a pod that has lost its sandbox or was rejected, although its status and
-// endpoint still list the addresses of its last sandbox.
+// A pod that does not run uses no address, and may be waiting for the very addresses that are about to be
+// freed. One example is a pod that was created after the node had gone, and that no kubelet has reported
+// during HoldDown. Another is a pod that has lost its sandbox or was rejected, although its status and
+// SpiderEndpoint still list the addresses of its last sandbox.
 func (b *podAddresses) addPod(ctx context.Context, pod *corev1.Pod) error {
 	if !cluster.MayHaveAddresses(pod) || hasOnlyFinalizersLeft(pod) {
 		return nil
@@ -134,9 +134,10 @@ func (b *podAddresses) addNICAddresses(ctx context.Context, pod *corev1.Pod) err
 // the state of every pod.
 const kubeletReportDelay = time.Minute
 
-// isConfirmedBySuccessor reports whether the successor's kubelet confirms a pod condition that began at
-// since. It does if the condition is no older than the successor, or if that kubelet has been ready long
-// enough to check every pod bound to its Node: a kubelet either stops such a pod or reports its state.
+// isConfirmedBySuccessor reports whether a pod condition that began at since is still reliable after the
+// pod's Node was replaced. successor is the new Node of the same name, or nil. The condition is reliable if
+// it is no older than successor. It is also reliable if the new kubelet has been ready long enough to check
+// every pod bound to its Node. A kubelet either stops such a pod or reports its state.
 func isConfirmedBySuccessor(successor *corev1.Node, since metav1.Time) bool {
 	if successor == nil {
 		return false
@@ -152,11 +153,11 @@ func isConfirmedBySuccessor(successor *corev1.Node, since metav1.Time) bool {
 	return false
 }
 
-// addKnownAddresses adds the addresses in the pod's endpoint and status to held. It returns as unverified the
-// addresses that appear only in Multus' network-status annotation (multi-network specification 1.3, section
-// 5), which a tenant can write. interfaces is the highest number of interfaces that any of these three
-// sources lists.
-func addKnownAddresses(pod *corev1.Pod, e *lease.Endpoint, held usedAddresses) (interfaces int, unverified []netip.Addr) {
+// addKnownAddresses adds the addresses in the pod's SpiderEndpoint and status to used. unverified lists the
+// addresses that appear only in Multus' network-status annotation, which a tenant can write (multi-network
+// specification 1.3, section 5). interfaces is the highest number of interfaces that the endpoint, the status
+// or the annotation lists.
+func addKnownAddresses(pod *corev1.Pod, e *lease.Endpoint, used usedAddresses) (interfaces int, unverified []netip.Addr) {
 	records := holder.Records{Pods: []holder.Pod{holder.UnreachablePod(pod)}}
 	names := map[string]bool{}
 	if e.PodUID == string(pod.UID) {
@@ -168,25 +169,25 @@ func addKnownAddresses(pod *corev1.Pod, e *lease.Endpoint, held usedAddresses) (
 		}
 	}
 	for addr, evidence := range holder.Find(records, holder.ForPods()).Holders() {
-		_, known := held[addr]
+		_, known := used[addr]
 		switch {
 		case evidence.Unverified:
 			unverified = append(unverified, addr)
 		case evidence.InStatus || !evidence.Holder.OutlivesPod():
-			held[addr] = lease.Identity{}
+			used[addr] = lease.Identity{}
 		case !known:
-			held[addr] = evidence.Holder.Identity()
+			used[addr] = evidence.Holder.Identity()
 		}
 	}
 	interfaces = max(len(names), min(len(records.Pods[0].Addresses), 1))
 	return max(interfaces, len(cluster.NetworkStatus(pod))), unverified
 }
 
-// allInterfacesKnown reports whether known, the number of interfaces whose addresses were found, covers all
+// allInterfacesKnown reports whether knownCount, the number of interfaces whose addresses were found, covers all
 // interfaces that the pod requests.
-func allInterfacesKnown(pod *corev1.Pod, known int) bool {
+func allInterfacesKnown(pod *corev1.Pod, knownCount int) bool {
 	interfaces, err := selection.Interfaces(pod)
-	return err == nil && known >= len(interfaces)
+	return err == nil && knownCount >= len(interfaces)
 }
 
 // bindTime returns when the pod was bound to its node. The API server records that time when it binds the

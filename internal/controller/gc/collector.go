@@ -12,37 +12,40 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// Collector removes the pins that no identity needs any more, the endpoints that refer to them, and empty
-// blocks. It also restores deleted endpoints. It keeps no state: each method decides by quorum reads, and
-// writes an object only if its resourceVersion is unchanged. After any error, even if the outcome of an
-// update is unknown, the caller retries, and the retry reads and decides again.
+// Collector removes the pins that their pod name or virtual machine no longer needs. It also removes the
+// SpiderEndpoints of these pins and empty IPBlocks, and restores deleted SpiderEndpoints.
+//
+// A Collector keeps no state. Each method decides by quorum reads, and writes an object only if its
+// resourceVersion is unchanged. After any error the caller retries, even if the outcome of an update is
+// unknown. The retry reads and decides again.
 type Collector struct {
 	// Cluster reads and writes the blocks and endpoints in the API server.
 	Cluster lease.Cluster
-	// StatefulSet fetches the wanted ordinals and the retention policy of a StatefulSet by a quorum read. It
-	// returns [lease.ErrNotFound] if the StatefulSet does not exist.
+	// StatefulSet returns the pod ordinals that a StatefulSet wants, and its policy for retaining addresses.
+	// The function makes a quorum read. It returns [lease.ErrNotFound] if the StatefulSet does not exist.
 	StatefulSet func(ctx context.Context, namespace, name string) (StatefulSet, error)
 	// Machine looks up a virtual machine by quorum reads. If withPods is set, it lists the machine's pods
 	// first. If Machine is nil, the addresses of virtual machines are kept.
 	Machine func(ctx context.Context, namespace, name string, withPods bool) (Machine, error)
-	// IPAMClaims returns the identity of the IPAMClaim in the namespace whose status lists the address. A nil
-	// function means that there are no IPAMClaims.
+	// IPAMClaims finds the namespace's IPAMClaim whose status lists the address, and returns it as a holder
+	// that the address can be pinned to. A nil function means that there are no IPAMClaims.
 	IPAMClaims func(ctx context.Context, namespace string, addr netip.Addr) (holder lease.Holder, ok bool, err error)
-	// Owner fetches the object that owns an endpoint by a quorum read, and returns the pods that this owner
-	// wants. A nil function means that every owner wants all its pods.
+	// Owner returns the pods that the owner of a SpiderEndpoint has or will create. The function fetches the
+	// owner by a quorum read. If Owner is nil, no pod counts as dropped by its owner.
 	Owner func(ctx context.Context, namespace string, owner lease.Reference) (identity.Members, error)
-	// Interfaces returns the interfaces that the pod with the UID requests, by a quorum read, or nil if they
-	// are unknown. A nil function means that every pod may request any interface.
+	// Interfaces returns the network interfaces that a pod requests, or nil if they are unknown. The function
+	// fetches the pod by a quorum read, and checks its UID. If Interfaces is nil, every pod may request any
+	// interface.
 	Interfaces func(ctx context.Context, namespace, pod, uid string) ([]string, error)
-	// HasPins reports whether the cached blocks contain pins of the named identity. A nil function means that
-	// they contain none.
+	// HasPins reports whether the cached IPBlocks pin any address to the named pod or virtual machine. A nil
+	// function means that they pin none.
 	HasPins func(namespace, name string) bool
 	// Stateless is set if the pods of StatefulSets do not keep their addresses: their pins are then removed
 	// when the pods end.
 	Stateless bool
-	// Surveyed reports whether a pool has been surveyed, which pins the addresses that pods had before the
+	// Surveyed reports whether a pool has been surveyed. A survey pins the addresses that pods had before the
 	// pool's first use. Until then, an address without a pin may still be in use. A pool that does not exist
-	// counts as surveyed, and so does every pool if the function is nil.
+	// counts as surveyed. If the function is nil, every pool counts as surveyed.
 	Surveyed func(ctx context.Context, pool string) (bool, error)
 }
 
@@ -56,17 +59,19 @@ type Result struct {
 	Deleted bool
 }
 
-// CollectBlock removes the unneeded pins of a block in two updates, each conditional on the resourceVersion. The
-// first update marks the pins as releasing. Then pod, StatefulSet and endpoint are looked up again, and the
-// second update removes the pins. This is safe because a lessee that confirms a pin reads the block while the
-// pod exists. If the lessee reads before the mark, the second lookup finds the pod. If it reads after the
+// CollectBlock removes the unneeded pins of an IPBlock in two updates, each conditional on the
+// resourceVersion. The first update marks the pins as releasing. Then the pod, its StatefulSet and its
+// SpiderEndpoint are looked up again. The second update removes the pins.
+//
+// This is safe because the node that leases an address confirms the pin by reading the block while the pod
+// exists. If the node reads before the mark, the second lookup finds the pod. If the node reads after the
 // mark, it clears the mark, and the removal fails.
 //
 // A pin whose lookup fails is kept. The error is returned together with the result for the other pins.
 //
 // Only marked pins and the pins for which suspect returns true are looked up; a nil suspect selects every
-// pin. Pins that do not outlive their pod ([lease.Holder.OutlivesPod]) are left to package pins. A block without
-// leases and pins is deleted. A missing block is not an error.
+// pin. Pins that do not outlive their pod ([lease.Holder.OutlivesPod]) are left to package pins. A block
+// without leases and pins is deleted. A missing block is not an error.
 func (c *Collector) CollectBlock(ctx context.Context, name string, suspect func(lease.Pin) bool) (Result, error) {
 	b, err := c.Cluster.Block(ctx, name)
 	if errors.Is(err, lease.ErrNotFound) {
@@ -104,8 +109,8 @@ func (c *Collector) CollectBlock(ctx context.Context, name string, suspect func(
 	return done, errors.Join(err, unknown)
 }
 
-// markReleasing marks the pins with the verdict release as releasing, and writes the block. It reports
-// whether it marked any pin; in that case it replaces b with the stored block.
+// markReleasing is the first step of removing pins. It sets Releasing on each pin whose verdict is to remove
+// it, and writes the block. It reports whether it marked any pin. If so, it replaces b with the stored block.
 func (c *Collector) markReleasing(ctx context.Context, b *lease.Block, pins []lease.Pin, verdicts map[lease.Pin]verdict) (bool, error) {
 	fresh := false
 	for _, p := range pins {
@@ -137,9 +142,10 @@ func markedPins(b *lease.Block, pins []lease.Pin) []lease.Pin {
 	})
 }
 
-// removeMarked removes each marked pin whose verdict is release, unmarks the other pins, and writes the
-// block. The verdicts must come from reads made after the marks were stored. The write also keeps an earlier
-// update, whose response was lost, from taking effect later.
+// removeMarked is the second step of removing pins. It removes each pin that is marked as releasing and is
+// still unneeded, unmarks the other pins, and writes the block. The verdicts must come from reads made after
+// the marks were stored. The write also keeps an earlier update, whose response was lost, from taking effect
+// later.
 func (c *Collector) removeMarked(ctx context.Context, b *lease.Block, pins []lease.Pin, verdicts map[lease.Pin]verdict) (Result, error) {
 	var done Result
 	changed := false
@@ -171,8 +177,8 @@ func (c *Collector) removeMarked(ctx context.Context, b *lease.Block, pins []lea
 	return done, nil
 }
 
-// judgePins returns a verdict for each of the pins of b, based on quorum reads. If the state of an owner
-// cannot be read, its addresses may be in use, so its pins are kept.
+// judgePins decides by quorum reads whether to keep or remove each of the given pins of b. A pin is kept if
+// its pod or virtual machine cannot be looked up, because the address may be in use.
 func (c *Collector) judgePins(ctx context.Context, b *lease.Block, pins []lease.Pin) (map[lease.Pin]verdict, error) {
 	found := c.lookUpPins(ctx, pins)
 	verdicts := make(map[lease.Pin]verdict, len(pins))

@@ -13,11 +13,12 @@ import (
 // Pod identifies a pod by namespace and name.
 type Pod struct{ Namespace, Name string }
 
-// CollectEndpoints cleans up the sticky endpoints of pods: it removes the addresses that are not pinned to the
-// endpoint's identity, and deletes an endpoint that has no address left. The endpoint of an existing pod is
-// left to the pod's agent, and the pod is returned in waiting: the caller has to retry, because the end of
-// the pod may cause no event. failed lists the pods whose endpoints could not be checked or changed because
-// of err.
+// CollectEndpoints cleans up the SpiderEndpoints that outlive their pods. It removes each address that is not
+// pinned to the endpoint's pod name or virtual machine. It deletes an endpoint that has no address left.
+//
+// The endpoint of an existing pod is left to the pod's agent, and the pod is returned in waiting. The caller
+// has to retry these pods, because the end of a pod may cause no event. failed lists the pods whose endpoints
+// could not be checked or changed because of err.
 //
 // The endpoints are read before the blocks, and written only if their resourceVersion is unchanged. An agent
 // that assigns an address meanwhile writes the endpoint after the pin, so the write here fails. The pools are
@@ -53,16 +54,17 @@ func (c *Collector) CollectEndpoints(ctx context.Context, pods []Pod) (waiting, 
 	return waiting, failed, err
 }
 
-// CollectEndpoint cleans up the endpoint of one pod, see [Collector.CollectEndpoints].
+// CollectEndpoint removes the unpinned addresses from one pod's SpiderEndpoint, see
+// [Collector.CollectEndpoints]. waits is set if that is not safe yet, and the caller has to retry.
 func (c *Collector) CollectEndpoint(ctx context.Context, namespace, pod string) (waits bool, err error) {
 	waiting, _, err := c.CollectEndpoints(ctx, []Pod{{namespace, pod}})
 	return len(waiting) > 0, err
 }
 
-// RecreateEndpoint recreates the endpoint of an identity after a user has deleted it, with the addresses that are
-// still pinned. Without the endpoint, no other node could take these addresses over. An existing endpoint is
-// not changed. If the pins are removed meanwhile, the new endpoint has no effect, and [Collector.CollectEndpoints]
-// deletes it.
+// RecreateEndpoint recreates a SpiderEndpoint that a user has deleted, with the addresses that are still
+// pinned to its pod name or virtual machine. Without the endpoint, no other node could take these addresses
+// over. An existing endpoint is not changed. If the pins are removed meanwhile, the new endpoint has no
+// effect, and [Collector.CollectEndpoints] deletes it.
 func (c *Collector) RecreateEndpoint(ctx context.Context, deleted lease.Endpoint) error {
 	pinned, err := c.newPinChecker().pinnedAddresses(ctx, &deleted)
 	if err != nil || len(pinned) == 0 {
@@ -90,8 +92,9 @@ func (c *Collector) dropUnpinnedAddresses(ctx context.Context, e *lease.Endpoint
 		return false, err
 	}
 	if len(e.Addresses) == 0 && c.HasPins != nil && c.HasPins(e.Namespace, e.Pod) {
-		// The empty endpoint shows that the remaining pins are unneeded. If it were deleted, their lessee
-		// would recreate it with their addresses.
+		// The empty SpiderEndpoint must stay until the pins are gone, because it shows that they are
+		// unneeded. Otherwise the node that leases the pinned addresses would recreate the endpoint with
+		// them.
 		return true, nil
 	}
 	if exists, err := c.agentMayWriteEndpoint(ctx, e); err != nil || exists {
@@ -113,9 +116,9 @@ func (c *Collector) dropUnpinnedAddresses(ctx context.Context, e *lease.Endpoint
 	return false, nil
 }
 
-// allPoolsSurveyed reports whether all pools that an endpoint names are surveyed. known caches the answer for
-// each pool between calls.
-func (c *Collector) allPoolsSurveyed(ctx context.Context, e *lease.Endpoint, known map[string]bool) (bool, error) {
+// allPoolsSurveyed reports whether every pool that a SpiderEndpoint names has been surveyed, that is,
+// searched for addresses already in use. surveyedByPool caches the answer for each pool between calls.
+func (c *Collector) allPoolsSurveyed(ctx context.Context, e *lease.Endpoint, surveyedByPool map[string]bool) (bool, error) {
 	if c.Surveyed == nil {
 		return true, nil
 	}
@@ -124,12 +127,12 @@ func (c *Collector) allPoolsSurveyed(ctx context.Context, e *lease.Endpoint, kno
 		if err != nil || detail.Pool == "" {
 			continue // The address names no pool.
 		}
-		surveyed, ok := known[detail.Pool]
+		surveyed, ok := surveyedByPool[detail.Pool]
 		if !ok {
 			if surveyed, err = c.Surveyed(ctx, detail.Pool); err != nil {
 				return false, err
 			}
-			known[detail.Pool] = surveyed
+			surveyedByPool[detail.Pool] = surveyed
 		}
 		if !surveyed {
 			return false, nil
@@ -138,10 +141,12 @@ func (c *Collector) allPoolsSurveyed(ctx context.Context, e *lease.Endpoint, kno
 	return true, nil
 }
 
-// agentMayWriteEndpoint reports whether a sticky endpoint belongs to an existing pod, whose agent may still
-// write the endpoint. The agent has finished once it has emptied the endpoint of a pod that runs without an
-// address. For a virtual machine the answer is always false: finding its pods would cost a list request, and
-// a pod that gets an address writes the endpoint again anyway.
+// agentMayWriteEndpoint reports whether the pod of a SpiderEndpoint exists, so that the pod's agent may still
+// write the endpoint. There is one exception: the pod runs without an address, and the agent has already
+// emptied the endpoint.
+//
+// For a virtual machine the answer is always false. Finding its pods would cost a list request, and a pod
+// that gets an address writes the endpoint again anyway.
 func (c *Collector) agentMayWriteEndpoint(ctx context.Context, e *lease.Endpoint) (bool, error) {
 	if identity.IsMachineEndpoint(e) {
 		return false, nil
@@ -162,7 +167,8 @@ func (c *Collector) newPinChecker() *pinChecker {
 	return &pinChecker{cluster: c.Cluster, blocks: map[string]lease.Block{}}
 }
 
-// pinnedAddresses returns the addresses of an endpoint that are pinned to its identity.
+// pinnedAddresses returns the addresses of a SpiderEndpoint that are pinned to the endpoint's own pod name or
+// virtual machine.
 func (n *pinChecker) pinnedAddresses(ctx context.Context, e *lease.Endpoint) ([]lease.EndpointAddress, error) {
 	var pinned []lease.EndpointAddress
 	for _, a := range e.Addresses {

@@ -43,10 +43,11 @@ import (
 const (
 	// workers is how many items of the queue are processed in parallel.
 	workers = 4
-	// settleDelay is how long an address that seems unneeded is left alone before quorum reads check it.
-	// While a pod gets its address, the pin briefly exists without the endpoint.
+	// settleDelay is how long the controller waits before it checks an address that seems unneeded. The wait
+	// is needed because an agent pins a new address shortly before it writes the pod's SpiderEndpoint.
 	settleDelay = 3 * time.Second
-	// batchDelay is how long the status changes of a StatefulSet are batched before its blocks are read.
+	// batchDelay is how long a StatefulSet's status changes are collected before the blocks with its pods'
+	// addresses are read.
 	batchDelay = time.Second
 )
 
@@ -59,8 +60,9 @@ type workItem struct {
 	emptiedVersion  string
 	namespace, pod  string
 	deletedEndpoint *holder.Endpoint
-	// statefulSet is the namespace/name of a StatefulSet whose retention policy has to be copied to its
-	// endpoints or, if invalidPolicy is set, reported as invalid.
+	// statefulSet is the namespace/name of a StatefulSet with a policy for retaining addresses. The policy
+	// has to be copied to the SpiderEndpoints of its pods. If invalidPolicy is set, a warning has to be
+	// recorded instead.
 	statefulSet   string
 	invalidPolicy bool
 }
@@ -78,8 +80,8 @@ type reconciler struct {
 	log           *slog.Logger
 }
 
-// Run removes unneeded pins, endpoints and blocks until ctx ends. owners decides which identities keep their
-// addresses, and metrics counts the released addresses.
+// Run removes unneeded pins, SpiderEndpoints and IPBlocks until ctx ends. owners decides which pods and
+// virtual machines keep their addresses. metrics counts the released addresses.
 func Run(ctx context.Context, c *cluster.Client, owners identity.Rules, surveyor *survey.Surveyor,
 	holder *pins.IPAMClaimPinner, metrics *metrics.Cluster, caches *reconcile.Caches, log *slog.Logger) {
 	r := &reconciler{
@@ -155,15 +157,16 @@ func (r *reconciler) addEventHandlers() error {
 		func(was *holder.Endpoint) {
 			r.enqueueIndexedBlocks(reconcile.IndexPod, was, 0)
 			if was.Err == nil {
-				// The delay allows for an endpoint that was deleted together with its pod.
+				// The endpoint may have been deleted together with its pod. The delay lets the pod's deletion
+				// finish.
 				r.queue.AddAfter(workItem{deletedEndpoint: was}, settleDelay)
 			}
 		})
 }
 
-// isBlockDue reports whether a queued block still has to be processed. cached is the block in the cache, or
-// nil. An empty block is deleted only if it was queued for being empty and has not changed since; an item
-// queued for another reason does not delete it.
+// isBlockDue reports whether a queued IPBlock still has to be processed. cached is the block in the cache, or
+// nil. Processing an empty block deletes it. So an empty block is processed only if it was queued for being
+// empty and has not changed since.
 func isBlockDue(i workItem, cached *ipblock.Object) bool {
 	if cached != nil && cached.Empty() {
 		return i.emptiedVersion == cached.ResourceVersion
@@ -179,8 +182,8 @@ func (r *reconciler) enqueueIndexedBlocks(index string, object metav1.Object, af
 	}
 }
 
-// enqueueBlock queues a block if it is empty or invalid, or if the caches suggest that one of its pins is
-// unneeded. after is the delay for a pin whose owner no longer wants the pod.
+// enqueueBlock queues an IPBlock that is empty or invalid, or that seems from the caches to have an unneeded
+// pin. after delays the check of a pin whose pod was dropped by its StatefulSet.
 func (r *reconciler) enqueueBlock(b *ipblock.Object, after time.Duration) {
 	switch {
 	case b.Empty():
@@ -204,10 +207,12 @@ func (r *reconciler) enqueueBlock(b *ipblock.Object, after time.Duration) {
 	}
 }
 
-// enqueueIfOwnerUnwatched queues a block that has pins whose owners no informer watches: virtual machines,
-// and custom owners that list or count their pods. If name is not empty, only the pins of that namespace/name
-// count. These owners are looked up when a controller becomes the leader, at each resync, and when an agent
-// writes the endpoint, as it does after a pod has ended.
+// enqueueIfOwnerUnwatched queues an IPBlock if no informer watches the owner of one of its pins. Such owners
+// are virtual machines, and custom resources that list or count their pods. If name is not empty, only the
+// pins of that namespace/name count.
+//
+// These owners are looked up when a controller becomes the leader, and at each resync. They are also looked
+// up when an agent writes the pod's SpiderEndpoint, as it does after the pod has ended.
 func (r *reconciler) enqueueIfOwnerUnwatched(b *ipblock.Object, name string) {
 	for _, p := range b.Block.Pins {
 		unwatched := p.Holder().IsObject() || r.ownerListsPods(p.Identity)
@@ -218,14 +223,15 @@ func (r *reconciler) enqueueIfOwnerUnwatched(b *ipblock.Object, name string) {
 	}
 }
 
-// mayBeUnneeded reports whether the caches leave it possible that a pin is unneeded, so that quorum reads
-// have to check it.
+// mayBeUnneeded reports whether a pin has to be checked by quorum reads. It returns false only if the
+// informer caches show that the pin is still needed.
 func (r *reconciler) mayBeUnneeded(p lease.Pin) bool {
 	return p.Releasing || p.Holder().Kind != lease.HolderPodName || r.ownerListsPods(p.Identity) || judgePin(p, "", r.cachedOwnerState(p.Identity)) != keep
 }
 
-// cachedOwnerState returns the state of an identity according to the caches, which contain no pods. The
-// identity counts as wanted if a StatefulSet wants the pod, or if its endpoint has another owner.
+// cachedOwnerState returns what the informer caches know about the pod name or virtual machine id. The caches
+// contain no pods. The pod counts as wanted if its ordinal is within its StatefulSet's replicas, or if its
+// SpiderEndpoint has an owner of another kind.
 func (r *reconciler) cachedOwnerState(id lease.Identity) ownerState {
 	var s ownerState
 	if e, ok := r.Endpoints.Get(id.Namespace + "/" + id.Pod); ok && e.Err == nil {
@@ -239,8 +245,8 @@ func (r *reconciler) cachedOwnerState(id lease.Identity) ownerState {
 	return s
 }
 
-// enqueueEndpoint queues a sticky endpoint if it has no address, or an address without a pin in the cached
-// blocks.
+// enqueueEndpoint queues a SpiderEndpoint that outlives its pod and may need a clean-up. That is so if the
+// endpoint lists no address, or lists an address that the cached blocks do not pin.
 func (r *reconciler) enqueueEndpoint(e *holder.Endpoint) {
 	unpinned := func(evidence holder.Evidence) bool { return !r.isPinned(&evidence) }
 	if !e.Record.Sticky {
@@ -251,12 +257,13 @@ func (r *reconciler) enqueueEndpoint(e *holder.Endpoint) {
 	}
 }
 
-// hasPins reports whether the cached blocks contain pins of the named identity.
+// hasPins reports whether the cached IPBlocks pin any address to the named pod or virtual machine.
 func (r *reconciler) hasPins(namespace, name string) bool {
 	return len(r.Blocks.By(reconcile.IndexPod, namespace+"/"+name)) > 0
 }
 
-// isPinned reports whether the cached block pins an endpoint's address to the endpoint's identity.
+// isPinned reports whether the cached IPBlock pins the address in evidence to the pod name or virtual machine
+// that evidence names.
 func (r *reconciler) isPinned(evidence *holder.Evidence) bool {
 	b, ok := r.Blocks.Get(lease.Name(lease.BlockOf(evidence.Addr)))
 	if !ok || b.Err != nil {
@@ -266,9 +273,9 @@ func (r *reconciler) isPinned(evidence *holder.Evidence) bool {
 	return ok && p.Identity.Same(evidence.Holder.Identity())
 }
 
-// restoreEndpoint recreates a deleted endpoint if the caches show pins of its identity and no newer endpoint.
-// If the pod neither exists nor is wanted, the endpoint stays deleted: deleting it is how a user releases
-// retained addresses by hand.
+// restoreEndpoint recreates a deleted SpiderEndpoint if addresses are still pinned to its pod name or virtual
+// machine, and no newer endpoint is cached. The endpoint stays deleted if the pod is gone and its StatefulSet
+// will not recreate it. Deleting such an endpoint is how a user releases retained addresses by hand.
 func (r *reconciler) restoreEndpoint(ctx context.Context, deleted *holder.Endpoint) error {
 	name := deleted.Namespace + "/" + deleted.Name
 	if _, ok := r.Endpoints.Get(name); ok {

@@ -28,10 +28,10 @@ type Machine struct {
 }
 
 // FindMachine returns a function that looks up virtual machines for a [Collector]. The client may belong to
-// any API group. The function fetches only the metadata of KubeVirt's objects. held is set if machines keep
-// their addresses; otherwise the function reads only their pods.
-func FindMachine(client rest.Interface, held bool) func(ctx context.Context, namespace, name string, withPods bool) (Machine, error) {
-	return machineFinder{client, held}.findMachine
+// any API group. The function fetches only the metadata of KubeVirt's objects. keepAddresses is set if
+// virtual machines keep their addresses between pods. Otherwise the function reads only their pods.
+func FindMachine(client rest.Interface, keepAddresses bool) func(ctx context.Context, namespace, name string, withPods bool) (Machine, error) {
+	return machineFinder{client, keepAddresses}.findMachine
 }
 
 // pinToIPAMClaims replaces each removed pin of a virtual machine with a pin of the IPAMClaim that still lists
@@ -58,8 +58,8 @@ type machineFinder struct {
 	keepAddresses bool
 }
 
-// findMachine looks up a virtual machine. It lists the pods first, for the reason given at
-// [Collector.lookUpPins].
+// findMachine looks up a virtual machine. It lists the pods before it reads KubeVirt's objects, so that a
+// restart between the reads cannot cost the machine its address. See [Collector.lookUpPins].
 func (m machineFinder) findMachine(ctx context.Context, namespace, name string, withPods bool) (found Machine, err error) {
 	var pods []lease.Reference
 	if withPods {
@@ -92,10 +92,10 @@ func (m machineFinder) findMachine(ctx context.Context, namespace, name string, 
 }
 
 // listLauncherPods returns the launcher pods of a virtual machine that match a field selector.
-func (m machineFinder) listLauncherPods(ctx context.Context, namespace, name, fields string) (pods []lease.Reference, err error) {
+func (m machineFinder) listLauncherPods(ctx context.Context, namespace, name, fieldSelector string) (pods []lease.Reference, err error) {
 	var list metav1.PartialObjectMetadataList
 	request := m.client.Get().AbsPath("/api/v1/namespaces", namespace, "pods").
-		Param("labelSelector", identity.LauncherSelector).Param("fieldSelector", fields)
+		Param("labelSelector", identity.LauncherSelector).Param("fieldSelector", fieldSelector)
 	if err := readMetadata(ctx, request, "List", "", &list); err != nil {
 		return nil, err
 	}
@@ -138,8 +138,8 @@ func (m machineFinder) isObjectAlive(ctx context.Context, kind, namespace, name 
 
 // readMetadata fetches the metadata of a named object, or of a list, by a quorum read. It returns
 // [lease.ErrNotFound] only if the API server's response names this very object as missing.
-func readMetadata(ctx context.Context, request *rest.Request, list, name string, into any) error {
-	result := request.SetHeader("Accept", "application/json;as=PartialObjectMetadata"+list+";g=meta.k8s.io;v=v1").Do(ctx)
+func readMetadata(ctx context.Context, request *rest.Request, kindSuffix, name string, into any) error {
+	result := request.SetHeader("Accept", "application/json;as=PartialObjectMetadata"+kindSuffix+";g=meta.k8s.io;v=v1").Do(ctx)
 	err := result.Error()
 	var status apierrors.APIStatus
 	if apierrors.IsNotFound(err) && errors.As(err, &status) {

@@ -30,18 +30,21 @@ func ownerOf(p lease.Pin) pinOwner {
 	return pinOwner{h.Namespace, h.Name, h.Kind, h.ObjectKind}
 }
 
-// ownerLookup is the result of looking up a pin's owner: its state, or an error.
+// ownerLookup is the result of looking up the pod name or virtual machine that an address is pinned to. It
+// holds the facts found, or an error.
 type ownerLookup struct {
 	pinOwner
 	ownerState
 	err error
 }
 
-// lookUpPins reads the state of the owners of pins. It reads all pods first, and only then whether their
-// owners want them. In the opposite order, a pod that ends while its StatefulSet is scaled up again would be
-// unwanted at the first read and gone at the second, and would lose an address that is still needed. A pod
-// that is created between the reads clears the pin's releasing mark before it uses the address, so the
-// removal fails.
+// lookUpPins looks up the pod name or virtual machine of each pin. It reads all pods first, and only then
+// whether their owners still want them.
+//
+// The order matters for a pod that ends while its StatefulSet is scaled up again. In the opposite order, the
+// pod would be unwanted at the first read and gone at the second. It would lose an address that is still
+// needed. A pod that is created between the reads is safe too: its agent clears the pin's releasing mark
+// before the address is used, so the removal fails.
 func (c *Collector) lookUpPins(ctx context.Context, pins []lease.Pin) []*ownerLookup {
 	var found []*ownerLookup
 	for _, p := range pins {
@@ -59,8 +62,8 @@ func (c *Collector) lookUpPins(ctx context.Context, pins []lease.Pin) []*ownerLo
 
 // lookUpInterfaces reads which interfaces a starting pod requests. It does so only if the pod's endpoint
 // lacks an address that is pinned for a secondary interface.
-func (c *Collector) lookUpInterfaces(ctx context.Context, found []*ownerLookup, pins []lease.Pin) {
-	for _, l := range found {
+func (c *Collector) lookUpInterfaces(ctx context.Context, lookups []*ownerLookup, pins []lease.Pin) {
+	for _, l := range lookups {
 		lacks := func(p lease.Pin) bool {
 			return ownerOf(p) == l.pinOwner && p.Identity.Interface != cluster.FirstInterface && !l.endpointHasAddress(p.Addr)
 		}
@@ -89,26 +92,28 @@ func FindInterfaces(clients *kube.Clients) func(ctx context.Context, namespace, 
 	}
 }
 
-// lookUpPod looks up the pod of an identity, or everything about a virtual machine.
-func (c *Collector) lookUpPod(ctx context.Context, of pinOwner, pins []lease.Pin) *ownerLookup {
-	l := &ownerLookup{pinOwner: of}
-	if of.kind != lease.HolderPodName {
-		ownPins := slices.DeleteFunc(slices.Clone(pins), func(p lease.Pin) bool { return ownerOf(p) != of })
-		l.ownerState, l.err = c.lookUpMachine(ctx, of, ownPins)
+// lookUpPod fetches the pod with the name that addresses are pinned to. If they are pinned to a virtual
+// machine, it looks up the machine and its pods instead.
+func (c *Collector) lookUpPod(ctx context.Context, owner pinOwner, pins []lease.Pin) *ownerLookup {
+	l := &ownerLookup{pinOwner: owner}
+	if owner.kind != lease.HolderPodName {
+		ownPins := slices.DeleteFunc(slices.Clone(pins), func(p lease.Pin) bool { return ownerOf(p) != owner })
+		l.ownerState, l.err = c.lookUpMachine(ctx, owner, ownPins)
 		return l
 	}
 	var at lease.PodAt
-	at, l.podExists, l.err = c.fetchPod(ctx, of.namespace, of.name)
+	at, l.podExists, l.err = c.fetchPod(ctx, owner.namespace, owner.name)
 	l.podUID, l.node, l.podStarted = at.UID, at.Node, at.Started
 	return l
 }
 
-// lookUpStatefulSets reads each StatefulSet once and finds out which pods are wanted.
-func (c *Collector) lookUpStatefulSets(ctx context.Context, found []*ownerLookup) {
+// lookUpStatefulSets records in each lookup whether the pod's ordinal is within the replicas of its
+// StatefulSet. It reads each StatefulSet once.
+func (c *Collector) lookUpStatefulSets(ctx context.Context, lookups []*ownerLookup) {
 	type key struct{ namespace, name string }
 	sets := map[key]StatefulSet{}
 	errs := map[key]error{}
-	for _, l := range found {
+	for _, l := range lookups {
 		name, ordinal, ok := identity.SplitPodName(l.name)
 		if !ok || c.Stateless || l.kind != lease.HolderPodName || l.err != nil {
 			continue
@@ -127,10 +132,11 @@ func (c *Collector) lookUpStatefulSets(ctx context.Context, found []*ownerLookup
 	}
 }
 
-// lookUpEndpoints fetches the endpoints of wanted owners, unless an earlier step has done so. Then it reads
-// each block that the endpoints refer to once, and drops the unpinned addresses from the results.
-func (c *Collector) lookUpEndpoints(ctx context.Context, found []*ownerLookup) {
-	for _, l := range found {
+// lookUpEndpoints adds the SpiderEndpoint to each lookup whose pod or virtual machine is still wanted, unless
+// an earlier step has added it. Then it drops the unpinned addresses from these copies of the endpoints. It
+// reads each IPBlock once.
+func (c *Collector) lookUpEndpoints(ctx context.Context, lookups []*ownerLookup) {
+	for _, l := range lookups {
 		if !l.wanted || l.endpoint != nil || l.err != nil {
 			continue
 		}
@@ -143,7 +149,7 @@ func (c *Collector) lookUpEndpoints(ctx context.Context, found []*ownerLookup) {
 		}
 	}
 	pinned := c.newPinChecker()
-	for _, l := range found {
+	for _, l := range lookups {
 		if l.endpoint != nil {
 			l.endpoint.Addresses, l.err = pinned.pinnedAddresses(ctx, l.endpoint)
 		}
@@ -153,20 +159,20 @@ func (c *Collector) lookUpEndpoints(ctx context.Context, found []*ownerLookup) {
 // errUnknownKind is returned for a pin whose kind of owner this version of Holdfast cannot look up.
 var errUnknownKind = errors.New("this controller does not know this kind of owner: install the version that wrote it")
 
-// lookUpMachine returns as much of a virtual machine's state as the verdicts on its pins need. The launcher
-// pods of the namespace are listed only if a pin may have to be removed and does not record all its bearers.
-// While two pods run the machine, podUID is empty.
-func (c *Collector) lookUpMachine(ctx context.Context, of pinOwner, pins []lease.Pin) (ownerState, error) {
-	if of.kind != lease.HolderMachine || c.Machine == nil {
-		return ownerState{}, fmt.Errorf("%s %s/%s: %w", of.objectKind, of.namespace, of.name, errUnknownKind)
+// lookUpMachine returns the facts about a virtual machine that decide whether its pins stay. Listing the
+// namespace's launcher pods is costly. It is done only if a pin may have to be removed, and does not record
+// all pods that got its address. While two pods run the machine, podUID is empty.
+func (c *Collector) lookUpMachine(ctx context.Context, owner pinOwner, pins []lease.Pin) (ownerState, error) {
+	if owner.kind != lease.HolderMachine || c.Machine == nil {
+		return ownerState{}, fmt.Errorf("%s %s/%s: %w", owner.objectKind, owner.namespace, owner.name, errUnknownKind)
 	}
-	if s, err := c.machineStateIfAllPinsUsed(ctx, of, pins); err != nil || s.wanted {
+	if s, err := c.machineStateIfAllPinsUsed(ctx, owner, pins); err != nil || s.wanted {
 		return s, err
 	}
 	s := ownerState{bearers: map[lease.Bearer]lease.PodAt{}}
 	for _, p := range pins {
 		for _, pod := range p.Bearers.All() {
-			at, _, err := c.fetchPod(ctx, of.namespace, pod.Name)
+			at, _, err := c.fetchPod(ctx, owner.namespace, pod.Name)
 			if err != nil {
 				return ownerState{}, err
 			}
@@ -175,38 +181,39 @@ func (c *Collector) lookUpMachine(ctx context.Context, of pinOwner, pins []lease
 			}
 		}
 	}
-	m, err := c.Machine(ctx, of.namespace, of.name, slices.ContainsFunc(pins, func(p lease.Pin) bool { return !p.Bearers.Complete() }))
+	m, err := c.Machine(ctx, owner.namespace, owner.name, slices.ContainsFunc(pins, func(p lease.Pin) bool { return !p.Bearers.Complete() }))
 	s.podExists, s.wanted, s.podUID, s.launcherPod = len(m.Pods) > 0, m.Wanted, m.Current.UID, m.Current.Name
 	if err == nil && s.wanted && s.launcherPod != "" {
 		var at lease.PodAt
-		at, _, err = c.fetchPod(ctx, of.namespace, s.launcherPod)
+		at, _, err = c.fetchPod(ctx, owner.namespace, s.launcherPod)
 		s.podStarted = at.UID == s.podUID && at.Started
 	}
 	return s, err
 }
 
-// machineStateIfAllPinsUsed returns the state of a virtual machine if the machine exists and its endpoint
-// lists the addresses of all pins, so that every pin stays. Otherwise it returns the zero value.
-func (c *Collector) machineStateIfAllPinsUsed(ctx context.Context, of pinOwner, pins []lease.Pin) (ownerState, error) {
-	m, err := c.Machine(ctx, of.namespace, of.name, false)
+// machineStateIfAllPinsUsed is a cheap check for the usual case, in which all pins of a virtual machine stay.
+// That is so if the machine exists and its SpiderEndpoint lists every pinned address. The result then has
+// wanted and endpoint set. Otherwise the result is the zero value.
+func (c *Collector) machineStateIfAllPinsUsed(ctx context.Context, owner pinOwner, pins []lease.Pin) (ownerState, error) {
+	m, err := c.Machine(ctx, owner.namespace, owner.name, false)
 	if err != nil || !m.Wanted {
 		return ownerState{}, err
 	}
-	e, err := c.Cluster.Endpoint(ctx, of.namespace, of.name)
+	e, err := c.Cluster.Endpoint(ctx, owner.namespace, owner.name)
 	unlisted := func(p lease.Pin) bool { return !e.Has(p.Addr) }
-	if err != nil || identity.OfEndpoint(&e, "").Holder().Kind != of.kind || slices.ContainsFunc(pins, unlisted) {
+	if err != nil || identity.OfEndpoint(&e, "").Holder().Kind != owner.kind || slices.ContainsFunc(pins, unlisted) {
 		return ownerState{}, cluster.IgnoreNotFound(err)
 	}
 	return ownerState{wanted: true, endpoint: &e}, nil
 }
 
-func (c *Collector) fetchPod(ctx context.Context, namespace, name string) (at lease.PodAt, exists bool, err error) {
-	at, err = c.Cluster.PodAt(ctx, namespace, name)
+func (c *Collector) fetchPod(ctx context.Context, namespace, name string) (pod lease.PodAt, exists bool, err error) {
+	pod, err = c.Cluster.PodAt(ctx, namespace, name)
 	if errors.Is(err, lease.ErrNotFound) {
 		return lease.PodAt{}, false, nil
 	}
 	if err != nil {
 		return lease.PodAt{}, true, fmt.Errorf("read pod %s/%s: %w", namespace, name, err)
 	}
-	return at, true, nil
+	return pod, true, nil
 }

@@ -20,8 +20,9 @@ import (
 // owners that list or count their pods, to find out whether an owner has dropped a pod. A missing owner
 // releases no address here: that decision is left to Kubernetes' garbage collector.
 
-// FindOwner returns a function that fetches the owners of endpoints for a [Collector]. The client may belong
-// to any API group. The function fetches only the kinds that the rules name.
+// FindOwner returns a function for [Collector.Owner]. The function fetches the owner of a SpiderEndpoint and
+// returns the pods that the owner wants. It fetches only the kinds that the rules name. The client may belong
+// to any API group.
 func FindOwner(client rest.Interface, rules identity.Rules) func(ctx context.Context, namespace string, owner lease.Reference) (identity.Members, error) {
 	return func(ctx context.Context, namespace string, owner lease.Reference) (identity.Members, error) {
 		kind, counts := rules.ListingKind(owner)
@@ -44,16 +45,16 @@ func FindOwner(client rest.Interface, rules identity.Rules) func(ctx context.Con
 	}
 }
 
-// lookUpCustomOwners fetches the endpoints of the pods that no StatefulSet wants, and finds out whether
-// another owner wants these pods. It fetches each owner once.
-func (c *Collector) lookUpCustomOwners(ctx context.Context, found []*ownerLookup) {
+// lookUpCustomOwners handles the pods that no StatefulSet has or will create. It fetches the SpiderEndpoint
+// of each such pod, and records whether the endpoint's owner still wants the pod. It fetches each owner once.
+func (c *Collector) lookUpCustomOwners(ctx context.Context, lookups []*ownerLookup) {
 	type owner struct {
 		namespace string
 		lease.Reference
 	}
 	members := map[owner]identity.Members{}
 	errs := map[owner]error{}
-	for _, l := range found {
+	for _, l := range lookups {
 		if l.wanted || l.kind != lease.HolderPodName || l.err != nil {
 			continue
 		}
@@ -82,8 +83,8 @@ func (c *Collector) lookUpCustomOwners(ctx context.Context, found []*ownerLookup
 	}
 }
 
-// ownerListsPods reports whether the identity's owner is of a kind that lists or counts its pods. No informer
-// watches such owners.
+// ownerListsPods reports whether the pod named by id has an owner that states its pods, by a list of names or
+// a replica count. No informer watches such owners.
 func (r *reconciler) ownerListsPods(id lease.Identity) bool {
 	e, ok := r.Endpoints.Get(id.Namespace + "/" + id.Pod)
 	if !ok || id.Holder().Kind != lease.HolderPodName {
@@ -93,8 +94,9 @@ func (r *reconciler) ownerListsPods(id lease.Identity) bool {
 	return counts
 }
 
-// restoreNonStickyEndpoint recreates a non-sticky endpoint that a user has deleted while its pod is still
-// running. The usage counts of pools, and the checks that protect pools in use, rely on the endpoint.
+// restoreNonStickyEndpoint recreates the SpiderEndpoint of a running pod after a user has deleted it. It
+// handles the pods whose addresses end with the pod. Pools need the endpoint to count their used addresses,
+// and so do the checks that protect pools in use.
 func (r *reconciler) restoreNonStickyEndpoint(ctx context.Context, deleted lease.Endpoint) error {
 	pod, err := r.cluster.Kube().Pods(deleted.Namespace).Get(ctx, deleted.Pod, metav1.GetOptions{})
 	switch {

@@ -18,18 +18,17 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// The retention policy of a StatefulSet must still apply after the StatefulSet is deleted. These steps copy
-// the policy to annotations of the endpoints ([identity.RetentionNote]):
-//
-//	a StatefulSet, endpoint or pin changes   and the endpoint's note is outdated
-//	reconciler.writeRetentionNotes           patches the endpoint, if its resourceVersion is unchanged
-//	reconciler.rememberDeletedSet            keeps the policy of a deleted StatefulSet until then
-//	judgePin                                 uses the StatefulSet's policy, or the note after its deletion
+// The retention policy of a StatefulSet must still apply after the StatefulSet is deleted. So the controller
+// copies the policy to annotations of the pods' SpiderEndpoints ([identity.RetentionNote]). When a
+// StatefulSet, endpoint or pin changes, each outdated endpoint is patched, if its resourceVersion is
+// unchanged. The policy of a deleted StatefulSet stays in memory until then. The decision on a pin uses the
+// StatefulSet's policy, or the copy once the StatefulSet is deleted.
 //
 // If a StatefulSet is deleted before any controller has seen its policy, the policy has no effect. A
 // StatefulSet without a policy costs no request.
 
-// noteChange holds the current retention note of an endpoint, and the note that should replace it.
+// noteChange holds the current and the desired retention note of a SpiderEndpoint. The note is a copy of a
+// StatefulSet's policy for retaining addresses, stored in annotations.
 type noteChange struct {
 	endpoint      *holder.Endpoint
 	current, next identity.RetentionNote
@@ -46,8 +45,8 @@ func isStatefulSetEndpoint(e *holder.Endpoint) bool {
 	return e.Record.Sticky && e.Record.EndsWith == lease.Reference{}
 }
 
-// outdatedNotes returns the outdated retention notes on the endpoints of a StatefulSet. key is the
-// StatefulSet's namespace/name.
+// outdatedNotes returns a change for each SpiderEndpoint of a StatefulSet whose annotations do not match the
+// StatefulSet's address retention policy. key is the StatefulSet's namespace/name.
 func (r *reconciler) outdatedNotes(key string) (changes []noteChange) {
 	if r.collector.Stateless {
 		return nil
@@ -70,8 +69,8 @@ func (r *reconciler) outdatedNotes(key string) (changes []noteChange) {
 	return changes
 }
 
-// enqueueRetentionPolicy queues a StatefulSet if the retention notes on its endpoints are outdated. It also
-// queues a warning when the policy changes to an invalid value.
+// enqueueRetentionPolicy queues a StatefulSet if its address retention policy has to be copied to the
+// SpiderEndpoints of its pods. It also queues a warning when the policy changes to an invalid value.
 func (r *reconciler) enqueueRetentionPolicy(was, is *appsv1.StatefulSet) {
 	text, before := is.Annotations[identity.RetentionAnnotation], ""
 	if was != nil {
@@ -89,7 +88,8 @@ func (r *reconciler) enqueueRetentionPolicy(was, is *appsv1.StatefulSet) {
 	}
 }
 
-// enqueueIfNoteOutdated queues the StatefulSet of an endpoint whose retention note is outdated.
+// enqueueIfNoteOutdated queues the StatefulSet of a SpiderEndpoint if the endpoint's annotations do not match
+// the StatefulSet's address retention policy.
 func (r *reconciler) enqueueIfNoteOutdated(e *holder.Endpoint) {
 	name, ordinal, ok := identity.SplitPodName(e.Name)
 	if !ok || r.collector.Stateless || !isStatefulSetEndpoint(e) {
@@ -101,8 +101,9 @@ func (r *reconciler) enqueueIfNoteOutdated(e *holder.Endpoint) {
 	}
 }
 
-// enqueueOutdatedNotes checks the retention notes of the endpoints that a block has pins for. A pin may reach
-// the cache later than its endpoint.
+// enqueueOutdatedNotes checks the SpiderEndpoint of each pod that has a pin in the block. It queues the pod's
+// StatefulSet if the endpoint's copy of the retention policy is outdated. Endpoint events alone are not
+// enough, because a pin may reach the cache later than its endpoint.
 func (r *reconciler) enqueueOutdatedNotes(b *ipblock.Object) {
 	for _, p := range b.Block.Pins {
 		if e, ok := r.Endpoints.Get(p.Identity.Namespace + "/" + p.Identity.Pod); ok && p.Holder().Kind == lease.HolderPodName {
@@ -121,8 +122,9 @@ func (r *reconciler) rememberDeletedSet(was *appsv1.StatefulSet) {
 	}
 }
 
-// writeRetentionNotes copies the retention policy of a StatefulSet to its endpoints. again is set while the
-// policy of a deleted StatefulSet must stay in memory, because pins are left to release.
+// writeRetentionNotes copies a StatefulSet's address retention policy to the SpiderEndpoints of its pods.
+// again asks for another call. It is set while a deleted StatefulSet still has pins to release, because its
+// policy must stay in memory until then.
 func (r *reconciler) writeRetentionNotes(ctx context.Context, key string) (again bool, err error) {
 	var errs []error
 	for _, c := range r.outdatedNotes(key) {

@@ -12,8 +12,8 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// StatefulSet holds the ordinals that a StatefulSet wants, and its retention policy for the addresses of all other
-// ordinals.
+// StatefulSet holds the pod ordinals that a StatefulSet wants. It also holds the policy that decides whether
+// pods with other ordinals retain their addresses.
 type StatefulSet struct {
 	identity.Window
 	Retention identity.Retention
@@ -24,25 +24,25 @@ func StatefulSetOf(set *appsv1.StatefulSet) StatefulSet {
 	return StatefulSet{identity.WindowOf(set), identity.RetentionOf(set)}
 }
 
-// deletedSetPolicies holds the retention policies of recently deleted StatefulSets, by namespace/name. An
-// entry is dropped once all endpoints carry its policy or, if it retains nothing, once all its addresses are
-// released.
+// deletedSetPolicies holds the address retention policies of recently deleted StatefulSets, by
+// namespace/name. A policy is dropped once it has been copied to the SpiderEndpoints of all the StatefulSet's
+// pods. A policy that retains nothing is dropped once all addresses of these pods are released.
 type deletedSetPolicies struct {
 	mu       sync.Mutex
 	policies map[string]identity.Retention
 }
 
-func (f *deletedSetPolicies) get(key string) (was identity.Retention, ok bool) {
+func (f *deletedSetPolicies) get(key string) (policy identity.Retention, ok bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	was, ok = f.policies[key]
-	return was, ok
+	policy, ok = f.policies[key]
+	return policy, ok
 }
 
-func (f *deletedSetPolicies) put(key string, was identity.Retention) {
+func (f *deletedSetPolicies) put(key string, policy identity.Retention) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.policies[key] = was
+	f.policies[key] = policy
 }
 
 func (f *deletedSetPolicies) drop(key string) {
@@ -67,8 +67,8 @@ func (r *reconciler) fetchSet(ctx context.Context, namespace, name string) (Stat
 	return StatefulSet{}, lease.ErrNotFound
 }
 
-// cachedSet is like fetchSet, but reads the informer cache. It returns the zero Set for an unknown
-// StatefulSet.
+// cachedSet returns a StatefulSet's pod ordinals and retention policy from the informer cache. For a recently
+// deleted StatefulSet it returns the remembered policy. For an unknown StatefulSet it returns the zero value.
 func (r *reconciler) cachedSet(key string) StatefulSet {
 	if set, ok := r.StatefulSets.Get(key); ok {
 		return StatefulSetOf(set)

@@ -13,7 +13,8 @@ import (
 type verdict int
 
 const (
-	// keep means that the pod uses the address, or that the identity's next pod will.
+	// keep means that a pod uses the pinned address, or that the next pod of the same name or virtual machine
+	// will use it.
 	keep verdict = iota
 	// wait means that the pin can be removed once the existing pod has ended.
 	wait
@@ -21,37 +22,39 @@ const (
 	release
 )
 
-// ownerState is the state of the identity that a pin belongs to. A decision to remove a pin uses only states
-// that come from quorum reads.
+// ownerState holds the facts about the pod name or virtual machine that an address is pinned to. A pin is
+// removed only on facts that come from quorum reads.
 type ownerState struct {
-	// podExists is set if the identity has a pod, in any phase. podUID is the pod's UID, or empty if there
-	// are two pods. node is the pod's node, or empty if it is unknown.
+	// podExists is set if a pod of this name or virtual machine exists, in any phase. podUID is the pod's
+	// UID, or empty if there are two pods. node is the pod's node, or empty if it is unknown.
 	podExists bool
 	podUID    string
 	node      string
 	// podStarted is set if the runtime has sent the CNI ADDs for all interfaces of the pod.
 	podStarted bool
-	// launcherPod is the name of a virtual machine's current pod. bearers holds the pods that the machine's
-	// pins record and that still exist.
+	// launcherPod is the name of a virtual machine's current pod. bearers holds the existing pods that got
+	// the machine's addresses, according to its pins.
 	launcherPod string
 	bearers     map[lease.Bearer]lease.PodAt
-	// wanted is set if the pod's StatefulSet wants its ordinal, if another owner of its endpoint wants the
-	// pod, or if the virtual machine exists.
+	// wanted is set in any of three cases. The pod's ordinal is within its StatefulSet's replicas. Or another
+	// owner of the pod's SpiderEndpoint has or will create the pod. Or the virtual machine exists.
 	wanted bool
 	// hasOrdinalName is set if the pod's name has the form STATEFULSET-ORDINAL. retention is that
 	// StatefulSet's policy for the addresses of pods that it no longer wants.
 	hasOrdinalName bool
 	retention      identity.Retention
-	// endpoint is the identity's endpoint, reduced to its pinned addresses. It is nil if there is no
-	// endpoint, or if the identity is not wanted and cannot retain its addresses.
+	// endpoint is the SpiderEndpoint of the pod name or virtual machine, reduced to its pinned addresses. It
+	// is nil if there is no such endpoint. It is also nil if wanted is false and no policy can retain the
+	// addresses.
 	endpoint *lease.Endpoint
 	// interfaces lists the interfaces that the pod requests, or is nil if they are unknown. They are read
 	// only if the endpoint lacks a pinned address.
 	interfaces []string
 }
 
-// mayRetainAddresses reports whether a retention policy may keep the addresses without a pod, so that the
-// endpoint has to be read. An existing StatefulSet without a policy retains nothing.
+// mayRetainAddresses reports whether a StatefulSet's retention policy may keep the addresses of a pod that is
+// gone. If so, the pod's SpiderEndpoint has to be read. An existing StatefulSet without a policy retains
+// nothing.
 func (s *ownerState) mayRetainAddresses() bool {
 	setDeletedOrHasPolicy := s.retention.UID == "" || s.retention.RetentionPolicy != identity.RetentionPolicy{}
 	return s.hasOrdinalName && !s.podExists && setDeletedOrHasPolicy
@@ -84,9 +87,9 @@ func (s *ownerState) usesAnotherAddress(ifname string, addr netip.Addr) bool {
 	return false
 }
 
-// neverRequestsAddress reports whether the existing pod will never request the address. That is so if its
-// agent has written the endpoint without the address, and the pod either has started or does not have the
-// interface, because its StatefulSet has dropped that network.
+// neverRequestsAddress reports whether the existing pod will never request the address. Two conditions must
+// hold. First, the pod's agent has written the SpiderEndpoint without the address. Second, the pod has
+// already started, or it lacks the interface because its StatefulSet has dropped that network.
 func (s *ownerState) neverRequestsAddress(ifname string, addr netip.Addr) bool {
 	if s.podUID == "" || s.endpoint == nil || s.endpoint.PodUID != s.podUID || s.endpointHasAddress(addr) {
 		return false
@@ -94,9 +97,9 @@ func (s *ownerState) neverRequestsAddress(ifname string, addr netip.Addr) bool {
 	return s.podStarted || holder.LacksInterface(s.interfaces, ifname)
 }
 
-// isUsedByBearer reports whether any pod recorded in the pin may still use the address. While the virtual
-// machine exists, two kinds of pods do not count: finished pods, which KubeVirt does not delete, and pods
-// that have started without the address that was prepared for them.
+// isUsedByBearer reports whether any pod recorded in the pin may still use the address. While the pin's
+// virtual machine exists, two kinds of pods are ignored. The first kind has finished; KubeVirt does not
+// delete such pods. The second kind has started without the address that was prepared for it.
 func (s *ownerState) isUsedByBearer(pin lease.Pin) bool {
 	return slices.ContainsFunc(pin.Bearers.All(), func(pod lease.Bearer) bool {
 		at, exists := s.bearers[pod]
@@ -107,10 +110,13 @@ func (s *ownerState) isUsedByBearer(pin lease.Pin) bool {
 	})
 }
 
-// isLeasedElsewhere reports whether the address is leased to a node other than the pod's, and is missing from
-// the endpoint. The pod never requests such an address: its agent takes over only the addresses that the
-// endpoint lists. This happens if the endpoint was deleted by hand and the pod moved before the endpoint was
-// recreated. If there is no endpoint at all, the address is kept, because its lessee recreates the endpoint.
+// isLeasedElsewhere reports whether the address is leased to a node other than the pod's, and is also missing
+// from the pod's SpiderEndpoint. The pod never requests such an address, because its agent takes over only
+// the addresses that the endpoint lists. This happens if a user deleted the endpoint, and the pod moved
+// before the endpoint was recreated.
+//
+// If there is no endpoint at all, the result is false: the node that leases the address will recreate the
+// endpoint.
 func (s *ownerState) isLeasedElsewhere(lessee string, addr netip.Addr) bool {
 	return s.podUID != "" && s.node != "" && s.node != lessee && s.endpoint != nil && !s.endpointHasAddress(addr)
 }
@@ -124,17 +130,18 @@ func (s *ownerState) podIgnoresPin(pin lease.Pin, lessee string) bool {
 // judgePin decides whether to keep or remove a pin. lessee is the name of the node that leases the address,
 // or empty if no node does.
 //
-// A pin that records all its bearers stays as long as any of these pods exists, even if their labels or
-// owners have changed. A new pod has to be recorded in the block before it gets the address.
+// Some pins record all pods that got their address. Such a pin stays as long as any of these pods exists,
+// even if their labels or owners have changed. A new pod has to be recorded in the block before it gets the
+// address.
 //
-// While the pod exists, its pins stay even if the endpoint lacks their addresses: the agent of a new pod pins
-// an address before it writes the endpoint. Such a pin is removed only if the endpoint shows that the pod
-// uses another address, as after a change of pools, if the pod requests no address on the interface, or if
+// While a pod exists, its pins stay even if its SpiderEndpoint lacks their addresses: the agent of a new pod
+// pins an address before it writes the endpoint. There are three exceptions. The endpoint shows that the pod
+// uses another address, as after a change of pools. Or the pod requests no address on the interface. Or
 // another node leases the address.
 //
 // Without a pod, a pin that the endpoint does not list is removed, because no later pod on another node would
-// find the address. Such a pin is also removed if its address has no lease: only the lessee can be about to
-// assign an address, and the fencer has made sure that no pod of a fenced node uses it.
+// find the address. An unlisted pin is also removed if its address has no lease. Only the lessee can be about
+// to assign an address, and package fence ends a lease only if no pod of the node uses the address.
 func judgePin(pin lease.Pin, lessee string, s ownerState) verdict {
 	switch {
 	case s.wanted && s.endpointHasAddress(pin.Addr):

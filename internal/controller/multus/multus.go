@@ -47,14 +47,14 @@ type reconciler struct {
 	queue       reconcile.Queue[string]
 	events      record.EventRecorder
 	log         *slog.Logger
-	// trustedNamespaces is the comma-separated list of namespaces whose SpiderMultusConfigs may change the
-	// nodes, see [CheckTrust].
+	// trustedNamespaces is a comma-separated list of namespaces. Only their SpiderMultusConfigs may make CNI
+	// plugins change the nodes themselves, see [CheckTrust].
 	trustedNamespaces string
 }
 
-// Run renders SpiderMultusConfigs until ctx ends. It first waits until the NetworkAttachmentDefinition CRD is
-// installed. trusted is the list of namespaces that is passed to [CheckTrust].
-func Run(ctx context.Context, c *cluster.Client, trusted string, events record.EventRecorder, log *slog.Logger) {
+// Run keeps a NetworkAttachmentDefinition for each SpiderMultusConfig until ctx ends. It first waits until
+// the NetworkAttachmentDefinition CRD is installed. trustedNamespaces is passed to [CheckTrust].
+func Run(ctx context.Context, c *cluster.Client, trustedNamespaces string, events record.EventRecorder, log *slog.Logger) {
 	r := &reconciler{
 		kube: c.Kube(),
 		configs: reconcile.NewCache(c.Kinds().MultusConfigs(metav1.NamespaceAll), &v2beta1.SpiderMultusConfig{}, cache.TypedIndexers[*v2beta1.SpiderMultusConfig]{
@@ -65,7 +65,7 @@ func Run(ctx context.Context, c *cluster.Client, trusted string, events record.E
 		}),
 		queue:  reconcile.NewQueue[string]("networks"),
 		events: events,
-		log:    log, trustedNamespaces: trusted,
+		log:    log, trustedNamespaces: trustedNamespaces,
 	}
 	if !r.waitForMultusCRD(ctx) {
 		return
@@ -101,9 +101,9 @@ func (r *reconciler) waitForMultusCRD(ctx context.Context) bool {
 	}
 }
 
-// addEventHandlers registers the handlers that queue a SpiderMultusConfig when it changes, when its
-// NetworkAttachmentDefinition is changed or deleted, and when the name of that definition may have become
-// free.
+// addEventHandlers registers the handlers that queue a SpiderMultusConfig. They queue it when it changes, and
+// when its NetworkAttachmentDefinition is changed or deleted. They also queue it when another object may have
+// given up the name that its definition needs.
 func (r *reconciler) addEventHandlers() error {
 	err := r.configs.On(
 		func(was, is *v2beta1.SpiderMultusConfig) {
@@ -146,7 +146,7 @@ func definitionKey(smc *v2beta1.SpiderMultusConfig) string {
 	return smc.Namespace + "/" + smc.DefinitionName()
 }
 
-// ownerIndexKeys is the index function of indexOwner: it returns the UID of the owning SpiderMultusConfig.
+// ownerIndexKeys is the index function of [indexOwner]: it returns the UID of the owning SpiderMultusConfig.
 func ownerIndexKeys(nad *nadv1.NetworkAttachmentDefinition) ([]string, error) {
 	if owner := owningConfig(nad); owner != nil {
 		return []string{string(owner.UID)}, nil
@@ -206,10 +206,13 @@ func (r *reconciler) createDefinition(ctx context.Context, smc *v2beta1.SpiderMu
 	return nil
 }
 
-// ownershipConflict returns the reason, with a remedy, why the SpiderMultusConfig must not change an existing
-// definition: another object owns the definition, or a user wrote it by hand. The result is empty if the
-// definition may be adopted: its SpiderMultusConfig is gone, it has lost its owner reference, or it already
-// has the wanted configuration.
+// ownershipConflict explains why the SpiderMultusConfig must not change the existing
+// NetworkAttachmentDefinition nad, and suggests a remedy. Either another object owns nad, or a user wrote it
+// by hand.
+//
+// The result is empty if smc owns nad or may adopt it. Adoption is allowed if nad's former SpiderMultusConfig
+// is gone, if nad has lost its owner reference, or if nad has no owner and already has the wanted
+// configuration.
 func (r *reconciler) ownershipConflict(smc *v2beta1.SpiderMultusConfig, want Definition, nad *nadv1.NetworkAttachmentDefinition) (reason string) {
 	owner := metav1.GetControllerOf(nad)
 	advice := fmt.Sprintf("give this one another name with the annotation %s, or delete the other", v2beta1.AnnotationDefinitionName)
@@ -267,8 +270,8 @@ func (r *reconciler) deleteDefinitionsExcept(ctx context.Context, smc *v2beta1.S
 	return false, nil
 }
 
-// setRenderedFields writes the rendered fields into nad, and leaves other fields, such as additional labels,
-// unchanged.
+// setRenderedFields sets the configuration, annotations, owner and label of nad that follow from the
+// SpiderMultusConfig. It leaves other fields, such as additional labels, unchanged.
 func setRenderedFields(smc *v2beta1.SpiderMultusConfig, want Definition, nad *nadv1.NetworkAttachmentDefinition) {
 	applied, ok := nad.Annotations[corev1.LastAppliedConfigAnnotation]
 	nad.Annotations = maps.Clone(want.Annotations)

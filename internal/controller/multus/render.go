@@ -17,8 +17,9 @@ import (
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 )
 
-// The first two annotations are set on a SpiderMultusConfig and change the rendered configuration.
-// annotationResourceName is set on a NetworkAttachmentDefinition and names a device plugin's resource.
+// annotationCNIVersion and annotationNetworkName are set on a SpiderMultusConfig, and change the CNI
+// configuration that is rendered from it. annotationResourceName is set on a NetworkAttachmentDefinition and
+// names a device plugin's resource.
 const (
 	annotationCNIVersion   = "multus.spidernet.io/cni-version"
 	annotationNetworkName  = "cni.spidernet.io/cniconfig-name"
@@ -26,7 +27,7 @@ const (
 	defaultCNIVersion      = "0.3.1"
 )
 
-// Definition holds the rendered fields of a NetworkAttachmentDefinition.
+// Definition holds the fields of a NetworkAttachmentDefinition that follow from a SpiderMultusConfig.
 type Definition struct {
 	Name        string
 	Annotations map[string]string
@@ -92,8 +93,9 @@ func renderSinglePlugin(head configList, plugins []any) (string, error) {
 	return strings.TrimSuffix(headJSON, "}") + "," + strings.TrimPrefix(pluginJSON, "{"), err
 }
 
-// newConfigList returns a configuration list without plugins, with the name and CNI version from the
-// annotations. The annotations are validated even for a custom network, which does not use the list.
+// newConfigList returns a CNI configuration list without plugins. Its name and CNI version come from the
+// annotations of smc. The annotations are validated even for a network of type custom, which does not use the
+// list.
 func newConfigList(smc *v2beta1.SpiderMultusConfig, name string) (configList, error) {
 	list := configList{CNIVersion: defaultCNIVersion, Name: name, AllowPersistentIPs: smc.Spec.AllowPersistentIPs}
 	switch version := smc.Annotations[annotationCNIVersion]; version {
@@ -173,9 +175,9 @@ func marshalCompactJSON(v any) (string, error) {
 	return strings.TrimSuffix(b.String(), "\n"), nil
 }
 
-// buildPluginChain returns the plugin configurations of a network that is not custom, in this order: ifacer,
-// which prepares the node's interface, the main plugin, rdma, the plugins of spec.chainCNIJsonData,
-// coordinator, tuning. It also returns the network's device plugin resource, if any.
+// buildPluginChain returns the CNI plugin configurations of a network whose cniType is not custom. The order
+// is: ifacer (prepares the node's interface), the main plugin, rdma, the plugins of spec.chainCNIJsonData,
+// coordinator, tuning. resource is the network's device plugin resource, if any.
 func buildPluginChain(spec *v2beta1.MultusConfigSpec) (plugins []any, resource string, err error) {
 	plugins, resource, err = mainPlugins(spec)
 	if err != nil {
@@ -308,10 +310,11 @@ type coordinatorConf struct {
 	Capabilities map[string]bool `json:"capabilities"`
 }
 
-// buildCoordinatorConf renders only the settings that are specific to this network; the coordinator plugin
-// takes the others from the SpiderCoordinator. hostRuleTable always comes from the SpiderCoordinator, because
-// a node has only one such table. A podRPFilter of 0 may be just a default, so it is omitted too, unless
-// podCIDRType is set, which shows that the network has its own settings.
+// buildCoordinatorConf returns the coordinator plugin's configuration with only the settings that are
+// specific to this network. The plugin takes the other settings from the SpiderCoordinator. hostRuleTable
+// always comes from there, because a node has only one such table. A podRPFilter of 0 may be just a default,
+// so it is usually omitted too. It is kept if podCIDRType is set, which shows that the network has its own
+// settings.
 func buildCoordinatorConf(spec *v2beta1.CoordinatorSpec) coordinatorConf {
 	conf := coordinatorConf{TunePodRoutes: true, Mode: "auto", Type: "coordinator", Capabilities: map[string]bool{"portMappings": true}}
 	if spec == nil {

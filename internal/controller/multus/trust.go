@@ -10,10 +10,10 @@ import (
 )
 
 // CheckTrust returns an error if a SpiderMultusConfig of an untrusted namespace would make CNI plugins act as
-// root on the nodes, outside the pods. trusted is a comma-separated list of namespaces; an empty list trusts
-// all. The error begins with the offending field.
-func CheckTrust(smc *v2beta1.SpiderMultusConfig, trusted string) error {
-	if trusted == "" || slices.Contains(strings.Split(trusted, ","), smc.Namespace) {
+// root on the nodes, outside the pods. trustedNamespaces is a comma-separated list of namespaces.
+// An empty list trusts all. The error begins with the offending field.
+func CheckTrust(smc *v2beta1.SpiderMultusConfig, trustedNamespaces string) error {
+	if trustedNamespaces == "" || slices.Contains(strings.Split(trustedNamespaces, ","), smc.Namespace) {
 		return nil
 	}
 	field, effect := findFieldAffectingNodes(&smc.Spec)

@@ -28,8 +28,8 @@ import (
 const (
 	// crdPollPeriod is how often the controller checks whether the IPAMClaim CRD has been installed.
 	crdPollPeriod = 20 * time.Second
-	// pinReplaceDelay is how long an agent is given to replace the pin of an IPAMClaim with the pin of a
-	// virtual machine, before the block is reconciled.
+	// pinReplaceDelay is how long the controller waits before it reconciles a changed IPBlock. In that time
+	// an agent can move an address's pin from an IPAMClaim to its virtual machine.
 	pinReplaceDelay = time.Second
 	indexBlock      = "block"
 )
@@ -51,7 +51,8 @@ func IPAMClaimIndexers() cache.TypedIndexers[*ipamclaim.IPAMClaim] {
 	return cache.TypedIndexers[*ipamclaim.IPAMClaim]{indexBlock: ipamClaimBlockNames}
 }
 
-// NewIPAMClaimPinner returns a pinner for one term as the leader. [IPAMClaimPinner.Run] starts its informers.
+// NewIPAMClaimPinner returns an IPAMClaimPinner that serves until this controller loses the leadership.
+// [IPAMClaimPinner.Run] starts its informers.
 func NewIPAMClaimPinner(c *cluster.Client, caches *reconcile.Caches) *IPAMClaimPinner {
 	return &IPAMClaimPinner{
 		Cluster: c, blocks: caches.Blocks, queue: reconcile.NewQueue[netip.Prefix]("ipamclaims"),
@@ -179,8 +180,8 @@ func (h *IPAMClaimPinner) Update(ctx context.Context, prefix netip.Prefix) error
 	return errors.Join(err, unread)
 }
 
-// pinDiff lists how the pins of a block differ from the cached IPAMClaims. missing are the pins to add,
-// gone are the pins without a cached IPAMClaim, and forbidden are the pins in pools that the IPAMClaim's
+// pinDiff lists how the pins of a block differ from the cached IPAMClaims. missing lists the pins to add.
+// gone lists the pins without a cached IPAMClaim. forbidden lists the pins in pools that the IPAMClaim's
 // namespace may not use.
 type pinDiff struct{ missing, gone, forbidden []lease.Pin }
 

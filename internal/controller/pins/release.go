@@ -29,8 +29,8 @@ import (
 // that time to stop the containers of a force-deleted pod.
 const podCheckPeriod = 30 * time.Second
 
-// Run periodically removes the pins of single pods that have ended, and returns when ctx is done. It makes no
-// request while no address is pinned to a single pod.
+// Run periodically removes the pins that last only as long as one pod, once that pod has ended. It makes no
+// request while there is no such pin. It returns when ctx is done.
 func Run(ctx context.Context, c *cluster.Client, caches *reconcile.Caches, log *slog.Logger) {
 	if !watch.Synced(ctx, caches.Blocks) {
 		return
@@ -47,8 +47,8 @@ func Run(ctx context.Context, c *cluster.Client, caches *reconcile.Caches, log *
 	}
 }
 
-// pinsToCheck returns the cached pins of single pods. It also returns the pins of external hosts and nodes
-// whose address has no lease, because no lessee will remove them.
+// pinsToCheck returns the cached pins that last only as long as one pod. It also returns the pins for
+// external hosts and nodes if no node leases their address. Normally the leasing node removes those pins.
 func pinsToCheck(caches *reconcile.Caches) (pins []lease.Pin) {
 	for _, b := range caches.Blocks.All() {
 		for _, p := range b.Block.Pins {
@@ -62,8 +62,8 @@ func pinsToCheck(caches *reconcile.Caches) (pins []lease.Pin) {
 	return pins
 }
 
-// releaseEndedPods compares pins with the existing pods, and returns the pins whose pod was not found with
-// the address. It removes such a pin if it is also in missed, the result of the previous call.
+// releaseEndedPods returns the pins whose pod is gone or no longer has the address. missed is the result of
+// the previous call. A pin that is in both results is removed.
 func releaseEndedPods(ctx context.Context, c *cluster.Client, pins []lease.Pin, missed map[lease.Pin]bool, log *slog.Logger) (map[lease.Pin]bool, error) {
 	if len(pins) == 0 {
 		return nil, nil
@@ -101,11 +101,11 @@ func releaseEndedPods(ctx context.Context, c *cluster.Client, pins []lease.Pin, 
 	return next, errors.Join(errs...)
 }
 
-// maxSingleReads is the highest number of pins in a namespace for which the pods are fetched one by one. With
-// more pins, the namespace's pods are listed.
+// maxSingleReads is the most pods of one namespace that are fetched one by one, with one request for each
+// pin. If the namespace has more pins to check, its pods are listed instead.
 const maxSingleReads = 64
 
-// listCrowdedNamespaces lists the pods of each namespace that has more than maxSingleReads pins. It returns
+// listCrowdedNamespaces lists the pods of each namespace that has more than [maxSingleReads] pins. It returns
 // the addresses of these pods.
 func listCrowdedNamespaces(ctx context.Context, c *cluster.Client, pins []lease.Pin) (*holder.Table, error) {
 	count, records := map[string]int{}, holder.Records{}
@@ -160,8 +160,9 @@ func Release(ctx context.Context, c *cluster.Client, prefix netip.Prefix) (relea
 }
 
 // podMayHaveAddress reports whether the pod of a pin exists, has not finished, and may still have the
-// address: its status or endpoint lists the address, or its status lists no address yet. A pod that the pin
-// records as a bearer counts until its endpoint shows another address on the interface.
+// address. The pod may have the address if its status or SpiderEndpoint lists it, or if its status lists no
+// address yet. If the pin records the pod's name and UID, the pod counts until its endpoint shows another
+// address on the interface.
 func podMayHaveAddress(ctx context.Context, c *cluster.Client, p lease.Pin) (bool, error) {
 	h := p.Holder()
 	stored, err := c.Kube().Pods(h.Namespace).Get(ctx, h.Name, metav1.GetOptions{})
