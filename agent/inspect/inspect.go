@@ -19,7 +19,7 @@ import (
 // Entry is a journal entry as the agent returns it at [cni.PathJournal].
 type Entry struct {
 	lease.Entry
-	// FreeAt is when the cool-down of the address ends.
+	// FreeAt is when the address can be assigned again, at the end of its cool-down.
 	FreeAt time.Time `json:"freeAt,omitzero"`
 }
 
@@ -37,7 +37,8 @@ func Metrics(ctx context.Context, socket string, out io.Writer) error {
 	return err
 }
 
-// Entries returns the journal entries of a lessee. The result is never nil.
+// Entries returns the journal entries of a lessee, the object that manages a node's leases. The result is
+// never nil, so that an empty journal is encoded as a JSON list.
 func Entries(l *lease.Lessee) []Entry {
 	all := []Entry{}
 	for _, e := range l.Entries() {
@@ -109,7 +110,7 @@ func formatPod(e *Entry) string {
 func formatAge(e *Entry, now time.Time) string {
 	began := e.Since
 	if e.State == lease.Cooling {
-		began = e.Began // During a cool-down, Since is derived from the time at which it ends.
+		began = e.Began // During a cool-down, Since is computed from the cool-down's end, and is not its start.
 	}
 	if d := now.Sub(began).Round(time.Second); !began.IsZero() && d >= 0 {
 		return d.String()
@@ -117,7 +118,8 @@ func formatAge(e *Entry, now time.Time) string {
 	return "-" // The clock jumped backwards, or the agent that wrote the entry recorded no time.
 }
 
-// formatNote returns the part of an entry that the other columns do not show.
+// formatNote returns the text of the table's NOTE column: facts about a journal entry that the other columns
+// do not show.
 func formatNote(e *Entry, now time.Time) string {
 	switch {
 	case e.InConflict():

@@ -14,9 +14,10 @@ import (
 )
 
 const (
-	// exhaustedWait is how long an ADD waits for a free address before it fails and the runtime retries. It
-	// is well below the plugin's timeout ([cni.AddTimeout]), and several times what a released address needs
-	// to cool down, be yielded by its node, and be claimed by this node.
+	// exhaustedWait is how long a CNI ADD waits for a free address. Then the ADD fails, and the runtime
+	// retries. The value is well below the plugin's timeout ([cni.AddTimeout]). It is also several times as
+	// long as an address needs to move here after its release on another node: to cool down, be yielded
+	// there, and be leased here.
 	exhaustedWait = 20 * time.Second
 	// The mean pause between two attempts to get an address grows from firstAcquirePause to maxAcquirePause.
 	// A freed address cuts a pause short, but not below a tenth of its length. The pauses are random, so that
@@ -25,7 +26,8 @@ const (
 	maxAcquirePause   = time.Second
 )
 
-// acquireSurveyed is [Agent.acquire] for pools that may still need their survey.
+// acquireSurveyed calls [Agent.acquire]. If necessary, it waits for the survey of a new pool: the search for
+// pods that already use the pool's addresses.
 func (a *Agent) acquireSurveyed(ctx context.Context, r lease.Request, selected selection.Selection) (entries []lease.Entry, err error) {
 	err = a.surveys.retryAfterSurvey(ctx, &r, selected, func() (err error) {
 		entries, err = a.acquire(ctx, r)
@@ -34,9 +36,10 @@ func (a *Agent) acquireSurveyed(ctx context.Context, r lease.Request, selected s
 	return entries, err
 }
 
-// acquire gets addresses from the lessee. While the pools are exhausted it waits, because other nodes yield
-// the leases that they do not need. It retries as soon as an address is freed on this node, and otherwise
-// after a pause. It also waits for a static address that is taken, unless an external host uses that address.
+// acquire gets addresses for a pod's interface from this node's leases. If the pools are exhausted, it waits
+// for other nodes to yield the leases that they do not need. It retries as soon as an address is freed on
+// this node, and otherwise after a pause. It also waits for a static address that is taken, unless an
+// external host uses that address.
 func (a *Agent) acquire(ctx context.Context, r lease.Request) ([]lease.Entry, error) {
 	defer a.demand.beginWaiting(r.Owner.PodUID, r.Families)()
 	pauses := backoff.NewExponentialBackOff(backoff.WithInitialInterval(firstAcquirePause),
@@ -65,8 +68,8 @@ func (a *Agent) acquire(ctx context.Context, r lease.Request) ([]lease.Entry, er
 			queued = true
 			defer a.lessee.Await(r.Owner, pools)()
 		}
-		// 3. Yield this node's spare addresses of exhausted pools, and evict retained ones from per-node
-		// pools.
+		// 3. Yield the unused leases of the exhausted pools. In per-node pools, also free an address that is
+		// retained for an absent pod.
 		if exhausted != nil && a.demand.setExhausted(pools) {
 			a.leaseLoop.trigger()
 		}

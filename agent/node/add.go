@@ -24,7 +24,7 @@ func (a *Agent) add(ctx context.Context, q *cni.AddRequest) (*cni.AddResult, err
 	if a.isReplayPending() {
 		return nil, restore.ErrReplaying
 	}
-	var pod *selection.Pod // It stays nil if the journal answers for a pod that is not cached.
+	var pod *selection.Pod // pod stays nil if the pod is not cached but has addresses in the journal.
 	if cached, ok := a.pods.cachedWithUID(q.Pod); ok {
 		pod = a.decodePod(cached)
 		// The check also applies to a pod that already has addresses, because annotations can change.
@@ -57,7 +57,7 @@ func (a *Agent) add(ctx context.Context, q *cni.AddRequest) (*cni.AddResult, err
 	return a.answerAdd(pod, entries)
 }
 
-// decodePod parses what a pod is and asks for.
+// decodePod parses a pod's owner and annotations, which determine the addresses that the pod gets.
 func (a *Agent) decodePod(pod *corev1.Pod) *selection.Pod {
 	return selection.DecodePod(pod, a.config.Identities())
 }
@@ -91,8 +91,8 @@ func (a *Agent) setDetection(pod *selection.Pod, result *cni.AddResult) {
 	}
 }
 
-// admitPod returns the pod of an ADD, or an error if the pod must not get new addresses. checked is the
-// cached pod that has already passed checkNetwork, or nil.
+// admitPod returns the pod of a CNI ADD, or an error if the pod must not get new addresses. checked is the
+// cached pod if it has already passed [Agent.checkNetwork], and otherwise nil.
 func (a *Agent) admitPod(ctx context.Context, q *cni.AddRequest, checked *selection.Pod) (*selection.Pod, error) {
 	// Until the informers have synced, every pool would seem to be missing.
 	if err := a.checkReady(); errors.Is(err, lease.ErrNotStarted) {
@@ -155,8 +155,9 @@ func (a *Agent) setPools(r *lease.Request, in *selection.Input, q *cni.AddReques
 	return selected, refuseReserved(selected.Chosen, r.Families)
 }
 
-// setNetwork adds to an identity's request which of its addresses belong to the interface's network. The
-// returned map is filled while the lessee serves the request.
+// setNetwork prepares the request of a pod with pinned addresses: it adds the function that decides which of
+// those addresses belong to the interface's network. The returned map is empty at first. While the request is
+// served, the map collects the addresses that the interface loses because its network has changed.
 func (a *Agent) setNetwork(r *lease.Request, n network, in *selection.Input, selected *selection.Selection) lostAddresses {
 	if !r.Sticky {
 		r.Match = nil
@@ -168,8 +169,8 @@ func (a *Agent) setNetwork(r *lease.Request, n network, in *selection.Input, sel
 	return m.lostWithNetwork
 }
 
-// keepAddresses serves an interface whose pools are disabled, deleted or misspelled. An identity keeps the
-// addresses that it has. Any other pod gets poolsErr.
+// keepAddresses serves an interface whose pools are disabled, deleted or misspelled. A pod with pinned
+// addresses gets these addresses again. Any other pod gets the error poolsErr.
 func (a *Agent) keepAddresses(ctx context.Context, r lease.Request, poolsErr error) ([]lease.Entry, error) {
 	if !r.Sticky {
 		return nil, poolsErr

@@ -38,8 +38,8 @@ const startRetryPause = time.Second
 // Options are the agent's per-process settings, which come from flags and the environment.
 type Options struct {
 	daemon.Options
-	// Socket and Journal are the paths of the unix socket and of the journal. Other state that must survive a
-	// restart is kept in files next to the journal.
+	// Socket is the path of the unix socket for the CNI plugins. Journal is the path of the journal file. All
+	// other data that must survive a restart is kept in files next to the journal.
 	Socket  string
 	Journal string
 	// NetnsDir is the directory in which the runtime keeps the network namespaces of sandboxes, mounted at
@@ -73,7 +73,7 @@ type Agent struct {
 	ipamClaims   *ipamClaimTracker
 	netns        netnsDir
 
-	// node is this node's name and UID. resolveNodeUID sets it.
+	// node is this node's name and UID. [Agent.resolveNodeUID] sets it.
 	node lease.Node
 
 	// initLessee sets these fields, once the node's UID is known.
@@ -85,14 +85,14 @@ type Agent struct {
 
 	// markJournalRebuilt records on disk that a lost journal has been rebuilt.
 	markJournalRebuilt func() error
-	// leasesLoaded is set once the lessee knows the leases of this node.
+	// leasesLoaded is set once this node's leases have been read from the API server.
 	leasesLoaded atomic.Bool
 	// preparations tracks the running calls of [Agent.prepare].
 	preparations sync.WaitGroup
 	// replaying is set while the journal is replayed after a restore of etcd.
 	replaying atomic.Bool
-	// blocksToReclaim lists the blocks in which pods of this node use addresses that the node still has to
-	// lease again.
+	// blocksToReclaim lists the IPBlocks in which this node has lost the lease of an address that one of its
+	// pods uses. The node has to lease such addresses again.
 	blocksToReclaim blockList
 }
 
@@ -124,13 +124,13 @@ func New(d *daemon.Daemon, o Options, c daemon.Config) *Agent {
 	return a
 }
 
-// Run runs the agent until ctx ends, or until the agent has to restart. If beside is not nil, it runs in a
-// goroutine of its own once the agent may assign addresses.
-func (a *Agent) Run(ctx context.Context, beside func(context.Context) error) error {
+// Run runs the agent until ctx ends, or until the agent has to restart. runWhenReady may be nil. Otherwise it
+// runs in its own goroutine once the agent may assign addresses.
+func (a *Agent) Run(ctx context.Context, runWhenReady func(context.Context) error) error {
 	if err := a.resolveNodeUID(ctx); err != nil {
 		return err
 	}
-	disk, fresh, err := journal.Open(a.options.Journal, a.node.UID)
+	disk, journalIsNew, err := journal.Open(a.options.Journal, a.node.UID)
 	if err != nil {
 		return err
 	}
@@ -138,13 +138,13 @@ func (a *Agent) Run(ctx context.Context, beside func(context.Context) error) err
 		a.Log.Warn("the old journal was set aside", "err", notice)
 	}
 	a.markJournalRebuilt = disk.Complete
-	err = a.runWorkers(ctx, disk, fresh, beside)
+	err = a.runWorkers(ctx, disk, journalIsNew, runWhenReady)
 	return errors.Join(err, disk.Close())
 }
 
-// resolveNodeUID reads the UID of the Node from the API server, or from the journal if the API server is
-// unreachable. In the latter case the agent serves only the pods in the journal, and assigns no new address
-// until a heartbeat has verified the Node.
+// resolveNodeUID reads the UID of this agent's Node from the API server. If the API server is unreachable, it
+// takes the UID from the journal. The agent then serves only the pods in the journal, and assigns no new
+// address until it has read the Node and verified the UID.
 func (a *Agent) resolveNodeUID(ctx context.Context) error {
 	for {
 		node, err := a.ownNode.fetch(ctx)
@@ -167,7 +167,8 @@ func (a *Agent) resolveNodeUID(ctx context.Context) error {
 	}
 }
 
-// initLessee creates the lessee on the node's journal, and the components that depend on the lessee.
+// initLessee creates the lessee, which manages the node's leases and journal, and the components that depend
+// on the lessee.
 func (a *Agent) initLessee(disk lease.Disk, endpointQueue workqueue.TypedRateLimitingInterface[string]) (err error) {
 	a.lessee, err = lease.New(lease.Config{
 		Node: a.node, Cluster: a.endpointView, Disk: a.metrics.Disk(disk), Now: a.Now, CoolDown: a.config.CoolDown.Duration,
@@ -199,7 +200,7 @@ func (a *Agent) initLessee(disk lease.Disk, endpointQueue workqueue.TypedRateLim
 }
 
 // runWorkers starts all goroutines of the agent, and returns when they have ended.
-func (a *Agent) runWorkers(ctx context.Context, disk lease.Disk, fresh bool, beside func(context.Context) error) error {
+func (a *Agent) runWorkers(ctx context.Context, disk lease.Disk, journalIsNew bool, runWhenReady func(context.Context) error) error {
 	if err := a.initLessee(disk, endpoints.NewQueue()); err != nil {
 		return err
 	}
@@ -216,12 +217,12 @@ func (a *Agent) runWorkers(ctx context.Context, disk lease.Disk, fresh bool, bes
 	for _, informer := range a.requiredInformers() {
 		group.Go(func() error { informer.RunWithContext(ctx); return nil })
 	}
-	// Unlike the other informers, this one need not have synced before the first ADD.
+	// The first CNI ADD waits for all other informers to sync, but not for the SpiderCoordinator informer.
 	group.Go(func() error { a.coordinators.informer.RunWithContext(ctx); return nil })
 	group.Go(func() error { return a.network.Run(ctx) })
 	group.Go(func() error { return a.runHeartbeats(ctx) })
 	group.Go(func() error { return a.History.Run(ctx) })
-	group.Go(func() error { return a.startUp(ctx, group, fresh, beside) })
+	group.Go(func() error { return a.startUp(ctx, group, journalIsNew, runWhenReady) })
 	err = group.Wait()
 	a.preparations.Wait()
 	return err
@@ -237,14 +238,14 @@ func (a *Agent) requiredInformers() []cache.SharedIndexInformer {
 
 // startUp waits for the informers, loads the node's leases, and starts the background work. After that, the
 // agent can assign new addresses.
-func (a *Agent) startUp(ctx context.Context, group *errgroup.Group, fresh bool, beside func(context.Context) error) error {
+func (a *Agent) startUp(ctx context.Context, group *errgroup.Group, journalIsNew bool, runWhenReady func(context.Context) error) error {
 	for _, informer := range a.requiredInformers() {
 		if !watch.Synced(ctx, informer) {
 			return nil // The context has ended.
 		}
 	}
-	a.replayJournal(ctx, fresh)
-	if a.loadLeasesWithRetry(ctx, fresh); ctx.Err() != nil {
+	a.replayJournal(ctx, journalIsNew)
+	if a.loadLeasesWithRetry(ctx, journalIsNew); ctx.Err() != nil {
 		return nil
 	}
 	if err := a.becomeReady(ctx); err != nil {
@@ -264,17 +265,17 @@ func (a *Agent) startUp(ctx context.Context, group *errgroup.Group, fresh bool, 
 	group.Go(func() error { return a.checkKernelSettings(ctx) })
 	group.Go(func() error { return a.network.KeepLabels(ctx) })
 	group.Go(func() error { return a.History.Follow(ctx) })
-	if beside != nil {
-		group.Go(func() error { return beside(ctx) })
+	if runWhenReady != nil {
+		group.Go(func() error { return runWhenReady(ctx) })
 	}
 	return nil
 }
 
 // loadLeasesWithRetry calls loadLeases until it succeeds. Meanwhile the agent serves the pods in the journal.
 // If the agent exited instead, the kubelet's back-off would delay its restart by minutes.
-func (a *Agent) loadLeasesWithRetry(ctx context.Context, fresh bool) {
+func (a *Agent) loadLeasesWithRetry(ctx context.Context, journalIsNew bool) {
 	for {
-		err := a.loadLeases(ctx, fresh)
+		err := a.loadLeases(ctx, journalIsNew)
 		if err == nil || ctx.Err() != nil {
 			return
 		}
@@ -283,8 +284,8 @@ func (a *Agent) loadLeasesWithRetry(ctx context.Context, fresh bool) {
 	}
 }
 
-// becomeReady runs the first heartbeat, which allows new assignments, and registers the informers' event
-// handlers. The informers must have synced, and the leases must be loaded.
+// becomeReady allows new assignments by running the first heartbeat (a check of the Node object). It then
+// registers the informers' event handlers. The informers must have synced, and the leases must be loaded.
 func (a *Agent) becomeReady(ctx context.Context) error {
 	if _, err := a.heartbeatOnce(ctx); err != nil {
 		return err

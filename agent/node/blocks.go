@@ -22,8 +22,8 @@ import (
 // blockResyncPeriod is how often the agent looks for leased blocks that are missing from its informer.
 const blockResyncPeriod = 30 * time.Second
 
-// blockCache caches the IPBlocks in which this node has leases. Its informer selects them by the node's
-// lessee label.
+// blockCache caches the IPBlocks in which this node has leases. Its informer selects them by a label that
+// contains the node's UID.
 type blockCache struct {
 	cluster  *cluster.Client
 	selector string
@@ -55,25 +55,25 @@ func (b *blockCache) list(ctx context.Context) (lease.Leases, error) {
 	return leases, nil
 }
 
-// loadLeases reads the node's leases and passes them to the lessee. If the journal was lost, it also finds
-// out which leased addresses are in use.
-func (a *Agent) loadLeases(ctx context.Context, lost bool) error {
+// loadLeases reads the node's leases from the API server, and starts [lease.Lessee] with them. If the journal
+// was lost, it also finds out which leased addresses are in use.
+func (a *Agent) loadLeases(ctx context.Context, journalLost bool) error {
 	leases, err := a.blocks.list(ctx)
 	if err != nil {
 		return err
 	}
 	var inUse []lease.Entry
-	if lost && len(leases.Blocks) > 0 {
+	if journalLost && len(leases.Blocks) > 0 {
 		if inUse, err = a.rebuildJournal(ctx, leases.Blocks); err != nil {
 			return err
 		}
 		a.Log.Warn("the journal was lost: addresses that may be in use are quarantined",
 			"inUse", len(inUse), "blocks", len(leases.Blocks), "duration", quarantine)
 	}
-	if err := a.lessee.Start(leases, lost, inUse, quarantine); err != nil {
+	if err := a.lessee.Start(leases, journalLost, inUse, quarantine); err != nil {
 		return err
 	}
-	if lost {
+	if journalLost {
 		if err := a.markJournalRebuilt(); err != nil {
 			return err
 		}
@@ -136,16 +136,15 @@ func (a *Agent) namespaceMayUse(namespace string, addr netip.Addr) bool {
 	return holder.IsOpen(a.pools.List(), namespace, labels, addr)
 }
 
-// reportLostJournal records an event about a lost journal. found is the number of addresses that were found
-// to be in use.
-func (a *Agent) reportLostJournal(found int) {
+// reportLostJournal records an event on the Node about a lost journal.
+func (a *Agent) reportLostJournal(addressesInUse int) {
 	a.Events.Eventf(a.nodeReference(), corev1.EventTypeWarning, "JournalLost",
 		"the record of this node's addresses was lost. %d addresses that pods have were found again, and the others are assigned again after %s. Is the directory of the journal kept when the node restarts?",
-		found, quarantine)
+		addressesInUse, quarantine)
 }
 
-// watchBlocks passes IPBlock events to the lessee. A deletion event is not trusted: the block is fetched
-// first.
+// watchBlocks passes IPBlock events to [lease.Lessee]. A deletion event may be outdated, so the IPBlock is
+// fetched before the event takes effect.
 func (a *Agent) watchBlocks(ctx context.Context) error {
 	return a.blocks.informer.On(
 		func(_, is *v1alpha1.IPBlock) {
@@ -170,10 +169,10 @@ func (a *Agent) watchBlocks(ctx context.Context) error {
 		})
 }
 
-// handleMissingBlock calls [lease.Lessee.Missing] for a block that the informer does not have. If the node
-// still has leases in the block afterwards, a user may have deleted the block together with SpiderEndpoints.
-// The controller cannot restore a SpiderEndpoint without the pins of its addresses, so the agent checks the
-// endpoints of its own pods. If the lessee could not write the block, [Agent.retryReclaim] retries later.
+// handleMissingBlock calls [lease.Lessee.Missing] for an IPBlock that the informer does not have. If the node
+// still has leases in the IPBlock afterwards, a user may have deleted it together with SpiderEndpoints. The
+// agent then checks the SpiderEndpoints of its own pods, because the controller cannot restore them without
+// the deleted pins. If the IPBlock could not be written, [Agent.retryReclaim] retries later.
 func (a *Agent) handleMissingBlock(ctx context.Context, prefix netip.Prefix) error {
 	err := a.lessee.Missing(ctx, prefix)
 	switch leasing := slices.Contains(a.lessee.Leasing(), prefix); {
@@ -185,8 +184,8 @@ func (a *Agent) handleMissingBlock(ctx context.Context, prefix netip.Prefix) err
 	return err
 }
 
-// retryReclaim tries again to lease addresses that pods of this node use. The earlier attempt failed because
-// another node had not yet yielded them after a restore of etcd, or because their block could not be written.
+// retryReclaim tries again to lease addresses that pods of this node use. An earlier attempt fails if the
+// IPBlock cannot be written, or if another node still leases the addresses after a restore of etcd.
 func (a *Agent) retryReclaim(ctx context.Context) error {
 	in := a.blocksToReclaim.drain()
 	left, err := a.lessee.Reclaim(ctx, in)
@@ -219,10 +218,10 @@ func (l *blockList) drain() []netip.Prefix {
 	return slices.Compact(taken)
 }
 
-// resyncBlocks fetches the blocks in which the node has leases but which the informer does not have. No event
-// may ever come for such a block: its lease may have moved to this node and away again while the watch
-// restarted, or the fetch after its last event failed. A block may also have been deleted while no agent ran,
-// so resyncBlocks finally compares the blocks with the journal.
+// resyncBlocks fetches the IPBlocks in which the node has leases but which the informer does not have. No
+// event may ever come for such an IPBlock. For example, its lease moved to this node and away again while the
+// watch restarted, or the fetch after its last event failed. Finally, resyncBlocks compares the IPBlocks with
+// the journal, to find any that were deleted while no agent ran.
 func (a *Agent) resyncBlocks(ctx context.Context) error {
 	errs := []error{a.retryReclaim(ctx)}
 	for _, prefix := range a.lessee.Leasing() {
@@ -239,10 +238,10 @@ func (a *Agent) resyncBlocks(ctx context.Context) error {
 	return errors.Join(append(errs, err)...)
 }
 
-// reloadLeases reads the node's leases from the API server, and writes each block back unchanged. While the
-// node was out of service, an update that ends a lease may have been sent and still be in flight. The write
-// changes the block's resourceVersion, so that update fails. Assigning an address would not stop the update,
-// because it writes no block.
+// reloadLeases reads the node's leases from the API server, and writes each IPBlock back unchanged. The write
+// guards against an update that ends a lease: such an update may have been sent while the node was out of
+// service, and still be in flight. The write changes the IPBlock's resourceVersion, so that update fails.
+// Assigning an address would not stop the update, because an assignment writes no IPBlock.
 func (a *Agent) reloadLeases(ctx context.Context) error {
 	leases, err := a.blocks.list(ctx)
 	if err != nil {

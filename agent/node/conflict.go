@@ -43,7 +43,8 @@ func (a *Agent) handleConflict(ctx context.Context, q *cni.ConflictRequest) (*cn
 	}
 	a.metrics.Conflict(aside, len(addrs))
 	if aside {
-		// The lease loop publishes the conflict, so that pods on other nodes learn of the external host.
+		// A background round publishes the IP conflict, so that pods on other nodes learn of the external
+		// host.
 		a.leaseLoop.trigger()
 		return &cni.ConflictResult{SetAside: true}, nil
 	}
@@ -84,7 +85,8 @@ func joinAddresses(addrs []netip.Addr) string {
 	return strings.Join(s, ", ")
 }
 
-// anySticky reports whether one of the addresses belongs to an identity.
+// anySticky reports whether any of the addresses is pinned, for example to a StatefulSet pod's name or a
+// virtual machine.
 func (a *Agent) anySticky(addrs []netip.Addr) bool {
 	return slices.ContainsFunc(a.lessee.Entries(), func(e lease.Entry) bool { return e.Sticky && slices.Contains(addrs, e.Addr) })
 }

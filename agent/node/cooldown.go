@@ -8,18 +8,19 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// earlyCoolDown finds the addresses whose cool-down can end early: the node holds no spare addresses of their
-// pool, and the network namespaces of their sandboxes are gone. A DEL alone does not prove that an address is
-// unused, because some plugins call the IPAM before they remove the interface. The runtime removes the
-// network namespace some milliseconds later.
+// earlyCoolDown finds released addresses that may be reused before their cool-down ends. Two conditions must
+// both hold: the node holds no spare addresses of the address's pool, and the network namespaces of the
+// address's sandboxes are gone. A CNI DEL alone does not prove that an address is unused, because some
+// plugins call the IPAM before they remove the interface. The runtime removes the network namespace some
+// milliseconds later.
 type earlyCoolDown struct {
 	pods *podCache
 	// netns is empty if the administrator wants every address to cool down for the full time.
 	netns netnsDir
 }
 
-// newEarlyCoolDown returns an earlyCoolDown. If the administrator has configured a longer cool-down than the
-// default, no cool-down ends early.
+// newEarlyCoolDown returns an [earlyCoolDown]. If the administrator has configured a longer cool-down than
+// the default, no cool-down ends early.
 func newEarlyCoolDown(p *podCache, netns netnsDir, c *daemon.Config) earlyCoolDown {
 	if c.CoolDown.Duration > daemon.DefaultConfig().CoolDown.Duration {
 		netns = ""
@@ -42,8 +43,9 @@ func (r *earlyCoolDown) filterReusable(entries []lease.Entry, recent []lease.Poo
 	})
 }
 
-// mayEndEarly reports whether the cool-down of an address ends as soon as its sandboxes are gone. The address
-// of a live pod keeps cooling down, because the pod's next sandbox gets it again.
+// mayEndEarly reports whether a released address may be reused as soon as its sandboxes are gone, without the
+// full cool-down. The result is false while the address's pod is live, because the pod's next sandbox gets
+// the address again.
 func (r *earlyCoolDown) mayEndEarly(e *lease.Entry, recent []lease.Pool) bool {
 	scarce := func(p lease.Pool) bool { return p.Plenty == 0 && p.Ranges.Contains(e.Addr) }
 	return r.netns != "" && e.AwaitsSandbox() && slices.ContainsFunc(recent, scarce) &&

@@ -20,7 +20,7 @@ const (
 	defaultCoordinatorName = "default"
 	// defaultRouteAnnotation is the pod annotation that names the interface with the default route.
 	defaultRouteAnnotation = "ipam.spidernet.io/default-route-nic"
-	// coordinationFailed is the message of every error in this file.
+	// coordinationFailed is the message of every CNI error about the settings of the coordinator plugin.
 	coordinationFailed = "cannot determine the coordinator settings"
 )
 

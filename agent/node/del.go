@@ -16,8 +16,8 @@ import (
 // is twice the kubelet's longest pause between two attempts (10 s with 50 % jitter).
 const sandboxRetryCoolDown = 30 * time.Second
 
-// del answers DEL: it releases the addresses of a sandbox. It needs neither the pod's
-// object nor the API server.
+// del answers a CNI DEL: it releases the addresses of a sandbox. It needs neither the Pod object nor the API
+// server.
 func (a *Agent) del(_ context.Context, q *cni.DelRequest) (*struct{}, error) {
 	s := sandboxOf(q.Attachment)
 	if a.pods.isStarting(q.Pod) {
@@ -68,7 +68,7 @@ func (a *Agent) logLeaked(entries []lease.Entry) {
 	}
 }
 
-// check answers CHECK: it fails unless the sandbox has its addresses.
+// check answers a CNI CHECK. It fails unless every address in the request is assigned to the sandbox.
 func (a *Agent) check(_ context.Context, q *cni.CheckRequest) (*struct{}, error) {
 	for _, p := range q.Addresses {
 		if !a.lessee.Has(sandboxOf(q.Attachment), p.Addr()) {

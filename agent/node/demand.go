@@ -18,32 +18,35 @@ import (
 )
 
 const (
-	// claimDivisor limits one claim to 1/claimDivisor of the pool's unassigned addresses, so that idle leases
-	// do not exhaust a small pool.
+	// claimDivisor limits how many addresses a node leases at once: at most the pool's unassigned addresses
+	// divided by this number. The limit keeps idle leases from exhausting a small pool.
 	claimDivisor = 32
 	// poolIdleTimeout is how long after a pool's last use this node still holds spare addresses of the pool.
 	poolIdleTimeout = time.Hour
-	// exhaustedMemory is how long this node holds no spare addresses of a pool after the pool was exhausted
-	// or fully leased. Such a pool looks available for a moment whenever one address moves between two nodes.
+	// exhaustedMemory is how long this node leases no spare addresses of a pool after the pool was exhausted
+	// or fully leased. The delay is needed because such a pool looks available for a moment whenever one
+	// address moves between two nodes.
 	exhaustedMemory = 30 * time.Second
 	// expectationTimeout is how long a pod that was bound to this node is expected to send an ADD. The
 	// runtime sends the ADD within seconds, unless something else delays the pod, such as a volume.
 	expectationTimeout = 30 * time.Second
 )
 
-// A spare address is a held address that no pod waits for: the node leases it so that its next pod need not.
+// A spare address is an address that the node has leased and that no pod uses or waits for. The node's next
+// pod can get it without waiting for a new lease.
 
 // demand tracks which pools the pods of this node request addresses from, and derives how many spare
 // addresses the node may lease in advance.
 type demand struct {
 	pools *poolCache
-	// isSurveyed reports whether addresses of a pool may be leased ([lease.Pool.Unsurveyed]).
+	// isSurveyed reports whether the pods that already use a pool's addresses have been found. Until then, no
+	// address of the pool may be leased ([lease.Pool.Unsurveyed]).
 	isSurveyed func(*v2beta1.SpiderIPPool) bool
 	now        func() time.Time
 
 	mu sync.Mutex
-	// lastUsed and lastExhausted are keyed by pool name. They record when a pod of this node last requested
-	// an address of the pool, and when a pod last found none.
+	// lastUsed records when a pod of this node last requested an address of a pool. lastExhausted records
+	// when a pod last found no free address in a pool. Both maps are keyed by pool name.
 	lastUsed      map[string]time.Time
 	lastExhausted map[string]time.Time
 	// addsByPool and addsByPod count the ADDs in progress, by pool name and by pod UID.
@@ -152,8 +155,8 @@ func (d *demand) forget(pool string) {
 	d.pools.forget(pool)
 }
 
-// beginWaiting counts a pod as waiting for an address of each of the pools, until done is called. The pod no
-// longer counts as expected.
+// beginWaiting counts a pod as waiting for an address of each of the pools, until done is called. The pod's
+// CNI ADD has begun, so it is no longer counted as an expected ADD.
 func (d *demand) beginWaiting(podUID string, families [][]lease.Pool) (done func()) {
 	count := func(n int) {
 		d.mu.Lock()
@@ -182,9 +185,9 @@ func (d *demand) countWaiting(pool string) int {
 	return d.addsByPool[pool] + d.countExpected(pool)
 }
 
-// expect records that a pod is about to send an ADD. In each IP family, the pod counts for the first pool
-// that is not fully leased. A pod whose ADD is already in progress is skipped: the informer may report a pod
-// late.
+// expect records that a pod is about to send a CNI ADD. In each IP family, the pod adds to the demand of the
+// first pool that is not fully leased. The informer may report a pod late, so a pod whose ADD is already in
+// progress is skipped.
 func (d *demand) expect(podUID string, families [][]lease.Pool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -219,8 +222,8 @@ func (d *demand) countExpected(pool string) (n int) {
 	return n
 }
 
-// setExhausted records that no free address was found in the pools. It reports whether that is new for any of
-// them.
+// setExhausted records that no free address was found in the pools. It reports whether any of the pools was
+// not already marked as exhausted.
 func (d *demand) setExhausted(pools []string) (changed bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -238,9 +241,9 @@ func (d *demand) isExhausted(pool string) bool {
 	return ok && d.now().Sub(at) < exhaustedMemory
 }
 
-// holdsSpares reports whether this node leases spare addresses of the pool in advance. It does not while the
-// pool is exhausted or fully leased, or shortly after. For a pool with spec.perNode it does, unless nodes
-// share a part.
+// holdsSpares reports whether this node leases spare addresses of the pool in advance. The result is false
+// while the pool is exhausted or fully leased, and for a short time afterwards. For a pool with spec.perNode,
+// the result is false only if several nodes share one per-node subnet.
 func (d *demand) holdsSpares(pool *v2beta1.SpiderIPPool) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -252,8 +255,8 @@ func (d *demand) holdsSpares(pool *v2beta1.SpiderIPPool) bool {
 	return !d.isExhausted(pool.Name) && !isFullyLeased(pool) && !justFree
 }
 
-// spareTarget returns how many free addresses of a pool this node wants to hold: half the size of a claim,
-// plus one for each pod that is about to send an ADD.
+// spareTarget returns how many free addresses of a pool this node wants to hold. That is half the number that
+// the node leases at once, plus one for each pod that is about to send a CNI ADD.
 func (d *demand) spareTarget(pool lease.Pool) int {
 	stored, ok := d.pools.Get(pool.Name)
 	if !ok || !d.holdsSpares(stored) {
@@ -264,8 +267,9 @@ func (d *demand) spareTarget(pool lease.Pool) int {
 	return pool.Plenty/2 + d.countExpected(pool.Name)
 }
 
-// affectsLeases reports whether an update of a pool that this node uses calls for a round of the lease loop:
-// the pool can be leased from for the first time, or some leases may have become surplus.
+// affectsLeases reports whether this node has to reconcile its leases after an update of a pool that it uses.
+// That is the case if the pool's addresses can be leased for the first time, or if some leases may have
+// become surplus.
 func (d *demand) affectsLeases(was, is *v2beta1.SpiderIPPool) bool {
 	d.mu.Lock()
 	_, used := d.lastUsed[is.Name]
@@ -285,8 +289,8 @@ func (d *demand) affectsLeases(was, is *v2beta1.SpiderIPPool) bool {
 	return was.Generation != is.Generation || claimSize(is, ranges) < claimSize(was, ranges) || justFullyLeased
 }
 
-// claimSize returns how many addresses of the pool a node may claim in advance: a share of the unassigned
-// addresses, and at most one block.
+// claimSize returns how many addresses of the pool a node may lease at once, ahead of demand. The number is a
+// fraction of the pool's unassigned addresses, and at most the size of an IPBlock.
 func claimSize(pool *v2beta1.SpiderIPPool, ranges *netipx.IPSet) int {
 	switch {
 	case isFullyLeased(pool) || hasSharedParts(pool):

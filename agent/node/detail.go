@@ -15,8 +15,8 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// detailEncoder returns the function for [lease.Pool.Detail]. That function encodes the detail of an address
-// of the pool: the prefix, gateway and routes that are stored with the address.
+// detailEncoder returns the function for [lease.Pool.Detail]. That function encodes the settings that are
+// stored with an address of the pool: its prefix, gateway and routes.
 func (p *poolCache) detailEncoder(pool *v2beta1.SpiderIPPool, s selection.Selection) (func(netip.Addr) json.RawMessage, error) {
 	spec := p.specOnNode(pool)
 	subnet, err := netip.ParsePrefix(spec.Subnet)
@@ -152,30 +152,30 @@ func (a *Agent) routesForInterface(owner lease.Owner, routes []selection.Route) 
 
 // interfacesInSameSubnet returns the pod's other interfaces that have an address in the given IPv4 subnet. It
 // returns nil if owner is the pod's first interface or a DRANET NIC.
-func (a *Agent) interfacesInSameSubnet(owner lease.Owner, subnet netip.Prefix) (others []string) {
+func (a *Agent) interfacesInSameSubnet(owner lease.Owner, subnet netip.Prefix) (ifnames []string) {
 	if owner.Interface == cluster.FirstInterface || dranet.IsNIC(owner.Interface) || !subnet.Addr().Is4() {
 		return nil
 	}
 	for _, e := range a.lessee.OfPod(owner.PodUID) {
 		if e.Owner != owner && e.Answered() && subnet.Contains(e.Addr) {
-			others = append(others, e.Owner.Interface)
+			ifnames = append(ifnames, e.Owner.Interface)
 		}
 	}
-	return others
+	return ifnames
 }
 
-// assignedDetails returns the prefix, gateway and routes of each assigned address whose entry matches. It
-// skips addresses that were prepared but that no ADD has requested yet.
-func (a *Agent) assignedDetails(match func(*lease.Entry) bool) (all []cluster.Detail, err error) {
+// assignedDetails returns the prefix, gateway and routes of each assigned address whose journal entry
+// satisfies match. It skips addresses that were assigned in advance and that no CNI ADD has requested yet.
+func (a *Agent) assignedDetails(match func(*lease.Entry) bool) (details []cluster.Detail, err error) {
 	for _, e := range a.lessee.Where(match) {
 		if e.State != lease.Assigned || e.Prepared() {
 			continue
 		}
 		d, decodeErr := cluster.DecodeDetail(e.Detail)
 		err = errors.Join(err, decodeErr)
-		all = append(all, d)
+		details = append(details, d)
 	}
-	return all, err
+	return details, err
 }
 
 // routesOutsideSubnets returns the routes whose gateway is in none of the addresses' subnets.

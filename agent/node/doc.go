@@ -7,7 +7,7 @@
 //
 //   - server.go serves the socket and logs each request; errors.go builds the error messages.
 //   - add.go handles ADD. request.go turns a pod and its annotations into a request to package lease,
-//     match.go decides which address of an identity an interface gets, detail.go computes the gateway and
+//     match.go decides which pinned address an interface gets, detail.go computes the gateway and
 //     routes of an address, and notices.go records warnings for the author of the pod.
 //   - del.go handles DEL, CHECK and GC, conflict.go handles reports of IP conflicts, and release.go handles
 //     the command "holdfast release".
@@ -23,7 +23,7 @@
 //   - heartbeat.go decides whether the agent may assign addresses; restore.go handles a restore of etcd.
 //   - prepare.go does in advance what the ADD of a new pod would otherwise wait for.
 //   - demand.go, leases.go and cooldown.go control how many free addresses the node holds of each pool.
-//   - parts.go manages the node's part of pools with spec.perNode.
+//   - parts.go manages the node's subnet of pools with spec.perNode.
 //   - survey.go waits until it is known which pods used a pool's addresses before Holdfast did.
 //   - leaks.go releases addresses whose DEL never came; netns.go finds out which sandboxes still exist.
 //   - ipamclaims.go reads the IPAMClaims of pods, and writes their status.

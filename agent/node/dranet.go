@@ -100,9 +100,9 @@ func (a *Agent) handleNICDel(ctx context.Context, r *dranet.Request) (status int
 }
 
 // releaseNICAddresses releases the addresses of a pod's DRANET NICs once the kubelet has reported the pod as
-// finished. DRANET tries a release only once, and the kubelet sends this report after it has stopped the
-// sandbox and unprepared the ResourceClaims. pod is nil if the pod is gone. After a forced deletion, the
-// NICs' addresses wait like the pod's other addresses.
+// finished. The agent does this because DRANET never retries a failed release. The release is safe, because
+// the kubelet first stops the sandbox and unprepares the ResourceClaims. pod is nil if the pod is gone. After
+// a forced deletion, the NICs' addresses are released as late as the pod's other addresses.
 func (a *Agent) releaseNICAddresses(pod *corev1.Pod, entries []lease.Entry) error {
 	uid := entries[0].Owner.PodUID
 	if pod == nil && !a.leaks.hasEnded(uid) {

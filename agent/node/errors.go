@@ -50,7 +50,7 @@ func httpStatus(err error, e *cni.Error) int {
 	return http.StatusUnprocessableEntity
 }
 
-// explainFailure turns an error of the lessee into one that tells the user what to do.
+// explainFailure turns the error of a failed address assignment into an error that tells the user what to do.
 func (a *Agent) explainFailure(ctx context.Context, err error, pod *selection.Pod, selected selection.Selection) error {
 	if errors.Is(err, lease.ErrInvalid) {
 		return invalidConfigError(err)
@@ -90,8 +90,9 @@ func (a *Agent) explainExhaustion(err error, pod *selection.Pod, selected select
 // the ADD's deadline may have passed.
 const holderTimeout = 2 * time.Second
 
-// explainTakenAddress extends the error for a static address that is taken with the name of its holder. This
-// agent cannot see the journals of other nodes, so it looks the holder up in the pool's status.
+// explainTakenAddress handles the error that a requested static address is taken: it adds which pod or
+// IPAMClaim has the address. This agent cannot see the journals of other nodes, so it looks the pod up in the
+// pool's status. Other errors are returned unchanged.
 func (a *Agent) explainTakenAddress(ctx context.Context, err error, pod *selection.Pod, selected selection.Selection) error {
 	taken, ok := errors.AsType[*lease.TakenError](err)
 	if !ok {
@@ -133,7 +134,7 @@ func (a *Agent) fetchHolder(ctx context.Context, addr netip.Addr, pools []*v2bet
 	for _, pool := range pools {
 		stored, err := a.Kinds.IPPools().Get(ctx, pool.Name, metav1.GetOptions{})
 		if err != nil {
-			continue // The error still names the holder's node.
+			continue // Without the pod's name, the error still names the node that has the address.
 		}
 		if allocations, err := v2beta1.DecodeAllocations(stored.Status.AllocatedIPs); err == nil && allocations[addr].Pod != "" {
 			return allocations[addr].Pod

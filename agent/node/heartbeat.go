@@ -14,9 +14,10 @@ import (
 )
 
 const (
-	// heartbeatsPerHoldDown is how many times the agent reads its own Node in each hold-down period.
+	// heartbeatsPerHoldDown is how many times the agent reads its own Node in each hold-down period. That
+	// period is how long a node must be gone before its leases end.
 	heartbeatsPerHoldDown = 6
-	// heartbeatTimeout bounds one read of the Node, and heartbeatRetry is the pause after a failed read.
+	// heartbeatTimeout bounds one read of the Node. [heartbeatRetry] is the pause after a failed read.
 	heartbeatTimeout = 10 * time.Second
 	heartbeatRetry   = 5 * time.Second
 	// heartbeatJitter lengthens each pause by a random fraction of up to this value. That spreads the
@@ -26,10 +27,10 @@ const (
 	replacedCheckTimeout = time.Second
 )
 
-// runHeartbeats allows new assignments as long as the Node has the UID that this agent started with, and no
-// out-of-service taint. After half of the hold-down period without a successful heartbeat, the agent assigns
-// no new address; the other half is a margin for clock drift and for updates in flight. runHeartbeats returns
-// an error if the Node was deleted or replaced.
+// runHeartbeats periodically reads this agent's Node; each read is a heartbeat. New assignments stay allowed
+// while the Node has its original UID and no out-of-service taint. They stop if no heartbeat succeeds for
+// half of the hold-down period, the time after which the leases of a lost node end. The other half is a
+// margin for clock drift and for updates in flight. An error means that the Node was deleted or replaced.
 func (a *Agent) runHeartbeats(ctx context.Context) error {
 	for {
 		pause, err := a.heartbeatOnce(ctx)
@@ -71,12 +72,13 @@ func (a *Agent) heartbeatOnce(ctx context.Context) (time.Duration, error) {
 	return pause, nil
 }
 
-// extendTrust allows new assignments until half of the hold-down period after found, the time at which the
-// Node was verified. If assignments were not allowed until now, the node may have lost leases to a temporary
-// out-of-service taint, and its informer may lag, so extendTrust reloads the leases first. Before
-// [Agent.loadLeases] has finished, extendTrust does nothing: that call might bring back leases that have
-// ended since.
-func (a *Agent) extendTrust(ctx context.Context, found time.Time) error {
+// extendTrust allows new assignments until verifiedAt plus half of the hold-down period (the time after which
+// the leases of a lost node end). verifiedAt is when the Node was read and found valid.
+//
+// If assignments were suspended, the leases are reloaded first: a temporary out-of-service taint may have
+// ended some, and the informer may lag. The call does nothing until [Agent.loadLeases] has finished, because
+// that method might bring back leases that have ended meanwhile.
+func (a *Agent) extendTrust(ctx context.Context, verifiedAt time.Time) error {
 	if !a.leasesLoaded.Load() {
 		return nil // [Agent.becomeReady] runs another heartbeat.
 	}
@@ -85,14 +87,17 @@ func (a *Agent) extendTrust(ctx context.Context, found time.Time) error {
 			return err
 		}
 	}
-	a.lessee.Trust(found.Add(a.config.HoldDown.Duration / 2))
+	a.lessee.Trust(verifiedAt.Add(a.config.HoldDown.Duration / 2))
 	return nil
 }
 
 // isNodeReplaced reports whether the node's name now belongs to another Node object. If so, this agent must
-// not serve pods: fencing assumes that a pod that is bound to the new Node and has not run has no address.
-// While new assignments are suspended, the Node may have been fenced and the informer may lag, so the Node is
-// fetched. If that request fails, the result is false.
+// not serve pods. The controller ends the old Node's leases on the assumption that a pod on the new Node has
+// no address until it has run.
+//
+// While new assignments are suspended, those leases may have ended and the informer may lag, so the Node is
+// fetched. A deleted Node counts as replaced. Any other failure of the request proves nothing, and gives
+// false.
 func (a *Agent) isNodeReplaced(ctx context.Context) bool {
 	if node := a.ownNode.cached(); node != nil && string(node.UID) != a.node.UID {
 		return true

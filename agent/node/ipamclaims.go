@@ -26,14 +26,16 @@ import (
 const (
 	// ipamClaimTTL is how long an IPAMClaim that was fetched for a pod is reused for the pod's ADD.
 	ipamClaimTTL = time.Minute
-	// ipamClaimRetry is the pause after a failed write of an IPAMClaim's status. ipamClaimResync is the pause
-	// after a successful write, which is repeated because the IPAMClaim may have been recreated.
+	// ipamClaimRetry is the pause after a failed write of an IPAMClaim's status. [ipamClaimResync] is the
+	// pause after a successful write. Even a successful write is repeated, because the IPAMClaim may have
+	// been recreated.
 	ipamClaimRetry  = 2 * time.Second
 	ipamClaimResync = 10 * time.Minute
 )
 
-// ipamClaimTracker holds the state of each pod interface on this node that refers to an IPAMClaim. Agents do
-// not watch IPAMClaims, because their number grows with the cluster.
+// ipamClaimTracker remembers the fetched IPAMClaim and the outcome of the last CNI ADD, for each pod
+// interface on this node that refers to an IPAMClaim. Agents do not watch IPAMClaims, because their number
+// grows with the cluster.
 type ipamClaimTracker struct {
 	wake   chan struct{}
 	mu     sync.Mutex
@@ -52,7 +54,8 @@ func newIPAMClaimTracker() *ipamClaimTracker {
 	return &ipamClaimTracker{wake: make(chan struct{}, 1), states: map[lease.Owner]ipamClaimState{}}
 }
 
-// withState calls f with the state of an interface, while holding the lock.
+// withState calls f with the tracker's record for a pod interface, while holding the lock. f may change the
+// record.
 func (c *ipamClaimTracker) withState(pod *selection.Pod, ifname string, f func(*ipamClaimState)) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -116,8 +119,8 @@ func (a *Agent) fetchIPAMClaim(ctx context.Context, pod *selection.Pod, ifname, 
 	}
 	list, err := a.Kube.IPAMClaims(pod.Object.Namespace).List(ctx, options)
 	if apierrors.IsForbidden(err) {
-		// An API server that is starting answers every request with Forbidden. Reading the Node rules that
-		// out.
+		// An API server that is starting answers every request with Forbidden. If the Node can be read, the
+		// API server is past that stage.
 		if _, err := a.ownNode.fetch(ctx); err != nil {
 			return nil, fmt.Errorf("read the IPAMClaim of interface %s: %w", ifname, err)
 		}

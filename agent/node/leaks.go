@@ -29,17 +29,18 @@ import (
 // sandbox any more. A finished pod without a DEL may still have a sandbox: no process runs in it, but its
 // network stack answers for the address.
 //
-// releaseLeaks handles the remaining cases: addresses whose DEL was lost or came before a late ADD, addresses
-// of unknown sandboxes, and addresses of force-deleted pods. If the agent can see the network namespaces of
-// the sandboxes (netns.go), the addresses are released when the last namespace is gone, and not before.
+// [Agent.releaseLeaks] handles the remaining cases: addresses whose DEL was lost or came before a late ADD,
+// addresses of unknown sandboxes, and addresses of force-deleted pods. If the agent can see the network
+// namespaces of the sandboxes (netns.go), the addresses are released when the last namespace is gone, and not
+// before.
 //
 // Otherwise the agent relies on timeouts. The object of a force-deleted pod is gone at once, while the
 // kubelet still stops the containers within their grace period, so the agent waits. If the kubelet is
 // unresponsive, the containers keep running. So the Node must also be ready after a wait that is longer than
 // the control plane needs to notice an unresponsive kubelet.
 const (
-	// leakCheckPeriod is how often the journal is compared with the node's pods. minLeakAge is how old an
-	// entry without a pod must be before a timeout can release it.
+	// leakCheckPeriod is how often the journal is compared with the node's pods, to find leaked addresses.
+	// [minLeakAge] is how old a journal entry without a pod must be before a timeout can release its address.
 	leakCheckPeriod = 10 * time.Second
 	minLeakAge      = 30 * time.Second
 	// firstLeakCheckPause is the pause before the next check when a pod has ended but still has a sandbox.
@@ -47,9 +48,9 @@ const (
 	firstLeakCheckPause = 100 * time.Millisecond
 	// sandboxWarningPeriod is how often a sandbox that outlives its pod is reported.
 	sandboxWarningPeriod = time.Hour
-	// defaultGracePeriod is the default termination grace period of a pod. tearDownMargin is the extra time
-	// that the kubelet gets after the grace period. It exceeds the 50 seconds after which, by default, the
-	// Node of an unresponsive kubelet becomes NotReady.
+	// defaultGracePeriod is the default termination grace period of a pod. [tearDownMargin] is the additional
+	// time that the kubelet gets to stop a pod. The margin exceeds the 50 seconds after which, by default,
+	// the Node of an unresponsive kubelet becomes NotReady.
 	defaultGracePeriod = 30 * time.Second
 	tearDownMargin     = time.Minute
 	// maxKubeletLeaseAge is how old the kubelet's Lease may be for the kubelet to count as responsive. A
@@ -62,10 +63,11 @@ type leakTracker struct {
 	now func() time.Time
 	// wake requests a call of [Agent.releaseLeaks].
 	wake chan struct{}
-	// pollingSandboxes is set while the agent follows the network namespaces of pods that are gone or
-	// finished. Leak checks are more frequent then.
+	// pollingSandboxes is set while the agent polls the network namespaces of pods that are gone or finished.
+	// Leak checks then run more often than once per leakCheckPeriod.
 	pollingSandboxes atomic.Bool
-	// extraDelay is the configured delay that is added to every wait before a release.
+	// extraDelay is a delay that the administrator has configured. It lengthens every wait before the release
+	// of a leaked address.
 	extraDelay time.Duration
 
 	mu sync.Mutex
@@ -141,17 +143,17 @@ func (l *leakTracker) forget(uid string) {
 }
 
 // pruneTimers drops the release timers of pods that have no addresses.
-func (l *leakTracker) pruneTimers(ofPod map[string][]lease.Entry) {
+func (l *leakTracker) pruneTimers(entriesByPodUID map[string][]lease.Entry) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	maps.DeleteFunc(l.timers, func(uid string, _ releaseTimer) bool { return len(ofPod[uid]) == 0 })
+	maps.DeleteFunc(l.timers, func(uid string, _ releaseTimer) bool { return len(entriesByPodUID[uid]) == 0 })
 }
 
 // trigger requests a call of [Agent.releaseLeaks] as soon as possible.
 func (l *leakTracker) trigger() { clock.Wake(l.wake) }
 
-// runLeakChecks calls releaseLeaks until ctx ends: once per leakCheckPeriod, and more often after a pod has
-// ended that still has addresses.
+// runLeakChecks calls [Agent.releaseLeaks] once per leakCheckPeriod until ctx ends. The calls are more
+// frequent while a pod that has ended still has addresses.
 func (a *Agent) runLeakChecks(ctx context.Context) error {
 	for pause := leakCheckPeriod; ; {
 		if err := a.releaseLeaks(ctx); err != nil && ctx.Err() == nil {
@@ -207,23 +209,23 @@ func (a *Agent) releaseLeaks(ctx context.Context) error {
 // releaseIfLeaked checks the addresses of a pod that has finished or, if pod is nil, that is not in the
 // informer's cache. If the network namespaces of all its sandboxes are gone, the addresses are released at
 // once. If the agent cannot see the namespaces, the addresses are released after a timeout.
-func (a *Agent) releaseIfLeaked(ctx context.Context, pod *corev1.Pod, entries []lease.Entry, seen podSandboxes) error {
+func (a *Agent) releaseIfLeaked(ctx context.Context, pod *corev1.Pod, entries []lease.Entry, sandboxes podSandboxes) error {
 	uid := entries[0].Owner.PodUID
-	if len(seen.present) == 0 {
+	if len(sandboxes.present) == 0 {
 		if err := a.releaseNICAddresses(pod, entries); err != nil {
 			return err
 		}
 	}
-	if seen.allGone() {
-		return a.releaseGoneSandboxes(ctx, uid, entries[0], seen.gone)
+	if sandboxes.allGone() {
+		return a.releaseGoneSandboxes(ctx, uid, entries[0], sandboxes.gone)
 	}
 	old := slices.IndexFunc(entries, func(e lease.Entry) bool { return a.Now().Sub(e.Since) > minLeakAge })
 	switch {
 	case old < 0:
 	case pod == nil:
-		return a.releaseDeletedPod(ctx, uid, entries[old], seen.present)
+		return a.releaseDeletedPod(ctx, uid, entries[old], sandboxes.present)
 	case a.config.GC.ZombieOnReadyNode:
-		return a.releaseFinishedPod(ctx, uid, entries[old], gracePeriodOf(pod), seen.present)
+		return a.releaseFinishedPod(ctx, uid, entries[old], gracePeriodOf(pod), sandboxes.present)
 	}
 	return nil
 }
@@ -246,9 +248,9 @@ func (a *Agent) isLocalPodWithUID(pod *corev1.Pod, uid string) bool {
 	return pod != nil && identity.UID(pod) == uid && pod.Spec.NodeName == a.node.Name
 }
 
-// releaseDeletedPod releases the addresses of a pod that is not in the informer's cache, if the pod does not
-// exist and its containers have had time to stop. left lists the sandboxes that still exist: while there is
-// one, the addresses stay assigned.
+// releaseDeletedPod releases the addresses of a pod that is not in the informer's cache. It first makes sure
+// that the pod does not exist, and that its containers have had time to stop. left lists the pod's sandboxes
+// that still exist. The addresses stay assigned until that list is empty.
 func (a *Agent) releaseDeletedPod(ctx context.Context, uid string, e lease.Entry, left []string) error {
 	r, due := a.leaks.checkTimer(uid, defaultGracePeriod+tearDownMargin)
 	if !due {
@@ -275,8 +277,9 @@ func (a *Agent) releaseDeletedPod(ctx context.Context, uid string, e lease.Entry
 	return a.releasePod(uid)
 }
 
-// releaseFinishedPod releases the addresses of a finished pod whose DEL never came. The administrator has to
-// enable this. left lists the sandboxes that still exist: while there is one, the addresses stay assigned.
+// releaseFinishedPod releases the addresses of a finished pod whose CNI DEL never came. It is called only if
+// the administrator has enabled such releases. left lists the pod's sandboxes that still exist. The addresses
+// stay assigned until that list is empty.
 func (a *Agent) releaseFinishedPod(ctx context.Context, uid string, e lease.Entry, wait time.Duration, left []string) error {
 	if _, due := a.leaks.checkTimer(uid, wait); !due {
 		return nil
@@ -293,10 +296,10 @@ func (a *Agent) releaseFinishedPod(ctx context.Context, uid string, e lease.Entr
 }
 
 // warnOfSandboxes reports sandboxes that the runtime should have stopped, in the log and in an event on the
-// Node. The warning is repeated after sandboxWarningPeriod.
-func (a *Agent) warnOfSandboxes(e lease.Entry, left []string) {
+// Node. The warning is repeated after [sandboxWarningPeriod].
+func (a *Agent) warnOfSandboxes(e lease.Entry, sandboxIDs []string) {
 	a.leaks.startTimer(e.Owner.PodUID, releaseTimer{wait: sandboxWarningPeriod, containersEnded: true})
-	pod, ids := e.Namespace+"/"+e.PodName(), strings.Join(left, " ")
+	pod, ids := e.Namespace+"/"+e.PodName(), strings.Join(sandboxIDs, " ")
 	a.Log.Warn("sandbox without a pod keeps its address", "address", e.Addr, "pod", pod, "podUID", e.Owner.PodUID, "container", ids)
 	a.Events.Eventf(a.nodeReference(), corev1.EventTypeWarning, "SandboxLeft",
 		"%s stays in use: pod %s is gone or has finished, but its sandbox still has a network namespace. End it with: crictl stopp %s", e.Addr, pod, ids)
@@ -326,7 +329,8 @@ func (a *Agent) isKubeletResponsive(ctx context.Context) (bool, error) {
 		return false, nil
 	}
 	beat, err := a.Kube.Leases(corev1.NamespaceNodeLease).Get(ctx, a.node.Name, metav1.GetOptions{})
-	// The chart of an earlier release does not grant permission to read the Lease.
+	// The kubelet counts as responsive if its Lease is missing or unreadable. The Helm chart of an earlier
+	// Holdfast version does not grant permission to read the Lease.
 	if apierrors.IsNotFound(err) || apierrors.IsForbidden(err) {
 		return true, nil
 	}
@@ -341,8 +345,9 @@ func (a *Agent) releasePod(uid string) error {
 	return a.reportLeakRelease(a.lessee.ReleasePod(uid))
 }
 
-// reportLeakRelease counts and logs addresses that were released without a DEL, and triggers the follow-up
-// work. It returns err unchanged.
+// reportLeakRelease counts and logs addresses that were released without a CNI DEL, and triggers the updates
+// of leases and SpiderEndpoints. It returns err unchanged, so that a caller can pass it both results of a
+// release.
 func (a *Agent) reportLeakRelease(released []lease.Entry, err error) error {
 	a.metrics.Release(metrics.ReleasedWithoutDel, released)
 	a.logLeaked(released)

@@ -18,21 +18,23 @@ import (
 )
 
 const (
-	// activePeriod is the pause between two rounds of the lease loop while timed work is pending, such as a
-	// cool-down. idlePeriod is the pause otherwise.
+	// activePeriod is the pause between two rounds of [leaseLoop] while something is due soon, such as the
+	// end of an address's cool-down. [idlePeriod] is the pause at all other times.
 	activePeriod = time.Second
 	idlePeriod   = time.Minute
-	// minRoundPause is the shortest pause between two rounds. It applies while the node holds no spare
-	// addresses of a pool in use: pods on any node may then be waiting for each address that becomes free.
+	// minRoundPause is the shortest pause between two rounds of [leaseLoop]. Pauses get this short only while
+	// the node uses a pool that is too scarce for spare addresses. Pods on any node may then be waiting for
+	// each address that becomes free.
 	minRoundPause = 100 * time.Millisecond
-	// minFreeTime is how long an address stays free before its lease is yielded, in case the next pod needs
-	// it. It does not apply to a pool of which the node holds no spare addresses.
+	// minFreeTime is how long the node keeps the lease of a free address, in case its next pod needs the
+	// address. There is no such wait in a pool that is too scarce for spare addresses.
 	minFreeTime = 2 * time.Second
-	// maxBlocksPerClaim is the maximum number of blocks that one claim of spare addresses reads.
+	// maxBlocksPerClaim is the maximum number of IPBlocks that the node reads in one attempt to lease spare
+	// addresses.
 	maxBlocksPerClaim = 4
-	// keptClaims limits the free addresses that a node keeps of a pool: this many times the size of a claim,
-	// plus one for each waiting pod. The limit is above [demand.spareTarget]; otherwise spare addresses would
-	// be yielded and claimed again.
+	// keptClaims limits how many free addresses of a pool a node keeps. The limit is this factor times the
+	// number of addresses leased at once, plus one for each waiting pod. The limit has to exceed
+	// [demand.spareTarget], or the node would yield spare addresses only to lease them again.
 	keptClaims = 2
 )
 
@@ -50,10 +52,11 @@ type leaseLoop struct {
 	freeSince map[netip.Addr]time.Time
 }
 
-// trigger requests a round as soon as possible.
+// trigger makes the loop reconcile the node's leases as soon as possible.
 func (l *leaseLoop) trigger() { clock.Wake(l.wake) }
 
-// triggerIfLow requests a round if the node has too few spare addresses of any of the pools.
+// triggerIfLow makes the loop reconcile the node's leases if the node has too few spare addresses of any of
+// the pools.
 func (l *leaseLoop) triggerIfLow(families [][]lease.Pool) {
 	free := l.lessee.Free()
 	low := func(p lease.Pool) bool { return l.spareShortfall(p, free) > 0 }
@@ -62,8 +65,9 @@ func (l *leaseLoop) triggerIfLow(families [][]lease.Pool) {
 	}
 }
 
-// watchPools triggers the lease loop when a pool in use is surveyed, shrinks or is deleted: the node may then
-// lease spare addresses for the first time, or some of them may be surplus.
+// watchPools registers event handlers that trigger [leaseLoop] when a pool in use changes. If the pool
+// shrinks or is deleted, some leases may be surplus. If its survey (the search for addresses already in use)
+// has finished, the node may lease spare addresses for the first time.
 func (a *Agent) watchPools() error {
 	err := a.ownNode.informer.On(func(was, is *corev1.Node) {
 		if was != nil && !maps.Equal(was.Labels, is.Labels) {
@@ -85,7 +89,7 @@ func (a *Agent) watchPools() error {
 		func(*v2beta1.SpiderIPPool) { a.leaseLoop.trigger() })
 }
 
-// run calls reconcile until ctx ends. It retries a failed round with a backoff that grows up to idlePeriod.
+// run calls reconcile until ctx ends. It retries a failed call with a backoff that grows up to [idlePeriod].
 func (l *leaseLoop) run(ctx context.Context) error {
 	retries := backoff.NewExponentialBackOff(backoff.WithInitialInterval(activePeriod),
 		backoff.WithMaxInterval(idlePeriod), backoff.WithMaxElapsedTime(0))
@@ -107,7 +111,7 @@ func (l *leaseLoop) reconcile(ctx context.Context) error {
 	recent := l.demand.recentPools()
 	l.lessee.EndRest(l.earlyCoolDown.filterReusable(l.lessee.Where((*lease.Entry).AwaitsSandbox), recent))
 	err := l.lessee.Tidy(ctx)
-	for _, p := range recent { // Claims come before yields, because pods may soon wait for these addresses.
+	for _, p := range recent { // Leasing comes before yielding, because pods may soon wait for these addresses.
 		err = errors.Join(err, l.claimSpares(ctx, p))
 	}
 	free := l.lessee.Free()
@@ -118,7 +122,7 @@ func (l *leaseLoop) reconcile(ctx context.Context) error {
 	return err
 }
 
-// claimSpares claims addresses of a pool until the node has enough spare ones, or a claim returns nothing.
+// claimSpares leases addresses of a pool until the node has enough spare addresses, or an attempt finds none.
 func (l *leaseLoop) claimSpares(ctx context.Context, p lease.Pool) error {
 	missing := l.spareShortfall(p, l.lessee.Free())
 	for missing > 0 {
@@ -142,7 +146,7 @@ func (l *leaseLoop) claimSpares(ctx context.Context, p lease.Pool) error {
 // spareShortfall returns how many more free addresses of a pool the node wants to hold.
 func (l *leaseLoop) spareShortfall(p lease.Pool, free []netip.Addr) int {
 	missing := l.demand.spareTarget(p)
-	// The node's part of the pool may be smaller than the target.
+	// In a per-node pool, this node's subnet may have fewer addresses than the node wants to hold.
 	if stored, ok := l.demand.pools.Get(p.Name); ok && isPerNode(stored) {
 		missing = int(min(int64(missing), v2beta1.Count(p.Ranges)-int64(l.lessee.Used(p))))
 	}
@@ -167,7 +171,7 @@ func (l *leaseLoop) recordFree(free []netip.Addr) {
 	l.freeSince = since
 }
 
-// wasJustFreed reports whether the address has been free for less than minFreeTime.
+// wasJustFreed reports whether the address has been free for less than [minFreeTime].
 func (l *leaseLoop) wasJustFreed(addr netip.Addr) bool {
 	return l.now().Sub(l.freeSince[addr]) < minFreeTime
 }
@@ -177,9 +181,9 @@ func (l *leaseLoop) wasJustFreed(addr netip.Addr) bool {
 //
 //   - for each pod that waits for its pool, so that what was claimed for a pod is not
 //     yielded before the pod gets it;
-//   - as a spare, up to keptClaims times the claim size of its pool, unless it is also in a pool of which
-//     the node holds no spares (Plenty is 0);
-//   - if it was just freed, with the same exception.
+//   - as a spare, up to [keptClaims] times the number of addresses that the node leases at once, unless
+//     the address is also in a scarce pool, of which the node holds no spares (Plenty is 0);
+//   - if it was just freed, unless it is in a scarce pool.
 //
 // recent lists the pools in use. An address counts for only one of them.
 func surplusAddresses(free []netip.Addr, recent []lease.Pool, waiting func(pool string) int, justFreed func(netip.Addr) bool) []netip.Addr {
@@ -189,26 +193,26 @@ func surplusAddresses(free []netip.Addr, recent []lease.Pool, waiting func(pool 
 	}
 	var surplus []netip.Addr
 	for _, addr := range free {
-		keep, noReserve := poolToKeepFor(addr, recent, kept, waits)
+		keep, inScarcePool := poolToKeepFor(addr, recent, kept, waits)
 		if keep >= 0 {
 			kept[keep]++
-		} else if noReserve || !justFreed(addr) {
+		} else if inScarcePool || !justFreed(addr) {
 			surplus = append(surplus, addr)
 		}
 	}
 	return surplus
 }
 
-// poolToKeepFor returns the index of the pool for which a free address is kept, or -1. It also reports
-// whether the address is in a pool of which the node holds no spare addresses. kept and waits count, for each
-// pool, the addresses kept so far and the waiting pods.
-func poolToKeepFor(addr netip.Addr, recent []lease.Pool, kept, waits []int) (keep int, noReserve bool) {
+// poolToKeepFor returns the index in recent of the pool that needs a free address, or -1 if no pool does.
+// inScarcePool reports whether the address is in a pool that is too scarce for spare addresses. For each
+// pool, kept counts the addresses kept so far, and waits counts the waiting pods.
+func poolToKeepFor(addr netip.Addr, recent []lease.Pool, kept, waits []int) (poolIndex int, inScarcePool bool) {
 	forPod, forReserve := -1, -1
 	for i, p := range recent {
 		if !p.Ranges.Contains(addr) {
 			continue
 		}
-		noReserve = noReserve || p.Plenty == 0
+		inScarcePool = inScarcePool || p.Plenty == 0
 		if forPod < 0 && kept[i] < waits[i] {
 			forPod = i
 		}
@@ -216,13 +220,13 @@ func poolToKeepFor(addr netip.Addr, recent []lease.Pool, kept, waits []int) (kee
 			forReserve = i
 		}
 	}
-	if forPod >= 0 || noReserve {
-		return forPod, noReserve
+	if forPod >= 0 || inScarcePool {
+		return forPod, inScarcePool
 	}
 	return forReserve, false
 }
 
-// nextPause returns the time until the next round.
+// nextPause returns how long the loop waits before it reconciles the node's leases again.
 func (l *leaseLoop) nextPause() time.Duration {
 	due, ok := l.nextTimedWork()
 	switch {
@@ -234,8 +238,9 @@ func (l *leaseLoop) nextPause() time.Duration {
 	return activePeriod
 }
 
-// nextTimedWork returns the time until the next timed work: a cool-down that ends, a yield to finish, or a
-// freed address to yield. ok is false if there is no such work.
+// nextTimedWork returns the time until the loop has work that no event announces: ending an address's
+// cool-down, completing the yield of a lease, or yielding the lease of a freed address. ok is false if there
+// is no such work.
 func (l *leaseLoop) nextTimedWork() (in time.Duration, ok bool) {
 	now, recent := l.now(), l.demand.recentPools()
 	in = activePeriod

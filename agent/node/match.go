@@ -26,9 +26,9 @@ type network struct {
 
 func networkOf(q *cni.AddRequest) network { return network{q.Network, q.Link} }
 
-// recordedNetwork returns the network and the pool that were stored with an address of an identity.
+// recordedNetwork returns the network and the pool that were stored with a pinned address.
 func recordedNetwork(k lease.Kept) (n network, pool string) {
-	d, _ := cluster.DecodeDetail(k.Detail) // An invalid detail counts as empty.
+	d, _ := cluster.DecodeDetail(k.Detail) // Stored settings that cannot be decoded count as empty.
 	return network{cmp.Or(d.Network, k.Network), d.Link}, d.Pool
 }
 
@@ -51,7 +51,8 @@ func (n network) matchIfUnchanged(k lease.Kept) lease.Match {
 	return lease.SamePlace
 }
 
-// addToDetail returns the encoded detail of an address with this network's name and link added.
+// addToDetail adds this network's name and link to the encoded settings (pool, gateway, routes) that are
+// stored with an address.
 func (n network) addToDetail(detail json.RawMessage) json.RawMessage {
 	return cluster.InNetwork(detail, n.name, n.link)
 }
@@ -72,7 +73,7 @@ func (n network) recordInRequest(r *lease.Request) {
 	}
 }
 
-// matcher decides which of the addresses that an identity has kept goes to one interface of its pod.
+// matcher decides which of a pod's pinned addresses goes to one interface of the pod.
 type matcher struct {
 	ifname  string
 	network network
@@ -84,15 +85,15 @@ type matcher struct {
 	// a pool name was requested, even if no such pool exists.
 	pools           []*v2beta1.SpiderIPPool
 	isPoolRequested func(pool string) bool
-	// switchesPools is set if the identity releases an address whose pool is no longer requested.
+	// switchesPools is set if the pod loses a pinned address when it no longer requests that address's pool.
 	switchesPools bool
-	// isInOtherNodesPart reports whether an address is in another node's part of a pool with spec.perNode.
+	// isInOtherNodesPart reports whether an address is in another node's subnet of a pool with spec.perNode.
 	isInOtherNodesPart func(addr netip.Addr, pool string) bool
 	// lostWithNetwork collects the addresses that the interface loses because its network has changed.
 	lostWithNetwork lostAddresses
 }
 
-// newMatcher returns the matcher for an interface. selected is the zero value if no pool could be selected.
+// newMatcher returns the [matcher] for an interface. selected is the zero value if no pool could be selected.
 func (a *Agent) newMatcher(n network, in *selection.Input, selected *selection.Selection) *matcher {
 	named, names := in.NamedPools()
 	m := &matcher{
@@ -111,7 +112,7 @@ func (a *Agent) newMatcher(n network, in *selection.Input, selected *selection.S
 	return m
 }
 
-// match implements [lease.Request.Match]: it rates how well an address that the identity has kept fits this
+// match implements [lease.Request.Match]: it rates how well one of the pod's pinned addresses fits this
 // interface.
 func (m *matcher) match(k lease.Kept) lease.Match {
 	was, pool := recordedNetwork(k)
@@ -141,15 +142,15 @@ func (m *matcher) match(k lease.Kept) lease.Match {
 
 // matchSameInterface rates an address that this same interface had before. If no network was stored with the
 // address, the interface keeps it: nothing shows that the network has changed.
-func (m *matcher) matchSameInterface(addr netip.Addr, was network, named bool) lease.Match {
+func (m *matcher) matchSameInterface(addr netip.Addr, was network, inRequestedPool bool) lease.Match {
 	switch {
-	case was.name == "" && named, was.name == unnamedNetwork && m.networkByInterface[m.ifname] == "", was.name != "" && m.isSameNetwork(addr, was, named):
+	case was.name == "" && inRequestedPool, was.name == unnamedNetwork && m.networkByInterface[m.ifname] == "", was.name != "" && m.isSameNetwork(addr, was, inRequestedPool):
 		return lease.SamePlace
 	case was.name == "":
 		return lease.SameInterface
 	case m.isOnOtherInterface(was):
 		return lease.NoMatch
-	case named, m.isSameLink(was), !knownAndDifferent(was.link, m.network.link) && m.isInPoolSubnet(addr):
+	case inRequestedPool, m.isSameLink(was), !knownAndDifferent(was.link, m.network.link) && m.isInPoolSubnet(addr):
 		return lease.SameInterface
 	}
 	m.lostWithNetwork[addr] = fmt.Sprintf("the interface was in network %s, and is in network %s now", was, m.network)
@@ -158,11 +159,11 @@ func (m *matcher) matchSameInterface(addr netip.Addr, was network, named bool) l
 
 // isSameNetwork reports whether the interface is still in the network that was stored with the address. A
 // network whose link and subnet have both changed counts as a different network.
-func (m *matcher) isSameNetwork(addr netip.Addr, was network, named bool) bool {
+func (m *matcher) isSameNetwork(addr netip.Addr, was network, inRequestedPool bool) bool {
 	if knownAndDifferent(was.name, m.network.name) {
 		return false
 	}
-	return !knownAndDifferent(was.link, m.network.link) || named || m.isInPoolSubnet(addr)
+	return !knownAndDifferent(was.link, m.network.link) || inRequestedPool || m.isInPoolSubnet(addr)
 }
 
 func (m *matcher) isSameLink(was network) bool { return was.link != "" && was.link == m.network.link }
@@ -181,8 +182,8 @@ func (m *matcher) isInPoolSubnet(addr netip.Addr) bool {
 	})
 }
 
-// isOnOtherInterface reports whether the pod is attached to the network on another interface, and not on this
-// one.
+// isOnOtherInterface reports whether the pod is attached to the network n through some interface, but not
+// through the interface that is being matched.
 func (m *matcher) isOnOtherInterface(n network) bool {
 	for _, name := range m.networkByInterface {
 		if name == n.name && name != m.networkByInterface[m.ifname] {
@@ -192,8 +193,8 @@ func (m *matcher) isOnOtherInterface(n network) bool {
 	return false
 }
 
-// matchBeforeAdd is the [lease.Request.Match] for preparing a pod before its ADD. Only the ADD knows the
-// network for sure, so the addresses of other interfaces never match.
+// matchBeforeAdd is the [lease.Request.Match] that is used to prepare a pod's addresses before its CNI ADD.
+// An interface's network is certain only at the ADD, so addresses that other interfaces had never match.
 func (m *matcher) matchBeforeAdd(k lease.Kept) lease.Match {
 	if k.Interface == m.ifname && m.match(k) != lease.NoMatch {
 		return lease.SamePlace
@@ -201,6 +202,6 @@ func (m *matcher) matchBeforeAdd(k lease.Kept) lease.Match {
 	return lease.NoMatch
 }
 
-// unnamedNetwork is stored as the network of an address that is assigned before the ADD, if no annotation
-// names the network.
+// unnamedNetwork is a placeholder for a network's name. It is stored with an address that is assigned before
+// the CNI ADD, if no annotation of the pod names the network.
 const unnamedNetwork = "?"

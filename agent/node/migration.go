@@ -17,9 +17,10 @@ import (
 // target pod still exists.
 const migrationPeriod = 5 * time.Second
 
-// reclaimAfterFailedMigration takes back the leases of a virtual machine whose live migration failed: the
-// target node has taken them over, but the machine still runs here. The endpoint and the routes follow the
-// lease. No API request is made unless a virtual machine is migrating away from this node.
+// reclaimAfterFailedMigration takes back the leases of a virtual machine whose live migration failed. The
+// target node has taken the leases over, but the machine still runs here. The SpiderEndpoint and the routes
+// then point to this node again. No API request is made unless a virtual machine is migrating away from this
+// node.
 func (a *Agent) reclaimAfterFailedMigration(ctx context.Context) (err error) {
 	hasMigrated := func(e *lease.Entry) bool {
 		return e.Moved && e.Answered() && e.Identity().Holder().Kind == lease.HolderMachine

@@ -24,8 +24,9 @@ import (
 // a reboot, the directory is a different one.
 type netnsDir string
 
-// locate returns the value of [lease.Entry.Netns] for the network namespace path that the runtime passed. The
-// value is DEVICE:INODE/NAME, or "" if the path is not a file in this directory.
+// locate returns an ID for the file of a sandbox's network namespace, to be stored in [lease.Entry.Netns].
+// The ID is DEVICE:INODE/NAME: the directory's device and inode, and the file's name. It is "" if path is not
+// a file in this directory.
 func (d netnsDir) locate(path string) string {
 	if path == "" || normalizeRunPath(filepath.Dir(path)) != normalizeRunPath(string(d)) {
 		return ""
@@ -70,9 +71,10 @@ const (
 	sandboxGone
 )
 
-// stateOf returns the state of a sandbox. found is the value that locate returned at the sandbox's ADD.
-func (d netnsDir) stateOf(found string) sandboxState {
-	id, name, ok := strings.Cut(found, "/")
+// stateOf reports whether a sandbox is present, is gone, or cannot be judged. fileID is the value that
+// [netnsDir.locate] returned at the sandbox's CNI ADD.
+func (d netnsDir) stateOf(fileID string) sandboxState {
+	id, name, ok := strings.Cut(fileID, "/")
 	if !ok {
 		return sandboxUnknown
 	}
@@ -88,18 +90,19 @@ func (d netnsDir) stateOf(found string) sandboxState {
 	return sandboxUnknown
 }
 
-// podSandboxes groups the sandboxes of a pod by their state.
+// podSandboxes groups the sandboxes of a pod by whether they still exist.
 type podSandboxes struct {
-	// present and gone list the container IDs of the sandboxes that still exist and that no longer exist.
+	// present lists the container IDs of the sandboxes that still exist. gone lists the IDs of removed
+	// sandboxes.
 	present, gone []string
-	// anyUnknown is set if the pod may have further sandboxes, whose state is unknown.
+	// anyUnknown is set if the pod may have a sandbox that is listed neither as present nor as gone.
 	anyUnknown bool
 }
 
 // allGone reports whether all sandboxes are gone.
 func (t *podSandboxes) allGone() bool { return !t.anyUnknown && len(t.present) == 0 }
 
-// sandboxesOf returns the states of the sandboxes that have addresses of a pod.
+// sandboxesOf checks which of the sandboxes in a pod's journal entries still exist.
 func (d netnsDir) sandboxesOf(entries []lease.Entry) (t podSandboxes) {
 	for _, e := range entries {
 		sandboxes := e.Sandboxes()

@@ -14,8 +14,8 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube/watch"
 )
 
-// ownNode gives access to the agent's own Node: an informer provides the labels, and quorum reads provide the
-// current state.
+// ownNode gives access to the Node that this agent runs on. An informer provides the labels, and quorum reads
+// provide an up-to-date copy.
 type ownNode struct {
 	client   *kube.Clients
 	name     string
@@ -67,7 +67,8 @@ func (n *namespaceCache) get(name string) (*metav1.PartialObjectMetadata, error)
 }
 
 // hasNetworkGroup reports whether a namespace is annotated with a group of networks, which the webhook adds
-// to its pods. It also returns true for a namespace that is not cached.
+// to its pods. It also returns true for a namespace that is not cached, because the annotation cannot be
+// ruled out.
 func (n *namespaceCache) hasNetworkGroup(name string) bool {
 	namespace, ok := n.informer.Get(name)
 	return !ok || metav1.HasAnnotation(namespace.ObjectMeta, v2beta1.AnnotationRDMAGroup) ||

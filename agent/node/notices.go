@@ -20,13 +20,14 @@ import (
 type assignment struct {
 	pod      *corev1.Pod
 	selected selection.Selection
-	// addresses are the interface's addresses now. lostByMove holds the addresses that the pod lost by moving
-	// to this node.
+	// addresses are the journal entries of the interface's current addresses. lostByMove holds the addresses
+	// that the pod lost by moving to this node.
 	addresses  []lease.Entry
 	lostByMove lostAddresses
 	// lostWithNetwork holds the addresses that the interface had in a different network.
 	lostWithNetwork lostAddresses
-	// podAddresses are the addresses of all interfaces of the pod. They are set only for the last interface.
+	// podAddresses are the addresses of all interfaces of the pod. They are set only in the CNI ADD of the
+	// pod's last interface.
 	podAddresses []cluster.Detail
 }
 
@@ -52,38 +53,38 @@ func (s *assignment) notices(rules identity.Rules, poolOf func(addr netip.Addr, 
 	return all
 }
 
-// replacementNotices returns a notice for each address that an identity's pod lost by moving to another node
-// or network.
-func (s *assignment) replacementNotices() (all []notice) {
+// replacementNotices returns a warning for each pinned address that the pod lost by moving to another node or
+// network.
+func (s *assignment) replacementNotices() (warnings []notice) {
 	for _, e := range s.addresses {
 		for after, lost := range map[string]lostAddresses{" after its move": s.lostByMove, "": s.lostWithNetwork} {
 			for addr, reason := range lost {
 				if e.Addr.Is4() == addr.Is4() && e.Addr != addr {
-					all = append(all, notice{"AddressReplaced", fmt.Sprintf("%s has %s instead of %s%s: %s", e.Owner.Interface, e.Addr, addr, after, reason)})
+					warnings = append(warnings, notice{"AddressReplaced", fmt.Sprintf("%s has %s instead of %s%s: %s", e.Owner.Interface, e.Addr, addr, after, reason)})
 				}
 			}
 		}
 	}
-	return all
+	return warnings
 }
 
-// ignoredStaticAddressNotices returns a notice for each address that a StatefulSet's pod keeps although an
-// annotation requests a different one.
-func (s *assignment) ignoredStaticAddressNotices() (all []notice) {
+// ignoredStaticAddressNotices returns a warning for each address that a StatefulSet's pod keeps although an
+// annotation requests a different address.
+func (s *assignment) ignoredStaticAddressNotices() (warnings []notice) {
 	for _, c := range s.selected.Chosen {
 		for _, e := range s.addresses {
 			if e.Addr.Is4() == c.Addr.Is4() && e.Addr != c.Addr {
-				all = append(all, notice{"AddressKept", fmt.Sprintf(
+				warnings = append(warnings, notice{"AddressKept", fmt.Sprintf(
 					"%s has %s, which this pod keeps, and %s asks for %s: annotation %s replaces an address that a StatefulSet's pod has",
 					e.Owner.Interface, e.Addr, c.From, c.Addr, selection.AddressesAnnotation)})
 			}
 		}
 	}
-	return all
+	return warnings
 }
 
-// ignoredPoolChangeNotices returns a notice for the addresses that a StatefulSet's pod keeps although it now
-// requests other pools.
+// ignoredPoolChangeNotices returns a warning if a StatefulSet's pod keeps addresses of pools that it no
+// longer requests.
 func (s *assignment) ignoredPoolChangeNotices(poolOf func(netip.Addr, string) string) []notice {
 	var texts []string
 	for i := range s.addresses {
@@ -104,9 +105,9 @@ func (s *assignment) ignoredPoolChangeNotices(poolOf func(netip.Addr, string) st
 		s.addresses[0].Owner.Interface, strings.Join(texts, " and "), s.selected.From)}}
 }
 
-// allowsPool reports whether the pod requests the given pool, or requests no pool at all, as with default
-// pools and static addresses. An annotation that lists pools of only one IP version allows no pool of the
-// other version.
+// allowsPool reports whether an address of the pool agrees with the pod's request. It does if the pod names
+// that pool. It also does if the pod names no pool at all, as with default pools and static addresses. An
+// annotation that lists pools of only one IP version allows no pool of the other version.
 func (s *assignment) allowsPool(pool string, is4 bool) bool {
 	named := s.selected.IPv6
 	if is4 {
@@ -126,8 +127,8 @@ func droppedRoutesMessage(dropped []selection.Route) string {
 		selection.RoutesAnnotation, strings.Join(texts, ", "))
 }
 
-// recordNotices records the notices about an assignment as events on the pod. The ADD does not wait for the
-// events to be written.
+// recordNotices records a warning event on the pod for each problem with an assignment, such as a setting
+// that had no effect. The CNI ADD does not wait for the events to be written.
 func (a *Agent) recordNotices(s *assignment) {
 	if s.selected.Last && len(s.selected.Routes) > 0 {
 		var err error

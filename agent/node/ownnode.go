@@ -15,8 +15,8 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube"
 )
 
-// nodeAddressPeriod is how often the agent reads the addresses of its node's interfaces from the kernel. The
-// check costs nothing more unless one of the addresses is in a pool.
+// nodeAddressPeriod is how often the agent reads the addresses of its node's interfaces from the kernel.
+// Further work is needed only if one of the addresses is in a pool.
 const nodeAddressPeriod = 2 * time.Second
 
 // excludeNodeAddresses prevents pods from getting addresses that this node's own interfaces use. It runs

@@ -14,18 +14,19 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// isPerNode reports whether the pool is divided into one part for each node (spec.perNode).
+// isPerNode reports whether the pool is divided into one subnet for each node (spec.perNode). Such a subnet
+// is called the node's part.
 func isPerNode(pool *v2beta1.SpiderIPPool) bool { return pool.Spec.PerNode != nil }
 
-// hasSharedParts reports whether the status of a pool with spec.perNode says that several nodes have the same
-// number, and so share one part of the pool.
+// hasSharedParts reports whether the status of a pool with spec.perNode says that several nodes share one
+// subnet. That happens if their labels give them the same node number.
 func hasSharedParts(pool *v2beta1.SpiderIPPool) bool {
 	return meta.IsStatusConditionTrue(pool.Status.Conditions, v2beta1.ConditionPartsShared)
 }
 
-// specOnNode returns the spec of a pool as it applies to this node. For a pool with spec.perNode, that is the
-// spec of the node's part, which has no addresses if the node has no part. Pool selection reports the reason
-// to the pod.
+// specOnNode returns the spec of a pool as it applies to this node. For a pool with spec.perNode, the spec
+// covers only this node's subnet. If the node has no such subnet, the spec lists no addresses; pool selection
+// then tells the pod why.
 func (p *poolCache) specOnNode(pool *v2beta1.SpiderIPPool) *v2beta1.IPPoolSpec {
 	if !isPerNode(pool) {
 		return &pool.Spec
@@ -38,9 +39,9 @@ func (p *poolCache) specOnNode(pool *v2beta1.SpiderIPPool) *v2beta1.IPPoolSpec {
 	return &v2beta1.IPPoolSpec{Subnet: pool.Spec.Subnet}
 }
 
-// leasePartsAhead makes the node lease from its parts of per-node pools before any pod requests an address.
-// Otherwise nodes would contend for blocks: the parts of eight nodes may share a block, and a job starts on
-// all nodes at once.
+// leasePartsAhead makes the node lease addresses from its subnets of per-node pools before any pod requests
+// an address. Otherwise nodes would contend for IPBlocks: the subnets of eight nodes may share an IPBlock,
+// and a job starts on all nodes at once.
 func (a *Agent) leasePartsAhead(node *corev1.Node, pools ...*v2beta1.SpiderIPPool) {
 	for _, pool := range pools {
 		if isPerNode(pool) && node != nil && selection.IsForNode(pool, node) {
@@ -50,10 +51,10 @@ func (a *Agent) leasePartsAhead(node *corev1.Node, pools ...*v2beta1.SpiderIPPoo
 	}
 }
 
-// evictOldestRetained frees an address in the node's part of exhausted per-node pools. It picks the address
-// that has been retained longest for a pod that is not on this node. Otherwise two pods that swap nodes would
-// each wait for the other's address. The absent pod also loses its addresses in other exhausted parts,
-// because the ADD for the next interface follows at once.
+// evictOldestRetained frees an address when this node's subnet of a per-node pool is exhausted. It picks the
+// address that has been kept longest for a pod that is not on this node. Without this, two pods that swap
+// nodes would each wait for the other's address. The absent pod also loses its addresses in this node's other
+// exhausted subnets, because the CNI ADD for the next interface follows at once.
 func (a *Agent) evictOldestRetained(r *lease.Request, exhausted []string) {
 	if !slices.ContainsFunc(exhausted, func(name string) bool { pool, ok := a.pools.Get(name); return ok && isPerNode(pool) }) {
 		return
@@ -92,9 +93,9 @@ func (a *Agent) evictOldestRetained(r *lease.Request, exhausted []string) {
 	}
 }
 
-// inheritRetained leases an address in the node's part of exhausted per-node pools that an earlier Node had
-// retained. The address is in no journal, so no agent could evict it. After a failure, the pod's next ADD
-// tries again.
+// inheritRetained is called when this node's subnet of a per-node pool is exhausted. It leases an address of
+// that subnet that an earlier Node had kept for an absent pod. The address is in no journal, so no agent
+// could otherwise free it. After a failure, the requesting pod's next CNI ADD tries again.
 func (a *Agent) inheritRetained(ctx context.Context, r *lease.Request, exhausted []string) {
 	for _, p := range slices.Concat(r.Families...) {
 		if pool, ok := a.pools.Get(p.Name); !ok || !isPerNode(pool) || !slices.Contains(exhausted, p.Name) {
@@ -110,8 +111,8 @@ func (a *Agent) inheritRetained(ctx context.Context, r *lease.Request, exhausted
 	}
 }
 
-// isPinnedPodAway reports whether the pod of a pin neither uses the pinned address nor is about to request it
-// from this node. It uses quorum reads.
+// isPinnedPodAway reports whether a pinned address can be taken from its pod: the pod neither uses the
+// address nor is about to request it from this node. It uses quorum reads.
 func (a *Agent) isPinnedPodAway(ctx context.Context, r *lease.Request, pin lease.Pin) (bool, error) {
 	id := pin.Identity
 	at, err := a.Cluster.PodAt(ctx, id.Namespace, id.Pod)
@@ -127,8 +128,9 @@ func (a *Agent) isPinnedPodAway(ctx context.Context, r *lease.Request, pin lease
 	return err == nil && e.PodUID == at.UID && !e.Has(pin.Addr), cluster.IgnoreNotFound(err)
 }
 
-// evictFromFormerParts evicts the retained addresses in parts of per-node pools that this node owned before
-// its number changed. The node that owns such a part now may need them, and no pod of this node can use them.
+// evictFromFormerParts frees addresses that this node keeps for absent pods in its former subnets of per-node
+// pools. A node gets different subnets when its node number changes. The new owner of a subnet may need the
+// addresses, and no pod of this node can use them.
 func (a *Agent) evictFromFormerParts() {
 	node := a.ownNode.cached()
 	for _, e := range a.lessee.Where(func(e *lease.Entry) bool { return e.State == lease.Retained && !e.IsOfMachine() }) {

@@ -22,7 +22,7 @@ import (
 )
 
 const (
-	// podWait is how long a request waits for its pod to appear in the informer's cache, and podPoll is the
+	// podWait is how long a CNI request waits for its pod to appear in the informer's cache. [podPoll] is the
 	// polling interval.
 	podWait = 500 * time.Millisecond
 	podPoll = 10 * time.Millisecond
@@ -75,7 +75,7 @@ func (p *podCache) cachedWithUID(want cni.Pod) (*corev1.Pod, bool) {
 	return pod, want.UID == "" || identity.UID(pod) == want.UID
 }
 
-// await returns the pod of a CNI request, waiting up to podWait for it to appear in the cache. The informer
+// await returns the pod of a CNI request, waiting up to [podWait] for it to appear in the cache. The informer
 // and the kubelet learn of a pod at the same time, so the pod is nearly always there.
 func (p *podCache) await(ctx context.Context, want cni.Pod) (pod *corev1.Pod, ok bool) {
 	err := wait.PollUntilContextTimeout(ctx, podPoll, podWait, true, func(context.Context) (bool, error) {
@@ -127,9 +127,9 @@ func refuseEndedPod(want cni.Pod, pod *corev1.Pod) error {
 
 // isStarting reports whether the cached pod is live and has no IP in its status yet. If a sandbox of such a
 // pod ends, the sandbox has failed, and the kubelet creates another.
-func (p *podCache) isStarting(of cni.Pod) bool {
-	pod, ok := p.cached(of.Namespace, of.Name)
-	return ok && identity.UID(pod) == of.UID && cluster.GoesOn(pod) && len(pod.Status.PodIPs) == 0
+func (p *podCache) isStarting(want cni.Pod) bool {
+	pod, ok := p.cached(want.Namespace, want.Name)
+	return ok && identity.UID(pod) == want.UID && cluster.GoesOn(pod) && len(pod.Status.PodIPs) == 0
 }
 
 // isLive reports whether the pod is cached and is neither ending nor ended, so that the kubelet would replace
@@ -158,12 +158,13 @@ func (a *Agent) hasLivePod(e *lease.Entry) bool {
 	return ok && identity.UID(pod) == e.Owner.PodUID && !cluster.Finished(pod)
 }
 
-// identityOf returns the identity that owns the pod's addresses.
+// identityOf returns what the pod's addresses belong to: the pod itself, or something that outlives it, such
+// as a StatefulSet pod's name or a virtual machine.
 func (a *Agent) identityOf(pod *corev1.Pod) identity.Identity { return a.config.Identities().Of(pod) }
 
-// watchPods registers the pod event handlers. They prepare for the ADD of each pod that is bound to this
-// node, and forget deleted pods. They also enqueue the endpoint of a finished pod for deletion, and the
-// endpoint of a pod with a new owner for an update.
+// watchPods registers the pod event handlers. They prepare addresses for each pod that is bound to this node,
+// and forget deleted pods. They also enqueue a pod's SpiderEndpoint when the pod finishes (to delete the
+// object) or gets a new owner (to update it).
 func (a *Agent) watchPods(ctx context.Context) error {
 	return a.pods.informer.On(
 		func(was, pod *corev1.Pod) {
@@ -206,8 +207,8 @@ func (a *Agent) watchPods(ctx context.Context) error {
 			id := a.identityOf(pod)
 			a.endpointView.ForgetDeletedPod(pod.Namespace, id.Name, string(pod.UID))
 			if _, counted := a.config.Identities().ListingKind(id.EndsWith); counted || id.IsMachine() {
-				// The controller watches endpoints, but not these owner kinds or virtual machines, so a write
-				// of the endpoint notifies it.
+				// The controller does not watch virtual machines or custom owner kinds. A write of the
+				// SpiderEndpoint tells the controller that their pod is gone.
 				a.endpoints.Enqueue(pod.Namespace, id.Name)
 			}
 		})

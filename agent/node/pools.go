@@ -33,7 +33,7 @@ type poolCache struct {
 	// parsed caches the parsed addresses of each pool, by pool name.
 	parsed map[string]parsedPool
 	// excluded holds the addresses of all SpiderReservedIPs. excludedVersions lists the UIDs and
-	// resourceVersions that it was computed from.
+	// resourceVersions of those objects, to detect when the set is outdated.
 	excluded         *netipx.IPSet
 	excludedVersions string
 }
@@ -96,8 +96,8 @@ func (p *poolCache) Get(name string) (*v2beta1.SpiderIPPool, bool) { return p.in
 
 // poolOf returns the pool of an address: the named pool or, if that is gone, any pool that contains the
 // address. A pool may have been recreated under another name.
-func (p *poolCache) poolOf(addr netip.Addr, named string) (*v2beta1.SpiderIPPool, bool) {
-	if pool, ok := p.Get(named); ok {
+func (p *poolCache) poolOf(addr netip.Addr, poolName string) (*v2beta1.SpiderIPPool, bool) {
+	if pool, ok := p.Get(poolName); ok {
 		return pool, true
 	}
 	for _, pool := range p.List() {
@@ -181,9 +181,9 @@ func (p *poolCache) forget(name string) {
 	delete(p.parsed, name)
 }
 
-// isFullyLeased reports whether the pool's status says that every address is leased to some node, so that
-// nodes have to share the free ones. It is false for a pool with spec.perNode, because no other node can use
-// a node's part.
+// isFullyLeased reports whether the pool's status says that every address is leased to some node. Nodes then
+// have to share the addresses that no pod uses. The result is false for a pool with spec.perNode, because no
+// node can use another node's subnet.
 func isFullyLeased(pool *v2beta1.SpiderIPPool) bool {
 	return !isPerNode(pool) && meta.IsStatusConditionTrue(pool.Status.Conditions, v2beta1.ConditionScarce)
 }

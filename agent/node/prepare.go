@@ -16,8 +16,9 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// prepare does the slow part of a pod's ADDs in advance. It covers the first interface, each interface with
-// an IPAMClaim and, for a pod that keeps its addresses, each interface whose pools the pod requests itself.
+// prepare does the slow work of a pod's CNI ADDs in advance, such as leasing addresses. It covers the first
+// interface, and each interface with an IPAMClaim. If the pod's addresses are pinned, it also covers each
+// interface for which the pod names pools.
 func (a *Agent) prepare(ctx context.Context, object *corev1.Pod) {
 	pod := a.decodePod(object)
 	named := pod.NamedInterfaces()
@@ -38,18 +39,19 @@ func (a *Agent) prepare(ctx context.Context, object *corev1.Pod) {
 	}
 }
 
-// releasePrepared releases the addresses that prepare has assigned to a pod and that no ADD will request.
+// releasePrepared releases the addresses that [Agent.prepare] has assigned to a pod in advance and that no
+// CNI ADD will request.
 func (a *Agent) releasePrepared(pod *corev1.Pod) {
 	if !identity.IsMirror(pod) && a.lessee.GiveUp(identity.UID(pod)) {
 		a.leaseLoop.trigger()
 	}
 }
 
-// prepareInterface claims addresses of the pools that the pod requests, and looks up where the address of its
-// identity is leased. It claims nothing from default pools, because the pod may be on a network with another
-// IPAM. If the pod itself names the interface and its pools (named), it also assigns the first address of a
-// StatefulSet's pod. After a failure, the ADD does the work itself.
-func (a *Agent) prepareInterface(ctx context.Context, pod *selection.Pod, ifname string, named bool) {
+// prepareInterface leases addresses of the pools that the pod requests, and looks up which node leases the
+// pod's pinned address. It leases nothing from default pools, because the pod may be on a network with
+// another IPAM. podNamesPools is set if the pod itself names the interface and its pools. A StatefulSet's pod
+// that has no address yet is then also assigned one. After a failure, the CNI ADD does all this work.
+func (a *Agent) prepareInterface(ctx context.Context, pod *selection.Pod, ifname string, podNamesPools bool) {
 	q := &cni.AddRequest{Attachment: cni.Attachment{
 		Interface: ifname, // All runtimes use the same name for the first interface.
 		Pod:       cni.Pod{Namespace: pod.Object.Namespace, Name: pod.Object.Name, UID: pod.UID},
@@ -73,7 +75,7 @@ func (a *Agent) prepareInterface(ctx context.Context, pod *selection.Pod, ifname
 	if r.Families, err = a.demand.poolsByFamily(selected); err != nil {
 		return
 	}
-	r.PlaceAhead = named && pod.Identity.IsPodName()
+	r.PlaceAhead = podNamesPools && pod.Identity.IsPodName()
 	if r.Sticky {
 		m := a.newMatcher(network{name: in.Networks()[ifname]}, &in, &selected)
 		r.Match = m.matchBeforeAdd
@@ -90,8 +92,9 @@ func (a *Agent) prepareInterface(ctx context.Context, pod *selection.Pod, ifname
 	}
 }
 
-// prepareIdentity prepares the address of an identity, and counts the pod as waiting meanwhile. Otherwise the
-// lease loop would yield an address that was just claimed from a pool without spare addresses.
+// prepareIdentity prepares a pod's pinned address before the CNI ADD. If the address may be assigned in
+// advance, the pod counts as waiting meanwhile. Otherwise [leaseLoop] would at once yield a newly leased
+// address of a scarce pool.
 func (a *Agent) prepareIdentity(ctx context.Context, r lease.Request) error {
 	if r.PlaceAhead {
 		defer a.demand.beginWaiting(r.Owner.PodUID, r.Families)()
@@ -99,9 +102,9 @@ func (a *Agent) prepareIdentity(ctx context.Context, r lease.Request) error {
 	return a.lessee.Prepare(ctx, r)
 }
 
-// expectAdd makes sure that a free address is leased for a pod that has none and is about to send an ADD. The
-// pod argument may be stale: either the cache shows the change here, or a later event cancels the
-// expectation.
+// expectAdd makes sure that a free address is leased for a pod that has no address and is about to send a CNI
+// ADD. The pod may have started or been deleted meanwhile. The pod is then no longer counted: either this
+// function sees the change in the cache, or a later pod event reports it.
 func (a *Agent) expectAdd(pod *corev1.Pod, r lease.Request) {
 	uid := r.Owner.PodUID
 	a.demand.expect(uid, r.Families)

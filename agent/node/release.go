@@ -17,9 +17,9 @@ import (
 // changedMeanwhile is the reason given when the journal changed while a release request was handled.
 const changedMeanwhile = "it has changed meanwhile: ask again"
 
-// handleRelease releases an address at an operator's request. The agent finds leaked addresses by itself
-// (leaks.go), so the request only runs that check at once, or ends the quarantine of an address that an
-// external host no longer uses. No pod or sandbox loses an address.
+// handleRelease serves an operator's request to release an address. For an assigned address, it runs the
+// agent's periodic leak check (leaks.go) at once. For an address with an IP conflict, it ends the quarantine,
+// which is meant for when the external host no longer uses the address. No pod or sandbox loses an address.
 func (a *Agent) handleRelease(ctx context.Context, q *cni.ReleaseRequest) (*cni.ReleaseResult, error) {
 	if !q.Address.IsValid() {
 		return nil, &cni.Error{Code: uint(cnitypes.ErrDecodingFailure), Message: "the request names no address"}
@@ -68,7 +68,7 @@ func (a *Agent) endConflict(q *cni.ReleaseRequest) (*cni.ReleaseResult, error) {
 }
 
 // releaseAssigned releases the address of a pod that does not exist or has finished, under the same
-// conditions as releaseLeaks.
+// conditions as [Agent.releaseLeaks].
 func (a *Agent) releaseAssigned(ctx context.Context, q *cni.ReleaseRequest, e lease.Entry) (*cni.ReleaseResult, error) {
 	uid, name := e.Owner.PodUID, e.Namespace+"/"+e.PodName()
 	pod, err := a.fetchPod(ctx, e)

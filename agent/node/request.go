@@ -33,8 +33,8 @@ func masterOf(q *cni.AddRequest) *selection.Master {
 	return &selection.Master{Name: q.Master.Name, Addresses: q.Master.Addresses}
 }
 
-// newRequest builds the lessee's request from the fields of a CNI ADD alone. That is enough for a pod that
-// already has addresses.
+// newRequest builds a [lease.Request] from the fields of a CNI ADD alone, without the Pod object. That is
+// enough for a pod that already has addresses.
 func newRequest(q *cni.AddRequest) lease.Request {
 	return lease.Request{
 		Owner:     ownerOf(q.Attachment),
@@ -43,8 +43,9 @@ func newRequest(q *cni.AddRequest) lease.Request {
 	}
 }
 
-// withIdentity returns the request with the fields that come from the pod object: the identity that owns the
-// addresses, and the top-level owner for the endpoint.
+// withIdentity returns the request with two facts added from the Pod object. The first is what the addresses
+// belong to, such as a StatefulSet pod's name or a virtual machine. The second is the pod's top-level owner,
+// which the SpiderEndpoint shows.
 func withIdentity(r lease.Request, pod *selection.Pod) lease.Request {
 	if r.Owner.PodUID == "" { // Not every runtime passes the UID.
 		r.Owner.PodUID = pod.UID
@@ -55,9 +56,9 @@ func withIdentity(r lease.Request, pod *selection.Pod) lease.Request {
 	return r
 }
 
-// staticAddressWait is how long an ADD waits for a static address that is taken. That covers the second or
-// two in which another node yields an unused address, and the cool-down of an address that was just released.
-// After that, the ADD fails, and the pod's event names the holder.
+// staticAddressWait is how long a CNI ADD waits for a static address that is taken. The wait covers the
+// second or two in which another node yields an unused address, and the cool-down of an address that was just
+// released. Then the ADD fails, and an event on the pod says who has the address.
 const staticAddressWait = 10 * time.Second
 
 // setStaticAddresses adds the interface's static addresses to a request. It ignores an invalid annotation,
@@ -89,15 +90,16 @@ func refuseReserved(static []selection.Choice, families [][]lease.Pool) error {
 	return nil
 }
 
-// lostAddresses maps each address that a pod can no longer use, after a move to another node or network, to
-// the reason.
+// lostAddresses records why a pod can no longer use each address, after the pod has moved to another node or
+// network.
 type lostAddresses map[netip.Addr]string
 
 // fitsFunc returns the function for [lease.Request.Fits], which decides whether a pod that moved to this node
-// keeps an address. The pod does not if the address's pool is not for this node or for the pod's network, as
-// with one network per rack; the reason is then added to left. An address of a deleted pool is kept. A
-// virtual machine keeps its address wherever it runs.
-func (a *Agent) fitsFunc(in *selection.Input, left lostAddresses) func(netip.Addr, json.RawMessage) bool {
+// keeps an address. The pod loses the address if its pool does not serve this node or the pod's network, as
+// with one network per rack. The reason is then added to lossReasons. An address of a deleted pool is kept.
+// The result is nil unless the addresses are pinned to the pod's name: a virtual machine keeps its address
+// wherever it runs.
+func (a *Agent) fitsFunc(in *selection.Input, lossReasons lostAddresses) func(netip.Addr, json.RawMessage) bool {
 	if !in.Decoded.Identity.IsPodName() {
 		return nil
 	}
@@ -112,7 +114,7 @@ func (a *Agent) fitsFunc(in *selection.Input, left lostAddresses) func(netip.Add
 		}
 		reason := cmp.Or(in.OutOfPlace(pool), in.OutOfPart(pool, addr))
 		if reason != "" {
-			left[addr] = fmt.Sprintf("pool %s %s", pool.Name, reason)
+			lossReasons[addr] = fmt.Sprintf("pool %s %s", pool.Name, reason)
 		}
 		return reason == ""
 	}

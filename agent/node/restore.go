@@ -30,10 +30,10 @@ import (
 // another node has not yielded yet.
 const replayRetryPause = 2 * time.Second
 
-// isLatestBlockRolledBack detects a restore of etcd. It fetches the most recently changed block in which the
-// node has leases, and reports whether the API server's copy is older than the agent's, or missing. While the
-// node's heartbeats succeed, only a restore or a manual deletion removes a block with addresses in the
-// journal.
+// isLatestBlockRolledBack detects a restore of etcd. It fetches the most recently changed IPBlock in which
+// the node has leases. It returns true if the API server's copy is older than the agent's copy, or missing. A
+// missing IPBlock counts only if the journal has addresses in it and the agent's checks of its Node succeed:
+// then only a restore or a manual deletion can have removed it.
 func (a *Agent) isLatestBlockRolledBack(ctx context.Context) (bool, error) {
 	if a.lessee == nil {
 		return false, nil
@@ -55,10 +55,10 @@ func (a *Agent) isLatestBlockRolledBack(ctx context.Context) (bool, error) {
 	return err == nil && lease.Newer(known.Version, now.Version), err
 }
 
-// replayJournal writes the journal's leases and endpoints to the API server again, if etcd was restored since
-// the last replay. It returns when new assignments may begin, or when ctx ends. A lost journal has nothing to
-// replay: [Agent.loadLeases] rebuilds it.
-func (a *Agent) replayJournal(ctx context.Context, lost bool) {
+// replayJournal writes the journal's leases and SpiderEndpoints to the API server again, if etcd was restored
+// since the last such replay. It returns when new assignments may begin, or when ctx ends. If the journal was
+// lost, there is nothing to replay: [Agent.loadLeases] rebuilds the journal instead.
+func (a *Agent) replayJournal(ctx context.Context, journalLost bool) {
 	hold, pending := a.History.AwaitPendingReplay(ctx)
 	if !pending {
 		return
@@ -68,7 +68,7 @@ func (a *Agent) replayJournal(ctx context.Context, lost bool) {
 	defer a.replaying.Store(false)
 	holdEnd := a.Now().Add(hold)
 	var left []netip.Prefix
-	replayed := lost
+	replayed := journalLost
 	unfinished := func() bool { return !replayed || a.Now().Before(holdEnd) }
 	for ctx.Err() == nil && unfinished() {
 		var err error
@@ -98,9 +98,9 @@ func (a *Agent) replayJournal(ctx context.Context, lost bool) {
 // still leases.
 const journalReplayedMessage = "the journal is restated"
 
-// replayAll replays the journal into all blocks and endpoints. It returns the blocks that need another
-// attempt.
-func (a *Agent) replayAll(ctx context.Context) (left []netip.Prefix, err error) {
+// replayAll writes all leases and SpiderEndpoints from the journal to the API server again, after a restore
+// of etcd. It returns the IPBlocks that need another attempt.
+func (a *Agent) replayAll(ctx context.Context) (blocksToRetry []netip.Prefix, err error) {
 	leases, err := a.blocks.list(ctx)
 	if err != nil {
 		return nil, err
@@ -110,8 +110,8 @@ func (a *Agent) replayAll(ctx context.Context) (left []netip.Prefix, err error) 
 		in = append(in, b.Prefix())
 	}
 	slices.SortFunc(in, netip.Prefix.Compare)
-	if left, err = a.lessee.Restate(ctx, slices.Compact(in), true); err != nil {
-		return left, err
+	if blocksToRetry, err = a.lessee.Restate(ctx, slices.Compact(in), true); err != nil {
+		return blocksToRetry, err
 	}
-	return left, a.endpoints.ReplayAll(ctx)
+	return blocksToRetry, a.endpoints.ReplayAll(ctx)
 }

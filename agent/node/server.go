@@ -29,7 +29,7 @@ const (
 	maxRequestBytes = 8 << 20
 )
 
-// listen opens the unix socket, and replaces one that an earlier agent left.
+// listen opens a unix socket at path. It removes any socket file that an earlier agent left there.
 func listen(path string) (net.Listener, error) {
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 		return nil, fmt.Errorf("make the directory of the socket: %w", err)

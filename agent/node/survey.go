@@ -20,9 +20,10 @@ import (
 )
 
 const (
-	// surveyWait is how long an ADD waits for the controller to survey a new pool; jitter makes it up to
-	// twice as long. surveyPoll is the polling interval. After the wait, this agent surveys the pool itself:
-	// there may be no controller, or its release may not support surveys.
+	// surveyWait is how long a CNI ADD waits for the controller to survey a new pool, that is, to find the
+	// pods that already use its addresses. Jitter makes the wait up to twice as long, and [surveyPoll] is the
+	// polling interval. After the wait, this agent surveys the pool itself: there may be no controller, or
+	// its version may not support surveys.
 	surveyWait = 4 * time.Second
 	surveyPoll = 50 * time.Millisecond
 )
@@ -39,9 +40,10 @@ func newSurveyGate(c *cluster.Client, p *poolCache, rules identity.Rules) *surve
 	return &surveyGate{pools: p, cluster: c, surveyor: survey.NewOnNode(c, rules)}
 }
 
-// retryAfterSurvey calls do. If do fails because a pool is not surveyed yet, retryAfterSurvey waits for the
-// surveys of the request's pools and of the pools in the pod's endpoint, and calls do again.
-func (s *surveyGate) retryAfterSurvey(ctx context.Context, r *lease.Request, selected selection.Selection, do func() error) error {
+// retryAfterSurvey calls operation. That call may fail because a pool is not surveyed yet: the pods that
+// already use its addresses are unknown. retryAfterSurvey then waits for the surveys, and calls operation
+// again. It waits for the request's pools and for the pools in the pod's SpiderEndpoint.
+func (s *surveyGate) retryAfterSurvey(ctx context.Context, r *lease.Request, selected selection.Selection, operation func() error) error {
 	awaited := slices.Concat(selected.IPv4, selected.IPv6)
 	r.Unsurveyed = func(stored json.RawMessage) bool {
 		detail, err := cluster.DecodeDetail(stored)
@@ -52,7 +54,7 @@ func (s *surveyGate) retryAfterSurvey(ctx context.Context, r *lease.Request, sel
 		awaited = append(awaited, pool)
 		return true
 	}
-	if err := do(); !errors.Is(err, lease.ErrUnsurveyed) {
+	if err := operation(); !errors.Is(err, lease.ErrUnsurveyed) {
 		return err
 	}
 	for _, pool := range awaited {
@@ -66,10 +68,11 @@ func (s *surveyGate) retryAfterSurvey(ctx context.Context, r *lease.Request, sel
 			family[i].Unsurveyed = false
 		}
 	}
-	return do()
+	return operation()
 }
 
-// await blocks until the pool is surveyed. If the controller does not survey it in time, this agent does.
+// await blocks until the pool is surveyed, that is, until the pods that already use its addresses are known.
+// If the controller does not survey the pool in time, this agent does.
 func (s *surveyGate) await(ctx context.Context, pool *v2beta1.SpiderIPPool) error {
 	seen := time.Now()
 	err := wait.PollUntilContextTimeout(ctx, surveyPoll, wait.Jitter(surveyWait, 1), true, func(context.Context) (bool, error) {

@@ -6,10 +6,10 @@ import (
 )
 
 const (
-	// burstGap is how long no pod must start for a burst to count as ended.
+	// burstGap is the time without any pod start after which a burst of pod starts counts as ended.
 	burstGap = 500 * time.Millisecond
-	// maxBurstDelay is the longest time that endpoint writes wait for a burst to end. If the burst lasts
-	// longer, the pending writes are spread over the same duration again.
+	// maxBurstDelay is the longest time that SpiderEndpoint writes wait for a burst of pod starts to end. If
+	// the burst outlasts this time, the pending writes are spread over a second period of this length.
 	maxBurstDelay = 10 * time.Second
 )
 
@@ -38,8 +38,9 @@ func (b *burst) remainingDelay(now time.Time) time.Duration {
 	return min(b.lastStart.Add(burstGap).Sub(now), b.firstStart.Add(maxBurstDelay).Sub(now))
 }
 
-// pauseAfterWrite returns the pause after an endpoint write, given the number of waiting writes. During a
-// burst, endpoints are then written at the rate at which pods start, about maxBurstDelay later.
+// pauseAfterWrite returns the pause after a SpiderEndpoint write, given the number of waiting writes. During
+// a burst of pod starts, the pauses make the writes keep pace with the starts. Each write then follows its
+// pod's start by about [maxBurstDelay].
 func (b *burst) pauseAfterWrite(now time.Time, waiting int) time.Duration {
 	b.mu.Lock()
 	defer b.mu.Unlock()

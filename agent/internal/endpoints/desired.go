@@ -15,9 +15,10 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// entriesForEndpoint returns the journal entries of a pod that belong in its endpoint: the assigned entries
-// and, if there are any, the retained entries that no assigned address replaces. It omits addresses whose
-// pool is unknown because the journal was lost.
+// entriesForEndpoint returns the journal entries that belong in a pod's SpiderEndpoint. These are the entries
+// of assigned addresses, plus the entries of retained addresses (kept for a later pod or sandbox) that no
+// assigned address replaces. The result is nil if no address is assigned. Addresses whose pool is unknown,
+// because the journal was lost, are omitted.
 func entriesForEndpoint(journal []lease.Entry) []lease.Entry {
 	var entries, retained []lease.Entry
 	for _, e := range journal {
@@ -41,8 +42,9 @@ func entriesForEndpoint(journal []lease.Entry) []lease.Entry {
 	return entries
 }
 
-// desiredEndpoint returns the endpoint that a pod with these journal entries should have. For an identity, it
-// keeps the old endpoint's addresses that the pod may still need, even if another node leases them.
+// desiredEndpoint returns the SpiderEndpoint that a pod with these journal entries should have. If the pod's
+// addresses are pinned, the result also keeps each address of the old SpiderEndpoint that the pod may still
+// need, even if another node leases that address.
 func (w *Writer) desiredEndpoint(old lease.Endpoint, pod *corev1.Pod, entries []lease.Entry) lease.Endpoint {
 	first := entries[0]
 	next := old
@@ -74,10 +76,11 @@ func (w *Writer) desiredEndpoint(old lease.Endpoint, pod *corev1.Pod, entries []
 	return next
 }
 
-// displaces reports whether an address in list rules out a in the same endpoint. For each interface, an
-// endpoint holds one address per IP version, and one network for both.
+// displaces reports whether the address a cannot share a SpiderEndpoint with the addresses in list. Each
+// interface has at most one address per IP version, and its IPv4 and IPv6 addresses must be in the same
+// network.
 func displaces(list []lease.EndpointAddress, a *lease.EndpointAddress) bool {
-	was, _ := cluster.DecodeDetail(a.Detail) // An invalid detail counts as empty.
+	was, _ := cluster.DecodeDetail(a.Detail) // Stored settings that cannot be decoded count as empty.
 	return slices.ContainsFunc(list, func(b lease.EndpointAddress) bool {
 		is, _ := cluster.DecodeDetail(b.Detail)
 		networkChanged := a.Interface == b.Interface && was.Network != "" && is.Network != "" && was.Network != is.Network
@@ -85,8 +88,9 @@ func displaces(list []lease.EndpointAddress, a *lease.EndpointAddress) bool {
 	})
 }
 
-// addressOf converts a journal entry to an endpoint address. It copies the network into the detail, because
-// an earlier release stored the network only in the entry.
+// addressOf converts a journal entry to an address of a SpiderEndpoint. It copies the network's name into the
+// settings stored with the address (Detail), because an earlier Holdfast version stored the name only in the
+// journal entry.
 func addressOf(e *lease.Entry) lease.EndpointAddress {
 	a := lease.EndpointAddress{Interface: e.Owner.Interface, Addr: e.Addr, Detail: e.Detail}
 	if e.Sticky && e.Network != "" {
@@ -97,18 +101,18 @@ func addressOf(e *lease.Entry) lease.EndpointAddress {
 	return a
 }
 
-// addProgress describes which of a pod's ADDs have been answered. The pod's annotations are trusted here,
-// because they affect only the addresses of its own identity. Addresses in use are protected by the journal
-// and by the bearers of pins.
+// addProgress describes which of a pod's CNI ADDs have been answered. The pod's annotations are trusted here,
+// because they affect only the addresses pinned to this pod's own name or virtual machine. Addresses in use
+// stay protected: the journal lists them, and each pin records the pods that use its address.
 type addProgress struct {
 	pod *corev1.Pod
 	// interfaces are the pod's interfaces, as [holder.Interfaces] returns them.
 	interfaces []string
-	// missingAddresses has a key for each interface whose ADD was answered. The value is how many addresses
-	// of that answer are not in the journal.
+	// missingAddresses has a key for each interface whose CNI ADD was answered. The value counts the
+	// addresses that the ADD returned but that the journal lacks.
 	missingAddresses map[string]int
-	// mayLackGroupNetworks is set if the webhook may have failed to add the namespace's group of networks to
-	// the pod.
+	// mayLackGroupNetworks is set if the pod's namespace names a group of networks for its pods, and the
+	// admission webhook may have failed to add those networks to this pod.
 	mayLackGroupNetworks bool
 }
 
@@ -155,9 +159,10 @@ func (s *addProgress) mayMoveToOtherInterface(a *lease.EndpointAddress) bool {
 	return !s.allAddsDone() || awaitsGroupNetwork
 }
 
-// noLongerNeeds reports whether the pod no longer needs an address that the journal does not list for it: the
-// network or NIC was removed from the pod's template, or another IPAM serves the interface. A pod that merely
-// started without Multus, DRANET or the webhook still needs the address.
+// noLongerNeeds reports whether the pod can do without an address that the journal does not list for the pod.
+// That is the case if the address's network or NIC was removed from the pod's template, or if another IPAM
+// serves the interface. A pod that merely started without Multus, DRANET or the webhook still needs the
+// address.
 func (s *addProgress) noLongerNeeds(a *lease.EndpointAddress) bool {
 	_, partly := s.missingAddresses[a.Interface]
 	switch {

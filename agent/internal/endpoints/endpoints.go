@@ -32,15 +32,16 @@ import (
 )
 
 const (
-	// firstRetry and maxRetry bound the exponential backoff between attempts to write an endpoint. They are
-	// short, so that all endpoints are written soon after the API server is back.
+	// firstRetry and [maxRetry] bound the exponential backoff between attempts to write a SpiderEndpoint.
+	// They are short, so that all SpiderEndpoints are written soon after an outage of the API server ends.
 	firstRetry = 50 * time.Millisecond
 	maxRetry   = 30 * time.Second
-	// listPeriod is the shortest time between two lists of this node's endpoints; jitter makes it up to twice
-	// as long. A list finds deleted endpoints. It can be rare, because the controller restores them within
-	// seconds.
+	// listPeriod is the shortest time between two list requests for this node's SpiderEndpoints; jitter makes
+	// it up to twice as long. Listing detects deleted SpiderEndpoints. It can be rare, because the controller
+	// also restores them, within seconds.
 	listPeriod = time.Hour
-	// listKey is the queue key that requests a list. All other keys are the namespace/name of an endpoint.
+	// listKey is the work queue key that makes the Writer list this node's SpiderEndpoints. Every other key
+	// is the namespace/name of a SpiderEndpoint.
 	listKey = ""
 )
 
@@ -48,20 +49,22 @@ const (
 type Config struct {
 	Node    lease.Node
 	Cluster *cluster.Client
-	// View caches endpoints. The Lessee must use the same View as its Cluster.
+	// View caches SpiderEndpoints. The Lessee's configuration must have this same object in its Cluster
+	// field.
 	View   *View
 	Lessee *lease.Lessee
 	// Pods are the pods of the node.
 	Pods watch.Informer[*corev1.Pod]
 	// DetailOf returns the encoded prefix, gateway and routes of an address, or nil if no pool contains it.
 	DetailOf func(netip.Addr) json.RawMessage
-	// NamespaceMayUse reports whether pods of a namespace may use an address; nil allows every address.
-	// HasNetworkGroup reports whether a namespace is annotated with a group of networks; nil means that none
-	// is.
+	// NamespaceMayUse reports whether pods of a namespace may use an address. A nil function allows every
+	// address. HasNetworkGroup reports whether a namespace is annotated with a group of networks for its
+	// pods. A nil function means that no namespace is.
 	NamespaceMayUse func(namespace string, addr netip.Addr) bool
 	HasNetworkGroup func(namespace string) bool
 	Identities      identity.Rules
-	// StickyOnly is set if only pods that keep their addresses (pods with an identity) get an endpoint.
+	// StickyOnly is set if a SpiderEndpoint is written only for pods that keep their addresses, such as a
+	// StatefulSet's pods.
 	StickyOnly bool
 	Now        func() time.Time
 	Log        *slog.Logger
@@ -69,9 +72,9 @@ type Config struct {
 	Queue workqueue.TypedRateLimitingInterface[string]
 }
 
-// Writer writes the SpiderEndpoints of a node's pods in the background, after their ADDs were answered. The
-// exception is the first endpoint of an identity: the ADD itself creates it (package lease), and the Writer
-// only updates it.
+// Writer writes the SpiderEndpoints of a node's pods in the background, after their CNI ADDs were answered. A
+// pod with pinned addresses is the exception: its first ADD creates the SpiderEndpoint (package lease), and
+// the Writer only updates the object.
 type Writer struct {
 	Config
 	burst burst
@@ -87,8 +90,8 @@ func NewQueue() workqueue.TypedRateLimitingInterface[string] {
 		workqueue.TypedRateLimitingQueueConfig[string]{Name: "endpoints"})
 }
 
-// EnqueueAll enqueues the endpoints of all pods in the journal. It enqueues a list first, which saves one
-// read per endpoint.
+// EnqueueAll enqueues the SpiderEndpoints of all pods in the journal. It first enqueues a list request, which
+// fills the cache and so saves one read per SpiderEndpoint.
 func (w *Writer) EnqueueAll() {
 	w.ListSoon()
 	for _, e := range w.Lessee.Entries() {
@@ -96,10 +99,10 @@ func (w *Writer) EnqueueAll() {
 	}
 }
 
-// ListSoon enqueues a list of the node's endpoints.
+// ListSoon makes the Writer list this node's SpiderEndpoints from the API server, in the background.
 func (w *Writer) ListSoon() { w.Queue.Add(listKey) }
 
-// Enqueue schedules a write of the endpoint with the name of a pod or virtual machine.
+// Enqueue schedules a write of a SpiderEndpoint. name is the name of its pod or virtual machine.
 func (w *Writer) Enqueue(namespace, name string) {
 	w.Queue.Add(namespace + "/" + name)
 }
@@ -111,8 +114,8 @@ func (w *Writer) InvalidateAndEnqueue(namespace, name string) {
 	w.Enqueue(namespace, name)
 }
 
-// EnqueueStarted enqueues the endpoint of a starting pod. If many pods start at once, the write waits for the
-// end of the burst.
+// EnqueueStarted enqueues the SpiderEndpoint of a starting pod. If many pods start in quick succession, the
+// write waits until these starts have ended.
 func (w *Writer) EnqueueStarted(namespace, pod string) {
 	w.burst.recordStart(w.Now())
 	w.Enqueue(namespace, pod)
@@ -162,8 +165,8 @@ func (w *Writer) Run(ctx context.Context) {
 	}
 }
 
-// PodOf returns the namespace/name of the pod for an endpoint's queue key. The two differ only for a virtual
-// machine.
+// PodOf returns the namespace/name of the pod whose SpiderEndpoint has this work queue key. The result equals
+// the key, unless the SpiderEndpoint is named after a virtual machine.
 func (w *Writer) PodOf(key string) string {
 	namespace, name, _ := strings.Cut(key, "/")
 	if entries := w.entriesByName(namespace, name); len(entries) > 0 {
@@ -205,14 +208,16 @@ func (w *Writer) Write(ctx context.Context, key string) error {
 	return w.createOrUpdate(ctx, pod, entries)
 }
 
-// skipsEndpoint reports whether a pod without an identity gets no endpoint. A pod with DRANET NICs always
-// gets one, because its status does not list their addresses.
+// skipsEndpoint reports whether the configuration omits the SpiderEndpoint of a stateless pod with these
+// journal entries. A pod with DRANET NICs always gets a SpiderEndpoint, because the pod's status does not
+// list the NICs' addresses.
 func (w *Writer) skipsEndpoint(entries []lease.Entry) bool {
 	return w.StickyOnly && !slices.ContainsFunc(entries, func(e lease.Entry) bool { return dranet.IsNIC(e.Owner.Interface) })
 }
 
-// needsAdoption reports whether the pod got these addresses before it had an identity: a StatefulSet has
-// since become its owner, or stable addresses were disabled at the time.
+// needsAdoption reports whether the pod's addresses were assigned without a pin, but should now be pinned to
+// the pod's name. That happens if a StatefulSet has since become the pod's owner, or if stable addresses were
+// disabled when the pod started.
 func (w *Writer) needsAdoption(pod *corev1.Pod, entries []lease.Entry) bool {
 	if !slices.ContainsFunc(entries, func(e lease.Entry) bool { return e.Adoptable() }) {
 		return false
@@ -221,8 +226,8 @@ func (w *Writer) needsAdoption(pod *corev1.Pod, entries []lease.Entry) bool {
 	return id.IsPodName()
 }
 
-// List fills the View with this node's endpoints from the API server's watch cache, and enqueues the outdated
-// ones.
+// List fills the cache with this node's SpiderEndpoints, read from the API server's watch cache. It then
+// enqueues the outdated SpiderEndpoints.
 func (w *Writer) List(ctx context.Context) error {
 	list, err := cluster.EndpointsOn(ctx, w.Cluster.Kinds(), w.Node.Name, metav1.ListOptions{ResourceVersion: "0"})
 	if err != nil {
@@ -240,8 +245,9 @@ func (w *Writer) List(ctx context.Context) error {
 	return nil
 }
 
-// findPodAndEntries returns this node's pod for an endpoint name, or nil, and the journal entries that belong
-// in the endpoint. The name may be a virtual machine's.
+// findPodAndEntries returns the pod on this node that the named SpiderEndpoint describes, or nil. It also
+// returns the journal entries that belong in the SpiderEndpoint. name is the name of a pod or of a virtual
+// machine.
 func (w *Writer) findPodAndEntries(namespace, name string) (*corev1.Pod, []lease.Entry) {
 	if pod, ok := w.cachedPod(namespace, name); ok {
 		return pod, w.entriesOf(pod)
@@ -265,8 +271,9 @@ func (w *Writer) cachedPod(namespace, name string) (*corev1.Pod, bool) {
 // errPodNotSeen means that a pod has addresses in the journal but is not in the informer's cache yet.
 var errPodNotSeen = errors.New("the watch does not show the pod yet")
 
-// checkNoUnseenPod returns errPodNotSeen if the journal has assigned addresses for a pod with this name. The
-// informer may lag, and still have an earlier pod with the name, or none.
+// checkNoUnseenPod returns [errPodNotSeen] if the journal has assigned addresses for a pod with this name.
+// The caller has found no such pod in the informer, but the informer may lag: it may still have an earlier
+// pod with the name, or no pod.
 func (w *Writer) checkNoUnseenPod(namespace, name string) error {
 	assigned := w.Lessee.Where(func(e *lease.Entry) bool {
 		hasName := e.Pod == name || e.Bearer == name
@@ -278,10 +285,10 @@ func (w *Writer) checkNoUnseenPod(namespace, name string) error {
 	return nil
 }
 
-// createOrUpdate writes the endpoint of a pod with these entries. It starts from the cached endpoint, and
-// fetches the endpoint only after a cache miss or a conflict. A non-sticky endpoint belongs to this node, or
-// to an earlier pod whose name is rarely reused, so once the cache is filled, a missing one is created
-// without a fetch.
+// createOrUpdate writes the SpiderEndpoint of a pod with these journal entries. It starts from the cached
+// object, and fetches the object only after a cache miss or a write conflict. For a stateless pod, a cache
+// miss needs no fetch once the cache is filled: only this node writes that pod's SpiderEndpoint, and the name
+// of an earlier pod is rarely reused.
 func (w *Writer) createOrUpdate(ctx context.Context, pod *corev1.Pod, entries []lease.Entry) error {
 	old, known := w.View.get(types.NamespacedName{Namespace: pod.Namespace, Name: entries[0].Pod})
 	presumedMissing := !known && !entries[0].Sticky && w.View.hasListed()
@@ -298,8 +305,9 @@ func (w *Writer) createOrUpdate(ctx context.Context, pod *corev1.Pod, entries []
 	return w.writeIfChanged(ctx, pod, entries, old)
 }
 
-// writeIfChanged turns old into the endpoint of a pod with these entries; old is the zero value if no
-// endpoint exists. Nothing is written if the endpoint is up to date and no earlier write is in doubt.
+// writeIfChanged updates the SpiderEndpoint old to match a pod's journal entries. old is the zero value if
+// the object does not exist. An up-to-date object is not written, unless an earlier update got no response
+// and could still change it.
 func (w *Writer) writeIfChanged(ctx context.Context, pod *corev1.Pod, entries []lease.Entry, old lease.Endpoint) error {
 	next := w.desiredEndpoint(old, pod, entries)
 	if w.isUpToDate(&old, &next) {
@@ -325,7 +333,8 @@ func (w *Writer) writeIfChanged(ctx context.Context, pod *corev1.Pod, entries []
 	return w.putEndpoint(ctx, next)
 }
 
-// isUpToDate reports whether an endpoint already has the wanted content, and no earlier write is in doubt.
+// isUpToDate reports whether a SpiderEndpoint has the wanted content, and no unanswered update could still
+// change it.
 func (w *Writer) isUpToDate(is, want *lease.Endpoint) bool {
 	if !sameEndpoint(is, want) || !w.View.isSettled(nameOf(want)) {
 		return false

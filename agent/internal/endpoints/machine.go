@@ -14,7 +14,8 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// OtherPods lists the other pods of the same virtual machine that have not ended, with a quorum read.
+// OtherPods lists the pods of a virtual machine, except the given pod and pods that have ended. It uses a
+// quorum read.
 func OtherPods(ctx context.Context, c *cluster.Client, pod *corev1.Pod, machine string) ([]corev1.Pod, error) {
 	pods, err := c.Kube().Pods(pod.Namespace).List(ctx, metav1.ListOptions{LabelSelector: identity.InstanceSelector(pod)})
 	if err != nil {
@@ -30,9 +31,9 @@ func OtherPods(ctx context.Context, c *cluster.Client, pod *corev1.Pod, machine 
 // error lasts until one of the two pods has ended.
 var errMigrating = errors.New("the endpoint shows a later pod of the virtual machine")
 
-// checkNoNewerPod returns errMigrating if the endpoint of the pod's virtual machine names a newer pod that
-// has not ended. The lease alone cannot decide this: if the machine migrates to other networks, both nodes
-// have leases for it.
+// checkNoNewerPod returns [errMigrating] if the virtual machine's SpiderEndpoint names a pod that is newer
+// than the given pod and has not ended. The lease alone does not show which pod is current: if the machine
+// migrates to different networks, the source and target nodes both have leases for it.
 func (w *Writer) checkNoNewerPod(ctx context.Context, pod *corev1.Pod, e *lease.Endpoint) error {
 	others, err := OtherPods(ctx, w.Cluster, pod, e.Pod)
 	for _, other := range others {

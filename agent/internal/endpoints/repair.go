@@ -21,9 +21,9 @@ import (
 // node's pods.
 const repairPeriod = 30 * time.Second
 
-// RepairAll enqueues the cached endpoints that disagree with the journal or the node's pods. It makes no API
-// request. If a retained address has no cached endpoint, another node may have written that endpoint, so it
-// is enqueued too: the write fetches it first.
+// RepairAll enqueues the cached SpiderEndpoints that disagree with the journal or the node's pods. It makes
+// no API request. It also enqueues each uncached SpiderEndpoint whose address this node retains for a later
+// pod. Another node may have written such an object, so the write fetches it first.
 func (w *Writer) RepairAll() {
 	if !w.Pods.HasSynced() || !w.View.hasListed() {
 		return
@@ -87,9 +87,9 @@ func (w *Writer) repair(ctx context.Context, namespace, name string, pod *corev1
 	return w.restoreRetained(ctx, namespace, name)
 }
 
-// dropUnused removes the addresses of earlier pods from the endpoint of a pod that runs without any address
-// from this node. No ADD came for the pod, so the garbage collector would not otherwise learn that they are
-// unused. pod may be nil.
+// dropUnused removes addresses from the SpiderEndpoint of a pod that runs without any address from this node.
+// The addresses are left over from earlier pods with the same name. No CNI ADD came for the pod, so the
+// garbage collector would not otherwise learn that they are unused. pod may be nil.
 func (w *Writer) dropUnused(ctx context.Context, pod *corev1.Pod) error {
 	if pod == nil || pod.Status.PodIP == "" || !cluster.GoesOn(pod) || !w.Identities.MayHaveKept(pod) {
 		return nil
@@ -113,10 +113,10 @@ func (w *Writer) dropUnused(ctx context.Context, pod *corev1.Pod) error {
 	return w.putEndpoint(ctx, e)
 }
 
-// unusedAddresses returns the addresses of an identity that its running pod does not use. The journal must
-// have no assigned address for the pod. If the endpoint was written for this same pod, its addresses came
-// from an earlier Node or another IPAM, and count as used. The exception is an address that this node
-// retains: it was prepared for an ADD that never came.
+// unusedAddresses returns the addresses that are pinned for a running pod, but that the pod does not use. The
+// journal must have no assigned address for the pod. If the SpiderEndpoint was written for this very pod, its
+// addresses count as used: they came from an earlier Node object or another IPAM. The exception is an address
+// that this node retains, because it was prepared for a CNI ADD that never came.
 func (w *Writer) unusedAddresses(pod *corev1.Pod, e *lease.Endpoint) (addrs []netip.Addr) {
 	if !e.Sticky || pod.Status.PodIP == "" || !cluster.GoesOn(pod) || !w.Identities.MayHaveKept(pod) ||
 		identity.IsMachineEndpoint(e) != w.Identities.Of(pod).IsMachine() {
@@ -133,8 +133,8 @@ func (w *Writer) unusedAddresses(pod *corev1.Pod, e *lease.Endpoint) (addrs []ne
 			addrs = append(addrs, a.Addr)
 		}
 	}
-	// These retained addresses were already unused by an earlier pod. The garbage collector releases them
-	// only once the endpoint names the current pod.
+	// The loop adds addresses that this node retains but that an earlier pod had already stopped using. The
+	// garbage collector releases them only once the SpiderEndpoint names the current pod.
 	for _, r := range retained {
 		ofEarlierPods := !r.IsOfMachine() && e.PodUID != string(pod.UID) && r.Owner.PodUID != identity.UID(pod)
 		if a := addressOf(&r); ofEarlierPods && !e.Has(r.Addr) && start.noLongerNeeds(&a) {
@@ -144,8 +144,8 @@ func (w *Writer) unusedAddresses(pod *corev1.Pod, e *lease.Endpoint) (addrs []ne
 	return addrs
 }
 
-// deleteFinished deletes the endpoint of a finished pod whose addresses were released. The endpoint of an
-// identity stays, because the next pod with that name finds its addresses there.
+// deleteFinished deletes the SpiderEndpoint of a finished pod whose addresses were released. A SpiderEndpoint
+// with pinned addresses stays, because the next pod with that name finds its addresses there.
 func (w *Writer) deleteFinished(ctx context.Context, pod *corev1.Pod) error {
 	old, err := w.View.Endpoint(ctx, pod.Namespace, pod.Name)
 	if err != nil || old.Sticky || old.PodUID != string(pod.UID) {
@@ -157,10 +157,10 @@ func (w *Writer) deleteFinished(ctx context.Context, pod *corev1.Pod) error {
 	return nil
 }
 
-// restoreRetained recreates the missing endpoint of an identity whose addresses this node retains. Without
-// the endpoint, the identity's pod would not find them from another node, and the garbage collector would
-// remove the pins. Only addresses that are still pinned are written. If a pin is removed right after that
-// check, the endpoint has no effect, and is collected too.
+// restoreRetained recreates a missing SpiderEndpoint from the addresses that this node retains for the next
+// pod with that name. Without the object, that pod would not find its addresses from another node, and the
+// garbage collector would remove the pins. Only addresses that are still pinned are written. If a pin is
+// removed right after that check, the SpiderEndpoint has no effect, and is garbage-collected too.
 func (w *Writer) restoreRetained(ctx context.Context, namespace, name string) error {
 	next := lease.Endpoint{Namespace: namespace, Pod: name, Node: w.Node.Name, Sticky: true}
 	retained := w.retainedEntries(namespace, name)
@@ -174,8 +174,8 @@ func (w *Writer) restoreRetained(ctx context.Context, namespace, name string) er
 	case err == nil && old.Node == w.Node.Name && w.View.storesNetworks() && addNetworks(&old, retained):
 		return w.putEndpoint(ctx, old)
 	case err == nil && ownerUnwatched && old.Node == w.Node.Name:
-		// The endpoint is written unchanged, because the controller watches endpoints but not virtual
-		// machines or custom owner kinds. The event makes it check whether the owner still needs the
+		// The SpiderEndpoint is written unchanged to notify the controller, which does not watch virtual
+		// machines or custom owner kinds. The controller then checks whether the owner still needs the
 		// addresses.
 		return w.putEndpoint(ctx, old)
 	case errors.Is(err, lease.ErrNotFound) && retained[0].EndsWith != lease.Reference{}:
@@ -204,8 +204,9 @@ func (w *Writer) restoreRetained(ctx context.Context, namespace, name string) er
 	return w.putEndpoint(ctx, next)
 }
 
-// addNetworks copies into an endpoint the networks that an earlier release stored only in the journal,
-// because the identity's next pod may start on another node. It reports whether it changed the endpoint.
+// addNetworks copies network names from journal entries into a SpiderEndpoint, and reports whether that
+// changed anything. An earlier Holdfast version stored the names only in the journal. The next pod needs them
+// in the SpiderEndpoint, because it may start on another node.
 func addNetworks(e *lease.Endpoint, retained []lease.Entry) (added bool) {
 	e.Addresses = slices.Clone(e.Addresses)
 	for i, a := range e.Addresses {
@@ -218,8 +219,8 @@ func addNetworks(e *lease.Endpoint, retained []lease.Entry) (added bool) {
 	return added
 }
 
-// retainedEntries returns the journal entries of the addresses that are retained for identities with this
-// name.
+// retainedEntries returns the journal entries of the addresses that this node keeps for the next pod of this
+// name, or of the virtual machine of this name.
 func (w *Writer) retainedEntries(namespace, name string) []lease.Entry {
 	return w.Lessee.Where(func(e *lease.Entry) bool {
 		return e.State == lease.Retained && e.Sticky && e.Namespace == namespace && e.Pod == name && e.PoolKnown()
@@ -229,8 +230,9 @@ func (w *Writer) retainedEntries(namespace, name string) []lease.Entry {
 // errReleasing means that a pin is marked for release. The pin will soon be removed or unmarked.
 var errReleasing = errors.New("the pin of the address is being released")
 
-// isLeasedAndPinned reports whether an entry's address is leased to this node and pinned to the entry's
-// identity, using a quorum read. It returns errReleasing if the pin is marked for release.
+// isLeasedAndPinned reports whether the address of a journal entry is leased to this node, and also pinned to
+// the entry's pod name or virtual machine. It uses a quorum read. It returns [errReleasing] if the pin is
+// marked for release.
 func (w *Writer) isLeasedAndPinned(ctx context.Context, e *lease.Entry) (bool, error) {
 	b, err := w.Cluster.Block(ctx, lease.Name(lease.BlockOf(e.Addr)))
 	if err != nil {
@@ -239,8 +241,9 @@ func (w *Writer) isLeasedAndPinned(ctx context.Context, e *lease.Entry) (bool, e
 	return isLeasedAndPinnedIn(e, &b, w.Node)
 }
 
-// isLeasedAndPinnedIn reports whether block b leases the entry's address to node and pins it to the entry's
-// identity. It returns errReleasing if the pin is marked for release.
+// isLeasedAndPinnedIn reports whether the IPBlock b shows the address of a journal entry as leased to node,
+// and also as pinned to the entry's pod name or virtual machine. It returns [errReleasing] if the pin is
+// marked for release.
 func isLeasedAndPinnedIn(e *lease.Entry, b *lease.Block, node lease.Node) (bool, error) {
 	pin, ok := b.PinAt(e.Addr)
 	if !ok || !pin.Identity.Same(e.Identity()) || !b.LeasedTo(node.UID).Has(lease.Offset(e.Addr)) {
@@ -267,9 +270,9 @@ func (w *Writer) isUnrecorded(pod *corev1.Pod) bool {
 	})
 }
 
-// isCredibleAddress reports whether an address from a pod's status or annotation can be believed. The status
-// is trusted. The annotation is tenant-written, so the pod must have had a sandbox, and its namespace must be
-// allowed to use the address.
+// isCredibleAddress reports whether an address from a pod's status or network-status annotation can be
+// believed. The status is always trusted. A tenant can write the annotation, so an address from there needs
+// two checks: the pod has had a sandbox, and its namespace is allowed to use the address.
 func (w *Writer) isCredibleAddress(pod *corev1.Pod, a lease.EndpointAddress) bool {
 	if holder.IsReported(pod, a.Addr) {
 		return true
@@ -309,9 +312,10 @@ func (w *Writer) writeFromStatus(ctx context.Context, pod *corev1.Pod) error {
 	return w.createOrUpdate(ctx, pod, entries)
 }
 
-// wasLeasedByEarlierNode reports whether the block confirms that the pod got its address from an earlier Node
-// with this node's name. The check is needed because an address from another network may lie in a pool too.
-// An address that the current Node leases may belong to another pod by now, unless it is pinned.
+// wasLeasedByEarlierNode reports whether the IPBlock confirms that a pod got its address from an earlier Node
+// object with this node's name. The check is needed because an address from another network may happen to lie
+// in a pool. If the current Node leases the address, the address counts only if it is pinned: otherwise
+// another pod may have it by now.
 func wasLeasedByEarlierNode(e *lease.Entry, b *lease.Block, node lease.Node) bool {
 	lessee, leased := b.LesseeOf(e.Addr)
 	earlierNodeOrPinned := lessee.UID != node.UID || e.Sticky

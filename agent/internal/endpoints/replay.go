@@ -13,8 +13,8 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// ReplayAll rewrites, after a restore of etcd, the endpoints of all identities that have addresses in the
-// journal.
+// ReplayAll rewrites the SpiderEndpoints of all pinned addresses in the journal. The agent calls it after
+// etcd was restored from a snapshot.
 func (w *Writer) ReplayAll(ctx context.Context) error {
 	of := map[types.NamespacedName][]lease.Entry{}
 	for _, e := range w.Lessee.Entries() {
@@ -33,8 +33,8 @@ func (w *Writer) ReplayAll(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// replayEndpoint writes the addresses of these entries to the endpoint of an identity. The identity's next
-// pod may start on another node, which can find the addresses only through the endpoint.
+// replayEndpoint writes the pinned addresses of these journal entries to the named SpiderEndpoint. The next
+// pod with that name may start on another node, which can find the addresses only through the SpiderEndpoint.
 func (w *Writer) replayEndpoint(ctx context.Context, name types.NamespacedName, entries []lease.Entry) error {
 	old, err := w.View.Endpoint(ctx, name.Namespace, name.Name)
 	if err != nil && cluster.IgnoreNotFound(err) != nil {
@@ -62,7 +62,8 @@ func (w *Writer) replayEndpoint(ctx context.Context, name types.NamespacedName, 
 	return w.putEndpoint(ctx, next)
 }
 
-// ownerOfIdentity returns the owner that the endpoint of an identity names.
+// ownerOfIdentity returns the workload that a SpiderEndpoint names as the owner of a pinned address, such as
+// a StatefulSet or a virtual machine.
 func ownerOfIdentity(e *lease.Entry) (kind, name string) {
 	switch {
 	case e.IsOfMachine():

@@ -18,10 +18,11 @@ import (
 type View struct {
 	lease.Cluster
 	mu sync.Mutex
-	// listed is set after the first list.
+	// listed is set once a list of the node's SpiderEndpoints has filled the cache.
 	listed bool
-	// networksPruned is set if the API server dropped the network fields from the last endpoint that was
-	// written with them. The installed CRD is then an earlier release's, or Spiderpool's.
+	// networksPruned is set if the API server dropped the network fields from the last SpiderEndpoint that
+	// was written with such fields. That means that the installed CRD comes from an earlier Holdfast version
+	// or from Spiderpool.
 	networksPruned atomic.Bool
 	cached         map[types.NamespacedName]lease.Endpoint
 	// writesInDoubt holds, for each endpoint, the resourceVersion of an update that got no response. Such an
@@ -33,7 +34,7 @@ func nameOf(e *lease.Endpoint) types.NamespacedName {
 	return types.NamespacedName{Namespace: e.Namespace, Name: e.Pod}
 }
 
-// NewView returns a View of a cluster.
+// NewView returns a client that forwards to c and caches the SpiderEndpoints.
 func NewView(c lease.Cluster) *View {
 	return &View{Cluster: c, cached: map[types.NamespacedName]lease.Endpoint{}, writesInDoubt: map[types.NamespacedName]string{}}
 }
@@ -86,8 +87,9 @@ func (v *View) forget(name types.NamespacedName) {
 	delete(v.cached, name)
 }
 
-// recordWriteResult records whether an update is in doubt. After a success or a conflict, no earlier update
-// that was based on the same or an older resourceVersion can take effect.
+// recordWriteResult records whether an update of a SpiderEndpoint went unanswered, and so may still take
+// effect. A success or a conflict clears that record: earlier updates based on the same or an older
+// resourceVersion can then no longer take effect.
 func (v *View) recordWriteResult(e *lease.Endpoint, err error) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -128,8 +130,8 @@ func (v *View) isSettled(name types.NamespacedName) bool {
 	return !doubtful
 }
 
-// ForgetDeletedPod drops the endpoint of a deleted pod from the cache, because Kubernetes garbage collection
-// deletes it. The endpoint of an identity outlives its pod, and stays cached.
+// ForgetDeletedPod drops the SpiderEndpoint of a deleted pod from the cache, because Kubernetes garbage
+// collection deletes the object. A SpiderEndpoint with pinned addresses outlives its pod, and stays cached.
 func (v *View) ForgetDeletedPod(namespace, pod, podUID string) {
 	name := types.NamespacedName{Namespace: namespace, Name: pod}
 	v.mu.Lock()
@@ -140,9 +142,9 @@ func (v *View) ForgetDeletedPod(namespace, pod, podUID string) {
 	}
 }
 
-// replace refills the cache from a list of the node's endpoints. The list may be stale, so cached endpoints
-// that are newer than the list stay. Writes in doubt are forgotten for endpoints that do not exist, because
-// they cannot take effect.
+// replace refills the cache from a list of the node's SpiderEndpoints. The list may be stale, so cached
+// objects that are newer than the list stay. Unanswered updates of objects that do not exist are forgotten,
+// because such updates cannot take effect.
 func (v *View) replace(listed []lease.Endpoint, version string) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
