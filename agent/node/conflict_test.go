@@ -34,7 +34,7 @@ func TestReportedMachineIsNamedInTheBlock(t *testing.T) {
 		t.Fatal(err)
 	}
 	pin, _ := block.PinAt(addr)
-	if f, ok := pin.Identity.Foreign(); !ok || f.MAC != mac || f.Until.Before(a.Now()) {
+	if f := pin.Holder(); f.Kind != lease.HolderExternalHost || f.MAC != mac || f.Until.Before(a.Now()) {
 		t.Errorf("the pin is %+v", pin)
 	}
 }

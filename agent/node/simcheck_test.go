@@ -146,7 +146,7 @@ func (h *sim) settleAdopted(blocks map[netip.Prefix]lease.Block) {
 // isPinned reports whether an address is pinned to a pod's identity, under whichever interface.
 func isPinned(p *simPod, addr netip.Addr, b *lease.Block) bool {
 	pin, ok := b.PinAt(addr)
-	return ok && pin.Identity.Lasts() && pin.Identity.Namespace == p.namespace && pin.Identity.Pod == p.identity()
+	return ok && pin.Holder().OutlivesPod() && pin.Identity.Namespace == p.namespace && pin.Identity.Pod == p.identity()
 }
 
 // mayLose reports whether a pod may lose its home: a user has deleted the
@@ -227,7 +227,7 @@ func (h *sim) checkRight(p *simPod, addr netip.Addr, b *lease.Block) {
 	if p.sticky() && !late && !h.mayLose(p) && !pinned {
 		h.fail("%s uses %s, which is not pinned to it", p.name, addr)
 	}
-	if pin, _ := b.PinAt(addr); p.hostile() && (pin.Identity.Lasts() && pin.Identity.Namespace == simTenant || h.wasDoubledInARestore(p, addr)) {
+	if pin, _ := b.PinAt(addr); p.hostile() && (pin.Holder().OutlivesPod() && pin.Identity.Namespace == simTenant || h.wasDoubledInARestore(p, addr)) {
 		return
 	}
 	if at, _ := b.LesseeOf(addr); (!p.sticky() || late && !pinned) && at.Name != p.node.name {
