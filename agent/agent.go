@@ -19,7 +19,7 @@ import (
 // Config, GC and Duration are the configuration types that the agent and the controller share.
 type (
 	Config   = daemon.Config
-	GC       = daemon.GC
+	GC       = daemon.LeakedAddressGC
 	Duration = daemon.Duration
 )
 

@@ -90,7 +90,7 @@ func (c claimCase) twoInterfaces() {
 func (c claimCase) plainPods() {
 	const addr = "10.43.0.4/24"
 	c.claim("lan")
-	first := c.create(c.plain(c.one, "a", map[string]string{selection.AddressesAnnotation: fmt.Sprintf(`{%q: [%q]}`, selection.MachineInterface("lan"), addr)}, "lan"))
+	first := c.create(c.plain(c.one, "a", map[string]string{selection.AddressesAnnotation: fmt.Sprintf(`{%q: [%q]}`, selection.KubeVirtInterfaceName("lan"), addr)}, "lan"))
 	c.gets(c.one, first, "lan", addr)
 	c.pinned(addr, "case3.lan", "one")
 	c.ends(c.one, first)
@@ -133,7 +133,7 @@ func (c claimCase) claim(network string, ips ...string) {
 func (c claimCase) plain(on *roleAgent, suffix string, annotations map[string]string, networks ...string) *corev1.Pod {
 	var elements []string
 	for _, n := range networks {
-		elements = append(elements, fmt.Sprintf(`{"name": %q, "interface": %q, "ipam-claim-reference": "%[1]s.lan"}`, c.name, selection.MachineInterface(n)))
+		elements = append(elements, fmt.Sprintf(`{"name": %q, "interface": %q, "ipam-claim-reference": "%[1]s.lan"}`, c.name, selection.KubeVirtInterfaceName(n)))
 	}
 	pod := on.podOf(c.name+"-"+suffix, false)
 	pod.Annotations = annotations
@@ -155,7 +155,7 @@ func (c claimCase) create(pod *corev1.Pod) *corev1.Pod {
 }
 
 func attachment(pod *corev1.Pod, network string) cni.Attachment {
-	return cni.Attachment{ContainerID: "sandbox-of-" + pod.Name, Interface: selection.MachineInterface(network), Pod: cni.Pod{Namespace: "default", Name: pod.Name, UID: string(pod.UID)}}
+	return cni.Attachment{ContainerID: "sandbox-of-" + pod.Name, Interface: selection.KubeVirtInterfaceName(network), Pod: cni.Pod{Namespace: "default", Name: pod.Name, UID: string(pod.UID)}}
 }
 
 func (c claimCase) ask(on *roleAgent, pod *corev1.Pod, network string) (*cni.AddResult, error) {
@@ -197,7 +197,7 @@ func (c claimCase) says(network, ips, pod, reason string) {
 		claim, err := c.store.Kube().IPAMClaims("default").Get(c.Context(), c.name+"."+network, metav1.GetOptions{})
 		c.must(err)
 		s := claim.Status
-		if is := meta.FindStatusCondition(s.Conditions, ipamclaim.Allocated); is == nil || is.Reason != reason || strings.Join(s.IPs, " ") != ips || s.OwnerPod.Name != pod {
+		if is := meta.FindStatusCondition(s.Conditions, ipamclaim.ConditionIPsAllocated); is == nil || is.Reason != reason || strings.Join(s.IPs, " ") != ips || s.OwnerPod.Name != pod {
 			return fmt.Sprintf("the claim says %+v, want %s of pod %q and %s", s, ips, pod, reason)
 		}
 		return ""

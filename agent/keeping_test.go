@@ -160,7 +160,7 @@ func (r *scene) deleteUsed(pool string) {
 }
 
 func (r *scene) deletedPoolWithSwitch() {
-	r.settings.StatefulSetPoolChange = daemon.PoolChangeSwitch
+	r.settings.StatefulSetPoolChange = daemon.PoolChangeSwitchesAddress
 	one := r.node("one")
 	first, second := r.pool("first", r.addr(0, 1), 4), r.pool("second", r.addr(0, 5), 4)
 	asks := map[string]annotations{

@@ -332,7 +332,7 @@ func (r *scene) migrationToAnotherNetwork() {
 // namespace without a group.
 func (r *scene) withoutGroup() {
 	r.did(r.kube.CoreV1().Namespaces().Patch(r.Context(), r.victim, types.MergePatchType,
-		fmt.Appendf(nil, `{"metadata":{"annotations":{%q:"storage"}}}`, admission.GroupAnnotations()[1]), metav1.PatchOptions{}))
+		fmt.Appendf(nil, `{"metadata":{"annotations":{%q:"storage"}}}`, admission.NetworkGroupAnnotationKeys()[1]), metav1.PatchOptions{}))
 	home, storage := r.vlan("home", 1), r.vlan("storage", 2)
 	w, control := r.workload(variant{moves: true}, r.victim), r.workload(variant{}, r.tenant)
 	first, other := w.up(home, storage), control.up(home, storage)

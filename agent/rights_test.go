@@ -81,7 +81,7 @@ func TestEachRoleHasItsRights(t *testing.T) {
 	t.Parallel()
 	r := &roles{config: apitest.Start(t)}
 	apitest.Grant(t, r.config, "ipam: {stableOwners: ["+kruiseSets+"]}")
-	config := cluster.Config(r.config, "holdfast-test")
+	config := cluster.NewRESTConfig(r.config, "holdfast-test")
 	var err error
 	if r.kube, err = kubernetes.NewForConfig(config); err != nil {
 		t.Fatal(err)
@@ -121,7 +121,7 @@ type rightsUsed struct {
 
 // RoundTrip notes and sends a request.
 func (u *rightsUsed) RoundTrip(r *http.Request) (*http.Response, error) {
-	verb, resource := metrics.Describe(r)
+	verb, resource := metrics.RequestVerbAndResource(r)
 	u.used.Store(verb+" "+resource, true)
 	return u.next.RoundTrip(r)
 }
@@ -241,7 +241,7 @@ func (a *roleAgent) podOf(name string, sticky bool) *corev1.Pod {
 		ObjectMeta: metav1.ObjectMeta{Name: name},
 		Spec:       corev1.PodSpec{NodeName: a.options.NodeName, Containers: []corev1.Container{{Name: "c", Image: "nginx"}}, RestartPolicy: corev1.RestartPolicyNever},
 	}
-	if set, _, ok := identity.SplitPodName(name); ok && sticky {
+	if set, _, ok := identity.SplitStatefulSetPodName(name); ok && sticky {
 		pod.OwnerReferences = []metav1.OwnerReference{{
 			APIVersion: appsv1.SchemeGroupVersion.String(), Kind: "StatefulSet", Name: set, UID: "set", Controller: &controller,
 		}}
@@ -370,7 +370,7 @@ func (r *roles) restarts(t *testing.T, a *roleAgent) {
 func (r *roles) remembers(t *testing.T, a *roleAgent) {
 	t.Helper()
 	apitest.Eventually(t, func() string {
-		l, err := r.kube.CoordinationV1().Leases("kube-system").Get(t.Context(), restore.LeaseName, metav1.GetOptions{})
+		l, err := r.kube.CoordinationV1().Leases("kube-system").Get(t.Context(), restore.ElectionLeaseName, metav1.GetOptions{})
 		if err != nil {
 			return err.Error()
 		}
@@ -386,7 +386,7 @@ func (r *roles) remembers(t *testing.T, a *roleAgent) {
 // answersReviews makes the certificate, and sends the webhook an invalid pool.
 func (r *roles) answersReviews(t *testing.T, controller *roleAgent) {
 	t.Helper()
-	c, err := admission.NewCertificate(time.Now(), admission.Certificate{}, admission.Host("kube-system"))
+	c, err := admission.NewCertificate(time.Now(), admission.Certificate{}, admission.WebhookDNSName("kube-system"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -397,7 +397,7 @@ func (r *roles) answersReviews(t *testing.T, controller *roleAgent) {
 	roots := x509.NewCertPool()
 	roots.AppendCertsFromPEM(c.Authorities)
 	client := &http.Client{Transport: &http.Transport{
-		TLSClientConfig: &tls.Config{RootCAs: roots, ServerName: admission.Host("kube-system")}, DisableKeepAlives: true,
+		TLSClientConfig: &tls.Config{RootCAs: roots, ServerName: admission.WebhookDNSName("kube-system")}, DisableKeepAlives: true,
 	}}
 	r.abandon(t)
 	for _, request := range []string{

@@ -77,7 +77,7 @@ func newStage(t *testing.T) *stage {
 	for _, kind := range []string{"VirtualMachine", "VirtualMachineInstance"} {
 		apitest.InstallAnyKind(t, s.config, identity.KubeVirtGroup, kind)
 	}
-	config := cluster.Config(s.config, "holdfast-test")
+	config := cluster.NewRESTConfig(s.config, "holdfast-test")
 	config.QPS = -1
 	s.kube = apitest.Must[*kubernetes.Clientset](t)(kubernetes.NewForConfig(config))
 	s.store = apitest.Must[*cluster.Client](t)(cluster.New(config, nil))
@@ -290,7 +290,7 @@ func (r *scene) machine(namespace, name string) {
 
 // ofSet makes a pod one of the StatefulSet of its name.
 func ofSet(pod *corev1.Pod) {
-	set, _, _ := identity.SplitPodName(pod.Name)
+	set, _, _ := identity.SplitStatefulSetPodName(pod.Name)
 	pod.OwnerReferences = []metav1.OwnerReference{{APIVersion: "apps/v1", Kind: "StatefulSet", Name: set, UID: "set", Controller: new(true)}}
 }
 

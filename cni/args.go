@@ -4,9 +4,9 @@ import (
 	"github.com/containernetworking/cni/pkg/types"
 )
 
-// podArgs holds the keys of CNI_ARGS that container runtimes for Kubernetes pass (containerd, CRI-O, and
+// podCNIArgs holds the keys of CNI_ARGS that container runtimes for Kubernetes pass (containerd, CRI-O, and
 // Multus on their behalf). types.LoadArgs finds the fields by name.
-type podArgs struct {
+type podCNIArgs struct {
 	types.CommonArgs
 	K8S_POD_NAMESPACE types.UnmarshallableString
 	K8S_POD_NAME      types.UnmarshallableString
@@ -23,7 +23,7 @@ type podArgs struct {
 // do not pass it, and the agent knows the pods of its node. Errors are
 // *types.Error with ErrInvalidEnvironmentVariables.
 func ParsePod(args string) (Pod, error) {
-	var parsed podArgs
+	var parsed podCNIArgs
 	if err := types.LoadArgs(args, &parsed); err != nil {
 		return Pod{}, types.NewError(types.ErrInvalidEnvironmentVariables, "invalid CNI_ARGS", err.Error())
 	}

@@ -11,10 +11,11 @@ import (
 	"github.com/holdfast-ipam/holdfast/cni/internal/netns"
 )
 
-// restrictARP makes interfaces of a pod that share a subnet answer ARP only for their own address. By default
-// every interface answers for all addresses, and neighbours reach the pod through whichever answered first.
-// It skips an interface that the main plugin has not created yet, or whose arp_ignore is already set.
-func restrictARP(netnsPath string, interfaces []string) error {
+// restrictARPToOwnAddresses makes interfaces of a pod that share a subnet answer ARP only for their own
+// address. By default every interface answers for all addresses, and neighbours reach the pod through
+// whichever answered first. It skips an interface that the main plugin has not created yet, or whose
+// arp_ignore is already set.
+func restrictARPToOwnAddresses(netnsPath string, interfaces []string) error {
 	pod, err := netns.Open(netnsPath)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil // Some callers of an IPAM plugin have no network namespace.

@@ -36,7 +36,7 @@ type Client struct {
 // address, and its prefixes are valid.
 func (c *Client) Add(ctx context.Context, request AddRequest) (*AddResult, error) {
 	var result AddResult
-	if err := c.call(ctx, "POST", PathAdd, request, &result); err != nil {
+	if err := c.sendWithRetries(ctx, "POST", PathAdd, request, &result); err != nil {
 		return nil, err
 	}
 	if err := result.validate(); err != nil {
@@ -49,7 +49,7 @@ func (c *Client) Add(ctx context.Context, request AddRequest) (*AddResult, error
 // agent has quarantined these addresses.
 func (c *Client) Conflict(ctx context.Context, request ConflictRequest) (*ConflictResult, error) {
 	var result ConflictResult
-	if err := c.call(ctx, "POST", PathConflict, request, &result); err != nil {
+	if err := c.sendWithRetries(ctx, "POST", PathConflict, request, &result); err != nil {
 		return nil, err
 	}
 	return &result, nil
@@ -57,32 +57,32 @@ func (c *Client) Conflict(ctx context.Context, request ConflictRequest) (*Confli
 
 // Del releases the addresses of an interface. It succeeds if there are none.
 func (c *Client) Del(ctx context.Context, request DelRequest) error {
-	return c.call(ctx, "POST", PathDel, request, nil)
+	return c.sendWithRetries(ctx, "POST", PathDel, request, nil)
 }
 
 // Check returns an *Error if the addresses are no longer assigned to the pod's interface.
 func (c *Client) Check(ctx context.Context, request CheckRequest) error {
-	return c.call(ctx, "POST", PathCheck, request, nil)
+	return c.sendWithRetries(ctx, "POST", PathCheck, request, nil)
 }
 
 // GC releases the addresses of all pod interfaces in the request's network that the request does not list as
 // valid.
 func (c *Client) GC(ctx context.Context, request GCRequest) error {
-	return c.call(ctx, "POST", PathGC, request, nil)
+	return c.sendWithRetries(ctx, "POST", PathGC, request, nil)
 }
 
 // Status returns whether the agent can serve an ADD.
 func (c *Client) Status(ctx context.Context) (*Status, error) {
 	var status Status
-	if err := c.call(ctx, "GET", PathStatus, nil, &status); err != nil {
+	if err := c.sendWithRetries(ctx, "GET", PathStatus, nil, &status); err != nil {
 		return nil, err
 	}
 	return &status, nil
 }
 
-// call sends a request and retries it for up to c.Patience. It decodes the response into answer, unless
+// sendWithRetries sends a request and retries it for up to c.Patience. It decodes the response into answer, unless
 // answer is nil.
-func (c *Client) call(ctx context.Context, method, path string, request, answer any) error {
+func (c *Client) sendWithRetries(ctx context.Context, method, path string, request, answer any) error {
 	var body []byte
 	if request != nil {
 		var err error
@@ -99,15 +99,15 @@ func (c *Client) call(ctx context.Context, method, path string, request, answer 
 			return last
 		}
 		return backoff.Permanent(last)
-	}, c.backOff(ctx)); err != nil {
+	}, c.retryBackOff(ctx)); err != nil {
 		return last
 	}
 	return nil
 }
 
-// backOff returns the pauses between attempts. They are short, since a
+// retryBackOff returns the pauses between attempts. They are short, since a
 // restarted agent answers within seconds.
-func (c *Client) backOff(ctx context.Context) backoff.BackOff {
+func (c *Client) retryBackOff(ctx context.Context) backoff.BackOff {
 	if c.Patience <= 0 {
 		return backoff.WithContext(&backoff.StopBackOff{}, ctx)
 	}

@@ -9,9 +9,9 @@ import (
 	"github.com/containernetworking/cni/pkg/types"
 )
 
-// config is a network configuration as a main plugin passes it to its IPAM plugin (CNI spec, section 1 and
+// networkConfig is a network configuration as a main plugin passes it to its IPAM plugin (CNI spec, section 1 and
 // section 4 "Delegated plugins").
-type config struct {
+type networkConfig struct {
 	CNIVersion string `json:"cniVersion"`
 	Name       string `json:"name"`
 	// Type is the main plugin.
@@ -67,8 +67,8 @@ type ipamConfig struct {
 
 // parseConfig decodes a network configuration. Errors are *types.Error with
 // ErrDecodingFailure or ErrInvalidNetworkConfig.
-func parseConfig(stdin []byte) (*config, error) {
-	var conf config
+func parseConfig(stdin []byte) (*networkConfig, error) {
+	var conf networkConfig
 	if err := json.Unmarshal(stdin, &conf); err != nil {
 		return nil, types.NewError(types.ErrDecodingFailure, "invalid network configuration", err.Error())
 	}
@@ -103,7 +103,7 @@ type prevResult struct {
 // prevResultAddresses returns the addresses that prevResult lists for the interface ifName. Addresses without
 // an interface count too, because the result of an IPAM plugin names no interfaces. An address whose
 // interface index is out of range is skipped: the main plugin's CHECK deals with it. Errors are *types.Error.
-func (c *config) prevResultAddresses(ifName string) ([]netip.Prefix, error) {
+func (c *networkConfig) prevResultAddresses(ifName string) ([]netip.Prefix, error) {
 	if len(c.PrevResult) == 0 {
 		return nil, types.NewError(types.ErrInvalidNetworkConfig, "CHECK needs prevResult, and the network configuration has none", "")
 	}

@@ -12,19 +12,19 @@ import (
 	"github.com/holdfast-ipam/holdfast/cni/detect"
 )
 
-// maxConflictRetries limits how often an ADD requests new addresses after finding that another host uses one.
+// maxIPConflictRetries limits how often an ADD requests new addresses after finding that another host uses one.
 // The limit is low because each conflict quarantines an address. With three retries, the ADD fails after 4 s
 // at most.
-const maxConflictRetries = 3
+const maxIPConflictRetries = 3
 
-// conflictAdvice tells the user how to resolve an IP conflict.
-const conflictAdvice = "find that host by its MAC address and remove the address from it, or add the address to the pool's excludeIPs or to a SpiderReservedIP"
+// ipConflictAdvice tells the user how to resolve an IP conflict.
+const ipConflictAdvice = "find that host by its MAC address and remove the address from it, or add the address to the pool's excludeIPs or to a SpiderReservedIP"
 
 // addWithoutConflict requests addresses from the agent until it gets some that no other host uses. It probes
 // an address only if the agent asks for detection, and only on a link that is up.
-func addWithoutConflict(ctx context.Context, agent *Client, request AddRequest, link func() lowerLink, netns string) (*AddResult, error) {
+func addWithoutConflict(ctx context.Context, agent *Client, request AddRequest, link func() parentInterface, netns string) (*AddResult, error) {
 	var used []Conflict
-	for range maxConflictRetries + 1 {
+	for range maxIPConflictRetries + 1 {
 		answer, err := agent.Add(ctx, request)
 		if err != nil {
 			return nil, withEarlierConflicts(used, err)
@@ -34,11 +34,11 @@ func addWithoutConflict(ctx context.Context, agent *Client, request AddRequest, 
 				return nil, err
 			}
 		}
-		found, err := runDetection(ctx, &request, answer, netns)
+		found, err := probeAddressesAndGateways(ctx, &request, answer, netns)
 		if err != nil {
 			return nil, err
 		}
-		conflicts, unreachable := evaluateFindings(answer, found)
+		conflicts, unreachable := conflictsOrGatewayError(answer, found)
 		if len(conflicts) == 0 {
 			return answer, unreachable
 		}
@@ -54,9 +54,9 @@ func addWithoutConflict(ctx context.Context, agent *Client, request AddRequest, 
 	return nil, conflictError(used, "these addresses are quarantined, and the request is retried")
 }
 
-// runDetection runs the conflict and gateway detection that the agent asks for. It returns no findings if the
-// link does not exist yet or does not use ARP.
-func runDetection(ctx context.Context, request *AddRequest, answer *AddResult, netns string) ([]detect.Finding, error) {
+// probeAddressesAndGateways runs the conflict and gateway detection that the agent asks for. It returns no
+// findings if the link does not exist yet or does not use ARP.
+func probeAddressesAndGateways(ctx context.Context, request *AddRequest, answer *AddResult, netns string) ([]detect.Finding, error) {
 	var targets []detect.Target
 	for _, a := range answer.Addresses {
 		target := detect.Target{Addr: a.Prefix.Addr(), Conflict: a.ConflictDetection}
@@ -83,9 +83,9 @@ func runDetection(ctx context.Context, request *AddRequest, answer *AddResult, n
 	return found, nil
 }
 
-// evaluateFindings returns the probed addresses that other hosts use. If no address is in use but a gateway
+// conflictsOrGatewayError returns the probed addresses that other hosts use. If no address is in use but a gateway
 // did not answer, it returns an error that names the gateway.
-func evaluateFindings(answer *AddResult, findings []detect.Finding) (conflicts []Conflict, gatewayErr error) {
+func conflictsOrGatewayError(answer *AddResult, findings []detect.Finding) (conflicts []Conflict, gatewayErr error) {
 	var silent []string
 	for _, f := range findings {
 		if f.UsedBy != nil {
@@ -117,7 +117,7 @@ func describeGateway(answer *AddResult, addr netip.Addr) string {
 
 // conflictError returns the error with which an ADD fails because other hosts use its addresses.
 func conflictError(conflicts []Conflict, reason string) error {
-	details := conflictAdvice
+	details := ipConflictAdvice
 	if reason != "" {
 		details = reason + "; " + details
 	}
@@ -142,6 +142,6 @@ func withEarlierConflicts(conflicts []Conflict, err error) error {
 	if !ok {
 		return fmt.Errorf("after IP conflicts (%s): %w", describeConflicts(conflicts), err)
 	}
-	details := strings.TrimPrefix(agentErr.Details+"; ", "; ") + "earlier conflicts: " + describeConflicts(conflicts) + ": " + conflictAdvice
+	details := strings.TrimPrefix(agentErr.Details+"; ", "; ") + "earlier conflicts: " + describeConflicts(conflicts) + ": " + ipConflictAdvice
 	return &Error{Code: agentErr.Code, Message: agentErr.Message, Details: details}
 }

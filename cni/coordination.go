@@ -64,7 +64,7 @@ type PolicyRoute struct {
 // mode, and its prefixes and routes are valid.
 func (c *Client) Coordination(ctx context.Context, request CoordinationRequest) (*Coordination, error) {
 	var result Coordination
-	if err := c.call(ctx, "POST", PathCoordination, request, &result); err != nil {
+	if err := c.sendWithRetries(ctx, "POST", PathCoordination, request, &result); err != nil {
 		return nil, err
 	}
 	if err := result.validate(); err != nil {
@@ -79,21 +79,23 @@ func (c *Coordination) validate() error {
 		return errors.New("the answer has no mode")
 	}
 	for _, prefix := range slices.Concat(c.HijackCIDR, c.PodCIDR, c.ServiceCIDR) {
-		if !isPlainPrefix(prefix) {
+		if !isValidUnmappedPrefix(prefix) {
 			return fmt.Errorf("the answer has the invalid network %q", prefix)
 		}
 	}
 	for _, route := range c.PolicyRoutes {
-		if !isPlainPrefix(route.Destination) || !isPlainAddr(route.Gateway) || route.Gateway.Is4() != route.Destination.Addr().Is4() {
+		if !isValidUnmappedPrefix(route.Destination) || !isValidUnmappedZonelessAddr(route.Gateway) || route.Gateway.Is4() != route.Destination.Addr().Is4() {
 			return fmt.Errorf("the answer has an invalid route to %q through %q", route.Destination, route.Gateway)
 		}
 	}
-	if link := c.VethLinkAddress; link.IsValid() && !isPlainAddr(link) {
+	if link := c.VethLinkAddress; link.IsValid() && !isValidUnmappedZonelessAddr(link) {
 		return fmt.Errorf("the answer has the invalid address %q for the veth pair", link)
 	}
 	return nil
 }
 
-// isPlainAddr reports whether the address is valid, not an IPv4-mapped IPv6
+// isValidUnmappedZonelessAddr reports whether the address is valid, not an IPv4-mapped IPv6
 // address, and has no zone.
-func isPlainAddr(addr netip.Addr) bool { return addr.IsValid() && !addr.Is4In6() && addr.Zone() == "" }
+func isValidUnmappedZonelessAddr(addr netip.Addr) bool {
+	return addr.IsValid() && !addr.Is4In6() && addr.Zone() == ""
+}

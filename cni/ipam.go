@@ -38,14 +38,14 @@ func Add(ctx context.Context, args *skel.CmdArgs) error {
 // Allocate requests addresses as [Add] does, but returns them instead of printing them. It is meant for a
 // plugin that configures the interface itself.
 func Allocate(ctx context.Context, args *skel.CmdArgs) (*AddResult, error) {
-	answer, err := allocate(ctx, args)
+	answer, err := allocateAddresses(ctx, args)
 	if cause, ok := errors.AsType[*types.Error](err); ok && !strings.Contains(cause.Msg, AddFailed) {
 		return nil, types.NewError(cause.Code, AddFailed+": "+cause.Msg, cause.Details)
 	}
 	return answer, err
 }
 
-func allocate(ctx context.Context, args *skel.CmdArgs) (*AddResult, error) {
+func allocateAddresses(ctx context.Context, args *skel.CmdArgs) (*AddResult, error) {
 	conf, err := parseConfig(args.StdinData)
 	if err != nil {
 		return nil, err
@@ -54,7 +54,7 @@ func allocate(ctx context.Context, args *skel.CmdArgs) (*AddResult, error) {
 	if err != nil {
 		return nil, err
 	}
-	master, err := conf.masterToMatch()
+	master, err := conf.masterForSubnetMatch()
 	if err != nil {
 		return nil, err
 	}
@@ -64,20 +64,20 @@ func allocate(ctx context.Context, args *skel.CmdArgs) (*AddResult, error) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, AddTimeout)
 	defer cancel()
-	answer, err := addWithoutConflict(ctx, conf.client(AddPatience), AddRequest{
+	answer, err := addWithoutConflict(ctx, conf.newAgentClient(AddPatience), AddRequest{
 		Attachment:       Attachment{ContainerID: args.ContainerID, Interface: args.IfName, Pod: pod},
 		Network:          conf.Name,
 		Plugin:           conf.Type,
-		Link:             conf.linkName(),
+		Link:             conf.parentNameWithVLAN(),
 		Netns:            args.Netns,
 		DefaultIPv4Pools: conf.IPAM.DefaultIPv4Pools,
 		DefaultIPv6Pools: conf.IPAM.DefaultIPv6Pools,
 		CleanGateway:     conf.IPAM.CleanGateway,
 		Master:           master,
 		Chosen:           static,
-	}, conf.lowerLink, args.Netns)
+	}, conf.findParentInterface, args.Netns)
 	if err == nil && len(answer.SameSubnet) > 0 {
-		err = restrictARP(args.Netns, append(answer.SameSubnet, args.IfName))
+		err = restrictARPToOwnAddresses(args.Netns, append(answer.SameSubnet, args.IfName))
 	}
 	return answer, Printable(err, "")
 }
@@ -96,7 +96,7 @@ func Del(ctx context.Context, args *skel.CmdArgs) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, DelTimeout)
 	defer cancel()
-	err = conf.client(DelPatience).Del(ctx, DelRequest{Attachment: attachmentOf(args)})
+	err = conf.newAgentClient(DelPatience).Del(ctx, DelRequest{Attachment: attachmentOf(args)})
 	return Printable(err, "")
 }
 
@@ -113,7 +113,7 @@ func Check(ctx context.Context, args *skel.CmdArgs) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, AddTimeout)
 	defer cancel()
-	err = conf.client(AddPatience).Check(ctx, CheckRequest{Attachment: attachmentOf(args), Addresses: addresses})
+	err = conf.newAgentClient(AddPatience).Check(ctx, CheckRequest{Attachment: attachmentOf(args), Addresses: addresses})
 	return Printable(err, "")
 }
 
@@ -135,7 +135,7 @@ func GC(ctx context.Context, args *skel.CmdArgs) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, AddTimeout)
 	defer cancel()
-	return Printable(conf.client(AddPatience).GC(ctx, request), "")
+	return Printable(conf.newAgentClient(AddPatience).GC(ctx, request), "")
 }
 
 // Ready implements STATUS (CNI spec 1.1.0, section 2). It fails while an ADD
@@ -151,7 +151,7 @@ func Ready(ctx context.Context, args *skel.CmdArgs) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, AddTimeout)
 	defer cancel()
-	return conf.client(AddPatience).Ready(ctx)
+	return conf.newAgentClient(AddPatience).Ready(ctx)
 }
 
 // Ready returns nil if the agent can serve an ADD. Otherwise it returns the *types.Error with which the CNI
@@ -159,7 +159,7 @@ func Ready(ctx context.Context, args *skel.CmdArgs) error {
 func (c *Client) Ready(ctx context.Context) error {
 	status, err := c.Status(ctx)
 	if err != nil {
-		return statusError(err)
+		return toStatusVerbError(err)
 	}
 	if !status.Ready {
 		return types.NewError(types.ErrPluginNotAvailable,
@@ -168,8 +168,8 @@ func (c *Client) Ready(ctx context.Context) error {
 	return nil
 }
 
-// client returns a client for the agent that the configuration names.
-func (c *config) client(patience time.Duration) *Client {
+// newAgentClient returns a client for the agent that the configuration names.
+func (c *networkConfig) newAgentClient(patience time.Duration) *Client {
 	return &Client{Socket: c.IPAM.Socket, Patience: patience}
 }
 
@@ -205,9 +205,9 @@ func Printable(err error, prefix string) error {
 	}
 }
 
-// statusError converts an error of a [Client] to the error of the STATUS verb. The code is 50 (plugin not
+// toStatusVerbError converts an error of a [Client] to the error of the STATUS verb. The code is 50 (plugin not
 // available), unless the agent returned 51 (limited connectivity).
-func statusError(err error) error {
+func toStatusVerbError(err error) error {
 	if cause, ok := errors.AsType[*Error](err); ok {
 		code := types.ErrPluginNotAvailable
 		if cause.Code == types.ErrLimitedConnectivity {

@@ -16,44 +16,45 @@ import (
 	"github.com/holdfast-ipam/holdfast/cni/sriov"
 )
 
-// linkWait is how long an ADD waits for the node's interface to get a carrier, which can take a few seconds
-// after the interface is set up. linkPoll is the interval between two checks.
+// carrierTimeout is how long an ADD waits for the node's interface to get a carrier, which can take a few seconds
+// after the interface is set up. carrierPollInterval is the interval between two checks.
 const (
-	linkWait = 4 * time.Second
-	linkPoll = 50 * time.Millisecond
+	carrierTimeout      = 4 * time.Second
+	carrierPollInterval = 50 * time.Millisecond
 )
 
-// lowerLink is the parent interface, on the node, of the pod's interface.
-type lowerLink struct {
+// parentInterface is the parent interface, on the node, of the pod's interface.
+type parentInterface struct {
 	name string
 	// isPhysicalFunction is set if the interface is the physical function of an SR-IOV NIC. Some drivers keep
 	// the links of virtual functions up while the physical function is down.
 	isPhysicalFunction bool
 }
 
-// lowerLink returns the node's interface that carries the pod's traffic: the main plugin's master, or the NIC
-// that provides the pod's SR-IOV virtual function. The result has an empty name if there is no such interface
-// to check.
-func (c *config) lowerLink() lowerLink {
+// findParentInterface returns the node's interface that carries the pod's traffic: the main plugin's master,
+// or the NIC that provides the pod's SR-IOV virtual function. The result has an empty name if there is no
+// such interface to check.
+func (c *networkConfig) findParentInterface() parentInterface {
 	var master, device, state string
 	if json.Unmarshal(c.Master, &master) == nil && master != "" {
-		return lowerLink{name: master}
+		return parentInterface{name: master}
 	}
 	if json.Unmarshal(c.DeviceID, &device) != nil || device == "" {
-		return lowerLink{}
+		return parentInterface{}
 	}
 	if json.Unmarshal(c.LinkState, &state) == nil && state != "" && state != "auto" {
-		return lowerLink{} // The virtual function's link state is forced, whatever the carrier.
+		return parentInterface{} // The virtual function's link state is forced, whatever the carrier.
 	}
 	nic, err := sriov.MasterOf(sriov.Devices, device)
 	if err != nil {
-		return lowerLink{}
+		return parentInterface{}
 	}
-	return lowerLink{name: nic.Name, isPhysicalFunction: true}
+	return parentInterface{name: nic.Name, isPhysicalFunction: true}
 }
 
-// linkName returns the value for [AddRequest.Link]: the master or bridge, with its VLAN ID if it has one.
-func (c *config) linkName() string {
+// parentNameWithVLAN returns the value for [AddRequest.Link]: the master or bridge, with its VLAN ID if it
+// has one.
+func (c *networkConfig) parentNameWithVLAN() string {
 	var name string
 	noName := json.Unmarshal(c.Master, &name) != nil && json.Unmarshal(c.Bridge, &name) != nil
 	if noName || name == "" {
@@ -67,12 +68,12 @@ func (c *config) linkName() string {
 	return name + "." + strconv.Itoa(vlan)
 }
 
-// awaitUp waits until the link is up. If the link is still down after linkWait, it returns an [*Error].
-func (l lowerLink) awaitUp(ctx context.Context) error {
+// awaitUp waits until the link is up. If the link is still down after carrierTimeout, it returns an [*Error].
+func (l parentInterface) awaitUp(ctx context.Context) error {
 	if l.name == "" {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, linkWait)
+	ctx, cancel := context.WithTimeout(ctx, carrierTimeout)
 	defer cancel()
 	fault := ""
 	err := backoff.Retry(func() error {
@@ -80,7 +81,7 @@ func (l lowerLink) awaitUp(ctx context.Context) error {
 			return errors.New(fault)
 		}
 		return nil
-	}, backoff.WithContext(backoff.NewConstantBackOff(linkPoll), ctx))
+	}, backoff.WithContext(backoff.NewConstantBackOff(carrierPollInterval), ctx))
 	if err == nil {
 		return nil
 	}
@@ -94,7 +95,7 @@ func (l lowerLink) awaitUp(ctx context.Context) error {
 // describeFault returns what is wrong with the link, or "". A missing interface is left for the main plugin
 // to report. An interface in the operational state "unknown" (RFC 2863) counts as up, as it does in the
 // kernel.
-func (l lowerLink) describeFault() string {
+func (l parentInterface) describeFault() string {
 	link, err := netlink.LinkByName(l.name)
 	if err != nil {
 		return ""

@@ -20,7 +20,7 @@ func TestLinkIsTheMasterOrTheBridgeWithItsVLAN(t *testing.T) {
 		conf, err := parseConfig([]byte(`{"cniVersion":"1.0.0","name":"lan","ipam":{"type":"spiderpool"},` + fields + `}`))
 		if err != nil {
 			t.Errorf("%s: %v", fields, err)
-		} else if got := conf.linkName(); got != want {
+		} else if got := conf.parentNameWithVLAN(); got != want {
 			t.Errorf("%s: the link is %q, want %q", fields, got, want)
 		}
 	}

@@ -9,10 +9,10 @@ import (
 	"github.com/holdfast-ipam/holdfast/cni/sriov"
 )
 
-// masterToMatch returns the node's NIC that provides the pod's SR-IOV virtual function. The pod's pools must
-// match a subnet of that NIC. The result is nil if the option match_master_subnet is off. Errors are
-// *types.Error.
-func (c *config) masterToMatch() (*Master, error) {
+// masterForSubnetMatch returns the node's NIC that provides the pod's SR-IOV virtual function. The pod's
+// pools must match a subnet of that NIC. The result is nil if the option match_master_subnet is off. Errors
+// are *types.Error.
+func (c *networkConfig) masterForSubnetMatch() (*Master, error) {
 	if !c.IPAM.MatchMasterSubnet {
 		return nil, nil
 	}

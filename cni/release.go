@@ -28,7 +28,7 @@ type ReleaseResult struct {
 // Release asks the agent to release an address.
 func (c *Client) Release(ctx context.Context, request ReleaseRequest) (*ReleaseResult, error) {
 	var result ReleaseResult
-	if err := c.call(ctx, "POST", PathRelease, request, &result); err != nil {
+	if err := c.sendWithRetries(ctx, "POST", PathRelease, request, &result); err != nil {
 		return nil, err
 	}
 	return &result, nil

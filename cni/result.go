@@ -17,21 +17,21 @@ func (r *AddResult) validate() error {
 		return errors.New("the answer has no address")
 	}
 	for _, address := range r.Addresses {
-		if !isPlainPrefix(address.Prefix) {
+		if !isValidUnmappedPrefix(address.Prefix) {
 			return fmt.Errorf("the answer has the invalid address %q of pool %q", address.Prefix, address.Pool)
 		}
 	}
 	for _, route := range r.Routes {
-		if !isPlainPrefix(route.Destination) {
+		if !isValidUnmappedPrefix(route.Destination) {
 			return fmt.Errorf("the answer has a route to the invalid network %q", route.Destination)
 		}
 	}
 	return nil
 }
 
-// isPlainPrefix reports whether the prefix is valid and not IPv4-mapped (RFC 4291, section 2.5.5.2). Package
-// net would print a mapped prefix as an IPv4 prefix, with a different length.
-func isPlainPrefix(prefix netip.Prefix) bool {
+// isValidUnmappedPrefix reports whether the prefix is valid and not IPv4-mapped (RFC 4291, section 2.5.5.2).
+// Package net would print a mapped prefix as an IPv4 prefix, with a different length.
+func isValidUnmappedPrefix(prefix netip.Prefix) bool {
 	return prefix.IsValid() && !prefix.Addr().Is4In6()
 }
 
@@ -43,19 +43,19 @@ func (r *AddResult) Result() *current.Result {
 	for _, address := range r.Addresses {
 		result.IPs = append(result.IPs, &current.IPConfig{
 			Address: *netipx.PrefixIPNet(address.Prefix),
-			Gateway: stdIP(address.Gateway),
+			Gateway: toNetIP(address.Gateway),
 		})
 	}
 	for _, route := range r.Routes {
 		result.Routes = append(result.Routes, &types.Route{
 			Dst: *netipx.PrefixIPNet(route.Destination),
-			GW:  stdIP(route.Gateway),
+			GW:  toNetIP(route.Gateway),
 		})
 	}
 	return result
 }
 
-// stdIP converts an address to a net.IP. The zero Addr becomes nil, which the CNI types omit.
-func stdIP(addr netip.Addr) net.IP {
+// toNetIP converts an address to a net.IP. The zero Addr becomes nil, which the CNI types omit.
+func toNetIP(addr netip.Addr) net.IP {
 	return addr.AsSlice()
 }

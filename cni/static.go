@@ -18,8 +18,8 @@ import (
 //   - IP in CNI_ARGS
 //
 // Errors are *types.Error.
-func (c *config) staticAddresses(args string) ([]netip.Addr, error) {
-	var environment podArgs
+func (c *networkConfig) staticAddresses(args string) ([]netip.Addr, error) {
+	var environment podCNIArgs
 	if err := types.LoadArgs(args, &environment); err != nil {
 		return nil, types.NewError(types.ErrInvalidEnvironmentVariables, "invalid CNI_ARGS", err.Error())
 	}
@@ -27,8 +27,8 @@ func (c *config) staticAddresses(args string) ([]netip.Addr, error) {
 		where string
 		texts []string
 	}{
-		{"runtimeConfig.ips", extractIPs(c.RuntimeConfig)},
-		{"args.cni.ips", extractIPs(c.Args, "cni")},
+		{"runtimeConfig.ips", extractIPsFromJSON(c.RuntimeConfig)},
+		{"args.cni.ips", extractIPsFromJSON(c.Args, "cni")},
 		{"IP in CNI_ARGS", strings.Split(string(environment.IP), ",")},
 	} {
 		var addrs []netip.Addr
@@ -52,9 +52,9 @@ func (c *config) staticAddresses(args string) ([]netip.Addr, error) {
 	return nil, nil
 }
 
-// extractIPs returns the list "ips" of a JSON object, or of the nested object at path. It returns nil if
+// extractIPsFromJSON returns the list "ips" of a JSON object, or of the nested object at path. It returns nil if
 // there is no such list: other plugins may use these objects in their own way.
-func extractIPs(object json.RawMessage, path ...string) []string {
+func extractIPsFromJSON(object json.RawMessage, path ...string) []string {
 	for _, key := range append(path, "ips") {
 		var members map[string]json.RawMessage
 		if json.Unmarshal(object, &members) != nil {
@@ -76,7 +76,7 @@ func parseAddress(text string) (netip.Addr, error) {
 	if prefix, other := netip.ParsePrefix(text); other == nil {
 		addr, err = prefix.Addr(), nil
 	}
-	if err == nil && !isPlainAddr(addr) {
+	if err == nil && !isValidUnmappedZonelessAddr(addr) {
 		err = fmt.Errorf("%s has a zone or is an IPv4-mapped IPv6 address", addr)
 	}
 	return addr, err

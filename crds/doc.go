@@ -9,9 +9,9 @@ import "embed"
 
 // YAML returns the CustomResourceDefinitions, one file for each kind, in the
 // directory yaml.
-func YAML() embed.FS { return files }
+func YAML() embed.FS { return embeddedCRDFiles }
 
-// files is a variable only because embed requires one.
+// embeddedCRDFiles is a variable only because embed requires one.
 //
 //go:embed yaml/*.yaml
-var files embed.FS
+var embeddedCRDFiles embed.FS

@@ -88,7 +88,7 @@ func (e *examples) apply(page, document string) {
 	if err == nil && object.GetKind() == "SpiderIPPool" {
 		var pool v2beta1.SpiderIPPool
 		if err = yaml.Unmarshal([]byte(document), &pool); err == nil {
-			err = admission.Pool(&pool, nil, e.pools, admission.Rules{}).ToAggregate()
+			err = admission.ValidatePool(&pool, nil, e.pools, admission.Rules{}).ToAggregate()
 		}
 		e.pools = append(e.pools, pool)
 	}

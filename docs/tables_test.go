@@ -17,7 +17,7 @@ func TestTablesListWhatTheCodeHas(t *testing.T) {
 		code, listed []string
 	}{
 		{"events, except those of conditions",
-			all(t, `(?:EventTypeWarning, |notice\{|Finding\{+)"(\w+)"`, sources(t, "agent", "internal")),
+			all(t, `(?:EventTypeWarning, |podWarning\{|SysctlProblem\{+)"(\w+)"`, sources(t, "agent", "internal")),
 			all(t, "`(\\w+)`", strings.Join(all(t, "(?m)^\\| (`[^|]*)", section(t, "troubleshooting.md", "Events")), " "))},
 		{"conditions of a pool",
 			all(t, `Condition\w+ = "(\w+)"`, read(t, "../crds/spiderpool/v2beta1/ippool.go")),
@@ -35,7 +35,7 @@ func TestTablesListWhatTheCodeHas(t *testing.T) {
 			all(t, `Name: +"([a-z-]+)",\s+Usage: +"[^"\x60]*",\s+(?:Description|ArgsUsage|Flags|Action)`, strings.ReplaceAll(sources(t, "cmd/holdfast"), `"holdfast",`, "")),
 			all(t, "`holdfast ([a-z-]+)", section(t, "commands.md", "holdfast"))},
 		{"results of a takeover",
-			all(t, `(?:Result = |Unread .*json:)"(\w+)"`, sources(t, "internal/jobs/takeover")),
+			all(t, `(?:FindingCategory = |Unread .*json:)"(\w+)"`, sources(t, "internal/jobs/takeover")),
 			all(t, "`(\\w+)`", strings.Join(all(t, "(?m)^\\| (`[^|]*)", section(t, "coming-from-another-ipam.md", "From Spiderpool")), " "))},
 		{"ports",
 			all(t, `(?m)[pP]ort: (\d+)$`, read(t, "../charts/holdfast/values.yaml")),

@@ -26,7 +26,7 @@ nsenter --net="$path" ip addr `+verb+" "+pods[0].Status.PodIP+`/32 dev eth0`)
 		s.must(err)
 	}
 	onPod("add")
-	found := audit.Compare(checker.Gather(s.ctx, s.cluster))
+	found := audit.FindViolations(checker.Gather(s.ctx, s.cluster))
 	onPod("del")
 	if !slices.ContainsFunc(found, func(v audit.Violation) bool {
 		return v.Never && strings.Contains(v.Detail, pods[0].Status.PodIP) &&

@@ -226,7 +226,7 @@ func (m *machine) isRecorded() {
 	m.Helper()
 	m.field("spiderendpoint/"+m.name, ".status.current.uid", string(m.pod.UID))
 	for network, c := range m.cards {
-		m.field("spiderendpoint/"+m.name, fmt.Sprintf(`.status.current.ips[?(@.interface==%q)].ipv4`, selection.MachineInterface(network)), c.IPv4.String())
+		m.field("spiderendpoint/"+m.name, fmt.Sprintf(`.status.current.ips[?(@.interface==%q)].ipv4`, selection.KubeVirtInterfaceName(network)), c.IPv4.String())
 		if claim := "ipamclaim/" + m.name + "." + network; m.pod.Labels["claims"] != "" {
 			m.field(claim, ".status.ips[*]", c.IPv4.String()+" "+c.IPv6.String())
 			m.field(claim, ".status.ownerPod.name", m.pod.Name)

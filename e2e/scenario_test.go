@@ -78,7 +78,7 @@ func (s *scenario) end() {
 func (s *scenario) check(when string) {
 	s.Helper()
 	started := time.Now()
-	violations := audit.Settle(s.ctx, s.grace, func(ctx context.Context) audit.Snapshot {
+	violations := audit.WaitUntilConsistent(s.ctx, s.grace, func(ctx context.Context) audit.Snapshot {
 		return checker.Gather(ctx, s.cluster)
 	})
 	s.Logf("the checker looked at the cluster %s for %.1f s", when, time.Since(started).Seconds())

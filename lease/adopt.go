@@ -11,7 +11,7 @@ import (
 // assigned, not pinned yet, and not a virtual machine's. An address whose pool is unknown is not adoptable,
 // and is released with its pod.
 func (e *Entry) Adoptable() bool {
-	return e.State == Assigned && !e.Sticky && !e.IsOfMachine() && e.PoolKnown()
+	return e.State == Assigned && !e.Sticky && !e.BelongsToVirtualMachine() && e.PoolKnown()
 }
 
 // Adopt pins a pod's addresses to the pod's name, so that the next pod with that name gets them. Call it when
@@ -25,46 +25,46 @@ func (l *Lessee) Adopt(ctx context.Context, podUID string) error {
 	if !l.isStarted() {
 		return ErrNotStarted
 	}
-	before := l.beginPinning(podUID)
-	if err := l.flush(); err != nil {
+	before := l.markAdoptableAsPinning(podUID)
+	if err := l.flushJournal(); err != nil {
 		return err
 	}
 	var errs []error
 	for _, e := range before {
-		errs = append(errs, l.pinAdopted(ctx, &e))
+		errs = append(errs, l.pinAdoptedAddress(ctx, &e))
 	}
-	return errors.Join(append(errs, l.flush())...)
+	return errors.Join(append(errs, l.flushJournal())...)
 }
 
-// beginPinning sets [Entry.Pinning] on all adoptable addresses of a pod in one step, to record that their
-// pins may exist from now on. It returns the entries as they were before.
-func (l *Lessee) beginPinning(podUID string) (previousEntries []Entry) {
+// markAdoptableAsPinning sets [Entry.Pinning] on all adoptable addresses of a pod in one step, to record that
+// their pins may exist from now on. It returns the entries as they were before.
+func (l *Lessee) markAdoptableAsPinning(podUID string) (previousEntries []Entry) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, e := range l.entries {
-		if e.Owner.PodUID != podUID || !e.Adoptable() || !l.isLeased(e.Addr) {
+		if e.Owner.PodUID != podUID || !e.Adoptable() || !l.isLeasedToThisNode(e.Addr) {
 			continue
 		}
 		previousEntries = append(previousEntries, e)
 		if !e.Pinning {
 			e.Pinning = true
-			l.setEntry(e)
+			l.setJournalEntry(e)
 		}
 	}
 	slices.SortFunc(previousEntries, compareByAddr)
 	return previousEntries
 }
 
-// pinAdopted pins one address to the name of the pod that has it. e is the address's journal entry as it was
-// before [Lessee.beginPinning].
-func (l *Lessee) pinAdopted(ctx context.Context, e *Entry) error {
+// pinAdoptedAddress pins a running pod's address to the pod's name, after a StatefulSet has adopted the pod. e is
+// the address's journal entry from before its field Pinning was set.
+func (l *Lessee) pinAdoptedAddress(ctx context.Context, e *Entry) error {
 	id := e.Identity()
 	done, err := l.adoptionLocks.lock(ctx, id.withoutInterface())
 	if err != nil {
 		return fmt.Errorf("wait for other changes of the pins of %s: %w", id, err)
 	}
 	defer done()
-	if !l.changeIfPinning(e, func(*Entry) {}) {
+	if !l.changeEntryIfStillPinning(e, func(*Entry) {}) {
 		return nil
 	}
 	if e.Pinning {
@@ -78,16 +78,16 @@ func (l *Lessee) pinAdopted(ctx context.Context, e *Entry) error {
 	if err != nil && !refused {
 		return fmt.Errorf("pin %s, which its pod has already, for %s: %w", e.Addr, id, err)
 	}
-	l.changeIfPinning(e, func(now *Entry) {
+	l.changeEntryIfStillPinning(e, func(now *Entry) {
 		now.Pinning, now.Sticky = false, !refused
-		l.setEntry(*now)
+		l.setJournalEntry(*now)
 	})
 	return nil
 }
 
-// changeIfPinning calls f with the current entry of e's address, holding l.mu. It does nothing and reports
-// false if the pod has released the address, or the entry is no longer Pinning.
-func (l *Lessee) changeIfPinning(e *Entry, f func(current *Entry)) bool {
+// changeEntryIfStillPinning calls f with the current entry of e's address, holding l.mu. It does nothing and
+// reports false if the pod has released the address, or the entry is no longer Pinning.
+func (l *Lessee) changeEntryIfStillPinning(e *Entry, f func(current *Entry)) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	current := l.entries[e.Addr]

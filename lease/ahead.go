@@ -16,36 +16,36 @@ import (
 //
 //   - if the ADD, or the next pod's, asks for other pools or not for its family;
 //   - if the pod will not ask any more ([Lessee.GiveUp]);
-//   - if no ADD has come within aheadTimeout.
+//   - if no ADD has come within preparedAddrTimeout.
 //
 // The pin is then withdrawn although an endpoint names the address, because no pod ever received the address.
 // If a pod of the identity on another node has found the address through the endpoint, that node has taken
 // the lease over first.
 
-// aheadTimeout is how long an address that was pinned before its pod's ADD waits for that ADD. The runtime
+// preparedAddrTimeout is how long an address that was pinned before its pod's ADD waits for that ADD. The runtime
 // sends the ADD within seconds, unless something else delays the pod, such as a volume.
-const aheadTimeout = 5 * time.Minute
+const preparedAddrTimeout = 5 * time.Minute
 
-// placeAhead assigns and pins addresses before the pod's ADD, if the pod's identity (a StatefulSet pod's name
-// or a virtual machine) has no address of any IP family. After a restore, the SpiderEndpoint may list
-// addresses that have no pin. placeAhead then leaves the decision to the ADD, because giving such addresses
-// up later would remove them from the SpiderEndpoint.
-func (l *Lessee) placeAhead(ctx context.Context, r Request, families [][]Pool) error {
+// pinAddressesBeforeAdd assigns and pins addresses before the pod's ADD, if the pod's identity (a StatefulSet
+// pod's name or a virtual machine) has no address of any IP family. After a restore, the SpiderEndpoint may
+// list addresses that have no pin. pinAddressesBeforeAdd then leaves the decision to the ADD, because giving
+// such addresses up later would remove them from the SpiderEndpoint.
+func (l *Lessee) pinAddressesBeforeAdd(ctx context.Context, r Request, families [][]Pool) error {
 	if ep, err := l.fetchEndpoint(ctx, &r); err != nil || len(ep.Of(r.Owner.Interface)) > 0 || l.mayReuseEarlierAddr(&r, &ep) {
 		return err
 	}
 	if !r.OnlyFrom {
-		found, _, err := l.findPinned(ctx, &r, bothFamilies())
-		l.unreserve(found)
+		found, _, err := l.findPinnedAddrs(ctx, &r, catchAllPoolsPerFamily())
+		l.unreserveAddrs(found)
 		if err != nil || len(found) > 0 {
 			return err
 		}
 	}
 	r.ahead = true
-	placed, err := l.placeNew(ctx, &r, families)
-	defer l.unreserve(placed)
+	placed, err := l.pickAndPinNewAddrs(ctx, &r, families)
+	defer l.unreserveAddrs(placed)
 	if err == nil {
-		_, err = l.assign(&r, slices.Clone(placed))
+		_, err = l.assignAddrs(&r, slices.Clone(placed))
 	}
 	if err != nil {
 		l.Forget(r.Owner.PodUID) // The ADD continues the placement, and reads the endpoint again.
@@ -74,7 +74,7 @@ func (l *Lessee) GiveUp(podUID string) (anyChanged bool) {
 	for _, e := range l.entries {
 		awaitsAdd := e.Ahead || e.Prepared()
 		if awaitsAdd && e.Owner.PodUID == podUID && !l.busy[e.Addr] {
-			l.undoPrepare(e)
+			l.takeBackPreparedAddr(e)
 			anyChanged = true
 		}
 	}
@@ -92,48 +92,49 @@ func (l *Lessee) Evict(retained Entry) bool {
 		return false
 	}
 	e.Ahead = true
-	l.markGivenUp(e)
+	l.markForUnpinning(e)
 	return true
 }
 
-// markGivenUp detaches an address from a pod whose ADD never asked for it, so that [Lessee.Tidy] removes the
+// markForUnpinning detaches an address from a pod whose ADD never asked for it, so that [Lessee.Tidy] removes the
 // pin. It returns the new journal entry. The caller holds l.mu.
-func (l *Lessee) markGivenUp(e Entry) Entry {
+func (l *Lessee) markForUnpinning(e Entry) Entry {
 	e.State, e.Owner.PodUID, e.Since = Placing, "", l.now()
-	l.setEntry(e)
+	l.setJournalEntry(e)
 	return e
 }
 
-// undoPrepare takes back an address that [Lessee.Prepare] assigned and no ADD asked for. A newly pinned
+// takeBackPreparedAddr takes back an address that [Lessee.Prepare] assigned and no ADD asked for. A newly pinned
 // address is given up. Any other address is retained for the next pod. The caller holds l.mu.
-func (l *Lessee) undoPrepare(e Entry) {
+func (l *Lessee) takeBackPreparedAddr(e Entry) {
 	if e.Ahead {
-		l.markGivenUp(e)
+		l.markForUnpinning(e)
 		return
 	}
 	e.State, e.Owner.PodUID = Retained, ""
-	l.setEntry(e)
+	l.setJournalEntry(e)
 }
 
-// expirePlacedAhead gives up the addresses that have waited longer than aheadTimeout for their pod's ADD.
-func (l *Lessee) expirePlacedAhead() {
+// expireAddrsAwaitingAdd gives up the addresses that have waited longer than preparedAddrTimeout for their
+// pod's ADD.
+func (l *Lessee) expireAddrsAwaitingAdd() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, e := range l.entries {
-		if e.Ahead && e.Prepared() && !l.busy[e.Addr] && l.now().Sub(e.Since) > aheadTimeout {
-			l.markGivenUp(e)
+		if e.Ahead && e.Prepared() && !l.busy[e.Addr] && l.now().Sub(e.Since) > preparedAddrTimeout {
+			l.markForUnpinning(e)
 		}
 	}
 }
 
-// dropMisplaced unpins the addresses that were pinned in advance for the request's interface, but that the
+// unpinUnrequestedAddrs unpins the addresses that were pinned in advance for the request's interface, but that the
 // request does not ask for. The caller holds the lock of [Lessee.lockIdentity].
-func (l *Lessee) dropMisplaced(ctx context.Context, r *Request) error {
+func (l *Lessee) unpinUnrequestedAddrs(ctx context.Context, r *Request) error {
 	l.mu.Lock()
 	var misplaced []Entry
 	for _, e := range l.entries {
 		if e.Ahead && e.Identity() == r.identity() && !r.asksFor(e.Addr) {
-			misplaced = append(misplaced, l.markGivenUp(e))
+			misplaced = append(misplaced, l.markForUnpinning(e))
 		}
 	}
 	l.mu.Unlock()
@@ -151,8 +152,8 @@ func (r *Request) asksFor(addr netip.Addr) bool {
 	return r.allowsAddr(addr) && slices.ContainsFunc(r.Families, func(pools []Pool) bool { return anyPoolContains(pools, addr) })
 }
 
-// hasPlacedAhead reports whether addresses were pinned to id in advance, and no ADD has asked for them yet.
-func (l *Lessee) hasPlacedAhead(id Identity) bool {
+// hasAddrsAwaitingAdd reports whether addresses were pinned to id in advance, and no ADD has asked for them yet.
+func (l *Lessee) hasAddrsAwaitingAdd(id Identity) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, e := range l.entries {

@@ -24,11 +24,11 @@ func (b Bearer) String() string { return b.Name + "/" + b.UID }
 type Bearers string
 
 const (
-	// unknownBearers is the first element of a pin's list of pods if that list may be incomplete. This
+	// incompletePodListMarker is the first element of a pin's list of pods if that list may be incomplete. This
 	// happens after an agent of an earlier release has written the block, or the pin was recreated.
-	unknownBearers = "?"
-	// maxBearers is how many pods may use one address at the same time.
-	maxBearers = 4
+	incompletePodListMarker = "?"
+	// maxPodsPerPin is how many pods may use one address at the same time.
+	maxPodsPerPin = 4
 )
 
 // BearersOf returns a complete list that contains only the given pod.
@@ -45,7 +45,9 @@ func (b Bearers) All() (pods []Bearer) {
 }
 
 // Complete reports whether the list is known to contain every pod that may use the address.
-func (b Bearers) Complete() bool { return b != "" && !strings.HasPrefix(string(b), unknownBearers) }
+func (b Bearers) Complete() bool {
+	return b != "" && !strings.HasPrefix(string(b), incompletePodListMarker)
+}
 
 // Has reports whether a pod is in the list.
 func (b Bearers) Has(pod Bearer) bool { return slices.Contains(b.All(), pod) }
@@ -54,11 +56,11 @@ func (b Bearers) Has(pod Bearer) bool { return slices.Contains(b.All(), pod) }
 func (b Bearers) withPod(pod Bearer, ended []Bearer) (Bearers, error) {
 	var texts []string
 	pods := slices.DeleteFunc(b.All(), func(o Bearer) bool { return o == pod || slices.Contains(ended, o) })
-	if len(pods) >= maxBearers {
+	if len(pods) >= maxPodsPerPin {
 		return b, fmt.Errorf("%d pods have the address already: delete one of %v", len(pods), pods)
 	}
 	if !b.Complete() {
-		texts = append(texts, unknownBearers)
+		texts = append(texts, incompletePodListMarker)
 	}
 	for _, o := range append(pods, pod) {
 		texts = append(texts, o.String())
@@ -75,20 +77,20 @@ func (b *Block) SetBearers(addr netip.Addr, bearers Bearers) {
 	}
 }
 
-// bearer returns the entry's pod in the form in which a pin records it.
-func (e *Entry) bearer() Bearer { return Bearer{e.Bearer, e.Owner.PodUID} }
+// podAsBearer returns the entry's pod in the form in which a pin records it.
+func (e *Entry) podAsBearer() Bearer { return Bearer{e.Bearer, e.Owner.PodUID} }
 
-func (r *Request) bearer() Bearer { return Bearer{r.Bearer, r.Owner.PodUID} }
+func (r *Request) podAsBearer() Bearer { return Bearer{r.Bearer, r.Owner.PodUID} }
 
-// lacksBearer reports whether the pod still has to be recorded in the pin. A pod with an empty Name needs no
+// needsRecordOfPod reports whether the pod still has to be recorded in the pin. A pod with an empty Name needs no
 // record: it stands for a pod that the pin itself names, such as a StatefulSet's pod.
-func (p *Pin) lacksBearer(pod Bearer) bool { return pod.Name != "" && !p.Bearers.Has(pod) }
+func (p *Pin) needsRecordOfPod(pod Bearer) bool { return pod.Name != "" && !p.Bearers.Has(pod) }
 
-// prepareBearerUpdate returns a block change that adds pod to the pods recorded in the pin. Beforehand,
-// prepareBearerUpdate asks the API server which of the recorded pods have ended. The change removes those
+// prepareRecordingPodInPin returns a block change that adds pod to the pods recorded in the pin. Beforehand,
+// prepareRecordingPodInPin asks the API server which of the recorded pods have ended. The change removes those
 // pods only if this node leases the address, because no other node may remove them.
-func (l *Lessee) prepareBearerUpdate(ctx context.Context, pin Pin, pod Bearer) (func(*Block) error, error) {
-	if !pin.lacksBearer(pod) {
+func (l *Lessee) prepareRecordingPodInPin(ctx context.Context, pin Pin, pod Bearer) (func(*Block) error, error) {
+	if !pin.needsRecordOfPod(pod) {
 		return func(*Block) error { return nil }, nil
 	}
 	var ended []Bearer
@@ -126,11 +128,11 @@ func (l *Lessee) TakeBack(ctx context.Context, e *Entry) error {
 	if err := l.Ready(); err != nil {
 		return err
 	}
-	ok, err := l.takePinned(ctx, &r, &EndpointAddress{Addr: e.Addr, Detail: e.Detail})
+	ok, err := l.obtainPinnedAddr(ctx, &r, &EndpointAddress{Addr: e.Addr, Detail: e.Detail})
 	if !ok {
 		return err
 	}
-	l.unreserve([]Entry{*e})
+	l.unreserveAddrs([]Entry{*e})
 	l.expireCoolDowns()
-	return l.flush()
+	return l.flushJournal()
 }

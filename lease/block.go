@@ -35,8 +35,8 @@ type Pin struct {
 	// Releasing marks a pin that is about to be removed: removal takes two updates, and the first sets this
 	// field. A node that still needs the pin clears the mark before it answers an ADD.
 	Releasing bool
-	// Bearers are the pods that may use the address. They are recorded only if the pin's owner does not name
-	// them, as with a virtual machine.
+	// Bearers are the pods that may use the address. They are recorded only if their names differ from
+	// the name in Identity, as for the pods of a virtual machine.
 	Bearers Bearers
 }
 
@@ -328,15 +328,15 @@ func (b *Block) TakeOver(node Node, addr netip.Addr, id Identity) error {
 // MarkReleasing sets [Pin.Releasing], the first step of removing a pin. It fails with [ErrNotPinned] unless
 // the address is pinned to id.
 func (b *Block) MarkReleasing(addr netip.Addr, id Identity) error {
-	return b.setReleasing(addr, id, true)
+	return b.setPinReleasing(addr, id, true)
 }
 
 // Unmark clears [Pin.Releasing]. It fails with [ErrNotPinned] unless the address is pinned to id.
 func (b *Block) Unmark(addr netip.Addr, id Identity) error {
-	return b.setReleasing(addr, id, false)
+	return b.setPinReleasing(addr, id, false)
 }
 
-func (b *Block) setReleasing(addr netip.Addr, id Identity, releasing bool) error {
+func (b *Block) setPinReleasing(addr netip.Addr, id Identity, releasing bool) error {
 	for i, p := range b.Pins {
 		if p.Addr == addr && p.Identity.Same(id) {
 			b.Pins[i].Releasing = releasing

@@ -81,16 +81,16 @@ func (l *Lessee) Observe(b Block) error {
 	if err := b.Validate(); err != nil {
 		return err
 	}
-	if l.isNewerThanStart(b) {
+	if l.isNewerThanInitialList(b) {
 		l.cacheBlock(b)
 	}
 	return nil
 }
 
-// isNewerThanStart reports whether b is newer than the list of this node's leases that [Lessee.Start]
+// isNewerThanInitialList reports whether b is newer than the list of this node's leases that [Lessee.Start]
 // received. A lagging watch may report a lease that had already ended when that list was read. The cache
 // cannot detect this, because the list did not contain that block.
-func (l *Lessee) isNewerThanStart(b Block) bool {
+func (l *Lessee) isNewerThanInitialList(b Block) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return Newer(b.Version, l.startVersion)
@@ -112,7 +112,7 @@ func (l *Lessee) Missing(ctx context.Context, prefix netip.Prefix) error {
 		return nil
 	}
 	// Another call may have read the block first, so that the cache does not show the loss.
-	_, err = l.reclaim(ctx, prefix, func(e *Entry) bool {
+	_, err = l.restoreLeasesInBlock(ctx, prefix, func(e *Entry) bool {
 		usedWithoutLease := e.State == Assigned && !e.Moved && b.Claimable().Has(Offset(e.Addr))
 		return lost.Has(Offset(e.Addr)) || usedWithoutLease
 	})
@@ -147,8 +147,8 @@ func (l *Lessee) Latest() (latest Block, ok bool) {
 	return latest, ok
 }
 
-// isLeased reports whether this node leases addr, according to the cached block. The caller holds l.mu.
-func (l *Lessee) isLeased(addr netip.Addr) bool {
+// isLeasedToThisNode reports whether this node leases addr, according to the cached block. The caller holds l.mu.
+func (l *Lessee) isLeasedToThisNode(addr netip.Addr) bool {
 	v, ok := l.blocks[BlockOf(addr)]
 	return ok && v.block.LeasedTo(l.node.UID).Has(Offset(addr))
 }

@@ -11,16 +11,16 @@ import (
 	"github.com/cenkalti/backoff/v4"
 )
 
-// These durations limit the retries of one block update. updateTimeout is well below the time that a kubelet
+// These durations limit the retries of one block update. blockUpdateTimeout is well below the time that a kubelet
 // allows for creating a sandbox.
 const (
-	updateInitialBackOff = 5 * time.Millisecond
-	updateMaxBackOff     = time.Second
-	updateTimeout        = 10 * time.Second
+	blockUpdateInitialBackOff = 5 * time.Millisecond
+	blockUpdateMaxBackOff     = time.Second
+	blockUpdateTimeout        = 10 * time.Second
 )
 
-// blockChange is a change that waits for the next update of its block.
-type blockChange struct {
+// queuedBlockChange is a change that waits for the next update of its block.
+type queuedBlockChange struct {
 	change func(*Block) error
 	// deadline is the deadline of the caller's context, or the zero time if it has none.
 	deadline time.Time
@@ -39,7 +39,7 @@ type blockChange struct {
 // the response to an update is lost, the update is computed again from a new read, and is sent again if that
 // read still shows the old version.
 func (l *Lessee) updateBlock(ctx context.Context, prefix netip.Prefix, change func(*Block) error) error {
-	a := &blockChange{change: change, runNext: make(chan struct{}), done: make(chan error, 1)}
+	a := &queuedBlockChange{change: change, runNext: make(chan struct{}), done: make(chan error, 1)}
 	a.deadline, _ = ctx.Deadline()
 	l.mu.Lock()
 	queue, running := l.pendingChanges[prefix]
@@ -54,20 +54,20 @@ func (l *Lessee) updateBlock(ctx context.Context, prefix netip.Prefix, change fu
 	}
 	// Other callers wait for this update too, so it does not end with the context of
 	// the caller that runs it.
-	l.runBatch(context.WithoutCancel(ctx), prefix)
+	l.commitQueuedBlockChanges(context.WithoutCancel(ctx), prefix)
 	return <-a.done
 }
 
-// runBatch commits all changes that are queued for the block. If more changes have been queued in the
-// meantime, it wakes the caller of the first of them to run the next update.
-func (l *Lessee) runBatch(ctx context.Context, prefix netip.Prefix) {
+// commitQueuedBlockChanges commits all changes that are queued for the block. If more changes have been
+// queued in the meantime, it wakes the caller of the first of them to run the next update.
+func (l *Lessee) commitQueuedBlockChanges(ctx context.Context, prefix netip.Prefix) {
 	l.mu.Lock()
 	batch := slices.Clone(l.pendingChanges[prefix])
 	l.mu.Unlock()
 
 	ctx, cancel := withBatchDeadline(ctx, batch)
 	defer cancel()
-	l.commitBatch(ctx, prefix, batch)
+	l.writeBlockChanges(ctx, prefix, batch)
 
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -81,19 +81,19 @@ func (l *Lessee) runBatch(ctx context.Context, prefix netip.Prefix) {
 }
 
 // withBatchDeadline returns a context that ends at the latest deadline of the batch's callers, or after
-// updateTimeout if that is earlier.
-func withBatchDeadline(ctx context.Context, batch []*blockChange) (context.Context, context.CancelFunc) {
+// blockUpdateTimeout if that is earlier.
+func withBatchDeadline(ctx context.Context, batch []*queuedBlockChange) (context.Context, context.CancelFunc) {
 	var last time.Time
 	for _, a := range batch {
 		if a.deadline.IsZero() {
-			return context.WithTimeout(ctx, withJitter(updateTimeout))
+			return context.WithTimeout(ctx, withJitter(blockUpdateTimeout))
 		}
 		if a.deadline.After(last) {
 			last = a.deadline
 		}
 	}
 	ctx, cancel := context.WithDeadline(ctx, last)
-	bounded, also := context.WithTimeout(ctx, withJitter(updateTimeout))
+	bounded, also := context.WithTimeout(ctx, withJitter(blockUpdateTimeout))
 	return bounded, func() { also(); cancel() }
 }
 
@@ -104,9 +104,9 @@ func withJitter(d time.Duration) time.Duration {
 		backoff.WithInitialInterval(d), backoff.WithRandomizationFactor(0.01)).NextBackOff()
 }
 
-// commitBatch writes all changes of the batch in one conditional update, retries that update if it fails, and
-// sends each caller its result.
-func (l *Lessee) commitBatch(ctx context.Context, prefix netip.Prefix, batch []*blockChange) {
+// writeBlockChanges writes all changes of the batch in one conditional update, retries that update if it
+// fails, and sends each caller its result.
+func (l *Lessee) writeBlockChanges(ctx context.Context, prefix netip.Prefix, batch []*queuedBlockChange) {
 	refusals := make([]error, len(batch))
 	var failed error
 	err := backoff.Retry(func() (err error) {
@@ -135,7 +135,7 @@ func (l *Lessee) commitBatch(ctx context.Context, prefix netip.Prefix, batch []*
 			return backoff.Permanent(err)
 		}
 		return err
-	}, backoff.WithContext(newUpdateBackOff(), ctx))
+	}, backoff.WithContext(newBlockUpdateBackOff(), ctx))
 	// If the context ends during a pause, backoff returns only the context's error.
 	if !errors.Is(failed, err) {
 		failed = fmt.Errorf("%w: %w", failed, err)
@@ -153,16 +153,16 @@ func (l *Lessee) putBlock(ctx context.Context, was *Block, next Block) error {
 		l.markCacheStale(was.prefix)
 		return err
 	}
-	l.countChanges(was, &next)
+	l.countLeaseChanges(was, &next)
 	l.cacheBlock(stored)
 	return nil
 }
 
-func newUpdateBackOff() backoff.BackOff {
+func newBlockUpdateBackOff() backoff.BackOff {
 	return backoff.NewExponentialBackOff(
-		backoff.WithInitialInterval(updateInitialBackOff),
-		backoff.WithMaxInterval(updateMaxBackOff),
-		backoff.WithMaxElapsedTime(updateTimeout))
+		backoff.WithInitialInterval(blockUpdateInitialBackOff),
+		backoff.WithMaxInterval(blockUpdateMaxBackOff),
+		backoff.WithMaxElapsedTime(blockUpdateTimeout))
 }
 
 // currentBlock returns the state on which to base an update of a block: the cached state if the block is

@@ -15,14 +15,14 @@ func (l *Lessee) Changes() Changes {
 	return l.changeCounts
 }
 
-// countChanges adds the lease changes of a successful block update to the counts of [Lessee.Changes].
-func (l *Lessee) countChanges(before, after *Block) {
+// countLeaseChanges adds the lease changes of a successful block update to the counts of [Lessee.Changes].
+func (l *Lessee) countLeaseChanges(before, after *Block) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.changeCounts.add(l.node.UID, before, after)
+	l.changeCounts.addLeaseDifference(l.node.UID, before, after)
 }
 
-func (c *Changes) add(nodeUID string, before, after *Block) {
+func (c *Changes) addLeaseDifference(nodeUID string, before, after *Block) {
 	had, has := before.LeasedTo(nodeUID), after.LeasedTo(nodeUID)
 	taken := has &^ had & before.Leased()
 	c.TakenOver += taken.Len()

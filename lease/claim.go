@@ -24,20 +24,20 @@ const (
 	// maxBlocksPerSearch is how many blocks one search for unleased addresses checks. The next search
 	// continues where this one stopped.
 	maxBlocksPerSearch = 64
-	// A block stays cached as full for fullTTLPerBlock times the number of blocks in its pool, but at most
-	// for maxFullTTL. So an address that becomes free in a small pool is found soon, and the full blocks of a
+	// A block stays cached as full for fullMarkTTLPerPoolBlock times the number of blocks in its pool, but at most
+	// for maxFullMarkTTL. So an address that becomes free in a small pool is found soon, and the full blocks of a
 	// large pool are not read again and again. Addresses that other nodes release in the meantime are found
 	// by listing blocks (freeblocks.go).
-	fullTTLPerBlock = 500 * time.Millisecond
-	maxFullTTL      = 30 * time.Second
+	fullMarkTTLPerPoolBlock = 500 * time.Millisecond
+	maxFullMarkTTL          = 30 * time.Second
 	// EmptyFor is how long a block without leases and pins is kept before it is deleted. Other nodes may
 	// still have the block cached as full. While the block exists, they find its free addresses by listing
 	// blocks. Once it is deleted, they skip its range until their cache entry expires. EmptyFor exceeds the
 	// lifetime of such an entry, because a node may have created the entry from a slow read.
-	EmptyFor = maxFullTTL + 10*time.Second
-	// hurriedClaimTimeout limits the attempt to lease addresses of a pod's preferred pool, if this node
+	EmptyFor = maxFullMarkTTL + 10*time.Second
+	// preferredPoolClaimTimeout limits the attempt to lease addresses of a pod's preferred pool, if this node
 	// already has a free address in one of the pod's fallback pools.
-	hurriedClaimTimeout = 2 * time.Second
+	preferredPoolClaimTimeout = 2 * time.Second
 	// maxBlocksPerRange is how many blocks of one range are used: the first 2^32, which make an IPv6 /92.
 	maxBlocksPerRange = 1 << 32
 )
@@ -47,11 +47,11 @@ const (
 func (l *Lessee) pickAddresses(ctx context.Context, r *Request, families [][]Pool) (picked []Entry, err error) {
 	defer func() {
 		if err != nil {
-			l.unreserve(picked)
+			l.unreserveAddrs(picked)
 		}
 	}()
 	for _, pools := range families {
-		e, err := l.pickForFamily(ctx, r, pools)
+		e, err := l.pickAddrForFamily(ctx, r, pools)
 		if err != nil {
 			return picked, err
 		}
@@ -60,7 +60,7 @@ func (l *Lessee) pickAddresses(ctx context.Context, r *Request, families [][]Poo
 	return picked, nil
 }
 
-// pickForFamily chooses an address from the first pool that has one, either leased to this node or unleased.
+// pickAddrForFamily chooses an address from the first pool that has one, either leased to this node or unleased.
 // It stops at a pool whose used addresses are not known yet ([Pool.Unsurveyed]). It makes up to four passes
 // over the pools:
 //
@@ -70,9 +70,9 @@ func (l *Lessee) pickAddresses(ctx context.Context, r *Request, families [][]Poo
 //  3. Search the LeasedOut ones. The mark may be stale, so they are not skipped, and no
 //     pod waits for them while another pool has an address.
 //  4. Claim from the listed blocks of the others.
-func (l *Lessee) pickForFamily(ctx context.Context, r *Request, pools []Pool) (Entry, error) {
+func (l *Lessee) pickAddrForFamily(ctx context.Context, r *Request, pools []Pool) (Entry, error) {
 	if addr, ok := r.staticAddrFor(pools); ok {
-		return l.pickStatic(ctx, r, pools, addr)
+		return l.pickStaticAddr(ctx, r, pools, addr)
 	}
 	// Addresses that have cooled down are freed here too, in case a call of Tidy takes long.
 	l.expireCoolDowns()
@@ -82,7 +82,7 @@ func (l *Lessee) pickForFamily(ctx context.Context, r *Request, pools []Pool) (E
 		for i, p := range pools {
 			addr, ok := netip.Addr{}, false
 			if !p.Unsurveyed || !r.Sticky {
-				addr, ok = l.pickFree(r.Owner, p)
+				addr, ok = l.pickFreeAddr(r.Owner, p)
 			}
 			if !ok && p.Unsurveyed {
 				return Entry{}, fmt.Errorf("pool %q: %w", p.Name, ErrUnsurveyed)
@@ -90,14 +90,14 @@ func (l *Lessee) pickForFamily(ctx context.Context, r *Request, pools []Pool) (E
 			if !ok && clusterResponds && p.LeasedOut == try.leasedOut {
 				// If a later pool has a free address here, do not wait long for a cluster
 				// that does not answer.
-				key := claimKey{pool: p.Name, listed: try.listed, hurried: slices.ContainsFunc(pools[i+1:], l.hasFree)}
+				key := sharedClaimKey{pool: p.Name, listed: try.listed, hurried: slices.ContainsFunc(pools[i+1:], l.hasFreeAddr)}
 				var err error
-				addr, ok, err = l.claimAndPick(ctx, r.Owner, p, key)
+				addr, ok, err = l.claimAndPickAddr(ctx, r.Owner, p, key)
 				errs = errors.Join(errs, err)
 				clusterResponds = err == nil || errors.Is(err, ErrSearching)
 			}
 			if ok {
-				return r.entry(addr, "", time.Time{}, p.Detail(addr)), nil
+				return r.newJournalEntry(addr, "", time.Time{}, p.Detail(addr)), nil
 			}
 		}
 	}
@@ -111,15 +111,15 @@ func (l *Lessee) pickForFamily(ctx context.Context, r *Request, pools []Pool) (E
 	return Entry{}, exhausted
 }
 
-// claimAndPick leases more addresses of a pool until one is free for the pod interface owner, and reserves
+// claimAndPickAddr leases more addresses of a pool until one is free for the pod interface owner, and reserves
 // that address. It returns false if the pool has no address left to lease.
-func (l *Lessee) claimAndPick(ctx context.Context, owner Owner, p Pool, key claimKey) (addr netip.Addr, ok bool, err error) {
+func (l *Lessee) claimAndPickAddr(ctx context.Context, owner Owner, p Pool, key sharedClaimKey) (addr netip.Addr, ok bool, err error) {
 	pick := func() bool {
-		addr, ok = l.pickFree(owner, p)
+		addr, ok = l.pickFreeAddr(owner, p)
 		return ok
 	}
 	for got := true; got && err == nil; {
-		got, err = l.claim(ctx, p, key, pick)
+		got, err = l.claimAddrs(ctx, p, key, pick)
 		// A claim whose response was lost may have taken effect although it reports nothing, so look for a
 		// free address in any case.
 		if ok || pick() {
@@ -129,11 +129,11 @@ func (l *Lessee) claimAndPick(ctx context.Context, owner Owner, p Pool, key clai
 	return netip.Addr{}, false, err
 }
 
-// hasFree reports whether this node has a free address of the pool.
-func (l *Lessee) hasFree(p Pool) bool { return l.countFree(p) > 0 }
+// hasFreeAddr reports whether this node has a free address of the pool.
+func (l *Lessee) hasFreeAddr(p Pool) bool { return l.countFreeAddrs(p) > 0 }
 
-// countFree returns the number of this node's free addresses of the pool.
-func (l *Lessee) countFree(p Pool) (n int) {
+// countFreeAddrs returns the number of this node's free addresses of the pool.
+func (l *Lessee) countFreeAddrs(p Pool) (n int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for addr := range l.freeAddrs() {
@@ -144,9 +144,9 @@ func (l *Lessee) countFree(p Pool) (n int) {
 	return n
 }
 
-// pickFree reserves and returns the pool's address that has been free for the longest time. It returns false
+// pickFreeAddr reserves and returns the pool's address that has been free for the longest time. It returns false
 // if all free addresses are needed for pods that are ahead of owner in the wait queue.
-func (l *Lessee) pickFree(owner Owner, p Pool) (best netip.Addr, ok bool) {
+func (l *Lessee) pickFreeAddr(owner Owner, p Pool) (best netip.Addr, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	n := 0
@@ -154,7 +154,7 @@ func (l *Lessee) pickFree(owner Owner, p Pool) (best netip.Addr, ok bool) {
 		if !p.Ranges.Contains(addr) {
 			continue
 		}
-		if n++; !best.IsValid() || l.isFreeLonger(addr, best) {
+		if n++; !best.IsValid() || l.hasBeenFreeLonger(addr, best) {
 			best = addr
 		}
 	}
@@ -165,48 +165,48 @@ func (l *Lessee) pickFree(owner Owner, p Pool) (best netip.Addr, ok bool) {
 	return best, true
 }
 
-// isFreeLonger reports whether x has been free for longer than y. Addresses that were never used come first,
+// hasBeenFreeLonger reports whether x has been free for longer than y. Addresses that were never used come first,
 // and the lower address wins a tie. The caller holds l.mu.
-func (l *Lessee) isFreeLonger(x, y netip.Addr) bool {
+func (l *Lessee) hasBeenFreeLonger(x, y netip.Addr) bool {
 	if c := l.freedAt[x].Compare(l.freedAt[y]); c != 0 {
 		return c < 0
 	}
 	return x.Less(y)
 }
 
-// searchState is the state of this node's searches for addresses to claim.
-type searchState struct {
+// freeBlockSearch is the state of this node's searches for addresses to claim.
+type freeBlockSearch struct {
 	// fullUntil records until when a pool's part of a block is cached as full.
-	fullUntil map[poolBlock]time.Time
+	fullUntil map[poolAndBlockKey]time.Time
 	// cursors maps a pool's name to the position at which its next search continues.
 	cursors map[string]uint64
 	// listedAt maps a pool's name to the time when its blocks with free addresses were last listed.
 	listedAt map[string]time.Time
 	// claims holds the claims that are in flight.
-	claims map[claimKey]*claimCall
+	claims map[sharedClaimKey]*claimInFlight
 }
 
-func newSearchState() searchState {
-	return searchState{
-		fullUntil: map[poolBlock]time.Time{}, cursors: map[string]uint64{},
-		listedAt: map[string]time.Time{}, claims: map[claimKey]*claimCall{},
+func newFreeBlockSearch() freeBlockSearch {
+	return freeBlockSearch{
+		fullUntil: map[poolAndBlockKey]time.Time{}, cursors: map[string]uint64{},
+		listedAt: map[string]time.Time{}, claims: map[sharedClaimKey]*claimInFlight{},
 	}
 }
 
-// claimKey identifies an attempt to lease addresses (a claim). Callers with the same pool and options share
+// sharedClaimKey identifies an attempt to lease addresses (a claim). Callers with the same pool and options share
 // one claim.
-type claimKey struct {
+type sharedClaimKey struct {
 	pool string
-	// hurried makes the claim time out after hurriedClaimTimeout.
+	// hurried makes the claim time out after preferredPoolClaimTimeout.
 	hurried bool
 	// listed makes the claim ask the API server for blocks with free addresses, instead of reading the pool's
 	// blocks one by one.
 	listed bool
 }
 
-// claimCall is a running attempt to lease addresses (a claim), with the number of pods that wait for its
+// claimInFlight is a running attempt to lease addresses (a claim), with the number of pods that wait for its
 // result. A claim that [Lessee.ClaimAhead] started may have no waiting pods.
-type claimCall struct {
+type claimInFlight struct {
 	inAdvance   bool
 	waitingPods int
 	done        chan struct{}
@@ -226,26 +226,26 @@ func (l *Lessee) ClaimAhead(ctx context.Context, p Pool, probes int) error {
 	if p.Unsurveyed {
 		return nil
 	}
-	key := claimKey{pool: p.Name}
-	call, shared := l.joinClaim(key, true)
+	key := sharedClaimKey{pool: p.Name}
+	call, shared := l.joinOrRegisterClaim(key, true)
 	if shared {
 		return nil
 	}
 	return l.runClaim(ctx, call, p, key, probes)
 }
 
-// claim leases more addresses of a pool. Callers with the same key share one attempt. That attempt takes one
+// claimAddrs leases more addresses of a pool. Callers with the same key share one attempt. That attempt takes one
 // address per caller, or one per pod in the pool's wait queue if that is more. claim returns false if the
 // pool has no address left to lease, and fails with [ErrSearching] if unchecked blocks remain. A caller that
 // joined another caller's attempt stops waiting as soon as pick finds it an address.
-func (l *Lessee) claim(ctx context.Context, p Pool, key claimKey, pick func() bool) (bool, error) {
+func (l *Lessee) claimAddrs(ctx context.Context, p Pool, key sharedClaimKey, pick func() bool) (bool, error) {
 	if key.hurried {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, withJitter(hurriedClaimTimeout))
+		ctx, cancel = context.WithTimeout(ctx, withJitter(preferredPoolClaimTimeout))
 		defer cancel()
 	}
 	for {
-		call, shared := l.joinClaim(key, false)
+		call, shared := l.joinOrRegisterClaim(key, false)
 		if !shared {
 			err := l.runClaim(ctx, call, p, key, maxBlocksPerSearch)
 			return call.gotAny, err
@@ -262,7 +262,7 @@ func (l *Lessee) claim(ctx context.Context, p Pool, key claimKey, pick func() bo
 // awaitClaim waits until another caller's attempt to lease addresses has ended, or pick has found an address.
 // pick is called whenever an address may have become free, because that address would otherwise go to a pod
 // that came later.
-func (l *Lessee) awaitClaim(ctx context.Context, call *claimCall, pick func() bool) (picked bool, err error) {
+func (l *Lessee) awaitClaim(ctx context.Context, call *claimInFlight, pick func() bool) (picked bool, err error) {
 	for {
 		freed := l.Freed()
 		if pick() {
@@ -281,14 +281,14 @@ func (l *Lessee) awaitClaim(ctx context.Context, call *claimCall, pick func() bo
 	}
 }
 
-// joinClaim returns the claim in flight for a key, with shared set. If there is none, it registers a new
+// joinOrRegisterClaim returns the claim in flight for a key, with shared set. If there is none, it registers a new
 // claim, which the caller has to run with [Lessee.runClaim].
-func (l *Lessee) joinClaim(key claimKey, inAdvance bool) (call *claimCall, shared bool) {
+func (l *Lessee) joinOrRegisterClaim(key sharedClaimKey, inAdvance bool) (call *claimInFlight, shared bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	call, shared = l.search.claims[key]
 	if !shared {
-		call = &claimCall{inAdvance: inAdvance, done: make(chan struct{})}
+		call = &claimInFlight{inAdvance: inAdvance, done: make(chan struct{})}
 		l.search.claims[key] = call
 	}
 	if !inAdvance {
@@ -298,7 +298,7 @@ func (l *Lessee) joinClaim(key claimKey, inAdvance bool) (call *claimCall, share
 }
 
 // runClaim performs a claim and wakes the callers that wait for it.
-func (l *Lessee) runClaim(ctx context.Context, call *claimCall, p Pool, key claimKey, probes int) error {
+func (l *Lessee) runClaim(ctx context.Context, call *claimInFlight, p Pool, key sharedClaimKey, probes int) error {
 	waiting := func() int {
 		l.mu.Lock()
 		defer l.mu.Unlock()
@@ -306,9 +306,9 @@ func (l *Lessee) runClaim(ctx context.Context, call *claimCall, p Pool, key clai
 	}
 	var got int
 	if key.listed {
-		got, call.err = l.claimFromList(ctx, p, waiting)
+		got, call.err = l.claimFromListedBlocks(ctx, p, waiting)
 	} else {
-		got, call.err = l.searchPool(ctx, p, waiting, probes)
+		got, call.err = l.claimByScanningPool(ctx, p, waiting, probes)
 	}
 	call.gotAny = got > 0
 	l.mu.Lock()
@@ -321,42 +321,43 @@ func (l *Lessee) runClaim(ctx context.Context, call *claimCall, p Pool, key clai
 	return call.err
 }
 
-// searchPool reads a pool's blocks one by one, and leases addresses in the first block that has unleased
+// claimByScanningPool reads a pool's blocks one by one, and leases addresses in the first block that has unleased
 // ones. It takes up to waiting() addresses, evaluated at the time of the update, or up to p.Plenty if that is
 // more. It returns how many it leased, 0 if no block of the pool has any left.
 //
 // It checks at most probes blocks that are not known to be full, and stops as soon as
 // an address has become free here for a waiting pod. It then fails with [ErrSearching],
 // and the next call continues from there.
-func (l *Lessee) searchPool(ctx context.Context, p Pool, waiting func() int, probes int) (int, error) {
-	hasFreeForWaiter := func() bool { return waiting() > 0 && l.hasFree(p) }
-	walk := newBlockWalk(p.Ranges, l.node.UID+p.Name)
-	for at, prefix := range walk.blocksFrom(l.searchCursor(p.Name)) {
-		if l.isKnownFull(prefix, p) {
+func (l *Lessee) claimByScanningPool(ctx context.Context, p Pool, waiting func() int, probes int) (int, error) {
+	hasFreeForWaiter := func() bool { return waiting() > 0 && l.hasFreeAddr(p) }
+	walk := newPoolBlockIterator(p.Ranges, l.node.UID+p.Name)
+	for at, prefix := range walk.blocksFrom(l.poolScanPosition(p.Name)) {
+		if l.isBlockMarkedFull(prefix, p) {
 			continue
 		}
 		if probes--; probes < 0 || hasFreeForWaiter() {
-			l.setSearchCursor(p.Name, at)
+			l.setPoolScanPosition(p.Name, at)
 			return 0, fmt.Errorf("pool %q: %w", p.Name, ErrSearching)
 		}
 		got, err := l.claimInBlock(ctx, prefix, p, waiting)
 		if err != nil || got > 0 {
-			l.setSearchCursor(p.Name, at)
+			l.setPoolScanPosition(p.Name, at)
 			return got, err
 		}
-		l.markFull(prefix, p, walk.totalBlocks)
+		l.markBlockFull(prefix, p, walk.totalBlocks)
 	}
 	return 0, nil
 }
 
-// searchCursor returns the position among the pool's blocks ([blockWalk]) at which the last search ended.
-func (l *Lessee) searchCursor(pool string) uint64 {
+// poolScanPosition returns the position among the pool's blocks ([poolBlockIterator]) at which the last
+// search ended.
+func (l *Lessee) poolScanPosition(pool string) uint64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.search.cursors[pool]
 }
 
-func (l *Lessee) setSearchCursor(pool string, position uint64) {
+func (l *Lessee) setPoolScanPosition(pool string, position uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.search.cursors[pool] = position
@@ -393,18 +394,18 @@ func (b *Block) addrsInRanges(ranges *netipx.IPSet) Set {
 	return s
 }
 
-// poolBlock identifies one pool's part of a block. Another pool may have free addresses in the same block.
-type poolBlock struct {
+// poolAndBlockKey identifies one pool's part of a block. Another pool may have free addresses in the same block.
+type poolAndBlockKey struct {
 	pool   string
 	prefix netip.Prefix
 }
 
-// isKnownFull reports whether the pool's part of the block was found full a short time
+// isBlockMarkedFull reports whether the pool's part of the block was found full a short time
 // ago, and no watch has shown a free address in it since.
-func (l *Lessee) isKnownFull(prefix netip.Prefix, p Pool) bool {
+func (l *Lessee) isBlockMarkedFull(prefix netip.Prefix, p Pool) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	key := poolBlock{p.Name, prefix}
+	key := poolAndBlockKey{p.Name, prefix}
 	until, ok := l.search.fullUntil[key]
 	if !ok {
 		return false
@@ -417,14 +418,14 @@ func (l *Lessee) isKnownFull(prefix netip.Prefix, p Pool) bool {
 	return b.LeasedTo(l.node.UID) == 0 || b.addrsInRanges(p.Ranges)&b.Claimable() == 0
 }
 
-// markFull caches the pool's part of a block as full, for a time that grows with total, the number of blocks
+// markBlockFull caches the pool's part of a block as full, for a time that grows with total, the number of blocks
 // in the pool.
-func (l *Lessee) markFull(prefix netip.Prefix, p Pool, total uint64) {
+func (l *Lessee) markBlockFull(prefix netip.Prefix, p Pool, total uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	pause := maxFullTTL
-	if total < uint64(maxFullTTL/fullTTLPerBlock) {
-		pause = fullTTLPerBlock * time.Duration(total)
+	pause := maxFullMarkTTL
+	if total < uint64(maxFullMarkTTL/fullMarkTTLPerPoolBlock) {
+		pause = fullMarkTTLPerPoolBlock * time.Duration(total)
 	}
-	l.search.fullUntil[poolBlock{p.Name, prefix}] = l.now().Add(pause)
+	l.search.fullUntil[poolAndBlockKey{p.Name, prefix}] = l.now().Add(pause)
 }

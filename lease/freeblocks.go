@@ -20,11 +20,11 @@ const (
 	// blocksPerRegion is the number of blocks in a region, the address range by which blocks are listed. It
 	// is small enough for a short list, and large enough that a pool has few regions.
 	blocksPerRegion = 256
-	// maxRegions limits the listing of blocks to a pool's first 64 regions ([RegionOf]), which make an IPv4
-	// /14. Free addresses beyond them are found by reading blocks one by one.
-	maxRegions = 64
-	// minListInterval is the shortest time between two list requests for one pool.
-	minListInterval = 500 * time.Millisecond
+	// maxListedRegionsPerPool limits the listing of blocks to a pool's first 64 regions ([RegionOf]), which
+	// make an IPv4 /14. Free addresses beyond them are found by reading blocks one by one.
+	maxListedRegionsPerPool = 64
+	// minBlockListInterval is the shortest time between two list requests for one pool.
+	minBlockListInterval = 500 * time.Millisecond
 )
 
 // RegionOf returns the region of a block, an IPv4 /20 or an IPv6 /116. A [Cluster]
@@ -38,7 +38,7 @@ func RegionOf(block netip.Prefix) netip.Prefix {
 }
 
 // regionsOf returns the regions (IPv4 /20 or IPv6 /116) that overlap the set, in order, and at most
-// maxRegions.
+// maxListedRegionsPerPool.
 func regionsOf(set *netipx.IPSet) []netip.Prefix {
 	var regions []netip.Prefix
 	for _, r := range set.Ranges() {
@@ -47,7 +47,7 @@ func regionsOf(set *netipx.IPSet) []netip.Prefix {
 			if !slices.Contains(regions, region) {
 				regions = append(regions, region)
 			}
-			if len(regions) == maxRegions {
+			if len(regions) == maxListedRegionsPerPool {
 				return regions
 			}
 			if region.Contains(r.To()) {
@@ -58,11 +58,11 @@ func regionsOf(set *netipx.IPSet) []netip.Prefix {
 	return regions
 }
 
-// claimFromList lists the blocks with free addresses, and claims addresses of the pool from them until this
-// node has a free address for each waiting pod. It lists at most once per minListInterval, and returns the
-// number of addresses claimed.
-func (l *Lessee) claimFromList(ctx context.Context, p Pool, waiting func() int) (int, error) {
-	if !l.mayList(p.Name) {
+// claimFromListedBlocks lists the blocks with free addresses, and claims addresses of the pool from them
+// until this node has a free address for each waiting pod. It lists at most once per minBlockListInterval,
+// and returns the number of addresses claimed.
+func (l *Lessee) claimFromListedBlocks(ctx context.Context, p Pool, waiting func() int) (int, error) {
+	if !l.allowBlockListRequest(p.Name) {
 		return 0, nil
 	}
 	blocks, err := l.cluster.Roomy(ctx, regionsOf(p.Ranges))
@@ -71,12 +71,12 @@ func (l *Lessee) claimFromList(ctx context.Context, p Pool, waiting func() int) 
 		return 0, fmt.Errorf("pool %q: %w: list blocks with free addresses: %w", p.Name, ErrSearching, err)
 	}
 	total := 0
-	missing := func() int { return waiting() - l.countFree(p) }
+	missing := func() int { return waiting() - l.countFreeAddrs(p) }
 	for _, b := range l.shuffleForNode(blocks) {
 		if b.addrsInRanges(p.Ranges)&b.Claimable() == 0 {
 			continue
 		}
-		l.unmarkFull(b.prefix, p.Name)
+		l.unmarkBlockFull(b.prefix, p.Name)
 		got, err := l.claimInBlock(ctx, b.prefix, p, missing)
 		total += got
 		if err != nil || missing() <= 0 {
@@ -86,13 +86,13 @@ func (l *Lessee) claimFromList(ctx context.Context, p Pool, waiting func() int) 
 	return total, nil
 }
 
-// mayList rate-limits the list requests for a pool. It reports whether a request is allowed now, and if so
-// records the time.
-func (l *Lessee) mayList(pool string) bool {
+// allowBlockListRequest rate-limits the list requests for a pool. It reports whether a request is allowed
+// now, and if so records the time.
+func (l *Lessee) allowBlockListRequest(pool string) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	now := l.now()
-	if ago := now.Sub(l.search.listedAt[pool]); 0 <= ago && ago < minListInterval {
+	if ago := now.Sub(l.search.listedAt[pool]); 0 <= ago && ago < minBlockListInterval {
 		return false
 	}
 	l.search.listedAt[pool] = now
@@ -110,8 +110,8 @@ func (l *Lessee) shuffleForNode(blocks []Block) []Block {
 	return slices.SortedFunc(slices.Values(blocks), func(x, y Block) int { return cmp.Compare(key(x), key(y)) })
 }
 
-func (l *Lessee) unmarkFull(prefix netip.Prefix, pool string) {
+func (l *Lessee) unmarkBlockFull(prefix netip.Prefix, pool string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	delete(l.search.fullUntil, poolBlock{pool, prefix})
+	delete(l.search.fullUntil, poolAndBlockKey{pool, prefix})
 }

@@ -65,9 +65,9 @@ const (
 // pod, with a fake interface name: no real interface has a colon in its name. A node is stored with a fake
 // namespace, because the schema requires one.
 const (
-	ipamClaimInterface   = "kind:IPAMClaim"
-	severalPodsInterface = "pods:several"
-	nodeNamespace        = "node"
+	ipamClaimMarkerInterface    = "kind:IPAMClaim"
+	severalPodsMarkerInterface  = "pods:several"
+	nodePinPlaceholderNamespace = "node"
 )
 
 // Holder decodes the stored form of a pin's owner.
@@ -79,9 +79,9 @@ func (i Identity) Holder() Holder {
 		h.Kind = HolderPodName
 	case i.Kind == KindMachine:
 		h.Kind, h.ObjectKind = HolderMachine, i.Kind
-	case i.Kind == KindPod && i.Interface == ipamClaimInterface:
+	case i.Kind == KindPod && i.Interface == ipamClaimMarkerInterface:
 		h.Kind, h.Interface = HolderIPAMClaim, ""
-	case i.Kind == KindPod && i.Interface == severalPodsInterface:
+	case i.Kind == KindPod && i.Interface == severalPodsMarkerInterface:
 		h.Kind, h.Interface = HolderSeveralPods, ""
 	case i.Kind == KindPod:
 		h.Kind = HolderPod
@@ -107,11 +107,11 @@ func (h Holder) Identity() Identity {
 	case HolderPod:
 		i.Kind = KindPod
 	case HolderSeveralPods:
-		i.Kind, i.Interface = KindPod, severalPodsInterface
+		i.Kind, i.Interface = KindPod, severalPodsMarkerInterface
 	case HolderIPAMClaim:
-		i.Kind, i.Interface = KindPod, ipamClaimInterface
+		i.Kind, i.Interface = KindPod, ipamClaimMarkerInterface
 	case HolderNode:
-		i.Kind, i.Namespace = KindNode, nodeNamespace
+		i.Kind, i.Namespace = KindNode, nodePinPlaceholderNamespace
 	case HolderExternalHost:
 		i.Kind, i.Namespace, i.Pod = KindForeign, h.Until.UTC().Format(time.RFC3339), h.MAC
 	}

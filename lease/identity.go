@@ -23,9 +23,9 @@ type Identity struct {
 
 // These are the length limits for a pin's fields in the schema of a block.
 const (
-	maxInterfaceLen = 15
-	maxNameLen      = 63 + len("/") + 253
-	maxKindLen      = 63
+	maxInterfaceNameLen  = 15
+	maxNamespacedNameLen = 63 + len("/") + 253
+	maxObjectKindLen     = 63
 )
 
 // Validate returns [ErrInvalid] if no block can store a pin of the identity.
@@ -33,10 +33,10 @@ func (i Identity) Validate() error {
 	name := i.Namespace + "/" + i.Pod
 	switch {
 	case !IsInterface(i.Interface):
-		return fmt.Errorf("%w: the name of interface %.32q has to have 1 to %d bytes", ErrInvalid, i.Interface, maxInterfaceLen)
-	case i.Namespace == "" || i.Pod == "" || len(name) > maxNameLen || strings.Count(name, "/") != 1 || !utf8.ValidString(name):
+		return fmt.Errorf("%w: the name of interface %.32q has to have 1 to %d bytes", ErrInvalid, i.Interface, maxInterfaceNameLen)
+	case i.Namespace == "" || i.Pod == "" || len(name) > maxNamespacedNameLen || strings.Count(name, "/") != 1 || !utf8.ValidString(name):
 		return fmt.Errorf("%w: %.400q is not the namespace and name of an object", ErrInvalid, name)
-	case len(i.Kind) > maxKindLen:
+	case len(i.Kind) > maxObjectKindLen:
 		return fmt.Errorf("%w: %.100q is not a kind", ErrInvalid, i.Kind)
 	}
 	return nil
@@ -44,7 +44,7 @@ func (i Identity) Validate() error {
 
 // IsInterface reports whether name is valid as the interface name in a pin.
 func IsInterface(name string) bool {
-	return name != "" && len(name) <= maxInterfaceLen && utf8.ValidString(name)
+	return name != "" && len(name) <= maxInterfaceNameLen && utf8.ValidString(name)
 }
 
 // Same reports whether an address that is pinned to i also belongs to other. The interface is ignored for an

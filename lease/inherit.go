@@ -15,7 +15,7 @@ func (l *Lessee) Inherit(ctx context.Context, p Pool, unused func(context.Contex
 	if err := l.Ready(); err != nil {
 		return false, err
 	}
-	for at, prefix := range newBlockWalk(p.Ranges, p.Name).blocksFrom(0) {
+	for at, prefix := range newPoolBlockIterator(p.Ranges, p.Name).blocksFrom(0) {
 		if at == maxBlocksPerSearch {
 			break
 		}
@@ -32,16 +32,16 @@ func (l *Lessee) Inherit(ctx context.Context, p Pool, unused func(context.Contex
 				return false, err
 			}
 			if free {
-				return true, l.inheritAddress(ctx, b, pin, p)
+				return true, l.leaseOrphanedPinnedAddr(ctx, b, pin, p)
 			}
 		}
 	}
 	return false, nil
 }
 
-// inheritAddress takes over the lease of a pin's address. The update fails if the block has changed since b
-// was read.
-func (l *Lessee) inheritAddress(ctx context.Context, b Block, pin Pin, p Pool) error {
+// leaseOrphanedPinnedAddr takes over the lease of a pin's address. The update fails if the block has changed
+// since b was read.
+func (l *Lessee) leaseOrphanedPinnedAddr(ctx context.Context, b Block, pin Pin, p Pool) error {
 	id := pin.Identity
 	done, err := l.lockIdentity(ctx, id)
 	if err != nil {
@@ -53,7 +53,7 @@ func (l *Lessee) inheritAddress(ctx context.Context, b Block, pin Pin, p Pool) e
 		return err
 	}
 	absent := Request{Namespace: id.Namespace, Pod: id.Pod, Owner: Owner{Interface: id.Interface}}
-	if err := l.retainBeforeTakeOver(&absent, &EndpointAddress{Addr: pin.Addr, Detail: p.Detail(pin.Addr)}); err != nil {
+	if err := l.journalAddrBeforeTakeOver(&absent, &EndpointAddress{Addr: pin.Addr, Detail: p.Detail(pin.Addr)}); err != nil {
 		return err
 	}
 	if err := l.putBlock(ctx, &b, next); err != nil {

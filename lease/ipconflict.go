@@ -38,7 +38,7 @@ func (l *Lessee) SetAsideFor(
 		return false, ErrNotHeld
 	}
 	l.mu.Lock()
-	id := l.identityAt(addrs[0])
+	id := l.journaledIdentityOf(addrs[0])
 	l.mu.Unlock()
 	// The lock lets an ADD of the sandbox that is in progress finish first.
 	done, err := l.lockIdentity(ctx, id)
@@ -46,11 +46,11 @@ func (l *Lessee) SetAsideFor(
 		return false, err
 	}
 	defer done()
-	aside, err := l.setAside(s, addrs, hostMACs, duration)
+	aside, err := l.quarantineConflictingAddrs(s, addrs, hostMACs, duration)
 	if err != nil {
 		return false, err
 	}
-	return aside, l.flush()
+	return aside, l.flushJournal()
 }
 
 // EndConflict ends the quarantine of an address ([Lessee.SetAside]), because the external host no longer uses
@@ -60,24 +60,24 @@ func (l *Lessee) EndConflict(addr netip.Addr) (bool, error) {
 	e := l.entries[addr]
 	ended := e.InConflict() && !l.busy[addr]
 	if ended {
-		l.dropEntry(addr)
+		l.dropJournalEntry(addr)
 		l.freedAt[addr] = l.now()
 		l.notifyFreed()
 	}
 	l.mu.Unlock()
-	return ended, l.flush()
+	return ended, l.flushJournal()
 }
 
-// identityAt returns the pod name and interface that the journal records for an address. The caller holds
+// journaledIdentityOf returns the pod name and interface that the journal records for an address. The caller holds
 // l.mu.
-func (l *Lessee) identityAt(addr netip.Addr) Identity {
+func (l *Lessee) journaledIdentityOf(addr netip.Addr) Identity {
 	e := l.entries[addr]
 	return e.Identity()
 }
 
-// setAside does the work of [Lessee.SetAside] in memory: it checks and changes all journal entries under one
-// lock.
-func (l *Lessee) setAside(s Sandbox, addrs []netip.Addr, hostMACs map[netip.Addr]string, duration time.Duration) (bool, error) {
+// quarantineConflictingAddrs does the work of [Lessee.SetAside] in memory: it checks and changes all journal
+// entries under one lock.
+func (l *Lessee) quarantineConflictingAddrs(s Sandbox, addrs []netip.Addr, hostMACs map[netip.Addr]string, duration time.Duration) (bool, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	first := l.entries[addrs[0]]
@@ -111,7 +111,7 @@ func (l *Lessee) setAside(s Sandbox, addrs []netip.Addr, hostMACs map[netip.Addr
 			e.Container = ""
 			l.startCoolDown(&e, l.coolDown)
 		}
-		l.setEntry(e)
+		l.setJournalEntry(e)
 	}
 	return true, nil
 }
@@ -161,7 +161,7 @@ func (l *Lessee) diffExternalHostPins() (missing, outdated []Pin) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for addr, e := range l.entries {
-		if _, pinned := l.cachedPin(addr); e.InConflict() && e.UsedBy != "" && !pinned && l.isLeased(addr) {
+		if _, pinned := l.cachedPin(addr); e.InConflict() && e.UsedBy != "" && !pinned && l.isLeasedToThisNode(addr) {
 			missing = append(missing, Pin{Addr: addr, Identity: l.externalHostIdentity(&e)})
 		}
 	}

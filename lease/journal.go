@@ -100,9 +100,9 @@ func (e *Entry) Identity() Identity {
 	return Identity{Namespace: e.Namespace, Pod: e.Pod, Interface: e.Owner.Interface, Kind: e.Kind}
 }
 
-// IsOfMachine reports whether the entry belongs to a virtual machine, or to another object whose name differs
-// from the names of its pods.
-func (e *Entry) IsOfMachine() bool { return e.Kind != "" }
+// BelongsToVirtualMachine reports whether the entry belongs to a virtual machine, or to another object whose
+// name differs from the names of its pods.
+func (e *Entry) BelongsToVirtualMachine() bool { return e.Kind != "" }
 
 // PodName returns the name of the pod that has or had the address. If the address belongs to an object such
 // as a virtual machine, and the pod is not known, PodName returns the object's name.

@@ -57,15 +57,15 @@ type Lessee struct {
 	entries        map[netip.Addr]Entry
 	journal        journalWriter
 	blocks         map[netip.Prefix]cachedBlock
-	pendingChanges map[netip.Prefix][]*blockChange
+	pendingChanges map[netip.Prefix][]*queuedBlockChange
 	// busy holds the addresses that a call is about to assign. Other calls neither pick nor free them.
 	busy map[netip.Addr]bool
 	// freedAt records when each address became free. The address that has been free the longest is picked
 	// first.
 	freedAt      map[netip.Addr]time.Time
-	search       searchState
-	queue        waitQueue
-	placements   placementState
+	search       freeBlockSearch
+	queue        addressWaitQueue
+	placements   pinningCacheAndLocks
 	changeCounts Changes
 
 	// identityLocks serializes the calls for each pod name or virtual machine.
@@ -100,12 +100,12 @@ func New(c Config) (*Lessee, error) {
 		entries:        map[netip.Addr]Entry{},
 		journal:        journalWriter{disk: c.Disk, dirty: map[netip.Addr]bool{}},
 		blocks:         map[netip.Prefix]cachedBlock{},
-		pendingChanges: map[netip.Prefix][]*blockChange{},
+		pendingChanges: map[netip.Prefix][]*queuedBlockChange{},
 		busy:           map[netip.Addr]bool{},
 		freedAt:        map[netip.Addr]time.Time{},
-		search:         newSearchState(),
-		queue:          waitQueue{freed: make(chan struct{})},
-		placements:     placementState{endpoints: map[string]Endpoint{}},
+		search:         newFreeBlockSearch(),
+		queue:          addressWaitQueue{freed: make(chan struct{})},
+		placements:     pinningCacheAndLocks{endpoints: map[string]Endpoint{}},
 		yieldLock:      make(chan struct{}, 1),
 	}
 	for _, e := range entries {
@@ -202,8 +202,8 @@ func (r *Request) identity() Identity {
 	return Identity{Namespace: r.Namespace, Pod: r.Pod, Interface: r.Owner.Interface, Kind: r.Kind}
 }
 
-// entry returns the journal entry of an address assigned by this request.
-func (r *Request) entry(addr netip.Addr, state State, since time.Time, detail json.RawMessage) Entry {
+// newJournalEntry returns the journal entry of an address assigned by this request.
+func (r *Request) newJournalEntry(addr netip.Addr, state State, since time.Time, detail json.RawMessage) Entry {
 	return Entry{
 		Addr: addr, State: state, Since: since,
 		Owner: r.Owner, Container: r.Container, Namespace: r.Namespace, Pod: r.Pod,
@@ -268,16 +268,16 @@ func (l *Lessee) Ready() error {
 // Acquire fails with [*ExhaustedError], [*TakenError], [ErrSearching], [ErrNotStarted], [ErrCutOff], or an
 // error from [Cluster] or [Disk]. The call may be retried after any error except [ErrInvalid].
 func (l *Lessee) Acquire(ctx context.Context, r Request) ([]Entry, error) {
-	done, err := l.validateAndLock(ctx, &r)
+	done, err := l.validateAndLockIdentity(ctx, &r)
 	if err != nil {
 		return nil, err
 	}
 	defer done()
-	if err := l.dropMisplaced(ctx, &r); err != nil {
+	if err := l.unpinUnrequestedAddrs(ctx, &r); err != nil {
 		return nil, err
 	}
-	got, missing := l.reserveOwned(&r)
-	defer l.unreserve(got)
+	got, missing := l.reserveOwnedAddrs(&r)
+	defer l.unreserveAddrs(got)
 	if len(missing) > 0 {
 		if err := l.Ready(); err != nil {
 			return nil, err
@@ -285,24 +285,24 @@ func (l *Lessee) Acquire(ctx context.Context, r Request) ([]Entry, error) {
 	}
 	switch {
 	case len(missing) == 0:
-		return l.assign(&r, got)
+		return l.assignAddrs(&r, got)
 	case r.Sticky:
-		return l.placeIdentity(ctx, &r, got, missing)
+		return l.assignPinnedAddrs(ctx, &r, got, missing)
 	}
 	picked, err := l.pickAddresses(ctx, &r, missing)
 	if err != nil {
 		return nil, err
 	}
-	defer l.unreserve(picked)
+	defer l.unreserveAddrs(picked)
 	for _, e := range picked {
 		if r.HeldFor != (Identity{}) {
 			break // The pin keeps the address for the pod's successors too.
 		}
-		if err := l.removeWaitingPin(ctx, &r, e.Addr); err != nil {
+		if err := l.removeWaitingPodPin(ctx, &r, e.Addr); err != nil {
 			return nil, err
 		}
 	}
-	return l.assign(&r, slices.Concat(got, picked))
+	return l.assignAddrs(&r, slices.Concat(got, picked))
 }
 
 // Recall returns the addresses that the journal has for the request's pod and interface, and durably assigns
@@ -326,8 +326,8 @@ func (l *Lessee) Recall(ctx context.Context, r Request) ([]Entry, error) {
 		return nil, err
 	}
 	defer done()
-	got := l.reserveRecalled(&r)
-	defer l.unreserve(got)
+	got := l.reserveAllJournaledAddrs(&r)
+	defer l.unreserveAddrs(got)
 	if len(got) == 0 {
 		return nil, nil
 	}
@@ -335,7 +335,7 @@ func (l *Lessee) Recall(ctx context.Context, r Request) ([]Entry, error) {
 	if slices.ContainsFunc(got, func(e Entry) bool { return e.Phase() == PhaseAdoptionInterrupted }) {
 		r.Sticky, r.pinning = false, true // The next Adopt finishes the work.
 	}
-	return l.assign(&r, got)
+	return l.assignAddrs(&r, got)
 }
 
 // fillIdentityFromJournal completes a request that names only a pod. If the journal shows that the pod
@@ -344,16 +344,16 @@ func (l *Lessee) fillIdentityFromJournal(r *Request) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, e := range l.entries {
-		if e.Owner == r.Owner && e.IsOfMachine() {
+		if e.Owner == r.Owner && e.BelongsToVirtualMachine() {
 			r.Pod, r.Kind, r.Bearer = e.Pod, e.Kind, e.Bearer
 			return
 		}
 	}
 }
 
-// reserveRecalled reserves and returns the addresses that the journal has for the request's pod and
+// reserveAllJournaledAddrs reserves and returns the addresses that the journal has for the request's pod and
 // interface. It returns nil unless the journal is certain to have all of them.
-func (l *Lessee) reserveRecalled(r *Request) (got []Entry) {
+func (l *Lessee) reserveAllJournaledAddrs(r *Request) (got []Entry) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, e := range l.entries {
@@ -361,7 +361,7 @@ func (l *Lessee) reserveRecalled(r *Request) (got []Entry) {
 			continue
 		}
 		mayRecall := e.State == Retained || e.Answered() || e.Phase() == PhaseAdoptionInterrupted
-		if !mayRecall || l.hasLeaseMoved(&e) || r.mismatchesRetained(&e) {
+		if !mayRecall || l.hasLeaseMoved(&e) || r.isRetainedForOtherAttachment(&e) {
 			return nil
 		}
 		got = append(got, e)
@@ -375,16 +375,16 @@ func (l *Lessee) reserveRecalled(r *Request) (got []Entry) {
 	return got
 }
 
-// mismatchesRetained reports whether e is a Retained address that was last used on another interface or in
-// another network than the request names.
-func (r *Request) mismatchesRetained(e *Entry) bool {
-	return e.State == Retained && r.match(e.asKept()) != SamePlace
+// isRetainedForOtherAttachment reports whether e is a Retained address that was last used on another
+// interface or in another network than the request names.
+func (r *Request) isRetainedForOtherAttachment(e *Entry) bool {
+	return e.State == Retained && r.matchLevelOf(e.asMatchCandidate()) != SamePlace
 }
 
-// validateAndLock calls lockIdentity for a request that may get new addresses. If the addresses are to be
+// validateAndLockIdentity calls lockIdentity for a request that may get new addresses. If the addresses are to be
 // pinned, it first rejects names that a pin cannot store. The journal entry of such a request could never be
 // reconciled with its block.
-func (l *Lessee) validateAndLock(ctx context.Context, r *Request) (done func(), err error) {
+func (l *Lessee) validateAndLockIdentity(ctx context.Context, r *Request) (done func(), err error) {
 	if r.Sticky {
 		if err := r.identity().Validate(); err != nil {
 			return nil, err
@@ -406,15 +406,15 @@ func (l *Lessee) lockIdentity(ctx context.Context, id Identity) (done func(), er
 	return done, nil
 }
 
-// reserveOwned returns the addresses that the journal has for the request's pod and interface, and the pools
+// reserveOwnedAddrs returns the addresses that the journal has for the request's pod and interface, and the pools
 // of each IP family that still lacks an address. It reserves the addresses, so that neither a late DEL nor
 // the end of a cool-down frees them meanwhile. No read from the cluster is needed for a known pod UID: a pin
 // was confirmed before its entry was written, and a cooling address last belonged to this pod.
-func (l *Lessee) reserveOwned(r *Request) (got []Entry, missing [][]Pool) {
+func (l *Lessee) reserveOwnedAddrs(r *Request) (got []Entry, missing [][]Pool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, pools := range r.Families {
-		e, ok := l.bestOwnedEntry(r, pools)
+		e, ok := l.bestEntryForRequest(r, pools)
 		i := slices.IndexFunc(pools, func(p Pool) bool { return p.Ranges.Contains(e.Addr) })
 		if ok && i >= 0 && !e.PoolKnown() && e.SandboxUnknown() {
 			e.Detail = pools[i].Detail(e.Addr)
@@ -429,16 +429,16 @@ func (l *Lessee) reserveOwned(r *Request) (got []Entry, missing [][]Pool) {
 	return got, missing
 }
 
-// bestOwnedEntry returns the journal entry of the request's pod and interface in the IP family of pools. It
+// bestEntryForRequest returns the journal entry of the request's pod and interface in the IP family of pools. It
 // prefers an address in use to an address that an earlier sandbox released and that is cooling down. If the
 // pools have changed, several addresses may be cooling down, and the latest wins. The caller holds l.mu.
-func (l *Lessee) bestOwnedEntry(r *Request, pools []Pool) (best Entry, ok bool) {
+func (l *Lessee) bestEntryForRequest(r *Request, pools []Pool) (best Entry, ok bool) {
 	for _, e := range l.entries {
-		if !l.isOwnedBy(&e, r, pools) {
+		if !l.canEntryAnswerRequest(&e, r, pools) {
 			continue
 		}
-		isNewerInSameState := e.State == best.State && isLater(&e, &best)
-		better := stateRank(&e) < stateRank(&best) || isNewerInSameState
+		isNewerInSameState := e.State == best.State && enteredStateLater(&e, &best)
+		better := reuseRankOfEntry(&e) < reuseRankOfEntry(&best) || isNewerInSameState
 		if better || !ok {
 			best, ok = e, true
 		}
@@ -446,9 +446,9 @@ func (l *Lessee) bestOwnedEntry(r *Request, pools []Pool) (best Entry, ok bool) 
 	return best, ok
 }
 
-// isOwnedBy reports whether a journal entry belongs to the request's pod and interface, and may answer the
-// request for the IP family of pools.
-func (l *Lessee) isOwnedBy(e *Entry, r *Request, pools []Pool) bool {
+// canEntryAnswerRequest reports whether a journal entry belongs to the request's pod and interface, and may
+// answer the request for the IP family of pools.
+func (l *Lessee) canEntryAnswerRequest(e *Entry, r *Request, pools []Pool) bool {
 	preparedAgain := e.Prepared() && !e.Ahead
 	keptForIdentity := preparedAgain || e.State == Retained
 	switch {
@@ -463,7 +463,7 @@ func (l *Lessee) isOwnedBy(e *Entry, r *Request, pools []Pool) bool {
 		return !pinned && e.Sticky == r.Sticky && anyPoolContains(pools, e.Addr) && r.allowsAddr(e.Addr)
 	case e.Prepared() && r.OnlyChosen && !r.allowsAddr(e.Addr):
 		return false
-	case keptForIdentity && r.match(e.asKept()) != SamePlace:
+	case keptForIdentity && r.matchLevelOf(e.asMatchCandidate()) != SamePlace:
 		return false // Another address may match better.
 	}
 	return e.State == Assigned || e.State == Retained
@@ -475,12 +475,12 @@ func (l *Lessee) hasLeaseMoved(e *Entry) bool {
 	if !l.started {
 		return e.Moved
 	}
-	return !l.isLeased(e.Addr)
+	return !l.isLeasedToThisNode(e.Addr)
 }
 
-// stateRank ranks the journal entries of one pod interface by state. An address in use has the lowest rank
+// reuseRankOfEntry ranks the journal entries of one pod interface by state. An address in use has the lowest rank
 // and is preferred.
-func stateRank(e *Entry) int {
+func reuseRankOfEntry(e *Entry) int {
 	return slices.Index([]State{Assigned, Retained, Cooling}, e.State)
 }
 
@@ -493,13 +493,13 @@ func isFamilyOfPools(pools []Pool, addr netip.Addr) bool {
 	return len(pools) > 0 && pools[0].IPv6 == addr.Is6()
 }
 
-// assign records the entries' addresses as assigned to the request's pod and interface, and writes the
+// assignAddrs records the entries' addresses as assigned to the request's pod and interface, and writes the
 // journal to disk. It reads the current sandboxes of each address from the journal again, because a DEL may
 // have come since the entries were looked up.
-func (l *Lessee) assign(r *Request, entries []Entry) ([]Entry, error) {
+func (l *Lessee) assignAddrs(r *Request, entries []Entry) ([]Entry, error) {
 	l.mu.Lock()
 	for i, e := range entries {
-		a := r.entry(e.Addr, Assigned, l.now(), e.Detail)
+		a := r.newJournalEntry(e.Addr, Assigned, l.now(), e.Detail)
 		if r.Container != "" {
 			a.Together = len(entries)
 		}
@@ -533,23 +533,23 @@ func (l *Lessee) assign(r *Request, entries []Entry) ([]Entry, error) {
 		a.Ahead = a.Prepared() && placedAhead
 		entries[i] = a
 		if !ok || !sameEntry(&old, &a) {
-			l.setEntry(a)
+			l.setJournalEntry(a)
 		}
 	}
 	if r.Container != "" && r.Sticky {
-		l.dropPrepared(r.Owner)
+		l.takeBackUnusedPreparedAddrs(r.Owner)
 	}
 	l.mu.Unlock()
 	slices.SortFunc(entries, compareByAddr)
-	return entries, l.flush()
+	return entries, l.flushJournal()
 }
 
-// dropPrepared takes back the addresses that [Lessee.Prepare] assigned to a pod's interface, and that the ADD
-// did not ask for ([Lessee.undoPrepare]). The caller holds l.mu.
-func (l *Lessee) dropPrepared(owner Owner) {
+// takeBackUnusedPreparedAddrs takes back the addresses that [Lessee.Prepare] assigned to a pod's interface,
+// and that the ADD did not ask for ([Lessee.takeBackPreparedAddr]). The caller holds l.mu.
+func (l *Lessee) takeBackUnusedPreparedAddrs(owner Owner) {
 	for _, e := range l.entries {
 		if e.Owner == owner && e.Prepared() {
-			l.undoPrepare(e)
+			l.takeBackPreparedAddr(e)
 		}
 	}
 }
@@ -560,8 +560,8 @@ func sameEntry(x, y *Entry) bool {
 		x.Sticky == y.Sticky && x.Moved == y.Moved && x.Together == y.Together
 }
 
-// unreserve removes the entries' addresses from l.busy, so that other calls may pick or free them again.
-func (l *Lessee) unreserve(entries []Entry) {
+// unreserveAddrs removes the entries' addresses from l.busy, so that other calls may pick or free them again.
+func (l *Lessee) unreserveAddrs(entries []Entry) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, e := range entries {
@@ -588,7 +588,7 @@ type Sandbox struct {
 // address with an [UnknownSandbox], or without a sandbox yet, stays until its pod is gone
 // ([Lessee.ReleasePod]).
 func (l *Lessee) Release(s Sandbox) ([]Entry, error) {
-	return l.releaseIf(s.Rest, func(e *Entry, container string) bool {
+	return l.releaseMatchingSandboxes(s.Rest, func(e *Entry, container string) bool {
 		return e.Owner.Interface == s.Owner.Interface && isContainerID(container) && container == s.Container
 	})
 }
@@ -596,7 +596,7 @@ func (l *Lessee) Release(s Sandbox) ([]Entry, error) {
 // ReleaseInvalid releases the addresses of all sandboxes in the network for which valid returns false. It
 // implements the GC operation of the CNI spec.
 func (l *Lessee) ReleaseInvalid(network string, valid func(container, ifname string) bool) ([]Entry, error) {
-	return l.releaseIf(0, func(e *Entry, container string) bool {
+	return l.releaseMatchingSandboxes(0, func(e *Entry, container string) bool {
 		return e.Network == network && isContainerID(container) && !valid(container, e.Owner.Interface)
 	})
 }
@@ -604,7 +604,7 @@ func (l *Lessee) ReleaseInvalid(network string, valid func(container, ifname str
 // ReleaseGone is like [Lessee.ReleasePod], but only for the given sandboxes of the pod, which the caller has
 // seen to be gone. An address that another sandbox has by now stays assigned.
 func (l *Lessee) ReleaseGone(uid string, sandboxes []string) ([]Entry, error) {
-	return l.releaseIf(0, func(e *Entry, container string) bool {
+	return l.releaseMatchingSandboxes(0, func(e *Entry, container string) bool {
 		return e.Owner.PodUID == uid && slices.Contains(sandboxes, container)
 	})
 }
@@ -612,12 +612,12 @@ func (l *Lessee) ReleaseGone(uid string, sandboxes []string) ([]Entry, error) {
 // ReleasePod releases all addresses of a pod that no longer exists. The caller has verified this by a quorum
 // read: the name belongs to no pod, or to a pod with another UID.
 func (l *Lessee) ReleasePod(uid string) ([]Entry, error) {
-	return l.releaseIf(0, func(e *Entry, _ string) bool { return e.Owner.PodUID == uid })
+	return l.releaseMatchingSandboxes(0, func(e *Entry, _ string) bool { return e.Owner.PodUID == uid })
 }
 
-// releaseIf removes the matching sandboxes from all entries, and releases the addresses that have no sandbox
-// left. It returns the previous entries of these addresses, sorted by address.
-func (l *Lessee) releaseIf(minCoolDown time.Duration, match func(e *Entry, container string) bool) ([]Entry, error) {
+// releaseMatchingSandboxes removes the matching sandboxes from all entries, and releases the addresses that
+// have no sandbox left. It returns the previous entries of these addresses, sorted by address.
+func (l *Lessee) releaseMatchingSandboxes(minCoolDown time.Duration, match func(e *Entry, container string) bool) ([]Entry, error) {
 	l.mu.Lock()
 	var released []Entry
 	for _, e := range l.entries {
@@ -632,7 +632,7 @@ func (l *Lessee) releaseIf(minCoolDown time.Duration, match func(e *Entry, conta
 		}
 		if len(left) > 0 {
 			e.Container, e.Others, e.Netns, e.Ended = left[0], left[1:], e.netnsOf(left), l.now()
-			l.setEntry(e)
+			l.setJournalEntry(e)
 			continue
 		}
 		// A later sandbox of the pod may be about to get the address. The address is then reserved in l.busy,
@@ -646,7 +646,7 @@ func (l *Lessee) releaseIf(minCoolDown time.Duration, match func(e *Entry, conta
 		e.Since, e.Ended, e.Container, e.Others = l.now(), time.Time{}, "", nil
 		switch {
 		case e.Ahead:
-			l.markGivenUp(e)
+			l.markForUnpinning(e)
 			continue
 		case e.State == Placing:
 			// The address's pin may exist. Tidy finds that out.
@@ -657,11 +657,11 @@ func (l *Lessee) releaseIf(minCoolDown time.Duration, match func(e *Entry, conta
 		default:
 			l.startCoolDown(&e, max(minCoolDown, l.coolDown))
 		}
-		l.setEntry(e)
+		l.setJournalEntry(e)
 	}
 	l.mu.Unlock()
 	slices.SortFunc(released, compareByAddr)
-	return released, l.flush()
+	return released, l.flushJournal()
 }
 
 // Entries returns all journal entries, sorted by address.

@@ -40,16 +40,16 @@ const (
 	SamePlace
 )
 
-func (e *Entry) asKept() Kept {
+func (e *Entry) asMatchCandidate() Kept {
 	return Kept{Addr: e.Addr, Interface: e.Owner.Interface, Network: e.Network, Detail: e.Detail}
 }
 
-func (a *EndpointAddress) asKept() Kept {
+func (a *EndpointAddress) asMatchCandidate() Kept {
 	return Kept{Addr: a.Addr, Interface: a.Interface, Detail: a.Detail}
 }
 
-// match returns how well an address matches the request. A static address of the request matches best.
-func (r *Request) match(k Kept) Match {
+// matchLevelOf returns how well an address matches the request. A static address of the request matches best.
+func (r *Request) matchLevelOf(k Kept) Match {
 	switch {
 	case slices.Contains(r.Chosen, k.Addr):
 		return SamePlace
@@ -68,18 +68,20 @@ func (l *Lessee) isOnOtherInterface(r *Request, addr netip.Addr) bool {
 	return e.State == Assigned && !e.Prepared() && e.Owner.PodUID == r.Owner.PodUID && e.Owner != r.Owner
 }
 
-// parkedPrefix is prepended to the interface name of a parked address ([EndpointAddress.Parked]). No real
-// interface has a colon in its name.
-const parkedPrefix = "was:"
+// displacedInterfacePrefix is prepended to the interface name of a parked address ([EndpointAddress.Parked]).
+// No real interface has a colon in its name.
+const displacedInterfacePrefix = "was:"
 
 // Parked reports whether the address was displaced from its interface by another address. The endpoint keeps
 // a parked address under a placeholder interface name, because a later interface of the pod may ask for it.
-func (a *EndpointAddress) Parked() bool { return strings.HasPrefix(a.Interface, parkedPrefix) }
+func (a *EndpointAddress) Parked() bool {
+	return strings.HasPrefix(a.Interface, displacedInterfacePrefix)
+}
 
 // Park appends an address to a list, under an unused placeholder interface name ([EndpointAddress.Parked]).
 func Park(list []EndpointAddress, a EndpointAddress) []EndpointAddress {
 	if !a.Parked() {
-		a.Interface = parkedPrefix + a.Interface
+		a.Interface = displacedInterfacePrefix + a.Interface
 	}
 	for slices.ContainsFunc(list, a.SamePlace) {
 		a.Interface += "+"
@@ -93,12 +95,12 @@ func (a *EndpointAddress) SamePlace(b EndpointAddress) bool {
 	return a.Interface == b.Interface && a.Addr.Is4() == b.Addr.Is4()
 }
 
-// latestRecord returns where an address of a SpiderEndpoint was last used. If this node retains the address
+// lastUseOfAddr returns where an address of a SpiderEndpoint was last used. If this node retains the address
 // for the request's pod, the journal entry is the more recent source. Otherwise the SpiderEndpoint's data is
 // returned. The caller holds l.mu.
-func (l *Lessee) latestRecord(r *Request, a *EndpointAddress) Kept {
-	if e := l.entries[a.Addr]; e.State == Retained && e.PoolKnown() && e.Identity().Same(r.identity()) && l.isLeased(a.Addr) {
-		return e.asKept()
+func (l *Lessee) lastUseOfAddr(r *Request, a *EndpointAddress) Kept {
+	if e := l.entries[a.Addr]; e.State == Retained && e.PoolKnown() && e.Identity().Same(r.identity()) && l.isLeasedToThisNode(a.Addr) {
+		return e.asMatchCandidate()
 	}
-	return a.asKept()
+	return a.asMatchCandidate()
 }

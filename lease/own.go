@@ -48,7 +48,7 @@ func (l *Lessee) diffNodePins(own map[netip.Addr]string) (kept map[netip.Addr]bo
 func (l *Lessee) pinsOfKind(kind HolderKind) (pins []Pin) {
 	for _, v := range l.blocks {
 		for _, p := range v.block.Pins {
-			if p.Holder().Kind == kind && l.isLeased(p.Addr) {
+			if p.Holder().Kind == kind && l.isLeasedToThisNode(p.Addr) {
 				pins = append(pins, p)
 			}
 		}
@@ -66,13 +66,13 @@ func (l *Lessee) nodeIdentity(ifname string) Identity {
 func (l *Lessee) pinNodeAddress(ctx context.Context, addr netip.Addr, ifname string) error {
 	id := l.nodeIdentity(ifname)
 	r := Request{Namespace: id.Namespace, Pod: id.Pod, Owner: Owner{Interface: ifname}}
-	if !l.reserveFree(addr) {
-		if err := l.claimStatic(ctx, &r, addr); err != nil {
+	if !l.reserveAddrIfFree(addr) {
+		if err := l.claimStaticAddr(ctx, &r, addr); err != nil {
 			return fmt.Errorf("keep the address of %s from pods: %w", ifname, err)
 		}
 	}
-	defer l.unreserve([]Entry{{Addr: addr}})
-	err := l.removeWaitingPin(ctx, &r, addr)
+	defer l.unreserveAddrs([]Entry{{Addr: addr}})
+	err := l.removeWaitingPodPin(ctx, &r, addr)
 	if err == nil {
 		err = l.updateBlock(ctx, BlockOf(addr), func(b *Block) error { return b.Pin(l.node.UID, addr, l.nodeIdentity(ifname)) })
 	}

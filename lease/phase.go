@@ -94,8 +94,8 @@ func (e *Entry) Answered() bool { return e.Phase() == PhaseAnswered }
 // SpiderEndpoint had finished. The pin may still exist.
 func (e *Entry) GivenUp() bool { return e.State == Placing && e.Phase() != PhasePlacing }
 
-// InConflict reports whether the entry is in [PhaseInConflict] ([Lessee.SetAside]). No pod's next ADD gets the
-// address.
+// InConflict reports whether an external host was seen to use the address ([PhaseInConflict]). No pod gets the
+// address until its quarantine ends.
 func (e *Entry) InConflict() bool { return e.Phase() == PhaseInConflict }
 
 // AwaitsSandbox reports whether the entry is in [PhaseAwaitingSandbox], so that [Lessee.EndRest] may end its

@@ -11,12 +11,12 @@ import (
 	"go4.org/netipx"
 )
 
-// maxPlacementAttempts limits the attempts to find or pin a pod's addresses when updates conflict.
-const maxPlacementAttempts = 4
+// maxPinningAttempts limits the attempts to find or pin a pod's addresses when updates conflict.
+const maxPinningAttempts = 4
 
-// placementState holds the cache and locks for finding or pinning the addresses of StatefulSet pods and
+// pinningCacheAndLocks holds the cache and locks for finding or pinning the addresses of StatefulSet pods and
 // virtual machines on this node.
-type placementState struct {
+type pinningCacheAndLocks struct {
 	// endpoints caches the SpiderEndpoints that Prepare or an ADD has read, by pod UID.
 	endpoints map[string]Endpoint
 	// takeOverLocks has a lock for each block from which this node takes over addresses.
@@ -32,31 +32,31 @@ var ErrPodMoved = errors.New("the pod is not on this node (any more)")
 // leased to another node. A pod that has no address yet gets new addresses only with [Request.PlaceAhead]
 // (ahead.go); otherwise [Lessee.Acquire] assigns them later. The request names no container.
 func (l *Lessee) Prepare(ctx context.Context, r Request) error {
-	done, err := l.validateAndLock(ctx, &r)
+	done, err := l.validateAndLockIdentity(ctx, &r)
 	if err != nil {
 		return err
 	}
 	defer done()
-	if err := l.dropMisplaced(ctx, &r); err != nil {
+	if err := l.unpinUnrequestedAddrs(ctx, &r); err != nil {
 		return err
 	}
-	got, missing := l.reserveOwned(&r)
-	defer l.unreserve(got)
+	got, missing := l.reserveOwnedAddrs(&r)
+	defer l.unreserveAddrs(got)
 	if len(missing) == 0 {
 		return nil
 	}
 	if err := l.Ready(); err != nil {
 		return err
 	}
-	found, _, err := l.findPinned(ctx, &r, missing)
-	defer l.unreserve(found)
+	found, _, err := l.findPinnedAddrs(ctx, &r, missing)
+	defer l.unreserveAddrs(found)
 	if err == nil && r.PlaceAhead && len(got)+len(found) == 0 {
-		return l.placeAhead(ctx, r, missing)
+		return l.pinAddressesBeforeAdd(ctx, r, missing)
 	}
 	if err != nil || len(found) < len(missing) {
 		return err
 	}
-	_, err = l.assign(&r, slices.Concat(got, found))
+	_, err = l.assignAddrs(&r, slices.Concat(got, found))
 	return err
 }
 
@@ -69,22 +69,22 @@ func (l *Lessee) Resume(ctx context.Context, r Request) ([]Entry, error) {
 		return nil, err
 	}
 	defer done()
-	if err := l.Ready(); err != nil || l.hasPlacedAhead(r.identity()) {
+	if err := l.Ready(); err != nil || l.hasAddrsAwaitingAdd(r.identity()) {
 		return nil, err
 	}
 	r.OnlyFrom = false
-	found, _, err := l.findPinned(ctx, &r, bothFamilies())
-	defer l.unreserve(found)
+	found, _, err := l.findPinnedAddrs(ctx, &r, catchAllPoolsPerFamily())
+	defer l.unreserveAddrs(found)
 	if err != nil || len(found) == 0 || r.lacksStaticAddr(found) {
 		l.Forget(r.Owner.PodUID) // The next call reads the endpoint again.
 		return nil, err
 	}
-	return l.assign(&r, slices.Clone(found))
+	return l.assignAddrs(&r, slices.Clone(found))
 }
 
-// bothFamilies returns two catch-all pools: all IPv4 addresses and all IPv6 addresses. They serve to find a
-// pod's pinned addresses, and not to pick new ones.
-func bothFamilies() [][]Pool {
+// catchAllPoolsPerFamily returns two catch-all pools: all IPv4 addresses and all IPv6 addresses. They serve
+// to find a pod's pinned addresses, and not to pick new ones.
+func catchAllPoolsPerFamily() [][]Pool {
 	var families [][]Pool
 	for _, everything := range []netip.Addr{netip.IPv4Unspecified(), netip.IPv6Unspecified()} {
 		var b netipx.IPSetBuilder
@@ -104,50 +104,50 @@ func (l *Lessee) Forget(podUID string) {
 	delete(l.placements.endpoints, podUID)
 }
 
-// placeIdentity assigns addresses to the pod of a StatefulSet or virtual machine. The pod gets the addresses
+// assignPinnedAddrs assigns addresses to the pod of a StatefulSet or virtual machine. The pod gets the addresses
 // that are already pinned for it, whichever node leases them. It gets newly pinned addresses in the remaining
 // IP families.
-func (l *Lessee) placeIdentity(ctx context.Context, r *Request, got []Entry, missing [][]Pool) ([]Entry, error) {
+func (l *Lessee) assignPinnedAddrs(ctx context.Context, r *Request, got []Entry, missing [][]Pool) ([]Entry, error) {
 	var err error
-	for range maxPlacementAttempts {
+	for range maxPinningAttempts {
 		var found []Entry
 		var left [][]Pool
-		found, left, err = l.findPinned(ctx, r, missing)
+		found, left, err = l.findPinnedAddrs(ctx, r, missing)
 		if err == nil && len(got)+len(found) == 0 && !r.OnlyFrom && !r.OnlyChosen {
 			// A pod whose pinned addresses are all in other IP families keeps them, and gets no new ones.
-			if found, _, err = l.findPinned(ctx, r, bothFamilies()); len(found) > 0 {
+			if found, _, err = l.findPinnedAddrs(ctx, r, catchAllPoolsPerFamily()); len(found) > 0 {
 				left = nil
 			}
 		}
 		if err == nil && len(left) > 0 {
 			var fresh []Entry
-			fresh, err = l.placeNew(ctx, r, left)
+			fresh, err = l.pickAndPinNewAddrs(ctx, r, left)
 			found = append(found, fresh...)
 		}
 		if err == nil {
-			defer l.unreserve(found)
-			return l.assign(r, slices.Concat(got, found))
+			defer l.unreserveAddrs(found)
+			return l.assignAddrs(r, slices.Concat(got, found))
 		}
-		l.unreserve(found)
+		l.unreserveAddrs(found)
 		l.Forget(r.Owner.PodUID)
-		if !errors.Is(err, ErrConflict) && !r.recoverOwnPin(err, missing) {
+		if !errors.Is(err, ErrConflict) && !r.recoverPinMissingFromEndpoint(err, missing) {
 			return nil, err
 		}
 	}
 	return nil, err
 }
 
-// findPinned reserves and returns the addresses that are already pinned for the request's pod. left holds the
+// findPinnedAddrs reserves and returns the addresses that are already pinned for the request's pod. left holds the
 // pools of each IP family that has no such address. An address that is retained on this node costs one read
 // of its block. Other addresses are found through the SpiderEndpoint.
-func (l *Lessee) findPinned(ctx context.Context, r *Request, missing [][]Pool) (found []Entry, left [][]Pool, err error) {
+func (l *Lessee) findPinnedAddrs(ctx context.Context, r *Request, missing [][]Pool) (found []Entry, left [][]Pool, err error) {
 	for _, pools := range missing {
-		e, ok, err := l.findBestMatch(ctx, r, pools)
+		e, ok, err := l.findBestPinnedAddr(ctx, r, pools)
 		if err != nil {
 			return found, nil, err
 		}
-		if ok && !r.mayKeep(pools, e.Addr) {
-			l.unreserve([]Entry{e})
+		if ok && !r.mayKeepPinnedAddr(pools, e.Addr) {
+			l.unreserveAddrs([]Entry{e})
 			ok = false
 		}
 		if ok {
@@ -159,32 +159,32 @@ func (l *Lessee) findPinned(ctx context.Context, r *Request, missing [][]Pool) (
 	return found, left, nil
 }
 
-// findBestMatch looks among the pod's pinned addresses of one IP family for the address that suits the
+// findBestPinnedAddr looks among the pod's pinned addresses of one IP family for the address that suits the
 // requested interface best.
-func (l *Lessee) findBestMatch(ctx context.Context, r *Request, pools []Pool) (e Entry, ok bool, err error) {
+func (l *Lessee) findBestPinnedAddr(ctx context.Context, r *Request, pools []Pool) (e Entry, ok bool, err error) {
 	for match := SamePlace; match > NoMatch && !ok && err == nil; match-- {
-		if e, ok, err = l.findRetained(ctx, r, pools, match); !ok && err == nil {
-			e, ok, err = l.findByEndpoint(ctx, r, pools, match)
+		if e, ok, err = l.findRetainedAddr(ctx, r, pools, match); !ok && err == nil {
+			e, ok, err = l.findPinnedAddrInEndpoint(ctx, r, pools, match)
 		}
 	}
 	return e, ok, err
 }
 
-// mayKeep reports whether the pod may keep its pinned address addr. OnlyFrom forbids an address that is in
-// none of the pools. OnlyChosen forbids an address other than the requested static address. A forbidden
-// address drops out of the SpiderEndpoint, and the controller then removes its pin.
-func (r *Request) mayKeep(pools []Pool, addr netip.Addr) bool {
+// mayKeepPinnedAddr reports whether the pod may keep its pinned address addr. OnlyFrom forbids an address
+// that is in none of the pools. OnlyChosen forbids an address other than the requested static address. A
+// forbidden address drops out of the SpiderEndpoint, and the controller then removes its pin.
+func (r *Request) mayKeepPinnedAddr(pools []Pool, addr netip.Addr) bool {
 	if r.OnlyFrom && !anyPoolContains(pools, addr) {
 		return false
 	}
 	return !r.OnlyChosen || r.allowsAddr(addr)
 }
 
-// findRetained looks in the journal for the address of the pod's predecessor, and reads the block to confirm
-// that the pin still exists. If the predecessor has not released the address, findRetained also asks the API
+// findRetainedAddr looks in the journal for the address of the pod's predecessor, and reads the block to confirm
+// that the pin still exists. If the predecessor has not released the address, findRetainedAddr also asks the API
 // server whether the request's pod is the current one.
-func (l *Lessee) findRetained(ctx context.Context, r *Request, pools []Pool, match Match) (Entry, bool, error) {
-	e, ok := l.reserveRetained(r, pools, match)
+func (l *Lessee) findRetainedAddr(ctx context.Context, r *Request, pools []Pool, match Match) (Entry, bool, error) {
+	e, ok := l.reserveRetainedAddr(r, pools, match)
 	if !ok {
 		return Entry{}, false, nil
 	}
@@ -193,30 +193,31 @@ func (l *Lessee) findRetained(ctx context.Context, r *Request, pools []Pool, mat
 	}
 	var err error
 	if e.State == Assigned {
-		err = l.checkPodIsHere(ctx, r)
+		err = l.checkPodIsOnThisNode(ctx, r)
 	}
 	if err == nil {
 		ok, err = l.confirmPin(ctx, r, e.Addr)
 	}
 	if err != nil || !ok {
-		l.unreserve([]Entry{e})
+		l.unreserveAddrs([]Entry{e})
 		return Entry{}, false, err
 	}
 	return e, true, nil
 }
 
-// reserveRetained reserves the address that the pod or its predecessor had most recently, and returns its
+// reserveRetainedAddr reserves the address that the pod or its predecessor had most recently, and returns its
 // journal entry. Only pinned addresses count that are Retained or Assigned, and that have the rating match.
-func (l *Lessee) reserveRetained(r *Request, pools []Pool, match Match) (Entry, bool) {
+func (l *Lessee) reserveRetainedAddr(r *Request, pools []Pool, match Match) (Entry, bool) {
 	id := r.identity()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	var newest Entry
 	for _, e := range l.entries {
 		isOwned := e.State == Retained || e.State == Assigned
-		// If the entry lacks the pool, the address is left to findByEndpoint: the endpoint may have the pool.
+		// If the entry lacks the pool, the address is left to findPinnedAddrInEndpoint: the endpoint may have
+		// the pool.
 		if e.Sticky && e.Identity().Same(id) && isFamilyOfPools(pools, e.Addr) && !l.busy[e.Addr] && e.PoolKnown() &&
-			l.isLeased(e.Addr) && isOwned && l.isMatchingAddr(r, e.asKept(), match) && isLater(&e, &newest) {
+			l.isLeasedToThisNode(e.Addr) && isOwned && l.isAllowedAtMatchLevel(r, e.asMatchCandidate(), match) && enteredStateLater(&e, &newest) {
 			newest = e
 		}
 	}
@@ -227,15 +228,15 @@ func (l *Lessee) reserveRetained(r *Request, pools []Pool, match Match) (Entry, 
 	return newest, true
 }
 
-// isMatchingAddr reports whether the requested interface may get the pinned address k, and the request rates
-// k as exactly match. The caller holds l.mu.
-func (l *Lessee) isMatchingAddr(r *Request, k Kept, match Match) bool {
+// isAllowedAtMatchLevel reports whether the requested interface may get the pinned address k, and the request
+// rates k as exactly match. The caller holds l.mu.
+func (l *Lessee) isAllowedAtMatchLevel(r *Request, k Kept, match Match) bool {
 	isAllowed := !r.OnlyChosen || r.allowsAddr(k.Addr)
-	return isAllowed && !l.isOnOtherInterface(r, k.Addr) && r.match(k) == match
+	return isAllowed && !l.isOnOtherInterface(r, k.Addr) && r.matchLevelOf(k) == match
 }
 
-// isLater reports whether x entered its state later than y. The zero Entry comes before all others.
-func isLater(x, y *Entry) bool {
+// enteredStateLater reports whether x entered its state later than y. The zero Entry comes before all others.
+func enteredStateLater(x, y *Entry) bool {
 	return cmp.Or(x.Since.Compare(y.Since), -x.Addr.Compare(y.Addr)) > 0 || !y.Addr.IsValid()
 }
 
@@ -251,10 +252,10 @@ func (l *Lessee) confirmPin(ctx context.Context, r *Request, addr netip.Addr) (b
 	if !ok || !pin.Identity.Same(r.identity()) || !b.LeasedTo(l.node.UID).Has(Offset(addr)) {
 		return false, nil
 	}
-	if !pin.Releasing && !pin.lacksBearer(r.bearer()) {
+	if !pin.Releasing && !pin.needsRecordOfPod(r.podAsBearer()) {
 		return true, nil
 	}
-	record, err := l.prepareBearerUpdate(ctx, pin, r.bearer())
+	record, err := l.prepareRecordingPodInPin(ctx, pin, r.podAsBearer())
 	if err != nil {
 		return false, err
 	}
@@ -270,16 +271,16 @@ func (l *Lessee) confirmPin(ctx context.Context, r *Request, addr netip.Addr) (b
 	return err == nil, err
 }
 
-// findByEndpoint looks for an address in the pod's SpiderEndpoint. The address counts only if its block also
-// pins it for the pod.
-func (l *Lessee) findByEndpoint(ctx context.Context, r *Request, pools []Pool, match Match) (Entry, bool, error) {
+// findPinnedAddrInEndpoint looks for an address in the pod's SpiderEndpoint. The address counts only if its
+// block also pins it for the pod.
+func (l *Lessee) findPinnedAddrInEndpoint(ctx context.Context, r *Request, pools []Pool, match Match) (Entry, bool, error) {
 	ep, err := l.fetchEndpoint(ctx, r)
 	if err != nil {
 		return Entry{}, false, err
 	}
 	l.mu.Lock()
 	offered := slices.DeleteFunc(slices.Concat(r.missingFromEndpoint, ep.Addresses), func(a EndpointAddress) bool {
-		return !isFamilyOfPools(pools, a.Addr) || !l.isMatchingAddr(r, l.latestRecord(r, &a), match)
+		return !isFamilyOfPools(pools, a.Addr) || !l.isAllowedAtMatchLevel(r, l.lastUseOfAddr(r, &a), match)
 	})
 	l.mu.Unlock()
 	for _, a := range offered {
@@ -289,7 +290,7 @@ func (l *Lessee) findByEndpoint(ctx context.Context, r *Request, pools []Pool, m
 		// This check comes before the block is read. The search for a pool's used addresses writes its pins
 		// before it finishes, so a later read shows them all.
 		unsurveyed := r.Unsurveyed != nil && r.Unsurveyed(a.Detail)
-		ok, err := l.takePinned(ctx, r, &a)
+		ok, err := l.obtainPinnedAddr(ctx, r, &a)
 		if err == nil && !ok && unsurveyed {
 			err = fmt.Errorf("the pool of %s, which the endpoint names: %w", a.Addr, ErrUnsurveyed)
 		}
@@ -297,7 +298,7 @@ func (l *Lessee) findByEndpoint(ctx context.Context, r *Request, pools []Pool, m
 			return Entry{}, false, err
 		}
 		if ok {
-			return r.entry(a.Addr, "", l.now(), a.Detail), true, nil
+			return r.newJournalEntry(a.Addr, "", l.now(), a.Detail), true, nil
 		}
 	}
 	return Entry{}, false, nil
@@ -312,7 +313,7 @@ func (l *Lessee) wasUsedOnOtherNode(ep *Endpoint, r *Request, addr netip.Addr) b
 	if ep.Node != l.node.Name {
 		return true
 	}
-	return ep.PodUID == r.Owner.PodUID && !l.isLeased(addr)
+	return ep.PodUID == r.Owner.PodUID && !l.isLeasedToThisNode(addr)
 }
 
 // fetchEndpoint returns the pod's SpiderEndpoint from the cache, or else reads it from the cluster and caches

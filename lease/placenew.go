@@ -10,11 +10,12 @@ import (
 	"time"
 )
 
-// placeNew pins new addresses to a StatefulSet pod's name or a virtual machine. It writes the journal, the
-// pins and the SpiderEndpoint. If another client has written the SpiderEndpoint meanwhile, placeNew returns
-// the conflict. No SpiderEndpoint lists the new addresses then, so their pins are removed later.
-func (l *Lessee) placeNew(ctx context.Context, r *Request, families [][]Pool) ([]Entry, error) {
-	picked, err := l.pickForPlacement(ctx, r, families)
+// pickAndPinNewAddrs pins new addresses to a StatefulSet pod's name or a virtual machine. It writes the
+// journal, the pins and the SpiderEndpoint. If another client has written the SpiderEndpoint meanwhile,
+// pickAndPinNewAddrs returns the conflict. No SpiderEndpoint lists the new addresses then, so their pins are
+// removed later.
+func (l *Lessee) pickAndPinNewAddrs(ctx context.Context, r *Request, families [][]Pool) ([]Entry, error) {
+	picked, err := l.pickAddrsToPin(ctx, r, families)
 	if err != nil {
 		return nil, err
 	}
@@ -28,11 +29,11 @@ func (l *Lessee) placeNew(ctx context.Context, r *Request, families [][]Pool) ([
 			return picked, err
 		}
 	}
-	if err := l.journalPlacing(r, picked); err != nil {
+	if err := l.journalIntentToPin(r, picked); err != nil {
 		return picked, err
 	}
 	for _, e := range picked {
-		if err := l.pinNew(ctx, r, e.Addr); err != nil {
+		if err := l.pinNewAddr(ctx, r, e.Addr); err != nil {
 			return picked, fmt.Errorf("pin %s for %s: %w", e.Addr, r.identity(), err)
 		}
 	}
@@ -50,36 +51,36 @@ func (l *Lessee) placeNew(ctx context.Context, r *Request, families [][]Pool) ([
 	return picked, nil
 }
 
-// pinNew pins a newly picked address to the request's pod name or virtual machine. A static address may still
-// have the temporary pin from the time when the pod waited for it. pinNew removes that pin first. The journal
+// pinNewAddr pins a newly picked address to the request's pod name or virtual machine. A static address may still
+// have the temporary pin from the time when the pod waited for it. pinNewAddr removes that pin first. The journal
 // entry keeps other pods from the address in between.
-func (l *Lessee) pinNew(ctx context.Context, r *Request, addr netip.Addr) error {
-	if err := l.removeWaitingPin(ctx, r, addr); err != nil {
+func (l *Lessee) pinNewAddr(ctx context.Context, r *Request, addr netip.Addr) error {
+	if err := l.removeWaitingPodPin(ctx, r, addr); err != nil {
 		return err
 	}
 	err := l.updateBlock(ctx, BlockOf(addr), func(b *Block) error {
 		err := b.Pin(l.node.UID, addr, r.identity())
 		if err == nil && r.Bearer != "" {
-			b.SetBearers(addr, BearersOf(r.bearer()))
+			b.SetBearers(addr, BearersOf(r.podAsBearer()))
 		}
 		return err
 	})
 	if errors.Is(err, ErrNotPinned) {
 		// A pod on another node waits for this address as its static address, and has pinned it first.
-		l.abandonPlacement(addr)
+		l.abandonPinning(addr)
 		return fmt.Errorf("%w: %w", ErrConflict, err)
 	}
 	return err
 }
 
-// pickForPlacement picks an address to pin for each IP family. The first choice is an address that an
+// pickAddrsToPin picks an address to pin for each IP family. The first choice is an address that an
 // earlier, failed attempt has journaled. The second is an unpinned address in the pod's SpiderEndpoint, and
 // the last is any free address.
-func (l *Lessee) pickForPlacement(ctx context.Context, r *Request, families [][]Pool) (picked []Entry, err error) {
+func (l *Lessee) pickAddrsToPin(ctx context.Context, r *Request, families [][]Pool) (picked []Entry, err error) {
 	var fresh [][]Pool
 	l.mu.Lock()
 	for _, pools := range families {
-		if e, ok := l.findUnfinishedPlacement(r, pools); ok {
+		if e, ok := l.findUnfinishedPinning(r, pools); ok {
 			l.busy[e.Addr] = true
 			picked = append(picked, e)
 		} else {
@@ -89,9 +90,9 @@ func (l *Lessee) pickForPlacement(ctx context.Context, r *Request, families [][]
 	l.mu.Unlock()
 	var left [][]Pool
 	for _, pools := range fresh {
-		e, ok, err := l.pickFromEndpoint(ctx, r, pools)
+		e, ok, err := l.pickFreeAddrFromEndpoint(ctx, r, pools)
 		if err != nil {
-			l.unreserve(picked)
+			l.unreserveAddrs(picked)
 			return nil, err
 		}
 		if ok {
@@ -102,16 +103,16 @@ func (l *Lessee) pickForPlacement(ctx context.Context, r *Request, families [][]
 	}
 	more, err := l.pickAddresses(ctx, r, left)
 	if err != nil {
-		l.unreserve(picked)
+		l.unreserveAddrs(picked)
 		return nil, err
 	}
 	return append(picked, more...), nil
 }
 
-// pickFromEndpoint picks an address from the pod's SpiderEndpoint, if the address is free and in one of the
-// pools. Such an address has no pin: the SpiderEndpoint comes from a backup, or the pin has been removed. The
-// SpiderEndpoint alone is no evidence that the pod owns the address.
-func (l *Lessee) pickFromEndpoint(ctx context.Context, r *Request, pools []Pool) (Entry, bool, error) {
+// pickFreeAddrFromEndpoint picks an address from the pod's SpiderEndpoint, if the address is free and in one
+// of the pools. Such an address has no pin: the SpiderEndpoint comes from a backup, or the pin has been
+// removed. The SpiderEndpoint alone is no evidence that the pod owns the address.
+func (l *Lessee) pickFreeAddrFromEndpoint(ctx context.Context, r *Request, pools []Pool) (Entry, bool, error) {
 	ep, err := l.fetchEndpoint(ctx, r)
 	if err != nil {
 		return Entry{}, false, err
@@ -121,7 +122,7 @@ func (l *Lessee) pickFromEndpoint(ctx context.Context, r *Request, pools []Pool)
 		if i < 0 || !isFamilyOfPools(pools, a.Addr) || !r.allowsAddr(a.Addr) || pools[i].Unsurveyed {
 			continue
 		}
-		if !l.reserveFree(a.Addr) {
+		if !l.reserveAddrIfFree(a.Addr) {
 			err := l.updateBlock(ctx, BlockOf(a.Addr), func(b *Block) error {
 				b.Claim(l.node, singleOffset(Offset(a.Addr)))
 				return nil
@@ -129,17 +130,17 @@ func (l *Lessee) pickFromEndpoint(ctx context.Context, r *Request, pools []Pool)
 			if err != nil {
 				return Entry{}, false, fmt.Errorf("claim %s, which the endpoint names: %w", a.Addr, err)
 			}
-			if !l.reserveFree(a.Addr) {
+			if !l.reserveAddrIfFree(a.Addr) {
 				continue // Another node or another identity has the address.
 			}
 		}
-		return r.entry(a.Addr, "", time.Time{}, pools[i].Detail(a.Addr)), true, nil
+		return r.newJournalEntry(a.Addr, "", time.Time{}, pools[i].Detail(a.Addr)), true, nil
 	}
 	return Entry{}, false, nil
 }
 
-// reserveFree reserves an address in l.busy if it is free on this node, and reports whether it was free.
-func (l *Lessee) reserveFree(addr netip.Addr) bool {
+// reserveAddrIfFree reserves an address in l.busy if it is free on this node, and reports whether it was free.
+func (l *Lessee) reserveAddrIfFree(addr netip.Addr) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for free := range l.freeAddrs() {
@@ -151,31 +152,31 @@ func (l *Lessee) reserveFree(addr netip.Addr) bool {
 	return false
 }
 
-// findUnfinishedPlacement returns the journal entry of an address that this pod or its predecessor began to
+// findUnfinishedPinning returns the journal entry of an address that this pod or its predecessor began to
 // pin without finishing. No pod has ever received that address. The caller holds l.mu.
-func (l *Lessee) findUnfinishedPlacement(r *Request, pools []Pool) (Entry, bool) {
+func (l *Lessee) findUnfinishedPinning(r *Request, pools []Pool) (Entry, bool) {
 	for _, e := range l.entries {
 		isCandidate := e.State == Placing && e.Identity() == r.identity() && isFamilyOfPools(pools, e.Addr) &&
-			r.allowsAddr(e.Addr) && l.isLeased(e.Addr) && !l.busy[e.Addr]
+			r.allowsAddr(e.Addr) && l.isLeasedToThisNode(e.Addr) && !l.busy[e.Addr]
 		if !isCandidate {
 			continue
 		}
-		if anyPoolContains(pools, e.Addr) || r.match(e.asKept()) == SamePlace {
+		if anyPoolContains(pools, e.Addr) || r.matchLevelOf(e.asMatchCandidate()) == SamePlace {
 			return e, true
 		}
 	}
 	return Entry{}, false
 }
 
-// journalPlacing records on disk that each picked address is about to be pinned (state Placing).
-func (l *Lessee) journalPlacing(r *Request, picked []Entry) error {
+// journalIntentToPin records on disk that each picked address is about to be pinned (state Placing).
+func (l *Lessee) journalIntentToPin(r *Request, picked []Entry) error {
 	l.mu.Lock()
 	for i, e := range picked {
-		picked[i] = r.entry(e.Addr, Placing, l.now(), e.Detail)
-		l.setEntry(picked[i])
+		picked[i] = r.newJournalEntry(e.Addr, Placing, l.now(), e.Detail)
+		l.setJournalEntry(picked[i])
 	}
 	l.mu.Unlock()
-	return l.flush()
+	return l.flushJournal()
 }
 
 // writeEndpoint writes the interface's new addresses to the endpoint, and reports whether they replace other
@@ -187,12 +188,12 @@ func (l *Lessee) writeEndpoint(ctx context.Context, r *Request, picked []Entry) 
 		return false, err
 	}
 	if ep.Version != "" && ep.PodUID != r.Owner.PodUID {
-		if err := l.checkPodIsHere(ctx, r); err != nil {
+		if err := l.checkPodIsOnThisNode(ctx, r); err != nil {
 			return false, fmt.Errorf("write the endpoint of %s/%s: %w", r.Namespace, r.Pod, err)
 		}
 	}
 	next := ep
-	next.Addresses, replaced = l.replaceAddresses(r, ep.Addresses, picked)
+	next.Addresses, replaced = l.replaceEndpointAddresses(r, ep.Addresses, picked)
 	next.PodUID, next.Node, next.Sticky = r.Owner.PodUID, l.node.Name, true
 	next.OwnerKind, next.OwnerName, next.EndsWith = r.OwnerKind, r.OwnerName, r.EndsWith
 	// If the response is lost, the next attempt resolves that: either its read shows the new endpoint, or its
@@ -207,11 +208,11 @@ func (l *Lessee) writeEndpoint(ctx context.Context, r *Request, picked []Entry) 
 	return replaced, nil
 }
 
-// replaceAddresses returns a SpiderEndpoint's address list with the picked addresses on the request's
+// replaceEndpointAddresses returns a SpiderEndpoint's address list with the picked addresses on the request's
 // interface. It also reports whether they displace other addresses. A SpiderEndpoint records only one network
 // per interface. So a displaced address that another interface of the pod has or may get stays under a
 // placeholder interface name ([Park]).
-func (l *Lessee) replaceAddresses(r *Request, old []EndpointAddress, picked []Entry) (next []EndpointAddress, replaced bool) {
+func (l *Lessee) replaceEndpointAddresses(r *Request, old []EndpointAddress, picked []Entry) (next []EndpointAddress, replaced bool) {
 	var fresh, displaced []EndpointAddress
 	for _, e := range picked {
 		fresh = append(fresh, EndpointAddress{Interface: r.Owner.Interface, Addr: e.Addr, Detail: e.Detail})
@@ -221,7 +222,7 @@ func (l *Lessee) replaceAddresses(r *Request, old []EndpointAddress, picked []En
 		case slices.ContainsFunc(fresh, func(f EndpointAddress) bool { return f.Addr == a.Addr }):
 		case a.Interface != r.Owner.Interface:
 			next = append(next, a)
-		case slices.ContainsFunc(fresh, a.SamePlace) || r.match(a.asKept()) == NoMatch:
+		case slices.ContainsFunc(fresh, a.SamePlace) || r.matchLevelOf(a.asMatchCandidate()) == NoMatch:
 			displaced = append(displaced, a)
 		default:
 			if r.Renew != nil {
@@ -234,7 +235,7 @@ func (l *Lessee) replaceAddresses(r *Request, old []EndpointAddress, picked []En
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, a := range displaced {
-		if r.match(a.asKept()) == NoMatch || l.isOnOtherInterface(r, a.Addr) {
+		if r.matchLevelOf(a.asMatchCandidate()) == NoMatch || l.isOnOtherInterface(r, a.Addr) {
 			next = Park(next, a)
 		}
 	}

@@ -35,12 +35,12 @@ func (l *Lessee) blockMatchesEntry(e *Entry) bool {
 	pin, pinned := l.cachedPin(e.Addr)
 	pinnedToOther := pinned && !pin.Identity.Same(e.Identity())
 	switch {
-	case !l.isLeased(e.Addr):
+	case !l.isLeasedToThisNode(e.Addr):
 		return false
 	case !e.Sticky || !e.PoolKnown() || pinnedToOther:
 		return true
 	}
-	return pin.Identity == e.Identity() && !pin.lacksBearer(e.bearer())
+	return pin.Identity == e.Identity() && !pin.needsRecordOfPod(e.podAsBearer())
 }
 
 // repairBlock makes a block agree with one journal entry. The update is not batched with other changes,
@@ -58,7 +58,7 @@ func (l *Lessee) repairBlock(ctx context.Context, e *Entry) (changed bool, err e
 	}
 	next := b.Clone()
 	if pin, own := next.restoreLeaseAndPin(l.node, e); own {
-		record, err := l.prepareBearerUpdate(ctx, pin, e.bearer())
+		record, err := l.prepareRecordingPodInPin(ctx, pin, e.podAsBearer())
 		if err == nil {
 			err = record(&next)
 		}

@@ -26,7 +26,7 @@ func (l *Lessee) Restate(ctx context.Context, blocks []netip.Prefix, takeOver bo
 	var errs []error
 	for _, prefix := range blocks {
 		l.markCacheStale(prefix)
-		waiting, err := l.replayBlock(ctx, prefix, takeOver, func(b *Block) []Entry {
+		waiting, err := l.replayJournalIntoBlock(ctx, prefix, takeOver, func(b *Block) []Entry {
 			journal := slices.DeleteFunc(l.entriesInBlock(prefix), func(e Entry) bool { return e.Moved })
 			b.removeFromLease(l.node.UID, b.LeasedTo(l.node.UID)&^entryAddrSet(journal))
 			return journal
@@ -41,11 +41,11 @@ func (l *Lessee) Restate(ctx context.Context, blocks []netip.Prefix, takeOver bo
 	return toRetry, errors.Join(errs...)
 }
 
-// replayBlock updates a block until it agrees with the journal, and returns the addresses that another node
-// still leases. The function journal returns the entries to replay, and may change the block first. Calls for
-// one block run one at a time, because two of them together would make more changes in one update than the
-// API server allows.
-func (l *Lessee) replayBlock(
+// replayJournalIntoBlock updates a block until it agrees with the journal, and returns the addresses that
+// another node still leases. The function journal returns the entries to replay, and may change the block
+// first. Calls for one block run one at a time, because two of them together would make more changes in one
+// update than the API server allows.
+func (l *Lessee) replayJournalIntoBlock(
 	ctx context.Context, prefix netip.Prefix, takeOver bool, journal func(*Block) []Entry,
 ) (waiting Set, err error) {
 	done, err := l.lockTakeOvers(ctx, prefix)
@@ -55,7 +55,7 @@ func (l *Lessee) replayBlock(
 	defer done()
 	for more := true; more && err == nil; {
 		err = l.updateBlock(ctx, prefix, func(b *Block) error {
-			waiting, more = b.replayJournal(l.node, journal(b), takeOver)
+			waiting, more = b.applyJournalReplayStep(l.node, journal(b), takeOver)
 			return nil
 		})
 	}
@@ -79,7 +79,7 @@ func (l *Lessee) Reclaim(ctx context.Context, blocks []netip.Prefix) (toRetry []
 	var errs []error
 	for _, prefix := range blocks {
 		l.markCacheStale(prefix)
-		waiting, err := l.reclaim(ctx, prefix, func(e *Entry) bool { return e.State == Assigned })
+		waiting, err := l.restoreLeasesInBlock(ctx, prefix, func(e *Entry) bool { return e.State == Assigned })
 		if errs = append(errs, err); err != nil || waiting != 0 {
 			toRetry = append(toRetry, prefix)
 		}
@@ -87,10 +87,10 @@ func (l *Lessee) Reclaim(ctx context.Context, blocks []netip.Prefix) (toRetry []
 	return toRetry, errors.Join(errs...)
 }
 
-// reclaim restores this node's leases in one block, for the journal entries that match. It returns the
-// addresses that it could not lease because another node leases them. A node that is not ready
+// restoreLeasesInBlock restores this node's leases in one block, for the journal entries that match. It
+// returns the addresses that it could not lease because another node leases them. A node that is not ready
 // ([Lessee.Ready]) leases nothing, because the controller may have ended its leases on purpose.
-func (l *Lessee) reclaim(ctx context.Context, prefix netip.Prefix, match func(*Entry) bool) (waiting Set, err error) {
+func (l *Lessee) restoreLeasesInBlock(ctx context.Context, prefix netip.Prefix, match func(*Entry) bool) (waiting Set, err error) {
 	journal := slices.DeleteFunc(l.entriesInBlock(prefix), func(e Entry) bool { return !match(&e) })
 	if len(journal) == 0 {
 		return 0, nil
@@ -98,7 +98,7 @@ func (l *Lessee) reclaim(ctx context.Context, prefix netip.Prefix, match func(*E
 	if err := l.Ready(); err != nil {
 		return 0, err
 	}
-	waiting, err = l.replayBlock(ctx, prefix, false, func(*Block) []Entry { return journal })
+	waiting, err = l.replayJournalIntoBlock(ctx, prefix, false, func(*Block) []Entry { return journal })
 	if err != nil {
 		return 0, fmt.Errorf("lease addresses of %s again: %w", Name(prefix), err)
 	}
@@ -126,11 +126,11 @@ func entryAddrSet(entries []Entry) (s Set) {
 	return s
 }
 
-// replayJournal brings the block one update closer to a node's journal: it leases the journal's addresses to
-// the node, and restores their pins. Only one pinned address may move to this node per update. A pin of
-// another owner takes two updates: one marks it, and one removes it. more reports that another update is
-// needed, and waiting holds the addresses that another node leases.
-func (b *Block) replayJournal(node Node, journal []Entry, takeOver bool) (waiting Set, more bool) {
+// applyJournalReplayStep brings the block one update closer to a node's journal: it leases the journal's
+// addresses to the node, and restores their pins. Only one pinned address may move to this node per update. A
+// pin of another owner takes two updates: one marks it, and one removes it. more reports that another update
+// is needed, and waiting holds the addresses that another node leases.
+func (b *Block) applyJournalReplayStep(node Node, journal []Entry, takeOver bool) (waiting Set, more bool) {
 	moved := false
 	for _, e := range journal {
 		at := singleOffset(Offset(e.Addr))

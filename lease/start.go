@@ -30,8 +30,8 @@ func (l *Lessee) Start(leases Leases, lost bool, inUse []Entry, quarantine time.
 	defer l.mu.Unlock()
 	l.started, l.startVersion = true, leases.Version
 	for addr, e := range l.entries {
-		if e.State == Retained && !l.isLeased(addr) {
-			l.dropEntry(addr) // The lease may return to this node later without the pin.
+		if e.State == Retained && !l.isLeasedToThisNode(addr) {
+			l.dropJournalEntry(addr) // The lease may return to this node later without the pin.
 		}
 	}
 	return nil
@@ -45,19 +45,19 @@ func (l *Lessee) rebuildJournal(inUse []Entry, quarantine time.Duration) error {
 	for _, e := range l.entries {
 		if e.SandboxUnknown() {
 			e.Detail = nil
-			l.setEntry(e)
+			l.setJournalEntry(e)
 		}
 	}
 	for _, e := range inUse {
-		if l.isLeased(e.Addr) {
-			l.setEntry(e)
+		if l.isLeasedToThisNode(e.Addr) {
+			l.setJournalEntry(e)
 		}
 	}
 	for addr := range l.freeAddrs() {
 		e := Entry{Addr: addr}
 		l.startCoolDown(&e, quarantine)
-		l.setEntry(e)
+		l.setJournalEntry(e)
 	}
 	l.mu.Unlock()
-	return l.flush()
+	return l.flushJournal()
 }

@@ -13,7 +13,7 @@ import (
 // A pod may ask for a static address ([Request.Chosen]). If the address is free, the pod's node leases it and
 // assigns it like any other. But another node may lease the address, and only that node's journal knows
 // whether a pod uses it. So the address is pinned to the waiting pod ([KindPod]), and no node assigns it to
-// another pod from then on. The other node ends its lease once the address is free there (yieldPinnedToPods).
+// another pod from then on. The other node ends its lease once the address is free there (yieldAddrsPinnedToPods).
 // The pod's node then takes the lease over and removes the pin.
 
 // TakenError means that a requested static address is in use, or is pinned to someone else.
@@ -79,10 +79,11 @@ func (r *Request) lacksStaticAddr(found []Entry) bool {
 	})
 }
 
-// recoverOwnPin reports whether err says that a static address is taken by the requesting pod's own pin. That
-// happens if the SpiderEndpoint was deleted and no node has recreated it. recoverOwnPin then adds the address
-// to r.missingFromEndpoint, so that the next attempt takes it over.
-func (r *Request) recoverOwnPin(err error, families [][]Pool) bool {
+// recoverPinMissingFromEndpoint reports whether err says that a static address is taken by the requesting
+// pod's own pin. That happens if the SpiderEndpoint was deleted and no node has recreated it.
+// recoverPinMissingFromEndpoint then adds the address to r.missingFromEndpoint, so that the next attempt
+// takes it over.
+func (r *Request) recoverPinMissingFromEndpoint(err error, families [][]Pool) bool {
 	taken, ok := errors.AsType[*TakenError](err)
 	if !ok || !taken.Holder.Same(r.identity()) {
 		return false
@@ -97,16 +98,16 @@ func (r *Request) recoverOwnPin(err error, families [][]Pool) bool {
 	return false
 }
 
-// waitingIdentity returns the owner to which a static address is pinned while the pod waits for it:
+// waitingPodIdentity returns the owner to which a static address is pinned while the pod waits for it:
 // [Request.HeldFor] if that is set, or else the pod itself.
-func (r *Request) waitingIdentity() Identity {
+func (r *Request) waitingPodIdentity() Identity {
 	pod := Holder{Kind: HolderPod, Namespace: r.Namespace, Name: cmp.Or(r.Bearer, r.Pod), Interface: r.Owner.Interface}
 	return cmp.Or(r.HeldFor, pod.Identity())
 }
 
-// pickStatic reserves a static address and returns a journal entry for it. It fails with a [*TakenError] if
+// pickStaticAddr reserves a static address and returns a journal entry for it. It fails with a [*TakenError] if
 // the address is not free.
-func (l *Lessee) pickStatic(ctx context.Context, r *Request, pools []Pool, addr netip.Addr) (Entry, error) {
+func (l *Lessee) pickStaticAddr(ctx context.Context, r *Request, pools []Pool, addr netip.Addr) (Entry, error) {
 	i := slices.IndexFunc(pools, func(p Pool) bool { return p.Ranges.Contains(addr) })
 	if i < 0 {
 		return Entry{}, fmt.Errorf("no pool of the request has %s", addr)
@@ -115,28 +116,28 @@ func (l *Lessee) pickStatic(ctx context.Context, r *Request, pools []Pool, addr 
 		return Entry{}, fmt.Errorf("pool %q: %w", pools[i].Name, ErrUnsurveyed)
 	}
 	l.expireCoolDowns()
-	if !l.reserveFree(addr) {
-		if err := l.claimStatic(ctx, r, addr); err != nil {
+	if !l.reserveAddrIfFree(addr) {
+		if err := l.claimStaticAddr(ctx, r, addr); err != nil {
 			return Entry{}, err
 		}
 	}
-	return r.entry(addr, "", time.Time{}, pools[i].Detail(addr)), nil
+	return r.newJournalEntry(addr, "", time.Time{}, pools[i].Detail(addr)), nil
 }
 
-// claimStatic leases and reserves a static address. If the address is taken, claimStatic pins it to the
+// claimStaticAddr leases and reserves a static address. If the address is taken, claimStaticAddr pins it to the
 // waiting pod instead, and fails with a [*TakenError]. That pin stays until the pod has an address of each IP
-// family ([Lessee.removeWaitingPin]).
-func (l *Lessee) claimStatic(ctx context.Context, r *Request, addr netip.Addr) error {
+// family ([Lessee.removeWaitingPodPin]).
+func (l *Lessee) claimStaticAddr(ctx context.Context, r *Request, addr netip.Addr) error {
 	done, err := l.lockTakeOvers(ctx, BlockOf(addr))
 	if err != nil {
 		return err
 	}
 	defer done()
-	entry, unused := l.reserveUnused(addr)
+	entry, unused := l.reserveAddrIfUnused(addr)
 	taken := &TakenError{Addr: addr, Entry: entry}
 	got := false
 	err = l.updateBlock(ctx, BlockOf(addr), func(b *Block) error {
-		got = b.Choose(l.node, addr, r.waitingIdentity(), unused)
+		got = b.Choose(l.node, addr, r.waitingPodIdentity(), unused)
 		pin, _ := b.PinAt(addr)
 		taken.Holder = pin.Identity
 		taken.Node, _ = b.LesseeOf(addr)
@@ -146,32 +147,32 @@ func (l *Lessee) claimStatic(ctx context.Context, r *Request, addr netip.Addr) e
 		return nil
 	}
 	if unused {
-		l.unreserve([]Entry{{Addr: addr}})
+		l.unreserveAddrs([]Entry{{Addr: addr}})
 	}
 	if err != nil {
 		return fmt.Errorf("claim %s: %w", addr, err)
 	}
-	if taken.Holder == r.waitingIdentity() {
+	if taken.Holder == r.waitingPodIdentity() {
 		taken.Holder = Identity{}
 	}
 	return taken
 }
 
-// removeWaitingPin removes the pin that kept a static address for the request's pod while the pod waited, if
+// removeWaitingPodPin removes the pin that kept a static address for the request's pod while the pod waited, if
 // there is such a pin. The caller has reserved the address in l.busy.
-func (l *Lessee) removeWaitingPin(ctx context.Context, r *Request, addr netip.Addr) error {
+func (l *Lessee) removeWaitingPodPin(ctx context.Context, r *Request, addr netip.Addr) error {
 	l.mu.Lock()
 	pin, _ := l.cachedPin(addr)
 	l.mu.Unlock()
-	if pin.Identity != r.waitingIdentity() {
+	if pin.Identity != r.waitingPodIdentity() {
 		return nil
 	}
 	return l.removePins(ctx, []Pin{pin})
 }
 
-// reserveUnused reserves an address in l.busy, whether it is leased or not. It returns false if the address
+// reserveAddrIfUnused reserves an address in l.busy, whether it is leased or not. It returns false if the address
 // is already reserved or has a journal entry. In the latter case it also returns that entry.
-func (l *Lessee) reserveUnused(addr netip.Addr) (e Entry, ok bool) {
+func (l *Lessee) reserveAddrIfUnused(addr netip.Addr) (e Entry, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if e, ok := l.entries[addr]; ok || l.busy[addr] {
@@ -181,24 +182,24 @@ func (l *Lessee) reserveUnused(addr netip.Addr) (e Entry, ok bool) {
 	return Entry{}, true
 }
 
-// yieldPinnedToPods begins to end the leases of unused addresses that are pinned to individual pods
+// yieldAddrsPinnedToPods begins to end the leases of unused addresses that are pinned to individual pods
 // ([KindPod]), because this node cannot assign them to other pods. It only sets their state to Yielding.
-func (l *Lessee) yieldPinnedToPods() {
+func (l *Lessee) yieldAddrsPinnedToPods() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, v := range l.blocks {
 		for _, p := range v.block.Pins {
-			if _, used := l.entries[p.Addr]; p.Holder().isPodOrIPAMClaim() && !used && !l.busy[p.Addr] && l.isLeased(p.Addr) {
-				l.setEntry(Entry{Addr: p.Addr, State: Yielding, Since: l.now()})
+			if _, used := l.entries[p.Addr]; p.Holder().isPodOrIPAMClaim() && !used && !l.busy[p.Addr] && l.isLeasedToThisNode(p.Addr) {
+				l.setJournalEntry(Entry{Addr: p.Addr, State: Yielding, Since: l.now()})
 			}
 		}
 	}
 }
 
-// abandonPlacement drops the journal entry of an address that this node was about to pin, because another pod
+// abandonPinning drops the journal entry of an address that this node was about to pin, because another pod
 // has pinned it first. No pod has received the address.
-func (l *Lessee) abandonPlacement(addr netip.Addr) {
+func (l *Lessee) abandonPinning(addr netip.Addr) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.dropEntry(addr)
+	l.dropJournalEntry(addr)
 }

@@ -8,7 +8,7 @@ import (
 	"net/netip"
 )
 
-// takePinned reserves an address from the pod's SpiderEndpoint, and takes over its lease if this node does
+// obtainPinnedAddr reserves an address from the pod's SpiderEndpoint, and takes over its lease if this node does
 // not have it. It returns false if the address is not pinned for the pod. The steps of each attempt are:
 //
 //  1. Use the cached block if it shows the address pinned and leased elsewhere. Only a
@@ -20,7 +20,7 @@ import (
 // Pods that move to this node together often have addresses of one block. Their
 // take-overs run one after the other, because concurrent ones would conflict, and each
 // is computed from the result of the one before.
-func (l *Lessee) takePinned(ctx context.Context, r *Request, a *EndpointAddress) (bool, error) {
+func (l *Lessee) obtainPinnedAddr(ctx context.Context, r *Request, a *EndpointAddress) (bool, error) {
 	id, addr := r.identity(), a.Addr
 	done, err := l.lockTakeOvers(ctx, BlockOf(addr))
 	if err != nil {
@@ -28,7 +28,7 @@ func (l *Lessee) takePinned(ctx context.Context, r *Request, a *EndpointAddress)
 	}
 	defer done()
 	var lost error
-	for range maxPlacementAttempts {
+	for range maxPinningAttempts {
 		b, ok := l.freshCachedBlock(BlockOf(addr))
 		if !ok || lost != nil || !l.needsTakeOver(&b, addr, id) {
 			if b, err = l.readBlock(ctx, BlockOf(addr)); err != nil {
@@ -39,10 +39,10 @@ func (l *Lessee) takePinned(ctx context.Context, r *Request, a *EndpointAddress)
 			return false, nil
 		}
 		if b.LeasedTo(l.node.UID).Has(Offset(addr)) {
-			if l.hasOtherOwner(addr, id) {
+			if l.isAssignedToUnrelatedPod(addr, id) {
 				return false, nil
 			}
-			if ok, err := l.reservePinned(ctx, r, addr); ok || err != nil {
+			if ok, err := l.reserveAndConfirmPin(ctx, r, addr); ok || err != nil {
 				return ok, err
 			}
 			lost = fmt.Errorf("the lease of %s changed during the check: %w", addr, ErrConflict)
@@ -52,7 +52,7 @@ func (l *Lessee) takePinned(ctx context.Context, r *Request, a *EndpointAddress)
 		if errors.Is(err, ErrRefused) || errors.Is(err, ErrPodMoved) {
 			return false, err
 		}
-		if err == nil && l.reserve(addr) {
+		if err == nil && l.reserveAddr(addr) {
 			return true, nil
 		}
 		lost = cmp.Or(err, ErrConflict)
@@ -69,15 +69,15 @@ func (l *Lessee) lockTakeOvers(ctx context.Context, prefix netip.Prefix) (done f
 	return done, nil
 }
 
-// reservePinned reserves an address, and confirms that it is still leased to this node and pinned for the
+// reserveAndConfirmPin reserves an address, and confirms that it is still leased to this node and pinned for the
 // request's pod. It returns false if that is no longer so, or if another call has reserved the address.
-func (l *Lessee) reservePinned(ctx context.Context, r *Request, addr netip.Addr) (bool, error) {
-	if !l.reserve(addr) {
+func (l *Lessee) reserveAndConfirmPin(ctx context.Context, r *Request, addr netip.Addr) (bool, error) {
+	if !l.reserveAddr(addr) {
 		return false, nil
 	}
 	ok, err := l.confirmPin(ctx, r, addr)
 	if !ok {
-		l.unreserve([]Entry{{Addr: addr}})
+		l.unreserveAddrs([]Entry{{Addr: addr}})
 	}
 	return ok, err
 }
@@ -94,7 +94,7 @@ func (l *Lessee) needsTakeOver(b *Block, addr netip.Addr, id Identity) bool {
 // the successor. If it takes the lease after the lookup, the update conflicts.
 func (l *Lessee) takeOver(ctx context.Context, r *Request, b Block, a *EndpointAddress) error {
 	addr := a.Addr
-	if err := l.checkPodIsHere(ctx, r); err != nil {
+	if err := l.checkPodIsOnThisNode(ctx, r); err != nil {
 		return fmt.Errorf("take %s over: %w", addr, err)
 	}
 	next := b.Clone()
@@ -102,12 +102,12 @@ func (l *Lessee) takeOver(ctx context.Context, r *Request, b Block, a *EndpointA
 		return err
 	}
 	pin, _ := b.PinAt(addr)
-	record, err := l.prepareBearerUpdate(ctx, pin, r.bearer())
+	record, err := l.prepareRecordingPodInPin(ctx, pin, r.podAsBearer())
 	if err == nil {
 		err = record(&next)
 	}
 	if err == nil {
-		err = l.retainBeforeTakeOver(r, a)
+		err = l.journalAddrBeforeTakeOver(r, a)
 	}
 	if err == nil {
 		err = l.putBlock(ctx, &b, next)
@@ -118,27 +118,27 @@ func (l *Lessee) takeOver(ctx context.Context, r *Request, b Block, a *EndpointA
 	return nil
 }
 
-// retainBeforeTakeOver writes a Retained entry for an address that is about to be taken over. If the pod
+// journalAddrBeforeTakeOver writes a Retained entry for an address that is about to be taken over. If the pod
 // never starts and the pin is removed, the address then cools down; without an entry it would be free at
 // once. The entry has no pod UID, because the lease has to be confirmed first. It replaces any entry from an
 // earlier lease.
-func (l *Lessee) retainBeforeTakeOver(r *Request, a *EndpointAddress) error {
+func (l *Lessee) journalAddrBeforeTakeOver(r *Request, a *EndpointAddress) error {
 	l.mu.Lock()
 	e := l.entries[a.Addr]
 	lives := e.Owner == r.Owner && e.State == Assigned // An earlier sandbox of the pod has the address.
 	if !l.busy[a.Addr] && !lives {
-		l.setEntry(Entry{
+		l.setJournalEntry(Entry{
 			Addr: a.Addr, State: Retained, Since: l.now(), Owner: Owner{Interface: r.Owner.Interface},
 			Namespace: r.Namespace, Pod: r.Pod, Kind: r.Kind, Sticky: true, Detail: a.Detail,
 		})
 	}
 	l.mu.Unlock()
-	return l.flush()
+	return l.flushJournal()
 }
 
-// checkPodIsHere asks the cluster whether the pod of a request still exists, has not finished,
+// checkPodIsOnThisNode asks the cluster whether the pod of a request still exists, has not finished,
 // and is bound to this node. It returns [ErrPodMoved] if not.
-func (l *Lessee) checkPodIsHere(ctx context.Context, r *Request) error {
+func (l *Lessee) checkPodIsOnThisNode(ctx context.Context, r *Request) error {
 	name := cmp.Or(r.Bearer, r.Pod)
 	at, err := l.cluster.PodAt(ctx, r.Namespace, name)
 	isGoneOrMoved := at.UID != r.Owner.PodUID || at.Node != l.node.Name || at.Finished
@@ -152,9 +152,10 @@ func (l *Lessee) checkPodIsHere(ctx context.Context, r *Request) error {
 	return nil
 }
 
-// hasOtherOwner reports whether the journal assigns an address to an unrelated pod, although the address is
-// pinned to id. Only the state Assigned counts, because entries in other states are from an earlier lease.
-func (l *Lessee) hasOtherOwner(addr netip.Addr, id Identity) bool {
+// isAssignedToUnrelatedPod reports whether the journal assigns an address to an unrelated pod, although the
+// address is pinned to id. Only the state Assigned counts, because entries in other states are from an
+// earlier lease.
+func (l *Lessee) isAssignedToUnrelatedPod(addr netip.Addr, id Identity) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	e, ok := l.entries[addr]
@@ -162,9 +163,9 @@ func (l *Lessee) hasOtherOwner(addr netip.Addr, id Identity) bool {
 	return ok && e.State == Assigned && !ownedByIdentity
 }
 
-// reserve adds an address to l.busy, so that other calls neither pick nor free it. It returns false if
+// reserveAddr adds an address to l.busy, so that other calls neither pick nor free it. It returns false if
 // another call has reserved the address already.
-func (l *Lessee) reserve(addr netip.Addr) bool {
+func (l *Lessee) reserveAddr(addr netip.Addr) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.busy[addr] {

@@ -9,10 +9,10 @@ import (
 	"time"
 )
 
-// placementGracePeriod is how long a half-pinned address is kept for the pod's next attempt after its sandbox
+// unfinishedPinGracePeriod is how long a half-pinned address is kept for the pod's next attempt after its sandbox
 // was deleted. A pin whose SpiderEndpoint is missing is kept equally long, because the agent on the pod's
 // node may recreate the SpiderEndpoint.
-const placementGracePeriod = time.Minute
+const unfinishedPinGracePeriod = time.Minute
 
 // Tidy reconciles the journal with the clock and with the changes of other nodes. It frees addresses that
 // have cooled down, and finishes ending leases. It drops entries that have lost their lease, and releases
@@ -23,13 +23,13 @@ func (l *Lessee) Tidy(ctx context.Context) error {
 		return ErrNotStarted
 	}
 	l.expireCoolDowns()
-	l.expirePlacedAhead()
-	err := l.flush()
-	for _, addr := range l.addressesInDoubt() {
+	l.expireAddrsAwaitingAdd()
+	err := l.flushJournal()
+	for _, addr := range l.addrsToReconcile() {
 		err = errors.Join(err, l.reconcileAddress(ctx, addr))
 	}
-	l.yieldPinnedToPods()
-	return errors.Join(err, l.syncExternalHostPins(ctx), l.flush(), l.finishYields(ctx))
+	l.yieldAddrsPinnedToPods()
+	return errors.Join(err, l.syncExternalHostPins(ctx), l.flushJournal(), l.finishYields(ctx))
 }
 
 func (l *Lessee) isStarted() bool {
@@ -65,7 +65,7 @@ func (l *Lessee) EndRest(entries []Entry) {
 	for _, e := range entries {
 		now := l.entries[e.Addr]
 		if now.AwaitsSandbox() && now.Began.Equal(e.Began) && !l.busy[e.Addr] {
-			l.dropEntry(e.Addr)
+			l.dropJournalEntry(e.Addr)
 			l.freedAt[e.Addr], some = l.now(), true
 		}
 	}
@@ -86,13 +86,13 @@ func (l *Lessee) expireCoolDowns() {
 		switch {
 		case l.busy[addr]:
 		case e.State == Cooling && !now.Before(l.FreeAt(&e)):
-			l.dropEntry(addr)
+			l.dropJournalEntry(addr)
 			l.freedAt[addr], some = now, true
-		case e.State == Cooling && !l.isLeased(addr):
-			l.dropEntry(addr)
-		case e.State == Assigned && e.Moved == l.isLeased(addr):
+		case e.State == Cooling && !l.isLeasedToThisNode(addr):
+			l.dropJournalEntry(addr)
+		case e.State == Assigned && e.Moved == l.isLeasedToThisNode(addr):
 			e.Moved = !e.Moved
-			l.setEntry(e)
+			l.setJournalEntry(e)
 		}
 	}
 	if some {
@@ -106,19 +106,19 @@ func (l *Lessee) expireCoolDowns() {
 	}
 }
 
-// addressesInDoubt returns the sorted addresses about which the cluster and the journal may disagree.
-func (l *Lessee) addressesInDoubt() []netip.Addr {
+// addrsToReconcile returns the sorted addresses about which the cluster and the journal may disagree.
+func (l *Lessee) addrsToReconcile() []netip.Addr {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	var doubtful []netip.Addr
 	for addr, e := range l.entries {
-		if l.isInDoubt(&e) {
+		if l.needsReconciling(&e) {
 			doubtful = append(doubtful, addr)
 		}
 	}
 	for _, v := range l.blocks {
 		for _, p := range v.block.Pins {
-			if _, ok := l.entries[p.Addr]; !ok && l.isLeased(p.Addr) && p.Holder().OutlivesPod() {
+			if _, ok := l.entries[p.Addr]; !ok && l.isLeasedToThisNode(p.Addr) && p.Holder().OutlivesPod() {
 				doubtful = append(doubtful, p.Addr)
 			}
 		}
@@ -127,51 +127,51 @@ func (l *Lessee) addressesInDoubt() []netip.Addr {
 	return doubtful
 }
 
-// entryInDoubt returns the entry of an address, and whether the cluster may disagree with it. For a pinned
+// entryToReconcile returns the entry of an address, and whether the cluster may disagree with it. For a pinned
 // address without an entry it returns a new Retained entry: the journal was lost, or the node took the
 // address over and then did not assign it.
-func (l *Lessee) entryInDoubt(addr netip.Addr) (Entry, bool) {
+func (l *Lessee) entryToReconcile(addr netip.Addr) (Entry, bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if e, ok := l.entries[addr]; ok {
-		return e, l.isInDoubt(&e)
+		return e, l.needsReconciling(&e)
 	}
 	pin, ok := l.cachedPin(addr)
 	id := pin.Identity
 	return Entry{
 		Addr: addr, State: Retained, Since: l.now(), Owner: Owner{Interface: id.Interface},
 		Namespace: id.Namespace, Pod: id.Pod, Kind: id.Kind, Sticky: true,
-	}, ok && l.isLeased(addr)
+	}, ok && l.isLeasedToThisNode(addr)
 }
 
-// isInDoubt reports whether cluster and journal may differ about an entry:
+// needsReconciling reports whether cluster and journal may differ about an entry:
 //   - a Retained address has no lease or pin, or its pool is not known;
 //   - the interface has another pinned address instead;
-//   - the pinning of a new address was abandoned, and not continued for placementGracePeriod;
+//   - the pinning of a new address was abandoned, and not continued for unfinishedPinGracePeriod;
 //   - an address was pinned ahead of an ADD that will not come.
 //
 // The caller holds l.mu.
-func (l *Lessee) isInDoubt(e *Entry) bool {
+func (l *Lessee) needsReconciling(e *Entry) bool {
 	if e.State != Retained && e.State != Placing {
 		return false
 	}
-	if l.isReplaced(e) {
+	if l.isReplacedByOtherAddr(e) {
 		return true
 	}
 	if e.State == Placing {
 		if !e.GivenUp() {
 			return false
 		}
-		return e.Phase() == PhaseUnrequested || l.now().Sub(e.Since) > placementGracePeriod
+		return e.Phase() == PhaseUnrequested || l.now().Sub(e.Since) > unfinishedPinGracePeriod
 	}
 	pin, ok := l.cachedPin(e.Addr)
-	return !e.PoolKnown() || !l.isLeased(e.Addr) || !ok || !pin.Identity.Same(e.Identity())
+	return !e.PoolKnown() || !l.isLeasedToThisNode(e.Addr) || !ok || !pin.Identity.Same(e.Identity())
 }
 
-// isReplaced reports whether the interface of e now has other pinned addresses instead. That is so if it has
-// another address of the same IP family. It is also so if its ADD returned only addresses of the other
-// family. The caller holds l.mu.
-func (l *Lessee) isReplaced(e *Entry) bool {
+// isReplacedByOtherAddr reports whether the interface of e now has other pinned addresses instead. That is so
+// if it has another address of the same IP family. It is also so if its ADD returned only addresses of the
+// other family. The caller holds l.mu.
+func (l *Lessee) isReplacedByOtherAddr(e *Entry) bool {
 	others, together := 0, 0
 	for _, o := range l.entries {
 		if o.State != Assigned || !o.Sticky || o.Addr == e.Addr || o.Identity() != e.Identity() {
@@ -186,7 +186,7 @@ func (l *Lessee) isReplaced(e *Entry) bool {
 	return others > 0 && others == together
 }
 
-// reconcileAddress resolves a possible disagreement between journal and cluster ([Lessee.isInDoubt]). It
+// reconcileAddress resolves a possible disagreement between journal and cluster ([Lessee.needsReconciling]). It
 // decides by quorum reads whether the address stays pinned:
 //
 //  1. The address is not leased to this node: drop the entry.
@@ -196,7 +196,7 @@ func (l *Lessee) isReplaced(e *Entry) bool {
 //     the pods recorded in the pin.
 //  4. Otherwise withdraw the pin, if there may be one, and let the address cool down.
 func (l *Lessee) reconcileAddress(ctx context.Context, addr netip.Addr) error {
-	e, ok := l.entryInDoubt(addr)
+	e, ok := l.entryToReconcile(addr)
 	if !ok {
 		return nil
 	}
@@ -206,20 +206,20 @@ func (l *Lessee) reconcileAddress(ctx context.Context, addr netip.Addr) error {
 		return err
 	}
 	defer done()
-	if e, ok = l.entryInDoubt(addr); !ok || e.Identity() != id {
+	if e, ok = l.entryToReconcile(addr); !ok || e.Identity() != id {
 		return nil
 	}
-	if e.Phase() == PhaseRetained && l.isTakenOver(&e) {
-		l.changeEntry(&e, func() { l.dropEntry(addr) })
+	if e.Phase() == PhaseRetained && l.isLeaseTakenOver(&e) {
+		l.changeEntryUnlessReassigned(&e, func() { l.dropJournalEntry(addr) })
 		return nil
 	}
 	return l.reconcileAddressLocked(ctx, e)
 }
 
-// isTakenOver reports whether the watch has shown that another node leases the entry's pinned address. No
+// isLeaseTakenOver reports whether the watch has shown that another node leases the entry's pinned address. No
 // read is needed, because the cached block is at least as new as this node's last write. The result is not
 // reliable for an entry without a pod UID: this node may be taking that lease over right now.
-func (l *Lessee) isTakenOver(e *Entry) bool {
+func (l *Lessee) isLeaseTakenOver(e *Entry) bool {
 	b, ok := l.freshCachedBlock(BlockOf(e.Addr))
 	return ok && b.Leased().Has(Offset(e.Addr)) && l.needsTakeOver(&b, e.Addr, e.Identity())
 }
@@ -233,7 +233,7 @@ func (l *Lessee) reconcileAddressLocked(ctx context.Context, e Entry) error {
 		return err
 	}
 	if !b.LeasedTo(l.node.UID).Has(Offset(addr)) {
-		l.changeEntry(&e, func() { l.dropEntry(addr) })
+		l.changeEntryUnlessReassigned(&e, func() { l.dropJournalEntry(addr) })
 		return nil
 	}
 	switch pin, pinned := b.PinAt(addr); {
@@ -262,7 +262,7 @@ func (l *Lessee) reconcileAddressLocked(ctx context.Context, e Entry) error {
 				e.Owner.PodUID = "" // The address of the other family may not be known.
 			}
 			e.State = Retained
-			l.changeEntry(&e, func() { l.setEntry(e) })
+			l.changeEntryUnlessReassigned(&e, func() { l.setJournalEntry(e) })
 			return nil
 		}
 	}
@@ -272,10 +272,10 @@ func (l *Lessee) reconcileAddressLocked(ctx context.Context, e Entry) error {
 	if err != nil {
 		return fmt.Errorf("settle which identity owns %s: %w", addr, err)
 	}
-	l.changeEntry(&e, func() {
+	l.changeEntryUnlessReassigned(&e, func() {
 		cooling := Entry{Addr: addr, Netns: e.Netns}
 		l.startCoolDown(&cooling, l.coolDown)
-		l.setEntry(cooling)
+		l.setJournalEntry(cooling)
 	})
 	return nil
 }
@@ -295,9 +295,9 @@ func (l *Lessee) lockPins(ctx context.Context, id Identity) (done func(), err er
 	return func() { called(); adopted() }, nil
 }
 
-// changeEntry runs f with l.mu held. It does nothing if another call has reserved e's address, or the journal
-// now shows another owner. That can happen as soon as the pin is removed.
-func (l *Lessee) changeEntry(e *Entry, f func()) {
+// changeEntryUnlessReassigned runs f with l.mu held. It does nothing if another call has reserved e's
+// address, or the journal now shows another owner. That can happen as soon as the pin is removed.
+func (l *Lessee) changeEntryUnlessReassigned(e *Entry, f func()) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	now, ok := l.entries[e.Addr]
@@ -310,7 +310,7 @@ func (l *Lessee) changeEntry(e *Entry, f func()) {
 
 // isNamedByEndpoint reports whether the pod's SpiderEndpoint lists the entry's address. If the entry lacks
 // the pool, gateway and routes ([Entry.Detail]), they are copied from there. If the SpiderEndpoint is
-// missing, the result is that of [Lessee.podMayRunElsewhere].
+// missing, the result comes from [Lessee.podMayRunElsewhere].
 func (l *Lessee) isNamedByEndpoint(ctx context.Context, e *Entry) (bool, error) {
 	ep, err := l.cluster.Endpoint(ctx, e.Namespace, e.Pod)
 	if errors.Is(err, ErrNotFound) {
@@ -333,10 +333,10 @@ func (l *Lessee) isNamedByEndpoint(ctx context.Context, e *Entry) (bool, error) 
 // podMayRunElsewhere reports whether a pod on another node may have the address although there is no
 // SpiderEndpoint. That happens if the SpiderEndpoint was deleted by hand, and the lease came here after the
 // pod had confirmed the address. The agent of that node recreates the SpiderEndpoint within
-// placementGracePeriod. The result is false for an address in state Placing, because no pod has ever received
+// unfinishedPinGracePeriod. The result is false for an address in state Placing, because no pod has ever received
 // it.
 func (l *Lessee) podMayRunElsewhere(ctx context.Context, e *Entry) (bool, error) {
-	if e.State == Placing || l.now().Sub(e.Since) > placementGracePeriod {
+	if e.State == Placing || l.now().Sub(e.Since) > unfinishedPinGracePeriod {
 		return false, nil
 	}
 	at, err := l.cluster.PodAt(ctx, e.Namespace, e.PodName())

@@ -2,15 +2,15 @@ package lease
 
 import "slices"
 
-// waitQueue holds the pods of this node that wait for an address.
-type waitQueue struct {
-	waiters []*waiter // The waiters are in order of arrival.
+// addressWaitQueue holds the pods of this node that wait for an address.
+type addressWaitQueue struct {
+	waiters []*waitingPodInterface // The waiters are in order of arrival.
 	// freed is closed when an address may have become free.
 	freed chan struct{}
 }
 
-// waiter is a pod's interface that waits for an address from any of the named pools.
-type waiter struct {
+// waitingPodInterface is a pod's interface that waits for an address from any of the named pools.
+type waitingPodInterface struct {
 	owner Owner
 	pools []string
 }
@@ -22,12 +22,12 @@ type waiter struct {
 func (l *Lessee) Await(owner Owner, pools []string) (leave func()) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	w := &waiter{owner: owner, pools: pools}
+	w := &waitingPodInterface{owner: owner, pools: pools}
 	l.queue.waiters = append(l.queue.waiters, w)
 	return func() {
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		l.queue.waiters = slices.DeleteFunc(l.queue.waiters, func(o *waiter) bool { return o == w })
+		l.queue.waiters = slices.DeleteFunc(l.queue.waiters, func(o *waitingPodInterface) bool { return o == w })
 		for range l.freeAddrs() {
 			l.notifyFreed() // A free address may have been kept for this owner.
 			break

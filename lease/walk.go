@@ -10,17 +10,17 @@ import (
 	"go4.org/netipx"
 )
 
-// blockWalk enumerates the blocks that overlap a pool's address ranges. Each node begins at a different
+// poolBlockIterator enumerates the blocks that overlap a pool's address ranges. Each node begins at a different
 // block, so that nodes seldom compete for one block while others are free.
-type blockWalk struct {
+type poolBlockIterator struct {
 	ranges      []netipx.IPRange
 	blockCounts []uint64
 	totalBlocks uint64
 	firstBlock  uint64
 }
 
-func newBlockWalk(set *netipx.IPSet, seed string) *blockWalk {
-	w := &blockWalk{ranges: set.Ranges()}
+func newPoolBlockIterator(set *netipx.IPSet, seed string) *poolBlockIterator {
+	w := &poolBlockIterator{ranges: set.Ranges()}
 	for _, r := range w.ranges {
 		n := blockCount(r)
 		w.blockCounts = append(w.blockCounts, n)
@@ -36,7 +36,7 @@ func newBlockWalk(set *netipx.IPSet, seed string) *blockWalk {
 
 // blocksFrom iterates over all blocks with their positions. It starts at position begin and wraps around. A
 // block that two ranges share may come twice.
-func (w *blockWalk) blocksFrom(begin uint64) iter.Seq2[uint64, netip.Prefix] {
+func (w *poolBlockIterator) blocksFrom(begin uint64) iter.Seq2[uint64, netip.Prefix] {
 	return func(yield func(uint64, netip.Prefix) bool) {
 		for i := range w.totalBlocks {
 			at := (begin + i) % w.totalBlocks
@@ -48,7 +48,7 @@ func (w *blockWalk) blocksFrom(begin uint64) iter.Seq2[uint64, netip.Prefix] {
 }
 
 // blockAt returns the n-th block of the ranges.
-func (w *blockWalk) blockAt(n uint64) netip.Prefix {
+func (w *poolBlockIterator) blockAt(n uint64) netip.Prefix {
 	for i, r := range w.ranges {
 		if n < w.blockCounts[i] {
 			return blockAfter(BlockOf(r.From()), n)

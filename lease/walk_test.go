@@ -46,7 +46,7 @@ func TestWalkVisitsEachBlockOfASmallSet(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			var got []string
-			for _, b := range newBlockWalk(setOf(t, test.ranges...), "seed").blocksFrom(0) {
+			for _, b := range newPoolBlockIterator(setOf(t, test.ranges...), "seed").blocksFrom(0) {
 				got = append(got, b.String())
 			}
 			slices.Sort(got)
@@ -62,7 +62,7 @@ func TestWalkVisitsEachBlockOfASmallSet(t *testing.T) {
 // price of not remembering, and a claim finds it full the second time.
 func TestWalkMayVisitASharedBlockTwice(t *testing.T) {
 	seen := map[netip.Prefix]int{}
-	for _, b := range newBlockWalk(setOf(t, "10.0.0.1-10.0.0.2", "10.0.0.9-10.0.0.20"), "seed").blocksFrom(0) {
+	for _, b := range newPoolBlockIterator(setOf(t, "10.0.0.1-10.0.0.2", "10.0.0.9-10.0.0.20"), "seed").blocksFrom(0) {
 		seen[b]++
 	}
 	if len(seen) != 2 || seen[netip.MustParsePrefix("10.0.0.0/28")] != 2 || seen[netip.MustParsePrefix("10.0.0.16/28")] != 1 {
@@ -93,7 +93,7 @@ func TestBlockCount(t *testing.T) {
 }
 
 func TestWalkGoesOnAnywhereAndStillVisitsAll(t *testing.T) {
-	w := newBlockWalk(setOf(t, "10.0.0.0-10.0.0.127"), "seed")
+	w := newPoolBlockIterator(setOf(t, "10.0.0.0-10.0.0.127"), "seed")
 	for begin := range w.totalBlocks {
 		var got []netip.Prefix
 		for at, b := range w.blocksFrom(begin) {
@@ -114,7 +114,7 @@ func TestLargeSetsAreWalkedFromAPlaceOfTheNode(t *testing.T) {
 		set := setOf(t, ranges)
 		starts := map[netip.Prefix]bool{}
 		for _, node := range []string{"a", "b", "c", "d"} {
-			w := newBlockWalk(set, node)
+			w := newPoolBlockIterator(set, node)
 			n := 0
 			for _, b := range w.blocksFrom(0) {
 				if !set.Contains(b.Addr()) {
@@ -165,7 +165,7 @@ func FuzzWalk(f *testing.F) {
 			t.Fatal(err)
 		}
 		got := map[netip.Prefix]bool{}
-		for _, block := range newBlockWalk(set, seed).blocksFrom(0) {
+		for _, block := range newPoolBlockIterator(set, seed).blocksFrom(0) {
 			got[block] = true
 		}
 		if len(got) != len(want) {

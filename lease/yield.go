@@ -31,11 +31,11 @@ func (l *Lessee) Yield(ctx context.Context, addrs []netip.Addr) error {
 	}
 	for addr := range l.freeAddrs() {
 		if want[addr] {
-			l.setEntry(Entry{Addr: addr, State: Yielding, Since: l.now()})
+			l.setJournalEntry(Entry{Addr: addr, State: Yielding, Since: l.now()})
 		}
 	}
 	l.mu.Unlock()
-	if err := l.flush(); err != nil {
+	if err := l.flushJournal(); err != nil {
 		return err
 	}
 	return l.finishYields(ctx)
@@ -53,11 +53,11 @@ func (l *Lessee) finishYields(ctx context.Context) error {
 	}
 	// The journal is on disk before a lease ends: after a crash, only the journal shows
 	// that an update may be under way.
-	errs := []error{l.flush()}
+	errs := []error{l.flushJournal()}
 	if errs[0] != nil {
 		return errs[0]
 	}
-	for _, prefix := range l.yieldingBlocks() {
+	for _, prefix := range l.blocksWithYieldingAddrs() {
 		var give Set
 		err := l.updateBlock(ctx, prefix, func(b *Block) error {
 			give = l.yieldingAddrs(prefix)
@@ -68,13 +68,13 @@ func (l *Lessee) finishYields(ctx context.Context) error {
 			errs = append(errs, fmt.Errorf("yield in %s: %w", Name(prefix), err))
 			continue
 		}
-		l.dropYielded(prefix, give)
+		l.dropYieldedEntries(prefix, give)
 	}
-	return errors.Join(append(errs, l.flush())...)
+	return errors.Join(append(errs, l.flushJournal())...)
 }
 
-// yieldingBlocks returns the blocks that have Yielding addresses, in order.
-func (l *Lessee) yieldingBlocks() []netip.Prefix {
+// blocksWithYieldingAddrs returns the blocks that have Yielding addresses, in order.
+func (l *Lessee) blocksWithYieldingAddrs() []netip.Prefix {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	in := map[netip.Prefix]bool{}
@@ -99,13 +99,13 @@ func (l *Lessee) yieldingAddrs(prefix netip.Prefix) Set {
 	return give
 }
 
-// dropYielded drops the journal entries of addresses whose lease this node has ended.
-func (l *Lessee) dropYielded(prefix netip.Prefix, yielded Set) {
+// dropYieldedEntries drops the journal entries of addresses whose lease this node has ended.
+func (l *Lessee) dropYieldedEntries(prefix netip.Prefix, yielded Set) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for addr, e := range l.entries {
 		if e.State == Yielding && BlockOf(addr) == prefix && yielded.Has(Offset(addr)) {
-			l.dropEntry(addr)
+			l.dropJournalEntry(addr)
 			delete(l.freedAt, addr)
 		}
 	}

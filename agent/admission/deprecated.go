@@ -25,7 +25,7 @@ type (
 	Certificate = admission.Certificate
 	Config      = admission.Config
 	Handler     = admission.Handler
-	Keeper      = admission.Keeper
+	Keeper      = admission.CertificateKeeper
 	Operation   = admission.Operation
 	Render      = admission.Render
 	Rules       = admission.Rules
@@ -35,7 +35,7 @@ type (
 const (
 	AnnotationDeleteInUse = admission.AnnotationDeleteInUse
 	AnnotationKeepPool    = admission.AnnotationKeepPool
-	ConfigurationName     = admission.ConfigurationName
+	ConfigurationName     = admission.WebhookConfigurationName
 	PathMutate            = admission.PathMutate
 	PathValidate          = admission.PathValidate
 	SecretName            = admission.SecretName
@@ -43,47 +43,51 @@ const (
 )
 
 // Deprecated: CertificateOf is internal to Holdfast.
-func CertificateOf(data map[string][]byte) Certificate { return admission.CertificateOf(data) }
+func CertificateOf(data map[string][]byte) Certificate {
+	return admission.CertificateFromSecretData(data)
+}
 
 // Deprecated: DefaultNetwork is internal to Holdfast.
 func DefaultNetwork(smc *v2beta1.SpiderMultusConfig) []Operation {
-	return admission.DefaultNetwork(smc)
+	return admission.GroupLabelsPatch(smc)
 }
 
 // Deprecated: DefaultPool is internal to Holdfast.
-func DefaultPool(p *v2beta1.SpiderIPPool) []Operation { return admission.DefaultPool(p) }
+func DefaultPool(p *v2beta1.SpiderIPPool) []Operation { return admission.PoolDefaultsPatch(p) }
 
 // Deprecated: DefaultReservedIP is internal to Holdfast.
 func DefaultReservedIP(r *v2beta1.SpiderReservedIP) []Operation {
-	return admission.DefaultReservedIP(r)
+	return admission.ReservedIPDefaultsPatch(r)
 }
 
 // Deprecated: Dropped is internal to Holdfast.
-func Dropped(is, was *v2beta1.SpiderIPPool) *netipx.IPSet { return admission.Dropped(is, was) }
+func Dropped(is, was *v2beta1.SpiderIPPool) *netipx.IPSet {
+	return admission.AddressesRemovedFromPool(is, was)
+}
 
 // Deprecated: GroupAnnotations is internal to Holdfast.
-func GroupAnnotations() []string { return admission.GroupAnnotations() }
+func GroupAnnotations() []string { return admission.NetworkGroupAnnotationKeys() }
 
 // Deprecated: Host is internal to Holdfast.
-func Host(namespace string) string { return admission.Host(namespace) }
+func Host(namespace string) string { return admission.WebhookDNSName(namespace) }
 
 // Deprecated: KeepCertificate is internal to Holdfast.
 func KeepCertificate(ctx context.Context, clients *kube.Clients, namespace string, log *slog.Logger) {
-	admission.KeepCertificate(ctx, clients, namespace, log)
+	admission.RenewCertificatePeriodically(ctx, clients, namespace, log)
 }
 
 // Deprecated: Labels is internal to Holdfast.
-func Labels(p *v2beta1.SpiderIPPool) map[string]string { return admission.Labels(p) }
+func Labels(p *v2beta1.SpiderIPPool) map[string]string { return admission.DesiredPoolLabels(p) }
 
 // Deprecated: MarkRouted is internal to Holdfast.
-func MarkRouted(p *v2beta1.SpiderIPPool) Operation { return admission.MarkRouted(p) }
+func MarkRouted(p *v2beta1.SpiderIPPool) Operation { return admission.RoutedAnnotationPatch(p) }
 
 // Deprecated: Named is internal to Holdfast.
-func Named(name string) func(*metav1.ListOptions) { return admission.Named(name) }
+func Named(name string) func(*metav1.ListOptions) { return admission.SelectByObjectName(name) }
 
 // Deprecated: Network is internal to Holdfast.
 func Network(is, was *v2beta1.SpiderMultusConfig, others []v2beta1.SpiderMultusConfig, definition *metav1.PartialObjectMetadata, render Render) field.ErrorList {
-	return admission.Network(is, was, others, definition, render)
+	return admission.ValidateMultusConfig(is, was, others, definition, render)
 }
 
 // Deprecated: NewCertificate is internal to Holdfast.
@@ -96,30 +100,32 @@ func NewHandler(c Config) http.Handler { return admission.NewHandler(c) }
 
 // Deprecated: NewKeeper is internal to Holdfast.
 func NewKeeper(client *kube.Clients, namespace string) (*Keeper, error) {
-	return admission.NewKeeper(client, namespace)
+	return admission.NewCertificateKeeper(client, namespace)
 }
 
 // Deprecated: OtherOwners is internal to Holdfast.
-func OtherOwners(p *v2beta1.SpiderIPPool) []metav1.OwnerReference { return admission.OtherOwners(p) }
+func OtherOwners(p *v2beta1.SpiderIPPool) []metav1.OwnerReference {
+	return admission.OwnersExceptSpiderSubnets(p)
+}
 
 // Deprecated: Pool is internal to Holdfast.
 func Pool(is, was *v2beta1.SpiderIPPool, others []v2beta1.SpiderIPPool, r Rules) field.ErrorList {
-	return admission.Pool(is, was, others, r)
+	return admission.ValidatePool(is, was, others, r)
 }
 
 // Deprecated: Renew is internal to Holdfast.
 func Renew(ctx context.Context, clients *kube.Clients, namespace string) (reason, err error) {
-	return admission.Renew(ctx, clients, namespace)
+	return admission.RenewCertificateIfDue(ctx, clients, namespace)
 }
 
 // Deprecated: ReservedIP is internal to Holdfast.
 func ReservedIP(is, was *v2beta1.SpiderReservedIP) field.ErrorList {
-	return admission.ReservedIP(is, was)
+	return admission.ValidateReservedIP(is, was)
 }
 
 // Deprecated: Users is internal to Holdfast.
 func Users(ctx context.Context, kinds *crds.Clients, pool *v2beta1.SpiderIPPool, others []v2beta1.SpiderIPPool) (map[netip.Addr]string, error) {
-	return admission.Users(ctx, kinds, pool, others)
+	return admission.PodsUsingPool(ctx, kinds, pool, others)
 }
 
 // Deprecated: use [v2beta1.SpiderMultusConfig.DefinitionName].

@@ -23,42 +23,46 @@ import (
 // Deprecated: these types are internal to Holdfast.
 type (
 	Client = cluster.Client
-	Detail = cluster.Detail
+	Detail = cluster.AddressConfig
 	Route  = cluster.Route
-	Routes = cluster.Routes
+	Routes = cluster.RouteLabelFuncs
 )
 
 // Deprecated: these constants are internal to Holdfast.
 const (
 	FirstInterface  = cluster.FirstInterface
-	WriteAnnotation = cluster.WriteAnnotation
+	WriteAnnotation = cluster.WriteNonceAnnotation
 )
 
 // Deprecated: Answers is internal to Holdfast.
-func Answers(node *corev1.Node) bool { return cluster.Answers(node) }
+func Answers(node *corev1.Node) bool { return cluster.IsKubeletReporting(node) }
 
 // Deprecated: AwaitsAddress is internal to Holdfast.
 func AwaitsAddress(pod *corev1.Pod) bool { return cluster.AwaitsAddress(pod) }
 
 // Deprecated: Config is internal to Holdfast.
-func Config(base *rest.Config, userAgent string) *rest.Config { return cluster.Config(base, userAgent) }
+func Config(base *rest.Config, userAgent string) *rest.Config {
+	return cluster.NewRESTConfig(base, userAgent)
+}
 
 // Deprecated: DecodeDetail is internal to Holdfast.
-func DecodeDetail(raw json.RawMessage) (Detail, error) { return cluster.DecodeDetail(raw) }
+func DecodeDetail(raw json.RawMessage) (Detail, error) { return cluster.DecodeAddressConfig(raw) }
 
 // Deprecated: Ended is internal to Holdfast.
-func Ended(pod *corev1.Pod) bool { return cluster.Ended(pod) }
+func Ended(pod *corev1.Pod) bool { return cluster.HasTerminalPhase(pod) }
 
 // Deprecated: EndpointsOn is internal to Holdfast.
 func EndpointsOn(ctx context.Context, kinds *crds.Clients, node string, o metav1.ListOptions) (*v2beta1.SpiderEndpointList, error) {
-	return cluster.EndpointsOn(ctx, kinds, node, o)
+	return cluster.ListEndpointsOnNode(ctx, kinds, node, o)
 }
 
 // Deprecated: EndsWith is internal to Holdfast.
-func EndsWith(stored *v2beta1.SpiderEndpoint) lease.Reference { return cluster.EndsWith(stored) }
+func EndsWith(stored *v2beta1.SpiderEndpoint) lease.Reference {
+	return cluster.NonPodOwnerOfEndpoint(stored)
+}
 
 // Deprecated: Finished is internal to Holdfast.
-func Finished(pod *corev1.Pod) bool { return cluster.Finished(pod) }
+func Finished(pod *corev1.Pod) bool { return cluster.AllContainersFinished(pod) }
 
 // Deprecated: FromSpiderEndpoint is internal to Holdfast.
 func FromSpiderEndpoint(stored *v2beta1.SpiderEndpoint) (lease.Endpoint, error) {
@@ -66,7 +70,7 @@ func FromSpiderEndpoint(stored *v2beta1.SpiderEndpoint) (lease.Endpoint, error) 
 }
 
 // Deprecated: GoesOn is internal to Holdfast.
-func GoesOn(pod *corev1.Pod) bool { return cluster.GoesOn(pod) }
+func GoesOn(pod *corev1.Pod) bool { return cluster.WouldRecreateSandbox(pod) }
 
 // Deprecated: HadSandbox is internal to Holdfast.
 func HadSandbox(pod *corev1.Pod) bool { return cluster.HadSandbox(pod) }
@@ -75,10 +79,10 @@ func HadSandbox(pod *corev1.Pod) bool { return cluster.HadSandbox(pod) }
 func IgnoreNotFound(err error) error { return cluster.IgnoreNotFound(err) }
 
 // Deprecated: IsHeld is internal to Holdfast.
-func IsHeld(e *v2beta1.SpiderEndpoint) bool { return cluster.IsHeld(e) }
+func IsHeld(e *v2beta1.SpiderEndpoint) bool { return cluster.IsBlockedBySpiderpoolFinalizer(e) }
 
 // Deprecated: LesseeSelector is internal to Holdfast.
-func LesseeSelector(nodeUID string) string { return cluster.LesseeSelector(nodeUID) }
+func LesseeSelector(nodeUID string) string { return cluster.BlockSelectorForNode(nodeUID) }
 
 // Deprecated: MayHaveAddresses is internal to Holdfast.
 func MayHaveAddresses(pod *corev1.Pod) bool { return cluster.MayHaveAddresses(pod) }
@@ -87,7 +91,7 @@ func MayHaveAddresses(pod *corev1.Pod) bool { return cluster.MayHaveAddresses(po
 func NetworkStatus(pod *corev1.Pod) []nadv1.NetworkStatus { return cluster.NetworkStatus(pod) }
 
 // Deprecated: NeverRestarts is internal to Holdfast.
-func NeverRestarts(pod *corev1.Pod) bool { return cluster.NeverRestarts(pod) }
+func NeverRestarts(pod *corev1.Pod) bool { return cluster.HasEndedPermanently(pod) }
 
 // Deprecated: New is internal to Holdfast.
 func New(config *rest.Config, httpClient *http.Client) (*Client, error) {
@@ -95,20 +99,20 @@ func New(config *rest.Config, httpClient *http.Client) (*Client, error) {
 }
 
 // Deprecated: NodeReady is internal to Holdfast.
-func NodeReady(node *corev1.Node) corev1.ConditionStatus { return cluster.NodeReady(node) }
+func NodeReady(node *corev1.Node) corev1.ConditionStatus { return cluster.NodeReadyStatus(node) }
 
 // Deprecated: OutOfService is internal to Holdfast.
-func OutOfService(node *corev1.Node) bool { return cluster.OutOfService(node) }
+func OutOfService(node *corev1.Node) bool { return cluster.HasOutOfServiceTaint(node) }
 
 // Deprecated: PodsOn is internal to Holdfast.
 func PodsOn(ctx context.Context, client *kube.Clients, node string) ([]corev1.Pod, error) {
-	return cluster.PodsOn(ctx, client, node)
+	return cluster.ListPodsOnNode(ctx, client, node)
 }
 
 // Deprecated: Told is internal to Holdfast.
-func Told(pod *corev1.Pod) []lease.EndpointAddress { return cluster.Told(pod) }
+func Told(pod *corev1.Pod) []lease.EndpointAddress { return cluster.ReportedAddresses(pod) }
 
 // Deprecated: WithoutSandbox is internal to Holdfast.
 func WithoutSandbox(pod *corev1.Pod) (since metav1.Time, without bool) {
-	return cluster.WithoutSandbox(pod)
+	return cluster.NeedsNewSandbox(pod)
 }

@@ -40,13 +40,13 @@ type Config struct {
 	History                *restore.History
 	EnableStatefulSet      bool
 	EnableKubevirtStaticIP bool
-	StableOwners           *identity.Kinds
+	StableOwners           *identity.StablePodOwnerKinds
 	HoldDown               time.Duration
 	Resync                 time.Duration
 	CiliumConfigMap        string
 	Survey                 time.Duration
 	Rules                  admission.Rules
-	Selection              why.Settings
+	Selection              why.AgentSettings
 	PluginNamespaces       string
 	Webhook                bool
 	Metrics                *metrics.Cluster
@@ -62,7 +62,7 @@ type Duties struct{ controller *controller.Controller }
 func New(c Config) *Duties {
 	d := &daemon.Daemon{
 		Options: daemon.Options{Namespace: c.Namespace, PodName: c.Identity}, Log: c.Log, Now: time.Now,
-		History: c.History, Cluster: c.Cluster, Kube: c.Cluster.Kube(), Kinds: c.Cluster.Kinds(), Metrics: metrics.New("", metrics.NewQueues()),
+		History: c.History, Cluster: c.Cluster, Kube: c.Cluster.Kube(), Kinds: c.Cluster.Kinds(), Metrics: metrics.New("", metrics.NewWorkQueues()),
 	}
 	if d.History == nil {
 		d.History = restore.New(restore.State{}, func(restore.State) error { return nil })
@@ -85,22 +85,22 @@ func (d *Duties) Run(ctx context.Context) error { return d.controller.Lead(ctx) 
 // Window is the range of ordinals that a StatefulSet wants, [Start, Start+Replicas).
 //
 // Deprecated: it is internal to the agent.
-type Window identity.Window
+type Window identity.StatefulSetOrdinals
 
 // WindowOf returns the ordinals that the StatefulSet wants.
 //
 // Deprecated: it is internal to the agent.
-func WindowOf(set *appsv1.StatefulSet) Window { return Window(identity.WindowOf(set)) }
+func WindowOf(set *appsv1.StatefulSet) Window { return Window(identity.StatefulSetOrdinalsOf(set)) }
 
 // Wants reports whether the ordinal lies in the window.
-func (w Window) Wants(ordinal int32) bool { return identity.Window(w).Wants(ordinal) }
+func (w Window) Wants(ordinal int32) bool { return identity.StatefulSetOrdinals(w).Wants(ordinal) }
 
 // SplitPodName splits the name of a StatefulSet's pod into the name of the StatefulSet
 // and the ordinal.
 //
 // Deprecated: it is internal to the agent.
 func SplitPodName(pod string) (statefulSet string, ordinal int32, ok bool) {
-	return identity.SplitPodName(pod)
+	return identity.SplitStatefulSetPodName(pod)
 }
 
 // KindMachine is the kind of the identities of virtual machines.
@@ -111,18 +111,18 @@ const KindMachine = identity.KindMachine
 // MachineOf returns the name of the VirtualMachineInstance that the pod runs.
 //
 // Deprecated: it is internal to the agent.
-func MachineOf(pod metav1.Object) (name string, ok bool) { return identity.MachineOf(pod) }
+func MachineOf(pod metav1.Object) (name string, ok bool) { return identity.VirtualMachineNameOf(pod) }
 
 // Machine is the state of a virtual machine.
 //
 // Deprecated: it is internal to the agent.
-type Machine gc.Machine
+type Machine gc.VirtualMachineStatus
 
 // FindMachine returns a function that looks up virtual machines for a [Collector].
 //
 // Deprecated: it is internal to the agent.
 func FindMachine(client rest.Interface, held bool) func(ctx context.Context, namespace, name string) (Machine, error) {
-	find := gc.FindMachine(client, held)
+	find := gc.NewVirtualMachineLookup(client, held)
 	return func(ctx context.Context, namespace, name string) (Machine, error) {
 		m, err := find(ctx, namespace, name, true)
 		return Machine(m), err
@@ -147,12 +147,12 @@ func (c *Collector) collector() *gc.Collector {
 	of := &gc.Collector{Cluster: c.Cluster, Stateless: c.Stateless}
 	of.StatefulSet = func(ctx context.Context, namespace, name string) (gc.StatefulSet, error) {
 		w, err := c.StatefulSet(ctx, namespace, name)
-		return gc.StatefulSet{Window: identity.Window(w)}, err
+		return gc.StatefulSet{StatefulSetOrdinals: identity.StatefulSetOrdinals(w)}, err
 	}
 	if c.Machine != nil {
-		of.Machine = func(ctx context.Context, namespace, name string, _ bool) (gc.Machine, error) {
+		of.Machine = func(ctx context.Context, namespace, name string, _ bool) (gc.VirtualMachineStatus, error) {
 			m, err := c.Machine(ctx, namespace, name)
-			return gc.Machine(m), err
+			return gc.VirtualMachineStatus(m), err
 		}
 	}
 	return of
@@ -161,11 +161,11 @@ func (c *Collector) collector() *gc.Collector {
 // Collected is the result of [Collector.Block].
 //
 // Deprecated: it is internal to the agent.
-type Collected gc.Result
+type Collected gc.BlockCleanupResult
 
 // Block removes the pins of a block that no identity needs.
 func (c *Collector) Block(ctx context.Context, name string, suspect func(lease.Pin) bool) (Collected, error) {
-	done, err := c.collector().CollectBlock(ctx, name, suspect)
+	done, err := c.collector().RemoveUnneededPins(ctx, name, suspect)
 	return Collected(done), err
 }
 
@@ -184,13 +184,13 @@ func convertPods[To, From ~struct{ Namespace, Name string }](pods []From) []To {
 
 // Pointers removes from each pod's endpoint the addresses that are not pinned to that pod.
 func (c *Collector) Pointers(ctx context.Context, pods []Pod) (waiting, failed []Pod, err error) {
-	w, f, err := c.collector().CollectEndpoints(ctx, convertPods[gc.Pod](pods))
+	w, f, err := c.collector().CleanUpEndpoints(ctx, convertPods[gc.Pod](pods))
 	return convertPods[Pod](w), convertPods[Pod](f), err
 }
 
 // Pointer removes from one pod's endpoint the addresses that are not pinned to that pod.
 func (c *Collector) Pointer(ctx context.Context, namespace, pod string) (waits bool, err error) {
-	return c.collector().CollectEndpoint(ctx, namespace, pod)
+	return c.collector().CleanUpEndpoint(ctx, namespace, pod)
 }
 
 // Restore creates the endpoint of an identity again after a user has deleted it.
@@ -206,12 +206,12 @@ type Fencer fence.Fencer
 // Fenced is the result of [Fencer.Fence].
 //
 // Deprecated: it is internal to the agent.
-type Fenced fence.Result
+type Fenced fence.EndedLeasesReport
 
 // Glance passes the cached Node of a lessee to the Fencer, and returns true if the node has just been found
 // gone.
 func (f *Fencer) Glance(lessee lease.Node, node *corev1.Node) (news bool) {
-	return (*fence.Fencer)(f).Observe(lessee, node)
+	return (*fence.Fencer)(f).ObserveNode(lessee, node)
 }
 
 // Fence ends the leases of a node in the named blocks, if it is gone.
@@ -223,7 +223,7 @@ func (f *Fencer) Fence(ctx context.Context, lessee lease.Node, blocks []string) 
 // Definition holds the rendered fields of a NetworkAttachmentDefinition.
 //
 // Deprecated: it is internal to the agent.
-type Definition multus.Definition
+type Definition multus.RenderedNetworkAttachment
 
 // Render returns the NetworkAttachmentDefinition for a SpiderMultusConfig.
 //

@@ -62,7 +62,7 @@ func Journal(ctx context.Context, socket string, asJSON bool, now time.Time, out
 	if err := json.Unmarshal(text, &entries); err != nil {
 		return fmt.Errorf("decode the agent's answer: %w", err)
 	}
-	return writeTable(entries, now, out)
+	return writeJournalTable(entries, now, out)
 }
 
 func getFromAgent(ctx context.Context, socket, path string) (text []byte, err error) {
@@ -87,19 +87,19 @@ func getFromAgent(ctx context.Context, socket, path string) (text []byte, err er
 	return io.ReadAll(response.Body)
 }
 
-func writeTable(entries []Entry, now time.Time, out io.Writer) error {
+func writeJournalTable(entries []Entry, now time.Time, out io.Writer) error {
 	w := tabwriter.NewWriter(out, 0, 0, 3, ' ', 0)
 	fmt.Fprintln(w, "ADDRESS\tSTATE\tPOD\tINTERFACE\tSTICKY\tAGE\tCONTAINER\tNOTE")
 	for _, e := range entries {
 		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%t\t%s\t%s\t%s\n", e.Addr, e.State, formatPod(&e),
-			cmp.Or(e.Owner.Interface, "-"), e.Sticky, formatAge(&e, now), cmp.Or(shortContainerID(e.Container), "-"), formatNote(&e, now))
+			cmp.Or(e.Owner.Interface, "-"), e.Sticky, formatAge(&e, now), cmp.Or(shortContainerID(e.Container), "-"), formatNoteColumn(&e, now))
 	}
 	return w.Flush()
 }
 
 // formatPod returns the pod that has or had the address, "-" if it is not known.
 func formatPod(e *Entry) string {
-	lacksBearer := e.IsOfMachine() && e.Bearer == ""
+	lacksBearer := e.BelongsToVirtualMachine() && e.Bearer == ""
 	if e.Pod == "" || lacksBearer {
 		return "-"
 	}
@@ -118,29 +118,29 @@ func formatAge(e *Entry, now time.Time) string {
 	return "-" // The clock jumped backwards, or the agent that wrote the entry recorded no time.
 }
 
-// formatNote returns the text of the table's NOTE column: facts about a journal entry that the other columns
+// formatNoteColumn returns the text of the table's NOTE column: facts about a journal entry that the other columns
 // do not show.
-func formatNote(e *Entry, now time.Time) string {
+func formatNoteColumn(e *Entry, now time.Time) string {
 	switch {
 	case e.InConflict():
-		return "in use outside the cluster" + formatFreeIn(e, now, ", ")
+		return "in use outside the cluster" + formatRemainingCoolDown(e, now, ", ")
 	case e.State == lease.Cooling:
-		return formatFreeIn(e, now, "")
+		return formatRemainingCoolDown(e, now, "")
 	case e.Prepared():
 		return "prepared for the pod's ADD"
 	case e.GivenUp():
 		return "released while it was being assigned"
 	case e.SandboxUnknown():
 		return "in use since before the journal was lost"
-	case e.IsOfMachine():
+	case e.BelongsToVirtualMachine():
 		return e.Kind + " " + e.Pod
 	}
 	return ""
 }
 
-// formatFreeIn returns the separator and the remaining cool-down of an address, or "" if the agent did not
-// report one.
-func formatFreeIn(e *Entry, now time.Time, separator string) string {
+// formatRemainingCoolDown returns the separator and the remaining cool-down of an address, or "" if the agent
+// did not report one.
+func formatRemainingCoolDown(e *Entry, now time.Time, separator string) string {
 	if e.FreeAt.IsZero() {
 		return ""
 	}

@@ -23,26 +23,26 @@ func AwaitAgents(ctx context.Context, api *rest.Config, namespace string, report
 }
 
 // Deprecated: ChangeSettings is internal to Holdfast.
-func ChangeSettings() ([]string, error) { return install.ChangeSettings() }
+func ChangeSettings() ([]string, error) { return install.CorrectNodeSysctls() }
 
 // Deprecated: Definitions is internal to Holdfast.
 func Definitions(ctx context.Context, api *rest.Config) (later []string, err error) {
-	return install.Definitions(ctx, api)
+	return install.ApplyCRDs(ctx, api)
 }
 
 // Deprecated: KeepMultus is internal to Holdfast.
-func KeepMultus(ctx context.Context, o MultusOptions) { install.KeepMultus(ctx, o) }
+func KeepMultus(ctx context.Context, o MultusOptions) { install.MaintainMultusConf(ctx, o) }
 
 // Deprecated: Missing is internal to Holdfast.
-func Missing(binDir string) []string { return install.Missing(binDir) }
+func Missing(binDir string) []string { return install.MissingOptionalPlugins(binDir) }
 
 // Deprecated: Plugins is internal to Holdfast.
-func Plugins() []string { return install.Plugins() }
+func Plugins() []string { return install.PluginNames() }
 
 // Deprecated: Run is internal to Holdfast.
-func Run(o Options) error { return install.Run(o) }
+func Run(o Options) error { return install.CopyPluginsAndConfList(o) }
 
 // Deprecated: WebhookCertificate is internal to Holdfast.
 func WebhookCertificate(ctx context.Context, api *rest.Config, namespace string) (reason, err error) {
-	return install.WebhookCertificate(ctx, api, namespace)
+	return install.EnsureWebhookCertificate(ctx, api, namespace)
 }

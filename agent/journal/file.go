@@ -14,22 +14,22 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-func bucketEntries() []byte { return []byte("entries") }
-func bucketMeta() []byte    { return []byte("meta") }
-func keyFormat() []byte     { return []byte("format") }
-func keyNode() []byte       { return []byte("nodeUID") }
-func keyChecksum() []byte   { return []byte("tally") }
+func entriesBucketName() []byte  { return []byte("entries") }
+func metadataBucketName() []byte { return []byte("meta") }
+func formatVersionKey() []byte   { return []byte("format") }
+func nodeUIDKey() []byte         { return []byte("nodeUID") }
+func checksumKey() []byte        { return []byte("tally") }
 
-// keyFresh returns the bbolt key that marks a journal as possibly lacking earlier assignments.
+// incompleteMarkerKey returns the bbolt key that marks a journal as possibly lacking earlier assignments.
 // [Journal.Complete] deletes the key.
-func keyFresh() []byte { return []byte("fresh") }
+func incompleteMarkerKey() []byte { return []byte("fresh") }
 
 // These errors say why a file that bbolt can read is unusable as a journal. [Open] renames such a file.
 var (
-	errOtherNode = errors.New("it belongs to another node UID: the Node object was created again, and leases under its old UID are not ours")
-	errFormat    = errors.New("its records have a format that this version does not read")
-	errNoJournal = errors.New("it is no journal")
-	errChecksum  = errors.New("it does not hold what was written")
+	errBelongsToOtherNode = errors.New("it belongs to another node UID: the Node object was created again, and leases under its old UID are not ours")
+	errUnknownFormat      = errors.New("its records have a format that this version does not read")
+	errNotAJournal        = errors.New("it is no journal")
+	errChecksumMismatch   = errors.New("it does not hold what was written")
 )
 
 // boltOptions returns the options for opening a journal file. The agent holds the lock file by then, so only
@@ -41,12 +41,12 @@ func boltOptions(readOnly bool) *bbolt.Options {
 // NodeUID returns the UID of the node that the journal at path belongs to. It is for an
 // agent that starts while the API server is unreachable.
 func NodeUID(path string) (uid string, err error) {
-	err = viewFile(path, func(tx *bbolt.Tx) error {
-		meta := tx.Bucket(bucketMeta())
+	err = withReadOnlyTransaction(path, func(tx *bbolt.Tx) error {
+		meta := tx.Bucket(metadataBucketName())
 		if meta == nil {
-			return errNoJournal
+			return errNotAJournal
 		}
-		uid = string(meta.Get(keyNode()))
+		uid = string(meta.Get(nodeUIDKey()))
 		return nil
 	})
 	return uid, err
@@ -58,12 +58,12 @@ func readFile(path, nodeUID string) (entries []lease.Entry, fresh bool, err erro
 	if err := checkReadable(path); err != nil {
 		return nil, false, err
 	}
-	err = viewFile(path, func(tx *bbolt.Tx) error {
-		if err := checkMeta(tx, nodeUID); err != nil {
+	err = withReadOnlyTransaction(path, func(tx *bbolt.Tx) error {
+		if err := checkFormatAndNodeUID(tx, nodeUID); err != nil {
 			return err
 		}
 		entries, err = readEntries(tx)
-		fresh = tx.Bucket(bucketMeta()).Get(keyFresh()) != nil
+		fresh = tx.Bucket(metadataBucketName()).Get(incompleteMarkerKey()) != nil
 		return err
 	})
 	if err != nil {
@@ -83,8 +83,8 @@ func checkReadable(path string) error {
 	return errors.Join(err, f.Close())
 }
 
-// viewFile runs f in a read-only transaction on the file at path, which may be damaged.
-func viewFile(path string, f func(*bbolt.Tx) error) error {
+// withReadOnlyTransaction runs f in a read-only transaction on the file at path, which may be damaged.
+func withReadOnlyTransaction(path string, f func(*bbolt.Tx) error) error {
 	var db *bbolt.DB
 	err := catchPanics(func() (err error) {
 		if db, err = bbolt.Open(path, 0o600, boltOptions(true)); err != nil {
@@ -104,36 +104,36 @@ func viewFile(path string, f func(*bbolt.Tx) error) error {
 	return nil
 }
 
-func checkMeta(tx *bbolt.Tx, nodeUID string) error {
-	meta := tx.Bucket(bucketMeta())
-	if meta == nil || tx.Bucket(bucketEntries()) == nil {
-		return errNoJournal
+func checkFormatAndNodeUID(tx *bbolt.Tx, nodeUID string) error {
+	meta := tx.Bucket(metadataBucketName())
+	if meta == nil || tx.Bucket(entriesBucketName()) == nil {
+		return errNotAJournal
 	}
-	if got := string(meta.Get(keyFormat())); got != formatVersion {
-		return fmt.Errorf("%w (%q, not %q)", errFormat, got, formatVersion)
+	if got := string(meta.Get(formatVersionKey())); got != formatVersion {
+		return fmt.Errorf("%w (%q, not %q)", errUnknownFormat, got, formatVersion)
 	}
-	if got := string(meta.Get(keyNode())); got != nodeUID {
-		return fmt.Errorf("%w (%s, not %s)", errOtherNode, got, nodeUID)
+	if got := string(meta.Get(nodeUIDKey())); got != nodeUID {
+		return fmt.Errorf("%w (%s, not %s)", errBelongsToOtherNode, got, nodeUID)
 	}
 	return nil
 }
 
 // readEntries returns all entries. It fails if they do not match the stored checksum.
 func readEntries(tx *bbolt.Tx) ([]lease.Entry, error) {
-	want, err := decodeChecksum(tx.Bucket(bucketMeta()).Get(keyChecksum()))
+	want, err := decodeChecksum(tx.Bucket(metadataBucketName()).Get(checksumKey()))
 	if err != nil {
 		return nil, err
 	}
 	var got checksum
 	var all []lease.Entry
-	err = tx.Bucket(bucketEntries()).ForEach(func(k, v []byte) error {
+	err = tx.Bucket(entriesBucketName()).ForEach(func(k, v []byte) error {
 		got.add(k, v)
 		e, err := decodeEntry(k, v)
 		all = append(all, e)
 		return err
 	})
 	if err == nil && got != want {
-		err = fmt.Errorf("%w: %d entries, or others than the %d it should have", errChecksum, got.count, want.count)
+		err = fmt.Errorf("%w: %d entries, or others than the %d it should have", errChecksumMismatch, got.count, want.count)
 	}
 	return all, err
 }
@@ -174,24 +174,24 @@ func createFile(path, nodeUID string, entries []lease.Entry, fresh bool) (*bbolt
 }
 
 func initBuckets(tx *bbolt.Tx, nodeUID string, entries []lease.Entry, fresh bool) error {
-	meta, err := tx.CreateBucket(bucketMeta())
+	meta, err := tx.CreateBucket(metadataBucketName())
 	if err != nil {
 		return err
 	}
-	if _, err := tx.CreateBucket(bucketEntries()); err != nil {
+	if _, err := tx.CreateBucket(entriesBucketName()); err != nil {
 		return err
 	}
 	err = errors.Join(
-		meta.Put(keyFormat(), []byte(formatVersion)),
-		meta.Put(keyNode(), []byte(nodeUID)),
-		meta.Put(keyChecksum(), new(checksum).encode()))
+		meta.Put(formatVersionKey(), []byte(formatVersion)),
+		meta.Put(nodeUIDKey(), []byte(nodeUID)),
+		meta.Put(checksumKey(), new(checksum).encode()))
 	if fresh {
-		err = errors.Join(err, meta.Put(keyFresh(), []byte("yes")))
+		err = errors.Join(err, meta.Put(incompleteMarkerKey(), []byte("yes")))
 	}
 	if err != nil {
 		return err
 	}
-	return changeEntries(tx, func(b *entryWriter) error { return b.apply(entries, nil) })
+	return changeEntries(tx, func(b *entryWriter) error { return b.applyPutsAndDrops(entries, nil) })
 }
 
 // entryWriter changes the entries bucket within a transaction, and keeps track of the checksum.
@@ -202,16 +202,16 @@ type entryWriter struct {
 
 // changeEntries runs f on the entries bucket, and then stores the new checksum.
 func changeEntries(tx *bbolt.Tx, f func(*entryWriter) error) error {
-	meta := tx.Bucket(bucketMeta())
-	t, err := decodeChecksum(meta.Get(keyChecksum()))
+	meta := tx.Bucket(metadataBucketName())
+	t, err := decodeChecksum(meta.Get(checksumKey()))
 	if err != nil {
 		return err
 	}
-	b := &entryWriter{bucket: tx.Bucket(bucketEntries()), checksum: t}
+	b := &entryWriter{bucket: tx.Bucket(entriesBucketName()), checksum: t}
 	if err := f(b); err != nil {
 		return err
 	}
-	return meta.Put(keyChecksum(), b.checksum.encode())
+	return meta.Put(checksumKey(), b.checksum.encode())
 }
 
 func (b *entryWriter) drop(k []byte) error {
@@ -221,7 +221,7 @@ func (b *entryWriter) drop(k []byte) error {
 	return b.bucket.Delete(k)
 }
 
-func (b *entryWriter) put(r record) error {
+func (b *entryWriter) put(r encodedEntry) error {
 	if old := b.bucket.Get(r.key); old != nil {
 		b.checksum.remove(r.key, old)
 	}

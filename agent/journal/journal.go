@@ -20,7 +20,7 @@ type Journal struct {
 
 var _ lease.Disk = (*Journal)(nil)
 
-type record struct{ key, value []byte }
+type encodedEntry struct{ key, value []byte }
 
 // Load returns all entries in the order of their keys.
 func (j *Journal) Load() ([]lease.Entry, error) {
@@ -45,7 +45,7 @@ func (j *Journal) Write(puts []lease.Entry, drops []netip.Addr) error {
 	var notStored error
 	err := j.db.Update(func(tx *bbolt.Tx) error {
 		return changeEntries(tx, func(b *entryWriter) error {
-			notStored = b.apply(puts, drops)
+			notStored = b.applyPutsAndDrops(puts, drops)
 			return notStored
 		})
 	})
@@ -58,7 +58,7 @@ func (j *Journal) Write(puts []lease.Entry, drops []netip.Addr) error {
 	return nil
 }
 
-func (b *entryWriter) apply(puts []lease.Entry, drops []netip.Addr) error {
+func (b *entryWriter) applyPutsAndDrops(puts []lease.Entry, drops []netip.Addr) error {
 	for _, addr := range drops {
 		k, err := addrKey(addr)
 		if err != nil {
@@ -73,7 +73,7 @@ func (b *entryWriter) apply(puts []lease.Entry, drops []netip.Addr) error {
 		if err != nil {
 			return err
 		}
-		if err := b.put(record{k, v}); err != nil {
+		if err := b.put(encodedEntry{k, v}); err != nil {
 			return fmt.Errorf("put %s: %w", e.Addr, err)
 		}
 	}
@@ -83,7 +83,7 @@ func (b *entryWriter) apply(puts []lease.Entry, drops []netip.Addr) error {
 // Complete durably records that a newly created journal now has all known earlier assignments. The next
 // [Open] then returns fresh as false. Further calls have no effect.
 func (j *Journal) Complete() error {
-	err := j.db.Update(func(tx *bbolt.Tx) error { return tx.Bucket(bucketMeta()).Delete(keyFresh()) })
+	err := j.db.Update(func(tx *bbolt.Tx) error { return tx.Bucket(metadataBucketName()).Delete(incompleteMarkerKey()) })
 	if err != nil {
 		return fmt.Errorf("complete journal %s: %w", j.path, err)
 	}

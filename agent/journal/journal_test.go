@@ -109,7 +109,7 @@ func TestJournalOfAnotherNodeUIDIsSetAside(t *testing.T) {
 	}
 	closed(t, j)
 	j, fresh := opened(t, path, nodeUID)
-	if setAsideErr := j.Notice(); !fresh || setAsideErr == nil || !errors.Is(setAsideErr, errOtherNode) || !strings.Contains(setAsideErr.To, ".othernode-") {
+	if setAsideErr := j.Notice(); !fresh || setAsideErr == nil || !errors.Is(setAsideErr, errBelongsToOtherNode) || !strings.Contains(setAsideErr.To, ".othernode-") {
 		t.Errorf("fresh %t, notice %v", fresh, setAsideErr)
 	}
 	if all, err := j.Load(); err != nil || len(all) != 0 {
@@ -279,12 +279,12 @@ func TestUnfinishedOrForeignDatabaseIsSetAside(t *testing.T) {
 		want error
 		as   string
 	}{
-		"no buckets": {func(*bbolt.Tx) error { return nil }, errNoJournal, ".corrupt-"},
+		"no buckets": {func(*bbolt.Tx) error { return nil }, errNotAJournal, ".corrupt-"},
 		"newer format": {func(tx *bbolt.Tx) error {
-			_, err := tx.CreateBucket(bucketEntries())
-			meta, merr := tx.CreateBucket(bucketMeta())
-			return errors.Join(err, merr, meta.Put(keyFormat(), []byte("2")), meta.Put(keyNode(), []byte(nodeUID)))
-		}, errFormat, ".format-"},
+			_, err := tx.CreateBucket(entriesBucketName())
+			meta, merr := tx.CreateBucket(metadataBucketName())
+			return errors.Join(err, merr, meta.Put(formatVersionKey(), []byte("2")), meta.Put(nodeUIDKey(), []byte(nodeUID)))
+		}, errUnknownFormat, ".format-"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			path := filepath.Join(t.TempDir(), "journal.db")

@@ -9,9 +9,9 @@ import (
 	"time"
 )
 
-// lockWait is how long [Open] waits for another agent to close the journal. An agent that is shutting down
+// fileLockTimeout is how long [Open] waits for another agent to close the journal. An agent that is shutting down
 // first answers its pending requests.
-const lockWait = 30 * time.Second
+const fileLockTimeout = 30 * time.Second
 
 // lockPollInterval is how often [Open] tries to get the lock while another agent holds it.
 const lockPollInterval = 50 * time.Millisecond
@@ -45,7 +45,7 @@ func (e *SetAsideError) Unwrap() error { return e.Err }
 // file system fails, or another process has the journal open for longer than half a
 // minute ([ErrHeld]), Open returns an error and changes nothing.
 func Open(path, nodeUID string) (j *Journal, fresh bool, err error) {
-	return openWithTimeout(path, nodeUID, lockWait)
+	return openWithTimeout(path, nodeUID, fileLockTimeout)
 }
 
 func openWithTimeout(path, nodeUID string, wait time.Duration) (*Journal, bool, error) {
@@ -59,7 +59,7 @@ func openWithTimeout(path, nodeUID string, wait time.Duration) (*Journal, bool, 
 	if err != nil {
 		return nil, false, fmt.Errorf("open journal %s: %w", path, err)
 	}
-	j, fresh, err := openLocked(path, nodeUID)
+	j, fresh, err := openWithLockHeld(path, nodeUID)
 	if err != nil {
 		return nil, false, errors.Join(fmt.Errorf("open journal: %w", err), lock.Close())
 	}
@@ -90,12 +90,12 @@ func lockFile(path string, wait time.Duration) (*os.File, error) {
 	}
 }
 
-// openLocked opens the journal. The caller holds the lock file.
+// openWithLockHeld opens the journal. The caller holds the lock file.
 //
 // It always copies the entries to a new file, which replaces the old one by a rename.
 // Some damage (bbolt's list of free pages, the keys of its inner pages) is not noticed by
 // reading, and would otherwise break later writes.
-func openLocked(path, nodeUID string) (*Journal, bool, error) {
+func openWithLockHeld(path, nodeUID string) (*Journal, bool, error) {
 	j := &Journal{path: path}
 	kept, fresh, err := readFile(path, nodeUID)
 	switch {
@@ -106,7 +106,7 @@ func openLocked(path, nodeUID string) (*Journal, bool, error) {
 		return nil, false, err
 	default:
 		fresh = true
-		if j.setAsideErr, err = setAside(path, err, time.Now()); err != nil {
+		if j.setAsideErr, err = renameUnusableFile(path, err, time.Now()); err != nil {
 			return nil, false, err
 		}
 	}
@@ -130,13 +130,13 @@ func isEnvironmentError(err error) bool {
 	return false
 }
 
-// setAside renames an unusable journal file. The new name contains the reason and the time.
-func setAside(path string, reason error, now time.Time) (*SetAsideError, error) {
+// renameUnusableFile renames an unusable journal file. The new name contains the reason and the time.
+func renameUnusableFile(path string, reason error, now time.Time) (*SetAsideError, error) {
 	why := "corrupt"
 	switch {
-	case errors.Is(reason, errOtherNode):
+	case errors.Is(reason, errBelongsToOtherNode):
 		why = "othernode"
-	case errors.Is(reason, errFormat):
+	case errors.Is(reason, errUnknownFormat):
 		why = "format"
 	}
 	to := fmt.Sprintf("%s.%s-%d", path, why, now.Unix())

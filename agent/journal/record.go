@@ -48,12 +48,12 @@ func decodeEntry(k, v []byte) (lease.Entry, error) {
 		return lease.Entry{}, fmt.Errorf("record of %s speaks of %s", addr, e.Addr)
 	}
 	if e.State == "" {
-		return lease.Entry{}, fmt.Errorf("record of %s: %w", addr, errNoState)
+		return lease.Entry{}, fmt.Errorf("record of %s: %w", addr, errEntryWithoutState)
 	}
 	return e, nil
 }
 
-var errNoState = errors.New("it has no state")
+var errEntryWithoutState = errors.New("it has no state")
 
 // checksum covers the records in the entries bucket. bbolt's own checksums cover only its two root pages, so
 // bbolt does not notice a page that has lost records. This checksum detects the loss, but does not show which

@@ -40,12 +40,12 @@ type (
 
 // Deprecated: these constants are internal to Holdfast.
 const (
-	PageSize = kube.PageSize
+	PageSize = kube.ListPageSize
 )
 
 // Deprecated: Each is internal to Holdfast.
 func Each[T any, L runtime.Object](ctx context.Context, list func(context.Context, metav1.ListOptions) (L, error), o metav1.ListOptions, do func(T)) error {
-	return kube.Each[T, L](ctx, list, o, do)
+	return kube.ForEachListed[T, L](ctx, list, o, do)
 }
 
 // Deprecated: New is internal to Holdfast.
@@ -58,7 +58,7 @@ func NodeReference(name, uid string) *corev1.ObjectReference { return kube.NodeR
 
 // Deprecated: Patch is internal to Holdfast.
 func Patch[T any](ctx context.Context, client kube.Patcher[T], read metav1.Object, field string, value any) (changed T, err error) {
-	return kube.Patch[T](ctx, client, read, field, value)
+	return kube.PatchField[T](ctx, client, read, field, value)
 }
 
 // Deprecated: PodReference is internal to Holdfast.
@@ -68,5 +68,5 @@ func PodReference(namespace, name string, uid types.UID) *corev1.ObjectReference
 
 // Deprecated: Record is internal to Holdfast.
 func Record(ctx context.Context, client *Clients, node string) record.EventRecorder {
-	return kube.Record(ctx, client, node)
+	return kube.NewEventRecorder(ctx, client, node)
 }

@@ -14,11 +14,11 @@ import (
 )
 
 const (
-	// exhaustedWait is how long a CNI ADD waits for a free address. Then the ADD fails, and the runtime
+	// freeAddressWaitTimeout is how long a CNI ADD waits for a free address. Then the ADD fails, and the runtime
 	// retries. The value is well below the plugin's timeout ([cni.AddTimeout]). It is also several times as
 	// long as an address needs to move here after its release on another node: to cool down, be yielded
 	// there, and be leased here.
-	exhaustedWait = 20 * time.Second
+	freeAddressWaitTimeout = 20 * time.Second
 	// The mean pause between two attempts to get an address grows from firstAcquirePause to maxAcquirePause.
 	// A freed address cuts a pause short, but not below a tenth of its length. The pauses are random, so that
 	// waiting pods do not all retry at once.
@@ -26,26 +26,26 @@ const (
 	maxAcquirePause   = time.Second
 )
 
-// acquireSurveyed calls [Agent.acquire]. If necessary, it waits for the survey of a new pool: the search for
-// pods that already use the pool's addresses.
-func (a *Agent) acquireSurveyed(ctx context.Context, r lease.Request, selected selection.Selection) (entries []lease.Entry, err error) {
+// acquireAddressesAfterSurvey calls [Agent.acquireAddresses]. If necessary, it waits for the survey of a new
+// pool: the search for pods that already use the pool's addresses.
+func (a *Agent) acquireAddressesAfterSurvey(ctx context.Context, r lease.Request, selected selection.SelectedPools) (entries []lease.Entry, err error) {
 	err = a.surveys.retryAfterSurvey(ctx, &r, selected, func() (err error) {
-		entries, err = a.acquire(ctx, r)
+		entries, err = a.acquireAddresses(ctx, r)
 		return err
 	})
 	return entries, err
 }
 
-// acquire gets addresses for a pod's interface from this node's leases. If the pools are exhausted, it waits
-// for other nodes to yield the leases that they do not need. It retries as soon as an address is freed on
-// this node, and otherwise after a pause. It also waits for a static address that is taken, unless an
-// external host uses that address.
-func (a *Agent) acquire(ctx context.Context, r lease.Request) ([]lease.Entry, error) {
-	defer a.demand.beginWaiting(r.Owner.PodUID, r.Families)()
+// acquireAddresses gets addresses for a pod's interface from this node's leases. If the pools are exhausted,
+// it waits for other nodes to yield the leases that they do not need. It retries as soon as an address is
+// freed on this node, and otherwise after a pause. It also waits for a static address that is taken, unless
+// an external host uses that address.
+func (a *Agent) acquireAddresses(ctx context.Context, r lease.Request) ([]lease.Entry, error) {
+	defer a.demand.markPodWaiting(r.Owner.PodUID, r.Families)()
 	pauses := backoff.NewExponentialBackOff(backoff.WithInitialInterval(firstAcquirePause),
-		backoff.WithMaxInterval(maxAcquirePause), backoff.WithMaxElapsedTime(exhaustedWait))
+		backoff.WithMaxInterval(maxAcquirePause), backoff.WithMaxElapsedTime(freeAddressWaitTimeout))
 	if len(r.Chosen) > 0 {
-		pauses.MaxElapsedTime = staticAddressWait
+		pauses.MaxElapsedTime = staticAddressWaitTimeout
 	}
 	queued, searched := false, false
 	for {
@@ -70,15 +70,15 @@ func (a *Agent) acquire(ctx context.Context, r lease.Request) ([]lease.Entry, er
 		}
 		// 3. Yield the unused leases of the exhausted pools. In per-node pools, also free an address that is
 		// retained for an absent pod.
-		if exhausted != nil && a.demand.setExhausted(pools) {
-			a.leaseLoop.trigger()
+		if exhausted != nil && a.demand.markPoolsExhausted(pools) {
+			a.leaseLoop.triggerReconcile()
 		}
 		if exhausted != nil {
-			a.evictOldestRetained(&r, pools)
+			a.evictLongestRetainedAddress(&r, pools)
 		}
 		if exhausted != nil && !searched {
 			searched = true
-			a.inheritRetained(ctx, &r, pools)
+			a.inheritAddressOfEarlierNode(ctx, &r, pools)
 		}
 		// 4. Wait. A freed address ends the pause early, but not during its first tenth.
 		pause := pauses.NextBackOff()

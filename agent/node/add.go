@@ -15,46 +15,46 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// add answers a CNI ADD. The call chain for a new address is cni.Add, this function, [Agent.assign],
-// [lease.Lessee.Acquire], and the journal.
-func (a *Agent) add(ctx context.Context, q *cni.AddRequest) (*cni.AddResult, error) {
+// handleCNIAdd answers a CNI ADD. The call chain for a new address is cni.Add, this function,
+// [Agent.assign], [lease.Lessee.Acquire], and the journal.
+func (a *Agent) handleCNIAdd(ctx context.Context, q *cni.AddRequest) (*cni.AddResult, error) {
 	if a.isNodeReplaced(ctx) {
 		return nil, a.nodeReplacedError()
 	}
-	if a.isReplayPending() {
-		return nil, restore.ErrReplaying
+	if a.isJournalReplayPending() {
+		return nil, restore.ErrReplayingJournals
 	}
 	var pod *selection.Pod // pod stays nil if the pod is not cached but has addresses in the journal.
 	if cached, ok := a.pods.cachedWithUID(q.Pod); ok {
 		pod = a.decodePod(cached)
 		// The check also applies to a pod that already has addresses, because annotations can change.
-		if err := a.checkNetwork(pod, q.Interface); err != nil {
+		if err := a.checkPodMayUseNetwork(pod, q.Interface); err != nil {
 			return nil, err
 		}
 	}
-	r := newRequest(q)
-	r.Netns, r.Match = a.netns.locate(q.Netns), networkOf(q).matchIfUnchanged
+	r := newLeaseRequest(q)
+	r.Netns, r.Match = a.netns.netnsFileID(q.Netns), networkOf(q).matchAddressIfNetworkUnchanged
 	entries, err := a.lessee.Recall(ctx, r) // A pod that already has addresses gets the same ones again.
 	if err != nil {
 		return nil, err
 	}
 	if len(entries) == 0 {
-		if pod, err = a.admitPod(ctx, q, pod); err != nil {
+		if pod, err = a.getPodAllowedNewAddresses(ctx, q, pod); err != nil {
 			return nil, err
 		}
-		in, err := a.selectionInput(ctx, pod, q)
+		in, err := a.poolSelectionInput(ctx, pod, q)
 		if err != nil {
 			return nil, err
 		}
-		entries, err = a.assign(ctx, q, withIdentity(r, pod), &in)
+		entries, err = a.assign(ctx, q, withAddressOwnerFromPod(r, pod), &in)
 		a.ipamClaims.recordAddResult(pod, q.Interface, err)
 		if err != nil {
 			return nil, err
 		}
 	}
-	a.endpoints.EnqueueStarted(q.Pod.Namespace, q.Pod.Name)
-	a.network.Added(q)
-	return a.answerAdd(pod, entries)
+	a.endpoints.EnqueueStartingPod(q.Pod.Namespace, q.Pod.Name)
+	a.network.AfterCNIAdd(q)
+	return a.buildAddResponse(pod, entries)
 }
 
 // decodePod parses a pod's owner and annotations, which determine the addresses that the pod gets.
@@ -62,26 +62,26 @@ func (a *Agent) decodePod(pod *corev1.Pod) *selection.Pod {
 	return selection.DecodePod(pod, a.config.Identities())
 }
 
-// answerAdd returns the result of an ADD for the addresses of one interface. pod may be nil.
-func (a *Agent) answerAdd(pod *selection.Pod, entries []lease.Entry) (*cni.AddResult, error) {
-	result, err := addResult(entries)
+// buildAddResponse returns the result of an ADD for the addresses of one interface. pod may be nil.
+func (a *Agent) buildAddResponse(pod *selection.Pod, entries []lease.Entry) (*cni.AddResult, error) {
+	result, err := addResultFromJournal(entries)
 	if err != nil {
 		return nil, err
 	}
 	owner := entries[0].Owner
-	a.setDetection(pod, result)
+	a.setProbesInResult(pod, result)
 	result.SameSubnet = a.interfacesInSameSubnet(owner, result.Addresses[0].Prefix)
 	result.Machine = entries[0].Identity().Holder().Kind == lease.HolderMachine
 	if pod != nil {
-		result.Machine = pod.PassesToMachine(owner.Interface)
+		result.Machine = pod.PassesInterfaceToVM(owner.Interface)
 	}
 	return result, nil
 }
 
-// setDetection sets which probes (link, IP conflict, gateway) the plugin runs before it configures the pod's
+// setProbesInResult sets which probes (link, IP conflict, gateway) the plugin runs before it configures the pod's
 // addresses. The target pod of a live migration gets no address probes: they would find the virtual machine
 // itself, or draw its traffic to this node. pod may be nil.
-func (a *Agent) setDetection(pod *selection.Pod, result *cni.AddResult) {
+func (a *Agent) setProbesInResult(pod *selection.Pod, result *cni.AddResult) {
 	probes := pod == nil || !pod.IsMigrationTarget
 	result.LinkDetection = a.config.EnableLinkDetection
 	for i := range result.Addresses {
@@ -91,14 +91,14 @@ func (a *Agent) setDetection(pod *selection.Pod, result *cni.AddResult) {
 	}
 }
 
-// admitPod returns the pod of a CNI ADD, or an error if the pod must not get new addresses. checked is the
-// cached pod if it has already passed [Agent.checkNetwork], and otherwise nil.
-func (a *Agent) admitPod(ctx context.Context, q *cni.AddRequest, checked *selection.Pod) (*selection.Pod, error) {
+// getPodAllowedNewAddresses returns the pod of a CNI ADD, or an error if the pod must not get new addresses.
+// checked is the cached pod if it has already passed [Agent.checkPodMayUseNetwork], and otherwise nil.
+func (a *Agent) getPodAllowedNewAddresses(ctx context.Context, q *cni.AddRequest, checked *selection.Pod) (*selection.Pod, error) {
 	// Until the informers have synced, every pool would seem to be missing.
-	if err := a.checkReady(); errors.Is(err, lease.ErrNotStarted) {
+	if err := a.checkReadyToAssign(); errors.Is(err, lease.ErrNotStarted) {
 		return nil, err
 	}
-	current, err := a.pods.getForAdd(ctx, q.Pod)
+	current, err := a.pods.getPodForCNIAdd(ctx, q.Pod)
 	if err != nil {
 		return nil, err
 	}
@@ -106,37 +106,37 @@ func (a *Agent) admitPod(ctx context.Context, q *cni.AddRequest, checked *select
 		return checked, nil
 	}
 	pod := a.decodePod(current)
-	return pod, a.checkNetwork(pod, q.Interface)
+	return pod, a.checkPodMayUseNetwork(pod, q.Interface)
 }
 
 // assign selects pools for an interface of a pod and gets addresses from them, waiting for free ones if
 // necessary.
 func (a *Agent) assign(ctx context.Context, q *cni.AddRequest, r lease.Request, in *selection.Input) ([]lease.Entry, error) {
-	outcome := assignment{pod: in.Pod, lostByMove: lostAddresses{}}
-	r.Fits = a.fitsFunc(in, outcome.lostByMove)
+	outcome := assignmentOutcome{pod: in.Pod, lostByMove: lossReasonByAddress{}}
+	r.Fits = a.addressFitsThisNodeFunc(in, outcome.lostByMove)
 	setStaticAddresses(&r, in)
 
-	selected, poolsErr := a.setPools(&r, in, q)
+	selected, poolsErr := a.selectPoolsForRequest(&r, in, q)
 	outcome.selected = selected
-	outcome.lostWithNetwork = a.setNetwork(&r, networkOf(q), in, &selected)
+	outcome.lostWithNetwork = a.addNetworkMatcherToRequest(&r, networkOf(q), in, &selected)
 	if poolsErr != nil {
-		return a.keepAddresses(ctx, r, poolsErr)
+		return a.resumeAddressesWithoutPools(ctx, r, poolsErr)
 	}
 
-	entries, err := a.acquireSurveyed(ctx, r, selected)
+	entries, err := a.acquireAddressesAfterSurvey(ctx, r, selected)
 	if err != nil {
-		return nil, a.explainFailure(ctx, err, in.Decoded, selected)
+		return nil, a.explainAssignmentFailure(ctx, err, in.Decoded, selected)
 	}
 
 	outcome.addresses = entries
-	a.leaseLoop.triggerIfLow(r.Families)
-	a.recordNotices(&outcome)
+	a.leaseLoop.triggerIfLowOnAddresses(r.Families)
+	a.recordPodWarningEvents(&outcome)
 	return entries, nil
 }
 
-// setPools selects the pools for an interface, and adds them to the request together with the pod's routes
-// for that interface. The selection is the zero value if no pool fits.
-func (a *Agent) setPools(r *lease.Request, in *selection.Input, q *cni.AddRequest) (selection.Selection, error) {
+// selectPoolsForRequest selects the pools for an interface, and adds them to the request together with the
+// pod's routes for that interface. The selection is the zero value if no pool fits.
+func (a *Agent) selectPoolsForRequest(r *lease.Request, in *selection.Input, q *cni.AddRequest) (selection.SelectedPools, error) {
 	selected, err := a.selectPools(in, q)
 	if err != nil {
 		return selected, err
@@ -147,31 +147,32 @@ func (a *Agent) setPools(r *lease.Request, in *selection.Input, q *cni.AddReques
 	}
 	// An address that the pod keeps gets the current gateway and routes, whichever pool it is from.
 	r.Renew = func(addr netip.Addr, stored json.RawMessage) json.RawMessage {
-		return a.pools.refreshDetail(addr, stored, forInterface)
+		return a.pools.refreshGatewayAndRoutes(addr, stored, forInterface)
 	}
 	if r.Families, err = a.demand.poolsByFamily(forInterface); err != nil {
 		return selected, err
 	}
-	return selected, refuseReserved(selected.Chosen, r.Families)
+	return selected, refuseReservedStaticAddresses(selected.Chosen, r.Families)
 }
 
-// setNetwork prepares the request of a pod with pinned addresses: it adds the function that decides which of
-// those addresses belong to the interface's network. The returned map is empty at first. While the request is
-// served, the map collects the addresses that the interface loses because its network has changed.
-func (a *Agent) setNetwork(r *lease.Request, n network, in *selection.Input, selected *selection.Selection) lostAddresses {
+// addNetworkMatcherToRequest prepares the request of a pod with pinned addresses: it adds the function that
+// decides which of those addresses belong to the interface's network. The returned map is empty at first.
+// While the request is served, the map collects the addresses that the interface loses because its network
+// has changed.
+func (a *Agent) addNetworkMatcherToRequest(r *lease.Request, n podNetwork, in *selection.Input, selected *selection.SelectedPools) lossReasonByAddress {
 	if !r.Sticky {
 		r.Match = nil
 		return nil
 	}
-	m := a.newMatcher(n, in, selected)
-	r.Match = m.match
-	n.recordInRequest(r)
+	m := a.newKeptAddressMatcher(n, in, selected)
+	r.Match = m.rateAddressForInterface
+	n.storeWithRequestedAddresses(r)
 	return m.lostWithNetwork
 }
 
-// keepAddresses serves an interface whose pools are disabled, deleted or misspelled. A pod with pinned
-// addresses gets these addresses again. Any other pod gets the error poolsErr.
-func (a *Agent) keepAddresses(ctx context.Context, r lease.Request, poolsErr error) ([]lease.Entry, error) {
+// resumeAddressesWithoutPools serves an interface whose pools are disabled, deleted or misspelled. A pod with
+// pinned addresses gets these addresses again. Any other pod gets the error poolsErr.
+func (a *Agent) resumeAddressesWithoutPools(ctx context.Context, r lease.Request, poolsErr error) ([]lease.Entry, error) {
 	if !r.Sticky {
 		return nil, poolsErr
 	}
@@ -182,9 +183,9 @@ func (a *Agent) keepAddresses(ctx context.Context, r lease.Request, poolsErr err
 	return entries, err
 }
 
-// selectionInput collects what pool selection needs to know about an interface of a pod. Everything comes
+// poolSelectionInput collects what pool selection needs to know about an interface of a pod. Everything comes
 // from caches, except that an IPAMClaim may have to be fetched.
-func (a *Agent) selectionInput(ctx context.Context, pod *selection.Pod, q *cni.AddRequest) (selection.Input, error) {
+func (a *Agent) poolSelectionInput(ctx context.Context, pod *selection.Pod, q *cni.AddRequest) (selection.Input, error) {
 	namespace, err := a.namespaces.get(pod.Object.Namespace)
 	if err != nil {
 		return selection.Input{}, err
@@ -200,12 +201,12 @@ func (a *Agent) selectionInput(ctx context.Context, pod *selection.Pod, q *cni.A
 		DefaultIPv4: q.DefaultIPv4Pools, DefaultIPv6: q.DefaultIPv6Pools,
 		EnableIPv4: a.config.EnableIPv4, EnableIPv6: a.config.EnableIPv6,
 		ClusterNetwork: a.config.ClusterNetwork, InstallNamespace: a.options.Namespace,
-		Master: masterOf(q), Addresses: q.Chosen, IPAMClaim: ipamClaim, Profile: dranet.ProfileOf(q),
+		Master: masterInterfaceOf(q), Addresses: q.Chosen, IPAMClaim: ipamClaim, Profile: dranet.RequestedPoolNames(q),
 	}, err
 }
 
-// checkNetwork returns an error if the interface is on a network that the pod's namespace may not use.
-func (a *Agent) checkNetwork(pod *selection.Pod, ifname string) error {
+// checkPodMayUseNetwork returns an error if the interface is on a network that the pod's namespace may not use.
+func (a *Agent) checkPodMayUseNetwork(pod *selection.Pod, ifname string) error {
 	in := selection.Input{Pod: pod.Object, Decoded: pod, Interface: ifname, ClusterNetwork: a.config.ClusterNetwork}
 	if err := in.CheckNetwork(a.config.SharedNamespaces); err != nil {
 		return invalidConfigError(err)
@@ -214,10 +215,10 @@ func (a *Agent) checkNetwork(pod *selection.Pod, ifname string) error {
 }
 
 // selectPools selects the pools for an interface of a pod. If no pool fits, the error is a [cni.Error].
-func (a *Agent) selectPools(in *selection.Input, q *cni.AddRequest) (selection.Selection, error) {
+func (a *Agent) selectPools(in *selection.Input, q *cni.AddRequest) (selection.SelectedPools, error) {
 	selected, err := selection.Select(*in)
 	if err != nil {
-		return selection.Selection{}, invalidConfigError(err)
+		return selection.SelectedPools{}, invalidConfigError(err)
 	}
 	selected.CleanGateway = selected.CleanGateway || q.CleanGateway
 	return selected, nil

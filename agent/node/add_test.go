@@ -34,7 +34,7 @@ func TestAddWaitsForAnAddressThatAnotherNodeGivesBack(t *testing.T) {
 		got, err := attempt(t.Context(), waits, next, "next", "eth0")
 		answered <- answer{got["eth0"], err}
 	}()
-	eventually(t, func() bool { return waits.demand.countWaiting("last") == 1 }, "the ADD waits")
+	eventually(t, func() bool { return waits.demand.countWaitingPods("last") == 1 }, "the ADD waits")
 	sendDELs(t, gives, before, "before", "eth0")
 	clock.pass(sandboxRetryCoolDown) // the pod was not up yet, as its status says
 	if err := gives.leaseLoop.reconcile(t.Context()); err != nil {
@@ -55,7 +55,7 @@ func TestAddWaitsForAnAddressThatAnotherNodeGivesBack(t *testing.T) {
 	if got.err != nil || got.result.Addresses[0].Prefix.String() != "10.41.0.1/16" {
 		t.Errorf("got %+v, %v", got.result, got.err)
 	}
-	if n := waits.demand.countWaiting("last"); n != 0 {
+	if n := waits.demand.countWaitingPods("last"); n != 0 {
 		t.Errorf("%d pods wait after it", n)
 	}
 }
@@ -75,23 +75,23 @@ func TestPodThatTheWatchTellsOfLateIsNotExpected(t *testing.T) {
 	}
 	wanted := func(when string, want int) {
 		t.Helper()
-		if n := a.demand.countWaiting(p.Name); n != want {
+		if n := a.demand.countWaitingPods(p.Name); n != want {
 			t.Errorf("%s: %d addresses are kept for the pod, want %d", when, n, want)
 		}
 	}
-	a.expectAdd(pod, r)
+	a.leaseAheadOfCNIAdd(pod, r)
 	wanted("before its ADD", 1)
 	asks, detail := r, p.Detail
 	p.Detail = func(addr netip.Addr) json.RawMessage { // The address is picked, and not in the journal yet.
-		a.expectAdd(pod, r)
+		a.leaseAheadOfCNIAdd(pod, r)
 		wanted("during its ADD", 1)
 		return detail(addr)
 	}
 	asks.Families = [][]lease.Pool{{p}}
-	if _, err := a.acquire(t.Context(), asks); err != nil {
+	if _, err := a.acquireAddresses(t.Context(), asks); err != nil {
 		t.Fatal(err)
 	}
 	wanted("when its ADD is answered", 0)
-	a.expectAdd(pod, r)
+	a.leaseAheadOfCNIAdd(pod, r)
 	wanted("behind its ADD", 0)
 }

@@ -61,15 +61,15 @@ type Agent struct {
 	metrics *metrics.Node
 
 	// New sets these fields.
-	endpointView *endpoints.View
+	endpointView *endpoints.CachingClient
 	pods         *podCache
 	pools        *poolCache
-	demand       *demand
-	surveys      *surveyGate
-	ownNode      *ownNode
+	demand       *addressDemand
+	surveys      *poolSurveyWaiter
+	ownNode      *localNodeCache
 	namespaces   *namespaceCache
 	coordinators *coordinatorCache
-	leaks        *leakTracker
+	leaks        *addressLeakTracker
 	ipamClaims   *ipamClaimTracker
 	netns        netnsDir
 
@@ -81,19 +81,19 @@ type Agent struct {
 	blocks    *blockCache
 	leaseLoop *leaseLoop
 	endpoints *endpoints.Writer
-	network   *routing.Network
+	network   *routing.NodeNetworkReconciler
 
 	// markJournalRebuilt records on disk that a lost journal has been rebuilt.
 	markJournalRebuilt func() error
 	// leasesLoaded is set once this node's leases have been read from the API server.
 	leasesLoaded atomic.Bool
-	// preparations tracks the running calls of [Agent.prepare].
+	// preparations tracks the running calls of [Agent.prepareAddressesForPod].
 	preparations sync.WaitGroup
 	// replaying is set while the journal is replayed after a restore of etcd.
 	replaying atomic.Bool
 	// blocksToReclaim lists the IPBlocks in which this node has lost the lease of an address that one of its
 	// pods uses. The node has to lease such addresses again.
-	blocksToReclaim blockList
+	blocksToReclaim blockPrefixList
 }
 
 // Run runs the agent until ctx ends, and then returns nil. It returns an error if the process has to restart,
@@ -109,16 +109,16 @@ func Run(ctx context.Context, rc *rest.Config, o Options, c daemon.Config, log *
 // New returns an agent. Its informers start when [Agent.Run] is called.
 func New(d *daemon.Daemon, o Options, c daemon.Config) *Agent {
 	a := &Agent{Daemon: d, options: o, config: c, metrics: metrics.NewNode(d.Metrics)}
-	d.History.SetClients(d.Kube.Leases(d.Namespace), a.isLatestBlockRolledBack)
+	d.History.SetClients(d.Kube.Leases(d.Namespace), a.detectEtcdRestoreFromBlock)
 	a.pods = newPodCache(d.Kube, d.NodeName)
-	a.ownNode = newOwnNode(d.Kube, d.NodeName)
+	a.ownNode = newLocalNodeCache(d.Kube, d.NodeName)
 	a.pools = newPoolCache(d.Kinds, a.ownNode.cached)
-	a.surveys = newSurveyGate(d.Cluster, a.pools, c.Identities())
-	a.demand = newDemand(a.pools, a.surveys.surveyor.IsSurveyed, d.Now)
+	a.surveys = newPoolSurveyWaiter(d.Cluster, a.pools, c.Identities())
+	a.demand = newAddressDemand(a.pools, a.surveys.surveyor.IsSurveyed, d.Now)
 	a.namespaces = newNamespaceCache(d.Metadata)
 	a.coordinators = newCoordinatorCache(d.Kinds)
-	a.endpointView = endpoints.NewView(d.Cluster)
-	a.leaks = newLeakTracker(d.Now, c.GC.Delay.Duration)
+	a.endpointView = endpoints.NewCachingClient(d.Cluster)
+	a.leaks = newAddressLeakTracker(d.Now, c.GC.Delay.Duration)
 	a.ipamClaims = newIPAMClaimTracker()
 	a.netns = netnsDir(o.NetnsDir)
 	return a
@@ -171,7 +171,7 @@ func (a *Agent) resolveNodeUID(ctx context.Context) error {
 // on the lessee.
 func (a *Agent) initLessee(disk lease.Disk, endpointQueue workqueue.TypedRateLimitingInterface[string]) (err error) {
 	a.lessee, err = lease.New(lease.Config{
-		Node: a.node, Cluster: a.endpointView, Disk: a.metrics.Disk(disk), Now: a.Now, CoolDown: a.config.CoolDown.Duration,
+		Node: a.node, Cluster: a.endpointView, Disk: a.metrics.TimeJournalWrites(disk), Now: a.Now, CoolDown: a.config.CoolDown.Duration,
 	})
 	if err != nil {
 		return err
@@ -179,20 +179,20 @@ func (a *Agent) initLessee(disk lease.Disk, endpointQueue workqueue.TypedRateLim
 	a.blocks = newBlockCache(a.Cluster, a.node.UID)
 	a.leaseLoop = &leaseLoop{
 		lessee: a.lessee, demand: a.demand, now: a.Now, log: a.Log,
-		earlyCoolDown: newEarlyCoolDown(a.pods, a.netns, &a.config),
-		wake:          make(chan struct{}, 1),
+		coolDownShortener: newCoolDownShortener(a.pods, a.netns, &a.config),
+		wake:              make(chan struct{}, 1),
 	}
 	a.endpoints = endpoints.New(endpoints.Config{
-		Node: a.node, Cluster: a.Cluster, View: a.endpointView, Lessee: a.lessee, Pods: a.pods.informer, DetailOf: a.pools.detailOf,
-		NamespaceMayUse: a.namespaceMayUse, HasNetworkGroup: a.namespaces.hasNetworkGroup,
-		Identities: a.config.Identities(), StickyOnly: a.config.Endpoints == daemon.EndpointsStatefulSet,
+		Node: a.node, Cluster: a.Cluster, View: a.endpointView, Lessee: a.lessee, Pods: a.pods.informer, DetailOf: a.pools.encodedGatewayAndRoutes,
+		NamespaceMayUse: a.namespaceMayUse, HasNetworkGroup: a.namespaces.mayHaveNetworkGroupAnnotation,
+		Identities: a.config.Identities(), StickyOnly: a.config.Endpoints == daemon.EndpointsForStatefulSetsOnly,
 		Now: a.Now, Log: a.Log, Queue: endpointQueue,
 	})
 	a.network = routing.New(routing.Config{
 		Socket: a.options.NodeNetwork, Routed: a.config.RoutedNetwork, Node: a.node, Nodes: a.ownNode.informer,
 		Lessee: a.lessee, Cluster: a.Cluster, Blocks: a.blocks.informer,
-		Pools: a.pools.informer, Ranges: a.pools.ranges, Subnets: a.pools.subnets,
-		Coordinators: a.coordinators.informer, Coordinator: a.coordinators.effective,
+		Pools: a.pools.informer, Ranges: a.pools.assignableAddresses, Subnets: a.pools.subnets,
+		Coordinators: a.coordinators.informer, Coordinator: a.coordinators.effectiveCoordinator,
 		Settings: func(sc *v2beta1.SpiderCoordinator) (*cni.Coordination, error) { return coordinatorSettings(sc, "auto") },
 		Events:   a.Events, Log: a.Log,
 	})
@@ -205,15 +205,15 @@ func (a *Agent) runWorkers(ctx context.Context, disk lease.Disk, journalIsNew bo
 		return err
 	}
 	defer a.endpoints.Queue.ShutDown()
-	a.metrics.Watch(a.lessee)
-	listener, err := listen(a.options.Socket)
+	a.metrics.RegisterLeaseMetrics(a.lessee)
+	listener, err := listenOnUnixSocket(a.options.Socket)
 	if err != nil {
 		return err
 	}
 	group, ctx := errgroup.WithContext(ctx)
 	group.Go(func() error { return a.serve(ctx, listener, a.socketHandler()) })
 	group.Go(func() error { return a.serveDRANET(ctx) })
-	group.Go(func() error { return a.Serve(ctx, a.checkReady) })
+	group.Go(func() error { return a.Serve(ctx, a.checkReadyToAssign) })
 	for _, informer := range a.requiredInformers() {
 		group.Go(func() error { informer.RunWithContext(ctx); return nil })
 	}
@@ -222,7 +222,7 @@ func (a *Agent) runWorkers(ctx context.Context, disk lease.Disk, journalIsNew bo
 	group.Go(func() error { return a.network.Run(ctx) })
 	group.Go(func() error { return a.runHeartbeats(ctx) })
 	group.Go(func() error { return a.History.Run(ctx) })
-	group.Go(func() error { return a.startUp(ctx, group, journalIsNew, runWhenReady) })
+	group.Go(func() error { return a.syncAndStartBackgroundWork(ctx, group, journalIsNew, runWhenReady) })
 	err = group.Wait()
 	a.preparations.Wait()
 	return err
@@ -236,11 +236,11 @@ func (a *Agent) requiredInformers() []cache.SharedIndexInformer {
 	}
 }
 
-// startUp waits for the informers, loads the node's leases, and starts the background work. After that, the
-// agent can assign new addresses.
-func (a *Agent) startUp(ctx context.Context, group *errgroup.Group, journalIsNew bool, runWhenReady func(context.Context) error) error {
+// syncAndStartBackgroundWork waits for the informers, loads the node's leases, and starts the background
+// work. After that, the agent can assign new addresses.
+func (a *Agent) syncAndStartBackgroundWork(ctx context.Context, group *errgroup.Group, journalIsNew bool, runWhenReady func(context.Context) error) error {
 	for _, informer := range a.requiredInformers() {
-		if !watch.Synced(ctx, informer) {
+		if !watch.WaitForCacheSync(ctx, informer) {
 			return nil // The context has ended.
 		}
 	}
@@ -255,16 +255,16 @@ func (a *Agent) startUp(ctx context.Context, group *errgroup.Group, journalIsNew
 	group.Go(func() error { a.endpoints.Run(ctx); return nil })
 	group.Go(func() error { return a.runLeakChecks(ctx) })
 	group.Go(func() error {
-		return daemon.Every(ctx, blockResyncPeriod, a.Log, "read blocks missing in the watch", a.resyncBlocks)
+		return daemon.RunPeriodically(ctx, blockResyncPeriod, a.Log, "read blocks missing in the watch", a.resyncBlocks)
 	})
 	group.Go(func() error {
-		return daemon.Every(ctx, migrationPeriod, a.Log, "take addresses back after a failed migration", a.reclaimAfterFailedMigration)
+		return daemon.RunPeriodically(ctx, failedMigrationCheckPeriod, a.Log, "take addresses back after a failed migration", a.reclaimAfterFailedMigration)
 	})
 	group.Go(func() error { return a.runIPAMClaimWriter(ctx) })
-	group.Go(func() error { return a.excludeNodeAddresses(ctx) })
+	group.Go(func() error { return a.keepNodeAddressesFromPods(ctx) })
 	group.Go(func() error { return a.checkKernelSettings(ctx) })
-	group.Go(func() error { return a.network.KeepLabels(ctx) })
-	group.Go(func() error { return a.History.Follow(ctx) })
+	group.Go(func() error { return a.network.RunBlockLabelLoop(ctx) })
+	group.Go(func() error { return a.History.WatchElectionLease(ctx) })
 	if runWhenReady != nil {
 		group.Go(func() error { return runWhenReady(ctx) })
 	}
@@ -298,7 +298,7 @@ func (a *Agent) becomeReady(ctx context.Context) error {
 		return err
 	}
 	a.demand.markJournalPoolsUsed(a.lessee.Entries())
-	a.leaseLoop.trigger()
+	a.leaseLoop.triggerReconcile()
 	a.endpoints.EnqueueAll()
 	return nil
 }

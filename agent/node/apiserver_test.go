@@ -103,7 +103,7 @@ func TestNodeIsNotTrustedBeforeItHasLearnedItsLeases(t *testing.T) {
 	s.node(t, "learning")
 	a := s.agent(t, "learning", newTestTime())
 	pause, err := a.heartbeatOnce(t.Context())
-	if until := a.lessee.TrustedUntil(); !until.IsZero() || err != nil || pause != heartbeatRetry {
+	if until := a.lessee.TrustedUntil(); !until.IsZero() || err != nil || pause != heartbeatRetryPause {
 		t.Errorf("trusted until %s, next beat in %s, %v", until, pause, err)
 	}
 	learn(t, a)
@@ -137,7 +137,7 @@ func TestRecreatedNodeEndsTheAgentOfTheNodeBefore(t *testing.T) {
 	until := a.lessee.TrustedUntil()
 	follow(t, a.ownNode.informer)
 	again := giveAddress(t, a, "10.40.0.1-10.40.0.9")
-	if _, err := a.add(t.Context(), again); err != nil {
+	if _, err := a.handleCNIAdd(t.Context(), again); err != nil {
 		t.Fatal(err)
 	}
 	if err := s.kube.CoreV1().Nodes().Delete(t.Context(), "recreated", metav1.DeleteOptions{}); err != nil {
@@ -157,7 +157,7 @@ func TestRecreatedNodeEndsTheAgentOfTheNodeBefore(t *testing.T) {
 		return ""
 	})
 	// Until it ends, it answers no pod, not even one that its journal knows.
-	if got, err := a.add(t.Context(), again); err == nil {
+	if got, err := a.handleCNIAdd(t.Context(), again); err == nil {
 		t.Errorf("a pod is answered with %+v", got)
 	}
 }
@@ -170,7 +170,7 @@ func giveAddress(t *testing.T, a *Agent, ranges string) *cni.AddRequest {
 		ContainerID: "c", Interface: "eth0", Pod: cni.Pod{Namespace: "default", Name: "holds", UID: "u"},
 	}}
 	_, err := a.lessee.Acquire(t.Context(), lease.Request{
-		Owner: ownerOf(q.Attachment), Container: q.ContainerID, Network: q.Network,
+		Owner: addressOwnerOfAttachment(q.Attachment), Container: q.ContainerID, Network: q.Network,
 		Namespace: q.Pod.Namespace, Pod: q.Pod.Name, Families: [][]lease.Pool{{p}},
 	})
 	if err != nil {
@@ -239,22 +239,22 @@ func TestPodThatTheWatchHasLostKeepsItsAddress(t *testing.T) {
 	pod := s.pod(t, "lives-on", "forgetful")
 	follow(t, a.pods.informer)
 	addr := acquire(t, a, pod, "10.3.0.1-10.3.0.3")
-	clock.pass(minLeakAge + time.Second)
+	clock.pass(minLeakedAddressAge + time.Second)
 	if err := a.pods.informer.GetStore().Delete(pod); err != nil {
 		t.Fatal(err)
 	}
-	if err := a.releaseLeaks(t.Context()); err != nil {
+	if err := a.releaseLeakedAddresses(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	clock.pass(defaultGracePeriod + tearDownMargin)
-	if err := a.releaseLeaks(t.Context()); err != nil || !has(a, pod, addr) {
+	clock.pass(defaultGracePeriod + podTearDownTimeMargin)
+	if err := a.releaseLeakedAddresses(t.Context()); err != nil || !has(a, pod, addr) {
 		t.Errorf("a pod that lives lost %s to a watch that lost the pod, %v", addr, err)
 	}
 	s.deletePod(t, "lives-on")
 	// On its way out the pod may show in the watch once more.
 	for deadline := time.Now().Add(time.Minute); has(a, pod, addr); <-time.After(10 * time.Millisecond) {
 		clock.pass(time.Second)
-		if err := a.releaseLeaks(t.Context()); err != nil || time.Now().After(deadline) {
+		if err := a.releaseLeakedAddresses(t.Context()); err != nil || time.Now().After(deadline) {
 			t.Fatalf("a pod that is gone keeps %s, %v", addr, err)
 		}
 	}
@@ -283,7 +283,7 @@ func TestBlockThatTheWatchReportsGoneIsReadBeforeItIsForgotten(t *testing.T) {
 	}
 	handled()
 	// Removing the label makes the block vanish from the watch.
-	unlabel := fmt.Sprintf(`{"metadata":{"labels":{%q:null}}}`, cluster.LesseeSelector(a.node.UID))
+	unlabel := fmt.Sprintf(`{"metadata":{"labels":{%q:null}}}`, cluster.BlockSelectorForNode(a.node.UID))
 	if _, err := a.Kinds.IPBlocks().Patch(t.Context(), block.Name(), types.MergePatchType, []byte(unlabel), metav1.PatchOptions{}); err != nil {
 		t.Fatal(err)
 	}
@@ -333,11 +333,11 @@ func TestAddOfAnEarlierPodIsRefused(t *testing.T) {
 	a := s.agent(t, "repeats", newTestTime())
 	follow(t, a.pods.informer)
 	now := s.pod(t, "again", "repeats")
-	_, err := a.pods.getForAdd(t.Context(), cni.Pod{Namespace: "default", Name: "again", UID: "of-an-earlier-pod"})
+	_, err := a.pods.getPodForCNIAdd(t.Context(), cni.Pod{Namespace: "default", Name: "again", UID: "of-an-earlier-pod"})
 	if refusal := new(cni.Error); !errors.As(err, &refusal) {
 		t.Errorf("an ADD of an earlier pod is taken for the later one's: %v", err)
 	}
-	found, err := a.pods.getForAdd(t.Context(), cni.Pod{Namespace: "default", Name: "again", UID: string(now.UID)})
+	found, err := a.pods.getPodForCNIAdd(t.Context(), cni.Pod{Namespace: "default", Name: "again", UID: string(now.UID)})
 	if err != nil || found.UID != now.UID {
 		t.Errorf("found %+v, %v", found, err)
 	}

@@ -31,7 +31,7 @@ type blockCache struct {
 }
 
 func newBlockCache(c *cluster.Client, nodeUID string) *blockCache {
-	b := &blockCache{cluster: c, selector: cluster.LesseeSelector(nodeUID)}
+	b := &blockCache{cluster: c, selector: cluster.BlockSelectorForNode(nodeUID)}
 	b.informer = watch.New(c.Kinds().IPBlocks(), &v1alpha1.IPBlock{}, watch.Options[*v1alpha1.IPBlock]{
 		Narrow: func(o *metav1.ListOptions) { o.LabelSelector = b.selector },
 	})
@@ -68,9 +68,9 @@ func (a *Agent) loadLeases(ctx context.Context, journalLost bool) error {
 			return err
 		}
 		a.Log.Warn("the journal was lost: addresses that may be in use are quarantined",
-			"inUse", len(inUse), "blocks", len(leases.Blocks), "duration", quarantine)
+			"inUse", len(inUse), "blocks", len(leases.Blocks), "duration", lostJournalQuarantineDuration)
 	}
-	if err := a.lessee.Start(leases, journalLost, inUse, quarantine); err != nil {
+	if err := a.lessee.Start(leases, journalLost, inUse, lostJournalQuarantineDuration); err != nil {
 		return err
 	}
 	if journalLost {
@@ -86,9 +86,9 @@ func (a *Agent) loadLeases(ctx context.Context, journalLost bool) error {
 	return nil
 }
 
-// quarantine is how long a leased address stays unused after the journal was lost, if neither a pod's status
-// nor an endpoint names the address.
-const quarantine = 10 * time.Minute
+// lostJournalQuarantineDuration is how long a leased address stays unused after the journal was lost, if
+// neither a pod's status nor an endpoint names the address.
+const lostJournalQuarantineDuration = 10 * time.Minute
 
 // rebuildJournal reconstructs the entries of the addresses in use, for a node that has leases in the given
 // blocks and has lost its journal.
@@ -96,16 +96,16 @@ const quarantine = 10 * time.Minute
 // The pods are listed with a quorum read, because an informer may start from a stale state of the API
 // server's cache. The address of a pod missing from that state would become free after the quarantine.
 func (a *Agent) rebuildJournal(ctx context.Context, blocks []lease.Block) ([]lease.Entry, error) {
-	pods, err := cluster.PodsOn(ctx, a.Kube, a.node.Name)
+	pods, err := cluster.ListPodsOnNode(ctx, a.Kube, a.node.Name)
 	if err != nil {
 		return nil, fmt.Errorf("list this node's pods: %w", err)
 	}
-	j := holder.JournalRebuilder{Node: a.node, Blocks: blocks, DetailOf: a.pools.detailOf, IsOpen: a.namespaceMayUse, Now: a.Now()}
+	j := holder.JournalRebuilder{Node: a.node, Blocks: blocks, DetailOf: a.pools.encodedGatewayAndRoutes, NamespaceMayUse: a.namespaceMayUse, Now: a.Now()}
 	for i := range pods {
 		if pods[i].Spec.HostNetwork {
 			continue
 		}
-		id := a.identityOf(&pods[i])
+		id := a.addressOwnerOfPod(&pods[i])
 		endpoint, err := a.Cluster.Endpoint(ctx, pods[i].Namespace, pods[i].Name)
 		// The pod may have been labelled as a virtual machine's pod after it got its addresses.
 		if cluster.IgnoreNotFound(err) == nil && id.Name != pods[i].Name && endpoint.PodUID != string(pods[i].UID) {
@@ -114,9 +114,9 @@ func (a *Agent) rebuildJournal(ctx context.Context, blocks []lease.Block) ([]lea
 		if cluster.IgnoreNotFound(err) != nil {
 			return nil, err
 		}
-		j.Add(&pods[i], id, &endpoint)
+		j.AddPod(&pods[i], id, &endpoint)
 	}
-	for c := range j.Contested() {
+	for c := range j.ConflictingEvidence() {
 		at, err := a.Cluster.PodAt(ctx, c.Holder.Namespace, c.Holder.Name)
 		if cluster.IgnoreNotFound(err) != nil {
 			return nil, err
@@ -133,14 +133,14 @@ func (a *Agent) namespaceMayUse(namespace string, addr netip.Addr) bool {
 	if stored, err := a.namespaces.get(namespace); err == nil {
 		labels = stored.Labels
 	}
-	return holder.IsOpen(a.pools.List(), namespace, labels, addr)
+	return holder.NamespaceMayUse(a.pools.List(), namespace, labels, addr)
 }
 
 // reportLostJournal records an event on the Node about a lost journal.
 func (a *Agent) reportLostJournal(addressesInUse int) {
 	a.Events.Eventf(a.nodeReference(), corev1.EventTypeWarning, "JournalLost",
 		"the record of this node's addresses was lost. %d addresses that pods have were found again, and the others are assigned again after %s. Is the directory of the journal kept when the node restarts?",
-		addressesInUse, quarantine)
+		addressesInUse, lostJournalQuarantineDuration)
 }
 
 // watchBlocks passes IPBlock events to [lease.Lessee]. A deletion event may be outdated, so the IPBlock is
@@ -155,61 +155,63 @@ func (a *Agent) watchBlocks(ctx context.Context) error {
 			if err != nil {
 				a.Log.Error("invalid IPBlock: its addresses are not used", "block", is.Name, "err", err)
 			}
-			a.leaseLoop.trigger()
+			a.leaseLoop.triggerReconcile()
 		},
 		func(was *v1alpha1.IPBlock) {
 			prefix, err := lease.ParseName(was.Name)
 			if err == nil {
-				err = a.handleMissingBlock(ctx, prefix)
+				err = a.handleBlockMissingFromInformer(ctx, prefix)
 			}
 			if err != nil && ctx.Err() == nil {
 				a.Log.Warn("read a block that the watch reports as gone", "block", was.Name, "err", err)
 			}
-			a.leaseLoop.trigger()
+			a.leaseLoop.triggerReconcile()
 		})
 }
 
-// handleMissingBlock calls [lease.Lessee.Missing] for an IPBlock that the informer does not have. If the node
-// still has leases in the IPBlock afterwards, a user may have deleted it together with SpiderEndpoints. The
-// agent then checks the SpiderEndpoints of its own pods, because the controller cannot restore them without
-// the deleted pins. If the IPBlock could not be written, [Agent.retryReclaim] retries later.
-func (a *Agent) handleMissingBlock(ctx context.Context, prefix netip.Prefix) error {
+// handleBlockMissingFromInformer calls [lease.Lessee.Missing] for an IPBlock that the informer does not have.
+// If the node still has leases in the IPBlock afterwards, a user may have deleted it together with
+// SpiderEndpoints. The agent then checks the SpiderEndpoints of its own pods, because the controller cannot
+// restore them without the deleted pins. If the IPBlock could not be written,
+// [Agent.retryLeasingUsedAddresses] retries later.
+func (a *Agent) handleBlockMissingFromInformer(ctx context.Context, prefix netip.Prefix) error {
 	err := a.lessee.Missing(ctx, prefix)
 	switch leasing := slices.Contains(a.lessee.Leasing(), prefix); {
 	case leasing && err == nil:
-		a.endpoints.ListSoon()
+		a.endpoints.EnqueueRelist()
 	case !leasing && err != nil:
 		a.blocksToReclaim.add(prefix)
 	}
 	return err
 }
 
-// retryReclaim tries again to lease addresses that pods of this node use. An earlier attempt fails if the
-// IPBlock cannot be written, or if another node still leases the addresses after a restore of etcd.
-func (a *Agent) retryReclaim(ctx context.Context) error {
+// retryLeasingUsedAddresses tries again to lease addresses that pods of this node use. An earlier attempt
+// fails if the IPBlock cannot be written, or if another node still leases the addresses after a restore of
+// etcd.
+func (a *Agent) retryLeasingUsedAddresses(ctx context.Context) error {
 	in := a.blocksToReclaim.drain()
 	left, err := a.lessee.Reclaim(ctx, in)
 	a.blocksToReclaim.add(left...)
 	if len(left) < len(in) {
-		a.endpoints.ListSoon()
+		a.endpoints.EnqueueRelist()
 	}
 	return err
 }
 
-// blockList is a list of block prefixes that is safe for concurrent use.
-type blockList struct {
+// blockPrefixList is a list of block prefixes that is safe for concurrent use.
+type blockPrefixList struct {
 	mu       sync.Mutex
 	prefixes []netip.Prefix
 }
 
-func (l *blockList) add(prefixes ...netip.Prefix) {
+func (l *blockPrefixList) add(prefixes ...netip.Prefix) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.prefixes = append(l.prefixes, prefixes...)
 }
 
 // drain empties the list, and returns its blocks sorted and without duplicates.
-func (l *blockList) drain() []netip.Prefix {
+func (l *blockPrefixList) drain() []netip.Prefix {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	taken := l.prefixes
@@ -223,17 +225,17 @@ func (l *blockList) drain() []netip.Prefix {
 // watch restarted, or the fetch after its last event failed. Finally, resyncBlocks compares the IPBlocks with
 // the journal, to find any that were deleted while no agent ran.
 func (a *Agent) resyncBlocks(ctx context.Context) error {
-	errs := []error{a.retryReclaim(ctx)}
+	errs := []error{a.retryLeasingUsedAddresses(ctx)}
 	for _, prefix := range a.lessee.Leasing() {
 		if _, seen := a.blocks.informer.Get(lease.Name(prefix)); !seen {
-			errs = append(errs, a.handleMissingBlock(ctx, prefix))
-			a.leaseLoop.trigger()
+			errs = append(errs, a.handleBlockMissingFromInformer(ctx, prefix))
+			a.leaseLoop.triggerReconcile()
 		}
 	}
-	a.evictFromFormerParts()
+	a.evictAddressesInFormerSubnets()
 	changed, err := a.lessee.Reaffirm(ctx, a.hasLivePod)
 	if changed {
-		a.endpoints.ListSoon()
+		a.endpoints.EnqueueRelist()
 	}
 	return errors.Join(append(errs, err)...)
 }

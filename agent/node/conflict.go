@@ -18,11 +18,11 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// handleConflict handles the plugin's report that external hosts use a pod's addresses. A stateless pod's
+// handleIPConflictReport handles the plugin's report that external hosts use a pod's addresses. A stateless pod's
 // addresses are quarantined, and its next ADD gets different ones. A StatefulSet's pod keeps its addresses,
 // and an event reports the conflict.
-func (a *Agent) handleConflict(ctx context.Context, q *cni.ConflictRequest) (*cni.ConflictResult, error) {
-	addrs, err := parseConflicts(q)
+func (a *Agent) handleIPConflictReport(ctx context.Context, q *cni.ConflictRequest) (*cni.ConflictResult, error) {
+	addrs, err := parseConflictingAddresses(q)
 	if err != nil {
 		return nil, err
 	}
@@ -41,24 +41,24 @@ func (a *Agent) handleConflict(ctx context.Context, q *cni.ConflictRequest) (*cn
 	if err != nil {
 		return nil, err
 	}
-	a.metrics.Conflict(aside, len(addrs))
+	a.metrics.CountAddressConflicts(aside, len(addrs))
 	if aside {
 		// A background round publishes the IP conflict, so that pods on other nodes learn of the external
 		// host.
-		a.leaseLoop.trigger()
+		a.leaseLoop.triggerReconcile()
 		return &cni.ConflictResult{SetAside: true}, nil
 	}
-	if !a.anySticky(addrs) {
+	if !a.anyAddressOutlivesItsPod(addrs) {
 		return &cni.ConflictResult{Reason: "another sandbox of the pod has requested the address too, and may be what answers"}, nil
 	}
-	a.warnOfConflict(q)
+	a.recordIPConflictEvents(q)
 	return &cni.ConflictResult{
 		Reason: fmt.Sprintf("pod %s/%s keeps its address, as StatefulSets' pods and virtual machines do, and starts when no external host uses it", q.Pod.Namespace, q.Pod.Name),
 	}, nil
 }
 
-// parseConflicts returns the addresses in a conflict report, or an error if the report is invalid.
-func parseConflicts(q *cni.ConflictRequest) (addrs []netip.Addr, err error) {
+// parseConflictingAddresses returns the addresses in a conflict report, or an error if the report is invalid.
+func parseConflictingAddresses(q *cni.ConflictRequest) (addrs []netip.Addr, err error) {
 	if len(q.Conflicts) == 0 {
 		err = errors.New("conflicts is empty")
 	}
@@ -85,15 +85,15 @@ func joinAddresses(addrs []netip.Addr) string {
 	return strings.Join(s, ", ")
 }
 
-// anySticky reports whether any of the addresses is pinned, for example to a StatefulSet pod's name or a
-// virtual machine.
-func (a *Agent) anySticky(addrs []netip.Addr) bool {
+// anyAddressOutlivesItsPod reports whether any of the addresses is pinned, for example to a StatefulSet pod's
+// name or a virtual machine.
+func (a *Agent) anyAddressOutlivesItsPod(addrs []netip.Addr) bool {
 	return slices.ContainsFunc(a.lessee.Entries(), func(e lease.Entry) bool { return e.Sticky && slices.Contains(addrs, e.Addr) })
 }
 
-// warnOfConflict records an event on a pod that cannot start until the user resolves the IP conflict. The
+// recordIPConflictEvents records an event on a pod that cannot start until the user resolves the IP conflict. The
 // response to the plugin carries the same information.
-func (a *Agent) warnOfConflict(q *cni.ConflictRequest) {
+func (a *Agent) recordIPConflictEvents(q *cni.ConflictRequest) {
 	about := kube.PodReference(q.Pod.Namespace, q.Pod.Name, types.UID(q.Pod.UID))
 	if pod, ok := a.pods.cachedWithUID(q.Pod); ok {
 		about.UID = pod.UID // The runtime knows a static pod by a different UID.

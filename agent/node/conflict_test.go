@@ -23,7 +23,7 @@ func TestReportedMachineIsNamedInTheBlock(t *testing.T) {
 	addr := got["eth0"].Addresses[0].Prefix.Addr()
 	const mac = "02:00:00:00:00:38"
 	report := &cni.ConflictRequest{Attachment: addOf(pod, "c").Attachment, Conflicts: []cni.Conflict{{Address: addr, MAC: mac}}}
-	if answer, err := a.handleConflict(t.Context(), report); err != nil || !answer.SetAside {
+	if answer, err := a.handleIPConflictReport(t.Context(), report); err != nil || !answer.SetAside {
 		t.Fatalf("the report is answered with %+v, %v", answer, err)
 	}
 	if err := a.leaseLoop.reconcile(t.Context()); err != nil {

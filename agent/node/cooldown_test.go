@@ -16,9 +16,9 @@ import (
 func TestAddressOfAScarcePoolRestsUntilItsSandboxIsGone(t *testing.T) {
 	d := netnsDir(t.TempDir())
 	path := nameIn(t, string(d), "past")
-	past := d.locate(path)
+	past := d.netnsFileID(path)
 	removeName(t, path)
-	there := d.locate(nameIn(t, string(d), "there"))
+	there := d.netnsFileID(nameIn(t, string(d), "there"))
 	shown := newSimCache("pods", func(*corev1.Pod) bool { return true })
 	deleting := metav1.Now()
 	shown.store.set("default/lives", &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: "lives", UID: "u"}})
@@ -53,8 +53,8 @@ func TestAddressOfAScarcePoolRestsUntilItsSandboxIsGone(t *testing.T) {
 		"the pool has others":                      {entry("ends", past), rich, daemon.DefaultConfig(), false},
 		"the administrator has it rest for longer": {entry("ends", past), scarce, long, false},
 	} {
-		r := newEarlyCoolDown(&podCache{informer: shown.informer()}, d, &test.config)
-		if got := len(r.filterReusable([]lease.Entry{test.entry}, []lease.Pool{test.recent})) > 0; got != test.want {
+		r := newCoolDownShortener(&podCache{informer: shown.informer()}, d, &test.config)
+		if got := len(r.entriesReusableNow([]lease.Entry{test.entry}, []lease.Pool{test.recent})) > 0; got != test.want {
 			t.Errorf("%s: the rest is over: %t, want %t", claim, got, test.want)
 		}
 	}
@@ -66,33 +66,33 @@ func TestWaitingPodGetsTheAddressAsSoonAsTheSandboxIsGone(t *testing.T) {
 	s.node(t, "next-one")
 	l := s.begin(t, "next-one", leasetest.NewDisk(nil))
 	l.netns = netnsDir(t.TempDir())
-	l.leaseLoop.earlyCoolDown.netns = l.netns
+	l.leaseLoop.coolDownShortener.netns = l.netns
 	const only = "10.97.0.1-10.97.0.1"
 	first, next := l.bear(t, "next-one-leaves", false), l.bear(t, "next-one-waits", false)
 	addr, netns := l.giveSeen(t, first, only)
 	l.vanish(t, first.Name)
 	l.stop(t, first)
 	p := detailed(t, only)
-	l.demand.markUsed(p.Name)
+	l.demand.markPoolUsed(p.Name)
 	got := make(chan []lease.Entry, 1)
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	go func() {
-		entries, _ := l.acquire(ctx, lease.Request{
+		entries, _ := l.acquireAddresses(ctx, lease.Request{
 			Owner: lease.Owner{PodUID: string(next.UID), Interface: "eth0"}, Container: "next", Namespace: next.Namespace, Pod: next.Name,
 			Families: [][]lease.Pool{{p}},
 		})
 		got <- entries
 	}()
-	eventually(t, func() bool { return l.demand.countWaiting(p.Name) == 1 }, "the pod waits")
+	eventually(t, func() bool { return l.demand.countWaitingPods(p.Name) == 1 }, "the pod waits")
 	free := func() bool {
-		return len(l.leaseLoop.earlyCoolDown.filterReusable(l.lessee.Entries(), []lease.Pool{p})) > 0
+		return len(l.leaseLoop.coolDownShortener.entriesReusableNow(l.lessee.Entries(), []lease.Pool{p})) > 0
 	}
 	if free() {
 		t.Error("the address is free while there is the sandbox")
 	}
 	removeName(t, netns)
-	l.lessee.EndRest(l.leaseLoop.earlyCoolDown.filterReusable(l.lessee.Entries(), []lease.Pool{p}))
+	l.lessee.EndRest(l.leaseLoop.coolDownShortener.entriesReusableNow(l.lessee.Entries(), []lease.Pool{p}))
 	if entries := <-got; len(entries) != 1 || entries[0].Addr != addr {
 		t.Errorf("the pod that waits got %v, want %s", entries, addr)
 	}

@@ -20,8 +20,8 @@ const (
 	defaultCoordinatorName = "default"
 	// defaultRouteAnnotation is the pod annotation that names the interface with the default route.
 	defaultRouteAnnotation = "ipam.spidernet.io/default-route-nic"
-	// coordinationFailed is the message of every CNI error about the settings of the coordinator plugin.
-	coordinationFailed = "cannot determine the coordinator settings"
+	// coordinatorErrorMessage is the message of every CNI error about the settings of the coordinator plugin.
+	coordinatorErrorMessage = "cannot determine the coordinator settings"
 )
 
 // coordinatorCache caches the SpiderCoordinators. The plugin is answered from this cache alone, so no pod
@@ -34,9 +34,9 @@ func newCoordinatorCache(clients *crds.Clients) *coordinatorCache {
 	return &coordinatorCache{watch.New(clients.Coordinators(), &v2beta1.SpiderCoordinator{}, watch.Options[*v2beta1.SpiderCoordinator]{})}
 }
 
-// effective returns the SpiderCoordinator that applies: the one named "default", or else the first by name.
-// It ignores objects that are being deleted, and returns nil if none is left.
-func (c *coordinatorCache) effective() *v2beta1.SpiderCoordinator {
+// effectiveCoordinator returns the SpiderCoordinator that applies: the one named "default", or else the first
+// by name. It ignores objects that are being deleted, and returns nil if none is left.
+func (c *coordinatorCache) effectiveCoordinator() *v2beta1.SpiderCoordinator {
 	var first *v2beta1.SpiderCoordinator
 	for _, sc := range c.informer.All() {
 		switch {
@@ -50,21 +50,21 @@ func (c *coordinatorCache) effective() *v2beta1.SpiderCoordinator {
 	return first
 }
 
-// handleCoordination returns the coordinator plugin's settings for a pod. It reads only caches.
-func (a *Agent) handleCoordination(ctx context.Context, q *cni.CoordinationRequest) (*cni.Coordination, error) {
+// handleCoordinatorSettingsRequest returns the coordinator plugin's settings for a pod. It reads only caches.
+func (a *Agent) handleCoordinatorSettingsRequest(ctx context.Context, q *cni.CoordinationRequest) (*cni.Coordination, error) {
 	if !a.coordinators.informer.HasSynced() || !a.pods.informer.HasSynced() {
 		return nil, retrySoonError("the agent has just started and has not read the cluster's SpiderCoordinator yet")
 	}
-	result, err := coordinatorSettings(a.coordinators.effective(), q.Mode)
+	result, err := coordinatorSettings(a.coordinators.effectiveCoordinator(), q.Mode)
 	if err != nil {
 		return nil, err
 	}
-	cached, ok := a.pods.await(ctx, q.Pod)
+	cached, ok := a.pods.waitForCachedPod(ctx, q.Pod)
 	if !ok {
 		return nil, retrySoonError(fmt.Sprintf("the agent's watch does not show pod %s/%s with UID %q yet", q.Pod.Namespace, q.Pod.Name, q.Pod.UID))
 	}
 	pod := a.decodePod(cached)
-	if err := a.checkNetwork(pod, q.Interface); err != nil {
+	if err := a.checkPodMayUseNetwork(pod, q.Interface); err != nil {
 		return nil, err
 	}
 	// An invalid annotation is ignored here: Multus reports it, and without Multus it has no effect.
@@ -111,7 +111,7 @@ func checkClusterCIDRs(sc *v2beta1.SpiderCoordinator) error {
 	}
 	return &cni.Error{
 		Code:    uint(cnitypes.ErrTryAgainLater),
-		Message: coordinationFailed,
+		Message: coordinatorErrorMessage,
 		Details: fmt.Sprintf("SpiderCoordinator %s is %s: %s", sc.Name, sc.Status.Phase, cmp.Or(sc.Status.Reason, "its status does not say why")),
 	}
 }
@@ -119,7 +119,7 @@ func checkClusterCIDRs(sc *v2beta1.SpiderCoordinator) error {
 // retrySoonError returns an error for a condition that clears within seconds, so the plugin retries the
 // request.
 func retrySoonError(reason string) error {
-	return fmt.Errorf("%w: %w", errRetrySoon, &cni.Error{Code: uint(cnitypes.ErrTryAgainLater), Message: coordinationFailed, Details: reason})
+	return fmt.Errorf("%w: %w", errRetrySoon, &cni.Error{Code: uint(cnitypes.ErrTryAgainLater), Message: coordinatorErrorMessage, Details: reason})
 }
 
 // invalidCoordinatorError returns the error for an invalid SpiderCoordinator. The CRD's schema rejects such
@@ -127,7 +127,7 @@ func retrySoonError(reason string) error {
 func invalidCoordinatorError(sc *v2beta1.SpiderCoordinator, err error) error {
 	return &cni.Error{
 		Code:    uint(cnitypes.ErrInvalidNetworkConfig),
-		Message: coordinationFailed,
+		Message: coordinatorErrorMessage,
 		Details: fmt.Sprintf("correct SpiderCoordinator %s: %s", sc.Name, err),
 	}
 }

@@ -145,7 +145,7 @@ func FuzzSettings(f *testing.F) {
 
 func TestCoordinationBeforeTheCachesAreFullIsAskedForAgain(t *testing.T) {
 	w := ask(starting(t), http.MethodPost, cni.PathCoordination, `{"pod":{"namespace":"default","name":"web-0"}}`)
-	if w.Code != http.StatusServiceUnavailable || !strings.Contains(w.Body.String(), coordinationFailed) {
+	if w.Code != http.StatusServiceUnavailable || !strings.Contains(w.Body.String(), coordinatorErrorMessage) {
 		t.Errorf("%d %s", w.Code, w.Body)
 	}
 }
@@ -226,7 +226,7 @@ func (c *coordinated) answersOnItsSocket(t *testing.T) {
 	}
 	t.Cleanup(func() { os.RemoveAll(dir) })
 	socket := filepath.Join(dir, "a.sock")
-	l, err := listen(socket)
+	l, err := listenOnUnixSocket(socket)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -16,22 +16,23 @@ import (
 // is twice the kubelet's longest pause between two attempts (10 s with 50 % jitter).
 const sandboxRetryCoolDown = 30 * time.Second
 
-// del answers a CNI DEL: it releases the addresses of a sandbox. It needs neither the Pod object nor the API
-// server.
-func (a *Agent) del(_ context.Context, q *cni.DelRequest) (*struct{}, error) {
+// handleCNIDel answers a CNI DEL: it releases the addresses of a sandbox. It needs neither the Pod object nor
+// the API server.
+func (a *Agent) handleCNIDel(_ context.Context, q *cni.DelRequest) (*struct{}, error) {
 	s := sandboxOf(q.Attachment)
-	if a.pods.isStarting(q.Pod) {
+	if a.pods.isPodStarting(q.Pod) {
 		s.Rest = sandboxRetryCoolDown
 	}
 	released, err := a.lessee.Release(s)
-	a.metrics.Release(metrics.ReleasedByDel, released)
-	a.afterRelease(released)
+	a.metrics.CountReleasedAddresses(metrics.ReleasedByDel, released)
+	a.triggerWorkAfterAddressRelease(released)
 	return nil, err
 }
 
-// gc answers a CNI GC: it releases the network's addresses that belong to no valid attachment. Multus omits
-// attachments that it cannot read, so a sandbox whose network namespace still exists keeps its addresses.
-func (a *Agent) gc(_ context.Context, q *cni.GCRequest) (*struct{}, error) {
+// handleCNIGC answers a CNI GC: it releases the network's addresses that belong to no valid attachment.
+// Multus omits attachments that it cannot read, so a sandbox whose network namespace still exists keeps its
+// addresses.
+func (a *Agent) handleCNIGC(_ context.Context, q *cni.GCRequest) (*struct{}, error) {
 	valid := map[cni.ValidAttachment]bool{}
 	for _, v := range q.Valid {
 		valid[v] = true
@@ -39,37 +40,37 @@ func (a *Agent) gc(_ context.Context, q *cni.GCRequest) (*struct{}, error) {
 	there := map[string]bool{}
 	for _, e := range a.lessee.Entries() {
 		for container, found := range e.Netns {
-			there[container] = there[container] || a.netns.stateOf(found) == sandboxPresent
+			there[container] = there[container] || a.netns.existenceOfSandbox(found) == sandboxPresent
 		}
 	}
 	released, err := a.lessee.ReleaseInvalid(q.Network, func(container, ifname string) bool {
 		return there[container] || valid[cni.ValidAttachment{ContainerID: container, Interface: ifname}]
 	})
-	a.metrics.Release(metrics.ReleasedByGC, released)
-	a.logLeaked(released)
-	a.afterRelease(released)
+	a.metrics.CountReleasedAddresses(metrics.ReleasedByGC, released)
+	a.logReleasedLeakedAddresses(released)
+	a.triggerWorkAfterAddressRelease(released)
 	return nil, err
 }
 
-// afterRelease triggers the work that follows a release: other pods may be waiting for the addresses, and the
-// endpoints of the former pods may have to be deleted.
-func (a *Agent) afterRelease(entries []lease.Entry) {
+// triggerWorkAfterAddressRelease triggers the work that follows a release: other pods may be waiting for the
+// addresses, and the endpoints of the former pods may have to be deleted.
+func (a *Agent) triggerWorkAfterAddressRelease(entries []lease.Entry) {
 	if len(entries) > 0 {
-		a.leaseLoop.trigger()
-		a.endpoints.EnqueueReleased(entries)
+		a.leaseLoop.triggerReconcile()
+		a.endpoints.EnqueueForReleasedAddresses(entries)
 	}
 }
 
-// logLeaked logs the addresses that were released without a DEL.
-func (a *Agent) logLeaked(entries []lease.Entry) {
+// logReleasedLeakedAddresses logs the addresses that were released without a DEL.
+func (a *Agent) logReleasedLeakedAddresses(entries []lease.Entry) {
 	for _, e := range entries {
 		a.Log.Info("leaked address released", "address", e.Addr, "pod", e.Namespace+"/"+e.PodName(),
 			"podUID", e.Owner.PodUID, "container", e.Container)
 	}
 }
 
-// check answers a CNI CHECK. It fails unless every address in the request is assigned to the sandbox.
-func (a *Agent) check(_ context.Context, q *cni.CheckRequest) (*struct{}, error) {
+// handleCNICheck answers a CNI CHECK. It fails unless every address in the request is assigned to the sandbox.
+func (a *Agent) handleCNICheck(_ context.Context, q *cni.CheckRequest) (*struct{}, error) {
 	for _, p := range q.Addresses {
 		if !a.lessee.Has(sandboxOf(q.Attachment), p.Addr()) {
 			return nil, &cni.Error{

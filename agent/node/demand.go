@@ -18,26 +18,26 @@ import (
 )
 
 const (
-	// claimDivisor limits how many addresses a node leases at once: at most the pool's unassigned addresses
-	// divided by this number. The limit keeps idle leases from exhausting a small pool.
-	claimDivisor = 32
+	// poolToClaimSizeRatio limits how many addresses a node leases at once: at most the pool's unassigned
+	// addresses divided by this number. The limit keeps idle leases from exhausting a small pool.
+	poolToClaimSizeRatio = 32
 	// poolIdleTimeout is how long after a pool's last use this node still holds spare addresses of the pool.
 	poolIdleTimeout = time.Hour
-	// exhaustedMemory is how long this node leases no spare addresses of a pool after the pool was exhausted
-	// or fully leased. The delay is needed because such a pool looks available for a moment whenever one
-	// address moves between two nodes.
-	exhaustedMemory = 30 * time.Second
-	// expectationTimeout is how long a pod that was bound to this node is expected to send an ADD. The
+	// noSparesAfterExhaustionDuration is how long this node leases no spare addresses of a pool after the
+	// pool was exhausted or fully leased. The delay is needed because such a pool looks available for a
+	// moment whenever one address moves between two nodes.
+	noSparesAfterExhaustionDuration = 30 * time.Second
+	// expectedAddTimeout is how long a pod that was bound to this node is expected to send an ADD. The
 	// runtime sends the ADD within seconds, unless something else delays the pod, such as a volume.
-	expectationTimeout = 30 * time.Second
+	expectedAddTimeout = 30 * time.Second
 )
 
 // A spare address is an address that the node has leased and that no pod uses or waits for. The node's next
 // pod can get it without waiting for a new lease.
 
-// demand tracks which pools the pods of this node request addresses from, and derives how many spare
+// addressDemand tracks which pools the pods of this node request addresses from, and derives how many spare
 // addresses the node may lease in advance.
-type demand struct {
+type addressDemand struct {
 	pools *poolCache
 	// isSurveyed reports whether the pods that already use a pool's addresses have been found. Until then, no
 	// address of the pool may be leased ([lease.Pool.Unsurveyed]).
@@ -53,26 +53,26 @@ type demand struct {
 	addsByPool map[string]int
 	addsByPod  map[string]int
 	// expectedPods holds the pods that are about to send an ADD, by UID.
-	expectedPods map[string]expectation
+	expectedPods map[string]expectedAddRequest
 }
 
-// expectation records that a pod is about to request an address from each of the listed pools.
-type expectation struct {
+// expectedAddRequest records that a pod is about to request an address from each of the listed pools.
+type expectedAddRequest struct {
 	pools []string
 	since time.Time
 }
 
-func newDemand(p *poolCache, isSurveyed func(*v2beta1.SpiderIPPool) bool, now func() time.Time) *demand {
-	return &demand{
+func newAddressDemand(p *poolCache, isSurveyed func(*v2beta1.SpiderIPPool) bool, now func() time.Time) *addressDemand {
+	return &addressDemand{
 		pools: p, isSurveyed: isSurveyed, now: now,
 		lastUsed: map[string]time.Time{}, lastExhausted: map[string]time.Time{},
-		addsByPool: map[string]int{}, addsByPod: map[string]int{}, expectedPods: map[string]expectation{},
+		addsByPool: map[string]int{}, addsByPod: map[string]int{}, expectedPods: map[string]expectedAddRequest{},
 	}
 }
 
 // poolsByFamily converts the selected pools to [lease.Pool], one list per IP family, and records that this
 // node uses them.
-func (d *demand) poolsByFamily(s selection.Selection) ([][]lease.Pool, error) {
+func (d *addressDemand) poolsByFamily(s selection.SelectedPools) ([][]lease.Pool, error) {
 	var families [][]lease.Pool
 	for _, selected := range [][]*v2beta1.SpiderIPPool{s.IPv4, s.IPv6} {
 		var family []lease.Pool
@@ -81,11 +81,11 @@ func (d *demand) poolsByFamily(s selection.Selection) ([][]lease.Pool, error) {
 			if err != nil {
 				return nil, err
 			}
-			if p.Detail, err = d.pools.detailEncoder(pool, s); err != nil {
+			if p.Detail, err = d.pools.gatewayAndRoutesEncoder(pool, s); err != nil {
 				return nil, err
 			}
 			p.LeasedOut = isFullyLeased(pool)
-			d.markUsed(pool.Name)
+			d.markPoolUsed(pool.Name)
 			family = append(family, p)
 		}
 		if len(family) > 0 {
@@ -96,20 +96,20 @@ func (d *demand) poolsByFamily(s selection.Selection) ([][]lease.Pool, error) {
 }
 
 // toLeasePool converts a SpiderIPPool to a [lease.Pool].
-func (d *demand) toLeasePool(pool *v2beta1.SpiderIPPool) (lease.Pool, error) {
-	ranges, err := d.pools.ranges(pool)
+func (d *addressDemand) toLeasePool(pool *v2beta1.SpiderIPPool) (lease.Pool, error) {
+	ranges, err := d.pools.assignableAddresses(pool)
 	if err != nil {
 		return lease.Pool{}, err
 	}
 	p := lease.Pool{Name: pool.Name, IPv6: pool.Spec.Family() == 6, Ranges: ranges, Unsurveyed: !d.isSurveyed(pool)}
-	if d.holdsSpares(pool) {
-		p.Plenty = claimSize(pool, ranges)
+	if d.shouldHoldSpareAddresses(pool) {
+		p.Plenty = addressesToLeaseAtOnce(pool, ranges)
 	}
 	return p, nil
 }
 
-// markUsed records that a pod requests or uses an address of the pool.
-func (d *demand) markUsed(pool string) {
+// markPoolUsed records that a pod requests or uses an address of the pool.
+func (d *addressDemand) markPoolUsed(pool string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.lastUsed[pool] = d.now()
@@ -117,26 +117,26 @@ func (d *demand) markUsed(pool string) {
 
 // markJournalPoolsUsed marks the pools of the journal's entries as used, so that a restarted agent keeps the
 // spare addresses that this node has leased.
-func (d *demand) markJournalPoolsUsed(entries []lease.Entry) {
+func (d *addressDemand) markJournalPoolsUsed(entries []lease.Entry) {
 	for _, e := range entries {
-		if stored, err := cluster.DecodeDetail(e.Detail); err == nil && stored.Pool != "" {
-			d.markUsed(stored.Pool)
+		if stored, err := cluster.DecodeAddressConfig(e.Detail); err == nil && stored.Pool != "" {
+			d.markPoolUsed(stored.Pool)
 		}
 	}
 }
 
-// recentPools returns the pools that pods of this node have used lately, sorted by name. It forgets pools
+// recentlyUsedPools returns the pools that pods of this node have used lately, sorted by name. It forgets pools
 // that are deleted, disabled or idle.
-func (d *demand) recentPools() []lease.Pool {
+func (d *addressDemand) recentlyUsedPools() []lease.Pool {
 	d.mu.Lock()
 	used := maps.Clone(d.lastUsed)
 	d.mu.Unlock()
 	var recent []lease.Pool
 	for name, at := range used {
 		pool, ok := d.pools.Get(name)
-		idle := ok && d.now().Sub(at) > poolIdleTimeout && !isPerNode(pool)
+		idle := ok && d.now().Sub(at) > poolIdleTimeout && !isPoolSplitPerNode(pool)
 		if !ok || idle || pool.DeletionTimestamp != nil || pool.Spec.Disable {
-			d.forget(name)
+			d.forgetPool(name)
 			continue
 		}
 		if p, err := d.toLeasePool(pool); err == nil {
@@ -147,17 +147,17 @@ func (d *demand) recentPools() []lease.Pool {
 	return recent
 }
 
-func (d *demand) forget(pool string) {
+func (d *addressDemand) forgetPool(pool string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	delete(d.lastUsed, pool)
 	delete(d.lastExhausted, pool)
-	d.pools.forget(pool)
+	d.pools.forgetParsedPool(pool)
 }
 
-// beginWaiting counts a pod as waiting for an address of each of the pools, until done is called. The pod's
+// markPodWaiting counts a pod as waiting for an address of each of the pools, until done is called. The pod's
 // CNI ADD has begun, so it is no longer counted as an expected ADD.
-func (d *demand) beginWaiting(podUID string, families [][]lease.Pool) (done func()) {
+func (d *addressDemand) markPodWaiting(podUID string, families [][]lease.Pool) (done func()) {
 	count := func(n int) {
 		d.mu.Lock()
 		defer d.mu.Unlock()
@@ -173,28 +173,28 @@ func (d *demand) beginWaiting(podUID string, families [][]lease.Pool) (done func
 		}
 	}
 	count(1)
-	d.cancelExpectation(podUID)
+	d.cancelExpectedAdd(podUID)
 	return func() { count(-1) }
 }
 
-// countWaiting returns how many pods of this node wait for an address of the pool, or are about to request
+// countWaitingPods returns how many pods of this node wait for an address of the pool, or are about to request
 // one.
-func (d *demand) countWaiting(pool string) int {
+func (d *addressDemand) countWaitingPods(pool string) int {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.addsByPool[pool] + d.countExpected(pool)
+	return d.addsByPool[pool] + d.countExpectedAdds(pool)
 }
 
-// expect records that a pod is about to send a CNI ADD. In each IP family, the pod adds to the demand of the
-// first pool that is not fully leased. The informer may report a pod late, so a pod whose ADD is already in
-// progress is skipped.
-func (d *demand) expect(podUID string, families [][]lease.Pool) {
+// expectAddFromPod records that a pod is about to send a CNI ADD. In each IP family, the pod adds to the
+// demand of the first pool that is not fully leased. The informer may report a pod late, so a pod whose ADD
+// is already in progress is skipped.
+func (d *addressDemand) expectAddFromPod(podUID string, families [][]lease.Pool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.addsByPod[podUID] > 0 {
 		return
 	}
-	e := expectation{since: d.now()}
+	e := expectedAddRequest{since: d.now()}
 	for _, family := range families {
 		if i := slices.IndexFunc(family, func(pool lease.Pool) bool { return !pool.LeasedOut }); i >= 0 {
 			e.pools = append(e.pools, family[i].Name)
@@ -203,74 +203,74 @@ func (d *demand) expect(podUID string, families [][]lease.Pool) {
 	d.expectedPods[podUID] = e
 }
 
-// cancelExpectation records that a pod has sent its ADD, or will send none.
-func (d *demand) cancelExpectation(podUID string) {
+// cancelExpectedAdd records that a pod has sent its ADD, or will send none.
+func (d *addressDemand) cancelExpectedAdd(podUID string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	delete(d.expectedPods, podUID)
 }
 
-// countExpected returns how many pods are about to ask for an address of the pool. The
+// countExpectedAdds returns how many pods are about to ask for an address of the pool. The
 // caller holds d.mu.
-func (d *demand) countExpected(pool string) (n int) {
+func (d *addressDemand) countExpectedAdds(pool string) (n int) {
 	now := d.now()
 	for _, e := range d.expectedPods {
-		if now.Sub(e.since) < expectationTimeout && slices.Contains(e.pools, pool) {
+		if now.Sub(e.since) < expectedAddTimeout && slices.Contains(e.pools, pool) {
 			n++
 		}
 	}
 	return n
 }
 
-// setExhausted records that no free address was found in the pools. It reports whether any of the pools was
+// markPoolsExhausted records that no free address was found in the pools. It reports whether any of the pools was
 // not already marked as exhausted.
-func (d *demand) setExhausted(pools []string) (changed bool) {
+func (d *addressDemand) markPoolsExhausted(pools []string) (changed bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for _, name := range pools {
-		changed = changed || !d.isExhausted(name)
+		changed = changed || !d.wasPoolRecentlyExhausted(name)
 		d.lastExhausted[name] = d.now()
 	}
 	return changed
 }
 
-// isExhausted reports whether this node lately found no address in the pool. The caller
+// wasPoolRecentlyExhausted reports whether this node lately found no address in the pool. The caller
 // holds d.mu.
-func (d *demand) isExhausted(pool string) bool {
+func (d *addressDemand) wasPoolRecentlyExhausted(pool string) bool {
 	at, ok := d.lastExhausted[pool]
-	return ok && d.now().Sub(at) < exhaustedMemory
+	return ok && d.now().Sub(at) < noSparesAfterExhaustionDuration
 }
 
-// holdsSpares reports whether this node leases spare addresses of the pool in advance. The result is false
-// while the pool is exhausted or fully leased, and for a short time afterwards. For a pool with spec.perNode,
-// the result is false only if several nodes share one per-node subnet.
-func (d *demand) holdsSpares(pool *v2beta1.SpiderIPPool) bool {
+// shouldHoldSpareAddresses reports whether this node leases spare addresses of the pool in advance. The
+// result is false while the pool is exhausted or fully leased, and for a short time afterwards. For a pool
+// with spec.perNode, the result is false only if several nodes share one per-node subnet.
+func (d *addressDemand) shouldHoldSpareAddresses(pool *v2beta1.SpiderIPPool) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	c := meta.FindStatusCondition(pool.Status.Conditions, v2beta1.ConditionScarce)
-	justFree := c != nil && c.Status == metav1.ConditionFalse && d.now().Sub(c.LastTransitionTime.Time) < exhaustedMemory
-	if isPerNode(pool) {
-		return !hasSharedParts(pool)
+	justFree := c != nil && c.Status == metav1.ConditionFalse && d.now().Sub(c.LastTransitionTime.Time) < noSparesAfterExhaustionDuration
+	if isPoolSplitPerNode(pool) {
+		return !nodesShareSubnetOfPool(pool)
 	}
-	return !d.isExhausted(pool.Name) && !isFullyLeased(pool) && !justFree
+	return !d.wasPoolRecentlyExhausted(pool.Name) && !isFullyLeased(pool) && !justFree
 }
 
-// spareTarget returns how many free addresses of a pool this node wants to hold. That is half the number that
-// the node leases at once, plus one for each pod that is about to send a CNI ADD.
-func (d *demand) spareTarget(pool lease.Pool) int {
+// wantedSpareAddressCount returns how many free addresses of a pool this node wants to hold. That is half the
+// number that the node leases at once, plus one for each pod that is about to send a CNI ADD.
+func (d *addressDemand) wantedSpareAddressCount(pool lease.Pool) int {
 	stored, ok := d.pools.Get(pool.Name)
-	if !ok || !d.holdsSpares(stored) {
+	if !ok || !d.shouldHoldSpareAddresses(stored) {
 		return 0
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return pool.Plenty/2 + d.countExpected(pool.Name)
+	return pool.Plenty/2 + d.countExpectedAdds(pool.Name)
 }
 
-// affectsLeases reports whether this node has to reconcile its leases after an update of a pool that it uses.
-// That is the case if the pool's addresses can be leased for the first time, or if some leases may have
-// become surplus.
-func (d *demand) affectsLeases(was, is *v2beta1.SpiderIPPool) bool {
+// poolUpdateAffectsLeases reports whether this node has to reconcile its leases after an update of a pool
+// that it uses. That is the case if the pool's addresses can be leased for the first time, or if some leases
+// may have become surplus.
+func (d *addressDemand) poolUpdateAffectsLeases(was, is *v2beta1.SpiderIPPool) bool {
 	d.mu.Lock()
 	_, used := d.lastUsed[is.Name]
 	d.mu.Unlock()
@@ -278,29 +278,29 @@ func (d *demand) affectsLeases(was, is *v2beta1.SpiderIPPool) bool {
 		return false
 	}
 	justSurveyed := d.isSurveyed(is) && !d.isSurveyed(was)
-	if justSurveyed || hasSharedParts(is) != hasSharedParts(was) {
+	if justSurveyed || nodesShareSubnetOfPool(is) != nodesShareSubnetOfPool(was) {
 		return true
 	}
-	ranges, err := d.pools.ranges(is)
+	ranges, err := d.pools.assignableAddresses(is)
 	if err != nil {
 		return false
 	}
 	justFullyLeased := isFullyLeased(is) && !isFullyLeased(was)
-	return was.Generation != is.Generation || claimSize(is, ranges) < claimSize(was, ranges) || justFullyLeased
+	return was.Generation != is.Generation || addressesToLeaseAtOnce(is, ranges) < addressesToLeaseAtOnce(was, ranges) || justFullyLeased
 }
 
-// claimSize returns how many addresses of the pool a node may lease at once, ahead of demand. The number is a
-// fraction of the pool's unassigned addresses, and at most the size of an IPBlock.
-func claimSize(pool *v2beta1.SpiderIPPool, ranges *netipx.IPSet) int {
+// addressesToLeaseAtOnce returns how many addresses of the pool a node may lease at once, ahead of demand.
+// The number is a fraction of the pool's unassigned addresses, and at most the size of an IPBlock.
+func addressesToLeaseAtOnce(pool *v2beta1.SpiderIPPool, ranges *netipx.IPSet) int {
 	switch {
-	case isFullyLeased(pool) || hasSharedParts(pool):
+	case isFullyLeased(pool) || nodesShareSubnetOfPool(pool):
 		return 0
-	case isPerNode(pool):
+	case isPoolSplitPerNode(pool):
 		return lease.Size
 	}
 	left := v2beta1.Count(ranges)
 	if pool.Status.AllocatedIPCount != nil {
 		left -= *pool.Status.AllocatedIPCount
 	}
-	return int(min(max(left/claimDivisor, 0), lease.Size))
+	return int(min(max(left/poolToClaimSizeRatio, 0), lease.Size))
 }

@@ -19,7 +19,7 @@ import (
 func TestPoolIsSuppliedBeforeAPodWaits(t *testing.T) {
 	s := startServer(t)
 	a := s.readyAgentAt(t, "supplied", newTestTime())
-	const claim = 256 / claimDivisor
+	const claim = 256 / poolToClaimSizeRatio
 	s.pool(t, a, "named", v2beta1.IPPoolSpec{Subnet: "10.42.0.0/16", IPs: v2beta1.Ranges{"10.42.1.0-10.42.1.255"}})
 	s.pool(t, a, "default", v2beta1.IPPoolSpec{Subnet: "10.43.0.0/16", IPs: v2beta1.Ranges{"10.43.1.0-10.43.1.255"}, Default: true, NodeName: []string{"supplied"}})
 	expect := func(when string, free int, asks bool) {
@@ -45,7 +45,7 @@ func TestPoolIsSuppliedBeforeAPodWaits(t *testing.T) {
 		t.Helper()
 		pod := s.podWith(t, "supplied", name, annotations)
 		eventually(t, func() bool { _, ok := a.pods.cached(pod.Namespace, name); return ok }, "the agent sees pod %s", name)
-		a.prepare(t.Context(), pod)
+		a.prepareAddressesForPod(t.Context(), pod)
 		return pod
 	}
 	add := func(pod *corev1.Pod) {
@@ -105,7 +105,7 @@ func TestReserveIsLeasedAsSoonAsItsPoolIsSurveyed(t *testing.T) {
 	eventually(t, func() bool { _, ok := a.pools.Get(pool.Name); return ok }, "the agent sees the pool")
 	pod := s.podWith(t, "early", "unsurveyed", map[string]string{selection.PoolAnnotation: `{"ipv4":["unsurveyed"]}`})
 	eventually(t, func() bool { _, ok := a.pods.cached(pod.Namespace, pod.Name); return ok }, "the agent sees the pod")
-	a.prepare(t.Context(), pod)
+	a.prepareAddressesForPod(t.Context(), pod)
 	<-a.leaseLoop.wake
 	if err := a.leaseLoop.reconcile(t.Context()); err != nil || len(a.lessee.Free()) > 0 {
 		t.Fatalf("a round before the survey: %d addresses are free, error %v", len(a.lessee.Free()), err)
@@ -124,23 +124,23 @@ func TestReserveIsLeasedAsSoonAsItsPoolIsSurveyed(t *testing.T) {
 
 func TestPodIsExpectedUntilItAsksOrForAWhile(t *testing.T) {
 	now := time.Unix(1000, 0)
-	d := newDemand(nil, surveyed, func() time.Time { return now })
+	d := newAddressDemand(nil, surveyed, func() time.Time { return now })
 	families := [][]lease.Pool{{{Name: "full", LeasedOut: true}, {Name: "four"}}, {{Name: "six"}}}
 	counts := func(when string, want int) {
 		t.Helper()
 		for pool, want := range map[string]int{"full": 0, "four": want, "six": want} {
-			if n := d.countWaiting(pool); n != want {
+			if n := d.countWaitingPods(pool); n != want {
 				t.Errorf("%s: %d pods are expected to ask for an address of pool %s, want %d", when, n, pool, want)
 			}
 		}
 	}
-	d.expect("a", families)
-	d.expect("b", families)
-	d.expect("b", families)
+	d.expectAddFromPod("a", families)
+	d.expectAddFromPod("b", families)
+	d.expectAddFromPod("b", families)
 	counts("two are bound", 2)
-	d.cancelExpectation("b")
+	d.cancelExpectedAdd("b")
 	counts("one has asked", 1)
-	now = now.Add(expectationTimeout)
+	now = now.Add(expectedAddTimeout)
 	counts("the other one has not, for long", 0)
 }
 

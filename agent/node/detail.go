@@ -15,15 +15,15 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// detailEncoder returns the function for [lease.Pool.Detail]. That function encodes the settings that are
-// stored with an address of the pool: its prefix, gateway and routes.
-func (p *poolCache) detailEncoder(pool *v2beta1.SpiderIPPool, s selection.Selection) (func(netip.Addr) json.RawMessage, error) {
-	spec := p.specOnNode(pool)
+// gatewayAndRoutesEncoder returns the function for [lease.Pool.Detail]. That function encodes the settings
+// that are stored with an address of the pool: its prefix, gateway and routes.
+func (p *poolCache) gatewayAndRoutesEncoder(pool *v2beta1.SpiderIPPool, s selection.SelectedPools) (func(netip.Addr) json.RawMessage, error) {
+	spec := p.poolSpecForThisNode(pool)
 	subnet, err := netip.ParsePrefix(spec.Subnet)
 	if err != nil {
 		return nil, fmt.Errorf("pool %s: spec.subnet: %w", pool.Name, err)
 	}
-	d := cluster.Detail{Pool: pool.Name, Prefix: subnet, CleanGateway: s.CleanGateway}
+	d := cluster.AddressConfig{Pool: pool.Name, Prefix: subnet, CleanGateway: s.CleanGateway}
 	if spec.Gateway != "" {
 		if d.Gateway, err = netip.ParseAddr(spec.Gateway); err != nil {
 			return nil, fmt.Errorf("pool %s: spec.gateway: %w", pool.Name, err)
@@ -52,21 +52,21 @@ func (p *poolCache) detailEncoder(pool *v2beta1.SpiderIPPool, s selection.Select
 	}, nil
 }
 
-// refreshDetail recomputes the gateway and routes of an address from the current spec of its pool. It returns
-// the stored value if the pool is gone, or if its subnet no longer contains the address.
-func (p *poolCache) refreshDetail(addr netip.Addr, stored json.RawMessage, s selection.Selection) json.RawMessage {
-	was, err := cluster.DecodeDetail(stored)
+// refreshGatewayAndRoutes recomputes the gateway and routes of an address from the current spec of its pool.
+// It returns the stored value if the pool is gone, or if its subnet no longer contains the address.
+func (p *poolCache) refreshGatewayAndRoutes(addr netip.Addr, stored json.RawMessage, s selection.SelectedPools) json.RawMessage {
+	was, err := cluster.DecodeAddressConfig(stored)
 	if err != nil {
 		return stored
 	}
-	pool, ok := p.poolOf(addr, was.Pool)
+	pool, ok := p.findPoolOfAddress(addr, was.Pool)
 	if !ok {
 		return stored
 	}
-	if subnet, err := p.specOnNode(pool).Prefix(); err != nil || !subnet.Contains(addr) {
+	if subnet, err := p.poolSpecForThisNode(pool).Prefix(); err != nil || !subnet.Contains(addr) {
 		return stored
 	}
-	now, err := p.detailEncoder(pool, s)
+	now, err := p.gatewayAndRoutesEncoder(pool, s)
 	if err != nil {
 		return stored
 	}
@@ -85,39 +85,39 @@ func parseRoute(r v2beta1.Route) (cluster.Route, error) {
 	return cluster.Route{Destination: dst.Masked(), Gateway: gw}, nil
 }
 
-// detailOf returns the encoded prefix, gateway and routes of an address, or nil if no pool contains the
-// address.
-func (p *poolCache) detailOf(addr netip.Addr) json.RawMessage {
-	if pool, ok := p.poolOf(addr, ""); ok {
-		if d, err := p.detailEncoder(pool, selection.Selection{}); err == nil {
+// encodedGatewayAndRoutes returns the encoded prefix, gateway and routes of an address, or nil if no pool
+// contains the address.
+func (p *poolCache) encodedGatewayAndRoutes(addr netip.Addr) json.RawMessage {
+	if pool, ok := p.findPoolOfAddress(addr, ""); ok {
+		if d, err := p.gatewayAndRoutesEncoder(pool, selection.SelectedPools{}); err == nil {
 			return d(addr)
 		}
 	}
 	return nil
 }
 
-// addResult builds the response to an ADD from journal entries.
-func addResult(entries []lease.Entry) (*cni.AddResult, error) {
+// addResultFromJournal builds the response to an ADD from journal entries.
+func addResultFromJournal(entries []lease.Entry) (*cni.AddResult, error) {
 	result := &cni.AddResult{}
 	for _, e := range entries {
 		if !e.PoolKnown() {
 			return nil, fmt.Errorf("the pool of %s is unknown since the journal was lost: delete the pod to get a new address", e.Addr)
 		}
-		d, err := cluster.DecodeDetail(e.Detail)
+		d, err := cluster.DecodeAddressConfig(e.Detail)
 		if err != nil {
 			return nil, fmt.Errorf("journal entry of %s: %w", e.Addr, err)
 		}
 		result.Addresses = append(result.Addresses, cni.Address{
 			Prefix: d.Prefix, Gateway: d.Gateway, Pool: d.Pool,
 		})
-		result.Routes = append(result.Routes, routesOf(d)...)
+		result.Routes = append(result.Routes, cniRoutesOfAddress(d)...)
 	}
 	return result, nil
 }
 
-// routesOf returns the routes of an address: the stored routes, plus a default route via the gateway unless
-// CleanGateway is set.
-func routesOf(d cluster.Detail) []cni.Route {
+// cniRoutesOfAddress returns the routes of an address: the stored routes, plus a default route via the
+// gateway unless CleanGateway is set.
+func cniRoutesOfAddress(d cluster.AddressConfig) []cni.Route {
 	var routes []cni.Route
 	add := func(r cni.Route) {
 		if !slices.Contains(routes, r) { // The kernel rejects a duplicate route.
@@ -144,7 +144,7 @@ func (a *Agent) routesForInterface(owner lease.Owner, routes []selection.Route) 
 	if len(routes) == 0 {
 		return nil, nil
 	}
-	others, err := a.assignedDetails(func(e *lease.Entry) bool {
+	others, err := a.assignedPrefixesAndRoutes(func(e *lease.Entry) bool {
 		return e.Owner.PodUID == owner.PodUID && e.Owner.Interface != owner.Interface
 	})
 	return routesOutsideSubnets(others, routes), err
@@ -153,7 +153,7 @@ func (a *Agent) routesForInterface(owner lease.Owner, routes []selection.Route) 
 // interfacesInSameSubnet returns the pod's other interfaces that have an address in the given IPv4 subnet. It
 // returns nil if owner is the pod's first interface or a DRANET NIC.
 func (a *Agent) interfacesInSameSubnet(owner lease.Owner, subnet netip.Prefix) (ifnames []string) {
-	if owner.Interface == cluster.FirstInterface || dranet.IsNIC(owner.Interface) || !subnet.Addr().Is4() {
+	if owner.Interface == cluster.FirstInterface || dranet.IsDRAInterfaceName(owner.Interface) || !subnet.Addr().Is4() {
 		return nil
 	}
 	for _, e := range a.lessee.OfPod(owner.PodUID) {
@@ -164,14 +164,14 @@ func (a *Agent) interfacesInSameSubnet(owner lease.Owner, subnet netip.Prefix) (
 	return ifnames
 }
 
-// assignedDetails returns the prefix, gateway and routes of each assigned address whose journal entry
+// assignedPrefixesAndRoutes returns the prefix, gateway and routes of each assigned address whose journal entry
 // satisfies match. It skips addresses that were assigned in advance and that no CNI ADD has requested yet.
-func (a *Agent) assignedDetails(match func(*lease.Entry) bool) (details []cluster.Detail, err error) {
+func (a *Agent) assignedPrefixesAndRoutes(match func(*lease.Entry) bool) (details []cluster.AddressConfig, err error) {
 	for _, e := range a.lessee.Where(match) {
 		if e.State != lease.Assigned || e.Prepared() {
 			continue
 		}
-		d, decodeErr := cluster.DecodeDetail(e.Detail)
+		d, decodeErr := cluster.DecodeAddressConfig(e.Detail)
 		err = errors.Join(err, decodeErr)
 		details = append(details, d)
 	}
@@ -179,8 +179,8 @@ func (a *Agent) assignedDetails(match func(*lease.Entry) bool) (details []cluste
 }
 
 // routesOutsideSubnets returns the routes whose gateway is in none of the addresses' subnets.
-func routesOutsideSubnets(addresses []cluster.Detail, routes []selection.Route) []selection.Route {
+func routesOutsideSubnets(addresses []cluster.AddressConfig, routes []selection.Route) []selection.Route {
 	return slices.DeleteFunc(slices.Clone(routes), func(r selection.Route) bool {
-		return slices.ContainsFunc(addresses, func(d cluster.Detail) bool { return d.Prefix.Masked().Contains(r.Gateway) })
+		return slices.ContainsFunc(addresses, func(d cluster.AddressConfig) bool { return d.Prefix.Masked().Contains(r.Gateway) })
 	})
 }

@@ -26,7 +26,7 @@ func (a *Agent) serveDRANET(ctx context.Context) error {
 	if a.options.DRANET == "" {
 		return nil
 	}
-	l, err := listen(a.options.DRANET)
+	l, err := listenOnUnixSocket(a.options.DRANET)
 	if err != nil {
 		return err
 	}
@@ -36,38 +36,38 @@ func (a *Agent) serveDRANET(ctx context.Context) error {
 func (a *Agent) dranetHandler() http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /health", func(w http.ResponseWriter, _ *http.Request) {
-		a.reply(w, http.StatusOK, map[string]bool{"cloudProvider": false, "profileProvider": true})
+		a.writeJSONResponse(w, http.StatusOK, map[string]bool{"cloudProvider": false, "profileProvider": true})
 	})
-	for path, answer := range map[string]func(context.Context, *dranet.Request) (int, any){
-		"/GetProfileConfig": a.handleNICAdd, "/ReleaseProfileConfig": a.handleNICDel,
+	for path, answer := range map[string]func(context.Context, *dranet.ProfileRequest) (int, any){
+		"/GetProfileConfig": a.handleDRANETAdd, "/ReleaseProfileConfig": a.handleDRANETDel,
 	} {
 		mux.HandleFunc("POST "+path, func(w http.ResponseWriter, r *http.Request) {
-			var q dranet.Request
+			var q dranet.ProfileRequest
 			if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxRequestBytes)).Decode(&q); err != nil {
-				a.reply(w, http.StatusBadRequest, "the agent cannot read the request: "+err.Error())
+				a.writeJSONResponse(w, http.StatusBadRequest, "the agent cannot read the request: "+err.Error())
 				return
 			}
 			ctx, cancel := context.WithTimeout(r.Context(), dranetTimeout)
 			defer cancel()
 			status, body := answer(ctx, &q)
-			a.reply(w, status, body)
+			a.writeJSONResponse(w, status, body)
 		})
 	}
 	return mux
 }
 
-func (a *Agent) handleNICAdd(ctx context.Context, r *dranet.Request) (status int, body any) {
-	q, err := r.Add()
+func (a *Agent) handleDRANETAdd(ctx context.Context, r *dranet.ProfileRequest) (status int, body any) {
+	q, err := r.ToCNIAdd()
 	if err != nil {
 		return http.StatusBadRequest, err.Error()
 	}
-	result, err := serveAndRecord(ctx, a, cni.PathAdd, q, a.add)
+	result, err := serveWithMetricsAndLog(ctx, a, cni.PathAdd, q, a.handleCNIAdd)
 	// Unlike the CNI plugin, DRANET does not retry while the agent is starting, so the agent retries here.
 	for errors.Is(err, lease.ErrNotStarted) && clock.Sleep(ctx, startRetryPause, nil) {
-		result, err = serveAndRecord(ctx, a, cni.PathAdd, q, a.add)
+		result, err = serveWithMetricsAndLog(ctx, a, cni.PathAdd, q, a.handleCNIAdd)
 	}
 	if err == nil {
-		return http.StatusOK, r.Answer(q.Interface, result)
+		return http.StatusOK, r.NICConfigFromResult(q.Interface, result)
 	}
 	_, taken := errors.AsType[*lease.TakenError](err)
 	cniErr := cniError(err)
@@ -76,7 +76,7 @@ func (a *Agent) handleNICAdd(ctx context.Context, r *dranet.Request) (status int
 		status = http.StatusConflict
 	case httpStatus(err, cniErr) != http.StatusUnprocessableEntity:
 		status = http.StatusInternalServerError
-	case slices.ContainsFunc(dranet.ProfileOf(q), func(name string) bool { _, ok := a.pools.Get(name); return !ok }):
+	case slices.ContainsFunc(dranet.RequestedPoolNames(q), func(name string) bool { _, ok := a.pools.Get(name); return !ok }):
 		status = http.StatusNotFound
 	default:
 		status = http.StatusBadRequest
@@ -84,14 +84,14 @@ func (a *Agent) handleNICAdd(ctx context.Context, r *dranet.Request) (status int
 	return status, cniErr.Error()
 }
 
-func (a *Agent) handleNICDel(ctx context.Context, r *dranet.Request) (status int, body any) {
-	for _, e := range a.lessee.Where(func(e *lease.Entry) bool { return dranet.IsNIC(e.Owner.Interface) }) {
+func (a *Agent) handleDRANETDel(ctx context.Context, r *dranet.ProfileRequest) (status int, body any) {
+	for _, e := range a.lessee.Where(func(e *lease.Entry) bool { return dranet.IsDRAInterfaceName(e.Owner.Interface) }) {
 		for _, sandbox := range e.Sandboxes() {
-			if !r.Releases(&e, sandbox) {
+			if !r.ReleasesJournalEntry(&e, sandbox) {
 				continue
 			}
 			at := cni.Attachment{ContainerID: sandbox, Interface: e.Owner.Interface, Pod: cni.Pod{Namespace: e.Namespace, Name: e.PodName()}}
-			if _, err := serveAndRecord(ctx, a, cni.PathDel, &cni.DelRequest{Attachment: at}, a.del); err != nil {
+			if _, err := serveWithMetricsAndLog(ctx, a, cni.PathDel, &cni.DelRequest{Attachment: at}, a.handleCNIDel); err != nil {
 				return http.StatusInternalServerError, err.Error()
 			}
 		}
@@ -99,26 +99,27 @@ func (a *Agent) handleNICDel(ctx context.Context, r *dranet.Request) (status int
 	return http.StatusOK, struct{}{}
 }
 
-// releaseNICAddresses releases the addresses of a pod's DRANET NICs once the kubelet has reported the pod as
-// finished. The agent does this because DRANET never retries a failed release. The release is safe, because
-// the kubelet first stops the sandbox and unprepares the ResourceClaims. pod is nil if the pod is gone. After
-// a forced deletion, the NICs' addresses are released as late as the pod's other addresses.
-func (a *Agent) releaseNICAddresses(pod *corev1.Pod, entries []lease.Entry) error {
+// releaseDRANETAddressesIfFinished releases the addresses of a pod's DRANET NICs once the kubelet has
+// reported the pod as finished. The agent does this because DRANET never retries a failed release. The
+// release is safe, because the kubelet first stops the sandbox and unprepares the ResourceClaims. pod is nil
+// if the pod is gone. After a forced deletion, the NICs' addresses are released as late as the pod's other
+// addresses.
+func (a *Agent) releaseDRANETAddressesIfFinished(pod *corev1.Pod, entries []lease.Entry) error {
 	uid := entries[0].Owner.PodUID
-	if pod == nil && !a.leaks.hasEnded(uid) {
+	if pod == nil && !a.leaks.podFinishedBeforeDeletion(uid) {
 		return nil
 	}
-	if pod != nil && !cluster.Finished(pod) {
+	if pod != nil && !cluster.AllContainersFinished(pod) {
 		return nil
 	}
 	var sandboxes []string
 	for _, e := range entries {
-		if dranet.IsNIC(e.Owner.Interface) && !e.SandboxUnknown() {
+		if dranet.IsDRAInterfaceName(e.Owner.Interface) && !e.SandboxUnknown() {
 			sandboxes = append(sandboxes, e.Sandboxes()...)
 		}
 	}
 	if len(sandboxes) == 0 {
 		return nil
 	}
-	return a.reportLeakRelease(a.lessee.ReleaseGone(uid, sandboxes))
+	return a.reportReleasedLeakedAddresses(a.lessee.ReleaseGone(uid, sandboxes))
 }

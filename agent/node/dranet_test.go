@@ -49,7 +49,7 @@ func (l *life) post(t *testing.T, path, body string) *httptest.ResponseRecorder 
 func (l *life) addNIC(t *testing.T, pod *corev1.Pod, device, profile string) netip.Addr {
 	t.Helper()
 	answer := l.post(t, "/GetProfileConfig", apitest.CardRequest(pod, device, profile))
-	var config dranet.Config
+	var config dranet.NICConfig
 	if err := json.Unmarshal(answer.Body.Bytes(), &config); err != nil || answer.Code != 200 {
 		t.Fatalf("%d: %s", answer.Code, answer.Body)
 	}
@@ -89,11 +89,11 @@ func TestCardHasItsAddressUntilItIsReleasedOrItsPodHasFinished(t *testing.T) {
 	l.post(t, "/ReleaseProfileConfig", `{"device": {"name": "e2"}, "claim_uid": "another"}`)
 	l.post(t, "/ReleaseProfileConfig", fmt.Sprintf(`{"device": {}, "claim_uid": "claim-%s", "config": {"interface": {"addresses": ["%s/31"]}}}`, pod.UID, a))
 	l.clock.pass(time.Hour)
-	if err := l.releaseLeaks(t.Context()); err != nil || l.state(a) != lease.Cooling || l.state(b) != lease.Assigned {
+	if err := l.releaseLeakedAddresses(t.Context()); err != nil || l.state(a) != lease.Cooling || l.state(b) != lease.Assigned {
 		t.Errorf("the released card is %s, and the other %s: %v", l.state(a), l.state(b), err)
 	}
 	l.status(t, pod, corev1.PodSucceeded)
-	eventually(t, func() bool { return l.releaseLeaks(t.Context()) == nil && l.state(b) == lease.Cooling }, "the card of a finished pod is released")
+	eventually(t, func() bool { return l.releaseLeakedAddresses(t.Context()) == nil && l.state(b) == lease.Cooling }, "the card of a finished pod is released")
 }
 
 func TestWorkerKeepsItsCardsOnItsNodeAndGetsAllAnewOnAnother(t *testing.T) {
@@ -125,11 +125,11 @@ func TestWorkerThatIsAwayGivesWayInAnExhaustedPart(t *testing.T) {
 	addr := l.addNIC(t, pod, "e1", "narrow")
 	l.leaves(t, pod, "e1")
 	pod = l.bear(t, "yields-0", true)
-	if l.evictOldestRetained(&lease.Request{}, []string{"narrow"}); l.state(addr) != lease.Retained {
+	if l.evictLongestRetainedAddress(&lease.Request{}, []string{"narrow"}); l.state(addr) != lease.Retained {
 		t.Fatalf("the address of a pod that restarts here is %s", l.state(addr))
 	}
 	l.leaves(t, pod)
-	l.evictOldestRetained(&lease.Request{}, []string{"narrow"})
+	l.evictLongestRetainedAddress(&lease.Request{}, []string{"narrow"})
 	if err := l.lessee.Tidy(t.Context()); err != nil {
 		t.Fatal(err)
 	}

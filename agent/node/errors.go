@@ -50,17 +50,18 @@ func httpStatus(err error, e *cni.Error) int {
 	return http.StatusUnprocessableEntity
 }
 
-// explainFailure turns the error of a failed address assignment into an error that tells the user what to do.
-func (a *Agent) explainFailure(ctx context.Context, err error, pod *selection.Pod, selected selection.Selection) error {
+// explainAssignmentFailure turns the error of a failed address assignment into an error that tells the user
+// what to do.
+func (a *Agent) explainAssignmentFailure(ctx context.Context, err error, pod *selection.Pod, selected selection.SelectedPools) error {
 	if errors.Is(err, lease.ErrInvalid) {
 		return invalidConfigError(err)
 	}
-	return a.explainTakenAddress(ctx, a.explainExhaustion(err, pod, selected), pod, selected)
+	return a.explainTakenAddress(ctx, a.explainPoolExhaustion(err, pod, selected), pod, selected)
 }
 
-// explainExhaustion extends an [lease.ExhaustedError] for the user: which addresses will not become free by
+// explainPoolExhaustion extends an [lease.ExhaustedError] for the user: which addresses will not become free by
 // themselves, why other requested pools were not used, and what to do. Other errors are returned unchanged.
-func (a *Agent) explainExhaustion(err error, pod *selection.Pod, selected selection.Selection) error {
+func (a *Agent) explainPoolExhaustion(err error, pod *selection.Pod, selected selection.SelectedPools) error {
 	var exhausted *lease.ExhaustedError
 	if !errors.As(err, &exhausted) {
 		return err
@@ -68,8 +69,8 @@ func (a *Agent) explainExhaustion(err error, pod *selection.Pod, selected select
 	others := ""
 	for _, name := range exhausted.Pools {
 		if stored, ok := a.pools.Get(name); ok {
-			if isPerNode(stored) {
-				others += fmt.Sprintf("; this node has only the part %s of pool %s, see kubectl holdfast parts", a.pools.specOnNode(stored).Subnet, name)
+			if isPoolSplitPerNode(stored) {
+				others += fmt.Sprintf("; this node has only the part %s of pool %s, see kubectl holdfast parts", a.pools.poolSpecForThisNode(stored).Subnet, name)
 			}
 			if c := meta.FindStatusCondition(stored.Status.Conditions, v2beta1.ConditionScarce); c != nil && c.Message != "" {
 				others += fmt.Sprintf("; of the addresses of pool %s, %s", name, c.Message)
@@ -77,7 +78,7 @@ func (a *Agent) explainExhaustion(err error, pod *selection.Pod, selected select
 		}
 	}
 	if len(selected.Refused) > 0 {
-		others += "; " + selection.Reasons(selected.Refused)
+		others += "; " + selection.FormatRefusals(selected.Refused)
 	}
 	if pod.OwnerKind == "Deployment" {
 		others += fmt.Sprintf("; during a rolling update, Deployment %s needs more addresses than replicas, unless its maxSurge is 0", pod.OwnerName)
@@ -86,14 +87,14 @@ func (a *Agent) explainExhaustion(err error, pod *selection.Pod, selected select
 		err, others, selected.From)
 }
 
-// holderTimeout bounds the lookup of the pod that holds an address. The lookup has its own timeout because
-// the ADD's deadline may have passed.
-const holderTimeout = 2 * time.Second
+// addressHolderLookupTimeout bounds the lookup of the pod that holds an address. The lookup has its own
+// timeout because the ADD's deadline may have passed.
+const addressHolderLookupTimeout = 2 * time.Second
 
 // explainTakenAddress handles the error that a requested static address is taken: it adds which pod or
 // IPAMClaim has the address. This agent cannot see the journals of other nodes, so it looks the pod up in the
 // pool's status. Other errors are returned unchanged.
-func (a *Agent) explainTakenAddress(ctx context.Context, err error, pod *selection.Pod, selected selection.Selection) error {
+func (a *Agent) explainTakenAddress(ctx context.Context, err error, pod *selection.Pod, selected selection.SelectedPools) error {
 	taken, ok := errors.AsType[*lease.TakenError](err)
 	if !ok {
 		return err
@@ -110,7 +111,7 @@ func (a *Agent) explainTakenAddress(ctx context.Context, err error, pod *selecti
 	if pinned.Kind == lease.HolderIPAMClaim {
 		has = "; " + pinned.String() + " names it"
 	} else if taken.Entry.Pod == "" && heldByPod {
-		if holder = a.fetchHolder(ctx, taken.Addr, slices.Concat(selected.IPv4, selected.IPv6)); holder != "" {
+		if holder = a.fetchPodUsingAddress(ctx, taken.Addr, slices.Concat(selected.IPv4, selected.IPv6)); holder != "" {
 			has = "; pod " + holder + " has it"
 		}
 	}
@@ -127,9 +128,9 @@ func isDeploymentPod(pod, namespace, deployment string) bool {
 	return ok && strings.Count(suffix, "-") == 1
 }
 
-// fetchHolder returns the pod that holds an address according to the status of the pools, or "".
-func (a *Agent) fetchHolder(ctx context.Context, addr netip.Addr, pools []*v2beta1.SpiderIPPool) string {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), holderTimeout)
+// fetchPodUsingAddress returns the pod that holds an address according to the status of the pools, or "".
+func (a *Agent) fetchPodUsingAddress(ctx context.Context, addr netip.Addr, pools []*v2beta1.SpiderIPPool) string {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), addressHolderLookupTimeout)
 	defer cancel()
 	for _, pool := range pools {
 		stored, err := a.Kinds.IPPools().Get(ctx, pool.Name, metav1.GetOptions{})

@@ -53,7 +53,7 @@ func serverAlone(t *testing.T) *realServer {
 	t.Helper()
 	s := &realServer{config: shared.Config(t)}
 	var err error
-	if s.kube, err = kubernetes.NewForConfig(cluster.Config(s.config, "holdfast-test")); err != nil {
+	if s.kube, err = kubernetes.NewForConfig(cluster.NewRESTConfig(s.config, "holdfast-test")); err != nil {
 		t.Fatal(err)
 	}
 	return s
@@ -96,7 +96,7 @@ func (c *testTime) pass(d time.Duration) {
 // connected returns the connection of an agent to an API server.
 func connected(t testing.TB, rc *rest.Config, o daemon.Options, now func() time.Time) *daemon.Daemon {
 	t.Helper()
-	d := &daemon.Daemon{Options: o, Log: slog.New(slog.NewTextHandler(t.Output(), nil)), Now: now, Metrics: metrics.New("", metrics.NewQueues())}
+	d := &daemon.Daemon{Options: o, Log: slog.New(slog.NewTextHandler(t.Output(), nil)), Now: now, Metrics: metrics.New("", metrics.NewWorkQueues())}
 	if err := d.Connect(t.Context(), rc); err != nil {
 		t.Fatal(err)
 	}
@@ -147,7 +147,7 @@ func follow(t *testing.T, informer cache.SharedIndexInformer) {
 	var running sync.WaitGroup
 	running.Go(func() { informer.RunWithContext(ctx) })
 	t.Cleanup(func() { cancel(); running.Wait() })
-	if !watch.Synced(t.Context(), informer) {
+	if !watch.WaitForCacheSync(t.Context(), informer) {
 		t.Fatal("the watch does not begin")
 	}
 }
@@ -262,7 +262,7 @@ func attempt(ctx context.Context, a *Agent, pod *corev1.Pod, container string, i
 	results := map[string]*cni.AddResult{}
 	for _, ifname := range interfaces {
 		at := cni.Attachment{ContainerID: container, Interface: ifname, Pod: cni.Pod{Namespace: pod.Namespace, Name: pod.Name, UID: string(pod.UID)}}
-		result, err := a.add(ctx, &cni.AddRequest{Attachment: at, Network: "lan"})
+		result, err := a.handleCNIAdd(ctx, &cni.AddRequest{Attachment: at, Network: "lan"})
 		if err != nil {
 			return results, fmt.Errorf("%s: %w", ifname, err)
 		}
@@ -276,7 +276,7 @@ func sendDELs(t *testing.T, a *Agent, pod *corev1.Pod, container string, interfa
 	t.Helper()
 	for _, ifname := range interfaces {
 		at := cni.Attachment{ContainerID: container, Interface: ifname, Pod: cni.Pod{Namespace: pod.Namespace, Name: pod.Name, UID: string(pod.UID)}}
-		if _, err := a.del(t.Context(), &cni.DelRequest{Attachment: at}); err != nil {
+		if _, err := a.handleCNIDel(t.Context(), &cni.DelRequest{Attachment: at}); err != nil {
 			t.Fatal(err)
 		}
 	}

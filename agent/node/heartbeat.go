@@ -14,17 +14,17 @@ import (
 )
 
 const (
-	// heartbeatsPerHoldDown is how many times the agent reads its own Node in each hold-down period. That
+	// heartbeatsPerNodeLossTimeout is how many times the agent reads its own Node in each hold-down period. That
 	// period is how long a node must be gone before its leases end.
-	heartbeatsPerHoldDown = 6
-	// heartbeatTimeout bounds one read of the Node. [heartbeatRetry] is the pause after a failed read.
-	heartbeatTimeout = 10 * time.Second
-	heartbeatRetry   = 5 * time.Second
-	// heartbeatJitter lengthens each pause by a random fraction of up to this value. That spreads the
+	heartbeatsPerNodeLossTimeout = 6
+	// heartbeatTimeout bounds one read of the Node. [heartbeatRetryPause] is the pause after a failed read.
+	heartbeatTimeout    = 10 * time.Second
+	heartbeatRetryPause = 5 * time.Second
+	// heartbeatJitterFraction lengthens each pause by a random fraction of up to this value. That spreads the
 	// requests of agents that start, or lose the API server, at the same time.
-	heartbeatJitter = 0.2
-	// replacedCheckTimeout bounds the read with which an ADD checks whether the Node was replaced.
-	replacedCheckTimeout = time.Second
+	heartbeatJitterFraction = 0.2
+	// nodeReplacedCheckTimeout bounds the read with which an ADD checks whether the Node was replaced.
+	nodeReplacedCheckTimeout = time.Second
 )
 
 // runHeartbeats periodically reads this agent's Node; each read is a heartbeat. New assignments stay allowed
@@ -37,7 +37,7 @@ func (a *Agent) runHeartbeats(ctx context.Context) error {
 		if err != nil || ctx.Err() != nil {
 			return err
 		}
-		if !clock.Sleep(ctx, wait.Jitter(pause, heartbeatJitter), nil) {
+		if !clock.Sleep(ctx, wait.Jitter(pause, heartbeatJitterFraction), nil) {
 			return nil
 		}
 	}
@@ -46,7 +46,7 @@ func (a *Agent) runHeartbeats(ctx context.Context) error {
 // heartbeatOnce reads and checks the Node once. It returns the pause until the next heartbeat, or an error if
 // the Node was deleted or replaced.
 func (a *Agent) heartbeatOnce(ctx context.Context) (time.Duration, error) {
-	pause := a.config.HoldDown.Duration / heartbeatsPerHoldDown
+	pause := a.config.HoldDown.Duration / heartbeatsPerNodeLossTimeout
 	begun := a.Now()
 	node, err := a.ownNode.fetch(ctx)
 	switch {
@@ -55,30 +55,30 @@ func (a *Agent) heartbeatOnce(ctx context.Context) (time.Duration, error) {
 		return 0, fmt.Errorf("node %s was deleted: the agent has to restart", a.node.Name)
 	case err != nil:
 		a.Log.Warn("the API server cannot be reached", "err", err, "assigningUntil", a.lessee.TrustedUntil())
-		pause = heartbeatRetry
+		pause = heartbeatRetryPause
 	case string(node.UID) != a.node.UID:
 		return 0, fmt.Errorf("node %s was replaced (its UID was %s and is %s): the agent has to restart", node.Name, a.node.UID, node.UID)
-	case cluster.OutOfService(node):
+	case cluster.HasOutOfServiceTaint(node):
 		a.Log.Warn("the node is tainted as out of service: no new assignments", "node", node.Name)
 	default:
-		if err := a.extendTrust(ctx, begun); err != nil {
+		if err := a.extendAssignmentDeadline(ctx, begun); err != nil {
 			a.Log.Warn("read the node's leases before new assignments", "err", err)
-			pause = heartbeatRetry
+			pause = heartbeatRetryPause
 		}
 	}
 	if a.lessee.Ready() != nil {
-		pause = heartbeatRetry // ADDs fail until a heartbeat succeeds.
+		pause = heartbeatRetryPause // ADDs fail until a heartbeat succeeds.
 	}
 	return pause, nil
 }
 
-// extendTrust allows new assignments until verifiedAt plus half of the hold-down period (the time after which
-// the leases of a lost node end). verifiedAt is when the Node was read and found valid.
+// extendAssignmentDeadline allows new assignments until verifiedAt plus half of the hold-down period (the
+// time after which the leases of a lost node end). verifiedAt is when the Node was read and found valid.
 //
 // If assignments were suspended, the leases are reloaded first: a temporary out-of-service taint may have
 // ended some, and the informer may lag. The call does nothing until [Agent.loadLeases] has finished, because
 // that method might bring back leases that have ended meanwhile.
-func (a *Agent) extendTrust(ctx context.Context, verifiedAt time.Time) error {
+func (a *Agent) extendAssignmentDeadline(ctx context.Context, verifiedAt time.Time) error {
 	if !a.leasesLoaded.Load() {
 		return nil // [Agent.becomeReady] runs another heartbeat.
 	}
@@ -105,7 +105,7 @@ func (a *Agent) isNodeReplaced(ctx context.Context) bool {
 	if a.lessee.Ready() == nil {
 		return false
 	}
-	ctx, cancel := context.WithTimeout(ctx, replacedCheckTimeout)
+	ctx, cancel := context.WithTimeout(ctx, nodeReplacedCheckTimeout)
 	defer cancel()
 	node, err := a.ownNode.fetch(ctx)
 	if err != nil {
@@ -119,17 +119,17 @@ func (a *Agent) nodeReplacedError() error {
 	return fmt.Errorf("node %s does not have UID %s any more: the agent restarts within a minute", a.options.NodeName, a.node.UID)
 }
 
-// isReplayPending reports whether etcd was restored and this node has not finished replaying its journal.
+// isJournalReplayPending reports whether etcd was restored and this node has not finished replaying its journal.
 // Until it has, a journal entry does not prove that the node has the lease.
-func (a *Agent) isReplayPending() bool {
-	_, pending := a.History.PendingReplay()
+func (a *Agent) isJournalReplayPending() bool {
+	_, pending := a.History.PendingJournalReplay()
 	return pending || a.replaying.Load()
 }
 
-// checkReady returns nil if the agent may assign new addresses now, and otherwise the reason why not.
-func (a *Agent) checkReady() error {
+// checkReadyToAssign returns nil if the agent may assign new addresses now, and otherwise the reason why not.
+func (a *Agent) checkReadyToAssign() error {
 	if a.replaying.Load() {
-		return restore.ErrReplaying
+		return restore.ErrReplayingJournals
 	}
 	return a.lessee.Ready()
 }

@@ -177,7 +177,7 @@ func TestErrorHasTheReasonOfEachRefusedPool(t *testing.T) {
 	} {
 		name := fmt.Sprint("refused-", len(pools))
 		pod := s.podWith(t, "reasons", name, map[string]string{selection.PoolAnnotation: `{"ipv4":[` + pools + `]}`})
-		ctx, cancel := context.WithTimeout(t.Context(), exhaustedWait/2)
+		ctx, cancel := context.WithTimeout(t.Context(), freeAddressWaitTimeout/2)
 		defer cancel()
 		_, err := attempt(ctx, a, pod, name, "eth0")
 		if ctx.Err() != nil {

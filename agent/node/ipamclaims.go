@@ -24,13 +24,13 @@ import (
 )
 
 const (
-	// ipamClaimTTL is how long an IPAMClaim that was fetched for a pod is reused for the pod's ADD.
-	ipamClaimTTL = time.Minute
-	// ipamClaimRetry is the pause after a failed write of an IPAMClaim's status. [ipamClaimResync] is the
-	// pause after a successful write. Even a successful write is repeated, because the IPAMClaim may have
-	// been recreated.
-	ipamClaimRetry  = 2 * time.Second
-	ipamClaimResync = 10 * time.Minute
+	// ipamClaimCacheTTL is how long an IPAMClaim that was fetched for a pod is reused for the pod's ADD.
+	ipamClaimCacheTTL = time.Minute
+	// ipamClaimRetryPause is the pause after a failed write of an IPAMClaim's status. [ipamClaimResyncPeriod]
+	// is the pause after a successful write. Even a successful write is repeated, because the IPAMClaim may
+	// have been recreated.
+	ipamClaimRetryPause   = 2 * time.Second
+	ipamClaimResyncPeriod = 10 * time.Minute
 )
 
 // ipamClaimTracker remembers the fetched IPAMClaim and the outcome of the last CNI ADD, for each pod
@@ -39,10 +39,10 @@ const (
 type ipamClaimTracker struct {
 	wake   chan struct{}
 	mu     sync.Mutex
-	states map[lease.Owner]ipamClaimState
+	states map[lease.Owner]trackedIPAMClaim
 }
 
-type ipamClaimState struct {
+type trackedIPAMClaim struct {
 	ipamClaim *ipamclaim.IPAMClaim
 	fetchedAt time.Time
 	// addErr is the error of the last ADD, and nextWrite is when the status is to be written next.
@@ -51,12 +51,12 @@ type ipamClaimState struct {
 }
 
 func newIPAMClaimTracker() *ipamClaimTracker {
-	return &ipamClaimTracker{wake: make(chan struct{}, 1), states: map[lease.Owner]ipamClaimState{}}
+	return &ipamClaimTracker{wake: make(chan struct{}, 1), states: map[lease.Owner]trackedIPAMClaim{}}
 }
 
-// withState calls f with the tracker's record for a pod interface, while holding the lock. f may change the
-// record.
-func (c *ipamClaimTracker) withState(pod *selection.Pod, ifname string, f func(*ipamClaimState)) {
+// withTrackedIPAMClaim calls f with the tracker's record for a pod interface, while holding the lock. f may
+// change the record.
+func (c *ipamClaimTracker) withTrackedIPAMClaim(pod *selection.Pod, ifname string, f func(*trackedIPAMClaim)) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	owner := lease.Owner{PodUID: pod.UID, Interface: ifname}
@@ -69,15 +69,15 @@ func (c *ipamClaimTracker) withState(pod *selection.Pod, ifname string, f func(*
 // ADD fetches the IPAMClaim again.
 func (c *ipamClaimTracker) recordAddResult(pod *selection.Pod, ifname string, addErr error) {
 	if len(pod.IPAMClaims) > 0 {
-		c.withState(pod, ifname, func(s *ipamClaimState) { *s = ipamClaimState{addErr: addErr} })
+		c.withTrackedIPAMClaim(pod, ifname, func(s *trackedIPAMClaim) { *s = trackedIPAMClaim{addErr: addErr} })
 		clock.Wake(c.wake)
 	}
 }
 
-func (c *ipamClaimTracker) forget(pod *corev1.Pod) {
+func (c *ipamClaimTracker) forgetPod(pod *corev1.Pod) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	maps.DeleteFunc(c.states, func(o lease.Owner, _ ipamClaimState) bool { return o.PodUID == identity.UID(pod) })
+	maps.DeleteFunc(c.states, func(o lease.Owner, _ trackedIPAMClaim) bool { return o.PodUID == identity.RuntimePodUID(pod) })
 }
 
 // ipamClaimOf returns the IPAMClaim of an interface, or the zero value if the pod names none. While the
@@ -88,14 +88,14 @@ func (a *Agent) ipamClaimOf(ctx context.Context, pod *selection.Pod, q *cni.AddR
 	if !ok {
 		return none, nil
 	}
-	var known ipamClaimState
-	a.ipamClaims.withState(pod, q.Interface, func(s *ipamClaimState) { known = *s })
+	var known trackedIPAMClaim
+	a.ipamClaims.withTrackedIPAMClaim(pod, q.Interface, func(s *trackedIPAMClaim) { known = *s })
 	ipamClaim := known.ipamClaim
-	if ipamClaim == nil || a.Now().Sub(known.fetchedAt) > ipamClaimTTL {
+	if ipamClaim == nil || a.Now().Sub(known.fetchedAt) > ipamClaimCacheTTL {
 		if ipamClaim, err = a.fetchIPAMClaim(ctx, pod, q.Interface, name); ipamClaim == nil {
 			return none, err
 		}
-		a.ipamClaims.withState(pod, q.Interface, func(s *ipamClaimState) { s.ipamClaim, s.fetchedAt = ipamClaim, a.Now() })
+		a.ipamClaims.withTrackedIPAMClaim(pod, q.Interface, func(s *trackedIPAMClaim) { s.ipamClaim, s.fetchedAt = ipamClaim, a.Now() })
 	}
 	if q.Network != "" && ipamClaim.Spec.Network != q.Network {
 		// Only an ADD in the IPAMClaim's own network may change its status.
@@ -132,7 +132,7 @@ func (a *Agent) fetchIPAMClaim(ctx context.Context, pod *selection.Pod, ifname, 
 		return nil, fmt.Errorf("read the IPAMClaim of interface %s: %w", ifname, err)
 	}
 	for _, ipamClaim := range list.Items {
-		if ipamClaim.Name == name || pod.IsIPAMClaimNamedAfter(ipamClaim.Name, ifname) {
+		if ipamClaim.Name == name || pod.IsIPAMClaimNamedAfterInterface(ipamClaim.Name, ifname) {
 			return &ipamClaim, nil
 		}
 	}
@@ -142,46 +142,46 @@ func (a *Agent) fetchIPAMClaim(ctx context.Context, pod *selection.Pod, ifname, 
 // runIPAMClaimWriter keeps the status of the IPAMClaims of this node's pods up to date until ctx ends.
 func (a *Agent) runIPAMClaimWriter(ctx context.Context) error {
 	for pause := time.Duration(0); clock.Sleep(ctx, pause, a.ipamClaims.wake); {
-		pause = a.writeIPAMClaims(ctx)
+		pause = a.writeDueIPAMClaimStatuses(ctx)
 	}
 	return nil
 }
 
-// writeIPAMClaims writes the status of each IPAMClaim whose write is due, and returns the pause until the
-// next call.
-func (a *Agent) writeIPAMClaims(ctx context.Context) time.Duration {
-	pause := ipamClaimResync
+// writeDueIPAMClaimStatuses writes the status of each IPAMClaim whose write is due, and returns the pause
+// until the next call.
+func (a *Agent) writeDueIPAMClaimStatuses(ctx context.Context) time.Duration {
+	pause := ipamClaimResyncPeriod
 	for _, cached := range a.pods.informer.All() {
-		if !identity.NamesIPAMClaim(cached) {
+		if !identity.RefersToIPAMClaim(cached) {
 			continue
 		}
 		pod := a.decodePod(cached)
 		for ifname, name := range pod.IPAMClaims {
-			if err := a.writeIPAMClaim(ctx, pod, ifname, name); err != nil && ctx.Err() == nil {
+			if err := a.writeIPAMClaimStatusIfDue(ctx, pod, ifname, name); err != nil && ctx.Err() == nil {
 				a.Log.Warn("write the status of an IPAMClaim", "outcome", "retry", "pod", pod.Object.Namespace+"/"+pod.Object.Name, "err", err)
-				a.ipamClaims.withState(pod, ifname, func(s *ipamClaimState) { s.nextWrite = time.Time{} })
-				pause = ipamClaimRetry
+				a.ipamClaims.withTrackedIPAMClaim(pod, ifname, func(s *trackedIPAMClaim) { s.nextWrite = time.Time{} })
+				pause = ipamClaimRetryPause
 			}
 		}
 	}
 	return pause
 }
 
-// writeIPAMClaim writes the status of one IPAMClaim if a write is due. During a live migration, only the node
-// that has the lease writes it.
-func (a *Agent) writeIPAMClaim(ctx context.Context, pod *selection.Pod, ifname, name string) error {
+// writeIPAMClaimStatusIfDue writes the status of one IPAMClaim if a write is due. During a live migration,
+// only the node that has the lease writes it.
+func (a *Agent) writeIPAMClaimStatusIfDue(ctx context.Context, pod *selection.Pod, ifname, name string) error {
 	var due bool
 	var addErr error
-	a.ipamClaims.withState(pod, ifname, func(s *ipamClaimState) {
+	a.ipamClaims.withTrackedIPAMClaim(pod, ifname, func(s *trackedIPAMClaim) {
 		if due, addErr = !a.Now().Before(s.nextWrite), s.addErr; due {
-			s.nextWrite = a.Now().Add(ipamClaimResync)
+			s.nextWrite = a.Now().Add(ipamClaimResyncPeriod)
 		}
 	})
-	if !due || !cluster.GoesOn(pod.Object) {
+	if !due || !cluster.WouldRecreateSandbox(pod.Object) {
 		return nil
 	}
 	owner := lease.Owner{PodUID: pod.UID, Interface: ifname}
-	assigned, err := a.assignedDetails(func(e *lease.Entry) bool {
+	assigned, err := a.assignedPrefixesAndRoutes(func(e *lease.Entry) bool {
 		return e.Owner == owner && e.Namespace == pod.Object.Namespace && e.PoolKnown() && !e.Moved
 	})
 	nothingToReport := len(assigned) == 0 && addErr == nil
@@ -200,8 +200,8 @@ func (a *Agent) writeIPAMClaim(ctx context.Context, pod *selection.Pod, ifname, 
 		prefixes = append(prefixes, d.Prefix)
 	}
 	was := ipamClaim.Status
-	if ipamClaim.Status = was.Assigned(pod.Object.Name, prefixes); len(assigned) == 0 {
-		ipamClaim.Status = was.Refused(pod.Object.Name, addErr)
+	if ipamClaim.Status = was.WithAssignedAddresses(pod.Object.Name, prefixes); len(assigned) == 0 {
+		ipamClaim.Status = was.WithAllocationFailure(pod.Object.Name, addErr)
 	}
 	if !reflect.DeepEqual(was, ipamClaim.Status) {
 		_, err = a.Kube.IPAMClaims(pod.Object.Namespace).UpdateStatus(ctx, ipamClaim, metav1.UpdateOptions{})

@@ -29,10 +29,10 @@ import (
 // sandbox any more. A finished pod without a DEL may still have a sandbox: no process runs in it, but its
 // network stack answers for the address.
 //
-// [Agent.releaseLeaks] handles the remaining cases: addresses whose DEL was lost or came before a late ADD,
-// addresses of unknown sandboxes, and addresses of force-deleted pods. If the agent can see the network
-// namespaces of the sandboxes (netns.go), the addresses are released when the last namespace is gone, and not
-// before.
+// [Agent.releaseLeakedAddresses] handles the remaining cases: addresses whose DEL was lost or came before a
+// late ADD, addresses of unknown sandboxes, and addresses of force-deleted pods. If the agent can see the
+// network namespaces of the sandboxes (netns.go), the addresses are released when the last namespace is gone,
+// and not before.
 //
 // Otherwise the agent relies on timeouts. The object of a force-deleted pod is gone at once, while the
 // kubelet still stops the containers within their grace period, so the agent waits. If the kubelet is
@@ -40,43 +40,44 @@ import (
 // the control plane needs to notice an unresponsive kubelet.
 const (
 	// leakCheckPeriod is how often the journal is compared with the node's pods, to find leaked addresses.
-	// [minLeakAge] is how old a journal entry without a pod must be before a timeout can release its address.
-	leakCheckPeriod = 10 * time.Second
-	minLeakAge      = 30 * time.Second
+	// [minLeakedAddressAge] is how old a journal entry without a pod must be before a timeout can release its
+	// address.
+	leakCheckPeriod     = 10 * time.Second
+	minLeakedAddressAge = 30 * time.Second
 	// firstLeakCheckPause is the pause before the next check when a pod has ended but still has a sandbox.
 	// The pause doubles up to leakCheckPeriod.
 	firstLeakCheckPause = 100 * time.Millisecond
-	// sandboxWarningPeriod is how often a sandbox that outlives its pod is reported.
-	sandboxWarningPeriod = time.Hour
-	// defaultGracePeriod is the default termination grace period of a pod. [tearDownMargin] is the additional
-	// time that the kubelet gets to stop a pod. The margin exceeds the 50 seconds after which, by default,
-	// the Node of an unresponsive kubelet becomes NotReady.
-	defaultGracePeriod = 30 * time.Second
-	tearDownMargin     = time.Minute
+	// leftoverSandboxWarningPeriod is how often a sandbox that outlives its pod is reported.
+	leftoverSandboxWarningPeriod = time.Hour
+	// defaultGracePeriod is the default termination grace period of a pod. [podTearDownTimeMargin] is the
+	// additional time that the kubelet gets to stop a pod. The margin exceeds the 50 seconds after which, by
+	// default, the Node of an unresponsive kubelet becomes NotReady.
+	defaultGracePeriod    = 30 * time.Second
+	podTearDownTimeMargin = time.Minute
 	// maxKubeletLeaseAge is how old the kubelet's Lease may be for the kubelet to count as responsive. A
 	// kubelet renews its Lease every ten seconds.
 	maxKubeletLeaseAge = 40 * time.Second
 )
 
-// leakTracker records when the addresses of pods that are gone or finished may be released.
-type leakTracker struct {
+// addressLeakTracker records when the addresses of pods that are gone or finished may be released.
+type addressLeakTracker struct {
 	now func() time.Time
-	// wake requests a call of [Agent.releaseLeaks].
+	// wake requests a call of [Agent.releaseLeakedAddresses].
 	wake chan struct{}
 	// pollingSandboxes is set while the agent polls the network namespaces of pods that are gone or finished.
 	// Leak checks then run more often than once per leakCheckPeriod.
 	pollingSandboxes atomic.Bool
-	// extraDelay is a delay that the administrator has configured. It lengthens every wait before the release
-	// of a leaked address.
-	extraDelay time.Duration
+	// configuredReleaseDelay is a delay that the administrator has configured. It lengthens every wait before
+	// the release of a leaked address.
+	configuredReleaseDelay time.Duration
 
 	mu sync.Mutex
 	// timers holds the release timer of each pod, by UID.
-	timers map[string]releaseTimer
+	timers map[string]addressReleaseTimer
 }
 
-// releaseTimer tracks when the addresses of a pod that is gone or finished may be released.
-type releaseTimer struct {
+// addressReleaseTimer tracks when the addresses of a pod that is gone or finished may be released.
+type addressReleaseTimer struct {
 	// due is when the addresses may be released. wait is the duration that the timer was started with.
 	due  time.Time
 	wait time.Duration
@@ -84,22 +85,22 @@ type releaseTimer struct {
 	containersEnded bool
 }
 
-func newLeakTracker(now func() time.Time, delay time.Duration) *leakTracker {
-	return &leakTracker{now: now, wake: make(chan struct{}, 1), extraDelay: delay, timers: map[string]releaseTimer{}}
+func newAddressLeakTracker(now func() time.Time, delay time.Duration) *addressLeakTracker {
+	return &addressLeakTracker{now: now, wake: make(chan struct{}, 1), configuredReleaseDelay: delay, timers: map[string]addressReleaseTimer{}}
 }
 
-// recordDeletion starts the release timer of a deleted pod. If the pod had finished, the timer does not
+// recordPodDeletion starts the release timer of a deleted pod. If the pod had finished, the timer does not
 // include time for its containers to stop.
-func (l *leakTracker) recordDeletion(pod *corev1.Pod) {
-	r := releaseTimer{wait: l.extraDelay, containersEnded: cluster.Finished(pod)}
+func (l *addressLeakTracker) recordPodDeletion(pod *corev1.Pod) {
+	r := addressReleaseTimer{wait: l.configuredReleaseDelay, containersEnded: cluster.AllContainersFinished(pod)}
 	if !r.containersEnded {
-		r.wait += gracePeriodOf(pod) + tearDownMargin
+		r.wait += gracePeriodOf(pod) + podTearDownTimeMargin
 	}
-	l.startTimer(identity.UID(pod), r)
+	l.startReleaseTimer(identity.RuntimePodUID(pod), r)
 }
 
-// startTimer starts or restarts the release timer of a pod.
-func (l *leakTracker) startTimer(uid string, r releaseTimer) {
+// startReleaseTimer starts or restarts the release timer of a pod.
+func (l *addressLeakTracker) startReleaseTimer(uid string, r addressReleaseTimer) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	r.due = l.now().Add(r.wait)
@@ -114,49 +115,49 @@ func gracePeriodOf(pod *corev1.Pod) time.Duration {
 	return defaultGracePeriod
 }
 
-// checkTimer returns the release timer of a pod, and whether it has expired. If the pod has no timer yet, one
-// starts now: the pod may have been deleted at any time before this agent started.
-func (l *leakTracker) checkTimer(uid string, wait time.Duration) (r releaseTimer, due bool) {
+// getOrStartReleaseTimer returns the release timer of a pod, and whether it has expired. If the pod has no
+// timer yet, one starts now: the pod may have been deleted at any time before this agent started.
+func (l *addressLeakTracker) getOrStartReleaseTimer(uid string, wait time.Duration) (r addressReleaseTimer, due bool) {
 	l.mu.Lock()
 	r, known := l.timers[uid]
 	l.mu.Unlock()
 	if !known {
-		r = releaseTimer{wait: wait + l.extraDelay}
-		l.startTimer(uid, r)
+		r = addressReleaseTimer{wait: wait + l.configuredReleaseDelay}
+		l.startReleaseTimer(uid, r)
 		return r, r.wait <= 0
 	}
 	return r, !l.now().Before(r.due)
 }
 
-// hasEnded reports whether a pod had finished when its object was deleted.
-func (l *leakTracker) hasEnded(uid string) bool {
+// podFinishedBeforeDeletion reports whether a pod had finished when its object was deleted.
+func (l *addressLeakTracker) podFinishedBeforeDeletion(uid string) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.timers[uid].containersEnded
 }
 
-// forget drops the release timer of a pod that turned out to exist.
-func (l *leakTracker) forget(uid string) {
+// cancelReleaseTimer drops the release timer of a pod that turned out to exist.
+func (l *addressLeakTracker) cancelReleaseTimer(uid string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	delete(l.timers, uid)
 }
 
 // pruneTimers drops the release timers of pods that have no addresses.
-func (l *leakTracker) pruneTimers(entriesByPodUID map[string][]lease.Entry) {
+func (l *addressLeakTracker) pruneTimers(entriesByPodUID map[string][]lease.Entry) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	maps.DeleteFunc(l.timers, func(uid string, _ releaseTimer) bool { return len(entriesByPodUID[uid]) == 0 })
+	maps.DeleteFunc(l.timers, func(uid string, _ addressReleaseTimer) bool { return len(entriesByPodUID[uid]) == 0 })
 }
 
-// trigger requests a call of [Agent.releaseLeaks] as soon as possible.
-func (l *leakTracker) trigger() { clock.Wake(l.wake) }
+// triggerLeakCheck requests a call of [Agent.releaseLeakedAddresses] as soon as possible.
+func (l *addressLeakTracker) triggerLeakCheck() { clock.Wake(l.wake) }
 
-// runLeakChecks calls [Agent.releaseLeaks] once per leakCheckPeriod until ctx ends. The calls are more
+// runLeakChecks calls [Agent.releaseLeakedAddresses] once per leakCheckPeriod until ctx ends. The calls are more
 // frequent while a pod that has ended still has addresses.
 func (a *Agent) runLeakChecks(ctx context.Context) error {
 	for pause := leakCheckPeriod; ; {
-		if err := a.releaseLeaks(ctx); err != nil && ctx.Err() == nil {
+		if err := a.releaseLeakedAddresses(ctx); err != nil && ctx.Err() == nil {
 			a.Log.Warn("find leaked addresses", "outcome", "error", "err", err)
 		}
 		if !a.leaks.pollingSandboxes.Load() {
@@ -173,10 +174,10 @@ func (a *Agent) runLeakChecks(ctx context.Context) error {
 	}
 }
 
-// releaseLeaks releases the addresses of pods that are gone or finished and whose DEL never came. A quorum
-// read of the pod confirms each leak.
-func (a *Agent) releaseLeaks(ctx context.Context) error {
-	live, ok := a.pods.byUID()
+// releaseLeakedAddresses releases the addresses of pods that are gone or finished and whose DEL never came. A
+// quorum read of the pod confirms each leak.
+func (a *Agent) releaseLeakedAddresses(ctx context.Context) error {
+	live, ok := a.pods.podsByNamespaceAndUID()
 	if !ok {
 		return nil
 	}
@@ -193,11 +194,11 @@ func (a *Agent) releaseLeaks(ctx context.Context) error {
 	var errs []error
 	looking, left := false, 0
 	for _, uid := range uids {
-		if pod := live[ofPod[uid][0].Namespace+"/"+uid]; pod == nil || cluster.Finished(pod) {
+		if pod := live[ofPod[uid][0].Namespace+"/"+uid]; pod == nil || cluster.AllContainersFinished(pod) {
 			left += len(ofPod[uid])
-			seen := a.netns.sandboxesOf(ofPod[uid])
+			seen := a.netns.groupSandboxesByExistence(ofPod[uid])
 			looking = looking || len(seen.present)+len(seen.gone) > 0
-			errs = append(errs, a.releaseIfLeaked(ctx, pod, ofPod[uid], seen))
+			errs = append(errs, a.releasePodAddressesIfLeaked(ctx, pod, ofPod[uid], seen))
 		}
 	}
 	a.leaks.pollingSandboxes.Store(looking)
@@ -206,53 +207,53 @@ func (a *Agent) releaseLeaks(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// releaseIfLeaked checks the addresses of a pod that has finished or, if pod is nil, that is not in the
-// informer's cache. If the network namespaces of all its sandboxes are gone, the addresses are released at
-// once. If the agent cannot see the namespaces, the addresses are released after a timeout.
-func (a *Agent) releaseIfLeaked(ctx context.Context, pod *corev1.Pod, entries []lease.Entry, sandboxes podSandboxes) error {
+// releasePodAddressesIfLeaked checks the addresses of a pod that has finished or, if pod is nil, that is not
+// in the informer's cache. If the network namespaces of all its sandboxes are gone, the addresses are
+// released at once. If the agent cannot see the namespaces, the addresses are released after a timeout.
+func (a *Agent) releasePodAddressesIfLeaked(ctx context.Context, pod *corev1.Pod, entries []lease.Entry, sandboxes podSandboxes) error {
 	uid := entries[0].Owner.PodUID
 	if len(sandboxes.present) == 0 {
-		if err := a.releaseNICAddresses(pod, entries); err != nil {
+		if err := a.releaseDRANETAddressesIfFinished(pod, entries); err != nil {
 			return err
 		}
 	}
 	if sandboxes.allGone() {
-		return a.releaseGoneSandboxes(ctx, uid, entries[0], sandboxes.gone)
+		return a.releaseAddressesOfGoneSandboxes(ctx, uid, entries[0], sandboxes.gone)
 	}
-	old := slices.IndexFunc(entries, func(e lease.Entry) bool { return a.Now().Sub(e.Since) > minLeakAge })
+	old := slices.IndexFunc(entries, func(e lease.Entry) bool { return a.Now().Sub(e.Since) > minLeakedAddressAge })
 	switch {
 	case old < 0:
 	case pod == nil:
-		return a.releaseDeletedPod(ctx, uid, entries[old], sandboxes.present)
+		return a.releaseAddressesOfDeletedPod(ctx, uid, entries[old], sandboxes.present)
 	case a.config.GC.ZombieOnReadyNode:
-		return a.releaseFinishedPod(ctx, uid, entries[old], gracePeriodOf(pod), sandboxes.present)
+		return a.releaseAddressesOfFinishedPod(ctx, uid, entries[old], gracePeriodOf(pod), sandboxes.present)
 	}
 	return nil
 }
 
-// releaseGoneSandboxes releases the addresses of a pod whose sandboxes are gone, if the pod does not
+// releaseAddressesOfGoneSandboxes releases the addresses of a pod whose sandboxes are gone, if the pod does not
 // exist or has finished.
-func (a *Agent) releaseGoneSandboxes(ctx context.Context, uid string, e lease.Entry, sandboxes []string) error {
+func (a *Agent) releaseAddressesOfGoneSandboxes(ctx context.Context, uid string, e lease.Entry, sandboxes []string) error {
 	pod, err := a.fetchPod(ctx, e)
 	if err != nil {
 		return err
 	}
-	if a.isLocalPodWithUID(pod, uid) && !cluster.Finished(pod) {
+	if a.isLocalPodWithUID(pod, uid) && !cluster.AllContainersFinished(pod) {
 		return nil
 	}
-	return a.reportLeakRelease(a.lessee.ReleaseGone(uid, sandboxes))
+	return a.reportReleasedLeakedAddresses(a.lessee.ReleaseGone(uid, sandboxes))
 }
 
 // isLocalPodWithUID reports whether pod, which may be nil, has the given UID and is bound to this node.
 func (a *Agent) isLocalPodWithUID(pod *corev1.Pod, uid string) bool {
-	return pod != nil && identity.UID(pod) == uid && pod.Spec.NodeName == a.node.Name
+	return pod != nil && identity.RuntimePodUID(pod) == uid && pod.Spec.NodeName == a.node.Name
 }
 
-// releaseDeletedPod releases the addresses of a pod that is not in the informer's cache. It first makes sure
-// that the pod does not exist, and that its containers have had time to stop. left lists the pod's sandboxes
-// that still exist. The addresses stay assigned until that list is empty.
-func (a *Agent) releaseDeletedPod(ctx context.Context, uid string, e lease.Entry, left []string) error {
-	r, due := a.leaks.checkTimer(uid, defaultGracePeriod+tearDownMargin)
+// releaseAddressesOfDeletedPod releases the addresses of a pod that is not in the informer's cache. It first
+// makes sure that the pod does not exist, and that its containers have had time to stop. left lists the pod's
+// sandboxes that still exist. The addresses stay assigned until that list is empty.
+func (a *Agent) releaseAddressesOfDeletedPod(ctx context.Context, uid string, e lease.Entry, left []string) error {
+	r, due := a.leaks.getOrStartReleaseTimer(uid, defaultGracePeriod+podTearDownTimeMargin)
 	if !due {
 		return nil
 	}
@@ -261,44 +262,44 @@ func (a *Agent) releaseDeletedPod(ctx context.Context, uid string, e lease.Entry
 		return err
 	}
 	if a.isLocalPodWithUID(pod, uid) {
-		a.leaks.forget(uid)
+		a.leaks.cancelReleaseTimer(uid)
 		return nil
 	}
 	if !r.containersEnded {
 		if ready, err := a.isKubeletResponsive(ctx); err != nil || !ready {
-			a.leaks.startTimer(uid, r) // The timer restarts, so the kubelet gets the whole wait again.
+			a.leaks.startReleaseTimer(uid, r) // The timer restarts, so the kubelet gets the whole wait again.
 			return err
 		}
 	}
 	if len(left) > 0 {
-		a.warnOfSandboxes(e, left)
+		a.warnOfLeftoverSandboxes(e, left)
 		return nil
 	}
-	return a.releasePod(uid)
+	return a.releaseAllAddressesOfPod(uid)
 }
 
-// releaseFinishedPod releases the addresses of a finished pod whose CNI DEL never came. It is called only if
-// the administrator has enabled such releases. left lists the pod's sandboxes that still exist. The addresses
-// stay assigned until that list is empty.
-func (a *Agent) releaseFinishedPod(ctx context.Context, uid string, e lease.Entry, wait time.Duration, left []string) error {
-	if _, due := a.leaks.checkTimer(uid, wait); !due {
+// releaseAddressesOfFinishedPod releases the addresses of a finished pod whose CNI DEL never came. It is
+// called only if the administrator has enabled such releases. left lists the pod's sandboxes that still
+// exist. The addresses stay assigned until that list is empty.
+func (a *Agent) releaseAddressesOfFinishedPod(ctx context.Context, uid string, e lease.Entry, wait time.Duration, left []string) error {
+	if _, due := a.leaks.getOrStartReleaseTimer(uid, wait); !due {
 		return nil
 	}
 	pod, err := a.fetchPod(ctx, e)
-	if err != nil || pod == nil || identity.UID(pod) != uid || !cluster.Finished(pod) {
+	if err != nil || pod == nil || identity.RuntimePodUID(pod) != uid || !cluster.AllContainersFinished(pod) {
 		return err // The next check handles a pod that has been deleted meanwhile.
 	}
 	if len(left) > 0 {
-		a.warnOfSandboxes(e, left)
+		a.warnOfLeftoverSandboxes(e, left)
 		return nil
 	}
-	return a.releasePod(uid)
+	return a.releaseAllAddressesOfPod(uid)
 }
 
-// warnOfSandboxes reports sandboxes that the runtime should have stopped, in the log and in an event on the
-// Node. The warning is repeated after [sandboxWarningPeriod].
-func (a *Agent) warnOfSandboxes(e lease.Entry, sandboxIDs []string) {
-	a.leaks.startTimer(e.Owner.PodUID, releaseTimer{wait: sandboxWarningPeriod, containersEnded: true})
+// warnOfLeftoverSandboxes reports sandboxes that the runtime should have stopped, in the log and in an event
+// on the Node. The warning is repeated after [leftoverSandboxWarningPeriod].
+func (a *Agent) warnOfLeftoverSandboxes(e lease.Entry, sandboxIDs []string) {
+	a.leaks.startReleaseTimer(e.Owner.PodUID, addressReleaseTimer{wait: leftoverSandboxWarningPeriod, containersEnded: true})
 	pod, ids := e.Namespace+"/"+e.PodName(), strings.Join(sandboxIDs, " ")
 	a.Log.Warn("sandbox without a pod keeps its address", "address", e.Addr, "pod", pod, "podUID", e.Owner.PodUID, "container", ids)
 	a.Events.Eventf(a.nodeReference(), corev1.EventTypeWarning, "SandboxLeft",
@@ -325,7 +326,7 @@ func (a *Agent) isKubeletResponsive(ctx context.Context) (bool, error) {
 	if err != nil {
 		return false, fmt.Errorf("find out whether the node's kubelet answers: %w", err)
 	}
-	if cluster.NodeReady(node) != corev1.ConditionTrue {
+	if cluster.NodeReadyStatus(node) != corev1.ConditionTrue {
 		return false, nil
 	}
 	beat, err := a.Kube.Leases(corev1.NamespaceNodeLease).Get(ctx, a.node.Name, metav1.GetOptions{})
@@ -340,17 +341,17 @@ func (a *Agent) isKubeletResponsive(ctx context.Context) (bool, error) {
 	return beat.Spec.RenewTime == nil || a.Now().Sub(beat.Spec.RenewTime.Time) < maxKubeletLeaseAge, nil
 }
 
-// releasePod releases all addresses of a pod.
-func (a *Agent) releasePod(uid string) error {
-	return a.reportLeakRelease(a.lessee.ReleasePod(uid))
+// releaseAllAddressesOfPod releases all addresses of a pod.
+func (a *Agent) releaseAllAddressesOfPod(uid string) error {
+	return a.reportReleasedLeakedAddresses(a.lessee.ReleasePod(uid))
 }
 
-// reportLeakRelease counts and logs addresses that were released without a CNI DEL, and triggers the updates
-// of leases and SpiderEndpoints. It returns err unchanged, so that a caller can pass it both results of a
-// release.
-func (a *Agent) reportLeakRelease(released []lease.Entry, err error) error {
-	a.metrics.Release(metrics.ReleasedWithoutDel, released)
-	a.logLeaked(released)
-	a.afterRelease(released)
+// reportReleasedLeakedAddresses counts and logs addresses that were released without a CNI DEL, and triggers
+// the updates of leases and SpiderEndpoints. It returns err unchanged, so that a caller can pass it both
+// results of a release.
+func (a *Agent) reportReleasedLeakedAddresses(released []lease.Entry, err error) error {
+	a.metrics.CountReleasedAddresses(metrics.ReleasedWithoutDel, released)
+	a.logReleasedLeakedAddresses(released)
+	a.triggerWorkAfterAddressRelease(released)
 	return err
 }

@@ -23,7 +23,7 @@ func (l *life) giveSeen(t *testing.T, pod *corev1.Pod, ranges string) (addr neti
 	addr = l.give(t, pod, ranges)
 	at := l.sandbox(pod)
 	netns = nameIn(t, string(l.netns), at.ContainerID)
-	if _, err := l.add(t.Context(), &cni.AddRequest{Attachment: at, Network: "net", Netns: netns}); err != nil {
+	if _, err := l.handleCNIAdd(t.Context(), &cni.AddRequest{Attachment: at, Network: "net", Netns: netns}); err != nil {
 		t.Fatal(err)
 	}
 	return addr, netns
@@ -46,13 +46,13 @@ func TestAddressComesBackWithTheSandboxAndNotByTheClock(t *testing.T) {
 		addr, netns := l.giveSeen(t, pod, "10.94.0.1-10.94.0.9")
 		test.end(pod)
 		for range 3 {
-			if err := l.releaseLeaks(t.Context()); err != nil || l.state(addr) != lease.Assigned {
+			if err := l.releaseLeakedAddresses(t.Context()); err != nil || l.state(addr) != lease.Assigned {
 				t.Errorf("%s: %s while there is the sandbox, %v", name, l.state(addr), err)
 			}
 			l.clock.pass(time.Hour)
 		}
 		removeName(t, netns)
-		if err := l.releaseLeaks(t.Context()); err != nil || l.state(addr) != test.want {
+		if err := l.releaseLeakedAddresses(t.Context()); err != nil || l.state(addr) != test.want {
 			t.Errorf("%s: %s after the sandbox is gone, %v, want %s at once", name, l.state(addr), err, test.want)
 		}
 	}
@@ -66,11 +66,11 @@ func TestPodKeepsItsAddressWhileItLives(t *testing.T) {
 	pod := l.bear(t, "lives", false)
 	addr, netns := l.giveSeen(t, pod, "10.95.0.1-10.95.0.9")
 	removeName(t, netns) // its next sandbox is about to come
-	if err := l.releaseLeaks(t.Context()); err != nil || l.state(addr) != lease.Assigned {
+	if err := l.releaseLeakedAddresses(t.Context()); err != nil || l.state(addr) != lease.Assigned {
 		t.Errorf("the address of a pod that lives is %s, %v", l.state(addr), err)
 	}
 	// The watch may lag behind the API server, which knows the pod.
-	if err := l.releaseGoneSandboxes(t.Context(), string(pod.UID), l.lessee.Entries()[0], []string{l.sandbox(pod).ContainerID}); err != nil || l.state(addr) != lease.Assigned {
+	if err := l.releaseAddressesOfGoneSandboxes(t.Context(), string(pod.UID), l.lessee.Entries()[0], []string{l.sandbox(pod).ContainerID}); err != nil || l.state(addr) != lease.Assigned {
 		t.Errorf("the address of a pod that the watch does not show is %s, %v", l.state(addr), err)
 	}
 }
@@ -85,7 +85,7 @@ func TestSandboxThatOutlivesItsPodIsReportedOnTheNode(t *testing.T) {
 	l.vanish(t, pod.Name)
 	for range 20 {
 		l.clock.pass(2 * time.Second)
-		if err := l.releaseLeaks(t.Context()); err != nil {
+		if err := l.releaseLeakedAddresses(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -94,7 +94,7 @@ func TestSandboxThatOutlivesItsPodIsReportedOnTheNode(t *testing.T) {
 	}
 	for range 100 {
 		l.clock.pass(2 * time.Second)
-		if err := l.releaseLeaks(t.Context()); err != nil {
+		if err := l.releaseLeakedAddresses(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -18,50 +18,51 @@ import (
 )
 
 const (
-	// activePeriod is the pause between two rounds of [leaseLoop] while something is due soon, such as the
-	// end of an address's cool-down. [idlePeriod] is the pause at all other times.
-	activePeriod = time.Second
-	idlePeriod   = time.Minute
-	// minRoundPause is the shortest pause between two rounds of [leaseLoop]. Pauses get this short only while
+	// leaseLoopBusyPeriod is the pause between two rounds of [leaseLoop] while something is due soon, such as the
+	// end of an address's cool-down. [leaseLoopIdlePeriod] is the pause at all other times.
+	leaseLoopBusyPeriod = time.Second
+	leaseLoopIdlePeriod = time.Minute
+	// minLeaseLoopPause is the shortest pause between two rounds of [leaseLoop]. Pauses get this short only while
 	// the node uses a pool that is too scarce for spare addresses. Pods on any node may then be waiting for
 	// each address that becomes free.
-	minRoundPause = 100 * time.Millisecond
-	// minFreeTime is how long the node keeps the lease of a free address, in case its next pod needs the
-	// address. There is no such wait in a pool that is too scarce for spare addresses.
-	minFreeTime = 2 * time.Second
-	// maxBlocksPerClaim is the maximum number of IPBlocks that the node reads in one attempt to lease spare
+	minLeaseLoopPause = 100 * time.Millisecond
+	// minFreeTimeBeforeYield is how long the node keeps the lease of a free address, in case its next pod
+	// needs the address. There is no such wait in a pool that is too scarce for spare addresses.
+	minFreeTimeBeforeYield = 2 * time.Second
+	// maxBlocksReadPerClaim is the maximum number of IPBlocks that the node reads in one attempt to lease spare
 	// addresses.
-	maxBlocksPerClaim = 4
-	// keptClaims limits how many free addresses of a pool a node keeps. The limit is this factor times the
-	// number of addresses leased at once, plus one for each waiting pod. The limit has to exceed
-	// [demand.spareTarget], or the node would yield spare addresses only to lease them again.
-	keptClaims = 2
+	maxBlocksReadPerClaim = 4
+	// maxSpareAddressBatches limits how many free addresses of a pool a node keeps. The limit is this factor
+	// times the number of addresses leased at once, plus one for each waiting pod. The limit has to exceed
+	// [addressDemand.wantedSpareAddressCount], or the node would yield spare addresses only to lease them
+	// again.
+	maxSpareAddressBatches = 2
 )
 
 // leaseLoop adapts the leases of this node to its demand in the background. Each round frees addresses that
 // have cooled down, claims spare addresses of the pools in use, and yields surplus leases.
 type leaseLoop struct {
-	lessee        *lease.Lessee
-	demand        *demand
-	earlyCoolDown earlyCoolDown
-	now           func() time.Time
-	log           *slog.Logger
+	lessee            *lease.Lessee
+	demand            *addressDemand
+	coolDownShortener coolDownShortener
+	now               func() time.Time
+	log               *slog.Logger
 
 	wake chan struct{}
 	// freeSince is when an address was first seen free.
 	freeSince map[netip.Addr]time.Time
 }
 
-// trigger makes the loop reconcile the node's leases as soon as possible.
-func (l *leaseLoop) trigger() { clock.Wake(l.wake) }
+// triggerReconcile makes the loop reconcile the node's leases as soon as possible.
+func (l *leaseLoop) triggerReconcile() { clock.Wake(l.wake) }
 
-// triggerIfLow makes the loop reconcile the node's leases if the node has too few spare addresses of any of
-// the pools.
-func (l *leaseLoop) triggerIfLow(families [][]lease.Pool) {
+// triggerIfLowOnAddresses makes the loop reconcile the node's leases if the node has too few spare addresses
+// of any of the pools.
+func (l *leaseLoop) triggerIfLowOnAddresses(families [][]lease.Pool) {
 	free := l.lessee.Free()
-	low := func(p lease.Pool) bool { return l.spareShortfall(p, free) > 0 }
+	low := func(p lease.Pool) bool { return l.countMissingSpareAddresses(p, free) > 0 }
 	if slices.ContainsFunc(slices.Concat(families...), low) {
-		l.trigger()
+		l.triggerReconcile()
 	}
 }
 
@@ -71,7 +72,7 @@ func (l *leaseLoop) triggerIfLow(families [][]lease.Pool) {
 func (a *Agent) watchPools() error {
 	err := a.ownNode.informer.On(func(was, is *corev1.Node) {
 		if was != nil && !maps.Equal(was.Labels, is.Labels) {
-			a.leasePartsAhead(is, a.pools.List()...)
+			a.startLeasingPerNodePools(is, a.pools.List()...)
 		}
 	}, func(*corev1.Node) {})
 	if err != nil {
@@ -80,22 +81,23 @@ func (a *Agent) watchPools() error {
 	return a.pools.informer.On(
 		func(was, is *v2beta1.SpiderIPPool) {
 			if was == nil || was.Generation != is.Generation || was.UID != is.UID {
-				a.leasePartsAhead(a.ownNode.cached(), is)
+				a.startLeasingPerNodePools(a.ownNode.cached(), is)
 			}
-			if was != nil && a.demand.affectsLeases(was, is) {
-				a.leaseLoop.trigger()
+			if was != nil && a.demand.poolUpdateAffectsLeases(was, is) {
+				a.leaseLoop.triggerReconcile()
 			}
 		},
-		func(*v2beta1.SpiderIPPool) { a.leaseLoop.trigger() })
+		func(*v2beta1.SpiderIPPool) { a.leaseLoop.triggerReconcile() })
 }
 
-// run calls reconcile until ctx ends. It retries a failed call with a backoff that grows up to [idlePeriod].
+// run calls reconcile until ctx ends. It retries a failed call with a backoff that grows up to
+// [leaseLoopIdlePeriod].
 func (l *leaseLoop) run(ctx context.Context) error {
-	retries := backoff.NewExponentialBackOff(backoff.WithInitialInterval(activePeriod),
-		backoff.WithMaxInterval(idlePeriod), backoff.WithMaxElapsedTime(0))
-	for pause := activePeriod; clock.Sleep(ctx, pause, l.wake); {
+	retries := backoff.NewExponentialBackOff(backoff.WithInitialInterval(leaseLoopBusyPeriod),
+		backoff.WithMaxInterval(leaseLoopIdlePeriod), backoff.WithMaxElapsedTime(0))
+	for pause := leaseLoopBusyPeriod; clock.Sleep(ctx, pause, l.wake); {
 		err := l.reconcile(ctx)
-		pause = l.nextPause()
+		pause = l.pauseBeforeNextReconcile()
 		if err == nil {
 			retries.Reset()
 		} else if ctx.Err() == nil {
@@ -108,27 +110,29 @@ func (l *leaseLoop) run(ctx context.Context) error {
 
 // reconcile runs one round of the lease loop. An error in one step does not prevent the other steps.
 func (l *leaseLoop) reconcile(ctx context.Context) error {
-	recent := l.demand.recentPools()
-	l.lessee.EndRest(l.earlyCoolDown.filterReusable(l.lessee.Where((*lease.Entry).AwaitsSandbox), recent))
+	recent := l.demand.recentlyUsedPools()
+	l.lessee.EndRest(l.coolDownShortener.entriesReusableNow(l.lessee.Where((*lease.Entry).AwaitsSandbox), recent))
 	err := l.lessee.Tidy(ctx)
-	for _, p := range recent { // Leasing comes before yielding, because pods may soon wait for these addresses.
-		err = errors.Join(err, l.claimSpares(ctx, p))
+	// The node leases new addresses before it ends surplus leases, because pods may soon wait for them.
+	for _, p := range recent {
+		err = errors.Join(err, l.leaseSpareAddresses(ctx, p))
 	}
 	free := l.lessee.Free()
-	l.recordFree(free)
-	if surplus := surplusAddresses(free, recent, l.demand.countWaiting, l.wasJustFreed); len(surplus) > 0 {
+	l.recordWhenAddressesBecameFree(free)
+	if surplus := surplusAddresses(free, recent, l.demand.countWaitingPods, l.wasJustFreed); len(surplus) > 0 {
 		err = errors.Join(err, l.lessee.Yield(ctx, surplus))
 	}
 	return err
 }
 
-// claimSpares leases addresses of a pool until the node has enough spare addresses, or an attempt finds none.
-func (l *leaseLoop) claimSpares(ctx context.Context, p lease.Pool) error {
-	missing := l.spareShortfall(p, l.lessee.Free())
+// leaseSpareAddresses leases addresses of a pool until the node has enough spare addresses, or an attempt
+// finds none.
+func (l *leaseLoop) leaseSpareAddresses(ctx context.Context, p lease.Pool) error {
+	missing := l.countMissingSpareAddresses(p, l.lessee.Free())
 	for missing > 0 {
 		claim := p
 		claim.Plenty = max(p.Plenty, missing)
-		err := l.lessee.ClaimAhead(ctx, claim, maxBlocksPerClaim)
+		err := l.lessee.ClaimAhead(ctx, claim, maxBlocksReadPerClaim)
 		if errors.Is(err, lease.ErrSearching) {
 			return nil
 		}
@@ -136,18 +140,18 @@ func (l *leaseLoop) claimSpares(ctx context.Context, p lease.Pool) error {
 			return err
 		}
 		before := missing
-		if missing = l.spareShortfall(p, l.lessee.Free()); missing >= before {
+		if missing = l.countMissingSpareAddresses(p, l.lessee.Free()); missing >= before {
 			return nil
 		}
 	}
 	return nil
 }
 
-// spareShortfall returns how many more free addresses of a pool the node wants to hold.
-func (l *leaseLoop) spareShortfall(p lease.Pool, free []netip.Addr) int {
-	missing := l.demand.spareTarget(p)
+// countMissingSpareAddresses returns how many more free addresses of a pool the node wants to hold.
+func (l *leaseLoop) countMissingSpareAddresses(p lease.Pool, free []netip.Addr) int {
+	missing := l.demand.wantedSpareAddressCount(p)
 	// In a per-node pool, this node's subnet may have fewer addresses than the node wants to hold.
-	if stored, ok := l.demand.pools.Get(p.Name); ok && isPerNode(stored) {
+	if stored, ok := l.demand.pools.Get(p.Name); ok && isPoolSplitPerNode(stored) {
 		missing = int(min(int64(missing), v2beta1.Count(p.Ranges)-int64(l.lessee.Used(p))))
 	}
 	for _, addr := range free {
@@ -158,8 +162,8 @@ func (l *leaseLoop) spareShortfall(p lease.Pool, free []netip.Addr) int {
 	return missing
 }
 
-// recordFree updates freeSince from the current list of free addresses.
-func (l *leaseLoop) recordFree(free []netip.Addr) {
+// recordWhenAddressesBecameFree updates freeSince from the current list of free addresses.
+func (l *leaseLoop) recordWhenAddressesBecameFree(free []netip.Addr) {
 	now := l.now()
 	since := make(map[netip.Addr]time.Time, len(free))
 	for _, addr := range free {
@@ -171,9 +175,9 @@ func (l *leaseLoop) recordFree(free []netip.Addr) {
 	l.freeSince = since
 }
 
-// wasJustFreed reports whether the address has been free for less than [minFreeTime].
+// wasJustFreed reports whether the address has been free for less than [minFreeTimeBeforeYield].
 func (l *leaseLoop) wasJustFreed(addr netip.Addr) bool {
-	return l.now().Sub(l.freeSince[addr]) < minFreeTime
+	return l.now().Sub(l.freeSince[addr]) < minFreeTimeBeforeYield
 }
 
 // surplusAddresses returns the free addresses whose leases this node does not need. An address
@@ -181,7 +185,7 @@ func (l *leaseLoop) wasJustFreed(addr netip.Addr) bool {
 //
 //   - for each pod that waits for its pool, so that what was claimed for a pod is not
 //     yielded before the pod gets it;
-//   - as a spare, up to [keptClaims] times the number of addresses that the node leases at once, unless
+//   - as a spare, up to [maxSpareAddressBatches] times the number of addresses that the node leases at once, unless
 //     the address is also in a scarce pool, of which the node holds no spares (Plenty is 0);
 //   - if it was just freed, unless it is in a scarce pool.
 //
@@ -193,7 +197,7 @@ func surplusAddresses(free []netip.Addr, recent []lease.Pool, waiting func(pool 
 	}
 	var surplus []netip.Addr
 	for _, addr := range free {
-		keep, inScarcePool := poolToKeepFor(addr, recent, kept, waits)
+		keep, inScarcePool := poolNeedingFreeAddress(addr, recent, kept, waits)
 		if keep >= 0 {
 			kept[keep]++
 		} else if inScarcePool || !justFreed(addr) {
@@ -203,10 +207,10 @@ func surplusAddresses(free []netip.Addr, recent []lease.Pool, waiting func(pool 
 	return surplus
 }
 
-// poolToKeepFor returns the index in recent of the pool that needs a free address, or -1 if no pool does.
+// poolNeedingFreeAddress returns the index in recent of the pool that needs a free address, or -1 if no pool does.
 // inScarcePool reports whether the address is in a pool that is too scarce for spare addresses. For each
 // pool, kept counts the addresses kept so far, and waits counts the waiting pods.
-func poolToKeepFor(addr netip.Addr, recent []lease.Pool, kept, waits []int) (poolIndex int, inScarcePool bool) {
+func poolNeedingFreeAddress(addr netip.Addr, recent []lease.Pool, kept, waits []int) (poolIndex int, inScarcePool bool) {
 	forPod, forReserve := -1, -1
 	for i, p := range recent {
 		if !p.Ranges.Contains(addr) {
@@ -216,7 +220,7 @@ func poolToKeepFor(addr netip.Addr, recent []lease.Pool, kept, waits []int) (poo
 		if forPod < 0 && kept[i] < waits[i] {
 			forPod = i
 		}
-		if forReserve < 0 && kept[i] < keptClaims*p.Plenty+waits[i] {
+		if forReserve < 0 && kept[i] < maxSpareAddressBatches*p.Plenty+waits[i] {
 			forReserve = i
 		}
 	}
@@ -226,29 +230,29 @@ func poolToKeepFor(addr netip.Addr, recent []lease.Pool, kept, waits []int) (poo
 	return forReserve, false
 }
 
-// nextPause returns how long the loop waits before it reconciles the node's leases again.
-func (l *leaseLoop) nextPause() time.Duration {
-	due, ok := l.nextTimedWork()
+// pauseBeforeNextReconcile returns how long the loop waits before it reconciles the node's leases again.
+func (l *leaseLoop) pauseBeforeNextReconcile() time.Duration {
+	due, ok := l.timeUntilScheduledWork()
 	switch {
 	case !ok:
-		return idlePeriod
-	case slices.ContainsFunc(l.demand.recentPools(), func(p lease.Pool) bool { return p.Plenty == 0 }):
-		return min(max(due, minRoundPause), activePeriod)
+		return leaseLoopIdlePeriod
+	case slices.ContainsFunc(l.demand.recentlyUsedPools(), func(p lease.Pool) bool { return p.Plenty == 0 }):
+		return min(max(due, minLeaseLoopPause), leaseLoopBusyPeriod)
 	}
-	return activePeriod
+	return leaseLoopBusyPeriod
 }
 
-// nextTimedWork returns the time until the loop has work that no event announces: ending an address's
+// timeUntilScheduledWork returns the time until the loop has work that no event announces: ending an address's
 // cool-down, completing the yield of a lease, or yielding the lease of a freed address. ok is false if there
 // is no such work.
-func (l *leaseLoop) nextTimedWork() (in time.Duration, ok bool) {
-	now, recent := l.now(), l.demand.recentPools()
-	in = activePeriod
+func (l *leaseLoop) timeUntilScheduledWork() (in time.Duration, ok bool) {
+	now, recent := l.now(), l.demand.recentlyUsedPools()
+	in = leaseLoopBusyPeriod
 	passing := l.lessee.Where(func(e *lease.Entry) bool {
 		return e.State == lease.Cooling || e.State == lease.Yielding || e.State == lease.Placing
 	})
 	for _, e := range passing {
-		if l.earlyCoolDown.mayEndEarly(&e, recent) {
+		if l.coolDownShortener.mayEndCoolDownEarly(&e, recent) {
 			in = 0
 		} else if e.State == lease.Cooling {
 			in = min(in, l.lessee.FreeAt(&e).Sub(now))

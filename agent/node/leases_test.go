@@ -37,7 +37,7 @@ func detailed(t *testing.T, ranges string) lease.Pool {
 	t.Helper()
 	p := pool(t, 0, ranges)
 	p.Detail = func(addr netip.Addr) json.RawMessage {
-		raw, err := cluster.Detail{Pool: "p", Prefix: netip.PrefixFrom(addr, 16)}.Encode()
+		raw, err := cluster.AddressConfig{Pool: "p", Prefix: netip.PrefixFrom(addr, 16)}.Encode()
 		if err != nil {
 			t.Error(err)
 		}
@@ -94,29 +94,29 @@ func TestReserveIsHalfAClaimAndOneForEachPodThatIsExpected(t *testing.T) {
 	const name = "10.0.0.0-10.0.0.9"
 	stored := newSimCache("spiderippools", func(*v2beta1.SpiderIPPool) bool { return true })
 	stored.store.set(name, &v2beta1.SpiderIPPool{ObjectMeta: metav1.ObjectMeta{Name: name}})
-	l := &leaseLoop{demand: newDemand(&poolCache{informer: stored.informer()}, surveyed, time.Now)}
+	l := &leaseLoop{demand: newAddressDemand(&poolCache{informer: stored.informer()}, surveyed, time.Now)}
 	free := addrs("10.0.0.1", "10.9.0.1", "10.9.0.2")
 	lacking := func(when string, wants map[int]int) {
 		t.Helper()
 		for plenty, want := range wants {
-			if got := l.spareShortfall(pool(t, plenty, name), free); got != want {
+			if got := l.countMissingSpareAddresses(pool(t, plenty, name), free); got != want {
 				t.Errorf("%s: with claims of %d and one address free, %d are lacking, want %d", when, plenty, got, want)
 			}
 		}
 	}
 	lacking("no pod is expected", map[int]int{0: 0, 1: 0, 3: 0, 4: 1, 16: 7})
 	for _, uid := range []string{"a", "b", "c"} {
-		l.demand.expect(uid, [][]lease.Pool{{pool(t, 1, name)}})
+		l.demand.expectAddFromPod(uid, [][]lease.Pool{{pool(t, 1, name)}})
 	}
 	lacking("three pods are", map[int]int{0: 2, 1: 2, 16: 10})
-	l.demand.setExhausted([]string{name})
+	l.demand.markPoolsExhausted([]string{name})
 	lacking("the pool is exhausted", map[int]int{0: 0, 16: 0})
 }
 
 // Else each restart would yield what its node has leased ahead, and the next
 // pods would wait for a claim.
 func TestPoolsThatPodsHaveAddressesOfAreInUseAfterARestart(t *testing.T) {
-	d := newDemand(&poolCache{}, surveyed, func() time.Time { return time.Unix(1000, 0) })
+	d := newAddressDemand(&poolCache{}, surveyed, func() time.Time { return time.Unix(1000, 0) })
 	d.markJournalPoolsUsed([]lease.Entry{
 		{State: lease.Assigned, Detail: json.RawMessage(`{"pool":"rich","prefix":"10.6.168.101/16"}`)},
 		{State: lease.Retained, Detail: json.RawMessage(`{"pool":"of-an-identity","prefix":"10.7.0.1/16"}`)},

@@ -55,7 +55,7 @@ func (s *realServer) begin(t *testing.T, node string, disk *leasetest.Disk) *lif
 	follow(t, l.pools.reservedIPs)
 	follow(t, l.namespaces.informer)
 	ctx, cancel := context.WithCancel(t.Context())
-	if err := errors.Join(l.watchPods(ctx), l.endpoints.List(ctx)); err != nil {
+	if err := errors.Join(l.watchPods(ctx), l.endpoints.RefillCacheFromList(ctx)); err != nil {
 		t.Fatal(err)
 	}
 	var running sync.WaitGroup
@@ -85,7 +85,7 @@ func (l *life) podOf(name string, sticky bool) *corev1.Pod {
 			TerminationGracePeriodSeconds: &grace, RestartPolicy: corev1.RestartPolicyNever,
 		},
 	}
-	if set, _, ok := identity.SplitPodName(name); ok && sticky {
+	if set, _, ok := identity.SplitStatefulSetPodName(name); ok && sticky {
 		pod.OwnerReferences = []metav1.OwnerReference{{
 			APIVersion: appsv1.SchemeGroupVersion.String(), Kind: "StatefulSet", Name: set, UID: "set", Controller: &controller,
 		}}
@@ -122,7 +122,7 @@ func (l *life) give(t *testing.T, pod *corev1.Pod, ranges string) netip.Addr {
 	t.Helper()
 	p := detailed(t, ranges)
 	beat(t, l.Agent) // the clock may have been put forward
-	r := withIdentity(newRequest(&cni.AddRequest{Attachment: l.sandbox(pod), Network: "net"}), l.decodePod(pod))
+	r := withAddressOwnerFromPod(newLeaseRequest(&cni.AddRequest{Attachment: l.sandbox(pod), Network: "net"}), l.decodePod(pod))
 	r.Families = [][]lease.Pool{{p}}
 	entries, err := l.lessee.Acquire(t.Context(), r)
 	if err != nil {
@@ -137,12 +137,12 @@ func (l *life) give(t *testing.T, pod *corev1.Pod, ranges string) netip.Addr {
 func (l *life) hasEndpoint(t *testing.T, pod *corev1.Pod, addr netip.Addr) {
 	t.Helper()
 	within(t, func() string {
-		e, err := l.Cluster.Endpoint(t.Context(), pod.Namespace, l.identityOf(pod).Name)
+		e, err := l.Cluster.Endpoint(t.Context(), pod.Namespace, l.addressOwnerOfPod(pod).Name)
 		if err != nil {
 			return err.Error()
 		}
 		names := slices.ContainsFunc(e.Of("eth0"), func(a lease.EndpointAddress) bool { return a.Addr == addr })
-		if !names || e.PodUID != string(pod.UID) || e.Node != l.node.Name || e.Sticky != l.identityOf(pod).Sticky {
+		if !names || e.PodUID != string(pod.UID) || e.Node != l.node.Name || e.Sticky != l.addressOwnerOfPod(pod).Sticky {
 			return fmt.Sprintf("the endpoint says %+v, want %s of %s", e, addr, pod.UID)
 		}
 		return ""
@@ -165,7 +165,7 @@ func (l *life) hasNoEndpoint(t *testing.T, name string) {
 func (l *life) misses(t *testing.T, pod *corev1.Pod, addr netip.Addr) {
 	t.Helper()
 	within(t, func() string {
-		if err := l.endpoints.List(t.Context()); err != nil {
+		if err := l.endpoints.RefillCacheFromList(t.Context()); err != nil {
 			return err.Error()
 		}
 		if _, err := l.Cluster.Endpoint(t.Context(), pod.Namespace, pod.Name); err != nil {
@@ -199,9 +199,9 @@ func (l *life) collector() *gc.Collector {
 	return &gc.Collector{
 		Cluster: l.Cluster,
 		StatefulSet: func(context.Context, string, string) (gc.StatefulSet, error) {
-			return gc.StatefulSet{Window: identity.Window{Replicas: 1}}, nil
+			return gc.StatefulSet{StatefulSetOrdinals: identity.StatefulSetOrdinals{Replicas: 1}}, nil
 		},
-		Machine: gc.FindMachine(l.Kube.REST(), true),
+		Machine: gc.NewVirtualMachineLookup(l.Kube.REST(), true),
 	}
 }
 
@@ -210,7 +210,7 @@ func (l *life) collector() *gc.Collector {
 func (l *life) keepsPin(t *testing.T, addr netip.Addr) {
 	t.Helper()
 	name := lease.Name(lease.BlockOf(addr))
-	if _, err := l.collector().CollectBlock(t.Context(), name, nil); err != nil {
+	if _, err := l.collector().RemoveUnneededPins(t.Context(), name, nil); err != nil {
 		t.Fatal(err)
 	}
 	b, err := l.Cluster.Block(t.Context(), name)
@@ -257,7 +257,7 @@ func (l *life) vanish(t *testing.T, name string) {
 
 func (l *life) stop(t *testing.T, pod *corev1.Pod) {
 	t.Helper()
-	if _, err := l.del(t.Context(), &cni.DelRequest{Attachment: l.sandbox(pod)}); err != nil {
+	if _, err := l.handleCNIDel(t.Context(), &cni.DelRequest{Attachment: l.sandbox(pod)}); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -282,14 +282,14 @@ func TestEndpointLooksAsSpiderpoolsDoes(t *testing.T) {
 	}}
 	apitest.SetSurveyed(four)
 	apitest.SetSurveyed(six)
-	families, err := l.demand.poolsByFamily(selection.Selection{IPv4: []*v2beta1.SpiderIPPool{four}, IPv6: []*v2beta1.SpiderIPPool{six}})
+	families, err := l.demand.poolsByFamily(selection.SelectedPools{IPv4: []*v2beta1.SpiderIPPool{four}, IPv6: []*v2beta1.SpiderIPPool{six}})
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, c := range []struct{ name, kind, owner string }{{"shapes-plain", "Pod", "shapes-plain"}, {"shapes-0", "StatefulSet", "shapes"}} {
 		sticky := c.kind == "StatefulSet"
 		pod := l.bear(t, c.name, sticky)
-		r := withIdentity(newRequest(&cni.AddRequest{Attachment: l.sandbox(pod), Network: "net"}), l.decodePod(pod))
+		r := withAddressOwnerFromPod(newLeaseRequest(&cni.AddRequest{Attachment: l.sandbox(pod), Network: "net"}), l.decodePod(pod))
 		r.Families = families
 		if _, err := l.lessee.Acquire(t.Context(), r); err != nil {
 			t.Fatal(err)
@@ -475,10 +475,10 @@ func TestEndpointWithoutItsPinIsNotWrittenAnew(t *testing.T) {
 	addr := l.give(t, pod, "10.23.0.1-10.23.0.9")
 	l.stop(t, pod)
 	l.vanish(t, "unpinned-1")
-	if _, err := l.collector().CollectBlock(t.Context(), lease.Name(lease.BlockOf(addr)), nil); err != nil {
+	if _, err := l.collector().RemoveUnneededPins(t.Context(), lease.Name(lease.BlockOf(addr)), nil); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := l.collector().CollectEndpoint(t.Context(), "default", "unpinned-1"); err != nil {
+	if _, err := l.collector().CleanUpEndpoint(t.Context(), "default", "unpinned-1"); err != nil {
 		t.Fatal(err)
 	}
 	if l.state(addr) != lease.Retained {
@@ -562,7 +562,7 @@ func TestPodOfAnEarlierNodeOfTheNameGetsAnEndpoint(t *testing.T) {
 		}
 		return ""
 	})
-	l.endpoints.RepairAll()
+	l.endpoints.EnqueueOutdated()
 	l.hasEndpoint(t, pod, addr)
 	// Its address is in the pool, and no node leases it.
 	if err := l.endpoints.Write(t.Context(), "default/stranger"); err != nil {
@@ -594,7 +594,7 @@ func TestPodDeletedByForceKeepsItsAddressForItsGracePeriod(t *testing.T) {
 		ready(corev1.ConditionUnknown)
 		for range 3 {
 			l.clock.pass(time.Hour)
-			if err := l.releaseLeaks(t.Context()); err != nil || l.state(addr) != lease.Assigned {
+			if err := l.releaseLeakedAddresses(t.Context()); err != nil || l.state(addr) != lease.Assigned {
 				t.Errorf("%s: %s on a node whose kubelet does not answer, %v", name, l.state(addr), err)
 			}
 		}
@@ -602,7 +602,7 @@ func TestPodDeletedByForceKeepsItsAddressForItsGracePeriod(t *testing.T) {
 		began := l.clock.now()
 		for l.state(addr) == lease.Assigned {
 			l.clock.pass(time.Second)
-			if err := l.releaseLeaks(t.Context()); err != nil {
+			if err := l.releaseLeakedAddresses(t.Context()); err != nil {
 				t.Fatal(err)
 			}
 			if l.clock.now().Sub(began) > 10*time.Minute {
@@ -628,7 +628,7 @@ func TestFinishedPodWithoutDELKeepsItsAddress(t *testing.T) {
 	l.status(t, pod, corev1.PodSucceeded)
 	for range 3 {
 		l.clock.pass(time.Hour)
-		if err := l.releaseLeaks(t.Context()); err != nil {
+		if err := l.releaseLeakedAddresses(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -639,7 +639,7 @@ func TestFinishedPodWithoutDELKeepsItsAddress(t *testing.T) {
 	l.vanish(t, "no-del") // as its owner's clean-up does
 	// The watch tells of the end soon after it has stopped to show the pod.
 	within(t, func() string {
-		if err := l.releaseLeaks(t.Context()); err != nil || l.state(addr) != lease.Cooling {
+		if err := l.releaseLeakedAddresses(t.Context()); err != nil || l.state(addr) != lease.Cooling {
 			return fmt.Sprintf("%s is %s after the pod is gone that had finished, %v", addr, l.state(addr), err)
 		}
 		return ""
@@ -658,7 +658,7 @@ func TestFinishedPodWithoutDELLosesItsAddressWhereAsked(t *testing.T) {
 	l.clock.pass(time.Hour)
 	began := l.clock.now()
 	for l.state(addr) == lease.Assigned && l.clock.now().Sub(began) < time.Hour {
-		if err := l.releaseLeaks(t.Context()); err != nil {
+		if err := l.releaseLeakedAddresses(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		l.clock.pass(time.Second)
@@ -712,9 +712,9 @@ func TestSlimPodStillTellsWhetherItHasFinished(t *testing.T) {
 				}
 				pod.Status.ContainerStatuses = append(pod.Status.ContainerStatuses, s)
 			}
-			want := cluster.Finished(pod)
-			if slimPod(pod); cluster.Finished(pod) != want || want != (phase != corev1.PodRunning && !running) {
-				t.Errorf("%s, a container runs %t: finished %t in full and %t slim", phase, running, want, cluster.Finished(pod))
+			want := cluster.AllContainersFinished(pod)
+			if dropUnusedPodFields(pod); cluster.AllContainersFinished(pod) != want || want != (phase != corev1.PodRunning && !running) {
+				t.Errorf("%s, a container runs %t: finished %t in full and %t slim", phase, running, want, cluster.AllContainersFinished(pod))
 			}
 		}
 	}
@@ -786,7 +786,7 @@ func TestPodThatItsStatefulSetLeavesBehindLosesNothing(t *testing.T) {
 	addr := l.give(t, pod, ranges)
 	pod = l.control(t, pod, "")
 	l.endpoints.Enqueue(pod.Namespace, pod.Name)
-	again, err := l.lessee.Recall(t.Context(), newRequest(&cni.AddRequest{Attachment: l.sandbox(pod), Network: "net"}))
+	again, err := l.lessee.Recall(t.Context(), newLeaseRequest(&cni.AddRequest{Attachment: l.sandbox(pod), Network: "net"}))
 	if err != nil || len(again) != 1 || again[0].Addr != addr || !again[0].Sticky {
 		t.Errorf("the pod had %s, and is answered with %+v, %v", addr, again, err)
 	}

@@ -34,7 +34,7 @@ const (
 func TestVirtualMachines(t *testing.T) {
 	s := serverAlone(t)
 	t.Run("WithoutKubeVirtNothingWantsTheAddress", func(t *testing.T) {
-		m, err := gc.FindMachine(s.kube.Discovery().RESTClient(), true)(t.Context(), "default", "vm", true)
+		m, err := gc.NewVirtualMachineLookup(s.kube.Discovery().RESTClient(), true)(t.Context(), "default", "vm", true)
 		if err != nil || m.Wanted || len(m.Pods) > 0 {
 			t.Errorf("%+v, %v", m, err)
 		}
@@ -81,7 +81,7 @@ func (s *realServer) finalize(t *testing.T, kind, name string) {
 }
 
 func machineIsWanted(t *testing.T, s *realServer) {
-	find := gc.FindMachine(s.kube.Discovery().RESTClient(), true)
+	find := gc.NewVirtualMachineLookup(s.kube.Discovery().RESTClient(), true)
 	want := func(claim string, wanted bool) {
 		t.Helper()
 		if m, err := find(t.Context(), "default", "wanted", true); err != nil || m.Wanted != wanted {
@@ -101,7 +101,7 @@ func machineIsWanted(t *testing.T, s *realServer) {
 	want("a machine that is being deleted", false)
 	s.machine(t, instanceKind, "wanted")
 	want("an instance of a machine that is being deleted", true)
-	off := gc.FindMachine(s.kube.Discovery().RESTClient(), false)
+	off := gc.NewVirtualMachineLookup(s.kube.Discovery().RESTClient(), false)
 	if m, err := off(t.Context(), "default", "wanted", true); err != nil || m.Wanted {
 		t.Errorf("with addresses held for no machine: %+v, %v", m, err)
 	}
@@ -217,7 +217,7 @@ func machineLives(t *testing.T, s *realServer) {
 	// It is deleted. Its pod goes last.
 	s.deleteMachine(t, machineKind, "db")
 	s.deleteMachine(t, instanceKind, "db")
-	if _, err := from.collector().CollectBlock(t.Context(), lease.Name(lease.BlockOf(addr)), nil); err != nil {
+	if _, err := from.collector().RemoveUnneededPins(t.Context(), lease.Name(lease.BlockOf(addr)), nil); err != nil {
 		t.Fatal(err)
 	}
 	from.wantPinned(t, addr, "db", true)
@@ -238,16 +238,16 @@ func machineLosesNetwork(t *testing.T, s *realServer) {
 	past := l.launch(t, "shrinks", "virt-launcher-shrinks-a")
 	at := l.sandbox(past)
 	at.Interface = "net1"
-	r := withIdentity(newRequest(&cni.AddRequest{Attachment: at}), l.decodePod(past))
+	r := withAddressOwnerFromPod(newLeaseRequest(&cni.AddRequest{Attachment: at}), l.decodePod(past))
 	r.Families = [][]lease.Pool{{detailed(t, ranges)}}
 	lost := apitest.Must[[]lease.Entry](t)(l.lessee.Acquire(t.Context(), r))[0].Addr
 	sendDELs(t, l.Agent, past, at.ContainerID, "net1")
 	l.status(t, past, corev1.PodSucceeded) // and stays, as after a migration
 	kept := l.give(t, l.launch(t, "shrinks", "virt-launcher-shrinks-b"), ranges)
 	collector := l.collector()
-	collector.Interfaces = gc.FindInterfaces(l.Kube)
+	collector.Interfaces = gc.NewPodInterfaceLookup(l.Kube)
 	eventually(t, func() bool {
-		done, _ := collector.CollectBlock(t.Context(), lease.Name(lease.BlockOf(lost)), nil)
+		done, _ := collector.RemoveUnneededPins(t.Context(), lease.Name(lease.BlockOf(lost)), nil)
 		return len(done.Removed) == 1 && done.Removed[0].Addr == lost
 	}, "the collector removes the pin of net1")
 	l.keepsPin(t, kept)

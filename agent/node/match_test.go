@@ -19,14 +19,14 @@ func TestAddressMatchesByItsNetwork(t *testing.T) {
 	}
 	old, renamedPool := poolOf("old", "10.1.0.0/24", "10.1.0.1"), poolOf("new", "10.1.0.0/24", "10.1.0.1")
 	near, far := poolOf("near", "10.1.0.0/24", "10.1.0.2"), poolOf("far", "10.2.0.0/24", "10.2.0.1")
-	lan, wan, renamed, relinked, unknown := network{"lan", "eth1.1"}, network{"wan", "eth1.2"}, network{"renamed", "eth1.1"}, network{"lan", "eth1.2"}, network{}
+	lan, wan, renamed, relinked, unknown := podNetwork{"lan", "eth1.1"}, podNetwork{"wan", "eth1.2"}, podNetwork{"renamed", "eth1.1"}, podNetwork{"lan", "eth1.2"}, podNetwork{}
 	for _, test := range []struct {
 		claim string
 		// on and was are the interface and the network that had the address.
 		on  string
-		was network
+		was podNetwork
 		// in and pool are net1's current network and pool, and net2 is the network of that interface, if the pod has it.
-		in   network
+		in   podNetwork
 		pool *v2beta1.SpiderIPPool
 		net2 string
 		// switches, outOfPart and named configure the matcher. named is for a pool that does not exist.
@@ -40,8 +40,8 @@ func TestAddressMatchesByItsNetwork(t *testing.T) {
 		{claim: "another network with the same subnet on another link", on: "net1", was: lan, in: wan, pool: near, strays: true},
 		{claim: "another network with the same pool", on: "net1", was: lan, in: wan, pool: old, want: lease.SameInterface},
 		{claim: "another network on the same link", on: "net1", was: lan, in: renamed, pool: far, want: lease.SameInterface},
-		{claim: "another network with the same subnet and no link", on: "net1", was: network{name: "lan"}, in: network{name: "wan"}, pool: near, want: lease.SameInterface},
-		{claim: "another network with another subnet and no link", on: "net1", was: network{name: "lan"}, in: network{name: "wan"}, pool: far, strays: true},
+		{claim: "another network with the same subnet and no link", on: "net1", was: podNetwork{name: "lan"}, in: podNetwork{name: "wan"}, pool: near, want: lease.SameInterface},
+		{claim: "another network with another subnet and no link", on: "net1", was: podNetwork{name: "lan"}, in: podNetwork{name: "wan"}, pool: far, strays: true},
 		{claim: "the network has another link", on: "net1", was: lan, in: relinked, pool: near, want: lease.SamePlace},
 		{claim: "the network has another link and another subnet", on: "net1", was: lan, in: relinked, pool: far, strays: true},
 		{claim: "the network has gone to another interface", on: "net1", was: lan, in: wan, pool: old, net2: "lan"},
@@ -64,19 +64,19 @@ func TestAddressMatchesByItsNetwork(t *testing.T) {
 		{claim: "switch stays in a renamed pool", on: "net1", was: lan, in: lan, pool: renamedPool, switches: true, want: lease.SamePlace},
 		{claim: "the part of another node", on: "net1", was: lan, in: lan, pool: old, outOfPart: true},
 	} {
-		detail, err := cluster.Detail{Pool: "old", Prefix: netip.PrefixFrom(addr, 24), Network: test.was.name, Link: test.was.link}.Encode()
+		detail, err := cluster.AddressConfig{Pool: "old", Prefix: netip.PrefixFrom(addr, 24), Network: test.was.name, Link: test.was.link}.Encode()
 		if err != nil {
 			t.Fatal(err)
 		}
-		m := &matcher{
+		m := &keptAddressMatcher{
 			ifname: "net1", network: test.in, networkByInterface: map[string]string{"eth0": "", "net1": test.in.name}, pools: []*v2beta1.SpiderIPPool{test.pool},
 			isPoolRequested: func(string) bool { return test.named }, switchesPools: test.switches,
-			isInOtherNodesPart: func(netip.Addr, string) bool { return test.outOfPart }, lostWithNetwork: lostAddresses{},
+			isInOtherNodesPart: func(netip.Addr, string) bool { return test.outOfPart }, lostWithNetwork: lossReasonByAddress{},
 		}
 		if test.net2 != "" {
 			m.networkByInterface["net2"] = test.net2
 		}
-		got := m.match(lease.Kept{Addr: addr, Interface: test.on, Detail: detail})
+		got := m.rateAddressForInterface(lease.Kept{Addr: addr, Interface: test.on, Detail: detail})
 		if _, strays := m.lostWithNetwork[addr]; got != test.want || strays != test.strays {
 			t.Errorf("%s: match %d, with an event: %t, want %d and %t", test.claim, got, strays, test.want, test.strays)
 		}

@@ -13,9 +13,9 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// migrationPeriod is how often the source node of a live migration checks whether the virtual machine's
+// failedMigrationCheckPeriod is how often the source node of a live migration checks whether the virtual machine's
 // target pod still exists.
-const migrationPeriod = 5 * time.Second
+const failedMigrationCheckPeriod = 5 * time.Second
 
 // reclaimAfterFailedMigration takes back the leases of a virtual machine whose live migration failed. The
 // target node has taken the leases over, but the machine still runs here. The SpiderEndpoint and the routes
@@ -28,13 +28,13 @@ func (a *Agent) reclaimAfterFailedMigration(ctx context.Context) (err error) {
 	stays := map[*corev1.Pod]bool{}
 	for _, e := range a.lessee.Where(hasMigrated) {
 		pod, ok := a.pods.cachedWithUID(cni.Pod{Namespace: e.Namespace, Name: e.PodName(), UID: e.Owner.PodUID})
-		if !ok || !cluster.GoesOn(pod) {
+		if !ok || !cluster.WouldRecreateSandbox(pod) {
 			continue
 		}
 		var failed error
 		if _, known := stays[pod]; !known {
 			var others []corev1.Pod
-			others, failed = endpoints.OtherPods(ctx, a.Cluster, pod, e.Pod)
+			others, failed = endpoints.OtherPodsOfVirtualMachine(ctx, a.Cluster, pod, e.Pod)
 			stays[pod] = failed == nil && len(others) == 0
 		}
 		if stays[pod] {

@@ -20,14 +20,14 @@ import (
 //
 // A missing file proves nothing if the agent sees a different directory than the runtime: a manifest may lack
 // the volume or name another path. So at the ADD the agent records the device and inode of the directory in
-// which it found the file ([netnsDir.locate]), and the file counts as gone only in that same directory. After
+// which it found the file ([netnsDir.netnsFileID]), and the file counts as gone only in that same directory. After
 // a reboot, the directory is a different one.
 type netnsDir string
 
-// locate returns an ID for the file of a sandbox's network namespace, to be stored in [lease.Entry.Netns].
+// netnsFileID returns an ID for the file of a sandbox's network namespace, to be stored in [lease.Entry.Netns].
 // The ID is DEVICE:INODE/NAME: the directory's device and inode, and the file's name. It is "" if path is not
 // a file in this directory.
-func (d netnsDir) locate(path string) string {
+func (d netnsDir) netnsFileID(path string) string {
 	if path == "" || normalizeRunPath(filepath.Dir(path)) != normalizeRunPath(string(d)) {
 		return ""
 	}
@@ -35,7 +35,7 @@ func (d netnsDir) locate(path string) string {
 	if _, err := os.Lstat(filepath.Join(string(d), name)); err != nil {
 		return ""
 	}
-	id := d.id()
+	id := d.deviceAndInode()
 	if id == "" {
 		return ""
 	}
@@ -47,9 +47,9 @@ func normalizeRunPath(path string) string {
 	return strings.TrimPrefix(filepath.Clean(path), "/var")
 }
 
-// id returns DEVICE:INODE of the directory, which is stable until a reboot, or "" if the directory does not
-// exist.
-func (d netnsDir) id() string {
+// deviceAndInode returns DEVICE:INODE of the directory, which is stable until a reboot, or "" if the
+// directory does not exist.
+func (d netnsDir) deviceAndInode() string {
 	info, err := os.Stat(string(d))
 	if err != nil {
 		return ""
@@ -61,33 +61,33 @@ func (d netnsDir) id() string {
 	return fmt.Sprintf("%d:%d", stat.Dev, stat.Ino)
 }
 
-// sandboxState says whether a sandbox exists, judging by the directory of network namespaces.
-type sandboxState int
+// sandboxExistence says whether a sandbox exists, judging by the directory of network namespaces.
+type sandboxExistence int
 
 const (
-	// sandboxUnknown means that the directory does not show whether the sandbox exists.
-	sandboxUnknown sandboxState = iota
+	// sandboxExistenceUnknown means that the directory does not show whether the sandbox exists.
+	sandboxExistenceUnknown sandboxExistence = iota
 	sandboxPresent
 	sandboxGone
 )
 
-// stateOf reports whether a sandbox is present, is gone, or cannot be judged. fileID is the value that
-// [netnsDir.locate] returned at the sandbox's CNI ADD.
-func (d netnsDir) stateOf(fileID string) sandboxState {
+// existenceOfSandbox reports whether a sandbox is present, is gone, or cannot be judged. fileID is the value that
+// [netnsDir.netnsFileID] returned at the sandbox's CNI ADD.
+func (d netnsDir) existenceOfSandbox(fileID string) sandboxExistence {
 	id, name, ok := strings.Cut(fileID, "/")
 	if !ok {
-		return sandboxUnknown
+		return sandboxExistenceUnknown
 	}
 	_, err := os.Lstat(filepath.Join(string(d), name))
 	switch {
-	case d.id() != id:
-		return sandboxUnknown
+	case d.deviceAndInode() != id:
+		return sandboxExistenceUnknown
 	case err == nil:
 		return sandboxPresent
 	case errors.Is(err, fs.ErrNotExist):
 		return sandboxGone
 	}
-	return sandboxUnknown
+	return sandboxExistenceUnknown
 }
 
 // podSandboxes groups the sandboxes of a pod by whether they still exist.
@@ -102,14 +102,14 @@ type podSandboxes struct {
 // allGone reports whether all sandboxes are gone.
 func (t *podSandboxes) allGone() bool { return !t.anyUnknown && len(t.present) == 0 }
 
-// sandboxesOf checks which of the sandboxes in a pod's journal entries still exist.
-func (d netnsDir) sandboxesOf(entries []lease.Entry) (t podSandboxes) {
+// groupSandboxesByExistence checks which of the sandboxes in a pod's journal entries still exist.
+func (d netnsDir) groupSandboxesByExistence(entries []lease.Entry) (t podSandboxes) {
 	for _, e := range entries {
 		sandboxes := e.Sandboxes()
 		t.anyUnknown = t.anyUnknown || len(sandboxes) == 0 // An ADD may be about to come.
 		for _, container := range sandboxes {
-			switch d.stateOf(e.Netns[container]) {
-			case sandboxUnknown:
+			switch d.existenceOfSandbox(e.Netns[container]) {
+			case sandboxExistenceUnknown:
 				t.anyUnknown = true
 			case sandboxPresent:
 				t.present = append(t.present, container)

@@ -32,24 +32,24 @@ func removeName(t *testing.T, path string) {
 func TestSandboxIsGoneOnlyInTheDirectoryInWhichItWasSeen(t *testing.T) {
 	d := netnsDir(t.TempDir())
 	path := nameIn(t, string(d), "cni-1")
-	found := d.locate(path)
-	if got := d.stateOf(found); got != sandboxPresent {
+	found := d.netnsFileID(path)
+	if got := d.existenceOfSandbox(found); got != sandboxPresent {
 		t.Fatalf("a name that is there: %v, found as %q", got, found)
 	}
 	removeName(t, path)
 	for claim, test := range map[string]struct {
 		dir   netnsDir
 		found string
-		want  sandboxState
+		want  sandboxExistence
 	}{
 		"the directory in which it was found":    {d, found, sandboxGone},
-		"another directory, also an empty one":   {netnsDir(t.TempDir()), found, sandboxUnknown},
-		"a directory that is not there":          {netnsDir(filepath.Join(string(d), "missing")), found, sandboxUnknown},
-		"no directory":                           {"", found, sandboxUnknown},
-		"the directory, if it was not found":     {d, "", sandboxUnknown},
-		"the directory, if it cannot be read so": {d, "cni-1", sandboxUnknown},
+		"another directory, also an empty one":   {netnsDir(t.TempDir()), found, sandboxExistenceUnknown},
+		"a directory that is not there":          {netnsDir(filepath.Join(string(d), "missing")), found, sandboxExistenceUnknown},
+		"no directory":                           {"", found, sandboxExistenceUnknown},
+		"the directory, if it was not found":     {d, "", sandboxExistenceUnknown},
+		"the directory, if it cannot be read so": {d, "cni-1", sandboxExistenceUnknown},
 	} {
-		if got := test.dir.stateOf(test.found); got != test.want {
+		if got := test.dir.existenceOfSandbox(test.found); got != test.want {
 			t.Errorf("%s: %v, want %v", claim, got, test.want)
 		}
 	}
@@ -59,20 +59,20 @@ func TestSandboxElsewhereIsNotFound(t *testing.T) {
 	d := netnsDir(t.TempDir())
 	nameIn(t, string(d), "net")
 	for _, path := range []string{"", "/proc/42/ns/net", filepath.Join(string(d), "missing"), filepath.Join(t.TempDir(), "net"), string(d)} {
-		if found := d.locate(path); found != "" {
+		if found := d.netnsFileID(path); found != "" {
 			t.Errorf("%q is found as %q", path, found)
 		}
 	}
-	if found := netnsDir("").locate("net"); found != "" {
+	if found := netnsDir("").netnsFileID("net"); found != "" {
 		t.Errorf("without a directory a sandbox is found as %q", found)
 	}
 }
 
 func TestPodIsWithoutSandboxOnlyIfEachIsSeenToBeGone(t *testing.T) {
 	d := netnsDir(t.TempDir())
-	there, past := d.locate(nameIn(t, string(d), "there")), ""
+	there, past := d.netnsFileID(nameIn(t, string(d), "there")), ""
 	path := nameIn(t, string(d), "past")
-	past = d.locate(path)
+	past = d.netnsFileID(path)
 	removeName(t, path)
 	entry := func(netns map[string]string, container string, others ...string) lease.Entry {
 		return lease.Entry{State: lease.Assigned, Container: container, Others: others, Netns: netns}
@@ -89,7 +89,7 @@ func TestPodIsWithoutSandboxOnlyIfEachIsSeenToBeGone(t *testing.T) {
 		"an address that waits for its ADD":    {[]lease.Entry{entry(map[string]string{"a": past}, "a"), entry(nil, "")}, false, 0},
 		"one from before the journal was lost": {[]lease.Entry{entry(nil, lease.UnknownSandbox)}, false, 0},
 	} {
-		if seen := d.sandboxesOf(test.entries); seen.allGone() != test.over || len(seen.present) != test.left {
+		if seen := d.groupSandboxesByExistence(test.entries); seen.allGone() != test.over || len(seen.present) != test.left {
 			t.Errorf("%s: %+v, want it over: %t, and %d left", claim, seen, test.over, test.left)
 		}
 	}
@@ -105,11 +105,11 @@ func TestSandboxThatIsThereKeepsItsAddressWhateverAGCSays(t *testing.T) {
 	path := nameIn(t, string(a.netns), "cni-1")
 	at := cni.Attachment{ContainerID: "c1", Interface: "eth0", Pod: cni.Pod{Namespace: pod.Namespace, Name: pod.Name, UID: string(pod.UID)}}
 	q := &cni.AddRequest{Attachment: at, Network: "lan", Netns: path}
-	if _, err := a.add(t.Context(), q); err != nil {
+	if _, err := a.handleCNIAdd(t.Context(), q); err != nil {
 		t.Fatal(err)
 	}
 	for _, want := range []int{1, 0} {
-		if _, err := a.gc(t.Context(), &cni.GCRequest{Network: q.Network}); err != nil {
+		if _, err := a.handleCNIGC(t.Context(), &cni.GCRequest{Network: q.Network}); err != nil {
 			t.Fatal(err)
 		}
 		assigned := slices.DeleteFunc(a.lessee.Entries(), func(e lease.Entry) bool { return e.State != lease.Assigned })

@@ -14,34 +14,36 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube/watch"
 )
 
-// ownNode gives access to the Node that this agent runs on. An informer provides the labels, and quorum reads
-// provide an up-to-date copy.
-type ownNode struct {
+// localNodeCache gives access to the Node that this agent runs on. An informer provides the labels, and
+// quorum reads provide an up-to-date copy.
+type localNodeCache struct {
 	client   *kube.Clients
 	name     string
 	informer watch.Informer[*corev1.Node]
 }
 
-func newOwnNode(client *kube.Clients, name string) *ownNode {
+func newLocalNodeCache(client *kube.Clients, name string) *localNodeCache {
 	ofName := func(o *metav1.ListOptions) {
 		o.FieldSelector = fields.OneTermEqualSelector(metav1.ObjectNameField, name).String()
 	}
-	return &ownNode{client: client, name: name, informer: watch.New(client.Nodes(), &corev1.Node{},
-		watch.Options[*corev1.Node]{Narrow: ofName, Slim: slimNode})}
+	return &localNodeCache{client: client, name: name, informer: watch.New(client.Nodes(), &corev1.Node{},
+		watch.Options[*corev1.Node]{Narrow: ofName, Slim: dropUnusedNodeFields})}
 }
 
-// slimNode drops everything but the addresses from a Node's status. The list of images alone takes kilobytes,
-// and changes every few minutes.
-func slimNode(node *corev1.Node) { node.Status = corev1.NodeStatus{Addresses: node.Status.Addresses} }
+// dropUnusedNodeFields drops everything but the addresses from a Node's status. The list of images alone
+// takes kilobytes, and changes every few minutes.
+func dropUnusedNodeFields(node *corev1.Node) {
+	node.Status = corev1.NodeStatus{Addresses: node.Status.Addresses}
+}
 
 // cached returns the Node from the informer's cache, or nil if it is not there.
-func (n *ownNode) cached() *corev1.Node {
+func (n *localNodeCache) cached() *corev1.Node {
 	node, _ := n.informer.Get(n.name)
 	return node
 }
 
 // fetch gets the Node from the API server with a quorum read.
-func (n *ownNode) fetch(ctx context.Context) (*corev1.Node, error) {
+func (n *localNodeCache) fetch(ctx context.Context) (*corev1.Node, error) {
 	ctx, cancel := context.WithTimeout(ctx, heartbeatTimeout)
 	defer cancel()
 	return n.client.Nodes().Get(ctx, n.name, metav1.GetOptions{})
@@ -66,10 +68,10 @@ func (n *namespaceCache) get(name string) (*metav1.PartialObjectMetadata, error)
 	return namespace, nil
 }
 
-// hasNetworkGroup reports whether a namespace is annotated with a group of networks, which the webhook adds
-// to its pods. It also returns true for a namespace that is not cached, because the annotation cannot be
-// ruled out.
-func (n *namespaceCache) hasNetworkGroup(name string) bool {
+// mayHaveNetworkGroupAnnotation reports whether a namespace is annotated with a group of networks, which the
+// webhook adds to its pods. It also returns true for a namespace that is not cached, because the annotation
+// cannot be ruled out.
+func (n *namespaceCache) mayHaveNetworkGroupAnnotation(name string) bool {
 	namespace, ok := n.informer.Get(name)
 	return !ok || metav1.HasAnnotation(namespace.ObjectMeta, v2beta1.AnnotationRDMAGroup) ||
 		metav1.HasAnnotation(namespace.ObjectMeta, v2beta1.AnnotationNetworkGroup)

@@ -35,13 +35,13 @@ func TestContainerOfTheNodesNetworkKnowsThePodsAndIsHeard(t *testing.T) {
 	l.network.Socket = filepath.Join(dir, "socket")
 
 	ctx, cancel := context.WithCancel(t.Context())
-	changes := make(chan nodenet.Change, 100)
+	changes := make(chan nodenet.DesiredStateChange, 100)
 	var running sync.WaitGroup
 	running.Go(func() { _ = l.network.Run(ctx) })
 	running.Go(func() {
-		if err := nodenet.Serve(ctx, l.network.Socket, func(c nodenet.Change) nodenet.Report {
+		if err := nodenet.Serve(ctx, l.network.Socket, func(c nodenet.DesiredStateChange) nodenet.ProblemReport {
 			changes <- c
-			return nodenet.Report{Problems: []string{"no pod is seen"}}
+			return nodenet.ProblemReport{Problems: []string{"no pod is seen"}}
 		}); err != nil {
 			t.Error(err)
 		}

@@ -16,51 +16,51 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// assignment is the outcome of an ADD that has assigned addresses to an interface of a pod.
-type assignment struct {
+// assignmentOutcome is the outcome of an ADD that has assigned addresses to an interface of a pod.
+type assignmentOutcome struct {
 	pod      *corev1.Pod
-	selected selection.Selection
+	selected selection.SelectedPools
 	// addresses are the journal entries of the interface's current addresses. lostByMove holds the addresses
 	// that the pod lost by moving to this node.
 	addresses  []lease.Entry
-	lostByMove lostAddresses
+	lostByMove lossReasonByAddress
 	// lostWithNetwork holds the addresses that the interface had in a different network.
-	lostWithNetwork lostAddresses
+	lostWithNetwork lossReasonByAddress
 	// podAddresses are the addresses of all interfaces of the pod. They are set only in the CNI ADD of the
 	// pod's last interface.
-	podAddresses []cluster.Detail
+	podAddresses []cluster.AddressConfig
 }
 
-// notice is a warning event for a pod that starts although some of its settings have no effect.
-type notice struct{ reason, text string }
+// podWarning is a warning event for a pod that starts although some of its settings have no effect.
+type podWarning struct{ reason, text string }
 
-// notices returns the warnings for the author of the pod. poolOf returns the current name of the pool that
+// podWarnings returns the warnings for the author of the pod. poolOf returns the current name of the pool that
 // contains an address.
-func (s *assignment) notices(rules identity.Rules, poolOf func(addr netip.Addr, pool string) string) []notice {
-	all := slices.Concat(s.replacementNotices(), s.ignoredStaticAddressNotices(), s.ignoredPoolChangeNotices(poolOf))
+func (s *assignmentOutcome) podWarnings(rules identity.AddressKeepingRules, poolOf func(addr netip.Addr, pool string) string) []podWarning {
+	all := slices.Concat(s.replacedAddressWarnings(), s.ignoredStaticAddressWarnings(), s.ignoredPoolChangeWarnings(poolOf))
 	if !s.selected.Last {
 		return all
 	}
 	if dropped := routesOutsideSubnets(s.podAddresses, s.selected.Routes); len(dropped) > 0 {
-		all = append(all, notice{"RouteDropped", droppedRoutesMessage(dropped)})
+		all = append(all, podWarning{"RouteDropped", droppedRoutesMessage(dropped)})
 	}
-	if unknown := selection.UnknownKeys(s.pod.Annotations); len(unknown) > 0 {
-		all = append(all, notice{"UnknownKey", strings.Join(unknown, "; ")})
+	if unknown := selection.UnknownKeyWarnings(s.pod.Annotations); len(unknown) > 0 {
+		all = append(all, podWarning{"UnknownKey", strings.Join(unknown, "; ")})
 	}
-	if reason := rules.WhyNotKept(s.pod); reason != "" {
-		all = append(all, notice{"AddressNotKept", "annotation " + identity.KeepAnnotation + " has no effect: " + reason})
+	if reason := rules.WhyKeepAnnotationIsIgnored(s.pod); reason != "" {
+		all = append(all, podWarning{"AddressNotKept", "annotation " + identity.KeepAnnotation + " has no effect: " + reason})
 	}
 	return all
 }
 
-// replacementNotices returns a warning for each pinned address that the pod lost by moving to another node or
+// replacedAddressWarnings returns a warning for each pinned address that the pod lost by moving to another node or
 // network.
-func (s *assignment) replacementNotices() (warnings []notice) {
+func (s *assignmentOutcome) replacedAddressWarnings() (warnings []podWarning) {
 	for _, e := range s.addresses {
-		for after, lost := range map[string]lostAddresses{" after its move": s.lostByMove, "": s.lostWithNetwork} {
+		for after, lost := range map[string]lossReasonByAddress{" after its move": s.lostByMove, "": s.lostWithNetwork} {
 			for addr, reason := range lost {
 				if e.Addr.Is4() == addr.Is4() && e.Addr != addr {
-					warnings = append(warnings, notice{"AddressReplaced", fmt.Sprintf("%s has %s instead of %s%s: %s", e.Owner.Interface, e.Addr, addr, after, reason)})
+					warnings = append(warnings, podWarning{"AddressReplaced", fmt.Sprintf("%s has %s instead of %s%s: %s", e.Owner.Interface, e.Addr, addr, after, reason)})
 				}
 			}
 		}
@@ -68,13 +68,13 @@ func (s *assignment) replacementNotices() (warnings []notice) {
 	return warnings
 }
 
-// ignoredStaticAddressNotices returns a warning for each address that a StatefulSet's pod keeps although an
+// ignoredStaticAddressWarnings returns a warning for each address that a StatefulSet's pod keeps although an
 // annotation requests a different address.
-func (s *assignment) ignoredStaticAddressNotices() (warnings []notice) {
+func (s *assignmentOutcome) ignoredStaticAddressWarnings() (warnings []podWarning) {
 	for _, c := range s.selected.Chosen {
 		for _, e := range s.addresses {
 			if e.Addr.Is4() == c.Addr.Is4() && e.Addr != c.Addr {
-				warnings = append(warnings, notice{"AddressKept", fmt.Sprintf(
+				warnings = append(warnings, podWarning{"AddressKept", fmt.Sprintf(
 					"%s has %s, which this pod keeps, and %s asks for %s: annotation %s replaces an address that a StatefulSet's pod has",
 					e.Owner.Interface, e.Addr, c.From, c.Addr, selection.AddressesAnnotation)})
 			}
@@ -83,39 +83,39 @@ func (s *assignment) ignoredStaticAddressNotices() (warnings []notice) {
 	return warnings
 }
 
-// ignoredPoolChangeNotices returns a warning if a StatefulSet's pod keeps addresses of pools that it no
+// ignoredPoolChangeWarnings returns a warning if a StatefulSet's pod keeps addresses of pools that it no
 // longer requests.
-func (s *assignment) ignoredPoolChangeNotices(poolOf func(netip.Addr, string) string) []notice {
+func (s *assignmentOutcome) ignoredPoolChangeWarnings(poolOf func(netip.Addr, string) string) []podWarning {
 	var texts []string
 	for i := range s.addresses {
 		e := &s.addresses[i]
-		stored, err := cluster.DecodeDetail(e.Detail)
-		if err != nil || !e.Sticky || e.IsOfMachine() {
+		stored, err := cluster.DecodeAddressConfig(e.Detail)
+		if err != nil || !e.Sticky || e.BelongsToVirtualMachine() {
 			continue
 		}
-		if pool := poolOf(e.Addr, stored.Pool); !s.allowsPool(pool, e.Addr.Is4()) {
+		if pool := poolOf(e.Addr, stored.Pool); !s.podRequestAllowsPool(pool, e.Addr.Is4()) {
 			texts = append(texts, fmt.Sprintf("%s of pool %s", e.Addr, pool))
 		}
 	}
 	if len(texts) == 0 {
 		return nil
 	}
-	return []notice{{"AddressKept", fmt.Sprintf(
+	return []podWarning{{"AddressKept", fmt.Sprintf(
 		"%s keeps %s, although %s names other pools by now: to get an address of these, scale its StatefulSet to 0 and up again, or set ipam.statefulSetPoolChange=switch",
 		s.addresses[0].Owner.Interface, strings.Join(texts, " and "), s.selected.From)}}
 }
 
-// allowsPool reports whether an address of the pool agrees with the pod's request. It does if the pod names
-// that pool. It also does if the pod names no pool at all, as with default pools and static addresses. An
-// annotation that lists pools of only one IP version allows no pool of the other version.
-func (s *assignment) allowsPool(pool string, is4 bool) bool {
+// podRequestAllowsPool reports whether an address of the pool agrees with the pod's request. It does if the
+// pod names that pool. It also does if the pod names no pool at all, as with default pools and static
+// addresses. An annotation that lists pools of only one IP version allows no pool of the other version.
+func (s *assignmentOutcome) podRequestAllowsPool(pool string, is4 bool) bool {
 	named := s.selected.IPv6
 	if is4 {
 		named = s.selected.IPv4
 	}
 	return s.selected.Default || len(s.selected.Chosen) > 0 || len(s.selected.IPv4)+len(s.selected.IPv6) == 0 ||
 		slices.ContainsFunc(named, func(p *v2beta1.SpiderIPPool) bool { return p.Name == pool }) ||
-		slices.ContainsFunc(s.selected.Refused, func(r selection.Refusal) bool { return r.Pool == pool })
+		slices.ContainsFunc(s.selected.Refused, func(r selection.PoolRefusal) bool { return r.Pool == pool })
 }
 
 func droppedRoutesMessage(dropped []selection.Route) string {
@@ -127,37 +127,37 @@ func droppedRoutesMessage(dropped []selection.Route) string {
 		selection.RoutesAnnotation, strings.Join(texts, ", "))
 }
 
-// recordNotices records a warning event on the pod for each problem with an assignment, such as a setting
+// recordPodWarningEvents records a warning event on the pod for each problem with an assignment, such as a setting
 // that had no effect. The CNI ADD does not wait for the events to be written.
-func (a *Agent) recordNotices(s *assignment) {
+func (a *Agent) recordPodWarningEvents(s *assignmentOutcome) {
 	if s.selected.Last && len(s.selected.Routes) > 0 {
 		var err error
 		uid := s.addresses[0].Owner.PodUID
-		if s.podAddresses, err = a.assignedDetails(func(e *lease.Entry) bool { return e.Owner.PodUID == uid }); err != nil {
+		if s.podAddresses, err = a.assignedPrefixesAndRoutes(func(e *lease.Entry) bool { return e.Owner.PodUID == uid }); err != nil {
 			s.selected.Routes = nil // It is unknown which routes were dropped.
 		}
 	}
 	poolOf := func(addr netip.Addr, pool string) string {
-		if now, ok := a.pools.poolOf(addr, pool); ok {
+		if now, ok := a.pools.findPoolOfAddress(addr, pool); ok {
 			return now.Name
 		}
 		return pool
 	}
 	about := kube.PodReference(s.pod.Namespace, s.pod.Name, s.pod.UID)
-	for _, n := range s.notices(a.config.Identities(), poolOf) {
+	for _, n := range s.podWarnings(a.config.Identities(), poolOf) {
 		a.Events.Event(about, corev1.EventTypeWarning, n.reason, n.text)
 	}
 }
 
-// reportWrongNetwork records an event if a pod has started in a different network than it requested. That
+// warnIfPodInWrongNetwork records an event if a pod has started in a different network than it requested. That
 // happens when Multus is not yet the runtime's first CNI configuration, as on a new node.
-func (a *Agent) reportWrongNetwork(pod *corev1.Pod) {
-	asks := selection.Asks(pod)
-	if asks == "" || pod.Spec.HostNetwork || !cluster.GoesOn(pod) || len(cluster.NetworkStatus(pod)) > 0 {
+func (a *Agent) warnIfPodInWrongNetwork(pod *corev1.Pod) {
+	asks := selection.NetworkOrPoolAnnotationKey(pod)
+	if asks == "" || pod.Spec.HostNetwork || !cluster.WouldRecreateSandbox(pod) || len(cluster.NetworkStatus(pod)) > 0 {
 		return
 	}
-	if len(a.lessee.OfPod(identity.UID(pod))) > 0 ||
-		slices.ContainsFunc(cluster.Told(pod), func(t lease.EndpointAddress) bool { return a.pools.detailOf(t.Addr) != nil }) {
+	if len(a.lessee.OfPod(identity.RuntimePodUID(pod))) > 0 ||
+		slices.ContainsFunc(cluster.ReportedAddresses(pod), func(t lease.EndpointAddress) bool { return a.pools.encodedGatewayAndRoutes(t.Addr) != nil }) {
 		return
 	}
 	a.Events.Event(kube.PodReference(pod.Namespace, pod.Name, pod.UID), corev1.EventTypeWarning, "WrongNetwork", fmt.Sprintf(

@@ -28,28 +28,28 @@ func TestPodsAuthorIsToldWhatHasNoEffect(t *testing.T) {
 		Addr: netip.MustParseAddr("10.65.0.1"), Owner: lease.Owner{PodUID: "u", Interface: "eth0"}, Sticky: true,
 		Detail: json.RawMessage(`{"pool":"former","prefix":"10.65.0.1/24"}`),
 	}
-	named := selection.Selection{IPv4: []*v2beta1.SpiderIPPool{{ObjectMeta: metav1.ObjectMeta{Name: "present"}}}, From: "annotation ippool"}
+	named := selection.SelectedPools{IPv4: []*v2beta1.SpiderIPPool{{ObjectMeta: metav1.ObjectMeta{Name: "present"}}}, From: "annotation ippool"}
 	for name, test := range map[string]struct {
 		annotations map[string]string
-		of          assignment
+		of          assignmentOutcome
 		want        string
 	}{
-		"a kept address of another pool":       {nil, assignment{selected: named}, "AddressKept: eth0 keeps 10.65.0.1 of pool former, although annotation ippool names other pools"},
-		"a kept address of another IP version": {nil, assignment{selected: selection.Selection{IPv6: named.IPv4, From: "annotation ippool"}}, "AddressKept: eth0 keeps 10.65.0.1 of pool former, although annotation ippool names other pools"},
-		"a kept address of a default pool":     {nil, assignment{selected: selection.Selection{IPv4: named.IPv4, Default: true}}, ""},
-		"a kept address of a pool for others":  {nil, assignment{selected: selection.Selection{IPv4: named.IPv4, Refused: []selection.Refusal{{Pool: "former"}}}}, ""},
-		"a kept address and a chosen one":      {nil, assignment{selected: selection.Selection{Chosen: []selection.Choice{{Addr: netip.MustParseAddr("10.65.0.2"), From: "annotation ips"}}}}, "AddressKept: eth0 has 10.65.0.1, which this pod keeps, and annotation ips asks for 10.65.0.2"},
-		"the chosen address":                   {nil, assignment{selected: selection.Selection{Chosen: []selection.Choice{{Addr: kept.Addr}}}}, ""},
-		"an address left behind":               {nil, assignment{lostByMove: lostAddresses{netip.MustParseAddr("10.64.0.1"): "pool rack-1 is for other nodes"}}, "AddressReplaced: eth0 has 10.65.0.1 instead of 10.64.0.1 after its move: pool rack-1 is for other nodes"},
-		"an address left behind of IPv6":       {nil, assignment{lostByMove: lostAddresses{netip.MustParseAddr("fd00::1"): "pool rack-1 is for other nodes"}}, ""},
-		"an unknown key":                       {map[string]string{selection.PoolAnnotation: `{"ipv4":["known"],"ipv6pool":["six"]}`}, assignment{selected: selection.Selection{Last: true}}, `UnknownKey: annotation ipam.spidernet.io/ippool has unknown keys, which have no effect: "ipv6pool"`},
-		"an unknown key at an earlier address": {map[string]string{selection.PoolAnnotation: `{"ipv4":["known"],"ipv6pool":["six"]}`}, assignment{}, ""},
-		"a key in capitals":                    {map[string]string{selection.PoolAnnotation: `{"ipv4":["known"],"IPV6":[]}`}, assignment{selected: selection.Selection{Last: true}}, ""},
-		"a pod without owner that keeps":       {map[string]string{identity.KeepAnnotation: "true"}, assignment{selected: selection.Selection{Last: true}}, "AddressNotKept: annotation " + identity.KeepAnnotation + " has no effect: it is a bare pod"},
+		"a kept address of another pool":       {nil, assignmentOutcome{selected: named}, "AddressKept: eth0 keeps 10.65.0.1 of pool former, although annotation ippool names other pools"},
+		"a kept address of another IP version": {nil, assignmentOutcome{selected: selection.SelectedPools{IPv6: named.IPv4, From: "annotation ippool"}}, "AddressKept: eth0 keeps 10.65.0.1 of pool former, although annotation ippool names other pools"},
+		"a kept address of a default pool":     {nil, assignmentOutcome{selected: selection.SelectedPools{IPv4: named.IPv4, Default: true}}, ""},
+		"a kept address of a pool for others":  {nil, assignmentOutcome{selected: selection.SelectedPools{IPv4: named.IPv4, Refused: []selection.PoolRefusal{{Pool: "former"}}}}, ""},
+		"a kept address and a chosen one":      {nil, assignmentOutcome{selected: selection.SelectedPools{Chosen: []selection.StaticAddress{{Addr: netip.MustParseAddr("10.65.0.2"), From: "annotation ips"}}}}, "AddressKept: eth0 has 10.65.0.1, which this pod keeps, and annotation ips asks for 10.65.0.2"},
+		"the chosen address":                   {nil, assignmentOutcome{selected: selection.SelectedPools{Chosen: []selection.StaticAddress{{Addr: kept.Addr}}}}, ""},
+		"an address left behind":               {nil, assignmentOutcome{lostByMove: lossReasonByAddress{netip.MustParseAddr("10.64.0.1"): "pool rack-1 is for other nodes"}}, "AddressReplaced: eth0 has 10.65.0.1 instead of 10.64.0.1 after its move: pool rack-1 is for other nodes"},
+		"an address left behind of IPv6":       {nil, assignmentOutcome{lostByMove: lossReasonByAddress{netip.MustParseAddr("fd00::1"): "pool rack-1 is for other nodes"}}, ""},
+		"an unknown key":                       {map[string]string{selection.PoolAnnotation: `{"ipv4":["known"],"ipv6pool":["six"]}`}, assignmentOutcome{selected: selection.SelectedPools{Last: true}}, `UnknownKey: annotation ipam.spidernet.io/ippool has unknown keys, which have no effect: "ipv6pool"`},
+		"an unknown key at an earlier address": {map[string]string{selection.PoolAnnotation: `{"ipv4":["known"],"ipv6pool":["six"]}`}, assignmentOutcome{}, ""},
+		"a key in capitals":                    {map[string]string{selection.PoolAnnotation: `{"ipv4":["known"],"IPV6":[]}`}, assignmentOutcome{selected: selection.SelectedPools{Last: true}}, ""},
+		"a pod without owner that keeps":       {map[string]string{identity.KeepAnnotation: "true"}, assignmentOutcome{selected: selection.SelectedPools{Last: true}}, "AddressNotKept: annotation " + identity.KeepAnnotation + " has no effect: it is a bare pod"},
 	} {
 		test.of.pod, test.of.addresses = &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Annotations: test.annotations}}, []lease.Entry{kept}
 		var got string
-		for _, n := range test.of.notices(identity.Rules{}, func(_ netip.Addr, pool string) string { return pool }) {
+		for _, n := range test.of.podWarnings(identity.AddressKeepingRules{}, func(_ netip.Addr, pool string) string { return pool }) {
 			got += n.reason + ": " + n.text
 		}
 		if !strings.HasPrefix(got, test.want) || (got == "") != (test.want == "") {
@@ -102,13 +102,13 @@ func TestADDWithNoticesWaitsForNoAPIServer(t *testing.T) {
 	took := func(name string) time.Duration {
 		t.Helper()
 		began := time.Now()
-		if _, err := attempt(metrics.WithCause(t.Context(), "add"), a, pods[name], name, "eth0"); err != nil {
+		if _, err := attempt(metrics.WithRequestCause(t.Context(), "add"), a, pods[name], name, "eth0"); err != nil {
 			t.Fatal(err)
 		}
 		return time.Since(began)
 	}
 	took("mute-first") // the node leases addresses
-	a.Events = kube.Record(t.Context(), a.Kube, "mute")
+	a.Events = kube.NewEventRecorder(t.Context(), a.Kube, "mute")
 	a.Metrics.Requests.DeletePartialMatch(prometheus.Labels{"cause": "add"})
 	silent.Store(true)
 	plain, noticed := took("mute-plain"), took("mute-noticed")
@@ -136,7 +136,7 @@ func TestPodInAnotherNetworkThanItAsksForIsReported(t *testing.T) {
 		"it is from a pool":         {"10.46.1.3", map[string]string{pool: `{"ipv4":["lan"]}`}, false, false},
 		"the pod is that of a node": {"172.29.0.2", map[string]string{network: "kube-system/lan"}, true, false},
 	} {
-		a.reportWrongNetwork(&corev1.Pod{
+		a.warnIfPodInWrongNetwork(&corev1.Pod{
 			ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: "web", UID: "u", Annotations: test.annotations},
 			Spec:       corev1.PodSpec{HostNetwork: test.host},
 			Status:     corev1.PodStatus{PodIP: test.addr, PodIPs: []corev1.PodIP{{IP: test.addr}}},

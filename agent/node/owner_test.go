@@ -65,7 +65,7 @@ func TestAnnotationHoldsForAPodThatRuns(t *testing.T) {
 	}
 	l.stop(t, pod)
 	l.vanish(t, pod.Name)
-	if done, err := l.collector().CollectBlock(t.Context(), lease.Name(lease.BlockOf(addr)), nil); err != nil || len(done.Removed) != 1 {
+	if done, err := l.collector().RemoveUnneededPins(t.Context(), lease.Name(lease.BlockOf(addr)), nil); err != nil || len(done.Removed) != 1 {
 		t.Errorf("the pod has ended without the annotation: %+v, %v", done, err)
 	}
 }

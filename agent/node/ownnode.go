@@ -15,15 +15,15 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube"
 )
 
-// nodeAddressPeriod is how often the agent reads the addresses of its node's interfaces from the kernel.
+// nodeAddressCheckPeriod is how often the agent reads the addresses of its node's interfaces from the kernel.
 // Further work is needed only if one of the addresses is in a pool.
-const nodeAddressPeriod = 2 * time.Second
+const nodeAddressCheckPeriod = 2 * time.Second
 
-// excludeNodeAddresses prevents pods from getting addresses that this node's own interfaces use. It runs
+// keepNodeAddressesFromPods prevents pods from getting addresses that this node's own interfaces use. It runs
 // until ctx ends.
-func (a *Agent) excludeNodeAddresses(ctx context.Context) error {
+func (a *Agent) keepNodeAddressesFromPods(ctx context.Context) error {
 	lastLogged := ""
-	return daemon.Every(ctx, nodeAddressPeriod, a.Log, "read the addresses of this node", func(ctx context.Context) error {
+	return daemon.RunPeriodically(ctx, nodeAddressCheckPeriod, a.Log, "read the addresses of this node", func(ctx context.Context) error {
 		own, err := a.nodeAddressesInPools()
 		if err != nil {
 			return err
@@ -81,17 +81,17 @@ func (p *poolCache) subnets() (*netipx.IPSet, error) {
 // isInPool reports whether a pool could assign the address to a pod. subnets is the set of all pools'
 // subnets.
 func (a *Agent) isInPool(subnets *netipx.IPSet, addr netip.Addr) bool {
-	return addr.IsGlobalUnicast() && subnets.Contains(addr) && a.pools.detailOf(addr) != nil
+	return addr.IsGlobalUnicast() && subnets.Contains(addr) && a.pools.encodedGatewayAndRoutes(addr) != nil
 }
 
-// kernelSettingsPeriod is how often the agent checks the kernel settings of its node, and repeats the event
+// kernelSettingsCheckPeriod is how often the agent checks the kernel settings of its node, and repeats the event
 // about a setting that causes packet loss.
-const kernelSettingsPeriod = 10 * time.Minute
+const kernelSettingsCheckPeriod = 10 * time.Minute
 
 // checkKernelSettings periodically records events about kernel settings of this node that make pods lose
 // packets. It runs until ctx ends.
 func (a *Agent) checkKernelSettings(ctx context.Context) error {
-	return daemon.Every(ctx, kernelSettingsPeriod, a.Log, "look at the kernel settings of this node", func(ctx context.Context) error {
+	return daemon.RunPeriodically(ctx, kernelSettingsCheckPeriod, a.Log, "look at the kernel settings of this node", func(ctx context.Context) error {
 		interfaces, err := host.Interfaces()
 		if err != nil {
 			return err
@@ -100,7 +100,7 @@ func (a *Agent) checkKernelSettings(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		for _, f := range host.CheckSettings(os.DirFS("/proc"), interfaces, func(n netip.Prefix) bool { return subnets.OverlapsPrefix(n) }) {
+		for _, f := range host.FindSysctlProblems(os.DirFS("/proc"), interfaces, func(n netip.Prefix) bool { return subnets.OverlapsPrefix(n) }) {
 			a.Events.Event(a.nodeReference(), corev1.EventTypeWarning, f.Reason, f.Message)
 		}
 		return nil

@@ -14,21 +14,21 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// isPerNode reports whether the pool is divided into one subnet for each node (spec.perNode). Such a subnet
-// is called the node's part.
-func isPerNode(pool *v2beta1.SpiderIPPool) bool { return pool.Spec.PerNode != nil }
+// isPoolSplitPerNode reports whether the pool is divided into one subnet for each node (spec.perNode). Such a
+// subnet is called the node's part.
+func isPoolSplitPerNode(pool *v2beta1.SpiderIPPool) bool { return pool.Spec.PerNode != nil }
 
-// hasSharedParts reports whether the status of a pool with spec.perNode says that several nodes share one
+// nodesShareSubnetOfPool reports whether the status of a pool with spec.perNode says that several nodes share one
 // subnet. That happens if their labels give them the same node number.
-func hasSharedParts(pool *v2beta1.SpiderIPPool) bool {
+func nodesShareSubnetOfPool(pool *v2beta1.SpiderIPPool) bool {
 	return meta.IsStatusConditionTrue(pool.Status.Conditions, v2beta1.ConditionPartsShared)
 }
 
-// specOnNode returns the spec of a pool as it applies to this node. For a pool with spec.perNode, the spec
-// covers only this node's subnet. If the node has no such subnet, the spec lists no addresses; pool selection
-// then tells the pod why.
-func (p *poolCache) specOnNode(pool *v2beta1.SpiderIPPool) *v2beta1.IPPoolSpec {
-	if !isPerNode(pool) {
+// poolSpecForThisNode returns the spec of a pool as it applies to this node. For a pool with spec.perNode,
+// the spec covers only this node's subnet. If the node has no such subnet, the spec lists no addresses; pool
+// selection then tells the pod why.
+func (p *poolCache) poolSpecForThisNode(pool *v2beta1.SpiderIPPool) *v2beta1.IPPoolSpec {
+	if !isPoolSplitPerNode(pool) {
 		return &pool.Spec
 	}
 	if node := p.node(); node != nil {
@@ -39,38 +39,38 @@ func (p *poolCache) specOnNode(pool *v2beta1.SpiderIPPool) *v2beta1.IPPoolSpec {
 	return &v2beta1.IPPoolSpec{Subnet: pool.Spec.Subnet}
 }
 
-// leasePartsAhead makes the node lease addresses from its subnets of per-node pools before any pod requests
-// an address. Otherwise nodes would contend for IPBlocks: the subnets of eight nodes may share an IPBlock,
-// and a job starts on all nodes at once.
-func (a *Agent) leasePartsAhead(node *corev1.Node, pools ...*v2beta1.SpiderIPPool) {
+// startLeasingPerNodePools makes the node lease addresses from its subnets of per-node pools before any pod
+// requests an address. Otherwise nodes would contend for IPBlocks: the subnets of eight nodes may share an
+// IPBlock, and a job starts on all nodes at once.
+func (a *Agent) startLeasingPerNodePools(node *corev1.Node, pools ...*v2beta1.SpiderIPPool) {
 	for _, pool := range pools {
-		if isPerNode(pool) && node != nil && selection.IsForNode(pool, node) {
-			a.demand.markUsed(pool.Name)
-			a.leaseLoop.trigger()
+		if isPoolSplitPerNode(pool) && node != nil && selection.IsForNode(pool, node) {
+			a.demand.markPoolUsed(pool.Name)
+			a.leaseLoop.triggerReconcile()
 		}
 	}
 }
 
-// evictOldestRetained frees an address when this node's subnet of a per-node pool is exhausted. It picks the
-// address that has been kept longest for a pod that is not on this node. Without this, two pods that swap
-// nodes would each wait for the other's address. The absent pod also loses its addresses in this node's other
-// exhausted subnets, because the CNI ADD for the next interface follows at once.
-func (a *Agent) evictOldestRetained(r *lease.Request, exhausted []string) {
-	if !slices.ContainsFunc(exhausted, func(name string) bool { pool, ok := a.pools.Get(name); return ok && isPerNode(pool) }) {
+// evictLongestRetainedAddress frees an address when this node's subnet of a per-node pool is exhausted. It
+// picks the address that has been kept longest for a pod that is not on this node. Without this, two pods
+// that swap nodes would each wait for the other's address. The absent pod also loses its addresses in this
+// node's other exhausted subnets, because the CNI ADD for the next interface follows at once.
+func (a *Agent) evictLongestRetainedAddress(r *lease.Request, exhausted []string) {
+	if !slices.ContainsFunc(exhausted, func(name string) bool { pool, ok := a.pools.Get(name); return ok && isPoolSplitPerNode(pool) }) {
 		return
 	}
 	var absent []lease.Entry
 	var oldest lease.Entry
 	free := a.lessee.Free()
 	for _, e := range a.lessee.Entries() {
-		d, err := cluster.DecodeDetail(e.Detail)
+		d, err := cluster.DecodeAddressConfig(e.Detail)
 		pool, ok := a.pools.Get(d.Pool)
 		freeSoon := e.State == lease.Cooling || e.GivenUp()
 		inExhaustedPool := func(p lease.Pool) bool { return slices.Contains(exhausted, p.Name) && p.Ranges.Contains(e.Addr) }
 		if freeSoon && slices.ContainsFunc(slices.Concat(r.Families...), inExhaustedPool) {
 			return
 		}
-		if err != nil || !ok || !isPerNode(pool) || e.State != lease.Retained || e.IsOfMachine() || slices.ContainsFunc(free, d.Prefix.Contains) {
+		if err != nil || !ok || !isPoolSplitPerNode(pool) || e.State != lease.Retained || e.BelongsToVirtualMachine() || slices.ContainsFunc(free, d.Prefix.Contains) {
 			continue
 		}
 		needed := slices.Contains(exhausted, d.Pool)
@@ -88,32 +88,34 @@ func (a *Agent) evictOldestRetained(r *lease.Request, exhausted []string) {
 	for _, e := range absent {
 		if e.Namespace == oldest.Namespace && e.Pod == oldest.Pod && a.lessee.Evict(e) {
 			a.Log.Info("a pod that is away loses its address in an exhausted part", "address", e.Addr, "pod", e.Namespace+"/"+e.Pod)
-			a.leaseLoop.trigger()
+			a.leaseLoop.triggerReconcile()
 		}
 	}
 }
 
-// inheritRetained is called when this node's subnet of a per-node pool is exhausted. It leases an address of
-// that subnet that an earlier Node had kept for an absent pod. The address is in no journal, so no agent
-// could otherwise free it. After a failure, the requesting pod's next CNI ADD tries again.
-func (a *Agent) inheritRetained(ctx context.Context, r *lease.Request, exhausted []string) {
+// inheritAddressOfEarlierNode is called when this node's subnet of a per-node pool is exhausted. It leases an
+// address of that subnet that an earlier Node had kept for an absent pod. The address is in no journal, so no
+// agent could otherwise free it. After a failure, the requesting pod's next CNI ADD tries again.
+func (a *Agent) inheritAddressOfEarlierNode(ctx context.Context, r *lease.Request, exhausted []string) {
 	for _, p := range slices.Concat(r.Families...) {
-		if pool, ok := a.pools.Get(p.Name); !ok || !isPerNode(pool) || !slices.Contains(exhausted, p.Name) {
+		if pool, ok := a.pools.Get(p.Name); !ok || !isPoolSplitPerNode(pool) || !slices.Contains(exhausted, p.Name) {
 			continue
 		}
-		some, err := a.lessee.Inherit(ctx, p, func(ctx context.Context, pin lease.Pin) (bool, error) { return a.isPinnedPodAway(ctx, r, pin) })
+		some, err := a.lessee.Inherit(ctx, p, func(ctx context.Context, pin lease.Pin) (bool, error) {
+			return a.isPinnedAddressUnneededHere(ctx, r, pin)
+		})
 		if err != nil && ctx.Err() == nil {
 			a.Log.Warn("take over a retained address in an exhausted part", "pool", p.Name, "err", err)
 		}
 		if some && err == nil {
-			a.evictOldestRetained(r, exhausted)
+			a.evictLongestRetainedAddress(r, exhausted)
 		}
 	}
 }
 
-// isPinnedPodAway reports whether a pinned address can be taken from its pod: the pod neither uses the
+// isPinnedAddressUnneededHere reports whether a pinned address can be taken from its pod: the pod neither uses the
 // address nor is about to request it from this node. It uses quorum reads.
-func (a *Agent) isPinnedPodAway(ctx context.Context, r *lease.Request, pin lease.Pin) (bool, error) {
+func (a *Agent) isPinnedAddressUnneededHere(ctx context.Context, r *lease.Request, pin lease.Pin) (bool, error) {
 	id := pin.Identity
 	at, err := a.Cluster.PodAt(ctx, id.Namespace, id.Pod)
 	switch {
@@ -128,20 +130,20 @@ func (a *Agent) isPinnedPodAway(ctx context.Context, r *lease.Request, pin lease
 	return err == nil && e.PodUID == at.UID && !e.Has(pin.Addr), cluster.IgnoreNotFound(err)
 }
 
-// evictFromFormerParts frees addresses that this node keeps for absent pods in its former subnets of per-node
-// pools. A node gets different subnets when its node number changes. The new owner of a subnet may need the
-// addresses, and no pod of this node can use them.
-func (a *Agent) evictFromFormerParts() {
+// evictAddressesInFormerSubnets frees addresses that this node keeps for absent pods in its former subnets of
+// per-node pools. A node gets different subnets when its node number changes. The new owner of a subnet may
+// need the addresses, and no pod of this node can use them.
+func (a *Agent) evictAddressesInFormerSubnets() {
 	node := a.ownNode.cached()
-	for _, e := range a.lessee.Where(func(e *lease.Entry) bool { return e.State == lease.Retained && !e.IsOfMachine() }) {
-		_, name := recordedNetwork(lease.Kept{Detail: e.Detail})
+	for _, e := range a.lessee.Where(func(e *lease.Entry) bool { return e.State == lease.Retained && !e.BelongsToVirtualMachine() }) {
+		_, name := networkStoredWithAddress(lease.Kept{Detail: e.Detail})
 		pool, ok := a.pools.Get(name)
 		if !ok || node == nil || (&selection.Input{Node: node}).OutOfPart(pool, e.Addr) == "" || a.hasLivePod(&e) {
 			continue
 		}
 		if a.lessee.Evict(e) {
 			a.Log.Info("a pod that is away loses its address in a former part of this node", "address", e.Addr, "pod", e.Namespace+"/"+e.Pod)
-			a.leaseLoop.trigger()
+			a.leaseLoop.triggerReconcile()
 		}
 	}
 }

@@ -22,10 +22,10 @@ import (
 )
 
 const (
-	// podWait is how long a CNI request waits for its pod to appear in the informer's cache. [podPoll] is the
-	// polling interval.
-	podWait = 500 * time.Millisecond
-	podPoll = 10 * time.Millisecond
+	// podCacheWaitTimeout is how long a CNI request waits for its pod to appear in the informer's cache.
+	// [podCachePollInterval] is the polling interval.
+	podCacheWaitTimeout  = 500 * time.Millisecond
+	podCachePollInterval = 10 * time.Millisecond
 )
 
 // podCache caches the pods of this node. Its informer selects them by spec.nodeName.
@@ -40,17 +40,17 @@ func newPodCache(client *kube.Clients, node string) *podCache {
 		o.FieldSelector = fields.OneTermEqualSelector("spec.nodeName", node).String()
 	}
 	return &podCache{node: node, client: client, informer: watch.New(client.Pods(metav1.NamespaceAll),
-		&corev1.Pod{}, watch.Options[*corev1.Pod]{Narrow: ofNode, Slim: slimPod})}
+		&corev1.Pod{}, watch.Options[*corev1.Pod]{Narrow: ofNode, Slim: dropUnusedPodFields})}
 }
 
-// slimPod drops the fields that the agent does not read. It keeps container statuses only for a pod in a
-// terminal phase, for [cluster.Finished].
-func slimPod(pod *corev1.Pod) {
+// dropUnusedPodFields drops the fields that the agent does not read. It keeps container statuses only for a
+// pod in a terminal phase, for [cluster.AllContainersFinished].
+func dropUnusedPodFields(pod *corev1.Pod) {
 	spec := corev1.PodSpec{
 		NodeName: pod.Spec.NodeName, HostNetwork: pod.Spec.HostNetwork, RestartPolicy: pod.Spec.RestartPolicy,
 		TerminationGracePeriodSeconds: pod.Spec.TerminationGracePeriodSeconds, ResourceClaims: pod.Spec.ResourceClaims,
 	}
-	if cluster.Ended(pod) {
+	if cluster.HasTerminalPhase(pod) {
 		for _, c := range pod.Spec.Containers {
 			spec.Containers = append(spec.Containers, corev1.Container{Name: c.Name})
 		}
@@ -72,23 +72,23 @@ func (p *podCache) cachedWithUID(want cni.Pod) (*corev1.Pod, bool) {
 	if !ok {
 		return pod, false
 	}
-	return pod, want.UID == "" || identity.UID(pod) == want.UID
+	return pod, want.UID == "" || identity.RuntimePodUID(pod) == want.UID
 }
 
-// await returns the pod of a CNI request, waiting up to [podWait] for it to appear in the cache. The informer
-// and the kubelet learn of a pod at the same time, so the pod is nearly always there.
-func (p *podCache) await(ctx context.Context, want cni.Pod) (pod *corev1.Pod, ok bool) {
-	err := wait.PollUntilContextTimeout(ctx, podPoll, podWait, true, func(context.Context) (bool, error) {
+// waitForCachedPod returns the pod of a CNI request, waiting up to [podCacheWaitTimeout] for it to appear in
+// the cache. The informer and the kubelet learn of a pod at the same time, so the pod is nearly always there.
+func (p *podCache) waitForCachedPod(ctx context.Context, want cni.Pod) (pod *corev1.Pod, ok bool) {
+	err := wait.PollUntilContextTimeout(ctx, podCachePollInterval, podCacheWaitTimeout, true, func(context.Context) (bool, error) {
 		pod, ok = p.cachedWithUID(want)
 		return ok, nil
 	})
 	return pod, err == nil
 }
 
-// getForAdd returns the pod of an ADD from the cache or, failing that, from the API server. It returns an
+// getPodForCNIAdd returns the pod of an ADD from the cache or, failing that, from the API server. It returns an
 // error for a pod that must no longer get addresses.
-func (p *podCache) getForAdd(ctx context.Context, want cni.Pod) (*corev1.Pod, error) {
-	if pod, ok := p.await(ctx, want); ok {
+func (p *podCache) getPodForCNIAdd(ctx context.Context, want cni.Pod) (*corev1.Pod, error) {
+	if pod, ok := p.waitForCachedPod(ctx, want); ok {
 		return pod, refuseEndedPod(want, pod)
 	}
 	pod, err := p.client.Pods(want.Namespace).Get(ctx, want.Name, metav1.GetOptions{})
@@ -97,7 +97,7 @@ func (p *podCache) getForAdd(ctx context.Context, want cni.Pod) (*corev1.Pod, er
 		return nil, podGoneError(want, "the API server has no such pod")
 	case err != nil:
 		return nil, fmt.Errorf("read pod %s/%s: %w", want.Namespace, want.Name, err)
-	case want.UID != "" && identity.UID(pod) != want.UID:
+	case want.UID != "" && identity.RuntimePodUID(pod) != want.UID:
 		return nil, podGoneError(want, fmt.Sprintf("the pod of that name now has UID %s", pod.UID))
 	}
 	return pod, refuseEndedPod(want, pod)
@@ -119,35 +119,35 @@ func refuseEndedPod(want cni.Pod, pod *corev1.Pod) error {
 	switch {
 	case pod.DeletionTimestamp != nil:
 		return podGoneError(want, "it is being deleted")
-	case cluster.NeverRestarts(pod):
+	case cluster.HasEndedPermanently(pod):
 		return podGoneError(want, fmt.Sprintf("it has ended (%s, restart policy %s)", pod.Status.Phase, pod.Spec.RestartPolicy))
 	}
 	return nil
 }
 
-// isStarting reports whether the cached pod is live and has no IP in its status yet. If a sandbox of such a
+// isPodStarting reports whether the cached pod is live and has no IP in its status yet. If a sandbox of such a
 // pod ends, the sandbox has failed, and the kubelet creates another.
-func (p *podCache) isStarting(want cni.Pod) bool {
+func (p *podCache) isPodStarting(want cni.Pod) bool {
 	pod, ok := p.cached(want.Namespace, want.Name)
-	return ok && identity.UID(pod) == want.UID && cluster.GoesOn(pod) && len(pod.Status.PodIPs) == 0
+	return ok && identity.RuntimePodUID(pod) == want.UID && cluster.WouldRecreateSandbox(pod) && len(pod.Status.PodIPs) == 0
 }
 
-// isLive reports whether the pod is cached and is neither ending nor ended, so that the kubelet would replace
+// isPodLive reports whether the pod is cached and is neither ending nor ended, so that the kubelet would replace
 // a sandbox that stops.
-func (p *podCache) isLive(want cni.Pod) bool {
+func (p *podCache) isPodLive(want cni.Pod) bool {
 	pod, ok := p.cachedWithUID(want)
-	return ok && cluster.GoesOn(pod)
+	return ok && cluster.WouldRecreateSandbox(pod)
 }
 
-// byUID returns the node's pods keyed by namespace/UID, with the UID that the runtime uses. ok is false until
-// the informer has synced.
-func (p *podCache) byUID() (pods map[string]*corev1.Pod, ok bool) {
+// podsByNamespaceAndUID returns the node's pods keyed by namespace/UID, with the UID that the runtime uses.
+// ok is false until the informer has synced.
+func (p *podCache) podsByNamespaceAndUID() (pods map[string]*corev1.Pod, ok bool) {
 	if !p.informer.HasSynced() {
 		return nil, false
 	}
 	pods = map[string]*corev1.Pod{}
 	for _, pod := range p.informer.All() {
-		pods[pod.Namespace+"/"+identity.UID(pod)] = pod
+		pods[pod.Namespace+"/"+identity.RuntimePodUID(pod)] = pod
 	}
 	return pods, true
 }
@@ -155,12 +155,14 @@ func (p *podCache) byUID() (pods map[string]*corev1.Pod, ok bool) {
 // hasLivePod reports whether the pod of a journal entry is in the cache and has not finished.
 func (a *Agent) hasLivePod(e *lease.Entry) bool {
 	pod, ok := a.pods.cached(e.Namespace, e.PodName())
-	return ok && identity.UID(pod) == e.Owner.PodUID && !cluster.Finished(pod)
+	return ok && identity.RuntimePodUID(pod) == e.Owner.PodUID && !cluster.AllContainersFinished(pod)
 }
 
-// identityOf returns what the pod's addresses belong to: the pod itself, or something that outlives it, such
-// as a StatefulSet pod's name or a virtual machine.
-func (a *Agent) identityOf(pod *corev1.Pod) identity.Identity { return a.config.Identities().Of(pod) }
+// addressOwnerOfPod returns what the pod's addresses belong to: the pod itself, or something that outlives
+// it, such as a StatefulSet pod's name or a virtual machine.
+func (a *Agent) addressOwnerOfPod(pod *corev1.Pod) identity.Identity {
+	return a.config.Identities().IdentityOf(pod)
+}
 
 // watchPods registers the pod event handlers. They prepare addresses for each pod that is bound to this node,
 // and forget deleted pods. They also enqueue a pod's SpiderEndpoint when the pod finishes (to delete the
@@ -169,44 +171,44 @@ func (a *Agent) watchPods(ctx context.Context) error {
 	return a.pods.informer.On(
 		func(was, pod *corev1.Pod) {
 			if !cluster.AwaitsAddress(pod) {
-				a.demand.cancelExpectation(identity.UID(pod))
+				a.demand.cancelExpectedAdd(identity.RuntimePodUID(pod))
 				if was == nil || cluster.AwaitsAddress(was) {
-					a.releasePrepared(pod)
+					a.releasePreassignedAddresses(pod)
 				}
 			}
-			if was == nil && identity.NamesIPAMClaim(pod) {
+			if was == nil && identity.RefersToIPAMClaim(pod) {
 				clock.Wake(a.ipamClaims.wake) // The pod's ADD may have come before this event.
 			}
 			hadIP := was != nil && was.Status.PodIP != ""
 			if pod.Status.PodIP != "" && !hadIP {
-				a.reportWrongNetwork(pod)
+				a.warnIfPodInWrongNetwork(pod)
 				// The pod has an IP, so no further ADD will come. There may have been none at all.
-				if a.config.Identities().MayHaveKept(pod) {
+				if a.config.Identities().MayInheritAddresses(pod) {
 					a.endpoints.Enqueue(pod.Namespace, pod.Name)
 				}
 			}
-			hadEnded := was != nil && cluster.Ended(was)
+			hadEnded := was != nil && cluster.HasTerminalPhase(was)
 			switch {
-			case was == nil && cluster.AwaitsAddress(pod) && !identity.IsMirror(pod):
-				a.preparations.Go(func() { a.prepare(ctx, pod) })
-			case cluster.Ended(pod) && !hadEnded,
-				was != nil && a.identityOf(was) != a.identityOf(pod):
+			case was == nil && cluster.AwaitsAddress(pod) && !identity.IsMirrorPod(pod):
+				a.preparations.Go(func() { a.prepareAddressesForPod(ctx, pod) })
+			case cluster.HasTerminalPhase(pod) && !hadEnded,
+				was != nil && a.addressOwnerOfPod(was) != a.addressOwnerOfPod(pod):
 				a.endpoints.Enqueue(pod.Namespace, pod.Name)
-				a.leaks.trigger()
+				a.leaks.triggerLeakCheck()
 			}
 		},
 		func(pod *corev1.Pod) {
-			a.demand.cancelExpectation(identity.UID(pod))
-			a.releasePrepared(pod)
-			a.ipamClaims.forget(pod)
-			if !identity.IsMirror(pod) {
-				a.lessee.Forget(identity.UID(pod))
-				a.leaks.recordDeletion(pod)
+			a.demand.cancelExpectedAdd(identity.RuntimePodUID(pod))
+			a.releasePreassignedAddresses(pod)
+			a.ipamClaims.forgetPod(pod)
+			if !identity.IsMirrorPod(pod) {
+				a.lessee.Forget(identity.RuntimePodUID(pod))
+				a.leaks.recordPodDeletion(pod)
 			}
-			a.leaks.trigger()
-			id := a.identityOf(pod)
+			a.leaks.triggerLeakCheck()
+			id := a.addressOwnerOfPod(pod)
 			a.endpointView.ForgetDeletedPod(pod.Namespace, id.Name, string(pod.UID))
-			if _, counted := a.config.Identities().ListingKind(id.EndsWith); counted || id.IsMachine() {
+			if _, counted := a.config.Identities().OwnerKindListingPods(id.EndsWith); counted || id.IsVirtualMachine() {
 				// The controller does not watch virtual machines or custom owner kinds. A write of the
 				// SpiderEndpoint tells the controller that their pod is gone.
 				a.endpoints.Enqueue(pod.Namespace, id.Name)

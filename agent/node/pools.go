@@ -51,15 +51,15 @@ func newPoolCache(clients *crds.Clients, node func() *corev1.Node) *poolCache {
 	return &poolCache{
 		node: node,
 		informer: watch.New(clients.IPPools(), &v2beta1.SpiderIPPool{}, watch.Options[*v2beta1.SpiderIPPool]{
-			Slim: slimPool, Indexers: poolIndexers(),
+			Slim: dropUnusedPoolFields, Indexers: poolIndexers(),
 		}),
 		reservedIPs: watch.New(clients.ReservedIPs(), &v2beta1.SpiderReservedIP{}, watch.Options[*v2beta1.SpiderReservedIP]{}),
 	}
 }
 
-// slimPool drops the fields that only users and the controller read: every agent
+// dropUnusedPoolFields drops the fields that only users and the controller read: every agent
 // caches every pool, and there may be thousands.
-func slimPool(pool *v2beta1.SpiderIPPool) {
+func dropUnusedPoolFields(pool *v2beta1.SpiderIPPool) {
 	pool.TypeMeta = metav1.TypeMeta{}
 	maps.DeleteFunc(pool.Annotations, func(key, _ string) bool { return key != v1alpha1.RoutedAnnotation })
 	pool.Labels, pool.Finalizers, pool.OwnerReferences = nil, nil, nil
@@ -94,9 +94,9 @@ func (p *poolCache) Default() []*v2beta1.SpiderIPPool { return p.informer.By(def
 // Get returns a pool by name.
 func (p *poolCache) Get(name string) (*v2beta1.SpiderIPPool, bool) { return p.informer.Get(name) }
 
-// poolOf returns the pool of an address: the named pool or, if that is gone, any pool that contains the
+// findPoolOfAddress returns the pool of an address: the named pool or, if that is gone, any pool that contains the
 // address. A pool may have been recreated under another name.
-func (p *poolCache) poolOf(addr netip.Addr, poolName string) (*v2beta1.SpiderIPPool, bool) {
+func (p *poolCache) findPoolOfAddress(addr netip.Addr, poolName string) (*v2beta1.SpiderIPPool, bool) {
 	if pool, ok := p.Get(poolName); ok {
 		return pool, true
 	}
@@ -104,7 +104,7 @@ func (p *poolCache) poolOf(addr netip.Addr, poolName string) (*v2beta1.SpiderIPP
 		if subnet, err := pool.Spec.Prefix(); err != nil || !subnet.Contains(addr) {
 			continue
 		}
-		if ranges, err := p.ranges(pool); err == nil && ranges.Contains(addr) {
+		if ranges, err := p.assignableAddresses(pool); err == nil && ranges.Contains(addr) {
 			return pool, true
 		}
 	}
@@ -114,14 +114,14 @@ func (p *poolCache) poolOf(addr netip.Addr, poolName string) (*v2beta1.SpiderIPP
 // List returns all pools, in any order.
 func (p *poolCache) List() []*v2beta1.SpiderIPPool { return p.informer.All() }
 
-// ranges returns the addresses of the pool that pods of this node may get.
-func (p *poolCache) ranges(pool *v2beta1.SpiderIPPool) (*netipx.IPSet, error) {
+// assignableAddresses returns the addresses of the pool that pods of this node may get.
+func (p *poolCache) assignableAddresses(pool *v2beta1.SpiderIPPool) (*netipx.IPSet, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if err := p.parseReserved(); err != nil {
+	if err := p.refreshReservedAddresses(); err != nil {
 		return nil, err
 	}
-	spec := p.specOnNode(pool)
+	spec := p.poolSpecForThisNode(pool)
 	if c, ok := p.parsed[pool.Name]; ok && c.subnet == spec.Subnet && c.version == pool.ResourceVersion && c.excludedVersions == p.excludedVersions {
 		return c.ranges, nil
 	}
@@ -143,9 +143,9 @@ func (p *poolCache) ranges(pool *v2beta1.SpiderIPPool) (*netipx.IPSet, error) {
 	return ranges, nil
 }
 
-// parseReserved brings p.excluded up to date. Objects that are being deleted reserve
+// refreshReservedAddresses brings p.excluded up to date. Objects that are being deleted reserve
 // nothing. The caller holds p.mu.
-func (p *poolCache) parseReserved() error {
+func (p *poolCache) refreshReservedAddresses() error {
 	reserved := slices.DeleteFunc(p.reservedIPs.All(), func(r *v2beta1.SpiderReservedIP) bool {
 		return r.DeletionTimestamp != nil
 	})
@@ -174,8 +174,8 @@ func (p *poolCache) parseReserved() error {
 	return nil
 }
 
-// forget drops the parsed ranges of a pool that is not in use any more.
-func (p *poolCache) forget(name string) {
+// forgetParsedPool drops the parsed ranges of a pool that is not in use any more.
+func (p *poolCache) forgetParsedPool(name string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	delete(p.parsed, name)
@@ -185,5 +185,5 @@ func (p *poolCache) forget(name string) {
 // have to share the addresses that no pod uses. The result is false for a pool with spec.perNode, because no
 // node can use another node's subnet.
 func isFullyLeased(pool *v2beta1.SpiderIPPool) bool {
-	return !isPerNode(pool) && meta.IsStatusConditionTrue(pool.Status.Conditions, v2beta1.ConditionScarce)
+	return !isPoolSplitPerNode(pool) && meta.IsStatusConditionTrue(pool.Status.Conditions, v2beta1.ConditionScarce)
 }

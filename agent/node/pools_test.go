@@ -11,9 +11,9 @@ import (
 )
 
 func TestSlimPoolHasTheSameReserveAsInFull(t *testing.T) {
-	d := newDemand(nil, surveyed, time.Now)
+	d := newAddressDemand(nil, surveyed, time.Now)
 	for _, status := range []metav1.ConditionStatus{metav1.ConditionTrue, metav1.ConditionFalse, ""} {
-		for _, since := range []time.Duration{0, 2 * exhaustedMemory} {
+		for _, since := range []time.Duration{0, 2 * noSparesAfterExhaustionDuration} {
 			allocated := int64(64)
 			pool := &v2beta1.SpiderIPPool{
 				Spec:   v2beta1.IPPoolSpec{Subnet: "10.6.0.0/16", IPs: v2beta1.Ranges{"10.6.1.0-10.6.1.255"}},
@@ -28,10 +28,10 @@ func TestSlimPoolHasTheSameReserveAsInFull(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			reserve, size := d.holdsSpares(pool), claimSize(pool, ranges)
-			if slimPool(pool); d.holdsSpares(pool) != reserve || claimSize(pool, ranges) != size {
+			reserve, size := d.shouldHoldSpareAddresses(pool), addressesToLeaseAtOnce(pool, ranges)
+			if dropUnusedPoolFields(pool); d.shouldHoldSpareAddresses(pool) != reserve || addressesToLeaseAtOnce(pool, ranges) != size {
 				t.Errorf("Scarce is %q since %s: in full it keeps a reserve %t with claims of %d, slim %t with %d",
-					status, since, reserve, size, d.holdsSpares(pool), claimSize(pool, ranges))
+					status, since, reserve, size, d.shouldHoldSpareAddresses(pool), addressesToLeaseAtOnce(pool, ranges))
 			}
 		}
 	}

@@ -49,7 +49,7 @@ func TestFirstAddressOfAStatefulSetIsPlacedWhereThePodNamesInterfaceAndPool(t *t
 			}
 			return n
 		}
-		l.prepare(t.Context(), pod)
+		l.prepareAddressesForPod(t.Context(), pod)
 		if got := placed(); got != test.want {
 			t.Errorf("%s: %d addresses are placed ahead, want %d", name, got, test.want)
 		}
@@ -64,7 +64,7 @@ func TestAddressThatWasPlacedIsWhatTheAddGets(t *testing.T) {
 	a := s.readyAgent(t, "placed-ahead")
 	s.pool(t, a, "ahead", v2beta1.IPPoolSpec{Subnet: "10.99.0.0/16", IPs: v2beta1.Ranges{"10.99.0.1-10.99.0.9"}})
 	pod := s.firstOfASet(t, a, "ahead")
-	a.prepare(t.Context(), pod)
+	a.prepareAddressesForPod(t.Context(), pod)
 	placed := a.lessee.Entries()
 	if len(placed) != 1 || !placed[0].Ahead {
 		t.Fatalf("the journal has %+v, want an address placed ahead", placed)
@@ -93,7 +93,7 @@ func TestFirstAddressIsPlacedOnceANewPoolIsSurveyed(t *testing.T) {
 		t.Fatal(err)
 	}
 	eventually(t, func() bool { _, ok := a.pools.Get(pool.Name); return ok }, "the agent sees the pool")
-	a.prepare(t.Context(), s.firstOfASet(t, a, pool.Name))
+	a.prepareAddressesForPod(t.Context(), s.firstOfASet(t, a, pool.Name))
 	if placed := a.lessee.Entries(); len(placed) != 1 || !placed[0].Ahead {
 		t.Errorf("the journal has %+v, want an address placed ahead", placed)
 	}

@@ -15,38 +15,39 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// ownerOf returns the pod UID and interface of a CNI attachment, which together own its addresses.
-func ownerOf(at cni.Attachment) lease.Owner {
+// addressOwnerOfAttachment returns the pod UID and interface of a CNI attachment, which together own its
+// addresses.
+func addressOwnerOfAttachment(at cni.Attachment) lease.Owner {
 	return lease.Owner{PodUID: at.Pod.UID, Interface: at.Interface}
 }
 
 // sandboxOf returns the sandbox of an attachment.
 func sandboxOf(at cni.Attachment) lease.Sandbox {
-	return lease.Sandbox{Owner: ownerOf(at), Container: at.ContainerID}
+	return lease.Sandbox{Owner: addressOwnerOfAttachment(at), Container: at.ContainerID}
 }
 
-// masterOf returns the master interface that an ADD names, or nil.
-func masterOf(q *cni.AddRequest) *selection.Master {
+// masterInterfaceOf returns the master interface that an ADD names, or nil.
+func masterInterfaceOf(q *cni.AddRequest) *selection.ParentInterface {
 	if q.Master == nil {
 		return nil
 	}
-	return &selection.Master{Name: q.Master.Name, Addresses: q.Master.Addresses}
+	return &selection.ParentInterface{Name: q.Master.Name, Addresses: q.Master.Addresses}
 }
 
-// newRequest builds a [lease.Request] from the fields of a CNI ADD alone, without the Pod object. That is
+// newLeaseRequest builds a [lease.Request] from the fields of a CNI ADD alone, without the Pod object. That is
 // enough for a pod that already has addresses.
-func newRequest(q *cni.AddRequest) lease.Request {
+func newLeaseRequest(q *cni.AddRequest) lease.Request {
 	return lease.Request{
-		Owner:     ownerOf(q.Attachment),
+		Owner:     addressOwnerOfAttachment(q.Attachment),
 		Container: q.ContainerID, Network: q.Network,
 		Namespace: q.Pod.Namespace, Pod: q.Pod.Name,
 	}
 }
 
-// withIdentity returns the request with two facts added from the Pod object. The first is what the addresses
-// belong to, such as a StatefulSet pod's name or a virtual machine. The second is the pod's top-level owner,
-// which the SpiderEndpoint shows.
-func withIdentity(r lease.Request, pod *selection.Pod) lease.Request {
+// withAddressOwnerFromPod returns the request with two facts added from the Pod object. The first is what the
+// addresses belong to, such as a StatefulSet pod's name or a virtual machine. The second is the pod's
+// top-level owner, which the SpiderEndpoint shows.
+func withAddressOwnerFromPod(r lease.Request, pod *selection.Pod) lease.Request {
 	if r.Owner.PodUID == "" { // Not every runtime passes the UID.
 		r.Owner.PodUID = pod.UID
 	}
@@ -56,10 +57,10 @@ func withIdentity(r lease.Request, pod *selection.Pod) lease.Request {
 	return r
 }
 
-// staticAddressWait is how long a CNI ADD waits for a static address that is taken. The wait covers the
+// staticAddressWaitTimeout is how long a CNI ADD waits for a static address that is taken. The wait covers the
 // second or two in which another node yields an unused address, and the cool-down of an address that was just
 // released. Then the ADD fails, and an event on the pod says who has the address.
-const staticAddressWait = 10 * time.Second
+const staticAddressWaitTimeout = 10 * time.Second
 
 // setStaticAddresses adds the interface's static addresses to a request. It ignores an invalid annotation,
 // which pool selection reports.
@@ -69,7 +70,7 @@ func setStaticAddresses(r *lease.Request, in *selection.Input) {
 		return
 	}
 	if len(in.IPAMClaim.IPs) > 0 {
-		r.HeldFor = ipamclaim.Holder(in.Pod.Namespace, in.IPAMClaim.Name).Identity()
+		r.HeldFor = ipamclaim.PinHolder(in.Pod.Namespace, in.IPAMClaim.Name).Identity()
 	}
 	for _, c := range choices {
 		r.Chosen = append(r.Chosen, c.Addr)
@@ -79,8 +80,8 @@ func setStaticAddresses(r *lease.Request, in *selection.Input) {
 	}
 }
 
-// refuseReserved returns an error for a static address that a SpiderReservedIP excludes.
-func refuseReserved(static []selection.Choice, families [][]lease.Pool) error {
+// refuseReservedStaticAddresses returns an error for a static address that a SpiderReservedIP excludes.
+func refuseReservedStaticAddresses(static []selection.StaticAddress, families [][]lease.Pool) error {
 	for _, c := range static {
 		has := func(p lease.Pool) bool { return p.Ranges.Contains(c.Addr) }
 		if !slices.ContainsFunc(slices.Concat(families...), has) {
@@ -90,25 +91,25 @@ func refuseReserved(static []selection.Choice, families [][]lease.Pool) error {
 	return nil
 }
 
-// lostAddresses records why a pod can no longer use each address, after the pod has moved to another node or
+// lossReasonByAddress records why a pod can no longer use each address, after the pod has moved to another node or
 // network.
-type lostAddresses map[netip.Addr]string
+type lossReasonByAddress map[netip.Addr]string
 
-// fitsFunc returns the function for [lease.Request.Fits], which decides whether a pod that moved to this node
-// keeps an address. The pod loses the address if its pool does not serve this node or the pod's network, as
-// with one network per rack. The reason is then added to lossReasons. An address of a deleted pool is kept.
-// The result is nil unless the addresses are pinned to the pod's name: a virtual machine keeps its address
-// wherever it runs.
-func (a *Agent) fitsFunc(in *selection.Input, lossReasons lostAddresses) func(netip.Addr, json.RawMessage) bool {
-	if !in.Decoded.Identity.IsPodName() {
+// addressFitsThisNodeFunc returns the function for [lease.Request.Fits], which decides whether a pod that
+// moved to this node keeps an address. The pod loses the address if its pool does not serve this node or the
+// pod's network, as with one network per rack. The reason is then added to lossReasons. An address of a
+// deleted pool is kept. The result is nil unless the addresses are pinned to the pod's name: a virtual
+// machine keeps its address wherever it runs.
+func (a *Agent) addressFitsThisNodeFunc(in *selection.Input, lossReasons lossReasonByAddress) func(netip.Addr, json.RawMessage) bool {
+	if !in.Decoded.Identity.KeepsAddressesByPodName() {
 		return nil
 	}
 	return func(addr netip.Addr, stored json.RawMessage) bool {
-		was, err := cluster.DecodeDetail(stored)
+		was, err := cluster.DecodeAddressConfig(stored)
 		if err != nil {
 			return true
 		}
-		pool, ok := a.pools.poolOf(addr, was.Pool)
+		pool, ok := a.pools.findPoolOfAddress(addr, was.Pool)
 		if !ok {
 			return true
 		}

@@ -26,15 +26,15 @@ import (
 //     may since have gone to another pod.
 //  3. The agent continues as after any other start.
 
-// replayRetryPause is the pause between two attempts to lease addresses that are in the journal but that
+// journalReplayRetryPause is the pause between two attempts to lease addresses that are in the journal but that
 // another node has not yielded yet.
-const replayRetryPause = 2 * time.Second
+const journalReplayRetryPause = 2 * time.Second
 
-// isLatestBlockRolledBack detects a restore of etcd. It fetches the most recently changed IPBlock in which
+// detectEtcdRestoreFromBlock detects a restore of etcd. It fetches the most recently changed IPBlock in which
 // the node has leases. It returns true if the API server's copy is older than the agent's copy, or missing. A
 // missing IPBlock counts only if the journal has addresses in it and the agent's checks of its Node succeed:
 // then only a restore or a manual deletion can have removed it.
-func (a *Agent) isLatestBlockRolledBack(ctx context.Context) (bool, error) {
+func (a *Agent) detectEtcdRestoreFromBlock(ctx context.Context) (bool, error) {
 	if a.lessee == nil {
 		return false, nil
 	}
@@ -59,7 +59,7 @@ func (a *Agent) isLatestBlockRolledBack(ctx context.Context) (bool, error) {
 // since the last such replay. It returns when new assignments may begin, or when ctx ends. If the journal was
 // lost, there is nothing to replay: [Agent.loadLeases] rebuilds the journal instead.
 func (a *Agent) replayJournal(ctx context.Context, journalLost bool) {
-	hold, pending := a.History.AwaitPendingReplay(ctx)
+	hold, pending := a.History.VerifyAndReportPendingReplay(ctx)
 	if !pending {
 		return
 	}
@@ -75,7 +75,7 @@ func (a *Agent) replayJournal(ctx context.Context, journalLost bool) {
 		if replayed {
 			left, err = a.lessee.Restate(ctx, left, false)
 		} else {
-			left, err = a.replayAll(ctx)
+			left, err = a.replayLeasesAndEndpoints(ctx)
 		}
 		if err != nil && ctx.Err() == nil {
 			a.Log.Warn("restate the journal", "outcome", "retry", "err", err)
@@ -83,13 +83,13 @@ func (a *Agent) replayJournal(ctx context.Context, journalLost bool) {
 			replayed = true
 			a.Log.Info(journalReplayedMessage, "blocksLeft", len(left))
 		}
-		clock.Sleep(ctx, wait.Jitter(replayRetryPause, 1), nil)
+		clock.Sleep(ctx, wait.Jitter(journalReplayRetryPause, 1), nil)
 	}
 	if ctx.Err() != nil {
 		return
 	}
 	a.blocksToReclaim.add(left...)
-	if err := a.History.MarkReplayed(); err != nil {
+	if err := a.History.MarkJournalReplayed(); err != nil {
 		a.Log.Warn("restate the journal: the next start does it again", "err", err)
 	}
 }
@@ -98,9 +98,9 @@ func (a *Agent) replayJournal(ctx context.Context, journalLost bool) {
 // still leases.
 const journalReplayedMessage = "the journal is restated"
 
-// replayAll writes all leases and SpiderEndpoints from the journal to the API server again, after a restore
-// of etcd. It returns the IPBlocks that need another attempt.
-func (a *Agent) replayAll(ctx context.Context) (blocksToRetry []netip.Prefix, err error) {
+// replayLeasesAndEndpoints writes all leases and SpiderEndpoints from the journal to the API server again,
+// after a restore of etcd. It returns the IPBlocks that need another attempt.
+func (a *Agent) replayLeasesAndEndpoints(ctx context.Context) (blocksToRetry []netip.Prefix, err error) {
 	leases, err := a.blocks.list(ctx)
 	if err != nil {
 		return nil, err
@@ -113,5 +113,5 @@ func (a *Agent) replayAll(ctx context.Context) (blocksToRetry []netip.Prefix, er
 	if blocksToRetry, err = a.lessee.Restate(ctx, slices.Compact(in), true); err != nil {
 		return blocksToRetry, err
 	}
-	return blocksToRetry, a.endpoints.ReplayAll(ctx)
+	return blocksToRetry, a.endpoints.RewriteAfterEtcdRestore(ctx)
 }

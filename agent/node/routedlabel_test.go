@@ -17,7 +17,7 @@ func TestNetworkWithTheNameOfTheRoutedOneIsNamed(t *testing.T) {
 	for name, plugin := range map[string]string{"routed": "ptp", "namesake": "macvlan"} {
 		pod := s.podWith(t, "namesakes", name, map[string]string{selection.PoolAnnotation: `{"ipv4":["namesakes"]}`})
 		at := cni.Attachment{ContainerID: name, Interface: "eth0", Pod: cni.Pod{Namespace: pod.Namespace, Name: pod.Name, UID: string(pod.UID)}}
-		if _, err := a.add(t.Context(), &cni.AddRequest{Attachment: at, Network: "holdfast", Plugin: plugin}); err != nil {
+		if _, err := a.handleCNIAdd(t.Context(), &cni.AddRequest{Attachment: at, Network: "holdfast", Plugin: plugin}); err != nil {
 			t.Fatal(err)
 		}
 		events := recordedEvents(a)

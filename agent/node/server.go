@@ -29,8 +29,8 @@ const (
 	maxRequestBytes = 8 << 20
 )
 
-// listen opens a unix socket at path. It removes any socket file that an earlier agent left there.
-func listen(path string) (net.Listener, error) {
+// listenOnUnixSocket opens a unix socket at path. It removes any socket file that an earlier agent left there.
+func listenOnUnixSocket(path string) (net.Listener, error) {
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 		return nil, fmt.Errorf("make the directory of the socket: %w", err)
 	}
@@ -59,7 +59,7 @@ func (a *Agent) serve(ctx context.Context, l net.Listener, handler http.Handler)
 		}
 	})()
 	server := &http.Server{
-		Handler: handler, ReadHeaderTimeout: daemon.DrainTimeout,
+		Handler: handler, ReadHeaderTimeout: daemon.ShutdownDrainTimeout,
 		BaseContext: func(net.Listener) context.Context { return requests },
 	}
 	return daemon.RunServer(ctx, server, l)
@@ -67,33 +67,33 @@ func (a *Agent) serve(ctx context.Context, l net.Listener, handler http.Handler)
 
 func (a *Agent) socketHandler() http.Handler {
 	mux := http.NewServeMux()
-	handle(mux, a, "POST "+cni.PathAdd, a.add)
-	handle(mux, a, "POST "+cni.PathConflict, a.handleConflict)
-	handle(mux, a, "POST "+cni.PathDel, a.del)
-	handle(mux, a, "POST "+cni.PathCheck, a.check)
-	handle(mux, a, "POST "+cni.PathGC, a.gc)
-	handle(mux, a, "POST "+cni.PathCoordination, a.handleCoordination)
-	handle(mux, a, "POST "+cni.PathRelease, a.handleRelease)
+	registerCNIHandler(mux, a, "POST "+cni.PathAdd, a.handleCNIAdd)
+	registerCNIHandler(mux, a, "POST "+cni.PathConflict, a.handleIPConflictReport)
+	registerCNIHandler(mux, a, "POST "+cni.PathDel, a.handleCNIDel)
+	registerCNIHandler(mux, a, "POST "+cni.PathCheck, a.handleCNICheck)
+	registerCNIHandler(mux, a, "POST "+cni.PathGC, a.handleCNIGC)
+	registerCNIHandler(mux, a, "POST "+cni.PathCoordination, a.handleCoordinatorSettingsRequest)
+	registerCNIHandler(mux, a, "POST "+cni.PathRelease, a.handleManualAddressRelease)
 	mux.Handle("GET "+inspect.PathMetrics, a.Metrics.Handler())
 	mux.HandleFunc("GET "+cni.PathStatus, func(w http.ResponseWriter, _ *http.Request) {
-		a.reply(w, http.StatusOK, a.status())
+		a.writeJSONResponse(w, http.StatusOK, a.cniStatus())
 	})
 	mux.HandleFunc("GET "+cni.PathJournal, func(w http.ResponseWriter, _ *http.Request) {
-		a.reply(w, http.StatusOK, inspect.Entries(a.lessee))
+		a.writeJSONResponse(w, http.StatusOK, inspect.Entries(a.lessee))
 	})
 	return mux
 }
 
-// handle registers the handler of one CNI verb. The handler decodes the request, calls serve, logs the
+// registerCNIHandler registers the handler of one CNI verb. The handler decodes the request, calls serve, logs the
 // outcome, and responds with the result, an empty body, or a CNI error.
-func handle[Q, R any](mux *http.ServeMux, a *Agent, pattern string, serve func(context.Context, *Q) (*R, error)) {
+func registerCNIHandler[Q, R any](mux *http.ServeMux, a *Agent, pattern string, serve func(context.Context, *Q) (*R, error)) {
 	mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) {
 		var q Q
 		body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxRequestBytes))
 		if err == nil {
 			err = json.Unmarshal(body, &q)
 		}
-		result, err := serveAndRecord(r.Context(), a, r.URL.Path, &q, func(ctx context.Context, q *Q) (*R, error) {
+		result, err := serveWithMetricsAndLog(r.Context(), a, r.URL.Path, &q, func(ctx context.Context, q *Q) (*R, error) {
 			if err != nil {
 				return nil, &cni.Error{Code: uint(cnitypes.ErrDecodingFailure), Message: "the agent cannot read the request", Details: err.Error()}
 			}
@@ -102,21 +102,21 @@ func handle[Q, R any](mux *http.ServeMux, a *Agent, pattern string, serve func(c
 		switch {
 		case err != nil:
 			e := cniError(err)
-			a.reply(w, httpStatus(err, e), e)
+			a.writeJSONResponse(w, httpStatus(err, e), e)
 		case result == nil:
 			w.WriteHeader(http.StatusNoContent)
 		default:
-			a.reply(w, http.StatusOK, result)
+			a.writeJSONResponse(w, http.StatusOK, result)
 		}
 	})
 }
 
-// serveAndRecord calls serve for a request, and records the outcome in the metrics and the log.
-func serveAndRecord[Q, R any](ctx context.Context, a *Agent, path string, q *Q, serve func(context.Context, *Q) (*R, error)) (*R, error) {
+// serveWithMetricsAndLog calls serve for a request, and records the outcome in the metrics and the log.
+func serveWithMetricsAndLog[Q, R any](ctx context.Context, a *Agent, path string, q *Q, serve func(context.Context, *Q) (*R, error)) (*R, error) {
 	begin := a.Now()
-	result, err := serve(metrics.WithCause(ctx, filepath.Base(path)), q)
+	result, err := serve(metrics.WithRequestCause(ctx, filepath.Base(path)), q)
 	took := a.Now().Sub(begin)
-	a.metrics.Observe(path, err, took)
+	a.metrics.ObserveCNIRequest(path, err, took)
 	a.logRequest(ctx, path, q, result, err, took)
 	return result, err
 }
@@ -132,7 +132,7 @@ func (a *Agent) logRequest(ctx context.Context, path string, q, result any, err 
 		slog.String("outcome", outcome),
 		slog.String("duration", took.Round(time.Microsecond).String()),
 	}
-	attrs = append(attrs, requestAttrs(q)...)
+	attrs = append(attrs, requestLogAttrs(q)...)
 	if r, ok := result.(*cni.ConflictResult); ok && r != nil {
 		attrs = append(attrs, slog.Bool("setAside", r.SetAside))
 	}
@@ -147,23 +147,23 @@ func (a *Agent) logRequest(ctx context.Context, path string, q, result any, err 
 	a.Log.LogAttrs(ctx, level, "request", attrs...)
 }
 
-// requestAttrs returns the log attributes of a request: its pod, or its network.
-func requestAttrs(q any) []slog.Attr {
+// requestLogAttrs returns the log attributes of a request: its pod, or its network.
+func requestLogAttrs(q any) []slog.Attr {
 	switch q := q.(type) {
 	case *cni.AddRequest:
-		return attachmentAttrs(q.Attachment)
+		return attachmentLogAttrs(q.Attachment)
 	case *cni.ConflictRequest:
-		attrs := attachmentAttrs(q.Attachment)
+		attrs := attachmentLogAttrs(q.Attachment)
 		for _, c := range q.Conflicts {
 			attrs = append(attrs, slog.String("address", c.Address.String()), slog.String("usedBy", c.MAC))
 		}
 		return attrs
 	case *cni.CoordinationRequest:
-		return attachmentAttrs(q.Attachment)
+		return attachmentLogAttrs(q.Attachment)
 	case *cni.DelRequest:
-		return attachmentAttrs(q.Attachment)
+		return attachmentLogAttrs(q.Attachment)
 	case *cni.CheckRequest:
-		return attachmentAttrs(q.Attachment)
+		return attachmentLogAttrs(q.Attachment)
 	case *cni.ReleaseRequest:
 		return []slog.Attr{slog.String("address", q.Address.String()), slog.Bool("dryRun", q.DryRun)}
 	case *cni.GCRequest:
@@ -172,7 +172,7 @@ func requestAttrs(q any) []slog.Attr {
 	return nil
 }
 
-func attachmentAttrs(at cni.Attachment) []slog.Attr {
+func attachmentLogAttrs(at cni.Attachment) []slog.Attr {
 	return []slog.Attr{
 		slog.String("pod", at.Pod.Namespace+"/"+at.Pod.Name),
 		slog.String("podUID", at.Pod.UID),
@@ -181,8 +181,8 @@ func attachmentAttrs(at cni.Attachment) []slog.Attr {
 	}
 }
 
-// reply writes a JSON response with a Content-Length, so that the plugin notices a truncated body.
-func (a *Agent) reply(w http.ResponseWriter, status int, v any) {
+// writeJSONResponse writes a JSON response with a Content-Length, so that the plugin notices a truncated body.
+func (a *Agent) writeJSONResponse(w http.ResponseWriter, status int, v any) {
 	text, err := json.Marshal(v)
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusInternalServerError)
@@ -197,10 +197,10 @@ func (a *Agent) reply(w http.ResponseWriter, status int, v any) {
 	}
 }
 
-// status answers a CNI STATUS: it reports whether the agent can assign addresses.
-func (a *Agent) status() cni.Status {
+// cniStatus answers a CNI STATUS: it reports whether the agent can assign addresses.
+func (a *Agent) cniStatus() cni.Status {
 	s := cni.Status{Ready: true, Node: a.node.Name, Version: a.options.Version}
-	if err := a.checkReady(); err != nil {
+	if err := a.checkReadyToAssign(); err != nil {
 		s.Ready, s.Reason = false, err.Error()
 	}
 	return s

@@ -103,10 +103,10 @@ func TestCheckOfAnAddressNobodyAssignedFails(t *testing.T) {
 func TestLogNamesThePodOfAVirtualMachine(t *testing.T) {
 	for name, release := range map[string]func(*Agent) error{
 		"GC": func(a *Agent) error {
-			_, err := a.gc(t.Context(), &cni.GCRequest{Network: "net"})
+			_, err := a.handleCNIGC(t.Context(), &cni.GCRequest{Network: "net"})
 			return err
 		},
-		"a pod that is gone": func(a *Agent) error { return a.releasePod("u") },
+		"a pod that is gone": func(a *Agent) error { return a.releaseAllAddressesOfPod("u") },
 	} {
 		var log bytes.Buffer
 		a := offline(t, slog.New(slog.NewJSONHandler(&log, nil)), lease.Entry{
@@ -121,7 +121,7 @@ func TestLogNamesThePodOfAVirtualMachine(t *testing.T) {
 		if err := json.Unmarshal(log.Bytes(), &line); err != nil || line.Pod != "default/virt-launcher-db-x7k2p" || line.Address != "10.0.0.1" {
 			t.Errorf("%s: the log says %s (%v)", name, &log, err)
 		}
-		if pod := a.endpoints.PodOf("default/db"); pod != "default/virt-launcher-db-x7k2p" {
+		if pod := a.endpoints.PodNameForQueueKey("default/db"); pod != "default/virt-launcher-db-x7k2p" {
 			t.Errorf("%s: the endpoint's log names pod %s", name, pod)
 		}
 	}

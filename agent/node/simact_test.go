@@ -434,8 +434,8 @@ func (h *sim) elect() {
 	e.surveyor = survey.New(e.cluster, h.config.Identities())
 	h.watchClaims(e)
 	e.collector = &gc.Collector{
-		Cluster: e.cluster, StatefulSet: h.findSet, Owner: gc.FindOwner(h.clients.kube.REST(), h.config.Identities()), Surveyed: e.surveyor.FetchIsSettled,
-		Interfaces: gc.FindInterfaces(h.clients.kube), Machine: gc.FindMachine(h.clients.kube.REST(), true), IPAMClaims: e.holder.FindByAddress,
+		Cluster: e.cluster, StatefulSet: h.findSet, Owner: gc.NewWantedPodsLookup(h.clients.kube.REST(), h.config.Identities()), Surveyed: e.surveyor.FetchNeedsNoFirstSurvey,
+		Interfaces: gc.NewPodInterfaceLookup(h.clients.kube), Machine: gc.NewVirtualMachineLookup(h.clients.kube.REST(), true), IPAMClaims: e.holder.FindByAddress,
 		HasPins: h.hasPins,
 	}
 	began := time.Now()
@@ -447,9 +447,11 @@ func (h *sim) elect() {
 			node, err := h.clients.kube.Nodes().Get(ctx, name, metav1.GetOptions{})
 			return node, simNotFound(err)
 		},
-		Access: func() fence.IsOpen { return (&holder.Access{Cluster: e.cluster}).IsOpen },
+		Access: func() fence.NamespaceMayUseFunc {
+			return (&holder.NamespaceAccessChecker{Cluster: e.cluster}).NamespaceMayUse
+		},
 		Pods: func(ctx context.Context, node string) ([]corev1.Pod, error) {
-			return cluster.PodsOn(ctx, h.clients.kube, node)
+			return cluster.ListPodsOnNode(ctx, h.clients.kube, node)
 		},
 	}
 	h.elected = append(h.elected, e)
@@ -509,7 +511,7 @@ func (h *sim) collectBlock(e *simElected, name string) {
 	}
 	e.busy[name] = true
 	h.begin(e.process, "collect "+name, func(ctx context.Context) error {
-		_, err := e.collector.CollectBlock(ctx, name, nil)
+		_, err := e.collector.RemoveUnneededPins(ctx, name, nil)
 		return err
 	}, func(error) { e.busy[name] = false })
 }
@@ -520,7 +522,7 @@ func (h *sim) collectEndpoint(e *simElected, namespace, pod string) {
 	}
 	e.busy[pod] = true
 	h.begin(e.process, "collect endpoint "+pod, func(ctx context.Context) error {
-		_, err := e.collector.CollectEndpoint(ctx, namespace, pod)
+		_, err := e.collector.CleanUpEndpoint(ctx, namespace, pod)
 		return err
 	}, func(error) { e.busy[pod] = false })
 }
@@ -547,7 +549,7 @@ func (h *sim) glance(e *simElected) {
 	}
 	for lessee := range h.lessees() {
 		node, _ := e.nodes.store.get(lessee.Name)
-		e.fencer.Observe(lessee, node)
+		e.fencer.ObserveNode(lessee, node)
 	}
 }
 

@@ -95,7 +95,7 @@ func (h *sim) answered(p *simPod, s *simSandbox, ifname string, got *cni.AddResu
 	if len(addrs) != p.families(ifname) && !p.hostile() && !(p.sticky() && h.faults["pool edited"] > 0) {
 		h.fail("%s asked for %d addresses and got %v", p.name, p.families(ifname), addrs)
 	}
-	if dranet.IsNIC(ifname) {
+	if dranet.IsDRAInterfaceName(ifname) {
 		h.count("card prepared")
 		p.nics = maps.Clone(s.addrs)
 	}

@@ -92,7 +92,7 @@ func (h *sim) holdClaims(e *simElected) {
 	e.busy["claims"] = true
 	h.begin(e.process, "hold the addresses of claims", func(ctx context.Context) error {
 		for _, prefix := range in {
-			if err := e.holder.Update(ctx, prefix); err != nil {
+			if err := e.holder.SyncBlockPins(ctx, prefix); err != nil {
 				return err
 			}
 		}
@@ -102,7 +102,7 @@ func (h *sim) holdClaims(e *simElected) {
 
 func (h *sim) writeClaims(n *simNode) {
 	if n.agent != nil && n.agent.started {
-		h.alone(n, "status of claims", func(ctx context.Context, a *Agent) error { a.writeIPAMClaims(ctx); return nil }, nil)
+		h.alone(n, "status of claims", func(ctx context.Context, a *Agent) error { a.writeDueIPAMClaimStatuses(ctx); return nil }, nil)
 	}
 }
 
@@ -117,7 +117,7 @@ func (h *sim) noteClaimed(blocks map[netip.Prefix]lease.Block) {
 			b := blocks[lease.BlockOf(addr)]
 			_, leased := b.LesseeOf(addr)
 			isKept := func(e lease.Endpoint) bool { return e.Has(addr) && e.Pod != m.name }
-			if pin, _ := b.PinAt(addr); !leased && pin.Holder() == ipamclaim.Holder(simNamespace, m.claim) && !h.isFromBefore(addr) && !slices.ContainsFunc(h.storedEndpoints(), isKept) {
+			if pin, _ := b.PinAt(addr); !leased && pin.Holder() == ipamclaim.PinHolder(simNamespace, m.claim) && !h.isFromBefore(addr) && !slices.ContainsFunc(h.storedEndpoints(), isKept) {
 				h.claimed[addr] = m
 			}
 		}

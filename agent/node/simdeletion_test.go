@@ -82,7 +82,7 @@ func (h *sim) endDeletion(e *simElected) {
 	}
 	e.busy["deletion"] = true
 	h.begin(e.process, "end of the deletion of pool storage", func(ctx context.Context) error {
-		_, err := poolstatus.EndDeletion(ctx, e.cluster.Kinds(), pool, slog.New(slog.DiscardHandler))
+		_, err := poolstatus.FinishOrCancelPoolDeletion(ctx, e.cluster.Kinds(), pool, slog.New(slog.DiscardHandler))
 		return err
 	}, func(error) { e.busy["deletion"] = false })
 }

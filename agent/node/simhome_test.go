@@ -121,7 +121,7 @@ func (h *sim) rehome(p *simPod) {
 	before, known := h.lastNetworks[p.identity()]
 	if p.stranded {
 		h.dropHomes(func(at simPlace, home simHome) bool {
-			further := at.ifname != simFirst && !dranet.IsNIC(at.ifname)
+			further := at.ifname != simFirst && !dranet.IsDRAInterfaceName(at.ifname)
 			return at.identity == p.identity() && (!further && p.networks[at.ifname] != home.network || further && h.takes(p, home))
 		})
 		h.rehomed[p.identity()] = h.rehomed[p.identity()] || !known || before[simFirst] != p.networks[simFirst]
@@ -167,16 +167,16 @@ func (h *sim) successor(p *simPod, before simTemplate, ifname string, home simHo
 	now := inNetwork(p.networks)
 	switch {
 	case slices.Contains(now, ifname):
-	case slices.Contains([]string{"", unnamedNetwork}, h.recordOf(p, home.addr).name):
+	case slices.Contains([]string{"", placeholderNetworkName}, h.recordOf(p, home.addr).name):
 		return "", false // it is from another IPAM, or its endpoint was not written after the ADD
 	case h.hasAnother(p, home):
 		return "", false
-	case len(now) == 1 && len(inNetwork(before)) == 1 && !dranet.IsNIC(ifname) && !dranet.IsNIC(now[0]):
+	case len(now) == 1 && len(inNetwork(before)) == 1 && !dranet.IsDRAInterfaceName(ifname) && !dranet.IsDRAInterfaceName(now[0]):
 		ifname = now[0]
 	case len(now) > 0 || p.networks[ifname].link != home.network.link || h.hasBeenIn(p, ifname):
 		return "", false
 	}
-	switches := h.config.StatefulSetPoolChange == daemon.PoolChangeSwitch
+	switches := h.config.StatefulSetPoolChange == daemon.PoolChangeSwitchesAddress
 	return ifname, !switches || p.networks[ifname].pool4 == poolsOf(home.addr)
 }
 
@@ -190,11 +190,11 @@ func (h *sim) hasAnother(p *simPod, home simHome) bool {
 }
 
 // recordOf returns the network that the endpoint of a pod's identity records with an address.
-func (h *sim) recordOf(p *simPod, addr netip.Addr) (was network) {
+func (h *sim) recordOf(p *simPod, addr netip.Addr) (was podNetwork) {
 	e, _ := h.storedEndpoint(p.namespace, p.identity())
 	for _, a := range e.Addresses {
 		if a.Addr == addr {
-			was, _ = recordedNetwork(lease.Kept{Detail: a.Detail})
+			was, _ = networkStoredWithAddress(lease.Kept{Detail: a.Detail})
 		}
 	}
 	return was

@@ -110,7 +110,7 @@ func (h *sim) nextInterface(p *simPod) {
 // or the other, or in that in which the pod names them.
 func (h *sim) request(p *simPod, container, ifname string) *cni.AddRequest {
 	n := p.networks[ifname]
-	if dranet.IsNIC(ifname) {
+	if dranet.IsDRAInterfaceName(ifname) {
 		return nicRequest(p, n)
 	}
 	q := &cni.AddRequest{
@@ -148,7 +148,7 @@ func (h *sim) kill(p *simPod) {
 
 // sendDelsOf has the DELs of a sandbox sent, sooner or later.
 func (h *sim) sendDelsOf(p *simPod, s *simSandbox) {
-	for _, ifname := range slices.DeleteFunc(slices.Clone(p.interfaces), dranet.IsNIC) {
+	for _, ifname := range slices.DeleteFunc(slices.Clone(p.interfaces), dranet.IsDRAInterfaceName) {
 		d := simDel{p.node, *h.request(p, s.container, ifname)}
 		h.dels, h.past = append(h.dels, d), append(h.past, d)
 	}
@@ -196,7 +196,7 @@ func (p *simPod) networkStatus() string {
 	if !slices.Contains(p.interfaces, simFirst) {
 		statuses = append(statuses, nadv1.NetworkStatus{Name: "calico", Interface: simFirst, Default: true, IPs: []string{simElsewhere}})
 	}
-	for _, ifname := range slices.DeleteFunc(slices.Clone(p.interfaces), dranet.IsNIC) {
+	for _, ifname := range slices.DeleteFunc(slices.Clone(p.interfaces), dranet.IsDRAInterfaceName) {
 		s := nadv1.NetworkStatus{Name: p.networks[ifname].name, Interface: ifname, Default: ifname == "eth0"}
 		for _, addr := range p.sandbox.addrs[ifname] {
 			s.IPs = append(s.IPs, addr.String())
@@ -266,7 +266,7 @@ func (h *sim) del(a *simAgent, d simDel) {
 	q := &cni.DelRequest{Attachment: d.request.Attachment}
 	var op *simOp
 	op = h.begin(a.process, "DEL "+q.ContainerID+" "+q.Interface, func(ctx context.Context) error {
-		_, err := a.del(ctx, q)
+		_, err := a.handleCNIDel(ctx, q)
 		return err
 	}, func(error) {
 		if op != nil && op.cost.Load() > 0 {
@@ -342,7 +342,7 @@ func (h *sim) lateAdd() {
 	q := d.request
 	withNetns(a, &q)
 	h.begin(a.process, "late ADD "+q.ContainerID+" "+q.Interface, func(ctx context.Context) error {
-		_, err := a.add(metrics.WithCause(ctx, "add"), &q)
+		_, err := a.handleCNIAdd(metrics.WithRequestCause(ctx, "add"), &q)
 		return err
 	}, func(error) { h.dels = append(h.dels, d) })
 }
@@ -366,7 +366,7 @@ func (h *sim) validate(n *simNode) {
 		}
 	}
 	h.alone(n, "GC", func(ctx context.Context, a *Agent) error {
-		_, err := a.gc(ctx, q)
+		_, err := a.handleCNIGC(ctx, q)
 		return err
 	}, nil)
 }

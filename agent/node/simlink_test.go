@@ -133,7 +133,7 @@ type simAnswer struct {
 // RoundTrip sends a request as the transport of its process does.
 func (simLink) RoundTrip(r *http.Request) (*http.Response, error) {
 	if history := r.Context().Value(simProcessKey{}).(*simProcess).history; history != nil {
-		return history.Transport(simWire{}).RoundTrip(r)
+		return history.WrapTransport(simWire{}).RoundTrip(r)
 	}
 	return simWire{}.RoundTrip(r)
 }
@@ -240,7 +240,7 @@ func simResponse(status int, body any) *http.Response {
 // each write is drawn at random and would make two histories differ.
 func shortKey(g *simGate) string {
 	text, _, _ := strings.Cut(g.Key, `,"summary"`)
-	if before, after, ok := strings.Cut(text, `"annotations":{"`+cluster.WriteAnnotation); ok {
+	if before, after, ok := strings.Cut(text, `"annotations":{"`+cluster.WriteNonceAnnotation); ok {
 		_, after, _ = strings.Cut(after, "}")
 		text = before + strings.TrimPrefix(after, ",")
 	}

@@ -59,7 +59,7 @@ func (h *sim) foundNetworks() {
 	for _, name := range []string{simNamespace, simShop, simTenant} {
 		namespace := &metav1.PartialObjectMetadata{ObjectMeta: metav1.ObjectMeta{Name: name, Labels: map[string]string{"team": name}}}
 		if h.plays.group && name == simNamespace {
-			namespace.Annotations = map[string]string{admission.GroupAnnotations()[1]: "group"}
+			namespace.Annotations = map[string]string{admission.NetworkGroupAnnotationKeys()[1]: "group"}
 		}
 		h.api.put("namespaces", namespace)
 	}
@@ -128,7 +128,7 @@ func (h *sim) changed(t simTemplate, nics bool) simTemplate {
 
 // interfaces returns the interfaces in the order of their ADDs: NICs, the first one, and the others.
 func (t simTemplate) interfaces() []string {
-	all := slices.DeleteFunc(slices.Sorted(maps.Keys(t)), func(ifname string) bool { return !dranet.IsNIC(ifname) })
+	all := slices.DeleteFunc(slices.Sorted(maps.Keys(t)), func(ifname string) bool { return !dranet.IsDRAInterfaceName(ifname) })
 	if _, ok := t[simFirst]; ok {
 		all = append(all, simFirst)
 	}
@@ -137,7 +137,7 @@ func (t simTemplate) interfaces() []string {
 
 // further returns the interfaces of the annotation networks.
 func (t simTemplate) further() []string {
-	return slices.DeleteFunc(slices.Sorted(maps.Keys(t)), func(ifname string) bool { return ifname == simFirst || dranet.IsNIC(ifname) })
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(t)), func(ifname string) bool { return ifname == simFirst || dranet.IsDRAInterfaceName(ifname) })
 }
 
 // annotations returns the annotations of Multus. claim is the IPAMClaim of net1, empty for none.
@@ -239,7 +239,7 @@ func (h *sim) strand(p *simPod) {
 func (h *sim) checkNetwork(p *simPod, ifname string, addr netip.Addr) {
 	n := p.networks[ifname]
 	works := addr.Is4() && netip.MustParsePrefix(n.subnet).Contains(addr) || addr.Is6() && n.pool6 != ""
-	if !works && h.recordOf(p, addr) == (network{name: n.name}) {
+	if !works && h.recordOf(p, addr) == (podNetwork{name: n.name}) {
 		h.linkless[addr] = p.identity()
 	}
 	if !works && !p.hostile() && h.linkless[addr] != p.identity() && h.lostRecords()+h.faults["StatefulSet pod taken over"] == 0 {

@@ -181,8 +181,8 @@ func (h *sim) boot(n *simNode) {
 		config: h.config, metrics: metrics.NewNode(prometheus.NewRegistry()),
 	}
 	a.options.Options = a.Daemon.Options
-	a.leaks, a.netns = newLeakTracker(a.Now, 0), h.seenNetns(n)
-	a.History.SetClients(h.clients.kube.Leases("kube-system"), a.isLatestBlockRolledBack)
+	a.leaks, a.netns = newAddressLeakTracker(a.Now, 0), h.seenNetns(n)
+	a.History.SetClients(h.clients.kube.Leases("kube-system"), a.detectEtcdRestoreFromBlock)
 	p.history = a.History
 	go func() { a.restored.Store(a.History.Run(p.ctx) != nil) }()
 	h.connect(n, a)
@@ -229,13 +229,13 @@ func (h *sim) connect(n *simNode, a *simAgent) {
 	reserved := newSimCache("spiderreservedips", func(*v2beta1.SpiderReservedIP) bool { return true })
 	spaces := newSimCache("namespaces", func(*metav1.PartialObjectMetadata) bool { return true })
 	a.Agent.pods = &podCache{node: n.name, client: a.Kube, informer: a.pods.informer()}
-	a.ownNode = &ownNode{client: a.Kube, name: n.name, informer: own.informer()}
+	a.ownNode = &localNodeCache{client: a.Kube, name: n.name, informer: own.informer()}
 	a.pools = &poolCache{informer: ippools.informer(), reservedIPs: reserved.informer(), node: a.ownNode.cached}
 	a.ipamClaims = newIPAMClaimTracker()
-	a.surveys = newSurveyGate(a.Cluster, a.pools, a.config.Identities())
-	a.demand = newDemand(a.pools, a.surveys.surveyor.IsSurveyed, a.Now)
+	a.surveys = newPoolSurveyWaiter(a.Cluster, a.pools, a.config.Identities())
+	a.demand = newAddressDemand(a.pools, a.surveys.surveyor.IsSurveyed, a.Now)
 	a.namespaces = &namespaceCache{informer: spaces.informer()}
-	a.endpointView = endpoints.NewView(a.Cluster)
+	a.endpointView = endpoints.NewCachingClient(a.Cluster)
 	a.watchers = []simWatcher{a.pods, own, ippools, reserved, spaces}
 }
 
@@ -334,7 +334,7 @@ func (h *sim) upkeep(n *simNode) {
 
 func (h *sim) findLeaks(n *simNode) {
 	if n.agent != nil && n.agent.started {
-		h.alone(n, "leaks", func(ctx context.Context, a *Agent) error { return a.releaseLeaks(ctx) }, nil)
+		h.alone(n, "leaks", func(ctx context.Context, a *Agent) error { return a.releaseLeakedAddresses(ctx) }, nil)
 	}
 }
 
@@ -346,7 +346,7 @@ func (h *sim) findLost(n *simNode) {
 
 func (h *sim) mendEndpoints(n *simNode) {
 	if n.agent != nil && n.agent.started {
-		h.alone(n, "endpoints", func(_ context.Context, a *Agent) error { a.endpoints.RepairAll(); return nil }, nil)
+		h.alone(n, "endpoints", func(_ context.Context, a *Agent) error { a.endpoints.EnqueueOutdated(); return nil }, nil)
 	}
 }
 
@@ -356,7 +356,7 @@ func (h *sim) listEndpoints(n *simNode) {
 		h.api.fallBehind(uint64(h.random.IntN(8)))
 	}
 	if n.agent != nil && n.agent.endpoints != nil {
-		n.agent.endpoints.ListSoon()
+		n.agent.endpoints.EnqueueRelist()
 	}
 }
 
@@ -432,7 +432,7 @@ func (h *sim) add(p *simPod, q *cni.AddRequest, finish func(*cni.AddResult, erro
 	var got *cni.AddResult
 	a := p.node.agent
 	return h.begin(a.process, fmt.Sprintf("ADD %s %s of %s", q.ContainerID, q.Interface, q.Pod.Name), func(ctx context.Context) (err error) {
-		got, err = a.add(metrics.WithCause(ctx, "add"), q)
+		got, err = a.handleCNIAdd(metrics.WithRequestCause(ctx, "add"), q)
 		return err
 	}, func(err error) { finish(got, err) })
 }

@@ -10,8 +10,8 @@ import (
 // collector of Kubernetes deletes with the object.
 
 // simOwner is the kind of such objects. They have the fields of a StatefulSet.
-func simOwner() identity.Kind {
-	return identity.Kind{APIVersion: "example.com/v1", Kind: "PetSet", Resource: "petsets", Replicas: ".spec.replicas"}
+func simOwner() identity.StablePodOwnerKind {
+	return identity.StablePodOwnerKind{APIVersion: "example.com/v1", Kind: "PetSet", Resource: "petsets", Replicas: ".spec.replicas"}
 }
 
 // resource is where the API server has the object.

@@ -153,7 +153,7 @@ func (h *sim) releaseEnded(e *simElected) {
 	e.busy["ended"] = true
 	b := held[h.random.IntN(len(held))]
 	h.begin(e.process, "look for ended pods of "+b.Name(), func(ctx context.Context) error {
-		_, err := pins.Release(ctx, e.cluster, b.Prefix())
+		_, err := pins.ReleaseUnusedInBlock(ctx, e.cluster, b.Prefix())
 		return err
 	}, func(error) { e.busy["ended"] = false })
 }

@@ -151,8 +151,8 @@ func (h *sim) create(p *simPod) {
 	case p.hostile():
 		h.disguise(p, pod)
 	}
-	if slices.ContainsFunc(p.interfaces, dranet.IsNIC) || p.set != nil && h.plays.nics && h.random.IntN(2) == 0 {
-		name := map[bool]string{true: "cards", false: "gpu"}[slices.ContainsFunc(p.interfaces, dranet.IsNIC)]
+	if slices.ContainsFunc(p.interfaces, dranet.IsDRAInterfaceName) || p.set != nil && h.plays.nics && h.random.IntN(2) == 0 {
+		name := map[bool]string{true: "cards", false: "gpu"}[slices.ContainsFunc(p.interfaces, dranet.IsDRAInterfaceName)]
 		pod.Spec.ResourceClaims = []corev1.PodResourceClaim{{Name: name, ResourceClaimTemplateName: &name}}
 	}
 	if key, text := p.naming(h.random.IntN(2) == 0); key != "" && !p.hostile() && h.random.IntN(2) == 0 {
@@ -189,7 +189,7 @@ func (p *simPod) owners() []metav1.OwnerReference {
 // that has only NICs.
 func (p *simPod) naming(each bool) (key, value string) {
 	var list []map[string]any
-	for _, ifname := range slices.DeleteFunc(p.networks.interfaces(), dranet.IsNIC) {
+	for _, ifname := range slices.DeleteFunc(p.networks.interfaces(), dranet.IsDRAInterfaceName) {
 		v4, v6 := p.pools(ifname)
 		list = append(list, map[string]any{"interface": ifname, "ipv4": v4, "ipv6": v6})
 		each = each || p.networks[ifname] != simNet()

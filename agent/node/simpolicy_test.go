@@ -108,8 +108,8 @@ func (h *sim) foundRestoreID() {
 		return
 	}
 	h.api.put("leases", &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{
-		Namespace: policytest.Namespace, Name: restore.LeaseName,
-		Annotations: map[string]string{restore.Annotation: `{"era":"ABCDEFGH","number":1,"renewals":9,"marks":["ABCDEF"]}`},
+		Namespace: policytest.Namespace, Name: restore.ElectionLeaseName,
+		Annotations: map[string]string{restore.HistoryAnnotation: `{"era":"ABCDEFGH","number":1,"renewals":9,"marks":["ABCDEF"]}`},
 	}})
 }
 

@@ -55,7 +55,7 @@ func (h *sim) renumber(n *simNode) {
 func (h *sim) showShared() {
 	if was := h.pool("rail"); was != nil && !h.away.Load() {
 		is := was.DeepCopy()
-		if poolstatus.SetPartsShared(is, simAll[*corev1.Node](h.api, "nodes")); hasSharedParts(is) != hasSharedParts(was) {
+		if poolstatus.SetPartsSharedCondition(is, simAll[*corev1.Node](h.api, "nodes")); nodesShareSubnetOfPool(is) != nodesShareSubnetOfPool(was) {
 			h.api.put("spiderippools", is)
 		}
 	}
@@ -99,12 +99,12 @@ func simNICOf(n simNetwork) string {
 
 // nicRequest returns the ADD that DRANET's request for a NIC stands for.
 func nicRequest(p *simPod, n simNetwork) *cni.AddRequest {
-	var r dranet.Request
+	var r dranet.ProfileRequest
 	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: p.namespace, Name: p.name, UID: types.UID(p.uid)}}
 	if err := json.Unmarshal([]byte(apitest.CardRequest(pod, "nic-"+n.name, n.pool4)), &r); err != nil {
 		panic(err)
 	}
-	q, err := r.Add()
+	q, err := r.ToCNIAdd()
 	if err != nil {
 		panic(err)
 	}
@@ -128,7 +128,7 @@ func (h *sim) moveNICs(p *simPod) {
 // releaseNICs has the requests sent with which DRANET releases the addresses of a pod's NICs.
 func (h *sim) releaseNICs(p *simPod) {
 	for _, ifname := range p.interfaces {
-		if dranet.IsNIC(ifname) && p.node != nil {
+		if dranet.IsDRAInterfaceName(ifname) && p.node != nil {
 			h.dels = append(h.dels, simDel{p.node, *h.request(p, "", ifname)})
 		}
 	}

@@ -20,7 +20,7 @@ func (h *sim) releaseByHand(n *simNode) {
 			return nil
 		}
 		addr := entries[draw%len(entries)].Addr
-		result, err := a.handleRelease(ctx, &cni.ReleaseRequest{Address: addr, DryRun: draw%4 == 0})
+		result, err := a.handleManualAddressRelease(ctx, &cni.ReleaseRequest{Address: addr, DryRun: draw%4 == 0})
 		if err != nil {
 			return fmt.Errorf("%s: %w", addr, err)
 		}

@@ -89,15 +89,15 @@ func (h *sim) renewLease() {
 	if len(hear) == 0 || h.away.Load() {
 		return
 	}
-	l := simGet[*coordinationv1.Lease](h.api, "leases", "kube-system/"+restore.LeaseName)
+	l := simGet[*coordinationv1.Lease](h.api, "leases", "kube-system/"+restore.ElectionLeaseName)
 	if l == nil {
-		l = &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Namespace: "kube-system", Name: restore.LeaseName}}
+		l = &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Namespace: "kube-system", Name: restore.ElectionLeaseName}}
 	}
 	l = l.DeepCopy()
-	hear[0].History.Renew(l)
+	hear[0].History.AddRenewalMark(l)
 	l = h.api.put("leases", l).(*coordinationv1.Lease)
 	for _, a := range hear {
-		a.History.Observe(l)
+		a.History.ObserveLease(l)
 	}
 }
 
@@ -108,7 +108,7 @@ func (h *sim) isReplayPending() bool {
 }
 
 func (h *sim) isRecovering() bool {
-	return h.isReplayPending() || h.setBacks > 0 && time.Since(h.restoredAt) < 2*restore.ReplayWait
+	return h.isReplayPending() || h.setBacks > 0 && time.Since(h.restoredAt) < 2*restore.JournalReplayWait
 }
 
 // restoreEtcd restores the API server's objects to an earlier version. All agents have seen a
@@ -131,7 +131,7 @@ func (h *sim) restoreEtcd() {
 		n.number, _ = strconv.Atoi(n.object(h).Labels[v2beta1.LabelNodeNumber]) // written by [simNode.labels]
 		if n.agent != nil {
 			n.agent.deaf = true
-			n.agent.History.RequestCheck()
+			n.agent.History.RequestRestoreCheck()
 		}
 	}
 	for range 2 { // the present ones end with their agents

@@ -56,9 +56,9 @@ func (h *sim) retains(pod string) bool {
 		return false
 	}
 	if e := simGet[*v2beta1.SpiderEndpoint](h.api, "spiderendpoints", simNamespace+"/"+pod); e != nil {
-		h.noted[pod] = identity.RetentionNoteOf(e).After
+		h.noted[pod] = identity.RetentionAnnotationsOf(e).After
 	}
-	return h.saying(s).Retention.Keeps(h.noted[pod])
+	return h.saying(s).Retention.KeepsRemovedPodAddresses(h.noted[pod])
 }
 
 // noteRetention is a controller that writes the policy of a StatefulSet to one of its endpoints.
@@ -72,8 +72,8 @@ func (h *sim) noteRetention() {
 	if s == nil || len(e.OwnerReferences) > 0 {
 		return
 	}
-	set, is := h.saying(s), identity.RetentionNoteOf(e)
-	next := set.Retention.Next(is, set.Wants(ordinal), time.Now())
+	set, is := h.saying(s), identity.RetentionAnnotationsOf(e)
+	next := set.Retention.DesiredAnnotations(is, set.Wants(ordinal), time.Now())
 	if next == is {
 		return
 	}

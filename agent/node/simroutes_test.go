@@ -25,7 +25,7 @@ func (h *sim) mark(n *simNode) {
 	if n.agent != nil && n.agent.started && n.agent.config.RoutedNetwork != "" {
 		h.alone(n, "routed labels", func(ctx context.Context, a *Agent) error {
 			a.network.Blocks = a.blocks.informer
-			return a.network.Label(ctx)
+			return a.network.UpdateBlockLabels(ctx)
 		}, nil)
 	}
 }
@@ -45,7 +45,7 @@ func (h *sim) agreeOnRoutes() {
 			if e.Network != n.agent.config.RoutedNetwork || e.State != lease.Assigned || !b.LeasedTo(n.agent.node.UID).Has(o) {
 				continue // it is in another network, the journal was lost, or the lease is another node's
 			}
-			if !ipblock.Routed(labels[b.Name()]).Has(o) || !ipblock.Via(labels[b.Name()], n.agent.node.UID).IsValid() {
+			if !ipblock.RoutedAddressesFromLabels(labels[b.Name()]).Has(o) || !ipblock.NextHopFromLabels(labels[b.Name()], n.agent.node.UID).IsValid() {
 				h.fail("other nodes do not find %s of pod %s on %s by the labels of its block: %v", e.Addr, e.Pod, n.name, labels[b.Name()])
 			}
 		}

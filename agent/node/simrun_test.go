@@ -57,14 +57,14 @@ func (h *sim) drawFeatures() {
 		networks: draw(3), group: draw(8), machines: draw(3), claims: draw(2), parts: draw(5), nics: draw(5), deletions: draw(3), tenant: draw(3),
 	}
 	if draw(4) {
-		h.config.StatefulSetPoolChange = daemon.PoolChangeSwitch
+		h.config.StatefulSetPoolChange = daemon.PoolChangeSwitchesAddress
 	}
 	h.logf("the run plays %+v, and statefulSetPoolChange is %s", h.plays, h.config.StatefulSetPoolChange)
 }
 
 func newSimClients(t *testing.T) *simClients {
 	c := &simClients{http: &http.Client{Transport: simLink{}}}
-	c.config = cluster.Config(&rest.Config{Host: "http://api"}, "simulation")
+	c.config = cluster.NewRESTConfig(&rest.Config{Host: "http://api"}, "simulation")
 	var err error
 	if c.kube, err = kube.New(c.config, c.http); err != nil {
 		t.Fatal(err)
@@ -185,7 +185,7 @@ func newSim(t *testing.T, seed uint64, clients *simClients) *sim {
 		faults: map[string]int{}, blocks: map[string]lease.Block{}, every: map[string]*simPod{},
 		claimed: map[netip.Addr]*simMachine{}, lastNetworks: map[string]simTemplate{}, rehomed: map[string]bool{}, visited: map[string]bool{},
 	}
-	h.config.StableOwners = &identity.Kinds{simOwner()}
+	h.config.StableOwners = &identity.StablePodOwnerKinds{simOwner()}
 	var err error
 	if h.observe, err = cluster.New(clients.config, clients.http); err != nil {
 		t.Fatal(err)

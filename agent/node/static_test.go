@@ -138,7 +138,7 @@ func TestAddressOfTheNetworksAnnotationIsNotIgnored(t *testing.T) {
 	}
 	// CNI_ARGS and runtimeConfig come with the request.
 	passed := s.podWith(t, "reads-ips", "gateway-4", map[string]string{selection.PoolAnnotation: `{"ipv4":["with-ips"]}`})
-	answer, err := a.add(t.Context(), addOf(passed, "p", netip.MustParseAddr("10.142.0.78")))
+	answer, err := a.handleCNIAdd(t.Context(), addOf(passed, "p", netip.MustParseAddr("10.142.0.78")))
 	if err != nil || answer.Addresses[0].Prefix.String() != "10.142.0.78/16" {
 		t.Errorf("got %+v, %v", answer, err)
 	}

@@ -20,35 +20,35 @@ import (
 )
 
 const (
-	// surveyWait is how long a CNI ADD waits for the controller to survey a new pool, that is, to find the
-	// pods that already use its addresses. Jitter makes the wait up to twice as long, and [surveyPoll] is the
-	// polling interval. After the wait, this agent surveys the pool itself: there may be no controller, or
-	// its version may not support surveys.
-	surveyWait = 4 * time.Second
-	surveyPoll = 50 * time.Millisecond
+	// poolSurveyWaitTimeout is how long a CNI ADD waits for the controller to survey a new pool, that is, to
+	// find the pods that already use its addresses. Jitter makes the wait up to twice as long, and
+	// [poolSurveyPollInterval] is the polling interval. After the wait, this agent surveys the pool itself:
+	// there may be no controller, or its version may not support surveys.
+	poolSurveyWaitTimeout  = 4 * time.Second
+	poolSurveyPollInterval = 50 * time.Millisecond
 )
 
-// surveyGate delays leases from a new pool until the pool is surveyed, that is, until the pods that already
+// poolSurveyWaiter delays leases from a new pool until the pool is surveyed, that is, until the pods that already
 // use its addresses are known.
-type surveyGate struct {
+type poolSurveyWaiter struct {
 	pools    *poolCache
 	cluster  *cluster.Client
 	surveyor *survey.Surveyor
 }
 
-func newSurveyGate(c *cluster.Client, p *poolCache, rules identity.Rules) *surveyGate {
-	return &surveyGate{pools: p, cluster: c, surveyor: survey.NewOnNode(c, rules)}
+func newPoolSurveyWaiter(c *cluster.Client, p *poolCache, rules identity.AddressKeepingRules) *poolSurveyWaiter {
+	return &poolSurveyWaiter{pools: p, cluster: c, surveyor: survey.NewOnNode(c, rules)}
 }
 
 // retryAfterSurvey calls operation. That call may fail because a pool is not surveyed yet: the pods that
 // already use its addresses are unknown. retryAfterSurvey then waits for the surveys, and calls operation
 // again. It waits for the request's pools and for the pools in the pod's SpiderEndpoint.
-func (s *surveyGate) retryAfterSurvey(ctx context.Context, r *lease.Request, selected selection.Selection, operation func() error) error {
+func (s *poolSurveyWaiter) retryAfterSurvey(ctx context.Context, r *lease.Request, selected selection.SelectedPools, operation func() error) error {
 	awaited := slices.Concat(selected.IPv4, selected.IPv6)
 	r.Unsurveyed = func(stored json.RawMessage) bool {
-		detail, err := cluster.DecodeDetail(stored)
+		detail, err := cluster.DecodeAddressConfig(stored)
 		pool, ok := s.pools.Get(detail.Pool)
-		if err != nil || !ok || s.surveyor.IsSettled(pool) {
+		if err != nil || !ok || s.surveyor.NeedsNoFirstSurvey(pool) {
 			return false
 		}
 		awaited = append(awaited, pool)
@@ -58,7 +58,7 @@ func (s *surveyGate) retryAfterSurvey(ctx context.Context, r *lease.Request, sel
 		return err
 	}
 	for _, pool := range awaited {
-		if err := s.await(ctx, pool); err != nil {
+		if err := s.waitUntilPoolSurveyed(ctx, pool); err != nil {
 			return fmt.Errorf("%w: %w", lease.ErrUnsurveyed, err)
 		}
 	}
@@ -71,11 +71,11 @@ func (s *surveyGate) retryAfterSurvey(ctx context.Context, r *lease.Request, sel
 	return operation()
 }
 
-// await blocks until the pool is surveyed, that is, until the pods that already use its addresses are known.
-// If the controller does not survey the pool in time, this agent does.
-func (s *surveyGate) await(ctx context.Context, pool *v2beta1.SpiderIPPool) error {
+// waitUntilPoolSurveyed blocks until the pool is surveyed, that is, until the pods that already use its
+// addresses are known. If the controller does not survey the pool in time, this agent does.
+func (s *poolSurveyWaiter) waitUntilPoolSurveyed(ctx context.Context, pool *v2beta1.SpiderIPPool) error {
 	seen := time.Now()
-	err := wait.PollUntilContextTimeout(ctx, surveyPoll, wait.Jitter(surveyWait, 1), true, func(context.Context) (bool, error) {
+	err := wait.PollUntilContextTimeout(ctx, poolSurveyPollInterval, wait.Jitter(poolSurveyWaitTimeout, 1), true, func(context.Context) (bool, error) {
 		now, ok := s.pools.Get(pool.Name)
 		if s.surveyor.IsSurveyed(pool) {
 			return true, nil

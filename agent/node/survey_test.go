@@ -37,7 +37,7 @@ func TestPoolThatShrinksWhileAnAddWaitsIsSurveyedAsItWasSelected(t *testing.T) {
 	if err := a.surveys.surveyor.SurveyPool(t.Context(), smaller, time.Now()); err != nil { // for another ADD
 		t.Fatal(err)
 	}
-	if err := a.surveys.await(t.Context(), selected); err != nil {
+	if err := a.surveys.waitUntilPoolSurveyed(t.Context(), selected); err != nil {
 		t.Fatal(err)
 	}
 	b, err := a.Cluster.Block(t.Context(), lease.Name(lease.BlockOf(inUse)))

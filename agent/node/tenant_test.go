@@ -55,7 +55,7 @@ func (x *tenant) create(t *testing.T, namespace, name, set string, annotations m
 }
 
 func (x *tenant) add(ctx context.Context, pod *corev1.Pod, pools ...string) (*cni.AddResult, error) {
-	return x.a.add(ctx, &cni.AddRequest{Network: "lan", DefaultIPv4Pools: pools, Attachment: cni.Attachment{
+	return x.a.handleCNIAdd(ctx, &cni.AddRequest{Network: "lan", DefaultIPv4Pools: pools, Attachment: cni.Attachment{
 		ContainerID: "sandbox-of-" + string(pod.UID), Interface: "eth0",
 		Pod: cni.Pod{Namespace: pod.Namespace, Name: pod.Name, UID: string(pod.UID)},
 	}})
@@ -93,7 +93,7 @@ func TestTenantGetsNoAddressOfAnotherNamespacesStatefulSet(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := x.a.del(t.Context(), &cni.DelRequest{Attachment: cni.Attachment{
+		if _, err := x.a.handleCNIDel(t.Context(), &cni.DelRequest{Attachment: cni.Attachment{
 			ContainerID: "sandbox-of-" + string(pod.UID), Interface: "eth0", Pod: cni.Pod{Namespace: namespace, Name: pod.Name, UID: string(pod.UID)},
 		}}); err != nil {
 			t.Fatal(err)

@@ -45,7 +45,7 @@ func TestMessagesHaveTheWordsThatAlertsLookFor(t *testing.T) {
 		second := network("second")
 		second.Annotations = map[string]string{"multus.spidernet.io/cr-name": name}
 		render := func(smc *v2beta1.SpiderMultusConfig) error { _, err := multus.Render(smc); return err }
-		return admission.Network(second, nil, []v2beta1.SpiderMultusConfig{*network("first")}, nil, render).ToAggregate()
+		return admission.ValidateMultusConfig(second, nil, []v2beta1.SpiderMultusConfig{*network("first")}, nil, render).ToAggregate()
 	}
 	added := func(conf, args string) error {
 		return cni.Add(t.Context(), &skel.CmdArgs{ContainerID: "c", IfName: "eth0", StdinData: []byte(conf), Args: args})

@@ -14,16 +14,16 @@ import (
 
 // Deprecated: these types are internal to Holdfast.
 type (
-	Choice       = selection.Choice
+	Choice       = selection.StaticAddress
 	IPAMClaim    = selection.IPAMClaim
 	Input        = selection.Input
 	InputError   = selection.InputError
-	Master       = selection.Master
+	Master       = selection.ParentInterface
 	Pools        = selection.Pools
-	Refusal      = selection.Refusal
-	RefusedError = selection.RefusedError
+	Refusal      = selection.PoolRefusal
+	RefusedError = selection.NoUsablePoolError
 	Route        = selection.Route
-	Selection    = selection.Selection
+	Selection    = selection.SelectedPools
 )
 
 // Deprecated: these constants are internal to Holdfast.
@@ -38,22 +38,24 @@ const (
 
 // Deprecated: these errors are internal to Holdfast.
 var (
-	ErrNoRule = selection.ErrNoRule
+	ErrNoRule = selection.ErrNoPoolNamed
 )
 
 // Deprecated: Asks is internal to Holdfast.
-func Asks(pod *corev1.Pod) string { return selection.Asks(pod) }
+func Asks(pod *corev1.Pod) string { return selection.NetworkOrPoolAnnotationKey(pod) }
 
 // Deprecated: CheckAddresses is internal to Holdfast.
 func CheckAddresses(annotations map[string]string) ([]netip.Addr, error) {
-	return selection.CheckAddresses(annotations)
+	return selection.ParseAddressesAnnotation(annotations)
 }
 
 // Deprecated: ForMachine is internal to Holdfast.
-func ForMachine(pod *corev1.Pod, ifname string) bool { return selection.ForMachine(pod, ifname) }
+func ForMachine(pod *corev1.Pod, ifname string) bool {
+	return selection.PassesInterfaceToVM(pod, ifname)
+}
 
 // Deprecated: IPAMClaims is internal to Holdfast.
-func IPAMClaims(pod *corev1.Pod) map[string]string { return selection.IPAMClaims(pod) }
+func IPAMClaims(pod *corev1.Pod) map[string]string { return selection.IPAMClaimNamesByInterface(pod) }
 
 // Deprecated: Interfaces is internal to Holdfast.
 func Interfaces(pod *corev1.Pod) ([]string, error) { return selection.Interfaces(pod) }
@@ -65,22 +67,24 @@ func IsForNode(pool *v2beta1.SpiderIPPool, node *corev1.Node) bool {
 
 // Deprecated: IsNamedAfter is internal to Holdfast.
 func IsNamedAfter(claim string, pod *corev1.Pod, ifname string) bool {
-	return selection.IsNamedAfter(claim, pod, ifname)
+	return selection.IsIPAMClaimNamedAfterInterface(claim, pod, ifname)
 }
 
 // Deprecated: MachineInterface is internal to Holdfast.
-func MachineInterface(network string) string { return selection.MachineInterface(network) }
+func MachineInterface(network string) string { return selection.KubeVirtInterfaceName(network) }
 
 // Deprecated: NamedInterfaces is internal to Holdfast.
-func NamedInterfaces(pod *corev1.Pod) (named []string) { return selection.NamedInterfaces(pod) }
+func NamedInterfaces(pod *corev1.Pod) (named []string) {
+	return selection.InterfacesWithAnnotatedPools(pod)
+}
 
 // Deprecated: Reasons is internal to Holdfast.
-func Reasons(refused []Refusal) string { return selection.Reasons(refused) }
+func Reasons(refused []Refusal) string { return selection.FormatRefusals(refused) }
 
 // Deprecated: Select is internal to Holdfast.
 func Select(in Input) (Selection, error) { return selection.Select(in) }
 
 // Deprecated: UnknownKeys is internal to Holdfast.
 func UnknownKeys(annotations map[string]string) (texts []string) {
-	return selection.UnknownKeys(annotations)
+	return selection.UnknownKeyWarnings(annotations)
 }

@@ -17,9 +17,9 @@ type (
 
 // Deprecated: these constants are internal to Holdfast.
 const (
-	InTheWay   = takeover.InTheWay
-	Incomplete = takeover.Incomplete
-	Ready      = takeover.Ready
+	InTheWay   = takeover.ExitActionNeeded
+	Incomplete = takeover.ExitReviewIncomplete
+	Ready      = takeover.ExitReady
 )
 
 // Deprecated: Run is internal to Holdfast.

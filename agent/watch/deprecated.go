@@ -23,7 +23,7 @@ type (
 
 // Deprecated: Follow is internal to Holdfast.
 func Follow[T Object, L runtime.Object](ctx context.Context, client Client[L], example T, feed Feed[T]) {
-	watch.Follow[T, L](ctx, client, example, feed)
+	watch.StreamToFeed[T, L](ctx, client, example, feed)
 }
 
 // Deprecated: New is internal to Holdfast.
@@ -33,10 +33,10 @@ func New[T Object, L runtime.Object](client Client[L], example T, o Options[T]) 
 
 // Deprecated: NewDecoded is internal to Holdfast.
 func NewDecoded[S, T Object, L runtime.Object](client Client[L], example S, decode func(S) T, o Options[T]) Informer[T] {
-	return watch.NewDecoded[S, T, L](client, example, decode, o)
+	return watch.NewDecodingInformer[S, T, L](client, example, decode, o)
 }
 
 // Deprecated: Synced is internal to Holdfast.
 func Synced(ctx context.Context, of ...interface{ HasSyncedChecker() cache.DoneChecker }) bool {
-	return watch.Synced(ctx, of...)
+	return watch.WaitForCacheSync(ctx, of...)
 }

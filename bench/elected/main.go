@@ -76,7 +76,7 @@ func run(ctx context.Context, programs []string) (err error) {
 
 // fill creates the nodes, pools and pods.
 func fill(ctx context.Context, config *rest.Config) (*cluster.Client, error) {
-	api, err := cluster.New(cluster.Config(config, "elected"), nil)
+	api, err := cluster.New(cluster.NewRESTConfig(config, "elected"), nil)
 	if err != nil {
 		return nil, err
 	}

@@ -18,7 +18,7 @@ const firstOther = "10.72.0.0"
 // addOthers adds nodes without agents, and their pods (--others). What an agent of the run knows of
 // other nodes then has the size that it has in a large cluster. With pods, Pod objects are there too.
 func (l *lab) addOthers(ctx context.Context, nodes, podsEach int, pods bool) error {
-	client, err := cluster.New(cluster.Config(l.server.Config(), "others"), nil)
+	client, err := cluster.New(cluster.NewRESTConfig(l.server.Config(), "others"), nil)
 	if err != nil {
 		return err
 	}
@@ -31,7 +31,7 @@ func (l *lab) addOthers(ctx context.Context, nodes, podsEach int, pods bool) err
 		}
 		byUID[uid] = i
 	}
-	client.KeepRoutes(cluster.Routes{
+	client.KeepRoutes(cluster.RouteLabelFuncs{
 		Routed: func(b *lease.Block, _ lease.Set) lease.Set { return b.Leased() },
 		Via:    func(_ netip.Prefix, uid string) (netip.Addr, bool) { return via(byUID[uid]), true },
 	})

@@ -93,7 +93,7 @@ type destinations struct {
 	all map[netip.Prefix]bool
 }
 
-func (d *destinations) apply(c nodenet.Change) nodenet.Report {
+func (d *destinations) apply(c nodenet.DesiredStateChange) nodenet.ProblemReport {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if c.Whole || d.all == nil {
@@ -105,7 +105,7 @@ func (d *destinations) apply(c nodenet.Change) nodenet.Report {
 	for _, destination := range c.Remove {
 		delete(d.all, destination)
 	}
-	return nodenet.Report{}
+	return nodenet.ProblemReport{}
 }
 
 func (d *destinations) len() int {
@@ -119,13 +119,13 @@ func (c *Carrier) learnRoutes(ctx context.Context, group *errgroup.Group, name s
 	switch c.routes {
 	case routesByBlocks:
 		config.RoutedNetwork, o.NodeNetwork = pool, strings.TrimSuffix(o.Socket, ".s")+".n"
-		apply := func(nodenet.Change) nodenet.Report { return nodenet.Report{} }
+		apply := func(nodenet.DesiredStateChange) nodenet.ProblemReport { return nodenet.ProblemReport{} }
 		if strings.HasSuffix(name, "-0000") {
 			apply = c.destinations.apply
 		}
 		group.Go(func() error { return nodenet.Serve(ctx, o.NodeNetwork, apply) })
 	case routesByPods:
-		client, err := cluster.New(cluster.Config(api, "pods"), nil)
+		client, err := cluster.New(cluster.NewRESTConfig(api, "pods"), nil)
 		if err != nil {
 			return err
 		}
@@ -142,7 +142,7 @@ func followPods(ctx context.Context, client *cluster.Client) {
 			nodes[addr] = strings.Clone(pod.Spec.NodeName)
 		}
 	}
-	watch.Follow(ctx, client.Kube().Pods(driver.Namespace), &corev1.Pod{}, watch.Feed[*corev1.Pod]{
+	watch.StreamToFeed(ctx, client.Kube().Pods(driver.Namespace), &corev1.Pod{}, watch.Feed[*corev1.Pod]{
 		Slim: func(pod *corev1.Pod) {
 			pod.ManagedFields, pod.Annotations = nil, nil
 			pod.Spec = corev1.PodSpec{NodeName: pod.Spec.NodeName}

@@ -32,15 +32,15 @@ func main() {
 	f.String("webhook-address", "", "`address` of the controller's webhook, for a role that has it")
 	os.Exit(daemon.Main(f, version, os.Args[1:], &o.Options, func(ctx context.Context, rc *rest.Config, c daemon.Config, log *slog.Logger) error {
 		if *role != "node" {
-			return execSibling("holdfast-controller", "agent")
+			return execProgramFromSameDir("holdfast-controller", "agent")
 		}
 		return node.Run(ctx, rc, o, c, log)
 	}))
 }
 
-// execSibling replaces this process with the named program from the same directory. That program gets args,
-// followed by the arguments of this process.
-func execSibling(name string, args ...string) error {
+// execProgramFromSameDir replaces this process with the named program from the same directory. That program
+// gets args, followed by the arguments of this process.
+func execProgramFromSameDir(name string, args ...string) error {
 	self, err := os.Executable()
 	if err == nil {
 		err = syscall.Exec(filepath.Join(filepath.Dir(self), name), append(append([]string{name}, args...), os.Args[1:]...), os.Environ())

@@ -57,7 +57,7 @@ func TestRunningPodsFollowTheSettingsOfTheCluster(t *testing.T) {
 			u := campus.node.upkeep(t, pods...)
 
 			campus.node.agent = newAgent(t, 200, `{"mode":"auto"`+settings+`}`)
-			u.changes <- nodenet.Change{Cluster: campus.node.present(t)}
+			u.changes <- nodenet.DesiredStateChange{Cluster: campus.node.present(t)}
 			mustCheck(t, one, "eth0")
 			mustCheck(t, two, "net1")
 			mustCheck(t, two, "net2")
@@ -65,7 +65,7 @@ func TestRunningPodsFollowTheSettingsOfTheCluster(t *testing.T) {
 			mustCheck(t, three, "net1")
 
 			campus.node.agent = was
-			u.changes <- nodenet.Change{Cluster: campus.node.present(t)}
+			u.changes <- nodenet.DesiredStateChange{Cluster: campus.node.present(t)}
 			mustBecome(t, campus.node.Namespace, before[0])
 			for i, p := range pods {
 				mustBecome(t, p.Namespace, before[i+1])
@@ -82,7 +82,7 @@ func TestRunningPodsLoseNothingWhileTheSettingsAreNotKnown(t *testing.T) {
 	t.Run("hijackCIDR gets a network", func(t *testing.T) {
 		u, was := campus.node.upkeep(t, p), campus.node.agent
 		campus.node.agent = newAgent(t, 200, `{"mode":"auto"`+services+`,"hijackCIDR":["198.18.0.0/15"]}`)
-		u.changes <- nodenet.Change{Cluster: campus.node.present(t)}
+		u.changes <- nodenet.DesiredStateChange{Cluster: campus.node.present(t)}
 		mustCheck(t, p, "eth0")
 		mustCheck(t, p, "net1")
 		campus.node.agent = was

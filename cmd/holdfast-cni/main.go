@@ -75,15 +75,15 @@ func run(args []string) int {
 	}
 	switch role {
 	case "spiderpool":
-		return runVerb(role, ipamVerbs(context.Background()))
+		return runCNICommand(role, ipamCNIFuncs(context.Background()))
 	case "holdfast-quiet":
-		verbs := ipamVerbs(context.Background())
+		verbs := ipamCNIFuncs(context.Background())
 		verbs.Add = func(args *skel.CmdArgs) error { return quiet.Add(context.Background(), args) }
-		return runVerb(role, verbs)
+		return runCNICommand(role, verbs)
 	case "coordinator":
-		return runVerb(role, coordinatorVerbs(context.Background()))
+		return runCNICommand(role, coordinatorCNIFuncs(context.Background()))
 	case "ifacer":
-		return runVerb(role, skel.CNIFuncs{Add: ifacer.Add, Del: ifacer.Del, Check: ifacer.Check, GC: ifacer.GC, Status: ifacer.Ready})
+		return runCNICommand(role, skel.CNIFuncs{Add: ifacer.Add, Del: ifacer.Del, Check: ifacer.Check, GC: ifacer.GC, Status: ifacer.Ready})
 	}
 	if calledAsPlugin {
 		return printError(types.NewError(types.ErrInvalidNetworkConfig, fmt.Sprintf("Holdfast has no CNI plugin %q", role),
@@ -99,8 +99,8 @@ func run(args []string) int {
 
 func isHelpFlag(arg string) bool { return arg == "--help" || arg == "-h" }
 
-// ipamVerbs returns the handlers of ADD, DEL and the other CNI commands for the IPAM plugin "spiderpool".
-func ipamVerbs(ctx context.Context) skel.CNIFuncs {
+// ipamCNIFuncs returns the handlers of ADD, DEL and the other CNI commands for the IPAM plugin "spiderpool".
+func ipamCNIFuncs(ctx context.Context) skel.CNIFuncs {
 	return skel.CNIFuncs{
 		Add:    func(args *skel.CmdArgs) error { return cni.Add(ctx, args) },
 		Del:    func(args *skel.CmdArgs) error { return cni.Del(ctx, args) },
@@ -110,8 +110,8 @@ func ipamVerbs(ctx context.Context) skel.CNIFuncs {
 	}
 }
 
-// coordinatorVerbs returns the handlers of ADD, DEL and the other CNI commands for the plugin "coordinator".
-func coordinatorVerbs(ctx context.Context) skel.CNIFuncs {
+// coordinatorCNIFuncs returns the handlers of ADD, DEL and the other CNI commands for the plugin "coordinator".
+func coordinatorCNIFuncs(ctx context.Context) skel.CNIFuncs {
 	return skel.CNIFuncs{
 		Add:    func(args *skel.CmdArgs) error { return coordinator.Add(ctx, args) },
 		Del:    coordinator.Del,
@@ -121,9 +121,9 @@ func coordinatorVerbs(ctx context.Context) skel.CNIFuncs {
 	}
 }
 
-// runVerb runs the handler for the CNI command in CNI_COMMAND, and returns the exit code. The network
+// runCNICommand runs the handler for the CNI command in CNI_COMMAND, and returns the exit code. The network
 // configuration is read from stdin.
-func runVerb(role string, verbs skel.CNIFuncs) int {
+func runCNICommand(role string, verbs skel.CNIFuncs) int {
 	about := fmt.Sprintf("CNI plugin %s of Holdfast %s", role, built.Version(version))
 	if err := skel.PluginMainFuncsWithError(verbs, cni.Versions(), about); err != nil {
 		return printError(err)

@@ -24,8 +24,8 @@ import (
 // upkeep is the container of the node's network on a node, with an agent that talks to it.
 type upkeep struct {
 	// changes are sent to the container, and reports are its answers to them and to polls in between.
-	changes chan nodenet.Change
-	reports chan nodenet.Report
+	changes chan nodenet.DesiredStateChange
+	reports chan nodenet.ProblemReport
 }
 
 // upkeep runs the container of the node's network on a node until the test ends. It sees the namespaces of
@@ -42,7 +42,7 @@ func (m *machine) upkeep(t *testing.T, pods ...*pod) *upkeep {
 		}
 	}
 	u := m.ignorant(t, pods...)
-	u.changes <- nodenet.Change{Pods: known, Cluster: m.present(t)}
+	u.changes <- nodenet.DesiredStateChange{Pods: known, Cluster: m.present(t)}
 	return u
 }
 
@@ -76,7 +76,7 @@ func (m *machine) ignorant(t *testing.T, pods ...*pod) *upkeep {
 	command := exec.Command(filepath.Join(bin, "holdfast-cni"), "node-network", "--socket", socket, "--netns-dir", names, "--requests-dir", m.requests())
 	command.Stderr = t.Output()
 	m.Do(t, command.Start)
-	u := &upkeep{make(chan nodenet.Change, 10), make(chan nodenet.Report, 1)}
+	u := &upkeep{make(chan nodenet.DesiredStateChange, 10), make(chan nodenet.ProblemReport, 1)}
 	var talking sync.WaitGroup
 	talking.Go(func() { u.talk(t, socket) })
 	t.Cleanup(func() {
@@ -102,7 +102,7 @@ func (u *upkeep) talk(t *testing.T, socket string) {
 	}
 	defer client.Close()
 	for ask := time.Tick(100 * time.Millisecond); ; {
-		var change nodenet.Change
+		var change nodenet.DesiredStateChange
 		select {
 		case change = <-u.changes:
 		case <-ask:

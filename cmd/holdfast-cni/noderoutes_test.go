@@ -33,7 +33,7 @@ func TestRoutesOfTheNodeOutliveTheirContainer(t *testing.T) {
 	}
 	if err == nil {
 		route := nodenet.Route{Destination: netip.MustParsePrefix("10.6.1.0/28"), Via: netip.MustParseAddr("172.18.0.2")}
-		_, err = client.Send(t.Context(), nodenet.Change{Whole: true, Put: []nodenet.Route{route}})
+		_, err = client.Send(t.Context(), nodenet.DesiredStateChange{Whole: true, Put: []nodenet.Route{route}})
 		client.Close()
 	}
 	if err != nil {

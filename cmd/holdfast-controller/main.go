@@ -23,7 +23,7 @@ var version string
 
 func main() {
 	if len(os.Args) > 1 && os.Args[1] == "agent" {
-		os.Exit(runLegacyAgent(os.Args[2:]))
+		os.Exit(runLegacyAgentWithController(os.Args[2:]))
 	}
 	f := pflag.NewFlagSet("holdfast-controller", pflag.ContinueOnError)
 	f.SortFlags = false
@@ -35,10 +35,10 @@ func main() {
 	}))
 }
 
-// runLegacyAgent runs the agent and the controller in one process, as holdfast-agent did in the first
-// releases. It returns the exit code. The function is in the controller's binary so that holdfast-agent need
-// not link the controller, which would cost memory on every node.
-func runLegacyAgent(args []string) int {
+// runLegacyAgentWithController runs the agent and the controller in one process, as holdfast-agent did in the
+// first releases. It returns the exit code. The function is in the controller's binary so that holdfast-agent
+// need not link the controller, which would cost memory on every node.
+func runLegacyAgentWithController(args []string) int {
 	f := pflag.NewFlagSet("holdfast-agent", pflag.ContinueOnError)
 	var o agent.Options
 	var nodeOptions node.Options

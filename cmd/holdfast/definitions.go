@@ -32,7 +32,7 @@ func runInstallCRDs(c *cli.Context) error {
 	}
 	ctx, cancel := context.WithTimeout(c.Context, c.Duration("timeout"))
 	defer cancel()
-	later, err := install.Definitions(ctx, api)
+	later, err := install.ApplyCRDs(ctx, api)
 	if err != nil {
 		return err
 	}

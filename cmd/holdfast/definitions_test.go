@@ -35,7 +35,7 @@ func newDefinitions(t *testing.T) *definitions {
 		t.Skip("an API server takes seconds to register changed kinds")
 	}
 	config := shared.Config(t)
-	client, err := cluster.New(cluster.Config(config, "holdfast-test"), nil)
+	client, err := cluster.New(cluster.NewRESTConfig(config, "holdfast-test"), nil)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -25,17 +25,17 @@ var version string
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
-	if err := newApp().RunContext(ctx, argsOrEnvCommand(os.Args, os.Getenv("HOLDFAST_COMMAND"))); err != nil {
+	if err := newApp().RunContext(ctx, argsWithFallbackCommand(os.Args, os.Getenv("HOLDFAST_COMMAND"))); err != nil {
 		fmt.Fprintln(os.Stderr, "holdfast:", err)
 		os.Exit(1)
 	}
 }
 
-// argsOrEnvCommand returns the command line to run. If args has only the program's name, the words of command
-// are appended. The chart's Jobs pass their command in an environment variable, because an upgrade may keep
-// an older image that lacks the command. Such an image ignores the variable and prints its help, so the
-// upgrade continues.
-func argsOrEnvCommand(args []string, command string) []string {
+// argsWithFallbackCommand returns the command line to run. If args has only the program's name, the words of
+// command are appended. The chart's Jobs pass their command in an environment variable, because an upgrade
+// may keep an older image that lacks the command. Such an image ignores the variable and prints its help, so
+// the upgrade continues.
+func argsWithFallbackCommand(args []string, command string) []string {
 	if len(args) > 1 {
 		return args
 	}
@@ -50,37 +50,37 @@ func newApp() *cli.App {
 		Commands: []*cli.Command{
 			{
 				Name: "install-cni", Usage: "install the CNI plugins and their configuration on this node",
-				Flags: installFlags(), Action: runInstall,
+				Flags: installCNIFlags(), Action: runInstallCNI,
 			}, {
 				Name: "journal", Usage: "list the addresses that this node has assigned or keeps, with their pods",
-				Flags: journalFlags(), Action: runJournal,
+				Flags: socketAndOutputFlags(), Action: printNodeJournal,
 			}, {
 				Name: "metrics", Usage: "print the metrics of this node's agent",
-				Flags: journalFlags()[:1], Action: func(c *cli.Context) error {
+				Flags: socketAndOutputFlags()[:1], Action: func(c *cli.Context) error {
 					return inspect.Metrics(c.Context, c.String("socket"), c.App.Writer)
 				},
 			},
 			awaitAgentsCommand(),
 			installCRDsCommand(),
-			releaseCommand(),
+			releaseAddressCommand(),
 			{
 				Name: "tune-node", Usage: "change kernel settings with which this node loses packets of pods",
 				Action: func(c *cli.Context) error {
-					changed, err := install.ChangeSettings()
+					changed, err := install.CorrectNodeSysctls()
 					for _, setting := range changed {
 						fmt.Fprintln(c.App.Writer, setting)
 					}
 					return err
 				},
 			},
-			multusCommand(),
-			takeoverCommand(),
-			webhookCommand(),
+			multusConfigCommand(),
+			spiderpoolTakeoverCommand(),
+			webhookCertificateCommand(),
 		},
 	}
 }
 
-func installFlags() []cli.Flag {
+func installCNIFlags() []cli.Flag {
 	return []cli.Flag{
 		&cli.StringFlag{Name: "binary", Value: "/usr/local/bin/holdfast-cni", Usage: "`path` of the plugin binary"},
 		&cli.StringFlag{Name: "bin-dir", Value: "/opt/cni/bin", Usage: "`directory` of the node's plugins"},
@@ -90,27 +90,27 @@ func installFlags() []cli.Flag {
 	}
 }
 
-func runInstall(c *cli.Context) error {
-	for _, name := range install.Missing(c.String("bin-dir")) {
+func runInstallCNI(c *cli.Context) error {
+	for _, name := range install.MissingOptionalPlugins(c.String("bin-dir")) {
 		fmt.Fprintf(c.App.ErrWriter, "%s has no plugin %s: %s\n", c.String("bin-dir"), name, map[string]string{
 			"portmap":   "hostPort of pods has no effect on this node",
 			"bandwidth": "bandwidth annotations of pods have no effect on this node",
 		}[name])
 	}
-	return install.Run(install.Options{
-		Binary: c.String("binary"), BinDir: c.String("bin-dir"), Names: install.Plugins(),
+	return install.CopyPluginsAndConfList(install.Options{
+		Binary: c.String("binary"), BinDir: c.String("bin-dir"), Names: install.PluginNames(),
 		Conf: c.String("conf"), ConfDir: c.String("conf-dir"), ConfName: c.String("conf-name"),
 	})
 }
 
-func journalFlags() []cli.Flag {
+func socketAndOutputFlags() []cli.Flag {
 	return []cli.Flag{
 		&cli.StringFlag{Name: "socket", Value: cni.DefaultSocket, Usage: "`path` of the unix socket between plugin and agent"},
 		&cli.StringFlag{Name: "output", Aliases: []string{"o"}, Value: "table", Usage: "`format`: table or json"},
 	}
 }
 
-func runJournal(c *cli.Context) error {
+func printNodeJournal(c *cli.Context) error {
 	format := c.String("output")
 	if format != "table" && format != "json" {
 		return fmt.Errorf("--output is %q: want table or json", format)

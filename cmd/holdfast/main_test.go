@@ -6,10 +6,10 @@ import (
 )
 
 func TestCommandOfTheEnvironmentIsForCallsWithoutArguments(t *testing.T) {
-	if got := argsOrEnvCommand([]string{"holdfast"}, "install-crds --timeout=1m"); !slices.Equal(got, []string{"holdfast", "install-crds", "--timeout=1m"}) {
+	if got := argsWithFallbackCommand([]string{"holdfast"}, "install-crds --timeout=1m"); !slices.Equal(got, []string{"holdfast", "install-crds", "--timeout=1m"}) {
 		t.Error(got)
 	}
-	if got := argsOrEnvCommand([]string{"holdfast", "journal"}, "install-crds"); !slices.Equal(got, []string{"holdfast", "journal"}) {
+	if got := argsWithFallbackCommand([]string{"holdfast", "journal"}, "install-crds"); !slices.Equal(got, []string{"holdfast", "journal"}) {
 		t.Error(got)
 	}
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/jobs/install"
 )
 
-func multusCommand() *cli.Command {
+func multusConfigCommand() *cli.Command {
 	return &cli.Command{
 		Name:  "multus-config",
 		Usage: "keep the configuration of Multus on this node until Multus is uninstalled",
@@ -25,16 +25,16 @@ func multusCommand() *cli.Command {
 			&cli.BoolFlag{Name: "keep", EnvVars: []string{"HOLDFAST_KEEP_MULTUS"}, Usage: "leave the configuration on the node when Multus is uninstalled"},
 			&cli.StringFlag{Name: "node", Required: true, EnvVars: []string{"NODE_NAME"}, Usage: "`name` of this node"},
 		},
-		Action: runMultus,
+		Action: runMultusConfig,
 	}
 }
 
-func runMultus(c *cli.Context) error {
+func runMultusConfig(c *cli.Context) error {
 	api, err := rest.InClusterConfig()
 	if err != nil {
 		return fmt.Errorf("find the API server: %w", err)
 	}
-	install.KeepMultus(c.Context, install.MultusOptions{
+	install.MaintainMultusConf(c.Context, install.MultusOptions{
 		API: api, From: c.String("from"), BinDir: c.String("bin-dir"), ConfDir: c.String("conf-dir"), Kubeconfig: c.String("kubeconfig"),
 		Namespace: c.String("namespace"), DaemonSet: c.String("daemonset"), Account: c.String("account"),
 		Node: c.String("node"), Keep: c.Bool("keep"),

@@ -11,19 +11,19 @@ import (
 	"github.com/holdfast-ipam/holdfast/cni"
 )
 
-func releaseCommand() *cli.Command {
+func releaseAddressCommand() *cli.Command {
 	return &cli.Command{
 		Name:      "release",
 		Usage:     "release an address that this node leases, unless a pod or a sandbox needs it",
 		ArgsUsage: "ADDRESS",
 		Description: "Flags come before the address. `kubectl holdfast release` finds the node of an address, and also\n" +
 			"looks for a StatefulSet that needs it.",
-		Flags:  append(journalFlags(), &cli.BoolFlag{Name: "dry-run", Usage: "only say whether the address would be released"}),
-		Action: runRelease,
+		Flags:  append(socketAndOutputFlags(), &cli.BoolFlag{Name: "dry-run", Usage: "only say whether the address would be released"}),
+		Action: runReleaseAddress,
 	}
 }
 
-func runRelease(c *cli.Context) error {
+func runReleaseAddress(c *cli.Context) error {
 	format := c.String("output")
 	if format != "table" && format != "json" {
 		return fmt.Errorf("--output is %q: want table or json", format)

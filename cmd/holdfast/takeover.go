@@ -11,7 +11,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/jobs/takeover"
 )
 
-func takeoverCommand() *cli.Command {
+func spiderpoolTakeoverCommand() *cli.Command {
 	return &cli.Command{
 		Name:  "takeover",
 		Usage: "prepare a cluster for Holdfast in place of Spiderpool, or the other way round",
@@ -26,17 +26,17 @@ func takeoverCommand() *cli.Command {
 			&cli.StringFlag{Name: "context", Usage: "`name` of a context in the kubeconfig"},
 			&cli.StringFlag{Name: "output", Aliases: []string{"o"}, Value: "table", Usage: "`format`: table or json"},
 		},
-		Action: runTakeover,
+		Action: runSpiderpoolTakeover,
 	}
 }
 
-func runTakeover(c *cli.Context) error {
+func runSpiderpoolTakeover(c *cli.Context) error {
 	format := c.String("output")
 	if format != "table" && format != "json" {
 		return fmt.Errorf("--output is %q: want table or json", format)
 	}
 	o := takeover.Options{Back: c.Bool("back"), DryRun: c.Bool("dry-run"), JSON: format == "json"}
-	code := takeover.Incomplete
+	code := takeover.ExitReviewIncomplete
 	err := func() (err error) {
 		if path := c.String("values"); path != "" {
 			if o.Values, err = os.ReadFile(path); err != nil {
@@ -52,7 +52,7 @@ func runTakeover(c *cli.Context) error {
 	switch {
 	case err != nil:
 		return cli.Exit("holdfast: "+err.Error(), code)
-	case code != takeover.Ready:
+	case code != takeover.ExitReady:
 		return cli.Exit("", code)
 	}
 	return nil

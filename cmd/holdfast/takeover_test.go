@@ -37,7 +37,7 @@ func run(t *testing.T, args ...string) (code int, out string) {
 }
 
 func TestTakeoverSaysWhatIsInTheWayAndRemovesIt(t *testing.T) {
-	config := cluster.Config(shared.Config(t), "holdfast-test")
+	config := cluster.NewRESTConfig(shared.Config(t), "holdfast-test")
 	c, err := cluster.New(config, nil)
 	if err != nil {
 		t.Fatal(err)

@@ -10,7 +10,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/jobs/install"
 )
 
-func webhookCommand() *cli.Command {
+func webhookCertificateCommand() *cli.Command {
 	return &cli.Command{
 		Name:  "webhook-certificate",
 		Usage: "make or renew the certificate of the admission webhook",
@@ -33,7 +33,7 @@ func runWebhookCertificate(c *cli.Context) error {
 	}
 	ctx, cancel := context.WithTimeout(c.Context, c.Duration("timeout"))
 	defer cancel()
-	reason, err := install.WebhookCertificate(ctx, api, c.String("namespace"))
+	reason, err := install.EnsureWebhookCertificate(ctx, api, c.String("namespace"))
 	if err != nil {
 		return err
 	}

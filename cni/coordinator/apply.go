@@ -15,19 +15,19 @@ import (
 
 // apply configures the pod's and the node's network namespace. It keeps what is already correct, so it can be
 // repeated after a partial run. It removes old routes only after it has added their replacements.
-func (p *plan) apply(node, pod *namespace) error {
+func (p *interfacePlan) apply(node, pod *netnsHandle) error {
 	if p.pair != nil {
 		if err := p.pair.createOrAdjust(node, pod); err != nil {
 			return err
 		}
 	}
-	if err := p.applyNIC(pod); err != nil {
+	if err := p.applyNICSettings(pod); err != nil {
 		return err
 	}
-	if err := p.pod.apply(pod, p.pair, podVeth); err != nil {
+	if err := p.pod.apply(pod, p.pair, podVethName); err != nil {
 		return fmt.Errorf("in the pod: %w", err)
 	}
-	if err := applyMarks(pod, p.pod.markFamilies); err != nil {
+	if err := applyReplyMarkRules(pod, p.pod.markFamilies); err != nil {
 		return fmt.Errorf("in the pod: %w", err)
 	}
 	host := ""
@@ -40,8 +40,8 @@ func (p *plan) apply(node, pod *namespace) error {
 	return nil
 }
 
-// applyNIC sets the MAC address and the transmit queue length of the pod's interface.
-func (p *plan) applyNIC(pod *namespace) error {
+// applyNICSettings sets the MAC address and the transmit queue length of the pod's interface.
+func (p *interfacePlan) applyNICSettings(pod *netnsHandle) error {
 	nic, err := pod.LinkByName(p.nic)
 	if err != nil {
 		return fmt.Errorf("find the interface %s: %w", p.nic, err)
@@ -65,7 +65,7 @@ func (p *plan) applyNIC(pod *namespace) error {
 
 // apply sets the planned sysctls, addresses, neighbours, routes and rules in the network namespace target. If
 // p is not nil, apply also brings up the veth interface vethName, after it has set the sysctls.
-func (d *namespacePlan) apply(target *namespace, p *vethPair, vethName string) error {
+func (d *namespacePlan) apply(target *netnsHandle, p *vethPair, vethName string) error {
 	if err := target.netns.Do(func(ns.NetNS) error {
 		if d.enableIPv6On != "" {
 			if err := enableIPv6(d.enableIPv6On); err != nil {
@@ -91,7 +91,7 @@ func (d *namespacePlan) apply(target *namespace, p *vethPair, vethName string) e
 			return err
 		}
 	}
-	now, err := target.readState()
+	now, err := target.readSnapshot()
 	if err != nil {
 		return err
 	}
@@ -100,8 +100,8 @@ func (d *namespacePlan) apply(target *namespace, p *vethPair, vethName string) e
 
 // applyRouting adds the planned neighbours, routes and rules to a network namespace, and removes the stale
 // routes and neighbours. The parameter now is a current snapshot of that namespace.
-func (d *namespacePlan) applyRouting(in *namespace, now *state) error {
-	for _, step := range []func(*namespace, *state) error{d.applyNeighbours, d.applyRoutes, d.applyRules, d.removeStale} {
+func (d *namespacePlan) applyRouting(in *netnsHandle, now *netnsSnapshot) error {
+	for _, step := range []func(*netnsHandle, *netnsSnapshot) error{d.applyNeighbours, d.applyRoutes, d.applyRules, d.removeStaleRoutesAndNeighbours} {
 		if err := step(in, now); err != nil {
 			return err
 		}
@@ -109,7 +109,7 @@ func (d *namespacePlan) applyRouting(in *namespace, now *state) error {
 	return nil
 }
 
-func (ns *namespace) setLinkUp(name string) error {
+func (ns *netnsHandle) setLinkUp(name string) error {
 	l, err := ns.LinkByName(name)
 	if err == nil {
 		err = ns.LinkSetUp(l)
@@ -120,7 +120,7 @@ func (ns *namespace) setLinkUp(name string) error {
 	return nil
 }
 
-func (ns *namespace) addAddress(a plannedAddress) error {
+func (ns *netnsHandle) addAddress(a plannedAddress) error {
 	l, err := ns.LinkByName(a.dev)
 	if err == nil {
 		addr := &netlink.Addr{IPNet: netipx.PrefixIPNet(a.prefix)}
@@ -137,7 +137,7 @@ func (ns *namespace) addAddress(a plannedAddress) error {
 	return nil
 }
 
-func (d *namespacePlan) applyNeighbours(in *namespace, now *state) error {
+func (d *namespacePlan) applyNeighbours(in *netnsHandle, now *netnsSnapshot) error {
 	for _, n := range d.neighbours {
 		if slices.Contains(now.neighbours, n) {
 			continue
@@ -153,7 +153,7 @@ func (d *namespacePlan) applyNeighbours(in *namespace, now *state) error {
 	return nil
 }
 
-func (n neighbour) toNetlink(now *state) (*netlink.Neigh, error) {
+func (n neighbour) toNetlink(now *netnsSnapshot) (*netlink.Neigh, error) {
 	l := now.link(n.dev)
 	if l == nil {
 		return nil, fmt.Errorf("there is no interface %s", n.dev)
@@ -170,7 +170,7 @@ func (n neighbour) toNetlink(now *state) (*netlink.Neigh, error) {
 	return entry, err
 }
 
-func (d *namespacePlan) applyRoutes(in *namespace, now *state) error {
+func (d *namespacePlan) applyRoutes(in *netnsHandle, now *netnsSnapshot) error {
 	for _, r := range d.routes {
 		if slices.ContainsFunc(now.routes, r.matches) {
 			continue
@@ -199,13 +199,13 @@ func (r route) sameDestinationAndDev(existing route) bool {
 	return r.table == existing.table && r.destination == existing.destination && r.dev == existing.dev && metricMatches
 }
 
-func (r route) toNetlink(now *state) (*netlink.Route, error) {
+func (r route) toNetlink(now *netnsSnapshot) (*netlink.Route, error) {
 	l := now.link(r.dev)
 	if l == nil {
 		return nil, fmt.Errorf("there is no interface %s", r.dev)
 	}
 	entry := &netlink.Route{
-		LinkIndex: l.index, Table: r.table, Dst: netipx.PrefixIPNet(r.destination), Scope: netlink.SCOPE_LINK, Src: stdIP(r.source),
+		LinkIndex: l.index, Table: r.table, Dst: netipx.PrefixIPNet(r.destination), Scope: netlink.SCOPE_LINK, Src: toNetIP(r.source),
 		Priority: r.metric, MTU: r.mtu, AdvMSS: r.advMSS, Protocol: netlink.RouteProtocol(r.protocol),
 	}
 	if r.gateway.IsValid() {
@@ -215,10 +215,10 @@ func (r route) toNetlink(now *state) (*netlink.Route, error) {
 	return entry, nil
 }
 
-// stdIP converts an address to a net.IP. The zero Addr becomes nil.
-func stdIP(addr netip.Addr) net.IP { return addr.AsSlice() }
+// toNetIP converts an address to a net.IP. The zero Addr becomes nil.
+func toNetIP(addr netip.Addr) net.IP { return addr.AsSlice() }
 
-func (d *namespacePlan) applyRules(in *namespace, now *state) error {
+func (d *namespacePlan) applyRules(in *netnsHandle, now *netnsSnapshot) error {
 	for _, r := range d.rules {
 		if slices.ContainsFunc(now.rules, r.matches) {
 			continue
@@ -231,12 +231,12 @@ func (d *namespacePlan) applyRules(in *namespace, now *state) error {
 }
 
 // matches reports whether an existing rule equals the planned rule r, ignoring the protocol.
-func (r rule) matches(existing rule) bool {
+func (r routingRule) matches(existing routingRule) bool {
 	existing.protocol = r.protocol
 	return r == existing
 }
 
-func (r rule) toNetlink() *netlink.Rule {
+func (r routingRule) toNetlink() *netlink.Rule {
 	entry := netlink.NewRule()
 	entry.Family, entry.Priority, entry.Table, entry.Mark, entry.Protocol = netlink.FAMILY_V4, r.priority, r.table, r.mark, uint8(r.protocol)
 	if r.family == ipv6 {
@@ -248,8 +248,9 @@ func (r rule) toNetlink() *netlink.Rule {
 	return entry
 }
 
-// removeStale deletes the stale routes and neighbours of the plan. An entry that is already gone is no error.
-func (d *namespacePlan) removeStale(in *namespace, now *state) error {
+// removeStaleRoutesAndNeighbours deletes the stale routes and neighbours of the plan. An entry that is
+// already gone is no error.
+func (d *namespacePlan) removeStaleRoutesAndNeighbours(in *netnsHandle, now *netnsSnapshot) error {
 	for _, r := range d.staleRoutes {
 		entry, err := r.toNetlink(now)
 		if err == nil {

@@ -10,8 +10,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// listMissing describes each part of the plan that is missing in the pod or on the node.
-func (p *plan) listMissing(node, pod *namespace) ([]string, error) {
+// describeMissingConfig describes each part of the plan that is missing in the pod or on the node.
+func (p *interfacePlan) describeMissingConfig(node, pod *netnsHandle) ([]string, error) {
 	var all []string
 	if p.pair != nil {
 		outer, inner, err := p.pair.findEnds(node, pod)
@@ -20,22 +20,22 @@ func (p *plan) listMissing(node, pod *namespace) ([]string, error) {
 		}
 		if outer == nil || inner == nil || !areVethPeers(outer, inner) {
 			// Without the pair, all its routes and neighbours are missing too.
-			return []string{fmt.Sprintf("the veth pair of %s on the node and %s", p.pair.hostName, podVeth)}, nil
+			return []string{fmt.Sprintf("the veth pair of %s on the node and %s", p.pair.hostName, podVethName)}, nil
 		}
 	}
-	inPod, err := p.pod.listMissing(pod)
+	inPod, err := p.pod.describeMissingConfig(pod)
 	if err != nil {
 		return nil, fmt.Errorf("read the network state of the pod: %w", err)
 	}
-	marks, err := missingMarks(pod, p.pod.markFamilies)
+	marks, err := missingReplyMarkRules(pod, p.pod.markFamilies)
 	if err != nil {
 		return nil, err
 	}
-	onNode, err := p.node.listMissing(node)
+	onNode, err := p.node.describeMissingConfig(node)
 	if err != nil {
 		return nil, fmt.Errorf("read the network state of the node: %w", err)
 	}
-	masquerade, err := p.node.missingMasquerade(node)
+	masquerade, err := p.node.describeUnmasqueradedPodAddrs(node)
 	if err != nil {
 		return nil, err
 	}
@@ -51,7 +51,7 @@ func (p *plan) listMissing(node, pod *namespace) ([]string, error) {
 
 // appendMissingNICSettings compares the up flag, MAC address and queue length of the pod's interface with the
 // plan. It appends a description of each difference to missing.
-func (p *plan) appendMissingNICSettings(pod *namespace, missing *[]string) error {
+func (p *interfacePlan) appendMissingNICSettings(pod *netnsHandle, missing *[]string) error {
 	nic, err := pod.LinkByName(p.nic)
 	if err != nil {
 		return fmt.Errorf("find the interface %s: %w", p.nic, err)
@@ -69,16 +69,17 @@ func (p *plan) appendMissingNICSettings(pod *namespace, missing *[]string) error
 	return nil
 }
 
-// listMissing describes each planned sysctl, address, neighbour, route and rule that the namespace lacks.
-func (d *namespacePlan) listMissing(in *namespace) ([]string, error) {
-	now, err := in.readState()
+// describeMissingConfig describes each planned sysctl, address, neighbour, route and rule that the namespace
+// lacks.
+func (d *namespacePlan) describeMissingConfig(in *netnsHandle) ([]string, error) {
+	now, err := in.readSnapshot()
 	if err != nil {
 		return nil, err
 	}
 	all, err := d.missingSysctls(in)
 	for _, a := range d.addresses {
 		l := now.link(a.dev)
-		present := l != nil && slices.ContainsFunc(l.addrs, func(existing address) bool { return existing.prefix == a.prefix })
+		present := l != nil && slices.ContainsFunc(l.addrs, func(existing interfaceAddress) bool { return existing.prefix == a.prefix })
 		if !a.optional && !present {
 			all = append(all, fmt.Sprintf("the address %s on %s", a.prefix.Addr(), a.dev))
 		}
@@ -90,7 +91,7 @@ func (d *namespacePlan) listMissing(in *namespace) ([]string, error) {
 
 // missingRouting describes the planned neighbours, routes and rules that a network namespace lacks. The
 // function routesMatch decides whether an existing route satisfies a planned one.
-func (d *namespacePlan) missingRouting(now *state, routesMatch func(planned, existing route) bool) (missing []string) {
+func (d *namespacePlan) missingRouting(now *netnsSnapshot, routesMatch func(planned, existing route) bool) (missing []string) {
 	for _, n := range d.neighbours {
 		if !slices.Contains(now.neighbours, n) {
 			missing = append(missing, fmt.Sprintf("the neighbour %s on %s", n.addr, n.dev))
@@ -109,7 +110,7 @@ func (d *namespacePlan) missingRouting(now *state, routesMatch func(planned, exi
 	return missing
 }
 
-func (d *namespacePlan) missingSysctls(in *namespace) (missing []string, err error) {
+func (d *namespacePlan) missingSysctls(in *netnsHandle) (missing []string, err error) {
 	err = in.netns.Do(func(ns.NetNS) error {
 		for _, s := range d.sysctls {
 			value, err := s.read()
@@ -127,7 +128,7 @@ func (d *namespacePlan) missingSysctls(in *namespace) (missing []string, err err
 }
 
 // String describes the rule like `ip rule`.
-func (r rule) String() string {
+func (r routingRule) String() string {
 	text := fmt.Sprintf("the rule %d of IPv%d", r.priority, r.family)
 	if r.from.Bits() > 0 {
 		text += " from " + r.from.Addr().String()

@@ -14,10 +14,10 @@ import (
 	"github.com/holdfast-ipam/holdfast/cni"
 )
 
-// config is the network configuration of the plugin. The agent provides the values of missing keys
+// networkConfig is the network configuration of the plugin. The agent provides the values of missing keys
 // ([cni.Coordination]). Spiderpool's keys logOptions, multusNicPrefix and hostRPFilter are ignored: errors
 // appear in the pod's events, and starting a pod does not change the node's reverse path filter.
-type config struct {
+type networkConfig struct {
 	types.PluginConf
 	// Mode is auto, underlay, overlay or disabled.
 	Mode          string `json:"mode"`
@@ -61,35 +61,35 @@ const defaultRouteAnnotation = "ipam.spidernet.io/default-route-nic"
 // These are the coordinator's modes. The mode that turns the plugin off has two spellings: "disabled" in the
 // CRD, and "disable" in Spiderpool's plugin.
 const (
-	modeAuto     = "auto"
-	modeUnderlay = "underlay"
-	modeOverlay  = "overlay"
-	modeDisabled = cni.ModeDisabled
-	modeDisable  = "disable"
+	modeAuto                       = "auto"
+	modeUnderlay                   = "underlay"
+	modeOverlay                    = "overlay"
+	modeDisabled                   = cni.ModeDisabled
+	modeDisabledSpiderpoolSpelling = "disable"
 )
 
 // These defaults apply if neither the network configuration nor the SpiderCoordinator sets a value.
 const (
-	defaultNIC       = "eth0"
-	defaultHostTable = 500
-	defaultVethMTU   = 1500
+	defaultFirstNICName   = "eth0"
+	defaultHostRouteTable = 500
+	defaultVethMTU        = 1500
 )
 
 // These limits bound the values of the settings.
 const (
-	// minMTU is the smallest MTU of IPv4 (RFC 791, section 3.2), and minMTU6 the smallest of IPv6 (RFC 8200,
+	// minMTU is the smallest MTU of IPv4 (RFC 791, section 3.2), and minIPv6MTU the smallest of IPv6 (RFC 8200,
 	// section 5). maxMTU is the largest MTU of a veth pair in Linux.
-	minMTU, minMTU6, maxMTU = 68, 1280, 65535
-	maxTxQueueLen           = 1<<31 - 1
-	maxTableID              = 1<<32 - 1
+	minMTU, minIPv6MTU, maxMTU = 68, 1280, 65535
+	maxTxQueueLen              = 1<<31 - 1
+	maxRouteTableID            = 1<<32 - 1
 	// maxIfNameLen is the maximum length of an interface name in bytes (IFNAMSIZ - 1).
 	maxIfNameLen = 15
 )
 
 // parseConfig decodes a network configuration. All errors in this file are
 // *types.Error with ErrDecodingFailure or ErrInvalidNetworkConfig.
-func parseConfig(stdin []byte) (*config, error) {
-	var conf config
+func parseConfig(stdin []byte) (*networkConfig, error) {
+	var conf networkConfig
 	if err := json.Unmarshal(stdin, &conf); err != nil {
 		return nil, types.NewError(types.ErrDecodingFailure, "invalid network configuration", err.Error())
 	}
@@ -105,7 +105,7 @@ func parseConfig(stdin []byte) (*config, error) {
 			"set the absolute path of the agent's socket, or omit the key for "+cni.DefaultSocket)
 	}
 	if conf.PodDefaultCniNIC == "" {
-		conf.PodDefaultCniNIC = defaultNIC
+		conf.PodDefaultCniNIC = defaultFirstNICName
 	}
 	if len(conf.PodDefaultCniNIC) > maxIfNameLen {
 		return nil, configError(fmt.Sprintf("podDefaultCniNic %q cannot be the name of an interface", conf.PodDefaultCniNIC), "use a name of up to 15 characters")
@@ -118,14 +118,14 @@ func parseMode(word string) (string, error) {
 	switch word {
 	case "", modeAuto, modeUnderlay, modeOverlay, modeDisabled:
 		return word, nil
-	case modeDisable:
+	case modeDisabledSpiderpoolSpelling:
 		return modeDisabled, nil
 	}
 	return "", configError(fmt.Sprintf("the coordinator has no mode %q", word), "use auto, underlay, overlay or disabled")
 }
 
 // parsePrevResult decodes the result of the previous plugins in the chain.
-func (c *config) parsePrevResult(verb string) error {
+func (c *networkConfig) parsePrevResult(verb string) error {
 	if c.RawPrevResult == nil {
 		return configError(verb+" needs prevResult, and the network configuration has none",
 			"the coordinator is a chained plugin: add it after a main plugin such as macvlan")
@@ -136,9 +136,9 @@ func (c *config) parsePrevResult(verb string) error {
 	return nil
 }
 
-// settings holds the validated settings of one interface, merged from the network configuration, the
+// interfaceSettings holds the validated settings of one interface, merged from the network configuration, the
 // SpiderCoordinator and the pod's annotations.
-type settings struct {
+type interfaceSettings struct {
 	// agentSettings holds the cluster-wide settings as the agent sent them, before they were merged with the
 	// network configuration.
 	agentSettings *cni.Coordination
@@ -168,26 +168,26 @@ type settings struct {
 }
 
 // mergeSettings returns the network's settings, with the cluster-wide values for the keys that it omits.
-func (c *config) mergeSettings(cluster *cni.Coordination) (*settings, error) {
-	mode, err := parseMode(orElse(c.Mode, cluster.Mode))
+func (c *networkConfig) mergeSettings(cluster *cni.Coordination) (*interfaceSettings, error) {
+	mode, err := parseMode(firstNonZero(c.Mode, cluster.Mode))
 	if err != nil {
 		return nil, err
 	}
-	s := &settings{
+	s := &interfaceSettings{
 		agentSettings:       cluster,
 		mode:                mode,
-		tunePodRoutes:       *orElse(orElse(c.TunePodRoutes, cluster.TunePodRoutes), new(true)),
+		tunePodRoutes:       *firstNonZero(firstNonZero(c.TunePodRoutes, cluster.TunePodRoutes), new(true)),
 		firstNIC:            c.PodDefaultCniNIC,
-		defaultRouteNIC:     orElse(cluster.DefaultRouteInterface, orElse(c.PodDefaultRouteNIC, cluster.PodDefaultRouteNIC)),
+		defaultRouteNIC:     firstNonZero(cluster.DefaultRouteInterface, firstNonZero(c.PodDefaultRouteNIC, cluster.PodDefaultRouteNIC)),
 		routeNICFromPod:     cluster.DefaultRouteInterface != "",
 		routeNICFromNetwork: c.PodDefaultRouteNIC != "",
 		expectedInterfaces:  cluster.Interfaces,
 	}
-	if s.defaultRouteNIC == podVeth || s.defaultRouteNIC == "lo" {
+	if s.defaultRouteNIC == podVethName || s.defaultRouteNIC == "lo" {
 		return nil, configError(fmt.Sprintf("%s cannot have the pod's default route", s.defaultRouteNIC),
 			"set podDefaultRouteNic or the pod's annotation "+defaultRouteAnnotation+" to an interface of one of the pod's networks, like eth0 or net1")
 	}
-	for _, step := range []func(*config, *cni.Coordination) error{s.setNumericOptions, s.setLinkOptions, s.setNetworks, s.setPolicyRoutes} {
+	for _, step := range []func(*networkConfig, *cni.Coordination) error{s.setTableRPFilterAndQueueLen, s.setVethOptionsAndMACPrefix, s.setCIDRsRoutedViaNode, s.setPolicyRoutes} {
 		if err := step(c, cluster); err != nil {
 			return nil, err
 		}
@@ -195,8 +195,8 @@ func (c *config) mergeSettings(cluster *cni.Coordination) (*settings, error) {
 	return s, nil
 }
 
-// orElse returns a, or b if a is zero.
-func orElse[T comparable](a, b T) T {
+// firstNonZero returns a, or b if a is zero.
+func firstNonZero[T comparable](a, b T) T {
 	var zero T
 	if a != zero {
 		return a
@@ -204,14 +204,14 @@ func orElse[T comparable](a, b T) T {
 	return b
 }
 
-// setNumericOptions validates and sets hostTable, rpFilter and txQueueLen.
-func (s *settings) setNumericOptions(c *config, cluster *cni.Coordination) error {
-	table := *orElse(orElse(c.HostRuleTable, cluster.HostRuleTable), new(int64(defaultHostTable)))
+// setTableRPFilterAndQueueLen validates and sets hostTable, rpFilter and txQueueLen.
+func (s *interfaceSettings) setTableRPFilterAndQueueLen(c *networkConfig, cluster *cni.Coordination) error {
+	table := *firstNonZero(firstNonZero(c.HostRuleTable, cluster.HostRuleTable), new(int64(defaultHostRouteTable)))
 	reserved := table >= unix.RT_TABLE_DEFAULT && table <= unix.RT_TABLE_LOCAL
-	if table < 1 || table > maxTableID || reserved {
+	if table < 1 || table > maxRouteTableID || reserved {
 		return configError(fmt.Sprintf("hostRuleTable is %d", table), "use the number of a routing table that no other program on the nodes uses, like 500; the system uses 253 to 255")
 	}
-	filter := *orElse(orElse(c.PodRPFilter, cluster.PodRPFilter), new(int64(0)))
+	filter := *firstNonZero(firstNonZero(c.PodRPFilter, cluster.PodRPFilter), new(int64(0)))
 	if filter > 2 {
 		return configError(fmt.Sprintf("podRPFilter is %d", filter), "use 0, 1 or 2 as for the kernel's rp_filter, or -1 to keep the pod's value")
 	}
@@ -226,11 +226,12 @@ func (s *settings) setNumericOptions(c *config, cluster *cni.Coordination) error
 	return nil
 }
 
-// setLinkOptions validates and sets the MTU and IP address of the veth pair, and the MAC address prefix.
-func (s *settings) setLinkOptions(c *config, cluster *cni.Coordination) (err error) {
-	mtu := orElse(c.VethMTU, *orElse(cluster.VethMTU, new(int64(defaultVethMTU))))
+// setVethOptionsAndMACPrefix validates and sets the MTU and IP address of the veth pair, and the MAC address
+// prefix.
+func (s *interfaceSettings) setVethOptionsAndMACPrefix(c *networkConfig, cluster *cni.Coordination) (err error) {
+	mtu := firstNonZero(c.VethMTU, *firstNonZero(cluster.VethMTU, new(int64(defaultVethMTU))))
 	if mtu < minMTU || mtu > maxMTU {
-		return configError(fmt.Sprintf("vethMTU is %d", mtu), fmt.Sprintf("use a number of bytes from %d to %d, for IPv6 from %d", minMTU, maxMTU, minMTU6))
+		return configError(fmt.Sprintf("vethMTU is %d", mtu), fmt.Sprintf("use a number of bytes from %d to %d, for IPv6 from %d", minMTU, maxMTU, minIPv6MTU))
 	}
 	s.vethMTU = int(mtu)
 	s.vethAddress = cluster.VethLinkAddress
@@ -239,7 +240,7 @@ func (s *settings) setLinkOptions(c *config, cluster *cni.Coordination) (err err
 			return configError(fmt.Sprintf("vethLinkAddress %q is not an IP address", c.VethLinkAddress), "use an address without a prefix length, like 169.254.100.1, or omit it")
 		}
 	}
-	s.macPrefix, err = parseMACPrefix(orElse(c.PodMACPrefix, cluster.PodMACPrefix))
+	s.macPrefix, err = parseMACPrefix(firstNonZero(c.PodMACPrefix, cluster.PodMACPrefix))
 	return err
 }
 
@@ -258,8 +259,8 @@ func parseMACPrefix(text string) ([]byte, error) {
 	return mac[:2], nil
 }
 
-// setNetworks sets the networks that the pod reaches through its node.
-func (s *settings) setNetworks(c *config, cluster *cni.Coordination) error {
+// setCIDRsRoutedViaNode sets the networks that the pod reaches through its node.
+func (s *interfaceSettings) setCIDRsRoutedViaNode(c *networkConfig, cluster *cni.Coordination) error {
 	for _, list := range []struct {
 		key     string
 		network *[]string
@@ -295,7 +296,7 @@ func parseNetwork(text string) (netip.Prefix, bool) {
 }
 
 // setPolicyRoutes sets the policy routes.
-func (s *settings) setPolicyRoutes(c *config, cluster *cni.Coordination) error {
+func (s *interfaceSettings) setPolicyRoutes(c *networkConfig, cluster *cni.Coordination) error {
 	if c.PolicyRoutes == nil {
 		s.clusterRoutes = cluster.PolicyRoutes
 		return nil

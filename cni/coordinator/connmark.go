@@ -37,9 +37,9 @@ import (
 // ctDirectionReply is the kernel's IP_CT_DIR_REPLY.
 const ctDirectionReply = 1
 
-// markChains returns the pod's nftables table and chains that mark replies to the node, for one IP family.
-// The chains have no rules yet.
-func markChains(f family) (*nftables.Table, []*nftables.Chain) {
+// replyMarkTableAndChains returns the pod's nftables table and chains that mark replies to the node, for one
+// IP family. The chains have no rules yet.
+func replyMarkTableAndChains(f ipFamily) (*nftables.Table, []*nftables.Chain) {
 	table := nftTableFor(f)
 	return table, []*nftables.Chain{
 		{Table: table, Name: "prerouting", Type: nftables.ChainTypeFilter, Hooknum: nftables.ChainHookPrerouting, Priority: nftables.ChainPriorityMangle},
@@ -47,22 +47,22 @@ func markChains(f family) (*nftables.Table, []*nftables.Chain) {
 	}
 }
 
-// markRule is an nftables rule that marks connections from the node, or their packets. The rule is recognized
+// replyMarkRule is an nftables rule that marks connections from the node, or their packets. The rule is recognized
 // by its comment, also in pods that an earlier version of the plugin has configured.
-type markRule struct {
+type replyMarkRule struct {
 	comment string
 	exprs   []expr.Any
 }
 
-// markRules returns the nftables rules of the chain "prerouting" or "output" that mark connections from the
+// replyMarkRules returns the nftables rules of the chain "prerouting" or "output" that mark connections from the
 // node and their packets.
-func markRules(chain string) []markRule {
+func replyMarkRules(chain string) []replyMarkRule {
 	if chain == "output" {
-		return []markRule{{"answers go back to the node", slices.Concat(
-			matchEqual(&expr.Ct{Key: expr.CtKeyDIRECTION, Register: 1}, []byte{ctDirectionReply}), matchReplyMark(), setReplyMark())}}
+		return []replyMarkRule{{"answers go back to the node", slices.Concat(
+			nftMatchEqual(&expr.Ct{Key: expr.CtKeyDIRECTION, Register: 1}, []byte{ctDirectionReply}), matchReplyMark(), setReplyMark())}}
 	}
-	fromNode := matchEqual(&expr.Meta{Key: expr.MetaKeyIIFNAME, Register: 1}, paddedIfName(podVeth))
-	return []markRule{
+	fromNode := nftMatchEqual(&expr.Meta{Key: expr.MetaKeyIIFNAME, Register: 1}, paddedIfName(podVethName))
+	return []replyMarkRule{
 		{"connections from the node", slices.Concat(fromNode, matchNewConnection(), []expr.Any{
 			&expr.Immediate{Register: 1, Data: binaryutil.NativeEndian.PutUint32(replyMark)},
 			&expr.Ct{Key: expr.CtKeyMARK, Register: 1, SourceRegister: true},
@@ -71,12 +71,12 @@ func markRules(chain string) []markRule {
 	}
 }
 
-func matchEqual(load expr.Any, value []byte) []expr.Any {
+func nftMatchEqual(load expr.Any, value []byte) []expr.Any {
 	return []expr.Any{load, &expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: value}}
 }
 
 func matchReplyMark() []expr.Any {
-	return matchEqual(&expr.Ct{Key: expr.CtKeyMARK, Register: 1}, binaryutil.NativeEndian.PutUint32(replyMark))
+	return nftMatchEqual(&expr.Ct{Key: expr.CtKeyMARK, Register: 1}, binaryutil.NativeEndian.PutUint32(replyMark))
 }
 
 func setReplyMark() []expr.Any {
@@ -103,9 +103,9 @@ func paddedIfName(name string) []byte {
 	return b
 }
 
-// applyMarks atomically replaces the pod's nftables rules that mark connections from the node and their
+// applyReplyMarkRules atomically replaces the pod's nftables rules that mark connections from the node and their
 // replies, for each of the IP families.
-func applyMarks(pod *namespace, families []family) error {
+func applyReplyMarkRules(pod *netnsHandle, families []ipFamily) error {
 	if len(families) == 0 {
 		return nil
 	}
@@ -114,13 +114,13 @@ func applyMarks(pod *namespace, families []family) error {
 		return err
 	}
 	for _, f := range families {
-		table, all := markChains(f)
+		table, all := replyMarkTableAndChains(f)
 		conn.AddTable(table) // Deleting a missing table would fail.
 		conn.DelTable(table)
 		conn.AddTable(table)
 		for _, chain := range all {
 			conn.AddChain(chain)
-			for _, r := range markRules(chain.Name) {
+			for _, r := range replyMarkRules(chain.Name) {
 				conn.AddRule(&nftables.Rule{Table: table, Chain: chain, Exprs: r.exprs,
 					UserData: userdata.AppendString(nil, userdata.TypeComment, r.comment)})
 			}
@@ -129,8 +129,8 @@ func applyMarks(pod *namespace, families []family) error {
 	return commitNftables(conn)
 }
 
-// missingMarks describes the nftables rules that the pod needs to mark replies to its node, but lacks.
-func missingMarks(pod *namespace, families []family) ([]string, error) {
+// missingReplyMarkRules describes the nftables rules that the pod needs to mark replies to its node, but lacks.
+func missingReplyMarkRules(pod *netnsHandle, families []ipFamily) ([]string, error) {
 	if len(families) == 0 {
 		return nil, nil
 	}
@@ -140,18 +140,18 @@ func missingMarks(pod *namespace, families []family) ([]string, error) {
 	}
 	var missing []string
 	for _, f := range families {
-		table, all := markChains(f)
+		table, all := replyMarkTableAndChains(f)
 		for _, chain := range all {
 			rules, err := conn.GetRules(table, chain)
 			if err != nil && !errors.Is(err, unix.ENOENT) {
 				return nil, fmt.Errorf("list the rules of nftables: %w", err)
 			}
-			for _, wanted := range markRules(chain.Name) {
+			for _, wanted := range replyMarkRules(chain.Name) {
 				if !slices.ContainsFunc(rules, func(r *nftables.Rule) bool {
 					comment, _ := userdata.GetString(r.UserData, userdata.TypeComment)
 					return comment == wanted.comment
 				}) {
-					missing = append(missing, fmt.Sprintf("nftables of IPv%d, chain %s of table %s: %s", f, chain.Name, nftTable, wanted.comment))
+					missing = append(missing, fmt.Sprintf("nftables of IPv%d, chain %s of table %s: %s", f, chain.Name, nftTableName, wanted.comment))
 				}
 			}
 		}

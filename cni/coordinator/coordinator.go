@@ -37,7 +37,7 @@ func Add(ctx context.Context, args *skel.CmdArgs) error {
 	if s == nil {
 		return types.PrintResult(conf.PrevResult, conf.CNIVersion)
 	}
-	result, err := conf.add(ctx, s, args)
+	result, err := conf.connectPodToNode(ctx, s, args)
 	if err == nil {
 		err = conf.runPortmap(ctx, "ADD", result)
 	}
@@ -49,7 +49,7 @@ func Add(ctx context.Context, args *skel.CmdArgs) error {
 
 // loadSettings decodes the network configuration and prevResult of an ADD or CHECK, and returns them with the
 // interface's settings. The settings are nil if the mode is disabled.
-func loadSettings(ctx context.Context, verb string, args *skel.CmdArgs) (*config, *settings, error) {
+func loadSettings(ctx context.Context, verb string, args *skel.CmdArgs) (*networkConfig, *interfaceSettings, error) {
 	conf, err := parseConfig(args.StdinData)
 	if err != nil {
 		return nil, nil, err
@@ -65,7 +65,7 @@ func loadSettings(ctx context.Context, verb string, args *skel.CmdArgs) (*config
 }
 
 // fetchSettings fetches the cluster-wide settings from the agent, and merges them with the network's.
-func (c *config) fetchSettings(ctx context.Context, args *skel.CmdArgs) (*settings, error) {
+func (c *networkConfig) fetchSettings(ctx context.Context, args *skel.CmdArgs) (*interfaceSettings, error) {
 	attachment := cni.Attachment{ContainerID: args.ContainerID, Interface: args.IfName}
 	var err error
 	if attachment.Pod, err = cni.ParsePod(args.Args); err != nil {
@@ -79,8 +79,8 @@ func (c *config) fetchSettings(ctx context.Context, args *skel.CmdArgs) (*settin
 	return c.mergeSettings(cluster)
 }
 
-// add connects the pod's interface with the node, and returns the result to print.
-func (c *config) add(ctx context.Context, s *settings, args *skel.CmdArgs) (types.Result, error) {
+// connectPodToNode connects the pod's interface with the node, and returns the result to print.
+func (c *networkConfig) connectPodToNode(ctx context.Context, s *interfaceSettings, args *skel.CmdArgs) (types.Result, error) {
 	result, err := current.NewResultFromResult(c.PrevResult)
 	if err != nil {
 		return nil, types.NewError(types.ErrDecodingFailure, "invalid prevResult", err.Error())
@@ -91,7 +91,7 @@ func (c *config) add(ctx context.Context, s *settings, args *skel.CmdArgs) (type
 	}
 	defer node.close()
 	defer pod.close()
-	if err := setUpIfExists(pod, args.IfName); err != nil {
+	if err := setLinkUpIfExists(pod, args.IfName); err != nil {
 		return nil, err
 	}
 	p, err := c.planAndApply(s, args, result, node, pod)
@@ -113,13 +113,13 @@ func (c *config) add(ctx context.Context, s *settings, args *skel.CmdArgs) (type
 }
 
 // planAndApply plans the configuration of an interface and applies it, while it holds the node's lock.
-func (c *config) planAndApply(s *settings, args *skel.CmdArgs, result *current.Result, node, pod *namespace) (*plan, error) {
+func (c *networkConfig) planAndApply(s *interfaceSettings, args *skel.CmdArgs, result *current.Result, node, pod *netnsHandle) (*interfacePlan, error) {
 	if err := netns.Lock(node.netns); err != nil {
 		return nil, err
 	}
 	defer netns.Unlock(node.netns)
-	r := c.newRequest(s, args.ContainerID, args.IfName, result)
-	p, err := r.readStateAndPlan(node, pod)
+	r := c.newPlanInput(s, args.ContainerID, args.IfName, result)
+	p, err := r.readSnapshotsAndPlan(node, pod)
 	if err != nil {
 		return nil, err
 	}
@@ -129,23 +129,23 @@ func (c *config) planAndApply(s *settings, args *skel.CmdArgs, result *current.R
 	// The error is ignored, so that a pod can start even if the disk is full. Without its saved request, the
 	// pod keeps its initial network configuration.
 	_ = r.save(c.Socket, args.StdinData, pod)
-	return p, node.syncSharedState()
+	return p, node.syncMasqueradeAndRules()
 }
 
-// newRequest returns the input for planning an interface. The caller adds the snapshots of the pod's and the
+// newPlanInput returns the input for planning an interface. The caller adds the snapshots of the pod's and the
 // node's network namespace.
-func (c *config) newRequest(s *settings, container, ifName string, result *current.Result) request {
-	r := request{settings: s, containerID: container, network: c.Name, ifName: ifName}
+func (c *networkConfig) newPlanInput(s *interfaceSettings, container, ifName string, result *current.Result) planInput {
+	r := planInput{interfaceSettings: s, containerID: container, network: c.Name, ifName: ifName}
 	r.routeGateways, r.addressGateways = gatewaysFromResult(result, ifName)
 	return r
 }
 
-// readStateAndPlan reads the state of both namespaces and returns the plan of an interface.
-func (r *request) readStateAndPlan(node, pod *namespace) (p *plan, err error) {
-	if r.node, err = node.readState(); err != nil {
+// readSnapshotsAndPlan reads the state of both namespaces and returns the plan of an interface.
+func (r *planInput) readSnapshotsAndPlan(node, pod *netnsHandle) (p *interfacePlan, err error) {
+	if r.node, err = node.readSnapshot(); err != nil {
 		return nil, fmt.Errorf("read the network state of the node: %w", err)
 	}
-	if r.pod, err = pod.readState(); err != nil {
+	if r.pod, err = pod.readSnapshot(); err != nil {
 		return nil, fmt.Errorf("read the network state of the pod: %w", err)
 	}
 	return newPlan(*r)
@@ -153,8 +153,8 @@ func (r *request) readStateAndPlan(node, pod *namespace) (p *plan, err error) {
 
 // gatewaysFromResult returns an interface's gateways in a CNI result, by IP family. The map ofDefaultRoutes
 // holds the gateways of the default routes. The map ofAddresses holds the gateways listed with the addresses.
-func gatewaysFromResult(result *current.Result, ifName string) (ofDefaultRoutes, ofAddresses map[family]netip.Addr) {
-	ofDefaultRoutes, ofAddresses = make(map[family]netip.Addr), make(map[family]netip.Addr)
+func gatewaysFromResult(result *current.Result, ifName string) (ofDefaultRoutes, ofAddresses map[ipFamily]netip.Addr) {
+	ofDefaultRoutes, ofAddresses = make(map[ipFamily]netip.Addr), make(map[ipFamily]netip.Addr)
 	for _, ip := range result.IPs {
 		if i := ip.Interface; i != nil {
 			inRange := *i >= 0 && *i < len(result.Interfaces)
@@ -162,7 +162,7 @@ func gatewaysFromResult(result *current.Result, ifName string) (ofDefaultRoutes,
 				continue
 			}
 		}
-		if gateway := addrOf(ip.Gateway); gateway.IsValid() && !ofAddresses[familyOf(gateway)].IsValid() {
+		if gateway := addrFromNetIP(ip.Gateway); gateway.IsValid() && !ofAddresses[familyOf(gateway)].IsValid() {
 			ofAddresses[familyOf(gateway)] = gateway
 		}
 	}
@@ -172,13 +172,13 @@ func gatewaysFromResult(result *current.Result, ifName string) (ofDefaultRoutes,
 			continue
 		}
 		f := familyOf(to.Addr())
-		ofDefaultRoutes[f] = orElse(addrOf(r.GW), ofAddresses[f])
+		ofDefaultRoutes[f] = firstNonZero(addrFromNetIP(r.GW), ofAddresses[f])
 	}
 	return ofDefaultRoutes, ofAddresses
 }
 
-// setUpIfExists sets the pod's interface up, unless it is missing.
-func setUpIfExists(pod *namespace, ifName string) error {
+// setLinkUpIfExists sets the pod's interface up, unless it is missing.
+func setLinkUpIfExists(pod *netnsHandle, ifName string) error {
 	l, err := linkByNameOrNil(pod, ifName)
 	if err != nil || l == nil {
 		return err // newPlan reports a missing interface.
@@ -192,7 +192,7 @@ func setUpIfExists(pod *namespace, ifName string) error {
 // announceAddresses sends a gratuitous ARP or a neighbour advertisement for each address of the interface,
 // because neighbours may still cache the MAC address of an earlier pod. It does nothing on a link without
 // carrier or ARP.
-func announceAddresses(ctx context.Context, args *skel.CmdArgs, pod *namespace) error {
+func announceAddresses(ctx context.Context, args *skel.CmdArgs, pod *netnsHandle) error {
 	l, err := pod.LinkByName(args.IfName)
 	if err != nil {
 		return fmt.Errorf("find the interface %s: %w", args.IfName, err)
@@ -203,7 +203,7 @@ func announceAddresses(ctx context.Context, args *skel.CmdArgs, pod *namespace) 
 	}
 	var targets []detect.Target
 	for _, a := range addrs {
-		if addr := addrOf(a.IP); addr.IsGlobalUnicast() {
+		if addr := addrFromNetIP(a.IP); addr.IsGlobalUnicast() {
 			targets = append(targets, detect.Target{Addr: addr})
 		}
 	}
@@ -218,7 +218,7 @@ func announceAddresses(ctx context.Context, args *skel.CmdArgs, pod *namespace) 
 }
 
 // openNodeAndPod opens the node's and the pod's namespaces.
-func openNodeAndPod(path string) (node, pod *namespace, err error) {
+func openNodeAndPod(path string) (node, pod *netnsHandle, err error) {
 	if node, err = openNode(); err != nil {
 		return nil, nil, err
 	}
@@ -238,7 +238,7 @@ func Check(ctx context.Context, args *skel.CmdArgs) error {
 	if err != nil || s == nil {
 		return err
 	}
-	missing, err := conf.check(s, args)
+	missing, err := conf.describeMissingConfig(s, args)
 	if err != nil {
 		return toCNIError(err)
 	}
@@ -249,7 +249,7 @@ func Check(ctx context.Context, args *skel.CmdArgs) error {
 	return toCNIError(conf.runPortmap(ctx, "CHECK", conf.PrevResult))
 }
 
-func (c *config) check(s *settings, args *skel.CmdArgs) ([]string, error) {
+func (c *networkConfig) describeMissingConfig(s *interfaceSettings, args *skel.CmdArgs) ([]string, error) {
 	result, err := current.NewResultFromResult(c.PrevResult)
 	if err != nil {
 		return nil, types.NewError(types.ErrDecodingFailure, "invalid prevResult", err.Error())
@@ -260,12 +260,12 @@ func (c *config) check(s *settings, args *skel.CmdArgs) ([]string, error) {
 	}
 	defer node.close()
 	defer pod.close()
-	r := c.newRequest(s, args.ContainerID, args.IfName, result)
-	p, err := r.readStateAndPlan(node, pod)
+	r := c.newPlanInput(s, args.ContainerID, args.IfName, result)
+	p, err := r.readSnapshotsAndPlan(node, pod)
 	if err != nil {
 		return nil, err
 	}
-	return p.listMissing(node, pod)
+	return p.describeMissingConfig(node, pod)
 }
 
 // Del implements DEL (CNI spec, section 2). It removes the configuration of an
@@ -280,12 +280,12 @@ func Del(args *skel.CmdArgs) error {
 	conf, err := parseConfig(args.StdinData)
 	if err != nil {
 		// A DEL has to clean up even if the configuration is no longer valid.
-		conf = &config{PodDefaultCniNIC: defaultNIC, Socket: cni.DefaultSocket}
+		conf = &networkConfig{PodDefaultCniNIC: defaultFirstNICName, Socket: cni.DefaultSocket}
 	}
 	removeRequestFiles(listRequestFiles(RequestsDir(conf.Socket), func(f requestFile) bool { return f.containerID == args.ContainerID && f.ifName == args.IfName }))
 	ctx, cancel := context.WithTimeout(context.Background(), cni.AddTimeout)
 	defer cancel()
-	return toCNIError(errors.Join(conf.runPortmap(ctx, "DEL", nil), conf.del(args)))
+	return toCNIError(errors.Join(conf.runPortmap(ctx, "DEL", nil), conf.removeConfigFromNode(args)))
 }
 
 // GC implements GC (CNI spec 1.1.0, section 2). It removes the veth pairs of all sandboxes of the network

@@ -19,8 +19,8 @@ import (
 const AnswerTime = 2 * time.Second
 
 const (
-	// probeResultTTL is how long the result of an ARP or NDP probe for an address stays valid.
-	probeResultTTL = time.Minute
+	// neighbourProbeResultTTL is how long the result of an ARP or NDP probe for an address stays valid.
+	neighbourProbeResultTTL = time.Minute
 	// discardPort is the port of the discard service, which never replies (RFC 863).
 	discardPort = 9
 )
@@ -31,17 +31,17 @@ type Readdressed struct {
 	Gone bool
 }
 
-// extraAddresses returns the addresses that a process in the pod has added to the interface r.ifName. Only
-// addresses in the subnets that the interface had at its CNI ADD count. Gateways and the node's addresses are
-// omitted, because a pod must not attract their traffic.
-func extraAddresses(r *request, pod, node *state) (added []netip.Addr) {
+// addressesAddedInsidePod returns the addresses that a process in the pod has added to the interface
+// r.ifName. Only addresses in the subnets that the interface had at its CNI ADD count. Gateways and the
+// node's addresses are omitted, because a pod must not attract their traffic.
+func addressesAddedInsidePod(r *planInput, pod, node *netnsSnapshot) (added []netip.Addr) {
 	nic := pod.link(r.ifName)
 	if nic == nil {
 		return nil // A process in the pod has removed the interface.
 	}
 	for _, a := range nic.globalAddrs() {
 		addr := a.prefix.Addr()
-		inSubnet := slices.ContainsFunc(nic.addrs, func(own address) bool {
+		inSubnet := slices.ContainsFunc(nic.addrs, func(own interfaceAddress) bool {
 			return slices.Contains(r.running.addrs, own.prefix.Addr()) && own.prefix.Contains(addr)
 		})
 		if inSubnet && !slices.Contains(r.running.addrs, addr) && !pod.isGateway(addr) && !node.isGateway(addr) && !node.hasAddress(addr) {
@@ -51,30 +51,30 @@ func extraAddresses(r *request, pod, node *state) (added []netip.Addr) {
 	return added
 }
 
-// filterUnusedOnLink returns those of addrs that the node may route to a pod: the node does so already, or no
+// filterUnusedOnLink returns the addresses that the node may route to a pod: the node does so already, or no
 // other host has answered a recent ARP or NDP probe. It starts a probe for each address that needs one. It
 // omits addresses outside the node's subnets, because the node reaches them through its router.
-func (u *Upkeep) filterUnusedOnLink(addrs []netip.Addr, node *state) (free []netip.Addr) {
+func (u *Upkeep) filterUnusedOnLink(addrs []netip.Addr, node *netnsSnapshot) (free []netip.Addr) {
 	for _, addr := range addrs {
 		link, sinceProbe := node.linkForSubnetOf(addr), time.Since(u.probedAt[addr])
 		switch {
 		case link == nil:
-		case node.routesToPod(addr):
+		case node.hasPodRouteFor(addr):
 			free = append(free, addr)
 		case sinceProbe < AnswerTime:
 			u.probePending = true
-		case sinceProbe < probeResultTTL && slices.Contains(node.unresolved, addr):
+		case sinceProbe < neighbourProbeResultTTL && slices.Contains(node.unresolved, addr):
 			free = append(free, addr)
-		case sinceProbe >= probeResultTTL:
-			u.startProbe(addr, link.index)
+		case sinceProbe >= neighbourProbeResultTTL:
+			u.startNeighbourProbe(addr, link.index)
 		}
 	}
 	return free
 }
 
-// startProbe makes the kernel resolve an address again: it deletes the neighbour entry, and sends a packet to
-// the address.
-func (u *Upkeep) startProbe(addr netip.Addr, link int) {
+// startNeighbourProbe makes the kernel resolve an address again: it deletes the neighbour entry, and sends a
+// packet to the address.
+func (u *Upkeep) startNeighbourProbe(addr netip.Addr, link int) {
 	u.probedAt[addr], u.probePending = time.Now(), true
 	_ = u.node.NeighDel(&netlink.Neigh{LinkIndex: link, IP: addr.AsSlice()}) // The entry may not exist.
 	if conn, err := net.DialUDP("udp", nil, net.UDPAddrFromAddrPort(netip.AddrPortFrom(addr, discardPort))); err == nil {
@@ -85,33 +85,33 @@ func (u *Upkeep) startProbe(addr netip.Addr, link int) {
 
 // linkForSubnetOf returns the node's interface whose subnet contains addr, or nil. It skips lo and the
 // interfaces of container networks.
-func (s *state) linkForSubnetOf(addr netip.Addr) *link {
+func (s *netnsSnapshot) linkForSubnetOf(addr netip.Addr) *link {
 	return s.findLink(func(l *link) bool {
-		return !l.isInternal() && slices.ContainsFunc(l.addrs, func(a address) bool { return a.prefix.Contains(addr) })
+		return !l.isLoopbackOrContainerLink() && slices.ContainsFunc(l.addrs, func(a interfaceAddress) bool { return a.prefix.Contains(addr) })
 	})
 }
 
-// routesToPod reports whether the node has a route of the coordinator that leads addr to a pod.
-func (s *state) routesToPod(addr netip.Addr) bool {
+// hasPodRouteFor reports whether the node has a route of the coordinator that leads addr to a pod.
+func (s *netnsSnapshot) hasPodRouteFor(addr netip.Addr) bool {
 	return slices.ContainsFunc(s.podRoutes(), func(r route) bool { return r.destination.Addr() == addr })
 }
 
 // isGateway reports whether addr is the gateway of any route.
-func (s *state) isGateway(addr netip.Addr) bool {
+func (s *netnsSnapshot) isGateway(addr netip.Addr) bool {
 	return slices.ContainsFunc(s.routes, func(r route) bool { return r.gateway == addr })
 }
 
 // hasAddress reports whether any interface has the address.
-func (s *state) hasAddress(addr netip.Addr) bool {
+func (s *netnsSnapshot) hasAddress(addr netip.Addr) bool {
 	return s.findLink(func(l *link) bool {
-		return slices.ContainsFunc(l.addrs, func(a address) bool { return a.prefix.Addr() == addr })
+		return slices.ContainsFunc(l.addrs, func(a interfaceAddress) bool { return a.prefix.Addr() == addr })
 	}) != nil
 }
 
 // routesToRemovedAddresses returns the node's routes to addresses that the pod no longer has. nodeDev is the
 // node's interface that leads to the pod. Routes to the addresses in assigned, which the pod got from its CNI
 // ADDs, are never returned.
-func routesToRemovedAddresses(node, pod *state, nodeDev string, assigned []netip.Addr) []route {
+func routesToRemovedAddresses(node, pod *netnsSnapshot, nodeDev string, assigned []netip.Addr) []route {
 	return slices.DeleteFunc(node.podRoutes(), func(r route) bool {
 		addr := r.destination.Addr()
 		return r.dev != nodeDev || slices.Contains(assigned, addr) || pod.hasAddress(addr)
@@ -121,6 +121,8 @@ func routesToRemovedAddresses(node, pod *state, nodeDev string, assigned []netip
 // needsRouteUpdate reports whether the node's routes disagree with the address changes in its pods: a new
 // address has no route, or a removed address still has one. Only a process in a pod can cause that, because
 // an ADD creates the route to its own address, and that route disappears with the pod.
-func (s *state) needsRouteUpdate(addressChanges []Readdressed) bool {
-	return slices.ContainsFunc(addressChanges, func(m Readdressed) bool { return s.linkForSubnetOf(m.Addr) != nil && m.Gone == s.routesToPod(m.Addr) })
+func (s *netnsSnapshot) needsRouteUpdate(addressChanges []Readdressed) bool {
+	return slices.ContainsFunc(addressChanges, func(m Readdressed) bool {
+		return s.linkForSubnetOf(m.Addr) != nil && m.Gone == s.hasPodRouteFor(m.Addr)
+	})
 }

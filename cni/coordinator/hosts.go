@@ -8,19 +8,19 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// internalLinkPrefixes returns the name prefixes of node interfaces whose addresses pods normally do not use:
+// containerLinkNamePrefixes returns the name prefixes of node interfaces whose addresses pods normally do not use:
 // bridges and veth ends of other container networks.
-func internalLinkPrefixes() []string {
+func containerLinkNamePrefixes() []string {
 	return []string{"docker", "cbr", "dummy", "virbr", "lxcbr", "veth", "cali", "flannel", "kube-ipvs", "cni", "vx-submariner", "cilium", "eni", "azv", "gke"}
 }
 
-// nodeAddressesFor returns the node's addresses to which a pod needs routes, by IP family. First come the
+// nodeAddressesPodNeeds returns the node's addresses to which a pod needs routes, by IP family. First come the
 // source addresses that the node's main table selects for connections to the pod. Next come the addresses of
 // the node's own interfaces and of the pod's veth peer nodeDev, whose addresses the kernel prefers. Last come
 // addresses in the pod's subnets that are on lo or on an interface of a container network. A load balancer
 // announces these on the link, but the pod cannot reach its own node over the link.
-func nodeAddressesFor(node *state, nodeDev string, pod []address) map[family][]netip.Addr {
-	hosts := make(map[family][]netip.Addr)
+func nodeAddressesPodNeeds(node *netnsSnapshot, nodeDev string, pod []interfaceAddress) map[ipFamily][]netip.Addr {
+	hosts := make(map[ipFamily][]netip.Addr)
 	add := func(addr netip.Addr) {
 		if f := familyOf(addr); addr.IsValid() && !slices.Contains(hosts[f], addr) {
 			hosts[f] = append(hosts[f], addr)
@@ -32,11 +32,11 @@ func nodeAddressesFor(node *state, nodeDev string, pod []address) map[family][]n
 	for _, announced := range []bool{false, true} {
 		for i := range node.links {
 			l := &node.links[i]
-			if (l.name != nodeDev && l.isInternal()) != announced {
+			if (l.name != nodeDev && l.isLoopbackOrContainerLink()) != announced {
 				continue
 			}
 			for _, a := range l.globalAddrs() {
-				if !announced || slices.ContainsFunc(pod, func(own address) bool { return own.prefix.Contains(a.prefix.Addr()) }) {
+				if !announced || slices.ContainsFunc(pod, func(own interfaceAddress) bool { return own.prefix.Contains(a.prefix.Addr()) }) {
 					add(a.prefix.Addr())
 				}
 			}
@@ -45,15 +45,16 @@ func nodeAddressesFor(node *state, nodeDev string, pod []address) map[family][]n
 	return hosts
 }
 
-// isInternal reports whether an interface of the node is lo or belongs to another container network.
-func (l *link) isInternal() bool {
-	return l.name == "lo" || slices.ContainsFunc(internalLinkPrefixes(), func(begin string) bool { return strings.HasPrefix(l.name, begin) })
+// isLoopbackOrContainerLink reports whether an interface of the node is lo or belongs to another container
+// network.
+func (l *link) isLoopbackOrContainerLink() bool {
+	return l.name == "lo" || slices.ContainsFunc(containerLinkNamePrefixes(), func(begin string) bool { return strings.HasPrefix(l.name, begin) })
 }
 
 // sourceAddressFor returns the source address that the node's main routing table selects for connections to a
 // pod's address, or the zero Addr. The function searches the table itself, because a route lookup in the
 // kernel would find the coordinator's route to the pod instead.
-func sourceAddressFor(node *state, nodeDev string, to netip.Addr) netip.Addr {
+func sourceAddressFor(node *netnsSnapshot, nodeDev string, to netip.Addr) netip.Addr {
 	var best *route
 	for i := range node.routes {
 		r := &node.routes[i]

@@ -29,13 +29,13 @@ func (r *Records) clusterSettings() *cni.Coordination {
 	if r.Cluster != nil || r.Services == nil {
 		return r.Cluster
 	}
-	return &cni.Coordination{HostRuleTable: new(int64(cmp.Or(r.HostTable, defaultHostTable))), ServiceCIDR: r.Services, PodCIDR: r.Pods}
+	return &cni.Coordination{HostRuleTable: new(int64(cmp.Or(r.HostTable, defaultHostRouteTable))), ServiceCIDR: r.Services, PodCIDR: r.Pods}
 }
 
-// legacyPod is a running pod that an earlier release started, so that its CNI ADD requests were not saved in
-// files.
-type legacyPod struct {
-	pod, node *state
+// podWithoutSavedRequests is a running pod that an earlier release started, so that its CNI ADD requests were
+// not saved in files.
+type podWithoutSavedRequests struct {
+	pod, node *netnsSnapshot
 	// podEnd and nodeEnd are the ends of the veth pair between pod and node. In mode underlay, the
 	// coordinator has created the pair. In mode overlay, the pair is the pod's first interface and its peer.
 	podEnd, nodeEnd *link
@@ -44,17 +44,19 @@ type legacyPod struct {
 	routedAddrs, assignedAddrs []netip.Addr
 }
 
-// inferRequests reconstructs the CNI ADD requests of a pod for which none were saved. It returns nil if the
-// coordinator has not connected the pod with the node. nsid is the node's ID for the pod's network namespace.
-// previousRoutes are the node's routes to pods as of the last reconcile pass.
-func (r *Records) inferRequests(netns string, nsid int, pod, node *state, previousRoutes []route) (requests []request) {
-	e := legacyPod{pod: pod, node: node}
+// inferLegacyAddRequests reconstructs the CNI ADD requests of a pod for which none were saved. It returns nil
+// if the coordinator has not connected the pod with the node. nsid is the node's ID for the pod's network
+// namespace. previousRoutes are the node's routes to pods as of the last reconcile pass.
+func (r *Records) inferLegacyAddRequests(netns string, nsid int, pod, node *netnsSnapshot, previousRoutes []route) (requests []planInput) {
+	e := podWithoutSavedRequests{pod: pod, node: node}
 	if !e.findVethPair(nsid) {
 		return nil
 	}
-	s := &settings{mode: modeUnderlay, firstNIC: defaultNIC, hostTable: defaultHostTable, rpFilter: -1, vethMTU: defaultVethMTU,
-		tunePodRoutes: slices.ContainsFunc(pod.rules, func(r rule) bool { return r.protocol == protocol && r.priority == sourceRulePriority })}
-	if e.podEnd.name != podVeth {
+	s := &interfaceSettings{mode: modeUnderlay, firstNIC: defaultFirstNICName, hostTable: defaultHostRouteTable, rpFilter: -1, vethMTU: defaultVethMTU,
+		tunePodRoutes: slices.ContainsFunc(pod.rules, func(r routingRule) bool {
+			return r.protocol == coordinatorRouteProtocol && r.priority == sourceRulePriority
+		})}
+	if e.podEnd.name != podVethName {
 		s.mode, s.firstNIC = modeOverlay, e.podEnd.name
 	}
 	known := r.clusterSettings()
@@ -72,14 +74,14 @@ func (r *Records) inferRequests(netns string, nsid int, pod, node *state, previo
 			e.assignedAddrs = append(e.assignedAddrs, sandbox.Addrs...)
 		}
 	}
-	_, container, _ := strings.Cut(strings.TrimPrefix(e.nodeEnd.alias, aliasPrefix), " ")
+	_, container, _ := strings.Cut(strings.TrimPrefix(e.nodeEnd.alias, vethAliasPrefix), " ")
 	late := e.addClusterCIDRs(s, known)
 	for i := range pod.links {
-		addrs := slices.DeleteFunc(e.connectedAddresses(&pod.links[i]), func(a netip.Addr) bool { return slices.Contains(late, familyOf(a)) })
+		addrs := slices.DeleteFunc(e.addressesConnectedToNode(&pod.links[i]), func(a netip.Addr) bool { return slices.Contains(late, familyOf(a)) })
 		if len(addrs) > 0 {
-			requests = append(requests, request{
-				settings: s, containerID: container, ifName: pod.links[i].name,
-				running: &runningPod{addrs: addrs, cidrsUnknown: true},
+			requests = append(requests, planInput{
+				interfaceSettings: s, containerID: container, ifName: pod.links[i].name,
+				running: &runningPodPlanInput{addrs: addrs, cidrsUnknown: true},
 			})
 		}
 	}
@@ -89,7 +91,7 @@ func (r *Records) inferRequests(netns string, nsid int, pod, node *state, previo
 // findVethPair looks for the veth pair that leads into the network namespace with the ID nsid. It sets podEnd
 // and nodeEnd, and reports whether it found the pair. A pod of another network plugin has no such pair. A
 // pair whose node end is down is skipped, because it can have no routes.
-func (e *legacyPod) findVethPair(nsid int) bool {
+func (e *podWithoutSavedRequests) findVethPair(nsid int) bool {
 	for i := range e.node.links {
 		e.nodeEnd = &e.node.links[i]
 		if e.nodeEnd.kind != "veth" || e.nodeEnd.peerNetnsID != nsid || e.nodeEnd.down {
@@ -99,7 +101,7 @@ func (e *legacyPod) findVethPair(nsid int) bool {
 		if e.podEnd == nil || e.podEnd.kind != "veth" {
 			continue
 		}
-		if strings.HasPrefix(e.nodeEnd.alias, aliasPrefix) || e.hasRouteToNode(ipv4) || e.hasRouteToNode(ipv6) {
+		if strings.HasPrefix(e.nodeEnd.alias, vethAliasPrefix) || e.hasRouteToNode(ipv4) || e.hasRouteToNode(ipv6) {
 			return true
 		}
 	}
@@ -107,16 +109,16 @@ func (e *legacyPod) findVethPair(nsid int) bool {
 }
 
 // hasRouteToNode reports whether the pod has a route to an address of its node.
-func (e *legacyPod) hasRouteToNode(f family) bool {
+func (e *podWithoutSavedRequests) hasRouteToNode(f ipFamily) bool {
 	return slices.ContainsFunc(e.pod.routesOf(unix.RT_TABLE_MAIN, e.podEnd.name, f), func(r route) bool {
-		return r.protocol == protocol && r.destination.IsSingleIP() && !r.gateway.IsValid()
+		return r.protocol == coordinatorRouteProtocol && r.destination.IsSingleIP() && !r.gateway.IsValid()
 	})
 }
 
 // addClusterCIDRs adds the cluster's CIDRs to s, for each IP family in which the node had no address when the
-// pod started. If cluster is nil, the CIDRs are not known yet, and the function returns these families
-// instead. The caller must postpone them, or the pod would permanently lack routes to the CIDRs.
-func (e *legacyPod) addClusterCIDRs(s *settings, cluster *cni.Coordination) (postponed []family) {
+// pod started. If cluster is nil, the CIDRs are not known yet. The function then returns the affected IP
+// families, and the caller must repair them later. Otherwise the pod would never get routes to the CIDRs.
+func (e *podWithoutSavedRequests) addClusterCIDRs(s *interfaceSettings, cluster *cni.Coordination) (postponed []ipFamily) {
 	for _, f := range ipFamilies() {
 		switch other := func(n netip.Prefix) bool { return familyOf(n.Addr()) != f }; {
 		case e.hasRouteToNode(f):
@@ -130,11 +132,11 @@ func (e *legacyPod) addClusterCIDRs(s *settings, cluster *cni.Coordination) (pos
 	return postponed
 }
 
-// connectedAddresses returns the addresses of nic if the coordinator has connected nic with the node, and nil
-// otherwise. An interface counts as connected if the node routes one of its addresses to the pod. The node
-// may have lost all those routes. So the interface also counts if the agent has assigned one of its
+// addressesConnectedToNode returns the addresses of nic if the coordinator has connected nic with the node,
+// and nil otherwise. An interface counts as connected if the node routes one of its addresses to the pod. The
+// node may have lost all those routes. So the interface also counts if the agent has assigned one of its
 // addresses, and a rule or route of the coordinator in the pod has that address as its source.
-func (e *legacyPod) connectedAddresses(nic *link) (addrs []netip.Addr) {
+func (e *podWithoutSavedRequests) addressesConnectedToNode(nic *link) (addrs []netip.Addr) {
 	connected := false
 	for _, a := range nic.globalAddrs() {
 		addr := a.prefix.Addr()
@@ -145,7 +147,7 @@ func (e *legacyPod) connectedAddresses(nic *link) (addrs []netip.Addr) {
 			addrs = append(addrs, addr)
 		}
 		if assigned && !connected {
-			connected = e.usesAsSource(addr)
+			connected = e.routingUsesSourceAddr(addr)
 		}
 		connected = connected || routed
 	}
@@ -155,9 +157,11 @@ func (e *legacyPod) connectedAddresses(nic *link) (addrs []netip.Addr) {
 	return addrs
 }
 
-// usesAsSource reports whether addr is the source in one of the coordinator's rules in the pod, or in one of
-// its routes to the node.
-func (e *legacyPod) usesAsSource(addr netip.Addr) bool {
-	return slices.ContainsFunc(e.pod.rules, func(r rule) bool { return r.protocol == protocol && r.from == hostPrefix(addr) }) ||
-		slices.ContainsFunc(e.pod.routes, func(r route) bool { return r.protocol == protocol && r.dev == e.podEnd.name && r.source == addr })
+// routingUsesSourceAddr reports whether addr is the source in one of the coordinator's rules in the pod, or
+// in one of its routes to the node.
+func (e *podWithoutSavedRequests) routingUsesSourceAddr(addr netip.Addr) bool {
+	return slices.ContainsFunc(e.pod.rules, func(r routingRule) bool { return r.protocol == coordinatorRouteProtocol && r.from == hostPrefix(addr) }) ||
+		slices.ContainsFunc(e.pod.routes, func(r route) bool {
+			return r.protocol == coordinatorRouteProtocol && r.dev == e.podEnd.name && r.source == addr
+		})
 }

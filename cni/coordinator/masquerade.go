@@ -37,8 +37,8 @@ import (
 // and the table is removed when the set is empty. kube-proxy's own rules run first. Requests to a backend on
 // the same node keep their source, because the reply passes the node anyway.
 const (
-	podsSet         = "pods"
-	masqueradeChain = "postrouting"
+	masqueradedPodsSetName = "pods"
+	masqueradeChainName    = "postrouting"
 )
 
 const (
@@ -50,19 +50,19 @@ const (
 
 // headerAddressLayout returns the offsets and the length of the addresses in an IP header (RFC 791, section
 // 3.1, and RFC 8200, section 3), and their nftables type.
-func headerAddressLayout(f family) (source, destination, length uint32, keyType nftables.SetDatatype) {
+func headerAddressLayout(f ipFamily) (source, destination, length uint32, keyType nftables.SetDatatype) {
 	if f == ipv4 {
 		return 12, 16, 4, nftables.TypeIPAddr
 	}
 	return 8, 24, 16, nftables.TypeIP6Addr
 }
 
-// podAddrs returns the pod addresses of one IP family that the node reaches through routes of the
+// routedPodAddrs returns the pod addresses of one IP family that the node reaches through routes of the
 // coordinator. The result is sorted.
-func podAddrs(node *state, f family) []netip.Addr {
+func routedPodAddrs(node *netnsSnapshot, f ipFamily) []netip.Addr {
 	var addrs []netip.Addr
 	for _, r := range node.routes {
-		if r.protocol == protocol && r.table != unix.RT_TABLE_MAIN && r.family() == f && r.destination.IsSingleIP() {
+		if r.protocol == coordinatorRouteProtocol && r.table != unix.RT_TABLE_MAIN && r.family() == f && r.destination.IsSingleIP() {
 			addrs = append(addrs, r.destination.Addr())
 		}
 	}
@@ -72,14 +72,14 @@ func podAddrs(node *state, f family) []netip.Addr {
 
 // syncMasquerade updates the node's nftables sets of pod addresses to match its routes, and reports whether
 // it changed anything. The caller holds the node's lock.
-func (ns *namespace) syncMasquerade(node *state) (changed bool, err error) {
+func (ns *netnsHandle) syncMasquerade(node *netnsSnapshot) (changed bool, err error) {
 	conn, err := ns.nftables()
 	if err != nil {
 		return false, err
 	}
 	for _, f := range ipFamilies() {
-		wanted := podAddrs(node, f)
-		existing, err := listMasqueraded(conn, f)
+		wanted := routedPodAddrs(node, f)
+		existing, err := listMasqueradedAddrs(conn, f)
 		if err != nil {
 			return false, err
 		}
@@ -87,7 +87,7 @@ func (ns *namespace) syncMasquerade(node *state) (changed bool, err error) {
 			continue
 		}
 		changed = true
-		if err := replaceMasquerade(conn, f, wanted); err != nil {
+		if err := replaceMasqueradeTable(conn, f, wanted); err != nil {
 			return false, err
 		}
 	}
@@ -97,21 +97,21 @@ func (ns *namespace) syncMasquerade(node *state) (changed bool, err error) {
 	return true, commitNftables(conn)
 }
 
-// listMasqueraded returns the sorted pod addresses in the node's nftables masquerade set for an IP family. It
+// listMasqueradedAddrs returns the sorted pod addresses in the node's nftables masquerade set for an IP family. It
 // returns nil if the masquerade chain lacks a rule, so that the caller rebuilds the table.
-func listMasqueraded(conn *nftables.Conn, f family) ([]netip.Addr, error) {
-	set, err := conn.GetSetByName(nftTableFor(f), podsSet)
+func listMasqueradedAddrs(conn *nftables.Conn, f ipFamily) ([]netip.Addr, error) {
+	set, err := conn.GetSetByName(nftTableFor(f), masqueradedPodsSetName)
 	var elements []nftables.SetElement
 	if err == nil {
 		elements, err = conn.GetSetElements(set)
 	}
-	if errors.Is(err, unix.ENOENT) || isUnsupported(err) {
+	if errors.Is(err, unix.ENOENT) || isNftablesUnsupported(err) {
 		return nil, nil // The set does not exist yet.
 	}
 	if err != nil {
 		return nil, fmt.Errorf("list the pods in nftables: %w", err)
 	}
-	if rules, err := conn.GetRules(nftTableFor(f), &nftables.Chain{Name: masqueradeChain}); err != nil || len(rules) != len(podLinkPrefixes())+2 {
+	if rules, err := conn.GetRules(nftTableFor(f), &nftables.Chain{Name: masqueradeChainName}); err != nil || len(rules) != len(podLinkNamePrefixes())+2 {
 		return nil, nil
 	}
 	var addrs []netip.Addr
@@ -124,9 +124,9 @@ func listMasqueraded(conn *nftables.Conn, f family) ([]netip.Addr, error) {
 	return addrs, nil
 }
 
-// replaceMasquerade rebuilds the nftables table that masquerades the pod addresses addrs, or removes the
+// replaceMasqueradeTable rebuilds the nftables table that masquerades the pod addresses addrs, or removes the
 // table if addrs is empty. The changes are only queued on conn, and the caller commits them.
-func replaceMasquerade(conn *nftables.Conn, f family, addrs []netip.Addr) error {
+func replaceMasqueradeTable(conn *nftables.Conn, f ipFamily, addrs []netip.Addr) error {
 	table := nftTableFor(f)
 	conn.AddTable(table) // Deleting a missing table would fail.
 	conn.DelTable(table)
@@ -135,7 +135,7 @@ func replaceMasquerade(conn *nftables.Conn, f family, addrs []netip.Addr) error 
 	}
 	conn.AddTable(table)
 	source, destination, length, keyType := headerAddressLayout(f)
-	set := &nftables.Set{Table: table, Name: podsSet, KeyType: keyType}
+	set := &nftables.Set{Table: table, Name: masqueradedPodsSetName, KeyType: keyType}
 	elements := make([]nftables.SetElement, len(addrs))
 	for i, addr := range addrs {
 		elements[i].Key = addr.AsSlice()
@@ -145,7 +145,7 @@ func replaceMasquerade(conn *nftables.Conn, f family, addrs []netip.Addr) error 
 	}
 	priority := nftables.ChainPriority(masqueradePriority)
 	chain := conn.AddChain(&nftables.Chain{
-		Table: table, Name: masqueradeChain, Type: nftables.ChainTypeNAT, Hooknum: nftables.ChainHookPostrouting, Priority: &priority,
+		Table: table, Name: masqueradeChainName, Type: nftables.ChainTypeNAT, Hooknum: nftables.ChainHookPostrouting, Priority: &priority,
 	})
 	add := func(exprs ...expr.Any) { conn.AddRule(&nftables.Rule{Table: table, Chain: chain, Exprs: exprs}) }
 	masquerade := []expr.Any{
@@ -161,7 +161,7 @@ func replaceMasquerade(conn *nftables.Conn, f family, addrs []netip.Addr) error 
 		&expr.Bitwise{SourceRegister: 1, DestRegister: 1, Len: 4, Mask: binaryutil.NativeEndian.PutUint32(ctStatusDNAT), Xor: zero},
 		&expr.Cmp{Op: expr.CmpOpNeq, Register: 1, Data: zero},
 	}, masquerade...)...)
-	for _, prefix := range podLinkPrefixes() {
+	for _, prefix := range podLinkNamePrefixes() {
 		add(&expr.Meta{Key: expr.MetaKeyOIFNAME, Register: 1},
 			&expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: []byte(prefix)},
 			&expr.Verdict{Kind: expr.VerdictReturn})
@@ -170,27 +170,27 @@ func replaceMasquerade(conn *nftables.Conn, f family, addrs []netip.Addr) error 
 	return nil
 }
 
-// podLinkPrefixes returns the name prefixes of node interfaces that lead to local pods, including pods of
+// podLinkNamePrefixes returns the name prefixes of node interfaces that lead to local pods, including pods of
 // other network plugins. These pods reply through the node, so requests to them need no masquerading.
-func podLinkPrefixes() []string {
+func podLinkNamePrefixes() []string {
 	return []string{"veth", "cali", "lxc", "cni", "cbr", "docker", "eni", "azv", "gke"}
 }
 
-// missingMasquerade describes the planned pod addresses that the node's masquerade set lacks.
-func (d *namespacePlan) missingMasquerade(node *namespace) ([]string, error) {
+// describeUnmasqueradedPodAddrs describes the planned pod addresses that the node's masquerade set lacks.
+func (d *namespacePlan) describeUnmasqueradedPodAddrs(node *netnsHandle) ([]string, error) {
 	conn, err := node.nftables()
 	if err != nil {
 		return nil, err
 	}
 	var missing []string
 	for _, f := range ipFamilies() {
-		existing, err := listMasqueraded(conn, f)
+		existing, err := listMasqueradedAddrs(conn, f)
 		if err != nil {
 			return nil, err
 		}
-		for _, addr := range podAddrs(&state{routes: d.routes}, f) {
+		for _, addr := range routedPodAddrs(&netnsSnapshot{routes: d.routes}, f) {
 			if !slices.Contains(existing, addr) {
-				missing = append(missing, fmt.Sprintf("%s in the set %s of nftables' table %s", addr, podsSet, nftTable))
+				missing = append(missing, fmt.Sprintf("%s in the set %s of nftables' table %s", addr, masqueradedPodsSetName, nftTableName))
 			}
 		}
 	}

@@ -14,15 +14,15 @@ import (
 	"github.com/holdfast-ipam/holdfast/cni/internal/netns"
 )
 
-// namespace is an open network namespace with a netlink socket in it. It belongs to a pod or to the node. The
+// netnsHandle is an open network namespace with a netlink socket in it. It belongs to a pod or to the node. The
 // runtime starts the plugin in the node's network namespace (CNI spec, section 2).
-type namespace struct {
+type netnsHandle struct {
 	*netlink.Handle
 	netns ns.NetNS
 }
 
 // openNode opens the namespace of the calling thread.
-func openNode() (*namespace, error) {
+func openNode() (*netnsHandle, error) {
 	node, err := ns.GetCurrentNS()
 	if err != nil {
 		return nil, err
@@ -32,7 +32,7 @@ func openNode() (*namespace, error) {
 
 // openPod opens the namespace at a path. The error wraps fs.ErrNotExist if
 // there is none.
-func openPod(path string) (*namespace, error) {
+func openPod(path string) (*netnsHandle, error) {
 	pod, err := netns.Open(path)
 	if err != nil {
 		return nil, err
@@ -41,30 +41,30 @@ func openPod(path string) (*namespace, error) {
 }
 
 // newNamespace opens a netlink socket in an open network namespace. On failure, it closes the namespace.
-func newNamespace(in ns.NetNS) (*namespace, error) {
+func newNamespace(in ns.NetNS) (*netnsHandle, error) {
 	handle, err := netns.Netlink(in)
 	if err != nil {
 		in.Close()
 		return nil, fmt.Errorf("open a netlink socket: %w", err)
 	}
-	return &namespace{handle, in}, nil
+	return &netnsHandle{handle, in}, nil
 }
 
 // inode returns the inode of the namespace, which identifies it as long as it exists.
-func (ns *namespace) inode() string {
+func (ns *netnsHandle) inode() string {
 	var file unix.Stat_t
 	_ = unix.Fstat(int(ns.netns.Fd()), &file) // Fstat does not fail on an open file.
 	return strconv.FormatUint(file.Ino, 10)
 }
 
-func (ns *namespace) close() {
+func (ns *netnsHandle) close() {
 	ns.Close()
 	ns.netns.Close()
 }
 
-// readState returns the links, routes, rules and neighbours of the namespace.
-func (ns *namespace) readState() (*state, error) {
-	s := &state{}
+// readSnapshot returns the links, routes, rules and neighbours of the namespace.
+func (ns *netnsHandle) readSnapshot() (*netnsSnapshot, error) {
+	s := &netnsSnapshot{}
 	names, err := ns.readLinks(s)
 	if err != nil {
 		return nil, err
@@ -80,7 +80,7 @@ func (ns *namespace) readState() (*state, error) {
 
 // readLinks reads the interfaces with their addresses, and returns their names
 // by index.
-func (ns *namespace) readLinks(s *state) (map[int]string, error) {
+func (ns *netnsHandle) readLinks(s *netnsSnapshot) (map[int]string, error) {
 	links, err := netns.Dump(ns.LinkList)
 	if err != nil {
 		return nil, fmt.Errorf("list the interfaces: %w", err)
@@ -102,7 +102,7 @@ func (ns *namespace) readLinks(s *state) (map[int]string, error) {
 		}
 		for _, a := range addrs {
 			if prefix, ok := netipx.FromStdIPNet(a.IPNet); ok && a.LinkIndex == attrs.Index {
-				one.addrs = append(one.addrs, address{prefix, a.Flags&(unix.IFA_F_TENTATIVE|unix.IFA_F_DADFAILED) != 0})
+				one.addrs = append(one.addrs, interfaceAddress{prefix, a.Flags&(unix.IFA_F_TENTATIVE|unix.IFA_F_DADFAILED) != 0})
 			}
 		}
 		s.links = append(s.links, one)
@@ -111,7 +111,7 @@ func (ns *namespace) readLinks(s *state) (map[int]string, error) {
 }
 
 // readRoutes reads the unicast routes (RTN_UNICAST) of all tables except local.
-func (ns *namespace) readRoutes(s *state, names map[int]string) error {
+func (ns *netnsHandle) readRoutes(s *netnsSnapshot, names map[int]string) error {
 	all, err := netns.Dump(func() ([]netlink.Route, error) {
 		return ns.RouteListFiltered(netlink.FAMILY_ALL, &netlink.Route{Table: unix.RT_TABLE_UNSPEC, Type: unix.RTN_UNICAST},
 			netlink.RT_FILTER_TABLE|netlink.RT_FILTER_TYPE)
@@ -123,21 +123,21 @@ func (ns *namespace) readRoutes(s *state, names map[int]string) error {
 		if r.Table == unix.RT_TABLE_LOCAL {
 			continue
 		}
-		one := route{table: r.Table, destination: destinationOf(r), source: addrOf(r.Src), metric: r.Priority,
+		one := route{table: r.Table, destination: destinationOf(r), source: addrFromNetIP(r.Src), metric: r.Priority,
 			mtu: r.MTU, advMSS: r.AdvMSS, protocol: int(r.Protocol)}
 		hops := r.MultiPath
 		if len(hops) == 0 {
 			hops = []*netlink.NexthopInfo{{LinkIndex: r.LinkIndex, Gw: r.Gw}}
 		}
 		for _, hop := range hops {
-			one.dev, one.gateway = names[hop.LinkIndex], addrOf(hop.Gw)
+			one.dev, one.gateway = names[hop.LinkIndex], addrFromNetIP(hop.Gw)
 			s.routes = append(s.routes, one)
 		}
 	}
 	return nil
 }
 
-func (ns *namespace) readRules(s *state) error {
+func (ns *netnsHandle) readRules(s *netnsSnapshot) error {
 	all, err := netns.Dump(func() ([]netlink.Rule, error) { return ns.RuleList(netlink.FAMILY_ALL) })
 	if err != nil {
 		return fmt.Errorf("list the rules: %w", err)
@@ -146,12 +146,12 @@ func (ns *namespace) readRules(s *state) error {
 		if r.Family != netlink.FAMILY_V4 && r.Family != netlink.FAMILY_V6 {
 			continue // The rule is for multicast routing.
 		}
-		one := rule{family: ipv4, priority: r.Priority, mark: r.Mark, table: r.Table, protocol: int(r.Protocol)}
+		one := routingRule{family: ipv4, priority: r.Priority, mark: r.Mark, table: r.Table, protocol: int(r.Protocol)}
 		if r.Family == netlink.FAMILY_V6 {
 			one.family = ipv6
 		}
 		one.from = one.family.defaultPrefix()
-		if from, ok := netipx.FromStdIPNet(orEmpty(r.Src)); ok {
+		if from, ok := netipx.FromStdIPNet(ipNetOrEmpty(r.Src)); ok {
 			one.from = from
 		}
 		partialMask := r.Mask != nil && *r.Mask != ^uint32(0)
@@ -163,14 +163,14 @@ func (ns *namespace) readRules(s *state) error {
 	return nil
 }
 
-func (ns *namespace) readNeighbours(s *state, names map[int]string) error {
+func (ns *netnsHandle) readNeighbours(s *netnsSnapshot, names map[int]string) error {
 	for _, f := range []int{netlink.FAMILY_V4, netlink.FAMILY_V6} {
 		all, err := netns.Dump(func() ([]netlink.Neigh, error) { return ns.NeighList(0, f) })
 		if err != nil {
 			return fmt.Errorf("list the neighbours: %w", err)
 		}
 		for _, n := range all {
-			if addr := addrOf(n.IP); addr.IsValid() && n.State != unix.NUD_NOARP {
+			if addr := addrFromNetIP(n.IP); addr.IsValid() && n.State != unix.NUD_NOARP {
 				if n.State&(unix.NUD_FAILED|unix.NUD_INCOMPLETE) != 0 {
 					s.unresolved = append(s.unresolved, addr)
 				}
@@ -183,7 +183,7 @@ func (ns *namespace) readNeighbours(s *state, names map[int]string) error {
 
 // destinationOf returns the destination of a route. The kernel omits the destination of a default route.
 func destinationOf(r netlink.Route) netip.Prefix {
-	if prefix, ok := netipx.FromStdIPNet(orEmpty(r.Dst)); ok {
+	if prefix, ok := netipx.FromStdIPNet(ipNetOrEmpty(r.Dst)); ok {
 		return prefix.Masked()
 	}
 	if r.Family == netlink.FAMILY_V6 {
@@ -192,15 +192,15 @@ func destinationOf(r netlink.Route) netip.Prefix {
 	return ipv4.defaultPrefix()
 }
 
-func orEmpty(n *net.IPNet) *net.IPNet {
+func ipNetOrEmpty(n *net.IPNet) *net.IPNet {
 	if n == nil {
 		return &net.IPNet{}
 	}
 	return n
 }
 
-// addrOf converts a net.IP to an Addr. A nil IP becomes the zero Addr.
-func addrOf(ip net.IP) netip.Addr {
+// addrFromNetIP converts a net.IP to an Addr. A nil IP becomes the zero Addr.
+func addrFromNetIP(ip net.IP) netip.Addr {
 	addr, _ := netipx.FromStdIP(ip)
 	return addr
 }

@@ -8,12 +8,12 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// nftTable is the name of the coordinator's nftables table, in the pod (connmark.go) and on the node
+// nftTableName is the name of the coordinator's nftables table, in the pod (connmark.go) and on the node
 // (masquerade.go).
-const nftTable = "holdfast"
+const nftTableName = "holdfast"
 
 // nftables returns a connection to the namespace's nftables.
-func (ns *namespace) nftables() (*nftables.Conn, error) {
+func (ns *netnsHandle) nftables() (*nftables.Conn, error) {
 	conn, err := nftables.New(nftables.WithNetNSFd(int(ns.netns.Fd())))
 	if err != nil {
 		return nil, fmt.Errorf("connect to nftables: %w", err)
@@ -21,15 +21,15 @@ func (ns *namespace) nftables() (*nftables.Conn, error) {
 	return conn, nil
 }
 
-// isUnsupported reports whether the kernel lacks nftables or a part of it.
-func isUnsupported(err error) bool {
+// isNftablesUnsupported reports whether the kernel lacks nftables or a part of it.
+func isNftablesUnsupported(err error) bool {
 	return errors.Is(err, unix.EOPNOTSUPP) || errors.Is(err, unix.EPROTONOSUPPORT) || errors.Is(err, unix.EINVAL)
 }
 
 // commitNftables commits the changes that are queued on conn, as one transaction.
 func commitNftables(conn *nftables.Conn) error {
 	err := conn.Flush()
-	if isUnsupported(err) || errors.Is(err, unix.ENOENT) {
+	if isNftablesUnsupported(err) || errors.Is(err, unix.ENOENT) {
 		return fmt.Errorf("configure nftables: %w (the node's kernel needs nf_tables, nft_ct, nft_masq and nf_conntrack: try `modprobe -a nf_tables nft_ct nft_masq` on the node)", err)
 	}
 	if err != nil {
@@ -39,9 +39,9 @@ func commitNftables(conn *nftables.Conn) error {
 }
 
 // nftTableFor returns the coordinator's nftables table for an IP family.
-func nftTableFor(f family) *nftables.Table {
+func nftTableFor(f ipFamily) *nftables.Table {
 	if f == ipv4 {
-		return &nftables.Table{Name: nftTable, Family: nftables.TableFamilyIPv4}
+		return &nftables.Table{Name: nftTableName, Family: nftables.TableFamilyIPv4}
 	}
-	return &nftables.Table{Name: nftTable, Family: nftables.TableFamilyIPv6}
+	return &nftables.Table{Name: nftTableName, Family: nftables.TableFamilyIPv6}
 }

@@ -11,33 +11,34 @@ import (
 
 // These names and numbers appear in `ip link`, `ip route` and `ip rule`. Most are the same as in Spiderpool.
 const (
-	// podVeth is the name of the pod's end of the veth pair. The name of the node's end is hostVethPrefix
-	// followed by the first hostVethIDLen characters of the container ID.
-	podVeth        = "veth0"
-	hostVethPrefix = "veth"
-	hostVethIDLen  = 11
+	// podVethName is the name of the pod's end of the veth pair. The name of the node's end is hostVethPrefix
+	// followed by the first hostVethContainerIDLen characters of the container ID.
+	podVethName            = "veth0"
+	hostVethPrefix         = "veth"
+	hostVethContainerIDLen = 11
 	// replyTable routes packets with replyMark back to the node. Earlier releases used table 100, in which
 	// Istio's ambient mode has a route of its own.
 	replyTable = 98
 	replyMark  = 0x1
-	// sharedRulePriority is the priority of two routing rules: the node's rule that selects the table of
+	// hostAndReplyRulePriority is the priority of two routing rules: the node's rule that selects the table of
 	// routes to pods, and the pod's rule for marked replies. sourceRulePriority is the priority of the pod's
 	// rules that match a source address. All these rules precede the main table's rule, which has priority
 	// 32766.
-	sharedRulePriority = 1000
-	sourceRulePriority = 1100
+	hostAndReplyRulePriority = 1000
+	sourceRulePriority       = 1100
 	// firstNICTable is the routing table of the first interface in a pod with several interfaces. The tables
-	// of the other interfaces are numbered from secondaryTableBase.
-	firstNICTable      = 99
-	secondaryTableBase = 101
-	// protocol marks routes and rules as the coordinator's; `ip` shows it as
+	// of the other interfaces are numbered from secondaryNICTableBase.
+	firstNICTable         = 99
+	secondaryNICTableBase = 101
+	// coordinatorRouteProtocol marks routes and rules as the coordinator's; `ip` shows it as
 	// "proto 72". Each routing daemon chooses such a number, see
 	// /etc/iproute2/rt_protos.
-	protocol = 72
+	coordinatorRouteProtocol = 72
 )
 
-// plan describes what the coordinator configures, in the pod and on the node, for one interface of the pod.
-type plan struct {
+// interfacePlan describes what the coordinator configures, in the pod and on the node, for one interface of
+// the pod.
+type interfacePlan struct {
 	// nic is the name of the interface, mac its new MAC address, and txQueueLen the new length of its
 	// transmit queue. A zero value keeps the current setting.
 	nic        string
@@ -59,10 +60,10 @@ type namespacePlan struct {
 	addresses    []plannedAddress
 	neighbours   []neighbour
 	routes       []route
-	rules        []rule
+	rules        []routingRule
 	// markFamilies are the IP families in which the pod needs nftables rules that mark replies to its node
 	// (connmark.go).
-	markFamilies []family
+	markFamilies []ipFamily
 
 	staleRoutes     []route
 	staleNeighbours []neighbour
@@ -83,21 +84,21 @@ type plannedAddress struct {
 	optional bool
 }
 
-// request holds everything from which the configuration of one pod interface is planned.
-type request struct {
-	*settings
+// planInput holds everything from which the configuration of one pod interface is planned.
+type planInput struct {
+	*interfaceSettings
 	containerID, network, ifName string
 	// routeGateways are the gateways of the default routes in prevResult. addressGateways are the gateways
 	// that prevResult lists with its addresses.
-	routeGateways, addressGateways map[family]netip.Addr
-	pod, node                      *state
+	routeGateways, addressGateways map[ipFamily]netip.Addr
+	pod, node                      *netnsSnapshot
 	// running holds the input that is needed only to plan a running pod again. It is nil during an ADD.
-	running *runningPod
+	running *runningPodPlanInput
 }
 
-// planner holds the working state while the plan of one interface is computed.
-type planner struct {
-	request
+// interfacePlanner holds the working state while the plan of one interface is computed.
+type interfacePlanner struct {
+	planInput
 	nic *link
 	// isOverlay is set if the pod's first interface connects it with its node.
 	// Otherwise a veth pair of the coordinator does.
@@ -107,15 +108,15 @@ type planner struct {
 	podDev, podMAC, nodeDev, nodeMAC string
 	// nodeAddrs are the node's addresses by IP family. In a family without any, the pod gets no route to the
 	// node.
-	nodeAddrs map[family][]netip.Addr
+	nodeAddrs map[ipFamily][]netip.Addr
 	// tableByNIC maps the name of an interface to its routing table.
 	tableByNIC map[string]int
-	plan       *plan
+	plan       *interfacePlan
 }
 
 // newPlan computes the configuration of a pod's interface from its settings and from snapshots of the pod's
 // and the node's network namespace. It changes nothing. Errors are *types.Error.
-func newPlan(r request) (*plan, error) {
+func newPlan(r planInput) (*interfacePlan, error) {
 	p, err := newPlanner(r)
 	if err != nil {
 		return nil, err
@@ -124,13 +125,13 @@ func newPlan(r request) (*plan, error) {
 }
 
 // newPlanner plans an interface like newPlan, but returns the whole planner, which contains the plan.
-func newPlanner(r request) (*planner, error) {
-	p := &planner{request: r, nic: r.pod.link(r.ifName), tableByNIC: make(map[string]int),
-		plan: &plan{nic: r.ifName, txQueueLen: r.txQueueLen}}
+func newPlanner(r planInput) (*interfacePlanner, error) {
+	p := &interfacePlanner{planInput: r, nic: r.pod.link(r.ifName), tableByNIC: make(map[string]int),
+		plan: &interfacePlan{nic: r.ifName, txQueueLen: r.txQueueLen}}
 	if p.nic == nil {
 		return nil, configError(fmt.Sprintf("the pod has no interface %s", r.ifName), "the main plugin before the coordinator must create it: check its type and its master")
 	}
-	if err := p.setMode(); err != nil {
+	if err := p.resolveOverlayOrUnderlay(); err != nil {
 		return nil, err
 	}
 	if err := p.setVethEnds(); err != nil {
@@ -139,22 +140,22 @@ func newPlanner(r request) (*planner, error) {
 	if err := p.checkDefaultRouteNIC(); err != nil {
 		return nil, err
 	}
-	p.nodeAddrs = nodeAddressesFor(r.node, p.nodeDev, p.nic.globalAddrs())
+	p.nodeAddrs = nodeAddressesPodNeeds(r.node, p.nodeDev, p.nic.globalAddrs())
 	p.planMAC()
 	p.planSysctls()
-	p.planNode()
+	p.planNodeRoutesToPod()
 	for _, f := range ipFamilies() {
-		if err := p.planPod(f); err != nil {
+		if err := p.planPodRouting(f); err != nil {
 			return nil, err
 		}
 	}
 	return p, nil
 }
 
-// setMode decides between the modes overlay and underlay, and sets isOverlay. It returns an error if the
-// configured mode does not fit the pod's interfaces.
-func (p *planner) setMode() error {
-	first, paired := p.ifName == p.firstNIC, p.pod.link(podVeth) != nil
+// resolveOverlayOrUnderlay decides between the modes overlay and underlay, and sets isOverlay. It returns an
+// error if the configured mode does not fit the pod's interfaces.
+func (p *interfacePlanner) resolveOverlayOrUnderlay() error {
+	first, paired := p.ifName == p.firstNIC, p.pod.link(podVethName) != nil
 	mode := p.mode
 	if mode == modeAuto {
 		mode = modeOverlay
@@ -164,7 +165,7 @@ func (p *planner) setMode() error {
 	}
 	switch {
 	case mode == modeUnderlay && !first && !paired:
-		return configError(fmt.Sprintf("mode underlay of %s needs the interface %s, and the pod has none", p.ifName, podVeth),
+		return configError(fmt.Sprintf("mode underlay of %s needs the interface %s, and the pod has none", p.ifName, podVethName),
 			fmt.Sprintf("the network of the pod's first interface, %s, must have the coordinator too; if it is an overlay network, use mode overlay or auto", p.firstNIC))
 	case mode == modeOverlay && first:
 		return configError(fmt.Sprintf("%s, the pod's first interface, cannot have mode overlay", p.ifName),
@@ -177,13 +178,13 @@ func (p *planner) setMode() error {
 }
 
 // setVethEnds finds the two ends of the link between pod and node, or plans a veth pair to create.
-func (p *planner) setVethEnds() error {
+func (p *interfacePlanner) setVethEnds() error {
 	if !p.isOverlay {
-		if p.vethMTU < minMTU6 && len(p.nic.globalAddrsOf(ipv6)) > 0 {
-			return configError(fmt.Sprintf("vethMTU is %d, and %s has an IPv6 address", p.vethMTU, p.ifName), fmt.Sprintf("use at least %d for IPv6", minMTU6))
+		if p.vethMTU < minIPv6MTU && len(p.nic.globalAddrsOf(ipv6)) > 0 {
+			return configError(fmt.Sprintf("vethMTU is %d, and %s has an IPv6 address", p.vethMTU, p.ifName), fmt.Sprintf("use at least %d for IPv6", minIPv6MTU))
 		}
 		pair := newVethPair(p.containerID, p.network, p.vethMTU)
-		p.podDev, p.podMAC, p.nodeDev, p.nodeMAC = podVeth, pair.podMAC, pair.hostName, pair.hostMAC
+		p.podDev, p.podMAC, p.nodeDev, p.nodeMAC = podVethName, pair.podMAC, pair.hostName, pair.hostMAC
 		if p.ifName == p.firstNIC {
 			p.plan.pair = pair
 		}
@@ -204,7 +205,7 @@ func (p *planner) setVethEnds() error {
 
 // planMAC plans the interface's MAC address: macPrefix followed by the last four bytes of its first IP
 // address.
-func (p *planner) planMAC() {
+func (p *interfacePlanner) planMAC() {
 	addrs := p.nic.globalAddrs()
 	if p.macPrefix == nil || len(addrs) == 0 {
 		return
@@ -213,11 +214,11 @@ func (p *planner) planMAC() {
 	p.plan.mac = net.HardwareAddr(slices.Concat(p.macPrefix, b[len(b)-4:])).String()
 }
 
-// ownsRoutesToNode reports whether the pod's routes to its node belong to the plan of this interface. In mode
-// underlay, they belong to the pod's first interface. They belong to the next interface in mode overlay, and
-// also if the first interface has no address of the IP family. In a running pod, interfaces that were added
-// after this one are ignored.
-func (p *planner) ownsRoutesToNode(f family) bool {
+// isNICAddingRoutesToNode reports whether the pod's routes to its node belong to the plan of this interface.
+// In mode underlay, they belong to the pod's first interface. They belong to the next interface in mode
+// overlay, and also if the first interface has no address of the IP family. In a running pod, interfaces that
+// were added after this one are ignored.
+func (p *interfacePlanner) isNICAddingRoutesToNode(f ipFamily) bool {
 	if p.ifName == p.firstNIC {
 		return true
 	}
@@ -235,27 +236,27 @@ func (p *planner) ownsRoutesToNode(f family) bool {
 }
 
 // nicsWithFamily returns the pod's interfaces that have an address of the IP family, except veth0.
-func (p *planner) nicsWithFamily(f family) []*link {
+func (p *interfacePlanner) nicsWithFamily(f ipFamily) []*link {
 	var nics []*link
 	for i := range p.pod.links {
-		if l := &p.pod.links[i]; l.name != podVeth && len(l.globalAddrsOf(f)) > 0 {
+		if l := &p.pod.links[i]; l.name != podVethName && len(l.globalAddrsOf(f)) > 0 {
 			nics = append(nics, l)
 		}
 	}
 	return nics
 }
 
-// planNode plans the node's routing to the pod. Each pod address gets a route and a neighbour entry, and each
-// IP family gets one rule. The routes have no source address, because the kernel removes a route when its
-// source address is removed.
-func (p *planner) planNode() {
+// planNodeRoutesToPod plans the node's routing to the pod. Each pod address gets a route and a neighbour
+// entry, and each IP family gets one rule. The routes have no source address, because the kernel removes a
+// route when its source address is removed.
+func (p *interfacePlanner) planNodeRoutesToPod() {
 	n := &p.plan.node
 	var addrs []netip.Addr
 	for _, a := range p.nic.globalAddrs() {
 		addrs = append(addrs, a.prefix.Addr())
 	}
 	if p.running != nil {
-		addrs = append(addrs, p.running.extraAddrs...)
+		addrs = append(addrs, p.running.addrsAddedInsidePod...)
 	}
 	for _, addr := range addrs {
 		f := familyOf(addr)
@@ -263,8 +264,8 @@ func (p *planner) planNode() {
 			continue
 		}
 		n.neighbours = append(n.neighbours, neighbour{p.nodeDev, addr, p.podMAC, true})
-		n.routes = append(n.routes, route{table: p.hostTable, destination: hostPrefix(addr), dev: p.nodeDev, protocol: protocol})
-		if shared := hostRule(f, p.hostTable); !slices.Contains(n.rules, shared) {
+		n.routes = append(n.routes, route{table: p.hostTable, destination: hostPrefix(addr), dev: p.nodeDev, protocol: coordinatorRouteProtocol})
+		if shared := hostTableLookupRule(f, p.hostTable); !slices.Contains(n.rules, shared) {
 			n.rules = append(n.rules, shared)
 		}
 		for _, known := range p.node.neighbours {
@@ -275,13 +276,13 @@ func (p *planner) planNode() {
 	}
 }
 
-// hostRule returns the routing rule that makes the node look up the table with its routes to pods.
-func hostRule(f family, table int) rule {
-	return rule{family: f, priority: sharedRulePriority, from: f.defaultPrefix(), table: table, protocol: protocol}
+// hostTableLookupRule returns the routing rule that makes the node look up the table with its routes to pods.
+func hostTableLookupRule(f ipFamily, table int) routingRule {
+	return routingRule{family: f, priority: hostAndReplyRulePriority, from: f.defaultPrefix(), table: table, protocol: coordinatorRouteProtocol}
 }
 
-// planPod plans the pod's neighbours, routes and rules for one IP family.
-func (p *planner) planPod(f family) error {
+// planPodRouting plans the pod's neighbours, routes and rules for one IP family.
+func (p *interfacePlanner) planPodRouting(f ipFamily) error {
 	if len(p.nic.globalAddrsOf(f)) == 0 {
 		return nil
 	}
@@ -289,14 +290,14 @@ func (p *planner) planPod(f family) error {
 	for _, host := range p.nodeAddrs[f] {
 		d.neighbours = append(d.neighbours, neighbour{p.podDev, host, p.nodeMAC, true})
 	}
-	if p.ownsRoutesToNode(f) {
+	if p.isNICAddingRoutesToNode(f) {
 		if err := p.planMainTable(f); err != nil {
 			return err
 		}
 	} else {
 		p.removeOnLinkRoutesViaNode(f)
 	}
-	tables, err := p.planTables(f)
+	tables, err := p.planPerNICRouteTables(f)
 	if err != nil {
 		return err
 	}
@@ -305,7 +306,7 @@ func (p *planner) planPod(f family) error {
 
 // planMainTable plans the main table's routes to the node and through it. In mode underlay, it also plans the
 // table and the marks for replies to the node.
-func (p *planner) planMainTable(f family) error {
+func (p *interfacePlanner) planMainTable(f ipFamily) error {
 	d := &p.plan.pod
 	for _, r := range p.routesThroughNode(f, unix.RT_TABLE_MAIN) {
 		for _, existing := range p.pod.routes {
@@ -322,22 +323,22 @@ func (p *planner) planMainTable(f family) error {
 	}
 	back := p.routeViaNode(f, f.defaultPrefix(), p.replyTable(f))
 	d.routes = append(d.routes, back)
-	d.rules = append(d.rules, replyRule(f, back.table))
+	d.rules = append(d.rules, markedReplyRoutingRule(f, back.table))
 	d.markFamilies = append(d.markFamilies, f)
 	return nil
 }
 
-// replyRule returns the pod's routing rule that sends packets with replyMark, the replies to its node, to the
-// given table.
-func replyRule(f family, table int) rule {
-	return rule{family: f, priority: sharedRulePriority, from: f.defaultPrefix(), mark: replyMark, table: table, protocol: protocol}
+// markedReplyRoutingRule returns the pod's routing rule that sends packets with replyMark, the replies to its
+// node, to the given table.
+func markedReplyRoutingRule(f ipFamily, table int) routingRule {
+	return routingRule{family: f, priority: hostAndReplyRulePriority, from: f.defaultPrefix(), mark: replyMark, table: table, protocol: coordinatorRouteProtocol}
 }
 
 // replyTable returns the routing table for the pod's marked replies to its node. It is the table of the pod's
 // existing rule for these packets, or the constant replyTable if there is no such rule yet.
-func (p *planner) replyTable(f family) int {
+func (p *interfacePlanner) replyTable(f ipFamily) int {
 	for _, r := range p.pod.rules {
-		if r.matches(replyRule(f, r.table)) {
+		if r.matches(markedReplyRoutingRule(f, r.table)) {
 			return r.table
 		}
 	}
@@ -347,9 +348,9 @@ func (p *planner) replyTable(f family) int {
 // removeOnLinkRoutesViaNode plans to remove detours from the pod's main table: routes that lead through the
 // node although this interface is directly on the destination network. The ADD of an earlier interface
 // created these routes.
-func (p *planner) removeOnLinkRoutesViaNode(f family) {
+func (p *interfacePlanner) removeOnLinkRoutesViaNode(f ipFamily) {
 	for _, r := range p.pod.routesOf(unix.RT_TABLE_MAIN, p.podDev, f) {
-		if r.protocol == protocol && !r.destination.IsSingleIP() && p.nic.isOnLink(r.destination) && !slices.Contains(p.hijackCIDRs, r.destination) {
+		if r.protocol == coordinatorRouteProtocol && !r.destination.IsSingleIP() && p.nic.isOnLink(r.destination) && !slices.Contains(p.hijackCIDRs, r.destination) {
 			p.plan.pod.staleRoutes = append(p.plan.pod.staleRoutes, r)
 		}
 	}
@@ -357,7 +358,7 @@ func (p *planner) removeOnLinkRoutesViaNode(f family) {
 
 // sourceAddress returns the source address for connections to and through the node: the first usable address
 // of the pod's first interface, or else of the interface being planned.
-func (p *planner) sourceAddress(f family) netip.Addr {
+func (p *interfacePlanner) sourceAddress(f ipFamily) netip.Addr {
 	for _, nic := range []*link{p.pod.link(p.firstNIC), p.nic} {
 		if nic == nil {
 			continue
@@ -373,15 +374,15 @@ func (p *planner) sourceAddress(f family) netip.Addr {
 
 // routesThroughNode returns the routes to the node's addresses and to the networks
 // that the pod reaches through the node.
-func (p *planner) routesThroughNode(f family, table int) []route {
+func (p *interfacePlanner) routesThroughNode(f ipFamily, table int) []route {
 	if len(p.nodeAddrs[f]) == 0 {
 		return nil
 	}
 	var routes []route
 	for _, host := range p.nodeAddrs[f] {
-		routes = append(routes, route{table: table, destination: hostPrefix(host), dev: p.podDev, protocol: protocol})
+		routes = append(routes, route{table: table, destination: hostPrefix(host), dev: p.podDev, protocol: coordinatorRouteProtocol})
 	}
-	for _, network := range slices.Concat(p.hijackCIDRs, slices.DeleteFunc(slices.Clone(p.detectedPodCIDRs), p.isReachableWithoutNode), p.retainedCIDRs(f)) {
+	for _, network := range slices.Concat(p.hijackCIDRs, slices.DeleteFunc(slices.Clone(p.detectedPodCIDRs), p.hasRouteBypassingNode), p.currentCIDRsIfClusterUnknown(f)) {
 		network = network.Masked()
 		if familyOf(network.Addr()) == f && !slices.ContainsFunc(routes, func(r route) bool { return r.destination == network }) {
 			routes = append(routes, p.routeViaNode(f, network, table))
@@ -390,10 +391,10 @@ func (p *planner) routesThroughNode(f family, table int) []route {
 	return routes
 }
 
-// isReachableWithoutNode reports whether the pod reaches one of the cluster's pod CIDRs without passing
+// hasRouteBypassingNode reports whether the pod reaches one of the cluster's pod CIDRs without passing
 // through its node. That is so if an interface of the pod is on that network, or if another route leads
 // there. In a cluster without other network plugins, the pod CIDR often is the subnet of the pools.
-func (p *planner) isReachableWithoutNode(network netip.Prefix) bool {
+func (p *interfacePlanner) hasRouteBypassingNode(network netip.Prefix) bool {
 	return slices.ContainsFunc(p.nicsWithFamily(familyOf(network.Addr())), func(nic *link) bool { return nic.isOnLink(network) }) ||
 		slices.ContainsFunc(p.pod.routes, func(r route) bool {
 			return r.table == unix.RT_TABLE_MAIN && r.destination == network.Masked() && r.dev != p.podDev
@@ -402,13 +403,13 @@ func (p *planner) isReachableWithoutNode(network netip.Prefix) bool {
 
 // isOnLink reports whether a network lies within one of the interface's subnets.
 func (l *link) isOnLink(network netip.Prefix) bool {
-	return slices.ContainsFunc(l.globalAddrs(), func(a address) bool {
+	return slices.ContainsFunc(l.globalAddrs(), func(a interfaceAddress) bool {
 		return a.prefix.Bits() <= network.Bits() && a.prefix.Contains(network.Addr())
 	})
 }
 
 // routeViaNode returns a route through the node. Its gateway is any address of the node and stays valid if
 // the node loses that address, because the neighbour entry is permanent.
-func (p *planner) routeViaNode(f family, to netip.Prefix, table int) route {
-	return route{table: table, destination: to, gateway: p.nodeAddrs[f][0], dev: p.podDev, protocol: protocol}
+func (p *interfacePlanner) routeViaNode(f ipFamily, to netip.Prefix, table int) route {
+	return route{table: table, destination: to, gateway: p.nodeAddrs[f][0], dev: p.podDev, protocol: coordinatorRouteProtocol}
 }

@@ -47,9 +47,9 @@ func (d *namespacePlan) lines() []string {
 	return all
 }
 
-func addresses(texts ...string) (all []address) {
+func addresses(texts ...string) (all []interfaceAddress) {
 	for _, text := range texts {
-		all = append(all, address{prefix: netip.MustParsePrefix(text)})
+		all = append(all, interfaceAddress{prefix: netip.MustParsePrefix(text)})
 	}
 	return all
 }
@@ -68,24 +68,24 @@ func connected(l link, gateways ...string) (routes []route) {
 }
 
 // nodeWith returns a node with two addresses of each family, and further links.
-func nodeWith(further ...link) *state {
+func nodeWith(further ...link) *netnsSnapshot {
 	links := append([]link{
 		{index: 1, name: "lo", addrs: addresses("127.0.0.1/8", "10.99.0.1/32")},
 		{index: 2, name: "eth0", addrs: addresses("172.18.0.2/16", "fd00:18::2/64", "fe80::2/64")},
 		{index: 3, name: "ens192", addrs: addresses("10.6.0.11/16", "fd00:6::b/64", "fe80::3/64")},
 	}, further...)
-	return &state{links: links, routes: slices.Concat(connected(links[1], "172.18.0.1", "fd00:18::1"), connected(links[2]))}
+	return &netnsSnapshot{links: links, routes: slices.Concat(connected(links[1], "172.18.0.1", "fd00:18::1"), connected(links[2]))}
 }
 
 // podWith returns a pod with eth0 of the underlay, and further links.
-func podWith(further ...link) *state {
+func podWith(further ...link) *netnsSnapshot {
 	eth0 := link{index: 2, name: "eth0", kind: "macvlan", mac: "02:00:00:00:00:02", addrs: addresses("10.6.168.101/16", "fd00:6::65/64")}
-	return &state{links: append([]link{{index: 1, name: "lo", addrs: addresses("127.0.0.1/8", "::1/128")}, eth0}, further...),
+	return &netnsSnapshot{links: append([]link{{index: 1, name: "lo", addrs: addresses("127.0.0.1/8", "::1/128")}, eth0}, further...),
 		routes: connected(eth0, "10.6.0.1", "fd00:6::1")}
 }
 
 // setting returns the settings of a network configuration without braces.
-func setting(t *testing.T, conf string, cluster cni.Coordination) *settings {
+func setting(t *testing.T, conf string, cluster cni.Coordination) *interfaceSettings {
 	t.Helper()
 	c, err := parseConfig([]byte("{" + conf + "}"))
 	if err != nil {
@@ -107,7 +107,7 @@ func TestPlanOfAnUnderlayPod(t *testing.T) {
 	t.Parallel()
 	node := nodeWith(link{index: 9, name: "docker0", addrs: addresses("172.17.0.1/16")})
 	node.neighbours = []neighbour{{"ens192", netip.MustParseAddr("10.6.168.101"), "02:00:00:00:00:99", false}, {"ens192", netip.MustParseAddr("10.6.0.1"), "02:00:00:00:00:98", false}}
-	p, err := newPlan(request{settings: setting(t, `"serviceCIDR":["10.96.0.0/12"]`, cni.Coordination{}), containerID: container, network: "lan", ifName: "eth0", pod: podWith(), node: node})
+	p, err := newPlan(planInput{interfaceSettings: setting(t, `"serviceCIDR":["10.96.0.0/12"]`, cni.Coordination{}), containerID: container, network: "lan", ifName: "eth0", pod: podWith(), node: node})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -137,8 +137,8 @@ func TestPlanOfAnUnderlayPod(t *testing.T) {
 // The plan has nothing of a family of which the node has no address.
 func TestPlanLeavesAFamilyOutThatTheNodeHasNot(t *testing.T) {
 	t.Parallel()
-	node := &state{links: []link{{index: 2, name: "eth0", addrs: addresses("10.6.0.11/16", "fe80::2/64")}}}
-	p, err := newPlan(request{settings: setting(t, `"serviceCIDR":["10.96.0.0/12","fd00:96::/112"]`, cni.Coordination{}), containerID: container, ifName: "eth0", pod: podWith(), node: node})
+	node := &netnsSnapshot{links: []link{{index: 2, name: "eth0", addrs: addresses("10.6.0.11/16", "fe80::2/64")}}}
+	p, err := newPlan(planInput{interfaceSettings: setting(t, `"serviceCIDR":["10.96.0.0/12","fd00:96::/112"]`, cni.Coordination{}), containerID: container, ifName: "eth0", pod: podWith(), node: node})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -165,8 +165,8 @@ func TestModeFollowsFromTheInterface(t *testing.T) {
 			if c.paired {
 				pod.links = append(pod.links, link{index: 4, name: "veth0", kind: "veth"})
 			}
-			p := &planner{request: request{settings: &settings{mode: c.mode, firstNIC: "eth0"}, ifName: c.nic, pod: pod}}
-			err := p.setMode()
+			p := &interfacePlanner{planInput: planInput{interfaceSettings: &interfaceSettings{mode: c.mode, firstNIC: "eth0"}, ifName: c.nic, pod: pod}}
+			err := p.resolveOverlayOrUnderlay()
 			if _, isCNIError := errors.AsType[*types.Error](err); isCNIError != c.bad || err == nil && p.isOverlay != c.overlay {
 				t.Errorf("overlay is %v (%v)", p.isOverlay, err)
 			}
@@ -198,7 +198,7 @@ func TestNodesAddressesAreInTheOrderOfTheirUse(t *testing.T) {
 			t.Parallel()
 			node := nodeWith(c.links...)
 			node.routes = append(node.routes, c.more...)
-			if got := fmt.Sprint(nodeAddressesFor(node, "cali1", addresses(c.pod))[ipv4]); got != c.want {
+			if got := fmt.Sprint(nodeAddressesPodNeeds(node, "cali1", addresses(c.pod))[ipv4]); got != c.want {
 				t.Errorf("got %s, want %s", got, c.want)
 			}
 		})
@@ -210,26 +210,26 @@ func TestNodesAddressesAreInTheOrderOfTheirUse(t *testing.T) {
 func TestTableOfAFurtherInterface(t *testing.T) {
 	t.Parallel()
 	net1 := link{index: 3, name: "net1", kind: "macvlan", addrs: addresses("10.7.0.9/16")}
-	own := rule{family: ipv4, priority: sourceRulePriority, from: netip.MustParsePrefix("10.7.0.9/32"), table: 107}
+	own := routingRule{family: ipv4, priority: sourceRulePriority, from: netip.MustParsePrefix("10.7.0.9/32"), table: 107}
 	for name, c := range map[string]struct {
 		routes []route
-		rules  []rule
+		rules  []routingRule
 		want   int
 	}{
 		"nothing there":         {nil, nil, 101},
-		"its rule":              {nil, []rule{own}, 107},
-		"another one's rule":    {nil, []rule{{family: ipv6, priority: sourceRulePriority, from: netip.MustParsePrefix("fd00:8::9/128"), table: 101}}, 102},
+		"its rule":              {nil, []routingRule{own}, 107},
+		"another one's rule":    {nil, []routingRule{{family: ipv6, priority: sourceRulePriority, from: netip.MustParsePrefix("fd00:8::9/128"), table: 101}}, 102},
 		"another's routes":      {[]route{{table: 101, destination: netip.MustParsePrefix("1.0.0.0/8"), dev: "eth0"}}, nil, 102},
 		"its own routes":        {[]route{{table: 101, destination: netip.MustParsePrefix("1.0.0.0/8"), dev: "net1"}}, nil, 101},
 		"routes to the node":    {[]route{{table: 101, destination: netip.MustParsePrefix("10.6.0.11/32"), dev: "veth0"}}, nil, 101},
-		"a rule of other kinds": {nil, []rule{{family: ipv4, priority: 7, table: 101, hasOtherSelectors: true}}, 102},
+		"a rule of other kinds": {nil, []routingRule{{family: ipv4, priority: 7, table: 101, hasOtherSelectors: true}}, 102},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			pod := podWith(net1, link{index: 4, name: "veth0", kind: "veth"})
 			pod.routes = append(pod.routes, connected(net1, "10.7.0.1")...)
 			pod.routes, pod.rules = append(pod.routes, c.routes...), c.rules
-			p, err := newPlan(request{settings: setting(t, "", cni.Coordination{}), containerID: container, ifName: "net1", pod: pod, node: nodeWith()})
+			p, err := newPlan(planInput{interfaceSettings: setting(t, "", cni.Coordination{}), containerID: container, ifName: "net1", pod: pod, node: nodeWith()})
 			if err != nil {
 				t.Fatal(err)
 			}

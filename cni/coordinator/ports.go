@@ -35,7 +35,7 @@ type portMapConf struct {
 
 // runPortmap runs a CNI verb of portmap. It does nothing for a pod without host ports, or on a node without
 // that plugin.
-func (c *config) runPortmap(ctx context.Context, verb string, prev types.Result) error {
+func (c *networkConfig) runPortmap(ctx context.Context, verb string, prev types.Result) error {
 	path := pluginPath(portmapPlugin)
 	if len(c.RuntimeConfig.PortMappings) == 0 || path == "" {
 		return nil

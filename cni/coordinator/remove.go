@@ -16,8 +16,8 @@ import (
 	"github.com/holdfast-ipam/holdfast/cni/internal/netns"
 )
 
-// del removes from the node what the ADD of a pod's interface has configured there.
-func (c *config) del(args *skel.CmdArgs) error {
+// removeConfigFromNode removes from the node what the ADD of a pod's interface has configured there.
+func (c *networkConfig) removeConfigFromNode(args *skel.CmdArgs) error {
 	node, err := openNode()
 	if err != nil {
 		return err
@@ -28,32 +28,32 @@ func (c *config) del(args *skel.CmdArgs) error {
 	}
 	name := hostVethName(args.ContainerID)
 	if args.IfName == c.PodDefaultCniNIC {
-		err = node.removePair(name, args.ContainerID)
+		err = node.removeVethPair(name, args.ContainerID)
 	} else {
 		err = node.removeRoutes(name, c.PodDefaultCniNIC, args)
 	}
 	if err != nil {
 		return err
 	}
-	return node.syncSharedState()
+	return node.syncMasqueradeAndRules()
 }
 
-// removePair removes the veth pair of a container, and with it the routes and neighbours. It leaves the
+// removeVethPair removes the veth pair of a container, and with it the routes and neighbours. It leaves the
 // interface alone if its alias shows that it belongs to another container.
-func (ns *namespace) removePair(name, container string) error {
+func (ns *netnsHandle) removeVethPair(name, container string) error {
 	l, err := linkByNameOrNil(ns, name)
 	if err != nil || l == nil {
 		return err
 	}
 	alias := l.Attrs().Alias
-	ofOtherContainer := strings.HasPrefix(alias, aliasPrefix) && !strings.HasSuffix(alias, " "+container)
+	ofOtherContainer := strings.HasPrefix(alias, vethAliasPrefix) && !strings.HasSuffix(alias, " "+container)
 	if l.Type() != "veth" || ofOtherContainer {
 		return nil
 	}
 	return ns.removeLink(l)
 }
 
-func (ns *namespace) removeLink(l netlink.Link) error {
+func (ns *netnsHandle) removeLink(l netlink.Link) error {
 	err := ns.LinkDel(l)
 	if err == nil || errors.Is(err, unix.ENODEV) {
 		return nil
@@ -64,7 +64,7 @@ func (ns *namespace) removeLink(l netlink.Link) error {
 // removeRoutes removes the node's routes and neighbour entries that lead to the pod, except for addresses
 // that remain on the pod's other interfaces. It does nothing if the pod's network namespace is gone, because
 // the veth pair and its routes have then disappeared too.
-func (ns *namespace) removeRoutes(vethName, firstNIC string, args *skel.CmdArgs) error {
+func (ns *netnsHandle) removeRoutes(vethName, firstNIC string, args *skel.CmdArgs) error {
 	if args.Netns == "" {
 		return nil
 	}
@@ -76,11 +76,11 @@ func (ns *namespace) removeRoutes(vethName, firstNIC string, args *skel.CmdArgs)
 		return err
 	}
 	defer pod.close()
-	podState, err := pod.readState()
+	podState, err := pod.readSnapshot()
 	if err != nil {
 		return fmt.Errorf("read the network state of the pod: %w", err)
 	}
-	now, err := ns.readState()
+	now, err := ns.readSnapshot()
 	if err != nil {
 		return fmt.Errorf("read the network state of the node: %w", err)
 	}
@@ -94,12 +94,12 @@ func (ns *namespace) removeRoutes(vethName, firstNIC string, args *skel.CmdArgs)
 	if dev == nil {
 		return nil
 	}
-	return planRemoval(now, podState, dev.name, args.IfName).removeStale(ns, now)
+	return planNICRouteRemoval(now, podState, dev.name, args.IfName).removeStaleRoutesAndNeighbours(ns, now)
 }
 
-// planRemoval returns a plan that removes the routes and neighbour entries of dev, the node's interface that
-// leads to the pod. The plan spares the addresses of all pod interfaces other than removedNIC.
-func planRemoval(node, pod *state, dev, removedNIC string) *namespacePlan {
+// planNICRouteRemoval returns a plan that removes the routes and neighbour entries of dev, the node's
+// interface that leads to the pod. The plan spares the addresses of all pod interfaces other than removedNIC.
+func planNICRouteRemoval(node, pod *netnsSnapshot, dev, removedNIC string) *namespacePlan {
 	var stay []netip.Addr
 	for _, l := range pod.links {
 		if l.name != removedNIC {
@@ -110,7 +110,7 @@ func planRemoval(node, pod *state, dev, removedNIC string) *namespacePlan {
 	}
 	d := &namespacePlan{}
 	for _, r := range node.routes {
-		if r.dev == dev && r.protocol == protocol && !slices.Contains(stay, r.destination.Addr()) {
+		if r.dev == dev && r.protocol == coordinatorRouteProtocol && !slices.Contains(stay, r.destination.Addr()) {
 			d.staleRoutes = append(d.staleRoutes, r)
 		}
 	}
@@ -122,11 +122,11 @@ func planRemoval(node, pod *state, dev, removedNIC string) *namespacePlan {
 	return d
 }
 
-// syncSharedState makes the node's routing rules and masquerade set match its routes to pods. It removes the
-// rules whose tables are empty, and updates the set of masqueraded pod addresses. The caller must have held
-// the node's lock since before it changed a route.
-func (ns *namespace) syncSharedState() error {
-	now := &state{}
+// syncMasqueradeAndRules makes the node's routing rules and masquerade set match its routes to pods. It
+// removes the rules whose tables are empty, and updates the set of masqueraded pod addresses. The caller must
+// have held the node's lock since before it changed a route.
+func (ns *netnsHandle) syncMasqueradeAndRules() error {
+	now := &netnsSnapshot{}
 	names, err := ns.readLinks(now)
 	if err != nil {
 		return err
@@ -138,9 +138,9 @@ func (ns *namespace) syncSharedState() error {
 	return errors.Join(ns.removeUnusedRules(now), err)
 }
 
-func (ns *namespace) removeUnusedRules(now *state) error {
+func (ns *netnsHandle) removeUnusedRules(now *netnsSnapshot) error {
 	for _, r := range now.rules {
-		if r.priority != sharedRulePriority || r.protocol != protocol || r.hasOtherSelectors || slices.ContainsFunc(now.routes, func(existing route) bool {
+		if r.priority != hostAndReplyRulePriority || r.protocol != coordinatorRouteProtocol || r.hasOtherSelectors || slices.ContainsFunc(now.routes, func(existing route) bool {
 			return existing.table == r.table && existing.family() == r.family
 		}) {
 			continue
@@ -153,7 +153,7 @@ func (ns *namespace) removeUnusedRules(now *state) error {
 }
 
 // collectGarbage removes the veth pairs and saved requests of sandboxes that are no longer valid.
-func (c *config) collectGarbage() error {
+func (c *networkConfig) collectGarbage() error {
 	node, err := openNode()
 	if err != nil {
 		return err
@@ -175,16 +175,16 @@ func (c *config) collectGarbage() error {
 		}
 		failed = errors.Join(failed, node.removeLink(l))
 	}
-	return errors.Join(failed, node.syncSharedState())
+	return errors.Join(failed, node.syncMasqueradeAndRules())
 }
 
-func (c *config) hasValidAttachment(container string) bool {
+func (c *networkConfig) hasValidAttachment(container string) bool {
 	return slices.ContainsFunc(c.ValidAttachments.List, func(valid types.GCAttachment) bool { return valid.ContainerID == container })
 }
 
 // isStaleRequest reports whether the file holds an ADD request of this network for a pod interface that the
 // GC does not list as valid.
-func (c *config) isStaleRequest(f requestFile) bool {
+func (c *networkConfig) isStaleRequest(f requestFile) bool {
 	if slices.Contains(c.ValidAttachments.List, types.GCAttachment{ContainerID: f.containerID, IfName: f.ifName}) {
 		return false
 	}

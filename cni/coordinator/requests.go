@@ -14,9 +14,9 @@ import (
 // directory is on a tmpfs, so a reboot clears it along with the sandboxes.
 func RequestsDir(socket string) string { return filepath.Join(filepath.Dir(socket), "coordinator") }
 
-// savedRequest is the stored form of an ADD's request, from which [Upkeep] plans the interface again. It
+// savedAddRequest is the stored form of an ADD's request, from which [Upkeep] plans the interface again. It
 // contains user input, so [parseConfig] validates it like a configuration from the runtime.
-type savedRequest struct {
+type savedAddRequest struct {
 	// Config is the network configuration with prevResult.
 	Config json.RawMessage `json:"config"`
 	// Answer holds the settings that the agent returned during the ADD.
@@ -46,8 +46,8 @@ func listRequestFiles(dir string, match func(requestFile) bool) (files []request
 }
 
 // save writes the request of an ADD to its file, atomically. The caller holds the node's lock.
-func (r *request) save(socket string, stdin []byte, pod *namespace) error {
-	s := savedRequest{Config: stdin, Answer: *r.agentSettings}
+func (r *planInput) save(socket string, stdin []byte, pod *netnsHandle) error {
+	s := savedAddRequest{Config: stdin, Answer: *r.agentSettings}
 	for _, a := range r.pod.link(r.ifName).globalAddrs() {
 		s.Addrs = append(s.Addrs, a.prefix.Addr())
 	}
@@ -77,7 +77,7 @@ func removeRequestFiles(files []requestFile) {
 }
 
 // read returns the ADD request that is saved in the file.
-func (f requestFile) read() (s savedRequest, err error) {
+func (f requestFile) read() (s savedAddRequest, err error) {
 	text, err := os.ReadFile(f.path)
 	if err == nil {
 		err = json.Unmarshal(text, &s)

@@ -17,13 +17,13 @@ import (
 // The node routes to a pod the addresses that its interfaces had at their ADDs. It also routes addresses from
 // the same subnets that a process in the pod has added, if no other host uses them (extra.go).
 
-// runningPod holds the planning input that exists only when an interface of a running pod is planned again,
-// and not during its ADD.
-type runningPod struct {
+// runningPodPlanInput holds the planning input that exists only when an interface of a running pod is planned
+// again, and not during its ADD.
+type runningPodPlanInput struct {
 	// addrs are the addresses that the interface had at its ADD.
 	addrs []netip.Addr
-	// extraAddrs are the addresses that a process in the pod has added to the interface.
-	extraAddrs []netip.Addr
+	// addrsAddedInsidePod are the addresses that a process in the pod has added to the interface.
+	addrsAddedInsidePod []netip.Addr
 	// connectedNICs are the pod's interfaces that the coordinator has connected, in planning order.
 	connectedNICs []string
 	// cidrsUnknown is set while the cluster's pod and service CIDRs are unknown. The pod then keeps its
@@ -31,19 +31,19 @@ type runningPod struct {
 	cidrsUnknown bool
 }
 
-// toRequest rebuilds the planning input of an earlier ADD. The parameter cluster holds the current
+// toPlanInput rebuilds the planning input of an earlier ADD. The parameter cluster holds the current
 // cluster-wide settings. If it is nil, the settings that were saved with the ADD apply.
-func (s *savedRequest) toRequest(f requestFile, cluster *cni.Coordination) (request, error) {
+func (s *savedAddRequest) toPlanInput(f requestFile, cluster *cni.Coordination) (planInput, error) {
 	conf, err := parseConfig(s.Config)
 	if err == nil {
 		err = conf.parsePrevResult("ADD")
 	}
 	if err != nil {
-		return request{}, err
+		return planInput{}, err
 	}
 	result, err := current.NewResultFromResult(conf.PrevResult)
 	if err != nil {
-		return request{}, err
+		return planInput{}, err
 	}
 	answer := s.Answer
 	if cluster != nil {
@@ -52,19 +52,19 @@ func (s *savedRequest) toRequest(f requestFile, cluster *cni.Coordination) (requ
 	}
 	settings, err := conf.mergeSettings(&answer)
 	if err != nil {
-		return request{}, err
+		return planInput{}, err
 	}
-	r := conf.newRequest(settings, f.containerID, f.ifName, result)
-	r.running = &runningPod{addrs: s.Addrs, cidrsUnknown: cluster == nil}
+	r := conf.newPlanInput(settings, f.containerID, f.ifName, result)
+	r.running = &runningPodPlanInput{addrs: s.Addrs, cidrsUnknown: cluster == nil}
 	return r, nil
 }
 
-// replan plans all interfaces of a running pod again, and returns the changes to make in the pod and on the
-// node.
-func replan(requests []request, pod, node *state) (podPlan, nodePlan *namespacePlan, err error) {
+// replanRunningPod plans all interfaces of a running pod again, and returns the changes to make in the pod
+// and on the node.
+func replanRunningPod(requests []planInput, pod, node *netnsSnapshot) (podPlan, nodePlan *namespacePlan, err error) {
 	podPlan, nodePlan = &namespacePlan{}, &namespacePlan{}
 	// A process in the pod may have removed an interface.
-	requests = slices.DeleteFunc(requests, func(r request) bool { return pod.link(r.ifName) == nil })
+	requests = slices.DeleteFunc(requests, func(r planInput) bool { return pod.link(r.ifName) == nil })
 	if len(requests) == 0 {
 		return podPlan, nodePlan, nil
 	}
@@ -88,26 +88,26 @@ func replan(requests []request, pod, node *state) (podPlan, nodePlan *namespaceP
 		nodePlan.merge(&p.plan.node)
 	}
 	podPlan.routes = slices.DeleteFunc(now.routes, func(r route) bool { return slices.Contains(pod.routes, r) })
-	podPlan.markFamilies = slices.DeleteFunc(podPlan.markFamilies, func(f family) bool {
-		return slices.ContainsFunc(pod.rules, func(r rule) bool { return r.matches(replyRule(f, r.table)) })
+	podPlan.markFamilies = slices.DeleteFunc(podPlan.markFamilies, func(f ipFamily) bool {
+		return slices.ContainsFunc(pod.rules, func(r routingRule) bool { return r.matches(markedReplyRoutingRule(f, r.table)) })
 	})
-	podPlan.markStale(obsolete, pod.neighbours)
-	nodePlan.markStale(slices.DeleteFunc(node.podRoutes(), func(existing route) bool {
+	podPlan.planRouteAndNeighbourRemoval(obsolete, pod.neighbours)
+	nodePlan.planRouteAndNeighbourRemoval(slices.DeleteFunc(node.podRoutes(), func(existing route) bool {
 		return !slices.ContainsFunc(nodePlan.routes, func(r route) bool {
 			return r.destination == existing.destination && r.dev == existing.dev && r.table != existing.table
 		})
 	}), nil)
-	nodePlan.markStale(routesToRemovedAddresses(node, pod, nodeDev, assigned), node.neighbours)
+	nodePlan.planRouteAndNeighbourRemoval(routesToRemovedAddresses(node, pod, nodeDev, assigned), node.neighbours)
 	return podPlan, nodePlan, nil
 }
 
 // withAssignedAddressesOnly returns a copy of a pod's network snapshot in which each interface named in
 // requests has only the addresses that it had at its ADD.
-func (s *state) withAssignedAddressesOnly(requests []request) *state {
-	now := &state{links: slices.Clone(s.links), routes: slices.Clone(s.routes), rules: s.rules, neighbours: s.neighbours}
+func (s *netnsSnapshot) withAssignedAddressesOnly(requests []planInput) *netnsSnapshot {
+	now := &netnsSnapshot{links: slices.Clone(s.links), routes: slices.Clone(s.routes), rules: s.rules, neighbours: s.neighbours}
 	for _, r := range requests {
 		if nic := now.link(r.ifName); nic != nil {
-			nic.addrs = slices.DeleteFunc(slices.Clone(nic.addrs), func(a address) bool { return !slices.Contains(r.running.addrs, a.prefix.Addr()) })
+			nic.addrs = slices.DeleteFunc(slices.Clone(nic.addrs), func(a interfaceAddress) bool { return !slices.Contains(r.running.addrs, a.prefix.Addr()) })
 		}
 	}
 	return now
@@ -116,10 +116,10 @@ func (s *state) withAssignedAddressesOnly(requests []request) *state {
 // coordinatorRoutes returns the routes that the coordinator has added in a pod: routes to the node, routes
 // through the node, and policy routes. It omits default routes. It also omits routes that the coordinator has
 // only copied from the main table, where another program had added them.
-func (s *state) coordinatorRoutes() []route {
+func (s *netnsSnapshot) coordinatorRoutes() []route {
 	return slices.DeleteFunc(slices.Clone(s.routes), func(r route) bool {
-		return r.protocol != protocol || r.isDefault() || slices.ContainsFunc(s.routes, func(original route) bool {
-			return original.table == unix.RT_TABLE_MAIN && original.protocol != protocol &&
+		return r.protocol != coordinatorRouteProtocol || r.isDefault() || slices.ContainsFunc(s.routes, func(original route) bool {
+			return original.table == unix.RT_TABLE_MAIN && original.protocol != coordinatorRouteProtocol &&
 				original.destination == r.destination && original.dev == r.dev
 		})
 	})
@@ -127,7 +127,7 @@ func (s *state) coordinatorRoutes() []route {
 
 // needsRoute reports whether the plan of this interface still needs an existing route of the pod. If the node
 // has no address of an IP family, all routes of that family are kept, because the address may be back soon.
-func (p *planner) needsRoute(r route) bool {
+func (p *interfacePlanner) needsRoute(r route) bool {
 	hosts := p.nodeAddrs[r.family()]
 	switch {
 	case !r.gateway.IsValid():
@@ -144,7 +144,7 @@ func (p *planner) needsRoute(r route) bool {
 
 // isRoutedToOtherPod reports whether the node routes a running pod's address to a newer pod, which happens
 // after a failed DEL.
-func (p *planner) isRoutedToOtherPod(addr netip.Addr) bool {
+func (p *interfacePlanner) isRoutedToOtherPod(addr netip.Addr) bool {
 	return p.running != nil && slices.ContainsFunc(p.node.routes, func(r route) bool {
 		return r.isToPod() && r.destination == hostPrefix(addr) && r.dev != p.nodeDev
 	})
@@ -153,11 +153,11 @@ func (p *planner) isRoutedToOtherPod(addr netip.Addr) bool {
 // addPlannedRoutes adds routes to the snapshot of a running pod, replacing the routes of earlier plans. It
 // skips a route if another program has a route to the same destination in the same table. It also leaves the
 // main table's default route unchanged.
-func (s *state) addPlannedRoutes(planned []route) {
+func (s *netnsSnapshot) addPlannedRoutes(planned []route) {
 	for _, r := range planned {
 		isMainDefault := r.table == unix.RT_TABLE_MAIN && r.isDefault()
 		if isMainDefault || slices.ContainsFunc(s.routes, func(existing route) bool {
-			foreignWins := existing.protocol != protocol && existing.table == r.table && existing.destination == r.destination
+			foreignWins := existing.protocol != coordinatorRouteProtocol && existing.table == r.table && existing.destination == r.destination
 			return r.matches(existing) || foreignWins
 		}) {
 			continue
@@ -180,8 +180,9 @@ func union[T comparable](a, b []T) []T {
 	return append(a, slices.DeleteFunc(slices.Clone(b), func(x T) bool { return slices.Contains(a, x) })...)
 }
 
-// markStale plans the removal of routes, and of the permanent neighbour entries for their destinations.
-func (d *namespacePlan) markStale(routes []route, neighbours []neighbour) {
+// planRouteAndNeighbourRemoval plans the removal of routes, and of the permanent neighbour entries for their
+// destinations.
+func (d *namespacePlan) planRouteAndNeighbourRemoval(routes []route, neighbours []neighbour) {
 	d.staleRoutes = append(d.staleRoutes, routes...)
 	for _, n := range neighbours {
 		if n.permanent && slices.ContainsFunc(routes, func(r route) bool { return r.dev == n.dev && r.destination == hostPrefix(n.addr) }) {
@@ -190,14 +191,15 @@ func (d *namespacePlan) markStale(routes []route, neighbours []neighbour) {
 	}
 }
 
-// retainedCIDRs returns the networks that a running pod currently reaches through its node, so that the pod
-// keeps these routes while the cluster's CIDRs are unknown. If the CIDRs are known, it returns nil.
-func (p *planner) retainedCIDRs(f family) (networks []netip.Prefix) {
+// currentCIDRsIfClusterUnknown returns the networks that a running pod currently reaches through its node, so
+// that the pod keeps these routes while the cluster's CIDRs are unknown. If the CIDRs are known, it returns
+// nil.
+func (p *interfacePlanner) currentCIDRsIfClusterUnknown(f ipFamily) (networks []netip.Prefix) {
 	if p.running == nil || !p.running.cidrsUnknown {
 		return nil
 	}
 	for _, r := range p.pod.routesOf(unix.RT_TABLE_MAIN, p.podDev, f) {
-		if r.protocol == protocol && r.gateway.IsValid() {
+		if r.protocol == coordinatorRouteProtocol && r.gateway.IsValid() {
 			networks = append(networks, r.destination)
 		}
 	}

@@ -11,7 +11,7 @@ import (
 )
 
 // with returns the state of a namespace after a side of a plan was applied.
-func (s *state) with(d *namespacePlan) *state {
+func (s *netnsSnapshot) with(d *namespacePlan) *netnsSnapshot {
 	after := *s
 	after.neighbours = slices.Clone(s.neighbours)
 	for _, n := range d.neighbours {
@@ -25,13 +25,13 @@ func (s *state) with(d *namespacePlan) *state {
 }
 
 // added returns a node and its pod after an ADD for each of the pod's interfaces.
-func added(t *testing.T, conf string, names ...string) (pod, node *state) {
+func added(t *testing.T, conf string, names ...string) (pod, node *netnsSnapshot) {
 	t.Helper()
 	pair := newVethPair(container, "lan", defaultVethMTU)
 	node = nodeWith(link{index: 50, name: pair.hostName, kind: "veth", mac: pair.hostMAC, alias: pair.alias, peerIndex: 9})
-	pod = podWith(link{index: 3, name: "net1", kind: "macvlan", addrs: addresses("10.7.0.9/16")}, link{index: 9, name: podVeth, kind: "veth", mac: pair.podMAC, peerIndex: 50})
+	pod = podWith(link{index: 3, name: "net1", kind: "macvlan", addrs: addresses("10.7.0.9/16")}, link{index: 9, name: podVethName, kind: "veth", mac: pair.podMAC, peerIndex: 50})
 	for _, name := range names {
-		p, err := newPlan(request{settings: setting(t, conf, cni.Coordination{}), containerID: container, network: "lan", ifName: name, pod: pod, node: node})
+		p, err := newPlan(planInput{interfaceSettings: setting(t, conf, cni.Coordination{}), containerID: container, network: "lan", ifName: name, pod: pod, node: node})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -41,22 +41,22 @@ func added(t *testing.T, conf string, names ...string) (pod, node *state) {
 }
 
 // again returns the requests of these ADDs with other settings, and without present ones if they are unknown.
-func again(t *testing.T, conf string, unknown bool, names ...string) (all []request) {
+func again(t *testing.T, conf string, unknown bool, names ...string) (all []planInput) {
 	t.Helper()
 	addrs := map[string][]netip.Addr{
 		"eth0": {netip.MustParseAddr("10.6.168.101"), netip.MustParseAddr("fd00:6::65")}, "net1": {netip.MustParseAddr("10.7.0.9")},
 	}
 	for _, name := range names {
-		all = append(all, request{settings: setting(t, conf, cni.Coordination{}), containerID: container, network: "lan", ifName: name,
-			running: &runningPod{addrs: addrs[name], cidrsUnknown: unknown}})
+		all = append(all, planInput{interfaceSettings: setting(t, conf, cni.Coordination{}), containerID: container, network: "lan", ifName: name,
+			running: &runningPodPlanInput{addrs: addrs[name], cidrsUnknown: unknown}})
 	}
 	return all
 }
 
 // mustFollow returns the changes in a pod and on its node as text.
-func mustFollow(t *testing.T, all []request, pod, node *state) (inside, outside []string) {
+func mustFollow(t *testing.T, all []planInput, pod, node *netnsSnapshot) (inside, outside []string) {
 	t.Helper()
-	in, out, err := replan(all, pod, node)
+	in, out, err := replanRunningPod(all, pod, node)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -72,7 +72,7 @@ func TestRunningPodNeedsNothing(t *testing.T) {
 		}
 		pod, node := added(t, conf, names...)
 		inside, outside := mustFollow(t, again(t, conf, false, names...), pod, node)
-		earlier := (&Records{}).inferRequests("", 0, pod, node, nil)
+		earlier := (&Records{}).inferLegacyAddRequests("", 0, pod, node, nil)
 		if len(earlier) != len(names) {
 			t.Errorf("with %s, the namespaces show %d connected interfaces, want %d", conf, len(earlier), len(names))
 		}
@@ -105,8 +105,8 @@ func TestPodFollowsTheAddressesOfItsNode(t *testing.T) {
 		"removed the route to 10.6.0.11/32 through veth0 in table 254",
 		"removed the route to 10.6.0.11/32 through veth0 in table 99",
 	}
-	for name, all := range map[string][]request{
-		"of this release": again(t, conf, false, "eth0", "net1"), "of an earlier release": (&Records{}).inferRequests("", 0, pod, node, nil),
+	for name, all := range map[string][]planInput{
+		"of this release": again(t, conf, false, "eth0", "net1"), "of an earlier release": (&Records{}).inferLegacyAddRequests("", 0, pod, node, nil),
 	} {
 		inside, outside := mustFollow(t, all, pod, node)
 		slices.Sort(inside)
@@ -149,7 +149,7 @@ func TestRouteOfThePodItselfStays(t *testing.T) {
 	own := route{table: 254, destination: netip.MustParsePrefix("10.6.0.250/32"), dev: "eth0"}
 	pod.routes = append(pod.routes, own)
 	node.links[2].addrs = append(node.links[2].addrs, addresses("10.6.0.250/32")...)
-	in, _, err := replan(again(t, "", false, "eth0"), pod, node)
+	in, _, err := replanRunningPod(again(t, "", false, "eth0"), pod, node)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -171,7 +171,7 @@ func TestNodeNoticesThatItHasLostRoutesToPods(t *testing.T) {
 	for i := range down.links {
 		down.links[i].down = down.links[i].kind == "veth"
 	}
-	if seen := down.routesToTrack(down.routesToTrack(seen)); down.hasLostRouting(seen) || !kept.hasLostRouting(seen) {
+	if seen := down.podRoutesToWatchForLoss(down.podRoutesToWatchForLoss(seen)); down.hasLostRouting(seen) || !kept.hasLostRouting(seen) {
 		t.Error("the routes through an interface that is down are not lost once it is up")
 	}
 	kept.links = slices.DeleteFunc(slices.Clone(node.links), func(l link) bool { return l.kind == "veth" })
@@ -186,8 +186,8 @@ func TestOnlyConnectedInterfacesOfEarlierPodsAreRestored(t *testing.T) {
 	for _, names := range [][]string{{"eth0"}, {"eth0", "net1"}} {
 		pod, node := added(t, `"hostRuleTable":600`, names...)
 		seen := node.podRoutes()
-		lost := &state{links: node.links}
-		_, out, err := replan((&Records{HostTable: 700}).inferRequests("", 0, pod, lost, seen), pod, lost)
+		lost := &netnsSnapshot{links: node.links}
+		_, out, err := replanRunningPod((&Records{HostTable: 700}).inferLegacyAddRequests("", 0, pod, lost, seen), pod, lost)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -201,15 +201,15 @@ func TestOnlyConnectedInterfacesOfEarlierPodsAreRestored(t *testing.T) {
 func TestPodGetsNoRouteByItsOwnWord(t *testing.T) {
 	t.Parallel()
 	pod, node := added(t, "", "eth0")
-	node = &state{links: node.links} // all routes, rules and neighbours are lost
+	node = &netnsSnapshot{links: node.links} // all routes, rules and neighbours are lost
 	own, stolen := netip.MustParseAddr("10.6.168.101"), netip.MustParseAddr("10.6.0.10")
-	pod.links[1].addrs = append(pod.links[1].addrs, address{prefix: hostPrefix(stolen)})
-	pod.rules = append(pod.rules, rule{family: ipv4, priority: sourceRulePriority, from: hostPrefix(stolen), table: 99, protocol: protocol})
+	pod.links[1].addrs = append(pod.links[1].addrs, interfaceAddress{prefix: hostPrefix(stolen)})
+	pod.rules = append(pod.rules, routingRule{family: ipv4, priority: sourceRulePriority, from: hostPrefix(stolen), table: 99, protocol: coordinatorRouteProtocol})
 	known := Records{Sandboxes: []Sandbox{{Container: container, Addrs: []netip.Addr{own}}}}
-	for name, all := range map[string][]request{
-		"of this release": again(t, "", false, "eth0"), "of an earlier release": known.inferRequests("", 0, pod, node, nil),
+	for name, all := range map[string][]planInput{
+		"of this release": again(t, "", false, "eth0"), "of an earlier release": known.inferLegacyAddRequests("", 0, pod, node, nil),
 	} {
-		_, out, err := replan(all, pod, node)
+		_, out, err := replanRunningPod(all, pod, node)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -224,7 +224,7 @@ func TestPodMayHaveLostAnInterface(t *testing.T) {
 	pod, node := added(t, "", "eth0")
 	pod.links = pod.links[:1]
 	for _, r := range again(t, "", false, "eth0") {
-		if got := extraAddresses(&r, pod, node); len(got) > 0 {
+		if got := addressesAddedInsidePod(&r, pod, node); len(got) > 0 {
 			t.Errorf("it has %v", got)
 		}
 	}

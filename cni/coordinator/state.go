@@ -9,18 +9,18 @@ import (
 // a network namespace as comparable values. They refer to interfaces by name,
 // since planned interfaces have no index yet.
 
-// family is an IP version.
-type family int
+// ipFamily is an IP version.
+type ipFamily int
 
 const (
-	ipv4 family = 4
-	ipv6 family = 6
+	ipv4 ipFamily = 4
+	ipv6 ipFamily = 6
 )
 
 // ipFamilies returns IPv4 and IPv6, in this order.
-func ipFamilies() []family { return []family{ipv4, ipv6} }
+func ipFamilies() []ipFamily { return []ipFamily{ipv4, ipv6} }
 
-func familyOf(addr netip.Addr) family {
+func familyOf(addr netip.Addr) ipFamily {
 	if addr.Is4() {
 		return ipv4
 	}
@@ -28,7 +28,7 @@ func familyOf(addr netip.Addr) family {
 }
 
 // defaultPrefix returns the destination of the family's default route.
-func (f family) defaultPrefix() netip.Prefix {
+func (f ipFamily) defaultPrefix() netip.Prefix {
 	if f == ipv4 {
 		return netip.PrefixFrom(netip.IPv4Unspecified(), 0)
 	}
@@ -38,11 +38,11 @@ func (f family) defaultPrefix() netip.Prefix {
 // hostPrefix returns the /32 or /128 prefix of an address.
 func hostPrefix(addr netip.Addr) netip.Prefix { return netip.PrefixFrom(addr, addr.BitLen()) }
 
-// state is a snapshot of the interfaces, routes, rules and neighbours of a network namespace.
-type state struct {
+// netnsSnapshot is a snapshot of the interfaces, routes, rules and neighbours of a network namespace.
+type netnsSnapshot struct {
 	links      []link
 	routes     []route
-	rules      []rule
+	rules      []routingRule
 	neighbours []neighbour
 	// unresolved are the addresses whose neighbour entries are failed or incomplete.
 	unresolved []netip.Addr
@@ -60,11 +60,11 @@ type link struct {
 	peerIndex   int
 	peerNetnsID int
 	down        bool
-	addrs       []address
+	addrs       []interfaceAddress
 }
 
-// address is an address of an interface.
-type address struct {
+// interfaceAddress is an address of an interface.
+type interfaceAddress struct {
 	prefix netip.Prefix
 	// tentative is set if the address has not passed duplicate address detection, and so cannot be a source
 	// (RFC 4862, section 5.4).
@@ -89,12 +89,12 @@ type route struct {
 	protocol int
 }
 
-func (r route) family() family  { return familyOf(r.destination.Addr()) }
-func (r route) isDefault() bool { return r.destination.Bits() == 0 }
+func (r route) family() ipFamily { return familyOf(r.destination.Addr()) }
+func (r route) isDefault() bool  { return r.destination.Bits() == 0 }
 
-// rule is a rule of policy routing.
-type rule struct {
-	family   family
+// routingRule is a rule of policy routing.
+type routingRule struct {
+	family   ipFamily
 	priority int
 	// from is the source prefix to match. It is 0.0.0.0/0 or ::/0 if the rule matches all sources.
 	from  netip.Prefix
@@ -116,16 +116,16 @@ type neighbour struct {
 }
 
 // link returns the interface with the name, or nil.
-func (s *state) link(name string) *link {
+func (s *netnsSnapshot) link(name string) *link {
 	return s.findLink(func(l *link) bool { return l.name == name })
 }
 
 // linkByIndex returns the interface with the index, or nil.
-func (s *state) linkByIndex(index int) *link {
+func (s *netnsSnapshot) linkByIndex(index int) *link {
 	return s.findLink(func(l *link) bool { return l.index == index })
 }
 
-func (s *state) findLink(matches func(*link) bool) *link {
+func (s *netnsSnapshot) findLink(matches func(*link) bool) *link {
 	for i := range s.links {
 		if matches(&s.links[i]) {
 			return &s.links[i]
@@ -135,7 +135,7 @@ func (s *state) findLink(matches func(*link) bool) *link {
 }
 
 // routesOf returns the routes with the given table, interface and IP family.
-func (s *state) routesOf(table int, dev string, f family) []route {
+func (s *netnsSnapshot) routesOf(table int, dev string, f ipFamily) []route {
 	var of []route
 	for _, r := range s.routes {
 		if r.table == table && r.dev == dev && r.family() == f {
@@ -146,13 +146,13 @@ func (s *state) routesOf(table int, dev string, f family) []route {
 }
 
 // defaultRoutesOf returns the default routes with the given table, interface and IP family.
-func (s *state) defaultRoutesOf(table int, dev string, f family) []route {
+func (s *netnsSnapshot) defaultRoutesOf(table int, dev string, f ipFamily) []route {
 	return slices.DeleteFunc(s.routesOf(table, dev, f), func(r route) bool { return !r.isDefault() })
 }
 
 // globalAddrsOf returns the global unicast addresses of a family.
-func (l *link) globalAddrsOf(f family) []address {
-	var of []address
+func (l *link) globalAddrsOf(f ipFamily) []interfaceAddress {
+	var of []interfaceAddress
 	for _, a := range l.addrs {
 		if familyOf(a.prefix.Addr()) == f && a.prefix.Addr().IsGlobalUnicast() {
 			of = append(of, a)
@@ -162,6 +162,6 @@ func (l *link) globalAddrsOf(f family) []address {
 }
 
 // globalAddrs returns all global unicast addresses, IPv4 first.
-func (l *link) globalAddrs() []address {
+func (l *link) globalAddrs() []interfaceAddress {
 	return append(l.globalAddrsOf(ipv4), l.globalAddrsOf(ipv6)...)
 }

@@ -13,11 +13,11 @@ import (
 
 // planSysctls plans the sysctls of the pod and the node. Sysctls for all interfaces (conf/all) are set only
 // in the pod. On the node, only the node's end of the veth pair is changed.
-func (p *planner) planSysctls() {
+func (p *interfacePlanner) planSysctls() {
 	d := &p.plan.pod
 	if p.plan.pair != nil {
-		d.sysctls = append(d.sysctls, pairSysctls(podVeth)...)
-		p.plan.node.sysctls = append(p.plan.node.sysctls, pairSysctls(p.nodeDev)...)
+		d.sysctls = append(d.sysctls, vethEndSysctls(podVethName)...)
+		p.plan.node.sysctls = append(p.plan.node.sysctls, vethEndSysctls(p.nodeDev)...)
 		// The kernel routes a reply before nftables can mark it. These settings
 		// mark it earlier (connmark.go).
 		d.sysctls = append(d.sysctls,
@@ -42,10 +42,10 @@ func (p *planner) planSysctls() {
 	value := strconv.Itoa(p.rpFilter)
 	devs := []string{"all", "default"}
 	if p.plan.pair != nil {
-		devs = append(devs, podVeth)
+		devs = append(devs, podVethName)
 	}
 	for _, l := range p.pod.links {
-		if l.name != "lo" && l.name != podVeth {
+		if l.name != "lo" && l.name != podVethName {
 			devs = append(devs, l.name)
 		}
 	}
@@ -58,21 +58,21 @@ func (p *planner) planSysctls() {
 // such an address to receive anything from the node: its REDIRECT rule sends a packet to the address of the
 // incoming interface, and drops the packet if there is none. Only IPv4 has a default address. An IPv6 address
 // would need global scope, and would then count as one of the pod's addresses.
-func (p *planner) vethAddresses() []plannedAddress {
+func (p *interfacePlanner) vethAddresses() []plannedAddress {
 	has4 := len(p.nic.globalAddrsOf(ipv4)) > 0
 	familyUsable := p.vethAddress.Is6() || has4
 	switch {
 	case p.vethAddress.IsValid() && familyUsable:
-		return []plannedAddress{{dev: podVeth, prefix: hostPrefix(p.vethAddress)}}
+		return []plannedAddress{{dev: podVethName, prefix: hostPrefix(p.vethAddress)}}
 	case has4:
-		return []plannedAddress{{dev: podVeth, prefix: hostPrefix(netip.AddrFrom4([4]byte{169, 254, 100, 1})), optional: true}}
+		return []plannedAddress{{dev: podVethName, prefix: hostPrefix(netip.AddrFrom4([4]byte{169, 254, 100, 1})), optional: true}}
 	}
 	return nil
 }
 
-// pairSysctls returns the sysctls for one end of the veth pair. They disable router advertisements and
+// vethEndSysctls returns the sysctls for one end of the veth pair. They disable router advertisements and
 // link-local addresses, and thereby duplicate address detection.
-func pairSysctls(dev string) []sysctl {
+func vethEndSysctls(dev string) []sysctl {
 	return []sysctl{
 		{"ipv6/conf/" + dev + "/addr_gen_mode", "1", true}, // Mode 1 generates no link-local address.
 		{"ipv6/conf/" + dev + "/accept_ra", "0", true},
@@ -83,7 +83,7 @@ func ipv6EnabledSysctl(dev string) sysctl {
 	return sysctl{"ipv6/conf/" + dev + "/disable_ipv6", "0", true}
 }
 
-// enableIPv6 enables IPv6 on an existing interface. It also applies pairSysctls, so that the pod cannot
+// enableIPv6 enables IPv6 on an existing interface. It also applies vethEndSysctls, so that the pod cannot
 // configure its node by router advertisements. If IPv6 is enabled already, it changes nothing, because the
 // interface may belong to another plugin.
 func enableIPv6(dev string) error {
@@ -93,7 +93,7 @@ func enableIPv6(dev string) error {
 	if errors.Is(err, fs.ErrNotExist) || alreadyEnabled {
 		return nil
 	}
-	for _, s := range append(pairSysctls(dev), enabled) {
+	for _, s := range append(vethEndSysctls(dev), enabled) {
 		if err := s.set(); err != nil {
 			return err
 		}

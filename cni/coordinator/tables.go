@@ -15,22 +15,22 @@ import (
 // interface's address use that interface's table. The user chooses which interface has the default route in
 // the main table.
 
-// planTables plans a routing table for each interface, if the pod has several interfaces in the IP family. It
-// returns the tables in which this interface's policy routes belong: the main table, the interface's own
-// table, or both.
-func (p *planner) planTables(f family) ([]int, error) {
+// planPerNICRouteTables plans a routing table for each interface, if the pod has several interfaces in the IP
+// family. It returns the tables in which this interface's policy routes belong: the main table, the
+// interface's own table, or both.
+func (p *interfacePlanner) planPerNICRouteTables(f ipFamily) ([]int, error) {
 	nics := p.nicsWithFamily(f)
 	if !p.tunePodRoutes || len(nics) < 2 || p.ifName == p.firstNIC {
 		return []int{unix.RT_TABLE_MAIN}, nil
 	}
-	owner, err := p.defaultRouteOwner(f, nics)
+	owner, err := p.chooseDefaultRouteNIC(f, nics)
 	if err != nil {
 		return nil, err
 	}
-	own := p.assignTable(p.nic)
+	own := p.assignRouteTable(p.nic)
 	for _, nic := range nics {
-		if nic == p.nic || nic == owner || nic.name == p.firstNIC || len(p.pod.defaultRoutesOf(unix.RT_TABLE_MAIN, nic.name, f)) > 0 || p.hasTableWithoutPlan(nic) {
-			p.planTable(f, nic, p.assignTable(nic))
+		if nic == p.nic || nic == owner || nic.name == p.firstNIC || len(p.pod.defaultRoutesOf(unix.RT_TABLE_MAIN, nic.name, f)) > 0 || p.isUncoordinatedNICWithTable(nic) {
+			p.planNICRouteTable(f, nic, p.assignRouteTable(nic))
 			if owner != nil && nic != owner {
 				p.removeMainDefaultRoutes(f, nic)
 			}
@@ -45,17 +45,17 @@ func (p *planner) planTables(f family) ([]int, error) {
 	return []int{own}, nil
 }
 
-// hasTableWithoutPlan reports whether an interface of a running pod has a routing table but no plan of its
+// isUncoordinatedNICWithTable reports whether an interface of a running pod has a routing table but no plan of its
 // own, because its network does not use the coordinator.
-func (p *planner) hasTableWithoutPlan(nic *link) bool {
-	return p.running != nil && !slices.Contains(p.running.connectedNICs, nic.name) && p.tableFromRules(nic) != 0
+func (p *interfacePlanner) isUncoordinatedNICWithTable(nic *link) bool {
+	return p.running != nil && !slices.Contains(p.running.connectedNICs, nic.name) && p.routeTableFromSourceRules(nic) != 0
 }
 
 // checkDefaultRouteNIC returns an error if the pod's annotation or its network configuration assigns the
 // default route to an interface that the pod will not have. The cluster-wide setting may name a missing
 // interface, because it is meant for all pods. So may the network configuration, if the pod has only one
 // interface.
-func (p *planner) checkDefaultRouteNIC() error {
+func (p *interfacePlanner) checkDefaultRouteNIC() error {
 	name := p.defaultRouteNIC
 	switch {
 	case name == "" || !p.tunePodRoutes || p.expectedInterfaces == nil || slices.Contains(p.expectedInterfaces, name) || p.pod.link(name) != nil:
@@ -70,13 +70,13 @@ func (p *planner) checkDefaultRouteNIC() error {
 		fmt.Sprintf("use one of %s, in the network or in the pod's annotation %s", strings.Join(p.expectedInterfaces, ", "), defaultRouteAnnotation))
 }
 
-// defaultRouteOwner returns the interface that gets the main table's default route. It prefers
+// chooseDefaultRouteNIC returns the interface that gets the main table's default route. It prefers
 // defaultRouteNIC, then the interface that has the route now, then the interface being planned. It returns
 // nil if none of them has a gateway.
 //
 // A pod gets its interfaces one by one, so defaultRouteNIC may not exist yet. The ADD of that interface then
 // moves the route.
-func (p *planner) defaultRouteOwner(f family, nics []*link) (*link, error) {
+func (p *interfacePlanner) chooseDefaultRouteNIC(f ipFamily, nics []*link) (*link, error) {
 	var owner *link
 	for _, nic := range nics {
 		switch {
@@ -99,7 +99,7 @@ func (p *planner) defaultRouteOwner(f family, nics []*link) (*link, error) {
 
 // hasAnyGateway reports whether the interface has a gateway in any IP family. In a family without a gateway,
 // the default route stays where it is.
-func (p *planner) hasAnyGateway() bool {
+func (p *interfacePlanner) hasAnyGateway() bool {
 	for _, f := range ipFamilies() {
 		if len(p.findDefaultRoutes(f, p.nic)) > 0 {
 			return true
@@ -111,11 +111,11 @@ func (p *planner) hasAnyGateway() bool {
 // findDefaultRoutes returns the default routes of an interface. It looks in the main table, then in the
 // interface's own table, then in the main plugin's result. The last two places matter after a partial ADD or
 // a manual change.
-func (p *planner) findDefaultRoutes(f family, nic *link) []route {
+func (p *interfacePlanner) findDefaultRoutes(f ipFamily, nic *link) []route {
 	if routes := p.pod.defaultRoutesOf(unix.RT_TABLE_MAIN, nic.name, f); len(routes) > 0 {
 		return routes
 	}
-	if own := p.tableFromRules(nic); own != 0 {
+	if own := p.routeTableFromSourceRules(nic); own != 0 {
 		if routes := p.pod.defaultRoutesOf(own, nic.name, f); len(routes) > 0 {
 			return routes
 		}
@@ -133,9 +133,9 @@ func (p *planner) findDefaultRoutes(f family, nic *link) []route {
 	return []route{{destination: f.defaultPrefix(), gateway: gateway, dev: nic.name}}
 }
 
-// planTable plans the table of one interface, with the routes of the interface
+// planNICRouteTable plans the table of one interface, with the routes of the interface
 // and those through the node.
-func (p *planner) planTable(f family, nic *link, table int) {
+func (p *interfacePlanner) planNICRouteTable(f ipFamily, nic *link, table int) {
 	routes := slices.Concat(p.findDefaultRoutes(f, nic), p.pod.routesOf(unix.RT_TABLE_MAIN, nic.name, f))
 	if nic == p.nic {
 		routes = append(routes, p.routesThroughNode(f, table)...)
@@ -149,22 +149,22 @@ func (p *planner) planTable(f family, nic *link, table int) {
 			// one that removeOnLinkRoutesViaNode has planned to remove.
 			continue
 		}
-		if r.dev == p.podDev && r.protocol == protocol {
+		if r.dev == p.podDev && r.protocol == coordinatorRouteProtocol {
 			r.source = netip.Addr{} // The rule for this table already matches the source address.
 		}
-		r.table, r.protocol = table, protocol
+		r.table, r.protocol = table, coordinatorRouteProtocol
 		if !slices.ContainsFunc(p.plan.pod.routes, r.wouldOverwrite) {
 			p.plan.pod.routes = append(p.plan.pod.routes, r)
 		}
 	}
 	for _, a := range nic.globalAddrsOf(f) {
-		p.plan.pod.rules = append(p.plan.pod.rules, rule{family: f, priority: sourceRulePriority, from: hostPrefix(a.prefix.Addr()), table: table, protocol: protocol})
+		p.plan.pod.rules = append(p.plan.pod.rules, routingRule{family: f, priority: sourceRulePriority, from: hostPrefix(a.prefix.Addr()), table: table, protocol: coordinatorRouteProtocol})
 	}
 }
 
 // plannedMainRoutesViaNode returns the routes through the node that this plan adds to the main
 // table.
-func (p *planner) plannedMainRoutesViaNode(f family) []route {
+func (p *interfacePlanner) plannedMainRoutesViaNode(f ipFamily) []route {
 	return slices.DeleteFunc(slices.Clone(p.plan.pod.routes), func(r route) bool {
 		return r.table != unix.RT_TABLE_MAIN || r.dev != p.podDev || r.family() != f
 	})
@@ -177,7 +177,7 @@ func (r route) wouldOverwrite(other route) bool {
 }
 
 // removeMainDefaultRoutes removes an interface's default routes from the main table.
-func (p *planner) removeMainDefaultRoutes(f family, nic *link) {
+func (p *interfacePlanner) removeMainDefaultRoutes(f ipFamily, nic *link) {
 	p.plan.pod.staleRoutes = append(p.plan.pod.staleRoutes, p.pod.defaultRoutesOf(unix.RT_TABLE_MAIN, nic.name, f)...)
 	if f == ipv6 {
 		// The next router advertisement would restore the route (RFC 4861,
@@ -187,31 +187,31 @@ func (p *planner) removeMainDefaultRoutes(f family, nic *link) {
 }
 
 // addMainDefaultRoutes adds an interface's default routes to the main table.
-func (p *planner) addMainDefaultRoutes(f family, nic *link) {
+func (p *interfacePlanner) addMainDefaultRoutes(f ipFamily, nic *link) {
 	if len(p.pod.defaultRoutesOf(unix.RT_TABLE_MAIN, nic.name, f)) > 0 {
 		return
 	}
 	for _, r := range p.findDefaultRoutes(f, nic) {
-		r.table, r.protocol = unix.RT_TABLE_MAIN, protocol
+		r.table, r.protocol = unix.RT_TABLE_MAIN, coordinatorRouteProtocol
 		p.plan.pod.routes = append(p.plan.pod.routes, r)
 	}
 }
 
-// tableFromRules returns the routing table that the pod's existing rules select for packets from the
+// routeTableFromSourceRules returns the routing table that the pod's existing rules select for packets from the
 // addresses of nic. It returns 0 if there is no such rule.
-func (p *planner) tableFromRules(nic *link) int {
+func (p *interfacePlanner) routeTableFromSourceRules(nic *link) int {
 	for _, r := range p.pod.rules {
-		if r.priority == sourceRulePriority && !r.hasOtherSelectors && slices.ContainsFunc(nic.globalAddrs(), func(a address) bool { return hostPrefix(a.prefix.Addr()) == r.from }) {
+		if r.priority == sourceRulePriority && !r.hasOtherSelectors && slices.ContainsFunc(nic.globalAddrs(), func(a interfaceAddress) bool { return hostPrefix(a.prefix.Addr()) == r.from }) {
 			return r.table
 		}
 	}
 	return 0
 }
 
-// assignTable returns the routing table of an interface, which both IP families share. It uses the table of
+// assignRouteTable returns the routing table of an interface, which both IP families share. It uses the table of
 // an existing rule, or else picks a free table.
-func (p *planner) assignTable(nic *link) int {
-	table := orElse(p.tableByNIC[nic.name], p.tableFromRules(nic))
+func (p *interfacePlanner) assignRouteTable(nic *link) int {
+	table := firstNonZero(p.tableByNIC[nic.name], p.routeTableFromSourceRules(nic))
 	switch {
 	case table != 0:
 	case nic.name == p.firstNIC && p.isOverlay:
@@ -219,7 +219,7 @@ func (p *planner) assignTable(nic *link) int {
 	case nic.name == p.firstNIC:
 		table = firstNICTable
 	default:
-		for table = secondaryTableBase; !p.isTableFree(table, nic); table++ {
+		for table = secondaryNICTableBase; !p.isTableFree(table, nic); table++ {
 		}
 	}
 	p.tableByNIC[nic.name] = table
@@ -228,7 +228,7 @@ func (p *planner) assignTable(nic *link) int {
 
 // isTableFree reports whether a routing table is available for nic, because no other interface uses it.
 // Routes through nic or through the node do not count, because an interrupted ADD may have left them.
-func (p *planner) isTableFree(table int, nic *link) bool {
+func (p *interfacePlanner) isTableFree(table int, nic *link) bool {
 	for _, given := range p.tableByNIC {
 		if table == given {
 			return false
@@ -248,12 +248,12 @@ func (p *planner) isTableFree(table int, nic *link) bool {
 }
 
 // planPolicyRoutes adds the configured policy routes to the interface's tables.
-func (p *planner) planPolicyRoutes(f family, tables []int) error {
+func (p *interfacePlanner) planPolicyRoutes(f ipFamily, tables []int) error {
 	for _, r := range slices.Concat(p.policyRoutes, p.clusterRoutes) {
 		if familyOf(r.Gateway) != f {
 			continue
 		}
-		if !slices.ContainsFunc(p.nic.globalAddrsOf(f), func(a address) bool { return a.prefix.Masked().Contains(r.Gateway) }) {
+		if !slices.ContainsFunc(p.nic.globalAddrsOf(f), func(a interfaceAddress) bool { return a.prefix.Masked().Contains(r.Gateway) }) {
 			if p.running != nil || slices.Contains(p.clusterRoutes, r) {
 				continue // The route is meant for another interface.
 			}
@@ -269,8 +269,8 @@ func (p *planner) planPolicyRoutes(f family, tables []int) error {
 	return nil
 }
 
-func (p *planner) planPolicyRoute(r cni.PolicyRoute, table int) error {
-	wanted := route{table: table, destination: r.Destination.Masked(), gateway: r.Gateway, dev: p.ifName, protocol: protocol}
+func (p *interfacePlanner) planPolicyRoute(r cni.PolicyRoute, table int) error {
+	wanted := route{table: table, destination: r.Destination.Masked(), gateway: r.Gateway, dev: p.ifName, protocol: coordinatorRouteProtocol}
 	for _, existing := range slices.Concat(p.pod.routes, p.plan.pod.routes) {
 		leadsElsewhere := existing.dev != wanted.dev || existing.gateway != wanted.gateway
 		if existing.table == table && existing.destination == wanted.destination && leadsElsewhere {
@@ -292,7 +292,7 @@ func describeGateway(gateway netip.Addr) string {
 	return gateway.String()
 }
 
-func describeSubnets(addrs []address) string {
+func describeSubnets(addrs []interfaceAddress) string {
 	text := ""
 	for i, a := range addrs {
 		if i > 0 {

@@ -20,7 +20,7 @@ import (
 )
 
 // Protocol is the routing protocol of all routes and rules of the coordinator.
-const Protocol = protocol
+const Protocol = coordinatorRouteProtocol
 
 // Upkeep keeps the network of each running pod equal to what a CNI ADD would configure now. This is needed
 // because other programs on the node delete rules, routes and tables that they did not create. The node's
@@ -31,7 +31,7 @@ type Upkeep struct {
 	Requests string
 
 	netnsDir string
-	node     *namespace
+	node     *netnsHandle
 	// knownRoutes are the routes to pods that the node had, or needed, at the last call of Look. nodeAddrs
 	// are the addresses that the node had when its pods were last reconciled.
 	knownRoutes []route
@@ -88,18 +88,18 @@ func (u *Upkeep) Look(r *Records, visitPods bool) (changes []string, err error) 
 	for _, m := range r.Readdressed {
 		delete(u.probedAt, m.Addr)
 	}
-	maps.DeleteFunc(u.probedAt, func(_ netip.Addr, at time.Time) bool { return time.Since(at) > probeResultTTL })
+	maps.DeleteFunc(u.probedAt, func(_ netip.Addr, at time.Time) bool { return time.Since(at) > neighbourProbeResultTTL })
 	visitPods = visitPods || u.probePending
 	var hosts []netip.Addr
 	// An ADD holds the lock from reading the node's state until it has applied its plan. So every pod is
 	// either fully configured by now, or will be planned from this state or a newer one.
-	now, err := u.withLockedState(func(now *state) error {
-		hosts = candidateNodeAddresses(now)
+	now, err := u.withLockedNodeSnapshot(func(now *netnsSnapshot) error {
+		hosts = nodeAddressesPodsMayUse(now)
 		if visitPods = visitPods || !slices.Equal(hosts, u.nodeAddrs) || now.hasLostRouting(u.knownRoutes) || now.needsRouteUpdate(r.Readdressed); visitPods {
 			return nil
 		}
-		u.knownRoutes = now.routesToTrack(u.knownRoutes)
-		return u.syncSharedState(now, &changes)
+		u.knownRoutes = now.podRoutesToWatchForLoss(u.knownRoutes)
+		return u.syncMasqueradeAndRules(now, &changes)
 	})
 	if err != nil || !visitPods {
 		return changes, err
@@ -108,39 +108,39 @@ func (u *Upkeep) Look(r *Records, visitPods bool) (changes []string, err error) 
 	if err == nil {
 		u.nodeAddrs = hosts
 	}
-	_, syncErr := u.withLockedState(func(now *state) error { return u.syncSharedState(now, &changes) })
+	_, syncErr := u.withLockedNodeSnapshot(func(now *netnsSnapshot) error { return u.syncMasqueradeAndRules(now, &changes) })
 	return changes, errors.Join(err, syncErr)
 }
 
-// withLockedState calls f with the present state of the node, while it holds the node's lock.
-func (u *Upkeep) withLockedState(f func(now *state) error) (*state, error) {
+// withLockedNodeSnapshot calls f with the present state of the node, while it holds the node's lock.
+func (u *Upkeep) withLockedNodeSnapshot(f func(now *netnsSnapshot) error) (*netnsSnapshot, error) {
 	if err := netns.Lock(u.node.netns); err != nil {
 		return nil, err
 	}
 	defer netns.Unlock(u.node.netns)
-	now, err := u.node.readState()
+	now, err := u.node.readSnapshot()
 	if err != nil {
 		return nil, fmt.Errorf("read the network state of the node: %w", err)
 	}
 	return now, f(now)
 }
 
-// syncSharedState updates the node's masquerade set and routing rules, which all its pods share, as each ADD
-// and DEL does. If it replaces the nftables table, it appends a line about that to changes.
-func (u *Upkeep) syncSharedState(now *state, changes *[]string) error {
+// syncMasqueradeAndRules updates the node's masquerade set and routing rules, which all its pods share, as
+// each ADD and DEL does. If it replaces the nftables table, it appends a line about that to changes.
+func (u *Upkeep) syncMasqueradeAndRules(now *netnsSnapshot, changes *[]string) error {
 	changed, err := u.node.syncMasquerade(now)
 	if changed && err == nil {
-		*changes = append(*changes, fmt.Sprintf("replaced the table %s of nftables", nftTable))
+		*changes = append(*changes, fmt.Sprintf("replaced the table %s of nftables", nftTableName))
 	}
 	return errors.Join(err, u.node.removeUnusedRules(now))
 }
 
-// candidateNodeAddresses returns the sorted addresses of the node that the plan of any pod may use.
-func candidateNodeAddresses(node *state) []netip.Addr {
-	hosts := nodeAddressesFor(node, "", nil)
+// nodeAddressesPodsMayUse returns the sorted addresses of the node that the plan of any pod may use.
+func nodeAddressesPodsMayUse(node *netnsSnapshot) []netip.Addr {
+	hosts := nodeAddressesPodNeeds(node, "", nil)
 	all := slices.Concat(hosts[ipv4], hosts[ipv6])
 	for i := range node.links {
-		if l := &node.links[i]; l.isInternal() && l.kind != "veth" {
+		if l := &node.links[i]; l.isLoopbackOrContainerLink() && l.kind != "veth" {
 			for _, a := range l.globalAddrs() {
 				all = append(all, a.prefix.Addr())
 			}
@@ -155,11 +155,11 @@ func candidateNodeAddresses(node *state) []netip.Addr {
 	return slices.Compact(all)
 }
 
-// podScan holds the state of one reconcile pass over all pods.
-type podScan struct {
+// podReconcilePass holds the state of one reconcile pass over all pods.
+type podReconcilePass struct {
 	*Upkeep
 	records   *Records
-	nodeState *state
+	nodeState *netnsSnapshot
 	// previousRoutes are the routes to pods that the node had before this pass.
 	previousRoutes []route
 	// foundNetnsIDs holds the nsids of the pod namespaces that this pass has found.
@@ -173,15 +173,15 @@ type podScan struct {
 
 // reconcilePods reconciles the pod of every network namespace in netnsDir, and describes the changes that it
 // made. It continues after an error, and returns the first error.
-func (u *Upkeep) reconcilePods(node *state, r *Records) (changeLines []string, firstErr error) {
+func (u *Upkeep) reconcilePods(node *netnsSnapshot, r *Records) (changeLines []string, firstErr error) {
 	names, err := os.ReadDir(u.netnsDir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("list the network namespaces of pods: %w", err)
 	}
-	l := &podScan{Upkeep: u, records: r, nodeState: node, previousRoutes: u.knownRoutes, foundNetnsIDs: make(map[int]bool), podChangeCounts: make(map[string]int)}
-	u.knownRoutes, u.probePending = node.routesToTrack(u.knownRoutes), false
+	l := &podReconcilePass{Upkeep: u, records: r, nodeState: node, previousRoutes: u.knownRoutes, foundNetnsIDs: make(map[int]bool), podChangeCounts: make(map[string]int)}
+	u.knownRoutes, u.probePending = node.podRoutesToWatchForLoss(u.knownRoutes), false
 	for _, name := range names {
-		if err := l.visitNamespace(name.Name()); err != nil && firstErr == nil {
+		if err := l.reconcilePodInNetns(name.Name()); err != nil && firstErr == nil {
 			firstErr = fmt.Errorf("correct the network of the pod in %s: %w", name.Name(), err)
 		}
 	}
@@ -191,9 +191,9 @@ func (u *Upkeep) reconcilePods(node *state, r *Records) (changeLines []string, f
 	return l.nodeChanges, cmp.Or(firstErr, u.checkAllPodsFound(node, l.foundNetnsIDs))
 }
 
-// visitNamespace opens the named network namespace and reconciles its pod, if a veth interface of the node
+// reconcilePodInNetns opens the named network namespace and reconciles its pod, if a veth interface of the node
 // leads into it.
-func (l *podScan) visitNamespace(name string) error {
+func (l *podReconcilePass) reconcilePodInNetns(name string) error {
 	pod, err := openPod(filepath.Join(l.netnsDir, name))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil // The pod has ended.
@@ -217,19 +217,19 @@ func (l *podScan) visitNamespace(name string) error {
 
 // reconcilePod reconciles a pod's network and the node's routes to the pod. nsid is the node's ID for the
 // pod's network namespace.
-func (l *podScan) reconcilePod(pod *namespace, netnsName string, nsid int) error {
-	inPod, err := pod.readState()
+func (l *podReconcilePass) reconcilePod(pod *netnsHandle, netnsName string, nsid int) error {
+	inPod, err := pod.readSnapshot()
 	if err != nil {
 		return err
 	}
-	requests := l.loadRequests(pod.inode(), inPod, l.records.clusterSettings())
+	requests := l.loadSavedAddRequests(pod.inode(), inPod, l.records.clusterSettings())
 	if requests == nil {
-		requests = l.records.inferRequests(netnsName, nsid, inPod, l.nodeState, l.previousRoutes)
+		requests = l.records.inferLegacyAddRequests(netnsName, nsid, inPod, l.nodeState, l.previousRoutes)
 	}
 	for i := range requests {
-		requests[i].running.extraAddrs = l.filterUnusedOnLink(extraAddresses(&requests[i], inPod, l.nodeState), l.nodeState)
+		requests[i].running.addrsAddedInsidePod = l.filterUnusedOnLink(addressesAddedInsidePod(&requests[i], inPod, l.nodeState), l.nodeState)
 	}
-	podPlan, out, err := replan(requests, inPod, l.nodeState)
+	podPlan, out, err := replanRunningPod(requests, inPod, l.nodeState)
 	if err != nil {
 		return err
 	}
@@ -237,7 +237,7 @@ func (l *podScan) reconcilePod(pod *namespace, netnsName string, nsid int) error
 	l.knownRoutes = append(l.knownRoutes, out.routes...)
 	if changes := podPlan.describeChanges(inPod); len(changes) > 0 {
 		l.podChangeCounts[strings.Join(changes, ", ")]++
-		err = errors.Join(podPlan.applyRouting(pod, inPod), applyMarks(pod, podPlan.markFamilies))
+		err = errors.Join(podPlan.applyRouting(pod, inPod), applyReplyMarkRules(pod, podPlan.markFamilies))
 	}
 	l.nodeChanges = append(l.nodeChanges, out.describeChanges(l.nodeState)...)
 	err = errors.Join(err, out.applyRouting(l.node, l.nodeState))
@@ -247,9 +247,9 @@ func (l *podScan) reconcilePod(pod *namespace, netnsName string, nsid int) error
 
 // checkAllPodsFound returns an error if a veth pair of the coordinator leads into a network namespace whose
 // ID is not in foundNetnsIDs.
-func (u *Upkeep) checkAllPodsFound(node *state, foundNetnsIDs map[int]bool) error {
+func (u *Upkeep) checkAllPodsFound(node *netnsSnapshot, foundNetnsIDs map[int]bool) error {
 	for _, l := range node.links {
-		if l.kind != "veth" || l.down || foundNetnsIDs[l.peerNetnsID] || !strings.HasPrefix(l.alias, aliasPrefix) {
+		if l.kind != "veth" || l.down || foundNetnsIDs[l.peerNetnsID] || !strings.HasPrefix(l.alias, vethAliasPrefix) {
 			continue
 		}
 		if existing, err := linkByNameOrNil(u.node, l.name); err != nil || existing == nil {
@@ -260,44 +260,45 @@ func (u *Upkeep) checkAllPodsFound(node *state, foundNetnsIDs map[int]bool) erro
 	return nil
 }
 
-// loadRequests returns the saved ADD requests of a pod. The request for the pod's first interface comes
+// loadSavedAddRequests returns the saved ADD requests of a pod. The request for the pod's first interface comes
 // first, and the others follow by interface index. The result is nil if there are no requests, or if any of
 // them cannot be read.
-func (u *Upkeep) loadRequests(netns string, pod *state, cluster *cni.Coordination) (requests []request) {
+func (u *Upkeep) loadSavedAddRequests(netns string, pod *netnsSnapshot, cluster *cni.Coordination) (requests []planInput) {
 	for _, f := range listRequestFiles(u.Requests, func(f requestFile) bool { return f.netnsInode == netns }) {
 		s, err := f.read()
 		if err != nil {
 			return nil
 		}
-		r, err := s.toRequest(f, cluster)
+		r, err := s.toPlanInput(f, cluster)
 		if err != nil {
 			return nil
 		}
 		requests = append(requests, r)
 	}
-	place := func(r request) int {
+	place := func(r planInput) int {
 		if nic := pod.link(r.ifName); nic != nil && r.ifName != r.firstNIC {
 			return nic.index
 		}
 		return 0
 	}
-	slices.SortFunc(requests, func(a, b request) int { return place(a) - place(b) })
+	slices.SortFunc(requests, func(a, b planInput) int { return place(a) - place(b) })
 	return requests
 }
 
 // isToPod reports whether a route of the node is one that the coordinator makes to a pod.
 func (r route) isToPod() bool {
-	return r.protocol == protocol && r.table != unix.RT_TABLE_MAIN && r.destination.IsSingleIP()
+	return r.protocol == coordinatorRouteProtocol && r.table != unix.RT_TABLE_MAIN && r.destination.IsSingleIP()
 }
 
 // podRoutes returns the node's routes to pods.
-func (s *state) podRoutes() []route {
+func (s *netnsSnapshot) podRoutes() []route {
 	return slices.DeleteFunc(slices.Clone(s.routes), func(r route) bool { return !r.isToPod() })
 }
 
-// routesToTrack returns the node's current routes to pods, plus each of the previous routes whose interface
-// is down. The kernel has removed such a route, and it must count as lost once its interface is up again.
-func (s *state) routesToTrack(previous []route) []route {
+// podRoutesToWatchForLoss returns the node's current routes to pods, plus each of the previous routes whose
+// interface is down. The kernel has removed such a route, and it must count as lost once its interface is up
+// again.
+func (s *netnsSnapshot) podRoutesToWatchForLoss(previous []route) []route {
 	return append(s.podRoutes(), slices.DeleteFunc(slices.Clone(previous), func(r route) bool {
 		dev := s.link(r.dev)
 		return dev == nil || !dev.down
@@ -306,7 +307,7 @@ func (s *state) routesToTrack(previous []route) []route {
 
 // hasLostRouting reports whether the node lacks a route, neighbour or rule for a pod that still exists. The
 // parameter previous holds the node's routes to pods as of the last reconcile pass.
-func (s *state) hasLostRouting(previous []route) bool {
+func (s *netnsSnapshot) hasLostRouting(previous []route) bool {
 	now := s.podRoutes()
 	return slices.ContainsFunc(previous, func(r route) bool {
 		dev := s.link(r.dev)
@@ -314,13 +315,13 @@ func (s *state) hasLostRouting(previous []route) bool {
 	}) || slices.ContainsFunc(now, func(r route) bool {
 		return !slices.ContainsFunc(s.neighbours, func(n neighbour) bool {
 			return n.permanent && n.dev == r.dev && n.addr == r.destination.Addr()
-		}) || !slices.ContainsFunc(s.rules, hostRule(r.family(), r.table).matches)
+		}) || !slices.ContainsFunc(s.rules, hostTableLookupRule(r.family(), r.table).matches)
 	})
 }
 
 // describeChanges returns one line for each change that applyRouting would make in a network namespace, given
 // its current snapshot.
-func (d *namespacePlan) describeChanges(now *state) (lines []string) {
+func (d *namespacePlan) describeChanges(now *netnsSnapshot) (lines []string) {
 	for _, missing := range d.missingRouting(now, route.matches) {
 		lines = append(lines, "added "+missing)
 	}

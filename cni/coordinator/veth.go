@@ -27,7 +27,7 @@ func newVethPair(container, network string, mtu int) *vethPair {
 
 // hostVethName returns the name of the node's end of a container's veth pair.
 func hostVethName(container string) string {
-	return hostVethPrefix + container[:min(len(container), hostVethIDLen)]
+	return hostVethPrefix + container[:min(len(container), hostVethContainerIDLen)]
 }
 
 // deriveMAC hashes a container ID and the name of a veth end to a locally administered unicast MAC address
@@ -39,23 +39,23 @@ func deriveMAC(container, end string) string {
 	return mac.String()
 }
 
-// aliasPrefix begins the interface alias of the node's end of a veth pair, which `ip link` shows. GC uses the
+// vethAliasPrefix begins the interface alias of the node's end of a veth pair, which `ip link` shows. GC uses the
 // alias to find the pairs of its network.
-const aliasPrefix = "holdfast "
+const vethAliasPrefix = "holdfast "
 
 // vethAlias returns the interface alias for the node's end of a veth pair. The alias contains a digest of the
 // network's name, because the name itself may exceed the kernel's limit of 255 bytes.
 func vethAlias(container, network string) string {
-	return aliasPrefix + networkDigest(network) + " " + container
+	return vethAliasPrefix + networkNameDigest(network) + " " + container
 }
 
-func networkDigest(network string) string {
+func networkNameDigest(network string) string {
 	sum := sha256.Sum256([]byte(network))
 	return fmt.Sprintf("%x", sum[:8])
 }
 
 // createOrAdjust creates the veth pair. If the pair exists, it corrects the MTU, MAC addresses and alias.
-func (p *vethPair) createOrAdjust(node, pod *namespace) error {
+func (p *vethPair) createOrAdjust(node, pod *netnsHandle) error {
 	outer, inner, err := p.findEnds(node, pod)
 	if err != nil {
 		return err
@@ -72,16 +72,16 @@ func (p *vethPair) createOrAdjust(node, pod *namespace) error {
 	}
 	if outer == nil {
 		if inner != nil {
-			return configError(fmt.Sprintf("the pod has an interface %s that the coordinator has not made", podVeth), "choose other names for the interfaces of the pod's networks")
+			return configError(fmt.Sprintf("the pod has an interface %s that the coordinator has not made", podVethName), "choose other names for the interfaces of the pod's networks")
 		}
 		return p.create(node, pod)
 	}
 	for _, end := range []struct {
-		in   *namespace
+		in   *netnsHandle
 		link netlink.Link
 		mac  string
 	}{{node, outer, p.hostMAC}, {pod, inner, p.podMAC}} {
-		if err := p.adjustEnd(end.in, end.link, end.mac); err != nil {
+		if err := p.setEndMTUAndMAC(end.in, end.link, end.mac); err != nil {
 			return err
 		}
 	}
@@ -89,16 +89,16 @@ func (p *vethPair) createOrAdjust(node, pod *namespace) error {
 }
 
 // findEnds returns the node's and the pod's end of the pair. A missing end is nil.
-func (p *vethPair) findEnds(node, pod *namespace) (nodeEnd, podEnd netlink.Link, err error) {
+func (p *vethPair) findEnds(node, pod *netnsHandle) (nodeEnd, podEnd netlink.Link, err error) {
 	if nodeEnd, err = linkByNameOrNil(node, p.hostName); err != nil {
 		return nil, nil, err
 	}
-	podEnd, err = linkByNameOrNil(pod, podVeth)
+	podEnd, err = linkByNameOrNil(pod, podVethName)
 	return nodeEnd, podEnd, err
 }
 
 // linkByNameOrNil returns the link with the name, or nil.
-func linkByNameOrNil(s *namespace, name string) (netlink.Link, error) {
+func linkByNameOrNil(s *netnsHandle, name string) (netlink.Link, error) {
 	l, err := s.LinkByName(name)
 	if _, missing := errors.AsType[netlink.LinkNotFoundError](err); missing {
 		return nil, nil
@@ -114,11 +114,11 @@ func areVethPeers(a, b netlink.Link) bool {
 }
 
 // create creates the veth pair in one step, with one end on the node and the other in the pod.
-func (p *vethPair) create(node, pod *namespace) error {
+func (p *vethPair) create(node, pod *netnsHandle) error {
 	attrs := netlink.NewLinkAttrs()
 	attrs.Name, attrs.MTU = p.hostName, p.mtu
 	veth := netlink.NewVeth(attrs)
-	veth.PeerName, veth.PeerMTU, veth.PeerNamespace = podVeth, uint32(p.mtu), netlink.NsFd(int(pod.netns.Fd()))
+	veth.PeerName, veth.PeerMTU, veth.PeerNamespace = podVethName, uint32(p.mtu), netlink.NsFd(int(pod.netns.Fd()))
 	var err error
 	if veth.HardwareAddr, err = net.ParseMAC(p.hostMAC); err != nil {
 		return err
@@ -127,13 +127,13 @@ func (p *vethPair) create(node, pod *namespace) error {
 		return err
 	}
 	if err := node.LinkAdd(veth); err != nil {
-		return fmt.Errorf("create the veth pair of %s and the pod's %s: %w", p.hostName, podVeth, err)
+		return fmt.Errorf("create the veth pair of %s and the pod's %s: %w", p.hostName, podVethName, err)
 	}
 	return p.setAlias(node)
 }
 
-// adjustEnd corrects the MTU and the MAC address of one end of an existing veth pair.
-func (p *vethPair) adjustEnd(in *namespace, end netlink.Link, mac string) error {
+// setEndMTUAndMAC corrects the MTU and the MAC address of one end of an existing veth pair.
+func (p *vethPair) setEndMTUAndMAC(in *netnsHandle, end netlink.Link, mac string) error {
 	attrs := end.Attrs()
 	if attrs.MTU != p.mtu {
 		if err := in.LinkSetMTU(end, p.mtu); err != nil {
@@ -154,7 +154,7 @@ func (p *vethPair) adjustEnd(in *namespace, end netlink.Link, mac string) error 
 }
 
 // setAlias sets the interface alias of the node's end of the veth pair.
-func (p *vethPair) setAlias(node *namespace) error {
+func (p *vethPair) setAlias(node *netnsHandle) error {
 	outer, err := node.LinkByName(p.hostName)
 	if err == nil && outer.Attrs().Alias != p.alias {
 		err = node.LinkSetAlias(outer, p.alias)

@@ -9,40 +9,40 @@ import (
 	"github.com/mdlayher/ethernet"
 )
 
-// ipv4 resolves addresses by ARP (RFC 826).
-type ipv4 struct{}
+// arpProtocol resolves addresses by ARP (RFC 826).
+type arpProtocol struct{}
 
-func (ipv4) etherType() int                      { return int(ethernet.EtherTypeARP) }
-func (ipv4) multicastGroups() []net.HardwareAddr { return nil } // ARP uses only broadcasts.
+func (arpProtocol) etherType() int                      { return int(ethernet.EtherTypeARP) }
+func (arpProtocol) multicastGroups() []net.HardwareAddr { return nil } // ARP uses only broadcasts.
 
 // arpRequest returns a broadcast ARP request for the address wanted. For a conflict probe, sender is 0.0.0.0.
 // For an announcement, sender equals wanted.
-func arpRequest(ownMAC net.HardwareAddr, sender, wanted netip.Addr) (frame, error) {
+func arpRequest(ownMAC net.HardwareAddr, sender, wanted netip.Addr) (ethernetFrame, error) {
 	// The target MAC address is all zero (RFC 5227, section 1.1).
 	unknown := make(net.HardwareAddr, macLen)
 	p, err := arp.NewPacket(arp.OperationRequest, ownMAC, sender, unknown, wanted)
 	if err != nil {
-		return frame{}, fmt.Errorf("make an ARP request for %s from %s: %w", wanted, ownMAC, err)
+		return ethernetFrame{}, fmt.Errorf("make an ARP request for %s from %s: %w", wanted, ownMAC, err)
 	}
 	payload, err := p.MarshalBinary()
-	return frame{payload: payload, destination: ethernet.Broadcast}, err
+	return ethernetFrame{payload: payload, destination: ethernet.Broadcast}, err
 }
 
-func (ipv4) probe(ownMAC net.HardwareAddr, addr netip.Addr) (frame, error) {
+func (arpProtocol) probe(ownMAC net.HardwareAddr, addr netip.Addr) (ethernetFrame, error) {
 	return arpRequest(ownMAC, netip.IPv4Unspecified(), addr)
 }
 
-func (ipv4) request(ownMAC net.HardwareAddr, addr, wanted netip.Addr) (frame, error) {
+func (arpProtocol) request(ownMAC net.HardwareAddr, addr, wanted netip.Addr) (ethernetFrame, error) {
 	return arpRequest(ownMAC, addr, wanted)
 }
 
-func (ipv4) announcement(ownMAC net.HardwareAddr, addr netip.Addr) (frame, error) {
+func (arpProtocol) announcement(ownMAC net.HardwareAddr, addr netip.Addr) (ethernetFrame, error) {
 	return arpRequest(ownMAC, addr, addr)
 }
 
 // conflictingMAC returns the MAC address of an ARP packet's sender if the sender uses addr, or is another
 // host that probes for addr (RFC 5227, section 2.1.1). Otherwise it returns nil.
-func (ipv4) conflictingMAC(payload []byte, _, ownMAC net.HardwareAddr, addr netip.Addr) net.HardwareAddr {
+func (arpProtocol) conflictingMAC(payload []byte, _, ownMAC net.HardwareAddr, addr netip.Addr) net.HardwareAddr {
 	p, ok := parseARP(payload)
 	if !ok {
 		return nil
@@ -55,7 +55,7 @@ func (ipv4) conflictingMAC(payload []byte, _, ownMAC net.HardwareAddr, addr neti
 	return nil
 }
 
-func (ipv4) resolvedMAC(payload []byte, _ net.HardwareAddr, wanted netip.Addr) net.HardwareAddr {
+func (arpProtocol) resolvedMAC(payload []byte, _ net.HardwareAddr, wanted netip.Addr) net.HardwareAddr {
 	p, ok := parseARP(payload)
 	if !ok || p.SenderIP != wanted {
 		return nil

@@ -27,10 +27,10 @@ import (
 // or about ten under load. Probes are repeated because frames get lost. Confirming that an address is free
 // takes all probes, 0.3 s, where RFC 5227 waits 4 to 7 s.
 const (
-	conflictProbes = 3
-	// gatewayProbes exceeds conflictProbes because a busy router answers ARP late. Probing stops at the first
-	// answer.
-	gatewayProbes = 5
+	conflictProbeCount = 3
+	// gatewayProbeCount exceeds conflictProbeCount because a busy router answers ARP late. Probing stops at
+	// the first answer.
+	gatewayProbeCount = 5
 	// probeInterval is how long to wait for an answer after each probe.
 	probeInterval = 100 * time.Millisecond
 	// carrierTimeout limits how long a link may take to detect its carrier after it was set up. Virtual links
@@ -108,7 +108,7 @@ func (s *prober) probeTarget(ctx context.Context, t Target) (f Finding, err erro
 	if err != nil {
 		return f, err
 	}
-	conns, err := s.listen(p)
+	conns, err := s.openPacketSockets(p)
 	if err != nil {
 		return f, err
 	}
@@ -118,7 +118,7 @@ func (s *prober) probeTarget(ctx context.Context, t Target) (f Finding, err erro
 		if err != nil {
 			return f, err
 		}
-		f.UsedBy, err = conns.sendUntilAnswered(ctx, frame, conflictProbes, func(payload []byte, senderMAC net.HardwareAddr) net.HardwareAddr {
+		f.UsedBy, err = conns.sendUntilAnswered(ctx, frame, conflictProbeCount, func(payload []byte, senderMAC net.HardwareAddr) net.HardwareAddr {
 			return p.conflictingMAC(payload, senderMAC, s.mac(), t.Addr)
 		})
 		if err != nil || f.UsedBy != nil {
@@ -130,7 +130,7 @@ func (s *prober) probeTarget(ctx context.Context, t Target) (f Finding, err erro
 		if err != nil {
 			return f, err
 		}
-		gateway, err := conns.sendUntilAnswered(ctx, frame, gatewayProbes, func(payload []byte, senderMAC net.HardwareAddr) net.HardwareAddr {
+		gateway, err := conns.sendUntilAnswered(ctx, frame, gatewayProbeCount, func(payload []byte, senderMAC net.HardwareAddr) net.HardwareAddr {
 			return p.resolvedMAC(payload, senderMAC, t.Gateway)
 		})
 		if f.NoGateway = gateway == nil; err != nil || f.NoGateway {
@@ -146,39 +146,39 @@ func (s *prober) probeTarget(ctx context.Context, t Target) (f Finding, err erro
 	return f, nil
 }
 
-// protocol resolves addresses of one family: ARP or neighbour discovery.
-type protocol interface {
+// neighbourProtocol resolves addresses of one family: ARP or neighbour discovery.
+type neighbourProtocol interface {
 	// etherType returns the EtherType of the protocol's frames.
 	etherType() int
 	// multicastGroups returns the multicast MAC addresses to listen on.
 	multicastGroups() []net.HardwareAddr
 	// probe returns a request for addr with an unspecified source address, so that no neighbour caches the
 	// sender.
-	probe(ownMAC net.HardwareAddr, addr netip.Addr) (frame, error)
+	probe(ownMAC net.HardwareAddr, addr netip.Addr) (ethernetFrame, error)
 	// conflictingMAC returns the MAC address of a host that, according to a received frame, uses addr or
 	// probes for it too. It returns nil for other frames.
 	conflictingMAC(payload []byte, senderMAC, ownMAC net.HardwareAddr, addr netip.Addr) net.HardwareAddr
 	// request returns a frame that asks for the MAC address of wanted, with addr as the source.
-	request(ownMAC net.HardwareAddr, addr, wanted netip.Addr) (frame, error)
+	request(ownMAC net.HardwareAddr, addr, wanted netip.Addr) (ethernetFrame, error)
 	// resolvedMAC returns the MAC address of wanted if a received frame contains it, or nil.
 	resolvedMAC(payload []byte, senderMAC net.HardwareAddr, wanted netip.Addr) net.HardwareAddr
 	// announcement returns a frame that updates the neighbours' caches for
 	// addr.
-	announcement(ownMAC net.HardwareAddr, addr netip.Addr) (frame, error)
+	announcement(ownMAC net.HardwareAddr, addr netip.Addr) (ethernetFrame, error)
 }
 
-// frame is the payload of an Ethernet frame and its destination.
-type frame struct {
+// ethernetFrame is the payload of an Ethernet frame and its destination.
+type ethernetFrame struct {
 	payload     []byte
 	destination net.HardwareAddr
 }
 
-func protocolOf(addr netip.Addr) (protocol, error) {
+func protocolOf(addr netip.Addr) (neighbourProtocol, error) {
 	switch {
 	case addr.Is4():
-		return ipv4{}, nil
+		return arpProtocol{}, nil
 	case addr.Is6() && !addr.Is4In6():
-		return ipv6{}, nil
+		return ndpProtocol{}, nil
 	}
 	return nil, fmt.Errorf("%q cannot be the address of a pod", addr)
 }

@@ -10,17 +10,17 @@ func own() net.HardwareAddr      { return net.HardwareAddr{2, 0, 0, 0, 0, 1} }
 func stranger() net.HardwareAddr { return net.HardwareAddr{2, 0, 0, 0, 0, 2} }
 
 // frames returns the frames that the protocol of the address sends, by name.
-func frames(t testing.TB, from net.HardwareAddr, addr, gateway netip.Addr) map[string]frame {
+func frames(t testing.TB, from net.HardwareAddr, addr, gateway netip.Addr) map[string]ethernetFrame {
 	t.Helper()
 	p, err := protocolOf(addr)
 	if err != nil {
 		t.Fatal(err)
 	}
-	all := map[string]frame{}
-	for name, made := range map[string]func() (frame, error){
-		"probe":        func() (frame, error) { return p.probe(from, addr) },
-		"request":      func() (frame, error) { return p.request(from, addr, gateway) },
-		"announcement": func() (frame, error) { return p.announcement(from, addr) },
+	all := map[string]ethernetFrame{}
+	for name, made := range map[string]func() (ethernetFrame, error){
+		"probe":        func() (ethernetFrame, error) { return p.probe(from, addr) },
+		"request":      func() (ethernetFrame, error) { return p.request(from, addr, gateway) },
+		"announcement": func() (ethernetFrame, error) { return p.announcement(from, addr) },
 	} {
 		if all[name], err = made(); err != nil {
 			t.Fatal(err)
@@ -40,7 +40,7 @@ func TestFramesOfOthersAreTakenForWhatTheyAre(t *testing.T) {
 		elsewhere := frames(t, stranger(), gateway, addr)
 		for _, w := range []struct {
 			what  string
-			frame frame
+			frame ethernetFrame
 			from  net.HardwareAddr
 			want  net.HardwareAddr
 		}{
@@ -49,8 +49,8 @@ func TestFramesOfOthersAreTakenForWhatTheyAre(t *testing.T) {
 			{"one's own probe", mine["probe"], own(), nil},
 			{"an announcement of another address", elsewhere["announcement"], stranger(), nil},
 			{"a probe for another address", elsewhere["probe"], stranger(), nil},
-			{"a frame that is cut off", frame{payload: theirs["announcement"].payload[:20]}, stranger(), nil},
-			{"nothing", frame{}, stranger(), nil},
+			{"a frame that is cut off", ethernetFrame{payload: theirs["announcement"].payload[:20]}, stranger(), nil},
+			{"nothing", ethernetFrame{}, stranger(), nil},
 		} {
 			if got := p.conflictingMAC(w.frame.payload, w.from, own(), addr); got.String() != w.want.String() {
 				t.Errorf("%s by %s: %q claims it, want %q", c.addr, w.what, got, w.want)
@@ -71,7 +71,7 @@ func TestAdvertisementFromAnotherLinkIsNotBelieved(t *testing.T) {
 	addr := netip.MustParseAddr("fd00::1")
 	f := frames(t, stranger(), addr, addr)["announcement"]
 	f.payload[7]-- // hop limit
-	if got := (ipv6{}).conflictingMAC(f.payload, stranger(), own(), addr); got != nil {
+	if got := (ndpProtocol{}).conflictingMAC(f.payload, stranger(), own(), addr); got != nil {
 		t.Errorf("%s claims the address from afar", got)
 	}
 }

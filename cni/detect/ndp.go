@@ -10,22 +10,22 @@ import (
 	"github.com/mdlayher/ndp"
 )
 
-// ipv6 resolves addresses by neighbour discovery (RFC 4861).
-type ipv6 struct{}
+// ndpProtocol resolves addresses by neighbour discovery (RFC 4861).
+type ndpProtocol struct{}
 
 const (
-	ipv6HeaderLen = 40 // This is the fixed IPv6 header (RFC 8200, section 3).
-	icmpv6        = 58
-	// hopLimit is the hop limit with which every NDP message must arrive. The value proves that no router has
+	ipv6HeaderLen        = 40 // This is the fixed IPv6 header (RFC 8200, section 3).
+	icmpv6ProtocolNumber = 58
+	// ndpHopLimit is the hop limit with which every NDP message must arrive. The value proves that no router has
 	// forwarded the message (RFC 4861, section 7.1).
-	hopLimit = 255
+	ndpHopLimit = 255
 )
 
-func (ipv6) etherType() int { return int(ethernet.EtherTypeIPv6) }
+func (ndpProtocol) etherType() int { return int(ethernet.EtherTypeIPv6) }
 
 // multicastGroups returns the all-nodes group. Replies to a probe go to that group, because the probe has no
 // source address (RFC 4861, section 7.2.4).
-func (ipv6) multicastGroups() []net.HardwareAddr {
+func (ndpProtocol) multicastGroups() []net.HardwareAddr {
 	return []net.HardwareAddr{multicastMAC(netip.IPv6LinkLocalAllNodes())}
 }
 
@@ -36,26 +36,26 @@ func multicastMAC(group netip.Addr) net.HardwareAddr {
 }
 
 // ndpFrame wraps an NDP message in an IPv6 packet from source to a multicast group.
-func ndpFrame(m ndp.Message, source, group netip.Addr) (frame, error) {
+func ndpFrame(m ndp.Message, source, group netip.Addr) (ethernetFrame, error) {
 	body, err := ndp.MarshalMessageChecksum(m, source, group)
 	if err != nil {
-		return frame{}, fmt.Errorf("make a message from %s to %s: %w", source, group, err)
+		return ethernetFrame{}, fmt.Errorf("make a message from %s to %s: %w", source, group, err)
 	}
 	packet := make([]byte, ipv6HeaderLen, ipv6HeaderLen+len(body))
 	packet[0] = 6 << 4 // The version is 6. Traffic class and flow label are 0.
 	binary.BigEndian.PutUint16(packet[4:], uint16(len(body)))
-	packet[6], packet[7] = icmpv6, hopLimit
+	packet[6], packet[7] = icmpv6ProtocolNumber, ndpHopLimit
 	copy(packet[8:], source.AsSlice())
 	copy(packet[24:], group.AsSlice())
-	return frame{payload: append(packet, body...), destination: multicastMAC(group)}, nil
+	return ethernetFrame{payload: append(packet, body...), destination: multicastMAC(group)}, nil
 }
 
-// solicitation returns a neighbour solicitation for wanted. If the source is the unspecified address, the
-// message has no link-layer address option (RFC 4861, section 4.3).
-func solicitation(ownMAC net.HardwareAddr, source, wanted netip.Addr) (frame, error) {
+// neighbourSolicitationFrame returns a neighbour solicitation for wanted. If the source is the unspecified
+// address, the message has no link-layer address option (RFC 4861, section 4.3).
+func neighbourSolicitationFrame(ownMAC net.HardwareAddr, source, wanted netip.Addr) (ethernetFrame, error) {
 	group, err := ndp.SolicitedNodeMulticast(wanted)
 	if err != nil {
-		return frame{}, fmt.Errorf("make a neighbour solicitation for %s: %w", wanted, err)
+		return ethernetFrame{}, fmt.Errorf("make a neighbour solicitation for %s: %w", wanted, err)
 	}
 	m := &ndp.NeighborSolicitation{TargetAddress: wanted}
 	if !source.IsUnspecified() {
@@ -64,15 +64,15 @@ func solicitation(ownMAC net.HardwareAddr, source, wanted netip.Addr) (frame, er
 	return ndpFrame(m, source, group)
 }
 
-func (ipv6) probe(ownMAC net.HardwareAddr, addr netip.Addr) (frame, error) {
-	return solicitation(ownMAC, netip.IPv6Unspecified(), addr)
+func (ndpProtocol) probe(ownMAC net.HardwareAddr, addr netip.Addr) (ethernetFrame, error) {
+	return neighbourSolicitationFrame(ownMAC, netip.IPv6Unspecified(), addr)
 }
 
-func (ipv6) request(ownMAC net.HardwareAddr, addr, wanted netip.Addr) (frame, error) {
-	return solicitation(ownMAC, addr, wanted)
+func (ndpProtocol) request(ownMAC net.HardwareAddr, addr, wanted netip.Addr) (ethernetFrame, error) {
+	return neighbourSolicitationFrame(ownMAC, addr, wanted)
 }
 
-func (ipv6) announcement(ownMAC net.HardwareAddr, addr netip.Addr) (frame, error) {
+func (ndpProtocol) announcement(ownMAC net.HardwareAddr, addr netip.Addr) (ethernetFrame, error) {
 	return ndpFrame(&ndp.NeighborAdvertisement{
 		Override: true, TargetAddress: addr,
 		Options: []ndp.Option{&ndp.LinkLayerAddress{Direction: ndp.Target, Addr: ownMAC}},
@@ -81,7 +81,7 @@ func (ipv6) announcement(ownMAC net.HardwareAddr, addr netip.Addr) (frame, error
 
 // conflictingMAC returns the sender's MAC address if the sender advertises addr, or is another host that
 // probes for addr (RFC 4862, section 5.4.3).
-func (ipv6) conflictingMAC(payload []byte, senderMAC, ownMAC net.HardwareAddr, addr netip.Addr) net.HardwareAddr {
+func (ndpProtocol) conflictingMAC(payload []byte, senderMAC, ownMAC net.HardwareAddr, addr netip.Addr) net.HardwareAddr {
 	source, m := parseNDP(payload)
 	switch m := m.(type) {
 	case *ndp.NeighborAdvertisement:
@@ -94,7 +94,7 @@ func (ipv6) conflictingMAC(payload []byte, senderMAC, ownMAC net.HardwareAddr, a
 	return nil
 }
 
-func (ipv6) resolvedMAC(payload []byte, senderMAC net.HardwareAddr, wanted netip.Addr) net.HardwareAddr {
+func (ndpProtocol) resolvedMAC(payload []byte, senderMAC net.HardwareAddr, wanted netip.Addr) net.HardwareAddr {
 	_, m := parseNDP(payload)
 	if m, ok := m.(*ndp.NeighborAdvertisement); ok {
 		return advertisedMAC(m, senderMAC, wanted)
@@ -120,7 +120,7 @@ func advertisedMAC(m *ndp.NeighborAdvertisement, senderMAC net.HardwareAddr, add
 // parseNDP parses a message of neighbour discovery. It returns nil for other
 // packets and for invalid ones.
 func parseNDP(packet []byte) (source netip.Addr, m ndp.Message) {
-	if len(packet) < ipv6HeaderLen || packet[0]>>4 != 6 || packet[6] != icmpv6 || packet[7] != hopLimit {
+	if len(packet) < ipv6HeaderLen || packet[0]>>4 != 6 || packet[6] != icmpv6ProtocolNumber || packet[7] != ndpHopLimit {
 		return source, nil
 	}
 	end := ipv6HeaderLen + int(binary.BigEndian.Uint16(packet[4:]))

@@ -32,15 +32,15 @@ func openProber(netnsPath, ifname string) (*prober, error) {
 		return nil, err
 	}
 	s := &prober{podNetns: pod}
-	if err := pod.Do(func(ns.NetNS) error { return s.setUp(ifname) }); err != nil {
+	if err := pod.Do(func(ns.NetNS) error { return s.findAndSetLinkUp(ifname) }); err != nil {
 		s.close()
 		return nil, err
 	}
 	return s, nil
 }
 
-// setUp finds the interface and sets it up, on a thread in the pod's namespace.
-func (s *prober) setUp(ifname string) (err error) {
+// findAndSetLinkUp finds the interface and sets it up, on a thread in the pod's namespace.
+func (s *prober) findAndSetLinkUp(ifname string) (err error) {
 	s.link, err = netlink.LinkByName(ifname)
 	if _, missing := errors.AsType[netlink.LinkNotFoundError](err); missing {
 		return fmt.Errorf("%w %s", ErrNoLink, ifname)
@@ -92,15 +92,16 @@ func (s *prober) awaitCarrier(ctx context.Context) error {
 	}
 }
 
-// sockets are the packet sockets for either ARP or NDP. The first socket is bound to the pod's interface, and
-// is the only one that sends. An ipvlan interface needs a second socket, which listens on its parent.
-type sockets []*packet.Conn
+// packetSockets are the packet sockets for either ARP or NDP. The first socket is bound to the pod's
+// interface, and is the only one that sends. An ipvlan interface needs a second socket, which listens on its
+// parent.
+type packetSockets []*packet.Conn
 
-func (s *prober) listen(p protocol) (conns sockets, err error) {
+func (s *prober) openPacketSockets(p neighbourProtocol) (conns packetSockets, err error) {
 	attrs := s.link.Attrs()
 	err = s.podNetns.Do(func(ns.NetNS) (err error) {
 		own := &net.Interface{Index: attrs.Index, MTU: attrs.MTU, Name: attrs.Name, HardwareAddr: attrs.HardwareAddr}
-		conns, err = conns.add(own, p)
+		conns, err = conns.openAndAppendSocket(own, p)
 		return err
 	})
 	if err == nil && s.link.Type() == "ipvlan" {
@@ -110,7 +111,7 @@ func (s *prober) listen(p protocol) (conns sockets, err error) {
 		parent := func(ns.NetNS) error {
 			on, err := net.InterfaceByIndex(attrs.ParentIndex)
 			if err == nil {
-				conns, err = conns.add(on, p)
+				conns, err = conns.openAndAppendSocket(on, p)
 			}
 			return err
 		}
@@ -127,8 +128,8 @@ func (s *prober) listen(p protocol) (conns sockets, err error) {
 	return conns, nil
 }
 
-// add opens a socket on an interface in the namespace of the calling thread, and appends it to s.
-func (s sockets) add(iface *net.Interface, p protocol) (sockets, error) {
+// openAndAppendSocket opens a socket on an interface in the namespace of the calling thread, and appends it to s.
+func (s packetSockets) openAndAppendSocket(iface *net.Interface, p neighbourProtocol) (packetSockets, error) {
 	conn, err := packet.Listen(iface, packet.Datagram, p.etherType(), nil)
 	if err != nil {
 		return s, fmt.Errorf("listen on %s: %w", iface.Name, err)
@@ -142,13 +143,13 @@ func (s sockets) add(iface *net.Interface, p protocol) (sockets, error) {
 	return s, nil
 }
 
-func (s sockets) close() {
+func (s packetSockets) close() {
 	for _, conn := range s {
 		_ = conn.Close() // No frame is waiting to be sent.
 	}
 }
 
-func (s sockets) send(f frame) error {
+func (s packetSockets) send(f ethernetFrame) error {
 	if _, err := s[0].WriteTo(f.payload, &packet.Addr{HardwareAddr: f.destination}); err != nil {
 		return fmt.Errorf("send a probe: %w", err)
 	}
@@ -157,7 +158,7 @@ func (s sockets) send(f frame) error {
 
 // sendUntilAnswered sends a frame up to maxSends times, probeInterval apart, and passes each received frame
 // to match. It returns the first MAC address that match returns, or nil if no frame matches.
-func (s sockets) sendUntilAnswered(ctx context.Context, f frame, maxSends int, match func(payload []byte, from net.HardwareAddr) net.HardwareAddr) (net.HardwareAddr, error) {
+func (s packetSockets) sendUntilAnswered(ctx context.Context, f ethernetFrame, maxSends int, match func(payload []byte, from net.HardwareAddr) net.HardwareAddr) (net.HardwareAddr, error) {
 	found := make(chan net.HardwareAddr, len(s))
 	var listening sync.WaitGroup
 	defer listening.Wait()
@@ -165,7 +166,7 @@ func (s sockets) sendUntilAnswered(ctx context.Context, f frame, maxSends int, m
 		if err := conn.SetReadDeadline(time.Time{}); err != nil {
 			return nil, err
 		}
-		listening.Go(func() { receive(conn, match, found) })
+		listening.Go(func() { receiveUntilMatch(conn, match, found) })
 		defer conn.SetReadDeadline(time.Unix(1, 0)) // A deadline in the past stops receive.
 	}
 	timer := time.NewTicker(probeInterval)
@@ -185,9 +186,9 @@ func (s sockets) sendUntilAnswered(ctx context.Context, f frame, maxSends int, m
 	return nil, nil
 }
 
-// receive reads frames until match returns a MAC address for one of them, or until the read deadline passes.
-// It sends that address to the channel matchedMAC.
-func receive(conn *packet.Conn, match func([]byte, net.HardwareAddr) net.HardwareAddr, matchedMAC chan<- net.HardwareAddr) {
+// receiveUntilMatch reads frames until match returns a MAC address for one of them, or until the read
+// deadline passes. It sends that address to the channel matchedMAC.
+func receiveUntilMatch(conn *packet.Conn, match func([]byte, net.HardwareAddr) net.HardwareAddr, matchedMAC chan<- net.HardwareAddr) {
 	buffer := make([]byte, 1<<16)
 	for {
 		n, from, err := conn.ReadFrom(buffer)

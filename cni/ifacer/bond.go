@@ -10,8 +10,8 @@ import (
 	"github.com/holdfast-ipam/holdfast/cni/internal/netns"
 )
 
-// bond holds the settings of a network's bond.
-type bond struct {
+// bondConfig holds the settings of a network's bond.
+type bondConfig struct {
 	// Name is "sp_bond0" by default.
 	Name string `json:"name"`
 	// Mode is the number of a bonding mode, by default 0 (balance-rr).
@@ -30,9 +30,9 @@ type bond struct {
 // findExisting returns the bond if it exists with exactly these members. It returns nil if the bond has to be
 // created or completed. An interrupted ADD leaves a bond to complete: that bond is down and lacks some
 // members. A bond that is up is in use, perhaps created by an administrator, and is never changed.
-func (b *bond) findExisting(nodeLinks links, members []netlink.Link) (netlink.Link, error) {
+func (b *bondConfig) findExisting(nodeLinks links, members []netlink.Link) (netlink.Link, error) {
 	link := nodeLinks.byName(b.Name)
-	if err := b.checkMembersFree(nodeLinks, link, members); err != nil || link == nil {
+	if err := b.checkMembersNotEnslavedElsewhere(nodeLinks, link, members); err != nil || link == nil {
 		return nil, err
 	}
 	existing, ok := link.(*netlink.Bond)
@@ -44,24 +44,24 @@ func (b *bond) findExisting(nodeLinks links, members []netlink.Link) (netlink.Li
 		return nil, configError(fmt.Sprintf("the bond %s of this node has mode %d (%s), and the network wants mode %d (%s)", b.Name, int(existing.Mode), existing.Mode, b.Mode, b.desired.Mode),
 			b.mismatchAdvice())
 	}
-	complete, err := b.checkMembers(nodeLinks, existing, members)
+	complete, err := b.checkHasAllMembers(nodeLinks, existing, members)
 	if err != nil {
 		return nil, err
 	}
-	if err := b.checkOptions(nodeLinks, existing, complete); err != nil || !complete {
+	if err := b.checkOptionsMatch(nodeLinks, existing, complete); err != nil || !complete {
 		return nil, err
 	}
 	return existing, nil
 }
 
 // mismatchAdvice tells the user what to do about a bond that differs from the network's settings.
-func (b *bond) mismatchAdvice() string {
+func (b *bondConfig) mismatchAdvice() string {
 	return fmt.Sprintf("give all networks the same settings for %s, choose another name for it, or, if no pod uses it, remove it with `ip link delete %s`", b.Name, b.Name)
 }
 
-// checkMembersFree returns an error if a member is enslaved to an interface other than bondLink. bondLink is
-// nil if the bond does not exist yet.
-func (b *bond) checkMembersFree(nodeLinks links, bondLink netlink.Link, members []netlink.Link) error {
+// checkMembersNotEnslavedElsewhere returns an error if a member is enslaved to an interface other than
+// bondLink. bondLink is nil if the bond does not exist yet.
+func (b *bondConfig) checkMembersNotEnslavedElsewhere(nodeLinks links, bondLink netlink.Link, members []netlink.Link) error {
 	for _, member := range members {
 		attrs := member.Attrs()
 		inThisBond := bondLink != nil && attrs.MasterIndex == bondLink.Attrs().Index
@@ -75,9 +75,9 @@ func (b *bond) checkMembersFree(nodeLinks links, bondLink netlink.Link, members 
 	return nil
 }
 
-// checkMembers reports whether the bond has all members. It returns an error if the bond has additional
+// checkHasAllMembers reports whether the bond has all members. It returns an error if the bond has additional
 // members, or is up although it lacks some.
-func (b *bond) checkMembers(nodeLinks links, existing *netlink.Bond, members []netlink.Link) (complete bool, err error) {
+func (b *bondConfig) checkHasAllMembers(nodeLinks links, existing *netlink.Bond, members []netlink.Link) (complete bool, err error) {
 	var want, have []string
 	for _, member := range members {
 		want = append(want, member.Attrs().Name)
@@ -101,15 +101,15 @@ func (b *bond) checkMembers(nodeLinks links, existing *netlink.Bond, members []n
 		b.mismatchAdvice()+"; to add an interface, run `ip link set NAME down` and `ip link set NAME master "+b.Name+"`")
 }
 
-// checkOptions returns an error if the existing bond differs in an option that the network configuration
+// checkOptionsMatch returns an error if the existing bond differs in an option that the network configuration
 // sets. The option "primary" is compared only if the bond has all its members, because the kernel reports the
 // primary interface only once it is a member.
-func (b *bond) checkOptions(nodeLinks links, existing *netlink.Bond, complete bool) error {
-	options := supportedOptions()
+func (b *bondConfig) checkOptionsMatch(nodeLinks links, existing *netlink.Bond, complete bool) error {
+	options := supportedBondOptions()
 	for _, key := range b.optionKeys {
 		var want, have string
 		switch {
-		case key != keyPrimary:
+		case key != primaryOptionKey:
 			want, have = options[key].get(b.desired), options[key].get(existing)
 		case complete:
 			want, have = b.desiredPrimaryName(nodeLinks), nodeLinks.primaryNameOf(existing)
@@ -123,7 +123,7 @@ func (b *bond) checkOptions(nodeLinks links, existing *netlink.Bond, complete bo
 
 // desiredPrimaryName returns the kernel's name for the interface in the bonding option "primary". The option
 // itself may use an alternative name (altname) of the interface.
-func (b *bond) desiredPrimaryName(nodeLinks links) string {
+func (b *bondConfig) desiredPrimaryName(nodeLinks links) string {
 	if link := nodeLinks.byName(b.primary); link != nil {
 		return link.Attrs().Name
 	}
@@ -140,14 +140,14 @@ func (l links) primaryNameOf(existing *netlink.Bond) string {
 
 // ensureBond returns the bond, which it creates or completes if necessary. The
 // bond is up.
-func (n *node) ensureBond(b *bond, members []netlink.Link) (netlink.Link, error) {
-	find := func(nodeLinks links) (netlink.Link, error) { return b.refreshAndFind(nodeLinks, members) }
-	return n.findOrCreate(find, func() error { return n.assembleBond(b, members) })
+func (n *nodeNetns) ensureBond(b *bondConfig, members []netlink.Link) (netlink.Link, error) {
+	find := func(nodeLinks links) (netlink.Link, error) { return b.findExistingWithFreshMembers(nodeLinks, members) }
+	return n.findOrCreateLink(find, func() error { return n.assembleBond(b, members) })
 }
 
-// refreshAndFind returns the existing bond as findExisting does, after replacing members by their current
-// versions in nodeLinks. It fails if a member has disappeared.
-func (b *bond) refreshAndFind(nodeLinks links, members []netlink.Link) (netlink.Link, error) {
+// findExistingWithFreshMembers returns the existing bond as findExisting does, after replacing members by
+// their current versions in nodeLinks. It fails if a member has disappeared.
+func (b *bondConfig) findExistingWithFreshMembers(nodeLinks links, members []netlink.Link) (netlink.Link, error) {
 	current := make([]netlink.Link, len(members))
 	for i, member := range members {
 		current[i] = nodeLinks.byIndex(member.Attrs().Index)
@@ -160,8 +160,8 @@ func (b *bond) refreshAndFind(nodeLinks links, members []netlink.Link) (netlink.
 
 // assembleBond creates the bond if it is missing, and adds missing members. After a failure, it removes a
 // bond that it has created, and sets the members that were up before up again.
-func (n *node) assembleBond(b *bond, members []netlink.Link) (err error) {
-	if err := n.checkMembersUnused(b, members); err != nil {
+func (n *nodeNetns) assembleBond(b *bondConfig, members []netlink.Link) (err error) {
+	if err := n.checkMembersHaveNoAddresses(b, members); err != nil {
 		return err
 	}
 	nodeLinks, err := n.listLinks()
@@ -188,17 +188,17 @@ func (n *node) assembleBond(b *bond, members []netlink.Link) (err error) {
 		return err
 	}
 	// The options that the kernel has applied are verified before the bond goes up.
-	found, err := b.refreshAndFind(nodeLinks, members)
+	found, err := b.findExistingWithFreshMembers(nodeLinks, members)
 	if err != nil || found == nil {
 		return err
 	}
-	return n.setUp(found)
+	return n.setLinkUp(found)
 }
 
-// checkMembersUnused returns an error if an interface that is to join the bond has an IP address, because it
-// would lose its addresses and routes. Link-local and autoconfigured IPv6 addresses do not count: every
-// interface that is up has some.
-func (n *node) checkMembersUnused(b *bond, members []netlink.Link) error {
+// checkMembersHaveNoAddresses returns an error if an interface that is to join the bond has an IP address,
+// because it would lose its addresses and routes. Link-local and autoconfigured IPv6 addresses do not count:
+// every interface that is up has some.
+func (n *nodeNetns) checkMembersHaveNoAddresses(b *bondConfig, members []netlink.Link) error {
 	for _, member := range members {
 		if member.Attrs().MasterIndex != 0 {
 			continue
@@ -229,7 +229,7 @@ func isConfiguredAddress(addr netlink.Addr) bool {
 
 // addBond creates the bond, down and without members. It gets the smallest MTU of its members, because the
 // kernel applies the bond's MTU to all of them.
-func (n *node) addBond(b *bond, nodeLinks links, members []netlink.Link) (netlink.Link, error) {
+func (n *nodeNetns) addBond(b *bondConfig, nodeLinks links, members []netlink.Link) (netlink.Link, error) {
 	wants := *b.desired
 	wants.Name = b.Name
 	wants.MTU = slices.MinFunc(members, func(x, y netlink.Link) int { return x.Attrs().MTU - y.Attrs().MTU }).Attrs().MTU
@@ -244,7 +244,7 @@ func (n *node) addBond(b *bond, nodeLinks links, members []netlink.Link) (netlin
 
 // enslave adds a member to the bond. The kernel accepts only interfaces that
 // are down, and sets them up.
-func (n *node) enslave(bond, member netlink.Link) error {
+func (n *nodeNetns) enslave(bond, member netlink.Link) error {
 	attrs := member.Attrs()
 	if attrs.MasterIndex == bond.Attrs().Index {
 		return nil
@@ -261,7 +261,7 @@ func (n *node) enslave(bond, member netlink.Link) error {
 
 // rollBackBond removes a newly created bond and sets its members up again. The kernel restores their MTU and
 // MAC addresses.
-func (n *node) rollBackBond(bond netlink.Link, members []netlink.Link) error {
+func (n *nodeNetns) rollBackBond(bond netlink.Link, members []netlink.Link) error {
 	if err := n.netlink.LinkDel(bond); err != nil {
 		return syscallError("remove the bond "+bond.Attrs().Name+" again", err)
 	}
@@ -274,7 +274,7 @@ func (n *node) rollBackBond(bond netlink.Link, members []netlink.Link) error {
 }
 
 // restoreUpState sets a member up if it was up before.
-func (n *node) restoreUpState(member netlink.Link) error {
+func (n *nodeNetns) restoreUpState(member netlink.Link) error {
 	if !isUp(member) {
 		return nil
 	}

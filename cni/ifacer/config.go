@@ -15,22 +15,22 @@ import (
 const (
 	// defaultBondName is used if bond.name is missing, as in Spiderpool.
 	defaultBondName = "sp_bond0"
-	// maxVLAN is the last VLAN ID (IEEE 802.1Q, section 9.6: 4095 is
+	// maxVLANID is the last VLAN ID (IEEE 802.1Q, section 9.6: 4095 is
 	// reserved).
-	maxVLAN = 4094
+	maxVLANID = 4094
 	// maxIfNameLen is the maximum length of an interface name in bytes.
 	maxIfNameLen = unix.IFNAMSIZ - 1
 )
 
-// config is the network configuration of the plugin.
-type config struct {
+// networkConfig is the network configuration of the plugin.
+type networkConfig struct {
 	types.PluginConf
 	// Interfaces is one interface of the node, or the members of a bond.
 	Interfaces []string `json:"interfaces"`
 	// VlanID is the VLAN ID, or 0 for no VLAN.
 	VlanID int `json:"vlanID"`
 	// Bond is required if Interfaces has more than one element.
-	Bond *bond `json:"bond"`
+	Bond *bondConfig `json:"bond"`
 }
 
 // Validate returns an error for a configuration that is invalid on every node.
@@ -42,8 +42,8 @@ func Validate(conf []byte) error {
 
 // parseConfig decodes and checks a network configuration. Errors are
 // *types.Error with ErrDecodingFailure or ErrInvalidNetworkConfig.
-func parseConfig(stdin []byte) (*config, error) {
-	var conf config
+func parseConfig(stdin []byte) (*networkConfig, error) {
+	var conf networkConfig
 	if err := json.Unmarshal(stdin, &conf); err != nil {
 		return nil, types.NewError(types.ErrDecodingFailure, "invalid network configuration", err.Error())
 	}
@@ -52,22 +52,22 @@ func parseConfig(stdin []byte) (*config, error) {
 			return nil, types.NewError(types.ErrDecodingFailure, "invalid prevResult", err.Error())
 		}
 	}
-	if err := conf.checkInterfaces(); err != nil {
+	if err := conf.validateInterfaceNames(); err != nil {
 		return nil, err
 	}
-	if err := conf.checkBond(); err != nil {
+	if err := conf.validateBond(); err != nil {
 		return nil, err
 	}
-	return &conf, conf.checkVLAN()
+	return &conf, conf.validateVLAN()
 }
 
-func (c *config) checkInterfaces() error {
+func (c *networkConfig) validateInterfaceNames() error {
 	if len(c.Interfaces) == 0 {
 		return configError(`"interfaces" is empty`, `add an interface of the node, like {"type":"ifacer","interfaces":["ens192"],"vlanID":100}`)
 	}
 	seen := make(map[string]bool)
 	for i, name := range c.Interfaces {
-		if err := checkName(fmt.Sprintf("interfaces[%d]", i), name); err != nil {
+		if err := validateInterfaceName(fmt.Sprintf("interfaces[%d]", i), name); err != nil {
 			return err
 		}
 		if seen[name] {
@@ -78,7 +78,7 @@ func (c *config) checkInterfaces() error {
 	return nil
 }
 
-func (c *config) checkBond() error {
+func (c *networkConfig) validateBond() error {
 	switch {
 	case c.Bond == nil && len(c.Interfaces) > 1:
 		return configError(`"interfaces" has several interfaces, and "bond" is missing`,
@@ -91,7 +91,7 @@ func (c *config) checkBond() error {
 	if c.Bond.Name == "" {
 		c.Bond.Name = defaultBondName
 	}
-	if err := checkName("bond.name", c.Bond.Name); err != nil {
+	if err := validateInterfaceName("bond.name", c.Bond.Name); err != nil {
 		return err
 	}
 	for i, name := range c.Interfaces {
@@ -114,18 +114,18 @@ func describeBondModes() string {
 	return strings.Join(texts, ", ")
 }
 
-func (c *config) checkVLAN() error {
-	if c.VlanID < 0 || c.VlanID > maxVLAN {
-		return configError(fmt.Sprintf("vlanID is %d", c.VlanID), fmt.Sprintf("use a VLAN from 1 to %d, or 0 for none", maxVLAN))
+func (c *networkConfig) validateVLAN() error {
+	if c.VlanID < 0 || c.VlanID > maxVLANID {
+		return configError(fmt.Sprintf("vlanID is %d", c.VlanID), fmt.Sprintf("use a VLAN from 1 to %d, or 0 for none", maxVLANID))
 	}
 	if c.VlanID == 0 {
 		return nil
 	}
-	return checkVLANName(c.parentName(), c.VlanID)
+	return validateVLANNameLength(c.vlanParentName(), c.VlanID)
 }
 
-// parentName returns the name of the VLAN interface's parent: the bond, or the single interface.
-func (c *config) parentName() string {
+// vlanParentName returns the name of the VLAN interface's parent: the bond, or the single interface.
+func (c *networkConfig) vlanParentName() string {
 	if c.Bond != nil {
 		return c.Bond.Name
 	}
@@ -135,9 +135,9 @@ func (c *config) parentName() string {
 // vlanName returns the name of the VLAN interface on an interface or bond.
 func vlanName(parent string, id int) string { return fmt.Sprintf("%s.%d", parent, id) }
 
-// checkVLANName returns an error if the name of the VLAN interface would be
+// validateVLANNameLength returns an error if the name of the VLAN interface would be
 // longer than the kernel allows.
-func checkVLANName(parent string, id int) error {
+func validateVLANNameLength(parent string, id int) error {
 	name := vlanName(parent, id)
 	if len(name) <= maxIfNameLen {
 		return nil
@@ -146,9 +146,9 @@ func checkVLANName(parent string, id int) error {
 		fmt.Sprintf("give %s a name of %d characters at most on the nodes (by a systemd .link file or `ip link property add altname`), or create the VLAN interface on the nodes yourself and make it the network's master, without a VLAN", parent, maxIfNameLen-len(name)+len(parent)))
 }
 
-// checkName returns an error if the kernel would refuse the name (dev_valid_name) or treat it as a pattern,
-// as in "bond%d", which stands for the first free name of bond0, bond1 and so on.
-func checkName(key, name string) error {
+// validateInterfaceName returns an error if the kernel would refuse the name (dev_valid_name) or treat it as
+// a pattern, as in "bond%d", which stands for the first free name of bond0, bond1 and so on.
+func validateInterfaceName(key, name string) error {
 	bad := name == "" || name == "." || name == ".." || len(name) > maxIfNameLen ||
 		strings.ContainsAny(name, "/:%") || strings.ContainsFunc(name, func(r rune) bool { return unicode.IsSpace(r) || unicode.IsControl(r) })
 	if !bad {

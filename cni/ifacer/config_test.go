@@ -52,7 +52,7 @@ func TestConfigurationIsRead(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if conf.parentName() != c.lower || conf.VlanID != c.vlan || len(conf.Interfaces) != c.interfaces {
+			if conf.vlanParentName() != c.lower || conf.VlanID != c.vlan || len(conf.Interfaces) != c.interfaces {
 				t.Errorf("read as %+v", conf)
 			}
 			if conf.Bond == nil {
@@ -128,7 +128,7 @@ func TestEveryOptionIsSetAndReadBack(t *testing.T) {
 		"arp_ip_target": "10.0.0.1,10.0.0.2", "arp_validate": "backup", "arp_all_targets": "all", "primary_reselect": "failure",
 		"fail_over_mac": "follow", "xmit_hash_policy": "encap3+4", "lacp_rate": "fast", "ad_select": "count", "ad_actor_system": "02:00:00:00:00:01",
 	}
-	for key, option := range supportedOptions() {
+	for key, option := range supportedBondOptions() {
 		value, ok := values[key]
 		if !ok {
 			value = "1"
@@ -141,7 +141,7 @@ func TestEveryOptionIsSetAndReadBack(t *testing.T) {
 		if before == value {
 			t.Errorf("%s is %s unset", key, value)
 		}
-		for other, o := range supportedOptions() {
+		for other, o := range supportedBondOptions() {
 			same := other == key || key == "num_grat_arp" && other == "num_unsol_na" || key == "num_unsol_na" && other == "num_grat_arp"
 			if !same && o.get(b) != o.get(netlink.NewLinkBond(netlink.NewLinkAttrs())) {
 				t.Errorf("%s=%s sets %s as well", key, value, other)
@@ -149,7 +149,7 @@ func TestEveryOptionIsSetAndReadBack(t *testing.T) {
 		}
 	}
 	b := netlink.NewLinkBond(netlink.NewLinkAttrs())
-	if err := supportedOptions()["xmit_hash_policy"].set(b, "1"); err != nil || b.XmitHashPolicy != netlink.BOND_XMIT_HASH_POLICY_LAYER3_4 {
+	if err := supportedBondOptions()["xmit_hash_policy"].set(b, "1"); err != nil || b.XmitHashPolicy != netlink.BOND_XMIT_HASH_POLICY_LAYER3_4 {
 		t.Errorf("a choice by number is %v (%v)", b.XmitHashPolicy, err)
 	}
 }
@@ -176,10 +176,10 @@ func FuzzConfiguration(f *testing.F) {
 			}
 			return
 		}
-		if len(conf.Interfaces) == 0 || conf.VlanID < 0 || conf.VlanID > 4094 || len(conf.parentName()) > 15 || (len(conf.Interfaces) > 1) != (conf.Bond != nil) {
+		if len(conf.Interfaces) == 0 || conf.VlanID < 0 || conf.VlanID > 4094 || len(conf.vlanParentName()) > 15 || (len(conf.Interfaces) > 1) != (conf.Bond != nil) {
 			t.Fatalf("%q was taken as %+v", stdin, conf)
 		}
-		if conf.VlanID > 0 && len(vlanName(conf.parentName(), conf.VlanID)) > 15 {
+		if conf.VlanID > 0 && len(vlanName(conf.vlanParentName(), conf.VlanID)) > 15 {
 			t.Fatalf("%q makes a name that the kernel does not take", stdin)
 		}
 	})

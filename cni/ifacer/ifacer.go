@@ -39,11 +39,11 @@ func Add(args *skel.CmdArgs) error {
 	if err != nil {
 		return err
 	}
-	result, err := conf.addResult()
+	result, err := conf.resultForAddVerb()
 	if err != nil {
 		return err
 	}
-	if err := onNode(conf.ensureInterfaces); err != nil {
+	if err := withNodeNetns(conf.ensureInterfaces); err != nil {
 		return err
 	}
 	return types.PrintResult(result, conf.CNIVersion)
@@ -56,7 +56,7 @@ func Check(args *skel.CmdArgs) error {
 	if err != nil {
 		return err
 	}
-	return onNode(conf.check)
+	return withNodeNetns(conf.checkNodeInterfacesMatch)
 }
 
 // Del implements DEL (CNI spec, section 2). It keeps the interfaces, because
@@ -71,8 +71,8 @@ func GC(*skel.CmdArgs) error { return nil }
 // because an ADD depends on no other program.
 func Ready(*skel.CmdArgs) error { return nil }
 
-// addResult returns the result that an ADD prints: prevResult, or an empty result.
-func (c *config) addResult() (types.Result, error) {
+// resultForAddVerb returns the result that an ADD prints: prevResult, or an empty result.
+func (c *networkConfig) resultForAddVerb() (types.Result, error) {
 	if c.PrevResult != nil {
 		return c.PrevResult, nil
 	}
@@ -85,38 +85,38 @@ func (c *config) addResult() (types.Result, error) {
 }
 
 // ensureInterfaces creates the network's missing interfaces and sets them up.
-func (c *config) ensureInterfaces(n *node) error {
-	// The lock excludes other plugin processes. Other programs do not take the lock, so findOrCreate detects
+func (c *networkConfig) ensureInterfaces(n *nodeNetns) error {
+	// The lock excludes other plugin processes. Other programs do not take the lock, so findOrCreateLink detects
 	// their changes.
 	if err := netns.Lock(n.namespace); err != nil {
 		return syscallError("change the node's links", err)
 	}
 	defer netns.Unlock(n.namespace)
-	parent, err := c.ensureParent(n)
+	parent, err := c.ensureVLANParent(n)
 	if err != nil {
 		return err
 	}
 	if c.VlanID == 0 {
-		return n.setUp(parent)
+		return n.setLinkUp(parent)
 	}
 	link, err := n.ensureVLAN(c.vlanOn(parent))
 	if err != nil {
 		return err
 	}
-	if err := n.setUp(parent); err != nil {
+	if err := n.setLinkUp(parent); err != nil {
 		return err
 	}
-	return n.setUp(link)
+	return n.setLinkUp(link)
 }
 
-// ensureParent returns the parent of the VLAN interface: the single interface, or the bond, which it creates
+// ensureVLANParent returns the parent of the VLAN interface: the single interface, or the bond, which it creates
 // if it is missing.
-func (c *config) ensureParent(n *node) (netlink.Link, error) {
+func (c *networkConfig) ensureVLANParent(n *nodeNetns) (netlink.Link, error) {
 	nodeLinks, err := n.listLinks()
 	if err != nil {
 		return nil, err
 	}
-	members, err := c.findMembers(nodeLinks)
+	members, err := c.findConfiguredLinks(nodeLinks)
 	if err != nil {
 		return nil, err
 	}
@@ -126,8 +126,8 @@ func (c *config) ensureParent(n *node) (netlink.Link, error) {
 	return n.ensureBond(c.Bond, members)
 }
 
-// findMembers returns the links that c.Interfaces names. It fails if a link is missing or is named twice.
-func (c *config) findMembers(nodeLinks links) ([]netlink.Link, error) {
+// findConfiguredLinks returns the links that c.Interfaces names. It fails if a link is missing or is named twice.
+func (c *networkConfig) findConfiguredLinks(nodeLinks links) ([]netlink.Link, error) {
 	var members []netlink.Link
 	var missing []string
 	for _, name := range c.Interfaces {
@@ -148,14 +148,14 @@ func (c *config) findMembers(nodeLinks links) ([]netlink.Link, error) {
 	return members, nil
 }
 
-// check returns an error for the first interface that is missing, is down, or differs from the network's
-// settings.
-func (c *config) check(n *node) error {
+// checkNodeInterfacesMatch returns an error for the first interface that is missing, is down, or differs from
+// the network's settings.
+func (c *networkConfig) checkNodeInterfacesMatch(n *nodeNetns) error {
 	nodeLinks, err := n.listLinks()
 	if err != nil {
 		return err
 	}
-	members, err := c.findMembers(nodeLinks)
+	members, err := c.findConfiguredLinks(nodeLinks)
 	if err != nil {
 		return err
 	}
@@ -168,7 +168,7 @@ func (c *config) check(n *node) error {
 			return missingInterfaceError("bond", c.Bond.Name)
 		}
 	}
-	if err := checkUp(parent); err != nil || c.VlanID == 0 {
+	if err := checkLinkIsUp(parent); err != nil || c.VlanID == 0 {
 		return err
 	}
 	v := c.vlanOn(parent)
@@ -179,7 +179,7 @@ func (c *config) check(n *node) error {
 	if link == nil {
 		return missingInterfaceError("VLAN interface", v.name)
 	}
-	return checkUp(link)
+	return checkLinkIsUp(link)
 }
 
 // missingInterfaceError returns the error with which CHECK reports that a bond or VLAN interface is gone.
@@ -188,7 +188,7 @@ func missingInterfaceError(kind, name string) error {
 		"recreate the pod, which has lost its interface; the next ADD creates the missing one again")
 }
 
-func checkUp(link netlink.Link) error {
+func checkLinkIsUp(link netlink.Link) error {
 	if isUp(link) {
 		return nil
 	}

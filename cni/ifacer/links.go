@@ -13,15 +13,15 @@ import (
 	"github.com/holdfast-ipam/holdfast/cni/internal/netns"
 )
 
-// node is the network namespace that the plugin was started in, which is the
+// nodeNetns is the network namespace that the plugin was started in, which is the
 // node's own (CNI spec, section 2).
-type node struct {
+type nodeNetns struct {
 	netlink   *netlink.Handle
 	namespace ns.NetNS
 }
 
-// onNode calls do with the network namespace of the calling thread.
-func onNode(do func(*node) error) error {
+// withNodeNetns calls do with the network namespace of the calling thread.
+func withNodeNetns(do func(*nodeNetns) error) error {
 	namespace, err := ns.GetCurrentNS()
 	if err != nil {
 		return syscallError("open the node's network namespace", err)
@@ -32,14 +32,14 @@ func onNode(do func(*node) error) error {
 		return syscallError("open a netlink socket", err)
 	}
 	defer handle.Close()
-	return do(&node{netlink: handle, namespace: namespace})
+	return do(&nodeNetns{netlink: handle, namespace: namespace})
 }
 
 // links is a snapshot of all network interfaces of a node.
 type links []netlink.Link
 
 // listLinks returns the node's links.
-func (n *node) listLinks() (links, error) {
+func (n *nodeNetns) listLinks() (links, error) {
 	nodeLinks, err := netns.Dump(n.netlink.LinkList)
 	if err != nil {
 		return nil, syscallError("list the node's interfaces", err)
@@ -47,10 +47,10 @@ func (n *node) listLinks() (links, error) {
 	return nodeLinks, nil
 }
 
-// findOrCreate looks for a link by calling find, and calls create if there is none. It then searches again,
+// findOrCreateLink looks for a link by calling find, and calls create if there is none. It then searches again,
 // even if create failed. The reason is that an administrator or another program may have created the link
 // meanwhile, with the right or the wrong settings.
-func (n *node) findOrCreate(find func(links) (netlink.Link, error), create func() error) (netlink.Link, error) {
+func (n *nodeNetns) findOrCreateLink(find func(links) (netlink.Link, error), create func() error) (netlink.Link, error) {
 	nodeLinks, err := n.listLinks()
 	if err != nil {
 		return nil, err
@@ -110,8 +110,8 @@ func (l links) nameOfIndex(index int) string {
 
 func isUp(link netlink.Link) bool { return link.Attrs().Flags&net.FlagUp != 0 }
 
-// setUp sets a link up.
-func (n *node) setUp(link netlink.Link) error {
+// setLinkUp sets a link up.
+func (n *nodeNetns) setLinkUp(link netlink.Link) error {
 	if isUp(link) {
 		return nil
 	}

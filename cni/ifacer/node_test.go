@@ -24,12 +24,12 @@ import (
 
 // look returns the namespace as the plugin sees it, through a netlink socket of
 // its own, as each process has one.
-func look(t *testing.T, inside *nettest.Namespace) *node {
+func look(t *testing.T, inside *nettest.Namespace) *nodeNetns {
 	t.Helper()
 	namespace, err := netns.Open(inside.Path)
 	must(t, err)
 	t.Cleanup(func() { namespace.Close() })
-	n := &node{namespace: namespace}
+	n := &nodeNetns{namespace: namespace}
 	inside.Do(t, func() (err error) {
 		n.netlink, err = netlink.NewHandle(unix.NETLINK_ROUTE)
 		return err
@@ -39,7 +39,7 @@ func look(t *testing.T, inside *nettest.Namespace) *node {
 }
 
 // newNode returns a node with the interfaces e1, e2 and e3.
-func newNode(t *testing.T) (*nettest.Namespace, *node) {
+func newNode(t *testing.T) (*nettest.Namespace, *nodeNetns) {
 	t.Helper()
 	inside := nettest.New(t)
 	n := look(t, inside)
@@ -60,7 +60,7 @@ func must(t *testing.T, err error) {
 }
 
 // needs skips the test if the kernel has no driver for links of these kinds.
-func needs(t *testing.T, n *node, kinds ...string) {
+func needs(t *testing.T, n *nodeNetns, kinds ...string) {
 	t.Helper()
 	for _, kind := range kinds {
 		attrs := netlink.NewLinkAttrs()
@@ -82,7 +82,7 @@ func needs(t *testing.T, n *node, kinds ...string) {
 	}
 }
 
-func (n *node) link(t *testing.T, name string) netlink.Link {
+func (n *nodeNetns) link(t *testing.T, name string) netlink.Link {
 	t.Helper()
 	there, err := n.listLinks()
 	must(t, err)
@@ -94,7 +94,7 @@ func (n *node) link(t *testing.T, name string) netlink.Link {
 }
 
 // names returns the names of all links, for comparison.
-func (n *node) names(t *testing.T) string {
+func (n *nodeNetns) names(t *testing.T) string {
 	t.Helper()
 	there, err := n.listLinks()
 	must(t, err)
@@ -106,7 +106,7 @@ func (n *node) names(t *testing.T) string {
 	return strings.Join(names, " ")
 }
 
-func parsed(t *testing.T, conf string) *config {
+func parsed(t *testing.T, conf string) *networkConfig {
 	t.Helper()
 	c, err := parseConfig([]byte(conf))
 	must(t, err)
@@ -133,7 +133,7 @@ func TestVLANInterfaceIsMadeOnce(t *testing.T) {
 	needs(t, n, "vlan")
 	must(t, n.netlink.LinkSetMTU(n.link(t, "e1"), 1400))
 	conf := parsed(t, vlan100)
-	refused(t, conf.check(n), "e1 is down", "ip link set e1 up")
+	refused(t, conf.checkNodeInterfacesMatch(n), "e1 is down", "ip link set e1 up")
 	must(t, conf.ensureInterfaces(n))
 	made, ok := n.link(t, "e1.100").(*netlink.Vlan)
 	if !ok || made.VlanId != 100 || made.ParentIndex != n.link(t, "e1").Attrs().Index || made.MTU != 1400 || !isUp(made) || !isUp(n.link(t, "e1")) {
@@ -144,13 +144,13 @@ func TestVLANInterfaceIsMadeOnce(t *testing.T) {
 	if again := n.link(t, "e1.100"); again.Attrs().Index != made.Index || n.names(t) != before {
 		t.Errorf("the second time there is %s, before %s", n.names(t), before)
 	}
-	must(t, conf.check(n))
+	must(t, conf.checkNodeInterfacesMatch(n))
 	must(t, n.netlink.LinkSetDown(made))
-	refused(t, conf.check(n), "e1.100 is down", "ip link set e1.100 up")
+	refused(t, conf.checkNodeInterfacesMatch(n), "e1.100 is down", "ip link set e1.100 up")
 	must(t, conf.ensureInterfaces(n))
-	must(t, conf.check(n))
+	must(t, conf.checkNodeInterfacesMatch(n))
 	must(t, n.netlink.LinkDel(made))
-	refused(t, conf.check(n), "VLAN interface e1.100 is missing", "recreate the pod")
+	refused(t, conf.checkNodeInterfacesMatch(n), "VLAN interface e1.100 is missing", "recreate the pod")
 }
 
 func TestManyPodsMakeOneVLANAndOneBond(t *testing.T) {
@@ -169,7 +169,7 @@ func TestManyPodsMakeOneVLANAndOneBond(t *testing.T) {
 	for err := range errs {
 		must(t, err)
 	}
-	must(t, parsed(t, bonded100).check(n))
+	must(t, parsed(t, bonded100).checkNodeInterfacesMatch(n))
 }
 
 // Another program that creates links does not take the plugin's lock.
@@ -178,7 +178,7 @@ func TestLinkThatAppearsMeanwhileIsTaken(t *testing.T) {
 	needs(t, n, "vlan")
 	v := parsed(t, vlan100).vlanOn(n.link(t, "e1"))
 	looks := 0
-	link, err := n.findOrCreate(
+	link, err := n.findOrCreateLink(
 		func(there links) (netlink.Link, error) {
 			looks++
 			return v.findExisting(there)
@@ -204,7 +204,7 @@ func TestBondIsMadeWithItsOptionsAndAVLANOnIt(t *testing.T) {
 	for range 2 { // the second time nothing is left to do
 		must(t, conf.ensureInterfaces(n))
 	}
-	must(t, conf.check(n))
+	must(t, conf.checkNodeInterfacesMatch(n))
 	bond, ok := n.link(t, "bond0").(*netlink.Bond)
 	if !ok || bond.Mode != netlink.BOND_MODE_ACTIVE_BACKUP || bond.Miimon != 200 || bond.FailOverMac != netlink.BOND_FAIL_OVER_MAC_ACTIVE ||
 		bond.Primary != n.link(t, "e2").Attrs().Index || bond.MTU != 8000 || !isUp(bond) {
@@ -225,15 +225,15 @@ func TestBondWithoutAVLANIsMade(t *testing.T) {
 	needs(t, n, "bond")
 	conf := parsed(t, bondedOnly)
 	must(t, conf.ensureInterfaces(n))
-	must(t, conf.check(n))
+	must(t, conf.checkNodeInterfacesMatch(n))
 	bond, ok := n.link(t, "bond0").(*netlink.Bond)
 	if !ok || bond.XmitHashPolicy != netlink.BOND_XMIT_HASH_POLICY_LAYER3_4 || bond.LacpRate != netlink.BOND_LACP_RATE_FAST || !isUp(bond) {
 		t.Errorf("made %+v", bond)
 	}
 	must(t, n.netlink.LinkSetNoMaster(n.link(t, "e2")))
-	refused(t, conf.check(n), "has the interfaces [e1], and the network wants [e1 e2]", "master bond0")
+	refused(t, conf.checkNodeInterfacesMatch(n), "has the interfaces [e1], and the network wants [e1 e2]", "master bond0")
 	must(t, n.netlink.LinkDel(bond))
-	refused(t, conf.check(n), "bond bond0 is missing", "creates the missing one")
+	refused(t, conf.checkNodeInterfacesMatch(n), "bond bond0 is missing", "creates the missing one")
 }
 
 // A process that was killed while it made a bond leaves the bond down and
@@ -244,13 +244,13 @@ func TestBondThatWasLeftHalfMadeIsCompleted(t *testing.T) {
 	conf := parsed(t, `{"interfaces":["e1","e2"],"bond":{"name":"bond0","mode":1,"options":"miimon=200;primary=e2"}}`)
 	there, err := n.listLinks()
 	must(t, err)
-	members, err := conf.findMembers(there)
+	members, err := conf.findConfiguredLinks(there)
 	must(t, err)
 	bond, err := n.addBond(conf.Bond, there, members)
 	must(t, err)
 	must(t, n.enslave(bond, members[0]))
 	must(t, conf.ensureInterfaces(n))
-	must(t, conf.check(n))
+	must(t, conf.checkNodeInterfacesMatch(n))
 	if n.link(t, "bond0").Attrs().Index != bond.Attrs().Index {
 		t.Error("it was made anew")
 	}
@@ -259,52 +259,52 @@ func TestBondThatWasLeftHalfMadeIsCompleted(t *testing.T) {
 func TestWhatStandsInTheWayIsNamedAndLeftAlone(t *testing.T) {
 	for name, c := range map[string]struct {
 		conf            string
-		before          func(*testing.T, *node)
+		before          func(*testing.T, *nodeNetns)
 		message, advice string
 	}{
 		"no interface": {`{"interfaces":["e9"],"vlanID":5}`, nil, "no interface e9", "ip link"},
 		"no member":    {`{"interfaces":["e1","e8","e9"],"bond":{}}`, nil, "no interface e8 and no interface e9", "ip link"},
-		"the VLAN under another name": {vlan100, func(t *testing.T, n *node) {
+		"the VLAN under another name": {vlan100, func(t *testing.T, n *nodeNetns) {
 			n.addVLAN(t, "blue", "e1", 100)
 		}, "VLAN 100 of e1 exists on this node under the name blue", "make blue the network's master"},
-		"the VLAN of another interface": {vlan100, func(t *testing.T, n *node) {
+		"the VLAN of another interface": {vlan100, func(t *testing.T, n *nodeNetns) {
 			n.addVLAN(t, "e2.100", "e2", 100)
 		}, "already has VLAN 100 as e2.100, on e2", "the same master"},
-		"another VLAN of the name": {vlan100, func(t *testing.T, n *node) {
+		"another VLAN of the name": {vlan100, func(t *testing.T, n *nodeNetns) {
 			n.addVLAN(t, "e1.100", "e1", 101)
 		}, "e1.100 exists on this node with VLAN 101", "ip link delete e1.100"},
-		"the name on another interface": {vlan100, func(t *testing.T, n *node) {
+		"the name on another interface": {vlan100, func(t *testing.T, n *nodeNetns) {
 			n.addVLAN(t, "e1.100", "e2", 100)
 		}, "e1.100 exists on this node on e2", "ip link delete e1.100"},
-		"the name of something else": {vlan100, func(t *testing.T, n *node) {
+		"the name of something else": {vlan100, func(t *testing.T, n *nodeNetns) {
 			n.rename(t, "e3", "e1.100")
 		}, "e1.100 exists on this node and is not a VLAN interface, but of type veth", "ip link delete e1.100"},
-		"the bond's name of something else": {bondedOnly, func(t *testing.T, n *node) {
+		"the bond's name of something else": {bondedOnly, func(t *testing.T, n *nodeNetns) {
 			n.rename(t, "e3", "bond0")
 		}, "bond0 exists on this node and is not a bond, but of type veth", "another bond.name"},
-		"a bond of another mode": {bondedOnly, func(t *testing.T, n *node) {
+		"a bond of another mode": {bondedOnly, func(t *testing.T, n *nodeNetns) {
 			n.addBondOf(t, "bond0", netlink.BOND_MODE_BALANCE_XOR, "e1", "e2")
 		}, "has mode 2 (balance-xor), and the network wants mode 4 (802.3ad)", "ip link delete bond0"},
-		"a bond of other options": {bondedOnly, func(t *testing.T, n *node) {
+		"a bond of other options": {bondedOnly, func(t *testing.T, n *nodeNetns) {
 			n.addBondOf(t, "bond0", netlink.BOND_MODE_802_3AD, "e1", "e2")
 		}, "has xmit_hash_policy=layer2, and the network wants xmit_hash_policy=layer3+4", "the same settings for bond0"},
-		"a bond with one more": {bondedOnly, func(t *testing.T, n *node) {
+		"a bond with one more": {bondedOnly, func(t *testing.T, n *nodeNetns) {
 			n.addBondOf(t, "bond0", netlink.BOND_MODE_802_3AD, "e1", "e2", "e3")
 		}, "has the interfaces [e1 e2 e3], and the network wants [e1 e2]", "the same settings for bond0"},
-		"half a bond of other options": {bondedOnly, func(t *testing.T, n *node) {
+		"half a bond of other options": {bondedOnly, func(t *testing.T, n *nodeNetns) {
 			n.addBondOf(t, "bond0", netlink.BOND_MODE_802_3AD, "e1")
 			must(t, n.netlink.LinkSetDown(n.link(t, "bond0")))
 		}, "has xmit_hash_policy=layer2", "the same settings for bond0"},
-		"a member of another bond": {bondedOnly, func(t *testing.T, n *node) {
+		"a member of another bond": {bondedOnly, func(t *testing.T, n *nodeNetns) {
 			n.addBondOf(t, "other", netlink.BOND_MODE_802_3AD, "e2", "e3")
 		}, "e2 belongs to other", "ip link set e2 nomaster"},
-		"a member with the node's address": {bondedOnly, func(t *testing.T, n *node) {
+		"a member with the node's address": {bondedOnly, func(t *testing.T, n *nodeNetns) {
 			n.addAddress(t, "e2", "10.6.0.5/16")
 		}, "e2 has the address 10.6.0.5/16", "without addresses"},
-		"an option that the mode has not": {`{"interfaces":["e1","e2"],"bond":{"name":"bond0","mode":0,"options":"lacp_rate=fast"}}`, func(t *testing.T, n *node) {
+		"an option that the mode has not": {`{"interfaces":["e1","e2"],"bond":{"name":"bond0","mode":0,"options":"lacp_rate=fast"}}`, func(t *testing.T, n *nodeNetns) {
 			needs(t, n, "bond")
 		}, `cannot create the bond bond0 with mode 0 (balance-rr) and options "lacp_rate=fast"`, "kernel's log"},
-		"an option that the kernel changes": {`{"interfaces":["e1","e2"],"bond":{"name":"bond0","mode":1,"options":"miimon=100;updelay=150"}}`, func(t *testing.T, n *node) {
+		"an option that the kernel changes": {`{"interfaces":["e1","e2"],"bond":{"name":"bond0","mode":1,"options":"miimon=100;updelay=150"}}`, func(t *testing.T, n *nodeNetns) {
 			needs(t, n, "bond")
 			must(t, n.netlink.LinkSetUp(n.link(t, "e2")))
 		}, "has updelay=100, and the network wants updelay=150", "the same settings for bond0"},
@@ -324,7 +324,7 @@ func TestWhatStandsInTheWayIsNamedAndLeftAlone(t *testing.T) {
 	}
 }
 
-func (n *node) addVLAN(t *testing.T, name, parent string, id int) {
+func (n *nodeNetns) addVLAN(t *testing.T, name, parent string, id int) {
 	t.Helper()
 	needs(t, n, "vlan")
 	attrs := netlink.NewLinkAttrs()
@@ -332,7 +332,7 @@ func (n *node) addVLAN(t *testing.T, name, parent string, id int) {
 	must(t, n.netlink.LinkAdd(&netlink.Vlan{LinkAttrs: attrs, VlanId: id}))
 }
 
-func (n *node) addBondOf(t *testing.T, name string, mode netlink.BondMode, members ...string) {
+func (n *nodeNetns) addBondOf(t *testing.T, name string, mode netlink.BondMode, members ...string) {
 	t.Helper()
 	needs(t, n, "bond")
 	attrs := netlink.NewLinkAttrs()
@@ -346,12 +346,12 @@ func (n *node) addBondOf(t *testing.T, name string, mode netlink.BondMode, membe
 	must(t, n.netlink.LinkSetUp(bond))
 }
 
-func (n *node) rename(t *testing.T, from, to string) {
+func (n *nodeNetns) rename(t *testing.T, from, to string) {
 	t.Helper()
 	must(t, n.netlink.LinkSetName(n.link(t, from), to))
 }
 
-func (n *node) addAddress(t *testing.T, name, address string) {
+func (n *nodeNetns) addAddress(t *testing.T, name, address string) {
 	t.Helper()
 	addr, err := netlink.ParseAddr(address)
 	must(t, err)

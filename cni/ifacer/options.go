@@ -15,21 +15,21 @@ import (
 // This file parses the options of the bonding driver (Linux, Documentation/networking/bonding.rst), as in
 // "miimon=100;xmit_hash_policy=layer3+4".
 
-// option is an option of the bonding driver.
-type option struct {
+// bondOption is an option of the bonding driver.
+type bondOption struct {
 	// set parses a value and sets it in a bond.
 	set func(*netlink.Bond, string) error
 	// get returns the option's value in a bond, as text.
 	get func(*netlink.Bond) string
 }
 
-// keyPrimary is the key of the bonding option that names the bond's preferred member.
-const keyPrimary = "primary"
+// primaryOptionKey is the key of the bonding option that names the bond's preferred member.
+const primaryOptionKey = "primary"
 
-// supportedOptions returns all bonding options by name, except primary.
-func supportedOptions() map[string]option {
+// supportedBondOptions returns all bonding options by name, except primary.
+func supportedBondOptions() map[string]bondOption {
 	const u32, u16 = 1<<31 - 1, 1<<16 - 1
-	return map[string]option{
+	return map[string]bondOption{
 		"miimon":            numberOption(0, u32, func(b *netlink.Bond) *int { return &b.Miimon }),
 		"updelay":           numberOption(0, u32, func(b *netlink.Bond) *int { return &b.UpDelay }),
 		"downdelay":         numberOption(0, u32, func(b *netlink.Bond) *int { return &b.DownDelay }),
@@ -52,15 +52,15 @@ func supportedOptions() map[string]option {
 		"ad_select":         enumOption(netlink.StringToBondAdSelectMap, func(b *netlink.Bond) *netlink.BondAdSelect { return &b.AdSelect }),
 		"ad_actor_sys_prio": numberOption(1, u16, func(b *netlink.Bond) *int { return &b.AdActorSysPrio }),
 		"ad_user_port_key":  numberOption(0, 1023, func(b *netlink.Bond) *int { return &b.AdUserPortKey }),
-		"ad_actor_system":   {set: setActorSystem, get: func(b *netlink.Bond) string { return b.AdActorSystem.String() }},
+		"ad_actor_system":   {set: setLACPActorSystemMAC, get: func(b *netlink.Bond) string { return b.AdActorSystem.String() }},
 		"tlb_dynamic_lb":    numberOption(0, 1, func(b *netlink.Bond) *int { return &b.TlbDynamicLb }),
 	}
 }
 
 // numberOption returns a bonding option whose value is an integer between least and most, inclusive. The
 // function field returns the place where a bond stores the value.
-func numberOption(least, most int, field func(*netlink.Bond) *int) option {
-	return option{
+func numberOption(least, most int, field func(*netlink.Bond) *int) bondOption {
+	return bondOption{
 		set: func(b *netlink.Bond, value string) error {
 			n, err := strconv.Atoi(value)
 			if err != nil || n < least || n > most {
@@ -75,8 +75,8 @@ func numberOption(least, most int, field func(*netlink.Bond) *int) option {
 
 // enumOption returns a bonding option that accepts the values in names, written as a name or as a number. The
 // function field returns the place where a bond stores the value.
-func enumOption[T ~int](names map[string]T, field func(*netlink.Bond) *T) option {
-	return option{
+func enumOption[T ~int](names map[string]T, field func(*netlink.Bond) *T) bondOption {
+	return bondOption{
 		set: func(b *netlink.Bond, value string) error {
 			if n, ok := names[value]; ok {
 				*field(b) = n
@@ -123,7 +123,7 @@ func formatARPTargets(b *netlink.Bond) string {
 	return strings.Join(texts, ",")
 }
 
-func setActorSystem(b *netlink.Bond, value string) error {
+func setLACPActorSystemMAC(b *netlink.Bond, value string) error {
 	address, err := net.ParseMAC(value)
 	if err != nil || len(address) != 6 || address[0]&1 != 0 {
 		return fmt.Errorf("want a unicast MAC address, like 02:00:00:00:00:01")
@@ -134,10 +134,10 @@ func setActorSystem(b *netlink.Bond, value string) error {
 
 // parseOptions parses b.Options and stores the result in b. The parameter interfaces names the bond's
 // members. Errors are *types.Error.
-func (b *bond) parseOptions(interfaces []string) error {
+func (b *bondConfig) parseOptions(interfaces []string) error {
 	b.desired = netlink.NewLinkBond(netlink.NewLinkAttrs())
 	b.desired.Mode = netlink.BondMode(b.Mode)
-	options := supportedOptions()
+	options := supportedBondOptions()
 	for text := range strings.SplitSeq(b.Options, ";") {
 		if strings.TrimSpace(text) == "" {
 			continue
@@ -151,7 +151,7 @@ func (b *bond) parseOptions(interfaces []string) error {
 			return configError(fmt.Sprintf("bond.options has %s twice", key), "set each option once")
 		}
 		b.optionKeys = append(b.optionKeys, key)
-		if key == keyPrimary {
+		if key == primaryOptionKey {
 			if !slices.Contains(interfaces, value) {
 				return configError(fmt.Sprintf("bond.options has primary=%s, which is none of the bond's interfaces", value), "use one of "+strings.Join(interfaces, ", "))
 			}
@@ -169,9 +169,9 @@ func (b *bond) parseOptions(interfaces []string) error {
 	return nil
 }
 
-func unknownOptionAdvice(key string, options map[string]option) string {
+func unknownOptionAdvice(key string, options map[string]bondOption) string {
 	if key == "mode" {
 		return "set the mode in bond.mode, as a number: " + describeBondModes()
 	}
-	return "known are " + strings.Join(append(slices.Sorted(maps.Keys(options)), keyPrimary), ", ")
+	return "known are " + strings.Join(append(slices.Sorted(maps.Keys(options)), primaryOptionKey), ", ")
 }

@@ -6,24 +6,24 @@ import (
 	"github.com/vishvananda/netlink"
 )
 
-// vlan holds the settings of a network's VLAN interface.
-type vlan struct {
+// vlanConfig holds the settings of a network's VLAN interface.
+type vlanConfig struct {
 	name   string
 	id     int
 	parent netlink.Link
 }
 
-func (c *config) vlanOn(parent netlink.Link) vlan {
-	return vlan{name: vlanName(c.parentName(), c.VlanID), id: c.VlanID, parent: parent}
+func (c *networkConfig) vlanOn(parent netlink.Link) vlanConfig {
+	return vlanConfig{name: vlanName(c.vlanParentName(), c.VlanID), id: c.VlanID, parent: parent}
 }
 
 // findExisting returns the VLAN interface if it exists, and nil if it can be created. It returns an error if
 // a different interface has its name. It also returns an error if an interface with another name has the same
 // VLAN ID: as in Spiderpool, a node has one interface for each VLAN.
-func (v vlan) findExisting(nodeLinks links) (netlink.Link, error) {
+func (v vlanConfig) findExisting(nodeLinks links) (netlink.Link, error) {
 	link := nodeLinks.byName(v.name)
 	if link != nil {
-		if err := v.checkMatches(link, nodeLinks); err != nil {
+		if err := v.checkLinkMatches(link, nodeLinks); err != nil {
 			return nil, err
 		}
 	}
@@ -45,9 +45,9 @@ func (v vlan) findExisting(nodeLinks links) (netlink.Link, error) {
 	return link, nil
 }
 
-// checkMatches returns an error if an existing link differs from the desired VLAN interface v in type, VLAN
+// checkLinkMatches returns an error if an existing link differs from the desired VLAN interface v in type, VLAN
 // ID, parent or VLAN protocol.
-func (v vlan) checkMatches(link netlink.Link, nodeLinks links) error {
+func (v vlanConfig) checkLinkMatches(link netlink.Link, nodeLinks links) error {
 	advice := fmt.Sprintf("remove it with `ip link delete %s`, or make it the network's master, without a VLAN", v.name)
 	o, ok := link.(*netlink.Vlan)
 	switch {
@@ -65,10 +65,10 @@ func (v vlan) checkMatches(link netlink.Link, nodeLinks links) error {
 
 // ensureVLAN returns the VLAN interface, which it creates if it is missing. The kernel gives a new VLAN
 // interface the MTU of its parent.
-func (n *node) ensureVLAN(v vlan) (netlink.Link, error) {
+func (n *nodeNetns) ensureVLAN(v vlanConfig) (netlink.Link, error) {
 	attrs := netlink.NewLinkAttrs()
 	attrs.Name, attrs.ParentIndex = v.name, v.parent.Attrs().Index
-	return n.findOrCreate(v.findExisting, func() error {
+	return n.findOrCreateLink(v.findExisting, func() error {
 		err := n.netlink.LinkAdd(&netlink.Vlan{LinkAttrs: attrs, VlanId: v.id, VlanProtocol: netlink.VLAN_PROTOCOL_8021Q})
 		if err != nil {
 			return syscallError(fmt.Sprintf("create VLAN %d of %s", v.id, v.parent.Attrs().Name), err)

@@ -34,9 +34,9 @@ import (
 	"github.com/holdfast-ipam/holdfast/cni"
 )
 
-// secondaryMetric is the base metric for routes of interfaces other than eth0. It is higher than the metric
-// of eth0's routes (0 for IPv4, 1024 for IPv6), so that the kernel prefers eth0.
-const secondaryMetric = 2000
+// secondaryNICRouteMetric is the base metric for routes of interfaces other than eth0. It is higher than the
+// metric of eth0's routes (0 for IPv4, 1024 for IPv6), so that the kernel prefers eth0.
+const secondaryNICRouteMetric = 2000
 
 // Add implements the CNI verb ADD. It requests addresses from the agent, and configures the pod's interface
 // with them.
@@ -64,7 +64,7 @@ func Add(ctx context.Context, args *skel.CmdArgs) error {
 	return types.PrintResult(result, conf.cniVersion)
 }
 
-type config struct {
+type networkConfig struct {
 	cniVersion string
 	prevResult *current.Result
 	// interfaceIndex is the index of the pod's interface in prevResult.Interfaces.
@@ -73,7 +73,7 @@ type config struct {
 	mac net.HardwareAddr
 }
 
-func parseConfig(args *skel.CmdArgs) (conf config, err error) {
+func parseConfig(args *skel.CmdArgs) (conf networkConfig, err error) {
 	var text struct {
 		types.NetConf
 		RuntimeConfig struct{ MAC string }
@@ -81,7 +81,7 @@ func parseConfig(args *skel.CmdArgs) (conf config, err error) {
 	if err := errors.Join(json.Unmarshal(args.StdinData, &text), version.ParsePrevResult(&text.NetConf)); err != nil {
 		return conf, err
 	}
-	conf = config{cniVersion: text.CNIVersion, prevResult: &current.Result{}}
+	conf = networkConfig{cniVersion: text.CNIVersion, prevResult: &current.Result{}}
 	if text.PrevResult != nil {
 		if conf.prevResult, err = current.NewResultFromResult(text.PrevResult); err != nil {
 			return conf, err
@@ -122,7 +122,7 @@ func configureInterface(ifname string, mac net.HardwareAddr, answer *cni.AddResu
 	if err != nil {
 		return err
 	}
-	prepare := enableAnnouncements
+	prepare := enableAddressAnnouncements
 	if answer.Machine {
 		prepare = silenceInterface
 	}
@@ -146,7 +146,7 @@ func configureInterface(ifname string, mac net.HardwareAddr, answer *cni.AddResu
 	for _, r := range answer.Routes {
 		route := netlink.Route{LinkIndex: link.Attrs().Index, Dst: netipx.PrefixIPNet(r.Destination), Gw: r.Gateway.AsSlice()}
 		if ifname != "eth0" {
-			route.Priority = secondaryMetric + route.LinkIndex
+			route.Priority = secondaryNICRouteMetric + route.LinkIndex
 		}
 		if err := netlink.RouteReplace(&route); err != nil {
 			return fmt.Errorf("add the route to %s: %w", r.Destination, err)

@@ -42,9 +42,9 @@ func silenceInterface(link *netlink.LinkAttrs) error {
 		setSysctl("ipv6", link.Name, "accept_ra", "0"))
 }
 
-// enableAnnouncements makes the kernel announce the interface's addresses to its neighbours when the
+// enableAddressAnnouncements makes the kernel announce the interface's addresses to its neighbours when the
 // interface comes up.
-func enableAnnouncements(link *netlink.LinkAttrs) error {
+func enableAddressAnnouncements(link *netlink.LinkAttrs) error {
 	return errors.Join(setSysctl("ipv4", link.Name, "arp_notify", "1"), setSysctl("ipv6", link.Name, "ndisc_notify", "1"))
 }
 

@@ -50,12 +50,12 @@ func NewGroup(config *rest.Config, httpClient *http.Client, gv schema.GroupVersi
 
 // object constrains a type parameter to *T for an API type T, and list to *L for a list type L.
 type (
-	object[T any] interface {
+	apiObjectPointer[T any] interface {
 		*T
 		runtime.Object
 		metav1.Object
 	}
-	list[L any] interface {
+	apiListPointer[L any] interface {
 		*L
 		runtime.Object
 	}
@@ -64,7 +64,7 @@ type (
 // Kind returns the client for a resource of the API group, such as "pods". The client supports every verb
 // except apply. Pass an empty namespace for all namespaces, or for a cluster-scoped resource. The client uses
 // protobuf if the kind supports it. Custom resources do not.
-func Kind[T, L any, PT object[T], PL list[L]](g Group, resource, namespace string) *gentype.ClientWithList[PT, PL] {
+func Kind[T, L any, PT apiObjectPointer[T], PL apiListPointer[L]](g Group, resource, namespace string) *gentype.ClientWithList[PT, PL] {
 	var options []gentype.Option[PT]
 	if _, ok := any(PT(new(T))).(runtime.ProtobufMarshaller); ok {
 		options = append(options, gentype.PrefersProtobuf[PT]())
@@ -74,6 +74,6 @@ func Kind[T, L any, PT object[T], PL list[L]](g Group, resource, namespace strin
 }
 
 // Single returns the client for a cluster-scoped resource that cannot be listed, such as "tokenreviews".
-func Single[T any, PT object[T]](g Group, resource string) *gentype.Client[PT] {
+func Single[T any, PT apiObjectPointer[T]](g Group, resource string) *gentype.Client[PT] {
 	return gentype.NewClient(resource, g.REST, g.parameterCodec, "", func() PT { return new(T) })
 }

@@ -38,7 +38,7 @@ func (g *gatherer) unseen(what string, err error) {
 }
 
 // missing records that a list could not be read. The audit skips the rules that need the list.
-func (g *gatherer) missing(list audit.Lists, what string, err error) {
+func (g *gatherer) missing(list audit.ResourceKindSet, what string, err error) {
 	g.snapshot.Missing |= list
 	g.unseen(what, err)
 }
@@ -46,7 +46,7 @@ func (g *gatherer) missing(list audit.Lists, what string, err error) {
 func (g *gatherer) nodes(ctx context.Context) {
 	list, err := g.cluster.Kube.CoreV1().Nodes().List(ctx, metav1.ListOptions{})
 	if err != nil {
-		g.missing(audit.Nodes, "nodes", err)
+		g.missing(audit.KindNodes, "nodes", err)
 		return
 	}
 	g.snapshot.Nodes = make([]audit.Node, len(list.Items))
@@ -66,11 +66,11 @@ func (g *gatherer) nodes(ctx context.Context) {
 func (g *gatherer) pods(ctx context.Context) {
 	list, err := g.cluster.Kube.CoreV1().Pods("").List(ctx, metav1.ListOptions{})
 	if err != nil {
-		g.missing(audit.Pods, "pods", err)
+		g.missing(audit.KindPods, "pods", err)
 		return
 	}
 	for i := range list.Items {
-		pod, err := audit.PodOf(&list.Items[i])
+		pod, err := audit.ConvertPod(&list.Items[i])
 		if err != nil {
 			g.unseen("pod "+pod.Namespace+"/"+pod.Name, err)
 		}
@@ -81,22 +81,22 @@ func (g *gatherer) pods(ctx context.Context) {
 func (g *gatherer) statefulSets(ctx context.Context) {
 	list, err := g.cluster.Kube.AppsV1().StatefulSets("").List(ctx, metav1.ListOptions{})
 	if err != nil {
-		g.missing(audit.StatefulSets, "StatefulSets", err)
+		g.missing(audit.KindStatefulSets, "StatefulSets", err)
 		return
 	}
 	for i := range list.Items {
-		g.snapshot.StatefulSets = append(g.snapshot.StatefulSets, audit.StatefulSetOf(&list.Items[i]))
+		g.snapshot.StatefulSets = append(g.snapshot.StatefulSets, audit.ConvertStatefulSet(&list.Items[i]))
 	}
 }
 
 func (g *gatherer) endpoints(ctx context.Context) {
 	list, err := g.cluster.CRDs.Endpoints("").List(ctx, metav1.ListOptions{})
 	if err != nil {
-		g.missing(audit.Endpoints, "endpoints", err)
+		g.missing(audit.KindEndpoints, "endpoints", err)
 		return
 	}
 	for i := range list.Items {
-		endpoint, err := audit.EndpointOf(&list.Items[i])
+		endpoint, err := audit.ConvertEndpoint(&list.Items[i])
 		if err != nil {
 			g.unseen("endpoint "+endpoint.Namespace+"/"+endpoint.Name, err)
 		}
@@ -107,11 +107,11 @@ func (g *gatherer) endpoints(ctx context.Context) {
 func (g *gatherer) pools(ctx context.Context) {
 	list, err := g.cluster.CRDs.IPPools().List(ctx, metav1.ListOptions{})
 	if err != nil {
-		g.missing(audit.Pools, "pools", err)
+		g.missing(audit.KindPools, "pools", err)
 		return
 	}
 	for i := range list.Items {
-		pool, err := audit.PoolOf(&list.Items[i])
+		pool, err := audit.ConvertPool(&list.Items[i])
 		if err != nil {
 			g.unseen("pool "+list.Items[i].Name, err)
 			continue
@@ -123,11 +123,11 @@ func (g *gatherer) pools(ctx context.Context) {
 func (g *gatherer) blocks(ctx context.Context) {
 	list, err := g.cluster.CRDs.IPBlocks().List(ctx, metav1.ListOptions{})
 	if err != nil {
-		g.missing(audit.Blocks, "blocks", err)
+		g.missing(audit.KindBlocks, "blocks", err)
 		return
 	}
 	for i := range list.Items {
-		block, err := audit.BlockOf(&list.Items[i])
+		block, err := audit.ConvertBlock(&list.Items[i])
 		if err != nil {
 			g.unseen("block "+block.Name, err)
 		}
@@ -142,7 +142,7 @@ func (g *gatherer) settings(ctx context.Context) {
 		g.unseen("settings", err)
 		return
 	}
-	if err := g.snapshot.Apply(config.Data["conf.yml"]); err != nil {
+	if err := g.snapshot.ParseAgentSettings(config.Data["conf.yml"]); err != nil {
 		g.unseen("settings", err)
 	}
 }

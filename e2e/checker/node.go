@@ -79,7 +79,7 @@ func hearNode(ctx context.Context, c *cluster.Cluster, from *corev1.Node) (audit
 
 // hear parses the output of the witness script into the records of a node.
 func hear(n *audit.Node, text string) error {
-	n.Namespaces = []audit.Namespace{}
+	n.Namespaces = []audit.NetworkNamespace{}
 	byPath := map[string]int{}
 	lines := json.NewDecoder(strings.NewReader(text))
 	for {
@@ -92,7 +92,7 @@ func hear(n *audit.Node, text string) error {
 		switch {
 		case t.Namespace != nil:
 			byPath[t.Namespace.Path] = len(n.Namespaces)
-			n.Namespaces = append(n.Namespaces, audit.Namespace{Path: t.Namespace.Path, Addresses: global(t.Namespace.Links)})
+			n.Namespaces = append(n.Namespaces, audit.NetworkNamespace{Path: t.Namespace.Path, Addresses: global(t.Namespace.Links)})
 		case t.Sandbox != nil:
 			if i, ok := byPath[t.Sandbox.Path]; ok {
 				ns := &n.Namespaces[i]

@@ -25,7 +25,7 @@ func TestNodeIsHeard(t *testing.T) {
 	if err := hear(&n, said+`{"journal": []}`); err != nil {
 		t.Fatal(err)
 	}
-	want := []audit.Namespace{
+	want := []audit.NetworkNamespace{
 		{
 			Path: "/var/run/netns/one", Sandbox: "abc", Namespace: "ns", Pod: "web-0", PodUID: "pod-0",
 			Addresses: []audit.InterfaceAddress{{Interface: "eth0", Prefix: netip.MustParsePrefix("10.6.0.1/16")}},

@@ -89,7 +89,7 @@ func (w *world) await(ctx context.Context, limit time.Duration, wrong func(conte
 func (w *world) disagreements(ctx context.Context) []string {
 	wrong := w.waitingPods(ctx)
 	s := w.snapshot(ctx)
-	for _, v := range audit.Compare(s) {
+	for _, v := range audit.FindViolations(s) {
 		wrong = append(wrong, v.String())
 	}
 	for _, n := range s.Nodes {

@@ -84,7 +84,7 @@ func (w *world) auditBlocks(ctx context.Context) {
 		return
 	}
 	w.tally.add("blocks audited")
-	for _, v := range audit.Compare(snapshot) {
+	for _, v := range audit.FindViolations(snapshot) {
 		if v.Never {
 			w.ledger.violate(leased, addrIn(v.Detail), "", "%s", v)
 		}
@@ -148,7 +148,7 @@ func (w *world) snapshot(ctx context.Context) audit.Snapshot {
 			s.Unseen = append(s.Unseen, fmt.Sprintf("node %s: %v", n.name, err))
 			continue
 		}
-		seen := audit.Node{Name: n.name, UID: string(now.UID), Namespaces: []audit.Namespace{}}
+		seen := audit.Node{Name: n.name, UID: string(now.UID), Namespaces: []audit.NetworkNamespace{}}
 		if seen.Journal, err = n.journalOf(ctx); err != nil {
 			s.Unseen = append(s.Unseen, fmt.Sprintf("journal of %s: %v", n.name, err))
 		}
@@ -161,8 +161,8 @@ func (w *world) snapshot(ctx context.Context) audit.Snapshot {
 }
 
 // seen returns the sandbox as its kernel would report it.
-func (s *sandbox) seen() audit.Namespace {
-	seen := audit.Namespace{
+func (s *sandbox) seen() audit.NetworkNamespace {
+	seen := audit.NetworkNamespace{
 		Path: s.container, Sandbox: s.container, Namespace: namespace, Pod: s.pod.name, PodUID: s.pod.uid,
 	}
 	for _, prefix := range s.prefixes {

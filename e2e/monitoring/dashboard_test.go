@@ -76,7 +76,7 @@ func newNode(t *testing.T) *node {
 	}
 	t.Cleanup(func() { os.RemoveAll(dir) })
 	n := &node{dir: dir, client: cni.Client{Socket: filepath.Join(dir, "s"), Patience: 20 * time.Second}, http: [2]string{apitest.FreeAddress(t), apitest.FreeAddress(t)}}
-	if n.Client, err = cluster.New(cluster.Config(shared.Config(t), "holdfast-test"), nil); err != nil {
+	if n.Client, err = cluster.New(cluster.NewRESTConfig(shared.Config(t), "holdfast-test"), nil); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := n.Kube().Nodes().Create(t.Context(), &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "worker"}}, metav1.CreateOptions{}); err != nil {

@@ -56,7 +56,7 @@ func (c *cluster) addRoutedNode(t *testing.T, name string, number byte) *routedN
 	return n
 }
 
-func (n *routedNode) apply(change nodenet.Change) nodenet.Report {
+func (n *routedNode) apply(change nodenet.DesiredStateChange) nodenet.ProblemReport {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.settings = cmp.Or(change.Cluster, n.settings)
@@ -69,7 +69,7 @@ func (n *routedNode) apply(change nodenet.Change) nodenet.Report {
 	for _, destination := range change.Remove {
 		delete(n.routes, destination)
 	}
-	return nodenet.Report{}
+	return nodenet.ProblemReport{}
 }
 
 // via returns where the longest route to an address leads.

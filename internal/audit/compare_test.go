@@ -18,12 +18,12 @@ func good() *Snapshot {
 		Nodes: []Node{
 			{
 				Name: "a", UID: "node-a",
-				Namespaces: []Namespace{namespace("web-0", "pod-0", "10.6.0.1/16")},
+				Namespaces: []NetworkNamespace{namespace("web-0", "pod-0", "10.6.0.1/16")},
 				Journal:    []lease.Entry{entry("web-0", "pod-0", "10.6.0.1", lease.Assigned)},
 			},
 			{
 				Name: "b", UID: "node-b",
-				Namespaces: []Namespace{namespace("front", "pod-f", "10.6.0.3/16")},
+				Namespaces: []NetworkNamespace{namespace("front", "pod-f", "10.6.0.3/16")},
 				Journal: []lease.Entry{
 					entry("web-1", "pod-1", "10.6.0.2", lease.Retained),
 					entry("front", "pod-f", "10.6.0.3", lease.Assigned),
@@ -43,7 +43,7 @@ func good() *Snapshot {
 		},
 		Pools: []Pool{{
 			Name: "pool", Subnet: netip.MustParsePrefix("10.6.0.0/16"), Range: ips("10.6.0.1-10.6.0.10"),
-			Allocated: map[netip.Addr]Holder{
+			Allocated: map[netip.Addr]PodInPoolStatus{
 				netip.MustParseAddr("10.6.0.1"): {"ns/web-0", "pod-0"},
 				netip.MustParseAddr("10.6.0.2"): {"ns/web-1", "pod-1"},
 				netip.MustParseAddr("10.6.0.3"): {"ns/front", "pod-f"},
@@ -64,8 +64,8 @@ func good() *Snapshot {
 	}
 }
 
-func namespace(pod, uid, address string) Namespace {
-	return Namespace{
+func namespace(pod, uid, address string) NetworkNamespace {
+	return NetworkNamespace{
 		Path: "/var/run/netns/" + pod, Sandbox: "sandbox-" + uid, Namespace: "ns", Pod: pod, PodUID: uid,
 		Addresses: []InterfaceAddress{{"eth0", netip.MustParsePrefix(address)}},
 	}
@@ -102,7 +102,7 @@ func ips(ranges ...string) *netipx.IPSet {
 }
 
 func TestClusterInOrderHasNoViolations(t *testing.T) {
-	if found := Compare(*good()); len(found) > 0 {
+	if found := FindViolations(*good()); len(found) > 0 {
 		t.Errorf("found %v", found)
 	}
 }
@@ -110,11 +110,11 @@ func TestClusterInOrderHasNoViolations(t *testing.T) {
 func TestPoolDoesNotCountTheAddressesOfNodes(t *testing.T) {
 	s := good()
 	s.Blocks[0].NodeAddrs = []netip.Addr{netip.MustParseAddr("10.6.0.8")}
-	if found := Compare(*s); len(found) == 0 {
+	if found := FindViolations(*s); len(found) == 0 {
 		t.Error("the pool counts the address of a node")
 	}
 	s.Pools[0].TotalCount--
-	if found := Compare(*s); len(found) > 0 {
+	if found := FindViolations(*s); len(found) > 0 {
 		t.Errorf("found %v", found)
 	}
 }
@@ -123,15 +123,15 @@ func TestRetainedAddressHasAnOwner(t *testing.T) {
 	s := good()
 	s.StatefulSets[0].Replicas = 1
 	s.Endpoints[1].Retained = true
-	if found := Compare(*s); len(found) > 0 {
+	if found := FindViolations(*s); len(found) > 0 {
 		t.Errorf("found %v", found)
 	}
 	s.Endpoints[1].Retained, s.Endpoints[1].Owned = false, true
-	if found := Compare(*s); len(found) > 0 {
+	if found := FindViolations(*s); len(found) > 0 {
 		t.Errorf("found %v of an operator's pod", found)
 	}
 	s.Endpoints[1].Owned = false
-	if found := Compare(*s); len(found) != 2 {
+	if found := FindViolations(*s); len(found) != 2 {
 		t.Errorf("endpoint and pin have no owner, and found is %v", found)
 	}
 }
@@ -143,12 +143,12 @@ func TestPodOfAnotherAddressManagerIsNoViolation(t *testing.T) {
 	s.Nodes[1].Namespaces = append(s.Nodes[1].Namespaces, namespace("old", "pod-o", "10.6.0.8/16"))
 	s.Pods = append(s.Pods, Pod{Namespace: "ns", Name: "old", UID: "pod-o", Node: "b", Running: true, Addrs: []netip.Addr{addr}})
 	s.Blocks[0].OtherIPAMPins = []Pin{{Addr: addr, Pod: "ns/old", Interface: "eth0"}}
-	s.Pools[0].Allocated[addr], s.Pools[0].AllocatedCount = Holder{Pod: "ns/old"}, 4
-	if found := Compare(*s); len(found) > 0 {
+	s.Pools[0].Allocated[addr], s.Pools[0].AllocatedCount = PodInPoolStatus{Pod: "ns/old"}, 4
+	if found := FindViolations(*s); len(found) > 0 {
 		t.Errorf("found %v", found)
 	}
 	s.Nodes[0].Namespaces[0].Addresses = s.Nodes[1].Namespaces[1].Addresses
-	if found := Compare(*s); len(found) == 0 || found[0].Rule != "one address, one pod" {
+	if found := FindViolations(*s); len(found) == 0 || found[0].Rule != "one address, one pod" {
 		t.Errorf("another pod has the address too, and found is %v", found)
 	}
 }
@@ -167,7 +167,7 @@ func breaches() []breach {
 			s.Nodes[1].Namespaces[0].Addresses = s.Nodes[0].Namespaces[0].Addresses
 		}},
 		{"a forgotten namespace with the address of a pod", "one address, one pod", func(s *Snapshot) {
-			s.Nodes[1].Namespaces = append(s.Nodes[1].Namespaces, Namespace{Path: "/var/run/netns/old", Addresses: s.Nodes[0].Namespaces[0].Addresses})
+			s.Nodes[1].Namespaces = append(s.Nodes[1].Namespaces, NetworkNamespace{Path: "/var/run/netns/old", Addresses: s.Nodes[0].Namespaces[0].Addresses})
 		}},
 		{"an address leased twice", "one address, one lessee", func(s *Snapshot) {
 			s.Blocks[0].Leases[0].Addrs = addrs("10.6.0.1", "10.6.0.4")
@@ -184,7 +184,7 @@ func breaches() []breach {
 		{"no node", "everything is seen", func(s *Snapshot) { s.Nodes = nil }},
 		{"a node without its namespaces", "everything is seen", func(s *Snapshot) { s.Nodes[0].Namespaces = nil }},
 		{"a node without its journal", "everything is seen", func(s *Snapshot) { s.Nodes[0].Journal = nil }},
-		{"a running pod without namespace", "everything is seen", func(s *Snapshot) { s.Nodes[0].Namespaces = []Namespace{} }},
+		{"a running pod without namespace", "everything is seen", func(s *Snapshot) { s.Nodes[0].Namespaces = []NetworkNamespace{} }},
 		{"a running pod without address", "everything is seen", func(s *Snapshot) { s.Nodes[0].Namespaces[0].Addresses = nil }},
 		{"a list that could not be read", "everything is seen", func(s *Snapshot) { s.Unseen = []string{"pods: refused"} }},
 		{"one address assigned on two nodes", "one address, one assignment", func(s *Snapshot) {
@@ -230,7 +230,7 @@ func breaches() []breach {
 		{"a pin above the replica count", "a pin has an owner", func(s *Snapshot) { s.StatefulSets[0].Replicas = 1 }},
 		{"a pin that stays marked", "a pin has an owner", func(s *Snapshot) { s.Blocks[0].Pins[0].Releasing = true }},
 		{"a status that lists too much", "a pool's status tells its use", func(s *Snapshot) {
-			s.Pools[0].Allocated[netip.MustParseAddr("10.6.0.9")] = Holder{"ns/gone", "pod-g"}
+			s.Pools[0].Allocated[netip.MustParseAddr("10.6.0.9")] = PodInPoolStatus{"ns/gone", "pod-g"}
 			s.Pools[0].AllocatedCount = 4
 		}},
 		{"a status that lists too little", "a pool's status tells its use", func(s *Snapshot) {
@@ -238,7 +238,7 @@ func breaches() []breach {
 			s.Pools[0].AllocatedCount = 2
 		}},
 		{"a status with an earlier pod", "a pool's status tells its use", func(s *Snapshot) {
-			s.Pools[0].Allocated[netip.MustParseAddr("10.6.0.1")] = Holder{"ns/web-0", "older"}
+			s.Pools[0].Allocated[netip.MustParseAddr("10.6.0.1")] = PodInPoolStatus{"ns/web-0", "older"}
 		}},
 		{"a status that counts wrong", "a pool's status tells its use", func(s *Snapshot) { s.Pools[0].AllocatedCount = 2 }},
 		{"a status with a wrong total", "a pool's status tells its use", func(s *Snapshot) { s.Pools[0].TotalCount = 11 }},
@@ -252,7 +252,7 @@ func TestEveryBreachIsReported(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			s := good()
 			c.spoil(s)
-			found := Compare(*s)
+			found := FindViolations(*s)
 			if !slices.ContainsFunc(found, func(v Violation) bool { return v.Rule == c.rule }) {
 				t.Errorf("rule %q is not reported, only %v", c.rule, found)
 			}
@@ -261,14 +261,14 @@ func TestEveryBreachIsReported(t *testing.T) {
 }
 
 func TestEmptySnapshotIsAViolation(t *testing.T) {
-	found := Compare(Snapshot{})
+	found := FindViolations(Snapshot{})
 	if len(found) != 1 || found[0].Rule != "everything is seen" {
 		t.Errorf("found %v, want only that nothing was seen", found)
 	}
 }
 
 func TestEveryRuleHasABreach(t *testing.T) {
-	for _, r := range rules() {
+	for _, r := range allConsistencyRules() {
 		if !slices.ContainsFunc(breaches(), func(b breach) bool { return b.rule == r.name }) {
 			t.Errorf("no breach of rule %q", r.name)
 		}
@@ -278,7 +278,7 @@ func TestEveryRuleHasABreach(t *testing.T) {
 func TestOnlyDoubleUseIsNeverExcused(t *testing.T) {
 	s := good()
 	s.Nodes[1].Namespaces[0].Addresses = s.Nodes[0].Namespaces[0].Addresses
-	for _, v := range Compare(*s) {
+	for _, v := range FindViolations(*s) {
 		if want := v.Rule == "one address, one pod"; v.Never != want {
 			t.Errorf("%s: Never is %v, want %v", v, v.Never, want)
 		}

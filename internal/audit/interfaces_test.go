@@ -11,7 +11,7 @@ func park(s *Snapshot, ifname string) {
 	addr := netip.MustParseAddr("10.6.0.5")
 	s.Endpoints[0].Addresses = append(s.Endpoints[0].Addresses, EndpointAddress{ifname, netip.PrefixFrom(addr, 16), "pool"})
 	s.Blocks[0].Pins = append(s.Blocks[0].Pins, Pin{Addr: addr, Pod: "ns/web-0", Interface: "net1"})
-	s.Pools[0].Allocated[addr] = Holder{"ns/web-0", "pod-0"}
+	s.Pools[0].Allocated[addr] = PodInPoolStatus{"ns/web-0", "pod-0"}
 	s.Pools[0].AllocatedCount++
 }
 
@@ -24,12 +24,12 @@ func TestInterfaceOfAPinIsNoViolation(t *testing.T) {
 		"several pods claim an address of another IPAM": func(s *Snapshot) {
 			addr := netip.MustParseAddr("10.6.0.8")
 			s.Blocks[0].OtherIPAMPins = []Pin{{Addr: addr, Pod: "ns/old", Interface: "pods:several"}}
-			s.Pools[0].Allocated[addr], s.Pools[0].AllocatedCount = Holder{Pod: "ns/old"}, 4
+			s.Pools[0].Allocated[addr], s.Pools[0].AllocatedCount = PodInPoolStatus{Pod: "ns/old"}, 4
 		},
 	} {
 		for _, s := range []*Snapshot{good(), fromStatus()} {
 			change(s)
-			if found := Compare(*s); len(found) > 0 {
+			if found := FindViolations(*s); len(found) > 0 {
 				t.Errorf("%s: found %v", name, found)
 			}
 		}
@@ -43,7 +43,7 @@ func TestParkedAddressDoesNotCountAsOneThatThePodHas(t *testing.T) {
 	} {
 		s := good()
 		change(s)
-		if found := Compare(*s); !slices.ContainsFunc(found, func(v Violation) bool { return v.Rule == "a pod has an endpoint that agrees" }) {
+		if found := FindViolations(*s); !slices.ContainsFunc(found, func(v Violation) bool { return v.Rule == "a pod has an endpoint that agrees" }) {
 			t.Errorf("%s: found only %v", name, found)
 		}
 	}

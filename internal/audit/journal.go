@@ -6,47 +6,47 @@ import (
 
 // checkPodAddressesAssigned checks that the journal of a pod's node assigns each of the pod's addresses to
 // that pod.
-func checkPodAddressesAssigned(v *view, report reportFunc) {
+func checkPodAddressesAssigned(v *indexedSnapshot, report reportViolationFunc) {
 	for i := range v.Nodes {
 		n := &v.Nodes[i]
 		if n.Journal == nil {
-			continue // checkEverythingSeen reports the missing journal.
+			continue // checkAllRecordsReadable reports the missing journal.
 		}
 		for j := range n.Namespaces {
-			ns := v.withAssignedAddresses(&n.Namespaces[j])
+			ns := v.withOnlyHoldfastAddresses(&n.Namespaces[j])
 			for _, a := range ns.Addresses {
-				checkAssignment(n, ns, a, report)
+				checkJournalAssignsPodAddress(n, ns, a, report)
 			}
 		}
 	}
 }
 
-func checkAssignment(n *Node, ns *Namespace, a InterfaceAddress, report reportFunc) {
+func checkJournalAssignsPodAddress(n *Node, ns *NetworkNamespace, a InterfaceAddress, report reportViolationFunc) {
 	addr := a.Prefix.Addr()
 	e := n.journalEntry(addr)
 	switch {
 	case e == nil:
-		report("%s has %s on %s, and the journal of %s has no entry for it", ns.key(), addr, a.Interface, n.Name)
+		report("%s has %s on %s, and the journal of %s has no entry for it", ns.displayName(), addr, a.Interface, n.Name)
 	case e.State != lease.Assigned:
-		report("%s has %s on %s, and the journal of %s says it is %s", ns.key(), addr, a.Interface, n.Name, e.State)
-	case e.Owner.PodUID != ns.PodUID || e.Owner.Interface != a.Interface || isOtherSandbox(e, ns):
+		report("%s has %s on %s, and the journal of %s says it is %s", ns.displayName(), addr, a.Interface, n.Name, e.State)
+	case e.Owner.PodUID != ns.PodUID || e.Owner.Interface != a.Interface || entryNamesDifferentSandbox(e, ns):
 		report("%s has %s on %s (pod %s, sandbox %s), and the journal of %s says it is assigned to %s/%s %s (pod %s, sandbox %s)",
-			ns.key(), addr, a.Interface, ns.PodUID, ns.Sandbox, n.Name, e.Namespace, e.PodName(), e.Owner.Interface, e.Owner.PodUID, e.Container)
+			ns.displayName(), addr, a.Interface, ns.PodUID, ns.Sandbox, n.Name, e.Namespace, e.PodName(), e.Owner.Interface, e.Owner.PodUID, e.Container)
 	}
 }
 
-// isOtherSandbox reports whether the journal entry and the network namespace belong to different pod
+// entryNamesDifferentSandbox reports whether the journal entry and the network namespace belong to different pod
 // sandboxes. It returns false if the sandbox of either is unknown.
-func isOtherSandbox(e *lease.Entry, ns *Namespace) bool {
-	return e.Container != ns.Sandbox && !ns.FromStatus && !isDRANIC(e)
+func entryNamesDifferentSandbox(e *lease.Entry, ns *NetworkNamespace) bool {
+	return e.Container != ns.Sandbox && !ns.FromStatus && !isEntryForDRANETNIC(e)
 }
 
-// checkAssignmentsInUse reports leaked addresses, which a journal assigns but no pod has.
-func checkAssignmentsInUse(v *view, report reportFunc) {
+// checkNoAddressLeaked reports leaked addresses, which a journal assigns but no pod has.
+func checkNoAddressLeaked(v *indexedSnapshot, report reportViolationFunc) {
 	for i := range v.Nodes {
 		n := &v.Nodes[i]
-		n.assignments(func(e *lease.Entry) bool {
-			if !n.isInUse(e) {
+		n.assignedJournalEntries(func(e *lease.Entry) bool {
+			if !n.podHasAssignedAddress(e) {
 				report("the journal of %s assigns %s to %s/%s (sandbox %s), where it was not seen", n.Name, e.Addr, e.Namespace, e.PodName(), e.Container)
 			}
 			return true
@@ -54,14 +54,14 @@ func checkAssignmentsInUse(v *view, report reportFunc) {
 	}
 }
 
-func (n *Node) isInUse(e *lease.Entry) bool {
+func (n *Node) podHasAssignedAddress(e *lease.Entry) bool {
 	for _, ns := range n.Namespaces {
 		if ns.FromStatus && ns.PodUID == e.Owner.PodUID {
 			return true // The pod's status may not list the address yet.
 		}
 		for _, a := range ns.Addresses {
 			sameInterface := a.Interface == e.Owner.Interface && ns.Sandbox == e.Container
-			nicOfSamePod := isDRANIC(e) && ns.PodUID == e.Owner.PodUID
+			nicOfSamePod := isEntryForDRANETNIC(e) && ns.PodUID == e.Owner.PodUID
 			sameOwner := sameInterface || nicOfSamePod
 			if a.Prefix.Addr() == e.Addr && sameOwner {
 				return true
@@ -71,9 +71,9 @@ func (n *Node) isInUse(e *lease.Entry) bool {
 	return false
 }
 
-// checkJournalLeased checks that a node leases every address in its journal. Otherwise the node's agent could
-// assign an address that a pod on another node has.
-func checkJournalLeased(v *view, report reportFunc) {
+// checkJournalAddressesAreLeased checks that a node leases every address in its journal. Otherwise the node's
+// agent could assign an address that a pod on another node has.
+func checkJournalAddressesAreLeased(v *indexedSnapshot, report reportViolationFunc) {
 	for i := range v.Nodes {
 		n := &v.Nodes[i]
 		for _, e := range n.Journal {
@@ -87,7 +87,7 @@ func checkJournalLeased(v *view, report reportFunc) {
 	}
 }
 
-func (v *view) describeLessee(e lease.Entry) string {
+func (v *indexedSnapshot) describeLessee(e lease.Entry) string {
 	uid, leased := v.lesseeUIDs[e.Addr]
 	switch {
 	case !leased:
@@ -98,8 +98,8 @@ func (v *view) describeLessee(e lease.Entry) string {
 	return v.nodes[uid].Name
 }
 
-// checkLesseesExist reports leases of nodes that no longer exist, because no pod can get those addresses.
-func checkLesseesExist(v *view, report reportFunc) {
+// checkLeasingNodesExist reports leases of nodes that no longer exist, because no pod can get those addresses.
+func checkLeasingNodesExist(v *indexedSnapshot, report reportViolationFunc) {
 	for _, b := range v.Blocks {
 		for _, l := range b.Leases {
 			if n := v.nodes[l.NodeUID]; n == nil || n.Name != l.Node {

@@ -18,8 +18,8 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// PodOf converts a pod for a Snapshot. It returns an error if an address in the pod's status is invalid.
-func PodOf(from *corev1.Pod) (Pod, error) {
+// ConvertPod converts a pod for a Snapshot. It returns an error if an address in the pod's status is invalid.
+func ConvertPod(from *corev1.Pod) (Pod, error) {
 	pod := Pod{
 		Namespace: from.Namespace,
 		Name:      from.Name,
@@ -32,7 +32,7 @@ func PodOf(from *corev1.Pod) (Pod, error) {
 	}
 	if owner := metav1.GetControllerOf(from); owner != nil && owner.Kind == "StatefulSet" && owner.APIVersion == "apps/v1" {
 		pod.StatefulSet = owner.Name
-	} else if owner != nil && owner.Kind == kindMachine {
+	} else if owner != nil && owner.Kind == kindVirtualMachine {
 		pod.Machine = owner.Name
 	}
 	for _, ip := range from.Status.PodIPs {
@@ -45,8 +45,8 @@ func PodOf(from *corev1.Pod) (Pod, error) {
 	return pod, nil
 }
 
-// StatefulSetOf converts a StatefulSet for a Snapshot.
-func StatefulSetOf(from *appsv1.StatefulSet) StatefulSet {
+// ConvertStatefulSet converts a StatefulSet for a Snapshot.
+func ConvertStatefulSet(from *appsv1.StatefulSet) StatefulSet {
 	set := StatefulSet{Namespace: from.Namespace, Name: from.Name, Replicas: 1}
 	if from.Spec.Replicas != nil {
 		set.Replicas = int(*from.Spec.Replicas)
@@ -57,15 +57,15 @@ func StatefulSetOf(from *appsv1.StatefulSet) StatefulSet {
 	return set
 }
 
-// EndpointOf converts a SpiderEndpoint for a Snapshot.
-func EndpointOf(from *v2beta1.SpiderEndpoint) (Endpoint, error) {
+// ConvertEndpoint converts a SpiderEndpoint for a Snapshot.
+func ConvertEndpoint(from *v2beta1.SpiderEndpoint) (Endpoint, error) {
 	e := Endpoint{
 		Namespace: from.Namespace,
 		Name:      from.Name,
 		PodUID:    from.Status.Current.UID,
 		Node:      from.Status.Current.Node,
 		OwnerKind: from.Status.OwnerControllerType,
-		Retained:  IsRetained(from),
+		Retained:  IsRetainedAfterScaleDown(from),
 		Owned:     slices.ContainsFunc(from.OwnerReferences, func(o metav1.OwnerReference) bool { return o.Kind != "Pod" }),
 	}
 	for _, i := range from.Status.Current.IPs {
@@ -83,14 +83,14 @@ func EndpointOf(from *v2beta1.SpiderEndpoint) (Endpoint, error) {
 	return e, nil
 }
 
-// IsRetained reports whether a SpiderEndpoint keeps its addresses although its StatefulSet was scaled down or
-// deleted. That happens only at the StatefulSet's request.
-func IsRetained(from *v2beta1.SpiderEndpoint) bool {
+// IsRetainedAfterScaleDown reports whether a SpiderEndpoint keeps its addresses although its StatefulSet was
+// scaled down or deleted. That happens only at the StatefulSet's request.
+func IsRetainedAfterScaleDown(from *v2beta1.SpiderEndpoint) bool {
 	return from.Annotations["holdfast.dev/retained-since"] != ""
 }
 
-// PoolOf converts a SpiderIPPool for a Snapshot.
-func PoolOf(from *v2beta1.SpiderIPPool) (Pool, error) {
+// ConvertPool converts a SpiderIPPool for a Snapshot.
+func ConvertPool(from *v2beta1.SpiderIPPool) (Pool, error) {
 	p := Pool{Name: from.Name, AllocatedCount: -1, TotalCount: -1}
 	var err error
 	if p.Subnet, err = netip.ParsePrefix(from.Spec.Subnet); err != nil {
@@ -121,9 +121,9 @@ func PoolOf(from *v2beta1.SpiderIPPool) (Pool, error) {
 	return p, nil
 }
 
-// BlockOf converts an IPBlock for a Snapshot. It does not use the agent's parser, so that a bug in that
+// ConvertBlock converts an IPBlock for a Snapshot. It does not use the agent's parser, so that a bug in that
 // parser shows up as a disagreement.
-func BlockOf(from *v1alpha1.IPBlock) (Block, error) {
+func ConvertBlock(from *v1alpha1.IPBlock) (Block, error) {
 	b := Block{Name: from.Name}
 	var err error
 	if b.Prefix, err = netip.ParsePrefix(from.Spec.CIDR); err != nil {
@@ -154,9 +154,9 @@ func BlockOf(from *v1alpha1.IPBlock) (Block, error) {
 	return b, nil
 }
 
-// Apply reads two settings from the agents' conf.yml into the snapshot: whether StatefulSet pods keep their
-// addresses (Sticky), and whether other pods go without SpiderEndpoints (OnlySticky).
-func (s *Snapshot) Apply(conf string) error {
+// ParseAgentSettings reads two settings from the agents' conf.yml into the snapshot: whether StatefulSet pods
+// keep their addresses (Sticky), and whether other pods go without SpiderEndpoints (OnlySticky).
+func (s *Snapshot) ParseAgentSettings(conf string) error {
 	settings := struct {
 		EnableStatefulSet *bool
 		Endpoints         string

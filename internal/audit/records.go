@@ -8,55 +8,56 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// checkPodStatus checks that every address in a pod's status is configured in the pod's network namespace.
-func checkPodStatus(v *view, report reportFunc) {
-	v.forEachRunningPod(func(p *Pod, ns *Namespace) {
+// checkPodStatusMatchesKernel checks that every address in a pod's status is configured in the pod's network
+// namespace.
+func checkPodStatusMatchesKernel(v *indexedSnapshot, report reportViolationFunc) {
+	v.forEachRunningPod(func(p *Pod, ns *NetworkNamespace) {
 		if ns.FromStatus {
 			return // The addresses were taken from the status, so there is nothing to compare.
 		}
 		if len(p.Addrs) == 0 {
-			report("%s runs and its status has no address", p.key())
+			report("%s runs and its status has no address", p.namespacedName())
 		}
 		for _, addr := range p.Addrs {
 			if !slices.ContainsFunc(ns.Addresses, func(a InterfaceAddress) bool { return a.Prefix.Addr() == addr }) {
-				report("the status of %s says %s, and its network namespace has %v", p.key(), addr, ns.Addresses)
+				report("the status of %s says %s, and its network namespace has %v", p.namespacedName(), addr, ns.Addresses)
 			}
 		}
 	})
 }
 
-// checkPodEndpoints checks that each pod's SpiderEndpoint, which users read, agrees with the kernel.
-func checkPodEndpoints(v *view, report reportFunc) {
-	v.forEachRunningPod(func(p *Pod, ns *Namespace) {
-		e := v.endpoints[p.ownerKey()]
-		if e == nil && v.OnlySticky && !v.keepsAddresses(p) {
+// checkEndpointsMatchPods checks that each pod's SpiderEndpoint, which users read, agrees with the kernel.
+func checkEndpointsMatchPods(v *indexedSnapshot, report reportViolationFunc) {
+	v.forEachRunningPod(func(p *Pod, ns *NetworkNamespace) {
+		e := v.endpoints[p.addressOwnerName()]
+		if e == nil && v.OnlySticky && !v.addressesOutlivePod(p) {
 			return
 		}
 		if e == nil {
-			report("%s has %v and no endpoint", p.key(), ns.Addresses)
+			report("%s has %v and no endpoint", p.namespacedName(), ns.Addresses)
 			return
 		}
 		namesOtherPod := e.PodUID != p.UID || e.Node != p.Node
 		if p.Machine == "" && namesOtherPod { // A migrating virtual machine has two pods.
-			report("%s is pod %s on %s, and its endpoint says pod %s on %s", p.key(), p.UID, p.Node, e.PodUID, e.Node)
+			report("%s is pod %s on %s, and its endpoint says pod %s on %s", p.namespacedName(), p.UID, p.Node, e.PodUID, e.Node)
 		}
-		checkEndpointAddresses(e, ns, report)
+		checkEndpointMatchesNetns(e, ns, report)
 		// Addresses from a pod's status mean that a production cluster is being audited. Pools are not
 		// checked there, because a pool may have been edited while its pods keep their addresses.
 		if !ns.FromStatus {
-			v.checkEndpointPools(e, report)
+			v.checkPoolsOfferEndpointAddresses(e, report)
 		}
 	})
 }
 
-// keepsAddresses reports whether the pod's addresses pass to the pod that replaces it. That is always true
+// addressesOutlivePod reports whether the pod's addresses pass to the pod that replaces it. That is always true
 // for a virtual machine's pod. For a StatefulSet's pod, it depends on the Helm value ipam.enableStatefulSet.
-func (v *view) keepsAddresses(p *Pod) bool {
+func (v *indexedSnapshot) addressesOutlivePod(p *Pod) bool {
 	stickyStatefulSet := v.Sticky && p.StatefulSet != ""
 	return p.Machine != "" || stickyStatefulSet
 }
 
-func checkEndpointAddresses(e *Endpoint, ns *Namespace, report reportFunc) {
+func checkEndpointMatchesNetns(e *Endpoint, ns *NetworkNamespace, report reportViolationFunc) {
 	said := func(a InterfaceAddress) bool {
 		return slices.ContainsFunc(e.Addresses, func(x EndpointAddress) bool {
 			if ns.FromStatus { // A pod's status has no prefix lengths.
@@ -67,22 +68,22 @@ func checkEndpointAddresses(e *Endpoint, ns *Namespace, report reportFunc) {
 	}
 	for _, a := range ns.Addresses {
 		if !said(a) {
-			report("%s has %s on %s, and its endpoint does not say so: %v", e.key(), a.Prefix, a.Interface, e.Addresses)
+			report("%s has %s on %s, and its endpoint does not say so: %v", e.namespacedName(), a.Prefix, a.Interface, e.Addresses)
 		}
 	}
-	if len(slices.DeleteFunc(slices.Clone(e.Addresses), EndpointAddress.isParked)) > len(ns.Addresses) && !ns.FromStatus {
-		report("the endpoint of %s says %v, and its network namespace has %v", e.key(), e.Addresses, ns.Addresses)
+	if len(slices.DeleteFunc(slices.Clone(e.Addresses), EndpointAddress.isKeptWithoutInterface)) > len(ns.Addresses) && !ns.FromStatus {
+		report("the endpoint of %s says %v, and its network namespace has %v", e.namespacedName(), e.Addresses, ns.Addresses)
 	}
 }
 
-func (v *view) checkEndpointPools(e *Endpoint, report reportFunc) {
+func (v *indexedSnapshot) checkPoolsOfferEndpointAddresses(e *Endpoint, report reportViolationFunc) {
 	for _, a := range e.Addresses {
 		pool := v.pools[a.Pool]
 		switch {
 		case pool == nil:
-			report("the endpoint of %s says %s is of pool %q, which does not exist", e.key(), a.Prefix, a.Pool)
+			report("the endpoint of %s says %s is of pool %q, which does not exist", e.namespacedName(), a.Prefix, a.Pool)
 		case !pool.Range.Contains(a.Prefix.Addr()) || !pool.Parts.Offers(a.Prefix.Addr()) || pool.podPrefixLength() != a.Prefix.Bits():
-			report("the endpoint of %s says %s is of pool %s, which does not offer it", e.key(), a.Prefix, a.Pool)
+			report("the endpoint of %s says %s is of pool %s, which does not offer it", e.namespacedName(), a.Prefix, a.Pool)
 		}
 	}
 }
@@ -97,10 +98,10 @@ func (p *Pool) podPrefixLength() int {
 
 // forEachRunningPod calls f for every running pod whose network namespace is in the snapshot and has an
 // address from Holdfast.
-func (v *view) forEachRunningPod(f func(*Pod, *Namespace)) {
+func (v *indexedSnapshot) forEachRunningPod(f func(*Pod, *NetworkNamespace)) {
 	for i := range v.Nodes {
 		for j := range v.Nodes[i].Namespaces {
-			ns := v.withAssignedAddresses(&v.Nodes[i].Namespaces[j])
+			ns := v.withOnlyHoldfastAddresses(&v.Nodes[i].Namespaces[j])
 			if p := v.podOf(ns); p != nil && p.Running && !p.HostNetwork && len(ns.Addresses) > 0 {
 				f(p, ns)
 			}
@@ -108,47 +109,47 @@ func (v *view) forEachRunningPod(f func(*Pod, *Namespace)) {
 	}
 }
 
-// kindMachine is the owner kind that SpiderEndpoints and pins record for a virtual machine.
-const kindMachine = "VirtualMachineInstance"
+// kindVirtualMachine is the owner kind that SpiderEndpoints and pins record for a virtual machine.
+const kindVirtualMachine = "VirtualMachineInstance"
 
-// checkEndpointOwners reports SpiderEndpoints that should have been deleted with their pod. A SpiderEndpoint
+// checkEndpointsHaveOwners reports SpiderEndpoints that should have been deleted with their pod. A SpiderEndpoint
 // may remain if its StatefulSet still has that replica, or asked to keep the addresses after a scale-down. It
 // may also remain while another owner, such as a virtual machine, exists.
-func checkEndpointOwners(v *view, report reportFunc) {
+func checkEndpointsHaveOwners(v *indexedSnapshot, report reportViolationFunc) {
 	for i := range v.Endpoints {
 		e := &v.Endpoints[i]
-		p := v.pods[e.key()]
+		p := v.pods[e.namespacedName()]
 		hasPod := p != nil && p.UID == e.PodUID
-		hasMachine := e.OwnerKind == kindMachine && v.machineMayExist(e.key())
-		keptByStatefulSet := v.Sticky && e.OwnerKind == "StatefulSet" && v.retainsAddresses(e.Namespace, e.Name)
+		hasMachine := e.OwnerKind == kindVirtualMachine && v.virtualMachineMayExist(e.namespacedName())
+		keptByStatefulSet := v.Sticky && e.OwnerKind == "StatefulSet" && v.addressesKeptForPodName(e.Namespace, e.Name)
 		if hasPod || hasMachine || e.Owned || keptByStatefulSet {
 			continue
 		}
-		report("the endpoint of %s (%v) has no owner: pod %s is gone, and no StatefulSet wants the ordinal", e.key(), e.Addresses, e.PodUID)
+		report("the endpoint of %s (%v) has no owner: pod %s is gone, and no StatefulSet wants the ordinal", e.namespacedName(), e.Addresses, e.PodUID)
 	}
 }
 
-// checkStatefulSetPins checks that the addresses of StatefulSet pods are pinned. Without the pin, any other
-// pod could get the address while the pod is down.
-func checkStatefulSetPins(v *view, report reportFunc) {
+// checkStatefulSetAddressesPinned checks that the addresses of StatefulSet pods are pinned. Without the pin,
+// any other pod could get the address while the pod is down.
+func checkStatefulSetAddressesPinned(v *indexedSnapshot, report reportViolationFunc) {
 	if !v.Sticky {
 		return
 	}
-	v.forEachRunningPod(func(p *Pod, ns *Namespace) {
-		if p.StatefulSet == "" || !v.isOrdinalWanted(p.Namespace, p.Name) {
+	v.forEachRunningPod(func(p *Pod, ns *NetworkNamespace) {
+		if p.StatefulSet == "" || !v.isCurrentStatefulSetReplica(p.Namespace, p.Name) {
 			return
 		}
 		for _, a := range ns.Addresses {
-			if pin, ok := v.pins[a.Prefix.Addr()]; !ok || pin.Pod != p.key() {
-				report("%s has %s on %s, and the blocks pin it for %q %s", p.key(), a.Prefix.Addr(), a.Interface, pin.Pod, pin.Interface)
+			if pin, ok := v.pins[a.Prefix.Addr()]; !ok || pin.Pod != p.namespacedName() {
+				report("%s has %s on %s, and the blocks pin it for %q %s", p.namespacedName(), a.Prefix.Addr(), a.Interface, pin.Pod, pin.Interface)
 			}
 		}
 	})
 }
 
-// checkPinEndpoints checks that each pinned address appears in its owner's SpiderEndpoint, on any interface.
-// A pin is valid only together with that SpiderEndpoint.
-func checkPinEndpoints(v *view, report reportFunc) {
+// checkEndpointsListPinnedAddresses checks that each pinned address appears in its owner's SpiderEndpoint, on
+// any interface. A pin is valid only together with that SpiderEndpoint.
+func checkEndpointsListPinnedAddresses(v *indexedSnapshot, report reportViolationFunc) {
 	for addr, pin := range v.pins {
 		e := v.endpoints[pin.Pod]
 		if e == nil || !e.listsAddress(addr) {
@@ -161,20 +162,20 @@ func (e *Endpoint) listsAddress(addr netip.Addr) bool {
 	return slices.ContainsFunc(e.Addresses, func(a EndpointAddress) bool { return a.Prefix.Addr() == addr })
 }
 
-// isParked reports whether the SpiderEndpoint only keeps the address for later use. No interface of the pod
-// has such an address.
-func (a EndpointAddress) isParked() bool {
+// isKeptWithoutInterface reports whether the SpiderEndpoint only keeps the address for later use. No
+// interface of the pod has such an address.
+func (a EndpointAddress) isKeptWithoutInterface() bool {
 	return (&lease.EndpointAddress{Interface: a.Interface}).Parked()
 }
 
-// checkPinOwners reports pins whose owner is gone, such as an ordinal outside the StatefulSet's range. No pod
+// checkPinOwnersExist reports pins whose owner is gone, such as an ordinal outside the StatefulSet's range. No pod
 // can get such an address.
-func checkPinOwners(v *view, report reportFunc) {
+func checkPinOwnersExist(v *indexedSnapshot, report reportViolationFunc) {
 	for addr, pin := range v.pins {
 		namespace, name, _ := strings.Cut(pin.Pod, "/")
-		owned := v.pods[pin.Pod] != nil || v.retainsAddresses(namespace, name)
+		owned := v.pods[pin.Pod] != nil || v.addressesKeptForPodName(namespace, name)
 		if pin.Kind != "" {
-			owned = v.machineMayExist(pin.Pod)
+			owned = v.virtualMachineMayExist(pin.Pod)
 		}
 		if !owned {
 			report("%s is pinned for %s, which neither runs nor is wanted by a StatefulSet", addr, pin.Pod)
@@ -185,32 +186,32 @@ func checkPinOwners(v *view, report reportFunc) {
 	}
 }
 
-// checkPoolStatus checks that a pool's status lists exactly the pool's addresses that appear in
+// checkPoolStatusMatchesEndpoints checks that a pool's status lists exactly the pool's addresses that appear in
 // SpiderEndpoints.
-func checkPoolStatus(v *view, report reportFunc) {
-	used := map[string]map[netip.Addr]Holder{}
+func checkPoolStatusMatchesEndpoints(v *indexedSnapshot, report reportViolationFunc) {
+	used := map[string]map[netip.Addr]PodInPoolStatus{}
 	for i := range v.Endpoints {
 		e := &v.Endpoints[i]
 		for _, a := range e.Addresses {
 			if used[a.Pool] == nil {
-				used[a.Pool] = map[netip.Addr]Holder{}
+				used[a.Pool] = map[netip.Addr]PodInPoolStatus{}
 			}
-			used[a.Pool][a.Prefix.Addr()] = Holder{e.key(), e.PodUID}
+			used[a.Pool][a.Prefix.Addr()] = PodInPoolStatus{e.namespacedName(), e.PodUID}
 		}
 	}
 	for addr, pin := range v.otherIPAMPins {
 		for i := range v.Pools {
-			if p := &v.Pools[i]; p.Range.Contains(addr) && used[p.Name][addr] == (Holder{}) {
+			if p := &v.Pools[i]; p.Range.Contains(addr) && used[p.Name][addr] == (PodInPoolStatus{}) {
 				if used[p.Name] == nil {
-					used[p.Name] = map[netip.Addr]Holder{}
+					used[p.Name] = map[netip.Addr]PodInPoolStatus{}
 				}
-				used[p.Name][addr] = Holder{Pod: pin.Pod}
+				used[p.Name][addr] = PodInPoolStatus{Pod: pin.Pod}
 			}
 		}
 	}
 	for i := range v.Pools {
 		p := &v.Pools[i]
-		checkAllocatedIPs(p, used[p.Name], report)
+		checkAllocatedIPsMatchUsage(p, used[p.Name], report)
 		total := countAddresses(p.Range)
 		if p.Parts != nil {
 			total = p.Parts.Count(p.Range)
@@ -228,7 +229,7 @@ func checkPoolStatus(v *view, report reportFunc) {
 	}
 }
 
-func checkAllocatedIPs(p *Pool, used map[netip.Addr]Holder, report reportFunc) {
+func checkAllocatedIPsMatchUsage(p *Pool, used map[netip.Addr]PodInPoolStatus, report reportViolationFunc) {
 	if p.Allocated == nil && p.AllocatedCount > 0 {
 		// The status of a large pool has only the count, and no list.
 		if p.AllocatedCount != int64(len(used)) {
@@ -252,4 +253,4 @@ func checkAllocatedIPs(p *Pool, used map[netip.Addr]Holder, report reportFunc) {
 }
 
 // String returns the pod and its UID.
-func (h Holder) String() string { return h.Pod + " (" + h.PodUID + ")" }
+func (h PodInPoolStatus) String() string { return h.Pod + " (" + h.PodUID + ")" }

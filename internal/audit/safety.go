@@ -7,9 +7,9 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// checkEverythingSeen reports every record that could not be read, because the other rules find nothing wrong
+// checkAllRecordsReadable reports every record that could not be read, because the other rules find nothing wrong
 // with a missing record.
-func checkEverythingSeen(v *view, report reportFunc) {
+func checkAllRecordsReadable(v *indexedSnapshot, report reportViolationFunc) {
 	for _, what := range v.Unseen {
 		report("%s", what)
 	}
@@ -35,13 +35,13 @@ func checkEverythingSeen(v *view, report reportFunc) {
 	}
 	for i := range v.Pods {
 		if p := &v.Pods[i]; p.Running && !p.HostNetwork && !seen[p.UID] {
-			report("%s runs on %s, but no address was seen in a network namespace of it", p.key(), p.Node)
+			report("%s runs on %s, but no address was seen in a network namespace of it", p.namespacedName(), p.Node)
 		}
 	}
 }
 
-// checkOneHolder checks Holdfast's first promise: two pods never have the same address.
-func checkOneHolder(v *view, report reportFunc) {
+// checkOnePodPerAddress checks Holdfast's first promise: two pods never have the same address.
+func checkOnePodPerAddress(v *indexedSnapshot, report reportViolationFunc) {
 	holders := map[netip.Addr][]string{}
 	machines := map[netip.Addr]map[string]bool{}
 	for i := range v.Nodes {
@@ -49,10 +49,10 @@ func checkOneHolder(v *view, report reportFunc) {
 		for j := range n.Namespaces {
 			ns := &n.Namespaces[j]
 			if ns.FromStatus {
-				ns = v.withAssignedAddresses(ns)
+				ns = v.withOnlyHoldfastAddresses(ns)
 			}
 			for _, a := range ns.Addresses {
-				holder := ns.key() + " " + a.Interface + " on " + n.Name
+				holder := ns.displayName() + " " + a.Interface + " on " + n.Name
 				if ns.Sandbox != "" {
 					holder += " (sandbox " + ns.Sandbox + ")"
 				}
@@ -61,7 +61,7 @@ func checkOneHolder(v *view, report reportFunc) {
 				if machines[addr] == nil {
 					machines[addr] = map[string]bool{}
 				}
-				machines[addr][v.machineOf(ns)] = true
+				machines[addr][v.virtualMachineInNetns(ns)] = true
 			}
 		}
 	}
@@ -73,16 +73,17 @@ func checkOneHolder(v *view, report reportFunc) {
 	}
 }
 
-// machineOf returns the "namespace/name" of the virtual machine that runs in a network namespace, or "".
-func (v *view) machineOf(n *Namespace) string {
+// virtualMachineInNetns returns the "namespace/name" of the virtual machine that runs in a network namespace,
+// or "".
+func (v *indexedSnapshot) virtualMachineInNetns(n *NetworkNamespace) string {
 	if p := v.podOf(n); p != nil && p.Machine != "" {
-		return p.ownerKey()
+		return p.addressOwnerName()
 	}
 	return ""
 }
 
-// checkOneLessee checks that no address is leased to two nodes or pinned twice.
-func checkOneLessee(v *view, report reportFunc) {
+// checkNoDuplicateLeaseOrPin checks that no address is leased to two nodes or pinned twice.
+func checkNoDuplicateLeaseOrPin(v *indexedSnapshot, report reportViolationFunc) {
 	leased, pinned := map[netip.Addr]string{}, map[netip.Addr]string{}
 	for _, b := range v.Blocks {
 		if b.Prefix != lease.BlockOf(b.Prefix.Addr()) || b.Name != lease.Name(b.Prefix) {
@@ -107,19 +108,19 @@ func checkOneLessee(v *view, report reportFunc) {
 	}
 }
 
-func checkInsideBlock(b Block, addr netip.Addr, recordKind string, report reportFunc) {
+func checkInsideBlock(b Block, addr netip.Addr, recordKind string, report reportViolationFunc) {
 	if !b.Prefix.Contains(addr) {
 		report("block %s has a %s of %s, which lies outside", b.Name, recordKind, addr)
 	}
 }
 
-// checkOneAssignment reports an address that the journals of two nodes assign. Each node's agent could then
-// give the address to a pod.
-func checkOneAssignment(v *view, report reportFunc) {
+// checkOneAssignmentPerAddress reports an address that the journals of two nodes assign. Each node's agent
+// could then give the address to a pod.
+func checkOneAssignmentPerAddress(v *indexedSnapshot, report reportViolationFunc) {
 	on := map[netip.Addr][]string{}
 	for i := range v.Nodes {
 		n := &v.Nodes[i]
-		n.assignments(func(e *lease.Entry) bool {
+		n.assignedJournalEntries(func(e *lease.Entry) bool {
 			if e.Moved {
 				return true
 			}

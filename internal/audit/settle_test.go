@@ -17,7 +17,7 @@ func TestSettleWaitsForStatusToFollow(t *testing.T) {
 			}
 			return *s
 		}
-		if found := Settle(t.Context(), 30*time.Second, take); len(found) > 0 {
+		if found := WaitUntilConsistent(t.Context(), 30*time.Second, take); len(found) > 0 {
 			t.Errorf("found %v", found)
 		}
 		if spent := time.Since(start); spent < 5*time.Second || spent > 6*time.Second {
@@ -29,7 +29,7 @@ func TestSettleWaitsForStatusToFollow(t *testing.T) {
 func TestSettleReportsWhatStays(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		start := time.Now()
-		found := Settle(t.Context(), 30*time.Second, func(context.Context) Snapshot {
+		found := WaitUntilConsistent(t.Context(), 30*time.Second, func(context.Context) Snapshot {
 			s := good()
 			s.Pools[0].TotalCount = 0
 			return *s
@@ -46,7 +46,7 @@ func TestSettleReportsWhatStays(t *testing.T) {
 func TestSettleDoesNotWaitOutADoubleUse(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		taken := 0
-		found := Settle(t.Context(), 30*time.Second, func(context.Context) Snapshot {
+		found := WaitUntilConsistent(t.Context(), 30*time.Second, func(context.Context) Snapshot {
 			s := good()
 			if taken++; taken == 1 {
 				s.Nodes[1].Namespaces[0].Addresses = s.Nodes[0].Namespaces[0].Addresses
@@ -61,7 +61,7 @@ func TestSettleDoesNotWaitOutADoubleUse(t *testing.T) {
 
 func TestSettleThatSeesNothingFails(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		found := Settle(t.Context(), time.Second, func(context.Context) Snapshot { return Snapshot{} })
+		found := WaitUntilConsistent(t.Context(), time.Second, func(context.Context) Snapshot { return Snapshot{} })
 		if len(found) == 0 {
 			t.Error("nothing was seen and nothing was found wrong")
 		}

@@ -1,6 +1,6 @@
 // Package audit checks the records of a cluster against Holdfast's invariants. It is a pure function of a
 // [Snapshot] of four independent sources: the pods' addresses; blocks and journals; endpoints; and the status
-// of pools. [Compare] reports every disagreement between them.
+// of pools. [FindViolations] reports every disagreement between them.
 //
 // The audit fails closed: a source that does not answer is a violation too, because an empty answer looks
 // just like a healthy cluster.
@@ -33,22 +33,22 @@ type Snapshot struct {
 	// Machines is the set of virtual machines, by "namespace/name". It is nil if they were not read.
 	Machines map[string]bool
 	// Missing is the set of resource kinds that could not be listed.
-	Missing Lists
+	Missing ResourceKindSet
 	// Unseen holds an error message for each object list, journal or setting that could not be read.
 	Unseen []string
 }
 
-// Lists is a bit set of the resource kinds that are listed from the API server.
-type Lists uint8
+// ResourceKindSet is a bit set of the resource kinds that are listed from the API server.
+type ResourceKindSet uint8
 
 // These are the resource kinds that the audit's consistency rules depend on.
 const (
-	Nodes Lists = 1 << iota
-	Pods
-	StatefulSets
-	Endpoints
-	Pools
-	Blocks
+	KindNodes ResourceKindSet = 1 << iota
+	KindPods
+	KindStatefulSets
+	KindEndpoints
+	KindPools
+	KindBlocks
 )
 
 // Node holds the network namespaces and the journal of one node.
@@ -57,14 +57,14 @@ type Node struct {
 	UID  string
 	// Namespaces are the network namespaces on the node. Nil means that the
 	// node did not answer.
-	Namespaces []Namespace
+	Namespaces []NetworkNamespace
 	// Journal is the journal of the node's agent. Nil means that the agent did
 	// not answer.
 	Journal []lease.Entry
 }
 
-// Namespace is a network namespace of a pod sandbox.
-type Namespace struct {
+// NetworkNamespace is a network namespace of a pod sandbox.
+type NetworkNamespace struct {
 	// Path is where the namespace is mounted on its node.
 	Path string
 	// Sandbox is the container ID of the pod sandbox. If the container runtime no longer knows the network
@@ -145,14 +145,14 @@ type Pool struct {
 	// subnet.
 	Parts *v2beta1.PerNode
 	// Allocated is status.allocatedIPs.
-	Allocated map[netip.Addr]Holder
+	Allocated map[netip.Addr]PodInPoolStatus
 	// AllocatedCount and TotalCount are the counts in the pool's status. A count that is not set yet is -1.
 	AllocatedCount int64
 	TotalCount     int64
 }
 
-// Holder is the pod that a pool's status lists for an address.
-type Holder struct {
+// PodInPoolStatus is the pod that a pool's status lists for an address.
+type PodInPoolStatus struct {
 	// Pod is "namespace/name".
 	Pod    string `json:"pod"`
 	PodUID string `json:"podUid"`

@@ -26,7 +26,7 @@ func fromStatus() *Snapshot {
 }
 
 func TestStatusOfPodsStandsForTheirKernels(t *testing.T) {
-	if found := Compare(*fromStatus()); len(found) > 0 {
+	if found := FindViolations(*fromStatus()); len(found) > 0 {
 		t.Errorf("found %v in a cluster in order", found)
 	}
 	for _, c := range []breach{
@@ -34,12 +34,12 @@ func TestStatusOfPodsStandsForTheirKernels(t *testing.T) {
 			s.Nodes[1].Namespaces[0].Addresses = s.Nodes[0].Namespaces[0].Addresses
 		}},
 		{"a pod without assignment", "a pod's address is assigned to it", func(s *Snapshot) { s.Nodes[0].Journal = []lease.Entry{} }},
-		{"an assignment without pod", "an assigned address is a pod's", func(s *Snapshot) { s.Nodes[0].Namespaces = []Namespace{} }},
+		{"an assignment without pod", "an assigned address is a pod's", func(s *Snapshot) { s.Nodes[0].Namespaces = []NetworkNamespace{} }},
 		{"a pod without endpoint", "a pod has an endpoint that agrees", func(s *Snapshot) { s.Endpoints = s.Endpoints[1:] }},
 	} {
 		s := fromStatus()
 		c.spoil(s)
-		if found := Compare(*s); !slices.ContainsFunc(found, func(v Violation) bool { return v.Rule == c.rule && v.Remedy != "" }) {
+		if found := FindViolations(*s); !slices.ContainsFunc(found, func(v Violation) bool { return v.Rule == c.rule && v.Remedy != "" }) {
 			t.Errorf("%s: rule %q is not reported, only %v", c.name, c.rule, found)
 		}
 	}
@@ -49,12 +49,12 @@ func TestAddressOfAnotherNetworkIsNoViolation(t *testing.T) {
 	s := fromStatus()
 	other := InterfaceAddress{Interface: "eth0", Prefix: netip.MustParsePrefix("192.168.0.7/32")}
 	for i := range s.Nodes {
-		s.Nodes[i].Namespaces = append(s.Nodes[i].Namespaces, Namespace{
+		s.Nodes[i].Namespaces = append(s.Nodes[i].Namespaces, NetworkNamespace{
 			Namespace: "ns", Pod: "calico", PodUID: "pod-c", FromStatus: true, Addresses: []InterfaceAddress{other},
 		})
 	}
 	s.Pods = append(s.Pods, Pod{Namespace: "ns", Name: "calico", UID: "pod-c", Node: "a", Running: true, Addrs: []netip.Addr{other.Prefix.Addr()}})
-	if found := Compare(*s); len(found) > 0 {
+	if found := FindViolations(*s); len(found) > 0 {
 		t.Errorf("found %v", found)
 	}
 }
@@ -72,9 +72,9 @@ func TestVirtualMachineMigratesWithoutViolation(t *testing.T) {
 	s.Endpoints = []Endpoint{endpoint("db", "pod-f", "b", "VirtualMachineInstance", "10.6.0.1/16")}
 	s.Blocks[0].Leases = []Lease{{Node: "b", NodeUID: "node-b", Addrs: addrs("10.6.0.1")}}
 	s.Blocks[0].Pins = []Pin{{Addr: addr[0].Prefix.Addr(), Pod: "ns/db", Interface: "eth0", Kind: "VirtualMachineInstance"}}
-	s.Pools[0].Allocated = map[netip.Addr]Holder{addr[0].Prefix.Addr(): {"ns/db", "pod-f"}}
+	s.Pools[0].Allocated = map[netip.Addr]PodInPoolStatus{addr[0].Prefix.Addr(): {"ns/db", "pod-f"}}
 	s.Pools[0].AllocatedCount = 1
-	if found := Compare(*s); len(found) > 0 {
+	if found := FindViolations(*s); len(found) > 0 {
 		t.Errorf("found %v", found)
 	}
 }
@@ -82,7 +82,7 @@ func TestVirtualMachineMigratesWithoutViolation(t *testing.T) {
 func TestPoolMayChangeUnderItsPods(t *testing.T) {
 	s := fromStatus()
 	s.Pools[0].Subnet, s.Pools[0].Range, s.Pools[0].TotalCount = netip.MustParsePrefix("10.6.0.0/15"), ips("10.6.0.4-10.6.0.10"), 7
-	if found := Compare(*s); len(found) > 0 {
+	if found := FindViolations(*s); len(found) > 0 {
 		t.Errorf("found %v", found)
 	}
 }
@@ -90,23 +90,23 @@ func TestPoolMayChangeUnderItsPods(t *testing.T) {
 // A list that the operator may not read is no evidence against the others.
 func TestMissingListAccusesNoOther(t *testing.T) {
 	for _, c := range []struct {
-		missing Lists
+		missing ResourceKindSet
 		drop    func(*Snapshot)
 	}{
-		{Pods, func(s *Snapshot) {
-			s.Pods, s.Nodes[0].Namespaces, s.Nodes[1].Namespaces = nil, []Namespace{}, []Namespace{}
+		{KindPods, func(s *Snapshot) {
+			s.Pods, s.Nodes[0].Namespaces, s.Nodes[1].Namespaces = nil, []NetworkNamespace{}, []NetworkNamespace{}
 		}},
-		{StatefulSets, func(s *Snapshot) { s.StatefulSets = nil }},
-		{Endpoints, func(s *Snapshot) { s.Endpoints = nil }},
-		{Pools, func(s *Snapshot) { s.Pools = nil }},
-		{Blocks, func(s *Snapshot) { s.Blocks = nil }},
-		{Nodes, func(s *Snapshot) { s.Nodes = nil }},
+		{KindStatefulSets, func(s *Snapshot) { s.StatefulSets = nil }},
+		{KindEndpoints, func(s *Snapshot) { s.Endpoints = nil }},
+		{KindPools, func(s *Snapshot) { s.Pools = nil }},
+		{KindBlocks, func(s *Snapshot) { s.Blocks = nil }},
+		{KindNodes, func(s *Snapshot) { s.Nodes = nil }},
 	} {
 		s := fromStatus()
 		c.drop(s)
 		s.Missing = c.missing
-		for _, v := range Compare(*s) {
-			if v.Rule != Seen {
+		for _, v := range FindViolations(*s) {
+			if v.Rule != RuleAllRecordsReadable {
 				t.Errorf("without list %b: %s", c.missing, v)
 			}
 		}
@@ -124,7 +124,7 @@ func TestOnlyLastingViolationsAreConfirmed(t *testing.T) {
 			s.Blocks[0].Leases[0].Addrs = addrs("10.6.0.1", "10.6.0.4") // stays
 			return *s
 		}
-		found := Confirm(t.Context(), 3, time.Second, take)
+		found := FindPersistentViolations(t.Context(), 3, time.Second, take)
 		if taken != 3 || len(found) != 1 || found[0].Rule != "one address, one lessee" {
 			t.Errorf("after %d snapshots found %v", taken, found)
 		}
@@ -134,7 +134,7 @@ func TestOnlyLastingViolationsAreConfirmed(t *testing.T) {
 func TestRecordThatFallsSilentConfirmsNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		taken := 0
-		found := Confirm(t.Context(), 2, time.Second, func(context.Context) Snapshot {
+		found := FindPersistentViolations(t.Context(), 2, time.Second, func(context.Context) Snapshot {
 			s := fromStatus()
 			if taken++; taken == 1 {
 				s.Pools[0].AllocatedCount = 7
@@ -143,7 +143,7 @@ func TestRecordThatFallsSilentConfirmsNothing(t *testing.T) {
 			}
 			return *s
 		})
-		if len(found) != 1 || found[0].Rule != Seen {
+		if len(found) != 1 || found[0].Rule != RuleAllRecordsReadable {
 			t.Errorf("found %v, want that a journal is missing", found)
 		}
 	})
@@ -152,7 +152,7 @@ func TestRecordThatFallsSilentConfirmsNothing(t *testing.T) {
 func TestRecordThatWasSilentInBetweenIsNamed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		taken := 0
-		found := Confirm(t.Context(), 3, time.Second, func(context.Context) Snapshot {
+		found := FindPersistentViolations(t.Context(), 3, time.Second, func(context.Context) Snapshot {
 			s := fromStatus()
 			s.Pools[0].AllocatedCount = 7
 			if taken++; taken == 2 {
@@ -160,7 +160,7 @@ func TestRecordThatWasSilentInBetweenIsNamed(t *testing.T) {
 			}
 			return *s
 		})
-		if !slices.ContainsFunc(found, func(v Violation) bool { return v.Rule == Seen }) {
+		if !slices.ContainsFunc(found, func(v Violation) bool { return v.Rule == RuleAllRecordsReadable }) {
 			t.Errorf("after %d snapshots found %v, want that a journal was missing", taken, found)
 		}
 	})

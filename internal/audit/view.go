@@ -10,8 +10,8 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// view is a Snapshot with indexes, in which the consistency checks look up objects.
-type view struct {
+// indexedSnapshot is a Snapshot with indexes, in which the consistency checks look up objects.
+type indexedSnapshot struct {
 	Snapshot
 	nodes           map[string]*Node // The key is the node's UID.
 	pods            map[string]*Pod  // The key is "namespace/name".
@@ -25,8 +25,8 @@ type view struct {
 	nicInterfaces   map[netip.Addr]string // The value is the journal's name for the DRANET NIC with the address.
 }
 
-func newView(s Snapshot) *view {
-	v := &view{
+func newIndexedSnapshot(s Snapshot) *indexedSnapshot {
+	v := &indexedSnapshot{
 		Snapshot:        s,
 		nodes:           map[string]*Node{},
 		pods:            map[string]*Pod{},
@@ -41,23 +41,23 @@ func newView(s Snapshot) *view {
 	}
 	for i := range s.Nodes {
 		v.nodes[s.Nodes[i].UID] = &s.Nodes[i]
-		for e := range s.Nodes[i].assignments {
-			if isDRANIC(e) {
+		for e := range s.Nodes[i].assignedJournalEntries {
+			if isEntryForDRANETNIC(e) {
 				v.nicInterfaces[e.Addr] = e.Owner.Interface
 			}
 		}
 	}
 	for i := range s.Pods {
-		v.pods[s.Pods[i].key()] = &s.Pods[i]
+		v.pods[s.Pods[i].namespacedName()] = &s.Pods[i]
 		if m := s.Pods[i].Machine; m != "" {
-			v.runningMachines[s.Pods[i].ownerKey()] = true
+			v.runningMachines[s.Pods[i].addressOwnerName()] = true
 		}
 	}
 	for i := range s.StatefulSets {
 		v.statefulSets[s.StatefulSets[i].Namespace+"/"+s.StatefulSets[i].Name] = &s.StatefulSets[i]
 	}
 	for i := range s.Endpoints {
-		v.endpoints[s.Endpoints[i].key()] = &s.Endpoints[i]
+		v.endpoints[s.Endpoints[i].namespacedName()] = &s.Endpoints[i]
 	}
 	for i := range s.Pools {
 		v.pools[s.Pools[i].Name] = &s.Pools[i]
@@ -66,7 +66,7 @@ func newView(s Snapshot) *view {
 	return v
 }
 
-func (v *view) indexBlocks() {
+func (v *indexedSnapshot) indexBlocks() {
 	for _, b := range v.Blocks {
 		for _, l := range b.Leases {
 			for _, a := range l.Addrs {
@@ -82,14 +82,14 @@ func (v *view) indexBlocks() {
 	}
 }
 
-func (p *Pod) key() string { return p.Namespace + "/" + p.Name }
+func (p *Pod) namespacedName() string { return p.Namespace + "/" + p.Name }
 
-// ownerKey returns the "namespace/name" under which the pod's SpiderEndpoint and pins are stored. That is the
-// pod's own name, or the name of the virtual machine that the pod runs.
-func (p *Pod) ownerKey() string { return p.Namespace + "/" + cmp.Or(p.Machine, p.Name) }
+// addressOwnerName returns the "namespace/name" under which the pod's SpiderEndpoint and pins are stored.
+// That is the pod's own name, or the name of the virtual machine that the pod runs.
+func (p *Pod) addressOwnerName() string { return p.Namespace + "/" + cmp.Or(p.Machine, p.Name) }
 
-func (e *Endpoint) key() string { return e.Namespace + "/" + e.Name }
-func (n *Namespace) key() string {
+func (e *Endpoint) namespacedName() string { return e.Namespace + "/" + e.Name }
+func (n *NetworkNamespace) displayName() string {
 	if n.Sandbox == "" && !n.FromStatus {
 		return "a namespace without sandbox (" + n.Path + ")"
 	}
@@ -98,7 +98,7 @@ func (n *Namespace) key() string {
 
 // podOf returns the pod of a network namespace. It returns nil if the pod is
 // gone, or another pod has its name now.
-func (v *view) podOf(n *Namespace) *Pod {
+func (v *indexedSnapshot) podOf(n *NetworkNamespace) *Pod {
 	p := v.pods[n.Namespace+"/"+n.Pod]
 	orphaned := n.Sandbox == "" && !n.FromStatus
 	if orphaned || p == nil || p.UID != n.PodUID {
@@ -107,15 +107,15 @@ func (v *view) podOf(n *Namespace) *Pod {
 	return p
 }
 
-// withAssignedAddresses returns a copy of a network namespace with only the addresses that Holdfast's agents
+// withOnlyHoldfastAddresses returns a copy of a network namespace with only the addresses that Holdfast's agents
 // have assigned. A pod's status also lists addresses of networks that Holdfast does not manage.
-func (v *view) withAssignedAddresses(n *Namespace) *Namespace {
+func (v *indexedSnapshot) withOnlyHoldfastAddresses(n *NetworkNamespace) *NetworkNamespace {
 	own := *n
 	own.Addresses = slices.DeleteFunc(slices.Clone(n.Addresses), func(a InterfaceAddress) bool {
 		if _, fromOtherIPAM := v.otherIPAMPins[a.Prefix.Addr()]; fromOtherIPAM {
 			return true
 		}
-		return n.FromStatus && !v.isManaged(a.Prefix.Addr())
+		return n.FromStatus && !v.isInPoolOrLeased(a.Prefix.Addr())
 	})
 	for i, a := range own.Addresses {
 		own.Addresses[i].Interface = cmp.Or(v.nicInterfaces[a.Prefix.Addr()], a.Interface)
@@ -123,34 +123,34 @@ func (v *view) withAssignedAddresses(n *Namespace) *Namespace {
 	return &own
 }
 
-// isDRANIC reports whether the journal entry is for a NIC of DRANET, the network driver for Dynamic Resource
-// Allocation. Such an entry has neither a sandbox nor a link name, because DRANET does not know them when it
-// requests the address.
-func isDRANIC(e *lease.Entry) bool { return strings.HasPrefix(e.Owner.Interface, "dra:") }
+// isEntryForDRANETNIC reports whether the journal entry is for a NIC of DRANET, the network driver for
+// Dynamic Resource Allocation. Such an entry has neither a sandbox nor a link name, because DRANET does not
+// know them when it requests the address.
+func isEntryForDRANETNIC(e *lease.Entry) bool { return strings.HasPrefix(e.Owner.Interface, "dra:") }
 
-// isManaged reports whether a pool offers the address, or a node leases it.
-func (v *view) isManaged(addr netip.Addr) bool {
+// isInPoolOrLeased reports whether a pool offers the address, or a node leases it.
+func (v *indexedSnapshot) isInPoolOrLeased(addr netip.Addr) bool {
 	_, leased := v.lesseeUIDs[addr]
 	return leased || slices.ContainsFunc(v.Pools, func(p Pool) bool { return p.Range.Contains(addr) })
 }
 
-// machineMayExist reports whether the virtual machine exists. It also returns true if virtual machines could
-// not be listed, so that their addresses are not wrongly reported as ownerless.
-func (v *view) machineMayExist(machine string) bool {
+// virtualMachineMayExist reports whether the virtual machine exists. It also returns true if virtual machines
+// could not be listed, so that their addresses are not wrongly reported as ownerless.
+func (v *indexedSnapshot) virtualMachineMayExist(machine string) bool {
 	return v.runningMachines[machine] || v.Machines == nil || v.Machines[machine]
 }
 
-// isOrdinalWanted reports whether the pod's name belongs to a current replica of a StatefulSet.
-func (v *view) isOrdinalWanted(namespace, pod string) bool {
+// isCurrentStatefulSetReplica reports whether the pod's name belongs to a current replica of a StatefulSet.
+func (v *indexedSnapshot) isCurrentStatefulSetReplica(namespace, pod string) bool {
 	name, ordinal, ok := SplitOrdinal(pod)
 	set := v.statefulSets[namespace+"/"+name]
-	return ok && set != nil && set.Wants(ordinal)
+	return ok && set != nil && set.IncludesOrdinal(ordinal)
 }
 
-// retainsAddresses reports whether a pod's addresses stay reserved for its name after the pod is gone.
-func (v *view) retainsAddresses(namespace, pod string) bool {
+// addressesKeptForPodName reports whether a pod's addresses stay reserved for its name after the pod is gone.
+func (v *indexedSnapshot) addressesKeptForPodName(namespace, pod string) bool {
 	e := v.endpoints[namespace+"/"+pod]
-	if v.isOrdinalWanted(namespace, pod) {
+	if v.isCurrentStatefulSetReplica(namespace, pod) {
 		return true
 	}
 	if e == nil {
@@ -170,13 +170,13 @@ func SplitOrdinal(pod string) (set string, ordinal int, ok bool) {
 	return pod[:i], ordinal, err == nil
 }
 
-// Wants reports whether the ordinal is within the StatefulSet's current range of replicas.
-func (s *StatefulSet) Wants(ordinal int) bool {
+// IncludesOrdinal reports whether the ordinal is within the StatefulSet's current range of replicas.
+func (s *StatefulSet) IncludesOrdinal(ordinal int) bool {
 	return s.Start <= ordinal && ordinal < s.Start+s.Replicas
 }
 
-// assignments iterates over the entries of the node's journal whose address is assigned to a pod.
-func (n *Node) assignments(yield func(*lease.Entry) bool) {
+// assignedJournalEntries iterates over the entries of the node's journal whose address is assigned to a pod.
+func (n *Node) assignedJournalEntries(yield func(*lease.Entry) bool) {
 	for i := range n.Journal {
 		if n.Journal[i].State == lease.Assigned && !yield(&n.Journal[i]) {
 			return

@@ -50,7 +50,7 @@ func TestPluginsOfOthersStayBehindMultus(t *testing.T) {
 		{"Multus was thick before", `{"name":"n","plugins":[{"type":"multus-shim"},` + mesh + `]}`, []string{"multus", "istio-cni"}, false},
 		{"the mesh was removed", `{"cniVersion":"0.3.1","name":"n","plugins":[{"type":"multus","kubeconfig":"/k"}]}`, []string{"multus"}, false},
 	} {
-		got, isList, err := Merge([]byte(multus), []byte(test.found), isMultus)
+		got, isList, err := MergeThirdPartyPlugins([]byte(multus), []byte(test.found), isMultus)
 		if err != nil {
 			t.Errorf("%s: %v", test.claim, err)
 			continue
@@ -61,14 +61,14 @@ func TestPluginsOfOthersStayBehindMultus(t *testing.T) {
 		if stays := string(got) == test.found; stays != test.stays {
 			t.Errorf("%s: the content stays: %t, want %t", test.claim, stays, test.stays)
 		}
-		if again, _, err := Merge([]byte(multus), got, isMultus); err != nil || string(again) != string(got) {
+		if again, _, err := MergeThirdPartyPlugins([]byte(multus), got, isMultus); err != nil || string(again) != string(got) {
 			t.Errorf("%s: the second time, %s became %s, %v", test.claim, got, again, err)
 		}
 	}
 }
 
 func TestSettingsOfAMeshStayAsTheyAre(t *testing.T) {
-	got, _, err := Merge([]byte(multus), []byte(`{"name":"n","plugins":[`+mesh+`]}`), isMultus)
+	got, _, err := MergeThirdPartyPlugins([]byte(multus), []byte(`{"name":"n","plugins":[`+mesh+`]}`), isMultus)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -83,7 +83,7 @@ func TestSettingsOfAMeshStayAsTheyAre(t *testing.T) {
 
 func keep(t *testing.T, path, content string) []byte {
 	t.Helper()
-	if _, err := KeepList(path, []byte(content)); err != nil {
+	if _, err := EnsureConfList(path, []byte(content)); err != nil {
 		t.Fatal(err)
 	}
 	got, err := os.ReadFile(path)
@@ -123,7 +123,7 @@ func TestLostAndChangedListIsRestored(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if restored, err := d.Restore(); len(restored) > 0 || err != nil {
+	if restored, err := d.RestoreConfLists(); len(restored) > 0 || err != nil {
 		t.Errorf("restored %q, %v, though nothing was wrong", restored, err)
 	}
 	if err := os.Remove(others); err != nil {
@@ -136,7 +136,7 @@ func TestLostAndChangedListIsRestored(t *testing.T) {
 		if err := wrong(); err != nil {
 			t.Fatal(err)
 		}
-		restored, err := d.Restore()
+		restored, err := d.RestoreConfLists()
 		if got, _ := os.ReadFile(path); !slices.Equal(restored, []string{"10-holdfast.conflist"}) || err != nil || string(got) != string(was) {
 			t.Errorf("%s: restored %q, %v: %s", change, restored, err, got)
 		}
@@ -155,16 +155,16 @@ func TestFileThatCiliumMovesAwayIsReportedAndNotFoughtFor(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if text := d.Moved(); text != "" {
+	if text := d.CiliumRenameWarning(); text != "" {
 		t.Errorf("nothing was moved: %s", text)
 	}
-	if err := os.Rename(path, path+movedSuffix); err != nil {
+	if err := os.Rename(path, path+ciliumBackupSuffix); err != nil {
 		t.Fatal(err)
 	}
-	if restored, err := d.Restore(); len(restored) > 0 || err != nil {
+	if restored, err := d.RestoreConfLists(); len(restored) > 0 || err != nil {
 		t.Errorf("restored %q, %v", restored, err)
 	}
-	if text := d.Moved(); !strings.Contains(text, path) || !strings.Contains(text, "cni.exclusive=false") {
+	if text := d.CiliumRenameWarning(); !strings.Contains(text, path) || !strings.Contains(text, "cni.exclusive=false") {
 		t.Errorf("the report is %q", text)
 	}
 }

@@ -26,10 +26,10 @@ func OpenDirectory(path string) (*Directory, error) {
 	for _, p := range paths {
 		content, failed := os.ReadFile(p)
 		conf, unreadable := Decode(content)
-		if failed != nil || unreadable != nil || conf[ownPluginsKey] == nil {
+		if failed != nil || unreadable != nil || conf[holdfastPluginsJSONKey] == nil {
 			continue // The file is another program's, or the runtime cannot read it either.
 		}
-		conf["plugins"], _ = splitByOwner(pluginsOf(conf), ownPluginMatcher(content))
+		conf["plugins"], _ = splitPluginsByOwner(pluginsOf(conf), holdfastPluginMatcher(content))
 		if content, failed = json.Marshal(conf); failed == nil {
 			d.conflists[p] = content
 		}
@@ -37,14 +37,14 @@ func OpenDirectory(path string) (*Directory, error) {
 	return d, err
 }
 
-// Restore rewrites each of Holdfast's .conflist files that is missing or was changed, and returns their
-// names. It skips a file that Cilium keeps disabling by renaming it: [Directory.Moved] reports that.
-func (d *Directory) Restore() (restored []string, err error) {
+// RestoreConfLists rewrites each of Holdfast's .conflist files that is missing or was changed, and returns their
+// names. It skips a file that Cilium keeps disabling by renaming it: [Directory.CiliumRenameWarning] reports that.
+func (d *Directory) RestoreConfLists() (restored []string, err error) {
 	for _, path := range slices.Sorted(maps.Keys(d.conflists)) {
-		if _, missing := os.Stat(path); missing != nil && MovedAway(path) {
+		if _, missing := os.Stat(path); missing != nil && RecentlyRenamedByCilium(path) {
 			continue
 		}
-		changed, failed := KeepList(path, d.conflists[path])
+		changed, failed := EnsureConfList(path, d.conflists[path])
 		if err = errors.Join(err, failed); changed {
 			restored = append(restored, filepath.Base(path))
 		}
@@ -52,16 +52,16 @@ func (d *Directory) Restore() (restored []string, err error) {
 	return restored, err
 }
 
-// Moved returns a warning for the administrator if Cilium has recently disabled the CNI configuration file of
-// Holdfast or Multus by renaming it. Otherwise it returns "".
-func (d *Directory) Moved() string {
-	moved, _ := filepath.Glob(filepath.Join(d.path, "00-multus.conf*"+movedSuffix))
+// CiliumRenameWarning returns a warning for the administrator if Cilium has recently disabled the CNI
+// configuration file of Holdfast or Multus by renaming it. Otherwise it returns "".
+func (d *Directory) CiliumRenameWarning() string {
+	moved, _ := filepath.Glob(filepath.Join(d.path, "00-multus.conf*"+ciliumBackupSuffix))
 	for path := range d.conflists {
-		moved = append(moved, path+movedSuffix)
+		moved = append(moved, path+ciliumBackupSuffix)
 	}
 	slices.Sort(moved)
 	for _, path := range moved {
-		if path = strings.TrimSuffix(path, movedSuffix); MovedAway(path) {
+		if path = strings.TrimSuffix(path, ciliumBackupSuffix); RecentlyRenamedByCilium(path) {
 			return fmt.Sprintf("Cilium moves %s out of the way, so pods start in its network instead of theirs. "+
 				"Set cni.exclusive=false in Cilium's chart, and replace these pods", path)
 		}

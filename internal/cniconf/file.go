@@ -16,23 +16,23 @@ import (
 const (
 	// confFileMode is the permission of a configuration file. Only the runtime needs to read it.
 	confFileMode = 0o600
-	// ownPluginsKey is a JSON key in a conflist. Its value lists the types of the plugins that Holdfast has
-	// put in the conflist. Container runtimes ignore the key.
-	ownPluginsKey = "holdfast.dev/plugins"
-	// movedSuffix is the suffix with which Cilium renames the configuration files of other programs.
-	movedSuffix = ".cilium_bak"
-	// movedAwayWindow is how long Cilium's renaming of a configuration file counts as recent.
-	movedAwayWindow = 2 * time.Minute
+	// holdfastPluginsJSONKey is a JSON key in a conflist. Its value lists the types of the plugins that
+	// Holdfast has put in the conflist. Container runtimes ignore the key.
+	holdfastPluginsJSONKey = "holdfast.dev/plugins"
+	// ciliumBackupSuffix is the suffix with which Cilium renames the configuration files of other programs.
+	ciliumBackupSuffix = ".cilium_bak"
+	// recentCiliumRenameWindow is how long Cilium's renaming of a configuration file counts as recent.
+	recentCiliumRenameWindow = 2 * time.Minute
 )
 
-// KeepList writes a conflist of Holdfast to path, unless the file already contains it. Plugins that other
-// programs have added are kept. KeepList reports whether the content had to change.
-func KeepList(path string, list []byte) (changed bool, err error) {
+// EnsureConfList writes a conflist of Holdfast to path, unless the file already contains it. Plugins that other
+// programs have added are kept. EnsureConfList reports whether the content had to change.
+func EnsureConfList(path string, list []byte) (changed bool, err error) {
 	conf, err := Decode(list)
 	if err != nil {
 		return false, err
 	}
-	conf[ownPluginsKey] = pluginTypes(pluginsOf(conf))
+	conf[holdfastPluginsJSONKey] = pluginTypes(pluginsOf(conf))
 	if list, err = json.MarshalIndent(conf, "", "  "); err != nil {
 		return false, err
 	}
@@ -40,18 +40,18 @@ func KeepList(path string, list []byte) (changed bool, err error) {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return false, err
 	}
-	content, _, err := Merge(list, found, ownPluginMatcher(found))
+	content, _, err := MergeThirdPartyPlugins(list, found, holdfastPluginMatcher(found))
 	if err != nil {
 		return false, err
 	}
-	return !bytes.Equal(content, found), Write(path, content, confFileMode)
+	return !bytes.Equal(content, found), WriteFileIfChanged(path, content, confFileMode)
 }
 
-// ownPluginMatcher returns a function that reports whether a plugin type in the conflist is Holdfast's. If
-// the conflist lacks ownPluginsKey, as in earlier releases, all its plugins count as Holdfast's.
-func ownPluginMatcher(list []byte) func(plugin string) bool {
+// holdfastPluginMatcher returns a function that reports whether a plugin type in the conflist is Holdfast's. If
+// the conflist lacks holdfastPluginsJSONKey, as in earlier releases, all its plugins count as Holdfast's.
+func holdfastPluginMatcher(list []byte) func(plugin string) bool {
 	conf, _ := Decode(list)
-	named, ok := conf[ownPluginsKey].([]any)
+	named, ok := conf[holdfastPluginsJSONKey].([]any)
 	return func(plugin string) bool { return !ok || slices.Contains(named, any(plugin)) }
 }
 
@@ -63,19 +63,19 @@ func pluginTypes(plugins []any) (types []any) {
 	return types
 }
 
-// MovedAway reports whether Cilium has recently renamed the file at path. Cilium keeps renaming every
-// configuration file but its own, unless it is configured with cni.exclusive=false.
-func MovedAway(path string) bool {
-	info, err := os.Stat(path + movedSuffix)
+// RecentlyRenamedByCilium reports whether Cilium has recently renamed the file at path. Cilium keeps renaming
+// every configuration file but its own, unless it is configured with cni.exclusive=false.
+func RecentlyRenamedByCilium(path string) bool {
+	info, err := os.Stat(path + ciliumBackupSuffix)
 	if err != nil {
 		return false
 	}
 	stat, ok := info.Sys().(*syscall.Stat_t)
-	return ok && time.Since(time.Unix(stat.Ctim.Unix())) < movedAwayWindow
+	return ok && time.Since(time.Unix(stat.Ctim.Unix())) < recentCiliumRenameWindow
 }
 
-// Write writes a file atomically, unless it has this content and mode already.
-func Write(path string, content []byte, mode os.FileMode) (err error) {
+// WriteFileIfChanged writes a file atomically, unless it has this content and mode already.
+func WriteFileIfChanged(path string, content []byte, mode os.FileMode) (err error) {
 	if hasContentAndMode(path, content, mode) {
 		return nil
 	}

@@ -14,14 +14,14 @@ import (
 	"slices"
 )
 
-// Merge returns the content that a CNI configuration file should have: Holdfast's desired configuration,
-// followed by the plugins that other programs have added to the file's current content. If current is already
-// equivalent, it is returned byte for byte, because Linkerd's installer treats any change as a new file and
-// rewrites it.
+// MergeThirdPartyPlugins returns the content that a CNI configuration file should have: Holdfast's desired
+// configuration, followed by the plugins that other programs have added to the file's current content. If
+// current is already equivalent, it is returned byte for byte, because Linkerd's installer treats any change
+// as a new file and rewrites it.
 //
 // isHoldfastPlugin reports whether a plugin type in current is Holdfast's. The content is a conflist, and
 // isConfList is true, if desired is a conflist or if other programs have added plugins.
-func Merge(desired, current []byte, isHoldfastPlugin func(plugin string) bool) (content []byte, isConfList bool, err error) {
+func MergeThirdPartyPlugins(desired, current []byte, isHoldfastPlugin func(plugin string) bool) (content []byte, isConfList bool, err error) {
 	want, err := Decode(desired)
 	if err != nil {
 		return nil, false, err
@@ -31,19 +31,19 @@ func Merge(desired, current []byte, isHoldfastPlugin func(plugin string) bool) (
 	if err != nil {
 		return desired, isConfList, nil // The file is missing, or the runtime cannot read it either.
 	}
-	own, others := splitByOwner(pluginsOf(existing), isHoldfastPlugin)
+	own, others := splitPluginsByOwner(pluginsOf(existing), isHoldfastPlugin)
 	if len(others) == 0 {
 		if reflect.DeepEqual(want, existing) {
 			return current, isConfList, nil
 		}
 		return desired, isConfList, nil
 	}
-	wanted := withoutNetworkKeys(pluginsOf(want))
-	sameNetwork := !isConfList || reflect.DeepEqual(networkKeys(want), networkKeys(existing))
-	if reflect.DeepEqual(withoutNetworkKeys(own), wanted) && sameNetwork {
+	wanted := withoutNameAndCNIVersion(pluginsOf(want))
+	sameNetwork := !isConfList || reflect.DeepEqual(networkLevelSettings(want), networkLevelSettings(existing))
+	if reflect.DeepEqual(withoutNameAndCNIVersion(own), wanted) && sameNetwork {
 		return current, true, nil
 	}
-	merged := networkKeys(want)
+	merged := networkLevelSettings(want)
 	merged["plugins"] = slices.Concat(wanted, others)
 	content, err = json.MarshalIndent(merged, "", "  ")
 	return content, true, err
@@ -58,17 +58,17 @@ func pluginsOf(conf map[string]any) []any {
 	return []any{conf}
 }
 
-// HasOthers reports whether a configuration has plugins that are not Holdfast's.
-func HasOthers(conf []byte, isHoldfastPlugin func(plugin string) bool) bool {
+// HasThirdPartyPlugins reports whether a configuration has plugins that are not Holdfast's.
+func HasThirdPartyPlugins(conf []byte, isHoldfastPlugin func(plugin string) bool) bool {
 	existing, err := Decode(conf)
 	if err != nil {
 		return false
 	}
-	_, others := splitByOwner(pluginsOf(existing), isHoldfastPlugin)
+	_, others := splitPluginsByOwner(pluginsOf(existing), isHoldfastPlugin)
 	return len(others) > 0
 }
 
-func splitByOwner(plugins []any, isHoldfastPlugin func(plugin string) bool) (holdfast, thirdParty []any) {
+func splitPluginsByOwner(plugins []any, isHoldfastPlugin func(plugin string) bool) (holdfast, thirdParty []any) {
 	for _, p := range plugins {
 		plugin, _ := p.(map[string]any)
 		if name, _ := plugin["type"].(string); isHoldfastPlugin(name) {
@@ -80,9 +80,9 @@ func splitByOwner(plugins []any, isHoldfastPlugin func(plugin string) bool) (hol
 	return holdfast, thirdParty
 }
 
-// withoutNetworkKeys returns copies of the plugins without "name" and "cniVersion", which belong to the
+// withoutNameAndCNIVersion returns copies of the plugins without "name" and "cniVersion", which belong to the
 // network. A service mesh that converts a single plugin to a conflist may leave these keys in the plugin.
-func withoutNetworkKeys(plugins []any) (stripped []any) {
+func withoutNameAndCNIVersion(plugins []any) (stripped []any) {
 	for _, p := range plugins {
 		settings, _ := p.(map[string]any)
 		settings = maps.Clone(settings)
@@ -93,9 +93,9 @@ func withoutNetworkKeys(plugins []any) (stripped []any) {
 	return stripped
 }
 
-// networkKeys returns the top-level entries of a conflist, except "plugins". For a single plugin, it returns
-// "name" and "cniVersion".
-func networkKeys(conf map[string]any) map[string]any {
+// networkLevelSettings returns the top-level entries of a conflist, except "plugins". For a single plugin, it
+// returns "name" and "cniVersion".
+func networkLevelSettings(conf map[string]any) map[string]any {
 	head := make(map[string]any)
 	_, list := conf["plugins"]
 	for key, value := range conf {

@@ -76,9 +76,9 @@ func newController(t *testing.T, api *cluster.Client, name string) *Controller {
 		Options: daemon.Options{Namespace: "kube-system", PodName: name},
 		Log:     slog.New(slog.NewTextHandler(t.Output(), nil)).With("controller", name), Now: time.Now,
 		History: restore.New(restore.State{}, func(restore.State) error { return nil }),
-		Cluster: api, Kube: api.Kube(), Kinds: api.Kinds(), Metrics: metrics.New("", metrics.NewQueues()),
+		Cluster: api, Kube: api.Kube(), Kinds: api.Kinds(), Metrics: metrics.New("", metrics.NewWorkQueues()),
 	}, Options{}, conf)
-	c.cidrInterval = time.Second
+	c.cidrRefreshInterval = time.Second
 	return c
 }
 
@@ -130,7 +130,7 @@ func (s *server) delete(t *testing.T, path string, names ...string) {
 
 func newServer(t *testing.T) *server {
 	t.Helper()
-	s := &server{apiConfig: cluster.Config(shared.Config(t), "holdfast-test")}
+	s := &server{apiConfig: cluster.NewRESTConfig(shared.Config(t), "holdfast-test")}
 	httpClient := apitest.Must[*http.Client](t)(rest.HTTPClientFor(s.apiConfig))
 	s.kube = apitest.Must[kubernetes.Interface](t)(kubernetes.NewForConfigAndClient(s.apiConfig, httpClient))
 	s.store = apitest.Must[*cluster.Client](t)(cluster.New(s.apiConfig, httpClient))
@@ -275,7 +275,7 @@ func (s *server) pin(t *testing.T, pod string, addr netip.Addr) {
 
 func (s *server) endpoint(t *testing.T, pod, uid, pool string, addr netip.Addr) {
 	t.Helper()
-	detail := apitest.Must[json.RawMessage](t)(cluster.Detail{Pool: pool, Prefix: netip.PrefixFrom(addr, 16)}.Encode())
+	detail := apitest.Must[json.RawMessage](t)(cluster.AddressConfig{Pool: pool, Prefix: netip.PrefixFrom(addr, 16)}.Encode())
 	apitest.Must[lease.Endpoint](t)(s.store.PutEndpoint(t.Context(), lease.Endpoint{
 		Namespace: "default", Pod: pod, PodUID: uid, Node: worker, Sticky: true, OwnerKind: "StatefulSet", OwnerName: "web",
 		Addresses: []lease.EndpointAddress{{Interface: "eth0", Addr: addr, Detail: detail}},
@@ -365,7 +365,7 @@ func endpointWithoutPin(t *testing.T, s *server) {
 
 func deletedEndpointOfPod(t *testing.T, s *server) {
 	pod, addr := s.pod(t, "plain-missed", worker), netip.MustParseAddr("10.1.4.2")
-	detail := apitest.Must[json.RawMessage](t)(cluster.Detail{Pool: "p", Prefix: netip.PrefixFrom(addr, 16)}.Encode())
+	detail := apitest.Must[json.RawMessage](t)(cluster.AddressConfig{Pool: "p", Prefix: netip.PrefixFrom(addr, 16)}.Encode())
 	apitest.Must[lease.Endpoint](t)(s.store.PutEndpoint(t.Context(), lease.Endpoint{
 		Namespace: "default", Pod: pod.Name, PodUID: string(pod.UID), Node: worker,
 		Addresses: []lease.EndpointAddress{{Interface: "eth0", Addr: addr, Detail: detail}},

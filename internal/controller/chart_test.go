@@ -133,7 +133,7 @@ func (c *chart) keepsOffVirtualNodes(t *testing.T) {
 func (c *chart) leavesNothing(t *testing.T) {
 	t.Helper()
 	_, err := c.kube.CoreV1().Secrets("kube-system").Get(t.Context(), admission.SecretName, metav1.GetOptions{})
-	_, err2 := c.kube.AdmissionregistrationV1().ValidatingWebhookConfigurations().Get(t.Context(), admission.ConfigurationName, metav1.GetOptions{})
+	_, err2 := c.kube.AdmissionregistrationV1().ValidatingWebhookConfigurations().Get(t.Context(), admission.WebhookConfigurationName, metav1.GetOptions{})
 	if !apierrors.IsNotFound(err) || !apierrors.IsNotFound(err2) {
 		t.Errorf("after it was uninstalled, there are a certificate (%v) and a configuration (%v)", err, err2)
 	}
@@ -205,7 +205,7 @@ func (c *chart) installKinds(t *testing.T) {
 // certificate does what the chart's job does.
 func (c *chart) certificate(t *testing.T) {
 	t.Helper()
-	if _, err := install.WebhookCertificate(t.Context(), apitest.As(t, c.apiConfig, "holdfast-webhook-certificate"), "kube-system"); err != nil {
+	if _, err := install.EnsureWebhookCertificate(t.Context(), apitest.As(t, c.apiConfig, "holdfast-webhook-certificate"), "kube-system"); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -215,7 +215,7 @@ func (c *chart) definitions(t *testing.T) {
 	t.Helper()
 	c.run(t, `kubectl patch crd ipblocks.holdfast.dev --type json -p '[{"op": "remove", "path": "/spec/names/shortNames"}]'
 		kubectl delete crd spiderreservedips.spiderpool.spidernet.io`)
-	if later, err := install.Definitions(t.Context(), apitest.As(t, c.apiConfig, "holdfast-install-crds")); err != nil || len(later) > 0 {
+	if later, err := install.ApplyCRDs(t.Context(), apitest.As(t, c.apiConfig, "holdfast-install-crds")); err != nil || len(later) > 0 {
 		t.Fatalf("%v, and %q are of a later release", err, later)
 	}
 	c.run(t, `kubectl get crd ipblocks.holdfast.dev -o 'jsonpath={.spec.names.shortNames}' | grep .
@@ -262,9 +262,9 @@ func (s *server) stored(t *testing.T, c *admission.Certificate) string {
 	t.Helper()
 	secret := apitest.Must[*corev1.Secret](t)(s.kube.CoreV1().Secrets("kube-system").Get(t.Context(), admission.SecretName, metav1.GetOptions{}))
 	registration := s.kube.AdmissionregistrationV1()
-	validating := apitest.Must[*admissionregistrationv1.ValidatingWebhookConfiguration](t)(registration.ValidatingWebhookConfigurations().Get(t.Context(), admission.ConfigurationName, metav1.GetOptions{}))
-	mutating := apitest.Must[*admissionregistrationv1.MutatingWebhookConfiguration](t)(registration.MutatingWebhookConfigurations().Get(t.Context(), admission.ConfigurationName, metav1.GetOptions{}))
-	*c = admission.CertificateOf(secret.Data)
+	validating := apitest.Must[*admissionregistrationv1.ValidatingWebhookConfiguration](t)(registration.ValidatingWebhookConfigurations().Get(t.Context(), admission.WebhookConfigurationName, metav1.GetOptions{}))
+	mutating := apitest.Must[*admissionregistrationv1.MutatingWebhookConfiguration](t)(registration.MutatingWebhookConfigurations().Get(t.Context(), admission.WebhookConfigurationName, metav1.GetOptions{}))
+	*c = admission.CertificateFromSecretData(secret.Data)
 	if len(c.Authorities) == 0 {
 		return "there is no certificate"
 	}

@@ -38,8 +38,8 @@ type Controller struct {
 	metrics *metrics.Cluster
 	// timing configures the leader election.
 	timing electionTiming
-	// cidrInterval is how often the cluster's pod and service CIDRs are looked up again.
-	cidrInterval time.Duration
+	// cidrRefreshInterval is how often the cluster's pod and service CIDRs are looked up again.
+	cidrRefreshInterval time.Duration
 	// awaitingReplay is set after a restore of etcd, while the agents write the leases in their journals to
 	// the API server again.
 	awaitingReplay atomic.Bool
@@ -57,9 +57,9 @@ func Run(ctx context.Context, rc *rest.Config, o Options, c daemon.Config, log *
 
 // New returns a controller that is not running yet, and registers its metrics with the daemon.
 func New(d *daemon.Daemon, o Options, c daemon.Config) *Controller {
-	clusterMetrics := metrics.NewCluster(c.Endpoints == daemon.EndpointsStatefulSet)
+	clusterMetrics := metrics.NewCluster(c.Endpoints == daemon.EndpointsForStatefulSetsOnly)
 	d.Metrics.MustRegister(clusterMetrics)
-	return &Controller{Daemon: d, options: o, config: c, metrics: clusterMetrics, timing: defaultTiming(), cidrInterval: time.Minute}
+	return &Controller{Daemon: d, options: o, config: c, metrics: clusterMetrics, timing: defaultElectionTiming(), cidrRefreshInterval: time.Minute}
 }
 
 // run runs the controller until ctx ends, or until an error requires a restart.
@@ -82,7 +82,7 @@ func (c *Controller) run(ctx context.Context) error {
 // leases in their journals again. The controller stays out of the leader election during that time.
 func (c *Controller) checkReady() error {
 	if c.awaitingReplay.Load() {
-		return restore.ErrReplaying
+		return restore.ErrReplayingJournals
 	}
 	return nil
 }
@@ -90,7 +90,7 @@ func (c *Controller) checkReady() error {
 // awaitJournalReplay waits, after a restore of etcd, until all agents have had time to write the leases in
 // their journals to the API server again. Without a restore it returns at once.
 func (c *Controller) awaitJournalReplay(ctx context.Context) {
-	hold, pending := c.History.AwaitPendingReplay(ctx)
+	hold, pending := c.History.VerifyAndReportPendingReplay(ctx)
 	if !pending {
 		return
 	}
@@ -100,7 +100,7 @@ func (c *Controller) awaitJournalReplay(ctx context.Context) {
 	if !clock.Sleep(ctx, hold, nil) {
 		return
 	}
-	if err := c.History.MarkReplayed(); err != nil {
+	if err := c.History.MarkJournalReplayed(); err != nil {
 		c.Log.Warn("remember the API server's history: the next start waits again", "err", err)
 	}
 }

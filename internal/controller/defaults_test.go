@@ -40,7 +40,7 @@ func TestWhatAUserDoesBehindTheLookIsNotUndone(t *testing.T) {
 	way := &slow{}
 	delayed := rest.CopyConfig(config)
 	delayed.Wrap(func(next http.RoundTripper) http.RoundTripper { way.RoundTripper = next; return way })
-	c := poolstatus.NewDefaulter(clientsOf(t, delayed).IPPools(), admission.DefaultPool)
+	c := poolstatus.NewDefaulter(clientsOf(t, delayed).IPPools(), admission.PoolDefaultsPatch)
 
 	create := func(name string) *v2beta1.SpiderIPPool {
 		t.Helper()

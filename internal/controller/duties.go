@@ -22,8 +22,8 @@ import (
 func (c *Controller) runReconcilers(ctx context.Context) {
 	c.Log.Info("elected", "duty", "election")
 	defer c.Log.Info("no longer elected", "duty", "election")
-	c.metrics.Begin()
-	defer c.metrics.End()
+	c.metrics.StartLeading()
+	defer c.metrics.StopLeading()
 	conf := &c.config
 	caches := reconcile.NewCaches(ctx, c.Cluster, conf.GC.Interval.Duration)
 	var wg sync.WaitGroup
@@ -31,7 +31,7 @@ func (c *Controller) runReconcilers(ctx context.Context) {
 	wg.Go(func() { caches.Run(ctx) })
 	surveyor := survey.New(c.Cluster, conf.Identities())
 	holder := pins.NewIPAMClaimPinner(c.Cluster, caches)
-	settings := poolstatus.Settings{Rules: c.admissionRules(), Selection: why.Settings{
+	settings := poolstatus.Settings{Rules: c.admissionRules(), Selection: why.AgentSettings{
 		EnableIPv4: conf.EnableIPv4, EnableIPv6: conf.EnableIPv6, ClusterNetwork: conf.ClusterNetwork,
 		SharedNamespaces: conf.SharedNamespaces, InstallNamespace: c.Namespace,
 	}}
@@ -39,17 +39,19 @@ func (c *Controller) runReconcilers(ctx context.Context) {
 		"gc": func(log *slog.Logger) {
 			gc.Run(ctx, c.Cluster, conf.Identities(), surveyor, holder, c.metrics, caches, log)
 		},
-		"pins":         func(log *slog.Logger) { pins.Run(ctx, c.Cluster, caches, log) },
-		"ipamclaims":   func(log *slog.Logger) { holder.Run(ctx, log) },
-		"finalizers":   func(log *slog.Logger) { gc.Finalize(ctx, c.Cluster, caches, log) },
-		"fence":        func(log *slog.Logger) { fence.Run(ctx, c.Cluster, conf.HoldDown.Duration, c.metrics, caches, log) },
-		"pools":        func(log *slog.Logger) { poolstatus.Run(ctx, c.Cluster, settings, c.metrics, surveyor, caches, log) },
-		"networks":     func(log *slog.Logger) { multus.Run(ctx, c.Cluster, conf.PluginNamespaces, caches.Events, log) },
-		"nodes":        func(log *slog.Logger) { c.untaintReadyNodes(ctx, caches, log) },
-		"coordinators": func(log *slog.Logger) { clustercidr.Run(ctx, c.Cluster, conf.CiliumConfigMap, c.cidrInterval, log) },
+		"pins":       func(log *slog.Logger) { pins.Run(ctx, c.Cluster, caches, log) },
+		"ipamclaims": func(log *slog.Logger) { holder.Run(ctx, log) },
+		"finalizers": func(log *slog.Logger) { gc.RemoveEndpointFinalizers(ctx, c.Cluster, caches, log) },
+		"fence":      func(log *slog.Logger) { fence.Run(ctx, c.Cluster, conf.HoldDown.Duration, c.metrics, caches, log) },
+		"pools":      func(log *slog.Logger) { poolstatus.Run(ctx, c.Cluster, settings, c.metrics, surveyor, caches, log) },
+		"networks":   func(log *slog.Logger) { multus.Run(ctx, c.Cluster, conf.PluginNamespaces, caches.Events, log) },
+		"nodes":      func(log *slog.Logger) { c.untaintReadyNodes(ctx, caches, log) },
+		"coordinators": func(log *slog.Logger) {
+			clustercidr.Run(ctx, c.Cluster, conf.CiliumConfigMap, c.cidrRefreshInterval, log)
+		},
 		"webhook": func(log *slog.Logger) {
 			if c.options.InAgent && c.options.WebhookAddress != "" {
-				admission.KeepCertificate(ctx, c.Kube, c.Namespace, log)
+				admission.RenewCertificatePeriodically(ctx, c.Kube, c.Namespace, log)
 			}
 		},
 	} {

@@ -22,19 +22,19 @@ const preferredAnnotation = "holdfast.dev/preferred-holder"
 
 // electionTiming holds the intervals of the leader election.
 type electionTiming struct {
-	// duration is how long the Lease is valid after its last renewal. deadline is how long the leader retries
-	// a failed renewal before it steps down. The sum of deadline and the renewal interval must be less than
-	// duration.
-	duration, deadline time.Duration
-	// retry is the interval between reads of the Lease, and renew is the interval between renewals.
-	retry, renew time.Duration
+	// leaseDuration is how long the Lease is valid after its last renewal. renewDeadline is how long the
+	// leader retries a failed renewal before it steps down. The sum of deadline and the renewal interval must
+	// be less than duration.
+	leaseDuration, renewDeadline time.Duration
+	// pollInterval is the interval between reads of the Lease, and renewInterval is the interval between renewals.
+	pollInterval, renewInterval time.Duration
 }
 
-// defaultTiming returns the intervals of the leader election. The Lease is renewed rarely, because every
+// defaultElectionTiming returns the intervals of the leader election. The Lease is renewed rarely, because every
 // agent watches it (see package restore) and gets an event for each renewal. A leader that crashes is
 // replaced after 40 to 45 seconds. A leader that shuts down is replaced after a few seconds.
-func defaultTiming() electionTiming {
-	return electionTiming{duration: 40 * time.Second, deadline: 20 * time.Second, retry: 2 * time.Second, renew: 10 * time.Second}
+func defaultElectionTiming() electionTiming {
+	return electionTiming{leaseDuration: 40 * time.Second, renewDeadline: 20 * time.Second, pollInterval: 2 * time.Second, renewInterval: 10 * time.Second}
 }
 
 // Lead takes part in the leader election until ctx ends, and runs the reconcilers while this controller is
@@ -56,9 +56,9 @@ func (c *Controller) runElection(ctx context.Context, lead func(context.Context)
 	elector, err := leaderelection.NewLeaderElector(leaderelection.LeaderElectionConfig{
 		Lock: &leaseLock{
 			leases: c.Kube.Leases(c.Namespace), identity: c.PodName, preemptible: c.options.InAgent,
-			history: c.History, renewInterval: c.timing.renew,
+			history: c.History, renewInterval: c.timing.renewInterval,
 		},
-		LeaseDuration: c.timing.duration, RenewDeadline: c.timing.deadline, RetryPeriod: c.timing.retry, ReleaseOnCancel: true,
+		LeaseDuration: c.timing.leaseDuration, RenewDeadline: c.timing.renewDeadline, RetryPeriod: c.timing.pollInterval, ReleaseOnCancel: true,
 		Callbacks: leaderelection.LeaderCallbacks{
 			OnStartedLeading: func(term context.Context) {
 				leading.Lock()
@@ -74,7 +74,7 @@ func (c *Controller) runElection(ctx context.Context, lead func(context.Context)
 	if err != nil {
 		return err
 	}
-	wait.UntilWithContext(holding, elector.Run, c.timing.retry)
+	wait.UntilWithContext(holding, elector.Run, c.timing.pollInterval)
 	leading.Lock() // This waits for the last call of lead to return.
 	return nil
 }
@@ -91,14 +91,14 @@ type leaseLock struct {
 	preemptible   bool
 	history       *restore.History
 	renewInterval time.Duration
-	// last is the Lease as last read or written, and lastWrite is when the last update began.
-	last      *coordinationv1.Lease
-	lastWrite time.Time
+	// lastSeenLease is the Lease as last read or written, and lastWrite is when the last update began.
+	lastSeenLease *coordinationv1.Lease
+	lastWrite     time.Time
 }
 
 // Get fetches the Lease. Like the other exported methods, it implements [resourcelock.Interface].
 func (l *leaseLock) Get(ctx context.Context) (*resourcelock.LeaderElectionRecord, []byte, error) {
-	now, err := l.leases.Get(ctx, restore.LeaseName, metav1.GetOptions{})
+	now, err := l.leases.Get(ctx, restore.ElectionLeaseName, metav1.GetOptions{})
 	if err != nil {
 		return nil, nil, err
 	}
@@ -113,8 +113,8 @@ func (l *leaseLock) Get(ctx context.Context) (*resourcelock.LeaderElectionRecord
 
 // Create creates the Lease.
 func (l *leaseLock) Create(ctx context.Context, record resourcelock.LeaderElectionRecord) error {
-	blank := &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Name: restore.LeaseName}}
-	now, err := l.leases.Create(ctx, l.applyRecord(blank, &record), metav1.CreateOptions{})
+	blank := &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Name: restore.ElectionLeaseName}}
+	now, err := l.leases.Create(ctx, l.applyElectionRecord(blank, &record), metav1.CreateOptions{})
 	if err == nil {
 		l.observeLease(now)
 	}
@@ -124,11 +124,11 @@ func (l *leaseLock) Create(ctx context.Context, record resourcelock.LeaderElecti
 // Update writes the Lease, unless it has changed since the last read. A renewal that is not due yet is
 // skipped.
 func (l *leaseLock) Update(ctx context.Context, record resourcelock.LeaderElectionRecord) error {
-	if by := l.last.Spec.HolderIdentity; by != nil && *by == record.HolderIdentity && time.Since(l.lastWrite) < l.renewInterval {
+	if by := l.lastSeenLease.Spec.HolderIdentity; by != nil && *by == record.HolderIdentity && time.Since(l.lastWrite) < l.renewInterval {
 		return nil
 	}
 	began := time.Now()
-	now, err := l.leases.Update(ctx, l.applyRecord(l.last.DeepCopy(), &record), metav1.UpdateOptions{})
+	now, err := l.leases.Update(ctx, l.applyElectionRecord(l.lastSeenLease.DeepCopy(), &record), metav1.UpdateOptions{})
 	if err == nil {
 		l.observeLease(now)
 		l.lastWrite = began
@@ -136,13 +136,13 @@ func (l *leaseLock) Update(ctx context.Context, record resourcelock.LeaderElecti
 	return err
 }
 
-// applyRecord copies the election record into the Lease, and returns the Lease. If the record names a leader,
-// the Lease also gets the random mark by which package restore detects a restore of etcd. A standalone leader
-// also writes its name into preferredAnnotation.
-func (l *leaseLock) applyRecord(lease *coordinationv1.Lease, record *resourcelock.LeaderElectionRecord) *coordinationv1.Lease {
+// applyElectionRecord copies the election record into the Lease, and returns the Lease. If the record names a
+// leader, the Lease also gets the random mark by which package restore detects a restore of etcd. A
+// standalone leader also writes its name into preferredAnnotation.
+func (l *leaseLock) applyElectionRecord(lease *coordinationv1.Lease, record *resourcelock.LeaderElectionRecord) *coordinationv1.Lease {
 	lease.Spec = resourcelock.LeaderElectionRecordToLeaseSpec(record)
 	if record.HolderIdentity != "" {
-		l.history.Renew(lease)
+		l.history.AddRenewalMark(lease)
 		if !l.preemptible {
 			metav1.SetMetaDataAnnotation(&lease.ObjectMeta, preferredAnnotation, l.identity)
 		}
@@ -151,8 +151,8 @@ func (l *leaseLock) applyRecord(lease *coordinationv1.Lease, record *resourceloc
 }
 
 func (l *leaseLock) observeLease(current *coordinationv1.Lease) {
-	l.last = current
-	l.history.Observe(current)
+	l.lastSeenLease = current
+	l.history.ObserveLease(current)
 }
 
 // RecordEvent does nothing, because each election is logged already.
@@ -162,4 +162,4 @@ func (l *leaseLock) RecordEvent(string) {}
 func (l *leaseLock) Identity() string { return l.identity }
 
 // Describe returns the name of the Lease.
-func (l *leaseLock) Describe() string { return restore.LeaseName }
+func (l *leaseLock) Describe() string { return restore.ElectionLeaseName }

@@ -25,7 +25,7 @@ import (
 // a namespace of its own.
 func TestElection(t *testing.T) {
 	t.Parallel()
-	config := cluster.Config(shared.Config(t), "holdfast-test")
+	config := cluster.NewRESTConfig(shared.Config(t), "holdfast-test")
 	for name, test := range map[string]func(*testing.T, *poll){
 		"waiting-controller-asks-seldom":                              waitingAsksSeldom,
 		"holder-that-resigns-is-followed-at-once":                     resigned,
@@ -54,7 +54,7 @@ func TestElection(t *testing.T) {
 
 // brisk is a pace for tests.
 func brisk() electionTiming {
-	return electionTiming{duration: 3 * time.Second, deadline: 1500 * time.Millisecond, retry: 100 * time.Millisecond, renew: 500 * time.Millisecond}
+	return electionTiming{leaseDuration: 3 * time.Second, renewDeadline: 1500 * time.Millisecond, pollInterval: 100 * time.Millisecond, renewInterval: 500 * time.Millisecond}
 }
 
 // poll is one election.
@@ -129,7 +129,7 @@ func (p *poll) candidate(name string, pace electionTiming) *candidate {
 }
 
 func (p *poll) lease() *coordinationv1.Lease {
-	l, err := p.kube.CoordinationV1().Leases(p.namespace).Get(p.t.Context(), restore.LeaseName, metav1.GetOptions{})
+	l, err := p.kube.CoordinationV1().Leases(p.namespace).Get(p.t.Context(), restore.ElectionLeaseName, metav1.GetOptions{})
 	if err != nil {
 		return nil
 	}
@@ -141,7 +141,7 @@ func (p *poll) hold(controller bool) {
 	p.t.Helper()
 	other, seconds, now := "other", int32(3), metav1.NowMicro()
 	_, err := p.kube.CoordinationV1().Leases(p.namespace).Create(p.t.Context(), &coordinationv1.Lease{
-		ObjectMeta: metav1.ObjectMeta{Name: restore.LeaseName, Annotations: map[string]string{preferredAnnotation: map[bool]string{true: other}[controller]}},
+		ObjectMeta: metav1.ObjectMeta{Name: restore.ElectionLeaseName, Annotations: map[string]string{preferredAnnotation: map[bool]string{true: other}[controller]}},
 		Spec:       coordinationv1.LeaseSpec{HolderIdentity: &other, LeaseDurationSeconds: &seconds, AcquireTime: &now, RenewTime: &now},
 	}, metav1.CreateOptions{})
 	if err != nil {
@@ -176,7 +176,7 @@ func (p *poll) until(is func() bool, expectation string) {
 
 func waitingAsksSeldom(t *testing.T, p *poll) {
 	pace := brisk()
-	pace.retry = 200 * time.Millisecond
+	pace.pollInterval = 200 * time.Millisecond
 	first := p.candidate("first", pace)
 	p.until(first.serving.Load, "the only one is elected")
 	second := p.candidate("second", pace)
@@ -185,13 +185,13 @@ func waitingAsksSeldom(t *testing.T, p *poll) {
 		before := p.lease().ResourceVersion
 		p.until(func() bool { return p.lease().ResourceVersion != before }, fmt.Sprint("renewal ", i))
 	}
-	if n, most := second.asked.Load(), time.Since(began)/pace.retry+2; n > int32(most) {
+	if n, most := second.asked.Load(), time.Since(began)/pace.pollInterval+2; n > int32(most) {
 		t.Errorf("a controller that waits has made %d requests, %d at most", n, most)
 	}
 }
 
 func resigned(_ *testing.T, p *poll) {
-	slow := defaultTiming()
+	slow := defaultElectionTiming()
 	first := p.candidate("first", slow)
 	p.until(first.serving.Load, "the only one is elected")
 	second := p.candidate("second", slow)
@@ -205,7 +205,7 @@ func silent(t *testing.T, p *poll) {
 	began := time.Now()
 	c := p.candidate("next", brisk())
 	p.until(c.serving.Load, "the agent that waited is elected")
-	if waited := time.Since(began); waited < brisk().duration {
+	if waited := time.Since(began); waited < brisk().leaseDuration {
 		t.Errorf("it was followed after %s, while it may have held the Lease", waited)
 	}
 }
@@ -213,7 +213,7 @@ func silent(t *testing.T, p *poll) {
 func renewed(t *testing.T, p *poll) {
 	p.hold(true)
 	c := p.candidate("next", brisk())
-	for began := time.Now(); time.Since(began) < 2*brisk().duration; {
+	for began := time.Now(); time.Since(began) < 2*brisk().leaseDuration; {
 		before := c.asked.Load()
 		p.until(func() bool { return c.asked.Load() > before }, "it reads the Lease")
 		p.renew()
@@ -280,12 +280,12 @@ func lossy(t *testing.T, p *poll) {
 func preferred(t *testing.T, p *poll) {
 	p.hold(false)
 	p.inAgent = true
-	waiting := p.candidate("waiting", defaultTiming())
+	waiting := p.candidate("waiting", defaultElectionTiming())
 	p.until(func() bool { return waiting.asked.Load() > 0 }, "the other agent waits")
 	p.inAgent = false
-	first := p.candidate("first", defaultTiming())
+	first := p.candidate("first", defaultElectionTiming())
 	p.until(first.serving.Load, "the controller is elected") // 40 s before the Lease expires
-	second := p.candidate("second", defaultTiming())
+	second := p.candidate("second", defaultElectionTiming())
 	p.until(func() bool { return second.asked.Load() > 0 }, "the second controller waits")
 	before := p.lease().ResourceVersion
 	p.until(func() bool { return p.lease().ResourceVersion != before }, "the first renews the Lease")

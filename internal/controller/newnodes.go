@@ -19,15 +19,15 @@ const (
 	// StartupTaint is a taint that an autoscaler may put on new nodes. It keeps pods away until Holdfast and
 	// Multus are ready on the node. A pod that started earlier would be attached to the wrong network.
 	StartupTaint = "holdfast.dev/agent-not-ready"
-	// minReadyTime is how long the Holdfast and Multus pods must have been ready before the taint is removed.
-	// Multus writes its configuration only after it has started.
-	minReadyTime = 5 * time.Second
+	// minPodReadyDuration is how long the Holdfast and Multus pods must have been ready before the taint is
+	// removed. Multus writes its configuration only after it has started.
+	minPodReadyDuration = 5 * time.Second
 )
 
 // untaintReadyNodes removes the startup taint from nodes that are ready for pods, until ctx ends.
 func (c *Controller) untaintReadyNodes(ctx context.Context, caches *reconcile.Caches, log *slog.Logger) {
 	queue := reconcile.NewQueue[string]("nodes")
-	queue.MinPause = time.Second
+	queue.MinRequeueDelay = time.Second
 	err := caches.Nodes.On(func(_, is *corev1.Node) {
 		if slices.ContainsFunc(is.Spec.Taints, isStartupTaint) {
 			queue.Add(is.Name)
@@ -37,7 +37,7 @@ func (c *Controller) untaintReadyNodes(ctx context.Context, caches *reconcile.Ca
 		log.Error("cannot begin", "err", err)
 		return
 	}
-	queue.Work(ctx, 1, log, func(ctx context.Context, name string) (again bool, err error) {
+	queue.RunWorkers(ctx, 1, log, func(ctx context.Context, name string) (again bool, err error) {
 		node, ok := caches.Nodes.Get(name)
 		if !ok || !slices.ContainsFunc(node.Spec.Taints, isStartupTaint) {
 			return false, nil
@@ -52,8 +52,8 @@ func (c *Controller) untaintReadyNodes(ctx context.Context, caches *reconcile.Ca
 			return true, nil
 		}
 		others := slices.DeleteFunc(slices.Clone(node.Spec.Taints), isStartupTaint)
-		if _, err := kube.Patch(ctx, c.Kube.Nodes(), node, "spec.taints", others); err != nil {
-			return false, fmt.Errorf("remove the taint of node %s: %w", name, reconcile.WriteError(err))
+		if _, err := kube.PatchField(ctx, c.Kube.Nodes(), node, "spec.taints", others); err != nil {
+			return false, fmt.Errorf("remove the taint of node %s: %w", name, reconcile.WrapIfWriteConflict(err))
 		}
 		log.Info("a new node is ready for pods", "node", name)
 		return false, nil
@@ -63,7 +63,7 @@ func (c *Controller) untaintReadyNodes(ctx context.Context, caches *reconcile.Ca
 func isStartupTaint(t corev1.Taint) bool { return t.Key == StartupTaint }
 
 // daemonPodsReady reports whether a node is ready for workloads. That requires two things: the agent is among
-// the given pods of the node, and every DaemonSet pod among them has been ready for minReadyTime.
+// the given pods of the node, and every DaemonSet pod among them has been ready for minPodReadyDuration.
 func daemonPodsReady(pods []corev1.Pod, now time.Time) bool {
 	agent := false
 	for i := range pods {
@@ -72,7 +72,7 @@ func daemonPodsReady(pods []corev1.Pod, now time.Time) bool {
 			continue
 		}
 		ready := slices.ContainsFunc(pods[i].Status.Conditions, func(c corev1.PodCondition) bool {
-			return c.Type == corev1.PodReady && c.Status == corev1.ConditionTrue && now.Sub(c.LastTransitionTime.Time) >= minReadyTime
+			return c.Type == corev1.PodReady && c.Status == corev1.ConditionTrue && now.Sub(c.LastTransitionTime.Time) >= minPodReadyDuration
 		})
 		if !ready {
 			return false

@@ -36,7 +36,7 @@ func inUseBefore(t *testing.T, s *server) {
 	})
 	s.poolSays(t, "settled", 4, 1, `{"10.21.0.3":{"pod":"default/old","podUid":""}}`)
 	prefix := lease.BlockOf(netip.MustParseAddr("10.21.0.3"))
-	if released, err := pins.Release(t.Context(), s.store, prefix); err != nil || len(released) > 0 {
+	if released, err := pins.ReleaseUnusedInBlock(t.Context(), s.store, prefix); err != nil || len(released) > 0 {
 		t.Errorf("the pod runs and lost %v, %v", released, err)
 	}
 	// A pool that was applied by mistake does not wait for the end of the pod.
@@ -47,7 +47,7 @@ func inUseBefore(t *testing.T, s *server) {
 	}
 	apitest.Eventually(t, func() string { return s.poolGone(t, "mistaken") })
 	s.deletePod(t, "old")
-	if released, err := pins.Release(t.Context(), s.store, prefix); err != nil || len(released) != 1 {
+	if released, err := pins.ReleaseUnusedInBlock(t.Context(), s.store, prefix); err != nil || len(released) != 1 {
 		t.Errorf("the pod is gone and gave back %v, %v", released, err)
 	}
 	s.poolSays(t, "settled", 4, 0, "")

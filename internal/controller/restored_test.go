@@ -29,7 +29,7 @@ func TestControllerGivesTheAgentsTimeAfterARestore(t *testing.T) {
 	}
 	leases, history := s.kube.CoordinationV1().Leases(namespace), filepath.Join(t.TempDir(), "history")
 	renewed := func(record string) *coordinationv1.Lease {
-		return &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Name: restore.LeaseName, Annotations: map[string]string{restore.Annotation: record}}}
+		return &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Name: restore.ElectionLeaseName, Annotations: map[string]string{restore.HistoryAnnotation: record}}}
 	}
 	l, err := leases.Create(t.Context(), renewed(`{"era":"second","number":1,"renewals":9,"began":9,"marks":["a"]}`), metav1.CreateOptions{})
 	if err != nil {
@@ -38,7 +38,7 @@ func TestControllerGivesTheAgentsTimeAfterARestore(t *testing.T) {
 	controller := func() *Controller {
 		d := &daemon.Daemon{
 			Options: daemon.Options{Namespace: namespace, History: history},
-			Log:     slog.New(slog.NewTextHandler(t.Output(), nil)), Now: time.Now, Metrics: metrics.New("", metrics.NewQueues()),
+			Log:     slog.New(slog.NewTextHandler(t.Output(), nil)), Now: time.Now, Metrics: metrics.New("", metrics.NewWorkQueues()),
 		}
 		if err := d.Connect(t.Context(), s.apiConfig); err != nil {
 			t.Fatal(err)
@@ -51,14 +51,14 @@ func TestControllerGivesTheAgentsTimeAfterARestore(t *testing.T) {
 	waited := make(chan struct{})
 	go func() { defer close(waited); first.awaitJournalReplay(ctx) }()
 	apitest.Eventually(t, func() string {
-		if err := first.checkReady(); !errors.Is(err, restore.ErrReplaying) {
+		if err := first.checkReady(); !errors.Is(err, restore.ErrReplayingJournals) {
 			return "the controller begins at once"
 		}
 		return ""
 	})
 	cancel()
 	<-waited
-	if _, pending := controller().History.AwaitPendingReplay(t.Context()); !pending {
+	if _, pending := controller().History.VerifyAndReportPendingReplay(t.Context()); !pending {
 		t.Error("a controller that ended while it waited has waited enough")
 	}
 
@@ -70,7 +70,7 @@ func TestControllerGivesTheAgentsTimeAfterARestore(t *testing.T) {
 	if late.awaitJournalReplay(t.Context()); late.checkReady() != nil { // a wait would outlast the test
 		t.Errorf("the controller that comes late is not ready: %v", late.checkReady())
 	}
-	if _, pending := controller().History.AwaitPendingReplay(t.Context()); pending {
+	if _, pending := controller().History.VerifyAndReportPendingReplay(t.Context()); pending {
 		t.Error("the next controller of the node waits once more")
 	}
 }

@@ -48,7 +48,7 @@ func (r *retainer) notes(t *testing.T, pod string, after, since bool) {
 		if err != nil {
 			return err.Error()
 		}
-		if n := identity.RetentionNoteOf(e); (n.After != "") != after || (n.Since != "") != since {
+		if n := identity.RetentionAnnotationsOf(e); (n.After != "") != after || (n.Since != "") != since {
 			return fmt.Sprintf("the endpoint of %s says %+v, want after %t, since %t", pod, n, after, since)
 		}
 		return ""

@@ -24,14 +24,15 @@ const (
 	// webhookTimeout limits the time to read a request and to write its response. It exceeds the time that
 	// the API server waits for the response, which the chart's webhook configurations set.
 	webhookTimeout = 30 * time.Second
-	// firstCertificateCheck is the delay between the webhook's start and the first check of its certificate's
+	// firstCertificateCheckDelay is the delay between the webhook's start and the first check of its certificate's
 	// expiry. By then the certificate should exist.
-	firstCertificateCheck = 10 * time.Minute
+	firstCertificateCheckDelay = 10 * time.Minute
 	// certificateCheckInterval is how often the expiry of the webhook's certificate is checked after the
 	// first check.
 	certificateCheckInterval = 24 * time.Hour
-	// expiryWarningPeriod is how long before the certificate expires the controller begins to log warnings.
-	expiryWarningPeriod = 90 * 24 * time.Hour
+	// certificateExpiryWarningPeriod is how long before the certificate expires the controller begins to log
+	// warnings.
+	certificateExpiryWarningPeriod = 90 * 24 * time.Hour
 )
 
 // Webhook serves the admission webhook until ctx ends. No pod start depends on it, so errors
@@ -40,15 +41,15 @@ func (c *Controller) Webhook(ctx context.Context) error {
 	if c.options.WebhookAddress == "" {
 		return nil
 	}
-	keeper, err := admission.NewKeeper(c.Kube, c.options.Namespace)
+	keeper, err := admission.NewCertificateKeeper(c.Kube, c.options.Namespace)
 	if err != nil {
 		return err
 	}
-	c.Metrics.Certificate(keeper.End)
+	c.Metrics.RegisterCertificateExpiry(keeper.End)
 	var keeping sync.WaitGroup
 	defer keeping.Wait()
 	keeping.Go(func() { keeper.Informer.RunWithContext(ctx) })
-	keeping.Go(func() { c.watchCertificate(ctx, keeper) })
+	keeping.Go(func() { c.warnAboutCertificateExpiry(ctx, keeper) })
 	for ctx.Err() == nil {
 		err := c.serveWebhook(ctx, keeper)
 		if err == nil {
@@ -60,9 +61,9 @@ func (c *Controller) Webhook(ctx context.Context) error {
 	return nil
 }
 
-// watchCertificate logs warnings while the webhook's certificate is missing or expires soon.
-func (c *Controller) watchCertificate(ctx context.Context, keeper *admission.Keeper) {
-	for pause := firstCertificateCheck; clock.Sleep(ctx, pause, nil); pause = certificateCheckInterval {
+// warnAboutCertificateExpiry logs warnings while the webhook's certificate is missing or expires soon.
+func (c *Controller) warnAboutCertificateExpiry(ctx context.Context, keeper *admission.CertificateKeeper) {
+	for pause := firstCertificateCheckDelay; clock.Sleep(ctx, pause, nil); pause = certificateCheckInterval {
 		if err := checkCertificateExpiry(keeper.End(), c.Now()); err != nil {
 			c.Log.Warn("the webhook's certificate", "err", err)
 		}
@@ -75,13 +76,13 @@ func checkCertificateExpiry(notAfter, now time.Time) error {
 	switch {
 	case notAfter.IsZero():
 		return errors.New("there is none, so API servers accept every pool: helm upgrade makes one")
-	case now.After(notAfter.Add(-expiryWarningPeriod)):
+	case now.After(notAfter.Add(-certificateExpiryWarningPeriod)):
 		return fmt.Errorf("it ends at %s: helm upgrade renews it", notAfter.UTC().Format(time.RFC3339))
 	}
 	return nil
 }
 
-func (c *Controller) serveWebhook(ctx context.Context, keeper *admission.Keeper) error {
+func (c *Controller) serveWebhook(ctx context.Context, keeper *admission.CertificateKeeper) error {
 	l, err := net.Listen("tcp", c.options.WebhookAddress)
 	if err != nil {
 		return fmt.Errorf("listen for the webhook: %w", err)
@@ -92,11 +93,13 @@ func (c *Controller) serveWebhook(ctx context.Context, keeper *admission.Keeper)
 			_, err := multus.Render(smc)
 			return err
 		},
-		Allow:            func(smc *v2beta1.SpiderMultusConfig) error { return multus.CheckTrust(smc, c.config.PluginNamespaces) },
+		Allow: func(smc *v2beta1.SpiderMultusConfig) error {
+			return multus.CheckNamespaceMayChangeNodes(smc, c.config.PluginNamespaces)
+		},
 		SharedNamespaces: c.config.SharedNamespaces,
 	})
 	return daemon.RunServer(ctx, &http.Server{
-		Handler: handler, ReadHeaderTimeout: daemon.DrainTimeout, ReadTimeout: webhookTimeout, WriteTimeout: webhookTimeout,
+		Handler: handler, ReadHeaderTimeout: daemon.ShutdownDrainTimeout, ReadTimeout: webhookTimeout, WriteTimeout: webhookTimeout,
 		// Failed handshakes are normal. They come from port scanners, and from API servers that do not trust
 		// a new certificate yet.
 		ErrorLog: slog.NewLogLogger(c.Log.Handler(), slog.LevelDebug),

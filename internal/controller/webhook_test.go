@@ -47,7 +47,7 @@ func TestWebhookIsServedByAControllerThatGoesOnWithoutIt(t *testing.T) {
 	t.Parallel()
 	s := newServer(t)
 	const namespace = "served"
-	c, err := admission.NewCertificate(time.Now(), admission.Certificate{}, admission.Host(namespace))
+	c, err := admission.NewCertificate(time.Now(), admission.Certificate{}, admission.WebhookDNSName(namespace))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -69,7 +69,7 @@ func TestWebhookIsServedByAControllerThatGoesOnWithoutIt(t *testing.T) {
 		log = &lines{}
 		d := &daemon.Daemon{
 			Options: daemon.Options{NodeName: "worker-1", Namespace: namespace, History: filepath.Join(t.TempDir(), "history")},
-			Log:     slog.New(slog.NewTextHandler(log, nil)), Now: time.Now, Metrics: metrics.New("", metrics.NewQueues()),
+			Log:     slog.New(slog.NewTextHandler(log, nil)), Now: time.Now, Metrics: metrics.New("", metrics.NewWorkQueues()),
 		}
 		if err := d.Connect(t.Context(), s.apiConfig); err != nil {
 			t.Fatal(err)
@@ -102,7 +102,7 @@ func TestWebhookIsServedByAControllerThatGoesOnWithoutIt(t *testing.T) {
 	roots := x509.NewCertPool()
 	roots.AppendCertsFromPEM(c.Authorities)
 	client := &http.Client{Transport: &http.Transport{
-		TLSClientConfig: &tls.Config{RootCAs: roots, ServerName: admission.Host(namespace)}, DisableKeepAlives: true,
+		TLSClientConfig: &tls.Config{RootCAs: roots, ServerName: admission.WebhookDNSName(namespace)}, DisableKeepAlives: true,
 	}}
 	apitest.Eventually(t, func() string {
 		r, err := client.Post("https://"+address+admission.PathValidate, "application/json", strings.NewReader("{}"))

@@ -79,7 +79,7 @@ func (s *server) poolGone(t *testing.T, name string) string {
 func (s *server) endpointOf(t *testing.T, name, pool string, addr netip.Addr) {
 	t.Helper()
 	pod := s.pod(t, name, worker)
-	detail := apitest.Must[json.RawMessage](t)(cluster.Detail{Pool: pool, Prefix: netip.PrefixFrom(addr, 16)}.Encode())
+	detail := apitest.Must[json.RawMessage](t)(cluster.AddressConfig{Pool: pool, Prefix: netip.PrefixFrom(addr, 16)}.Encode())
 	apitest.Must[lease.Endpoint](t)(s.store.PutEndpoint(t.Context(), lease.Endpoint{
 		Namespace: "default", Pod: name, PodUID: string(pod.UID), Node: worker, OwnerKind: "Pod", OwnerName: name,
 		Addresses: []lease.EndpointAddress{{Interface: "eth0", Addr: addr, Detail: detail}},
@@ -122,16 +122,16 @@ func webhookCertificate(t *testing.T, s *server) {
 	all := newController(t, s.store, "all")
 	all.options = Options{InAgent: true, WebhookAddress: "here"}
 	serving.Go(func() { all.runReconcilers(ctx) })
-	secrets, host := s.kube.CoreV1().Secrets("kube-system"), admission.Host("kube-system")
+	secrets, host := s.kube.CoreV1().Secrets("kube-system"), admission.WebhookDNSName("kube-system")
 	s.webhookConfigurations(t)
 	t.Cleanup(func() { // the chart's test installs them
 		const registration = "/apis/admissionregistration.k8s.io/v1/"
-		s.delete(t, registration+"validatingwebhookconfigurations", admission.ConfigurationName)
-		s.delete(t, registration+"mutatingwebhookconfigurations", admission.ConfigurationName)
+		s.delete(t, registration+"validatingwebhookconfigurations", admission.WebhookConfigurationName)
+		s.delete(t, registration+"mutatingwebhookconfigurations", admission.WebhookConfigurationName)
 		s.delete(t, "/api/v1/namespaces/kube-system/secrets", admission.SecretName)
 	})
 	apitest.Must[*corev1.Secret](t)(secrets.Create(t.Context(), &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Name: admission.SecretName}}, metav1.CreateOptions{}))
-	keeper := apitest.Must[*admission.Keeper](t)(admission.NewKeeper(s.store.Kube(), "kube-system"))
+	keeper := apitest.Must[*admission.CertificateKeeper](t)(admission.NewCertificateKeeper(s.store.Kube(), "kube-system"))
 	go keeper.Informer.RunWithContext(t.Context())
 	l := apitest.Must[net.Listener](t)(net.Listen("tcp", "127.0.0.1:0"))
 	t.Cleanup(func() { _ = l.Close() })
@@ -161,7 +161,7 @@ func webhookCertificate(t *testing.T, s *server) {
 
 	// A user wipes what an API server trusts, as `helm upgrade --force` does.
 	registration := s.kube.AdmissionregistrationV1()
-	wiped := apitest.Must[*admissionregistrationv1.ValidatingWebhookConfiguration](t)(registration.ValidatingWebhookConfigurations().Get(t.Context(), admission.ConfigurationName, metav1.GetOptions{}))
+	wiped := apitest.Must[*admissionregistrationv1.ValidatingWebhookConfiguration](t)(registration.ValidatingWebhookConfigurations().Get(t.Context(), admission.WebhookConfigurationName, metav1.GetOptions{}))
 	wiped.Webhooks[0].ClientConfig.CABundle = nil
 	apitest.Must[*admissionregistrationv1.ValidatingWebhookConfiguration](t)(registration.ValidatingWebhookConfigurations().Update(t.Context(), wiped, metav1.UpdateOptions{}))
 	apitest.Eventually(t, func() string { return s.trusted(t, l.Addr().String(), &first) })
@@ -204,8 +204,8 @@ func (s *server) webhookConfigurations(t *testing.T) {
 	t.Helper()
 	none := admissionregistrationv1.SideEffectClassNone
 	client := admissionregistrationv1.WebhookClientConfig{Service: &admissionregistrationv1.ServiceReference{Namespace: "kube-system", Name: admission.ServiceName}}
-	validating := &admissionregistrationv1.ValidatingWebhookConfiguration{ObjectMeta: metav1.ObjectMeta{Name: admission.ConfigurationName}}
-	mutating := &admissionregistrationv1.MutatingWebhookConfiguration{ObjectMeta: metav1.ObjectMeta{Name: admission.ConfigurationName}}
+	validating := &admissionregistrationv1.ValidatingWebhookConfiguration{ObjectMeta: metav1.ObjectMeta{Name: admission.WebhookConfigurationName}}
+	mutating := &admissionregistrationv1.MutatingWebhookConfiguration{ObjectMeta: metav1.ObjectMeta{Name: admission.WebhookConfigurationName}}
 	for _, name := range []string{"a.holdfast.dev", "b.holdfast.dev"} {
 		// Without rules, the API server sends no request.
 		validating.Webhooks = append(validating.Webhooks, admissionregistrationv1.ValidatingWebhook{Name: name, ClientConfig: client, SideEffects: &none, AdmissionReviewVersions: []string{"v1"}})
@@ -236,13 +236,13 @@ func (s *server) replaceSecret(t *testing.T, c admission.Certificate) {
 func (s *server) trusted(t *testing.T, address string, c *admission.Certificate) string {
 	t.Helper()
 	registration := s.kube.AdmissionregistrationV1()
-	validating, err := registration.ValidatingWebhookConfigurations().Get(t.Context(), admission.ConfigurationName, metav1.GetOptions{})
-	mutating, err2 := registration.MutatingWebhookConfigurations().Get(t.Context(), admission.ConfigurationName, metav1.GetOptions{})
+	validating, err := registration.ValidatingWebhookConfigurations().Get(t.Context(), admission.WebhookConfigurationName, metav1.GetOptions{})
+	mutating, err2 := registration.MutatingWebhookConfigurations().Get(t.Context(), admission.WebhookConfigurationName, metav1.GetOptions{})
 	secret, err3 := s.kube.CoreV1().Secrets("kube-system").Get(t.Context(), admission.SecretName, metav1.GetOptions{})
 	if err := errors.Join(err, err2, err3); err != nil {
 		return err.Error()
 	}
-	*c = admission.CertificateOf(secret.Data)
+	*c = admission.CertificateFromSecretData(secret.Data)
 	bundles := [][]byte{c.Authorities}
 	for i := range validating.Webhooks {
 		bundles = append(bundles, validating.Webhooks[i].ClientConfig.CABundle, mutating.Webhooks[i].ClientConfig.CABundle)
@@ -250,7 +250,7 @@ func (s *server) trusted(t *testing.T, address string, c *admission.Certificate)
 	for _, bundle := range bundles {
 		roots := x509.NewCertPool()
 		roots.AppendCertsFromPEM(bundle)
-		conn, err := tls.Dial("tcp", address, &tls.Config{RootCAs: roots, ServerName: admission.Host("kube-system")})
+		conn, err := tls.Dial("tcp", address, &tls.Config{RootCAs: roots, ServerName: admission.WebhookDNSName("kube-system")})
 		if err != nil {
 			return err.Error()
 		}

@@ -20,26 +20,26 @@ import (
 )
 
 const (
-	// allowedTTL and refusedTTL are how long the API server's decision to allow or refuse a client's token is
-	// cached.
-	allowedTTL = time.Minute
-	refusedTTL = 10 * time.Second
-	// knownTTL is how long an allowed token and a client's rate limiter are remembered. No rate limit applies
-	// when the API server is asked again about a remembered token.
-	knownTTL = time.Hour
-	// maxTokens is the size of each token cache (allowed and refused). maxClients is the size of the cache of
-	// per-client rate limiters.
-	maxTokens  = 256
-	maxClients = 1024
-	// reviewTimeout bounds the TokenReview and the SubjectAccessReview for one token together. It is shorter
+	// allowedTokenTTL and refusedTokenTTL are how long the API server's decision to allow or refuse a
+	// client's token is cached.
+	allowedTokenTTL = time.Minute
+	refusedTokenTTL = 10 * time.Second
+	// knownTokenAndClientTTL is how long an allowed token and a client's rate limiter are remembered. No rate
+	// limit applies when the API server is asked again about a remembered token.
+	knownTokenAndClientTTL = time.Hour
+	// maxCachedTokens is the size of each token cache (allowed and refused). maxClientRateLimiters is the
+	// size of the cache of per-client rate limiters.
+	maxCachedTokens       = 256
+	maxClientRateLimiters = 1024
+	// tokenReviewTimeout bounds the TokenReview and the SubjectAccessReview for one token together. It is shorter
 	// than Prometheus' scrape timeout, so that a failed scrape shows the reason instead of timing out.
-	reviewTimeout = 5 * time.Second
+	tokenReviewTimeout = 5 * time.Second
 )
 
-// Guard restricts an HTTP handler to the accounts that RBAC allows to get the request's path. Like
+// TokenAuthorizer restricts an HTTP handler to the accounts that RBAC allows to get the request's path. Like
 // Kubernetes' own components, it asks the API server by a TokenReview and a SubjectAccessReview. Make one
-// with [NewGuard].
-type Guard struct {
+// with [NewTokenAuthorizer].
+type TokenAuthorizer struct {
 	kube *kube.Clients
 	now  func() time.Time
 	log  *slog.Logger
@@ -52,15 +52,15 @@ type Guard struct {
 	globalLimiter  *rate.Limiter
 }
 
-// NewGuard returns a [Guard] that sends its TokenReviews and SubjectAccessReviews through clients. It logs
-// the requests that fail.
-func NewGuard(clients *kube.Clients, now func() time.Time, log *slog.Logger) *Guard {
+// NewTokenAuthorizer returns a [TokenAuthorizer] that sends its TokenReviews and SubjectAccessReviews through
+// clients. It logs the requests that fail.
+func NewTokenAuthorizer(clients *kube.Clients, now func() time.Time, log *slog.Logger) *TokenAuthorizer {
 	clock := clockFunc(now)
-	return &Guard{
+	return &TokenAuthorizer{
 		kube: clients, now: now, log: log,
-		allowed:        cache.NewLRUExpireCacheWithClock(maxTokens, clock),
-		refused:        cache.NewLRUExpireCacheWithClock(maxTokens, clock),
-		clientLimiters: cache.NewLRUExpireCacheWithClock(maxClients, clock),
+		allowed:        cache.NewLRUExpireCacheWithClock(maxCachedTokens, clock),
+		refused:        cache.NewLRUExpireCacheWithClock(maxCachedTokens, clock),
+		clientLimiters: cache.NewLRUExpireCacheWithClock(maxClientRateLimiters, clock),
 		globalLimiter:  rate.NewLimiter(5, 20),
 	}
 }
@@ -70,15 +70,15 @@ type clockFunc func() time.Time
 
 func (c clockFunc) Now() time.Time { return c() }
 
-// refusal is the HTTP status and the message for a rejected request.
-type refusal struct {
+// httpRefusal is the HTTP status and the message for a rejected request.
+type httpRefusal struct {
 	status int
 	reason string
 }
 
 // Handler returns a handler that passes a request on to next if RBAC allows the request's bearer token to get
 // the path. It refuses every other request, including one about which the API server gives no answer.
-func (g *Guard) Handler(next http.Handler) http.Handler {
+func (g *TokenAuthorizer) Handler(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		refused := g.authorize(r)
 		if refused == nil {
@@ -93,10 +93,10 @@ func (g *Guard) Handler(next http.Handler) http.Handler {
 }
 
 // authorize returns nil if the request may be served, and the refusal otherwise.
-func (g *Guard) authorize(r *http.Request) *refusal {
+func (g *TokenAuthorizer) authorize(r *http.Request) *httpRefusal {
 	scheme, token, _ := strings.Cut(r.Header.Get("Authorization"), " ")
 	if token = strings.TrimSpace(token); token == "" || !strings.EqualFold(scheme, "Bearer") {
-		return &refusal{http.StatusUnauthorized, "send the token of a service account that may get " + r.URL.Path + " (Authorization: Bearer)"}
+		return &httpRefusal{http.StatusUnauthorized, "send the token of a service account that may get " + r.URL.Path + " (Authorization: Bearer)"}
 	}
 	key := sha256.Sum256([]byte(r.URL.Path + " " + token))
 	until, known := g.allowed.Get(key)
@@ -104,30 +104,31 @@ func (g *Guard) authorize(r *http.Request) *refusal {
 		return nil
 	}
 	if before, ok := g.refused.Get(key); ok {
-		return before.(*refusal)
+		return before.(*httpRefusal)
 	}
-	if !known && !g.allowReview(r.RemoteAddr) {
-		return &refusal{http.StatusTooManyRequests, "too many unknown tokens: try again in a few seconds"}
+	if !known && !g.rateLimitAllowsTokenReview(r.RemoteAddr) {
+		return &httpRefusal{http.StatusTooManyRequests, "too many unknown tokens: try again in a few seconds"}
 	}
-	ctx, cancel := context.WithTimeout(r.Context(), reviewTimeout)
+	ctx, cancel := context.WithTimeout(r.Context(), tokenReviewTimeout)
 	defer cancel()
-	refused, err := g.review(ctx, token, r.URL.Path)
+	refused, err := g.reviewTokenAccess(ctx, token, r.URL.Path)
 	switch {
 	case err != nil: // The failure is not cached, so the next request retries.
 		g.log.Warn("a client was refused without an answer of the API server", "path", r.URL.Path, "err", err)
-		return &refusal{http.StatusServiceUnavailable, "the API server does not say whether this token may get " + r.URL.Path + ": see the agent's log"}
+		return &httpRefusal{http.StatusServiceUnavailable, "the API server does not say whether this token may get " + r.URL.Path + ": see the agent's log"}
 	case refused != nil:
 		g.allowed.Remove(key)
-		g.refused.Add(key, refused, refusedTTL)
+		g.refused.Add(key, refused, refusedTokenTTL)
 		return refused
 	}
-	g.allowed.Add(key, g.now().Add(allowedTTL), knownTTL)
+	g.allowed.Add(key, g.now().Add(allowedTokenTTL), knownTokenAndClientTTL)
 	return nil
 }
 
-// allowReview reports whether the rate limits allow the review of an unknown token from this client address.
-// The per-client limit keeps one client that tries many tokens from using up the global limit.
-func (g *Guard) allowReview(remoteAddr string) bool {
+// rateLimitAllowsTokenReview reports whether the rate limits allow the review of an unknown token from this
+// client address. The per-client limit keeps one client that tries many tokens from using up the global
+// limit.
+func (g *TokenAuthorizer) rateLimitAllowsTokenReview(remoteAddr string) bool {
 	var client netip.Addr
 	if at, err := netip.ParseAddrPort(remoteAddr); err == nil {
 		client = at.Addr().Unmap()
@@ -136,13 +137,13 @@ func (g *Guard) allowReview(remoteAddr string) bool {
 	if !ok {
 		limiter = rate.NewLimiter(0.5, 5)
 	}
-	g.clientLimiters.Add(client, limiter, knownTTL)
+	g.clientLimiters.Add(client, limiter, knownTokenAndClientTTL)
 	return limiter.(*rate.Limiter).AllowN(g.now(), 1) && g.globalLimiter.AllowN(g.now(), 1)
 }
 
-// review asks the API server for the user of a token, and whether this user may get the path. The returned
-// refusal is nil if the user may. An error means that the API server gave no decision.
-func (g *Guard) review(ctx context.Context, token, path string) (*refusal, error) {
+// reviewTokenAccess asks the API server for the user of a token, and whether this user may get the path. The
+// returned refusal is nil if the user may. An error means that the API server gave no decision.
+func (g *TokenAuthorizer) reviewTokenAccess(ctx context.Context, token, path string) (*httpRefusal, error) {
 	user, err := g.kube.TokenReviews().Create(ctx, &authenticationv1.TokenReview{
 		Spec: authenticationv1.TokenReviewSpec{Token: token},
 	}, metav1.CreateOptions{})
@@ -150,7 +151,7 @@ func (g *Guard) review(ctx context.Context, token, path string) (*refusal, error
 		return nil, fmt.Errorf("review the token: %w", err)
 	}
 	if !user.Status.Authenticated {
-		return &refusal{http.StatusUnauthorized, "the API server does not know this token"}, nil
+		return &httpRefusal{http.StatusUnauthorized, "the API server does not know this token"}, nil
 	}
 	info := user.Status.User
 	extra := make(map[string]authorizationv1.ExtraValue, len(info.Extra))
@@ -167,7 +168,7 @@ func (g *Guard) review(ctx context.Context, token, path string) (*refusal, error
 		return nil, fmt.Errorf("review the access of %s: %w", info.Username, err)
 	}
 	if !access.Status.Allowed {
-		return &refusal{http.StatusForbidden, fmt.Sprintf("%s may not get %s: bind it to a ClusterRole with nonResourceURLs [%[2]s] and verbs [get]", info.Username, path)}, nil
+		return &httpRefusal{http.StatusForbidden, fmt.Sprintf("%s may not get %s: bind it to a ClusterRole with nonResourceURLs [%[2]s] and verbs [get]", info.Username, path)}, nil
 	}
 	return nil, nil
 }

@@ -46,7 +46,7 @@ func guard(t *testing.T, config *rest.Config) *guarded {
 	clients := apitest.Must[*kube.Clients](t)(kube.New(config, apitest.Must[*http.Client](t)(rest.HTTPClientFor(config))))
 	begin := time.Now()
 	now := func() time.Time { return begin.Add(time.Duration(g.past.Load())) }
-	g.handler = daemon.NewGuard(clients, now, slog.New(slog.NewTextHandler(t.Output(), nil))).
+	g.handler = daemon.NewTokenAuthorizer(clients, now, slog.New(slog.NewTextHandler(t.Output(), nil))).
 		Handler(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "served") }))
 	return g
 }

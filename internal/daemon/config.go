@@ -27,7 +27,7 @@ type Config struct {
 	EnableKubevirtStaticIP bool `json:"enableKubevirtStaticIP"`
 	// StableOwners lists additional owner kinds whose pods keep their addresses, nil for none. It is a
 	// pointer so that Config stays comparable.
-	StableOwners *identity.Kinds `json:"stableOwners"`
+	StableOwners *identity.StablePodOwnerKinds `json:"stableOwners"`
 	// StatefulSetPoolChange decides the address of a restarted StatefulSet pod whose annotation now names
 	// other pools: "keep" retains the old address, and "switch" assigns an address from the new pools.
 	StatefulSetPoolChange string `json:"statefulSetPoolChange"`
@@ -65,11 +65,11 @@ type Config struct {
 	// devices to the pod (internal/controller/admission/group.go).
 	PodResourceInject bool `json:"podResourceInject"`
 	// GC configures how leaked addresses are released.
-	GC GC `json:"gc"`
+	GC LeakedAddressGC `json:"gc"`
 }
 
-// GC configures how leaked addresses are released.
-type GC struct {
+// LeakedAddressGC configures how leaked addresses are released.
+type LeakedAddressGC struct {
 	// Interval is how often the controller rechecks every object, even if no event has arrived.
 	Interval Duration `json:"interval"`
 	// ZombieOnReadyNode releases the addresses of a finished pod even if no CNI DEL has arrived. The kubelet
@@ -93,11 +93,11 @@ func (d *Duration) UnmarshalText(text []byte) (err error) {
 
 // These are the valid values of Config.StatefulSetPoolChange and Config.Endpoints.
 const (
-	PoolChangeKeep   = "keep"
-	PoolChangeSwitch = "switch"
+	PoolChangeKeepsAddress    = "keep"
+	PoolChangeSwitchesAddress = "switch"
 
-	EndpointsAll         = "all"
-	EndpointsStatefulSet = "statefulset"
+	EndpointsForAllPods          = "all"
+	EndpointsForStatefulSetsOnly = "statefulset"
 )
 
 // minGCInterval is the shortest allowed GC.Interval, because each round visits every cached block and
@@ -114,13 +114,13 @@ func DefaultConfig() Config {
 	return Config{
 		EnableIPv4: true, EnableIPv6: true, EnableStatefulSet: true, EnableKubevirtStaticIP: true,
 		EnableLinkDetection:   true,
-		StatefulSetPoolChange: PoolChangeKeep,
+		StatefulSetPoolChange: PoolChangeKeepsAddress,
 		ConflictRest:          Duration{10 * time.Minute},
 		CoolDown:              Duration{5 * time.Second},
 		HoldDown:              Duration{5 * time.Minute},
-		Endpoints:             EndpointsAll,
+		Endpoints:             EndpointsForAllPods,
 		CiliumConfigMap:       "kube-system/cilium-config",
-		GC:                    GC{Interval: Duration{10 * time.Minute}},
+		GC:                    LeakedAddressGC{Interval: Duration{10 * time.Minute}},
 	}
 }
 
@@ -154,7 +154,7 @@ func LoadConfig(path string) (Config, error) {
 }
 
 // Identities returns the rules that decide which pods keep their addresses.
-func (c *Config) Identities() identity.Rules {
+func (c *Config) Identities() identity.AddressKeepingRules {
 	return identity.NewRules(c.EnableStatefulSet, c.EnableKubevirtStaticIP, c.StableOwners)
 }
 
@@ -167,10 +167,10 @@ func (c *Config) validate() error {
 	switch {
 	case !c.EnableIPv4 && !c.EnableIPv6:
 		return fmt.Errorf("enableIPv4 and enableIPv6 are both false: switch one on")
-	case c.StatefulSetPoolChange != PoolChangeKeep && c.StatefulSetPoolChange != PoolChangeSwitch:
-		return fmt.Errorf("statefulSetPoolChange is %q: want %q or %q", c.StatefulSetPoolChange, PoolChangeKeep, PoolChangeSwitch)
-	case c.Endpoints != EndpointsAll && c.Endpoints != EndpointsStatefulSet:
-		return fmt.Errorf("endpoints is %q: want %q or %q", c.Endpoints, EndpointsAll, EndpointsStatefulSet)
+	case c.StatefulSetPoolChange != PoolChangeKeepsAddress && c.StatefulSetPoolChange != PoolChangeSwitchesAddress:
+		return fmt.Errorf("statefulSetPoolChange is %q: want %q or %q", c.StatefulSetPoolChange, PoolChangeKeepsAddress, PoolChangeSwitchesAddress)
+	case c.Endpoints != EndpointsForAllPods && c.Endpoints != EndpointsForStatefulSetsOnly:
+		return fmt.Errorf("endpoints is %q: want %q or %q", c.Endpoints, EndpointsForAllPods, EndpointsForStatefulSetsOnly)
 	case strings.Count(c.CiliumConfigMap, "/") != 1 || strings.HasPrefix(c.CiliumConfigMap, "/") || strings.HasSuffix(c.CiliumConfigMap, "/"):
 		return fmt.Errorf("ciliumConfigMap is %q: want namespace/name, like kube-system/cilium-config", c.CiliumConfigMap)
 	case c.ConflictRest.Duration < minConflictQuarantine:

@@ -46,7 +46,7 @@ func TestKeysOfLaterReleasesStandInAFileOfTheirOwn(t *testing.T) {
 		t.Errorf("got %+v, %v", c, err)
 	}
 	write("settings.yml", `stableOwners: [{"apiVersion":"postgresql.cnpg.io/v1","kind":"Cluster","pods":".status.instanceNames","resource":"clusters"}]`)
-	want := identity.Kinds{{APIVersion: "postgresql.cnpg.io/v1", Kind: "Cluster", Resource: "clusters", Pods: ".status.instanceNames"}}
+	want := identity.StablePodOwnerKinds{{APIVersion: "postgresql.cnpg.io/v1", Kind: "Cluster", Resource: "clusters", Pods: ".status.instanceNames"}}
 	if c, err := LoadConfig(path); err != nil || !slices.Equal(c.Identities().Kinds, want) {
 		t.Errorf("got %+v, %v, want %+v", c.StableOwners, err, want)
 	}

@@ -59,7 +59,7 @@ type Daemon struct {
 // Run connects to the API server, calls work, and returns its error. If work fails because etcd was restored,
 // Run calls work again with a new Daemon, so that no state from before the restore survives.
 func Run(ctx context.Context, rc *rest.Config, o Options, log *slog.Logger, work func(context.Context, *Daemon) error) error {
-	queues := metrics.NewQueues()
+	queues := metrics.NewWorkQueues()
 	workqueue.SetProvider(queues)
 	for {
 		d := &Daemon{Options: o, Log: log, Now: time.Now, Metrics: metrics.New(o.Version, queues)}
@@ -76,10 +76,10 @@ func Run(ctx context.Context, rc *rest.Config, o Options, log *slog.Logger, work
 
 // Connect creates the API clients, and starts an event recorder that runs until ctx ends.
 func (d *Daemon) Connect(ctx context.Context, rc *rest.Config) error {
-	rc = cluster.Config(rc, "holdfast/"+d.Version)
-	rc.Wrap(d.Metrics.Transport)
-	d.History = restore.Open(d.Options.History)
-	d.History.Guard(rc)
+	rc = cluster.NewRESTConfig(rc, "holdfast/"+d.Version)
+	rc.Wrap(d.Metrics.CountingTransport)
+	d.History = restore.OpenHistory(d.Options.History)
+	d.History.GuardClientConfig(rc)
 	client, err := rest.HTTPClientFor(rc)
 	if err != nil {
 		return fmt.Errorf("connect to the API server: %w", err)
@@ -90,12 +90,12 @@ func (d *Daemon) Connect(ctx context.Context, rc *rest.Config) error {
 	d.Kube, d.Kinds = d.Cluster.Kube(), d.Cluster.Kinds()
 	d.History.SetClients(d.Kube.Leases(d.Namespace), func(context.Context) (bool, error) { return false, nil })
 	d.Metadata, err = metadata.NewForConfigAndClient(rc, client)
-	d.Events = kube.Record(ctx, d.Kube, d.NodeName)
+	d.Events = kube.NewEventRecorder(ctx, d.Kube, d.NodeName)
 	return err
 }
 
-// Every calls do at once and then once per period, until ctx ends. It logs errors.
-func Every(ctx context.Context, period time.Duration, log *slog.Logger, name string, do func(context.Context) error) error {
+// RunPeriodically calls do at once and then once per period, until ctx ends. It logs errors.
+func RunPeriodically(ctx context.Context, period time.Duration, log *slog.Logger, name string, do func(context.Context) error) error {
 	wait.UntilWithContext(ctx, func(ctx context.Context) {
 		if err := do(ctx); err != nil && ctx.Err() == nil {
 			log.Warn(name, "outcome", "error", "err", err)

@@ -17,8 +17,8 @@ import (
 // another process has the port. No pod start depends on metrics.
 const metricsRetryDelay = 30 * time.Second
 
-// DrainTimeout is how long in-flight requests may take when the program shuts down.
-const DrainTimeout = 5 * time.Second
+// ShutdownDrainTimeout is how long in-flight requests may take when the program shuts down.
+const ShutdownDrainTimeout = 5 * time.Second
 
 // metricsIdleTimeout is how long an idle connection to the metrics server stays open. It exceeds most scrape
 // intervals, so that Prometheus can reuse its connection.
@@ -44,7 +44,7 @@ func (d *Daemon) serveHealth(ctx context.Context, ready func() error) error {
 	if err != nil {
 		return fmt.Errorf("listen for health and metrics: %w", err)
 	}
-	return RunServer(ctx, &http.Server{Handler: d.healthHandler(ready), ReadHeaderTimeout: DrainTimeout}, l)
+	return RunServer(ctx, &http.Server{Handler: d.healthHandler(ready), ReadHeaderTimeout: ShutdownDrainTimeout}, l)
 }
 
 func (d *Daemon) healthHandler(ready func() error) http.Handler {
@@ -79,14 +79,14 @@ func (d *Daemon) serveMetrics(ctx context.Context) error {
 		return fmt.Errorf("read the certificate for metrics: %w", err)
 	}
 	mux := http.NewServeMux()
-	mux.Handle("GET /metrics", NewGuard(d.Kube, d.Now, d.Log).Handler(d.Metrics.Handler()))
-	return Every(ctx, metricsRetryDelay, d.Log, "serve metrics", func(ctx context.Context) error {
+	mux.Handle("GET /metrics", NewTokenAuthorizer(d.Kube, d.Now, d.Log).Handler(d.Metrics.Handler()))
+	return RunPeriodically(ctx, metricsRetryDelay, d.Log, "serve metrics", func(ctx context.Context) error {
 		l, err := net.Listen("tcp", d.MetricsAddress)
 		if err != nil {
 			return err
 		}
 		return RunServer(ctx, &http.Server{
-			Handler: mux, ReadHeaderTimeout: DrainTimeout, IdleTimeout: metricsIdleTimeout,
+			Handler: mux, ReadHeaderTimeout: ShutdownDrainTimeout, IdleTimeout: metricsIdleTimeout,
 			// Failed handshakes are common, for example from port scanners.
 			ErrorLog: slog.NewLogLogger(d.Log.Handler(), slog.LevelDebug),
 		}, tls.NewListener(l, &tls.Config{MinVersion: tls.VersionTLS12, Certificates: []tls.Certificate{pair}}))
@@ -97,7 +97,7 @@ func (d *Daemon) serveMetrics(ctx context.Context) error {
 func RunServer(ctx context.Context, server *http.Server, l net.Listener) error {
 	stopped := make(chan error, 1)
 	stop := context.AfterFunc(ctx, func() {
-		drain, cancel := context.WithTimeout(context.WithoutCancel(ctx), DrainTimeout)
+		drain, cancel := context.WithTimeout(context.WithoutCancel(ctx), ShutdownDrainTimeout)
 		defer cancel()
 		stopped <- server.Shutdown(drain)
 	})

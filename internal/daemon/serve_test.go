@@ -20,7 +20,7 @@ import (
 // TestMetricsWithAuthorizationNeedATokenAndHealthDoesNot asks a program that cannot reach the API
 // server.
 func TestMetricsWithAuthorizationNeedATokenAndHealthDoesNot(t *testing.T) {
-	d := &Daemon{Log: slog.New(slog.DiscardHandler), Now: time.Now, Metrics: metrics.New("", metrics.NewQueues())}
+	d := &Daemon{Log: slog.New(slog.DiscardHandler), Now: time.Now, Metrics: metrics.New("", metrics.NewWorkQueues())}
 	if err := d.Connect(t.Context(), &rest.Config{Dial: func(context.Context, string, string) (net.Conn, error) {
 		return nil, errors.New("there is no API server")
 	}}); err != nil {

@@ -27,42 +27,42 @@ import (
 const (
 	// Driver is DRANET's driver name in ResourceClaims.
 	Driver = "dra.net"
-	// NICPrefix starts the made-up interface name under which Holdfast records a NIC from DRANET. It cannot
-	// collide with a real interface name, which never contains a colon.
-	NICPrefix = "dra:"
-	// maxInterfaceLength is the maximum length of an interface name in an IPBlock.
-	maxInterfaceLength = 15
-	// firstRouteTable is the lowest ID that the routing table of a single NIC can get. It is above the IDs
+	// InterfaceNamePrefix starts the made-up interface name under which Holdfast records a NIC from DRANET.
+	// It cannot collide with a real interface name, which never contains a colon.
+	InterfaceNamePrefix = "dra:"
+	// maxInterfaceNameLength is the maximum length of an interface name in an IPBlock.
+	maxInterfaceNameLength = 15
+	// firstRouteTableID is the lowest ID that the routing table of a single NIC can get. It is above the IDs
 	// that administrators, the coordinator plugin and DRANET use.
-	firstRouteTable = 1 << 30
-	// rulePriority puts a NIC's routing rule just before the rule for the main table.
-	rulePriority   = 32000
-	routeScopeLink = 253
+	firstRouteTableID = 1 << 30
+	// routingRulePriority puts a NIC's routing rule just before the rule for the main table.
+	routingRulePriority = 32000
+	routeScopeLink      = 253
 )
 
-// Request is the body of DRANET's calls GetProfileConfig, which sends the ResourceClaim, and
+// ProfileRequest is the body of DRANET's calls GetProfileConfig, which sends the ResourceClaim, and
 // ReleaseProfileConfig, which sends only its UID.
-type Request struct {
+type ProfileRequest struct {
 	Device   struct{ Name string }
 	Claim    ResourceClaim
 	ClaimUID string `json:"claim_uid"`
-	Config   Config
+	Config   NICConfig
 }
 
-// ResourceClaim holds the fields of a ResourceClaim that this package reads. Importing the full API type would cost
-// memory in every agent.
+// ResourceClaim holds the fields of a ResourceClaim that this package reads. Importing the full API type
+// would cost memory in every agent.
 type ResourceClaim struct {
 	Metadata metav1.ObjectMeta
-	Spec     struct{ Devices Devices }
+	Spec     struct{ Devices ResourceClaimDevices }
 	Status   struct {
 		ReservedFor []struct{ Resource, Name, UID string }
-		Allocation  struct{ Devices Devices }
+		Allocation  struct{ Devices ResourceClaimDevices }
 	}
 }
 
-// Devices holds the device requests of a ResourceClaim, or their allocation results, with their
+// ResourceClaimDevices holds the device requests of a ResourceClaim, or their allocation results, with their
 // configuration.
-type Devices struct {
+type ResourceClaimDevices struct {
 	Requests []struct{ Name string }
 	Results  []struct{ Request, Driver, Device string }
 	Config   []struct {
@@ -74,9 +74,9 @@ type Devices struct {
 	}
 }
 
-// Config holds the settings of a NIC. In a request they are the user's settings; in a response they are the
+// NICConfig holds the settings of a NIC. In a request they are the user's settings; in a response they are the
 // settings for DRANET to add.
-type Config struct {
+type NICConfig struct {
 	Profile   string `json:"profile,omitempty"`
 	Interface struct {
 		Addresses   []netip.Prefix `json:"addresses"`
@@ -84,8 +84,8 @@ type Config struct {
 		ARPAnnounce int            `json:"arpAnnounce,omitempty"`
 		VRF         any            `json:"vrf,omitempty"`
 	} `json:"interface"`
-	Routes []route `json:"routes,omitempty"`
-	Rules  []rule  `json:"rules,omitempty"`
+	Routes []route       `json:"routes,omitempty"`
+	Rules  []routingRule `json:"rules,omitempty"`
 }
 
 type route struct {
@@ -95,7 +95,7 @@ type route struct {
 	Table       int        `json:"table,omitempty"`
 }
 
-type rule struct {
+type routingRule struct {
 	Priority int    `json:"priority"`
 	Source   string `json:"source"`
 	Table    int    `json:"table"`
@@ -105,19 +105,21 @@ type rule struct {
 // ResourceClaim is allocated.
 type NIC struct{ Interface, Device, Profile string }
 
-// IsNIC reports whether a recorded interface name stands for a DRANET NIC.
-func IsNIC(ifname string) bool { return strings.HasPrefix(ifname, NICPrefix) }
+// IsDRAInterfaceName reports whether a recorded interface name stands for a DRANET NIC.
+func IsDRAInterfaceName(ifname string) bool { return strings.HasPrefix(ifname, InterfaceNamePrefix) }
 
-// ProfileOf returns the pool names in a CNI ADD for a DRANET NIC, or nil for any other ADD.
-func ProfileOf(q *cni.AddRequest) []string {
+// RequestedPoolNames returns the pool names in a CNI ADD for a DRANET NIC, or nil for any other ADD.
+func RequestedPoolNames(q *cni.AddRequest) []string {
 	if profile, ok := strings.CutPrefix(q.Network, Driver+"/"); ok {
-		return Pools(profile)
+		return PoolNamesInProfile(profile)
 	}
 	return nil
 }
 
-// Pools splits a DRANET profile, which is a comma-separated list of pool names.
-func Pools(profile string) []string { return strings.Fields(strings.ReplaceAll(profile, ",", " ")) }
+// PoolNamesInProfile splits a DRANET profile, which is a comma-separated list of pool names.
+func PoolNamesInProfile(profile string) []string {
+	return strings.Fields(strings.ReplaceAll(profile, ",", " "))
+}
 
 // NICs returns the NICs that DRANET has allocated to the ResourceClaim or, before the allocation, one NIC
 // for each device request.
@@ -138,7 +140,7 @@ func (c *ResourceClaim) NICs() (nics []NIC) {
 	return nics
 }
 
-func (d *Devices) profileForRequest(request string) string {
+func (d *ResourceClaimDevices) profileForRequest(request string) string {
 	for _, c := range d.Config {
 		applies := len(c.Requests) == 0 || slices.Contains(c.Requests, request)
 		if c.Opaque.Driver == Driver && applies {
@@ -153,28 +155,29 @@ func (d *Devices) profileForRequest(request string) string {
 // nicInterfaceName returns the interface name of a NIC, dra:RESOURCECLAIM/REQUEST. A name that is too long is
 // shortened to a prefix and a hash.
 func nicInterfaceName(resourceClaim, request string, index int) string {
-	name := NICPrefix + resourceClaim + "/" + request
+	name := InterfaceNamePrefix + resourceClaim + "/" + request
 	if index > 0 {
 		name += "+" + strconv.Itoa(index)
 	}
-	if len(name) <= maxInterfaceLength {
+	if len(name) <= maxInterfaceNameLength {
 		return name
 	}
-	return fmt.Sprintf("%.7s~%x", name, sha256.Sum256([]byte(name)))[:maxInterfaceLength]
+	return fmt.Sprintf("%.7s~%x", name, sha256.Sum256([]byte(name)))[:maxInterfaceNameLength]
 }
 
-// MayBeNICOf reports whether ifname may be the recorded name of a NIC of the named ResourceClaim. A true
-// result can be wrong, because a long name is stored as only its first letters and a hash.
-func MayBeNICOf(ifname, resourceClaim string) bool {
+// MayBelongToResourceClaim reports whether ifname may be the recorded name of a NIC of the named
+// ResourceClaim. A true result can be wrong, because a long name is stored as only its first letters and a
+// hash.
+func MayBelongToResourceClaim(ifname, resourceClaim string) bool {
 	start, _, shortened := strings.Cut(ifname, "~")
-	prefix := NICPrefix + resourceClaim + "/"
+	prefix := InterfaceNamePrefix + resourceClaim + "/"
 	matchesShortened := shortened && strings.HasPrefix(prefix, start)
 	return strings.HasPrefix(start, prefix) || matchesShortened
 }
 
-// Add converts DRANET's GetProfileConfig request into a CNI ADD. If the user has configured addresses for the
+// ToCNIAdd converts DRANET's GetProfileConfig request into a CNI ADD. If the user has configured addresses for the
 // NIC, the ADD asks for exactly these.
-func (r *Request) Add() (*cni.AddRequest, error) {
+func (r *ProfileRequest) ToCNIAdd() (*cni.AddRequest, error) {
 	nics, pods := r.Claim.NICs(), r.Claim.Status.ReservedFor
 	i := slices.IndexFunc(nics, func(c NIC) bool { return c.Device == r.Device.Name && c.Device != "" })
 	switch {
@@ -182,7 +185,7 @@ func (r *Request) Add() (*cni.AddRequest, error) {
 		return nil, errors.New("the request has no claim: use DRANET 1.5 or later")
 	case len(pods) != 1 || pods[0].Resource != "pods" || pods[0].UID == "":
 		return nil, errors.New("the claim is not reserved for exactly one pod")
-	case len(Pools(r.Config.Profile)) == 0:
+	case len(PoolNamesInProfile(r.Config.Profile)) == 0:
 		return nil, errors.New("the request has no profile: name a SpiderIPPool")
 	case i < 0:
 		return nil, fmt.Errorf("device %q is not allocated to the claim", r.Device.Name)
@@ -197,11 +200,11 @@ func (r *Request) Add() (*cni.AddRequest, error) {
 	return q, nil
 }
 
-// Releases reports whether DRANET's ReleaseProfileConfig request refers to the journal entry e. sandbox is
-// one of the entry's sandbox IDs, which for DRANET consist of the ResourceClaim's UID and the device name.
-// DRANET omits the device name if the device has not yet returned to the node. The addresses in the request
-// then identify the entry.
-func (r *Request) Releases(e *lease.Entry, sandbox string) bool {
+// ReleasesJournalEntry reports whether DRANET's ReleaseProfileConfig request refers to the journal entry e.
+// sandbox is one of the entry's sandbox IDs, which for DRANET consist of the ResourceClaim's UID and the
+// device name. DRANET omits the device name if the device has not yet returned to the node. The addresses in
+// the request then identify the entry.
+func (r *ProfileRequest) ReleasesJournalEntry(e *lease.Entry, sandbox string) bool {
 	device, ok := strings.CutPrefix(sandbox, r.ClaimUID+"/")
 	if !ok {
 		return false
@@ -213,10 +216,10 @@ func (r *Request) Releases(e *lease.Entry, sandbox string) bool {
 	return r.Device.Name == "" && slices.ContainsFunc(r.Config.Interface.Addresses, isEntryAddress)
 }
 
-// Answer converts the result of a CNI ADD into the NIC settings for DRANET. The settings make the NIC answer
-// ARP only for its own address. They also route packets from that address through this NIC, unless the user
-// has configured routing rules or a VRF.
-func (r *Request) Answer(ifname string, result *cni.AddResult) (c Config) {
+// NICConfigFromResult converts the result of a CNI ADD into the NIC settings for DRANET. The settings make
+// the NIC answer ARP only for its own address. They also route packets from that address through this NIC,
+// unless the user has configured routing rules or a VRF.
+func (r *ProfileRequest) NICConfigFromResult(ifname string, result *cni.AddResult) (c NICConfig) {
 	c.Interface.ARPIgnore, c.Interface.ARPAnnounce = 1, 2
 	for _, to := range result.Routes {
 		c.Routes = append(c.Routes, route{Destination: to.Destination.String(), Gateway: to.Gateway})
@@ -227,7 +230,7 @@ func (r *Request) Answer(ifname string, result *cni.AddResult) (c Config) {
 	if r.Config.Interface.VRF != nil || len(r.Config.Rules) > 0 {
 		return c
 	}
-	table := firstRouteTable + int(crc32.ChecksumIEEE([]byte(ifname))%firstRouteTable)
+	table := firstRouteTableID + int(crc32.ChecksumIEEE([]byte(ifname))%firstRouteTableID)
 	for _, to := range slices.Clone(c.Routes) {
 		to.Table = table
 		c.Routes = append(c.Routes, to)
@@ -235,7 +238,7 @@ func (r *Request) Answer(ifname string, result *cni.AddResult) (c Config) {
 	for _, a := range result.Addresses {
 		addr := a.Prefix.Addr()
 		c.Routes = append(c.Routes, route{Destination: a.Prefix.Masked().String(), Scope: routeScopeLink, Table: table})
-		c.Rules = append(c.Rules, rule{Priority: rulePriority, Source: netip.PrefixFrom(addr, addr.BitLen()).String(), Table: table})
+		c.Rules = append(c.Rules, routingRule{Priority: routingRulePriority, Source: netip.PrefixFrom(addr, addr.BitLen()).String(), Table: table})
 	}
 	return c
 }

@@ -19,9 +19,9 @@ import (
 // A tenant can name any address in the annotations of its pods, and perhaps in the status of its IPAMClaims.
 // So these fields are believed only for an address that the tenant could ask for anyway.
 
-// IsOpen reports whether the pods of a namespace may have an address: either a pool that contains
+// NamespaceMayUse reports whether the pods of a namespace may have an address: either a pool that contains
 // the address serves the namespace, or no pool contains it. labels are the namespace's labels.
-func IsOpen(pools []*v2beta1.SpiderIPPool, namespace string, labels map[string]string, addr netip.Addr) bool {
+func NamespaceMayUse(pools []*v2beta1.SpiderIPPool, namespace string, labels map[string]string, addr netip.Addr) bool {
 	pools = poolsContaining(pools, addr)
 	return len(pools) == 0 || slices.ContainsFunc(pools, func(p *v2beta1.SpiderIPPool) bool { return selection.IsForNamespace(p, namespace, labels) })
 }
@@ -35,10 +35,10 @@ func poolsContaining(pools []*v2beta1.SpiderIPPool, addr netip.Addr) (matching [
 	return matching
 }
 
-// Access checks whether a namespace may use an address, in a program that has no cache of namespaces. An
-// Access serves one task, because it never refreshes what it has read. It fetches each namespace once, and
-// only if a pool selects namespaces by their labels.
-type Access struct {
+// NamespaceAccessChecker checks whether a namespace may use an address, in a program that has no cache of
+// namespaces. An Access serves one task, because it never refreshes what it has read. It fetches each
+// namespace once, and only if a pool selects namespaces by their labels.
+type NamespaceAccessChecker struct {
 	Cluster *cluster.Client
 	// Pools lists the pools whose namespace restrictions are checked. If it is nil, the first check lists all
 	// pools of the cluster.
@@ -47,11 +47,11 @@ type Access struct {
 	labels map[string]map[string]string
 }
 
-// IsOpen reports whether the pods of a namespace may have an address.
-func (a *Access) IsOpen(ctx context.Context, namespace string, addr netip.Addr) (bool, error) {
+// NamespaceMayUse reports whether the pods of a namespace may have an address.
+func (a *NamespaceAccessChecker) NamespaceMayUse(ctx context.Context, namespace string, addr netip.Addr) (bool, error) {
 	if a.Pools == nil {
 		pools := []*v2beta1.SpiderIPPool{}
-		err := kube.Each(ctx, a.Cluster.Kinds().IPPools().List, metav1.ListOptions{}, func(p *v2beta1.SpiderIPPool) {
+		err := kube.ForEachListed(ctx, a.Cluster.Kinds().IPPools().List, metav1.ListOptions{}, func(p *v2beta1.SpiderIPPool) {
 			pools = append(pools, &v2beta1.SpiderIPPool{Spec: p.Spec})
 		})
 		if err != nil {
@@ -64,20 +64,20 @@ func (a *Access) IsOpen(ctx context.Context, namespace string, addr netip.Addr) 
 		return p.Spec.NamespaceAffinity != nil && len(p.Spec.NamespaceName) == 0
 	}
 	if _, known := a.labels[namespace]; !known && slices.ContainsFunc(pools, selects) {
-		if err := a.fetchLabels(ctx, namespace); err != nil {
+		if err := a.fetchNamespaceLabels(ctx, namespace); err != nil {
 			return false, fmt.Errorf("read namespace %s: %w", namespace, err)
 		}
 	}
-	return IsOpen(pools, namespace, a.labels[namespace], addr), nil
+	return NamespaceMayUse(pools, namespace, a.labels[namespace], addr), nil
 }
 
-// fetchLabels fetches the labels of a namespace. It falls back from get to list, because RBAC allows the
+// fetchNamespaceLabels fetches the labels of a namespace. It falls back from get to list, because RBAC allows the
 // controller to get namespaces, but allows agents only to list them.
-func (a *Access) fetchLabels(ctx context.Context, name string) error {
+func (a *NamespaceAccessChecker) fetchNamespaceLabels(ctx context.Context, name string) error {
 	namespaces := a.Cluster.Kube().Namespaces()
 	stored, err := namespaces.Get(ctx, name, metav1.GetOptions{})
 	if apierrors.IsForbidden(err) {
-		err = kube.Each(ctx, namespaces.List, metav1.SingleObject(metav1.ObjectMeta{Name: name}), func(n *corev1.Namespace) { stored = n })
+		err = kube.ForEachListed(ctx, namespaces.List, metav1.SingleObject(metav1.ObjectMeta{Name: name}), func(n *corev1.Namespace) { stored = n })
 	}
 	if err != nil && !apierrors.IsNotFound(err) {
 		return err

@@ -48,7 +48,7 @@ func TestAddressIsOpenUnlessAllItsPoolsAreForOtherNamespaces(t *testing.T) {
 		"names go before labels":            {pools{poolFor(has, "red", "bank")}, false},
 		"only a pool that lacks it is open": {pools{poolFor(has, "", "bank"), poolFor(lacks, "")}, false},
 	} {
-		if got := holder.IsOpen(test.pools, "shop", map[string]string{"team": "red"}, addr); got != test.want {
+		if got := holder.NamespaceMayUse(test.pools, "shop", map[string]string{"team": "red"}, addr); got != test.want {
 			t.Errorf("%s: open %t, want %t", name, got, test.want)
 		}
 	}
@@ -56,7 +56,7 @@ func TestAddressIsOpenUnlessAllItsPoolsAreForOtherNamespaces(t *testing.T) {
 
 // accessTo returns an Access to an API server with one pool and the namespace shop of team red, and a function that returns
 // the ends of the paths that were read. The server answers with a code to the get of a namespace.
-func accessTo(t *testing.T, pool *v2beta1.SpiderIPPool, code int) (*holder.Access, func() []string) {
+func accessTo(t *testing.T, pool *v2beta1.SpiderIPPool, code int) (*holder.NamespaceAccessChecker, func() []string) {
 	var mu sync.Mutex
 	var read []string
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -85,7 +85,7 @@ func accessTo(t *testing.T, pool *v2beta1.SpiderIPPool, code int) (*holder.Acces
 	if err != nil {
 		t.Fatal(err)
 	}
-	return &holder.Access{Cluster: c}, func() []string {
+	return &holder.NamespaceAccessChecker{Cluster: c}, func() []string {
 		mu.Lock()
 		defer mu.Unlock()
 		return slices.Clone(read)
@@ -108,7 +108,7 @@ func TestAccessReadsPoolsAndANamespaceOnce(t *testing.T) {
 	} {
 		access, read := accessTo(t, test.pool, test.code)
 		for range 2 {
-			if open, err := access.IsOpen(t.Context(), "shop", addr); err != nil || open != test.open {
+			if open, err := access.NamespaceMayUse(t.Context(), "shop", addr); err != nil || open != test.open {
 				t.Errorf("%s: open %t, %v, want %t", name, open, err, test.open)
 			}
 		}
@@ -121,7 +121,7 @@ func TestAccessReadsPoolsAndANamespaceOnce(t *testing.T) {
 func TestNamespaceThatCannotBeReadIsAnErrorEachTime(t *testing.T) {
 	access, _ := accessTo(t, poolFor("10.6.0.1", "red"), http.StatusInternalServerError)
 	for range 2 {
-		if open, err := access.IsOpen(t.Context(), "shop", addr); err == nil {
+		if open, err := access.NamespaceMayUse(t.Context(), "shop", addr); err == nil {
 			t.Errorf("open %t, and no error", open)
 		}
 	}
@@ -149,7 +149,7 @@ func TestOnlyTheKubeletsWordIsNoHearsay(t *testing.T) {
 			Spec: corev1.PodSpec{NodeName: test.node}, Status: corev1.PodStatus{PodIPs: []corev1.PodIP{{IP: "10.6.0.1"}}},
 		})
 		var got []string
-		for _, c := range holder.OfPod(&pod) {
+		for _, c := range holder.EvidenceFromPod(&pod) {
 			got = append(got, fmt.Sprint(c.Holder.Interface, " ", c.Addr, " ", c.Unverified))
 		}
 		if got := strings.Join(got, ", "); got != test.want {

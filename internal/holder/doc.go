@@ -1,9 +1,9 @@
 // Package holder finds the holder of an address from the records of the API server.
 //
 // Each record that names an address is a piece of [Evidence]: a pin in a block, an endpoint, or the status of
-// a pod. [Find] collects the evidence from [Records] and ranks it in one order of precedence ([Compare]). Its
-// callers differ in which records they count, and policy.go names each of these differences. The records may
-// come from caches or from quorum reads.
+// a pod. [Find] collects the evidence from [ClusterObjects] and ranks it in one order of precedence
+// ([CompareCredibility]). Its callers differ in which records they count, and policy.go names each of these
+// differences. The records may come from caches or from quorum reads.
 //
 // The journal of the node that leases an address is better evidence than all of these records. If the journal
 // is lost, a [JournalRebuilder] ranks the evidence of the node's pods in the same order.

@@ -31,14 +31,14 @@ func NewEndpoint(stored *v2beta1.SpiderEndpoint) *Endpoint {
 	plain := *stored
 	plain.DeletionTimestamp = nil
 	if e.Record, e.Err = cluster.FromSpiderEndpoint(&plain); e.Err == nil {
-		e.Evidence = OfEndpoint(&e.Record)
+		e.Evidence = EvidenceFromEndpoint(&e.Record)
 	}
 	return e
 }
 
 // EndpointFromRecord wraps an endpoint that is decoded already.
 func EndpointFromRecord(e lease.Endpoint) *Endpoint {
-	return &Endpoint{Record: e, Evidence: OfEndpoint(&e)}
+	return &Endpoint{Record: e, Evidence: EvidenceFromEndpoint(&e)}
 }
 
 // DeepCopyObject makes an Endpoint a [runtime.Object].
@@ -48,8 +48,8 @@ func (e *Endpoint) DeepCopyObject() runtime.Object {
 	return &c
 }
 
-// Has reports whether the endpoint has the address on the interface.
-func (e *Endpoint) Has(ifname string, addr netip.Addr) bool {
+// HasAddress reports whether the endpoint has the address on the interface.
+func (e *Endpoint) HasAddress(ifname string, addr netip.Addr) bool {
 	return slices.ContainsFunc(e.Record.Addresses, func(a lease.EndpointAddress) bool { return a.Interface == ifname && a.Addr == addr })
 }
 

@@ -48,27 +48,27 @@ func (e *Evidence) String() string {
 	return e.Holder.String()
 }
 
-// Name returns the namespace/name of the pod or other object that has the address.
-func (e *Evidence) Name() string { return e.Holder.Key() }
+// HolderName returns the namespace/name of the pod or other object that has the address.
+func (e *Evidence) HolderName() string { return e.Holder.Key() }
 
-// Compare orders the evidence for one address. The first in this order holds the address:
+// CompareCredibility orders the evidence for one address. The first in this order holds the address:
 //
 //  1. A pinned address belongs to the holder in its pin.
 //  2. A record that no tenant can write outranks a record that a tenant can write.
 //  3. A live pod outranks a pod that has ended.
 //  4. A pod with a sandbox has the address that its status lists.
 //  5. The newest endpoint outranks the others, because an endpoint may list an address after its release.
-func Compare(x, y Evidence) int {
+func CompareCredibility(x, y Evidence) int {
 	return cmp.Or(
-		-falseFirst(x.Pinned, y.Pinned),
-		falseFirst(x.Unverified, y.Unverified),
-		falseFirst(x.PodEnded, y.PodEnded),
-		-falseFirst(x.InStatus, y.InStatus),
-		-falseFirst(lease.Newer(x.Version, y.Version), lease.Newer(y.Version, x.Version)),
-		cmp.Compare(x.Name(), y.Name()))
+		-compareFalseFirst(x.Pinned, y.Pinned),
+		compareFalseFirst(x.Unverified, y.Unverified),
+		compareFalseFirst(x.PodEnded, y.PodEnded),
+		-compareFalseFirst(x.InStatus, y.InStatus),
+		-compareFalseFirst(lease.Newer(x.Version, y.Version), lease.Newer(y.Version, x.Version)),
+		cmp.Compare(x.HolderName(), y.HolderName()))
 }
 
-func falseFirst(x, y bool) int {
+func compareFalseFirst(x, y bool) int {
 	switch {
 	case x == y:
 		return 0
@@ -78,17 +78,17 @@ func falseFirst(x, y bool) int {
 	return 1
 }
 
-// fromPin converts a pin into Evidence. An IPAMClaim only reserves its address, so its pin is ranked below a
-// pod that uses the address.
-func fromPin(p lease.Pin) Evidence {
+// evidenceFromPin converts a pin into Evidence. An IPAMClaim only reserves its address, so its pin is ranked
+// below a pod that uses the address.
+func evidenceFromPin(p lease.Pin) Evidence {
 	h := p.Holder()
 	waits := h.Kind == lease.HolderIPAMClaim
 	return Evidence{Addr: p.Addr, Holder: h, Pinned: !waits, PodEnded: waits}
 }
 
-// OfEndpoint returns one Evidence for each address of a SpiderEndpoint. Each names the endpoint's pod or
+// EvidenceFromEndpoint returns one Evidence for each address of a SpiderEndpoint. Each names the endpoint's pod or
 // virtual machine as the holder.
-func OfEndpoint(e *lease.Endpoint) []Evidence {
+func EvidenceFromEndpoint(e *lease.Endpoint) []Evidence {
 	all := make([]Evidence, 0, len(e.Addresses))
 	for _, a := range e.Addresses {
 		evidence := Evidence{
@@ -98,7 +98,7 @@ func OfEndpoint(e *lease.Endpoint) []Evidence {
 		if !e.Sticky {
 			evidence.Holder.Kind = lease.HolderPod
 		}
-		if detail, err := cluster.DecodeDetail(a.Detail); err == nil {
+		if detail, err := cluster.DecodeAddressConfig(a.Detail); err == nil {
 			evidence.Pool = detail.Pool
 		}
 		all = append(all, evidence)
@@ -106,8 +106,8 @@ func OfEndpoint(e *lease.Endpoint) []Evidence {
 	return all
 }
 
-// Abbreviate joins the first names of a list for a message, and says how many more there are.
-func Abbreviate(names []string, shown int) string {
+// JoinFirstNames joins the first names of a list for a message, and says how many more there are.
+func JoinFirstNames(names []string, shown int) string {
 	if len(names) <= shown {
 		return strings.Join(names, ", ")
 	}

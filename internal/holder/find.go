@@ -9,8 +9,8 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// Records holds the IPBlocks, SpiderEndpoints and pods in which [Find] looks for the holders of addresses.
-type Records struct {
+// ClusterObjects holds the IPBlocks, SpiderEndpoints and pods in which [Find] looks for the holders of addresses.
+type ClusterObjects struct {
 	Blocks    []*ipblock.Object
 	Endpoints []*Endpoint
 	Pods      []Pod
@@ -25,15 +25,15 @@ type Records struct {
 
 // Find returns who has each address, according to the blocks, endpoints and pods in r. The policy selects
 // which of these objects are believed.
-func Find(r Records, p Policy) *Table {
-	var t Table
+func Find(r ClusterObjects, p EvidencePolicy) *EvidenceByAddress {
+	var t EvidenceByAddress
 	for _, b := range r.Blocks {
 		p.addBlock(&t, b, r.EndpointOf)
 	}
 	live := make(map[string]bool, len(r.Pods))
 	for i := range r.Pods {
 		live[r.Pods[i].UID] = true
-		for _, e := range OfPod(&r.Pods[i]) {
+		for _, e := range EvidenceFromPod(&r.Pods[i]) {
 			t.add(e)
 		}
 	}
@@ -43,12 +43,12 @@ func Find(r Records, p Policy) *Table {
 	return &t
 }
 
-func (p *Policy) addBlock(t *Table, b *ipblock.Object, endpointOf func(lease.Holder) *Endpoint) {
+func (p *EvidencePolicy) addBlock(t *EvidenceByAddress, b *ipblock.Object, endpointOf func(lease.Holder) *Endpoint) {
 	if b.Err != nil && p.invalidBlocks {
 		p.addInvalidBlock(t, b.Name)
 	}
 	for _, pin := range b.Block.Pins {
-		e := fromPin(pin)
+		e := evidenceFromPin(pin)
 		if !p.scope.contains(e.Addr) || !slices.Contains(p.pins, e.Holder.Kind) {
 			continue
 		}
@@ -56,7 +56,7 @@ func (p *Policy) addBlock(t *Table, b *ipblock.Object, endpointOf func(lease.Hol
 		if endpointOf != nil {
 			endpoint = endpointOf(e.Holder)
 		}
-		if p.countsPin(&e, endpoint) {
+		if p.acceptsPin(&e, endpoint) {
 			t.add(e)
 		}
 	}
@@ -64,7 +64,7 @@ func (p *Policy) addBlock(t *Table, b *ipblock.Object, endpointOf func(lease.Hol
 
 // addInvalidBlock records each address of an undecodable IPBlock as in use by an unknown holder. The
 // addresses follow from the block's name, so nothing is recorded if the name is invalid too.
-func (p *Policy) addInvalidBlock(t *Table, name string) {
+func (p *EvidencePolicy) addInvalidBlock(t *EvidenceByAddress, name string) {
 	prefix, _ := lease.ParseName(name)
 	for addr := prefix.Addr(); prefix.Contains(addr); addr = addr.Next() {
 		if p.scope.contains(addr) {
@@ -73,9 +73,9 @@ func (p *Policy) addInvalidBlock(t *Table, name string) {
 	}
 }
 
-// countsPin reports whether the policy accepts a pin as proof that its address is in use. endpoint is the
+// acceptsPin reports whether the policy accepts a pin as proof that its address is in use. endpoint is the
 // SpiderEndpoint of the pin's pod or virtual machine, or nil.
-func (p *Policy) countsPin(pin *Evidence, endpoint *Endpoint) bool {
+func (p *EvidencePolicy) acceptsPin(pin *Evidence, endpoint *Endpoint) bool {
 	if p.yieldsToOtherPools && p.scope.inOtherPool(pin.Addr) {
 		return false
 	}
@@ -83,16 +83,16 @@ func (p *Policy) countsPin(pin *Evidence, endpoint *Endpoint) bool {
 		return true
 	}
 	if p.endpointsReplacePins {
-		return !endpoint.Has(pin.Holder.Interface, pin.Addr)
+		return !endpoint.HasAddress(pin.Holder.Interface, pin.Addr)
 	}
 	fromOtherPool := func(e Evidence) bool { return e.Addr == pin.Addr && p.scope.isOtherPool(e.Pool) }
 	return !p.scope.inOtherPool(pin.Addr) || !slices.ContainsFunc(endpoint.Evidence, fromOtherPool)
 }
 
-func (p *Policy) addEndpoint(t *Table, endpoint *Endpoint, podEnded bool) {
+func (p *EvidencePolicy) addEndpoint(t *EvidenceByAddress, endpoint *Endpoint, podEnded bool) {
 	keeps := endpoint.Record.Sticky
 	if p.identities != nil {
-		keeps = keepsAddresses(&endpoint.Record, *p.identities)
+		keeps = addressesOutlivePod(&endpoint.Record, *p.identities)
 	}
 	if podEnded && !keeps && !p.endedPods {
 		return
@@ -103,20 +103,20 @@ func (p *Policy) addEndpoint(t *Table, endpoint *Endpoint, podEnded bool) {
 			e.Holder.Kind, e.Holder.ObjectKind = lease.HolderPod, ""
 		}
 		overruled := p.pinsReplaceEndpoints && t.isPinned(e.Addr)
-		if !overruled && p.countsEndpointAddress(&e) {
+		if !overruled && p.acceptsEndpointAddress(&e) {
 			t.add(e)
 		}
 	}
 }
 
-func (t *Table) isPinned(addr netip.Addr) bool {
+func (t *EvidenceByAddress) isPinned(addr netip.Addr) bool {
 	best, _ := t.Holder(addr)
 	return best.Pinned
 }
 
-// countsEndpointAddress reports whether an address in a SpiderEndpoint counts as in use in the policy's pool.
+// acceptsEndpointAddress reports whether an address in a SpiderEndpoint counts as in use in the policy's pool.
 // An address from a deleted pool counts, because that pool may have been recreated under a new name.
-func (p *Policy) countsEndpointAddress(e *Evidence) bool {
+func (p *EvidencePolicy) acceptsEndpointAddress(e *Evidence) bool {
 	if p.wholePool && e.Pool == p.scope.Pool {
 		return true
 	}
@@ -126,8 +126,8 @@ func (p *Policy) countsEndpointAddress(e *Evidence) bool {
 	return !p.yieldsToOtherPools || !p.scope.inOtherPool(e.Addr)
 }
 
-// keepsAddresses reports whether the rules let the addresses in a SpiderEndpoint outlive the endpoint's pod.
-func keepsAddresses(e *lease.Endpoint, rules identity.Rules) bool {
+// addressesOutlivePod reports whether the rules let the addresses in a SpiderEndpoint outlive the endpoint's pod.
+func addressesOutlivePod(e *lease.Endpoint, rules identity.AddressKeepingRules) bool {
 	switch {
 	case !e.Sticky:
 		return false
@@ -136,6 +136,6 @@ func keepsAddresses(e *lease.Endpoint, rules identity.Rules) bool {
 	case e.OwnerKind == identity.KindMachine:
 		return rules.Machines
 	}
-	_, _, ofStatefulSet := identity.SplitPodName(e.Pod)
+	_, _, ofStatefulSet := identity.SplitStatefulSetPodName(e.Pod)
 	return rules.StatefulSets && e.OwnerKind == "StatefulSet" && ofStatefulSet
 }

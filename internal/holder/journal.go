@@ -25,16 +25,16 @@ type JournalRebuilder struct {
 	// DetailOf returns the pool name, gateway and routes to store with an address, as JSON. It returns nil if
 	// no pool contains the address.
 	DetailOf func(netip.Addr) json.RawMessage
-	// IsOpen reports from the node's caches whether the pods of a namespace may use an address. If it is nil,
-	// every namespace may use every address.
-	IsOpen func(namespace string, addr netip.Addr) bool
-	Now    time.Time
+	// NamespaceMayUse reports from the node's caches whether the pods of a namespace may use an address. If
+	// it is nil, every namespace may use every address.
+	NamespaceMayUse func(namespace string, addr netip.Addr) bool
+	Now             time.Time
 
-	all []candidate
+	all []journalEntryCandidate
 }
 
-// candidate is a possible journal entry for an address that a pod's status or SpiderEndpoint lists.
-type candidate struct {
+// journalEntryCandidate is a possible journal entry for an address that a pod's status or SpiderEndpoint lists.
+type journalEntryCandidate struct {
 	entry    lease.Entry
 	evidence Evidence
 	// listed is set if the pod's status names the address, even if the pod has no sandbox.
@@ -43,22 +43,24 @@ type candidate struct {
 	endsWithPod bool
 }
 
-// Add collects the addresses of a pod as possible journal entries. e is the SpiderEndpoint of the pod's name
+// AddPod collects the addresses of a pod as possible journal entries. e is the SpiderEndpoint of the pod's name
 // or virtual machine. An earlier pod may have written e.
-func (j *JournalRebuilder) Add(pod *corev1.Pod, id identity.Identity, e *lease.Endpoint) {
-	of := j.candidates(pod, id, e)
+func (j *JournalRebuilder) AddPod(pod *corev1.Pod, id identity.Identity, e *lease.Endpoint) {
+	of := j.entryCandidatesForPod(pod, id, e)
 	for i := range of {
-		of[i].followPin(pod, j.Blocks)
+		of[i].matchOwnerToPin(pod, j.Blocks)
 	}
-	of = slices.DeleteFunc(of, func(c candidate) bool { return !PinsAllow(&c.entry, j.Blocks) || !j.isLeased(c.entry.Addr) })
-	chooseDetails(of)
+	of = slices.DeleteFunc(of, func(c journalEntryCandidate) bool {
+		return !EntryAgreesWithPins(&c.entry, j.Blocks) || !j.isLeased(c.entry.Addr)
+	})
+	demoteEarlierSandboxAddresses(of)
 	j.all = append(j.all, of...)
 }
 
-// Contested yields one Evidence for each pod that appears to share an address with another pod. The caller
-// sets PodEnded in each, so that a live pod wins the address. A pod without a rival keeps its address even if
-// it has ended, because its sandbox may still exist.
-func (j *JournalRebuilder) Contested() iter.Seq[*Evidence] {
+// ConflictingEvidence yields one Evidence for each pod that appears to share an address with another pod. The
+// caller sets PodEnded in each, so that a live pod wins the address. A pod without a rival keeps its address
+// even if it has ended, because its sandbox may still exist.
+func (j *JournalRebuilder) ConflictingEvidence() iter.Seq[*Evidence] {
 	count := map[netip.Addr]int{}
 	for _, c := range j.all {
 		count[c.entry.Addr]++
@@ -73,10 +75,10 @@ func (j *JournalRebuilder) Contested() iter.Seq[*Evidence] {
 }
 
 // Entries returns one journal entry for each address in use. If several pods appear to have an address,
-// [Compare] picks the pod.
+// [CompareCredibility] picks the pod.
 func (j *JournalRebuilder) Entries() (entries []lease.Entry) {
-	slices.SortStableFunc(j.all, func(x, y candidate) int {
-		return cmp.Or(x.entry.Addr.Compare(y.entry.Addr), Compare(x.evidence, y.evidence))
+	slices.SortStableFunc(j.all, func(x, y journalEntryCandidate) int {
+		return cmp.Or(x.entry.Addr.Compare(y.entry.Addr), CompareCredibility(x.evidence, y.evidence))
 	})
 	for _, c := range j.all {
 		if len(entries) == 0 || entries[len(entries)-1].Addr != c.entry.Addr {
@@ -93,15 +95,16 @@ func (j *JournalRebuilder) isLeased(addr netip.Addr) bool {
 	})
 }
 
-// candidates returns a possible journal entry for each address that a pod's SpiderEndpoint or status lists.
-func (j *JournalRebuilder) candidates(pod *corev1.Pod, id identity.Identity, e *lease.Endpoint) (all []candidate) {
-	status := cluster.Told(pod)
-	_, noSandbox := cluster.WithoutSandbox(pod) // The status then lists the last sandbox's addresses.
+// entryCandidatesForPod returns a possible journal entry for each address that a pod's SpiderEndpoint or
+// status lists.
+func (j *JournalRebuilder) entryCandidatesForPod(pod *corev1.Pod, id identity.Identity, e *lease.Endpoint) (all []journalEntryCandidate) {
+	status := cluster.ReportedAddresses(pod)
+	_, noSandbox := cluster.NeedsNewSandbox(pod) // The status then lists the last sandbox's addresses.
 	add := func(ifname string, addr netip.Addr, detail json.RawMessage, listed, endsWithPod bool, version string) {
-		c := candidate{entry: EntryOf(pod, id, ifname, addr, j.Now), listed: listed, endsWithPod: endsWithPod}
+		c := journalEntryCandidate{entry: NewJournalEntry(pod, id, ifname, addr, j.Now), listed: listed, endsWithPod: endsWithPod}
 		c.entry.Detail = detail
-		unverified := version == "" && !IsReported(pod, addr)
-		if unverified && !j.acceptsUnverified(pod, ifname, addr) {
+		unverified := version == "" && !IsInPodStatus(pod, addr)
+		if unverified && !j.trustsAnnotationAddress(pod, ifname, addr) {
 			return
 		}
 		c.evidence = Evidence{
@@ -128,24 +131,24 @@ func (j *JournalRebuilder) candidates(pod *corev1.Pod, id identity.Identity, e *
 	return all
 }
 
-// acceptsUnverified reports whether to believe an address that only the pod's network-status annotation
+// trustsAnnotationAddress reports whether to believe an address that only the pod's network-status annotation
 // lists. A tenant can write that annotation. A mirror pod that never had a sandbox is not believed, because
 // it may be a forgery.
-func (j *JournalRebuilder) acceptsUnverified(pod *corev1.Pod, ifname string, addr netip.Addr) bool {
-	mayBeForged := identity.IsMirror(pod) && !cluster.HadSandbox(pod)
+func (j *JournalRebuilder) trustsAnnotationAddress(pod *corev1.Pod, ifname string, addr netip.Addr) bool {
+	mayBeForged := identity.IsMirrorPod(pod) && !cluster.HadSandbox(pod)
 	if mayBeForged || !lease.IsInterface(ifname) {
 		return false
 	}
-	return j.IsOpen == nil || j.IsOpen(pod.Namespace, addr)
+	return j.NamespaceMayUse == nil || j.NamespaceMayUse(pod.Namespace, addr)
 }
 
-// chooseDetails handles an interface with two addresses of one IP family, one of them from an earlier
-// sandbox. The interface keeps the address that the pod's status lists. If the status lists both, the first
-// wins, because the kubelet's addresses come before Multus' addresses.
+// demoteEarlierSandboxAddresses handles an interface with two addresses of one IP family, one of them from an
+// earlier sandbox. The interface keeps the address that the pod's status lists. If the status lists both, the
+// first wins, because the kubelet's addresses come before Multus' addresses.
 //
 // The losing address may be in use too, so it stays assigned until the pod ends. But its Detail (pool,
 // gateway and routes) is cleared, so that no CNI ADD is answered with it.
-func chooseDetails(podCandidates []candidate) {
+func demoteEarlierSandboxAddresses(podCandidates []journalEntryCandidate) {
 	for i := range podCandidates {
 		better := &podCandidates[i]
 		if !better.entry.PoolKnown() {
@@ -164,37 +167,38 @@ func chooseDetails(podCandidates []candidate) {
 	}
 }
 
-// EntryOf returns a journal entry that assigns an address to a pod. The entry's sandbox ID is set to unknown.
-func EntryOf(pod *corev1.Pod, id identity.Identity, ifname string, addr netip.Addr, now time.Time) lease.Entry {
+// NewJournalEntry returns a journal entry that assigns an address to a pod. The entry's sandbox ID is set to
+// unknown.
+func NewJournalEntry(pod *corev1.Pod, id identity.Identity, ifname string, addr netip.Addr, now time.Time) lease.Entry {
 	return lease.Entry{
 		Addr: addr, State: lease.Assigned, Since: now,
-		Owner: lease.Owner{PodUID: identity.UID(pod), Interface: ifname}, Container: lease.UnknownSandbox,
+		Owner: lease.Owner{PodUID: identity.RuntimePodUID(pod), Interface: ifname}, Container: lease.UnknownSandbox,
 		Namespace: pod.Namespace, Pod: id.Name, Kind: id.Kind, Bearer: id.Pod, Sticky: id.Sticky, EndsWith: id.EndsWith,
 	}
 }
 
-// followPin corrects whom the journal entry assigns its address to, so that the entry agrees with the
+// matchOwnerToPin corrects whom the journal entry assigns its address to, so that the entry agrees with the
 // address's pin. The pin decides, because the pod's labels and owners may have changed since the pod got the
 // address. Without a pin, the address ends with the pod: either it always did, or [lease.Lessee.Adopt] has
 // not pinned it yet. An address pinned to a virtual machine needs no entry, because the pin records the pod.
-func (c *candidate) followPin(pod *corev1.Pod, blocks []lease.Block) {
+func (c *journalEntryCandidate) matchOwnerToPin(pod *corev1.Pod, blocks []lease.Block) {
 	isPodsOwn := c.listed || c.endsWithPod
-	if !isPodsOwn || PinsAllow(&c.entry, blocks) {
+	if !isPodsOwn || EntryAgreesWithPins(&c.entry, blocks) {
 		return
 	}
 	for _, sticky := range []bool{false, true} {
 		e := c.entry
 		e.Pod, e.Kind, e.Bearer, e.Sticky = pod.Name, "", "", sticky
-		if PinsAllow(&e, blocks) {
+		if EntryAgreesWithPins(&e, blocks) {
 			c.entry = e
 		}
 	}
 }
 
-// PinsAllow reports whether a journal entry agrees with the pins in blocks. An address that outlives its pod
-// must be pinned to the entry's pod name or virtual machine. Any other address must have no pin that outlives
-// a pod. The result is false if no block contains the address.
-func PinsAllow(e *lease.Entry, blocks []lease.Block) bool {
+// EntryAgreesWithPins reports whether a journal entry agrees with the pins in blocks. An address that
+// outlives its pod must be pinned to the entry's pod name or virtual machine. Any other address must have no
+// pin that outlives a pod. The result is false if no block contains the address.
+func EntryAgreesWithPins(e *lease.Entry, blocks []lease.Block) bool {
 	for i := range blocks {
 		if blocks[i].Prefix().Contains(e.Addr) {
 			pin, pinned := blocks[i].PinAt(e.Addr)

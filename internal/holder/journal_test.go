@@ -21,26 +21,26 @@ func anyJournal() *JournalRebuilder {
 }
 
 func TestOfTwoAddressesOfALostJournalThePodGoesOnWithItsStatus(t *testing.T) {
-	tell := func(ifname, addr string, status, detail bool) candidate {
-		r := candidate{entry: lease.Entry{Addr: netip.MustParseAddr(addr), Owner: lease.Owner{PodUID: "u", Interface: ifname}}, evidence: Evidence{InStatus: status}}
+	tell := func(ifname, addr string, status, detail bool) journalEntryCandidate {
+		r := journalEntryCandidate{entry: lease.Entry{Addr: netip.MustParseAddr(addr), Owner: lease.Owner{PodUID: "u", Interface: ifname}}, evidence: Evidence{InStatus: status}}
 		if detail {
 			r.entry.Detail = json.RawMessage(`{}`)
 		}
 		return r
 	}
 	for name, test := range map[string]struct {
-		listed []candidate
+		listed []journalEntryCandidate
 		want   []string // those a sandbox may be answered with
 	}{
-		"they agree":                {[]candidate{tell("eth0", "10.0.0.1", true, true)}, []string{"10.0.0.1"}},
-		"they differ":               {[]candidate{tell("eth0", "10.0.0.1", false, true), tell("eth0", "10.0.0.2", true, true)}, []string{"10.0.0.2"}},
-		"nothing tells its pool":    {[]candidate{tell("eth0", "10.0.0.1", false, true), tell("eth0", "10.0.0.2", true, false)}, []string{"10.0.0.1"}},
-		"another family":            {[]candidate{tell("eth0", "fd00::1", false, true), tell("eth0", "10.0.0.2", true, true)}, []string{"fd00::1", "10.0.0.2"}},
-		"another interface":         {[]candidate{tell("net1", "10.0.0.1", false, true), tell("eth0", "10.0.0.2", true, true)}, []string{"10.0.0.1", "10.0.0.2"}},
-		"the status has two":        {[]candidate{tell("eth0", "10.0.0.1", true, true), tell("eth0", "10.0.0.2", true, true)}, []string{"10.0.0.1"}},
-		"no status to be listed of": {[]candidate{tell("eth0", "10.0.0.1", false, true)}, []string{"10.0.0.1"}},
+		"they agree":                {[]journalEntryCandidate{tell("eth0", "10.0.0.1", true, true)}, []string{"10.0.0.1"}},
+		"they differ":               {[]journalEntryCandidate{tell("eth0", "10.0.0.1", false, true), tell("eth0", "10.0.0.2", true, true)}, []string{"10.0.0.2"}},
+		"nothing tells its pool":    {[]journalEntryCandidate{tell("eth0", "10.0.0.1", false, true), tell("eth0", "10.0.0.2", true, false)}, []string{"10.0.0.1"}},
+		"another family":            {[]journalEntryCandidate{tell("eth0", "fd00::1", false, true), tell("eth0", "10.0.0.2", true, true)}, []string{"fd00::1", "10.0.0.2"}},
+		"another interface":         {[]journalEntryCandidate{tell("net1", "10.0.0.1", false, true), tell("eth0", "10.0.0.2", true, true)}, []string{"10.0.0.1", "10.0.0.2"}},
+		"the status has two":        {[]journalEntryCandidate{tell("eth0", "10.0.0.1", true, true), tell("eth0", "10.0.0.2", true, true)}, []string{"10.0.0.1"}},
+		"no status to be listed of": {[]journalEntryCandidate{tell("eth0", "10.0.0.1", false, true)}, []string{"10.0.0.1"}},
 	} {
-		chooseDetails(test.listed)
+		demoteEarlierSandboxAddresses(test.listed)
 		var got []string
 		for _, r := range test.listed {
 			if r.entry.Detail != nil {
@@ -63,8 +63,8 @@ func TestAddressOfALostJournalIsOnTheInterfaceThatTheStatusTells(t *testing.T) {
 	ep := lease.Endpoint{PodUID: "u", Addresses: []lease.EndpointAddress{
 		{Interface: "eth0", Addr: netip.MustParseAddr("10.0.0.2"), Detail: json.RawMessage(`{}`)},
 	}}
-	listed := anyJournal().candidates(pod, identity.Rules{}.Of(pod), &ep)
-	chooseDetails(listed)
+	listed := anyJournal().entryCandidatesForPod(pod, identity.AddressKeepingRules{}.IdentityOf(pod), &ep)
+	demoteEarlierSandboxAddresses(listed)
 	var got []string
 	for _, r := range listed {
 		if r.entry.Detail != nil {
@@ -90,8 +90,8 @@ func TestAddressOfALostJournalIsNotThatOfASandboxThatIsGone(t *testing.T) {
 	}}
 	for ready, want := range map[corev1.ConditionStatus]string{corev1.ConditionTrue: "10.0.0.1", corev1.ConditionFalse: "10.0.0.2"} {
 		pod.Status.Conditions = []corev1.PodCondition{{Type: corev1.PodReadyToStartContainers, Status: ready}}
-		listed := anyJournal().candidates(pod, identity.Rules{}.Of(pod), &ep)
-		chooseDetails(listed)
+		listed := anyJournal().entryCandidatesForPod(pod, identity.AddressKeepingRules{}.IdentityOf(pod), &ep)
+		demoteEarlierSandboxAddresses(listed)
 		for _, r := range listed {
 			if goesOn := r.entry.Detail != nil; goesOn != (r.entry.Addr.String() == want) {
 				t.Errorf("with a sandbox: %s; the pod goes on with %s: %t, want %s", ready, r.entry.Addr, goesOn, want)
@@ -113,7 +113,7 @@ func TestOfTwoPodsOfALostJournalTheOneThatLostItsSandboxGivesWay(t *testing.T) {
 		"it has lost it":                    {true, false, "second"},
 		"it has lost it, the other says so": {true, true, "second"},
 	} {
-		j := JournalRebuilder{all: []candidate{
+		j := JournalRebuilder{all: []journalEntryCandidate{
 			{entry: lease.Entry{Addr: netip.MustParseAddr(addr), Pod: "first"}, evidence: Evidence{InStatus: !test.last, Version: "9"}},
 			{entry: lease.Entry{Addr: netip.MustParseAddr(addr), Pod: "second"}, evidence: Evidence{InStatus: test.status, Version: "10"}},
 		}}
@@ -148,11 +148,11 @@ func TestAddressOfALostJournalThatIsNotPinnedYetStaysItsPods(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		c := candidate{endsWithPod: test.plain, listed: test.status, entry: lease.Entry{
+		c := journalEntryCandidate{endsWithPod: test.plain, listed: test.status, entry: lease.Entry{
 			Addr: addr, Namespace: "default", Pod: "web-0", Sticky: true, Owner: lease.Owner{PodUID: "u", Interface: "eth0"},
 		}}
-		c.followPin(&corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "web-0"}}, []lease.Block{b})
-		if got := PinsAllow(&c.entry, []lease.Block{b}); got != test.want || got && c.entry.Sticky != test.sticky {
+		c.matchOwnerToPin(&corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "web-0"}}, []lease.Block{b})
+		if got := EntryAgreesWithPins(&c.entry, []lease.Block{b}); got != test.want || got && c.entry.Sticky != test.sticky {
 			t.Errorf("%s: the pod has it %t, as its identity's %t; want %t, %t", name, got, c.entry.Sticky, test.want, test.sticky)
 		}
 	}
@@ -183,7 +183,7 @@ func TestLostJournalFindsTheAddressOfAPodWhoseOwnerHasChanged(t *testing.T) {
 		pod.Status.PodIPs = []corev1.PodIP{{IP: addr.String()}}
 		j := anyJournal()
 		j.Node, j.Blocks = node, []lease.Block{b}
-		j.Add(pod, c.now, &lease.Endpoint{})
+		j.AddPod(pod, c.now, &lease.Endpoint{})
 		got := j.Entries()
 		if len(got) > 0 != c.found || c.found && (got[0].Pod != "p" || got[0].Kind != "" || got[0].Sticky != c.sticky) {
 			t.Errorf("%s: the journal has %+v", name, got)

@@ -37,9 +37,9 @@ func PodOf(p *corev1.Pod) (of Pod, ok bool) {
 	if !cluster.MayHaveAddresses(p) {
 		return Pod{}, false
 	}
-	_, without := cluster.WithoutSandbox(p)
+	_, without := cluster.NeedsNewSandbox(p)
 	of = Pod{Namespace: p.Namespace, Name: p.Name, UID: string(p.UID), Node: p.Spec.NodeName, HasSandbox: !without}
-	of.IPAMClaims = slices.Collect(maps.Values(selection.IPAMClaims(p)))
+	of.IPAMClaims = slices.Collect(maps.Values(selection.IPAMClaimNamesByInterface(p)))
 	interfaces, err := selection.Interfaces(p)
 	if err != nil {
 		interfaces = interfaces[:0]
@@ -49,45 +49,45 @@ func PodOf(p *corev1.Pod) (of Pod, ok bool) {
 		is4    bool
 	}
 	seen, counted := map[slot]bool{}, map[string]bool{}
-	for _, a := range cluster.Told(p) {
+	for _, a := range cluster.ReportedAddresses(p) {
 		at := slot{a.Interface, a.Addr.Is4()}
 		isSurplusInterface := !counted[a.Interface] && len(counted) >= max(len(interfaces), 1)
-		if IsReported(p, a.Addr) {
+		if IsInPodStatus(p, a.Addr) {
 			of.Reported++
 		} else if of.Node == "" || seen[at] || isSurplusInterface {
 			continue
 		}
 		seen[at], counted[a.Interface] = true, true
 		if !lease.IsInterface(a.Interface) || strings.Contains(a.Interface, ":") {
-			a.Interface = noInterface
+			a.Interface = unknownInterfaceName
 		}
 		of.Addresses = append(of.Addresses, a)
 	}
 	return of, true
 }
 
-// UnreachablePod decodes a pod whose kubelet no longer reports. Such a pod may have a sandbox, with any address
-// that its status or Multus' annotation lists.
-func UnreachablePod(p *corev1.Pod) Pod {
-	of := Pod{Namespace: p.Namespace, Name: p.Name, UID: string(p.UID), Node: p.Spec.NodeName, HasSandbox: true, Addresses: cluster.Told(p)}
+// PodOnUnreachableNode decodes a pod whose kubelet no longer reports. Such a pod may have a sandbox, with any
+// address that its status or Multus' annotation lists.
+func PodOnUnreachableNode(p *corev1.Pod) Pod {
+	of := Pod{Namespace: p.Namespace, Name: p.Name, UID: string(p.UID), Node: p.Spec.NodeName, HasSandbox: true, Addresses: cluster.ReportedAddresses(p)}
 	for _, a := range of.Addresses {
-		if IsReported(p, a.Addr) {
+		if IsInPodStatus(p, a.Addr) {
 			of.Reported++
 		}
 	}
 	return of
 }
 
-// noInterface replaces an invalid interface name in Multus' annotation.
-const noInterface = "unknown"
+// unknownInterfaceName replaces an invalid interface name in Multus' annotation.
+const unknownInterfaceName = "unknown"
 
-// IsReported reports whether a pod's kubelet has written an address to its status.
-func IsReported(p *corev1.Pod, addr netip.Addr) bool {
+// IsInPodStatus reports whether a pod's kubelet has written an address to its status.
+func IsInPodStatus(p *corev1.Pod, addr netip.Addr) bool {
 	return slices.ContainsFunc(p.Status.PodIPs, func(ip corev1.PodIP) bool { is, _ := netip.ParseAddr(ip.IP); return is == addr })
 }
 
-// Interfaces returns the interfaces that a pod asks for or has, or nothing if they are not known.
-func Interfaces(p *corev1.Pod) []string {
+// PodInterfaceNames returns the interfaces that a pod asks for or has, or nothing if they are not known.
+func PodInterfaceNames(p *corev1.Pod) []string {
 	interfaces, err := selection.Interfaces(p)
 	if err != nil {
 		return nil
@@ -96,34 +96,34 @@ func Interfaces(p *corev1.Pod) []string {
 		interfaces = append(interfaces, s.Interface)
 	}
 	if len(p.Spec.ResourceClaims) > 0 {
-		interfaces = append(interfaces, dranet.NICPrefix)
+		interfaces = append(interfaces, dranet.InterfaceNamePrefix)
 	}
 	return interfaces
 }
 
 // LacksInterface reports whether a pod will never ask for the interface ifname. interfaces is the result of
-// [Interfaces] for the pod. A pod with ResourceClaims may ask for any NIC from DRANET.
+// [PodInterfaceNames] for the pod. A pod with ResourceClaims may ask for any NIC from DRANET.
 func LacksInterface(interfaces []string, ifname string) bool {
-	if dranet.IsNIC(ifname) {
-		ifname = dranet.NICPrefix
+	if dranet.IsDRAInterfaceName(ifname) {
+		ifname = dranet.InterfaceNamePrefix
 	}
 	return len(interfaces) > 0 && !slices.Contains(interfaces, ifname)
 }
 
-// Evidence returns an Evidence that names the pod as the holder of an address. None of its confirming flags,
-// such as Pinned or InStatus, is set.
-func (p *Pod) Evidence(a lease.EndpointAddress) Evidence {
+// WeakestEvidenceFor returns an Evidence that names the pod as the holder of an address. None of its
+// confirming flags, such as Pinned or InStatus, is set.
+func (p *Pod) WeakestEvidenceFor(a lease.EndpointAddress) Evidence {
 	return Evidence{
 		Addr: a.Addr, PodUID: p.UID, Node: p.Node,
 		Holder: lease.Holder{Kind: lease.HolderPod, Namespace: p.Namespace, Name: p.Name, Interface: a.Interface},
 	}
 }
 
-// OfPod returns one Evidence for each address in the pod's status or network-status annotation.
-func OfPod(p *Pod) []Evidence {
+// EvidenceFromPod returns one Evidence for each address in the pod's status or network-status annotation.
+func EvidenceFromPod(p *Pod) []Evidence {
 	all := make([]Evidence, 0, len(p.Addresses))
 	for i, a := range p.Addresses {
-		e := p.Evidence(a)
+		e := p.WeakestEvidenceFor(a)
 		e.InStatus, e.Unverified = p.HasSandbox, i >= p.Reported
 		all = append(all, e)
 	}

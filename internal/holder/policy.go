@@ -9,10 +9,10 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// Policy selects which pins and SpiderEndpoints [Find] accepts as proof that an address is in use. This file
-// defines all policies, and policy_test.go shows how their results differ.
-type Policy struct {
-	scope Scope
+// EvidencePolicy selects which pins and SpiderEndpoints [Find] accepts as proof that an address is in use.
+// This file defines all policies, and policy_test.go shows how their results differ.
+type EvidencePolicy struct {
+	scope PoolScope
 	// pins lists the kinds of holders, such as virtual machines, whose pins are accepted. Other pins are
 	// ignored.
 	pins []lease.HolderKind
@@ -33,11 +33,11 @@ type Policy struct {
 	endedPods bool
 	// identities, if set, decides whether the addresses in a SpiderEndpoint outlive their pod. Otherwise the
 	// endpoint's own Sticky flag decides.
-	identities *identity.Rules
+	identities *identity.AddressKeepingRules
 }
 
-// Scope limits a policy to some addresses of one pool. The zero Scope covers all addresses of all pools.
-type Scope struct {
+// PoolScope limits a policy to some addresses of one pool. The zero Scope covers all addresses of all pools.
+type PoolScope struct {
 	Pool      string
 	Addresses *netipx.IPSet
 	// IsOtherPool reports whether a name belongs to an existing pool other than Pool.
@@ -46,59 +46,67 @@ type Scope struct {
 	InOtherPool func(netip.Addr) bool
 }
 
-func (s *Scope) contains(addr netip.Addr) bool {
+func (s *PoolScope) contains(addr netip.Addr) bool {
 	return s.Addresses == nil || s.Addresses.Contains(addr)
 }
 
-func (s *Scope) isOtherPool(name string) bool { return s.IsOtherPool != nil && s.IsOtherPool(name) }
+func (s *PoolScope) isOtherPool(name string) bool { return s.IsOtherPool != nil && s.IsOtherPool(name) }
 
-func (s *Scope) inOtherPool(addr netip.Addr) bool { return s.InOtherPool != nil && s.InOtherPool(addr) }
+func (s *PoolScope) inOtherPool(addr netip.Addr) bool {
+	return s.InOtherPool != nil && s.InOtherPool(addr)
+}
 
-func identityKinds() []lease.HolderKind {
+func kindsThatOutlivePods() []lease.HolderKind {
 	return []lease.HolderKind{lease.HolderPodName, lease.HolderMachine, lease.HolderOtherObject}
 }
 
-// ForAddressCheck returns the policy with which the webhook checks whether addresses are in use. The webhook
-// checks the addresses that a pod requests, and those that an update removes from a pool. A pin that ends
-// with its pod is ignored, because only a SpiderEndpoint shows that such a pod has got the address.
-func ForAddressCheck(s Scope) Policy {
-	pins := append(identityKinds(), lease.HolderExternalHost, lease.HolderNode)
-	return Policy{scope: s, pins: pins, invalidBlocks: true, pinsReplaceEndpoints: true}
+// PolicyForWebhookAddressCheck returns the policy with which the webhook checks whether addresses are in use.
+// The webhook checks the addresses that a pod requests, and those that an update removes from a pool. A pin
+// that ends with its pod is ignored, because only a SpiderEndpoint shows that such a pod has got the address.
+func PolicyForWebhookAddressCheck(s PoolScope) EvidencePolicy {
+	pins := append(kindsThatOutlivePods(), lease.HolderExternalHost, lease.HolderNode)
+	return EvidencePolicy{scope: s, pins: pins, invalidBlocks: true, pinsReplaceEndpoints: true}
 }
 
-// ForDeletionWarning returns the policy with which the webhook finds the pods and virtual machines that use a
-// pool that is being deleted. It includes addresses that were removed from the pool after their assignment.
-func ForDeletionWarning(s Scope) Policy {
-	p := ForAddressCheck(s)
+// PolicyForPoolDeletionWarning returns the policy with which the webhook finds the pods and virtual machines
+// that use a pool that is being deleted. It includes addresses that were removed from the pool after their
+// assignment.
+func PolicyForPoolDeletionWarning(s PoolScope) EvidencePolicy {
+	p := PolicyForWebhookAddressCheck(s)
 	p.pinsReplaceEndpoints, p.wholePool = false, true
 	return p
 }
 
-// ForPoolStatus returns the policy for a pool's status.allocatedIPs. A pin is used only if the SpiderEndpoint
-// of its pod lacks the address. In that case either the pod is about to get the address, or the pin is about
-// to be removed.
-func ForPoolStatus(s Scope) Policy {
-	pins := append(identityKinds(), lease.HolderPod, lease.HolderSeveralPods, lease.HolderIPAMClaim)
-	return Policy{scope: s, pins: pins, endpointsReplacePins: true, wholePool: true}
+// PolicyForPoolStatus returns the policy for a pool's status.allocatedIPs. A pin is used only if the
+// SpiderEndpoint of its pod lacks the address. In that case either the pod is about to get the address, or
+// the pin is about to be removed.
+func PolicyForPoolStatus(s PoolScope) EvidencePolicy {
+	pins := append(kindsThatOutlivePods(), lease.HolderPod, lease.HolderSeveralPods, lease.HolderIPAMClaim)
+	return EvidencePolicy{scope: s, pins: pins, endpointsReplacePins: true, wholePool: true}
 }
 
-// ForPoolFinalizer returns the policy that finds the addresses which block a pool's deletion. An address that
-// lies in another pool too is left to that pool, so that a pool that overlaps by mistake can be deleted.
-func ForPoolFinalizer(s Scope) Policy {
-	p := ForPoolStatus(s)
+// PolicyForPoolFinalizer returns the policy that finds the addresses which block a pool's deletion. An
+// address that lies in another pool too is left to that pool, so that a pool that overlaps by mistake can be
+// deleted.
+func PolicyForPoolFinalizer(s PoolScope) EvidencePolicy {
+	p := PolicyForPoolStatus(s)
 	p.yieldsToOtherPools = true
 	return p
 }
 
-// ForSurvey returns the policy that finds the addresses already in use before a pool's first use. The
+// PolicyForFirstPoolUse returns the policy that finds the addresses already in use before a pool's first use. The
 // SpiderEndpoints may come from another IPAM, so this cluster's rules decide which addresses outlive their
 // pod.
-func ForSurvey(rules identity.Rules) Policy { return Policy{identities: &rules} }
+func PolicyForFirstPoolUse(rules identity.AddressKeepingRules) EvidencePolicy {
+	return EvidencePolicy{identities: &rules}
+}
 
-// ForHandover returns the policy that finds the addresses to hand over when Spiderpool replaces Holdfast. It
-// accepts every SpiderEndpoint, because Spiderpool releases the addresses of ended pods itself.
-func ForHandover() Policy { return Policy{endedPods: true} }
+// PolicyForSpiderpoolHandover returns the policy that finds the addresses to hand over when Spiderpool
+// replaces Holdfast. It accepts every SpiderEndpoint, because Spiderpool releases the addresses of ended pods
+// itself.
+func PolicyForSpiderpoolHandover() EvidencePolicy { return EvidencePolicy{endedPods: true} }
 
-// ForPods returns the policy that finds the addresses which given pods may still use. It ignores pins.
-// Packages fence and pins use it. kubectl holdfast uses it for an address with neither a journal nor a pin.
-func ForPods() Policy { return Policy{} }
+// PolicyForPodAddressesInUse returns the policy that finds the addresses which given pods may still use. It
+// ignores pins. Packages fence and pins use it. kubectl holdfast uses it for an address with neither a
+// journal nor a pin.
+func PolicyForPodAddressesInUse() EvidencePolicy { return EvidencePolicy{} }

@@ -17,7 +17,7 @@ import (
 // scene has the records of one address, each for a holder of another name unless a case says otherwise.
 type scene struct {
 	addr      netip.Addr
-	records   holder.Records
+	records   holder.ClusterObjects
 	endpoints map[string]*holder.Endpoint
 }
 
@@ -53,13 +53,13 @@ func TestPoliciesDifferOnlyAsThisTableSays(t *testing.T) {
 	var blue netipx.IPSetBuilder
 	blue.AddRange(netipx.IPRangeFrom(own, shared))
 	addresses, _ := blue.IPSet()
-	scope := holder.Scope{
+	scope := holder.PoolScope{
 		Pool: "blue", Addresses: addresses,
 		IsOtherPool: func(name string) bool { return name == "green" }, InOtherPool: func(a netip.Addr) bool { return a == shared },
 	}
-	policies := []holder.Policy{
-		holder.ForAddressCheck(scope), holder.ForDeletionWarning(scope), holder.ForPoolStatus(scope), holder.ForPoolFinalizer(scope),
-		holder.ForSurvey(identity.Rules{StatefulSets: true}), holder.ForHandover(), holder.ForPods(),
+	policies := []holder.EvidencePolicy{
+		holder.PolicyForWebhookAddressCheck(scope), holder.PolicyForPoolDeletionWarning(scope), holder.PolicyForPoolStatus(scope), holder.PolicyForPoolFinalizer(scope),
+		holder.PolicyForFirstPoolUse(identity.AddressKeepingRules{StatefulSets: true}), holder.PolicyForSpiderpoolHandover(), holder.PolicyForPodAddressesInUse(),
 	}
 	const readBlocks = 4
 
@@ -107,9 +107,9 @@ func TestPoliciesDifferOnlyAsThisTableSays(t *testing.T) {
 		test.arrange(&s)
 		var got []string
 		for i, policy := range policies {
-			records := holder.Records{Endpoints: s.records.Endpoints, Pods: s.records.Pods, PodsListed: true}
+			records := holder.ClusterObjects{Endpoints: s.records.Endpoints, Pods: s.records.Pods, PodsListed: true}
 			if i < readBlocks {
-				records = holder.Records{Endpoints: s.records.Endpoints, Blocks: s.records.Blocks}
+				records = holder.ClusterObjects{Endpoints: s.records.Endpoints, Blocks: s.records.Blocks}
 				records.EndpointOf = func(h lease.Holder) *holder.Endpoint { return s.endpoints[h.Key()] }
 			}
 			got = append(got, shortName(holder.Find(records, policy).Holder(s.addr)))

@@ -10,13 +10,13 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// Table is the result of [Find]. For each address, it has one Evidence for every pod or other holder that
-// appears to have the address.
-type Table struct{ byAddr map[netip.Addr][]Evidence }
+// EvidenceByAddress is the result of [Find]. For each address, it has one Evidence for every pod or other
+// holder that appears to have the address.
+type EvidenceByAddress struct{ byAddr map[netip.Addr][]Evidence }
 
 // add records that a holder has an address. If the table already lists that holder for the address, e is
 // merged into the existing element.
-func (t *Table) add(e Evidence) {
+func (t *EvidenceByAddress) add(e Evidence) {
 	if t.byAddr == nil {
 		t.byAddr = map[netip.Addr][]Evidence{}
 	}
@@ -32,7 +32,7 @@ func (t *Table) add(e Evidence) {
 // not enough, because a virtual machine and its pod have different names.
 func (e *Evidence) hasSameHolder(other Evidence) bool {
 	samePod := e.PodUID != "" && e.PodUID == other.PodUID
-	return samePod || e.Name() == other.Name()
+	return samePod || e.HolderName() == other.HolderName()
 }
 
 // merge adds the facts in other to e. Both must be about the same holder. If e names a single pod, and other
@@ -50,22 +50,23 @@ func (e *Evidence) merge(other *Evidence) {
 	e.PodEnded = e.PodEnded && other.PodEnded // The pod that has ended may be an earlier pod of the same name.
 }
 
-// Holder returns the most credible holder of an address, as ranked by [Compare]. ok is false if the table has
-// no holder for the address.
-func (t *Table) Holder(addr netip.Addr) (best Evidence, ok bool) {
+// Holder returns the most credible holder of an address, as ranked by [CompareCredibility]. ok is false if
+// the table has no holder for the address.
+func (t *EvidenceByAddress) Holder(addr netip.Addr) (best Evidence, ok bool) {
 	if len(t.byAddr[addr]) == 0 {
 		return best, false
 	}
-	return slices.MinFunc(t.byAddr[addr], Compare), true
+	return slices.MinFunc(t.byAddr[addr], CompareCredibility), true
 }
 
-// Ranked returns all apparent holders of an address, the most credible first (see [Compare]).
-func (t *Table) Ranked(addr netip.Addr) []Evidence {
-	return slices.SortedFunc(slices.Values(t.byAddr[addr]), Compare)
+// RankedHolders returns all apparent holders of an address, the most credible first (see [CompareCredibility]).
+func (t *EvidenceByAddress) RankedHolders(addr netip.Addr) []Evidence {
+	return slices.SortedFunc(slices.Values(t.byAddr[addr]), CompareCredibility)
 }
 
-// Holders yields each address with its most credible holder (see [Compare]), in the order of the addresses.
-func (t *Table) Holders() iter.Seq2[netip.Addr, Evidence] {
+// Holders yields each address with its most credible holder (see [CompareCredibility]), in the order of the
+// addresses.
+func (t *EvidenceByAddress) Holders() iter.Seq2[netip.Addr, Evidence] {
 	return func(yield func(netip.Addr, Evidence) bool) {
 		for _, addr := range slices.SortedFunc(maps.Keys(t.byAddr), netip.Addr.Compare) {
 			if best, _ := t.Holder(addr); !yield(addr, best) {

@@ -10,8 +10,8 @@ import (
 
 var contested = netip.MustParseAddr("10.6.0.1")
 
-func tableOf(all ...Evidence) *Table {
-	var t Table
+func tableOf(all ...Evidence) *EvidenceByAddress {
+	var t EvidenceByAddress
 	for _, e := range all {
 		t.add(e)
 	}
@@ -37,7 +37,7 @@ func TestHolderOfAnAddressIsTheOneWithTheBestEvidence(t *testing.T) {
 			first, other := evidenceOf(order[0], test.holder), evidenceOf(order[1], test.other)
 			for _, added := range [][]Evidence{{first, other}, {other, first}} {
 				table := tableOf(added...)
-				if got, ok := table.Holder(contested); !ok || got.Name() != first.Name() {
+				if got, ok := table.Holder(contested); !ok || got.HolderName() != first.HolderName() {
 					t.Errorf("%s: %s has the address, want %s", name, &got, &first)
 				}
 			}
@@ -61,7 +61,7 @@ func TestHolderDoesNotDependOnTheOrderOfRecords(t *testing.T) {
 		other := tableOf(all...)
 		x, _ := one.Holder(contested)
 		y, _ := other.Holder(contested)
-		if x.Name() != y.Name() {
+		if x.HolderName() != y.HolderName() {
 			t.Fatalf("%+v: the holder is %s or %s", all, &x, &y)
 		}
 	}
@@ -79,7 +79,7 @@ func TestPodOfAnotherNameThanItsIdentityCountsOnce(t *testing.T) {
 func TestFewNamesAreShownAndTheOthersCounted(t *testing.T) {
 	names := []string{"a", "b", "c", "d"}
 	for shown, want := range map[int]string{2: "a, b and 2 more", 4: "a, b, c, d", 9: "a, b, c, d"} {
-		if got := Abbreviate(names, shown); got != want {
+		if got := JoinFirstNames(names, shown); got != want {
 			t.Errorf("%d shown: %q, want %q", shown, got, want)
 		}
 	}

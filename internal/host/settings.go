@@ -11,27 +11,28 @@ import (
 	"strings"
 )
 
-// These are the recommended sysctl values, which [Tune] sets.
+// These are the recommended sysctl values, which [TuneSysctls] sets.
 const (
 	// looseRPFilter is the rp_filter mode that accepts a source address if any interface has a route to it.
 	looseRPFilter = 2
-	// neighbourTableSize is the recommended limit (gc_thresh3) of the neighbour table of each IP family.
-	neighbourTableSize = 28160
+	// recommendedNeighbourTableEntries is the recommended limit (gc_thresh3) of the neighbour table of each
+	// IP family.
+	recommendedNeighbourTableEntries = 28160
 )
 
-// Finding describes a kernel setting that makes pods on an underlay network lose packets. The settings are
+// SysctlProblem describes a kernel setting that makes pods on an underlay network lose packets. The settings are
 // read from /proc. A setting that is missing there yields no finding, which happens on nodes that are
 // themselves containers.
-type Finding struct {
+type SysctlProblem struct {
 	// Reason is the reason of the Kubernetes event that reports the finding.
 	Reason string
 	// Message names the setting, its consequence and a better value.
 	Message string
 }
 
-// CheckSettings returns the node's kernel settings that can make pods lose packets. proc is the directory
+// FindSysctlProblems returns the node's kernel settings that can make pods lose packets. proc is the directory
 // /proc, and isPoolSubnet reports whether a subnet belongs to a pool.
-func CheckSettings(proc fs.FS, interfaces []Interface, isPoolSubnet func(netip.Prefix) bool) []Finding {
+func FindSysctlProblems(proc fs.FS, interfaces []Interface, isPoolSubnet func(netip.Prefix) bool) []SysctlProblem {
 	found := append(checkNeighbourTables(proc), checkForwarding(proc)...)
 	if f, ok := checkRPFilter(proc, interfaces, isPoolSubnet); ok {
 		found = append(found, f)
@@ -41,11 +42,11 @@ func CheckSettings(proc fs.FS, interfaces []Interface, isPoolSubnet func(netip.P
 
 // checkForwarding returns a finding if IPv4 forwarding is off. The reference plugin ptp turns it on, but a
 // file in /etc/sysctl.d may turn it off again.
-func checkForwarding(proc fs.FS) []Finding {
+func checkForwarding(proc fs.FS) []SysctlProblem {
 	if text, err := fs.ReadFile(proc, "sys/net/ipv4/ip_forward"); err != nil || strings.TrimSpace(string(text)) != "0" {
 		return nil
 	}
-	return []Finding{{"ForwardingOff", "this node forwards no packets, so its pods reach neither services nor pods behind it: " +
+	return []SysctlProblem{{"ForwardingOff", "this node forwards no packets, so its pods reach neither services nor pods behind it: " +
 		"set net.ipv4.ip_forward=1 on the node, and look in /etc/sysctl.d for what sets it to 0"}}
 }
 
@@ -53,7 +54,7 @@ func checkForwarding(proc fs.FS) []Finding {
 // has an address in the pods' subnet, it routes to the pods through that interface. A strict filter on a
 // second interface then drops the packets that pods of other nodes send to the second interface's address.
 // The kernel uses the higher of the interface's value and the value for "all" (ip-sysctl.rst).
-func checkRPFilter(proc fs.FS, interfaces []Interface, isPoolSubnet func(netip.Prefix) bool) (Finding, bool) {
+func checkRPFilter(proc fs.FS, interfaces []Interface, isPoolSubnet func(netip.Prefix) bool) (SysctlProblem, bool) {
 	all := readSysctl(proc, "sys/net/ipv4/conf/all/rp_filter")
 	for _, on := range interfaces {
 		network, ok := findUnderlaySubnet(on, isPoolSubnet)
@@ -65,13 +66,13 @@ func checkRPFilter(proc fs.FS, interfaces []Interface, isPoolSubnet func(netip.P
 			if !ok || max(all, readSysctl(proc, "sys/net/ipv4/conf/"+other.Name+"/rp_filter")) != 1 {
 				continue
 			}
-			return Finding{"StrictReversePathFilter", fmt.Sprintf(
+			return SysctlProblem{"StrictReversePathFilter", fmt.Sprintf(
 				"this node has an address in %s on %s, and a strict rp_filter on %s: it drops what pods of this network on other nodes send to %s, "+
 					"such as requests for a NodePort or the API server: set net.ipv4.conf.all.rp_filter=%d on the node, or spiderpoolAgent.tuneSysctlConfig=true in the chart",
 				network, on.Name, other.Name, addr, looseRPFilter)}, true
 		}
 	}
-	return Finding{}, false
+	return SysctlProblem{}, false
 }
 
 // findUnderlaySubnet returns an IPv4 subnet of the interface that underlay pods use too.
@@ -95,20 +96,20 @@ func findAddressOutside(i Interface, network netip.Prefix) (netip.Addr, bool) {
 }
 
 // checkNeighbourTables returns a finding for each neighbour table that has overflowed or is 90 % full, unless
-// its limit is already at least neighbourTableSize.
-func checkNeighbourTables(proc fs.FS) []Finding {
-	var found []Finding
+// its limit is already at least recommendedNeighbourTableEntries.
+func checkNeighbourTables(proc fs.FS) []SysctlProblem {
+	var found []SysctlProblem
 	for _, table := range []struct{ family, statsFile string }{{"ipv4", "net/stat/arp_cache"}, {"ipv6", "net/stat/ndisc_cache"}} {
 		limit := readSysctl(proc, "sys/net/"+table.family+"/neigh/default/gc_thresh3")
 		entries, full := readNeighbourStats(proc, table.statsFile)
 		hasRoom := entries*10 < limit*9 && full == 0
-		if limit == 0 || hasRoom || limit >= neighbourTableSize {
+		if limit == 0 || hasRoom || limit >= recommendedNeighbourTableEntries {
 			continue
 		}
-		found = append(found, Finding{"FewNeighbours", fmt.Sprintf(
+		found = append(found, SysctlProblem{"FewNeighbours", fmt.Sprintf(
 			"this node knows %d %s neighbours of %d that it can have, and was out of room %d times since it booted: pods lose each other then: "+
 				"set net.%s.neigh.default.gc_thresh3=%d on the node, or spiderpoolAgent.tuneSysctlConfig=true in the chart",
-			entries, strings.Replace(table.family, "ip", "IP", 1), limit, full, table.family, neighbourTableSize)})
+			entries, strings.Replace(table.family, "ip", "IP", 1), limit, full, table.family, recommendedNeighbourTableEntries)})
 	}
 	return found
 }
@@ -151,9 +152,9 @@ func readSysctl(proc fs.FS, path string) int {
 	return n
 }
 
-// Tune corrects the node's sysctls that can make pods lose packets, and returns the changes as "name=value".
-// proc is the path of /proc.
-func Tune(proc string) ([]string, error) {
+// TuneSysctls corrects the node's sysctls that can make pods lose packets, and returns the changes as
+// "name=value". proc is the path of /proc.
+func TuneSysctls(proc string) ([]string, error) {
 	var changed []string
 	var failed error
 	set := func(path string, value int) {
@@ -175,8 +176,8 @@ func Tune(proc string) ([]string, error) {
 	}
 	for _, family := range []string{"ipv4", "ipv6"} {
 		path := "sys/net/" + family + "/neigh/default/gc_thresh3"
-		if limit := readSysctl(files, path); limit > 0 && limit < neighbourTableSize {
-			set(path, neighbourTableSize)
+		if limit := readSysctl(files, path); limit > 0 && limit < recommendedNeighbourTableEntries {
+			set(path, recommendedNeighbourTableEntries)
 		}
 	}
 	return changed, failed

@@ -45,7 +45,7 @@ func TestStrictFilterIsFoundWhereItKeepsPodsFromTheNode(t *testing.T) {
 		{"no other interface", map[string]string{all: "1"}, []Interface{on("ens192", "10.6.0.11/16")}, false},
 		{"the node's ends of pods' links", map[string]string{all: "1"}, []Interface{on("ens192", "10.6.0.11/16"), on("veth1", "10.244.0.1/32")}, false},
 	} {
-		got := CheckSettings(files(test.settings), test.interfaces, underlay)
+		got := FindSysctlProblems(files(test.settings), test.interfaces, underlay)
 		if (len(got) == 1) != test.want {
 			t.Errorf("%s: found %v", test.claim, got)
 		}
@@ -76,7 +76,7 @@ func TestFullNeighbourTableIsFound(t *testing.T) {
 		{"a node that is a container", map[string]string{}, ""},
 		{"IPv6", map[string]string{"sys/net/ipv6/neigh/default/gc_thresh3": "100", "net/stat/ndisc_cache": counts("00000064", "00000000")}, "net.ipv6.neigh.default.gc_thresh3=28160"},
 	} {
-		got := CheckSettings(files(test.settings), nil, nil)
+		got := FindSysctlProblems(files(test.settings), nil, nil)
 		if len(got) > 1 || (len(got) == 1) != (test.want != "") || len(got) == 1 && !strings.Contains(got[0].Message, test.want) {
 			t.Errorf("%s: found %v, want %q", test.claim, got, test.want)
 		}
@@ -85,7 +85,7 @@ func TestFullNeighbourTableIsFound(t *testing.T) {
 
 func TestNodeThatForwardsNothingIsFound(t *testing.T) {
 	for value, want := range map[string]int{"0": 1, "1": 0} {
-		if got := CheckSettings(files(map[string]string{"sys/net/ipv4/ip_forward": value}), nil, nil); len(got) != want {
+		if got := FindSysctlProblems(files(map[string]string{"sys/net/ipv4/ip_forward": value}), nil, nil); len(got) != want {
 			t.Errorf("with ip_forward=%s, found %v", value, got)
 		}
 	}
@@ -108,11 +108,11 @@ func TestTuneChangesOnlyWhatLosesPackets(t *testing.T) {
 	write("sys/net/ipv4/neigh/default/gc_thresh3", "1024\n")
 	write("sys/net/ipv6/neigh/default/gc_thresh3", "100000\n")
 	for _, want := range [][]string{{"net.ipv4.conf.all.rp_filter=2", "net.ipv4.neigh.default.gc_thresh3=28160"}, {"net.ipv4.conf.all.rp_filter=2"}} {
-		if got, err := Tune(proc); err != nil || !slices.Equal(got, want) {
+		if got, err := TuneSysctls(proc); err != nil || !slices.Equal(got, want) {
 			t.Errorf("changed %v, %v; want %v", got, err, want)
 		}
 	}
-	if got, err := Tune(t.TempDir()); err != nil || got != nil {
+	if got, err := TuneSysctls(t.TempDir()); err != nil || got != nil {
 		t.Errorf("without settings, changed %v, %v", got, err)
 	}
 }

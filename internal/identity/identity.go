@@ -32,35 +32,37 @@ type Identity struct {
 	EndsWith lease.Reference
 }
 
-// IsMachine reports whether the identity is a virtual machine.
-func (i Identity) IsMachine() bool { return i.Kind == KindMachine }
+// IsVirtualMachine reports whether the identity is a virtual machine.
+func (i Identity) IsVirtualMachine() bool { return i.Kind == KindMachine }
 
-// IsPodName reports whether the addresses are kept for the next pod of the same name, as in a StatefulSet.
-func (i Identity) IsPodName() bool { return i.Sticky && !i.IsMachine() }
+// KeepsAddressesByPodName reports whether the addresses are kept for the next pod of the same name, as in a
+// StatefulSet.
+func (i Identity) KeepsAddressesByPodName() bool { return i.Sticky && !i.IsVirtualMachine() }
 
-// Rules holds the settings that decide which pods and virtual machines keep their addresses when a pod ends.
-type Rules struct {
+// AddressKeepingRules holds the settings that decide which pods and virtual machines keep their addresses
+// when a pod ends.
+type AddressKeepingRules struct {
 	// StatefulSets lets the pods of StatefulSets keep their addresses.
 	StatefulSets bool
 	// Machines lets KubeVirt's virtual machines keep their addresses. If it is false, each pod of a virtual
 	// machine gets addresses of its own, unless the pod names an IPAMClaim.
 	Machines bool
 	// Kinds lists additional owner kinds whose pods keep their addresses.
-	Kinds Kinds
+	Kinds StablePodOwnerKinds
 }
 
 // NewRules builds Rules from the configured settings. kinds may be nil.
-func NewRules(statefulSets, machines bool, kinds *Kinds) Rules {
-	r := Rules{StatefulSets: statefulSets, Machines: machines}
+func NewRules(statefulSets, machines bool, kinds *StablePodOwnerKinds) AddressKeepingRules {
+	r := AddressKeepingRules{StatefulSets: statefulSets, Machines: machines}
 	if kinds != nil {
 		r.Kinds = *kinds
 	}
 	return r
 }
 
-// Of returns who owns the pod's addresses: the pod's name, or the virtual machine that the pod runs.
-func (r Rules) Of(pod *corev1.Pod) Identity {
-	if machine, ok := MachineOf(pod); ok && r.machineKeepsAddresses(pod) {
+// IdentityOf returns who owns the pod's addresses: the pod's name, or the virtual machine that the pod runs.
+func (r AddressKeepingRules) IdentityOf(pod *corev1.Pod) Identity {
+	if machine, ok := VirtualMachineNameOf(pod); ok && r.machineKeepsAddresses(pod) {
 		return Identity{Name: machine, Kind: KindMachine, Pod: pod.Name, Sticky: true}
 	}
 	id := Identity{Name: pod.Name}
@@ -77,12 +79,12 @@ func (r Rules) Of(pod *corev1.Pod) Identity {
 }
 
 // machineKeepsAddresses reports whether the virtual machine that a pod runs owns the pod's addresses.
-func (r Rules) machineKeepsAddresses(pod *corev1.Pod) bool {
-	return r.Machines || NamesIPAMClaim(pod)
+func (r AddressKeepingRules) machineKeepsAddresses(pod *corev1.Pod) bool {
+	return r.Machines || RefersToIPAMClaim(pod)
 }
 
 // hasConfiguredOwnerKind reports whether the pod's controller is of a kind that r.Kinds lists.
-func (r Rules) hasConfiguredOwnerKind(pod *corev1.Pod) bool {
+func (r AddressKeepingRules) hasConfiguredOwnerKind(pod *corev1.Pod) bool {
 	owner := metav1.GetControllerOf(pod)
 	if owner == nil {
 		return false
@@ -98,9 +100,9 @@ func isStatefulSetPod(pod *corev1.Pod) bool {
 	return owner != nil && owner.Kind == "StatefulSet" && owner.APIVersion == appsv1.SchemeGroupVersion.String()
 }
 
-// UID returns the UID by which the container runtime knows the pod. For a static pod this is the kubelet's
-// UID, which the mirror pod carries in an annotation, and not the mirror pod's own UID.
-func UID(pod *corev1.Pod) string {
+// RuntimePodUID returns the UID by which the container runtime knows the pod. For a static pod this is the
+// kubelet's UID, which the mirror pod carries in an annotation, and not the mirror pod's own UID.
+func RuntimePodUID(pod *corev1.Pod) string {
 	if uid := pod.Annotations[corev1.MirrorPodAnnotationKey]; uid != "" {
 		return uid
 	}
@@ -122,14 +124,14 @@ func IsMachineEndpoint(e *lease.Endpoint) bool {
 	return e.Sticky && e.OwnerKind == KindMachine && e.EndsWith == (lease.Reference{})
 }
 
-// IsMirror reports whether a pod is annotated as the mirror of a static pod. A tenant can create such a pod
-// with the [UID] of any other pod, so that UID identifies a pod only together with the namespace.
-func IsMirror(pod *corev1.Pod) bool { return pod.Annotations[corev1.MirrorPodAnnotationKey] != "" }
+// IsMirrorPod reports whether a pod is annotated as the mirror of a static pod. A tenant can create such a pod
+// with the [RuntimePodUID] of any other pod, so that UID identifies a pod only together with the namespace.
+func IsMirrorPod(pod *corev1.Pod) bool { return pod.Annotations[corev1.MirrorPodAnnotationKey] != "" }
 
-// MayHaveKept reports whether addresses may still be pinned from earlier pods of the same name or virtual
+// MayInheritAddresses reports whether addresses may still be pinned from earlier pods of the same name or virtual
 // machine.
-func (r Rules) MayHaveKept(pod *corev1.Pod) bool {
-	if r.Of(pod).Sticky {
+func (r AddressKeepingRules) MayInheritAddresses(pod *corev1.Pod) bool {
+	if r.IdentityOf(pod).Sticky {
 		return true
 	}
 	return r.StatefulSets && isStatefulSetPod(pod)

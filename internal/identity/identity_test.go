@@ -48,25 +48,25 @@ func TestTopOwnerIsWhatPeopleCallTheApplication(t *testing.T) {
 
 func TestIdentityIsThePodsNameOrItsMachine(t *testing.T) {
 	launcher := map[string]string{"kubevirt.io": "virt-launcher"}
-	on := Rules{StatefulSets: true, Machines: true}
+	on := AddressKeepingRules{StatefulSets: true, Machines: true}
 	for _, c := range []struct {
 		claim string
 		pod   *corev1.Pod
-		rules Rules
+		rules AddressKeepingRules
 		want  Identity
 	}{
 		{"a StatefulSet's pod", owned("apps/v1", "StatefulSet", "web", nil), on, Identity{Name: "web-0", Sticky: true}},
-		{"a StatefulSet's pod, when these keep nothing", owned("apps/v1", "StatefulSet", "web", nil), Rules{}, Identity{Name: "web-0"}},
+		{"a StatefulSet's pod, when these keep nothing", owned("apps/v1", "StatefulSet", "web", nil), AddressKeepingRules{}, Identity{Name: "web-0"}},
 		{"a pod of another group's StatefulSet", owned("apps.kruise.io/v1beta1", "StatefulSet", "web", nil), on, Identity{Name: "web-0"}},
 		{"a ReplicaSet's pod", owned("apps/v1", "ReplicaSet", "web", nil), on, Identity{Name: "web-0"}},
 		{"a pod without owner", owned("", "", "", nil), on, Identity{Name: "web-0"}},
 		{"a machine's pod", owned("kubevirt.io/v1", "VirtualMachineInstance", "vm", launcher), on,
 			Identity{Name: "vm", Kind: "VirtualMachineInstance", Pod: "web-0", Sticky: true}},
-		{"a machine's pod, when these keep nothing", owned("kubevirt.io/v1", "VirtualMachineInstance", "vm", launcher), Rules{}, Identity{Name: "web-0"}},
+		{"a machine's pod, when these keep nothing", owned("kubevirt.io/v1", "VirtualMachineInstance", "vm", launcher), AddressKeepingRules{}, Identity{Name: "web-0"}},
 		{"a pod without KubeVirt's label", owned("kubevirt.io/v1", "VirtualMachineInstance", "vm", nil), on, Identity{Name: "web-0"}},
 		{"a pod of another group's machine", owned("example.com/v1", "VirtualMachineInstance", "vm", launcher), on, Identity{Name: "web-0"}},
 	} {
-		if got := c.rules.Of(c.pod); got != c.want {
+		if got := c.rules.IdentityOf(c.pod); got != c.want {
 			t.Errorf("%s: %+v, want %+v", c.claim, got, c.want)
 		}
 	}

@@ -37,17 +37,17 @@ func stableOwnerOf(pod *corev1.Pod) (stableOwner lease.Reference, reason string)
 	return lease.Reference{APIVersion: owner.APIVersion, Kind: owner.Kind, Name: owner.Name, UID: string(owner.UID)}, ""
 }
 
-// WhyNotKept returns why a pod does not keep its addresses although [KeepAnnotation] asks for that, or an
-// empty string. The string is also empty for the pod of a Job. Operators copy the annotation to their Jobs
-// too, and that deserves no warning.
-func (r Rules) WhyNotKept(pod *corev1.Pod) string {
+// WhyKeepAnnotationIsIgnored returns why a pod does not keep its addresses although [KeepAnnotation] asks for
+// that, or an empty string. The string is also empty for the pod of a Job. Operators copy the annotation to
+// their Jobs too, and that deserves no warning.
+func (r AddressKeepingRules) WhyKeepAnnotationIsIgnored(pod *corev1.Pod) string {
 	switch pod.Annotations[KeepAnnotation] {
 	case "", "false":
 		return ""
 	case "true":
 		owner := metav1.GetControllerOf(pod)
 		ofJob := owner != nil && owner.Kind == "Job"
-		if r.Of(pod).Sticky || ofJob {
+		if r.IdentityOf(pod).Sticky || ofJob {
 			return ""
 		}
 		_, reason := stableOwnerOf(pod)
@@ -79,6 +79,6 @@ func Ordinal(pod *corev1.Pod) (ordinal int32, ok bool) {
 	if _, reason := stableOwnerOf(pod); reason != "" {
 		return 0, false
 	}
-	_, ordinal, ok = SplitPodName(pod.Name)
+	_, ordinal, ok = SplitStatefulSetPodName(pod.Name)
 	return ordinal, ok
 }

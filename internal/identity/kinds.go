@@ -11,10 +11,10 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// Kind describes a kind of Kubernetes object whose pods have stable names and keep their addresses. If
-// neither Replicas nor Pods is set, such objects are never fetched. A pod name then keeps its addresses until
-// the object is deleted.
-type Kind struct {
+// StablePodOwnerKind describes a kind of Kubernetes object whose pods have stable names and keep their
+// addresses. If neither Replicas nor Pods is set, such objects are never fetched. A pod name then keeps its
+// addresses until the object is deleted.
+type StablePodOwnerKind struct {
 	// APIVersion and Kind match the owner references of the pods. Owners are fetched in this API version.
 	APIVersion string `json:"apiVersion"`
 	Kind       string `json:"kind"`
@@ -27,11 +27,11 @@ type Kind struct {
 	Pods string `json:"pods,omitempty"`
 }
 
-// Kinds lists the owner kinds that the administrator has configured.
-type Kinds []Kind
+// StablePodOwnerKinds lists the owner kinds that the administrator has configured.
+type StablePodOwnerKinds []StablePodOwnerKind
 
 // Validate returns an error if a kind is incomplete, invalid or listed twice.
-func (k Kinds) Validate() error {
+func (k StablePodOwnerKinds) Validate() error {
 	for i, kind := range k {
 		if err := kind.validate(); err != nil {
 			return fmt.Errorf("[%d]: %w", i, err)
@@ -43,7 +43,7 @@ func (k Kinds) Validate() error {
 	return nil
 }
 
-func (k Kind) validate() error {
+func (k StablePodOwnerKind) validate() error {
 	switch {
 	case k.APIVersion == "" || k.Kind == "":
 		return errors.New("apiVersion or kind is missing")
@@ -54,30 +54,30 @@ func (k Kind) validate() error {
 	case k.listsPods() && k.Resource == "":
 		return errors.New("resource is missing: name the plural of the kind, such as statefulsets")
 	}
-	_, err := parsePath(k.Replicas + k.Pods)
+	_, err := parseJSONPath(k.Replicas + k.Pods)
 	return err
 }
 
 // listsPods reports whether owners of this kind state their pods, by a replica count or a list of names.
-func (k Kind) listsPods() bool { return k.Replicas != "" || k.Pods != "" }
+func (k StablePodOwnerKind) listsPods() bool { return k.Replicas != "" || k.Pods != "" }
 
 // findKind returns the configured kind with the same API group and kind. It ignores the version, because a
 // pod's owner reference may use another version.
-func (k Kinds) findKind(apiVersion, kind string) (Kind, bool) {
+func (k StablePodOwnerKinds) findKind(apiVersion, kind string) (StablePodOwnerKind, bool) {
 	for _, named := range k {
 		if named.Kind == kind && apiGroupOf(named.APIVersion) == apiGroupOf(apiVersion) {
 			return named, true
 		}
 	}
-	return Kind{}, false
+	return StablePodOwnerKind{}, false
 }
 
-// ListingKind returns the settings for the kind of a pod's owner. The bool is true if such owners state their
-// pods, by a replica count or a list of names. Kubernetes' StatefulSet needs no configuration to be found,
-// because [KeepAnnotation] may be set on its pods.
-func (r Rules) ListingKind(owner lease.Reference) (Kind, bool) {
-	ofKubernetes := Kind{APIVersion: appsv1.SchemeGroupVersion.String(), Kind: "StatefulSet", Resource: "statefulsets", Replicas: ".spec.replicas"}
-	kind, ok := append(Kinds{ofKubernetes}, r.Kinds...).findKind(owner.APIVersion, owner.Kind)
+// OwnerKindListingPods returns the settings for the kind of a pod's owner. The bool is true if such owners
+// state their pods, by a replica count or a list of names. Kubernetes' StatefulSet needs no configuration to
+// be found, because [KeepAnnotation] may be set on its pods.
+func (r AddressKeepingRules) OwnerKindListingPods(owner lease.Reference) (StablePodOwnerKind, bool) {
+	ofKubernetes := StablePodOwnerKind{APIVersion: appsv1.SchemeGroupVersion.String(), Kind: "StatefulSet", Resource: "statefulsets", Replicas: ".spec.replicas"}
+	kind, ok := append(StablePodOwnerKinds{ofKubernetes}, r.Kinds...).findKind(owner.APIVersion, owner.Kind)
 	return kind, ok && kind.listsPods()
 }
 
@@ -89,9 +89,9 @@ func apiGroupOf(apiVersion string) string {
 	return group
 }
 
-// parsePath parses a JSONPath without braces, such as .spec.replicas. When the path is evaluated, a missing
+// parseJSONPath parses a JSONPath without braces, such as .spec.replicas. When the path is evaluated, a missing
 // field yields no value instead of an error.
-func parsePath(path string) (*jsonpath.JSONPath, error) {
+func parseJSONPath(path string) (*jsonpath.JSONPath, error) {
 	parsed := jsonpath.New(path).AllowMissingKeys(true)
 	if path != "" && !strings.HasPrefix(path, ".") {
 		return nil, fmt.Errorf("path %q: want one like .spec.replicas", path)

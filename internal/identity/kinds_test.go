@@ -8,15 +8,15 @@ import (
 )
 
 var (
-	kruise = Kind{APIVersion: "apps.kruise.io/v1beta1", Kind: "StatefulSet", Resource: "statefulsets", Replicas: ".spec.replicas"}
-	cnpg   = Kind{APIVersion: "postgresql.cnpg.io/v1", Kind: "Cluster", Resource: "clusters", Pods: ".status.instanceNames"}
-	strimz = Kind{APIVersion: "core.strimzi.io/v1beta2", Kind: "StrimziPodSet", Resource: "strimzipodsets", Pods: ".spec.pods[*].metadata.name"}
+	kruise = StablePodOwnerKind{APIVersion: "apps.kruise.io/v1beta1", Kind: "StatefulSet", Resource: "statefulsets", Replicas: ".spec.replicas"}
+	cnpg   = StablePodOwnerKind{APIVersion: "postgresql.cnpg.io/v1", Kind: "Cluster", Resource: "clusters", Pods: ".status.instanceNames"}
+	strimz = StablePodOwnerKind{APIVersion: "core.strimzi.io/v1beta2", Kind: "StrimziPodSet", Resource: "strimzipodsets", Pods: ".spec.pods[*].metadata.name"}
 )
 
 func TestOwnerSaysWhichPodsItHas(t *testing.T) {
 	for _, c := range []struct {
 		claim       string
-		kind        Kind
+		kind        StablePodOwnerKind
 		object      string
 		wants, lets string // pods, separated by spaces
 	}{
@@ -32,9 +32,9 @@ func TestOwnerSaysWhichPodsItHas(t *testing.T) {
 		{"no names yet", cnpg, `{"spec":{"instances":3}}`, "pg-1", ""},
 		{"an empty list", cnpg, `{"status":{"instanceNames":[]}}`, "pg-1", ""},
 		{"names in objects", strimz, `{"spec":{"pods":[{"metadata":{"name":"k-0"}},{"metadata":{"name":"k-2"}}]}}`, "k-0 k-2", "k-1"},
-		{"a kind that is not read", Kind{APIVersion: "a/v1", Kind: "A"}, `{}`, "a-1 b", ""},
+		{"a kind that is not read", StablePodOwnerKind{APIVersion: "a/v1", Kind: "A"}, `{}`, "a-1 b", ""},
 	} {
-		m, err := c.kind.MembersOf([]byte(c.object))
+		m, err := c.kind.ParseWantedPods([]byte(c.object))
 		if err != nil {
 			t.Errorf("%s: %v", c.claim, err)
 		}
@@ -52,21 +52,21 @@ func TestOwnerSaysWhichPodsItHas(t *testing.T) {
 }
 
 func TestOwnerThatCannotBeReadIsAnError(t *testing.T) {
-	for object, kind := range map[string]Kind{
+	for object, kind := range map[string]StablePodOwnerKind{
 		`{"spec":{"replicas":"two"}}`:                     kruise,
 		`{"spec":{"replicas":2,"reserveOrdinals":["a"]}}`: kruise,
 		`{"status":{"instanceNames":[{"name":"pg-1"}]}}`:  cnpg,
 		`{"status":{"instanceNames":"pg-1"}`:              cnpg,
 		`{"spec":{"pods":[{"metadata":{"name":7}}]}}`:     strimz,
 	} {
-		if m, err := kind.MembersOf([]byte(object)); err == nil {
+		if m, err := kind.ParseWantedPods([]byte(object)); err == nil {
 			t.Errorf("%s gives %+v", object, m)
 		}
 	}
 }
 
 func TestKindIsFoundWhateverItsVersion(t *testing.T) {
-	rules := Rules{Kinds: Kinds{kruise, {APIVersion: "v1", Kind: "ConfigMap"}}}
+	rules := AddressKeepingRules{Kinds: StablePodOwnerKinds{kruise, {APIVersion: "v1", Kind: "ConfigMap"}}}
 	for _, c := range []struct {
 		apiVersion, kind string
 		sticky, counts   bool
@@ -77,22 +77,22 @@ func TestKindIsFoundWhateverItsVersion(t *testing.T) {
 		{"v1", "ConfigMap", true, false},
 		{"example.com/v1", "ConfigMap", false, false},
 	} {
-		if got := rules.Of(owned(c.apiVersion, c.kind, "web", nil)).Sticky; got != c.sticky {
+		if got := rules.IdentityOf(owned(c.apiVersion, c.kind, "web", nil)).Sticky; got != c.sticky {
 			t.Errorf("a pod of %s %s keeps its address: %t, want %t", c.apiVersion, c.kind, got, c.sticky)
 		}
-		if _, got := rules.ListingKind(lease.Reference{APIVersion: c.apiVersion, Kind: c.kind}); got != c.counts {
+		if _, got := rules.OwnerKindListingPods(lease.Reference{APIVersion: c.apiVersion, Kind: c.kind}); got != c.counts {
 			t.Errorf("%s %s says which pods it has: %t, want %t", c.apiVersion, c.kind, got, c.counts)
 		}
 	}
 }
 
 func TestIncompleteKindIsRefusedByName(t *testing.T) {
-	if err := (Kinds{kruise, cnpg, strimz, {APIVersion: "v1", Kind: "ConfigMap"}}).Validate(); err != nil {
+	if err := (StablePodOwnerKinds{kruise, cnpg, strimz, {APIVersion: "v1", Kind: "ConfigMap"}}).Validate(); err != nil {
 		t.Error(err)
 	}
 	other := kruise
 	other.APIVersion = "apps.kruise.io/v1alpha1"
-	for word, kinds := range map[string]Kinds{
+	for word, kinds := range map[string]StablePodOwnerKinds{
 		"apiVersion":        {{Kind: "Cluster"}},
 		"enableStatefulSet": {{APIVersion: "apps/v1", Kind: "StatefulSet"}},
 		"resource":          {{APIVersion: "a/v1", Kind: "A", Pods: ".status.pods"}},

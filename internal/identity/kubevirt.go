@@ -24,10 +24,10 @@ const (
 	launcherLabelValue = "virt-launcher"
 )
 
-// MachineOf returns the name of the VirtualMachineInstance that the pod runs. A pod without KubeVirt's
+// VirtualMachineNameOf returns the name of the VirtualMachineInstance that the pod runs. A pod without KubeVirt's
 // launcher label belongs to no virtual machine, whatever its owner is, because listing the machine's pods by
 // label would not find it. A pod whose owner has an invalid name belongs to none either.
-func MachineOf(pod metav1.Object) (name string, ok bool) {
+func VirtualMachineNameOf(pod metav1.Object) (name string, ok bool) {
 	owner := metav1.GetControllerOf(pod)
 	if owner == nil || owner.Kind != KindMachine || pod.GetLabels()[launcherLabel] != launcherLabelValue {
 		return "", false
@@ -38,9 +38,9 @@ func MachineOf(pod metav1.Object) (name string, ok bool) {
 	return owner.Name, true
 }
 
-// InstanceSelector returns a label selector that matches all pods of the pod's VirtualMachineInstance, and
-// possibly other pods.
-func InstanceSelector(pod metav1.Object) string {
+// VirtualMachinePodSelector returns a label selector that matches all pods of the pod's
+// VirtualMachineInstance, and possibly other pods.
+func VirtualMachinePodSelector(pod metav1.Object) string {
 	const createdBy = "kubevirt.io/created-by"
 	if uid := pod.GetLabels()[createdBy]; uid != "" {
 		return LauncherSelector + "," + createdBy + "=" + uid
@@ -54,7 +54,7 @@ func IsMigrationTarget(pod metav1.Object) bool {
 	return pod.GetAnnotations()["kubevirt.io/migrationJobName"] != ""
 }
 
-// NamesIPAMClaim reports whether the pod's Multus networks annotation refers to an IPAMClaim.
-func NamesIPAMClaim(pod metav1.Object) bool {
+// RefersToIPAMClaim reports whether the pod's Multus networks annotation refers to an IPAMClaim.
+func RefersToIPAMClaim(pod metav1.Object) bool {
 	return strings.Contains(pod.GetAnnotations()[nadv1.NetworkAttachmentAnnot], `"ipam-claim-reference"`)
 }

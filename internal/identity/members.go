@@ -11,41 +11,41 @@ import (
 	"k8s.io/apimachinery/pkg/util/json"
 )
 
-// Members is the set of pods that an owner has or will create. The zero value contains every pod.
-type Members struct {
+// WantedPods is the set of pods that an owner has or will create. The zero value contains every pod.
+type WantedPods struct {
 	names    []string
 	ordinals *ordinalSet
 }
 
 // Wants reports whether the owner has, or will create, a pod with this name.
-func (m Members) Wants(pod string) bool {
+func (m WantedPods) Wants(pod string) bool {
 	if m.ordinals != nil {
-		_, ordinal, ok := SplitPodName(pod)
+		_, ordinal, ok := SplitStatefulSetPodName(pod)
 		return !ok || m.ordinals.contains(int64(ordinal))
 	}
 	return len(m.names) == 0 || slices.Contains(m.names, pod)
 }
 
-// MembersOf reads from the JSON of an owner which pods the owner wants. An owner that does not state its pods
-// wants every pod: a missing field or an empty list does not prove that a pod will not return.
-func (k Kind) MembersOf(object []byte) (Members, error) {
+// ParseWantedPods reads from the JSON of an owner which pods the owner wants. An owner that does not state
+// its pods wants every pod: a missing field or an empty list does not prove that a pod will not return.
+func (k StablePodOwnerKind) ParseWantedPods(object []byte) (WantedPods, error) {
 	if !k.listsPods() {
-		return Members{}, nil
+		return WantedPods{}, nil
 	}
 	var decoded map[string]any
 	if err := json.Unmarshal(object, &decoded); err != nil {
-		return Members{}, err
+		return WantedPods{}, err
 	}
-	values, err := valuesAtPath(k.Replicas+k.Pods, decoded)
+	values, err := valuesAtJSONPath(k.Replicas+k.Pods, decoded)
 	if err != nil || len(values) == 0 {
-		return Members{}, err
+		return WantedPods{}, err
 	}
 	if k.Pods != "" {
-		var m Members
+		var m WantedPods
 		for _, v := range values {
 			name, ok := v.(string)
 			if !ok {
-				return Members{}, fmt.Errorf("%s has %v, which is no name of a pod", k.Pods, v)
+				return WantedPods{}, fmt.Errorf("%s has %v, which is no name of a pod", k.Pods, v)
 			}
 			m.names = append(m.names, name)
 		}
@@ -53,15 +53,15 @@ func (k Kind) MembersOf(object []byte) (Members, error) {
 	}
 	replicas, ok := values[0].(int64)
 	if !ok {
-		return Members{}, fmt.Errorf("%s is %v, which is no number of pods", k.Replicas, values[0])
+		return WantedPods{}, fmt.Errorf("%s is %v, which is no number of pods", k.Replicas, values[0])
 	}
 	o, err := parseOrdinalSet(object, replicas)
-	return Members{ordinals: o}, err
+	return WantedPods{ordinals: o}, err
 }
 
-// valuesAtPath returns the values at a JSONPath in object. A list is flattened into its elements.
-func valuesAtPath(path string, object map[string]any) ([]any, error) {
-	parsed, err := parsePath(path)
+// valuesAtJSONPath returns the values at a JSONPath in object. A list is flattened into its elements.
+func valuesAtJSONPath(path string, object map[string]any) ([]any, error) {
+	parsed, err := parseJSONPath(path)
 	if err != nil {
 		return nil, err
 	}
@@ -128,12 +128,12 @@ func parseOrdinalSet(object []byte, replicas int64) (*ordinalSet, error) {
 }
 
 func (o *ordinalSet) contains(ordinal int64) bool {
-	return ordinal >= o.start && o.countReserved(ordinal, ordinal+1) == 0 &&
-		ordinal-o.start-o.countReserved(o.start, ordinal) < o.replicas
+	return ordinal >= o.start && o.countSkippedOrdinals(ordinal, ordinal+1) == 0 &&
+		ordinal-o.start-o.countSkippedOrdinals(o.start, ordinal) < o.replicas
 }
 
-// countReserved returns how many ordinals in [from, to) are reserved. Ranges may overlap.
-func (o *ordinalSet) countReserved(from, to int64) (n int64) {
+// countSkippedOrdinals returns how many ordinals in [from, to) are reserved. Ranges may overlap.
+func (o *ordinalSet) countSkippedOrdinals(from, to int64) (n int64) {
 	for _, s := range o.reserved {
 		first, end := max(s.first, from), min(s.last+1, to)
 		if end > first {

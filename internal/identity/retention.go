@@ -15,13 +15,13 @@ import (
 // It has the keys and values of Kubernetes' persistentVolumeClaimRetentionPolicy (KEP-1847).
 const RetentionAnnotation = "holdfast.dev/address-retention"
 
-// examplePolicy shows a valid policy in error messages.
-const examplePolicy = "{whenScaled: Retain, whenDeleted: Retain}, where Delete is the default of each"
+// exampleRetentionPolicy shows a valid policy in error messages.
+const exampleRetentionPolicy = "{whenScaled: Retain, whenDeleted: Retain}, where Delete is the default of each"
 
 // These are the keys of a retention policy.
 const (
-	keyWhenScaled  = "whenScaled"
-	keyWhenDeleted = "whenDeleted"
+	retentionKeyWhenScaled  = "whenScaled"
+	retentionKeyWhenDeleted = "whenDeleted"
 )
 
 // RetentionPolicy says when a StatefulSet's addresses stay pinned although their pods will not be recreated.
@@ -38,25 +38,25 @@ func ParseRetention(text string) (RetentionPolicy, error) {
 	var p RetentionPolicy
 	var fields map[string]any
 	if err := yaml.UnmarshalStrict([]byte(text), &fields); err != nil {
-		return p, fmt.Errorf("is not valid: want %s", examplePolicy)
+		return p, fmt.Errorf("is not valid: want %s", exampleRetentionPolicy)
 	}
 	var faults []string
 	for _, key := range slices.Sorted(maps.Keys(fields)) {
 		retain, known := parseRetentionAction(fields[key])
 		switch {
-		case key != keyWhenScaled && key != keyWhenDeleted:
+		case key != retentionKeyWhenScaled && key != retentionKeyWhenDeleted:
 			faults = append(faults, fmt.Sprintf("unknown key %q", key))
 		case !known:
 			value, _ := json.Marshal(fields[key]) // Marshaling cannot fail: the value was decoded from JSON.
 			faults = append(faults, fmt.Sprintf("unknown value %s of %s", value, key))
-		case key == keyWhenScaled:
+		case key == retentionKeyWhenScaled:
 			p.WhenScaled = retain
 		default:
 			p.WhenDeleted = retain
 		}
 	}
 	if len(faults) > 0 {
-		return p, fmt.Errorf("%s: want %s", strings.Join(faults, ", "), examplePolicy)
+		return p, fmt.Errorf("%s: want %s", strings.Join(faults, ", "), exampleRetentionPolicy)
 	}
 	return p, nil
 }

@@ -50,21 +50,21 @@ func TestFaultIsNamedAndTheRestOfThePolicyCounts(t *testing.T) {
 func TestOrdinalThatIsNotWantedKeepsItsAddresses(t *testing.T) {
 	scaled, deleted := RetentionPolicy{WhenScaled: true}, RetentionPolicy{WhenDeleted: true}
 	for claim, test := range map[string]struct {
-		set   Retention
+		set   StatefulSetRetention
 		after string
 		want  bool
 	}{
-		"by default not": {Retention{UID: "a"}, "", false},
-		"above the replica count, with whenScaled":            {Retention{UID: "a", RetentionPolicy: scaled}, "", true},
-		"above the replica count, not with whenDeleted":       {Retention{UID: "a", RetentionPolicy: deleted}, "a", false},
-		"after the deletion, with whenDeleted":                {Retention{}, "a", true},
-		"after the deletion, not by default":                  {Retention{}, "", false},
-		"of a deleted StatefulSet that is there again":        {Retention{UID: "b", RetentionPolicy: deleted}, "a", true},
-		"not if the new StatefulSet does not keep it":         {Retention{UID: "b"}, "a", false},
-		"after the deletion, although its note is not stored": {Retention{UID: "a", RetentionPolicy: deleted}.Deleted(), "", true},
-		"after the deletion, not with whenScaled alone":       {Retention{UID: "a", RetentionPolicy: scaled}.Deleted(), "", false},
+		"by default not": {StatefulSetRetention{UID: "a"}, "", false},
+		"above the replica count, with whenScaled":            {StatefulSetRetention{UID: "a", RetentionPolicy: scaled}, "", true},
+		"above the replica count, not with whenDeleted":       {StatefulSetRetention{UID: "a", RetentionPolicy: deleted}, "a", false},
+		"after the deletion, with whenDeleted":                {StatefulSetRetention{}, "a", true},
+		"after the deletion, not by default":                  {StatefulSetRetention{}, "", false},
+		"of a deleted StatefulSet that is there again":        {StatefulSetRetention{UID: "b", RetentionPolicy: deleted}, "a", true},
+		"not if the new StatefulSet does not keep it":         {StatefulSetRetention{UID: "b"}, "a", false},
+		"after the deletion, although its note is not stored": {StatefulSetRetention{UID: "a", RetentionPolicy: deleted}.AfterStatefulSetDeletion(), "", true},
+		"after the deletion, not with whenScaled alone":       {StatefulSetRetention{UID: "a", RetentionPolicy: scaled}.AfterStatefulSetDeletion(), "", false},
 	} {
-		if got := test.set.Keeps(test.after); got != test.want {
+		if got := test.set.KeepsRemovedPodAddresses(test.after); got != test.want {
 			t.Errorf("%s: %t", claim, got)
 		}
 	}
@@ -75,27 +75,27 @@ func TestEndpointNotesThePolicyBeforeTheDeletion(t *testing.T) {
 	const at, before = "2026-03-01T12:00:00Z", "2026-02-01T12:00:00Z"
 	both := RetentionPolicy{WhenScaled: true, WhenDeleted: true}
 	for claim, test := range map[string]struct {
-		set    Retention
-		was    RetentionNote
+		set    StatefulSetRetention
+		was    EndpointRetentionAnnotations
 		wanted bool
-		want   RetentionNote
+		want   EndpointRetentionAnnotations
 	}{
-		"nothing by default":                         {Retention{UID: "a"}, RetentionNote{}, true, RetentionNote{}},
-		"the StatefulSet that keeps it":              {Retention{UID: "a", RetentionPolicy: both}, RetentionNote{}, true, RetentionNote{After: "a"}},
-		"since when no pod is wanted":                {Retention{UID: "a", RetentionPolicy: both}, RetentionNote{After: "a"}, false, RetentionNote{"a", at}},
-		"not anew at each look":                      {Retention{UID: "a", RetentionPolicy: both}, RetentionNote{"a", before}, false, RetentionNote{"a", before}},
-		"that a pod is wanted again":                 {Retention{UID: "a", RetentionPolicy: both}, RetentionNote{"a", before}, true, RetentionNote{After: "a"}},
-		"nothing of a deletion with whenScaled":      {Retention{UID: "a", RetentionPolicy: RetentionPolicy{WhenScaled: true}}, RetentionNote{}, false, RetentionNote{Since: at}},
-		"that the policy was removed":                {Retention{UID: "a"}, RetentionNote{After: "a"}, true, RetentionNote{}},
-		"the deletion":                               {Retention{}, RetentionNote{After: "a"}, false, RetentionNote{"a", at}},
-		"nothing after a deletion by default":        {Retention{}, RetentionNote{}, false, RetentionNote{}},
-		"the earlier StatefulSet, until a pod is":    {Retention{UID: "b", RetentionPolicy: both}, RetentionNote{"a", before}, false, RetentionNote{"a", before}},
-		"the StatefulSet of the pod that is again":   {Retention{UID: "b", RetentionPolicy: both}, RetentionNote{"a", before}, true, RetentionNote{After: "b"}},
-		"a policy that was set with the scaling":     {Retention{UID: "a", RetentionPolicy: both}, RetentionNote{}, false, RetentionNote{"a", at}},
-		"a policy that was set before the deletion":  {Retention{UID: "a", RetentionPolicy: both}.Deleted(), RetentionNote{}, false, RetentionNote{"a", at}},
-		"a policy that was removed just before that": {Retention{UID: "a"}.Deleted(), RetentionNote{After: "a"}, false, RetentionNote{}},
+		"nothing by default":                         {StatefulSetRetention{UID: "a"}, EndpointRetentionAnnotations{}, true, EndpointRetentionAnnotations{}},
+		"the StatefulSet that keeps it":              {StatefulSetRetention{UID: "a", RetentionPolicy: both}, EndpointRetentionAnnotations{}, true, EndpointRetentionAnnotations{After: "a"}},
+		"since when no pod is wanted":                {StatefulSetRetention{UID: "a", RetentionPolicy: both}, EndpointRetentionAnnotations{After: "a"}, false, EndpointRetentionAnnotations{"a", at}},
+		"not anew at each look":                      {StatefulSetRetention{UID: "a", RetentionPolicy: both}, EndpointRetentionAnnotations{"a", before}, false, EndpointRetentionAnnotations{"a", before}},
+		"that a pod is wanted again":                 {StatefulSetRetention{UID: "a", RetentionPolicy: both}, EndpointRetentionAnnotations{"a", before}, true, EndpointRetentionAnnotations{After: "a"}},
+		"nothing of a deletion with whenScaled":      {StatefulSetRetention{UID: "a", RetentionPolicy: RetentionPolicy{WhenScaled: true}}, EndpointRetentionAnnotations{}, false, EndpointRetentionAnnotations{Since: at}},
+		"that the policy was removed":                {StatefulSetRetention{UID: "a"}, EndpointRetentionAnnotations{After: "a"}, true, EndpointRetentionAnnotations{}},
+		"the deletion":                               {StatefulSetRetention{}, EndpointRetentionAnnotations{After: "a"}, false, EndpointRetentionAnnotations{"a", at}},
+		"nothing after a deletion by default":        {StatefulSetRetention{}, EndpointRetentionAnnotations{}, false, EndpointRetentionAnnotations{}},
+		"the earlier StatefulSet, until a pod is":    {StatefulSetRetention{UID: "b", RetentionPolicy: both}, EndpointRetentionAnnotations{"a", before}, false, EndpointRetentionAnnotations{"a", before}},
+		"the StatefulSet of the pod that is again":   {StatefulSetRetention{UID: "b", RetentionPolicy: both}, EndpointRetentionAnnotations{"a", before}, true, EndpointRetentionAnnotations{After: "b"}},
+		"a policy that was set with the scaling":     {StatefulSetRetention{UID: "a", RetentionPolicy: both}, EndpointRetentionAnnotations{}, false, EndpointRetentionAnnotations{"a", at}},
+		"a policy that was set before the deletion":  {StatefulSetRetention{UID: "a", RetentionPolicy: both}.AfterStatefulSetDeletion(), EndpointRetentionAnnotations{}, false, EndpointRetentionAnnotations{"a", at}},
+		"a policy that was removed just before that": {StatefulSetRetention{UID: "a"}.AfterStatefulSetDeletion(), EndpointRetentionAnnotations{After: "a"}, false, EndpointRetentionAnnotations{}},
 	} {
-		if got := test.set.Next(test.was, test.wanted, now); got != test.want {
+		if got := test.set.DesiredAnnotations(test.was, test.wanted, now); got != test.want {
 			t.Errorf("%s: %+v, want %+v", claim, got, test.want)
 		}
 	}
@@ -110,7 +110,7 @@ func TestOrphaningDeletionKeepsWhatTheStatefulSetKept(t *testing.T) {
 		t.Error("the addresses that it has kept are given back")
 	}
 	set.Annotations = nil
-	if (RetentionOf(set) != Retention{UID: "a"}) {
+	if (RetentionOf(set) != StatefulSetRetention{UID: "a"}) {
 		t.Error("a StatefulSet without policy keeps addresses")
 	}
 }

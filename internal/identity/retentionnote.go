@@ -9,15 +9,15 @@ import (
 )
 
 // These annotations of a SpiderEndpoint store a copy of its StatefulSet's address retention policy, see
-// [RetentionNote].
+// [EndpointRetentionAnnotations].
 const (
 	RetainedAfterAnnotation = "holdfast.dev/retained-after"
 	RetainedSinceAnnotation = "holdfast.dev/retained-since"
 )
 
-// Retention is the retention policy of a StatefulSet together with the StatefulSet's UID. The zero value
-// stands for a StatefulSet that does not exist.
-type Retention struct {
+// StatefulSetRetention is the retention policy of a StatefulSet together with the StatefulSet's UID. The zero
+// value stands for a StatefulSet that does not exist.
+type StatefulSetRetention struct {
 	UID string
 	RetentionPolicy
 }
@@ -27,8 +27,8 @@ type Retention struct {
 //
 // Kubernetes keeps the volumes of a StatefulSet that is deleted with --cascade=orphan, regardless of
 // whenDeleted. In the same way, such a deletion keeps the addresses that whenScaled retains.
-func RetentionOf(set *appsv1.StatefulSet) Retention {
-	s := Retention{UID: string(set.UID)}
+func RetentionOf(set *appsv1.StatefulSet) StatefulSetRetention {
+	s := StatefulSetRetention{UID: string(set.UID)}
 	if text, ok := set.Annotations[RetentionAnnotation]; ok {
 		s.RetentionPolicy, _ = ParseRetention(text)
 	}
@@ -38,16 +38,16 @@ func RetentionOf(set *appsv1.StatefulSet) Retention {
 	return s
 }
 
-// Deleted returns the policy that applies after the StatefulSet's deletion. A deleted StatefulSet is treated
-// as scaled to zero, with WhenDeleted in the place of WhenScaled.
-func (s Retention) Deleted() Retention {
+// AfterStatefulSetDeletion returns the policy that applies after the StatefulSet's deletion. A deleted
+// StatefulSet is treated as scaled to zero, with WhenDeleted in the place of WhenScaled.
+func (s StatefulSetRetention) AfterStatefulSetDeletion() StatefulSetRetention {
 	s.WhenScaled = s.WhenDeleted
 	return s
 }
 
-// RetentionNote is a copy of a StatefulSet's address retention policy that outlives the StatefulSet. It is
-// stored in annotations of each pod's SpiderEndpoint.
-type RetentionNote struct {
+// EndpointRetentionAnnotations is a copy of a StatefulSet's address retention policy that outlives the
+// StatefulSet. It is stored in annotations of each pod's SpiderEndpoint.
+type EndpointRetentionAnnotations struct {
 	// After is the UID of the StatefulSet, if the addresses are to be kept after its deletion. It is empty if
 	// they are released when the StatefulSet is deleted.
 	After string
@@ -56,18 +56,18 @@ type RetentionNote struct {
 	Since string
 }
 
-// RetentionNoteOf reads the copy of a StatefulSet's address retention policy from the annotations of a
+// RetentionAnnotationsOf reads the copy of a StatefulSet's address retention policy from the annotations of a
 // SpiderEndpoint.
-func RetentionNoteOf(endpoint metav1.Object) RetentionNote {
+func RetentionAnnotationsOf(endpoint metav1.Object) EndpointRetentionAnnotations {
 	of := endpoint.GetAnnotations()
-	return RetentionNote{After: of[RetainedAfterAnnotation], Since: of[RetainedSinceAnnotation]}
+	return EndpointRetentionAnnotations{After: of[RetainedAfterAnnotation], Since: of[RetainedSinceAnnotation]}
 }
 
-// Keeps reports whether a pod outside the StatefulSet's ordinals keeps its addresses. after is the
-// StatefulSet UID stored in the pod's SpiderEndpoint ([RetentionNote].After). That UID may belong to an
-// earlier StatefulSet of the same name. The current StatefulSet has then never had this pod, so the pod does
-// not count as scaled down.
-func (s Retention) Keeps(after string) bool {
+// KeepsRemovedPodAddresses reports whether a pod outside the StatefulSet's ordinals keeps its addresses.
+// after is the StatefulSet UID stored in the pod's SpiderEndpoint ([EndpointRetentionAnnotations].After).
+// That UID may belong to an earlier StatefulSet of the same name. The current StatefulSet has then never had
+// this pod, so the pod does not count as scaled down.
+func (s StatefulSetRetention) KeepsRemovedPodAddresses(after string) bool {
 	if s.UID == "" {
 		return after != ""
 	}
@@ -75,9 +75,10 @@ func (s Retention) Keeps(after string) bool {
 	return s.WhenScaled || keptFromEarlierSet
 }
 
-// Next returns the retention annotations that a pod's SpiderEndpoint should have under this policy. was holds
-// the current annotations. wanted is set if the pod's ordinal is within the StatefulSet's replicas.
-func (s Retention) Next(was RetentionNote, wanted bool, now time.Time) RetentionNote {
+// DesiredAnnotations returns the retention annotations that a pod's SpiderEndpoint should have under this
+// policy. was holds the current annotations. wanted is set if the pod's ordinal is within the StatefulSet's
+// replicas.
+func (s StatefulSetRetention) DesiredAnnotations(was EndpointRetentionAnnotations, wanted bool, now time.Time) EndpointRetentionAnnotations {
 	next := was
 	switch {
 	case s.UID == "":
@@ -89,7 +90,7 @@ func (s Retention) Next(was RetentionNote, wanted bool, now time.Time) Retention
 	switch {
 	case wanted:
 		next.Since = ""
-	case next.Since == "" && s.Keeps(next.After):
+	case next.Since == "" && s.KeepsRemovedPodAddresses(next.After):
 		next.Since = now.UTC().Format(time.RFC3339)
 	}
 	return next

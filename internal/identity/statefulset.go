@@ -7,17 +7,17 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 )
 
-// Window is the range of ordinals that a StatefulSet wants, [Start, Start+Replicas)
+// StatefulSetOrdinals is the range of ordinals that a StatefulSet wants, [Start, Start+Replicas)
 // (StatefulSetSpec.ordinals and .replicas, KEP-3335).
-type Window struct {
+type StatefulSetOrdinals struct {
 	Start    int32
 	Replicas int32
 }
 
-// WindowOf returns the ordinals that the StatefulSet wants, with the defaults of
+// StatefulSetOrdinalsOf returns the ordinals that the StatefulSet wants, with the defaults of
 // StatefulSetSpec: one replica, from 0.
-func WindowOf(set *appsv1.StatefulSet) Window {
-	w := Window{Replicas: 1}
+func StatefulSetOrdinalsOf(set *appsv1.StatefulSet) StatefulSetOrdinals {
+	w := StatefulSetOrdinals{Replicas: 1}
 	if set.Spec.Replicas != nil {
 		w.Replicas = *set.Spec.Replicas
 	}
@@ -28,14 +28,14 @@ func WindowOf(set *appsv1.StatefulSet) Window {
 }
 
 // Wants reports whether the ordinal lies in the window.
-func (w Window) Wants(ordinal int32) bool {
+func (w StatefulSetOrdinals) Wants(ordinal int32) bool {
 	return ordinal >= w.Start && int64(ordinal) < int64(w.Start)+int64(w.Replicas)
 }
 
-// SplitPodName splits the name of a StatefulSet's pod, "web-3", into the name
+// SplitStatefulSetPodName splits the name of a StatefulSet's pod, "web-3", into the name
 // of the StatefulSet and the ordinal. It refuses ordinals that the StatefulSet
 // controller never writes: with leading zeros, with a sign, or above an int32.
-func SplitPodName(pod string) (statefulSet string, ordinal int32, ok bool) {
+func SplitStatefulSetPodName(pod string) (statefulSet string, ordinal int32, ok bool) {
 	i := strings.LastIndexByte(pod, '-')
 	if i < 1 {
 		return "", 0, false

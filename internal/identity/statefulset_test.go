@@ -7,20 +7,20 @@ import (
 
 func TestWindowWantsItsOrdinalsOnly(t *testing.T) {
 	for _, test := range []struct {
-		window  Window
+		window  StatefulSetOrdinals
 		ordinal int32
 		want    bool
 	}{
-		{Window{0, 2}, 0, true},
-		{Window{0, 2}, 1, true},
-		{Window{0, 2}, 2, false},
-		{Window{0, 0}, 0, false},
-		{Window{5, 2}, 4, false},
-		{Window{5, 2}, 5, true},
-		{Window{5, 2}, 6, true},
-		{Window{5, 2}, 7, false},
-		{Window{math.MaxInt32, 2}, math.MaxInt32, true}, // the sum overflows an int32
-		{Window{math.MaxInt32, 2}, 0, false},
+		{StatefulSetOrdinals{0, 2}, 0, true},
+		{StatefulSetOrdinals{0, 2}, 1, true},
+		{StatefulSetOrdinals{0, 2}, 2, false},
+		{StatefulSetOrdinals{0, 0}, 0, false},
+		{StatefulSetOrdinals{5, 2}, 4, false},
+		{StatefulSetOrdinals{5, 2}, 5, true},
+		{StatefulSetOrdinals{5, 2}, 6, true},
+		{StatefulSetOrdinals{5, 2}, 7, false},
+		{StatefulSetOrdinals{math.MaxInt32, 2}, math.MaxInt32, true}, // the sum overflows an int32
+		{StatefulSetOrdinals{math.MaxInt32, 2}, 0, false},
 	} {
 		if got := test.window.Wants(test.ordinal); got != test.want {
 			t.Errorf("%+v wants %d: %v, want %v", test.window, test.ordinal, got, test.want)
@@ -47,7 +47,7 @@ func TestPodNameSplitsAtItsLastDash(t *testing.T) {
 		{"web", "", 0, false},
 		{"web-7d4b9c-x2x4z", "", 0, false},
 	} {
-		name, ordinal, ok := SplitPodName(test.pod)
+		name, ordinal, ok := SplitStatefulSetPodName(test.pod)
 		if name != test.name || ordinal != test.ordinal || ok != test.ok {
 			t.Errorf("%q: %q %d %v, want %q %d %v", test.pod, name, ordinal, ok, test.name, test.ordinal, test.ok)
 		}

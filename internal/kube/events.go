@@ -10,11 +10,11 @@ import (
 	"k8s.io/client-go/tools/record"
 )
 
-// Record returns a client-go event recorder that works until ctx ends. Recording never blocks: the recorder
-// writes events in the background, and retries while the API server is unreachable. node is the events'
-// source host, empty for the controller. Pass the recorder object references, for example from
+// NewEventRecorder returns a client-go event recorder that works until ctx ends. Recording never blocks: the
+// recorder writes events in the background, and retries while the API server is unreachable. node is the
+// events' source host, empty for the controller. Pass the recorder object references, for example from
 // [PodReference].
-func Record(ctx context.Context, client *Clients, node string) record.EventRecorder {
+func NewEventRecorder(ctx context.Context, client *Clients, node string) record.EventRecorder {
 	b := record.NewBroadcaster(record.WithContext(ctx))
 	b.StartRecordingToSink(eventSink{ctx, client})
 	return b.NewRecorder(runtime.NewScheme(), corev1.EventSource{Component: "holdfast", Host: node})

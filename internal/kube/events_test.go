@@ -57,7 +57,7 @@ func expect(t *testing.T, requests <-chan string, want string) {
 
 func TestRepeatedEventIsCounted(t *testing.T) {
 	client, requests := server(t)
-	r := Record(t.Context(), client, "worker-1")
+	r := NewEventRecorder(t.Context(), client, "worker-1")
 	for _, want := range []string{"POST /api/v1/namespaces/default/events", "PATCH /api/v1/namespaces/default/events/stored"} {
 		r.Event(PodReference("default", "web-0", "u"), corev1.EventTypeWarning, "Reason", "message")
 		expect(t, requests, want)
@@ -66,6 +66,6 @@ func TestRepeatedEventIsCounted(t *testing.T) {
 
 func TestEventOfAClusterScopedObjectIsInTheDefaultNamespace(t *testing.T) {
 	client, requests := server(t)
-	Record(t.Context(), client, "worker-1").Event(NodeReference("worker-1", "u"), corev1.EventTypeWarning, "Reason", "message")
+	NewEventRecorder(t.Context(), client, "worker-1").Event(NodeReference("worker-1", "u"), corev1.EventTypeWarning, "Reason", "message")
 	expect(t, requests, "POST /api/v1/namespaces/default/events")
 }

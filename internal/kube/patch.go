@@ -14,9 +14,9 @@ type Patcher[T any] interface {
 	Patch(ctx context.Context, name string, pt types.PatchType, data []byte, o metav1.PatchOptions, subresources ...string) (T, error)
 }
 
-// Patch merges a value into one field of an object, such as metadata.finalizers or spec.taints. The API
+// PatchField merges a value into one field of an object, such as metadata.finalizers or spec.taints. The API
 // server answers with a conflict if the object has changed since it was read.
-func Patch[T any](ctx context.Context, client Patcher[T], object metav1.Object, field string, value any) (changed T, err error) {
+func PatchField[T any](ctx context.Context, client Patcher[T], object metav1.Object, field string, value any) (changed T, err error) {
 	section, name, _ := strings.Cut(field, ".")
 	patch := map[string]map[string]any{"metadata": {}}
 	patch[section] = map[string]any{name: value}

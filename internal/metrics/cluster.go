@@ -6,9 +6,9 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// Pool counts a pool's addresses by state. Each address has one state, so the four counts add up to the size
-// of the pool.
-type Pool struct {
+// PoolAddressCounts counts a pool's addresses by state. Each address has one state, so the four counts add up
+// to the size of the pool.
+type PoolAddressCounts struct {
 	// Assigned counts the addresses that pods have, or that are pinned for a future pod, as for a
 	// StatefulSet.
 	Assigned int64
@@ -33,7 +33,7 @@ type Cluster struct {
 
 	mu          sync.Mutex
 	isLeader    bool
-	usageByPool map[string]Pool
+	usageByPool map[string]PoolAddressCounts
 }
 
 // leaseChangesOpts returns the options of holdfast_lease_changes_total for one kind of change.
@@ -66,32 +66,32 @@ func NewCluster(leasedAsAssigned bool) *Cluster {
 			[]string{"pool", "state"}, nil),
 		fencedAddresses:   prometheus.NewCounter(leaseChangesOpts("fence")),
 		unwantedAddresses: prometheus.NewCounter(releasedAddressesOpts("unwanted")),
-		usageByPool:       map[string]Pool{},
+		usageByPool:       map[string]PoolAddressCounts{},
 	}
 }
 
-// Begin records that this controller has become the leader.
-func (m *Cluster) Begin() { m.reset(true) }
+// StartLeading records that this controller has become the leader.
+func (m *Cluster) StartLeading() { m.resetForLeadershipChange(true) }
 
-// End records that this controller is no longer the leader, and drops the metrics of all pools.
-func (m *Cluster) End() { m.reset(false) }
+// StopLeading records that this controller is no longer the leader, and drops the metrics of all pools.
+func (m *Cluster) StopLeading() { m.resetForLeadershipChange(false) }
 
-func (m *Cluster) reset(elected bool) {
+func (m *Cluster) resetForLeadershipChange(elected bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.isLeader = elected
 	clear(m.usageByPool)
 }
 
-// Fenced counts addresses whose lease ended because their node is gone.
-func (m *Cluster) Fenced(n int) { m.fencedAddresses.Add(float64(n)) }
+// CountAddressesOfLostNodes counts addresses whose lease ended because their node is gone.
+func (m *Cluster) CountAddressesOfLostNodes(n int) { m.fencedAddresses.Add(float64(n)) }
 
-// CountUnwanted counts released addresses that had been kept for a pod which its StatefulSet or other owner no
+// CountReleasedPins counts released addresses that had been kept for a pod which its StatefulSet or other owner no
 // longer needs.
-func (m *Cluster) CountUnwanted(n int) { m.unwantedAddresses.Add(float64(n)) }
+func (m *Cluster) CountReleasedPins(n int) { m.unwantedAddresses.Add(float64(n)) }
 
-// Set stores the address counts of a pool. It does nothing unless this controller is the leader.
-func (m *Cluster) Set(pool string, p Pool) {
+// SetPoolCounts stores the address counts of a pool. It does nothing unless this controller is the leader.
+func (m *Cluster) SetPoolCounts(pool string, p PoolAddressCounts) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.isLeader {
@@ -99,8 +99,8 @@ func (m *Cluster) Set(pool string, p Pool) {
 	}
 }
 
-// Forget drops the metrics of a pool that no longer exists, or that is invalid.
-func (m *Cluster) Forget(pool string) {
+// ForgetPool drops the metrics of a pool that no longer exists, or that is invalid.
+func (m *Cluster) ForgetPool(pool string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	delete(m.usageByPool, pool)

@@ -39,25 +39,25 @@ holdfast_released_addresses_total{reason="unwanted"} 0
 
 func TestOnlyTheElectedAgentShowsPoolsAndOnlyThoseThatExist(t *testing.T) {
 	m := NewCluster(false)
-	m.Set("late", Pool{Assigned: 1}) // by a controller that has not ended yet
+	m.SetPoolCounts("late", PoolAddressCounts{Assigned: 1}) // by a controller that has not ended yet
 	shows(t, m, electedHelp+"holdfast_elected 0\n"+fenced+unwanted)
-	m.Begin()
-	m.Set("a", Pool{Assigned: 1, Held: 2, Free: 3, Reserved: 4})
-	m.Set("b", Pool{Free: 1})
-	m.Forget("b")
+	m.StartLeading()
+	m.SetPoolCounts("a", PoolAddressCounts{Assigned: 1, Held: 2, Free: 3, Reserved: 4})
+	m.SetPoolCounts("b", PoolAddressCounts{Free: 1})
+	m.ForgetPool("b")
 	shows(t, m, electedHelp+"holdfast_elected 1\n"+fenced+poolHelp+`holdfast_pool_addresses{pool="a",state="assigned"} 1
 holdfast_pool_addresses{pool="a",state="free"} 3
 holdfast_pool_addresses{pool="a",state="held"} 2
 holdfast_pool_addresses{pool="a",state="reserved"} 4
 `+unwanted)
-	m.End()
+	m.StopLeading()
 	shows(t, m, electedHelp+"holdfast_elected 0\n"+fenced+unwanted)
 }
 
 func TestLeasedStandsInForAssignedWhereEndpointsAreFew(t *testing.T) {
 	m := NewCluster(true)
-	m.Begin()
-	m.Set("a", Pool{Assigned: 1, Held: 2, Free: 3})
+	m.StartLeading()
+	m.SetPoolCounts("a", PoolAddressCounts{Assigned: 1, Held: 2, Free: 3})
 	shows(t, m, electedHelp+"holdfast_elected 1\n"+fenced+poolHelp+`holdfast_pool_addresses{pool="a",state="assigned"} 3
 holdfast_pool_addresses{pool="a",state="free"} 3
 holdfast_pool_addresses{pool="a",state="held"} 0

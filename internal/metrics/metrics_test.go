@@ -22,9 +22,9 @@ func TestManualListsEachMetricWithItsLabels(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	m := New("", NewQueues())
-	NewNode(m).Watch(l)
-	m.Certificate(func() time.Time { return time.Time{} })
+	m := New("", NewWorkQueues())
+	NewNode(m).RegisterLeaseMetrics(l)
+	m.RegisterCertificateExpiry(func() time.Time { return time.Time{} })
 	m.MustRegister(NewCluster(false))
 	descriptions := make(chan *prometheus.Desc)
 	go func() {

@@ -60,7 +60,7 @@ func NewNode(registry prometheus.Registerer) *Node {
 		}),
 	}
 	// These series start at zero, so that Prometheus sees their first increment as an increase.
-	for _, outcome := range []string{conflictKept, conflictSetAside} {
+	for _, outcome := range []string{conflictOutcomeKept, conflictOutcomeSetAside} {
 		m.conflicts.WithLabelValues(outcome)
 	}
 	m.requests.WithLabelValues("add", "exhausted")
@@ -72,8 +72,8 @@ func NewNode(registry prometheus.Registerer) *Node {
 	return m
 }
 
-// Observe records the outcome and the duration of one CNI request on the agent's socket.
-func (m *Node) Observe(path string, err error, took time.Duration) {
+// ObserveCNIRequest records the outcome and the duration of one CNI request on the agent's socket.
+func (m *Node) ObserveCNIRequest(path string, err error, took time.Duration) {
 	outcome := "ok"
 	var exhausted *lease.ExhaustedError
 	switch {
@@ -89,23 +89,23 @@ func (m *Node) Observe(path string, err error, took time.Duration) {
 
 // These are the values of the label "outcome" of holdfast_ip_conflicts_total.
 const (
-	conflictKept     = "kept"
-	conflictSetAside = "set_aside"
+	conflictOutcomeKept     = "kept"
+	conflictOutcomeSetAside = "set_aside"
 )
 
-// Conflict counts n addresses that external hosts were found to use. podGetsOtherAddress is false if the pod
-// waits for the conflicting address instead of getting another.
-func (m *Node) Conflict(podGetsOtherAddress bool, n int) {
-	outcome := conflictKept
+// CountAddressConflicts counts n addresses that external hosts were found to use. podGetsOtherAddress is
+// false if the pod waits for the conflicting address instead of getting another.
+func (m *Node) CountAddressConflicts(podGetsOtherAddress bool, n int) {
+	outcome := conflictOutcomeKept
 	if podGetsOtherAddress {
-		outcome = conflictSetAside
+		outcome = conflictOutcomeSetAside
 	}
 	m.conflicts.WithLabelValues(outcome).Add(float64(n))
 }
 
-// Release counts the addresses that pods have released. It skips the addresses that stay pinned for a later
-// pod, as those of a StatefulSet do.
-func (m *Node) Release(reason string, released []lease.Entry) {
+// CountReleasedAddresses counts the addresses that pods have released. It skips the addresses that stay
+// pinned for a later pod, as a StatefulSet's addresses do.
+func (m *Node) CountReleasedAddresses(reason string, released []lease.Entry) {
 	for _, e := range released {
 		if !e.Sticky {
 			m.releasedByReason[reason].Inc()
@@ -113,8 +113,8 @@ func (m *Node) Release(reason string, released []lease.Entry) {
 	}
 }
 
-// Disk wraps disk so that the duration of each journal write is measured.
-func (m *Node) Disk(disk lease.Disk) lease.Disk { return timedDisk{disk, m.journalSync} }
+// TimeJournalWrites wraps disk so that the duration of each journal write is measured.
+func (m *Node) TimeJournalWrites(disk lease.Disk) lease.Disk { return timedDisk{disk, m.journalSync} }
 
 type timedDisk struct {
 	lease.Disk
@@ -127,10 +127,10 @@ func (d timedDisk) Write(puts []lease.Entry, drops []netip.Addr) error {
 	return d.Disk.Write(puts, drops)
 }
 
-// Watch registers the metrics that each scrape reads from l, which manages the node's leases. They show the
-// number of leased addresses by state, the changes of leases, and the time until which the node may assign
-// addresses.
-func (m *Node) Watch(l *lease.Lessee) {
+// RegisterLeaseMetrics registers the metrics that each scrape reads from l, which manages the node's leases.
+// They show the number of leased addresses by state, the changes of leases, and the time until which the node
+// may assign addresses.
+func (m *Node) RegisterLeaseMetrics(l *lease.Lessee) {
 	for change, count := range map[string]func(lease.Changes) int{
 		"claim":    func(c lease.Changes) int { return c.Claimed },
 		"takeover": func(c lease.Changes) int { return c.TakenOver },

@@ -20,7 +20,7 @@ type Program struct {
 }
 
 // New registers the metrics of a program, including the process-wide work queue metrics.
-func New(version string, queues *Queues) *Program {
+func New(version string, queues *WorkQueues) *Program {
 	m := &Program{
 		Registry: prometheus.NewRegistry(),
 		Requests: newCounterVec("holdfast_api_requests_total",
@@ -42,13 +42,13 @@ func (m *Program) Handler() http.Handler {
 	return promhttp.HandlerFor(m.Registry, promhttp.HandlerOpts{DisableCompression: true})
 }
 
-// Transport returns a transport that counts the requests to the API server and sends them through next.
-func (m *Program) Transport(next http.RoundTripper) http.RoundTripper {
+// CountingTransport returns a transport that counts the requests to the API server and sends them through next.
+func (m *Program) CountingTransport(next http.RoundTripper) http.RoundTripper {
 	return &requestCounter{next: next, requests: m.Requests, responses: m.responses}
 }
 
-// Certificate registers a gauge for the expiry time of the webhook's certificate.
-func (m *Program) Certificate(expiry func() time.Time) {
+// RegisterCertificateExpiry registers a gauge for the expiry time of the webhook's certificate.
+func (m *Program) RegisterCertificateExpiry(expiry func() time.Time) {
 	m.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "holdfast_webhook_certificate_expiration_timestamp_seconds",
 		Help: "When the certificate of the webhook ends, in seconds since 1970; 0 without a certificate.",

@@ -5,18 +5,18 @@ import (
 	"k8s.io/client-go/util/workqueue"
 )
 
-// Queues holds the metrics of client-go's work queues, under the names that all Kubernetes components use. It
+// WorkQueues holds the metrics of client-go's work queues, under the names that all Kubernetes components use. It
 // is a [workqueue.MetricsProvider] and a [prometheus.Collector].
-type Queues struct {
+type WorkQueues struct {
 	depth, unfinishedWork, longestRunning *prometheus.GaugeVec
 	adds, retries                         *prometheus.CounterVec
 	queueDuration, workDuration           *prometheus.HistogramVec
 }
 
-var _ workqueue.MetricsProvider = (*Queues)(nil)
+var _ workqueue.MetricsProvider = (*WorkQueues)(nil)
 
-// NewQueues returns empty work queue metrics. client-go adds a series for each queue that it creates.
-func NewQueues() *Queues {
+// NewWorkQueues returns empty work queue metrics. client-go adds a series for each queue that it creates.
+func NewWorkQueues() *WorkQueues {
 	gauge := func(name, help string) *prometheus.GaugeVec {
 		return prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "workqueue_" + name, Help: help}, []string{"name"})
 	}
@@ -28,7 +28,7 @@ func NewQueues() *Queues {
 			Name: "workqueue_" + name, Help: help, Buckets: prometheus.ExponentialBuckets(0.001, 10, 6),
 		}, []string{"name"})
 	}
-	return &Queues{
+	return &WorkQueues{
 		depth:          gauge("depth", "Items that wait in a work queue."),
 		unfinishedWork: gauge("unfinished_work_seconds", "Total age of all items in progress."),
 		longestRunning: gauge("longest_running_processor_seconds", "Age of the oldest item in progress."),
@@ -39,55 +39,55 @@ func NewQueues() *Queues {
 	}
 }
 
-func (m *Queues) collectors() []prometheus.Collector {
+func (m *WorkQueues) collectors() []prometheus.Collector {
 	return []prometheus.Collector{m.depth, m.unfinishedWork, m.longestRunning, m.adds, m.retries, m.queueDuration, m.workDuration}
 }
 
 // Describe implements [prometheus.Collector].
-func (m *Queues) Describe(to chan<- *prometheus.Desc) {
+func (m *WorkQueues) Describe(to chan<- *prometheus.Desc) {
 	for _, c := range m.collectors() {
 		c.Describe(to)
 	}
 }
 
 // Collect implements [prometheus.Collector].
-func (m *Queues) Collect(to chan<- prometheus.Metric) {
+func (m *WorkQueues) Collect(to chan<- prometheus.Metric) {
 	for _, c := range m.collectors() {
 		c.Collect(to)
 	}
 }
 
 // NewDepthMetric returns the gauge of the items that wait in the named queue.
-func (m *Queues) NewDepthMetric(name string) workqueue.GaugeMetric {
+func (m *WorkQueues) NewDepthMetric(name string) workqueue.GaugeMetric {
 	return m.depth.WithLabelValues(name)
 }
 
 // NewAddsMetric returns the counter of the items added to the named queue.
-func (m *Queues) NewAddsMetric(name string) workqueue.CounterMetric {
+func (m *WorkQueues) NewAddsMetric(name string) workqueue.CounterMetric {
 	return m.adds.WithLabelValues(name)
 }
 
 // NewLatencyMetric returns the histogram of how long items wait in the named queue.
-func (m *Queues) NewLatencyMetric(name string) workqueue.HistogramMetric {
+func (m *WorkQueues) NewLatencyMetric(name string) workqueue.HistogramMetric {
 	return m.queueDuration.WithLabelValues(name)
 }
 
 // NewWorkDurationMetric returns the histogram of how long an item takes to process.
-func (m *Queues) NewWorkDurationMetric(name string) workqueue.HistogramMetric {
+func (m *WorkQueues) NewWorkDurationMetric(name string) workqueue.HistogramMetric {
 	return m.workDuration.WithLabelValues(name)
 }
 
 // NewUnfinishedWorkSecondsMetric returns the gauge of the total age of all items in progress.
-func (m *Queues) NewUnfinishedWorkSecondsMetric(name string) workqueue.SettableGaugeMetric {
+func (m *WorkQueues) NewUnfinishedWorkSecondsMetric(name string) workqueue.SettableGaugeMetric {
 	return m.unfinishedWork.WithLabelValues(name)
 }
 
 // NewLongestRunningProcessorSecondsMetric returns the gauge of the age of the oldest item in progress.
-func (m *Queues) NewLongestRunningProcessorSecondsMetric(name string) workqueue.SettableGaugeMetric {
+func (m *WorkQueues) NewLongestRunningProcessorSecondsMetric(name string) workqueue.SettableGaugeMetric {
 	return m.longestRunning.WithLabelValues(name)
 }
 
 // NewRetriesMetric returns the counter of the retries in the named queue.
-func (m *Queues) NewRetriesMetric(name string) workqueue.CounterMetric {
+func (m *WorkQueues) NewRetriesMetric(name string) workqueue.CounterMetric {
 	return m.retries.WithLabelValues(name)
 }

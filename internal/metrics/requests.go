@@ -9,27 +9,27 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// causeKey is the context key for the metric label "cause", which says why a request to the API server is
+// requestCauseKey is the context key for the metric label "cause", which says why a request to the API server is
 // made.
-type causeKey struct{}
+type requestCauseKey struct{}
 
-// backgroundCause is the value of the metric label "cause" for API requests that no CNI request waits for.
-const backgroundCause = "background"
+// backgroundRequestCause is the value of the metric label "cause" for API requests that no CNI request waits for.
+const backgroundRequestCause = "background"
 
-// WithCause returns a context whose API requests are counted under cause. The cause is the verb of the CNI
+// WithRequestCause returns a context whose API requests are counted under cause. The cause is the verb of the CNI
 // request that waits for them, or "prepare" for work ahead of an ADD.
-func WithCause(ctx context.Context, cause string) context.Context {
-	return context.WithValue(ctx, causeKey{}, cause)
+func WithRequestCause(ctx context.Context, cause string) context.Context {
+	return context.WithValue(ctx, requestCauseKey{}, cause)
 }
 
 func causeFromContext(ctx context.Context) string {
-	if cause, ok := ctx.Value(causeKey{}).(string); ok {
+	if cause, ok := ctx.Value(requestCauseKey{}).(string); ok {
 		return cause
 	}
-	return backgroundCause
+	return backgroundRequestCause
 }
 
-// requestCounter is a transport that counts API requests by their cause ([WithCause]), and responses by
+// requestCounter is a transport that counts API requests by their cause ([WithRequestCause]), and responses by
 // status code. Tests use the counts to bound the cost of a pod start.
 type requestCounter struct {
 	next      http.RoundTripper
@@ -39,7 +39,7 @@ type requestCounter struct {
 
 // RoundTrip counts the request and sends it.
 func (c *requestCounter) RoundTrip(r *http.Request) (*http.Response, error) {
-	verb, resource := Describe(r)
+	verb, resource := RequestVerbAndResource(r)
 	c.requests.WithLabelValues(verb, resource, causeFromContext(r.Context())).Inc()
 	answer, err := c.next.RoundTrip(r)
 	code := "none"
@@ -50,9 +50,9 @@ func (c *requestCounter) RoundTrip(r *http.Request) (*http.Response, error) {
 	return answer, err
 }
 
-// Describe returns verb and resource of a request, as in the API server's audit log.
-func Describe(r *http.Request) (verb, resource string) {
-	resource, named := parsePath(r.URL.Path)
+// RequestVerbAndResource returns verb and resource of a request, as in the API server's audit log.
+func RequestVerbAndResource(r *http.Request) (verb, resource string) {
+	resource, named := parseAPIPath(r.URL.Path)
 	switch r.Method {
 	case http.MethodGet:
 		switch {
@@ -70,9 +70,9 @@ func Describe(r *http.Request) (verb, resource string) {
 	return strings.ToLower(r.Method), resource
 }
 
-// parsePath returns the resource of an API path, and whether the path names one object. A path consists of
+// parseAPIPath returns the resource of an API path, and whether the path names one object. A path consists of
 // /api/v1 or /apis/GROUP/VERSION, an optional namespaces/NAME, the resource, the name, and the subresource.
-func parsePath(path string) (resource string, named bool) {
+func parseAPIPath(path string) (resource string, named bool) {
 	parts := strings.Split(strings.Trim(path, "/"), "/")
 	skip := 2
 	if parts[0] == "apis" {

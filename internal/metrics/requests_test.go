@@ -24,7 +24,7 @@ func TestRequestsAreNamedAsInTheAuditLog(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if verb, resource := Describe(r); verb != c.verb || resource != c.resource {
+		if verb, resource := RequestVerbAndResource(r); verb != c.verb || resource != c.resource {
 			t.Errorf("%s %s is %s %s, want %s %s", c.method, c.url, verb, resource, c.verb, c.resource)
 		}
 	}

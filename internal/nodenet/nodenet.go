@@ -3,8 +3,8 @@
 // state (package keeper).
 //
 // The agent connects to a unix socket in a directory that only these two containers share, and each end
-// accepts only a peer that runs as root. The agent sends a [Change], and the container answers with a
-// [Report] once the routes are installed. Only differences are sent, because there may be thousands of
+// accepts only a peer that runs as root. The agent sends a [DesiredStateChange], and the container answers with a
+// [ProblemReport] once the routes are installed. Only differences are sent, because there may be thousands of
 // routes, and a pod that moves is waiting for one of them.
 //
 // After reconnecting, the agent sends its full state again. While no agent is connected, the container
@@ -17,9 +17,9 @@ import (
 	"github.com/holdfast-ipam/holdfast/cni"
 )
 
-// Change is an update of the desired state of a node's network, which the agent sends to the node-network
-// container. A nil field leaves its part of the state unchanged.
-type Change struct {
+// DesiredStateChange is an update of the desired state of a node's network, which the agent sends to the
+// node-network container. A nil field leaves its part of the state unchanged.
+type DesiredStateChange struct {
 	// Cluster holds the cluster-wide settings to apply to running pods.
 	Cluster *cni.Coordination `json:"cluster,omitempty"`
 	// Pods are the sandboxes to which the agent had assigned addresses when it connected.
@@ -52,8 +52,8 @@ type Route struct {
 	Via netip.Addr `json:"via,omitzero"`
 }
 
-// Report describes how the node's network currently differs from the state that the agent has sent.
-type Report struct {
+// ProblemReport describes how the node's network currently differs from the state that the agent has sent.
+type ProblemReport struct {
 	// Problems holds an error message for each current failure.
 	Problems []string `json:"problems,omitempty"`
 	// Apart lists the addresses of the nodes that share no L2 segment with this node. Routes to their pods

@@ -18,8 +18,8 @@ import (
 type container struct {
 	socket string
 	mu     sync.Mutex
-	heard  []Change
-	report Report
+	heard  []DesiredStateChange
+	report ProblemReport
 }
 
 func newContainer(t *testing.T) *container {
@@ -35,7 +35,7 @@ func newContainer(t *testing.T) *container {
 	return &container{socket: filepath.Join(dir, "socket")}
 }
 
-func (c *container) apply(change Change) Report {
+func (c *container) apply(change DesiredStateChange) ProblemReport {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.heard = append(c.heard, change)
@@ -75,9 +75,9 @@ func (c *container) dial(t *testing.T) *Client {
 func TestContainerAnswersEachChange(t *testing.T) {
 	t.Parallel()
 	c := newContainer(t)
-	c.report = Report{Problems: []string{"a"}, Taken: map[netip.Prefix]string{netip.MustParsePrefix("10.6.0.0/16"): "b"}}
+	c.report = ProblemReport{Problems: []string{"a"}, Taken: map[netip.Prefix]string{netip.MustParsePrefix("10.6.0.0/16"): "b"}}
 	stop := c.start(t)
-	sent := []Change{
+	sent := []DesiredStateChange{
 		{Pods: []Pod{}, Whole: true, Put: []Route{{Destination: netip.MustParsePrefix("10.6.1.0/28"), Via: netip.MustParseAddr("172.18.0.2")}}},
 		{Remove: []netip.Prefix{netip.MustParsePrefix("10.6.1.0/28")}},
 	}
@@ -94,11 +94,11 @@ func TestContainerAnswersEachChange(t *testing.T) {
 
 	later := c.dial(t)
 	agent.Close()
-	if _, err := later.Send(t.Context(), Change{}); err != nil {
+	if _, err := later.Send(t.Context(), DesiredStateChange{}); err != nil {
 		t.Error(err)
 	}
 	stop()
-	if _, err := later.Send(t.Context(), Change{}); err == nil {
+	if _, err := later.Send(t.Context(), DesiredStateChange{}); err == nil {
 		t.Error("a container that has ended answers")
 	}
 }

@@ -29,7 +29,7 @@ func Dial(ctx context.Context, path string) (*Client, error) {
 		return nil, fmt.Errorf("connect to the container of the node's network: %w", err)
 	}
 	conn := dialed.(*net.UnixConn) // Dialing "unix" always returns this type.
-	if err := checkPeer(conn); err != nil {
+	if err := requireRootPeer(conn); err != nil {
 		return nil, errors.Join(err, conn.Close())
 	}
 	return &Client{conn, json.NewDecoder(conn)}, nil
@@ -37,7 +37,7 @@ func Dial(ctx context.Context, path string) (*Client, error) {
 
 // Send sends a change to the node-network container and waits for its report. After an error, the connection
 // is unusable.
-func (c *Client) Send(ctx context.Context, change Change) (report Report, err error) {
+func (c *Client) Send(ctx context.Context, change DesiredStateChange) (report ProblemReport, err error) {
 	defer context.AfterFunc(ctx, func() { c.conn.Close() })()
 	if err = writeJSON(c.conn, change); err == nil {
 		err = c.reports.Decode(&report)
@@ -53,7 +53,7 @@ func (c *Client) Close() { _ = c.conn.Close() }
 
 // Serve listens on the unix socket at path and passes each change to apply, until ctx ends. It serves one
 // connection at a time, which suffices because an agent's connection closes when the agent exits.
-func Serve(ctx context.Context, path string, apply func(Change) Report) error {
+func Serve(ctx context.Context, path string, apply func(DesiredStateChange) ProblemReport) error {
 	listener, err := listen(path)
 	if err != nil {
 		return err
@@ -72,14 +72,14 @@ func Serve(ctx context.Context, path string, apply func(Change) Report) error {
 }
 
 // serveConnection applies each change that arrives on a connection, and replies with the report.
-func serveConnection(ctx context.Context, conn *net.UnixConn, apply func(Change) Report) {
+func serveConnection(ctx context.Context, conn *net.UnixConn, apply func(DesiredStateChange) ProblemReport) {
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
-	if checkPeer(conn) != nil {
+	if requireRootPeer(conn) != nil {
 		return
 	}
 	for changes := json.NewDecoder(conn); ; {
-		var change Change
+		var change DesiredStateChange
 		if changes.Decode(&change) != nil || writeJSON(conn, apply(change)) != nil {
 			return // The agent sees the connection close, and reconnects.
 		}
@@ -110,8 +110,8 @@ func writeJSON(conn *net.UnixConn, value any) error {
 	return json.NewEncoder(conn).Encode(value)
 }
 
-// checkPeer returns an error unless the process at the other end runs as root.
-func checkPeer(conn *net.UnixConn) error {
+// requireRootPeer returns an error unless the process at the other end runs as root.
+func requireRootPeer(conn *net.UnixConn) error {
 	raw, err := conn.SyscallConn()
 	if err != nil {
 		return err

@@ -137,7 +137,7 @@ func (in *Input) findInterfacePools(list []interfacePools) (element interfacePoo
 	case unnamed && (len(seen) > 1):
 		return element, "some elements have an interface and some have none: name all interfaces or none"
 	case !unnamed && element.Interface == "":
-		return element, fmt.Sprintf("no element is for interface %q: add one%s", in.Interface, in.Decoded.machineInterfaceHint())
+		return element, fmt.Sprintf("no element is for interface %q: add one%s", in.Interface, in.Decoded.vmInterfaceNamingHint())
 	case !unnamed:
 		return element, ""
 	}
@@ -197,15 +197,15 @@ func (n *poolNameList) checkNotEmpty(text, example string) error {
 		return nil
 	}
 	reason := "it names no pool"
-	if keys := unknownKeys(text); len(keys) > 0 {
+	if keys := unknownPoolAnnotationKeys(text); len(keys) > 0 {
 		reason += fmt.Sprintf(", and has unknown keys: %s", strings.Join(keys, ", "))
 	}
 	return &InputError{Where: n.source, Reason: reason + ": want " + example}
 }
 
-// unknownKeys returns the keys in a pool annotation that Holdfast does not know. text is a JSON object or a
-// list of objects. Keys are compared without case, as in package json.
-func unknownKeys(text string) []string {
+// unknownPoolAnnotationKeys returns the keys in a pool annotation that Holdfast does not know. text is a JSON
+// object or a list of objects. Keys are compared without case, as in package json.
+func unknownPoolAnnotationKeys(text string) []string {
 	var one map[string]json.RawMessage
 	var list []map[string]json.RawMessage
 	if json.Unmarshal([]byte(text), &one) == nil {

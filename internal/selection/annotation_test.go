@@ -154,8 +154,8 @@ func FuzzAnnotations(f *testing.F) {
 		s, err := Select(in)
 		if err != nil {
 			var wrong *InputError
-			var refused *RefusedError
-			if !errors.As(err, &wrong) && !errors.As(err, &refused) && !errors.Is(err, ErrNoRule) {
+			var refused *NoUsablePoolError
+			if !errors.As(err, &wrong) && !errors.As(err, &refused) && !errors.Is(err, ErrNoPoolNamed) {
 				t.Errorf("the error is %v", err)
 			}
 			return

@@ -14,10 +14,10 @@ import (
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 )
 
-// refusalReason returns why the pool cannot be used for this interface, or an empty string if it can. It does
+// poolRefusalReason returns why the pool cannot be used for this interface, or an empty string if it can. It does
 // not check for free addresses, because a cached count would be stale. If the pool turns out to be full, the
 // caller tries the next pool.
-func (in *Input) refusalReason(pool *v2beta1.SpiderIPPool, version int64) string {
+func (in *Input) poolRefusalReason(pool *v2beta1.SpiderIPPool, version int64) string {
 	if pool.DeletionTimestamp != nil {
 		return "is being deleted"
 	}
@@ -32,7 +32,7 @@ func (in *Input) refusalReason(pool *v2beta1.SpiderIPPool, version int64) string
 		return fmt.Sprintf("is an IPv%d pool (spec.subnet is %s)", family, pool.Spec.Subnet)
 	}
 	for _, check := range []func(*v2beta1.SpiderIPPool) string{
-		in.nodeMismatch, in.perNodeMismatch, in.namespaceMismatch, in.podMismatch, in.networkMismatch, in.masterMismatch,
+		in.nodeMismatchReason, in.missingNodeSubnetReason, in.namespaceMismatchReason, in.podMismatchReason, in.networkMismatchReason, in.parentInterfaceMismatchReason,
 	} {
 		if reason := check(pool); reason != "" {
 			return reason
@@ -44,12 +44,12 @@ func (in *Input) refusalReason(pool *v2beta1.SpiderIPPool, version int64) string
 // OutOfPlace returns why the pool's addresses would not work on the pod's node: the pool is for other nodes,
 // or for another network. It returns an empty string if the pool fits.
 func (in *Input) OutOfPlace(pool *v2beta1.SpiderIPPool) string {
-	return cmp.Or(in.nodeMismatch(pool), in.perNodeMismatch(pool), in.networkMismatch(pool))
+	return cmp.Or(in.nodeMismatchReason(pool), in.missingNodeSubnetReason(pool), in.networkMismatchReason(pool))
 }
 
 // IsForNode reports whether spec.nodeName and spec.nodeAffinity of a pool allow a node.
 func IsForNode(pool *v2beta1.SpiderIPPool, node *corev1.Node) bool {
-	return (&Input{Node: node}).nodeMismatch(pool) == ""
+	return (&Input{Node: node}).nodeMismatchReason(pool) == ""
 }
 
 // IsForNamespace reports whether spec.namespaceName and spec.namespaceAffinity of a pool allow a namespace.
@@ -58,10 +58,10 @@ func IsForNamespace(pool *v2beta1.SpiderIPPool, name string, labels map[string]s
 		Pod:       &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: name}},
 		Namespace: &metav1.PartialObjectMetadata{ObjectMeta: metav1.ObjectMeta{Labels: labels}},
 	}
-	return in.namespaceMismatch(pool) == ""
+	return in.namespaceMismatchReason(pool) == ""
 }
 
-func (in *Input) perNodeMismatch(pool *v2beta1.SpiderIPPool) string {
+func (in *Input) missingNodeSubnetReason(pool *v2beta1.SpiderIPPool) string {
 	if _, err := pool.Spec.OnNode(in.Node.Labels); err != nil {
 		return fmt.Sprintf("has no part for node %s (spec.perNode): %v", in.Node.Name, err)
 	}
@@ -77,25 +77,25 @@ func (in *Input) OutOfPart(pool *v2beta1.SpiderIPPool, addr netip.Addr) string {
 	return ""
 }
 
-func (in *Input) nodeMismatch(pool *v2beta1.SpiderIPPool) string {
+func (in *Input) nodeMismatchReason(pool *v2beta1.SpiderIPPool) string {
 	if len(pool.Spec.NodeName) > 0 {
 		return appendSpiderpoolWording(reasonIfNotListed("nodeName", pool.Spec.NodeName, "node", in.Node.Name), "unmatched Node name of IPPool "+pool.Name)
 	}
 	return reasonIfLabelsMismatch("nodeAffinity", pool.Spec.NodeAffinity, "node", in.Node.Name, in.Node.Labels)
 }
 
-func (in *Input) namespaceMismatch(pool *v2beta1.SpiderIPPool) string {
+func (in *Input) namespaceMismatchReason(pool *v2beta1.SpiderIPPool) string {
 	if len(pool.Spec.NamespaceName) > 0 {
 		return reasonIfNotListed("namespaceName", pool.Spec.NamespaceName, "namespace", in.Pod.Namespace)
 	}
 	return reasonIfLabelsMismatch("namespaceAffinity", pool.Spec.NamespaceAffinity, "namespace", in.Pod.Namespace, in.Namespace.Labels)
 }
 
-func (in *Input) podMismatch(pool *v2beta1.SpiderIPPool) string {
+func (in *Input) podMismatchReason(pool *v2beta1.SpiderIPPool) string {
 	return reasonIfLabelsMismatch("podAffinity", pool.Spec.PodAffinity, "pod", in.Pod.Name, in.Pod.Labels)
 }
 
-func (in *Input) networkMismatch(pool *v2beta1.SpiderIPPool) string {
+func (in *Input) networkMismatchReason(pool *v2beta1.SpiderIPPool) string {
 	if len(pool.Spec.MultusName) == 0 {
 		return ""
 	}

@@ -14,25 +14,25 @@ type IPAMClaim struct {
 	IPs  []string
 }
 
-// IPAMClaims maps a pod's interfaces to the names of the IPAMClaims that they refer to. An IPAMClaim serves
-// only one interface. However, KubeVirt's ipam-extensions put the same reference on all interfaces that a
-// virtual machine has in one network. The IPAMClaim then goes to the interface that it is named after, or
-// else to the first of them. The other interfaces map to an empty name.
-func IPAMClaims(pod *corev1.Pod) map[string]string {
-	if !identity.NamesIPAMClaim(pod) {
+// IPAMClaimNamesByInterface maps a pod's interfaces to the names of the IPAMClaims that they refer to. An
+// IPAMClaim serves only one interface. However, KubeVirt's ipam-extensions put the same reference on all
+// interfaces that a virtual machine has in one network. The IPAMClaim then goes to the interface that it is
+// named after, or else to the first of them. The other interfaces map to an empty name.
+func IPAMClaimNamesByInterface(pod *corev1.Pod) map[string]string {
+	if !identity.RefersToIPAMClaim(pod) {
 		return nil
 	}
-	return decodeNetworks(pod).IPAMClaims
+	return decodePodNetworks(pod).IPAMClaims
 }
 
-func (p *Pod) assignIPAMClaims() map[string]string {
+func (p *Pod) ipamClaimNamesByInterface() map[string]string {
 	names, served := map[string]string{}, map[string]string{}
 	for _, n := range p.secondaryNetworks.value { // Multus rejects an invalid annotation.
 		if n.IPAMClaim == "" {
 			continue
 		}
 		names[n.Interface] = ""
-		if served[n.IPAMClaim] == "" || p.IsIPAMClaimNamedAfter(n.IPAMClaim, n.Interface) {
+		if served[n.IPAMClaim] == "" || p.IsIPAMClaimNamedAfterInterface(n.IPAMClaim, n.Interface) {
 			served[n.IPAMClaim] = n.Interface
 		}
 	}
@@ -42,22 +42,23 @@ func (p *Pod) assignIPAMClaims() map[string]string {
 	return names
 }
 
-// IsNamedAfter reports whether an IPAMClaim is named after the pod's virtual machine and the network on
-// interface ifname. A caller that has already decoded the pod uses [Pod.IsIPAMClaimNamedAfter].
-func IsNamedAfter(ipamClaim string, pod *corev1.Pod, ifname string) bool {
-	return decodeNetworks(pod).IsIPAMClaimNamedAfter(ipamClaim, ifname)
+// IsIPAMClaimNamedAfterInterface reports whether an IPAMClaim is named after the pod's virtual machine and
+// the network on interface ifname. A caller that has already decoded the pod uses
+// [Pod.IsIPAMClaimNamedAfterInterface].
+func IsIPAMClaimNamedAfterInterface(ipamClaim string, pod *corev1.Pod, ifname string) bool {
+	return decodePodNetworks(pod).IsIPAMClaimNamedAfterInterface(ipamClaim, ifname)
 }
 
-// IsIPAMClaimNamedAfter reports whether an IPAMClaim's name is MACHINE.NETWORK, where MACHINE is the pod's virtual
-// machine and NETWORK is the machine's network on the interface ifname.
-func (p *Pod) IsIPAMClaimNamedAfter(ipamClaim, ifname string) bool {
+// IsIPAMClaimNamedAfterInterface reports whether an IPAMClaim's name is MACHINE.NETWORK, where MACHINE is the
+// pod's virtual machine and NETWORK is the machine's network on the interface ifname.
+func (p *Pod) IsIPAMClaimNamedAfterInterface(ipamClaim, ifname string) bool {
 	network, ok := strings.CutPrefix(ipamClaim, p.Machine+".")
 	// An IPAMClaim's name has a dot for each underscore in the network's name.
-	return ok && MachineInterface(strings.ReplaceAll(network, ".", "_")) == ifname
+	return ok && KubeVirtInterfaceName(strings.ReplaceAll(network, ".", "_")) == ifname
 }
 
 // addressesFromIPAMClaim returns the addresses of the interface's IPAMClaim.
-func (in *Input) addressesFromIPAMClaim() ([]Choice, error) {
+func (in *Input) addressesFromIPAMClaim() ([]StaticAddress, error) {
 	if in.IPAMClaim.Name == "" {
 		return nil, nil
 	}

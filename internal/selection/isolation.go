@@ -17,7 +17,7 @@ func (in *Input) CheckNetwork(sharedNamespaces string) error {
 	if in.Interface == firstInterface {
 		key = defaultNetworkAnnotation
 	}
-	if sharedNamespaces == "" || dranet.IsNIC(in.Interface) || in.Pod.Annotations[key] == "" {
+	if sharedNamespaces == "" || dranet.IsDRAInterfaceName(in.Interface) || in.Pod.Annotations[key] == "" {
 		// Without the annotation, the interface is in the cluster's default network.
 		return nil
 	}

@@ -8,17 +8,17 @@ import (
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 )
 
-// Master is the node interface on which the pod's interface is created.
-type Master struct {
+// ParentInterface is the node interface on which the pod's interface is created.
+type ParentInterface struct {
 	Name string
 	// Addresses lists the addresses that are configured on this interface of the node.
 	Addresses []netip.Prefix
 }
 
-// masterMismatch returns a reason for refusing the pool if the master (the node's parent interface of the
-// pod's interface) has no address in the pool's subnet. The master is then on another network, or on another
-// rail (parallel fabric) of the same network.
-func (in *Input) masterMismatch(pool *v2beta1.SpiderIPPool) string {
+// parentInterfaceMismatchReason returns a reason for refusing the pool if the master (the node's parent
+// interface of the pod's interface) has no address in the pool's subnet. The master is then on another
+// network, or on another rail (parallel fabric) of the same network.
+func (in *Input) parentInterfaceMismatchReason(pool *v2beta1.SpiderIPPool) string {
 	if in.Master == nil {
 		return ""
 	}

@@ -10,16 +10,16 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/identity"
 )
 
-// NamedInterfaces returns the interfaces whose pools follow from the pod's annotations alone. A caller that
-// has already decoded the pod uses [Pod.NamedInterfaces].
-func NamedInterfaces(pod *corev1.Pod) []string {
-	return DecodePod(pod, identity.Rules{}).NamedInterfaces()
+// InterfacesWithAnnotatedPools returns the interfaces whose pools follow from the pod's annotations alone. A
+// caller that has already decoded the pod uses [Pod.InterfacesWithAnnotatedPools].
+func InterfacesWithAnnotatedPools(pod *corev1.Pod) []string {
+	return DecodePod(pod, identity.AddressKeepingRules{}).InterfacesWithAnnotatedPools()
 }
 
-// NamedInterfaces returns the interfaces whose pools follow from the pod's annotations alone: the interfaces
-// that [PoolListAnnotation] lists by name, or the only interface of a pod that names pools. For every other
-// interface, the network's configuration decides.
-func (p *Pod) NamedInterfaces() (named []string) {
+// InterfacesWithAnnotatedPools returns the interfaces whose pools follow from the pod's annotations alone:
+// the interfaces that [PoolListAnnotation] lists by name, or the only interface of a pod that names pools.
+// For every other interface, the network's configuration decides.
+func (p *Pod) InterfacesWithAnnotatedPools() (named []string) {
 	interfaces, _ := p.Interfaces()
 	namesPools := p.Object.Annotations[PoolAnnotation] != "" || p.Object.Annotations[PoolListAnnotation] != ""
 	if len(interfaces) == 1 && namesPools {

@@ -41,7 +41,7 @@ func (n multusNetwork) String() string { return n.Namespace + "/" + n.Name }
 // eth0 unless the pod names another, and may be empty.
 func (p *Pod) networkOf(ifname, clusterNetwork string) (string, error) {
 	if ifname == firstInterface {
-		return p.firstNetwork(clusterNetwork)
+		return p.networkOfFirstInterface(clusterNetwork)
 	}
 	if p.secondaryNetworks.err != nil {
 		return "", p.secondaryNetworks.err
@@ -54,8 +54,8 @@ func (p *Pod) networkOf(ifname, clusterNetwork string) (string, error) {
 	return "", fmt.Errorf("the network of %s is not known: the pod's annotation %s has none for it", ifname, networksAnnotation)
 }
 
-// firstNetwork returns the namespace/name of the Multus network of eth0.
-func (p *Pod) firstNetwork(clusterNetwork string) (string, error) {
+// networkOfFirstInterface returns the namespace/name of the Multus network of eth0.
+func (p *Pod) networkOfFirstInterface(clusterNetwork string) (string, error) {
 	_, annotated := p.Object.Annotations[defaultNetworkAnnotation]
 	networks := p.defaultNetwork.value
 	switch {
@@ -72,9 +72,9 @@ func (p *Pod) firstNetwork(clusterNetwork string) (string, error) {
 	return cmp.Or(networks[0].Namespace, defaultNamespace) + "/" + networks[0].Name, nil
 }
 
-// Asks returns the key of the first annotation that the pod uses to request a Multus network or pools. It
-// returns an empty string if the pod has no such annotation.
-func Asks(pod *corev1.Pod) string {
+// NetworkOrPoolAnnotationKey returns the key of the first annotation that the pod uses to request a Multus
+// network or pools. It returns an empty string if the pod has no such annotation.
+func NetworkOrPoolAnnotationKey(pod *corev1.Pod) string {
 	for _, key := range []string{defaultNetworkAnnotation, networksAnnotation, PoolListAnnotation, PoolAnnotation} {
 		if pod.Annotations[key] != "" {
 			return key
@@ -85,7 +85,7 @@ func Asks(pod *corev1.Pod) string {
 
 // Interfaces returns the names of the pod's interfaces in order. A caller that has already decoded the pod
 // uses [Pod.Interfaces].
-func Interfaces(pod *corev1.Pod) ([]string, error) { return decodeNetworks(pod).Interfaces() }
+func Interfaces(pod *corev1.Pod) ([]string, error) { return decodePodNetworks(pod).Interfaces() }
 
 // Interfaces returns the names of the pod's interfaces in order: eth0, then the interfaces in its Multus
 // networks annotation. It returns an error if the annotation is malformed.
@@ -104,7 +104,7 @@ func (p *Pod) Interfaces() ([]string, error) {
 // eth0 may be empty. Only the fields Pod and ClusterNetwork have to be set.
 func (in *Input) Networks() map[string]string {
 	pod := in.withDecodedPod().Decoded
-	first, _ := pod.firstNetwork(in.ClusterNetwork)
+	first, _ := pod.networkOfFirstInterface(in.ClusterNetwork)
 	names := map[string]string{firstInterface: first[strings.IndexByte(first, '/')+1:]}
 	for _, n := range pod.secondaryNetworks.value { // Multus rejects an invalid annotation.
 		names[n.Interface] = n.Name

@@ -9,13 +9,13 @@ import (
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 )
 
-// isPattern reports whether a pool name contains wildcards. These characters cannot occur in the name of an
+// hasWildcard reports whether a pool name contains wildcards. These characters cannot occur in the name of an
 // object.
-func isPattern(name string) bool { return strings.ContainsAny(name, `*?[\`) }
+func hasWildcard(name string) bool { return strings.ContainsAny(name, `*?[\`) }
 
-// matchPools returns the pools of the IP version whose names match the pattern, sorted by name. A pattern
-// that matches no pool is an error, like the name of a missing pool.
-func (in *Input) matchPools(source string, version int64, pattern string) ([]*v2beta1.SpiderIPPool, error) {
+// poolsMatchingPattern returns the pools of the IP version whose names match the pattern, sorted by name. A
+// pattern that matches no pool is an error, like the name of a missing pool.
+func (in *Input) poolsMatchingPattern(source string, version int64, pattern string) ([]*v2beta1.SpiderIPPool, error) {
 	if _, err := path.Match(pattern, ""); err != nil {
 		return nil, &InputError{Where: source, Reason: fmt.Sprintf("%s is no pattern for names of pools: want *, ? and [a-z]", quoteName(pattern))}
 	}

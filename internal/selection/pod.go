@@ -23,45 +23,48 @@ type Pod struct {
 	Machine string
 	// IsMigrationTarget is set if the virtual machine is migrating to this pod.
 	IsMigrationTarget bool
-	// IPAMClaims maps each interface that refers to an IPAMClaim to that object's name: see [IPAMClaims].
+	// IPAMClaims maps each interface that refers to an IPAMClaim to that object's name: see
+	// [IPAMClaimNamesByInterface].
 	IPAMClaims map[string]string
 
-	defaultNetwork, secondaryNetworks annotation[[]multusNetwork]
-	pools                             annotation[poolNameList]
-	poolsByInterface                  annotation[[]interfacePools]
-	routes                            annotation[[]Route]
-	staticAddresses                   annotation[map[string][]netip.Addr]
+	defaultNetwork, secondaryNetworks parsedAnnotation[[]multusNetwork]
+	pools                             parsedAnnotation[poolNameList]
+	poolsByInterface                  parsedAnnotation[[]interfacePools]
+	routes                            parsedAnnotation[[]Route]
+	staticAddresses                   parsedAnnotation[map[string][]netip.Addr]
 }
 
-// annotation holds the parsed value of one pod annotation, or the parse error. The error is reported only
+// parsedAnnotation holds the parsed value of one pod annotation, or the parse error. The error is reported only
 // when the value is needed, because an invalid annotation must not fail a pod that already has its addresses.
-type annotation[T any] struct {
+type parsedAnnotation[T any] struct {
 	value T
 	err   error
 }
 
-func parsed[T any](value T, err error) annotation[T] { return annotation[T]{value, err} }
+func newParsedAnnotation[T any](value T, err error) parsedAnnotation[T] {
+	return parsedAnnotation[T]{value, err}
+}
 
 // DecodePod parses a pod's labels, owners and annotations. The rules decide whether the pod's addresses
 // belong to the pod itself or to something that outlives it, such as its name in a StatefulSet.
-func DecodePod(pod *corev1.Pod, rules identity.Rules) *Pod {
-	p := decodeNetworks(pod)
-	p.UID, p.Identity, p.IsMigrationTarget = identity.UID(pod), rules.Of(pod), identity.IsMigrationTarget(pod)
+func DecodePod(pod *corev1.Pod, rules identity.AddressKeepingRules) *Pod {
+	p := decodePodNetworks(pod)
+	p.UID, p.Identity, p.IsMigrationTarget = identity.RuntimePodUID(pod), rules.IdentityOf(pod), identity.IsMigrationTarget(pod)
 	p.OwnerKind, p.OwnerName = identity.TopOwner(pod)
-	p.defaultNetwork = parsed(parseNetworks(defaultNetworkAnnotation, pod.Annotations[defaultNetworkAnnotation], ""))
-	p.pools = parsed(parsePoolAnnotation(pod.Annotations))
-	p.poolsByInterface = parsed(parsePoolListAnnotation(pod.Annotations))
-	p.routes = parsed(parseRoutes(pod.Annotations))
-	p.staticAddresses = parsed(addressesByInterface(pod.Annotations, describePodAnnotation(AddressesAnnotation)))
+	p.defaultNetwork = newParsedAnnotation(parseNetworks(defaultNetworkAnnotation, pod.Annotations[defaultNetworkAnnotation], ""))
+	p.pools = newParsedAnnotation(parsePoolAnnotation(pod.Annotations))
+	p.poolsByInterface = newParsedAnnotation(parsePoolListAnnotation(pod.Annotations))
+	p.routes = newParsedAnnotation(parseRoutes(pod.Annotations))
+	p.staticAddresses = newParsedAnnotation(addressesByInterface(pod.Annotations, describePodAnnotation(AddressesAnnotation)))
 	return p
 }
 
-// decodeNetworks decodes only the pod's virtual machine, secondary networks and IPAMClaims.
-func decodeNetworks(pod *corev1.Pod) *Pod {
-	p := &Pod{Object: pod, secondaryNetworks: parsed(parseSecondaryNetworks(pod))}
-	p.Machine, _ = identity.MachineOf(pod)
-	if identity.NamesIPAMClaim(pod) {
-		p.IPAMClaims = p.assignIPAMClaims()
+// decodePodNetworks decodes only the pod's virtual machine, secondary networks and IPAMClaims.
+func decodePodNetworks(pod *corev1.Pod) *Pod {
+	p := &Pod{Object: pod, secondaryNetworks: newParsedAnnotation(parseSecondaryNetworks(pod))}
+	p.Machine, _ = identity.VirtualMachineNameOf(pod)
+	if identity.RefersToIPAMClaim(pod) {
+		p.IPAMClaims = p.ipamClaimNamesByInterface()
 	}
 	return p
 }
@@ -72,6 +75,6 @@ func (in *Input) withDecodedPod() *Input {
 		return in
 	}
 	complete := *in
-	complete.Decoded = DecodePod(in.Pod, identity.Rules{})
+	complete.Decoded = DecodePod(in.Pod, identity.AddressKeepingRules{})
 	return &complete
 }

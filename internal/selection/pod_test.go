@@ -16,7 +16,7 @@ func TestDecodedPodIsNotParsedAgain(t *testing.T) {
 	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "web", Annotations: map[string]string{
 		networks: "lan", selection.AddressesAnnotation: `{"net1":["10.6.0.11"]}`,
 	}}}
-	in := selection.Input{Pod: pod, Decoded: selection.DecodePod(pod, identity.Rules{}), Interface: "net1"}
+	in := selection.Input{Pod: pod, Decoded: selection.DecodePod(pod, identity.AddressKeepingRules{}), Interface: "net1"}
 	pod.Annotations[networks], pod.Annotations[selection.AddressesAnnotation] = "{", "{"
 
 	if network, err := in.Network(); err != nil || network != "shop/lan" {

@@ -73,19 +73,19 @@ type Input struct {
 	ClusterNetwork string
 	// Master, if set, restricts the selection to pools whose subnet contains an address of this node
 	// interface.
-	Master *Master
+	Master *ParentInterface
 	// InstallNamespace is the default namespace for the network names in a pool's spec.multusName.
 	InstallNamespace string
 }
 
-// Selection is the result of [Select]. It lists the pools of each IP version in the order in which to try
+// SelectedPools is the result of [Select]. It lists the pools of each IP version in the order in which to try
 // them. An IP version without pools was not requested.
-type Selection struct {
+type SelectedPools struct {
 	IPv4, IPv6 []*v2beta1.SpiderIPPool
 	// Chosen lists the static addresses that the interface requests, at most one per IP version. For a
 	// version with a static address, the interface gets no other address, and every selected pool contains
 	// that address.
-	Chosen []Choice
+	Chosen []StaticAddress
 	// CleanGateway is set if the interface gets no default route.
 	CleanGateway bool
 	// Routes lists all routes that the pod requests. Each route belongs to the first interface whose subnet
@@ -99,37 +99,37 @@ type Selection struct {
 	// Default is set if no pool was named, so that the selected pools are the default pools.
 	Default bool
 	// Refused are the pools that were named and cannot be used.
-	Refused []Refusal
+	Refused []PoolRefusal
 }
 
 // Select returns the pools for an interface. Its errors are for the user and say what to
-// change: an [*InputError] for an invalid annotation or configuration, a [*RefusedError] if no
-// named pool can be used, [ErrNoRule] if no pool is named.
-func Select(in Input) (Selection, error) {
+// change: an [*InputError] for an invalid annotation or configuration, a [*NoUsablePoolError] if no
+// named pool can be used, [ErrNoPoolNamed] if no pool is named.
+func Select(in Input) (SelectedPools, error) {
 	in = *in.withDecodedPod()
 	routes := in.Decoded.routes
 	if routes.err != nil {
-		return Selection{}, routes.err
+		return SelectedPools{}, routes.err
 	}
 	choices, err := in.Choices()
 	if err != nil {
-		return Selection{}, err
+		return SelectedPools{}, err
 	}
 	named, err := in.findPoolNames()
-	if err != nil && !canIgnoreNoRuleError(err, choices) {
-		return Selection{}, err
+	if err != nil && !canProceedWithoutNamedPool(err, choices) {
+		return SelectedPools{}, err
 	}
-	s := Selection{
+	s := SelectedPools{
 		Chosen: choices, CleanGateway: named.cleanGateway, Routes: slices.Clone(routes.value), From: named.source, Default: named.areDefaults, Last: in.isLastInterface(),
 	}
 	if s.IPv4, err = in.poolsForIPVersion(&s, 4, named, named.ipv4); err != nil {
-		return Selection{}, err
+		return SelectedPools{}, err
 	}
 	if s.IPv6, err = in.poolsForIPVersion(&s, 6, named, named.ipv6); err != nil {
-		return Selection{}, err
+		return SelectedPools{}, err
 	}
 	if len(s.IPv4)+len(s.IPv6) == 0 {
-		return Selection{}, &InputError{Where: s.From, Reason: "it names pools only of the IP version that is switched off in this cluster (ipam.enableIPv4, ipam.enableIPv6)"}
+		return SelectedPools{}, &InputError{Where: s.From, Reason: "it names pools only of the IP version that is switched off in this cluster (ipam.enableIPv4, ipam.enableIPv6)"}
 	}
 	return s, nil
 }
@@ -159,7 +159,7 @@ func (in *Input) findPoolNames() (poolNameList, error) {
 			return pools, nil
 		}
 	}
-	return poolNameList{}, ErrNoRule
+	return poolNameList{}, ErrNoPoolNamed
 }
 
 // poolsFromProfile returns the pool names that a ResourceClaim's profile gives for a NIC of the DRA driver
@@ -246,7 +246,7 @@ func (in *Input) isIPVersionEnabled(version int64) bool {
 
 // poolsForIPVersion returns the pools for one IP version: the pools that contain the static address if there
 // is one, and otherwise the usable named pools.
-func (in *Input) poolsForIPVersion(s *Selection, version int64, named poolNameList, namesOfVersion []string) ([]*v2beta1.SpiderIPPool, error) {
+func (in *Input) poolsForIPVersion(s *SelectedPools, version int64, named poolNameList, namesOfVersion []string) ([]*v2beta1.SpiderIPPool, error) {
 	for i := range s.Chosen {
 		if s.Chosen[i].ipVersion() == version {
 			return in.poolsForStaticAddress(&s.Chosen[i], named, namesOfVersion)
@@ -257,7 +257,7 @@ func (in *Input) poolsForIPVersion(s *Selection, version int64, named poolNameLi
 
 // filterNamedPools returns the usable named pools of one IP version, and adds the unusable pools to
 // s.Refused. It returns nil if no pool is named for the version, or if the version is disabled.
-func (in *Input) filterNamedPools(s *Selection, version int64, named []string) ([]*v2beta1.SpiderIPPool, error) {
+func (in *Input) filterNamedPools(s *SelectedPools, version int64, named []string) ([]*v2beta1.SpiderIPPool, error) {
 	if len(named) == 0 || !in.isIPVersionEnabled(version) {
 		return nil, nil
 	}
@@ -266,16 +266,16 @@ func (in *Input) filterNamedPools(s *Selection, version int64, named []string) (
 		return nil, err
 	}
 	var fitting []*v2beta1.SpiderIPPool
-	var refused []Refusal
+	var refused []PoolRefusal
 	for _, pool := range candidates {
-		if reason := in.refusalReason(pool, version); reason != "" {
-			refused = append(refused, Refusal{Pool: pool.Name, Reason: reason})
+		if reason := in.poolRefusalReason(pool, version); reason != "" {
+			refused = append(refused, PoolRefusal{Pool: pool.Name, Reason: reason})
 			continue
 		}
 		fitting = append(fitting, pool)
 	}
 	if len(fitting) == 0 {
-		return nil, &RefusedError{Version: version, From: s.From, Refused: refused}
+		return nil, &NoUsablePoolError{Version: version, From: s.From, Refused: refused}
 	}
 	s.Refused = append(s.Refused, refused...)
 	return fitting, nil
@@ -299,8 +299,8 @@ func (in *Input) resolvePoolNames(source string, version int64, named []string) 
 			return nil, &InputError{Where: source, Reason: fmt.Sprintf("it names the IPv%d pool %s twice: name it once", version, quoteName(name))}
 		}
 		written[name] = true
-		if isPattern(name) {
-			matches, err := in.matchPools(source, version, name)
+		if hasWildcard(name) {
+			matches, err := in.poolsMatchingPattern(source, version, name)
 			if err != nil {
 				return nil, err
 			}

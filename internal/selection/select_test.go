@@ -103,7 +103,7 @@ func poolNames(pools []*v2beta1.SpiderIPPool) string {
 }
 
 // checkNames compares the names of the selected pools, "IPv4 names/IPv6 names".
-func checkNames(t *testing.T, in Input, want string) Selection {
+func checkNames(t *testing.T, in Input, want string) SelectedPools {
 	t.Helper()
 	s, err := Select(in)
 	if err != nil {
@@ -132,11 +132,11 @@ func TestPoolsThatDoNotFitAreNotReplacedByAnother(t *testing.T) {
 	in := newInput(t, pool4("shut", func(p *v2beta1.SpiderIPPool) { p.Spec.Disable = true }), pool4("e", isDefault))
 	in.Pod.Annotations[PoolAnnotation] = `{"ipv4":["shut"]}`
 	_, err := Select(in)
-	var refused *RefusedError
+	var refused *NoUsablePoolError
 	if !errors.As(err, &refused) {
 		t.Fatalf("the error is %v", err)
 	}
-	want := &RefusedError{Version: 4, From: "annotation ipam.spidernet.io/ippool of the pod", Refused: []Refusal{{Pool: "shut", Reason: "is disabled (spec.disable)"}}}
+	want := &NoUsablePoolError{Version: 4, From: "annotation ipam.spidernet.io/ippool of the pod", Refused: []PoolRefusal{{Pool: "shut", Reason: "is disabled (spec.disable)"}}}
 	if diff := cmp.Diff(want, refused); diff != "" {
 		t.Error(diff)
 	}
@@ -167,7 +167,7 @@ func TestDefaultPoolsBoundCloserComeFirst(t *testing.T) {
 	)
 	in.ClusterNetwork = "kube-system/macvlan"
 	s := checkNames(t, in, "i-pod-node h-pod g-node f-node-labels e-namespace d-namespace-labels c-multus a b/")
-	if diff := cmp.Diff([]Refusal{{Pool: "j-other-node", Reason: "is not for node worker-1 (spec.nodeName): unmatched Node name of IPPool j-other-node"}}, s.Refused); diff != "" {
+	if diff := cmp.Diff([]PoolRefusal{{Pool: "j-other-node", Reason: "is not for node worker-1 (spec.nodeName): unmatched Node name of IPPool j-other-node"}}, s.Refused); diff != "" {
 		t.Error(diff)
 	}
 }
@@ -204,7 +204,7 @@ func TestVersionSwitchedOffIsPassedOver(t *testing.T) {
 func TestEachVersionNamedMustHaveAPoolThatFits(t *testing.T) {
 	in := newInput(t, pool6("shut", func(p *v2beta1.SpiderIPPool) { p.Spec.Disable = true }))
 	in.Pod.Annotations[PoolAnnotation] = `{"ipv4":["a"],"ipv6":["shut"]}`
-	var refused *RefusedError
+	var refused *NoUsablePoolError
 	if _, err := Select(in); !errors.As(err, &refused) || refused.Version != 6 {
 		t.Errorf("the error is %v", err)
 	}
@@ -250,7 +250,7 @@ func TestNamesGoBeforeLabelsInAPool(t *testing.T) {
 
 func TestNobodyNamesAPool(t *testing.T) {
 	_, err := Select(newInput(t))
-	if !errors.Is(err, ErrNoRule) || !strings.Contains(err.Error(), "no pool selection rules") {
+	if !errors.Is(err, ErrNoPoolNamed) || !strings.Contains(err.Error(), "no pool selection rules") {
 		t.Errorf("the error is %v", err)
 	}
 }
@@ -324,7 +324,7 @@ func TestPoolIsOfASubnetOfTheMaster(t *testing.T) {
 		"of none":          {nil, "which has no address and nothing in spec.subnet"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			in.Master = &Master{Name: "ens1f0", Addresses: test.addrs}
+			in.Master = &ParentInterface{Name: "ens1f0", Addresses: test.addrs}
 			s, err := Select(in)
 			got := poolNames(s.IPv4) + "/" + poolNames(s.IPv6)
 			if err != nil {

@@ -25,8 +25,8 @@ const AddressesAnnotation = "holdfast.dev/addresses"
 
 const exampleAddresses = `{"eth0":["10.6.0.11"]}`
 
-// Choice is a static address: the pod requests this exact address instead of any address of a pool.
-type Choice struct {
+// StaticAddress is a static address: the pod requests this exact address instead of any address of a pool.
+type StaticAddress struct {
 	Addr netip.Addr
 	// From is where the address is named, such as "annotation holdfast.dev/addresses of the pod".
 	From string
@@ -35,7 +35,7 @@ type Choice struct {
 	Binding bool
 }
 
-func (c *Choice) ipVersion() int64 { return ipVersionOf(c.Addr) }
+func (c *StaticAddress) ipVersion() int64 { return ipVersionOf(c.Addr) }
 
 func ipVersionOf(addr netip.Addr) int64 {
 	if addr.Is4() {
@@ -48,16 +48,16 @@ func ipVersionOf(addr netip.Addr) int64 {
 // the first of these sources that has an address wins: the interface's IPAMClaim, the pod's
 // [AddressesAnnotation], the key "ips" of the interface's network in the Multus annotations, and the
 // runtime's request ([Input.Addresses]).
-func (in *Input) Choices() ([]Choice, error) {
+func (in *Input) Choices() ([]StaticAddress, error) {
 	in = in.withDecodedPod()
-	var all []Choice
-	for _, ask := range []func() ([]Choice, error){in.addressesFromIPAMClaim, in.addressesFromAnnotation, in.addressesFromMultus, in.addressesFromRuntime} {
+	var all []StaticAddress
+	for _, ask := range []func() ([]StaticAddress, error){in.addressesFromIPAMClaim, in.addressesFromAnnotation, in.addressesFromMultus, in.addressesFromRuntime} {
 		choices, err := ask()
 		if err != nil {
 			return nil, err
 		}
 		for _, c := range choices {
-			if !slices.ContainsFunc(all, func(o Choice) bool { return o.ipVersion() == c.ipVersion() }) {
+			if !slices.ContainsFunc(all, func(o StaticAddress) bool { return o.ipVersion() == c.ipVersion() }) {
 				all = append(all, c)
 			}
 		}
@@ -67,7 +67,7 @@ func (in *Input) Choices() ([]Choice, error) {
 
 // addressesFromAnnotation returns the static addresses that the pod's [AddressesAnnotation] sets for the
 // interface.
-func (in *Input) addressesFromAnnotation() ([]Choice, error) {
+func (in *Input) addressesFromAnnotation() ([]StaticAddress, error) {
 	from := describePodAnnotation(AddressesAnnotation)
 	byInterface, err := in.Decoded.staticAddresses.value, in.Decoded.staticAddresses.err
 	if err != nil || byInterface == nil {
@@ -77,13 +77,13 @@ func (in *Input) addressesFromAnnotation() ([]Choice, error) {
 	interfaces, unknown := in.Decoded.Interfaces()
 	for _, name := range slices.Sorted(maps.Keys(byInterface)) {
 		if unknown == nil && !slices.ContainsFunc(interfaces, func(ifname string) bool { return in.Decoded.refersToInterface(name, ifname) }) {
-			return nil, &InputError{Where: from, Reason: fmt.Sprintf("it names interface %s, and the pod gets %s%s", quoteName(name), strings.Join(interfaces, ", "), in.Decoded.machineInterfaceHint())}
+			return nil, &InputError{Where: from, Reason: fmt.Sprintf("it names interface %s, and the pod gets %s%s", quoteName(name), strings.Join(interfaces, ", "), in.Decoded.vmInterfaceNamingHint())}
 		}
 		if in.Decoded.refersToInterface(name, in.Interface) {
 			own = append(own, byInterface[name]...)
 		}
 	}
-	var choices []Choice
+	var choices []StaticAddress
 	for _, version := range []int64{4, 6} {
 		of := slices.DeleteFunc(slices.Clone(own), func(a netip.Addr) bool { return ipVersionOf(a) != version })
 		addr, reason := addressForOrdinal(in.Pod, of)
@@ -91,15 +91,15 @@ func (in *Input) addressesFromAnnotation() ([]Choice, error) {
 			return nil, &InputError{Where: from, Reason: fmt.Sprintf("it names %d IPv%d addresses for %s, and %s", len(of), version, in.Interface, reason)}
 		}
 		if addr.IsValid() {
-			choices = append(choices, Choice{Addr: addr, From: from, Binding: true})
+			choices = append(choices, StaticAddress{Addr: addr, From: from, Binding: true})
 		}
 	}
 	return choices, nil
 }
 
-// CheckAddresses validates [AddressesAnnotation] in the annotations of a pod or pod template, and returns all
-// addresses that it lists.
-func CheckAddresses(annotations map[string]string) ([]netip.Addr, error) {
+// ParseAddressesAnnotation validates [AddressesAnnotation] in the annotations of a pod or pod template, and
+// returns all addresses that it lists.
+func ParseAddressesAnnotation(annotations map[string]string) ([]netip.Addr, error) {
 	byInterface, err := addressesByInterface(annotations, "annotation "+AddressesAnnotation)
 	var all []netip.Addr
 	for _, ifname := range slices.Sorted(maps.Keys(byInterface)) {
@@ -179,7 +179,7 @@ func parseAddress(text string) (netip.Addr, error) {
 // addressesFromMultus returns the static addresses under the key "ips" of the interface's network in the
 // Multus annotations. Parse errors are ignored, because Multus rejects such an annotation before it calls
 // IPAM.
-func (in *Input) addressesFromMultus() ([]Choice, error) {
+func (in *Input) addressesFromMultus() ([]StaticAddress, error) {
 	key, networks := defaultNetworkAnnotation, in.Decoded.defaultNetwork.value
 	if in.Interface != firstInterface {
 		key, networks = networksAnnotation, slices.Clone(in.Decoded.secondaryNetworks.value)
@@ -193,7 +193,7 @@ func (in *Input) addressesFromMultus() ([]Choice, error) {
 }
 
 // parseStaticAddresses parses a list with at most one address of each IP version.
-func parseStaticAddresses(source string, texts []string) ([]Choice, error) {
+func parseStaticAddresses(source string, texts []string) ([]StaticAddress, error) {
 	var addrs []netip.Addr
 	for _, text := range texts {
 		addr, err := parseAddress(text)
@@ -202,71 +202,71 @@ func parseStaticAddresses(source string, texts []string) ([]Choice, error) {
 		}
 		addrs = append(addrs, addr)
 	}
-	return onePerIPVersion(source, addrs)
+	return toStaticAddressPerIPVersion(source, addrs)
 }
 
 // addressesFromRuntime returns the static addresses in the runtime's CNI request.
-func (in *Input) addressesFromRuntime() ([]Choice, error) {
-	return onePerIPVersion("the addresses in the runtime's request (ips, or IP in CNI_ARGS)", in.Addresses)
+func (in *Input) addressesFromRuntime() ([]StaticAddress, error) {
+	return toStaticAddressPerIPVersion("the addresses in the runtime's request (ips, or IP in CNI_ARGS)", in.Addresses)
 }
 
-// onePerIPVersion converts addresses to Choices. It returns an error if two addresses have the same IP
+// toStaticAddressPerIPVersion converts addresses to Choices. It returns an error if two addresses have the same IP
 // version.
-func onePerIPVersion(source string, addrs []netip.Addr) ([]Choice, error) {
-	var choices []Choice
+func toStaticAddressPerIPVersion(source string, addrs []netip.Addr) ([]StaticAddress, error) {
+	var choices []StaticAddress
 	for _, addr := range addrs {
-		if slices.ContainsFunc(choices, func(c Choice) bool { return c.ipVersion() == ipVersionOf(addr) }) {
+		if slices.ContainsFunc(choices, func(c StaticAddress) bool { return c.ipVersion() == ipVersionOf(addr) }) {
 			return nil, &InputError{Where: source, Reason: fmt.Sprintf(
 				"an interface gets one IPv%d address: name one; the pods of a StatefulSet get theirs by annotation %s", ipVersionOf(addr), AddressesAnnotation)}
 		}
-		choices = append(choices, Choice{Addr: addr, From: source})
+		choices = append(choices, StaticAddress{Addr: addr, From: source})
 	}
 	return choices, nil
 }
 
 // poolsForStaticAddress returns the usable pools that contain a static address. If the pod itself names pools
 // for the IP version, only these are searched; otherwise all pools are.
-func (in *Input) poolsForStaticAddress(c *Choice, named poolNameList, namesOfVersion []string) ([]*v2beta1.SpiderIPPool, error) {
+func (in *Input) poolsForStaticAddress(c *StaticAddress, named poolNameList, namesOfVersion []string) ([]*v2beta1.SpiderIPPool, error) {
 	version := c.ipVersion()
 	if !in.isIPVersionEnabled(version) {
 		return nil, &InputError{Where: c.From, Reason: fmt.Sprintf("it asks for %s, and IPv%d is switched off in this cluster", c.Addr, version)}
 	}
-	fitting, err := in.candidatePools(named, version, namesOfVersion, func(pool *v2beta1.SpiderIPPool) bool {
+	fitting, err := in.candidatePoolsForStaticAddress(named, version, namesOfVersion, func(pool *v2beta1.SpiderIPPool) bool {
 		return pool.Spec.Has(c.Addr) && in.staticAddressRefusal(pool, c) == ""
 	})
 	if err != nil || len(fitting) > 0 {
 		return fitting, err
 	}
-	all, err := in.candidatePools(named, version, namesOfVersion, func(*v2beta1.SpiderIPPool) bool { return true })
+	all, err := in.candidatePoolsForStaticAddress(named, version, namesOfVersion, func(*v2beta1.SpiderIPPool) bool { return true })
 	if err != nil {
 		return nil, err
 	}
-	var with, without []Refusal
+	var with, without []PoolRefusal
 	for _, pool := range all {
 		switch reason, has := in.staticAddressRefusal(pool, c), pool.Spec.Has(c.Addr); {
 		case has && reason != "":
-			with = append(with, Refusal{Pool: pool.Name, Reason: "has it and " + reason})
+			with = append(with, PoolRefusal{Pool: pool.Name, Reason: "has it and " + reason})
 		case !has && reason == "":
-			without = append(without, Refusal{Pool: pool.Name, Reason: "does not have it"})
+			without = append(without, PoolRefusal{Pool: pool.Name, Reason: "does not have it"})
 		}
 	}
 	reason := fmt.Sprintf("it asks for %s, which is in no pool that the pod may use", c.Addr)
 	if refused := slices.Concat(with, without); len(refused) > 0 {
-		reason += ": " + Reasons(refused)
+		reason += ": " + FormatRefusals(refused)
 	}
 	return nil, &InputError{Where: c.From, Reason: reason}
 }
 
 // staticAddressRefusal returns why the interface cannot get a static address from a pool, or an empty string.
 // It does not check that the pool contains the address.
-func (in *Input) staticAddressRefusal(pool *v2beta1.SpiderIPPool, c *Choice) string {
-	return cmp.Or(in.refusalReason(pool, c.ipVersion()), in.OutOfPart(pool, c.Addr))
+func (in *Input) staticAddressRefusal(pool *v2beta1.SpiderIPPool, c *StaticAddress) string {
+	return cmp.Or(in.poolRefusalReason(pool, c.ipVersion()), in.OutOfPart(pool, c.Addr))
 }
 
-// candidatePools returns the pools to search for a static address, limited to those for which keep returns
-// true. If the pod itself names pools of the IP version, only these are candidates. Otherwise all pools of
-// the version are candidates, and the pools in namesOfVersion come first.
-func (in *Input) candidatePools(named poolNameList, version int64, namesOfVersion []string,
+// candidatePoolsForStaticAddress returns the pools to search for a static address, limited to those for which
+// keep returns true. If the pod itself names pools of the IP version, only these are candidates. Otherwise
+// all pools of the version are candidates, and the pools in namesOfVersion come first.
+func (in *Input) candidatePoolsForStaticAddress(named poolNameList, version int64, namesOfVersion []string,
 	keep func(*v2beta1.SpiderIPPool) bool) ([]*v2beta1.SpiderIPPool, error) {
 	if named.namedByPod && len(namesOfVersion) > 0 {
 		pools, err := in.resolvePoolNames(named.source, version, namesOfVersion)
@@ -285,8 +285,8 @@ func (in *Input) candidatePools(named poolNameList, version int64, namesOfVersio
 	return all, nil
 }
 
-// canIgnoreNoRuleError reports whether err is an [ErrNoRule] that can be ignored, because a static address
-// determines its own pool.
-func canIgnoreNoRuleError(err error, choices []Choice) bool {
-	return errors.Is(err, ErrNoRule) && len(choices) > 0
+// canProceedWithoutNamedPool reports whether err is an [ErrNoPoolNamed] that can be ignored, because a static
+// address determines its own pool.
+func canProceedWithoutNamedPool(err error, choices []StaticAddress) bool {
+	return errors.Is(err, ErrNoPoolNamed) && len(choices) > 0
 }

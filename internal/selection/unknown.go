@@ -5,11 +5,11 @@ import (
 	"strings"
 )
 
-// UnknownKeys returns one warning for each pool annotation ([PoolAnnotation], [PoolListAnnotation]) whose
+// UnknownKeyWarnings returns one warning for each pool annotation ([PoolAnnotation], [PoolListAnnotation]) whose
 // JSON has unknown keys. As with Spiderpool, the pod still gets its addresses according to the known keys.
-func UnknownKeys(annotations map[string]string) (warnings []string) {
+func UnknownKeyWarnings(annotations map[string]string) (warnings []string) {
 	for _, annotation := range []struct{ key, want string }{{PoolAnnotation, examplePool}, {PoolListAnnotation, examplePoolList}} {
-		if keys := unknownKeys(annotations[annotation.key]); len(keys) > 0 {
+		if keys := unknownPoolAnnotationKeys(annotations[annotation.key]); len(keys) > 0 {
 			warnings = append(warnings, fmt.Sprintf("annotation %s has unknown keys, which have no effect: %s: want %s", annotation.key, strings.Join(keys, ", "), annotation.want))
 		}
 	}

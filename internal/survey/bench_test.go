@@ -26,7 +26,7 @@ const surveyedPods = 10_000
 // BenchmarkSurvey surveys a new pool in a cluster of many pods. In the case "pods" no pod has an
 // address of the pool. In the case "pins" every pod has one, and the survey pins them all.
 func BenchmarkSurvey(b *testing.B) {
-	config := cluster.Config(apitest.Start(b), "benchmark")
+	config := cluster.NewRESTConfig(apitest.Start(b), "benchmark")
 	client, err := rest.HTTPClientFor(config)
 	if err != nil {
 		b.Fatal(err)
@@ -49,7 +49,7 @@ func BenchmarkSurvey(b *testing.B) {
 	for name, ips := range map[string]string{"pods": "10.7.0.0-10.7.255.255", "pins": "10.6.0.0-10.6.255.255"} {
 		b.Run(name, func(b *testing.B) {
 			for i := range b.N {
-				s := New(c, identity.Rules{StatefulSets: true})
+				s := New(c, identity.AddressKeepingRules{StatefulSets: true})
 				pool := &v2beta1.SpiderIPPool{
 					ObjectMeta: metav1.ObjectMeta{Name: fmt.Sprint(name, i)}, Spec: v2beta1.IPPoolSpec{Subnet: "10.6.0.0/15", IPs: v2beta1.Ranges{ips}},
 				}

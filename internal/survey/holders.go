@@ -24,41 +24,41 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// Survey is a snapshot of which pod uses which address.
-type Survey struct {
+// AddressUsageSnapshot is a snapshot of which pod uses which address.
+type AddressUsageSnapshot struct {
 	// startTime is when the first list request started. The survey covers every address in use at that time.
 	startTime time.Time
-	evidence  *holder.Table
+	evidence  *holder.EvidenceByAddress
 	podsByUID map[string]holder.Pod
 }
 
-// newSurvey works out from pods and SpiderEndpoints who uses each address. An endpoint is ignored if its pod
-// is gone, unless the rules let its addresses outlive the pod.
-func newSurvey(began time.Time, pods []holder.Pod, endpoints []lease.Endpoint, rules identity.Rules) *Survey {
-	s := &Survey{startTime: began, podsByUID: map[string]holder.Pod{}}
+// newAddressUsageSnapshot works out from pods and SpiderEndpoints who uses each address. An endpoint is
+// ignored if its pod is gone, unless the rules let its addresses outlive the pod.
+func newAddressUsageSnapshot(began time.Time, pods []holder.Pod, endpoints []lease.Endpoint, rules identity.AddressKeepingRules) *AddressUsageSnapshot {
+	s := &AddressUsageSnapshot{startTime: began, podsByUID: map[string]holder.Pod{}}
 	for _, p := range pods {
 		s.podsByUID[p.UID] = p
 	}
-	records := holder.Records{Pods: pods, PodsListed: true}
+	records := holder.ClusterObjects{Pods: pods, PodsListed: true}
 	for _, e := range endpoints {
 		records.Endpoints = append(records.Endpoints, holder.EndpointFromRecord(e))
 	}
-	s.evidence = holder.Find(records, holder.ForSurvey(rules))
+	s.evidence = holder.Find(records, holder.PolicyForFirstPoolUse(rules))
 	return s
 }
 
-// accessCheck reports whether the pods of a namespace are allowed to use an address.
-type accessCheck = func(ctx context.Context, namespace string, addr netip.Addr) (bool, error)
+// namespaceMayUseFunc reports whether the pods of a namespace are allowed to use an address.
+type namespaceMayUseFunc = func(ctx context.Context, namespace string, addr netip.Addr) (bool, error)
 
 // holdersInPool returns who uses each occupied address of a pool. foreign holds the allocations that another
 // IPAM has left in the pool's status. Such an allocation is believed if its pod exists. The pod may be
 // starting, so its own status may not show the address yet.
-func (s *Survey) holdersInPool(ctx context.Context, pool *netipx.IPSet, foreign map[netip.Addr]v2beta1.Allocation,
-	isOpen accessCheck) (map[netip.Addr]holder.Evidence, error) {
+func (s *AddressUsageSnapshot) holdersInPool(ctx context.Context, pool *netipx.IPSet, foreign map[netip.Addr]v2beta1.Allocation,
+	isOpen namespaceMayUseFunc) (map[netip.Addr]holder.Evidence, error) {
 	found := map[netip.Addr]holder.Evidence{}
 	for addr, a := range foreign {
 		if p, exists := s.podsByUID[a.PodUID]; exists && pool.Contains(addr) {
-			found[addr] = p.Evidence(lease.EndpointAddress{Interface: cluster.FirstInterface, Addr: addr})
+			found[addr] = p.WeakestEvidenceFor(lease.EndpointAddress{Interface: cluster.FirstInterface, Addr: addr})
 		}
 	}
 	for addr := range s.evidence.Holders() {
@@ -81,8 +81,8 @@ func (s *Survey) holdersInPool(ctx context.Context, pool *netipx.IPSet, foreign 
 // findHolder returns the most credible user of an address; ok is false if there is none. A pod's annotation,
 // which a tenant can write, is believed only if the pod's namespace may use the address. If several pods are
 // equally credible, the result has the kind [lease.HolderSeveralPods].
-func (s *Survey) findHolder(ctx context.Context, addr netip.Addr, isOpen accessCheck) (best holder.Evidence, ok bool, err error) {
-	for _, evidence := range s.evidence.Ranked(addr) {
+func (s *AddressUsageSnapshot) findHolder(ctx context.Context, addr netip.Addr, isOpen namespaceMayUseFunc) (best holder.Evidence, ok bool, err error) {
+	for _, evidence := range s.evidence.RankedHolders(addr) {
 		if evidence.Unverified {
 			open, err := isOpen(ctx, evidence.Holder.Namespace, addr)
 			if err != nil {

@@ -78,7 +78,7 @@ func TestSurveyFindsTheHolderOfEachAddress(t *testing.T) {
 		pods      []*corev1.Pod
 		endpoints []lease.Endpoint
 		left      map[string]string // address to pod UID
-		rules     identity.Rules
+		rules     identity.AddressKeepingRules
 		closed    bool // the pool is for other namespaces
 		want      []string
 	}{
@@ -91,9 +91,9 @@ func TestSurveyFindsTheHolderOfEachAddress(t *testing.T) {
 			want: []string{"10.0.0.1 Pod web eth0", "10.0.0.2 Pod web net1"}},
 		{claim: "pods of the host's network and finished ones have none", pods: []*corev1.Pod{hostNetwork, finished}},
 		{claim: "the address of a StatefulSet's pod is its identity's", pods: []*corev1.Pod{running("db-0", "10.0.0.1")},
-			endpoints: []lease.Endpoint{endpoint("db-0", "StatefulSet", "10.0.0.1")}, rules: identity.Rules{StatefulSets: true}, want: []string{"10.0.0.1 db-0 eth0"}},
+			endpoints: []lease.Endpoint{endpoint("db-0", "StatefulSet", "10.0.0.1")}, rules: identity.AddressKeepingRules{StatefulSets: true}, want: []string{"10.0.0.1 db-0 eth0"}},
 		{claim: "also while there is no pod", endpoints: []lease.Endpoint{endpoint("db-0", "StatefulSet", "10.0.0.1")},
-			rules: identity.Rules{StatefulSets: true}, want: []string{"10.0.0.1 db-0 eth0"}},
+			rules: identity.AddressKeepingRules{StatefulSets: true}, want: []string{"10.0.0.1 db-0 eth0"}},
 		{claim: "the address of an operator's pod is its identity's, whatever the rules", endpoints: []lease.Endpoint{ofOperator}, want: []string{"10.0.0.1 pg-1 eth0"}},
 		{claim: "but not if StatefulSets keep nothing", pods: []*corev1.Pod{running("db-0", "10.0.0.1")},
 			endpoints: []lease.Endpoint{endpoint("db-0", "StatefulSet", "10.0.0.1")}, want: []string{"10.0.0.1 Pod db-0 eth0"}},
@@ -130,7 +130,7 @@ func TestSurveyFindsTheHolderOfEachAddress(t *testing.T) {
 			t.Fatal(err)
 		}
 		isOpen := func(context.Context, string, netip.Addr) (bool, error) { return !c.closed, nil }
-		found, err := newSurvey(time.Time{}, pods, c.endpoints, c.rules).holdersInPool(t.Context(), pool, left, isOpen)
+		found, err := newAddressUsageSnapshot(time.Time{}, pods, c.endpoints, c.rules).holdersInPool(t.Context(), pool, left, isOpen)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -149,14 +149,14 @@ func TestAddressesThatAnAgentHasAssignedAreNotPinned(t *testing.T) {
 	holders := map[netip.Addr]holder.Evidence{}
 	for i, node := range []string{"a", "b", "b"} {
 		p := holder.Pod{Namespace: "default", Name: fmt.Sprint("p", i+1), Node: node}
-		holders[b.Addr(i+1)] = p.Evidence(lease.EndpointAddress{Interface: "eth0", Addr: b.Addr(i + 1)})
+		holders[b.Addr(i+1)] = p.WeakestEvidenceFor(lease.EndpointAddress{Interface: "eth0", Addr: b.Addr(i + 1)})
 	}
 	onNode := b.Clone()
 	addrs := slices.Collect(maps.Keys(holders))
-	if changed, err := (&pinner{holders: holders, onNode: true}).pinInBlock(&onNode, addrs); !changed || err != nil || onNode.Pinned() != 1<<3 {
+	if changed, err := (&usedAddressPinner{holders: holders, onNode: true}).pinInBlock(&onNode, addrs); !changed || err != nil || onNode.Pinned() != 1<<3 {
 		t.Errorf("the agent of a node pins %v, want the address that no node leases", onNode.Pinned())
 	}
-	if changed, err := (&pinner{holders: holders}).pinInBlock(&b, addrs); !changed || err != nil {
+	if changed, err := (&usedAddressPinner{holders: holders}).pinInBlock(&b, addrs); !changed || err != nil {
 		t.Errorf("nothing was pinned: %v", err)
 	}
 	if _, pinned := b.PinAt(b.Addr(1)); pinned || b.Pinned() != 1<<2|1<<3 {

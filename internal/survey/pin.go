@@ -16,12 +16,12 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// maxParallelWrites is how many blocks are written at a time.
-const maxParallelWrites = 8
+// maxParallelBlockWrites is how many blocks are written at a time.
+const maxParallelBlockWrites = 8
 
-// pinner pins each address that is already in use to its pod or virtual machine, so that no node leases the
-// address.
-type pinner struct {
+// usedAddressPinner pins each address that is already in use to its pod or virtual machine, so that no node
+// leases the address.
+type usedAddressPinner struct {
 	holders map[netip.Addr]holder.Evidence
 	// pods holds the surveyed pods by UID.
 	pods map[string]holder.Pod
@@ -29,16 +29,16 @@ type pinner struct {
 	onNode bool
 }
 
-// errPinnedElsewhere is returned if an agent would have to replace a pin, which only the controller may do.
-var errPinnedElsewhere = errors.New("an address in use is kept for an IPAMClaim or another pod, and only the controller can change that")
+// errPinnedToOtherHolder is returned if an agent would have to replace a pin, which only the controller may do.
+var errPinnedToOtherHolder = errors.New("an address in use is kept for an IPAMClaim or another pod, and only the controller can change that")
 
-func (p *pinner) pinAll(ctx context.Context, c lease.Cluster) error {
+func (p *usedAddressPinner) pinAllUsedAddresses(ctx context.Context, c lease.Cluster) error {
 	byBlock := map[netip.Prefix][]netip.Addr{}
 	for _, addr := range slices.SortedFunc(maps.Keys(p.holders), netip.Addr.Compare) {
 		byBlock[lease.BlockOf(addr)] = append(byBlock[lease.BlockOf(addr)], addr)
 	}
 	group, ctx := errgroup.WithContext(ctx)
-	group.SetLimit(maxParallelWrites)
+	group.SetLimit(maxParallelBlockWrites)
 	for _, prefix := range slices.SortedFunc(maps.Keys(byBlock), netip.Prefix.Compare) {
 		group.Go(func() error {
 			var pinErr error
@@ -57,7 +57,7 @@ func (p *pinner) pinAll(ctx context.Context, c lease.Cluster) error {
 // block.
 //
 // In an agent, every leased address is skipped.
-func (p *pinner) pinInBlock(b *lease.Block, addrs []netip.Addr) (changed bool, err error) {
+func (p *usedAddressPinner) pinInBlock(b *lease.Block, addrs []netip.Addr) (changed bool, err error) {
 	for _, addr := range addrs {
 		h := p.holders[addr]
 		lessee, leased := b.LesseeOf(addr)
@@ -73,12 +73,12 @@ func (p *pinner) pinInBlock(b *lease.Block, addrs []netip.Addr) (changed bool, e
 		}
 		if old, pinned := b.PinAt(addr); pinned && p.shouldReplacePin(&h, old.Holder()) {
 			if p.onNode {
-				err = fmt.Errorf("%s: %w", addr, errPinnedElsewhere)
+				err = fmt.Errorf("%s: %w", addr, errPinnedToOtherHolder)
 				continue
 			}
 			changed = b.Drop(addr, old.Identity) == nil || changed
 		}
-		changed = Pin(b, &h) || changed
+		changed = PinToHolder(b, &h) || changed
 	}
 	return changed, err
 }
@@ -86,7 +86,7 @@ func (p *pinner) pinInBlock(b *lease.Block, addrs []netip.Addr) (changed bool, e
 // shouldReplacePin reports whether an address's existing pin has to make way for h, the address's actual
 // user. pinned is the holder in the existing pin. Only the pin of a single pod or of an IPAMClaim is ever
 // replaced.
-func (p *pinner) shouldReplacePin(h *holder.Evidence, pinned lease.Holder) bool {
+func (p *usedAddressPinner) shouldReplacePin(h *holder.Evidence, pinned lease.Holder) bool {
 	isContested := h.Holder.Kind == lease.HolderSeveralPods
 	switch pinned.Kind {
 	case lease.HolderIPAMClaim:
@@ -95,16 +95,16 @@ func (p *pinner) shouldReplacePin(h *holder.Evidence, pinned lease.Holder) bool 
 		own := pinned.Namespace == h.Holder.Namespace && mayOwnIPAMClaim
 		return !own || isContested
 	case lease.HolderPod:
-		reportedByOtherPod := h.InStatus && !h.Unverified && h.Name() != pinned.Key()
+		reportedByOtherPod := h.InStatus && !h.Unverified && h.HolderName() != pinned.Key()
 		return isContested || reportedByOtherPod
 	}
 	return false
 }
 
-// Pin pins an address to the holder that evidence names, and reports whether it added the pin. If only a
+// PinToHolder pins an address to the holder that evidence names, and reports whether it added the pin. If only a
 // tenant-written annotation lists the address, the pin also records the pod's name and UID. The pin then
 // stays valid even if the annotation changes.
-func Pin(b *lease.Block, evidence *holder.Evidence) bool {
+func PinToHolder(b *lease.Block, evidence *holder.Evidence) bool {
 	held := b.Hold(evidence.Addr, evidence.Holder.Identity())
 	if held && evidence.Unverified {
 		b.SetBearers(evidence.Addr, lease.BearersOf(lease.Bearer{Name: evidence.Holder.Name, UID: evidence.PodUID}))

@@ -18,7 +18,7 @@ func TestEndpointWithoutAPodOutranksAnIPAMClaimUnlessItIsOfAMachineBesideIt(t *t
 		{lease.Identity{Namespace: "shop", Pod: "vm", Kind: identity.KindMachine}, false},
 		{lease.Identity{Namespace: "other", Pod: "vm", Kind: identity.KindMachine}, true},
 	} {
-		if got := new(pinner).shouldReplacePin(&holder.Evidence{Holder: c.by.Holder(), PodEnded: true}, ipamclaim.Holder("shop", "vm.lan")); got != c.want {
+		if got := new(usedAddressPinner).shouldReplacePin(&holder.Evidence{Holder: c.by.Holder(), PodEnded: true}, ipamclaim.PinHolder("shop", "vm.lan")); got != c.want {
 			t.Errorf("%s outranks the claim: %t, want %t", c.by, got, c.want)
 		}
 	}

@@ -22,19 +22,19 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// After a survey, the Surveyor pauses for [pauseFactor] times the survey's duration. Otherwise, pools created
-// one after another in a large cluster would flood the API server with list requests. [maxPause] caps the
-// pause after a survey that a slow API server has delayed.
+// After a survey, the Surveyor pauses for [pausePerSurveyDuration] times the survey's duration. Otherwise,
+// pools created one after another in a large cluster would flood the API server with list requests.
+// [maxPauseBetweenSurveys] caps the pause after a survey that a slow API server has delayed.
 const (
-	pauseFactor = 4
-	maxPause    = time.Minute
+	pausePerSurveyDuration = 4
+	maxPauseBetweenSurveys = time.Minute
 )
 
 // Surveyor finds and pins the addresses that pods already use, before a pool's first use. One survey of the
 // cluster's pods serves all pools that exist when the survey begins.
 type Surveyor struct {
 	cluster *cluster.Client
-	rules   identity.Rules
+	rules   identity.AddressKeepingRules
 	// pinUnleasedOnly is set if the Surveyor pins only addresses that no node leases.
 	pinUnleasedOnly bool
 
@@ -42,16 +42,16 @@ type Surveyor struct {
 	semaphore chan struct{}
 
 	mu         sync.Mutex
-	lastSurvey *Survey
+	lastSurvey *AddressUsageSnapshot
 	// nextSurveyTime is the earliest time at which the next survey may start.
 	nextSurveyTime time.Time
 	// results holds the result for each surveyed pool, by pool name.
-	results map[string]poolResult
+	results map[string]surveyedPoolSummary
 }
 
-// poolResult records which generation of a pool was searched for addresses in use, and summarizes what was
-// found.
-type poolResult struct {
+// surveyedPoolSummary records which generation of a pool was searched for addresses in use, and summarizes
+// what was found.
+type surveyedPoolSummary struct {
 	uid        types.UID
 	generation int64
 	summary    string
@@ -59,14 +59,14 @@ type poolResult struct {
 
 // New returns a Surveyor for the controller. rules decides which pod names and virtual machines keep their
 // addresses when a pod ends.
-func New(c *cluster.Client, rules identity.Rules) *Surveyor {
-	return &Surveyor{cluster: c, rules: rules, semaphore: make(chan struct{}, 1), results: map[string]poolResult{}}
+func New(c *cluster.Client, rules identity.AddressKeepingRules) *Surveyor {
+	return &Surveyor{cluster: c, rules: rules, semaphore: make(chan struct{}, 1), results: map[string]surveyedPoolSummary{}}
 }
 
 // NewOnNode returns a Surveyor for a node's agent. An agent may not pin addresses that other nodes lease, so
 // this Surveyor skips them. That is safe, because they were leased from an overlapping pool that was surveyed
 // first. If other pods have obtained any of them since, the controller's next survey pins them.
-func NewOnNode(c *cluster.Client, rules identity.Rules) *Surveyor {
+func NewOnNode(c *cluster.Client, rules identity.AddressKeepingRules) *Surveyor {
 	s := New(c, rules)
 	s.pinUnleasedOnly = true
 	return s
@@ -79,14 +79,14 @@ func (s *Surveyor) IsSurveyed(pool *v2beta1.SpiderIPPool) bool {
 	if c != nil && c.Status == metav1.ConditionTrue && c.ObservedGeneration >= pool.Generation {
 		return true
 	}
-	_, ok := s.Result(pool)
+	_, ok := s.UsedAddressSummary(pool)
 	return ok
 }
 
-// FetchIsSettled reports whether no survey will pin the named pool's addresses any more. That is so if the
-// pool was ever surveyed, is missing, or is being deleted. An unpinned address of such a pool in a
+// FetchNeedsNoFirstSurvey reports whether no survey will pin the named pool's addresses any more. That is so
+// if the pool was ever surveyed, is missing, or is being deleted. An unpinned address of such a pool in a
 // SpiderEndpoint has no effect. The pool is fetched by a quorum read.
-func (s *Surveyor) FetchIsSettled(ctx context.Context, pool string) (bool, error) {
+func (s *Surveyor) FetchNeedsNoFirstSurvey(ctx context.Context, pool string) (bool, error) {
 	stored, err := s.cluster.Kinds().IPPools().Get(ctx, pool, metav1.GetOptions{})
 	if apierrors.IsNotFound(err) {
 		return true, nil
@@ -94,12 +94,12 @@ func (s *Surveyor) FetchIsSettled(ctx context.Context, pool string) (bool, error
 	if err != nil {
 		return false, fmt.Errorf("read pool %s: %w", pool, err)
 	}
-	return s.IsSettled(stored), nil
+	return s.NeedsNoFirstSurvey(stored), nil
 }
 
-// IsSettled reports whether no survey will pin the pool's addresses any more. That is so if the pool was ever
-// surveyed, or is being deleted. Unlike [Surveyor.FetchIsSettled], it makes no request.
-func (s *Surveyor) IsSettled(pool *v2beta1.SpiderIPPool) bool {
+// NeedsNoFirstSurvey reports whether no survey will pin the pool's addresses any more. That is so if the pool
+// was ever surveyed, or is being deleted. Unlike [Surveyor.FetchNeedsNoFirstSurvey], it makes no request.
+func (s *Surveyor) NeedsNoFirstSurvey(pool *v2beta1.SpiderIPPool) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	r, surveyed := s.results[pool.Name] // A survey of any generation counts.
@@ -107,17 +107,17 @@ func (s *Surveyor) IsSettled(pool *v2beta1.SpiderIPPool) bool {
 	return pool.DeletionTimestamp != nil || surveyedHere || meta.IsStatusConditionTrue(pool.Status.Conditions, v2beta1.ConditionSurveyed)
 }
 
-// Result returns a message about the addresses that this Surveyor found in use in the pool. ok is false
-// unless it has surveyed the pool's current generation.
-func (s *Surveyor) Result(pool *v2beta1.SpiderIPPool) (summary string, ok bool) {
+// UsedAddressSummary returns a message about the addresses that this Surveyor found in use in the pool. ok is
+// false unless it has surveyed the pool's current generation.
+func (s *Surveyor) UsedAddressSummary(pool *v2beta1.SpiderIPPool) (summary string, ok bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	r, ok := s.results[pool.Name]
 	return r.summary, ok && r.uid == pool.UID && r.generation == pool.Generation
 }
 
-// Forget drops the stored survey result of a deleted pool.
-func (s *Surveyor) Forget(pool string) {
+// ForgetPool drops the stored survey result of a deleted pool.
+func (s *Surveyor) ForgetPool(pool string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.results, pool)
@@ -139,10 +139,10 @@ func (s *Surveyor) SurveyPool(ctx context.Context, pool *v2beta1.SpiderIPPool, s
 		// A malformed list was not written by an IPAM, and is ignored.
 		foreign, _ = v2beta1.DecodeAllocations(pool.Status.AllocatedIPs)
 	}
-	access := holder.Access{Cluster: s.cluster, Pools: []*v2beta1.SpiderIPPool{pool}}
-	holders, err := survey.holdersInPool(ctx, addrs, foreign, access.IsOpen)
+	access := holder.NamespaceAccessChecker{Cluster: s.cluster, Pools: []*v2beta1.SpiderIPPool{pool}}
+	holders, err := survey.holdersInPool(ctx, addrs, foreign, access.NamespaceMayUse)
 	if err == nil {
-		err = (&pinner{holders: holders, pods: survey.podsByUID, onNode: s.pinUnleasedOnly}).pinAll(ctx, s.cluster)
+		err = (&usedAddressPinner{holders: holders, pods: survey.podsByUID, onNode: s.pinUnleasedOnly}).pinAllUsedAddresses(ctx, s.cluster)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -150,13 +150,13 @@ func (s *Surveyor) SurveyPool(ctx context.Context, pool *v2beta1.SpiderIPPool, s
 		s.lastSurvey = nil // The retry takes a new survey, in which the cause may be gone.
 		return fmt.Errorf("pin the addresses in use of pool %s: %w", pool.Name, err)
 	}
-	s.results[pool.Name] = poolResult{uid: pool.UID, generation: pool.Generation, summary: describeHolders(holders)}
+	s.results[pool.Name] = surveyedPoolSummary{uid: pool.UID, generation: pool.Generation, summary: describeHolders(holders)}
 	return nil
 }
 
 // surveyNewerThan returns a survey that began after seen, and runs a new survey if the last one is older.
 // Concurrent callers wait for a running survey, and start another if it began too early for them.
-func (s *Surveyor) surveyNewerThan(ctx context.Context, seen time.Time) (*Survey, error) {
+func (s *Surveyor) surveyNewerThan(ctx context.Context, seen time.Time) (*AddressUsageSnapshot, error) {
 	select {
 	case s.semaphore <- struct{}{}:
 		defer func() { <-s.semaphore }()
@@ -178,19 +178,19 @@ func (s *Surveyor) surveyNewerThan(ctx context.Context, seen time.Time) (*Survey
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.lastSurvey, s.nextSurveyTime = taken, time.Now().Add(min(pauseFactor*time.Since(taken.startTime), maxPause))
+	s.lastSurvey, s.nextSurveyTime = taken, time.Now().Add(min(pausePerSurveyDuration*time.Since(taken.startTime), maxPauseBetweenSurveys))
 	return taken, nil
 }
 
 // runSurvey lists all pods and endpoints, and builds a survey from them.
-func (s *Surveyor) runSurvey(ctx context.Context) (*Survey, error) {
+func (s *Surveyor) runSurvey(ctx context.Context) (*AddressUsageSnapshot, error) {
 	began := time.Now()
 	pods, err := ListPods(ctx, s.cluster, metav1.NamespaceAll)
 	if err != nil {
 		return nil, err
 	}
 	var endpoints []lease.Endpoint
-	err = kube.Each(ctx, s.cluster.Kinds().Endpoints(metav1.NamespaceAll).List, metav1.ListOptions{}, func(stored *v2beta1.SpiderEndpoint) {
+	err = kube.ForEachListed(ctx, s.cluster.Kinds().Endpoints(metav1.NamespaceAll).List, metav1.ListOptions{}, func(stored *v2beta1.SpiderEndpoint) {
 		// An invalid endpoint is skipped, as it is by a pod's next CNI ADD.
 		if e, err := cluster.FromSpiderEndpoint(stored); err == nil {
 			endpoints = append(endpoints, e)
@@ -199,12 +199,12 @@ func (s *Surveyor) runSurvey(ctx context.Context) (*Survey, error) {
 	if err != nil {
 		return nil, fmt.Errorf("list all endpoints: %w", err)
 	}
-	return newSurvey(began, pods, endpoints, s.rules), nil
+	return newAddressUsageSnapshot(began, pods, endpoints, s.rules), nil
 }
 
 // ListPods returns the pods of a namespace that may have addresses.
 func ListPods(ctx context.Context, c *cluster.Client, namespace string) (pods []holder.Pod, err error) {
-	err = kube.Each(ctx, c.Kube().Pods(namespace).List, metav1.ListOptions{}, func(stored *corev1.Pod) {
+	err = kube.ForEachListed(ctx, c.Kube().Pods(namespace).List, metav1.ListOptions{}, func(stored *corev1.Pod) {
 		if p, ok := holder.PodOf(stored); ok {
 			pods = append(pods, p)
 		}
@@ -215,15 +215,15 @@ func ListPods(ctx context.Context, c *cluster.Client, namespace string) (pods []
 	return pods, nil
 }
 
-// NextPod finds a pod that still uses an address which several pods shared. It returns nil if no such pod is
-// left.
-func NextPod(ctx context.Context, c *cluster.Client, addr netip.Addr) (*holder.Evidence, error) {
+// FindRemainingPodWithAddress finds a pod that still uses an address which several pods shared. It returns
+// nil if no such pod is left.
+func FindRemainingPodWithAddress(ctx context.Context, c *cluster.Client, addr netip.Addr) (*holder.Evidence, error) {
 	pods, err := ListPods(ctx, c, metav1.NamespaceAll)
 	if err != nil {
 		return nil, err
 	}
-	access := holder.Access{Cluster: c}
-	heir, ok, err := newSurvey(time.Time{}, pods, nil, identity.Rules{}).findHolder(ctx, addr, access.IsOpen)
+	access := holder.NamespaceAccessChecker{Cluster: c}
+	heir, ok, err := newAddressUsageSnapshot(time.Time{}, pods, nil, identity.AddressKeepingRules{}).findHolder(ctx, addr, access.NamespaceMayUse)
 	if !ok {
 		return nil, err
 	}

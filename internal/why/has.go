@@ -11,31 +11,31 @@ import (
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 )
 
-// Address is an address that a pod's interface has now, or that is kept for it. The field Because says why
-// the interface got this address.
-type Address struct {
+// ExplainedAddress is an address that a pod's interface has now, or that is kept for it. The field Because
+// says why the interface got this address.
+type ExplainedAddress struct {
 	Address netip.Addr `json:"address"`
 	Pool    string     `json:"pool,omitempty"`
 	Because string     `json:"because"`
 }
 
-// Add records an address that the interface has. The argument outlivesPod is set if the pod keeps its
-// addresses across restarts, because it belongs to a StatefulSet or a virtual machine.
-func (a *Interface) Add(addr netip.Addr, pool string, outlivesPod bool) {
-	a.Has = append(a.Has, Address{Address: addr, Pool: pool, Because: a.explainAddress(addr, pool, outlivesPod)})
+// AddCurrentAddress records an address that the interface has. The argument outlivesPod is set if the pod
+// keeps its addresses across restarts, because it belongs to a StatefulSet or a virtual machine.
+func (a *InterfacePoolChoice) AddCurrentAddress(addr netip.Addr, pool string, outlivesPod bool) {
+	a.Has = append(a.Has, ExplainedAddress{Address: addr, Pool: pool, Because: a.explainAddress(addr, pool, outlivesPod)})
 }
 
-// Exhausted reports whether the pool's status says that no address is left for another pod.
-func (p Pools) Exhausted(name string) bool {
+// IsExhausted reports whether the pool's status says that no address is left for another pod.
+func (p PoolsByName) IsExhausted(name string) bool {
 	pool, ok := p[name]
 	return ok && meta.IsStatusConditionTrue(pool.Status.Conditions, v2beta1.ConditionExhausted)
 }
 
-// Wait sets the field Error if the interface has usable pools but cannot get an address now. That happens if
-// a static address that it requests is taken, or if all its pools of one IP version are exhausted. The map
-// holders describes who has each taken address. Record the interface's current addresses first: an interface
-// that has an address gets no error.
-func (a *Interface) Wait(pools Pools, holders map[netip.Addr]string) {
+// SetErrorIfAddressUnavailable sets the field Error if the interface has usable pools but cannot get an
+// address now. That happens if a static address that it requests is taken, or if all its pools of one IP
+// version are exhausted. The map holders describes who has each taken address. Record the interface's current
+// addresses first: an interface that has an address gets no error.
+func (a *InterfacePoolChoice) SetErrorIfAddressUnavailable(pools PoolsByName, holders map[netip.Addr]string) {
 	if a.Error != "" || len(a.Has) > 0 {
 		return
 	}
@@ -46,16 +46,16 @@ func (a *Interface) Wait(pools Pools, holders map[netip.Addr]string) {
 		}
 	}
 	for _, version := range []int64{4, 6} {
-		if len(a.WaitsFor(pools, version, pools.Exhausted)) > 0 {
+		if len(a.UsablePoolsIfAllExhausted(pools, version, pools.IsExhausted)) > 0 {
 			a.Error = fmt.Sprintf("its IPv%d pools are exhausted: add addresses to spec.ips of one", version)
 		}
 	}
 }
 
-// WaitsFor returns the names of the pools in which the pod waits for a free address. These are the
-// interface's usable pools of one IP version. The result is nil if any of them has an address left, because
-// the pod then need not wait.
-func (a *Interface) WaitsFor(pools Pools, ipVersion int64, exhausted func(pool string) bool) (names []string) {
+// UsablePoolsIfAllExhausted returns the names of the pools in which the pod waits for a free address. These
+// are the interface's usable pools of one IP version. The result is nil if any of them has an address left,
+// because the pod then need not wait.
+func (a *InterfacePoolChoice) UsablePoolsIfAllExhausted(pools PoolsByName, ipVersion int64, exhausted func(pool string) bool) (names []string) {
 	for _, p := range a.Pools {
 		if p.Refused != "" || pools[p.Name].Spec.Family() != ipVersion {
 			continue
@@ -68,9 +68,9 @@ func (a *Interface) WaitsFor(pools Pools, ipVersion int64, exhausted func(pool s
 	return names
 }
 
-func (a *Interface) explainAddress(addr netip.Addr, pool string, outlivesPod bool) string {
-	usable := slices.DeleteFunc(slices.Clone(a.Pools), func(p Pool) bool { return p.Refused != "" })
-	place := slices.IndexFunc(usable, func(p Pool) bool { return p.Name == pool })
+func (a *InterfacePoolChoice) explainAddress(addr netip.Addr, pool string, outlivesPod bool) string {
+	usable := slices.DeleteFunc(slices.Clone(a.Pools), func(p CandidatePool) bool { return p.Refused != "" })
+	place := slices.IndexFunc(usable, func(p CandidatePool) bool { return p.Name == pool })
 	switch {
 	case strings.HasSuffix(a.From, "asks for "+addr.String()):
 		return "it is asked for by itself"

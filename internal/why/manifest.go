@@ -20,9 +20,9 @@ type Manifest struct {
 	Namespaces []*metav1.PartialObjectMetadata
 }
 
-// Add adds a pod, a workload with a pod template, a pool or a namespace, and ignores other kinds. The
+// AddObject adds a pod, a workload with a pod template, a pool or a namespace, and ignores other kinds. The
 // argument namespace is the default for objects without a namespace.
-func (m *Manifest) Add(object *unstructured.Unstructured, namespace string) error {
+func (m *Manifest) AddObject(object *unstructured.Unstructured, namespace string) error {
 	if object.GetNamespace() != "" {
 		namespace = object.GetNamespace()
 	}
@@ -50,12 +50,12 @@ func (m *Manifest) Add(object *unstructured.Unstructured, namespace string) erro
 		m.Pools = append(m.Pools, pool)
 		return nil
 	}
-	return m.addTemplate(object, namespace, what)
+	return m.addPodsFromTemplate(object, namespace, what)
 }
 
-// addTemplate adds the pods that a workload would create. The pods of a StatefulSet differ by their ordinals,
-// so its first and last pod represent all of them.
-func (m *Manifest) addTemplate(object *unstructured.Unstructured, namespace, kindAndName string) error {
+// addPodsFromTemplate adds the pods that a workload would create. The pods of a StatefulSet differ by their
+// ordinals, so its first and last pod represent all of them.
+func (m *Manifest) addPodsFromTemplate(object *unstructured.Unstructured, namespace, kindAndName string) error {
 	path := []string{"spec", "template"}
 	if object.GetKind() == "CronJob" {
 		path = []string{"spec", "jobTemplate", "spec", "template"}
@@ -72,7 +72,7 @@ func (m *Manifest) addTemplate(object *unstructured.Unstructured, namespace, kin
 		return fmt.Errorf("%s is invalid: %w", kindAndName, err)
 	}
 	yes := true
-	for _, name := range podNames(object) {
+	for _, name := range workloadPodNames(object) {
 		pod := &corev1.Pod{ObjectMeta: *template.ObjectMeta.DeepCopy(), Spec: template.Spec}
 		pod.Namespace, pod.Name = namespace, name
 		pod.OwnerReferences = []metav1.OwnerReference{{
@@ -83,9 +83,9 @@ func (m *Manifest) addTemplate(object *unstructured.Unstructured, namespace, kin
 	return nil
 }
 
-// podNames returns names for the pods of a workload. Only a StatefulSet's pod names are known in advance;
+// workloadPodNames returns names for the pods of a workload. Only a StatefulSet's pod names are known in advance;
 // other pods get the workload's name.
-func podNames(object *unstructured.Unstructured) []string {
+func workloadPodNames(object *unstructured.Unstructured) []string {
 	if object.GetKind() != "StatefulSet" {
 		return []string{object.GetName()}
 	}
@@ -98,8 +98,8 @@ func podNames(object *unstructured.Unstructured) []string {
 	return names
 }
 
-// Apply adds the manifest's pools and namespaces to the cluster, as if they had been created.
-func (m *Manifest) Apply(c *Cluster) {
+// AddPoolsAndNamespacesTo adds the manifest's pools and namespaces to the cluster, as if they had been created.
+func (m *Manifest) AddPoolsAndNamespacesTo(c *PoolChoiceInputs) {
 	for _, pool := range m.Pools {
 		if _, exists := c.Pools[pool.Name]; !exists {
 			if addrs, err := pool.Spec.Addresses(); err == nil {

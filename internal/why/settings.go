@@ -9,8 +9,8 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
-// Settings holds only the agents' settings that decide which pools a pod may use.
-type Settings struct {
+// AgentSettings holds only the agents' settings that decide which pools a pod may use.
+type AgentSettings struct {
 	EnableIPv4        bool   `json:"enableIPv4"`
 	EnableIPv6        bool   `json:"enableIPv6"`
 	EnableStatefulSet bool   `json:"enableStatefulSet"`
@@ -21,21 +21,21 @@ type Settings struct {
 	InstallNamespace string `json:"-"`
 }
 
-// DefaultSettings returns the settings that an agent has without a configuration.
-func DefaultSettings() Settings {
-	return Settings{EnableIPv4: true, EnableIPv6: true, EnableStatefulSet: true, PoolChange: "keep", InstallNamespace: "kube-system"}
+// DefaultAgentSettings returns the settings that an agent has without a configuration.
+func DefaultAgentSettings() AgentSettings {
+	return AgentSettings{EnableIPv4: true, EnableIPv6: true, EnableStatefulSet: true, PoolChange: "keep", InstallNamespace: "kube-system"}
 }
 
-// Read parses a YAML file of the agents' ConfigMap, and overwrites the settings that the file contains.
-func (s *Settings) Read(text string) error {
+// MergeYAML parses a YAML file of the agents' ConfigMap, and overwrites the settings that the file contains.
+func (s *AgentSettings) MergeYAML(text string) error {
 	if err := yaml.Unmarshal([]byte(text), s); err != nil {
 		return fmt.Errorf("read the agents' settings: %w", err)
 	}
 	return nil
 }
 
-// Network is the part of a network's configuration that is about addresses.
-type Network struct {
+// NetworkIPAMSettings is the part of a network's configuration that is about addresses.
+type NetworkIPAMSettings struct {
 	// Name is the "namespace/name" of a NetworkAttachmentDefinition. It is empty for the nodes' default CNI
 	// configuration.
 	Name string
@@ -63,9 +63,9 @@ const holdfastIPAMType = "spiderpool"
 
 // ParseNetwork parses a CNI configuration or configuration list. An empty text means that the configuration
 // is a file on the nodes, so only the name is known.
-func ParseNetwork(name, text string) (Network, error) {
+func ParseNetwork(name, text string) (NetworkIPAMSettings, error) {
 	if strings.TrimSpace(text) == "" {
-		return Network{Name: name}, nil
+		return NetworkIPAMSettings{Name: name}, nil
 	}
 	var conf struct {
 		IPAM    *ipamConfig `json:"ipam"`
@@ -74,14 +74,14 @@ func ParseNetwork(name, text string) (Network, error) {
 		} `json:"plugins"`
 	}
 	if err := json.Unmarshal([]byte(text), &conf); err != nil {
-		return Network{}, fmt.Errorf("network %s has an invalid configuration: %w", name, err)
+		return NetworkIPAMSettings{}, fmt.Errorf("network %s has an invalid configuration: %w", name, err)
 	}
 	found := conf.IPAM
 	for _, p := range conf.Plugins {
 		found = cmp.Or(found, p.IPAM)
 	}
 	if found == nil {
-		return Network{Name: name, IPAM: "none"}, nil
+		return NetworkIPAMSettings{Name: name, IPAM: "none"}, nil
 	}
-	return Network{Name: name, IPAM: cmp.Or(found.Type, "none"), IPv4: found.IPv4, IPv6: found.IPv6, MatchMasterSubnet: found.MatchMasterSubnet}, nil
+	return NetworkIPAMSettings{Name: name, IPAM: cmp.Or(found.Type, "none"), IPv4: found.IPv4, IPv6: found.IPv6, MatchMasterSubnet: found.MatchMasterSubnet}, nil
 }

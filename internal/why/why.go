@@ -21,31 +21,31 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/selection"
 )
 
-// Cluster holds the objects, other than the pod itself, that decide which pools a pod may use.
-type Cluster struct {
-	Settings Settings
-	Pools    Pools
+// PoolChoiceInputs holds the objects, other than the pod itself, that decide which pools a pod may use.
+type PoolChoiceInputs struct {
+	Settings AgentSettings
+	Pools    PoolsByName
 	// Nodes are all nodes on which a pod may run.
 	Nodes []corev1.Node
 	// Namespaces holds the metadata of namespaces by name.
 	Namespaces map[string]*metav1.PartialObjectMetadata
 	// Networks holds the networks by "namespace/name". The key "" is the nodes' default CNI configuration.
-	Networks map[string]Network
+	Networks map[string]NetworkIPAMSettings
 	// Free holds, by pool name, the number of addresses that any node can lease.
 	Free map[string]int64
 	// Resources holds, for each pod, the NICs from its ResourceClaims and the addresses from its IPAMClaims.
-	Resources map[*corev1.Pod]PodResources
+	Resources map[*corev1.Pod]PodNICsAndIPAMClaims
 }
 
-// PodResources holds the NICs in a pod's ResourceClaims, and the pod's IPAMClaims by interface name.
-type PodResources struct {
+// PodNICsAndIPAMClaims holds the NICs in a pod's ResourceClaims, and the pod's IPAMClaims by interface name.
+type PodNICsAndIPAMClaims struct {
 	NICs       []dranet.NIC
 	IPAMClaims map[string]selection.IPAMClaim
 }
 
-// Interface explains which pools one interface of a pod may use. The explanation applies to the nodes in the
-// field Nodes.
-type Interface struct {
+// InterfacePoolChoice explains which pools one interface of a pod may use. The explanation applies to the
+// nodes in the field Nodes.
+type InterfacePoolChoice struct {
 	Namespace string `json:"namespace"`
 	Pod       string `json:"pod"`
 	Name      string `json:"interface"`
@@ -55,7 +55,7 @@ type Interface struct {
 	// From says which annotation or setting names the pools.
 	From string `json:"from,omitempty"`
 	// Pools lists the candidate pools. The usable pools come first, in the order in which they are tried.
-	Pools []Pool `json:"pools,omitempty"`
+	Pools []CandidatePool `json:"pools,omitempty"`
 	// Error says why the interface gets no address.
 	Error string `json:"error,omitempty"`
 	// Foreign is set if another IPAM serves the interface.
@@ -63,11 +63,11 @@ type Interface struct {
 	// Asks are the static addresses that the pod names for the interface.
 	Asks []netip.Addr `json:"asks,omitempty"`
 	// Has lists the addresses that the interface has now, or that are kept for it.
-	Has []Address `json:"has,omitempty"`
+	Has []ExplainedAddress `json:"has,omitempty"`
 }
 
-// Pool is a candidate pool for an interface.
-type Pool struct {
+// CandidatePool is a candidate pool for an interface.
+type CandidatePool struct {
 	Name string `json:"name"`
 	// Free is the number of addresses that any node can lease.
 	Free int64 `json:"free"`
@@ -75,14 +75,17 @@ type Pool struct {
 	Refused string `json:"refused,omitempty"`
 }
 
-// Pools implements [selection.Pools] with a map from name to pool.
-type Pools map[string]*v2beta1.SpiderIPPool
+// PoolsByName implements [selection.Pools] with a map from name to pool.
+type PoolsByName map[string]*v2beta1.SpiderIPPool
 
 // Get returns a pool by name.
-func (p Pools) Get(name string) (*v2beta1.SpiderIPPool, bool) { pool, ok := p[name]; return pool, ok }
+func (p PoolsByName) Get(name string) (*v2beta1.SpiderIPPool, bool) {
+	pool, ok := p[name]
+	return pool, ok
+}
 
 // List returns all pools.
-func (p Pools) List() []*v2beta1.SpiderIPPool {
+func (p PoolsByName) List() []*v2beta1.SpiderIPPool {
 	all := make([]*v2beta1.SpiderIPPool, 0, len(p))
 	for _, pool := range p {
 		all = append(all, pool)
@@ -91,13 +94,13 @@ func (p Pools) List() []*v2beta1.SpiderIPPool {
 }
 
 // Default returns the pools that have spec.default set.
-func (p Pools) Default() []*v2beta1.SpiderIPPool {
+func (p PoolsByName) Default() []*v2beta1.SpiderIPPool {
 	return slices.DeleteFunc(p.List(), func(pool *v2beta1.SpiderIPPool) bool { return !pool.Spec.Default })
 }
 
-// Interfaces explains the choice of pools for every interface of a pod. An interface appears several times if
-// the result differs between the nodes on which the pod may run.
-func (c *Cluster) Interfaces(pod *corev1.Pod) ([]Interface, error) {
+// ExplainPoolChoices explains the choice of pools for every interface of a pod. An interface appears several
+// times if the result differs between the nodes on which the pod may run.
+func (c *PoolChoiceInputs) ExplainPoolChoices(pod *corev1.Pod) ([]InterfacePoolChoice, error) {
 	if pod.Spec.HostNetwork {
 		return nil, fmt.Errorf("pod %s uses the addresses of its node (hostNetwork)", pod.Name)
 	}
@@ -111,12 +114,12 @@ func (c *Cluster) Interfaces(pod *corev1.Pod) ([]Interface, error) {
 		}
 	}
 	nodes := c.candidateNodes(pod)
-	var all []Interface
+	var all []InterfacePoolChoice
 	for _, name := range names {
-		var answers []Interface
+		var answers []InterfacePoolChoice
 		for i := range nodes {
-			answer := c.explainOnNode(pod, name, &nodes[i])
-			same := slices.IndexFunc(answers, func(a Interface) bool { return sameExplanation(&a, &answer) })
+			answer := c.explainPoolChoiceOnNode(pod, name, &nodes[i])
+			same := slices.IndexFunc(answers, func(a InterfacePoolChoice) bool { return sameExplanation(&a, &answer) })
 			if same < 0 {
 				answers = append(answers, answer)
 				same = len(answers) - 1
@@ -133,13 +136,13 @@ func (c *Cluster) Interfaces(pod *corev1.Pod) ([]Interface, error) {
 
 // candidateNodes returns the pod's node. For an unscheduled pod, it returns the nodes that the pod's node
 // selector, affinity and tolerations allow.
-func (c *Cluster) candidateNodes(pod *corev1.Pod) []corev1.Node {
+func (c *PoolChoiceInputs) candidateNodes(pod *corev1.Pod) []corev1.Node {
 	nodes := slices.DeleteFunc(slices.Clone(c.Nodes), func(n corev1.Node) bool {
 		if pod.Spec.NodeName != "" {
 			return n.Name != pod.Spec.NodeName
 		}
 		allowed, err := nodeaffinity.GetRequiredNodeAffinity(pod).Match(&n)
-		_, repelled := schedulinghelper.FindMatchingUntoleratedTaint(klog.Logger{}, n.Spec.Taints, pod.Spec.Tolerations, isLastingTaint, true)
+		_, repelled := schedulinghelper.FindMatchingUntoleratedTaint(klog.Logger{}, n.Spec.Taints, pod.Spec.Tolerations, isBlockingAdminTaint, true)
 		return err != nil || !allowed || repelled
 	})
 	if len(nodes) == 0 { // The nodes could not be read, or no node fits yet.
@@ -148,18 +151,18 @@ func (c *Cluster) candidateNodes(pod *corev1.Pod) []corev1.Node {
 	return nodes
 }
 
-// isLastingTaint reports whether a taint blocks scheduling and was set by an administrator. Kubernetes' own
+// isBlockingAdminTaint reports whether a taint blocks scheduling and was set by an administrator. Kubernetes' own
 // taints do not count, because they change with the state of the node.
-func isLastingTaint(t *corev1.Taint) bool {
+func isBlockingAdminTaint(t *corev1.Taint) bool {
 	return t.Effect != corev1.TaintEffectPreferNoSchedule && !strings.HasPrefix(t.Key, "node.kubernetes.io/")
 }
 
-func sameExplanation(x, y *Interface) bool {
+func sameExplanation(x, y *InterfacePoolChoice) bool {
 	return x.Error == y.Error && x.From == y.From && slices.Equal(x.Pools, y.Pools)
 }
 
-// explainOnNode explains the choice of pools for an interface, if the pod runs on the node.
-func (c *Cluster) explainOnNode(pod *corev1.Pod, ifname string, node *corev1.Node) Interface {
+// explainPoolChoiceOnNode explains the choice of pools for an interface, if the pod runs on the node.
+func (c *PoolChoiceInputs) explainPoolChoiceOnNode(pod *corev1.Pod, ifname string, node *corev1.Node) InterfacePoolChoice {
 	in := selection.Input{
 		Pod: pod, Namespace: c.Namespaces[pod.Namespace], Node: node, Interface: ifname, Pools: c.Pools,
 		EnableIPv4: c.Settings.EnableIPv4, EnableIPv6: c.Settings.EnableIPv6,
@@ -169,14 +172,14 @@ func (c *Cluster) explainOnNode(pod *corev1.Pod, ifname string, node *corev1.Nod
 	if in.Namespace == nil {
 		in.Namespace = &metav1.PartialObjectMetadata{}
 	}
-	network := c.Networks[NetworkOf(pod, ifname, c.Settings.ClusterNetwork)]
+	network := c.Networks[MultusNetworkOfInterface(pod, ifname, c.Settings.ClusterNetwork)]
 	for _, nic := range c.Resources[pod].NICs {
 		if nic.Interface == ifname {
-			in.Profile, network = dranet.Pools(nic.Profile), Network{Name: dranet.Driver}
+			in.Profile, network = dranet.PoolNamesInProfile(nic.Profile), NetworkIPAMSettings{Name: dranet.Driver}
 		}
 	}
 	in.DefaultIPv4, in.DefaultIPv6 = network.IPv4, network.IPv6
-	answer := Interface{Namespace: pod.Namespace, Pod: pod.Name, Name: ifname, Network: network.Name}
+	answer := InterfacePoolChoice{Namespace: pod.Namespace, Pod: pod.Name, Name: ifname, Network: network.Name}
 	if network.Missing {
 		answer.Error = fmt.Sprintf("there is no NetworkAttachmentDefinition %s: create it, or name another one", network.Name)
 		return answer
@@ -188,7 +191,7 @@ func (c *Cluster) explainOnNode(pod *corev1.Pod, ifname string, node *corev1.Nod
 	}
 	err := in.CheckNetwork(c.Settings.SharedNamespaces)
 	if err == nil {
-		var selected selection.Selection
+		var selected selection.SelectedPools
 		selected, err = selection.Select(in)
 		answer.From = selected.From
 		for _, choice := range selected.Chosen {
@@ -198,17 +201,17 @@ func (c *Cluster) explainOnNode(pod *corev1.Pod, ifname string, node *corev1.Nod
 			}
 		}
 		for _, pool := range slices.Concat(selected.IPv4, selected.IPv6) {
-			answer.Pools = append(answer.Pools, Pool{Name: pool.Name, Free: c.Free[pool.Name]})
+			answer.Pools = append(answer.Pools, CandidatePool{Name: pool.Name, Free: c.Free[pool.Name]})
 		}
 		c.addRefusedPools(&answer, selected.Refused)
 	}
-	c.setError(&answer, err)
+	c.recordPoolSelectionError(&answer, err)
 	return answer
 }
 
-// NetworkOf returns the "namespace/name" of an interface's Multus network, or "" if the interface uses the
-// nodes' default CNI configuration.
-func NetworkOf(pod *corev1.Pod, ifname, clusterNetwork string) string {
+// MultusNetworkOfInterface returns the "namespace/name" of an interface's Multus network, or "" if the
+// interface uses the nodes' default CNI configuration.
+func MultusNetworkOfInterface(pod *corev1.Pod, ifname, clusterNetwork string) string {
 	in := selection.Input{Pod: pod, Interface: ifname, ClusterNetwork: clusterNetwork}
 	network, err := in.Network()
 	if err != nil {
@@ -217,20 +220,20 @@ func NetworkOf(pod *corev1.Pod, ifname, clusterNetwork string) string {
 	return network
 }
 
-func (c *Cluster) addRefusedPools(a *Interface, refused []selection.Refusal) {
+func (c *PoolChoiceInputs) addRefusedPools(a *InterfacePoolChoice, refused []selection.PoolRefusal) {
 	for _, r := range refused {
-		a.Pools = append(a.Pools, Pool{Name: r.Pool, Free: c.Free[r.Pool], Refused: r.Reason})
+		a.Pools = append(a.Pools, CandidatePool{Name: r.Pool, Free: c.Free[r.Pool], Refused: r.Reason})
 	}
 }
 
-// setError records in the interface's explanation the error with which an agent would refuse the pod. It does
-// nothing if err is nil.
-func (c *Cluster) setError(a *Interface, err error) {
+// recordPoolSelectionError records in the interface's explanation the error with which an agent would refuse
+// the pod. It does nothing if err is nil.
+func (c *PoolChoiceInputs) recordPoolSelectionError(a *InterfacePoolChoice, err error) {
 	if err == nil {
 		return
 	}
 	a.Error = err.Error()
-	if refused, ok := errors.AsType[*selection.RefusedError](err); ok {
+	if refused, ok := errors.AsType[*selection.NoUsablePoolError](err); ok {
 		c.addRefusedPools(a, refused.Refused)
 		a.From, a.Error = refused.From, "no pool that is named can be used: correct that, or name another pool"
 	}

@@ -18,7 +18,7 @@ func TestNodesAreThoseOnWhichThePodMayRun(t *testing.T) {
 		}
 		return n
 	}
-	c := Cluster{Nodes: []corev1.Node{
+	c := PoolChoiceInputs{Nodes: []corev1.Node{
 		node("a", "1", ""), node("b", "2", ""), node("control", "1", "node-role.kubernetes.io/control-plane"),
 		node("drained", "2", corev1.TaintNodeUnschedulable),
 	}}

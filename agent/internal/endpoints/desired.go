@@ -53,20 +53,20 @@ func (w *Writer) desiredEndpoint(old lease.Endpoint, pod *corev1.Pod, entries []
 	next.Node, next.Sticky, next.EndsWith = w.Node.Name, first.Sticky, lease.Reference{}
 	next.Addresses = nil
 	for _, e := range entries {
-		next.Addresses = append(next.Addresses, addressOf(&e))
+		next.Addresses = append(next.Addresses, toEndpointAddress(&e))
 	}
 	if !next.Sticky {
 		return next
 	}
-	next.EndsWith = w.Identities.Of(pod).EndsWith // The pod's owner may have changed.
-	start := w.addProgressOf(pod, entries)
+	next.EndsWith = w.Identities.IdentityOf(pod).EndsWith // The pod's owner may have changed.
+	start := w.cniAddProgressOf(pod, entries)
 	var parked []lease.EndpointAddress
 	for _, a := range old.Addresses {
-		switch replaced := a.Parked() || start.isAnswered(a.Interface) || displaces(next.Addresses, &a); {
+		switch replaced := a.Parked() || start.isInterfaceAddAnswered(a.Interface) || isAddressDisplaced(next.Addresses, &a); {
 		case next.Has(a.Addr):
 		case replaced && start.mayMoveToOtherInterface(&a):
 			parked = append(parked, a)
-		case !replaced && !start.noLongerNeeds(&a):
+		case !replaced && !start.podNoLongerNeedsAddress(&a):
 			next.Addresses = append(next.Addresses, a)
 		}
 	}
@@ -76,37 +76,37 @@ func (w *Writer) desiredEndpoint(old lease.Endpoint, pod *corev1.Pod, entries []
 	return next
 }
 
-// displaces reports whether the address a cannot share a SpiderEndpoint with the addresses in list. Each
+// isAddressDisplaced reports whether the address a cannot share a SpiderEndpoint with the addresses in list. Each
 // interface has at most one address per IP version, and its IPv4 and IPv6 addresses must be in the same
 // network.
-func displaces(list []lease.EndpointAddress, a *lease.EndpointAddress) bool {
-	was, _ := cluster.DecodeDetail(a.Detail) // Stored settings that cannot be decoded count as empty.
+func isAddressDisplaced(list []lease.EndpointAddress, a *lease.EndpointAddress) bool {
+	was, _ := cluster.DecodeAddressConfig(a.Detail) // Stored settings that cannot be decoded count as empty.
 	return slices.ContainsFunc(list, func(b lease.EndpointAddress) bool {
-		is, _ := cluster.DecodeDetail(b.Detail)
+		is, _ := cluster.DecodeAddressConfig(b.Detail)
 		networkChanged := a.Interface == b.Interface && was.Network != "" && is.Network != "" && was.Network != is.Network
 		return a.SamePlace(b) || networkChanged
 	})
 }
 
-// addressOf converts a journal entry to an address of a SpiderEndpoint. It copies the network's name into the
-// settings stored with the address (Detail), because an earlier Holdfast version stored the name only in the
-// journal entry.
-func addressOf(e *lease.Entry) lease.EndpointAddress {
+// toEndpointAddress converts a journal entry to an address of a SpiderEndpoint. It copies the network's name
+// into the settings stored with the address (Detail), because an earlier Holdfast version stored the name
+// only in the journal entry.
+func toEndpointAddress(e *lease.Entry) lease.EndpointAddress {
 	a := lease.EndpointAddress{Interface: e.Owner.Interface, Addr: e.Addr, Detail: e.Detail}
 	if e.Sticky && e.Network != "" {
-		if d, err := cluster.DecodeDetail(e.Detail); err == nil && d.Network == "" {
-			a.Detail = cluster.InNetwork(e.Detail, e.Network, "")
+		if d, err := cluster.DecodeAddressConfig(e.Detail); err == nil && d.Network == "" {
+			a.Detail = cluster.WithNetworkAndLink(e.Detail, e.Network, "")
 		}
 	}
 	return a
 }
 
-// addProgress describes which of a pod's CNI ADDs have been answered. The pod's annotations are trusted here,
+// cniAddProgress describes which of a pod's CNI ADDs have been answered. The pod's annotations are trusted here,
 // because they affect only the addresses pinned to this pod's own name or virtual machine. Addresses in use
 // stay protected: the journal lists them, and each pin records the pods that use its address.
-type addProgress struct {
+type cniAddProgress struct {
 	pod *corev1.Pod
-	// interfaces are the pod's interfaces, as [holder.Interfaces] returns them.
+	// interfaces are the pod's interfaces, as [holder.PodInterfaceNames] returns them.
 	interfaces []string
 	// missingAddresses has a key for each interface whose CNI ADD was answered. The value counts the
 	// addresses that the ADD returned but that the journal lacks.
@@ -116,8 +116,8 @@ type addProgress struct {
 	mayLackGroupNetworks bool
 }
 
-func (w *Writer) addProgressOf(pod *corev1.Pod, entries []lease.Entry) *addProgress {
-	s := &addProgress{pod: pod, interfaces: holder.Interfaces(pod), missingAddresses: map[string]int{}}
+func (w *Writer) cniAddProgressOf(pod *corev1.Pod, entries []lease.Entry) *cniAddProgress {
+	s := &cniAddProgress{pod: pod, interfaces: holder.PodInterfaceNames(pod), missingAddresses: map[string]int{}}
 	s.mayLackGroupNetworks = pod.Annotations[nadv1.NetworkAttachmentAnnot] == "" && w.HasNetworkGroup != nil && w.HasNetworkGroup(pod.Namespace)
 	for _, e := range entries {
 		if e.Answered() {
@@ -130,70 +130,71 @@ func (w *Writer) addProgressOf(pod *corev1.Pod, entries []lease.Entry) *addProgr
 	return s
 }
 
-// isAnswered reports whether the ADD of an interface was answered, and all its addresses are in the journal.
-func (s *addProgress) isAnswered(ifname string) bool {
+// isInterfaceAddAnswered reports whether the ADD of an interface was answered, and all its addresses are in
+// the journal.
+func (s *cniAddProgress) isInterfaceAddAnswered(ifname string) bool {
 	left, answered := s.missingAddresses[ifname]
 	return answered && left <= 0
 }
 
-// isRunning reports whether the kubelet has reported a complete sandbox for the pod.
-func (s *addProgress) isRunning() bool { return s.pod.Status.PodIP != "" }
+// isPodRunning reports whether the kubelet has reported a complete sandbox for the pod.
+func (s *cniAddProgress) isPodRunning() bool { return s.pod.Status.PodIP != "" }
 
 // allAddsDone reports whether the pod will send no further CNI ADD: the ADD of its last interface was
 // answered, or the pod is running.
-func (s *addProgress) allAddsDone() bool {
+func (s *cniAddProgress) allAddsDone() bool {
 	links, err := selection.Interfaces(s.pod)
-	if s.isRunning() {
+	if s.isPodRunning() {
 		return true
 	}
-	return err == nil && s.isAnswered(links[len(links)-1])
+	return err == nil && s.isInterfaceAddAnswered(links[len(links)-1])
 }
 
 // mayMoveToOtherInterface reports whether another interface of the pod may still request an address that was
 // replaced on its original interface.
-func (s *addProgress) mayMoveToOtherInterface(a *lease.EndpointAddress) bool {
-	if dranet.IsNIC(a.Interface) {
+func (s *cniAddProgress) mayMoveToOtherInterface(a *lease.EndpointAddress) bool {
+	if dranet.IsDRAInterfaceName(a.Interface) {
 		return false
 	}
 	awaitsGroupNetwork := s.mayLackGroupNetworks && a.Interface != cluster.FirstInterface && a.Parked()
 	return !s.allAddsDone() || awaitsGroupNetwork
 }
 
-// noLongerNeeds reports whether the pod can do without an address that the journal does not list for the pod.
-// That is the case if the address's network or NIC was removed from the pod's template, or if another IPAM
-// serves the interface. A pod that merely started without Multus, DRANET or the webhook still needs the
-// address.
-func (s *addProgress) noLongerNeeds(a *lease.EndpointAddress) bool {
+// podNoLongerNeedsAddress reports whether the pod can do without an address that the journal does not list
+// for the pod. That is the case if the address's network or NIC was removed from the pod's template, or if
+// another IPAM serves the interface. A pod that merely started without Multus, DRANET or the webhook still
+// needs the address.
+func (s *cniAddProgress) podNoLongerNeedsAddress(a *lease.EndpointAddress) bool {
 	_, partly := s.missingAddresses[a.Interface]
 	switch {
-	case partly || slices.ContainsFunc(cluster.Told(s.pod), func(t lease.EndpointAddress) bool { return t.Addr == a.Addr }):
+	case partly || slices.ContainsFunc(cluster.ReportedAddresses(s.pod), func(t lease.EndpointAddress) bool { return t.Addr == a.Addr }):
 		return false
 	case s.pod.Spec.HostNetwork:
-		return s.isRunning()
-	case dranet.IsNIC(a.Interface):
-		return s.lacksNIC(a.Interface)
+		return s.isPodRunning()
+	case dranet.IsDRAInterfaceName(a.Interface):
+		return s.podLacksDRANETNIC(a.Interface)
 	case s.mayLackGroupNetworks && a.Interface != cluster.FirstInterface:
 		return false
 	case holder.LacksInterface(s.interfaces, a.Interface):
 		return s.allAddsDone()
-	case !s.isRunning():
+	case !s.isPodRunning():
 		return false
 	}
-	return len(cluster.NetworkStatus(s.pod)) > 0 || selection.Asks(s.pod) == ""
+	return len(cluster.NetworkStatus(s.pod)) > 0 || selection.NetworkOrPoolAnnotationKey(s.pod) == ""
 }
 
-// lacksNIC reports whether the pod has no ResourceClaim for the NIC, or is running with other NICs only.
-func (s *addProgress) lacksNIC(ifname string) bool {
+// podLacksDRANETNIC reports whether the pod has no ResourceClaim for the NIC, or is running with other NICs only.
+func (s *cniAddProgress) podLacksDRANETNIC(ifname string) bool {
 	for other := range s.missingAddresses {
-		if dranet.IsNIC(other) && s.isRunning() {
+		if dranet.IsDRAInterfaceName(other) && s.isPodRunning() {
 			return true
 		}
 	}
 	return !slices.ContainsFunc(s.pod.Spec.ResourceClaims, func(c corev1.PodResourceClaim) bool {
-		if dranet.MayBeNICOf(ifname, c.Name) {
+		if dranet.MayBelongToResourceClaim(ifname, c.Name) {
 			return true
 		}
-		return c.ResourceClaimName != nil && dranet.MayBeNICOf(ifname, *c.ResourceClaimName)
+		return c.ResourceClaimName != nil && dranet.MayBelongToResourceClaim(ifname, *c.ResourceClaimName)
 	})
 }
 
@@ -201,7 +202,7 @@ func (s *addProgress) lacksNIC(ifname string) bool {
 // duplicates.
 func networksOf(e *lease.Endpoint) (networks []string) {
 	for _, a := range e.Addresses {
-		if d, err := cluster.DecodeDetail(a.Detail); err == nil && d.Network != "" {
+		if d, err := cluster.DecodeAddressConfig(a.Detail); err == nil && d.Network != "" {
 			networks = append(networks, a.Interface+" "+d.Network+" "+d.Link)
 		}
 	}
@@ -209,23 +210,23 @@ func networksOf(e *lease.Endpoint) (networks []string) {
 	return slices.Compact(networks)
 }
 
-// sameEndpoint reports whether two endpoints show the same pod and owner with the same addresses.
-func sameEndpoint(x, y *lease.Endpoint) bool {
+// samePodOwnerAndAddresses reports whether two endpoints show the same pod and owner with the same addresses.
+func samePodOwnerAndAddresses(x, y *lease.Endpoint) bool {
 	return x.PodUID == y.PodUID && x.Node == y.Node && x.Sticky == y.Sticky && x.EndsWith == y.EndsWith &&
-		slices.Equal(addressesOf(x), addressesOf(y))
+		slices.Equal(sortedInterfaceAddresses(x), sortedInterfaceAddresses(y))
 }
 
-type endpointAddress struct {
+type interfaceAndAddress struct {
 	ifname string
 	addr   netip.Addr
 }
 
-func addressesOf(e *lease.Endpoint) []endpointAddress {
-	var of []endpointAddress
+func sortedInterfaceAddresses(e *lease.Endpoint) []interfaceAndAddress {
+	var of []interfaceAndAddress
 	for _, a := range e.Addresses {
-		of = append(of, endpointAddress{a.Interface, a.Addr})
+		of = append(of, interfaceAndAddress{a.Interface, a.Addr})
 	}
-	slices.SortFunc(of, func(x, y endpointAddress) int {
+	slices.SortFunc(of, func(x, y interfaceAndAddress) int {
 		if c := strings.Compare(x.ifname, y.ifname); c != 0 {
 			return c
 		}

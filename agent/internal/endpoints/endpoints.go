@@ -32,17 +32,18 @@ import (
 )
 
 const (
-	// firstRetry and [maxRetry] bound the exponential backoff between attempts to write a SpiderEndpoint.
-	// They are short, so that all SpiderEndpoints are written soon after an outage of the API server ends.
-	firstRetry = 50 * time.Millisecond
-	maxRetry   = 30 * time.Second
-	// listPeriod is the shortest time between two list requests for this node's SpiderEndpoints; jitter makes
+	// firstWriteRetryPause and [maxWriteRetryPause] bound the exponential backoff between attempts to write a
+	// SpiderEndpoint. They are short, so that all SpiderEndpoints are written soon after an outage of the API
+	// server ends.
+	firstWriteRetryPause = 50 * time.Millisecond
+	maxWriteRetryPause   = 30 * time.Second
+	// relistPeriod is the shortest time between two list requests for this node's SpiderEndpoints; jitter makes
 	// it up to twice as long. Listing detects deleted SpiderEndpoints. It can be rare, because the controller
 	// also restores them, within seconds.
-	listPeriod = time.Hour
-	// listKey is the work queue key that makes the Writer list this node's SpiderEndpoints. Every other key
+	relistPeriod = time.Hour
+	// relistQueueKey is the work queue key that makes the Writer list this node's SpiderEndpoints. Every other key
 	// is the namespace/name of a SpiderEndpoint.
-	listKey = ""
+	relistQueueKey = ""
 )
 
 // Config holds the dependencies and settings of a [Writer].
@@ -51,7 +52,7 @@ type Config struct {
 	Cluster *cluster.Client
 	// View caches SpiderEndpoints. The Lessee's configuration must have this same object in its Cluster
 	// field.
-	View   *View
+	View   *CachingClient
 	Lessee *lease.Lessee
 	// Pods are the pods of the node.
 	Pods watch.Informer[*corev1.Pod]
@@ -62,7 +63,7 @@ type Config struct {
 	// pods. A nil function means that no namespace is.
 	NamespaceMayUse func(namespace string, addr netip.Addr) bool
 	HasNetworkGroup func(namespace string) bool
-	Identities      identity.Rules
+	Identities      identity.AddressKeepingRules
 	// StickyOnly is set if a SpiderEndpoint is written only for pods that keep their addresses, such as a
 	// StatefulSet's pods.
 	StickyOnly bool
@@ -77,7 +78,7 @@ type Config struct {
 // the Writer only updates the object.
 type Writer struct {
 	Config
-	burst burst
+	burst podStartBurst
 }
 
 // New returns a Writer. [Writer.Run] processes its queue.
@@ -86,21 +87,21 @@ func New(c Config) *Writer { return &Writer{Config: c} }
 // NewQueue returns the queue of endpoints that are to be written.
 func NewQueue() workqueue.TypedRateLimitingInterface[string] {
 	return workqueue.NewTypedRateLimitingQueueWithConfig(
-		workqueue.NewTypedItemExponentialFailureRateLimiter[string](firstRetry, maxRetry),
+		workqueue.NewTypedItemExponentialFailureRateLimiter[string](firstWriteRetryPause, maxWriteRetryPause),
 		workqueue.TypedRateLimitingQueueConfig[string]{Name: "endpoints"})
 }
 
 // EnqueueAll enqueues the SpiderEndpoints of all pods in the journal. It first enqueues a list request, which
 // fills the cache and so saves one read per SpiderEndpoint.
 func (w *Writer) EnqueueAll() {
-	w.ListSoon()
+	w.EnqueueRelist()
 	for _, e := range w.Lessee.Entries() {
 		w.Enqueue(e.Namespace, e.Pod)
 	}
 }
 
-// ListSoon makes the Writer list this node's SpiderEndpoints from the API server, in the background.
-func (w *Writer) ListSoon() { w.Queue.Add(listKey) }
+// EnqueueRelist makes the Writer list this node's SpiderEndpoints from the API server, in the background.
+func (w *Writer) EnqueueRelist() { w.Queue.Add(relistQueueKey) }
 
 // Enqueue schedules a write of a SpiderEndpoint. name is the name of its pod or virtual machine.
 func (w *Writer) Enqueue(namespace, name string) {
@@ -114,19 +115,19 @@ func (w *Writer) InvalidateAndEnqueue(namespace, name string) {
 	w.Enqueue(namespace, name)
 }
 
-// EnqueueStarted enqueues the SpiderEndpoint of a starting pod. If many pods start in quick succession, the
+// EnqueueStartingPod enqueues the SpiderEndpoint of a starting pod. If many pods start in quick succession, the
 // write waits until these starts have ended.
-func (w *Writer) EnqueueStarted(namespace, pod string) {
-	w.burst.recordStart(w.Now())
+func (w *Writer) EnqueueStartingPod(namespace, pod string) {
+	w.burst.recordPodStart(w.Now())
 	w.Enqueue(namespace, pod)
 }
 
-// EnqueueReleased enqueues the endpoints of pods whose addresses were released. It skips pods that still
-// exist and have not ended: such a pod gets another sandbox, or is about to be deleted.
-func (w *Writer) EnqueueReleased(entries []lease.Entry) {
+// EnqueueForReleasedAddresses enqueues the endpoints of pods whose addresses were released. It skips pods
+// that still exist and have not ended: such a pod gets another sandbox, or is about to be deleted.
+func (w *Writer) EnqueueForReleasedAddresses(entries []lease.Entry) {
 	for _, e := range entries {
 		pod, ok := w.cachedPod(e.Namespace, e.PodName())
-		if !ok || identity.UID(pod) != e.Owner.PodUID || cluster.Ended(pod) {
+		if !ok || identity.RuntimePodUID(pod) != e.Owner.PodUID || cluster.HasTerminalPhase(pod) {
 			w.Enqueue(e.Namespace, e.Pod)
 		}
 	}
@@ -136,7 +137,7 @@ func (w *Writer) EnqueueReleased(entries []lease.Entry) {
 func (w *Writer) Run(ctx context.Context) {
 	var repairs sync.WaitGroup
 	defer repairs.Wait()
-	repairs.Go(func() { wait.UntilWithContext(ctx, func(context.Context) { w.RepairAll() }, repairPeriod) })
+	repairs.Go(func() { wait.UntilWithContext(ctx, func(context.Context) { w.EnqueueOutdated() }, repairPeriod) })
 	stop := context.AfterFunc(ctx, w.Queue.ShutDown)
 	defer stop()
 	for {
@@ -144,7 +145,7 @@ func (w *Writer) Run(ctx context.Context) {
 		if shutdown {
 			return
 		}
-		if left := w.burst.remainingDelay(w.Now()); left > 0 {
+		if left := w.burst.remainingWriteDelay(w.Now()); left > 0 {
 			w.Queue.AddAfter(key, left)
 			w.Queue.Done(key)
 			continue
@@ -153,11 +154,11 @@ func (w *Writer) Run(ctx context.Context) {
 		switch {
 		case err == nil:
 			w.Queue.Forget(key)
-			if key == listKey {
-				w.Queue.AddAfter(key, wait.Jitter(listPeriod, 1))
+			if key == relistQueueKey {
+				w.Queue.AddAfter(key, wait.Jitter(relistPeriod, 1))
 			}
 		case ctx.Err() == nil:
-			w.Log.Debug("write endpoint", "outcome", "retry", "endpoint", key, "pod", w.PodOf(key), "err", err)
+			w.Log.Debug("write endpoint", "outcome", "retry", "endpoint", key, "pod", w.PodNameForQueueKey(key), "err", err)
 			w.Queue.AddRateLimited(key)
 		}
 		w.Queue.Done(key)
@@ -165,71 +166,71 @@ func (w *Writer) Run(ctx context.Context) {
 	}
 }
 
-// PodOf returns the namespace/name of the pod whose SpiderEndpoint has this work queue key. The result equals
-// the key, unless the SpiderEndpoint is named after a virtual machine.
-func (w *Writer) PodOf(key string) string {
+// PodNameForQueueKey returns the namespace/name of the pod whose SpiderEndpoint has this work queue key. The
+// result equals the key, unless the SpiderEndpoint is named after a virtual machine.
+func (w *Writer) PodNameForQueueKey(key string) string {
 	namespace, name, _ := strings.Cut(key, "/")
-	if entries := w.entriesByName(namespace, name); len(entries) > 0 {
+	if entries := w.journalEntriesByName(namespace, name); len(entries) > 0 {
 		return namespace + "/" + entries[0].PodName()
 	}
 	return key
 }
 
-// entriesByName returns the journal entries of the pod or virtual machine with the given name.
-func (w *Writer) entriesByName(namespace, name string) []lease.Entry {
+// journalEntriesByName returns the journal entries of the pod or virtual machine with the given name.
+func (w *Writer) journalEntriesByName(namespace, name string) []lease.Entry {
 	return w.Lessee.Where(func(e *lease.Entry) bool { return e.Namespace == namespace && e.Pod == name })
 }
 
 // Write reconciles the endpoint for a queue key with the journal.
 func (w *Writer) Write(ctx context.Context, key string) error {
-	if key == listKey {
-		return w.List(ctx)
+	if key == relistQueueKey {
+		return w.RefillCacheFromList(ctx)
 	}
 	namespace, name, err := cache.SplitMetaNamespaceKey(key)
 	if err != nil {
 		return err
 	}
-	pod, entries := w.findPodAndEntries(namespace, name)
-	if w.needsAdoption(pod, entries) {
-		if err := w.Lessee.Adopt(ctx, identity.UID(pod)); err != nil {
+	pod, entries := w.findPodAndJournalEntries(namespace, name)
+	if w.addressesNeedLatePinning(pod, entries) {
+		if err := w.Lessee.Adopt(ctx, identity.RuntimePodUID(pod)); err != nil {
 			return err
 		}
-		entries = w.entriesOf(pod)
+		entries = w.journalEntriesOfPod(pod)
 	}
 	if len(entries) == 0 {
-		if err := w.checkNoUnseenPod(namespace, name); err != nil {
+		if err := w.checkNoPodMissingFromInformer(namespace, name); err != nil {
 			return err
 		}
-		return errors.Join(w.dropUnused(ctx, pod), w.repair(ctx, namespace, name, pod))
+		return errors.Join(w.dropUnusedAddresses(ctx, pod), w.reconcileWithoutAssignedAddresses(ctx, namespace, name, pod))
 	}
-	if !entries[0].Sticky && w.skipsEndpoint(entries) {
+	if !entries[0].Sticky && w.statelessPodGetsNoEndpoint(entries) {
 		return nil
 	}
 	return w.createOrUpdate(ctx, pod, entries)
 }
 
-// skipsEndpoint reports whether the configuration omits the SpiderEndpoint of a stateless pod with these
-// journal entries. A pod with DRANET NICs always gets a SpiderEndpoint, because the pod's status does not
-// list the NICs' addresses.
-func (w *Writer) skipsEndpoint(entries []lease.Entry) bool {
-	return w.StickyOnly && !slices.ContainsFunc(entries, func(e lease.Entry) bool { return dranet.IsNIC(e.Owner.Interface) })
+// statelessPodGetsNoEndpoint reports whether the configuration omits the SpiderEndpoint of a stateless pod
+// with these journal entries. A pod with DRANET NICs always gets a SpiderEndpoint, because the pod's status
+// does not list the NICs' addresses.
+func (w *Writer) statelessPodGetsNoEndpoint(entries []lease.Entry) bool {
+	return w.StickyOnly && !slices.ContainsFunc(entries, func(e lease.Entry) bool { return dranet.IsDRAInterfaceName(e.Owner.Interface) })
 }
 
-// needsAdoption reports whether the pod's addresses were assigned without a pin, but should now be pinned to
-// the pod's name. That happens if a StatefulSet has since become the pod's owner, or if stable addresses were
-// disabled when the pod started.
-func (w *Writer) needsAdoption(pod *corev1.Pod, entries []lease.Entry) bool {
+// addressesNeedLatePinning reports whether the pod's addresses were assigned without a pin, but should now be
+// pinned to the pod's name. That happens if a StatefulSet has since become the pod's owner, or if stable
+// addresses were disabled when the pod started.
+func (w *Writer) addressesNeedLatePinning(pod *corev1.Pod, entries []lease.Entry) bool {
 	if !slices.ContainsFunc(entries, func(e lease.Entry) bool { return e.Adoptable() }) {
 		return false
 	}
-	id := w.Identities.Of(pod)
-	return id.IsPodName()
+	id := w.Identities.IdentityOf(pod)
+	return id.KeepsAddressesByPodName()
 }
 
-// List fills the cache with this node's SpiderEndpoints, read from the API server's watch cache. It then
-// enqueues the outdated SpiderEndpoints.
-func (w *Writer) List(ctx context.Context) error {
-	list, err := cluster.EndpointsOn(ctx, w.Cluster.Kinds(), w.Node.Name, metav1.ListOptions{ResourceVersion: "0"})
+// RefillCacheFromList fills the cache with this node's SpiderEndpoints, read from the API server's watch
+// cache. It then enqueues the outdated SpiderEndpoints.
+func (w *Writer) RefillCacheFromList(ctx context.Context) error {
+	list, err := cluster.ListEndpointsOnNode(ctx, w.Cluster.Kinds(), w.Node.Name, metav1.ListOptions{ResourceVersion: "0"})
 	if err != nil {
 		return fmt.Errorf("list this node's endpoints: %w", err)
 	}
@@ -240,24 +241,24 @@ func (w *Writer) List(ctx context.Context) error {
 			listed = append(listed, e)
 		}
 	}
-	w.View.replace(listed, list.ResourceVersion)
-	w.RepairAll()
+	w.View.replaceCacheFromList(listed, list.ResourceVersion)
+	w.EnqueueOutdated()
 	return nil
 }
 
-// findPodAndEntries returns the pod on this node that the named SpiderEndpoint describes, or nil. It also
+// findPodAndJournalEntries returns the pod on this node that the named SpiderEndpoint describes, or nil. It also
 // returns the journal entries that belong in the SpiderEndpoint. name is the name of a pod or of a virtual
 // machine.
-func (w *Writer) findPodAndEntries(namespace, name string) (*corev1.Pod, []lease.Entry) {
+func (w *Writer) findPodAndJournalEntries(namespace, name string) (*corev1.Pod, []lease.Entry) {
 	if pod, ok := w.cachedPod(namespace, name); ok {
-		return pod, w.entriesOf(pod)
+		return pod, w.journalEntriesOfPod(pod)
 	}
-	for _, e := range w.entriesByName(namespace, name) {
-		if e.State != lease.Assigned || !e.IsOfMachine() {
+	for _, e := range w.journalEntriesByName(namespace, name) {
+		if e.State != lease.Assigned || !e.BelongsToVirtualMachine() {
 			continue
 		}
-		if pod, ok := w.cachedPod(namespace, e.Bearer); ok && identity.UID(pod) == e.Owner.PodUID {
-			return pod, w.entriesOf(pod)
+		if pod, ok := w.cachedPod(namespace, e.Bearer); ok && identity.RuntimePodUID(pod) == e.Owner.PodUID {
+			return pod, w.journalEntriesOfPod(pod)
 		}
 	}
 	return nil, nil
@@ -268,19 +269,19 @@ func (w *Writer) cachedPod(namespace, name string) (*corev1.Pod, bool) {
 	return w.Pods.Get(namespace + "/" + name)
 }
 
-// errPodNotSeen means that a pod has addresses in the journal but is not in the informer's cache yet.
-var errPodNotSeen = errors.New("the watch does not show the pod yet")
+// errPodNotInInformerYet means that a pod has addresses in the journal but is not in the informer's cache yet.
+var errPodNotInInformerYet = errors.New("the watch does not show the pod yet")
 
-// checkNoUnseenPod returns [errPodNotSeen] if the journal has assigned addresses for a pod with this name.
-// The caller has found no such pod in the informer, but the informer may lag: it may still have an earlier
-// pod with the name, or no pod.
-func (w *Writer) checkNoUnseenPod(namespace, name string) error {
+// checkNoPodMissingFromInformer returns [errPodNotInInformerYet] if the journal has assigned addresses for a
+// pod with this name. The caller has found no such pod in the informer, but the informer may lag: it may
+// still have an earlier pod with the name, or no pod.
+func (w *Writer) checkNoPodMissingFromInformer(namespace, name string) error {
 	assigned := w.Lessee.Where(func(e *lease.Entry) bool {
 		hasName := e.Pod == name || e.Bearer == name
 		return e.State == lease.Assigned && e.Namespace == namespace && hasName && e.PoolKnown()
 	})
 	if len(assigned) > 0 {
-		return errPodNotSeen
+		return errPodNotInInformerYet
 	}
 	return nil
 }
@@ -291,7 +292,7 @@ func (w *Writer) checkNoUnseenPod(namespace, name string) error {
 // of an earlier pod is rarely reused.
 func (w *Writer) createOrUpdate(ctx context.Context, pod *corev1.Pod, entries []lease.Entry) error {
 	old, known := w.View.get(types.NamespacedName{Namespace: pod.Namespace, Name: entries[0].Pod})
-	presumedMissing := !known && !entries[0].Sticky && w.View.hasListed()
+	presumedMissing := !known && !entries[0].Sticky && w.View.isCacheFilled()
 	if known || presumedMissing {
 		err := w.writeIfChanged(ctx, pod, entries, old)
 		if !errors.Is(err, lease.ErrConflict) {
@@ -320,11 +321,11 @@ func (w *Writer) writeIfChanged(ctx context.Context, pod *corev1.Pod, entries []
 			return cluster.IgnoreNotFound(err)
 		}
 		// During a live migration, the virtual machine's newer pod is on the node that has the lease.
-		if entries[0].IsOfMachine() {
+		if entries[0].BelongsToVirtualMachine() {
 			if held, err := w.isLeasedAndPinned(ctx, &entries[0]); err != nil || !held {
 				return err
 			}
-			if err := w.checkNoNewerPod(ctx, pod, &old); err != nil {
+			if err := w.checkNoNewerVirtualMachinePod(ctx, pod, &old); err != nil {
 				return err
 			}
 		}
@@ -336,10 +337,10 @@ func (w *Writer) writeIfChanged(ctx context.Context, pod *corev1.Pod, entries []
 // isUpToDate reports whether a SpiderEndpoint has the wanted content, and no unanswered update could still
 // change it.
 func (w *Writer) isUpToDate(is, want *lease.Endpoint) bool {
-	if !sameEndpoint(is, want) || !w.View.isSettled(nameOf(want)) {
+	if !samePodOwnerAndAddresses(is, want) || !w.View.hasNoUnansweredUpdate(nameOf(want)) {
 		return false
 	}
-	return !w.View.storesNetworks() || slices.Equal(networksOf(is), networksOf(want))
+	return !w.View.crdStoresNetworkFields() || slices.Equal(networksOf(is), networksOf(want))
 }
 
 func (w *Writer) putEndpoint(ctx context.Context, e lease.Endpoint) error {
@@ -349,8 +350,8 @@ func (w *Writer) putEndpoint(ctx context.Context, e lease.Endpoint) error {
 	return nil
 }
 
-// entriesOf returns the journal entries that belong in the endpoint of a pod.
-func (w *Writer) entriesOf(pod *corev1.Pod) []lease.Entry {
-	uid := identity.UID(pod)
+// journalEntriesOfPod returns the journal entries that belong in the endpoint of a pod.
+func (w *Writer) journalEntriesOfPod(pod *corev1.Pod) []lease.Entry {
+	uid := identity.RuntimePodUID(pod)
 	return entriesForEndpoint(w.Lessee.Where(func(e *lease.Entry) bool { return e.Owner.PodUID == uid && e.Namespace == pod.Namespace }))
 }

@@ -32,13 +32,13 @@ func TestEndpointWaitsForTheWatchToShowThePod(t *testing.T) {
 	}
 	pods := watch.New[*corev1.Pod, *corev1.PodList](nil, &corev1.Pod{}, watch.Options[*corev1.Pod]{})
 	w := New(Config{Lessee: l, Pods: pods})
-	if err := w.Write(t.Context(), "default/web-0"); !errors.Is(err, errPodNotSeen) {
+	if err := w.Write(t.Context(), "default/web-0"); !errors.Is(err, errPodNotInInformerYet) {
 		t.Errorf("the watch shows no pod: %v", err)
 	}
 	if err := pods.GetStore().Add(&corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: "web-0", UID: "old"}}); err != nil {
 		t.Fatal(err)
 	}
-	if err := w.Write(t.Context(), "default/web-0"); !errors.Is(err, errPodNotSeen) {
+	if err := w.Write(t.Context(), "default/web-0"); !errors.Is(err, errPodNotInInformerYet) {
 		t.Errorf("the watch shows an earlier pod of the name: %v", err)
 	}
 }
@@ -47,34 +47,34 @@ func TestEndpointWaitsForTheWatchToShowThePod(t *testing.T) {
 // for.
 func TestEndpointsWaitForABurstOfPodsToEnd(t *testing.T) {
 	began := time.Now()
-	var b burst
+	var b podStartBurst
 	at := func(after time.Duration, want time.Duration) {
 		t.Helper()
-		if got := b.remainingDelay(began.Add(after)); got != want && (got > 0 || want > 0) {
+		if got := b.remainingWriteDelay(began.Add(after)); got != want && (got > 0 || want > 0) {
 			t.Errorf("%s after the first pod, endpoints wait for %s, want %s", after, got, want)
 		}
 	}
 	at(0, 0)
-	b.recordStart(began)
-	at(0, burstGap)
-	at(burstGap, 0)
-	last := burstGap / 2
-	b.recordStart(began.Add(last))
-	at(burstGap, last)
-	at(last+burstGap, 0)
-	for ; last < 2*maxBurstDelay; last += burstGap / 2 {
-		b.recordStart(began.Add(last))
-		at(last, min(burstGap, maxBurstDelay-last))
+	b.recordPodStart(began)
+	at(0, podStartBurstEndGap)
+	at(podStartBurstEndGap, 0)
+	last := podStartBurstEndGap / 2
+	b.recordPodStart(began.Add(last))
+	at(podStartBurstEndGap, last)
+	at(last+podStartBurstEndGap, 0)
+	for ; last < 2*maxWriteDelayDuringBurst; last += podStartBurstEndGap / 2 {
+		b.recordPodStart(began.Add(last))
+		at(last, min(podStartBurstEndGap, maxWriteDelayDuringBurst-last))
 	}
-	last += burstGap
-	b.recordStart(began.Add(last)) // another one
-	at(last, burstGap)
+	last += podStartBurstEndGap
+	b.recordPodStart(began.Add(last)) // another one
+	at(last, podStartBurstEndGap)
 }
 
 // All of them at once would hold up the pods that still start.
 func TestEndpointsOfALongBurstKeepPaceWithItsPods(t *testing.T) {
 	const rate, minutes = 10, 2
-	var b burst
+	var b podStartBurst
 	began := time.Now()
 	var started []time.Time
 	var cooledDown time.Time
@@ -85,13 +85,13 @@ func TestEndpointsOfALongBurstKeepPaceWithItsPods(t *testing.T) {
 			recently = 0
 		}
 		if tick%(100/rate) == 0 {
-			b.recordStart(now)
+			b.recordPodStart(now)
 			started = append(started, now)
 		}
-		if written == len(started) || b.remainingDelay(now) > 0 || now.Before(cooledDown) {
+		if written == len(started) || b.remainingWriteDelay(now) > 0 || now.Before(cooledDown) {
 			continue
 		}
-		if late := now.Sub(started[written]); late > maxBurstDelay*3/2 {
+		if late := now.Sub(started[written]); late > maxWriteDelayDuringBurst*3/2 {
 			t.Fatalf("the endpoint of pod %d is written %s after its start", written, late)
 		}
 		written++
@@ -100,42 +100,42 @@ func TestEndpointsOfALongBurstKeepPaceWithItsPods(t *testing.T) {
 			t.Fatalf("%s after the first pod, %d endpoints are written in a second in which %d pods start", now.Sub(began), recently, rate)
 		}
 	}
-	if pause := b.pauseAfterWrite(b.lastStart.Add(burstGap), 100); pause > 0 {
+	if pause := b.pauseAfterWrite(b.lastStart.Add(podStartBurstEndGap), 100); pause > 0 {
 		t.Errorf("after the burst, endpoints wait for %s", pause)
 	}
 }
 
 // A list may be of what a cache has, and miss what this agent has written since.
 func TestOldListOfEndpointsTakesNothingBack(t *testing.T) {
-	v := NewView(nil)
+	v := NewCachingClient(nil)
 	at := func(pod, version string) lease.Endpoint {
 		return lease.Endpoint{Namespace: "default", Pod: pod, Version: version}
 	}
 	for pod, version := range map[string]string{"changed": "101", "made": "100", "deleted-by-hand": "8"} {
 		v.store(at(pod, version))
 	}
-	if v.hasListed() {
+	if v.isCacheFilled() {
 		t.Error("without a list, what is not known is taken for not there")
 	}
 	for e := range v.cached {
 		v.recordWriteResult(&lease.Endpoint{Namespace: e.Namespace, Pod: e.Name, Version: "8"}, errors.New("no answer"))
 	}
-	v.replace([]lease.Endpoint{at("changed", "9"), at("of-an-earlier-agent", "7")}, "99")
+	v.replaceCacheFromList([]lease.Endpoint{at("changed", "9"), at("of-an-earlier-agent", "7")}, "99")
 	got := map[string]string{}
 	for name, e := range v.cached {
 		got[name.Name] = e.Version
 	}
-	if diff := cmp.Diff(map[string]string{"changed": "101", "made": "100", "of-an-earlier-agent": "7"}, got); diff != "" || !v.hasListed() {
-		t.Errorf("complete: %t, known (-want +got):\n%s", v.hasListed(), diff)
+	if diff := cmp.Diff(map[string]string{"changed": "101", "made": "100", "of-an-earlier-agent": "7"}, got); diff != "" || !v.isCacheFilled() {
+		t.Errorf("complete: %t, known (-want +got):\n%s", v.isCacheFilled(), diff)
 	}
-	if v.isSettled(types.NamespacedName{Namespace: "default", Name: "changed"}) || !v.isSettled(types.NamespacedName{Namespace: "default", Name: "deleted-by-hand"}) {
+	if v.hasNoUnansweredUpdate(types.NamespacedName{Namespace: "default", Name: "changed"}) || !v.hasNoUnansweredUpdate(types.NamespacedName{Namespace: "default", Name: "deleted-by-hand"}) {
 		t.Error("a list settles the updates without an answer of those that are gone, and no others")
 	}
 }
 
 // Updates of one object may be answered in any order.
 func TestUpdateWithoutAnswerIsSettledByNoneThatWasJudgedBefore(t *testing.T) {
-	v := NewView(nil)
+	v := NewCachingClient(nil)
 	at := func(version string) *lease.Endpoint {
 		return &lease.Endpoint{Namespace: "default", Pod: "web-0", Version: version}
 	}
@@ -153,7 +153,7 @@ func TestUpdateWithoutAnswerIsSettledByNoneThatWasJudgedBefore(t *testing.T) {
 	} {
 		v.writesInDoubt[nameOf(at(""))] = "10"
 		v.recordWriteResult(at(test.version), test.err)
-		if got := v.isSettled(nameOf(at(""))); got != test.settles {
+		if got := v.hasNoUnansweredUpdate(nameOf(at(""))); got != test.settles {
 			t.Errorf("one judged on version %q that ended with %v settles one judged on 10: %t", test.version, test.err, got)
 		}
 	}
@@ -165,8 +165,8 @@ func TestUpdateWithoutAnswerIsSettledByNoneThatWasJudgedBefore(t *testing.T) {
 }
 
 func TestEndpointThatDiffersFromTheJournalNeedsRepair(t *testing.T) {
-	w := New(Config{Node: lease.Node{Name: "a"}, View: NewView(nil)})
-	w.View.replace(nil, "1")
+	w := New(Config{Node: lease.Node{Name: "a"}, View: NewCachingClient(nil)})
+	w.View.replaceCacheFromList(nil, "1")
 	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: "web", UID: "u"}}
 	entry := func(ifname, addr string) lease.Entry {
 		return lease.Entry{
@@ -258,8 +258,8 @@ func TestEndpointOfAPinThatIsBeingReleasedIsLookedAtAgain(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		held, err := isLeasedAndPinnedIn(&test.entry, &b, test.node)
-		if held != test.held || errors.Is(err, errReleasing) == test.decided {
+		held, err := isLeasedAndPinnedInBlock(&test.entry, &b, test.node)
+		if held != test.held || errors.Is(err, errPinBeingReleased) == test.decided {
 			t.Errorf("%s: held %v, %v", name, held, err)
 		}
 	}

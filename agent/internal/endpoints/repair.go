@@ -21,11 +21,11 @@ import (
 // node's pods.
 const repairPeriod = 30 * time.Second
 
-// RepairAll enqueues the cached SpiderEndpoints that disagree with the journal or the node's pods. It makes
+// EnqueueOutdated enqueues the cached SpiderEndpoints that disagree with the journal or the node's pods. It makes
 // no API request. It also enqueues each uncached SpiderEndpoint whose address this node retains for a later
 // pod. Another node may have written such an object, so the write fetches it first.
-func (w *Writer) RepairAll() {
-	if !w.Pods.HasSynced() || !w.View.hasListed() {
+func (w *Writer) EnqueueOutdated() {
+	if !w.Pods.HasSynced() || !w.View.isCacheFilled() {
 		return
 	}
 	journal := map[string][]lease.Entry{}
@@ -40,7 +40,7 @@ func (w *Writer) RepairAll() {
 		}
 	}
 	for _, pod := range w.Pods.All() {
-		if w.needsRepair(pod, entriesForEndpoint(journal[pod.Namespace+"/"+identity.UID(pod)])) {
+		if w.needsRepair(pod, entriesForEndpoint(journal[pod.Namespace+"/"+identity.RuntimePodUID(pod)])) {
 			w.Enqueue(pod.Namespace, pod.Name)
 		}
 	}
@@ -49,52 +49,52 @@ func (w *Writer) RepairAll() {
 // needsRepair reports whether the endpoint of a pod with these entries is known to differ
 // from what [Writer.Write] would write.
 func (w *Writer) needsRepair(pod *corev1.Pod, entries []lease.Entry) bool {
-	id := w.Identities.Of(pod)
+	id := w.Identities.IdentityOf(pod)
 	e, ok := w.View.get(types.NamespacedName{Namespace: pod.Namespace, Name: id.Name})
 	if ok && len(entries) == 0 && len(w.unusedAddresses(pod, &e)) > 0 {
 		return true
 	}
-	mayHaveLeft := len(entries) == 0 || entries[0].Moved || !cluster.GoesOn(pod)
-	if id.IsMachine() && mayHaveLeft {
+	mayHaveLeft := len(entries) == 0 || entries[0].Moved || !cluster.WouldRecreateSandbox(pod)
+	if id.IsVirtualMachine() && mayHaveLeft {
 		return false // The endpoint may name the pod to which the virtual machine has migrated.
 	}
 	ok = ok && e.PodUID == string(pod.UID)
 	switch {
 	case len(entries) == 0 && ok:
-		return cluster.Ended(pod) && !e.Sticky
+		return cluster.HasTerminalPhase(pod) && !e.Sticky
 	case len(entries) == 0:
-		return w.isUnrecorded(pod)
-	case !id.Sticky && w.skipsEndpoint(entries):
+		return w.podHasUnrecordedAddress(pod)
+	case !id.Sticky && w.statelessPodGetsNoEndpoint(entries):
 		return false
-	case !ok, w.needsAdoption(pod, entries):
+	case !ok, w.addressesNeedLatePinning(pod, entries):
 		return true
 	}
 	want := w.desiredEndpoint(e, pod, entries)
 	return !w.isUpToDate(&e, &want)
 }
 
-// repair reconciles an endpoint for which the journal has no assigned address. pod is this node's pod with
-// that name, or nil.
-func (w *Writer) repair(ctx context.Context, namespace, name string, pod *corev1.Pod) error {
+// reconcileWithoutAssignedAddresses reconciles an endpoint for which the journal has no assigned address. pod
+// is this node's pod with that name, or nil.
+func (w *Writer) reconcileWithoutAssignedAddresses(ctx context.Context, namespace, name string, pod *corev1.Pod) error {
 	switch {
 	case pod == nil || pod.DeletionTimestamp != nil:
-		return w.restoreRetained(ctx, namespace, name)
-	case cluster.Ended(pod):
-		return errors.Join(w.deleteFinished(ctx, pod), w.restoreRetained(ctx, namespace, name))
-	case len(w.retainedEntries(namespace, name)) == 0 && w.isUnrecorded(pod):
-		return w.writeFromStatus(ctx, pod)
+		return w.restoreEndpointOfRetainedAddresses(ctx, namespace, name)
+	case cluster.HasTerminalPhase(pod):
+		return errors.Join(w.deleteEndpointOfFinishedPod(ctx, pod), w.restoreEndpointOfRetainedAddresses(ctx, namespace, name))
+	case len(w.entriesOfRetainedAddresses(namespace, name)) == 0 && w.podHasUnrecordedAddress(pod):
+		return w.writeFromPodStatus(ctx, pod)
 	}
-	return w.restoreRetained(ctx, namespace, name)
+	return w.restoreEndpointOfRetainedAddresses(ctx, namespace, name)
 }
 
-// dropUnused removes addresses from the SpiderEndpoint of a pod that runs without any address from this node.
-// The addresses are left over from earlier pods with the same name. No CNI ADD came for the pod, so the
-// garbage collector would not otherwise learn that they are unused. pod may be nil.
-func (w *Writer) dropUnused(ctx context.Context, pod *corev1.Pod) error {
-	if pod == nil || pod.Status.PodIP == "" || !cluster.GoesOn(pod) || !w.Identities.MayHaveKept(pod) {
+// dropUnusedAddresses removes addresses from the SpiderEndpoint of a pod that runs without any address from
+// this node. The addresses are left over from earlier pods with the same name. No CNI ADD came for the pod,
+// so the garbage collector would not otherwise learn that they are unused. pod may be nil.
+func (w *Writer) dropUnusedAddresses(ctx context.Context, pod *corev1.Pod) error {
+	if pod == nil || pod.Status.PodIP == "" || !cluster.WouldRecreateSandbox(pod) || !w.Identities.MayInheritAddresses(pod) {
 		return nil
 	}
-	id := w.Identities.Of(pod)
+	id := w.Identities.IdentityOf(pod)
 	e, err := w.View.Endpoint(ctx, pod.Namespace, id.Name)
 	unused := w.unusedAddresses(pod, &e)
 	if err != nil || len(unused) == 0 {
@@ -103,8 +103,8 @@ func (w *Writer) dropUnused(ctx context.Context, pod *corev1.Pod) error {
 	if at, err := w.Cluster.PodAt(ctx, pod.Namespace, pod.Name); err != nil || at.UID != string(pod.UID) {
 		return cluster.IgnoreNotFound(err)
 	}
-	if id.IsMachine() {
-		if err := w.checkNoNewerPod(ctx, pod, &e); err != nil {
+	if id.IsVirtualMachine() {
+		if err := w.checkNoNewerVirtualMachinePod(ctx, pod, &e); err != nil {
 			return err
 		}
 	}
@@ -118,35 +118,35 @@ func (w *Writer) dropUnused(ctx context.Context, pod *corev1.Pod) error {
 // addresses count as used: they came from an earlier Node object or another IPAM. The exception is an address
 // that this node retains, because it was prepared for a CNI ADD that never came.
 func (w *Writer) unusedAddresses(pod *corev1.Pod, e *lease.Endpoint) (addrs []netip.Addr) {
-	if !e.Sticky || pod.Status.PodIP == "" || !cluster.GoesOn(pod) || !w.Identities.MayHaveKept(pod) ||
-		identity.IsMachineEndpoint(e) != w.Identities.Of(pod).IsMachine() {
+	if !e.Sticky || pod.Status.PodIP == "" || !cluster.WouldRecreateSandbox(pod) || !w.Identities.MayInheritAddresses(pod) ||
+		identity.IsMachineEndpoint(e) != w.Identities.IdentityOf(pod).IsVirtualMachine() {
 		return nil
 	}
-	start, retained := w.addProgressOf(pod, nil), w.retainedEntries(e.Namespace, e.Pod)
+	start, retained := w.cniAddProgressOf(pod, nil), w.entriesOfRetainedAddresses(e.Namespace, e.Pod)
 	for _, a := range e.Addresses {
 		i := slices.IndexFunc(retained, func(r lease.Entry) bool { return r.Addr == a.Addr })
-		if i >= 0 && retained[i].Owner.PodUID == identity.UID(pod) {
+		if i >= 0 && retained[i].Owner.PodUID == identity.RuntimePodUID(pod) {
 			continue // The pod is between two sandboxes.
 		}
 		mayBeUnused := e.PodUID != string(pod.UID) || i >= 0
-		if mayBeUnused && start.noLongerNeeds(&a) {
+		if mayBeUnused && start.podNoLongerNeedsAddress(&a) {
 			addrs = append(addrs, a.Addr)
 		}
 	}
 	// The loop adds addresses that this node retains but that an earlier pod had already stopped using. The
 	// garbage collector releases them only once the SpiderEndpoint names the current pod.
 	for _, r := range retained {
-		ofEarlierPods := !r.IsOfMachine() && e.PodUID != string(pod.UID) && r.Owner.PodUID != identity.UID(pod)
-		if a := addressOf(&r); ofEarlierPods && !e.Has(r.Addr) && start.noLongerNeeds(&a) {
+		ofEarlierPods := !r.BelongsToVirtualMachine() && e.PodUID != string(pod.UID) && r.Owner.PodUID != identity.RuntimePodUID(pod)
+		if a := toEndpointAddress(&r); ofEarlierPods && !e.Has(r.Addr) && start.podNoLongerNeedsAddress(&a) {
 			addrs = append(addrs, r.Addr)
 		}
 	}
 	return addrs
 }
 
-// deleteFinished deletes the SpiderEndpoint of a finished pod whose addresses were released. A SpiderEndpoint
-// with pinned addresses stays, because the next pod with that name finds its addresses there.
-func (w *Writer) deleteFinished(ctx context.Context, pod *corev1.Pod) error {
+// deleteEndpointOfFinishedPod deletes the SpiderEndpoint of a finished pod whose addresses were released. A
+// SpiderEndpoint with pinned addresses stays, because the next pod with that name finds its addresses there.
+func (w *Writer) deleteEndpointOfFinishedPod(ctx context.Context, pod *corev1.Pod) error {
 	old, err := w.View.Endpoint(ctx, pod.Namespace, pod.Name)
 	if err != nil || old.Sticky || old.PodUID != string(pod.UID) {
 		return cluster.IgnoreNotFound(err)
@@ -157,21 +157,22 @@ func (w *Writer) deleteFinished(ctx context.Context, pod *corev1.Pod) error {
 	return nil
 }
 
-// restoreRetained recreates a missing SpiderEndpoint from the addresses that this node retains for the next
-// pod with that name. Without the object, that pod would not find its addresses from another node, and the
-// garbage collector would remove the pins. Only addresses that are still pinned are written. If a pin is
-// removed right after that check, the SpiderEndpoint has no effect, and is garbage-collected too.
-func (w *Writer) restoreRetained(ctx context.Context, namespace, name string) error {
+// restoreEndpointOfRetainedAddresses recreates a missing SpiderEndpoint from the addresses that this node
+// retains for the next pod with that name. Without the object, that pod would not find its addresses from
+// another node, and the garbage collector would remove the pins. Only addresses that are still pinned are
+// written. If a pin is removed right after that check, the SpiderEndpoint has no effect, and is
+// garbage-collected too.
+func (w *Writer) restoreEndpointOfRetainedAddresses(ctx context.Context, namespace, name string) error {
 	next := lease.Endpoint{Namespace: namespace, Pod: name, Node: w.Node.Name, Sticky: true}
-	retained := w.retainedEntries(namespace, name)
+	retained := w.entriesOfRetainedAddresses(namespace, name)
 	if len(retained) == 0 {
 		return nil
 	}
 	old, err := w.View.Endpoint(ctx, namespace, name)
-	_, counted := w.Identities.ListingKind(old.EndsWith)
-	ownerUnwatched := retained[0].IsOfMachine() || counted
+	_, counted := w.Identities.OwnerKindListingPods(old.EndsWith)
+	ownerUnwatched := retained[0].BelongsToVirtualMachine() || counted
 	switch {
-	case err == nil && old.Node == w.Node.Name && w.View.storesNetworks() && addNetworks(&old, retained):
+	case err == nil && old.Node == w.Node.Name && w.View.crdStoresNetworkFields() && copyNetworksFromJournal(&old, retained):
 		return w.putEndpoint(ctx, old)
 	case err == nil && ownerUnwatched && old.Node == w.Node.Name:
 		// The SpiderEndpoint is written unchanged to notify the controller, which does not watch virtual
@@ -193,88 +194,88 @@ func (w *Writer) restoreRetained(ctx context.Context, namespace, name string) er
 		}
 		if held {
 			next.PodUID = e.Owner.PodUID
-			next.Addresses = append(next.Addresses, addressOf(&e))
+			next.Addresses = append(next.Addresses, toEndpointAddress(&e))
 		}
 	}
 	if len(next.Addresses) == 0 {
 		return nil
 	}
 	next.EndsWith = retained[0].EndsWith
-	next.OwnerKind, next.OwnerName = ownerOfIdentity(&retained[0])
+	next.OwnerKind, next.OwnerName = workloadKindAndName(&retained[0])
 	return w.putEndpoint(ctx, next)
 }
 
-// addNetworks copies network names from journal entries into a SpiderEndpoint, and reports whether that
-// changed anything. An earlier Holdfast version stored the names only in the journal. The next pod needs them
-// in the SpiderEndpoint, because it may start on another node.
-func addNetworks(e *lease.Endpoint, retained []lease.Entry) (added bool) {
+// copyNetworksFromJournal copies network names from journal entries into a SpiderEndpoint, and reports
+// whether that changed anything. An earlier Holdfast version stored the names only in the journal. The next
+// pod needs them in the SpiderEndpoint, because it may start on another node.
+func copyNetworksFromJournal(e *lease.Endpoint, retained []lease.Entry) (added bool) {
 	e.Addresses = slices.Clone(e.Addresses)
 	for i, a := range e.Addresses {
-		d, err := cluster.DecodeDetail(a.Detail)
+		d, err := cluster.DecodeAddressConfig(a.Detail)
 		at := slices.IndexFunc(retained, func(r lease.Entry) bool { return r.Addr == a.Addr && r.Network != "" })
 		if err == nil && len(a.Detail) > 0 && d.Network == "" && at >= 0 {
-			e.Addresses[i].Detail, added = cluster.InNetwork(a.Detail, retained[at].Network, ""), true
+			e.Addresses[i].Detail, added = cluster.WithNetworkAndLink(a.Detail, retained[at].Network, ""), true
 		}
 	}
 	return added
 }
 
-// retainedEntries returns the journal entries of the addresses that this node keeps for the next pod of this
-// name, or of the virtual machine of this name.
-func (w *Writer) retainedEntries(namespace, name string) []lease.Entry {
+// entriesOfRetainedAddresses returns the journal entries of the addresses that this node keeps for the next
+// pod of this name, or of the virtual machine of this name.
+func (w *Writer) entriesOfRetainedAddresses(namespace, name string) []lease.Entry {
 	return w.Lessee.Where(func(e *lease.Entry) bool {
 		return e.State == lease.Retained && e.Sticky && e.Namespace == namespace && e.Pod == name && e.PoolKnown()
 	})
 }
 
-// errReleasing means that a pin is marked for release. The pin will soon be removed or unmarked.
-var errReleasing = errors.New("the pin of the address is being released")
+// errPinBeingReleased means that a pin is marked for release. The pin will soon be removed or unmarked.
+var errPinBeingReleased = errors.New("the pin of the address is being released")
 
 // isLeasedAndPinned reports whether the address of a journal entry is leased to this node, and also pinned to
-// the entry's pod name or virtual machine. It uses a quorum read. It returns [errReleasing] if the pin is
+// the entry's pod name or virtual machine. It uses a quorum read. It returns [errPinBeingReleased] if the pin is
 // marked for release.
 func (w *Writer) isLeasedAndPinned(ctx context.Context, e *lease.Entry) (bool, error) {
 	b, err := w.Cluster.Block(ctx, lease.Name(lease.BlockOf(e.Addr)))
 	if err != nil {
 		return false, cluster.IgnoreNotFound(err)
 	}
-	return isLeasedAndPinnedIn(e, &b, w.Node)
+	return isLeasedAndPinnedInBlock(e, &b, w.Node)
 }
 
-// isLeasedAndPinnedIn reports whether the IPBlock b shows the address of a journal entry as leased to node,
-// and also as pinned to the entry's pod name or virtual machine. It returns [errReleasing] if the pin is
+// isLeasedAndPinnedInBlock reports whether the IPBlock b shows the address of a journal entry as leased to node,
+// and also as pinned to the entry's pod name or virtual machine. It returns [errPinBeingReleased] if the pin is
 // marked for release.
-func isLeasedAndPinnedIn(e *lease.Entry, b *lease.Block, node lease.Node) (bool, error) {
+func isLeasedAndPinnedInBlock(e *lease.Entry, b *lease.Block, node lease.Node) (bool, error) {
 	pin, ok := b.PinAt(e.Addr)
 	if !ok || !pin.Identity.Same(e.Identity()) || !b.LeasedTo(node.UID).Has(lease.Offset(e.Addr)) {
 		return false, nil
 	}
 	if pin.Releasing {
-		return false, fmt.Errorf("%s: %w", e.Addr, errReleasing)
+		return false, fmt.Errorf("%s: %w", e.Addr, errPinBeingReleased)
 	}
 	return true, nil
 }
 
-// isUnrecorded reports whether the pod's status lists a pool address that is in neither the journal nor an
-// endpoint. That happens if the address was assigned before the Node object was recreated, and the agent
-// exited before it wrote the endpoint.
-func (w *Writer) isUnrecorded(pod *corev1.Pod) bool {
-	if pod.Spec.HostNetwork || !cluster.GoesOn(pod) || !w.View.hasListed() {
+// podHasUnrecordedAddress reports whether the pod's status lists a pool address that is in neither the
+// journal nor an endpoint. That happens if the address was assigned before the Node object was recreated, and
+// the agent exited before it wrote the endpoint.
+func (w *Writer) podHasUnrecordedAddress(pod *corev1.Pod) bool {
+	if pod.Spec.HostNetwork || !cluster.WouldRecreateSandbox(pod) || !w.View.isCacheFilled() {
 		return false
 	}
-	if e, ok := w.View.get(types.NamespacedName{Namespace: pod.Namespace, Name: w.Identities.Of(pod).Name}); ok && e.PodUID == string(pod.UID) {
+	if e, ok := w.View.get(types.NamespacedName{Namespace: pod.Namespace, Name: w.Identities.IdentityOf(pod).Name}); ok && e.PodUID == string(pod.UID) {
 		return false
 	}
-	return slices.ContainsFunc(cluster.Told(pod), func(a lease.EndpointAddress) bool {
-		return w.isCredibleAddress(pod, a) && w.DetailOf(a.Addr) != nil
+	return slices.ContainsFunc(cluster.ReportedAddresses(pod), func(a lease.EndpointAddress) bool {
+		return w.isReportedAddressCredible(pod, a) && w.DetailOf(a.Addr) != nil
 	})
 }
 
-// isCredibleAddress reports whether an address from a pod's status or network-status annotation can be
+// isReportedAddressCredible reports whether an address from a pod's status or network-status annotation can be
 // believed. The status is always trusted. A tenant can write the annotation, so an address from there needs
 // two checks: the pod has had a sandbox, and its namespace is allowed to use the address.
-func (w *Writer) isCredibleAddress(pod *corev1.Pod, a lease.EndpointAddress) bool {
-	if holder.IsReported(pod, a.Addr) {
+func (w *Writer) isReportedAddressCredible(pod *corev1.Pod, a lease.EndpointAddress) bool {
+	if holder.IsInPodStatus(pod, a.Addr) {
 		return true
 	}
 	if !cluster.HadSandbox(pod) || !lease.IsInterface(a.Interface) {
@@ -283,13 +284,13 @@ func (w *Writer) isCredibleAddress(pod *corev1.Pod, a lease.EndpointAddress) boo
 	return w.NamespaceMayUse == nil || w.NamespaceMayUse(pod.Namespace, a.Addr)
 }
 
-// writeFromStatus builds and writes an endpoint from the pod's status, for a pod whose addresses are in
+// writeFromPodStatus builds and writes an endpoint from the pod's status, for a pod whose addresses are in
 // neither the journal nor an endpoint.
-func (w *Writer) writeFromStatus(ctx context.Context, pod *corev1.Pod) error {
+func (w *Writer) writeFromPodStatus(ctx context.Context, pod *corev1.Pod) error {
 	var entries []lease.Entry
-	for _, a := range cluster.Told(pod) {
-		e := holder.EntryOf(pod, w.Identities.Of(pod), a.Interface, a.Addr, w.Now())
-		if e.Detail = w.DetailOf(e.Addr); e.Detail == nil || !w.isCredibleAddress(pod, a) {
+	for _, a := range cluster.ReportedAddresses(pod) {
+		e := holder.NewJournalEntry(pod, w.Identities.IdentityOf(pod), a.Interface, a.Addr, w.Now())
+		if e.Detail = w.DetailOf(e.Addr); e.Detail == nil || !w.isReportedAddressCredible(pod, a) {
 			continue
 		}
 		b, err := w.Cluster.Block(ctx, lease.Name(lease.BlockOf(e.Addr)))
@@ -319,5 +320,5 @@ func (w *Writer) writeFromStatus(ctx context.Context, pod *corev1.Pod) error {
 func wasLeasedByEarlierNode(e *lease.Entry, b *lease.Block, node lease.Node) bool {
 	lessee, leased := b.LesseeOf(e.Addr)
 	earlierNodeOrPinned := lessee.UID != node.UID || e.Sticky
-	return leased && lessee.Name == node.Name && earlierNodeOrPinned && holder.PinsAllow(e, []lease.Block{*b})
+	return leased && lessee.Name == node.Name && earlierNodeOrPinned && holder.EntryAgreesWithPins(e, []lease.Block{*b})
 }

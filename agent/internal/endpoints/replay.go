@@ -13,9 +13,9 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// ReplayAll rewrites the SpiderEndpoints of all pinned addresses in the journal. The agent calls it after
-// etcd was restored from a snapshot.
-func (w *Writer) ReplayAll(ctx context.Context) error {
+// RewriteAfterEtcdRestore rewrites the SpiderEndpoints of all pinned addresses in the journal. The agent
+// calls it after etcd was restored from a snapshot.
+func (w *Writer) RewriteAfterEtcdRestore(ctx context.Context) error {
 	of := map[types.NamespacedName][]lease.Entry{}
 	for _, e := range w.Lessee.Entries() {
 		owned := e.State == lease.Assigned || e.State == lease.Retained
@@ -26,16 +26,17 @@ func (w *Writer) ReplayAll(ctx context.Context) error {
 	}
 	var errs []error
 	for name, entries := range of {
-		if err := w.replayEndpoint(ctx, name, entries); err != nil {
+		if err := w.rewriteEndpointFromJournal(ctx, name, entries); err != nil {
 			errs = append(errs, fmt.Errorf("endpoint %s/%s: %w", name.Namespace, name.Name, err))
 		}
 	}
 	return errors.Join(errs...)
 }
 
-// replayEndpoint writes the pinned addresses of these journal entries to the named SpiderEndpoint. The next
-// pod with that name may start on another node, which can find the addresses only through the SpiderEndpoint.
-func (w *Writer) replayEndpoint(ctx context.Context, name types.NamespacedName, entries []lease.Entry) error {
+// rewriteEndpointFromJournal writes the pinned addresses of these journal entries to the named
+// SpiderEndpoint. The next pod with that name may start on another node, which can find the addresses only
+// through the SpiderEndpoint.
+func (w *Writer) rewriteEndpointFromJournal(ctx context.Context, name types.NamespacedName, entries []lease.Entry) error {
 	old, err := w.View.Endpoint(ctx, name.Namespace, name.Name)
 	if err != nil && cluster.IgnoreNotFound(err) != nil {
 		return err
@@ -49,28 +50,28 @@ func (w *Writer) replayEndpoint(ctx context.Context, name types.NamespacedName, 
 	next.Addresses = slices.Clone(old.Addresses)
 	for _, e := range entries {
 		next.Addresses = slices.DeleteFunc(next.Addresses, func(a lease.EndpointAddress) bool {
-			return a.Addr == e.Addr || a.SamePlace(addressOf(&e))
+			return a.Addr == e.Addr || a.SamePlace(toEndpointAddress(&e))
 		})
-		next.Addresses = append(next.Addresses, addressOf(&e))
+		next.Addresses = append(next.Addresses, toEndpointAddress(&e))
 	}
-	if slices.Equal(addressesOf(&old), addressesOf(&next)) && old.Sticky && old.EndsWith == next.EndsWith {
+	if slices.Equal(sortedInterfaceAddresses(&old), sortedInterfaceAddresses(&next)) && old.Sticky && old.EndsWith == next.EndsWith {
 		return nil
 	}
 	if next.OwnerKind == "" || !old.Sticky {
-		next.OwnerKind, next.OwnerName = ownerOfIdentity(&entries[0])
+		next.OwnerKind, next.OwnerName = workloadKindAndName(&entries[0])
 	}
 	return w.putEndpoint(ctx, next)
 }
 
-// ownerOfIdentity returns the workload that a SpiderEndpoint names as the owner of a pinned address, such as
+// workloadKindAndName returns the workload that a SpiderEndpoint names as the owner of a pinned address, such as
 // a StatefulSet or a virtual machine.
-func ownerOfIdentity(e *lease.Entry) (kind, name string) {
+func workloadKindAndName(e *lease.Entry) (kind, name string) {
 	switch {
-	case e.IsOfMachine():
+	case e.BelongsToVirtualMachine():
 		return e.Kind, e.Pod
 	case e.EndsWith != lease.Reference{}:
 		return e.EndsWith.Kind, e.EndsWith.Name
 	}
-	name, _, _ = identity.SplitPodName(e.Pod)
+	name, _, _ = identity.SplitStatefulSetPodName(e.Pod)
 	return "StatefulSet", name
 }

@@ -12,10 +12,10 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// View is a [lease.Cluster] that caches the endpoints that this agent has read,
+// CachingClient is a [lease.Cluster] that caches the endpoints that this agent has read,
 // written or listed. It is used instead of a watch: the API server has no index of endpoints
 // by node, so it would check each change against the watches of all nodes.
-type View struct {
+type CachingClient struct {
 	lease.Cluster
 	mu sync.Mutex
 	// listed is set once a list of the node's SpiderEndpoints has filled the cache.
@@ -34,14 +34,14 @@ func nameOf(e *lease.Endpoint) types.NamespacedName {
 	return types.NamespacedName{Namespace: e.Namespace, Name: e.Pod}
 }
 
-// NewView returns a client that forwards to c and caches the SpiderEndpoints.
-func NewView(c lease.Cluster) *View {
-	return &View{Cluster: c, cached: map[types.NamespacedName]lease.Endpoint{}, writesInDoubt: map[types.NamespacedName]string{}}
+// NewCachingClient returns a client that forwards to c and caches the SpiderEndpoints.
+func NewCachingClient(c lease.Cluster) *CachingClient {
+	return &CachingClient{Cluster: c, cached: map[types.NamespacedName]lease.Endpoint{}, writesInDoubt: map[types.NamespacedName]string{}}
 }
 
 // Endpoint fetches an endpoint and updates the cache. Like PutEndpoint and DeleteEndpoint, it implements
 // [lease.Cluster].
-func (v *View) Endpoint(ctx context.Context, namespace, pod string) (lease.Endpoint, error) {
+func (v *CachingClient) Endpoint(ctx context.Context, namespace, pod string) (lease.Endpoint, error) {
 	e, err := v.Cluster.Endpoint(ctx, namespace, pod)
 	switch {
 	case err == nil:
@@ -52,7 +52,7 @@ func (v *View) Endpoint(ctx context.Context, namespace, pod string) (lease.Endpo
 	return e, err
 }
 
-func (v *View) PutEndpoint(ctx context.Context, e lease.Endpoint) (lease.Endpoint, error) {
+func (v *CachingClient) PutEndpoint(ctx context.Context, e lease.Endpoint) (lease.Endpoint, error) {
 	stored, err := v.Cluster.PutEndpoint(ctx, e)
 	if err == nil {
 		v.store(stored)
@@ -64,7 +64,7 @@ func (v *View) PutEndpoint(ctx context.Context, e lease.Endpoint) (lease.Endpoin
 	return stored, err
 }
 
-func (v *View) DeleteEndpoint(ctx context.Context, e lease.Endpoint) error {
+func (v *CachingClient) DeleteEndpoint(ctx context.Context, e lease.Endpoint) error {
 	err := v.Cluster.DeleteEndpoint(ctx, e)
 	if err == nil {
 		v.forget(nameOf(&e))
@@ -73,7 +73,7 @@ func (v *View) DeleteEndpoint(ctx context.Context, e lease.Endpoint) error {
 }
 
 // store caches an endpoint, unless a later version is cached.
-func (v *View) store(e lease.Endpoint) {
+func (v *CachingClient) store(e lease.Endpoint) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	if !lease.Newer(v.cached[nameOf(&e)].Version, e.Version) {
@@ -81,7 +81,7 @@ func (v *View) store(e lease.Endpoint) {
 	}
 }
 
-func (v *View) forget(name types.NamespacedName) {
+func (v *CachingClient) forget(name types.NamespacedName) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	delete(v.cached, name)
@@ -90,7 +90,7 @@ func (v *View) forget(name types.NamespacedName) {
 // recordWriteResult records whether an update of a SpiderEndpoint went unanswered, and so may still take
 // effect. A success or a conflict clears that record: earlier updates based on the same or an older
 // resourceVersion can then no longer take effect.
-func (v *View) recordWriteResult(e *lease.Endpoint, err error) {
+func (v *CachingClient) recordWriteResult(e *lease.Endpoint, err error) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	if lease.Newer(v.writesInDoubt[nameOf(e)], e.Version) {
@@ -104,26 +104,27 @@ func (v *View) recordWriteResult(e *lease.Endpoint, err error) {
 	}
 }
 
-func (v *View) storesNetworks() bool { return !v.networksPruned.Load() }
+func (v *CachingClient) crdStoresNetworkFields() bool { return !v.networksPruned.Load() }
 
-// hasListed reports whether a list has filled the cache. From then on, an endpoint that is not cached most
+// isCacheFilled reports whether a list has filled the cache. From then on, an endpoint that is not cached most
 // likely does not exist.
-func (v *View) hasListed() bool {
+func (v *CachingClient) isCacheFilled() bool {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	return v.listed
 }
 
 // get returns an endpoint from the cache.
-func (v *View) get(name types.NamespacedName) (e lease.Endpoint, ok bool) {
+func (v *CachingClient) get(name types.NamespacedName) (e lease.Endpoint, ok bool) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	e, ok = v.cached[name]
 	return e, ok
 }
 
-// isSettled reports whether this agent has no unanswered update of the endpoint that could still take effect.
-func (v *View) isSettled(name types.NamespacedName) bool {
+// hasNoUnansweredUpdate reports whether this agent has no unanswered update of the endpoint that could still
+// take effect.
+func (v *CachingClient) hasNoUnansweredUpdate(name types.NamespacedName) bool {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	_, doubtful := v.writesInDoubt[name]
@@ -132,7 +133,7 @@ func (v *View) isSettled(name types.NamespacedName) bool {
 
 // ForgetDeletedPod drops the SpiderEndpoint of a deleted pod from the cache, because Kubernetes garbage
 // collection deletes the object. A SpiderEndpoint with pinned addresses outlives its pod, and stays cached.
-func (v *View) ForgetDeletedPod(namespace, pod, podUID string) {
+func (v *CachingClient) ForgetDeletedPod(namespace, pod, podUID string) {
 	name := types.NamespacedName{Namespace: namespace, Name: pod}
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -142,10 +143,10 @@ func (v *View) ForgetDeletedPod(namespace, pod, podUID string) {
 	}
 }
 
-// replace refills the cache from a list of the node's SpiderEndpoints. The list may be stale, so cached
-// objects that are newer than the list stay. Unanswered updates of objects that do not exist are forgotten,
-// because such updates cannot take effect.
-func (v *View) replace(listed []lease.Endpoint, version string) {
+// replaceCacheFromList refills the cache from a list of the node's SpiderEndpoints. The list may be stale, so
+// cached objects that are newer than the list stay. Unanswered updates of objects that do not exist are
+// forgotten, because such updates cannot take effect.
+func (v *CachingClient) replaceCacheFromList(listed []lease.Endpoint, version string) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	now := make(map[types.NamespacedName]lease.Endpoint, len(listed))

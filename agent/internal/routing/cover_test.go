@@ -15,7 +15,7 @@ func someBlock(r *rand.Rand) (routed lease.Set, leases []routedLease) {
 	nodes := 1 + r.IntN(4)
 	leases = make([]routedLease, nodes)
 	for i := range leases {
-		leases[i].lessee = unique.Make(Lessee{Node: lease.Node{UID: fmt.Sprint("node-", i)}})
+		leases[i].lessee = unique.Make(NodeWithNextHop{Node: lease.Node{UID: fmt.Sprint("node-", i)}})
 	}
 	run, owner := 0, 0
 	for o := range lease.Size {
@@ -34,7 +34,7 @@ func someBlock(r *rand.Rand) (routed lease.Set, leases []routedLease) {
 }
 
 // longest returns the lease to which the longest prefix with the address leads, -1 for none.
-func longest(spans []leaseRoute, addr netip.Addr) int {
+func longest(spans []routeToLessee, addr netip.Addr) int {
 	found, bits := -1, -1
 	for _, s := range spans {
 		if s.prefix.Contains(addr) && s.prefix.Bits() > bits {
@@ -100,7 +100,7 @@ func TestEachAddressLeadsToItsLesseeByTheFewestPrefixes(t *testing.T) {
 func TestBlockLeadsToTheNodeThatLeasesMostOfIt(t *testing.T) {
 	block := netip.MustParsePrefix("10.6.168.96/28")
 	leases := []routedLease{{addrs: 1 << 5}, {addrs: all &^ (1<<5 | 1<<9)}, {addrs: 1 << 9}}
-	if spans := minimalRoutes(block, all, leases); len(spans) != 3 || spans[0] != (leaseRoute{block, 1}) {
+	if spans := minimalRoutes(block, all, leases); len(spans) != 3 || spans[0] != (routeToLessee{block, 1}) {
 		t.Errorf("prefixes %v, want the first to be the whole block, and one for each other address", spans)
 	}
 }

@@ -21,19 +21,20 @@ import (
 )
 
 const (
-	// labelResyncPeriod is how often the agent compares its blocks' labels with the journal even if nothing
-	// has changed. labelRetryDelay is the delay after a failed write.
-	labelResyncPeriod = time.Minute
-	labelRetryDelay   = time.Second
-	// routedPlugin is the main CNI plugin of the routed network, whose pods are reached through their nodes.
-	routedPlugin = "ptp"
+	// blockLabelResyncPeriod is how often the agent compares its blocks' labels with the journal even if nothing
+	// has changed. blockLabelRetryDelay is the delay after a failed write.
+	blockLabelResyncPeriod = time.Minute
+	blockLabelRetryDelay   = time.Second
+	// routedNetworkCNIPlugin is the main CNI plugin of the routed network, whose pods are reached through
+	// their nodes.
+	routedNetworkCNIPlugin = "ptp"
 )
 
-// addressUsage decides which addresses of this node get routes on other nodes. A pod's address gets routes if
-// the pod is on the routed network, whose pods are reached through their nodes. A free address gets routes if
-// its pool is annotated as routed ([v1alpha1.RoutedAnnotation]), so that the routes already exist when a pod
-// starts. For a free address of a pool without the annotation, the previous decision stands.
-type addressUsage struct {
+// routedAddressClassifier decides which addresses of this node get routes on other nodes. A pod's address
+// gets routes if the pod is on the routed network, whose pods are reached through their nodes. A free address
+// gets routes if its pool is annotated as routed ([v1alpha1.RoutedAnnotation]), so that the routes already
+// exist when a pod starts. For a free address of a pool without the annotation, the previous decision stands.
+type routedAddressClassifier struct {
 	// onRoutedNetwork records for each address whether its current or last pod is on the routed network,
 	// whose pods are reached through their nodes.
 	onRoutedNetwork map[netip.Addr]bool
@@ -42,14 +43,14 @@ type addressUsage struct {
 	poolAddrs map[bool]*netipx.IPSet
 }
 
-// newAddressUsage builds an addressUsage from the journal's entries and the pools. network is the name of the
-// network whose pods get routes. The result shared lists each pool that is annotated as routed although a pod
-// of another network uses it, with the name of one such pod.
-func newAddressUsage(
+// newRoutedAddressClassifier builds an routedAddressClassifier from the journal's entries and the pools.
+// network is the name of the network whose pods get routes. The result shared lists each pool that is
+// annotated as routed although a pod of another network uses it, with the name of one such pod.
+func newRoutedAddressClassifier(
 	entries []lease.Entry, network string, pools []*v2beta1.SpiderIPPool,
 	ranges func(*v2beta1.SpiderIPPool) (*netipx.IPSet, error),
-) (u *addressUsage, shared map[*v2beta1.SpiderIPPool]string, err error) {
-	u = &addressUsage{onRoutedNetwork: make(map[netip.Addr]bool, len(entries)), poolAddrs: map[bool]*netipx.IPSet{}}
+) (u *routedAddressClassifier, shared map[*v2beta1.SpiderIPPool]string, err error) {
+	u = &routedAddressClassifier{onRoutedNetwork: make(map[netip.Addr]bool, len(entries)), poolAddrs: map[bool]*netipx.IPSet{}}
 	shared = map[*v2beta1.SpiderIPPool]string{}
 	for _, e := range entries {
 		if e.Network != "" { // Entries that were rebuilt after a lost journal name no network.
@@ -85,7 +86,7 @@ func newAddressUsage(
 // routedAddresses returns the addresses of a block that get routes on other nodes. This node decides for the
 // addresses that it leases and, in advance, for addresses that no node leases. Addresses that other nodes
 // lease stay as they are in previous.
-func (u *addressUsage) routedAddresses(b *lease.Block, nodeUID string, previous lease.Set) lease.Set {
+func (u *routedAddressClassifier) routedAddresses(b *lease.Block, nodeUID string, previous lease.Set) lease.Set {
 	is := previous
 	for o := range (^(b.Leased() &^ b.LeasedTo(nodeUID))).Offsets() {
 		addr := b.Addr(o)
@@ -102,30 +103,31 @@ func (u *addressUsage) routedAddresses(b *lease.Block, nodeUID string, previous 
 
 // routedAddresses returns the addresses that this agent labels as needing routes when it writes a block.
 // Until the journal has been read, it returns previous, the addresses that were labelled before.
-func (n *Network) routedAddresses(b *lease.Block, previous lease.Set) lease.Set {
+func (n *NodeNetworkReconciler) routedAddresses(b *lease.Block, previous lease.Set) lease.Set {
 	if u := n.usage.Load(); u != nil {
 		return u.routedAddresses(b, n.Node.UID, previous)
 	}
 	return previous
 }
 
-// nextHop returns this node's InternalIP in the block's IP family, which other nodes use as next hop to this
-// node's pods. The address is meaningful only if nodeUID identifies this node, which isThisNode reports.
-func (n *Network) nextHop(block netip.Prefix, nodeUID string) (via netip.Addr, isThisNode bool) {
-	return internalAddress(n.cachedNode(), block.Addr().Is4()), nodeUID == n.Node.UID
+// localNextHopAddress returns this node's InternalIP in the block's IP family, which other nodes use as next
+// hop to this node's pods. The address is meaningful only if nodeUID identifies this node, which isThisNode
+// reports.
+func (n *NodeNetworkReconciler) localNextHopAddress(block netip.Prefix, nodeUID string) (via netip.Addr, isThisNode bool) {
+	return nodeInternalIP(n.cachedNode(), block.Addr().Is4()), nodeUID == n.Node.UID
 }
 
 // cachedNode returns this node's Node object from the informer, or nil if it is not cached.
-func (n *Network) cachedNode() *corev1.Node {
+func (n *NodeNetworkReconciler) cachedNode() *corev1.Node {
 	node, _ := n.Nodes.Get(n.Node.Name)
 	return node
 }
 
-// KeepLabels maintains the IPBlock labels that list which addresses of this node need routes, until ctx ends.
-// Call it once the agent has loaded its blocks. The labels are also written whenever the node leases
-// addresses. A separate write is therefore needed only for a pod whose pool lacks [v1alpha1.RoutedAnnotation]
-// or is used by several networks.
-func (n *Network) KeepLabels(ctx context.Context) error {
+// RunBlockLabelLoop maintains the IPBlock labels that list which addresses of this node need routes, until
+// ctx ends. Call it once the agent has loaded its blocks. The labels are also written whenever the node
+// leases addresses. A separate write is therefore needed only for a pod whose pool lacks
+// [v1alpha1.RoutedAnnotation] or is used by several networks.
+func (n *NodeNetworkReconciler) RunBlockLabelLoop(ctx context.Context) error {
 	if n.Routed == "" {
 		return nil
 	}
@@ -136,10 +138,10 @@ func (n *Network) KeepLabels(ctx context.Context) error {
 		return err
 	}
 	for {
-		pause := labelResyncPeriod
-		if err := n.Label(ctx); err != nil && ctx.Err() == nil {
+		pause := blockLabelResyncPeriod
+		if err := n.UpdateBlockLabels(ctx); err != nil && ctx.Err() == nil {
 			n.Log.Warn("write which addresses other nodes route", "outcome", "retry", "err", err)
-			pause = labelRetryDelay
+			pause = blockLabelRetryDelay
 		}
 		if !clock.Sleep(ctx, pause, n.relabel) {
 			return nil
@@ -147,16 +149,16 @@ func (n *Network) KeepLabels(ctx context.Context) error {
 	}
 }
 
-// Label corrects, in one pass, the IPBlock labels that list which addresses of this node need routes. It
-// skips a block after a write conflict, because the watch event of the conflicting write triggers another
-// attempt.
-func (n *Network) Label(ctx context.Context) error {
-	u, shared, err := newAddressUsage(n.Lessee.Entries(), n.Routed, n.Pools.All(), n.Ranges)
+// UpdateBlockLabels corrects, in one pass, the IPBlock labels that list which addresses of this node need
+// routes. It skips a block after a write conflict, because the watch event of the conflicting write triggers
+// another attempt.
+func (n *NodeNetworkReconciler) UpdateBlockLabels(ctx context.Context) error {
+	u, shared, err := newRoutedAddressClassifier(n.Lessee.Entries(), n.Routed, n.Pools.All(), n.Ranges)
 	if err != nil {
 		return err
 	}
 	n.usage.Store(u)
-	n.reportSharedPools(shared)
+	n.warnOfMultiNetworkPools(shared)
 	for _, stored := range n.Blocks.All() {
 		b, err := ipblock.Decode(stored)
 		if err != nil || !n.needsRelabel(&b, stored.Labels) {
@@ -177,18 +179,18 @@ func (n *Network) Label(ctx context.Context) error {
 }
 
 // needsRelabel reports whether a block's labels are wrong for the addresses that this node leases.
-func (n *Network) needsRelabel(b *lease.Block, labels map[string]string) bool {
-	via, _ := n.nextHop(b.Prefix(), n.Node.UID)
-	own, was := b.LeasedTo(n.Node.UID), ipblock.Routed(labels)
+func (n *NodeNetworkReconciler) needsRelabel(b *lease.Block, labels map[string]string) bool {
+	via, _ := n.localNextHopAddress(b.Prefix(), n.Node.UID)
+	own, was := b.LeasedTo(n.Node.UID), ipblock.RoutedAddressesFromLabels(labels)
 	if changed := n.routedAddresses(b, was) ^ was; changed&own != 0 {
 		return true
 	}
-	return was&own != 0 && ipblock.Via(labels, n.Node.UID) != via
+	return was&own != 0 && ipblock.NextHopFromLabels(labels, n.Node.UID) != via
 }
 
-// reportSharedPools warns, once per pool, about pools whose addresses other nodes route although a pod of a
+// warnOfMultiNetworkPools warns, once per pool, about pools whose addresses other nodes route although a pod of a
 // network without such routes uses the pool. podByPool names one such pod for each pool.
-func (n *Network) reportSharedPools(podByPool map[*v2beta1.SpiderIPPool]string) {
+func (n *NodeNetworkReconciler) warnOfMultiNetworkPools(podByPool map[*v2beta1.SpiderIPPool]string) {
 	for pool, pod := range podByPool {
 		if n.reportedPools[pool.Name] {
 			continue
@@ -202,13 +204,13 @@ func (n *Network) reportSharedPools(podByPool map[*v2beta1.SpiderIPPool]string) 
 	}
 }
 
-// Added must be called after each CNI ADD. It triggers a check of the IPBlock labels that list the addresses
+// AfterCNIAdd must be called after each CNI ADD. It triggers a check of the IPBlock labels that list the addresses
 // with routes. It also records a warning event if the pod's network has the name of the routed network
 // (Config.Routed) but another CNI plugin. Other nodes then install routes to the pod, although they could
 // reach it directly on its link.
-func (n *Network) Added(q *cni.AddRequest) {
+func (n *NodeNetworkReconciler) AfterCNIAdd(q *cni.AddRequest) {
 	clock.Wake(n.relabel)
-	if n.Routed == "" || q.Network != n.Routed || q.Plugin == "" || q.Plugin == routedPlugin {
+	if n.Routed == "" || q.Network != n.Routed || q.Plugin == "" || q.Plugin == routedNetworkCNIPlugin {
 		return
 	}
 	n.Events.Eventf(kube.PodReference(q.Pod.Namespace, q.Pod.Name, types.UID(q.Pod.UID)), corev1.EventTypeWarning, "NetworkNameTaken",

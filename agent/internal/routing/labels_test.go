@@ -20,7 +20,7 @@ func entry(addr, network string) lease.Entry {
 
 // useOf reads a journal in a cluster with a pool for each annotation: 10.6.1.0/24 is routed, 10.6.2.0/24 is
 // not, and 10.6.3.0/24 does not say.
-func useOf(t *testing.T, entries ...lease.Entry) (u *addressUsage, shared map[string]string) {
+func useOf(t *testing.T, entries ...lease.Entry) (u *routedAddressClassifier, shared map[string]string) {
 	t.Helper()
 	var pools []*v2beta1.SpiderIPPool
 	for subnet, annotations := range map[string]map[string]string{
@@ -28,7 +28,7 @@ func useOf(t *testing.T, entries ...lease.Entry) (u *addressUsage, shared map[st
 	} {
 		pools = append(pools, &v2beta1.SpiderIPPool{ObjectMeta: metav1.ObjectMeta{Name: subnet, Annotations: annotations}})
 	}
-	u, by, err := newAddressUsage(entries, "holdfast", pools, func(p *v2beta1.SpiderIPPool) (*netipx.IPSet, error) { return set(t, p.Name), nil })
+	u, by, err := newRoutedAddressClassifier(entries, "holdfast", pools, func(p *v2beta1.SpiderIPPool) (*netipx.IPSet, error) { return set(t, p.Name), nil })
 	if err != nil {
 		t.Fatal(err)
 	}

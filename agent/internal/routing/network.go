@@ -34,7 +34,7 @@ const (
 	maxPoolSyncInterval = 10 * time.Minute
 )
 
-// Config holds the agent's components and settings that [Network] depends on.
+// Config holds the agent's components and settings that [NodeNetworkReconciler] depends on.
 type Config struct {
 	// Socket is the path of the nodenet container's socket. It is empty if there is no such container.
 	Socket string
@@ -61,25 +61,27 @@ type Config struct {
 	Log          *slog.Logger
 }
 
-// Network keeps three things up to date for one node: the routes to pods of other nodes, the coordinator
-// plugin's settings for running pods, and the IPBlock labels that list which addresses need routes.
-type Network struct {
+// NodeNetworkReconciler keeps three things up to date for one node: the routes to pods of other nodes, the
+// coordinator plugin's settings for running pods, and the IPBlock labels that list which addresses need
+// routes.
+type NodeNetworkReconciler struct {
 	Config
-	sender *Sender
+	sender *DesiredStateSender
 
-	// relabel wakes [Network.KeepLabels], which compares the labels of this node's IPBlocks with the journal.
+	// relabel wakes [NodeNetworkReconciler.RunBlockLabelLoop], which compares the labels of this node's
+	// IPBlocks with the journal.
 	relabel chan struct{}
-	usage   atomic.Pointer[addressUsage]
+	usage   atomic.Pointer[routedAddressClassifier]
 	// reportedPools holds the names of the pools for which a PoolShared event has been recorded.
 	reportedPools map[string]bool
 }
 
 // New returns the Network of a node. From then on, each IPBlock that c.Cluster writes gets labels that list
 // which of its addresses need routes, and their next hop.
-func New(c Config) *Network {
-	n := &Network{Config: c, sender: NewSender(c.Node.UID), relabel: make(chan struct{}, 1), reportedPools: map[string]bool{}}
+func New(c Config) *NodeNetworkReconciler {
+	n := &NodeNetworkReconciler{Config: c, sender: NewDesiredStateSender(c.Node.UID), relabel: make(chan struct{}, 1), reportedPools: map[string]bool{}}
 	if c.Routed != "" {
-		c.Cluster.KeepRoutes(cluster.Routes{Routed: n.routedAddresses, Via: n.nextHop})
+		c.Cluster.KeepRoutes(cluster.RouteLabelFuncs{Routed: n.routedAddresses, Via: n.localNextHopAddress})
 	}
 	return n
 }
@@ -87,41 +89,42 @@ func New(c Config) *Network {
 // Run sends routes and coordinator settings to the nodenet container until ctx ends. No request to the agent
 // waits for Run. If Config.Routed names a network, Run watches all IPBlocks in the cluster whose addresses
 // need routes.
-func (n *Network) Run(ctx context.Context) error {
+func (n *NodeNetworkReconciler) Run(ctx context.Context) error {
 	if n.Socket == "" {
 		return nil
 	}
-	changed, err := n.watchSettings()
+	changed, err := n.watchSubnetsAndCoordinators()
 	if err != nil {
 		return err
 	}
 	group, ctx := errgroup.WithContext(ctx)
-	reports := make(chan nodenet.Report, 1)
+	reports := make(chan nodenet.ProblemReport, 1)
 	group.Go(func() error {
 		return n.sender.Run(ctx, n.Socket, func() []nodenet.Pod { return podsFromJournal(n.Lessee.Entries()) }, reports, n.Log)
 	})
 	group.Go(func() error { n.reportProblems(ctx, reports); return nil })
 	group.Go(func() error {
-		if !watch.Synced(ctx, n.Coordinators, n.Pools) {
+		if !watch.WaitForCacheSync(ctx, n.Coordinators, n.Pools) {
 			return nil
 		}
-		n.syncSettings()
+		n.syncSubnetsAndCoordinatorSettings()
 		if n.Routed == "" {
 			n.sender.MarkTableComplete()
 		} else {
-			group.Go(func() error { n.followBlocks(ctx); return nil })
+			group.Go(func() error { n.watchRoutedBlocks(ctx); return nil })
 		}
 		// The second sleep batches changes: many pools may change at once, and each pass visits all pools.
 		for clock.Sleep(ctx, maxPoolSyncInterval, changed) && clock.Sleep(ctx, minPoolSyncInterval, nil) {
-			n.syncSettings()
+			n.syncSubnetsAndCoordinatorSettings()
 		}
 		return nil
 	})
 	return group.Wait()
 }
 
-// watchSettings returns a channel that is signalled when a pool's subnet or a SpiderCoordinator changes.
-func (n *Network) watchSettings() (<-chan struct{}, error) {
+// watchSubnetsAndCoordinators returns a channel that is signalled when a pool's subnet or a SpiderCoordinator
+// changes.
+func (n *NodeNetworkReconciler) watchSubnetsAndCoordinators() (<-chan struct{}, error) {
 	changed := make(chan struct{}, 1)
 	return changed, errors.Join(
 		n.Pools.On(func(was, is *v2beta1.SpiderIPPool) {
@@ -132,12 +135,13 @@ func (n *Network) watchSettings() (<-chan struct{}, error) {
 		n.Coordinators.On(func(_, _ *v2beta1.SpiderCoordinator) { clock.Wake(changed) }, func(*v2beta1.SpiderCoordinator) { clock.Wake(changed) }))
 }
 
-// syncSettings passes the coordinator settings and the pools' subnets to the sender. Running pods keep their
-// settings as long as there is no valid SpiderCoordinator that lists the cluster's networks.
-func (n *Network) syncSettings() {
+// syncSubnetsAndCoordinatorSettings passes the coordinator settings and the pools' subnets to the sender.
+// Running pods keep their settings as long as there is no valid SpiderCoordinator that lists the cluster's
+// networks.
+func (n *NodeNetworkReconciler) syncSubnetsAndCoordinatorSettings() {
 	if sc := n.Coordinator(); sc != nil {
 		if settings, err := n.Settings(sc); err == nil { // An error is reported when a pod starts.
-			n.sender.SetCoordination(settings)
+			n.sender.SetCoordinatorSettings(settings)
 		}
 	}
 	addrs, err := n.routableAddresses()
@@ -145,13 +149,13 @@ func (n *Network) syncSettings() {
 		n.Log.Error("find the addresses that may have routes", "err", err)
 		return
 	}
-	n.sender.SetPools(addrs)
+	n.sender.SetRoutableAddresses(addrs)
 }
 
 // routableAddresses returns the addresses that may get routes: the pools' subnets minus the service CIDRs.
 // Service addresses must keep their usual route, because the node looks up a packet's route before kube-proxy
 // rewrites the destination.
-func (n *Network) routableAddresses() (*netipx.IPSet, error) {
+func (n *NodeNetworkReconciler) routableAddresses() (*netipx.IPSet, error) {
 	subnets, err := n.Subnets()
 	if err != nil {
 		return nil, err
@@ -168,17 +172,17 @@ func (n *Network) routableAddresses() (*netipx.IPSet, error) {
 	return b.IPSet()
 }
 
-// followBlocks watches the IPBlocks whose addresses need routes, and passes each change to n.sender, until
+// watchRoutedBlocks watches the IPBlocks whose addresses need routes, and passes each change to n.sender, until
 // ctx ends.
-func (n *Network) followBlocks(ctx context.Context) {
+func (n *NodeNetworkReconciler) watchRoutedBlocks(ctx context.Context) {
 	slim := func(b *v1alpha1.IPBlock) { b.ManagedFields, b.Spec.Pins, b.Spec.Summary = nil, nil, v1alpha1.Summary{} }
 	put := func(stored *v1alpha1.IPBlock) {
 		slim(stored)
 		if b, err := ipblock.Decode(stored); err == nil { // An invalid block is reported by its lessees.
-			n.sender.PutBlock(&b, ipblock.Routed(stored.Labels), func(nodeUID string) netip.Addr { return ipblock.Via(stored.Labels, nodeUID) })
+			n.sender.PutBlock(&b, ipblock.RoutedAddressesFromLabels(stored.Labels), func(nodeUID string) netip.Addr { return ipblock.NextHopFromLabels(stored.Labels, nodeUID) })
 		}
 	}
-	watch.Follow(ctx, n.Cluster.Kinds().IPBlocks(), &v1alpha1.IPBlock{}, watch.Feed[*v1alpha1.IPBlock]{
+	watch.StreamToFeed(ctx, n.Cluster.Kinds().IPBlocks(), &v1alpha1.IPBlock{}, watch.Feed[*v1alpha1.IPBlock]{
 		Narrow: func(o *metav1.ListOptions) { o.LabelSelector = v1alpha1.RoutedLabel },
 		Slim:   slim,
 		Put:    put,
@@ -195,7 +199,7 @@ func (n *Network) followBlocks(ctx context.Context) {
 				}
 				put(stored)
 			}
-			n.sender.KeepBlocks(left)
+			n.sender.RemoveBlocksExcept(left)
 			n.sender.MarkTableComplete()
 		},
 	})

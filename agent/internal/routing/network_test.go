@@ -14,7 +14,7 @@ import (
 // Else a node could not open a connection to a service whose address a pool has too.
 func TestAddressesOfServicesGetNoRoutes(t *testing.T) {
 	var coordinator *v2beta1.SpiderCoordinator
-	n := &Network{Config: Config{
+	n := &NodeNetworkReconciler{Config: Config{
 		Subnets:     func() (*netipx.IPSet, error) { return set(t, "10.0.0.0/8"), nil },
 		Coordinator: func() *v2beta1.SpiderCoordinator { return coordinator },
 	}}
@@ -39,7 +39,7 @@ func TestAddressesOfServicesGetNoRoutes(t *testing.T) {
 func TestSettingsAreToldOnlyWhileTheyAreKnown(t *testing.T) {
 	var coordinator *v2beta1.SpiderCoordinator
 	var failure error
-	n := &Network{sender: NewSender("a"), Config: Config{
+	n := &NodeNetworkReconciler{sender: NewDesiredStateSender("a"), Config: Config{
 		Subnets:     func() (*netipx.IPSet, error) { return set(t, "10.0.0.0/8"), nil },
 		Coordinator: func() *v2beta1.SpiderCoordinator { return coordinator },
 		Settings: func(sc *v2beta1.SpiderCoordinator) (*cni.Coordination, error) {
@@ -48,9 +48,9 @@ func TestSettingsAreToldOnlyWhileTheyAreKnown(t *testing.T) {
 	}}
 	wantSent := func(want string) {
 		t.Helper()
-		n.syncSettings()
+		n.syncSubnetsAndCoordinatorSettings()
 		got := ""
-		if c := n.sender.takePendingChange().Cluster; c != nil {
+		if c := n.sender.takeUnsentChange().Cluster; c != nil {
 			got = c.Mode
 		}
 		if got != want {

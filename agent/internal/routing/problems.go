@@ -17,22 +17,22 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/nodenet"
 )
 
-// problemCheckPeriod is how often the agent checks why pods of other nodes may be unreachable. The agent also
+// reachabilityCheckPeriod is how often the agent checks why pods of other nodes may be unreachable. The agent also
 // checks at once when the errors reported by the nodenet container change.
-const problemCheckPeriod = 30 * time.Second
+const reachabilityCheckPeriod = 30 * time.Second
 
 // maxNamesInEvent is how many pool or node names one event lists.
 const maxNamesInEvent = 5
 
 // reportProblems logs each new problem of the node's network and records it as an event on the Node, until
 // ctx ends.
-func (n *Network) reportProblems(ctx context.Context, reports <-chan nodenet.Report) {
+func (n *NodeNetworkReconciler) reportProblems(ctx context.Context, reports <-chan nodenet.ProblemReport) {
 	var known, errors []string
 	var checked time.Time
 	for {
 		select {
 		case r := <-reports:
-			if slices.Equal(r.Problems, errors) && time.Since(checked) < problemCheckPeriod {
+			if slices.Equal(r.Problems, errors) && time.Since(checked) < reachabilityCheckPeriod {
 				continue
 			}
 			now := n.listProblems(r)
@@ -51,9 +51,9 @@ func (n *Network) reportProblems(ctx context.Context, reports <-chan nodenet.Rep
 
 // listProblems returns the problems that the nodenet container has reported, and the reasons why this node
 // cannot reach the pods of other nodes or cannot be reached by them.
-func (n *Network) listProblems(r nodenet.Report) []string {
-	now := slices.Concat(r.Problems, n.describeForeignRoutes(r.Taken))
-	n.sender.WithTable(func(t *Table) { now = append(now, describeSegmentSplit(t.OtherNodesByNextHop(), r.Apart)...) })
+func (n *NodeNetworkReconciler) listProblems(r nodenet.ProblemReport) []string {
+	now := slices.Concat(r.Problems, n.describeConflictingRoutes(r.Taken))
+	n.sender.WithTable(func(t *Table) { now = append(now, describeL2SegmentSplit(t.OtherNodesByNextHop(), r.Apart)...) })
 	own, err := host.Addresses()
 	if err != nil {
 		own = nil // The check of the node's interfaces is then skipped.
@@ -66,9 +66,9 @@ func (n *Network) listProblems(r nodenet.Report) []string {
 	return now
 }
 
-// describeForeignRoutes returns a message for each route that another program has installed to addresses of a
+// describeConflictingRoutes returns a message for each route that another program has installed to addresses of a
 // pool.
-func (n *Network) describeForeignRoutes(routes map[netip.Prefix]string) (problems []string) {
+func (n *NodeNetworkReconciler) describeConflictingRoutes(routes map[netip.Prefix]string) (problems []string) {
 	for destination, route := range routes {
 		var pools []string
 		for _, pool := range n.Pools.All() {
@@ -78,16 +78,16 @@ func (n *Network) describeForeignRoutes(routes map[netip.Prefix]string) (problem
 		}
 		slices.Sort(pools)
 		problems = append(problems, fmt.Sprintf("this node has the route %s, where pool %s has addresses too, and Holdfast leaves them to it. "+
-			"Unless it leads to the pods of other nodes, remove it or use another subnet for the pool", route, holder.Abbreviate(pools, maxNamesInEvent)))
+			"Unless it leads to the pods of other nodes, remove it or use another subnet for the pool", route, holder.JoinFirstNames(pools, maxNamesInEvent)))
 	}
 	slices.Sort(problems)
 	return problems
 }
 
-// describeSegmentSplit returns a message if at least half of the other nodes are outside this node's L2
+// describeL2SegmentSplit returns a message if at least half of the other nodes are outside this node's L2
 // segment. If fewer are, those nodes report the split themselves. otherNodes maps the address of every other
 // node to its name. offLinkAddrs are the addresses of the nodes outside the segment.
-func describeSegmentSplit(otherNodes map[netip.Addr]string, offLinkAddrs []netip.Addr) []string {
+func describeL2SegmentSplit(otherNodes map[netip.Addr]string, offLinkAddrs []netip.Addr) []string {
 	var names []string
 	for _, addr := range offLinkAddrs {
 		if name, ok := otherNodes[addr]; ok {
@@ -99,7 +99,7 @@ func describeSegmentSplit(otherNodes map[netip.Addr]string, offLinkAddrs []netip
 	}
 	slices.Sort(names)
 	return []string{fmt.Sprintf("this node is in another L2 segment than node %s, so packets to pods there go to the gateway. "+
-		"Announce the routes of protocol 73 to the gateway, or use a pod network that spans both segments", holder.Abbreviate(names, maxNamesInEvent))}
+		"Announce the routes of protocol 73 to the gateway, or use a pod network that spans both segments", holder.JoinFirstNames(names, maxNamesInEvent))}
 }
 
 // describeUnreachableNode returns a message if other nodes cannot reach a node's pods in one IP family: the
@@ -109,7 +109,7 @@ func describeUnreachableNode(node *corev1.Node, is4 bool, interfaces []netip.Pre
 	if is4 {
 		version = "IPv4"
 	}
-	switch addr := internalAddress(node, is4); {
+	switch addr := nodeInternalIP(node, is4); {
 	case node == nil:
 		return nil
 	case !addr.IsValid():
@@ -121,9 +121,9 @@ func describeUnreachableNode(node *corev1.Node, is4 bool, interfaces []netip.Pre
 	return nil
 }
 
-// internalAddress returns a node's InternalIP of one IP family, or the zero Addr. Other nodes use it as next
+// nodeInternalIP returns a node's InternalIP of one IP family, or the zero Addr. Other nodes use it as next
 // hop.
-func internalAddress(node *corev1.Node, is4 bool) netip.Addr {
+func nodeInternalIP(node *corev1.Node, is4 bool) netip.Addr {
 	if node == nil {
 		return netip.Addr{}
 	}
@@ -137,9 +137,9 @@ func internalAddress(node *corev1.Node, is4 bool) netip.Addr {
 
 // hasRoutedLease reports whether this node leases any address of the given IP family to which other nodes
 // need a route.
-func (n *Network) hasRoutedLease(is4 bool) bool {
+func (n *NodeNetworkReconciler) hasRoutedLease(is4 bool) bool {
 	return slices.ContainsFunc(n.Blocks.All(), func(stored *v1alpha1.IPBlock) bool {
 		b, err := ipblock.Decode(stored)
-		return err == nil && b.Prefix().Addr().Is4() == is4 && ipblock.Routed(stored.Labels)&b.LeasedTo(n.Node.UID) != 0
+		return err == nil && b.Prefix().Addr().Is4() == is4 && ipblock.RoutedAddressesFromLabels(stored.Labels)&b.LeasedTo(n.Node.UID) != 0
 	})
 }

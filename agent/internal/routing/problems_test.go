@@ -34,10 +34,10 @@ func TestOnlyTheFewerNodesReportThatTheyAreApart(t *testing.T) {
 	for i, addr := range addrsOf("172.18.0.1", "172.18.0.2", "172.18.0.3") {
 		others[addr] = string(rune('a' + i))
 	}
-	if got := describeSegmentSplit(others, addrsOf("172.18.0.3")); len(got) > 0 {
+	if got := describeL2SegmentSplit(others, addrsOf("172.18.0.3")); len(got) > 0 {
 		t.Errorf("a node that is apart from one of three reports %q", got)
 	}
-	if got := describeSegmentSplit(others, addrsOf("172.18.0.3", "172.18.0.1")); len(got) != 1 || !strings.Contains(got[0], "node a, c, so") {
+	if got := describeL2SegmentSplit(others, addrsOf("172.18.0.3", "172.18.0.1")); len(got) != 1 || !strings.Contains(got[0], "node a, c, so") {
 		t.Errorf("a node that is apart from two of three reports %q", got)
 	}
 }

@@ -19,7 +19,7 @@ import (
 // linked is a node on a link with the others. It forwards packets, and has the routes of its sender.
 type linked struct {
 	*nettest.Namespace
-	sender *Sender
+	sender *DesiredStateSender
 	pods   int
 }
 
@@ -28,9 +28,9 @@ func newTestNode(t *testing.T, link *nettest.Switch, name string) *linked {
 	t.Helper()
 	v4, v6 := via(netip.MustParsePrefix("0.0.0.0/0"))(name), via(netip.MustParsePrefix("::/0"))(name)
 	on, _ := link.Host(t, netip.PrefixFrom(v4, 16), netip.PrefixFrom(v6, 64))
-	m := &linked{Namespace: on, sender: NewSender(name)}
+	m := &linked{Namespace: on, sender: NewDesiredStateSender(name)}
 	m.Set(t, "1", "ipv4/ip_forward", "ipv6/conf/all/forwarding")
-	m.sender.SetPools(set(t, "10.6.0.0/16", "fd00::/64"))
+	m.sender.SetRoutableAddresses(set(t, "10.6.0.0/16", "fd00::/64"))
 	m.sender.MarkTableComplete()
 	dir := t.TempDir()
 	socket := filepath.Join(dir, "s")

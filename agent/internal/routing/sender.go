@@ -21,17 +21,17 @@ import (
 const (
 	// reconnectDelay is the delay before the agent connects to the nodenet container again.
 	reconnectDelay = time.Second
-	// failuresBeforeWarning is how many connection attempts must fail before a warning is logged. Early
+	// connectFailuresBeforeWarning is how many connection attempts must fail before a warning is logged. Early
 	// failures are normal, because the agent and the nodenet container start at the same time.
-	failuresBeforeWarning = 30
-	// pollPeriod is how often the agent asks the nodenet container for its current problems when there is no
-	// change to send. The poll also detects a restart of that container.
-	pollPeriod = 2 * time.Second
+	connectFailuresBeforeWarning = 30
+	// problemReportPollPeriod is how often the agent asks the nodenet container for its current problems when
+	// there is no change to send. The poll also detects a restart of that container.
+	problemReportPollPeriod = 2 * time.Second
 )
 
-// Sender sends the coordinator settings for running pods, and the routes of a [Table], to the nodenet
+// DesiredStateSender sends the coordinator settings for running pods, and the routes of a [Table], to the nodenet
 // container.
-type Sender struct {
+type DesiredStateSender struct {
 	wake chan struct{}
 
 	mu sync.Mutex
@@ -48,13 +48,13 @@ type Sender struct {
 	lastSentRoutes map[netip.Prefix][]nodenet.Route
 }
 
-// NewSender returns a Sender for a node. Its routing table is empty at first.
-func NewSender(nodeUID string) *Sender {
-	return &Sender{wake: make(chan struct{}, 1), table: NewTable(nodeUID), lastSentRoutes: map[netip.Prefix][]nodenet.Route{}}
+// NewDesiredStateSender returns a Sender for a node. Its routing table is empty at first.
+func NewDesiredStateSender(nodeUID string) *DesiredStateSender {
+	return &DesiredStateSender{wake: make(chan struct{}, 1), table: NewTable(nodeUID), lastSentRoutes: map[netip.Prefix][]nodenet.Route{}}
 }
 
-// SetCoordination sets the cluster-wide coordinator settings that apply to running pods.
-func (s *Sender) SetCoordination(c *cni.Coordination) {
+// SetCoordinatorSettings sets the cluster-wide coordinator settings that apply to running pods.
+func (s *DesiredStateSender) SetCoordinatorSettings(c *cni.Coordination) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	// Unchanged settings are not sent again, because each update makes the nodenet container visit every pod.
@@ -66,7 +66,7 @@ func (s *Sender) SetCoordination(c *cni.Coordination) {
 
 // MarkTableComplete records that the routing table has received every IPBlock whose addresses need routes. No
 // routes are sent to the nodenet container before this call.
-func (s *Sender) MarkTableComplete() {
+func (s *DesiredStateSender) MarkTableComplete() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.tableComplete = true
@@ -75,7 +75,7 @@ func (s *Sender) MarkTableComplete() {
 
 // updateTable remembers the current routes of the affected blocks and then calls change, so that only the
 // difference is sent later. The caller holds s.mu.
-func (s *Sender) updateTable(blocks []netip.Prefix, change func()) {
+func (s *DesiredStateSender) updateTable(blocks []netip.Prefix, change func()) {
 	newlyChanged := false
 	for _, prefix := range blocks {
 		if _, known := s.lastSentRoutes[prefix]; !known {
@@ -90,39 +90,39 @@ func (s *Sender) updateTable(blocks []netip.Prefix, change func()) {
 
 // PutBlock stores a block in the routing table. routed holds the block's addresses that need routes. via
 // returns the next-hop address of a node with a lease in the block, or the zero Addr if it is unknown.
-func (s *Sender) PutBlock(b *lease.Block, routed lease.Set, via func(nodeUID string) netip.Addr) {
+func (s *DesiredStateSender) PutBlock(b *lease.Block, routed lease.Set, via func(nodeUID string) netip.Addr) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.put(b.Prefix(), newBlock(b, routed, via, s.table.blocks[b.Prefix()]))
+	s.storeBlockLocked(b.Prefix(), newRoutedBlock(b, routed, via, s.table.blocks[b.Prefix()]))
 }
 
-// put stores a block. The caller holds s.mu.
-func (s *Sender) put(prefix netip.Prefix, updated block) {
+// storeBlockLocked stores a block. The caller holds s.mu.
+func (s *DesiredStateSender) storeBlockLocked(prefix netip.Prefix, updated routedBlock) {
 	if was := s.table.blocks[prefix]; !updated.equal(was) {
-		s.updateTable(s.table.affectedBlocks(prefix, was, updated), func() { s.table.put(prefix, updated) })
+		s.updateTable(s.table.blocksAffectedByChange(prefix, was, updated), func() { s.table.storeBlock(prefix, updated) })
 	}
 }
 
 // RemoveBlock removes a block and its routes from the routing table.
-func (s *Sender) RemoveBlock(prefix netip.Prefix) {
+func (s *DesiredStateSender) RemoveBlock(prefix netip.Prefix) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.put(prefix, block{})
+	s.storeBlockLocked(prefix, routedBlock{})
 }
 
-// KeepBlocks removes every block that is not in keep from the routing table.
-func (s *Sender) KeepBlocks(keep map[netip.Prefix]bool) {
+// RemoveBlocksExcept removes every block that is not in keep from the routing table.
+func (s *DesiredStateSender) RemoveBlocksExcept(keep map[netip.Prefix]bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for prefix := range s.table.blocks {
 		if !keep[prefix] {
-			s.put(prefix, block{})
+			s.storeBlockLocked(prefix, routedBlock{})
 		}
 	}
 }
 
-// SetPools sets the subnets whose addresses may get routes.
-func (s *Sender) SetPools(pools *netipx.IPSet) {
+// SetRoutableAddresses sets the subnets whose addresses may get routes.
+func (s *DesiredStateSender) SetRoutableAddresses(pools *netipx.IPSet) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !s.table.pools.Equal(pools) {
@@ -131,7 +131,7 @@ func (s *Sender) SetPools(pools *netipx.IPSet) {
 }
 
 // WithTable calls f with the locked table. f must not keep a reference to it.
-func (s *Sender) WithTable(f func(*Table)) {
+func (s *DesiredStateSender) WithTable(f func(*Table)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	f(s.table)
@@ -140,9 +140,9 @@ func (s *Sender) WithTable(f func(*Table)) {
 // Run connects to the nodenet container's socket and sends all settings and routes, and then each change,
 // until ctx ends. pods returns the node's pods. Run forwards the container's reports to reports, and replaces
 // an unread report with the newer one.
-func (s *Sender) Run(ctx context.Context, socket string, pods func() []nodenet.Pod, reports chan nodenet.Report, log *slog.Logger) error {
+func (s *DesiredStateSender) Run(ctx context.Context, socket string, pods func() []nodenet.Pod, reports chan nodenet.ProblemReport, log *slog.Logger) error {
 	for failures := 1; ; failures++ {
-		err := s.runConnection(ctx, socket, pods, func(r nodenet.Report) {
+		err := s.runConnection(ctx, socket, pods, func(r nodenet.ProblemReport) {
 			failures = 0
 			select {
 			case <-reports:
@@ -150,7 +150,7 @@ func (s *Sender) Run(ctx context.Context, socket string, pods func() []nodenet.P
 			}
 			reports <- r
 		})
-		if failures == failuresBeforeWarning {
+		if failures == connectFailuresBeforeWarning {
 			log.Warn("the node's network is not kept in place", "outcome", "retry", "err", err)
 		}
 		if !clock.Sleep(ctx, reconnectDelay, nil) {
@@ -159,8 +159,9 @@ func (s *Sender) Run(ctx context.Context, socket string, pods func() []nodenet.P
 	}
 }
 
-// runConnection does the work of [Sender.Run] on one connection, until the connection fails or ctx ends.
-func (s *Sender) runConnection(ctx context.Context, socket string, pods func() []nodenet.Pod, onReport func(nodenet.Report)) error {
+// runConnection does the work of [DesiredStateSender.Run] on one connection, until the connection fails or
+// ctx ends.
+func (s *DesiredStateSender) runConnection(ctx context.Context, socket string, pods func() []nodenet.Pod, onReport func(nodenet.ProblemReport)) error {
 	client, err := nodenet.Dial(ctx, socket)
 	if err != nil {
 		return err
@@ -169,21 +170,21 @@ func (s *Sender) runConnection(ctx context.Context, socket string, pods func() [
 	s.mu.Lock()
 	s.settingsUnsent, s.fullTableSent = true, false
 	s.mu.Unlock()
-	next := s.takePendingChange()
-	for next.Pods = pods(); ; next = s.takePendingChange() {
+	next := s.takeUnsentChange()
+	for next.Pods = pods(); ; next = s.takeUnsentChange() {
 		report, err := client.Send(ctx, next)
 		if err != nil {
 			return err
 		}
 		onReport(report)
-		if !clock.Sleep(ctx, pollPeriod, s.wake) {
+		if !clock.Sleep(ctx, problemReportPollPeriod, s.wake) {
 			return ctx.Err()
 		}
 	}
 }
 
-// takePendingChange returns the changes that have not been sent yet, and marks them as sent.
-func (s *Sender) takePendingChange() (c nodenet.Change) {
+// takeUnsentChange returns the changes that have not been sent yet, and marks them as sent.
+func (s *DesiredStateSender) takeUnsentChange() (c nodenet.DesiredStateChange) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.settingsUnsent {

@@ -23,7 +23,7 @@ type container struct {
 	wholes  int
 }
 
-func (c *container) apply(change nodenet.Change) nodenet.Report {
+func (c *container) apply(change nodenet.DesiredStateChange) nodenet.ProblemReport {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if change.Whole {
@@ -39,7 +39,7 @@ func (c *container) apply(change nodenet.Change) nodenet.Report {
 	for _, destination := range change.Remove {
 		delete(c.routes, destination)
 	}
-	return nodenet.Report{}
+	return nodenet.ProblemReport{}
 }
 
 // serve runs the container at a socket until stop is called or the test ends.
@@ -57,7 +57,7 @@ func (c *container) serve(t *testing.T, socket string) (stop func()) {
 }
 
 // await fails the test unless the container soon has the routes of the sender's table.
-func (c *container) await(t *testing.T, s *Sender) {
+func (c *container) await(t *testing.T, s *DesiredStateSender) {
 	t.Helper()
 	var want, got map[netip.Prefix]netip.Addr
 	for deadline := time.Now().Add(20 * time.Second); time.Now().Before(deadline); time.Sleep(time.Millisecond) {
@@ -80,15 +80,15 @@ func (c *container) await(t *testing.T, s *Sender) {
 }
 
 // run runs the sender of a node without pods.
-func run(ctx context.Context, s *Sender, socket string) error {
-	return s.Run(ctx, socket, func() []nodenet.Pod { return nil }, make(chan nodenet.Report, 1), slog.New(slog.DiscardHandler))
+func run(ctx context.Context, s *DesiredStateSender, socket string) error {
+	return s.Run(ctx, socket, func() []nodenet.Pod { return nil }, make(chan nodenet.ProblemReport, 1), slog.New(slog.DiscardHandler))
 }
 
-func (s *Sender) add(b *lease.Block) { s.PutBlock(b, all, via(b.Prefix())) }
+func (s *DesiredStateSender) add(b *lease.Block) { s.PutBlock(b, all, via(b.Prefix())) }
 
 func TestContainerHasTheRoutesOfTheTable(t *testing.T) {
 	socket := filepath.Join(t.TempDir(), "s")
-	s, c := NewSender("a"), &container{routes: map[netip.Prefix]netip.Addr{netip.MustParsePrefix("10.6.9.0/28"): {}}}
+	s, c := NewDesiredStateSender("a"), &container{routes: map[netip.Prefix]netip.Addr{netip.MustParsePrefix("10.6.9.0/28"): {}}}
 	stop := c.serve(t, socket)
 	ctx, cancel := context.WithCancel(t.Context())
 	var running sync.WaitGroup
@@ -96,7 +96,7 @@ func TestContainerHasTheRoutesOfTheTable(t *testing.T) {
 	defer running.Wait()
 	defer cancel()
 
-	s.SetPools(set(t, "10.6.0.0/16"))
+	s.SetRoutableAddresses(set(t, "10.6.0.0/16"))
 	for _, prefix := range []string{"10.6.1.0/28", "10.6.1.16/28", "10.6.1.32/28"} {
 		s.add(blockOf(t, prefix, 1, all&^1))
 	}
@@ -109,7 +109,7 @@ func TestContainerHasTheRoutesOfTheTable(t *testing.T) {
 	c.await(t, s)
 	s.RemoveBlock(b.Prefix())
 	c.await(t, s)
-	s.KeepBlocks(map[netip.Prefix]bool{netip.MustParsePrefix("10.6.1.0/28"): true})
+	s.RemoveBlocksExcept(map[netip.Prefix]bool{netip.MustParsePrefix("10.6.1.0/28"): true})
 	c.await(t, s)
 	if len(c.routes) != 2 {
 		t.Errorf("the routes of one block are %v", c.routes)
@@ -126,16 +126,16 @@ func TestContainerHasTheRoutesOfTheTable(t *testing.T) {
 }
 
 func TestOnlyChangedRoutesAreSent(t *testing.T) {
-	s := NewSender("a")
-	s.SetPools(set(t, "10.6.0.0/16"))
+	s := NewDesiredStateSender("a")
+	s.SetRoutableAddresses(set(t, "10.6.0.0/16"))
 	b := blockOf(t, "10.6.1.0/28", 0, all)
 	s.add(b)
-	if sent := s.takePendingChange(); sent.Whole || len(sent.Put) > 0 {
+	if sent := s.takeUnsentChange(); sent.Whole || len(sent.Put) > 0 {
 		t.Errorf("before the table is complete, the change is %+v", sent)
 	}
 	s.add(blockOf(t, "10.6.1.16/28", 0, all))
 	s.MarkTableComplete()
-	if sent := s.takePendingChange(); !sent.Whole || len(sent.Put) != 2 {
+	if sent := s.takeUnsentChange(); !sent.Whole || len(sent.Put) != 2 {
 		t.Errorf("the first change is %+v", sent)
 	}
 	if err := b.Pin("b", b.Addr(3), lease.Identity{Namespace: "default", Pod: "web-0", Interface: "eth0"}); err != nil {
@@ -146,7 +146,7 @@ func TestOnlyChangedRoutesAreSent(t *testing.T) {
 		t.Error("a pin changes routes")
 	}
 	s.add(blockOf(t, "10.6.1.0/28", 8, all&^8))
-	sent := s.takePendingChange()
+	sent := s.takeUnsentChange()
 	if want := []nodenet.Route{{Destination: netip.MustParsePrefix("10.6.1.3/32")}}; !slices.Equal(sent.Put, want) || len(sent.Remove) > 0 || sent.Whole {
 		t.Errorf("the change is %+v, want %v alone", sent, want)
 	}

@@ -14,46 +14,46 @@ import (
 // Table holds the IPBlocks whose addresses need routes, and computes one node's routes to these addresses.
 type Table struct {
 	ownNodeUID string
-	blocks     map[netip.Prefix]block
+	blocks     map[netip.Prefix]routedBlock
 	// pools holds the addresses that may get routes.
 	pools *netipx.IPSet
 	// nextHopRefs counts, for each node address, the leases in the table whose routes use it as next hop.
 	nextHopRefs map[netip.Addr]int
 }
 
-// block holds the parts of a [lease.Block] that its routes depend on.
-type block struct {
+// routedBlock holds the parts of a [lease.Block] that its routes depend on.
+type routedBlock struct {
 	routed lease.Set
 	leases []routedLease
 }
 
 // routedLease holds the addresses that one node leases in a block and that need routes to that node.
 type routedLease struct {
-	lessee unique.Handle[Lessee]
+	lessee unique.Handle[NodeWithNextHop]
 	addrs  lease.Set
 }
 
-// Lessee is a node with its next-hop address. Via is the zero Addr if that address is unknown.
-type Lessee struct {
+// NodeWithNextHop is a node with its next-hop address. Via is the zero Addr if that address is unknown.
+type NodeWithNextHop struct {
 	lease.Node
 	Via netip.Addr
 }
 
 // NewTable returns the empty table of a node.
 func NewTable(nodeUID string) *Table {
-	return &Table{ownNodeUID: nodeUID, blocks: map[netip.Prefix]block{}, pools: &netipx.IPSet{}, nextHopRefs: map[netip.Addr]int{}}
+	return &Table{ownNodeUID: nodeUID, blocks: map[netip.Prefix]routedBlock{}, pools: &netipx.IPSet{}, nextHopRefs: map[netip.Addr]int{}}
 }
 
-// newBlock extracts the parts of b that its routes depend on. via returns the next-hop address of a node with
-// a lease in b. Agents of Holdfast's first release erase that address from the block's labels. If via finds
-// no address, the node therefore keeps its address from previous, the block's earlier version.
-func newBlock(b *lease.Block, routed lease.Set, via func(nodeUID string) netip.Addr, previous block) block {
-	is := block{routed: routed}
+// newRoutedBlock extracts the parts of b that its routes depend on. via returns the next-hop address of a
+// node with a lease in b. Agents of Holdfast's first release erase that address from the block's labels. If
+// via finds no address, the node therefore keeps its address from previous, the block's earlier version.
+func newRoutedBlock(b *lease.Block, routed lease.Set, via func(nodeUID string) netip.Addr, previous routedBlock) routedBlock {
+	is := routedBlock{routed: routed}
 	for _, l := range b.Leases {
 		if l.Addrs&routed == 0 {
 			continue
 		}
-		lessee := Lessee{l.Node, via(l.Node.UID)}
+		lessee := NodeWithNextHop{l.Node, via(l.Node.UID)}
 		for _, s := range previous.leases {
 			if before := s.lessee.Value(); before.Node == l.Node && !lessee.Via.IsValid() {
 				lessee = before
@@ -65,13 +65,13 @@ func newBlock(b *lease.Block, routed lease.Set, via func(nodeUID string) netip.A
 	return is
 }
 
-func (b block) equal(other block) bool {
+func (b routedBlock) equal(other routedBlock) bool {
 	return b.routed == other.routed && slices.Equal(b.leases, other.leases)
 }
 
-// put stores a block in the table. If none of the block's leased addresses needs a route, the block is
+// storeBlock stores a block in the table. If none of the block's leased addresses needs a route, the block is
 // removed instead.
-func (t *Table) put(prefix netip.Prefix, updated block) {
+func (t *Table) storeBlock(prefix netip.Prefix, updated routedBlock) {
 	for _, s := range t.blocks[prefix].leases {
 		via := s.lessee.Value().Via
 		if t.nextHopRefs[via]--; t.nextHopRefs[via] == 0 {
@@ -87,10 +87,10 @@ func (t *Table) put(prefix netip.Prefix, updated block) {
 	}
 }
 
-// affectedBlocks returns the blocks whose routes may change when the block at prefix changes. These are the
-// block itself, and any block that contains the next-hop address of a node with a lease in it, because no
-// route may cover a next-hop address.
-func (t *Table) affectedBlocks(prefix netip.Prefix, before, after block) []netip.Prefix {
+// blocksAffectedByChange returns the blocks whose routes may change when the block at prefix changes. These
+// are the block itself, and any block that contains the next-hop address of a node with a lease in it,
+// because no route may cover a next-hop address.
+func (t *Table) blocksAffectedByChange(prefix netip.Prefix, before, after routedBlock) []netip.Prefix {
 	found := []netip.Prefix{prefix}
 	for _, s := range slices.Concat(before.leases, after.leases) {
 		if around := lease.BlockOf(s.lessee.Value().Via); len(t.blocks[around].leases) > 0 {

@@ -63,7 +63,7 @@ func tableOf(t testing.TB, self string) *Table {
 }
 
 func (t *Table) add(b *lease.Block, routed lease.Set) {
-	t.put(b.Prefix(), newBlock(b, routed, via(b.Prefix()), t.blocks[b.Prefix()]))
+	t.storeBlock(b.Prefix(), newRoutedBlock(b, routed, via(b.Prefix()), t.blocks[b.Prefix()]))
 }
 
 func checkRoutes(t *testing.T, table *Table, block string, want ...string) {
@@ -117,12 +117,12 @@ func TestLesseeWithoutAddressKeepsTheLastOrHasNoRoutes(t *testing.T) {
 	table := tableOf(t, "a")
 	b := blockOf(t, "10.6.1.0/28", 1, all&^1)
 	without := func(string) netip.Addr { return netip.Addr{} }
-	table.put(b.Prefix(), newBlock(b, all, without, block{}))
+	table.storeBlock(b.Prefix(), newRoutedBlock(b, all, without, routedBlock{}))
 	checkRoutes(t, table, "10.6.1.0/28", "10.6.1.0/32 unreachable")
 	table.add(b, all)
 	for range 2 {
 		checkRoutes(t, table, "10.6.1.0/28", "10.6.1.0/28 172.18.0.2", "10.6.1.0/32 unreachable")
-		table.put(b.Prefix(), newBlock(b, all, without, table.blocks[b.Prefix()]))
+		table.storeBlock(b.Prefix(), newRoutedBlock(b, all, without, table.blocks[b.Prefix()]))
 	}
 }
 

@@ -79,11 +79,11 @@ func (s *IPPoolSpec) Part(number int) (*IPPoolSpec, error) {
 	}
 	subnet, _ := s.Prefix() // listedAddresses has validated the subnet.
 	p, start := s.PerNode, subnet.Addr()
-	prefix := netip.PrefixFrom(addOffset(start, new(big.Int).Mul(big.NewInt(int64(number)), p.partSize(start))), int(p.PrefixLength))
+	prefix := netip.PrefixFrom(addOffset(start, new(big.Int).Mul(big.NewInt(int64(number)), p.addressesPerNode(start))), int(p.PrefixLength))
 	var b netipx.IPSetBuilder
 	b.AddPrefix(prefix)
 	b.Intersect(all)
-	for _, index := range p.excludedIndexes(start) {
+	for _, index := range p.excludedAddressIndexes(start) {
 		b.Remove(addOffset(prefix.Addr(), index))
 	}
 	addrs, err := b.IPSet()
@@ -102,13 +102,13 @@ func (s *IPPoolSpec) validatePerNode(subnet netip.Prefix) error {
 	if int(p.PrefixLength) < subnet.Bits() || int(p.PrefixLength) > start.BitLen() {
 		return fmt.Errorf("spec.perNode.prefixLength is %d: want %d to %d for subnet %s", p.PrefixLength, subnet.Bits(), start.BitLen(), subnet)
 	}
-	out, size := p.excludedIndexes(start), p.partSize(start)
+	out, size := p.excludedAddressIndexes(start), p.addressesPerNode(start)
 	switch {
 	case len(out) > 0 && out[len(out)-1].Cmp(size) >= 0:
 		return fmt.Errorf("spec.perNode has index %s, and a part has %s addresses: count from 0", out[len(out)-1], size)
 	case big.NewInt(int64(len(out))).Cmp(size) >= 0:
 		return errors.New("spec.perNode leaves no address of a part to pods: lower prefixLength")
-	case p.GatewayIndex != nil && start.Is4() && slices.ContainsFunc(p.unusableIndexes(start), func(end *big.Int) bool { return end.Int64() == int64(*p.GatewayIndex) }):
+	case p.GatewayIndex != nil && start.Is4() && slices.ContainsFunc(p.networkAndBroadcastIndexes(start), func(end *big.Int) bool { return end.Int64() == int64(*p.GatewayIndex) }):
 		return errors.New("spec.perNode.gatewayIndex is the network or broadcast address of a part: use another one, such as 1")
 	}
 	return nil
@@ -118,7 +118,7 @@ func (s *IPPoolSpec) validatePerNode(subnet netip.Prefix) error {
 // get the gateway, the network and broadcast addresses, or the excluded indexes. A nil PerNode offers every
 // address.
 func (p *PerNode) Offers(addr netip.Addr) bool {
-	return p == nil || p.countOffered(netipx.IPRangeFrom(addr, addr)).Sign() > 0
+	return p == nil || p.countAssignableAddresses(netipx.IPRangeFrom(addr, addr)).Sign() > 0
 }
 
 // Count returns how many addresses of the set pods may get ([PerNode.Offers]), at most MaxInt64. Its running
@@ -129,7 +129,7 @@ func (p *PerNode) Count(set *netipx.IPSet) int64 {
 	}
 	total := new(big.Int)
 	for _, r := range set.Ranges() {
-		total.Add(total, p.countOffered(r))
+		total.Add(total, p.countAssignableAddresses(r))
 	}
 	if !total.IsInt64() {
 		return math.MaxInt64
@@ -137,9 +137,9 @@ func (p *PerNode) Count(set *netipx.IPSet) int64 {
 	return total.Int64()
 }
 
-// countOffered returns how many addresses of the range pods may get.
-func (p *PerNode) countOffered(r netipx.IPRange) *big.Int {
-	out, size := p.excludedIndexes(r.From()), p.partSize(r.From())
+// countAssignableAddresses returns how many addresses of the range pods may get.
+func (p *PerNode) countAssignableAddresses(r netipx.IPRange) *big.Int {
+	out, size := p.excludedAddressIndexes(r.From()), p.addressesPerNode(r.From())
 	offeredBelow := func(end *big.Int) *big.Int {
 		parts, remainder := new(big.Int).DivMod(end, size, new(big.Int))
 		excludedInRemainder, _ := slices.BinarySearchFunc(out, remainder, (*big.Int).Cmp)
@@ -150,15 +150,15 @@ func (p *PerNode) countOffered(r netipx.IPRange) *big.Int {
 	return new(big.Int).Sub(offeredBelow(last.Add(last, big.NewInt(1))), offeredBelow(addrToInt(r.From())))
 }
 
-// partSize returns the number of addresses in one per-node subnet. The argument only selects the IP version.
-func (p *PerNode) partSize(family netip.Addr) *big.Int {
+// addressesPerNode returns the number of addresses in one per-node subnet. The argument only selects the IP version.
+func (p *PerNode) addressesPerNode(family netip.Addr) *big.Int {
 	return new(big.Int).Lsh(big.NewInt(1), uint(max(family.BitLen()-int(p.PrefixLength), 0)))
 }
 
-// excludedIndexes returns, in ascending order, the indexes of the addresses in a per-node subnet that no pod
+// excludedAddressIndexes returns, in ascending order, the indexes of the addresses in a per-node subnet that no pod
 // gets. The argument only selects the IP version.
-func (p *PerNode) excludedIndexes(family netip.Addr) []*big.Int {
-	out := p.unusableIndexes(family)
+func (p *PerNode) excludedAddressIndexes(family netip.Addr) []*big.Int {
+	out := p.networkAndBroadcastIndexes(family)
 	if p.GatewayIndex != nil {
 		out = append(out, big.NewInt(int64(*p.GatewayIndex)))
 	}
@@ -169,16 +169,16 @@ func (p *PerNode) excludedIndexes(family netip.Addr) []*big.Int {
 	return slices.CompactFunc(out, func(x, y *big.Int) bool { return x.Cmp(y) == 0 })
 }
 
-// unusableIndexes returns the indexes of the network and broadcast addresses in a per-node subnet
+// networkAndBroadcastIndexes returns the indexes of the network and broadcast addresses in a per-node subnet
 // ([IPPoolSpec.Unusable]). The argument only selects the IP version.
-func (p *PerNode) unusableIndexes(family netip.Addr) []*big.Int {
+func (p *PerNode) networkAndBroadcastIndexes(family netip.Addr) []*big.Int {
 	switch {
 	case int(p.PrefixLength) >= family.BitLen()-1:
 		return nil
 	case family.Is6():
 		return []*big.Int{new(big.Int)}
 	}
-	return []*big.Int{new(big.Int), new(big.Int).Sub(p.partSize(family), big.NewInt(1))}
+	return []*big.Int{new(big.Int), new(big.Int).Sub(p.addressesPerNode(family), big.NewInt(1))}
 }
 
 func addrToInt(addr netip.Addr) *big.Int { return new(big.Int).SetBytes(addr.AsSlice()) }

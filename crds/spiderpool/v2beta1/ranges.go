@@ -29,7 +29,7 @@ func (s *IPPoolSpec) Family() int64 {
 	if err != nil {
 		return 0
 	}
-	return familyOf(prefix.Addr())
+	return ipVersionOf(prefix.Addr())
 }
 
 // Addresses returns spec.ips without spec.excludeIPs and without the addresses that no pod can have
@@ -122,7 +122,7 @@ func (s *ReservedIPSpec) Family() int64 {
 	if err != nil {
 		return 0
 	}
-	return familyOf(first.From())
+	return ipVersionOf(first.From())
 }
 
 // Addresses returns the reserved addresses. Even with an error it returns the addresses of the valid items,
@@ -173,9 +173,9 @@ func parseRangesInSubnet(field string, items []string, subnet netip.Prefix) (*ne
 // These errors describe an invalid address or range in a list such as spec.ips. [ParseRanges] adds the
 // invalid text.
 var (
-	errInvalidRange  = errors.New("want an address like 10.6.168.101, or a range like 10.6.168.101-10.6.168.110, without blanks and prefix length")
-	errTwoFamilies   = errors.New("the two ends of the range must both be IPv4 or both be IPv6")
-	errReversedRange = errors.New("the range ends before it starts: write the lower address first")
+	errInvalidRange    = errors.New("want an address like 10.6.168.101, or a range like 10.6.168.101-10.6.168.110, without blanks and prefix length")
+	errMixedIPVersions = errors.New("the two ends of the range must both be IPv4 or both be IPv6")
+	errReversedRange   = errors.New("the range ends before it starts: write the lower address first")
 )
 
 func parseRange(item string) (netipx.IPRange, error) {
@@ -192,7 +192,7 @@ func parseRange(item string) (netipx.IPRange, error) {
 	case err != nil:
 		return netipx.IPRange{}, err
 	case from.Is4() != to.Is4():
-		return netipx.IPRange{}, errTwoFamilies
+		return netipx.IPRange{}, errMixedIPVersions
 	case to.Less(from):
 		return netipx.IPRange{}, errReversedRange
 	}
@@ -239,7 +239,7 @@ func Count(set *netipx.IPSet) int64 {
 	return int64(total)
 }
 
-func familyOf(addr netip.Addr) int64 {
+func ipVersionOf(addr netip.Addr) int64 {
 	if addr.Is4() {
 		return 4
 	}

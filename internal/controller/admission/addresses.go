@@ -23,9 +23,10 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// isWorkload reports whether an admission request is about a pod or a StatefulSet. The API server sends the
-// webhook only those that ask for static addresses, and StatefulSets with a retention policy for addresses.
-func isWorkload(q *admissionv1.AdmissionRequest) bool {
+// isPodOrStatefulSetRequest reports whether an admission request is about a pod or a StatefulSet. The API
+// server sends the webhook only those that ask for static addresses, and StatefulSets with a retention policy
+// for addresses.
+func isPodOrStatefulSetRequest(q *admissionv1.AdmissionRequest) bool {
 	statefulSet := q.Resource.Group == "apps" && q.Resource.Resource == "statefulsets"
 	pod := q.Resource.Group == "" && q.Resource.Resource == "pods"
 	workload := statefulSet || pod
@@ -42,27 +43,27 @@ func (h *Handler) validateWorkload(ctx context.Context, q *admissionv1.Admission
 			}
 			is.Name = cmp.Or(is.Name, q.Name)
 			at := annotationPath(selection.AddressesAnnotation)
-			asked, err := requestedByPod(is)
+			asked, err := staticAddressesOfPod(is)
 			if err != nil {
-				return rejectAnnotation(at, is.Annotations, err)
+				return rejectInvalidAddressAnnotation(at, is.Annotations, err)
 			}
 			return h.validateStaticAddresses(ctx, q, is, asked, at)
 		})
 	}
 	return decodeAndValidate(ctx, q, func(ctx context.Context, is, was *appsv1.StatefulSet) (verdict, error) {
-		if errs := retentionFaults(is, was); len(errs) > 0 || is.DeletionTimestamp != nil {
+		if errs := retentionPolicyErrors(is, was); len(errs) > 0 || is.DeletionTimestamp != nil {
 			return verdict{errs: errs}, nil
 		}
 		const key = selection.AddressesAnnotation
 		template := &is.Spec.Template
 		at := field.NewPath("spec", "template", "metadata", "annotations").Key(key)
-		asked, err := requestedByStatefulSet(is)
+		asked, err := staticAddressesOfStatefulSet(is)
 		changed := was == nil || template.Annotations[key] != was.Spec.Template.Annotations[key]
 		if err != nil && changed {
-			return rejectAnnotation(at, template.Annotations, err)
+			return rejectInvalidAddressAnnotation(at, template.Annotations, err)
 		}
 		if was != nil {
-			before, _ := requestedByStatefulSet(was) // If the old annotation is invalid, it requested no address.
+			before, _ := staticAddressesOfStatefulSet(was) // If the old annotation is invalid, it requested no address.
 			for addr := range before {
 				delete(asked, addr)
 			}
@@ -71,9 +72,9 @@ func (h *Handler) validateWorkload(ctx context.Context, q *admissionv1.Admission
 	})
 }
 
-// rejectAnnotation turns a syntax error in the static-address annotation into a rejection. Any other error is
-// returned unchanged.
-func rejectAnnotation(at *field.Path, annotations map[string]string, err error) (verdict, error) {
+// rejectInvalidAddressAnnotation turns a syntax error in the static-address annotation into a rejection. Any
+// other error is returned unchanged.
+func rejectInvalidAddressAnnotation(at *field.Path, annotations map[string]string, err error) (verdict, error) {
 	if wrong, ok := errors.AsType[*selection.InputError](err); ok {
 		return verdict{errs: field.ErrorList{field.Invalid(at, annotations[selection.AddressesAnnotation], wrong.Reason)}}, nil
 	}
@@ -83,10 +84,10 @@ func rejectAnnotation(at *field.Path, annotations map[string]string, err error) 
 // staticAddresses maps each requested static address to the name of its interface in the annotation.
 type staticAddresses map[netip.Addr]string
 
-// requestedByPod returns the static addresses that a pod requests, by the same rules as
+// staticAddressesOfPod returns the static addresses that a pod requests, by the same rules as
 // [selection.Input.Choices]. If a StatefulSet or an operator has created the pod, the annotation may list one
 // address per replica. The pod then requests only the address at its own ordinal.
-func requestedByPod(pod *corev1.Pod) (staticAddresses, error) {
+func staticAddressesOfPod(pod *corev1.Pod) (staticAddresses, error) {
 	ordinal, ordered := identity.Ordinal(pod)
 	return selectStaticAddresses(pod.Annotations, &pod.Spec, func(i, length int) bool {
 		if !ordered {
@@ -99,10 +100,10 @@ func requestedByPod(pod *corev1.Pod) (staticAddresses, error) {
 	})
 }
 
-// requestedByStatefulSet returns the static addresses that the pod template requests for a StatefulSet's
+// staticAddressesOfStatefulSet returns the static addresses that the pod template requests for a StatefulSet's
 // replicas at the current scale.
-func requestedByStatefulSet(set *appsv1.StatefulSet) (staticAddresses, error) {
-	window := identity.WindowOf(set)
+func staticAddressesOfStatefulSet(set *appsv1.StatefulSet) (staticAddresses, error) {
+	window := identity.StatefulSetOrdinalsOf(set)
 	return selectStaticAddresses(set.Spec.Template.Annotations, &set.Spec.Template.Spec, func(i, _ int) bool { return window.Wants(int32(i)) })
 }
 
@@ -110,7 +111,7 @@ func requestedByStatefulSet(set *appsv1.StatefulSet) (staticAddresses, error) {
 // has one list per interface and IP version. An address is selected if wants returns true for its index and
 // the length of its list. A pod with hostNetwork requests no address.
 func selectStaticAddresses(annotations map[string]string, spec *corev1.PodSpec, wants func(i, length int) bool) (staticAddresses, error) {
-	byInterface, err := selection.ListedAddresses(annotations)
+	byInterface, err := selection.StaticAddressesByInterface(annotations)
 	if err != nil || spec.HostNetwork {
 		return nil, err
 	}
@@ -136,15 +137,15 @@ func (h *Handler) validateStaticAddresses(ctx context.Context, q *admissionv1.Ad
 		return verdict{}, nil
 	}
 	h.reader.dropOverriddenByIPAMClaims(ctx, q.Namespace, pod, asked)
-	holders, err := h.reader.findHolders(ctx, buildSet(nil, func(b *netipx.IPSetBuilder) {
+	holders, err := h.reader.findHolders(ctx, modifiedCopyOfSet(nil, func(b *netipx.IPSetBuilder) {
 		for addr := range asked {
 			b.Add(addr)
 		}
-	}), holder.Scope{})
+	}), holder.PoolScope{})
 	if err != nil {
 		return verdict{}, err
 	}
-	staying, leaving := h.reader.partitionHolders(ctx, holders, func(c *holder.Evidence) bool { return c.Unknown == "" && !isSameWorkload(c, q, pod) })
+	staying, leaving := h.reader.splitKeptAndReleasingAddresses(ctx, holders, func(c *holder.Evidence) bool { return c.Unknown == "" && !holderBelongsToRequestedWorkload(c, q, pod) })
 	var v verdict
 	for _, addr := range slices.SortedFunc(maps.Keys(staying), netip.Addr.Compare) {
 		user := staying[addr]
@@ -160,36 +161,36 @@ func (h *Handler) validateStaticAddresses(ctx context.Context, q *admissionv1.Ad
 // refers to an IPAMClaim. An address in the IPAMClaim replaces the static address with the same interface and
 // IP version. An IPAMClaim that cannot be read is ignored.
 func (r apiReader) dropOverriddenByIPAMClaims(ctx context.Context, namespace string, pod *corev1.Pod, asked staticAddresses) {
-	for ifname, name := range selection.IPAMClaims(pod) {
+	for ifname, name := range selection.IPAMClaimNamesByInterface(pod) {
 		if name == "" {
 			continue
 		}
-		request := r.newRequest("/apis/"+ipamclaim.GroupVersion().String(), "namespaces", namespace, "ipamclaims").
+		request := r.newGetRequest("/apis/"+ipamclaim.GroupVersion().String(), "namespaces", namespace, "ipamclaims").
 			Param("fieldSelector", metav1.SingleObject(metav1.ObjectMeta{Name: name}).FieldSelector)
 		var list ipamclaim.IPAMClaimList
-		if r.fetchInto(ctx, request, &list) != nil || len(list.Items) != 1 {
+		if r.fetchAndDecodeJSON(ctx, request, &list) != nil || len(list.Items) != 1 {
 			continue
 		}
 		for _, override := range list.Items[0].Status.Addresses() {
 			maps.DeleteFunc(asked, func(addr netip.Addr, named string) bool {
-				sameInterface := named == ifname || selection.MachineInterface(named) == ifname
+				sameInterface := named == ifname || selection.KubeVirtInterfaceName(named) == ifname
 				return sameInterface && addr.Is4() == override.Is4()
 			})
 		}
 	}
 }
 
-// isSameWorkload reports whether the holder of an address, named in e, belongs to the object in the admission
-// request. That is the case for the same pod, for that pod's virtual machine, and for a pod of the same
-// StatefulSet.
-func isSameWorkload(e *holder.Evidence, q *admissionv1.AdmissionRequest, pod *corev1.Pod) bool {
+// holderBelongsToRequestedWorkload reports whether the holder of an address, named in e, belongs to the
+// object in the admission request. That is the case for the same pod, for that pod's virtual machine, and for
+// a pod of the same StatefulSet.
+func holderBelongsToRequestedWorkload(e *holder.Evidence, q *admissionv1.AdmissionRequest, pod *corev1.Pod) bool {
 	if e.Holder.Namespace != q.Namespace {
 		return false
 	}
-	if machine, ok := identity.MachineOf(pod); ok && e.Holder.Kind == lease.HolderMachine {
+	if machine, ok := identity.VirtualMachineNameOf(pod); ok && e.Holder.Kind == lease.HolderMachine {
 		return e.Holder.Name == machine
 	}
-	set, _, ok := identity.SplitPodName(e.Holder.Name)
+	set, _, ok := identity.SplitStatefulSetPodName(e.Holder.Name)
 	inSameSet := ok && set == q.Name && q.Resource.Resource == "statefulsets"
 	return e.Holder.Name == q.Name || inSameSet
 }

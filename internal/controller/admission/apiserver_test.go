@@ -93,7 +93,7 @@ func TestAPIServer(t *testing.T) {
 }
 
 func start(t *testing.T) *server {
-	s := &server{apiConfig: cluster.Config(apitest.Start(t), "holdfast-test"), node: lease.Node{Name: "worker-1", UID: "n1"}}
+	s := &server{apiConfig: cluster.NewRESTConfig(apitest.Start(t), "holdfast-test"), node: lease.Node{Name: "worker-1", UID: "n1"}}
 	httpClient := apitest.Must[*http.Client](t)(rest.HTTPClientFor(s.apiConfig))
 	s.kube = apitest.Must[kubernetes.Interface](t)(kubernetes.NewForConfigAndClient(s.apiConfig, httpClient))
 	s.store = apitest.Must[*cluster.Client](t)(cluster.New(s.apiConfig, httpClient))
@@ -104,7 +104,7 @@ func start(t *testing.T) *server {
 		Render: func(smc *v2beta1.SpiderMultusConfig) error { _, err := multus.Render(smc); return err },
 		Allow: func(smc *v2beta1.SpiderMultusConfig) error {
 			if s.restricted.Load() {
-				return multus.CheckTrust(smc, "kube-system")
+				return multus.CheckNamespaceMayChangeNodes(smc, "kube-system")
 			}
 			return nil
 		},
@@ -355,7 +355,7 @@ func (s *server) users(t *testing.T, _ *server) {
 	s.endpoint(t, "plain", s.node.Name, "deleted", plain.String())
 	pool := &v2beta1.SpiderIPPool{ObjectMeta: metav1.ObjectMeta{Name: "deleted"}, Spec: v2beta1.IPPoolSpec{Subnet: "10.10.0.0/16", IPs: []string{"10.10.0.1-10.10.0.2"}}}
 	other := v2beta1.SpiderIPPool{ObjectMeta: metav1.ObjectMeta{Name: "other"}, Spec: v2beta1.IPPoolSpec{Subnet: "10.10.0.0/16", IPs: []string{"10.10.0.2"}}}
-	got := apitest.Must[map[netip.Addr]string](t)(admission.Users(t.Context(), s.kinds, pool, []v2beta1.SpiderIPPool{other}))
+	got := apitest.Must[map[netip.Addr]string](t)(admission.PodsUsingPool(t.Context(), s.kinds, pool, []v2beta1.SpiderIPPool{other}))
 	// plain is none of its addresses any more, and a pod has it from there.
 	want := map[netip.Addr]string{pinned: "default/pinned-0", plain: "default/plain"}
 	if diff := cmp.Diff(fmt.Sprint(want), fmt.Sprint(got)); diff != "" {

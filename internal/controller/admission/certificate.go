@@ -20,24 +20,24 @@ import (
 // These constants name the objects that the chart installs for the webhook: the Service and the Secret in the
 // release's namespace, and the two webhook configurations.
 const (
-	ServiceName       = "holdfast-webhook"
-	SecretName        = "holdfast-webhook"
-	ConfigurationName = "holdfast"
+	ServiceName              = "holdfast-webhook"
+	SecretName               = "holdfast-webhook"
+	WebhookConfigurationName = "holdfast"
 )
 
 // These constants are the keys of the Secret's data. All values are PEM-encoded.
 const (
-	keyCertificate = "tls.crt"
-	keyPrivate     = "tls.key"
-	keyAuthorities = "ca.crt"
+	secretKeyCertificate = "tls.crt"
+	secretKeyPrivateKey  = "tls.key"
+	secretKeyCABundle    = "ca.crt"
 )
 
 const (
-	// certificateLifetime is how long a certificate is valid. renewBeforeExpiry is how long before its expiry
-	// a certificate becomes due for renewal. Both are long because renewal happens at a chart upgrade, and
-	// years may pass without an upgrade.
-	certificateLifetime = 10 * 365 * 24 * time.Hour
-	renewBeforeExpiry   = certificateLifetime / 3
+	// certificateLifetime is how long a certificate is valid. certificateRenewalLeadTime is how long before
+	// its expiry a certificate becomes due for renewal. Both are long because renewal happens at a chart
+	// upgrade, and years may pass without an upgrade.
+	certificateLifetime        = 10 * 365 * 24 * time.Hour
+	certificateRenewalLeadTime = certificateLifetime / 3
 	// maxClockSkew is how far a new certificate is backdated, in case clocks differ.
 	maxClockSkew = time.Hour
 )
@@ -52,14 +52,14 @@ type Certificate struct {
 	Authorities []byte
 }
 
-// Host returns the DNS name by which API servers call the webhook that runs in the namespace.
-func Host(namespace string) string { return ServiceName + "." + namespace + ".svc" }
+// WebhookDNSName returns the DNS name by which API servers call the webhook that runs in the namespace.
+func WebhookDNSName(namespace string) string { return ServiceName + "." + namespace + ".svc" }
 
 // NewCertificate returns a certificate for the hosts (DNS names or IP addresses) that is valid for ten years
 // from now. The CA's private key is discarded, so each certificate has its own CA. before is the certificate
 // being replaced.
 func NewCertificate(now time.Time, before Certificate, hosts ...string) (Certificate, error) {
-	authority, sign, err := newAuthority(now)
+	authority, sign, err := newSelfSignedCA(now)
 	if err != nil {
 		return Certificate{}, fmt.Errorf("make an authority for the webhook: %w", err)
 	}
@@ -90,11 +90,11 @@ func NewCertificate(now time.Time, before Certificate, hosts ...string) (Certifi
 	return Certificate{
 		Certificate: encodePEM("CERTIFICATE", der),
 		Key:         encodePEM("PRIVATE KEY", private),
-		Authorities: append(encodePEM("CERTIFICATE", authority.Raw), before.validAuthority(now)...),
+		Authorities: append(encodePEM("CERTIFICATE", authority.Raw), before.unexpiredSigningCA(now)...),
 	}, nil
 }
 
-func newAuthority(now time.Time) (*x509.Certificate, *ecdsa.PrivateKey, error) {
+func newSelfSignedCA(now time.Time) (*x509.Certificate, *ecdsa.PrivateKey, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		return nil, nil, err
@@ -116,9 +116,9 @@ func encodePEM(blockType string, der []byte) []byte {
 	return pem.EncodeToMemory(&pem.Block{Type: blockType, Bytes: der})
 }
 
-// validAuthority returns the PEM-encoded CA that signed the certificate, or nil if that CA is damaged or has
+// unexpiredSigningCA returns the PEM-encoded CA that signed the certificate, or nil if that CA is damaged or has
 // expired.
-func (c Certificate) validAuthority(now time.Time) []byte {
+func (c Certificate) unexpiredSigningCA(now time.Time) []byte {
 	first, _ := pem.Decode(c.Authorities)
 	if first == nil {
 		return nil
@@ -149,7 +149,7 @@ func (c Certificate) Check(now time.Time, host string) error {
 	if err != nil {
 		return err
 	}
-	if end := pair.Leaf.NotAfter; now.After(end.Add(-renewBeforeExpiry)) {
+	if end := pair.Leaf.NotAfter; now.After(end.Add(-certificateRenewalLeadTime)) {
 		return fmt.Errorf("it ends at %s", end.UTC().Format(time.RFC3339))
 	}
 	return nil
@@ -157,12 +157,12 @@ func (c Certificate) Check(now time.Time, host string) error {
 
 // Data returns the certificate as the data of a Secret.
 func (c Certificate) Data() map[string][]byte {
-	return map[string][]byte{keyCertificate: c.Certificate, keyPrivate: c.Key, keyAuthorities: c.Authorities}
+	return map[string][]byte{secretKeyCertificate: c.Certificate, secretKeyPrivateKey: c.Key, secretKeyCABundle: c.Authorities}
 }
 
-// CertificateOf returns the certificate in the data of a Secret.
-func CertificateOf(data map[string][]byte) Certificate {
-	return Certificate{Certificate: data[keyCertificate], Key: data[keyPrivate], Authorities: data[keyAuthorities]}
+// CertificateFromSecretData returns the certificate in the data of a Secret.
+func CertificateFromSecretData(data map[string][]byte) Certificate {
+	return Certificate{Certificate: data[secretKeyCertificate], Key: data[secretKeyPrivateKey], Authorities: data[secretKeyCABundle]}
 }
 
 // Equal reports whether c and d have the same certificate, key and CA bundle.

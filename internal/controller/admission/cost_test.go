@@ -71,7 +71,7 @@ func TestLookupsCostTheSameInALargeNamespace(t *testing.T) {
 	if os.Getenv("LONG") == "" {
 		t.Skip("it creates 2,560 pods: make counts runs it, with LONG=yes")
 	}
-	s := &server{apiConfig: cluster.Config(apitest.Start(t), "holdfast-test")}
+	s := &server{apiConfig: cluster.NewRESTConfig(apitest.Start(t), "holdfast-test")}
 	httpClient := apitest.Must[*http.Client](t)(rest.HTTPClientFor(s.apiConfig))
 	s.kube = apitest.Must[kubernetes.Interface](t)(kubernetes.NewForConfigAndClient(s.apiConfig, httpClient))
 	s.store = apitest.Must[*cluster.Client](t)(cluster.New(s.apiConfig, httpClient))

@@ -23,26 +23,26 @@ func addOperation(path string, value any) Operation {
 	return Operation{Op: "add", Path: path, Value: value}
 }
 
-// MarkRouted returns the patch operation that annotates a pool as routed.
-func MarkRouted(p *v2beta1.SpiderIPPool) Operation {
+// RoutedAnnotationPatch returns the patch operation that annotates a pool as routed.
+func RoutedAnnotationPatch(p *v2beta1.SpiderIPPool) Operation {
 	annotations := map[string]string{v1alpha1.RoutedAnnotation: "true"}
 	maps.Copy(annotations, p.Annotations)
 	return addOperation("/metadata/annotations", annotations)
 }
 
-// DefaultPool returns the JSON Patch that adds a pool's missing defaults: spec.ipVersion, and the label that
+// PoolDefaultsPatch returns the JSON Patch that adds a pool's missing defaults: spec.ipVersion, and the label that
 // names its subnet. The patch also removes owner references to Spiderpool's SpiderSubnets. Otherwise
 // Kubernetes would delete the pool together with the SpiderSubnet. Values from the user's manifest are never
 // rewritten, because GitOps tools would then reapply the manifest endlessly.
-func DefaultPool(p *v2beta1.SpiderIPPool) []Operation {
+func PoolDefaultsPatch(p *v2beta1.SpiderIPPool) []Operation {
 	if p.DeletionTimestamp != nil {
 		return nil
 	}
 	var patch []Operation
-	if labels := Labels(p); !maps.Equal(labels, p.Labels) {
+	if labels := DesiredPoolLabels(p); !maps.Equal(labels, p.Labels) {
 		patch = append(patch, addOperation("/metadata/labels", labels))
 	}
-	if owners := OtherOwners(p); len(owners) != len(p.OwnerReferences) {
+	if owners := OwnersExceptSpiderSubnets(p); len(owners) != len(p.OwnerReferences) {
 		patch = append(patch, addOperation("/metadata/ownerReferences", owners))
 	}
 	if family := p.Spec.Family(); family != 0 && p.Spec.IPVersion == nil {
@@ -51,8 +51,8 @@ func DefaultPool(p *v2beta1.SpiderIPPool) []Operation {
 	return patch
 }
 
-// OtherOwners returns a pool's owner references, except references to a SpiderSubnet.
-func OtherOwners(p *v2beta1.SpiderIPPool) []metav1.OwnerReference {
+// OwnersExceptSpiderSubnets returns a pool's owner references, except references to a SpiderSubnet.
+func OwnersExceptSpiderSubnets(p *v2beta1.SpiderIPPool) []metav1.OwnerReference {
 	others := []metav1.OwnerReference{} // The patch needs an empty list, not null.
 	for _, o := range p.OwnerReferences {
 		if group, _, _ := strings.Cut(o.APIVersion, "/"); o.Kind != "SpiderSubnet" || group != v2beta1.GroupVersion().Group {
@@ -62,9 +62,9 @@ func OtherOwners(p *v2beta1.SpiderIPPool) []metav1.OwnerReference {
 	return others
 }
 
-// DefaultReservedIP returns the JSON Patch that sets a SpiderReservedIP's missing spec.ipVersion to the IP
+// ReservedIPDefaultsPatch returns the JSON Patch that sets a SpiderReservedIP's missing spec.ipVersion to the IP
 // version of its addresses.
-func DefaultReservedIP(r *v2beta1.SpiderReservedIP) []Operation {
+func ReservedIPDefaultsPatch(r *v2beta1.SpiderReservedIP) []Operation {
 	family := r.Spec.Family()
 	if r.DeletionTimestamp != nil || family == 0 || r.Spec.IPVersion != nil {
 		return nil
@@ -72,10 +72,10 @@ func DefaultReservedIP(r *v2beta1.SpiderReservedIP) []Operation {
 	return []Operation{addOperation("/spec/ipVersion", family)}
 }
 
-// Labels returns the labels that a pool should have: its current labels plus the subnet label. That label's
-// value is the subnet with each ".", ":" and "/" replaced by a dash. The label is omitted if the value would
-// be invalid, as for ::/0.
-func Labels(p *v2beta1.SpiderIPPool) map[string]string {
+// DesiredPoolLabels returns the labels that a pool should have: its current labels plus the subnet label.
+// That label's value is the subnet with each ".", ":" and "/" replaced by a dash. The label is omitted if the
+// value would be invalid, as for ::/0.
+func DesiredPoolLabels(p *v2beta1.SpiderIPPool) map[string]string {
 	value := strings.NewReplacer(".", "-", ":", "-", "/", "-").Replace(p.Spec.Subnet)
 	if p.Spec.Family() == 0 || len(validation.IsValidLabelValue(value)) > 0 {
 		return p.Labels

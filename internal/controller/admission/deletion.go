@@ -27,10 +27,10 @@ func isPoolDeletion(q *admissionv1.AdmissionRequest) bool {
 		q.Resource.Group == v2beta1.GroupVersion().Group && q.Resource.Resource == "spiderippools" && q.SubResource == ""
 }
 
-// validateDeletion answers a request to delete a pool, and always allows it. If addresses of the pool are
+// warnAboutPoolDeletion answers a request to delete a pool, and always allows it. If addresses of the pool are
 // used by pods or pinned to them, the response warns that the finalizer keeps the pool until these pods are
 // gone.
-func (h *Handler) validateDeletion(ctx context.Context, q *admissionv1.AdmissionRequest) (*admissionv1.AdmissionResponse, error) {
+func (h *Handler) warnAboutPoolDeletion(ctx context.Context, q *admissionv1.AdmissionRequest) (*admissionv1.AdmissionResponse, error) {
 	p, err := decode[v2beta1.SpiderIPPool](q.OldObject.Raw)
 	if err != nil {
 		return nil, err
@@ -57,7 +57,7 @@ func (h *Handler) validateDeletion(ctx context.Context, q *admissionv1.Admission
 
 // describePoolUsers returns a message that says how many pods use addresses of a pool, and names the first
 // few.
-func describePoolUsers(users evidenceByAddr) string {
+func describePoolUsers(users holderByAddress) string {
 	var pods []string
 	for _, u := range users {
 		pods = append(pods, strings.TrimPrefix(u.String(), "pod "))
@@ -67,5 +67,5 @@ func describePoolUsers(users evidenceByAddr) string {
 	if len(pods) == 1 {
 		return "1 pod has addresses of the pool (" + pods[0] + ")"
 	}
-	return fmt.Sprintf("%d pods have addresses of the pool (%s)", len(pods), holder.Abbreviate(pods, maxListed))
+	return fmt.Sprintf("%d pods have addresses of the pool (%s)", len(pods), holder.JoinFirstNames(pods, maxNamesPerMessage))
 }

@@ -79,7 +79,7 @@ func (s *server) running(t *testing.T, name, pool, addr string) {
 // keep keeps an address for a StatefulSet's pod that does not run.
 func (s *server) keep(t *testing.T, pod, addr string) {
 	t.Helper()
-	name, ordinal, _ := identity.SplitPodName(pod)
+	name, ordinal, _ := identity.SplitStatefulSetPodName(pod)
 	s.set(t, "default", name, window(ordinal, 1))
 	s.lease(t, addr, 0b10, lease.Pin{Addr: at(addr), Identity: lease.Identity{Namespace: "default", Pod: pod, Interface: "eth0"}})
 }

@@ -3,9 +3,10 @@
 // address in use, a network whose name is taken. It also sets the defaults that follow
 // from other fields.
 //
-// [Pool], [Dropped], [ReservedIP], [Network], [DefaultPool] and [DefaultReservedIP] are pure functions of
-// objects. The handler from [NewHandler] fetches the related objects with quorum reads, and then uses these
-// functions to answer the API server's AdmissionReviews (admission.k8s.io/v1).
+// [ValidatePool], [AddressesRemovedFromPool], [ValidateReservedIP], [ValidateMultusConfig],
+// [PoolDefaultsPatch] and [ReservedIPDefaultsPatch] are pure functions of objects. The handler from
+// [NewHandler] fetches the related objects with quorum reads, and then uses these functions to answer the API
+// server's AdmissionReviews (admission.k8s.io/v1).
 //
 // Four principles apply to every rule:
 //

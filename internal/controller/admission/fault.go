@@ -36,9 +36,9 @@ func newFault(rule string, err *field.Error) fault {
 	return fault{rule: rule, toError: func(*netipx.IPSet) *field.Error { return err }}
 }
 
-// addedFaults compares an object's rule violations before and after an update. It returns an error for each
+// errorsForNewFaults compares an object's rule violations before and after an update. It returns an error for each
 // violation that is new, or that affects more addresses than before.
-func addedFaults(after, before []fault) field.ErrorList {
+func errorsForNewFaults(after, before []fault) field.ErrorList {
 	had := map[string]fault{}
 	for _, f := range before {
 		had[f.rule] = f
@@ -59,28 +59,29 @@ func addedFaults(after, before []fault) field.ErrorList {
 	return errs
 }
 
-// maxFaults limits how many errors the rejection of an object lists. There can be many: a pool with a large
-// subnet may overlap a thousand other pools.
-const maxFaults = 10
+// maxErrorsPerRejection limits how many errors the rejection of an object lists. There can be many: a pool
+// with a large subnet may overlap a thousand other pools.
+const maxErrorsPerRejection = 10
 
-// truncateErrors returns the first maxFaults errors, followed by one error that says how many were omitted.
+// truncateErrors returns the first maxErrorsPerRejection errors, followed by one error that says how many
+// were omitted.
 func truncateErrors(errs field.ErrorList) field.ErrorList {
-	more := len(errs) - maxFaults
+	more := len(errs) - maxErrorsPerRejection
 	if more <= 0 {
 		return errs
 	}
-	return append(errs[:maxFaults:maxFaults], &field.Error{
-		Type: field.ErrorTypeForbidden, Field: errs[maxFaults].Field, BadValue: "",
+	return append(errs[:maxErrorsPerRejection:maxErrorsPerRejection], &field.Error{
+		Type: field.ErrorTypeForbidden, Field: errs[maxErrorsPerRejection].Field, BadValue: "",
 		Detail: fmt.Sprintf("and %d more rules are broken: correct these first", more),
 	})
 }
 
-// maxListed is how many ranges or pods a message lists.
-const maxListed = 3
+// maxNamesPerMessage is how many ranges or pods a message lists.
+const maxNamesPerMessage = 3
 
 // formatRanges formats the first few ranges of a set for a message.
 func formatRanges(set *netipx.IPSet) string {
-	return holder.Abbreviate(v2beta1.FormatRanges(set), maxListed)
+	return holder.JoinFirstNames(v2beta1.FormatRanges(set), maxNamesPerMessage)
 }
 
 // isSingleAddress reports whether the set contains exactly one address.
@@ -90,7 +91,7 @@ func isEmpty(set *netipx.IPSet) bool { return set == nil || len(set.Ranges()) ==
 
 // subtractSet returns the addresses that are in a but not in b. A nil set is empty.
 func subtractSet(a, b *netipx.IPSet) *netipx.IPSet {
-	return buildSet(a, func(s *netipx.IPSetBuilder) {
+	return modifiedCopyOfSet(a, func(s *netipx.IPSetBuilder) {
 		if b != nil {
 			s.RemoveSet(b)
 		}
@@ -99,11 +100,11 @@ func subtractSet(a, b *netipx.IPSet) *netipx.IPSet {
 
 // intersectSets returns the addresses that are in both a and b.
 func intersectSets(a, b *netipx.IPSet) *netipx.IPSet {
-	return buildSet(a, func(s *netipx.IPSetBuilder) { s.Intersect(b) })
+	return modifiedCopyOfSet(a, func(s *netipx.IPSetBuilder) { s.Intersect(b) })
 }
 
-// buildSet returns a copy of the set base with the changes that modify makes. A nil base counts as empty.
-func buildSet(base *netipx.IPSet, modify func(*netipx.IPSetBuilder)) *netipx.IPSet {
+// modifiedCopyOfSet returns a copy of the set base with the changes that modify makes. A nil base counts as empty.
+func modifiedCopyOfSet(base *netipx.IPSet, modify func(*netipx.IPSetBuilder)) *netipx.IPSet {
 	var s netipx.IPSetBuilder
 	if base != nil {
 		s.AddSet(base)

@@ -19,9 +19,11 @@ const (
 	annotationNetworkGroup = v2beta1.AnnotationNetworkGroup
 )
 
-// GroupAnnotations returns the keys of the annotations that name a network group, a set of Multus networks
-// that the webhook adds to a pod together. An earlier key takes precedence over a later key.
-func GroupAnnotations() []string { return []string{annotationRDMAGroup, annotationNetworkGroup} }
+// NetworkGroupAnnotationKeys returns the keys of the annotations that name a network group, a set of Multus
+// networks that the webhook adds to a pod together. An earlier key takes precedence over a later key.
+func NetworkGroupAnnotationKeys() []string {
+	return []string{annotationRDMAGroup, annotationNetworkGroup}
+}
 
 // networkGroup is the set of SpiderMultusConfigs that share one value of a group annotation. If a pod or its
 // namespace has the same annotation and value, the webhook adds all networks of the group to the pod, and
@@ -31,10 +33,10 @@ type networkGroup struct {
 	Key, Value string
 }
 
-// groupNamedBy returns the group of Multus networks that a pod or a namespace requests in its annotations. ok
-// is false if the annotations name no group.
-func groupNamedBy(annotations map[string]string) (g networkGroup, ok bool) {
-	for _, key := range GroupAnnotations() {
+// networkGroupFromAnnotations returns the group of Multus networks that a pod or a namespace requests in its
+// annotations. ok is false if the annotations name no group.
+func networkGroupFromAnnotations(annotations map[string]string) (g networkGroup, ok bool) {
+	for _, key := range NetworkGroupAnnotationKeys() {
 		if value, ok := annotations[key]; ok {
 			return networkGroup{Key: key, Value: value}, true
 		}
@@ -62,18 +64,19 @@ func (g networkGroup) members(candidates []v2beta1.SpiderMultusConfig) (networks
 		}
 	}
 	slices.SortFunc(networks, func(x, y v2beta1.SpiderMultusConfig) int {
-		return cmp.Or(strings.Compare(deviceOf(&x.Spec).nic, deviceOf(&y.Spec).nic),
+		return cmp.Or(strings.Compare(deviceNeedsOfNetwork(&x.Spec).nic, deviceNeedsOfNetwork(&y.Spec).nic),
 			strings.Compare(x.Namespace, y.Namespace), strings.Compare(x.Name, y.Name))
 	})
 	return networks
 }
 
-// checkGroupMember returns an error if a SpiderMultusConfig has a group annotation but cannot be injected
-// into pods. The message begins with the offending field, "spec.macvlan...", or with "annotation KEY: ".
-func checkGroupMember(smc *v2beta1.SpiderMultusConfig) error {
-	for _, key := range GroupAnnotations() {
+// checkNetworkGroupMembership returns an error if a SpiderMultusConfig has a group annotation but cannot be
+// injected into pods. The message begins with the offending field, "spec.macvlan...", or with "annotation
+// KEY: ".
+func checkNetworkGroupMembership(smc *v2beta1.SpiderMultusConfig) error {
+	for _, key := range NetworkGroupAnnotationKeys() {
 		if _, ok := smc.Annotations[key]; ok {
-			if err := checkDevice(&smc.Spec, key); err != nil {
+			if err := checkInjectableIntoPods(&smc.Spec, key); err != nil {
 				return err
 			}
 		}
@@ -81,14 +84,14 @@ func checkGroupMember(smc *v2beta1.SpiderMultusConfig) error {
 	return nil
 }
 
-func checkDevice(spec *v2beta1.MultusConfigSpec, groupAnnotation string) error {
-	d := deviceOf(spec)
-	needsPool := groupAnnotation == annotationRDMAGroup || d.resource != ""
+func checkInjectableIntoPods(spec *v2beta1.MultusConfigSpec, groupAnnotation string) error {
+	d := deviceNeedsOfNetwork(spec)
+	needsPool := groupAnnotation == annotationRDMAGroup || d.resourceName != ""
 	lacksPool := d.pools == nil || len(d.pools.IPv4)+len(d.pools.IPv6) == 0
 	switch {
 	case d.specField == "":
 		return fmt.Errorf("annotation %s: a network of type %s is not added to pods: use macvlan, ipvlan, vlan, sriov, ib-sriov or ipoib, or name this one in the pods", groupAnnotation, cmp.Or(spec.CNIType, v2beta1.CNITypeCustom))
-	case groupAnnotation == annotationRDMAGroup && d.resource == "" && d.specField != specFieldIPoIB:
+	case groupAnnotation == annotationRDMAGroup && d.resourceName == "" && d.specField != specFieldIPoIB:
 		return fmt.Errorf("spec.%s.rdmaResourceName is empty: name the resource of the RDMA device plugin, or use the annotation %s", d.specField, annotationNetworkGroup)
 	case needsPool && lacksPool:
 		return fmt.Errorf("spec.%s.ippools names no pool: name one, because the pods that get this network name none", d.specField)
@@ -99,42 +102,42 @@ func checkDevice(spec *v2beta1.MultusConfigSpec, groupAnnotation string) error {
 // specFieldIPoIB names the spec field for IP over InfiniBand, which needs no device plugin.
 const specFieldIPoIB = "ipoib"
 
-// device describes the interface and the resource that a network needs on a node. The zero value means that
-// the network cannot be injected into pods.
-type device struct {
+// networkDeviceNeeds describes the interface and the resource that a network needs on a node. The zero value
+// means that the network cannot be injected into pods.
+type networkDeviceNeeds struct {
 	// specField names the field of the spec that holds the network's settings.
 	specField string
 	// nic identifies the node's interface that the network uses: a master or a bond by its name, or an SR-IOV
 	// NIC by its resource name.
 	nic string
-	// resource is the name of the device plugin resource, or empty if the network needs none.
-	resource string
-	// exclusive is set if a pod needs a separate unit of the device plugin resource for each network, as with
-	// SR-IOV virtual functions.
-	exclusive bool
-	pools     *v2beta1.NetworkPools
+	// resourceName is the name of the device plugin resource, or empty if the network needs none.
+	resourceName string
+	// needsOwnVirtualFunction is set if a pod needs a separate unit of the device plugin resource for each
+	// network, as with SR-IOV virtual functions.
+	needsOwnVirtualFunction bool
+	pools                   *v2beta1.NetworkPools
 }
 
-func deviceOf(spec *v2beta1.MultusConfigSpec) device {
+func deviceNeedsOfNetwork(spec *v2beta1.MultusConfigSpec) networkDeviceNeeds {
 	switch {
 	case spec.CNIType == v2beta1.CNITypeMacvlan && spec.Macvlan != nil:
-		return subInterfaceDevice("macvlan", spec.Macvlan)
+		return subInterfaceDeviceNeeds("macvlan", spec.Macvlan)
 	case spec.CNIType == v2beta1.CNITypeIPvlan && spec.IPvlan != nil:
-		return subInterfaceDevice("ipvlan", spec.IPvlan)
+		return subInterfaceDeviceNeeds("ipvlan", spec.IPvlan)
 	case spec.CNIType == v2beta1.CNITypeVlan && spec.Vlan != nil:
-		return subInterfaceDevice("vlan", &spec.Vlan.SubInterface)
+		return subInterfaceDeviceNeeds("vlan", &spec.Vlan.SubInterface)
 	case spec.CNIType == v2beta1.CNITypeSRIOV && spec.SRIOV != nil:
-		return device{specField: "sriov", nic: spec.SRIOV.ResourceName, resource: spec.SRIOV.ResourceName, exclusive: true, pools: spec.SRIOV.IPPools}
+		return networkDeviceNeeds{specField: "sriov", nic: spec.SRIOV.ResourceName, resourceName: spec.SRIOV.ResourceName, needsOwnVirtualFunction: true, pools: spec.SRIOV.IPPools}
 	case spec.CNIType == v2beta1.CNITypeIBSRIOV && spec.IBSRIOV != nil:
-		return device{specField: "ibsriov", nic: spec.IBSRIOV.ResourceName, resource: spec.IBSRIOV.ResourceName, exclusive: true, pools: spec.IBSRIOV.IPPools}
+		return networkDeviceNeeds{specField: "ibsriov", nic: spec.IBSRIOV.ResourceName, resourceName: spec.IBSRIOV.ResourceName, needsOwnVirtualFunction: true, pools: spec.IBSRIOV.IPPools}
 	case spec.CNIType == v2beta1.CNITypeIPoIB && spec.IPoIB != nil:
-		return device{specField: specFieldIPoIB, nic: spec.IPoIB.Master, pools: spec.IPoIB.IPPools}
+		return networkDeviceNeeds{specField: specFieldIPoIB, nic: spec.IPoIB.Master, pools: spec.IPoIB.IPPools}
 	}
-	return device{}
+	return networkDeviceNeeds{}
 }
 
-func subInterfaceDevice(specField string, s *v2beta1.SubInterface) device {
-	d := device{specField: specField, resource: s.RdmaResourceName, pools: s.IPPools}
+func subInterfaceDeviceNeeds(specField string, s *v2beta1.SubInterface) networkDeviceNeeds {
+	d := networkDeviceNeeds{specField: specField, resourceName: s.RdmaResourceName, pools: s.IPPools}
 	switch {
 	case len(s.Master) > 1 && s.Bond != nil:
 		d.nic = s.Bond.Name
@@ -144,17 +147,17 @@ func subInterfaceDevice(specField string, s *v2beta1.SubInterface) device {
 	return d
 }
 
-// limitsWithDevices returns the resource limits of a pod's first container, plus the device plugin resources
-// that the networks need. A resource is not added if any container already has a limit for it.
-func limitsWithDevices(pod *corev1.PodSpec, networks []v2beta1.SpiderMultusConfig) corev1.ResourceList {
+// resourceLimitsWithDevices returns the resource limits of a pod's first container, plus the device plugin
+// resources that the networks need. A resource is not added if any container already has a limit for it.
+func resourceLimitsWithDevices(pod *corev1.PodSpec, networks []v2beta1.SpiderMultusConfig) corev1.ResourceList {
 	needed := map[string]int64{}
 	for i := range networks {
-		switch d := deviceOf(&networks[i].Spec); {
-		case d.resource == "":
-		case d.exclusive:
-			needed[d.resource]++
+		switch d := deviceNeedsOfNetwork(&networks[i].Spec); {
+		case d.resourceName == "":
+		case d.needsOwnVirtualFunction:
+			needed[d.resourceName]++
 		default:
-			needed[d.resource] = max(needed[d.resource], 1) // The device is shared, so one unit is enough.
+			needed[d.resourceName] = max(needed[d.resourceName], 1) // The device is shared, so one unit is enough.
 		}
 	}
 	limits := pod.Containers[0].Resources.Limits.DeepCopy()

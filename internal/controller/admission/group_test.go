@@ -35,7 +35,7 @@ func TestPodNamesItsGroupByEitherAnnotation(t *testing.T) {
 		{map[string]string{"cni.spidernet.io/network-resource-inject": "a", "cni.spidernet.io/rdma-resource-inject": "b"}, networkGroup{annotationRDMAGroup, "b"}, true},
 		{map[string]string{"cni.spidernet.io/rdma-resource-inject": ""}, networkGroup{annotationRDMAGroup, ""}, true},
 	} {
-		if got, ok := groupNamedBy(c.annotations); got != c.want || ok != c.ok {
+		if got, ok := networkGroupFromAnnotations(c.annotations); got != c.want || ok != c.ok {
 			t.Errorf("%v name %+v, %t, want %+v", c.annotations, got, ok, c.want)
 		}
 	}
@@ -79,7 +79,7 @@ func TestNetworkOfAGroupNeedsADeviceAndPools(t *testing.T) {
 		{"other", "{}", ""},
 	} {
 		smc := member(t, "n", c.key, c.spec)
-		if err := checkGroupMember(&smc); (err == nil) != (c.want == "") || err != nil && !strings.HasPrefix(strings.TrimPrefix(err.Error(), "annotation "+annotationNetworkGroup+": "), c.want) {
+		if err := checkNetworkGroupMembership(&smc); (err == nil) != (c.want == "") || err != nil && !strings.HasPrefix(strings.TrimPrefix(err.Error(), "annotation "+annotationNetworkGroup+": "), c.want) {
 			t.Errorf("%s %s: the error is %v, want %s", c.key, c.spec, err, c.want)
 		}
 	}
@@ -89,8 +89,8 @@ func TestPodIsRefusedOnlyForFaultsInItsOwnGroup(t *testing.T) {
 	both := member(t, "both", annotationNetworkGroup, "{cniType: macvlan, macvlan: {master: [a]}}")
 	both.Annotations[annotationRDMAGroup] = "ai"
 	networks := []v2beta1.SpiderMultusConfig{both}
-	expectErrors(t, groupFaults(networkGroup{annotationNetworkGroup, "ai"}, "the pod", networks))
-	expectErrors(t, groupFaults(networkGroup{annotationRDMAGroup, "ai"}, "the pod", networks), "spec.macvlan.rdmaResourceName is empty")
+	expectErrors(t, networkGroupErrors(networkGroup{annotationNetworkGroup, "ai"}, "the pod", networks))
+	expectErrors(t, networkGroupErrors(networkGroup{annotationRDMAGroup, "ai"}, "the pod", networks), "spec.macvlan.rdmaResourceName is empty")
 }
 
 func TestPodGetsADeviceForEachVirtualFunctionAndSharesOthers(t *testing.T) {
@@ -116,7 +116,7 @@ func TestPodGetsADeviceForEachVirtualFunctionAndSharesOthers(t *testing.T) {
 	} {
 		pod := &corev1.PodSpec{Containers: c.containers}
 		before := fmt.Sprint(pod)
-		got := limitsWithDevices(pod, []v2beta1.SpiderMultusConfig{shared, function, plain, shared, function})
+		got := resourceLimitsWithDevices(pod, []v2beta1.SpiderMultusConfig{shared, function, plain, shared, function})
 		if diff := cmp.Diff(c.want.Limits, got); diff != "" {
 			t.Errorf("%s: %s", c.name, diff)
 		}

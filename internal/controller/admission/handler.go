@@ -29,9 +29,9 @@ const (
 )
 
 const (
-	// maxBodyBytes limits the size of a request. A request carries two versions of an object, and the API
+	// maxRequestBodyBytes limits the size of a request. A request carries two versions of an object, and the API
 	// server stores at most 1.5 MiB per object.
-	maxBodyBytes = 4 << 20
+	maxRequestBodyBytes = 4 << 20
 	// maxConcurrentRequests limits how many requests are handled at once. Any host that reaches the node can
 	// connect, and a request may cost several reads. An API server sends only a few requests at a time.
 	maxConcurrentRequests = 8
@@ -88,7 +88,7 @@ func (h *Handler) serveReview(decide func(context.Context, *admissionv1.Admissio
 		case <-r.Context().Done():
 			return
 		}
-		review, err := decodeReview(http.MaxBytesReader(w, r.Body, maxBodyBytes))
+		review, err := decodeReview(http.MaxBytesReader(w, r.Body, maxRequestBodyBytes))
 		if err != nil {
 			http.Error(w, err.Error(), http.StatusBadRequest)
 			return
@@ -124,9 +124,9 @@ func decodeReview(body io.Reader) (*admissionv1.AdmissionReview, error) {
 	return &review, nil
 }
 
-// isSpecWrite reports whether a request creates or updates an object of Spiderpool's API group. Status
-// updates do not count, and always pass.
-func isSpecWrite(q *admissionv1.AdmissionRequest) bool {
+// isSpiderpoolCreateOrUpdate reports whether a request creates or updates an object of Spiderpool's API
+// group. Status updates do not count, and always pass.
+func isSpiderpoolCreateOrUpdate(q *admissionv1.AdmissionRequest) bool {
 	isWrite := q.Operation == admissionv1.Create || q.Operation == admissionv1.Update
 	return isWrite && q.Resource.Group == v2beta1.GroupVersion().Group && q.SubResource == ""
 }
@@ -139,7 +139,7 @@ func (h *Handler) mutate(ctx context.Context, q *admissionv1.AdmissionRequest) (
 		return h.injectNetworks(ctx, q)
 	}
 	response := &admissionv1.AdmissionResponse{Allowed: true}
-	if !isSpecWrite(q) {
+	if !isSpiderpoolCreateOrUpdate(q) {
 		return response, nil
 	}
 	operations, errs := h.computeDefaults(q.Resource.Resource, q.Object.Raw)
@@ -152,7 +152,7 @@ func (h *Handler) mutate(ctx context.Context, q *admissionv1.AdmissionRequest) (
 	if len(errs) > 0 {
 		return rejectionResponse(q, errs), nil
 	}
-	return withPatch(response, operations)
+	return responseWithPatch(response, operations)
 }
 
 // computeDefaults returns the defaults that an object lacks, or the errors that prevent defaulting.
@@ -160,21 +160,21 @@ func (h *Handler) computeDefaults(resource string, raw []byte) (operations []Ope
 	switch resource {
 	case "spiderippools":
 		if p, err := decode[v2beta1.SpiderIPPool](raw); err != nil {
-			errs = typeFaults[v2beta1.SpiderIPPool](raw)
-		} else if errs = basicPoolFaults(p); len(errs) == 0 {
-			operations = DefaultPool(p)
+			errs = jsonTypeMismatchErrors[v2beta1.SpiderIPPool](raw)
+		} else if errs = poolErrorsBeforeSchemaCheck(p); len(errs) == 0 {
+			operations = PoolDefaultsPatch(p)
 		}
 	case "spiderreservedips":
 		if r, err := decode[v2beta1.SpiderReservedIP](raw); err != nil {
-			errs = typeFaults[v2beta1.SpiderReservedIP](raw)
+			errs = jsonTypeMismatchErrors[v2beta1.SpiderReservedIP](raw)
 		} else {
-			operations = DefaultReservedIP(r)
+			operations = ReservedIPDefaultsPatch(r)
 		}
 	case "spidermultusconfigs":
 		if smc, err := decode[v2beta1.SpiderMultusConfig](raw); err != nil {
-			errs = typeFaults[v2beta1.SpiderMultusConfig](raw)
+			errs = jsonTypeMismatchErrors[v2beta1.SpiderMultusConfig](raw)
 		} else if h.config.Rules.Inject {
-			operations = DefaultNetwork(smc)
+			operations = GroupLabelsPatch(smc)
 		}
 	}
 	return operations, errs
@@ -183,9 +183,9 @@ func (h *Handler) computeDefaults(resource string, raw []byte) (operations []Ope
 // validate answers a request to the validating webhook. The object has already passed schema validation.
 func (h *Handler) validate(ctx context.Context, q *admissionv1.AdmissionRequest) (*admissionv1.AdmissionResponse, error) {
 	if isPoolDeletion(q) {
-		return h.validateDeletion(ctx, q)
+		return h.warnAboutPoolDeletion(ctx, q)
 	}
-	if !isSpecWrite(q) && !isWorkload(q) {
+	if !isSpiderpoolCreateOrUpdate(q) && !isPodOrStatefulSetRequest(q) {
 		return &admissionv1.AdmissionResponse{Allowed: true}, nil
 	}
 	var v verdict
@@ -254,15 +254,15 @@ func (h *Handler) validatePool(ctx context.Context, is, was *v2beta1.SpiderIPPoo
 		return verdict{}, err
 	}
 	var warnings []string
-	errs := Pool(is, was, others, h.config.Rules)
+	errs := ValidatePool(is, was, others, h.config.Rules)
 	if was != nil && len(errs) == 0 {
-		if dropped := Dropped(is, was); !isEmpty(dropped) {
+		if dropped := AddressesRemovedFromPool(is, was); !isEmpty(dropped) {
 			holders, err := h.reader.findHolders(ctx, dropped, newPoolScope(is.Name, others))
 			if err != nil {
 				return verdict{}, err
 			}
-			staying, leaving := h.reader.partitionHolders(ctx, holders, isHeldByWorkload)
-			if errs = inUseErrors(is, staying); len(leaving) > 0 {
+			staying, leaving := h.reader.splitKeptAndReleasingAddresses(ctx, holders, isHeldByWorkload)
+			if errs = removedAddressInUseErrors(is, staying); len(leaving) > 0 {
 				warnings = []string{"the pool loses addresses that are not released yet: " + formatHolders(leaving)}
 			}
 		}
@@ -276,7 +276,7 @@ func (h *Handler) validateReservedIP(ctx context.Context, is, was *v2beta1.Spide
 		return verdict{}, nil
 	}
 	pools, err := h.reader.listPools(ctx)
-	return verdict{ReservedIP(is, was), reservedWarnings(is, pools)}, err
+	return verdict{ValidateReservedIP(is, was), reservedIPWarnings(is, pools)}, err
 }
 
 func (h *Handler) validateNetwork(ctx context.Context, is, was *v2beta1.SpiderMultusConfig) (verdict, error) {
@@ -284,41 +284,41 @@ func (h *Handler) validateNetwork(ctx context.Context, is, was *v2beta1.SpiderMu
 	if err != nil {
 		return verdict{}, fmt.Errorf("list SpiderMultusConfigs: %w", err)
 	}
-	definition, err := h.fetchDefinition(ctx, is)
+	definition, err := h.fetchNetworkAttachmentDefinition(ctx, is)
 	if err != nil {
 		return verdict{}, err
 	}
 	unrendered := false
 	if was != nil && was.DefinitionName() != is.DefinitionName() {
-		former, err := h.fetchDefinition(ctx, was)
+		former, err := h.fetchNetworkAttachmentDefinition(ctx, was)
 		if err != nil {
 			return verdict{}, err
 		}
 		// The name may change only if no NetworkAttachmentDefinition was rendered under the old name. If none
 		// exists yet but the old spec is valid, the controller is about to render it, so it counts as
 		// rendered.
-		if !ownsDefinition(was, former) {
+		if !ownsNetworkAttachmentDefinition(was, former) {
 			unrendered = former != nil || h.config.Render(was) != nil
 		}
 	}
-	errs := networkFaults(is, was, others.Items, definition, h.config.Render, unrendered)
+	errs := multusConfigErrors(is, was, others.Items, definition, h.config.Render, unrendered)
 	specChanged := was == nil || !equality.Semantic.DeepEqual(is.Spec, was.Spec)
 	if h.config.Allow != nil && specChanged {
-		errs = firstErrorPerField(append(addedFaults(renderFaults(is, h.config.Allow), nil), errs...))
+		errs = firstErrorPerField(append(errorsForNewFaults(faultsFromMultusConfigCheck(is, h.config.Allow), nil), errs...))
 	}
 	if h.config.Rules.Inject {
 		var before []fault
 		if was != nil {
-			before = renderFaults(was, checkGroupMember)
+			before = faultsFromMultusConfigCheck(was, checkNetworkGroupMembership)
 		}
-		errs = firstErrorPerField(append(errs, addedFaults(renderFaults(is, checkGroupMember), before)...))
+		errs = firstErrorPerField(append(errs, errorsForNewFaults(faultsFromMultusConfigCheck(is, checkNetworkGroupMembership), before)...))
 	}
-	return verdict{errs, networkWarnings(is, definition)}, nil
+	return verdict{errs, multusConfigWarnings(is, definition)}, nil
 }
 
-// fetchDefinition returns the metadata of the NetworkAttachmentDefinition whose name the SpiderMultusConfig
-// asks for, or nil if there is none.
-func (h *Handler) fetchDefinition(ctx context.Context, smc *v2beta1.SpiderMultusConfig) (*metav1.PartialObjectMetadata, error) {
+// fetchNetworkAttachmentDefinition returns the metadata of the NetworkAttachmentDefinition whose name the
+// SpiderMultusConfig asks for, or nil if there is none.
+func (h *Handler) fetchNetworkAttachmentDefinition(ctx context.Context, smc *v2beta1.SpiderMultusConfig) (*metav1.PartialObjectMetadata, error) {
 	definitions := schema.GroupVersionResource{Group: "k8s.cni.cncf.io", Version: "v1", Resource: "network-attachment-definitions"}
 	definition, err := h.config.Metadata.Resource(definitions).Namespace(smc.Namespace).Get(ctx, smc.DefinitionName(), metav1.GetOptions{})
 	switch {

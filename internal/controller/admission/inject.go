@@ -34,7 +34,7 @@ func (h *Handler) injectNetworks(ctx context.Context, q *admissionv1.AdmissionRe
 	if err != nil {
 		return nil, err
 	}
-	g, from, err := h.findGroup(ctx, pod, q.Namespace)
+	g, from, err := h.findPodNetworkGroup(ctx, pod, q.Namespace)
 	if err != nil || from == "" || len(pod.Spec.Containers) == 0 { // A pod without containers is invalid anyway.
 		return response, err
 	}
@@ -42,7 +42,7 @@ func (h *Handler) injectNetworks(ctx context.Context, q *admissionv1.AdmissionRe
 	if err != nil {
 		return nil, err
 	}
-	if errs := groupFaults(g, from, networks); len(errs) > 0 {
+	if errs := networkGroupErrors(g, from, networks); len(errs) > 0 {
 		q.Name = cmp.Or(q.Name, pod.GenerateName)
 		return rejectionResponse(q, errs), nil
 	}
@@ -57,8 +57,8 @@ func (h *Handler) injectNetworks(ctx context.Context, q *admissionv1.AdmissionRe
 		}
 	}
 	resources := pod.Spec.Containers[0].Resources
-	resources.Limits = limitsWithDevices(&pod.Spec, networks)
-	return withPatch(response, []Operation{addOperation("/metadata/annotations", annotations), addOperation("/spec/containers/0/resources", resources)})
+	resources.Limits = resourceLimitsWithDevices(&pod.Spec, networks)
+	return responseWithPatch(response, []Operation{addOperation("/metadata/annotations", annotations), addOperation("/spec/containers/0/resources", resources)})
 }
 
 // networksAnnotation returns the value of the Multus annotation that lists the networks. It uses the JSON
@@ -84,18 +84,18 @@ func networkSelectionJSON(namespace, name string) string {
 	return fmt.Sprintf(`{"name":%q,"namespace":%q}`, name, namespace)
 }
 
-// findGroup returns the group of Multus networks that a pod's annotations request, or else its namespace's
-// annotations. namedBy describes the annotated object for messages. It is empty if neither object names a
-// group.
-func (h *Handler) findGroup(ctx context.Context, pod *corev1.Pod, namespace string) (g networkGroup, namedBy string, err error) {
-	if g, ok := groupNamedBy(pod.Annotations); ok {
+// findPodNetworkGroup returns the group of Multus networks that a pod's annotations request, or else its
+// namespace's annotations. namedBy describes the annotated object for messages. It is empty if neither object
+// names a group.
+func (h *Handler) findPodNetworkGroup(ctx context.Context, pod *corev1.Pod, namespace string) (g networkGroup, namedBy string, err error) {
+	if g, ok := networkGroupFromAnnotations(pod.Annotations); ok {
 		return g, "the pod", nil
 	}
 	stored, err := h.config.Metadata.Resource(namespaceResource()).Get(ctx, namespace, metav1.GetOptions{})
 	if err != nil {
 		return g, "", fmt.Errorf("read namespace %s: %w", namespace, err)
 	}
-	if g, ok := groupNamedBy(stored.Annotations); ok {
+	if g, ok := networkGroupFromAnnotations(stored.Annotations); ok {
 		return g, "namespace " + namespace, nil
 	}
 	return g, "", nil
@@ -114,9 +114,9 @@ func (h *Handler) listGroupNetworks(ctx context.Context, g networkGroup, namespa
 	})), nil
 }
 
-// groupFaults returns the reasons why the networks in the group g cannot be added to a pod. namedBy describes
-// the object that requests the group: the pod or its namespace.
-func groupFaults(g networkGroup, namedBy string, networks []v2beta1.SpiderMultusConfig) field.ErrorList {
+// networkGroupErrors returns the reasons why the networks in the group g cannot be added to a pod. namedBy
+// describes the object that requests the group: the pod or its namespace.
+func networkGroupErrors(g networkGroup, namedBy string, networks []v2beta1.SpiderMultusConfig) field.ErrorList {
 	at := annotationPath(g.Key)
 	if len(networks) == 0 {
 		return field.ErrorList{field.Invalid(at, g.Value, fmt.Sprintf(
@@ -127,21 +127,21 @@ func groupFaults(g networkGroup, namedBy string, networks []v2beta1.SpiderMultus
 		if _, annotated := networks[i].Annotations[g.Key]; !annotated {
 			continue
 		}
-		if err := checkDevice(&networks[i].Spec, g.Key); err != nil {
+		if err := checkInjectableIntoPods(&networks[i].Spec, g.Key); err != nil {
 			errs = append(errs, field.Invalid(at, g.Value, fmt.Sprintf("SpiderMultusConfig %s/%s of this group: %s", networks[i].Namespace, networks[i].Name, err)))
 		}
 	}
 	return errs
 }
 
-// DefaultNetwork returns the patch that copies a SpiderMultusConfig's group annotations to labels, so that a
+// GroupLabelsPatch returns the patch that copies a SpiderMultusConfig's group annotations to labels, so that a
 // label selector finds the networks of a group.
-func DefaultNetwork(smc *v2beta1.SpiderMultusConfig) []Operation {
+func GroupLabelsPatch(smc *v2beta1.SpiderMultusConfig) []Operation {
 	labels := maps.Clone(smc.Labels)
 	if labels == nil {
 		labels = map[string]string{}
 	}
-	for _, key := range GroupAnnotations() {
+	for _, key := range NetworkGroupAnnotationKeys() {
 		if value, ok := smc.Annotations[key]; ok && len(validation.IsValidLabelValue(value)) == 0 {
 			labels[key] = value
 		}
@@ -152,8 +152,8 @@ func DefaultNetwork(smc *v2beta1.SpiderMultusConfig) []Operation {
 	return []Operation{addOperation("/metadata/labels", labels)}
 }
 
-// withPatch adds the operations to a response as a JSON Patch.
-func withPatch(response *admissionv1.AdmissionResponse, operations []Operation) (*admissionv1.AdmissionResponse, error) {
+// responseWithPatch adds the operations to a response as a JSON Patch.
+func responseWithPatch(response *admissionv1.AdmissionResponse, operations []Operation) (*admissionv1.AdmissionResponse, error) {
 	if len(operations) == 0 {
 		return response, nil
 	}

@@ -25,10 +25,10 @@ import (
 // webhook rejects a request or warns. The controller and the agents make their own checks before they release
 // an address.
 
-// maxChecksAfterRejection limits the work on a request that is already sure to be rejected. Only this many
+// maxAddressChecksAfterRejection limits the work on a request that is already sure to be rejected. Only this many
 // further addresses are checked for an imminent release, and all others count as in use. So the rejection
 // arrives before the API server times out.
-const maxChecksAfterRejection = 16
+const maxAddressChecksAfterRejection = 16
 
 // addressHolder is a record that says who has an address, such as a pod or a virtual machine. releasing is
 // set if the record is a pin that the controller has marked for removal.
@@ -37,23 +37,23 @@ type addressHolder struct {
 	releasing bool
 }
 
-// partitionHolders divides addresses into those that stay in use and those that are about to be released. An
-// address may have several holders, listed with the most credible first. If relevant returns false for a
-// holder, that holder and the later holders of the address are ignored.
-func (r apiReader) partitionHolders(ctx context.Context, holders map[netip.Addr][]addressHolder, relevant func(*holder.Evidence) bool) (staying, leaving evidenceByAddr) {
-	staying, leaving = evidenceByAddr{}, evidenceByAddr{}
-	checker := holderChecker{apiReader: r, objects: map[string]fetchResult{}}
+// splitKeptAndReleasingAddresses divides addresses into those that stay in use and those that are about to be
+// released. An address may have several holders, listed with the most credible first. If relevant returns
+// false for a holder, that holder and the later holders of the address are ignored.
+func (r apiReader) splitKeptAndReleasingAddresses(ctx context.Context, holders map[netip.Addr][]addressHolder, relevant func(*holder.Evidence) bool) (staying, leaving holderByAddress) {
+	staying, leaving = holderByAddress{}, holderByAddress{}
+	checker := pendingReleaseChecker{apiReader: r, objects: map[string]fetchedObjectOrError{}}
 	for _, addr := range slices.SortedFunc(maps.Keys(holders), netip.Addr.Compare) {
 		if len(staying) > 0 {
-			checker.checkedSinceRejection++
+			checker.addressesCheckedSinceRejection++
 		}
 		for _, h := range holders[addr] {
 			if !relevant(&h.Evidence) {
 				break
 			}
 			leaves := h.releasing
-			if !leaves && checker.checkedSinceRejection <= maxChecksAfterRejection {
-				leaves = checker.isLeaving(ctx, &h.Evidence)
+			if !leaves && checker.addressesCheckedSinceRejection <= maxAddressChecksAfterRejection {
+				leaves = checker.isAboutToReleaseAddress(ctx, &h.Evidence)
 			}
 			if !leaves {
 				staying[addr] = h.Evidence
@@ -66,26 +66,26 @@ func (r apiReader) partitionHolders(ctx context.Context, holders map[netip.Addr]
 	return staying, leaving
 }
 
-// holderChecker checks whether pods and virtual machines are about to release their addresses. It serves one
-// admission request, and fetches each object only once.
-type holderChecker struct {
+// pendingReleaseChecker checks whether pods and virtual machines are about to release their addresses. It
+// serves one admission request, and fetches each object only once.
+type pendingReleaseChecker struct {
 	apiReader
-	objects map[string]fetchResult
-	// checkedSinceRejection counts the addresses examined since the first address that stays in use, which
-	// already causes the request's rejection.
-	checkedSinceRejection int
+	objects map[string]fetchedObjectOrError
+	// addressesCheckedSinceRejection counts the addresses examined since the first address that stays in use,
+	// which already causes the request's rejection.
+	addressesCheckedSinceRejection int
 }
 
-// fetchResult is a fetched object, or the error from fetching it.
-type fetchResult struct {
+// fetchedObjectOrError is a fetched object, or the error from fetching it.
+type fetchedObjectOrError struct {
 	object any
 	err    error
 }
 
-// fetchOnce returns the named object, or nil if it does not exist, and caches the result. known is false if
-// the read failed.
-func fetchOnce[T any](ctx context.Context, checker *holderChecker, group, resource, namespace, name string) (object *T, known bool) {
-	request := checker.newRequest(group)
+// fetchObjectCached returns the named object, or nil if it does not exist, and caches the result. known is
+// false if the read failed.
+func fetchObjectCached[T any](ctx context.Context, checker *pendingReleaseChecker, group, resource, namespace, name string) (object *T, known bool) {
+	request := checker.newGetRequest(group)
 	if namespace != "" {
 		request = request.Namespace(namespace)
 	}
@@ -94,7 +94,7 @@ func fetchOnce[T any](ctx context.Context, checker *holderChecker, group, resour
 	got, ok := checker.objects[key]
 	if !ok {
 		got.object = new(T)
-		got.err = checker.fetchInto(ctx, request, got.object)
+		got.err = checker.fetchAndDecodeJSON(ctx, request, got.object)
 		checker.objects[key] = got
 	}
 	if got.err != nil {
@@ -104,13 +104,13 @@ func fetchOnce[T any](ctx context.Context, checker *holderChecker, group, resour
 	return object, known
 }
 
-// newRequest returns a GET request for a path in any API group. The request is a quorum read, so its response
+// newGetRequest returns a GET request for a path in any API group. The request is a quorum read, so its response
 // is never stale.
-func (r apiReader) newRequest(path ...string) *rest.Request {
+func (r apiReader) newGetRequest(path ...string) *rest.Request {
 	return r.kinds.IPPools().GetClient().Get().AbsPath(path...).SetHeader("Accept", "application/json")
 }
 
-func (apiReader) fetchInto(ctx context.Context, request *rest.Request, into any) error {
+func (apiReader) fetchAndDecodeJSON(ctx context.Context, request *rest.Request, into any) error {
 	raw, err := request.DoRaw(ctx)
 	if err != nil {
 		return err
@@ -118,37 +118,37 @@ func (apiReader) fetchInto(ctx context.Context, request *rest.Request, into any)
 	return json.Unmarshal(raw, into)
 }
 
-// isLeaving reports whether the holder named in c, such as a pod, will lose its address without further
-// action by a user. It returns false if an object that the answer depends on cannot be read.
-func (checker *holderChecker) isLeaving(ctx context.Context, c *holder.Evidence) bool {
+// isAboutToReleaseAddress reports whether the holder named in c, such as a pod, will lose its address without
+// further action by a user. It returns false if an object that the answer depends on cannot be read.
+func (checker *pendingReleaseChecker) isAboutToReleaseAddress(ctx context.Context, c *holder.Evidence) bool {
 	var ends bool
 	switch {
 	case c.Unknown != "":
 		return false
 	case c.Holder.Kind == lease.HolderPod:
-		pod, known := fetchOnce[corev1.Pod](ctx, checker, "/api/v1", "pods", c.Holder.Namespace, c.Holder.Name)
-		gone := pod == nil || identity.UID(pod) != c.PodUID || !cluster.GoesOn(pod)
+		pod, known := fetchObjectCached[corev1.Pod](ctx, checker, "/api/v1", "pods", c.Holder.Namespace, c.Holder.Name)
+		gone := pod == nil || identity.RuntimePodUID(pod) != c.PodUID || !cluster.WouldRecreateSandbox(pod)
 		ends = known && gone
 	case c.Holder.Kind == lease.HolderMachine:
-		ends = checker.isMachineDeleted(ctx, c)
+		ends = checker.isVirtualMachineDeleted(ctx, c)
 	case c.Holder.Kind == lease.HolderPodName:
-		ends = checker.isPodNameLeaving(ctx, c)
+		ends = checker.isPodNamePinEnding(ctx, c)
 	default: // The holder is a node, an external host, or a kind from a later release.
 		return false
 	}
 	if ends {
 		return true
 	}
-	namespace, _ := fetchOnce[metav1.PartialObjectMetadata](ctx, checker, "/api/v1", "namespaces", "", c.Holder.Namespace)
+	namespace, _ := fetchObjectCached[metav1.PartialObjectMetadata](ctx, checker, "/api/v1", "namespaces", "", c.Holder.Namespace)
 	return namespace != nil && namespace.DeletionTimestamp != nil
 }
 
-// isMachineDeleted reports whether the virtual machine that holds an address is deleted. Its VirtualMachine
+// isVirtualMachineDeleted reports whether the virtual machine that holds an address is deleted. Its VirtualMachine
 // and its VirtualMachineInstance must each be gone or have a deletion timestamp.
-func (checker *holderChecker) isMachineDeleted(ctx context.Context, c *holder.Evidence) bool {
+func (checker *pendingReleaseChecker) isVirtualMachineDeleted(ctx context.Context, c *holder.Evidence) bool {
 	for _, resource := range []string{"virtualmachines", "virtualmachineinstances"} {
 		const api = "/apis/" + identity.KubeVirtGroup + "/v1"
-		object, known := fetchOnce[metav1.PartialObjectMetadata](ctx, checker, api, resource, c.Holder.Namespace, c.Holder.Name)
+		object, known := fetchObjectCached[metav1.PartialObjectMetadata](ctx, checker, api, resource, c.Holder.Namespace, c.Holder.Name)
 		alive := object != nil && object.DeletionTimestamp == nil
 		if !known || alive {
 			return false
@@ -157,34 +157,34 @@ func (checker *holderChecker) isMachineDeleted(ctx context.Context, c *holder.Ev
 	return true
 }
 
-// isPodNameLeaving reports whether an address that is pinned to a pod name is about to be released. That
+// isPodNamePinEnding reports whether an address that is pinned to a pod name is about to be released. That
 // happens when no current or future pod of that name needs the address, and no retention policy or owner
 // keeps it.
-func (checker *holderChecker) isPodNameLeaving(ctx context.Context, c *holder.Evidence) bool {
+func (checker *pendingReleaseChecker) isPodNamePinEnding(ctx context.Context, c *holder.Evidence) bool {
 	var set *appsv1.StatefulSet
-	name, ordinal, ordered := identity.SplitPodName(c.Holder.Name)
+	name, ordinal, ordered := identity.SplitStatefulSetPodName(c.Holder.Name)
 	if ordered {
 		var known bool
-		if set, known = fetchOnce[appsv1.StatefulSet](ctx, checker, "/apis/apps/v1", "statefulsets", c.Holder.Namespace, name); !known {
+		if set, known = fetchObjectCached[appsv1.StatefulSet](ctx, checker, "/apis/apps/v1", "statefulsets", c.Holder.Namespace, name); !known {
 			return false
 		}
 	}
-	wanted := set != nil && set.DeletionTimestamp == nil && identity.WindowOf(set).Wants(ordinal)
+	wanted := set != nil && set.DeletionTimestamp == nil && identity.StatefulSetOrdinalsOf(set).Wants(ordinal)
 	if wanted && !changesStaticAddress(set, ordinal, c) {
 		return false
 	}
-	pod, known := fetchOnce[corev1.Pod](ctx, checker, "/api/v1", "pods", c.Holder.Namespace, c.Holder.Name)
+	pod, known := fetchObjectCached[corev1.Pod](ctx, checker, "/api/v1", "pods", c.Holder.Namespace, c.Holder.Name)
 	if !known {
 		return false
 	}
-	runs := pod != nil && cluster.GoesOn(pod)
+	runs := pod != nil && cluster.WouldRecreateSandbox(pod)
 	if wanted {
 		return !runs || replacesPodsOnUpdate(set)
 	}
-	if runs && !isDeletedWithSet(pod, set) {
+	if runs && !isDeletedWithStatefulSet(pod, set) {
 		return false
 	}
-	return !checker.isRetained(ctx, c, set)
+	return !checker.isAddressKeptAfterPod(ctx, c, set)
 }
 
 // changesStaticAddress reports whether the StatefulSet's template now requests another static address than
@@ -206,20 +206,20 @@ func replacesPodsOnUpdate(set *appsv1.StatefulSet) bool {
 	return s.Type != appsv1.OnDeleteStatefulSetStrategyType && !partitioned
 }
 
-// isDeletedWithSet reports whether Kubernetes will delete a pod that its StatefulSet no longer wants. An
+// isDeletedWithStatefulSet reports whether Kubernetes will delete a pod that its StatefulSet no longer wants. An
 // orphaned pod keeps running. set is nil if the StatefulSet is gone.
-func isDeletedWithSet(pod *corev1.Pod, set *appsv1.StatefulSet) bool {
+func isDeletedWithStatefulSet(pod *corev1.Pod, set *appsv1.StatefulSet) bool {
 	owner := metav1.GetControllerOf(pod)
 	orphaned := set != nil && slices.Contains(set.Finalizers, metav1.FinalizerOrphanDependents)
 	return owner != nil && owner.Kind == "StatefulSet" && owner.APIVersion == appsv1.SchemeGroupVersion.String() && !orphaned
 }
 
-// isRetained reports whether an address stays pinned after its pod is gone. Either the StatefulSet's
+// isAddressKeptAfterPod reports whether an address stays pinned after its pod is gone. Either the StatefulSet's
 // retention policy keeps the address, or the pod's SpiderEndpoint ties it to the lifetime of another object.
 // An unreadable SpiderEndpoint counts as keeping the address. set is nil if there is no StatefulSet.
-func (checker *holderChecker) isRetained(ctx context.Context, c *holder.Evidence, set *appsv1.StatefulSet) bool {
+func (checker *pendingReleaseChecker) isAddressKeptAfterPod(ctx context.Context, c *holder.Evidence, set *appsv1.StatefulSet) bool {
 	api := "/apis/" + v2beta1.GroupVersion().String()
-	stored, known := fetchOnce[v2beta1.SpiderEndpoint](ctx, checker, api, "spiderendpoints", c.Holder.Namespace, c.Holder.Name)
+	stored, known := fetchObjectCached[v2beta1.SpiderEndpoint](ctx, checker, api, "spiderendpoints", c.Holder.Namespace, c.Holder.Name)
 	if stored == nil || stored.DeletionTimestamp != nil {
 		return !known
 	}
@@ -227,14 +227,14 @@ func (checker *holderChecker) isRetained(ctx context.Context, c *holder.Evidence
 	if e.Err != nil {
 		return true
 	}
-	var policy identity.Retention
+	var policy identity.StatefulSetRetention
 	if set != nil {
 		if policy = identity.RetentionOf(set); set.DeletionTimestamp != nil {
-			policy = policy.Deleted()
+			policy = policy.AfterStatefulSetDeletion()
 		}
 	}
-	if !e.Has(c.Holder.Interface, c.Addr) {
+	if !e.HasAddress(c.Holder.Interface, c.Addr) {
 		return false
 	}
-	return e.Record.EndsWith != lease.Reference{} || policy.Keeps(e.Record.RetainedAfter)
+	return e.Record.EndsWith != lease.Reference{} || policy.KeepsRemovedPodAddresses(e.Record.RetainedAfter)
 }

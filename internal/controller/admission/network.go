@@ -19,38 +19,38 @@ import (
 // KEY: ...".
 type Render func(*v2beta1.SpiderMultusConfig) error
 
-// Network validates a SpiderMultusConfig. others are the SpiderMultusConfigs in its namespace, and may
-// include the object itself. definition is the existing NetworkAttachmentDefinition with the name that it
-// asks for, or nil. was is the object before the update, or nil for a new object.
-func Network(is, was *v2beta1.SpiderMultusConfig, others []v2beta1.SpiderMultusConfig, definition *metav1.PartialObjectMetadata, render Render) field.ErrorList {
-	return networkFaults(is, was, others, definition, render, false)
+// ValidateMultusConfig validates a SpiderMultusConfig. others are the SpiderMultusConfigs in its namespace,
+// and may include the object itself. definition is the existing NetworkAttachmentDefinition with the name
+// that it asks for, or nil. was is the object before the update, or nil for a new object.
+func ValidateMultusConfig(is, was *v2beta1.SpiderMultusConfig, others []v2beta1.SpiderMultusConfig, definition *metav1.PartialObjectMetadata, render Render) field.ErrorList {
+	return multusConfigErrors(is, was, others, definition, render, false)
 }
 
-// networkFaults implements [Network], the validation of a SpiderMultusConfig. unrendered is set if no
-// NetworkAttachmentDefinition was generated from the old version. No pod then depends on the old name, so the
-// name may change.
-func networkFaults(is, was *v2beta1.SpiderMultusConfig, others []v2beta1.SpiderMultusConfig, definition *metav1.PartialObjectMetadata, render Render, unrendered bool) field.ErrorList {
+// multusConfigErrors implements [ValidateMultusConfig], the validation of a SpiderMultusConfig. unrendered is
+// set if no NetworkAttachmentDefinition was generated from the old version. No pod then depends on the old
+// name, so the name may change.
+func multusConfigErrors(is, was *v2beta1.SpiderMultusConfig, others []v2beta1.SpiderMultusConfig, definition *metav1.PartialObjectMetadata, render Render, unrendered bool) field.ErrorList {
 	// A SpiderMultusConfig that is being deleted does not block its network's name. The controller renders
 	// the new network as soon as that object is gone.
 	staying := slices.DeleteFunc(slices.Clone(others), func(o v2beta1.SpiderMultusConfig) bool { return o.DeletionTimestamp != nil })
 	if was == nil {
-		return firstErrorPerField(addedFaults(slices.Concat(emptyNameFaults(is), nameFaults(is, staying, definition), renderFaults(is, render)), nil))
+		return firstErrorPerField(errorsForNewFaults(slices.Concat(emptyNetworkNameFaults(is), networkNameFaults(is, staying, definition), faultsFromMultusConfigCheck(is, render)), nil))
 	}
 	if equality.Semantic.DeepEqual(is.Spec, was.Spec) && maps.Equal(is.Annotations, was.Annotations) {
 		return nil
 	}
-	errs := addedFaults(emptyNameFaults(is), emptyNameFaults(was))
+	errs := errorsForNewFaults(emptyNetworkNameFaults(is), emptyNetworkNameFaults(was))
 	switch {
 	case is.DefinitionName() == was.DefinitionName():
 		// The name is unchanged, so the update adds no name conflict.
-	case unrendered, len(nameFaults(was, others, nil)) > 0: // Nothing was rendered under the old name.
-		errs = append(errs, addedFaults(nameFaults(is, staying, definition), nil)...)
+	case unrendered, len(networkNameFaults(was, others, nil)) > 0: // Nothing was rendered under the old name.
+		errs = append(errs, errorsForNewFaults(networkNameFaults(is, staying, definition), nil)...)
 	default:
 		errs = append(errs, field.Forbidden(annotationPath(v2beta1.AnnotationDefinitionName), fmt.Sprintf(
 			"the NetworkAttachmentDefinition of this SpiderMultusConfig is called %q and keeps the name, because pods may name it: create another SpiderMultusConfig for the name %q",
 			was.DefinitionName(), is.DefinitionName())))
 	}
-	return firstErrorPerField(append(errs, addedFaults(renderFaults(is, render), renderFaults(was, render))...))
+	return firstErrorPerField(append(errs, errorsForNewFaults(faultsFromMultusConfigCheck(is, render), faultsFromMultusConfigCheck(was, render))...))
 }
 
 // firstErrorPerField keeps only the first error of each field. Otherwise an invalid name would be reported
@@ -67,9 +67,9 @@ func firstErrorPerField(errs field.ErrorList) field.ErrorList {
 
 func annotationPath(key string) *field.Path { return field.NewPath("metadata", "annotations").Key(key) }
 
-// renderFaults runs a check on a SpiderMultusConfig, and returns the check's error as a fault. The fault
-// refers to the field or annotation that the error message begins with.
-func renderFaults(smc *v2beta1.SpiderMultusConfig, check Render) []fault {
+// faultsFromMultusConfigCheck runs a check on a SpiderMultusConfig, and returns the check's error as a fault.
+// The fault refers to the field or annotation that the error message begins with.
+func faultsFromMultusConfigCheck(smc *v2beta1.SpiderMultusConfig, check Render) []fault {
 	err := check(smc)
 	if err == nil {
 		return nil
@@ -84,9 +84,9 @@ func renderFaults(smc *v2beta1.SpiderMultusConfig, check Render) []fault {
 	return []fault{newFault(err.Error(), fieldErr)}
 }
 
-// emptyNameFaults returns a fault if the annotation that names the NetworkAttachmentDefinition is present but
-// empty. If such a SpiderMultusConfig is stored anyway, its own name is used instead.
-func emptyNameFaults(smc *v2beta1.SpiderMultusConfig) []fault {
+// emptyNetworkNameFaults returns a fault if the annotation that names the NetworkAttachmentDefinition is
+// present but empty. If such a SpiderMultusConfig is stored anyway, its own name is used instead.
+func emptyNetworkNameFaults(smc *v2beta1.SpiderMultusConfig) []fault {
 	if name, ok := smc.Annotations[v2beta1.AnnotationDefinitionName]; !ok || name != "" {
 		return nil
 	}
@@ -94,9 +94,9 @@ func emptyNameFaults(smc *v2beta1.SpiderMultusConfig) []fault {
 	return []fault{newFault("empty name", field.Invalid(annotationPath(v2beta1.AnnotationDefinitionName), "", detail))}
 }
 
-// nameFaults returns a fault if the name for the NetworkAttachmentDefinition is invalid, or is taken by
+// networkNameFaults returns a fault if the name for the NetworkAttachmentDefinition is invalid, or is taken by
 // another SpiderMultusConfig.
-func nameFaults(smc *v2beta1.SpiderMultusConfig, others []v2beta1.SpiderMultusConfig, definition *metav1.PartialObjectMetadata) []fault {
+func networkNameFaults(smc *v2beta1.SpiderMultusConfig, others []v2beta1.SpiderMultusConfig, definition *metav1.PartialObjectMetadata) []fault {
 	name := smc.DefinitionName()
 	at := field.NewPath("metadata", "name")
 	if smc.Annotations[v2beta1.AnnotationDefinitionName] != "" {
@@ -107,7 +107,7 @@ func nameFaults(smc *v2beta1.SpiderMultusConfig, others []v2beta1.SpiderMultusCo
 	}
 	for i := range others {
 		o := &others[i]
-		hasName := o.DefinitionName() == name || ownsDefinition(o, definition)
+		hasName := o.DefinitionName() == name || ownsNetworkAttachmentDefinition(o, definition)
 		if o.Name != smc.Name && hasName {
 			return []fault{newFault("name "+name+" of "+o.Name, &field.Error{
 				Type: field.ErrorTypeDuplicate, Field: at.String(), BadValue: name,
@@ -118,8 +118,9 @@ func nameFaults(smc *v2beta1.SpiderMultusConfig, others []v2beta1.SpiderMultusCo
 	return nil
 }
 
-// ownsDefinition reports whether a NetworkAttachmentDefinition was generated from the SpiderMultusConfig.
-func ownsDefinition(smc *v2beta1.SpiderMultusConfig, definition *metav1.PartialObjectMetadata) bool {
+// ownsNetworkAttachmentDefinition reports whether a NetworkAttachmentDefinition was generated from the
+// SpiderMultusConfig.
+func ownsNetworkAttachmentDefinition(smc *v2beta1.SpiderMultusConfig, definition *metav1.PartialObjectMetadata) bool {
 	if definition == nil {
 		return false
 	}

@@ -13,30 +13,30 @@ import (
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 )
 
-// Pool validates a pool, alone and against the other pools. others may include the pool itself, and pools
+// ValidatePool validates a pool, alone and against the other pools. others may include the pool itself, and pools
 // that are being deleted are ignored. was is the pool before the update, or nil for a new pool. For an
 // update, Pool reports only the faults that the update adds or makes worse.
 //
-// Pool does not check whether an update drops addresses in use, see [Dropped].
-func Pool(is, was *v2beta1.SpiderIPPool, others []v2beta1.SpiderIPPool, r Rules) field.ErrorList {
+// Pool does not check whether an update drops addresses in use, see [AddressesRemovedFromPool].
+func ValidatePool(is, was *v2beta1.SpiderIPPool, others []v2beta1.SpiderIPPool, r Rules) field.ErrorList {
 	if was == nil {
-		return addedFaults(poolFaults(is, others, r, false), nil)
+		return errorsForNewFaults(poolFaults(is, others, r, false), nil)
 	}
 	if equality.Semantic.DeepEqual(is.Spec, was.Spec) {
 		return nil
 	}
 	// A deleted pool only serves its remaining pods, so adding addresses has no effect unless the deletion is
 	// canceled.
-	if is.DeletionTimestamp != nil && is.Annotations[AnnotationKeepPool] != "true" && !isEmpty(Dropped(was, is)) {
+	if is.DeletionTimestamp != nil && is.Annotations[AnnotationKeepPool] != "true" && !isEmpty(AddressesRemovedFromPool(was, is)) {
 		return field.ErrorList{field.Forbidden(field.NewPath("spec"), fmt.Sprintf(
 			"pool %q is being deleted and assigns no more addresses: create it again once it is gone. Its pods keep their addresses", is.Name))}
 	}
-	return addedFaults(poolFaults(is, others, r, true), poolFaults(was, others, r, true))
+	return errorsForNewFaults(poolFaults(is, others, r, true), poolFaults(was, others, r, true))
 }
 
-// Dropped returns the addresses that an update removes from a pool. The result is empty if either version is
-// invalid, because its addresses are then unknown.
-func Dropped(is, was *v2beta1.SpiderIPPool) *netipx.IPSet {
+// AddressesRemovedFromPool returns the addresses that an update removes from a pool. The result is empty if
+// either version is invalid, because its addresses are then unknown.
+func AddressesRemovedFromPool(is, was *v2beta1.SpiderIPPool) *netipx.IPSet {
 	before, err := was.Spec.Addresses()
 	if err != nil {
 		return &netipx.IPSet{}
@@ -53,12 +53,12 @@ func Dropped(is, was *v2beta1.SpiderIPPool) *netipx.IPSet {
 // user enlarge a network by updating its pools one at a time.
 func poolFaults(p *v2beta1.SpiderIPPool, others []v2beta1.SpiderIPPool, r Rules, alreadyStored bool) []fault {
 	spec := field.NewPath("spec")
-	faults := append(selectorFaults(p, spec), routeFaults(p, spec)...)
+	faults := append(labelSelectorFaults(p, spec), duplicateRouteFaults(p, spec)...)
 	subnet, err := p.Spec.Prefix()
 	if err != nil {
 		return append(faults, newFault(err.Error(), field.Invalid(spec.Child("subnet"), p.Spec.Subnet, "want a network like 10.6.0.0/16 or fd00:6::/112")))
 	}
-	faults = append(faults, familyFaults(p, spec, r)...)
+	faults = append(faults, disabledIPFamilyFaults(p, spec, r)...)
 	addrs, err := p.Spec.Addresses()
 	if err != nil && p.Spec.PerNode != nil {
 		faults = append(faults, newFault(err.Error(), field.Invalid(spec.Child("perNode"), field.OmitValueType{}, err.Error())))
@@ -70,18 +70,18 @@ func poolFaults(p *v2beta1.SpiderIPPool, others []v2beta1.SpiderIPPool, r Rules,
 	}
 	for i := range others {
 		if o := &others[i]; o.Name != p.Name && o.DeletionTimestamp == nil {
-			if f, differ := subnetFault(subnet, o); differ && !alreadyStored {
+			if f, differ := subnetMismatchFault(subnet, o); differ && !alreadyStored {
 				faults = append(faults, f)
 				continue
 			}
-			faults = append(faults, overlapFaults(subnet, addrs, o)...)
+			faults = append(faults, addressOverlapFaults(subnet, addrs, o)...)
 		}
 	}
 	return faults
 }
 
-// familyFaults rejects a pool whose IP family is disabled, because no pod could get an address from it.
-func familyFaults(p *v2beta1.SpiderIPPool, spec *field.Path, r Rules) []fault {
+// disabledIPFamilyFaults rejects a pool whose IP family is disabled, because no pod could get an address from it.
+func disabledIPFamilyFaults(p *v2beta1.SpiderIPPool, spec *field.Path, r Rules) []fault {
 	version := p.Spec.Family()
 	enabledIPv4 := version == 4 && !r.NoIPv4
 	enabledIPv6 := version == 6 && !r.NoIPv6
@@ -92,8 +92,8 @@ func familyFaults(p *v2beta1.SpiderIPPool, spec *field.Path, r Rules) []fault {
 		"IPv%d is switched off in this cluster: set the chart's value ipam.enableIPv%[1]d to true, or use a subnet of the other family", version)))}
 }
 
-// subnetFault returns a fault if the subnet overlaps the other pool's subnet without being equal to it.
-func subnetFault(subnet netip.Prefix, other *v2beta1.SpiderIPPool) (f fault, differ bool) {
+// subnetMismatchFault returns a fault if the subnet overlaps the other pool's subnet without being equal to it.
+func subnetMismatchFault(subnet netip.Prefix, other *v2beta1.SpiderIPPool) (f fault, differ bool) {
 	its, err := other.Spec.Prefix()
 	if err != nil || its == subnet || !subnet.Overlaps(its) {
 		return fault{}, false
@@ -106,9 +106,9 @@ func subnetFault(subnet netip.Prefix, other *v2beta1.SpiderIPPool) (f fault, dif
 		"overlaps subnet %s of pool %q, %s", its, other.Name, remedy))), true
 }
 
-// overlapFaults returns a fault if a pool shares addresses with the other pool. addrs is nil if the pool's
+// addressOverlapFaults returns a fault if a pool shares addresses with the other pool. addrs is nil if the pool's
 // addresses are unknown.
-func overlapFaults(subnet netip.Prefix, addrs *netipx.IPSet, other *v2beta1.SpiderIPPool) []fault {
+func addressOverlapFaults(subnet netip.Prefix, addrs *netipx.IPSet, other *v2beta1.SpiderIPPool) []fault {
 	if its, err := other.Spec.Prefix(); err != nil || !subnet.Overlaps(its) {
 		return nil
 	}
@@ -134,9 +134,9 @@ func overlapFaults(subnet netip.Prefix, addrs *netipx.IPSet, other *v2beta1.Spid
 	}}}
 }
 
-// routeFaults finds two routes to one network in different notations. The schema compares
+// duplicateRouteFaults finds two routes to one network in different notations. The schema compares
 // only the text.
-func routeFaults(p *v2beta1.SpiderIPPool, spec *field.Path) []fault {
+func duplicateRouteFaults(p *v2beta1.SpiderIPPool, spec *field.Path) []fault {
 	var faults []fault
 	var seen []netip.Prefix
 	for i, r := range p.Spec.Routes {
@@ -155,10 +155,10 @@ func routeFaults(p *v2beta1.SpiderIPPool, spec *field.Path) []fault {
 	return faults
 }
 
-// selectorFaults finds invalid label keys and values in the pool's selectors. A fault is identified by the
+// labelSelectorFaults finds invalid label keys and values in the pool's selectors. A fault is identified by the
 // selector's name, because its message is not stable: the message names an arbitrary one of several invalid
 // labels.
-func selectorFaults(p *v2beta1.SpiderIPPool, spec *field.Path) []fault {
+func labelSelectorFaults(p *v2beta1.SpiderIPPool, spec *field.Path) []fault {
 	var faults []fault
 	for _, s := range []struct {
 		name     string

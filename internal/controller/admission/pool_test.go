@@ -85,7 +85,7 @@ func TestPoolIsRefusedForWhatItSharesWithAnother(t *testing.T) {
 		{"IPv6, all of a /48", pool("b", "fd00:7::/48", "fd00:7::-fd00:7:0:ffff:ffff:ffff:ffff:ffff"), nil},
 		{"itself", pool("a", "10.6.0.0/16", "10.6.0.10-10.6.0.20"), nil},
 	} {
-		t.Run(test.name, func(t *testing.T) { expectErrors(t, Pool(test.pool, nil, others(), Rules{}), test.want...) })
+		t.Run(test.name, func(t *testing.T) { expectErrors(t, ValidatePool(test.pool, nil, others(), Rules{}), test.want...) })
 	}
 }
 
@@ -121,7 +121,7 @@ func TestPoolIsRefusedForWhatTheSchemaCannotSee(t *testing.T) {
 			if test.want != "" {
 				want = []string{test.want}
 			}
-			expectErrors(t, Pool(test.pool, nil, others(), test.rules), want...)
+			expectErrors(t, ValidatePool(test.pool, nil, others(), test.rules), want...)
 		})
 	}
 }
@@ -166,7 +166,7 @@ func TestPoolThatBreaksARuleCanBeRepaired(t *testing.T) {
 			`spec: Forbidden: pool "b" is being deleted and assigns no more addresses: create it again once it is gone`}},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			expectErrors(t, Pool(with(test.was, test.change), test.was, others(), test.rules), test.want...)
+			expectErrors(t, ValidatePool(with(test.was, test.change), test.was, others(), test.rules), test.want...)
 		})
 	}
 }
@@ -177,7 +177,7 @@ func TestPoolWithInvalidLabelsCanBeDisabled(t *testing.T) {
 	})
 	is := with(was, func(p *v2beta1.SpiderIPPool) { p.Spec.Disable = true })
 	for range 100 { // the labels come in random order
-		expectErrors(t, Pool(is, was, nil, Rules{}))
+		expectErrors(t, ValidatePool(is, was, nil, Rules{}))
 	}
 }
 
@@ -196,7 +196,7 @@ func TestDroppedIsWhatPodsCannotHaveAnyMore(t *testing.T) {
 		{"nonsense", pool("b", "10.6.0.0/16", "x"), nil},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			if diff := cmp.Diff(test.want, v2beta1.FormatRanges(Dropped(test.is, was))); diff != "" {
+			if diff := cmp.Diff(test.want, v2beta1.FormatRanges(AddressesRemovedFromPool(test.is, was))); diff != "" {
 				t.Error(diff)
 			}
 		})
@@ -204,14 +204,14 @@ func TestDroppedIsWhatPodsCannotHaveAnyMore(t *testing.T) {
 }
 
 func TestAddressesInUseAreNamedWithTheirPods(t *testing.T) {
-	users := evidenceByAddr{}
-	expectErrors(t, inUseErrors(pool("b", "10.6.0.0/16"), users))
+	users := holderByAddress{}
+	expectErrors(t, removedAddressInUseErrors(pool("b", "10.6.0.0/16"), users))
 	for _, addr := range []string{"10.6.0.9", "10.6.0.10", "10.6.0.11", "10.6.0.12"} {
 		users[netip.MustParseAddr(addr)] = holder.Evidence{Holder: lease.Holder{Kind: lease.HolderPodName, Namespace: "default", Name: "web-" + addr[7:]}}
 	}
-	expectErrors(t, inUseErrors(pool("b", "10.6.0.0/16", "10.6.0.1"), users),
+	expectErrors(t, removedAddressInUseErrors(pool("b", "10.6.0.0/16", "10.6.0.1"), users),
 		`spec.ips: Forbidden: pool "b" would lose addresses in use: 10.6.0.9 (pod default/web-9), 10.6.0.10 (pod default/web-10), 10.6.0.11 (pod default/web-11) and 1 more: keep them, or delete these pods`)
-	expectErrors(t, inUseErrors(pool("b", "10.6.0.0/16", "10.6.0.1-10.6.0.99"), users), `spec.excludeIPs: Forbidden: `)
+	expectErrors(t, removedAddressInUseErrors(pool("b", "10.6.0.0/16", "10.6.0.1-10.6.0.99"), users), `spec.excludeIPs: Forbidden: `)
 }
 
 func TestReservedIPKeepsItsFamily(t *testing.T) {
@@ -220,13 +220,13 @@ func TestReservedIPKeepsItsFamily(t *testing.T) {
 	}
 	dying := reserved("10.6.0.2")
 	dying.DeletionTimestamp = &metav1.Time{Time: time.Unix(1, 0)}
-	expectErrors(t, ReservedIP(reserved("10.6.0.1"), nil))
-	expectErrors(t, ReservedIP(reserved("10.6.0.2"), reserved("10.6.0.1")))
-	expectErrors(t, ReservedIP(reserved("10.6.0.2"), reserved("nonsense")))
-	expectErrors(t, ReservedIP(reserved("fd00::1"), reserved("10.6.0.1")), `spec.ips: Invalid value: "fd00::1": IPv4 cannot be changed to IPv6: create another SpiderReservedIP for IPv6`)
-	expectErrors(t, ReservedIP(dying, reserved("10.6.0.1")), `spec: Forbidden: SpiderReservedIP "r" is being deleted`)
-	expectErrors(t, ReservedIP(dying, reserved("10.6.0.2")))
-	expectErrors(t, ReservedIP(dying, reserved("10.6.0.1-10.6.0.2")))
+	expectErrors(t, ValidateReservedIP(reserved("10.6.0.1"), nil))
+	expectErrors(t, ValidateReservedIP(reserved("10.6.0.2"), reserved("10.6.0.1")))
+	expectErrors(t, ValidateReservedIP(reserved("10.6.0.2"), reserved("nonsense")))
+	expectErrors(t, ValidateReservedIP(reserved("fd00::1"), reserved("10.6.0.1")), `spec.ips: Invalid value: "fd00::1": IPv4 cannot be changed to IPv6: create another SpiderReservedIP for IPv6`)
+	expectErrors(t, ValidateReservedIP(dying, reserved("10.6.0.1")), `spec: Forbidden: SpiderReservedIP "r" is being deleted`)
+	expectErrors(t, ValidateReservedIP(dying, reserved("10.6.0.2")))
+	expectErrors(t, ValidateReservedIP(dying, reserved("10.6.0.1-10.6.0.2")))
 }
 
 // errRender is what the networks of these tests cannot be rendered for.
@@ -293,7 +293,7 @@ func TestNetworkIsRefusedForItsNameAndWhatCannotBeRendered(t *testing.T) {
 		{"no JSON any more", network("a", nil, "{nonsense}"), network("a", nil, "{}"), nil, []string{`spec.customCNI: Invalid value`}},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			expectErrors(t, Network(test.is, test.was, list, test.definition, renderCustom), test.want...)
+			expectErrors(t, ValidateMultusConfig(test.is, test.was, list, test.definition, renderCustom), test.want...)
 		})
 	}
 }
@@ -301,7 +301,7 @@ func TestNetworkIsRefusedForItsNameAndWhatCannotBeRendered(t *testing.T) {
 func TestNetworkMayHaveTheNameOfADeletedOne(t *testing.T) {
 	going := network("going", named("lan"), "")
 	going.DeletionTimestamp = &metav1.Time{Time: time.Unix(1, 0)}
-	expectErrors(t, Network(network("lan", nil, "{}"), nil, []v2beta1.SpiderMultusConfig{*going}, nil, renderCustom))
+	expectErrors(t, ValidateMultusConfig(network("lan", nil, "{}"), nil, []v2beta1.SpiderMultusConfig{*going}, nil, renderCustom))
 }
 
 func TestDefaultsFollowFromTheRest(t *testing.T) {
@@ -315,26 +315,26 @@ func TestDefaultsFollowFromTheRest(t *testing.T) {
 		addOperation("/metadata/ownerReferences", []metav1.OwnerReference{other}),
 		addOperation("/spec/ipVersion", int64(4)), // and ips and excludeIPs stay as they are written
 	}
-	if diff := cmp.Diff(want, DefaultPool(p)); diff != "" {
+	if diff := cmp.Diff(want, PoolDefaultsPatch(p)); diff != "" {
 		t.Error(diff)
 	}
 	deleted(p)
-	if got := DefaultPool(p); got != nil {
+	if got := PoolDefaultsPatch(p); got != nil {
 		t.Errorf("a pool on its way out gets %v", got)
 	}
 	six := int64(6)
 	complete := pool("b", "fd00:6::/112", "fd00:6::2-fd00:6::9")
 	complete.Spec.IPVersion = &six
 	complete.Labels = map[string]string{v2beta1.LabelSubnet: "fd00-6---112"}
-	if got := DefaultPool(complete); got != nil {
+	if got := PoolDefaultsPatch(complete); got != nil {
 		t.Errorf("a pool that has everything gets %v", got)
 	}
 	reserved := &v2beta1.SpiderReservedIP{Spec: v2beta1.ReservedIPSpec{IPs: []string{"fd00::2", "fd00::1"}}}
-	if diff := cmp.Diff([]Operation{addOperation("/spec/ipVersion", int64(6))}, DefaultReservedIP(reserved)); diff != "" {
+	if diff := cmp.Diff([]Operation{addOperation("/spec/ipVersion", int64(6))}, ReservedIPDefaultsPatch(reserved)); diff != "" {
 		t.Error(diff)
 	}
 	nonsense := pool("b", "x", "10.6.0.2", "10.6.0.x")
-	if got := DefaultPool(nonsense); got != nil {
+	if got := PoolDefaultsPatch(nonsense); got != nil {
 		t.Errorf("an invalid pool gets %v", got)
 	}
 }

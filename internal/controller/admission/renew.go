@@ -16,16 +16,17 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube"
 )
 
-// certificateCheckInterval is how often [KeepCertificate] checks the certificate and the webhook
+// certificateCheckInterval is how often [RenewCertificatePeriodically] checks the certificate and the webhook
 // configurations.
 const certificateCheckInterval = 10 * time.Second
 
-// KeepCertificate keeps the webhook's certificate valid by calling [Renew] periodically, until ctx ends. Only
-// installations with the manifests of the first release need it; there the agents do the controller's work.
-// The current chart instead runs a job that calls [Renew] at each installation and upgrade.
-func KeepCertificate(ctx context.Context, clients *kube.Clients, namespace string, log *slog.Logger) {
+// RenewCertificatePeriodically keeps the webhook's certificate valid by calling [RenewCertificateIfDue]
+// periodically, until ctx ends. Only installations with the manifests of the first release need it; there the
+// agents do the controller's work. The current chart instead runs a job that calls [RenewCertificateIfDue] at
+// each installation and upgrade.
+func RenewCertificatePeriodically(ctx context.Context, clients *kube.Clients, namespace string, log *slog.Logger) {
 	wait.UntilWithContext(ctx, func(ctx context.Context) {
-		reason, err := Renew(ctx, clients, namespace)
+		reason, err := RenewCertificateIfDue(ctx, clients, namespace)
 		switch {
 		case err != nil && ctx.Err() == nil:
 			log.Warn("renew the webhook's certificate", "outcome", "retry", "err", err)
@@ -35,21 +36,21 @@ func KeepCertificate(ctx context.Context, clients *kube.Clients, namespace strin
 	}, certificateCheckInterval)
 }
 
-// Renew replaces the webhook's certificate if necessary. It returns the reason for the replacement, or nil if
-// the certificate was kept. The certificate is stored in a Secret, which the webhook servers read. Its CA is
-// stored in the two webhook configurations, so that API servers trust it. The chart installs all three
-// objects without these fields, so a chart upgrade leaves the fields unchanged.
+// RenewCertificateIfDue replaces the webhook's certificate if necessary. It returns the reason for the
+// replacement, or nil if the certificate was kept. The certificate is stored in a Secret, which the webhook
+// servers read. Its CA is stored in the two webhook configurations, so that API servers trust it. The chart
+// installs all three objects without these fields, so a chart upgrade leaves the fields unchanged.
 //
 // Renew writes the new CA bundle first, so that API servers trust both the new and the previous certificate.
 // A failure between the writes only leaves an unused CA in the bundle.
-func Renew(ctx context.Context, clients *kube.Clients, namespace string) (reason, err error) {
+func RenewCertificateIfDue(ctx context.Context, clients *kube.Clients, namespace string) (reason, err error) {
 	secrets := clients.Secrets(namespace)
 	secret, err := secrets.Get(ctx, SecretName, metav1.GetOptions{})
 	if err != nil {
 		return nil, fmt.Errorf("read Secret %s/%s (the chart installs it: helm upgrade brings it back): %w", namespace, SecretName, err)
 	}
-	now, host := time.Now(), Host(namespace)
-	is := CertificateOf(secret.Data)
+	now, host := time.Now(), WebhookDNSName(namespace)
+	is := CertificateFromSecretData(secret.Data)
 	if reason = is.Check(now, host); reason == nil {
 		return nil, updateCABundles(ctx, clients, is.Authorities)
 	}
@@ -70,36 +71,36 @@ func Renew(ctx context.Context, clients *kube.Clients, namespace string) (reason
 // updateCABundles writes the CA bundle into both webhook configurations, if they exist.
 func updateCABundles(ctx context.Context, clients *kube.Clients, authorities []byte) error {
 	validations, mutations := clients.ValidatingWebhooks(), clients.MutatingWebhooks()
-	validating, err := validations.Get(ctx, ConfigurationName, metav1.GetOptions{})
+	validating, err := validations.Get(ctx, WebhookConfigurationName, metav1.GetOptions{})
 	if err == nil {
 		was := validating.DeepCopy()
 		for i := range validating.Webhooks {
-			setAuthorities(&validating.Webhooks[i].ClientConfig, authorities)
+			setCABundle(&validating.Webhooks[i].ClientConfig, authorities)
 		}
 		if !equality.Semantic.DeepEqual(was.Webhooks, validating.Webhooks) {
 			_, err = validations.Update(ctx, validating, metav1.UpdateOptions{})
 		}
 	}
 	if err != nil && !apierrors.IsNotFound(err) {
-		return fmt.Errorf("write the authority into ValidatingWebhookConfiguration %s: %w", ConfigurationName, err)
+		return fmt.Errorf("write the authority into ValidatingWebhookConfiguration %s: %w", WebhookConfigurationName, err)
 	}
-	mutating, err := mutations.Get(ctx, ConfigurationName, metav1.GetOptions{})
+	mutating, err := mutations.Get(ctx, WebhookConfigurationName, metav1.GetOptions{})
 	if err == nil {
 		was := mutating.DeepCopy()
 		for i := range mutating.Webhooks {
-			setAuthorities(&mutating.Webhooks[i].ClientConfig, authorities)
+			setCABundle(&mutating.Webhooks[i].ClientConfig, authorities)
 		}
 		if !equality.Semantic.DeepEqual(was.Webhooks, mutating.Webhooks) {
 			_, err = mutations.Update(ctx, mutating, metav1.UpdateOptions{})
 		}
 	}
 	if err != nil && !apierrors.IsNotFound(err) {
-		return fmt.Errorf("write the authority into MutatingWebhookConfiguration %s: %w", ConfigurationName, err)
+		return fmt.Errorf("write the authority into MutatingWebhookConfiguration %s: %w", WebhookConfigurationName, err)
 	}
 	return nil
 }
 
-func setAuthorities(client *admissionregistrationv1.WebhookClientConfig, authorities []byte) {
+func setCABundle(client *admissionregistrationv1.WebhookClientConfig, authorities []byte) {
 	if !bytes.Equal(client.CABundle, authorities) {
 		client.CABundle = bytes.Clone(authorities)
 	}

@@ -9,9 +9,9 @@ import (
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 )
 
-// ReservedIP validates an update of a SpiderReservedIP. was is nil for a new object, which the schema alone
-// validates.
-func ReservedIP(is, was *v2beta1.SpiderReservedIP) field.ErrorList {
+// ValidateReservedIP validates an update of a SpiderReservedIP. was is nil for a new object, which the schema
+// alone validates.
+func ValidateReservedIP(is, was *v2beta1.SpiderReservedIP) field.ErrorList {
 	if was == nil || equality.Semantic.DeepEqual(is.Spec, was.Spec) {
 		return nil
 	}

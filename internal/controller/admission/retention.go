@@ -7,9 +7,9 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/identity"
 )
 
-// retentionFaults validates a StatefulSet's retention policy for addresses. An unchanged policy always
+// retentionPolicyErrors validates a StatefulSet's retention policy for addresses. An unchanged policy always
 // passes. was is nil for a new StatefulSet.
-func retentionFaults(is, was *appsv1.StatefulSet) field.ErrorList {
+func retentionPolicyErrors(is, was *appsv1.StatefulSet) field.ErrorList {
 	text := is.Annotations[identity.RetentionAnnotation]
 	_, err := identity.ParseRetention(text)
 	unchanged := was != nil && text == was.Annotations[identity.RetentionAnnotation]

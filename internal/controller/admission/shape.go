@@ -12,16 +12,16 @@ import (
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 )
 
-// typeFaults returns an error for each value in the spec whose JSON type does not match its field in T. It
-// returns nil if the object can be decoded. The API server's schema validation would find these mistakes too,
-// but would print three lines for each.
-func typeFaults[T any](raw []byte) field.ErrorList {
+// jsonTypeMismatchErrors returns an error for each value in the spec whose JSON type does not match its field
+// in T. It returns nil if the object can be decoded. The API server's schema validation would find these
+// mistakes too, but would print three lines for each.
+func jsonTypeMismatchErrors[T any](raw []byte) field.ErrorList {
 	var object map[string]any
 	if json.Unmarshal(raw, &object) != nil {
 		return nil
 	}
 	var errs field.ErrorList
-	for len(errs) < maxFaults {
+	for len(errs) < maxErrorsPerRejection {
 		wrong, ok := errors.AsType[*json.UnmarshalTypeError](json.Unmarshal(raw, new(T)))
 		if !ok || !strings.HasPrefix(wrong.Field, "spec.") {
 			break
@@ -32,7 +32,7 @@ func typeFaults[T any](raw []byte) field.ErrorList {
 		if value == nil {
 			break
 		}
-		errs = append(errs, field.Invalid(field.NewPath(path[0], path[1:]...), value, typeHint(wrong.Type)))
+		errs = append(errs, field.Invalid(field.NewPath(path[0], path[1:]...), value, expectedTypeMessage(wrong.Type)))
 		var err error
 		if raw, err = json.Marshal(object); err != nil {
 			break
@@ -52,8 +52,8 @@ func removeAtPath(object map[string]any, path []string) any {
 	return value
 }
 
-// typeHint returns a message that tells the user how to write a value of the type.
-func typeHint(t reflect.Type) string {
+// expectedTypeMessage returns a message that tells the user how to write a value of the type.
+func expectedTypeMessage(t reflect.Type) string {
 	switch t.Kind() {
 	case reflect.Int, reflect.Int32, reflect.Int64:
 		return "want a number, without quotes"
@@ -67,10 +67,10 @@ func typeHint(t reflect.Type) string {
 	return "want fields with values"
 }
 
-// basicPoolFaults finds simple mistakes in a pool, such as a missing subnet. The API server's schema
+// poolErrorsBeforeSchemaCheck finds simple mistakes in a pool, such as a missing subnet. The API server's schema
 // validation would find them later, but would add a line to each error that says that other rules were not
 // checked.
-func basicPoolFaults(p *v2beta1.SpiderIPPool) field.ErrorList {
+func poolErrorsBeforeSchemaCheck(p *v2beta1.SpiderIPPool) field.ErrorList {
 	var errs field.ErrorList
 	spec := field.NewPath("spec")
 	if p.Spec.Subnet == "" {

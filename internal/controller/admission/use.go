@@ -25,15 +25,15 @@ import (
 )
 
 const (
-	// maxSingleReads limits the requests for checking one pool. If more IPBlocks than this are needed, all
-	// IPBlocks are listed at once. If the SpiderEndpoints of more nodes than this are needed, all
+	// maxSingleReadsBeforeListing limits the requests for checking one pool. If more IPBlocks than this are
+	// needed, all IPBlocks are listed at once. If the SpiderEndpoints of more nodes than this are needed, all
 	// SpiderEndpoints are listed at once.
-	maxSingleReads = 256
+	maxSingleReadsBeforeListing = 256
 	// maxConcurrentReads is how many reads of blocks or endpoints run in parallel.
 	maxConcurrentReads = 8
-	// poolPageSize is the page size for listing pools. It is small because each pool's status may take a
+	// poolsPerListPage is the page size for listing pools. It is small because each pool's status may take a
 	// megabyte.
-	poolPageSize = 50
+	poolsPerListPage = 50
 )
 
 // apiReader reads from the API server which pods use which addresses. All its reads are quorum reads.
@@ -41,9 +41,9 @@ type apiReader struct{ kinds *crds.Clients }
 
 // newPoolScope returns a scope that limits a search for address holders to the named pool. allPools lists the
 // cluster's pools, and may include that pool.
-func newPoolScope(pool string, allPools []v2beta1.SpiderIPPool) holder.Scope {
+func newPoolScope(pool string, allPools []v2beta1.SpiderIPPool) holder.PoolScope {
 	otherPools := map[string]bool{}
-	otherAddrs := buildSet(nil, func(b *netipx.IPSetBuilder) {
+	otherAddrs := modifiedCopyOfSet(nil, func(b *netipx.IPSetBuilder) {
 		for i := range allPools {
 			if allPools[i].Name == pool {
 				continue
@@ -54,16 +54,18 @@ func newPoolScope(pool string, allPools []v2beta1.SpiderIPPool) holder.Scope {
 			}
 		}
 	})
-	return holder.Scope{Pool: pool, IsOtherPool: func(name string) bool { return otherPools[name] }, InOtherPool: otherAddrs.Contains}
+	return holder.PoolScope{Pool: pool, IsOtherPool: func(name string) bool { return otherPools[name] }, InOtherPool: otherAddrs.Contains}
 }
 
-// prefersFullList reports whether one cluster-wide list should replace n single reads. It is always false for
-// a scope without a pool. Such a scope covers only a workload's static addresses, which the user names one by
-// one.
-func prefersFullList(scope holder.Scope, n int) bool { return scope.Pool != "" && n > maxSingleReads }
+// prefersClusterWideList reports whether one cluster-wide list should replace n single reads. It is always
+// false for a scope without a pool. Such a scope covers only a workload's static addresses, which the user
+// names one by one.
+func prefersClusterWideList(scope holder.PoolScope, n int) bool {
+	return scope.Pool != "" && n > maxSingleReadsBeforeListing
+}
 
 // findHolders returns, for each address, the pods that use it or to which it is pinned. The most credible
-// holder comes first (see [holder.Compare]). An address is in use while
+// holder comes first (see [holder.CompareCredibility]). An address is in use while
 //
 //   - it is pinned for a StatefulSet's pod or a virtual machine, running or not, or
 //   - it is leased to a node, and the endpoint of a pod on this node has it.
@@ -79,20 +81,20 @@ func prefersFullList(scope holder.Scope, n int) bool { return scope.Pool != "" &
 // The cost depends on the number of addresses, not on the size of a pool or a namespace. findHolders fetches
 // the blocks of the addresses. Then it lists, by field selector, the endpoints of each node that leases an
 // unpinned address among them.
-func (r apiReader) findHolders(ctx context.Context, addrs *netipx.IPSet, scope holder.Scope) (map[netip.Addr][]addressHolder, error) {
+func (r apiReader) findHolders(ctx context.Context, addrs *netipx.IPSet, scope holder.PoolScope) (map[netip.Addr][]addressHolder, error) {
 	scope.Addresses = addrs
-	records, err := r.fetchPins(ctx, scope)
+	records, err := r.fetchBlocksWithPins(ctx, scope)
 	if err != nil {
 		return nil, err
 	}
-	unpinned := buildSet(addrs, func(b *netipx.IPSetBuilder) {
-		for addr := range holder.Find(records, holder.ForAddressCheck(scope)).Holders() {
+	unpinned := modifiedCopyOfSet(addrs, func(b *netipx.IPSetBuilder) {
+		for addr := range holder.Find(records, holder.PolicyForWebhookAddressCheck(scope)).Holders() {
 			b.Remove(addr)
 		}
 	})
 	nodes, releasing := map[string]bool{}, map[netip.Addr]bool{}
 	for _, b := range records.Blocks {
-		for _, node := range lesseeNames(&b.Block, unpinned) {
+		for _, node := range nodesLeasingAddresses(&b.Block, unpinned) {
 			nodes[node] = true
 		}
 		for _, p := range b.Block.Pins {
@@ -100,31 +102,32 @@ func (r apiReader) findHolders(ctx context.Context, addrs *netipx.IPSet, scope h
 		}
 	}
 	err = r.eachEndpointOnNodes(ctx, slices.Sorted(maps.Keys(nodes)), scope, func(e *v2beta1.SpiderEndpoint) {
-		addIfInScope(&records, holder.NewEndpoint(e), scope)
+		addEndpointIfInScope(&records, holder.NewEndpoint(e), scope)
 	})
 	all := map[netip.Addr][]addressHolder{}
-	table := holder.Find(records, holder.ForAddressCheck(scope))
+	table := holder.Find(records, holder.PolicyForWebhookAddressCheck(scope))
 	for addr := range table.Holders() {
-		for _, e := range table.Ranked(addr) {
+		for _, e := range table.RankedHolders(addr) {
 			all[addr] = append(all[addr], addressHolder{Evidence: e, releasing: e.Pinned && releasing[addr]})
 		}
 	}
 	return all, err
 }
 
-// addIfInScope adds a SpiderEndpoint to the records if it has an address from the scope's pool or among the
-// scope's addresses. Dropping all others saves memory when the whole cluster's SpiderEndpoints are listed.
-func addIfInScope(records *holder.Records, endpoint *holder.Endpoint, scope holder.Scope) {
+// addEndpointIfInScope adds a SpiderEndpoint to the records if it has an address from the scope's pool or
+// among the scope's addresses. Dropping all others saves memory when the whole cluster's SpiderEndpoints are
+// listed.
+func addEndpointIfInScope(records *holder.ClusterObjects, endpoint *holder.Endpoint, scope holder.PoolScope) {
 	inScope := func(e holder.Evidence) bool { return e.Pool == scope.Pool || scope.Addresses.Contains(e.Addr) }
 	if slices.ContainsFunc(endpoint.Evidence, inScope) {
 		records.Endpoints = append(records.Endpoints, endpoint)
 	}
 }
 
-// fetchPins returns the IPBlocks that contain the scope's addresses, and thus their pins. An address that is
-// pinned beyond its pod's lifetime may be in two pools. In that case the pod's SpiderEndpoint is fetched too,
-// because it says which pool the address came from.
-func (r apiReader) fetchPins(ctx context.Context, scope holder.Scope) (records holder.Records, err error) {
+// fetchBlocksWithPins returns the IPBlocks that contain the scope's addresses, and thus their pins. An
+// address that is pinned beyond its pod's lifetime may be in two pools. In that case the pod's SpiderEndpoint
+// is fetched too, because it says which pool the address came from.
+func (r apiReader) fetchBlocksWithPins(ctx context.Context, scope holder.PoolScope) (records holder.ClusterObjects, err error) {
 	if records.Blocks, err = r.fetchBlocks(ctx, scope.Addresses, scope); err != nil || scope.InOtherPool == nil {
 		return records, err
 	}
@@ -147,30 +150,30 @@ func (r apiReader) fetchPins(ctx context.Context, scope holder.Scope) (records h
 	return records, nil
 }
 
-// evidenceByAddr maps each address to the record that shows which pod or virtual machine has it.
-type evidenceByAddr = map[netip.Addr]holder.Evidence
+// holderByAddress maps each address to the record that shows which pod or virtual machine has it.
+type holderByAddress = map[netip.Addr]holder.Evidence
 
 // usersOfPool returns the pods that use an address of the pool, according to pins and SpiderEndpoints. others
 // are the other pools of its subnet. The function lists all SpiderEndpoints of the cluster, so it is called
 // only when a pool is deleted.
-func (r apiReader) usersOfPool(ctx context.Context, pool *v2beta1.SpiderIPPool, others []v2beta1.SpiderIPPool) (evidenceByAddr, error) {
+func (r apiReader) usersOfPool(ctx context.Context, pool *v2beta1.SpiderIPPool, others []v2beta1.SpiderIPPool) (holderByAddress, error) {
 	scope := newPoolScope(pool.Name, others)
 	addrs, err := pool.Spec.Addresses()
 	if err != nil {
 		addrs = &netipx.IPSet{} // An invalid pool assigns no address.
 	}
 	scope.Addresses = addrs
-	records, err := r.fetchPins(ctx, scope)
+	records, err := r.fetchBlocksWithPins(ctx, scope)
 	if err != nil {
 		return nil, err
 	}
-	err = r.listEndpoints(ctx, "", func(e *v2beta1.SpiderEndpoint) { addIfInScope(&records, holder.NewEndpoint(e), scope) })
-	return onlyWorkloads(maps.Collect(holder.Find(records, holder.ForDeletionWarning(scope)).Holders())), err
+	err = r.listEndpoints(ctx, "", func(e *v2beta1.SpiderEndpoint) { addEndpointIfInScope(&records, holder.NewEndpoint(e), scope) })
+	return keepOnlyWorkloadHolders(maps.Collect(holder.Find(records, holder.PolicyForPoolDeletionWarning(scope)).Holders())), err
 }
 
-// onlyWorkloads keeps only the addresses of pods and virtual machines in the map, and returns the map. It
-// removes the addresses of nodes and of hosts outside the cluster.
-func onlyWorkloads(holders evidenceByAddr) evidenceByAddr {
+// keepOnlyWorkloadHolders keeps only the addresses of pods and virtual machines in the map, and returns the
+// map. It removes the addresses of nodes and of hosts outside the cluster.
+func keepOnlyWorkloadHolders(holders holderByAddress) holderByAddress {
 	maps.DeleteFunc(holders, func(_ netip.Addr, c holder.Evidence) bool { return !isHeldByWorkload(&c) })
 	return holders
 }
@@ -181,20 +184,21 @@ func isHeldByWorkload(c *holder.Evidence) bool {
 	return !c.Holder.EndsWithLease()
 }
 
-// Users returns the pods that use an address of the pool. others are the other pools of its subnet.
+// PodsUsingPool returns the pods that use an address of the pool. others are the other pools of its subnet.
 //
 // Deprecated: nothing in Holdfast needs it.
-func Users(ctx context.Context, kinds *crds.Clients, pool *v2beta1.SpiderIPPool, others []v2beta1.SpiderIPPool) (map[netip.Addr]string, error) {
+func PodsUsingPool(ctx context.Context, kinds *crds.Clients, pool *v2beta1.SpiderIPPool, others []v2beta1.SpiderIPPool) (map[netip.Addr]string, error) {
 	all, err := apiReader{kinds}.usersOfPool(ctx, pool, others)
 	names := map[netip.Addr]string{}
 	for addr, c := range all {
-		names[addr] = c.Name()
+		names[addr] = c.HolderName()
 	}
 	return names, err
 }
 
-// inUseErrors returns the error for a pool update that drops addresses in use, or nil if users is empty.
-func inUseErrors(pool *v2beta1.SpiderIPPool, users evidenceByAddr) field.ErrorList {
+// removedAddressInUseErrors returns the error for a pool update that drops addresses in use, or nil if users
+// is empty.
+func removedAddressInUseErrors(pool *v2beta1.SpiderIPPool, users holderByAddress) field.ErrorList {
 	if len(users) == 0 {
 		return nil
 	}
@@ -209,19 +213,19 @@ func inUseErrors(pool *v2beta1.SpiderIPPool, users evidenceByAddr) field.ErrorLi
 }
 
 // formatHolders formats the first few addresses, each with its holder, for a message.
-func formatHolders(users evidenceByAddr) string {
+func formatHolders(users holderByAddress) string {
 	var named []string
 	for _, addr := range slices.SortedFunc(maps.Keys(users), netip.Addr.Compare) {
 		c := users[addr]
 		named = append(named, fmt.Sprintf("%s (%s)", addr, &c))
 	}
-	return holder.Abbreviate(named, maxListed)
+	return holder.JoinFirstNames(named, maxNamesPerMessage)
 }
 
 // listPools returns all pools, without their status.
 func (r apiReader) listPools(ctx context.Context) ([]v2beta1.SpiderIPPool, error) {
 	var pools []v2beta1.SpiderIPPool
-	err := kube.Each(ctx, r.kinds.IPPools().List, metav1.ListOptions{Limit: poolPageSize}, func(p *v2beta1.SpiderIPPool) {
+	err := kube.ForEachListed(ctx, r.kinds.IPPools().List, metav1.ListOptions{Limit: poolsPerListPage}, func(p *v2beta1.SpiderIPPool) {
 		slim := *p
 		slim.Status = v2beta1.IPPoolStatus{}
 		pools = append(pools, slim)
@@ -238,7 +242,7 @@ func (r apiReader) listReservedAddresses(ctx context.Context) (*netipx.IPSet, er
 	if err != nil {
 		return nil, fmt.Errorf("list SpiderReservedIPs: %w", err)
 	}
-	return buildSet(nil, func(b *netipx.IPSetBuilder) {
+	return modifiedCopyOfSet(nil, func(b *netipx.IPSetBuilder) {
 		for i := range list.Items {
 			if addrs, _ := list.Items[i].Spec.Addresses(); addrs != nil && list.Items[i].DeletionTimestamp == nil {
 				b.AddSet(addrs)
@@ -248,10 +252,10 @@ func (r apiReader) listReservedAddresses(ctx context.Context) (*netipx.IPSet, er
 }
 
 // fetchBlocks returns the existing blocks that contain an address in addrs.
-func (r apiReader) fetchBlocks(ctx context.Context, addrs *netipx.IPSet, scope holder.Scope) ([]*ipblock.Object, error) {
+func (r apiReader) fetchBlocks(ctx context.Context, addrs *netipx.IPSet, scope holder.PoolScope) ([]*ipblock.Object, error) {
 	var prefixes []netip.Prefix
-	for p := range ipblock.Prefixes(addrs) {
-		if prefixes = append(prefixes, p); prefersFullList(scope, len(prefixes)) {
+	for p := range ipblock.BlocksOverlapping(addrs) {
+		if prefixes = append(prefixes, p); prefersClusterWideList(scope, len(prefixes)) {
 			return r.listBlocks(ctx, addrs)
 		}
 	}
@@ -267,7 +271,7 @@ func (r apiReader) fetchBlocks(ctx context.Context, addrs *netipx.IPSet, scope h
 			if err != nil {
 				return fmt.Errorf("read block %s: %w", lease.Name(p), err)
 			}
-			blocks[i] = ipblock.NewObject(b)
+			blocks[i] = ipblock.DecodeForCache(b)
 			return nil
 		})
 	}
@@ -279,9 +283,9 @@ func (r apiReader) fetchBlocks(ctx context.Context, addrs *netipx.IPSet, scope h
 
 func (r apiReader) listBlocks(ctx context.Context, addrs *netipx.IPSet) ([]*ipblock.Object, error) {
 	var blocks []*ipblock.Object
-	err := kube.Each(ctx, r.kinds.IPBlocks().List, metav1.ListOptions{}, func(b *v1alpha1.IPBlock) {
+	err := kube.ForEachListed(ctx, r.kinds.IPBlocks().List, metav1.ListOptions{}, func(b *v1alpha1.IPBlock) {
 		if p, err := lease.ParseName(b.Name); err == nil && addrs.OverlapsPrefix(p) {
-			blocks = append(blocks, ipblock.NewObject(b))
+			blocks = append(blocks, ipblock.DecodeForCache(b))
 		}
 	})
 	if err != nil {
@@ -290,8 +294,8 @@ func (r apiReader) listBlocks(ctx context.Context, addrs *netipx.IPSet) ([]*ipbl
 	return blocks, nil
 }
 
-// lesseeNames returns the names of the nodes that lease an address in the set.
-func lesseeNames(b *lease.Block, set *netipx.IPSet) []string {
+// nodesLeasingAddresses returns the names of the nodes that lease an address in the set.
+func nodesLeasingAddresses(b *lease.Block, set *netipx.IPSet) []string {
 	var nodes []string
 	for _, l := range b.Leases {
 		for offset := range l.Addrs.Offsets() {
@@ -307,8 +311,8 @@ func lesseeNames(b *lease.Block, set *netipx.IPSet) []string {
 // eachEndpointOnNodes calls f for the SpiderEndpoint of each pod on the nodes. If there are too many nodes to
 // query one by one, it calls f for every SpiderEndpoint in the cluster. The calls are never concurrent. f may
 // see a SpiderEndpoint twice.
-func (r apiReader) eachEndpointOnNodes(ctx context.Context, nodes []string, scope holder.Scope, f func(*v2beta1.SpiderEndpoint)) error {
-	if prefersFullList(scope, len(nodes)) {
+func (r apiReader) eachEndpointOnNodes(ctx context.Context, nodes []string, scope holder.PoolScope, f func(*v2beta1.SpiderEndpoint)) error {
+	if prefersClusterWideList(scope, len(nodes)) {
 		return r.listEndpoints(ctx, "", f)
 	}
 	var mu sync.Mutex
@@ -332,7 +336,7 @@ func (r apiReader) eachEndpointOnNodes(ctx context.Context, nodes []string, scop
 }
 
 func (r apiReader) listEndpoints(ctx context.Context, selector string, f func(*v2beta1.SpiderEndpoint)) error {
-	if err := kube.Each(ctx, r.kinds.Endpoints(metav1.NamespaceAll).List, metav1.ListOptions{FieldSelector: selector}, f); err != nil {
+	if err := kube.ForEachListed(ctx, r.kinds.Endpoints(metav1.NamespaceAll).List, metav1.ListOptions{FieldSelector: selector}, f); err != nil {
 		return fmt.Errorf("list endpoints (%s): %w", selector, err)
 	}
 	return nil

@@ -36,7 +36,7 @@ func poolWarnings(p *v2beta1.SpiderIPPool, others []v2beta1.SpiderIPPool, reserv
 			warnings = append(warnings, fmt.Sprintf("spec.excludeIPs: %s is not among spec.ips, so it excludes nothing", item))
 		}
 	}
-	return append(warnings, subnetWarnings(p, others)...)
+	return append(warnings, subnetMismatchWarnings(p, others)...)
 }
 
 // addressesBeforeExclusion returns the addresses of a pool before any are excluded.
@@ -47,26 +47,26 @@ func addressesBeforeExclusion(p *v2beta1.SpiderIPPool) (*netipx.IPSet, error) {
 	return v2beta1.ParseRanges(p.Spec.IPs)
 }
 
-// subnetWarnings warns if the subnet of p overlaps the subnet of another pool without being equal to it.
-func subnetWarnings(p *v2beta1.SpiderIPPool, others []v2beta1.SpiderIPPool) []string {
+// subnetMismatchWarnings warns if the subnet of p overlaps the subnet of another pool without being equal to it.
+func subnetMismatchWarnings(p *v2beta1.SpiderIPPool, others []v2beta1.SpiderIPPool) []string {
 	subnet, err := p.Spec.Prefix()
 	if err != nil {
 		return nil
 	}
 	var differ []string
 	for i := range others {
-		if _, ok := subnetFault(subnet, &others[i]); ok && others[i].Name != p.Name && others[i].DeletionTimestamp == nil {
+		if _, ok := subnetMismatchFault(subnet, &others[i]); ok && others[i].Name != p.Name && others[i].DeletionTimestamp == nil {
 			differ = append(differ, fmt.Sprintf("%s (%s)", others[i].Name, others[i].Spec.Subnet))
 		}
 	}
 	if len(differ) == 0 {
 		return nil
 	}
-	return []string{fmt.Sprintf("spec.subnet is %s, and other pools of this network have another one: change it there too: %s", subnet, holder.Abbreviate(differ, maxListed))}
+	return []string{fmt.Sprintf("spec.subnet is %s, and other pools of this network have another one: change it there too: %s", subnet, holder.JoinFirstNames(differ, maxNamesPerMessage))}
 }
 
-// reservedWarnings warns if none of a SpiderReservedIP's addresses is in any pool.
-func reservedWarnings(r *v2beta1.SpiderReservedIP, pools []v2beta1.SpiderIPPool) []string {
+// reservedIPWarnings warns if none of a SpiderReservedIP's addresses is in any pool.
+func reservedIPWarnings(r *v2beta1.SpiderReservedIP, pools []v2beta1.SpiderIPPool) []string {
 	addrs, err := r.Spec.Addresses()
 	if err != nil || isEmpty(addrs) {
 		return nil
@@ -79,10 +79,10 @@ func reservedWarnings(r *v2beta1.SpiderReservedIP, pools []v2beta1.SpiderIPPool)
 	return []string{fmt.Sprintf("spec.ips: no pool has %s, so nothing is reserved until one does", formatRanges(addrs))}
 }
 
-// networkWarnings returns the warnings for a SpiderMultusConfig. One warning is about a name with a dot,
+// multusConfigWarnings returns the warnings for a SpiderMultusConfig. One warning is about a name with a dot,
 // which Multus rejects in the short form of a pod's annotation. The other is about a hand-written
 // NetworkAttachmentDefinition with the same name, which the controller will not overwrite.
-func networkWarnings(smc *v2beta1.SpiderMultusConfig, definition *metav1.PartialObjectMetadata) []string {
+func multusConfigWarnings(smc *v2beta1.SpiderMultusConfig, definition *metav1.PartialObjectMetadata) []string {
 	var warnings []string
 	if name := smc.DefinitionName(); strings.Contains(name, ".") {
 		warnings = append(warnings, fmt.Sprintf("Multus refuses the name %s in a pod's annotation, because of the dot: write '[%s]' there, or choose a name without a dot", name, networkSelectionJSON(smc.Namespace, name)))

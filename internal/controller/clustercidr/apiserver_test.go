@@ -105,7 +105,7 @@ func startSurveyed(t *testing.T, interval time.Duration) *surveyed {
 	if testing.Short() {
 		t.Skip("it looks up the networks of fifty clusters")
 	}
-	s := &surveyed{config: cluster.Config(shared.Config(t), "holdfast-test"), counts: map[string]int{}}
+	s := &surveyed{config: cluster.NewRESTConfig(shared.Config(t), "holdfast-test"), counts: map[string]int{}}
 	store := apitest.Must[*cluster.Client](t)(cluster.New(s.config, nil))
 	s.kube, s.kinds = apitest.Must[kubernetes.Interface](t)(kubernetes.NewForConfig(s.config)), store.Kinds()
 	s.raw = s.kube.Discovery().RESTClient()

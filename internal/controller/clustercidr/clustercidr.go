@@ -28,32 +28,32 @@ import (
 )
 
 const (
-	// defaultInterval is how often the pod and service CIDRs are looked up again. They hardly ever change. A
-	// refresh costs at most a dozen reads, however many SpiderCoordinators exist. Without a SpiderCoordinator
-	// nothing is read.
-	defaultInterval = time.Minute
-	// errorGracePeriod is how long reads of the pod and service CIDRs may fail before the status of
+	// defaultRefreshInterval is how often the pod and service CIDRs are looked up again. They hardly ever
+	// change. A refresh costs at most a dozen reads, however many SpiderCoordinators exist. Without a
+	// SpiderCoordinator nothing is read.
+	defaultRefreshInterval = time.Minute
+	// readErrorGracePeriod is how long reads of the pod and service CIDRs may fail before the status of
 	// SpiderCoordinators reports the error. After that time, the CIDRs in the status may be stale.
-	errorGracePeriod = time.Minute
+	readErrorGracePeriod = time.Minute
 )
 
 // These are the keys of the work queue. Both keys cause the status of all SpiderCoordinators to be written.
 const (
-	keyRefresh = "survey" // This key makes the worker read the pod and service CIDRs again first.
-	keyWrite   = "write"  // This key makes the worker reuse the CIDRs that it last read.
+	queueKeyRefreshCIDRs = "survey" // This key makes the worker read the pod and service CIDRs again first.
+	queueKeyWriteStatus  = "write"  // This key makes the worker reuse the CIDRs that it last read.
 )
 
 // reconciler maintains the status of SpiderCoordinators.
 type reconciler struct {
 	client   *crds.Coordinators
 	informer watch.Informer[*v2beta1.SpiderCoordinator]
-	sources  sources
+	sources  cidrSources
 	queue    reconcile.Queue[string]
 	log      *slog.Logger
 
 	// lookup caches the pod and service CIDRs that were last found. failingSince is when reads of these CIDRs
 	// began to fail. The queue has one worker, so these fields need no lock.
-	lookup       *lookup
+	lookup       *cachingCIDRFinder
 	failingSince time.Time
 }
 
@@ -64,37 +64,37 @@ func Run(ctx context.Context, c *cluster.Client, ciliumConfig string, interval t
 	r := &reconciler{
 		client:   c.Kinds().Coordinators(),
 		informer: reconcile.NewCache(c.Kinds().Coordinators(), &v2beta1.SpiderCoordinator{}, nil),
-		sources:  sources{kube: c.Kube(), ciliumConfig: cmp.Or(ciliumConfig, defaultCiliumConfig)},
+		sources:  cidrSources{kube: c.Kube(), ciliumConfig: cmp.Or(ciliumConfig, defaultCiliumConfigMapName)},
 		queue:    reconcile.NewQueue[string]("coordinators"),
 		log:      log,
 	}
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	wg.Go(func() { r.informer.RunWithContext(ctx) })
-	if !watch.Synced(ctx, r.informer) {
+	if !watch.WaitForCacheSync(ctx, r.informer) {
 		return
 	}
 	err := r.informer.On(
-		func(_, _ *v2beta1.SpiderCoordinator) { r.queue.Add(keyWrite) },
+		func(_, _ *v2beta1.SpiderCoordinator) { r.queue.Add(queueKeyWriteStatus) },
 		func(*v2beta1.SpiderCoordinator) {})
 	if err != nil {
 		log.Error("cannot begin", "err", err)
 		return
 	}
-	wg.Go(func() { r.refreshEvery(ctx, cmp.Or(interval, defaultInterval)) })
-	r.queue.Work(ctx, 1, log, r.reconcile)
+	wg.Go(func() { r.refreshCIDRsPeriodically(ctx, cmp.Or(interval, defaultRefreshInterval)) })
+	r.queue.RunWorkers(ctx, 1, log, r.reconcile)
 }
 
-func (r *reconciler) refreshEvery(ctx context.Context, interval time.Duration) {
+func (r *reconciler) refreshCIDRsPeriodically(ctx context.Context, interval time.Duration) {
 	for clock.Sleep(ctx, interval, nil) {
-		r.queue.Add(keyRefresh)
+		r.queue.Add(queueKeyRefreshCIDRs)
 	}
 }
 
 // reconcile writes the status of all SpiderCoordinators.
 func (r *reconciler) reconcile(ctx context.Context, key string) (again bool, err error) {
-	if key == keyRefresh || r.lookup == nil {
-		r.lookup = newLookup(r.sources)
+	if key == queueKeyRefreshCIDRs || r.lookup == nil {
+		r.lookup = newCachingCIDRFinder(r.sources)
 	}
 	var failed []error
 	for _, sc := range r.informer.All() {
@@ -108,17 +108,17 @@ func (r *reconciler) reconcile(ctx context.Context, key string) (again bool, err
 		}
 		failed = append(failed, err)
 	}
-	r.endPass()
+	r.resetFailureTimerIfReadsSucceeded()
 	err = errors.Join(failed...)
 	return err != nil, err
 }
 
 // desiredStatus returns the status that a SpiderCoordinator should have. If a read fails, it returns the
-// error, so that the current status stays. Once reads have been failing for errorGracePeriod, it instead
+// error, so that the current status stays. Once reads have been failing for readErrorGracePeriod, it instead
 // returns a status that reports the error.
 func (r *reconciler) desiredStatus(ctx context.Context, sc *v2beta1.SpiderCoordinator) (v2beta1.CoordinatorStatus, error) {
-	pods, services, err := r.lookup.findNetworks(ctx, sc.Spec.PodCIDRType)
-	var undetermined *undeterminedError
+	pods, services, err := r.lookup.findPodAndServiceCIDRs(ctx, sc.Spec.PodCIDRType)
+	var undetermined *undeterminedCIDRError
 	switch {
 	case err == nil:
 		return v2beta1.CoordinatorStatus{
@@ -130,7 +130,7 @@ func (r *reconciler) desiredStatus(ctx context.Context, sc *v2beta1.SpiderCoordi
 	if r.failingSince.IsZero() {
 		r.failingSince = time.Now()
 	}
-	if time.Since(r.failingSince) < errorGracePeriod {
+	if time.Since(r.failingSince) < readErrorGracePeriod {
 		return v2beta1.CoordinatorStatus{}, fmt.Errorf("find out the networks for SpiderCoordinator %s: %w", sc.Name, err)
 	}
 	return v2beta1.CoordinatorStatus{
@@ -138,9 +138,9 @@ func (r *reconciler) desiredStatus(ctx context.Context, sc *v2beta1.SpiderCoordi
 	}, nil
 }
 
-// endPass runs at the end of each reconcile. It resets failingSince, the start of a series of failed reads,
-// if no read has failed in this reconcile.
-func (r *reconciler) endPass() {
+// resetFailureTimerIfReadsSucceeded runs at the end of each reconcile. It resets failingSince, the start of a
+// series of failed reads, if no read has failed in this reconcile.
+func (r *reconciler) resetFailureTimerIfReadsSucceeded() {
 	if !r.lookup.readFailed {
 		r.failingSince = time.Time{}
 	}
@@ -154,7 +154,7 @@ func (r *reconciler) updateStatus(ctx context.Context, sc *v2beta1.SpiderCoordin
 	next := sc.DeepCopy()
 	next.Status = status
 	if _, err := r.client.UpdateStatus(ctx, next, metav1.UpdateOptions{}); err != nil {
-		return fmt.Errorf("write the status of SpiderCoordinator %s: %w", sc.Name, reconcile.WriteError(err))
+		return fmt.Errorf("write the status of SpiderCoordinator %s: %w", sc.Name, reconcile.WrapIfWriteConflict(err))
 	}
 	r.log.Info("status written", "coordinator", sc.Name, "phase", status.Phase, "reason", status.Reason)
 	return nil
@@ -168,7 +168,7 @@ func (r *reconciler) removeFinalizer(ctx context.Context, sc *v2beta1.SpiderCoor
 		return nil
 	}
 	left := slices.DeleteFunc(slices.Clone(sc.Finalizers), func(f string) bool { return f == v2beta1.Finalizer })
-	if _, err := kube.Patch(ctx, r.client, sc, "metadata.finalizers", left); err != nil && !errors.Is(reconcile.WriteError(err), lease.ErrConflict) {
+	if _, err := kube.PatchField(ctx, r.client, sc, "metadata.finalizers", left); err != nil && !errors.Is(reconcile.WrapIfWriteConflict(err), lease.ErrConflict) {
 		return fmt.Errorf("remove the finalizer of SpiderCoordinator %s: %w", sc.Name, err)
 	}
 	return nil // After a conflict, a watch event triggers the retry.

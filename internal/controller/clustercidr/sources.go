@@ -18,44 +18,44 @@ import (
 // These constants name the objects that hold the cluster's network settings. The chart's RBAC rules name them
 // too.
 const (
-	// kubeadmConfig is the ConfigMap that kubeadm keeps (kubeadm.k8s.io/v1beta4,
+	// kubeadmConfigMapName is the ConfigMap that kubeadm keeps (kubeadm.k8s.io/v1beta4,
 	// ClusterConfiguration).
-	kubeadmConfig = metav1.NamespaceSystem + "/kubeadm-config"
-	// controllerManagerPods selects the static pods that kubeadm and similar tools create.
-	controllerManagerPods = "component=kube-controller-manager"
-	// defaultCiliumConfig is Cilium's ConfigMap in a default installation of Cilium's chart.
-	defaultCiliumConfig = metav1.NamespaceSystem + "/cilium-config"
-	flannelConfig       = "kube-flannel-cfg"
+	kubeadmConfigMapName = metav1.NamespaceSystem + "/kubeadm-config"
+	// controllerManagerPodSelector selects the static pods that kubeadm and similar tools create.
+	controllerManagerPodSelector = "component=kube-controller-manager"
+	// defaultCiliumConfigMapName is Cilium's ConfigMap in a default installation of Cilium's chart.
+	defaultCiliumConfigMapName = metav1.NamespaceSystem + "/cilium-config"
+	flannelConfigMapName       = "kube-flannel-cfg"
 )
 
 // These constants select which CIDRs to read from an object that records both kinds: the pod CIDRs or the
 // service CIDRs.
 const (
-	podNetworks     = "pods"
-	serviceNetworks = "services"
+	selectPodCIDRs     = "pods"
+	selectServiceCIDRs = "services"
 )
 
 // errCiliumUsesClusterCIDR means that Cilium takes the pod networks from the settings of Kubernetes.
-var errCiliumUsesClusterCIDR = undeterminedErrorf("Cilium takes the networks of pods from the cluster's settings")
+var errCiliumUsesClusterCIDR = undeterminedCIDRErrorf("Cilium takes the networks of pods from the cluster's settings")
 
-// sources reads the objects in which a cluster may record its pod and service networks.
-type sources struct {
+// cidrSources reads the objects in which a cluster may record its pod and service networks.
+type cidrSources struct {
 	kube *kube.Clients
 	// ciliumConfig is namespace/name of Cilium's ConfigMap.
 	ciliumConfig string
 }
 
-// source is one place where the cluster may record its pod or service CIDRs, such as a ConfigMap. If that
+// cidrSource is one place where the cluster may record its pod or service CIDRs, such as a ConfigMap. If that
 // place does not exist, the read function returns no CIDRs and no error.
-type source struct {
+type cidrSource struct {
 	name string
 	read func(context.Context) ([]netip.Prefix, error)
 }
 
 // serviceCIDRsSource returns the source that reads the ServiceCIDR objects (KEP-1880). It includes objects
 // that are being deleted, because services may still use their addresses.
-func (s sources) serviceCIDRsSource() source {
-	return source{"ServiceCIDRs", func(ctx context.Context) ([]netip.Prefix, error) {
+func (s cidrSources) serviceCIDRsSource() cidrSource {
+	return cidrSource{"ServiceCIDRs", func(ctx context.Context) ([]netip.Prefix, error) {
 		list, err := s.kube.ServiceCIDRs().List(ctx, metav1.ListOptions{})
 		if apierrors.IsNotFound(err) {
 			return nil, nil // The API server does not serve this kind.
@@ -75,9 +75,9 @@ func (s sources) serviceCIDRsSource() source {
 	}}
 }
 
-func (s sources) kubeadmSource(podsOrServices string) source {
-	return source{"ConfigMap " + kubeadmConfig + " of " + podsOrServices, func(ctx context.Context) ([]netip.Prefix, error) {
-		data, err := s.getConfigMap(ctx, kubeadmConfig)
+func (s cidrSources) kubeadmSource(podsOrServices string) cidrSource {
+	return cidrSource{"ConfigMap " + kubeadmConfigMapName + " of " + podsOrServices, func(ctx context.Context) ([]netip.Prefix, error) {
+		data, err := s.getConfigMap(ctx, kubeadmConfigMapName)
 		if data == nil || err != nil {
 			return nil, err
 		}
@@ -85,22 +85,22 @@ func (s sources) kubeadmSource(podsOrServices string) source {
 			Networking struct{ PodSubnet, ServiceSubnet string }
 		}
 		if err := yaml.Unmarshal([]byte(data["ClusterConfiguration"]), &config); err != nil {
-			return nil, undeterminedErrorf("ConfigMap %s has a ClusterConfiguration that is not YAML: correct it: %s", kubeadmConfig, err)
+			return nil, undeterminedCIDRErrorf("ConfigMap %s has a ClusterConfiguration that is not YAML: correct it: %s", kubeadmConfigMapName, err)
 		}
-		if podsOrServices == serviceNetworks {
-			return parseNetworks("networking.serviceSubnet in ConfigMap "+kubeadmConfig, config.Networking.ServiceSubnet)
+		if podsOrServices == selectServiceCIDRs {
+			return parseNetworks("networking.serviceSubnet in ConfigMap "+kubeadmConfigMapName, config.Networking.ServiceSubnet)
 		}
-		return parseNetworks("networking.podSubnet in ConfigMap "+kubeadmConfig, config.Networking.PodSubnet)
+		return parseNetworks("networking.podSubnet in ConfigMap "+kubeadmConfigMapName, config.Networking.PodSubnet)
 	}}
 }
 
-func (s sources) controllerManagerSource(podsOrServices string) source {
+func (s cidrSources) controllerManagerSource(podsOrServices string) cidrSource {
 	flag := "--cluster-cidr"
-	if podsOrServices == serviceNetworks {
+	if podsOrServices == selectServiceCIDRs {
 		flag = "--service-cluster-ip-range"
 	}
-	return source{"kube-controller-manager's " + flag, func(ctx context.Context) ([]netip.Prefix, error) {
-		list, err := s.kube.Pods(metav1.NamespaceSystem).List(ctx, metav1.ListOptions{LabelSelector: controllerManagerPods})
+	return cidrSource{"kube-controller-manager's " + flag, func(ctx context.Context) ([]netip.Prefix, error) {
+		list, err := s.kube.Pods(metav1.NamespaceSystem).List(ctx, metav1.ListOptions{LabelSelector: controllerManagerPodSelector})
 		if err != nil {
 			return nil, err
 		}
@@ -132,8 +132,8 @@ func flagValue(pod *corev1.Pod, flag string) (value string) {
 // calicoSource returns the source that reads Calico's IPPools for pods. It tries the API group
 // crd.projectcalico.org, and then projectcalico.org/v3, which some clusters store directly. Disabled pools
 // are included, because they may still have pods.
-func (s sources) calicoSource() source {
-	return source{"Calico's IPPools", func(ctx context.Context) ([]netip.Prefix, error) {
+func (s cidrSources) calicoSource() cidrSource {
+	return cidrSource{"Calico's IPPools", func(ctx context.Context) ([]netip.Prefix, error) {
 		var all []netip.Prefix
 		for _, path := range []string{"/apis/crd.projectcalico.org/v1/ippools", "/apis/projectcalico.org/v3/ippools"} {
 			var list struct {
@@ -149,7 +149,7 @@ func (s sources) calicoSource() source {
 				return nil, err
 			}
 			for _, pool := range list.Items {
-				if !allowsPods(pool.Spec.AllowedUses) {
+				if !calicoPoolAllowsPods(pool.Spec.AllowedUses) {
 					continue
 				}
 				networks, err := parseNetworks("spec.cidr of Calico's IPPool "+pool.Metadata.Name, pool.Spec.CIDR)
@@ -166,8 +166,9 @@ func (s sources) calicoSource() source {
 	}}
 }
 
-// allowsPods reports whether a Calico pool with these allowedUses serves pods. An empty list allows pods.
-func allowsPods(allowedUses []string) bool {
+// calicoPoolAllowsPods reports whether a Calico pool with these allowedUses serves pods. An empty list allows
+// pods.
+func calicoPoolAllowsPods(allowedUses []string) bool {
 	for _, use := range allowedUses {
 		if use == "Workload" {
 			return true
@@ -178,8 +179,8 @@ func allowsPods(allowedUses []string) bool {
 
 // ciliumSource returns the source that reads Cilium's configuration. It finds no networks in the IPAM modes
 // in which pods get addresses from a cloud network.
-func (s sources) ciliumSource() source {
-	return source{"ConfigMap " + s.ciliumConfig, func(ctx context.Context) ([]netip.Prefix, error) {
+func (s cidrSources) ciliumSource() cidrSource {
+	return cidrSource{"ConfigMap " + s.ciliumConfig, func(ctx context.Context) ([]netip.Prefix, error) {
 		data, err := s.getConfigMap(ctx, s.ciliumConfig)
 		if data == nil || err != nil {
 			return nil, err
@@ -191,19 +192,19 @@ func (s sources) ciliumSource() source {
 		case "multi-pool":
 			networks, err = s.listCiliumPools(ctx)
 		case "", "cluster-pool", "cluster-pool-v2beta":
-			networks, err = s.ciliumClusterPool(data)
+			networks, err = s.ciliumClusterPoolCIDRs(data)
 		default:
-			err = undeterminedErrorf("Cilium's IPAM mode %q has no networks that could be told: set spec.podCIDRType to none and name the networks of pods in spec.hijackCIDR", mode)
+			err = undeterminedCIDRErrorf("Cilium's IPAM mode %q has no networks that could be told: set spec.podCIDRType to none and name the networks of pods in spec.hijackCIDR", mode)
 		}
 		if err == nil && len(networks) == 0 {
-			err = undeterminedErrorf("Cilium (ConfigMap %s) names no network of pods: configure one there, or set spec.podCIDRType to none and name them in spec.hijackCIDR", s.ciliumConfig)
+			err = undeterminedCIDRErrorf("Cilium (ConfigMap %s) names no network of pods: configure one there, or set spec.podCIDRType to none and name them in spec.hijackCIDR", s.ciliumConfig)
 		}
 		return networks, err
 	}}
 }
 
-// ciliumClusterPool returns the networks that Cilium's operator divides among the nodes.
-func (s sources) ciliumClusterPool(data map[string]string) (podCIDRs []netip.Prefix, err error) {
+// ciliumClusterPoolCIDRs returns the networks that Cilium's operator divides among the nodes.
+func (s cidrSources) ciliumClusterPoolCIDRs(data map[string]string) (podCIDRs []netip.Prefix, err error) {
 	for _, family := range []string{"ipv4", "ipv6"} {
 		if data["enable-"+family] == "false" {
 			continue
@@ -219,7 +220,7 @@ func (s sources) ciliumClusterPool(data map[string]string) (podCIDRs []netip.Pre
 }
 
 // listCiliumPools returns the networks of all CiliumPodIPPools.
-func (s sources) listCiliumPools(ctx context.Context) (podCIDRs []netip.Prefix, err error) {
+func (s cidrSources) listCiliumPools(ctx context.Context) (podCIDRs []netip.Prefix, err error) {
 	for _, version := range []string{"v2", "v2alpha1"} {
 		type family struct{ CIDRs []string }
 		var list struct {
@@ -247,10 +248,10 @@ func (s sources) listCiliumPools(ctx context.Context) (podCIDRs []netip.Prefix, 
 
 // flannelSource returns the source that reads flannel's net-conf.json. It tries the namespace of flannel's
 // current manifest, and then kube-system, which older manifests use.
-func (s sources) flannelSource() source {
-	return source{"flannel's ConfigMap", func(ctx context.Context) ([]netip.Prefix, error) {
+func (s cidrSources) flannelSource() cidrSource {
+	return cidrSource{"flannel's ConfigMap", func(ctx context.Context) ([]netip.Prefix, error) {
 		for _, namespace := range []string{"kube-flannel", metav1.NamespaceSystem} {
-			name := namespace + "/" + flannelConfig
+			name := namespace + "/" + flannelConfigMapName
 			data, err := s.getConfigMap(ctx, name)
 			if err != nil {
 				return nil, err
@@ -260,7 +261,7 @@ func (s sources) flannelSource() source {
 			}
 			var conf struct{ Network, IPv6Network string }
 			if err := json.Unmarshal([]byte(data["net-conf.json"]), &conf); err != nil {
-				return nil, undeterminedErrorf("ConfigMap %s has a net-conf.json that is not JSON: correct it: %s", name, err)
+				return nil, undeterminedCIDRErrorf("ConfigMap %s has a net-conf.json that is not JSON: correct it: %s", name, err)
 			}
 			return parseNetworks("net-conf.json in ConfigMap "+name, conf.Network+","+conf.IPv6Network)
 		}
@@ -268,22 +269,22 @@ func (s sources) flannelSource() source {
 	}}
 }
 
-// nodesSource returns the last resort in the search for pod CIDRs. It never finds a CIDR. It returns an error
-// if nodes have a spec.podCIDR, as with k3s, because a cluster-wide pod CIDR then exists but is unknown.
-// Reading one node is enough to detect this.
-func (s sources) nodesSource() source {
-	return source{"Nodes", func(ctx context.Context) ([]netip.Prefix, error) {
+// sourceFailingIfNodesHaveCIDRs returns the last resort in the search for pod CIDRs. It never finds a CIDR.
+// It returns an error if nodes have a spec.podCIDR, as with k3s, because a cluster-wide pod CIDR then exists
+// but is unknown. Reading one node is enough to detect this.
+func (s cidrSources) sourceFailingIfNodesHaveCIDRs() cidrSource {
+	return cidrSource{"Nodes", func(ctx context.Context) ([]netip.Prefix, error) {
 		list, err := s.kube.Nodes().List(ctx, metav1.ListOptions{Limit: 1})
 		if err != nil || len(list.Items) == 0 || list.Items[0].Spec.PodCIDR == "" {
 			return nil, err
 		}
 		node := list.Items[0]
-		return nil, undeterminedErrorf("nodes have networks for pods (%s has %s), and nothing tells those of the whole cluster: set spec.podCIDRType to none and name them in spec.hijackCIDR", node.Name, node.Spec.PodCIDR)
+		return nil, undeterminedCIDRErrorf("nodes have networks for pods (%s has %s), and nothing tells those of the whole cluster: set spec.podCIDRType to none and name them in spec.hijackCIDR", node.Name, node.Spec.PodCIDR)
 	}}
 }
 
 // getConfigMap returns the data of the ConfigMap namespace/name, or nil if it does not exist.
-func (s sources) getConfigMap(ctx context.Context, name string) (map[string]string, error) {
+func (s cidrSources) getConfigMap(ctx context.Context, name string) (map[string]string, error) {
 	namespace, name, _ := strings.Cut(name, "/")
 	config, err := s.kube.ConfigMaps(namespace).Get(ctx, name, metav1.GetOptions{})
 	if apierrors.IsNotFound(err) {
@@ -300,7 +301,7 @@ func (s sources) getConfigMap(ctx context.Context, name string) (map[string]stri
 
 // listCustomResources decodes the list of custom resources at an API path into the last argument. If the CRD
 // is not installed, it finds no objects and returns no error.
-func (s sources) listCustomResources(ctx context.Context, path string, into any) error {
+func (s cidrSources) listCustomResources(ctx context.Context, path string, into any) error {
 	raw, err := s.kube.REST().Get().AbsPath(path).DoRaw(ctx)
 	if apierrors.IsNotFound(err) {
 		return nil
@@ -309,7 +310,7 @@ func (s sources) listCustomResources(ctx context.Context, path string, into any)
 		return err
 	}
 	if err := json.Unmarshal(raw, into); err != nil {
-		return undeterminedErrorf("the answer of %s is not a list: %s", path, err)
+		return undeterminedCIDRErrorf("the answer of %s is not a list: %s", path, err)
 	}
 	return nil
 }
@@ -320,7 +321,7 @@ func parseNetworks(origin, text string) ([]netip.Prefix, error) {
 	for _, word := range strings.FieldsFunc(text, func(r rune) bool { return r == ',' || r == ' ' || r == '\t' || r == '\n' }) {
 		p, err := netip.ParsePrefix(word)
 		if err != nil || p.Addr().Is4In6() {
-			return nil, undeterminedErrorf("%s says %q, which is no network: correct it to one like 10.244.0.0/16", origin, word)
+			return nil, undeterminedCIDRErrorf("%s says %q, which is no network: correct it to one like 10.244.0.0/16", origin, word)
 		}
 		all = append(all, p.Masked())
 	}

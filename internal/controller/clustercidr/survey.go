@@ -10,58 +10,60 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 )
 
-// undeterminedError explains why the cluster's networks cannot be determined, and what to do about it. An
+// undeterminedCIDRError explains why the cluster's networks cannot be determined, and what to do about it. An
 // immediate retry would not help.
-type undeterminedError struct{ reason string }
+type undeterminedCIDRError struct{ reason string }
 
-func (e *undeterminedError) Error() string { return e.reason }
+func (e *undeterminedCIDRError) Error() string { return e.reason }
 
-func undeterminedErrorf(format string, args ...any) error {
-	return &undeterminedError{fmt.Sprintf(format, args...)}
+func undeterminedCIDRErrorf(format string, args ...any) error {
+	return &undeterminedCIDRError{fmt.Sprintf(format, args...)}
 }
 
-// lookup finds the cluster's pod and service CIDRs in objects such as kubeadm's ConfigMap. It reads each
-// object when it is first needed, and caches the result.
-type lookup struct {
-	sources sources
-	results map[string]sourceResult
+// cachingCIDRFinder finds the cluster's pod and service CIDRs in objects such as kubeadm's ConfigMap. It
+// reads each object when it is first needed, and caches the result.
+type cachingCIDRFinder struct {
+	sources cidrSources
+	results map[string]cidrReadResult
 	// readFailed is set when reading an object that may record CIDRs failed with an error that is worth a
 	// retry.
 	readFailed bool
 }
 
-// sourceResult is the outcome of reading one place that may record CIDRs. It holds the CIDRs, if any, or the
+// cidrReadResult is the outcome of reading one place that may record CIDRs. It holds the CIDRs, if any, or the
 // reason why they cannot be determined.
-type sourceResult struct {
+type cidrReadResult struct {
 	networks []netip.Prefix
 	err      error
 }
 
-func newLookup(s sources) *lookup { return &lookup{sources: s, results: map[string]sourceResult{}} }
+func newCachingCIDRFinder(s cidrSources) *cachingCIDRFinder {
+	return &cachingCIDRFinder{sources: s, results: map[string]cidrReadResult{}}
+}
 
-// readCached returns the CIDRs that the given function reads, and caches them under name. An error is cached
+// readSourceCached returns the CIDRs that the given function reads, and caches them under name. An error is cached
 // too, unless a retry might succeed.
-func (s *lookup) readCached(ctx context.Context, name string, source func(context.Context) ([]netip.Prefix, error)) ([]netip.Prefix, error) {
+func (s *cachingCIDRFinder) readSourceCached(ctx context.Context, name string, source func(context.Context) ([]netip.Prefix, error)) ([]netip.Prefix, error) {
 	if f, ok := s.results[name]; ok {
 		return f.networks, f.err
 	}
 	networks, err := source(ctx)
 	if apierrors.IsForbidden(err) || apierrors.IsUnauthorized(err) {
-		err = undeterminedErrorf("the controller may not ask: %s: helm upgrade gives it the permission", err)
+		err = undeterminedCIDRErrorf("the controller may not ask: %s: helm upgrade gives it the permission", err)
 	}
-	var known *undeterminedError
+	var known *undeterminedCIDRError
 	if err != nil && !errors.As(err, &known) {
 		s.readFailed = true
 		return nil, fmt.Errorf("ask %s: %w", name, err)
 	}
-	s.results[name] = sourceResult{uniqueNetworks(networks), err}
+	s.results[name] = cidrReadResult{uniqueNetworks(networks), err}
 	return s.results[name].networks, err
 }
 
-// firstNetworks reads the candidates in order, and returns the CIDRs of the first that records any.
-func (s *lookup) firstNetworks(ctx context.Context, candidates ...source) ([]netip.Prefix, error) {
+// cidrsOfFirstNonEmptySource reads the candidates in order, and returns the CIDRs of the first that records any.
+func (s *cachingCIDRFinder) cidrsOfFirstNonEmptySource(ctx context.Context, candidates ...cidrSource) ([]netip.Prefix, error) {
 	for _, source := range candidates {
-		networks, err := s.readCached(ctx, source.name, source.read)
+		networks, err := s.readSourceCached(ctx, source.name, source.read)
 		if err != nil || len(networks) > 0 {
 			return networks, err
 		}
@@ -69,21 +71,21 @@ func (s *lookup) firstNetworks(ctx context.Context, candidates ...source) ([]net
 	return nil, nil
 }
 
-// findNetworks returns the cluster's pod CIDRs and service CIDRs. podCIDRType, from a SpiderCoordinator's
-// spec, selects where the pod CIDRs are looked up.
-func (s *lookup) findNetworks(ctx context.Context, podCIDRType string) (pods, services []netip.Prefix, err error) {
+// findPodAndServiceCIDRs returns the cluster's pod CIDRs and service CIDRs. podCIDRType, from a
+// SpiderCoordinator's spec, selects where the pod CIDRs are looked up.
+func (s *cachingCIDRFinder) findPodAndServiceCIDRs(ctx context.Context, podCIDRType string) (pods, services []netip.Prefix, err error) {
 	if pods, err = s.findPodCIDRs(ctx, podCIDRType); err != nil {
 		return nil, nil, err
 	}
-	services, err = s.firstNetworks(ctx, s.sources.serviceCIDRsSource(),
-		s.sources.kubeadmSource(serviceNetworks), s.sources.controllerManagerSource(serviceNetworks))
+	services, err = s.cidrsOfFirstNonEmptySource(ctx, s.sources.serviceCIDRsSource(),
+		s.sources.kubeadmSource(selectServiceCIDRs), s.sources.controllerManagerSource(selectServiceCIDRs))
 	if err == nil && len(services) == 0 {
-		err = undeterminedErrorf("the Service CIDR is unknown: there is no ServiceCIDR, ConfigMap %s has no networking.serviceSubnet, and no pod of kube-controller-manager has --service-cluster-ip-range. Set networking.serviceSubnet in the ConfigMap", kubeadmConfig)
+		err = undeterminedCIDRErrorf("the Service CIDR is unknown: there is no ServiceCIDR, ConfigMap %s has no networking.serviceSubnet, and no pod of kube-controller-manager has --service-cluster-ip-range. Set networking.serviceSubnet in the ConfigMap", kubeadmConfigMapName)
 	}
 	return pods, services, err
 }
 
-func (s *lookup) findPodCIDRs(ctx context.Context, podCIDRType string) ([]netip.Prefix, error) {
+func (s *cachingCIDRFinder) findPodCIDRs(ctx context.Context, podCIDRType string) ([]netip.Prefix, error) {
 	switch podCIDRType {
 	case "none":
 		return nil, nil
@@ -92,33 +94,33 @@ func (s *lookup) findPodCIDRs(ctx context.Context, podCIDRType string) ([]netip.
 	case "cluster":
 		return s.kubernetesPodCIDRs(ctx)
 	case "calico":
-		networks, err := s.firstNetworks(ctx, s.sources.calicoSource())
+		networks, err := s.cidrsOfFirstNonEmptySource(ctx, s.sources.calicoSource())
 		if err == nil && len(networks) == 0 {
-			err = undeterminedErrorf("podCIDRType is calico, and Calico has no IPPool for pods: create one, or set spec.podCIDRType to auto")
+			err = undeterminedCIDRErrorf("podCIDRType is calico, and Calico has no IPPool for pods: create one, or set spec.podCIDRType to auto")
 		}
 		return networks, err
 	case "cilium":
 		networks, err := s.ciliumPodCIDRs(ctx)
 		if err == nil && len(networks) == 0 {
-			err = undeterminedErrorf("podCIDRType is cilium, and there is no ConfigMap %s: set the chart's global.ciliumConfigMap to Cilium's, or spec.podCIDRType to auto", s.sources.ciliumConfig)
+			err = undeterminedCIDRErrorf("podCIDRType is cilium, and there is no ConfigMap %s: set the chart's global.ciliumConfigMap to Cilium's, or spec.podCIDRType to auto", s.sources.ciliumConfig)
 		}
 		return networks, err
 	}
-	return nil, undeterminedErrorf("podCIDRType is %q: set spec.podCIDRType to auto, cluster, calico, cilium or none", podCIDRType)
+	return nil, undeterminedCIDRErrorf("podCIDRType is %q: set spec.podCIDRType to auto, cluster, calico, cilium or none", podCIDRType)
 }
 
 // kubernetesPodCIDRs returns the pod networks from the settings of kubeadm or kube-controller-manager.
-func (s *lookup) kubernetesPodCIDRs(ctx context.Context) ([]netip.Prefix, error) {
-	networks, err := s.firstNetworks(ctx, s.sources.kubeadmSource(podNetworks), s.sources.controllerManagerSource(podNetworks))
+func (s *cachingCIDRFinder) kubernetesPodCIDRs(ctx context.Context) ([]netip.Prefix, error) {
+	networks, err := s.cidrsOfFirstNonEmptySource(ctx, s.sources.kubeadmSource(selectPodCIDRs), s.sources.controllerManagerSource(selectPodCIDRs))
 	if err == nil && len(networks) == 0 {
-		err = undeterminedErrorf("the pod CIDR is unknown: ConfigMap %s has no networking.podSubnet, and no pod of kube-controller-manager has --cluster-cidr. Set spec.podCIDRType to none and name the networks in spec.hijackCIDR", kubeadmConfig)
+		err = undeterminedCIDRErrorf("the pod CIDR is unknown: ConfigMap %s has no networking.podSubnet, and no pod of kube-controller-manager has --cluster-cidr. Set spec.podCIDRType to none and name the networks in spec.hijackCIDR", kubeadmConfigMapName)
 	}
 	return networks, err
 }
 
 // ciliumPodCIDRs returns Cilium's pod networks, or nothing if Cilium is not installed.
-func (s *lookup) ciliumPodCIDRs(ctx context.Context) ([]netip.Prefix, error) {
-	networks, err := s.firstNetworks(ctx, s.sources.ciliumSource())
+func (s *cachingCIDRFinder) ciliumPodCIDRs(ctx context.Context) ([]netip.Prefix, error) {
+	networks, err := s.cidrsOfFirstNonEmptySource(ctx, s.sources.ciliumSource())
 	if errors.Is(err, errCiliumUsesClusterCIDR) {
 		return s.kubernetesPodCIDRs(ctx)
 	}
@@ -132,8 +134,8 @@ func (s *lookup) ciliumPodCIDRs(ctx context.Context) ([]netip.Prefix, error) {
 //
 // Only files on a node show which network plugin that node runs. The controller cannot see the files of other
 // nodes, so it relies on the plugins' API objects.
-func (s *lookup) detectPodCIDRs(ctx context.Context) ([]netip.Prefix, error) {
-	calico, err := s.firstNetworks(ctx, s.sources.calicoSource())
+func (s *cachingCIDRFinder) detectPodCIDRs(ctx context.Context) ([]netip.Prefix, error) {
+	calico, err := s.cidrsOfFirstNonEmptySource(ctx, s.sources.calicoSource())
 	if err != nil {
 		return nil, err
 	}
@@ -144,8 +146,8 @@ func (s *lookup) detectPodCIDRs(ctx context.Context) ([]netip.Prefix, error) {
 	if found := uniqueNetworks(slices.Concat(calico, cilium)); len(found) > 0 {
 		return found, nil
 	}
-	return s.firstNetworks(ctx, s.sources.kubeadmSource(podNetworks), s.sources.controllerManagerSource(podNetworks),
-		s.sources.flannelSource(), s.sources.nodesSource())
+	return s.cidrsOfFirstNonEmptySource(ctx, s.sources.kubeadmSource(selectPodCIDRs), s.sources.controllerManagerSource(selectPodCIDRs),
+		s.sources.flannelSource(), s.sources.sourceFailingIfNodesHaveCIDRs())
 }
 
 // uniqueNetworks removes duplicates from networks and preserves the order.

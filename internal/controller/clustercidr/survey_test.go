@@ -29,7 +29,7 @@ func (f ailing) RoundTrip(r *http.Request) (*http.Response, error) {
 	}, nil
 }
 
-func (f ailing) sources(t *testing.T) sources {
+func (f ailing) sources(t *testing.T) cidrSources {
 	t.Helper()
 	clients, err := kube.New(&rest.Config{
 		Host: "http://api", ContentConfig: rest.ContentConfig{ContentType: "application/json"},
@@ -37,7 +37,7 @@ func (f ailing) sources(t *testing.T) sources {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return sources{kube: clients, ciliumConfig: defaultCiliumConfig}
+	return cidrSources{kube: clients, ciliumConfig: defaultCiliumConfigMapName}
 }
 
 const oneServiceCIDR = `{"apiVersion":"networking.k8s.io/v1","kind":"ServiceCIDRList","metadata":{},"items":[{"metadata":{"name":"kubernetes"},"spec":{"cidrs":["10.96.0.0/12"]}}]}`
@@ -51,30 +51,30 @@ func TestReadsThatFailForAMinuteClearTheStatus(t *testing.T) {
 			}
 			return http.StatusOK, oneServiceCIDR
 		})
-		r := &reconciler{lookup: newLookup(server.sources(t))}
+		r := &reconciler{lookup: newCachingCIDRFinder(server.sources(t))}
 		sc := &v2beta1.SpiderCoordinator{ObjectMeta: metav1.ObjectMeta{Name: "default"}, Spec: v2beta1.CoordinatorSpec{PodCIDRType: "none"}}
 		right := v2beta1.CoordinatorStatus{Phase: "Synced", ServiceCIDR: []string{"10.96.0.0/12"}}
 		for range 2 {
 			broken = true
 			begun := time.Now()
-			for time.Since(begun) < errorGracePeriod {
+			for time.Since(begun) < readErrorGracePeriod {
 				if status, err := r.desiredStatus(t.Context(), sc); err == nil {
 					t.Fatalf("after %s of failing reads the status is %+v", time.Since(begun), status)
 				}
-				r.endPass()
+				r.resetFailureTimerIfReadsSucceeded()
 				time.Sleep(time.Second)
 			}
 			status, err := r.desiredStatus(t.Context(), sc)
 			if err != nil || status.Phase != v2beta1.CoordinatorNotReady || !strings.Contains(status.Reason, "no leader") || status.ServiceCIDR != nil {
-				t.Errorf("after %s of failing reads: %+v, %v", errorGracePeriod, status, err)
+				t.Errorf("after %s of failing reads: %+v, %v", readErrorGracePeriod, status, err)
 			}
-			r.endPass()
+			r.resetFailureTimerIfReadsSucceeded()
 			broken = false
 			if status, err = r.desiredStatus(t.Context(), sc); err != nil || !cmp.Equal(right, status) {
 				t.Errorf("once the server answers: %+v, %v", status, err)
 			}
-			r.endPass()
-			r.lookup = newLookup(r.lookup.sources)
+			r.resetFailureTimerIfReadsSucceeded()
+			r.lookup = newCachingCIDRFinder(r.lookup.sources)
 		}
 	})
 }
@@ -86,7 +86,7 @@ func TestWhatAnAgentMayNotReadIsSaidAtOnce(t *testing.T) {
 		}
 		return http.StatusOK, oneServiceCIDR
 	})
-	r := &reconciler{lookup: newLookup(server.sources(t))}
+	r := &reconciler{lookup: newCachingCIDRFinder(server.sources(t))}
 	sc := &v2beta1.SpiderCoordinator{Spec: v2beta1.CoordinatorSpec{PodCIDRType: "calico"}}
 	status, err := r.desiredStatus(t.Context(), sc)
 	if err != nil || status.Phase != v2beta1.CoordinatorNotReady || !strings.Contains(status.Reason, "helm upgrade") {

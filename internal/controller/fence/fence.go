@@ -47,9 +47,9 @@ func Run(ctx context.Context, c *cluster.Client, holdDown time.Duration, metrics
 			HoldDown: holdDown,
 			Now:      time.Now,
 			Node:     func(ctx context.Context, name string) (*corev1.Node, error) { return readNode(ctx, c, name) },
-			Access:   func() IsOpen { return (&holder.Access{Cluster: c}).IsOpen },
+			Access:   func() NamespaceMayUseFunc { return (&holder.NamespaceAccessChecker{Cluster: c}).NamespaceMayUse },
 			Pods: func(ctx context.Context, node string) ([]corev1.Pod, error) {
-				return cluster.PodsOn(ctx, c.Kube(), node)
+				return cluster.ListPodsOnNode(ctx, c.Kube(), node)
 			},
 		},
 		queue:   reconcile.NewQueue[lease.Node]("fence"),
@@ -57,14 +57,14 @@ func Run(ctx context.Context, c *cluster.Client, holdDown time.Duration, metrics
 		events:  caches.Events,
 		log:     log,
 	}
-	if !watch.Synced(ctx, r.blocks, r.nodes) {
+	if !watch.WaitForCacheSync(ctx, r.blocks, r.nodes) {
 		return
 	}
 	if err := r.addEventHandlers(); err != nil {
 		log.Error("cannot begin", "err", err)
 		return
 	}
-	r.queue.Work(ctx, 1, log, r.reconcile)
+	r.queue.RunWorkers(ctx, 1, log, r.reconcile)
 }
 
 func readNode(ctx context.Context, c *cluster.Client, name string) (*corev1.Node, error) {
@@ -105,10 +105,10 @@ func (r *reconciler) onNodeChange(was, is *corev1.Node) {
 // just gone, it is queued for the end of the waiting time (hold-down). A node without a known lease is queued
 // too, because one of its leases may still turn up. Such a node is forgotten after the hold-down.
 func (r *reconciler) observeLessee(lessee lease.Node, node *corev1.Node) {
-	if !r.fencer.Observe(lessee, node) {
+	if !r.fencer.ObserveNode(lessee, node) {
 		return
 	}
-	if len(r.blocks.By(reconcile.IndexLessee, lessee.UID)) > 0 {
+	if len(r.blocks.By(reconcile.IndexBlocksByNodeUID, lessee.UID)) > 0 {
 		r.log.Info("a node with leases is gone, its leases end after the hold-down", "node", lessee.Name, "holdDown", r.fencer.HoldDown)
 	}
 	r.queue.AddAfter(lessee, r.fencer.HoldDown)
@@ -116,7 +116,7 @@ func (r *reconciler) observeLessee(lessee lease.Node, node *corev1.Node) {
 
 func (r *reconciler) reconcile(ctx context.Context, lessee lease.Node) (again bool, err error) {
 	var blocks []string
-	for _, b := range r.blocks.By(reconcile.IndexLessee, lessee.UID) {
+	for _, b := range r.blocks.By(reconcile.IndexBlocksByNodeUID, lessee.UID) {
 		blocks = append(blocks, b.Name)
 	}
 	done, err := r.fencer.Fence(ctx, lessee, blocks)
@@ -127,7 +127,7 @@ func (r *reconciler) reconcile(ctx context.Context, lessee lease.Node) (again bo
 		r.log.Info("ended the lease of a node that is gone", "node", lessee.Name, "block", name)
 	}
 	if done.Addresses > 0 {
-		r.metrics.Fenced(done.Addresses)
+		r.metrics.CountAddressesOfLostNodes(done.Addresses)
 		r.recordLeasesEnded(lessee, done.Addresses)
 	}
 	return len(done.Waiting) > 0, err

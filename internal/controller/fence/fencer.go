@@ -34,18 +34,18 @@ type Fencer struct {
 	Pods func(ctx context.Context, node string) ([]corev1.Pod, error)
 	// Access returns a function that decides which addresses a namespace may use. Each call of [Fencer.Fence]
 	// gets a new function. If Access is nil, every namespace may use every address.
-	Access func() IsOpen
+	Access func() NamespaceMayUseFunc
 
 	mu sync.Mutex
 	// gone maps the UID of a node to the time when it was first seen gone.
 	gone map[string]time.Time
 }
 
-// IsOpen reports whether the pods of a namespace are allowed to use an address.
-type IsOpen = func(ctx context.Context, namespace string, addr netip.Addr) (bool, error)
+// NamespaceMayUseFunc reports whether the pods of a namespace are allowed to use an address.
+type NamespaceMayUseFunc = func(ctx context.Context, namespace string, addr netip.Addr) (bool, error)
 
-// Result lists what [Fencer.Fence] has done to the leases of a node.
-type Result struct {
+// EndedLeasesReport lists what [Fencer.Fence] has done to the leases of a node.
+type EndedLeasesReport struct {
 	// Ended lists the blocks in which the node has no lease any more.
 	Ended []string
 	// Waiting lists the blocks in which the node keeps addresses, because pods that may use them are still
@@ -58,14 +58,14 @@ type Result struct {
 	Rest time.Duration
 }
 
-// Observe records whether lessee, a node that may lease addresses, is gone. node is the cached Node of that
+// ObserveNode records whether lessee, a node that may lease addresses, is gone. node is the cached Node of that
 // name, or nil. The caller must report every change, because [Fencer.HoldDown] restarts for a node that
 // returns and goes again. Observe returns true if the node has just gone. The caller then waits for HoldDown
 // and calls [Fencer.Fence].
-func (f *Fencer) Observe(lessee lease.Node, node *corev1.Node) (justGone bool) {
+func (f *Fencer) ObserveNode(lessee lease.Node, node *corev1.Node) (justGone bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if !isGone(node, lessee.UID) {
+	if !isNodeGone(node, lessee.UID) {
 		delete(f.gone, lessee.UID)
 		return false
 	}
@@ -79,10 +79,10 @@ func (f *Fencer) Observe(lessee lease.Node, node *corev1.Node) (justGone bool) {
 	return true
 }
 
-// isGone reports whether the node with the UID is deleted, replaced or out of service. node is the Node that
+// isNodeGone reports whether the node with the UID is deleted, replaced or out of service. node is the Node that
 // now has its name, or nil.
-func isGone(node *corev1.Node, uid string) bool {
-	return node == nil || string(node.UID) != uid || cluster.OutOfService(node)
+func isNodeGone(node *corev1.Node, uid string) bool {
+	return node == nil || string(node.UID) != uid || cluster.HasOutOfServiceTaint(node)
 }
 
 // Fence ends the leases of a node in the named blocks. The node must have been gone for [Fencer.HoldDown],
@@ -92,17 +92,17 @@ func isGone(node *corev1.Node, uid string) bool {
 //
 // After its last lease has ended, the node is forgotten. For a lease that is found later, the wait starts
 // again.
-func (f *Fencer) Fence(ctx context.Context, lessee lease.Node, blocks []string) (Result, error) {
-	since, gone := f.goneTime(lessee)
+func (f *Fencer) Fence(ctx context.Context, lessee lease.Node, blocks []string) (EndedLeasesReport, error) {
+	since, gone := f.nodeGoneSince(lessee)
 	if !gone {
-		return Result{}, nil
+		return EndedLeasesReport{}, nil
 	}
 	if remaining := f.HoldDown - f.Now().Sub(since); remaining > 0 {
-		return Result{Rest: remaining}, nil
+		return EndedLeasesReport{Rest: remaining}, nil
 	}
 	if len(blocks) == 0 {
 		f.forgetNode(lessee)
-		return Result{}, nil
+		return EndedLeasesReport{}, nil
 	}
 	return f.endLeases(ctx, lessee, since, blocks)
 }
@@ -111,8 +111,8 @@ func (f *Fencer) Fence(ctx context.Context, lessee lease.Node, blocks []string) 
 // the Node, and updates each block only if its resourceVersion is unchanged. A node that comes back writes
 // each of its blocks before it assigns an address. So either this function sees that the node is back, or the
 // update fails.
-func (f *Fencer) endLeases(ctx context.Context, lessee lease.Node, since time.Time, blocks []string) (Result, error) {
-	var done Result
+func (f *Fencer) endLeases(ctx context.Context, lessee lease.Node, since time.Time, blocks []string) (EndedLeasesReport, error) {
+	var done EndedLeasesReport
 	var errs []error
 	var read []lease.Block
 	for _, name := range blocks {
@@ -126,15 +126,15 @@ func (f *Fencer) endLeases(ctx context.Context, lessee lease.Node, since time.Ti
 			read = append(read, b)
 		}
 	}
-	pods := f.newPodAddresses(lessee, since, read)
+	pods := f.newGoneNodePodAddresses(lessee, since, read)
 	gone, err := f.lookUpNodeAndPods(ctx, lessee, pods)
-	if err != nil || pods.unknownPodKeepsAllLeases() {
-		return Result{}, errors.Join(append(errs, err, pods.unknownErr)...)
+	if err != nil || pods.unknownAddressesBlockAllLeases() {
+		return EndedLeasesReport{}, errors.Join(append(errs, err, pods.unknownErr)...)
 	}
 	errs = append(errs, pods.unknownErr)
 	if !gone {
 		f.forgetNode(lessee)
-		return Result{}, nil
+		return EndedLeasesReport{}, nil
 	}
 	for _, b := range read {
 		had := b.LeasedTo(lessee.UID).Len()
@@ -157,7 +157,7 @@ func (f *Fencer) endLeases(ctx context.Context, lessee lease.Node, since time.Ti
 	return done, errors.Join(errs...)
 }
 
-func (f *Fencer) goneTime(lessee lease.Node) (since time.Time, gone bool) {
+func (f *Fencer) nodeGoneSince(lessee lease.Node) (since time.Time, gone bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	since, gone = f.gone[lessee.UID]
@@ -172,7 +172,7 @@ func (f *Fencer) forgetNode(lessee lease.Node) {
 
 // lookUpNodeAndPods fetches a Node and its pods right before the node's leases are ended. It returns false if
 // the node is back. Otherwise it adds the addresses of the node's pods to addrs.
-func (f *Fencer) lookUpNodeAndPods(ctx context.Context, lessee lease.Node, addrs *podAddresses) (gone bool, err error) {
+func (f *Fencer) lookUpNodeAndPods(ctx context.Context, lessee lease.Node, addrs *goneNodePodAddresses) (gone bool, err error) {
 	node, err := f.Node(ctx, lessee.Name)
 	switch {
 	case errors.Is(err, lease.ErrNotFound):
@@ -180,7 +180,7 @@ func (f *Fencer) lookUpNodeAndPods(ctx context.Context, lessee lease.Node, addrs
 	case err != nil:
 		return true, fmt.Errorf("read node %s: %w", lessee.Name, err)
 	}
-	if !isGone(node, lessee.UID) {
+	if !isNodeGone(node, lessee.UID) {
 		return false, nil
 	}
 	pods, err := f.Pods(ctx, lessee.Name)
@@ -200,7 +200,7 @@ func (f *Fencer) lookUpNodeAndPods(ctx context.Context, lessee lease.Node, addrs
 
 // endLease ends the lease that the node with the UID has in a block, except for the addresses in held. It
 // returns how many addresses stay leased. Pins are not changed.
-func endLease(ctx context.Context, c lease.Cluster, b lease.Block, uid string, held usedAddresses) (left int, err error) {
+func endLease(ctx context.Context, c lease.Cluster, b lease.Block, uid string, held addressesUsedByPods) (left int, err error) {
 	ended := b.Fence(uid, held.inBlock(&b))
 	left = b.LeasedTo(uid).Len()
 	if ended == 0 {
@@ -212,13 +212,13 @@ func endLease(ctx context.Context, c lease.Cluster, b lease.Block, uid string, h
 	return left, nil
 }
 
-// usedAddresses is the set of addresses that pods may use. If only a SpiderEndpoint lists an address, the
+// addressesUsedByPods is the set of addresses that pods may use. If only a SpiderEndpoint lists an address, the
 // value is that endpoint's pod name or virtual machine. Such an address counts as in use only while it is
 // pinned to that value. An address with the zero value always counts as in use.
-type usedAddresses map[netip.Addr]lease.Identity
+type addressesUsedByPods map[netip.Addr]lease.Identity
 
 // inBlock returns, for each address of the set that lies in the block, whether it counts as in use.
-func (u usedAddresses) inBlock(b *lease.Block) map[netip.Addr]bool {
+func (u addressesUsedByPods) inBlock(b *lease.Block) map[netip.Addr]bool {
 	used := map[netip.Addr]bool{}
 	for addr, id := range u {
 		if lease.BlockOf(addr) != b.Prefix() {

@@ -50,7 +50,7 @@ func TestOnlyANodeThatIsGoneIsGone(t *testing.T) {
 		{"it is cordoned", nodeOf("a", "node.kubernetes.io/unschedulable"), false},
 	} {
 		f := Fencer{Now: time.Now}
-		if got := f.Observe(lease.Node{Name: "a", UID: "a"}, test.node); got != test.want {
+		if got := f.ObserveNode(lease.Node{Name: "a", UID: "a"}, test.node); got != test.want {
 			t.Errorf("%s: gone %v, want %v", test.name, got, test.want)
 		}
 	}
@@ -225,9 +225,9 @@ func TestPodBoundToTheNodeHoldsItsAddresses(t *testing.T) {
 		},
 	} {
 		test.pod.Namespace = "default"
-		b := (&Fencer{Cluster: c}).newPodAddresses(lease.Node{}, time.Unix(5000, 0), nil)
+		b := (&Fencer{Cluster: c}).newGoneNodePodAddresses(lease.Node{}, time.Unix(5000, 0), nil)
 		b.successor = test.successor
-		if err := b.addPod(t.Context(), &test.pod); err != nil || errors.Is(b.unknownErr, errUnknownAddresses) != test.unknown {
+		if err := b.addPod(t.Context(), &test.pod); err != nil || errors.Is(b.unknownErr, errPodAddressesUnknown) != test.unknown {
 			t.Errorf("%s: %v and %v, want unknown %v", test.name, err, b.unknownErr, test.unknown)
 		}
 		held := b.used
@@ -282,8 +282,8 @@ func TestFencingEndsOneNodesLeaseAndKeepsPins(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	held := usedAddresses{b.Addr(3): {}}
-	end := func(held usedAddresses) (int, error) {
+	held := addressesUsedByPods{b.Addr(3): {}}
+	end := func(held addressesUsedByPods) (int, error) {
 		b, err := c.Block(t.Context(), b.Name())
 		if err != nil {
 			t.Fatal(err)
@@ -345,8 +345,8 @@ func TestAddressThatAnIdentitysEndpointNamesIsInUseWithItsPinOnly(t *testing.T) 
 		e := &lease.Endpoint{Namespace: "default", Pod: "web-0", PodUID: "u", Sticky: test.sticky, Addresses: []lease.EndpointAddress{
 			{Interface: "net1", Addr: b.Addr(0)}, {Interface: "eth0", Addr: b.Addr(1)}, {Interface: "net1", Addr: b.Addr(2)},
 		}}
-		held := usedAddresses{}
-		addKnownAddresses(pod, e, held)
+		held := addressesUsedByPods{}
+		addEndpointAndStatusAddresses(pod, e, held)
 		if diff := cmp.Diff(test.want, held.inBlock(&b), cmp.Comparer(func(x, y netip.Addr) bool { return x == y })); diff != "" {
 			t.Errorf("an endpoint %s (-want +got):\n%s", name, diff)
 		}
@@ -417,11 +417,11 @@ func (w *ward) claim(cidr string) (block string) {
 
 // glance lets the cache show the node with the taints.
 func (w *ward) glance(taints ...string) (news bool) {
-	return w.Observe(w.lessee, nodeOf("a", taints...))
+	return w.ObserveNode(w.lessee, nodeOf("a", taints...))
 }
 
 // fence fences in the named blocks and reports what came of it.
-func (w *ward) fence(blocks ...string) Result {
+func (w *ward) fence(blocks ...string) EndedLeasesReport {
 	w.Helper()
 	done, err := w.Fence(w.Context(), w.lessee, blocks)
 	if err != nil {
@@ -466,7 +466,7 @@ func TestHoldDownStartsAnewWhenTheNodeWasSeen(t *testing.T) {
 
 func TestNodeFoundAliveRightBeforeIsNotFenced(t *testing.T) {
 	w := newWard(t)
-	w.Observe(w.lessee, nil) // the cache has no Node
+	w.ObserveNode(w.lessee, nil) // the cache has no Node
 	w.node = nodeOf("a")
 	w.now = w.now.Add(holdDown)
 	if done := w.fence(w.block); w.asked != 1 || w.leased(w.block) != 3 {
@@ -490,10 +490,10 @@ func TestNodeKeepsItsLeaseWhileAPodIsBoundToIt(t *testing.T) {
 	w := newWard(t)
 	other := w.claim("10.6.168.112/28")
 	w.pods = []corev1.Pod{{ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: "p", UID: "p"}}}
-	w.Observe(w.lessee, nil)
+	w.ObserveNode(w.lessee, nil)
 	w.node = nil
 	w.now = w.now.Add(holdDown)
-	if done, err := w.Fence(t.Context(), w.lessee, []string{w.block, other}); !errors.Is(err, errUnknownAddresses) || len(done.Ended) > 0 {
+	if done, err := w.Fence(t.Context(), w.lessee, []string{w.block, other}); !errors.Is(err, errPodAddressesUnknown) || len(done.Ended) > 0 {
 		t.Errorf("with a pod whose addresses nothing tells: %+v, %v", done, err)
 	}
 	w.pods[0].Status.PodIPs = []corev1.PodIP{{IP: "10.6.168.98"}}
@@ -530,11 +530,11 @@ func TestErrorIsNoEvidenceThatANodeIsGone(t *testing.T) {
 func TestLeaseThatComesToLightLaterEndsToo(t *testing.T) {
 	w := newWard(t)
 	w.node = nil
-	w.Observe(w.lessee, nil)
+	w.ObserveNode(w.lessee, nil)
 	w.now = w.now.Add(holdDown)
 	w.fence(w.block)
 	late := w.claim("10.6.168.112/28") // the last update of a node that is no more
-	if !w.Observe(w.lessee, nil) {
+	if !w.ObserveNode(w.lessee, nil) {
 		t.Fatal("a block that names a node that was fenced is no news, so it would never be read")
 	}
 	if done := w.fence(late); w.leased(late) != 3 || done.Rest != holdDown {
@@ -582,7 +582,7 @@ func TestCardOfAPodWithoutASandboxStaysInUse(t *testing.T) {
 		ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: "a", UID: "a"},
 		Spec:       corev1.PodSpec{ResourceClaims: []corev1.PodResourceClaim{{Name: "rail"}}}, Status: withoutSandbox(corev1.PodStatus{}, 1001),
 	}
-	b := (&Fencer{Cluster: c}).newPodAddresses(lease.Node{}, time.Time{}, nil)
+	b := (&Fencer{Cluster: c}).newGoneNodePodAddresses(lease.Node{}, time.Time{}, nil)
 	b.successor = readyFor(time.Hour)
 	err := b.addPod(t.Context(), &pod)
 	if _, ok := b.used[addr]; !ok || err != nil {

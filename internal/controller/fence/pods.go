@@ -18,14 +18,14 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// errUnknownAddresses is returned if a pod with unknown addresses is still bound to a node that is gone.
-var errUnknownAddresses = errors.New("a pod is still bound to the node that is gone and its addresses are not known: " +
+// errPodAddressesUnknown is returned if a pod with unknown addresses is still bound to a node that is gone.
+var errPodAddressesUnknown = errors.New("a pod is still bound to the node that is gone and its addresses are not known: " +
 	"delete the pod if the node will not come back")
 
-// podAddresses collects the addresses that may still be used by the pods of a node that is gone.
-type podAddresses struct {
+// goneNodePodAddresses collects the addresses that may still be used by the pods of a node that is gone.
+type goneNodePodAddresses struct {
 	cluster         lease.Cluster
-	namespaceMayUse IsOpen
+	namespaceMayUse NamespaceMayUseFunc
 	// leased lists the node's addresses. goneSince is when the node was first seen gone.
 	leased    []netip.Addr
 	goneSince time.Time
@@ -34,14 +34,14 @@ type podAddresses struct {
 	successor    *corev1.Node
 	outOfService bool
 
-	used usedAddresses
+	used addressesUsedByPods
 	// unknownErr names a pod whose addresses are unknown, or is nil. That pod may use any address that its
 	// namespace is allowed to use.
 	unknownErr error
 }
 
-func (f *Fencer) newPodAddresses(lessee lease.Node, since time.Time, blocks []lease.Block) *podAddresses {
-	b := &podAddresses{cluster: f.Cluster, goneSince: since, used: usedAddresses{}}
+func (f *Fencer) newGoneNodePodAddresses(lessee lease.Node, since time.Time, blocks []lease.Block) *goneNodePodAddresses {
+	b := &goneNodePodAddresses{cluster: f.Cluster, goneSince: since, used: addressesUsedByPods{}}
 	b.namespaceMayUse = func(context.Context, string, netip.Addr) (bool, error) { return true, nil }
 	if f.Access != nil {
 		b.namespaceMayUse = f.Access()
@@ -54,9 +54,9 @@ func (f *Fencer) newPodAddresses(lessee lease.Node, since time.Time, blocks []le
 	return b
 }
 
-// unknownPodKeepsAllLeases reports whether no lease of the node can end, because a pod with unknown addresses
-// may use any of them.
-func (b *podAddresses) unknownPodKeepsAllLeases() bool {
+// unknownAddressesBlockAllLeases reports whether all of the node's addresses must stay leased. That is the
+// case if a pod with unknown addresses may use any of them.
+func (b *goneNodePodAddresses) unknownAddressesBlockAllLeases() bool {
 	unused := func(addr netip.Addr) bool { _, held := b.used[addr]; return !held }
 	return b.unknownErr != nil && !slices.ContainsFunc(b.leased, unused)
 }
@@ -72,17 +72,17 @@ func (b *podAddresses) unknownPodKeepsAllLeases() bool {
 // freed. One example is a pod that was created after the node had gone, and that no kubelet has reported
 // during HoldDown. Another is a pod that has lost its sandbox or was rejected, although its status and
 // SpiderEndpoint still list the addresses of its last sandbox.
-func (b *podAddresses) addPod(ctx context.Context, pod *corev1.Pod) error {
+func (b *goneNodePodAddresses) addPod(ctx context.Context, pod *corev1.Pod) error {
 	if !cluster.MayHaveAddresses(pod) || hasOnlyFinalizersLeft(pod) {
 		return nil
 	}
-	if err := b.addNICAddresses(ctx, pod); err != nil {
+	if err := b.addDRANETAddresses(ctx, pod); err != nil {
 		return err
 	}
-	if since, lost := cluster.WithoutSandbox(pod); lost && isConfirmedBySuccessor(b.successor, since) {
+	if since, lost := cluster.NeedsNewSandbox(pod); lost && isConfirmedByReplacementNode(b.successor, since) {
 		return nil
 	}
-	statusIsCurrent := isConfirmedBySuccessor(b.successor, bindTime(pod)) || pod.CreationTimestamp.After(b.goneSince)
+	statusIsCurrent := isConfirmedByReplacementNode(b.successor, bindTime(pod)) || pod.CreationTimestamp.After(b.goneSince)
 	if !cluster.HadSandbox(pod) && statusIsCurrent {
 		return nil
 	}
@@ -90,10 +90,10 @@ func (b *podAddresses) addPod(ctx context.Context, pod *corev1.Pod) error {
 	if err != nil && !errors.Is(err, lease.ErrNotFound) {
 		return fmt.Errorf("read endpoint %s/%s: %w", pod.Namespace, pod.Name, err)
 	}
-	interfaces, others := addKnownAddresses(pod, &e, b.used)
+	interfaces, others := addEndpointAndStatusAddresses(pod, &e, b.used)
 	mayHaveSandbox := cluster.HadSandbox(pod) || !b.outOfService
 	if !allInterfacesKnown(pod, interfaces) && mayHaveSandbox {
-		others, b.unknownErr = b.leased, fmt.Errorf("pod %s/%s: %w", pod.Namespace, pod.Name, errUnknownAddresses)
+		others, b.unknownErr = b.leased, fmt.Errorf("pod %s/%s: %w", pod.Namespace, pod.Name, errPodAddressesUnknown)
 	}
 	for _, addr := range others {
 		open, err := b.namespaceMayUse(ctx, pod.Namespace, addr)
@@ -115,15 +115,15 @@ func hasOnlyFinalizersLeft(pod *corev1.Pod) bool {
 	return pod.DeletionTimestamp != nil && grace != nil && *grace == 0 && len(pod.Finalizers) > 0
 }
 
-// addNICAddresses adds the addresses of the NICs that DRANET has given to a pod. DRANET reuses these
+// addDRANETAddresses adds the addresses of the NICs that DRANET has given to a pod. DRANET reuses these
 // addresses for the pod's next sandbox without asking Holdfast again.
-func (b *podAddresses) addNICAddresses(ctx context.Context, pod *corev1.Pod) error {
+func (b *goneNodePodAddresses) addDRANETAddresses(ctx context.Context, pod *corev1.Pod) error {
 	if len(pod.Spec.ResourceClaims) == 0 {
 		return nil
 	}
 	e, err := b.cluster.Endpoint(ctx, pod.Namespace, pod.Name)
 	for _, a := range e.Addresses {
-		if e.PodUID == string(pod.UID) && dranet.IsNIC(a.Interface) {
+		if e.PodUID == string(pod.UID) && dranet.IsDRAInterfaceName(a.Interface) {
 			b.used[a.Addr] = lease.Identity{}
 		}
 	}
@@ -134,11 +134,11 @@ func (b *podAddresses) addNICAddresses(ctx context.Context, pod *corev1.Pod) err
 // the state of every pod.
 const kubeletReportDelay = time.Minute
 
-// isConfirmedBySuccessor reports whether a pod condition that began at since is still reliable after the
+// isConfirmedByReplacementNode reports whether a pod condition that began at since is still reliable after the
 // pod's Node was replaced. successor is the new Node of the same name, or nil. The condition is reliable if
 // it is no older than successor. It is also reliable if the new kubelet has been ready long enough to check
 // every pod bound to its Node. A kubelet either stops such a pod or reports its state.
-func isConfirmedBySuccessor(successor *corev1.Node, since metav1.Time) bool {
+func isConfirmedByReplacementNode(successor *corev1.Node, since metav1.Time) bool {
 	if successor == nil {
 		return false
 	}
@@ -153,22 +153,22 @@ func isConfirmedBySuccessor(successor *corev1.Node, since metav1.Time) bool {
 	return false
 }
 
-// addKnownAddresses adds the addresses in the pod's SpiderEndpoint and status to used. unverified lists the
-// addresses that appear only in Multus' network-status annotation, which a tenant can write (multi-network
-// specification 1.3, section 5). interfaces is the highest number of interfaces that the endpoint, the status
-// or the annotation lists.
-func addKnownAddresses(pod *corev1.Pod, e *lease.Endpoint, used usedAddresses) (interfaces int, unverified []netip.Addr) {
-	records := holder.Records{Pods: []holder.Pod{holder.UnreachablePod(pod)}}
+// addEndpointAndStatusAddresses adds the addresses in the pod's SpiderEndpoint and status to used. unverified
+// lists the addresses that appear only in Multus' network-status annotation, which a tenant can write
+// (multi-network specification 1.3, section 5). interfaces is the highest number of interfaces that the
+// endpoint, the status or the annotation lists.
+func addEndpointAndStatusAddresses(pod *corev1.Pod, e *lease.Endpoint, used addressesUsedByPods) (interfaces int, unverified []netip.Addr) {
+	records := holder.ClusterObjects{Pods: []holder.Pod{holder.PodOnUnreachableNode(pod)}}
 	names := map[string]bool{}
 	if e.PodUID == string(pod.UID) {
 		records.Endpoints = append(records.Endpoints, holder.EndpointFromRecord(*e))
 		for _, a := range e.Addresses {
-			if !dranet.IsNIC(a.Interface) {
+			if !dranet.IsDRAInterfaceName(a.Interface) {
 				names[a.Interface] = true
 			}
 		}
 	}
-	for addr, evidence := range holder.Find(records, holder.ForPods()).Holders() {
+	for addr, evidence := range holder.Find(records, holder.PolicyForPodAddressesInUse()).Holders() {
 		_, known := used[addr]
 		switch {
 		case evidence.Unverified:

@@ -49,13 +49,13 @@ func fenceWith(t *testing.T, pod *corev1.Pod, node *corev1.Node, unread error) (
 			return node, nil
 		},
 		Pods: func(context.Context, string) ([]corev1.Pod, error) { return []corev1.Pod{*pod}, nil },
-		Access: func() IsOpen {
+		Access: func() NamespaceMayUseFunc {
 			return func(_ context.Context, namespace string, addr netip.Addr) (bool, error) {
-				return holder.IsOpen(pools, namespace, nil, addr), unread
+				return holder.NamespaceMayUse(pools, namespace, nil, addr), unread
 			}
 		},
 	}
-	f.Observe(gone, node)
+	f.ObserveNode(gone, node)
 	now = now.Add(f.HoldDown)
 	_, err = f.Fence(t.Context(), gone, []string{b.Name()})
 	return c.Blocks()[0].LeasedTo(gone.UID), err
@@ -105,7 +105,7 @@ func TestPodOfANodeThatIsGoneHoldsOnlyAddressesThatItMayUse(t *testing.T) {
 		pod := tenantsPod()
 		test.change(pod)
 		held, err := fenceWith(t, pod, test.node, nil)
-		if held != test.held || (err != nil) != test.unknown || errors.Is(err, errUnknownAddresses) != test.unknown {
+		if held != test.held || (err != nil) != test.unknown || errors.Is(err, errPodAddressesUnknown) != test.unknown {
 			t.Errorf("%s: %s stay leased, %v; want %s, unknown: %t", name, held, err, test.held, test.unknown)
 		}
 	}

@@ -26,13 +26,13 @@ type Collector struct {
 	StatefulSet func(ctx context.Context, namespace, name string) (StatefulSet, error)
 	// Machine looks up a virtual machine by quorum reads. If withPods is set, it lists the machine's pods
 	// first. If Machine is nil, the addresses of virtual machines are kept.
-	Machine func(ctx context.Context, namespace, name string, withPods bool) (Machine, error)
+	Machine func(ctx context.Context, namespace, name string, withPods bool) (VirtualMachineStatus, error)
 	// IPAMClaims finds the namespace's IPAMClaim whose status lists the address, and returns it as a holder
 	// that the address can be pinned to. A nil function means that there are no IPAMClaims.
 	IPAMClaims func(ctx context.Context, namespace string, addr netip.Addr) (holder lease.Holder, ok bool, err error)
 	// Owner returns the pods that the owner of a SpiderEndpoint has or will create. The function fetches the
 	// owner by a quorum read. If Owner is nil, no pod counts as dropped by its owner.
-	Owner func(ctx context.Context, namespace string, owner lease.Reference) (identity.Members, error)
+	Owner func(ctx context.Context, namespace string, owner lease.Reference) (identity.WantedPods, error)
 	// Interfaces returns the network interfaces that a pod requests, or nil if they are unknown. The function
 	// fetches the pod by a quorum read, and checks its UID. If Interfaces is nil, every pod may request any
 	// interface.
@@ -49,8 +49,8 @@ type Collector struct {
 	Surveyed func(ctx context.Context, pool string) (bool, error)
 }
 
-// Result lists what [Collector.CollectBlock] has done to a block.
-type Result struct {
+// BlockCleanupResult lists what [Collector.RemoveUnneededPins] has done to a block.
+type BlockCleanupResult struct {
 	// Removed lists the pins whose removal the API server has confirmed.
 	Removed []lease.Pin
 	// Waiting lists the pins that can be removed once their pod has ended.
@@ -59,7 +59,7 @@ type Result struct {
 	Deleted bool
 }
 
-// CollectBlock removes the unneeded pins of an IPBlock in two updates, each conditional on the
+// RemoveUnneededPins removes the unneeded pins of an IPBlock in two updates, each conditional on the
 // resourceVersion. The first update marks the pins as releasing. Then the pod, its StatefulSet and its
 // SpiderEndpoint are looked up again. The second update removes the pins.
 //
@@ -72,19 +72,19 @@ type Result struct {
 // Only marked pins and the pins for which suspect returns true are looked up; a nil suspect selects every
 // pin. Pins that do not outlive their pod ([lease.Holder.OutlivesPod]) are left to package pins. A block
 // without leases and pins is deleted. A missing block is not an error.
-func (c *Collector) CollectBlock(ctx context.Context, name string, suspect func(lease.Pin) bool) (Result, error) {
+func (c *Collector) RemoveUnneededPins(ctx context.Context, name string, suspect func(lease.Pin) bool) (BlockCleanupResult, error) {
 	b, err := c.Cluster.Block(ctx, name)
 	if errors.Is(err, lease.ErrNotFound) {
-		return Result{}, nil
+		return BlockCleanupResult{}, nil
 	}
 	if err != nil {
-		return Result{}, fmt.Errorf("read block %s: %w", name, err)
+		return BlockCleanupResult{}, fmt.Errorf("read block %s: %w", name, err)
 	}
 	if b.Empty() {
 		if err := c.Cluster.DeleteBlock(ctx, b); err != nil {
-			return Result{}, fmt.Errorf("delete empty block %s: %w", name, err)
+			return BlockCleanupResult{}, fmt.Errorf("delete empty block %s: %w", name, err)
 		}
-		return Result{Deleted: true}, nil
+		return BlockCleanupResult{Deleted: true}, nil
 	}
 	pins := slices.DeleteFunc(slices.Clone(b.Pins), func(p lease.Pin) bool {
 		if !p.Holder().OutlivesPod() {
@@ -93,28 +93,28 @@ func (c *Collector) CollectBlock(ctx context.Context, name string, suspect func(
 		return !p.Releasing && suspect != nil && !suspect(p)
 	})
 	if len(pins) == 0 {
-		return Result{}, nil
+		return BlockCleanupResult{}, nil
 	}
-	verdicts, unknown := c.judgePins(ctx, &b, pins)
-	fresh, err := c.markReleasing(ctx, &b, pins, verdicts)
+	verdicts, unknown := c.decidePinRemovals(ctx, &b, pins)
+	fresh, err := c.markPinsReleasing(ctx, &b, pins, verdicts)
 	if err != nil {
-		return Result{}, errors.Join(err, unknown)
+		return BlockCleanupResult{}, errors.Join(err, unknown)
 	}
 	if fresh {
-		again, err := c.judgePins(ctx, &b, markedPins(&b, pins))
+		again, err := c.decidePinRemovals(ctx, &b, pinsMarkedReleasing(&b, pins))
 		maps.Copy(verdicts, again)
 		unknown = errors.Join(unknown, err)
 	}
-	done, err := c.removeMarked(ctx, &b, pins, verdicts)
+	done, err := c.removeMarkedPins(ctx, &b, pins, verdicts)
 	return done, errors.Join(err, unknown)
 }
 
-// markReleasing is the first step of removing pins. It sets Releasing on each pin whose verdict is to remove
+// markPinsReleasing is the first step of removing pins. It sets Releasing on each pin whose verdict is to remove
 // it, and writes the block. It reports whether it marked any pin. If so, it replaces b with the stored block.
-func (c *Collector) markReleasing(ctx context.Context, b *lease.Block, pins []lease.Pin, verdicts map[lease.Pin]verdict) (bool, error) {
+func (c *Collector) markPinsReleasing(ctx context.Context, b *lease.Block, pins []lease.Pin, verdicts map[lease.Pin]pinDecision) (bool, error) {
 	fresh := false
 	for _, p := range pins {
-		if p.Releasing || verdicts[p] != release {
+		if p.Releasing || verdicts[p] != removePinNow {
 			continue
 		}
 		if err := b.MarkReleasing(p.Addr, p.Identity); err != nil {
@@ -133,35 +133,35 @@ func (c *Collector) markReleasing(ctx context.Context, b *lease.Block, pins []le
 	return true, nil
 }
 
-// markedPins returns the elements of pins that b marks as releasing. The elements keep their old value of
+// pinsMarkedReleasing returns the elements of pins that b marks as releasing. The elements keep their old value of
 // Releasing, because they are the keys of the map of verdicts.
-func markedPins(b *lease.Block, pins []lease.Pin) []lease.Pin {
+func pinsMarkedReleasing(b *lease.Block, pins []lease.Pin) []lease.Pin {
 	return slices.DeleteFunc(slices.Clone(pins), func(p lease.Pin) bool {
 		now, ok := b.PinAt(p.Addr)
 		return !ok || now.Identity != p.Identity || !now.Releasing
 	})
 }
 
-// removeMarked is the second step of removing pins. It removes each pin that is marked as releasing and is
+// removeMarkedPins is the second step of removing pins. It removes each pin that is marked as releasing and is
 // still unneeded, unmarks the other pins, and writes the block. The verdicts must come from reads made after
 // the marks were stored. The write also keeps an earlier update, whose response was lost, from taking effect
 // later.
-func (c *Collector) removeMarked(ctx context.Context, b *lease.Block, pins []lease.Pin, verdicts map[lease.Pin]verdict) (Result, error) {
-	var done Result
+func (c *Collector) removeMarkedPins(ctx context.Context, b *lease.Block, pins []lease.Pin, verdicts map[lease.Pin]pinDecision) (BlockCleanupResult, error) {
+	var done BlockCleanupResult
 	changed := false
 	for _, p := range pins {
-		if verdicts[p] == wait {
+		if verdicts[p] == removePinAfterPodEnds {
 			done.Waiting = append(done.Waiting, p)
 		}
 	}
-	for _, p := range markedPins(b, pins) {
+	for _, p := range pinsMarkedReleasing(b, pins) {
 		step := b.Unmark
-		if verdicts[p] == release {
+		if verdicts[p] == removePinNow {
 			step = b.Unpin
 			done.Removed = append(done.Removed, p)
 		}
 		if err := step(p.Addr, p.Identity); err != nil {
-			return Result{}, err
+			return BlockCleanupResult{}, err
 		}
 		changed = true
 	}
@@ -169,29 +169,29 @@ func (c *Collector) removeMarked(ctx context.Context, b *lease.Block, pins []lea
 		return done, nil
 	}
 	if err := c.pinToIPAMClaims(ctx, b, done.Removed); err != nil {
-		return Result{}, err
+		return BlockCleanupResult{}, err
 	}
 	if _, err := c.Cluster.PutBlock(ctx, *b); err != nil {
-		return Result{}, fmt.Errorf("remove released pins of block %s: %w", b.Name(), err)
+		return BlockCleanupResult{}, fmt.Errorf("remove released pins of block %s: %w", b.Name(), err)
 	}
 	return done, nil
 }
 
-// judgePins decides by quorum reads whether to keep or remove each of the given pins of b. A pin is kept if
-// its pod or virtual machine cannot be looked up, because the address may be in use.
-func (c *Collector) judgePins(ctx context.Context, b *lease.Block, pins []lease.Pin) (map[lease.Pin]verdict, error) {
-	found := c.lookUpPins(ctx, pins)
-	verdicts := make(map[lease.Pin]verdict, len(pins))
+// decidePinRemovals decides by quorum reads whether to keep or remove each of the given pins of b. A pin is
+// kept if its pod or virtual machine cannot be looked up, because the address may be in use.
+func (c *Collector) decidePinRemovals(ctx context.Context, b *lease.Block, pins []lease.Pin) (map[lease.Pin]pinDecision, error) {
+	found := c.lookUpPinOwners(ctx, pins)
+	verdicts := make(map[lease.Pin]pinDecision, len(pins))
 	var errs []error
 	for _, l := range found {
 		errs = append(errs, l.err)
 	}
 	for _, p := range pins {
-		verdicts[p] = keep
-		i := slices.IndexFunc(found, func(l *ownerLookup) bool { return l.pinOwner == ownerOf(p) })
+		verdicts[p] = keepPin
+		i := slices.IndexFunc(found, func(l *pinOwnerLookup) bool { return l.pinOwner == ownerOf(p) })
 		if found[i].err == nil {
 			lessee, _ := b.LesseeOf(p.Addr)
-			verdicts[p] = judgePin(p, lessee.Name, found[i].ownerState)
+			verdicts[p] = decidePinRemoval(p, lessee.Name, found[i].pinOwnerStatus)
 		}
 	}
 	return verdicts, errors.Join(errs...)

@@ -36,7 +36,7 @@ type history struct {
 
 func newHistory(t *testing.T, replicas int32) *history {
 	h := &history{
-		t: t, set: &gc.StatefulSet{Window: identity.Window{Replicas: replicas}, Retention: identity.Retention{UID: "web"}},
+		t: t, set: &gc.StatefulSet{StatefulSetOrdinals: identity.StatefulSetOrdinals{Replicas: replicas}, Retention: identity.StatefulSetRetention{UID: "web"}},
 		on: map[string]func() leasetest.Fault{}, seen: map[string]int{},
 	}
 	h.Cluster = leasetest.NewCluster(h.fault)
@@ -136,17 +136,17 @@ func (h *history) wantUnpinned(addr netip.Addr) {
 }
 
 // collect calls the collector until it has no error, at most ten times.
-func (h *history) collect() gc.Result {
+func (h *history) collect() gc.BlockCleanupResult {
 	h.t.Helper()
 	var err error
 	for range 10 {
-		var done gc.Result
-		if done, err = h.collector().CollectBlock(h.t.Context(), block, nil); err == nil {
+		var done gc.BlockCleanupResult
+		if done, err = h.collector().RemoveUnneededPins(h.t.Context(), block, nil); err == nil {
 			return done
 		}
 	}
 	h.t.Fatalf("the collector does not come to an end: %v", err)
-	return gc.Result{}
+	return gc.BlockCleanupResult{}
 }
 
 func TestScaleDownGivesPinAndEndpointBack(t *testing.T) {
@@ -157,7 +157,7 @@ func TestScaleDownGivesPinAndEndpointBack(t *testing.T) {
 	if len(done.Removed) != 1 || done.Removed[0].Identity != identityOf("web-1") {
 		t.Errorf("removed %v, want the pin of web-1", done.Removed)
 	}
-	if _, err := h.collector().CollectEndpoint(t.Context(), "default", "web-1"); err != nil {
+	if _, err := h.collector().CleanUpEndpoint(t.Context(), "default", "web-1"); err != nil {
 		t.Fatal(err)
 	}
 	if es := h.Endpoints(); len(es) != 0 {
@@ -183,8 +183,8 @@ func TestScaleDownCostsSevenRequestsAPodAndAFewForAll(t *testing.T) {
 		return window(ctx, namespace, name)
 	}
 	before := len(h.Calls())
-	done, err := c.CollectBlock(t.Context(), block, func(p lease.Pin) bool {
-		_, ordinal, _ := identity.SplitPodName(p.Identity.Pod)
+	done, err := c.RemoveUnneededPins(t.Context(), block, func(p lease.Pin) bool {
+		_, ordinal, _ := identity.SplitStatefulSetPodName(p.Identity.Pod)
 		return ordinal >= 8
 	})
 	if err != nil || len(done.Removed) != 8 {
@@ -194,7 +194,7 @@ func TestScaleDownCostsSevenRequestsAPodAndAFewForAll(t *testing.T) {
 	for _, p := range done.Removed {
 		gone = append(gone, gc.Pod{Namespace: p.Identity.Namespace, Name: p.Identity.Pod})
 	}
-	if _, failed, err := c.CollectEndpoints(t.Context(), gone); err != nil || len(failed) > 0 {
+	if _, failed, err := c.CleanUpEndpoints(t.Context(), gone); err != nil || len(failed) > 0 {
 		t.Fatalf("failed %v, %v", failed, err)
 	}
 	cost := map[string]int{}
@@ -217,7 +217,7 @@ func TestUnreadableEndpointLeavesTheOthers(t *testing.T) {
 		h.change(func(b *lease.Block) error { b.Pins = nil; return nil })
 	}
 	h.on["Endpoint 2"] = func() leasetest.Fault { return leasetest.Fault{Kind: leasetest.Lost} }
-	_, failed, err := h.collector().CollectEndpoints(t.Context(), []gc.Pod{{"default", "web-0"}, {"default", "web-1"}, {"default", "web-2"}})
+	_, failed, err := h.collector().CleanUpEndpoints(t.Context(), []gc.Pod{{"default", "web-0"}, {"default", "web-1"}, {"default", "web-2"}})
 	if diff := cmp.Diff([]gc.Pod{{Namespace: "default", Name: "web-1"}}, failed); diff != "" || err == nil {
 		t.Errorf("%v, -want +got:\n%s", err, diff)
 	}
@@ -241,7 +241,7 @@ func TestEndpointKeepsTheAddressThatASurveyPinsMeanwhile(t *testing.T) {
 		h.change(func(b *lease.Block) error { b.Hold(addr101, identityOf("web-0")); return nil })
 		return true, nil
 	}
-	if _, err := c.CollectEndpoint(t.Context(), "default", "web-0"); err != nil || len(h.Endpoints()) != 1 {
+	if _, err := c.CleanUpEndpoint(t.Context(), "default", "web-0"); err != nil || len(h.Endpoints()) != 1 {
 		t.Errorf("%v, want the endpoint kept\n%s", err, h)
 	}
 }
@@ -251,7 +251,7 @@ func TestWantedPinCostsNoWrite(t *testing.T) {
 	h.place("web-1", addr101)
 	before := h.Blocks()[0].Version
 	h.collect()
-	if _, err := h.collector().CollectEndpoint(t.Context(), "default", "web-1"); err != nil {
+	if _, err := h.collector().CleanUpEndpoint(t.Context(), "default", "web-1"); err != nil {
 		t.Fatal(err)
 	}
 	h.wantPinned("web-1", addr101)
@@ -357,7 +357,7 @@ func TestUnpinLosesToConfirmingRead(t *testing.T) {
 		h.change(func(b *lease.Block) error { return b.Unmark(addr101, identityOf("web-1")) })
 		return leasetest.Fault{}
 	}
-	_, err := h.collector().CollectBlock(t.Context(), block, nil)
+	_, err := h.collector().RemoveUnneededPins(t.Context(), block, nil)
 	if !errors.Is(err, lease.ErrConflict) {
 		t.Errorf("removal ended with %v, want a conflict", err)
 	}
@@ -370,7 +370,7 @@ func TestLateRemovalIsEndedByTheNextUpdate(t *testing.T) {
 	h := newHistory(t, 1)
 	h.place("web-1", addr101)
 	h.on["PutBlock 2"] = func() leasetest.Fault { return leasetest.Fault{Kind: leasetest.Late} }
-	if _, err := h.collector().CollectBlock(t.Context(), block, nil); err == nil {
+	if _, err := h.collector().RemoveUnneededPins(t.Context(), block, nil); err == nil {
 		t.Fatal("the answer was lost, and the collector reports success")
 	}
 	h.set.Replicas = 2 // and the removal is still under way
@@ -385,7 +385,7 @@ func TestLateMarkIsTakenOffAgain(t *testing.T) {
 	h := newHistory(t, 1)
 	h.place("web-1", addr101)
 	h.on["PutBlock 1"] = func() leasetest.Fault { return leasetest.Fault{Kind: leasetest.Late} }
-	if _, err := h.collector().CollectBlock(t.Context(), block, nil); err == nil {
+	if _, err := h.collector().RemoveUnneededPins(t.Context(), block, nil); err == nil {
 		t.Fatal("the answer was lost, and the collector reports success")
 	}
 	h.set.Replicas = 2
@@ -407,7 +407,7 @@ func TestErrorIsNoEvidence(t *testing.T) {
 			h := newHistory(t, 1)
 			h.place("web-1", addr101)
 			h.on[key] = func() leasetest.Fault { return leasetest.Fault{Kind: leasetest.Lost} }
-			if _, err := h.collector().CollectBlock(t.Context(), block, nil); err == nil {
+			if _, err := h.collector().RemoveUnneededPins(t.Context(), block, nil); err == nil {
 				t.Errorf("%s lost: the collector reports success", key)
 			}
 			if _, ok := h.pin(addr101); !ok {
@@ -418,7 +418,7 @@ func TestErrorIsNoEvidence(t *testing.T) {
 	h := newHistory(t, 1)
 	h.place("web-1", addr101)
 	h.err = errors.New("the API server is not there")
-	if _, err := h.collector().CollectBlock(t.Context(), block, nil); !errors.Is(err, h.err) {
+	if _, err := h.collector().RemoveUnneededPins(t.Context(), block, nil); !errors.Is(err, h.err) {
 		t.Errorf("StatefulSet unreadable: %v", err)
 	}
 	h.wantPinned("web-1", addr101)
@@ -451,7 +451,7 @@ func TestErrorKeepsItsOwnPodsPinsOnly(t *testing.T) {
 	h.place("web-0", addr101)
 	h.place("web-1", addr101.Next())
 	h.on["PodAt 1"] = func() leasetest.Fault { return leasetest.Fault{Kind: leasetest.Lost} }
-	done, err := h.collector().CollectBlock(t.Context(), block, nil)
+	done, err := h.collector().RemoveUnneededPins(t.Context(), block, nil)
 	if err == nil || len(done.Removed) != 1 {
 		t.Errorf("removed %v, %v, want one pin gone and an error of the other", done.Removed, err)
 	}
@@ -475,14 +475,14 @@ func TestPointerWithoutPinGoes(t *testing.T) {
 	}
 
 	h.SetPod("default", "web-1", worker.Name, false)
-	if waits, err := h.collector().CollectEndpoint(t.Context(), "default", "web-1"); err != nil || !waits {
+	if waits, err := h.collector().CleanUpEndpoint(t.Context(), "default", "web-1"); err != nil || !waits {
 		t.Fatalf("it waits for the end of its pod: %t, %v", waits, err)
 	}
 	if got := h.Endpoints(); len(got) != 1 || len(got[0].Addresses) != 2 {
 		t.Errorf("endpoints %v, want no change while a pod of the name exists", got)
 	}
 	h.DeletePod("default", "web-1")
-	if waits, err := h.collector().CollectEndpoint(t.Context(), "default", "web-1"); err != nil || waits {
+	if waits, err := h.collector().CleanUpEndpoint(t.Context(), "default", "web-1"); err != nil || waits {
 		t.Fatalf("it waits without a pod: %t, %v", waits, err)
 	}
 	if got := h.Endpoints(); len(got) != 1 || len(got[0].Addresses) != 1 || got[0].Addresses[0].Addr != kept[0].Addr {
@@ -509,7 +509,7 @@ func TestPointerLosesToPlacement(t *testing.T) {
 		}
 		return leasetest.Fault{}
 	}
-	if _, err := h.collector().CollectEndpoint(t.Context(), "default", "web-1"); !errors.Is(err, lease.ErrConflict) {
+	if _, err := h.collector().CleanUpEndpoint(t.Context(), "default", "web-1"); !errors.Is(err, lease.ErrConflict) {
 		t.Errorf("deletion ended with %v, want a conflict", err)
 	}
 	if len(h.Endpoints()) != 1 {
@@ -550,7 +550,7 @@ func TestEndpointOfStatelessPodIsLeftAlone(t *testing.T) {
 	if _, err := h.PutEndpoint(t.Context(), lease.Endpoint{Namespace: "default", Pod: "nginx-x2x4z"}); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := h.collector().CollectEndpoint(t.Context(), "default", "nginx-x2x4z"); err != nil {
+	if _, err := h.collector().CleanUpEndpoint(t.Context(), "default", "nginx-x2x4z"); err != nil {
 		t.Fatal(err)
 	}
 	if len(h.Endpoints()) != 1 {
@@ -592,7 +592,7 @@ func TestStatelessPinLastsAsLongAsItsPod(t *testing.T) {
 		if !exists {
 			h.DeletePod("default", "web-1")
 		}
-		if _, err := c.CollectBlock(t.Context(), block, nil); err != nil {
+		if _, err := c.RemoveUnneededPins(t.Context(), block, nil); err != nil {
 			t.Fatal(err)
 		}
 		if _, pinned := h.pin(addr101); pinned != exists {
@@ -614,13 +614,13 @@ func TestEmptiedEndpointStaysUntilItsLastPinIsGone(t *testing.T) {
 	}
 	c := h.collector()
 	c.HasPins = func(string, string) bool { _, pinned := h.pin(addr101); return pinned }
-	if waits, err := c.CollectEndpoint(t.Context(), "default", "web-1"); err != nil || !waits || len(h.Endpoints()) != 1 {
+	if waits, err := c.CleanUpEndpoint(t.Context(), "default", "web-1"); err != nil || !waits || len(h.Endpoints()) != 1 {
 		t.Fatalf("beside a pin: waits %t, %v, endpoints %v", waits, err, h.Endpoints())
 	}
-	if _, err := c.CollectBlock(t.Context(), block, nil); err != nil {
+	if _, err := c.RemoveUnneededPins(t.Context(), block, nil); err != nil {
 		t.Fatal(err)
 	}
-	if waits, err := c.CollectEndpoint(t.Context(), "default", "web-1"); err != nil || waits || len(h.Endpoints()) != 0 {
+	if waits, err := c.CleanUpEndpoint(t.Context(), "default", "web-1"); err != nil || waits || len(h.Endpoints()) != 0 {
 		t.Errorf("after the pin: waits %t, %v, endpoints %v", waits, err, h.Endpoints())
 	}
 }

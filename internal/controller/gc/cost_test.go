@@ -91,10 +91,10 @@ func (s *subject) store() {
 // collect does what the reconciler does for the block, and tells what has become of the pin.
 func (s *subject) collect(c *Collector) string {
 	name := lease.Name(lease.BlockOf(s.pin.Addr))
-	done, err := c.CollectBlock(s.Context(), name, nil)
+	done, err := c.RemoveUnneededPins(s.Context(), name, nil)
 	s.must(err)
 	if len(done.Removed) > 0 {
-		_, err = c.CollectEndpoint(s.Context(), "default", s.endpoint.Pod)
+		_, err = c.CleanUpEndpoint(s.Context(), "default", s.endpoint.Pod)
 		s.must(err)
 	}
 	b, err := s.fleet.Block(s.Context(), name)
@@ -116,11 +116,11 @@ func TestLookupsCostTheSameInALargeNamespace(t *testing.T) {
 	if os.Getenv("LONG") == "" {
 		t.Skip("it creates 2,560 virtual machines: make counts runs it, with LONG=yes")
 	}
-	config := cluster.Config(apitest.Start(t), "holdfast-test")
+	config := cluster.NewRESTConfig(apitest.Start(t), "holdfast-test")
 	fleet := apitest.NewFleet(t, config)
 	apitest.InstallAnyKind(t, config, "example.com", "Database")
 	var m apitest.Meter
-	metered := cluster.Config(config, "metered")
+	metered := cluster.NewRESTConfig(config, "metered")
 	metered.Wrap(m.Wrap)
 	c := apitest.Must[*cluster.Client](t)(cluster.New(metered, nil))
 
@@ -129,10 +129,10 @@ func TestLookupsCostTheSameInALargeNamespace(t *testing.T) {
 	var wg sync.WaitGroup
 	t.Cleanup(wg.Wait)
 	wg.Go(func() { holder.IPAMClaims.RunWithContext(t.Context()) })
-	rules := identity.Rules{StatefulSets: true, Machines: true, Kinds: identity.Kinds{{APIVersion: "example.com/v1", Kind: "Database", Resource: "databases", Pods: ".spec.pods"}}}
+	rules := identity.AddressKeepingRules{StatefulSets: true, Machines: true, Kinds: identity.StablePodOwnerKinds{{APIVersion: "example.com/v1", Kind: "Database", Resource: "databases", Pods: ".spec.pods"}}}
 	collector := &Collector{
-		Cluster: c, StatefulSet: (&reconciler{cluster: c}).fetchSet, Machine: FindMachine(c.Kube().REST(), true), IPAMClaims: holder.FindByAddress,
-		Owner: FindOwner(c.Kube().REST(), rules), Interfaces: FindInterfaces(c.Kube()), Surveyed: survey.New(c, rules).FetchIsSettled,
+		Cluster: c, StatefulSet: (&reconciler{cluster: c}).fetchStatefulSet, Machine: NewVirtualMachineLookup(c.Kube().REST(), true), IPAMClaims: holder.FindByAddress,
+		Owner: NewWantedPodsLookup(c.Kube().REST(), rules), Interfaces: NewPodInterfaceLookup(c.Kube()), Surveyed: survey.New(c, rules).FetchNeedsNoFirstSurvey,
 	}
 
 	lookups := []struct {

@@ -13,7 +13,7 @@ import (
 // Pod identifies a pod by namespace and name.
 type Pod struct{ Namespace, Name string }
 
-// CollectEndpoints cleans up the SpiderEndpoints that outlive their pods. It removes each address that is not
+// CleanUpEndpoints cleans up the SpiderEndpoints that outlive their pods. It removes each address that is not
 // pinned to the endpoint's pod name or virtual machine. It deletes an endpoint that has no address left.
 //
 // The endpoint of an existing pod is left to the pod's agent, and the pod is returned in waiting. The caller
@@ -23,8 +23,8 @@ type Pod struct{ Namespace, Name string }
 // The endpoints are read before the blocks, and written only if their resourceVersion is unchanged. An agent
 // that assigns an address meanwhile writes the endpoint after the pin, so the write here fails. The pools are
 // read before the blocks too, because a survey writes its pins first and marks the pool as surveyed last.
-func (c *Collector) CollectEndpoints(ctx context.Context, pods []Pod) (waiting, failed []Pod, err error) {
-	pinned := c.newPinChecker()
+func (c *Collector) CleanUpEndpoints(ctx context.Context, pods []Pod) (waiting, failed []Pod, err error) {
+	pinned := c.newEndpointPinChecker()
 	endpoints := map[Pod]*lease.Endpoint{}
 	errs := map[Pod]error{}
 	surveyed, ofPool := map[Pod]bool{}, map[string]bool{}
@@ -54,28 +54,28 @@ func (c *Collector) CollectEndpoints(ctx context.Context, pods []Pod) (waiting, 
 	return waiting, failed, err
 }
 
-// CollectEndpoint removes the unpinned addresses from one pod's SpiderEndpoint, see
-// [Collector.CollectEndpoints]. waits is set if that is not safe yet, and the caller has to retry.
-func (c *Collector) CollectEndpoint(ctx context.Context, namespace, pod string) (waits bool, err error) {
-	waiting, _, err := c.CollectEndpoints(ctx, []Pod{{namespace, pod}})
+// CleanUpEndpoint removes the unpinned addresses from one pod's SpiderEndpoint, see
+// [Collector.CleanUpEndpoints]. waits is set if that is not safe yet, and the caller has to retry.
+func (c *Collector) CleanUpEndpoint(ctx context.Context, namespace, pod string) (waits bool, err error) {
+	waiting, _, err := c.CleanUpEndpoints(ctx, []Pod{{namespace, pod}})
 	return len(waiting) > 0, err
 }
 
 // RecreateEndpoint recreates a SpiderEndpoint that a user has deleted, with the addresses that are still
 // pinned to its pod name or virtual machine. Without the endpoint, no other node could take these addresses
 // over. An existing endpoint is not changed. If the pins are removed meanwhile, the new endpoint has no
-// effect, and [Collector.CollectEndpoints] deletes it.
+// effect, and [Collector.CleanUpEndpoints] deletes it.
 func (c *Collector) RecreateEndpoint(ctx context.Context, deleted lease.Endpoint) error {
-	pinned, err := c.newPinChecker().pinnedAddresses(ctx, &deleted)
+	pinned, err := c.newEndpointPinChecker().pinnedAddresses(ctx, &deleted)
 	if err != nil || len(pinned) == 0 {
 		return err
 	}
 	deleted.Addresses = pinned
-	return c.recreateEndpoint(ctx, deleted)
+	return c.createEndpointIfAbsent(ctx, deleted)
 }
 
-// recreateEndpoint recreates a deleted endpoint, unless an endpoint of that name exists.
-func (c *Collector) recreateEndpoint(ctx context.Context, deleted lease.Endpoint) error {
+// createEndpointIfAbsent recreates a deleted endpoint, unless an endpoint of that name exists.
+func (c *Collector) createEndpointIfAbsent(ctx context.Context, deleted lease.Endpoint) error {
 	deleted.Version = ""
 	if _, err := c.Cluster.PutEndpoint(ctx, deleted); err != nil && !errors.Is(err, lease.ErrConflict) {
 		return fmt.Errorf("create endpoint %s/%s again: %w", deleted.Namespace, deleted.Pod, err)
@@ -85,7 +85,7 @@ func (c *Collector) recreateEndpoint(ctx context.Context, deleted lease.Endpoint
 
 // dropUnpinnedAddresses removes the unpinned addresses from an endpoint, and deletes the endpoint if no
 // address is left. waits is set if that is not safe yet, and the caller has to retry.
-func (c *Collector) dropUnpinnedAddresses(ctx context.Context, e *lease.Endpoint, surveyed bool, pinned *pinChecker) (waits bool, err error) {
+func (c *Collector) dropUnpinnedAddresses(ctx context.Context, e *lease.Endpoint, surveyed bool, pinned *endpointPinChecker) (waits bool, err error) {
 	left, err := pinned.pinnedAddresses(ctx, e)
 	allPinned := len(left) == len(e.Addresses) && len(left) > 0
 	if err != nil || allPinned {
@@ -123,7 +123,7 @@ func (c *Collector) allPoolsSurveyed(ctx context.Context, e *lease.Endpoint, sur
 		return true, nil
 	}
 	for _, a := range e.Addresses {
-		detail, err := cluster.DecodeDetail(a.Detail)
+		detail, err := cluster.DecodeAddressConfig(a.Detail)
 		if err != nil || detail.Pool == "" {
 			continue // The address names no pool.
 		}
@@ -156,20 +156,20 @@ func (c *Collector) agentMayWriteEndpoint(ctx context.Context, e *lease.Endpoint
 	return exists && !runsWithoutAddress, err
 }
 
-// pinChecker finds out which addresses of endpoints are pinned. It fetches each block only once, so the
-// caller must read all endpoints before the first lookup.
-type pinChecker struct {
+// endpointPinChecker finds out which addresses of endpoints are pinned. It caches the blocks. The caller
+// must read all endpoints first, because a block that is older than an endpoint may lack its pins.
+type endpointPinChecker struct {
 	cluster lease.Cluster
 	blocks  map[string]lease.Block
 }
 
-func (c *Collector) newPinChecker() *pinChecker {
-	return &pinChecker{cluster: c.Cluster, blocks: map[string]lease.Block{}}
+func (c *Collector) newEndpointPinChecker() *endpointPinChecker {
+	return &endpointPinChecker{cluster: c.Cluster, blocks: map[string]lease.Block{}}
 }
 
 // pinnedAddresses returns the addresses of a SpiderEndpoint that are pinned to the endpoint's own pod name or
 // virtual machine.
-func (n *pinChecker) pinnedAddresses(ctx context.Context, e *lease.Endpoint) ([]lease.EndpointAddress, error) {
+func (n *endpointPinChecker) pinnedAddresses(ctx context.Context, e *lease.Endpoint) ([]lease.EndpointAddress, error) {
 	var pinned []lease.EndpointAddress
 	for _, a := range e.Addresses {
 		name := lease.Name(lease.BlockOf(a.Addr))

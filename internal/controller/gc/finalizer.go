@@ -11,17 +11,17 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube/watch"
 )
 
-// Finalize removes Spiderpool's finalizer from endpoints that are being deleted, until ctx ends. Every
-// endpoint created by Spiderpool has this finalizer. Such an endpoint would otherwise stay permanently, and
-// its addresses would count as in use.
-func Finalize(ctx context.Context, c *cluster.Client, caches *reconcile.Caches, log *slog.Logger) {
+// RemoveEndpointFinalizers removes Spiderpool's finalizer from endpoints that are being deleted, until ctx
+// ends. Every endpoint created by Spiderpool has this finalizer. Such an endpoint would otherwise stay
+// permanently, and its addresses would count as in use.
+func RemoveEndpointFinalizers(ctx context.Context, c *cluster.Client, caches *reconcile.Caches, log *slog.Logger) {
 	queue := reconcile.NewQueue[string]("finalizers")
-	if !watch.Synced(ctx, caches.Endpoints) {
+	if !watch.WaitForCacheSync(ctx, caches.Endpoints) {
 		return
 	}
 	err := caches.Endpoints.On(
 		func(_, is *holder.Endpoint) {
-			if cluster.IsHeld(toSpiderEndpoint(is)) {
+			if cluster.IsBlockedBySpiderpoolFinalizer(toSpiderEndpoint(is)) {
 				queue.Add(is.Namespace + "/" + is.Name)
 			}
 		},
@@ -30,7 +30,7 @@ func Finalize(ctx context.Context, c *cluster.Client, caches *reconcile.Caches, 
 		log.Error("cannot begin", "err", err)
 		return
 	}
-	queue.Work(ctx, workers, log, func(ctx context.Context, name string) (again bool, err error) {
+	queue.RunWorkers(ctx, queueWorkerCount, log, func(ctx context.Context, name string) (again bool, err error) {
 		e, ok := caches.Endpoints.Get(name)
 		if !ok {
 			return false, nil

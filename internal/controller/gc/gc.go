@@ -5,12 +5,12 @@
 // Scaling a StatefulSet down frees an address in these steps:
 //
 //	spec.replicas            of a StatefulSet is lowered, or the StatefulSet is deleted
-//	[identity.Window].Wants  the ordinal of the pod is outside of the window, and the
+//	[identity.StatefulSetOrdinals].Wants  the ordinal of the pod is outside of the window, and the
 //	                         StatefulSet does not retain its addresses (retention.go)
 //	reconciler.enqueueBlock  the block of the pod's pin goes into the queue (gc.go)
-//	[Collector.CollectBlock]        reads pod, StatefulSet and endpoint, marks the pin, reads
+//	[Collector.RemoveUnneededPins]        reads pod, StatefulSet and endpoint, marks the pin, reads
 //	                         again, removes the pin (collector.go, lookup.go, verdict.go)
-//	[Collector.CollectEndpoints]     removes the address from the pod's endpoint (endpoint.go)
+//	[Collector.CleanUpEndpoints]     removes the address from the pod's endpoint (endpoint.go)
 //	the lessee's agent       sees the block without the pin, lets the address cool down
 //	                         and assigns it again, or yields it (package lease)
 //
@@ -41,19 +41,20 @@ import (
 )
 
 const (
-	// workers is how many items of the queue are processed in parallel.
-	workers = 4
-	// settleDelay is how long the controller waits before it checks an address that seems unneeded. The wait
-	// is needed because an agent pins a new address shortly before it writes the pod's SpiderEndpoint.
-	settleDelay = 3 * time.Second
-	// batchDelay is how long a StatefulSet's status changes are collected before the blocks with its pods'
-	// addresses are read.
-	batchDelay = time.Second
+	// queueWorkerCount is how many items of the queue are processed in parallel.
+	queueWorkerCount = 4
+	// unneededAddressCheckDelay is how long the controller waits before it checks an address that seems
+	// unneeded. The wait is needed because an agent pins a new address shortly before it writes the pod's
+	// SpiderEndpoint.
+	unneededAddressCheckDelay = 3 * time.Second
+	// statusChangeBatchDelay is how long a StatefulSet's status changes are collected before the blocks with
+	// its pods' addresses are read.
+	statusChangeBatchDelay = time.Second
 )
 
-// workItem is an entry of the work queue. It names a block, the endpoint of a pod, a deleted endpoint that
+// cleanupTask is an entry of the work queue. It names a block, the endpoint of a pod, a deleted endpoint that
 // may have to be restored, or a StatefulSet.
-type workItem struct {
+type cleanupTask struct {
 	block string
 	// emptiedVersion is the resourceVersion at which the block became empty. It is set only if the block was
 	// queued for being empty.
@@ -71,54 +72,54 @@ type workItem struct {
 type reconciler struct {
 	*reconcile.Caches
 	cluster       *cluster.Client
-	identityRules identity.Rules
+	identityRules identity.AddressKeepingRules
 	collector     Collector
-	queue         reconcile.Queue[workItem]
+	queue         reconcile.Queue[cleanupTask]
 	events        record.EventRecorder
 	metrics       *metrics.Cluster
-	deletedSets   deletedSetPolicies
+	deletedSets   deletedStatefulSetPolicies
 	log           *slog.Logger
 }
 
 // Run removes unneeded pins, SpiderEndpoints and IPBlocks until ctx ends. owners decides which pods and
 // virtual machines keep their addresses. metrics counts the released addresses.
-func Run(ctx context.Context, c *cluster.Client, owners identity.Rules, surveyor *survey.Surveyor,
+func Run(ctx context.Context, c *cluster.Client, owners identity.AddressKeepingRules, surveyor *survey.Surveyor,
 	holder *pins.IPAMClaimPinner, metrics *metrics.Cluster, caches *reconcile.Caches, log *slog.Logger) {
 	r := &reconciler{
 		Caches: caches, cluster: c, identityRules: owners,
-		queue:  reconcile.NewQueue[workItem]("gc"),
+		queue:  reconcile.NewQueue[cleanupTask]("gc"),
 		events: caches.Events, metrics: metrics,
-		deletedSets: deletedSetPolicies{policies: map[string]identity.Retention{}},
+		deletedSets: deletedStatefulSetPolicies{policies: map[string]identity.StatefulSetRetention{}},
 		log:         log,
 	}
 	r.collector = Collector{
 		Cluster:     c,
-		StatefulSet: r.fetchSet,
-		Machine:     FindMachine(c.Kube().REST(), owners.Machines),
+		StatefulSet: r.fetchStatefulSet,
+		Machine:     NewVirtualMachineLookup(c.Kube().REST(), owners.Machines),
 		IPAMClaims:  holder.FindByAddress,
-		Owner:       FindOwner(c.Kube().REST(), owners),
-		Interfaces:  FindInterfaces(c.Kube()),
+		Owner:       NewWantedPodsLookup(c.Kube().REST(), owners),
+		Interfaces:  NewPodInterfaceLookup(c.Kube()),
 		HasPins:     r.hasPins,
 		Stateless:   !owners.StatefulSets,
-		Surveyed:    surveyor.FetchIsSettled,
+		Surveyed:    surveyor.FetchNeedsNoFirstSurvey,
 	}
-	r.queue.MinPause = batchDelay
+	r.queue.MinRequeueDelay = statusChangeBatchDelay
 	// Incomplete caches would make every pin seem unneeded.
-	if !watch.Synced(ctx, r.Blocks, r.Endpoints, r.StatefulSets) {
+	if !watch.WaitForCacheSync(ctx, r.Blocks, r.Endpoints, r.StatefulSets) {
 		return
 	}
 	if err := r.addEventHandlers(); err != nil {
 		log.Error("cannot begin", "err", err)
 		return
 	}
-	r.queue.Work(ctx, workers, log, r.reconcile)
+	r.queue.RunWorkers(ctx, queueWorkerCount, log, r.reconcile)
 }
 
 func (r *reconciler) addEventHandlers() error {
 	err := r.Blocks.On(
 		func(was, is *ipblock.Object) {
 			r.enqueueBlock(is, 0)
-			r.enqueueOutdatedNotes(is)
+			r.enqueueRetentionUpdatesForBlock(is)
 			if was == nil || was.ResourceVersion == is.ResourceVersion {
 				r.enqueueIfOwnerUnwatched(is, "")
 			}
@@ -133,50 +134,50 @@ func (r *reconciler) addEventHandlers() error {
 		func(was, is *appsv1.StatefulSet) {
 			r.enqueueRetentionPolicy(was, is)
 			if was != nil && was.UID == is.UID && was.Generation == is.Generation && was.ResourceVersion != is.ResourceVersion {
-				r.enqueueIndexedBlocks(reconcile.IndexStatefulSet, is, batchDelay)
+				r.enqueueBlocksOfObject(reconcile.IndexBlocksByStatefulSet, is, statusChangeBatchDelay)
 				return
 			}
-			r.enqueueIndexedBlocks(reconcile.IndexStatefulSet, is, 0)
+			r.enqueueBlocksOfObject(reconcile.IndexBlocksByStatefulSet, is, 0)
 		},
 		func(was *appsv1.StatefulSet) {
-			r.rememberDeletedSet(was)
-			r.enqueueIndexedBlocks(reconcile.IndexStatefulSet, was, 0)
+			r.rememberDeletedStatefulSet(was)
+			r.enqueueBlocksOfObject(reconcile.IndexBlocksByStatefulSet, was, 0)
 		})
 	if err != nil {
 		return err
 	}
 	return r.Endpoints.On(
 		func(_, is *holder.Endpoint) {
-			r.enqueueIndexedBlocks(reconcile.IndexPod, is, 0)
+			r.enqueueBlocksOfObject(reconcile.IndexBlocksByPod, is, 0)
 			r.enqueueEndpoint(is)
-			r.enqueueIfNoteOutdated(is)
-			for _, b := range r.Blocks.By(reconcile.IndexPod, is.Namespace+"/"+is.Name) {
+			r.enqueueIfRetentionOutdated(is)
+			for _, b := range r.Blocks.By(reconcile.IndexBlocksByPod, is.Namespace+"/"+is.Name) {
 				r.enqueueIfOwnerUnwatched(b, is.Namespace+"/"+is.Name)
 			}
 		},
 		func(was *holder.Endpoint) {
-			r.enqueueIndexedBlocks(reconcile.IndexPod, was, 0)
+			r.enqueueBlocksOfObject(reconcile.IndexBlocksByPod, was, 0)
 			if was.Err == nil {
 				// The endpoint may have been deleted together with its pod. The delay lets the pod's deletion
 				// finish.
-				r.queue.AddAfter(workItem{deletedEndpoint: was}, settleDelay)
+				r.queue.AddAfter(cleanupTask{deletedEndpoint: was}, unneededAddressCheckDelay)
 			}
 		})
 }
 
-// isBlockDue reports whether a queued IPBlock still has to be processed. cached is the block in the cache, or
-// nil. Processing an empty block deletes it. So an empty block is processed only if it was queued for being
-// empty and has not changed since.
-func isBlockDue(i workItem, cached *ipblock.Object) bool {
+// shouldProcessQueuedBlock reports whether a queued IPBlock still has to be processed. cached is the block in
+// the cache, or nil. Processing an empty block deletes it. So an empty block is processed only if it was
+// queued for being empty and has not changed since.
+func shouldProcessQueuedBlock(i cleanupTask, cached *ipblock.Object) bool {
 	if cached != nil && cached.Empty() {
 		return i.emptiedVersion == cached.ResourceVersion
 	}
 	return i.emptiedVersion == ""
 }
 
-// enqueueIndexedBlocks calls enqueueBlock for each block that the index lists under the object's
+// enqueueBlocksOfObject calls enqueueBlock for each block that the index lists under the object's
 // namespace/name.
-func (r *reconciler) enqueueIndexedBlocks(index string, object metav1.Object, after time.Duration) {
+func (r *reconciler) enqueueBlocksOfObject(index string, object metav1.Object, after time.Duration) {
 	for _, b := range r.Blocks.By(index, object.GetNamespace()+"/"+object.GetName()) {
 		r.enqueueBlock(b, after)
 	}
@@ -187,22 +188,22 @@ func (r *reconciler) enqueueIndexedBlocks(index string, object metav1.Object, af
 func (r *reconciler) enqueueBlock(b *ipblock.Object, after time.Duration) {
 	switch {
 	case b.Empty():
-		r.queue.AddAfter(workItem{block: b.Name, emptiedVersion: b.ResourceVersion}, lease.EmptyFor)
+		r.queue.AddAfter(cleanupTask{block: b.Name, emptiedVersion: b.ResourceVersion}, lease.EmptyFor)
 		return
 	case b.Err != nil:
-		r.queue.AddAfter(workItem{block: b.Name}, settleDelay) // Reading the invalid block logs its error.
+		r.queue.AddAfter(cleanupTask{block: b.Name}, unneededAddressCheckDelay) // Reading the invalid block logs its error.
 		return
 	}
 	for _, p := range b.Block.Pins {
-		s := r.cachedOwnerState(p.Identity)
+		s := r.cachedPinOwnerStatus(p.Identity)
 		unwanted := p.Holder().Kind == lease.HolderPodName && !s.wanted && !s.retainsAddress(p.Addr)
 		switch {
 		case !p.Holder().OutlivesPod(): // Package pins removes such a pin.
 		case p.Releasing || unwanted:
-			r.queue.AddAfter(workItem{block: b.Name}, after)
+			r.queue.AddAfter(cleanupTask{block: b.Name}, after)
 			return
 		case !s.endpointHasAddress(p.Addr):
-			r.queue.AddAfter(workItem{block: b.Name}, settleDelay)
+			r.queue.AddAfter(cleanupTask{block: b.Name}, unneededAddressCheckDelay)
 		}
 	}
 }
@@ -218,28 +219,28 @@ func (r *reconciler) enqueueIfOwnerUnwatched(b *ipblock.Object, name string) {
 		unwatched := p.Holder().IsObject() || r.ownerListsPods(p.Identity)
 		selected := name == "" || p.Identity.Namespace+"/"+p.Identity.Pod == name
 		if unwatched && selected {
-			r.queue.AddAfter(workItem{block: b.Name}, settleDelay)
+			r.queue.AddAfter(cleanupTask{block: b.Name}, unneededAddressCheckDelay)
 		}
 	}
 }
 
-// mayBeUnneeded reports whether a pin has to be checked by quorum reads. It returns false only if the
+// pinMayBeUnneeded reports whether a pin has to be checked by quorum reads. It returns false only if the
 // informer caches show that the pin is still needed.
-func (r *reconciler) mayBeUnneeded(p lease.Pin) bool {
-	return p.Releasing || p.Holder().Kind != lease.HolderPodName || r.ownerListsPods(p.Identity) || judgePin(p, "", r.cachedOwnerState(p.Identity)) != keep
+func (r *reconciler) pinMayBeUnneeded(p lease.Pin) bool {
+	return p.Releasing || p.Holder().Kind != lease.HolderPodName || r.ownerListsPods(p.Identity) || decidePinRemoval(p, "", r.cachedPinOwnerStatus(p.Identity)) != keepPin
 }
 
-// cachedOwnerState returns what the informer caches know about the pod name or virtual machine id. The caches
+// cachedPinOwnerStatus returns what the informer caches know about the pod name or virtual machine id. The caches
 // contain no pods. The pod counts as wanted if its ordinal is within its StatefulSet's replicas, or if its
 // SpiderEndpoint has an owner of another kind.
-func (r *reconciler) cachedOwnerState(id lease.Identity) ownerState {
-	var s ownerState
+func (r *reconciler) cachedPinOwnerStatus(id lease.Identity) pinOwnerStatus {
+	var s pinOwnerStatus
 	if e, ok := r.Endpoints.Get(id.Namespace + "/" + id.Pod); ok && e.Err == nil {
 		s.endpoint = &e.Record
 		s.wanted = id.Holder().Kind == lease.HolderPodName && e.Record.EndsWith != lease.Reference{}
 	}
-	if name, ordinal, ok := identity.SplitPodName(id.Pod); ok && !r.collector.Stateless {
-		set := r.cachedSet(id.Namespace + "/" + name)
+	if name, ordinal, ok := identity.SplitStatefulSetPodName(id.Pod); ok && !r.collector.Stateless {
+		set := r.cachedStatefulSet(id.Namespace + "/" + name)
 		s.hasOrdinalName, s.retention, s.wanted = true, set.Retention, s.wanted || set.Wants(ordinal)
 	}
 	return s
@@ -253,13 +254,13 @@ func (r *reconciler) enqueueEndpoint(e *holder.Endpoint) {
 		return
 	}
 	if len(e.Evidence) == 0 || slices.ContainsFunc(e.Evidence, unpinned) {
-		r.queue.AddAfter(workItem{namespace: e.Namespace, pod: e.Name}, settleDelay)
+		r.queue.AddAfter(cleanupTask{namespace: e.Namespace, pod: e.Name}, unneededAddressCheckDelay)
 	}
 }
 
 // hasPins reports whether the cached IPBlocks pin any address to the named pod or virtual machine.
 func (r *reconciler) hasPins(namespace, name string) bool {
-	return len(r.Blocks.By(reconcile.IndexPod, namespace+"/"+name)) > 0
+	return len(r.Blocks.By(reconcile.IndexBlocksByPod, namespace+"/"+name)) > 0
 }
 
 // isPinned reports whether the cached IPBlock pins the address in evidence to the pod name or virtual machine
@@ -282,13 +283,13 @@ func (r *reconciler) restoreEndpoint(ctx context.Context, deleted *holder.Endpoi
 		return nil
 	}
 	if !deleted.Record.Sticky {
-		return r.restoreNonStickyEndpoint(ctx, deleted.Record)
+		return r.restoreRunningPodEndpoint(ctx, deleted.Record)
 	}
 	if !r.hasPins(deleted.Namespace, deleted.Name) {
 		return nil
 	}
 	id := identity.OfEndpoint(&deleted.Record, "")
-	if !identity.IsMachineEndpoint(&deleted.Record) && deleted.Record.EndsWith == (lease.Reference{}) && !r.cachedOwnerState(id).wanted {
+	if !identity.IsMachineEndpoint(&deleted.Record) && deleted.Record.EndsWith == (lease.Reference{}) && !r.cachedPinOwnerStatus(id).wanted {
 		if stays, err := r.isPodAlive(ctx, &deleted.Record); err != nil || !stays {
 			return err
 		}
@@ -296,25 +297,25 @@ func (r *reconciler) restoreEndpoint(ctx context.Context, deleted *holder.Endpoi
 	return r.collector.RecreateEndpoint(ctx, deleted.Record)
 }
 
-func (r *reconciler) reconcile(ctx context.Context, i workItem) (again bool, err error) {
+func (r *reconciler) reconcile(ctx context.Context, i cleanupTask) (again bool, err error) {
 	if i.deletedEndpoint != nil {
 		return false, r.restoreEndpoint(ctx, i.deletedEndpoint)
 	}
 	if i.invalidPolicy {
-		r.warnOfInvalidPolicy(i.statefulSet)
+		r.warnOfInvalidRetentionPolicy(i.statefulSet)
 		return false, nil
 	}
 	if i.statefulSet != "" {
-		return r.writeRetentionNotes(ctx, i.statefulSet)
+		return r.copyRetentionPolicyToEndpoints(ctx, i.statefulSet)
 	}
 	if i.block == "" {
-		return r.collector.CollectEndpoint(ctx, i.namespace, i.pod)
+		return r.collector.CleanUpEndpoint(ctx, i.namespace, i.pod)
 	}
-	if cached, _ := r.Blocks.Get(i.block); !isBlockDue(i, cached) {
+	if cached, _ := r.Blocks.Get(i.block); !shouldProcessQueuedBlock(i, cached) {
 		return false, nil
 	}
-	done, err := r.collector.CollectBlock(ctx, i.block, r.mayBeUnneeded)
-	r.metrics.CountUnwanted(len(done.Removed))
+	done, err := r.collector.RemoveUnneededPins(ctx, i.block, r.pinMayBeUnneeded)
+	r.metrics.CountReleasedPins(len(done.Removed))
 	var pods []Pod
 	for _, p := range done.Removed {
 		r.log.Info("gave an address back", "block", i.block, "addr", p.Addr,
@@ -324,9 +325,9 @@ func (r *reconciler) reconcile(ctx context.Context, i workItem) (again bool, err
 		}
 	}
 	// One call handles all pods, because their endpoints refer to the same blocks.
-	waiting, failed, unread := r.collector.CollectEndpoints(ctx, pods)
+	waiting, failed, unread := r.collector.CleanUpEndpoints(ctx, pods)
 	for _, p := range slices.Concat(waiting, failed) {
-		r.queue.AddAfter(workItem{namespace: p.Namespace, pod: p.Name}, reconcile.FirstPause)
+		r.queue.AddAfter(cleanupTask{namespace: p.Namespace, pod: p.Name}, reconcile.InitialRetryDelay)
 	}
 	if unread != nil {
 		r.log.Debug("some endpoints are left for another time", "block", i.block, "err", unread)

@@ -14,8 +14,8 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// Machine is the state of a virtual machine, as quorum reads have found it.
-type Machine struct {
+// VirtualMachineStatus is the state of a virtual machine, as quorum reads have found it.
+type VirtualMachineStatus struct {
 	// Pods lists the UIDs of the machine's launcher pods in any phase, including finished pods. Two pods run
 	// during a migration.
 	Pods []string
@@ -27,11 +27,11 @@ type Machine struct {
 	Wanted bool
 }
 
-// FindMachine returns a function that looks up virtual machines for a [Collector]. The client may belong to
-// any API group. The function fetches only the metadata of KubeVirt's objects. keepAddresses is set if
-// virtual machines keep their addresses between pods. Otherwise the function reads only their pods.
-func FindMachine(client rest.Interface, keepAddresses bool) func(ctx context.Context, namespace, name string, withPods bool) (Machine, error) {
-	return machineFinder{client, keepAddresses}.findMachine
+// NewVirtualMachineLookup returns a function that looks up virtual machines for a [Collector]. The client may
+// belong to any API group. The function fetches only the metadata of KubeVirt's objects. keepAddresses is set
+// if virtual machines keep their addresses between pods. Otherwise the function reads only their pods.
+func NewVirtualMachineLookup(client rest.Interface, keepAddresses bool) func(ctx context.Context, namespace, name string, withPods bool) (VirtualMachineStatus, error) {
+	return virtualMachineFinder{client, keepAddresses}.findVirtualMachine
 }
 
 // pinToIPAMClaims replaces each removed pin of a virtual machine with a pin of the IPAMClaim that still lists
@@ -53,14 +53,14 @@ func (c *Collector) pinToIPAMClaims(ctx context.Context, b *lease.Block, removed
 	return nil
 }
 
-type machineFinder struct {
+type virtualMachineFinder struct {
 	client        rest.Interface
 	keepAddresses bool
 }
 
-// findMachine looks up a virtual machine. It lists the pods before it reads KubeVirt's objects, so that a
-// restart between the reads cannot cost the machine its address. See [Collector.lookUpPins].
-func (m machineFinder) findMachine(ctx context.Context, namespace, name string, withPods bool) (found Machine, err error) {
+// findVirtualMachine looks up a virtual machine. It lists the pods before it reads KubeVirt's objects, so that a
+// restart between the reads cannot cost the machine its address. See [Collector.lookUpPinOwners].
+func (m virtualMachineFinder) findVirtualMachine(ctx context.Context, namespace, name string, withPods bool) (found VirtualMachineStatus, err error) {
 	var pods []lease.Reference
 	if withPods {
 		pods, err = m.listLauncherPods(ctx, namespace, name, "")
@@ -72,7 +72,7 @@ func (m machineFinder) findMachine(ctx context.Context, namespace, name string, 
 		pods, err = m.listLauncherPods(ctx, namespace, name, "status.phase!=Succeeded,status.phase!=Failed")
 	}
 	if err != nil {
-		return Machine{}, fmt.Errorf("list the pods of virtual machine %s/%s: %w", namespace, name, err)
+		return VirtualMachineStatus{}, fmt.Errorf("list the pods of virtual machine %s/%s: %w", namespace, name, err)
 	}
 	if len(pods) == 1 {
 		found.Current = pods[0]
@@ -81,8 +81,8 @@ func (m machineFinder) findMachine(ctx context.Context, namespace, name string, 
 		return found, nil
 	}
 	for _, kind := range []string{"virtualmachineinstances", "virtualmachines"} {
-		if found.Wanted, err = m.isObjectAlive(ctx, kind, namespace, name); err != nil {
-			return Machine{}, fmt.Errorf("read %s %s/%s: %w", kind, namespace, name, err)
+		if found.Wanted, err = m.isKubeVirtObjectAlive(ctx, kind, namespace, name); err != nil {
+			return VirtualMachineStatus{}, fmt.Errorf("read %s %s/%s: %w", kind, namespace, name, err)
 		}
 		if found.Wanted {
 			break
@@ -92,7 +92,7 @@ func (m machineFinder) findMachine(ctx context.Context, namespace, name string, 
 }
 
 // listLauncherPods returns the launcher pods of a virtual machine that match a field selector.
-func (m machineFinder) listLauncherPods(ctx context.Context, namespace, name, fieldSelector string) (pods []lease.Reference, err error) {
+func (m virtualMachineFinder) listLauncherPods(ctx context.Context, namespace, name, fieldSelector string) (pods []lease.Reference, err error) {
 	var list metav1.PartialObjectMetadataList
 	request := m.client.Get().AbsPath("/api/v1/namespaces", namespace, "pods").
 		Param("labelSelector", identity.LauncherSelector).Param("fieldSelector", fieldSelector)
@@ -100,15 +100,15 @@ func (m machineFinder) listLauncherPods(ctx context.Context, namespace, name, fi
 		return nil, err
 	}
 	for _, pod := range list.Items {
-		if machine, ok := identity.MachineOf(&pod); ok && machine == name {
+		if machine, ok := identity.VirtualMachineNameOf(&pod); ok && machine == name {
 			pods = append(pods, lease.Reference{Name: pod.Name, UID: string(pod.UID)})
 		}
 	}
 	return pods, nil
 }
 
-// isObjectAlive reports whether a KubeVirt object exists and is not being deleted.
-func (m machineFinder) isObjectAlive(ctx context.Context, kind, namespace, name string) (bool, error) {
+// isKubeVirtObjectAlive reports whether a KubeVirt object exists and is not being deleted.
+func (m virtualMachineFinder) isKubeVirtObjectAlive(ctx context.Context, kind, namespace, name string) (bool, error) {
 	if len(rest.IsValidPathSegmentName(name)) > 0 {
 		// No object can have this name. An earlier version of Holdfast copied it from an owner reference.
 		return false, nil

@@ -30,39 +30,39 @@ func ownerOf(p lease.Pin) pinOwner {
 	return pinOwner{h.Namespace, h.Name, h.Kind, h.ObjectKind}
 }
 
-// ownerLookup is the result of looking up the pod name or virtual machine that an address is pinned to. It
+// pinOwnerLookup is the result of looking up the pod name or virtual machine that an address is pinned to. It
 // holds the facts found, or an error.
-type ownerLookup struct {
+type pinOwnerLookup struct {
 	pinOwner
-	ownerState
+	pinOwnerStatus
 	err error
 }
 
-// lookUpPins looks up the pod name or virtual machine of each pin. It reads all pods first, and only then
+// lookUpPinOwners looks up the pod name or virtual machine of each pin. It reads all pods first, and only then
 // whether their owners still want them.
 //
 // The order matters for a pod that ends while its StatefulSet is scaled up again. In the opposite order, the
 // pod would be unwanted at the first read and gone at the second. It would lose an address that is still
 // needed. A pod that is created between the reads is safe too: its agent clears the pin's releasing mark
 // before the address is used, so the removal fails.
-func (c *Collector) lookUpPins(ctx context.Context, pins []lease.Pin) []*ownerLookup {
-	var found []*ownerLookup
+func (c *Collector) lookUpPinOwners(ctx context.Context, pins []lease.Pin) []*pinOwnerLookup {
+	var found []*pinOwnerLookup
 	for _, p := range pins {
 		of := ownerOf(p)
-		if !slices.ContainsFunc(found, func(l *ownerLookup) bool { return l.pinOwner == of }) {
+		if !slices.ContainsFunc(found, func(l *pinOwnerLookup) bool { return l.pinOwner == of }) {
 			found = append(found, c.lookUpPod(ctx, of, pins))
 		}
 	}
 	c.lookUpStatefulSets(ctx, found)
 	c.lookUpCustomOwners(ctx, found)
 	c.lookUpEndpoints(ctx, found)
-	c.lookUpInterfaces(ctx, found, pins)
+	c.lookUpRequestedInterfaces(ctx, found, pins)
 	return found
 }
 
-// lookUpInterfaces reads which interfaces a starting pod requests. It does so only if the pod's endpoint
+// lookUpRequestedInterfaces reads which interfaces a starting pod requests. It does so only if the pod's endpoint
 // lacks an address that is pinned for a secondary interface.
-func (c *Collector) lookUpInterfaces(ctx context.Context, lookups []*ownerLookup, pins []lease.Pin) {
+func (c *Collector) lookUpRequestedInterfaces(ctx context.Context, lookups []*pinOwnerLookup, pins []lease.Pin) {
 	for _, l := range lookups {
 		lacks := func(p lease.Pin) bool {
 			return ownerOf(p) == l.pinOwner && p.Identity.Interface != cluster.FirstInterface && !l.endpointHasAddress(p.Addr)
@@ -77,8 +77,9 @@ func (c *Collector) lookUpInterfaces(ctx context.Context, lookups []*ownerLookup
 	}
 }
 
-// FindInterfaces returns a function that fetches a pod and lists its interfaces, for [Collector.Interfaces].
-func FindInterfaces(clients *kube.Clients) func(ctx context.Context, namespace, name, uid string) ([]string, error) {
+// NewPodInterfaceLookup returns a function that fetches a pod and lists its interfaces, for
+// [Collector.Interfaces].
+func NewPodInterfaceLookup(clients *kube.Clients) func(ctx context.Context, namespace, name, uid string) ([]string, error) {
 	return func(ctx context.Context, namespace, name, uid string) ([]string, error) {
 		pod, err := clients.Pods(namespace).Get(ctx, name, metav1.GetOptions{})
 		replaced := err == nil && string(pod.UID) != uid
@@ -88,17 +89,17 @@ func FindInterfaces(clients *kube.Clients) func(ctx context.Context, namespace, 
 		if err != nil {
 			return nil, err
 		}
-		return holder.Interfaces(pod), nil
+		return holder.PodInterfaceNames(pod), nil
 	}
 }
 
 // lookUpPod fetches the pod with the name that addresses are pinned to. If they are pinned to a virtual
 // machine, it looks up the machine and its pods instead.
-func (c *Collector) lookUpPod(ctx context.Context, owner pinOwner, pins []lease.Pin) *ownerLookup {
-	l := &ownerLookup{pinOwner: owner}
+func (c *Collector) lookUpPod(ctx context.Context, owner pinOwner, pins []lease.Pin) *pinOwnerLookup {
+	l := &pinOwnerLookup{pinOwner: owner}
 	if owner.kind != lease.HolderPodName {
 		ownPins := slices.DeleteFunc(slices.Clone(pins), func(p lease.Pin) bool { return ownerOf(p) != owner })
-		l.ownerState, l.err = c.lookUpMachine(ctx, owner, ownPins)
+		l.pinOwnerStatus, l.err = c.lookUpVirtualMachine(ctx, owner, ownPins)
 		return l
 	}
 	var at lease.PodAt
@@ -109,12 +110,12 @@ func (c *Collector) lookUpPod(ctx context.Context, owner pinOwner, pins []lease.
 
 // lookUpStatefulSets records in each lookup whether the pod's ordinal is within the replicas of its
 // StatefulSet. It reads each StatefulSet once.
-func (c *Collector) lookUpStatefulSets(ctx context.Context, lookups []*ownerLookup) {
+func (c *Collector) lookUpStatefulSets(ctx context.Context, lookups []*pinOwnerLookup) {
 	type key struct{ namespace, name string }
 	sets := map[key]StatefulSet{}
 	errs := map[key]error{}
 	for _, l := range lookups {
-		name, ordinal, ok := identity.SplitPodName(l.name)
+		name, ordinal, ok := identity.SplitStatefulSetPodName(l.name)
 		if !ok || c.Stateless || l.kind != lease.HolderPodName || l.err != nil {
 			continue
 		}
@@ -135,7 +136,7 @@ func (c *Collector) lookUpStatefulSets(ctx context.Context, lookups []*ownerLook
 // lookUpEndpoints adds the SpiderEndpoint to each lookup whose pod or virtual machine is still wanted, unless
 // an earlier step has added it. Then it drops the unpinned addresses from these copies of the endpoints. It
 // reads each IPBlock once.
-func (c *Collector) lookUpEndpoints(ctx context.Context, lookups []*ownerLookup) {
+func (c *Collector) lookUpEndpoints(ctx context.Context, lookups []*pinOwnerLookup) {
 	for _, l := range lookups {
 		if !l.wanted || l.endpoint != nil || l.err != nil {
 			continue
@@ -148,7 +149,7 @@ func (c *Collector) lookUpEndpoints(ctx context.Context, lookups []*ownerLookup)
 			l.err = fmt.Errorf("read endpoint %s/%s: %w", l.namespace, l.name, err)
 		}
 	}
-	pinned := c.newPinChecker()
+	pinned := c.newEndpointPinChecker()
 	for _, l := range lookups {
 		if l.endpoint != nil {
 			l.endpoint.Addresses, l.err = pinned.pinnedAddresses(ctx, l.endpoint)
@@ -156,25 +157,25 @@ func (c *Collector) lookUpEndpoints(ctx context.Context, lookups []*ownerLookup)
 	}
 }
 
-// errUnknownKind is returned for a pin whose kind of owner this version of Holdfast cannot look up.
-var errUnknownKind = errors.New("this controller does not know this kind of owner: install the version that wrote it")
+// errUnknownOwnerKind is returned for a pin whose kind of owner this version of Holdfast cannot look up.
+var errUnknownOwnerKind = errors.New("this controller does not know this kind of owner: install the version that wrote it")
 
-// lookUpMachine returns the facts about a virtual machine that decide whether its pins stay. Listing the
+// lookUpVirtualMachine returns the facts about a virtual machine that decide whether its pins stay. Listing the
 // namespace's launcher pods is costly. It is done only if a pin may have to be removed, and does not record
 // all pods that got its address. While two pods run the machine, podUID is empty.
-func (c *Collector) lookUpMachine(ctx context.Context, owner pinOwner, pins []lease.Pin) (ownerState, error) {
+func (c *Collector) lookUpVirtualMachine(ctx context.Context, owner pinOwner, pins []lease.Pin) (pinOwnerStatus, error) {
 	if owner.kind != lease.HolderMachine || c.Machine == nil {
-		return ownerState{}, fmt.Errorf("%s %s/%s: %w", owner.objectKind, owner.namespace, owner.name, errUnknownKind)
+		return pinOwnerStatus{}, fmt.Errorf("%s %s/%s: %w", owner.objectKind, owner.namespace, owner.name, errUnknownOwnerKind)
 	}
-	if s, err := c.machineStateIfAllPinsUsed(ctx, owner, pins); err != nil || s.wanted {
+	if s, err := c.checkVMUsesAllPins(ctx, owner, pins); err != nil || s.wanted {
 		return s, err
 	}
-	s := ownerState{bearers: map[lease.Bearer]lease.PodAt{}}
+	s := pinOwnerStatus{bearers: map[lease.Bearer]lease.PodAt{}}
 	for _, p := range pins {
 		for _, pod := range p.Bearers.All() {
 			at, _, err := c.fetchPod(ctx, owner.namespace, pod.Name)
 			if err != nil {
-				return ownerState{}, err
+				return pinOwnerStatus{}, err
 			}
 			if at.UID == pod.UID {
 				s.bearers[pod] = at
@@ -191,20 +192,20 @@ func (c *Collector) lookUpMachine(ctx context.Context, owner pinOwner, pins []le
 	return s, err
 }
 
-// machineStateIfAllPinsUsed is a cheap check for the usual case, in which all pins of a virtual machine stay.
+// checkVMUsesAllPins is a cheap check for the usual case, in which all pins of a virtual machine stay.
 // That is so if the machine exists and its SpiderEndpoint lists every pinned address. The result then has
 // wanted and endpoint set. Otherwise the result is the zero value.
-func (c *Collector) machineStateIfAllPinsUsed(ctx context.Context, owner pinOwner, pins []lease.Pin) (ownerState, error) {
+func (c *Collector) checkVMUsesAllPins(ctx context.Context, owner pinOwner, pins []lease.Pin) (pinOwnerStatus, error) {
 	m, err := c.Machine(ctx, owner.namespace, owner.name, false)
 	if err != nil || !m.Wanted {
-		return ownerState{}, err
+		return pinOwnerStatus{}, err
 	}
 	e, err := c.Cluster.Endpoint(ctx, owner.namespace, owner.name)
 	unlisted := func(p lease.Pin) bool { return !e.Has(p.Addr) }
 	if err != nil || identity.OfEndpoint(&e, "").Holder().Kind != owner.kind || slices.ContainsFunc(pins, unlisted) {
-		return ownerState{}, cluster.IgnoreNotFound(err)
+		return pinOwnerStatus{}, cluster.IgnoreNotFound(err)
 	}
-	return ownerState{wanted: true, endpoint: &e}, nil
+	return pinOwnerStatus{wanted: true, endpoint: &e}, nil
 }
 
 func (c *Collector) fetchPod(ctx context.Context, namespace, name string) (pod lease.PodAt, exists bool, err error) {

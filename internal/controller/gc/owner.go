@@ -20,14 +20,14 @@ import (
 // owners that list or count their pods, to find out whether an owner has dropped a pod. A missing owner
 // releases no address here: that decision is left to Kubernetes' garbage collector.
 
-// FindOwner returns a function for [Collector.Owner]. The function fetches the owner of a SpiderEndpoint and
-// returns the pods that the owner wants. It fetches only the kinds that the rules name. The client may belong
-// to any API group.
-func FindOwner(client rest.Interface, rules identity.Rules) func(ctx context.Context, namespace string, owner lease.Reference) (identity.Members, error) {
-	return func(ctx context.Context, namespace string, owner lease.Reference) (identity.Members, error) {
-		kind, counts := rules.ListingKind(owner)
+// NewWantedPodsLookup returns a function for [Collector.Owner]. The function fetches the owner of a
+// SpiderEndpoint and returns the pods that the owner wants. It fetches only the kinds that the rules name.
+// The client may belong to any API group.
+func NewWantedPodsLookup(client rest.Interface, rules identity.AddressKeepingRules) func(ctx context.Context, namespace string, owner lease.Reference) (identity.WantedPods, error) {
+	return func(ctx context.Context, namespace string, owner lease.Reference) (identity.WantedPods, error) {
+		kind, counts := rules.OwnerKindListingPods(owner)
 		if !counts || len(rest.IsValidPathSegmentName(owner.Name)) > 0 { // No object can have an invalid name.
-			return identity.Members{}, nil
+			return identity.WantedPods{}, nil
 		}
 		root := "/apis"
 		if !strings.Contains(kind.APIVersion, "/") {
@@ -36,23 +36,23 @@ func FindOwner(client rest.Interface, rules identity.Rules) func(ctx context.Con
 		object, err := client.Get().AbsPath(root, kind.APIVersion).Namespace(namespace).Resource(kind.Resource).Name(owner.Name).
 			SetHeader("Accept", "application/json").Do(ctx).Raw()
 		if apierrors.IsNotFound(err) {
-			return identity.Members{}, nil
+			return identity.WantedPods{}, nil
 		}
 		if err != nil {
-			return identity.Members{}, err
+			return identity.WantedPods{}, err
 		}
-		return kind.MembersOf(object)
+		return kind.ParseWantedPods(object)
 	}
 }
 
 // lookUpCustomOwners handles the pods that no StatefulSet has or will create. It fetches the SpiderEndpoint
 // of each such pod, and records whether the endpoint's owner still wants the pod. It fetches each owner once.
-func (c *Collector) lookUpCustomOwners(ctx context.Context, lookups []*ownerLookup) {
+func (c *Collector) lookUpCustomOwners(ctx context.Context, lookups []*pinOwnerLookup) {
 	type owner struct {
 		namespace string
 		lease.Reference
 	}
-	members := map[owner]identity.Members{}
+	members := map[owner]identity.WantedPods{}
 	errs := map[owner]error{}
 	for _, l := range lookups {
 		if l.wanted || l.kind != lease.HolderPodName || l.err != nil {
@@ -90,24 +90,24 @@ func (r *reconciler) ownerListsPods(id lease.Identity) bool {
 	if !ok || id.Holder().Kind != lease.HolderPodName {
 		return false
 	}
-	_, counts := r.identityRules.ListingKind(e.Record.EndsWith)
+	_, counts := r.identityRules.OwnerKindListingPods(e.Record.EndsWith)
 	return counts
 }
 
-// restoreNonStickyEndpoint recreates the SpiderEndpoint of a running pod after a user has deleted it. It
+// restoreRunningPodEndpoint recreates the SpiderEndpoint of a running pod after a user has deleted it. It
 // handles the pods whose addresses end with the pod. Pools need the endpoint to count their used addresses,
 // and so do the checks that protect pools in use.
-func (r *reconciler) restoreNonStickyEndpoint(ctx context.Context, deleted lease.Endpoint) error {
+func (r *reconciler) restoreRunningPodEndpoint(ctx context.Context, deleted lease.Endpoint) error {
 	pod, err := r.cluster.Kube().Pods(deleted.Namespace).Get(ctx, deleted.Pod, metav1.GetOptions{})
 	switch {
 	case apierrors.IsNotFound(err):
 		return nil
 	case err != nil:
 		return fmt.Errorf("read pod %s/%s: %w", deleted.Namespace, deleted.Pod, err)
-	case string(pod.UID) != deleted.PodUID || !cluster.GoesOn(pod):
+	case string(pod.UID) != deleted.PodUID || !cluster.WouldRecreateSandbox(pod):
 		return nil
 	}
-	return r.collector.recreateEndpoint(ctx, deleted)
+	return r.collector.createEndpointIfAbsent(ctx, deleted)
 }
 
 // isPodAlive reports whether the endpoint's pod exists and is not being deleted. The agent of such a pod

@@ -30,14 +30,14 @@ func (h *history) placeOwned(pod string) {
 
 // owner lets the collector read an owner with these instances.
 func owner(t *testing.T, c *gc.Collector, object string, err error) *gc.Collector {
-	c.Owner = func(_ context.Context, namespace string, of lease.Reference) (identity.Members, error) {
+	c.Owner = func(_ context.Context, namespace string, of lease.Reference) (identity.WantedPods, error) {
 		if namespace != "default" || of != pgCluster {
 			t.Errorf("%+v in %s is read", of, namespace)
 		}
 		if err != nil {
-			return identity.Members{}, err
+			return identity.WantedPods{}, err
 		}
-		return identity.Kind{APIVersion: of.APIVersion, Kind: of.Kind, Resource: "clusters", Pods: ".names"}.MembersOf([]byte(object))
+		return identity.StablePodOwnerKind{APIVersion: of.APIVersion, Kind: of.Kind, Resource: "clusters", Pods: ".names"}.ParseWantedPods([]byte(object))
 	}
 	return c
 }
@@ -68,18 +68,18 @@ func TestPodThatItsOwnerHasDroppedGivesItsAddressBack(t *testing.T) {
 	h := newHistory(t, 0)
 	h.placeOwned("pg-2")
 	has, dropped := owner(t, h.collector(), `{"names":["pg-1","pg-2"]}`, nil), owner(t, h.collector(), `{"names":["pg-1","pg-4"]}`, nil)
-	if done, err := has.CollectBlock(t.Context(), block, nil); err != nil || len(done.Removed) > 0 {
+	if done, err := has.RemoveUnneededPins(t.Context(), block, nil); err != nil || len(done.Removed) > 0 {
 		t.Errorf("the owner has the pod: %+v, %v", done, err)
 	}
 	unread := errors.New("forbidden")
-	if done, err := owner(t, h.collector(), "", unread).CollectBlock(t.Context(), block, nil); !errors.Is(err, unread) || len(done.Removed) > 0 {
+	if done, err := owner(t, h.collector(), "", unread).RemoveUnneededPins(t.Context(), block, nil); !errors.Is(err, unread) || len(done.Removed) > 0 {
 		t.Errorf("the owner cannot be read: %+v, %v", done, err)
 	}
 	h.wantPinned("pg-2", addr101)
-	if done, err := dropped.CollectBlock(t.Context(), block, nil); err != nil || len(done.Removed) != 1 {
+	if done, err := dropped.RemoveUnneededPins(t.Context(), block, nil); err != nil || len(done.Removed) != 1 {
 		t.Errorf("the owner has dropped the pod: %+v, %v", done, err)
 	}
-	if _, err := dropped.CollectEndpoint(t.Context(), "default", "pg-2"); err != nil || len(h.Endpoints()) > 0 {
+	if _, err := dropped.CleanUpEndpoint(t.Context(), "default", "pg-2"); err != nil || len(h.Endpoints()) > 0 {
 		t.Errorf("endpoints left: %v, %v", h.Endpoints(), err)
 	}
 }
@@ -94,10 +94,10 @@ func TestPodThatItsOwnerTakesBackKeepsItsAddress(t *testing.T) {
 		return leasetest.Fault{}
 	}
 	c := h.collector()
-	c.Owner = func(context.Context, string, lease.Reference) (identity.Members, error) {
-		return identity.Kind{Pods: ".names"}.MembersOf([]byte(object))
+	c.Owner = func(context.Context, string, lease.Reference) (identity.WantedPods, error) {
+		return identity.StablePodOwnerKind{Pods: ".names"}.ParseWantedPods([]byte(object))
 	}
-	if done, err := c.CollectBlock(t.Context(), block, nil); err != nil || len(done.Removed) > 0 {
+	if done, err := c.RemoveUnneededPins(t.Context(), block, nil); err != nil || len(done.Removed) > 0 {
 		t.Errorf("%+v, %v", done, err)
 	}
 	h.wantPinned("pg-2", addr101)

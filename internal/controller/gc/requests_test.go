@@ -81,9 +81,9 @@ func objectsOfARound(t *testing.T, machines int) int {
 			t.Error(err)
 		}
 	})
-	collector := gc.Collector{Cluster: c, Machine: gc.FindMachine(client, true)}
+	collector := gc.Collector{Cluster: c, Machine: gc.NewVirtualMachineLookup(client, true)}
 	for name := range c.blocks {
-		if _, err := collector.CollectBlock(t.Context(), name, nil); err != nil {
+		if _, err := collector.RemoveUnneededPins(t.Context(), name, nil); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -99,7 +99,7 @@ func TestRoundOverMachinesIsLinear(t *testing.T) {
 func TestOwnersNameIsOneSegmentOfThePath(t *testing.T) {
 	rules := identity.NewRules(true, true, nil)
 	for name, want := range map[string]int64{"db": 1, "../../../../../../api/v1/pods": 0} {
-		id := rules.Of(&corev1.Pod{ObjectMeta: metav1.ObjectMeta{
+		id := rules.IdentityOf(&corev1.Pod{ObjectMeta: metav1.ObjectMeta{
 			Name: "db-0", Annotations: map[string]string{identity.KeepAnnotation: "true"},
 			OwnerReferences: []metav1.OwnerReference{{APIVersion: "apps/v1beta2", Kind: "StatefulSet", Name: name, UID: "u", Controller: new(true)}},
 		}})
@@ -110,7 +110,7 @@ func TestOwnersNameIsOneSegmentOfThePath(t *testing.T) {
 			}
 			http.NotFound(w, r)
 		})
-		if _, err := gc.FindOwner(client, rules)(t.Context(), "tenant", id.EndsWith); err != nil || requests.Load() != want {
+		if _, err := gc.NewWantedPodsLookup(client, rules)(t.Context(), "tenant", id.EndsWith); err != nil || requests.Load() != want {
 			t.Errorf("owner %q: %d requests, %v, want %d", name, requests.Load(), err, want)
 		}
 	}

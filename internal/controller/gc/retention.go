@@ -19,7 +19,7 @@ import (
 )
 
 // The retention policy of a StatefulSet must still apply after the StatefulSet is deleted. So the controller
-// copies the policy to annotations of the pods' SpiderEndpoints ([identity.RetentionNote]). When a
+// copies the policy to annotations of the pods' SpiderEndpoints ([identity.EndpointRetentionAnnotations]). When a
 // StatefulSet, endpoint or pin changes, each outdated endpoint is patched, if its resourceVersion is
 // unchanged. The policy of a deleted StatefulSet stays in memory until then. The decision on a pin uses the
 // StatefulSet's policy, or the copy once the StatefulSet is deleted.
@@ -27,16 +27,16 @@ import (
 // If a StatefulSet is deleted before any controller has seen its policy, the policy has no effect. A
 // StatefulSet without a policy costs no request.
 
-// noteChange holds the current and the desired retention note of a SpiderEndpoint. The note is a copy of a
-// StatefulSet's policy for retaining addresses, stored in annotations.
-type noteChange struct {
+// retentionAnnotationUpdate holds the current and the desired retention note of a SpiderEndpoint. The note is
+// a copy of a StatefulSet's policy for retaining addresses, stored in annotations.
+type retentionAnnotationUpdate struct {
 	endpoint      *holder.Endpoint
-	current, next identity.RetentionNote
+	current, next identity.EndpointRetentionAnnotations
 }
 
-func noteChangeFor(e *holder.Endpoint, ordinal int32, set StatefulSet) noteChange {
-	is := identity.RetentionNoteOf(e)
-	return noteChange{e, is, set.Retention.Next(is, set.Wants(ordinal), time.Now())}
+func planRetentionAnnotationUpdate(e *holder.Endpoint, ordinal int32, set StatefulSet) retentionAnnotationUpdate {
+	is := identity.RetentionAnnotationsOf(e)
+	return retentionAnnotationUpdate{e, is, set.Retention.DesiredAnnotations(is, set.Wants(ordinal), time.Now())}
 }
 
 // isStatefulSetEndpoint reports whether an endpoint may belong to a StatefulSet: it outlives its pod and has
@@ -45,23 +45,23 @@ func isStatefulSetEndpoint(e *holder.Endpoint) bool {
 	return e.Record.Sticky && e.Record.EndsWith == lease.Reference{}
 }
 
-// outdatedNotes returns a change for each SpiderEndpoint of a StatefulSet whose annotations do not match the
-// StatefulSet's address retention policy. key is the StatefulSet's namespace/name.
-func (r *reconciler) outdatedNotes(key string) (changes []noteChange) {
+// pendingRetentionUpdates returns a change for each SpiderEndpoint of a StatefulSet whose annotations do not
+// match the StatefulSet's address retention policy. key is the StatefulSet's namespace/name.
+func (r *reconciler) pendingRetentionUpdates(key string) (changes []retentionAnnotationUpdate) {
 	if r.collector.Stateless {
 		return nil
 	}
-	set, seen := r.cachedSet(key), map[string]bool{}
-	for _, b := range r.Blocks.By(reconcile.IndexStatefulSet, key) {
+	set, seen := r.cachedStatefulSet(key), map[string]bool{}
+	for _, b := range r.Blocks.By(reconcile.IndexBlocksByStatefulSet, key) {
 		for _, p := range b.Block.Pins {
 			pod := p.Identity.Namespace + "/" + p.Identity.Pod
-			name, ordinal, _ := identity.SplitPodName(p.Identity.Pod)
+			name, ordinal, _ := identity.SplitStatefulSetPodName(p.Identity.Pod)
 			e, ok := r.Endpoints.Get(pod)
 			if !ok || !isStatefulSetEndpoint(e) || seen[pod] || p.Holder().Kind != lease.HolderPodName || p.Identity.Namespace+"/"+name != key {
 				continue
 			}
 			seen[pod] = true
-			if c := noteChangeFor(e, ordinal, set); c.current != c.next {
+			if c := planRetentionAnnotationUpdate(e, ordinal, set); c.current != c.next {
 				changes = append(changes, c)
 			}
 		}
@@ -80,70 +80,70 @@ func (r *reconciler) enqueueRetentionPolicy(was, is *appsv1.StatefulSet) {
 		return
 	}
 	key := is.Namespace + "/" + is.Name
-	if len(r.outdatedNotes(key)) > 0 {
-		r.queue.Add(workItem{statefulSet: key})
+	if len(r.pendingRetentionUpdates(key)) > 0 {
+		r.queue.Add(cleanupTask{statefulSet: key})
 	}
 	if text != before && r.checkRetentionPolicy(is) != nil {
-		r.queue.Add(workItem{statefulSet: key, invalidPolicy: true})
+		r.queue.Add(cleanupTask{statefulSet: key, invalidPolicy: true})
 	}
 }
 
-// enqueueIfNoteOutdated queues the StatefulSet of a SpiderEndpoint if the endpoint's annotations do not match
+// enqueueIfRetentionOutdated queues the StatefulSet of a SpiderEndpoint if the endpoint's annotations do not match
 // the StatefulSet's address retention policy.
-func (r *reconciler) enqueueIfNoteOutdated(e *holder.Endpoint) {
-	name, ordinal, ok := identity.SplitPodName(e.Name)
+func (r *reconciler) enqueueIfRetentionOutdated(e *holder.Endpoint) {
+	name, ordinal, ok := identity.SplitStatefulSetPodName(e.Name)
 	if !ok || r.collector.Stateless || !isStatefulSetEndpoint(e) {
 		return
 	}
 	key := e.Namespace + "/" + name
-	if c := noteChangeFor(e, ordinal, r.cachedSet(key)); c.current != c.next {
-		r.queue.Add(workItem{statefulSet: key})
+	if c := planRetentionAnnotationUpdate(e, ordinal, r.cachedStatefulSet(key)); c.current != c.next {
+		r.queue.Add(cleanupTask{statefulSet: key})
 	}
 }
 
-// enqueueOutdatedNotes checks the SpiderEndpoint of each pod that has a pin in the block. It queues the pod's
-// StatefulSet if the endpoint's copy of the retention policy is outdated. Endpoint events alone are not
-// enough, because a pin may reach the cache later than its endpoint.
-func (r *reconciler) enqueueOutdatedNotes(b *ipblock.Object) {
+// enqueueRetentionUpdatesForBlock checks the SpiderEndpoint of each pod that has a pin in the block. It
+// queues the pod's StatefulSet if the endpoint's copy of the retention policy is outdated. Endpoint events
+// alone are not enough, because a pin may reach the cache later than its endpoint.
+func (r *reconciler) enqueueRetentionUpdatesForBlock(b *ipblock.Object) {
 	for _, p := range b.Block.Pins {
 		if e, ok := r.Endpoints.Get(p.Identity.Namespace + "/" + p.Identity.Pod); ok && p.Holder().Kind == lease.HolderPodName {
-			r.enqueueIfNoteOutdated(e)
+			r.enqueueIfRetentionOutdated(e)
 		}
 	}
 }
 
-// rememberDeletedSet keeps the retention policy of a deleted StatefulSet that still has pins, and queues the
-// update of its endpoints.
-func (r *reconciler) rememberDeletedSet(was *appsv1.StatefulSet) {
+// rememberDeletedStatefulSet keeps the retention policy of a deleted StatefulSet that still has pins, and
+// queues the update of its endpoints.
+func (r *reconciler) rememberDeletedStatefulSet(was *appsv1.StatefulSet) {
 	key := was.Namespace + "/" + was.Name
-	if len(r.Blocks.By(reconcile.IndexStatefulSet, key)) > 0 {
-		r.deletedSets.put(key, identity.RetentionOf(was).Deleted())
-		r.queue.Add(workItem{statefulSet: key})
+	if len(r.Blocks.By(reconcile.IndexBlocksByStatefulSet, key)) > 0 {
+		r.deletedSets.put(key, identity.RetentionOf(was).AfterStatefulSetDeletion())
+		r.queue.Add(cleanupTask{statefulSet: key})
 	}
 }
 
-// writeRetentionNotes copies a StatefulSet's address retention policy to the SpiderEndpoints of its pods.
-// again asks for another call. It is set while a deleted StatefulSet still has pins to release, because its
-// policy must stay in memory until then.
-func (r *reconciler) writeRetentionNotes(ctx context.Context, key string) (again bool, err error) {
+// copyRetentionPolicyToEndpoints copies a StatefulSet's address retention policy to the SpiderEndpoints of
+// its pods. again asks for another call. It is set while a deleted StatefulSet still has pins to release,
+// because its policy must stay in memory until then.
+func (r *reconciler) copyRetentionPolicyToEndpoints(ctx context.Context, key string) (again bool, err error) {
 	var errs []error
-	for _, c := range r.outdatedNotes(key) {
-		errs = append(errs, r.patchRetentionNote(ctx, c))
+	for _, c := range r.pendingRetentionUpdates(key) {
+		errs = append(errs, r.patchRetentionAnnotations(ctx, c))
 	}
 	if err := errors.Join(errs...); err != nil {
 		return false, err
 	}
 	was, ok := r.deletedSets.get(key)
 	_, exists := r.StatefulSets.Get(key)
-	if ok && !exists && !was.WhenDeleted && len(r.Blocks.By(reconcile.IndexStatefulSet, key)) > 0 {
+	if ok && !exists && !was.WhenDeleted && len(r.Blocks.By(reconcile.IndexBlocksByStatefulSet, key)) > 0 {
 		return true, nil
 	}
 	r.deletedSets.drop(key)
 	return false, nil
 }
 
-// patchRetentionNote patches the two retention annotations of an endpoint, and nothing else.
-func (r *reconciler) patchRetentionNote(ctx context.Context, c noteChange) error {
+// patchRetentionAnnotations patches the two retention annotations of an endpoint, and nothing else.
+func (r *reconciler) patchRetentionAnnotations(ctx context.Context, c retentionAnnotationUpdate) error {
 	annotations := map[string]*string{identity.RetainedAfterAnnotation: &c.next.After, identity.RetainedSinceAnnotation: &c.next.Since}
 	for key, value := range annotations {
 		if *value == "" {
@@ -151,9 +151,9 @@ func (r *reconciler) patchRetentionNote(ctx context.Context, c noteChange) error
 		}
 	}
 	e := c.endpoint
-	_, err := kube.Patch(ctx, r.cluster.Kinds().Endpoints(e.Namespace), e, "metadata.annotations", annotations)
+	_, err := kube.PatchField(ctx, r.cluster.Kinds().Endpoints(e.Namespace), e, "metadata.annotations", annotations)
 	if err != nil && !apierrors.IsNotFound(err) {
-		return fmt.Errorf("note on endpoint %s/%s how long its addresses are kept: %w", e.Namespace, e.Name, reconcile.WriteError(err))
+		return fmt.Errorf("note on endpoint %s/%s how long its addresses are kept: %w", e.Namespace, e.Name, reconcile.WrapIfWriteConflict(err))
 	}
 	return nil
 }
@@ -171,9 +171,9 @@ func (r *reconciler) checkRetentionPolicy(set *appsv1.StatefulSet) error {
 	return err
 }
 
-// warnOfInvalidPolicy records a warning event about a StatefulSet's invalid retention policy. The pods of the
-// StatefulSet start regardless.
-func (r *reconciler) warnOfInvalidPolicy(key string) {
+// warnOfInvalidRetentionPolicy records a warning event about a StatefulSet's invalid retention policy. The
+// pods of the StatefulSet start regardless.
+func (r *reconciler) warnOfInvalidRetentionPolicy(key string) {
 	set, ok := r.StatefulSets.Get(key)
 	if !ok {
 		return

@@ -15,45 +15,45 @@ import (
 // StatefulSet holds the pod ordinals that a StatefulSet wants. It also holds the policy that decides whether
 // pods with other ordinals retain their addresses.
 type StatefulSet struct {
-	identity.Window
-	Retention identity.Retention
+	identity.StatefulSetOrdinals
+	Retention identity.StatefulSetRetention
 }
 
 // StatefulSetOf returns the wanted ordinals and the retention policy of a StatefulSet.
 func StatefulSetOf(set *appsv1.StatefulSet) StatefulSet {
-	return StatefulSet{identity.WindowOf(set), identity.RetentionOf(set)}
+	return StatefulSet{identity.StatefulSetOrdinalsOf(set), identity.RetentionOf(set)}
 }
 
-// deletedSetPolicies holds the address retention policies of recently deleted StatefulSets, by
+// deletedStatefulSetPolicies holds the address retention policies of recently deleted StatefulSets, by
 // namespace/name. A policy is dropped once it has been copied to the SpiderEndpoints of all the StatefulSet's
 // pods. A policy that retains nothing is dropped once all addresses of these pods are released.
-type deletedSetPolicies struct {
+type deletedStatefulSetPolicies struct {
 	mu       sync.Mutex
-	policies map[string]identity.Retention
+	policies map[string]identity.StatefulSetRetention
 }
 
-func (f *deletedSetPolicies) get(key string) (policy identity.Retention, ok bool) {
+func (f *deletedStatefulSetPolicies) get(key string) (policy identity.StatefulSetRetention, ok bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	policy, ok = f.policies[key]
 	return policy, ok
 }
 
-func (f *deletedSetPolicies) put(key string, policy identity.Retention) {
+func (f *deletedStatefulSetPolicies) put(key string, policy identity.StatefulSetRetention) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.policies[key] = policy
 }
 
-func (f *deletedSetPolicies) drop(key string) {
+func (f *deletedStatefulSetPolicies) drop(key string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	delete(f.policies, key)
 }
 
-// fetchSet fetches a StatefulSet by a quorum read for the [Collector]. For a recently deleted StatefulSet it
-// returns the remembered retention policy.
-func (r *reconciler) fetchSet(ctx context.Context, namespace, name string) (StatefulSet, error) {
+// fetchStatefulSet fetches a StatefulSet by a quorum read for the [Collector]. For a recently deleted
+// StatefulSet it returns the remembered retention policy.
+func (r *reconciler) fetchStatefulSet(ctx context.Context, namespace, name string) (StatefulSet, error) {
 	set, err := r.cluster.Kube().StatefulSets(namespace).Get(ctx, name, metav1.GetOptions{})
 	if err == nil {
 		return StatefulSetOf(set), nil
@@ -67,9 +67,10 @@ func (r *reconciler) fetchSet(ctx context.Context, namespace, name string) (Stat
 	return StatefulSet{}, lease.ErrNotFound
 }
 
-// cachedSet returns a StatefulSet's pod ordinals and retention policy from the informer cache. For a recently
-// deleted StatefulSet it returns the remembered policy. For an unknown StatefulSet it returns the zero value.
-func (r *reconciler) cachedSet(key string) StatefulSet {
+// cachedStatefulSet returns a StatefulSet's pod ordinals and retention policy from the informer cache. For a
+// recently deleted StatefulSet it returns the remembered policy. For an unknown StatefulSet it returns the
+// zero value.
+func (r *reconciler) cachedStatefulSet(key string) StatefulSet {
 	if set, ok := r.StatefulSets.Get(key); ok {
 		return StatefulSetOf(set)
 	}

@@ -9,22 +9,22 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// verdict is the decision whether to keep or remove a pin.
-type verdict int
+// pinDecision is the decision whether to keep or remove a pin.
+type pinDecision int
 
 const (
-	// keep means that a pod uses the pinned address, or that the next pod of the same name or virtual machine
+	// keepPin means that a pod uses the pinned address, or that the next pod of the same name or virtual machine
 	// will use it.
-	keep verdict = iota
-	// wait means that the pin can be removed once the existing pod has ended.
-	wait
-	// release means that the pin is removed now.
-	release
+	keepPin pinDecision = iota
+	// removePinAfterPodEnds means that the pin can be removed once the existing pod has ended.
+	removePinAfterPodEnds
+	// removePinNow means that the pin is removed now.
+	removePinNow
 )
 
-// ownerState holds the facts about the pod name or virtual machine that an address is pinned to. A pin is
+// pinOwnerStatus holds the facts about the pod name or virtual machine that an address is pinned to. A pin is
 // removed only on facts that come from quorum reads.
-type ownerState struct {
+type pinOwnerStatus struct {
 	// podExists is set if a pod of this name or virtual machine exists, in any phase. podUID is the pod's
 	// UID, or empty if there are two pods. node is the pod's node, or empty if it is unknown.
 	podExists bool
@@ -42,7 +42,7 @@ type ownerState struct {
 	// hasOrdinalName is set if the pod's name has the form STATEFULSET-ORDINAL. retention is that
 	// StatefulSet's policy for the addresses of pods that it no longer wants.
 	hasOrdinalName bool
-	retention      identity.Retention
+	retention      identity.StatefulSetRetention
 	// endpoint is the SpiderEndpoint of the pod name or virtual machine, reduced to its pinned addresses. It
 	// is nil if there is no such endpoint. It is also nil if wanted is false and no policy can retain the
 	// addresses.
@@ -55,27 +55,27 @@ type ownerState struct {
 // mayRetainAddresses reports whether a StatefulSet's retention policy may keep the addresses of a pod that is
 // gone. If so, the pod's SpiderEndpoint has to be read. An existing StatefulSet without a policy retains
 // nothing.
-func (s *ownerState) mayRetainAddresses() bool {
+func (s *pinOwnerStatus) mayRetainAddresses() bool {
 	setDeletedOrHasPolicy := s.retention.UID == "" || s.retention.RetentionPolicy != identity.RetentionPolicy{}
 	return s.hasOrdinalName && !s.podExists && setDeletedOrHasPolicy
 }
 
 // retainsAddress reports whether the retention policy keeps the address although the StatefulSet does not
 // want the pod. Deleting the endpoint by hand ends the retention.
-func (s *ownerState) retainsAddress(addr netip.Addr) bool {
-	return s.mayRetainAddresses() && s.endpointHasAddress(addr) && s.retention.Keeps(s.endpoint.RetainedAfter)
+func (s *pinOwnerStatus) retainsAddress(addr netip.Addr) bool {
+	return s.mayRetainAddresses() && s.endpointHasAddress(addr) && s.retention.KeepsRemovedPodAddresses(s.endpoint.RetainedAfter)
 }
 
 // endpointHasAddress reports whether the endpoint lists the address on any interface. The address may have
 // moved away from the interface that its pin names.
-func (s *ownerState) endpointHasAddress(addr netip.Addr) bool {
+func (s *pinOwnerStatus) endpointHasAddress(addr netip.Addr) bool {
 	return s.endpoint != nil && s.endpoint.Has(addr)
 }
 
 // usesAnotherAddress reports whether the existing pod has another address of the same family on the
 // interface. The agent writes the endpoint's pod UID and addresses together, so an endpoint with the pod's
 // UID lists the addresses that this pod uses.
-func (s *ownerState) usesAnotherAddress(ifname string, addr netip.Addr) bool {
+func (s *pinOwnerStatus) usesAnotherAddress(ifname string, addr netip.Addr) bool {
 	if s.podUID == "" || s.endpoint == nil || s.endpoint.PodUID != s.podUID || s.endpointHasAddress(addr) {
 		return false
 	}
@@ -90,17 +90,17 @@ func (s *ownerState) usesAnotherAddress(ifname string, addr netip.Addr) bool {
 // neverRequestsAddress reports whether the existing pod will never request the address. Two conditions must
 // hold. First, the pod's agent has written the SpiderEndpoint without the address. Second, the pod has
 // already started, or it lacks the interface because its StatefulSet has dropped that network.
-func (s *ownerState) neverRequestsAddress(ifname string, addr netip.Addr) bool {
+func (s *pinOwnerStatus) neverRequestsAddress(ifname string, addr netip.Addr) bool {
 	if s.podUID == "" || s.endpoint == nil || s.endpoint.PodUID != s.podUID || s.endpointHasAddress(addr) {
 		return false
 	}
 	return s.podStarted || holder.LacksInterface(s.interfaces, ifname)
 }
 
-// isUsedByBearer reports whether any pod recorded in the pin may still use the address. While the pin's
+// isUsedByRecordedPod reports whether any pod recorded in the pin may still use the address. While the pin's
 // virtual machine exists, two kinds of pods are ignored. The first kind has finished; KubeVirt does not
 // delete such pods. The second kind has started without the address that was prepared for it.
-func (s *ownerState) isUsedByBearer(pin lease.Pin) bool {
+func (s *pinOwnerStatus) isUsedByRecordedPod(pin lease.Pin) bool {
 	return slices.ContainsFunc(pin.Bearers.All(), func(pod lease.Bearer) bool {
 		at, exists := s.bearers[pod]
 		without := at.Started && s.endpoint != nil && s.endpoint.PodUID == pod.UID && !s.endpointHasAddress(pin.Addr)
@@ -110,25 +110,25 @@ func (s *ownerState) isUsedByBearer(pin lease.Pin) bool {
 	})
 }
 
-// isLeasedElsewhere reports whether the address is leased to a node other than the pod's, and is also missing
+// isLeasedToOtherNode reports whether the address is leased to a node other than the pod's, and is also missing
 // from the pod's SpiderEndpoint. The pod never requests such an address, because its agent takes over only
 // the addresses that the endpoint lists. This happens if a user deleted the endpoint, and the pod moved
 // before the endpoint was recreated.
 //
 // If there is no endpoint at all, the result is false: the node that leases the address will recreate the
 // endpoint.
-func (s *ownerState) isLeasedElsewhere(lessee string, addr netip.Addr) bool {
+func (s *pinOwnerStatus) isLeasedToOtherNode(lessee string, addr netip.Addr) bool {
 	return s.podUID != "" && s.node != "" && s.node != lessee && s.endpoint != nil && !s.endpointHasAddress(addr)
 }
 
 // podIgnoresPin reports whether the existing pod neither uses the pinned address nor will request it.
-func (s *ownerState) podIgnoresPin(pin lease.Pin, lessee string) bool {
+func (s *pinOwnerStatus) podIgnoresPin(pin lease.Pin, lessee string) bool {
 	ifname := pin.Identity.Interface
-	return s.usesAnotherAddress(ifname, pin.Addr) || s.neverRequestsAddress(ifname, pin.Addr) || s.isLeasedElsewhere(lessee, pin.Addr)
+	return s.usesAnotherAddress(ifname, pin.Addr) || s.neverRequestsAddress(ifname, pin.Addr) || s.isLeasedToOtherNode(lessee, pin.Addr)
 }
 
-// judgePin decides whether to keep or remove a pin. lessee is the name of the node that leases the address,
-// or empty if no node does.
+// decidePinRemoval decides whether to keep or remove a pin. lessee is the name of the node that leases the
+// address, or empty if no node does.
 //
 // Some pins record all pods that got their address. Such a pin stays as long as any of these pods exists,
 // even if their labels or owners have changed. A new pod has to be recorded in the block before it gets the
@@ -142,24 +142,24 @@ func (s *ownerState) podIgnoresPin(pin lease.Pin, lessee string) bool {
 // Without a pod, a pin that the endpoint does not list is removed, because no later pod on another node would
 // find the address. An unlisted pin is also removed if its address has no lease. Only the lessee can be about
 // to assign an address, and package fence ends a lease only if no pod of the node uses the address.
-func judgePin(pin lease.Pin, lessee string, s ownerState) verdict {
+func decidePinRemoval(pin lease.Pin, lessee string, s pinOwnerStatus) pinDecision {
 	switch {
 	case s.wanted && s.endpointHasAddress(pin.Addr):
-		return keep
-	case s.isUsedByBearer(pin):
-		return wait
+		return keepPin
+	case s.isUsedByRecordedPod(pin):
+		return removePinAfterPodEnds
 	case pin.Bearers.Complete():
-		return release
+		return removePinNow
 	case s.wanted && s.podIgnoresPin(pin, lessee):
-		return release
+		return removePinNow
 	case s.wanted && lessee == "":
-		return release
+		return removePinNow
 	case s.podExists && s.wanted:
-		return keep
+		return keepPin
 	case s.podExists:
-		return wait
+		return removePinAfterPodEnds
 	case s.retainsAddress(pin.Addr):
-		return keep
+		return keepPin
 	}
-	return release
+	return removePinNow
 }

@@ -20,32 +20,32 @@ func TestJudgement(t *testing.T) {
 	}
 	for _, test := range []struct {
 		name string
-		ownerState
-		want verdict
+		pinOwnerStatus
+		want pinDecision
 	}{
-		{"a running pod keeps its address", ownerState{podExists: true, wanted: true, endpoint: endpoint("eth0", addr)}, keep},
-		{"a pod that is being placed keeps its address", ownerState{podExists: true, wanted: true}, keep},
-		{"a pod between two lives keeps its address", ownerState{wanted: true, endpoint: endpoint("eth0", addr)}, keep},
-		{"a pod above the replica count keeps its address until it is gone", ownerState{podExists: true, endpoint: endpoint("eth0", addr)}, wait},
-		{"the pod that is there uses another address", ownerState{podExists: true, podUID: "new", wanted: true, endpoint: of("new", endpoint("eth0", other))}, release},
-		{"an earlier pod used another address", ownerState{podExists: true, podUID: "new", wanted: true, endpoint: endpoint("eth0", other)}, keep},
-		{"the pod's other interface is placed already", ownerState{podExists: true, podUID: "new", wanted: true, endpoint: of("new", endpoint("net1", other))}, keep},
-		{"the pod's other family is placed already", ownerState{podExists: true, podUID: "new", wanted: true, endpoint: of("new", endpoint("eth0", netip.MustParseAddr("fd00::1")))}, keep},
-		{"the pod has left it on another node", ownerState{podExists: true, podUID: "new", node: "b", wanted: true, endpoint: of("new", endpoint("net1", other))}, release},
-		{"the pod is to take it over from another node", ownerState{podExists: true, podUID: "new", node: "b", wanted: true, endpoint: of("new", endpoint("eth0", addr))}, keep},
-		{"an earlier pod has left it on another node", ownerState{podExists: true, podUID: "new", node: "b", wanted: true, endpoint: endpoint("net1", other)}, release},
-		{"the node that leases it is to write the endpoint anew", ownerState{podExists: true, podUID: "new", node: "b", wanted: true}, keep},
-		{"the pod is bound to no node yet", ownerState{podExists: true, podUID: "new", wanted: true, endpoint: endpoint("net1", other)}, keep},
-		{"the pod is being placed on the node that leases it", ownerState{podExists: true, podUID: "new", node: "a", wanted: true, endpoint: of("new", endpoint("net1", other))}, keep},
-		{"the pod asks for no address there", ownerState{podExists: true, podUID: "new", node: "a", wanted: true, endpoint: of("new", endpoint("net1", other)), interfaces: []string{"net1"}}, release},
-		{"an earlier pod asked for none", ownerState{podExists: true, podUID: "new", node: "a", wanted: true, endpoint: endpoint("net1", other), interfaces: []string{"net1"}}, keep},
-		{"the pod is about to ask for one", ownerState{podExists: true, podUID: "new", node: "a", wanted: true, endpoint: of("new", endpoint("net1", other)), interfaces: []string{"eth0", "net1"}}, keep},
-		{"no StatefulSet wants it", ownerState{endpoint: endpoint("eth0", addr)}, release},
-		{"no pod would follow a pin without pointer", ownerState{wanted: true}, release},
-		{"the pointer names another address", ownerState{wanted: true, endpoint: endpoint("eth0", other)}, release},
-		{"the pointer names another interface", ownerState{wanted: true, endpoint: endpoint("net1", addr)}, keep},
+		{"a running pod keeps its address", pinOwnerStatus{podExists: true, wanted: true, endpoint: endpoint("eth0", addr)}, keepPin},
+		{"a pod that is being placed keeps its address", pinOwnerStatus{podExists: true, wanted: true}, keepPin},
+		{"a pod between two lives keeps its address", pinOwnerStatus{wanted: true, endpoint: endpoint("eth0", addr)}, keepPin},
+		{"a pod above the replica count keeps its address until it is gone", pinOwnerStatus{podExists: true, endpoint: endpoint("eth0", addr)}, removePinAfterPodEnds},
+		{"the pod that is there uses another address", pinOwnerStatus{podExists: true, podUID: "new", wanted: true, endpoint: of("new", endpoint("eth0", other))}, removePinNow},
+		{"an earlier pod used another address", pinOwnerStatus{podExists: true, podUID: "new", wanted: true, endpoint: endpoint("eth0", other)}, keepPin},
+		{"the pod's other interface is placed already", pinOwnerStatus{podExists: true, podUID: "new", wanted: true, endpoint: of("new", endpoint("net1", other))}, keepPin},
+		{"the pod's other family is placed already", pinOwnerStatus{podExists: true, podUID: "new", wanted: true, endpoint: of("new", endpoint("eth0", netip.MustParseAddr("fd00::1")))}, keepPin},
+		{"the pod has left it on another node", pinOwnerStatus{podExists: true, podUID: "new", node: "b", wanted: true, endpoint: of("new", endpoint("net1", other))}, removePinNow},
+		{"the pod is to take it over from another node", pinOwnerStatus{podExists: true, podUID: "new", node: "b", wanted: true, endpoint: of("new", endpoint("eth0", addr))}, keepPin},
+		{"an earlier pod has left it on another node", pinOwnerStatus{podExists: true, podUID: "new", node: "b", wanted: true, endpoint: endpoint("net1", other)}, removePinNow},
+		{"the node that leases it is to write the endpoint anew", pinOwnerStatus{podExists: true, podUID: "new", node: "b", wanted: true}, keepPin},
+		{"the pod is bound to no node yet", pinOwnerStatus{podExists: true, podUID: "new", wanted: true, endpoint: endpoint("net1", other)}, keepPin},
+		{"the pod is being placed on the node that leases it", pinOwnerStatus{podExists: true, podUID: "new", node: "a", wanted: true, endpoint: of("new", endpoint("net1", other))}, keepPin},
+		{"the pod asks for no address there", pinOwnerStatus{podExists: true, podUID: "new", node: "a", wanted: true, endpoint: of("new", endpoint("net1", other)), interfaces: []string{"net1"}}, removePinNow},
+		{"an earlier pod asked for none", pinOwnerStatus{podExists: true, podUID: "new", node: "a", wanted: true, endpoint: endpoint("net1", other), interfaces: []string{"net1"}}, keepPin},
+		{"the pod is about to ask for one", pinOwnerStatus{podExists: true, podUID: "new", node: "a", wanted: true, endpoint: of("new", endpoint("net1", other)), interfaces: []string{"eth0", "net1"}}, keepPin},
+		{"no StatefulSet wants it", pinOwnerStatus{endpoint: endpoint("eth0", addr)}, removePinNow},
+		{"no pod would follow a pin without pointer", pinOwnerStatus{wanted: true}, removePinNow},
+		{"the pointer names another address", pinOwnerStatus{wanted: true, endpoint: endpoint("eth0", other)}, removePinNow},
+		{"the pointer names another interface", pinOwnerStatus{wanted: true, endpoint: endpoint("net1", addr)}, keepPin},
 	} {
-		if got := judgePin(pin, "a", test.ownerState); got != test.want {
+		if got := decidePinRemoval(pin, "a", test.pinOwnerStatus); got != test.want {
 			t.Errorf("%s: verdict %d, want %d", test.name, got, test.want)
 		}
 	}
@@ -56,23 +56,23 @@ func TestAddressIsRetainedAsItsStatefulSetAsks(t *testing.T) {
 	endpoint := func(after string) *lease.Endpoint {
 		return &lease.Endpoint{RetainedAfter: after, Addresses: []lease.EndpointAddress{{Interface: "eth0", Addr: pin.Addr}}}
 	}
-	scaled := identity.Retention{UID: "a", RetentionPolicy: identity.RetentionPolicy{WhenScaled: true}}
+	scaled := identity.StatefulSetRetention{UID: "a", RetentionPolicy: identity.RetentionPolicy{WhenScaled: true}}
 	for _, test := range []struct {
 		name string
-		ownerState
-		want verdict
+		pinOwnerStatus
+		want pinDecision
 	}{
-		{"the StatefulSet was scaled down", ownerState{hasOrdinalName: true, retention: scaled, endpoint: endpoint("")}, keep},
-		{"the StatefulSet was deleted", ownerState{hasOrdinalName: true, endpoint: endpoint("a")}, keep},
-		{"it says nothing of a deletion", ownerState{hasOrdinalName: true, endpoint: endpoint("")}, release},
-		{"its policy was removed", ownerState{hasOrdinalName: true, retention: identity.Retention{UID: "a"}, endpoint: endpoint("a")}, release},
-		{"the endpoint was deleted by hand", ownerState{hasOrdinalName: true, retention: scaled}, release},
-		{"the endpoint names another address", ownerState{hasOrdinalName: true, retention: scaled, endpoint: &lease.Endpoint{}}, release},
-		{"StatefulSets own no addresses", ownerState{endpoint: endpoint("a")}, release},
-		{"the last pod has not ended", ownerState{hasOrdinalName: true, podExists: true, retention: scaled}, wait},
+		{"the StatefulSet was scaled down", pinOwnerStatus{hasOrdinalName: true, retention: scaled, endpoint: endpoint("")}, keepPin},
+		{"the StatefulSet was deleted", pinOwnerStatus{hasOrdinalName: true, endpoint: endpoint("a")}, keepPin},
+		{"it says nothing of a deletion", pinOwnerStatus{hasOrdinalName: true, endpoint: endpoint("")}, removePinNow},
+		{"its policy was removed", pinOwnerStatus{hasOrdinalName: true, retention: identity.StatefulSetRetention{UID: "a"}, endpoint: endpoint("a")}, removePinNow},
+		{"the endpoint was deleted by hand", pinOwnerStatus{hasOrdinalName: true, retention: scaled}, removePinNow},
+		{"the endpoint names another address", pinOwnerStatus{hasOrdinalName: true, retention: scaled, endpoint: &lease.Endpoint{}}, removePinNow},
+		{"StatefulSets own no addresses", pinOwnerStatus{endpoint: endpoint("a")}, removePinNow},
+		{"the last pod has not ended", pinOwnerStatus{hasOrdinalName: true, podExists: true, retention: scaled}, removePinAfterPodEnds},
 	} {
 		for _, lessee := range []string{"worker-1", ""} { // also after the node is gone
-			if got := judgePin(pin, lessee, test.ownerState); got != test.want {
+			if got := decidePinRemoval(pin, lessee, test.pinOwnerStatus); got != test.want {
 				t.Errorf("%s, lessee %q: verdict %d, want %d", test.name, lessee, got, test.want)
 			}
 		}
@@ -84,14 +84,14 @@ func TestPinOfNobodysLeaseIsKeptForWhoPointsToItOnly(t *testing.T) {
 	endpoint := &lease.Endpoint{Addresses: []lease.EndpointAddress{{Interface: "eth0", Addr: pin.Addr}}}
 	for _, test := range []struct {
 		name string
-		ownerState
-		want verdict
+		pinOwnerStatus
+		want pinDecision
 	}{
-		{"the node that placed it is gone", ownerState{podExists: true, podUID: "new", wanted: true}, release},
-		{"the pod's endpoint names it", ownerState{podExists: true, podUID: "new", wanted: true, endpoint: endpoint}, keep},
-		{"the pod is still there and not wanted", ownerState{podExists: true, podUID: "new"}, wait},
+		{"the node that placed it is gone", pinOwnerStatus{podExists: true, podUID: "new", wanted: true}, removePinNow},
+		{"the pod's endpoint names it", pinOwnerStatus{podExists: true, podUID: "new", wanted: true, endpoint: endpoint}, keepPin},
+		{"the pod is still there and not wanted", pinOwnerStatus{podExists: true, podUID: "new"}, removePinAfterPodEnds},
 	} {
-		if got := judgePin(pin, "", test.ownerState); got != test.want {
+		if got := decidePinRemoval(pin, "", test.pinOwnerStatus); got != test.want {
 			t.Errorf("%s: verdict %d, want %d", test.name, got, test.want)
 		}
 	}

@@ -55,7 +55,7 @@ func (n *networks) render(t *testing.T, trusted string) (end func()) {
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
-		multus.Run(ctx, n.controller, trusted, kube.Record(ctx, n.controller.Kube(), ""), slog.New(slog.NewTextHandler(t.Output(), nil)))
+		multus.Run(ctx, n.controller, trusted, kube.NewEventRecorder(ctx, n.controller.Kube(), ""), slog.New(slog.NewTextHandler(t.Output(), nil)))
 	}()
 	end = func() { cancel(); <-ended }
 	t.Cleanup(end)
@@ -64,7 +64,7 @@ func (n *networks) render(t *testing.T, trusted string) (end func()) {
 
 // TestNetworksAreRendered applies SpiderMultusConfigs as users do.
 func TestNetworksAreRendered(t *testing.T) {
-	config := cluster.Config(shared.Config(t), "holdfast-test")
+	config := cluster.NewRESTConfig(shared.Config(t), "holdfast-test")
 	apitest.InstallNetworks(t, config)
 	apitest.Grant(t, config, "")
 	n := &networks{

@@ -18,8 +18,8 @@ type bridgePlugin struct {
 	DisableContainerInterface bool `json:"disableContainerInterface"`
 }
 
-// quietPlugin is the configuration of the plugin holdfast-quiet (package cni/quiet).
-type quietPlugin struct {
+// holdfastQuietPluginConf is the configuration of the plugin holdfast-quiet (package cni/quiet).
+type holdfastQuietPluginConf struct {
 	Type         string          `json:"type"`
 	IPAM         *ipamConf       `json:"ipam"`
 	Capabilities map[string]bool `json:"capabilities"`
@@ -37,10 +37,10 @@ func bridgePlugins(spec *v2beta1.MultusConfigSpec) ([]any, error) {
 		PreserveDefaultVlan: valueOrZero(b.VlanID) == 0, DisableContainerInterface: true,
 	}}
 	if !spec.DisableIPAM {
-		plugins = append(plugins, quietPlugin{Type: "holdfast-quiet", IPAM: buildIPAMConf(spec, b.IPPools), Capabilities: map[string]bool{"mac": true}})
+		plugins = append(plugins, holdfastQuietPluginConf{Type: "holdfast-quiet", IPAM: buildIPAMConf(spec, b.IPPools), Capabilities: map[string]bool{"mac": true}})
 	}
 	return plugins, cmp.Or(
-		checkMaster("spec.bridge.name", b.Name, "br120"),
+		checkMasterInterfaceName("spec.bridge.name", b.Name, "br120"),
 		checkVLAN("spec.bridge.vlanID", b.VlanID),
 		checkMTU("spec.bridge.mtu", b.MTU),
 	)

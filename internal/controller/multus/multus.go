@@ -29,12 +29,12 @@ import (
 
 const (
 	kindMultusConfig = "SpiderMultusConfig"
-	// indexDefinition indexes SpiderMultusConfigs by the namespace/name of the NetworkAttachmentDefinition
+	// indexByDefinitionName indexes SpiderMultusConfigs by the namespace/name of the NetworkAttachmentDefinition
 	// that they are rendered into.
-	indexDefinition = "definition"
-	// indexOwner indexes NetworkAttachmentDefinitions by the UID of the SpiderMultusConfig that they were
+	indexByDefinitionName = "definition"
+	// indexByOwnerUID indexes NetworkAttachmentDefinitions by the UID of the SpiderMultusConfig that they were
 	// rendered from.
-	indexOwner = "owner"
+	indexByOwnerUID = "owner"
 	// crdPollPeriod is how often the controller checks whether Multus has been installed.
 	crdPollPeriod = 5 * time.Second
 )
@@ -48,20 +48,20 @@ type reconciler struct {
 	events      record.EventRecorder
 	log         *slog.Logger
 	// trustedNamespaces is a comma-separated list of namespaces. Only their SpiderMultusConfigs may make CNI
-	// plugins change the nodes themselves, see [CheckTrust].
+	// plugins change the nodes themselves, see [CheckNamespaceMayChangeNodes].
 	trustedNamespaces string
 }
 
 // Run keeps a NetworkAttachmentDefinition for each SpiderMultusConfig until ctx ends. It first waits until
-// the NetworkAttachmentDefinition CRD is installed. trustedNamespaces is passed to [CheckTrust].
+// the NetworkAttachmentDefinition CRD is installed. trustedNamespaces is passed to [CheckNamespaceMayChangeNodes].
 func Run(ctx context.Context, c *cluster.Client, trustedNamespaces string, events record.EventRecorder, log *slog.Logger) {
 	r := &reconciler{
 		kube: c.Kube(),
 		configs: reconcile.NewCache(c.Kinds().MultusConfigs(metav1.NamespaceAll), &v2beta1.SpiderMultusConfig{}, cache.TypedIndexers[*v2beta1.SpiderMultusConfig]{
-			indexDefinition: func(smc *v2beta1.SpiderMultusConfig) ([]string, error) { return []string{definitionKey(smc)}, nil },
+			indexByDefinitionName: func(smc *v2beta1.SpiderMultusConfig) ([]string, error) { return []string{definitionKey(smc)}, nil },
 		}),
 		definitions: reconcile.NewCache(c.Kube().Networks(metav1.NamespaceAll), &nadv1.NetworkAttachmentDefinition{}, cache.TypedIndexers[*nadv1.NetworkAttachmentDefinition]{
-			indexOwner: ownerIndexKeys,
+			indexByOwnerUID: ownerIndexKeys,
 		}),
 		queue:  reconcile.NewQueue[string]("networks"),
 		events: events,
@@ -74,14 +74,14 @@ func Run(ctx context.Context, c *cluster.Client, trustedNamespaces string, event
 	defer wg.Wait()
 	wg.Go(func() { r.configs.RunWithContext(ctx) })
 	wg.Go(func() { r.definitions.RunWithContext(ctx) })
-	if !watch.Synced(ctx, r.configs, r.definitions) {
+	if !watch.WaitForCacheSync(ctx, r.configs, r.definitions) {
 		return
 	}
 	if err := r.addEventHandlers(); err != nil {
 		log.Error("cannot begin", "err", err)
 		return
 	}
-	r.queue.Work(ctx, 1, log, r.reconcile)
+	r.queue.RunWorkers(ctx, 1, log, r.reconcile)
 }
 
 // waitForMultusCRD waits until NetworkAttachmentDefinitions can be listed, and returns false if ctx ends
@@ -121,7 +121,7 @@ func (r *reconciler) addEventHandlers() error {
 			return
 		}
 		r.enqueueConfigsOfDefinition(nad.Namespace + "/" + nad.Name)
-		if owner := owningConfig(nad); owner != nil {
+		if owner := owningMultusConfig(nad); owner != nil {
 			r.queue.Add(nad.Namespace + "/" + owner.Name)
 		}
 	}
@@ -135,7 +135,7 @@ func (r *reconciler) addEventHandlers() error {
 // enqueueConfigsOfDefinition queues all SpiderMultusConfigs that render into the NetworkAttachmentDefinition
 // with this namespace/name.
 func (r *reconciler) enqueueConfigsOfDefinition(definition string) {
-	for _, smc := range r.configs.By(indexDefinition, definition) {
+	for _, smc := range r.configs.By(indexByDefinitionName, definition) {
 		r.queue.Add(smc.Namespace + "/" + smc.Name)
 	}
 }
@@ -146,16 +146,16 @@ func definitionKey(smc *v2beta1.SpiderMultusConfig) string {
 	return smc.Namespace + "/" + smc.DefinitionName()
 }
 
-// ownerIndexKeys is the index function of [indexOwner]: it returns the UID of the owning SpiderMultusConfig.
+// ownerIndexKeys is the index function of [indexByOwnerUID]: it returns the UID of the owning SpiderMultusConfig.
 func ownerIndexKeys(nad *nadv1.NetworkAttachmentDefinition) ([]string, error) {
-	if owner := owningConfig(nad); owner != nil {
+	if owner := owningMultusConfig(nad); owner != nil {
 		return []string{string(owner.UID)}, nil
 	}
 	return nil, nil
 }
 
-// owningConfig returns the owner reference to the SpiderMultusConfig that nad was rendered from, or nil.
-func owningConfig(nad *nadv1.NetworkAttachmentDefinition) *metav1.OwnerReference {
+// owningMultusConfig returns the owner reference to the SpiderMultusConfig that nad was rendered from, or nil.
+func owningMultusConfig(nad *nadv1.NetworkAttachmentDefinition) *metav1.OwnerReference {
 	owner := metav1.GetControllerOf(nad)
 	if owner == nil || owner.Kind != kindMultusConfig || owner.APIVersion != v2beta1.GroupVersion().String() {
 		return nil
@@ -171,7 +171,7 @@ func (r *reconciler) reconcile(ctx context.Context, key string) (again bool, err
 	if !ok || smc.DeletionTimestamp != nil {
 		return false, nil
 	}
-	if err := CheckTrust(smc, r.trustedNamespaces); err != nil {
+	if err := CheckNamespaceMayChangeNodes(smc, r.trustedNamespaces); err != nil {
 		again, failed := r.deleteDefinitionsExcept(ctx, smc, "")
 		r.warnNotRendered(smc, fmt.Sprintf("is not rendered: %s", err))
 		return again, failed
@@ -196,11 +196,11 @@ func (r *reconciler) reconcile(ctx context.Context, key string) (again bool, err
 	return r.deleteDefinitionsExcept(ctx, smc, want.Name)
 }
 
-func (r *reconciler) createDefinition(ctx context.Context, smc *v2beta1.SpiderMultusConfig, want Definition) error {
+func (r *reconciler) createDefinition(ctx context.Context, smc *v2beta1.SpiderMultusConfig, want RenderedNetworkAttachment) error {
 	nad := &nadv1.NetworkAttachmentDefinition{ObjectMeta: metav1.ObjectMeta{Namespace: smc.Namespace, Name: want.Name}}
 	setRenderedFields(smc, want, nad)
 	if _, err := r.kube.Networks(smc.Namespace).Create(ctx, nad, metav1.CreateOptions{}); err != nil {
-		return fmt.Errorf("create NetworkAttachmentDefinition %s/%s: %w", smc.Namespace, want.Name, reconcile.WriteError(err))
+		return fmt.Errorf("create NetworkAttachmentDefinition %s/%s: %w", smc.Namespace, want.Name, reconcile.WrapIfWriteConflict(err))
 	}
 	r.log.Info("rendered", "network", smc.Namespace+"/"+want.Name)
 	return nil
@@ -213,7 +213,7 @@ func (r *reconciler) createDefinition(ctx context.Context, smc *v2beta1.SpiderMu
 // The result is empty if smc owns nad or may adopt it. Adoption is allowed if nad's former SpiderMultusConfig
 // is gone, if nad has lost its owner reference, or if nad has no owner and already has the wanted
 // configuration.
-func (r *reconciler) ownershipConflict(smc *v2beta1.SpiderMultusConfig, want Definition, nad *nadv1.NetworkAttachmentDefinition) (reason string) {
+func (r *reconciler) ownershipConflict(smc *v2beta1.SpiderMultusConfig, want RenderedNetworkAttachment, nad *nadv1.NetworkAttachmentDefinition) (reason string) {
 	owner := metav1.GetControllerOf(nad)
 	advice := fmt.Sprintf("give this one another name with the annotation %s, or delete the other", v2beta1.AnnotationDefinitionName)
 	if owner == nil {
@@ -226,7 +226,7 @@ func (r *reconciler) ownershipConflict(smc *v2beta1.SpiderMultusConfig, want Def
 	if owner.UID == smc.UID {
 		return ""
 	}
-	if owningConfig(nad) == nil {
+	if owningMultusConfig(nad) == nil {
 		return fmt.Sprintf("the NetworkAttachmentDefinition %s belongs to %s %s: %s", nad.Name, owner.Kind, owner.Name, advice)
 	}
 	other, ok := r.configs.Get(smc.Namespace + "/" + owner.Name)
@@ -236,14 +236,14 @@ func (r *reconciler) ownershipConflict(smc *v2beta1.SpiderMultusConfig, want Def
 	return fmt.Sprintf("the net-attach-def %s/%s already exists and is managed by SpiderMultusConfig %[1]s/%[3]s: %[4]s", smc.Namespace, nad.Name, owner.Name, advice)
 }
 
-func (r *reconciler) updateDefinition(ctx context.Context, smc *v2beta1.SpiderMultusConfig, want Definition, nad *nadv1.NetworkAttachmentDefinition) error {
+func (r *reconciler) updateDefinition(ctx context.Context, smc *v2beta1.SpiderMultusConfig, want RenderedNetworkAttachment, nad *nadv1.NetworkAttachmentDefinition) error {
 	repaired := nad.DeepCopy()
 	setRenderedFields(smc, want, repaired)
 	if equality.Semantic.DeepEqual(nad, repaired) {
 		return nil
 	}
 	if _, err := r.kube.Networks(smc.Namespace).Update(ctx, repaired, metav1.UpdateOptions{}); err != nil {
-		return fmt.Errorf("update NetworkAttachmentDefinition %s/%s: %w", smc.Namespace, want.Name, reconcile.WriteError(err))
+		return fmt.Errorf("update NetworkAttachmentDefinition %s/%s: %w", smc.Namespace, want.Name, reconcile.WrapIfWriteConflict(err))
 	}
 	r.log.Info("rendered again", "network", smc.Namespace+"/"+want.Name)
 	return nil
@@ -252,7 +252,7 @@ func (r *reconciler) updateDefinition(ctx context.Context, smc *v2beta1.SpiderMu
 // deleteDefinitionsExcept deletes the NetworkAttachmentDefinitions that the SpiderMultusConfig owns, except
 // for the one called name. An empty name deletes them all.
 func (r *reconciler) deleteDefinitionsExcept(ctx context.Context, smc *v2beta1.SpiderMultusConfig, name string) (again bool, err error) {
-	for _, nad := range r.definitions.By(indexOwner, string(smc.UID)) {
+	for _, nad := range r.definitions.By(indexByOwnerUID, string(smc.UID)) {
 		if nad.Name == name || nad.Namespace != smc.Namespace {
 			continue
 		}
@@ -263,7 +263,7 @@ func (r *reconciler) deleteDefinitionsExcept(ctx context.Context, smc *v2beta1.S
 			continue
 		}
 		if err != nil {
-			return true, fmt.Errorf("delete NetworkAttachmentDefinition %s/%s: %w", nad.Namespace, nad.Name, reconcile.WriteError(err))
+			return true, fmt.Errorf("delete NetworkAttachmentDefinition %s/%s: %w", nad.Namespace, nad.Name, reconcile.WrapIfWriteConflict(err))
 		}
 		r.log.Info("removed: nothing is rendered under this name any more", "network", nad.Namespace+"/"+nad.Name)
 	}
@@ -272,7 +272,7 @@ func (r *reconciler) deleteDefinitionsExcept(ctx context.Context, smc *v2beta1.S
 
 // setRenderedFields sets the configuration, annotations, owner and label of nad that follow from the
 // SpiderMultusConfig. It leaves other fields, such as additional labels, unchanged.
-func setRenderedFields(smc *v2beta1.SpiderMultusConfig, want Definition, nad *nadv1.NetworkAttachmentDefinition) {
+func setRenderedFields(smc *v2beta1.SpiderMultusConfig, want RenderedNetworkAttachment, nad *nadv1.NetworkAttachmentDefinition) {
 	applied, ok := nad.Annotations[corev1.LastAppliedConfigAnnotation]
 	nad.Annotations = maps.Clone(want.Annotations)
 	if ok { // A user has applied the definition with kubectl.

@@ -27,8 +27,9 @@ const (
 	defaultCNIVersion      = "0.3.1"
 )
 
-// Definition holds the fields of a NetworkAttachmentDefinition that follow from a SpiderMultusConfig.
-type Definition struct {
+// RenderedNetworkAttachment holds the fields of a NetworkAttachmentDefinition that follow from a
+// SpiderMultusConfig.
+type RenderedNetworkAttachment struct {
 	Name        string
 	Annotations map[string]string
 	// Config is spec.config, a CNI configuration list. It is empty for a custom network without
@@ -38,31 +39,31 @@ type Definition struct {
 
 // Render returns the NetworkAttachmentDefinition for a SpiderMultusConfig. An error names the field to
 // correct.
-func Render(smc *v2beta1.SpiderMultusConfig) (Definition, error) {
-	d := Definition{Name: smc.DefinitionName(), Annotations: maps.Clone(smc.Annotations)}
+func Render(smc *v2beta1.SpiderMultusConfig) (RenderedNetworkAttachment, error) {
+	d := RenderedNetworkAttachment{Name: smc.DefinitionName(), Annotations: maps.Clone(smc.Annotations)}
 	// If this annotation were copied, kubectl would mistake it for the definition's own last applied
 	// configuration.
 	delete(d.Annotations, corev1.LastAppliedConfigAnnotation)
 	if wrong := validation.NameIsDNSSubdomain(d.Name, false); len(wrong) > 0 {
-		return Definition{}, fmt.Errorf("annotation %s: %q cannot be the name of a NetworkAttachmentDefinition: use lower-case letters, digits, '-' and '.', like macvlan-ens192", v2beta1.AnnotationDefinitionName, d.Name)
+		return RenderedNetworkAttachment{}, fmt.Errorf("annotation %s: %q cannot be the name of a NetworkAttachmentDefinition: use lower-case letters, digits, '-' and '.', like macvlan-ens192", v2beta1.AnnotationDefinitionName, d.Name)
 	}
-	if err := checkSectionMatchesType(&smc.Spec); err != nil {
-		return Definition{}, err
+	if err := checkSpecMatchesCNIType(&smc.Spec); err != nil {
+		return RenderedNetworkAttachment{}, err
 	}
-	list, err := newConfigList(smc, d.Name)
+	list, err := newCNIConfigList(smc, d.Name)
 	if err != nil {
-		return Definition{}, err
+		return RenderedNetworkAttachment{}, err
 	}
 	if isCustomNetwork(&smc.Spec) {
 		d.Config = smc.Spec.CustomCNI
 		if err := checkCustomConfig(d.Config); err != nil {
-			return Definition{}, err
+			return RenderedNetworkAttachment{}, err
 		}
 		return d, nil
 	}
 	plugins, resource, err := buildPluginChain(&smc.Spec)
 	if err != nil {
-		return Definition{}, err
+		return RenderedNetworkAttachment{}, err
 	}
 	if resource != "" {
 		if d.Annotations == nil {
@@ -81,7 +82,7 @@ func Render(smc *v2beta1.SpiderMultusConfig) (Definition, error) {
 
 // renderSinglePlugin renders the configuration of a single plugin instead of a list: it merges the top-level
 // keys of head, such as name and cniVersion, with the plugin's keys.
-func renderSinglePlugin(head configList, plugins []any) (string, error) {
+func renderSinglePlugin(head cniConfigList, plugins []any) (string, error) {
 	if len(plugins) > 1 {
 		return "", errors.New("spec.singlePlugin is set, and the network needs several plugins: a bridge, a bond, the vlanID of macvlan and ipvlan, the mtu and rdmaIsolation of sriov, and chainCNIJsonData each add one")
 	}
@@ -93,21 +94,21 @@ func renderSinglePlugin(head configList, plugins []any) (string, error) {
 	return strings.TrimSuffix(headJSON, "}") + "," + strings.TrimPrefix(pluginJSON, "{"), err
 }
 
-// newConfigList returns a CNI configuration list without plugins. Its name and CNI version come from the
+// newCNIConfigList returns a CNI configuration list without plugins. Its name and CNI version come from the
 // annotations of smc. The annotations are validated even for a network of type custom, which does not use the
 // list.
-func newConfigList(smc *v2beta1.SpiderMultusConfig, name string) (configList, error) {
-	list := configList{CNIVersion: defaultCNIVersion, Name: name, AllowPersistentIPs: smc.Spec.AllowPersistentIPs}
+func newCNIConfigList(smc *v2beta1.SpiderMultusConfig, name string) (cniConfigList, error) {
+	list := cniConfigList{CNIVersion: defaultCNIVersion, Name: name, AllowPersistentIPs: smc.Spec.AllowPersistentIPs}
 	switch version := smc.Annotations[annotationCNIVersion]; version {
 	case "":
 	case "0.3.0", "0.3.1", "0.4.0", "1.0.0", "1.1.0":
 		list.CNIVersion = version
 	default:
-		return configList{}, fmt.Errorf("annotation %s: CNI version %q is not known: use 0.3.0, 0.3.1, 0.4.0, 1.0.0 or 1.1.0", annotationCNIVersion, version)
+		return cniConfigList{}, fmt.Errorf("annotation %s: CNI version %q is not known: use 0.3.0, 0.3.1, 0.4.0, 1.0.0 or 1.1.0", annotationCNIVersion, version)
 	}
 	if name := smc.Annotations[annotationNetworkName]; name != "" {
 		if err := checkNetworkName(name); err != nil {
-			return configList{}, fmt.Errorf("annotation %s: %w", annotationNetworkName, err)
+			return cniConfigList{}, fmt.Errorf("annotation %s: %w", annotationNetworkName, err)
 		}
 		list.Name = name
 	}
@@ -156,9 +157,9 @@ func checkCustomConfig(config string) error {
 	return nil
 }
 
-// configList is a CNI network configuration list (CNI spec, section 1). In this and the following structs,
+// cniConfigList is a CNI network configuration list (CNI spec, section 1). In this and the following structs,
 // the order of the fields sets the order of the rendered JSON keys.
-type configList struct {
+type cniConfigList struct {
 	CNIVersion         string `json:"cniVersion"`
 	Name               string `json:"name"`
 	AllowPersistentIPs bool   `json:"allowPersistentIPs,omitempty"`
@@ -179,7 +180,7 @@ func marshalCompactJSON(v any) (string, error) {
 // is: ifacer (prepares the node's interface), the main plugin, rdma, the plugins of spec.chainCNIJsonData,
 // coordinator, tuning. resource is the network's device plugin resource, if any.
 func buildPluginChain(spec *v2beta1.MultusConfigSpec) (plugins []any, resource string, err error) {
-	plugins, resource, err = mainPlugins(spec)
+	plugins, resource, err = pluginsForCNIType(spec)
 	if err != nil {
 		return nil, "", err
 	}
@@ -214,9 +215,9 @@ type tuningPlugin struct {
 	MTU  int32  `json:"mtu"`
 }
 
-// mainPlugins returns the configuration of the main plugin for spec.cniType, preceded by ifacer if the node's
-// interface has to be prepared.
-func mainPlugins(spec *v2beta1.MultusConfigSpec) (plugins []any, resource string, err error) {
+// pluginsForCNIType returns the configuration of the main plugin for spec.cniType, preceded by ifacer if the
+// node's interface has to be prepared.
+func pluginsForCNIType(spec *v2beta1.MultusConfigSpec) (plugins []any, resource string, err error) {
 	switch spec.CNIType {
 	case v2beta1.CNITypeMacvlan:
 		plugins, err = macvlanPlugins(spec)
@@ -232,7 +233,7 @@ func mainPlugins(spec *v2beta1.MultusConfigSpec) (plugins []any, resource string
 		return []any{buildIBSRIOVPlugin(spec)}, spec.IBSRIOV.ResourceName, checkResourceName("ibsriov", spec.IBSRIOV.ResourceName)
 	case v2beta1.CNITypeIPoIB:
 		plugins = []any{ipoibPlugin{Type: "ipoib", Master: spec.IPoIB.Master, IPAM: buildIPAMConf(spec, spec.IPoIB.IPPools)}}
-		err = checkMaster("spec.ipoib.master", spec.IPoIB.Master, "ib0")
+		err = checkMasterInterfaceName("spec.ipoib.master", spec.IPoIB.Master, "ib0")
 	case v2beta1.CNITypeOVS:
 		if spec.OVS.DeviceID != "" {
 			resource = "ovs-cni.network.kubevirt.io/" + spec.OVS.Bridge
@@ -244,9 +245,9 @@ func mainPlugins(spec *v2beta1.MultusConfigSpec) (plugins []any, resource string
 	return plugins, resource, err
 }
 
-// checkSectionMatchesType rejects a spec that lacks the section for its cniType, such as spec.macvlan, or
+// checkSpecMatchesCNIType rejects a spec that lacks the section for its cniType, such as spec.macvlan, or
 // that has the section of another type.
-func checkSectionMatchesType(spec *v2beta1.MultusConfigSpec) error {
+func checkSpecMatchesCNIType(spec *v2beta1.MultusConfigSpec) error {
 	for _, b := range []struct {
 		name, cniType string
 		set           bool

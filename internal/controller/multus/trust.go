@@ -9,10 +9,10 @@ import (
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 )
 
-// CheckTrust returns an error if a SpiderMultusConfig of an untrusted namespace would make CNI plugins act as
-// root on the nodes, outside the pods. trustedNamespaces is a comma-separated list of namespaces.
-// An empty list trusts all. The error begins with the offending field.
-func CheckTrust(smc *v2beta1.SpiderMultusConfig, trustedNamespaces string) error {
+// CheckNamespaceMayChangeNodes returns an error if a SpiderMultusConfig of an untrusted namespace would make
+// CNI plugins act as root on the nodes, outside the pods. trustedNamespaces is a comma-separated list of
+// namespaces. An empty list trusts all. The error begins with the offending field.
+func CheckNamespaceMayChangeNodes(smc *v2beta1.SpiderMultusConfig, trustedNamespaces string) error {
 	if trustedNamespaces == "" || slices.Contains(strings.Split(trustedNamespaces, ","), smc.Namespace) {
 		return nil
 	}

@@ -26,12 +26,12 @@ func TestOnlyTrustedNamespacesActOnTheNodes(t *testing.T) {
 	} {
 		smc := multusConfig(t, "x", test.spec)
 		for _, trusted := range []string{"", "kube-system", "a,kube-system"} {
-			if err := multus.CheckTrust(smc, trusted); err != nil {
+			if err := multus.CheckNamespaceMayChangeNodes(smc, trusted); err != nil {
 				t.Errorf("%s of namespace kube-system is refused where %q may have it: %v", test.spec, trusted, err)
 			}
 		}
 		smc.Namespace = "team"
-		err := multus.CheckTrust(smc, "kube-system,team-b")
+		err := multus.CheckNamespaceMayChangeNodes(smc, "kube-system,team-b")
 		if (err != nil) != (test.refused != "") || err != nil && !strings.HasPrefix(err.Error(), test.refused) {
 			t.Errorf("%s of another namespace is told %v, want %q", test.spec, err, test.refused)
 		}

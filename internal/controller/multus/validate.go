@@ -16,10 +16,10 @@ import (
 // These checks repeat part of the schema of SpiderMultusConfig: an object may predate the schema, if another
 // program served the kind before.
 
-// maxVLAN is the highest VLAN ID (IEEE 802.1Q, section 9.6: 4095 is reserved).
-const maxVLAN = 4094
+// maxVLANID is the highest VLAN ID (IEEE 802.1Q, section 9.6: 4095 is reserved).
+const maxVLANID = 4094
 
-func checkMaster(field, name, example string) error {
+func checkMasterInterfaceName(field, name, example string) error {
 	if name == "" {
 		return fmt.Errorf("%s names no interface: name the node's interface, like %s", field, example)
 	}
@@ -31,8 +31,8 @@ func checkMaster(field, name, example string) error {
 }
 
 func checkVLAN(field string, id *int32) error {
-	if n := valueOrZero(id); n < 0 || n > maxVLAN {
-		return fmt.Errorf("%s is %d: use a VLAN from 1 to %d, or 0 for none", field, n, maxVLAN)
+	if n := valueOrZero(id); n < 0 || n > maxVLANID {
+		return fmt.Errorf("%s is %d: use a VLAN from 1 to %d, or 0 for none", field, n, maxVLANID)
 	}
 	return nil
 }
@@ -56,10 +56,10 @@ func checkResourceName(section, name string) error {
 func checkSubInterface(section string, sub *v2beta1.SubInterface) error {
 	field := "spec." + section + "."
 	if len(sub.Master) == 0 {
-		return checkMaster(field+"master", "", "ens192")
+		return checkMasterInterfaceName(field+"master", "", "ens192")
 	}
 	for i, name := range sub.Master {
-		if err := checkMaster(fmt.Sprintf("%smaster[%d]", field, i), name, "ens192"); err != nil {
+		if err := checkMasterInterfaceName(fmt.Sprintf("%smaster[%d]", field, i), name, "ens192"); err != nil {
 			return err
 		}
 		if slices.Contains(sub.Master[:i], name) {
@@ -116,8 +116,8 @@ func checkOVS(spec *v2beta1.OVSNetwork) error {
 			if id == nil {
 				continue
 			}
-			if *id < 0 || *id > maxVLAN {
-				return fmt.Errorf("spec.ovs.trunk[%d] has VLAN %d: use VLANs up to %d", i, *id, maxVLAN)
+			if *id < 0 || *id > maxVLANID {
+				return fmt.Errorf("spec.ovs.trunk[%d] has VLAN %d: use VLANs up to %d", i, *id, maxVLANID)
 			}
 		}
 		if trunk.MinID != nil && trunk.MaxID != nil && *trunk.MinID > *trunk.MaxID {

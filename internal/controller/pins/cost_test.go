@@ -93,7 +93,7 @@ func (y *tally) pinsOfPods() {
 	y.must(err)
 	var missed map[lease.Pin]bool
 	lookAgain := func(lookup, want string) {
-		missed, err = releaseEndedPods(y.Context(), y.metered, []lease.Pin{pin}, missed, slog.New(slog.DiscardHandler))
+		missed, err = releasePinsOfEndedPods(y.Context(), y.metered, []lease.Pin{pin}, missed, slog.New(slog.DiscardHandler))
 		y.must(err)
 		y.count(lookup)
 		y.wantPin(addr, want)
@@ -120,7 +120,7 @@ func (y *tally) ipamClaims() {
 	reconcileBlock("a new claim gets its pin", name)
 	y.await("the pin", func() bool { _, ok := h.blocks.Get(lease.Name(prefix)); return ok })
 	reconcileBlock("a claim has its pin", name)
-	if holder, _, err := h.FindByAddress(y.Context(), "default", addr); err != nil || holder != ipamclaim.Holder("default", name) {
+	if holder, _, err := h.FindByAddress(y.Context(), "default", addr); err != nil || holder != ipamclaim.PinHolder("default", name) {
 		y.Errorf("%s is named by %s, %v", addr, holder, err)
 	}
 	y.count("the collector asks which claim names an address")
@@ -155,7 +155,7 @@ func (y *tally) survey() apitest.Cost {
 			}
 		}
 	}
-	s := survey.New(y.metered, identity.Rules{StatefulSets: true, Machines: true})
+	s := survey.New(y.metered, identity.AddressKeepingRules{StatefulSets: true, Machines: true})
 	y.must(s.SurveyPool(y.Context(), poolOf("first", y.addr(19, 1), y.addr(19, 99)), time.Time{}))
 	lists := y.meter.Take()
 	for i, p := range pools {
@@ -175,10 +175,10 @@ func TestLookupsCostTheSameInALargeNamespace(t *testing.T) {
 	if os.Getenv("LONG") == "" {
 		t.Skip("it creates 2,560 virtual machines: make counts runs it, with LONG=yes")
 	}
-	config := cluster.Config(apitest.Start(t), "holdfast-test")
+	config := cluster.NewRESTConfig(apitest.Start(t), "holdfast-test")
 	fleet := apitest.NewFleet(t, config)
 	var m apitest.Meter
-	metered := cluster.Config(config, "metered")
+	metered := cluster.NewRESTConfig(config, "metered")
 	metered.Wrap(m.Wrap)
 	c := apitest.Must[*cluster.Client](t)(cluster.New(metered, nil))
 	pool := poolOf("all", netip.MustParseAddr("10.90.1.0"), netip.MustParseAddr("10.90.200.255"))

@@ -28,10 +28,10 @@ import (
 const (
 	// crdPollPeriod is how often the controller checks whether the IPAMClaim CRD has been installed.
 	crdPollPeriod = 20 * time.Second
-	// pinReplaceDelay is how long the controller waits before it reconciles a changed IPBlock. In that time
+	// blockReconcileDelay is how long the controller waits before it reconciles a changed IPBlock. In that time
 	// an agent can move an address's pin from an IPAMClaim to its virtual machine.
-	pinReplaceDelay = time.Second
-	indexBlock      = "block"
+	blockReconcileDelay = time.Second
+	indexByBlockName    = "block"
 )
 
 // IPAMClaimPinner pins the addresses that IPAMClaims list, and unpins them when the IPAMClaims are deleted. It
@@ -48,7 +48,7 @@ type IPAMClaimPinner struct {
 
 // IPAMClaimIndexers returns the indexers that the informer of IPAMClaims needs.
 func IPAMClaimIndexers() cache.TypedIndexers[*ipamclaim.IPAMClaim] {
-	return cache.TypedIndexers[*ipamclaim.IPAMClaim]{indexBlock: ipamClaimBlockNames}
+	return cache.TypedIndexers[*ipamclaim.IPAMClaim]{indexByBlockName: ipamClaimBlockNames}
 }
 
 // NewIPAMClaimPinner returns an IPAMClaimPinner that serves until this controller loses the leadership.
@@ -69,18 +69,18 @@ func NewIPAMClaimPinner(c *cluster.Client, caches *reconcile.Caches) *IPAMClaimP
 func (h *IPAMClaimPinner) Run(ctx context.Context, log *slog.Logger) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	wg.Go(func() { h.queue.Work(ctx, 1, log, h.reconcile) })
+	wg.Go(func() { h.queue.RunWorkers(ctx, 1, log, h.reconcile) })
 	if err := h.addEventHandlers(); err != nil {
 		log.Error("cannot begin", "err", err)
 		return
 	}
-	for h.Cluster.Defined(ctx, ipamclaim.Definition) != nil {
+	for h.Cluster.Defined(ctx, ipamclaim.CRDName) != nil {
 		if !clock.Sleep(ctx, crdPollPeriod, nil) {
 			return
 		}
 	}
 	wg.Go(func() { h.Pools.RunWithContext(ctx) })
-	if watch.Synced(ctx, h.Pools, h.blocks) {
+	if watch.WaitForCacheSync(ctx, h.Pools, h.blocks) {
 		h.IPAMClaims.RunWithContext(ctx)
 	}
 }
@@ -105,8 +105,8 @@ func (h *IPAMClaimPinner) addEventHandlers() error {
 		if b.Err != nil {
 			return
 		}
-		if held || len(h.IPAMClaims.By(indexBlock, b.Name)) > 0 {
-			h.queue.AddAfter(b.Block.Prefix(), pinReplaceDelay)
+		if held || len(h.IPAMClaims.By(indexByBlockName, b.Name)) > 0 {
+			h.queue.AddAfter(b.Block.Prefix(), blockReconcileDelay)
 		}
 	}
 	onPool := func(was, is *v2beta1.SpiderIPPool) {
@@ -133,12 +133,12 @@ func (h *IPAMClaimPinner) FindByAddress(ctx context.Context, namespace string, a
 		// The RBAC rules of earlier releases do not allow listing IPAMClaims.
 		return holder, false, fmt.Errorf("list the IPAMClaims of namespace %s: %w", namespace, err)
 	}
-	for _, ipamClaim := range h.IPAMClaims.By(indexBlock, lease.Name(lease.BlockOf(addr))) {
+	for _, ipamClaim := range h.IPAMClaims.By(indexByBlockName, lease.Name(lease.BlockOf(addr))) {
 		if ipamClaim.Namespace == namespace {
 			ipamClaims = append(ipamClaims, *ipamClaim)
 		}
 	}
-	holder, ok = ipamclaim.FindByAddress(ipamClaims, addr)
+	holder, ok = ipamclaim.FindHolderOfAddress(ipamClaims, addr)
 	return holder, ok, nil
 }
 
@@ -152,12 +152,12 @@ func (h *IPAMClaimPinner) reconcile(ctx context.Context, prefix netip.Prefix) (a
 	if d, err := h.diffPins(ctx, prefix, &cached); err != nil || len(d.missing)+len(d.gone)+len(d.forbidden) == 0 {
 		return false, err
 	}
-	return false, h.Update(ctx, prefix)
+	return false, h.SyncBlockPins(ctx, prefix)
 }
 
-// Update pins the addresses of a block that IPAMClaims list, and removes the pins of IPAMClaims that are
+// SyncBlockPins pins the addresses of a block that IPAMClaims list, and removes the pins of IPAMClaims that are
 // gone.
-func (h *IPAMClaimPinner) Update(ctx context.Context, prefix netip.Prefix) error {
+func (h *IPAMClaimPinner) SyncBlockPins(ctx context.Context, prefix netip.Prefix) error {
 	var unread error
 	err := cluster.UpdateBlock(ctx, h.Cluster, prefix, func(b *lease.Block) (changed bool) {
 		d, err := h.diffPins(ctx, prefix, b)
@@ -167,7 +167,7 @@ func (h *IPAMClaimPinner) Update(ctx context.Context, prefix netip.Prefix) error
 		}
 		for _, p := range d.gone {
 			stored, err := h.Cluster.IPAMClaims(ctx, p.Identity.Namespace, metav1.SingleObject(metav1.ObjectMeta{Name: p.Identity.Pod}))
-			if _, named := ipamclaim.FindByAddress(stored, p.Addr); err == nil && !named {
+			if _, named := ipamclaim.FindHolderOfAddress(stored, p.Addr); err == nil && !named {
 				changed, err = true, b.Drop(p.Addr, p.Identity)
 			}
 			unread = errors.Join(unread, err)
@@ -186,11 +186,11 @@ func (h *IPAMClaimPinner) Update(ctx context.Context, prefix netip.Prefix) error
 type pinDiff struct{ missing, gone, forbidden []lease.Pin }
 
 func (h *IPAMClaimPinner) diffPins(ctx context.Context, prefix netip.Prefix, b *lease.Block) (d pinDiff, err error) {
-	access := holder.Access{Cluster: h.Cluster, Pools: append([]*v2beta1.SpiderIPPool{}, h.Pools.All()...)}
+	access := holder.NamespaceAccessChecker{Cluster: h.Cluster, Pools: append([]*v2beta1.SpiderIPPool{}, h.Pools.All()...)}
 	named := map[lease.Pin]bool{}
-	for _, ipamClaim := range h.IPAMClaims.By(indexBlock, lease.Name(prefix)) {
+	for _, ipamClaim := range h.IPAMClaims.By(indexByBlockName, lease.Name(prefix)) {
 		for _, addr := range ipamClaim.Status.Addresses() {
-			want := lease.Pin{Addr: addr, Identity: ipamclaim.Holder(ipamClaim.Namespace, ipamClaim.Name).Identity()}
+			want := lease.Pin{Addr: addr, Identity: ipamclaim.PinHolder(ipamClaim.Namespace, ipamClaim.Name).Identity()}
 			named[want] = true
 			pin, pinned := b.PinAt(addr)
 			// Other IPAMs use IPAMClaims too.
@@ -199,7 +199,7 @@ func (h *IPAMClaimPinner) diffPins(ctx context.Context, prefix netip.Prefix, b *
 			if !prefix.Contains(addr) || pinnedToOther || !slices.ContainsFunc(access.Pools, inPool) {
 				continue
 			}
-			open, err := access.IsOpen(ctx, ipamClaim.Namespace, addr)
+			open, err := access.NamespaceMayUse(ctx, ipamClaim.Namespace, addr)
 			switch {
 			case err != nil:
 				return pinDiff{}, err

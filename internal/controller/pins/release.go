@@ -32,12 +32,12 @@ const podCheckPeriod = 30 * time.Second
 // Run periodically removes the pins that last only as long as one pod, once that pod has ended. It makes no
 // request while there is no such pin. It returns when ctx is done.
 func Run(ctx context.Context, c *cluster.Client, caches *reconcile.Caches, log *slog.Logger) {
-	if !watch.Synced(ctx, caches.Blocks) {
+	if !watch.WaitForCacheSync(ctx, caches.Blocks) {
 		return
 	}
 	missed := map[lease.Pin]bool{}
 	for ctx.Err() == nil {
-		next, err := releaseEndedPods(ctx, c, pinsToCheck(caches), missed, log)
+		next, err := releasePinsOfEndedPods(ctx, c, pinsThatMayExpire(caches), missed, log)
 		if err != nil && ctx.Err() == nil {
 			log.Warn("look for the end of pods that had an address before their pool's first use", "err", err)
 		} else {
@@ -47,9 +47,9 @@ func Run(ctx context.Context, c *cluster.Client, caches *reconcile.Caches, log *
 	}
 }
 
-// pinsToCheck returns the cached pins that last only as long as one pod. It also returns the pins for
+// pinsThatMayExpire returns the cached pins that last only as long as one pod. It also returns the pins for
 // external hosts and nodes if no node leases their address. Normally the leasing node removes those pins.
-func pinsToCheck(caches *reconcile.Caches) (pins []lease.Pin) {
+func pinsThatMayExpire(caches *reconcile.Caches) (pins []lease.Pin) {
 	for _, b := range caches.Blocks.All() {
 		for _, p := range b.Block.Pins {
 			_, leased := b.Block.LesseeOf(p.Addr)
@@ -62,20 +62,20 @@ func pinsToCheck(caches *reconcile.Caches) (pins []lease.Pin) {
 	return pins
 }
 
-// releaseEndedPods returns the pins whose pod is gone or no longer has the address. missed is the result of
+// releasePinsOfEndedPods returns the pins whose pod is gone or no longer has the address. missed is the result of
 // the previous call. A pin that is in both results is removed.
-func releaseEndedPods(ctx context.Context, c *cluster.Client, pins []lease.Pin, missed map[lease.Pin]bool, log *slog.Logger) (map[lease.Pin]bool, error) {
+func releasePinsOfEndedPods(ctx context.Context, c *cluster.Client, pins []lease.Pin, missed map[lease.Pin]bool, log *slog.Logger) (map[lease.Pin]bool, error) {
 	if len(pins) == 0 {
 		return nil, nil
 	}
-	alive, err := listCrowdedNamespaces(ctx, c, pins)
+	alive, err := listPodsWhereManyPins(ctx, c, pins)
 	if err != nil {
 		return nil, err
 	}
 	next, due := map[lease.Pin]bool{}, map[netip.Prefix]bool{}
 	for _, p := range pins {
 		h := p.Holder()
-		has := slices.ContainsFunc(alive.Ranked(p.Addr), func(e holder.Evidence) bool { return e.Name() == h.Key() })
+		has := slices.ContainsFunc(alive.RankedHolders(p.Addr), func(e holder.Evidence) bool { return e.HolderName() == h.Key() })
 		if !has && h.EndsWithPod() {
 			if has, err = podMayHaveAddress(ctx, c, p); err != nil {
 				return nil, err
@@ -91,7 +91,7 @@ func releaseEndedPods(ctx context.Context, c *cluster.Client, pins []lease.Pin, 
 	}
 	var errs []error
 	for prefix := range due {
-		released, err := Release(ctx, c, prefix)
+		released, err := ReleaseUnusedInBlock(ctx, c, prefix)
 		for _, p := range released {
 			log.Info("gave an address back", "block", lease.Name(prefix), "addr", p.Addr,
 				"pod", p.Identity.Namespace+"/"+p.Identity.Pod, "interface", p.Identity.Interface)
@@ -101,20 +101,20 @@ func releaseEndedPods(ctx context.Context, c *cluster.Client, pins []lease.Pin, 
 	return next, errors.Join(errs...)
 }
 
-// maxSingleReads is the most pods of one namespace that are fetched one by one, with one request for each
+// maxPodGetsPerNamespace is the most pods of one namespace that are fetched one by one, with one request for each
 // pin. If the namespace has more pins to check, its pods are listed instead.
-const maxSingleReads = 64
+const maxPodGetsPerNamespace = 64
 
-// listCrowdedNamespaces lists the pods of each namespace that has more than [maxSingleReads] pins. It returns
-// the addresses of these pods.
-func listCrowdedNamespaces(ctx context.Context, c *cluster.Client, pins []lease.Pin) (*holder.Table, error) {
-	count, records := map[string]int{}, holder.Records{}
+// listPodsWhereManyPins lists the pods of each namespace that has more than [maxPodGetsPerNamespace] pins. It
+// returns the addresses of these pods.
+func listPodsWhereManyPins(ctx context.Context, c *cluster.Client, pins []lease.Pin) (*holder.EvidenceByAddress, error) {
+	count, records := map[string]int{}, holder.ClusterObjects{}
 	for _, pin := range pins {
 		h := pin.Holder()
 		if !h.EndsWithPod() {
 			continue
 		}
-		if count[h.Namespace]++; count[h.Namespace] != maxSingleReads+1 {
+		if count[h.Namespace]++; count[h.Namespace] != maxPodGetsPerNamespace+1 {
 			continue
 		}
 		pods, err := survey.ListPods(ctx, c, h.Namespace)
@@ -123,12 +123,12 @@ func listCrowdedNamespaces(ctx context.Context, c *cluster.Client, pins []lease.
 		}
 		records.Pods = append(records.Pods, pods...)
 	}
-	return holder.Find(records, holder.ForPods()), nil
+	return holder.Find(records, holder.PolicyForPodAddressesInUse()), nil
 }
 
-// Release removes the pins of a block whose pods no longer have the address, and returns the removed pins. It
-// reads the block first and then the pods, by quorum reads.
-func Release(ctx context.Context, c *cluster.Client, prefix netip.Prefix) (released []lease.Pin, err error) {
+// ReleaseUnusedInBlock removes the pins of a block whose pods no longer have the address, and returns the
+// removed pins. It reads the block first and then the pods, by quorum reads.
+func ReleaseUnusedInBlock(ctx context.Context, c *cluster.Client, prefix netip.Prefix) (released []lease.Pin, err error) {
 	var unknown error
 	err = cluster.UpdateBlock(ctx, c, prefix, func(b *lease.Block) (changed bool) {
 		released, unknown = nil, nil
@@ -144,11 +144,11 @@ func Release(ctx context.Context, c *cluster.Client, prefix netip.Prefix) (relea
 			}
 			var heir *holder.Evidence
 			if err == nil && !has && h.Kind == lease.HolderSeveralPods {
-				heir, err = survey.NextPod(ctx, c, p.Addr)
+				heir, err = survey.FindRemainingPodWithAddress(ctx, c, p.Addr)
 			}
 			if err == nil && !has {
 				changed, err = true, b.Drop(p.Addr, p.Identity)
-				if heir == nil || !survey.Pin(b, heir) {
+				if heir == nil || !survey.PinToHolder(b, heir) {
 					released = append(released, p)
 				}
 			}
@@ -177,7 +177,7 @@ func podMayHaveAddress(ctx context.Context, c *cluster.Client, p lease.Pin) (boo
 		return false, nil
 	}
 	isListed := func(endpoints ...*holder.Endpoint) bool {
-		_, found := holder.Find(holder.Records{Pods: []holder.Pod{pod}, Endpoints: endpoints}, holder.ForPods()).Holder(p.Addr)
+		_, found := holder.Find(holder.ClusterObjects{Pods: []holder.Pod{pod}, Endpoints: endpoints}, holder.PolicyForPodAddressesInUse()).Holder(p.Addr)
 		return found
 	}
 	if len(pod.Addresses) == 0 || isListed() {

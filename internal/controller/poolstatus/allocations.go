@@ -16,39 +16,39 @@ import (
 
 // allocationsOf returns the pods that use addresses of the pool, according to the caches.
 func (r *reconciler) allocationsOf(pool *v2beta1.SpiderIPPool) map[netip.Addr]v2beta1.Allocation {
-	records, scope := r.cachedRecords(pool)
-	return toAllocations(holder.Find(records, holder.ForPoolStatus(scope)))
+	records, scope := r.cachedBlocksAndEndpoints(pool)
+	return toAllocations(holder.Find(records, holder.PolicyForPoolStatus(scope)))
 }
 
-// isUsed reports whether an address of the pool is used by a pod, or pinned to a pod's name or a virtual
+// isPoolInUse reports whether an address of the pool is used by a pod, or pinned to a pod's name or a virtual
 // machine. A deleted pool keeps its finalizer for as long as that is true.
-func (r *reconciler) isUsed(pool *v2beta1.SpiderIPPool) bool {
-	records, scope := r.cachedRecords(pool)
-	for range holder.Find(records, holder.ForPoolFinalizer(scope)).Holders() {
+func (r *reconciler) isPoolInUse(pool *v2beta1.SpiderIPPool) bool {
+	records, scope := r.cachedBlocksAndEndpoints(pool)
+	for range holder.Find(records, holder.PolicyForPoolFinalizer(scope)).Holders() {
 		return true
 	}
 	return false
 }
 
-// cachedRecords returns the cached objects that may show who uses a pool's addresses. These are the pool's
-// IPBlocks, and the SpiderEndpoints that name this pool or a pool that no longer exists. The second result
-// limits a search in these objects to the pool.
-func (r *reconciler) cachedRecords(pool *v2beta1.SpiderIPPool) (holder.Records, holder.Scope) {
-	scope := r.scopeOf(pool)
-	records := holder.Records{EndpointOf: func(h lease.Holder) *holder.Endpoint {
+// cachedBlocksAndEndpoints returns the cached objects that may show who uses a pool's addresses. These are
+// the pool's IPBlocks, and the SpiderEndpoints that name this pool or a pool that no longer exists. The
+// second result limits a search in these objects to the pool.
+func (r *reconciler) cachedBlocksAndEndpoints(pool *v2beta1.SpiderIPPool) (holder.ClusterObjects, holder.PoolScope) {
+	scope := r.holderSearchScope(pool)
+	records := holder.ClusterObjects{EndpointOf: func(h lease.Holder) *holder.Endpoint {
 		e, _ := r.Endpoints.Get(h.Key())
 		return e
 	}}
-	for _, name := range r.Endpoints.GetIndexer().ListIndexFuncValues(reconcile.IndexPool) {
+	for _, name := range r.Endpoints.GetIndexer().ListIndexFuncValues(reconcile.IndexEndpointsByPool) {
 		if !scope.IsOtherPool(name) {
-			records.Endpoints = append(records.Endpoints, r.Endpoints.By(reconcile.IndexPool, name)...)
+			records.Endpoints = append(records.Endpoints, r.Endpoints.By(reconcile.IndexEndpointsByPool, name)...)
 		}
 	}
 	r.eachBlock(scope.Addresses, func(b *ipblock.Object) { records.Blocks = append(records.Blocks, b) })
 	return records, scope
 }
 
-func (r *reconciler) scopeOf(pool *v2beta1.SpiderIPPool) holder.Scope {
+func (r *reconciler) holderSearchScope(pool *v2beta1.SpiderIPPool) holder.PoolScope {
 	addrs, err := r.poolAddresses(pool)
 	if err != nil {
 		addrs = &netipx.IPSet{} // An invalid pool assigns no address.
@@ -64,7 +64,7 @@ func (r *reconciler) scopeOf(pool *v2beta1.SpiderIPPool) holder.Scope {
 		}
 		return otherAddrs.Contains(addr)
 	}
-	return holder.Scope{Pool: pool.Name, Addresses: addrs, IsOtherPool: isOtherPool, InOtherPool: inOtherPool}
+	return holder.PoolScope{Pool: pool.Name, Addresses: addrs, IsOtherPool: isOtherPool, InOtherPool: inOtherPool}
 }
 
 // addressesOfOtherPools returns the addresses of all pools that are not being deleted, except the named pool.
@@ -80,16 +80,16 @@ func (r *reconciler) addressesOfOtherPools(name string) *netipx.IPSet {
 }
 
 // toAllocations returns the pod that holds each address in the table, in the format of a pool's status.
-func toAllocations(table *holder.Table) map[netip.Addr]v2beta1.Allocation {
+func toAllocations(table *holder.EvidenceByAddress) map[netip.Addr]v2beta1.Allocation {
 	all := map[netip.Addr]v2beta1.Allocation{}
 	for addr, c := range table.Holders() {
-		all[addr] = v2beta1.Allocation{Pod: c.Name(), PodUID: c.PodUID}
+		all[addr] = v2beta1.Allocation{Pod: c.HolderName(), PodUID: c.PodUID}
 	}
 	return all
 }
 
-// nodeAddresses returns the addresses in addrs that are configured on the nodes' own interfaces.
-func (r *reconciler) nodeAddresses(addrs *netipx.IPSet) (onNodes []v2beta1.Unusable) {
+// addressesOnNodeInterfaces returns the addresses in addrs that are configured on the nodes' own interfaces.
+func (r *reconciler) addressesOnNodeInterfaces(addrs *netipx.IPSet) (onNodes []v2beta1.Unusable) {
 	r.eachBlock(addrs, func(b *ipblock.Object) {
 		for _, p := range b.Block.Pins {
 			if h := p.Holder(); h.Kind == lease.HolderNode && addrs.Contains(p.Addr) {
@@ -111,7 +111,7 @@ func (r *reconciler) eachBlock(addrs *netipx.IPSet, do func(*ipblock.Object)) {
 		}
 		return
 	}
-	for prefix := range ipblock.Prefixes(addrs) {
+	for prefix := range ipblock.BlocksOverlapping(addrs) {
 		if b, ok := r.Blocks.Get(lease.Name(prefix)); ok {
 			do(b)
 		}

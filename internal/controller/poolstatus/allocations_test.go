@@ -27,7 +27,7 @@ func endpointOf(name, uid, version string, ips ...v2beta1.EndpointInterface) *ho
 }
 
 func TestEveryAddressInUseIsCountedOnce(t *testing.T) {
-	records := holder.Records{Endpoints: []*holder.Endpoint{
+	records := holder.ClusterObjects{Endpoints: []*holder.Endpoint{
 		endpointOf("web-0", "u0", "10", v2beta1.EndpointInterface{
 			Interface: "eth0", IPv4: "10.6.168.101/16", IPv4Pool: "blue", IPv6: "fd00:6::1/112", IPv6Pool: "six",
 		}),
@@ -43,8 +43,8 @@ func TestEveryAddressInUseIsCountedOnce(t *testing.T) {
 	}
 	pin("10.6.168.101", "web-0")
 	pin("10.6.168.104", "web-1")
-	blue := holder.Scope{Pool: "blue", IsOtherPool: func(name string) bool { return name != "blue" }}
-	text, err := v2beta1.EncodeAllocations(toAllocations(holder.Find(records, holder.ForPoolStatus(blue))))
+	blue := holder.PoolScope{Pool: "blue", IsOtherPool: func(name string) bool { return name != "blue" }}
+	text, err := v2beta1.EncodeAllocations(toAllocations(holder.Find(records, holder.PolicyForPoolStatus(blue))))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -56,7 +56,7 @@ func TestEveryAddressInUseIsCountedOnce(t *testing.T) {
 	}
 }
 
-// TestPoolIsScarceWhenNoAddressIsLeft compares allTaken with a look at every address of random
+// TestPoolIsScarceWhenNoAddressIsLeft compares allLeasedOrPinned with a look at every address of random
 // pools and blocks.
 func TestPoolIsScarceWhenNoAddressIsLeft(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
@@ -94,7 +94,7 @@ func TestPoolIsScarceWhenNoAddressIsLeft(t *testing.T) {
 			}
 			blocks[lease.BlockOf(at(i))] |= 1 << lease.Offset(at(i))
 		}
-		got := allTaken(addrs, len(blocks), func(p netip.Prefix) lease.Set { return blocks[p] })
+		got := allLeasedOrPinned(addrs, len(blocks), func(p netip.Prefix) lease.Set { return blocks[p] })
 		if got == left {
 			t.Fatalf("%v with %v: scarce %v, want %v", items, blocks, got, !left)
 		}
@@ -111,30 +111,30 @@ func TestHugeOrEmptyPoolIsNotScarce(t *testing.T) {
 		t.Fatal(err)
 	}
 	taken := func(netip.Prefix) lease.Set { return 1<<lease.Size - 1 }
-	if allTaken(huge, 1000, taken) {
+	if allLeasedOrPinned(huge, 1000, taken) {
 		t.Error("a pool of 2^64 addresses is scarce after 1000 blocks")
 	}
 	none, err := v2beta1.ParseRanges(nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if allTaken(none, 1000, taken) {
+	if allLeasedOrPinned(none, 1000, taken) {
 		t.Error("a pool without addresses asks agents to yield")
 	}
 }
 
 func TestInvalidPoolIsNotUsableUntilItIsCorrected(t *testing.T) {
 	pool := &v2beta1.SpiderIPPool{}
-	setUsable(pool, nil, nil)
+	setUsableCondition(pool, nil, nil)
 	if len(pool.Status.Conditions) != 0 {
 		t.Errorf("conditions of a pool that is as it should be: %v", pool.Status.Conditions)
 	}
-	setUsable(pool, nil, errors.New("spec.ips[0]: correct it"))
+	setUsableCondition(pool, nil, errors.New("spec.ips[0]: correct it"))
 	c := meta.FindStatusCondition(pool.Status.Conditions, v2beta1.ConditionUsable)
 	if c == nil || c.Status != metav1.ConditionFalse || c.Message != "spec.ips[0]: correct it" {
 		t.Errorf("conditions %v, want the advice", pool.Status.Conditions)
 	}
-	setUsable(pool, nil, nil)
+	setUsableCondition(pool, nil, nil)
 	if !meta.IsStatusConditionTrue(pool.Status.Conditions, v2beta1.ConditionUsable) {
 		t.Errorf("conditions %v, want it usable again", pool.Status.Conditions)
 	}
@@ -147,7 +147,7 @@ func TestStatusWithALongListIsWrittenRarelyButForItsConditions(t *testing.T) {
 	}
 	const (
 		no, yes = metav1.ConditionFalse, metav1.ConditionTrue
-		long    = maxAllocatedIPsBytes/2 - overheadBytes
+		long    = maxAllocatedIPsBytes/2 - watchEventOverheadBytes
 	)
 	for name, test := range map[string]struct {
 		was, is *v2beta1.IPPoolStatus
@@ -171,8 +171,8 @@ func TestStatusWithALongListIsWrittenRarelyButForItsConditions(t *testing.T) {
 // An API server tells each of its watchers of a write, all at about one time.
 func TestOneWriteOfAStatusCostsAllAgentsTogetherNoMoreThanItMay(t *testing.T) {
 	for _, agents := range []int{0, 1, 64, 65, 1000, 5000} {
-		longest := allocatedIPsLimit(agents)
-		if longest > maxAllocatedIPsBytes || longest*agents > bytesPerWrite {
+		longest := allocatedIPsByteLimit(agents)
+		if longest > maxAllocatedIPsBytes || longest*agents > maxWatchBytesPerWrite {
 			t.Errorf("%d agents are told of a list of %d bytes", agents, longest)
 		}
 		if agents <= 64 && longest != maxAllocatedIPsBytes {

@@ -17,10 +17,10 @@ import (
 // waiting for an address. Most sandboxes are created within a second.
 const sandboxGracePeriod = 5 * time.Second
 
-// waitingCounter counts the pods that wait for an address of an exhausted pool. The embedded why.Cluster
+// waitingPodCounter counts the pods that wait for an address of an exhausted pool. The embedded why.Cluster
 // determines which pools a pod may use.
-type waitingCounter struct {
-	why.Cluster
+type waitingPodCounter struct {
+	why.PoolChoiceInputs
 	// node returns a node by name.
 	node func(name string) (*corev1.Node, bool)
 	// exhausted is the set of the names of pools that have no address left.
@@ -36,22 +36,23 @@ func lacksSandbox(pod *corev1.Pod, now time.Time) bool {
 }
 
 // multusNetworks returns namespace/name of each Multus network of a pod.
-func (c *waitingCounter) multusNetworks(pod *corev1.Pod) (networks []string) {
+func (c *waitingPodCounter) multusNetworks(pod *corev1.Pod) (networks []string) {
 	interfaces, err := selection.Interfaces(pod)
 	if err != nil {
 		return nil // The pod uses no network until its annotation is corrected.
 	}
 	for _, ifname := range interfaces {
-		if n := why.NetworkOf(pod, ifname, c.Settings.ClusterNetwork); n != "" {
+		if n := why.MultusNetworkOfInterface(pod, ifname, c.Settings.ClusterNetwork); n != "" {
 			networks = append(networks, n)
 		}
 	}
 	return networks
 }
 
-// countByPool returns how many of the pods wait for an address, by pool name. A pod may have a choice of
-// several pools. If all of them are exhausted, the pod counts for each. Otherwise it is not counted.
-func (c *waitingCounter) countByPool(pods []corev1.Pod) map[string]int64 {
+// countWaitingPodsByPool returns how many of the pods wait for an address, by pool name. A pod may have a
+// choice of several pools. If all of them are exhausted, the pod counts for each. Otherwise it is not
+// counted.
+func (c *waitingPodCounter) countWaitingPodsByPool(pods []corev1.Pod) map[string]int64 {
 	count := map[string]int64{}
 	for i := range pods {
 		c.Nodes = nil // Pool selection scans c.Nodes for each pod, so the list holds only the pod's node.
@@ -66,15 +67,15 @@ func (c *waitingCounter) countByPool(pods []corev1.Pod) map[string]int64 {
 }
 
 // awaitedPools returns the pools that a pod waits for, without duplicates.
-func (c *waitingCounter) awaitedPools(pod *corev1.Pod) (pools []string) {
-	interfaces, err := c.Interfaces(pod)
+func (c *waitingPodCounter) awaitedPools(pod *corev1.Pod) (pools []string) {
+	interfaces, err := c.ExplainPoolChoices(pod)
 	if err != nil {
 		return nil // The pod waits for its annotations to be corrected, not for a pool.
 	}
 	for _, i := range interfaces {
 		for _, version := range []int64{4, 6} {
 			if i.Error == "" && !c.hasAddress(pod, i.Name, version) {
-				pools = append(pools, i.WaitsFor(c.Pools, version, func(pool string) bool { return c.exhausted[pool] })...)
+				pools = append(pools, i.UsablePoolsIfAllExhausted(c.Pools, version, func(pool string) bool { return c.exhausted[pool] })...)
 			}
 		}
 	}
@@ -84,7 +85,7 @@ func (c *waitingCounter) awaitedPools(pod *corev1.Pod) (pools []string) {
 
 // hasAddress reports whether the pod's SpiderEndpoint records an address with this IP version for the
 // interface.
-func (c *waitingCounter) hasAddress(pod *corev1.Pod, ifname string, version int64) bool {
+func (c *waitingPodCounter) hasAddress(pod *corev1.Pod, ifname string, version int64) bool {
 	e, ok := c.endpoint(pod.Namespace, pod.Name)
 	return ok && slices.ContainsFunc(e.Record.Of(ifname), func(a lease.EndpointAddress) bool { return a.Addr.Is4() == (version == 4) })
 }

@@ -21,9 +21,9 @@ func podWith(annotations map[string]string) corev1.Pod {
 	return pod
 }
 
-func clusterOf(t *testing.T) *waitingCounter {
+func clusterOf(t *testing.T) *waitingPodCounter {
 	t.Helper()
-	network := func(name, text string) why.Network {
+	network := func(name, text string) why.NetworkIPAMSettings {
 		n, err := why.ParseNetwork(name, text)
 		if err != nil {
 			t.Fatal(err)
@@ -31,10 +31,10 @@ func clusterOf(t *testing.T) *waitingCounter {
 		return n
 	}
 	worker := corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "worker", Labels: map[string]string{"rack": "a"}}}
-	c := &waitingCounter{
-		Cluster: why.Cluster{
-			Settings: why.DefaultSettings(), Pools: why.Pools{},
-			Networks: map[string]why.Network{
+	c := &waitingPodCounter{
+		PoolChoiceInputs: why.PoolChoiceInputs{
+			Settings: why.DefaultAgentSettings(), Pools: why.PoolsByName{},
+			Networks: map[string]why.NetworkIPAMSettings{
 				"shop/lan":   network("shop/lan", `{"plugins":[{"type":"macvlan","ipam":{"type":"spiderpool","default_ipv4_ippool":["of-net"]}}]}`),
 				"shop/other": network("shop/other", `{"type":"macvlan","ipam":{"type":"static"}}`),
 				"shop/gone":  {Name: "shop/gone", Missing: true},
@@ -74,7 +74,7 @@ func TestPodWaitsForEachPoolThatItMayUseIfNoneHasAnAddress(t *testing.T) {
 		"a network that does not exist": {map[string]string{annotationNetworks: "gone"}, map[string]int64{"default": 1}},
 		"a pool that does not exist":    {map[string]string{annotationPool: `{"ipv4":["none"]}`}, map[string]int64{}},
 	} {
-		if diff := cmp.Diff(test.want, c.countByPool([]corev1.Pod{podWith(test.annotations)})); diff != "" {
+		if diff := cmp.Diff(test.want, c.countWaitingPodsByPool([]corev1.Pod{podWith(test.annotations)})); diff != "" {
 			t.Errorf("%s (-want +got):\n%s", name, diff)
 		}
 	}
@@ -87,7 +87,7 @@ func TestPodThatKeepsAnAddressWaitsForNoOther(t *testing.T) {
 		return kept, namespace+"/"+name == "shop/web-0"
 	}
 	pod := podWith(map[string]string{annotationPool: `{"ipv4":["full"],"ipv6":["six"]}`})
-	if diff := cmp.Diff(map[string]int64{"six": 1}, c.countByPool([]corev1.Pod{pod})); diff != "" {
+	if diff := cmp.Diff(map[string]int64{"six": 1}, c.countWaitingPodsByPool([]corev1.Pod{pod})); diff != "" {
 		t.Errorf("(-want +got):\n%s", diff)
 	}
 }

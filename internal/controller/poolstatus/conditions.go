@@ -27,23 +27,24 @@ func setCondition(pool *v2beta1.SpiderIPPool, healthy metav1.ConditionStatus, c 
 	}
 }
 
-// maxListedUnusable limits how many unusable addresses a pool's Usable condition lists. There can be many:
-// each of a thousand nodes may have an address of the pool on its own interface.
-const maxListedUnusable = 10
+// maxListedUnusableAddresses limits how many unusable addresses a pool's Usable condition lists. There can be
+// many: each of a thousand nodes may have an address of the pool on its own interface.
+const maxListedUnusableAddresses = 10
 
-// setUsable sets a pool's Usable condition, which reports whether the spec is valid and which addresses no
-// pod can get. nodeAddrs are the addresses of the nodes' own interfaces. specErr is nil if the spec is valid.
-func setUsable(pool *v2beta1.SpiderIPPool, nodeAddrs []v2beta1.Unusable, specErr error) {
+// setUsableCondition sets a pool's Usable condition, which reports whether the spec is valid and which
+// addresses no pod can get. nodeAddrs are the addresses of the nodes' own interfaces. specErr is nil if the
+// spec is valid.
+func setUsableCondition(pool *v2beta1.SpiderIPPool, nodeAddrs []v2beta1.Unusable, specErr error) {
 	c := metav1.Condition{
 		Type: v2beta1.ConditionUsable, Status: metav1.ConditionTrue, Reason: "SpecUnderstood", Message: "the spec is valid",
 	}
 	normal := metav1.ConditionTrue
 	if unusable := slices.Concat(pool.Spec.Unusable(), nodeAddrs); len(unusable) > 0 {
 		var texts []string
-		for _, u := range unusable[:min(len(unusable), maxListedUnusable)] {
+		for _, u := range unusable[:min(len(unusable), maxListedUnusableAddresses)] {
 			texts = append(texts, fmt.Sprintf("%s (%s)", u.Addr, u.Why))
 		}
-		if more := len(unusable) - maxListedUnusable; more > 0 {
+		if more := len(unusable) - maxListedUnusableAddresses; more > 0 {
 			texts = append(texts, fmt.Sprintf("%d more", more))
 		}
 		c.Message += "; no pod gets " + strings.Join(texts, " or ")
@@ -55,27 +56,27 @@ func setUsable(pool *v2beta1.SpiderIPPool, nodeAddrs []v2beta1.Unusable, specErr
 	setCondition(pool, normal, c)
 }
 
-// setSurveyed sets a pool's Surveyed condition once its survey is complete. The survey looks for addresses of
-// a new pool that pods already have. Agents lease addresses of the pool only after that.
-func (r *reconciler) setSurveyed(pool *v2beta1.SpiderIPPool) {
-	if found, ok := r.surveyor.Result(pool); ok {
+// setSurveyedCondition sets a pool's Surveyed condition once its survey is complete. The survey looks for
+// addresses of a new pool that pods already have. Agents lease addresses of the pool only after that.
+func (r *reconciler) setSurveyedCondition(pool *v2beta1.SpiderIPPool) {
+	if found, ok := r.surveyor.UsedAddressSummary(pool); ok {
 		setCondition(pool, "", metav1.Condition{
 			Type: v2beta1.ConditionSurveyed, Status: metav1.ConditionTrue, Reason: "PodsListed", Message: found,
 		})
 	}
 }
 
-// setScarce sets a pool's Scarce condition, which is true if every address is leased or pinned. Agents then
-// give up their leases on addresses that no pod uses.
-func (r *reconciler) setScarce(pool *v2beta1.SpiderIPPool, addrs *netipx.IPSet, specErr error) {
+// setScarceCondition sets a pool's Scarce condition, which is true if every address is leased or pinned.
+// Agents then give up their leases on addresses that no pod uses.
+func (r *reconciler) setScarceCondition(pool *v2beta1.SpiderIPPool, addrs *netipx.IPSet, specErr error) {
 	c := metav1.Condition{
 		Type: v2beta1.ConditionScarce, Status: metav1.ConditionFalse,
 		Reason: "AddressesLeft", Message: "there are addresses that no node leases",
 	}
-	if specErr == nil && allTaken(r.withoutReserved(addrs), int(r.blockCount.Load()), r.takenInBlock) {
+	if specErr == nil && allLeasedOrPinned(r.withoutReservedIPs(addrs), int(r.blockCount.Load()), r.leasedOrPinnedInBlock) {
 		c.Status, c.Reason = metav1.ConditionTrue, "EverythingLeased"
 		c.Message = "every address is leased by a node or kept for a StatefulSet's pod: nodes give up the addresses that they only hold"
-		if withheld := r.countWithheld(addrs).String(); withheld != "" {
+		if withheld := r.countUnreleasedAddresses(addrs).String(); withheld != "" {
 			c.Message += v2beta1.ScarceBecause + withheld
 		}
 	}
@@ -86,7 +87,7 @@ func (r *reconciler) setScarce(pool *v2beta1.SpiderIPPool, addrs *netipx.IPSet, 
 // its leases end soon without help from a user.
 func (r *reconciler) isNodeResponsive(name string) bool {
 	node, ok := r.Nodes.Get(name)
-	return !ok || cluster.Answers(node) // The leases of a deleted Node end soon.
+	return !ok || cluster.IsKubeletReporting(node) // The leases of a deleted Node end soon.
 }
 
 // nodeChanged handles a change of a Node. When a kubelet stops or resumes responding, it queues the pools
@@ -96,26 +97,26 @@ func (r *reconciler) isNodeResponsive(name string) bool {
 func (r *reconciler) nodeChanged(was, is *corev1.Node) {
 	relabeled := was == nil || !maps.Equal(was.Labels, is.Labels)
 	if relabeled {
-		r.numberingQueue.AddAfter(struct{}{}, batchDelay)
+		r.nodeNumberingQueue.AddAfter(struct{}{}, reconcileBatchDelay)
 	}
-	if !relabeled && cluster.NodeReady(was) == cluster.NodeReady(is) {
+	if !relabeled && cluster.NodeReadyStatus(was) == cluster.NodeReadyStatus(is) {
 		return
 	}
 	for _, pool := range r.pools.All() {
 		partsMayChange := relabeled && pool.Spec.PerNode != nil
-		if isScarce(pool) || partsMayChange {
+		if isScarceConditionTrue(pool) || partsMayChange {
 			r.enqueue(pool.Name)
 		}
 	}
 }
 
-// allTaken reports whether addrs is not empty and every address in it is leased or pinned. blockCount is the
-// number of existing IPBlocks. taken returns the leased or pinned addresses of one IPBlock.
-func allTaken(addrs *netipx.IPSet, blockCount int, taken func(netip.Prefix) lease.Set) bool {
+// allLeasedOrPinned reports whether addrs is not empty and every address in it is leased or pinned.
+// blockCount is the number of existing IPBlocks. taken returns the leased or pinned addresses of one IPBlock.
+func allLeasedOrPinned(addrs *netipx.IPSet, blockCount int, taken func(netip.Prefix) lease.Set) bool {
 	if !fitsInBlocks(addrs, blockCount) || len(addrs.Ranges()) == 0 {
 		return false
 	}
-	for p := range ipblock.Prefixes(addrs) {
+	for p := range ipblock.BlocksOverlapping(addrs) {
 		has := taken(p)
 		for addr := p.Addr(); p.Contains(addr); addr = addr.Next() {
 			if addrs.Contains(addr) && !has.Has(lease.Offset(addr)) {
@@ -126,9 +127,9 @@ func allTaken(addrs *netipx.IPSet, blockCount int, taken func(netip.Prefix) leas
 	return true
 }
 
-// withoutReserved returns the addresses that no SpiderReservedIP excludes. A SpiderReservedIP that is being
+// withoutReservedIPs returns the addresses that no SpiderReservedIP excludes. A SpiderReservedIP that is being
 // deleted excludes nothing.
-func (r *reconciler) withoutReserved(addrs *netipx.IPSet) *netipx.IPSet {
+func (r *reconciler) withoutReservedIPs(addrs *netipx.IPSet) *netipx.IPSet {
 	var b netipx.IPSetBuilder
 	b.AddSet(addrs)
 	for _, key := range r.reservedIPs.GetStore().ListKeys() {
@@ -148,11 +149,11 @@ func (r *reconciler) withoutReserved(addrs *netipx.IPSet) *netipx.IPSet {
 	return left
 }
 
-// takenInBlock returns the leased or pinned addresses of the block with this prefix.
-func (r *reconciler) takenInBlock(prefix netip.Prefix) lease.Set {
+// leasedOrPinnedInBlock returns the leased or pinned addresses of the block with this prefix.
+func (r *reconciler) leasedOrPinnedInBlock(prefix netip.Prefix) lease.Set {
 	b, ok := r.Blocks.Get(lease.Name(prefix))
 	if !ok {
 		return 0
 	}
-	return b.Taken()
+	return b.LeasedOrPinned()
 }

@@ -16,9 +16,9 @@ import (
 // maxListedConflicts is how many violated rules the Conflicting condition lists.
 const maxListedConflicts = 3
 
-// cachedConflicts caches the message that lists a pool's rule violations. key identifies the versions of the
+// cachedConflictMessage caches the message that lists a pool's rule violations. key identifies the versions of the
 // pools from which the message was computed.
-type cachedConflicts struct {
+type cachedConflictMessage struct {
 	key, text string
 }
 
@@ -30,33 +30,33 @@ func (r *reconciler) poolChanged(was, is *v2beta1.SpiderIPPool) {
 		r.mu.Unlock()
 		subnet, _ := is.Spec.Prefix() // An invalid subnet overlaps nothing.
 		r.subnets.setSubnet(is.Name, subnet)
-		r.enqueueNeighbours(is)
+		r.enqueuePoolsWithOverlappingSubnet(is)
 	}
 	r.enqueue(is.Name)
 }
 
 func (r *reconciler) poolDeleted(was *v2beta1.SpiderIPPool) {
 	r.mu.Lock()
-	delete(r.lastWrite, was.Name)
-	delete(r.parsed, was.Name)
+	delete(r.lastStatusWrite, was.Name)
+	delete(r.addressesByPool, was.Name)
 	delete(r.conflicts, was.Name)
 	delete(r.specSeenAt, was.Name)
 	r.mu.Unlock()
-	r.surveyor.Forget(was.Name)
-	r.poolDefaults.forget(was.Name)
+	r.surveyor.ForgetPool(was.Name)
+	r.poolDefaults.forgetDeletedObject(was.Name)
 	r.subnets.setSubnet(was.Name, netip.Prefix{})
 	r.enqueue(was.Name) // The worker deletes the pool's metrics, after any reconcile in progress.
-	r.enqueueNeighbours(was)
+	r.enqueuePoolsWithOverlappingSubnet(was)
 }
 
-func (r *reconciler) enqueueNeighbours(pool *v2beta1.SpiderIPPool) {
-	for _, other := range r.neighbours(pool) {
+func (r *reconciler) enqueuePoolsWithOverlappingSubnet(pool *v2beta1.SpiderIPPool) {
+	for _, other := range r.poolsWithOverlappingSubnet(pool) {
 		r.enqueue(other.Name)
 	}
 }
 
-// neighbours returns the other pools whose subnets overlap this pool's subnet, ordered by name.
-func (r *reconciler) neighbours(pool *v2beta1.SpiderIPPool) []v2beta1.SpiderIPPool {
+// poolsWithOverlappingSubnet returns the other pools whose subnets overlap this pool's subnet, ordered by name.
+func (r *reconciler) poolsWithOverlappingSubnet(pool *v2beta1.SpiderIPPool) []v2beta1.SpiderIPPool {
 	subnet, err := pool.Spec.Prefix()
 	if err != nil {
 		return nil
@@ -70,10 +70,10 @@ func (r *reconciler) neighbours(pool *v2beta1.SpiderIPPool) []v2beta1.SpiderIPPo
 	return near
 }
 
-// setConflicting sets the Conflicting condition, which lists the reasons why the webhook would reject the
+// setConflictingCondition sets the Conflicting condition, which lists the reasons why the webhook would reject the
 // pool if it were applied now. Such a pool can exist if the webhook was unreachable, or if a conflicting pool
 // was applied at the same moment. A pool with an invalid spec is not checked.
-func (r *reconciler) setConflicting(pool *v2beta1.SpiderIPPool, specErr error) {
+func (r *reconciler) setConflictingCondition(pool *v2beta1.SpiderIPPool, specErr error) {
 	c := metav1.Condition{
 		Type: v2beta1.ConditionConflicting, Status: metav1.ConditionFalse, Reason: "RulesKept", Message: "no rule is broken",
 	}
@@ -89,7 +89,7 @@ func (r *reconciler) setConflicting(pool *v2beta1.SpiderIPPool, specErr error) {
 // cached until the pool or a pool with an overlapping subnet changes. The cache pays off because the status
 // is computed far more often than specs change.
 func (r *reconciler) describeConflicts(pool *v2beta1.SpiderIPPool) string {
-	near := r.neighbours(pool)
+	near := r.poolsWithOverlappingSubnet(pool)
 	var key strings.Builder
 	for _, p := range append(slices.Clone(near), *pool) {
 		fmt.Fprint(&key, p.UID, " ", p.Generation, " ", p.DeletionTimestamp != nil, ";")
@@ -100,8 +100,8 @@ func (r *reconciler) describeConflicts(pool *v2beta1.SpiderIPPool) string {
 	if known.key == key.String() {
 		return known.text
 	}
-	known = cachedConflicts{key: key.String()}
-	if errs := admission.Pool(pool, nil, near, r.settings.Rules); len(errs) > 0 {
+	known = cachedConflictMessage{key: key.String()}
+	if errs := admission.ValidatePool(pool, nil, near, r.settings.Rules); len(errs) > 0 {
 		known.text = errs[:min(len(errs), maxListedConflicts)].ToAggregate().Error()
 	}
 	r.mu.Lock()

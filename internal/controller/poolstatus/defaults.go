@@ -25,9 +25,9 @@ type Defaulter[T metav1.Object] struct {
 	missingDefaults func(T) []admission.Operation
 
 	mu sync.Mutex
-	// skipped records, by object name, the version of each object for which the patch with the defaults was
-	// unnecessary or rejected. That version is not patched again.
-	skipped map[string]objectState
+	// attemptsToSkip holds the last attempt for each object, by name, if the patch was unnecessary or rejected.
+	// The same version of the object is not patched again.
+	attemptsToSkip map[string]defaultingAttempt
 }
 
 // patcher fetches and patches objects of type T.
@@ -36,16 +36,16 @@ type patcher[T any] interface {
 	Patch(ctx context.Context, name string, kind types.PatchType, patch []byte, o metav1.PatchOptions, subresources ...string) (T, error)
 }
 
-// objectState identifies one attempt to apply defaults: the object, the generation of its spec, and the paths
-// of the missing defaults.
-type objectState struct {
+// defaultingAttempt identifies one attempt to apply defaults: the object, the generation of its spec, and the
+// paths of the missing defaults.
+type defaultingAttempt struct {
 	uid          types.UID
 	generation   int64
 	missingPaths string
 }
 
-func newObjectState(object metav1.Object, missing []admission.Operation) objectState {
-	s := objectState{uid: object.GetUID(), generation: object.GetGeneration()}
+func newDefaultingAttempt(object metav1.Object, missing []admission.Operation) defaultingAttempt {
+	s := defaultingAttempt{uid: object.GetUID(), generation: object.GetGeneration()}
 	for _, o := range missing {
 		s.missingPaths += o.Path + " "
 	}
@@ -55,7 +55,7 @@ func newObjectState(object metav1.Object, missing []admission.Operation) objectS
 // NewDefaulter returns a Defaulter that patches objects through the client. missing returns the JSON Patch
 // with the defaults that an object lacks.
 func NewDefaulter[T metav1.Object](client patcher[T], missing func(T) []admission.Operation) *Defaulter[T] {
-	return &Defaulter[T]{client: client, missingDefaults: missing, skipped: make(map[string]objectState)}
+	return &Defaulter[T]{client: client, missingDefaults: missing, attemptsToSkip: make(map[string]defaultingAttempt)}
 }
 
 // Apply applies the missing defaults to a cached object in one conditional update, and returns the stored
@@ -63,17 +63,17 @@ func NewDefaulter[T metav1.Object](client patcher[T], missing func(T) []admissio
 // unchanged.
 func (c *Defaulter[T]) Apply(ctx context.Context, object T) (T, error) {
 	missing := c.missingDefaults(object)
-	name, at := object.GetName(), newObjectState(object, missing)
-	if len(missing) == 0 || c.isSkipped(name, at) {
+	name, at := object.GetName(), newDefaultingAttempt(object, missing)
+	if len(missing) == 0 || c.shouldSkipAttempt(name, at) {
 		return object, nil
 	}
 	// The object is fetched again, because the cached copy may be stale.
 	is, err := c.client.Get(ctx, name, metav1.GetOptions{})
 	if err != nil {
-		return object, fmt.Errorf("apply the defaults of %s: %w", name, reconcile.WriteError(err))
+		return object, fmt.Errorf("apply the defaults of %s: %w", name, reconcile.WrapIfWriteConflict(err))
 	}
 	if missing = c.missingDefaults(is); len(missing) == 0 {
-		c.markSkipped(name, at)
+		c.skipAttemptFromNowOn(name, at)
 		return object, nil
 	}
 	guard := admission.Operation{Op: "add", Path: "/metadata/resourceVersion", Value: is.GetResourceVersion()}
@@ -83,45 +83,45 @@ func (c *Defaulter[T]) Apply(ctx context.Context, object T) (T, error) {
 	}
 	completed, err := c.client.Patch(ctx, name, types.JSONPatchType, patch, metav1.PatchOptions{})
 	if apierrors.IsInvalid(err) {
-		c.markSkipped(name, at)
+		c.skipAttemptFromNowOn(name, at)
 		return object, nil
 	}
 	if err != nil {
-		return object, fmt.Errorf("apply the defaults of %s: %w", name, reconcile.WriteError(err))
+		return object, fmt.Errorf("apply the defaults of %s: %w", name, reconcile.WrapIfWriteConflict(err))
 	}
 	return completed, nil
 }
 
-func (c *Defaulter[T]) isSkipped(name string, s objectState) bool {
+func (c *Defaulter[T]) shouldSkipAttempt(name string, s defaultingAttempt) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.skipped[name] == s
+	return c.attemptsToSkip[name] == s
 }
 
-func (c *Defaulter[T]) markSkipped(name string, s objectState) {
+func (c *Defaulter[T]) skipAttemptFromNowOn(name string, s defaultingAttempt) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.skipped[name] = s
+	c.attemptsToSkip[name] = s
 }
 
-// forget drops what the Defaulter remembers about a deleted object.
-func (c *Defaulter[T]) forget(name string) {
+// forgetDeletedObject drops what the Defaulter remembers about a deleted object.
+func (c *Defaulter[T]) forgetDeletedObject(name string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	delete(c.skipped, name)
+	delete(c.attemptsToSkip, name)
 }
 
 // missingDefaults returns the JSON Patch with the defaults that a pool lacks. If all its pods are in
 // Holdfast's routed network, the patch also annotates the pool as routed. Nodes then have routes to the
 // pool's free addresses before the next pod starts.
 func (r *reconciler) missingDefaults(pool *v2beta1.SpiderIPPool) []admission.Operation {
-	missing := admission.DefaultPool(pool)
+	missing := admission.PoolDefaultsPatch(pool)
 	addrs, err := r.poolAddresses(pool)
 	_, annotated := pool.Annotations[v1alpha1.RoutedAnnotation]
-	if err != nil || annotated || pool.DeletionTimestamp != nil || !r.isRouted(addrs) {
+	if err != nil || annotated || pool.DeletionTimestamp != nil || !r.hasRoutedAddresses(addrs) {
 		return missing
 	}
-	for _, e := range r.Endpoints.By(reconcile.IndexPool, pool.Name) {
+	for _, e := range r.Endpoints.By(reconcile.IndexEndpointsByPool, pool.Name) {
 		for _, c := range e.Evidence {
 			b, ok := r.Blocks.Get(lease.Name(lease.BlockOf(c.Addr)))
 			routed := ok && b.Routed.Has(lease.Offset(c.Addr))
@@ -130,22 +130,22 @@ func (r *reconciler) missingDefaults(pool *v2beta1.SpiderIPPool) []admission.Ope
 			}
 		}
 	}
-	return append(missing, admission.MarkRouted(pool))
+	return append(missing, admission.RoutedAnnotationPatch(pool))
 }
 
-// reservedChanged queues a SpiderReservedIP for defaulting. It also queues all pools, because a reservation
+// reservedIPChanged queues a SpiderReservedIP for defaulting. It also queues all pools, because a reservation
 // changes which of their addresses are available.
-func (r *reconciler) reservedChanged(_, is *v2beta1.SpiderReservedIP) {
-	r.enqueueAll()
+func (r *reconciler) reservedIPChanged(_, is *v2beta1.SpiderReservedIP) {
+	r.enqueueAllPools()
 	r.reservedQueue.Add(is.Name)
 }
 
-func (r *reconciler) reservedDeleted(was *v2beta1.SpiderReservedIP) {
-	r.reservedDefaults.forget(was.Name)
-	r.enqueueAll()
+func (r *reconciler) reservedIPDeleted(was *v2beta1.SpiderReservedIP) {
+	r.reservedDefaults.forgetDeletedObject(was.Name)
+	r.enqueueAllPools()
 }
 
-func (r *reconciler) reconcileReserved(ctx context.Context, name string) (again bool, err error) {
+func (r *reconciler) applyReservedIPDefaults(ctx context.Context, name string) (again bool, err error) {
 	if reserved, ok := r.reservedIPs.Get(name); ok {
 		_, err = r.reservedDefaults.Apply(ctx, reserved)
 	}

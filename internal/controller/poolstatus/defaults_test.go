@@ -42,7 +42,7 @@ func TestPoolOfTheRoutedNetworkSaysSoOnce(t *testing.T) {
 		"the administrator has said otherwise":   {pods("10.6.1.1"), 0b010, map[string]string{v1alpha1.RoutedAnnotation: "false"}, false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r := &reconciler{Caches: reconcile.NewCaches(t.Context(), client, 0), parsed: map[string]parsedPool{}}
+			r := &reconciler{Caches: reconcile.NewCaches(t.Context(), client, 0), addressesByPool: map[string]parsedPoolAddresses{}}
 			block, err := lease.NewBlock(netip.MustParsePrefix("10.6.1.0/28"))
 			if err == nil {
 				err = r.Blocks.GetStore().Add(&ipblock.Object{ObjectMeta: metav1.ObjectMeta{Name: block.Name()}, Block: block, Routed: c.routed})

@@ -31,9 +31,9 @@ const (
 	// poolCRDName names the CustomResourceDefinition of pools. Deleting the CRD blocks until all pools are
 	// gone, including pools in use.
 	poolCRDName = "spiderippools.spiderpool.spidernet.io"
-	// deletionPollInterval is how often the controller checks whether it can remove the finalizer of a
+	// deletedPoolPollInterval is how often the controller checks whether it can remove the finalizer of a
 	// deleted pool. Each check also finds out whether the CRD of pools is being deleted.
-	deletionPollInterval = 5 * time.Second
+	deletedPoolPollInterval = 5 * time.Second
 )
 
 // addFinalizerIfUsed adds the finalizer to a pool whose addresses pods use, and returns the updated pool. It
@@ -53,25 +53,25 @@ func (r *reconciler) addFinalizerIfUsed(ctx context.Context, pool *v2beta1.Spide
 // to remain, for example because pods still use the pool.
 func (r *reconciler) reconcileDeletion(ctx context.Context, pool *v2beta1.SpiderIPPool) (stays bool, err error) {
 	keep := pool.Annotations[admission.AnnotationKeepPool] == "true"
-	if !keep && pool.Annotations[admission.AnnotationDeleteInUse] != "true" && r.isUsed(pool) {
+	if !keep && pool.Annotations[admission.AnnotationDeleteInUse] != "true" && r.isPoolInUse(pool) {
 		if deleted, err := r.isCRDDeleted(ctx); err != nil || !deleted {
-			r.queue.AddAfter(pool.Name, deletionPollInterval)
+			r.queue.AddAfter(pool.Name, deletedPoolPollInterval)
 			return true, err
 		}
 	}
-	stays, err = EndDeletion(ctx, r.kinds, pool, r.log)
+	stays, err = FinishOrCancelPoolDeletion(ctx, r.kinds, pool, r.log)
 	if stays && err != nil {
 		r.events.Event(poolReference(pool), corev1.EventTypeWarning, "PoolNotKept", err.Error())
-		r.queue.AddAfter(pool.Name, deletionPollInterval)
+		r.queue.AddAfter(pool.Name, deletedPoolPollInterval)
 		return true, nil
 	}
 	return stays, err
 }
 
-// EndDeletion removes the finalizer from a deleted pool. If the user has canceled the deletion with the
-// keep-pool annotation, it then recreates the pool. Recreation is impossible while the pool has other
-// finalizers or the webhook would reject it. In that case the finalizer remains, and stays is true.
-func EndDeletion(ctx context.Context, kinds *crds.Clients, pool *v2beta1.SpiderIPPool, log *slog.Logger) (stays bool, err error) {
+// FinishOrCancelPoolDeletion removes the finalizer from a deleted pool. If the user has canceled the deletion
+// with the keep-pool annotation, it then recreates the pool. Recreation is impossible while the pool has
+// other finalizers or the webhook would reject it. In that case the finalizer remains, and stays is true.
+func FinishOrCancelPoolDeletion(ctx context.Context, kinds *crds.Clients, pool *v2beta1.SpiderIPPool, log *slog.Logger) (stays bool, err error) {
 	others := slices.DeleteFunc(slices.Clone(pool.Finalizers), func(f string) bool { return f == v2beta1.Finalizer })
 	if pool.Annotations[admission.AnnotationKeepPool] != "true" {
 		_, err := setFinalizers(ctx, kinds, pool, others)
@@ -103,10 +103,10 @@ func recreatePool(ctx context.Context, kinds *crds.Clients, deleted, replacement
 	log.Info("creating a deleted pool again", "pool", replacement.Name, "manifest", string(manifest))
 	refused := func(err error) bool { return apierrors.IsForbidden(err) || apierrors.IsInvalid(err) }
 	replace := func(ctx context.Context) (done bool, err error) {
-		_, err = kube.Patch(ctx, kinds.IPPools(), deleted, "metadata.finalizers", []string{})
+		_, err = kube.PatchField(ctx, kinds.IPPools(), deleted, "metadata.finalizers", []string{})
 		switch {
 		case apierrors.IsConflict(err) || refused(err):
-			return false, reconcile.WriteError(err)
+			return false, reconcile.WrapIfWriteConflict(err)
 		case err != nil && !apierrors.IsNotFound(err):
 			return false, nil // The pool may be gone and only this process has a copy, so keep retrying.
 		}
@@ -115,7 +115,7 @@ func recreatePool(ctx context.Context, kinds *crds.Clients, deleted, replacement
 		}
 		return err == nil || apierrors.IsAlreadyExists(err), nil
 	}
-	if err := wait.PollUntilContextCancel(ctx, reconcile.FirstPause, true, replace); err != nil {
+	if err := wait.PollUntilContextCancel(ctx, reconcile.InitialRetryDelay, true, replace); err != nil {
 		return fmt.Errorf("create pool %s again: %w", replacement.Name, err)
 	}
 	return nil
@@ -140,9 +140,9 @@ func (r *reconciler) isCRDDeleted(ctx context.Context) (bool, error) {
 
 // setFinalizers writes a pool's finalizers, unless the pool has changed since it was read.
 func setFinalizers(ctx context.Context, kinds *crds.Clients, pool *v2beta1.SpiderIPPool, finalizers []string) (*v2beta1.SpiderIPPool, error) {
-	changed, err := kube.Patch(ctx, kinds.IPPools(), pool, "metadata.finalizers", finalizers)
+	changed, err := kube.PatchField(ctx, kinds.IPPools(), pool, "metadata.finalizers", finalizers)
 	if err != nil {
-		return nil, fmt.Errorf("write the finalizers of pool %s: %w", pool.Name, reconcile.WriteError(err))
+		return nil, fmt.Errorf("write the finalizers of pool %s: %w", pool.Name, reconcile.WrapIfWriteConflict(err))
 	}
 	return changed, nil
 }

@@ -15,31 +15,32 @@ import (
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 )
 
-// waitingCountInterval is how often the pods that wait for an address are counted while a pool is exhausted.
-const waitingCountInterval = 10 * time.Second
+// waitingPodCountInterval is how often the pods that wait for an address are counted while a pool is exhausted.
+const waitingPodCountInterval = 10 * time.Second
 
-// setUsage records the pool's address counts in its status and in the metrics, and sets the Exhausted
-// condition. A pool with an invalid spec gets no counts. A pool is exhausted if all its addresses are leased
-// or pinned. But while nodes still hold unused addresses, it counts as exhausted only if pods are waiting.
-func (r *reconciler) setUsage(pool *v2beta1.SpiderIPPool, addrs *netipx.IPSet, pods map[netip.Addr]v2beta1.Allocation, specErr error) {
+// setCountsAndExhaustedCondition records the pool's address counts in its status and in the metrics, and sets
+// the Exhausted condition. A pool with an invalid spec gets no counts. A pool is exhausted if all its
+// addresses are leased or pinned. But while nodes still hold unused addresses, it counts as exhausted only if
+// pods are waiting.
+func (r *reconciler) setCountsAndExhaustedCondition(pool *v2beta1.SpiderIPPool, addrs *netipx.IPSet, pods map[netip.Addr]v2beta1.Allocation, specErr error) {
 	c := metav1.Condition{
 		Type: v2beta1.ConditionExhausted, Status: metav1.ConditionFalse, Reason: "AddressesLeft", Message: "a further pod gets an address",
 	}
 	status := &pool.Status
 	status.FreeIPCount, status.HeldIPCount, status.WaitingPodCount = nil, nil, nil
 	if specErr != nil {
-		r.metrics.Forget(pool.Name)
+		r.metrics.ForgetPool(pool.Name)
 		setCondition(pool, metav1.ConditionFalse, c)
 		return
 	}
 	use := r.countUsage(pool.Spec.PerNode, addrs, pods)
-	r.metrics.Set(pool.Name, use)
+	r.metrics.SetPoolCounts(pool.Name, use)
 	status.FreeIPCount, status.HeldIPCount = &use.Free, &use.Held
 	r.mu.Lock()
 	waiting := r.waitingPods[pool.Name]
 	r.mu.Unlock()
 	nextPodWaits := use.Held == 0 || waiting > 0
-	if isScarce(pool) && nextPodWaits {
+	if isScarceConditionTrue(pool) && nextPodWaits {
 		c.Status, c.Reason = metav1.ConditionTrue, "NoAddressLeft"
 		c.Message = "the pool is exhausted, so the next pod waits until an address is released: add addresses to spec.ips. The condition Scarce names addresses that are not released automatically"
 		status.WaitingPodCount = &waiting
@@ -47,7 +48,7 @@ func (r *reconciler) setUsage(pool *v2beta1.SpiderIPPool, addrs *netipx.IPSet, p
 	setCondition(pool, metav1.ConditionFalse, c)
 }
 
-func isScarce(pool *v2beta1.SpiderIPPool) bool {
+func isScarceConditionTrue(pool *v2beta1.SpiderIPPool) bool {
 	return meta.IsStatusConditionTrue(pool.Status.Conditions, v2beta1.ConditionScarce)
 }
 
@@ -57,8 +58,8 @@ func conditionsForAgents(conditions []metav1.Condition) []metav1.Condition {
 	return slices.DeleteFunc(slices.Clone(conditions), func(c metav1.Condition) bool { return c.Type == v2beta1.ConditionExhausted })
 }
 
-// reportExhausted records an event when a pool becomes exhausted, and when it has addresses again.
-func (r *reconciler) reportExhausted(was, is *v2beta1.SpiderIPPool) {
+// recordExhaustionEvent records an event when a pool becomes exhausted, and when it has addresses again.
+func (r *reconciler) recordExhaustionEvent(was, is *v2beta1.SpiderIPPool) {
 	c := meta.FindStatusCondition(is.Status.Conditions, v2beta1.ConditionExhausted)
 	before := meta.IsStatusConditionTrue(was.Status.Conditions, v2beta1.ConditionExhausted)
 	if c == nil || before == (c.Status == metav1.ConditionTrue) {
@@ -75,8 +76,8 @@ func poolReference(pool *v2beta1.SpiderIPPool) *corev1.ObjectReference {
 	return &corev1.ObjectReference{APIVersion: v2beta1.GroupVersion().String(), Kind: "SpiderIPPool", Name: pool.Name, UID: pool.UID}
 }
 
-// updateWaitingCounts counts the pods that wait for addresses, and queues the pools whose count has changed.
-func (r *reconciler) updateWaitingCounts(ctx context.Context) {
+// updateWaitingPodCounts counts the pods that wait for addresses, and queues the pools whose count has changed.
+func (r *reconciler) updateWaitingPodCounts(ctx context.Context) {
 	counted, err := r.countWaitingPods(ctx)
 	if err != nil {
 		if ctx.Err() == nil {

@@ -17,11 +17,11 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/selection"
 )
 
-// numberNodes gives a number, in a label, to each node that lacks one and is selected by a pool with
+// labelNodesWithNumbers gives a number, in a label, to each node that lacks one and is selected by a pool with
 // spec.perNode. The number determines the node's part of the pool. In the order of their names, the nodes get
 // the lowest unused numbers. The Nodes are listed from the API server, because the cache may lack the latest
 // numbers.
-func (r *reconciler) numberNodes(ctx context.Context, _ struct{}) (again bool, err error) {
+func (r *reconciler) labelNodesWithNumbers(ctx context.Context, _ struct{}) (again bool, err error) {
 	perNodePools := slices.DeleteFunc(r.pools.All(), func(p *v2beta1.SpiderIPPool) bool { return p.Spec.PerNode == nil })
 	needsNumber := func(node *corev1.Node) bool {
 		_, has := node.Labels[v2beta1.LabelNodeNumber]
@@ -49,22 +49,24 @@ func (r *reconciler) numberNodes(ctx context.Context, _ struct{}) (again bool, e
 			next++
 		}
 		number := map[string]string{v2beta1.LabelNodeNumber: fmt.Sprint(next)}
-		if _, err := kube.Patch(ctx, r.kube.Nodes(), &node, "metadata.labels", number); err != nil {
-			return false, fmt.Errorf("give node %s a number: %w", node.Name, reconcile.WriteError(err))
+		if _, err := kube.PatchField(ctx, r.kube.Nodes(), &node, "metadata.labels", number); err != nil {
+			return false, fmt.Errorf("give node %s a number: %w", node.Name, reconcile.WrapIfWriteConflict(err))
 		}
 		taken[next] = true
 	}
 	return false, nil
 }
 
-// maxListedSharedParts limits the message of a pool's PartsShared condition, which lists nodes that have the
-// same number in their label. The limit applies to the numbers, and to the nodes listed for each number.
-const maxListedSharedParts = 5
+// maxListedDuplicateNodeNumbers limits the message of a pool's PartsShared condition, which lists nodes that
+// have the same number in their label. The limit applies to the numbers, and to the nodes listed for each
+// number.
+const maxListedDuplicateNodeNumbers = 5
 
-// SetPartsShared sets the PartsShared condition of a pool with spec.perNode. Each node uses the part of such
-// a pool that its number label selects. The condition is true if two nodes have the same number. Agents then
-// give up their unused leases, so that each of these nodes can get addresses from the shared part.
-func SetPartsShared(pool *v2beta1.SpiderIPPool, nodes []*corev1.Node) {
+// SetPartsSharedCondition sets the PartsShared condition of a pool with spec.perNode. Each node uses the part
+// of such a pool that its number label selects. The condition is true if two nodes have the same number.
+// Agents then give up their unused leases, so that each of these nodes can get addresses from the shared
+// part.
+func SetPartsSharedCondition(pool *v2beta1.SpiderIPPool, nodes []*corev1.Node) {
 	names := map[int][]string{}
 	for _, node := range nodes {
 		if number, ok := v2beta1.NodeNumber(node.Labels); ok && number < pool.Spec.Parts() && selection.IsForNode(pool, node) {
@@ -75,7 +77,7 @@ func SetPartsShared(pool *v2beta1.SpiderIPPool, nodes []*corev1.Node) {
 	for _, number := range slices.Sorted(maps.Keys(names)) {
 		if of := names[number]; len(of) > 1 {
 			slices.Sort(of)
-			shared = append(shared, fmt.Sprintf("%d (%s)", number, holder.Abbreviate(of, maxListedSharedParts)))
+			shared = append(shared, fmt.Sprintf("%d (%s)", number, holder.JoinFirstNames(of, maxListedDuplicateNodeNumbers)))
 		}
 	}
 	c := metav1.Condition{
@@ -84,7 +86,7 @@ func SetPartsShared(pool *v2beta1.SpiderIPPool, nodes []*corev1.Node) {
 	}
 	if len(shared) > 0 {
 		c.Status, c.Reason = metav1.ConditionTrue, "SameNumber"
-		c.Message = fmt.Sprintf("nodes have the same number in their label %s, and share a part: %s", v2beta1.LabelNodeNumber, holder.Abbreviate(shared, maxListedSharedParts))
+		c.Message = fmt.Sprintf("nodes have the same number in their label %s, and share a part: %s", v2beta1.LabelNodeNumber, holder.JoinFirstNames(shared, maxListedDuplicateNodeNumbers))
 	}
 	setCondition(pool, metav1.ConditionFalse, c)
 }

@@ -45,29 +45,30 @@ import (
 )
 
 const (
-	// batchDelay is how long changes are collected before a pool is reconciled, and minWriteInterval is the
-	// minimum time between two status writes of one pool. So a thousand pods that start at once cost only a
-	// few writes.
-	batchDelay       = 50 * time.Millisecond
-	minWriteInterval = time.Second
+	// reconcileBatchDelay is how long changes are collected before a pool is reconciled, and
+	// minStatusWriteInterval is the minimum time between two status writes of one pool. So a thousand pods
+	// that start at once cost only a few writes.
+	reconcileBatchDelay    = 50 * time.Millisecond
+	minStatusWriteInterval = time.Second
 	// These constants limit the watch traffic that a pool's status causes. Every agent receives every status
 	// write, although it needs only the conditions; the counts and allocatedIPs are for users. One write
-	// sends each agent the size of allocatedIPs plus overheadBytes. Summed over all agents, a pool may cause
-	// bytesPerSecond on average, and bytesPerWrite in a single write. So the traffic does not grow with the
-	// number of nodes. In return, the counts lag by up to 15 seconds, plus two seconds per thousand nodes.
-	bytesPerSecond = 4 << 20
-	bytesPerWrite  = 64 << 20
-	overheadBytes  = 8 << 10
+	// sends each agent the size of allocatedIPs plus watchEventOverheadBytes. Summed over all agents, a pool
+	// may cause maxWatchBytesPerSecond on average, and maxWatchBytesPerWrite in a single write. So the
+	// traffic does not grow with the number of nodes. In return, the counts lag by up to 15 seconds, plus two
+	// seconds per thousand nodes.
+	maxWatchBytesPerSecond  = 4 << 20
+	maxWatchBytesPerWrite   = 64 << 20
+	watchEventOverheadBytes = 8 << 10
 	// maxAllocatedIPsBytes is the size limit of status.allocatedIPs. The API server rejects objects above 1.5
 	// MiB, and the counts of a pool that cannot be written would become stale. So a pool with roughly ten
 	// thousand pods or more reports only the counts.
 	maxAllocatedIPsBytes = 1 << 20
 )
 
-// allocatedIPsLimit returns the size in bytes above which status.allocatedIPs is omitted, in a cluster with
+// allocatedIPsByteLimit returns the size in bytes above which status.allocatedIPs is omitted, in a cluster with
 // this number of agents.
-func allocatedIPsLimit(agents int) int {
-	return min(maxAllocatedIPsBytes, bytesPerWrite/max(agents, 1))
+func allocatedIPsByteLimit(agents int) int {
+	return min(maxAllocatedIPsBytes, maxWatchBytesPerWrite/max(agents, 1))
 }
 
 // reconciler maintains the status of pools. A change of a SpiderEndpoint or an IPBlock queues only the
@@ -100,24 +101,24 @@ type reconciler struct {
 	// blockCount is the number of cached IPBlocks. It is tracked here because the informer's cache can only
 	// be counted by copying it.
 	blockCount atomic.Int64
-	// numberingQueue triggers numberNodes. The queue has a single key, which is added when a node may need
-	// the number label that selects its part of a pool with spec.perNode.
-	numberingQueue reconcile.Queue[struct{}]
+	// nodeNumberingQueue triggers labelNodesWithNumbers. The queue has a single key, which is added when a
+	// node may need the number label that selects its part of a pool with spec.perNode.
+	nodeNumberingQueue reconcile.Queue[struct{}]
 
 	mu sync.Mutex
-	// lastWrite is when the status of each pool was last written.
-	lastWrite map[string]time.Time
-	// parsed caches the addresses of each pool, and conflicts caches its rule violations.
-	parsed    map[string]parsedPool
-	conflicts map[string]cachedConflicts
+	// lastStatusWrite is when the status of each pool was last written.
+	lastStatusWrite map[string]time.Time
+	// addressesByPool caches the addresses of each pool, and conflicts caches its rule violations.
+	addressesByPool map[string]parsedPoolAddresses
+	conflicts       map[string]cachedConflictMessage
 	// specSeenAt is when each pool was first seen with its current spec.
 	specSeenAt map[string]time.Time
 	// waitingPods is the number of pods that wait for an address, by pool.
 	waitingPods map[string]int64
 }
 
-// parsedPool caches the addresses, or the parse error, of one generation of a pool's spec.
-type parsedPool struct {
+// parsedPoolAddresses caches the addresses, or the parse error, of one generation of a pool's spec.
+type parsedPoolAddresses struct {
 	uid        types.UID
 	generation int64
 	addrs      *netipx.IPSet
@@ -129,7 +130,7 @@ type Settings struct {
 	// Rules are the settings that pools are validated against.
 	Rules admission.Rules
 	// Selection holds the settings that determine which pools a pod may use.
-	Selection why.Settings
+	Selection why.AgentSettings
 }
 
 // Run maintains the status of pools, and exports their usage as metrics, until ctx ends.
@@ -151,14 +152,14 @@ func Run(ctx context.Context, c *cluster.Client, settings Settings, metrics *met
 		coordinators: reconcile.NewCache(kinds.Coordinators(), &v2beta1.SpiderCoordinator{}, nil),
 		events:       caches.Events,
 
-		numberingQueue:   reconcile.NewQueue[struct{}]("numbers"),
-		reservedQueue:    reconcile.NewQueue[string]("reservations"),
-		reservedDefaults: NewDefaulter(kinds.ReservedIPs(), admission.DefaultReservedIP),
+		nodeNumberingQueue: reconcile.NewQueue[struct{}]("numbers"),
+		reservedQueue:      reconcile.NewQueue[string]("reservations"),
+		reservedDefaults:   NewDefaulter(kinds.ReservedIPs(), admission.ReservedIPDefaultsPatch),
 
-		lastWrite:  make(map[string]time.Time),
-		parsed:     make(map[string]parsedPool),
-		conflicts:  make(map[string]cachedConflicts),
-		specSeenAt: make(map[string]time.Time),
+		lastStatusWrite: make(map[string]time.Time),
+		addressesByPool: make(map[string]parsedPoolAddresses),
+		conflicts:       make(map[string]cachedConflictMessage),
+		specSeenAt:      make(map[string]time.Time),
 	}
 	r.poolDefaults = NewDefaulter(kinds.IPPools(), r.missingDefaults)
 	var wg sync.WaitGroup
@@ -166,30 +167,30 @@ func Run(ctx context.Context, c *cluster.Client, settings Settings, metrics *met
 	wg.Go(func() { r.pools.RunWithContext(ctx) })
 	wg.Go(func() { r.reservedIPs.RunWithContext(ctx) })
 	wg.Go(func() { r.coordinators.RunWithContext(ctx) })
-	if !watch.Synced(ctx, r.Blocks, r.Endpoints, r.Nodes, r.pools, r.reservedIPs, r.coordinators) {
+	if !watch.WaitForCacheSync(ctx, r.Blocks, r.Endpoints, r.Nodes, r.pools, r.reservedIPs, r.coordinators) {
 		return
 	}
 	if err := r.addEventHandlers(); err != nil {
 		log.Error("cannot begin", "err", err)
 		return
 	}
-	wg.Go(func() { r.reservedQueue.Work(ctx, 1, log, r.reconcileReserved) })
-	wg.Go(func() { r.numberingQueue.Work(ctx, 1, log, r.numberNodes) })
-	wg.Go(func() { wait.UntilWithContext(ctx, r.updateWaitingCounts, waitingCountInterval) })
-	r.queue.Work(ctx, 2, log, r.reconcile)
+	wg.Go(func() { r.reservedQueue.RunWorkers(ctx, 1, log, r.applyReservedIPDefaults) })
+	wg.Go(func() { r.nodeNumberingQueue.RunWorkers(ctx, 1, log, r.labelNodesWithNumbers) })
+	wg.Go(func() { wait.UntilWithContext(ctx, r.updateWaitingPodCounts, waitingPodCountInterval) })
+	r.queue.RunWorkers(ctx, 2, log, r.reconcile)
 }
 
 func (r *reconciler) addEventHandlers() error {
 	if err := r.pools.On(r.poolChanged, r.poolDeleted); err != nil {
 		return err
 	}
-	if err := r.reservedIPs.On(r.reservedChanged, r.reservedDeleted); err != nil {
+	if err := r.reservedIPs.On(r.reservedIPChanged, r.reservedIPDeleted); err != nil {
 		return err
 	}
 	if err := r.Nodes.On(r.nodeChanged, func(was *corev1.Node) { r.nodeChanged(nil, was) }); err != nil {
 		return err
 	}
-	if err := r.coordinators.On(func(_, _ *v2beta1.SpiderCoordinator) { r.enqueueAll() }, func(*v2beta1.SpiderCoordinator) {}); err != nil {
+	if err := r.coordinators.On(func(_, _ *v2beta1.SpiderCoordinator) { r.enqueueAllPools() }, func(*v2beta1.SpiderCoordinator) {}); err != nil {
 		return err
 	}
 	err := r.Endpoints.On(
@@ -201,15 +202,15 @@ func (r *reconciler) addEventHandlers() error {
 	return r.Blocks.On(r.blockChanged, func(was *ipblock.Object) { r.blockChanged(was, nil) })
 }
 
-// enqueue queues a pool, with a delay that respects batchDelay and minWriteInterval.
+// enqueue queues a pool, with a delay that respects reconcileBatchDelay and minStatusWriteInterval.
 func (r *reconciler) enqueue(pool string) {
 	r.mu.Lock()
-	remaining := minWriteInterval - time.Since(r.lastWrite[pool])
+	remaining := minStatusWriteInterval - time.Since(r.lastStatusWrite[pool])
 	r.mu.Unlock()
-	r.queue.AddAfter(pool, max(remaining, batchDelay))
+	r.queue.AddAfter(pool, max(remaining, reconcileBatchDelay))
 }
 
-func (r *reconciler) enqueueAll() {
+func (r *reconciler) enqueueAllPools() {
 	for _, name := range r.pools.GetStore().ListKeys() {
 		r.enqueue(name)
 	}
@@ -264,12 +265,12 @@ func (r *reconciler) blockChanged(was, is *ipblock.Object) {
 func (r *reconciler) poolAddresses(pool *v2beta1.SpiderIPPool) (*netipx.IPSet, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	p := r.parsed[pool.Name]
+	p := r.addressesByPool[pool.Name]
 	notCached := p.addrs == nil && p.err == nil
 	if notCached || p.uid != pool.UID || p.generation != pool.Generation {
-		p = parsedPool{uid: pool.UID, generation: pool.Generation}
+		p = parsedPoolAddresses{uid: pool.UID, generation: pool.Generation}
 		p.addrs, p.err = pool.Spec.Addresses()
-		r.parsed[pool.Name] = p
+		r.addressesByPool[pool.Name] = p
 	}
 	return p.addrs, p.err
 }
@@ -281,7 +282,7 @@ func (r *reconciler) poolAddresses(pool *v2beta1.SpiderIPPool) (*netipx.IPSet, e
 func (r *reconciler) reconcile(ctx context.Context, name string) (again bool, err error) {
 	pool, ok := r.pools.Get(name)
 	if !ok {
-		r.metrics.Forget(name)
+		r.metrics.ForgetPool(name)
 		return false, nil
 	}
 	if pool.DeletionTimestamp != nil && slices.Contains(pool.Finalizers, v2beta1.Finalizer) {
@@ -290,10 +291,10 @@ func (r *reconciler) reconcile(ctx context.Context, name string) (again bool, er
 		}
 	}
 	if pool.Spec.PerNode != nil {
-		r.numberingQueue.Add(struct{}{})
+		r.nodeNumberingQueue.Add(struct{}{})
 	}
 	pool, err = r.poolDefaults.Apply(ctx, pool)
-	if surveyErr := r.ensureSurveyed(ctx, pool); surveyErr != nil {
+	if surveyErr := r.surveyExistingPodAddresses(ctx, pool); surveyErr != nil {
 		return false, errors.Join(err, surveyErr)
 	}
 	if pool.DeletionTimestamp == nil {
@@ -304,9 +305,9 @@ func (r *reconciler) reconcile(ctx context.Context, name string) (again bool, er
 	return false, errors.Join(err, r.updateStatus(ctx, pool))
 }
 
-// ensureSurveyed runs a pool's survey: the search for addresses of the pool that pods already have. It does
-// nothing if the pool is invalid or its survey is complete.
-func (r *reconciler) ensureSurveyed(ctx context.Context, pool *v2beta1.SpiderIPPool) error {
+// surveyExistingPodAddresses runs a pool's survey: the search for addresses of the pool that pods already
+// have. It does nothing if the pool is invalid or its survey is complete.
+func (r *reconciler) surveyExistingPodAddresses(ctx context.Context, pool *v2beta1.SpiderIPPool) error {
 	if _, invalid := r.poolAddresses(pool); invalid != nil || r.surveyor.IsSurveyed(pool) {
 		return nil
 	}
@@ -319,14 +320,14 @@ func (r *reconciler) ensureSurveyed(ctx context.Context, pool *v2beta1.SpiderIPP
 // updateStatus computes a pool's status, and writes it if it has changed.
 func (r *reconciler) updateStatus(ctx context.Context, pool *v2beta1.SpiderIPPool) error {
 	next, agents := pool.DeepCopy(), len(r.Nodes.GetStore().ListKeys())
-	if err := r.setStatus(next, allocatedIPsLimit(agents)); err != nil {
+	if err := r.setStatus(next, allocatedIPsByteLimit(agents)); err != nil {
 		return err
 	}
 	if equality.Semantic.DeepEqual(pool.Status, next.Status) {
 		return nil
 	}
 	r.mu.Lock()
-	remaining := statusWriteInterval(&pool.Status, &next.Status, agents) - time.Since(r.lastWrite[pool.Name])
+	remaining := statusWriteInterval(&pool.Status, &next.Status, agents) - time.Since(r.lastStatusWrite[pool.Name])
 	r.mu.Unlock()
 	if remaining > 0 {
 		r.queue.AddAfter(pool.Name, remaining)
@@ -334,7 +335,7 @@ func (r *reconciler) updateStatus(ctx context.Context, pool *v2beta1.SpiderIPPoo
 	}
 	stored, err := r.kinds.IPPools().UpdateStatus(ctx, next, metav1.UpdateOptions{})
 	if err != nil {
-		return fmt.Errorf("write the status of pool %s: %w", pool.Name, reconcile.WriteError(err))
+		return fmt.Errorf("write the status of pool %s: %w", pool.Name, reconcile.WrapIfWriteConflict(err))
 	}
 	if len(next.Status.Conditions) > len(stored.Status.Conditions) {
 		r.warnConditionsDropped.Do(func() {
@@ -342,10 +343,10 @@ func (r *reconciler) updateStatus(ctx context.Context, pool *v2beta1.SpiderIPPoo
 		})
 	}
 	r.mu.Lock()
-	r.lastWrite[pool.Name] = time.Now()
+	r.lastStatusWrite[pool.Name] = time.Now()
 	r.mu.Unlock()
-	r.reportUnreachable(pool, next)
-	r.reportExhausted(pool, stored)
+	r.recordUnreachableEvent(pool, next)
+	r.recordExhaustionEvent(pool, stored)
 	return nil
 }
 
@@ -362,7 +363,7 @@ func statusWriteInterval(was, is *v2beta1.IPPoolStatus, agents int) time.Duratio
 			length = max(length, len(*list))
 		}
 	}
-	seconds := float64(length+overheadBytes) * float64(agents) / bytesPerSecond
+	seconds := float64(length+watchEventOverheadBytes) * float64(agents) / maxWatchBytesPerSecond
 	return time.Duration(seconds * float64(time.Second))
 }
 
@@ -372,7 +373,7 @@ func (r *reconciler) setStatus(pool *v2beta1.SpiderIPPool, maxBytes int) error {
 	addrs, invalid := r.poolAddresses(pool)
 	var nodeAddrs []v2beta1.Unusable
 	if invalid == nil {
-		nodeAddrs = r.nodeAddresses(addrs)
+		nodeAddrs = r.addressesOnNodeInterfaces(addrs)
 		total := pool.Spec.PerNode.Count(addrs) - int64(len(nodeAddrs))
 		pool.Status.TotalIPCount = &total
 	}
@@ -386,14 +387,14 @@ func (r *reconciler) setStatus(pool *v2beta1.SpiderIPPool, maxBytes int) error {
 	}
 	allocated := int64(len(users))
 	pool.Status.AllocatedIPs, pool.Status.AllocatedIPCount = text, &allocated
-	setUsable(pool, nodeAddrs, invalid)
-	r.setSurveyed(pool)
-	r.setScarce(pool, addrs, invalid)
-	r.setUsage(pool, addrs, users, invalid)
+	setUsableCondition(pool, nodeAddrs, invalid)
+	r.setSurveyedCondition(pool)
+	r.setScarceCondition(pool, addrs, invalid)
+	r.setCountsAndExhaustedCondition(pool, addrs, users, invalid)
 	if pool.Spec.PerNode != nil {
-		SetPartsShared(pool, r.Nodes.All())
+		SetPartsSharedCondition(pool, r.Nodes.All())
 	}
-	r.setConflicting(pool, invalid)
-	r.setReachable(pool, addrs, invalid)
+	r.setConflictingCondition(pool, invalid)
+	r.setReachableCondition(pool, addrs, invalid)
 	return nil
 }

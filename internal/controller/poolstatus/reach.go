@@ -20,9 +20,9 @@ import (
 // maxListedNodes limits how many nodes in other L2 segments a pool's Reachable condition lists.
 const maxListedNodes = 5
 
-// setReachable sets the Reachable condition, which reports why the pool's pods may be unreachable. It detects
-// only problems that are visible in the API or on the controller's own node.
-func (r *reconciler) setReachable(pool *v2beta1.SpiderIPPool, addrs *netipx.IPSet, specErr error) {
+// setReachableCondition sets the Reachable condition, which reports why the pool's pods may be unreachable.
+// It detects only problems that are visible in the API or on the controller's own node.
+func (r *reconciler) setReachableCondition(pool *v2beta1.SpiderIPPool, addrs *netipx.IPSet, specErr error) {
 	c := metav1.Condition{
 		Type: v2beta1.ConditionReachable, Status: metav1.ConditionTrue, Reason: "NothingFound", Message: "nothing is known to prevent it",
 	}
@@ -31,10 +31,10 @@ func (r *reconciler) setReachable(pool *v2beta1.SpiderIPPool, addrs *netipx.IPSe
 			c.Status, c.Reason = metav1.ConditionFalse, "OverlapsServices"
 			c.Message = fmt.Sprintf("the addresses overlap with %s, the network of services: what pods send there goes to services. "+
 				"Use another subnet", strings.Join(services, " and "))
-		} else if apart := nodesOutsideNetworks(r.Nodes.All(), localNetworks()); len(apart) > 0 && r.isRouted(addrs) {
+		} else if apart := nodesOutsideNetworks(r.Nodes.All(), controllerNodeSubnets()); len(apart) > 0 && r.hasRoutedAddresses(addrs) {
 			c.Status, c.Reason = metav1.ConditionFalse, "NodesApart"
 			c.Message = fmt.Sprintf("the controller's node is in another L2 segment than %s: packets between their pods and those of other nodes go through a gateway. "+
-				"Announce the routes of protocol 73 to the gateway, or use a pod network that spans the segments", holder.Abbreviate(apart, maxListedNodes))
+				"Announce the routes of protocol 73 to the gateway, or use a pod network that spans the segments", holder.JoinFirstNames(apart, maxListedNodes))
 		}
 	}
 	setCondition(pool, metav1.ConditionTrue, c)
@@ -74,8 +74,8 @@ func nodesOutsideNetworks(nodes []*corev1.Node, networks []netip.Prefix) (nodeNa
 	return nodeNames
 }
 
-// localNetworks returns the subnets of the interfaces on the controller's node.
-func localNetworks() []netip.Prefix {
+// controllerNodeSubnets returns the subnets of the interfaces on the controller's node.
+func controllerNodeSubnets() []netip.Prefix {
 	all, err := host.Addresses()
 	if err != nil {
 		return nil // Without local networks, no node is reported as outside them.
@@ -83,8 +83,8 @@ func localNetworks() []netip.Prefix {
 	return slices.DeleteFunc(all, func(p netip.Prefix) bool { return !p.Addr().IsGlobalUnicast() })
 }
 
-// isRouted reports whether nodes have routes to addresses of a pool.
-func (r *reconciler) isRouted(addrs *netipx.IPSet) (routed bool) {
+// hasRoutedAddresses reports whether nodes have routes to addresses of a pool.
+func (r *reconciler) hasRoutedAddresses(addrs *netipx.IPSet) (routed bool) {
 	r.eachBlock(addrs, func(b *ipblock.Object) {
 		if !routed {
 			routed = b.Routed != 0 && addrs.OverlapsPrefix(b.Block.Prefix())
@@ -93,8 +93,8 @@ func (r *reconciler) isRouted(addrs *netipx.IPSet) (routed bool) {
 	return routed
 }
 
-// reportUnreachable records an event when a pool's Reachable condition becomes False, or changes its reason.
-func (r *reconciler) reportUnreachable(was, is *v2beta1.SpiderIPPool) {
+// recordUnreachableEvent records an event when a pool's Reachable condition becomes False, or changes its reason.
+func (r *reconciler) recordUnreachableEvent(was, is *v2beta1.SpiderIPPool) {
 	before := meta.FindStatusCondition(was.Status.Conditions, v2beta1.ConditionReachable)
 	now := meta.FindStatusCondition(is.Status.Conditions, v2beta1.ConditionReachable)
 	if now == nil || now.Status != metav1.ConditionFalse {

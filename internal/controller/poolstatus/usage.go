@@ -11,20 +11,20 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// usageCounter counts how many addresses of a pool are free, reserved, held and assigned. Its cost depends on
-// how many addresses are leased or pinned, not on the size of the pool.
-type usageCounter struct {
+// addressUsageCounter counts how many addresses of a pool are free, reserved, held and assigned. Its cost
+// depends on how many addresses are leased or pinned, not on the size of the pool.
+type addressUsageCounter struct {
 	// all holds every address of the pool, and usable holds those that no SpiderReservedIP excludes.
 	all, usable *netipx.IPSet
 	// allocations holds the addresses that pods use.
 	allocations map[netip.Addr]v2beta1.Allocation
-	metrics.Pool
+	metrics.PoolAddressCounts
 }
 
-// newUsageCounter returns a counter that has already counted the addresses in pods as assigned. The caller
+// newAddressUsageCounter returns a counter that has already counted the addresses in pods as assigned. The caller
 // then adds the pool's IPBlocks, whose leases and pins are not counted yet.
-func newUsageCounter(parts *v2beta1.PerNode, all, usable *netipx.IPSet, pods map[netip.Addr]v2beta1.Allocation) *usageCounter {
-	u := &usageCounter{all: all, usable: usable, allocations: pods}
+func newAddressUsageCounter(parts *v2beta1.PerNode, all, usable *netipx.IPSet, pods map[netip.Addr]v2beta1.Allocation) *addressUsageCounter {
+	u := &addressUsageCounter{all: all, usable: usable, allocations: pods}
 	u.Free = parts.Count(usable)
 	if !all.Equal(usable) {
 		var b netipx.IPSetBuilder
@@ -37,15 +37,15 @@ func newUsageCounter(parts *v2beta1.PerNode, all, usable *netipx.IPSet, pods map
 	for addr := range pods {
 		if all.Contains(addr) {
 			u.Assigned++
-			u.countTaken(addr)
+			u.decrementFreeOrReserved(addr)
 		}
 	}
 	return u
 }
 
-// countTaken accounts for an address that is assigned, leased or pinned. It decrements the free count, or the
-// reserved count if a SpiderReservedIP excludes the address.
-func (u *usageCounter) countTaken(addr netip.Addr) {
+// decrementFreeOrReserved accounts for an address that is assigned, leased or pinned. It decrements the free
+// count, or the reserved count if a SpiderReservedIP excludes the address.
+func (u *addressUsageCounter) decrementFreeOrReserved(addr netip.Addr) {
 	if u.usable.Contains(addr) {
 		u.Free--
 	} else {
@@ -53,14 +53,14 @@ func (u *usageCounter) countTaken(addr netip.Addr) {
 	}
 }
 
-// addBlock counts the leased and pinned addresses of a block. An address on a node's own interface does not
-// count as part of the pool. A reserved address stays reserved even if a node leases it.
-func (u *usageCounter) addBlock(b *ipblock.Object) {
+// countBlockAddresses counts the leased and pinned addresses of a block. An address on a node's own interface
+// does not count as part of the pool. A reserved address stays reserved even if a node leases it.
+func (u *addressUsageCounter) countBlockAddresses(b *ipblock.Object) {
 	prefix := b.Block.Prefix()
 	if b.Err != nil {
 		prefix, _ = lease.ParseName(b.Name) // An invalid block decodes as empty, so the prefix comes from its name.
 	}
-	taken := b.Taken()
+	taken := b.LeasedOrPinned()
 	for addr := prefix.Addr(); prefix.Contains(addr); addr = addr.Next() {
 		if !taken.Has(lease.Offset(addr)) || !u.all.Contains(addr) {
 			continue
@@ -70,17 +70,17 @@ func (u *usageCounter) addBlock(b *ipblock.Object) {
 		switch {
 		case used:
 		case pinned && pin.Holder().Kind == lease.HolderNode:
-			u.countTaken(addr)
+			u.decrementFreeOrReserved(addr)
 		case u.usable.Contains(addr):
-			u.countTaken(addr)
+			u.decrementFreeOrReserved(addr)
 			u.Held++
 		}
 	}
 }
 
 // countUsage counts the free, reserved, held and assigned addresses of a pool, according to the caches.
-func (r *reconciler) countUsage(parts *v2beta1.PerNode, addrs *netipx.IPSet, pods map[netip.Addr]v2beta1.Allocation) metrics.Pool {
-	u := newUsageCounter(parts, addrs, r.withoutReserved(addrs), pods)
-	r.eachBlock(addrs, u.addBlock)
-	return u.Pool
+func (r *reconciler) countUsage(parts *v2beta1.PerNode, addrs *netipx.IPSet, pods map[netip.Addr]v2beta1.Allocation) metrics.PoolAddressCounts {
+	u := newAddressUsageCounter(parts, addrs, r.withoutReservedIPs(addrs), pods)
+	r.eachBlock(addrs, u.countBlockAddresses)
+	return u.PoolAddressCounts
 }

@@ -25,7 +25,7 @@ func TestEachAddressOfAPoolHasOneState(t *testing.T) {
 		pods, own := map[netip.Addr]v2beta1.Allocation{}, map[netip.Addr]bool{}
 		leased := map[netip.Addr]bool{}
 		var blocks []*ipblock.Object
-		want := metrics.Pool{}
+		want := metrics.PoolAddressCounts{}
 		addr := base
 		for range 4 {
 			prefix := lease.BlockOf(addr)
@@ -76,11 +76,11 @@ func TestEachAddressOfAPoolHasOneState(t *testing.T) {
 			}
 			blocks = append(blocks, o)
 		}
-		u := newUsageCounter(nil, setOf(t, &all), setOf(t, &usable), pods)
+		u := newAddressUsageCounter(nil, setOf(t, &all), setOf(t, &usable), pods)
 		for _, b := range blocks {
-			u.addBlock(b)
+			u.countBlockAddresses(b)
 		}
-		if diff := cmp.Diff(want, u.Pool); diff != "" {
+		if diff := cmp.Diff(want, u.PoolAddressCounts); diff != "" {
 			t.Fatalf("the pool's use (-want +got):\n%s", diff)
 		}
 	}

@@ -18,10 +18,10 @@ import (
 // countWaitingPods returns how many pods wait for an address, by pool. It lists the pending pods only if some
 // pool has all its addresses leased or pinned. The API server serves that list from its watch cache.
 func (r *reconciler) countWaitingPods(ctx context.Context) (map[string]int64, error) {
-	pools, exhausted := why.Pools{}, map[string]bool{}
+	pools, exhausted := why.PoolsByName{}, map[string]bool{}
 	for _, pool := range r.pools.All() {
 		pools[pool.Name] = pool
-		if isScarce(pool) {
+		if isScarceConditionTrue(pool) {
 			exhausted[pool.Name] = true
 		}
 	}
@@ -34,10 +34,10 @@ func (r *reconciler) countWaitingPods(ctx context.Context) (map[string]int64, er
 	if err != nil {
 		return nil, err
 	}
-	c := &waitingCounter{
-		Cluster: why.Cluster{
+	c := &waitingPodCounter{
+		PoolChoiceInputs: why.PoolChoiceInputs{
 			Settings: r.settings.Selection, Pools: pools,
-			Namespaces: map[string]*metav1.PartialObjectMetadata{}, Networks: map[string]why.Network{"": r.guessDefaultNetwork()},
+			Namespaces: map[string]*metav1.PartialObjectMetadata{}, Networks: map[string]why.NetworkIPAMSettings{"": r.guessDefaultNetwork()},
 		},
 		node: r.Nodes.Get, exhausted: exhausted,
 		endpoint: func(namespace, name string) (*holder.Endpoint, bool) {
@@ -46,14 +46,14 @@ func (r *reconciler) countWaitingPods(ctx context.Context) (map[string]int64, er
 	}
 	pods := slices.DeleteFunc(list.Items, func(pod corev1.Pod) bool { return !lacksSandbox(&pod, time.Now()) })
 	for i := range pods {
-		r.fetchSelectionInputs(ctx, c, &pods[i])
+		r.fetchPodNamespaceAndNetworks(ctx, c, &pods[i])
 	}
-	return c.countByPool(pods), nil
+	return c.countWaitingPodsByPool(pods), nil
 }
 
-// fetchSelectionInputs fetches the namespace and the networks that determine which pools a pod may use. An
+// fetchPodNamespaceAndNetworks fetches the namespace and the networks that determine which pools a pod may use. An
 // object that cannot be read is ignored, which may make the count wrong.
-func (r *reconciler) fetchSelectionInputs(ctx context.Context, c *waitingCounter, pod *corev1.Pod) {
+func (r *reconciler) fetchPodNamespaceAndNetworks(ctx context.Context, c *waitingPodCounter, pod *corev1.Pod) {
 	if c.Namespaces[pod.Namespace] == nil {
 		c.Namespaces[pod.Namespace] = &metav1.PartialObjectMetadata{}
 		if stored, err := r.kube.Namespaces().Get(ctx, pod.Namespace, metav1.GetOptions{}); err == nil {
@@ -68,15 +68,15 @@ func (r *reconciler) fetchSelectionInputs(ctx context.Context, c *waitingCounter
 }
 
 // fetchNetwork fetches and parses the NetworkAttachmentDefinition namespace/name.
-func (r *reconciler) fetchNetwork(ctx context.Context, namespacedName string) why.Network {
+func (r *reconciler) fetchNetwork(ctx context.Context, namespacedName string) why.NetworkIPAMSettings {
 	namespace, name, _ := strings.Cut(namespacedName, "/")
 	stored, err := r.kube.Networks(namespace).Get(ctx, name, metav1.GetOptions{})
 	if err != nil {
-		return why.Network{Name: namespacedName, Missing: apierrors.IsNotFound(err)}
+		return why.NetworkIPAMSettings{Name: namespacedName, Missing: apierrors.IsNotFound(err)}
 	}
 	network, err := why.ParseNetwork(namespacedName, stored.Spec.Config)
 	if err != nil {
-		return why.Network{Name: namespacedName, Missing: true} // The container runtime rejects such a configuration too.
+		return why.NetworkIPAMSettings{Name: namespacedName, Missing: true} // The container runtime rejects such a configuration too.
 	}
 	return network
 }
@@ -85,18 +85,18 @@ func (r *reconciler) fetchNetwork(ctx context.Context, namespacedName string) wh
 // network. The controller cannot read the real configuration, a file on the nodes. If Holdfast has assigned
 // addresses only to secondary interfaces, the guess is that another IPAM serves the first interface.
 // Otherwise the result is the zero Network.
-func (r *reconciler) guessDefaultNetwork() why.Network {
+func (r *reconciler) guessDefaultNetwork() why.NetworkIPAMSettings {
 	others := false
 	for _, e := range r.Endpoints.All() {
 		for _, a := range e.Record.Addresses {
 			if a.Interface == cluster.FirstInterface {
-				return why.Network{}
+				return why.NetworkIPAMSettings{}
 			}
 			others = true
 		}
 	}
 	if others {
-		return why.Network{IPAM: "another"}
+		return why.NetworkIPAMSettings{IPAM: "another"}
 	}
-	return why.Network{}
+	return why.NetworkIPAMSettings{}
 }

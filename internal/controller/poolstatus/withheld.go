@@ -15,8 +15,8 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// withheldCounts counts the addresses of a pool that will not be released automatically, by cause.
-type withheldCounts struct {
+// unreleasedAddressCounts counts the addresses of a pool that will not be released automatically, by cause.
+type unreleasedAddressCounts struct {
 	// unresponsiveNodes counts the leased addresses of each node whose kubelet does not respond.
 	unresponsiveNodes map[string]int
 	// owners counts the addresses that are pinned for each StatefulSet, virtual machine or other owner.
@@ -33,12 +33,12 @@ type withheldCounts struct {
 	externalHosts []string
 }
 
-// countWithheld counts the addresses that will not be released automatically. It looks up the IPBlock of
-// every part of addrs, which is slow for a large pool. So it is called only if all addresses are leased or
-// pinned, and all these IPBlocks exist.
-func (r *reconciler) countWithheld(addrs *netipx.IPSet) withheldCounts {
-	w := withheldCounts{unresponsiveNodes: map[string]int{}, owners: map[string]int{}, retained: map[string]int{}}
-	for prefix := range ipblock.Prefixes(addrs) {
+// countUnreleasedAddresses counts the addresses that will not be released automatically. It looks up the
+// IPBlock of every part of addrs, which is slow for a large pool. So it is called only if all addresses are
+// leased or pinned, and all these IPBlocks exist.
+func (r *reconciler) countUnreleasedAddresses(addrs *netipx.IPSet) unreleasedAddressCounts {
+	w := unreleasedAddressCounts{unresponsiveNodes: map[string]int{}, owners: map[string]int{}, retained: map[string]int{}}
+	for prefix := range ipblock.BlocksOverlapping(addrs) {
 		b, ok := r.Blocks.Get(lease.Name(prefix))
 		if !ok {
 			continue
@@ -53,21 +53,22 @@ func (r *reconciler) countWithheld(addrs *netipx.IPSet) withheldCounts {
 		for _, p := range b.Block.Pins {
 			if h := p.Holder(); h.Kind == lease.HolderExternalHost && addrs.Contains(p.Addr) {
 				w.externalHosts = append(w.externalHosts, fmt.Sprintf("%s is used by %s", p.Addr, h))
-			} else if owner := r.retainingOwner(h); addrs.Contains(p.Addr) && owner != "" {
+			} else if owner := r.ownerKeepingPinnedAddress(h); addrs.Contains(p.Addr) && owner != "" {
 				w.owners[owner]++
 				w.mayBeAbandoned = true
 			} else if addrs.Contains(p.Addr) {
 				e, ok := r.Endpoints.Get(h.Key())
-				w.countPin(h, ok && identity.RetentionNoteOf(e).Since != "")
+				w.countPinnedAddress(h, ok && identity.RetentionAnnotationsOf(e).Since != "")
 			}
 		}
 	}
 	return w
 }
 
-// retainingOwner returns the kind and name of the object whose deletion releases the addresses pinned to the
-// pod name h. The pod's cached SpiderEndpoint names that object. The result is "" if there is no such object.
-func (r *reconciler) retainingOwner(h lease.Holder) string {
+// ownerKeepingPinnedAddress returns the kind and name of the object whose deletion releases the addresses
+// pinned to the pod name h. The pod's cached SpiderEndpoint names that object. The result is "" if there is
+// no such object.
+func (r *reconciler) ownerKeepingPinnedAddress(h lease.Holder) string {
 	if e, ok := r.Endpoints.Get(h.Key()); ok && h.Kind == lease.HolderPodName {
 		if owner := e.Record.EndsWith; owner != (lease.Reference{}) {
 			return owner.Kind + " " + h.Namespace + "/" + owner.Name
@@ -76,8 +77,8 @@ func (r *reconciler) retainingOwner(h lease.Holder) string {
 	return ""
 }
 
-func (w *withheldCounts) countPin(h lease.Holder, retained bool) {
-	set, _, ok := identity.SplitPodName(h.Name)
+func (w *unreleasedAddressCounts) countPinnedAddress(h lease.Holder, retained bool) {
+	set, _, ok := identity.SplitStatefulSetPodName(h.Name)
 	switch {
 	case retained:
 		w.retained["StatefulSet "+h.Namespace+"/"+set]++
@@ -95,7 +96,7 @@ func (w *withheldCounts) countPin(h lease.Holder, retained bool) {
 
 // String says how many addresses will not be released automatically for each cause, and how a user can
 // release them. It returns "" if there are no such addresses.
-func (w withheldCounts) String() string {
+func (w unreleasedAddressCounts) String() string {
 	var texts []string
 	if len(w.unresponsiveNodes) == 1 {
 		for node, n := range w.unresponsiveNodes {

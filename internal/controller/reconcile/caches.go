@@ -23,21 +23,21 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube/watch"
 )
 
-// defaultResync is how often the informers deliver every cached object again. A resync retries work that a
+// defaultResyncPeriod is how often the informers deliver every cached object again. A resync retries work that a
 // reconciler missed or abandoned, and sends no request by itself.
-const defaultResync = 10 * time.Minute
+const defaultResyncPeriod = 10 * time.Minute
 
 // These constants name the indexes of the caches.
 const (
-	// IndexStatefulSet indexes IPBlocks by the StatefulSets (namespace/name) whose pods have a pinned address
-	// in them. The StatefulSet is derived from the pod's name.
-	IndexStatefulSet = "statefulset"
-	// IndexPod indexes IPBlocks by the pods (namespace/name) that have a pinned address in them.
-	IndexPod = "pod"
-	// IndexLessee indexes blocks by the UIDs of the nodes that lease addresses in them.
-	IndexLessee = "lessee"
-	// IndexPool indexes SpiderEndpoints by the pools that their addresses came from.
-	IndexPool = "pool"
+	// IndexBlocksByStatefulSet indexes IPBlocks by the StatefulSets (namespace/name) whose pods have a pinned
+	// address in them. The StatefulSet is derived from the pod's name.
+	IndexBlocksByStatefulSet = "statefulset"
+	// IndexBlocksByPod indexes IPBlocks by the pods (namespace/name) that have a pinned address in them.
+	IndexBlocksByPod = "pod"
+	// IndexBlocksByNodeUID indexes blocks by the UIDs of the nodes that lease addresses in them.
+	IndexBlocksByNodeUID = "lessee"
+	// IndexEndpointsByPool indexes SpiderEndpoints by the pools that their addresses came from.
+	IndexEndpointsByPool = "pool"
 )
 
 // Caches holds the informers that several reconcilers share. They run only in the leader: no other process
@@ -54,17 +54,17 @@ type Caches struct {
 // NewCaches returns empty caches, with an event recorder that runs until ctx ends. interval is the resync
 // period of the informers; zero means ten minutes.
 func NewCaches(ctx context.Context, c *cluster.Client, interval time.Duration) *Caches {
-	interval = cmp.Or(interval, defaultResync)
+	interval = cmp.Or(interval, defaultResyncPeriod)
 	return &Caches{
 		Blocks: NewBlockCache(c.Kinds().IPBlocks(), interval),
-		Endpoints: watch.NewDecoded(c.Kinds().Endpoints(metav1.NamespaceAll), &v2beta1.SpiderEndpoint{}, holder.NewEndpoint, watch.Options[*holder.Endpoint]{
+		Endpoints: watch.NewDecodingInformer(c.Kinds().Endpoints(metav1.NamespaceAll), &v2beta1.SpiderEndpoint{}, holder.NewEndpoint, watch.Options[*holder.Endpoint]{
 			Resync: interval, Indexers: cache.TypedIndexers[*holder.Endpoint]{
-				IndexPool: func(e *holder.Endpoint) ([]string, error) { return e.Pools(), nil },
+				IndexEndpointsByPool: func(e *holder.Endpoint) ([]string, error) { return e.Pools(), nil },
 			}}),
 		StatefulSets: watch.New(c.Kube().StatefulSets(metav1.NamespaceAll), &appsv1.StatefulSet{},
 			watch.Options[*appsv1.StatefulSet]{Resync: interval}),
 		Nodes:  NewCache(c.Kube().Nodes(), &corev1.Node{}, nil),
-		Events: kube.Record(ctx, c.Kube(), ""),
+		Events: kube.NewEventRecorder(ctx, c.Kube(), ""),
 	}
 }
 
@@ -80,17 +80,17 @@ func (c *Caches) Run(ctx context.Context) {
 
 // NewCache returns the cache of all objects that the client lists.
 func NewCache[T watch.Object, L runtime.Object](client watch.Client[L], example T, indexers cache.TypedIndexers[T]) watch.Informer[T] {
-	return watch.New(client, example, watch.Options[T]{Resync: defaultResync, Indexers: indexers})
+	return watch.New(client, example, watch.Options[T]{Resync: defaultResyncPeriod, Indexers: indexers})
 }
 
 // NewBlockCache returns an informer that caches all IPBlocks, with their leases and pins parsed. interval is
 // its resync period.
 func NewBlockCache[L runtime.Object](client watch.Client[L], interval time.Duration) watch.Informer[*ipblock.Object] {
-	return watch.NewDecoded(client, &v1alpha1.IPBlock{}, ipblock.NewObject, watch.Options[*ipblock.Object]{
+	return watch.NewDecodingInformer(client, &v1alpha1.IPBlock{}, ipblock.DecodeForCache, watch.Options[*ipblock.Object]{
 		Resync: interval, Indexers: cache.TypedIndexers[*ipblock.Object]{
-			IndexStatefulSet: pinnedStatefulSets,
-			IndexPod:         pinnedPods,
-			IndexLessee:      lesseeUIDs,
+			IndexBlocksByStatefulSet: pinnedStatefulSets,
+			IndexBlocksByPod:         pinnedPods,
+			IndexBlocksByNodeUID:     leasingNodeUIDs,
 		}})
 }
 
@@ -108,15 +108,15 @@ func pinnedPods(b *ipblock.Object) ([]string, error) {
 func pinnedStatefulSets(b *ipblock.Object) ([]string, error) {
 	var sets []string
 	for _, p := range b.Block.Pins {
-		if name, _, ok := identity.SplitPodName(p.Identity.Pod); ok {
+		if name, _, ok := identity.SplitStatefulSetPodName(p.Identity.Pod); ok {
 			sets = append(sets, p.Identity.Namespace+"/"+name)
 		}
 	}
 	return sets, nil
 }
 
-// lesseeUIDs returns the UIDs of the nodes with a lease in the block.
-func lesseeUIDs(b *ipblock.Object) ([]string, error) {
+// leasingNodeUIDs returns the UIDs of the nodes with a lease in the block.
+func leasingNodeUIDs(b *ipblock.Object) ([]string, error) {
 	var uids []string
 	for _, l := range b.Block.Leases {
 		uids = append(uids, l.Node.UID)

@@ -58,7 +58,7 @@ func TestBlocksAreCachedDecodedAndFoundByTheirContent(t *testing.T) {
 		}}
 		server.Add(stored)
 		synctest.Wait()
-		for index, key := range map[string]string{IndexLessee: "n1", IndexPod: "default/web-0", IndexStatefulSet: "default/web"} {
+		for index, key := range map[string]string{IndexBlocksByNodeUID: "n1", IndexBlocksByPod: "default/web-0", IndexBlocksByStatefulSet: "default/web"} {
 			if found := blocks.By(index, key); len(found) != 1 || found[0].Err != nil || len(found[0].Block.Pins) != 1 {
 				t.Errorf("%s %s has the blocks %+v, want one with a pin", index, key, found)
 			}
@@ -67,7 +67,7 @@ func TestBlocksAreCachedDecodedAndFoundByTheirContent(t *testing.T) {
 		next.ResourceVersion, next.Spec.Leases, next.Spec.Pins = "3", nil, nil
 		server.Modify(next)
 		synctest.Wait()
-		if b, ok := blocks.Get(stored.Name); !ok || !b.Empty() || len(blocks.By(IndexLessee, "n1")) > 0 {
+		if b, ok := blocks.Get(stored.Name); !ok || !b.Empty() || len(blocks.By(IndexBlocksByNodeUID, "n1")) > 0 {
 			t.Errorf("after the change the cache has %+v", b)
 		}
 		server.Delete(next)

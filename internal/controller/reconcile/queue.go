@@ -14,15 +14,15 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// The delay before a queue key is retried starts at FirstPause and doubles up to maxBackoff. After
+// The delay before a queue key is retried starts at InitialRetryDelay and doubles up to maxBackoff. After
 // maxFastRetries attempts it becomes slowRetryDelay. So a reconciler that waits for a pod to terminate
 // notices the termination within seconds. A reconciler that waits for a pod on a dead node sends only two
 // requests a minute.
 const (
-	FirstPause     = 100 * time.Millisecond
-	maxBackoff     = 5 * time.Second
-	slowRetryDelay = 30 * time.Second
-	maxFastRetries = 40
+	InitialRetryDelay = 100 * time.Millisecond
+	maxBackoff        = 5 * time.Second
+	slowRetryDelay    = 30 * time.Second
+	maxFastRetries    = 40
 	// reconcileTimeout limits the processing of one key, in case the API server does not respond.
 	reconcileTimeout = time.Minute
 )
@@ -31,9 +31,9 @@ const (
 // succeeds.
 type Queue[K comparable] struct {
 	workqueue.TypedRateLimitingInterface[K]
-	// MinPause is the minimum delay before a key is retried because its reconciler returned again=true, to
+	// MinRequeueDelay is the minimum delay before a key is retried because its reconciler returned again=true, to
 	// wait for a change in the cluster. It does not apply to retries after errors.
-	MinPause time.Duration
+	MinRequeueDelay time.Duration
 
 	limiter workqueue.TypedRateLimiter[K]
 }
@@ -41,7 +41,7 @@ type Queue[K comparable] struct {
 // NewQueue returns an empty queue. name identifies the queue in client-go's metrics.
 func NewQueue[K comparable](name string) Queue[K] {
 	limiter := workqueue.NewTypedMaxOfRateLimiter(
-		workqueue.NewTypedItemExponentialFailureRateLimiter[K](FirstPause, maxBackoff),
+		workqueue.NewTypedItemExponentialFailureRateLimiter[K](InitialRetryDelay, maxBackoff),
 		workqueue.NewTypedItemFastSlowRateLimiter[K](0, slowRetryDelay, maxFastRetries),
 	)
 	return Queue[K]{
@@ -50,23 +50,23 @@ func NewQueue[K comparable](name string) Queue[K] {
 	}
 }
 
-// Work processes keys in n goroutines until ctx ends. If reconcile returns an error or again=true, the key is
-// retried after a delay.
-func (q Queue[K]) Work(ctx context.Context, n int, log *slog.Logger, reconcile func(context.Context, K) (again bool, err error)) {
+// RunWorkers processes keys in n goroutines until ctx ends. If reconcile returns an error or again=true, the
+// key is retried after a delay.
+func (q Queue[K]) RunWorkers(ctx context.Context, n int, log *slog.Logger, reconcile func(context.Context, K) (again bool, err error)) {
 	stop := context.AfterFunc(ctx, q.ShutDown)
 	defer stop()
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	for range n {
 		wg.Go(func() {
-			for q.processNext(ctx, log, reconcile) {
+			for q.processNextKey(ctx, log, reconcile) {
 			}
 		})
 	}
 }
 
-// processNext processes one key. It returns false after the queue was shut down.
-func (q Queue[K]) processNext(ctx context.Context, log *slog.Logger, reconcile func(context.Context, K) (bool, error)) bool {
+// processNextKey processes one key. It returns false after the queue was shut down.
+func (q Queue[K]) processNextKey(ctx context.Context, log *slog.Logger, reconcile func(context.Context, K) (bool, error)) bool {
 	key, shutdown := q.Get()
 	if shutdown {
 		return false
@@ -87,7 +87,7 @@ func (q Queue[K]) processNext(ctx context.Context, log *slog.Logger, reconcile f
 	case err != nil:
 		q.AddRateLimited(key)
 	case again:
-		q.AddAfter(key, max(q.limiter.When(key), q.MinPause))
+		q.AddAfter(key, max(q.limiter.When(key), q.MinRequeueDelay))
 	default:
 		q.Forget(key)
 	}

@@ -8,9 +8,9 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// WriteError classifies the error of a write that was conditional on a resourceVersion. If the object has
+// WrapIfWriteConflict classifies the error of a write that was conditional on a resourceVersion. If the object has
 // changed since it was read, the result wraps [lease.ErrConflict], and the caller should read it again.
-func WriteError(err error) error {
+func WrapIfWriteConflict(err error) error {
 	if apierrors.IsConflict(err) || apierrors.IsAlreadyExists(err) || apierrors.IsNotFound(err) {
 		return fmt.Errorf("%w: %w", lease.ErrConflict, err)
 	}

@@ -15,19 +15,19 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 )
 
-// rolloutInterval is how often AwaitAgents polls the DaemonSets of the Helm release.
-const rolloutInterval = 2 * time.Second
+// rolloutPollInterval is how often AwaitAgents polls the DaemonSets of the Helm release.
+const rolloutPollInterval = 2 * time.Second
 
 // AwaitAgents waits until the pods of all Holdfast DaemonSets in a namespace are updated and ready, or until
 // ctx ends. It does not wait for unreachable nodes, and returns their names. It calls report with each new
 // reason for waiting.
 func AwaitAgents(ctx context.Context, api *rest.Config, namespace string, report func(reason string)) (unreachableNodes []string, err error) {
-	client, err := cluster.New(cluster.Config(api, "holdfast-await-agents"), nil)
+	client, err := cluster.New(cluster.NewRESTConfig(api, "holdfast-await-agents"), nil)
 	if err != nil {
 		return nil, err
 	}
 	for last := ""; ; {
-		unreachableNodes, reason, err := checkRollout(ctx, client.Kube(), namespace)
+		unreachableNodes, reason, err := checkDaemonSetRollout(ctx, client.Kube(), namespace)
 		if err != nil {
 			reason = err.Error()
 		}
@@ -38,15 +38,15 @@ func AwaitAgents(ctx context.Context, api *rest.Config, namespace string, report
 			report(reason)
 			last = reason
 		}
-		if !clock.Sleep(ctx, rolloutInterval, nil) {
+		if !clock.Sleep(ctx, rolloutPollInterval, nil) {
 			return nil, fmt.Errorf("%w: %s", ctx.Err(), last)
 		}
 	}
 }
 
-// checkRollout checks the rollout of Holdfast's DaemonSets. While a reachable node still lacks an updated
+// checkDaemonSetRollout checks the rollout of Holdfast's DaemonSets. While a reachable node still lacks an updated
 // pod, it returns only waitReason. Afterwards it returns the unreachable nodes whose pods are not updated.
-func checkRollout(ctx context.Context, clients *kube.Clients, namespace string) (unreachableNodes []string, waitReason string, err error) {
+func checkDaemonSetRollout(ctx context.Context, clients *kube.Clients, namespace string) (unreachableNodes []string, waitReason string, err error) {
 	ours := metav1.ListOptions{LabelSelector: "app.kubernetes.io/name=holdfast"}
 	sets, err := clients.DaemonSets(namespace).List(ctx, ours)
 	if err != nil {
@@ -72,7 +72,7 @@ func checkRollout(ctx context.Context, clients *kube.Clients, namespace string) 
 			case apierrors.IsNotFound(err): // The Node is gone, so its pods will be deleted.
 			case err != nil:
 				return nil, "", fmt.Errorf("read Node %s: %w", name, err)
-			case cluster.Answers(node):
+			case cluster.IsKubeletReporting(node):
 				return nil, fmt.Sprintf("DaemonSet %s has no new pod that is ready on %s", set.Name, name), nil
 			case !slices.Contains(unreachableNodes, name):
 				unreachableNodes = append(unreachableNodes, name)

@@ -14,11 +14,11 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 )
 
-// Definitions creates or updates the CustomResourceDefinitions (CRDs) of this Holdfast release. An installed
+// ApplyCRDs creates or updates the CustomResourceDefinitions (CRDs) of this Holdfast release. An installed
 // CRD of a later release stays unchanged, because its objects may have more fields. newerCRDs names such
 // CRDs. Failed requests are retried until ctx ends.
-func Definitions(ctx context.Context, api *rest.Config) (newerCRDs []string, err error) {
-	client, err := cluster.New(cluster.Config(api, "holdfast-install-crds"), nil)
+func ApplyCRDs(ctx context.Context, api *rest.Config) (newerCRDs []string, err error) {
+	client, err := cluster.New(cluster.NewRESTConfig(api, "holdfast-install-crds"), nil)
 	if err != nil {
 		return nil, err
 	}
@@ -31,9 +31,9 @@ func Definitions(ctx context.Context, api *rest.Config) (newerCRDs []string, err
 		if err != nil {
 			return nil, err
 		}
-		name, applied := definitionName(file), false
+		name, applied := crdNameFromFile(file), false
 		err = retryUntilSuccess(ctx, func() (failed error) {
-			applied, failed = applyDefinition(ctx, client.Kube().REST(), name, text)
+			applied, failed = applyCRDUnlessNewer(ctx, client.Kube().REST(), name, text)
 			return failed
 		})
 		if err != nil {
@@ -46,21 +46,21 @@ func Definitions(ctx context.Context, api *rest.Config) (newerCRDs []string, err
 	return newerCRDs, nil
 }
 
-// definitionName derives the name of a CRD from its file name, such as yaml/holdfast.dev_ipblocks.yaml.
-func definitionName(file string) string {
+// crdNameFromFile derives the name of a CRD from its file name, such as yaml/holdfast.dev_ipblocks.yaml.
+func crdNameFromFile(file string) string {
 	group, plural, _ := strings.Cut(strings.TrimSuffix(strings.TrimPrefix(file, "yaml/"), ".yaml"), "_")
 	return plural + "." + group
 }
 
-// applyDefinition applies a CustomResourceDefinition, unless the installed CRD has all its fields and more,
+// applyCRDUnlessNewer applies a CustomResourceDefinition, unless the installed CRD has all its fields and more,
 // as the CRD of a later release does. The field manager is "kubectl", so that a later apply by Holdfast or by
 // kubectl removes the fields that a release has dropped.
-func applyDefinition(ctx context.Context, api rest.Interface, name string, text []byte) (applied bool, err error) {
+func applyCRDUnlessNewer(ctx context.Context, api rest.Interface, name string, text []byte) (applied bool, err error) {
 	const definitions = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
 	stored, err := api.Get().AbsPath(definitions, name).SetHeader("Accept", "application/json").DoRaw(ctx)
 	switch {
 	case err == nil:
-		if later, err := isStrictSuperset(stored, text); err != nil || later {
+		if later, err := isStrictSchemaSuperset(stored, text); err != nil || later {
 			return false, err
 		}
 	case !apierrors.IsNotFound(err):

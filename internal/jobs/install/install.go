@@ -28,21 +28,21 @@ type Options struct {
 	ConfName string
 }
 
-// Plugins returns the names under which the plugin binary is installed. CNI configurations use these names as
+// PluginNames returns the names under which the plugin binary is installed. CNI configurations use these names as
 // "type", and the binary (command holdfast-cni) chooses its role by its file name.
-func Plugins() []string { return []string{"spiderpool", "coordinator", "ifacer", "holdfast-quiet"} }
+func PluginNames() []string { return []string{"spiderpool", "coordinator", "ifacer", "holdfast-quiet"} }
 
-// Run installs the plugin binaries and the CNI configuration list. Each file is replaced atomically, and only
-// if it has changed. The list gets the plugins portmap and bandwidth if the node has them, and keeps plugins
-// that other programs have added. The list is written last, because the container runtime reports the node's
-// network as ready as soon as the list exists.
-func Run(o Options) error {
+// CopyPluginsAndConfList installs the plugin binaries and the CNI configuration list. Each file is replaced
+// atomically, and only if it has changed. The list gets the plugins portmap and bandwidth if the node has
+// them, and keeps plugins that other programs have added. The list is written last, because the container
+// runtime reports the node's network as ready as soon as the list exists.
+func CopyPluginsAndConfList(o Options) error {
 	binary, err := os.ReadFile(o.Binary)
 	if err != nil {
 		return fmt.Errorf("read the plugin: %w", err)
 	}
 	for _, name := range o.Names {
-		if err := cniconf.Write(filepath.Join(o.BinDir, name), binary, 0o755); err != nil {
+		if err := cniconf.WriteFileIfChanged(filepath.Join(o.BinDir, name), binary, 0o755); err != nil {
 			return err
 		}
 	}
@@ -59,10 +59,10 @@ func Run(o Options) error {
 	if err := validateConfList(conf); err != nil {
 		return fmt.Errorf("configuration list %s: %w", o.Conf, err)
 	}
-	if conf, err = addNodePlugins(conf, pluginChecker(o.BinDir)); err != nil {
+	if conf, err = addOptionalPlugins(conf, newPluginInstalledCheck(o.BinDir)); err != nil {
 		return err
 	}
-	_, err = cniconf.KeepList(filepath.Join(o.ConfDir, o.ConfName), conf)
+	_, err = cniconf.EnsureConfList(filepath.Join(o.ConfDir, o.ConfName), conf)
 	return err
 }
 

@@ -14,7 +14,7 @@ func setUp(t *testing.T, conf string) Options {
 	t.Helper()
 	dir := t.TempDir()
 	o := Options{
-		Binary: filepath.Join(dir, "plugin"), BinDir: filepath.Join(dir, "bin"), Names: Plugins(),
+		Binary: filepath.Join(dir, "plugin"), BinDir: filepath.Join(dir, "bin"), Names: PluginNames(),
 		Conf: filepath.Join(dir, "conf"), ConfDir: filepath.Join(dir, "net.d"), ConfName: "10-holdfast.conflist",
 	}
 	for _, d := range []string{o.BinDir, o.ConfDir} {
@@ -39,7 +39,7 @@ func TestPluginsAndConfigurationAreInstalled(t *testing.T) {
 	// An older version is in place, and is in use: it cannot be written to.
 	write(t, filepath.Join(o.BinDir, "spiderpool"), "older")
 	for range 2 { // the second time nothing is left to do
-		if err := Run(o); err != nil {
+		if err := CopyPluginsAndConfList(o); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -73,7 +73,7 @@ func TestManualTellsToRemoveEveryPlugin(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, name := range Plugins() {
+	for _, name := range PluginNames() {
 		if !strings.Contains(string(manual), " /opt/cni/bin/"+name+" ") {
 			t.Errorf("docs/upgrade.md removes no /opt/cni/bin/%s", name)
 		}
@@ -86,7 +86,7 @@ func TestBadConfigurationIsNotInstalled(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			o := setUp(t, text)
-			if err := Run(o); err == nil {
+			if err := CopyPluginsAndConfList(o); err == nil {
 				t.Error("it was taken")
 			}
 			if _, err := os.Stat(filepath.Join(o.ConfDir, o.ConfName)); err == nil {
@@ -98,12 +98,12 @@ func TestBadConfigurationIsNotInstalled(t *testing.T) {
 
 func TestConfigurationNobodyWantsAnyMoreIsRemoved(t *testing.T) {
 	o := setUp(t, conf)
-	if err := Run(o); err != nil {
+	if err := CopyPluginsAndConfList(o); err != nil {
 		t.Fatal(err)
 	}
 	o.Conf = ""
 	for range 2 { // the second time it is gone already
-		if err := Run(o); err != nil {
+		if err := CopyPluginsAndConfList(o); err != nil {
 			t.Fatal(err)
 		}
 		if _, err := os.Stat(filepath.Join(o.ConfDir, o.ConfName)); !errors.Is(err, os.ErrNotExist) {
@@ -117,7 +117,7 @@ func TestMissingDirectoryIsSaid(t *testing.T) {
 	if err := os.Remove(o.BinDir); err != nil {
 		t.Fatal(err)
 	}
-	if err := Run(o); err == nil {
+	if err := CopyPluginsAndConfList(o); err == nil {
 		t.Error("no error")
 	}
 }

@@ -25,25 +25,26 @@ import (
 )
 
 const (
-	// syncPeriod is how often the keeper brings Multus' files on the node up to date.
-	syncPeriod = time.Second
-	// existenceCheckPeriod is how often the node is checked for Multus' configuration file. The period is
+	// multusFileSyncPeriod is how often the keeper brings Multus' files on the node up to date.
+	multusFileSyncPeriod = time.Second
+	// confExistenceCheckPeriod is how often the node is checked for Multus' configuration file. The period is
 	// short, because the kubelet polls the runtime every five seconds and marks a node without a CNI
 	// configuration as not ready.
-	existenceCheckPeriod = 100 * time.Millisecond
-	// tokenLife is how long the Multus plugin's service account token is valid. tokenRenewal is how often the
-	// token is replaced. Renewal comes long before expiry, because the token also becomes invalid if its Node
-	// is deleted and recreated.
-	tokenLife    = 24 * time.Hour
-	tokenRenewal = 10 * time.Minute
-	// movedAwayBackoff is the delay before Multus' configuration file is written again after Cilium has
+	confExistenceCheckPeriod = 100 * time.Millisecond
+	// multusTokenLifetime is how long the Multus plugin's service account token is valid.
+	// multusTokenRenewalPeriod is how often the token is replaced. Renewal comes long before expiry, because
+	// the token also becomes invalid if its Node is deleted and recreated.
+	multusTokenLifetime      = 24 * time.Hour
+	multusTokenRenewalPeriod = 10 * time.Minute
+	// backoffAfterCiliumRename is the delay before Multus' configuration file is written again after Cilium has
 	// renamed the file to disable it.
-	movedAwayBackoff = time.Minute
-	// multusConf and multusList are the file names of Multus' configuration as a single plugin and as a list.
-	multusConf, multusList = "00-multus.conf", "00-multus.conflist"
-	// exitTimeout limits the API request that checks at shutdown whether Multus was uninstalled. The request
-	// has to finish before the kubelet kills the container.
-	exitTimeout = 3 * time.Second
+	backoffAfterCiliumRename = time.Minute
+	// multusConfFileName and multusConfListFileName are the file names of Multus' configuration as a single
+	// plugin and as a list.
+	multusConfFileName, multusConfListFileName = "00-multus.conf", "00-multus.conflist"
+	// shutdownRequestTimeout limits the API request that checks at shutdown whether Multus was uninstalled.
+	// The request has to finish before the kubelet kills the container.
+	shutdownRequestTimeout = 3 * time.Second
 )
 
 // MultusOptions say where Multus' configuration comes from and where it goes.
@@ -72,18 +73,18 @@ type MultusOptions struct {
 	Log  *slog.Logger
 }
 
-// multusNames returns the file names that Multus' entry point uses for the configuration, depending on the
+// multusFileNames returns the file names that Multus' entry point uses for the configuration, depending on the
 // CNI version. If both files exist, the runtime uses the first.
-func multusNames() []string { return []string{multusConf, multusList} }
+func multusFileNames() []string { return []string{multusConfFileName, multusConfListFileName} }
 
-// KeepMultus keeps Multus' configuration on the node until ctx ends. It then removes the configuration only
-// if Multus was uninstalled, and otherwise leaves it for the DaemonSet's next pod: without the file, the
-// runtime would use the next CNI configuration, and pods would start in the wrong network.
+// MaintainMultusConf keeps Multus' configuration on the node until ctx ends. It then removes the
+// configuration only if Multus was uninstalled, and otherwise leaves it for the DaemonSet's next pod: without
+// the file, the runtime would use the next CNI configuration, and pods would start in the wrong network.
 //
 // The Multus plugin's token is bound to the Node and not to a pod, so that other pods can start while the
 // Multus pod is replaced. The API server lets the token write only to pods on that Node.
-func KeepMultus(ctx context.Context, o MultusOptions) {
-	k := keeper{MultusOptions: o}
+func MaintainMultusConf(ctx context.Context, o MultusOptions) {
+	k := multusFileKeeper{MultusOptions: o}
 	failing := ""
 	for {
 		err := k.syncFiles(ctx, time.Now())
@@ -99,7 +100,7 @@ func KeepMultus(ctx context.Context, o MultusOptions) {
 		if k.waitForNextSync(ctx) {
 			continue
 		}
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), exitTimeout)
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), shutdownRequestTimeout)
 		defer cancel()
 		if err := k.removeIfUninstalled(ctx); err != nil {
 			o.Log.Warn("Multus' configuration stays", "err", err)
@@ -108,8 +109,8 @@ func KeepMultus(ctx context.Context, o MultusOptions) {
 	}
 }
 
-// keeper keeps Multus' configuration and kubeconfig on the node up to date.
-type keeper struct {
+// multusFileKeeper keeps Multus' configuration and kubeconfig on the node up to date.
+type multusFileKeeper struct {
 	MultusOptions
 	// token is the Multus plugin's token, which is bound to the Node. It is replaced at the time renewAt.
 	token   string
@@ -120,23 +121,23 @@ type keeper struct {
 	confPath string
 }
 
-// waitForNextSync waits for syncPeriod, and returns false if ctx has ended. It returns early if Multus'
+// waitForNextSync waits for multusFileSyncPeriod, and returns false if ctx has ended. It returns early if Multus'
 // configuration file is deleted, as Multus pods of Holdfast's first release do when they exit. If Cilium has
-// renamed the file, the wait lasts movedAwayBackoff, because Cilium would rename every new copy too.
-func (k *keeper) waitForNextSync(ctx context.Context) bool {
-	for range syncPeriod / existenceCheckPeriod {
-		if !clock.Sleep(ctx, existenceCheckPeriod, nil) {
+// renamed the file, the wait lasts backoffAfterCiliumRename, because Cilium would rename every new copy too.
+func (k *multusFileKeeper) waitForNextSync(ctx context.Context) bool {
+	for range multusFileSyncPeriod / confExistenceCheckPeriod {
+		if !clock.Sleep(ctx, confExistenceCheckPeriod, nil) {
 			return false
 		}
 		if _, err := os.Stat(k.confPath); k.confPath != "" && errors.Is(err, os.ErrNotExist) {
-			return !cniconf.MovedAway(k.confPath) || clock.Sleep(ctx, movedAwayBackoff, nil)
+			return !cniconf.RecentlyRenamedByCilium(k.confPath) || clock.Sleep(ctx, backoffAfterCiliumRename, nil)
 		}
 	}
 	return true
 }
 
 // syncFiles brings the files on the node up to date, the kubeconfig before the configuration.
-func (k *keeper) syncFiles(ctx context.Context, now time.Time) error {
+func (k *multusFileKeeper) syncFiles(ctx context.Context, now time.Time) error {
 	var renewErr error
 	if !now.Before(k.renewAt) {
 		renewErr = k.renewTokens(ctx, now)
@@ -144,10 +145,10 @@ func (k *keeper) syncFiles(ctx context.Context, now time.Time) error {
 	if k.token == "" {
 		return renewErr
 	}
-	return errors.Join(renewErr, k.writeFiles()) // The previous token is valid for a while.
+	return errors.Join(renewErr, k.writeKubeconfigAndConf()) // The previous token is valid for a while.
 }
 
-func (k *keeper) writeFiles() error {
+func (k *multusFileKeeper) writeKubeconfigAndConf() error {
 	if err := k.writeKubeconfig(); err != nil {
 		return err
 	}
@@ -156,7 +157,7 @@ func (k *keeper) writeFiles() error {
 		return err // The entry point has not written a configuration yet, or is being replaced.
 	}
 	if k.BinDir != "" {
-		if conf, err = addNodePluginsToMultus(conf, pluginChecker(k.BinDir)); err != nil {
+		if conf, err = addOptionalPluginsToMultus(conf, newPluginInstalledCheck(k.BinDir)); err != nil {
 			return err
 		}
 	}
@@ -165,35 +166,35 @@ func (k *keeper) writeFiles() error {
 
 // writeConf writes Multus' configuration to the node. If a service mesh has chained its plugin after Multus,
 // writeConf keeps that plugin and writes a configuration list.
-func (k *keeper) writeConf(name string, conf []byte) error {
+func (k *multusFileKeeper) writeConf(name string, conf []byte) error {
 	found, err := k.readInstalledConf()
 	if err != nil {
 		return err
 	}
 	ours := func(plugin string) bool { return strings.HasPrefix(plugin, "multus") }
-	if cniconf.HasOthers(found, ours) {
+	if cniconf.HasThirdPartyPlugins(found, ours) {
 		if conf, err = toConfList(conf); err != nil {
 			return err
 		}
 	}
-	conf, list, err := cniconf.Merge(conf, found, ours)
+	conf, list, err := cniconf.MergeThirdPartyPlugins(conf, found, ours)
 	if err != nil {
 		return err
 	}
 	if list {
-		name = multusList
+		name = multusConfListFileName
 	}
 	k.confPath = filepath.Join(k.ConfDir, name)
-	if err := cniconf.Write(k.confPath, conf, 0o600); err != nil {
+	if err := cniconf.WriteFileIfChanged(k.confPath, conf, 0o600); err != nil {
 		return err
 	}
 	return k.removeConfsExcept(name)
 }
 
-// chainVersion is the CNI version of the result that Multus passes to the next plugin in its configuration
-// list. Multus uses the CNI version of the pod's network. Most network plugins, and the networks that
-// Holdfast generates, have version 0.3.1.
-const chainVersion = "0.3.1"
+// chainedPluginCNIVersion is the CNI version of the result that Multus passes to the next plugin in its
+// configuration list. Multus uses the CNI version of the pod's network. Most network plugins, and the
+// networks that Holdfast generates, have version 0.3.1.
+const chainedPluginCNIVersion = "0.3.1"
 
 // toConfList converts Multus' configuration into a list, so that other plugins can be chained after Multus.
 func toConfList(conf []byte) ([]byte, error) {
@@ -201,22 +202,22 @@ func toConfList(conf []byte) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	plugins := jsonObjects(top["plugins"])
+	plugins := objectsInJSONArray(top["plugins"])
 	if len(plugins) == 0 {
 		plugin := maps.Clone(top)
 		delete(plugin, "name")
 		delete(plugin, "cniVersion")
 		plugins = []map[string]any{plugin}
 	}
-	for _, delegate := range jsonObjects(plugins[0]["delegates"]) {
-		delegate["cniVersion"] = chainVersion
+	for _, delegate := range objectsInJSONArray(plugins[0]["delegates"]) {
+		delegate["cniVersion"] = chainedPluginCNIVersion
 	}
-	return json.Marshal(map[string]any{"cniVersion": chainVersion, "name": top["name"], "plugins": plugins})
+	return json.Marshal(map[string]any{"cniVersion": chainedPluginCNIVersion, "name": top["name"], "plugins": plugins})
 }
 
 // readInstalledConf returns Multus' current configuration on the node, or nil if there is none.
-func (k *keeper) readInstalledConf() (conf []byte, err error) {
-	for _, name := range []string{multusList, multusConf} {
+func (k *multusFileKeeper) readInstalledConf() (conf []byte, err error) {
+	for _, name := range []string{multusConfListFileName, multusConfFileName} {
 		if conf, err = os.ReadFile(filepath.Join(k.ConfDir, name)); !errors.Is(err, os.ErrNotExist) {
 			return conf, err
 		}
@@ -228,7 +229,7 @@ func (k *keeper) readInstalledConf() (conf []byte, err error) {
 // contains no configuration.
 func readNewestConf(dir string) (name string, conf []byte, err error) {
 	var written time.Time
-	for _, n := range multusNames() {
+	for _, n := range multusFileNames() {
 		info, err := os.Stat(filepath.Join(dir, n))
 		older := err == nil && info.ModTime().Before(written)
 		if errors.Is(err, os.ErrNotExist) || older {
@@ -249,8 +250,8 @@ func readNewestConf(dir string) (name string, conf []byte, err error) {
 	return name, conf, err
 }
 
-func (k *keeper) removeConfsExcept(name string) error {
-	for _, n := range multusNames() {
+func (k *multusFileKeeper) removeConfsExcept(name string) error {
+	for _, n := range multusFileNames() {
 		if n == name {
 			continue
 		}
@@ -263,7 +264,7 @@ func (k *keeper) removeConfsExcept(name string) error {
 
 // renewTokens requests two new tokens for the Multus plugin's service account: one that is bound to the Node,
 // and one that stays valid if the Node is deleted.
-func (k *keeper) renewTokens(ctx context.Context, now time.Time) error {
+func (k *multusFileKeeper) renewTokens(ctx context.Context, now time.Time) error {
 	token, err := k.requestToken(ctx, &authenticationv1.BoundObjectReference{APIVersion: "v1", Kind: "Node", Name: k.Node})
 	if err != nil {
 		return err
@@ -272,18 +273,18 @@ func (k *keeper) renewTokens(ctx context.Context, now time.Time) error {
 	if err != nil {
 		return err
 	}
-	k.token, k.unboundToken, k.renewAt = token, account, now.Add(tokenRenewal)
+	k.token, k.unboundToken, k.renewAt = token, account, now.Add(multusTokenRenewalPeriod)
 	return nil
 }
 
 // requestToken requests a token for the Multus plugin's service account. The token becomes invalid when the
 // object boundTo is deleted or, if boundTo is nil, when the account is deleted.
-func (k *keeper) requestToken(ctx context.Context, boundTo *authenticationv1.BoundObjectReference) (string, error) {
+func (k *multusFileKeeper) requestToken(ctx context.Context, boundTo *authenticationv1.BoundObjectReference) (string, error) {
 	client, err := newRESTClient(k.API)
 	if err != nil {
 		return "", err
 	}
-	seconds := int64(tokenLife.Seconds())
+	seconds := int64(multusTokenLifetime.Seconds())
 	body, err := json.Marshal(authenticationv1.TokenRequest{
 		Spec: authenticationv1.TokenRequestSpec{ExpirationSeconds: &seconds, BoundObjectRef: boundTo},
 	})
@@ -316,7 +317,7 @@ func newRESTClient(api *rest.Config) (rest.Interface, error) {
 }
 
 // writeKubeconfig writes the Multus plugin's kubeconfig if the token or the CA certificate has changed.
-func (k *keeper) writeKubeconfig() error {
+func (k *multusFileKeeper) writeKubeconfig() error {
 	api, err := k.configWithToken(k.token)
 	if err != nil {
 		return err
@@ -334,11 +335,11 @@ func (k *keeper) writeKubeconfig() error {
 	if err := os.MkdirAll(filepath.Dir(k.Kubeconfig), 0o755); err != nil {
 		return err
 	}
-	return cniconf.Write(k.Kubeconfig, text, 0o600)
+	return cniconf.WriteFileIfChanged(k.Kubeconfig, text, 0o600)
 }
 
 // configWithToken returns a client configuration that authenticates with the token.
-func (k *keeper) configWithToken(token string) (*rest.Config, error) {
+func (k *multusFileKeeper) configWithToken(token string) (*rest.Config, error) {
 	api := rest.AnonymousClientConfig(k.API)
 	api.BearerToken = token
 	if api.CAFile == "" {
@@ -350,7 +351,7 @@ func (k *keeper) configWithToken(token string) (*rest.Config, error) {
 }
 
 // removeIfUninstalled removes the configuration from the node if Multus was uninstalled.
-func (k *keeper) removeIfUninstalled(ctx context.Context) error {
+func (k *multusFileKeeper) removeIfUninstalled(ctx context.Context) error {
 	if k.token == "" || k.Keep { // A pod without a token has written no configuration.
 		return nil
 	}
@@ -363,17 +364,17 @@ func (k *keeper) removeIfUninstalled(ctx context.Context) error {
 		return err
 	}
 	answer, err := client.Get().AbsPath("/apis/apps/v1/namespaces", k.Namespace, "daemonsets", k.DaemonSet).DoRaw(ctx)
-	if gone, err := isUninstalled(answer, err); err != nil || !gone {
+	if gone, err := responseMeansMultusUninstalled(answer, err); err != nil || !gone {
 		return err
 	}
 	return k.removeConfsExcept("")
 }
 
-// isUninstalled reports whether the response to a GET of Multus' DaemonSet means that Multus was uninstalled.
-// The errors Unauthorized and Forbidden mean that too, because the service account and its permissions are
-// deleted with the DaemonSet. The end of this pod cannot cause them, because the request's token is not bound
-// to the pod. Other errors, except NotFound, prove nothing and are returned.
-func isUninstalled(answer []byte, err error) (bool, error) {
+// responseMeansMultusUninstalled reports whether the response to a GET of Multus' DaemonSet means that Multus
+// was uninstalled. The errors Unauthorized and Forbidden mean that too, because the service account and its
+// permissions are deleted with the DaemonSet. The end of this pod cannot cause them, because the request's
+// token is not bound to the pod. Other errors, except NotFound, prove nothing and are returned.
+func responseMeansMultusUninstalled(answer []byte, err error) (bool, error) {
 	if apierrors.IsNotFound(err) || apierrors.IsUnauthorized(err) || apierrors.IsForbidden(err) {
 		return true, nil
 	}

@@ -31,7 +31,7 @@ func TestMain(m *testing.M) { os.Exit(shared.Main(m)) }
 
 // node is a node with a pod of the chart's Multus.
 type node struct {
-	keeper
+	multusFileKeeper
 	kubeconfig string
 }
 
@@ -39,7 +39,7 @@ func newNode(t *testing.T) *node {
 	t.Helper()
 	apitest.Program(t, "helm")
 	conf, api := t.TempDir(), shared.Config(t)
-	n := &node{kubeconfig: filepath.Join(t.TempDir(), "kubeconfig"), keeper: keeper{MultusOptions: MultusOptions{
+	n := &node{kubeconfig: filepath.Join(t.TempDir(), "kubeconfig"), multusFileKeeper: multusFileKeeper{MultusOptions: MultusOptions{
 		API: api, From: t.TempDir(), ConfDir: conf, Kubeconfig: filepath.Join(conf, "multus.d", "multus.kubeconfig"),
 		Namespace: "kube-system", DaemonSet: "holdfast-multus", Account: "holdfast-multus", Node: "a", Log: slog.New(slog.DiscardHandler),
 	}}}
@@ -139,7 +139,7 @@ func TestMultusStaysConfiguredUntilItIsUninstalled(t *testing.T) {
 
 // Installers of service meshes write themselves into the first configuration of the node, behind Multus.
 func TestPluginOfAMeshStaysWhenMultusIsConfiguredAnew(t *testing.T) {
-	k := keeper{MultusOptions: MultusOptions{ConfDir: t.TempDir()}}
+	k := multusFileKeeper{MultusOptions: MultusOptions{ConfDir: t.TempDir()}}
 	path := filepath.Join(k.ConfDir, "00-multus.conflist")
 	write(t, path, `{"name":"n","plugins":[{"type":"multus","kubeconfig":"/old"},{"type":"istio-cni"}]}`)
 	write(t, filepath.Join(k.ConfDir, "00-multus.conf"), `{"name":"n","type":"multus"}`)
@@ -147,7 +147,7 @@ func TestPluginOfAMeshStaysWhenMultusIsConfiguredAnew(t *testing.T) {
 		t.Fatal(err)
 	}
 	content, err := os.ReadFile(path)
-	if list, _ := cniconf.Decode(content); err != nil || list["cniVersion"] != chainVersion || len(jsonObjects(list["plugins"])) != 2 || !strings.Contains(string(content), "/new") {
+	if list, _ := cniconf.Decode(content); err != nil || list["cniVersion"] != chainedPluginCNIVersion || len(objectsInJSONArray(list["plugins"])) != 2 || !strings.Contains(string(content), "/new") {
 		t.Errorf("the configuration is %s, %v", content, err)
 	}
 	if entries, err := os.ReadDir(k.ConfDir); err != nil || len(entries) != 1 {
@@ -158,7 +158,7 @@ func TestPluginOfAMeshStaysWhenMultusIsConfiguredAnew(t *testing.T) {
 // The kubelet would find the node without a network and set it to not ready.
 func TestRemovedConfigurationIsNoticedAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		k := keeper{confPath: filepath.Join(t.TempDir(), "00-multus.conf")}
+		k := multusFileKeeper{confPath: filepath.Join(t.TempDir(), "00-multus.conf")}
 		write(t, k.confPath, "ours")
 		waits := func(want time.Duration) {
 			t.Helper()
@@ -166,13 +166,13 @@ func TestRemovedConfigurationIsNoticedAtOnce(t *testing.T) {
 				t.Errorf("waited for %s, want %s", time.Since(began), want)
 			}
 		}
-		waits(syncPeriod)
+		waits(multusFileSyncPeriod)
 		if err := os.Remove(k.confPath); err != nil {
 			t.Fatal(err)
 		}
-		waits(existenceCheckPeriod)
+		waits(confExistenceCheckPeriod)
 		write(t, k.confPath+".cilium_bak", "ours")
-		waits(existenceCheckPeriod + movedAwayBackoff)
+		waits(confExistenceCheckPeriod + backoffAfterCiliumRename)
 	})
 }
 
@@ -212,10 +212,10 @@ func TestTokenIsRenewedWhileTheOldOneIsValid(t *testing.T) {
 }
 
 func TestUnreachableServerDoesNotUninstall(t *testing.T) {
-	if gone, err := isUninstalled(nil, errors.New("connection refused")); gone || err == nil {
+	if gone, err := responseMeansMultusUninstalled(nil, errors.New("connection refused")); gone || err == nil {
 		t.Errorf("gone %v, %v", gone, err)
 	}
-	if gone, err := isUninstalled([]byte(`{"metadata":{"deletionTimestamp":"2026-01-01T00:00:00Z"}}`), nil); !gone || err != nil {
+	if gone, err := responseMeansMultusUninstalled([]byte(`{"metadata":{"deletionTimestamp":"2026-01-01T00:00:00Z"}}`), nil); !gone || err != nil {
 		t.Errorf("gone %v, %v, want that a DaemonSet on its way out is gone", gone, err)
 	}
 }

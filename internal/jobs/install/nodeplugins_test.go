@@ -19,7 +19,7 @@ func nodeWith(names ...string) func(string) bool {
 func types(t *testing.T, list any) []string {
 	t.Helper()
 	var all []string
-	for _, plugin := range jsonObjects(list.(map[string]any)["plugins"]) {
+	for _, plugin := range objectsInJSONArray(list.(map[string]any)["plugins"]) {
 		all = append(all, plugin["type"].(string))
 	}
 	return all
@@ -40,7 +40,7 @@ func TestListGetsThePluginsThatTheNodeHas(t *testing.T) {
 			[]string{"portmap", "bandwidth"}, []string{"macvlan", "coordinator"}},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			got, err := addNodePlugins([]byte(`{"cniVersion":"1.0.0","name":"holdfast","plugins":[`+test.plugins+`]}`), nodeWith(test.node...))
+			got, err := addOptionalPlugins([]byte(`{"cniVersion":"1.0.0","name":"holdfast","plugins":[`+test.plugins+`]}`), nodeWith(test.node...))
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -62,7 +62,7 @@ func TestMultusAsksTheRuntimeForWhatItsDefaultNetworkServes(t *testing.T) {
 		"00-multus.conflist": `{"cniVersion":"1.0.0","plugins":[{` + multus + `}]}`,
 	} {
 		t.Run(form, func(t *testing.T) {
-			got, err := addNodePluginsToMultus([]byte(conf), nodeWith("portmap"))
+			got, err := addOptionalPluginsToMultus([]byte(conf), nodeWith("portmap"))
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -70,17 +70,17 @@ func TestMultusAsksTheRuntimeForWhatItsDefaultNetworkServes(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if plugins := jsonObjects(top["plugins"]); len(plugins) > 0 {
+			if plugins := objectsInJSONArray(top["plugins"]); len(plugins) > 0 {
 				top = plugins[0]
 			}
 			capabilities, _ := top["capabilities"].(map[string]any)
 			if len(capabilities) != 1 || capabilities["portMappings"] != true {
 				t.Errorf("the capabilities are %v", capabilities)
 			}
-			if got := types(t, any(jsonObjects(top["delegates"])[0])); !slices.Equal(got, []string{"ptp", "portmap"}) {
+			if got := types(t, any(objectsInJSONArray(top["delegates"])[0])); !slices.Equal(got, []string{"ptp", "portmap"}) {
 				t.Errorf("the default network has the plugins %v", got)
 			}
-			if same, err := addNodePluginsToMultus([]byte(conf), nodeWith()); err != nil || string(same) != conf {
+			if same, err := addOptionalPluginsToMultus([]byte(conf), nodeWith()); err != nil || string(same) != conf {
 				t.Errorf("on a node without the plugins it is %s, %v", same, err)
 			}
 		})
@@ -93,7 +93,7 @@ func TestMissingPluginsAreNamed(t *testing.T) {
 	if err := os.Mkdir(filepath.Join(dir, "bandwidth"), 0o755); err != nil {
 		t.Fatal(err)
 	}
-	if got := Missing(dir); !slices.Equal(got, []string{"bandwidth"}) {
+	if got := MissingOptionalPlugins(dir); !slices.Equal(got, []string{"bandwidth"}) {
 		t.Errorf("missing are %v", got)
 	}
 }

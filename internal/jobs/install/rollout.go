@@ -17,7 +17,7 @@ func outdatedNodes(set *appsv1.DaemonSet, revisions []appsv1.ControllerRevision,
 	if set.Status.ObservedGeneration < set.Generation {
 		return nil, false
 	}
-	latest := latestRevision(set, revisions)
+	latest := latestRevisionHash(set, revisions)
 	serves := map[string]bool{}
 	for i := range pods {
 		pod := &pods[i]
@@ -31,8 +31,8 @@ func outdatedNodes(set *appsv1.DaemonSet, revisions []appsv1.ControllerRevision,
 	return slices.Sorted(maps.Keys(serves)), allPodsCreated
 }
 
-// latestRevision returns the controller-revision-hash label of the DaemonSet's latest revision.
-func latestRevision(set *appsv1.DaemonSet, revisions []appsv1.ControllerRevision) string {
+// latestRevisionHash returns the controller-revision-hash label of the DaemonSet's latest revision.
+func latestRevisionHash(set *appsv1.DaemonSet, revisions []appsv1.ControllerRevision) string {
 	var latest appsv1.ControllerRevision
 	for _, r := range revisions {
 		if metav1.IsControlledBy(&r, set) && r.Revision > latest.Revision {

@@ -24,14 +24,14 @@ type openAPISchema struct {
 	Enum       []any
 }
 
-// isStrictSuperset reports whether storedCRD has all versions, fields and enum values of otherCRD, and at
+// isStrictSchemaSuperset reports whether storedCRD has all versions, fields and enum values of otherCRD, and at
 // least one more. Such a CRD is taken to come from a later Holdfast release.
-func isStrictSuperset(storedCRD, otherCRD []byte) (bool, error) {
-	has, err := schemaPaths(storedCRD)
+func isStrictSchemaSuperset(storedCRD, otherCRD []byte) (bool, error) {
+	has, err := crdFieldPaths(storedCRD)
 	if err != nil {
 		return false, err
 	}
-	wanted, err := schemaPaths(otherCRD)
+	wanted, err := crdFieldPaths(otherCRD)
 	if err != nil {
 		return false, err
 	}
@@ -43,27 +43,27 @@ func isStrictSuperset(storedCRD, otherCRD []byte) (bool, error) {
 	return len(has) > len(wanted), nil
 }
 
-// schemaPaths returns the versions, fields and enum values of a CustomResourceDefinition as a set of paths
+// crdFieldPaths returns the versions, fields and enum values of a CustomResourceDefinition as a set of paths
 // such as "v2beta1.spec.subnet".
-func schemaPaths(text []byte) (map[string]bool, error) {
+func crdFieldPaths(text []byte) (map[string]bool, error) {
 	var d crdSchemas
 	if err := yaml.Unmarshal(text, &d); err != nil {
 		return nil, fmt.Errorf("read a CustomResourceDefinition: %w", err)
 	}
 	paths := map[string]bool{}
 	for _, version := range d.Spec.Versions {
-		version.Schema.OpenAPIV3Schema.collectPaths(paths, version.Name)
+		version.Schema.OpenAPIV3Schema.collectFieldPaths(paths, version.Name)
 	}
 	return paths, nil
 }
 
-func (s *openAPISchema) collectPaths(paths map[string]bool, path string) {
+func (s *openAPISchema) collectFieldPaths(paths map[string]bool, path string) {
 	paths[path] = true
 	for name, field := range s.Properties {
-		field.collectPaths(paths, path+"."+name)
+		field.collectFieldPaths(paths, path+"."+name)
 	}
 	if s.Items != nil {
-		s.Items.collectPaths(paths, path+"[]")
+		s.Items.collectFieldPaths(paths, path+"[]")
 	}
 	for _, value := range s.Enum {
 		if word, ok := value.(string); ok { // Some generators also list true and false.

@@ -21,11 +21,11 @@ func TestLaterDefinitionHasAllOfTheEarlierAndMore(t *testing.T) {
 		{"another version", kind("v1", mode) + version("v2", mode), kind("v1", mode), true},
 		{"another version in place of one", kind("v2", mode), kind("v1", mode), false},
 	} {
-		if got, err := isStrictSuperset([]byte(c.stored), []byte(c.other)); err != nil || got != c.extends {
+		if got, err := isStrictSchemaSuperset([]byte(c.stored), []byte(c.other)); err != nil || got != c.extends {
 			t.Errorf("%s: %t, %v, want %t", c.name, got, err, c.extends)
 		}
 	}
-	if _, err := isStrictSuperset([]byte("["), nil); err == nil {
+	if _, err := isStrictSchemaSuperset([]byte("["), nil); err == nil {
 		t.Error("no YAML was compared")
 	}
 }

@@ -14,16 +14,17 @@ import (
 // retryPause is the pause after a failed attempt.
 const retryPause = time.Second
 
-// WebhookCertificate creates a certificate for the admission webhook in a namespace and makes the API servers
-// trust it, unless the current certificate is still valid for years. It retries until ctx ends. renewalReason
-// is not a failure: it says why a new certificate was needed, and is nil if the current certificate was kept.
-func WebhookCertificate(ctx context.Context, api *rest.Config, namespace string) (renewalReason, err error) {
-	client, err := cluster.New(cluster.Config(api, "holdfast-webhook-certificate"), nil)
+// EnsureWebhookCertificate creates a certificate for the admission webhook in a namespace and makes the API
+// servers trust it, unless the current certificate is still valid for years. It retries until ctx ends.
+// renewalReason is not a failure: it says why a new certificate was needed, and is nil if the current
+// certificate was kept.
+func EnsureWebhookCertificate(ctx context.Context, api *rest.Config, namespace string) (renewalReason, err error) {
+	client, err := cluster.New(cluster.NewRESTConfig(api, "holdfast-webhook-certificate"), nil)
 	if err != nil {
 		return nil, err
 	}
 	err = retryUntilSuccess(ctx, func() (failed error) {
-		renewalReason, failed = admission.Renew(ctx, client.Kube(), namespace)
+		renewalReason, failed = admission.RenewCertificateIfDue(ctx, client.Kube(), namespace)
 		return failed
 	})
 	if err != nil {

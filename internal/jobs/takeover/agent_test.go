@@ -57,7 +57,7 @@ func (s *spiderpool) pins(t *testing.T) map[string]string {
 	t.Helper()
 	of := map[string]string{}
 	for _, b := range apitest.Must[*v1alpha1.IPBlockList](t)(s.store.Kinds().IPBlocks().List(t.Context(), metav1.ListOptions{})).Items {
-		for _, p := range ipblock.NewObject(&b).Block.Pins {
+		for _, p := range ipblock.DecodeForCache(&b).Block.Pins {
 			of[p.Addr.String()] = p.Identity.Namespace + "/" + p.Identity.Pod
 		}
 	}

@@ -26,21 +26,21 @@ const (
 	maxAllocatedIPsBytes = 1200 << 10
 )
 
-// ReviewBack returns the consequences of replacing Holdfast by Spiderpool.
-func ReviewBack(c *Cluster) []Finding {
+// ReviewReturnToSpiderpool returns the consequences of replacing Holdfast by Spiderpool.
+func ReviewReturnToSpiderpool(c *ClusterSnapshot) []Finding {
 	var found []Finding
 	for _, r := range c.Holdfast {
-		found = append(found, Finding{Needed, "release " + r.Namespace + "/" + r.Name, "", fmt.Sprintf(
+		found = append(found, Finding{FindingNeedsAction, "release " + r.Namespace + "/" + r.Name, "", fmt.Sprintf(
 			"two IPAMs must not assign addresses of one pool: run helm uninstall %s -n %s before you install Spiderpool. Running pods notice nothing, and new ones wait", r.Name, r.Namespace)})
 	}
 	for _, r := range c.Spiderpool {
-		found = append(found, Finding{Differs, "release " + r.Namespace + "/" + r.Name, "", "Spiderpool is installed and keeps its records itself: holdfast takeover --back changes nothing any more"})
+		found = append(found, Finding{FindingWorksDifferently, "release " + r.Namespace + "/" + r.Name, "", "Spiderpool is installed and keeps its records itself: holdfast takeover --back changes nothing any more"})
 	}
-	return slices.Concat(found, reviewAllocations(c), reviewFinalizers(c), reviewLeftovers(c))
+	return slices.Concat(found, reviewPoolAllocations(c), reviewEndpointFinalizers(c), reviewHoldfastLeftovers(c))
 }
 
-// reviewAllocations compares each pool's status.allocatedIPs with the addresses in use.
-func reviewAllocations(c *Cluster) []Finding {
+// reviewPoolAllocations compares each pool's status.allocatedIPs with the addresses in use.
+func reviewPoolAllocations(c *ClusterSnapshot) []Finding {
 	var found []Finding
 	records := allocationsByPool(c)
 	for i := range c.Pools {
@@ -49,46 +49,46 @@ func reviewAllocations(c *Cluster) []Finding {
 		text, err := v2beta1.EncodeAllocations(record)
 		switch {
 		case err != nil:
-			found = append(found, Finding{Unsupported, object, "status.allocatedIPs", err.Error()})
+			found = append(found, Finding{FindingUnsupported, object, "status.allocatedIPs", err.Error()})
 		case text != nil && len(*text) > maxAllocatedIPsBytes:
-			found = append(found, Finding{Unsupported, object, "status.allocatedIPs", fmt.Sprintf("the record of %d addresses is too long for one object: move applications to other pools first", len(record))})
+			found = append(found, Finding{FindingUnsupported, object, "status.allocatedIPs", fmt.Sprintf("the record of %d addresses is too long for one object: move applications to other pools first", len(record))})
 		case !isStatusUpToDate(p, text):
-			found = append(found, Finding{Needed, object, "status.allocatedIPs", fmt.Sprintf("Spiderpool reads here which %d addresses are in use. holdfast takeover --back writes them", len(record))})
+			found = append(found, Finding{FindingNeedsAction, object, "status.allocatedIPs", fmt.Sprintf("Spiderpool reads here which %d addresses are in use. holdfast takeover --back writes them", len(record))})
 		}
 		if len(record) >= spiderpoolMaxAllocations {
-			found = append(found, Finding{Differs, object, "status.allocatedIPs", fmt.Sprintf("%d addresses are in use, and Spiderpool assigns no more from %d on: set SPIDERPOOL_IPPOOL_MAX_ALLOCATED_IPS in spiderpoolAgent.extraEnv", len(record), spiderpoolMaxAllocations)})
+			found = append(found, Finding{FindingWorksDifferently, object, "status.allocatedIPs", fmt.Sprintf("%d addresses are in use, and Spiderpool assigns no more from %d on: set SPIDERPOOL_IPPOOL_MAX_ALLOCATED_IPS in spiderpoolAgent.extraEnv", len(record), spiderpoolMaxAllocations)})
 		}
 	}
 	return found
 }
 
-// reviewFinalizers reports the SpiderEndpoints without Spiderpool's finalizer. They could be deleted before
-// Spiderpool has released their addresses.
-func reviewFinalizers(c *Cluster) []Finding {
+// reviewEndpointFinalizers reports the SpiderEndpoints without Spiderpool's finalizer. They could be deleted
+// before Spiderpool has released their addresses.
+func reviewEndpointFinalizers(c *ClusterSnapshot) []Finding {
 	missing := 0
 	for i := range c.Endpoints {
-		if lacksFinalizer(&c.Endpoints[i]) {
+		if lacksSpiderpoolFinalizer(&c.Endpoints[i]) {
 			missing++
 		}
 	}
 	if missing == 0 {
 		return nil
 	}
-	return []Finding{{Needed, "SpiderEndpoints", "metadata.finalizers", fmt.Sprintf("%d lack Spiderpool's, which keeps them until their addresses are released. holdfast takeover --back adds it", missing)}}
+	return []Finding{{FindingNeedsAction, "SpiderEndpoints", "metadata.finalizers", fmt.Sprintf("%d lack Spiderpool's, which keeps them until their addresses are released. holdfast takeover --back adds it", missing)}}
 }
 
-func lacksFinalizer(e *v2beta1.SpiderEndpoint) bool {
+func lacksSpiderpoolFinalizer(e *v2beta1.SpiderEndpoint) bool {
 	return e.DeletionTimestamp == nil && !slices.Contains(e.Finalizers, v2beta1.Finalizer)
 }
 
-// reviewLeftovers reports Holdfast's CRDs and IPBlocks, which Spiderpool neither uses nor replaces.
-func reviewLeftovers(c *Cluster) []Finding {
+// reviewHoldfastLeftovers reports Holdfast's CRDs and IPBlocks, which Spiderpool neither uses nor replaces.
+func reviewHoldfastLeftovers(c *ClusterSnapshot) []Finding {
 	var found []Finding
 	if len(c.Definitions) > 0 && len(outdatedCRDs(c)) == 0 {
-		found = append(found, Finding{Differs, "CustomResourceDefinitions", "", "they are Holdfast's, and Helm does not replace them: run helm show crds CHART | kubectl replace -f -, with Spiderpool's CHART"})
+		found = append(found, Finding{FindingWorksDifferently, "CustomResourceDefinitions", "", "they are Holdfast's, and Helm does not replace them: run helm show crds CHART | kubectl replace -f -, with Spiderpool's CHART"})
 	}
 	if c.Blocks > 0 {
-		found = append(found, Finding{Differs, "IPBlocks", "", fmt.Sprintf("%d are wrong as soon as Spiderpool assigns addresses: then run kubectl delete crd ipblocks.holdfast.dev, and delete /var/lib/holdfast on each node", c.Blocks)})
+		found = append(found, Finding{FindingWorksDifferently, "IPBlocks", "", fmt.Sprintf("%d are wrong as soon as Spiderpool assigns addresses: then run kubectl delete crd ipblocks.holdfast.dev, and delete /var/lib/holdfast on each node", c.Blocks)})
 	}
 	return found
 }
@@ -99,8 +99,8 @@ type poolAllocations = map[netip.Addr]v2beta1.Allocation
 // allocationsByPool returns, for each pool name, the addresses in use and their pods, as Spiderpool stores
 // them in status.allocatedIPs. The sources are the SpiderEndpoints, and running pods that have no
 // SpiderEndpoint.
-func allocationsByPool(c *Cluster) map[string]poolAllocations {
-	stored := holder.Records{PodsListed: true}
+func allocationsByPool(c *ClusterSnapshot) map[string]poolAllocations {
+	stored := holder.ClusterObjects{PodsListed: true}
 	for i := range c.Pods {
 		if pod, ok := holder.PodOf(&c.Pods[i]); ok {
 			stored.Pods = append(stored.Pods, pod)
@@ -110,7 +110,7 @@ func allocationsByPool(c *Cluster) map[string]poolAllocations {
 		stored.Endpoints = append(stored.Endpoints, holder.NewEndpoint(&c.Endpoints[i]))
 	}
 	records := map[string]poolAllocations{}
-	for addr, e := range holder.Find(stored, holder.ForHandover()).Holders() {
+	for addr, e := range holder.Find(stored, holder.PolicyForSpiderpoolHandover()).Holders() {
 		pool := cmp.Or(e.Pool, findPoolName(c, addr))
 		if pool == "" {
 			continue
@@ -118,13 +118,13 @@ func allocationsByPool(c *Cluster) map[string]poolAllocations {
 		if records[pool] == nil {
 			records[pool] = poolAllocations{}
 		}
-		records[pool][addr] = v2beta1.Allocation{Pod: e.Name(), PodUID: e.PodUID}
+		records[pool][addr] = v2beta1.Allocation{Pod: e.HolderName(), PodUID: e.PodUID}
 	}
 	return records
 }
 
 // findPoolName returns the name of the first pool that contains the address, or "".
-func findPoolName(c *Cluster, addr netip.Addr) string {
+func findPoolName(c *ClusterSnapshot, addr netip.Addr) string {
 	for i := range c.Pools {
 		if addrs, err := c.Pools[i].Spec.Addresses(); err == nil && addrs.Contains(addr) {
 			return c.Pools[i].Name
@@ -146,10 +146,10 @@ func isStatusUpToDate(p *v2beta1.SpiderIPPool, allocatedIPs *string) bool {
 	return *stored == *allocatedIPs
 }
 
-// PrepareBack writes what Spiderpool needs to take over again: the complete status.allocatedIPs of each pool,
-// and Spiderpool's finalizer on SpiderEndpoints. It is idempotent, and does nothing while Spiderpool or
-// Holdfast is installed.
-func PrepareBack(ctx context.Context, config *rest.Config, c *Cluster) error {
+// PrepareReturnToSpiderpool writes what Spiderpool needs to take over again: the complete status.allocatedIPs
+// of each pool, and Spiderpool's finalizer on SpiderEndpoints. It is idempotent, and does nothing while
+// Spiderpool or Holdfast is installed.
+func PrepareReturnToSpiderpool(ctx context.Context, config *rest.Config, c *ClusterSnapshot) error {
 	if len(c.Spiderpool)+len(c.Holdfast) > 0 {
 		return nil
 	}
@@ -165,11 +165,11 @@ func PrepareBack(ctx context.Context, config *rest.Config, c *Cluster) error {
 	}
 	for i := range c.Endpoints {
 		e := &c.Endpoints[i]
-		if !lacksFinalizer(e) {
+		if !lacksSpiderpoolFinalizer(e) {
 			continue
 		}
 		finalizers := append(slices.Clone(e.Finalizers), v2beta1.Finalizer)
-		if _, err := kube.Patch(ctx, client.Kinds().Endpoints(e.Namespace), e, "metadata.finalizers", finalizers); err != nil {
+		if _, err := kube.PatchField(ctx, client.Kinds().Endpoints(e.Namespace), e, "metadata.finalizers", finalizers); err != nil {
 			return fmt.Errorf("add Spiderpool's finalizer to SpiderEndpoint %s/%s: %w", e.Namespace, e.Name, err)
 		}
 	}
@@ -178,7 +178,7 @@ func PrepareBack(ctx context.Context, config *rest.Config, c *Cluster) error {
 
 func writeAllocations(ctx context.Context, kinds *crds.Clients, p *v2beta1.SpiderIPPool, allocations poolAllocations) error {
 	text, err := v2beta1.EncodeAllocations(allocations)
-	tooLong := text != nil && len(*text) > maxAllocatedIPsBytes // reviewAllocations reports this.
+	tooLong := text != nil && len(*text) > maxAllocatedIPsBytes // reviewPoolAllocations reports this.
 	if err != nil || isStatusUpToDate(p, text) || tooLong {
 		return err
 	}

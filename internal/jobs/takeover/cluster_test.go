@@ -59,7 +59,7 @@ var resources = []struct{ kind, group, version, resource string }{
 func afterSpiderpool(t *testing.T) *spiderpool {
 	t.Helper()
 	apitest.Program(t, "kubectl")
-	s := &spiderpool{config: cluster.Config(shared.Config(t), "holdfast-test"), kubeconfig: filepath.Join(t.TempDir(), "kubeconfig")}
+	s := &spiderpool{config: cluster.NewRESTConfig(shared.Config(t), "holdfast-test"), kubeconfig: filepath.Join(t.TempDir(), "kubeconfig")}
 	s.store = apitest.Must[*cluster.Client](t)(cluster.New(s.config, nil))
 	s.dynamic = apitest.Must[dynamic.Interface](t)(dynamic.NewForConfig(s.config))
 	if err := apitest.WriteKubeconfig(s.config, s.kubeconfig, "", rest.ImpersonationConfig{}); err != nil {

@@ -32,7 +32,7 @@ spec:
 	}
 	sets := s.dynamic.Resource(schema.GroupVersionResource{Group: "apps", Version: "v1", Resource: "statefulsets"}).Namespace("default")
 	apitest.Must[*unstructured.Unstructured](t)(sets.Create(t.Context(), &set, metav1.CreateOptions{}))
-	if !slices.ContainsFunc(s.read(t).Templates, func(found takeover.Template) bool { return found.Object == "StatefulSet default/operated" }) {
+	if !slices.ContainsFunc(s.read(t).Templates, func(found takeover.ObjectAnnotations) bool { return found.Object == "StatefulSet default/operated" }) {
 		t.Error("its pod template is not among those to review")
 	}
 }

@@ -19,11 +19,11 @@ import (
 // applies the CRDs of a later release.
 const crdFieldManager = "kubectl"
 
-// Prepare makes the changes that Holdfast needs before it is installed: it replaces Spiderpool's
+// PrepareSwitchToHoldfast makes the changes that Holdfast needs before it is installed: it replaces Spiderpool's
 // CustomResourceDefinitions with Holdfast's, and removes the owner references from pools to SpiderSubnets. It
 // is idempotent. It does nothing while Spiderpool is installed, because Spiderpool's webhook would undo the
 // changes.
-func Prepare(ctx context.Context, config *rest.Config, c *Cluster) error {
+func PrepareSwitchToHoldfast(ctx context.Context, config *rest.Config, c *ClusterSnapshot) error {
 	if len(c.Spiderpool) > 0 {
 		return nil
 	}
@@ -44,11 +44,11 @@ func Prepare(ctx context.Context, config *rest.Config, c *Cluster) error {
 	}
 	for i := range c.Pools {
 		p := &c.Pools[i]
-		others := admission.OtherOwners(p)
+		others := admission.OwnersExceptSpiderSubnets(p)
 		if len(others) == len(p.OwnerReferences) {
 			continue
 		}
-		if _, err := kube.Patch(ctx, client.Resource(spiderpoolResource("spiderippools")), p, "metadata.ownerReferences", others); err != nil {
+		if _, err := kube.PatchField(ctx, client.Resource(spiderpoolResource("spiderippools")), p, "metadata.ownerReferences", others); err != nil {
 			return fmt.Errorf("remove the SpiderSubnet from the owners of pool %s: %w", p.Name, err)
 		}
 	}

@@ -28,8 +28,8 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 )
 
-// Cluster holds the API objects that matter for a switch between Spiderpool and Holdfast.
-type Cluster struct {
+// ClusterSnapshot holds the API objects that matter for a switch between Spiderpool and Holdfast.
+type ClusterSnapshot struct {
 	// Version is the version of the API server, such as v1.37.2.
 	Version   string
 	Pools     []v2beta1.SpiderIPPool
@@ -42,9 +42,9 @@ type Cluster struct {
 	Blocks int
 	// Templates hold the annotations that apply to pods. They come from the pod templates of workloads, from
 	// pods that belong to no such workload, and from namespaces.
-	Templates []Template
+	Templates []ObjectAnnotations
 	// Spiderpool and Holdfast list the installed Helm releases of each IPAM.
-	Spiderpool, Holdfast []Release
+	Spiderpool, Holdfast []HelmRelease
 	// Multus names the DaemonSets that seem to install Multus and belong to neither Spiderpool nor Holdfast.
 	Multus []string
 	// Definitions are the installed CustomResourceDefinitions of Spiderpool's and Holdfast's
@@ -54,30 +54,30 @@ type Cluster struct {
 	Unread []string
 }
 
-// Template holds annotations that apply to pods.
-type Template struct {
+// ObjectAnnotations holds annotations that apply to pods.
+type ObjectAnnotations struct {
 	// Object names the workload, pod or namespace that carries the annotations.
 	Object      string
 	Annotations map[string]string
 }
 
-// Release is an installed Helm release.
-type Release struct {
+// HelmRelease is an installed Helm release.
+type HelmRelease struct {
 	Namespace, Name string
-	Uninstall       Uninstall
+	Uninstall       HelmUninstallEffect
 }
 
-// Uninstall says what `helm uninstall` of a release does to the pools and their related objects.
-type Uninstall int
+// HelmUninstallEffect says what `helm uninstall` of a release does to the pools and their related objects.
+type HelmUninstallEffect int
 
 const (
-	// Unknown means that the effect of `helm uninstall` is unknown, because no Helm record of the release
-	// could be read.
-	Unknown Uninstall = iota
-	// Keeps means that `helm uninstall` leaves the pools in place.
-	Keeps
-	// Deletes means that `helm uninstall` runs a pre-delete hook that deletes the pools.
-	Deletes
+	// UninstallEffectUnknown means that the effect of `helm uninstall` is unknown, because no Helm record of
+	// the release could be read.
+	UninstallEffectUnknown HelmUninstallEffect = iota
+	// UninstallKeepsPools means that `helm uninstall` leaves the pools in place.
+	UninstallKeepsPools
+	// UninstallDeletesPools means that `helm uninstall` runs a pre-delete hook that deletes the pools.
+	UninstallDeletesPools
 )
 
 func newGVR(group, version, name string) schema.GroupVersionResource {
@@ -96,12 +96,12 @@ func crdResource() schema.GroupVersionResource {
 // clusterReader reads API objects into a Cluster.
 type clusterReader struct {
 	client  dynamic.Interface
-	cluster *Cluster
+	cluster *ClusterSnapshot
 }
 
-// Read reads the cluster that config connects to. It returns an error only if the API server does not answer
-// at all. Other failures are listed in the result's field Unread.
-func Read(ctx context.Context, config *rest.Config) (*Cluster, error) {
+// ReadCluster reads the cluster that config connects to. It returns an error only if the API server does not
+// answer at all. Other failures are listed in the result's field Unread.
+func ReadCluster(ctx context.Context, config *rest.Config) (*ClusterSnapshot, error) {
 	api, err := cluster.New(config, nil)
 	if err != nil {
 		return nil, err
@@ -118,7 +118,7 @@ func Read(ctx context.Context, config *rest.Config) (*Cluster, error) {
 	if err != nil {
 		return nil, err
 	}
-	r := clusterReader{client: client, cluster: &Cluster{Version: version.GitVersion, Definitions: map[string]map[string]any{}}}
+	r := clusterReader{client: client, cluster: &ClusterSnapshot{Version: version.GitVersion, Definitions: map[string]map[string]any{}}}
 	r.readCustomResources(ctx)
 	r.readWorkloads(ctx)
 	for i := range r.cluster.Spiderpool {
@@ -130,7 +130,7 @@ func Read(ctx context.Context, config *rest.Config) (*Cluster, error) {
 // forEachObject calls f for every object of a resource, converted to T. A resource that the API server does
 // not serve counts as empty.
 func forEachObject[T any](ctx context.Context, r *clusterReader, resource schema.GroupVersionResource, f func(*T)) {
-	err := kube.Each(ctx, r.client.Resource(resource).List, metav1.ListOptions{}, func(item *unstructured.Unstructured) {
+	err := kube.ForEachListed(ctx, r.client.Resource(resource).List, metav1.ListOptions{}, func(item *unstructured.Unstructured) {
 		into := new(T)
 		if err := runtime.DefaultUnstructuredConverter.FromUnstructured(item.Object, into); err != nil {
 			r.cluster.Unread = append(r.cluster.Unread, fmt.Sprintf("decode %s %s/%s: %v", item.GetKind(), item.GetNamespace(), item.GetName(), err))
@@ -178,27 +178,27 @@ type crd struct {
 func (r *clusterReader) readWorkloads(ctx context.Context) {
 	c := r.cluster
 	add := func(kind string, o *metav1.ObjectMeta, t *corev1.PodTemplateSpec) {
-		if !isCopyOfOwnersTemplate(o) {
-			c.Templates = append(c.Templates, Template{Object: kind + " " + o.Namespace + "/" + o.Name, Annotations: t.Annotations})
+		if !inheritsPodTemplateFromOwner(o) {
+			c.Templates = append(c.Templates, ObjectAnnotations{Object: kind + " " + o.Namespace + "/" + o.Name, Annotations: t.Annotations})
 		}
 	}
 	forEachObject(ctx, r, newGVR("", "v1", "pods"), func(p *corev1.Pod) {
 		c.Pods = append(c.Pods, *p)
 		owner := metav1.GetControllerOf(p)
 		if owner == nil || !slices.Contains([]string{"ReplicaSet", "StatefulSet", "DaemonSet", "Job"}, owner.Kind) {
-			c.Templates = append(c.Templates, Template{Object: "Pod " + p.Namespace + "/" + p.Name, Annotations: p.Annotations})
+			c.Templates = append(c.Templates, ObjectAnnotations{Object: "Pod " + p.Namespace + "/" + p.Name, Annotations: p.Annotations})
 		}
 	})
 	forEachObject(ctx, r, newGVR("", "v1", "namespaces"), func(n *corev1.Namespace) {
-		c.Templates = append(c.Templates, Template{Object: "Namespace " + n.Name, Annotations: n.Annotations})
+		c.Templates = append(c.Templates, ObjectAnnotations{Object: "Namespace " + n.Name, Annotations: n.Annotations})
 	})
 	forEachObject(ctx, r, newGVR("apps", "v1", "deployments"), func(d *appsv1.Deployment) {
 		add("Deployment", &d.ObjectMeta, &d.Spec.Template)
-		c.addRelease(&d.ObjectMeta)
+		c.recordIPAMHelmRelease(&d.ObjectMeta)
 	})
 	forEachObject(ctx, r, newGVR("apps", "v1", "daemonsets"), func(d *appsv1.DaemonSet) {
 		add("DaemonSet", &d.ObjectMeta, &d.Spec.Template)
-		if !c.addRelease(&d.ObjectMeta) && installsMultus(&d.Spec.Template.Spec) {
+		if !c.recordIPAMHelmRelease(&d.ObjectMeta) && installsMultus(&d.Spec.Template.Spec) {
 			c.Multus = append(c.Multus, d.Namespace+"/"+d.Name)
 		}
 	})
@@ -216,20 +216,20 @@ func (r *clusterReader) readWorkloads(ctx context.Context) {
 	})
 }
 
-// isCopyOfOwnersTemplate reports whether a Deployment or CronJob owns the workload. The workload's pod
+// inheritsPodTemplateFromOwner reports whether a Deployment or CronJob owns the workload. The workload's pod
 // template is then a copy of the owner's, so only the owner needs a review. A workload that an operator owns
 // is reviewed itself.
-func isCopyOfOwnersTemplate(o *metav1.ObjectMeta) bool {
+func inheritsPodTemplateFromOwner(o *metav1.ObjectMeta) bool {
 	owner := metav1.GetControllerOf(o)
 	return owner != nil && slices.Contains([]string{"Deployment", "CronJob"}, owner.Kind)
 }
 
-// addRelease records the Helm release that an object belongs to, and reports whether that is a release of
-// Spiderpool or Holdfast. Other releases are ignored.
-func (c *Cluster) addRelease(o *metav1.ObjectMeta) (added bool) {
+// recordIPAMHelmRelease records the Helm release that an object belongs to, and reports whether that is a
+// release of Spiderpool or Holdfast. Other releases are ignored.
+func (c *ClusterSnapshot) recordIPAMHelmRelease(o *metav1.ObjectMeta) (added bool) {
 	chart := o.Labels["helm.sh/chart"]
-	release := Release{Namespace: o.Namespace, Name: o.Labels["app.kubernetes.io/instance"]}
-	for prefix, releases := range map[string]*[]Release{"spiderpool-": &c.Spiderpool, "holdfast-": &c.Holdfast} {
+	release := HelmRelease{Namespace: o.Namespace, Name: o.Labels["app.kubernetes.io/instance"]}
+	for prefix, releases := range map[string]*[]HelmRelease{"spiderpool-": &c.Spiderpool, "holdfast-": &c.Holdfast} {
 		if !strings.HasPrefix(chart, prefix) {
 			continue
 		}
@@ -259,8 +259,8 @@ type helmRevision struct {
 // readUninstallEffect records in release whether `helm uninstall` would delete the pools. It looks for a
 // pre-delete hook in the newest revision, because Helm runs that revision's hooks even if the revision has
 // failed.
-func (r *clusterReader) readUninstallEffect(ctx context.Context, release *Release) {
-	newest, err := r.readNewestRevision(ctx, release)
+func (r *clusterReader) readUninstallEffect(ctx context.Context, release *HelmRelease) {
+	newest, err := r.readNewestHelmRevision(ctx, release)
 	if err != nil {
 		r.cluster.Unread = append(r.cluster.Unread, fmt.Sprintf("read Helm's record of the release %s/%s: %v", release.Namespace, release.Name, err))
 		return
@@ -268,24 +268,24 @@ func (r *clusterReader) readUninstallEffect(ctx context.Context, release *Releas
 	if newest == nil {
 		return
 	}
-	release.Uninstall = Keeps
+	release.Uninstall = UninstallKeepsPools
 	for _, h := range newest.Hooks {
 		if slices.Contains(h.Events, "pre-delete") {
-			release.Uninstall = Deletes
+			release.Uninstall = UninstallDeletesPools
 		}
 	}
 }
 
-// readNewestRevision returns the newest revision of a Helm release, or nil if the API server has no record of it.
-// Helm stores a Secret or a ConfigMap for each revision in the release's namespace, but Flux stores them in
-// its own namespace.
-func (r *clusterReader) readNewestRevision(ctx context.Context, release *Release) (newest *helmRevision, err error) {
+// readNewestHelmRevision returns the newest revision of a Helm release, or nil if the API server has no
+// record of it. Helm stores a Secret or a ConfigMap for each revision in the release's namespace, but Flux
+// stores them in its own namespace.
+func (r *clusterReader) readNewestHelmRevision(ctx context.Context, release *HelmRelease) (newest *helmRevision, err error) {
 	for _, namespace := range []string{release.Namespace, metav1.NamespaceAll} {
 		for _, kind := range []string{"secrets", "configmaps"} {
 			list := r.client.Resource(newGVR("", "v1", kind)).Namespace(namespace).List
 			var unreadable error
-			err := kube.Each(ctx, list, metav1.ListOptions{LabelSelector: "owner=helm,name=" + release.Name}, func(item *unstructured.Unstructured) {
-				found, err := decodeRevision(item)
+			err := kube.ForEachListed(ctx, list, metav1.ListOptions{LabelSelector: "owner=helm,name=" + release.Name}, func(item *unstructured.Unstructured) {
+				found, err := decodeHelmRevision(item)
 				if err != nil {
 					unreadable = fmt.Errorf("%s %s/%s: %w", item.GetKind(), item.GetNamespace(), item.GetName(), err)
 					return
@@ -306,9 +306,9 @@ func (r *clusterReader) readNewestRevision(ctx context.Context, release *Release
 	return newest, nil
 }
 
-// decodeRevision decodes a release record, which Helm stores as gzipped JSON in base64. In a Secret, the API
+// decodeHelmRevision decodes a release record, which Helm stores as gzipped JSON in base64. In a Secret, the API
 // server adds a second layer of base64.
-func decodeRevision(item *unstructured.Unstructured) (*helmRevision, error) {
+func decodeHelmRevision(item *unstructured.Unstructured) (*helmRevision, error) {
 	text, _, err := unstructured.NestedString(item.Object, "data", "release")
 	if err != nil {
 		return nil, err

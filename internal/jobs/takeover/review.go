@@ -21,18 +21,18 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 )
 
-// oldestKubernetes is the oldest version of the API server that Holdfast supports.
-const oldestKubernetes = "1.34.0"
+// minKubernetesVersion is the oldest version of the API server that Holdfast supports.
+const minKubernetesVersion = "1.34.0"
 
 // Spiderpool puts these labels on pools that it creates from a SpiderSubnet. Holdfast does not act on them.
 const (
-	labelApplication = "ipam.spidernet.io/owner-application-name"
-	appLabelPrefix   = "ipam.spidernet.io/app-"
+	ownerApplicationLabel = "ipam.spidernet.io/owner-application-name"
+	autoPoolLabelPrefix   = "ipam.spidernet.io/app-"
 )
 
-// unsupportedAnnotations maps each unsupported annotation of pods, networks and namespaces to advice for the
-// user.
-func unsupportedAnnotations() map[string]string {
+// adviceByUnsupportedAnnotation maps each unsupported annotation of pods, networks and namespaces to advice
+// for the user.
+func adviceByUnsupportedAnnotation() map[string]string {
 	const fromSubnet = "pools are not made from subnets: create a SpiderIPPool and name it in the annotation ipam.spidernet.io/ippool. Until then, new pods do not start"
 	return map[string]string{
 		"ipam.spidernet.io/subnet":  fromSubnet,
@@ -40,32 +40,32 @@ func unsupportedAnnotations() map[string]string {
 	}
 }
 
-// Review returns the consequences of replacing Spiderpool by Holdfast.
-func Review(c *Cluster) []Finding {
-	return slices.Concat(reviewReleases(c), reviewDefinitions(c), reviewPools(c), reviewNetworks(c), reviewTemplates(c), reviewEndpoints(c))
+// ReviewSwitchToHoldfast returns the consequences of replacing Spiderpool by Holdfast.
+func ReviewSwitchToHoldfast(c *ClusterSnapshot) []Finding {
+	return slices.Concat(reviewKubernetesAndHelmReleases(c), reviewCRDs(c), reviewPools(c), reviewNetworks(c), reviewWorkloadAnnotations(c), reviewEndpoints(c))
 }
 
-// reviewReleases returns the steps that must precede Holdfast's installation, such as upgrading Kubernetes
-// and uninstalling Spiderpool's Helm release.
-func reviewReleases(c *Cluster) []Finding {
+// reviewKubernetesAndHelmReleases returns the steps that must precede Holdfast's installation, such as
+// upgrading Kubernetes and uninstalling Spiderpool's Helm release.
+func reviewKubernetesAndHelmReleases(c *ClusterSnapshot) []Finding {
 	var found []Finding
 	// Managed clusters have versions such as v1.34.0-gke.100, which semver sorts before 1.34.0, but after
 	// 1.34.0-0.
-	if is, err := version.ParseSemantic(c.Version); err == nil && is.LessThan(version.MustParseSemantic(oldestKubernetes+"-0")) {
-		found = append(found, Finding{Needed, "API server", "", fmt.Sprintf("it has version %s, and Holdfast needs %s or later: upgrade Kubernetes first", c.Version, oldestKubernetes)})
+	if is, err := version.ParseSemantic(c.Version); err == nil && is.LessThan(version.MustParseSemantic(minKubernetesVersion+"-0")) {
+		found = append(found, Finding{FindingNeedsAction, "API server", "", fmt.Sprintf("it has version %s, and Holdfast needs %s or later: upgrade Kubernetes first", c.Version, minKubernetesVersion)})
 	}
 	for _, r := range c.Spiderpool {
 		object := "release " + r.Namespace + "/" + r.Name
 		const remedy = "first run helm upgrade %s CHART -n %s --reuse-values --set spiderpoolController.cleanup.enable=false, with the CHART and version that are installed"
 		switch r.Uninstall {
-		case Deletes:
-			found = append(found, Finding{Needed, object, "spiderpoolController.cleanup.enable",
+		case UninstallDeletesPools:
+			found = append(found, Finding{FindingNeedsAction, object, "spiderpoolController.cleanup.enable",
 				fmt.Sprintf("helm uninstall would delete all pools and SpiderEndpoints: "+remedy, r.Name, r.Namespace)})
-		case Unknown:
-			found = append(found, Finding{Needed, object, "spiderpoolController.cleanup.enable",
+		case UninstallEffectUnknown:
+			found = append(found, Finding{FindingNeedsAction, object, "spiderpoolController.cleanup.enable",
 				fmt.Sprintf("its removal may delete all pools and SpiderEndpoints, and no record of Helm's tells: "+remedy+". If another program than Helm installed it, set the value there", r.Name, r.Namespace)})
 		}
-		found = append(found, Finding{Needed, object, "", fmt.Sprintf(
+		found = append(found, Finding{FindingNeedsAction, object, "", fmt.Sprintf(
 			"two IPAMs must not assign addresses of one pool: run helm uninstall %s -n %s before you install Holdfast. Running pods notice nothing, and new ones wait", r.Name, r.Namespace)})
 	}
 	// Holdfast sets the condition Surveyed on each pool that it manages. A pool without the condition is
@@ -74,28 +74,28 @@ func reviewReleases(c *Cluster) []Finding {
 		return meta.FindStatusCondition(p.Status.Conditions, v2beta1.ConditionSurveyed) == nil
 	}
 	if c.Blocks > 0 && len(c.Holdfast) == 0 && slices.ContainsFunc(c.Pools, unsurveyed) {
-		found = append(found, Finding{Needed, "IPBlocks", "", fmt.Sprintf(
+		found = append(found, Finding{FindingNeedsAction, "IPBlocks", "", fmt.Sprintf(
 			"%d are left from an earlier Holdfast, and Spiderpool has assigned addresses since: run kubectl delete ipblocks --all, and delete /var/lib/holdfast on each node", c.Blocks)})
 	}
 	for _, name := range c.Multus {
-		found = append(found, Finding{Differs, "DaemonSet " + name, "", "it seems to install Multus, and a node needs one: install Holdfast with multus.multusCNI.install=false, or delete it"})
+		found = append(found, Finding{FindingWorksDifferently, "DaemonSet " + name, "", "it seems to install Multus, and a node needs one: install Holdfast with multus.multusCNI.install=false, or delete it"})
 	}
 	return found
 }
 
-// reviewDefinitions returns a finding for each installed CustomResourceDefinition that lacks a part of the
+// reviewCRDs returns a finding for each installed CustomResourceDefinition that lacks a part of the
 // CRD that Holdfast ships.
-func reviewDefinitions(c *Cluster) []Finding {
+func reviewCRDs(c *ClusterSnapshot) []Finding {
 	var found []Finding
 	for name := range outdatedCRDs(c) {
-		found = append(found, Finding{Needed, "CustomResourceDefinition " + name, "spec", "it is not Holdfast's, and Helm does not replace it. Without Holdfast's, pools show no conditions, and nodes do not give up held addresses for each other. holdfast takeover replaces it"})
+		found = append(found, Finding{FindingNeedsAction, "CustomResourceDefinition " + name, "spec", "it is not Holdfast's, and Helm does not replace it. Without Holdfast's, pools show no conditions, and nodes do not give up held addresses for each other. holdfast takeover replaces it"})
 	}
 	return found
 }
 
 // outdatedCRDs returns, by name, the YAML of Holdfast's CustomResourceDefinitions whose installed version
 // differs. It ignores CRDs that are not installed, because Helm installs them.
-func outdatedCRDs(c *Cluster) map[string][]byte {
+func outdatedCRDs(c *ClusterSnapshot) map[string][]byte {
 	old := map[string][]byte{}
 	// The files are embedded in the program, so the walk cannot fail.
 	_ = fs.WalkDir(crds.YAML(), ".", func(path string, entry fs.DirEntry, err error) error {
@@ -140,39 +140,39 @@ func containsJSON(stored, wanted any) bool {
 }
 
 // reviewPools returns the findings about pools and about the SpiderSubnets that own them.
-func reviewPools(c *Cluster) []Finding {
+func reviewPools(c *ClusterSnapshot) []Finding {
 	var found []Finding
 	for i := range c.Pools {
 		p := &c.Pools[i]
 		object := "SpiderIPPool " + p.Name
-		if len(admission.OtherOwners(p)) != len(p.OwnerReferences) {
-			found = append(found, Finding{Needed, object, "metadata.ownerReferences", "a SpiderSubnet owns the pool, and Kubernetes deletes both together. holdfast takeover removes the reference"})
+		if len(admission.OwnersExceptSpiderSubnets(p)) != len(p.OwnerReferences) {
+			found = append(found, Finding{FindingNeedsAction, object, "metadata.ownerReferences", "a SpiderSubnet owns the pool, and Kubernetes deletes both together. holdfast takeover removes the reference"})
 		}
-		automaticAffinity := p.Spec.PodAffinity != nil && hasAutoPoolLabel(p.Spec.PodAffinity.MatchLabels)
-		if hasAutoPoolLabel(p.Labels) || automaticAffinity {
-			found = append(found, Finding{Unsupported, object, "spec.podAffinity", "Spiderpool made the pool for one application. Running pods keep its addresses, and new ones get none: create a pool, and name it in the annotation ipam.spidernet.io/ippool of the application"})
+		automaticAffinity := p.Spec.PodAffinity != nil && hasAutoCreatedPoolLabel(p.Spec.PodAffinity.MatchLabels)
+		if hasAutoCreatedPoolLabel(p.Labels) || automaticAffinity {
+			found = append(found, Finding{FindingUnsupported, object, "spec.podAffinity", "Spiderpool made the pool for one application. Running pods keep its addresses, and new ones get none: create a pool, and name it in the annotation ipam.spidernet.io/ippool of the application"})
 		}
 		if _, err := p.Spec.Addresses(); err != nil {
-			found = append(found, Finding{Unsupported, object, "spec", err.Error()})
+			found = append(found, Finding{FindingUnsupported, object, "spec", err.Error()})
 			continue
 		}
-		for _, fault := range admission.Pool(p, nil, c.Pools, admission.Rules{}) {
-			found = append(found, Finding{Differs, object, fault.Field, fault.ErrorBody() + ". The pool is used, and its condition Conflicting says so"})
+		for _, fault := range admission.ValidatePool(p, nil, c.Pools, admission.Rules{}) {
+			found = append(found, Finding{FindingWorksDifferently, object, fault.Field, fault.ErrorBody() + ". The pool is used, and its condition Conflicting says so"})
 		}
 	}
 	if len(c.Pools) > 0 {
-		found = append(found, Finding{Stays, "SpiderIPPools", "", fmt.Sprintf("all %d, with their addresses in use", len(c.Pools))})
+		found = append(found, Finding{FindingWorksAsBefore, "SpiderIPPools", "", fmt.Sprintf("all %d, with their addresses in use", len(c.Pools))})
 	}
 	if len(c.Subnets) > 0 {
-		found = append(found, Finding{Differs, "SpiderSubnets", "", fmt.Sprintf("%s: nothing acts on them. Keep them for a way back", holder.Abbreviate(c.Subnets, 5))})
+		found = append(found, Finding{FindingWorksDifferently, "SpiderSubnets", "", fmt.Sprintf("%s: nothing acts on them. Keep them for a way back", holder.JoinFirstNames(c.Subnets, 5))})
 	}
 	return found
 }
 
-// hasAutoPoolLabel reports whether the labels mark a pool that Spiderpool created from a SpiderSubnet.
-func hasAutoPoolLabel(labels map[string]string) bool {
+// hasAutoCreatedPoolLabel reports whether the labels mark a pool that Spiderpool created from a SpiderSubnet.
+func hasAutoCreatedPoolLabel(labels map[string]string) bool {
 	for key := range labels {
-		if key == labelApplication || strings.HasPrefix(key, appLabelPrefix) {
+		if key == ownerApplicationLabel || strings.HasPrefix(key, autoPoolLabelPrefix) {
 			return true
 		}
 	}
@@ -180,43 +180,43 @@ func hasAutoPoolLabel(labels map[string]string) bool {
 }
 
 // reviewNetworks returns the findings about SpiderMultusConfigs.
-func reviewNetworks(c *Cluster) []Finding {
+func reviewNetworks(c *ClusterSnapshot) []Finding {
 	var found []Finding
 	for i := range c.Networks {
 		n := &c.Networks[i]
 		object := "SpiderMultusConfig " + n.Namespace + "/" + n.Name
 		if _, err := multus.Render(n); err != nil {
-			found = append(found, Finding{Unsupported, object, "spec", err.Error()})
+			found = append(found, Finding{FindingUnsupported, object, "spec", err.Error()})
 		}
 		if n.Spec.Vlan != nil && n.Spec.Vlan.VlanMode == "auto" {
-			found = append(found, Finding{Unsupported, object, "spec.vlan.vlanMode", "nothing supplies the VLAN: set vlanMode to manual, and vlanID"})
+			found = append(found, Finding{FindingUnsupported, object, "spec.vlan.vlanMode", "nothing supplies the VLAN: set vlanMode to manual, and vlanID"})
 		}
-		found = append(found, reviewAnnotations(object, n.Annotations, Differs)...)
+		found = append(found, reviewAnnotations(object, n.Annotations, FindingWorksDifferently)...)
 	}
 	if len(c.Networks) > 0 {
-		found = append(found, Finding{Stays, "SpiderMultusConfigs", "", fmt.Sprintf("all %d, with their NetworkAttachmentDefinitions", len(c.Networks))})
+		found = append(found, Finding{FindingWorksAsBefore, "SpiderMultusConfigs", "", fmt.Sprintf("all %d, with their NetworkAttachmentDefinitions", len(c.Networks))})
 	}
 	return found
 }
 
-func reviewTemplates(c *Cluster) []Finding {
+func reviewWorkloadAnnotations(c *ClusterSnapshot) []Finding {
 	var found []Finding
 	for _, t := range c.Templates {
-		found = append(found, reviewAnnotations(t.Object, t.Annotations, Unsupported)...)
+		found = append(found, reviewAnnotations(t.Object, t.Annotations, FindingUnsupported)...)
 	}
 	return found
 }
 
-func reviewAnnotations(object string, annotations map[string]string, result Result) []Finding {
+func reviewAnnotations(object string, annotations map[string]string, result FindingCategory) []Finding {
 	var found []Finding
-	advice := unsupportedAnnotations()
+	advice := adviceByUnsupportedAnnotation()
 	for _, key := range slices.Sorted(maps.Keys(annotations)) {
 		at := "metadata.annotations[" + key + "]"
 		if text, ok := advice[key]; ok {
 			found = append(found, Finding{result, object, at, text})
 		}
-		if slices.Contains(admission.GroupAnnotations(), key) {
-			found = append(found, Finding{Differs, object, at, "pods get networks and resources by it only with the chart's value spiderpoolController.podResourceInject.enabled=true"})
+		if slices.Contains(admission.NetworkGroupAnnotationKeys(), key) {
+			found = append(found, Finding{FindingWorksDifferently, object, at, "pods get networks and resources by it only with the chart's value spiderpoolController.podResourceInject.enabled=true"})
 		}
 	}
 	return found
@@ -224,10 +224,10 @@ func reviewAnnotations(object string, annotations map[string]string, result Resu
 
 // reviewEndpoints returns a finding with the number of pods that keep their addresses when Holdfast replaces
 // Spiderpool.
-func reviewEndpoints(c *Cluster) []Finding {
+func reviewEndpoints(c *ClusterSnapshot) []Finding {
 	running := map[string]bool{}
 	for i := range c.Pods {
-		running[string(c.Pods[i].UID)] = !cluster.Ended(&c.Pods[i])
+		running[string(c.Pods[i].UID)] = !cluster.HasTerminalPhase(&c.Pods[i])
 	}
 	pods, sets := 0, 0
 	for _, e := range c.Endpoints {
@@ -241,6 +241,6 @@ func reviewEndpoints(c *Cluster) []Finding {
 	if len(c.Endpoints) == 0 {
 		return nil
 	}
-	return []Finding{{Stays, "SpiderEndpoints", "", fmt.Sprintf(
+	return []Finding{{FindingWorksAsBefore, "SpiderEndpoints", "", fmt.Sprintf(
 		"%d running pods keep their addresses, and %d pods of StatefulSets get theirs again after each restart", pods, sets)}}
 }

@@ -19,14 +19,14 @@ func TestUnsupportedFeaturesAreFoundWhereTheyAreUsed(t *testing.T) {
 	vlan.Spec.Vlan = &v2beta1.VlanNetwork{SubInterface: v2beta1.SubInterface{Master: []string{"eth0"}}, VlanMode: "auto"}
 	wrong := v2beta1.SpiderMultusConfig{ObjectMeta: metav1.ObjectMeta{Namespace: "n", Name: "wrong"}}
 	wrong.Spec.CNIType = v2beta1.CNITypeMacvlan
-	c := takeover.Cluster{
+	c := takeover.ClusterSnapshot{
 		Version: "v1.33.9+k3s1", Blocks: 1,
 		Pools: []v2beta1.SpiderIPPool{
 			pool("auto4-web", map[string]string{"ipam.spidernet.io/owner-application-name": "web"}, "10.6.0.1"),
 			pool("left", nil, "10.6.0.2-10.6.0.5"), pool("right", nil, "10.6.0.5"), pool("nonsense", nil, "x"),
 		},
 		Networks: []v2beta1.SpiderMultusConfig{vlan, wrong},
-		Templates: []takeover.Template{
+		Templates: []takeover.ObjectAnnotations{
 			{Object: "Deployment n/web", Annotations: map[string]string{"ipam.spidernet.io/subnet": "{}", "ipam.spidernet.io/ippool": "{}"}},
 			{Object: "Namespace n", Annotations: map[string]string{"cni.spidernet.io/rdma-resource-inject": "x"}},
 		},
@@ -44,12 +44,12 @@ func TestUnsupportedFeaturesAreFoundWhereTheyAreUsed(t *testing.T) {
 		"unsupported: SpiderIPPool nonsense spec",
 		"unsupported: SpiderMultusConfig n/vlan spec.vlan.vlanMode",
 		"unsupported: SpiderMultusConfig n/wrong spec",
-	}, short(takeover.Review(&c)))
+	}, short(takeover.ReviewSwitchToHoldfast(&c)))
 }
 
 func TestFirstPatchOfAManagedClusterIsNewEnough(t *testing.T) {
 	for version, findings := range map[string]int{"v1.34.0-gke.100": 0, "v1.34.0": 0, "v1.33.9-gke.100": 1} {
-		if found := takeover.Review(&takeover.Cluster{Version: version}); len(found) != findings {
+		if found := takeover.ReviewSwitchToHoldfast(&takeover.ClusterSnapshot{Version: version}); len(found) != findings {
 			t.Errorf("%s: %v", version, found)
 		}
 	}
@@ -59,10 +59,10 @@ func TestExitCodeSaysWhatIsInTheWay(t *testing.T) {
 	for _, test := range []struct {
 		want   int
 		unread []string
-		result takeover.Result
+		result takeover.FindingCategory
 	}{
-		{takeover.Ready, nil, takeover.Differs}, {takeover.InTheWay, nil, takeover.Needed},
-		{takeover.InTheWay, nil, takeover.Unsupported}, {takeover.Incomplete, []string{"x"}, takeover.Stays},
+		{takeover.ExitReady, nil, takeover.FindingWorksDifferently}, {takeover.ExitActionNeeded, nil, takeover.FindingNeedsAction},
+		{takeover.ExitActionNeeded, nil, takeover.FindingUnsupported}, {takeover.ExitReviewIncomplete, []string{"x"}, takeover.FindingWorksAsBefore},
 	} {
 		r := takeover.Report{Findings: []takeover.Finding{{Result: test.result}}, Unread: test.unread}
 		equal(t, test.want, r.ExitCode())
@@ -70,13 +70,13 @@ func TestExitCodeSaysWhatIsInTheWay(t *testing.T) {
 }
 
 func TestReportSaysWhatTheCommandHasChanged(t *testing.T) {
-	needed, other := takeover.Finding{Result: takeover.Needed, Object: "a", Message: "m"}, takeover.Finding{Result: takeover.Differs, Object: "b"}
-	equal(t, []takeover.Finding(nil), takeover.Changed([]takeover.Finding{needed, other}, []takeover.Finding{needed}))
-	equal(t, []takeover.Finding{{Result: takeover.Done, Object: "a", Message: "changed"}}, takeover.Changed([]takeover.Finding{needed, other}, nil))
+	needed, other := takeover.Finding{Result: takeover.FindingNeedsAction, Object: "a", Message: "m"}, takeover.Finding{Result: takeover.FindingWorksDifferently, Object: "b"}
+	equal(t, []takeover.Finding(nil), takeover.ResolvedFindings([]takeover.Finding{needed, other}, []takeover.Finding{needed}))
+	equal(t, []takeover.Finding{{Result: takeover.FindingResolved, Object: "a", Message: "changed"}}, takeover.ResolvedFindings([]takeover.Finding{needed, other}, nil))
 }
 
 func TestTableBreaksLongMessagesAndRepeatsNone(t *testing.T) {
-	long := takeover.Finding{Result: takeover.Differs, Object: "a", Message: strings.Repeat("word ", 30) + "end"}
+	long := takeover.Finding{Result: takeover.FindingWorksDifferently, Object: "a", Message: strings.Repeat("word ", 30) + "end"}
 	again := long
 	again.Object = "b"
 	var table strings.Builder
@@ -91,8 +91,8 @@ func TestTableBreaksLongMessagesAndRepeatsNone(t *testing.T) {
 
 func TestReportIsTextWhateverTheClusterSays(t *testing.T) {
 	r := takeover.Report{Findings: []takeover.Finding{
-		{Result: takeover.Stays, Object: "a", Message: "last"},
-		{Result: takeover.Needed, Object: "b", Message: "x\x1b[2J\ty\nz\u009bq"},
+		{Result: takeover.FindingWorksAsBefore, Object: "a", Message: "last"},
+		{Result: takeover.FindingNeedsAction, Object: "b", Message: "x\x1b[2J\ty\nz\u009bq"},
 	}}
 	var table, object strings.Builder
 	if err := r.Write(&table, false); err != nil {

@@ -28,31 +28,31 @@ type Options struct {
 // writes a report to out on what works as before, what differs and what is not supported. It is idempotent,
 // and returns the exit code of `holdfast takeover`.
 func Run(ctx context.Context, o Options, out io.Writer) (exitCode int, err error) {
-	review, change := Review, Prepare
+	review, change := ReviewSwitchToHoldfast, PrepareSwitchToHoldfast
 	if o.Back {
-		review, change = ReviewBack, PrepareBack
+		review, change = ReviewReturnToSpiderpool, PrepareReturnToSpiderpool
 	}
-	api := cluster.Config(o.API, "holdfast-takeover")
+	api := cluster.NewRESTConfig(o.API, "holdfast-takeover")
 	api.WarningHandler = rest.NoWarnings{} // Every SpiderEndpoint would repeat the same warning.
-	found, err := Read(ctx, api)
+	found, err := ReadCluster(ctx, api)
 	if err != nil {
-		return Incomplete, err
+		return ExitReviewIncomplete, err
 	}
 	before := review(found)
 	if !o.DryRun && len(found.Unread) == 0 {
 		if err := change(ctx, api, found); err != nil {
-			return Incomplete, err
+			return ExitReviewIncomplete, err
 		}
-		if found, err = Read(ctx, api); err != nil {
-			return Incomplete, err
+		if found, err = ReadCluster(ctx, api); err != nil {
+			return ExitReviewIncomplete, err
 		}
 	}
 	after := review(found)
-	report := Report{Findings: slices.Concat(Changed(before, after), after), Unread: found.Unread}
+	report := Report{Findings: slices.Concat(ResolvedFindings(before, after), after), Unread: found.Unread}
 	if o.Values != nil {
-		values, err := ReviewValues(o.Values)
+		values, err := ReviewHelmValues(o.Values)
 		if err != nil {
-			return Incomplete, err
+			return ExitReviewIncomplete, err
 		}
 		report.Findings = append(report.Findings, values...)
 	}

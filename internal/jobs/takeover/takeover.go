@@ -1,7 +1,8 @@
 // Package takeover changes the IPAM of a cluster while its pods run: from Spiderpool to Holdfast, and back.
-// [Read] reads the cluster. [Review], [ReviewBack] and [ReviewValues] report what will stay and what will
-// differ, and change nothing. [Prepare] and [PrepareBack] make the changes that the next IPAM needs before it
-// is installed. They run when neither IPAM is installed, so no agent writes the same objects.
+// [ReadCluster] reads the cluster. [ReviewSwitchToHoldfast], [ReviewReturnToSpiderpool] and
+// [ReviewHelmValues] report what will stay and what will differ, and change nothing.
+// [PrepareSwitchToHoldfast] and [PrepareReturnToSpiderpool] make the changes that the next IPAM needs before
+// it is installed. They run when neither IPAM is installed, so no agent writes the same objects.
 package takeover
 
 import (
@@ -15,26 +16,26 @@ import (
 	"text/tabwriter"
 )
 
-// Result classifies a finding by what it means for the change of IPAM.
-type Result string
+// FindingCategory classifies a finding by what it means for the change of IPAM.
+type FindingCategory string
 
 // The results are listed in the order in which a report shows them.
 const (
-	// Done marks an obstacle to the change of IPAM that `holdfast takeover` has removed.
-	Done Result = "done"
-	// Needed marks a step that has to be taken before the next IPAM is installed.
-	Needed Result = "needed"
-	// Unsupported marks something that does not work under the next IPAM until a user changes it.
-	Unsupported Result = "unsupported"
-	// Differs marks something that works differently under the next IPAM.
-	Differs Result = "differs"
-	// Stays marks something that works as before.
-	Stays Result = "stays"
+	// FindingResolved marks an obstacle to the change of IPAM that `holdfast takeover` has removed.
+	FindingResolved FindingCategory = "done"
+	// FindingNeedsAction marks a step that has to be taken before the next IPAM is installed.
+	FindingNeedsAction FindingCategory = "needed"
+	// FindingUnsupported marks something that does not work under the next IPAM until a user changes it.
+	FindingUnsupported FindingCategory = "unsupported"
+	// FindingWorksDifferently marks something that works differently under the next IPAM.
+	FindingWorksDifferently FindingCategory = "differs"
+	// FindingWorksAsBefore marks something that works as before.
+	FindingWorksAsBefore FindingCategory = "stays"
 )
 
 // Finding is one consequence of changing the IPAM.
 type Finding struct {
-	Result Result `json:"result"`
+	Result FindingCategory `json:"result"`
 	// Object identifies the subject of the finding, as "Kind namespace/name".
 	Object string `json:"object"`
 	// Field is the path of the field or the key of the annotation, empty for the whole object.
@@ -51,22 +52,22 @@ type Report struct {
 	Unread []string `json:"unread"`
 }
 
-// messageWidth is the width of the table's last column, at which messages are wrapped.
-const messageWidth = 90
+// messageColumnWidth is the width of the table's last column, at which messages are wrapped.
+const messageColumnWidth = 90
 
 // These are the exit codes of `holdfast takeover`.
 const (
-	Ready      = 0 // Nothing prevents the change of IPAM.
-	InTheWay   = 1 // Some findings need an action.
-	Incomplete = 2 // Something could not be read.
+	ExitReady            = 0 // Nothing prevents the change of IPAM.
+	ExitActionNeeded     = 1 // Some findings need an action.
+	ExitReviewIncomplete = 2 // Something could not be read.
 )
 
-// Changed compares the findings before and after the cluster was prepared. For each required step that is no
-// longer listed in after, it returns a finding that marks the step as done.
-func Changed(before, after []Finding) (done []Finding) {
+// ResolvedFindings compares the findings before and after the cluster was prepared. For each required step
+// that is no longer listed in after, it returns a finding that marks the step as done.
+func ResolvedFindings(before, after []Finding) (done []Finding) {
 	for _, f := range before {
-		if f.Result == Needed && !slices.Contains(after, f) {
-			done = append(done, Finding{Done, f.Object, f.Field, "changed"})
+		if f.Result == FindingNeedsAction && !slices.Contains(after, f) {
+			done = append(done, Finding{FindingResolved, f.Object, f.Field, "changed"})
 		}
 	}
 	return done
@@ -74,19 +75,19 @@ func Changed(before, after []Finding) (done []Finding) {
 
 // ExitCode returns the exit code of the command for the report.
 func (r *Report) ExitCode() int {
-	needsAction := func(f Finding) bool { return f.Result == Needed || f.Result == Unsupported }
+	needsAction := func(f Finding) bool { return f.Result == FindingNeedsAction || f.Result == FindingUnsupported }
 	switch {
 	case len(r.Unread) > 0:
-		return Incomplete
+		return ExitReviewIncomplete
 	case slices.ContainsFunc(r.Findings, needsAction):
-		return InTheWay
+		return ExitActionNeeded
 	}
-	return Ready
+	return ExitReady
 }
 
 // Write writes the report to out, as a table or as JSON.
 func (r *Report) Write(out io.Writer, asJSON bool) error {
-	order := []Result{Done, Needed, Unsupported, Differs, Stays}
+	order := []FindingCategory{FindingResolved, FindingNeedsAction, FindingUnsupported, FindingWorksDifferently, FindingWorksAsBefore}
 	slices.SortStableFunc(r.Findings, func(a, b Finding) int {
 		return cmp.Compare(slices.Index(order, a.Result), slices.Index(order, b.Result))
 	})
@@ -104,14 +105,14 @@ func (r *Report) Write(out io.Writer, asJSON bool) error {
 			message = "the same"
 		}
 		last = f.Message
-		row := fmt.Sprintf("%s\t%s\t%s\t", f.Result, printable(f.Object), printable(cmp.Or(f.Field, "-")))
-		for line := range wrapMessage(printable(message)) {
+		row := fmt.Sprintf("%s\t%s\t%s\t", f.Result, replaceControlCharacters(f.Object), replaceControlCharacters(cmp.Or(f.Field, "-")))
+		for line := range wrapMessage(replaceControlCharacters(message)) {
 			fmt.Fprintf(w, "%s%s\n", row, line)
 			row = "\t\t\t"
 		}
 	}
 	for _, u := range r.Unread {
-		fmt.Fprintf(w, "unread\t-\t-\t%s\n", printable(u))
+		fmt.Fprintf(w, "unread\t-\t-\t%s\n", replaceControlCharacters(u))
 	}
 	return w.Flush()
 }
@@ -121,7 +122,7 @@ func wrapMessage(message string) iter.Seq[string] {
 	return func(yield func(string) bool) {
 		line := ""
 		for _, word := range strings.Fields(message) {
-			if line != "" && len(line)+len(word) >= messageWidth {
+			if line != "" && len(line)+len(word) >= messageColumnWidth {
 				if !yield(line) {
 					return
 				}
@@ -133,9 +134,9 @@ func wrapMessage(message string) iter.Seq[string] {
 	}
 }
 
-// printable replaces control characters with spaces. In text from the cluster or from a file, they could
-// break the table or send commands to the terminal.
-func printable(text string) string {
+// replaceControlCharacters replaces control characters with spaces. In text from the cluster or from a file,
+// they could break the table or send commands to the terminal.
+func replaceControlCharacters(text string) string {
 	return strings.Map(func(r rune) rune {
 		isHighControl := r >= 0x7f && r < 0xa0
 		if r < ' ' || isHighControl {

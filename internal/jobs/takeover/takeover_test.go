@@ -21,9 +21,9 @@ import (
 )
 
 // read reads the cluster. All reads must succeed.
-func (s *spiderpool) read(t *testing.T) *takeover.Cluster {
+func (s *spiderpool) read(t *testing.T) *takeover.ClusterSnapshot {
 	t.Helper()
-	c := apitest.Must[*takeover.Cluster](t)(takeover.Read(t.Context(), s.config))
+	c := apitest.Must[*takeover.ClusterSnapshot](t)(takeover.ReadCluster(t.Context(), s.config))
 	if len(c.Unread) > 0 {
 		t.Fatalf("unread: %q", c.Unread)
 	}
@@ -35,7 +35,7 @@ func (s *spiderpool) read(t *testing.T) *takeover.Cluster {
 func short(findings []takeover.Finding) []string {
 	lines := []string{}
 	for _, f := range findings {
-		if f.Result != takeover.Stays {
+		if f.Result != takeover.FindingWorksAsBefore {
 			lines = append(lines, fmt.Sprintf("%s: %s %s", f.Result, f.Object, cmp.Or(f.Field, "-")))
 		}
 	}
@@ -52,7 +52,7 @@ func equal(t *testing.T, want, got any) {
 
 func TestPreparedClusterIsReadyForHoldfast(t *testing.T) {
 	s := afterSpiderpool(t)
-	found := takeover.Review(s.read(t))
+	found := takeover.ReviewSwitchToHoldfast(s.read(t))
 	definition := "needed: CustomResourceDefinition %s.spiderpool.spidernet.io spec"
 	equal(t, []string{
 		"differs: SpiderSubnets -",
@@ -66,15 +66,15 @@ func TestPreparedClusterIsReadyForHoldfast(t *testing.T) {
 	if !strings.Contains(string(text), "13 running pods keep their addresses, and 5 pods of StatefulSets") {
 		t.Errorf("the pods are not counted: %s", text)
 	}
-	if err := takeover.Prepare(t.Context(), s.config, s.read(t)); err != nil {
+	if err := takeover.PrepareSwitchToHoldfast(t.Context(), s.config, s.read(t)); err != nil {
 		t.Fatal(err)
 	}
-	report := takeover.Report{Findings: takeover.Review(s.read(t))}
+	report := takeover.Report{Findings: takeover.ReviewSwitchToHoldfast(s.read(t))}
 	equal(t, []string{"differs: SpiderSubnets -"}, short(report.Findings))
-	equal(t, takeover.Ready, report.ExitCode())
+	equal(t, takeover.ExitReady, report.ExitCode())
 
 	was := s.object(t, "spiderippools", "sts-pool")
-	if err := takeover.Prepare(t.Context(), s.config, s.read(t)); err != nil {
+	if err := takeover.PrepareSwitchToHoldfast(t.Context(), s.config, s.read(t)); err != nil {
 		t.Fatal(err)
 	}
 	equal(t, was, s.object(t, "spiderippools", "sts-pool"))
@@ -108,7 +108,7 @@ func TestInstalledSpiderpoolIsInTheWay(t *testing.T) {
 	s.run(t, "helm install --disable-openapi-validation spider "+spiderpoolChart(t, true)+" --namespace default")
 	t.Cleanup(func() { s.run(t, "helm uninstall spider --namespace default --no-hooks --ignore-not-found") })
 	releases := func() (lines []string) {
-		for _, line := range short(takeover.Review(s.read(t))) {
+		for _, line := range short(takeover.ReviewSwitchToHoldfast(s.read(t))) {
 			if strings.Contains(line, "release") || strings.Contains(line, "DaemonSet") {
 				lines = append(lines, line)
 			}
@@ -120,7 +120,7 @@ func TestInstalledSpiderpoolIsInTheWay(t *testing.T) {
 	equal(t, []string{"needed: release default/spider -"}, releases())
 
 	was := s.object(t, "spiderippools", "sts-pool")
-	if err := takeover.Prepare(t.Context(), s.config, s.read(t)); err != nil {
+	if err := takeover.PrepareSwitchToHoldfast(t.Context(), s.config, s.read(t)); err != nil {
 		t.Fatal(err)
 	}
 	equal(t, was, s.object(t, "spiderippools", "sts-pool"))
@@ -149,7 +149,7 @@ func TestInstalledSpiderpoolIsInTheWay(t *testing.T) {
 // for the same pods.
 func TestSpiderpoolGetsItsRecordsBack(t *testing.T) {
 	s := afterSpiderpool(t)
-	if err := takeover.Prepare(t.Context(), s.config, s.read(t)); err != nil {
+	if err := takeover.PrepareSwitchToHoldfast(t.Context(), s.config, s.read(t)); err != nil {
 		t.Fatal(err)
 	}
 	wanted := map[string]*string{}
@@ -173,9 +173,9 @@ func TestSpiderpoolGetsItsRecordsBack(t *testing.T) {
 		"differs: CustomResourceDefinitions -", "needed: SpiderEndpoints metadata.finalizers",
 		"needed: SpiderIPPool default-v4-ippool status.allocatedIPs", "needed: SpiderIPPool default-v6-ippool status.allocatedIPs",
 		"needed: SpiderIPPool second-pool status.allocatedIPs", "needed: SpiderIPPool sts-pool status.allocatedIPs",
-	}, short(takeover.ReviewBack(s.read(t))))
+	}, short(takeover.ReviewReturnToSpiderpool(s.read(t))))
 
-	if err := takeover.PrepareBack(t.Context(), s.config, s.read(t)); err != nil {
+	if err := takeover.PrepareReturnToSpiderpool(t.Context(), s.config, s.read(t)); err != nil {
 		t.Fatal(err)
 	}
 	now := s.read(t)
@@ -188,12 +188,12 @@ func TestSpiderpoolGetsItsRecordsBack(t *testing.T) {
 	for _, e := range now.Endpoints {
 		equal(t, []string{v2beta1.Finalizer}, e.Finalizers)
 	}
-	equal(t, []string{"differs: CustomResourceDefinitions -"}, short(takeover.ReviewBack(now)))
+	equal(t, []string{"differs: CustomResourceDefinitions -"}, short(takeover.ReviewReturnToSpiderpool(now)))
 }
 
 func TestEndpointsOfANodeAreFoundWithSpiderpoolsDefinition(t *testing.T) {
 	s := afterSpiderpool(t)
-	list := apitest.Must[*v2beta1.SpiderEndpointList](t)(cluster.EndpointsOn(t.Context(), s.store.Kinds(), "spider-control-plane", metav1.ListOptions{}))
+	list := apitest.Must[*v2beta1.SpiderEndpointList](t)(cluster.ListEndpointsOnNode(t.Context(), s.store.Kinds(), "spider-control-plane", metav1.ListOptions{}))
 	var names []string
 	for _, e := range list.Items {
 		names = append(names, e.Name)

@@ -11,22 +11,22 @@ import (
 	"github.com/holdfast-ipam/holdfast/charts"
 )
 
-// chart describes how Holdfast's chart treats the Helm values of Spiderpool's chart.
-type chart struct {
-	schema valueSchema
+// helmValueRules describes how Holdfast's chart treats the Helm values of Spiderpool's chart.
+type helmValueRules struct {
+	schema helmValueSchema
 	// These maps list the Helm values that Holdfast's chart ignores, refuses or treats differently. Each maps
 	// the dotted path of a value to advice for the user. An entry also covers all values below its path.
 	Ignored, Refused, Differs map[string]string
 }
 
-// valueSchema is the part of a JSON schema that lists the allowed Helm values.
-type valueSchema struct {
-	Properties           map[string]valueSchema
+// helmValueSchema is the part of a JSON schema that lists the allowed Helm values.
+type helmValueSchema struct {
+	Properties           map[string]helmValueSchema
 	AdditionalProperties any
 }
 
 // allowsPath reports whether the schema allows a value at the path.
-func (s valueSchema) allowsPath(path []string) bool {
+func (s helmValueSchema) allowsPath(path []string) bool {
 	if len(path) == 0 {
 		return true
 	}
@@ -36,8 +36,8 @@ func (s valueSchema) allowsPath(path []string) bool {
 	return s.AdditionalProperties != false
 }
 
-func readChart() (*chart, error) {
-	c := &chart{}
+func readHelmValueRules() (*helmValueRules, error) {
+	c := &helmValueRules{}
 	for file, into := range map[string]any{"values.schema.json": &c.schema, "spiderpool-values.yaml": c} {
 		text, err := charts.Holdfast().ReadFile("holdfast/" + file)
 		if err == nil {
@@ -52,32 +52,32 @@ func readChart() (*chart, error) {
 
 // reviewValue returns how Holdfast's chart treats a Helm value that was written for Spiderpool's chart. If
 // the value does not work as before, advice says what to write instead.
-func (c *chart) reviewValue(path []string, value any) (result Result, advice string) {
+func (c *helmValueRules) reviewValue(path []string, value any) (result FindingCategory, advice string) {
 	name := strings.Join(path, ".")
 	switch {
 	case !c.schema.allowsPath(path):
-		return Needed, "remove it: the chart has no such value"
+		return FindingNeedsAction, "remove it: the chart has no such value"
 	case name == "ipam.gc.enabled" && value == false:
-		return Needed, "set it to true, or addresses would leak permanently"
-	case isEmpty(value):
-		return Stays, ""
+		return FindingNeedsAction, "set it to true, or addresses would leak permanently"
+	case isEmptyHelmValue(value):
+		return FindingWorksAsBefore, ""
 	}
 	for _, section := range []struct {
-		result  Result
+		result  FindingCategory
 		entries map[string]string
-	}{{Needed, c.Refused}, {Differs, c.Ignored}, {Differs, c.Differs}} {
+	}{{FindingNeedsAction, c.Refused}, {FindingWorksDifferently, c.Ignored}, {FindingWorksDifferently, c.Differs}} {
 		for i := range path {
 			if advice, ok := section.entries[strings.Join(path[:i+1], ".")]; ok {
 				return section.result, advice
 			}
 		}
 	}
-	return Stays, ""
+	return FindingWorksAsBefore, ""
 }
 
-// isEmpty reports whether a Helm value is null, false, zero or empty. Helm's templates treat such values as
-// unset too.
-func isEmpty(v any) bool {
+// isEmptyHelmValue reports whether a Helm value is null, false, zero or empty. Helm's templates treat such
+// values as unset too.
+func isEmptyHelmValue(v any) bool {
 	switch v := v.(type) {
 	case []any:
 		return len(v) == 0
@@ -87,36 +87,36 @@ func isEmpty(v any) bool {
 	return v == nil || v == false || v == "" || v == 0.0
 }
 
-// ReviewValues returns the consequences of installing Holdfast's chart with a YAML values file that was
+// ReviewHelmValues returns the consequences of installing Holdfast's chart with a YAML values file that was
 // written for Spiderpool's chart.
-func ReviewValues(text []byte) ([]Finding, error) {
+func ReviewHelmValues(text []byte) ([]Finding, error) {
 	var file map[string]any
 	if err := yaml.Unmarshal(text, &file); err != nil {
 		return nil, fmt.Errorf("read the values: %w", err)
 	}
-	c, err := readChart()
+	c, err := readHelmValueRules()
 	if err != nil {
 		return nil, err
 	}
 	var found []Finding
 	kept := 0
-	walkLeaves(file, nil, func(path []string, value any) {
+	forEachLeafValue(file, nil, func(path []string, value any) {
 		result, instead := c.reviewValue(path, value)
-		if result == Stays {
+		if result == FindingWorksAsBefore {
 			kept++
 			return
 		}
 		found = append(found, Finding{result, "values", strings.Join(path, "."), instead})
 	})
-	return append(found, Finding{Stays, "values", "", fmt.Sprintf("%d mean the same to Holdfast's chart", kept)}), nil
+	return append(found, Finding{FindingWorksAsBefore, "values", "", fmt.Sprintf("%d mean the same to Holdfast's chart", kept)}), nil
 }
 
-// walkLeaves calls f for each leaf of a tree of maps, in the order of their paths. An empty map is a leaf.
-func walkLeaves(tree map[string]any, prefix []string, f func(path []string, value any)) {
+// forEachLeafValue calls f for each leaf of a tree of maps, in the order of their paths. An empty map is a leaf.
+func forEachLeafValue(tree map[string]any, prefix []string, f func(path []string, value any)) {
 	for _, key := range slices.Sorted(maps.Keys(tree)) {
 		path := append(slices.Clip(prefix), key)
 		if below, ok := tree[key].(map[string]any); ok && len(below) > 0 {
-			walkLeaves(below, path, f)
+			forEachLeafValue(below, path, f)
 			continue
 		}
 		f(path, tree[key])

@@ -43,12 +43,12 @@ func TestValuesOfSpiderpoolInstallHoldfast(t *testing.T) {
 		t.Fatalf("the chart refuses Spiderpool's defaults: %s", said)
 	}
 	differ := 0
-	for _, f := range apitest.Must[[]takeover.Finding](t)(takeover.ReviewValues(text)) {
-		if f.Result == takeover.Stays {
+	for _, f := range apitest.Must[[]takeover.Finding](t)(takeover.ReviewHelmValues(text)) {
+		if f.Result == takeover.FindingWorksAsBefore {
 			continue
 		}
 		differ++
-		if f.Result != takeover.Differs {
+		if f.Result != takeover.FindingWorksDifferently {
 			t.Errorf("%s is %s, and the chart accepts it", f.Field, f.Result)
 		}
 		if !strings.HasPrefix(f.Message, "remove it") && !strings.HasPrefix(f.Message, "write ") && !strings.HasPrefix(f.Message, "set it to ") {
@@ -76,12 +76,12 @@ ipam: {gc: {enabled: false}}
 		t.Fatal("the chart accepts them")
 	}
 	needed := 0
-	for _, f := range apitest.Must[[]takeover.Finding](t)(takeover.ReviewValues(values)) {
-		if f.Result == takeover.Stays {
+	for _, f := range apitest.Must[[]takeover.Finding](t)(takeover.ReviewHelmValues(values)) {
+		if f.Result == takeover.FindingWorksAsBefore {
 			continue
 		}
 		needed++
-		if f.Result != takeover.Needed || !strings.Contains(said, f.Field) {
+		if f.Result != takeover.FindingNeedsAction || !strings.Contains(said, f.Field) {
 			t.Errorf("the review says %s of %s, and the chart:\n%s", f.Result, f.Field, said)
 		}
 	}
@@ -91,14 +91,14 @@ ipam: {gc: {enabled: false}}
 }
 
 func TestValuesFileIsJudgedByItsValues(t *testing.T) {
-	findings := apitest.Must[[]takeover.Finding](t)(takeover.ReviewValues([]byte(`
+	findings := apitest.Must[[]takeover.Finding](t)(takeover.ReviewHelmValues([]byte(`
 ipam: {enableIPv6: true, gc: {enabled: true}, spiderSubnet: {enable: false}}
 spiderpoolAgent: {image: {tag: dev}, tuneSysctlConfig: false, nodeSelector: {kubernetes.io/os: linux}}
 plugins: {installCNI: true}
 unheardOf: 1
 `)))
 	equal(t, []string{"differs: values plugins.installCNI", "differs: values spiderpoolAgent.image.tag", "needed: values unheardOf"}, short(findings))
-	if _, err := takeover.ReviewValues([]byte("a: [")); err == nil {
+	if _, err := takeover.ReviewHelmValues([]byte("a: [")); err == nil {
 		t.Error("a broken file is accepted")
 	}
 }

@@ -64,7 +64,7 @@ func (c *Crowd) createBlock(ctx context.Context, api *cluster.Client, first int)
 		if err != nil {
 			return err
 		}
-		detail, err := cluster.Detail{Pool: fmt.Sprintf("crowd-%d", pool), Prefix: netip.PrefixFrom(block.Addr(i), 24)}.Encode()
+		detail, err := cluster.AddressConfig{Pool: fmt.Sprintf("crowd-%d", pool), Prefix: netip.PrefixFrom(block.Addr(i), 24)}.Encode()
 		if err != nil {
 			return err
 		}

@@ -94,8 +94,9 @@ func (f *Fleet) Claim(ctx context.Context, name string, addr netip.Addr) error {
 	return err
 }
 
-// Grow adds machines until there are size, a multiple of 16. Each has a pod, an IPAMClaim, and a pinned address of 10.90.0.0/16.
-// To save time, only the first one of each block has its VirtualMachineInstance and its endpoint: a list of these grows too.
+// Grow adds machines until there are size, a multiple of 16. Each has a pod, an IPAMClaim, and a pinned
+// address of 10.90.0.0/16. To save time, only the first one of each block has its VirtualMachineInstance and
+// its endpoint: a list of these grows too.
 func (f *Fleet) Grow(t testing.TB, size int) {
 	t.Helper()
 	group, ctx := errgroup.WithContext(t.Context())

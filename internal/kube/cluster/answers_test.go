@@ -28,7 +28,7 @@ import (
 func answering(t *testing.T, answer func() (*http.Response, error)) (*cluster.Client, *int) {
 	t.Helper()
 	sent := 0
-	config := cluster.Config(&rest.Config{Host: "http://192.0.2.1"}, "holdfast-test")
+	config := cluster.NewRESTConfig(&rest.Config{Host: "http://192.0.2.1"}, "holdfast-test")
 	config.Wrap(func(http.RoundTripper) http.RoundTripper {
 		return apitest.Transport(func(r *http.Request) (*http.Response, error) {
 			sent++
@@ -252,7 +252,7 @@ func TestPodIsFinishedWhenItsContainersAre(t *testing.T) {
 		for name, state := range test.containers {
 			pod.Status.ContainerStatuses = append(pod.Status.ContainerStatuses, corev1.ContainerStatus{Name: name, State: state})
 		}
-		if got := cluster.Finished(pod); got != test.want {
+		if got := cluster.AllContainersFinished(pod); got != test.want {
 			t.Errorf("%s: finished %t, want %t", name, got, test.want)
 		}
 	}
@@ -279,7 +279,7 @@ func TestStatusAndMultusTellWhatAPodHas(t *testing.T) {
 			pod.Annotations = map[string]string{"k8s.v1.cni.cncf.io/network-status": test.multus}
 		}
 		var got []string
-		for _, a := range cluster.Told(pod) {
+		for _, a := range cluster.ReportedAddresses(pod) {
 			got = append(got, a.Interface+" "+a.Addr.String())
 		}
 		if strings.Join(got, ", ") != test.want {

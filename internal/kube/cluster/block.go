@@ -11,9 +11,9 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// LesseeSelector returns the label selector for the IPBlocks in which the node with this UID leases
+// BlockSelectorForNode returns the label selector for the IPBlocks in which the node with this UID leases
 // addresses.
-func LesseeSelector(nodeUID string) string { return v1alpha1.LesseeLabelPrefix + nodeUID }
+func BlockSelectorForNode(nodeUID string) string { return v1alpha1.LesseeLabelPrefix + nodeUID }
 
 func (c *Client) blockClient(name string) objectClient {
 	return objectClient{client: c.crdClients.IPBlocks().GetClient(), resource: "ipblocks", name: name, description: "block " + name}
@@ -60,23 +60,23 @@ func (c *Client) PutBlock(ctx context.Context, b lease.Block) (lease.Block, erro
 	return c.FromIPBlock(&stored)
 }
 
-// patchSpec is an IPBlockSpec for a merge patch. It encodes empty values, because the patch
+// blockSpecPatch is an IPBlockSpec for a merge patch. It encodes empty values, because the patch
 // leaves omitted ones unchanged.
-type patchSpec struct {
-	CIDR    string           `json:"cidr"`
-	Leases  []v1alpha1.Lease `json:"leases"`
-	Pins    []v1alpha1.Pin   `json:"pins"`
-	Summary patchSummary     `json:"summary"`
+type blockSpecPatch struct {
+	CIDR    string            `json:"cidr"`
+	Leases  []v1alpha1.Lease  `json:"leases"`
+	Pins    []v1alpha1.Pin    `json:"pins"`
+	Summary blockSummaryPatch `json:"summary"`
 }
 
-type patchSummary struct {
+type blockSummaryPatch struct {
 	Free   int32  `json:"free"`
 	Leases string `json:"leases"`
 	Pins   string `json:"pins"`
 }
 
-func newPatchSpec(s v1alpha1.IPBlockSpec) patchSpec {
-	return patchSpec{CIDR: s.CIDR, Leases: s.Leases, Pins: s.Pins, Summary: patchSummary(s.Summary)}
+func newBlockSpecPatch(s v1alpha1.IPBlockSpec) blockSpecPatch {
+	return blockSpecPatch{CIDR: s.CIDR, Leases: s.Leases, Pins: s.Pins, Summary: blockSummaryPatch(s.Summary)}
 }
 
 func (c *Client) putBlock(ctx context.Context, b lease.Block, stored *v1alpha1.IPBlock) error {
@@ -89,7 +89,7 @@ func (c *Client) putBlock(ctx context.Context, b lease.Block, stored *v1alpha1.I
 			}
 		}
 		return c.blockClient(b.Name()).create(ctx, &v1alpha1.IPBlock{
-			ObjectMeta: metav1.ObjectMeta{Name: b.Name(), Labels: labels, Annotations: newWriteAnnotation()},
+			ObjectMeta: metav1.ObjectMeta{Name: b.Name(), Labels: labels, Annotations: newWriteNonceAnnotation()},
 			Spec:       spec,
 		}, stored)
 	}
@@ -98,8 +98,8 @@ func (c *Client) putBlock(ctx context.Context, b lease.Block, stored *v1alpha1.I
 		return err
 	}
 	return c.blockClient(b.Name()).update(ctx, mergePatch{
-		Metadata: patchMeta{ResourceVersion: b.Version, Labels: labels, Annotations: newWriteAnnotation()},
-		Spec:     newPatchSpec(spec),
+		Metadata: patchMeta{ResourceVersion: b.Version, Labels: labels, Annotations: newWriteNonceAnnotation()},
+		Spec:     newBlockSpecPatch(spec),
 	}, stored)
 }
 

@@ -19,13 +19,13 @@ import (
 type Client struct {
 	crdClients *crds.Clients
 	kube       *kube.Clients
-	labelCache labelCache
-	routes     Routes
+	labelCache blockLabelCache
+	routes     RouteLabelFuncs
 }
 
-// Routes holds the callbacks that compute an IPBlock's routing labels. Each node reads these labels to
+// RouteLabelFuncs holds the callbacks that compute an IPBlock's routing labels. Each node reads these labels to
 // install routes to the pods of other nodes. A nil callback leaves its labels unchanged.
-type Routes struct {
+type RouteLabelFuncs struct {
 	// Routed returns the block's addresses that other nodes must reach through the leasing node. They are
 	// listed in [v1alpha1.RoutedLabel]. The parameter was holds the addresses that the label lists now.
 	Routed func(b *lease.Block, was lease.Set) lease.Set
@@ -36,11 +36,11 @@ type Routes struct {
 
 var _ lease.Cluster = (*Client)(nil)
 
-// Config returns a copy of base with the user agent, and without a rate limit. client-go's default of five
+// NewRESTConfig returns a copy of base with the user agent, and without a rate limit. client-go's default of five
 // requests a second would delay pod starts; the API server protects itself by API Priority and Fairness
 // (KEP-1040). Config also disables compression: most responses are one small object, and each compressed
 // watch costs both ends memory and CPU time.
-func Config(base *rest.Config, userAgent string) *rest.Config {
+func NewRESTConfig(base *rest.Config, userAgent string) *rest.Config {
 	config := rest.CopyConfig(base)
 	config.UserAgent = userAgent
 	config.QPS = -1
@@ -49,7 +49,7 @@ func Config(base *rest.Config, userAgent string) *rest.Config {
 	return config
 }
 
-// New returns a client for the API server of config, see [Config]. It sends requests through httpClient, or
+// New returns a client for the API server of config, see [NewRESTConfig]. It sends requests through httpClient, or
 // creates an HTTP client if httpClient is nil. To intercept requests, call [rest.Config.Wrap] first.
 func New(config *rest.Config, httpClient *http.Client) (*Client, error) {
 	if httpClient == nil {
@@ -71,7 +71,7 @@ func New(config *rest.Config, httpClient *http.Client) (*Client, error) {
 
 // KeepRoutes makes each write of a block also update the block's routing labels. Call it before any other
 // method.
-func (c *Client) KeepRoutes(r Routes) { c.routes = r }
+func (c *Client) KeepRoutes(r RouteLabelFuncs) { c.routes = r }
 
 // Kinds returns the typed clients for Holdfast's custom resources.
 func (c *Client) Kinds() *crds.Clients { return c.crdClients }
@@ -83,9 +83,9 @@ func (c *Client) Kube() *kube.Clients { return c.kube }
 func (c *Client) PodAt(ctx context.Context, namespace, name string) (lease.PodAt, error) {
 	pod, err := c.kube.Pods(namespace).Get(ctx, name, metav1.GetOptions{})
 	if err != nil {
-		return lease.PodAt{}, readError(err, "pod "+namespace+"/"+name, name)
+		return lease.PodAt{}, wrapReadError(err, "pod "+namespace+"/"+name, name)
 	}
-	_, lost := WithoutSandbox(pod)
+	_, lost := NeedsNewSandbox(pod)
 	started := pod.Status.PodIP != "" && !lost
-	return lease.PodAt{UID: string(pod.UID), Node: pod.Spec.NodeName, Finished: Finished(pod), Started: started}, nil
+	return lease.PodAt{UID: string(pod.UID), Node: pod.Spec.NodeName, Finished: AllContainersFinished(pod), Started: started}, nil
 }

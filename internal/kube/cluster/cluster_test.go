@@ -81,7 +81,7 @@ func newAPI(t *testing.T, config *rest.Config) *api {
 
 func (a *api) client(t *testing.T) *cluster.Client {
 	t.Helper()
-	c, err := cluster.New(cluster.Config(a.config, "holdfast-test"), nil)
+	c, err := cluster.New(cluster.NewRESTConfig(a.config, "holdfast-test"), nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -138,7 +138,7 @@ func (a *api) setPod(t *testing.T, namespace, name, node string, finished bool) 
 
 func detail(t *testing.T, addr netip.Addr) json.RawMessage {
 	t.Helper()
-	d := cluster.Detail{Pool: "test-pool", Prefix: netip.PrefixFrom(addr, addr.BitLen()-8), CleanGateway: true}
+	d := cluster.AddressConfig{Pool: "test-pool", Prefix: netip.PrefixFrom(addr, addr.BitLen()-8), CleanGateway: true}
 	d.Gateway = d.Prefix.Masked().Addr().Next()
 	d.Routes = []cluster.Route{{Destination: netip.PrefixFrom(addr, addr.BitLen()-16).Masked(), Gateway: d.Gateway}}
 	raw, err := d.Encode()
@@ -184,7 +184,7 @@ func (a *api) block(t *testing.T, name string) map[string]string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	delete(stored.Annotations, cluster.WriteAnnotation)
+	delete(stored.Annotations, cluster.WriteNonceAnnotation)
 	all := map[string]string{}
 	for k, v := range stored.Labels {
 		all["label "+k] = v
@@ -262,7 +262,7 @@ func TestLesseeLabelsFollowTheLeases(t *testing.T) {
 	c := a.client(t)
 	b := put(t, c)
 	listed := func(nodeUID string) int {
-		all, err := a.kinds.IPBlocks().List(t.Context(), metav1.ListOptions{LabelSelector: cluster.LesseeSelector(nodeUID)})
+		all, err := a.kinds.IPBlocks().List(t.Context(), metav1.ListOptions{LabelSelector: cluster.BlockSelectorForNode(nodeUID)})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -432,7 +432,7 @@ func TestBlockThatIsBeingDeletedIsNotBuiltOn(t *testing.T) {
 
 func TestForbiddenRequestIsRefused(t *testing.T) {
 	a := startServer(t)
-	config := cluster.Config(a.config, "holdfast-test")
+	config := cluster.NewRESTConfig(a.config, "holdfast-test")
 	config.Impersonate = rest.ImpersonationConfig{UserName: "nobody"}
 	c, err := cluster.New(config, nil)
 	if err != nil {
@@ -469,7 +469,7 @@ func elsewhere(next http.RoundTripper) http.RoundTripper {
 
 func TestKindThatIsNotServedIsNotAMissingBlock(t *testing.T) {
 	a := startServer(t)
-	config := cluster.Config(a.config, "holdfast-test")
+	config := cluster.NewRESTConfig(a.config, "holdfast-test")
 	config.Wrap(elsewhere)
 	c, err := cluster.New(config, nil)
 	if err != nil {
@@ -488,7 +488,7 @@ func TestKindThatIsNotServedIsNotAMissingBlock(t *testing.T) {
 func (a *api) faulty(t *testing.T, fault func(http.RoundTripper, *http.Request) error) *cluster.Client {
 	t.Helper()
 	var once sync.Once
-	config := cluster.Config(a.config, "holdfast-test")
+	config := cluster.NewRESTConfig(a.config, "holdfast-test")
 	config.Wrap(func(next http.RoundTripper) http.RoundTripper {
 		return apitest.Transport(func(r *http.Request) (*http.Response, error) {
 			var err error
@@ -572,7 +572,7 @@ func TestEachCallIsOneRequest(t *testing.T) {
 	a := startServer(t)
 	var mu sync.Mutex
 	var seen []string
-	config := cluster.Config(a.config, "holdfast-test/1")
+	config := cluster.NewRESTConfig(a.config, "holdfast-test/1")
 	config.Wrap(func(next http.RoundTripper) http.RoundTripper {
 		return apitest.Transport(func(r *http.Request) (*http.Response, error) {
 			mu.Lock()

@@ -27,7 +27,7 @@ func FuzzEndpointNeverBreaksTheReader(f *testing.F) {
 		if err != nil {
 			return
 		}
-		if stored.Status, err = encodeStatus(&e); err != nil {
+		if stored.Status, err = encodeEndpointStatus(&e); err != nil {
 			return // the same interface twice, for instance
 		}
 		again, err := FromSpiderEndpoint(&stored)

@@ -6,11 +6,12 @@ import (
 	"net/netip"
 )
 
-// Detail is the pool, gateway and routes that are stored with an address, and that a CNI ADD returns. Package
-// lease stores the encoded form with each address of a [lease.Entry] or a [lease.Endpoint], and the pod's
-// SpiderEndpoint shows the values. A pod keeps the values from the creation of its sandbox. A change to the
-// pool reaches only pods that are created later, including pods that inherit the address of an earlier pod.
-type Detail struct {
+// AddressConfig is the pool, gateway and routes that are stored with an address, and that a CNI ADD returns.
+// Package lease stores the encoded form with each address of a [lease.Entry] or a [lease.Endpoint], and the
+// pod's SpiderEndpoint shows the values. A pod keeps the values from the creation of its sandbox. A change to
+// the pool reaches only pods that are created later, including pods that inherit the address of an earlier
+// pod.
+type AddressConfig struct {
 	// Pool is the name of the SpiderIPPool the address was drawn from.
 	Pool string `json:"pool"`
 	// Prefix is the address with the prefix length of the pool's subnet, such as 10.6.168.101/16.
@@ -35,8 +36,8 @@ type Route struct {
 	Gateway     netip.Addr   `json:"gateway,omitzero"`
 }
 
-// Encode returns the address's pool, gateway and routes as JSON, which [DecodeDetail] parses.
-func (d Detail) Encode() (json.RawMessage, error) {
+// Encode returns the address's pool, gateway and routes as JSON, which [DecodeAddressConfig] parses.
+func (d AddressConfig) Encode() (json.RawMessage, error) {
 	raw, err := json.Marshal(d)
 	if err != nil {
 		return nil, fmt.Errorf("encode the detail of %s: %w", d.Prefix, err)
@@ -44,23 +45,23 @@ func (d Detail) Encode() (json.RawMessage, error) {
 	return raw, nil
 }
 
-// DecodeDetail parses the JSON that holds an address's pool, gateway and routes. It is the inverse of
-// [Detail.Encode]. Empty input decodes to the zero value.
-func DecodeDetail(raw json.RawMessage) (Detail, error) {
-	var d Detail
+// DecodeAddressConfig parses the JSON that holds an address's pool, gateway and routes. It is the inverse of
+// [AddressConfig.Encode]. Empty input decodes to the zero value.
+func DecodeAddressConfig(raw json.RawMessage) (AddressConfig, error) {
+	var d AddressConfig
 	if len(raw) == 0 {
 		return d, nil
 	}
 	if err := json.Unmarshal(raw, &d); err != nil {
-		return Detail{}, fmt.Errorf("decode the detail of an address: %w", err)
+		return AddressConfig{}, fmt.Errorf("decode the detail of an address: %w", err)
 	}
 	return d, nil
 }
 
-// InNetwork takes an encoded [Detail] (an address's pool, gateway and routes), and returns it with the fields
-// Network and Link set. Empty or invalid input is returned unchanged.
-func InNetwork(raw json.RawMessage, network, link string) json.RawMessage {
-	d, err := DecodeDetail(raw)
+// WithNetworkAndLink takes an encoded [AddressConfig] (an address's pool, gateway and routes), and returns it
+// with the fields Network and Link set. Empty or invalid input is returned unchanged.
+func WithNetworkAndLink(raw json.RawMessage, network, link string) json.RawMessage {
+	d, err := DecodeAddressConfig(raw)
 	alreadySet := d.Network == network && d.Link == link
 	if err != nil || len(raw) == 0 || alreadySet {
 		return raw

@@ -8,7 +8,7 @@
 // creation is a POST, a removal a DELETE with the resourceVersion as precondition. It needs
 // no UID: a resourceVersion is never reused, so it identifies the object too.
 //
-// Each write changes an annotation ([WriteAnnotation]), because the API server keeps the resourceVersion if
+// Each write changes an annotation ([WriteNonceAnnotation]), because the API server keeps the resourceVersion if
 // an update changes nothing. An earlier update whose response was lost may still be in flight. Only a new
 // resourceVersion ensures that this update cannot take effect later.
 //

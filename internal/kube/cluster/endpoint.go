@@ -59,7 +59,7 @@ func FromSpiderEndpoint(stored *v2beta1.SpiderEndpoint) (lease.Endpoint, error) 
 		OwnerKind: stored.Status.OwnerControllerType,
 		OwnerName: stored.Status.OwnerControllerName,
 
-		RetainedAfter: identity.RetentionNoteOf(stored).After,
+		RetainedAfter: identity.RetentionAnnotationsOf(stored).After,
 	}
 	e.Sticky, e.EndsWith = decodeOwners(stored.OwnerReferences)
 	for i, ifc := range stored.Status.Current.IPs {
@@ -84,11 +84,11 @@ func decodeOwners(owners []metav1.OwnerReference) (sticky bool, endsWith lease.R
 	return true, endsWith
 }
 
-// EndsWith returns the owner of a SpiderEndpoint that outlives its pod. Deleting that owner also deletes the
-// SpiderEndpoint. The result is the zero value if there is no such owner.
+// NonPodOwnerOfEndpoint returns the owner of a SpiderEndpoint that outlives its pod. Deleting that owner also
+// deletes the SpiderEndpoint. The result is the zero value if there is no such owner.
 //
 // Deprecated: [FromSpiderEndpoint] returns it too.
-func EndsWith(stored *v2beta1.SpiderEndpoint) lease.Reference {
+func NonPodOwnerOfEndpoint(stored *v2beta1.SpiderEndpoint) lease.Reference {
 	_, endsWith := decodeOwners(stored.OwnerReferences)
 	return endsWith
 }
@@ -112,7 +112,7 @@ func encodeOwners(e *lease.Endpoint) []metav1.OwnerReference {
 // garbage collection deletes both together. PutEndpoint drops all owner references except the pod or
 // [lease.Endpoint.EndsWith].
 func (c *Client) PutEndpoint(ctx context.Context, e lease.Endpoint) (lease.Endpoint, error) {
-	status, err := encodeStatus(&e)
+	status, err := encodeEndpointStatus(&e)
 	if err != nil {
 		return lease.Endpoint{}, fmt.Errorf("put endpoint %s/%s: %w: %w", e.Namespace, e.Pod, lease.ErrRefused, err)
 	}
@@ -120,12 +120,12 @@ func (c *Client) PutEndpoint(ctx context.Context, e lease.Endpoint) (lease.Endpo
 	var stored v2beta1.SpiderEndpoint
 	if e.Version == "" {
 		err = c.endpointClient(e.Namespace, e.Pod).create(ctx, &v2beta1.SpiderEndpoint{
-			ObjectMeta: metav1.ObjectMeta{Namespace: e.Namespace, Name: e.Pod, Annotations: newWriteAnnotation(), OwnerReferences: owners},
+			ObjectMeta: metav1.ObjectMeta{Namespace: e.Namespace, Name: e.Pod, Annotations: newWriteNonceAnnotation(), OwnerReferences: owners},
 			Status:     status,
 		}, &stored)
 	} else {
 		err = c.endpointClient(e.Namespace, e.Pod).update(ctx, mergePatch{
-			Metadata: patchMeta{ResourceVersion: e.Version, Annotations: newWriteAnnotation(), OwnerReferences: &owners},
+			Metadata: patchMeta{ResourceVersion: e.Version, Annotations: newWriteNonceAnnotation(), OwnerReferences: &owners},
 			Status:   status,
 		}, &stored)
 	}
@@ -143,10 +143,10 @@ func (c *Client) DeleteEndpoint(ctx context.Context, e lease.Endpoint) error {
 	return c.endpointClient(e.Namespace, e.Pod).remove(ctx, e.Version)
 }
 
-// EndpointsOn lists the SpiderEndpoints of a node's pods. Spiderpool's CustomResourceDefinition lacks the
-// field selector for the node. If that definition is installed, EndpointsOn lists all SpiderEndpoints and
+// ListEndpointsOnNode lists the SpiderEndpoints of a node's pods. Spiderpool's CustomResourceDefinition lacks the
+// field selector for the node. If that definition is installed, ListEndpointsOnNode lists all SpiderEndpoints and
 // filters them itself.
-func EndpointsOn(ctx context.Context, kinds *crds.Clients, node string, o metav1.ListOptions) (*v2beta1.SpiderEndpointList, error) {
+func ListEndpointsOnNode(ctx context.Context, kinds *crds.Clients, node string, o metav1.ListOptions) (*v2beta1.SpiderEndpointList, error) {
 	o.FieldSelector = fields.OneTermEqualSelector(v2beta1.FieldEndpointNode, node).String()
 	list, err := kinds.Endpoints(metav1.NamespaceAll).List(ctx, o)
 	if !apierrors.IsBadRequest(err) {

@@ -11,10 +11,10 @@ import (
 
 var errNoPodUID = errors.New("an endpoint that goes with its pod needs the pod's UID")
 
-// encodeStatus returns the status of a SpiderEndpoint. The status lists the interfaces in the order in which
-// they first appear in e.Addresses. encodeStatus fails if an interface has two addresses of one IP family, or
-// if the pool, gateway and routes stored with an address cannot be decoded.
-func encodeStatus(e *lease.Endpoint) (v2beta1.EndpointStatus, error) {
+// encodeEndpointStatus returns the status of a SpiderEndpoint. The status lists the interfaces in the order
+// in which they first appear in e.Addresses. encodeEndpointStatus fails if an interface has two addresses of
+// one IP family, or if the pool, gateway and routes stored with an address cannot be decoded.
+func encodeEndpointStatus(e *lease.Endpoint) (v2beta1.EndpointStatus, error) {
 	status := v2beta1.EndpointStatus{
 		Current: v2beta1.EndpointPod{
 			UID:  e.PodUID,
@@ -43,7 +43,7 @@ func encodeStatus(e *lease.Endpoint) (v2beta1.EndpointStatus, error) {
 }
 
 func encodeAddress(a lease.EndpointAddress, into *v2beta1.EndpointInterface) error {
-	d, err := DecodeDetail(a.Detail)
+	d, err := DecodeAddressConfig(a.Detail)
 	if err != nil {
 		return err
 	}
@@ -97,7 +97,7 @@ func decodeInterface(ifc v2beta1.EndpointInterface) ([]lease.EndpointAddress, er
 		if family.prefix == "" {
 			continue
 		}
-		d := Detail{Pool: family.pool, Network: ifc.Network, Link: ifc.Link, CleanGateway: ifc.CleanGateway != nil && *ifc.CleanGateway}
+		d := AddressConfig{Pool: family.pool, Network: ifc.Network, Link: ifc.Link, CleanGateway: ifc.CleanGateway != nil && *ifc.CleanGateway}
 		var err error
 		if d.Prefix, err = netip.ParsePrefix(family.prefix); err != nil {
 			return nil, err

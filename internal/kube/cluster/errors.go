@@ -10,17 +10,17 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// readError wraps the error of a read, and adds [lease.ErrNotFound] if the named object does not exist.
-func readError(err error, description, name string) error {
+// wrapReadError wraps the error of a read, and adds [lease.ErrNotFound] if the named object does not exist.
+func wrapReadError(err error, description, name string) error {
 	if isObjectNotFound(err, name) {
 		return fmt.Errorf("read %s: %w: %w", description, lease.ErrNotFound, err)
 	}
 	return fmt.Errorf("read %s: %w", description, err)
 }
 
-// createError wraps the error of a create request. If the object was definitely not created, the result also
+// wrapCreateError wraps the error of a create request. If the object was definitely not created, the result also
 // wraps [lease.ErrConflict], [lease.ErrInvalid] or [lease.ErrRefused].
-func createError(err error, description string) error {
+func wrapCreateError(err error, description string) error {
 	switch {
 	case apierrors.IsAlreadyExists(err):
 		return fmt.Errorf("create %s: %w: %w", description, lease.ErrConflict, err)
@@ -30,10 +30,10 @@ func createError(err error, description string) error {
 	return fmt.Errorf("create %s: %w", description, err)
 }
 
-// changeError wraps the error of an update or a deletion of the named object. If the write definitely had no
-// effect, the result also wraps [lease.ErrConflict], [lease.ErrInvalid] or [lease.ErrRefused]. verb and
-// description appear in the message.
-func changeError(err error, verb, description, name string) error {
+// wrapUpdateOrDeleteError wraps the error of an update or a deletion of the named object. If the write
+// definitely had no effect, the result also wraps [lease.ErrConflict], [lease.ErrInvalid] or
+// [lease.ErrRefused]. verb and description appear in the message.
+func wrapUpdateOrDeleteError(err error, verb, description, name string) error {
 	switch {
 	case apierrors.IsConflict(err), isObjectNotFound(err, name):
 		return fmt.Errorf("%s %s: %w: %w", verb, description, lease.ErrConflict, err)

@@ -18,7 +18,7 @@ func (c *Client) IPAMClaims(ctx context.Context, namespace string, options metav
 	switch {
 	case err == nil:
 		return list.Items, nil
-	case apierrors.IsNotFound(err) && errors.Is(c.Defined(ctx, ipamclaim.Definition), lease.ErrNotFound):
+	case apierrors.IsNotFound(err) && errors.Is(c.Defined(ctx, ipamclaim.CRDName), lease.ErrNotFound):
 		return nil, nil
 	}
 	return nil, err
@@ -30,7 +30,7 @@ func (c *Client) IPAMClaims(ctx context.Context, namespace string, options metav
 func (c *Client) Defined(ctx context.Context, crdName string) error {
 	err := c.kube.REST().Get().AbsPath("/apis/apiextensions.k8s.io/v1/customresourcedefinitions", crdName).Do(ctx).Error()
 	if err != nil {
-		return readError(err, "CustomResourceDefinition "+crdName, crdName)
+		return wrapReadError(err, "CustomResourceDefinition "+crdName, crdName)
 	}
 	return nil
 }

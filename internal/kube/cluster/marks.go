@@ -12,9 +12,9 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// labelCache caches the labels of each block at the resourceVersion last seen. A merge patch must name each
+// blockLabelCache caches the labels of each block at the resourceVersion last seen. A merge patch must name each
 // label that it removes, and a [lease.Block] does not carry labels.
-type labelCache struct {
+type blockLabelCache struct {
 	mu      sync.Mutex
 	byBlock map[string]blockLabels
 }
@@ -27,8 +27,8 @@ type blockLabels struct {
 	routed  lease.Set
 }
 
-func (m *labelCache) put(stored *v1alpha1.IPBlock) {
-	seen := blockLabels{version: stored.ResourceVersion, routed: ipblock.Routed(stored.Labels), lessees: map[string]string{}}
+func (m *blockLabelCache) put(stored *v1alpha1.IPBlock) {
+	seen := blockLabels{version: stored.ResourceVersion, routed: ipblock.RoutedAddressesFromLabels(stored.Labels), lessees: map[string]string{}}
 	for label, value := range stored.Labels {
 		if uid, ok := strings.CutPrefix(label, v1alpha1.LesseeLabelPrefix); ok {
 			seen.lessees[uid] = value
@@ -42,14 +42,14 @@ func (m *labelCache) put(stored *v1alpha1.IPBlock) {
 	m.byBlock[stored.Name] = seen
 }
 
-func (m *labelCache) forget(name string) {
+func (m *blockLabelCache) forget(name string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	delete(m.byBlock, name)
 }
 
 // get returns the cached labels of a block, and whether they belong to the given resourceVersion.
-func (m *labelCache) get(name, version string) (blockLabels, bool) {
+func (m *blockLabelCache) get(name, version string) (blockLabels, bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	seen, ok := m.byBlock[name]
@@ -87,7 +87,7 @@ func (c *Client) fetchLabelPatch(ctx context.Context, b *lease.Block) (map[strin
 // The patch sets a label for each node that has a lease in b, and removes the labels of other nodes. It also
 // updates the labels for free and for routed addresses.
 func (c *Client) buildLabelPatch(b *lease.Block, current blockLabels) map[string]*string {
-	labels := map[string]*string{freeRegionLabel: freeRegionLabelValue(b)}
+	labels := map[string]*string{hasFreeAddressesLabel: hasFreeAddressesLabelValue(b)}
 	for uid := range current.lessees {
 		labels[v1alpha1.LesseeLabelPrefix+uid] = nil
 	}
@@ -95,13 +95,13 @@ func (c *Client) buildLabelPatch(b *lease.Block, current blockLabels) map[string
 		value := current.lessees[l.Node.UID]
 		if c.routes.Via != nil {
 			if via, own := c.routes.Via(b.Prefix(), l.Node.UID); own {
-				value = ipblock.EncodeVia(via)
+				value = ipblock.EncodeNextHopLabel(via)
 			}
 		}
 		labels[v1alpha1.LesseeLabelPrefix+l.Node.UID] = &value
 	}
 	if c.routes.Routed != nil {
-		labels[v1alpha1.RoutedLabel] = ipblock.EncodeRouted(c.routes.Routed(b, current.routed))
+		labels[v1alpha1.RoutedLabel] = ipblock.EncodeRoutedLabel(c.routes.Routed(b, current.routed))
 	}
 	return labels
 }

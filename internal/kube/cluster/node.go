@@ -6,8 +6,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// NodeReady returns the status of a Node's condition Ready, empty if it has none.
-func NodeReady(node *corev1.Node) corev1.ConditionStatus {
+// NodeReadyStatus returns the status of a Node's condition Ready, empty if it has none.
+func NodeReadyStatus(node *corev1.Node) corev1.ConditionStatus {
 	for _, c := range node.Status.Conditions {
 		if c.Type == corev1.NodeReady {
 			return c.Status
@@ -16,12 +16,14 @@ func NodeReady(node *corev1.Node) corev1.ConditionStatus {
 	return ""
 }
 
-// Answers reports whether a node's kubelet still posts its status to the API server. The node controller
-// needs most of a minute to notice a silent kubelet.
-func Answers(node *corev1.Node) bool { return NodeReady(node) != corev1.ConditionUnknown }
+// IsKubeletReporting reports whether a node's kubelet still posts its status to the API server. The node
+// controller needs most of a minute to notice a silent kubelet.
+func IsKubeletReporting(node *corev1.Node) bool {
+	return NodeReadyStatus(node) != corev1.ConditionUnknown
+}
 
-// OutOfService reports whether an administrator has tainted the node as permanently shut down (KEP-2268,
+// HasOutOfServiceTaint reports whether an administrator has tainted the node as permanently shut down (KEP-2268,
 // non-graceful node shutdown).
-func OutOfService(node *corev1.Node) bool {
+func HasOutOfServiceTaint(node *corev1.Node) bool {
 	return slices.ContainsFunc(node.Spec.Taints, func(t corev1.Taint) bool { return t.Key == corev1.TaintNodeOutOfService })
 }

@@ -16,9 +16,9 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// PodsOn lists, by a quorum read, the pods bound to the named node, in any phase and any namespace. It
+// ListPodsOnNode lists, by a quorum read, the pods bound to the named node, in any phase and any namespace. It
 // returns the API server's error unwrapped.
-func PodsOn(ctx context.Context, client *kube.Clients, node string) ([]corev1.Pod, error) {
+func ListPodsOnNode(ctx context.Context, client *kube.Clients, node string) ([]corev1.Pod, error) {
 	pods, err := client.Pods(metav1.NamespaceAll).List(ctx, metav1.ListOptions{
 		FieldSelector: fields.OneTermEqualSelector("spec.nodeName", node).String(),
 	})
@@ -31,11 +31,12 @@ func PodsOn(ctx context.Context, client *kube.Clients, node string) ([]corev1.Po
 // FirstInterface is the interface whose addresses appear in a pod's status.podIPs.
 const FirstInterface = "eth0"
 
-// Told returns the addresses that are reported for a pod's last sandbox. Only Addr and Interface are set in
-// each element. The sources are the pod's status and Multus' network-status annotation (multi-network
-// specification 1.3, section 5). If the sandbox has ended ([WithoutSandbox]), another pod may have the
-// addresses by now. The annotation is unverified, because the pod's owner can write it: see package holder.
-func Told(pod *corev1.Pod) []lease.EndpointAddress {
+// ReportedAddresses returns the addresses that are reported for a pod's last sandbox. Only Addr and Interface
+// are set in each element. The sources are the pod's status and Multus' network-status annotation
+// (multi-network specification 1.3, section 5). If the sandbox has ended ([NeedsNewSandbox]), another pod may
+// have the addresses by now. The annotation is unverified, because the pod's owner can write it: see package
+// holder.
+func ReportedAddresses(pod *corev1.Pod) []lease.EndpointAddress {
 	var reported []lease.EndpointAddress
 	add := func(ifname, ip string) {
 		addr, err := netip.ParseAddr(ip)
@@ -70,20 +71,23 @@ func NetworkStatus(pod *corev1.Pod) []nadv1.NetworkStatus {
 
 // AwaitsAddress reports whether the pod still needs an address, so that a CNI ADD for it may arrive soon.
 func AwaitsAddress(pod *corev1.Pod) bool {
-	return !pod.Spec.HostNetwork && GoesOn(pod) && pod.Status.PodIP == ""
+	return !pod.Spec.HostNetwork && WouldRecreateSandbox(pod) && pod.Status.PodIP == ""
 }
 
-// GoesOn reports whether the kubelet would create a new sandbox for the pod if the current sandbox ended.
-func GoesOn(pod *corev1.Pod) bool { return pod.DeletionTimestamp == nil && !Ended(pod) }
+// WouldRecreateSandbox reports whether the kubelet would create a new sandbox for the pod if the current
+// sandbox ended.
+func WouldRecreateSandbox(pod *corev1.Pod) bool {
+	return pod.DeletionTimestamp == nil && !HasTerminalPhase(pod)
+}
 
-// Ended reports whether the pod's phase is Succeeded or Failed. Its containers may still be running.
-func Ended(pod *corev1.Pod) bool {
+// HasTerminalPhase reports whether the pod's phase is Succeeded or Failed. Its containers may still be running.
+func HasTerminalPhase(pod *corev1.Pod) bool {
 	return pod.Status.Phase == corev1.PodSucceeded || pod.Status.Phase == corev1.PodFailed
 }
 
-// NeverRestarts reports whether the pod is in a terminal phase and can never get another sandbox. Either its
+// HasEndedPermanently reports whether the pod is in a terminal phase and can never get another sandbox. Either its
 // restart policy forbids a restart, or the pod was evicted.
-func NeverRestarts(pod *corev1.Pod) bool {
+func HasEndedPermanently(pod *corev1.Pod) bool {
 	if pod.Status.Phase == corev1.PodSucceeded {
 		return pod.Spec.RestartPolicy != corev1.RestartPolicyAlways
 	}
@@ -91,10 +95,10 @@ func NeverRestarts(pod *corev1.Pod) bool {
 	return pod.Status.Phase == corev1.PodFailed && failureIsFinal
 }
 
-// Finished reports whether no container of the pod runs or will run: the pod's phase is terminal, and the
-// container statuses confirm that.
-func Finished(pod *corev1.Pod) bool {
-	if !Ended(pod) {
+// AllContainersFinished reports whether no container of the pod runs or will run: the pod's phase is
+// terminal, and the container statuses confirm that.
+func AllContainersFinished(pod *corev1.Pod) bool {
+	if !HasTerminalPhase(pod) {
 		return false
 	}
 	ended := map[string]bool{}
@@ -111,7 +115,9 @@ func Finished(pod *corev1.Pod) bool {
 
 // MayHaveAddresses reports whether the pod may be using addresses: it is not on the host network, and its
 // containers may still run. A pod that is being deleted counts too.
-func MayHaveAddresses(pod *corev1.Pod) bool { return !pod.Spec.HostNetwork && !Finished(pod) }
+func MayHaveAddresses(pod *corev1.Pod) bool {
+	return !pod.Spec.HostNetwork && !AllContainersFinished(pod)
+}
 
 // HadSandbox reports whether the pod's status shows a current or past sandbox (KEP-3085). A pod that the
 // kubelet has rejected has the phase Failed, but never had a sandbox.
@@ -126,12 +132,12 @@ func HadSandbox(pod *corev1.Pod) bool {
 		slices.ContainsFunc(slices.Concat(pod.Status.InitContainerStatuses, pod.Status.ContainerStatuses), started)
 }
 
-// WithoutSandbox reports whether the kubelet says that the pod needs a new sandbox (KEP-3085) and that none
+// NeedsNewSandbox reports whether the kubelet says that the pod needs a new sandbox (KEP-3085) and that none
 // of its containers runs. since is when the condition PodReadyToStartContainers last changed, by the
 // kubelet's clock. That condition alone does not prove that the sandbox is gone. It is also false while
 // containers run in a sandbox that is not ready, and while several sandboxes are ready. The pod's status
 // keeps listing the addresses of the last sandbox.
-func WithoutSandbox(pod *corev1.Pod) (since metav1.Time, without bool) {
+func NeedsNewSandbox(pod *corev1.Pod) (since metav1.Time, without bool) {
 	for _, c := range pod.Status.Conditions {
 		if c.Type == corev1.PodReadyToStartContainers {
 			all := slices.Concat(pod.Status.ContainerStatuses, pod.Status.InitContainerStatuses, pod.Status.EphemeralContainerStatuses)

@@ -54,13 +54,13 @@ func TestEachStateOfAPodHasItsAnswers(t *testing.T) {
 		if row.deleted {
 			pod.DeletionTimestamp = &metav1.Time{}
 		}
-		_, without := WithoutSandbox(pod)
+		_, without := NeedsNewSandbox(pod)
 		for question, answer := range map[string][2]bool{
 			"awaits an address":  {AwaitsAddress(pod), row.awaitsAddress},
-			"goes on":            {GoesOn(pod), row.goesOn},
-			"has ended":          {Ended(pod), row.ended},
-			"never restarts":     {NeverRestarts(pod), row.ended},
-			"has finished":       {Finished(pod), row.finished},
+			"goes on":            {WouldRecreateSandbox(pod), row.goesOn},
+			"has ended":          {HasTerminalPhase(pod), row.ended},
+			"never restarts":     {HasEndedPermanently(pod), row.ended},
+			"has finished":       {AllContainersFinished(pod), row.finished},
 			"had a sandbox":      {HadSandbox(pod), row.hadSandbox},
 			"needs a sandbox":    {without, row.wantsOne},
 			"may have addresses": {MayHaveAddresses(pod), !row.finished},
@@ -78,7 +78,7 @@ func TestEachStateOfAPodHasItsAnswers(t *testing.T) {
 func TestNodeWhoseStateIsUnknownDoesNotAnswer(t *testing.T) {
 	for status, answers := range map[corev1.ConditionStatus]bool{corev1.ConditionTrue: true, corev1.ConditionFalse: true, corev1.ConditionUnknown: false} {
 		node := &corev1.Node{Status: corev1.NodeStatus{Conditions: []corev1.NodeCondition{{Type: corev1.NodeReady, Status: status}}}}
-		if Answers(node) != answers {
+		if IsKubeletReporting(node) != answers {
 			t.Errorf("Ready=%s: it answers %t", status, !answers)
 		}
 	}

@@ -12,14 +12,14 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// freeRegionLabel marks an IPBlock that has addresses left for a node to lease. The value names the block's
+// hasFreeAddressesLabel marks an IPBlock that has addresses left for a node to lease. The value names the block's
 // region, the larger prefix around it ([lease.RegionOf]), in the format of [lease.Name]. A block without the
 // label may have free addresses too, but a list by label does not find it.
-const freeRegionLabel = "room.holdfast.dev/region"
+const hasFreeAddressesLabel = "room.holdfast.dev/region"
 
-// freeRegionLabelValue returns the value of freeRegionLabel for a block. It returns nil, which removes the
-// label, if the block has no address left to lease.
-func freeRegionLabelValue(b *lease.Block) *string {
+// hasFreeAddressesLabelValue returns the value of hasFreeAddressesLabel for a block. It returns nil, which
+// removes the label, if the block has no address left to lease.
+func hasFreeAddressesLabelValue(b *lease.Block) *string {
 	if b.Claimable() == 0 {
 		return nil
 	}
@@ -36,7 +36,7 @@ func (c *Client) Roomy(ctx context.Context, regions []netip.Prefix) ([]lease.Blo
 		names = append(names, lease.Name(r))
 	}
 	list, err := c.crdClients.IPBlocks().List(ctx, metav1.ListOptions{
-		LabelSelector: fmt.Sprintf("%s in (%s)", freeRegionLabel, strings.Join(names, ",")), ResourceVersion: "0",
+		LabelSelector: fmt.Sprintf("%s in (%s)", hasFreeAddressesLabel, strings.Join(names, ",")), ResourceVersion: "0",
 	})
 	if err != nil {
 		return nil, fmt.Errorf("list blocks that have addresses left: %w", err)

@@ -71,7 +71,7 @@ func TestEndpointsOfEachReleaseDecodeWhole(t *testing.T) {
 		if e.Sticky != (endpoint.Status.OwnerControllerType == "StatefulSet") {
 			t.Errorf("%s: sticky %t", endpoint.Name, e.Sticky)
 		}
-		status, err := encodeStatus(&e)
+		status, err := encodeEndpointStatus(&e)
 		if diff := cmp.Diff(endpoint.Status, status, cmpopts.EquateEmpty()); err != nil || diff != "" {
 			t.Errorf("%s: %v (-stored +decoded and encoded):\n%s", endpoint.Name, err, diff)
 		}

@@ -16,13 +16,13 @@ import (
 	"k8s.io/client-go/rest"
 )
 
-// WriteAnnotation gets a new random value with each write of a block or an endpoint, so that every write
+// WriteNonceAnnotation gets a new random value with each write of a block or an endpoint, so that every write
 // changes the resourceVersion.
-const WriteAnnotation = "holdfast.dev/write"
+const WriteNonceAnnotation = "holdfast.dev/write"
 
-// newWriteAnnotation returns [WriteAnnotation] with a new random value.
-func newWriteAnnotation() map[string]string {
-	return map[string]string{WriteAnnotation: strconv.FormatUint(rand.Uint64(), 36)}
+// newWriteNonceAnnotation returns [WriteNonceAnnotation] with a new random value.
+func newWriteNonceAnnotation() map[string]string {
+	return map[string]string{WriteNonceAnnotation: strconv.FormatUint(rand.Uint64(), 36)}
 }
 
 // These durations control the retries of a write after an HTTP 429. The first delay is at least the one
@@ -68,7 +68,7 @@ func (o objectClient) read(ctx context.Context, into runtime.Object) error {
 		Resource(o.resource).Name(o.name).
 		Do(ctx).Into(into)
 	if err != nil {
-		return readError(err, o.description, o.name)
+		return wrapReadError(err, o.description, o.name)
 	}
 	return nil
 }
@@ -83,7 +83,7 @@ func (o objectClient) create(ctx context.Context, from, into runtime.Object) err
 			Do(ctx).Into(into)
 	})
 	if err != nil {
-		return createError(err, o.description)
+		return wrapCreateError(err, o.description)
 	}
 	return nil
 }
@@ -124,7 +124,7 @@ func (o objectClient) update(ctx context.Context, p mergePatch, into runtime.Obj
 			Do(ctx).Into(into)
 	})
 	if err != nil {
-		return changeError(err, "update", o.description, o.name)
+		return wrapUpdateOrDeleteError(err, "update", o.description, o.name)
 	}
 	return nil
 }
@@ -144,7 +144,7 @@ func (o objectClient) remove(ctx context.Context, version string) error {
 			Do(ctx).Error()
 	})
 	if err != nil {
-		return changeError(err, "delete", o.description, o.name)
+		return wrapUpdateOrDeleteError(err, "delete", o.description, o.name)
 	}
 	return nil
 }

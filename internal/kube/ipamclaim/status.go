@@ -15,26 +15,26 @@ import (
 
 // These are the condition type of an IPAMClaim and its reasons, spelled as in OVN-Kubernetes.
 const (
-	Allocated = "IPsAllocated"
+	ConditionIPsAllocated = "IPsAllocated"
 
-	reasonSuccess   = "SuccessfulAllocation"
-	reasonExhausted = "SubnetExhausted"
-	reasonConflict  = "IPAddressConflict"
-	reasonOther     = "InternalError"
+	reasonAllocationSucceeded = "SuccessfulAllocation"
+	reasonSubnetExhausted     = "SubnetExhausted"
+	reasonAddressConflict     = "IPAddressConflict"
+	reasonInternalError       = "InternalError"
 )
 
-// Holder returns the [lease.Holder] that stands for an IPAMClaim. Addresses that are pinned to this holder
+// PinHolder returns the [lease.Holder] that stands for an IPAMClaim. Addresses that are pinned to this holder
 // stay reserved for the next pod that uses the IPAMClaim.
-func Holder(namespace, name string) lease.Holder {
+func PinHolder(namespace, name string) lease.Holder {
 	return lease.Holder{Kind: lease.HolderIPAMClaim, Namespace: namespace, Name: name}
 }
 
-// FindByAddress finds the first IPAMClaim whose status lists addr, and returns its namespace and name as a
+// FindHolderOfAddress finds the first IPAMClaim whose status lists addr, and returns its namespace and name as a
 // [lease.Holder].
-func FindByAddress(ipamClaims []IPAMClaim, addr netip.Addr) (holder lease.Holder, ok bool) {
+func FindHolderOfAddress(ipamClaims []IPAMClaim, addr netip.Addr) (holder lease.Holder, ok bool) {
 	for _, c := range ipamClaims {
 		if slices.Contains(c.Status.Addresses(), addr) {
-			return Holder(c.Namespace, c.Name), true
+			return PinHolder(c.Namespace, c.Name), true
 		}
 	}
 	return holder, false
@@ -57,38 +57,38 @@ func containsFamilyOf(addrs []netip.Addr, addr netip.Addr) bool {
 	return slices.ContainsFunc(addrs, func(a netip.Addr) bool { return a.Is4() == addr.Is4() })
 }
 
-// Assigned returns the status of an IPAMClaim after a pod has received these addresses. An address that the
-// status already lists is never replaced. If the pod has a different address of the same IP family, the
-// result reports a conflict in its condition instead.
-func (s Status) Assigned(pod string, prefixes []netip.Prefix) Status {
+// WithAssignedAddresses returns the status of an IPAMClaim after a pod has received these addresses. An
+// address that the status already lists is never replaced. If the pod has a different address of the same IP
+// family, the result reports a conflict in its condition instead.
+func (s Status) WithAssignedAddresses(pod string, prefixes []netip.Prefix) Status {
 	next, had := s, s.Addresses()
 	for _, p := range prefixes {
 		switch {
 		case !containsFamilyOf(had, p.Addr()):
 			next.IPs = append(slices.Clip(next.IPs), p.String())
 		case !slices.Contains(had, p.Addr()):
-			return s.withAllocatedCondition(metav1.ConditionFalse, reasonConflict,
+			return s.withAllocatedCondition(metav1.ConditionFalse, reasonAddressConflict,
 				fmt.Sprintf("pod %s has %s from before status.ips was written: restart it, or its virtual machine", pod, p))
 		}
 	}
 	next.OwnerPod.Name = pod
-	return next.withAllocatedCondition(metav1.ConditionTrue, reasonSuccess, "the addresses are assigned")
+	return next.withAllocatedCondition(metav1.ConditionTrue, reasonAllocationSucceeded, "the addresses are assigned")
 }
 
-// Refused returns the status of an IPAMClaim after the CNI ADD of a pod has failed.
-func (s Status) Refused(pod string, err error) Status {
-	reason := reasonOther
+// WithAllocationFailure returns the status of an IPAMClaim after the CNI ADD of a pod has failed.
+func (s Status) WithAllocationFailure(pod string, err error) Status {
+	reason := reasonInternalError
 	if _, ok := errors.AsType[*lease.ExhaustedError](err); ok {
-		reason = reasonExhausted
+		reason = reasonSubnetExhausted
 	}
 	if _, ok := errors.AsType[*lease.TakenError](err); ok {
-		reason = reasonConflict
+		reason = reasonAddressConflict
 	}
 	return s.withAllocatedCondition(metav1.ConditionFalse, reason, fmt.Sprintf("pod %s: %.2000v", pod, err))
 }
 
 func (s Status) withAllocatedCondition(status metav1.ConditionStatus, reason, message string) Status {
 	s.IPs, s.Conditions = append([]string{}, s.IPs...), slices.Clone(s.Conditions) // The schema refuses null.
-	meta.SetStatusCondition(&s.Conditions, metav1.Condition{Type: Allocated, Status: status, Reason: reason, Message: message})
+	meta.SetStatusCondition(&s.Conditions, metav1.Condition{Type: ConditionIPsAllocated, Status: status, Reason: reason, Message: message})
 	return s
 }

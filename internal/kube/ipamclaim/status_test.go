@@ -18,7 +18,7 @@ func TestStatusGetsTheAddressesThatItLacksAndLosesNone(t *testing.T) {
 		"FD06:0::5/9": "[FD06:0::5/9 10.6.0.5/24] pod SuccessfulAllocation",
 		"fd06::6/64":  "[fd06::6/64]  IPAddressConflict",
 	} {
-		s := Status{IPs: strings.Fields(was)}.Assigned("pod", has)
+		s := Status{IPs: strings.Fields(was)}.WithAssignedAddresses("pod", has)
 		if got := fmt.Sprintf("%s %s %s", s.IPs, s.OwnerPod.Name, s.Conditions[0].Reason); got != want {
 			t.Errorf("%q becomes %q, want %q", was, got, want)
 		}
@@ -29,7 +29,7 @@ func TestRefusalHasTheReasonsOfOVNKubernetes(t *testing.T) {
 	for want, err := range map[string]error{
 		"SubnetExhausted": &lease.ExhaustedError{}, "IPAddressConflict": &lease.TakenError{}, "InternalError": errors.New("other"),
 	} {
-		s := Status{}.Refused("pod", fmt.Errorf("%w: remedy", err))
+		s := Status{}.WithAllocationFailure("pod", fmt.Errorf("%w: remedy", err))
 		if c := s.Conditions[0]; c.Reason != want || c.Status != "False" || s.IPs == nil {
 			t.Errorf("%v: %+v, want %s and an empty list", err, s, want)
 		}

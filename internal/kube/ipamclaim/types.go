@@ -5,7 +5,7 @@
 // The agent of the pod's node reads the IPAMClaim when the pod is bound, requests the addresses in its status
 // as static addresses, and writes the status after the ADD (agent/node/ipamclaims.go). A virtual machine's
 // pins keep these addresses from other pods. Before the virtual machine exists and after it is gone, the
-// controller pins them to the IPAMClaim instead ([Holder]; internal/controller/pins/ipamclaims.go).
+// controller pins them to the IPAMClaim instead ([PinHolder]; internal/controller/pins/ipamclaims.go).
 package ipamclaim
 
 import (
@@ -16,8 +16,8 @@ import (
 	"k8s.io/apimachinery/pkg/runtime/schema"
 )
 
-// Definition is the name of the CustomResourceDefinition, which KubeVirt's ipam-extensions install.
-const Definition = "ipamclaims.k8s.cni.cncf.io"
+// CRDName is the name of the CustomResourceDefinition, which KubeVirt's ipam-extensions install.
+const CRDName = "ipamclaims.k8s.cni.cncf.io"
 
 // GroupVersion returns the API group and version of IPAMClaim.
 func GroupVersion() schema.GroupVersion {

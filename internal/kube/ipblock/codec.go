@@ -27,7 +27,7 @@ func Encode(b *lease.Block) v1alpha1.IPBlockSpec {
 		spec.Leases = append(spec.Leases, v1alpha1.Lease{
 			Node: l.Node.Name, NodeUID: l.Node.UID, Addresses: formatRanges(b, l.Addrs, netip.Addr.String),
 		})
-		leases = append(leases, l.Node.Name+":"+strings.Join(formatRanges(b, l.Addrs, formatLastPart), ","))
+		leases = append(leases, l.Node.Name+":"+strings.Join(formatRanges(b, l.Addrs, formatLastAddressGroup), ","))
 	}
 	for _, p := range b.Pins {
 		pod := p.Identity.Namespace + "/" + p.Identity.Pod
@@ -35,7 +35,7 @@ func Encode(b *lease.Block) v1alpha1.IPBlockSpec {
 			Address: p.Addr.String(), Pod: pod, Interface: p.Identity.Interface, Kind: p.Identity.Kind, Releasing: p.Releasing,
 			Bearers: string(p.Bearers),
 		})
-		pins = append(pins, formatLastPart(p.Addr)+"="+pod)
+		pins = append(pins, formatLastAddressGroup(p.Addr)+"="+pod)
 	}
 	spec.Summary.Leases = strings.Join(leases, " ")
 	spec.Summary.Pins = strings.Join(pins, " ")
@@ -63,8 +63,8 @@ func formatRanges(b *lease.Block, set lease.Set, formatAddr func(netip.Addr) str
 	return all
 }
 
-// formatLastPart returns the last byte of an IPv4 address, or the last group of an IPv6 address.
-func formatLastPart(addr netip.Addr) string {
+// formatLastAddressGroup returns the last byte of an IPv4 address, or the last group of an IPv6 address.
+func formatLastAddressGroup(addr netip.Addr) string {
 	if addr.Is4() {
 		return strconv.Itoa(int(addr.As4()[3]))
 	}
@@ -87,7 +87,7 @@ func Decode(stored *v1alpha1.IPBlock) (lease.Block, error) {
 	}
 	b.Version = stored.ResourceVersion
 	for _, l := range stored.Spec.Leases {
-		set, err := decodeSet(prefix, l.Addresses)
+		set, err := parseAddressRanges(prefix, l.Addresses)
 		if err != nil {
 			return lease.Block{}, fmt.Errorf("lease of node %s: %w", l.Node, err)
 		}
@@ -122,8 +122,8 @@ func decodePin(p v1alpha1.Pin) (lease.Pin, error) {
 	}, nil
 }
 
-// decodeSet parses single addresses and ranges into a set. A duplicate address is an error.
-func decodeSet(prefix netip.Prefix, texts []string) (lease.Set, error) {
+// parseAddressRanges parses single addresses and ranges into a set. A duplicate address is an error.
+func parseAddressRanges(prefix netip.Prefix, texts []string) (lease.Set, error) {
 	var set lease.Set
 	for _, text := range texts {
 		first, last, isRange := strings.Cut(text, "-")
@@ -151,12 +151,12 @@ func decodeSet(prefix netip.Prefix, texts []string) (lease.Set, error) {
 	return set, nil
 }
 
-var errZone = errors.New("an address with a zone is not allowed")
+var errAddressHasZone = errors.New("an address with a zone is not allowed")
 
 func parseAddr(text string) (netip.Addr, error) {
 	addr, err := netip.ParseAddr(text)
 	if err == nil && addr.Zone() != "" {
-		err = fmt.Errorf("%q: %w", text, errZone)
+		err = fmt.Errorf("%q: %w", text, errAddressHasZone)
 	}
 	return addr, err
 }

@@ -23,9 +23,9 @@ type Object struct {
 	Routed lease.Set
 }
 
-// NewObject decodes an IPBlock that a cache receives.
-func NewObject(stored *v1alpha1.IPBlock) *Object {
-	o := &Object{ObjectMeta: metav1.ObjectMeta{Name: stored.Name, ResourceVersion: stored.ResourceVersion}, Routed: Routed(stored.Labels)}
+// DecodeForCache decodes an IPBlock that a cache receives.
+func DecodeForCache(stored *v1alpha1.IPBlock) *Object {
+	o := &Object{ObjectMeta: metav1.ObjectMeta{Name: stored.Name, ResourceVersion: stored.ResourceVersion}, Routed: RoutedAddressesFromLabels(stored.Labels)}
 	if o.Block, o.Err = Decode(stored); o.Err != nil {
 		o.Block = lease.Block{}
 	}
@@ -42,9 +42,9 @@ func (o *Object) DeepCopyObject() runtime.Object {
 // Empty reports whether the block has neither leases nor pins.
 func (o *Object) Empty() bool { return o.Err == nil && o.Block.Empty() }
 
-// Taken returns the block's addresses that no node can newly lease, because they are already leased or
+// LeasedOrPinned returns the block's addresses that no node can newly lease, because they are already leased or
 // pinned. If the IPBlock is invalid, all its addresses count as taken.
-func (o *Object) Taken() lease.Set {
+func (o *Object) LeasedOrPinned() lease.Set {
 	if o.Err != nil {
 		return 1<<lease.Size - 1
 	}

@@ -25,12 +25,12 @@ func TestTakenIsLeasedOrPinnedOrAllOfAnInvalidBlock(t *testing.T) {
 			{Address: "10.6.168.111", Pod: "default/web-1", Interface: "eth0"},
 		},
 	}}
-	if got := NewObject(stored).Taken().String(); got != "5-7,9,15" {
+	if got := DecodeForCache(stored).LeasedOrPinned().String(); got != "5-7,9,15" {
 		t.Errorf("taken %s, want 5-7,9,15", got)
 	}
 	stored.Spec.Leases[1].Addresses = []string{"10.6.168.101"} // leased twice
-	o := NewObject(stored)
-	if got := o.Taken().Len(); o.Err == nil || o.Empty() || got != lease.Size {
+	o := DecodeForCache(stored)
+	if got := o.LeasedOrPinned().Len(); o.Err == nil || o.Empty() || got != lease.Size {
 		t.Errorf("error %v, %d addresses taken, want all of an invalid block", o.Err, got)
 	}
 }
@@ -40,7 +40,7 @@ func TestObjectTakesNoMoreMemoryThanItsIPBlock(t *testing.T) {
 	for name, busy := range map[string]int{"without pins": 0, "all pinned": lease.Size} {
 		stored := exampleJSON(t, busy)
 		raw := memoryOf(t, func() any { return decodeJSON(t, stored) })
-		decoded := memoryOf(t, func() any { return NewObject(decodeJSON(t, stored)) })
+		decoded := memoryOf(t, func() any { return DecodeForCache(decodeJSON(t, stored)) })
 		if decoded > raw {
 			t.Errorf("%s: %d bytes, and the IPBlock takes %d", name, decoded, raw)
 		}

@@ -9,9 +9,9 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// Prefixes iterates over the blocks that contain addresses of the set, in ascending order and without
+// BlocksOverlapping iterates over the blocks that contain addresses of the set, in ascending order and without
 // duplicates. An IPv6 pool can span far too many blocks: check its size first, or stop early.
-func Prefixes(set *netipx.IPSet) iter.Seq[netip.Prefix] {
+func BlocksOverlapping(set *netipx.IPSet) iter.Seq[netip.Prefix] {
 	return func(yield func(netip.Prefix) bool) {
 		var last netip.Prefix
 		for _, r := range set.Ranges() {

@@ -13,7 +13,7 @@ func TestPrefixesCoverAPoolOnceInOrder(t *testing.T) {
 		t.Fatal(err)
 	}
 	var got []string
-	for p := range Prefixes(addrs) {
+	for p := range BlocksOverlapping(addrs) {
 		got = append(got, p.String())
 	}
 	want := []string{"10.6.168.96/28", "10.6.168.112/28", "10.6.168.128/28", "255.255.255.240/28"}

@@ -8,12 +8,12 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// offsetDigits are the digits in the value of [v1alpha1.RoutedLabel], one for each offset in a block.
-const offsetDigits = "0123456789abcdef"
+// addressOffsetHexDigits are the digits in the value of [v1alpha1.RoutedLabel], one for each offset in a block.
+const addressOffsetHexDigits = "0123456789abcdef"
 
-// EncodeVia encodes a node's next-hop address as a label value. An IPBlock has such a label for each node
+// EncodeNextHopLabel encodes a node's next-hop address as a label value. An IPBlock has such a label for each node
 // that leases some of its addresses. The zero Addr gives an empty value.
-func EncodeVia(addr netip.Addr) string {
+func EncodeNextHopLabel(addr netip.Addr) string {
 	switch {
 	case !addr.IsValid():
 		return ""
@@ -24,9 +24,9 @@ func EncodeVia(addr netip.Addr) string {
 	return strings.ReplaceAll(addr.StringExpanded(), ":", "-")
 }
 
-// Via returns the next-hop address that an IPBlock's labels record for the node with this UID. It returns the
-// zero Addr if they record none.
-func Via(labels map[string]string, nodeUID string) netip.Addr {
+// NextHopFromLabels returns the next-hop address that an IPBlock's labels record for the node with this UID.
+// It returns the zero Addr if they record none.
+func NextHopFromLabels(labels map[string]string, nodeUID string) netip.Addr {
 	addr, err := netip.ParseAddr(strings.ReplaceAll(labels[v1alpha1.LesseeLabelPrefix+nodeUID], "-", ":"))
 	if err != nil {
 		return netip.Addr{}
@@ -34,25 +34,25 @@ func Via(labels map[string]string, nodeUID string) netip.Addr {
 	return addr
 }
 
-// EncodeRouted returns the value of [v1alpha1.RoutedLabel] for a set of addresses. It returns nil for the
+// EncodeRoutedLabel returns the value of [v1alpha1.RoutedLabel] for a set of addresses. It returns nil for the
 // empty set, which means that the block gets no such label.
-func EncodeRouted(routed lease.Set) *string {
+func EncodeRoutedLabel(routed lease.Set) *string {
 	if routed == 0 {
 		return nil
 	}
 	var digits strings.Builder
 	for o := range routed.Offsets() {
-		digits.WriteByte(offsetDigits[o])
+		digits.WriteByte(addressOffsetHexDigits[o])
 	}
 	text := digits.String()
 	return &text
 }
 
-// Routed returns the addresses that an IPBlock's labels mark as reachable through the nodes of their pods. It
-// returns the empty set if the label is invalid.
-func Routed(labels map[string]string) (routed lease.Set) {
+// RoutedAddressesFromLabels returns the addresses that an IPBlock's labels mark as reachable through the
+// nodes of their pods. It returns the empty set if the label is invalid.
+func RoutedAddressesFromLabels(labels map[string]string) (routed lease.Set) {
 	for _, digit := range labels[v1alpha1.RoutedLabel] {
-		o := strings.IndexRune(offsetDigits, digit)
+		o := strings.IndexRune(addressOffsetHexDigits, digit)
 		if o < 0 {
 			return 0
 		}

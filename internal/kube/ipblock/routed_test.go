@@ -13,15 +13,15 @@ import (
 func TestRoutedAddressesAreReadAsWritten(t *testing.T) {
 	for set := range 1 << lease.Size {
 		labels := map[string]string{}
-		if value := EncodeRouted(lease.Set(set)); value != nil {
+		if value := EncodeRoutedLabel(lease.Set(set)); value != nil {
 			labels[v1alpha1.RoutedLabel] = *value
 		}
-		if got := Routed(labels); got != lease.Set(set) {
+		if got := RoutedAddressesFromLabels(labels); got != lease.Set(set) {
 			t.Fatalf("%s became %s", lease.Set(set), got)
 		}
 	}
 	for _, wrong := range []string{"", "x", "1-3", "0F"} {
-		if got := Routed(map[string]string{v1alpha1.RoutedLabel: wrong}); got != 0 {
+		if got := RoutedAddressesFromLabels(map[string]string{v1alpha1.RoutedLabel: wrong}); got != 0 {
 			t.Errorf("%q has the addresses %s", wrong, got)
 		}
 	}
@@ -29,12 +29,12 @@ func TestRoutedAddressesAreReadAsWritten(t *testing.T) {
 
 func TestAddressOfALesseeIsReadAsWritten(t *testing.T) {
 	for _, addr := range []netip.Addr{{}, netip.MustParseAddr("172.18.0.3"), netip.MustParseAddr("fd18::3"), netip.MustParseAddr("::1")} {
-		labels := map[string]string{v1alpha1.LesseeLabelPrefix + "a": EncodeVia(addr)}
-		if got := Via(labels, "a"); got != addr {
+		labels := map[string]string{v1alpha1.LesseeLabelPrefix + "a": EncodeNextHopLabel(addr)}
+		if got := NextHopFromLabels(labels, "a"); got != addr {
 			t.Errorf("%s became %s", addr, got)
 		}
-		if wrong := validation.IsValidLabelValue(EncodeVia(addr)); len(wrong) > 0 {
-			t.Errorf("%q is no value of a label: %q", EncodeVia(addr), wrong)
+		if wrong := validation.IsValidLabelValue(EncodeNextHopLabel(addr)); len(wrong) > 0 {
+			t.Errorf("%q is no value of a label: %q", EncodeNextHopLabel(addr), wrong)
 		}
 	}
 }

@@ -16,19 +16,19 @@ import (
 // dialTimeout is client-go's default, both for the dial timeout and for the TCP keep-alive period.
 const dialTimeout = 30 * time.Second
 
-// Open returns a History that loads and saves its [State] in the file at path. If the file is missing or
+// OpenHistory returns a History that loads and saves its [State] in the file at path. If the file is missing or
 // invalid, the History starts with an empty state.
-func Open(path string) *History {
+func OpenHistory(path string) *History {
 	var m State
 	if text, err := os.ReadFile(path); err != nil || json.Unmarshal(text, &m) != nil {
 		m = State{}
 	}
-	return New(m, func(m State) error { return writeMemory(path, m) })
+	return New(m, func(m State) error { return writeStateFile(path, m) })
 }
 
-// writeMemory atomically replaces the state file at path. It needs no fsync, because the previous state is
+// writeStateFile atomically replaces the state file at path. It needs no fsync, because the previous state is
 // still valid if a crash loses the write.
-func writeMemory(path string, m State) error {
+func writeStateFile(path string, m State) error {
 	text, err := json.Marshal(m)
 	if err != nil {
 		return err
@@ -39,9 +39,9 @@ func writeMemory(path string, m State) error {
 	return os.Rename(path+".new", path)
 }
 
-// Guard makes every client that is built from rc check for a restore of etcd. The clients call
-// [History.Verify] before each request, and [History.RequestCheck] when a connection closes.
-func (h *History) Guard(rc *rest.Config) {
+// GuardClientConfig makes every client that is built from rc check for a restore of etcd. The clients call
+// [History.VerifyNotRestored] before each request, and [History.RequestRestoreCheck] when a connection closes.
+func (h *History) GuardClientConfig(rc *rest.Config) {
 	dial := rc.Dial
 	if dial == nil {
 		dial = (&net.Dialer{Timeout: dialTimeout, KeepAlive: dialTimeout}).DialContext
@@ -51,26 +51,26 @@ func (h *History) Guard(rc *rest.Config) {
 		if err != nil {
 			return nil, err
 		}
-		return &notifyingConn{Conn: c, onClose: sync.OnceFunc(h.RequestCheck)}, nil
+		return &closeNotifyingConn{Conn: c, onClose: sync.OnceFunc(h.RequestRestoreCheck)}, nil
 	}
-	rc.Wrap(h.Transport)
+	rc.Wrap(h.WrapTransport)
 }
 
-// Transport returns a transport that sends a request through next only after [History.Verify] has ruled out a
-// restore of etcd.
-func (h *History) Transport(next http.RoundTripper) http.RoundTripper {
-	return &verifyingTransport{next: next, history: h}
+// WrapTransport returns a transport that sends a request through next only after [History.VerifyNotRestored]
+// has ruled out a restore of etcd.
+func (h *History) WrapTransport(next http.RoundTripper) http.RoundTripper {
+	return &restoreCheckingTransport{next: next, history: h}
 }
 
-// notifyingConn is a connection that calls onClose when it fails or is closed, before its user sees the
+// closeNotifyingConn is a connection that calls onClose when it fails or is closed, before its user sees the
 // error.
-type notifyingConn struct {
+type closeNotifyingConn struct {
 	net.Conn
 	onClose func()
 }
 
 // Read implements [net.Conn]. Any error but a timeout counts as the end of the connection.
-func (c *notifyingConn) Read(b []byte) (int, error) {
+func (c *closeNotifyingConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
 	if err != nil && !errors.Is(err, os.ErrDeadlineExceeded) {
 		c.onClose()
@@ -78,20 +78,20 @@ func (c *notifyingConn) Read(b []byte) (int, error) {
 	return n, err
 }
 
-func (c *notifyingConn) Close() error {
+func (c *closeNotifyingConn) Close() error {
 	c.onClose()
 	return c.Conn.Close()
 }
 
-type verifyingTransport struct {
+type restoreCheckingTransport struct {
 	next    http.RoundTripper
 	history *History
 }
 
 // RoundTrip sends the request unless etcd was restored or the check for a restore fails.
-func (g *verifyingTransport) RoundTrip(r *http.Request) (*http.Response, error) {
-	if r.Context().Value(skipCheckKey{}) == nil {
-		if err := g.history.Verify(r.Context()); err != nil {
+func (g *restoreCheckingTransport) RoundTrip(r *http.Request) (*http.Response, error) {
+	if r.Context().Value(skipRestoreCheckKey{}) == nil {
+		if err := g.history.VerifyNotRestored(r.Context()); err != nil {
 			if r.Body != nil {
 				err = errors.Join(err, r.Body.Close())
 			}
@@ -101,10 +101,10 @@ func (g *verifyingTransport) RoundTrip(r *http.Request) (*http.Response, error) 
 	return g.next.RoundTrip(r)
 }
 
-// skipCheckKey is the context key that exempts a request from the check for a restore of etcd
-// ([History.Verify]). The requests that perform this check carry the key.
-type skipCheckKey struct{}
+// skipRestoreCheckKey is the context key that exempts a request from the check for a restore of etcd
+// ([History.VerifyNotRestored]). The requests that perform this check carry the key.
+type skipRestoreCheckKey struct{}
 
-func withoutCheck(ctx context.Context) context.Context {
-	return context.WithValue(ctx, skipCheckKey{}, true)
+func withoutRestoreCheck(ctx context.Context) context.Context {
+	return context.WithValue(ctx, skipRestoreCheckKey{}, true)
 }

@@ -23,31 +23,32 @@ import (
 )
 
 const (
-	// ReplayWait is how long an agent assigns no new address after it has learned of a restore of etcd. Within this
-	// time, every agent that reaches the API server learns of the restore too and replays its journal, and
-	// the kubelets stop the pods that the API server no longer knows (30 seconds of grace by default).
-	ReplayWait = 90 * time.Second
-	// renewalsAfterHold is how often the leader election's Lease must be renewed after a restore of etcd to
-	// prove that the other nodes assign addresses again. The Lease is not renewed while the nodes wait
-	// ([ReplayWait]).
-	renewalsAfterHold = 3
-	// checkTimeout bounds one check for a restore of etcd.
-	checkTimeout = 10 * time.Second
+	// JournalReplayWait is how long an agent assigns no new address after it has learned of a restore of
+	// etcd. Within this time, every agent that reaches the API server learns of the restore too and replays
+	// its journal, and the kubelets stop the pods that the API server no longer knows (30 seconds of grace by
+	// default).
+	JournalReplayWait = 90 * time.Second
+	// leaseRenewalsProvingReplayDone is how often the leader election's Lease must be renewed after a restore
+	// of etcd to prove that the other nodes assign addresses again. The Lease is not renewed while the nodes
+	// wait ([JournalReplayWait]).
+	leaseRenewalsProvingReplayDone = 3
+	// restoreCheckTimeout bounds one check for a restore of etcd.
+	restoreCheckTimeout = 10 * time.Second
 	// initialRetryDelay and maxRetryDelay bound the backoff after a check for a restore of etcd has failed.
 	initialRetryDelay = 200 * time.Millisecond
 	maxRetryDelay     = 5 * time.Second
-	// awaitRetryDelay is the minimum delay before a starting program repeats a failed check for a restore of
-	// etcd ([History.AwaitPendingReplay]).
-	awaitRetryDelay = time.Second
+	// startupCheckRetryDelay is the minimum delay before a starting program repeats a failed check for a
+	// restore of etcd ([History.VerifyAndReportPendingReplay]).
+	startupCheckRetryDelay = time.Second
 )
 
 // ErrRestored means that etcd was restored, so the API server's objects have gone back in time. The agent must
 // discard everything that it has read from the API server.
 var ErrRestored = errors.New("the API server has gone back to an earlier state, as after a restore of etcd")
 
-// ErrReplaying is returned for work that must wait until the agents have replayed their journals after a
+// ErrReplayingJournals is returned for work that must wait until the agents have replayed their journals after a
 // restore of etcd.
-var ErrReplaying = fmt.Errorf("etcd was restored: the API server was set back to an earlier state, and new pods wait 90 s while the agents write their leases again: %w", lease.ErrNotStarted)
+var ErrReplayingJournals = fmt.Errorf("etcd was restored: the API server was set back to an earlier state, and new pods wait 90 s while the agents write their leases again: %w", lease.ErrNotStarted)
 
 // State is the part of a [History] that is saved to disk and survives a restart of the agent.
 type State struct {
@@ -105,17 +106,17 @@ func (h *History) SetClients(leases *kube.Leases, missesSeenChange func(context.
 	h.leases, h.missesSeenChange = leases, missesSeenChange
 }
 
-// RequestCheck schedules a check for a restore of etcd. Call it when a connection to the API server has
+// RequestRestoreCheck schedules a check for a restore of etcd. Call it when a connection to the API server has
 // closed, or on any other sign of a restore.
-func (h *History) RequestCheck() {
+func (h *History) RequestRestoreCheck() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.disconnects++
-	h.wakeChecker()
+	h.wakeRestoreCheckLoop()
 }
 
-// wakeChecker wakes [History.Run]. The caller holds h.mu.
-func (h *History) wakeChecker() { clock.Wake(h.checkNeeded) }
+// wakeRestoreCheckLoop wakes [History.Run]. The caller holds h.mu.
+func (h *History) wakeRestoreCheckLoop() { clock.Wake(h.checkNeeded) }
 
 // Run checks for a restore of etcd whenever a connection to the API server has closed. It returns
 // [ErrRestored] when it detects a restore, or nil after ctx has ended.
@@ -129,7 +130,7 @@ func (h *History) Run(ctx context.Context) error {
 		pauses := backoff.NewExponentialBackOff(
 			backoff.WithInitialInterval(initialRetryDelay), backoff.WithMaxInterval(maxRetryDelay), backoff.WithMaxElapsedTime(0))
 		err := backoff.Retry(func() error {
-			err := h.Verify(ctx)
+			err := h.VerifyNotRestored(ctx)
 			if errors.Is(err, ErrRestored) {
 				return backoff.Permanent(err)
 			}
@@ -141,17 +142,17 @@ func (h *History) Run(ctx context.Context) error {
 	}
 }
 
-// Verify returns nil if etcd has not been restored. It reads the leader election's Lease only if a connection
-// has closed since the last check. Concurrent callers share that read.
-func (h *History) Verify(ctx context.Context) error {
+// VerifyNotRestored returns nil if etcd has not been restored. It reads the leader election's Lease only if a
+// connection has closed since the last check. Concurrent callers share that read.
+func (h *History) VerifyNotRestored(ctx context.Context) error {
 	for {
-		if done, err := h.cachedVerdict(); done {
+		if done, err := h.cachedRestoreCheckResult(); done {
 			return err
 		}
 		result := h.sharedCheck.DoChan("", func() (any, error) {
-			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), checkTimeout)
+			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), restoreCheckTimeout)
 			defer cancel()
-			return nil, h.checkLease(ctx)
+			return nil, h.checkLeaseForRestore(ctx)
 		})
 		select {
 		case r := <-result:
@@ -164,9 +165,9 @@ func (h *History) Verify(ctx context.Context) error {
 	}
 }
 
-// cachedVerdict returns the result of the last check for a restore of etcd: [ErrRestored] or nil. done is
-// false if a new check is due.
-func (h *History) cachedVerdict() (done bool, err error) {
+// cachedRestoreCheckResult returns the result of the last check for a restore of etcd: [ErrRestored] or nil.
+// done is false if a new check is due.
+func (h *History) cachedRestoreCheckResult() (done bool, err error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.restored {
@@ -175,24 +176,24 @@ func (h *History) cachedVerdict() (done bool, err error) {
 	return h.checkedDisconnects == h.disconnects, nil
 }
 
-// checkLease reads the leader election's Lease to detect a restore of etcd. After a restore, the Lease lacks
-// a renewal that this agent has seen. checkLease then announces the restore by writing a new restore ID to
-// the Lease, unless another agent already has. The API server allows agents one new restore ID a day, so that
-// a compromised node cannot stall the others repeatedly. If the write is forbidden, each agent that detects
-// the restore handles it alone. The controller may write a restore ID at any time.
-func (h *History) checkLease(ctx context.Context) error {
+// checkLeaseForRestore reads the leader election's Lease to detect a restore of etcd. After a restore, the
+// Lease lacks a renewal that this agent has seen. checkLeaseForRestore then announces the restore by writing
+// a new restore ID to the Lease, unless another agent already has. The API server allows agents one new
+// restore ID a day, so that a compromised node cannot stall the others repeatedly. If the write is forbidden,
+// each agent that detects the restore handles it alone. The controller may write a restore ID at any time.
+func (h *History) checkLeaseForRestore(ctx context.Context) error {
 	h.mu.Lock()
 	disconnects, known := h.disconnects, h.memory
 	h.mu.Unlock()
-	missed, err := h.missesSeenChange(withoutCheck(ctx))
+	missed, err := h.missesSeenChange(withoutRestoreCheck(ctx))
 	if err != nil {
-		return checkError(err)
+		return wrapRestoreCheckError(err)
 	}
 	var l *coordinationv1.Lease
 	alone := false
 	changed := func(err error) bool { return apierrors.IsConflict(err) || apierrors.IsAlreadyExists(err) }
 	err = retry.OnError(retry.DefaultBackoff, changed, func() error {
-		l, err = h.leases.Get(withoutCheck(ctx), LeaseName, metav1.GetOptions{})
+		l, err = h.leases.Get(withoutRestoreCheck(ctx), ElectionLeaseName, metav1.GetOptions{})
 		if apierrors.IsNotFound(err) {
 			l, err = nil, nil
 		}
@@ -200,12 +201,12 @@ func (h *History) checkLease(ctx context.Context) error {
 			return err
 		}
 		now := RecordFromLease(l)
-		lost := l != nil && l.UID == known.Lease && now.hasLost(known.Seen)
+		lost := l != nil && l.UID == known.Lease && now.hasLostHistoryOf(known.Seen)
 		missedWithoutNewID := missed && now.RestoreID == known.Seen.RestoreID
 		if !lost && !missedWithoutNewID {
 			return nil
 		}
-		begun, err := h.writeRecord(ctx, l, now.withRestore(known.Seen, rand.Text()[:8]))
+		begun, err := h.writeRecordToLease(ctx, l, now.withRestore(known.Seen, rand.Text()[:8]))
 		if alone = apierrors.IsForbidden(err); alone {
 			return nil
 		}
@@ -214,19 +215,19 @@ func (h *History) checkLease(ctx context.Context) error {
 	})
 	switch {
 	case err != nil:
-		return checkError(err)
+		return wrapRestoreCheckError(err)
 	case alone:
 		h.recordUnannouncedRestore(l, disconnects)
 	default:
-		h.recordCheck(l, disconnects)
+		h.storeRestoreCheckResult(l, disconnects)
 	}
 	return nil
 }
 
-// checkError wraps the error of a failed check for a restore of etcd. An unrelated request, which waited for
-// the check, fails with this error. checkError strips the API status, because that request's caller would
-// take "not found" to refer to its own object.
-func checkError(err error) error {
+// wrapRestoreCheckError wraps the error of a failed check for a restore of etcd. An unrelated request, which
+// waited for the check, fails with this error. wrapRestoreCheckError strips the API status, because that
+// request's caller would take "not found" to refer to its own object.
+func wrapRestoreCheckError(err error) error {
 	var answer apierrors.APIStatus
 	if errors.As(err, &answer) {
 		err = errors.New(err.Error())
@@ -234,17 +235,17 @@ func checkError(err error) error {
 	return fmt.Errorf("find out whether the API server was set back: %w", err)
 }
 
-// writeRecord stores r in the Lease l, or creates the Lease if l is nil.
-func (h *History) writeRecord(ctx context.Context, l *coordinationv1.Lease, r Record) (*coordinationv1.Lease, error) {
-	next := &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Name: LeaseName}}
+// writeRecordToLease stores r in the Lease l, or creates the Lease if l is nil.
+func (h *History) writeRecordToLease(ctx context.Context, l *coordinationv1.Lease, r Record) (*coordinationv1.Lease, error) {
+	next := &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Name: ElectionLeaseName}}
 	if l != nil {
 		next = l.DeepCopy()
 	}
-	r.annotate(next)
+	r.writeToAnnotation(next)
 	if l == nil {
-		return h.leases.Create(withoutCheck(ctx), next, metav1.CreateOptions{})
+		return h.leases.Create(withoutRestoreCheck(ctx), next, metav1.CreateOptions{})
 	}
-	return h.leases.Update(withoutCheck(ctx), next, metav1.UpdateOptions{})
+	return h.leases.Update(withoutRestoreCheck(ctx), next, metav1.UpdateOptions{})
 }
 
 // recordUnannouncedRestore records a restore of etcd that this agent has detected, but was not allowed to
@@ -256,16 +257,16 @@ func (h *History) recordUnannouncedRestore(l *coordinationv1.Lease, disconnects 
 		h.memory.Lease = l.UID
 	}
 	h.restored, h.checkedDisconnects = h.checkedDisconnects > 0, disconnects
-	h.wakeChecker()
+	h.wakeRestoreCheckLoop()
 	h.mu.Unlock()
-	h.saveBestEffort()
+	h.saveStateBestEffort()
 }
 
-// recordCheck stores the result of a check for a restore of etcd. l is the leader election's Lease from a
-// quorum read, or nil if it does not exist. disconnects is the number of closed connections before that read.
-// If l announces a new restore, the agent must restart to discard what it has read. The first check is an
-// exception, because the agent has read nothing before it.
-func (h *History) recordCheck(l *coordinationv1.Lease, disconnects int) {
+// storeRestoreCheckResult stores the result of a check for a restore of etcd. l is the leader election's
+// Lease from a quorum read, or nil if it does not exist. disconnects is the number of closed connections
+// before that read. If l announces a new restore, the agent must restart to discard what it has read. The
+// first check is an exception, because the agent has read nothing before it.
+func (h *History) storeRestoreCheckResult(l *coordinationv1.Lease, disconnects int) {
 	now, uid := RecordFromLease(l), types.UID("")
 	if l != nil {
 		uid = l.UID
@@ -277,36 +278,36 @@ func (h *History) recordCheck(l *coordinationv1.Lease, disconnects int) {
 		h.memory = State{Seen: now, Unannounced: h.memory.Unannounced}
 	case now.RestoreID != seen.RestoreID:
 		h.memory.Seen, h.restored = now, h.checkedDisconnects > 0
-		h.wakeChecker()
-	case now.continues(seen):
+		h.wakeRestoreCheckLoop()
+	case now.continuesWithoutRestore(seen):
 		h.memory.Seen = now
 	}
 	h.memory.Lease, h.checkedDisconnects = uid, disconnects
 	h.mu.Unlock()
-	h.saveBestEffort()
+	h.saveStateBestEffort()
 }
 
-// Observe takes the leader election's Lease from a watch event or a write, and remembers its latest renewal.
+// ObserveLease takes the leader election's Lease from a watch event or a write, and remembers its latest renewal.
 // If the Lease announces a new restore of etcd, Observe schedules a check instead.
-func (h *History) Observe(l *coordinationv1.Lease) {
+func (h *History) ObserveLease(l *coordinationv1.Lease) {
 	now := RecordFromLease(l)
 	h.mu.Lock()
 	switch {
-	case l != nil && now.continues(h.memory.Seen):
+	case l != nil && now.continuesWithoutRestore(h.memory.Seen):
 		h.memory.Lease, h.memory.Seen = l.UID, now
 	case now.Restores > h.memory.Seen.Restores: // Another agent has detected a restore.
 		h.disconnects++
-		h.wakeChecker()
+		h.wakeRestoreCheckLoop()
 	}
 	h.mu.Unlock()
-	h.saveBestEffort()
+	h.saveStateBestEffort()
 }
 
-// saveBestEffort saves the [State] to disk and ignores errors. A failed save is tolerable: the next agent
+// saveStateBestEffort saves the [State] to disk and ignores errors. A failed save is tolerable: the next agent
 // merely compares the leader election's Lease with an older state, or with none.
-func (h *History) saveBestEffort() { _ = h.saveMemory() }
+func (h *History) saveStateBestEffort() { _ = h.saveState() }
 
-func (h *History) saveMemory() error {
+func (h *History) saveState() error {
 	h.saveMu.Lock()
 	defer h.saveMu.Unlock()
 	h.mu.Lock()
@@ -315,51 +316,51 @@ func (h *History) saveMemory() error {
 	return h.save(m)
 }
 
-// Renew adds a random mark to the leader election's Lease, which is about to be renewed. If the mark is
+// AddRenewalMark adds a random mark to the leader election's Lease, which is about to be renewed. If the mark is
 // missing later, etcd was restored. The Lease may have lost its [Record], for example because it was deleted
 // by hand. Renew then continues the last record seen.
-func (h *History) Renew(l *coordinationv1.Lease) {
+func (h *History) AddRenewalMark(l *coordinationv1.Lease) {
 	r := RecordFromLease(l)
 	if r.Renewals == 0 {
 		h.mu.Lock()
 		r = h.memory.Seen
 		h.mu.Unlock()
 	}
-	r.withRenewal(rand.Text()[:6]).annotate(l)
+	r.withRenewal(rand.Text()[:6]).writeToAnnotation(l)
 }
 
-// AwaitPendingReplay waits until the check for a restore of etcd succeeds ([History.Verify]) or ctx ends. It
-// then reports whether the node must still replay its journal, and how long it must assign no new address
-// ([History.PendingReplay]).
-func (h *History) AwaitPendingReplay(ctx context.Context) (assignDelay time.Duration, pending bool) {
-	for h.Verify(ctx) != nil && ctx.Err() == nil {
-		clock.Sleep(ctx, wait.Jitter(awaitRetryDelay, 1), nil)
+// VerifyAndReportPendingReplay waits until the check for a restore of etcd succeeds
+// ([History.VerifyNotRestored]) or ctx ends. It then reports whether the node must still replay its journal,
+// and how long it must assign no new address ([History.PendingJournalReplay]).
+func (h *History) VerifyAndReportPendingReplay(ctx context.Context) (assignDelay time.Duration, pending bool) {
+	for h.VerifyNotRestored(ctx) != nil && ctx.Err() == nil {
+		clock.Sleep(ctx, wait.Jitter(startupCheckRetryDelay, 1), nil)
 	}
-	return h.PendingReplay()
+	return h.PendingJournalReplay()
 }
 
-// PendingReplay reports whether this node must still replay its journal after a restore of etcd. assignDelay
-// is how long the node must assign no new address. It is zero if the other nodes already assign addresses
-// again.
-func (h *History) PendingReplay() (assignDelay time.Duration, pending bool) {
+// PendingJournalReplay reports whether this node must still replay its journal after a restore of etcd.
+// assignDelay is how long the node must assign no new address. It is zero if the other nodes already assign
+// addresses again.
+func (h *History) PendingJournalReplay() (assignDelay time.Duration, pending bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	seen := h.memory.Seen
 	switch {
 	case h.memory.Unannounced:
-		return ReplayWait, true
+		return JournalReplayWait, true
 	case h.memory.ReplayedID == seen.RestoreID:
 		return 0, false
-	case seen.Renewals-seen.RenewalsAtRestore >= renewalsAfterHold:
+	case seen.Renewals-seen.RenewalsAtRestore >= leaseRenewalsProvingReplayDone:
 		return 0, true
 	}
-	return ReplayWait, true
+	return JournalReplayWait, true
 }
 
-// MarkReplayed records that the node has replayed its journal after the latest restore of etcd.
-func (h *History) MarkReplayed() error {
+// MarkJournalReplayed records that the node has replayed its journal after the latest restore of etcd.
+func (h *History) MarkJournalReplayed() error {
 	h.mu.Lock()
 	h.memory.ReplayedID, h.memory.Unannounced = h.memory.Seen.RestoreID, false
 	h.mu.Unlock()
-	return h.saveMemory()
+	return h.saveState()
 }

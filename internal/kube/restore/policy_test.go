@@ -18,14 +18,14 @@ const day = 8640
 func ofLease(was, is Record, change func(*coordinationv1.Lease)) policytest.Write {
 	holder := "controller"
 	old := &coordinationv1.Lease{
-		ObjectMeta: metav1.ObjectMeta{Namespace: policytest.Namespace, Name: LeaseName},
+		ObjectMeta: metav1.ObjectMeta{Namespace: policytest.Namespace, Name: ElectionLeaseName},
 		Spec:       coordinationv1.LeaseSpec{HolderIdentity: &holder},
 	}
 	if was.Renewals > 0 {
-		was.annotate(old)
+		was.writeToAnnotation(old)
 	}
 	next := old.DeepCopy()
-	is.annotate(next)
+	is.writeToAnnotation(next)
 	if change != nil {
 		change(next)
 	}

@@ -17,20 +17,20 @@ import (
 )
 
 const (
-	// LeaseName is the name of the leader election's Lease in Holdfast's namespace.
-	LeaseName = "holdfast"
-	// Annotation is the key of the annotation that holds the [Record] in the leader election's Lease. Agents
-	// of older releases, which do not detect restores, leave the annotation unchanged when they renew the
-	// Lease.
-	Annotation = "holdfast.dev/history"
-	// maxMarks is how many of the Lease's last renewals a [Record] remembers, each by a random mark. That is
-	// enough: renewals are ten seconds apart, and an agent looks for the last mark that it saw within seconds
-	// after losing its connection.
-	maxMarks = 16
+	// ElectionLeaseName is the name of the leader election's Lease in Holdfast's namespace.
+	ElectionLeaseName = "holdfast"
+	// HistoryAnnotation is the key of the annotation that holds the [Record] in the leader election's Lease.
+	// Agents of older releases, which do not detect restores, leave the annotation unchanged when they renew
+	// the Lease.
+	HistoryAnnotation = "holdfast.dev/history"
+	// maxRenewalMarks is how many of the Lease's last renewals a [Record] remembers, each by a random mark.
+	// That is enough: renewals are ten seconds apart, and an agent looks for the last mark that it saw within
+	// seconds after losing its connection.
+	maxRenewalMarks = 16
 )
 
 // Record is the history of the leader election's Lease: its renewals, and the restores of etcd. It is stored
-// in the Lease's [Annotation].
+// in the Lease's [HistoryAnnotation].
 type Record struct {
 	// RestoreID is a random string that changes with each restore of etcd. It is empty before the first
 	// restore. Restores counts the restores detected so far.
@@ -47,32 +47,33 @@ type Record struct {
 // RecordFromLease returns the record stored in a Lease, or the zero Record if l is nil or has no valid record.
 func RecordFromLease(l *coordinationv1.Lease) Record {
 	var r Record
-	if l == nil || json.Unmarshal([]byte(l.Annotations[Annotation]), &r) != nil {
+	if l == nil || json.Unmarshal([]byte(l.Annotations[HistoryAnnotation]), &r) != nil {
 		return Record{}
 	}
 	return r
 }
 
-// annotate writes the record into the annotation of a Lease.
-func (r Record) annotate(l *coordinationv1.Lease) {
+// writeToAnnotation writes the record into the annotation of a Lease.
+func (r Record) writeToAnnotation(l *coordinationv1.Lease) {
 	text, _ := json.Marshal(r) // Marshaling strings and numbers cannot fail.
 	if l.Annotations == nil {
 		l.Annotations = map[string]string{}
 	}
-	l.Annotations[Annotation] = string(text)
+	l.Annotations[HistoryAnnotation] = string(text)
 }
 
 // withRenewal returns the record after one more renewal of the Lease. mark is the random string that
 // identifies this renewal.
 func (r Record) withRenewal(mark string) Record {
 	marks := append(r.Marks[:len(r.Marks):len(r.Marks)], mark)
-	r.Renewals, r.Marks = r.Renewals+1, marks[max(0, len(marks)-maxMarks):]
+	r.Renewals, r.Marks = r.Renewals+1, marks[max(0, len(marks)-maxRenewalMarks):]
 	return r
 }
 
-// continues reports whether r can have developed from the earlier record seen without a restore of etcd. It
-// is false if r lacks the latest renewal in seen, or identifies that renewal by a different random mark.
-func (r Record) continues(seen Record) bool {
+// continuesWithoutRestore reports whether r can have developed from the earlier record seen without a restore
+// of etcd. It is false if r lacks the latest renewal in seen, or identifies that renewal by a different
+// random mark.
+func (r Record) continuesWithoutRestore(seen Record) bool {
 	since := r.Renewals - seen.Renewals
 	if r.RestoreID != seen.RestoreID || since < 0 {
 		return false
@@ -83,10 +84,10 @@ func (r Record) continues(seen Record) bool {
 	return r.Marks[len(r.Marks)-1-since] == seen.Marks[len(seen.Marks)-1]
 }
 
-// hasLost reports whether r lacks renewals or restores that the earlier record seen contains. Such a loss
+// hasLostHistoryOf reports whether r lacks renewals or restores that the earlier record seen contains. Such a loss
 // means that etcd was restored, and that no agent has announced the restore in the Lease yet.
-func (r Record) hasLost(seen Record) bool {
-	lostRenewals := r.RestoreID == seen.RestoreID && !r.continues(seen)
+func (r Record) hasLostHistoryOf(seen Record) bool {
+	lostRenewals := r.RestoreID == seen.RestoreID && !r.continuesWithoutRestore(seen)
 	return r.Restores < seen.Restores || lostRenewals
 }
 

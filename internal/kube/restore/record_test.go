@@ -27,8 +27,8 @@ func TestRecordIsLostIfItIsNotInThePast(t *testing.T) {
 		lost bool
 	}{
 		"no-renewal-since":                 {seen, false},
-		"some-renewals-since":              {seen.after(maxMarks-1, "c"), false},
-		"more-renewals-than-marks":         {seen.after(3*maxMarks, "c"), false},
+		"some-renewals-since":              {seen.after(maxRenewalMarks-1, "c"), false},
+		"more-renewals-than-marks":         {seen.after(3*maxRenewalMarks, "c"), false},
 		"earlier-state":                    {old, true},
 		"earlier-state-renewed-less":       {old.after(2, "c"), true},
 		"earlier-state-renewed-as-often":   {old.after(5, "c"), true},
@@ -38,58 +38,58 @@ func TestRecordIsLostIfItIsNotInThePast(t *testing.T) {
 		"and-the-lease-was-renewed-since":  {second.after(2, "c"), false},
 	} {
 		t.Run(claim, func(t *testing.T) {
-			if got := c.now.hasLost(seen); got != c.lost {
+			if got := c.now.hasLostHistoryOf(seen); got != c.lost {
 				t.Errorf("lost %t, want %t", got, c.lost)
 			}
 		})
 	}
-	if !seen.hasLost(second) {
+	if !seen.hasLostHistoryOf(second) {
 		t.Error("the state before the last restore is taken for a new era")
 	}
-	if (Record{}).hasLost(Record{}) || seen.hasLost(Record{}) {
+	if (Record{}).hasLostHistoryOf(Record{}) || seen.hasLostHistoryOf(Record{}) {
 		t.Error("an agent that has seen nothing misses something")
 	}
 }
 
 func TestRecordSurvivesTheLease(t *testing.T) {
 	l := &coordinationv1.Lease{}
-	want := Record{RestoreID: "second", Restores: 1, RenewalsAtRestore: 3}.after(2*maxMarks, "a")
-	want.annotate(l)
+	want := Record{RestoreID: "second", Restores: 1, RenewalsAtRestore: 3}.after(2*maxRenewalMarks, "a")
+	want.writeToAnnotation(l)
 	got := RecordFromLease(l)
-	if fmt.Sprint(got) != fmt.Sprint(want) || len(got.Marks) != maxMarks {
+	if fmt.Sprint(got) != fmt.Sprint(want) || len(got.Marks) != maxRenewalMarks {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
 }
 
 func TestNodeRestatesItsLeasesOnceInAnEra(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "history")
-	h := Open(path)
+	h := OpenHistory(path)
 	lease := func(r Record, uid types.UID) *coordinationv1.Lease {
 		l := &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{UID: uid}}
-		r.annotate(l)
+		r.writeToAnnotation(l)
 		return l
 	}
-	if _, pending := h.PendingReplay(); pending {
+	if _, pending := h.PendingJournalReplay(); pending {
 		t.Error("without a restore there is nothing to restate")
 	}
 	restored := Record{}.after(9, "a").withRestore(Record{}, "second")
-	h.recordCheck(lease(restored, "first"), 1)
-	if hold, pending := Open(path).PendingReplay(); !pending || hold != ReplayWait {
+	h.storeRestoreCheckResult(lease(restored, "first"), 1)
+	if hold, pending := OpenHistory(path).PendingJournalReplay(); !pending || hold != JournalReplayWait {
 		t.Errorf("an agent that starts during a restore waits %s, pending %t", hold, pending)
 	}
-	h.recordCheck(lease(restored.after(renewalsAfterHold, "b"), "first"), 1)
-	if hold, pending := h.PendingReplay(); !pending || hold != 0 {
+	h.storeRestoreCheckResult(lease(restored.after(leaseRenewalsProvingReplayDone, "b"), "first"), 1)
+	if hold, pending := h.PendingJournalReplay(); !pending || hold != 0 {
 		t.Errorf("an agent that comes late waits %s, pending %t", hold, pending)
 	}
-	if err := h.MarkReplayed(); err != nil {
+	if err := h.MarkJournalReplayed(); err != nil {
 		t.Fatal(err)
 	}
-	if _, pending := Open(path).PendingReplay(); pending {
+	if _, pending := OpenHistory(path).PendingJournalReplay(); pending {
 		t.Error("the next agent of the node restates the leases again")
 	}
-	h = Open(path)
-	h.recordCheck(lease(Record{}.after(1, "c"), "second"), 1)
-	if _, pending := h.PendingReplay(); pending {
+	h = OpenHistory(path)
+	h.storeRestoreCheckResult(lease(Record{}.after(1, "c"), "second"), 1)
+	if _, pending := h.PendingJournalReplay(); pending {
 		t.Error("a new installation is taken for a restore")
 	}
 }

@@ -20,20 +20,20 @@ import (
 func TestAgentThatMayNotBeginAnEraRestatesItsJournalAlone(t *testing.T) {
 	stored := &coordinationv1.Lease{
 		TypeMeta:   metav1.TypeMeta{APIVersion: "coordination.k8s.io/v1", Kind: "Lease"},
-		ObjectMeta: metav1.ObjectMeta{Name: LeaseName, UID: "lease"},
+		ObjectMeta: metav1.ObjectMeta{Name: ElectionLeaseName, UID: "lease"},
 	}
 	early := Record{RestoreID: "ABCDEFGH", Restores: 1}
-	for range 2 * renewalsAfterHold { // so the other nodes do not wait any more
+	for range 2 * leaseRenewalsProvingReplayDone { // so the other nodes do not wait any more
 		early = early.withRenewal("AAAAAA")
 	}
-	early.annotate(stored)
+	early.writeToAnnotation(stored)
 	refused := 0
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		var answer any = stored
 		w.Header().Set("Content-Type", "application/json")
 		if r.Method != http.MethodGet {
 			refused++
-			answer = apierrors.NewForbidden(schema.GroupResource{Resource: "leases"}, LeaseName, nil).Status()
+			answer = apierrors.NewForbidden(schema.GroupResource{Resource: "leases"}, ElectionLeaseName, nil).Status()
 			w.WriteHeader(http.StatusForbidden)
 		}
 		if err := json.NewEncoder(w).Encode(answer); err != nil {
@@ -47,20 +47,20 @@ func TestAgentThatMayNotBeginAnEraRestatesItsJournalAlone(t *testing.T) {
 	}
 	h := New(State{Lease: "lease", Seen: early.withRenewal("BBBBBB"), ReplayedID: early.RestoreID}, func(State) error { return nil })
 	h.SetClients(clients.Leases("kube-system"), func(context.Context) (bool, error) { return false, nil })
-	if err := h.Verify(t.Context()); err != nil {
+	if err := h.VerifyNotRestored(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if hold, pending := h.PendingReplay(); !pending || hold != ReplayWait {
-		t.Errorf("pending %t for %s, want %s", pending, hold, ReplayWait)
+	if hold, pending := h.PendingJournalReplay(); !pending || hold != JournalReplayWait {
+		t.Errorf("pending %t for %s, want %s", pending, hold, JournalReplayWait)
 	}
-	if err := h.MarkReplayed(); err != nil {
+	if err := h.MarkJournalReplayed(); err != nil {
 		t.Fatal(err)
 	}
-	h.RequestCheck()
-	if err := h.Verify(t.Context()); err != nil {
+	h.RequestRestoreCheck()
+	if err := h.VerifyNotRestored(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if _, pending := h.PendingReplay(); pending || refused != 1 {
+	if _, pending := h.PendingJournalReplay(); pending || refused != 1 {
 		t.Errorf("pending %t after %d refusals, want that one restore is noticed once", pending, refused)
 	}
 }

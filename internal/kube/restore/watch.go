@@ -11,20 +11,20 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube/watch"
 )
 
-// NewInformer returns an informer that caches only the leader election's Lease.
-func NewInformer(leases *kube.Leases) watch.Informer[*coordinationv1.Lease] {
+// NewElectionLeaseInformer returns an informer that caches only the leader election's Lease.
+func NewElectionLeaseInformer(leases *kube.Leases) watch.Informer[*coordinationv1.Lease] {
 	return watch.New(leases, &coordinationv1.Lease{}, watch.Options[*coordinationv1.Lease]{
-		Narrow: func(o *metav1.ListOptions) { o.FieldSelector = "metadata.name=" + LeaseName },
+		Narrow: func(o *metav1.ListOptions) { o.FieldSelector = "metadata.name=" + ElectionLeaseName },
 	})
 }
 
-// Follow watches the leader election's Lease, and passes each version to [History.Observe] until ctx ends. It
-// is for agents that take no part in the election.
-func (h *History) Follow(ctx context.Context) error {
-	informer := NewInformer(h.leases)
-	err := informer.On(func(_, is *coordinationv1.Lease) { h.Observe(is) }, func(*coordinationv1.Lease) {})
+// WatchElectionLease watches the leader election's Lease, and passes each version to [History.ObserveLease]
+// until ctx ends. It is for agents that take no part in the election.
+func (h *History) WatchElectionLease(ctx context.Context) error {
+	informer := NewElectionLeaseInformer(h.leases)
+	err := informer.On(func(_, is *coordinationv1.Lease) { h.ObserveLease(is) }, func(*coordinationv1.Lease) {})
 	if err != nil {
-		return fmt.Errorf("watch the Lease %s: %w", LeaseName, err)
+		return fmt.Errorf("watch the Lease %s: %w", ElectionLeaseName, err)
 	}
 	informer.RunWithContext(ctx)
 	return nil

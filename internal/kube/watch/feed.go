@@ -8,7 +8,7 @@ import (
 	"k8s.io/client-go/tools/cache"
 )
 
-// Feed holds the callbacks through which [Follow] delivers all objects of a kind without caching them. It
+// Feed holds the callbacks through which [StreamToFeed] delivers all objects of a kind without caching them. It
 // suits a program that needs only a small part of each of many objects.
 type Feed[T Object] struct {
 	// Narrow adds a selector to the options of lists and watches.
@@ -23,9 +23,9 @@ type Feed[T Object] struct {
 	Slim func(T)
 }
 
-// Follow lists and watches the client's objects until ctx ends, and passes them to the callbacks in feed. The
-// callbacks never run concurrently. example is an empty object of the kind.
-func Follow[T Object, L runtime.Object](ctx context.Context, client Client[L], example T, feed Feed[T]) {
+// StreamToFeed lists and watches the client's objects until ctx ends, and passes them to the callbacks in
+// feed. The callbacks never run concurrently. example is an empty object of the kind.
+func StreamToFeed[T Object, L runtime.Object](ctx context.Context, client Client[L], example T, feed Feed[T]) {
 	cache.NewReflectorWithOptions(newListWatch(client, feed.Narrow), example, feedStore[T]{feed}, cache.ReflectorOptions{}).RunWithContext(ctx)
 }
 

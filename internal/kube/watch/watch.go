@@ -58,12 +58,12 @@ type Informer[T Object] struct {
 
 // New returns a cache of the client's kind. example is an empty object of the kind.
 func New[T Object, L runtime.Object](client Client[L], example T, o Options[T]) Informer[T] {
-	return NewDecoded(client, example, func(object T) T { return object }, o)
+	return NewDecodingInformer(client, example, func(object T) T { return object }, o)
 }
 
-// NewDecoded returns a cache that stores decode(object) for each object that the client lists. decode must
-// preserve the object's name, namespace and resourceVersion.
-func NewDecoded[S, T Object, L runtime.Object](client Client[L], example S, decode func(S) T, o Options[T]) Informer[T] {
+// NewDecodingInformer returns a cache that stores decode(object) for each object that the client lists.
+// decode must preserve the object's name, namespace and resourceVersion.
+func NewDecodingInformer[S, T Object, L runtime.Object](client Client[L], example S, decode func(S) T, o Options[T]) Informer[T] {
 	untyped := cache.NewSharedIndexInformer(newListWatch(client, o.Narrow), example, o.Resync, cache.TypedIndexersToIndexers(o.Indexers))
 	// SetTransform fails only if the informer is already running.
 	_ = untyped.SetTransform(func(object any) (any, error) {
@@ -167,8 +167,8 @@ func (i Informer[T]) On(changed func(was, is T), gone func(was T)) error {
 	return nil
 }
 
-// Synced waits until all caches have completed their initial list. It returns false if ctx ends first.
-func Synced(ctx context.Context, informers ...interface{ HasSyncedChecker() cache.DoneChecker }) bool {
+// WaitForCacheSync waits until all caches have completed their initial list. It returns false if ctx ends first.
+func WaitForCacheSync(ctx context.Context, informers ...interface{ HasSyncedChecker() cache.DoneChecker }) bool {
 	for _, i := range informers {
 		select {
 		case <-ctx.Done():

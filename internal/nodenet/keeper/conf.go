@@ -9,23 +9,24 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/cniconf"
 )
 
-// confCheckInterval is the time between two checks of the runtime's CNI configuration files. If no file
+// cniConfigCheckInterval is the time between two checks of the runtime's CNI configuration files. If no file
 // exists, the kubelet reports the node as not ready within a few seconds.
-const confCheckInterval = time.Second
+const cniConfigCheckInterval = time.Second
 
-// keepCNIConfig restores the configurations of Holdfast that other programs remove or change, until ctx ends.
-func (k *Keeper) keepCNIConfig(ctx context.Context) {
+// runCNIConfigRestoreLoop restores the configurations of Holdfast that other programs remove or change, until
+// ctx ends.
+func (k *Keeper) runCNIConfigRestoreLoop(ctx context.Context) {
 	conf, err := cniconf.OpenDirectory(k.ConfDir)
 	if err != nil {
 		k.Print(err.Error())
 		return
 	}
-	for lastProblem := ""; clock.Sleep(ctx, confCheckInterval, nil); {
-		restored, err := conf.Restore()
+	for lastProblem := ""; clock.Sleep(ctx, cniConfigCheckInterval, nil); {
+		restored, err := conf.RestoreConfLists()
 		if len(restored) > 0 {
 			k.Print("restored " + strings.Join(restored, ", ") + " in " + k.ConfDir)
 		}
-		problem := conf.Moved()
+		problem := conf.CiliumRenameWarning()
 		if err != nil {
 			problem = err.Error()
 		}

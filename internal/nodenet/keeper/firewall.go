@@ -64,7 +64,7 @@ func (f *firewall) addMissingRules() (changed bool, err error) {
 		if err != nil {
 			return changed, fmt.Errorf("list the rules of iptables: %w", err)
 		}
-		for _, wanted := range acceptRules(chain) {
+		for _, wanted := range podTrafficAcceptRules(chain) {
 			if !slices.ContainsFunc(rules, func(r *nftables.Rule) bool { return bytes.Equal(r.UserData, wanted.UserData) }) {
 				f.conn.AddRule(wanted)
 				changed = true
@@ -80,9 +80,9 @@ func (f *firewall) addMissingRules() (changed bool, err error) {
 	return true, nil
 }
 
-// acceptRules returns the rules that accept packets from and to pods. They match interface names that begin
-// with "veth", the node's ends of the pods' links.
-func acceptRules(chain *nftables.Chain) (rules []*nftables.Rule) {
+// podTrafficAcceptRules returns the rules that accept packets from and to pods. They match interface names
+// that begin with "veth", the node's ends of the pods' links.
+func podTrafficAcceptRules(chain *nftables.Chain) (rules []*nftables.Rule) {
 	for comment, name := range map[string]expr.MetaKey{"holdfast: from pods": expr.MetaKeyIIFNAME, "holdfast: to pods": expr.MetaKeyOIFNAME} {
 		label := userdata.AppendString(nil, userdata.TypeComment, comment)
 		rules = append(rules, &nftables.Rule{Table: chain.Table, Chain: chain, UserData: label, Exprs: []expr.Any{

@@ -10,9 +10,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// foreignRoutes holds the routes that the kernel and other programs have put in the node's main routing
+// otherProgramsRoutes holds the routes that the kernel and other programs have put in the node's main routing
 // table.
-type foreignRoutes struct{ bart.Table[nextHop] }
+type otherProgramsRoutes struct{ bart.Table[nextHop] }
 
 // nextHop is where a route sends packets: to a gateway or, without one, straight to the destination.
 type nextHop struct {
@@ -24,7 +24,7 @@ type nextHop struct {
 
 // add inserts a kernel route. If several routes have the same destination, the first is kept: the kernel
 // lists the preferred route, which has the lowest metric, first.
-func (v *foreignRoutes) add(destination netip.Prefix, r *netlink.Route) {
+func (v *otherProgramsRoutes) add(destination netip.Prefix, r *netlink.Route) {
 	if _, existing := v.Get(destination); existing {
 		return
 	}
@@ -49,9 +49,9 @@ func destinationOf(r *netlink.Route) (netip.Prefix, bool) {
 	return netip.PrefixFrom(netip.IPv4Unspecified(), 0), true
 }
 
-// findCovering returns the most specific route that covers all of destination. It ignores the default route
+// findCoveringRoute returns the most specific route that covers all of destination. It ignores the default route
 // and host routes.
-func (v *foreignRoutes) findCovering(destination netip.Prefix) (covering netip.Prefix, h nextHop, ok bool) {
+func (v *otherProgramsRoutes) findCoveringRoute(destination netip.Prefix) (covering netip.Prefix, h nextHop, ok bool) {
 	for prefix, h := range v.Supernets(destination) {
 		if prefix.Bits() > 0 && !prefix.IsSingleIP() {
 			return prefix, h, true
@@ -70,7 +70,7 @@ func (h nextHop) describeRoute(destination netip.Prefix) string {
 
 // nextHopTo returns the next hop to another node: that node itself if it is on one of this node's links,
 // otherwise the gateway to it.
-func (v *foreignRoutes) nextHopTo(node netip.Addr) (nextHop, bool) {
+func (v *otherProgramsRoutes) nextHopTo(node netip.Addr) (nextHop, bool) {
 	h, ok := v.Lookup(node)
 	if !h.gateway.IsValid() {
 		h.gateway = node
@@ -78,11 +78,11 @@ func (v *foreignRoutes) nextHopTo(node netip.Addr) (nextHop, bool) {
 	return h, ok
 }
 
-// kernelRoute builds a netlink route with this package's protocol and metric. If h is nil, the route has the
+// newKernelRoute builds a netlink route with this package's protocol and metric. If h is nil, the route has the
 // type "unreachable".
-func kernelRoute(destination netip.Prefix, h *nextHop) *netlink.Route {
+func newKernelRoute(destination netip.Prefix, h *nextHop) *netlink.Route {
 	route := &netlink.Route{
-		Dst: netipx.PrefixIPNet(destination), Table: unix.RT_TABLE_MAIN, Protocol: Protocol, Priority: routeMetric,
+		Dst: netipx.PrefixIPNet(destination), Table: unix.RT_TABLE_MAIN, Protocol: RouteProtocolNumber, Priority: routeMetric,
 	}
 	if h == nil {
 		route.Type = unix.RTN_UNREACHABLE
@@ -92,7 +92,7 @@ func kernelRoute(destination netip.Prefix, h *nextHop) *netlink.Route {
 	return route
 }
 
-// isSameRoute reports whether an existing kernel route equals the wanted route, which kernelRoute has built.
+// isSameRoute reports whether an existing kernel route equals the wanted route, which newKernelRoute has built.
 func isSameRoute(existing, want *netlink.Route) bool {
 	if want.Type == unix.RTN_UNREACHABLE || existing.Type == unix.RTN_UNREACHABLE {
 		return existing.Type == want.Type

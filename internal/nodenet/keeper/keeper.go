@@ -29,14 +29,16 @@ import (
 )
 
 const (
-	// minDebounce is the delay between a change and the next reconcile, because most changes come in bursts.
-	// The delay doubles up to maxDebounce while reconciles find nothing to correct, as during a rollout.
-	minDebounce, maxDebounce = 200 * time.Millisecond, 2 * time.Second
-	// debounceResetAfter is how long there must be no change before the delay returns to minDebounce.
+	// minReconcileDebounce is the delay between a change and the next reconcile, because most changes come in
+	// bursts. The delay doubles up to maxReconcileDebounce while reconciles find nothing to correct, as
+	// during a rollout.
+	minReconcileDebounce, maxReconcileDebounce = 200 * time.Millisecond, 2 * time.Second
+	// debounceResetAfter is how long there must be no change before the delay returns to minReconcileDebounce.
 	debounceResetAfter = 10 * time.Second
-	// resyncInterval is the time between two reconciles if no change is reported. retryInterval is the delay
-	// before a failed reconcile is repeated. A reconcile after either interval checks all pods.
-	resyncInterval, retryInterval = 10 * time.Minute, 30 * time.Second
+	// fullReconcileInterval is the time between two reconciles if no change is reported.
+	// reconcileRetryInterval is the delay before a failed reconcile is repeated. A reconcile after either
+	// interval checks all pods.
+	fullReconcileInterval, reconcileRetryInterval = 10 * time.Minute, 30 * time.Second
 )
 
 // Options are the settings of a keeper.
@@ -84,7 +86,7 @@ func New(o Options) (*Keeper, error) {
 	k := &Keeper{Options: o, pods: pods, podsChanged: make(chan struct{}, 1), routesChanged: make(chan struct{}, 1)}
 	k.firewall, _ = newFirewall()
 	if k.routes, err = newRouteManager(); err == nil {
-		k.notifications, err = routingEvents().open()
+		k.notifications, err = routingSubscription().open()
 	}
 	return k, err
 }
@@ -96,7 +98,7 @@ func (k *Keeper) Run(ctx context.Context) error {
 	group, ctx := errgroup.WithContext(ctx)
 	hasPods := make(chan struct{})
 	group.Go(func() error { return nodenet.Serve(ctx, k.Socket, k.apply) })
-	group.Go(func() error { return listen(ctx, k.notifications, k.handleNotifications) })
+	group.Go(func() error { return receiveNotifications(ctx, k.notifications, k.wakeAffectedReconcileLoops) })
 	group.Go(func() error { return k.watchPodAddresses(ctx) })
 	group.Go(func() error {
 		// While nftables has a subscriber, the kernel builds a notification for every rule change of
@@ -106,16 +108,16 @@ func (k *Keeper) Run(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		}
-		rules, err := nftablesEvents().open()
+		rules, err := nftablesSubscription().open()
 		if err != nil { // The kernel may lack nftables.
 			k.Print(fmt.Sprintf("watch nftables: %v: changes are noticed late", err))
 			return nil
 		}
-		return listen(ctx, rules, func(...netlink.Message) { clock.Wake(k.podsChanged) })
+		return receiveNotifications(ctx, rules, func(...netlink.Message) { clock.Wake(k.podsChanged) })
 	})
-	group.Go(func() error { k.keepPods(ctx, hasPods); return nil })
-	group.Go(func() error { k.keepRoutes(ctx); return nil })
-	group.Go(func() error { k.keepCNIConfig(ctx); return nil })
+	group.Go(func() error { k.runPodReconcileLoop(ctx, hasPods); return nil })
+	group.Go(func() error { k.runRouteRestoreLoop(ctx); return nil })
+	group.Go(func() error { k.runCNIConfigRestoreLoop(ctx); return nil })
 	if k.firewall != nil {
 		group.Go(func() error { return k.firewall.keepAcceptRules(ctx, k.Print) })
 	}
@@ -123,7 +125,7 @@ func (k *Keeper) Run(ctx context.Context) error {
 }
 
 // apply applies a change from the agent, and returns the report to send back.
-func (k *Keeper) apply(c nodenet.Change) nodenet.Report {
+func (k *Keeper) apply(c nodenet.DesiredStateChange) nodenet.ProblemReport {
 	k.mu.Lock()
 	if c.Cluster != nil {
 		k.records.Cluster, k.recordsChanged = c.Cluster, true
@@ -144,28 +146,28 @@ func (k *Keeper) apply(c nodenet.Change) nodenet.Report {
 	return report
 }
 
-// keepRoutes restores the routes to pods of other nodes, periodically and after each relevant kernel
+// runRouteRestoreLoop restores the routes to pods of other nodes, periodically and after each relevant kernel
 // notification, until ctx ends.
-func (k *Keeper) keepRoutes(ctx context.Context) {
-	for clock.Sleep(ctx, resyncInterval, k.routesChanged) && clock.Sleep(ctx, minDebounce, nil) {
-		if err := k.routes.restoreLost(); err != nil {
+func (k *Keeper) runRouteRestoreLoop(ctx context.Context) {
+	for clock.Sleep(ctx, fullReconcileInterval, k.routesChanged) && clock.Sleep(ctx, minReconcileDebounce, nil) {
+		if err := k.routes.restoreLostRoutes(); err != nil {
 			k.Print(fmt.Sprintf("restore the routes to pods of other nodes: %v", err))
 		}
 	}
 }
 
-// keepPods reconciles the network of the node and its pods at once and after each change, until ctx ends.
-// After a reconcile that corrected something, the next reconcile checks all pods, because a pod may have
-// ended during the correction. The channel hasPods is closed as soon as the node has a pod that the
+// runPodReconcileLoop reconciles the network of the node and its pods at once and after each change, until
+// ctx ends. After a reconcile that corrected something, the next reconcile checks all pods, because a pod may
+// have ended during the correction. The channel hasPods is closed as soon as the node has a pod that the
 // coordinator plugin has set up.
-func (k *Keeper) keepPods(ctx context.Context, hasPods chan<- struct{}) {
-	pause := minDebounce
+func (k *Keeper) runPodReconcileLoop(ctx context.Context, hasPods chan<- struct{}) {
+	pause := minReconcileDebounce
 	for all := true; ctx.Err() == nil; {
-		corrected, err := k.reconcile(all)
-		interval := resyncInterval
+		corrected, err := k.reconcileNodeAndPods(all)
+		interval := fullReconcileInterval
 		switch {
 		case err != nil:
-			interval = retryInterval
+			interval = reconcileRetryInterval
 		case k.pods.Awaits():
 			interval = coordinator.AnswerTime
 		}
@@ -180,16 +182,16 @@ func (k *Keeper) keepPods(ctx context.Context, hasPods chan<- struct{}) {
 			continue
 		}
 		if corrected || waited > debounceResetAfter {
-			pause = minDebounce
+			pause = minReconcileDebounce
 		}
 		clock.Sleep(ctx, pause, nil)
-		pause = min(2*pause, maxDebounce)
+		pause = min(2*pause, maxReconcileDebounce)
 	}
 }
 
-// reconcile corrects the network of the node and its pods, and reports whether it changed anything. It checks
-// every pod if allPods is set, or if the agent has sent new settings or sandboxes.
-func (k *Keeper) reconcile(allPods bool) (corrected bool, err error) {
+// reconcileNodeAndPods corrects the network of the node and its pods, and reports whether it changed
+// anything. It checks every pod if allPods is set, or if the agent has sent new settings or sandboxes.
+func (k *Keeper) reconcileNodeAndPods(allPods bool) (corrected bool, err error) {
 	k.mu.Lock()
 	records, known := k.records, k.reconcileProblem
 	allPods, k.recordsChanged, k.records.Readdressed = allPods || k.recordsChanged, false, nil

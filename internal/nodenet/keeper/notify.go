@@ -15,8 +15,8 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/clock"
 )
 
-// subscription selects netlink notifications: a netlink family, its multicast groups, and a filter.
-type subscription struct {
+// netlinkSubscription selects netlink notifications: a netlink family, its multicast groups, and a filter.
+type netlinkSubscription struct {
 	family int
 	groups []uint32
 	// filter is a BPF program that selects the relevant notifications. The kernel applies it, so dropped
@@ -26,11 +26,11 @@ type subscription struct {
 }
 
 // The BPF filters use these constants. The offsets refer to a notification, a struct nlmsghdr followed by a
-// struct rtmsg. passAll is the return value that accepts a whole message.
+// struct rtmsg. bpfAcceptWholeMessage is the return value that accepts a whole message.
 const (
-	messageTypeOffset   = 4
-	routeProtocolOffset = 16 + 5
-	passAll             = 1 << 16
+	netlinkMessageTypeOffset   = 4
+	netlinkRouteProtocolOffset = 16 + 5
+	bpfAcceptWholeMessage      = 1 << 16
 )
 
 // bpfMessageType returns the value that a BPF filter loads for a netlink message type. Netlink uses host byte
@@ -39,42 +39,42 @@ func bpfMessageType(t uint16) uint32 {
 	return uint32(binary.BigEndian.Uint16(binary.NativeEndian.AppendUint16(nil, t)))
 }
 
-// routingEvents selects changes of links, addresses, rules and routes, and deleted neighbours. It omits the
+// routingSubscription selects changes of links, addresses, rules and routes, and deleted neighbours. It omits the
 // routes that this package adds.
-func routingEvents() subscription {
-	return subscription{unix.NETLINK_ROUTE, []uint32{
+func routingSubscription() netlinkSubscription {
+	return netlinkSubscription{unix.NETLINK_ROUTE, []uint32{
 		unix.RTNLGRP_LINK, unix.RTNLGRP_NEIGH, unix.RTNLGRP_IPV4_IFADDR, unix.RTNLGRP_IPV6_IFADDR,
 		unix.RTNLGRP_IPV4_ROUTE, unix.RTNLGRP_IPV6_ROUTE, unix.RTNLGRP_IPV4_RULE, unix.RTNLGRP_IPV6_RULE,
 	}, []bpf.Instruction{
-		bpf.LoadAbsolute{Off: messageTypeOffset, Size: 2},
+		bpf.LoadAbsolute{Off: netlinkMessageTypeOffset, Size: 2},
 		bpf.JumpIf{Cond: bpf.JumpEqual, Val: bpfMessageType(unix.RTM_NEWNEIGH), SkipTrue: 4},
 		bpf.JumpIf{Cond: bpf.JumpNotEqual, Val: bpfMessageType(unix.RTM_NEWROUTE), SkipTrue: 2},
-		bpf.LoadAbsolute{Off: routeProtocolOffset, Size: 1},
-		bpf.JumpIf{Cond: bpf.JumpEqual, Val: Protocol, SkipTrue: 1},
-		bpf.RetConstant{Val: passAll},
+		bpf.LoadAbsolute{Off: netlinkRouteProtocolOffset, Size: 1},
+		bpf.JumpIf{Cond: bpf.JumpEqual, Val: RouteProtocolNumber, SkipTrue: 1},
+		bpf.RetConstant{Val: bpfAcceptWholeMessage},
 		bpf.RetConstant{Val: 0},
 	}}
 }
 
-// nftablesEvents selects the notification that ends each nftables transaction.
-func nftablesEvents() subscription {
-	return subscription{unix.NETLINK_NETFILTER, []uint32{unix.NFNLGRP_NFTABLES}, []bpf.Instruction{
-		bpf.LoadAbsolute{Off: messageTypeOffset, Size: 2},
+// nftablesSubscription selects the notification that ends each nftables transaction.
+func nftablesSubscription() netlinkSubscription {
+	return netlinkSubscription{unix.NETLINK_NETFILTER, []uint32{unix.NFNLGRP_NFTABLES}, []bpf.Instruction{
+		bpf.LoadAbsolute{Off: netlinkMessageTypeOffset, Size: 2},
 		bpf.JumpIf{Cond: bpf.JumpNotEqual, Val: bpfMessageType(unix.NFNL_SUBSYS_NFTABLES<<8 | unix.NFT_MSG_NEWGEN), SkipTrue: 1},
-		bpf.RetConstant{Val: passAll},
+		bpf.RetConstant{Val: bpfAcceptWholeMessage},
 		bpf.RetConstant{Val: 0},
 	}}
 }
 
-// addressEvents selects notifications about added and removed IP addresses. On a socket with the option
+// addressSubscription selects notifications about added and removed IP addresses. On a socket with the option
 // ListenAllNSID, they also come from every network namespace that an interface of the node leads to.
-func addressEvents() subscription {
-	return subscription{unix.NETLINK_ROUTE, []uint32{unix.RTNLGRP_IPV4_IFADDR, unix.RTNLGRP_IPV6_IFADDR}, []bpf.Instruction{bpf.RetConstant{Val: passAll}}}
+func addressSubscription() netlinkSubscription {
+	return netlinkSubscription{unix.NETLINK_ROUTE, []uint32{unix.RTNLGRP_IPV4_IFADDR, unix.RTNLGRP_IPV6_IFADDR}, []bpf.Instruction{bpf.RetConstant{Val: bpfAcceptWholeMessage}}}
 }
 
 // watchPodAddresses records the addresses that processes in pods add and remove, until ctx ends.
 func (k *Keeper) watchPodAddresses(ctx context.Context) error {
-	conn, err := addressEvents().open()
+	conn, err := addressSubscription().open()
 	if err == nil {
 		err = conn.SetOption(netlink.ListenAllNSID, true)
 	}
@@ -82,7 +82,7 @@ func (k *Keeper) watchPodAddresses(ctx context.Context) error {
 		k.Print(fmt.Sprintf("watch the addresses in pods: %v: those that processes in pods add are noticed late", err))
 		return nil
 	}
-	return listen(ctx, conn, func(messages ...netlink.Message) {
+	return receiveNotifications(ctx, conn, func(messages ...netlink.Message) {
 		k.mu.Lock()
 		defer k.mu.Unlock()
 		for _, m := range messages {
@@ -111,7 +111,7 @@ func parseAddressMessage(data []byte) (addr netip.Addr) {
 }
 
 // open returns a netlink socket that receives the subscription's notifications.
-func (s subscription) open() (*netlink.Conn, error) {
+func (s netlinkSubscription) open() (*netlink.Conn, error) {
 	filter, err := bpf.Assemble(s.filter)
 	if err != nil {
 		return nil, err
@@ -131,9 +131,9 @@ func (s subscription) open() (*netlink.Conn, error) {
 	return conn, nil
 }
 
-// listen passes the notifications from conn to handle, until ctx ends. At the start and after a buffer
-// overflow, it calls handle without messages, which means that any notification may have been missed.
-func listen(ctx context.Context, conn *netlink.Conn, handle func(...netlink.Message)) error {
+// receiveNotifications passes the notifications from conn to handle, until ctx ends. At the start and after a
+// buffer overflow, it calls handle without messages, which means that any notification may have been missed.
+func receiveNotifications(ctx context.Context, conn *netlink.Conn, handle func(...netlink.Message)) error {
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
 	handle()
@@ -148,11 +148,11 @@ func listen(ctx context.Context, conn *netlink.Conn, handle func(...netlink.Mess
 	}
 }
 
-// handleNotifications wakes the reconcile loop for local pods, the loop for routes to other nodes, or both,
+// wakeAffectedReconcileLoops wakes the reconcile loop for local pods, the loop for routes to other nodes, or both,
 // depending on what the netlink messages may affect. A call without messages wakes both loops. Local pods
 // depend on the coordinator plugin's routes. They also depend on the default routes, which determine the
 // node's source address.
-func (k *Keeper) handleNotifications(messages ...netlink.Message) {
+func (k *Keeper) wakeAffectedReconcileLoops(messages ...netlink.Message) {
 	if len(messages) == 0 {
 		clock.Wake(k.podsChanged)
 		clock.Wake(k.routesChanged)
@@ -166,7 +166,7 @@ func (k *Keeper) handleNotifications(messages ...netlink.Message) {
 		if protocol == coordinator.Protocol || !destination.IsValid() {
 			clock.Wake(k.podsChanged)
 		}
-		if table == unix.RT_TABLE_MAIN && k.routes.isAffectedBy(destination, protocol) {
+		if table == unix.RT_TABLE_MAIN && k.routes.needsSyncAfterRouteChange(destination, protocol) {
 			clock.Wake(k.routesChanged)
 		}
 	}

@@ -15,16 +15,16 @@ import (
 )
 
 const (
-	// Protocol is the routing protocol number that marks the routes to pods of other nodes: `ip route flush
-	// proto 73` removes them.
-	Protocol = 73
+	// RouteProtocolNumber is the routing protocol number that marks the routes to pods of other nodes: `ip
+	// route flush proto 73` removes them.
+	RouteProtocolNumber = 73
 	// routeMetric is the metric of the routes to pods of other nodes. It is higher than 1024, the kernel's
 	// default for IPv6, so that these routes never collide with a local pod's route.
 	routeMetric = 7300
-	// blockBits is the number of host bits in a block of addresses. No route covers more than one block.
-	blockBits = 4
-	// maxDumpRetries limits how often a route dump is repeated after concurrent changes have interrupted it.
-	maxDumpRetries = 10
+	// hostBitsPerIPBlock is the number of host bits in a block of addresses. No route covers more than one block.
+	hostBitsPerIPBlock = 4
+	// maxRouteDumpRetries limits how often a route dump is repeated after concurrent changes have interrupted it.
+	maxRouteDumpRetries = 10
 	// maxReportedProblems limits the number of errors in a report.
 	maxReportedProblems = 3
 )
@@ -47,8 +47,8 @@ type routeManager struct {
 	desired map[netip.Prefix]netip.Addr
 	// foreign holds the routes of other programs, as last read from the kernel. report lists the problems
 	// that were found with the desired routes.
-	foreign *foreignRoutes
-	report  nodenet.Report
+	foreign *otherProgramsRoutes
+	report  nodenet.ProblemReport
 }
 
 // newRouteManager returns a manager for the caller's network namespace. Routes that an earlier process
@@ -61,35 +61,35 @@ func newRouteManager() (*routeManager, error) {
 	return &routeManager{kernel: kernel}, nil
 }
 
-// isAffectedBy reports whether the routes must be synced after a kernel route has changed. A sync is needed
-// if the agent has asked for that route, or if it is another program's route to more than one address. Host
-// routes of other programs are ignored, because each pod of the node has some.
-func (r *routeManager) isAffectedBy(destination netip.Prefix, protocol int) bool {
+// needsSyncAfterRouteChange reports whether the routes must be synced after a kernel route has changed. A
+// sync is needed if the agent has asked for that route, or if it is another program's route to more than one
+// address. Host routes of other programs are ignored, because each pod of the node has some.
+func (r *routeManager) needsSyncAfterRouteChange(destination netip.Prefix, protocol int) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	_, wanted := r.desired[destination]
-	isDesired := wanted && protocol == Protocol
-	isForeignNetwork := len(r.desired) > 0 && protocol != Protocol && !destination.IsSingleIP()
+	isDesired := wanted && protocol == RouteProtocolNumber
+	isForeignNetwork := len(r.desired) > 0 && protocol != RouteProtocolNumber && !destination.IsSingleIP()
 	return isDesired || isForeignNetwork
 }
 
-// restoreLost syncs the kernel's routes with the desired routes. It does nothing until the agent has sent its
-// routes.
-func (r *routeManager) restoreLost() error {
+// restoreLostRoutes syncs the kernel's routes with the desired routes. It does nothing until the agent has
+// sent its routes.
+func (r *routeManager) restoreLostRoutes() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.desired == nil {
 		return nil
 	}
-	return r.syncKernel()
+	return r.syncKernelRoutes()
 }
 
 // apply installs and removes the routes of a change, and returns a report on all routes.
-func (r *routeManager) apply(c nodenet.Change) nodenet.Report {
+func (r *routeManager) apply(c nodenet.DesiredStateChange) nodenet.ProblemReport {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.desired == nil && !c.Whole && len(c.Put)+len(c.Remove) > 0 {
-		return nodenet.Report{Problems: []string{"the connection does not begin with all routes"}}
+		return nodenet.ProblemReport{Problems: []string{"the connection does not begin with all routes"}}
 	}
 	if c.Whole {
 		r.desired = make(map[netip.Prefix]netip.Addr, len(c.Put))
@@ -101,7 +101,7 @@ func (r *routeManager) apply(c nodenet.Change) nodenet.Report {
 		delete(r.desired, destination)
 	}
 	if c.Whole {
-		return r.reportWithError(r.syncKernel())
+		return r.currentReportWithError(r.syncKernelRoutes())
 	}
 	var failed []error
 	for _, route := range c.Put {
@@ -110,12 +110,12 @@ func (r *routeManager) apply(c nodenet.Change) nodenet.Report {
 	for _, destination := range c.Remove {
 		failed = append(failed, r.removeRoute(destination))
 	}
-	return r.reportWithError(errors.Join(failed...))
+	return r.currentReportWithError(errors.Join(failed...))
 }
 
-// reportWithError returns a copy of the current report, with err added to its problems unless err is nil. The
-// caller holds r.mu.
-func (r *routeManager) reportWithError(err error) nodenet.Report {
+// currentReportWithError returns a copy of the current report, with err added to its problems unless err is
+// nil. The caller holds r.mu.
+func (r *routeManager) currentReportWithError(err error) nodenet.ProblemReport {
 	report := r.report
 	report.Taken = maps.Clone(report.Taken)
 	if err != nil {
@@ -124,19 +124,19 @@ func (r *routeManager) reportWithError(err error) nodenet.Report {
 	return report
 }
 
-// syncKernel adds, replaces and removes kernel routes until they match the desired routes. The caller holds
+// syncKernelRoutes adds, replaces and removes kernel routes until they match the desired routes. The caller holds
 // r.mu.
-func (r *routeManager) syncKernel() error {
+func (r *routeManager) syncKernelRoutes() error {
 	existing, err := r.readMainTable()
 	if err != nil {
 		return err
 	}
-	r.report = nodenet.Report{}
+	r.report = nodenet.ProblemReport{}
 	var failed []error
 	// Longer prefixes are installed first, so that no packet takes a wrong route between two steps.
 	byLength := slices.SortedFunc(maps.Keys(r.desired), func(x, y netip.Prefix) int { return y.Bits() - x.Bits() })
 	for _, destination := range byLength {
-		route := r.resolveRoute(nodenet.Route{Destination: destination, Via: r.desired[destination]})
+		route := r.toKernelRoute(nodenet.Route{Destination: destination, Via: r.desired[destination]})
 		if route == nil {
 			continue
 		}
@@ -157,7 +157,7 @@ func (r *routeManager) syncKernel() error {
 // r.foreign. The caller holds r.mu.
 func (r *routeManager) readMainTable() (map[netip.Prefix]*netlink.Route, error) {
 	listed, err := r.kernel.RouteListFiltered(netlink.FAMILY_ALL, &netlink.Route{Table: unix.RT_TABLE_MAIN}, netlink.RT_FILTER_TABLE)
-	for range maxDumpRetries {
+	for range maxRouteDumpRetries {
 		if !errors.Is(err, netlink.ErrDumpInterrupted) {
 			break
 		}
@@ -167,12 +167,12 @@ func (r *routeManager) readMainTable() (map[netip.Prefix]*netlink.Route, error) 
 		return nil, fmt.Errorf("list the routes of the node: %w", err)
 	}
 	existing := map[netip.Prefix]*netlink.Route{}
-	r.foreign = &foreignRoutes{}
+	r.foreign = &otherProgramsRoutes{}
 	for i := range listed {
 		destination, ok := destinationOf(&listed[i])
 		switch {
 		case !ok:
-		case listed[i].Protocol == Protocol:
+		case listed[i].Protocol == RouteProtocolNumber:
 			existing[destination] = &listed[i]
 		default:
 			r.foreign.add(destination, &listed[i])
@@ -181,16 +181,16 @@ func (r *routeManager) readMainTable() (map[netip.Prefix]*netlink.Route, error) 
 	return existing, nil
 }
 
-// resolveRoute converts a route that the agent asks for to a kernel route. It returns nil if a route of
+// toKernelRoute converts a route that the agent asks for to a kernel route. It returns nil if a route of
 // another program covers the destination, or if this node has no route to route.Via. If packets will not go
 // straight to route.Via, it notes that in r.report.
-func (r *routeManager) resolveRoute(route nodenet.Route) *netlink.Route {
-	if covering, h, taken := r.foreign.findCovering(route.Destination); taken {
+func (r *routeManager) toKernelRoute(route nodenet.Route) *netlink.Route {
+	if covering, h, taken := r.foreign.findCoveringRoute(route.Destination); taken {
 		r.reportForeignRoute(covering, h)
 		return nil
 	}
 	if !route.Via.IsValid() {
-		return kernelRoute(route.Destination, nil)
+		return newKernelRoute(route.Destination, nil)
 	}
 	h, ok := r.foreign.nextHopTo(route.Via)
 	if !ok {
@@ -199,7 +199,7 @@ func (r *routeManager) resolveRoute(route nodenet.Route) *netlink.Route {
 	if i, known := slices.BinarySearchFunc(r.report.Apart, route.Via, netip.Addr.Compare); h.gateway != route.Via && !known {
 		r.report.Apart = slices.Insert(slices.Clip(r.report.Apart), i, route.Via)
 	}
-	return kernelRoute(route.Destination, &h)
+	return newKernelRoute(route.Destination, &h)
 }
 
 // reportForeignHostRoutes adds to r.report each host route of another program that leads to a different node
@@ -210,7 +210,7 @@ func (r *routeManager) reportForeignHostRoutes() {
 		if !destination.IsSingleIP() || !h.gateway.IsValid() {
 			continue
 		}
-		for bits := destination.Bits(); bits >= destination.Bits()-blockBits; bits-- {
+		for bits := destination.Bits(); bits >= destination.Bits()-hostBitsPerIPBlock; bits-- {
 			via, wanted := r.desired[netip.PrefixFrom(destination.Addr(), bits).Masked()]
 			if wanted && via != h.gateway {
 				r.reportForeignRoute(destination, h)
@@ -231,9 +231,9 @@ func (r *routeManager) reportForeignRoute(destination netip.Prefix, h nextHop) {
 }
 
 // installRoute adds or replaces the kernel route for a route that the agent asks for. If the route cannot be
-// installed (see resolveRoute), the old route to its destination is removed. The caller holds r.mu.
+// installed (see toKernelRoute), the old route to its destination is removed. The caller holds r.mu.
 func (r *routeManager) installRoute(route nodenet.Route) error {
-	if placed := r.resolveRoute(route); placed != nil {
+	if placed := r.toKernelRoute(route); placed != nil {
 		return r.replaceRoute(placed)
 	}
 	return r.removeRoute(route.Destination)
@@ -248,7 +248,7 @@ func (r *routeManager) replaceRoute(route *netlink.Route) error {
 
 // removeRoute removes the route of this package to a destination, if there is one.
 func (r *routeManager) removeRoute(destination netip.Prefix) error {
-	route := kernelRoute(destination, nil)
+	route := newKernelRoute(destination, nil)
 	route.Type = unix.RTN_UNSPEC // The deletion matches a route of any type.
 	if err := r.kernel.RouteDel(route); err != nil && !errors.Is(err, unix.ESRCH) {
 		return fmt.Errorf("remove the route to %s: %w", destination, err)

@@ -59,9 +59,9 @@ func to(destination, via string) nodenet.Route {
 }
 
 // whole tells all routes.
-func (m *machine) whole(t *testing.T, routes ...nodenet.Route) nodenet.Report {
+func (m *machine) whole(t *testing.T, routes ...nodenet.Route) nodenet.ProblemReport {
 	t.Helper()
-	report := m.keeper.apply(nodenet.Change{Whole: true, Put: routes})
+	report := m.keeper.apply(nodenet.DesiredStateChange{Whole: true, Put: routes})
 	if len(report.Problems) > 0 {
 		t.Fatalf("%q", report.Problems)
 	}
@@ -74,9 +74,9 @@ func (m *machine) table(t *testing.T, ours bool) []string {
 	var lines []string
 	for _, family := range []string{"-4", "-6"} {
 		for line := range strings.Lines(m.Run(t, "ip", family, "route", "show")) {
-			if strings.Contains(line, fmt.Sprint(" proto ", Protocol)) == ours {
+			if strings.Contains(line, fmt.Sprint(" proto ", RouteProtocolNumber)) == ours {
 				line, _, _ = strings.Cut(strings.TrimSpace(line), " metric ")
-				lines = append(lines, strings.ReplaceAll(line, fmt.Sprint(" proto ", Protocol), ""))
+				lines = append(lines, strings.ReplaceAll(line, fmt.Sprint(" proto ", RouteProtocolNumber), ""))
 			}
 		}
 	}
@@ -101,7 +101,7 @@ func TestRoutesFollowTheAgent(t *testing.T) {
 	m := newMachine(t)
 	m.whole(t, to("10.6.1.0/28", "172.18.0.2"), to("10.6.1.3/32", ""), to("fd00::10/124", "fd18::2"), to("fd00::20/124", ""))
 	m.await(t, "10.6.1.0/28 via 172.18.0.2 dev eth0", "unreachable 10.6.1.3", "fd00::10/124 via fd18::2 dev eth0", "unreachable fd00::20/124 dev lo")
-	m.keeper.apply(nodenet.Change{
+	m.keeper.apply(nodenet.DesiredStateChange{
 		Put:    []nodenet.Route{to("10.6.1.3/32", "172.18.0.3"), to("fd00::10/124", ""), to("fd00::20/124", "fd18::3")},
 		Remove: []netip.Prefix{netip.MustParsePrefix("10.6.1.0/28"), netip.MustParsePrefix("10.6.7.0/28")},
 	})
@@ -112,7 +112,7 @@ func TestRoutesOfAnEarlierProcessStayUntilTheAgentSpeaks(t *testing.T) {
 	m := newMachine(t)
 	m.whole(t, to("10.6.1.0/28", "172.18.0.2"), to("10.6.2.0/28", "172.18.0.2"))
 	m.start(t)
-	if report := m.keeper.apply(nodenet.Change{Put: []nodenet.Route{to("10.6.3.0/28", "")}}); len(report.Problems) == 0 {
+	if report := m.keeper.apply(nodenet.DesiredStateChange{Put: []nodenet.Route{to("10.6.3.0/28", "")}}); len(report.Problems) == 0 {
 		t.Error("a connection may begin with a part of the routes")
 	}
 	m.await(t, "10.6.1.0/28 via 172.18.0.2 dev eth0", "10.6.2.0/28 via 172.18.0.2 dev eth0")
@@ -126,8 +126,8 @@ func TestLostRoutesComeBack(t *testing.T) {
 	m.whole(t, to("10.6.1.0/28", "172.18.0.2"), to("fd00::10/124", "fd18::2"))
 	for name, lose := range map[string]func(){
 		"flushed": func() {
-			m.Run(t, "ip", "route", "flush", "proto", fmt.Sprint(Protocol))
-			m.Run(t, "ip", "-6", "route", "flush", "proto", fmt.Sprint(Protocol))
+			m.Run(t, "ip", "route", "flush", "proto", fmt.Sprint(RouteProtocolNumber))
+			m.Run(t, "ip", "-6", "route", "flush", "proto", fmt.Sprint(RouteProtocolNumber))
 		},
 		"the interface went down and up": func() {
 			m.Run(t, "ip", "link", "set", "eth0", "down")
@@ -228,7 +228,7 @@ func TestRouteThatFailsAfterOthersHaveSucceededIsReported(t *testing.T) {
 	for i := range maxReportedProblems {
 		routes = append(routes, to(fmt.Sprintf("10.245.0.%d/32", i), "172.18.0.2"))
 	}
-	if report := m.keeper.apply(nodenet.Change{Whole: true, Put: routes}); len(report.Problems) == 0 {
+	if report := m.keeper.apply(nodenet.DesiredStateChange{Whole: true, Put: routes}); len(report.Problems) == 0 {
 		t.Error("the report has no problem")
 	}
 }

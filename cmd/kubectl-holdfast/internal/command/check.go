@@ -11,11 +11,11 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/audit"
 )
 
-// checkSnapshots is how many snapshots of the cluster `kubectl holdfast check` takes. A violation is reported
-// only if every snapshot has it.
-const checkSnapshots = 3
+// snapshotsToConfirmViolation is how many snapshots of the cluster `kubectl holdfast check` takes. A
+// violation is reported only if every snapshot has it.
+const snapshotsToConfirmViolation = 3
 
-func (s *session) checkCommand() *cobra.Command {
+func (s *cliSession) newCheckCommand() *cobra.Command {
 	lasting := 15 * time.Second
 	cmd := &cobra.Command{
 		Use:   "check",
@@ -31,13 +31,13 @@ func (s *session) checkCommand() *cobra.Command {
 		Args: requireArgs(0, 0, ""),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if _, err := s.objectPrinter(); err != nil {
-				return &exitError{exitIncomplete, err}
+				return &exitError{exitAuditIncomplete, err}
 			}
-			r, err := s.newReader()
+			r, err := s.newClusterReader()
 			if err != nil {
-				return &exitError{exitIncomplete, err}
+				return &exitError{exitAuditIncomplete, err}
 			}
-			return s.printCheckResult(runCheck(cmd.Context(), r, lasting))
+			return s.printAuditResult(auditCluster(cmd.Context(), r, lasting))
 		},
 	}
 	s.addOutputFlag(cmd)
@@ -45,27 +45,27 @@ func (s *session) checkCommand() *cobra.Command {
 	return cmd
 }
 
-// finding is a disagreement between the cluster's address records, such as a journal and an IPBlock. The
+// auditFinding is a disagreement between the cluster's address records, such as a journal and an IPBlock. The
 // disagreement appeared in every snapshot that `kubectl holdfast check` took.
-type finding struct {
+type auditFinding struct {
 	Rule   string `json:"rule"`
 	Detail string `json:"detail"`
 	Remedy string `json:"remedy"`
 }
 
-// checkResult is the outcome of `kubectl holdfast check`.
-type checkResult struct {
-	Findings []finding `json:"findings"`
+// clusterAuditResult is the outcome of `kubectl holdfast check`.
+type clusterAuditResult struct {
+	Findings []auditFinding `json:"findings"`
 	// Unread has a message for each record that could not be read. Findings may then be incomplete.
 	Unread []string `json:"unread"`
 	// summary says how many nodes, pods, pools and addresses were compared.
 	summary string
 }
 
-func runCheck(ctx context.Context, r *reader.Reader, minViolationAge time.Duration) checkResult {
-	result := checkResult{Findings: []finding{}, Unread: []string{}}
-	violations := audit.Confirm(ctx, checkSnapshots, minViolationAge/(checkSnapshots-1), func(ctx context.Context) audit.Snapshot {
-		taken := r.Snapshot(ctx)
+func auditCluster(ctx context.Context, r *reader.Reader, minViolationAge time.Duration) clusterAuditResult {
+	result := clusterAuditResult{Findings: []auditFinding{}, Unread: []string{}}
+	violations := audit.FindPersistentViolations(ctx, snapshotsToConfirmViolation, minViolationAge/(snapshotsToConfirmViolation-1), func(ctx context.Context) audit.Snapshot {
+		taken := r.TakeAuditSnapshot(ctx)
 		assigned := 0
 		for _, n := range taken.Nodes {
 			assigned += len(n.Journal)
@@ -74,25 +74,25 @@ func runCheck(ctx context.Context, r *reader.Reader, minViolationAge time.Durati
 		return taken
 	})
 	for _, v := range violations {
-		if v.Rule == audit.Seen {
+		if v.Rule == audit.RuleAllRecordsReadable {
 			result.Unread = append(result.Unread, v.Detail)
 			continue
 		}
-		result.Findings = append(result.Findings, finding{v.Rule, v.Detail, v.Remedy})
+		result.Findings = append(result.Findings, auditFinding{v.Rule, v.Detail, v.Remedy})
 	}
 	return result
 }
 
-// printCheckResult prints the outcome of `kubectl holdfast check`. It returns an exitError if records
+// printAuditResult prints the outcome of `kubectl holdfast check`. It returns an exitError if records
 // disagree or could not be read.
-func (s *session) printCheckResult(result checkResult) error {
-	a := answer{kind: "CheckResult", fields: result, columns: []column{{name: "RULE"}, {name: "FINDING"}, {name: "WHAT TO DO"}}}
+func (s *cliSession) printAuditResult(result clusterAuditResult) error {
+	a := commandOutput{kind: "CheckResult", fields: result, columns: []tableColumn{{name: "RULE"}, {name: "FINDING"}, {name: "WHAT TO DO"}}}
 	for _, f := range result.Findings {
 		a.names = append(a.names, f.Detail)
 		a.rows = append(a.rows, []string{f.Rule, f.Detail, f.Remedy})
 	}
 	if !s.printsTable() || len(result.Findings) > 0 {
-		if err := s.print(a); err != nil {
+		if err := s.printInOutputFormat(a); err != nil {
 			return err
 		}
 	} else if len(result.Unread) == 0 {
@@ -100,8 +100,8 @@ func (s *session) printCheckResult(result checkResult) error {
 	}
 	switch {
 	case len(result.Unread) > 0:
-		printNotes(s.ErrOut, result.Unread)
-		return &exitError{exitIncomplete, fmt.Errorf("the check is not complete: %d records could not be read", len(result.Unread))}
+		printMissingRecordWarnings(s.ErrOut, result.Unread)
+		return &exitError{exitAuditIncomplete, fmt.Errorf("the check is not complete: %d records could not be read", len(result.Unread))}
 	case len(result.Findings) > 0:
 		return &exitError{code: exitFailed}
 	}

@@ -44,11 +44,11 @@ func TestCheckTellsAClusterInOrderFromOneThatIsNot(t *testing.T) {
 
 	c.runs("front", addr) // has another address than it was assigned
 	code, out, _ = check("--lasting", "2s", "-o", "json")
-	var found checkResult
+	var found clusterAuditResult
 	if err := json.Unmarshal([]byte(out), &found); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
-	if code != 1 || !slices.ContainsFunc(found.Findings, func(f finding) bool {
+	if code != 1 || !slices.ContainsFunc(found.Findings, func(f auditFinding) bool {
 		return f.Rule == "a pod's address is assigned to it" && strings.Contains(f.Detail, "check/front has "+addr) && f.Remedy != ""
 	}) {
 		t.Errorf("exit code %d, found %+v", code, found)
@@ -80,7 +80,7 @@ func TestAgentsThatDoNotAnswerCostTenSecondsAtMost(t *testing.T) {
 		_, out, errOut := c.run(args...)
 		took := time.Since(began)
 		t.Logf("%s took %s", args[0], took.Round(time.Millisecond))
-		if took > reader.AgentsTimeout+5*time.Second || !strings.Contains(errOut, "the agent of node silence-a does not answer within 5s") {
+		if took > reader.AllAgentsTimeout+5*time.Second || !strings.Contains(errOut, "the agent of node silence-a does not answer within 5s") {
 			t.Errorf("%q took %s: %s%s", args, took, out, errOut)
 		}
 	}

@@ -10,7 +10,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/inventory"
 )
 
-func (s *session) freeCommand() *cobra.Command {
+func (s *cliSession) newFreeAddressesCommand() *cobra.Command {
 	count := 3
 	cmd := &cobra.Command{
 		Use:   "free POOL",
@@ -30,18 +30,18 @@ func (s *session) freeCommand() *cobra.Command {
 			if count < 0 {
 				return fmt.Errorf("--count is %d: type how many addresses to show", count)
 			}
-			r, err := s.newReader()
+			r, err := s.newClusterReader()
 			if err != nil {
 				return err
 			}
-			found, pool, err := r.Pool(cmd.Context(), strings.TrimPrefix(args[0], "pool/"), false)
+			found, pool, err := r.RecordsOfPool(cmd.Context(), strings.TrimPrefix(args[0], "pool/"), false)
 			if err != nil {
 				return err
 			}
-			if err := s.print(poolUsageAnswer(found.Usage(pool, count))); err != nil {
+			if err := s.printInOutputFormat(poolUsageOutput(found.UsageOfPool(pool, count))); err != nil {
 				return err
 			}
-			printNotes(s.ErrOut, found.Notes)
+			printMissingRecordWarnings(s.ErrOut, found.Warnings)
 			return nil
 		},
 	}
@@ -50,10 +50,10 @@ func (s *session) freeCommand() *cobra.Command {
 	return cmd
 }
 
-// poolUsageAnswer builds the output of `kubectl holdfast free`. Each row counts the pool's addresses in one
+// poolUsageOutput builds the output of `kubectl holdfast free`. Each row counts the pool's addresses in one
 // state, such as free, held or assigned.
-func poolUsageAnswer(r inventory.Usage) answer {
-	a := answer{kind: "PoolRoom", fields: r, columns: []column{{name: "STATE"}, {name: "COUNT"}, {name: "NODE"}, {name: "ADDRESSES"}}}
+func poolUsageOutput(r inventory.PoolUsage) commandOutput {
+	a := commandOutput{kind: "PoolRoom", fields: r, columns: []tableColumn{{name: "STATE"}, {name: "COUNT"}, {name: "NODE"}, {name: "ADDRESSES"}}}
 	for _, addr := range r.Free {
 		a.names = append(a.names, addr.String())
 	}

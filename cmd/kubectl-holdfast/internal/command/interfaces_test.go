@@ -26,7 +26,7 @@ func TestReleaseDoesNotDependOnTheInterfaceOfAPin(t *testing.T) {
 	c.must(err)
 	for i, of := range []struct{ pod, ifname string }{{"web-0", "was:net1"}, {"web-1", "was:net1"}, {"web-2", "net2"}} {
 		b.Hold(b.Addr(i), lease.Identity{Namespace: c.namespace, Pod: of.pod, Interface: "net1"})
-		detail, err := store.Detail{Pool: "parked", Prefix: netip.PrefixFrom(b.Addr(i), 16)}.Encode()
+		detail, err := store.AddressConfig{Pool: "parked", Prefix: netip.PrefixFrom(b.Addr(i), 16)}.Encode()
 		c.must(err)
 		_, err = api.PutEndpoint(t.Context(), lease.Endpoint{
 			Namespace: c.namespace, Pod: of.pod, PodUID: "gone", Node: "parked-a", Sticky: true, OwnerKind: "StatefulSet", OwnerName: "web",

@@ -12,28 +12,28 @@ import (
 	"k8s.io/cli-runtime/pkg/printers"
 )
 
-// answerVersion is the apiVersion in JSON and YAML output. No API server serves this version.
-const answerVersion = "cli.holdfast.dev/v1"
+// outputAPIVersion is the apiVersion in JSON and YAML output. No API server serves this version.
+const outputAPIVersion = "cli.holdfast.dev/v1"
 
-// answer holds the result of a command, ready for every output format.
-type answer struct {
+// commandOutput holds the result of a command, ready for every output format.
+type commandOutput struct {
 	// kind and fields make up the JSON and YAML output. The value of fields must encode to a JSON object.
 	kind   string
 	fields any
 	// columns and rows make up the default output, which is a table.
-	columns []column
+	columns []tableColumn
 	rows    [][]string
 	// names are the lines that `-o name` prints.
 	names []string
 }
 
-// column is a column of a table. A column with wide set appears only with `-o wide`.
-type column struct {
+// tableColumn is a column of a table. A column with wide set appears only with `-o wide`.
+type tableColumn struct {
 	name string
 	wide bool
 }
 
-func (s *session) addOutputFlag(cmd *cobra.Command) {
+func (s *cliSession) addOutputFlag(cmd *cobra.Command) {
 	cmd.Flags().StringVarP(&s.output, "output", "o", "", "`format`: json, yaml, name, wide, or a template such as jsonpath='{.addresses[*].address}'")
 	complete := cobra.FixedCompletions([]string{"json", "yaml", "name", "wide"}, cobra.ShellCompDirectiveNoFileComp)
 	if err := cmd.RegisterFlagCompletionFunc("output", complete); err != nil {
@@ -44,7 +44,7 @@ func (s *session) addOutputFlag(cmd *cobra.Command) {
 // objectPrinter returns the printer for JSON, YAML or template output. It returns nil for tables and for `-o
 // name`, which this package prints itself. Commands call objectPrinter before they query the cluster, so that
 // an unknown format fails early.
-func (s *session) objectPrinter() (printers.ResourcePrinter, error) {
+func (s *cliSession) objectPrinter() (printers.ResourcePrinter, error) {
 	switch s.output {
 	case "", "wide", "name":
 		return nil, nil
@@ -60,10 +60,10 @@ func (s *session) objectPrinter() (printers.ResourcePrinter, error) {
 }
 
 // printsTable reports whether the output format is a table.
-func (s *session) printsTable() bool { return s.output == "" || s.output == "wide" }
+func (s *cliSession) printsTable() bool { return s.output == "" || s.output == "wide" }
 
-// print writes a command's output in the format that the flag -o selects.
-func (s *session) print(a answer) error {
+// printInOutputFormat writes a command's output in the format that the flag -o selects.
+func (s *cliSession) printInOutputFormat(a commandOutput) error {
 	p, err := s.objectPrinter()
 	if err != nil {
 		return err
@@ -73,7 +73,7 @@ func (s *session) print(a answer) error {
 	}
 	if s.output == "name" {
 		for _, name := range a.names {
-			fmt.Fprintln(s.Out, printable(name))
+			fmt.Fprintln(s.Out, replaceControlChars(name))
 		}
 		return nil
 	}
@@ -86,7 +86,7 @@ func (s *session) print(a answer) error {
 		var cells []string
 		for i, cell := range row {
 			if !a.columns[i].wide || s.output == "wide" {
-				cells = append(cells, printable(cell))
+				cells = append(cells, replaceControlChars(cell))
 			}
 		}
 		fmt.Fprintln(w, strings.Join(cells, "\t"))
@@ -94,7 +94,7 @@ func (s *session) print(a answer) error {
 	return w.Flush()
 }
 
-func (s *session) printObject(a answer, p printers.ResourcePrinter) error {
+func (s *cliSession) printObject(a commandOutput, p printers.ResourcePrinter) error {
 	text, err := json.Marshal(a.fields)
 	if err != nil {
 		return err
@@ -103,32 +103,32 @@ func (s *session) printObject(a answer, p printers.ResourcePrinter) error {
 	if err := json.Unmarshal(text, &object); err != nil {
 		return err
 	}
-	sanitizeStrings(object)
-	object["apiVersion"], object["kind"] = answerVersion, a.kind
+	replaceControlCharsInJSON(object)
+	object["apiVersion"], object["kind"] = outputAPIVersion, a.kind
 	return p.PrintObj(&unstructured.Unstructured{Object: object}, s.Out)
 }
 
-// sanitizeStrings replaces the control characters in every string of a decoded JSON value with spaces. The
-// YAML and template printers would not escape all of these characters.
-func sanitizeStrings(v any) any {
+// replaceControlCharsInJSON replaces the control characters in every string of a decoded JSON value with
+// spaces. The YAML and template printers would not escape all of these characters.
+func replaceControlCharsInJSON(v any) any {
 	switch v := v.(type) {
 	case string:
-		return printable(v)
+		return replaceControlChars(v)
 	case []any:
 		for i := range v {
-			v[i] = sanitizeStrings(v[i])
+			v[i] = replaceControlCharsInJSON(v[i])
 		}
 	case map[string]any:
 		for key := range v {
-			v[key] = sanitizeStrings(v[key])
+			v[key] = replaceControlCharsInJSON(v[key])
 		}
 	}
 	return v
 }
 
-// printable replaces control characters and line breaks with spaces. In text from the cluster or from a file,
-// they could break a table or send commands to the terminal.
-func printable(text string) string {
+// replaceControlChars replaces control characters and line breaks with spaces. In text from the cluster or
+// from a file, they could break a table or send commands to the terminal.
+func replaceControlChars(text string) string {
 	return strings.Map(func(r rune) rune {
 		if unicode.IsControl(r) || unicode.Is(unicode.Cf, r) || r == '\u2028' || r == '\u2029' {
 			return ' '

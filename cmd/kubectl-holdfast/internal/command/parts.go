@@ -10,11 +10,11 @@ import (
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/reader"
 )
 
-// maxParts limits the flag --count of `kubectl holdfast parts`, which lists each node's share of a pool. The
-// limit is twenty times the number of nodes that Kubernetes supports.
-const maxParts = 100_000
+// maxPoolPartsToList limits the flag --count of `kubectl holdfast parts`, which lists each node's share of a
+// pool. The limit is twenty times the number of nodes that Kubernetes supports.
+const maxPoolPartsToList = 100_000
 
-func (s *session) partsCommand() *cobra.Command {
+func (s *cliSession) newPoolPartsCommand() *cobra.Command {
 	count := 0
 	cmd := &cobra.Command{
 		Use:   "parts [POOL...]",
@@ -25,19 +25,19 @@ func (s *session) partsCommand() *cobra.Command {
   kubectl holdfast parts --count 1000 -o json`,
 		ValidArgsFunction: s.completerForKind("pool"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if count < 0 || count > maxParts {
-				return fmt.Errorf("--count is %d: type a number of nodes up to %d", count, maxParts)
+			if count < 0 || count > maxPoolPartsToList {
+				return fmt.Errorf("--count is %d: type a number of nodes up to %d", count, maxPoolPartsToList)
 			}
-			r, err := s.newReader()
+			r, err := s.newClusterReader()
 			if err != nil {
 				return err
 			}
-			parts, faults, err := r.Parts(cmd.Context(), args, count)
+			parts, faults, err := r.ListPerNodePoolParts(cmd.Context(), args, count)
 			if err != nil {
 				return err
 			}
-			defer printNotes(s.ErrOut, faults)
-			return s.print(partsTable(parts))
+			defer printMissingRecordWarnings(s.ErrOut, faults)
+			return s.printInOutputFormat(perNodePoolPartsOutput(parts))
 		},
 	}
 	s.addOutputFlag(cmd)
@@ -45,10 +45,10 @@ func (s *session) partsCommand() *cobra.Command {
 	return cmd
 }
 
-func partsTable(parts []reader.Part) answer {
-	a := answer{
+func perNodePoolPartsOutput(parts []reader.PerNodePoolPart) commandOutput {
+	a := commandOutput{
 		kind: "Parts", fields: map[string]any{"parts": parts},
-		columns: []column{{name: "POOL"}, {name: "NUMBER"}, {name: "NODE"}, {name: "SUBNET"}, {name: "GATEWAY"}, {name: "ADDRESSES"}},
+		columns: []tableColumn{{name: "POOL"}, {name: "NUMBER"}, {name: "NODE"}, {name: "SUBNET"}, {name: "GATEWAY"}, {name: "ADDRESSES"}},
 	}
 	for _, p := range parts {
 		a.names = append(a.names, p.Subnet)

@@ -10,7 +10,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/reader"
 )
 
-func (s *session) releaseCommand() *cobra.Command {
+func (s *cliSession) newReleaseAddressCommand() *cobra.Command {
 	dryRun := false
 	cmd := &cobra.Command{
 		Use:   "release ADDRESS",
@@ -29,19 +29,19 @@ func (s *session) releaseCommand() *cobra.Command {
 			if !ok {
 				return fmt.Errorf("%q is no address: type one like 10.6.168.101 or fd00::1", args[0])
 			}
-			r, err := s.newReader()
+			r, err := s.newClusterReader()
 			if err != nil {
 				return err
 			}
-			namespace, err := s.namespace()
+			namespace, err := s.selectedNamespace()
 			if err != nil {
 				return err
 			}
-			found, err := requireKnownAddress(r.Address(cmd.Context(), addr, namespace))
+			found, err := requireKnownAddress(r.RecordsOfAddress(cmd.Context(), addr, namespace))
 			if err != nil {
 				return err
 			}
-			done, err := releaseFound(cmd.Context(), r, found, dryRun)
+			done, err := releaseAddressUnlessNeeded(cmd.Context(), r, found, dryRun)
 			if err != nil {
 				return fmt.Errorf("%s stays in use: %w", addr, err)
 			}
@@ -49,7 +49,7 @@ func (s *session) releaseCommand() *cobra.Command {
 			if dryRun {
 				suffix = " (dry run)"
 			}
-			fmt.Fprintf(s.Out, "%s released%s: %s\n", addr, suffix, printable(done))
+			fmt.Fprintf(s.Out, "%s released%s: %s\n", addr, suffix, replaceControlChars(done))
 			return nil
 		},
 	}
@@ -57,15 +57,15 @@ func (s *session) releaseCommand() *cobra.Command {
 	return cmd
 }
 
-// releaseFound releases the only address in records.Addresses, and returns the reason why the address could
-// be released. If the address is still needed, the error names the pod, virtual machine or object that needs
-// it.
-func releaseFound(ctx context.Context, r *reader.Reader, records *reader.Found, dryRun bool) (reason string, err error) {
-	a := records.Describe(records.Addresses...)[0]
+// releaseAddressUnlessNeeded releases the only address in records.Addresses, and returns the reason why the
+// address could be released. If the address is still needed, the error names the pod, virtual machine or
+// object that needs it.
+func releaseAddressUnlessNeeded(ctx context.Context, r *reader.Reader, records *reader.AddressRecords, dryRun bool) (reason string, err error) {
+	a := records.DescribeAddresses(records.Addresses...)[0]
 	switch {
 	case a.State == inventory.Free:
 		return "", fmt.Errorf("no pod and no node has it, so there is nothing to release")
-	case a.State == inventory.Reserved || a.State == inventory.NodeInterface:
+	case a.State == inventory.Reserved || a.State == inventory.UsedByNodeInterface:
 		return "", fmt.Errorf("%s keeps it from pods", a.KeptBy)
 	case a.Retained:
 		return "its StatefulSet had asked to keep it for " + a.Namespace + "/" + a.Pod, r.DeleteEndpoint(ctx, a.Namespace, a.Pod, dryRun)
@@ -74,5 +74,5 @@ func releaseFound(ctx context.Context, r *reader.Reader, records *reader.Found, 
 	case a.Node == "":
 		return "", fmt.Errorf("it is kept by %s, and no node leases it: the controller releases it when that is gone", a.KeptBy)
 	}
-	return r.Release(ctx, a.Node, a.Address, dryRun)
+	return r.ReleaseAddressOnNode(ctx, a.Node, a.Address, dryRun)
 }

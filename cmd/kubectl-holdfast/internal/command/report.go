@@ -16,11 +16,11 @@ import (
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/reader"
 )
 
-// reportConfirmTime is how long the cluster's address records must disagree before a bug report lists the
+// bugReportAuditDuration is how long the cluster's address records must disagree before a bug report lists the
 // disagreement.
-const reportConfirmTime = 4 * time.Second
+const bugReportAuditDuration = 4 * time.Second
 
-func (s *session) reportCommand(version string) *cobra.Command {
+func (s *cliSession) newBugReportCommand(version string) *cobra.Command {
 	path := ""
 	cmd := &cobra.Command{
 		Use:   "report",
@@ -34,18 +34,18 @@ func (s *session) reportCommand(version string) *cobra.Command {
   kubectl holdfast report --to /tmp/monday.zip`,
 		Args: requireArgs(0, 0, ""),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			r, err := s.newReader()
+			r, err := s.newClusterReader()
 			if err != nil {
 				return err
 			}
 			if path == "" {
 				path = "holdfast-report-" + time.Now().Format("20060102-150405") + ".zip"
 			}
-			missing, err := writeReport(cmd.Context(), r, version, path)
+			missing, err := writeBugReport(cmd.Context(), r, version, path)
 			if err != nil {
 				return err
 			}
-			printNotes(s.ErrOut, missing)
+			printMissingRecordWarnings(s.ErrOut, missing)
 			fmt.Fprintln(s.Out, path)
 			return nil
 		},
@@ -54,9 +54,9 @@ func (s *session) reportCommand(version string) *cobra.Command {
 	return cmd
 }
 
-// writeReport writes a bug report as a ZIP file at path, and removes the file if it cannot be finished. The
+// writeBugReport writes a bug report as a ZIP file at path, and removes the file if it cannot be finished. The
 // result missing names the report's files that could not be fetched from the cluster.
-func writeReport(ctx context.Context, r *reader.Reader, version, path string) (missing []string, err error) {
+func writeBugReport(ctx context.Context, r *reader.Reader, version, path string) (missing []string, err error) {
 	file, err := os.OpenFile(path, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
 	if errors.Is(err, os.ErrExist) {
 		return nil, fmt.Errorf("%s exists already: name another file with --to", path)
@@ -65,14 +65,14 @@ func writeReport(ctx context.Context, r *reader.Reader, version, path string) (m
 		return nil, err
 	}
 	archive := zip.NewWriter(file)
-	missing, err = fillArchive(ctx, r, version, archive)
+	missing, err = fillBugReportArchive(ctx, r, version, archive)
 	if err = errors.Join(err, archive.Close(), file.Close()); err != nil {
 		return nil, errors.Join(err, os.Remove(path))
 	}
 	return missing, nil
 }
 
-func fillArchive(ctx context.Context, r *reader.Reader, version string, archive *zip.Writer) (missing []string, err error) {
+func fillBugReportArchive(ctx context.Context, r *reader.Reader, version string, archive *zip.Writer) (missing []string, err error) {
 	now := time.Now()
 	add := func(name string, content []byte) error {
 		w, err := archive.CreateHeader(&zip.FileHeader{Name: name, Method: zip.Deflate, Modified: now})
@@ -81,9 +81,9 @@ func fillArchive(ctx context.Context, r *reader.Reader, version string, archive 
 		}
 		return err
 	}
-	checked := make(chan checkResult, 1)
-	go func() { checked <- runCheck(ctx, r, reportConfirmTime) }()
-	missing, err = r.Report(ctx, add)
+	checked := make(chan clusterAuditResult, 1)
+	go func() { checked <- auditCluster(ctx, r, bugReportAuditDuration) }()
+	missing, err = r.CollectBugReport(ctx, add)
 	found := <-checked
 	text, errJSON := json.MarshalIndent(found, "", "  ")
 	if err = errors.Join(err, errJSON, add("check.json", text), add("version.txt", []byte("kubectl-holdfast "+version+"\n"))); err != nil {

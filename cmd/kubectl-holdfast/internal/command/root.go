@@ -19,12 +19,12 @@ import (
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/reader"
 )
 
-// These are the exit codes. Only `kubectl holdfast check` uses exitIncomplete: it means that some records
+// These are the exit codes. Only `kubectl holdfast check` uses exitAuditIncomplete: it means that some records
 // could not be read.
 const (
-	exitOK         = 0
-	exitFailed     = 1
-	exitIncomplete = 2
+	exitOK              = 0
+	exitFailed          = 1
+	exitAuditIncomplete = 2
 )
 
 // exitError is an error that sets the exit code. Its err is nil if the output has already explained the
@@ -50,7 +50,7 @@ func Run(ctx context.Context, version string, args []string, streams genericioop
 		return exitOK
 	}
 	if text := err.Error(); text != "" {
-		fmt.Fprintln(streams.ErrOut, "error: "+printable(text))
+		fmt.Fprintln(streams.ErrOut, "error: "+replaceControlChars(text))
 	}
 	if exit, ok := errors.AsType[*exitError](err); ok {
 		return exit.code
@@ -58,8 +58,8 @@ func Run(ctx context.Context, version string, args []string, streams genericioop
 	return exitFailed
 }
 
-// session holds the streams and flags that all commands share.
-type session struct {
+// cliSession holds the streams and flags that all commands share.
+type cliSession struct {
 	genericiooptions.IOStreams
 	flags         *genericclioptions.ConfigFlags
 	output        string
@@ -67,7 +67,7 @@ type session struct {
 }
 
 func newRootCommand(version string, streams genericiooptions.IOStreams) *cobra.Command {
-	s := &session{IOStreams: streams, flags: genericclioptions.NewConfigFlags(true)}
+	s := &cliSession{IOStreams: streams, flags: genericclioptions.NewConfigFlags(true)}
 	root := &cobra.Command{
 		Use:   "kubectl-holdfast",
 		Short: "Show which pods have which addresses, and why",
@@ -94,22 +94,22 @@ func newRootCommand(version string, streams genericiooptions.IOStreams) *cobra.C
 	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
 		return fmt.Errorf("%w: see %s --help", err, cmd.CommandPath())
 	})
-	s.addFlags(root)
+	s.addConnectionFlags(root)
 	root.AddCommand(
-		s.showCommand(), s.freeCommand(), s.partsCommand(), s.whyCommand(),
-		s.checkCommand(), s.releaseCommand(), s.reportCommand(version),
+		s.newShowAddressesCommand(), s.newFreeAddressesCommand(), s.newPoolPartsCommand(), s.newExplainPoolChoiceCommand(),
+		s.newCheckCommand(), s.newReleaseAddressCommand(), s.newBugReportCommand(version),
 	)
 	return root
 }
 
-// addFlags adds kubectl's connection flags. The help shows only the most common flags.
-func (s *session) addFlags(root *cobra.Command) {
+// addConnectionFlags adds kubectl's connection flags. The help shows only the most common flags.
+func (s *cliSession) addConnectionFlags(root *cobra.Command) {
 	flags := root.PersistentFlags()
 	s.flags.AddFlags(flags)
 	flags.VisitAll(func(f *pflag.Flag) {
 		f.Hidden = !slices.Contains([]string{"namespace", "context", "kubeconfig"}, f.Name)
 	})
-	for name, complete := range map[string]completer{"namespace": s.completeNamespaces, "context": s.completeContexts} {
+	for name, complete := range map[string]shellCompletionFunc{"namespace": s.completeNamespaces, "context": s.completeKubeconfigContexts} {
 		if err := root.RegisterFlagCompletionFunc(name, complete); err != nil {
 			panic(err) // The flag does not exist, which is a bug in this file.
 		}
@@ -136,8 +136,8 @@ func requireArgs(least, most int, example string) cobra.PositionalArgs {
 	}
 }
 
-// newReader returns a Reader for the cluster that the flags select.
-func (s *session) newReader() (*reader.Reader, error) {
+// newClusterReader returns a Reader for the cluster that the flags select.
+func (s *cliSession) newClusterReader() (*reader.Reader, error) {
 	config, err := s.flags.ToRESTConfig()
 	if err != nil {
 		return nil, fmt.Errorf("there is no cluster to ask: set KUBECONFIG or --kubeconfig: %w", err)
@@ -145,8 +145,8 @@ func (s *session) newReader() (*reader.Reader, error) {
 	return reader.New(config)
 }
 
-// namespace returns the namespace that the operator works in, or "" for all namespaces.
-func (s *session) namespace() (string, error) {
+// selectedNamespace returns the namespace that the operator works in, or "" for all namespaces.
+func (s *cliSession) selectedNamespace() (string, error) {
 	if s.allNamespaces {
 		return "", nil
 	}
@@ -154,12 +154,12 @@ func (s *session) namespace() (string, error) {
 	return namespace, err
 }
 
-// printNotes prints the first few warnings about records that could not be read. It then prints how many
-// warnings it left out.
-func printNotes(out io.Writer, warnings []string) {
+// printMissingRecordWarnings prints the first few warnings about records that could not be read. It then
+// prints how many warnings it left out.
+func printMissingRecordWarnings(out io.Writer, warnings []string) {
 	const shown = 5
 	for _, text := range warnings[:min(len(warnings), shown)] {
-		fmt.Fprintln(out, "note: "+printable(text))
+		fmt.Fprintln(out, "note: "+replaceControlChars(text))
 	}
 	if more := len(warnings) - shown; more > 0 {
 		fmt.Fprintf(out, "note: and %d more parts are missing\n", more)

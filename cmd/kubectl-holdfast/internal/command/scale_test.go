@@ -23,7 +23,7 @@ const (
 // crowd fills a cluster with the objects of many pods, as agents leave them.
 func crowd(c *cluster) {
 	c.Helper()
-	config := agentcluster.Config(c.config, "test")
+	config := agentcluster.NewRESTConfig(c.config, "test")
 	api, err := agentcluster.New(config, nil)
 	c.must(err)
 	port := startKubelet(c.T)

@@ -15,7 +15,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/reader"
 )
 
-func (s *session) showCommand() *cobra.Command {
+func (s *cliSession) newShowAddressesCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "show ADDRESS | pod/NAME | pool/NAME | node/NAME",
 		Short: "Show which pod has an address, since when, and what keeps it",
@@ -28,21 +28,21 @@ func (s *session) showCommand() *cobra.Command {
   # What a node holds for its next pods, in use and in cool-down, as JSON
   kubectl holdfast show node/worker-1 -o json`,
 		Args:              requireArgs(1, 1, "10.6.168.101"),
-		ValidArgsFunction: s.completeSubject,
+		ValidArgsFunction: s.completeShowArgument,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if _, err := s.objectPrinter(); err != nil {
 				return err
 			}
-			found, err := s.findSubject(cmd.Context(), args[0])
+			found, err := s.findRecordsForShowArgument(cmd.Context(), args[0])
 			if err != nil {
 				return err
 			}
 			if len(found.Addresses) == 0 && s.printsTable() {
 				fmt.Fprintln(s.ErrOut, "No addresses are in use or held there.")
-			} else if err := s.print(addressListAnswer(found, time.Now())); err != nil {
+			} else if err := s.printInOutputFormat(addressListOutput(found, time.Now())); err != nil {
 				return err
 			}
-			printNotes(s.ErrOut, found.Notes)
+			printMissingRecordWarnings(s.ErrOut, found.Warnings)
 			return nil
 		},
 	}
@@ -51,9 +51,9 @@ func (s *session) showCommand() *cobra.Command {
 	return cmd
 }
 
-// findSubject reads the address records for the argument of `kubectl holdfast show`. The argument is an IP
-// address, or the name of a pod, pool or node.
-func (s *session) findSubject(ctx context.Context, text string) (*reader.Found, error) {
+// findRecordsForShowArgument reads the address records for the argument of `kubectl holdfast show`. The
+// argument is an IP address, or the name of a pod, pool or node.
+func (s *cliSession) findRecordsForShowArgument(ctx context.Context, text string) (*reader.AddressRecords, error) {
 	kind, name, hasKind := strings.Cut(text, "/")
 	addr, isAddr := parseAddress(text)
 	unknownKind := !isAddr && hasKind && canonicalKind(kind) == ""
@@ -61,21 +61,21 @@ func (s *session) findSubject(ctx context.Context, text string) (*reader.Found, 
 	if unknownKind || missingName {
 		return nil, fmt.Errorf("%q is no address, and no pod/NAME, pool/NAME or node/NAME: name the namespace of a pod with -n", text)
 	}
-	r, err := s.newReader()
+	r, err := s.newClusterReader()
 	if err != nil {
 		return nil, err
 	}
-	namespace, err := s.namespace()
+	namespace, err := s.selectedNamespace()
 	if err != nil {
 		return nil, err
 	}
 	if isAddr {
-		return requireKnownAddress(r.Address(ctx, addr, namespace))
+		return requireKnownAddress(r.RecordsOfAddress(ctx, addr, namespace))
 	}
 	if hasKind {
-		return findByKind(ctx, r, canonicalKind(kind), namespace, name)
+		return findRecordsByKindAndName(ctx, r, canonicalKind(kind), namespace, name)
 	}
-	return findByName(ctx, r, namespace, text)
+	return findRecordsByName(ctx, r, namespace, text)
 }
 
 // parseAddress parses an address as people paste it, with or without a prefix length.
@@ -90,13 +90,13 @@ func parseAddress(text string) (netip.Addr, bool) {
 // requireKnownAddress takes the result of looking up one address, and rejects a result that has nothing to
 // show. That is the case if the address's records could not be read, or if the address is unused and outside
 // every pool.
-func requireKnownAddress(records *reader.Found, err error) (*reader.Found, error) {
+func requireKnownAddress(records *reader.AddressRecords, err error) (*reader.AddressRecords, error) {
 	if err != nil {
 		return nil, err
 	}
-	switch a := records.Describe(records.Addresses...)[0]; {
-	case a.State == inventory.Unknown && len(records.Notes) > 0:
-		return nil, fmt.Errorf("the holder of %s is unknown: %s", a.Address, strings.Join(records.Notes, "; "))
+	switch a := records.DescribeAddresses(records.Addresses...)[0]; {
+	case a.State == inventory.StateUnknown && len(records.Warnings) > 0:
+		return nil, fmt.Errorf("the holder of %s is unknown: %s", a.Address, strings.Join(records.Warnings, "; "))
 	case a.State == inventory.Free && len(a.Pools) == 0 && records.Pools != nil:
 		return nil, fmt.Errorf("%s is in no pool: kubectl get spiderippools lists the subnets of all pools", a.Address)
 	}
@@ -117,26 +117,26 @@ func canonicalKind(text string) string {
 	return ""
 }
 
-func findByKind(ctx context.Context, r *reader.Reader, kind, namespace, name string) (*reader.Found, error) {
+func findRecordsByKindAndName(ctx context.Context, r *reader.Reader, kind, namespace, name string) (*reader.AddressRecords, error) {
 	switch kind {
 	case "pod":
-		return r.Pod(ctx, namespace, name)
+		return r.RecordsOfPod(ctx, namespace, name)
 	case "pool":
-		found, _, err := r.Pool(ctx, name, true)
+		found, _, err := r.RecordsOfPool(ctx, name, true)
 		return found, err
 	}
-	return r.Node(ctx, name)
+	return r.RecordsOfNode(ctx, name)
 }
 
-// findByName returns the address records of the pod, pool or node with the given name. It fails if no such
+// findRecordsByName returns the address records of the pod, pool or node with the given name. It fails if no such
 // object exists, or if objects of several kinds have the name.
-func findByName(ctx context.Context, r *reader.Reader, namespace, name string) (*reader.Found, error) {
-	kinds, err := r.Kinds(ctx, namespace, name)
+func findRecordsByName(ctx context.Context, r *reader.Reader, namespace, name string) (*reader.AddressRecords, error) {
+	kinds, err := r.KindsWithObjectNamed(ctx, namespace, name)
 	switch {
 	case err != nil:
 		return nil, err
 	case len(kinds) == 1:
-		return findByKind(ctx, r, kinds[0], namespace, name)
+		return findRecordsByKindAndName(ctx, r, kinds[0], namespace, name)
 	case len(kinds) > 1:
 		return nil, fmt.Errorf("there is a %s and a %s of the name %s: type %s/%s", kinds[0], kinds[1], name, kinds[0], name)
 	case strings.Trim(name, "0123456789.") == "" || strings.Contains(name, ":"):
@@ -147,16 +147,16 @@ func findByName(ctx context.Context, r *reader.Reader, namespace, name string) (
 	return nil, fmt.Errorf("there is no pod %s in namespace %s, and no pool or node of that name: name the namespace with -n", name, namespace)
 }
 
-// addressListAnswer builds the output of `kubectl holdfast show`, with a row for each address.
-func addressListAnswer(records *reader.Found, now time.Time) answer {
-	addrs := records.Describe(records.Addresses...)
-	a := answer{
+// addressListOutput builds the output of `kubectl holdfast show`, with a row for each address.
+func addressListOutput(records *reader.AddressRecords, now time.Time) commandOutput {
+	addrs := records.DescribeAddresses(records.Addresses...)
+	a := commandOutput{
 		kind: "AddressList",
 		fields: struct {
-			Addresses []inventory.Address `json:"addresses"`
-			Missing   []string            `json:"missing,omitempty"`
-		}{addrs, records.Notes},
-		columns: []column{
+			Addresses []inventory.AddressDescription `json:"addresses"`
+			Missing   []string                       `json:"missing,omitempty"`
+		}{addrs, records.Warnings},
+		columns: []tableColumn{
 			{name: "ADDRESS"}, {name: "POOL"}, {name: "STATE"}, {name: "POD"}, {name: "INTERFACE"}, {name: "NODE"},
 			{name: "SINCE"}, {name: "KEPT BY"}, {name: "CONTAINER", wide: true},
 		},
@@ -184,9 +184,9 @@ func orNone(text string) string { return cmp.Or(text, "<none>") }
 
 // formatAge returns how long an address has been in its current state, such as assigned to a pod. It returns
 // "<none>" for held, free and reserved addresses, which have no start time.
-func formatAge(a inventory.Address, now time.Time) string {
+func formatAge(a inventory.AddressDescription, now time.Time) string {
 	switch {
-	case a.State == inventory.Held || a.State == inventory.Free || a.State == inventory.Reserved:
+	case a.State == inventory.HeldByNode || a.State == inventory.Free || a.State == inventory.Reserved:
 		return "<none>"
 	case a.Since.IsZero() || a.Since.After(now):
 		return "<unknown>"

@@ -90,7 +90,7 @@ func TestShowIsForProgramsToo(t *testing.T) {
 	_, out, errOut := c.run("show", "-o", "json", "10.62.0.17")
 	var list struct {
 		Kind      string
-		Addresses []inventory.Address
+		Addresses []inventory.AddressDescription
 	}
 	if err := json.Unmarshal([]byte(out), &list); err != nil || list.Kind != "AddressList" || list.Addresses[0].State != inventory.Free {
 		t.Errorf("%v: %s%s", err, out, errOut)

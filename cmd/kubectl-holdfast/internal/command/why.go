@@ -19,7 +19,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/why"
 )
 
-func (s *session) whyCommand() *cobra.Command {
+func (s *cliSession) newExplainPoolChoiceCommand() *cobra.Command {
 	files := resource.FilenameOptions{}
 	cmd := &cobra.Command{
 		Use:   "why POD | -f FILE",
@@ -47,7 +47,7 @@ func (s *session) whyCommand() *cobra.Command {
 			if _, err := s.objectPrinter(); err != nil {
 				return err
 			}
-			return s.runWhy(cmd.Context(), args, &files)
+			return s.explainPoolChoice(cmd.Context(), args, &files)
 		},
 	}
 	s.addOutputFlag(cmd)
@@ -56,8 +56,8 @@ func (s *session) whyCommand() *cobra.Command {
 	return cmd
 }
 
-func (s *session) runWhy(ctx context.Context, args []string, files *resource.FilenameOptions) error {
-	namespace, err := s.namespace()
+func (s *cliSession) explainPoolChoice(ctx context.Context, args []string, files *resource.FilenameOptions) error {
+	namespace, err := s.selectedNamespace()
 	if err != nil {
 		return err
 	}
@@ -67,7 +67,7 @@ func (s *session) runWhy(ctx context.Context, args []string, files *resource.Fil
 			return err
 		}
 	}
-	r, err := s.newReader()
+	r, err := s.newClusterReader()
 	if err != nil {
 		return err
 	}
@@ -78,20 +78,20 @@ func (s *session) runWhy(ctx context.Context, args []string, files *resource.Fil
 		}
 		manifest.Pods = []*corev1.Pod{pod}
 	}
-	cluster, hidden, err := r.Why(ctx, manifest.Pods)
+	cluster, hidden, err := r.LoadPoolChoiceInputs(ctx, manifest.Pods)
 	if err != nil {
 		return err
 	}
-	manifest.Apply(cluster)
-	answers, err := explainInterfaces(ctx, r, cluster, manifest.Pods)
+	manifest.AddPoolsAndNamespacesTo(cluster)
+	answers, err := explainPoolChoicePerInterface(ctx, r, cluster, manifest.Pods)
 	if err != nil {
 		return err
 	}
-	if err := s.print(poolReasonsAnswer(answers, cluster.Pools)); err != nil {
+	if err := s.printInOutputFormat(poolChoiceOutput(answers, cluster.Pools)); err != nil {
 		return err
 	}
-	printNotes(s.ErrOut, hidden)
-	if slices.ContainsFunc(answers, func(a why.Interface) bool { return a.Error != "" && !a.Foreign && len(a.Has) == 0 }) {
+	printMissingRecordWarnings(s.ErrOut, hidden)
+	if slices.ContainsFunc(answers, func(a why.InterfacePoolChoice) bool { return a.Error != "" && !a.Foreign && len(a.Has) == 0 }) {
 		return &exitError{code: exitFailed}
 	}
 	return nil
@@ -105,10 +105,10 @@ func addNamespaceHint(err error) error {
 	return err
 }
 
-func explainInterfaces(ctx context.Context, r *reader.Reader, cluster *why.Cluster, pods []*corev1.Pod) ([]why.Interface, error) {
-	var all []why.Interface
+func explainPoolChoicePerInterface(ctx context.Context, r *reader.Reader, cluster *why.PoolChoiceInputs, pods []*corev1.Pod) ([]why.InterfacePoolChoice, error) {
+	var all []why.InterfacePoolChoice
 	for _, pod := range pods {
-		answers, err := cluster.Interfaces(pod)
+		answers, err := cluster.ExplainPoolChoices(pod)
 		if err != nil {
 			return nil, err
 		}
@@ -116,11 +116,11 @@ func explainInterfaces(ctx context.Context, r *reader.Reader, cluster *why.Clust
 			return nil, err
 		}
 		for i := range answers {
-			holders, err := r.Holders(ctx, &answers[i])
+			holders, err := r.StaticAddressHolders(ctx, &answers[i])
 			if err != nil {
 				return nil, err
 			}
-			answers[i].Wait(cluster.Pools, holders)
+			answers[i].SetErrorIfAddressUnavailable(cluster.Pools, holders)
 		}
 		all = append(all, answers...)
 	}
@@ -130,7 +130,7 @@ func explainInterfaces(ctx context.Context, r *reader.Reader, cluster *why.Clust
 // readManifest reads files as `kubectl apply` does. Windows saves some files in UTF-16 or with a byte-order
 // mark. The library cli-runtime decodes such files, but does not always decode standard input. This function
 // therefore decodes standard input itself.
-func (s *session) readManifest(files *resource.FilenameOptions, namespace string) (*why.Manifest, error) {
+func (s *cliSession) readManifest(files *resource.FilenameOptions, namespace string) (*why.Manifest, error) {
 	b := resource.NewLocalBuilder().Unstructured().Flatten()
 	named := *files
 	named.Filenames = slices.DeleteFunc(slices.Clone(files.Filenames), func(f string) bool { return f == "-" })
@@ -147,7 +147,7 @@ func (s *session) readManifest(files *resource.FilenameOptions, namespace string
 	m := &why.Manifest{}
 	for _, info := range infos {
 		if object, ok := info.Object.(*unstructured.Unstructured); ok {
-			if err := m.Add(object, namespace); err != nil {
+			if err := m.AddObject(object, namespace); err != nil {
 				return nil, err
 			}
 		}
@@ -158,13 +158,13 @@ func (s *session) readManifest(files *resource.FilenameOptions, namespace string
 	return m, nil
 }
 
-// poolReasonsAnswer builds the output of `kubectl holdfast why`. Each row says whether a pod's interface may
+// poolChoiceOutput builds the output of `kubectl holdfast why`. Each row says whether a pod's interface may
 // use one candidate pool.
-func poolReasonsAnswer(explanations []why.Interface, pools why.Pools) answer {
-	a := answer{
+func poolChoiceOutput(explanations []why.InterfacePoolChoice, pools why.PoolsByName) commandOutput {
+	a := commandOutput{
 		kind:   "PoolReasons",
 		fields: map[string]any{"interfaces": explanations},
-		columns: []column{
+		columns: []tableColumn{
 			{name: "POD"}, {name: "INTERFACE"}, {name: "ORDER"}, {name: "POOL"},
 			{name: "FREE"}, {name: "ANSWER"}, {name: "NAMED BY"}, {name: "NODES"},
 		},
@@ -181,7 +181,7 @@ func poolReasonsAnswer(explanations []why.Interface, pools why.Pools) answer {
 			line("-", "<none>", "-", i.Error)
 		}
 		for _, has := range i.Has {
-			if !slices.ContainsFunc(i.Pools, func(p why.Pool) bool { return p.Name == has.Pool }) {
+			if !slices.ContainsFunc(i.Pools, func(p why.CandidatePool) bool { return p.Name == has.Pool }) {
 				line("-", orNone(has.Pool), "-", fmt.Sprintf("has %s: %s", has.Address, has.Because))
 			}
 		}
@@ -191,7 +191,7 @@ func poolReasonsAnswer(explanations []why.Interface, pools why.Pools) answer {
 				continue
 			}
 			a.names = append(a.names, "spiderippool/"+p.Name)
-			line(strconv.Itoa(n+1), p.Name, strconv.FormatInt(p.Free, 10), describeUsablePool(&i, &p, pools.Exhausted(p.Name)))
+			line(strconv.Itoa(n+1), p.Name, strconv.FormatInt(p.Free, 10), describeUsablePool(&i, &p, pools.IsExhausted(p.Name)))
 		}
 	}
 	return a
@@ -200,7 +200,7 @@ func poolReasonsAnswer(explanations []why.Interface, pools why.Pools) answer {
 // describeUsablePool returns the column ANSWER of `kubectl holdfast why` for a pool that the interface may
 // use. The text names the interface's address from that pool, or else says whether the pool has addresses
 // left.
-func describeUsablePool(i *why.Interface, p *why.Pool, exhausted bool) string {
+func describeUsablePool(i *why.InterfacePoolChoice, p *why.CandidatePool, exhausted bool) string {
 	for _, has := range i.Has {
 		if has.Pool == p.Name {
 			return fmt.Sprintf("has %s: %s", has.Address, has.Because)

@@ -15,7 +15,7 @@ func pinnedTo(t *testing.T, addr netip.Addr, id lease.Identity) Records {
 	if err != nil || !b.Hold(addr, id) {
 		t.Fatalf("%s is not pinned to %s: %v", addr, id, err)
 	}
-	return Records{Blocks: map[netip.Prefix]lease.Block{b.Prefix(): b}, Pods: map[string]string{}, StatefulSets: map[string]identity.Window{}}
+	return Records{Blocks: map[netip.Prefix]lease.Block{b.Prefix(): b}, Pods: map[string]string{}, StatefulSets: map[string]identity.StatefulSetOrdinals{}}
 }
 
 // The command release goes by Wanted and Retained.
@@ -25,12 +25,12 @@ func TestOwnerOfAnAddressDoesNotDependOnItsInterface(t *testing.T) {
 		r := pinnedTo(t, addr, lease.Identity{Namespace: "shop", Pod: "web-0", Interface: "net1"})
 		r.Endpoints = []lease.Endpoint{{Namespace: "shop", Pod: "web-0", PodUID: "u", Sticky: true, Addresses: []lease.EndpointAddress{{Interface: ifname, Addr: addr}}}}
 		r.Retained = map[string]bool{"shop/web-0": true}
-		if got := r.Describe(addr)[0]; got.State != Kept || got.Wanted || !got.Retained || got.Namespace != "shop" || got.Pod != "web-0" {
+		if got := r.DescribeAddresses(addr)[0]; got.State != KeptForOwnersNextPod || got.Wanted || !got.Retained || got.Namespace != "shop" || got.Pod != "web-0" {
 			t.Errorf("%s, retained: the answer is %+v", ifname, got)
 		}
 		r.StatefulSets = nil // they could not be read
 		r.Retained = nil
-		if got := r.Describe(addr)[0]; got.State != Kept || !got.Wanted || got.Retained {
+		if got := r.DescribeAddresses(addr)[0]; got.State != KeptForOwnersNextPod || !got.Wanted || got.Retained {
 			t.Errorf("%s, perhaps wanted: the answer is %+v", ifname, got)
 		}
 	}
@@ -40,7 +40,7 @@ func TestAddressOfSeveralPodsIsThatOfThePodInItsPin(t *testing.T) {
 	addr := netip.MustParseAddr("10.6.0.7")
 	r := pinnedTo(t, addr, lease.Identity{Namespace: "shop", Pod: "old", Interface: "pods:several", Kind: lease.KindPod})
 	r.Pods["u"] = "shop/old"
-	if got := r.Describe(addr)[0]; got.State != Assigned || got.Pod != "old" || got.Retained || got.KeptBy != "pod shop/old, until it ends" {
+	if got := r.DescribeAddresses(addr)[0]; got.State != AssignedToPod || got.Pod != "old" || got.Retained || got.KeptBy != "pod shop/old, until it ends" {
 		t.Errorf("the answer is %+v", got)
 	}
 }

@@ -18,27 +18,27 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// State says how an address is used.
-type State string
+// AddressState says how an address is used.
+type AddressState string
 
 // These are the states of an address.
 const (
-	Assigned      State = "assigned" // A pod has the address.
-	Starting      State = "starting" // A pod is about to get the address.
-	Kept          State = "kept"     // The address awaits the next pod of a StatefulSet or virtual machine.
-	CoolingDown   State = "resting"  // The address was released, and may be reused only after a pause.
-	External      State = "outside"  // A host outside the cluster uses the address.
-	NodeInterface State = "node"     // An interface of a node has the address.
-	Held          State = "held"     // A node holds the address for its next pod.
-	Reserved      State = "reserved" // A SpiderReservedIP keeps the address from pods.
-	Free          State = "free"     // Any node can lease the address.
-	Unknown       State = "unknown"  // The records about the address could not be read.
+	AssignedToPod        AddressState = "assigned" // A pod has the address.
+	AwaitingPodStart     AddressState = "starting" // A pod is about to get the address.
+	KeptForOwnersNextPod AddressState = "kept"     // The address awaits the next pod of a StatefulSet or virtual machine.
+	CoolingDown          AddressState = "resting"  // The address was released, and may be reused only after a pause.
+	UsedByExternalHost   AddressState = "outside"  // A host outside the cluster uses the address.
+	UsedByNodeInterface  AddressState = "node"     // An interface of a node has the address.
+	HeldByNode           AddressState = "held"     // A node holds the address for its next pod.
+	Reserved             AddressState = "reserved" // A SpiderReservedIP keeps the address from pods.
+	Free                 AddressState = "free"     // Any node can lease the address.
+	StateUnknown         AddressState = "unknown"  // The records about the address could not be read.
 )
 
-// Address describes how one address is used, and by which pod, node or external host.
-type Address struct {
-	Address netip.Addr `json:"address"`
-	State   State      `json:"state"`
+// AddressDescription describes how one address is used, and by which pod, node or external host.
+type AddressDescription struct {
+	Address netip.Addr   `json:"address"`
+	State   AddressState `json:"state"`
 	// Pools are the pools that offer the address.
 	Pools []string `json:"pools,omitempty"`
 	// Namespace and Pod name the pod that has the address. During the cool-down, the pause before a released
@@ -72,8 +72,8 @@ type Pool struct {
 	Parts *v2beta1.PerNode
 }
 
-// Entry is an entry of a node's journal, as `holdfast journal` prints it.
-type Entry struct {
+// JournalEntry is an entry of a node's journal, as `holdfast journal` prints it.
+type JournalEntry struct {
 	lease.Entry
 	FreeAt time.Time `json:"freeAt"`
 }
@@ -86,7 +86,7 @@ type Records struct {
 	// Blocks holds the existing blocks by prefix. It is nil if they could not be read.
 	Blocks map[netip.Prefix]lease.Block
 	// Journals holds, by node name, the journals of the agents that answered.
-	Journals map[string][]Entry
+	Journals map[string][]JournalEntry
 	// Endpoints are the SpiderEndpoints, which list the addresses of a pod or virtual machine. The slice may
 	// be incomplete.
 	Endpoints []lease.Endpoint
@@ -99,13 +99,13 @@ type Records struct {
 	RunningPods []holder.Pod
 	// StatefulSets holds the range of ordinals of each StatefulSet that may own addresses, by
 	// "namespace/name". It is nil if StatefulSets could not be read.
-	StatefulSets map[string]identity.Window
+	StatefulSets map[string]identity.StatefulSetOrdinals
 }
 
-// Describe returns how each address is used and by whom, in the order of the arguments.
-func (r *Records) Describe(addrs ...netip.Addr) []Address {
-	v := newView(r)
-	answers := make([]Address, 0, len(addrs))
+// DescribeAddresses returns how each address is used and by whom, in the order of the arguments.
+func (r *Records) DescribeAddresses(addrs ...netip.Addr) []AddressDescription {
+	v := newIndexedRecords(r)
+	answers := make([]AddressDescription, 0, len(addrs))
 	for _, addr := range addrs {
 		answers = append(answers, v.describeAddress(addr))
 	}
@@ -115,12 +115,12 @@ func (r *Records) Describe(addrs ...netip.Addr) []Address {
 // describeAddress describes an address from the most informative record that exists. It tries the journal of
 // the leasing node first, then the pin in the IPBlock, then a pod's SpiderEndpoint or status, and last the
 // lease.
-func (v *view) describeAddress(addr netip.Addr) Address {
-	a := Address{Address: addr, Pools: poolsOffering(v.Pools, addr), State: Unknown}
+func (v *indexedRecords) describeAddress(addr netip.Addr) AddressDescription {
+	a := AddressDescription{Address: addr, Pools: namesOfPoolsOffering(v.Pools, addr), State: StateUnknown}
 	block := v.Blocks[lease.BlockOf(addr)]
 	lessee, _ := block.LesseeOf(addr)
 	a.Node = lessee.Name
-	entry, assigned := v.entries[journalKey{a.Node, addr}]
+	entry, assigned := v.entries[nodeAndAddress{a.Node, addr}]
 	pin, pinned := block.PinAt(addr)
 	_, hasJournal := v.Journals[a.Node]
 	switch {
@@ -131,18 +131,18 @@ func (v *view) describeAddress(addr netip.Addr) Address {
 	case !hasJournal && v.fillFromPod(&a):
 	case v.Blocks == nil:
 	case a.Node != "":
-		a.State, a.KeptBy = Held, "node "+a.Node+", for its next pod"
+		a.State, a.KeptBy = HeldByNode, "node "+a.Node+", for its next pod"
 	default:
 		a.State = Free
 	}
-	unused := a.State == Free || a.State == Held
-	if by := poolsOffering(v.Reserved, addr); len(by) > 0 && unused {
+	unused := a.State == Free || a.State == HeldByNode
+	if by := namesOfPoolsOffering(v.Reserved, addr); len(by) > 0 && unused {
 		a.State, a.KeptBy = Reserved, "SpiderReservedIP "+by[0]
 	}
 	return a
 }
 
-func poolsOffering(pools []Pool, addr netip.Addr) (names []string) {
+func namesOfPoolsOffering(pools []Pool, addr netip.Addr) (names []string) {
 	for _, p := range pools {
 		if p.Addresses.Contains(addr) && p.Parts.Offers(addr) {
 			names = append(names, p.Name)
@@ -153,32 +153,32 @@ func poolsOffering(pools []Pool, addr netip.Addr) (names []string) {
 
 // fillFromJournal fills in the address's description from the journal of the node that leases the address.
 // That journal decides which pod gets the address next.
-func (v *view) fillFromJournal(a *Address, e *Entry) {
+func (v *indexedRecords) fillFromJournal(a *AddressDescription, e *JournalEntry) {
 	a.Since, a.Namespace, a.Pod, a.Interface, a.Container = e.Since, e.Namespace, e.PodName(), e.Owner.Interface, e.Container
 	switch e.State {
 	case lease.Assigned:
-		a.State = Assigned
+		a.State = AssignedToPod
 		owner := e.Identity().Holder()
 		if !e.Sticky {
 			owner.Kind = lease.HolderPod
 		}
-		v.fillOwner(a, owner)
+		v.fillAddressOwner(a, owner)
 		if e.Prepared() {
-			a.State = Starting
+			a.State = AwaitingPodStart
 		}
 	case lease.Placing:
-		a.State = Starting
-		v.fillOwner(a, e.Identity().Holder())
+		a.State = AwaitingPodStart
+		v.fillAddressOwner(a, e.Identity().Holder())
 	case lease.Retained:
-		a.State = Kept
-		v.fillOwner(a, e.Identity().Holder())
+		a.State = KeptForOwnersNextPod
+		v.fillAddressOwner(a, e.Identity().Holder())
 	case lease.Cooling:
 		a.State, a.Since, a.Until, a.KeptBy = CoolingDown, e.Began, e.FreeAt, "the cool-down after its last pod"
 		if e.InConflict() {
-			a.State, a.KeptBy = External, describeExternalHost(e.UsedBy)
+			a.State, a.KeptBy = UsedByExternalHost, describeExternalHost(e.UsedBy)
 		}
 	case lease.Yielding:
-		a.State, a.KeptBy = Held, "node "+a.Node+", which is giving up its lease"
+		a.State, a.KeptBy = HeldByNode, "node "+a.Node+", which is giving up its lease"
 	}
 }
 
@@ -191,38 +191,38 @@ func describeExternalHost(mac string) string {
 
 // fillFromPin fills in the address's description from its pin in the IPBlock. The pin names the address's
 // owner even after the pod is gone.
-func (v *view) fillFromPin(a *Address, h lease.Holder) {
+func (v *indexedRecords) fillFromPin(a *AddressDescription, h lease.Holder) {
 	a.Interface = h.Interface
 	switch h.Kind {
 	case lease.HolderIPAMClaim:
 		if !v.fillFromPod(a) {
-			a.State = Kept
+			a.State = KeptForOwnersNextPod
 		}
 		a.Wanted, a.KeptBy = true, h.String()
 		return
 	case lease.HolderExternalHost:
-		a.State, a.Until, a.KeptBy = External, h.Until, describeExternalHost(h.MAC)
+		a.State, a.Until, a.KeptBy = UsedByExternalHost, h.Until, describeExternalHost(h.MAC)
 		return
 	case lease.HolderNode:
-		a.State, a.KeptBy = NodeInterface, "interface "+h.Interface+" of node "+h.Name
+		a.State, a.KeptBy = UsedByNodeInterface, "interface "+h.Interface+" of node "+h.Name
 		return
 	}
 	a.Namespace, a.Pod = h.Namespace, h.Name
-	v.fillOwner(a, h)
-	bearer, runs := v.findBearer(h)
+	v.fillAddressOwner(a, h)
+	bearer, runs := v.findPodUsingPin(h)
 	switch {
 	case v.Pods == nil:
-		a.State = Unknown
+		a.State = StateUnknown
 	case runs:
-		a.State, a.Pod = Assigned, bearer
+		a.State, a.Pod = AssignedToPod, bearer
 	default:
-		a.State = Kept
+		a.State = KeptForOwnersNextPod
 	}
 }
 
-// findBearer returns the name of the pod that uses a pinned address, and whether that pod exists. For a
+// findPodUsingPin returns the name of the pod that uses a pinned address, and whether that pod exists. For a
 // virtual machine, the pod's name differs from the name in the pin.
-func (v *view) findBearer(h lease.Holder) (pod string, exists bool) {
+func (v *indexedRecords) findPodUsingPin(h lease.Holder) (pod string, exists bool) {
 	name := h.Key()
 	if h.EndsWithPod() {
 		return h.Name, v.podExists[name]
@@ -237,24 +237,24 @@ func (v *view) findBearer(h lease.Holder) (pod string, exists bool) {
 
 // fillFromPod fills in the address's description from a pod's SpiderEndpoint or status. It returns false if
 // no SpiderEndpoint and no pod status lists the address.
-func (v *view) fillFromPod(a *Address) bool {
+func (v *indexedRecords) fillFromPod(a *AddressDescription) bool {
 	evidence, ok := v.evidence.Holder(a.Address)
 	if !ok {
 		return false
 	}
-	a.State = Assigned
+	a.State = AssignedToPod
 	if evidence.PodEnded {
-		a.State = Kept
+		a.State = KeptForOwnersNextPod
 	}
 	h := evidence.Holder
 	a.Namespace, a.Pod, a.Interface, a.Node = h.Namespace, h.Name, h.Interface, evidence.Node
-	v.fillOwner(a, h)
+	v.fillAddressOwner(a, h)
 	return true
 }
 
-// fillOwner records what keeps a pod's address from other pods: the pod itself, its StatefulSet or its
+// fillAddressOwner records what keeps a pod's address from other pods: the pod itself, its StatefulSet or its
 // virtual machine.
-func (v *view) fillOwner(a *Address, h lease.Holder) {
+func (v *indexedRecords) fillAddressOwner(a *AddressDescription, h lease.Holder) {
 	name := h.Key()
 	a.Wanted = h.OutlivesPod()
 	if !h.OutlivesPod() {
@@ -270,7 +270,7 @@ func (v *view) fillOwner(a *Address, h lease.Holder) {
 			e.EndsWith.Kind, h.Namespace, e.EndsWith.Name, h.Name, h.Name, h.Namespace)
 		return
 	}
-	set, ordinal, ok := identity.SplitPodName(h.Name)
+	set, ordinal, ok := identity.SplitStatefulSetPodName(h.Name)
 	wanted, exists := v.StatefulSets[h.Namespace+"/"+set]
 	switch {
 	case ok && exists && wanted.Wants(ordinal):

@@ -18,14 +18,14 @@ func TestAddressOfAnOperatorsPodIsWanted(t *testing.T) {
 	}
 	b.Hold(addr, lease.Identity{Namespace: "shop", Pod: "pg-2", Interface: "eth0"})
 	r := Records{
-		Blocks: map[netip.Prefix]lease.Block{b.Prefix(): b}, Pods: map[string]string{}, StatefulSets: map[string]identity.Window{},
+		Blocks: map[netip.Prefix]lease.Block{b.Prefix(): b}, Pods: map[string]string{}, StatefulSets: map[string]identity.StatefulSetOrdinals{},
 		Endpoints: []lease.Endpoint{{
 			Namespace: "shop", Pod: "pg-2", Sticky: true, EndsWith: lease.Reference{APIVersion: "postgresql.cnpg.io/v1", Kind: "Cluster", Name: "pg", UID: "u"},
 			Addresses: []lease.EndpointAddress{{Interface: "eth0", Addr: addr}},
 		}},
 	}
-	got := r.Describe(addr)[0]
-	if got.State != Kept || !got.Wanted || !strings.HasPrefix(got.KeptBy, "Cluster shop/pg (") || !strings.Contains(got.KeptBy, "kubectl delete se pg-2 -n shop") {
+	got := r.DescribeAddresses(addr)[0]
+	if got.State != KeptForOwnersNextPod || !got.Wanted || !strings.HasPrefix(got.KeptBy, "Cluster shop/pg (") || !strings.Contains(got.KeptBy, "kubectl delete se pg-2 -n shop") {
 		t.Errorf("the answer is %+v", got)
 	}
 }

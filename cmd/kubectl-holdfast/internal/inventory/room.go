@@ -11,30 +11,30 @@ import (
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 )
 
-// Usage says how the addresses of a pool are used. The counts in Uses add up to the size of the pool.
-type Usage struct {
+// PoolUsage says how the addresses of a pool are used. The counts in Uses add up to the size of the pool.
+type PoolUsage struct {
 	Pool string `json:"pool"`
 	// Free are the first free addresses: a pod on any node can get them now.
-	Free []netip.Addr `json:"free"`
-	Uses []Use        `json:"uses"`
+	Free []netip.Addr          `json:"free"`
+	Uses []AddressCountInState `json:"uses"`
 }
 
-// Use counts the addresses of a pool that are in one state, such as free or assigned. Held addresses are
-// counted separately for each node.
-type Use struct {
-	State State  `json:"state"`
-	Node  string `json:"node,omitempty"`
-	Count int64  `json:"count"`
+// AddressCountInState counts the addresses of a pool that are in one state, such as free or assigned. Held
+// addresses are counted separately for each node.
+type AddressCountInState struct {
+	State AddressState `json:"state"`
+	Node  string       `json:"node,omitempty"`
+	Count int64        `json:"count"`
 }
 
-// Usage counts a pool's addresses by state, and lists up to count free addresses. Its time and memory grow
+// UsageOfPool counts a pool's addresses by state, and lists up to count free addresses. Its time and memory grow
 // with the number of addresses in use, and not with the size of the pool.
-func (r *Records) Usage(pool Pool, count int) Usage {
-	taken := r.Taken(pool.Addresses)
-	counts := map[Use]int64{}
-	for _, a := range r.Describe(taken...) {
-		u := Use{State: a.State}
-		if a.State == Held {
+func (r *Records) UsageOfPool(pool Pool, count int) PoolUsage {
+	taken := r.LeasedOrPinnedAddresses(pool.Addresses)
+	counts := map[AddressCountInState]int64{}
+	for _, a := range r.DescribeAddresses(taken...) {
+		u := AddressCountInState{State: a.State}
+		if a.State == HeldByNode {
 			u.Node = a.Node
 		}
 		counts[u]++
@@ -51,34 +51,36 @@ func (r *Records) Usage(pool Pool, count int) Usage {
 			reserved--
 		}
 	}
-	counts[Use{State: Reserved}] += reserved
-	counts[Use{State: Free}] = left
-	usage := Usage{Pool: pool.Name, Free: firstUnused(free, pool.Parts, used, count)}
-	order := []State{Free, Held, Assigned, Starting, Kept, CoolingDown, External, NodeInterface, Reserved, Unknown}
+	counts[AddressCountInState{State: Reserved}] += reserved
+	counts[AddressCountInState{State: Free}] = left
+	usage := PoolUsage{Pool: pool.Name, Free: lowestUnusedAddresses(free, pool.Parts, used, count)}
+	order := []AddressState{Free, HeldByNode, AssignedToPod, AwaitingPodStart, KeptForOwnersNextPod, CoolingDown, UsedByExternalHost, UsedByNodeInterface, Reserved, StateUnknown}
 	for u, n := range counts {
 		if u.Count = n; n > 0 || u.State == Free {
 			usage.Uses = append(usage.Uses, u)
 		}
 	}
-	slices.SortFunc(usage.Uses, func(x, y Use) int {
+	slices.SortFunc(usage.Uses, func(x, y AddressCountInState) int {
 		return cmp.Or(slices.Index(order, x.State)-slices.Index(order, y.State), cmp.Compare(y.Count, x.Count), cmp.Compare(x.Node, y.Node))
 	})
 	return usage
 }
 
-// Free returns how many of a pool's addresses are neither leased, pinned nor reserved, so that any node can
-// lease them.
-func (r *Records) Free(pool Pool) int64 {
+// CountFreeAddresses returns how many of a pool's addresses are neither leased, pinned nor reserved, so that
+// any node can lease them.
+func (r *Records) CountFreeAddresses(pool Pool) int64 {
 	free := r.withoutReserved(pool.Addresses)
-	taken := r.Taken(free)
+	taken := r.LeasedOrPinnedAddresses(free)
 	return pool.Parts.Count(free) - int64(len(taken))
 }
 
-// Offering returns the names of the pools that offer an address.
-func (r *Records) Offering(addr netip.Addr) []string { return poolsOffering(r.Pools, addr) }
+// PoolsContaining returns the names of the pools that offer an address.
+func (r *Records) PoolsContaining(addr netip.Addr) []string {
+	return namesOfPoolsOffering(r.Pools, addr)
+}
 
-// Taken returns the addresses of a set that are leased or pinned, in order.
-func (r *Records) Taken(set *netipx.IPSet) (taken []netip.Addr) {
+// LeasedOrPinnedAddresses returns the addresses of a set that are leased or pinned, in order.
+func (r *Records) LeasedOrPinnedAddresses(set *netipx.IPSet) (taken []netip.Addr) {
 	for _, prefix := range slices.SortedFunc(maps.Keys(r.Blocks), func(x, y netip.Prefix) int { return x.Addr().Compare(y.Addr()) }) {
 		b := r.Blocks[prefix]
 		for offset := range (b.Leased() | b.Pinned()).Offsets() {
@@ -104,8 +106,8 @@ func (r *Records) withoutReserved(set *netipx.IPSet) *netipx.IPSet {
 	return left
 }
 
-// firstUnused returns up to count addresses of the set that are not used, lowest first.
-func firstUnused(set *netipx.IPSet, parts *v2beta1.PerNode, used map[netip.Addr]bool, count int) []netip.Addr {
+// lowestUnusedAddresses returns up to count addresses of the set that are not used, lowest first.
+func lowestUnusedAddresses(set *netipx.IPSet, parts *v2beta1.PerNode, used map[netip.Addr]bool, count int) []netip.Addr {
 	free := []netip.Addr{}
 	for _, r := range set.Ranges() {
 		for addr := r.From(); addr.IsValid() && !r.To().Less(addr) && len(free) < count; addr = addr.Next() {

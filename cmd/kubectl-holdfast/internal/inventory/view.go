@@ -8,30 +8,30 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// view holds a cluster's address records, with indexes for lookups.
-type view struct {
+// indexedRecords holds a cluster's address records, with indexes for lookups.
+type indexedRecords struct {
 	*Records
-	entries map[journalKey]*Entry
+	entries map[nodeAndAddress]*JournalEntry
 	// podExists is the set of existing pods, by "namespace/name".
 	podExists map[string]bool
 	// endpoints holds the SpiderEndpoints by "namespace/name".
 	endpoints map[string]*lease.Endpoint
 	// evidence maps each address to the pod that has it, according to SpiderEndpoints and pod statuses.
-	evidence *holder.Table
+	evidence *holder.EvidenceByAddress
 }
 
-// journalKey identifies an address in the journal of a node.
-type journalKey struct {
+// nodeAndAddress identifies an address in the journal of a node.
+type nodeAndAddress struct {
 	node string
 	addr netip.Addr
 }
 
-func newView(r *Records) *view {
-	v := &view{Records: r, entries: map[journalKey]*Entry{}, podExists: map[string]bool{}, endpoints: map[string]*lease.Endpoint{}}
-	records := holder.Records{Pods: slices.Clone(r.RunningPods), PodsListed: r.Pods != nil}
+func newIndexedRecords(r *Records) *indexedRecords {
+	v := &indexedRecords{Records: r, entries: map[nodeAndAddress]*JournalEntry{}, podExists: map[string]bool{}, endpoints: map[string]*lease.Endpoint{}}
+	records := holder.ClusterObjects{Pods: slices.Clone(r.RunningPods), PodsListed: r.Pods != nil}
 	for node, journal := range r.Journals {
 		for i := range journal {
-			v.entries[journalKey{node, journal[i].Addr}] = &journal[i]
+			v.entries[nodeAndAddress{node, journal[i].Addr}] = &journal[i]
 		}
 	}
 	for uid, name := range r.Pods {
@@ -43,6 +43,6 @@ func newView(r *Records) *view {
 		v.endpoints[e.Namespace+"/"+e.Pod] = e
 		records.Endpoints = append(records.Endpoints, holder.EndpointFromRecord(*e))
 	}
-	v.evidence = holder.Find(records, holder.ForPods())
+	v.evidence = holder.Find(records, holder.PolicyForPodAddressesInUse())
 	return v
 }

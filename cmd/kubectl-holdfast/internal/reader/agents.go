@@ -24,22 +24,23 @@ import (
 const (
 	// agentSelector is the label selector for the agent pods that the chart creates.
 	agentSelector = "app.kubernetes.io/name=holdfast,app.kubernetes.io/component=agent"
-	// agentContainer is the name of the agent's container, and agentProgram is the operator's CLI inside it.
-	agentContainer = "agent"
-	agentProgram   = "/usr/local/bin/holdfast"
+	// agentContainer is the name of the agent's container, and cliPathInAgentContainer is the operator's CLI
+	// inside it.
+	agentContainer          = "agent"
+	cliPathInAgentContainer = "/usr/local/bin/holdfast"
 	// defaultAgentNamespace is searched for agents if the operator may not list pods in all namespaces.
 	defaultAgentNamespace = "kube-system"
-	// AgentTimeout is how long an agent may take to answer, and AgentsTimeout how long all agents
+	// SingleAgentTimeout is how long an agent may take to answer, and AllAgentsTimeout how long all agents
 	// together may take.
-	AgentTimeout  = 5 * time.Second
-	AgentsTimeout = 10 * time.Second
-	// maxConcurrentAgents limits how many agents are queried in parallel. The limit is high, because an agent
-	// that does not answer occupies a slot until the timeout.
-	maxConcurrentAgents = 200
+	SingleAgentTimeout = 5 * time.Second
+	AllAgentsTimeout   = 10 * time.Second
+	// maxConcurrentAgentQueries limits how many agents are queried in parallel. The limit is high, because an
+	// agent that does not answer occupies a slot until the timeout.
+	maxConcurrentAgentQueries = 200
 )
 
-// Agents returns the agent pods by node name. If node is not empty, it returns only that node's agent.
-func (r *Reader) Agents(ctx context.Context, node string) (map[string]*corev1.Pod, error) {
+// AgentPodsByNode returns the agent pods by node name. If node is not empty, it returns only that node's agent.
+func (r *Reader) AgentPodsByNode(ctx context.Context, node string) (map[string]*corev1.Pod, error) {
 	o := metav1.ListOptions{LabelSelector: agentSelector}
 	if node != "" {
 		o.FieldSelector = fields.OneTermEqualSelector("spec.nodeName", node).String()
@@ -49,7 +50,7 @@ func (r *Reader) Agents(ctx context.Context, node string) (map[string]*corev1.Po
 		list, err = r.kube.Pods(defaultAgentNamespace).List(ctx, o)
 	}
 	if err != nil {
-		return nil, r.explainError("the pods of Holdfast's agents", err)
+		return nil, r.explainAPIError("the pods of Holdfast's agents", err)
 	}
 	pods := map[string]*corev1.Pod{}
 	for i := range list.Items {
@@ -60,24 +61,24 @@ func (r *Reader) Agents(ctx context.Context, node string) (map[string]*corev1.Po
 	return pods, nil
 }
 
-// Journal returns the journal of an agent.
-func (r *Reader) Journal(ctx context.Context, agent *corev1.Pod) ([]inventory.Entry, error) {
-	text, err := r.Exec(ctx, agent, "journal", "--output", "json")
+// FetchJournal returns the journal of an agent.
+func (r *Reader) FetchJournal(ctx context.Context, agent *corev1.Pod) ([]inventory.JournalEntry, error) {
+	text, err := r.RunCLIInAgentPod(ctx, agent, "journal", "--output", "json")
 	if err != nil {
 		return nil, err
 	}
-	entries := []inventory.Entry{}
+	entries := []inventory.JournalEntry{}
 	if err := json.Unmarshal(text, &entries); err != nil {
 		return nil, fmt.Errorf("the agent of node %s sends no journal: %w", agent.Spec.NodeName, err)
 	}
 	return entries, nil
 }
 
-// Exec runs a subcommand of `holdfast` in an agent's container, and returns its output.
-func (r *Reader) Exec(ctx context.Context, agent *corev1.Pod, command ...string) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(ctx, AgentTimeout)
+// RunCLIInAgentPod runs a subcommand of `holdfast` in an agent's container, and returns its output.
+func (r *Reader) RunCLIInAgentPod(ctx context.Context, agent *corev1.Pod, command ...string) ([]byte, error) {
+	ctx, cancel := context.WithTimeout(ctx, SingleAgentTimeout)
 	defer cancel()
-	args := append([]string{agentProgram, command[0]}, socketArgs(agent)...)
+	args := append([]string{cliPathInAgentContainer, command[0]}, agentSocketFlag(agent)...)
 	var out, errOut bytes.Buffer
 	err := r.execInPod(ctx, agent, append(args, command[1:]...), remotecommand.StreamOptions{Stdout: &out, Stderr: &errOut})
 	node := agent.Spec.NodeName
@@ -96,11 +97,11 @@ func (r *Reader) Exec(ctx context.Context, agent *corev1.Pod, command ...string)
 type agentTimeoutError struct{ node string }
 
 func (e *agentTimeoutError) Error() string {
-	return fmt.Sprintf("the agent of node %s does not answer within %s", e.node, AgentTimeout)
+	return fmt.Sprintf("the agent of node %s does not answer within %s", e.node, SingleAgentTimeout)
 }
 
-// socketArgs returns the agent's --socket argument, or nil if the agent uses the default socket.
-func socketArgs(agent *corev1.Pod) []string {
+// agentSocketFlag returns the agent's --socket argument, or nil if the agent uses the default socket.
+func agentSocketFlag(agent *corev1.Pod) []string {
 	for _, c := range agent.Spec.Containers {
 		for _, arg := range c.Args {
 			if c.Name == agentContainer && strings.HasPrefix(arg, "--socket=") {

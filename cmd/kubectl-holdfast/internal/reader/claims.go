@@ -12,26 +12,26 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/why"
 )
 
-// loadPodResources reads the ResourceClaims and IPAMClaims of a pod. A failed read only adds a warning for
-// the operator.
-func (l *loader) loadPodResources(ctx context.Context, pod *corev1.Pod) why.PodResources {
-	resources := why.PodResources{IPAMClaims: map[string]selection.IPAMClaim{}}
+// loadResourceAndIPAMClaims reads the ResourceClaims and IPAMClaims of a pod. A failed read only adds a
+// warning for the operator.
+func (l *addressRecordsLoader) loadResourceAndIPAMClaims(ctx context.Context, pod *corev1.Pod) why.PodNICsAndIPAMClaims {
+	resources := why.PodNICsAndIPAMClaims{IPAMClaims: map[string]selection.IPAMClaim{}}
 	for _, ref := range pod.Spec.ResourceClaims {
 		resourceClaim, err := l.fetchResourceClaim(ctx, pod, ref)
 		if err != nil {
-			l.addNote(l.explainError("claim "+ref.Name+" of pod "+pod.Name+", which may name pools", err))
+			l.addWarning(l.explainAPIError("claim "+ref.Name+" of pod "+pod.Name+", which may name pools", err))
 		}
 		resources.NICs = append(resources.NICs, resourceClaim.NICs()...)
 	}
-	if named := selection.IPAMClaims(pod); len(named) > 0 {
+	if named := selection.IPAMClaimNamesByInterface(pod); len(named) > 0 {
 		list, err := l.kube.IPAMClaims(pod.Namespace).List(ctx, metav1.ListOptions{})
 		if err != nil {
-			l.addNote(l.explainError("IPAMClaims, which may name addresses", err))
+			l.addWarning(l.explainAPIError("IPAMClaims, which may name addresses", err))
 			return resources
 		}
 		for _, ipamClaim := range list.Items {
 			for ifname, name := range named {
-				hasDefaultName := name == "" && selection.IsNamedAfter(ipamClaim.Name, pod, ifname)
+				hasDefaultName := name == "" && selection.IsIPAMClaimNamedAfterInterface(ipamClaim.Name, pod, ifname)
 				if ipamClaim.Name == name || hasDefaultName {
 					resources.IPAMClaims[ifname] = selection.IPAMClaim{Name: ipamClaim.Name, IPs: ipamClaim.Status.IPs}
 				}
@@ -43,7 +43,7 @@ func (l *loader) loadPodResources(ctx context.Context, pod *corev1.Pod) why.PodR
 
 // fetchResourceClaim reads a pod's ResourceClaim, or its template if the ResourceClaim has not been created
 // yet.
-func (l *loader) fetchResourceClaim(ctx context.Context, pod *corev1.Pod, ref corev1.PodResourceClaim) (resourceClaim dranet.ResourceClaim, err error) {
+func (l *addressRecordsLoader) fetchResourceClaim(ctx context.Context, pod *corev1.Pod, ref corev1.PodResourceClaim) (resourceClaim dranet.ResourceClaim, err error) {
 	read := func(resource, name string, into any) error {
 		result := l.kube.REST().Get().AbsPath("/apis/resource.k8s.io/v1").Namespace(pod.Namespace).Resource(resource).Name(name).Do(ctx)
 		if err := result.Error(); err != nil {

@@ -24,31 +24,31 @@ import (
 // maxConcurrentRequests limits the API requests that run in parallel.
 const maxConcurrentRequests = 32
 
-// Found holds the records that were read about one address, or about the addresses of a pod, a pool or a
+// AddressRecords holds the records that were read about one address, or about the addresses of a pod, a pool or a
 // node.
-type Found struct {
+type AddressRecords struct {
 	inventory.Records
 	// Addresses lists, in order, the address that was looked up, or the addresses of the pod, pool or node.
 	Addresses []netip.Addr
-	// Notes tell the operator which records are missing, and why.
-	Notes []string
+	// Warnings tell the operator which records are missing, and why.
+	Warnings []string
 }
 
-// loader collects the API objects and journals that describe some addresses. Its methods may be called from
-// many goroutines.
-type loader struct {
+// addressRecordsLoader collects the API objects and journals that describe some addresses. Its methods may be
+// called from many goroutines.
+type addressRecordsLoader struct {
 	*Reader
 	mu    sync.Mutex
-	found Found
+	found AddressRecords
 	// askedNodes is the set of nodes whose journal was already requested. Only loadJournals uses it.
 	askedNodes map[string]bool
 	// rawPools are the SpiderIPPools as the API server returned them.
 	rawPools []v2beta1.SpiderIPPool
 }
 
-func newLoader(r *Reader, addrs ...netip.Addr) *loader {
-	found := Found{Addresses: addrs, Records: inventory.Records{Retained: map[string]bool{}}}
-	return &loader{Reader: r, found: found, askedNodes: map[string]bool{}}
+func newAddressRecordsLoader(r *Reader, addrs ...netip.Addr) *addressRecordsLoader {
+	found := AddressRecords{Addresses: addrs, Records: inventory.Records{Retained: map[string]bool{}}}
+	return &addressRecordsLoader{Reader: r, found: found, askedNodes: map[string]bool{}}
 }
 
 // runParallel calls the functions concurrently, and returns the first error.
@@ -61,43 +61,43 @@ func runParallel(calls ...func() error) error {
 	return group.Wait()
 }
 
-// updateFound locks the mutex and calls store, which may change the records that were read so far.
-func (l *loader) updateFound(store func(*Found)) {
+// updateRecordsUnderLock locks the mutex and calls store, which may change the records that were read so far.
+func (l *addressRecordsLoader) updateRecordsUnderLock(store func(*AddressRecords)) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	store(&l.found)
 }
 
-// noteIfForbidden records a Forbidden error as a warning for the operator. It then returns nil, so that the
-// command continues with the readable records. Any other error is returned with an explanation.
-func (l *loader) noteIfForbidden(what string, err error) error {
-	err = l.explainError(what, err)
+// turnForbiddenIntoWarning records a Forbidden error as a warning for the operator. It then returns nil, so
+// that the command continues with the readable records. Any other error is returned with an explanation.
+func (l *addressRecordsLoader) turnForbiddenIntoWarning(what string, err error) error {
+	err = l.explainAPIError(what, err)
 	if !isForbidden(err) {
 		return err
 	}
-	l.addNote(err)
+	l.addWarning(err)
 	return nil
 }
 
-func (l *loader) addNote(err error) {
-	l.updateFound(func(f *Found) {
-		if text := err.Error(); !slices.Contains(f.Notes, text) {
-			f.Notes = append(f.Notes, text)
+func (l *addressRecordsLoader) addWarning(err error) {
+	l.updateRecordsUnderLock(func(f *AddressRecords) {
+		if text := err.Error(); !slices.Contains(f.Warnings, text) {
+			f.Warnings = append(f.Warnings, text)
 		}
 	})
 }
 
 // loadPools reads all SpiderIPPools and SpiderReservedIPs.
-func (l *loader) loadPools(ctx context.Context) error {
+func (l *addressRecordsLoader) loadPools(ctx context.Context) error {
 	pools, err := l.kinds.IPPools().List(ctx, metav1.ListOptions{})
 	if err != nil {
-		return l.noteIfForbidden("SpiderIPPools", err)
+		return l.turnForbiddenIntoWarning("SpiderIPPools", err)
 	}
 	reserved, err := l.kinds.ReservedIPs().List(ctx, metav1.ListOptions{})
 	if err != nil {
-		return l.noteIfForbidden("SpiderReservedIPs", err)
+		return l.turnForbiddenIntoWarning("SpiderReservedIPs", err)
 	}
-	l.updateFound(func(f *Found) {
+	l.updateRecordsUnderLock(func(f *AddressRecords) {
 		f.Pools, l.rawPools = []inventory.Pool{}, pools.Items
 		for i := range pools.Items {
 			// An invalid pool is skipped, because no pod gets an address from it.
@@ -115,7 +115,7 @@ func (l *loader) loadPools(ctx context.Context) error {
 }
 
 // loadBlocksOf reads the blocks that contain the addresses.
-func (l *loader) loadBlocksOf(ctx context.Context, addrs []netip.Addr) error {
+func (l *addressRecordsLoader) loadBlocksOf(ctx context.Context, addrs []netip.Addr) error {
 	var calls []func() error
 	seen := map[netip.Prefix]bool{}
 	for _, addr := range addrs {
@@ -126,12 +126,12 @@ func (l *loader) loadBlocksOf(ctx context.Context, addrs []netip.Addr) error {
 		seen[prefix] = true
 		calls = append(calls, func() error {
 			stored, err := l.kinds.IPBlocks().Get(ctx, lease.Name(prefix), metav1.GetOptions{})
-			if apierrors.IsNotFound(err) && l.explainError("", err) != ErrNotInstalled {
+			if apierrors.IsNotFound(err) && l.explainAPIError("", err) != ErrNotInstalled {
 				l.storeBlock(lease.Block{})
 				return nil
 			}
 			if err != nil {
-				return l.noteIfForbidden("IPBlocks", err)
+				return l.turnForbiddenIntoWarning("IPBlocks", err)
 			}
 			block, err := l.api.FromIPBlock(stored)
 			if err != nil {
@@ -146,8 +146,8 @@ func (l *loader) loadBlocksOf(ctx context.Context, addrs []netip.Addr) error {
 
 // storeBlock adds an IPBlock to the records that were read. An empty lease.Block adds nothing, but still
 // records that the operator may read IPBlocks.
-func (l *loader) storeBlock(b lease.Block) {
-	l.updateFound(func(f *Found) {
+func (l *addressRecordsLoader) storeBlock(b lease.Block) {
+	l.updateRecordsUnderLock(func(f *AddressRecords) {
 		if f.Blocks == nil {
 			f.Blocks = map[netip.Prefix]lease.Block{}
 		}
@@ -158,16 +158,16 @@ func (l *loader) storeBlock(b lease.Block) {
 }
 
 // loadBlocks reads the blocks that match a label selector.
-func (l *loader) loadBlocks(ctx context.Context, selector string) error {
+func (l *addressRecordsLoader) loadBlocks(ctx context.Context, selector string) error {
 	list, err := l.kinds.IPBlocks().List(ctx, metav1.ListOptions{LabelSelector: selector})
 	if err != nil {
-		return l.noteIfForbidden("IPBlocks", err)
+		return l.turnForbiddenIntoWarning("IPBlocks", err)
 	}
 	l.storeBlock(lease.Block{})
 	for i := range list.Items {
 		block, err := l.api.FromIPBlock(&list.Items[i])
 		if err != nil {
-			l.addNote(err)
+			l.addWarning(err)
 			continue
 		}
 		l.storeBlock(block)
@@ -177,7 +177,7 @@ func (l *loader) loadBlocks(ctx context.Context, selector string) error {
 
 // loadJournals reads the journals of the nodes. An agent that does not answer causes a warning for the
 // operator, not an error.
-func (l *loader) loadJournals(ctx context.Context, nodes ...string) error {
+func (l *addressRecordsLoader) loadJournals(ctx context.Context, nodes ...string) error {
 	nodes = slices.DeleteFunc(slices.Clone(nodes), func(node string) bool { return l.askedNodes[node] })
 	if len(nodes) == 0 {
 		return nil
@@ -186,15 +186,15 @@ func (l *loader) loadJournals(ctx context.Context, nodes ...string) error {
 	if len(nodes) == 1 {
 		one = nodes[0]
 	}
-	agents, err := l.Agents(ctx, one)
+	agents, err := l.AgentPodsByNode(ctx, one)
 	if err != nil {
-		l.addNote(err)
+		l.addWarning(err)
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, AgentsTimeout)
+	ctx, cancel := context.WithTimeout(ctx, AllAgentsTimeout)
 	defer cancel()
 	var calls errgroup.Group
-	calls.SetLimit(maxConcurrentAgents)
+	calls.SetLimit(maxConcurrentAgentQueries)
 	for _, node := range nodes {
 		l.askedNodes[node] = true
 		calls.Go(func() error {
@@ -205,20 +205,20 @@ func (l *loader) loadJournals(ctx context.Context, nodes ...string) error {
 	return calls.Wait()
 }
 
-func (l *loader) loadJournal(ctx context.Context, node string, agents map[string]*corev1.Pod) {
+func (l *addressRecordsLoader) loadJournal(ctx context.Context, node string, agents map[string]*corev1.Pod) {
 	agent := agents[node]
 	if agent == nil {
-		l.addNote(fmt.Errorf("node %s has no agent: the age and the cool-down of its addresses are unknown", node))
+		l.addWarning(fmt.Errorf("node %s has no agent: the age and the cool-down of its addresses are unknown", node))
 		return
 	}
-	entries, err := l.Journal(ctx, agent)
+	entries, err := l.FetchJournal(ctx, agent)
 	if err != nil {
-		l.addNote(err)
+		l.addWarning(err)
 		return
 	}
-	l.updateFound(func(f *Found) {
+	l.updateRecordsUnderLock(func(f *AddressRecords) {
 		if f.Journals == nil {
-			f.Journals = map[string][]inventory.Entry{}
+			f.Journals = map[string][]inventory.JournalEntry{}
 		}
 		f.Journals[node] = entries
 	})
@@ -226,7 +226,7 @@ func (l *loader) loadJournal(ctx context.Context, node string, agents map[string
 
 // loadEndpoints reads the named SpiderEndpoint. If name is empty, it reads all SpiderEndpoints of the
 // namespace.
-func (l *loader) loadEndpoints(ctx context.Context, namespace, name string) error {
+func (l *addressRecordsLoader) loadEndpoints(ctx context.Context, namespace, name string) error {
 	o := metav1.ListOptions{}
 	if name != "" {
 		o.FieldSelector = fields.OneTermEqualSelector("metadata.name", name).String()
@@ -236,21 +236,21 @@ func (l *loader) loadEndpoints(ctx context.Context, namespace, name string) erro
 }
 
 // loadEndpointsOnNode reads the SpiderEndpoints of a node's pods.
-func (l *loader) loadEndpointsOnNode(ctx context.Context, node string) error {
-	list, err := cluster.EndpointsOn(ctx, l.kinds, node, metav1.ListOptions{})
+func (l *addressRecordsLoader) loadEndpointsOnNode(ctx context.Context, node string) error {
+	list, err := cluster.ListEndpointsOnNode(ctx, l.kinds, node, metav1.ListOptions{})
 	return l.storeEndpoints(list, err)
 }
 
-func (l *loader) storeEndpoints(list *v2beta1.SpiderEndpointList, err error) error {
+func (l *addressRecordsLoader) storeEndpoints(list *v2beta1.SpiderEndpointList, err error) error {
 	if err != nil {
-		return l.noteIfForbidden("SpiderEndpoints", err)
+		return l.turnForbiddenIntoWarning("SpiderEndpoints", err)
 	}
-	l.updateFound(func(f *Found) {
+	l.updateRecordsUnderLock(func(f *AddressRecords) {
 		for i := range list.Items {
 			// Endpoints that are invalid or being deleted are skipped, because they have no effect on pods.
 			if e, err := cluster.FromSpiderEndpoint(&list.Items[i]); err == nil {
 				f.Endpoints = append(f.Endpoints, e)
-				if identity.RetentionNoteOf(&list.Items[i]).Since != "" {
+				if identity.RetentionAnnotationsOf(&list.Items[i]).Since != "" {
 					f.Retained[e.Namespace+"/"+e.Pod] = true
 				}
 			}
@@ -261,54 +261,54 @@ func (l *loader) storeEndpoints(list *v2beta1.SpiderEndpointList, err error) err
 
 // loadPods reads the pods that match the field selector field=value. If field is empty, it reads all pods of
 // the namespace.
-func (l *loader) loadPods(ctx context.Context, namespace, field, value string) error {
+func (l *addressRecordsLoader) loadPods(ctx context.Context, namespace, field, value string) error {
 	o := metav1.ListOptions{}
 	if field != "" {
 		o.FieldSelector = fields.OneTermEqualSelector(field, value).String()
 	}
 	list, err := l.kube.Pods(namespace).List(ctx, o)
 	if err != nil {
-		return l.noteIfForbidden("pods", err)
+		return l.turnForbiddenIntoWarning("pods", err)
 	}
-	l.updateFound(func(f *Found) { f.addPods(list.Items) })
+	l.updateRecordsUnderLock(func(f *AddressRecords) { f.addPods(list.Items) })
 	return nil
 }
 
 // addPods records the pods and the addresses in their status. Even an empty list marks pods as read, which
 // distinguishes "no pods" from "pods could not be read".
-func (f *Found) addPods(pods []corev1.Pod) {
+func (f *AddressRecords) addPods(pods []corev1.Pod) {
 	if f.Pods == nil {
 		f.Pods = map[string]string{}
 	}
 	for i := range pods {
-		f.Pods[identity.UID(&pods[i])] = pods[i].Namespace + "/" + pods[i].Name
+		f.Pods[identity.RuntimePodUID(&pods[i])] = pods[i].Namespace + "/" + pods[i].Name
 		if p, ok := holder.PodOf(&pods[i]); ok && p.HasSandbox {
 			f.RunningPods = append(f.RunningPods, p)
 		}
 	}
 }
 
-// statusEvidence returns each address in a pod's status, with the pod and interface that have it. It returns
+// addressesInPodStatus returns each address in a pod's status, with the pod and interface that have it. It returns
 // nil if the pod has no sandbox.
-func statusEvidence(pod *corev1.Pod) []holder.Evidence {
+func addressesInPodStatus(pod *corev1.Pod) []holder.Evidence {
 	if p, ok := holder.PodOf(pod); ok && p.HasSandbox {
-		return holder.OfPod(&p)
+		return holder.EvidenceFromPod(&p)
 	}
 	return nil
 }
 
 // loadStatefulSets reads the StatefulSets of a namespace.
-func (l *loader) loadStatefulSets(ctx context.Context, namespace string) error {
+func (l *addressRecordsLoader) loadStatefulSets(ctx context.Context, namespace string) error {
 	list, err := l.kube.StatefulSets(namespace).List(ctx, metav1.ListOptions{})
 	if err != nil {
-		return l.noteIfForbidden("StatefulSets", err)
+		return l.turnForbiddenIntoWarning("StatefulSets", err)
 	}
-	l.updateFound(func(f *Found) {
+	l.updateRecordsUnderLock(func(f *AddressRecords) {
 		if f.StatefulSets == nil {
-			f.StatefulSets = map[string]identity.Window{}
+			f.StatefulSets = map[string]identity.StatefulSetOrdinals{}
 		}
 		for i := range list.Items {
-			f.StatefulSets[list.Items[i].Namespace+"/"+list.Items[i].Name] = identity.WindowOf(&list.Items[i])
+			f.StatefulSets[list.Items[i].Namespace+"/"+list.Items[i].Name] = identity.StatefulSetOrdinalsOf(&list.Items[i])
 		}
 	})
 	return nil

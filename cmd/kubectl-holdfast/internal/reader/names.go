@@ -10,14 +10,14 @@ import (
 	"k8s.io/apimachinery/pkg/runtime"
 )
 
-// Kinds returns which of the kinds "pod", "pool" and "node" have an object with the given name. A deleted pod
-// counts too if addresses are kept for its name.
-func (r *Reader) Kinds(ctx context.Context, namespace, name string) (kinds []string, err error) {
+// KindsWithObjectNamed returns which of the kinds "pod", "pool" and "node" have an object with the given
+// name. A deleted pod counts too if addresses are kept for its name.
+func (r *Reader) KindsWithObjectNamed(ctx context.Context, namespace, name string) (kinds []string, err error) {
 	byName := metav1.ListOptions{FieldSelector: "metadata.name=" + name}
 	exists := map[string]bool{}
 	found := func(kind, what string, list runtime.Object, err error) error {
 		if err != nil {
-			if err := r.explainError(what, err); !isForbidden(err) {
+			if err := r.explainAPIError(what, err); !isForbidden(err) {
 				return err
 			}
 			return nil
@@ -41,9 +41,9 @@ func (r *Reader) Kinds(ctx context.Context, namespace, name string) (kinds []str
 	return kinds, err
 }
 
-// Names returns the names of all objects of a kind: pod, pool, node or namespace. It returns none if
+// ListObjectNames returns the names of all objects of a kind: pod, pool, node or namespace. It returns none if
 // they cannot be read.
-func (r *Reader) Names(ctx context.Context, kind, namespace string) (names []string) {
+func (r *Reader) ListObjectNames(ctx context.Context, kind, namespace string) (names []string) {
 	var list runtime.Object
 	var err error
 	switch kind {

@@ -15,9 +15,9 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/selection"
 )
 
-// Part is one node's share of a pool that spec.perNode divides among the nodes. A number in a label of the
-// node selects the share.
-type Part struct {
+// PerNodePoolPart is one node's share of a pool that spec.perNode divides among the nodes. A number in a
+// label of the node selects the share.
+type PerNodePoolPart struct {
 	Pool      string   `json:"pool"`
 	Number    int      `json:"number"`
 	Node      string   `json:"node,omitempty"`
@@ -26,13 +26,13 @@ type Part struct {
 	Addresses []string `json:"addresses"`
 }
 
-// Parts lists how pools with spec.perNode are divided into one part for each node. An empty poolNames selects
-// all such pools. For each pool, the result has every part that belongs to a node, and also the first count
-// parts. The messages in faults name the nodes that have no part or share a part.
-func (r *Reader) Parts(ctx context.Context, poolNames []string, count int) (parts []Part, faults []string, err error) {
+// ListPerNodePoolParts lists how pools with spec.perNode are divided into one part for each node. An empty
+// poolNames selects all such pools. For each pool, the result has every part that belongs to a node, and also
+// the first count parts. The messages in faults name the nodes that have no part or share a part.
+func (r *Reader) ListPerNodePoolParts(ctx context.Context, poolNames []string, count int) (parts []PerNodePoolPart, faults []string, err error) {
 	pools, err := r.kinds.IPPools().List(ctx, metav1.ListOptions{})
 	if err != nil {
-		return nil, nil, r.explainError("SpiderIPPools", err)
+		return nil, nil, r.explainAPIError("SpiderIPPools", err)
 	}
 	perNodePools := slices.DeleteFunc(pools.Items, func(p v2beta1.SpiderIPPool) bool {
 		notNamed := len(poolNames) > 0 && !slices.Contains(poolNames, p.Name)
@@ -48,16 +48,16 @@ func (r *Reader) Parts(ctx context.Context, poolNames []string, count int) (part
 	}
 	nodes, err := r.kube.Nodes().List(ctx, metav1.ListOptions{})
 	if err != nil {
-		nodes, faults = &corev1.NodeList{}, []string{r.explainError("nodes", err).Error()}
+		nodes, faults = &corev1.NodeList{}, []string{r.explainAPIError("nodes", err).Error()}
 	}
 	for i := range perNodePools {
-		its, wrong := partsOf(&perNodePools[i], nodes.Items, count)
+		its, wrong := perNodePartsOfPool(&perNodePools[i], nodes.Items, count)
 		parts, faults = append(parts, its...), append(faults, wrong...)
 	}
 	return parts, faults, nil
 }
 
-func partsOf(pool *v2beta1.SpiderIPPool, nodes []corev1.Node, count int) (parts []Part, faults []string) {
+func perNodePartsOfPool(pool *v2beta1.SpiderIPPool, nodes []corev1.Node, count int) (parts []PerNodePoolPart, faults []string) {
 	byNumber := map[int][]string{}
 	for number := range min(count, pool.Spec.Parts()) {
 		byNumber[number] = nil
@@ -80,7 +80,7 @@ func partsOf(pool *v2beta1.SpiderIPPool, nodes []corev1.Node, count int) (parts 
 		if len(byNumber[number]) > 1 {
 			faults = append(faults, fmt.Sprintf("nodes %s share a part of pool %s: give each its own %s", node, pool.Name, v2beta1.LabelNodeNumber))
 		}
-		parts = append(parts, Part{pool.Name, number, node, part.Subnet, part.Gateway, part.IPs})
+		parts = append(parts, PerNodePoolPart{pool.Name, number, node, part.Subnet, part.Gateway, part.IPs})
 	}
 	return parts, faults
 }

@@ -35,7 +35,7 @@ type Reader struct {
 
 // New returns a Reader for the API server of config.
 func New(config *rest.Config) (*Reader, error) {
-	config = cluster.Config(config, rest.DefaultKubernetesUserAgent())
+	config = cluster.NewRESTConfig(config, rest.DefaultKubernetesUserAgent())
 	config.WarningHandler = rest.NoWarnings{}
 	client, err := rest.HTTPClientFor(config)
 	if err != nil {
@@ -55,9 +55,9 @@ func New(config *rest.Config) (*Reader, error) {
 // ErrNotInstalled means that the API server does not know the kinds of Holdfast.
 var ErrNotInstalled = errors.New("this cluster has no Holdfast: install it, or name another cluster with --context")
 
-// explainError turns an error of the API server into a sentence for the operator. The argument what names the
+// explainAPIError turns an error of the API server into a sentence for the operator. The argument what names the
 // requested object, such as "pod default/web-0".
-func (r *Reader) explainError(what string, err error) error {
+func (r *Reader) explainAPIError(what string, err error) error {
 	status := apierrors.APIStatus(nil)
 	switch {
 	case err == nil:
@@ -78,11 +78,11 @@ func (r *Reader) explainError(what string, err error) error {
 
 // isUnknownKind reports whether a 404 error means that the API server does not serve the requested kind.
 func isUnknownKind(err error) bool {
-	return apierrors.HasStatusCause(err, metav1.CauseTypeUnexpectedServerResponse) || !namesObject(err)
+	return apierrors.HasStatusCause(err, metav1.CauseTypeUnexpectedServerResponse) || !apiErrorNamesObject(err)
 }
 
-// namesObject reports whether the details of an API error name an object.
-func namesObject(err error) bool {
+// apiErrorNamesObject reports whether the details of an API error name an object.
+func apiErrorNamesObject(err error) bool {
 	status := apierrors.APIStatus(nil)
 	return errors.As(err, &status) && status.Status().Details != nil && status.Status().Details.Name != ""
 }

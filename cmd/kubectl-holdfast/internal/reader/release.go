@@ -11,10 +11,10 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// Release asks the agent of a node to release an address, and returns the agent's explanation. If the agent
-// refuses, the error names the pod or the sandbox that needs the address.
-func (r *Reader) Release(ctx context.Context, node string, addr netip.Addr, dryRun bool) (string, error) {
-	agents, err := r.Agents(ctx, node)
+// ReleaseAddressOnNode asks the agent of a node to release an address, and returns the agent's explanation.
+// If the agent refuses, the error names the pod or the sandbox that needs the address.
+func (r *Reader) ReleaseAddressOnNode(ctx context.Context, node string, addr netip.Addr, dryRun bool) (string, error) {
+	agents, err := r.AgentPodsByNode(ctx, node)
 	if err != nil {
 		return "", err
 	}
@@ -26,7 +26,7 @@ func (r *Reader) Release(ctx context.Context, node string, addr netip.Addr, dryR
 	if dryRun {
 		command = append(command, "--dry-run")
 	}
-	text, err := r.Exec(ctx, agent, append(command, addr.String())...)
+	text, err := r.RunCLIInAgentPod(ctx, agent, append(command, addr.String())...)
 	if err != nil {
 		return "", err
 	}
@@ -50,5 +50,5 @@ func (r *Reader) DeleteEndpoint(ctx context.Context, namespace, pod string, dryR
 	if dryRun {
 		o.DryRun = []string{metav1.DryRunAll}
 	}
-	return r.explainError("SpiderEndpoint "+namespace+"/"+pod, r.kinds.Endpoints(namespace).Delete(ctx, pod, o))
+	return r.explainAPIError("SpiderEndpoint "+namespace+"/"+pod, r.kinds.Endpoints(namespace).Delete(ctx, pod, o))
 }

@@ -20,39 +20,39 @@ import (
 )
 
 const (
-	// logLines is how many lines of each log a report includes.
-	logLines = 10000
+	// bugReportLinesPerLog is how many lines of each log a report includes.
+	bugReportLinesPerLog = 10000
 	// controllerSelector selects the pods of the controller.
 	controllerSelector = "app.kubernetes.io/name=holdfast,app.kubernetes.io/component=controller"
 )
 
-// Report calls add with each file of a bug report, one at a time. It returns the files that could not be
+// CollectBugReport calls add with each file of a bug report, one at a time. It returns the files that could not be
 // fetched, with the reasons.
-func (r *Reader) Report(ctx context.Context, add func(name string, content []byte) error) (missing []string, err error) {
-	w := &reportWriter{Reader: r, add: add}
+func (r *Reader) CollectBugReport(ctx context.Context, add func(name string, content []byte) error) (missing []string, err error) {
+	w := &bugReportWriter{Reader: r, add: add}
 	var calls sync.WaitGroup
-	for name, list := range w.listFuncs(ctx) {
+	for name, list := range w.objectListersByFileName(ctx) {
 		calls.Go(func() {
 			objects, err := list()
 			w.writeObjects(name, objects, err)
 		})
 	}
 	calls.Go(func() {
-		files, _, err := r.readConfigFiles(ctx)
+		files, _, err := r.readChartConfigMapFiles(ctx)
 		w.writeJSON("settings.json", files, err)
 	})
 	calls.Go(func() {
 		version, err := r.kube.REST().Get().AbsPath("/version").DoRaw(ctx)
-		w.writeFile("kubernetes.json", version, r.explainError("the version of the API server", err))
+		w.writeFile("kubernetes.json", version, r.explainAPIError("the version of the API server", err))
 	})
-	calls.Go(func() { w.writeAgents(ctx) })
+	calls.Go(func() { w.writeAgentAndControllerFiles(ctx) })
 	calls.Wait()
 	slices.Sort(w.missing)
 	return w.missing, errors.Join(w.writeErrors...)
 }
 
-// reportWriter collects the files of a bug report from concurrent reads.
-type reportWriter struct {
+// bugReportWriter collects the files of a bug report from concurrent reads.
+type bugReportWriter struct {
 	*Reader
 	mu      sync.Mutex
 	add     func(name string, content []byte) error
@@ -61,7 +61,7 @@ type reportWriter struct {
 	writeErrors []error
 }
 
-func (w *reportWriter) writeFile(name string, content []byte, err error) {
+func (w *bugReportWriter) writeFile(name string, content []byte, err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if err != nil {
@@ -73,7 +73,7 @@ func (w *reportWriter) writeFile(name string, content []byte, err error) {
 	}
 }
 
-func (w *reportWriter) writeJSON(name string, v any, err error) {
+func (w *bugReportWriter) writeJSON(name string, v any, err error) {
 	var text []byte
 	if err == nil {
 		text, err = json.MarshalIndent(v, "", "  ")
@@ -81,9 +81,9 @@ func (w *reportWriter) writeJSON(name string, v any, err error) {
 	w.writeFile(name, text, err)
 }
 
-// listFuncs returns a function for each kind of object in a bug report. The function lists all objects of
-// that kind, and its key is the name of their file.
-func (w *reportWriter) listFuncs(ctx context.Context) map[string]func() (runtime.Object, error) {
+// objectListersByFileName returns a function for each kind of object in a bug report. The function lists all
+// objects of that kind, and its key is the name of their file.
+func (w *bugReportWriter) objectListersByFileName(ctx context.Context) map[string]func() (runtime.Object, error) {
 	all := metav1.ListOptions{}
 	return map[string]func() (runtime.Object, error){
 		"spiderippools":       func() (runtime.Object, error) { return w.kinds.IPPools().List(ctx, all) },
@@ -102,9 +102,9 @@ func (w *reportWriter) listFuncs(ctx context.Context) map[string]func() (runtime
 }
 
 // writeObjects writes a list of objects, without the fields that concern neither addresses nor networks.
-func (w *reportWriter) writeObjects(name string, list runtime.Object, err error) {
+func (w *bugReportWriter) writeObjects(name string, list runtime.Object, err error) {
 	if err != nil {
-		w.writeFile("objects/"+name+".json", nil, w.explainError(name, err))
+		w.writeFile("objects/"+name+".json", nil, w.explainAPIError(name, err))
 		return
 	}
 	items := []any{}
@@ -164,35 +164,35 @@ func networkAnnotations(annotations map[string]string) map[string]string {
 	return kept
 }
 
-// writeAgents writes each agent's journal, metrics, logs, image and arguments, and the controller's logs.
-// Pods that do not answer in time are recorded as missing.
-func (w *reportWriter) writeAgents(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, AgentsTimeout)
+// writeAgentAndControllerFiles writes each agent's journal, metrics, logs, image and arguments, and the
+// controller's logs. Pods that do not answer in time are recorded as missing.
+func (w *bugReportWriter) writeAgentAndControllerFiles(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, AllAgentsTimeout)
 	defer cancel()
-	agents, err := w.Agents(ctx, "")
+	agents, err := w.AgentPodsByNode(ctx, "")
 	if err != nil {
 		w.writeFile("agents", nil, err)
 	}
 	var calls errgroup.Group
-	calls.SetLimit(maxConcurrentAgents)
+	calls.SetLimit(maxConcurrentAgentQueries)
 	write := func(file func()) {
 		calls.Go(func() error { file(); return nil })
 	}
 	for node, agent := range agents {
 		folder := "agents/" + node + "/"
 		write(func() {
-			text, err := w.Exec(ctx, agent, "journal", "--output", "json")
+			text, err := w.RunCLIInAgentPod(ctx, agent, "journal", "--output", "json")
 			w.writeFile(folder+"journal.json", text, err)
 		})
 		write(func() {
-			text, err := w.Exec(ctx, agent, "metrics")
+			text, err := w.RunCLIInAgentPod(ctx, agent, "metrics")
 			w.writeFile(folder+"metrics.txt", text, err)
 		})
 		write(func() { w.writePodLogs(ctx, agent, folder) })
 	}
 	controllers, err := w.kube.Pods("").List(ctx, metav1.ListOptions{LabelSelector: controllerSelector})
 	if err != nil {
-		w.writeFile("controllers", nil, w.explainError("the pods of the controller", err))
+		w.writeFile("controllers", nil, w.explainAPIError("the pods of the controller", err))
 	} else {
 		for i := range controllers.Items {
 			write(func() {
@@ -204,7 +204,7 @@ func (w *reportWriter) writeAgents(ctx context.Context) {
 }
 
 // writePodLogs writes the log, image and arguments of each container of a pod.
-func (w *reportWriter) writePodLogs(ctx context.Context, pod *corev1.Pod, folder string) {
+func (w *bugReportWriter) writePodLogs(ctx context.Context, pod *corev1.Pod, folder string) {
 	type program struct {
 		Image string   `json:"image"`
 		Args  []string `json:"args"`
@@ -213,7 +213,7 @@ func (w *reportWriter) writePodLogs(ctx context.Context, pod *corev1.Pod, folder
 	for _, c := range pod.Spec.Containers {
 		programs[c.Name] = program{c.Image, c.Args}
 		text, err := w.kube.REST().Get().AbsPath("/api/v1/namespaces", pod.Namespace, "pods", pod.Name, "log").
-			Param("container", c.Name).Param("tailLines", strconv.Itoa(logLines)).Param("timestamps", "true").DoRaw(ctx)
+			Param("container", c.Name).Param("tailLines", strconv.Itoa(bugReportLinesPerLog)).Param("timestamps", "true").DoRaw(ctx)
 		if err != nil {
 			err = fmt.Errorf("the kubelet of node %s does not send the log: %s", pod.Spec.NodeName, collapseWhitespace(err.Error()))
 		}

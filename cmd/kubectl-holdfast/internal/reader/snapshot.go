@@ -24,51 +24,51 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// Snapshot reads the address records of the whole cluster for an audit. Pod addresses come from the pods'
+// TakeAuditSnapshot reads the address records of the whole cluster for an audit. Pod addresses come from the pods'
 // status, because a kubectl plugin cannot read network namespaces. The result's field Unseen lists the
 // records that could not be read.
-func (r *Reader) Snapshot(ctx context.Context) audit.Snapshot {
+func (r *Reader) TakeAuditSnapshot(ctx context.Context) audit.Snapshot {
 	s := &snapshotBuilder{Reader: r}
 	s.snapshot.Sticky = true
 	all := metav1.ListOptions{}
 	var calls sync.WaitGroup
 	calls.Go(func() { s.loadPods(ctx) })
-	calls.Go(func() { s.loadSettings(ctx) })
-	calls.Go(func() { s.loadMachines(ctx) })
+	calls.Go(func() { s.loadAgentSettings(ctx) })
+	calls.Go(func() { s.loadVirtualMachineNames(ctx) })
 	calls.Go(func() {
 		list, err := r.kube.Nodes().List(ctx, all)
-		addItems(s, "nodes", audit.Nodes, list, err, func(n *corev1.Node) error {
-			s.snapshot.Nodes = append(s.snapshot.Nodes, audit.Node{Name: n.Name, UID: string(n.UID), Namespaces: []audit.Namespace{}})
+		addListedObjectsToSnapshot(s, "nodes", audit.KindNodes, list, err, func(n *corev1.Node) error {
+			s.snapshot.Nodes = append(s.snapshot.Nodes, audit.Node{Name: n.Name, UID: string(n.UID), Namespaces: []audit.NetworkNamespace{}})
 			return nil
 		})
 	})
 	calls.Go(func() {
 		list, err := r.kube.StatefulSets("").List(ctx, all)
-		addItems(s, "StatefulSets", audit.StatefulSets, list, err, func(o *appsv1.StatefulSet) error {
-			s.snapshot.StatefulSets = append(s.snapshot.StatefulSets, audit.StatefulSetOf(o))
+		addListedObjectsToSnapshot(s, "StatefulSets", audit.KindStatefulSets, list, err, func(o *appsv1.StatefulSet) error {
+			s.snapshot.StatefulSets = append(s.snapshot.StatefulSets, audit.ConvertStatefulSet(o))
 			return nil
 		})
 	})
 	calls.Go(func() {
 		list, err := r.kinds.Endpoints("").List(ctx, all)
-		addItems(s, "SpiderEndpoints", audit.Endpoints, list, err, func(o *v2beta1.SpiderEndpoint) error {
-			return appendParsed(&s.snapshot.Endpoints, o, audit.EndpointOf)
+		addListedObjectsToSnapshot(s, "SpiderEndpoints", audit.KindEndpoints, list, err, func(o *v2beta1.SpiderEndpoint) error {
+			return appendParsed(&s.snapshot.Endpoints, o, audit.ConvertEndpoint)
 		})
 	})
 	calls.Go(func() {
 		list, err := r.kinds.IPPools().List(ctx, all)
-		addItems(s, "SpiderIPPools", audit.Pools, list, err, func(o *v2beta1.SpiderIPPool) error {
-			return appendParsed(&s.snapshot.Pools, o, audit.PoolOf)
+		addListedObjectsToSnapshot(s, "SpiderIPPools", audit.KindPools, list, err, func(o *v2beta1.SpiderIPPool) error {
+			return appendParsed(&s.snapshot.Pools, o, audit.ConvertPool)
 		})
 	})
 	calls.Go(func() {
 		list, err := r.kinds.IPBlocks().List(ctx, all)
-		addItems(s, "IPBlocks", audit.Blocks, list, err, func(o *v1alpha1.IPBlock) error {
-			return appendParsed(&s.snapshot.Blocks, o, audit.BlockOf)
+		addListedObjectsToSnapshot(s, "IPBlocks", audit.KindBlocks, list, err, func(o *v1alpha1.IPBlock) error {
+			return appendParsed(&s.snapshot.Blocks, o, audit.ConvertBlock)
 		})
 	})
 	calls.Wait()
-	s.attachSandboxes()
+	s.addSandboxesToNodes()
 	s.loadJournals(ctx)
 	return s.snapshot
 }
@@ -79,12 +79,12 @@ type snapshotBuilder struct {
 	mu       sync.Mutex
 	snapshot audit.Snapshot
 	// sandboxes holds, by node name, a network namespace for each pod that may have a sandbox.
-	sandboxes map[string][]audit.Namespace
+	sandboxes map[string][]audit.NetworkNamespace
 }
 
-// noteUnread records in the snapshot that a read has failed. The argument kind is the resource kind that
+// recordReadFailure records in the snapshot that a read has failed. The argument kind is the resource kind that
 // could not be listed, or 0 for any other read.
-func (s *snapshotBuilder) noteUnread(kind audit.Lists, err error) {
+func (s *snapshotBuilder) recordReadFailure(kind audit.ResourceKindSet, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.snapshot.Missing |= kind
@@ -93,11 +93,11 @@ func (s *snapshotBuilder) noteUnread(kind audit.Lists, err error) {
 	}
 }
 
-// addItems calls add for each object of a list from the API server. If listErr is not nil, it records in the
-// snapshot that the list could not be read.
-func addItems[T metav1.Object](s *snapshotBuilder, kindName string, kind audit.Lists, list runtime.Object, listErr error, add func(T) error) {
+// addListedObjectsToSnapshot calls add for each object of a list from the API server. If listErr is not nil,
+// it records in the snapshot that the list could not be read.
+func addListedObjectsToSnapshot[T metav1.Object](s *snapshotBuilder, kindName string, kind audit.ResourceKindSet, list runtime.Object, listErr error, add func(T) error) {
 	if listErr != nil {
-		s.noteUnread(kind, s.explainError(kindName, listErr))
+		s.recordReadFailure(kind, s.explainAPIError(kindName, listErr))
 		return
 	}
 	s.mu.Lock()
@@ -125,16 +125,16 @@ func appendParsed[T, R any](to *[]R, from *T, parse func(*T) (R, error)) error {
 func (s *snapshotBuilder) loadPods(ctx context.Context) {
 	list, err := s.kube.Pods("").List(ctx, metav1.ListOptions{})
 	s.mu.Lock()
-	s.sandboxes = map[string][]audit.Namespace{}
+	s.sandboxes = map[string][]audit.NetworkNamespace{}
 	s.mu.Unlock()
-	addItems(s, "pods", audit.Pods, list, err, func(o *corev1.Pod) error {
-		pod, err := audit.PodOf(o)
+	addListedObjectsToSnapshot(s, "pods", audit.KindPods, list, err, func(o *corev1.Pod) error {
+		pod, err := audit.ConvertPod(o)
 		s.snapshot.Pods = append(s.snapshot.Pods, pod)
-		if pod.HostNetwork || pod.Node == "" || cluster.Finished(o) {
+		if pod.HostNetwork || pod.Node == "" || cluster.AllContainersFinished(o) {
 			return err
 		}
-		ns := audit.Namespace{Namespace: pod.Namespace, Pod: pod.Name, PodUID: pod.UID, FromStatus: true}
-		for _, a := range statusEvidence(o) {
+		ns := audit.NetworkNamespace{Namespace: pod.Namespace, Pod: pod.Name, PodUID: pod.UID, FromStatus: true}
+		for _, a := range addressesInPodStatus(o) {
 			// A pod's status has no prefix lengths, so /32 or /128 is used. Prefix cannot fail for that
 			// length.
 			prefix, _ := a.Addr.Prefix(a.Addr.BitLen())
@@ -145,8 +145,8 @@ func (s *snapshotBuilder) loadPods(ctx context.Context) {
 	})
 }
 
-// attachSandboxes adds each pod's sandbox to its node in the snapshot.
-func (s *snapshotBuilder) attachSandboxes() {
+// addSandboxesToNodes adds each pod's sandbox to its node in the snapshot.
+func (s *snapshotBuilder) addSandboxesToNodes() {
 	for i := range s.snapshot.Nodes {
 		n := &s.snapshot.Nodes[i]
 		n.Namespaces = append(n.Namespaces, s.sandboxes[n.Name]...)
@@ -156,11 +156,11 @@ func (s *snapshotBuilder) attachSandboxes() {
 // loadJournals reads the journals of all nodes in parallel. A node that has no agent and no leases gets an
 // empty journal.
 func (s *snapshotBuilder) loadJournals(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, AgentsTimeout)
+	ctx, cancel := context.WithTimeout(ctx, AllAgentsTimeout)
 	defer cancel()
-	agents, err := s.Agents(ctx, "")
+	agents, err := s.AgentPodsByNode(ctx, "")
 	if err != nil {
-		s.noteUnread(0, err)
+		s.recordReadFailure(0, err)
 		return
 	}
 	leases := map[string]bool{}
@@ -170,7 +170,7 @@ func (s *snapshotBuilder) loadJournals(ctx context.Context) {
 		}
 	}
 	var calls errgroup.Group
-	calls.SetLimit(maxConcurrentAgents)
+	calls.SetLimit(maxConcurrentAgentQueries)
 	for i := range s.snapshot.Nodes {
 		n := &s.snapshot.Nodes[i]
 		agent := agents[n.Name]
@@ -181,9 +181,9 @@ func (s *snapshotBuilder) loadJournals(ctx context.Context) {
 			continue // Package audit reports the missing journal.
 		}
 		calls.Go(func() error {
-			entries, err := s.journalUnlessTimedOut(ctx, agent)
+			entries, err := s.fetchJournalUnlessTimedOutBefore(ctx, agent)
 			if err != nil {
-				s.noteUnread(0, err)
+				s.recordReadFailure(0, err)
 				return nil
 			}
 			n.Journal = []lease.Entry{}
@@ -196,36 +196,36 @@ func (s *snapshotBuilder) loadJournals(ctx context.Context) {
 	_ = calls.Wait() // The goroutines have recorded their errors.
 }
 
-// journalUnlessTimedOut is like Journal, but fails at once for an agent that has timed out before.
-func (r *Reader) journalUnlessTimedOut(ctx context.Context, agent *corev1.Pod) ([]inventory.Entry, error) {
+// fetchJournalUnlessTimedOutBefore is like Journal, but fails at once for an agent that has timed out before.
+func (r *Reader) fetchJournalUnlessTimedOutBefore(ctx context.Context, agent *corev1.Pod) ([]inventory.JournalEntry, error) {
 	if silent, ok := r.timedOutAgents.Load(agent.Spec.NodeName); ok {
 		return nil, silent.(*agentTimeoutError)
 	}
-	entries, err := r.Journal(ctx, agent)
+	entries, err := r.FetchJournal(ctx, agent)
 	if silent, ok := errors.AsType[*agentTimeoutError](err); ok {
 		r.timedOutAgents.Store(agent.Spec.NodeName, silent)
 	}
 	return entries, err
 }
 
-// loadSettings reads two settings of the agents: whether StatefulSet pods keep their addresses, and which
+// loadAgentSettings reads two settings of the agents: whether StatefulSet pods keep their addresses, and which
 // pods get SpiderEndpoints.
-func (s *snapshotBuilder) loadSettings(ctx context.Context) {
-	files, _, err := s.readConfigFiles(ctx)
+func (s *snapshotBuilder) loadAgentSettings(ctx context.Context) {
+	files, _, err := s.readChartConfigMapFiles(ctx)
 	if err != nil {
-		s.noteUnread(0, err)
+		s.recordReadFailure(0, err)
 		return
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if err := s.snapshot.Apply(files["conf.yml"]); err != nil {
+	if err := s.snapshot.ParseAgentSettings(files["conf.yml"]); err != nil {
 		s.snapshot.Unseen = append(s.snapshot.Unseen, err.Error())
 	}
 }
 
-// loadMachines reads the names of KubeVirt's virtual machines. If they cannot be read, the audit does not
-// check whether a machine that owns an address exists.
-func (s *snapshotBuilder) loadMachines(ctx context.Context) {
+// loadVirtualMachineNames reads the names of KubeVirt's virtual machines. If they cannot be read, the audit
+// does not check whether a machine that owns an address exists.
+func (s *snapshotBuilder) loadVirtualMachineNames(ctx context.Context) {
 	machines := map[string]bool{}
 	for _, resource := range []string{"virtualmachines", "virtualmachineinstances"} {
 		of := schema.GroupVersionResource{Group: "kubevirt.io", Version: "v1", Resource: resource}

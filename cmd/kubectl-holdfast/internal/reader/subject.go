@@ -16,10 +16,10 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// Address returns the records of one address. If the operator may not read IPBlocks, it searches the given
-// namespace for a pod with that address instead.
-func (r *Reader) Address(ctx context.Context, addr netip.Addr, namespace string) (*Found, error) {
-	l := newLoader(r, addr)
+// RecordsOfAddress returns the records of one address. If the operator may not read IPBlocks, it searches the
+// given namespace for a pod with that address instead.
+func (r *Reader) RecordsOfAddress(ctx context.Context, addr netip.Addr, namespace string) (*AddressRecords, error) {
+	l := newAddressRecordsLoader(r, addr)
 	err := runParallel(
 		func() error { return l.loadPools(ctx) },
 		func() error { return l.loadBlocksOf(ctx, l.found.Addresses) },
@@ -34,17 +34,17 @@ func (r *Reader) Address(ctx context.Context, addr netip.Addr, namespace string)
 			func() error { return l.loadStatefulSets(ctx, namespace) },
 		)
 	}
-	return &l.found, l.loadDetails(ctx, true)
+	return &l.found, l.loadAddressOwners(ctx, true)
 }
 
-// maxTargetedReads limits the requests for individual pods, SpiderEndpoints and StatefulSets. Above the
-// limit, listing these kinds in all namespaces is cheaper than the individual requests.
-const maxTargetedReads = 16
+// maxRequestsBeforeListingCluster limits the requests for individual pods, SpiderEndpoints and StatefulSets.
+// Above the limit, listing these kinds in all namespaces is cheaper than the individual requests.
+const maxRequestsBeforeListingCluster = 16
 
-// loadDetails reads the pods, SpiderEndpoints and StatefulSets that use or own the addresses in l.found. If
+// loadAddressOwners reads the pods, SpiderEndpoints and StatefulSets that use or own the addresses in l.found. If
 // withJournals is set, it first reads the journals of the nodes that lease those addresses. The caller must
 // have loaded the IPBlocks.
-func (l *loader) loadDetails(ctx context.Context, withJournals bool) error {
+func (l *addressRecordsLoader) loadAddressOwners(ctx context.Context, withJournals bool) error {
 	if l.found.Blocks == nil && len(l.found.Endpoints) > 0 {
 		return l.loadStatefulSets(ctx, l.found.Endpoints[0].Namespace)
 	}
@@ -55,9 +55,9 @@ func (l *loader) loadDetails(ctx context.Context, withJournals bool) error {
 	}
 	reads := map[string]func() error{}
 	for _, addr := range l.found.Addresses {
-		l.planReads(ctx, addr, reads)
+		l.planAddressOwnerRequests(ctx, addr, reads)
 	}
-	if len(reads) > maxTargetedReads {
+	if len(reads) > maxRequestsBeforeListingCluster {
 		return runParallel(
 			func() error { return l.loadEndpoints(ctx, metav1.NamespaceAll, "") },
 			func() error { return l.loadPods(ctx, metav1.NamespaceAll, "", "") },
@@ -68,7 +68,7 @@ func (l *loader) loadDetails(ctx context.Context, withJournals bool) error {
 }
 
 // lesseeNames returns the names of the nodes that lease the addresses.
-func (f *Found) lesseeNames() []string {
+func (f *AddressRecords) lesseeNames() []string {
 	nodes := map[string]bool{}
 	for _, addr := range f.Addresses {
 		b := f.Blocks[lease.BlockOf(addr)]
@@ -79,13 +79,13 @@ func (f *Found) lesseeNames() []string {
 	return slices.Collect(maps.Keys(nodes))
 }
 
-// planReads adds to the map requests the API calls that fetch an address's pod and owner. Each key describes
-// its call, so that a call is made only once even if several addresses need it.
-func (l *loader) planReads(ctx context.Context, addr netip.Addr, requests map[string]func() error) {
+// planAddressOwnerRequests adds to the map requests the API calls that fetch an address's pod and owner. Each
+// key describes its call, so that a call is made only once even if several addresses need it.
+func (l *addressRecordsLoader) planAddressOwnerRequests(ctx context.Context, addr netip.Addr, requests map[string]func() error) {
 	b := l.found.Blocks[lease.BlockOf(addr)]
 	node, leased := b.LesseeOf(addr)
 	journal, hasJournal := l.found.Journals[node.Name]
-	entry := slices.IndexFunc(journal, func(e inventory.Entry) bool { return e.Addr == addr })
+	entry := slices.IndexFunc(journal, func(e inventory.JournalEntry) bool { return e.Addr == addr })
 	pin, pinned := b.PinAt(addr)
 	owners := func(namespace string) {
 		requests["owners in "+namespace] = func() error { return l.loadStatefulSets(ctx, namespace) }
@@ -113,18 +113,18 @@ func (l *loader) planReads(ctx context.Context, addr netip.Addr, requests map[st
 	}
 }
 
-// Pod returns the records of a pod's addresses. The pod may be gone, if addresses are still kept for its
+// RecordsOfPod returns the records of a pod's addresses. The pod may be gone, if addresses are still kept for its
 // name. An empty namespace means all namespaces.
-func (r *Reader) Pod(ctx context.Context, namespace, name string) (*Found, error) {
-	l := newLoader(r)
+func (r *Reader) RecordsOfPod(ctx context.Context, namespace, name string) (*AddressRecords, error) {
+	l := newAddressRecordsLoader(r)
 	pods, err := r.kube.Pods(namespace).List(ctx, metav1.ListOptions{FieldSelector: "metadata.name=" + name})
 	if err != nil {
-		return nil, r.explainError("pods named "+name, err)
+		return nil, r.explainAPIError("pods named "+name, err)
 	}
 	err = runParallel(
 		func() error { return l.loadPools(ctx) },
 		func() error { return l.loadEndpoints(ctx, namespace, name) },
-		func() error { return l.loadMachineEndpoints(ctx, pods.Items) },
+		func() error { return l.loadVirtualMachineEndpoints(ctx, pods.Items) },
 	)
 	if err != nil {
 		return nil, err
@@ -143,25 +143,25 @@ func (r *Reader) Pod(ctx context.Context, namespace, name string) (*Found, error
 			}
 		}
 	}
-	l.collectAddresses(pods.Items)
+	l.collectPodAddresses(pods.Items)
 	if len(l.found.Addresses) == 0 && len(pods.Items) == 0 {
 		return nil, fmt.Errorf("there is no %s, and its name keeps no address", what)
 	}
 	if len(l.found.Addresses) == 0 {
 		return nil, noAddressError(&pods.Items[0])
 	}
-	l.updateFound(func(f *Found) { f.addPods(pods.Items) })
+	l.updateRecordsUnderLock(func(f *AddressRecords) { f.addPods(pods.Items) })
 	if err := l.loadBlocksOf(ctx, l.found.Addresses); err != nil {
 		return nil, err
 	}
-	return &l.found, l.loadDetails(ctx, true)
+	return &l.found, l.loadAddressOwners(ctx, true)
 }
 
-// loadMachineEndpoints reads the SpiderEndpoints of the virtual machines that the pods run. Such a
+// loadVirtualMachineEndpoints reads the SpiderEndpoints of the virtual machines that the pods run. Such a
 // SpiderEndpoint is named after the virtual machine, not after the pod.
-func (l *loader) loadMachineEndpoints(ctx context.Context, pods []corev1.Pod) error {
+func (l *addressRecordsLoader) loadVirtualMachineEndpoints(ctx context.Context, pods []corev1.Pod) error {
 	for i := range pods {
-		if machine, ok := identity.MachineOf(&pods[i]); ok {
+		if machine, ok := identity.VirtualMachineNameOf(&pods[i]); ok {
 			if err := l.loadEndpoints(ctx, pods[i].Namespace, machine); err != nil {
 				return err
 			}
@@ -170,9 +170,9 @@ func (l *loader) loadMachineEndpoints(ctx context.Context, pods []corev1.Pod) er
 	return nil
 }
 
-// collectAddresses adds the pods' addresses to l.found.Addresses. It takes them from SpiderEndpoints, from
+// collectPodAddresses adds the pods' addresses to l.found.Addresses. It takes them from SpiderEndpoints, from
 // the journals of the pods' nodes and from the pods' status.
-func (l *loader) collectAddresses(pods []corev1.Pod) {
+func (l *addressRecordsLoader) collectPodAddresses(pods []corev1.Pod) {
 	add := func(addr netip.Addr) {
 		if !slices.Contains(l.found.Addresses, addr) {
 			l.found.Addresses = append(l.found.Addresses, addr)
@@ -186,14 +186,14 @@ func (l *loader) collectAddresses(pods []corev1.Pod) {
 	for i := range pods {
 		for _, e := range l.found.Journals[pods[i].Spec.NodeName] {
 			inUse := e.State == lease.Assigned || e.State == lease.Placing
-			if e.Owner.PodUID == identity.UID(&pods[i]) && inUse {
+			if e.Owner.PodUID == identity.RuntimePodUID(&pods[i]) && inUse {
 				add(e.Addr)
 			}
 		}
 	}
 	for i := range pods {
-		for _, a := range statusEvidence(&pods[i]) {
-			if l.found.Pools == nil || len(l.found.Offering(a.Addr)) > 0 {
+		for _, a := range addressesInPodStatus(&pods[i]) {
+			if l.found.Pools == nil || len(l.found.PoolsContaining(a.Addr)) > 0 {
 				add(a.Addr)
 			}
 		}
@@ -209,16 +209,16 @@ func noAddressError(pod *corev1.Pod) error {
 	return fmt.Errorf("pod %s has no address of a SpiderIPPool: kubectl holdfast why %s -n %s says what it would get", name, pod.Name, pod.Namespace)
 }
 
-// Node returns the records of the addresses that a node leases.
-func (r *Reader) Node(ctx context.Context, name string) (*Found, error) {
-	l := newLoader(r)
+// RecordsOfNode returns the records of the addresses that a node leases.
+func (r *Reader) RecordsOfNode(ctx context.Context, name string) (*AddressRecords, error) {
+	l := newAddressRecordsLoader(r)
 	node, err := r.kube.Nodes().Get(ctx, name, metav1.GetOptions{})
 	if err != nil {
-		return nil, r.explainError("node "+name, err)
+		return nil, r.explainAPIError("node "+name, err)
 	}
 	err = runParallel(
 		func() error { return l.loadPools(ctx) },
-		func() error { return l.loadBlocks(ctx, cluster.LesseeSelector(string(node.UID))) },
+		func() error { return l.loadBlocks(ctx, cluster.BlockSelectorForNode(string(node.UID))) },
 	)
 	if err != nil {
 		return nil, err
@@ -229,17 +229,17 @@ func (r *Reader) Node(ctx context.Context, name string) (*Found, error) {
 		}
 	}
 	slices.SortFunc(l.found.Addresses, netip.Addr.Compare)
-	return &l.found, l.loadDetails(ctx, true)
+	return &l.found, l.loadAddressOwners(ctx, true)
 }
 
-// Pool returns the records of a pool's leased or pinned addresses, and the pool itself. Only a journal shows
-// that a released address is not reusable yet. Unless withJournals is set, such an address is therefore
-// reported as held by its node.
-func (r *Reader) Pool(ctx context.Context, name string, withJournals bool) (*Found, inventory.Pool, error) {
-	l := newLoader(r)
+// RecordsOfPool returns the records of a pool's leased or pinned addresses, and the pool itself. Only a
+// journal shows that a released address is not reusable yet. Unless withJournals is set, such an address is
+// therefore reported as held by its node.
+func (r *Reader) RecordsOfPool(ctx context.Context, name string, withJournals bool) (*AddressRecords, inventory.Pool, error) {
+	l := newAddressRecordsLoader(r)
 	stored, err := r.kinds.IPPools().Get(ctx, name, metav1.GetOptions{})
 	if err != nil {
-		return nil, inventory.Pool{}, r.explainError("pool "+name, err)
+		return nil, inventory.Pool{}, r.explainAPIError("pool "+name, err)
 	}
 	pool := inventory.Pool{Name: name, Parts: stored.Spec.PerNode}
 	if pool.Addresses, err = stored.Spec.Addresses(); err != nil {
@@ -257,10 +257,10 @@ func (r *Reader) Pool(ctx context.Context, name string, withJournals bool) (*Fou
 	}
 	switch {
 	case stored.Spec.Disable:
-		l.addNote(fmt.Errorf("pool %s is disabled (spec.disable): no pod gets an address of it", name))
+		l.addWarning(fmt.Errorf("pool %s is disabled (spec.disable): no pod gets an address of it", name))
 	case stored.DeletionTimestamp != nil:
-		l.addNote(fmt.Errorf("pool %s is being deleted: no pod gets an address of it", name))
+		l.addWarning(fmt.Errorf("pool %s is being deleted: no pod gets an address of it", name))
 	}
-	l.found.Addresses = l.found.Taken(pool.Addresses)
-	return &l.found, pool, l.loadDetails(ctx, withJournals)
+	l.found.Addresses = l.found.LeasedOrPinnedAddresses(pool.Addresses)
+	return &l.found, pool, l.loadAddressOwners(ctx, withJournals)
 }

@@ -22,22 +22,22 @@ import (
 // GetPod returns a pod.
 func (r *Reader) GetPod(ctx context.Context, namespace, name string) (*corev1.Pod, error) {
 	pod, err := r.kube.Pods(namespace).Get(ctx, name, metav1.GetOptions{})
-	return pod, r.explainError(fmt.Sprintf("pod %s in namespace %s", name, namespace), err)
+	return pod, r.explainAPIError(fmt.Sprintf("pod %s in namespace %s", name, namespace), err)
 }
 
-// Why reads the objects that decide which pools the pods may use. The second result has a warning for each
-// object that could not be read.
-func (r *Reader) Why(ctx context.Context, pods []*corev1.Pod) (*why.Cluster, []string, error) {
-	c := &why.Cluster{
-		Pools: why.Pools{}, Free: map[string]int64{}, Resources: map[*corev1.Pod]why.PodResources{},
-		Namespaces: map[string]*metav1.PartialObjectMetadata{}, Networks: map[string]why.Network{},
+// LoadPoolChoiceInputs reads the objects that decide which pools the pods may use. The second result has a
+// warning for each object that could not be read.
+func (r *Reader) LoadPoolChoiceInputs(ctx context.Context, pods []*corev1.Pod) (*why.PoolChoiceInputs, []string, error) {
+	c := &why.PoolChoiceInputs{
+		Pools: why.PoolsByName{}, Free: map[string]int64{}, Resources: map[*corev1.Pod]why.PodNICsAndIPAMClaims{},
+		Namespaces: map[string]*metav1.PartialObjectMetadata{}, Networks: map[string]why.NetworkIPAMSettings{},
 	}
-	l := newLoader(r)
+	l := newAddressRecordsLoader(r)
 	err := runParallel(
 		func() error { return l.loadPools(ctx) },
 		func() error { return l.loadBlocks(ctx, "") },
 		func() error { return l.loadNodes(ctx, c, pods) },
-		func() error { return l.loadSettings(ctx, c) },
+		func() error { return l.loadAgentSettings(ctx, c) },
 		func() error { return l.loadNamespaces(ctx, c, pods) },
 	)
 	if err != nil {
@@ -50,57 +50,57 @@ func (r *Reader) Why(ctx context.Context, pods []*corev1.Pod) (*why.Cluster, []s
 		return nil, nil, &forbiddenError{"SpiderIPPools"}
 	}
 	for _, pool := range l.found.Pools {
-		c.Free[pool.Name] = l.found.Free(pool)
+		c.Free[pool.Name] = l.found.CountFreeAddresses(pool)
 	}
 	for _, pod := range pods {
-		c.Resources[pod] = l.loadPodResources(ctx, pod)
+		c.Resources[pod] = l.loadResourceAndIPAMClaims(ctx, pod)
 	}
 	err = l.loadNetworks(ctx, c, pods)
-	return c, l.found.Notes, err
+	return c, l.found.Warnings, err
 }
 
 // loadNodes reads the nodes on which the pods may run. For a single scheduled pod, it reads only that pod's
 // node.
-func (l *loader) loadNodes(ctx context.Context, c *why.Cluster, pods []*corev1.Pod) error {
+func (l *addressRecordsLoader) loadNodes(ctx context.Context, c *why.PoolChoiceInputs, pods []*corev1.Pod) error {
 	o := metav1.ListOptions{}
 	if len(pods) == 1 && pods[0].Spec.NodeName != "" {
 		o.FieldSelector = "metadata.name=" + pods[0].Spec.NodeName
 	}
 	list, err := l.kube.Nodes().List(ctx, o)
 	if err != nil {
-		return l.noteIfForbidden("nodes, so the node rules of pools are not checked", err)
+		return l.turnForbiddenIntoWarning("nodes, so the node rules of pools are not checked", err)
 	}
 	c.Nodes = list.Items
 	return nil
 }
 
-// loadSettings reads the agents' settings and the nodes' default CNI configuration.
-func (l *loader) loadSettings(ctx context.Context, c *why.Cluster) error {
-	c.Settings = why.DefaultSettings()
-	files, namespace, err := l.readConfigFiles(ctx)
+// loadAgentSettings reads the agents' settings and the nodes' default CNI configuration.
+func (l *addressRecordsLoader) loadAgentSettings(ctx context.Context, c *why.PoolChoiceInputs) error {
+	c.Settings = why.DefaultAgentSettings()
+	files, namespace, err := l.readChartConfigMapFiles(ctx)
 	if err != nil {
-		l.addNote(fmt.Errorf("the usual settings are assumed: %w", err))
+		l.addWarning(fmt.Errorf("the usual settings are assumed: %w", err))
 		return nil
 	}
 	c.Settings.InstallNamespace = namespace
 	for _, file := range []string{"conf.yml", "settings.yml"} {
-		if err := c.Settings.Read(files[file]); err != nil {
-			l.addNote(err)
+		if err := c.Settings.MergeYAML(files[file]); err != nil {
+			l.addWarning(err)
 		}
 	}
 	for _, file := range []string{"cni.conflist", "default-network.conflist"} {
 		if text, ok := files[file]; ok {
 			if c.Networks[""], err = why.ParseNetwork("", text); err != nil {
-				l.addNote(err)
+				l.addWarning(err)
 			}
 		}
 	}
 	return nil
 }
 
-// readConfigFiles returns the files of the chart's ConfigMaps, and the namespace of the agents.
-func (r *Reader) readConfigFiles(ctx context.Context) (files map[string]string, namespace string, err error) {
-	agents, err := r.Agents(ctx, "")
+// readChartConfigMapFiles returns the files of the chart's ConfigMaps, and the namespace of the agents.
+func (r *Reader) readChartConfigMapFiles(ctx context.Context) (files map[string]string, namespace string, err error) {
+	agents, err := r.AgentPodsByNode(ctx, "")
 	if err != nil {
 		return nil, "", err
 	}
@@ -110,7 +110,7 @@ func (r *Reader) readConfigFiles(ctx context.Context) (files map[string]string, 
 	}
 	list, err := r.kube.ConfigMaps(namespace).List(ctx, metav1.ListOptions{LabelSelector: "app.kubernetes.io/name=holdfast"})
 	if err != nil {
-		return nil, "", r.explainError("the agents' settings", err)
+		return nil, "", r.explainAPIError("the agents' settings", err)
 	}
 	files = map[string]string{}
 	for _, stored := range list.Items {
@@ -121,7 +121,7 @@ func (r *Reader) readConfigFiles(ctx context.Context) (files map[string]string, 
 
 // loadNamespaces reads the metadata of the pods' namespaces, because a namespace's annotations may name
 // pools.
-func (l *loader) loadNamespaces(ctx context.Context, c *why.Cluster, pods []*corev1.Pod) error {
+func (l *addressRecordsLoader) loadNamespaces(ctx context.Context, c *why.PoolChoiceInputs, pods []*corev1.Pod) error {
 	for _, pod := range pods {
 		if c.Namespaces[pod.Namespace] != nil {
 			continue
@@ -131,7 +131,7 @@ func (l *loader) loadNamespaces(ctx context.Context, c *why.Cluster, pods []*cor
 			stored, err = &metav1.PartialObjectMetadata{}, nil // The namespace will be created with the pod.
 		}
 		if err != nil {
-			return l.noteIfForbidden("namespace "+pod.Namespace+", which may name pools", err)
+			return l.turnForbiddenIntoWarning("namespace "+pod.Namespace+", which may name pools", err)
 		}
 		c.Namespaces[pod.Namespace] = stored
 	}
@@ -139,7 +139,7 @@ func (l *loader) loadNamespaces(ctx context.Context, c *why.Cluster, pods []*cor
 }
 
 // loadNetworks reads the NetworkAttachmentDefinitions of the pods' interfaces.
-func (l *loader) loadNetworks(ctx context.Context, c *why.Cluster, pods []*corev1.Pod) error {
+func (l *addressRecordsLoader) loadNetworks(ctx context.Context, c *why.PoolChoiceInputs, pods []*corev1.Pod) error {
 	var names []string
 	for _, pod := range pods {
 		interfaces, err := selection.Interfaces(pod)
@@ -147,9 +147,9 @@ func (l *loader) loadNetworks(ctx context.Context, c *why.Cluster, pods []*corev
 			return err
 		}
 		for _, ifname := range interfaces {
-			n := why.NetworkOf(pod, ifname, c.Settings.ClusterNetwork)
+			n := why.MultusNetworkOfInterface(pod, ifname, c.Settings.ClusterNetwork)
 			if _, known := c.Networks[n]; n == "" && !known {
-				l.addNote(fmt.Errorf("the pod names no network for %s, so that is in the cluster's default network: unless its IPAM plugin is spiderpool, pools do not apply", ifname))
+				l.addWarning(fmt.Errorf("the pod names no network for %s, so that is in the cluster's default network: unless its IPAM plugin is spiderpool, pools do not apply", ifname))
 			} else if n != "" {
 				names = append(names, n)
 			}
@@ -161,43 +161,43 @@ func (l *loader) loadNetworks(ctx context.Context, c *why.Cluster, pods []*corev
 		stored, err := l.kube.Networks(namespace).Get(ctx, name, metav1.GetOptions{})
 		switch {
 		case apierrors.IsNotFound(err):
-			c.Networks[full] = why.Network{Name: full, Missing: true}
+			c.Networks[full] = why.NetworkIPAMSettings{Name: full, Missing: true}
 			continue
 		case err != nil:
-			if err := l.noteIfForbidden("NetworkAttachmentDefinition "+full, err); err != nil {
+			if err := l.turnForbiddenIntoWarning("NetworkAttachmentDefinition "+full, err); err != nil {
 				return err
 			}
-			c.Networks[full] = why.Network{Name: full}
+			c.Networks[full] = why.NetworkIPAMSettings{Name: full}
 			continue
 		}
 		if c.Networks[full], err = why.ParseNetwork(full, stored.Spec.Config); err != nil {
 			return err
 		}
 		if c.Networks[full].MatchMasterSubnet {
-			l.addNote(fmt.Errorf("network %s uses only pools of the subnets of the node's interface (match_master_subnet), which is not judged here", full))
+			l.addWarning(fmt.Errorf("network %s uses only pools of the subnets of the node's interface (match_master_subnet), which is not judged here", full))
 		}
 	}
 	return nil
 }
 
-// Holders finds out which of the static addresses that an interface requests are already taken. The result
-// maps each taken address to a description of its user: another pod, an owner such as a StatefulSet, or an
-// external host.
-func (r *Reader) Holders(ctx context.Context, iface *why.Interface) (map[netip.Addr]string, error) {
+// StaticAddressHolders finds out which of the static addresses that an interface requests are already taken.
+// The result maps each taken address to a description of its user: another pod, an owner such as a
+// StatefulSet, or an external host.
+func (r *Reader) StaticAddressHolders(ctx context.Context, iface *why.InterfacePoolChoice) (map[netip.Addr]string, error) {
 	holders := map[netip.Addr]string{}
 	if iface.Error != "" || len(iface.Has) > 0 {
 		return holders, nil
 	}
 	for _, addr := range iface.Asks {
-		found, err := r.Address(ctx, addr, iface.Namespace)
+		found, err := r.RecordsOfAddress(ctx, addr, iface.Namespace)
 		if err != nil {
 			return nil, err
 		}
-		switch a := found.Describe(addr)[0]; {
+		switch a := found.DescribeAddresses(addr)[0]; {
 		case a.Namespace == iface.Namespace && a.Pod == iface.Pod:
-		case a.State == inventory.Assigned, a.State == inventory.Starting:
+		case a.State == inventory.AssignedToPod, a.State == inventory.AwaitingPodStart:
 			holders[addr] = "pod " + a.Namespace + "/" + a.Pod
-		case a.State == inventory.Kept, a.State == inventory.External, a.State == inventory.NodeInterface:
+		case a.State == inventory.KeptForOwnersNextPod, a.State == inventory.UsedByExternalHost, a.State == inventory.UsedByNodeInterface:
 			holders[addr] = a.KeptBy
 		}
 	}
@@ -206,11 +206,11 @@ func (r *Reader) Holders(ctx context.Context, iface *why.Interface) (map[netip.A
 
 // AddCurrentAddresses adds the pod's current addresses to the explanations of its interfaces. Addresses that
 // are kept for the pod's name count as current too.
-func (r *Reader) AddCurrentAddresses(ctx context.Context, pod *corev1.Pod, explanations []why.Interface) error {
-	l := newLoader(r)
+func (r *Reader) AddCurrentAddresses(ctx context.Context, pod *corev1.Pod, explanations []why.InterfacePoolChoice) error {
+	l := newAddressRecordsLoader(r)
 	err := runParallel(
 		func() error { return l.loadEndpoints(ctx, pod.Namespace, pod.Name) },
-		func() error { return l.loadMachineEndpoints(ctx, []corev1.Pod{*pod}) },
+		func() error { return l.loadVirtualMachineEndpoints(ctx, []corev1.Pod{*pod}) },
 		func() error { return l.loadPools(ctx) },
 	)
 	if err != nil {
@@ -219,7 +219,7 @@ func (r *Reader) AddCurrentAddresses(ctx context.Context, pod *corev1.Pod, expla
 	add := func(a lease.EndpointAddress, pool string, kept bool) {
 		for i := range explanations {
 			if explanations[i].Name == a.Interface && explanations[i].Pod == pod.Name {
-				explanations[i].Add(a.Addr, pool, kept)
+				explanations[i].AddCurrentAddress(a.Addr, pool, kept)
 			}
 		}
 	}
@@ -229,14 +229,14 @@ func (r *Reader) AddCurrentAddresses(ctx context.Context, pod *corev1.Pod, expla
 			continue
 		}
 		for _, a := range e.Addresses {
-			if detail, err := cluster.DecodeDetail(a.Detail); err == nil {
+			if detail, err := cluster.DecodeAddressConfig(a.Detail); err == nil {
 				add(a, detail.Pool, e.Sticky)
 				known = true
 			}
 		}
 	}
-	for _, e := range statusEvidence(pod) {
-		if pools := l.found.Offering(e.Addr); !known && len(pools) > 0 {
+	for _, e := range addressesInPodStatus(pod) {
+		if pools := l.found.PoolsContaining(e.Addr); !known && len(pools) > 0 {
 			add(lease.EndpointAddress{Interface: e.Holder.Interface, Addr: e.Addr}, pools[0], false)
 		}
 	}
