@@ -235,7 +235,7 @@ func (l *Lessee) ClaimAhead(ctx context.Context, p Pool, probes int) error {
 }
 
 // claimAddrs leases more addresses of a pool. Callers with the same key share one attempt. That attempt takes one
-// address per caller, or one per pod in the pool's wait queue if that is more. claim returns false if the
+// address per caller, or one per pod in the pool's wait queue if that is more. claimAddrs returns false if the
 // pool has no address left to lease, and fails with [ErrSearching] if unchecked blocks remain. A caller that
 // joined another caller's attempt stops waiting as soon as pick finds it an address.
 func (l *Lessee) claimAddrs(ctx context.Context, p Pool, key sharedClaimKey, pick func() bool) (bool, error) {

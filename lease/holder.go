@@ -124,7 +124,8 @@ func (p Pin) Holder() Holder { return p.Identity.Holder() }
 // OutlivesPod reports whether the holder keeps its addresses from one pod to the next.
 func (h Holder) OutlivesPod() bool { return h.Kind == HolderPodName || h.IsObject() }
 
-// IsObject reports whether the holder is a virtual machine or another object whose pods have other names.
+// IsObject reports whether the holder is an API object, such as a virtual machine, that is not named like its
+// pods.
 func (h Holder) IsObject() bool { return h.Kind == HolderMachine || h.Kind == HolderOtherObject }
 
 // EndsWithPod reports whether the holder's pin is removed when the named pod no longer has the address.

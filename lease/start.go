@@ -5,8 +5,8 @@ import "time"
 // Leases is the result of one quorum read of all blocks in which a node leases addresses.
 type Leases struct {
 	Blocks []Block
-	// Version is the resourceVersion of the whole list. The list supersedes any state of a block with this
-	// version or an earlier one.
+	// Version is the resourceVersion of the whole list. The lessee ignores a watch event for a block unless
+	// the event's resourceVersion is newer.
 	Version string
 }
 

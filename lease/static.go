@@ -11,7 +11,7 @@ import (
 )
 
 // A pod may ask for a static address ([Request.Chosen]). If the address is free, the pod's node leases it and
-// assigns it like any other. But another node may lease the address, and only that node's journal knows
+// assigns it like any other. But another node may already have its lease, and only that node's journal knows
 // whether a pod uses it. So the address is pinned to the waiting pod ([KindPod]), and no node assigns it to
 // another pod from then on. The other node ends its lease once the address is free there (yieldAddrsPinnedToPods).
 // The pod's node then takes the lease over and removes the pin.

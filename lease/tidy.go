@@ -74,8 +74,9 @@ func (l *Lessee) EndRest(entries []Entry) {
 	}
 }
 
-// expireCoolDowns frees the addresses that have cooled down, and drops cooling addresses whose lease is gone.
-// It also updates [Entry.Moved], and evicts blocks without a lease from the cache. It relies on the cached
+// expireCoolDowns brings the journal up to date. It frees the addresses that have cooled down, and forgets
+// cooling addresses that this node no longer leases. It records in [Entry.Moved] whether another node has taken
+// an assigned address over. It evicts blocks without a lease from the cache. It relies on the cached
 // blocks, which are at least as new as this node's last write.
 func (l *Lessee) expireCoolDowns() {
 	l.mu.Lock()

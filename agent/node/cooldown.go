@@ -15,7 +15,8 @@ import (
 // milliseconds later.
 type coolDownShortener struct {
 	pods *podCache
-	// netns is empty if the administrator wants every address to cool down for the full time.
+	// netns is the directory of the sandboxes' network namespaces. A cool-down ends early once the namespace is
+	// gone from it. If netns is empty, every address cools down for the full time.
 	netns netnsDir
 }
 

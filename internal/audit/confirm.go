@@ -10,7 +10,7 @@ import (
 
 // FindPersistentViolations takes several snapshots, with a pause between them, and returns the violations
 // that all of them have. A single snapshot proves nothing: in a cluster under load, records that are updated
-// asynchronously disagree for a moment. Confirm returns as soon as no violation is left.
+// asynchronously disagree for a moment. FindPersistentViolations returns as soon as no violation is left.
 //
 // A record that is missing from a snapshot hides the violations that involve it. Therefore violations of the
 // rule [RuleAllRecordsReadable] are returned if any snapshot has them.

@@ -38,8 +38,8 @@ const (
 	firstWriteRetryPause = 50 * time.Millisecond
 	maxWriteRetryPause   = 30 * time.Second
 	// relistPeriod is the shortest time between two list requests for this node's SpiderEndpoints; jitter makes
-	// it up to twice as long. Listing detects deleted SpiderEndpoints. It can be rare, because the controller
-	// also restores them, within seconds.
+	// it up to twice as long. Listing detects deleted SpiderEndpoints. It need not be frequent, because the
+	// controller recreates a deleted SpiderEndpoint within seconds.
 	relistPeriod = time.Hour
 	// relistQueueKey is the work queue key that makes the Writer list this node's SpiderEndpoints. Every other key
 	// is the namespace/name of a SpiderEndpoint.

@@ -132,8 +132,8 @@ func isSpiderpoolCreateOrUpdate(q *admissionv1.AdmissionRequest) bool {
 }
 
 // mutate answers a request to the mutating webhook: it adds an object's missing defaults. It rejects an
-// object that cannot be decoded, before the API server validates the schema. An update passes if the stored
-// object already has the same error.
+// object that cannot be decoded, before the API server validates the schema. As an exception, an update passes if
+// the stored object already fails to decode in the same way.
 func (h *Handler) mutate(ctx context.Context, q *admissionv1.AdmissionRequest) (*admissionv1.AdmissionResponse, error) {
 	if isPodCreation(q) {
 		return h.injectNetworks(ctx, q)

@@ -15,9 +15,9 @@ import (
 
 // ValidatePool validates a pool, alone and against the other pools. others may include the pool itself, and pools
 // that are being deleted are ignored. was is the pool before the update, or nil for a new pool. For an
-// update, Pool reports only the faults that the update adds or makes worse.
+// update, ValidatePool reports only the faults that the update adds or makes worse.
 //
-// Pool does not check whether an update drops addresses in use, see [AddressesRemovedFromPool].
+// ValidatePool does not check whether an update drops addresses in use, see [AddressesRemovedFromPool].
 func ValidatePool(is, was *v2beta1.SpiderIPPool, others []v2beta1.SpiderIPPool, r Rules) field.ErrorList {
 	if was == nil {
 		return errorsForNewFaults(poolFaults(is, others, r, false), nil)

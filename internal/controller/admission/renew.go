@@ -41,7 +41,7 @@ func RenewCertificatePeriodically(ctx context.Context, clients *kube.Clients, na
 // servers read. Its CA is stored in the two webhook configurations, so that API servers trust it. The chart
 // installs all three objects without these fields, so a chart upgrade leaves the fields unchanged.
 //
-// Renew writes the new CA bundle first, so that API servers trust both the new and the previous certificate.
+// RenewCertificateIfDue writes the new CA bundle first, so that API servers trust both the new and the previous certificate.
 // A failure between the writes only leaves an unused CA in the bundle.
 func RenewCertificateIfDue(ctx context.Context, clients *kube.Clients, namespace string) (reason, err error) {
 	secrets := clients.Secrets(namespace)

@@ -58,9 +58,9 @@ type EndedLeasesReport struct {
 	Rest time.Duration
 }
 
-// ObserveNode records whether lessee, a node that may lease addresses, is gone. node is the cached Node of that
-// name, or nil. The caller must report every change, because [Fencer.HoldDown] restarts for a node that
-// returns and goes again. Observe returns true if the node has just gone. The caller then waits for HoldDown
+// ObserveNode records whether the node that a lease names (lessee) is gone. node is the current Node object of
+// that name, or nil. The caller must report every change, because the waiting period [Fencer.HoldDown] restarts
+// for a node that returns and goes again. ObserveNode returns true if the node has just gone. The caller then waits for HoldDown
 // and calls [Fencer.Fence].
 func (f *Fencer) ObserveNode(lessee lease.Node, node *corev1.Node) (justGone bool) {
 	f.mu.Lock()

@@ -38,7 +38,7 @@ var _ lease.Cluster = (*Client)(nil)
 
 // NewRESTConfig returns a copy of base with the user agent, and without a rate limit. client-go's default of five
 // requests a second would delay pod starts; the API server protects itself by API Priority and Fairness
-// (KEP-1040). Config also disables compression: most responses are one small object, and each compressed
+// (KEP-1040). NewRESTConfig also disables compression: most responses are one small object, and each compressed
 // watch costs both ends memory and CPU time.
 func NewRESTConfig(base *rest.Config, userAgent string) *rest.Config {
 	config := rest.CopyConfig(base)

@@ -318,7 +318,7 @@ func (h *History) saveState() error {
 
 // AddRenewalMark adds a random mark to the leader election's Lease, which is about to be renewed. If the mark is
 // missing later, etcd was restored. The Lease may have lost its [Record], for example because it was deleted
-// by hand. Renew then continues the last record seen.
+// by hand. AddRenewalMark then continues the last record seen.
 func (h *History) AddRenewalMark(l *coordinationv1.Lease) {
 	r := RecordFromLease(l)
 	if r.Renewals == 0 {
