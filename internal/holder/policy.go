@@ -36,7 +36,7 @@ type EvidencePolicy struct {
 	identities *identity.AddressKeepingRules
 }
 
-// PoolScope limits a policy to some addresses of one pool. The zero Scope covers all addresses of all pools.
+// PoolScope limits a policy to some addresses of one pool. The zero value covers all addresses of all pools.
 type PoolScope struct {
 	Pool      string
 	Addresses *netipx.IPSet
