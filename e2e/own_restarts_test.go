@@ -1,7 +1,7 @@
 //go:build e2e
 
 //scenario:covers agent/journal/ internal/daemon/ internal/controller/election.go
-//scenario:takes 1m
+//scenario:takes 2m
 
 package e2e
 

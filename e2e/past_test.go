@@ -1,7 +1,7 @@
 //go:build e2e
 
 //scenario:covers internal/survey/ internal/holder/ internal/controller/pins/
-//scenario:takes 90s
+//scenario:takes 150s
 
 package e2e
 
