@@ -1,7 +1,7 @@
 //go:build e2e
 
 //scenario:covers internal/daemon/ charts/
-//scenario:takes 90s
+//scenario:takes 2m
 
 package e2e
 
