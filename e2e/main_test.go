@@ -61,9 +61,6 @@ func runAll(m *testing.M) (code int, err error) {
 	if err != nil {
 		return 1, err
 	}
-	if err := recordPasses(outcomes); err != nil {
-		fmt.Println("The rota's history is not written:", err)
-	}
 	return code, summarize(os.Stdout, outcomes)
 }
 

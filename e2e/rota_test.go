@@ -47,31 +47,23 @@ func historyFile() string {
 	return filepath.Join(state, "holdfast", "scenarios.json")
 }
 
-// skipShort skips a scenario with -short, unless the rota has added it.
+// skipShort skips a scenario with -short, unless the rota has added it. If the scenario passes, its time from
+// the first call goes into the history.
 func skipShort(t *testing.T) {
 	t.Helper()
-	name, _, _ := strings.Cut(t.Name(), "/")
-	if testing.Short() && !slices.Contains(strings.Fields(os.Getenv(addedScenarios)), name) {
+	if strings.Contains(t.Name(), "/") {
+		return // The parent test has called it.
+	}
+	if testing.Short() && !slices.Contains(strings.Fields(os.Getenv(addedScenarios)), t.Name()) {
 		t.Skip("it is not its turn: make e2e and make soak run it")
 	}
-}
-
-// recordPasses adds the scenarios that passed to the history. A scenario with subtests gets no time,
-// because the outcomes lack the time of its setup.
-func recordPasses(outcomes []outcome) error {
-	passes, failed := map[string]rota.Pass{}, []string{}
-	for _, o := range outcomes {
-		name, subtest, _ := strings.Cut(o.Name, "/")
-		pass := rota.Pass{At: time.Now()}
-		if subtest == "" {
-			pass.Took = time.Duration(o.Seconds * float64(time.Second))
+	started := time.Now()
+	t.Cleanup(func() {
+		if t.Failed() || t.Skipped() {
+			return
 		}
-		if passes[name] = pass; o.Result != "passed" {
-			failed = append(failed, name)
+		if err := rota.Record(historyFile(), map[string]rota.Pass{t.Name(): {At: time.Now(), Took: time.Since(started)}}); err != nil {
+			t.Logf("write the rota's history: %v", err)
 		}
-	}
-	for _, name := range failed {
-		delete(passes, name)
-	}
-	return rota.Record(historyFile(), passes)
+	})
 }
