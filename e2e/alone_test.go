@@ -1,7 +1,7 @@
 //go:build e2e
 
 //scenario:covers cni/ internal/jobs/install/ internal/nodenet/ agent/internal/routing/ charts/
-//scenario:takes 3m
+//scenario:takes 6m
 
 package e2e
 
