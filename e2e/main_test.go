@@ -5,6 +5,7 @@ package e2e
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -57,11 +58,7 @@ func runAll(m *testing.M) (code int, err error) {
 	}
 	code = m.Run()
 	fmt.Printf("\nThe product was ready after %.0f s.\n", prepared.Seconds())
-	outcomes, err := readOutcomes(file)
-	if err != nil {
-		return 1, err
-	}
-	return code, summarize(os.Stdout, outcomes)
+	return code, summarize(os.Stdout, file)
 }
 
 // prepare removes the objects of an interrupted run, and installs the
@@ -131,22 +128,17 @@ func record(t *testing.T, started time.Time) {
 	}
 }
 
-func readOutcomes(from io.Reader) (all []outcome, err error) {
-	for lines := json.NewDecoder(from); lines.More(); {
-		var o outcome
-		if err := lines.Decode(&o); err != nil {
-			return nil, fmt.Errorf("read the summary: %w", err)
-		}
-		all = append(all, o)
-	}
-	return all, nil
-}
-
-func summarize(out io.Writer, outcomes []outcome) error {
+func summarize(out io.Writer, from io.Reader) error {
 	count, total := map[string]int{}, 0.0
 	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', tabwriter.AlignRight)
 	fmt.Fprintln(w, "seconds\tresult\t  scenario")
-	for _, o := range outcomes {
+	for lines := json.NewDecoder(from); ; {
+		var o outcome
+		if err := lines.Decode(&o); errors.Is(err, io.EOF) {
+			break
+		} else if err != nil {
+			return fmt.Errorf("read the summary: %w", err)
+		}
 		count[o.Result]++
 		total += o.Seconds
 		fmt.Fprintf(w, "%.1f\t%s\t  %s\n", o.Seconds, o.Result, o.Name)

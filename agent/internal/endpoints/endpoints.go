@@ -315,7 +315,7 @@ func (w *Writer) writeIfChanged(ctx context.Context, pod *corev1.Pod, entries []
 		return nil
 	}
 	if old.Version != "" && old.PodUID != next.PodUID {
-		// A newer pod with the same name may run on another node, whose agent then writes the endpoint.
+		// A newer pod with the same name may run on another node. That node's agent then writes the endpoint.
 		at, err := w.Cluster.PodAt(ctx, pod.Namespace, pod.Name)
 		if err != nil || at.UID != string(pod.UID) {
 			return cluster.IgnoreNotFound(err)

@@ -284,8 +284,8 @@ func (w *Writer) isReportedAddressCredible(pod *corev1.Pod, a lease.EndpointAddr
 	return w.NamespaceMayUse == nil || w.NamespaceMayUse(pod.Namespace, a.Addr)
 }
 
-// writeFromPodStatus builds and writes an endpoint from the pod's status, for a pod whose addresses are in
-// neither the journal nor an endpoint.
+// writeFromPodStatus builds and writes an endpoint from the pod's status. The agent calls it if neither the
+// journal nor an endpoint has the pod's addresses.
 func (w *Writer) writeFromPodStatus(ctx context.Context, pod *corev1.Pod) error {
 	var entries []lease.Entry
 	for _, a := range cluster.ReportedAddresses(pod) {
