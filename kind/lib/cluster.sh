@@ -26,7 +26,9 @@ reuse_cluster() {
 
 # usual_node_images prints the images that a new cluster may be made of.
 usual_node_images() {
-  if [[ -n ${KIND_NODE_IMAGE:-} ]]; then
+  if [[ -n ${KIND_KUBERNETES:-} ]]; then
+    older_node_image "$KIND_KUBERNETES"
+  elif [[ -n ${KIND_NODE_IMAGE:-} ]]; then
     echo "$KIND_NODE_IMAGE"
   else
     stock_node_image
@@ -44,7 +46,7 @@ renew_cluster() {
     step '10 s' "Deleting what is left of another cluster $CLUSTER" delete_cluster
   fi
   step '60 s' "Creating the cluster $CLUSTER: one control plane, two workers" create_cluster
-  [[ $NODE_IMAGE == "$(own_node_image)" ]] || step '20 s' 'Loading nginx and Multus into the nodes' load_pod_images
+  [[ -n ${KIND_KUBERNETES:-} || $NODE_IMAGE == "$(own_node_image)" ]] || step '20 s' 'Loading nginx and Multus into the nodes' load_pod_images
   finish_cluster
 }
 
