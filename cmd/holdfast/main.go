@@ -99,7 +99,7 @@ func runInstallCNI(c *cli.Context) error {
 	}
 	return install.CopyPluginsAndConfList(install.Options{
 		Binary: c.String("binary"), BinDir: c.String("bin-dir"), Names: install.PluginNames(),
-		Conf: c.String("conf"), ConfDir: c.String("conf-dir"), ConfName: c.String("conf-name"),
+		Conf: c.String("conf"), ConfDir: c.String("conf-dir"), ConfName: c.String("conf-name"), Warnings: c.App.ErrWriter,
 	})
 }
 

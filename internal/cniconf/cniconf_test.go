@@ -15,8 +15,6 @@ const (
 	mesh   = `{"type":"istio-cni","name":"istio-cni","log_level":"info"}`
 )
 
-func isMultus(plugin string) bool { return strings.HasPrefix(plugin, "multus") }
-
 // typesIn returns the types of the plugins of a configuration.
 func typesIn(t *testing.T, conf []byte) (names []string) {
 	t.Helper()
@@ -50,25 +48,25 @@ func TestPluginsOfOthersStayBehindMultus(t *testing.T) {
 		{"Multus was thick before", `{"name":"n","plugins":[{"type":"multus-shim"},` + mesh + `]}`, []string{"multus", "istio-cni"}, false},
 		{"the mesh was removed", `{"cniVersion":"0.3.1","name":"n","plugins":[{"type":"multus","kubeconfig":"/k"}]}`, []string{"multus"}, false},
 	} {
-		got, isList, err := MergeThirdPartyPlugins([]byte(multus), []byte(test.found), isMultus)
+		got, err := mergeThirdPartyPlugins([]byte(multus), []byte(test.found), isMultusPlugin)
 		if err != nil {
 			t.Errorf("%s: %v", test.claim, err)
 			continue
 		}
-		if names := typesIn(t, got); !slices.Equal(names, test.want) || isList != (len(test.want) > 1) {
-			t.Errorf("%s: %s, a list: %t, want %q", test.claim, got, isList, test.want)
+		if names := typesIn(t, got); !slices.Equal(names, test.want) {
+			t.Errorf("%s: %s, want %q", test.claim, got, test.want)
 		}
 		if stays := string(got) == test.found; stays != test.stays {
 			t.Errorf("%s: the content stays: %t, want %t", test.claim, stays, test.stays)
 		}
-		if again, _, err := MergeThirdPartyPlugins([]byte(multus), got, isMultus); err != nil || string(again) != string(got) {
+		if again, err := mergeThirdPartyPlugins([]byte(multus), got, isMultusPlugin); err != nil || string(again) != string(got) {
 			t.Errorf("%s: the second time, %s became %s, %v", test.claim, got, again, err)
 		}
 	}
 }
 
 func TestSettingsOfAMeshStayAsTheyAre(t *testing.T) {
-	got, _, err := MergeThirdPartyPlugins([]byte(multus), []byte(`{"name":"n","plugins":[`+mesh+`]}`), isMultus)
+	got, err := mergeThirdPartyPlugins([]byte(multus), []byte(`{"name":"n","plugins":[`+mesh+`]}`), isMultusPlugin)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -119,7 +117,7 @@ func TestLostAndChangedListIsRestored(t *testing.T) {
 	path, others := filepath.Join(dir, "10-holdfast.conflist"), filepath.Join(dir, "05-other.conflist")
 	was := keep(t, path, list)
 	write(t, others, `{"name":"other","plugins":[{"type":"bridge"}]}`)
-	d, err := OpenDirectory(dir)
+	d, err := OpenDirectory(dir, "")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -151,7 +149,7 @@ func TestFileThatCiliumMovesAwayIsReportedAndNotFoughtFor(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, "10-holdfast.conflist")
 	keep(t, path, list)
-	d, err := OpenDirectory(dir)
+	d, err := OpenDirectory(dir, "")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -166,5 +164,62 @@ func TestFileThatCiliumMovesAwayIsReportedAndNotFoughtFor(t *testing.T) {
 	}
 	if text := d.CiliumRenameWarning(); !strings.Contains(text, path) || !strings.Contains(text, "cni.exclusive=false") {
 		t.Errorf("the report is %q", text)
+	}
+}
+
+func TestConfigurationThatCannotBeRepairedIsNamed(t *testing.T) {
+	const (
+		provider = `{"name":"p","plugins":[{"type":"calico"}]}`
+		meshed   = `{"name":"p","plugins":[{"type":"calico"},` + mesh + `]}`
+		own      = `{"name":"holdfast","holdfast.dev/plugins":["ptp"],"plugins":[{"type":"ptp"}]}`
+	)
+	for _, test := range []struct {
+		claim     string
+		files     map[string]string
+		hasBinary bool
+		want      string
+	}{
+		{"Holdfast has no file", map[string]string{"10-calico.conflist": meshed}, false, ""},
+		{"all is well", map[string]string{"00-multus.conf": multus, "10-calico.conflist": provider}, false, ""},
+		{"a separate Multus calls Holdfast's list", map[string]string{"00-multus.conf": multus, "10-holdfast.conflist": own}, false, ""},
+		{"a file sorts before Multus'", map[string]string{"00-calico.conflist": provider, "00-multus.conf": multus}, false,
+			"uses the CNI configuration 00-calico.conflist and ignores 00-multus.conf"},
+		{"a file sorts before Holdfast's", map[string]string{"10-calico.conflist": provider, "10-holdfast.conflist": own}, false,
+			"ignores 10-holdfast.conflist"},
+		{"a separate Multus lacks the mesh", map[string]string{"00-multus.conf": multus, "10-calico.conflist": meshed}, true,
+			"pods can start outside the mesh"},
+		{"a separate Multus has the mesh twice",
+			map[string]string{"00-multus.conflist": `{"plugins":[{"type":"multus","delegates":[` + meshed + `]},` + mesh + `]}`}, true, "twice"},
+		{"the mesh's binary is elsewhere", map[string]string{"00-multus.conf": multus, "10-calico.conflist": meshed}, false,
+			"not in global.cniBinHostPath"},
+		{"the mesh's file was removed", map[string]string{"10-holdfast.conflist": own}, true, "no CNI configuration names the plugin istio-cni"},
+	} {
+		dir, binDir := t.TempDir(), t.TempDir()
+		for name, content := range test.files {
+			write(t, filepath.Join(dir, name), content)
+		}
+		if test.hasBinary {
+			write(t, filepath.Join(binDir, "istio-cni"), "binary")
+		}
+		d, err := OpenDirectory(dir, binDir)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := d.Warning(); !strings.Contains(got, test.want) || (got == "") != (test.want == "") {
+			t.Errorf("%s: the warning is %q, want %q", test.claim, got, test.want)
+		}
+	}
+}
+
+func TestOnlyLastingWarningsAreReported(t *testing.T) {
+	var filter WarningFilter
+	var reported []string
+	for _, warning := range []string{"brief", "brief", "", "lasting", "lasting", "lasting", "lasting", "", "", ""} {
+		if lasting, isNew := filter.Filter(warning); isNew {
+			reported = append(reported, lasting)
+		}
+	}
+	if !slices.Equal(reported, []string{"lasting"}) {
+		t.Errorf("reported %q", reported)
 	}
 }

@@ -19,6 +19,9 @@ const (
 	// holdfastPluginsJSONKey is a JSON key in a conflist. Its value lists the types of the plugins that
 	// Holdfast has put in the conflist. Container runtimes ignore the key.
 	holdfastPluginsJSONKey = "holdfast.dev/plugins"
+	// holdfastFileJSONKey is a JSON key in a conflist. Its value is the name of the file that Holdfast has
+	// written, so a file with another name is a copy.
+	holdfastFileJSONKey = "holdfast.dev/file"
 	// ciliumBackupSuffix is the suffix with which Cilium renames the configuration files of other programs.
 	ciliumBackupSuffix = ".cilium_bak"
 	// recentCiliumRenameWindow is how long Cilium's renaming of a configuration file counts as recent.
@@ -32,19 +35,24 @@ func EnsureConfList(path string, list []byte) (changed bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	conf[holdfastPluginsJSONKey] = pluginTypes(pluginsOf(conf))
-	if list, err = json.MarshalIndent(conf, "", "  "); err != nil {
+	if list, err = encodeOwnConfList(conf, filepath.Base(path)); err != nil {
 		return false, err
 	}
 	found, err := os.ReadFile(path)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return false, err
 	}
-	content, _, err := MergeThirdPartyPlugins(list, found, holdfastPluginMatcher(found))
+	content, err := mergeThirdPartyPlugins(list, found, holdfastPluginMatcher(found))
 	if err != nil {
 		return false, err
 	}
 	return !bytes.Equal(content, found), WriteFileIfChanged(path, content, confFileMode)
+}
+
+// encodeOwnConfList marks a conflist as the content of Holdfast's file with this name, and encodes it.
+func encodeOwnConfList(conf map[string]any, name string) ([]byte, error) {
+	conf[holdfastPluginsJSONKey], conf[holdfastFileJSONKey] = pluginTypes(pluginsOf(conf)), name
+	return json.MarshalIndent(conf, "", "  ")
 }
 
 // holdfastPluginMatcher returns a function that reports whether a plugin type in the conflist is Holdfast's. If

@@ -1,7 +1,7 @@
 // Package cniconf maintains Holdfast's network configuration in a node's CNI configuration directory. The
 // container runtime uses the first file in that directory. Other programs write there too: a service mesh
-// adds its plugin to the first conflist, and a second network provider may disable all files but its own by
-// renaming them.
+// adds its plugin to the file that was first when the mesh's installer started, or to a copy of that file. A
+// second network provider may disable all files but its own by renaming them.
 package cniconf
 
 import (
@@ -14,64 +14,54 @@ import (
 	"slices"
 )
 
-// MergeThirdPartyPlugins returns the content that a CNI configuration file should have: Holdfast's desired
-// configuration, followed by the plugins that other programs have added to the file's current content. If
-// current is already equivalent, it is returned byte for byte, because Linkerd's installer treats any change
-// as a new file and rewrites it.
-//
-// isHoldfastPlugin reports whether a plugin type in current is Holdfast's. The content is a conflist, and
-// isConfList is true, if desired is a conflist or if other programs have added plugins.
-func MergeThirdPartyPlugins(desired, current []byte, isHoldfastPlugin func(plugin string) bool) (content []byte, isConfList bool, err error) {
+// mergeThirdPartyPlugins returns the content that a CNI configuration file should have: Holdfast's desired
+// configuration, followed by the plugins that other programs have added to the file's current content.
+// isHoldfastPlugin reports whether a plugin type in current is Holdfast's.
+func mergeThirdPartyPlugins(desired, current []byte, isHoldfastPlugin func(plugin string) bool) ([]byte, error) {
+	existing, _ := Decode(current) // The file may be missing, or the runtime cannot read it either.
+	_, others := splitPluginsByOwner(pluginsOf(existing), isHoldfastPlugin)
+	return mergeChain(desired, current, isHoldfastPlugin, others)
+}
+
+// mergeChain returns Holdfast's desired configuration, followed by the plugins in chain. The result is a conflist
+// if desired is one or if chain is not empty. If the file's current content is already equivalent, it is returned
+// byte for byte, because Linkerd's installer treats any change as a new file and rewrites it.
+func mergeChain(desired, current []byte, isHoldfastPlugin func(plugin string) bool, chain []any) ([]byte, error) {
 	want, err := Decode(desired)
 	if err != nil {
-		return nil, false, err
+		return nil, err
 	}
-	_, isConfList = want["plugins"]
-	existing, err := Decode(current)
-	if err != nil {
-		return desired, isConfList, nil // The file is missing, or the runtime cannot read it either.
-	}
-	own, others := splitPluginsByOwner(pluginsOf(existing), isHoldfastPlugin)
-	if len(others) == 0 {
+	existing, _ := Decode(current)
+	if len(chain) == 0 {
 		if reflect.DeepEqual(want, existing) {
-			return current, isConfList, nil
+			return current, nil
 		}
-		return desired, isConfList, nil
+		return desired, nil
 	}
+	_, isConfList := want["plugins"]
+	own, others := splitPluginsByOwner(pluginsOf(existing), isHoldfastPlugin)
 	wanted := withoutNameAndCNIVersion(pluginsOf(want))
 	sameNetwork := !isConfList || reflect.DeepEqual(networkLevelSettings(want), networkLevelSettings(existing))
-	if reflect.DeepEqual(withoutNameAndCNIVersion(own), wanted) && sameNetwork {
-		return current, true, nil
+	if reflect.DeepEqual(withoutNameAndCNIVersion(own), wanted) && reflect.DeepEqual(others, chain) && sameNetwork {
+		return current, nil
 	}
 	merged := networkLevelSettings(want)
-	merged["plugins"] = slices.Concat(wanted, others)
-	content, err = json.MarshalIndent(merged, "", "  ")
-	return content, true, err
+	merged["plugins"] = slices.Concat(wanted, chain)
+	return json.MarshalIndent(merged, "", "  ")
 }
 
 // pluginsOf returns the plugins of a conflist. For the configuration of a single plugin, it returns that
 // configuration as the only element.
 func pluginsOf(conf map[string]any) []any {
-	if all, list := conf["plugins"].([]any); list {
+	if all, list := conf["plugins"].([]any); list || conf == nil {
 		return all
 	}
 	return []any{conf}
 }
 
-// HasThirdPartyPlugins reports whether a configuration has plugins that are not Holdfast's.
-func HasThirdPartyPlugins(conf []byte, isHoldfastPlugin func(plugin string) bool) bool {
-	existing, err := Decode(conf)
-	if err != nil {
-		return false
-	}
-	_, others := splitPluginsByOwner(pluginsOf(existing), isHoldfastPlugin)
-	return len(others) > 0
-}
-
 func splitPluginsByOwner(plugins []any, isHoldfastPlugin func(plugin string) bool) (holdfast, thirdParty []any) {
 	for _, p := range plugins {
-		plugin, _ := p.(map[string]any)
-		if name, _ := plugin["type"].(string); isHoldfastPlugin(name) {
+		if isHoldfastPlugin(typeOf(p)) {
 			holdfast = append(holdfast, p)
 		} else {
 			thirdParty = append(thirdParty, p)

@@ -207,7 +207,7 @@ spec:
             {{- end }}
             - --cni-bin-dir=/host/opt/cni/bin
             # The program removes its configuration when it ends. Container config copies it
-            # to the node.
+            # to the node, and replaces a default network that contains Multus or a mesh's plugin.
             - --cni-conf-dir=/run/multus
             # The directory has the same path in the container and on the node, because
             # the program writes this path to the configuration.
@@ -314,6 +314,9 @@ spec:
             - name: HOLDFAST_BIN_DIR
               value: /host/opt/cni/bin
             {{- end }}
+            # The binary of a service mesh's plugin shows whether the mesh is still installed.
+            - name: HOLDFAST_MESH_BIN_DIR
+              value: /host/opt/cni/bin
             {{- if eq (toString $multus.uninstall) "false" }}
             - name: HOLDFAST_KEEP_MULTUS # not a flag either
               value: "true"
@@ -331,11 +334,9 @@ spec:
           terminationMessagePolicy: FallbackToLogsOnError
           volumeMounts:
             {{- include "holdfast.tokenMount" . | nindent 12 }}
-            {{- if eq $delegates "ours" }}
             - name: cni-bin
               mountPath: /host/opt/cni/bin
               readOnly: true
-            {{- end }}
             - name: written
               mountPath: /run/multus
               readOnly: true

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 
@@ -26,6 +27,14 @@ type Options struct {
 	Conf     string
 	ConfDir  string
 	ConfName string
+	// Warnings receives a line for each problem of the node's configurations. It may be nil.
+	Warnings io.Writer
+}
+
+func (o Options) warn(problem string) {
+	if problem != "" && o.Warnings != nil {
+		fmt.Fprintln(o.Warnings, problem)
+	}
 }
 
 // PluginNames returns the names under which the plugin binary is installed. CNI configurations use these names as
@@ -50,7 +59,9 @@ func CopyPluginsAndConfList(o Options) error {
 	case o.ConfDir == "":
 		return nil
 	case o.Conf == "":
-		return removeConfList(filepath.Join(o.ConfDir, o.ConfName))
+		advice, err := cniconf.RemoveConfList(filepath.Join(o.ConfDir, o.ConfName), o.BinDir)
+		o.warn(advice)
+		return err
 	}
 	conf, err := os.ReadFile(o.Conf)
 	if err != nil {
@@ -62,8 +73,18 @@ func CopyPluginsAndConfList(o Options) error {
 	if conf, err = addOptionalPlugins(conf, newPluginInstalledCheck(o.BinDir)); err != nil {
 		return err
 	}
-	_, err = cniconf.EnsureConfList(filepath.Join(o.ConfDir, o.ConfName), conf)
-	return err
+	if _, err := cniconf.EnsureConfList(filepath.Join(o.ConfDir, o.ConfName), conf); err != nil {
+		return err
+	}
+	// The container node-network chains the plugins of meshes, because it can also remove them again.
+	dir, err := cniconf.OpenDirectory(o.ConfDir, o.BinDir)
+	if err != nil {
+		return err
+	}
+	if problem := dir.Warning(); problem != "" {
+		o.warn("unless the container node-network repairs it: " + problem)
+	}
+	return nil
 }
 
 // validateConfList rejects a configuration list that would make every pod start fail.
@@ -76,11 +97,4 @@ func validateConfList(conf []byte) error {
 		err = errors.New("it has no plugins")
 	}
 	return err
-}
-
-func removeConfList(path string) error {
-	if err := os.Remove(path); err != nil && !errors.Is(err, os.ErrNotExist) {
-		return fmt.Errorf("remove the configuration list of an earlier installation: %w", err)
-	}
-	return nil
 }

@@ -6,10 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"maps"
 	"os"
 	"path/filepath"
-	"strings"
 	"time"
 
 	authenticationv1 "k8s.io/api/authentication/v1"
@@ -39,9 +37,9 @@ const (
 	// backoffAfterCiliumRename is the delay before Multus' configuration file is written again after Cilium has
 	// renamed the file to disable it.
 	backoffAfterCiliumRename = time.Minute
-	// multusConfFileName and multusConfListFileName are the file names of Multus' configuration as a single
-	// plugin and as a list.
-	multusConfFileName, multusConfListFileName = "00-multus.conf", "00-multus.conflist"
+	// secondRemovalDelay is the time between the two removals of Multus' files at uninstall. Istio's installer
+	// may have read a file just before the first removal, and writes it again just after.
+	secondRemovalDelay = time.Second
 	// shutdownRequestTimeout limits the API request that checks at shutdown whether Multus was uninstalled.
 	// The request has to finish before the kubelet kills the container.
 	shutdownRequestTimeout = 3 * time.Second
@@ -63,6 +61,9 @@ type MultusOptions struct {
 	// own configuration list. The plugins portmap and bandwidth are then added to that list if BinDir
 	// contains them.
 	BinDir string
+	// MeshBinDir is the node's directory of CNI plugins, too. A service mesh counts as uninstalled if its plugin
+	// is not there. If MeshBinDir is empty, only the node's configurations show whether a mesh is installed.
+	MeshBinDir string
 	// DaemonSet names this pod's DaemonSet, and Account names the Multus plugin's service account. Both
 	// objects are in Namespace.
 	Namespace, DaemonSet, Account string
@@ -73,10 +74,6 @@ type MultusOptions struct {
 	Log  *slog.Logger
 }
 
-// multusFileNames returns the file names that Multus' entry point uses for the configuration, depending on the
-// CNI version. If both files exist, the runtime uses the first.
-func multusFileNames() []string { return []string{multusConfFileName, multusConfListFileName} }
-
 // MaintainMultusConf keeps Multus' configuration on the node until ctx ends. It then removes the
 // configuration only if Multus was uninstalled, and otherwise leaves it for the DaemonSet's next pod: without
 // the file, the runtime would use the next CNI configuration, and pods would start in the wrong network.
@@ -84,7 +81,7 @@ func multusFileNames() []string { return []string{multusConfFileName, multusConf
 // The Multus plugin's token is bound to the Node and not to a pod, so that other pods can start while the
 // Multus pod is replaced. The API server lets the token write only to pods on that Node.
 func MaintainMultusConf(ctx context.Context, o MultusOptions) {
-	k := multusFileKeeper{MultusOptions: o}
+	k := newMultusFileKeeper(o)
 	failing := ""
 	for {
 		err := k.syncFiles(ctx, time.Now())
@@ -119,6 +116,15 @@ type multusFileKeeper struct {
 	unboundToken string
 	// confPath is the path of the configuration on the node. It is empty before the first write.
 	confPath string
+	// generated is the configuration that the entry point wrote last, and generatedName is its file name.
+	generated     []byte
+	generatedName string
+	files         *cniconf.Multus
+	warnings      cniconf.WarningFilter
+}
+
+func newMultusFileKeeper(o MultusOptions) multusFileKeeper {
+	return multusFileKeeper{MultusOptions: o, files: cniconf.NewMultus(o.ConfDir, o.MeshBinDir, o.BinDir == "")}
 }
 
 // waitForNextSync waits for multusFileSyncPeriod, and returns false if ctx has ended. It returns early if Multus'
@@ -152,84 +158,43 @@ func (k *multusFileKeeper) writeKubeconfigAndConf() error {
 	if err := k.writeKubeconfig(); err != nil {
 		return err
 	}
+	return k.writeConf()
+}
+
+// writeConf writes Multus' configuration to the node, and logs a problem that it cannot repair. While the entry
+// point restarts, its last configuration is used, because a mesh can be installed or removed meanwhile.
+func (k *multusFileKeeper) writeConf() error {
 	name, conf, err := readNewestConf(k.From)
-	if err != nil || name == "" {
-		return err // The entry point has not written a configuration yet, or is being replaced.
+	if err != nil {
+		return err
+	}
+	if name != "" {
+		k.generatedName, k.generated = name, conf
+	}
+	if conf = k.generated; conf == nil {
+		return nil // The entry point has not written a configuration yet.
 	}
 	if k.BinDir != "" {
 		if conf, err = addOptionalPluginsToMultus(conf, newPluginInstalledCheck(k.BinDir)); err != nil {
 			return err
 		}
 	}
-	return k.writeConf(name, conf)
-}
-
-// writeConf writes Multus' configuration to the node. If a service mesh has chained its plugin after Multus,
-// writeConf keeps that plugin and writes a configuration list.
-func (k *multusFileKeeper) writeConf(name string, conf []byte) error {
-	found, err := k.readInstalledConf()
+	path, err := k.files.Write(k.generatedName, conf)
 	if err != nil {
 		return err
 	}
-	ours := func(plugin string) bool { return strings.HasPrefix(plugin, "multus") }
-	if cniconf.HasThirdPartyPlugins(found, ours) {
-		if conf, err = toConfList(conf); err != nil {
-			return err
-		}
+	k.confPath = path
+	if warning, isNew := k.warnings.Filter(k.files.Warning()); isNew {
+		k.Log.Warn("the node's CNI configuration needs attention", "problem", warning)
 	}
-	conf, list, err := cniconf.MergeThirdPartyPlugins(conf, found, ours)
-	if err != nil {
-		return err
-	}
-	if list {
-		name = multusConfListFileName
-	}
-	k.confPath = filepath.Join(k.ConfDir, name)
-	if err := cniconf.WriteFileIfChanged(k.confPath, conf, 0o600); err != nil {
-		return err
-	}
-	return k.removeConfsExcept(name)
-}
-
-// chainedPluginCNIVersion is the CNI version of the result that Multus passes to the next plugin in its
-// configuration list. Multus uses the CNI version of the pod's network. Most network plugins, and the
-// networks that Holdfast generates, have version 0.3.1.
-const chainedPluginCNIVersion = "0.3.1"
-
-// toConfList converts Multus' configuration into a list, so that other plugins can be chained after Multus.
-func toConfList(conf []byte) ([]byte, error) {
-	top, err := cniconf.Decode(conf)
-	if err != nil {
-		return nil, err
-	}
-	plugins := objectsInJSONArray(top["plugins"])
-	if len(plugins) == 0 {
-		plugin := maps.Clone(top)
-		delete(plugin, "name")
-		delete(plugin, "cniVersion")
-		plugins = []map[string]any{plugin}
-	}
-	for _, delegate := range objectsInJSONArray(plugins[0]["delegates"]) {
-		delegate["cniVersion"] = chainedPluginCNIVersion
-	}
-	return json.Marshal(map[string]any{"cniVersion": chainedPluginCNIVersion, "name": top["name"], "plugins": plugins})
-}
-
-// readInstalledConf returns Multus' current configuration on the node, or nil if there is none.
-func (k *multusFileKeeper) readInstalledConf() (conf []byte, err error) {
-	for _, name := range []string{multusConfListFileName, multusConfFileName} {
-		if conf, err = os.ReadFile(filepath.Join(k.ConfDir, name)); !errors.Is(err, os.ErrNotExist) {
-			return conf, err
-		}
-	}
-	return nil, nil
+	return nil
 }
 
 // readNewestConf returns the configuration that Multus' entry point wrote last. The name is empty if dir
 // contains no configuration.
 func readNewestConf(dir string) (name string, conf []byte, err error) {
 	var written time.Time
-	for _, n := range multusFileNames() {
+	for _, n := range []string{cniconf.MultusConfName, cniconf.MultusConfListName} {
 		info, err := os.Stat(filepath.Join(dir, n))
 		older := err == nil && info.ModTime().Before(written)
 		if errors.Is(err, os.ErrNotExist) || older {
@@ -250,16 +215,18 @@ func readNewestConf(dir string) (name string, conf []byte, err error) {
 	return name, conf, err
 }
 
-func (k *multusFileKeeper) removeConfsExcept(name string) error {
-	for _, n := range multusFileNames() {
-		if n == name {
-			continue
-		}
-		if err := removeConfList(filepath.Join(k.ConfDir, n)); err != nil {
-			return err
-		}
+// removeConf removes Multus from the node's configurations.
+func (k *multusFileKeeper) removeConf() error {
+	advice, err := k.files.Remove()
+	if advice != "" {
+		k.Log.Warn("the node's CNI configuration needs attention", "problem", advice)
 	}
-	return nil
+	if err != nil || advice == "" {
+		return err
+	}
+	time.Sleep(secondRemovalDelay)
+	_, err = k.files.Remove()
+	return err
 }
 
 // renewTokens requests two new tokens for the Multus plugin's service account: one that is bound to the Node,
@@ -367,7 +334,7 @@ func (k *multusFileKeeper) removeIfUninstalled(ctx context.Context) error {
 	if gone, err := responseMeansMultusUninstalled(answer, err); err != nil || !gone {
 		return err
 	}
-	return k.removeConfsExcept("")
+	return k.removeConf()
 }
 
 // responseMeansMultusUninstalled reports whether the response to a GET of Multus' DaemonSet means that Multus

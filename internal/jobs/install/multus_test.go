@@ -39,10 +39,10 @@ func newNode(t *testing.T) *node {
 	t.Helper()
 	apitest.Program(t, "helm")
 	conf, api := t.TempDir(), shared.Config(t)
-	n := &node{kubeconfig: filepath.Join(t.TempDir(), "kubeconfig"), multusFileKeeper: multusFileKeeper{MultusOptions: MultusOptions{
+	n := &node{kubeconfig: filepath.Join(t.TempDir(), "kubeconfig"), multusFileKeeper: newMultusFileKeeper(MultusOptions{
 		API: api, From: t.TempDir(), ConfDir: conf, Kubeconfig: filepath.Join(conf, "multus.d", "multus.kubeconfig"),
 		Namespace: "kube-system", DaemonSet: "holdfast-multus", Account: "holdfast-multus", Node: "a", Log: slog.New(slog.DiscardHandler),
-	}}}
+	})}
 	if err := apitest.WriteKubeconfig(api, n.kubeconfig, "", rest.ImpersonationConfig{}); err != nil {
 		t.Fatal(err)
 	}
@@ -139,15 +139,16 @@ func TestMultusStaysConfiguredUntilItIsUninstalled(t *testing.T) {
 
 // Installers of service meshes write themselves into the first configuration of the node, behind Multus.
 func TestPluginOfAMeshStaysWhenMultusIsConfiguredAnew(t *testing.T) {
-	k := multusFileKeeper{MultusOptions: MultusOptions{ConfDir: t.TempDir()}}
+	k := newMultusFileKeeper(MultusOptions{From: t.TempDir(), ConfDir: t.TempDir()})
 	path := filepath.Join(k.ConfDir, "00-multus.conflist")
 	write(t, path, `{"name":"n","plugins":[{"type":"multus","kubeconfig":"/old"},{"type":"istio-cni"}]}`)
 	write(t, filepath.Join(k.ConfDir, "00-multus.conf"), `{"name":"n","type":"multus"}`)
-	if err := k.writeConf("00-multus.conf", []byte(`{"name":"n","type":"multus","kubeconfig":"/new"}`)); err != nil {
+	write(t, filepath.Join(k.From, "00-multus.conf"), `{"name":"n","type":"multus","kubeconfig":"/new"}`)
+	if err := k.writeConf(); err != nil {
 		t.Fatal(err)
 	}
 	content, err := os.ReadFile(path)
-	if list, _ := cniconf.Decode(content); err != nil || list["cniVersion"] != chainedPluginCNIVersion || len(objectsInJSONArray(list["plugins"])) != 2 || !strings.Contains(string(content), "/new") {
+	if list, _ := cniconf.Decode(content); err != nil || list["cniVersion"] != "0.3.1" || len(objectsInJSONArray(list["plugins"])) != 2 || !strings.Contains(string(content), "/new") {
 		t.Errorf("the configuration is %s, %v", content, err)
 	}
 	if entries, err := os.ReadDir(k.ConfDir); err != nil || len(entries) != 1 {

@@ -9,31 +9,37 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/cniconf"
 )
 
-// cniConfigCheckInterval is the time between two checks of the runtime's CNI configuration files. If no file
-// exists, the kubelet reports the node as not ready within a few seconds.
-const cniConfigCheckInterval = time.Second
+const (
+	// cniConfigCheckInterval is the time between two checks of the runtime's CNI configuration files. If no file
+	// exists, the kubelet reports the node as not ready within a few seconds.
+	cniConfigCheckInterval = time.Second
+	// cniBinDir is where the chart mounts the node's directory of CNI plugins. The path is not a flag, because the
+	// image of an earlier release, which some upgrades leave in the values, would refuse one.
+	cniBinDir = "/host/opt/cni/bin"
+)
 
-// runCNIConfigRestoreLoop restores the configurations of Holdfast that other programs remove or change, until
-// ctx ends.
+// runCNIConfigRestoreLoop restores the configurations of Holdfast that other programs remove or change, and
+// reports what it cannot repair, until ctx ends.
 func (k *Keeper) runCNIConfigRestoreLoop(ctx context.Context) {
-	conf, err := cniconf.OpenDirectory(k.ConfDir)
+	conf, err := cniconf.OpenDirectory(k.ConfDir, cniBinDir)
 	if err != nil {
 		k.Print(err.Error())
 		return
 	}
-	for lastProblem := ""; clock.Sleep(ctx, cniConfigCheckInterval, nil); {
+	var warnings cniconf.WarningFilter
+	for ok := true; ok; ok = clock.Sleep(ctx, cniConfigCheckInterval, nil) {
 		restored, err := conf.RestoreConfLists()
 		if len(restored) > 0 {
 			k.Print("restored " + strings.Join(restored, ", ") + " in " + k.ConfDir)
 		}
-		problem := conf.CiliumRenameWarning()
+		problem := conf.Warning()
 		if err != nil {
 			problem = err.Error()
 		}
-		if problem != "" && problem != lastProblem {
+		problem, isNew := warnings.Filter(problem)
+		if isNew {
 			k.Print(problem)
 		}
-		lastProblem = problem
 		k.mu.Lock()
 		k.confProblem = problem
 		k.mu.Unlock()

@@ -1,0 +1,214 @@
+package cniconf
+
+import (
+	"encoding/json"
+	"errors"
+	"maps"
+	"path/filepath"
+	"slices"
+	"strings"
+)
+
+const (
+	// MultusConfName and MultusConfListName are the file names of Multus' configuration as a single plugin and
+	// as a list.
+	MultusConfName, MultusConfListName = "00-multus.conf", "00-multus.conflist"
+	// multusFrontName is the name of Multus' front file (see network).
+	multusFrontName = "00-0-multus.conflist"
+	// chainedPluginCNIVersion is the CNI version of the result that Multus passes to the next plugin in its
+	// configuration list. Multus uses the CNI version of the pod's network. Most network plugins, and the
+	// networks that Holdfast generates, have version 0.3.1.
+	chainedPluginCNIVersion = "0.3.1"
+)
+
+// Multus maintains the files through which the runtime calls the chart's Multus.
+type Multus struct {
+	dir      string
+	binaries meshBinaries
+	// defaultIsNodes is set if Multus' default network is a file in dir, and not one from the chart.
+	defaultIsNodes bool
+	// defaultFile is the file that chooseDefaultNetwork has selected last.
+	defaultFile confFile
+}
+
+// NewMultus returns the maintainer of Multus' files in the directory dir. binDir is the node's directory of CNI
+// plugins, or "" if it is not mounted. defaultIsNodes says that Multus' entry point takes the default network
+// from dir.
+func NewMultus(dir, binDir string, defaultIsNodes bool) *Multus {
+	return &Multus{dir: dir, binaries: meshBinaries{dir: binDir}, defaultIsNodes: defaultIsNodes}
+}
+
+func isMultusPlugin(pluginType string) bool { return strings.HasPrefix(pluginType, "multus") }
+
+// findMultus returns the settings of Multus in a configuration, or nil if the configuration does not call it.
+func findMultus(conf map[string]any) map[string]any {
+	for _, p := range pluginsOf(conf) {
+		if settings, _ := p.(map[string]any); isMultusPlugin(typeOf(p)) {
+			return settings
+		}
+	}
+	return nil
+}
+
+// findDefaultNetwork returns the default network that is embedded in a configuration of Multus, or nil.
+func findDefaultNetwork(conf map[string]any) map[string]any {
+	delegates, _ := findMultus(conf)["delegates"].([]any)
+	if len(delegates) == 0 {
+		return nil
+	}
+	delegate, _ := delegates[0].(map[string]any)
+	return delegate
+}
+
+// canBeDefaultNetwork reports whether the file belongs to a network provider, and not to Multus or a mesh.
+func (f confFile) canBeDefaultNetwork() bool {
+	plugins := pluginsOf(f.conf)
+	return findMultus(f.conf) == nil && !f.isNamedAfterIstio() && len(plugins) > 0 && !isMeshPlugin(plugins[0])
+}
+
+// listFiles returns the node's files and the network that consists of Multus' files among them. The main file
+// has the name mainName in both, whichever of its two names it has on the node.
+func (m *Multus) listFiles(mainName string) (listing, network, error) {
+	files, err := listFiles(m.dir)
+	if files.findByName(MultusConfListName).conf != nil {
+		files = slices.DeleteFunc(files, func(f confFile) bool { return f.name == MultusConfName })
+	}
+	for i, f := range files {
+		if f.name == MultusConfName || f.name == MultusConfListName {
+			files[i].name = mainName
+		}
+	}
+	return files, network{
+		dir: m.dir, mainName: mainName, frontName: multusFrontName, binaries: &m.binaries,
+		isCopy: func(f confFile) bool {
+			isIstios := f.isNamedAfterIstio() || f.findPlugin(istioPlugin) != nil
+			return isIstios && findMultus(f.conf) != nil
+		},
+		ownPluginMatcher: func([]byte) func(string) bool { return isMultusPlugin },
+	}, err
+}
+
+// Write installs the configuration that Multus' entry point has generated under the file name name, and returns
+// the path of the main file. Plugins that other programs have chained after Multus stay. A mesh's plugin runs
+// after Multus and not inside the default network, so that it runs once for every pod.
+func (m *Multus) Write(name string, generated []byte) (path string, err error) {
+	conf, err := Decode(generated)
+	if err != nil {
+		return "", err
+	}
+	files, n, err := m.listFiles(MultusConfListName)
+	if err != nil {
+		return "", err
+	}
+	replaced, err := m.replaceUnfitDefaultNetwork(conf, files)
+	if err != nil {
+		return "", err
+	}
+	// Istio's installer accepts its copy only if the main file is a list.
+	targets, usedByRuntime := n.listTargets(files)
+	isChained := len(targets) > 1 || len(n.planChain(files, targets[0], conf, usedByRuntime == n.mainName)) > 0
+	if isChained || replaced {
+		if generated, err = json.Marshal(toConfList(conf, isChained)); err != nil {
+			return "", err
+		}
+		name = MultusConfListName
+	}
+	otherName := MultusConfName
+	if name == MultusConfName {
+		otherName = MultusConfListName
+		if files, n, err = m.listFiles(name); err != nil {
+			return "", err
+		}
+	}
+	if _, err := n.writeFiles(files, generated); err != nil {
+		return "", err
+	}
+	return filepath.Join(m.dir, name), removeFile(m.dir, otherName)
+}
+
+// replaceUnfitDefaultNetwork gives Multus another default network if the entry point has selected one that
+// contains Multus or a mesh's plugin, and reports whether it did. The entry point takes the first file that does
+// not have Multus' name, which can be Istio's. It also keeps that file's content when the file is removed.
+func (m *Multus) replaceUnfitDefaultNetwork(conf map[string]any, files listing) (replaced bool, err error) {
+	delegate := findDefaultNetwork(conf)
+	isUnfit := findMultus(delegate) != nil || slices.ContainsFunc(pluginsOf(delegate), isMeshPlugin)
+	if !m.defaultIsNodes || !isUnfit {
+		return false, nil
+	}
+	if delegate = m.chooseDefaultNetwork(files, delegate); delegate == nil {
+		return false, errors.New("the node has no CNI configuration without Multus that could be Multus' default network: " +
+			"install a network plugin, or set cni.install or multus.multusCNI.defaultCniCRName")
+	}
+	plugins := slices.DeleteFunc(slices.Clone(pluginsOf(delegate)), isMeshPlugin)
+	if delegate = maps.Clone(delegate); delegate["plugins"] != nil {
+		delegate["plugins"] = plugins
+	}
+	capabilities := make(map[string]any)
+	for _, p := range plugins {
+		settings, _ := p.(map[string]any)
+		declared, _ := settings["capabilities"].(map[string]any)
+		maps.Copy(capabilities, declared)
+	}
+	multus := findMultus(conf)
+	multus["delegates"], multus["capabilities"], conf["cniVersion"] = []any{delegate}, capabilities, delegate["cniVersion"]
+	return true, nil
+}
+
+// chooseDefaultNetwork returns the first configuration of a network provider. Like the entry point, it keeps a
+// configuration whose file has disappeared, because the provider may be restarting. Without any such file, it
+// returns the innermost network of the entry point's choice, or nil.
+func (m *Multus) chooseDefaultNetwork(files listing, entryPointsChoice map[string]any) map[string]any {
+	if m.defaultFile.name == "" || files.findByName(m.defaultFile.name).conf != nil {
+		m.defaultFile = files.find(func(f confFile) bool { return f.canBeDefaultNetwork() && f.conf["cniVersion"] != nil })
+	}
+	if m.defaultFile.name != "" {
+		return m.defaultFile.conf
+	}
+	for findMultus(entryPointsChoice) != nil {
+		entryPointsChoice = findDefaultNetwork(entryPointsChoice)
+	}
+	if !(confFile{conf: entryPointsChoice}).canBeDefaultNetwork() {
+		return nil
+	}
+	return entryPointsChoice
+}
+
+// toConfList converts Multus' configuration into a list. If isChained is set, the list and the default network
+// get the CNI version with which other plugins can follow Multus.
+func toConfList(conf map[string]any, isChained bool) map[string]any {
+	list := networkLevelSettings(conf)
+	list["plugins"] = withoutNameAndCNIVersion(pluginsOf(conf))
+	if isChained {
+		list["cniVersion"] = chainedPluginCNIVersion
+		if delegate := findDefaultNetwork(list); delegate != nil {
+			delegate["cniVersion"] = chainedPluginCNIVersion
+		}
+	}
+	return list
+}
+
+// Remove removes Multus from all of the node's configurations. It returns what the administrator has to do
+// next, or "".
+func (m *Multus) Remove() (advice string, err error) {
+	files, n, err := m.listFiles(MultusConfListName)
+	if err != nil {
+		return "", err
+	}
+	if err := removeFile(m.dir, MultusConfName); err != nil {
+		return "", err
+	}
+	needsIstioRestart, err := n.removeFiles(files)
+	if needsIstioRestart {
+		advice = istioRestartAdvice
+	}
+	return advice, err
+}
+
+// Warning describes a problem of the node's configurations that Write cannot repair, or returns "".
+func (m *Multus) Warning() string {
+	files, err := listFiles(m.dir)
+	if err != nil {
+		return err.Error()
+	}
+	return describeProblem(files, &m.binaries, true)
+}
