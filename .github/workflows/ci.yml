@@ -9,17 +9,33 @@ concurrency:
 jobs:
   workflows:
     runs-on: ubuntu-24.04
+    timeout-minutes: 10
     steps:
       - uses: actions/checkout@v5
+        with: {persist-credentials: false}
       - uses: actions/setup-go@v6
-        with: {go-version-file: go.mod}
+        with:
+          go-version: 1.26.x
+          check-latest: true
+          cache: false
       - run: go run github.com/rhysd/actionlint/cmd/actionlint@v1.7.12
   test:
     runs-on: ubuntu-24.04
-    timeout-minutes: 90
+    timeout-minutes: 120
     steps:
       - uses: actions/checkout@v5
-        with: {fetch-depth: 0} # earlier releases are built and compared
+        with: {fetch-depth: 0, persist-credentials: false} # Earlier releases are built and compared.
+      - run: sudo .github/prepare-runner "$RUNNER_ENVIRONMENT"
       - uses: actions/setup-go@v6
-        with: {go-version-file: go.mod}
-      - run: sudo --preserve-env=PATH,HOME .ci/run
+        with:
+          go-version: 1.26.x
+          check-latest: true
+          cache-dependency-path: '**/go.sum'
+      - run: .github/as-root 100m .ci/run
+      - uses: actions/upload-artifact@v6
+        if: failure()
+        with:
+          name: results
+          path: |
+            build/test
+            build/kind/log

@@ -1,22 +1,46 @@
 name: Release
 on:
   push: {tags: ['v*']}
-permissions:
-  contents: write
-  packages: write
+permissions: {contents: read}
+env:
+  TAG: ${{ github.ref_name }}
+  OWNER: ${{ github.repository_owner }}
 jobs:
   publish:
     runs-on: ubuntu-24.04
-    timeout-minutes: 60
-    env:
-      TAG: ${{ github.ref_name }}
-      OWNER: ${{ github.repository_owner }}
-      REPOSITORY: ${{ github.repository }}
-      GH_TOKEN: ${{ github.token }}
+    timeout-minutes: 90
+    permissions: {contents: write, packages: write}
     steps:
       - uses: actions/checkout@v5
+        with: {persist-credentials: false}
+      - run: sudo .github/prepare-runner "$RUNNER_ENVIRONMENT" --disk-only
       - uses: actions/setup-go@v6
-        with: {go-version-file: go.mod}
-      - run: echo "$GH_TOKEN" | docker login ghcr.io --username "$OWNER" --password-stdin
-      - run: make release VERSION="${TAG#v}" REGISTRY="ghcr.io/${OWNER,,}" URL="https://github.com/$REPOSITORY/releases/download/$TAG"
-      - run: gh release create "$TAG" --verify-tag --notes-file build/release/release-notes.md build/release/*
+        with:
+          go-version: 1.26.x
+          check-latest: true
+          cache: false # A release is built from the sources alone.
+      # Helm uses this login too.
+      - run: echo "$GH_TOKEN" | docker login ghcr.io --username "$GITHUB_ACTOR" --password-stdin
+        env:
+          GH_TOKEN: ${{ github.token }}
+      - run: make release VERSION="${TAG#v}" REGISTRY="ghcr.io/${OWNER,,}" URL="https://github.com/$GITHUB_REPOSITORY/releases/download/$TAG"
+      - run: |
+          prerelease=false
+          [[ $TAG != *-* ]] || prerelease=true
+          gh release create "$TAG" --verify-tag --prerelease="$prerelease" --notes-file build/release/release-notes.md build/release/*
+        env:
+          GH_TOKEN: ${{ github.token }}
+  # This job is separate so that it can be repeated alone, after a package has been made public.
+  pull-without-login:
+    needs: publish
+    runs-on: ubuntu-24.04
+    timeout-minutes: 15
+    steps:
+      - uses: actions/checkout@v5
+        with: {persist-credentials: false}
+      - uses: actions/setup-go@v6
+        with:
+          go-version: 1.26.x
+          check-latest: true
+          cache: false
+      - run: go -C tools run ./release -check-public -version "$TAG" -registry "ghcr.io/${OWNER,,}"

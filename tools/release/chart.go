@@ -33,6 +33,9 @@ func (r release) chart(ctx context.Context) error {
 	if err := r.nameImages(filepath.Join(folder, "values.yaml")); err != nil {
 		return err
 	}
+	if err := r.nameSource(filepath.Join(folder, "Chart.yaml")); err != nil {
+		return err
+	}
 	if _, err := output(exec.CommandContext(ctx, r.helm, "package", folder, "--destination", dir, "--version", r.version, "--app-version", r.version)); err != nil {
 		return err
 	}
@@ -78,6 +81,24 @@ func (r release) nameImages(path string) error {
 		}
 	}
 	return os.WriteFile(path, values, 0o644)
+}
+
+// nameSource writes the source repository into the chart's metadata. Helm pushes it as the annotation
+// org.opencontainers.image.source.
+func (r release) nameSource(path string) error {
+	content, err := os.ReadFile(path)
+	if err != nil {
+		return err
+	}
+	var metadata map[string]any
+	if err := yaml.Unmarshal(content, &metadata); err != nil {
+		return fmt.Errorf("decode %s: %w", path, err)
+	}
+	metadata["sources"] = []string{r.sourceRepository()}
+	if content, err = yaml.Marshal(metadata); err != nil {
+		return err
+	}
+	return os.WriteFile(path, content, 0o644)
 }
 
 // setValue replaces the plain value at a path of a YAML document. Comments and layout stay.

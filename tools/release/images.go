@@ -63,6 +63,7 @@ func (r release) imageOf(name, entrypoint, license, version string, programs map
 			"org.opencontainers.image.title":    name,
 			"org.opencontainers.image.version":  version,
 			"org.opencontainers.image.revision": r.commit,
+			"org.opencontainers.image.source":   r.sourceRepository(),
 			"org.opencontainers.image.licenses": "Apache-2.0",
 		},
 	}

@@ -44,10 +44,15 @@ func main() {
 	flag.StringVar(&r.arch, "arch", "", "build for Linux on this `architecture` only; empty for all platforms")
 	flag.StringVar(&r.out, "out", "build/release", "`folder` for the release, which is emptied")
 	flag.StringVar(&r.helm, "helm", "build/bin/helm", "`path` of helm")
+	checkPublic := flag.Bool("check-public", false, "build nothing, and check that the registry serves the release without a login")
 	flag.Parse()
+	run := r.run
+	if *checkPublic {
+		run = r.checkPublic
+	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
 	defer stop()
-	if err := r.run(ctx); err != nil {
+	if err := run(ctx); err != nil {
 		fmt.Fprintln(os.Stderr, "release:", err)
 		os.Exit(1)
 	}
@@ -93,15 +98,23 @@ func timed(ctx context.Context, title string, do func(context.Context) error) er
 	return err
 }
 
-// prepare checks the settings, empties the output folder, and returns the version's section of the changelog.
-func (r *release) prepare(ctx context.Context) (string, error) {
+// checkSettings normalizes the version and the addresses, and rejects invalid ones.
+func (r *release) checkSettings() error {
 	r.version = strings.TrimPrefix(r.version, "v")
 	if !regexp.MustCompile(`^\d+\.\d+\.\d+(-[0-9A-Za-z.-]+)?$`).MatchString(r.version) {
-		return "", fmt.Errorf("%q is no version of a release: write VERSION=0.2.0", r.version)
+		return fmt.Errorf("%q is no version of a release: write VERSION=0.2.0", r.version)
 	}
 	r.registry, r.url = strings.TrimSuffix(r.registry, "/"), strings.TrimSuffix(r.url, "/")
 	if _, err := name.NewTag(r.image(ownImage)); err != nil {
-		return "", fmt.Errorf("%q is no registry: write REGISTRY=registry.example/team", r.registry)
+		return fmt.Errorf("%q is no registry: write REGISTRY=registry.example/team", r.registry)
+	}
+	return nil
+}
+
+// prepare checks the settings, empties the output folder, and returns the version's section of the changelog.
+func (r *release) prepare(ctx context.Context) (string, error) {
+	if err := r.checkSettings(); err != nil {
+		return "", err
 	}
 	log, err := os.ReadFile("CHANGELOG.md")
 	if err != nil {
@@ -146,6 +159,15 @@ func (r *release) fromCommit(ctx context.Context) error {
 // image returns the name of an image of this release.
 func (r release) image(name string) string {
 	return strings.TrimPrefix(r.registry+"/"+name, "/") + ":" + r.version
+}
+
+// sourceRepository returns the address of the repository that publishes this release. GitHub links a package to
+// the repository that its metadata names.
+func (r release) sourceRepository() string {
+	if repository, _, found := strings.Cut(r.url, "/releases/download/"); found {
+		return repository
+	}
+	return "https://github.com/holdfast-ipam/holdfast"
 }
 
 // file returns the path of a file of this release.

@@ -41,7 +41,8 @@ func (i Image) index() (v1.ImageIndex, error) {
 			Add: image, Descriptor: v1.Descriptor{Platform: &v1.Platform{OS: "linux", Architecture: arch}},
 		})
 	}
-	return index, nil
+	// Registries read the description of an image for several platforms from the index, not from the labels.
+	return mutate.Annotations(index, i.Labels).(v1.ImageIndex), nil
 }
 
 func (i Image) build(arch string) (v1.Image, error) {
