@@ -14,7 +14,7 @@ const (
 	// borrowedFromJSONKey marks a mesh's plugin that Holdfast has copied from another file. The mesh's
 	// installer does not know this copy, so Holdfast has to update and remove it. The mark disappears when
 	// the installer writes its plugin into the file itself.
-	borrowedFromJSONKey = "holdfast.dev/borrowedFrom"
+	borrowedFromJSONKey = "holdfast.dev/borrowed-from"
 )
 
 // meshPluginTypes returns the plugins of service meshes. Each has to run once for a pod, after the pod has
