@@ -4,5 +4,5 @@ description: Addresses for pods from pools you own. A StatefulSet pod keeps its 
 type: application
 version: 0.1.0
 appVersion: 0.1.0
-kubeVersion: ">=1.34.0-0"
+kubeVersion: ">=1.31.0-0"
 keywords: [cni, ipam, statefulset, underlay, macvlan]

@@ -165,6 +165,9 @@ func TestAPIServerGoesByThePolicies(t *testing.T) {
 			refusedBy(t, name, s.write(t, f.write(t, prefix)), f.rule)
 		}
 	})
+	if err := s.write(t, fullest(t)); err != nil {
+		t.Errorf("a take-over in the fullest block: %v", err)
+	}
 	for name, w := range allowedEndpoints() {
 		if err := s.write(t, w); err != nil {
 			t.Errorf("endpoint: %s: %v", name, err)

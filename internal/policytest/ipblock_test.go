@@ -59,7 +59,7 @@ func stored(t testing.TB, prefix string) lease.Block {
 
 // encode returns the object of a block, as agents write it.
 func encode(b *lease.Block) *v1alpha1.IPBlock {
-	o := &v1alpha1.IPBlock{ObjectMeta: metav1.ObjectMeta{Name: b.Name(), Labels: map[string]string{"room.holdfast.dev/region": "x"}}, Spec: ipblock.Encode(b)}
+	o := &v1alpha1.IPBlock{ObjectMeta: metav1.ObjectMeta{Name: b.Name(), Labels: map[string]string{"room.holdfast.dev/region": "x", "team": ""}}, Spec: ipblock.Encode(b)}
 	for _, l := range b.Leases {
 		o.Labels[v1alpha1.LesseeLabelPrefix+l.Node.UID] = ""
 	}
@@ -136,6 +136,7 @@ func TestAgentMayWriteTheLeasesOfItsNode(t *testing.T) {
 		}
 		create := state(func(b *lease.Block) { b.Leases, b.Pins = b.Leases[:1], nil }).write(t, prefix)
 		create.Old = nil
+		delete(create.New.(*v1alpha1.IPBlock).Labels, "team")
 		if err := policies.Judge(t.Context(), create); err != nil {
 			t.Errorf("create: %v", err)
 		}
@@ -210,6 +211,8 @@ func forbiddenBlocks() map[string]forbidden {
 		"reach another node elsewhere": {object(func(o *v1alpha1.IPBlock) { o.Labels[v1alpha1.LesseeLabelPrefix+other().UID] = "192.0.2.1" }), "tells only of its own node"},
 		"label a block":                {object(func(o *v1alpha1.IPBlock) { o.Labels["app.kubernetes.io/instance"] = "pruned" }), metadata},
 		"annotate a block":             {object(func(o *v1alpha1.IPBlock) { o.Annotations["x"] = "y" }), metadata},
+		"remove a label of a block":    {object(func(o *v1alpha1.IPBlock) { delete(o.Labels, "team") }), metadata},
+		"change a label of a block":    {object(func(o *v1alpha1.IPBlock) { o.Labels["team"] = "other" }), metadata},
 		"hold a block":                 {object(func(o *v1alpha1.IPBlock) { o.Finalizers = []string{"x/y"} }), metadata},
 		"have a block collected": {object(func(o *v1alpha1.IPBlock) {
 			o.OwnerReferences = []metav1.OwnerReference{{APIVersion: "v1", Kind: "Pod", Name: "gone", UID: "gone"}}
@@ -278,6 +281,16 @@ func fullest(t testing.TB) Write {
 	}
 	w.New = encode(&b)
 	return w
+}
+
+// The schema refuses such a block too, but the policy finds pins by their address and must not rely on that.
+func TestAgentMayNotPinAnAddressTwice(t *testing.T) {
+	twice := object(func(o *v1alpha1.IPBlock) {
+		second := o.Spec.Pins[2]
+		second.Pod = "default/other"
+		o.Spec.Pins = append(o.Spec.Pins, second)
+	})
+	refusedBy(t, "a second pin", chart(t).Judge(t.Context(), twice.write(t, "10.6.168.96/28")), "has two pins")
 }
 
 func TestPoliciesAffordTheFullestBlock(t *testing.T) {

@@ -23,9 +23,9 @@ import (
 	"k8s.io/apiserver/pkg/cel/environment"
 )
 
-// oldest returns the version of the expressions that Kubernetes 1.34 accepts in a new policy:
+// oldest returns the version of the expressions that Kubernetes 1.31 accepts in a new policy:
 // those that its predecessor understands too.
-func oldest() *version.Version { return version.MajorMinor(1, 33) }
+func oldest() *version.Version { return version.MajorMinor(1, 30) }
 
 // Write is a request to create, update or delete an object.
 type Write struct {
@@ -144,7 +144,7 @@ func (e expression) GetName() string            { return e.name }
 func (e expression) GetExpression() string      { return e.text }
 func (e expression) ReturnTypes() []*celgo.Type { return []*celgo.Type{e.returns} }
 
-// compile returns an error if Kubernetes 1.34 would not accept the policy.
+// compile returns an error if Kubernetes 1.31 would not accept the policy.
 func compile(from *admissionregistrationv1.ValidatingAdmissionPolicy) (*policy, error) {
 	compiler, err := cel.NewCompositedCompiler(environment.MustBaseEnvSet(oldest()))
 	if err != nil {

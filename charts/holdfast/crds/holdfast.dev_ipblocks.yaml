@@ -77,9 +77,8 @@ spec:
                 type: string
                 x-kubernetes-validations:
                 - message: want an aligned IPv4 /28 or IPv6 /124, like 10.6.168.96/28
-                  rule: 'isCIDR(self) && cidr(self) == cidr(self).masked() && string(cidr(self))
-                    == self && cidr(self).prefixLength() == (cidr(self).ip().family()
-                    == 4 ? 28 : 124)'
+                  rule: 'isCIDR(self) && string(cidr(self).masked()) == self && cidr(self).prefixLength()
+                    == (cidr(self).ip().family() == 4 ? 28 : 124)'
                 - message: cidr cannot be changed
                   rule: self == oldSelf
               leases:
@@ -229,8 +228,8 @@ spec:
           message: the name must be the cidr, as in 10.6.168.96-28; an IPv6 address
             with all its digits
           rule: 'self.spec.cidr.contains('':'') ? self.metadata.name.matches(''^([0-9a-f]{4}-){8}124$'')
-            && cidr(self.metadata.name.substring(0, 39).replace(''-'', '':'') + ''/124'')
-            == cidr(self.spec.cidr) : self.metadata.name == self.spec.cidr.replace(''/'',
+            && string(cidr(self.metadata.name.substring(0, 39).replace(''-'', '':'')
+            + ''/124'')) == self.spec.cidr : self.metadata.name == self.spec.cidr.replace(''/'',
             ''-'')'
     served: true
     storage: true

@@ -8,6 +8,8 @@ Each policy judges the writes of one account, and not those of people or of Kube
 failurePolicy is Fail: with Ignore, a write that the API server cannot judge would be allowed, and a
 stolen node could choose its writes so. With Fail, the agents' writes wait until the API server
 evaluates policies again, and pods whose addresses need no write start all the same.
+
+The expressions use no comprehension with two variables, which API servers before 1.33 refuse.
 */ -}}
 
 {{- /* What all policies have in common. Argument: a dict of `context`, `name` and `account`. */ -}}
@@ -73,16 +75,18 @@ delete objects. So an agent changes only the labels and annotations that are its
 {{- define "holdfast.policyMetadata" -}}
 - name: metadata
   expression: "[oldObject == null ? {} : oldObject.metadata, object == null ? oldObject.metadata : object.metadata]"
-- name: foreign
-  expression: |-
-    variables.metadata.map(m, [
-      m.?labels.orValue({}).transformMap(k, v, !k.startsWith('lessee.holdfast.dev/') && !(k in ['room.holdfast.dev/region', 'routes.holdfast.dev/addresses']), v),
-      m.?annotations.orValue({}).transformMap(k, v, !(k in ['holdfast.dev/write', 'holdfast.dev/history', 'k8s.v1.cni.cncf.io/network-status']), v)])
+- name: labels
+  expression: variables.metadata.map(m, m.?labels.orValue({}))
+- name: annotations
+  expression: variables.metadata.map(m, m.?annotations.orValue({}))
 {{- end }}
 
 {{- define "holdfast.policyMetadataRule" -}}
 - expression: |-
-    variables.foreign[0] == variables.foreign[1] &&
+    variables.labels.all(m, m.all(k, variables.labels[0][?k] == variables.labels[1][?k] ||
+      k.startsWith('lessee.holdfast.dev/') || k in ['room.holdfast.dev/region', 'routes.holdfast.dev/addresses'])) &&
+    variables.annotations.all(m, m.all(k, variables.annotations[0][?k] == variables.annotations[1][?k] ||
+      k in ['holdfast.dev/write', 'holdfast.dev/history', 'k8s.v1.cni.cncf.io/network-status'])) &&
     variables.metadata[1].?finalizers.orValue([]).all(f, f in variables.metadata[0].?finalizers.orValue([]))
   reason: Forbidden
   message: this account adds no finalizer, and changes no label or annotation that is not its own.
@@ -123,11 +127,15 @@ l.addresses.map(r, r.split('-').map(a, {{ include "holdfast.digit" "a" }}))
     - name: othersDigits
       expression: |-
         variables.others.map(leases, leases.map(l, [string(l.node) + ' ' + string(l.nodeUID), {{ include "holdfast.digits" . | nindent 10 }}]))
-    # The pins by address: the identity, and whether the pin is marked.
+    # Each pin has the digit of its address, its identity, and its mark.
     - name: pins
       expression: |-
-        variables.specs.map(s, s.?pins.orValue([]).transformMapEntry(i, p, { {{- include "holdfast.digit" "p.address" }}:
-          [[string(p.pod), string(p.interface), string(p.?kind.orValue(''))], p.?releasing.orValue(false) ? ['releasing'] : []]}))
+        variables.specs.map(s, s.?pins.orValue([]).map(p, {'digit': {{ include "holdfast.digit" "p.address" }},
+          'pod': string(p.pod), 'interface': string(p.interface), 'kind': string(p.?kind.orValue('')),
+          'mark': p.?releasing.orValue(false) ? 'releasing' : ''}))
+    # The position of a digit in this string is the position of its pin in the list.
+    - name: pinned
+      expression: variables.pins.map(pins, pins.map(p, p.digit).join(''))
     - name: samePins
       expression: variables.specs[0].?pins.orValue([]) == variables.specs[1].?pins.orValue([])
     # The pinned addresses whose lease moves to the agent's node.
@@ -157,21 +165,23 @@ l.addresses.map(r, r.split('-').map(a, {{ include "holdfast.digit" "a" }}))
       reason: Forbidden
       message: an agent takes over one pinned address at a time.
     - expression: |-
-        variables.takenOver.all(d, variables.pins[0][d][0][2] != 'Pod' || !variables.othersDigits[0].exists(l, l[1].contains(d)))
+        variables.takenOver.all(d, variables.pins[0][variables.pinned[0].indexOf(d)].kind != 'Pod' ||
+          !variables.othersDigits[0].exists(l, l[1].contains(d)))
       reason: Forbidden
       message: an agent takes over no address that is pinned to a single pod while another node leases it.
     # An address of the agent's node may move to another interface of its pod.
     - expression: |-
-        variables.samePins || variables.pins[0].all(d, was, d in variables.pins[1]
-          ? was == variables.pins[1][d] || variables.own[1].contains(d) && (variables.own[0].contains(d) || variables.pins[1][d][1] == []) &&
-            was[0][0] == variables.pins[1][d][0][0] && was[0][2] == variables.pins[1][d][0][2] &&
-            (was[0][1] == variables.pins[1][d][0][1] || variables.own[0].contains(d) && was[0][2] != 'Pod' && variables.pins[1][d][0][1] != '')
-          : variables.own[0].contains(d) && was[1] != [])
+        variables.samePins || variables.pins[0].all(was, variables.pinned[1].contains(was.digit)
+          ? [variables.pins[1][variables.pinned[1].indexOf(was.digit)]].all(is, was == is ||
+            variables.own[1].contains(was.digit) && (variables.own[0].contains(was.digit) || is.mark == '') &&
+            was.pod == is.pod && was.kind == is.kind &&
+            (was.interface == is.interface || variables.own[0].contains(was.digit) && was.kind != 'Pod' && is.interface != ''))
+          : variables.own[0].contains(was.digit) && was.mark != '')
       reason: Forbidden
       message: an agent marks and removes pins only of addresses that its node leases, and removes only marked ones.
     - expression: |-
-        variables.samePins || variables.pins[1].all(d, is, d in variables.pins[0] ||
-          is[1] == [] && (is[0][2] == 'Pod' || !variables.othersDigits[1].exists(l, l[1].contains(d))))
+        variables.samePins || variables.pins[1].all(is, variables.pinned[0].contains(is.digit) ||
+          is.mark == '' && (is.kind == 'Pod' || !variables.othersDigits[1].exists(l, l[1].contains(is.digit))))
       reason: Forbidden
       message: an agent pins no address that another node leases, except for a single pod that waits for it.
     # The collector trusts only a list of bearers without a question mark. Agents of earlier releases drop
@@ -186,9 +196,10 @@ l.addresses.map(r, r.split('-').map(a, {{ include "holdfast.digit" "a" }}))
     # An agent that cannot read a block uses none of its addresses.
     - expression: |-
         variables.own[1].size() == variables.digits.filter(d, variables.own[1].contains(d)).size() &&
-        (variables.samePins || variables.pins[1].all(d, is, d in variables.pins[0] || is[0][0].matches('^[^/]+/[^/]+$') && is[0][1] != ''))
+        (variables.samePins || variables.pinned[1].size() == variables.digits.filter(d, variables.pinned[1].contains(d)).size() &&
+          variables.pins[1].all(is, variables.pinned[0].contains(is.digit) || is.pod.matches('^[^/]+/[^/]+$') && is.interface != ''))
       reason: Forbidden
-      message: an address is in a lease twice, or a pin has no pod like namespace/name or no interface.
+      message: an address is in a lease twice or has two pins, or a pin has no pod like namespace/name or no interface.
     # Each agent finds its blocks by a label.
     - expression: |-
         variables.specs[1].?leases.orValue([]).all(l, ('lessee.holdfast.dev/' + l.nodeUID) in object.metadata.?labels.orValue({})) &&
@@ -197,8 +208,8 @@ l.addresses.map(r, r.split('-').map(a, {{ include "holdfast.digit" "a" }}))
       message: the labels lessee.holdfast.dev/UID have to name the lessees.
     # Agents of the first release write an empty value.
     - expression: |-
-        object.metadata.?labels.orValue({}).all(k, v, !k.startsWith('lessee.holdfast.dev/') || k == 'lessee.holdfast.dev/' + variables.uid ||
-          v == '' || v == variables.metadata[0].?labels[?k].orValue(''))
+        variables.labels[1].all(k, !k.startsWith('lessee.holdfast.dev/') || k == 'lessee.holdfast.dev/' + variables.uid ||
+          variables.labels[1][k] in ['', variables.labels[0][?k].orValue('')])
       reason: Forbidden
       message: an agent tells only of its own node by which address others reach it.
     - expression: |-

@@ -18,7 +18,7 @@ const RoutedLabel = "routes.holdfast.dev/addresses"
 // pod of a StatefulSet. The name of a block is its CIDR. It belongs to no pool,
 // so overlapping pools share it. Only agents and controllers write it.
 //
-// +kubebuilder:validation:XValidation:rule="self.spec.cidr.contains(':') ? self.metadata.name.matches('^([0-9a-f]{4}-){8}124$') && cidr(self.metadata.name.substring(0, 39).replace('-', ':') + '/124') == cidr(self.spec.cidr) : self.metadata.name == self.spec.cidr.replace('/', '-')",fieldPath=".spec.cidr",message="the name must be the cidr, as in 10.6.168.96-28; an IPv6 address with all its digits"
+// +kubebuilder:validation:XValidation:rule="self.spec.cidr.contains(':') ? self.metadata.name.matches('^([0-9a-f]{4}-){8}124$') && string(cidr(self.metadata.name.substring(0, 39).replace('-', ':') + '/124')) == self.spec.cidr : self.metadata.name == self.spec.cidr.replace('/', '-')",fieldPath=".spec.cidr",message="the name must be the cidr, as in 10.6.168.96-28; an IPv6 address with all its digits"
 // +kubebuilder:object:root=true
 // +kubebuilder:resource:path=ipblocks,singular=ipblock,scope=Cluster,shortName=ipb,categories=holdfast
 // +kubebuilder:printcolumn:name="FREE",type=integer,JSONPath=`.spec.summary.free`,description="Number of addresses without lease and pin."
@@ -49,7 +49,7 @@ type IPBlockSpec struct {
 	// immutable and corresponds to the name.
 	// +required
 	// +kubebuilder:validation:MaxLength=43
-	// +kubebuilder:validation:XValidation:rule="isCIDR(self) && cidr(self) == cidr(self).masked() && string(cidr(self)) == self && cidr(self).prefixLength() == (cidr(self).ip().family() == 4 ? 28 : 124)",message="want an aligned IPv4 /28 or IPv6 /124, like 10.6.168.96/28"
+	// +kubebuilder:validation:XValidation:rule="isCIDR(self) && string(cidr(self).masked()) == self && cidr(self).prefixLength() == (cidr(self).ip().family() == 4 ? 28 : 124)",message="want an aligned IPv4 /28 or IPv6 /124, like 10.6.168.96/28"
 	// +kubebuilder:validation:XValidation:rule="self == oldSelf",message="cidr cannot be changed"
 	CIDR string `json:"cidr"`
 
