@@ -2,6 +2,7 @@ package charts_test
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"os"
 	"os/exec"
@@ -27,6 +28,7 @@ func TestChart(t *testing.T) {
 	claim(t, "CNI", func(t *testing.T) { cniClaims(t, c) })
 	claim(t, "resources", func(t *testing.T) { resourceClaims(t, c) })
 	claim(t, "upgrades", func(t *testing.T) { upgradeClaims(t, c) })
+	claim(t, "Argo CD", func(t *testing.T) { argoClaims(t, c) })
 	claim(t, "privileges", func(t *testing.T) { privilegeClaims(t, c) })
 	claim(t, "platforms", func(t *testing.T) { platformClaims(t, c) })
 	claim(t, "values", func(t *testing.T) { valueClaims(t, c) })
@@ -71,6 +73,7 @@ func openChart(t *testing.T) *chart {
 		bin = filepath.Join("..", "build", "bin")
 	}
 	c := &chart{helm: filepath.Join(bin, "helm"), dir: filepath.Join(t.TempDir(), "holdfast")}
+	c.helm = cmp.Or(os.Getenv("HOLDFAST_HELM"), c.helm)
 	if _, err := os.Stat(c.helm); err != nil {
 		t.Fatalf("no helm: run `make \"$PWD/build/bin/helm\"` at the top of the checkout, or set HOLDFAST_KUBE_BIN to a folder that has it: %v", err)
 	}

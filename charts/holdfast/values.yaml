@@ -336,6 +336,9 @@ multus:
   # Render each SpiderMultusConfig into a NetworkAttachmentDefinition. The chart
   # installs the CRD of the latter if it is missing.
   enableMultusConfig: true
+  # Install the CRD of NetworkAttachmentDefinitions. Helm leaves the CRD of another
+  # product alone in any case. Argo CD would overwrite it: set false then.
+  installCRD: true
   # Namespaces in which a SpiderMultusConfig may act as root on the nodes: run any
   # CNI plugin (type custom, chainCNIJsonData), make bonds and VLAN interfaces, or
   # take a device by its address. In other namespaces this is refused, and networks

@@ -15,7 +15,7 @@ func installCRDsCommand() *cli.Command {
 		Name:  "install-crds",
 		Usage: "create or update the CustomResourceDefinitions of this release",
 		Description: "A CRD of a later release stays as it is: its objects may have fields that this one lacks.\n" +
-			"The chart runs this before each upgrade.",
+			"The chart runs this before each installation and upgrade.",
 		Flags: []cli.Flag{
 			&cli.DurationFlag{Name: "timeout", Value: 2 * time.Minute, Usage: "`time` for which failed attempts are repeated"},
 			&cli.StringFlag{Name: "kubeconfig", Usage: "`path` of a kubeconfig; by default that of kubectl, or the pod's service account"},

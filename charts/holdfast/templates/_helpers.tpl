@@ -131,12 +131,18 @@ they are. `helm template` asks no cluster, and renders all of them. Argument: a 
 {{- if or (not .found) (and (eq (get $by "meta.helm.sh/release-name") $release.Name) (eq (get $by "meta.helm.sh/release-namespace") $release.Namespace)) -}}true{{- end -}}
 {{- end }}
 
-{{- /* "true" if the cluster was asked for its kinds and lacks one of Spiderpool's: in a dry run before
-the first installation. Only a cluster names kinds, such as apps/v1/Deployment. Argument: a dict of
-`context` and `kind`. */ -}}
+{{- /* "true" if Helm would look for one of Spiderpool's kinds in a cluster that lacks it, and fail: in a dry
+run before the first installation. Only a dry run on the server has `lookup`. Helm 3's other dry run has the
+cluster's kinds, such as apps/v1/Deployment. Argo CD passes these kinds to `helm template` too, but needs
+all objects, and applies the CRDs first. `helm template` adds the API versions that Helm's library knows,
+and no cluster serves apps/v1beta1 any more. Argument: a dict of `context` and `kind`. */ -}}
 {{- define "holdfast.lacksKind" -}}
 {{- $kinds := .context.Capabilities.APIVersions -}}
-{{- if and ($kinds.Has "apps/v1/Deployment") (not ($kinds.Has (printf "spiderpool.spidernet.io/v2beta1/%s" .kind))) -}}true{{- end -}}
+{{- if not ($kinds.Has (printf "spiderpool.spidernet.io/v2beta1/%s" .kind)) -}}
+{{- $isHelm3 := hasPrefix "v3." .context.Capabilities.HelmVersion.Version -}}
+{{- $isClientDryRun := and $isHelm3 ($kinds.Has "apps/v1/Deployment") (not ($kinds.Has "apps/v1beta1")) -}}
+{{- if or $isClientDryRun (lookup "v1" "Namespace" "" "kube-system") -}}true{{- end -}}
+{{- end -}}
 {{- end }}
 
 {{- /* The SpiderCoordinator of the chart. `helm upgrade --reuse-values` may pass values
@@ -260,8 +266,8 @@ holdfast.onTrustedNodes. */ -}}
 {{- end }}
 
 {{- /* The spec of a job that runs a command of holdfast on a trusted node. Arguments: `context`,
-`nodes`, the result of holdfast.trustedNodes, `name`, and the `args` or the `command` in the
-environment, which earlier images ignore. */ -}}
+`nodes`, the result of holdfast.trustedNodes, `name`, and the `args`, or the `command` in the
+environment, which earlier images ignore, or a whole `env`. */ -}}
 {{- define "holdfast.job" -}}
 backoffLimit: 6
 ttlSecondsAfterFinished: 3600
@@ -290,10 +296,12 @@ template:
         {{- with .args }}
         args: [{{ join ", " . }}]
         {{- end }}
-        {{- with .command }}
+        {{- with .command | empty | ternary .env (dict "HOLDFAST_COMMAND" .command) }}
         env:
-          - name: HOLDFAST_COMMAND
-            value: {{ . | quote }}
+          {{- range $name, $value := . }}
+          - name: {{ $name }}
+            value: {{ $value | quote }}
+          {{- end }}
         {{- end }}
         securityContext: {{- include "holdfast.securityContext" .context | nindent 10 }}
         resources:

@@ -1,3 +1,4 @@
+{{- define "holdfast.coordinatorObject" -}}
 {{- $c := include "holdfast.coordinator" . | fromJson -}}
 {{- if and $c.enabled (include "holdfast.owns" (dict "context" . "kind" "SpiderCoordinator" "name" $c.name)) }}
 apiVersion: spiderpool.spidernet.io/v2beta1
@@ -20,3 +21,6 @@ spec:
   {{- end }}
   vethMTU: {{ int $c.vethMTU }}
 {{- end }}
+{{- end }}
+
+{{- include "holdfast.editableManifests" (list . "holdfast.coordinatorObject") }}

@@ -1,3 +1,4 @@
+{{- define "holdfast.networkObject" -}}
 {{- $multus := .Values.multus.multusCNI -}}
 {{- $name := $multus.defaultCniCRName -}}
 {{- if and $multus.install $name $multus.defaultCniSpec (include "holdfast.owns" (dict "context" . "kind" "SpiderMultusConfig" "namespace" .Release.Namespace "name" $name)) }}
@@ -9,3 +10,6 @@ metadata:
   labels: {{- include "holdfast.labels" . | nindent 4 }}
 spec: {{- toYaml $multus.defaultCniSpec | nindent 2 }}
 {{- end }}
+{{- end }}
+
+{{- include "holdfast.editableManifests" (list . "holdfast.networkObject") }}

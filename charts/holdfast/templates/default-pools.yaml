@@ -1,42 +1,33 @@
-{{- $pool := .Values.clusterDefaultPool -}}
-{{- if and $pool.installIPv4IPPool (include "holdfast.owns" (dict "context" . "kind" "SpiderIPPool" "name" $pool.ipv4IPPoolName)) }}
+{{- /* The default pool of one IP version. Argument: a dict of `context` and `version`. */ -}}
+{{- define "holdfast.poolObject" -}}
+{{- $pool := .context.Values.clusterDefaultPool -}}
+{{- $ip := printf "ipv%d" .version -}}
+{{- $name := get $pool (print $ip "IPPoolName") -}}
+{{- if and (get $pool (printf "installIPv%dIPPool" .version)) (include "holdfast.owns" (dict "context" .context "kind" "SpiderIPPool" "name" $name)) }}
 apiVersion: spiderpool.spidernet.io/v2beta1
 kind: SpiderIPPool
 metadata:
-  name: {{ $pool.ipv4IPPoolName }}
-  labels: {{- include "holdfast.labels" . | nindent 4 }}
+  name: {{ $name }}
+  labels: {{- include "holdfast.labels" .context | nindent 4 }}
   annotations:
     helm.sh/resource-policy: keep
-    {{- if include "holdfast.routedNetwork" . }}
+    # Argo CD honours Helm's annotation only when the application is deleted.
+    argocd.argoproj.io/sync-options: Prune=false
+    {{- if include "holdfast.routedNetwork" .context }}
     holdfast.dev/routed: "true"
     {{- end }}
 spec:
-  ipVersion: 4
+  ipVersion: {{ .version }}
   default: true
-  subnet: {{ $pool.ipv4Subnet | quote }}
-  ips: {{- toYaml $pool.ipv4IPRanges | nindent 4 }}
-  {{- with $pool.ipv4Gateway }}
+  subnet: {{ get $pool (print $ip "Subnet") | quote }}
+  ips: {{- get $pool (print $ip "IPRanges") | default list | toYaml | nindent 4 }}
+  {{- with get $pool (print $ip "Gateway") }}
   gateway: {{ . | quote }}
   {{- end }}
 {{- end }}
-{{- if and $pool.installIPv6IPPool (include "holdfast.owns" (dict "context" . "kind" "SpiderIPPool" "name" $pool.ipv6IPPoolName)) }}
----
-apiVersion: spiderpool.spidernet.io/v2beta1
-kind: SpiderIPPool
-metadata:
-  name: {{ $pool.ipv6IPPoolName }}
-  labels: {{- include "holdfast.labels" . | nindent 4 }}
-  annotations:
-    helm.sh/resource-policy: keep
-    {{- if include "holdfast.routedNetwork" . }}
-    holdfast.dev/routed: "true"
-    {{- end }}
-spec:
-  ipVersion: 6
-  default: true
-  subnet: {{ $pool.ipv6Subnet | quote }}
-  ips: {{- toYaml $pool.ipv6IPRanges | nindent 4 }}
-  {{- with $pool.ipv6Gateway }}
-  gateway: {{ . | quote }}
-  {{- end }}
 {{- end }}
+
+{{- define "holdfast.ipv4PoolObject" }}{{ include "holdfast.poolObject" (dict "context" . "version" 4) }}{{ end }}
+{{- define "holdfast.ipv6PoolObject" }}{{ include "holdfast.poolObject" (dict "context" . "version" 6) }}{{ end }}
+
+{{- include "holdfast.editableManifests" (list . "holdfast.ipv4PoolObject" "holdfast.ipv6PoolObject") }}

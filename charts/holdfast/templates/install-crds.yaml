@@ -1,17 +1,20 @@
 {{- /*
 Helm installs the CustomResourceDefinitions of crds/ and never updates them. So a job does it before an
-upgrade. A rollback runs no such hook, and leaves the later definitions: they have all that earlier
-agents store.
+upgrade, and before an installation, which may find those of an earlier release or of Spiderpool. The job
+also leaves their schemas without a field manager, so that Helm 4 can later install another release. A
+rollback runs no such hook, and leaves the later definitions: they have all that earlier agents store.
 
-Like those of webhook-certificate.yaml, the objects are no hooks in a cluster without nodes.
+Like those of webhook-certificate.yaml, the objects of an upgrade are no hooks in a cluster without nodes.
+An installation has no job there, nor for tools such as Argo CD, which apply the definitions themselves.
 */ -}}
-{{- if .Release.IsUpgrade }}
 {{- $nodes := include "holdfast.trustedNodes" . }}
+{{- $hasNodes := and (lookup "v1" "Namespace" "" "kube-system") (ne $nodes "none") }}
+{{- if or .Release.IsUpgrade $hasNodes }}
 {{- $job := include "holdfast.job" (dict "context" . "nodes" $nodes "name" "install-crds" "command" "install-crds") }}
 {{- $name := "holdfast-install-crds" }}
 {{- $meta := dict "labels" (include "holdfast.labels" . | fromYaml) }}
 {{- if ne $nodes "none" }}
-{{- $_ := set $meta "annotations" (dict "helm.sh/hook" "pre-upgrade" "helm.sh/hook-weight" "-1" "helm.sh/hook-delete-policy" "before-hook-creation,hook-succeeded") }}
+{{- $_ := set $meta "annotations" (dict "helm.sh/hook" (.Release.IsUpgrade | ternary "pre-upgrade" "pre-install") "helm.sh/hook-weight" "-1" "helm.sh/hook-delete-policy" "before-hook-creation,hook-succeeded") }}
 {{- end }}
 apiVersion: v1
 kind: ServiceAccount

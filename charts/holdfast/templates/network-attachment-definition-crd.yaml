@@ -3,10 +3,12 @@ The NetworkAttachmentDefinition of the Kubernetes Network Custom Resource
 Definition De-facto Standard (k8snetworkplumbingwg/multi-net-spec). Other products
 install it too. Therefore this chart installs it only if it is missing or is from this
 release, and never removes it, which would delete all NetworkAttachmentDefinitions.
+Argo CD cannot see whose it is, and needs multus.installCRD=false to leave it alone.
 */ -}}
 {{- $name := "network-attachment-definitions.k8s.cni.cncf.io" -}}
 {{- $found := lookup "apiextensions.k8s.io/v1" "CustomResourceDefinition" "" $name -}}
-{{- if and (or .Values.multus.multusCNI.install .Values.multus.enableMultusConfig) (include "holdfast.isFree" (dict "context" . "found" $found)) }}
+{{- $needed := or .Values.multus.multusCNI.install .Values.multus.enableMultusConfig -}}
+{{- if and $needed (dig "installCRD" true .Values.multus) (include "holdfast.isFree" (dict "context" . "found" $found)) }}
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
@@ -14,6 +16,7 @@ metadata:
   labels: {{- include "holdfast.labels" . | nindent 4 }}
   annotations:
     helm.sh/resource-policy: keep
+    argocd.argoproj.io/sync-options: Prune=false
 spec:
   group: k8s.cni.cncf.io
   scope: Namespaced
@@ -23,6 +26,10 @@ spec:
     kind: NetworkAttachmentDefinition
     listKind: NetworkAttachmentDefinitionList
     shortNames: [net-attach-def]
+  {{- if and $found (include "holdfast.appliesOnServer" .) }}
+  {{- /* Another product may have applied its own schema since, and Helm 4 would fail on that. */}}
+  versions: {{- toYaml $found.spec.versions | nindent 4 }}
+  {{- else }}
   versions:
     - name: v1
       served: true
@@ -49,4 +56,5 @@ spec:
                     A CNI configuration or configuration list, as JSON. If it is empty,
                     Multus uses the configuration with this object's name on the node.
                   type: string
+  {{- end }}
 {{- end }}

@@ -142,7 +142,8 @@ func (h *Handler) mutate(ctx context.Context, q *admissionv1.AdmissionRequest) (
 	if !isSpiderpoolCreateOrUpdate(q) {
 		return response, nil
 	}
-	operations, errs := h.computeDefaults(q.Resource.Resource, q.Object.Raw)
+	object, restoring := restoreEdits(q.Object.Raw)
+	operations, errs := h.computeDefaults(q.Resource.Resource, object)
 	if len(errs) > 0 && q.Operation == admissionv1.Update {
 		_, before := h.computeDefaults(q.Resource.Resource, q.OldObject.Raw)
 		errs = slices.DeleteFunc(errs, func(err *field.Error) bool {
@@ -152,7 +153,7 @@ func (h *Handler) mutate(ctx context.Context, q *admissionv1.AdmissionRequest) (
 	if len(errs) > 0 {
 		return rejectionResponse(q, errs), nil
 	}
-	return responseWithPatch(response, operations)
+	return responseWithPatch(response, append(restoring, operations...))
 }
 
 // computeDefaults returns the defaults that an object lacks, or the errors that prevent defaulting.

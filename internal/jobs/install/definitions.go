@@ -7,11 +7,11 @@ import (
 	"strings"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
-	apitypes "k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/rest"
 
 	"github.com/holdfast-ipam/holdfast/crds"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
+	"github.com/holdfast-ipam/holdfast/internal/kube/ownership"
 )
 
 // ApplyCRDs creates or updates the CustomResourceDefinitions (CRDs) of this Holdfast release. An installed
@@ -53,11 +53,9 @@ func crdNameFromFile(file string) string {
 }
 
 // applyCRDUnlessNewer applies a CustomResourceDefinition, unless the installed CRD has all its fields and more,
-// as the CRD of a later release does. The field manager is "kubectl", so that a later apply by Holdfast or by
-// kubectl removes the fields that a release has dropped.
+// as the CRD of a later release does.
 func applyCRDUnlessNewer(ctx context.Context, api rest.Interface, name string, text []byte) (applied bool, err error) {
-	const definitions = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
-	stored, err := api.Get().AbsPath(definitions, name).SetHeader("Accept", "application/json").DoRaw(ctx)
+	stored, err := api.Get().AbsPath(ownership.CRDPath, name).SetHeader("Accept", "application/json").DoRaw(ctx)
 	switch {
 	case err == nil:
 		if later, err := isStrictSchemaSuperset(stored, text); err != nil || later {
@@ -66,8 +64,6 @@ func applyCRDUnlessNewer(ctx context.Context, api rest.Interface, name string, t
 	case !apierrors.IsNotFound(err):
 		return false, err
 	}
-	err = api.Patch(apitypes.ApplyPatchType).AbsPath(definitions, name).
-		Param("fieldManager", "kubectl").Param("force", "true").
-		Body(text).Do(ctx).Error()
+	err = ownership.ApplyCRD(ctx, api, name, text)
 	return err == nil, err
 }
