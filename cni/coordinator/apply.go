@@ -189,7 +189,8 @@ func (d *namespacePlan) applyRoutes(in *netnsHandle, now *netnsSnapshot) error {
 // matches reports whether an existing route satisfies the planned route r.
 func (r route) matches(existing route) bool {
 	sourceMatches := r.source == existing.source || !r.source.IsValid()
-	return r.sameDestinationAndDev(existing) && r.gateway == existing.gateway && sourceMatches && r.mtu == existing.mtu && r.advMSS == existing.advMSS
+	hopsMatch := r.gateway == existing.gateway && r.viaBridge == existing.viaBridge
+	return r.sameDestinationAndDev(existing) && hopsMatch && sourceMatches && r.mtu == existing.mtu && r.advMSS == existing.advMSS
 }
 
 // sameDestinationAndDev reports whether an existing route has the same table, destination and interface as
@@ -211,6 +212,9 @@ func (r route) toNetlink(now *netnsSnapshot) (*netlink.Route, error) {
 	if r.gateway.IsValid() {
 		entry.Gw, entry.Scope = r.gateway.AsSlice(), netlink.SCOPE_UNIVERSE
 		entry.SetFlag(netlink.FLAG_ONLINK)
+	}
+	if bridge := now.link(r.viaBridge.dev); bridge != nil {
+		r.viaBridge.addTo(entry, bridge.index)
 	}
 	return entry, nil
 }

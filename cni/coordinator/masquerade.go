@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
+	"strings"
 
 	"github.com/google/nftables"
 	"github.com/google/nftables/binaryutil"
@@ -25,19 +26,22 @@ import (
 //
 //	table ip holdfast {
 //		set pods { type ipv4_addr; elements = { 10.6.168.101, ... } }
+//		set marking { type ipv4_addr; elements = { 10.6.168.101, ... } }
 //		chain postrouting {
 //			type nat hook postrouting priority srcnat + 10
-//			ct status & dnat != 0 ip saddr @pods ip daddr != @pods masquerade
+//			ct status & dnat != 0 ip saddr @pods ip daddr != @marking masquerade
 //			oifname "veth*" return    (and other interfaces of pods on the node)
 //			ip saddr @pods ip daddr != @pods masquerade
 //		}
 //	}
 //
-// The IPv6 table is the same. The set contains the pod addresses to which the coordinator has added routes,
-// and the table is removed when the set is empty. kube-proxy's own rules run first. Requests to a backend on
-// the same node keep their source, because the reply passes the node anyway.
+// The IPv6 table is the same. The set "pods" contains the pod addresses to which the coordinator has added
+// routes, and the table is removed when that set is empty. kube-proxy's own rules run first. The set "marking"
+// contains the addresses of pods in mode underlay. Requests to these backends keep their source, because the
+// pods mark their replies and send them to the node anyway (connmark.go).
 const (
 	masqueradedPodsSetName = "pods"
+	markingPodsSetName     = "marking"
 	masqueradeChainName    = "postrouting"
 )
 
@@ -70,6 +74,15 @@ func routedPodAddrs(node *netnsSnapshot, f ipFamily) []netip.Addr {
 	return slices.Compact(addrs)
 }
 
+// markingPodAddrs returns the routed pod addresses of one IP family that are behind a veth pair of the
+// coordinator. The result is sorted.
+func markingPodAddrs(node *netnsSnapshot, f ipFamily) []netip.Addr {
+	return routedPodAddrs(&netnsSnapshot{routes: slices.DeleteFunc(node.podRoutes(), func(r route) bool {
+		dev := node.link(r.dev)
+		return dev == nil || !strings.HasPrefix(dev.alias, vethAliasPrefix)
+	})}, f)
+}
+
 // syncMasquerade updates the node's nftables sets of pod addresses to match its routes, and reports whether
 // it changed anything. The caller holds the node's lock.
 func (ns *netnsHandle) syncMasquerade(node *netnsSnapshot) (changed bool, err error) {
@@ -78,16 +91,20 @@ func (ns *netnsHandle) syncMasquerade(node *netnsSnapshot) (changed bool, err er
 		return false, err
 	}
 	for _, f := range ipFamilies() {
-		wanted := routedPodAddrs(node, f)
-		existing, err := listMasqueradedAddrs(conn, f)
+		wanted, marking := routedPodAddrs(node, f), markingPodAddrs(node, f)
+		existing, err := listAddrsInSet(conn, f, masqueradedPodsSetName)
 		if err != nil {
 			return false, err
 		}
-		if slices.Equal(wanted, existing) {
+		existingMarking, err := listAddrsInSet(conn, f, markingPodsSetName)
+		if err != nil {
+			return false, err
+		}
+		if slices.Equal(wanted, existing) && slices.Equal(marking, existingMarking) {
 			continue
 		}
 		changed = true
-		if err := replaceMasqueradeTable(conn, f, wanted); err != nil {
+		if err := replaceMasqueradeTable(conn, f, wanted, marking); err != nil {
 			return false, err
 		}
 	}
@@ -97,10 +114,10 @@ func (ns *netnsHandle) syncMasquerade(node *netnsSnapshot) (changed bool, err er
 	return true, commitNftables(conn)
 }
 
-// listMasqueradedAddrs returns the sorted pod addresses in the node's nftables masquerade set for an IP family. It
+// listAddrsInSet returns the sorted pod addresses in a set of the node's nftables table for an IP family. It
 // returns nil if the masquerade chain lacks a rule, so that the caller rebuilds the table.
-func listMasqueradedAddrs(conn *nftables.Conn, f ipFamily) ([]netip.Addr, error) {
-	set, err := conn.GetSetByName(nftTableFor(f), masqueradedPodsSetName)
+func listAddrsInSet(conn *nftables.Conn, f ipFamily, name string) ([]netip.Addr, error) {
+	set, err := conn.GetSetByName(nftTableFor(f), name)
 	var elements []nftables.SetElement
 	if err == nil {
 		elements, err = conn.GetSetElements(set)
@@ -126,7 +143,7 @@ func listMasqueradedAddrs(conn *nftables.Conn, f ipFamily) ([]netip.Addr, error)
 
 // replaceMasqueradeTable rebuilds the nftables table that masquerades the pod addresses addrs, or removes the
 // table if addrs is empty. The changes are only queued on conn, and the caller commits them.
-func replaceMasqueradeTable(conn *nftables.Conn, f ipFamily, addrs []netip.Addr) error {
+func replaceMasqueradeTable(conn *nftables.Conn, f ipFamily, addrs, marking []netip.Addr) error {
 	table := nftTableFor(f)
 	conn.AddTable(table) // Deleting a missing table would fail.
 	conn.DelTable(table)
@@ -135,12 +152,9 @@ func replaceMasqueradeTable(conn *nftables.Conn, f ipFamily, addrs []netip.Addr)
 	}
 	conn.AddTable(table)
 	source, destination, length, keyType := headerAddressLayout(f)
-	set := &nftables.Set{Table: table, Name: masqueradedPodsSetName, KeyType: keyType}
-	elements := make([]nftables.SetElement, len(addrs))
-	for i, addr := range addrs {
-		elements[i].Key = addr.AsSlice()
-	}
-	if err := conn.AddSet(set, elements); err != nil {
+	pods := &nftables.Set{Table: table, Name: masqueradedPodsSetName, KeyType: keyType}
+	markingPods := &nftables.Set{Table: table, Name: markingPodsSetName, KeyType: keyType}
+	if err := errors.Join(conn.AddSet(pods, toSetElements(addrs)), conn.AddSet(markingPods, toSetElements(marking))); err != nil {
 		return fmt.Errorf("list the pods in nftables: %w", err)
 	}
 	priority := nftables.ChainPriority(masqueradePriority)
@@ -148,26 +162,36 @@ func replaceMasqueradeTable(conn *nftables.Conn, f ipFamily, addrs []netip.Addr)
 		Table: table, Name: masqueradeChainName, Type: nftables.ChainTypeNAT, Hooknum: nftables.ChainHookPostrouting, Priority: &priority,
 	})
 	add := func(exprs ...expr.Any) { conn.AddRule(&nftables.Rule{Table: table, Chain: chain, Exprs: exprs}) }
-	masquerade := []expr.Any{
-		&expr.Payload{DestRegister: 1, Base: expr.PayloadBaseNetworkHeader, Offset: source, Len: length},
-		&expr.Lookup{SourceRegister: 1, SetName: set.Name, SetID: set.ID},
-		&expr.Payload{DestRegister: 1, Base: expr.PayloadBaseNetworkHeader, Offset: destination, Len: length},
-		&expr.Lookup{SourceRegister: 1, SetName: set.Name, SetID: set.ID, Invert: true},
-		&expr.Masq{},
+	masqueradeUnlessTo := func(exempt *nftables.Set) []expr.Any {
+		return []expr.Any{
+			&expr.Payload{DestRegister: 1, Base: expr.PayloadBaseNetworkHeader, Offset: source, Len: length},
+			&expr.Lookup{SourceRegister: 1, SetName: pods.Name, SetID: pods.ID},
+			&expr.Payload{DestRegister: 1, Base: expr.PayloadBaseNetworkHeader, Offset: destination, Len: length},
+			&expr.Lookup{SourceRegister: 1, SetName: exempt.Name, SetID: exempt.ID, Invert: true},
+			&expr.Masq{},
+		}
 	}
 	zero := make([]byte, 4)
 	add(append([]expr.Any{
 		&expr.Ct{Key: expr.CtKeySTATUS, Register: 1},
 		&expr.Bitwise{SourceRegister: 1, DestRegister: 1, Len: 4, Mask: binaryutil.NativeEndian.PutUint32(ctStatusDNAT), Xor: zero},
 		&expr.Cmp{Op: expr.CmpOpNeq, Register: 1, Data: zero},
-	}, masquerade...)...)
+	}, masqueradeUnlessTo(markingPods)...)...)
 	for _, prefix := range podLinkNamePrefixes() {
 		add(&expr.Meta{Key: expr.MetaKeyOIFNAME, Register: 1},
 			&expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: []byte(prefix)},
 			&expr.Verdict{Kind: expr.VerdictReturn})
 	}
-	add(masquerade...)
+	add(masqueradeUnlessTo(pods)...)
 	return nil
+}
+
+func toSetElements(addrs []netip.Addr) []nftables.SetElement {
+	elements := make([]nftables.SetElement, len(addrs))
+	for i, addr := range addrs {
+		elements[i].Key = addr.AsSlice()
+	}
+	return elements
 }
 
 // podLinkNamePrefixes returns the name prefixes of node interfaces that lead to local pods, including pods of
@@ -184,7 +208,7 @@ func (d *namespacePlan) describeUnmasqueradedPodAddrs(node *netnsHandle) ([]stri
 	}
 	var missing []string
 	for _, f := range ipFamilies() {
-		existing, err := listMasqueradedAddrs(conn, f)
+		existing, err := listAddrsInSet(conn, f, masqueradedPodsSetName)
 		if err != nil {
 			return nil, err
 		}

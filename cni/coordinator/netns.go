@@ -95,7 +95,7 @@ func (ns *netnsHandle) readLinks(s *netnsSnapshot) (map[int]string, error) {
 		names[attrs.Index] = attrs.Name
 		one := link{
 			index: attrs.Index, name: attrs.Name, kind: l.Type(), mac: attrs.HardwareAddr.String(), alias: attrs.Alias,
-			peerNetnsID: attrs.NetNsID, down: attrs.RawFlags&unix.IFF_UP == 0,
+			peerNetnsID: attrs.NetNsID, masterIndex: attrs.MasterIndex, down: attrs.RawFlags&unix.IFF_UP == 0,
 		}
 		if one.kind == "veth" {
 			one.peerIndex = attrs.ParentIndex
@@ -128,6 +128,9 @@ func (ns *netnsHandle) readRoutes(s *netnsSnapshot, names map[int]string) error 
 		hops := r.MultiPath
 		if len(hops) == 0 {
 			hops = []*netlink.NexthopInfo{{LinkIndex: r.LinkIndex, Gw: r.Gw}}
+		}
+		if one.isToPod() && len(hops) == 2 {
+			one.viaBridge, hops = bridgeHop{names[hops[1].LinkIndex], addrFromNetIP(hops[1].Gw)}, hops[:1]
 		}
 		for _, hop := range hops {
 			one.dev, one.gateway = names[hop.LinkIndex], addrFromNetIP(hop.Gw)

@@ -106,6 +106,8 @@ type interfacePlanner struct {
 	// podDev and nodeDev name the two ends of the link between pod and node. podMAC and nodeMAC are their MAC
 	// addresses.
 	podDev, podMAC, nodeDev, nodeMAC string
+	// bridge is the node's bridge of which nodeDev is a port, or nil.
+	bridge *link
 	// nodeAddrs are the node's addresses by IP family. In a family without any, the pod gets no route to the
 	// node.
 	nodeAddrs map[ipFamily][]netip.Addr
@@ -141,6 +143,7 @@ func newPlanner(r planInput) (*interfacePlanner, error) {
 		return nil, err
 	}
 	p.nodeAddrs = nodeAddressesPodNeeds(r.node, p.nodeDev, p.nic.globalAddrs())
+	p.addBridgeAddresses()
 	p.planMAC()
 	p.planSysctls()
 	p.planNodeRoutesToPod()
@@ -200,6 +203,7 @@ func (p *interfacePlanner) setVethEnds() error {
 			"give the pod's first network the coordinator too, or set mode disabled in this network")
 	}
 	p.podDev, p.podMAC, p.nodeDev, p.nodeMAC = first.name, first.mac, peer.name, peer.mac
+	p.bridge = p.node.bridgeOf(peer)
 	return nil
 }
 
@@ -264,7 +268,9 @@ func (p *interfacePlanner) planNodeRoutesToPod() {
 			continue
 		}
 		n.neighbours = append(n.neighbours, neighbour{p.nodeDev, addr, p.podMAC, true})
-		n.routes = append(n.routes, route{table: p.hostTable, destination: hostPrefix(addr), dev: p.nodeDev, protocol: coordinatorRouteProtocol})
+		n.routes = append(n.routes, route{
+			table: p.hostTable, destination: hostPrefix(addr), dev: p.nodeDev, viaBridge: p.bridgeHopFor(f), protocol: coordinatorRouteProtocol,
+		})
 		if shared := hostTableLookupRule(f, p.hostTable); !slices.Contains(n.rules, shared) {
 			n.rules = append(n.rules, shared)
 		}
@@ -315,6 +321,9 @@ func (p *interfacePlanner) planMainTable(f ipFamily) error {
 					"remove the network from hijackCIDR, serviceCIDR and overlayPodCIDR, or replace it by parts of it")
 			}
 		}
+		if r.gateway.IsValid() && p.firstNICHasOwnRouteTo(r.destination) {
+			continue
+		}
 		r.source = p.sourceAddress(f)
 		d.routes = append(d.routes, r)
 	}
@@ -326,6 +335,14 @@ func (p *interfacePlanner) planMainTable(f ipFamily) error {
 	d.rules = append(d.rules, markedReplyRoutingRule(f, back.table))
 	d.markFamilies = append(d.markFamilies, f)
 	return nil
+}
+
+// firstNICHasOwnRouteTo reports whether the plugin of the pod's first interface has already routed a network
+// through that interface, as flannel does with the pod CIDR.
+func (p *interfacePlanner) firstNICHasOwnRouteTo(network netip.Prefix) bool {
+	return slices.ContainsFunc(p.pod.routesOf(unix.RT_TABLE_MAIN, p.podDev, familyOf(network.Addr())), func(r route) bool {
+		return r.destination == network && r.protocol != coordinatorRouteProtocol
+	})
 }
 
 // markedReplyRoutingRule returns the pod's routing rule that sends packets with replyMark, the replies to its
@@ -382,13 +399,32 @@ func (p *interfacePlanner) routesThroughNode(f ipFamily, table int) []route {
 	for _, host := range p.nodeAddrs[f] {
 		routes = append(routes, route{table: table, destination: hostPrefix(host), dev: p.podDev, protocol: coordinatorRouteProtocol})
 	}
-	for _, network := range slices.Concat(p.hijackCIDRs, slices.DeleteFunc(slices.Clone(p.detectedPodCIDRs), p.hasRouteBypassingNode), p.currentCIDRsIfClusterUnknown(f)) {
+	podNetworks := slices.DeleteFunc(slices.Clone(p.detectedPodCIDRs), p.hasRouteBypassingNode)
+	if table != unix.RT_TABLE_MAIN {
+		podNetworks = append(podNetworks, p.subnetsOfFirstNICBehindNode()...)
+	}
+	for _, network := range slices.Concat(p.hijackCIDRs, podNetworks, p.currentCIDRsIfClusterUnknown(f)) {
 		network = network.Masked()
 		if familyOf(network.Addr()) == f && !slices.ContainsFunc(routes, func(r route) bool { return r.destination == network }) {
 			routes = append(routes, p.routeViaNode(f, network, table))
 		}
 	}
 	return routes
+}
+
+// subnetsOfFirstNICBehindNode returns the subnets of the pod's first interface, if the node routes for that
+// interface. Pods in these subnets reach the pod's other interfaces through the node, so the tables of these
+// interfaces must lead replies back to the node.
+func (p *interfacePlanner) subnetsOfFirstNICBehindNode() (subnets []netip.Prefix) {
+	if !p.isNodeRouterOfFirstNIC() {
+		return nil
+	}
+	for _, a := range p.pod.link(p.podDev).globalAddrs() {
+		if subnet := a.prefix.Masked(); !subnet.IsSingleIP() && !p.nic.isOnLink(subnet) {
+			subnets = append(subnets, subnet)
+		}
+	}
+	return subnets
 }
 
 // hasRouteBypassingNode reports whether the pod reaches one of the cluster's pod CIDRs without passing

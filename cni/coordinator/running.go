@@ -135,7 +135,8 @@ func (p *interfacePlanner) needsRoute(r route) bool {
 	case p.running.cidrsUnknown || !slices.Contains(append(p.running.connectedNICs, p.podDev), r.dev):
 		return true
 	case r.dev == p.podDev:
-		return len(hosts) == 0 || slices.ContainsFunc(slices.Concat(p.hijackCIDRs, p.detectedPodCIDRs), func(n netip.Prefix) bool { return n.Masked() == r.destination })
+		networks := slices.Concat(p.hijackCIDRs, p.detectedPodCIDRs, p.subnetsOfFirstNICBehindNode())
+		return len(hosts) == 0 || slices.ContainsFunc(networks, func(n netip.Prefix) bool { return n.Masked() == r.destination })
 	}
 	return r.dev == p.ifName && slices.ContainsFunc(slices.Concat(p.policyRoutes, p.clusterRoutes), func(c cni.PolicyRoute) bool {
 		return c.Destination.Masked() == r.destination && c.Gateway == r.gateway

@@ -59,6 +59,8 @@ type link struct {
 	// is the nsid of that namespace (RTM_GETNSID), or -1.
 	peerIndex   int
 	peerNetnsID int
+	// masterIndex is the index of the bridge or bond to which the interface belongs, or 0.
+	masterIndex int
 	down        bool
 	addrs       []interfaceAddress
 }
@@ -72,7 +74,7 @@ type interfaceAddress struct {
 }
 
 // route is a route to a network through one interface. A multipath route of the kernel is represented by one
-// such value for each next hop.
+// such value for each next hop, except the coordinator's own route to a pod behind a bridge.
 type route struct {
 	table int
 	// destination has its host bits cleared.
@@ -82,6 +84,8 @@ type route struct {
 	// source is the preferred source address, or the zero Addr.
 	source netip.Addr
 	dev    string
+	// viaBridge is set in the node's route to a pod if dev is a port of a bridge (bridge.go).
+	viaBridge bridgeHop
 	// metric is 0 in a planned route to let the kernel choose.
 	metric      int
 	mtu, advMSS int
