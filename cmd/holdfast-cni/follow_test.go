@@ -1,11 +1,14 @@
 package main
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 
+	"github.com/holdfast-ipam/holdfast/cni/coordinator"
+	"github.com/holdfast-ipam/holdfast/cni/nettest"
 	"github.com/holdfast-ipam/holdfast/internal/nodenet"
 )
 
@@ -178,4 +181,65 @@ func TestPodWithAnUnreadableRequestIsKept(t *testing.T) {
 			}
 		})
 	}
+}
+
+// startWithoutCoordinator starts a pod while the agent answers as it does without a SpiderCoordinator.
+func (m *machine) startWithoutCoordinator(t *testing.T, p *pod, n byte) {
+	t.Helper()
+	p.underlay(t, nets{lan4, lan6}, n)
+	stdin := chain("1.0.0", fmt.Sprintf(`,"ipam_unix_socket_path":%q,"prevResult":%s`, m.agentBeside(t, `{"mode":"auto"}`, n), p.result("eth0")))
+	mustSucceed(t, m.run(t, "coordinator", stdin, environment("ADD", "CNI_CONTAINERID="+p.id, "CNI_NETNS="+p.Path)...))
+}
+
+// agentBeside returns the socket of a second agent, whose ADDs leave their requests where the first one's do.
+func (m *machine) agentBeside(t *testing.T, answer string, n byte) string {
+	t.Helper()
+	socket := fmt.Sprintf("%s%d", m.agent.socket, n)
+	if err := os.Symlink(newAgent(t, 200, answer).socket, socket); err != nil {
+		t.Fatal(err)
+	}
+	return socket
+}
+
+func TestPodWithoutRoutesToServicesIsReportedAndMended(t *testing.T) {
+	t.Parallel()
+	eachAge(t, func(t *testing.T, forget func(*machine)) {
+		node := newMachine(t, nettest.NewSwitch(t), services, nets{lan4, lan6}.at(11)...)
+		p := node.pod(t, "bb")
+		node.startWithoutCoordinator(t, p, 101)
+		u := node.ignorant(t, p)
+		u.mustReport(t, "that a pod waits", func(r nodenet.ProblemReport) bool { return r.WaitsForCIDRs })
+		forget(node)
+		u.changes <- nodenet.DesiredStateChange{Cluster: node.present(t)}
+		mustCheck(t, p, "eth0")
+		u.mustReport(t, "that no pod waits", func(r nodenet.ProblemReport) bool { return !r.WaitsForCIDRs })
+	})
+}
+
+// The SpiderCoordinator is deleted and comes back unchanged, so the agent has nothing new to send.
+func TestPodThatStartsWhileTheSpiderCoordinatorIsMissingGetsItsRoutes(t *testing.T) {
+	t.Parallel()
+	node := newMachine(t, nettest.NewSwitch(t), services, nets{lan4, lan6}.at(11)...)
+	p, dir := node.pod(t, "b8"), t.TempDir()
+	if err := os.Symlink(p.Path, filepath.Join(dir, p.id)); err != nil {
+		t.Fatal(err)
+	}
+	var u *coordinator.Upkeep
+	node.Do(t, func() (err error) {
+		u, err = coordinator.NewUpkeep(dir)
+		return err
+	})
+	defer u.Close()
+	u.Requests = node.requests()
+	records := &coordinator.Records{Cluster: node.present(t)}
+	look := func(visitPods bool) {
+		node.Do(t, func() error {
+			_, err := u.Look(records, visitPods)
+			return err
+		})
+	}
+	look(true)
+	node.startWithoutCoordinator(t, p, 101)
+	look(false)
+	p.check(t, "eth0", "")
 }

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-ipam/holdfast/cni/nettest"
+	"github.com/holdfast-ipam/holdfast/internal/nodenet"
 )
 
 // The tests of this file give pods their eth0 as the common network plugins do. Nodes filter strictly by
@@ -233,4 +234,30 @@ func TestRouteThroughABridgeEndsWithItsPod(t *testing.T) {
 		mustSucceed(t, p.run(t, "DEL", "net1", "", "CNI_NETNS="))
 		mustBe(t, node.Namespace, before)
 	}
+}
+
+// The pod's packets come through the router to the node's eth0, and the node's route to the pod uses eth1.
+func TestUnderlayPodReachesAnotherNodeThatIsOnTheUnderlayToo(t *testing.T) {
+	t.Parallel()
+	h := newNeighbourhood(t, likeFlannel, true)
+	there := h.nodes[1]
+	remote, local := h.start(t, 0, "underlay", 101), h.start(t, 1, "underlay", 102)
+	before, main := state(t, there.Namespace), h.nodeNets.at(12)[0].Addr()
+	u := there.upkeep(t, local.pod)
+	u.changes <- nodenet.DesiredStateChange{Underlays: []nodenet.Underlay{{Subnet: lan4, Gateway: at(lan4, 1).Addr()}}}
+	mustReach(t, "a pod to another node", remote.Namespace, on(main))
+	reaches(t, "a pod to another node", remote.Namespace, netip.Addr{}, on(main), remote.addrs[0].Addr())
+	reaches(t, "a pod to its node", local.Namespace, netip.Addr{}, on(main), local.addrs[0].Addr())
+	for _, p := range []member{remote, local} {
+		reaches(t, "the node to "+p.name, there.Namespace, netip.Addr{}, on(p.addrs[0].Addr()), netip.Addr{})
+		reaches(t, "the node's main address to "+p.name, there.Namespace, main, on(p.addrs[0].Addr()), main)
+	}
+	with := state(t, there.Namespace)
+	there.Run(t, "ip", "rule", "del", "pref", "1001")
+	mustBecome(t, there.Namespace, with)
+	if filter := there.Get(t, "ipv4/conf/all/rp_filter"); filter != "1" {
+		t.Errorf("the node's rp_filter became %s", filter)
+	}
+	there.Set(t, "2", "ipv4/conf/all/rp_filter")
+	mustBecome(t, there.Namespace, before)
 }

@@ -21,6 +21,15 @@ import (
 // client would need several times as much memory on every node.
 const nodeNetworkCommand = "node-network"
 
+// The chart passes these settings as a mount and as an environment variable, because an image of an earlier
+// release would refuse a flag.
+const (
+	// hostProcDir has the node's /proc/sys/net as sys/net. The container's own /proc/sys is read-only.
+	hostProcDir = "/host/proc"
+	// tuneSysctlsVariable is "true" with spiderpoolAgent.tuneSysctlConfig.
+	tuneSysctlsVariable = "HOLDFAST_TUNE_SYSCTLS"
+)
+
 // runNodeNetwork runs the node-network subcommand until SIGINT or SIGTERM, and returns the exit code.
 func runNodeNetwork(args []string) int {
 	o := keeper.Options{Print: func(line string) { fmt.Fprintln(os.Stderr, time.Now().UTC().Format(time.RFC3339), line) }}
@@ -33,6 +42,10 @@ func runNodeNetwork(args []string) int {
 		return 0
 	} else if err != nil {
 		return 2
+	}
+	o.ProcDir, o.TuneSysctls = "/proc", os.Getenv(tuneSysctlsVariable) == "true"
+	if _, err := os.Stat(hostProcDir + "/sys/net"); err == nil {
+		o.ProcDir = hostProcDir
 	}
 	// Memory matters more than CPU here: the process runs on every node and is mostly idle.
 	debug.SetGCPercent(30)

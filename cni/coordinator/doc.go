@@ -45,6 +45,7 @@
 //	ports.go        forwards host ports through the reference plugin portmap
 //	requests.go     saves the request of each ADD
 //	upkeep.go       reconciles running pods
+//	newpods.go      finds pods that started with missing or outdated settings
 //	running.go      plans a running pod again
 //	extra.go        handles addresses that a process in a pod adds
 //	legacy.go       infers the requests of pods that have no saved ones

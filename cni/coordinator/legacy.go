@@ -115,13 +115,22 @@ func (e *podWithoutSavedRequests) hasRouteToNode(f ipFamily) bool {
 	})
 }
 
-// addClusterCIDRs adds the cluster's CIDRs to s, for each IP family in which the node had no address when the
-// pod started. If cluster is nil, the CIDRs are not known yet. The function then returns the affected IP
-// families, and the caller must repair them later. Otherwise the pod would never get routes to the CIDRs.
+// hasRouteThroughNode reports whether the coordinator has routed any network of the pod through its node.
+func (e *podWithoutSavedRequests) hasRouteThroughNode(f ipFamily) bool {
+	return slices.ContainsFunc(e.pod.routesOf(unix.RT_TABLE_MAIN, e.podEnd.name, f), func(r route) bool {
+		return r.protocol == coordinatorRouteProtocol && r.gateway.IsValid() && !r.isDefault()
+	})
+}
+
+// addClusterCIDRs adds the cluster's CIDRs to s, for each IP family in which the pod has no routes to them: the
+// node had no address, or there was no SpiderCoordinator, when the pod started. If cluster is nil, the CIDRs are
+// not known yet. The function then returns the IP families in which the pod has no route to its node either,
+// and the caller must repair them later.
 func (e *podWithoutSavedRequests) addClusterCIDRs(s *interfaceSettings, cluster *cni.Coordination) (postponed []ipFamily) {
 	for _, f := range ipFamilies() {
 		switch other := func(n netip.Prefix) bool { return familyOf(n.Addr()) != f }; {
-		case e.hasRouteToNode(f):
+		case e.hasRouteToNode(f) && e.hasRouteThroughNode(f):
+		case e.hasRouteToNode(f) && cluster == nil:
 		case cluster == nil:
 			postponed = append(postponed, f)
 		default:

@@ -40,6 +40,10 @@ type Upkeep struct {
 	// added. probePending is set while a probe may still be answered.
 	probedAt     map[netip.Addr]time.Time
 	probePending bool
+	// requestsByPath summarizes the saved requests at the last call of Look. clusterKnown is set if that call
+	// had the cluster's settings.
+	requestsByPath map[string]requestSummary
+	clusterKnown   bool
 }
 
 // Records holds what the agent knows about the cluster and its node.
@@ -82,8 +86,8 @@ func (u *Upkeep) Any() bool { return len(u.knownRoutes) > 0 }
 
 // Look reconciles the network of the node and its pods, and returns one line for each change that it made. If
 // visitPods is set, Look always enters the pods' network namespaces. Otherwise it enters them only if an ARP
-// or NDP probe is pending, if the node has lost a route, rule or neighbour, or if addresses have changed
-// since the last call.
+// or NDP probe is pending, if the node has lost a route, rule or neighbour, if addresses have changed, or if
+// a pod has started with other settings than the current ones.
 func (u *Upkeep) Look(r *Records, visitPods bool) (changes []string, err error) {
 	for _, m := range r.Readdressed {
 		delete(u.probedAt, m.Addr)
@@ -95,6 +99,7 @@ func (u *Upkeep) Look(r *Records, visitPods bool) (changes []string, err error) 
 	// either fully configured by now, or will be planned from this state or a newer one.
 	now, err := u.withLockedNodeSnapshot(func(now *netnsSnapshot) error {
 		hosts = nodeAddressesPodsMayUse(now)
+		visitPods = u.readNewRequests(r.clusterSettings()) || visitPods
 		if visitPods = visitPods || !slices.Equal(hosts, u.nodeAddrs) || now.hasLostRouting(u.knownRoutes) || now.needsRouteUpdate(r.Readdressed); visitPods {
 			return nil
 		}

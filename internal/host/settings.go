@@ -7,6 +7,7 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 )
@@ -28,6 +29,8 @@ type SysctlProblem struct {
 	Reason string
 	// Message names the setting, its consequence and a better value.
 	Message string
+	// Setting is the name of the sysctl. It identifies the problem, whose Message may have changing figures.
+	Setting string
 }
 
 // FindSysctlProblems returns the node's kernel settings that can make pods lose packets. proc is the directory
@@ -47,12 +50,13 @@ func checkForwarding(proc fs.FS) []SysctlProblem {
 		return nil
 	}
 	return []SysctlProblem{{"ForwardingOff", "this node forwards no packets, so its pods reach neither services nor pods behind it: " +
-		"set net.ipv4.ip_forward=1 on the node, and look in /etc/sysctl.d for what sets it to 0"}}
+		"set net.ipv4.ip_forward=1 on the node, and look in /etc/sysctl.d for what sets it to 0", "net.ipv4.ip_forward"}}
 }
 
 // checkRPFilter looks for an interface whose strict rp_filter drops packets from underlay pods. If the node
 // has an address in the pods' subnet, it routes to the pods through that interface. A strict filter on a
 // second interface then drops the packets that pods of other nodes send to the second interface's address.
+// The node-network container prevents that, except for NodePorts, on the interface with the default route.
 // The kernel uses the higher of the interface's value and the value for "all" (ip-sysctl.rst).
 func checkRPFilter(proc fs.FS, interfaces []Interface, isPoolSubnet func(netip.Prefix) bool) (SysctlProblem, bool) {
 	all := readSysctl(proc, "sys/net/ipv4/conf/all/rp_filter")
@@ -63,16 +67,22 @@ func checkRPFilter(proc fs.FS, interfaces []Interface, isPoolSubnet func(netip.P
 		}
 		for _, other := range interfaces {
 			addr, ok := findAddressOutside(other, network)
-			if !ok || max(all, readSysctl(proc, "sys/net/ipv4/conf/"+other.Name+"/rp_filter")) != 1 {
+			if !ok || isContainerLink(other.Name) || max(all, readSysctl(proc, "sys/net/ipv4/conf/"+other.Name+"/rp_filter")) != 1 {
 				continue
 			}
 			return SysctlProblem{"StrictReversePathFilter", fmt.Sprintf(
-				"this node has an address in %s on %s, and a strict rp_filter on %s: it drops what pods of this network on other nodes send to %s, "+
-					"such as requests for a NodePort or the API server: set net.ipv4.conf.all.rp_filter=%d on the node, or spiderpoolAgent.tuneSysctlConfig=true in the chart",
-				network, on.Name, other.Name, addr, looseRPFilter)}, true
+				"this node has an address in %s on %s, and a strict rp_filter on %s: it drops what pods of this network on other nodes send to a NodePort of %s. "+
+					"If they need that, or do not reach the address at all, set net.ipv4.conf.all.rp_filter=%d on the node, or spiderpoolAgent.tuneSysctlConfig=true in the chart",
+				network, on.Name, other.Name, addr, looseRPFilter), "net.ipv4.conf." + other.Name + ".rp_filter"}, true
 		}
 	}
 	return SysctlProblem{}, false
+}
+
+// isContainerLink reports whether an interface's name is that of a bridge for the node's own containers. No
+// packets from other nodes arrive on such an interface.
+func isContainerLink(name string) bool {
+	return slices.ContainsFunc([]string{"cni", "cbr", "docker", "kube-bridge", "virbr"}, func(prefix string) bool { return strings.HasPrefix(name, prefix) })
 }
 
 // findUnderlaySubnet returns an IPv4 subnet of the interface that underlay pods use too.
@@ -109,7 +119,8 @@ func checkNeighbourTables(proc fs.FS) []SysctlProblem {
 		found = append(found, SysctlProblem{"FewNeighbours", fmt.Sprintf(
 			"this node knows %d %s neighbours of %d that it can have, and was out of room %d times since it booted: pods lose each other then: "+
 				"set net.%s.neigh.default.gc_thresh3=%d on the node, or spiderpoolAgent.tuneSysctlConfig=true in the chart",
-			entries, strings.Replace(table.family, "ip", "IP", 1), limit, full, table.family, recommendedNeighbourTableEntries)})
+			entries, strings.Replace(table.family, "ip", "IP", 1), limit, full, table.family, recommendedNeighbourTableEntries),
+			"net." + table.family + ".neigh.default.gc_thresh3"})
 	}
 	return found
 }
@@ -166,7 +177,8 @@ func TuneSysctls(proc string) ([]string, error) {
 		changed = append(changed, fmt.Sprintf("%s=%d", name, value))
 	}
 	files := os.DirFS(proc)
-	if filters, err := fs.Glob(files, "sys/net/ipv4/conf/*/rp_filter"); err == nil {
+	isLoose := readSysctl(files, "sys/net/ipv4/conf/all/rp_filter") == looseRPFilter
+	if filters, err := fs.Glob(files, "sys/net/ipv4/conf/*/rp_filter"); err == nil && !isLoose {
 		for _, path := range filters {
 			if readSysctl(files, path) == 1 {
 				set("sys/net/ipv4/conf/all/rp_filter", looseRPFilter)

@@ -43,6 +43,7 @@ func TestStrictFilterIsFoundWhereItKeepsPodsFromTheNode(t *testing.T) {
 		{"no such settings", nil, both, false},
 		{"no address in the pods' network", map[string]string{all: "1"}, []Interface{on("ens192"), on("eth0", "172.18.0.3/16")}, false},
 		{"no other interface", map[string]string{all: "1"}, []Interface{on("ens192", "10.6.0.11/16")}, false},
+		{"flannel's bridge", map[string]string{all: "1"}, []Interface{on("ens192", "10.6.0.11/16"), on("cni0", "10.244.1.1/24")}, false},
 		{"the node's ends of pods' links", map[string]string{all: "1"}, []Interface{on("ens192", "10.6.0.11/16"), on("veth1", "10.244.0.1/32")}, false},
 	} {
 		got := FindSysctlProblems(files(test.settings), test.interfaces, underlay)
@@ -107,7 +108,7 @@ func TestTuneChangesOnlyWhatLosesPackets(t *testing.T) {
 	write("sys/net/ipv4/conf/eth0/rp_filter", "1\n")
 	write("sys/net/ipv4/neigh/default/gc_thresh3", "1024\n")
 	write("sys/net/ipv6/neigh/default/gc_thresh3", "100000\n")
-	for _, want := range [][]string{{"net.ipv4.conf.all.rp_filter=2", "net.ipv4.neigh.default.gc_thresh3=28160"}, {"net.ipv4.conf.all.rp_filter=2"}} {
+	for _, want := range [][]string{{"net.ipv4.conf.all.rp_filter=2", "net.ipv4.neigh.default.gc_thresh3=28160"}, nil} {
 		if got, err := TuneSysctls(proc); err != nil || !slices.Equal(got, want) {
 			t.Errorf("changed %v, %v; want %v", got, err, want)
 		}

@@ -2,6 +2,8 @@ package kube
 
 import (
 	"context"
+	"strings"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -15,9 +17,24 @@ import (
 // events' source host, empty for the controller. Pass the recorder object references, for example from
 // [PodReference].
 func NewEventRecorder(ctx context.Context, client *Clients, node string) record.EventRecorder {
-	b := record.NewBroadcaster(record.WithContext(ctx))
+	b := record.NewBroadcaster(record.WithContext(ctx), record.WithCorrelatorOptions(record.CorrelatorOptions{SpamKeyFunc: rateLimitKey}))
 	b.StartRecordingToSink(eventSink{ctx, client})
 	return b.NewRecorder(runtime.NewScheme(), corev1.EventSource{Component: "holdfast", Host: node})
+}
+
+// nodeEventWindow is the time after which the events of a Node get a new budget.
+const nodeEventWindow = 20 * time.Second
+
+// rateLimitKey returns the key of the budget from which client-go takes an event. A budget is 25 events, and
+// then one in five minutes. Each object has one budget, except a Node: it lives long, and a new problem of its
+// network must be named at once, however many events it has had.
+func rateLimitKey(e *corev1.Event) string {
+	object := e.InvolvedObject
+	key := []string{object.APIVersion, object.Kind, object.Namespace, object.Name, string(object.UID), e.Type}
+	if object.Kind == "Node" {
+		key = append(key, e.Reason, e.LastTimestamp.Truncate(nodeEventWindow).String())
+	}
+	return strings.Join(key, "/")
 }
 
 // PodReference returns the reference to a pod.

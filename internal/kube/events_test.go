@@ -69,3 +69,26 @@ func TestEventOfAClusterScopedObjectIsInTheDefaultNamespace(t *testing.T) {
 	NewEventRecorder(t.Context(), client, "worker-1").Event(NodeReference("worker-1", "u"), corev1.EventTypeWarning, "Reason", "message")
 	expect(t, requests, "POST /api/v1/namespaces/default/events")
 }
+
+// client-go would let the twenty-sixth event of an object wait for five minutes.
+func TestNewProblemOfANodeIsNamedAfterManyEvents(t *testing.T) {
+	client, requests := server(t)
+	r, node := NewEventRecorder(t.Context(), client, "worker-1"), NodeReference("worker-1", "u")
+	for range 25 {
+		r.Event(node, corev1.EventTypeWarning, "SandboxLeft", "message")
+		<-requests
+	}
+	r.Event(node, corev1.EventTypeWarning, "ForwardingOff", "message")
+	expect(t, requests, "POST /api/v1/namespaces/default/events")
+}
+
+func TestNodeGetsANewBudgetForTheSameEventWithinHalfAMinute(t *testing.T) {
+	for kind, renewed := range map[string]bool{"Node": true, "Pod": false} {
+		first := &corev1.Event{InvolvedObject: corev1.ObjectReference{Kind: kind}, LastTimestamp: metav1.Now()}
+		later := first.DeepCopy()
+		later.LastTimestamp.Time = first.LastTimestamp.Add(25 * time.Second)
+		if got := rateLimitKey(first) != rateLimitKey(later); got != renewed {
+			t.Errorf("a %s gets a new budget: %t, want %t", kind, got, renewed)
+		}
+	}
+}

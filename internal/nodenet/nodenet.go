@@ -24,6 +24,10 @@ type DesiredStateChange struct {
 	Cluster *cni.Coordination `json:"cluster,omitempty"`
 	// Pods are the sandboxes to which the agent had assigned addresses when it connected.
 	Pods []Pod `json:"pods,omitzero"`
+	// Attachments are the interfaces of this node's pods that have addresses from Holdfast.
+	Attachments []Attachment `json:"attachments,omitzero"`
+	// Underlays are the IPv4 subnets of the pools that have a gateway.
+	Underlays []Underlay `json:"underlays,omitzero"`
 
 	// Whole is set if Put is the complete set of routes, so that all other routes are removed. The first
 	// routes on a connection are sent this way.
@@ -45,6 +49,20 @@ type Pod struct {
 	Addrs []netip.Addr `json:"addrs"`
 }
 
+// Attachment is an address on an interface of a pod on this node.
+type Attachment struct {
+	// Netns is the file name of the sandbox's network namespace, as in [Pod].
+	Netns     string     `json:"netns"`
+	Interface string     `json:"interface"`
+	Addr      netip.Addr `json:"addr"`
+}
+
+// Underlay is the subnet of a pool, with the router through which its pods reach other networks.
+type Underlay struct {
+	Subnet  netip.Prefix `json:"subnet"`
+	Gateway netip.Addr   `json:"gateway"`
+}
+
 // Route is a route to pods of another node.
 type Route struct {
 	Destination netip.Prefix `json:"dst"`
@@ -56,6 +74,11 @@ type Route struct {
 type ProblemReport struct {
 	// Problems holds an error message for each current failure.
 	Problems []string `json:"problems,omitempty"`
+	// Forwarding holds a message for each sysctl that keeps the node from forwarding the packets of its pods,
+	// or did so until the container changed it within the last minute.
+	Forwarding []string `json:"forwarding,omitempty"`
+	// WaitsForCIDRs is set if a pod has started without routes to Services, and the agent has not sent Cluster.
+	WaitsForCIDRs bool `json:"waitsForCIDRs,omitempty"`
 	// Apart lists the addresses of the nodes that share no L2 segment with this node. Routes to their pods
 	// lead to this node's gateway instead of to those nodes.
 	Apart []netip.Addr `json:"apart,omitempty"`

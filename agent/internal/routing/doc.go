@@ -4,6 +4,8 @@
 //
 //	network.go   watches the settings, pools and blocks from which the state is computed
 //	problems.go  reports problems to the administrator
+//	sysctls.go   reports kernel settings that make pods lose packets
+//	pacer.go     decides when a problem gets an event
 //	labels.go    labels this node's routed addresses in their blocks
 //	table.go     computes routes from the labels of all blocks, with cover.go and change.go
 //	sender.go    sends the state to the nodenet container

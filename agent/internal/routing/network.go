@@ -1,10 +1,12 @@
 package routing
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
 	"net/netip"
+	"os"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -86,12 +88,12 @@ func New(c Config) *NodeNetworkReconciler {
 	return n
 }
 
-// Run sends routes and coordinator settings to the nodenet container until ctx ends. No request to the agent
-// waits for Run. If Config.Routed names a network, Run watches all IPBlocks in the cluster whose addresses
-// need routes.
+// Run sends routes and coordinator settings to the nodenet container, and reports problems of the node's
+// network, until ctx ends. No request to the agent waits for Run. If Config.Routed names a network, Run
+// watches all IPBlocks in the cluster whose addresses need routes.
 func (n *NodeNetworkReconciler) Run(ctx context.Context) error {
 	if n.Socket == "" {
-		return nil
+		return n.reportSysctls(ctx, os.DirFS("/proc"))
 	}
 	changed, err := n.watchSubnetsAndCoordinators()
 	if err != nil {
@@ -102,12 +104,22 @@ func (n *NodeNetworkReconciler) Run(ctx context.Context) error {
 	group.Go(func() error {
 		return n.sender.Run(ctx, n.Socket, func() []nodenet.Pod { return podsFromJournal(n.Lessee.Entries()) }, reports, n.Log)
 	})
+	group.Go(func() error { return n.reportSysctls(ctx, os.DirFS("/proc")) })
+	group.Go(func() error {
+		for {
+			n.sender.SetAttachments(attachmentsFromJournal(n.Lessee.Entries()))
+			if !clock.Sleep(ctx, problemReportPollPeriod, nil) {
+				return nil
+			}
+		}
+	})
 	group.Go(func() error { n.reportProblems(ctx, reports); return nil })
 	group.Go(func() error {
 		if !watch.WaitForCacheSync(ctx, n.Coordinators, n.Pools) {
 			return nil
 		}
 		n.syncSubnetsAndCoordinatorSettings()
+		n.sender.SetUnderlays(underlaysOf(n.Pools.All()))
 		if n.Routed == "" {
 			n.sender.MarkTableComplete()
 		} else {
@@ -116,19 +128,20 @@ func (n *NodeNetworkReconciler) Run(ctx context.Context) error {
 		// The second sleep batches changes: many pools may change at once, and each pass visits all pools.
 		for clock.Sleep(ctx, maxPoolSyncInterval, changed) && clock.Sleep(ctx, minPoolSyncInterval, nil) {
 			n.syncSubnetsAndCoordinatorSettings()
+			n.sender.SetUnderlays(underlaysOf(n.Pools.All()))
 		}
 		return nil
 	})
 	return group.Wait()
 }
 
-// watchSubnetsAndCoordinators returns a channel that is signalled when a pool's subnet or a SpiderCoordinator
-// changes.
+// watchSubnetsAndCoordinators returns a channel that is signalled when a pool's subnet or gateway, or a
+// SpiderCoordinator changes.
 func (n *NodeNetworkReconciler) watchSubnetsAndCoordinators() (<-chan struct{}, error) {
 	changed := make(chan struct{}, 1)
 	return changed, errors.Join(
 		n.Pools.On(func(was, is *v2beta1.SpiderIPPool) {
-			if was == nil || was.Spec.Subnet != is.Spec.Subnet {
+			if was == nil || was.Spec.Subnet != is.Spec.Subnet || was.Spec.Gateway != is.Spec.Gateway {
 				clock.Wake(changed)
 			}
 		}, func(*v2beta1.SpiderIPPool) { clock.Wake(changed) }),
@@ -220,4 +233,32 @@ func podsFromJournal(entries []lease.Entry) []nodenet.Pod {
 		pods[i].Addrs = append(pods[i].Addrs, e.Addr)
 	}
 	return pods
+}
+
+// attachmentsFromJournal returns the pod interfaces to which the journal's entries assign addresses, sorted by
+// address.
+func attachmentsFromJournal(entries []lease.Entry) []nodenet.Attachment {
+	attachments := []nodenet.Attachment{} // A nil list would make the nodenet container keep its previous one.
+	for _, e := range entries {
+		if _, name, _ := strings.Cut(e.Netns[e.Container], "/"); e.State == lease.Assigned && name != "" {
+			attachments = append(attachments, nodenet.Attachment{Netns: name, Interface: e.Owner.Interface, Addr: e.Addr})
+		}
+	}
+	slices.SortFunc(attachments, func(a, b nodenet.Attachment) int { return a.Addr.Compare(b.Addr) })
+	return attachments
+}
+
+// underlaysOf returns the distinct subnets and gateways of the IPv4 pools that have a gateway, sorted.
+func underlaysOf(pools []*v2beta1.SpiderIPPool) []nodenet.Underlay {
+	underlays := []nodenet.Underlay{} // A nil list would make the nodenet container keep its previous one.
+	for _, pool := range pools {
+		subnet, err := pool.Spec.Prefix()
+		if gateway, _ := netip.ParseAddr(pool.Spec.Gateway); err == nil && gateway.Is4() {
+			underlays = append(underlays, nodenet.Underlay{Subnet: subnet, Gateway: gateway})
+		}
+	}
+	slices.SortFunc(underlays, func(a, b nodenet.Underlay) int {
+		return cmp.Or(a.Gateway.Compare(b.Gateway), a.Subnet.Compare(b.Subnet))
+	})
+	return slices.Compact(underlays)
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net/netip"
+	"reflect"
 	"slices"
 	"time"
 
@@ -18,31 +19,38 @@ import (
 )
 
 // reachabilityCheckPeriod is how often the agent checks why pods of other nodes may be unreachable. The agent also
-// checks at once when the errors reported by the nodenet container change.
-const reachabilityCheckPeriod = 30 * time.Second
+// checks at once when the report of the nodenet container changes.
+const reachabilityCheckPeriod = 10 * time.Second
 
 // maxNamesInEvent is how many pool or node names one event lists.
 const maxNamesInEvent = 5
 
-// reportProblems logs each new problem of the node's network and records it as an event on the Node, until
-// ctx ends.
+// reportProblems logs each problem of the node's network and records it as an event on the Node, until ctx
+// ends.
 func (n *NodeNetworkReconciler) reportProblems(ctx context.Context, reports <-chan nodenet.ProblemReport) {
-	var known, errors []string
+	var pacer eventPacer
+	var last nodenet.ProblemReport
+	node := kube.NodeReference(n.Node.Name, n.Node.UID)
 	var checked time.Time
 	for {
 		select {
 		case r := <-reports:
-			if slices.Equal(r.Problems, errors) && time.Since(checked) < reachabilityCheckPeriod {
+			if reflect.DeepEqual(r, last) && time.Since(checked) < reachabilityCheckPeriod {
 				continue
 			}
-			now := n.listProblems(r)
-			for _, problem := range now {
-				if !slices.Contains(known, problem) {
+			for _, problem := range n.listProblems(r) {
+				if pacer.isDue(problem) {
 					n.Log.Warn("the node's network is not in the desired state", "problem", problem)
-					n.Events.Event(kube.NodeReference(n.Node.Name, n.Node.UID), corev1.EventTypeWarning, "NodeNetwork", problem)
+					n.Events.Event(node, corev1.EventTypeWarning, "NodeNetwork", problem)
 				}
 			}
-			known, errors, checked = now, r.Problems, time.Now()
+			for _, problem := range r.Forwarding {
+				if pacer.isDue(problem) {
+					n.Events.Event(node, corev1.EventTypeWarning, "ForwardingOff", problem)
+				}
+			}
+			pacer.endCheck()
+			last, checked = r, time.Now()
 		case <-ctx.Done():
 			return
 		}
@@ -54,6 +62,10 @@ func (n *NodeNetworkReconciler) reportProblems(ctx context.Context, reports <-ch
 func (n *NodeNetworkReconciler) listProblems(r nodenet.ProblemReport) []string {
 	now := slices.Concat(r.Problems, n.describeConflictingRoutes(r.Taken))
 	n.sender.WithTable(func(t *Table) { now = append(now, describeL2SegmentSplit(t.OtherNodesByNextHop(), r.Apart)...) })
+	if r.WaitsForCIDRs && n.Coordinators.HasSynced() && n.Coordinator() == nil {
+		now = append(now, "pods have started on this node without routes to Services, because there is no SpiderCoordinator. "+
+			"Create one, as `helm upgrade` does, and these pods get their routes")
+	}
 	own, err := host.Addresses()
 	if err != nil {
 		own = nil // The check of the node's interfaces is then skipped.

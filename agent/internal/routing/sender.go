@@ -39,13 +39,40 @@ type DesiredStateSender struct {
 	// still have to be sent.
 	settings       *cni.Coordination
 	settingsUnsent bool
-	table          *Table
+	// attachments and underlays are lists that the nodenet container gets as a whole.
+	attachments sentList[nodenet.Attachment]
+	underlays   sentList[nodenet.Underlay]
+	table       *Table
 	// tableComplete is set once the table holds all blocks. fullTableSent is set once all routes have been
 	// sent on the current connection, which makes the nodenet container remove any other routes.
 	tableComplete, fullTableSent bool
 	// lastSentRoutes has an entry for each block with unsent changes. The entry holds the block's routes as
 	// they were last sent to the nodenet container.
 	lastSentRoutes map[netip.Prefix][]nodenet.Route
+}
+
+// sentList is a list that is sent again after each change. Its items are nil until they are known.
+type sentList[T comparable] struct {
+	items  []T
+	unsent bool
+}
+
+// set replaces the items, and reports whether they have changed.
+func (l *sentList[T]) set(items []T) bool {
+	if l.items != nil && slices.Equal(l.items, items) {
+		return false
+	}
+	l.items, l.unsent = items, true
+	return true
+}
+
+// takeUnsent returns the items and marks them as sent. It returns nil if they have been sent before.
+func (l *sentList[T]) takeUnsent() []T {
+	if !l.unsent {
+		return nil
+	}
+	l.unsent = false
+	return l.items
 }
 
 // NewDesiredStateSender returns a Sender for a node. Its routing table is empty at first.
@@ -60,6 +87,24 @@ func (s *DesiredStateSender) SetCoordinatorSettings(c *cni.Coordination) {
 	// Unchanged settings are not sent again, because each update makes the nodenet container visit every pod.
 	if !reflect.DeepEqual(s.settings, c) {
 		s.settings, s.settingsUnsent = c, true
+		clock.Wake(s.wake)
+	}
+}
+
+// SetAttachments sets the interfaces of this node's pods that have addresses from Holdfast.
+func (s *DesiredStateSender) SetAttachments(attachments []nodenet.Attachment) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.attachments.set(attachments) {
+		clock.Wake(s.wake)
+	}
+}
+
+// SetUnderlays sets the subnets and gateways of the pools.
+func (s *DesiredStateSender) SetUnderlays(underlays []nodenet.Underlay) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.underlays.set(underlays) {
 		clock.Wake(s.wake)
 	}
 }
@@ -169,6 +214,7 @@ func (s *DesiredStateSender) runConnection(ctx context.Context, socket string, p
 	defer client.Close()
 	s.mu.Lock()
 	s.settingsUnsent, s.fullTableSent = true, false
+	s.attachments.unsent, s.underlays.unsent = true, true
 	s.mu.Unlock()
 	next := s.takeUnsentChange()
 	for next.Pods = pods(); ; next = s.takeUnsentChange() {
@@ -190,6 +236,7 @@ func (s *DesiredStateSender) takeUnsentChange() (c nodenet.DesiredStateChange) {
 	if s.settingsUnsent {
 		c.Cluster, s.settingsUnsent = s.settings, false
 	}
+	c.Attachments, c.Underlays = s.attachments.takeUnsent(), s.underlays.takeUnsent()
 	switch {
 	case !s.tableComplete:
 		return c

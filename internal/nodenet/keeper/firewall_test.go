@@ -22,8 +22,8 @@ func TestFirewallThatDropsForwardedPacketsIsOpenedForPods(t *testing.T) {
 	})
 	looks := func(when string, want bool, rules int) {
 		t.Helper()
-		changed, err := f.addMissingRules()
-		if err != nil || changed != want {
+		chains, err := f.addMissingRules(func() []string { return nil })
+		if changed := len(chains) > 0; err != nil || changed != want {
 			t.Errorf("%s: the firewall was opened: %t, %v; want %t", when, changed, err, want)
 		}
 		table := &nftables.Table{Name: "filter", Family: nftables.TableFamilyIPv4}

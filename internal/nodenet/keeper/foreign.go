@@ -20,6 +20,8 @@ type nextHop struct {
 	linkIndex int
 	// protocol identifies the program that added the route.
 	protocol netlink.RouteProtocol
+	// discards is set for the route types blackhole, unreachable and prohibit.
+	discards bool
 }
 
 // add inserts a kernel route. If several routes have the same destination, the first is kept: the kernel
@@ -33,6 +35,7 @@ func (v *otherProgramsRoutes) add(destination netip.Prefix, r *netlink.Route) {
 		gateway, link = r.MultiPath[0].Gw, r.MultiPath[0].LinkIndex
 	}
 	h := nextHop{linkIndex: link, protocol: r.Protocol}
+	h.discards = r.Type == unix.RTN_BLACKHOLE || r.Type == unix.RTN_UNREACHABLE || r.Type == unix.RTN_PROHIBIT
 	h.gateway, _ = netipx.FromStdIP(gateway)
 	v.Insert(destination, h)
 }
@@ -62,6 +65,9 @@ func (v *otherProgramsRoutes) findCoveringRoute(destination netip.Prefix) (cover
 
 // describeRoute returns the route to a destination as text.
 func (h nextHop) describeRoute(destination netip.Prefix) string {
+	if h.discards {
+		return fmt.Sprintf("%s, which discards packets, protocol %s", destination, h.protocol)
+	}
 	if h.gateway.IsValid() {
 		return fmt.Sprintf("%s via %s, protocol %s", destination, h.gateway, h.protocol)
 	}

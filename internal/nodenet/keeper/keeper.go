@@ -2,12 +2,17 @@
 // nodenet). It is all that runs in the node-network container, which has the privileges for that
 // (CAP_NET_ADMIN, CAP_SYS_ADMIN) but no token for the API server.
 //
-//	keeper.go    reconciles the node and its pods after each change
-//	routes.go    maintains the routes to the pods of other nodes
-//	foreign.go   indexes the routes of other programs
-//	notify.go    reads the kernel's netlink notifications
-//	firewall.go  accepts the packets of pods in iptables
-//	conf.go      restores the container runtime's CNI configuration files
+//	keeper.go       reconciles the node and its pods after each change
+//	routes.go       maintains the routes to the pods of other nodes
+//	foreign.go      indexes the routes of other programs
+//	notify.go       reads the kernel's netlink notifications
+//	checks.go       looks for settings of the node that make pods lose packets, with podrouting.go
+//	forwarding.go   checks and restores the forwarding sysctls
+//	rules.go        finds routing rules of other programs that divert the packets of pods
+//	returnroute.go  lets pods of other nodes pass a strict rp_filter
+//	firewall.go     accepts the packets of pods in the forward chains, with bridges.go
+//	firewalld.go    finds pods that firewalld does not trust
+//	conf.go         restores the container runtime's CNI configuration files
 //
 // The keeper stores nothing. Each CNI ADD of the coordinator plugin saves its request on disk, and the keeper
 // learns from these requests how each pod is connected ([coordinator.Upkeep]).
@@ -51,6 +56,11 @@ type Options struct {
 	RequestsDir string
 	// ConfDir is the runtime's CNI configuration directory.
 	ConfDir string
+	// ProcDir is a directory that has the node's /proc/sys/net as sys/net. If it is empty, the keeper neither
+	// reads nor writes sysctls.
+	ProcDir string
+	// TuneSysctls makes the keeper maintain the values that the container tune-node has set.
+	TuneSysctls bool
 	// Print writes a line to the log.
 	Print func(line string)
 }
@@ -61,8 +71,7 @@ type Keeper struct {
 	pods          *coordinator.Upkeep
 	routes        *routeManager
 	notifications *netlink.Conn
-	// firewall is nil where the kernel has no nftables.
-	firewall *firewall
+	checks        *nodeChecker
 	// podsChanged and routesChanged wake the reconcile loops for local pods and for routes to other nodes.
 	podsChanged, routesChanged chan struct{}
 
@@ -74,6 +83,8 @@ type Keeper struct {
 	// reconcileProblem is the error message of the last reconcile. confProblem describes what is wrong with
 	// the runtime's CNI configuration files.
 	reconcileProblem, confProblem string
+	// podsWaitForCIDRs is set if the last reconcile found a pod without routes to Services.
+	podsWaitForCIDRs bool
 }
 
 // New returns the keeper of the network namespace in which it is called.
@@ -84,10 +95,13 @@ func New(o Options) (*Keeper, error) {
 	}
 	pods.Requests = o.RequestsDir
 	k := &Keeper{Options: o, pods: pods, podsChanged: make(chan struct{}, 1), routesChanged: make(chan struct{}, 1)}
-	k.firewall, _ = newFirewall()
-	if k.routes, err = newRouteManager(); err == nil {
-		k.notifications, err = routingSubscription().open()
+	if k.routes, err = newRouteManager(); err != nil {
+		return nil, err
 	}
+	if k.checks, err = newNodeChecker(o, k.routes); err != nil {
+		return nil, err
+	}
+	k.notifications, err = routingSubscription().open()
 	return k, err
 }
 
@@ -118,9 +132,7 @@ func (k *Keeper) Run(ctx context.Context) error {
 	group.Go(func() error { k.runPodReconcileLoop(ctx, hasPods); return nil })
 	group.Go(func() error { k.runRouteRestoreLoop(ctx); return nil })
 	group.Go(func() error { k.runCNIConfigRestoreLoop(ctx); return nil })
-	if k.firewall != nil {
-		group.Go(func() error { return k.firewall.keepAcceptRules(ctx, k.Print) })
-	}
+	group.Go(func() error { return k.checks.run(ctx) })
 	return group.Wait()
 }
 
@@ -139,9 +151,11 @@ func (k *Keeper) apply(c nodenet.DesiredStateChange) nodenet.ProblemReport {
 	if k.recordsChanged {
 		clock.Wake(k.podsChanged)
 	}
-	problems := []string{k.reconcileProblem, k.confProblem}
+	problems, waiting := []string{k.reconcileProblem, k.confProblem}, k.podsWaitForCIDRs
 	k.mu.Unlock()
 	report := k.routes.apply(c)
+	report.WaitsForCIDRs = waiting
+	k.checks.apply(c, &report)
 	report.Problems = append(report.Problems, slices.DeleteFunc(problems, func(p string) bool { return p == "" })...)
 	return report
 }
@@ -149,9 +163,11 @@ func (k *Keeper) apply(c nodenet.DesiredStateChange) nodenet.ProblemReport {
 // runRouteRestoreLoop restores the routes to pods of other nodes, periodically and after each relevant kernel
 // notification, until ctx ends.
 func (k *Keeper) runRouteRestoreLoop(ctx context.Context) {
-	for clock.Sleep(ctx, fullReconcileInterval, k.routesChanged) && clock.Sleep(ctx, minReconcileDebounce, nil) {
+	for interval := fullReconcileInterval; clock.Sleep(ctx, interval, k.routesChanged) && clock.Sleep(ctx, minReconcileDebounce, nil); {
+		interval = fullReconcileInterval
 		if err := k.routes.restoreLostRoutes(); err != nil {
 			k.Print(fmt.Sprintf("restore the routes to pods of other nodes: %v", err))
+			interval = reconcileRetryInterval
 		}
 	}
 }
@@ -162,7 +178,12 @@ func (k *Keeper) runRouteRestoreLoop(ctx context.Context) {
 // coordinator plugin has set up.
 func (k *Keeper) runPodReconcileLoop(ctx context.Context, hasPods chan<- struct{}) {
 	pause := minReconcileDebounce
+	var lastFull time.Time
 	for all := true; ctx.Err() == nil; {
+		// On a busy node, changes never leave a whole interval without a reconcile.
+		if all = all || time.Since(lastFull) >= fullReconcileInterval; all {
+			lastFull = time.Now()
+		}
 		corrected, err := k.reconcileNodeAndPods(all)
 		interval := fullReconcileInterval
 		switch {
@@ -208,7 +229,7 @@ func (k *Keeper) reconcileNodeAndPods(allPods bool) (corrected bool, err error) 
 		k.Print(problem)
 	}
 	k.mu.Lock()
-	k.reconcileProblem = problem
+	k.reconcileProblem, k.podsWaitForCIDRs = problem, k.pods.WaitsForCIDRs()
 	k.mu.Unlock()
 	return len(done) > 0, err
 }

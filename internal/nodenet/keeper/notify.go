@@ -39,12 +39,13 @@ func bpfMessageType(t uint16) uint32 {
 	return uint32(binary.BigEndian.Uint16(binary.NativeEndian.AppendUint16(nil, t)))
 }
 
-// routingSubscription selects changes of links, addresses, rules and routes, and deleted neighbours. It omits the
-// routes that this package adds.
+// routingSubscription selects changes of links, addresses, rules, routes and the sysctls of interfaces, and
+// deleted neighbours. It omits the routes that this package adds.
 func routingSubscription() netlinkSubscription {
 	return netlinkSubscription{unix.NETLINK_ROUTE, []uint32{
 		unix.RTNLGRP_LINK, unix.RTNLGRP_NEIGH, unix.RTNLGRP_IPV4_IFADDR, unix.RTNLGRP_IPV6_IFADDR,
 		unix.RTNLGRP_IPV4_ROUTE, unix.RTNLGRP_IPV6_ROUTE, unix.RTNLGRP_IPV4_RULE, unix.RTNLGRP_IPV6_RULE,
+		unix.RTNLGRP_IPV4_NETCONF, unix.RTNLGRP_IPV6_NETCONF,
 	}, []bpf.Instruction{
 		bpf.LoadAbsolute{Off: netlinkMessageTypeOffset, Size: 2},
 		bpf.JumpIf{Cond: bpf.JumpEqual, Val: bpfMessageType(unix.RTM_NEWNEIGH), SkipTrue: 4},
@@ -151,13 +152,20 @@ func receiveNotifications(ctx context.Context, conn *netlink.Conn, handle func(.
 // wakeAffectedReconcileLoops wakes the reconcile loop for local pods, the loop for routes to other nodes, or both,
 // depending on what the netlink messages may affect. A call without messages wakes both loops. Local pods
 // depend on the coordinator plugin's routes. They also depend on the default routes, which determine the
-// node's source address.
+// node's source address. A changed rule or sysctl also wakes the node's checks.
 func (k *Keeper) wakeAffectedReconcileLoops(messages ...netlink.Message) {
 	if len(messages) == 0 {
 		clock.Wake(k.podsChanged)
 		clock.Wake(k.routesChanged)
 	}
 	for _, m := range messages {
+		switch m.Header.Type {
+		case unix.RTM_NEWNETCONF:
+			clock.Wake(k.checks.wake)
+			continue
+		case unix.RTM_NEWRULE, unix.RTM_DELRULE:
+			clock.Wake(k.checks.wake)
+		}
 		if m.Header.Type != unix.RTM_NEWROUTE && m.Header.Type != unix.RTM_DELROUTE {
 			clock.Wake(k.podsChanged)
 			continue

@@ -63,14 +63,35 @@ func newRouteManager() (*routeManager, error) {
 
 // needsSyncAfterRouteChange reports whether the routes must be synced after a kernel route has changed. A
 // sync is needed if the agent has asked for that route, or if it is another program's route to more than one
-// address. Host routes of other programs are ignored, because each pod of the node has some.
+// address. A host route of another program counts only for an address that belongs to another node, because
+// each pod of this node has such a route.
 func (r *routeManager) needsSyncAfterRouteChange(destination netip.Prefix, protocol int) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	_, wanted := r.desired[destination]
 	isDesired := wanted && protocol == RouteProtocolNumber
 	isForeignNetwork := len(r.desired) > 0 && protocol != RouteProtocolNumber && !destination.IsSingleIP()
-	return isDesired || isForeignNetwork
+	via, _ := r.desiredNextHop(destination.Addr())
+	_, wasTaken := r.report.Taken[destination]
+	isForeignHost := protocol != RouteProtocolNumber && via.IsValid()
+	return isDesired || isForeignNetwork || isForeignHost || wasTaken
+}
+
+// desiredNextHop returns the node to which the agent wants an address routed, and whether any desired route
+// covers the address. The caller holds r.mu.
+func (r *routeManager) desiredNextHop(addr netip.Addr) (via netip.Addr, wanted bool) {
+	for bits := addr.BitLen(); bits >= addr.BitLen()-hostBitsPerIPBlock && !wanted; bits-- {
+		via, wanted = r.desired[netip.PrefixFrom(addr, bits).Masked()]
+	}
+	return via, wanted
+}
+
+// isRoutedAddress reports whether an address belongs to the routed network.
+func (r *routeManager) isRoutedAddress(addr netip.Addr) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	_, wanted := r.desiredNextHop(addr)
+	return wanted
 }
 
 // restoreLostRoutes syncs the kernel's routes with the desired routes. It does nothing until the agent has
@@ -81,7 +102,11 @@ func (r *routeManager) restoreLostRoutes() error {
 	if r.desired == nil {
 		return nil
 	}
-	return r.syncKernelRoutes()
+	err := r.syncKernelRoutes()
+	if err != nil {
+		r.report.Problems = []string{err.Error()}
+	}
+	return err
 }
 
 // apply installs and removes the routes of a change, and returns a report on all routes.
@@ -117,7 +142,7 @@ func (r *routeManager) apply(c nodenet.DesiredStateChange) nodenet.ProblemReport
 // nil. The caller holds r.mu.
 func (r *routeManager) currentReportWithError(err error) nodenet.ProblemReport {
 	report := r.report
-	report.Taken = maps.Clone(report.Taken)
+	report.Taken, report.Problems = maps.Clone(report.Taken), slices.Clone(report.Problems)
 	if err != nil {
 		report.Problems = append(report.Problems, err.Error())
 	}
@@ -202,22 +227,17 @@ func (r *routeManager) toKernelRoute(route nodenet.Route) *netlink.Route {
 	return newKernelRoute(route.Destination, &h)
 }
 
-// reportForeignHostRoutes adds to r.report each host route of another program that leads to a different node
-// than the agent asks for. Such a route wins over this package's route. Routes without a gateway are skipped,
-// because they lead to the pods of this node.
+// reportForeignHostRoutes adds to r.report each host route of another program that discards packets, or
+// leads to a different node than the agent asks for. Such a route wins over this package's route.
 func (r *routeManager) reportForeignHostRoutes() {
 	for destination, h := range r.foreign.All() {
-		if !destination.IsSingleIP() || !h.gateway.IsValid() {
+		leadsToLocalPod := !h.gateway.IsValid() && !h.discards
+		if !destination.IsSingleIP() || leadsToLocalPod {
 			continue
 		}
-		for bits := destination.Bits(); bits >= destination.Bits()-hostBitsPerIPBlock; bits-- {
-			via, wanted := r.desired[netip.PrefixFrom(destination.Addr(), bits).Masked()]
-			if wanted && via != h.gateway {
-				r.reportForeignRoute(destination, h)
-			}
-			if wanted {
-				break
-			}
+		via, wanted := r.desiredNextHop(destination.Addr())
+		if leadsElsewhere := h.discards || via != h.gateway; wanted && leadsElsewhere {
+			r.reportForeignRoute(destination, h)
 		}
 	}
 }
