@@ -1,6 +1,7 @@
 package charts_test
 
 import (
+	"slices"
 	"testing"
 
 	admissionv1 "k8s.io/api/admissionregistration/v1"
@@ -38,6 +39,19 @@ func multusClaims(t *testing.T, c *chart) {
 	})
 	claim(t, "its entry point cannot remove the node's configuration", func(t *testing.T) {
 		hasFlag(t, c.render(t).container(t, multus, "multus"), "--cni-conf-dir", "/run/multus")
+	})
+	claim(t, "its keeper and the node's keeper see whether the plugin of a mesh is installed", func(t *testing.T) {
+		r := c.render(t)
+		const binDir = "/host/opt/cni/bin"
+		isBinDir := func(m corev1.VolumeMount) bool { return m.Name == "cni-bin" && m.MountPath == binDir && m.ReadOnly }
+		config := r.container(t, multus, "config")
+		equal(t, "variable of config", slices.Contains(config.Env, corev1.EnvVar{Name: "HOLDFAST_MESH_BIN_DIR", Value: binDir}), true)
+		equal(t, "mount of config", slices.ContainsFunc(config.VolumeMounts, isBinDir), true)
+		equal(t, "mount of node-network", slices.ContainsFunc(r.container(t, agent, "node-network").VolumeMounts, isBinDir), true)
+	})
+	claim(t, "without it, the node's keeper can write to a CNI directory of another user", func(t *testing.T) {
+		added := c.render(t, noMultus, ownCNI).container(t, agent, "node-network").SecurityContext.Capabilities.Add
+		equal(t, "DAC_OVERRIDE", slices.Contains(added, "DAC_OVERRIDE"), true)
 	})
 	claim(t, "it can be left out", func(t *testing.T) {
 		equal(t, "DaemonSets", c.render(t, noMultus).keys("DaemonSet/"), []string{agent, controller})

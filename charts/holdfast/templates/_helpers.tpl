@@ -53,9 +53,10 @@ because some installers change the owner of these directories. */ -}}
 {{- end }}
 
 {{- /* The container that changes the network of the node (NET_ADMIN) and enters the network
-namespaces of its pods (SYS_ADMIN), and hears when addresses change there (NET_BROADCAST). */ -}}
+namespaces of its pods (SYS_ADMIN), and hears when addresses change there (NET_BROADCAST).
+Without Multus, it also maintains Holdfast's file in a CNI directory that another user may own. */ -}}
 {{- define "holdfast.networkSecurityContext" -}}
-{{ include "holdfast.securityContext" . | replace "drop: [ALL]" "drop: [ALL]\n  add: [NET_ADMIN, NET_BROADCAST, SYS_ADMIN]" }}
+{{ include "holdfast.securityContext" . | replace "drop: [ALL]" "drop: [ALL]\n  add: [NET_ADMIN, NET_BROADCAST, SYS_ADMIN]" | replace "NET_ADMIN" (include "holdfast.ownConf" . | empty | ternary "NET_ADMIN" "DAC_OVERRIDE, NET_ADMIN") }}
 {{- end }}
 
 {{- /* The configuration list of `cni`, as JSON. */ -}}

@@ -212,6 +212,10 @@ spec:
               readOnly: true
             - name: cni-conf
               mountPath: /host/etc/cni/net.d
+            # The binary of a service mesh's plugin shows whether the mesh is still installed.
+            - name: cni-bin
+              mountPath: /host/opt/cni/bin
+              readOnly: true
         {{- end }}
       volumes:
         {{- include "holdfast.tokenVolume" . | nindent 8 }}
