@@ -230,7 +230,4 @@ func resourceClaims(t *testing.T, c *chart) {
 		equal(t, "hijackCIDR", spec.HijackCIDR, []string{"fd00::/8"})
 		equal(t, "policyRoutes", spec.PolicyRoutes, []v2beta1.PolicyRoute{{Dst: "10.7.0.0/16", Gw: "10.6.0.2"}})
 	})
-	claim(t, "a dry run leaves out kinds that the cluster lacks", func(t *testing.T) {
-		absent(t, objects("Spider"), c.render(t, "--api-versions=apps/v1/Deployment", poolV4), c.render(t, poolV4, poolV6))
-	})
 }

@@ -126,7 +126,7 @@ func refuses(t *testing.T, s server) {
 	for kind, objects := range wrongObjects() {
 		for _, o := range objects {
 			err := s.create(t, request{kind, o.name, o.spec}, true)
-			if err == nil || !strings.Contains(err.Error(), o.want) {
+			if err == nil || !hasMessage(err, o.want) {
 				t.Errorf("%s %s: the error is %v\nwant %s", kind, o.spec, err, o.want)
 			}
 		}
@@ -182,7 +182,7 @@ func refusesChanges(t *testing.T, s server) {
 			t.Fatal(err)
 		}
 		err := s.patch(t, test.request, "", test.patch)
-		if (err == nil) != (test.want == "") || err != nil && !strings.Contains(err.Error(), test.want) {
+		if (err == nil) != (test.want == "") || err != nil && !hasMessage(err, test.want) {
 			t.Errorf("%s %s: the error is %v\nwant %q", test.kind, test.patch, err, test.want)
 		}
 	}

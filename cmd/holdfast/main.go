@@ -3,6 +3,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"os"
@@ -25,7 +26,9 @@ var version string
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
-	if err := newApp().RunContext(ctx, argsWithFallbackCommand(os.Args, os.Getenv("HOLDFAST_COMMAND"))); err != nil {
+	// The second variable names commands that are newer than the first. Images that know only the first ignore it.
+	command := cmp.Or(os.Getenv("HOLDFAST_COMMAND"), os.Getenv("HOLDFAST_HOOK"))
+	if err := newApp().RunContext(ctx, argsWithFallbackCommand(os.Args, command)); err != nil {
 		fmt.Fprintln(os.Stderr, "holdfast:", err)
 		os.Exit(1)
 	}
@@ -62,6 +65,8 @@ func newApp() *cli.App {
 			},
 			awaitAgentsCommand(),
 			installCRDsCommand(),
+			saveEditsCommand(),
+			restoreEditsCommand(),
 			releaseAddressCommand(),
 			{
 				Name: "tune-node", Usage: "change kernel settings with which this node loses packets of pods",

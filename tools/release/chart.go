@@ -147,7 +147,7 @@ const onlyForHelm = "# Source: holdfast/templates/await-agents.yaml\n"
 // manifest renders the chart with its defaults.
 func (r release) manifest(ctx context.Context) error {
 	rendered, err := output(exec.CommandContext(ctx, r.helm, "template", "holdfast", r.file(r.chartFile()),
-		"--namespace", "kube-system", "--include-crds", "--kube-version", "1.34.0"))
+		"--namespace", "kube-system", "--include-crds", "--kube-version", "1.31.0"))
 	if err != nil {
 		return err
 	}

@@ -485,12 +485,11 @@ spec:
                 - message: write the subnet with its first address and in the usual
                     form, like 10.6.0.0/16 and not 10.6.0.1/16, fd00:6::/112 and not
                     FD00:6:0::/112
-                  rule: '!isCIDR(self) || (cidr(self) == cidr(self).masked() && string(cidr(self))
-                    == self)'
+                  rule: '!isCIDR(self) || string(cidr(self).masked()) == self'
                 - message: 'subnet cannot be changed: create another pool for another
                     network'
-                  rule: self == oldSelf || !isCIDR(self) || !isCIDR(oldSelf) || cidr(self).containsCIDR(oldSelf)
-                    || cidr(oldSelf).containsCIDR(self)
+                  rule: self == oldSelf || !isCIDR(self) || !isCIDR(oldSelf) || cidr(self).containsIP(cidr(oldSelf).ip())
+                    || cidr(oldSelf).containsIP(cidr(self).ip())
             required:
             - subnet
             type: object

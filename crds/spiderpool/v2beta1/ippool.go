@@ -111,8 +111,8 @@ type IPPoolSpec struct {
 	// +required
 	// +kubebuilder:validation:MaxLength=43
 	// +kubebuilder:validation:XValidation:rule="isCIDR(self)",message="want a network like 10.6.0.0/16 or fd00:6::/112"
-	// +kubebuilder:validation:XValidation:rule="!isCIDR(self) || (cidr(self) == cidr(self).masked() && string(cidr(self)) == self)",message="write the subnet with its first address and in the usual form, like 10.6.0.0/16 and not 10.6.0.1/16, fd00:6::/112 and not FD00:6:0::/112"
-	// +kubebuilder:validation:XValidation:rule="self == oldSelf || !isCIDR(self) || !isCIDR(oldSelf) || cidr(self).containsCIDR(oldSelf) || cidr(oldSelf).containsCIDR(self)",message="subnet cannot be changed: create another pool for another network"
+	// +kubebuilder:validation:XValidation:rule="!isCIDR(self) || string(cidr(self).masked()) == self",message="write the subnet with its first address and in the usual form, like 10.6.0.0/16 and not 10.6.0.1/16, fd00:6::/112 and not FD00:6:0::/112"
+	// +kubebuilder:validation:XValidation:rule="self == oldSelf || !isCIDR(self) || !isCIDR(oldSelf) || cidr(self).containsIP(cidr(oldSelf).ip()) || cidr(oldSelf).containsIP(cidr(self).ip())",message="subnet cannot be changed: create another pool for another network"
 	Subnet string `json:"subnet"`
 
 	// IPs are the addresses of the pool: single addresses (10.6.168.101) and

@@ -78,7 +78,7 @@ func (s *cachingCIDRFinder) findPodAndServiceCIDRs(ctx context.Context, podCIDRT
 		return nil, nil, err
 	}
 	services, err = s.cidrsOfFirstNonEmptySource(ctx, s.sources.serviceCIDRsSource(),
-		s.sources.kubeadmSource(selectServiceCIDRs), s.sources.controllerManagerSource(selectServiceCIDRs))
+		s.sources.kubeadmSource(selectServiceCIDRs), s.sources.controllerManagerSource(selectServiceCIDRs), s.sources.refusedServiceSource())
 	if err == nil && len(services) == 0 {
 		err = undeterminedCIDRErrorf("the Service CIDR is unknown: there is no ServiceCIDR, ConfigMap %s has no networking.serviceSubnet, and no pod of kube-controller-manager has --service-cluster-ip-range. Set networking.serviceSubnet in the ConfigMap", kubeadmConfigMapName)
 	}

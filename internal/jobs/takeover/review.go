@@ -22,7 +22,7 @@ import (
 )
 
 // minKubernetesVersion is the oldest version of the API server that Holdfast supports.
-const minKubernetesVersion = "1.34.0"
+const minKubernetesVersion = "1.31.0"
 
 // Spiderpool puts these labels on pools that it creates from a SpiderSubnet. Holdfast does not act on them.
 const (

@@ -48,7 +48,7 @@ func TestUnsupportedFeaturesAreFoundWhereTheyAreUsed(t *testing.T) {
 }
 
 func TestFirstPatchOfAManagedClusterIsNewEnough(t *testing.T) {
-	for version, findings := range map[string]int{"v1.34.0-gke.100": 0, "v1.34.0": 0, "v1.33.9-gke.100": 1} {
+	for version, findings := range map[string]int{"v1.31.0-gke.100": 0, "v1.31.0": 0, "v1.30.9-gke.100": 1} {
 		if found := takeover.ReviewSwitchToHoldfast(&takeover.ClusterSnapshot{Version: version}); len(found) != findings {
 			t.Errorf("%s: %v", version, found)
 		}
