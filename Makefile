@@ -82,6 +82,11 @@ manual: $(BIN)/gotestsum ## the manual's commands of install, upgrade, takeover 
 	@mkdir -p $(RESULTS)
 	cd kind/test && $(BIN)/gotestsum --format standard-verbose --jsonfile $(RESULTS)/manual.json -- -vet=off -count 1 -timeout 60m -run Manual ./...
 
+.PHONY: neighbours
+neighbours: $(BIN)/gotestsum ## Holdfast beside real flannel, kube-router, Istio, CloudNativePG and Argo CD, with the oldest and newest Kubernetes and Helm (needs micromamba; replaces the kind cluster)
+	@mkdir -p $(RESULTS)
+	$(BIN)/gotestsum --format standard-verbose --jsonfile $(RESULTS)/neighbours.json -- -tags e2e -vet=off -count 1 -timeout 3h ./e2e/neighbours
+
 .PHONY: conformance
 conformance: demo ## Kubernetes' conformance tests of the network, with all pods on the default network, then on the underlay (15 min; the first time 30 more)
 	@e2e/conformance/run

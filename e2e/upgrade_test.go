@@ -20,23 +20,11 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/compat"
 )
 
-// loadRelease builds the image of the release in its second argument, and copies it to the nodes. It leaves the
-// release's tree in the directory of the first argument.
-const loadRelease = `
-set -euo pipefail
-git archive "$2" | tar --extract --directory "$1"
-if ! docker image inspect "holdfast:$2" >/dev/null 2>&1; then
-	env -u MAKEFLAGS -u MAKELEVEL make --no-print-directory -C "$1" image IMAGE="holdfast:$2"
-fi
-kind/load "holdfast:$2"`
-
 // installRelease puts an earlier release in the place of this one. The records of addresses stay.
 func (s *scenario) installRelease(release string) {
 	s.Helper()
 	dir := s.TempDir()
-	if printed, err := s.cluster.Command(s.ctx, "bash", "-c", loadRelease, "bash", dir, release).CombinedOutput(); err != nil {
-		s.Fatalf("build release %s: %v: %s", release, err, printed)
-	}
+	s.must(s.cluster.LoadRelease(s.ctx, release, dir))
 	s.Cleanup(func() { upgrade(s.T) })
 	s.helm("uninstall", cluster.Release, "--wait")
 	s.must(s.kubectl("", "apply", "--server-side", "--force-conflicts", "--filename", dir+"/charts/holdfast/crds"))

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net/netip"
+	"slices"
 	"strings"
 	"time"
 
@@ -41,12 +42,16 @@ func newDemo(out io.Writer) (*demo, error) {
 	return &demo{cluster: c, out: out, held: map[string]netip.Addr{}}, nil
 }
 
-func (d *demo) run(ctx context.Context) error {
+func (d *demo) run(ctx context.Context, installed bool) error {
 	started := time.Now()
-	for _, step := range []func(context.Context) error{
-		d.clean, d.install, d.createNetwork, d.createPool, d.createStatefulSet, d.restartTwo,
+	steps := []func(context.Context) error{
+		d.createNetwork, d.createPool, d.createStatefulSet, d.restartTwo,
 		d.scaleUp, d.restartThree, d.scaleDown, d.swapNodes, d.ping,
-	} {
+	}
+	if !installed {
+		steps = slices.Insert(steps, 0, d.clean, d.install)
+	}
+	for _, step := range steps {
 		if err := step(ctx); err != nil {
 			return err
 		}

@@ -6,6 +6,7 @@ package main
 
 import (
 	"context"
+	"flag"
 	"fmt"
 	"os"
 	"os/signal"
@@ -15,9 +16,11 @@ import (
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
+	installed := flag.Bool("installed", false, "use the Holdfast that the cluster has, whoever has installed it")
+	flag.Parse()
 	d, err := newDemo(os.Stdout)
 	if err == nil {
-		err = d.run(ctx)
+		err = d.run(ctx, *installed)
 	}
 	if err != nil {
 		fmt.Fprintf(os.Stderr, "\n!!! The demo failed: %v\n", err)

@@ -53,6 +53,7 @@ func (d *demo) install(ctx context.Context) error {
 		}
 	}
 	_, err := d.typed(ctx, getNodes)
+	fmt.Fprintf(d.out, "(CoreDNS has its addresses from the pool default-v4-ippool.)\n\n")
 	return err
 }
 
@@ -87,7 +88,6 @@ func (d *demo) createStatefulSet(ctx context.Context) error {
 	if err := d.awaitPool(ctx, 2); err != nil {
 		return err
 	}
-	fmt.Fprintf(d.out, "(default-v4-ippool is where CoreDNS has its addresses from.)\n\n")
 	if err := d.awaitPods(ctx, 2); err != nil {
 		return err
 	}

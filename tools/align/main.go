@@ -75,8 +75,8 @@ func read(root string) (map[string]requirements, error) {
 		if err != nil {
 			return err
 		}
-		if file.Module != nil && (strings.HasSuffix(file.Module.Mod.Path, "/e2e/kubevirt") || strings.HasSuffix(file.Module.Mod.Path, "/e2e/dranet")) {
-			return nil // KubeVirt needs older libraries than Holdfast, and DRANET needs newer libraries.
+		if file.Module != nil && strings.Contains(file.Module.Mod.Path, "/e2e/") && !strings.HasSuffix(file.Module.Mod.Path, "/conformance") {
+			return nil // The programs of other projects need older or newer libraries than Holdfast.
 		}
 		requires := requirements{}
 		for _, r := range file.Require {

@@ -1,0 +1,59 @@
+//go:build e2e
+
+package neighbours
+
+import "testing"
+
+// These versions are the oldest that the manual allows, and the newest Helm of conda-forge.
+const (
+	oldestKubernetes = "1.32.3"
+	oldestHelm       = "3.14.4"
+	newestHelm       = "4.2.0"
+)
+
+func TestOldestKubernetesAndHelmBesideFlannel(t *testing.T) {
+	runSteps(t, oldestKubernetes,
+		step{"flannel starts", (*site).startFlannel},
+		step{"Helm installs", func(s *site) { s.install(oldestHelm) }},
+		step{"statefulset.md holds", (*site).runDemo},
+		step{"every kind of pod reaches every other", (*site).reachEverything},
+		step{"CRI-O's library starts and stops a pod", (*site).startPodLikeCRIO},
+		step{"Helm upgrades and rolls back", func(s *site) { s.upgradeAndRollBack(oldestHelm) }},
+		step{"Helm uninstalls", func(s *site) { s.uninstall(oldestHelm) }},
+	)
+}
+
+func TestNewestKubernetesAndHelmBesideFlannelAndAnEarlierIstio(t *testing.T) {
+	runSteps(t, "",
+		step{"flannel starts", (*site).startFlannel},
+		step{"Istio starts", func(s *site) { s.startIstio() }},
+		step{"Helm installs the previous release", func(s *site) { s.installPreviousRelease(newestHelm) }},
+		step{"Helm upgrades after kubectl patch", func(s *site) { s.upgradePatchedRelease(newestHelm) }},
+		step{"statefulset.md holds", (*site).runDemo},
+		step{"every kind of pod reaches every other", (*site).reachEverything},
+		step{"every kind of pod joins the mesh", (*site).joinMesh},
+		step{"a pod that started without the SpiderCoordinator gets its routes", (*site).startPodWithoutCoordinator},
+		step{"a node that stops forwarding is named", (*site).stopForwarding},
+		step{"a pod keeps its routes when host-local is replaced", (*site).replaceHostLocal},
+		step{"CloudNativePG's pods keep their addresses", func(s *site) { s.runPostgres(newestHelm) }},
+		step{"Helm uninstalls", func(s *site) { s.uninstall(newestHelm) }},
+	)
+}
+
+func TestArgoCDBesideKubeRouterAndALaterIstio(t *testing.T) {
+	runSteps(t, "",
+		step{"kube-router starts", (*site).startKubeRouter},
+		step{"Argo CD starts", (*site).startArgoCD},
+		step{"Argo CD installs in one sync", (*site).installByArgoCD},
+		step{"statefulset.md holds", (*site).runDemo},
+		step{"every kind of pod reaches every other", (*site).reachEverything},
+		step{"Istio starts", func(s *site) { s.startIstio() }},
+		step{"every kind of pod joins the mesh", (*site).joinMesh},
+		step{"Istio gets its own file", func(s *site) {
+			s.startIstio("--set=istioOwnedCNIConfig=true,istioOwnedCNIConfigFileName=00-istio-cni.conflist")
+		}},
+		step{"every kind of pod joins the mesh again", (*site).joinMesh},
+		step{"Argo CD upgrades", (*site).upgradeByArgoCD},
+		step{"Argo CD uninstalls", (*site).uninstallByArgoCD},
+	)
+}
