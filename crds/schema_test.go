@@ -99,6 +99,9 @@ func takesWhatIsRight(t *testing.T, s server) {
 	for _, r := range []request{
 		{"SpiderIPPool", "a", `{subnet: 10.6.0.0/16}`},
 		{"SpiderIPPool", "a", `{subnet: 10.6.0.0/16, ips: [10.6.168.101-10.6.168.110, 10.6.1.1], excludeIPs: [10.6.168.105], gateway: 10.6.0.1, routes: [{dst: 10.7.0.0/16, gw: 10.6.0.2}]}`},
+		{"SpiderIPPool", "a", `{subnet: 10.6.0.0/16, gateway: 10.6.0.1, routes: [{dst: 10.7.0.0/16}, {dst: 0.0.0.0/0}]}`},
+		{"SpiderIPPool", "a", `{subnet: "fd00:6::/64", routes: [{dst: "fd00:7::/64", gw: ""}, {dst: "::/0"}]}`},
+		{"SpiderIPPool", "a", `{subnet: 10.6.0.0/16, perNode: {prefixLength: 24}, routes: [{dst: 10.6.0.0/16}]}`},
 		{"SpiderIPPool", "a", `{subnet: 10.6.0.0/16, ips: [10.6.0.1-10.6.0.9], excludeIPs: [10.6.0.5], gateway: 10.6.0.5}`},
 		{"SpiderIPPool", "a", `{subnet: 10.6.0.0/16, gateway: ""}`},
 		{"SpiderIPPool", "a", `{subnet: "fd00:6::/112", ipVersion: 6, ips: ["fd00:6::10-fd00:6::20"], gateway: "fd00:6::1"}`},

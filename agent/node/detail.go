@@ -30,11 +30,14 @@ func (p *poolCache) gatewayAndRoutesEncoder(pool *v2beta1.SpiderIPPool, s select
 		}
 	}
 	for _, r := range spec.Routes {
-		route, err := parseRoute(r)
+		route, err := parseRoute(r, d.Gateway)
 		if err != nil {
 			return nil, fmt.Errorf("pool %s: spec.routes: %w", pool.Name, err)
 		}
-		d.Routes = append(d.Routes, route)
+		isSubnetRoute := route.Destination == subnet && !route.Gateway.IsValid() // The kernel adds this route.
+		if !isSubnetRoute {
+			d.Routes = append(d.Routes, route)
+		}
 	}
 	for _, r := range s.Routes {
 		if subnet.Contains(r.Gateway) {
@@ -73,10 +76,15 @@ func (p *poolCache) refreshGatewayAndRoutes(addr netip.Addr, stored json.RawMess
 	return now(addr)
 }
 
-func parseRoute(r v2beta1.Route) (cluster.Route, error) {
+// parseRoute parses a route of a pool. A route without gw goes through poolGateway. If that is the zero Addr,
+// the result is an on-link route.
+func parseRoute(r v2beta1.Route, poolGateway netip.Addr) (cluster.Route, error) {
 	dst, err := netip.ParsePrefix(r.Dst)
 	if err != nil {
 		return cluster.Route{}, fmt.Errorf("dst: %w", err)
+	}
+	if r.Gw == "" {
+		return cluster.Route{Destination: dst.Masked(), Gateway: poolGateway}, nil
 	}
 	gw, err := netip.ParseAddr(r.Gw)
 	if err != nil {

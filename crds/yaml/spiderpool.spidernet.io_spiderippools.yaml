@@ -462,8 +462,8 @@ spec:
                       type: string
                     gw:
                       description: |-
-                        Gw is the address of the router, such as 10.6.0.2.
-                        Leave it out in a pool with perNode.
+                        Gw is the address of the router, such as 10.6.0.2. Without it, the route goes through the pool's
+                        gateway, or is an on-link route if the pool has none. Leave it out in a pool with perNode.
                       maxLength: 39
                       type: string
                   required:
@@ -562,12 +562,13 @@ spec:
                 isCIDR(r.dst) && cidr(r.dst).ip().family() == cidr(self.subnet).ip().family())'
             - fieldPath: .routes
               message: 'the default route is not written as a route: set gateway'
-              rule: '!has(self.routes) || self.routes.all(r, !isCIDR(r.dst) || cidr(r.dst).prefixLength()
-                > 0)'
+              rule: '!has(self.routes) || self.routes.all(r, !has(r.gw) || r.gw.size()
+                == 0 || !isCIDR(r.dst) || cidr(r.dst).prefixLength() > 0)'
             - fieldPath: .routes
               message: the gw of each route must be an address in subnet
               rule: '!has(self.routes) || has(self.perNode) || !isCIDR(self.subnet)
-                || self.routes.all(r, has(r.gw) && isIP(r.gw) && cidr(self.subnet).containsIP(r.gw))'
+                || self.routes.all(r, !has(r.gw) || r.gw.size() == 0 || (isIP(r.gw)
+                && cidr(self.subnet).containsIP(r.gw)))'
             - fieldPath: .routes
               message: 'two routes have the same dst: keep one'
               rule: '!has(self.routes) || self.routes.all(r, self.routes.exists_one(q,
@@ -611,7 +612,7 @@ spec:
               message: 'with perNode, a route goes through the gateway of the node''s
                 part: set perNode.gatewayIndex, and leave gw out'
               rule: '!has(self.perNode) || !has(self.routes) || self.routes.all(r,
-                has(self.perNode.gatewayIndex) && (!has(r.gw) || r.gw.size() == 0))'
+                !has(r.gw) || r.gw.size() == 0)'
             - fieldPath: .perNode
               message: 'perNode and the first address of its subnet cannot be changed,
                 because pods and switches go by them: create another pool'

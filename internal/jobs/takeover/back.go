@@ -36,7 +36,18 @@ func ReviewReturnToSpiderpool(c *ClusterSnapshot) []Finding {
 	for _, r := range c.Spiderpool {
 		found = append(found, Finding{FindingWorksDifferently, "release " + r.Namespace + "/" + r.Name, "", "Spiderpool is installed and keeps its records itself: holdfast takeover --back changes nothing any more"})
 	}
-	return slices.Concat(found, reviewPoolAllocations(c), reviewEndpointFinalizers(c), reviewHoldfastLeftovers(c))
+	return slices.Concat(found, reviewRoutesWithoutGateway(c), reviewPoolAllocations(c), reviewEndpointFinalizers(c), reviewHoldfastLeftovers(c))
+}
+
+// reviewRoutesWithoutGateway reports the pools with a route that has no gw, which Spiderpool's CRD requires.
+func reviewRoutesWithoutGateway(c *ClusterSnapshot) []Finding {
+	var found []Finding
+	for i := range c.Pools {
+		if p := &c.Pools[i]; slices.ContainsFunc(p.Spec.Routes, func(r v2beta1.Route) bool { return r.Gw == "" }) {
+			found = append(found, Finding{FindingUnsupported, "SpiderIPPool " + p.Name, "spec.routes", "Spiderpool needs a gw in each route: add it, or remove the route"})
+		}
+	}
+	return found
 }
 
 // reviewPoolAllocations compares each pool's status.allocatedIPs with the addresses in use.

@@ -103,3 +103,14 @@ func TestReportIsTextWhateverTheClusterSays(t *testing.T) {
 		t.Errorf("%v: %s", err, &object)
 	}
 }
+
+func TestReturnToSpiderpoolNamesRoutesWithoutGw(t *testing.T) {
+	pool := func(name, gw string) v2beta1.SpiderIPPool {
+		spec := v2beta1.IPPoolSpec{Subnet: "10.6.0.0/16", Routes: []v2beta1.Route{{Dst: "10.7.0.0/16", Gw: gw}}}
+		return v2beta1.SpiderIPPool{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: spec}
+	}
+	found := takeover.ReviewReturnToSpiderpool(&takeover.ClusterSnapshot{Pools: []v2beta1.SpiderIPPool{pool("with", "10.6.0.2"), pool("without", "")}})
+	if len(found) != 1 || found[0].Result != takeover.FindingUnsupported || found[0].Object != "SpiderIPPool without" {
+		t.Errorf("the findings are %+v, want one about the pool without gw", found)
+	}
+}
