@@ -55,12 +55,14 @@ func (v *ValidAttachments) UnmarshalJSON(text []byte) error {
 
 // ipamConfig holds the keys of "ipam" that the plugin uses. Spiderpool's keys for a log file (log_level,
 // log_file_path, log_file_max_size, log_file_max_age, log_file_max_count) are ignored: the agent logs every
-// request, and errors that occur before a request appear in the pod's events.
+// request, and errors that occur before a request appear in the pod's events. The keys of other IPAMs
+// are in [formerKeys].
 type ipamConfig struct {
 	DefaultIPv4Pools  []string `json:"default_ipv4_ippool"`
 	DefaultIPv6Pools  []string `json:"default_ipv6_ippool"`
-	CleanGateway      bool     `json:"clean_gateway"`
 	MatchMasterSubnet bool     `json:"match_master_subnet"`
+	// CleanGateway is nil if the key is missing. The keys of a former IPAM then decide (formerresult.go).
+	CleanGateway *bool `json:"clean_gateway"`
 	// Socket is DefaultSocket if the key is missing.
 	Socket string `json:"ipam_unix_socket_path"`
 }

@@ -3,6 +3,8 @@ package cni
 import (
 	"net/netip"
 	"time"
+
+	"github.com/containernetworking/cni/pkg/types"
 )
 
 // DefaultSocket is where the agent listens when a network configuration
@@ -93,8 +95,11 @@ type AddRequest struct {
 	// the pod nor its namespace names a pool.
 	DefaultIPv4Pools []string `json:"defaultIPv4Pools,omitempty"`
 	DefaultIPv6Pools []string `json:"defaultIPv6Pools,omitempty"`
-	// CleanGateway omits the default route from the result.
+	// CleanGateway omits the default route that the pool's gateway implies.
 	CleanGateway bool `json:"cleanGateway,omitempty"`
+	// CleanGatewayImplied is set if CleanGateway follows from the keys of a former IPAM, and not from
+	// clean_gateway. The agent then passes the pool's gateway to the coordinator plugin, if one follows.
+	CleanGatewayImplied bool `json:"cleanGatewayImplied,omitempty"`
 	// Master is the node's parent interface of the pod's interface. It is set only if the configuration has
 	// match_master_subnet. The agent then uses only pools in whose subnet Master has an address.
 	Master *Master `json:"master,omitempty"`
@@ -122,6 +127,11 @@ type AddResult struct {
 	Machine bool `json:"machine,omitempty"`
 	// SameSubnet lists the pod's other interfaces that are in the same IPv4 subnet as the new interface.
 	SameSubnet []string `json:"sameSubnet,omitempty"`
+	// NoDefaultRoute is set if the pod declines a default route on the interface. The plugin then omits a
+	// default route that the network configuration lists.
+	NoDefaultRoute bool `json:"noDefaultRoute,omitempty"`
+	// DNS holds the DNS settings of the network configuration. The plugin sets the field, not the agent.
+	DNS types.DNS `json:"-"`
 }
 
 // Address is an IP address that the agent has assigned to a pod, with its pool and gateway.
@@ -141,7 +151,13 @@ type Address struct {
 // Route is a route of the interface.
 type Route struct {
 	Destination netip.Prefix `json:"destination"`
-	Gateway     netip.Addr   `json:"gateway,omitzero"`
+	// Gateway is the router. If it is the zero Addr, the route goes through the gateway of the interface's
+	// address, or is an on-link route if the address has no gateway.
+	Gateway netip.Addr `json:"gateway,omitzero"`
+	// MTU, AdvMSS, Priority, Table and Scope are the attributes of a route that the network configuration
+	// lists (CNI spec 1.1.0, section 5). The plugin sets these fields, not the agent.
+	MTU, AdvMSS, Priority int  `json:"-"`
+	Table, Scope          *int `json:"-"`
 }
 
 // ConflictRequest reports that external hosts use addresses that the agent has assigned to a pod's interface.

@@ -1,6 +1,7 @@
 package cni
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -62,21 +63,34 @@ func allocateAddresses(ctx context.Context, args *skel.CmdArgs) (*AddResult, err
 	if err != nil {
 		return nil, err
 	}
+	former, err := conf.loadFormerSection(args.StdinData, len(static) > 0)
+	if err != nil {
+		return nil, err
+	}
+	isCleanGatewayImplied := conf.IPAM.CleanGateway == nil && former.impliesCleanGateway(args.IfName)
+	cleanGateway := cmp.Or(conf.IPAM.CleanGateway, &isCleanGatewayImplied)
 	ctx, cancel := context.WithTimeout(ctx, AddTimeout)
 	defer cancel()
 	answer, err := addWithoutConflict(ctx, conf.newAgentClient(AddPatience), AddRequest{
-		Attachment:       Attachment{ContainerID: args.ContainerID, Interface: args.IfName, Pod: pod},
-		Network:          conf.Name,
-		Plugin:           conf.Type,
-		Link:             conf.parentNameWithVLAN(),
-		Netns:            args.Netns,
-		DefaultIPv4Pools: conf.IPAM.DefaultIPv4Pools,
-		DefaultIPv6Pools: conf.IPAM.DefaultIPv6Pools,
-		CleanGateway:     conf.IPAM.CleanGateway,
-		Master:           master,
-		Chosen:           static,
+		Attachment:          Attachment{ContainerID: args.ContainerID, Interface: args.IfName, Pod: pod},
+		Network:             conf.Name,
+		Plugin:              conf.Type,
+		Link:                conf.parentNameWithVLAN(),
+		Netns:               args.Netns,
+		DefaultIPv4Pools:    conf.IPAM.DefaultIPv4Pools,
+		DefaultIPv6Pools:    conf.IPAM.DefaultIPv6Pools,
+		CleanGateway:        *cleanGateway,
+		CleanGatewayImplied: isCleanGatewayImplied,
+		Master:              master,
+		Chosen:              append(static, former.static...),
 	}, conf.findParentInterface, args.Netns)
-	if err == nil && len(answer.SameSubnet) > 0 {
+	if err != nil {
+		return nil, Printable(former.explainStaticAddressError(err), "")
+	}
+	if err := former.applyTo(answer); err != nil {
+		return nil, err // The runtime sends a DEL, which releases the addresses.
+	}
+	if len(answer.SameSubnet) > 0 {
 		err = restrictARPToOwnAddresses(args.Netns, append(answer.SameSubnet, args.IfName))
 	}
 	return answer, Printable(err, "")

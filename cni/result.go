@@ -36,10 +36,10 @@ func isValidUnmappedPrefix(prefix netip.Prefix) bool {
 }
 
 // Result converts r to the CNI result of an IPAM plugin, which lists no interfaces (CNI spec, section 5
-// "Success", "Delegated plugins (IPAM)"). The result has exactly the routes that the agent sent: the gateway
-// of an address does not imply a default route.
+// "Success", "Delegated plugins (IPAM)"). The result has exactly the routes in r.Routes: the gateway of an
+// address does not imply a default route.
 func (r *AddResult) Result() *current.Result {
-	result := &current.Result{CNIVersion: current.ImplementedSpecVersion}
+	result := &current.Result{CNIVersion: current.ImplementedSpecVersion, DNS: r.DNS}
 	for _, address := range r.Addresses {
 		result.IPs = append(result.IPs, &current.IPConfig{
 			Address: *netipx.PrefixIPNet(address.Prefix),
@@ -50,6 +50,7 @@ func (r *AddResult) Result() *current.Result {
 		result.Routes = append(result.Routes, &types.Route{
 			Dst: *netipx.PrefixIPNet(route.Destination),
 			GW:  toNetIP(route.Gateway),
+			MTU: route.MTU, AdvMSS: route.AdvMSS, Priority: route.Priority, Table: route.Table, Scope: route.Scope,
 		})
 	}
 	return result
