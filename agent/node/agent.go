@@ -94,6 +94,8 @@ type Agent struct {
 	// blocksToReclaim lists the IPBlocks in which this node has lost the lease of an address that one of its
 	// pods uses. The node has to lease such addresses again.
 	blocksToReclaim blockPrefixList
+	// routeNotes records the default routes of the secondary interfaces of starting pods.
+	routeNotes defaultRouteNotes
 }
 
 // Run runs the agent until ctx ends, and then returns nil. It returns an error if the process has to restart,

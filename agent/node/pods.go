@@ -182,6 +182,7 @@ func (a *Agent) watchPods(ctx context.Context) error {
 			hadIP := was != nil && was.Status.PodIP != ""
 			if pod.Status.PodIP != "" && !hadIP {
 				a.warnIfPodInWrongNetwork(pod)
+				a.warnIfSecondDefaultRoute(pod)
 				// The pod has an IP, so no further ADD will come. There may have been none at all.
 				if a.config.Identities().MayInheritAddresses(pod) {
 					a.endpoints.Enqueue(pod.Namespace, pod.Name)
@@ -201,6 +202,7 @@ func (a *Agent) watchPods(ctx context.Context) error {
 			a.demand.cancelExpectedAdd(identity.RuntimePodUID(pod))
 			a.releasePreassignedAddresses(pod)
 			a.ipamClaims.forgetPod(pod)
+			a.routeNotes.forgetPod(pod)
 			if !identity.IsMirrorPod(pod) {
 				a.lessee.Forget(identity.RuntimePodUID(pod))
 				a.leaks.recordPodDeletion(pod)

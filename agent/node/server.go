@@ -67,12 +67,12 @@ func (a *Agent) serve(ctx context.Context, l net.Listener, handler http.Handler)
 
 func (a *Agent) socketHandler() http.Handler {
 	mux := http.NewServeMux()
-	registerCNIHandler(mux, a, "POST "+cni.PathAdd, a.handleCNIAdd)
+	registerCNIHandler(mux, a, "POST "+cni.PathAdd, a.handleCNIAddAndReviewDefaultRoutes)
 	registerCNIHandler(mux, a, "POST "+cni.PathConflict, a.handleIPConflictReport)
 	registerCNIHandler(mux, a, "POST "+cni.PathDel, a.handleCNIDel)
 	registerCNIHandler(mux, a, "POST "+cni.PathCheck, a.handleCNICheck)
 	registerCNIHandler(mux, a, "POST "+cni.PathGC, a.handleCNIGC)
-	registerCNIHandler(mux, a, "POST "+cni.PathCoordination, a.handleCoordinatorSettingsRequest)
+	registerCNIHandler(mux, a, "POST "+cni.PathCoordination, a.handleCoordinationAndNoteInterface)
 	registerCNIHandler(mux, a, "POST "+cni.PathRelease, a.handleManualAddressRelease)
 	mux.Handle("GET "+inspect.PathMetrics, a.Metrics.Handler())
 	mux.HandleFunc("GET "+cni.PathStatus, func(w http.ResponseWriter, _ *http.Request) {

@@ -1,0 +1,91 @@
+package node
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/holdfast-ipam/holdfast/cni"
+)
+
+// coordinate sends the request of the coordinator plugin.
+func (n *pluginNode) coordinate(pod *corev1.Pod, ifname, mode string) *cni.Coordination {
+	n.Helper()
+	at := cni.Attachment{ContainerID: pod.Name, Interface: ifname, Pod: cni.Pod{Namespace: pod.Namespace, Name: pod.Name, UID: string(pod.UID)}}
+	settings, err := (&cni.Client{Socket: n.socket}).Coordination(n.Context(), cni.CoordinationRequest{Attachment: at, Mode: mode})
+	if err != nil {
+		n.Fatal(err)
+	}
+	return settings
+}
+
+func TestPodWithASecondDefaultRouteAndNoCoordinatorHasAnEvent(t *testing.T) {
+	n := startPluginNode(t, "second-default")
+	follow(t, n.agent.coordinators.informer)
+	if err := n.agent.watchPods(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(n.agent.preparations.Wait)
+	routed := n.createPools("second-default", `{subnet: 10.198.0.0/24, gateway: 10.198.0.1, ips: [10.198.0.2-10.198.0.200]}`)
+	bare := n.createPools("second-default-bare", `{subnet: 10.198.1.0/24, ips: [10.198.1.2-10.198.1.200]}`)
+	// The pods' events are recorded in order, so the event of the last pod follows all others.
+	cases := []struct {
+		name, networks, first, second, coordinator, podIP string
+		warned                                            bool
+	}{
+		{name: "coordinated", second: routed, coordinator: "auto"},
+		{name: "clean", second: routed + `,"clean_gateway":true`},
+		{name: "no-gateway", second: bare},
+		{name: "only-default", first: bare, second: routed},
+		{name: "other-version", second: routed, podIP: "fd98::2"},
+		{name: "multus-decides", second: routed, networks: `[{"name":"lan","default-route":["10.198.0.1"]}]`},
+		{name: "disabled", second: routed, coordinator: cni.ModeDisabled, warned: true},
+		{name: "both-ours", first: routed, second: routed, warned: true},
+		{name: "alone", second: routed, warned: true},
+	}
+	var want []string
+	for i, c := range cases {
+		annotations, ifname := map[string]string{}, fmt.Sprint("net", i+1)
+		if c.networks != "" {
+			annotations["k8s.v1.cni.cncf.io/networks"] = c.networks
+		}
+		pod := n.createPod("second-default-"+c.name, annotations)
+		for _, add := range [][2]string{{"eth0", c.first}, {ifname, c.second}} {
+			if add[1] == "" {
+				continue
+			}
+			if _, err := n.add(pod, add[0], "", add[1]); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if c.coordinator != "" {
+			n.coordinate(pod, ifname, c.coordinator)
+		}
+		if c.podIP == "" {
+			c.podIP = "10.244.0.2"
+		}
+		pod.Status.PodIP, pod.Status.PodIPs = c.podIP, []corev1.PodIP{{IP: c.podIP}}
+		if _, err := n.server.kube.CoreV1().Pods("default").UpdateStatus(t.Context(), pod, metav1.UpdateOptions{}); err != nil {
+			t.Fatal(err)
+		}
+		if c.warned {
+			want = append(want, ifname)
+		}
+	}
+	var got []string
+	eventually(t, func() bool {
+		for _, event := range recordedEvents(n.agent) {
+			if text, ok := strings.CutPrefix(event, "Warning SecondDefaultRoute "); ok && strings.Contains(text, "clean_gateway") {
+				got = append(got, strings.Fields(text)[0])
+			}
+		}
+		return slices.Contains(got, want[len(want)-1])
+	}, "the last pod has its event")
+	if !slices.Equal(got, want) {
+		t.Errorf("the events are about %v, want %v", got, want)
+	}
+}
