@@ -9,7 +9,7 @@ import (
 )
 
 // CoordinationRequest asks for the settings with which the coordinator plugin
-// connects a pod. The answer is the same for all interfaces of the pod.
+// connects a pod. Except for WithheldGateways, the answer is the same for all interfaces of the pod.
 type CoordinationRequest struct {
 	Attachment
 	// Mode is the coordinator's mode in the network configuration, or empty. The agent normally answers only
@@ -50,6 +50,10 @@ type Coordination struct {
 	// Interfaces lists the interfaces that the pod will have: eth0, then one for each entry of its annotation
 	// k8s.v1.cni.cncf.io/networks, in order. Nil means unknown.
 	Interfaces []string `json:"interfaces,omitempty"`
+	// WithheldGateways lists the gateways of the requested interface for which the IPAM plugin gave no default
+	// route, because the route would have competed with the first interface's ([AddRequest.CleanGatewayImplied]).
+	// The coordinator treats them like the gateways of default routes, and so uses them for replies.
+	WithheldGateways []netip.Addr `json:"withheldGateways,omitempty"`
 }
 
 // PolicyRoute is a route in the routing table of one interface.

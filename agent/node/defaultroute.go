@@ -124,7 +124,7 @@ func removeDeclinedDefaultRoutes(result *cni.AddResult, pod *selection.Pod, ifna
 func (a *Agent) handleCoordinationAndNoteInterface(ctx context.Context, q *cni.CoordinationRequest) (*cni.Coordination, error) {
 	settings, err := a.handleCoordinatorSettingsRequest(ctx, q)
 	if err == nil && cmp.Or(q.Mode, settings.Mode) != cni.ModeDisabled {
-		a.routeNotes.markCoordinated(podInterfaceOf(q.Attachment))
+		settings.WithheldGateways = a.routeNotes.markCoordinated(podInterfaceOf(q.Attachment))
 	}
 	return settings, err
 }

@@ -12,6 +12,22 @@ import (
 	"github.com/holdfast-ipam/holdfast/cni"
 )
 
+// Earlier releases ignored the keys of a former IPAM, so the coordinator had a default route for replies.
+func TestCoordinatorGetsTheGatewayThatKeysOfAFormerIPAMWithhold(t *testing.T) {
+	n := startPluginNode(t, "withheld")
+	follow(t, n.agent.coordinators.informer)
+	keys := n.createPools("withheld", `{subnet: 10.198.2.0/24, gateway: 10.198.2.1, ips: [10.198.2.2-10.198.2.200]}`) + `,"subnet":"10.198.2.0/24"`
+	for i, c := range []struct{ keys, want string }{{keys, "[10.198.2.1]"}, {keys + `,"clean_gateway":true`, "[]"}} {
+		pod := n.createPod(fmt.Sprint("withheld-", i), nil)
+		if _, err := n.add(pod, "net1", "", c.keys); err != nil {
+			t.Fatal(err)
+		}
+		if got := fmt.Sprint(n.coordinate(pod, "net1", "").WithheldGateways); got != c.want {
+			t.Errorf("with %s, the coordinator gets the gateways %s, want %s", c.keys, got, c.want)
+		}
+	}
+}
+
 // coordinate sends the request of the coordinator plugin.
 func (n *pluginNode) coordinate(pod *corev1.Pod, ifname, mode string) *cni.Coordination {
 	n.Helper()

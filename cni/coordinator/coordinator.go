@@ -137,6 +137,11 @@ func (c *networkConfig) planAndApply(s *interfaceSettings, args *skel.CmdArgs, r
 func (c *networkConfig) newPlanInput(s *interfaceSettings, container, ifName string, result *current.Result) planInput {
 	r := planInput{interfaceSettings: s, containerID: container, network: c.Name, ifName: ifName}
 	r.routeGateways, r.addressGateways = gatewaysFromResult(result, ifName)
+	for _, gateway := range s.agentSettings.WithheldGateways {
+		if _, hasDefaultRoute := r.routeGateways[familyOf(gateway)]; !hasDefaultRoute {
+			r.routeGateways[familyOf(gateway)] = gateway
+		}
+	}
 	return r
 }
 

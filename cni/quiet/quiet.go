@@ -60,6 +60,9 @@ func Add(ctx context.Context, args *skel.CmdArgs) error {
 		ip.Interface = &conf.interfaceIndex
 	}
 	result.IPs, result.Routes = append(result.IPs, own.IPs...), append(result.Routes, own.Routes...)
+	if result.DNS.IsEmpty() {
+		result.DNS = own.DNS
+	}
 	result.Interfaces[conf.interfaceIndex].Mac = cmp.Or(conf.mac.String(), result.Interfaces[conf.interfaceIndex].Mac)
 	return types.PrintResult(result, conf.cniVersion)
 }
@@ -144,10 +147,7 @@ func configureInterface(ifname string, mac net.HardwareAddr, answer *cni.AddResu
 		return fmt.Errorf("set it up: %w", err)
 	}
 	for _, r := range answer.Routes {
-		route := netlink.Route{LinkIndex: link.Attrs().Index, Dst: netipx.PrefixIPNet(r.Destination), Gw: r.Gateway.AsSlice()}
-		if ifname != "eth0" {
-			route.Priority = secondaryNICRouteMetric + route.LinkIndex
-		}
+		route := toNetlinkRoute(r, answer, link.Attrs())
 		if err := netlink.RouteReplace(&route); err != nil {
 			return fmt.Errorf("add the route to %s: %w", r.Destination, err)
 		}

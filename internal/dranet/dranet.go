@@ -222,7 +222,11 @@ func (r *ProfileRequest) ReleasesJournalEntry(e *lease.Entry, sandbox string) bo
 func (r *ProfileRequest) NICConfigFromResult(ifname string, result *cni.AddResult) (c NICConfig) {
 	c.Interface.ARPIgnore, c.Interface.ARPAnnounce = 1, 2
 	for _, to := range result.Routes {
-		c.Routes = append(c.Routes, route{Destination: to.Destination.String(), Gateway: to.Gateway})
+		converted := route{Destination: to.Destination.String(), Gateway: to.Gateway}
+		if !to.Gateway.IsValid() {
+			converted.Scope = routeScopeLink // DRANET refuses any other scope for an on-link route.
+		}
+		c.Routes = append(c.Routes, converted)
 	}
 	for _, a := range result.Addresses {
 		c.Interface.Addresses = append(c.Interface.Addresses, a.Prefix)

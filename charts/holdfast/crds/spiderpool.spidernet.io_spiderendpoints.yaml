@@ -153,8 +153,8 @@ spec:
                                 type: string
                               gw:
                                 description: |-
-                                  Gw is the address of the router, such as 10.6.0.2.
-                                  Leave it out in a pool with perNode.
+                                  Gw is the address of the router, such as 10.6.0.2. Without it, the route goes through the pool's
+                                  gateway, or is an on-link route if the pool has none. Leave it out in a pool with perNode.
                                 maxLength: 39
                                 type: string
                             required:
