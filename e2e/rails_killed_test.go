@@ -59,7 +59,7 @@ spec:
 
 // makeCards gives a node the links that it lacks of 96. A card returns to its node when a pod ends while DRANET is
 // down, and a veth link is destroyed.
-const makeCards = `for i in $(seq 96); do [[ -e /sys/class/net/leaf$i ]] || ip link add "leaf$i" type veth peer "rail$i" || true; done`
+const makeCards = `for i in $(seq 96); do [[ -e /sys/class/net/leaf$i ]] || ip link add "leaf$i" type veth peer "rail_$i" || true; done`
 
 func TestCardsHaveOneAddressEachWhileProgramsAreKilled(t *testing.T) {
 	installed(t, "--set", "dranet.enabled=true")

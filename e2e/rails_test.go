@@ -80,7 +80,9 @@ func TestWorkersOnEightRailsReachEachOtherAndKeepTheirAddresses(t *testing.T) {
 	page, claims := s.railsPage(), ""
 	for rail := 1; rail <= 8; rail++ {
 		name := fmt.Sprint("rail-", rail)
-		s.must(s.kubectl(strings.NewReplacer("rail-1", name, "rail1", fmt.Sprint("rail", rail), "10.128.", fmt.Sprintf("10.%d.", 126+2*rail)).Replace(page[1]), "apply", "-f", "-"))
+		// The first link's name is no DNS label, so DRANET gives its device another name, as it does for a real NIC.
+		link := strings.Replace(fmt.Sprint("rail", rail), "rail1", "rail_1", 1)
+		s.must(s.kubectl(strings.NewReplacer("rail-1", name, "rail1", link, "10.128.", fmt.Sprintf("10.%d.", 126+2*rail)).Replace(page[1]), "apply", "-f", "-"))
 		s.pools, claims = append(s.pools, name), claims+fmt.Sprintf("{name: %s, resourceClaimTemplateName: %[1]s},", name)
 	}
 	for _, node := range s.workers() {
@@ -90,7 +92,8 @@ func TestWorkersOnEightRailsReachEachOtherAndKeepTheirAddresses(t *testing.T) {
 	s.shell(`docker run --detach --name holdfast-leaf --network none --cap-add NET_ADMIN --sysctl net.ipv4.ip_forward=1 holdfast-nginx sleep infinity
 		pid() { docker inspect --format '{{.State.Pid}}' "$1"; }
 		kubectl holdfast parts | tail -n +2 | while read -r pool number node _ gateway _; do
-			ip link add "$pool-$number" netns "$(pid holdfast-leaf)" type veth peer "${pool/-/}" netns "$(pid "$node")"
+			link=${pool/-/}
+			ip link add "$pool-$number" netns "$(pid holdfast-leaf)" type veth peer "${link/rail1/rail_1}" netns "$(pid "$node")"
 			docker exec holdfast-leaf sh -c "ip address add $gateway/31 dev $pool-$number && ip link set $pool-$number up"
 		done`)
 	s.must(s.kubectl(strings.Replace(page[2], "{name: rail-1, resourceClaimTemplateName: rail-1}", claims, 1), "apply", "-f", "-"))

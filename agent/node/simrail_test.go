@@ -101,7 +101,7 @@ func simNICOf(n simNetwork) string {
 func nicRequest(p *simPod, n simNetwork) *cni.AddRequest {
 	var r dranet.ProfileRequest
 	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: p.namespace, Name: p.name, UID: types.UID(p.uid)}}
-	if err := json.Unmarshal([]byte(apitest.CardRequest(pod, "nic-"+n.name, n.pool4)), &r); err != nil {
+	if err := json.Unmarshal([]byte(apitest.PCIDevice(n.link[len(n.link)-1]).GetRequest(pod, n.pool4)), &r); err != nil {
 		panic(err)
 	}
 	q, err := r.ToCNIAdd()

@@ -43,7 +43,7 @@ const (
 // ProfileRequest is the body of DRANET's calls GetProfileConfig, which sends the ResourceClaim, and
 // ReleaseProfileConfig, which sends only its UID.
 type ProfileRequest struct {
-	Device   struct{ Name string }
+	Device   deviceIdentifiers
 	Claim    ResourceClaim
 	ClaimUID string `json:"claim_uid"`
 	Config   NICConfig
@@ -178,8 +178,8 @@ func MayBelongToResourceClaim(ifname, resourceClaim string) bool {
 // ToCNIAdd converts DRANET's GetProfileConfig request into a CNI ADD. If the user has configured addresses for the
 // NIC, the ADD asks for exactly these.
 func (r *ProfileRequest) ToCNIAdd() (*cni.AddRequest, error) {
-	nics, pods := r.Claim.NICs(), r.Claim.Status.ReservedFor
-	i := slices.IndexFunc(nics, func(c NIC) bool { return c.Device == r.Device.Name && c.Device != "" })
+	pods := r.Claim.Status.ReservedFor
+	nic, allocated := r.findAllocatedNIC()
 	switch {
 	case r.Claim.Metadata.UID == "":
 		return nil, errors.New("the request has no claim: use DRANET 1.5 or later")
@@ -187,11 +187,12 @@ func (r *ProfileRequest) ToCNIAdd() (*cni.AddRequest, error) {
 		return nil, errors.New("the claim is not reserved for exactly one pod")
 	case len(PoolNamesInProfile(r.Config.Profile)) == 0:
 		return nil, errors.New("the request has no profile: name a SpiderIPPool")
-	case i < 0:
-		return nil, fmt.Errorf("device %q is not allocated to the claim", r.Device.Name)
+	case !allocated:
+		return nil, fmt.Errorf("the device with link %q and PCI address %q is not allocated to the claim under any of the names %q: "+
+			"use a version of DRANET that names its devices as 1.5 does", r.Device.LinkName, r.Device.PCIAddress, r.Device.possibleDeviceNames())
 	}
 	q := &cni.AddRequest{Network: Driver + "/" + r.Config.Profile, CleanGateway: true, Attachment: cni.Attachment{
-		ContainerID: string(r.Claim.Metadata.UID) + "/" + r.Device.Name, Interface: nics[i].Interface,
+		ContainerID: string(r.Claim.Metadata.UID) + "/" + nic.Device, Interface: nic.Interface,
 		Pod: cni.Pod{Namespace: r.Claim.Metadata.Namespace, Name: pods[0].Name, UID: pods[0].UID},
 	}}
 	for _, p := range r.Config.Interface.Addresses {
@@ -202,18 +203,18 @@ func (r *ProfileRequest) ToCNIAdd() (*cni.AddRequest, error) {
 
 // ReleasesJournalEntry reports whether DRANET's ReleaseProfileConfig request refers to the journal entry e.
 // sandbox is one of the entry's sandbox IDs, which for DRANET consist of the ResourceClaim's UID and the
-// device name. DRANET omits the device name if the device has not yet returned to the node. The addresses in
-// the request then identify the entry.
+// device name. The request does not identify a virtual link that is destroyed or has not yet returned to the
+// node. The addresses in the request then identify the entry.
 func (r *ProfileRequest) ReleasesJournalEntry(e *lease.Entry, sandbox string) bool {
 	device, ok := strings.CutPrefix(sandbox, r.ClaimUID+"/")
 	if !ok {
 		return false
 	}
-	if device == r.Device.Name {
-		return true
+	if names := r.Device.possibleDeviceNames(); len(names) > 0 {
+		return slices.Contains(names, device)
 	}
 	isEntryAddress := func(p netip.Prefix) bool { return p.Addr() == e.Addr }
-	return r.Device.Name == "" && slices.ContainsFunc(r.Config.Interface.Addresses, isEntryAddress)
+	return slices.ContainsFunc(r.Config.Interface.Addresses, isEntryAddress)
 }
 
 // NICConfigFromResult converts the result of a CNI ADD into the NIC settings for DRANET. The settings make
