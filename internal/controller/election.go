@@ -3,10 +3,12 @@ package controller
 import (
 	"context"
 	"encoding/json"
+	"math"
 	"sync"
 	"time"
 
 	coordinationv1 "k8s.io/api/coordination/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/wait"
 	"k8s.io/client-go/tools/leaderelection"
@@ -20,11 +22,14 @@ import (
 // standalone controller. Agents of earlier releases also run for leader, but do not change the annotation.
 const preferredAnnotation = "holdfast.dev/preferred-holder"
 
+// leaseReleaseTimeout limits the release of the Lease. It is shorter than the grace period of the controller's pod.
+const leaseReleaseTimeout = 5 * time.Second
+
 // electionTiming holds the intervals of the leader election.
 type electionTiming struct {
 	// leaseDuration is how long the Lease is valid after its last renewal. renewDeadline is how long the
-	// leader retries a failed renewal before it steps down. The sum of deadline and the renewal interval must
-	// be less than duration.
+	// leader retries a failed renewal before it steps down. A term ends at most renewInterval, pollInterval and
+	// renewDeadline after the last renewal, so their sum must be less than leaseDuration.
 	leaseDuration, renewDeadline time.Duration
 	// pollInterval is the interval between reads of the Lease, and renewInterval is the interval between renewals.
 	pollInterval, renewInterval time.Duration
@@ -44,7 +49,7 @@ func (c *Controller) Lead(ctx context.Context) error { return c.runElection(ctx,
 // runElection calls lead whenever this controller becomes the leader. The context passed to lead is canceled
 // when the leadership ends.
 func (c *Controller) runElection(ctx context.Context, lead func(context.Context)) error {
-	// The Lease is released only after the reconcilers have stopped.
+	// The Lease is renewed until the reconcilers have stopped.
 	holding, resign := context.WithCancel(context.WithoutCancel(ctx))
 	defer resign()
 	var leading sync.Mutex
@@ -53,12 +58,15 @@ func (c *Controller) runElection(ctx context.Context, lead func(context.Context)
 		defer leading.Unlock()
 		resign()
 	})()
+	lock := &leaseLock{
+		leases: c.Kube.Leases(c.Namespace), identity: c.PodName, preemptible: c.options.InAgent,
+		history: c.History, timing: c.timing,
+	}
+	// ReleaseOnCancel stays off. With it, client-go would release the Lease before it ends the term, and even
+	// if another controller holds the Lease by then.
 	elector, err := leaderelection.NewLeaderElector(leaderelection.LeaderElectionConfig{
-		Lock: &leaseLock{
-			leases: c.Kube.Leases(c.Namespace), identity: c.PodName, preemptible: c.options.InAgent,
-			history: c.History, renewInterval: c.timing.renewInterval,
-		},
-		LeaseDuration: c.timing.leaseDuration, RenewDeadline: c.timing.renewDeadline, RetryPeriod: c.timing.pollInterval, ReleaseOnCancel: true,
+		Lock:          lock,
+		LeaseDuration: c.timing.leaseDuration, RenewDeadline: c.timing.renewDeadline, RetryPeriod: c.timing.pollInterval,
 		Callbacks: leaderelection.LeaderCallbacks{
 			OnStartedLeading: func(term context.Context) {
 				leading.Lock()
@@ -66,7 +74,9 @@ func (c *Controller) runElection(ctx context.Context, lead func(context.Context)
 				term, cease := context.WithCancel(term)
 				defer cease()
 				defer context.AfterFunc(ctx, cease)()
-				lead(term)
+				if term.Err() == nil { // The term may have ended before this goroutine began.
+					lead(term)
+				}
 			},
 			OnStoppedLeading: func() {},
 		},
@@ -74,23 +84,36 @@ func (c *Controller) runElection(ctx context.Context, lead func(context.Context)
 	if err != nil {
 		return err
 	}
-	wait.UntilWithContext(holding, elector.Run, c.timing.pollInterval)
-	leading.Lock() // This waits for the last call of lead to return.
+	wait.UntilWithContext(holding, func(holding context.Context) {
+		running, endTerm := context.WithCancel(holding)
+		defer endTerm()
+		lock.termEnd = time.AfterFunc(math.MaxInt64, endTerm)
+		defer lock.termEnd.Stop()
+		elector.Run(running)
+		leading.Lock() // This waits for lead to return.
+		defer leading.Unlock()
+		if err := lock.release(context.WithoutCancel(holding)); err != nil {
+			c.Log.Warn("release the Lease: the next controller waits until it expires", "duty", "election", "err", err)
+		}
+	}, c.timing.pollInterval)
 	return nil
 }
 
 // leaseLock implements the lock of the leader election with a Kubernetes Lease. It differs from client-go's
-// lock in three ways. It adds a random mark to each renewal, so that package restore can detect a restore of
+// lock in four ways. It adds a random mark to each renewal, so that package restore can detect a restore of
 // etcd. It renews the Lease less often than the candidates poll it. It lets a standalone controller take the
-// Lease from an agent at once.
+// Lease from an agent at once. It ends the term before the Lease can expire.
 type leaseLock struct {
 	leases   *kube.Leases
 	identity string
 	// preemptible is set if this candidate runs inside an agent, so that a standalone controller may take the
 	// Lease from it at once.
-	preemptible   bool
-	history       *restore.History
-	renewInterval time.Duration
+	preemptible bool
+	history     *restore.History
+	timing      electionTiming
+	// termEnd ends the term unless a write of the Lease postpones it. client-go counts its deadline from the
+	// answer to the last write, which is too late if that answer was slow.
+	termEnd *time.Timer
 	// lastSeenLease is the Lease as last read or written, and lastWrite is when the last update began.
 	lastSeenLease *coordinationv1.Lease
 	lastWrite     time.Time
@@ -113,10 +136,12 @@ func (l *leaseLock) Get(ctx context.Context) (*resourcelock.LeaderElectionRecord
 
 // Create creates the Lease.
 func (l *leaseLock) Create(ctx context.Context, record resourcelock.LeaderElectionRecord) error {
+	began := time.Now()
 	blank := &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Name: restore.ElectionLeaseName}}
 	now, err := l.leases.Create(ctx, l.applyElectionRecord(blank, &record), metav1.CreateOptions{})
 	if err == nil {
 		l.observeLease(now)
+		l.extendTerm(began)
 	}
 	return err
 }
@@ -124,7 +149,7 @@ func (l *leaseLock) Create(ctx context.Context, record resourcelock.LeaderElecti
 // Update writes the Lease, unless it has changed since the last read. A renewal that is not due yet is
 // skipped.
 func (l *leaseLock) Update(ctx context.Context, record resourcelock.LeaderElectionRecord) error {
-	if by := l.lastSeenLease.Spec.HolderIdentity; by != nil && *by == record.HolderIdentity && time.Since(l.lastWrite) < l.renewInterval {
+	if by := l.lastSeenLease.Spec.HolderIdentity; by != nil && *by == record.HolderIdentity && time.Since(l.lastWrite) < l.timing.renewInterval {
 		return nil
 	}
 	began := time.Now()
@@ -132,8 +157,50 @@ func (l *leaseLock) Update(ctx context.Context, record resourcelock.LeaderElecti
 	if err == nil {
 		l.observeLease(now)
 		l.lastWrite = began
+		l.extendTerm(began)
 	}
 	return err
+}
+
+// extendTerm postpones the end of the term after a successful write of the Lease that began at the given time.
+func (l *leaseLock) extendTerm(writeBegan time.Time) {
+	l.termEnd.Reset(time.Until(writeBegan.Add(l.timing.renewInterval + l.timing.pollInterval + l.timing.renewDeadline)))
+}
+
+// release frees the Lease if it still names this controller, so that the next leader need not wait for it to
+// expire. The term must have ended.
+func (l *leaseLock) release(ctx context.Context) error {
+	if !l.isHeldByThisController(l.lastSeenLease) {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, min(leaseReleaseTimeout, l.timing.renewDeadline))
+	defer cancel()
+	for {
+		// The result must not become lastSeenLease: client-go's next renewal would overwrite a successor's Lease.
+		current, err := l.leases.Get(ctx, restore.ElectionLeaseName, metav1.GetOptions{})
+		if apierrors.IsNotFound(err) {
+			return nil
+		}
+		if err != nil || !l.isHeldByThisController(current) {
+			return err
+		}
+		now := metav1.Now()
+		free := resourcelock.LeaderElectionRecord{
+			LeaderTransitions:    resourcelock.LeaseSpecToLeaderElectionRecord(&current.Spec).LeaderTransitions,
+			LeaseDurationSeconds: 1, AcquireTime: now, RenewTime: now,
+		}
+		released, err := l.leases.Update(ctx, l.applyElectionRecord(current, &free), metav1.UpdateOptions{})
+		if err == nil {
+			l.observeLease(released)
+		}
+		if !apierrors.IsConflict(err) {
+			return err
+		}
+	}
+}
+
+func (l *leaseLock) isHeldByThisController(lease *coordinationv1.Lease) bool {
+	return lease != nil && lease.Spec.HolderIdentity != nil && *lease.Spec.HolderIdentity == l.identity
 }
 
 // applyElectionRecord copies the election record into the Lease, and returns the Lease. If the record names a

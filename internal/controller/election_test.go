@@ -16,6 +16,7 @@ import (
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/rest"
 
+	"github.com/holdfast-ipam/holdfast/internal/clock"
 	"github.com/holdfast-ipam/holdfast/internal/kube/apitest"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/kube/restore"
@@ -33,6 +34,9 @@ func TestElection(t *testing.T) {
 		"holder-that-renews-is-not-followed":                          renewed,
 		"one-of-many-is-elected":                                      oneOfMany,
 		"holder-that-is-cut-off-ceases-before-it-is-followed":         cutOff,
+		"holder-whose-requests-hang-ceases-before-it-is-followed":     hanging,
+		"holder-whose-last-answer-is-late-ceases-in-time":             lateAnswer,
+		"former-holder-leaves-the-lease-of-its-successor":             succeeded,
 		"holder-whose-answers-get-lost-goes-on":                       lossy,
 		"controller-replaces-an-agent-at-once":                        preferred,
 	} {
@@ -77,9 +81,13 @@ type candidate struct {
 	// cut is set while all its requests fail, and lossy while every other answer to a
 	// write is lost.
 	cut, lossy atomic.Bool
-	written    atomic.Int32
-	serving    atomic.Bool
-	terms      atomic.Int32
+	// hangs is set while its requests get no answer. If lateBy is set, the answer to its next write
+	// takes so many nanoseconds, and all later requests hang.
+	hangs   atomic.Bool
+	lateBy  atomic.Int64
+	written atomic.Int32
+	serving atomic.Bool
+	terms   atomic.Int32
 }
 
 // candidate lets an agent take part until the test ends or end is called.
@@ -93,7 +101,15 @@ func (p *poll) candidate(name string, pace electionTiming) *candidate {
 			if c.cut.Load() {
 				return nil, errors.New("cut off")
 			}
+			if c.hangs.Load() {
+				<-r.Context().Done()
+				return nil, r.Context().Err()
+			}
 			answer, err := next.RoundTrip(r)
+			if late := time.Duration(c.lateBy.Load()); late > 0 && r.Method == http.MethodPut {
+				c.hangs.Store(true)
+				clock.Sleep(r.Context(), late, nil)
+			}
 			if err == nil && r.Method == http.MethodPut && c.written.Add(1)%2 == 0 && c.lossy.Load() {
 				return nil, errors.Join(errors.New("the answer is lost"), answer.Body.Close())
 			}
@@ -262,6 +278,43 @@ func cutOff(_ *testing.T, p *poll) {
 	first.cut.Store(true)
 	p.until(second.serving.Load, "the second follows")
 	first.cut.Store(false) // or it cannot end
+}
+
+// patient is a pace at which the Lease expires within two deadlines, as it does at the default pace.
+func patient() electionTiming {
+	return electionTiming{leaseDuration: 7 * time.Second, renewDeadline: 5 * time.Second, pollInterval: 100 * time.Millisecond, renewInterval: 300 * time.Millisecond}
+}
+
+// replaceAfter lets a holder fail. It relies on candidate, which fails if two are elected at once.
+func (p *poll) replaceAfter(fail func(*candidate)) {
+	first := p.candidate("first", patient())
+	p.until(first.serving.Load, "the only one is elected")
+	second := p.candidate("second", patient())
+	p.until(func() bool { return second.asked.Load() > 0 }, "the second waits")
+	fail(first)
+	p.until(second.serving.Load, "the second follows")
+}
+
+func hanging(_ *testing.T, p *poll) { p.replaceAfter(func(c *candidate) { c.hangs.Store(true) }) }
+
+func lateAnswer(_ *testing.T, p *poll) {
+	p.replaceAfter(func(c *candidate) { c.lateBy.Store(int64(4 * time.Second)) })
+}
+
+// succeeded has a holder that ends before it has seen that another one has the Lease.
+func succeeded(t *testing.T, p *poll) {
+	first := p.candidate("first", defaultElectionTiming())
+	p.until(func() bool { return first.written.Load() > 0 }, "the only one renews the Lease")
+	p.until(func() bool {
+		l := p.lease()
+		l.Spec.HolderIdentity, l.Annotations[preferredAnnotation] = new("other"), "other"
+		_, err := p.kube.CoordinationV1().Leases(p.namespace).Update(t.Context(), l, metav1.UpdateOptions{})
+		return err == nil
+	}, "another one takes the Lease")
+	first.end()
+	if by := p.lease().Spec.HolderIdentity; by == nil || *by != "other" {
+		t.Error("the former holder has released the Lease of its successor")
+	}
 }
 
 func lossy(t *testing.T, p *poll) {
