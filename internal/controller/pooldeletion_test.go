@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
+	"strings"
 	"testing"
 
 	corev1 "k8s.io/api/core/v1"
@@ -66,4 +67,66 @@ func (s *server) allocation(t *testing.T, addr, pod string) string {
 	t.Helper()
 	is := apitest.Must[*corev1.Pod](t)(s.kube.CoreV1().Pods("default").Get(t.Context(), pod, metav1.GetOptions{}))
 	return fmt.Sprintf(`,%q:{"pod":"default/%s","podUid":"%s"}`, addr, pod, is.UID)
+}
+
+// awaitEvent waits for an event of a Node or pool.
+func (s *server) awaitEvent(t *testing.T, object, reason, text string) {
+	t.Helper()
+	apitest.Eventually(t, func() string {
+		of := metav1.ListOptions{FieldSelector: "involvedObject.name=" + object + ",reason=" + reason}
+		var messages []string
+		for _, e := range apitest.Must[*corev1.EventList](t)(s.kube.CoreV1().Events("default").List(t.Context(), of)).Items {
+			if strings.Contains(e.Message, text) {
+				return ""
+			}
+			messages = append(messages, e.Message)
+		}
+		return fmt.Sprintf("no event %s of %s says %q: %q", reason, object, text, messages)
+	})
+}
+
+// createDeletedPool creates a pool with finalizers, calls use, and deletes the pool.
+func (s *server) createDeletedPool(t *testing.T, name, network string, use func(), finalizers ...string) types.UID {
+	t.Helper()
+	pool := apitest.Must[*v2beta1.SpiderIPPool](t)(s.kinds.IPPools().Create(t.Context(), &v2beta1.SpiderIPPool{
+		ObjectMeta: metav1.ObjectMeta{Name: name, Finalizers: finalizers},
+		Spec:       v2beta1.IPPoolSpec{Subnet: network + ".0.0/16", IPs: v2beta1.Ranges{network + ".0.1"}},
+	}, metav1.CreateOptions{}))
+	use()
+	if err := s.kinds.IPPools().Delete(t.Context(), name, metav1.DeleteOptions{}); err != nil {
+		t.Fatal(err)
+	}
+	return pool.UID
+}
+
+func prunedPool(t *testing.T, s *server) {
+	s.createDeletedPool(t, "pruned", "10.140", func() {
+		s.endpointOf(t, "of-pruned", "pruned", netip.MustParseAddr("10.140.0.1"))
+		s.poolSays(t, "pruned", 1, 1, "{"+s.allocation(t, "10.140.0.1", "of-pruned")[1:]+"}")
+	}, v2beta1.Finalizer)
+	s.awaitEvent(t, "pruned", "DeletionWaits", "kubectl holdfast show pool/pruned")
+	s.awaitEvent(t, "pruned", "DeletionWaits", "kubectl annotate spiderippool pruned holdfast.dev/keep-pool=true")
+}
+
+func poolWithAnotherFinalizer(t *testing.T, s *server) {
+	const other = "example.com/backup"
+	patch := func(name string, kind types.PatchType, body string) {
+		apitest.Must[*v2beta1.SpiderIPPool](t)(s.kinds.IPPools().Patch(t.Context(), name, kind, []byte(body), metav1.PatchOptions{}))
+	}
+	used := s.createDeletedPool(t, "both", "10.141", func() {
+		s.endpointOf(t, "of-both", "both", netip.MustParseAddr("10.141.0.1"))
+		s.poolSays(t, "both", 1, 1, "{"+s.allocation(t, "10.141.0.1", "of-both")[1:]+"}")
+	}, other, v2beta1.Finalizer)
+	unused := s.createDeletedPool(t, "only-other", "10.142", func() {}, other)
+	for name, deleted := range map[string]types.UID{"both": used, "only-other": unused} {
+		patch(name, types.MergePatchType, `{"metadata":{"annotations":{"holdfast.dev/keep-pool":"true"}}}`)
+		s.awaitEvent(t, name, "PoolNotKept", other)
+		patch(name, types.JSONPatchType, `[{"op": "remove", "path": "/metadata/finalizers/0"}]`)
+		apitest.Eventually(t, func() string {
+			if is, err := s.kinds.IPPools().Get(t.Context(), name, metav1.GetOptions{}); err != nil || is.UID == deleted {
+				return fmt.Sprintf("pool %s is not recreated: %v", name, err)
+			}
+			return ""
+		})
+	}
 }

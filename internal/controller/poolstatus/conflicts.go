@@ -27,6 +27,7 @@ func (r *reconciler) poolChanged(was, is *v2beta1.SpiderIPPool) {
 	if was == nil || was.UID != is.UID || was.Generation != is.Generation {
 		r.mu.Lock()
 		r.specSeenAt[is.Name] = time.Now()
+		delete(r.poolsToRecreate, is.Name)
 		r.mu.Unlock()
 		subnet, _ := is.Spec.Prefix() // An invalid subnet overlaps nothing.
 		r.subnets.setSubnet(is.Name, subnet)
@@ -41,6 +42,9 @@ func (r *reconciler) poolDeleted(was *v2beta1.SpiderIPPool) {
 	delete(r.addressesByPool, was.Name)
 	delete(r.conflicts, was.Name)
 	delete(r.specSeenAt, was.Name)
+	if isDeletionCanceled(was) {
+		r.poolsToRecreate[was.Name] = was
+	}
 	r.mu.Unlock()
 	r.surveyor.ForgetPool(was.Name)
 	r.poolDefaults.forgetDeletedObject(was.Name)

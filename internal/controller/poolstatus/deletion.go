@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -49,19 +50,36 @@ func (r *reconciler) addFinalizerIfUsed(ctx context.Context, pool *v2beta1.Spide
 	return held, nil
 }
 
-// reconcileDeletion removes the finalizer from a deleted pool if possible. stays is true if the finalizer has
-// to remain, for example because pods still use the pool.
+// isDeletionCanceled reports whether a pool is deleted, and the user wants to keep it.
+func isDeletionCanceled(pool *v2beta1.SpiderIPPool) bool {
+	return pool.DeletionTimestamp != nil && pool.Annotations[admission.AnnotationKeepPool] == "true"
+}
+
+// deletionTopic groups the lasting events about the deletion of a pool.
+func deletionTopic(pool string) string { return "deletion of " + pool }
+
+// reconcileDeletion removes the finalizer from a deleted pool if possible. stays is true if the pool remains,
+// for example because pods still use it. An event then gives the reason, because tools such as Argo CD do not
+// show the webhook's warning.
 func (r *reconciler) reconcileDeletion(ctx context.Context, pool *v2beta1.SpiderIPPool) (stays bool, err error) {
-	keep := pool.Annotations[admission.AnnotationKeepPool] == "true"
+	keep, topic := isDeletionCanceled(pool), deletionTopic(pool.Name)
+	if !keep && !slices.Contains(pool.Finalizers, v2beta1.Finalizer) {
+		r.lastingEvents.setEvents(topic)
+		return true, nil
+	}
 	if !keep && pool.Annotations[admission.AnnotationDeleteInUse] != "true" && r.isPoolInUse(pool) {
 		if deleted, err := r.isCRDDeleted(ctx); err != nil || !deleted {
+			r.lastingEvents.setEvents(topic, lastingEvent{*poolReference(pool), corev1.EventTypeWarning, "DeletionWaits", fmt.Sprintf(
+				"the pool is deleted, and stays while its addresses are in use or retained (kubectl holdfast show pool/%[1]s). New pods get none, "+
+					"also if the pool is applied again. To take the deletion back: kubectl annotate spiderippool %[1]s %[2]s=true. "+
+					"To complete it at once, annotate the pool with %[3]s=true", pool.Name, admission.AnnotationKeepPool, admission.AnnotationDeleteInUse)})
 			r.queue.AddAfter(pool.Name, deletedPoolPollInterval)
 			return true, err
 		}
 	}
 	stays, err = FinishOrCancelPoolDeletion(ctx, r.kinds, pool, r.log)
 	if stays && err != nil {
-		r.events.Event(poolReference(pool), corev1.EventTypeWarning, "PoolNotKept", err.Error())
+		r.lastingEvents.setEvents(topic, lastingEvent{*poolReference(pool), corev1.EventTypeWarning, "PoolNotKept", err.Error()})
 		r.queue.AddAfter(pool.Name, deletedPoolPollInterval)
 		return true, nil
 	}
@@ -70,7 +88,8 @@ func (r *reconciler) reconcileDeletion(ctx context.Context, pool *v2beta1.Spider
 
 // FinishOrCancelPoolDeletion removes the finalizer from a deleted pool. If the user has canceled the deletion
 // with the keep-pool annotation, it then recreates the pool. Recreation is impossible while the pool has
-// other finalizers or the webhook would reject it. In that case the finalizer remains, and stays is true.
+// other finalizers or the webhook would reject it. In that case the finalizer remains, stays is true, and
+// the error gives the reason.
 func FinishOrCancelPoolDeletion(ctx context.Context, kinds *crds.Clients, pool *v2beta1.SpiderIPPool, log *slog.Logger) (stays bool, err error) {
 	others := slices.DeleteFunc(slices.Clone(pool.Finalizers), func(f string) bool { return f == v2beta1.Finalizer })
 	if pool.Annotations[admission.AnnotationKeepPool] != "true" {
@@ -78,13 +97,10 @@ func FinishOrCancelPoolDeletion(ctx context.Context, kinds *crds.Clients, pool *
 		return false, err
 	}
 	if len(others) > 0 {
-		return true, nil
+		return true, fmt.Errorf("the deletion of pool %s cannot be taken back yet: wait until the finalizer %s is removed, or remove it",
+			pool.Name, strings.Join(others, " and "))
 	}
-	again := &v2beta1.SpiderIPPool{
-		ObjectMeta: metav1.ObjectMeta{Name: pool.Name, Labels: pool.Labels, Annotations: maps.Clone(pool.Annotations)},
-		Spec:       pool.Spec,
-	}
-	delete(again.Annotations, admission.AnnotationKeepPool)
+	again := copyOfDeletedPool(pool)
 	// A dry run shows whether the webhooks would accept the copy. The API server calls them before it finds
 	// that the name is still taken.
 	dryRun := metav1.CreateOptions{DryRun: []string{metav1.DryRunAll}}
@@ -92,6 +108,40 @@ func FinishOrCancelPoolDeletion(ctx context.Context, kinds *crds.Clients, pool *
 		return true, fmt.Errorf("the deletion of pool %s cannot be taken back yet: %w", pool.Name, err)
 	}
 	return false, recreatePool(ctx, kinds, pool, again, log)
+}
+
+// copyOfDeletedPool returns the pool that replaces a pool whose deletion is canceled.
+func copyOfDeletedPool(pool *v2beta1.SpiderIPPool) *v2beta1.SpiderIPPool {
+	again := &v2beta1.SpiderIPPool{
+		ObjectMeta: metav1.ObjectMeta{Name: pool.Name, Labels: pool.Labels, Annotations: maps.Clone(pool.Annotations)},
+		Spec:       pool.Spec,
+	}
+	delete(again.Annotations, admission.AnnotationKeepPool)
+	return again
+}
+
+// recreatePoolIfKept recreates a pool that is gone although its deletion was canceled. That happens if only
+// another program's finalizer held the pool: the API server refuses new finalizers on a deleted object.
+func (r *reconciler) recreatePoolIfKept(ctx context.Context, name string) error {
+	r.mu.Lock()
+	deleted := r.poolsToRecreate[name]
+	r.mu.Unlock()
+	if deleted == nil {
+		return nil
+	}
+	_, err := r.kinds.IPPools().Create(ctx, copyOfDeletedPool(deleted), metav1.CreateOptions{})
+	switch {
+	case apierrors.IsForbidden(err) || apierrors.IsInvalid(err):
+		r.events.Eventf(poolReference(deleted), corev1.EventTypeWarning, "PoolNotKept", "pool %s is gone, and has to be applied again: %v", name, err)
+	case err != nil && !apierrors.IsAlreadyExists(err):
+		return fmt.Errorf("create pool %s again: %w", name, err)
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.poolsToRecreate[name] == deleted {
+		delete(r.poolsToRecreate, name)
+	}
+	return nil
 }
 
 // recreatePool replaces a deleted pool with a copy, because Kubernetes cannot undo a deletion.

@@ -2,91 +2,134 @@ package poolstatus
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/controller/reconcile"
-	"github.com/holdfast-ipam/holdfast/internal/holder"
 	"github.com/holdfast-ipam/holdfast/internal/kube"
-	"github.com/holdfast-ipam/holdfast/internal/selection"
+	"github.com/holdfast-ipam/holdfast/internal/parts"
 )
 
-// labelNodesWithNumbers gives a number, in a label, to each node that lacks one and is selected by a pool with
-// spec.perNode. The number determines the node's part of the pool. In the order of their names, the nodes get
-// the lowest unused numbers. The Nodes are listed from the API server, because the cache may lack the latest
-// numbers.
+// minNodeNumberingInterval limits how often changes of pools make the controller look at all nodes' numbers.
+const minNodeNumberingInterval = time.Second
+
+// enqueueNodeNumbering queues labelNodesWithNumbers, with a delay that respects minNodeNumberingInterval.
+func (r *reconciler) enqueueNodeNumbering() {
+	r.mu.Lock()
+	remaining := minNodeNumberingInterval - time.Since(r.lastNodeNumbering)
+	r.mu.Unlock()
+	r.nodeNumberingQueue.AddAfter(struct{}{}, remaining)
+}
+
+// labelNodesWithNumbers maintains the label whose number selects a node's part of the pools with
+// spec.perNode. If no label has to change, it records events about the problems that remain. Before a change
+// the Nodes are listed from the API server, because the cache may lack the latest numbers. again is true
+// while a change waits for pods, which the controller does not watch.
 func (r *reconciler) labelNodesWithNumbers(ctx context.Context, _ struct{}) (again bool, err error) {
-	perNodePools := slices.DeleteFunc(r.pools.All(), func(p *v2beta1.SpiderIPPool) bool { return p.Spec.PerNode == nil })
-	needsNumber := func(node *corev1.Node) bool {
-		_, has := node.Labels[v2beta1.LabelNodeNumber]
-		return !has && slices.ContainsFunc(perNodePools, func(p *v2beta1.SpiderIPPool) bool { return selection.IsForNode(p, node) })
-	}
-	if len(perNodePools) == 0 || !slices.ContainsFunc(r.Nodes.All(), needsNumber) {
+	r.mu.Lock()
+	r.lastNodeNumbering = time.Now()
+	r.mu.Unlock()
+	pools := r.listPerNodePools()
+	if len(pools) == 0 {
+		clear(r.lastSeenNumbers)
+		r.lastingEvents.setEvents(partsTopic)
 		return false, nil
 	}
-	nodes, err := r.kube.Nodes().List(ctx, metav1.ListOptions{})
+	plan, err := r.planNumbers(ctx, pools, r.Nodes.All())
+	if err != nil {
+		return false, err
+	}
+	if len(plan.changes) == 0 {
+		r.lastingEvents.setEvents(partsTopic, slices.Concat(missingPartEvents(plan), sharedPartEvents(plan))...)
+		return len(plan.postponed) > 0, nil
+	}
+	list, err := r.kube.Nodes().List(ctx, metav1.ListOptions{})
 	if err != nil {
 		return false, fmt.Errorf("list the numbers of the nodes: %w", err)
 	}
-	slices.SortFunc(nodes.Items, func(x, y corev1.Node) int { return strings.Compare(x.Name, y.Name) })
-	taken, next := map[int]bool{}, 0
-	for _, node := range nodes.Items {
-		if number, ok := v2beta1.NodeNumber(node.Labels); ok {
-			taken[number] = true
-		}
+	nodes := make([]*corev1.Node, len(list.Items))
+	for i := range list.Items {
+		nodes[i] = &list.Items[i]
 	}
-	for _, node := range nodes.Items {
-		if !needsNumber(&node) {
-			continue
+	if plan, err = r.planNumbers(ctx, pools, nodes); err != nil {
+		return false, err
+	}
+	// A failed write ends the loop. The order makes sure that it leaves no gap among the new nodes' numbers.
+	for _, change := range slices.SortedFunc(maps.Values(plan.changes), func(x, y numberChange) int { return x.number - y.number }) {
+		if err := r.writeNodeNumber(ctx, change); err != nil {
+			return false, fmt.Errorf("give node %s a number: %w", change.node.Name, reconcile.WrapIfWriteConflict(err))
 		}
-		for taken[next] {
-			next++
-		}
-		number := map[string]string{v2beta1.LabelNodeNumber: fmt.Sprint(next)}
-		if _, err := kube.PatchField(ctx, r.kube.Nodes(), &node, "metadata.labels", number); err != nil {
-			return false, fmt.Errorf("give node %s a number: %w", node.Name, reconcile.WrapIfWriteConflict(err))
-		}
-		taken[next] = true
 	}
 	return false, nil
 }
 
-// maxListedDuplicateNodeNumbers limits the message of a pool's PartsShared condition, which lists nodes that
-// have the same number in their label. The limit applies to the numbers, and to the nodes listed for each
-// number.
-const maxListedDuplicateNodeNumbers = 5
+// listPerNodePools returns the valid pools with spec.perNode, sorted by name.
+func (r *reconciler) listPerNodePools() (pools []parts.Pool) {
+	for _, stored := range r.pools.All() {
+		if pool, ok := parts.Parse(stored); ok {
+			pools = append(pools, pool)
+		}
+	}
+	slices.SortFunc(pools, func(x, y parts.Pool) int { return strings.Compare(x.Name, y.Name) })
+	return pools
+}
 
-// SetPartsSharedCondition sets the PartsShared condition of a pool with spec.perNode. Each node uses the part
-// of such a pool that its number label selects. The condition is true if two nodes have the same number.
-// Agents then give up their unused leases, so that each of these nodes can get addresses from the shared
-// part.
-func SetPartsSharedCondition(pool *v2beta1.SpiderIPPool, nodes []*corev1.Node) {
-	names := map[int][]string{}
-	for _, node := range nodes {
-		if number, ok := v2beta1.NodeNumber(node.Labels); ok && number < pool.Spec.Parts() && selection.IsForNode(pool, node) {
-			names[number] = append(names[number], node.Name)
+// planNumbers decides which numbers the nodes get.
+func (r *reconciler) planNumbers(ctx context.Context, pools []parts.Pool, nodes []*corev1.Node) (*numberPlan, error) {
+	plan := newNumberPlan(pools, nodes, r.lastSeenNumbers)
+	r.rememberNumbers(plan.numbers)
+	if err := r.countPartUses(ctx, plan); err != nil {
+		return nil, err
+	}
+	plan.decideChanges()
+	return plan, nil
+}
+
+// rememberNumbers records the current numbers of the nodes. An agent yields its unused leases as soon as its
+// Node loses the label, so nothing else may show the former number of a node without pods. A former number is
+// forgotten when another node gets it.
+func (r *reconciler) rememberNumbers(current map[string]int) {
+	newlyTaken := map[int]bool{}
+	for name, number := range current {
+		if before, ok := r.lastSeenNumbers[name]; !ok || before != number {
+			newlyTaken[number] = true
 		}
 	}
-	var shared []string
-	for _, number := range slices.Sorted(maps.Keys(names)) {
-		if of := names[number]; len(of) > 1 {
-			slices.Sort(of)
-			shared = append(shared, fmt.Sprintf("%d (%s)", number, holder.JoinFirstNames(of, maxListedDuplicateNodeNumbers)))
-		}
+	maps.DeleteFunc(r.lastSeenNumbers, func(_ string, number int) bool { return newlyTaken[number] })
+	maps.Copy(r.lastSeenNumbers, current)
+}
+
+// writeNodeNumber writes a number into a Node's label, unless the Node has changed since it was read.
+func (r *reconciler) writeNodeNumber(ctx context.Context, change numberChange) error {
+	node, number := change.node, strconv.Itoa(change.number)
+	metadata := map[string]any{"resourceVersion": node.ResourceVersion, "labels": map[string]string{v2beta1.LabelNodeNumber: number}}
+	if change.assigned {
+		metadata["annotations"] = map[string]string{assignedNumberAnnotation: number}
 	}
-	c := metav1.Condition{
-		Type: v2beta1.ConditionPartsShared, Status: metav1.ConditionFalse,
-		Reason: "NumbersDiffer", Message: "each node has a part of its own",
+	patch, err := json.Marshal(map[string]any{"metadata": metadata})
+	if err != nil {
+		return err
 	}
-	if len(shared) > 0 {
-		c.Status, c.Reason = metav1.ConditionTrue, "SameNumber"
-		c.Message = fmt.Sprintf("nodes have the same number in their label %s, and share a part: %s", v2beta1.LabelNodeNumber, holder.JoinFirstNames(shared, maxListedDuplicateNodeNumbers))
+	if _, err := r.kube.Nodes().Patch(ctx, node.Name, types.MergePatchType, patch, metav1.PatchOptions{}); err != nil {
+		return err
 	}
-	setCondition(pool, metav1.ConditionFalse, c)
+	about := kube.NodeReference(node.Name, string(node.UID))
+	if former, moved := node.Labels[v2beta1.LabelNodeNumber]; moved {
+		r.events.Eventf(about, corev1.EventTypeNormal, "NodeNumbered",
+			"the node has number %s instead of %s, because that part has become free: kubectl holdfast parts shows its gateways", number, former)
+	} else if change.restored {
+		r.events.Eventf(about, corev1.EventTypeNormal, "NodeNumbered",
+			"the node had lost its label %s, and has its former number %s again", v2beta1.LabelNodeNumber, number)
+	}
+	return nil
 }

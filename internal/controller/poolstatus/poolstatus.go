@@ -2,8 +2,8 @@
 // (allocations.go), whether agents have to yield unused leases (conditions.go), which rules the pool violates
 // (conflicts.go), why its pods may be unreachable (reach.go), and whether pods wait because no address is
 // left (exhausted.go). It also starts the survey of a new pool for addresses that pods already have (package
-// survey), completes the deletion of pools (deletion.go), and applies the defaults that the webhook could not
-// (defaults.go).
+// survey), completes the deletion of pools (deletion.go), applies the defaults that the webhook could not
+// (defaults.go), and gives nodes their numbers for pools with spec.perNode (numbers.go).
 //
 // An address counts for the pool that it was assigned from. If that pool no longer exists, the address counts
 // for every pool that contains it. So a pool that was deleted by mistake can be recreated, even under another
@@ -16,7 +16,6 @@ import (
 	"fmt"
 	"log/slog"
 	"net/netip"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -86,8 +85,9 @@ type reconciler struct {
 	subnets     *subnetIndex
 	surveyor    *survey.Surveyor
 	// coordinators caches the SpiderCoordinators, whose status lists the service networks.
-	coordinators watch.Informer[*v2beta1.SpiderCoordinator]
-	events       record.EventRecorder
+	coordinators  watch.Informer[*v2beta1.SpiderCoordinator]
+	events        record.EventRecorder
+	lastingEvents lastingEventRecorder
 
 	// reservedQueue queues the SpiderReservedIPs that may lack defaults.
 	reservedQueue    reconcile.Queue[string]
@@ -104,6 +104,8 @@ type reconciler struct {
 	// nodeNumberingQueue triggers labelNodesWithNumbers. The queue has a single key, which is added when a
 	// node may need the number label that selects its part of a pool with spec.perNode.
 	nodeNumberingQueue reconcile.Queue[struct{}]
+	// lastSeenNumbers has the last known number of each node, by name. Only labelNodesWithNumbers uses it.
+	lastSeenNumbers map[string]int
 
 	mu sync.Mutex
 	// lastStatusWrite is when the status of each pool was last written.
@@ -115,6 +117,10 @@ type reconciler struct {
 	specSeenAt map[string]time.Time
 	// waitingPods is the number of pods that wait for an address, by pool.
 	waitingPods map[string]int64
+	// lastNodeNumbering is when labelNodesWithNumbers last began.
+	lastNodeNumbering time.Time
+	// poolsToRecreate holds the pools that are gone although their deletion was canceled, by name.
+	poolsToRecreate map[string]*v2beta1.SpiderIPPool
 }
 
 // parsedPoolAddresses caches the addresses, or the parse error, of one generation of a pool's spec.
@@ -149,8 +155,9 @@ func Run(ctx context.Context, c *cluster.Client, settings Settings, metrics *met
 		subnets:     newSubnetIndex(),
 		surveyor:    surveyor,
 
-		coordinators: reconcile.NewCache(kinds.Coordinators(), &v2beta1.SpiderCoordinator{}, nil),
-		events:       caches.Events,
+		coordinators:  reconcile.NewCache(kinds.Coordinators(), &v2beta1.SpiderCoordinator{}, nil),
+		events:        caches.Events,
+		lastingEvents: lastingEventRecorder{events: caches.Events, recordedAt: make(map[string]map[lastingEvent]time.Time)},
 
 		nodeNumberingQueue: reconcile.NewQueue[struct{}]("numbers"),
 		reservedQueue:      reconcile.NewQueue[string]("reservations"),
@@ -160,6 +167,8 @@ func Run(ctx context.Context, c *cluster.Client, settings Settings, metrics *met
 		addressesByPool: make(map[string]parsedPoolAddresses),
 		conflicts:       make(map[string]cachedConflictMessage),
 		specSeenAt:      make(map[string]time.Time),
+		lastSeenNumbers: make(map[string]int),
+		poolsToRecreate: make(map[string]*v2beta1.SpiderIPPool),
 	}
 	r.poolDefaults = NewDefaulter(kinds.IPPools(), r.missingDefaults)
 	var wg sync.WaitGroup
@@ -283,15 +292,16 @@ func (r *reconciler) reconcile(ctx context.Context, name string) (again bool, er
 	pool, ok := r.pools.Get(name)
 	if !ok {
 		r.metrics.ForgetPool(name)
-		return false, nil
+		r.lastingEvents.setEvents(deletionTopic(name))
+		return false, r.recreatePoolIfKept(ctx, name)
 	}
-	if pool.DeletionTimestamp != nil && slices.Contains(pool.Finalizers, v2beta1.Finalizer) {
+	if pool.DeletionTimestamp != nil {
 		if stays, err := r.reconcileDeletion(ctx, pool); err != nil || !stays {
 			return false, err
 		}
 	}
 	if pool.Spec.PerNode != nil {
-		r.nodeNumberingQueue.Add(struct{}{})
+		r.enqueueNodeNumbering()
 	}
 	pool, err = r.poolDefaults.Apply(ctx, pool)
 	if surveyErr := r.surveyExistingPodAddresses(ctx, pool); surveyErr != nil {

@@ -1,0 +1,110 @@
+package poolstatus
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/holder"
+	"github.com/holdfast-ipam/holdfast/internal/kube"
+	"github.com/holdfast-ipam/holdfast/internal/parts"
+)
+
+const (
+	// partsTopic groups the lasting events about nodes that have no part or share a part.
+	partsTopic = "parts"
+	// maxListedInPartMessages limits how many nodes, pools or numbers a message about parts lists.
+	maxListedInPartMessages = 5
+)
+
+// missingPartEvents returns an event for each node that lacks a part of a pool, and for each such pool.
+func missingPartEvents(plan *numberPlan) (events []lastingEvent) {
+	nodesByPool := map[string][]string{}
+	for _, node := range plan.nodes {
+		var pools, reasons []string
+		for _, pool := range plan.pools {
+			if reason := pool.WhyMissing(node); reason != "" {
+				pools, reasons = append(pools, pool.Name), append(reasons, reason)
+				nodesByPool[pool.Name] = append(nodesByPool[pool.Name], node.Name)
+			}
+		}
+		if len(pools) > 0 {
+			events = append(events, lastingEvent{*kube.NodeReference(node.Name, string(node.UID)), corev1.EventTypeWarning, "NoPart", fmt.Sprintf(
+				"the node has no part of pool %s: %s. %s", holder.JoinFirstNames(pools, maxListedInPartMessages), reasons[0], adviseOnMissingPart(plan, node))})
+		}
+	}
+	for _, pool := range plan.pools {
+		if nodes := nodesByPool[pool.Name]; len(nodes) > 0 {
+			events = append(events, lastingEvent{*poolReference(pool.SpiderIPPool), corev1.EventTypeWarning, "NoPart", fmt.Sprintf(
+				"the pool has no part for node %s, so pods there get no address of it: the Node's event says what to do",
+				holder.JoinFirstNames(nodes, maxListedInPartMessages))})
+		}
+	}
+	return events
+}
+
+// adviseOnMissingPart says how a node without a part gets a part.
+func adviseOnMissingPart(plan *numberPlan, node *corev1.Node) string {
+	const otherWays = "widen the pool's subnet, or select fewer nodes in the pool"
+	if lower, ok := plan.postponed[node.Name]; ok {
+		return fmt.Sprintf("It gets number %d when its pods no longer have addresses of its parts of other pools: drain the node", lower)
+	}
+	if hasAssignedNumber(node) && plan.countMissingParts(node, plan.numbers[node.Name]) > 0 {
+		return "It gets a part that becomes free: delete a Node that is not needed, " + otherWays
+	}
+	return "Set another number in its label " + v2beta1.LabelNodeNumber + ", " + otherWays
+}
+
+// sharedPartEvents returns an event for each node that shares a part with another node, and for each pool with
+// such a part. A node has one event, however many pools are affected.
+func sharedPartEvents(plan *numberPlan) (events []lastingEvent) {
+	messageByNode := map[string]string{}
+	for _, pool := range slices.Backward(plan.pools) {
+		shared := pool.SharedNumbers(plan.nodes)
+		if len(shared) > 0 {
+			events = append(events, lastingEvent{*poolReference(pool.SpiderIPPool), corev1.EventTypeWarning, "PartShared", describeSharedNumbers(shared)})
+		}
+		for number, names := range shared {
+			for _, name := range names {
+				messageByNode[name] = fmt.Sprintf("the nodes %s have number %d, and share a part of pool %s: give each its own number in the label %s",
+					holder.JoinFirstNames(names, maxListedInPartMessages), number, pool.Name, v2beta1.LabelNodeNumber)
+			}
+		}
+	}
+	for _, node := range plan.nodes {
+		if message, ok := messageByNode[node.Name]; ok {
+			events = append(events, lastingEvent{*kube.NodeReference(node.Name, string(node.UID)), corev1.EventTypeWarning, "PartShared", message})
+		}
+	}
+	return events
+}
+
+func describeSharedNumbers(nodesByNumber map[int][]string) string {
+	var shared []string
+	for _, number := range slices.Sorted(maps.Keys(nodesByNumber)) {
+		shared = append(shared, fmt.Sprintf("%d (%s)", number, holder.JoinFirstNames(nodesByNumber[number], maxListedInPartMessages)))
+	}
+	return fmt.Sprintf("nodes have the same number in their label %s, and share a part: %s",
+		v2beta1.LabelNodeNumber, holder.JoinFirstNames(shared, maxListedInPartMessages))
+}
+
+// SetPartsSharedCondition sets the PartsShared condition of a pool with spec.perNode. Each node uses the part
+// of such a pool that its number label selects. The condition is true if two nodes have the same number.
+// Agents then give up their unused leases, so that each of these nodes can get addresses from the shared
+// part.
+func SetPartsSharedCondition(pool *v2beta1.SpiderIPPool, nodes []*corev1.Node) {
+	c := metav1.Condition{
+		Type: v2beta1.ConditionPartsShared, Status: metav1.ConditionFalse,
+		Reason: "NumbersDiffer", Message: "each node has a part of its own",
+	}
+	if parsed, ok := parts.Parse(pool); ok {
+		if shared := parsed.SharedNumbers(nodes); len(shared) > 0 {
+			c.Status, c.Reason, c.Message = metav1.ConditionTrue, "SameNumber", describeSharedNumbers(shared)
+		}
+	}
+	setCondition(pool, metav1.ConditionFalse, c)
+}
