@@ -156,17 +156,17 @@ func TestEveryKindOfNICGetsAndReleasesItsAddress(t *testing.T) {
 	underscore, vlan := device{Name: "net-ojqws3c7ge", Link: "rail_1"}, device{Name: "net-mjxw4zbqfyytema", Link: "bond0.120"}
 	capitals, label := device{Name: "net-kjqws3br", Link: "Rail1"}, device{Name: "rail1", Link: "rail1"}
 	for name, test := range map[string]struct{ atStart, atRelease device }{
-		"physical":            {physical, physical},
-		"not-back-yet":        {physical, physical.WithoutLink()},
-		"not-yet-seen-again":  {physical.WithoutLink(), physical},
-		"back-as-another":     {physical, renamed},
-		"virtual-function":    {function, function},
-		"infiniband":          {infiniBand, infiniBand},
+		"physical":             {physical, physical},
+		"not-back-yet":         {physical, physical.WithoutLink()},
+		"not-yet-seen-again":   {physical.WithoutLink(), physical},
+		"back-as-another":      {physical, renamed},
+		"virtual-function":     {function, function},
+		"infiniband":           {infiniBand, infiniBand},
 		"link-with-underscore": {underscore, underscore},
-		"link-with-dot":       {vlan, vlan},
-		"link-with-capitals":  {capitals, capitals},
-		"link-with-dns-label": {label, label},
-		"link-is-destroyed":   {underscore, device{}},
+		"link-with-dot":        {vlan, vlan},
+		"link-with-capitals":   {capitals, capitals},
+		"link-with-dns-label":  {label, label},
+		"link-is-destroyed":    {underscore, device{}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			pod := l.bear(t, "nic-"+name, false)

@@ -74,6 +74,10 @@ func (a *Agent) watchPools() error {
 		if was != nil && !maps.Equal(was.Labels, is.Labels) {
 			a.startLeasingPerNodePools(is, a.pools.List()...)
 		}
+		// The number may also have changed while the agent was down.
+		if was == nil || was.Labels[v2beta1.LabelNodeNumber] != is.Labels[v2beta1.LabelNodeNumber] {
+			a.warnIfRenumberedUnderPods(is)
+		}
 	}, func(*corev1.Node) {})
 	if err != nil {
 		return err

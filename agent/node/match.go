@@ -90,7 +90,8 @@ type keptAddressMatcher struct {
 	switchesPools bool
 	// isInOtherNodesPart reports whether an address is in another node's subnet of a pool with spec.perNode.
 	isInOtherNodesPart func(addr netip.Addr, pool string) bool
-	// lostWithNetwork collects the addresses that the interface loses because its network has changed.
+	// lostWithNetwork collects the addresses that the interface loses because its network or its node's subnet
+	// has changed.
 	lostWithNetwork lossReasonByAddress
 }
 
@@ -119,8 +120,14 @@ func (a *Agent) newKeptAddressMatcher(n podNetwork, in *selection.Input, selecte
 func (m *keptAddressMatcher) rateAddressForInterface(k lease.Kept) lease.Match {
 	was, pool := networkStoredWithAddress(k)
 	named := m.isInRequestedPool(k.Addr, pool)
+	if m.isInOtherNodesPart(k.Addr, pool) {
+		if k.Interface == m.ifname {
+			m.lostWithNetwork[k.Addr] = "that address is not in this node's part of pool " + pool + " (spec.perNode)"
+		}
+		return lease.NoMatch
+	}
 	switch {
-	case m.switchesPools && !named, m.isInOtherNodesPart(k.Addr, pool):
+	case m.switchesPools && !named:
 		return lease.NoMatch
 	case k.Interface == m.ifname:
 		return m.rateAddressOfSameInterface(k.Addr, was, named)

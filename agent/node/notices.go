@@ -24,7 +24,8 @@ type assignmentOutcome struct {
 	// that the pod lost by moving to this node.
 	addresses  []lease.Entry
 	lostByMove lossReasonByAddress
-	// lostWithNetwork holds the addresses that the interface had in a different network.
+	// lostWithNetwork holds the addresses that the interface had in a different network, or in a part of a
+	// pool that is not this node's.
 	lostWithNetwork lossReasonByAddress
 	// podAddresses are the addresses of all interfaces of the pod. They are set only in the CNI ADD of the
 	// pod's last interface.

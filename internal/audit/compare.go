@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+
+	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 )
 
 // Violation reports that a cluster's address records break a consistency rule, such as "one address, one
@@ -47,6 +49,7 @@ func allConsistencyRules() []consistencyRule {
 	const (
 		recreatePod        = "delete the pod: the next one gets an address that all records agree about"
 		undoManualEdit     = "no agent writes this: undo what was changed in the IPBlock by hand"
+		numberNode         = "give the node a free number in its label " + v2beta1.LabelNodeNumber
 		checkAgentLog      = "look for errors in the log of that node's agent, and delete the agent's pod if there are none"
 		checkControllerLog = "look for errors in the log of the controller (app.kubernetes.io/component=controller): it brings this in order by itself"
 	)
@@ -65,6 +68,9 @@ func allConsistencyRules() []consistencyRule {
 		{"a StatefulSet pod's address is pinned", false, checkStatefulSetAddressesPinned, KindBlocks, recreatePod},
 		{"a pin has an endpoint", false, checkEndpointsListPinnedAddresses, KindEndpoints, checkControllerLog},
 		{"a pin has an owner", false, checkPinOwnersExist, KindPods | KindStatefulSets, checkControllerLog},
+		{"a node has a part", false, checkNodesHaveParts, 0, numberNode + ", widen the pool's subnet, or select fewer nodes in the pool"},
+		{"one part, one node", false, checkOneNodePerPart, 0, numberNode},
+		{"a pod is in its node's part", false, checkPodsAreInTheirNodesParts, 0, "give the node its former number again, or delete the pod"},
 		{"a pool's status tells its use", false, checkPoolStatusMatchesEndpoints, KindEndpoints | KindBlocks, checkControllerLog},
 	}
 }

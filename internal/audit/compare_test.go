@@ -3,10 +3,14 @@ package audit
 import (
 	"net/netip"
 	"slices"
+	"strings"
 	"testing"
 
 	"go4.org/netipx"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
@@ -161,6 +165,27 @@ type breach struct {
 	spoil func(*Snapshot)
 }
 
+// divideAmongNodes divides the pool into two parts, and gives the nodes numbers. All pods are in part 0.
+func divideAmongNodes(s *Snapshot, numbers ...string) {
+	s.Pools[0].Object = &v2beta1.SpiderIPPool{
+		ObjectMeta: metav1.ObjectMeta{Name: "pool"}, Spec: v2beta1.IPPoolSpec{Subnet: "10.6.0.0/16", PerNode: &v2beta1.PerNode{PrefixLength: 17}},
+	}
+	for i, number := range numbers {
+		s.Nodes[i].Object = &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: s.Nodes[i].Name, Labels: map[string]string{v2beta1.LabelNodeNumber: number}}}
+	}
+}
+
+func TestNodesWhosePodsAreInTheirOwnPartsAreInOrder(t *testing.T) {
+	s := good()
+	divideAmongNodes(s, "0", "1")
+	s.Nodes[1].Journal = s.Nodes[1].Journal[:1] // Only a retained address remains in the other part.
+	for _, v := range FindViolations(*s) {
+		if strings.Contains(v.Rule, "part") {
+			t.Error(v)
+		}
+	}
+}
+
 func breaches() []breach {
 	return []breach{
 		{"two pods with one address on two nodes", "one address, one pod", func(s *Snapshot) {
@@ -181,6 +206,9 @@ func breaches() []breach {
 		{"a block that is not what its name says", "one address, one lessee", func(s *Snapshot) {
 			s.Blocks[0].Name = "10.6.0.16-28"
 		}},
+		{"a number beyond the last part", "a node has a part", func(s *Snapshot) { divideAmongNodes(s, "0", "2") }},
+		{"two nodes with one number", "one part, one node", func(s *Snapshot) { divideAmongNodes(s, "0", "0") }},
+		{"a number that changed under a pod", "a pod is in its node's part", func(s *Snapshot) { divideAmongNodes(s, "0", "1") }},
 		{"no node", "everything is seen", func(s *Snapshot) { s.Nodes = nil }},
 		{"a node without its namespaces", "everything is seen", func(s *Snapshot) { s.Nodes[0].Namespaces = nil }},
 		{"a node without its journal", "everything is seen", func(s *Snapshot) { s.Nodes[0].Journal = nil }},

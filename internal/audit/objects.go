@@ -91,7 +91,7 @@ func IsRetainedAfterScaleDown(from *v2beta1.SpiderEndpoint) bool {
 
 // ConvertPool converts a SpiderIPPool for a Snapshot.
 func ConvertPool(from *v2beta1.SpiderIPPool) (Pool, error) {
-	p := Pool{Name: from.Name, AllocatedCount: -1, TotalCount: -1}
+	p := Pool{Name: from.Name, Object: from, AllocatedCount: -1, TotalCount: -1}
 	var err error
 	if p.Subnet, err = netip.ParsePrefix(from.Spec.Subnet); err != nil {
 		return p, err

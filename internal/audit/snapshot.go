@@ -10,6 +10,7 @@ import (
 	"net/netip"
 
 	"go4.org/netipx"
+	corev1 "k8s.io/api/core/v1"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/lease"
@@ -55,6 +56,8 @@ const (
 type Node struct {
 	Name string
 	UID  string
+	// Object is the Node, whose labels select its parts of pools. If it is nil, its parts are not checked.
+	Object *corev1.Node
 	// Namespaces are the network namespaces on the node. Nil means that the
 	// node did not answer.
 	Namespaces []NetworkNamespace
@@ -139,6 +142,8 @@ type EndpointAddress struct {
 type Pool struct {
 	Name   string
 	Subnet netip.Prefix
+	// Object is the SpiderIPPool. If it is nil, the pool's parts are not checked.
+	Object *v2beta1.SpiderIPPool
 	// Range is spec.ips without spec.excludeIPs.
 	Range *netipx.IPSet
 	// Parts is spec.perNode, which divides the pool among the nodes. If it is set, Range covers the whole

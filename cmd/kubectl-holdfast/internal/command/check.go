@@ -21,6 +21,7 @@ func (s *cliSession) newCheckCommand() *cobra.Command {
 		Use:   "check",
 		Short: "Compare all records of the addresses of a cluster",
 		Long: "Compare what blocks, the journals of agents, endpoints, pods and the status of pools say about each address.\n" +
+			"For pools with spec.perNode, also check that each node has a part of its own, and that its pods are in it.\n" +
 			"It changes nothing and may run under load: records that follow others disagree for a moment, so a finding\n" +
 			"counts only if it lasts.\n\n" +
 			"Exit codes: 0 if all records agree, 1 if there are findings, 2 if something could not be read.",

@@ -38,7 +38,7 @@ func (r *Reader) TakeAuditSnapshot(ctx context.Context) audit.Snapshot {
 	calls.Go(func() {
 		list, err := r.kube.Nodes().List(ctx, all)
 		addListedObjectsToSnapshot(s, "nodes", audit.KindNodes, list, err, func(n *corev1.Node) error {
-			s.snapshot.Nodes = append(s.snapshot.Nodes, audit.Node{Name: n.Name, UID: string(n.UID), Namespaces: []audit.NetworkNamespace{}})
+			s.snapshot.Nodes = append(s.snapshot.Nodes, audit.Node{Name: n.Name, UID: string(n.UID), Object: n, Namespaces: []audit.NetworkNamespace{}})
 			return nil
 		})
 	})
