@@ -62,7 +62,7 @@ func TestAddressMatchesByItsNetwork(t *testing.T) {
 		{claim: "switch leaves a pool that is not named", on: "net1", was: lan, in: lan, pool: near, switches: true},
 		{claim: "switch stays in a named pool that is gone", on: "net1", was: lan, in: lan, pool: near, switches: true, named: true, want: lease.SamePlace},
 		{claim: "switch stays in a renamed pool", on: "net1", was: lan, in: lan, pool: renamedPool, switches: true, want: lease.SamePlace},
-		{claim: "the part of another node", on: "net1", was: lan, in: lan, pool: old, outOfPart: true},
+		{claim: "the part of another node", on: "net1", was: lan, in: lan, pool: old, outOfPart: true, strays: true},
 	} {
 		detail, err := cluster.AddressConfig{Pool: "old", Prefix: netip.PrefixFrom(addr, 24), Network: test.was.name, Link: test.was.link}.Encode()
 		if err != nil {
