@@ -18,12 +18,10 @@ type networkConfig struct {
 	Type string      `json:"type"`
 	IPAM *ipamConfig `json:"ipam"`
 	// DeviceID is the PCI address of the pod's SR-IOV virtual function. Multus adds it for the sriov plugin.
-	// The option match_master_subnet and the carrier check (link.go) use it to find the NIC.
+	// The option match_master_subnet uses it to find the NIC.
 	DeviceID json.RawMessage `json:"deviceID"`
-	// Master is the node's interface that the main plugin uses. LinkState is the link state that the sriov
-	// plugin sets on a virtual function.
-	Master    json.RawMessage `json:"master"`
-	LinkState json.RawMessage `json:"link_state"`
+	// Master is the node's interface that the main plugin uses.
+	Master json.RawMessage `json:"master"`
 	// Bridge and VLAN are the bridge name and VLAN ID of the bridge and ovs plugins. VLANID is the VLAN ID of
 	// the vlan plugin.
 	Bridge json.RawMessage `json:"bridge"`

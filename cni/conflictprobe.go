@@ -10,6 +10,7 @@ import (
 	"github.com/containernetworking/cni/pkg/types"
 
 	"github.com/holdfast-ipam/holdfast/cni/detect"
+	"github.com/holdfast-ipam/holdfast/cni/internal/uplink"
 )
 
 // maxIPConflictRetries limits how often an ADD requests new addresses after finding that another host uses one.
@@ -22,15 +23,19 @@ const ipConflictAdvice = "find that host by its MAC address and remove the addre
 
 // addWithoutConflict requests addresses from the agent until it gets some that no other host uses. It probes
 // an address only if the agent asks for detection, and only on a link that is up.
-func addWithoutConflict(ctx context.Context, agent *Client, request AddRequest, link func() parentInterface, netns string) (*AddResult, error) {
+func addWithoutConflict(ctx context.Context, agent *Client, request AddRequest, network *uplink.Network, netns string) (*AddResult, error) {
+	// The MTU comes first, because the pod's port may be lowering it while the agent looks for an address.
+	if err := network.KeepBridgeMTU(ctx); err != nil {
+		return nil, err
+	}
 	var used []Conflict
 	for range maxIPConflictRetries + 1 {
 		answer, err := agent.Add(ctx, request)
 		if err != nil {
 			return nil, withEarlierConflicts(used, err)
 		}
-		if answer.LinkDetection && len(used) == 0 {
-			if err := link().awaitUp(ctx); err != nil {
+		if len(used) == 0 {
+			if err := checkUplink(ctx, network, answer); err != nil {
 				return nil, err
 			}
 		}

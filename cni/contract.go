@@ -220,6 +220,9 @@ type Status struct {
 	Node string `json:"node"`
 	// Version is the agent's version.
 	Version string `json:"version"`
+	// LinkDetection is the setting enableLinkDetection, for a plugin that checks a link without requesting
+	// addresses. Agents of earlier releases leave it false.
+	LinkDetection bool `json:"enableLinkDetection,omitempty"`
 }
 
 // Error is an error of the agent. It has the fields of a CNI error result (CNI

@@ -83,7 +83,7 @@ func allocateAddresses(ctx context.Context, args *skel.CmdArgs) (*AddResult, err
 		CleanGatewayImplied: isCleanGatewayImplied,
 		Master:              master,
 		Chosen:              append(static, former.static...),
-	}, conf.findParentInterface, args.Netns)
+	}, describeUplink(args), args.Netns)
 	if err != nil {
 		return nil, Printable(former.explainStaticAddressError(err), "")
 	}

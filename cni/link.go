@@ -3,54 +3,15 @@ package cni
 import (
 	"context"
 	"encoding/json"
-	"errors"
-	"fmt"
-	"net"
+	"net/netip"
+	"slices"
 	"strconv"
-	"time"
 
-	"github.com/cenkalti/backoff/v4"
+	"github.com/containernetworking/cni/pkg/skel"
 	"github.com/containernetworking/cni/pkg/types"
-	"github.com/vishvananda/netlink"
 
-	"github.com/holdfast-ipam/holdfast/cni/sriov"
+	"github.com/holdfast-ipam/holdfast/cni/internal/uplink"
 )
-
-// carrierTimeout is how long an ADD waits for the node's interface to get a carrier, which can take a few seconds
-// after the interface is set up. carrierPollInterval is the interval between two checks.
-const (
-	carrierTimeout      = 4 * time.Second
-	carrierPollInterval = 50 * time.Millisecond
-)
-
-// parentInterface is the parent interface, on the node, of the pod's interface.
-type parentInterface struct {
-	name string
-	// isPhysicalFunction is set if the interface is the physical function of an SR-IOV NIC. Some drivers keep
-	// the links of virtual functions up while the physical function is down.
-	isPhysicalFunction bool
-}
-
-// findParentInterface returns the node's interface that carries the pod's traffic: the main plugin's master,
-// or the NIC that provides the pod's SR-IOV virtual function. The result has an empty name if there is no
-// such interface to check.
-func (c *networkConfig) findParentInterface() parentInterface {
-	var master, device, state string
-	if json.Unmarshal(c.Master, &master) == nil && master != "" {
-		return parentInterface{name: master}
-	}
-	if json.Unmarshal(c.DeviceID, &device) != nil || device == "" {
-		return parentInterface{}
-	}
-	if json.Unmarshal(c.LinkState, &state) == nil && state != "" && state != "auto" {
-		return parentInterface{} // The virtual function's link state is forced, whatever the carrier.
-	}
-	nic, err := sriov.MasterOf(sriov.Devices, device)
-	if err != nil {
-		return parentInterface{}
-	}
-	return parentInterface{name: nic.Name, isPhysicalFunction: true}
-}
 
 // parentNameWithVLAN returns the value for [AddRequest.Link]: the master or bridge, with its VLAN ID if it
 // has one.
@@ -68,48 +29,20 @@ func (c *networkConfig) parentNameWithVLAN() string {
 	return name + "." + strconv.Itoa(vlan)
 }
 
-// awaitUp waits until the link is up. If the link is still down after carrierTimeout, it returns an [*Error].
-func (l parentInterface) awaitUp(ctx context.Context) error {
-	if l.name == "" {
-		return nil
-	}
-	ctx, cancel := context.WithTimeout(ctx, carrierTimeout)
-	defer cancel()
-	fault := ""
-	err := backoff.Retry(func() error {
-		if fault = l.describeFault(); fault != "" {
-			return errors.New(fault)
-		}
-		return nil
-	}, backoff.WithContext(backoff.NewConstantBackOff(carrierPollInterval), ctx))
-	if err == nil {
-		return nil
-	}
-	return &Error{
-		Code:    types.ErrTryAgainLater,
-		Message: fmt.Sprintf("%s: interface %s of this node %s, so no machine would reach the pod", AddFailed, l.name, fault),
-		Details: "the request is retried: set the interface up and check its cable and the switch's port, or keep pods of this network off this node; the setting enableLinkDetection turns this check off",
-	}
+// describeUplink returns how the pod's interface is attached to the node.
+func describeUplink(args *skel.CmdArgs) *uplink.Network {
+	return uplink.Describe(args.StdinData, args.Netns, args.IfName)
 }
 
-// describeFault returns what is wrong with the link, or "". A missing interface is left for the main plugin
-// to report. An interface in the operational state "unknown" (RFC 2863) counts as up, as it does in the
-// kernel.
-func (l parentInterface) describeFault() string {
-	link, err := netlink.LinkByName(l.name)
-	if err != nil {
-		return ""
+// checkUplink returns an [*Error] if the node's link beneath the pod's interface leads nowhere.
+func checkUplink(ctx context.Context, network *uplink.Network, answer *AddResult) error {
+	isGateway := func(addr netip.Addr) bool {
+		return slices.ContainsFunc(answer.Addresses, func(a Address) bool { return a.Gateway == addr }) ||
+			slices.ContainsFunc(answer.Routes, func(r Route) bool { return r.Gateway == addr })
 	}
-	attrs := link.Attrs()
-	switch {
-	case attrs.Flags&net.FlagUp == 0 && l.isPhysicalFunction:
-		return ""
-	case attrs.Flags&net.FlagUp == 0:
-		return "is down"
-	case attrs.OperState == netlink.OperDown, attrs.OperState == netlink.OperNotPresent:
-		return "has no carrier"
-	case attrs.OperState == netlink.OperLowerLayerDown:
-		return "has no carrier, because an interface below it is down"
+	fault := network.Check(ctx, func() bool { return answer.LinkDetection }, isGateway)
+	if fault == nil {
+		return nil
 	}
-	return ""
+	return &Error{Code: types.ErrTryAgainLater, Message: AddFailed + ": " + fault.Problem, Details: fault.Remedy}
 }

@@ -199,7 +199,7 @@ func (a *Agent) writeJSONResponse(w http.ResponseWriter, status int, v any) {
 
 // cniStatus answers a CNI STATUS: it reports whether the agent can assign addresses.
 func (a *Agent) cniStatus() cni.Status {
-	s := cni.Status{Ready: true, Node: a.node.Name, Version: a.options.Version}
+	s := cni.Status{Ready: true, Node: a.node.Name, Version: a.options.Version, LinkDetection: a.config.EnableLinkDetection}
 	if err := a.checkReadyToAssign(); err != nil {
 		s.Ready, s.Reason = false, err.Error()
 	}

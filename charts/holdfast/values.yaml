@@ -74,8 +74,8 @@ ipam:
   # Probe the pool's gateway, and start no pod while it does not answer.
   enableGatewayDetection: false
   # Start no pod on an interface of the node that is down or has no carrier, such as
-  # a master without its cable. Set it to false if pods have to start without that
-  # network.
+  # a master without its cable, or on a bridge without a working uplink. Set it to
+  # false if pods have to start without that network.
   enableLinkDetection: true
   # Quarantine of an address after a conflict.
   conflictRest: 10m

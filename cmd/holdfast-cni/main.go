@@ -32,7 +32,7 @@ from its plugin directory (usually /opt/cni/bin), by the name of a plugin:
 
     spiderpool     assigns addresses: {"ipam": {"type": "spiderpool"}}
     coordinator    connects pods with their node: {"type": "coordinator"}
-    ifacer         creates VLAN interfaces and bonds on the node: {"type": "ifacer"}
+    ifacer         creates VLAN interfaces and bonds on the node, and checks links: {"type": "ifacer"}
     holdfast-quiet configures an interface on a bridge, silently for a virtual machine
 
 Holdfast's DaemonSet installs it on every node ("holdfast install-cni"). To install

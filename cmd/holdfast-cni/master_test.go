@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"fmt"
 	"net/netip"
 	"os"
@@ -45,6 +46,12 @@ func onNIC(t *testing.T, node *nettest.Namespace, devices, device, socket string
 	t.Helper()
 	s := prepare(t, "spiderpool", network("1.0.0", socket, device,
 		`,"match_master_subnet":true,"default_ipv4_ippool":["rail-*"]`), append(env, "CNI_PATH=/opt/cni/bin")...)
+	return runWithDevices(t, node, devices, s)
+}
+
+// runWithDevices runs a plugin on a node whose PCI bus is the directory devices.
+func runWithDevices(t *testing.T, node *nettest.Namespace, devices string, s *started) outcome {
+	t.Helper()
 	plugin := s.command.Path
 	s.command.Path = "/bin/sh"
 	s.command.Args = []string{"sh", "-c", `/bin/mount --bind "$1" "$2" && exec "$3"`, "sh", devices, sriov.Devices, plugin}
@@ -128,4 +135,39 @@ func TestPodWhoseMasterIsNotKnownIsRefused(t *testing.T) {
 		})
 	}
 	agent.mustHaveBeenAsked(t, []call{}...)
+}
+
+// The link state of ib-sriov is "enable" by default, which does not help while the NIC's port is down.
+func TestPodOfAVirtualFunctionNeedsAWorkingNIC(t *testing.T) {
+	t.Parallel()
+	if _, err := os.Stat(sriov.Devices); err != nil {
+		t.Skipf("this machine has no PCI bus to show: %v", err)
+	}
+	for name, test := range map[string]struct{ spec, plugin, portState, refusal string }{
+		"ib-sriov, active":         {`{cniType: ib-sriov, ibsriov: {resourceName: a/b}}`, "spiderpool", "4: ACTIVE", ""},
+		"ib-sriov, down":           {`{cniType: ib-sriov, ibsriov: {resourceName: a/b}}`, "spiderpool", "1: DOWN", "no active InfiniBand port (state DOWN)"},
+		"ib-sriov without an IPAM": {`{cniType: ib-sriov, disableIPAM: true, ibsriov: {resourceName: a/b}}`, "ifacer", "2: INIT", "(state INIT)"},
+		"sriov without an IPAM":    {`{cniType: sriov, disableIPAM: true, sriov: {resourceName: a/b}}`, "ifacer", "", "rail1 of this node has no carrier"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			n, devices := newLinkNode(t, true, "link add rail1 up type veth peer cut"), bus(t)
+			if test.portState != "" {
+				port := filepath.Join(devices, "card/infiniband/mlx5_0/ports/1")
+				if err := errors.Join(os.MkdirAll(port, 0o755), os.WriteFile(port+"/state", []byte(test.portState+"\n"), 0o644)); err != nil {
+					t.Fatal(err)
+				}
+			}
+			conf := firstPluginOf(t, render(t, test.spec), map[string]any{
+				"deviceID": virtualFunction, "ipam_unix_socket_path": n.agent.socket,
+				"ipam": map[string]any{"type": "spiderpool", "ipam_unix_socket_path": n.agent.socket},
+			})
+			got := runWithDevices(t, n.Namespace, devices, prepare(t, test.plugin, conf, environment("ADD")...))
+			if test.refusal == "" {
+				mustSucceed(t, got)
+			} else if printed := cniError(t, got); !strings.Contains(printed.Msg, test.refusal) {
+				t.Errorf("printed %+v, want %q", printed, test.refusal)
+			}
+		})
+	}
 }

@@ -3,6 +3,7 @@ package ifacer
 import (
 	"encoding/json"
 	"fmt"
+	"slices"
 	"strings"
 	"unicode"
 
@@ -31,6 +32,11 @@ type networkConfig struct {
 	VlanID int `json:"vlanID"`
 	// Bond is required if Interfaces has more than one element.
 	Bond *bondConfig `json:"bond"`
+	// MainPlugin is a copy of the configuration of the network's main plugin, whose link is checked (uplink.go).
+	// With MainPlugin, Interfaces may be empty.
+	MainPlugin map[string]json.RawMessage `json:"mainPlugin"`
+	// Socket is the path of the agent's socket. Empty means cni.DefaultSocket.
+	Socket string `json:"ipam_unix_socket_path"`
 }
 
 // Validate returns an error for a configuration that is invalid on every node.
@@ -52,6 +58,9 @@ func parseConfig(stdin []byte) (*networkConfig, error) {
 			return nil, types.NewError(types.ErrDecodingFailure, "invalid prevResult", err.Error())
 		}
 	}
+	if conf.onlyChecksLink() {
+		return &conf, nil
+	}
 	if err := conf.validateInterfaceNames(); err != nil {
 		return nil, err
 	}
@@ -59,6 +68,13 @@ func parseConfig(stdin []byte) (*networkConfig, error) {
 		return nil, err
 	}
 	return &conf, conf.validateVLAN()
+}
+
+// onlyChecksLink reports whether the configuration has a link to check, and no interface to create or set up. The
+// loopback interface is a placeholder for plugins of earlier releases, which refuse an empty list.
+func (c *networkConfig) onlyChecksLink() bool {
+	namesNoInterface := len(c.Interfaces) == 0 || slices.Equal(c.Interfaces, []string{"lo"})
+	return c.MainPlugin != nil && namesNoInterface && c.VlanID == 0 && c.Bond == nil
 }
 
 func (c *networkConfig) validateInterfaceNames() error {

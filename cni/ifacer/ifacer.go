@@ -8,17 +8,23 @@
 // only checks an existing interface against the network's settings, and a DEL keeps it. An interface stays
 // until the node reboots or an administrator removes it with `ip link delete`.
 //
+// With the key "mainPlugin", the plugin also checks the link to which the main plugin attaches the pod. Networks
+// on a bridge need that before the main plugin changes the bridge, and networks without an IPAM have no other
+// check.
+//
 //	config.go   the network configuration
 //	options.go  the options of a bond, as text and in the kernel
 //	bond.go     the bond
 //	vlan.go     the VLAN interface
 //	links.go    the node's interfaces
+//	uplink.go   the check of the main plugin's link
 //
 // The plugin runs for every pod. It lists the node's interfaces once, while it
 // holds a lock, and usually has nothing to do.
 package ifacer
 
 import (
+	"context"
 	"fmt"
 	"strings"
 
@@ -43,8 +49,15 @@ func Add(args *skel.CmdArgs) error {
 	if err != nil {
 		return err
 	}
-	if err := withNodeNetns(conf.ensureInterfaces); err != nil {
-		return err
+	if !conf.onlyChecksLink() {
+		if err := withNodeNetns(conf.ensureInterfaces); err != nil {
+			return err
+		}
+	}
+	if conf.MainPlugin != nil {
+		if err := conf.guardUplink(context.Background(), args); err != nil {
+			return err
+		}
 	}
 	return types.PrintResult(result, conf.CNIVersion)
 }
@@ -53,7 +66,7 @@ func Add(args *skel.CmdArgs) error {
 // network is missing, is down, or differs from the network's settings.
 func Check(args *skel.CmdArgs) error {
 	conf, err := parseConfig(args.StdinData)
-	if err != nil {
+	if err != nil || conf.onlyChecksLink() {
 		return err
 	}
 	return withNodeNetns(conf.checkNodeInterfacesMatch)
@@ -68,7 +81,7 @@ func Del(*skel.CmdArgs) error { return nil }
 func GC(*skel.CmdArgs) error { return nil }
 
 // Ready implements STATUS (CNI spec 1.1.0, section 2). It always succeeds,
-// because an ADD depends on no other program.
+// because an ADD on a working link depends on no other program.
 func Ready(*skel.CmdArgs) error { return nil }
 
 // resultForAddVerb returns the result that an ADD prints: prevResult, or an empty result.

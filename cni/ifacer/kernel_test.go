@@ -88,7 +88,7 @@ func inKernel(m *testing.M, output string) {
 		err = errors.Join(
 			unix.Mount("proc", "/proc", "proc", 0, ""),
 			unix.Mount("sysfs", "/sys", "sysfs", 0, ""),
-			loadModules("veth", "8021q", "bonding"))
+			loadModules("veth", "8021q", "bonding", "bridge"))
 	}
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)

@@ -82,21 +82,27 @@ spec:
                           ib-sriov support it.
                         type: boolean
                     type: object
+                  local:
+                    description: |-
+                      Local allows a bridge without an uplink, which connects only the pods of one node. A missing bridge is
+                      then created.
+                    type: boolean
                   mtu:
-                    description: MTU is the MTU in bytes. 0 means 1500.
+                    description: MTU is the MTU in bytes. 0 means the MTU of the bridge.
                     format: int32
                     minimum: 0
                     type: integer
                   name:
                     description: |-
-                      Name is the bridge on the nodes, such as br120. Connect it to the network
-                      first: a bridge that is missing is created without an uplink.
+                      Name is the bridge on the nodes, such as br120. A pod does not start on a
+                      node where the bridge is missing or has no working uplink, unless local is set.
                     maxLength: 15
                     minLength: 1
                     type: string
                   vlanID:
-                    description: VlanID is the VLAN of the ports, for a bridge that
-                      filters VLANs. 0 means none.
+                    description: |-
+                      VlanID is the VLAN of the ports. The bridge has to filter VLANs, and an uplink has to carry this one. 0
+                      means none.
                     format: int32
                     maximum: 4094
                     minimum: 0
@@ -639,6 +645,10 @@ spec:
                           ib-sriov support it.
                         type: boolean
                     type: object
+                  local:
+                    description: Local allows a bridge without an uplink, which connects
+                      only the pods of one node.
+                    type: boolean
                   trunk:
                     description: Trunk has the tagged VLANs of the pods' ports.
                     items:

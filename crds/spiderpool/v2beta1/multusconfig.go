@@ -190,18 +190,23 @@ type SubInterface struct {
 
 // BridgeNetwork is a network of ports of a Linux bridge.
 type BridgeNetwork struct {
-	// Name is the bridge on the nodes, such as br120. Connect it to the network
-	// first: a bridge that is missing is created without an uplink.
+	// Name is the bridge on the nodes, such as br120. A pod does not start on a
+	// node where the bridge is missing or has no working uplink, unless local is set.
 	// +required
 	// +kubebuilder:validation:MinLength=1
 	// +kubebuilder:validation:MaxLength=15
 	Name string `json:"name"`
-	// VlanID is the VLAN of the ports, for a bridge that filters VLANs. 0 means none.
+	// Local allows a bridge without an uplink, which connects only the pods of one node. A missing bridge is
+	// then created.
+	// +optional
+	Local bool `json:"local,omitempty"`
+	// VlanID is the VLAN of the ports. The bridge has to filter VLANs, and an uplink has to carry this one. 0
+	// means none.
 	// +optional
 	// +kubebuilder:validation:Minimum=0
 	// +kubebuilder:validation:Maximum=4094
 	VlanID *int32 `json:"vlanID,omitempty"`
-	// MTU is the MTU in bytes. 0 means 1500.
+	// MTU is the MTU in bytes. 0 means the MTU of the bridge.
 	// +optional
 	// +kubebuilder:validation:Minimum=0
 	MTU int32 `json:"mtu,omitempty"`
@@ -307,6 +312,9 @@ type OVSNetwork struct {
 	// +required
 	// +kubebuilder:validation:MinLength=1
 	Bridge string `json:"bridge"`
+	// Local allows a bridge without an uplink, which connects only the pods of one node.
+	// +optional
+	Local bool `json:"local,omitempty"`
 	// Vlan is the VLAN of the pods.
 	// +optional
 	// +kubebuilder:validation:Minimum=0

@@ -16,6 +16,8 @@ type bridgePlugin struct {
 	// too.
 	PreserveDefaultVlan       bool `json:"preserveDefaultVlan"`
 	DisableContainerInterface bool `json:"disableContainerInterface"`
+	// LocalBridge is read by Holdfast's plugins, and allows a bridge without an uplink.
+	LocalBridge bool `json:"localBridge,omitempty"`
 }
 
 // holdfastQuietPluginConf is the configuration of the plugin holdfast-quiet (package cni/quiet).
@@ -23,6 +25,7 @@ type holdfastQuietPluginConf struct {
 	Type         string          `json:"type"`
 	IPAM         *ipamConf       `json:"ipam"`
 	Capabilities map[string]bool `json:"capabilities"`
+	MainPlugin   bridgePlugin    `json:"mainPlugin"`
 }
 
 // bridgePlugins returns the configurations of two plugins: the reference bridge plugin, which leaves the
@@ -32,12 +35,15 @@ func bridgePlugins(spec *v2beta1.MultusConfigSpec) ([]any, error) {
 	if spec.Coordinator != nil {
 		return nil, errors.New("spec.coordinator does not belong to a network of type bridge, which has no coordinator: remove it")
 	}
-	plugins := []any{bridgePlugin{
+	bridge := bridgePlugin{
 		Type: "bridge", Bridge: b.Name, Vlan: valueOrZero(b.VlanID), MTU: b.MTU,
-		PreserveDefaultVlan: valueOrZero(b.VlanID) == 0, DisableContainerInterface: true,
-	}}
+		PreserveDefaultVlan: valueOrZero(b.VlanID) == 0, DisableContainerInterface: true, LocalBridge: b.Local,
+	}
+	plugins := []any{bridge}
 	if !spec.DisableIPAM {
-		plugins = append(plugins, holdfastQuietPluginConf{Type: "holdfast-quiet", IPAM: buildIPAMConf(spec, b.IPPools), Capabilities: map[string]bool{"mac": true}})
+		plugins = append(plugins, holdfastQuietPluginConf{
+			Type: "holdfast-quiet", IPAM: buildIPAMConf(spec, b.IPPools), Capabilities: map[string]bool{"mac": true}, MainPlugin: bridge,
+		})
 	}
 	return plugins, cmp.Or(
 		checkMasterInterfaceName("spec.bridge.name", b.Name, "br120"),

@@ -177,13 +177,14 @@ func marshalCompactJSON(v any) (string, error) {
 }
 
 // buildPluginChain returns the CNI plugin configurations of a network whose cniType is not custom. The order
-// is: ifacer (prepares the node's interface), the main plugin, rdma, the plugins of spec.chainCNIJsonData,
-// coordinator, tuning. resource is the network's device plugin resource, if any.
+// is: ifacer (prepares and checks the node's interface), the main plugin, rdma, the plugins of
+// spec.chainCNIJsonData, coordinator, tuning. resource is the network's device plugin resource, if any.
 func buildPluginChain(spec *v2beta1.MultusConfigSpec) (plugins []any, resource string, err error) {
 	plugins, resource, err = pluginsForCNIType(spec)
 	if err != nil {
 		return nil, "", err
 	}
+	plugins = addLinkChecks(spec, plugins)
 	if spec.SRIOV != nil && spec.SRIOV.RdmaIsolation {
 		plugins = append(plugins, typeOnlyPlugin{Type: "rdma"})
 	}
@@ -361,6 +362,8 @@ type ifacerPlugin struct {
 	Type       string    `json:"type"`
 	Interfaces []string  `json:"interfaces"`
 	Bond       *bondConf `json:"bond,omitempty"`
+	// MainPlugin is a copy of the main plugin's configuration. It makes ifacer check that plugin's link.
+	MainPlugin any `json:"mainPlugin,omitempty"`
 }
 
 type bondConf struct {
@@ -494,11 +497,13 @@ type ovsPlugin struct {
 	DeviceID string              `json:"deviceID,omitempty"`
 	IPAM     *ipamConf           `json:"ipam,omitempty"`
 	Trunk    []v2beta1.VLANRange `json:"trunk,omitempty"`
+	// LocalBridge is read by Holdfast's plugins, and allows a bridge without an uplink.
+	LocalBridge bool `json:"localBridge,omitempty"`
 }
 
 func buildOVSPlugin(spec *v2beta1.MultusConfigSpec) ovsPlugin {
 	return ovsPlugin{
 		Vlan: valueOrZero(spec.OVS.Vlan), Type: "ovs", Bridge: spec.OVS.Bridge, DeviceID: spec.OVS.DeviceID,
-		IPAM: buildIPAMConf(spec, spec.OVS.IPPools), Trunk: spec.OVS.Trunk,
+		IPAM: buildIPAMConf(spec, spec.OVS.IPPools), Trunk: spec.OVS.Trunk, LocalBridge: spec.OVS.Local,
 	}
 }

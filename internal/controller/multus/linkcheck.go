@@ -1,0 +1,31 @@
+package multus
+
+import (
+	"slices"
+
+	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+)
+
+// addLinkChecks adds the plugin ifacer where the IPAM's own check of the node's link is not enough. plugins is the
+// result of [pluginsForCNIType].
+//
+// A network without an IPAM has no other check. On a Linux bridge, the check has to precede the main plugin,
+// which would create a missing bridge and lower the MTU of an existing one.
+func addLinkChecks(spec *v2beta1.MultusConfigSpec, plugins []any) []any {
+	needsCheck := spec.DisableIPAM || spec.Bridge != nil
+	if !needsCheck || spec.SinglePlugin {
+		return plugins
+	}
+	if ifacer, ok := plugins[0].(ifacerPlugin); ok {
+		ifacer.MainPlugin = plugins[1]
+		return append([]any{ifacer}, plugins[1:]...)
+	}
+	// Plugins of earlier releases ignore mainPlugin and need an interface. They leave lo as it is.
+	check := ifacerPlugin{Type: "ifacer", Interfaces: []string{"lo"}, MainPlugin: plugins[0]}
+	plugins = slices.Insert(plugins, 0, any(check))
+	addsBridgePort := spec.Bridge != nil || spec.OVS != nil
+	if spec.DisableIPAM && addsBridgePort {
+		plugins = append(plugins, check) // The second run sets the MTU of the new port, as an IPAM would.
+	}
+	return plugins
+}

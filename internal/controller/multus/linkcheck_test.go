@@ -1,0 +1,50 @@
+package multus_test
+
+import (
+	"encoding/json"
+	"strings"
+	"testing"
+
+	"github.com/holdfast-ipam/holdfast/internal/controller/multus"
+)
+
+// A plugin that has a copy of the main plugin's configuration is shown with that plugin's type in brackets.
+func TestEachNetworkHasAPluginThatChecksItsLink(t *testing.T) {
+	for spec, want := range map[string]string{
+		`cniType: macvlan, macvlan: {master: [a]}`:                                           "macvlan",
+		`cniType: bridge, bridge: {name: a}`:                                                 "ifacer(bridge) bridge holdfast-quiet(bridge)",
+		`disableIPAM: true, cniType: bridge, bridge: {name: a}`:                              "ifacer(bridge) bridge ifacer(bridge)",
+		`disableIPAM: true, cniType: ovs, ovs: {bridge: a}`:                                  "ifacer(ovs) ovs ifacer(ovs)",
+		`disableIPAM: true, cniType: macvlan, macvlan: {master: [a], vlanID: 7}`:             "ifacer(macvlan) macvlan",
+		`disableIPAM: true, cniType: ipvlan, ipvlan: {master: [a]}`:                          "ifacer(ipvlan) ipvlan",
+		`disableIPAM: true, cniType: vlan, vlan: {master: [a, b], bond: {name: c, mode: 1}}`: "ifacer(vlan) vlan",
+		`disableIPAM: true, cniType: ipoib, ipoib: {master: a}`:                              "ifacer(ipoib) ipoib",
+		`disableIPAM: true, cniType: sriov, sriov: {resourceName: a/b}`:                      "ifacer(sriov) sriov",
+		`disableIPAM: true, cniType: ib-sriov, ibsriov: {resourceName: a/b}`:                 "ifacer(ib-sriov) ib-sriov",
+		`disableIPAM: true, cniType: bridge, bridge: {name: a}, singlePlugin: true`:          "",
+	} {
+		rendered, err := multus.Render(multusConfig(t, "x", "{enableCoordinator: false, "+spec+"}"))
+		if err != nil {
+			t.Fatalf("%s: %v", spec, err)
+		}
+		var list struct {
+			Plugins []struct {
+				Type       string
+				MainPlugin *struct{ Type string }
+			}
+		}
+		if err := json.Unmarshal([]byte(rendered.Config), &list); err != nil {
+			t.Fatal(err)
+		}
+		var got []string
+		for _, p := range list.Plugins {
+			if p.MainPlugin != nil {
+				p.Type += "(" + p.MainPlugin.Type + ")"
+			}
+			got = append(got, p.Type)
+		}
+		if strings.Join(got, " ") != want {
+			t.Errorf("%s has the plugins %q, want %s", spec, got, want)
+		}
+	}
+}
