@@ -54,7 +54,7 @@ func TestPromisesHold(t *testing.T) {
 	var playing sync.WaitGroup
 	defer playing.Wait()
 	turns := make(chan struct{}, scenesAtOnce)
-	for i, p := range slices.Concat(uniquePlays(), startingPlays(), keepingPlays(), networkPlays()) {
+	for i, p := range slices.Concat(uniquePlays(), startingPlays(), keepingPlays(), networkPlays(), machinePlays()) {
 		turns <- struct{}{}
 		playing.Go(func() { // t.Parallel would play only as many as there are cores
 			defer func() { <-turns }()
@@ -70,13 +70,22 @@ type stage struct {
 	store  *cluster.Client
 }
 
+// newStage installs the kinds of other projects after the controller has started, as in a cluster that gets KubeVirt
+// later.
 func newStage(t *testing.T) *stage {
-	s := &stage{config: apitest.Start(t)}
-	apitest.Grant(t, s.config, "")
+	s := newBareStage(t)
 	apitest.InstallKind(t, s.config, []byte(apitest.IPAMClaims))
+	apitest.InstallNetworks(t, s.config)
 	for _, kind := range []string{"VirtualMachine", "VirtualMachineInstance"} {
 		apitest.InstallAnyKind(t, s.config, identity.KubeVirtGroup, kind)
 	}
+	return s
+}
+
+// newBareStage returns a stage that has only Holdfast's kinds.
+func newBareStage(t *testing.T) *stage {
+	s := &stage{config: apitest.Start(t)}
+	apitest.Grant(t, s.config, "")
 	config := cluster.NewRESTConfig(s.config, "holdfast-test")
 	config.QPS = -1
 	s.kube = apitest.Must[*kubernetes.Clientset](t)(kubernetes.NewForConfig(config))

@@ -136,3 +136,12 @@ func (l *Lessee) TakeBack(ctx context.Context, e *Entry) error {
 	l.expireCoolDowns()
 	return l.flushJournal()
 }
+
+// IsOnlyBearer reports whether the pin of the entry's address is known to record no pod but the entry's. No other
+// pod of the virtual machine uses the address then. IsOnlyBearer makes no request.
+func (l *Lessee) IsOnlyBearer(e *Entry) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	pin, _ := l.cachedPin(e.Addr)
+	return pin.Bearers == BearersOf(e.podAsBearer())
+}

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -54,7 +55,7 @@ func (a *Agent) handleCNIAdd(ctx context.Context, q *cni.AddRequest) (*cni.AddRe
 	}
 	a.endpoints.EnqueueStartingPod(q.Pod.Namespace, q.Pod.Name)
 	a.network.AfterCNIAdd(q)
-	return a.buildAddResponse(pod, entries)
+	return a.buildAddResponse(ctx, q, pod, entries)
 }
 
 // decodePod parses a pod's owner and annotations, which determine the addresses that the pod gets.
@@ -63,26 +64,28 @@ func (a *Agent) decodePod(pod *corev1.Pod) *selection.Pod {
 }
 
 // buildAddResponse returns the result of an ADD for the addresses of one interface. pod may be nil.
-func (a *Agent) buildAddResponse(pod *selection.Pod, entries []lease.Entry) (*cni.AddResult, error) {
+func (a *Agent) buildAddResponse(ctx context.Context, q *cni.AddRequest, pod *selection.Pod, entries []lease.Entry) (*cni.AddResult, error) {
 	result, err := addResultFromJournal(entries)
 	if err != nil {
 		return nil, err
 	}
 	owner := entries[0].Owner
-	a.setProbesInResult(pod, result)
+	a.setProbesInResult(pod, entries, result)
 	result.SameSubnet = a.interfacesInSameSubnet(owner, result.Addresses[0].Prefix)
 	result.Machine = entries[0].Identity().Holder().Kind == lease.HolderMachine
 	if pod != nil {
-		result.Machine = pod.PassesInterfaceToVM(owner.Interface)
+		if result.Machine, err = a.isInterfacePassedToMachine(ctx, pod, q); err != nil {
+			return nil, err
+		}
 	}
 	return result, nil
 }
 
 // setProbesInResult sets which probes (link, IP conflict, gateway) the plugin runs before it configures the pod's
-// addresses. The target pod of a live migration gets no address probes: they would find the virtual machine
+// addresses. An interface that a migrating guest already uses gets no address probes: they would find the guest
 // itself, or draw its traffic to this node. pod may be nil.
-func (a *Agent) setProbesInResult(pod *selection.Pod, result *cni.AddResult) {
-	probes := pod == nil || !pod.IsMigrationTarget
+func (a *Agent) setProbesInResult(pod *selection.Pod, entries []lease.Entry, result *cni.AddResult) {
+	probes := pod == nil || !a.mayGuestUseAddressesElsewhere(pod, entries)
 	result.LinkDetection = a.config.EnableLinkDetection
 	for i := range result.Addresses {
 		address := &result.Addresses[i]
@@ -119,6 +122,9 @@ func (a *Agent) assign(ctx context.Context, q *cni.AddRequest, r lease.Request, 
 	selected, poolsErr := a.selectPoolsForRequest(&r, in, q)
 	outcome.selected = selected
 	outcome.lostWithNetwork = a.addNetworkMatcherToRequest(&r, networkOf(q), in, &selected)
+	if err := a.refuseGuestWithUnknownAddress(ctx, q, in.Decoded, &selected); err != nil {
+		return nil, cmp.Or(poolsErr, err)
+	}
 	if poolsErr != nil {
 		return a.resumeAddressesWithoutPools(ctx, r, poolsErr)
 	}
@@ -165,7 +171,10 @@ func (a *Agent) addNetworkMatcherToRequest(r *lease.Request, n podNetwork, in *s
 		return nil
 	}
 	m := a.newKeptAddressMatcher(n, in, selected)
-	r.Match = m.rateAddressForInterface
+	r.Match = func(k lease.Kept) lease.Match {
+		k.Interface = in.Decoded.InterfaceNameAfterMigration(k.Interface)
+		return m.rateAddressForInterface(k)
+	}
 	n.storeWithRequestedAddresses(r)
 	return m.lostWithNetwork
 }

@@ -118,6 +118,9 @@ func (a *Agent) explainTakenAddress(ctx context.Context, err error, pod *selecti
 	if pod.OwnerKind == "Deployment" && isDeploymentPod(holder, pod.Object.Namespace, pod.OwnerName) {
 		text = fmt.Sprintf("; a rolling update of Deployment %s ends that pod only when the new one runs: set its spec.strategy.type to Recreate, or maxSurge to 0", pod.OwnerName)
 	}
+	if pinned.Kind == lease.HolderMachine {
+		text += selection.AdviceForAddressOfOtherMachine(pod.Object)
+	}
 	return fmt.Errorf("%w%s%s", err, has, text)
 }
 

@@ -1,12 +1,14 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"maps"
 	"net/netip"
 	"reflect"
+	"slices"
 	"sync"
 	"time"
 
@@ -19,6 +21,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/identity"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/kube/ipamclaim"
+	"github.com/holdfast-ipam/holdfast/internal/kube/kubevirt"
 	"github.com/holdfast-ipam/holdfast/internal/selection"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
@@ -97,6 +100,11 @@ func (a *Agent) ipamClaimOf(ctx context.Context, pod *selection.Pod, q *cni.AddR
 		}
 		a.ipamClaims.withTrackedIPAMClaim(pod, q.Interface, func(s *trackedIPAMClaim) { s.ipamClaim, s.fetchedAt = ipamClaim, a.Now() })
 	}
+	// Before the ADD, only the name of the NetworkAttachmentDefinition is known.
+	network := cmp.Or(q.Network, (&selection.Input{Pod: pod.Object, Decoded: pod}).Networks()[q.Interface])
+	if ipamClaim.Spec.Network != network && a.keepsAddressesWithoutIPAMClaim(pod, ipamClaim) {
+		return none, nil
+	}
 	if q.Network != "" && ipamClaim.Spec.Network != q.Network {
 		// Only an ADD in the IPAMClaim's own network may change its status.
 		a.ipamClaims.recordAddResult(pod, q.Interface, nil)
@@ -107,14 +115,42 @@ func (a *Agent) ipamClaimOf(ctx context.Context, pod *selection.Pod, q *cni.AddR
 	return selection.IPAMClaim{Name: ipamClaim.Name, IPs: ipamClaim.Status.IPs}, nil
 }
 
+// keepsAddressesWithoutIPAMClaim reports whether the pod's virtual machine is served without the IPAMClaim if the
+// IPAMClaim is for another network. That applies to a generated IPAMClaim, because the ipam-extensions do not
+// update it when the machine changes its network. The controller deletes it once its address is unused.
+func (a *Agent) keepsAddressesWithoutIPAMClaim(pod *selection.Pod, ipamClaim *ipamclaim.IPAMClaim) bool {
+	owner := ipamClaim.OwningMachine()
+	return owner != nil && owner.Name == pod.Machine && a.config.Identities().Machines
+}
+
+// findGeneratedIPAMClaimName returns the name of the IPAMClaim that the ipam-extensions generate for an interface
+// of the pod's virtual machine. The result is empty if the machine's networks do not show the interface.
+func (a *Agent) findGeneratedIPAMClaimName(ctx context.Context, pod *selection.Pod, ifname string) (string, error) {
+	networks, err := a.fetchMachineNetworks(ctx, pod)
+	for i, n := range slices.DeleteFunc(networks, func(n kubevirt.Network) bool { return n.Primary }) {
+		if ifname == selection.KubeVirtInterfaceName(n.Name) || ifname == selection.OrdinalInterfaceName(i+1) {
+			return ipamclaim.GeneratedName(pod.Machine, n.Name), nil
+		}
+	}
+	return "", err
+}
+
 // fetchIPAMClaim fetches the IPAMClaim with the given name or, if name is empty, the IPAMClaim that is named
-// after the interface. It returns nil and no error if the agent lacks the RBAC permission, as with manifests
-// of earlier releases.
+// after the interface. Interfaces of a virtual machine that share one reference each get their generated
+// IPAMClaim. fetchIPAMClaim returns nil and no error if the agent lacks the RBAC permission, as with manifests of
+// earlier releases.
 func (a *Agent) fetchIPAMClaim(ctx context.Context, pod *selection.Pod, ifname, name string) (*ipamclaim.IPAMClaim, error) {
+	if pod.Machine != "" && pod.SharesIPAMClaimReference(ifname) && !pod.IsIPAMClaimNamedAfterInterface(name, ifname) {
+		generated, err := a.findGeneratedIPAMClaimName(ctx, pod, ifname)
+		if err != nil {
+			return nil, fmt.Errorf("find the IPAMClaim of interface %s: %w", ifname, err)
+		}
+		name = cmp.Or(generated, name)
+	}
 	missing := fmt.Errorf("IPAMClaim %s/%s is %w: the pod starts when the claim exists", pod.Object.Namespace, name, errRetrySoon)
 	options := metav1.SingleObject(metav1.ObjectMeta{Name: name})
 	if name == "" {
-		options = metav1.ListOptions{LabelSelector: "kubevirt.io/vm=" + pod.Machine}
+		options = metav1.ListOptions{LabelSelector: ipamclaim.MachineLabel + "=" + pod.Machine}
 		missing = fmt.Errorf("interface %s names the IPAMClaim of another interface, and its own is %w: give each interface a claim", ifname, errRetrySoon)
 	}
 	list, err := a.Kube.IPAMClaims(pod.Object.Namespace).List(ctx, options)
@@ -127,6 +163,10 @@ func (a *Agent) fetchIPAMClaim(ctx context.Context, pod *selection.Pod, ifname, 
 		if list, err = a.Kube.IPAMClaims(pod.Object.Namespace).List(ctx, options); apierrors.IsForbidden(err) {
 			return nil, nil
 		}
+	}
+	if apierrors.IsNotFound(err) {
+		return nil, fmt.Errorf("interface %s names an IPAMClaim, and the cluster lacks that kind (%w): install the CustomResourceDefinition %s "+
+			"of k8snetworkplumbingwg/ipamclaims, or remove allowPersistentIPs from the network", ifname, err, ipamclaim.CRDName)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("read the IPAMClaim of interface %s: %w", ifname, err)
@@ -195,16 +235,27 @@ func (a *Agent) writeIPAMClaimStatusIfDue(ctx context.Context, pod *selection.Po
 	if ipamClaim == nil {
 		return err
 	}
-	var prefixes []netip.Prefix
-	for _, d := range assigned {
-		prefixes = append(prefixes, d.Prefix)
-	}
 	was := ipamClaim.Status
-	if ipamClaim.Status = was.WithAssignedAddresses(pod.Object.Name, prefixes); len(assigned) == 0 {
-		ipamClaim.Status = was.WithAllocationFailure(pod.Object.Name, addErr)
-	}
+	ipamClaim.Status = ipamClaimStatusAfterAdd(ipamClaim, pod.Object.Name, assigned, addErr)
 	if !reflect.DeepEqual(was, ipamClaim.Status) {
 		_, err = a.Kube.IPAMClaims(pod.Object.Namespace).UpdateStatus(ctx, ipamClaim, metav1.UpdateOptions{})
 	}
 	return err
+}
+
+// ipamClaimStatusAfterAdd returns the status of an IPAMClaim whose interface has the assigned addresses. Without
+// such addresses, the status reports addErr.
+func ipamClaimStatusAfterAdd(ipamClaim *ipamclaim.IPAMClaim, pod string, assigned []cluster.AddressConfig, addErr error) ipamclaim.Status {
+	if len(assigned) == 0 {
+		return ipamClaim.Status.WithAllocationFailure(pod, addErr)
+	}
+	var prefixes []netip.Prefix
+	for _, d := range assigned {
+		inOtherNetwork := ipamClaim.OwningMachine() != nil && d.Network != "" && d.Network != ipamClaim.Spec.Network
+		if inOtherNetwork && !slices.Contains(ipamClaim.Status.Addresses(), d.Prefix.Addr()) {
+			return ipamClaim.Status.WithOtherNetwork(pod, d.Network, d.Prefix)
+		}
+		prefixes = append(prefixes, d.Prefix)
+	}
+	return ipamClaim.Status.WithAssignedAddresses(pod, prefixes)
 }

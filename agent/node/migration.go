@@ -3,6 +3,8 @@ package node
 import (
 	"context"
 	"errors"
+	"fmt"
+	"slices"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -10,6 +12,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/agent/internal/endpoints"
 	"github.com/holdfast-ipam/holdfast/cni"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
+	"github.com/holdfast-ipam/holdfast/internal/selection"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
@@ -45,4 +48,49 @@ func (a *Agent) reclaimAfterFailedMigration(ctx context.Context) (err error) {
 		err = errors.Join(err, failed)
 	}
 	return err
+}
+
+// mayGuestUseAddressesElsewhere reports whether the pod is the target of a live migration whose guest may already
+// use one of the entries' addresses. The guest does not if the migration plugs the interface in, or moves it to
+// another network.
+func (a *Agent) mayGuestUseAddressesElsewhere(pod *selection.Pod, entries []lease.Entry) bool {
+	if !pod.IsMigrationTarget || pod.IsMigrationReceiver {
+		return pod.IsMigrationTarget
+	}
+	// The machine has had an annotated address since its start.
+	return slices.ContainsFunc(entries, func(e lease.Entry) bool { return !a.lessee.IsOnlyBearer(&e) || pod.AnnotatesAddress(e.Addr) })
+}
+
+// refuseGuestWithUnknownAddress returns an error if a guest migrates in from another virtual machine, and no static
+// address names the address that the guest uses. The pod would get a different address, and the guest's address
+// would go to another pod when the old machine is deleted.
+func (a *Agent) refuseGuestWithUnknownAddress(ctx context.Context, q *cni.AddRequest, pod *selection.Pod, selected *selection.SelectedPools) error {
+	families := min(len(selected.IPv4), 1) + min(len(selected.IPv6), 1)
+	allStatic := families > 0 && len(selected.Chosen) == families
+	if !pod.IsMigrationTarget || !pod.Identity.IsVirtualMachine() || allStatic {
+		return nil
+	}
+	if fromElsewhere, err := a.isGuestOfOtherMachine(ctx, pod, q.Interface); err != nil || !fromElsewhere {
+		return err
+	}
+	if passed, err := a.isInterfacePassedToMachine(ctx, pod, q); err != nil || !passed {
+		return err
+	}
+	return invalidConfigError(fmt.Errorf(
+		"virtual machine %s receives a guest from another machine, and the guest keeps its address on %s: name the guest's address of each IP version in annotation %s of the machine's template, or in its IPAMClaim",
+		pod.Machine, q.Interface, selection.AddressesAnnotation))
+}
+
+// isGuestOfOtherMachine reports whether the target pod of a live migration receives the guest of another virtual
+// machine. Either KubeVirt marks the pod, or its machine has neither an address on the interface nor another pod.
+func (a *Agent) isGuestOfOtherMachine(ctx context.Context, pod *selection.Pod, ifname string) (bool, error) {
+	if pod.IsMigrationReceiver {
+		return true, nil
+	}
+	e, err := a.Cluster.Endpoint(ctx, pod.Object.Namespace, pod.Machine)
+	if err = cluster.IgnoreNotFound(err); err != nil || len(e.Of(ifname)) > 0 {
+		return false, err
+	}
+	others, err := endpoints.OtherPodsOfVirtualMachine(ctx, a.Cluster, pod.Object, pod.Machine)
+	return len(others) == 0, err
 }

@@ -72,9 +72,12 @@ func setStaticAddresses(r *lease.Request, in *selection.Input) {
 	if len(in.IPAMClaim.IPs) > 0 {
 		r.HeldFor = ipamclaim.PinHolder(in.Pod.Namespace, in.IPAMClaim.Name).Identity()
 	}
+	// A migrating guest cannot change its address. A receiver is the exception, because any address that its own
+	// virtual machine has is not the guest's.
+	keepsAddress := in.Decoded.IsMigrationTarget && !in.Decoded.IsMigrationReceiver
 	for _, c := range choices {
 		r.Chosen = append(r.Chosen, c.Addr)
-		if c.Binding && !in.Decoded.IsMigrationTarget {
+		if c.Binding && !keepsAddress {
 			r.OnlyChosen = true
 		}
 	}

@@ -12,6 +12,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	nadv1 "github.com/k8snetworkplumbingwg/network-attachment-definition-client/pkg/apis/k8s.cni.cncf.io/v1"
 	appsv1 "k8s.io/api/apps/v1"
 	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
@@ -99,9 +100,12 @@ func simKinds() map[string]simKind {
 		"spiderreservedips": {spiderpool, "SpiderReservedIP", func() simObject { return &v2beta1.SpiderReservedIP{} }},
 		"spiderendpoints":   {spiderpool, "SpiderEndpoint", func() simObject { return &v2beta1.SpiderEndpoint{} }},
 		"ipamclaims":        {ipamclaim.GroupVersion().String(), "IPAMClaim", func() simObject { return &ipamclaim.IPAMClaim{} }},
-		simMachines:         {"kubevirt.io/v1", "VirtualMachine", func() simObject { return &metav1.PartialObjectMetadata{} }},
-		simInstances:        {"kubevirt.io/v1", identity.KindMachine, func() simObject { return &metav1.PartialObjectMetadata{} }},
-		"ipblocks":          {holdfast, "IPBlock", func() simObject { return &v1alpha1.IPBlock{} }},
+		"network-attachment-definitions": {
+			nadv1.SchemeGroupVersion.String(), "NetworkAttachmentDefinition", func() simObject { return &nadv1.NetworkAttachmentDefinition{} },
+		},
+		simMachines:  {"kubevirt.io/v1", "VirtualMachine", func() simObject { return &metav1.PartialObjectMetadata{} }},
+		simInstances: {"kubevirt.io/v1", identity.KindMachine, func() simObject { return &metav1.PartialObjectMetadata{} }},
+		"ipblocks":   {holdfast, "IPBlock", func() simObject { return &v1alpha1.IPBlock{} }},
 	}
 }
 
@@ -478,6 +482,9 @@ func (api *simAPI) delete(q simRequest, was simObject) (int, any) {
 		panic(fmt.Errorf("delete: %w: %s", err, q.body))
 	}
 	if p := o.Preconditions; p != nil && p.ResourceVersion != nil && *p.ResourceVersion != was.GetResourceVersion() {
+		return simStatus(http.StatusConflict, metav1.StatusReasonConflict, q)
+	}
+	if p := o.Preconditions; p != nil && p.UID != nil && *p.UID != was.GetUID() {
 		return simStatus(http.StatusConflict, metav1.StatusReasonConflict, q)
 	}
 	if !api.policies.allows(q, was, nil) {

@@ -2,19 +2,24 @@ package node
 
 import (
 	"context"
+	"fmt"
+	"maps"
 	"math"
 	"net/netip"
 	"slices"
 
+	nadv1 "github.com/k8snetworkplumbingwg/network-attachment-definition-client/pkg/apis/k8s.cni.cncf.io/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/controller/pins"
+	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/kube/ipamclaim"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// Machines have IPAMClaims, of which most name an address from the start. A claim may outlive its machine.
+// Machines have IPAMClaims, of which most name an address from the start. A claim may outlive its machine. The
+// ipam-extensions generate some of the claims, and create them again after the controller has deleted them.
 
 func (h *sim) claim(m *simMachine) *ipamclaim.IPAMClaim {
 	return simGet[*ipamclaim.IPAMClaim](h.api, "ipamclaims", simNamespace+"/"+m.claim)
@@ -25,10 +30,38 @@ func (h *sim) createClaim(m *simMachine) {
 		return
 	}
 	var addrs []netip.Addr
-	if h.random.IntN(4) > 0 {
+	if h.random.IntN(4) > 0 && !m.moved {
 		addrs = append(addrs, simStatic(4+slices.Index(h.machines, m)))
 	}
+	if m.generated {
+		h.generateClaim(m, addrs...)
+		return
+	}
 	h.putClaim(simNamespace, m.claim, addrs...)
+}
+
+// generateClaim creates a missing claim for the network that net1 has now, as the ipam-extensions do.
+func (h *sim) generateClaim(m *simMachine, addrs ...netip.Addr) {
+	network, attached := m.template["net1"]
+	machine := simGet[simObject](h.api, simMachines, simNamespace+"/"+m.name)
+	if !m.generated || !attached || machine == nil || h.claim(m) != nil {
+		return
+	}
+	h.putClaim(simNamespace, m.claim, addrs...)
+	claim := h.claim(m).DeepCopyObject().(*ipamclaim.IPAMClaim)
+	claim.Spec.Network, claim.Labels = network.name, map[string]string{ipamclaim.MachineLabel: m.name}
+	claim.OwnerReferences = []metav1.OwnerReference{{APIVersion: "kubevirt.io/v1", Kind: "VirtualMachine", Name: m.name, UID: machine.GetUID(), Controller: new(true)}}
+	h.api.put("ipamclaims", claim)
+}
+
+// foundAttachments makes the NetworkAttachmentDefinitions of the networks that generated claims are for.
+func (h *sim) foundAttachments() {
+	for _, n := range []simNetwork{simNet(), simStorage()} {
+		h.api.put("network-attachment-definitions", &nadv1.NetworkAttachmentDefinition{
+			ObjectMeta: metav1.ObjectMeta{Namespace: simNamespace, Name: n.name},
+			Spec:       nadv1.NetworkAttachmentDefinitionSpec{Config: fmt.Sprintf(`{"name":%q}`, n.name)},
+		})
+	}
 }
 
 func (h *sim) putClaim(namespace, name string, addrs ...netip.Addr) {
@@ -90,14 +123,28 @@ func (h *sim) holdClaims(e *simElected) {
 		w.hear(h.api, math.MaxInt)
 	}
 	e.busy["claims"] = true
+	var deleted []string
 	h.begin(e.process, "hold the addresses of claims", func(ctx context.Context) error {
 		for _, prefix := range in {
 			if err := e.holder.SyncBlockPins(ctx, prefix); err != nil {
 				return err
 			}
+			b, err := e.cluster.Block(ctx, lease.Name(prefix))
+			if cluster.IgnoreNotFound(err) != nil {
+				return err
+			}
+			names, err := e.holder.DeleteObsoleteIPAMClaims(ctx, &b)
+			if deleted = append(deleted, names...); err != nil {
+				return err
+			}
 		}
 		return nil
-	}, func(error) { e.busy["claims"] = false })
+	}, func(error) {
+		e.busy["claims"] = false
+		for range deleted {
+			h.count("obsolete claim deleted")
+		}
+	})
 }
 
 func (h *sim) writeClaims(n *simNode) {
@@ -111,6 +158,7 @@ func (h *sim) noteClaimed(blocks map[netip.Prefix]lease.Block) {
 	for _, m := range h.machines {
 		claim := h.claim(m)
 		if claim == nil {
+			maps.DeleteFunc(h.claimed, func(_ netip.Addr, of *simMachine) bool { return of == m && m.moved })
 			continue
 		}
 		for _, addr := range claim.Status.Addresses() {
@@ -124,8 +172,8 @@ func (h *sim) noteClaimed(blocks map[netip.Prefix]lease.Block) {
 	}
 }
 
-// checkClaimed fails if a pod gets the address of another machine's claim. A fault may end an ADD that has removed
-// the claim's pin, and only the controller sets it again.
+// checkClaimed fails if a pod gets the address of another machine's claim. After a refused update, an ADD
+// removes the claim's pin before it sets the machine's. If a fault ends it there, only the controller sets the pin again.
 func (h *sim) checkClaimed(p *simPod, addr netip.Addr) {
 	if m := h.claimed[addr]; m != nil && m != p.machine && h.rate == 0 {
 		h.fail("%s got %s, which IPAMClaim %s has", p.name, addr, m.claim)

@@ -10,6 +10,12 @@ import (
 // hungry fails unless an interface of a pod that waits cannot have an address. The interfaces of a pod may need
 // addresses of the same pools.
 func (h *sim) hungry(p *simPod) {
+	if p.target && len(h.livePods(p.machine)) == 1 {
+		return // The pod looks like the receiver of another machine's guest, and KubeVirt would delete it.
+	}
+	if p.machine != nil && p.machine.moved && h.claim(p.machine) == nil {
+		return // The pod names a claim that the ipam-extensions do not create again.
+	}
 	used := h.used(p)
 	for _, ifname := range p.interfaces {
 		v4, v6 := p.pools(ifname)
@@ -35,7 +41,7 @@ func (h *sim) hungry(p *simPod) {
 // wantedBy returns the IPv4 address that an interface has to get.
 func (h *sim) wantedBy(p *simPod, ifname string) (netip.Addr, bool) {
 	if p.machine != nil && ifname == "net1" {
-		if claim := h.claim(p.machine); claim != nil && len(claim.Status.IPs) > 0 {
+		if claim := h.claim(p.machine); claim != nil && len(claim.Status.IPs) > 0 && claim.Spec.Network == p.networks[ifname].name {
 			return claim.Status.Addresses()[0], true
 		}
 	}

@@ -8,9 +8,11 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/holdfast-ipam/holdfast/internal/identity"
+	"github.com/holdfast-ipam/holdfast/internal/selection"
 )
 
 // KubeVirt starts, stops, migrates and deletes virtual machines. It leaves the pods of past migrations.
@@ -21,6 +23,8 @@ type simMachine struct {
 	template simTemplate
 	// claim is the name of the IPAMClaim of net1, empty for none.
 	claim string
+	// generated is set if the ipam-extensions make the claim, and moved once net1 has changed its network.
+	generated, moved bool
 	// torn is set from a migration to other networks on, until the machine starts again: the order in which its two
 	// pods end decides which addresses it keeps.
 	torn bool
@@ -35,11 +39,12 @@ func (h *sim) foundMachines() {
 	if !h.plays.machines {
 		return
 	}
+	h.foundAttachments()
 	for i := range 3 {
 		m := &simMachine{name: fmt.Sprint("vm", i), template: simTemplate{"net1": simNet()}}
 		switch {
 		case h.plays.claims:
-			m.claim = m.name + ".lan"
+			m.claim, m.generated = m.name+".lan", i > 0
 		case h.plays.networks:
 			m.template = h.machineTemplate(nil)
 		}
@@ -80,8 +85,23 @@ func (h *sim) createMachine(m *simMachine) {
 		return
 	}
 	h.logf("machine %s is created", m.name)
-	h.api.put(simMachines, &metav1.PartialObjectMetadata{ObjectMeta: metav1.ObjectMeta{Namespace: simNamespace, Name: m.name}})
+	h.putMachine(m)
 	h.createClaim(m)
+}
+
+// putMachine writes a VirtualMachine. Its spec has only the network of net1, under the name lan.
+func (h *sim) putMachine(m *simMachine) {
+	networks := []any{}
+	if n, ok := m.template["net1"]; ok {
+		networks = append(networks, map[string]any{"name": "lan", "multus": map[string]any{"networkName": n.name}})
+	}
+	machine := &unstructured.Unstructured{Object: map[string]any{"spec": map[string]any{"template": map[string]any{"spec": map[string]any{"networks": networks}}}}}
+	machine.SetNamespace(simNamespace)
+	machine.SetName(m.name)
+	if was := simGet[simObject](h.api, simMachines, keyOf(machine)); was != nil {
+		machine.SetUID(was.GetUID())
+	}
+	h.api.put(simMachines, machine)
 }
 
 // podsOf returns the pods of a machine, and livePods those that have not finished.
@@ -114,6 +134,7 @@ func (h *sim) startMachine(m *simMachine) {
 // launch creates a pod of a machine.
 func (h *sim) launch(m *simMachine, target bool) {
 	h.created++
+	h.generateClaim(m)
 	p := &simPod{name: fmt.Sprintf("launcher-%s-%d", m.name, h.created), machine: m, target: target, v4: true, v6: m.name != "vm0"}
 	p.attach(m.template)
 	h.create(p)
@@ -151,11 +172,31 @@ func (h *sim) deleteMachine(m *simMachine) {
 }
 
 func (h *sim) changeMachine(m *simMachine) {
-	if h.plays.networks && m.claim == "" {
+	switch {
+	case m.generated && h.has(simMachines, m):
+		m.template, m.moved = oneOf(h, simTemplate{"net1": simNet()}, simTemplate{"net1": simStorage()}, simTemplate{"net2": simStorage()}), true
+		h.putMachine(m)
+	case !h.plays.networks || m.claim != "":
+		return
+	case h.random.IntN(4) == 0:
+		m.template = withHashedNames(m.template)
+	default:
 		m.template = h.machineTemplate(m.template)
-		h.logf("machine %s has the networks %s", m.name, m.template)
-		h.migrate(m)
 	}
+	h.logf("machine %s has the networks %s", m.name, m.template)
+	h.migrate(m)
+}
+
+// withHashedNames returns a template in which net1 and net2 have the names that later versions of KubeVirt give them.
+func withHashedNames(t simTemplate) simTemplate {
+	next := maps.Clone(t)
+	for ifname, network := range map[string]string{"net1": "lan", "net2": "backup"} {
+		if n, ok := t[ifname]; ok {
+			delete(next, ifname)
+			next[selection.KubeVirtInterfaceName(network)] = n
+		}
+	}
+	return next
 }
 
 func (h *sim) migrate(m *simMachine) {

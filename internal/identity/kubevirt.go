@@ -58,3 +58,27 @@ func IsMigrationTarget(pod metav1.Object) bool {
 func RefersToIPAMClaim(pod metav1.Object) bool {
 	return strings.Contains(pod.GetAnnotations()[nadv1.NetworkAttachmentAnnot], `"ipam-claim-reference"`)
 }
+
+// IsMigrationReceiver reports whether the pod is the target of a live migration from another virtual machine,
+// which may be in another namespace or cluster. KubeVirt calls such a migration decentralized.
+func IsMigrationReceiver(pod metav1.Object) bool {
+	return IsMigrationTarget(pod) && pod.GetAnnotations()["kubevirt.io/create-migration-target"] == "true"
+}
+
+// UsesMasquerade reports whether the pod's virtual machine has the binding masquerade. KubeVirt gives such a pod
+// two annotations for Istio, of which older versions set only the first.
+func UsesMasquerade(pod metav1.Object) bool {
+	annotations := pod.GetAnnotations()
+	return annotations["traffic.sidecar.istio.io/kubevirtInterfaces"] != "" || annotations["istio.io/reroute-virtual-interfaces"] != ""
+}
+
+// ordinalInMachinePool returns the number at the end of the name of the pod's virtual machine, if that machine
+// belongs to a VirtualMachinePool.
+func ordinalInMachinePool(pod metav1.Object) (ordinal int32, ok bool) {
+	machine, ok := VirtualMachineNameOf(pod)
+	if !ok || pod.GetLabels()["kubevirt.io/vm-pool-revision-name"] == "" {
+		return 0, false
+	}
+	_, ordinal, ok = SplitStatefulSetPodName(machine)
+	return ordinal, ok
+}

@@ -111,6 +111,9 @@ func (in *Input) poolsFromListAnnotation() (poolNameList, error) {
 		return poolNameList{}, list.err
 	}
 	element, reason := in.findInterfacePools(list.value)
+	if reason != "" && in.Decoded.mayHaveOutdatedAnnotations() {
+		return poolNameList{}, nil // The interface was plugged in or renamed later.
+	}
 	if reason != "" {
 		return poolNameList{}, &InputError{Where: from, Reason: reason}
 	}

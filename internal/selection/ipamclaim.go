@@ -1,6 +1,7 @@
 package selection
 
 import (
+	"slices"
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
@@ -50,11 +51,21 @@ func IsIPAMClaimNamedAfterInterface(ipamClaim string, pod *corev1.Pod, ifname st
 }
 
 // IsIPAMClaimNamedAfterInterface reports whether an IPAMClaim's name is MACHINE.NETWORK, where MACHINE is the
-// pod's virtual machine and NETWORK is the machine's network on the interface ifname.
+// pod's virtual machine and NETWORK is the machine's network on the interface ifname. It
+// does not recognize a network whose name mixes upper and lower case.
 func (p *Pod) IsIPAMClaimNamedAfterInterface(ipamClaim, ifname string) bool {
 	network, ok := strings.CutPrefix(ipamClaim, p.Machine+".")
-	// An IPAMClaim's name has a dot for each underscore in the network's name.
-	return ok && KubeVirtInterfaceName(strings.ReplaceAll(network, ".", "_")) == ifname
+	// An IPAMClaim's name is in lower case, and has a dot for each underscore in the network's name.
+	network = strings.ReplaceAll(network, ".", "_")
+	isNamed := KubeVirtInterfaceName(network) == ifname || KubeVirtInterfaceName(strings.ToUpper(network)) == ifname
+	return ok && isNamed
+}
+
+// SharesIPAMClaimReference reports whether another interface of the pod refers to the same IPAMClaim as ifname.
+func (p *Pod) SharesIPAMClaimReference(ifname string) bool {
+	networks := p.secondaryNetworks.value
+	i := slices.IndexFunc(networks, func(n multusNetwork) bool { return n.Interface == ifname && n.IPAMClaim != "" })
+	return i >= 0 && slices.ContainsFunc(networks, func(n multusNetwork) bool { return n.Interface != ifname && n.IPAMClaim == networks[i].IPAMClaim })
 }
 
 // addressesFromIPAMClaim returns the addresses of the interface's IPAMClaim.

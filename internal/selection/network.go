@@ -118,7 +118,7 @@ func parseSecondaryNetworks(pod *corev1.Pod) ([]multusNetwork, error) {
 	networks, err := parseNetworks(networksAnnotation, pod.Annotations[networksAnnotation], pod.Namespace)
 	for i := range networks {
 		if networks[i].Interface == "" {
-			networks[i].Interface = fmt.Sprintf("%s%d", secondaryInterfacePrefix, i+1)
+			networks[i].Interface = OrdinalInterfaceName(i + 1)
 		}
 	}
 	return networks, err

@@ -23,6 +23,9 @@ type Pod struct {
 	Machine string
 	// IsMigrationTarget is set if the virtual machine is migrating to this pod.
 	IsMigrationTarget bool
+	// IsMigrationReceiver is set in addition if the guest comes from another virtual machine, which may be in
+	// another namespace or cluster.
+	IsMigrationReceiver bool
 	// IPAMClaims maps each interface that refers to an IPAMClaim to that object's name: see
 	// [IPAMClaimNamesByInterface].
 	IPAMClaims map[string]string
@@ -50,6 +53,7 @@ func newParsedAnnotation[T any](value T, err error) parsedAnnotation[T] {
 func DecodePod(pod *corev1.Pod, rules identity.AddressKeepingRules) *Pod {
 	p := decodePodNetworks(pod)
 	p.UID, p.Identity, p.IsMigrationTarget = identity.RuntimePodUID(pod), rules.IdentityOf(pod), identity.IsMigrationTarget(pod)
+	p.IsMigrationReceiver = identity.IsMigrationReceiver(pod)
 	p.OwnerKind, p.OwnerName = identity.TopOwner(pod)
 	p.defaultNetwork = newParsedAnnotation(parseNetworks(defaultNetworkAnnotation, pod.Annotations[defaultNetworkAnnotation], ""))
 	p.pools = newParsedAnnotation(parsePoolAnnotation(pod.Annotations))

@@ -155,6 +155,9 @@ func (in *Input) findPoolNames() (poolNameList, error) {
 		if err != nil {
 			return poolNameList{}, err
 		}
+		if pools.namedByPod {
+			pools.ipv4, pools.ipv6 = in.replacePoolsOfFormerNetwork(4, pools.ipv4), in.replacePoolsOfFormerNetwork(6, pools.ipv6)
+		}
 		if len(pools.ipv4)+len(pools.ipv6) > 0 {
 			return pools, nil
 		}

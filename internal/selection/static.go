@@ -75,8 +75,9 @@ func (in *Input) addressesFromAnnotation() ([]StaticAddress, error) {
 	}
 	var own []netip.Addr
 	interfaces, unknown := in.Decoded.Interfaces()
+	checksNames := unknown == nil && !in.Decoded.mayHaveOutdatedAnnotations()
 	for _, name := range slices.Sorted(maps.Keys(byInterface)) {
-		if unknown == nil && !slices.ContainsFunc(interfaces, func(ifname string) bool { return in.Decoded.refersToInterface(name, ifname) }) {
+		if checksNames && !slices.ContainsFunc(interfaces, func(ifname string) bool { return in.Decoded.refersToInterface(name, ifname) }) {
 			return nil, &InputError{Where: from, Reason: fmt.Sprintf("it names interface %s, and the pod gets %s%s", quoteName(name), strings.Join(interfaces, ", "), in.Decoded.vmInterfaceNamingHint())}
 		}
 		if in.Decoded.refersToInterface(name, in.Interface) {
@@ -90,7 +91,7 @@ func (in *Input) addressesFromAnnotation() ([]StaticAddress, error) {
 		if reason != "" {
 			return nil, &InputError{Where: from, Reason: fmt.Sprintf("it names %d IPv%d addresses for %s, and %s", len(of), version, in.Interface, reason)}
 		}
-		if addr.IsValid() {
+		if addr.IsValid() && !in.isAddressOfFormerNetwork(addr) {
 			choices = append(choices, StaticAddress{Addr: addr, From: from, Binding: true})
 		}
 	}

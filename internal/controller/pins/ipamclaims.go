@@ -15,7 +15,6 @@ import (
 	"k8s.io/client-go/tools/cache"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
-	"github.com/holdfast-ipam/holdfast/internal/clock"
 	"github.com/holdfast-ipam/holdfast/internal/controller/reconcile"
 	"github.com/holdfast-ipam/holdfast/internal/holder"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
@@ -26,8 +25,6 @@ import (
 )
 
 const (
-	// crdPollPeriod is how often the controller checks whether the IPAMClaim CRD has been installed.
-	crdPollPeriod = 20 * time.Second
 	// blockReconcileDelay is how long the controller waits before it reconciles a changed IPBlock. In that time
 	// an agent can move an address's pin from an IPAMClaim to its virtual machine.
 	blockReconcileDelay = time.Second
@@ -41,6 +38,9 @@ type IPAMClaimPinner struct {
 	// IPAMClaims is the informer of IPAMClaims. It must have the indexes of [IPAMClaimIndexers].
 	IPAMClaims watch.Informer[*ipamclaim.IPAMClaim]
 	Pools      watch.Informer[*v2beta1.SpiderIPPool]
+	// MachinesKeepAddresses is set if virtual machines keep their addresses without IPAMClaims. Only then are
+	// obsolete IPAMClaims deleted.
+	MachinesKeepAddresses bool
 
 	blocks watch.Informer[*ipblock.Object]
 	queue  reconcile.Queue[netip.Prefix]
@@ -56,7 +56,7 @@ func IPAMClaimIndexers() cache.TypedIndexers[*ipamclaim.IPAMClaim] {
 func NewIPAMClaimPinner(c *cluster.Client, caches *reconcile.Caches) *IPAMClaimPinner {
 	return &IPAMClaimPinner{
 		Cluster: c, blocks: caches.Blocks, queue: reconcile.NewQueue[netip.Prefix]("ipamclaims"),
-		IPAMClaims: reconcile.NewCache(c.Kube().IPAMClaims(metav1.NamespaceAll), &ipamclaim.IPAMClaim{}, IPAMClaimIndexers()),
+		IPAMClaims: reconcile.NewCache(ipamClaimSource{c}, &ipamclaim.IPAMClaim{}, IPAMClaimIndexers()),
 		Pools: watch.New(c.Kinds().IPPools(), &v2beta1.SpiderIPPool{}, watch.Options[*v2beta1.SpiderIPPool]{
 			Slim: func(p *v2beta1.SpiderIPPool) { p.Status = v2beta1.IPPoolStatus{} },
 		}),
@@ -69,15 +69,18 @@ func NewIPAMClaimPinner(c *cluster.Client, caches *reconcile.Caches) *IPAMClaimP
 func (h *IPAMClaimPinner) Run(ctx context.Context, log *slog.Logger) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	wg.Go(func() { h.queue.RunWorkers(ctx, 1, log, h.reconcile) })
+	wg.Go(func() {
+		h.queue.RunWorkers(ctx, 1, log, func(ctx context.Context, prefix netip.Prefix) (bool, error) {
+			again, err := h.reconcile(ctx, prefix)
+			return again, errors.Join(err, h.deleteObsoleteInCachedBlock(ctx, prefix, log))
+		})
+	})
 	if err := h.addEventHandlers(); err != nil {
 		log.Error("cannot begin", "err", err)
 		return
 	}
-	for h.Cluster.Defined(ctx, ipamclaim.CRDName) != nil {
-		if !clock.Sleep(ctx, crdPollPeriod, nil) {
-			return
-		}
+	if !(ipamClaimSource{h.Cluster}).waitUntilServed(ctx) {
+		return
 	}
 	wg.Go(func() { h.Pools.RunWithContext(ctx) })
 	if watch.WaitForCacheSync(ctx, h.Pools, h.blocks) {
@@ -153,6 +156,19 @@ func (h *IPAMClaimPinner) reconcile(ctx context.Context, prefix netip.Prefix) (a
 		return false, err
 	}
 	return false, h.SyncBlockPins(ctx, prefix)
+}
+
+// deleteObsoleteInCachedBlock calls [IPAMClaimPinner.DeleteObsoleteIPAMClaims] for a block, and logs each deletion.
+func (h *IPAMClaimPinner) deleteObsoleteInCachedBlock(ctx context.Context, prefix netip.Prefix, log *slog.Logger) error {
+	b, ok := h.blocks.Get(lease.Name(prefix))
+	if !ok || !h.MachinesKeepAddresses {
+		return nil
+	}
+	deleted, err := h.DeleteObsoleteIPAMClaims(ctx, &b.Block)
+	for _, name := range deleted {
+		log.Info("deleted an IPAMClaim whose virtual machine has left its network", "block", b.Name, "ipamclaim", name)
+	}
+	return err
 }
 
 // SyncBlockPins pins the addresses of a block that IPAMClaims list, and removes the pins of IPAMClaims that are

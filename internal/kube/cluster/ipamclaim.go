@@ -2,10 +2,13 @@ package cluster
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
+	"fmt"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/watch"
 
 	"github.com/holdfast-ipam/holdfast/internal/kube/ipamclaim"
 	"github.com/holdfast-ipam/holdfast/lease"
@@ -31,6 +34,26 @@ func (c *Client) Defined(ctx context.Context, crdName string) error {
 	err := c.kube.REST().Get().AbsPath("/apis/apiextensions.k8s.io/v1/customresourcedefinitions", crdName).Do(ctx).Error()
 	if err != nil {
 		return wrapReadError(err, "CustomResourceDefinition "+crdName, crdName)
+	}
+	return nil
+}
+
+// WatchForDefinition watches the named CustomResourceDefinition. It returns when the definition exists, or when
+// the watch ends. An error means that the definition was not seen.
+func (c *Client) WatchForDefinition(ctx context.Context, crdName string) error {
+	events, err := c.kube.REST().Get().AbsPath("/apis/apiextensions.k8s.io/v1/customresourcedefinitions").Param("watch", "true").
+		Param("fieldSelector", metav1.SingleObject(metav1.ObjectMeta{Name: crdName}).FieldSelector).
+		SetHeader("Accept", "application/json").Stream(ctx)
+	if err != nil {
+		return fmt.Errorf("watch CustomResourceDefinition %s: %w", crdName, err)
+	}
+	defer events.Close()
+	var event struct{ Type watch.EventType }
+	if err := json.NewDecoder(events).Decode(&event); err != nil {
+		return fmt.Errorf("watch CustomResourceDefinition %s: %w", crdName, err)
+	}
+	if event.Type == watch.Error {
+		return fmt.Errorf("watch CustomResourceDefinition %s: the API server has ended the watch", crdName)
 	}
 	return nil
 }

@@ -21,6 +21,8 @@ const (
 	reasonSubnetExhausted     = "SubnetExhausted"
 	reasonAddressConflict     = "IPAddressConflict"
 	reasonInternalError       = "InternalError"
+	// reasonNetworkChanged is Holdfast's own reason.
+	reasonNetworkChanged = "NetworkChanged"
 )
 
 // PinHolder returns the [lease.Holder] that stands for an IPAMClaim. Addresses that are pinned to this holder
@@ -85,6 +87,13 @@ func (s Status) WithAllocationFailure(pod string, err error) Status {
 		reason = reasonAddressConflict
 	}
 	return s.withAllocatedCondition(metav1.ConditionFalse, reason, fmt.Sprintf("pod %s: %.2000v", pod, err))
+}
+
+// WithOtherNetwork returns the status of an IPAMClaim whose interface has an address in a network other than the
+// IPAMClaim's. The status does not list that address, because it would not work in the IPAMClaim's network.
+func (s Status) WithOtherNetwork(pod, network string, prefix netip.Prefix) Status {
+	return s.withAllocatedCondition(metav1.ConditionFalse, reasonNetworkChanged, fmt.Sprintf(
+		"pod %s has %s in network %s, which its virtual machine keeps without this IPAMClaim: if the IPAMClaim stays, remove its finalizers and delete it", pod, prefix, network))
 }
 
 func (s Status) withAllocatedCondition(status metav1.ConditionStatus, reason, message string) Status {

@@ -16,7 +16,8 @@ import (
 	"k8s.io/apimachinery/pkg/runtime/schema"
 )
 
-// CRDName is the name of the CustomResourceDefinition, which KubeVirt's ipam-extensions install.
+// CRDName is the name of the CustomResourceDefinition. It comes from the project
+// k8snetworkplumbingwg/ipamclaims. Neither Holdfast nor KubeVirt's ipam-extensions install it.
 const CRDName = "ipamclaims.k8s.cni.cncf.io"
 
 // GroupVersion returns the API group and version of IPAMClaim.
