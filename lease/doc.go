@@ -162,6 +162,8 @@
 //	                             no endpoint names, or one that was placed ahead of an ADD that did not come,
 //	                             remove an older one of another identity after a restore
 //	                             the lessee: record a bearer, and the interface that has the address
+//	                             the lessee: replace the pin of an IPAMClaim by the pin of the identity
+//	                             that gets the address, in one update
 //	                             the node of the identity's pod: unmark it and record a bearer when
 //	                             taking over
 //	                             the node of a pod that asks for a static address: create it for

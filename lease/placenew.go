@@ -52,9 +52,12 @@ func (l *Lessee) pickAndPinNewAddrs(ctx context.Context, r *Request, families []
 }
 
 // pinNewAddr pins a newly picked address to the request's pod name or virtual machine. A static address may still
-// have the temporary pin from the time when the pod waited for it. pinNewAddr removes that pin first. The journal
-// entry keeps other pods from the address in between.
+// have the pin of an IPAMClaim, which is replaced. It may also have the temporary pin from the time when the pod
+// waited for it. pinNewAddr removes that pin first. The journal entry keeps other pods from the address in between.
 func (l *Lessee) pinNewAddr(ctx context.Context, r *Request, addr netip.Addr) error {
+	if replaced, err := l.replaceIPAMClaimPin(ctx, r, addr); replaced || err != nil {
+		return err
+	}
 	if err := l.removeWaitingPodPin(ctx, r, addr); err != nil {
 		return err
 	}
@@ -71,6 +74,36 @@ func (l *Lessee) pinNewAddr(ctx context.Context, r *Request, addr netip.Addr) er
 		return fmt.Errorf("%w: %w", ErrConflict, err)
 	}
 	return err
+}
+
+// replaceIPAMClaimPin replaces the pin of the request's IPAMClaim ([Request.HeldFor]) by a pin of its pod name or
+// virtual machine, and reports whether it did. One update does both, so that no pod which waits for the same
+// address can pin it in between. The result is false if the address has no such pin, or if the update is refused,
+// as by the admission policy of an earlier release. The update is not batched, so a refusal fails no other change.
+func (l *Lessee) replaceIPAMClaimPin(ctx context.Context, r *Request, addr netip.Addr) (replaced bool, err error) {
+	if r.HeldFor.Holder().Kind != HolderIPAMClaim {
+		return false, nil
+	}
+	for range maxPinningAttempts {
+		var b Block
+		if b, err = l.currentBlock(ctx, BlockOf(addr)); err != nil {
+			return false, err
+		}
+		next := b.Clone()
+		if next.Drop(addr, r.HeldFor) != nil || next.Pin(l.node.UID, addr, r.identity()) != nil {
+			return false, nil
+		}
+		if r.Bearer != "" {
+			next.SetBearers(addr, BearersOf(r.podAsBearer()))
+		}
+		if err = l.putBlock(ctx, &b, next); !errors.Is(err, ErrConflict) {
+			break
+		}
+	}
+	if errors.Is(err, ErrRefused) {
+		return false, nil
+	}
+	return err == nil, err
 }
 
 // pickAddrsToPin picks an address to pin for each IP family. The first choice is an address that an
