@@ -41,10 +41,6 @@ func (h *Handler) validateWorkload(ctx context.Context, q *admissionv1.Admission
 			if was != nil {
 				return verdict{}, nil
 			}
-			if _, ok := identity.VirtualMachineNameOf(is); ok && identity.IsMigrationTarget(is) && !identity.IsMigrationReceiver(is) {
-				// The annotation dates from the machine's start. The machine may have left the address's network since.
-				return verdict{}, nil
-			}
 			is.Name = cmp.Or(is.Name, q.Name)
 			at := annotationPath(selection.AddressesAnnotation)
 			asked, err := staticAddressesOfPod(is)
@@ -153,11 +149,7 @@ func (h *Handler) validateStaticAddresses(ctx context.Context, q *admissionv1.Ad
 	var v verdict
 	for _, addr := range slices.SortedFunc(maps.Keys(staying), netip.Addr.Compare) {
 		user := staying[addr]
-		text := fmt.Sprintf("%s is taken by %s: choose another address, or free it first", addr, &user)
-		if user.Holder.Kind == lease.HolderMachine {
-			text += selection.AdviceForAddressOfOtherMachine(pod)
-		}
-		v.errs = append(v.errs, field.Forbidden(at, text))
+		v.errs = append(v.errs, field.Forbidden(at, fmt.Sprintf("%s is taken by %s: choose another address, or free it first", addr, &user)))
 	}
 	if len(leaving) > 0 {
 		v.warnings = []string{fmt.Sprintf("%s: pods wait for addresses that are not released yet: %s", selection.AddressesAnnotation, formatHolders(leaving))}

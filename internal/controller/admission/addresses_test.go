@@ -51,7 +51,6 @@ func (s *server) addresses(t *testing.T, _ *server) {
 			t.Errorf("%s %s with %s: %v\nwant %s", test.kind, test.name, test.addresses, err, test.want)
 		}
 	}
-	s.machineAddresses(t)
 	s.retention(t)
 	// What a StatefulSet has asked for all along does not stop an update of something else.
 	path := "/apis/apps/v1/namespaces/default/statefulsets"
@@ -75,26 +74,6 @@ func (s *server) addresses(t *testing.T, _ *server) {
 	for _, wider := range []string{`{"spec": {"replicas": 2}}`, `{"spec": {"ordinals": {"start": 1}}}`} {
 		if err := patch(wider); err == nil || !strings.Contains(err.Error(), "10.77.0.2 is taken") {
 			t.Errorf("%s asks for an address that is taken: %v", wider, err)
-		}
-	}
-}
-
-// machineAddresses applies launcher pods that ask for the address of the virtual machine "original".
-func (s *server) machineAddresses(t *testing.T) {
-	s.lease(t, "10.78.0.1", 0b10, lease.Pin{Addr: at("10.78.0.1"), Identity: lease.Identity{Namespace: "default", Pod: "original", Interface: "eth0", Kind: lease.KindMachine}})
-	const target = `kubevirt.io/migrationJobName: move`
-	for annotations, want := range map[string]string{
-		"":     "a clone copies the address",
-		target: "", // The machine has left the network of its annotated address.
-		target + `, kubevirt.io/create-migration-target: "true"`: "no live migration takes an address to another virtual machine",
-	} {
-		pod := fmt.Sprintf(`{apiVersion: v1, kind: Pod, spec: {containers: [{name: c, image: i}]}, metadata: {name: launcher, labels: {kubevirt.io: virt-launcher},
-			ownerReferences: [{apiVersion: kubevirt.io/v1, kind: VirtualMachineInstance, name: other, uid: u, controller: true}],
-			annotations: {holdfast.dev/addresses: '{"eth0": ["10.78.0.1"]}', %s}}}`, annotations)
-		err := s.kube.CoreV1().RESTClient().Post().AbsPath("/api/v1/namespaces/default/pods").Param("dryRun", metav1.DryRunAll).
-			SetHeader("Content-Type", "application/yaml").Body([]byte(pod)).Do(t.Context()).Error()
-		if (err == nil) != (want == "") || !strings.Contains(fmt.Sprint(err), want) {
-			t.Errorf("a launcher with {%s}: %v\nwant %s", annotations, err, want)
 		}
 	}
 }
