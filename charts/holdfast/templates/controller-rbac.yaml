@@ -48,6 +48,13 @@ rules:
     resources: [customresourcedefinitions]
     resourceNames: [virtualmachineinstances.kubevirt.io, virtualmachines.kubevirt.io]
     verbs: [get]
+  # The IPAMClaim of a network that a virtual machine has left loses its finalizer, and is deleted.
+  - apiGroups: [k8s.cni.cncf.io]
+    resources: [ipamclaims]
+    verbs: [patch, delete]
+  - apiGroups: [k8s.cni.cncf.io]
+    resources: [network-attachment-definitions]
+    verbs: [get]
   {{- end }}
   # The addresses that IPAMClaims name are kept from other pods.
   - apiGroups: [k8s.cni.cncf.io]
@@ -56,7 +63,7 @@ rules:
   - apiGroups: [apiextensions.k8s.io]
     resources: [customresourcedefinitions]
     resourceNames: [ipamclaims.k8s.cni.cncf.io]
-    verbs: [get]
+    verbs: [get, watch]
   {{- range .Values.ipam.stableOwners }}
   {{- if or .replicas .pods }}
   # Which pods does a {{ .kind }} have?

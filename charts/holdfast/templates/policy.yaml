@@ -169,10 +169,13 @@ l.addresses.map(r, r.split('-').map(a, {{ include "holdfast.digit" "a" }}))
           !variables.othersDigits[0].exists(l, l[1].contains(d)))
       reason: Forbidden
       message: an agent takes over no address that is pinned to a single pod while another node leases it.
-    # An address of the agent's node may move to another interface of its pod.
+    # An address of the agent's node may move to another interface of its pod, and from an IPAMClaim to the
+    # virtual machine or StatefulSet's pod that gets it.
     - expression: |-
         variables.samePins || variables.pins[0].all(was, variables.pinned[1].contains(was.digit)
           ? [variables.pins[1][variables.pinned[1].indexOf(was.digit)]].all(is, was == is ||
+            was.interface == 'kind:IPAMClaim' && variables.own.all(own, own.contains(was.digit)) && is.mark == '' &&
+            is.kind in ['', 'VirtualMachineInstance'] && is.pod.matches('^[^/]+/[^/]+$') && is.interface != '' ||
             variables.own[1].contains(was.digit) && (variables.own[0].contains(was.digit) || is.mark == '') &&
             was.pod == is.pod && was.kind == is.kind &&
             (was.interface == is.interface || variables.own[0].contains(was.digit) && was.kind != 'Pod' && is.interface != ''))

@@ -48,6 +48,10 @@ rules:
   - apiGroups: [k8s.cni.cncf.io]
     resources: [ipamclaims/status]
     verbs: [update]
+  # A launcher pod shows neither the bindings nor the names of its virtual machine's networks.
+  - apiGroups: [kubevirt.io]
+    resources: [virtualmachineinstances]
+    verbs: [get]
   # The leases of the node, and the pins of its pods. By the blocks of other nodes an agent finds the
   # routes to their pods.
   - apiGroups: [holdfast.dev]
