@@ -112,8 +112,9 @@ func TestPodGetsNoAddressByItsOwnWord(t *testing.T) {
 		campus := newCampus(t, services)
 		p := campus.pod(t, "b5", "", "")
 		before := state(t, campus.node.Namespace)
-		p.Run(t, "ip", "addr", "add", "10.6.0.10/32", "dev", "eth0")
-		p.Run(t, "ip", "rule", "add", "from", "10.6.0.10", "lookup", "99", "pref", "1100", "protocol", "72")
+		// An unused address of the pod's own subnet would get a route after a probe.
+		p.Run(t, "ip", "addr", "add", "192.0.2.9/32", "dev", "eth0")
+		p.Run(t, "ip", "rule", "add", "from", "192.0.2.9", "lookup", "99", "pref", "1100", "protocol", "72")
 		forget(campus.node)
 		campus.node.Run(t, "ip", "route", "flush", "table", "500")
 		campus.node.upkeep(t, p)

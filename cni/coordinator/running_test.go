@@ -191,7 +191,7 @@ func TestOnlyConnectedInterfacesOfEarlierPodsAreRestored(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if diff := cmp.Diff(seen, out.routes, cmp.AllowUnexported(route{}), cmp.Comparer(func(a, b netip.Prefix) bool { return a == b }), cmp.Comparer(func(a, b netip.Addr) bool { return a == b })); diff != "" {
+		if diff := cmp.Diff(seen, out.routes, cmp.AllowUnexported(route{}, bridgeHop{}), cmp.Comparer(func(a, b netip.Prefix) bool { return a == b }), cmp.Comparer(func(a, b netip.Addr) bool { return a == b })); diff != "" {
 			t.Errorf("the node gets other routes back for %s (-want +got):\n%s", names, diff)
 		}
 	}

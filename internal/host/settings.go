@@ -79,7 +79,7 @@ func checkRPFilter(proc fs.FS, interfaces []Interface, isPoolSubnet func(netip.P
 	return SysctlProblem{}, false
 }
 
-// isContainerLink reports whether an interface's name is that of a bridge for the node's own containers. No
+// isContainerLink reports whether an interface's name shows a bridge for the node's own containers. No
 // packets from other nodes arrive on such an interface.
 func isContainerLink(name string) bool {
 	return slices.ContainsFunc([]string{"cni", "cbr", "docker", "kube-bridge", "virbr"}, func(prefix string) bool { return strings.HasPrefix(name, prefix) })

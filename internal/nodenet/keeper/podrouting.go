@@ -14,8 +14,8 @@ import (
 
 // podRouting holds the node's routes of one IP family, sorted by what they mean for pods.
 type podRouting struct {
-	// local maps the addresses of this node's pods to their routes. The pods are those of the routed network,
-	// and those that the coordinator plugin has connected.
+	// local maps the addresses of this node's pods to their routes. These pods are in the routed network, or
+	// the coordinator plugin has connected them.
 	local map[netip.Addr]*netlink.Route
 	// hasRoutedPods is set if a pod of this node is in the routed network.
 	hasRoutedPods bool

@@ -62,7 +62,7 @@ func mayDivertPackets(r netlink.Rule) bool {
 	return !isOwn && !needsMark && r.Priority < mainRulePriority && r.Table != unix.RT_TABLE_LOCAL
 }
 
-// sampleAddrsIn returns addresses in a network that may be those of pods: the network's first address, the
+// sampleAddrsIn returns addresses in a network that may belong to pods: the network's first address, the
 // first address with a route to a pod of another node, and the first address of a local pod.
 func (p *podRouting) sampleAddrsIn(network netip.Prefix) []netip.Addr {
 	samples := []netip.Addr{network.Addr()}
