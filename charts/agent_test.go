@@ -97,6 +97,16 @@ func agentClaims(t *testing.T, c *chart) {
 		equal(t, "HOLDFAST_DRANET_SOCKET", env["HOLDFAST_DRANET_SOCKET"], "/run/dranet/dranet.sock")
 		equal(t, "the volume dranet", r.hostPath(t, agent, "dranet"), "/run/holdfast")
 	})
+	claim(t, "node-network can write sysctls only where Holdfast has set some", func(t *testing.T) {
+		for _, volume := range c.render(t).pod(t, agent).Volumes {
+			if volume.Name == "sysctls" {
+				t.Error("the default values have the volume sysctls")
+			}
+		}
+		r := c.render(t, "spiderpoolAgent.tuneSysctlConfig=true")
+		equal(t, "the volume sysctls", r.hostPath(t, agent, "sysctls"), "/proc/sys/net")
+		equal(t, "the environment", r.container(t, agent, "node-network").Env, []corev1.EnvVar{{Name: "HOLDFAST_TUNE_SYSCTLS", Value: "true"}})
+	})
 	claim(t, "the network of nodes can be left alone", func(t *testing.T) {
 		absent(t, mentions(t, "node-network"), c.render(t, "spiderpoolAgent.nodeNetwork.enabled=false"), c.render(t))
 	})

@@ -264,7 +264,6 @@ func (a *Agent) syncAndStartBackgroundWork(ctx context.Context, group *errgroup.
 	})
 	group.Go(func() error { return a.runIPAMClaimWriter(ctx) })
 	group.Go(func() error { return a.keepNodeAddressesFromPods(ctx) })
-	group.Go(func() error { return a.checkKernelSettings(ctx) })
 	group.Go(func() error { return a.network.RunBlockLabelLoop(ctx) })
 	group.Go(func() error { return a.History.WatchElectionLease(ctx) })
 	if runWhenReady != nil {

@@ -3,7 +3,6 @@ package node
 import (
 	"context"
 	"net/netip"
-	"os"
 	"slices"
 	"time"
 
@@ -82,29 +81,6 @@ func (p *poolCache) subnets() (*netipx.IPSet, error) {
 // subnets.
 func (a *Agent) isInPool(subnets *netipx.IPSet, addr netip.Addr) bool {
 	return addr.IsGlobalUnicast() && subnets.Contains(addr) && a.pools.encodedGatewayAndRoutes(addr) != nil
-}
-
-// kernelSettingsCheckPeriod is how often the agent checks the kernel settings of its node, and repeats the event
-// about a setting that causes packet loss.
-const kernelSettingsCheckPeriod = 10 * time.Minute
-
-// checkKernelSettings periodically records events about kernel settings of this node that make pods lose
-// packets. It runs until ctx ends.
-func (a *Agent) checkKernelSettings(ctx context.Context) error {
-	return daemon.RunPeriodically(ctx, kernelSettingsCheckPeriod, a.Log, "look at the kernel settings of this node", func(ctx context.Context) error {
-		interfaces, err := host.Interfaces()
-		if err != nil {
-			return err
-		}
-		subnets, err := a.pools.subnets()
-		if err != nil {
-			return err
-		}
-		for _, f := range host.FindSysctlProblems(os.DirFS("/proc"), interfaces, func(n netip.Prefix) bool { return subnets.OverlapsPrefix(n) }) {
-			a.Events.Event(a.nodeReference(), corev1.EventTypeWarning, f.Reason, f.Message)
-		}
-		return nil
-	})
 }
 
 // nodeReference returns the reference to this agent's Node, for events.

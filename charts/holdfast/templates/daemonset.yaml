@@ -192,6 +192,11 @@ spec:
           args:
             - --socket=/run/holdfast/node-network.sock
             - --netns-dir={{ $netns }}
+          {{- if $agent.tuneSysctlConfig }}
+          env:
+            - name: HOLDFAST_TUNE_SYSCTLS
+              value: "true"
+          {{- end }}
           securityContext: {{- include "holdfast.networkSecurityContext" . | nindent 12 }}
           {{- with $network.resources }}
           resources: {{- toYaml . | nindent 12 }}
@@ -216,6 +221,11 @@ spec:
             - name: cni-bin
               mountPath: /host/opt/cni/bin
               readOnly: true
+            {{- if or $agent.tuneSysctlConfig (include "holdfast.routedNetwork" .) }}
+            # It sets the sysctls again that Holdfast has set. Its own /proc/sys is read-only.
+            - name: sysctls
+              mountPath: /host/proc/sys/net
+            {{- end }}
         {{- end }}
       volumes:
         {{- include "holdfast.tokenVolume" . | nindent 8 }}
@@ -245,6 +255,12 @@ spec:
           hostPath:
             path: {{ dir .Values.global.ipamUNIXSocketHostPath }}/coordinator
             type: DirectoryOrCreate
+        {{- if or $agent.tuneSysctlConfig (include "holdfast.routedNetwork" .) }}
+        - name: sysctls
+          hostPath:
+            path: /proc/sys/net
+            type: Directory
+        {{- end }}
         {{- end }}
         # After a boot it does not exist until the first sandbox.
         - name: netns
