@@ -51,7 +51,7 @@ spec:
 	s.apply(network(`"type": "host-local"`) + statefulSet("office", "office", worker, "k8s.v1.cni.cncf.io/networks: office"))
 	old := s.awaitPods("group=office", 1)
 	before := routes()
-	s.apply(network(`"type": "spiderpool", "default_ipv4_ippool": ["office"]`))
+	s.apply(network(`"type": "spiderpool", "default_ipv4_ippool": ["office"], "clean_gateway": true`))
 	s.apply(`{apiVersion: spiderpool.spidernet.io/v2beta1, kind: SpiderIPPool, metadata: {name: office},
   spec: {subnet: 10.6.0.0/16, gateway: 10.6.0.1, ips: [10.6.41.1-10.6.41.9]}}`)
 	s.kubectl("delete", "pod", "office-0")

@@ -7,9 +7,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/netip"
 	"os"
 	"os/exec"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -65,7 +67,9 @@ func (s *site) createCluster(kubernetes string) {
 		s.run("kind/down")
 		s.Cleanup(func() { s.run("kind/down") })
 	}
-	s.run("env", "OFFLINE=1", "KIND_KUBERNETES="+kubernetes, "make", "kind-up", "image", "load")
+	if os.Getenv("QUICK") == "" {
+		s.run("env", "OFFLINE=1", "KIND_KUBERNETES="+kubernetes, "make", "kind-up", "image", "load")
+	}
 	var err error
 	s.cluster, err = cluster.Open()
 	s.must(err)
@@ -188,10 +192,39 @@ func (s *site) awaitPods(selector string, n int, old ...corev1.Pod) []corev1.Pod
 // checkRecords compares every pod's `ip addr` with all of Holdfast's records.
 func (s *site) checkRecords() {
 	s.Helper()
-	gather := func(ctx context.Context) audit.Snapshot { return checker.Gather(ctx, s.cluster) }
-	for _, violation := range audit.WaitUntilConsistent(s.ctx, 2*time.Minute, gather) {
+	gather := func(ctx context.Context) audit.Snapshot { return withoutClusterNetwork(checker.Gather(ctx, s.cluster)) }
+	for _, violation := range audit.WaitUntilConsistent(s.ctx, time.Minute, gather) {
 		s.Error(violation)
 	}
+}
+
+// withoutClusterNetwork removes what the checker cannot judge: the addresses from the cluster's own network plugin,
+// and the pods that have no others. The status of a pod with net1 on the LAN then has the address of net1.
+func withoutClusterNetwork(snapshot audit.Snapshot) audit.Snapshot {
+	network := netip.MustParsePrefix("10.244.0.0/16")
+	onLAN := map[string][]netip.Addr{} // by the pod's UID
+	for i := range snapshot.Nodes {
+		node := &snapshot.Nodes[i]
+		for j := range node.Namespaces {
+			sandbox := &node.Namespaces[j]
+			sandbox.Addresses = slices.DeleteFunc(sandbox.Addresses, func(a audit.InterfaceAddress) bool { return network.Contains(a.Prefix.Addr()) })
+			for _, a := range sandbox.Addresses {
+				onLAN[sandbox.PodUID] = append(onLAN[sandbox.PodUID], a.Prefix.Addr())
+			}
+		}
+		node.Namespaces = slices.DeleteFunc(node.Namespaces, func(n audit.NetworkNamespace) bool { return len(n.Addresses) == 0 })
+	}
+	var pods []audit.Pod
+	for _, pod := range snapshot.Pods {
+		if slices.ContainsFunc(pod.Addrs, network.Contains) {
+			if pod.Addrs = onLAN[pod.UID]; pod.Addrs == nil {
+				continue
+			}
+		}
+		pods = append(pods, pod)
+	}
+	snapshot.Pods = pods
+	return snapshot
 }
 
 func (s *site) diagnoseFailure() {
@@ -199,8 +232,8 @@ func (s *site) diagnoseFailure() {
 		return
 	}
 	for _, command := range []string{
-		"kubectl get pods --all-namespaces --output wide",
-		"kubectl get events --all-namespaces --field-selector type=Warning --sort-by .lastTimestamp | tail -n 15",
+		"kubectl get pods --all-namespaces --output wide | grep -v 'kube-system *\\(kube-\\|etcd\\)'",
+		"kubectl get events --all-namespaces --field-selector type=Warning --sort-by .lastTimestamp | tail -n 8",
 		"docker exec " + worker + " ls -l /etc/cni/net.d",
 	} {
 		printed, err := s.cluster.Command(s.ctx, "bash", "-c", command).CombinedOutput()
