@@ -81,7 +81,7 @@ func newHelmCluster(t *testing.T) *helmCluster {
 func (c *helmCluster) run(t *testing.T, program string, args ...string) string {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), program, args...)
-	cmd.Dir, cmd.Env = c.dir, []string{"HOME=" + c.dir, "KUBECONFIG=" + filepath.Join(c.dir, "admin")}
+	cmd.Dir, cmd.Env = c.dir, []string{"PATH=" + os.Getenv("PATH"), "HOME=" + c.dir, "KUBECONFIG=" + filepath.Join(c.dir, "admin")}
 	var said bytes.Buffer
 	cmd.Stderr = &said
 	out, err := cmd.Output()
