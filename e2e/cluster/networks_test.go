@@ -29,6 +29,8 @@ func TestScenariosUseOnlyConfinedNetworks(t *testing.T) {
 	if err != nil || len(scenarios) == 0 {
 		t.Fatalf("there are no scenarios: %v", err)
 	}
+	neighbours, _ := filepath.Glob("../neighbours/*_test.go") // The pattern is valid.
+	scenarios = append(scenarios, neighbours...)
 	network := regexp.MustCompile(`\b(10\.\d+|172\.\d+|192\.168)\.[\d%]|\b(fd[0-9a-f]{2}:[0-9a-f]+):`)
 	for _, path := range append(scenarios, "../../kind/cluster.yaml", "../../docs/rails.md") {
 		for _, found := range network.FindAllStringSubmatch(read(path), -1) {

@@ -6,7 +6,7 @@ import "testing"
 
 // These versions are the oldest that the manual allows, and the newest Helm of conda-forge.
 const (
-	oldestKubernetes = "1.32.3"
+	oldestKubernetes = "1.31.4"
 	oldestHelm       = "3.14.4"
 	newestHelm       = "4.2.0"
 )
