@@ -356,7 +356,7 @@ func servicesOfOldClusters(t *testing.T, s *surveyed) {
 	services := func(networks ...string) v2beta1.CoordinatorStatus {
 		return v2beta1.CoordinatorStatus{Phase: "Synced", ServiceCIDR: networks}
 	}
-	apitest.Eventually(t, func() string { return s.says(t, "default", notReady("the Service CIDR is unknown")) })
+	apitest.Eventually(t, func() string { return s.says(t, "default", services(s.services...)) }) // from a refused Service
 	s.put(t, map[string][]string{systemPods: {controllerManager}})
 	apitest.Eventually(t, func() string { return s.says(t, "default", services("10.98.0.0/16")) })
 	s.put(t, map[string][]string{systemConfigMaps: {kubeadm}})
