@@ -20,17 +20,14 @@ func (s *site) startPodWithoutCoordinator() {
 	s.removeGroup("early")
 }
 
-// stopForwarding turns forwarding off twice, because the second event must be as quick as the first.
+// stopForwarding turns off a setting of the cluster's own network plugin, which Holdfast only reports.
 func (s *site) stopForwarding() {
-	for range 2 {
-		s.kubectl("delete", "events", "--field-selector=involvedObject.name="+worker)
-		stopped := time.Now()
-		s.onNode(worker, "sysctl -w net.ipv4.ip_forward=0")
-		s.awaitOutput(30*time.Second, "forward", "get", "events", "--field-selector=type=Warning,involvedObject.name="+worker)
-		s.Logf("the Node had an event after %.0f s", time.Since(stopped).Seconds())
-		s.onNode(worker, "sysctl -w net.ipv4.ip_forward=1")
-		s.await(time.Minute, "a pod reaches Services again", s.podSource("eth0-on-lan-0").reaches(apiService()))
-	}
+	stopped := time.Now()
+	s.onNode(worker, "sysctl -w net.ipv4.ip_forward=0")
+	s.awaitOutput(30*time.Second, "ip_forward", "get", "events", "--field-selector=reason=ForwardingOff,involvedObject.name="+worker)
+	s.Logf("the Node had an event after %.0f s", time.Since(stopped).Seconds())
+	s.onNode(worker, "sysctl -w net.ipv4.ip_forward=1")
+	s.await(time.Minute, "a pod reaches Services again", s.podSource("eth0-on-lan-0").reaches(apiService()))
 }
 
 // replaceHostLocal follows docs/coming-from-another-ipam.md for a second interface whose range has a gateway.

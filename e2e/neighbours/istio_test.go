@@ -18,12 +18,15 @@ func (s *site) startIstio(args ...string) {
 		"upgrade", "--install", "istio-cni", source + "/manifests/charts/istio-cni", "--namespace=istio-system", "--create-namespace",
 		"--set=image=docker.io/library/holdfast-istio,pullPolicy=Never,useAppArmorAnnotation=false",
 	}, args...)...)
-	// The installer reads its settings only at its start.
 	s.awaitRollout("istio-system", "daemonset/istio-cni-node")
-	if len(args) > 0 {
-		s.kubectl("--namespace=istio-system", "rollout", "restart", "daemonset/istio-cni-node")
-		s.awaitRollout("istio-system", "daemonset/istio-cni-node")
-	}
+}
+
+// giveIstioItsOwnFile uses the name that sorts before Multus' file. The setting needs the mode ambient. Istio's chart
+// puts the name into another variable than the installer reads, so the test sets that variable too.
+func (s *site) giveIstioItsOwnFile() {
+	const name = "00-istio-cni.conflist"
+	s.startIstio("--set=ambient.enabled=true,istioOwnedCNIConfig=true,istioOwnedCNIConfigFileName=" + name + ",env.ISTIO_OWNED_CNI_CONFIG_FILENAME=" + name)
+	s.onNode(worker, "test -e /etc/cni/net.d/"+name)
 }
 
 // sidecarPod has the annotation and the container by which Istio's plugin knows a pod of the mesh. The

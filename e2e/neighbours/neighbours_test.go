@@ -49,9 +49,7 @@ func TestArgoCDBesideKubeRouterAndALaterIstio(t *testing.T) {
 		step{"every kind of pod reaches every other", (*site).reachEverything},
 		step{"Istio starts", func(s *site) { s.startIstio() }},
 		step{"every kind of pod joins the mesh", (*site).joinMesh},
-		step{"Istio gets its own file", func(s *site) {
-			s.startIstio("--set=istioOwnedCNIConfig=true,istioOwnedCNIConfigFileName=00-istio-cni.conflist")
-		}},
+		step{"Istio gets its own file", (*site).giveIstioItsOwnFile},
 		step{"every kind of pod joins the mesh again", (*site).joinMesh},
 		step{"Argo CD upgrades", (*site).upgradeByArgoCD},
 		step{"Argo CD uninstalls", (*site).uninstallByArgoCD},
