@@ -3,6 +3,7 @@
 package neighbours
 
 import (
+	"cmp"
 	"context"
 	_ "embed"
 	"fmt"
@@ -15,7 +16,8 @@ import (
 //go:embed testdata/argocd.yaml
 var argoCD string
 
-// The application has no selfHeal and no retry, so each commit is synced once.
+// The application has no selfHeal, so each commit is synced once. Argo CD repeats only requests that fail, as
+// when a busy API server is slow to list a new CRD.
 const application = `
 apiVersion: argoproj.io/v1alpha1
 kind: Application
@@ -24,7 +26,7 @@ spec:
   project: default
   source: {repoURL: "file:///repository", path: holdfast, targetRevision: main, helm: {valueFiles: [site.yaml]}}
   destination: {server: "https://kubernetes.default.svc", namespace: kube-system}
-  syncPolicy: {automated: {prune: true}, retry: {limit: 0}}
+  syncPolicy: {automated: {prune: true}}
 `
 
 // The default pool is there to show that the first sync has the objects of the chart's own kinds.
@@ -39,7 +41,7 @@ func (s *site) startArgoCD() {
 	s.onNode(controlPlane, "mkdir -p /var/local/repository")
 	s.apply(argoCD)
 	s.awaitRollout("argocd", "deployment/argocd")
-	s.Log(s.inArgoCD("argocd version --client --short"))
+	s.Log(s.inArgoCD("ARGOCD_BINARY_NAME=argocd argocd version --client --short"))
 }
 
 func (s *site) inArgoCD(script string) string {
@@ -77,6 +79,7 @@ func (s *site) awaitSync(commit string) {
 	if outcome := s.kubectl(status("{.status.operationState.phase}: {.status.operationState.message}")...); !strings.HasPrefix(outcome, "Succeeded") {
 		s.Fatal(outcome)
 	}
+	s.Log("retries of the sync:", cmp.Or(s.kubectl(status("{.status.operationState.retryCount}")...), "0"))
 	s.awaitCoordinator()
 	s.refresh()
 	s.await(time.Minute, "the application is in sync", func(ctx context.Context) error {

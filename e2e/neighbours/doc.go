@@ -10,5 +10,5 @@
 // With KEEP_CLUSTER=1, a test continues on the cluster that exists, and leaves it running.
 //
 // The script prepare builds the neighbours from the Go modules in programs/, and takes the others from
-// Debian and conda-forge. Their manifests and charts come from their own sources, with only the images changed.
+// Debian and conda-forge. Their manifests and charts come from their own sources, with the images changed.
 package neighbours

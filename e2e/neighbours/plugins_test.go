@@ -9,9 +9,11 @@ func (s *site) startFlannel() {
 	s.awaitCoreDNS()
 }
 
-// startKubeRouter runs kube-router with BGP and network policies, beside kube-proxy.
+// startKubeRouter runs kube-router with BGP and network policies, beside kube-proxy. Without hairpinMode, no pod
+// of its network reaches itself through a Service.
 func (s *site) startKubeRouter() {
-	s.applyProject("kube-router", "github.com/cloudnativelabs/kube-router/v2", "daemonset/kubeadm-kuberouter.yaml")
+	s.applyProject("kube-router", "github.com/cloudnativelabs/kube-router/v2", "daemonset/kubeadm-kuberouter.yaml",
+		`"isDefaultGateway":true,`, `"isDefaultGateway":true, "hairpinMode":true,`)
 	s.awaitRollout("kube-system", "daemonset/kube-router")
 	s.awaitCoreDNS()
 }

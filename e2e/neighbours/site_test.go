@@ -67,9 +67,7 @@ func (s *site) createCluster(kubernetes string) {
 		s.run("kind/down")
 		s.Cleanup(func() { s.run("kind/down") })
 	}
-	if os.Getenv("QUICK") == "" {
-		s.run("env", "OFFLINE=1", "KIND_KUBERNETES="+kubernetes, "make", "kind-up", "image", "load")
-	}
+	s.run("env", "OFFLINE=1", "KIND_KUBERNETES="+kubernetes, "make", "kind-up", "image", "load")
 	var err error
 	s.cluster, err = cluster.Open()
 	s.must(err)
@@ -139,14 +137,15 @@ func (s *site) apply(manifest string) {
 }
 
 // applyProject applies a manifest from a project's source, with the image that the script prepare has built.
-func (s *site) applyProject(name, module, path string) {
+// The pairs in oldNew change texts of the manifest.
+func (s *site) applyProject(name, module, path string, oldNew ...string) {
 	s.Helper()
 	s.prepare("image", name)
 	source := s.prepare("source", module)
 	s.Log(name, source[strings.LastIndex(source, "@")+1:])
 	text, err := os.ReadFile(source + "/" + path)
 	s.must(err)
-	manifest := regexp.MustCompile(`(?m)\b(image|value): (ghcr|docker)\.io/\S+$`).ReplaceAllString(string(text), "$1: holdfast-"+name)
+	manifest := regexp.MustCompile(`(?m)\b(image|value): (ghcr|docker)\.io/\S+$`).ReplaceAllString(strings.NewReplacer(oldNew...).Replace(string(text)), "$1: holdfast-"+name)
 	s.apply(regexp.MustCompile(`(?m)^( +)(image: holdfast-.*)$(\n +imagePullPolicy: Always)?`).ReplaceAllString(manifest, "$1$2\n${1}imagePullPolicy: Never"))
 }
 
