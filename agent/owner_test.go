@@ -162,6 +162,10 @@ func (r *roles) endsWithOwner(t *testing.T, on *roleAgent, owner metav1.OwnerRef
 	r.ends(t, on, at)
 	drop()
 	apitest.Eventually(t, func() string {
+		// The garbage collector also deletes an endpoint that a slow write of the agent has created again.
+		if err := r.kinds.Endpoints("default").Delete(t.Context(), name, metav1.DeleteOptions{}); err == nil {
+			t.Logf("the endpoint of %s was there again", name)
+		}
 		b, err := r.kinds.IPBlocks().Get(t.Context(), lease.Name(lease.BlockOf(addr)), metav1.GetOptions{})
 		if err != nil {
 			return err.Error()
