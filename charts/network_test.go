@@ -57,7 +57,7 @@ func multusClaims(t *testing.T, c *chart) {
 		equal(t, "DaemonSets", c.render(t, noMultus).keys("DaemonSet/"), []string{agent, controller})
 	})
 	claim(t, "its objects can be left out too", func(t *testing.T) {
-		r := c.render(t, noMultus, "multus.enableMultusConfig=false")
+		r := c.render(t, noMultus, "multus.enableMultusConfig=false", "ipam.enableKubevirtStaticIP=false") // Machines need to read their networks.
 		absent(t, mentions(t, "network-attachment-definitions"), r, c.render(t, noMultus))
 		absent(t, mentions(t, "NetworkAttachmentDefinition"), r, c.render(t, noMultus))
 	})

@@ -44,10 +44,10 @@ func TestNodeAndPodsHaveEventsWhenTheNumberChangesUnderThem(t *testing.T) {
 	if err := l.watchPools(); err != nil {
 		t.Fatal(err)
 	}
-	addr := l.addNIC(t, l.bear(t, "runs-on", false), apitest.PCIDevice(1), "under-pods")
+	addr := l.addNIC(t, l.bear(t, "renumbered", false), apitest.PCIDevice(1), "under-pods")
 	l.renumber(t, "2")
 	l.awaitEvents(t,
-		"Warning NodeRenumbered the node has number 2, and its pods have addresses of part 1 of pool under-pods: default/runs-on",
+		"Warning NodeRenumbered the node has number 2, and its pods have addresses of part 1 of pool under-pods: default/renumbered",
 		fmt.Sprintf("Warning NodeRenumbered the pod has %s of part 1 of pool under-pods", addr))
 }
 
