@@ -138,6 +138,20 @@ func TestForwardingThatHoldfastHasNotTurnedOnIsOnlyNamed(t *testing.T) {
 	}
 }
 
+func TestForwardingOfIPv6IsNotDemandedInAClusterWithOnlyIPv4(t *testing.T) {
+	t.Parallel()
+	campus := newCampus(t, `,"serviceCIDR":["10.96.0.0/12"],"overlayPodCIDR":["10.244.0.0/16"]`)
+	u := campus.node.upkeep(t, campus.pod(t, "d2", ""))
+	campus.node.Set(t, "0", "ipv6/conf/all/forwarding")
+	campus.node.Set(t, "0", "ipv4/ip_forward") // The check that finds this setting has seen the other too.
+	u.mustReport(t, "the forwarding of IPv4", func(r nodenet.ProblemReport) bool {
+		if mentions(r, "IPv6") {
+			t.Errorf("the node reports %q", r.Forwarding)
+		}
+		return mentions(r, "ip_forward")
+	})
+}
+
 func TestTunedFilterIsSetAgain(t *testing.T) {
 	t.Setenv(tuneSysctlsVariable, "true")
 	node := newMachine(t, nettest.NewSwitch(t), services, at(lan4, 11))

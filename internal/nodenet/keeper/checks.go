@@ -5,9 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"net/netip"
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/vishvananda/netlink"
@@ -38,6 +40,8 @@ type nodeChecker struct {
 	wake     chan struct{}
 	// repairs holds the latest repair of each kind.
 	repairs map[string]repair
+	// clusterHasIPv6 is set if pods reach an IPv6 network through their node.
+	clusterHasIPv6 atomic.Bool
 
 	mu          sync.Mutex
 	underlays   []nodenet.Underlay
@@ -74,6 +78,10 @@ func newNodeChecker(o Options, routes *routeManager) (*nodeChecker, error) {
 func (c *nodeChecker) apply(change nodenet.DesiredStateChange, report *nodenet.ProblemReport) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	if cluster := change.Cluster; cluster != nil {
+		networks := slices.Concat(cluster.PodCIDR, cluster.ServiceCIDR, cluster.HijackCIDR)
+		c.clusterHasIPv6.Store(slices.ContainsFunc(networks, func(p netip.Prefix) bool { return p.Addr().Is6() }))
+	}
 	if change.Underlays != nil {
 		c.underlays = change.Underlays
 		clock.Wake(c.wake)

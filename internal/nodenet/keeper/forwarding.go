@@ -48,6 +48,11 @@ func (c *nodeChecker) checkForwarding(family int, readRoutes func() (*podRouting
 	if err != nil || len(routes.local) == 0 {
 		return nil, err
 	}
+	// In a cluster with only IPv4, pods use their IPv6 addresses on the underlay alone. Forwarding would do harm
+	// there, because a node that forwards ignores router advertisements.
+	if family == netlink.FAMILY_V6 && !routes.hasRoutedPods && !c.clusterHasIPv6.Load() {
+		return nil, nil
+	}
 	off := []string{global}
 	if !isOff {
 		off = c.forwardingSysctlsPodsNeed(links, routes)
