@@ -95,9 +95,17 @@ func refusalClaims(t *testing.T, c *chart) {
 		claim(t, refusal.name+" is refused", func(t *testing.T) {
 			if _, err := c.template(t, refusal.values); err == nil {
 				t.Errorf("helm accepts %s, want: %s", refusal.values, refusal.message)
-			} else if !strings.Contains(err.Error(), refusal.message) {
+			} else if !strings.Contains(err.Error(), refusal.message) && !strings.Contains(err.Error(), asHelm314Says(refusal.message)) {
 				t.Errorf("helm refuses %s with %v\nwant: %s", refusal.values, err, refusal.message)
 			}
 		})
 	}
+}
+
+// asHelm314Says translates an error of the schema into the words of the validator that Helm 3.14 has.
+func asHelm314Says(message string) string {
+	if pointer, ok := strings.CutPrefix(message, "at '/"); ok {
+		return "- " + strings.NewReplacer("/", ".", "'", ":").Replace(pointer)
+	}
+	return strings.NewReplacer("additional properties '", "Additional property ", "' not allowed", " is not allowed").Replace(message)
 }
