@@ -243,8 +243,8 @@ func (a *Agent) writeIPAMClaimStatusIfDue(ctx context.Context, pod *selection.Po
 	return err
 }
 
-// ipamClaimStatusAfterAdd returns the status of an IPAMClaim whose interface has the assigned addresses. Without
-// such addresses, the status reports addErr.
+// ipamClaimStatusAfterAdd returns the status that an IPAMClaim gets after an ADD. The status lists the assigned
+// addresses, or reports addErr if the ADD has assigned none.
 func ipamClaimStatusAfterAdd(ipamClaim *ipamclaim.IPAMClaim, pod string, assigned []cluster.AddressConfig, addErr error) ipamclaim.Status {
 	if len(assigned) == 0 {
 		return ipamClaim.Status.WithAllocationFailure(pod, addErr)

@@ -50,9 +50,9 @@ func (a *Agent) reclaimAfterFailedMigration(ctx context.Context) (err error) {
 	return err
 }
 
-// mayGuestUseAddressesElsewhere reports whether the pod is the target of a live migration whose guest may already
-// use one of the entries' addresses. The guest does not if the migration plugs the interface in, or moves it to
-// another network.
+// mayGuestUseAddressesElsewhere reports whether a migrating guest may already use one of the entries' addresses
+// in its old pod. That applies only to the target pod of a live migration, and not to an interface that the
+// migration plugs in or moves to another network.
 func (a *Agent) mayGuestUseAddressesElsewhere(pod *selection.Pod, entries []lease.Entry) bool {
 	if !pod.IsMigrationTarget || pod.IsMigrationReceiver {
 		return pod.IsMigrationTarget

@@ -192,7 +192,8 @@ func (m *machine) startWithoutCoordinator(t *testing.T, p *pod, n byte) {
 	mustSucceed(t, m.run(t, "coordinator", stdin, environment("ADD", "CNI_CONTAINERID="+p.id, "CNI_NETNS="+p.Path)...))
 }
 
-// agentBeside returns the socket of a second agent, whose ADDs leave their requests where the first one's do.
+// agentBeside returns the socket of a second agent. The coordinator saves the requests of both agents' pods in
+// the same directory.
 func (m *machine) agentBeside(t *testing.T, answer string, n byte) string {
 	t.Helper()
 	socket := fmt.Sprintf("%s%d", m.agent.socket, n)

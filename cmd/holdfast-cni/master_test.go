@@ -49,7 +49,7 @@ func onNIC(t *testing.T, node *nettest.Namespace, devices, device, socket string
 	return runWithDevices(t, node, devices, s)
 }
 
-// runWithDevices runs a plugin on a node whose PCI bus is the directory devices.
+// runWithDevices runs a plugin on a node. The plugin sees the directory devices in place of the PCI bus in sysfs.
 func runWithDevices(t *testing.T, node *nettest.Namespace, devices string, s *started) outcome {
 	t.Helper()
 	plugin := s.command.Path

@@ -61,7 +61,7 @@ func serveOVSDB(t *testing.T) string {
 	return socket
 }
 
-// onOVS runs the IPAM as the plugin ovs does, for a pod whose port is on a bridge of serveOVSDB.
+// onOVS runs the IPAM as the plugin ovs does. The pod's port is on one of the bridges that serveOVSDB reports.
 func onOVS(t *testing.T, n linkNode, ovs string) outcome {
 	t.Helper()
 	pod := nettest.New(t)

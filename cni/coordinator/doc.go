@@ -36,7 +36,7 @@
 //	state.go        defines the types that describe a namespace
 //	netns.go        reads the state of a namespace
 //	hosts.go        selects the node's addresses for a pod
-//	bridge.go       routes to a pod whose first interface is on a bridge of the node
+//	bridge.go       plans the node's route to a pod behind a Linux bridge
 //	plan.go         plans one interface
 //	tables.go       plans the routing tables of a pod with several interfaces
 //	apply.go        applies a plan, with veth.go, connmark.go, masquerade.go, sysctls.go and nft.go
