@@ -17,6 +17,7 @@ type AgentSettings struct {
 	PoolChange        string `json:"statefulSetPoolChange"`
 	ClusterNetwork    string `json:"clusterNetwork"`
 	SharedNamespaces  string `json:"sharedNamespaces"`
+	PluginNamespaces  string `json:"pluginNamespaces"`
 	// InstallNamespace is the namespace of the agents.
 	InstallNamespace string `json:"-"`
 }

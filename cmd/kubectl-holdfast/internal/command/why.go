@@ -9,24 +9,22 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
-	"golang.org/x/text/encoding/unicode"
-	"golang.org/x/text/transform"
 	corev1 "k8s.io/api/core/v1"
-	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
-	"k8s.io/cli-runtime/pkg/resource"
 
+	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/manifest"
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/reader"
 	"github.com/holdfast-ipam/holdfast/internal/why"
 )
 
 func (s *cliSession) newExplainPoolChoiceCommand() *cobra.Command {
-	files := resource.FilenameOptions{}
+	files := manifest.Sources{Stdin: s.In}
 	cmd := &cobra.Command{
 		Use:   "why POD | -f FILE",
 		Short: "Show which pools a pod may use, in order, and why not others",
 		Long: "Show for each interface of a pod the candidate pools, in the order in which they are tried, which are\n" +
-			"refused and for what reason, and why the pod has the address that it has. With -f, answer before a pod or a\n" +
-			"workload is applied. The exit code is 1 if an interface would get no address.",
+			"refused and for what reason, and why the pod has the address that it has. With -f, answer as if the files were\n" +
+			"applied, with their pools, networks, reservations and namespaces. Nothing is written. The exit code is 1 if\n" +
+			"an interface would get no address, or an object would be refused.",
 		Example: `  # Why does this pod have this address, or none?
   kubectl holdfast why web-0
   # What would the pods of a file get?
@@ -34,10 +32,10 @@ func (s *cliSession) newExplainPoolChoiceCommand() *cobra.Command {
   # The same for what a chart renders
   helm template ./shop | kubectl holdfast why -f -`,
 		Args: func(cmd *cobra.Command, args []string) error {
-			if len(files.Filenames) > 0 && len(args) > 0 {
+			if len(files.Names) > 0 && len(args) > 0 {
 				return fmt.Errorf("there are a pod and a file: type either POD or -f FILE")
 			}
-			if len(files.Filenames) > 0 {
+			if len(files.Names) > 0 {
 				return nil
 			}
 			return requireArgs(1, 1, "web-0")(cmd, args)
@@ -47,43 +45,37 @@ func (s *cliSession) newExplainPoolChoiceCommand() *cobra.Command {
 			if _, err := s.objectPrinter(); err != nil {
 				return err
 			}
-			return s.explainPoolChoice(cmd.Context(), args, &files)
+			if len(args) == 0 {
+				return s.explainFiles(cmd.Context(), files)
+			}
+			return s.explainPoolChoice(cmd.Context(), args[0])
 		},
 	}
 	s.addOutputFlag(cmd)
-	cmd.Flags().StringSliceVarP(&files.Filenames, "filename", "f", nil, "file, directory or URL with pods or workloads; - for the standard input")
+	cmd.Flags().StringSliceVarP(&files.Names, "filename", "f", nil, "file, directory or URL with workloads, pools and networks; - for the standard input")
 	cmd.Flags().BoolVarP(&files.Recursive, "recursive", "R", false, "read the directories below that of -f too")
 	return cmd
 }
 
-func (s *cliSession) explainPoolChoice(ctx context.Context, args []string, files *resource.FilenameOptions) error {
+func (s *cliSession) explainPoolChoice(ctx context.Context, name string) error {
 	namespace, err := s.selectedNamespace()
 	if err != nil {
 		return err
-	}
-	manifest := &why.Manifest{}
-	if len(args) == 0 {
-		if manifest, err = s.readManifest(files, namespace); err != nil {
-			return err
-		}
 	}
 	r, err := s.newClusterReader()
 	if err != nil {
 		return err
 	}
-	if len(args) > 0 {
-		pod, err := r.GetPod(ctx, namespace, strings.TrimPrefix(args[0], "pod/"))
-		if err != nil {
-			return addNamespaceHint(err)
-		}
-		manifest.Pods = []*corev1.Pod{pod}
+	pod, err := r.GetPod(ctx, namespace, strings.TrimPrefix(name, "pod/"))
+	if err != nil {
+		return addNamespaceHint(err)
 	}
-	cluster, hidden, err := r.LoadPoolChoiceInputs(ctx, manifest.Pods)
+	pods := []*corev1.Pod{pod}
+	cluster, hidden, err := r.LoadPoolChoiceInputs(ctx, pods)
 	if err != nil {
 		return err
 	}
-	manifest.AddPoolsAndNamespacesTo(cluster)
-	answers, err := explainPoolChoicePerInterface(ctx, r, cluster, manifest.Pods)
+	answers, err := explainPoolChoicePerInterface(ctx, r, cluster, pods)
 	if err != nil {
 		return err
 	}
@@ -91,6 +83,11 @@ func (s *cliSession) explainPoolChoice(ctx context.Context, args []string, files
 		return err
 	}
 	printMissingRecordWarnings(s.ErrOut, hidden)
+	return failIfAnyGetsNoAddress(answers)
+}
+
+// failIfAnyGetsNoAddress returns the error that sets the exit code, if an interface has no address and gets none.
+func failIfAnyGetsNoAddress(answers []why.InterfacePoolChoice) error {
 	if slices.ContainsFunc(answers, func(a why.InterfacePoolChoice) bool { return a.Error != "" && !a.Foreign && len(a.Has) == 0 }) {
 		return &exitError{code: exitFailed}
 	}
@@ -125,37 +122,6 @@ func explainPoolChoicePerInterface(ctx context.Context, r *reader.Reader, cluste
 		all = append(all, answers...)
 	}
 	return all, nil
-}
-
-// readManifest reads files as `kubectl apply` does. Windows saves some files in UTF-16 or with a byte-order
-// mark. The library cli-runtime decodes such files, but does not always decode standard input. This function
-// therefore decodes standard input itself.
-func (s *cliSession) readManifest(files *resource.FilenameOptions, namespace string) (*why.Manifest, error) {
-	b := resource.NewLocalBuilder().Unstructured().Flatten()
-	named := *files
-	named.Filenames = slices.DeleteFunc(slices.Clone(files.Filenames), func(f string) bool { return f == "-" })
-	if len(named.Filenames) < len(files.Filenames) {
-		b = b.Stream(transform.NewReader(s.In, unicode.BOMOverride(unicode.UTF8.NewDecoder())), "the standard input")
-	}
-	if len(named.Filenames) > 0 {
-		b = b.FilenameParam(false, &named)
-	}
-	infos, err := b.Do().Infos()
-	if err != nil {
-		return nil, fmt.Errorf("-f %s cannot be read: %w", strings.Join(files.Filenames, ","), err)
-	}
-	m := &why.Manifest{}
-	for _, info := range infos {
-		if object, ok := info.Object.(*unstructured.Unstructured); ok {
-			if err := m.AddObject(object, namespace); err != nil {
-				return nil, err
-			}
-		}
-	}
-	if len(m.Pods) == 0 {
-		return nil, fmt.Errorf("-f %s has no pod, and nothing that makes pods", strings.Join(files.Filenames, ","))
-	}
-	return m, nil
 }
 
 // poolChoiceOutput builds the output of `kubectl holdfast why`. Each row says whether a pod's interface may

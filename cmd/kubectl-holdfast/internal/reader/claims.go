@@ -3,9 +3,11 @@ package reader
 import (
 	"context"
 	"encoding/json"
+	"strings"
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/runtime/schema"
 
 	"github.com/holdfast-ipam/holdfast/internal/dranet"
 	"github.com/holdfast-ipam/holdfast/internal/selection"
@@ -44,7 +46,12 @@ func (l *addressRecordsLoader) loadResourceAndIPAMClaims(ctx context.Context, po
 // fetchResourceClaim reads a pod's ResourceClaim, or its template if the ResourceClaim has not been created
 // yet.
 func (l *addressRecordsLoader) fetchResourceClaim(ctx context.Context, pod *corev1.Pod, ref corev1.PodResourceClaim) (resourceClaim dranet.ResourceClaim, err error) {
-	read := func(resource, name string, into any) error {
+	read := func(kind, name string, into any) error {
+		if o := l.files.Find(schema.GroupKind{Group: "resource.k8s.io", Kind: kind}, pod.Namespace, name); o != nil {
+			text, _ := o.JSON() // The object was decoded from JSON.
+			return json.Unmarshal(text, into)
+		}
+		resource := strings.ToLower(kind) + "s"
 		result := l.kube.REST().Get().AbsPath("/apis/resource.k8s.io/v1").Namespace(pod.Namespace).Resource(resource).Name(name).Do(ctx)
 		if err := result.Error(); err != nil {
 			return err
@@ -59,9 +66,9 @@ func (l *addressRecordsLoader) fetchResourceClaim(ctx context.Context, pod *core
 	}
 	switch {
 	case ref.ResourceClaimName != nil:
-		err = read("resourceclaims", *ref.ResourceClaimName, &resourceClaim)
+		err = read("ResourceClaim", *ref.ResourceClaimName, &resourceClaim)
 	case ref.ResourceClaimTemplateName != nil:
-		err = read("resourceclaimtemplates", *ref.ResourceClaimTemplateName, &struct{ Spec *dranet.ResourceClaim }{&resourceClaim})
+		err = read("ResourceClaimTemplate", *ref.ResourceClaimTemplateName, &struct{ Spec *dranet.ResourceClaim }{&resourceClaim})
 		resourceClaim.Metadata.Name = ref.Name
 	}
 	return resourceClaim, err

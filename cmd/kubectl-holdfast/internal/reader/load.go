@@ -14,6 +14,7 @@ import (
 	"k8s.io/apimachinery/pkg/fields"
 
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/inventory"
+	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/manifest"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/holder"
 	"github.com/holdfast-ipam/holdfast/internal/identity"
@@ -44,6 +45,8 @@ type addressRecordsLoader struct {
 	askedNodes map[string]bool
 	// rawPools are the SpiderIPPools as the API server returned them.
 	rawPools []v2beta1.SpiderIPPool
+	// files holds objects that count as applied. It is nil except for `kubectl holdfast why -f`.
+	files *manifest.Files
 }
 
 func newAddressRecordsLoader(r *Reader, addrs ...netip.Addr) *addressRecordsLoader {

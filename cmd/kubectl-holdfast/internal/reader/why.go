@@ -11,6 +11,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/util/validation"
 
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/inventory"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
@@ -28,11 +29,24 @@ func (r *Reader) GetPod(ctx context.Context, namespace, name string) (*corev1.Po
 // LoadPoolChoiceInputs reads the objects that decide which pools the pods may use. The second result has a
 // warning for each object that could not be read.
 func (r *Reader) LoadPoolChoiceInputs(ctx context.Context, pods []*corev1.Pod) (*why.PoolChoiceInputs, []string, error) {
+	l := newAddressRecordsLoader(r)
+	c, err := l.loadPoolsNodesAndSettings(ctx, pods)
+	if err != nil {
+		return nil, nil, err
+	}
+	for _, pool := range l.found.Pools {
+		c.Free[pool.Name] = l.found.CountFreeAddresses(pool)
+	}
+	err = l.loadClaimsAndNetworks(ctx, c, pods)
+	return c, l.found.Warnings, err
+}
+
+// loadPoolsNodesAndSettings reads the pools, blocks, nodes, namespaces and the agents' settings.
+func (l *addressRecordsLoader) loadPoolsNodesAndSettings(ctx context.Context, pods []*corev1.Pod) (*why.PoolChoiceInputs, error) {
 	c := &why.PoolChoiceInputs{
 		Pools: why.PoolsByName{}, Free: map[string]int64{}, Resources: map[*corev1.Pod]why.PodNICsAndIPAMClaims{},
 		Namespaces: map[string]*metav1.PartialObjectMetadata{}, Networks: map[string]why.NetworkIPAMSettings{},
 	}
-	l := newAddressRecordsLoader(r)
 	err := runParallel(
 		func() error { return l.loadPools(ctx) },
 		func() error { return l.loadBlocks(ctx, "") },
@@ -41,22 +55,23 @@ func (r *Reader) LoadPoolChoiceInputs(ctx context.Context, pods []*corev1.Pod) (
 		func() error { return l.loadNamespaces(ctx, c, pods) },
 	)
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
 	for i := range l.rawPools {
 		c.Pools[l.rawPools[i].Name] = &l.rawPools[i]
 	}
 	if l.found.Pools == nil {
-		return nil, nil, &forbiddenError{"SpiderIPPools"}
+		return nil, &forbiddenError{"SpiderIPPools"}
 	}
-	for _, pool := range l.found.Pools {
-		c.Free[pool.Name] = l.found.CountFreeAddresses(pool)
-	}
+	return c, nil
+}
+
+// loadClaimsAndNetworks reads the ResourceClaims, IPAMClaims and networks that the pods name.
+func (l *addressRecordsLoader) loadClaimsAndNetworks(ctx context.Context, c *why.PoolChoiceInputs, pods []*corev1.Pod) error {
 	for _, pod := range pods {
 		c.Resources[pod] = l.loadResourceAndIPAMClaims(ctx, pod)
 	}
-	err = l.loadNetworks(ctx, c, pods)
-	return c, l.found.Warnings, err
+	return l.loadNetworks(ctx, c, pods)
 }
 
 // loadNodes reads the nodes on which the pods may run. For a single scheduled pod, it reads only that pod's
@@ -123,7 +138,7 @@ func (r *Reader) readChartConfigMapFiles(ctx context.Context) (files map[string]
 // pools.
 func (l *addressRecordsLoader) loadNamespaces(ctx context.Context, c *why.PoolChoiceInputs, pods []*corev1.Pod) error {
 	for _, pod := range pods {
-		if c.Namespaces[pod.Namespace] != nil {
+		if c.Namespaces[pod.Namespace] != nil || len(validation.IsDNS1123Label(pod.Namespace)) > 0 {
 			continue
 		}
 		stored, err := l.metadata.Resource(corev1.SchemeGroupVersion.WithResource("namespaces")).Get(ctx, pod.Namespace, metav1.GetOptions{})
@@ -138,7 +153,7 @@ func (l *addressRecordsLoader) loadNamespaces(ctx context.Context, c *why.PoolCh
 	return nil
 }
 
-// loadNetworks reads the NetworkAttachmentDefinitions of the pods' interfaces.
+// loadNetworks reads the NetworkAttachmentDefinitions of the pods' interfaces, except those that c has already.
 func (l *addressRecordsLoader) loadNetworks(ctx context.Context, c *why.PoolChoiceInputs, pods []*corev1.Pod) error {
 	var names []string
 	for _, pod := range pods {
@@ -150,7 +165,7 @@ func (l *addressRecordsLoader) loadNetworks(ctx context.Context, c *why.PoolChoi
 			n := why.MultusNetworkOfInterface(pod, ifname, c.Settings.ClusterNetwork)
 			if _, known := c.Networks[n]; n == "" && !known {
 				l.addWarning(fmt.Errorf("the pod names no network for %s, so that is in the cluster's default network: unless its IPAM plugin is spiderpool, pools do not apply", ifname))
-			} else if n != "" {
+			} else if !known {
 				names = append(names, n)
 			}
 		}
@@ -173,7 +188,9 @@ func (l *addressRecordsLoader) loadNetworks(ctx context.Context, c *why.PoolChoi
 		if c.Networks[full], err = why.ParseNetwork(full, stored.Spec.Config); err != nil {
 			return err
 		}
-		if c.Networks[full].MatchMasterSubnet {
+	}
+	for _, full := range slices.Sorted(maps.Keys(c.Networks)) {
+		if full != "" && c.Networks[full].MatchMasterSubnet {
 			l.addWarning(fmt.Errorf("network %s uses only pools of the subnets of the node's interface (match_master_subnet), which is not judged here", full))
 		}
 	}
@@ -193,15 +210,24 @@ func (r *Reader) StaticAddressHolders(ctx context.Context, iface *why.InterfaceP
 		if err != nil {
 			return nil, err
 		}
-		switch a := found.DescribeAddresses(addr)[0]; {
-		case a.Namespace == iface.Namespace && a.Pod == iface.Pod:
-		case a.State == inventory.AssignedToPod, a.State == inventory.AwaitingPodStart:
-			holders[addr] = "pod " + a.Namespace + "/" + a.Pod
-		case a.State == inventory.KeptForOwnersNextPod, a.State == inventory.UsedByExternalHost, a.State == inventory.UsedByNodeInterface:
-			holders[addr] = a.KeptBy
+		a := found.DescribeAddresses(addr)[0]
+		isOwn := a.Namespace == iface.Namespace && a.Pod == iface.Pod
+		if holder := describeHolder(&a); holder != "" && !isOwn {
+			holders[addr] = holder
 		}
 	}
 	return holders, nil
+}
+
+// describeHolder names the pod, owner or host that has an address. It returns "" if the address has no holder.
+func describeHolder(a *inventory.AddressDescription) string {
+	switch a.State {
+	case inventory.AssignedToPod, inventory.AwaitingPodStart:
+		return "pod " + a.Namespace + "/" + a.Pod
+	case inventory.KeptForOwnersNextPod, inventory.UsedByExternalHost, inventory.UsedByNodeInterface:
+		return a.KeptBy
+	}
+	return ""
 }
 
 // AddCurrentAddresses adds the pod's current addresses to the explanations of its interfaces. Addresses that

@@ -1,0 +1,62 @@
+package command
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/manifest"
+)
+
+// maxMessagesShown limits how many faults, and how many notes, are printed.
+const maxMessagesShown = 30
+
+// explainFiles answers `kubectl holdfast why -f`. If an object would be refused, it prints the reasons and no
+// table, because the table would describe a cluster that cannot come about.
+func (s *cliSession) explainFiles(ctx context.Context, sources manifest.Sources) error {
+	namespace, err := s.selectedNamespace()
+	if err != nil {
+		return err
+	}
+	files, err := manifest.Read(ctx, sources, namespace)
+	if err != nil {
+		return err
+	}
+	if len(files.Objects) == 0 {
+		return fmt.Errorf("-f %s has no pod, nothing that makes pods, and no pool or network", strings.Join(sources.Names, ","))
+	}
+	r, err := s.newClusterReader()
+	if err != nil {
+		return s.refuseFiles(files, err)
+	}
+	answers, pools, err := r.ExplainFiles(ctx, files)
+	if err != nil || len(files.Faults()) > 0 {
+		return s.refuseFiles(files, err)
+	}
+	if len(answers) == 0 {
+		files.Notes = append(files.Notes, "the files make no pods, and nothing in them was refused")
+	}
+	if err := s.printInOutputFormat(poolChoiceOutput(answers, pools)); err != nil {
+		return err
+	}
+	s.printLines("note", files.Notes)
+	return failIfAnyGetsNoAddress(answers)
+}
+
+// refuseFiles prints the faults of the files, and returns the error that ends the command. The argument err is
+// an error that kept the files from being judged in full, or nil.
+func (s *cliSession) refuseFiles(files *manifest.Files, err error) error {
+	s.printLines("error", files.Faults())
+	s.printLines("note", files.Notes)
+	return &exitError{code: exitFailed, err: err}
+}
+
+// printLines prints the first messages to the standard error, each after the label, and counts the others.
+func (s *cliSession) printLines(label string, messages []string) {
+	for _, text := range messages[:min(len(messages), maxMessagesShown)] {
+		fmt.Fprintf(s.ErrOut, "%s: %s\n", label, replaceControlChars(text))
+	}
+	if more := len(messages) - maxMessagesShown; more > 0 {
+		fmt.Fprintf(s.ErrOut, "%s: and %d more\n", label, more)
+	}
+}

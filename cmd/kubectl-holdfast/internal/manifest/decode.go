@@ -1,0 +1,182 @@
+package manifest
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"reflect"
+	"slices"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"k8s.io/apimachinery/pkg/runtime/schema"
+	utiljson "k8s.io/apimachinery/pkg/util/json"
+	"sigs.k8s.io/yaml"
+)
+
+// addDocument adds the objects of a YAML or JSON document. It returns an error only if a limit is exceeded.
+func (f *Files) addDocument(place string, text []byte) error {
+	isJSON := json.Valid(text)
+	repeated, aliasBytes := scanKeys(text)
+	if f.bytesRead += aliasBytes; f.bytesRead > maxBytes {
+		return errTooLarge
+	}
+	var err error
+	if !isJSON {
+		text, err = yaml.YAMLToJSON(text)
+	}
+	var value any
+	if err == nil {
+		err = utiljson.Unmarshal(text, &value)
+	}
+	if err != nil {
+		return f.appendObject(&Object{place: place, Faults: []string{"it cannot be read: " + err.Error()}})
+	}
+	return f.addValue(place, value, repeated, metav1.TypeMeta{})
+}
+
+// addValue adds an object, or the items of a list. The items of a typed list, such as a PodList, may leave out
+// their kind and apiVersion, and then get those of itemType.
+func (f *Files) addValue(place string, value any, repeated *repeatedKeys, itemType metav1.TypeMeta) error {
+	if value == nil {
+		return nil
+	}
+	fields, isMap := value.(map[string]any)
+	if !isMap {
+		return f.appendObject(&Object{place: place, Faults: []string{"want fields with values, such as apiVersion and kind"}})
+	}
+	u := unstructured.Unstructured{Object: fields}
+	if u.GetKind() == "" && u.GetAPIVersion() == "" && itemType.Kind != "" {
+		fields["kind"], fields["apiVersion"] = itemType.Kind, itemType.APIVersion
+	}
+	itemKind, namedLikeList := strings.CutSuffix(u.GetKind(), "List")
+	items, hasItems := fields["items"].([]any)
+	if !namedLikeList || !hasItems {
+		return f.addObject(place, &u, repeated)
+	}
+	for i, item := range items {
+		itemPlace := fmt.Sprintf("%s, items[%d]", place, i)
+		if err := f.addValue(itemPlace, item, repeated.ofItem(i), metav1.TypeMeta{Kind: itemKind, APIVersion: u.GetAPIVersion()}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// addObject decodes an object that is no list. Of a kind that Holdfast ignores, only the name is recorded.
+func (f *Files) addObject(place string, u *unstructured.Unstructured, repeated *repeatedKeys) error {
+	version, _ := schema.ParseGroupVersion(u.GetAPIVersion()) // An invalid text gives an empty version.
+	written := Kind{GroupVersionKind: version.WithKind(u.GetKind())}
+	o := &Object{Kind: written, Name: u.GetName(), Namespace: cmp.Or(u.GetNamespace(), f.namespace), place: place, fields: u.Object}
+	intended, isKnown := findIntendedKind(written)
+	switch {
+	case written.Kind == "":
+		o.Refuse("kind: it is missing")
+	case isKnown && written.Kind != intended.Kind:
+		o.Refuse("kind: want %s, in this case", intended.Kind)
+	case isKnown && version != intended.GroupVersion():
+		o.Refuse("apiVersion: want %s, not %q", intended.GroupVersion(), u.GetAPIVersion())
+	case isKnown:
+		o.Kind = intended
+		o.decodeStrictly(repeated)
+	case written.Version == "":
+		o.Refuse("apiVersion: it is missing")
+	case isMisspelledKind(written):
+		o.Refuse("kind: %s has no such kind", version)
+	case hasPodTemplate(u):
+		o.decodeOtherWorkload()
+	}
+	if o.Kind.ClusterScoped || isClusterScopedPrerequisite(written) {
+		o.Namespace = ""
+	}
+	if o.Name != "" {
+		f.byID[o.id()] = o
+	}
+	if o.Value == nil && len(o.Faults) == 0 {
+		return nil
+	}
+	if o.Value != nil {
+		o.Value.SetNamespace(o.Namespace)
+	}
+	return f.appendObject(o)
+}
+
+// isClusterScopedPrerequisite reports whether a kind has no namespace, and a dry run of another object may fail
+// without an object of this kind.
+func isClusterScopedPrerequisite(k Kind) bool {
+	return slices.Contains([]string{"PriorityClass", "RuntimeClass", "CustomResourceDefinition"}, k.Kind)
+}
+
+func (o *Object) id() objectID { return objectID{o.Kind.GroupKind(), o.Namespace, o.Name} }
+
+func (f *Files) appendObject(o *Object) error {
+	if f.Objects = append(f.Objects, o); len(f.Objects) > maxObjects {
+		return fmt.Errorf("the files have more than %d workloads, pools and networks: name fewer at a time", maxObjects)
+	}
+	return nil
+}
+
+// dropRedefinedObjects keeps only the last definition of each object, which is what `kubectl apply` leaves in
+// the cluster. An invalid definition stays, so that its faults are reported.
+func (f *Files) dropRedefinedObjects() {
+	f.Objects = slices.DeleteFunc(f.Objects, func(o *Object) bool {
+		last := f.byID[o.id()]
+		if last == nil || last == o || len(o.Faults) > 0 {
+			return false
+		}
+		f.Notes = append(f.Notes, fmt.Sprintf("%s is defined twice: %s replaces %s", o, last.place, o.place))
+		return true
+	})
+}
+
+// decodeStrictly sets Value, unless a field is repeated, unknown or of the wrong type.
+func (o *Object) decodeStrictly(repeated *repeatedKeys) {
+	for _, path := range repeated.paths {
+		o.Refuse("%s: the field is there twice: keep one", path)
+	}
+	value := o.Kind.newValue()
+	o.Faults = append(o.Faults, findFieldFaults(nil, o.fields, reflect.TypeOf(value))...)
+	if len(o.Faults) == 0 && o.decodeInto(value) {
+		o.Value = value
+	}
+}
+
+// otherWorkload has the fields that the workloads of other projects share with a Deployment.
+type otherWorkload struct {
+	metav1.ObjectMeta `json:"metadata"`
+	Spec              struct {
+		Replicas *int32                 `json:"replicas"`
+		Template corev1.PodTemplateSpec `json:"template"`
+	} `json:"spec"`
+}
+
+// hasPodTemplate reports whether an object of an unknown kind makes pods from spec.template.
+func hasPodTemplate(u *unstructured.Unstructured) bool {
+	_, hasContainers, _ := unstructured.NestedFieldNoCopy(u.Object, "spec", "template", "spec", "containers")
+	return hasContainers || u.GroupVersionKind().GroupKind() == schema.GroupKind{Group: "kubevirt.io", Kind: "VirtualMachine"}
+}
+
+// decodeOtherWorkload sets Value for a workload of another project. Only that project knows the kind's fields,
+// so unknown fields pass.
+func (o *Object) decodeOtherWorkload() {
+	if value := new(otherWorkload); o.decodeInto(value) {
+		o.Value = value
+	}
+}
+
+// decodeInto decodes the object as the file has it. It records a fault and returns false if that fails.
+func (o *Object) decodeInto(value any) bool {
+	text, err := o.JSON()
+	if err == nil {
+		err = utiljson.Unmarshal(text, value)
+	}
+	if err != nil {
+		o.Refuse("%v", err)
+	}
+	return err == nil
+}
+
+// JSON returns the object as the file has it.
+func (o *Object) JSON() ([]byte, error) { return json.Marshal(o.fields) }

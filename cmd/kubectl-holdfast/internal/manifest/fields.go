@@ -1,0 +1,93 @@
+package manifest
+
+import (
+	"encoding/json"
+	"fmt"
+	"maps"
+	"reflect"
+	"slices"
+	"strings"
+
+	"k8s.io/apimachinery/pkg/util/validation/field"
+)
+
+// findFieldFaults compares a decoded JSON value with the Go type of its API object. It returns a message for
+// each unknown field and each value of the wrong type. A JSON decoder stops at the first wrong type, and names
+// neither the index in a list nor the key of an annotation.
+func findFieldFaults(path *field.Path, value any, t reflect.Type) (faults []string) {
+	for t.Kind() == reflect.Pointer {
+		t = t.Elem()
+	}
+	fields, isMap := value.(map[string]any)
+	items, isList := value.([]any)
+	_, isText := value.(string)
+	decodesItself := reflect.PointerTo(t).Implements(reflect.TypeFor[json.Unmarshaler]())
+	switch {
+	case value == nil, isText && t.Kind() == reflect.String:
+	case isList && t.Kind() == reflect.Slice && !decodesItself:
+		for i := 0; i < len(items) && len(faults) < maxFaultsPerObject; i++ {
+			faults = append(faults, findFieldFaults(path.Index(i), items[i], t.Elem())...)
+		}
+	case isMap && t.Kind() == reflect.Map && !decodesItself:
+		for _, key := range slices.Sorted(maps.Keys(fields)) {
+			faults = append(faults, findFieldFaults(path.Key(key), fields[key], t.Elem())...)
+		}
+	case isMap && t.Kind() == reflect.Struct && !decodesItself:
+		types := fieldTypesByJSONName(t)
+		for _, name := range slices.Sorted(maps.Keys(fields)) {
+			if fieldType, ok := types[name]; ok {
+				faults = append(faults, findFieldFaults(path.Child(name), fields[name], fieldType)...)
+			} else {
+				faults = append(faults, fmt.Sprintf("%s: %s", path.Child(name), describeUnknownField(name, types)))
+			}
+		}
+	default:
+		text, _ := json.Marshal(value) // The value was decoded from JSON.
+		err := json.Unmarshal(text, reflect.New(t).Interface())
+		if err != nil && decodesItself {
+			return []string{fmt.Sprintf("%s: it is %.60s: %v", path, text, err)}
+		}
+		if err != nil {
+			return []string{fmt.Sprintf("%s: it is %.60s: want %s", path, text, describeType(t))}
+		}
+	}
+	return faults[:min(len(faults), maxFaultsPerObject)]
+}
+
+// fieldTypesByJSONName returns the types of a struct's fields, including the fields of inlined structs.
+func fieldTypesByJSONName(t reflect.Type) map[string]reflect.Type {
+	types := map[string]reflect.Type{}
+	for f := range t.Fields() {
+		name, _, _ := strings.Cut(f.Tag.Get("json"), ",")
+		if name == "" && f.Anonymous {
+			maps.Copy(types, fieldTypesByJSONName(f.Type))
+		} else if name != "" && name != "-" {
+			types[name] = f.Type
+		}
+	}
+	return types
+}
+
+func describeUnknownField(name string, known map[string]reflect.Type) string {
+	for other := range known {
+		if strings.EqualFold(name, other) {
+			return "unknown field: write " + other
+		}
+	}
+	return "unknown field: check its spelling and its indentation"
+}
+
+// describeType tells the user how to write a value of the type.
+func describeType(t reflect.Type) string {
+	switch t.Kind() {
+	case reflect.Int, reflect.Int32, reflect.Int64:
+		return fmt.Sprintf("a whole number of at most %d bits, without quotes", t.Bits())
+	case reflect.Bool:
+		return "true or false, without quotes"
+	case reflect.String:
+		return "text, in quotes"
+	case reflect.Slice:
+		return "a list"
+	}
+	return "fields with values"
+}

@@ -1,0 +1,94 @@
+// Package manifest reads the files of `kubectl holdfast why -f`. It decodes the objects that decide which
+// addresses pods get, works out what they are after `kubectl apply`, and records what an API server would
+// refuse. The package sends no request to a cluster.
+package manifest
+
+import (
+	"fmt"
+	"strings"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/runtime/schema"
+)
+
+// Files holds the objects of all files of one command. [Read] creates it.
+type Files struct {
+	// Objects are in the order of the files. They include refused objects, but no kind that Holdfast ignores.
+	Objects []*Object
+	// Notes tell the user what was assumed, or could not be checked.
+	Notes []string
+
+	// namespace is the default for objects that name none.
+	namespace string
+	// byID holds the last definition of each named object, including the kinds that Holdfast ignores.
+	byID map[objectID]*Object
+	// bytesRead is the size of the files so far, with YAML aliases expanded.
+	bytesRead int
+}
+
+// objectID identifies an object in a cluster. The namespace is empty for a cluster-scoped kind.
+type objectID struct {
+	kind            schema.GroupKind
+	namespace, name string
+}
+
+// Object is one object of a file.
+type Object struct {
+	Kind            Kind
+	Namespace, Name string
+	// Value is the decoded object. After [Object.MergeInto] and [Object.Adopt], it is the object as the cluster
+	// would store it. It is nil if the object could not be decoded.
+	Value metav1.Object
+	// Stored is the cluster's object of the same name, or nil.
+	Stored metav1.Object
+	// Faults say why the object would be refused. Each begins with the field, if one is known.
+	Faults []string
+
+	// place names the file, the line and the document.
+	place string
+	// fields is the object as the file has it.
+	fields map[string]any
+}
+
+// String returns the object's kind and name.
+func (o *Object) String() string {
+	return strings.TrimSpace(o.Kind.Kind + " " + o.Name)
+}
+
+// Refuse records a reason for which the object would be refused.
+func (o *Object) Refuse(format string, args ...any) {
+	o.Faults = append(o.Faults, fmt.Sprintf(format, args...))
+}
+
+// Faults returns the faults of all objects, each with its file, document and object.
+func (f *Files) Faults() (all []string) {
+	for _, o := range f.Objects {
+		what := "the document"
+		if o.Kind.Kind != "" {
+			what = o.String()
+		}
+		for _, fault := range o.Faults {
+			all = append(all, fmt.Sprintf("%s: %s is invalid: %s", o.place, what, fault))
+		}
+	}
+	return all
+}
+
+// Find returns the object of the files that has this kind and name, or nil. It also finds the kinds that
+// Holdfast ignores. A nil Files has no objects.
+func (f *Files) Find(kind schema.GroupKind, namespace, name string) *Object {
+	if f == nil {
+		return nil
+	}
+	return f.byID[objectID{kind, namespace, name}]
+}
+
+// Accepted returns the decoded objects of type T that have no fault so far.
+func Accepted[T metav1.Object](f *Files) (objects []*Object, values []T) {
+	for _, o := range f.Objects {
+		if value, ok := o.Value.(T); ok && len(o.Faults) == 0 {
+			objects, values = append(objects, o), append(values, value)
+		}
+	}
+	return objects, values
+}

@@ -1,0 +1,150 @@
+package manifest
+
+import (
+	"maps"
+	"net/netip"
+	"slices"
+
+	"go4.org/netipx"
+	apivalidation "k8s.io/apimachinery/pkg/api/validation"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/labels"
+	"k8s.io/apimachinery/pkg/util/validation/field"
+
+	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/controller/admission"
+	"github.com/holdfast-ipam/holdfast/internal/controller/multus"
+	"github.com/holdfast-ipam/holdfast/internal/why"
+)
+
+// CheckRules records the faults that a dry run has not found: the user may lack the right to one, the webhook
+// may be away, and a dry run does not see the other objects of the files. Pools and networks are judged by the
+// webhook's own functions.
+func (f *Files) CheckRules(storedPools why.PoolsByName, settings why.AgentSettings) {
+	objects, _ := Accepted[metav1.Object](f)
+	for _, o := range objects {
+		o.checkNameAndLabels()
+		o.checkPodCountAndSelector()
+	}
+	f.checkReservations()
+	f.checkPools(storedPools, admission.Rules{NoIPv4: !settings.EnableIPv4, NoIPv6: !settings.EnableIPv6})
+	f.checkNetworks(settings.PluginNamespaces)
+}
+
+func (o *Object) refuseFields(errs field.ErrorList) {
+	for _, err := range errs[:min(len(errs), maxFaultsPerObject)] {
+		o.Refuse("%v", err)
+	}
+}
+
+func (o *Object) checkNameAndLabels() {
+	written := metav1.ObjectMeta{Name: o.Name, Namespace: o.Namespace, Labels: o.Value.GetLabels(), Annotations: o.Value.GetAnnotations()}
+	if prefix := o.Value.GetGenerateName(); o.Name == "" && prefix != "" {
+		written.Name = prefix + "0"
+	}
+	o.refuseFields(apivalidation.ValidateObjectMeta(&written, !o.Kind.ClusterScoped, apivalidation.NameIsDNSSubdomain, field.NewPath("metadata")))
+}
+
+// checkPodCountAndSelector checks the fields of a workload on which the count of its pods depends.
+func (o *Object) checkPodCountAndSelector() {
+	source, ok := podSourceOf(o.Value)
+	if !ok {
+		return
+	}
+	if source.replicas != nil && *source.replicas < 0 {
+		o.Refuse("%s: it is %d: want 0 or more", source.countField, *source.replicas)
+	}
+	if source.firstOrdinal < 0 {
+		o.Refuse("spec.ordinals.start: it is %d: want 0 or more", source.firstOrdinal)
+	}
+	if source.selector == nil {
+		return
+	}
+	switch selector, err := metav1.LabelSelectorAsSelector(source.selector); {
+	case err != nil:
+		o.Refuse("spec.selector: %v", err)
+	case selector.Empty():
+		o.Refuse("spec.selector: it is missing: name labels of the pod template")
+	case !selector.Matches(labels.Set(source.template.Labels)):
+		o.Refuse("spec.selector: it does not match spec.template.metadata.labels")
+	}
+}
+
+func (f *Files) checkReservations() {
+	objects, reservations := Accepted[*v2beta1.SpiderReservedIP](f)
+	for i, o := range objects {
+		if _, err := reservations[i].Spec.Addresses(); err != nil {
+			o.Refuse("%v", err)
+		}
+		stored, _ := o.Stored.(*v2beta1.SpiderReservedIP)
+		o.refuseFields(admission.ValidateReservedIP(reservations[i], stored))
+	}
+}
+
+// parsedPool is a pool with its subnet and addresses. The field addresses is nil for an invalid pool.
+type parsedPool struct {
+	*v2beta1.SpiderIPPool
+	subnet    netip.Prefix
+	addresses *netipx.IPSet
+}
+
+func parsePool(pool *v2beta1.SpiderIPPool) parsedPool {
+	subnet, _ := pool.Spec.Prefix() // The validation of the pool reports both errors.
+	addresses, _ := pool.Spec.Addresses()
+	return parsedPool{pool, subnet, addresses}
+}
+
+// mayConflictWith reports whether two pools share an address, or have different subnets that overlap.
+func (p *parsedPool) mayConflictWith(other *parsedPool) bool {
+	if p.addresses == nil || other.addresses == nil || !p.subnet.Overlaps(other.subnet) || p.Name == other.Name {
+		return false
+	}
+	return p.subnet != other.subnet || p.addresses.Overlaps(other.addresses)
+}
+
+// checkPools validates each pool of the files against the pools that exist after all files are applied. The
+// webhook's function parses every pool that it gets, so it gets only the first few that may conflict.
+func (f *Files) checkPools(stored why.PoolsByName, rules admission.Rules) {
+	objects, pools := Accepted[*v2beta1.SpiderIPPool](f)
+	after := maps.Clone(stored)
+	for _, pool := range pools {
+		after[pool.Name] = pool
+	}
+	var all []parsedPool
+	for _, name := range slices.Sorted(maps.Keys(after)) {
+		if after[name].DeletionTimestamp == nil {
+			all = append(all, parsePool(after[name]))
+		}
+	}
+	for i, o := range objects {
+		pool := parsePool(pools[i])
+		var others []v2beta1.SpiderIPPool
+		for n := 0; n < len(all) && len(others) < maxFaultsPerObject; n++ {
+			if pool.mayConflictWith(&all[n]) {
+				others = append(others, *all[n].SpiderIPPool)
+			}
+		}
+		o.refuseFields(admission.ValidatePool(pools[i], stored[o.Name], others, rules))
+	}
+}
+
+// checkNetworks validates the SpiderMultusConfigs, of which no two may ask for the same
+// NetworkAttachmentDefinition.
+func (f *Files) checkNetworks(trustedNamespaces string) {
+	render := func(config *v2beta1.SpiderMultusConfig) error {
+		if err := multus.CheckNamespaceMayChangeNodes(config, trustedNamespaces); err != nil {
+			return err
+		}
+		_, err := multus.Render(config)
+		return err
+	}
+	firstByDefinition := map[string][]v2beta1.SpiderMultusConfig{}
+	objects, configs := Accepted[*v2beta1.SpiderMultusConfig](f)
+	for i, o := range objects {
+		key := o.Namespace + "/" + configs[i].DefinitionName()
+		o.refuseFields(admission.ValidateMultusConfig(configs[i], nil, firstByDefinition[key], nil, render))
+		if firstByDefinition[key] == nil {
+			firstByDefinition[key] = []v2beta1.SpiderMultusConfig{*configs[i]}
+		}
+	}
+}

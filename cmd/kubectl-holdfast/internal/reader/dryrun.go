@@ -1,0 +1,209 @@
+package reader
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"net/http"
+	"regexp"
+	"slices"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/runtime/schema"
+	"k8s.io/client-go/rest"
+
+	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/manifest"
+	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+)
+
+// DryRun asks the API server whether it would accept each object of the files. It writes nothing. A refusal
+// becomes a fault of the object. An object that the API server cannot judge gets a note in the files.
+func (r *Reader) DryRun(ctx context.Context, files *manifest.Files) error {
+	objects, _ := manifest.Accepted[metav1.Object](files)
+	unchecked := make([]string, len(objects))
+	var calls []func() error
+	for i, o := range objects {
+		calls = append(calls, func() (err error) {
+			unchecked[i], err = r.dryRunObject(ctx, files, o)
+			return err
+		})
+	}
+	if err := runParallel(calls...); err != nil {
+		return err
+	}
+	byReason := map[string][]*manifest.Object{}
+	for i, reason := range unchecked {
+		if reason != "" && len(objects[i].Faults) == 0 {
+			byReason[reason] = append(byReason[reason], objects[i])
+		}
+	}
+	for _, reason := range slices.Sorted(maps.Keys(byReason)) {
+		what := byReason[reason][0].String()
+		if more := len(byReason[reason]) - 1; more > 0 {
+			what += fmt.Sprintf(" and %d more", more)
+		}
+		files.Notes = append(files.Notes, fmt.Sprintf("the API server has not fully checked %s: %s", what, reason))
+	}
+	return nil
+}
+
+// dryRunObject sends the request that `kubectl apply` would send, as a dry run. The result unchecked says why
+// the API server gave no verdict.
+func (r *Reader) dryRunObject(ctx context.Context, files *manifest.Files, o *manifest.Object) (unchecked string, err error) {
+	if o.Kind.Resource == "" {
+		return "no dry run is made for workloads of other projects", nil
+	}
+	if len(rest.IsValidPathSegmentName(o.Name))+len(rest.IsValidPathSegmentName(o.Namespace)) > 0 {
+		return "", nil // No URL can have this name, and the local rules refuse it.
+	}
+	var stored []byte
+	if o.Name != "" {
+		stored, err = sendRequest(ctx, addressKind(r.kube.REST().Get(), o, o.Namespace).Name(o.Name))
+		if err != nil && !apierrors.IsNotFound(err) && !apierrors.IsForbidden(err) {
+			return "", r.explainAPIError(o.String(), err)
+		}
+	}
+	var result []byte
+	if stored == nil {
+		result, err = r.dryRunCreation(ctx, o, o.Namespace)
+	} else {
+		patchType, patch, failed := o.MergeInto(stored)
+		if failed != nil {
+			o.Refuse("it cannot be merged into the cluster's object: %v", failed)
+			return "", nil
+		}
+		result, err = sendDryRun(ctx, addressKind(r.kube.REST().Patch(patchType), o, o.Namespace).Name(o.Name).Body(patch))
+	}
+	if err != nil {
+		return r.interpretRefusal(ctx, files, o, err)
+	}
+	if o.Kind.Kind == "Pod" {
+		return "", nil // The webhook derives a pod's defaults from the cluster's pools, which the files may change.
+	}
+	return "", o.Adopt(result)
+}
+
+func (r *Reader) dryRunCreation(ctx context.Context, o *manifest.Object, namespace string) ([]byte, error) {
+	body, err := o.CreationRequest()
+	if err != nil {
+		return nil, err
+	}
+	return sendDryRun(ctx, addressKind(r.kube.REST().Post(), o, namespace).SetHeader("Content-Type", "application/json").Body(body))
+}
+
+// addressKind directs a request to the objects of o's kind in a namespace.
+func addressKind(request *rest.Request, o *manifest.Object, namespace string) *rest.Request {
+	prefix := "/apis"
+	if o.Kind.Group == "" {
+		prefix = "/api"
+	}
+	return request.AbsPath(prefix, o.Kind.Group, o.Kind.Version).NamespaceIfScoped(namespace, !o.Kind.ClusterScoped).Resource(o.Kind.Resource)
+}
+
+func sendDryRun(ctx context.Context, request *rest.Request) ([]byte, error) {
+	return sendRequest(ctx, request.Param("dryRun", metav1.DryRunAll).Param("fieldValidation", metav1.FieldValidationStrict))
+}
+
+// sendRequest returns the body of the response, which is nil after an error.
+func sendRequest(ctx context.Context, request *rest.Request) ([]byte, error) {
+	result := request.Do(ctx)
+	if err := result.Error(); err != nil {
+		return nil, err
+	}
+	return result.Raw()
+}
+
+// interpretRefusal records the error of a dry run as faults of the object, unless the error says nothing about
+// the object. It then returns the reason as unchecked.
+func (r *Reader) interpretRefusal(ctx context.Context, files *manifest.Files, o *manifest.Object, err error) (unchecked string, _ error) {
+	refusal, ok := errors.AsType[*apierrors.StatusError](err)
+	if !ok || apierrors.IsUnauthorized(err) {
+		return "", r.explainAPIError(o.String(), err)
+	}
+	status := refusal.Status()
+	lacksRight := strings.Contains(status.Message, "cannot create resource") || strings.Contains(status.Message, "cannot patch resource")
+	switch {
+	case apierrors.IsForbidden(err) && lacksRight:
+		return "a dry run needs the right to create or patch the object", nil
+	case apierrors.IsAlreadyExists(err):
+		return "you may not read the cluster's object of that name", nil
+	case apierrors.IsNotFound(err) && isUnknownKind(err):
+		definitions := schema.GroupKind{Group: "apiextensions.k8s.io", Kind: "CustomResourceDefinition"}
+		if files.Find(definitions, "", o.Kind.Resource+"."+o.Kind.Group) != nil {
+			return "its kind is not installed yet", nil
+		}
+		o.Refuse("kind: the cluster has no such kind: install its CustomResourceDefinition")
+	case apierrors.IsNotFound(err) && status.Details.Kind == "namespaces":
+		if files.Find(schema.GroupKind{Kind: "Namespace"}, "", o.Namespace) == nil {
+			o.Refuse("metadata.namespace: there is no namespace %s: create it, or add it to the files", o.Namespace)
+		}
+		r.validateInDefaultNamespace(ctx, o)
+		return "its namespace does not exist yet", nil
+	case apierrors.IsForbidden(err) && isAboutPodPrerequisite(files, o, status.Message):
+		r.validateInDefaultNamespace(ctx, o)
+		return "it needs another object of the files", nil
+	case status.Code >= http.StatusInternalServerError, apierrors.IsTooManyRequests(err), strings.Contains(status.Message, "does not support dry run"):
+		return collapseWhitespace(status.Message), nil
+	default:
+		recordRefusal(files, o, &status)
+		return "a dry run does not see how the files change other pools", nil
+	}
+	return "", nil
+}
+
+// validateInDefaultNamespace finds the invalid fields of an object that cannot be tried in its own namespace
+// yet. Only the schema is the same in all namespaces, so the verdicts of webhooks and policies are ignored.
+func (r *Reader) validateInDefaultNamespace(ctx context.Context, o *manifest.Object) {
+	_, err := r.dryRunCreation(ctx, o, metav1.NamespaceDefault)
+	refusal, ok := errors.AsType[*apierrors.StatusError](err)
+	if !ok || !apierrors.IsInvalid(err) || strings.HasPrefix(refusal.Error(), "admission webhook") {
+		return
+	}
+	o.Faults = append(o.Faults, describeInvalidFields(&refusal.ErrStatus)...)
+}
+
+// isAboutPodPrerequisite reports whether a pod was refused for the lack of an object that the files define.
+func isAboutPodPrerequisite(files *manifest.Files, o *manifest.Object, message string) bool {
+	pod, ok := o.Value.(*corev1.Pod)
+	if !ok {
+		return false
+	}
+	isDefined := func(group, kind, namespace, name string) bool {
+		isNamed := strings.Contains(strings.ToLower(message), strings.ToLower(kind))
+		return isNamed && files.Find(schema.GroupKind{Group: group, Kind: kind}, namespace, name) != nil
+	}
+	return isDefined("", "ServiceAccount", o.Namespace, cmp.Or(pod.Spec.ServiceAccountName, pod.Spec.DeprecatedServiceAccount)) ||
+		isDefined("scheduling.k8s.io", "PriorityClass", "", pod.Spec.PriorityClassName) ||
+		isDefined("node.k8s.io", "RuntimeClass", "", *cmp.Or(pod.Spec.RuntimeClassName, new("")))
+}
+
+// recordRefusal records the reasons of a refusal as faults. It leaves out a pool's conflict with another pool
+// of the files, because the webhook has seen only that pool's stored version.
+func recordRefusal(files *manifest.Files, o *manifest.Object, status *metav1.Status) {
+	faults := describeInvalidFields(status)
+	if len(faults) == 0 {
+		faults = []string{collapseWhitespace(status.Message)}
+	}
+	otherPool := regexp.MustCompile(`(?:also in|overlaps subnet \S+ of) pool "([^"]+)"`)
+	pools := v2beta1.GroupVersion().WithKind("SpiderIPPool").GroupKind()
+	for _, fault := range faults {
+		if named := otherPool.FindStringSubmatch(fault); named == nil || files.Find(pools, "", named[1]) == nil {
+			o.Refuse("%s", fault)
+		}
+	}
+}
+
+// describeInvalidFields returns a message for each cause of a refusal that names a field.
+func describeInvalidFields(status *metav1.Status) (faults []string) {
+	for _, cause := range cmp.Or(status.Details, &metav1.StatusDetails{}).Causes {
+		if cause.Field != "" && cause.Field != "<nil>" {
+			faults = append(faults, cause.Field+": "+collapseWhitespace(cause.Message))
+		}
+	}
+	return faults
+}

@@ -1,0 +1,115 @@
+package reader
+
+import (
+	"context"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/labels"
+
+	"github.com/holdfast-ipam/holdfast/internal/identity"
+	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
+	"github.com/holdfast-ipam/holdfast/internal/why"
+)
+
+// namespaceAddresses holds the pods of a namespace and their addresses.
+type namespaceAddresses struct {
+	pods []corev1.Pod
+	// byPodName also has the addresses that are kept for the names of absent pods.
+	byPodName map[string][]why.CurrentAddress
+	// namesByOwner lists names of pods by the kind and name of their workload, such as "Deployment/web".
+	namesByOwner map[string][]string
+}
+
+// loadExistingAddresses records in each workload the addresses that its pods have already. It reads each
+// namespace once.
+func (l *addressRecordsLoader) loadExistingAddresses(ctx context.Context, workloads []*why.Workload) error {
+	namespaces := map[string]*namespaceAddresses{}
+	for _, w := range workloads {
+		n := namespaces[w.Namespace]
+		if n == nil {
+			var err error
+			if n, err = l.loadNamespaceAddresses(ctx, w.Namespace); err != nil {
+				return err
+			}
+			namespaces[w.Namespace] = n
+		}
+		w.Existing = map[string][]why.CurrentAddress{}
+		for _, name := range n.podNamesOf(w) {
+			w.Existing[name] = n.byPodName[name]
+		}
+	}
+	return nil
+}
+
+// podNamesOf returns the names of the pods that a workload has, and keeps when it is applied.
+func (n *namespaceAddresses) podNamesOf(w *why.Workload) (names []string) {
+	if w.Kind == "Pod" {
+		return []string{w.Name}
+	}
+	if w.HasNamedPods() || w.Selector == nil {
+		for _, name := range n.namesByOwner[w.Kind+"/"+w.Name] {
+			if !w.HasNamedPods() || w.WantsPodName(name) {
+				names = append(names, name)
+			}
+		}
+		return names
+	}
+	selector, err := metav1.LabelSelectorAsSelector(w.Selector)
+	for i := range n.pods {
+		if err == nil && selector.Matches(labels.Set(n.pods[i].Labels)) {
+			names = append(names, n.pods[i].Name)
+		}
+	}
+	return names
+}
+
+// loadNamespaceAddresses reads the pods and SpiderEndpoints of a namespace. The addresses of a pod without a
+// SpiderEndpoint come from its status.
+func (l *addressRecordsLoader) loadNamespaceAddresses(ctx context.Context, namespace string) (*namespaceAddresses, error) {
+	n := &namespaceAddresses{byPodName: map[string][]why.CurrentAddress{}, namesByOwner: map[string][]string{}}
+	known := len(l.found.Endpoints)
+	if err := l.loadEndpoints(ctx, namespace, ""); err != nil {
+		return nil, err
+	}
+	if list, err := l.kube.Pods(namespace).List(ctx, metav1.ListOptions{}); err == nil {
+		n.pods = list.Items
+	} else if err := l.turnForbiddenIntoWarning("the pods in namespace "+namespace+", so running pods may count twice", err); err != nil {
+		return nil, err
+	}
+	isRunning := map[string]bool{}
+	for i := range n.pods {
+		isRunning[string(n.pods[i].UID)] = !cluster.AllContainersFinished(&n.pods[i])
+	}
+	addName := func(kind, owner, name string) {
+		n.namesByOwner[kind+"/"+owner] = append(n.namesByOwner[kind+"/"+owner], name)
+	}
+	for _, e := range l.found.Endpoints[known:] {
+		for _, a := range e.Addresses {
+			inUse := e.Sticky || isRunning[e.PodUID]
+			if detail, err := cluster.DecodeAddressConfig(a.Detail); err == nil && inUse {
+				n.byPodName[e.Pod] = append(n.byPodName[e.Pod], why.CurrentAddress{Interface: a.Interface, Pool: detail.Pool, Addr: a.Addr, OutlivesPod: e.Sticky})
+			}
+		}
+		if identity.IsMachineEndpoint(&e) {
+			addName("VirtualMachine", e.Pod, e.Pod)
+		} else if set, _, ok := identity.SplitStatefulSetPodName(e.Pod); ok && e.Sticky {
+			addName("StatefulSet", set, e.Pod)
+		}
+	}
+	l.found.Endpoints = l.found.Endpoints[:known] // Partial records would mislead the search for holders.
+	for i := range n.pods {
+		pod := &n.pods[i]
+		kind, owner := identity.TopOwner(pod)
+		addName(kind, owner, pod.Name)
+		if len(n.byPodName[pod.Name]) > 0 {
+			continue
+		}
+		for _, e := range addressesInPodStatus(pod) {
+			if pools := l.found.PoolsContaining(e.Addr); len(pools) > 0 {
+				n.byPodName[pod.Name] = append(n.byPodName[pod.Name], why.CurrentAddress{Interface: e.Holder.Interface, Pool: pools[0], Addr: e.Addr})
+			}
+		}
+	}
+	return n, nil
+}

@@ -1,0 +1,194 @@
+package reader
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"net/netip"
+	"slices"
+
+	nadv1 "github.com/k8snetworkplumbingwg/network-attachment-definition-client/pkg/apis/k8s.cni.cncf.io/v1"
+	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/labels"
+
+	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/inventory"
+	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/manifest"
+	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/controller/multus"
+	"github.com/holdfast-ipam/holdfast/internal/selection"
+	"github.com/holdfast-ipam/holdfast/internal/why"
+)
+
+// ExplainFiles explains which addresses the pods of the files would get after all files are applied. It returns
+// the explanations and the pools as they would be. If the files have faults afterwards, it explains nothing.
+// Whatever could not be read is added to the notes of the files.
+func (r *Reader) ExplainFiles(ctx context.Context, files *manifest.Files) ([]why.InterfacePoolChoice, why.PoolsByName, error) {
+	if err := r.DryRun(ctx, files); err != nil {
+		return nil, nil, err
+	}
+	l := newAddressRecordsLoader(r)
+	l.files = files
+	workloads := files.Workloads()
+	var pods []*corev1.Pod
+	for _, w := range workloads {
+		pods = append(pods, w.Pods...)
+	}
+	c, err := l.loadPoolsNodesAndSettings(ctx, pods)
+	if err != nil {
+		return nil, nil, err
+	}
+	if files.CheckRules(c.Pools, c.Settings); len(files.Faults()) > 0 {
+		return nil, nil, nil
+	}
+	applyNamespaces(c, files)
+	l.applyPoolsAndReservations(c, files)
+	if err := l.applyNetworks(ctx, c, files); err != nil {
+		return nil, nil, err
+	}
+	// The plan explains a pod whose interfaces are unknown, and such a pod has no networks to read.
+	pods = slices.DeleteFunc(pods, func(pod *corev1.Pod) bool {
+		_, err := selection.Interfaces(pod)
+		return err != nil || pod.Spec.HostNetwork
+	})
+	if err := l.loadClaimsAndNetworks(ctx, c, pods); err != nil {
+		return nil, nil, err
+	}
+	if err := l.loadExistingAddresses(ctx, workloads); err != nil {
+		return nil, nil, err
+	}
+	choices, err := l.judgePlan(ctx, c.NewPlan(workloads))
+	files.Notes = append(files.Notes, l.found.Warnings...)
+	return choices, c.Pools, err
+}
+
+// applyNamespaces adds the namespaces of the files, with the label that an API server gives to each.
+func applyNamespaces(c *why.PoolChoiceInputs, files *manifest.Files) {
+	_, namespaces := manifest.Accepted[*corev1.Namespace](files)
+	for _, n := range namespaces {
+		n.Labels = labels.Merge(n.Labels, labels.Set{corev1.LabelMetadataName: n.Name})
+		c.Namespaces[n.Name] = &metav1.PartialObjectMetadata{ObjectMeta: n.ObjectMeta}
+	}
+}
+
+// applyPoolsAndReservations adds the pools and reservations of the files, or replaces those of the same names,
+// and counts the free addresses again.
+func (l *addressRecordsLoader) applyPoolsAndReservations(c *why.PoolChoiceInputs, files *manifest.Files) {
+	replace := func(all []inventory.Pool, pool inventory.Pool) []inventory.Pool {
+		all = slices.DeleteFunc(all, func(p inventory.Pool) bool { return p.Name == pool.Name })
+		if pool.Addresses == nil {
+			return all // The stored pool is invalid, and the files leave it so.
+		}
+		return append(all, pool)
+	}
+	_, pools := manifest.Accepted[*v2beta1.SpiderIPPool](files)
+	for _, pool := range pools {
+		addresses, _ := pool.Spec.Addresses()
+		c.Pools[pool.Name] = pool
+		l.found.Pools = replace(l.found.Pools, inventory.Pool{Name: pool.Name, Addresses: addresses, Parts: pool.Spec.PerNode})
+	}
+	_, reservations := manifest.Accepted[*v2beta1.SpiderReservedIP](files)
+	for _, reservation := range reservations {
+		addresses, _ := reservation.Spec.Addresses() // The rules have refused an invalid reservation.
+		l.found.Reserved = replace(l.found.Reserved, inventory.Pool{Name: reservation.Name, Addresses: addresses})
+	}
+	for _, pool := range l.found.Pools {
+		if c.Free[pool.Name] = l.found.CountFreeAddresses(pool); c.Free[pool.Name] > 0 {
+			meta.RemoveStatusCondition(&c.Pools[pool.Name].Status.Conditions, v2beta1.ConditionExhausted)
+		}
+	}
+}
+
+// applyNetworks adds the NetworkAttachmentDefinitions of the files, and those that the controller would render
+// from their SpiderMultusConfigs.
+func (l *addressRecordsLoader) applyNetworks(ctx context.Context, c *why.PoolChoiceInputs, files *manifest.Files) error {
+	configByName := map[string]string{}
+	inFiles := map[string]*nadv1.NetworkAttachmentDefinition{}
+	_, definitions := manifest.Accepted[*nadv1.NetworkAttachmentDefinition](files)
+	for _, d := range definitions {
+		name := d.Namespace + "/" + d.Name
+		inFiles[name] = d
+		if owner := metav1.GetControllerOf(d); owner != nil && owner.Kind == "SpiderMultusConfig" {
+			l.addWarning(fmt.Errorf("NetworkAttachmentDefinition %s is rendered from SpiderMultusConfig %s, which undoes other changes", name, owner.Name))
+			continue
+		}
+		configByName[name] = d.Spec.Config
+	}
+	_, configs := manifest.Accepted[*v2beta1.SpiderMultusConfig](files)
+	for _, config := range configs {
+		rendered, err := multus.Render(config)
+		if err != nil {
+			return err
+		}
+		name := config.Namespace + "/" + rendered.Name
+		existing := inFiles[name]
+		if existing == nil {
+			if existing, err = l.kube.Networks(config.Namespace).Get(ctx, rendered.Name, metav1.GetOptions{}); err != nil {
+				existing = nil
+			}
+			if err != nil && !apierrors.IsNotFound(err) {
+				l.addWarning(l.explainAPIError("NetworkAttachmentDefinition "+name, err))
+			}
+		}
+		if existing == nil || mayRenderOver(existing, config, rendered.Config) {
+			configByName[name] = rendered.Config
+		} else {
+			l.addWarning(fmt.Errorf("SpiderMultusConfig %s has no effect: NetworkAttachmentDefinition %s is not rendered from it, and stays", config.Name, name))
+		}
+	}
+	for name, text := range configByName {
+		var err error
+		if c.Networks[name], err = why.ParseNetwork(name, text); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// mayRenderOver reports whether the controller would overwrite a NetworkAttachmentDefinition with the
+// configuration that it has rendered from a SpiderMultusConfig.
+func mayRenderOver(existing *nadv1.NetworkAttachmentDefinition, config *v2beta1.SpiderMultusConfig, rendered string) bool {
+	if owner := metav1.GetControllerOf(existing); owner != nil {
+		return owner.Kind == "SpiderMultusConfig" && owner.Name == config.Name
+	}
+	return existing.Labels[v2beta1.LabelRendered] != "" || existing.Spec.Config == rendered
+}
+
+// judgePlan finds out who has the static addresses that the plan's pods ask for, and how many addresses of
+// scarce pools are leased without a need. It then judges the plan.
+func (l *addressRecordsLoader) judgePlan(ctx context.Context, plan *why.Plan) ([]why.InterfacePoolChoice, error) {
+	static, scarce := plan.StaticAddresses(), plan.ScarcePools()
+	poolOf := map[netip.Addr]string{}
+	for _, pool := range l.found.Pools {
+		if scarce[pool.Name] {
+			for _, addr := range l.found.LeasedOrPinnedAddresses(pool.Addresses) {
+				poolOf[addr] = pool.Name
+			}
+		}
+	}
+	leased := slices.Collect(maps.Keys(poolOf))
+	l.found.Addresses = slices.Concat(static, leased)
+	if err := l.loadAddressOwners(ctx, true); err != nil {
+		return nil, err
+	}
+	reservationOf := func(addr netip.Addr) int {
+		return slices.IndexFunc(l.found.Reserved, func(r inventory.Pool) bool { return r.Addresses.Contains(addr) })
+	}
+	obstacles, held := map[netip.Addr]why.Obstacle{}, map[string]int64{}
+	for _, a := range l.found.DescribeAddresses(static...) {
+		if holder := describeHolder(&a); holder != "" {
+			obstacles[a.Address] = why.Obstacle{Namespace: a.Namespace, Pod: a.Pod, Text: "taken by " + holder}
+		} else if i := reservationOf(a.Address); i >= 0 {
+			obstacles[a.Address] = why.Obstacle{Text: "reserved by SpiderReservedIP " + l.found.Reserved[i].Name}
+		}
+	}
+	for _, a := range l.found.DescribeAddresses(leased...) {
+		isUnused := a.State == inventory.HeldByNode || a.State == inventory.CoolingDown
+		if isUnused && reservationOf(a.Address) < 0 {
+			held[poolOf[a.Address]]++
+		}
+	}
+	return plan.Judge(obstacles, held), nil
+}
