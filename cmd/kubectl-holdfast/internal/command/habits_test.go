@@ -44,7 +44,7 @@ func TestTextOfUsersCannotSteerATerminal(t *testing.T) {
 	manifest, err := json.Marshal(map[string]any{
 		"apiVersion": "v1", "kind": "Pod", "metadata": map[string]any{"name": "p", "annotations": map[string]string{
 			"ipam.spidernet.io/ippool": string(quoted), "k8s.v1.cni.cncf.io/networks": "net@" + evil,
-		}}, "spec": map[string]any{},
+		}}, "spec": podSpec(""),
 	})
 	c.must(err)
 	for _, format := range []string{"wide", "json", "yaml"} {

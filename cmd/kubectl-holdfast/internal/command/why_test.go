@@ -46,7 +46,7 @@ func TestWhyFailsForAPodThatHasToWait(t *testing.T) {
 		if static != "" {
 			static = `, holdfast.dev/addresses: '{"eth0": ["` + static + `"]}'`
 		}
-		code, out, errOut := c.pipe("apiVersion: v1\nkind: Pod\nspec: {containers: []}\nmetadata: {name: "+pod+
+		code, out, errOut := c.pipe("apiVersion: v1\nkind: Pod\nspec: {containers: [{name: main, image: none}]}\nmetadata: {name: "+pod+
 			`, annotations: {ipam.spidernet.io/ippool: '{"ipv4": ["waits"]}'`+static+`}}`, "why", "-f", "-")
 		if code != wantCode || !strings.Contains(out, says) {
 			t.Errorf("exit code %d, want %d and %q:\n%s%s", code, wantCode, says, out, errOut)
@@ -82,8 +82,8 @@ spec:
       annotations: {ipam.spidernet.io/ippool: '{"ipv4":["file"]}'}
     spec: {containers: [{name: main, image: none}]}
 `
-	json := `{"apiVersion":"v1","kind":"List","items":[{"apiVersion":"apps/v1","kind":"Deployment","metadata":{"name":"shop"},"spec":{"template":{
-	"metadata":{"annotations":{"ipam.spidernet.io/ippool":"{\"ipv4\":[\"file\"]}"}},"spec":{"containers":[]}}}}]}`
+	json := `{"apiVersion":"v1","kind":"List","items":[{"apiVersion":"apps/v1","kind":"Deployment","metadata":{"name":"shop"},"spec":{
+	"selector":{"matchLabels":{"app":"shop"}},"template":{"metadata":{"labels":{"app":"shop"},"annotations":{"ipam.spidernet.io/ippool":"{\"ipv4\":[\"file\"]}"}},"spec":{"containers":[{"name":"main","image":"none"}]}}}}]}`
 	dos := strings.ReplaceAll(yaml, "\n", "\r\n")
 	utf16, err := unicode.UTF16(unicode.LittleEndian, unicode.UseBOM).NewEncoder().String(dos)
 	if err != nil {
@@ -120,9 +120,10 @@ kind: StatefulSet
 metadata: {name: db}
 spec:
   replicas: 3
+  selector: {matchLabels: {app: db}}
   template:
-    metadata: {annotations: {ipam.spidernet.io/ippool: '{"ipv4":["rack-1","rack-2"]}'}}
-    spec: {containers: [], nodeSelector: {room: racks}}
+    metadata: {labels: {app: db}, annotations: {ipam.spidernet.io/ippool: '{"ipv4":["rack-1","rack-2"]}'}}
+    spec: {containers: [{name: main, image: none}], nodeSelector: {room: racks}}
 `
 
 func TestWhyTellsNodesApart(t *testing.T) {
