@@ -38,7 +38,7 @@ func (f *Files) addDocument(place string, text []byte) error {
 }
 
 // addValue adds an object, or the items of a list. The items of a typed list, such as a PodList, may leave out
-// their kind and apiVersion, and then get those of itemType.
+// their kind and apiVersion, which then come from itemType.
 func (f *Files) addValue(place string, value any, repeated *repeatedKeys, itemType metav1.TypeMeta) error {
 	if value == nil {
 		return nil

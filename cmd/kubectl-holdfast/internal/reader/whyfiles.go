@@ -73,7 +73,7 @@ func applyNamespaces(c *why.PoolChoiceInputs, files *manifest.Files) {
 	}
 }
 
-// applyPoolsAndReservations adds the pools and reservations of the files, or replaces those of the same names,
+// applyPoolsAndReservations adds the pools and reservations of the files, in place of their stored versions,
 // and counts the free addresses again.
 func (l *addressRecordsLoader) applyPoolsAndReservations(c *why.PoolChoiceInputs, files *manifest.Files) {
 	replace := func(all []inventory.Pool, pool inventory.Pool) []inventory.Pool {
