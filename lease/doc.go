@@ -139,6 +139,11 @@
 //     before unverified data. If pods have equal evidence, none of them can ask for the address.
 //   - Names are checked before they are stored or become part of a path.
 //
+// An endpoint from an export or a backup names no pod and no node. It is a request too: the surveyor pins
+// its addresses if they are free and open to its namespace, and the collector leaves these pins until a
+// pod has used the endpoint or a user has deleted it. An address that a node leases is first pinned to a
+// single pod, as for a static address. A restored pod asks for its earlier addresses as static ones.
+//
 // # Networks
 //
 // An address of an identity belongs to a network, which journal and endpoint record in its

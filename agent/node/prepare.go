@@ -76,7 +76,7 @@ func (a *Agent) prepareAddressesForInterface(ctx context.Context, pod *selection
 	if r.Families, err = a.demand.poolsByFamily(selected); err != nil {
 		return
 	}
-	r.PlaceAhead = podNamesPools && pod.Identity.KeepsAddressesByPodName()
+	r.PlaceAhead = podNamesPools && pod.Identity.KeepsAddressesByPodName() && !isStartingFromBackup(pod.Object)
 	if r.Sticky {
 		m := a.newKeptAddressMatcher(podNetwork{name: in.Networks()[ifname]}, &in, &selected)
 		r.Match = m.rateAddressBeforeCNIAdd

@@ -47,7 +47,7 @@ type simClients struct {
 
 // simFeatures are the features that a run plays beside StatefulSets, stateless pods and static addresses.
 type simFeatures struct {
-	networks, group, machines, claims, parts, nics, deletions, tenant bool
+	networks, group, machines, claims, parts, nics, deletions, tenant, exports bool
 }
 
 // drawFeatures chooses the features of a run. The pools are small, so a run with all of them would mostly wait.
@@ -55,6 +55,7 @@ func (h *sim) drawFeatures() {
 	draw := func(oneIn int) bool { return h.random.IntN(oneIn) == 0 }
 	h.plays = simFeatures{
 		networks: draw(3), group: draw(8), machines: draw(3), claims: draw(2), parts: draw(5), nics: draw(5), deletions: draw(3), tenant: draw(3),
+		exports: h.seed%3 == 2,
 	}
 	if draw(4) {
 		h.config.StatefulSetPoolChange = daemon.PoolChangeSwitchesAddress
@@ -130,6 +131,9 @@ type sim struct {
 	noted map[string]string
 	// retained are the identities that keep their addresses, until they have them again.
 	retained map[string]bool
+	// awaited has the version of the endpoint that awaits each pinned address. fromBackup has the UIDs of Velero's pods.
+	awaited    map[netip.Addr]string
+	fromBackup map[string]bool
 	// deleted are the endpoints that a user has deleted, as they were.
 	deleted []*v2beta1.SpiderEndpoint
 	dels    []simDel
@@ -185,6 +189,7 @@ func newSim(t *testing.T, seed uint64, clients *simClients) *sim {
 		faults: map[string]int{}, blocks: map[string]lease.Block{}, every: map[string]*simPod{},
 		claimed: map[netip.Addr]*simMachine{}, lastNetworks: map[string]simTemplate{}, rehomed: map[string]bool{}, visited: map[string]bool{},
 	}
+	h.fromBackup = map[string]bool{}
 	h.config.StableOwners = &identity.StablePodOwnerKinds{simOwner()}
 	var err error
 	if h.observe, err = cluster.New(clients.config, clients.http); err != nil {

@@ -42,14 +42,16 @@ func newPoolSurveyWaiter(c *cluster.Client, p *poolCache, rules identity.Address
 
 // retryAfterSurvey calls operation. That call may fail because a pool is not surveyed yet: the pods that
 // already use its addresses are unknown. retryAfterSurvey then waits for the surveys, and calls operation
-// again. It waits for the request's pools and for the pools in the pod's SpiderEndpoint.
+// again. It waits for the request's pools and for the pools in the pod's SpiderEndpoint. If the caller has set
+// r.Unsurveyed, that function applies to both calls.
 func (s *poolSurveyWaiter) retryAfterSurvey(ctx context.Context, r *lease.Request, selected selection.SelectedPools, operation func() error) error {
 	awaited := slices.Concat(selected.IPv4, selected.IPv6)
+	ofCaller := r.Unsurveyed
 	r.Unsurveyed = func(stored json.RawMessage) bool {
 		detail, err := cluster.DecodeAddressConfig(stored)
 		pool, ok := s.pools.Get(detail.Pool)
 		if err != nil || !ok || s.surveyor.NeedsNoFirstSurvey(pool) {
-			return false
+			return ofCaller != nil && ofCaller(stored)
 		}
 		awaited = append(awaited, pool)
 		return true
@@ -62,7 +64,7 @@ func (s *poolSurveyWaiter) retryAfterSurvey(ctx context.Context, r *lease.Reques
 			return fmt.Errorf("%w: %w", lease.ErrUnsurveyed, err)
 		}
 	}
-	r.Unsurveyed = nil
+	r.Unsurveyed = ofCaller
 	for _, family := range r.Families {
 		for i := range family {
 			family[i].Unsurveyed = false

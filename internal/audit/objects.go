@@ -15,6 +15,7 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/crds/holdfast/v1alpha1"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
@@ -78,6 +79,11 @@ func ConvertEndpoint(from *v2beta1.SpiderEndpoint) (Endpoint, error) {
 				return e, err
 			}
 			e.Addresses = append(e.Addresses, EndpointAddress{i.Interface, prefix, pool})
+		}
+	}
+	if decoded, err := cluster.FromSpiderEndpoint(from); err == nil && cluster.AwaitsFirstPod(&decoded) {
+		for _, a := range decoded.Addresses {
+			e.Awaited = append(e.Awaited, a.Addr)
 		}
 	}
 	return e, nil

@@ -1,6 +1,7 @@
 package audit
 
 import (
+	"maps"
 	"net/netip"
 	"slices"
 	"strings"
@@ -122,7 +123,7 @@ func checkEndpointsHaveOwners(v *indexedSnapshot, report reportViolationFunc) {
 		hasPod := p != nil && p.UID == e.PodUID
 		hasMachine := e.OwnerKind == kindVirtualMachine && v.virtualMachineMayExist(e.namespacedName())
 		keptByStatefulSet := v.Sticky && e.OwnerKind == "StatefulSet" && v.addressesKeptForPodName(e.Namespace, e.Name)
-		if hasPod || hasMachine || e.Owned || keptByStatefulSet {
+		if hasPod || hasMachine || e.Owned || keptByStatefulSet || len(e.Awaited) > 0 {
 			continue
 		}
 		report("the endpoint of %s (%v) has no owner: pod %s is gone, and no StatefulSet wants the ordinal", e.namespacedName(), e.Addresses, e.PodUID)
@@ -152,10 +153,17 @@ func checkStatefulSetAddressesPinned(v *indexedSnapshot, report reportViolationF
 func checkEndpointsListPinnedAddresses(v *indexedSnapshot, report reportViolationFunc) {
 	for addr, pin := range v.pins {
 		e := v.endpoints[pin.Pod]
-		if e == nil || !e.listsAddress(addr) {
+		listed := e != nil && e.listsAddress(addr)
+		if !listed && !v.isAwaited(pin.Pod, addr) {
 			report("%s is pinned for %s %s, and no endpoint of it says so", addr, pin.Pod, pin.Interface)
 		}
 	}
+}
+
+// isAwaited reports whether the endpoint namespace/name requests the address for its first pod.
+func (v *indexedSnapshot) isAwaited(name string, addr netip.Addr) bool {
+	e := v.endpoints[name]
+	return e != nil && slices.Contains(e.Awaited, addr)
 }
 
 func (e *Endpoint) listsAddress(addr netip.Addr) bool {
@@ -177,7 +185,7 @@ func checkPinOwnersExist(v *indexedSnapshot, report reportViolationFunc) {
 		if pin.Kind != "" {
 			owned = v.virtualMachineMayExist(pin.Pod)
 		}
-		if !owned {
+		if !owned && !v.isAwaited(pin.Pod, addr) {
 			report("%s is pinned for %s, which neither runs nor is wanted by a StatefulSet", addr, pin.Pod)
 		}
 		if pin.Releasing {
@@ -199,7 +207,13 @@ func checkPoolStatusMatchesEndpoints(v *indexedSnapshot, report reportViolationF
 			used[a.Pool][a.Prefix.Addr()] = PodInPoolStatus{e.namespacedName(), e.PodUID}
 		}
 	}
-	for addr, pin := range v.otherIPAMPins {
+	withoutPod := maps.Clone(v.otherIPAMPins)
+	for addr, pin := range v.pins {
+		if v.isAwaited(pin.Pod, addr) {
+			withoutPod[addr] = pin
+		}
+	}
+	for addr, pin := range withoutPod {
 		for i := range v.Pools {
 			if p := &v.Pools[i]; p.Range.Contains(addr) && used[p.Name][addr] == (PodInPoolStatus{}) {
 				if used[p.Name] == nil {

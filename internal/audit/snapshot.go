@@ -127,7 +127,9 @@ type Endpoint struct {
 	Retained bool
 	// Owned is set if the SpiderEndpoint has an owner reference to an object other than a pod. The addresses
 	// are kept until that object is deleted.
-	Owned     bool
+	Owned bool
+	// Awaited lists the addresses that an endpoint from an export or a backup requests for its first pod.
+	Awaited   []netip.Addr
 	Addresses []EndpointAddress
 }
 

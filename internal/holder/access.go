@@ -22,11 +22,12 @@ import (
 // NamespaceMayUse reports whether the pods of a namespace may have an address: either a pool that contains
 // the address serves the namespace, or no pool contains it. labels are the namespace's labels.
 func NamespaceMayUse(pools []*v2beta1.SpiderIPPool, namespace string, labels map[string]string, addr netip.Addr) bool {
-	pools = poolsContaining(pools, addr)
+	pools = PoolsContaining(pools, addr)
 	return len(pools) == 0 || slices.ContainsFunc(pools, func(p *v2beta1.SpiderIPPool) bool { return selection.IsForNamespace(p, namespace, labels) })
 }
 
-func poolsContaining(pools []*v2beta1.SpiderIPPool, addr netip.Addr) (matching []*v2beta1.SpiderIPPool) {
+// PoolsContaining returns the pools that have an address.
+func PoolsContaining(pools []*v2beta1.SpiderIPPool, addr netip.Addr) (matching []*v2beta1.SpiderIPPool) {
 	for _, p := range pools {
 		if subnet, err := p.Spec.Prefix(); err == nil && subnet.Contains(addr) && p.Spec.Has(addr) {
 			matching = append(matching, p)
@@ -59,7 +60,7 @@ func (a *NamespaceAccessChecker) NamespaceMayUse(ctx context.Context, namespace 
 		}
 		a.Pools = pools
 	}
-	pools := poolsContaining(a.Pools, addr)
+	pools := PoolsContaining(a.Pools, addr)
 	selects := func(p *v2beta1.SpiderIPPool) bool {
 		return p.Spec.NamespaceAffinity != nil && len(p.Spec.NamespaceName) == 0
 	}

@@ -20,6 +20,8 @@ type Endpoint struct {
 	// Record is the decoded content of the SpiderEndpoint. It is the zero value if Err is set.
 	Record   lease.Endpoint
 	Evidence []Evidence
+	// MissingBackup is the value that spec.backup should have. It is nil if that field is up to date.
+	MissingBackup *v2beta1.EndpointAddresses
 	// Err says why the endpoint is invalid. An invalid endpoint has no effect.
 	Err error
 }
@@ -31,7 +33,7 @@ func NewEndpoint(stored *v2beta1.SpiderEndpoint) *Endpoint {
 	plain := *stored
 	plain.DeletionTimestamp = nil
 	if e.Record, e.Err = cluster.FromSpiderEndpoint(&plain); e.Err == nil {
-		e.Evidence = EvidenceFromEndpoint(&e.Record)
+		e.Evidence, e.MissingBackup = EvidenceFromEndpoint(&e.Record), cluster.MissingBackup(stored)
 	}
 	return e
 }
@@ -48,8 +50,12 @@ func (e *Endpoint) DeepCopyObject() runtime.Object {
 	return &c
 }
 
-// HasAddress reports whether the endpoint has the address on the interface.
+// HasAddress reports whether the endpoint has the address on the interface. An endpoint that awaits its first
+// pod only requests addresses.
 func (e *Endpoint) HasAddress(ifname string, addr netip.Addr) bool {
+	if cluster.AwaitsFirstPod(&e.Record) {
+		return false
+	}
 	return slices.ContainsFunc(e.Record.Addresses, func(a lease.EndpointAddress) bool { return a.Interface == ifname && a.Addr == addr })
 }
 

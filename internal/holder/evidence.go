@@ -87,8 +87,11 @@ func evidenceFromPin(p lease.Pin) Evidence {
 }
 
 // EvidenceFromEndpoint returns one Evidence for each address of a SpiderEndpoint. Each names the endpoint's pod or
-// virtual machine as the holder.
+// virtual machine as the holder. An endpoint that awaits its first pod is a request, and no evidence.
 func EvidenceFromEndpoint(e *lease.Endpoint) []Evidence {
+	if cluster.AwaitsFirstPod(e) {
+		return nil
+	}
 	all := make([]Evidence, 0, len(e.Addresses))
 	for _, a := range e.Addresses {
 		evidence := Evidence{

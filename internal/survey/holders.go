@@ -5,7 +5,8 @@
 // (survey.go) and finds the holder of each address (this file). The addresses in the pool are pinned to their
 // holders, so that no node leases them (pin.go). If an endpoint lists an address for a StatefulSet's pod or a
 // virtual machine, the address is pinned to that identity, which keeps it from then on. Every other pin is
-// removed when its pod ends (package pins of the controller).
+// removed when its pod ends (package pins of the controller). An endpoint from an export or a backup gets
+// the addresses that no pod uses (awaited.go).
 //
 // A survey sees only what the API server knows, so it does not find external hosts.
 package survey
@@ -30,6 +31,8 @@ type AddressUsageSnapshot struct {
 	startTime time.Time
 	evidence  *holder.EvidenceByAddress
 	podsByUID map[string]holder.Pod
+	// awaited holds the addresses of the endpoints that await their first pod.
+	awaited []lease.Pin
 }
 
 // newAddressUsageSnapshot works out from pods and SpiderEndpoints who uses each address. An endpoint is
@@ -42,6 +45,7 @@ func newAddressUsageSnapshot(began time.Time, pods []holder.Pod, endpoints []lea
 	records := holder.ClusterObjects{Pods: pods, PodsListed: true}
 	for _, e := range endpoints {
 		records.Endpoints = append(records.Endpoints, holder.EndpointFromRecord(e))
+		s.awaited = append(s.awaited, AwaitedPins(&e)...)
 	}
 	s.evidence = holder.Find(records, holder.PolicyForFirstPoolUse(rules))
 	return s
@@ -75,7 +79,7 @@ func (s *AddressUsageSnapshot) holdersInPool(ctx context.Context, pool *netipx.I
 			found[addr] = evidence
 		}
 	}
-	return found, nil
+	return found, s.addAwaitedAddresses(ctx, found, pool, isOpen)
 }
 
 // findHolder returns the most credible user of an address; ok is false if there is none. A pod's annotation,

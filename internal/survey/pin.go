@@ -61,6 +61,12 @@ func (p *usedAddressPinner) pinInBlock(b *lease.Block, addrs []netip.Addr) (chan
 	for _, addr := range addrs {
 		h := p.holders[addr]
 		lessee, leased := b.LesseeOf(addr)
+		if isAwaited(&h) {
+			mayPin := !leased || !p.onNode
+			pinned := mayPin && PinAwaited(b, lease.Pin{Addr: addr, Identity: h.Holder.Identity()})
+			changed = changed || pinned
+			continue
+		}
 		leaveToLessee := p.onNode || lessee.Name == h.Node
 		if leased && leaveToLessee {
 			continue

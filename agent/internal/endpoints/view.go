@@ -9,6 +9,7 @@ import (
 
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
@@ -28,6 +29,9 @@ type CachingClient struct {
 	// writesInDoubt holds, for each endpoint, the resourceVersion of an update that got no response. Such an
 	// update may still take effect, even after a later read.
 	writesInDoubt map[types.NamespacedName]string
+	// awaited holds each endpoint as it was while it awaited its first pod. The pod's first ADD ends that state,
+	// and the ADDs of its other interfaces still have to know about it.
+	awaited map[types.NamespacedName]lease.Endpoint
 }
 
 func nameOf(e *lease.Endpoint) types.NamespacedName {
@@ -36,7 +40,10 @@ func nameOf(e *lease.Endpoint) types.NamespacedName {
 
 // NewCachingClient returns a client that forwards to c and caches the SpiderEndpoints.
 func NewCachingClient(c lease.Cluster) *CachingClient {
-	return &CachingClient{Cluster: c, cached: map[types.NamespacedName]lease.Endpoint{}, writesInDoubt: map[types.NamespacedName]string{}}
+	return &CachingClient{
+		Cluster: c, cached: map[types.NamespacedName]lease.Endpoint{}, writesInDoubt: map[types.NamespacedName]string{},
+		awaited: map[types.NamespacedName]lease.Endpoint{},
+	}
 }
 
 // Endpoint fetches an endpoint and updates the cache. Like PutEndpoint and DeleteEndpoint, it implements
@@ -79,6 +86,18 @@ func (v *CachingClient) store(e lease.Endpoint) {
 	if !lease.Newer(v.cached[nameOf(&e)].Version, e.Version) {
 		v.cached[nameOf(&e)] = e
 	}
+	if cluster.AwaitsFirstPod(&e) {
+		v.awaited[nameOf(&e)] = e
+	}
+}
+
+// AwaitedAddresses returns the addresses that an endpoint had for an interface while it awaited its first pod.
+// The result is empty unless this agent has read the endpoint in that state.
+func (v *CachingClient) AwaitedAddresses(namespace, name, ifname string) []lease.EndpointAddress {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	e := v.awaited[types.NamespacedName{Namespace: namespace, Name: name}]
+	return e.Of(ifname)
 }
 
 func (v *CachingClient) forget(name types.NamespacedName) {
@@ -137,6 +156,7 @@ func (v *CachingClient) ForgetDeletedPod(namespace, pod, podUID string) {
 	name := types.NamespacedName{Namespace: namespace, Name: pod}
 	v.mu.Lock()
 	defer v.mu.Unlock()
+	delete(v.awaited, name)
 	if e, ok := v.cached[name]; ok && e.PodUID == podUID && !e.Sticky {
 		delete(v.cached, name)
 		delete(v.writesInDoubt, name)

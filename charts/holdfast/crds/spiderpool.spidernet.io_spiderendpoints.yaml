@@ -60,7 +60,7 @@ spec:
         description: |-
           SpiderEndpoint has the addresses of the pod with the same namespace and name. The endpoint of a
           StatefulSet's pod remains when the pod is deleted, and records the addresses that the next pod of that name
-          gets. Only agents and controllers write it.
+          gets. Agents and controllers write it, and an administrator may create it with spec.requested.
         properties:
           apiVersion:
             description: |-
@@ -78,6 +78,213 @@ spec:
               More info: https://git.k8s.io/community/contributors/devel/sig-architecture/api-conventions.md#types-kinds
             type: string
           metadata:
+            type: object
+          spec:
+            description: Spec has addresses for a pod that has not run in this cluster
+              yet. It is ignored once there is a status.
+            properties:
+              backup:
+                description: Backup is Holdfast's copy of the status, for backup tools
+                  that drop the status. It overrides requested.
+                properties:
+                  ips:
+                    description: IPs has one element for each interface.
+                    items:
+                      description: EndpointInterface has the addresses of one interface.
+                      properties:
+                        cleanGateway:
+                          description: |-
+                            CleanGateway is true if the interface has no default route although the
+                            pool has a gateway.
+                          type: boolean
+                        interface:
+                          description: Interface is the interface's name in the pod,
+                            such as eth0.
+                          type: string
+                        ipv4:
+                          description: |-
+                            IPv4 is the IPv4 address with the prefix length of its subnet, such as
+                            10.6.168.101/16.
+                          format: cidr
+                          type: string
+                        ipv4Gateway:
+                          description: IPv4Gateway is the gateway of the IPv4 pool.
+                          format: ipv4
+                          type: string
+                        ipv4Pool:
+                          description: IPv4Pool is the name of the pool of the IPv4
+                            address.
+                          type: string
+                        ipv6:
+                          description: IPv6 is the IPv6 address with the prefix length
+                            of its subnet.
+                          format: cidr
+                          type: string
+                        ipv6Gateway:
+                          description: IPv6Gateway is the gateway of the IPv6 pool.
+                          format: ipv6
+                          type: string
+                        ipv6Pool:
+                          description: IPv6Pool is the name of the pool of the IPv6
+                            address.
+                          type: string
+                        link:
+                          description: Link is the master interface or the bridge
+                            of the network, with its VLAN ID.
+                          type: string
+                        mac:
+                          description: Mac is the MAC address that was assigned to
+                            the interface.
+                          type: string
+                        network:
+                          description: |-
+                            Network is the name of the CNI configuration that assigned the addresses. It is set for a pod that
+                            keeps its addresses.
+                          type: string
+                        routes:
+                          description: Routes are the routes of the interface without
+                            the default route.
+                          items:
+                            description: Route is a route of a pod's interface.
+                            properties:
+                              dst:
+                                description: Dst is the destination network, such
+                                  as 10.7.0.0/16.
+                                maxLength: 43
+                                type: string
+                              gw:
+                                description: |-
+                                  Gw is the address of the router, such as 10.6.0.2. Without it, the route goes through the pool's
+                                  gateway, or is an on-link route if the pool has none. Leave it out in a pool with perNode.
+                                maxLength: 39
+                                type: string
+                            required:
+                            - dst
+                            type: object
+                          type: array
+                          x-kubernetes-list-type: atomic
+                        vlan:
+                          default: 0
+                          description: Vlan is the VLAN ID of the interface, or 0.
+                          format: int64
+                          maximum: 4094
+                          minimum: 0
+                          type: integer
+                      required:
+                      - interface
+                      type: object
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  ownerKind:
+                    description: |-
+                      OwnerKind is VirtualMachineInstance if the endpoint has the name of a virtual machine. Otherwise it is
+                      the kind of the pod's owner, such as StatefulSet.
+                    type: string
+                required:
+                - ips
+                - ownerKind
+                type: object
+              requested:
+                description: Requested has the addresses that an administrator asks
+                  for, as `kubectl holdfast export` prints them.
+                properties:
+                  ips:
+                    description: IPs has one element for each interface.
+                    items:
+                      description: EndpointInterface has the addresses of one interface.
+                      properties:
+                        cleanGateway:
+                          description: |-
+                            CleanGateway is true if the interface has no default route although the
+                            pool has a gateway.
+                          type: boolean
+                        interface:
+                          description: Interface is the interface's name in the pod,
+                            such as eth0.
+                          type: string
+                        ipv4:
+                          description: |-
+                            IPv4 is the IPv4 address with the prefix length of its subnet, such as
+                            10.6.168.101/16.
+                          format: cidr
+                          type: string
+                        ipv4Gateway:
+                          description: IPv4Gateway is the gateway of the IPv4 pool.
+                          format: ipv4
+                          type: string
+                        ipv4Pool:
+                          description: IPv4Pool is the name of the pool of the IPv4
+                            address.
+                          type: string
+                        ipv6:
+                          description: IPv6 is the IPv6 address with the prefix length
+                            of its subnet.
+                          format: cidr
+                          type: string
+                        ipv6Gateway:
+                          description: IPv6Gateway is the gateway of the IPv6 pool.
+                          format: ipv6
+                          type: string
+                        ipv6Pool:
+                          description: IPv6Pool is the name of the pool of the IPv6
+                            address.
+                          type: string
+                        link:
+                          description: Link is the master interface or the bridge
+                            of the network, with its VLAN ID.
+                          type: string
+                        mac:
+                          description: Mac is the MAC address that was assigned to
+                            the interface.
+                          type: string
+                        network:
+                          description: |-
+                            Network is the name of the CNI configuration that assigned the addresses. It is set for a pod that
+                            keeps its addresses.
+                          type: string
+                        routes:
+                          description: Routes are the routes of the interface without
+                            the default route.
+                          items:
+                            description: Route is a route of a pod's interface.
+                            properties:
+                              dst:
+                                description: Dst is the destination network, such
+                                  as 10.7.0.0/16.
+                                maxLength: 43
+                                type: string
+                              gw:
+                                description: |-
+                                  Gw is the address of the router, such as 10.6.0.2. Without it, the route goes through the pool's
+                                  gateway, or is an on-link route if the pool has none. Leave it out in a pool with perNode.
+                                maxLength: 39
+                                type: string
+                            required:
+                            - dst
+                            type: object
+                          type: array
+                          x-kubernetes-list-type: atomic
+                        vlan:
+                          default: 0
+                          description: Vlan is the VLAN ID of the interface, or 0.
+                          format: int64
+                          maximum: 4094
+                          minimum: 0
+                          type: integer
+                      required:
+                      - interface
+                      type: object
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  ownerKind:
+                    description: |-
+                      OwnerKind is VirtualMachineInstance if the endpoint has the name of a virtual machine. Otherwise it is
+                      the kind of the pod's owner, such as StatefulSet.
+                    type: string
+                required:
+                - ips
+                - ownerKind
+                type: object
             type: object
           status:
             description: Status has the pod, its addresses and its owner. It is not

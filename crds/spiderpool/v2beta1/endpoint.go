@@ -7,7 +7,7 @@ const FieldEndpointNode = "status.current.node"
 
 // SpiderEndpoint has the addresses of the pod with the same namespace and name. The endpoint of a
 // StatefulSet's pod remains when the pod is deleted, and records the addresses that the next pod of that name
-// gets. Only agents and controllers write it.
+// gets. Agents and controllers write it, and an administrator may create it with spec.requested.
 //
 // +kubebuilder:object:root=true
 // +kubebuilder:resource:path=spiderendpoints,singular=spiderendpoint,scope=Namespaced,shortName=se,categories=spiderpool
@@ -24,9 +24,35 @@ type SpiderEndpoint struct {
 	metav1.TypeMeta   `json:",inline"`
 	metav1.ObjectMeta `json:"metadata,omitempty"`
 
+	// Spec has addresses for a pod that has not run in this cluster yet. It is ignored once there is a status.
+	// +optional
+	Spec *EndpointSpec `json:"spec,omitempty"`
+
 	// Status has the pod, its addresses and its owner. It is not a subresource.
 	// +optional
 	Status EndpointStatus `json:"status,omitempty"`
+}
+
+// EndpointSpec has the addresses that an endpoint without a status keeps for its first pod, if they are free.
+type EndpointSpec struct {
+	// Requested has the addresses that an administrator asks for, as `kubectl holdfast export` prints them.
+	// +optional
+	Requested *EndpointAddresses `json:"requested,omitempty"`
+	// Backup is Holdfast's copy of the status, for backup tools that drop the status. It overrides requested.
+	// +optional
+	Backup *EndpointAddresses `json:"backup,omitempty"`
+}
+
+// EndpointAddresses has the addresses of a pod's name or of a virtual machine.
+type EndpointAddresses struct {
+	// OwnerKind is VirtualMachineInstance if the endpoint has the name of a virtual machine. Otherwise it is
+	// the kind of the pod's owner, such as StatefulSet.
+	// +required
+	OwnerKind string `json:"ownerKind"`
+	// IPs has one element for each interface.
+	// +required
+	// +listType=atomic
+	IPs []EndpointInterface `json:"ips"`
 }
 
 // EndpointStatus has the addresses of a pod and its top-level owner.

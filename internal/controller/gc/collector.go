@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"github.com/holdfast-ipam/holdfast/internal/identity"
+	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
@@ -192,6 +193,14 @@ func (c *Collector) decidePinRemovals(ctx context.Context, b *lease.Block, pins 
 		if found[i].err == nil {
 			lessee, _ := b.LesseeOf(p.Addr)
 			verdicts[p] = decidePinRemoval(p, lessee.Name, found[i].pinOwnerStatus)
+			seenAwaiting := found[i].endpoint != nil && cluster.AwaitsFirstPod(found[i].endpoint)
+			mayBeAwaited := lessee.Name == "" || seenAwaiting
+			if verdicts[p] != keepPin && mayBeAwaited {
+				awaited, err := c.isAwaited(ctx, p)
+				if errs = append(errs, err); awaited || err != nil {
+					verdicts[p] = keepPin
+				}
+			}
 		}
 	}
 	return verdicts, errors.Join(errs...)

@@ -31,6 +31,7 @@ func (c *Collector) CleanUpEndpoints(ctx context.Context, pods []Pod) (waiting, 
 	for _, p := range pods {
 		e, err := c.Cluster.Endpoint(ctx, p.Namespace, p.Name)
 		switch {
+		case err == nil && cluster.AwaitsFirstPod(&e): // Its addresses may get their pins later.
 		case err == nil && e.Sticky:
 			if surveyed[p], errs[p] = c.allPoolsSurveyed(ctx, &e, ofPool); errs[p] == nil {
 				endpoints[p] = &e
@@ -64,14 +65,28 @@ func (c *Collector) CleanUpEndpoint(ctx context.Context, namespace, pod string) 
 // RecreateEndpoint recreates a SpiderEndpoint that a user has deleted, with the addresses that are still
 // pinned to its pod name or virtual machine. Without the endpoint, no other node could take these addresses
 // over. An existing endpoint is not changed. If the pins are removed meanwhile, the new endpoint has no
-// effect, and [Collector.CleanUpEndpoints] deletes it.
+// effect, and [Collector.CleanUpEndpoints] deletes it. An endpoint that awaited its first pod stays deleted,
+// because that is how a user gives its addresses up.
 func (c *Collector) RecreateEndpoint(ctx context.Context, deleted lease.Endpoint) error {
+	if cluster.AwaitsFirstPod(&deleted) {
+		return nil
+	}
 	pinned, err := c.newEndpointPinChecker().pinnedAddresses(ctx, &deleted)
 	if err != nil || len(pinned) == 0 {
 		return err
 	}
 	deleted.Addresses = pinned
 	return c.createEndpointIfAbsent(ctx, deleted)
+}
+
+// isAwaited reports whether the endpoint of a pin awaits its first pod and lists the address. Such a pin stays
+// although its StatefulSet, virtual machine or other owner does not exist yet.
+func (c *Collector) isAwaited(ctx context.Context, p lease.Pin) (bool, error) {
+	e, err := c.Cluster.Endpoint(ctx, p.Identity.Namespace, p.Identity.Pod)
+	if err != nil {
+		return false, cluster.IgnoreNotFound(err)
+	}
+	return cluster.AwaitsFirstPod(&e) && e.Has(p.Addr) && p.Identity.Same(identity.OfEndpoint(&e, "")), nil
 }
 
 // createEndpointIfAbsent recreates a deleted endpoint, unless an endpoint of that name exists.

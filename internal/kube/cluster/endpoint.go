@@ -44,8 +44,9 @@ func (c *Client) Endpoint(ctx context.Context, namespace, pod string) (lease.End
 }
 
 // FromSpiderEndpoint decodes a SpiderEndpoint. It returns an error if the endpoint is
-// invalid or being deleted.
+// invalid or being deleted. An endpoint without a status has the addresses of its spec ([AwaitsFirstPod]).
 func FromSpiderEndpoint(stored *v2beta1.SpiderEndpoint) (lease.Endpoint, error) {
+	stored = WithStatusFromSpec(stored)
 	what := "endpoint " + stored.Namespace + "/" + stored.Name
 	if stored.DeletionTimestamp != nil {
 		return lease.Endpoint{}, beingDeletedError(what, "spiderendpoint", stored)
@@ -116,16 +117,18 @@ func (c *Client) PutEndpoint(ctx context.Context, e lease.Endpoint) (lease.Endpo
 	if err != nil {
 		return lease.Endpoint{}, fmt.Errorf("put endpoint %s/%s: %w: %w", e.Namespace, e.Pod, lease.ErrRefused, err)
 	}
-	owners := encodeOwners(&e)
+	owners, backup := encodeOwners(&e), backupOfStatus(&status, e.Sticky)
 	var stored v2beta1.SpiderEndpoint
 	if e.Version == "" {
 		err = c.endpointClient(e.Namespace, e.Pod).create(ctx, &v2beta1.SpiderEndpoint{
 			ObjectMeta: metav1.ObjectMeta{Namespace: e.Namespace, Name: e.Pod, Annotations: newWriteNonceAnnotation(), OwnerReferences: owners},
+			Spec:       specWithBackup(backup),
 			Status:     status,
 		}, &stored)
 	} else {
 		err = c.endpointClient(e.Namespace, e.Pod).update(ctx, mergePatch{
-			Metadata: patchMeta{ResourceVersion: e.Version, Annotations: newWriteNonceAnnotation(), OwnerReferences: &owners},
+			Metadata: patchMeta{ResourceVersion: e.Version, Annotations: newWriteNonceAnnotation(), OwnerReferences: &owners, tracksFields: e.Sticky},
+			Spec:     map[string]any{"backup": backup},
 			Status:   status,
 		}, &stored)
 	}

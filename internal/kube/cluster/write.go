@@ -103,15 +103,20 @@ type patchMeta struct {
 	// OwnerReferences leaves the object's owners unchanged if it is nil, and removes them if it is an empty
 	// list.
 	OwnerReferences *[]metav1.OwnerReference `json:"ownerReferences,omitempty"`
-	// ManagedFields is always one empty entry, which makes the API server stop tracking who wrote each field.
-	// No client uses server-side apply on these objects, and the tracking data would be larger than the
-	// object.
-	ManagedFields [1]struct{} `json:"managedFields"`
+	// ManagedFields is one empty entry, which makes the API server stop tracking who wrote each field. The
+	// tracking data would be larger than the object. It is nil if tracksFields is set.
+	ManagedFields []struct{} `json:"managedFields,omitempty"`
+	// tracksFields is set for an object that users may apply. Without the tracking, kubectl's change from
+	// client-side to server-side apply would take over all fields, and remove the ones that the manifest lacks.
+	tracksFields bool
 }
 
 // update applies the patch if the object still has the patch's resourceVersion, and decodes the stored
 // result.
 func (o objectClient) update(ctx context.Context, p mergePatch, into runtime.Object) error {
+	if !p.Metadata.tracksFields {
+		p.Metadata.ManagedFields = make([]struct{}, 1)
+	}
 	body, err := json.Marshal(p)
 	if err != nil {
 		return fmt.Errorf("update %s: %w", o.description, err)

@@ -1,0 +1,101 @@
+package export
+
+import (
+	"cmp"
+	"encoding/csv"
+	"fmt"
+	"io"
+	"net/netip"
+	"strings"
+
+	"k8s.io/apimachinery/pkg/runtime"
+
+	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/holder"
+	"github.com/holdfast-ipam/holdfast/lease"
+)
+
+// WriteCSV writes a header and one row for each address that is in use or kept, as RFC 4180 describes. It returns a
+// note about each record that it could not decode.
+func (o *Objects) WriteCSV(out io.Writer) (notes []string, err error) {
+	pools := make([]*v2beta1.SpiderIPPool, len(o.Pools))
+	for i, u := range o.Pools {
+		pools[i] = &v2beta1.SpiderIPPool{}
+		if err := runtime.DefaultUnstructuredConverter.FromUnstructured(u.Object, pools[i]); err != nil {
+			return nil, fmt.Errorf("decode pool %s: %w", u.GetName(), err)
+		}
+	}
+	records, notes := o.addressRecords()
+	endpoints := map[string]lease.Endpoint{}
+	for _, e := range records.Endpoints {
+		endpoints[e.Namespace+"/"+e.Name] = e.Record
+	}
+	live := map[string]bool{}
+	for _, p := range o.Pods {
+		live[p.UID] = true
+	}
+	rows := [][]string{{"address", "pool", "namespace", "kind", "name", "interface", "owner", "node", "state"}}
+	for addr, e := range holder.Find(records, holder.PolicyForPoolStatus(holder.PoolScope{})).Holders() {
+		h, pool := e.Holder, cmp.Or(e.Pool, firstPoolOf(pools, addr))
+		ofOtherNamespace := o.Namespace != "" && h.Namespace != o.Namespace
+		if pool == "" || ofOtherNamespace || e.Unverified {
+			continue
+		}
+		kind, state, owner := cmp.Or(h.ObjectKind, "Pod"), "assigned", ""
+		if h.Kind == lease.HolderIPAMClaim {
+			kind = "IPAMClaim"
+		}
+		if !live[e.PodUID] {
+			state, e.Node = "kept", ""
+		}
+		if of := endpoints[h.Key()]; of.OwnerName != "" {
+			owner = of.OwnerKind + "/" + of.OwnerName
+		}
+		rows = append(rows, []string{addr.String(), pool, h.Namespace, kind, h.Name, h.Interface, owner, e.Node, state})
+	}
+	for _, row := range rows {
+		for i := range row {
+			row[i] = neutralizeFormula(row[i])
+		}
+	}
+	w := csv.NewWriter(out)
+	w.UseCRLF = true
+	return notes, w.WriteAll(rows)
+}
+
+func (o *Objects) addressRecords() (records holder.ClusterObjects, notes []string) {
+	records = holder.ClusterObjects{Blocks: o.Blocks, Pods: o.Pods, PodsListed: true}
+	for _, b := range o.Blocks {
+		if b.Err != nil {
+			notes = append(notes, fmt.Sprintf("left out: %v", b.Err))
+		}
+	}
+	for _, stored := range o.Endpoints {
+		e := holder.NewEndpoint(stored)
+		if records.Endpoints = append(records.Endpoints, e); e.Err != nil {
+			notes = append(notes, fmt.Sprintf("left out: %v", e.Err))
+		}
+	}
+	return records, notes
+}
+
+func firstPoolOf(pools []*v2beta1.SpiderIPPool, addr netip.Addr) string {
+	if matching := holder.PoolsContaining(pools, addr); len(matching) > 0 {
+		return matching[0].Name
+	}
+	return ""
+}
+
+// neutralizeFormula puts an apostrophe before a cell that a spreadsheet would evaluate. Tenants choose the names of
+// interfaces and owners. Semicolons and control characters become spaces, because some spreadsheets begin a new cell there.
+func neutralizeFormula(cell string) string {
+	if trimmed := strings.TrimLeft(cell, " "); trimmed != "" && strings.ContainsAny(trimmed[:1], "=+-@\t\r\n;") {
+		cell = "'" + cell
+	}
+	return strings.Map(func(r rune) rune {
+		if r < ' ' || r == ';' {
+			return ' '
+		}
+		return r
+	}, cell)
+}

@@ -1,0 +1,142 @@
+// Package export turns the objects of a cluster into manifests for another cluster (manifests.go, endpoints.go), or
+// into a list of addresses (csv.go). It makes no request.
+package export
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"sigs.k8s.io/yaml"
+
+	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/holder"
+	"github.com/holdfast-ipam/holdfast/internal/kube/ipamclaim"
+	"github.com/holdfast-ipam/holdfast/internal/kube/ipblock"
+)
+
+// Objects holds what was read from the cluster.
+type Objects struct {
+	// Namespace is the exported namespace, or empty for all. Endpoints, Pods and IPAMClaims are limited to it.
+	Namespace string
+	// Configs are the SpiderMultusConfigs, and Attachments the NetworkAttachmentDefinitions.
+	Namespaces, Pools, Reservations, Configs, Attachments []*unstructured.Unstructured
+
+	Endpoints  []*v2beta1.SpiderEndpoint
+	Blocks     []*ipblock.Object
+	Pods       []holder.Pod
+	IPAMClaims []ipamclaim.IPAMClaim
+}
+
+// HasNamespace reports whether the cluster has the namespace.
+func (o *Objects) HasNamespace(name string) bool {
+	return slices.ContainsFunc(o.Namespaces, func(n *unstructured.Unstructured) bool { return n.GetName() == name })
+}
+
+// WriteManifests writes the manifests, and returns a note about everything that they lack.
+//
+// The order matters. A pool's survey pins the addresses of the endpoints that exist before the pool, and no pod gets
+// an address of the pool before that survey. Argo CD ignores the order of a file, so sync waves repeat it.
+func (o *Objects) WriteManifests(out io.Writer) (notes []string, err error) {
+	endpoints, notes := o.endpointManifests()
+	networks := o.selectNetworks()
+	used := map[string]bool{o.Namespace: true}
+	for _, u := range slices.Concat(endpoints, networks) {
+		used[u.GetNamespace()] = used[u.GetNamespace()] || !isFromChart(u)
+	}
+	namespaces := slices.DeleteFunc(slices.Clone(o.Namespaces), func(n *unstructured.Unstructured) bool { return !used[n.GetName()] })
+	var text strings.Builder
+	for _, group := range [][]*unstructured.Unstructured{namespaces, o.Reservations, endpoints, o.Pools, networks} {
+		slices.SortFunc(group, func(x, y *unstructured.Unstructured) int {
+			return cmp.Or(cmp.Compare(x.GetNamespace(), y.GetNamespace()), cmp.Compare(x.GetName(), y.GetName()), cmp.Compare(x.GetKind(), y.GetKind()))
+		})
+		for _, u := range group {
+			manifest, err := yaml.Marshal(manifestOf(u))
+			switch {
+			case err != nil:
+				return nil, fmt.Errorf("encode %s %s: %w", u.GetKind(), u.GetName(), err)
+			case u.GetDeletionTimestamp() != nil:
+				notes = append(notes, fmt.Sprintf("%s %s is left out, because it is being deleted", u.GetKind(), u.GetName()))
+			case isFromChart(u):
+				notes = append(notes, fmt.Sprintf("%s %s belongs to Holdfast's chart, and is only a comment: install the new cluster with the same values", u.GetKind(), u.GetName()))
+				text.WriteString("# Holdfast's chart creates this object from its values:\n")
+				for line := range strings.Lines(string(manifest)) {
+					text.WriteString("# " + line)
+				}
+			default:
+				text.WriteString("---\n" + string(manifest))
+			}
+		}
+	}
+	_, err = io.WriteString(out, text.String())
+	return notes, err
+}
+
+func isFromChart(u *unstructured.Unstructured) bool {
+	labels := u.GetLabels()
+	return u.GetKind() != "Namespace" && labels["app.kubernetes.io/name"] == "holdfast" && strings.HasPrefix(labels["helm.sh/chart"], "holdfast-")
+}
+
+// selectNetworks returns the SpiderMultusConfigs, and the NetworkAttachmentDefinitions that use Holdfast and that no
+// controller creates. For one namespace, these are its own networks, and the networks of others that its endpoints name.
+func (o *Objects) selectNetworks() []*unstructured.Unstructured {
+	named := map[string]bool{}
+	for _, e := range o.Endpoints {
+		for _, ifc := range requestedAddresses(e).IPs {
+			named[ifc.Network] = true
+		}
+	}
+	usesHoldfast := regexp.MustCompile(`"type"\s*:\s*"(spiderpool|coordinator)"`)
+	return slices.DeleteFunc(slices.Concat(o.Configs, o.Attachments), func(u *unstructured.Unstructured) bool {
+		if o.Namespace != "" && u.GetNamespace() != o.Namespace && !named[u.GetName()] {
+			return true
+		}
+		config, _, _ := unstructured.NestedString(u.Object, "spec", "config")
+		isOwn := metav1.GetControllerOf(u) == nil && usesHoldfast.MatchString(config)
+		return u.GetKind() == "NetworkAttachmentDefinition" && !isOwn
+	})
+}
+
+// manifestOf returns an object without what the API server, Holdfast and deployment tools have added.
+func manifestOf(u *unstructured.Unstructured) map[string]any {
+	labels, annotations := u.GetLabels(), map[string]string{}
+	switch u.GetKind() {
+	case "Namespace":
+		annotations["argocd.argoproj.io/sync-options"] = "Prune=false,Delete=false"
+		fallthrough
+	case "SpiderReservedIP", "SpiderEndpoint":
+		annotations["argocd.argoproj.io/sync-wave"] = "-1"
+	}
+	maps.Copy(annotations, u.GetAnnotations())
+	maps.DeleteFunc(labels, isBookkeeping)
+	maps.DeleteFunc(annotations, isBookkeeping)
+	manifest := unstructured.Unstructured{Object: map[string]any{"apiVersion": u.GetAPIVersion(), "kind": u.GetKind()}}
+	manifest.SetName(u.GetName())
+	manifest.SetNamespace(u.GetNamespace())
+	if len(labels) > 0 {
+		manifest.SetLabels(labels)
+	}
+	if len(annotations) > 0 {
+		manifest.SetAnnotations(annotations)
+	}
+	if spec, ok := u.Object["spec"]; ok && u.GetKind() != "Namespace" {
+		manifest.Object["spec"] = spec
+	}
+	return manifest.Object
+}
+
+// isBookkeeping reports whether a program has set a label or annotation for its own use.
+func isBookkeeping(key, _ string) bool {
+	return slices.Contains([]string{
+		"kubectl.kubernetes.io/last-applied-configuration", "kubernetes.io/metadata.name", "argocd.argoproj.io/tracking-id",
+		"velero.io/backup-name", "velero.io/restore-name", "ipam.spidernet.io/ippool-cidr",
+		"holdfast.dev/chart-fields", "holdfast.dev/pending-edits", "holdfast.dev/rendered", "holdfast.dev/write",
+		"holdfast.dev/delete-in-use", "holdfast.dev/keep-pool",
+	}, key)
+}

@@ -1,0 +1,80 @@
+package reader
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	nadv1 "github.com/k8snetworkplumbingwg/network-attachment-definition-client/pkg/apis/k8s.cni.cncf.io/v1"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"k8s.io/apimachinery/pkg/runtime/schema"
+	"k8s.io/client-go/dynamic"
+
+	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/export"
+	"github.com/holdfast-ipam/holdfast/crds/holdfast/v1alpha1"
+	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/holder"
+	"github.com/holdfast-ipam/holdfast/internal/kube"
+	"github.com/holdfast-ipam/holdfast/internal/kube/ipblock"
+)
+
+// ReadForExport reads the objects of an export, of one namespace or of all. It reads pods for a list of addresses, and
+// networks and namespaces otherwise. A missing permission is an error, because the export would be incomplete.
+func (r *Reader) ReadForExport(ctx context.Context, namespace string, addressList bool) (*export.Objects, error) {
+	client, err := dynamic.NewForConfig(r.config)
+	if err != nil {
+		return nil, err
+	}
+	o := &export.Objects{Namespace: namespace}
+	// Manifests are read without types, so that they keep exactly the fields that are stored.
+	listInto := func(into *[]*unstructured.Unstructured, of schema.GroupVersionResource, namespace string) error {
+		return r.explainAPIError(of.Resource, kube.ForEachListed(ctx, client.Resource(of).Namespace(namespace).List, metav1.ListOptions{},
+			func(u *unstructured.Unstructured) { *into = append(*into, u) }))
+	}
+	spiderpool := schema.GroupVersion{Group: "spiderpool.spidernet.io", Version: "v2beta1"}
+	calls := []func() error{
+		func() error { return listInto(&o.Pools, spiderpool.WithResource("spiderippools"), "") },
+		func() error { return listInto(&o.Reservations, spiderpool.WithResource("spiderreservedips"), "") },
+		func() error {
+			return r.explainAPIError("spiderendpoints", kube.ForEachListed(ctx, r.kinds.Endpoints(namespace).List, metav1.ListOptions{},
+				func(e *v2beta1.SpiderEndpoint) { o.Endpoints = append(o.Endpoints, e) }))
+		},
+		func() error {
+			return r.explainAPIError("ipblocks", kube.ForEachListed(ctx, r.kinds.IPBlocks().List, metav1.ListOptions{},
+				func(b *v1alpha1.IPBlock) { o.Blocks = append(o.Blocks, ipblock.DecodeForCache(b)) }))
+		},
+	}
+	if addressList {
+		return o, runParallel(append(calls, func() error {
+			return r.explainAPIError("pods", kube.ForEachListed(ctx, r.kube.Pods(namespace).List, metav1.ListOptions{}, func(pod *corev1.Pod) {
+				if p, ok := holder.PodOf(pod); ok {
+					o.Pods = append(o.Pods, p)
+				}
+			}))
+		})...)
+	}
+	err = runParallel(append(calls,
+		func() error { return listInto(&o.Configs, spiderpool.WithResource("spidermultusconfigs"), "") },
+		func() error {
+			return ignoreMissingKind(listInto(&o.Attachments, nadv1.SchemeGroupVersion.WithResource("network-attachment-definitions"), ""))
+		},
+		func() error { return listInto(&o.Namespaces, corev1.SchemeGroupVersion.WithResource("namespaces"), "") },
+		func() (err error) {
+			o.IPAMClaims, err = r.api.IPAMClaims(ctx, namespace, metav1.ListOptions{})
+			return ignoreMissingKind(r.explainAPIError("ipamclaims", err))
+		})...)
+	if err == nil && namespace != "" && !o.HasNamespace(namespace) {
+		return nil, fmt.Errorf("there is no namespace %s: name another with -n, or type -A for all", namespace)
+	}
+	return o, err
+}
+
+// ignoreMissingKind returns nil if the error says that the cluster lacks the CRD of another project.
+func ignoreMissingKind(err error) error {
+	if errors.Is(err, ErrNotInstalled) {
+		return nil
+	}
+	return err
+}

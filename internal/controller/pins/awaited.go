@@ -1,0 +1,205 @@
+package pins
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"net/netip"
+	"slices"
+	"sync"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/controller/reconcile"
+	"github.com/holdfast-ipam/holdfast/internal/holder"
+	"github.com/holdfast-ipam/holdfast/internal/kube"
+	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
+	"github.com/holdfast-ipam/holdfast/internal/kube/watch"
+	"github.com/holdfast-ipam/holdfast/internal/survey"
+	"github.com/holdfast-ipam/holdfast/lease"
+)
+
+// missingPoolGracePeriod is how long an endpoint may precede its pool without a warning. An export lists the
+// endpoints first.
+const missingPoolGracePeriod = 30 * time.Second
+
+// errNoPool means that no pool contains an awaited address.
+var errNoPool = errors.New("no pool has it")
+
+// PinAwaitedAddresses pins the addresses that endpoints request for their first pods ([survey.PinAwaited]). It skips
+// pools that are not surveyed, and returns the reason for each address that its pools do not allow.
+func PinAwaitedAddresses(ctx context.Context, c *cluster.Client, surveyor *survey.Surveyor, wanted []lease.Pin) (refused map[lease.Pin]error, err error) {
+	access := holder.NamespaceAccessChecker{Cluster: c, Pools: []*v2beta1.SpiderIPPool{}}
+	err = kube.ForEachListed(ctx, c.Kinds().IPPools().List, metav1.ListOptions{}, func(p *v2beta1.SpiderIPPool) {
+		access.Pools = append(access.Pools, p)
+	})
+	if err != nil {
+		return nil, fmt.Errorf("list pools: %w", err)
+	}
+	refused = map[lease.Pin]error{}
+	byBlock := map[netip.Prefix][]lease.Pin{}
+	for _, want := range wanted {
+		pools := holder.PoolsContaining(access.Pools, want.Addr)
+		open, err := access.NamespaceMayUse(ctx, want.Identity.Namespace, want.Addr)
+		switch {
+		case err != nil:
+			return nil, err
+		case len(pools) == 0:
+			refused[want] = errNoPool
+		case !open:
+			refused[want] = fmt.Errorf("pool %s is closed to this namespace", pools[0].Name)
+		case slices.ContainsFunc(pools, surveyor.IsSurveyed):
+			byBlock[lease.BlockOf(want.Addr)] = append(byBlock[lease.BlockOf(want.Addr)], want)
+		}
+	}
+	for _, prefix := range slices.SortedFunc(maps.Keys(byBlock), netip.Prefix.Compare) {
+		err = errors.Join(err, cluster.UpdateBlock(ctx, c, prefix, func(b *lease.Block) (changed bool) {
+			for _, want := range byBlock[prefix] {
+				if !isLeftToAgent(ctx, c, b, want) && survey.PinAwaited(b, want) {
+					changed = true
+				}
+			}
+			return changed
+		}))
+	}
+	return refused, err
+}
+
+// isLeftToAgent reports whether the awaited pod may be on the node that leases its address. The pod may have the
+// address already, and a pin for the waiting pod would then be in the way of the pin for its name.
+func isLeftToAgent(ctx context.Context, c *cluster.Client, b *lease.Block, want lease.Pin) bool {
+	lessee, leased := b.LesseeOf(want.Addr)
+	if _, pinned := b.PinAt(want.Addr); pinned || !leased {
+		return false
+	}
+	at, err := c.PodAt(ctx, want.Identity.Namespace, want.Identity.Pod)
+	return cluster.IgnoreNotFound(err) != nil || at.Node == lessee.Name
+}
+
+// awaitedAddressPinner watches the endpoints that await their first pods. The survey pins their addresses in new
+// pools, and the pinner does so in pools that are in use.
+type awaitedAddressPinner struct {
+	*reconcile.Caches
+	cluster  *cluster.Client
+	surveyor *survey.Surveyor
+
+	mu sync.Mutex
+	// awaiting holds the namespace/name of each such endpoint.
+	awaiting map[string]bool
+	// warnings holds the last warning about each address. Only the worker uses it.
+	warnings map[lease.Pin]string
+}
+
+// RunAwaited pins the addresses of endpoints from an export or a backup, until ctx ends. It makes no request while all
+// these addresses are pinned or in use.
+func RunAwaited(ctx context.Context, c *cluster.Client, surveyor *survey.Surveyor, caches *reconcile.Caches, log *slog.Logger) {
+	if !watch.WaitForCacheSync(ctx, caches.Blocks, caches.Endpoints) {
+		return
+	}
+	p := &awaitedAddressPinner{Caches: caches, cluster: c, surveyor: surveyor, awaiting: map[string]bool{}}
+	queue := reconcile.NewQueue[struct{}]("awaited")
+	track := func(e *holder.Endpoint, awaits bool) {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		if delete(p.awaiting, e.Namespace+"/"+e.Name); awaits {
+			p.awaiting[e.Namespace+"/"+e.Name] = true
+			queue.Forget(struct{}{}) // The backoff starts again.
+			queue.AddAfter(struct{}{}, reconcile.InitialRetryDelay)
+		}
+	}
+	err := caches.Endpoints.On(
+		func(_, is *holder.Endpoint) { track(is, cluster.AwaitsFirstPod(&is.Record)) },
+		func(was *holder.Endpoint) { track(was, false) })
+	if err != nil {
+		log.Error("cannot begin", "err", err)
+		return
+	}
+	queue.RunWorkers(ctx, 1, log, p.reconcile)
+}
+
+// reconcile handles all awaiting endpoints at once, because they share pools and blocks. again is set until the
+// cache shows all their pins.
+func (p *awaitedAddressPinner) reconcile(ctx context.Context, _ struct{}) (again bool, err error) {
+	var free []lease.Pin
+	refused, users := map[lease.Pin]error{}, map[string]map[netip.Addr]lease.Holder{}
+	for _, e := range p.awaitingEndpoints() {
+		for _, want := range survey.AwaitedPins(&e.Record) {
+			switch other := p.findCachedHolder(e, want, users); {
+			case other.Identity().Same(want.Identity):
+				continue
+			case other.Kind == lease.HolderNone || other.Identity() == survey.WaitingIdentity(want.Identity):
+				free = append(free, want)
+			default:
+				refused[want] = fmt.Errorf("%s has it", other)
+			}
+			again = true
+		}
+	}
+	if len(free) > 0 {
+		var more map[lease.Pin]error
+		more, err = PinAwaitedAddresses(ctx, p.cluster, p.surveyor, free)
+		maps.Copy(refused, more)
+	}
+	p.recordWarnings(refused)
+	return again, err
+}
+
+func (p *awaitedAddressPinner) awaitingEndpoints() (all []*holder.Endpoint) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, key := range slices.Sorted(maps.Keys(p.awaiting)) {
+		if e, ok := p.Endpoints.Get(key); ok {
+			all = append(all, e)
+		}
+	}
+	return all
+}
+
+// findCachedHolder returns who has an awaited address according to the caches, or the zero value. usersByPool
+// remembers the addresses in the endpoints of each pool between calls.
+func (p *awaitedAddressPinner) findCachedHolder(e *holder.Endpoint, want lease.Pin, usersByPool map[string]map[netip.Addr]lease.Holder) lease.Holder {
+	b, ok := p.Blocks.Get(lease.Name(lease.BlockOf(want.Addr)))
+	if !ok {
+		return lease.Holder{}
+	}
+	_, leased := b.Block.LesseeOf(want.Addr)
+	if pin, pinned := b.Block.PinAt(want.Addr); pinned || !leased {
+		return pin.Holder()
+	}
+	i := slices.IndexFunc(e.Record.Addresses, func(a lease.EndpointAddress) bool { return a.Addr == want.Addr })
+	stored, _ := cluster.DecodeAddressConfig(e.Record.Addresses[i].Detail) // The endpoint's decoder has encoded it.
+	if usersByPool[stored.Pool] == nil {
+		usersByPool[stored.Pool] = map[netip.Addr]lease.Holder{}
+		for _, other := range p.Endpoints.By(reconcile.IndexEndpointsByPool, stored.Pool) {
+			for _, evidence := range other.Evidence {
+				usersByPool[stored.Pool][evidence.Addr] = evidence.Holder
+			}
+		}
+	}
+	return usersByPool[stored.Pool][want.Addr]
+}
+
+// recordWarnings records an event on the endpoint of each address that cannot be kept, once for each reason.
+func (p *awaitedAddressPinner) recordWarnings(refused map[lease.Pin]error) {
+	recorded := map[lease.Pin]string{}
+	for want, reason := range refused {
+		e, ok := p.Endpoints.Get(want.Holder().Key())
+		awaitsPool := ok && errors.Is(reason, errNoPool) && time.Since(e.CreationTimestamp.Time) < missingPoolGracePeriod
+		if !ok || awaitsPool {
+			continue
+		}
+		if recorded[want] = reason.Error(); recorded[want] != p.warnings[want] {
+			about := &corev1.ObjectReference{
+				APIVersion: "spiderpool.spidernet.io/v2beta1", Kind: "SpiderEndpoint", Namespace: e.Namespace, Name: e.Name, UID: e.UID,
+			}
+			p.Events.Eventf(about, corev1.EventTypeWarning, "AddressNotRestored", "%s is not kept for %s of %s: %s",
+				want.Addr, want.Identity.Interface, e.Name, reason)
+		}
+	}
+	p.warnings = recorded
+}

@@ -1,0 +1,65 @@
+package cluster
+
+import (
+	"slices"
+
+	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/lease"
+)
+
+// AwaitsFirstPod reports whether an endpoint comes from an export or a backup, and no pod has used it in this
+// cluster. The addresses of such an endpoint are a request: they count only where they are pinned.
+func AwaitsFirstPod(e *lease.Endpoint) bool {
+	return e.Sticky && e.Node == "" && e.PodUID == "" && len(e.Addresses) > 0
+}
+
+// WithStatusFromSpec returns a copy of an endpoint without a status, in which the status has the addresses of the
+// spec. Any other endpoint is returned as it is, so a spec that is applied again changes no address.
+func WithStatusFromSpec(stored *v2beta1.SpiderEndpoint) *v2beta1.SpiderEndpoint {
+	if stored.Spec == nil || stored.Status.Current.Node != "" || stored.Status.Current.UID != "" {
+		return stored
+	}
+	for _, from := range []*v2beta1.EndpointAddresses{stored.Spec.Backup, stored.Spec.Requested} {
+		if from != nil {
+			filled := *stored
+			filled.Status.Current.IPs, filled.Status.OwnerControllerType = from.IPs, from.OwnerKind
+			return &filled
+		}
+	}
+	return stored
+}
+
+// backupOfStatus returns spec.backup for a status. It returns nil if the addresses end with their pod.
+func backupOfStatus(status *v2beta1.EndpointStatus, sticky bool) *v2beta1.EndpointAddresses {
+	if !sticky {
+		return nil
+	}
+	return &v2beta1.EndpointAddresses{OwnerKind: status.OwnerControllerType, IPs: status.Current.IPs}
+}
+
+func specWithBackup(backup *v2beta1.EndpointAddresses) *v2beta1.EndpointSpec {
+	if backup == nil {
+		return nil
+	}
+	return &v2beta1.EndpointSpec{Backup: backup}
+}
+
+// MissingBackup returns the value that spec.backup should have, or nil if the field is up to date. Agents of
+// earlier releases write only the status.
+func MissingBackup(stored *v2beta1.SpiderEndpoint) *v2beta1.EndpointAddresses {
+	sticky, _ := decodeOwners(stored.OwnerReferences)
+	want := backupOfStatus(&stored.Status, sticky)
+	if want == nil || len(want.IPs) == 0 {
+		return nil
+	}
+	if stored.Spec == nil || stored.Spec.Backup == nil {
+		return want
+	}
+	sameAddresses := func(x, y v2beta1.EndpointInterface) bool {
+		return x.Interface == y.Interface && x.IPv4 == y.IPv4 && x.IPv6 == y.IPv6
+	}
+	if is := stored.Spec.Backup; is.OwnerKind == want.OwnerKind && slices.EqualFunc(is.IPs, want.IPs, sameAddresses) {
+		return nil
+	}
+	return want
+}
