@@ -17,7 +17,7 @@ import (
 )
 
 // An administrator applies endpoints from an export, and Velero restores pods and endpoints. They name any address,
-// whoever has it. The tenant forges Velero's label, and gets endpoints with addresses of closed pools.
+// also one in use. The tenant forges Velero's label, and gets endpoints with addresses of closed pools.
 
 func (h *sim) exportActions() []simAction {
 	return []simAction{

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
@@ -10,7 +11,7 @@ import (
 // AwaitsFirstPod reports whether an endpoint comes from an export or a backup, and no pod has used it in this
 // cluster. The addresses of such an endpoint are a request: they count only where they are pinned.
 func AwaitsFirstPod(e *lease.Endpoint) bool {
-	return e.Sticky && e.Node == "" && e.PodUID == "" && len(e.Addresses) > 0
+	return e.Sticky && e.Node == "" && e.PodUID == "" && e.OwnerKind != "" && len(e.Addresses) > 0
 }
 
 // WithStatusFromSpec returns a copy of an endpoint without a status, in which the status has the addresses of the
@@ -22,7 +23,7 @@ func WithStatusFromSpec(stored *v2beta1.SpiderEndpoint) *v2beta1.SpiderEndpoint 
 	for _, from := range []*v2beta1.EndpointAddresses{stored.Spec.Backup, stored.Spec.Requested} {
 		if from != nil {
 			filled := *stored
-			filled.Status.Current.IPs, filled.Status.OwnerControllerType = from.IPs, from.OwnerKind
+			filled.Status.Current.IPs, filled.Status.OwnerControllerType = from.IPs, cmp.Or(from.OwnerKind, "StatefulSet")
 			return &filled
 		}
 	}

@@ -66,6 +66,7 @@ func TestAddressesSurviveTheCluster(t *testing.T) {
 	old.statefulSet("db", 1)
 	had := n.add(old.pod("db-0", "old", "db", "lan"))
 	old.awaitRow(had + ",lan,shop,Pod,db-0,eth0,StatefulSet/db,old,assigned\r\n")
+	old.await("the agent has recorded the network", func() bool { return strings.Contains(old.export(), "network: net") })
 	manifests := old.export()
 	old.apply(manifests)
 	old.apply(manifests, "--server-side")
