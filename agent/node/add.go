@@ -129,7 +129,9 @@ func (a *Agent) assign(ctx context.Context, q *cni.AddRequest, r lease.Request, 
 		return a.resumeAddressesWithoutPools(ctx, r, poolsErr)
 	}
 
-	entries, err := a.acquireAddressesAfterSurvey(ctx, r, selected)
+	entries, err := a.acquireEarlierAddresses(ctx, r, in.Pod, func(r lease.Request) ([]lease.Entry, error) {
+		return a.acquireAddressesAfterSurvey(ctx, r, selected)
+	})
 	if err != nil {
 		return nil, a.explainAssignmentFailure(ctx, err, in.Decoded, selected)
 	}

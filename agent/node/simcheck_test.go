@@ -196,6 +196,7 @@ func (h *sim) check() {
 	h.checkKept(blocks)
 	h.noteClaimed(blocks)
 	h.checkClosed()
+	h.checkAwaited(blocks)
 	h.checkUndone()
 	holders := map[netip.Addr]*simPod{}
 	for _, p := range h.running() {
@@ -260,7 +261,7 @@ func (h *sim) warm(p *simPod, a *simAgent, q *cni.AddRequest) bool {
 
 // checkCost holds an ADD against the table of costs, in runs without faults.
 func (h *sim) checkCost(p *simPod, op *simOp, warm bool) {
-	if op == nil || h.rate > 0 || !warm || p.adopted {
+	if op == nil || h.rate > 0 || !warm || p.adopted || h.fromBackup[p.uid] {
 		return
 	}
 	if requests := op.cost.Load(); requests > 0 {
@@ -432,6 +433,7 @@ func (h *sim) quiet() {
 	}
 	h.inOrder = true
 	h.drain()
+	h.giveUpAwaited()
 	h.mendPool()
 	for _, m := range h.machines {
 		h.endMigration(m)

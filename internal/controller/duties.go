@@ -41,6 +41,9 @@ func (c *Controller) runReconcilers(ctx context.Context) {
 			gc.Run(ctx, c.Cluster, conf.Identities(), surveyor, holder, c.metrics, caches, log)
 		},
 		"pins":       func(log *slog.Logger) { pins.Run(ctx, c.Cluster, caches, log) },
+		"awaited":    func(log *slog.Logger) { pins.RunAwaited(ctx, c.Cluster, surveyor, caches, log) },
+		"backups":    func(log *slog.Logger) { gc.CopyAddressesForBackups(ctx, c.Cluster, caches, log) },
+		"erased":     func(log *slog.Logger) { gc.RestoreErasedStatuses(ctx, c.Cluster, caches, log) },
 		"ipamclaims": func(log *slog.Logger) { holder.Run(ctx, log) },
 		"finalizers": func(log *slog.Logger) { gc.RemoveEndpointFinalizers(ctx, c.Cluster, caches, log) },
 		"fence":      func(log *slog.Logger) { fence.Run(ctx, c.Cluster, conf.HoldDown.Duration, c.metrics, caches, log) },

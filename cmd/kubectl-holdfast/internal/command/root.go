@@ -97,7 +97,7 @@ func newRootCommand(version string, streams genericiooptions.IOStreams) *cobra.C
 	s.addConnectionFlags(root)
 	root.AddCommand(
 		s.newShowAddressesCommand(), s.newFreeAddressesCommand(), s.newPoolPartsCommand(), s.newExplainPoolChoiceCommand(),
-		s.newCheckCommand(), s.newReleaseAddressCommand(), s.newBugReportCommand(version),
+		s.newCheckCommand(), s.newReleaseAddressCommand(), s.newExportCommand(), s.newBugReportCommand(version),
 	)
 	return root
 }
