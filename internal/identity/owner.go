@@ -15,10 +15,10 @@ import (
 func TopOwner(pod *corev1.Pod) (kind, name string) {
 	owner := metav1.GetControllerOf(pod)
 	if owner == nil {
-		return "Pod", pod.Name
+		return OwnerKindOfBarePod, pod.Name
 	}
 	if max(len(owner.Kind), len(owner.Name)) > maxOwnerFieldLength {
-		return "Pod", pod.Name // No real owner has such a long kind or name.
+		return OwnerKindOfBarePod, pod.Name // No real owner has such a long kind or name.
 	}
 	hash := pod.Labels[appsv1.DefaultDeploymentUniqueLabelKey]
 	if deployment, ok := strings.CutSuffix(owner.Name, "-"+hash); ok && owner.Kind == "ReplicaSet" && hash != "" {

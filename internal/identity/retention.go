@@ -30,6 +30,9 @@ type RetentionPolicy struct {
 	WhenScaled bool
 	// WhenDeleted keeps the addresses of all pods after the StatefulSet is deleted.
 	WhenDeleted bool
+	// WhenOrphaned keeps the addresses of all pods for [OrphanRetentionPeriod]. No annotation sets it: it is set
+	// for a StatefulSet that is deleted with --cascade=orphan.
+	WhenOrphaned bool
 }
 
 // ParseRetention parses the value of [RetentionAnnotation]. The error names all unknown keys and values in

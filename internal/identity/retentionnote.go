@@ -26,7 +26,8 @@ type StatefulSetRetention struct {
 // settings apply.
 //
 // Kubernetes keeps the volumes of a StatefulSet that is deleted with --cascade=orphan, regardless of
-// whenDeleted. In the same way, such a deletion keeps the addresses that whenScaled retains.
+// whenDeleted. In the same way, such a deletion keeps the addresses that whenScaled retains. It keeps all other
+// addresses for a limited time (orphan.go).
 func RetentionOf(set *appsv1.StatefulSet) StatefulSetRetention {
 	s := StatefulSetRetention{UID: string(set.UID)}
 	if text, ok := set.Annotations[RetentionAnnotation]; ok {
@@ -34,6 +35,7 @@ func RetentionOf(set *appsv1.StatefulSet) StatefulSetRetention {
 	}
 	if slices.Contains(set.Finalizers, metav1.FinalizerOrphanDependents) {
 		s.WhenDeleted = s.WhenDeleted || s.WhenScaled
+		s.WhenOrphaned = set.DeletionTimestamp != nil
 	}
 	return s
 }
@@ -49,10 +51,10 @@ func (s StatefulSetRetention) AfterStatefulSetDeletion() StatefulSetRetention {
 // StatefulSet. It is stored in annotations of each pod's SpiderEndpoint.
 type EndpointRetentionAnnotations struct {
 	// After is the UID of the StatefulSet, if the addresses are to be kept after its deletion. It is empty if
-	// they are released when the StatefulSet is deleted.
+	// they are released when the StatefulSet is deleted, and [AfterOrphaning] if they are kept for a limited time.
 	After string
 	// Since is the time since which the addresses have been retained although no StatefulSet wants the pod.
-	// It is empty while the pod is wanted, and is informational only.
+	// It is empty while the pod is wanted. The time limit for orphaned pods counts from it.
 	Since string
 }
 
@@ -68,10 +70,13 @@ func RetentionAnnotationsOf(endpoint metav1.Object) EndpointRetentionAnnotations
 // That UID may belong to an earlier StatefulSet of the same name. The current StatefulSet has then never had
 // this pod, so the pod does not count as scaled down.
 func (s StatefulSetRetention) KeepsRemovedPodAddresses(after string) bool {
+	if s.WhenOrphaned {
+		return true
+	}
 	if s.UID == "" {
 		return after != ""
 	}
-	keptFromEarlierSet := s.WhenDeleted && after != "" && after != s.UID
+	keptFromEarlierSet := s.WhenDeleted && after != "" && after != AfterOrphaning && after != s.UID
 	return s.WhenScaled || keptFromEarlierSet
 }
 
@@ -81,10 +86,16 @@ func (s StatefulSetRetention) KeepsRemovedPodAddresses(after string) bool {
 func (s StatefulSetRetention) DesiredAnnotations(was EndpointRetentionAnnotations, wanted bool, now time.Time) EndpointRetentionAnnotations {
 	next := was
 	switch {
-	case s.UID == "":
+	case s.UID == "" && was.hasOrphanRetentionExpired(now):
+		next.After = ""
+	case s.UID == "" && was != (EndpointRetentionAnnotations{}):
+	case s.WhenOrphaned && !s.WhenDeleted:
+		next.After = AfterOrphaning
 	case !s.WhenDeleted:
 		next.After = ""
-	case wanted || was.After == "":
+	case was.After == AfterOrphaning && !wanted && !s.WhenScaled:
+		next.After = "" // The StatefulSet has returned with fewer replicas.
+	case wanted || was.After == "" || was.After == AfterOrphaning:
 		next.After = s.UID
 	}
 	switch {

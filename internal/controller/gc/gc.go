@@ -108,6 +108,7 @@ func Run(ctx context.Context, c *cluster.Client, owners identity.AddressKeepingR
 	if !watch.WaitForCacheSync(ctx, r.Blocks, r.Endpoints, r.StatefulSets) {
 		return
 	}
+	r.rememberMissedOrphanings()
 	if err := r.addEventHandlers(); err != nil {
 		log.Error("cannot begin", "err", err)
 		return

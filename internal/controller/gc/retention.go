@@ -25,7 +25,8 @@ import (
 // StatefulSet's policy, or the copy once the StatefulSet is deleted.
 //
 // If a StatefulSet is deleted before any controller has seen its policy, the policy has no effect. A
-// StatefulSet without a policy costs no request.
+// StatefulSet without a policy costs no request, unless it orphans its pods. The retention of orphaned pods expires
+// at a resync of their endpoints.
 
 // retentionAnnotationUpdate holds the current and the desired retention note of a SpiderEndpoint. The note is
 // a copy of a StatefulSet's policy for retaining addresses, stored in annotations.
@@ -36,7 +37,9 @@ type retentionAnnotationUpdate struct {
 
 func planRetentionAnnotationUpdate(e *holder.Endpoint, ordinal int32, set StatefulSet) retentionAnnotationUpdate {
 	is := identity.RetentionAnnotationsOf(e)
-	return retentionAnnotationUpdate{e, is, set.Retention.DesiredAnnotations(is, set.Wants(ordinal), time.Now())}
+	known := is
+	known.After = e.Record.RetainedAfter // This value includes an orphaning that only the agent has recorded.
+	return retentionAnnotationUpdate{e, is, set.Retention.DesiredAnnotations(known, set.Wants(ordinal), time.Now())}
 }
 
 // isStatefulSetEndpoint reports whether an endpoint may belong to a StatefulSet: it outlives its pod and has
@@ -76,7 +79,9 @@ func (r *reconciler) enqueueRetentionPolicy(was, is *appsv1.StatefulSet) {
 	if was != nil {
 		before = was.Annotations[identity.RetentionAnnotation]
 	}
-	if text == "" && before == "" {
+	// A new StatefulSet may find the endpoints of orphaned pods.
+	isNewOrDeleted := was == nil || was.UID != is.UID || is.DeletionTimestamp != nil
+	if text == "" && before == "" && !isNewOrDeleted {
 		return
 	}
 	key := is.Namespace + "/" + is.Name
@@ -135,7 +140,7 @@ func (r *reconciler) copyRetentionPolicyToEndpoints(ctx context.Context, key str
 	}
 	was, ok := r.deletedSets.get(key)
 	_, exists := r.StatefulSets.Get(key)
-	if ok && !exists && !was.WhenDeleted && len(r.Blocks.By(reconcile.IndexBlocksByStatefulSet, key)) > 0 {
+	if ok && !exists && !was.WhenDeleted && !was.WhenOrphaned && len(r.Blocks.By(reconcile.IndexBlocksByStatefulSet, key)) > 0 {
 		return true, nil
 	}
 	r.deletedSets.drop(key)

@@ -60,7 +60,7 @@ func FromSpiderEndpoint(stored *v2beta1.SpiderEndpoint) (lease.Endpoint, error) 
 		OwnerKind: stored.Status.OwnerControllerType,
 		OwnerName: stored.Status.OwnerControllerName,
 
-		RetainedAfter: identity.RetentionAnnotationsOf(stored).After,
+		RetainedAfter: identity.RetainedAfter(stored, stored.Status.OwnerControllerType),
 	}
 	e.Sticky, e.EndsWith = decodeOwners(stored.OwnerReferences)
 	for i, ifc := range stored.Status.Current.IPs {
