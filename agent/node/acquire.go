@@ -28,9 +28,10 @@ const (
 
 // acquireAddressesAfterSurvey calls [Agent.acquireAddresses]. If necessary, it waits for the survey of a new
 // pool: the search for pods that already use the pool's addresses.
-func (a *Agent) acquireAddressesAfterSurvey(ctx context.Context, r lease.Request, selected selection.SelectedPools) (entries []lease.Entry, err error) {
+func (a *Agent) acquireAddressesAfterSurvey(ctx context.Context, r lease.Request, selected selection.SelectedPools,
+	mayFallBack bool) (entries []lease.Entry, err error) {
 	err = a.surveys.retryAfterSurvey(ctx, &r, selected, func() (err error) {
-		entries, err = a.acquireAddresses(ctx, r)
+		entries, err = a.acquireAddresses(ctx, r, mayFallBack)
 		return err
 	})
 	return entries, err
@@ -39,13 +40,17 @@ func (a *Agent) acquireAddressesAfterSurvey(ctx context.Context, r lease.Request
 // acquireAddresses gets addresses for a pod's interface from this node's leases. If the pools are exhausted,
 // it waits for other nodes to yield the leases that they do not need. It retries as soon as an address is
 // freed on this node, and otherwise after a pause. It also waits for a static address that is taken, unless
-// an external host uses that address.
-func (a *Agent) acquireAddresses(ctx context.Context, r lease.Request) ([]lease.Entry, error) {
+// an external host uses that address. mayFallBack is set if the pod can start with its old addresses instead. The
+// wait is shorter then, and no retained address is given up for the pod.
+func (a *Agent) acquireAddresses(ctx context.Context, r lease.Request, mayFallBack bool) ([]lease.Entry, error) {
 	defer a.demand.markPodWaiting(r.Owner.PodUID, r.Families)()
 	pauses := backoff.NewExponentialBackOff(backoff.WithInitialInterval(firstAcquirePause),
 		backoff.WithMaxInterval(maxAcquirePause), backoff.WithMaxElapsedTime(freeAddressWaitTimeout))
 	if len(r.Chosen) > 0 {
 		pauses.MaxElapsedTime = staticAddressWaitTimeout
+	}
+	if mayFallBack {
+		pauses.MaxElapsedTime = replacementWaitTimeout
 	}
 	queued, searched := false, false
 	for {
@@ -73,10 +78,11 @@ func (a *Agent) acquireAddresses(ctx context.Context, r lease.Request) ([]lease.
 		if exhausted != nil && a.demand.markPoolsExhausted(pools) {
 			a.leaseLoop.triggerReconcile()
 		}
-		if exhausted != nil {
+		mayEvict := exhausted != nil && !mayFallBack
+		if mayEvict {
 			a.evictLongestRetainedAddress(&r, pools)
 		}
-		if exhausted != nil && !searched {
+		if mayEvict && !searched {
 			searched = true
 			a.inheritAddressOfEarlierNode(ctx, &r, pools)
 		}

@@ -47,11 +47,12 @@ func (a *Agent) handleCNIAdd(ctx context.Context, q *cni.AddRequest) (*cni.AddRe
 		if err != nil {
 			return nil, err
 		}
-		entries, err = a.assign(ctx, q, withAddressOwnerFromPod(r, pod), &in)
+		entries, err = a.assignOrRenumber(ctx, q, withAddressOwnerFromPod(r, pod), &in)
 		a.ipamClaims.recordAddResult(pod, q.Interface, err)
 		if err != nil {
 			return nil, err
 		}
+		a.warnIfKeptAddressesReserved(pod.Object, entries)
 	}
 	a.endpoints.EnqueueStartingPod(q.Pod.Namespace, q.Pod.Name)
 	a.network.AfterCNIAdd(q)
@@ -114,7 +115,7 @@ func (a *Agent) getPodAllowedNewAddresses(ctx context.Context, q *cni.AddRequest
 
 // assign selects pools for an interface of a pod and gets addresses from them, waiting for free ones if
 // necessary.
-func (a *Agent) assign(ctx context.Context, q *cni.AddRequest, r lease.Request, in *selection.Input) ([]lease.Entry, error) {
+func (a *Agent) assign(ctx context.Context, q *cni.AddRequest, r lease.Request, in *selection.Input, attempt renumberAttempt) ([]lease.Entry, error) {
 	outcome := assignmentOutcome{pod: in.Pod, lostByMove: lossReasonByAddress{}}
 	r.Fits = a.addressFitsThisNodeFunc(in, outcome.lostByMove)
 	setStaticAddresses(&r, in)
@@ -125,12 +126,16 @@ func (a *Agent) assign(ctx context.Context, q *cni.AddRequest, r lease.Request, 
 	if err := a.refuseGuestWithUnknownAddress(ctx, q, in.Decoded, &selected); err != nil {
 		return nil, cmp.Or(poolsErr, err)
 	}
+	if poolsErr != nil && attempt.mayFallBack() {
+		return nil, poolsErr
+	}
+	attempt.applyTo(&r)
 	if poolsErr != nil {
 		return a.resumeAddressesWithoutPools(ctx, r, poolsErr)
 	}
 
 	entries, err := a.acquireEarlierAddresses(ctx, r, in.Pod, func(r lease.Request) ([]lease.Entry, error) {
-		return a.acquireAddressesAfterSurvey(ctx, r, selected)
+		return a.acquireAddressesAfterSurvey(ctx, r, selected, attempt.mayFallBack())
 	})
 	if err != nil {
 		return nil, a.explainAssignmentFailure(ctx, err, in.Decoded, selected)

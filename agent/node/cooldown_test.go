@@ -81,7 +81,7 @@ func TestWaitingPodGetsTheAddressAsSoonAsTheSandboxIsGone(t *testing.T) {
 		entries, _ := l.acquireAddresses(ctx, lease.Request{
 			Owner: lease.Owner{PodUID: string(next.UID), Interface: "eth0"}, Container: "next", Namespace: next.Namespace, Pod: next.Name,
 			Families: [][]lease.Pool{{p}},
-		})
+		}, false)
 		got <- entries
 	}()
 	eventually(t, func() bool { return l.demand.countWaitingPods(p.Name) == 1 }, "the pod waits")

@@ -12,6 +12,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/identity"
 	"github.com/holdfast-ipam/holdfast/internal/kube"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
+	"github.com/holdfast-ipam/holdfast/internal/renumber"
 	"github.com/holdfast-ipam/holdfast/internal/selection"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
@@ -88,6 +89,7 @@ func (s *assignmentOutcome) ignoredStaticAddressWarnings() (warnings []podWarnin
 // longer requests.
 func (s *assignmentOutcome) ignoredPoolChangeWarnings(poolOf func(netip.Addr, string) string) []podWarning {
 	var texts []string
+	var kept []netip.Addr
 	for i := range s.addresses {
 		e := &s.addresses[i]
 		stored, err := cluster.DecodeAddressConfig(e.Detail)
@@ -95,15 +97,15 @@ func (s *assignmentOutcome) ignoredPoolChangeWarnings(poolOf func(netip.Addr, st
 			continue
 		}
 		if pool := poolOf(e.Addr, stored.Pool); !s.podRequestAllowsPool(pool, e.Addr.Is4()) {
-			texts = append(texts, fmt.Sprintf("%s of pool %s", e.Addr, pool))
+			texts, kept = append(texts, fmt.Sprintf("%s of pool %s", e.Addr, pool)), append(kept, e.Addr)
 		}
 	}
 	if len(texts) == 0 {
 		return nil
 	}
 	return []podWarning{{"AddressKept", fmt.Sprintf(
-		"%s keeps %s, although %s names other pools by now: to get an address of these, scale its StatefulSet to 0 and up again, or set ipam.statefulSetPoolChange=switch",
-		s.addresses[0].Owner.Interface, strings.Join(texts, " and "), s.selected.From)}}
+		"%s keeps %s, although %s names other pools by now: for an address of these at the next restart, run: %s",
+		s.addresses[0].Owner.Interface, strings.Join(texts, " and "), s.selected.From, renumber.Command(s.pod.Namespace, kept...))}}
 }
 
 // podRequestAllowsPool reports whether an address of the pool agrees with the pod's request. It does if the
@@ -147,6 +149,21 @@ func (a *Agent) recordPodWarningEvents(s *assignmentOutcome) {
 	about := kube.PodReference(s.pod.Namespace, s.pod.Name, s.pod.UID)
 	for _, n := range s.podWarnings(a.config.Identities(), poolOf) {
 		a.Events.Event(about, corev1.EventTypeWarning, n.reason, n.text)
+	}
+}
+
+// warnIfKeptAddressesReserved records an event for each pinned address that a pod gets again although a
+// SpiderReservedIP contains it.
+func (a *Agent) warnIfKeptAddressesReserved(pod *corev1.Pod, entries []lease.Entry) {
+	for _, e := range entries {
+		if !e.Sticky {
+			return
+		}
+		if name, ok := a.pools.findReservation(e.Addr); ok {
+			a.Events.Eventf(kube.PodReference(pod.Namespace, pod.Name, pod.UID), corev1.EventTypeWarning, "AddressReserved",
+				"%s keeps %s, although SpiderReservedIP %s reserves it: for another address at the next restart, run: %s",
+				e.Owner.Interface, e.Addr, name, renumber.Command(pod.Namespace, e.Addr))
+		}
 	}
 }
 

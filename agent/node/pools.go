@@ -18,6 +18,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/crds/holdfast/v1alpha1"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/kube/watch"
+	"github.com/holdfast-ipam/holdfast/internal/renumber"
 )
 
 // poolCache caches the SpiderIPPools and SpiderReservedIPs, and computes which
@@ -61,7 +62,9 @@ func newPoolCache(clients *crds.Clients, node func() *corev1.Node) *poolCache {
 // caches every pool, and there may be thousands.
 func dropUnusedPoolFields(pool *v2beta1.SpiderIPPool) {
 	pool.TypeMeta = metav1.TypeMeta{}
-	maps.DeleteFunc(pool.Annotations, func(key, _ string) bool { return key != v1alpha1.RoutedAnnotation })
+	maps.DeleteFunc(pool.Annotations, func(key, _ string) bool {
+		return key != v1alpha1.RoutedAnnotation && !strings.HasPrefix(key, renumber.AnnotationPrefix)
+	})
 	pool.Labels, pool.Finalizers, pool.OwnerReferences = nil, nil, nil
 	status := v2beta1.IPPoolStatus{AllocatedIPCount: pool.Status.AllocatedIPCount}
 	for _, of := range []string{v2beta1.ConditionScarce, v2beta1.ConditionSurveyed, v2beta1.ConditionPartsShared} {
@@ -85,7 +88,7 @@ func poolIndexers() cache.TypedIndexers[*v2beta1.SpiderIPPool] {
 			return []string{"true"}, nil
 		}
 		return nil, nil
-	}}
+	}, renumberedNameIndex: renumberedNames}
 }
 
 // Default returns the pools with spec.default, in any order.
@@ -172,6 +175,21 @@ func (p *poolCache) refreshReservedAddresses() error {
 	}
 	p.excluded, p.excludedVersions = excluded, at
 	return nil
+}
+
+// findReservation returns the name of a SpiderReservedIP that contains the address.
+func (p *poolCache) findReservation(addr netip.Addr) (name string, ok bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.refreshReservedAddresses() != nil || !p.excluded.Contains(addr) {
+		return "", false
+	}
+	for _, r := range p.reservedIPs.All() {
+		if set, err := r.Spec.Addresses(); err == nil && r.DeletionTimestamp == nil && set.Contains(addr) {
+			return r.Name, true
+		}
+	}
+	return "", false
 }
 
 // forgetParsedPool drops the parsed ranges of a pool that is not in use any more.

@@ -76,6 +76,9 @@ type Input struct {
 	Master *ParentInterface
 	// InstallNamespace is the default namespace for the network names in a pool's spec.multusName.
 	InstallNamespace string
+
+	// overrideIPv4 and overrideIPv6 are the pools of [Input.OverridePool].
+	overrideIPv4, overrideIPv6 string
 }
 
 // SelectedPools is the result of [Select]. It lists the pools of each IP version in the order in which to try
@@ -119,6 +122,7 @@ func Select(in Input) (SelectedPools, error) {
 	if err != nil && !canProceedWithoutNamedPool(err, choices) {
 		return SelectedPools{}, err
 	}
+	named = in.applyPoolOverrides(named)
 	s := SelectedPools{
 		Chosen: choices, CleanGateway: named.cleanGateway, Routes: slices.Clone(routes.value), From: named.source, Default: named.areDefaults, Last: in.isLastInterface(),
 	}

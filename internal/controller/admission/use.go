@@ -21,6 +21,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/holder"
 	"github.com/holdfast-ipam/holdfast/internal/kube"
 	"github.com/holdfast-ipam/holdfast/internal/kube/ipblock"
+	"github.com/holdfast-ipam/holdfast/internal/renumber"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
@@ -208,8 +209,19 @@ func removedAddressInUseErrors(pool *v2beta1.SpiderIPPool, users holderByAddress
 		at = field.NewPath("spec", "excludeIPs")
 	}
 	return field.ErrorList{field.Forbidden(at, fmt.Sprintf(
-		"pool %q would lose addresses in use: %s: keep them, or delete these pods (scale their StatefulSets down) first; spec.disable stops further assignments",
-		pool.Name, formatHolders(users)))}
+		"pool %q would lose addresses in use: %s: keep them, or delete these pods first%s; spec.disable stops further assignments",
+		pool.Name, formatHolders(users), adviseRenumbering(users)))}
+}
+
+// adviseRenumbering names the command that replaces the first few addresses that outlive their pods. It returns
+// "" if there are none.
+func adviseRenumbering(users holderByAddress) string {
+	kept := slices.DeleteFunc(slices.SortedFunc(maps.Keys(users), netip.Addr.Compare), func(a netip.Addr) bool { return !users[a].Holder.OutlivesPod() })
+	if len(kept) == 0 {
+		return ""
+	}
+	return " (a pod that keeps its address gets another one at its restart after: " +
+		renumber.Command(users[kept[0]].Holder.Namespace, kept[:min(len(kept), maxNamesPerMessage)]...) + ")"
 }
 
 // formatHolders formats the first few addresses, each with its holder, for a message.

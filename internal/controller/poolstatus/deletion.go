@@ -71,7 +71,7 @@ func (r *reconciler) reconcileDeletion(ctx context.Context, pool *v2beta1.Spider
 		if deleted, err := r.isCRDDeleted(ctx); err != nil || !deleted {
 			r.lastingEvents.setEvents(topic, lastingEvent{*poolReference(pool), corev1.EventTypeWarning, "DeletionWaits", fmt.Sprintf(
 				"the pool is deleted, and stays while its addresses are in use or retained (kubectl holdfast show pool/%[1]s). New pods get none, "+
-					"also if the pool is applied again. To take the deletion back: kubectl annotate spiderippool %[1]s %[2]s=true. "+
+					"also if the pool is applied again. To move kept addresses to another pool: kubectl holdfast renumber pool/%[1]s --pool OTHER. To take the deletion back: kubectl annotate spiderippool %[1]s %[2]s=true. "+
 					"To complete it at once, annotate the pool with %[3]s=true", pool.Name, admission.AnnotationKeepPool, admission.AnnotationDeleteInUse)})
 			r.queue.AddAfter(pool.Name, deletedPoolPollInterval)
 			return true, err

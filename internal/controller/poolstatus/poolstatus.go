@@ -74,6 +74,7 @@ func allocatedIPsByteLimit(agents int) int {
 // affected pools. Reconciling a pool reads only that pool's SpiderEndpoints and IPBlocks.
 type reconciler struct {
 	*reconcile.Caches
+	cluster     *cluster.Client
 	kube        *kube.Clients
 	kinds       *crds.Clients
 	settings    Settings
@@ -144,6 +145,7 @@ func Run(ctx context.Context, c *cluster.Client, settings Settings, metrics *met
 	kinds := c.Kinds()
 	r := &reconciler{
 		Caches:      caches,
+		cluster:     c,
 		kube:        c.Kube(),
 		kinds:       kinds,
 		settings:    settings,
@@ -312,7 +314,8 @@ func (r *reconciler) reconcile(ctx context.Context, name string) (again bool, er
 		pool, finalizerErr = r.addFinalizerIfUsed(ctx, pool)
 		err = errors.Join(err, finalizerErr)
 	}
-	return false, errors.Join(err, r.updateStatus(ctx, pool))
+	pool, renumberErr := r.removeFinishedRenumberRequests(ctx, pool)
+	return false, errors.Join(err, renumberErr, r.updateStatus(ctx, pool))
 }
 
 // surveyExistingPodAddresses runs a pool's survey: the search for addresses of the pool that pods already

@@ -1,6 +1,7 @@
 package command
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 
@@ -8,6 +9,7 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/inventory"
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/reader"
+	"github.com/holdfast-ipam/holdfast/internal/renumber"
 )
 
 func (s *cliSession) newReleaseAddressCommand() *cobra.Command {
@@ -67,10 +69,11 @@ func releaseAddressUnlessNeeded(ctx context.Context, r *reader.Reader, records *
 		return "", fmt.Errorf("no pod and no node has it, so there is nothing to release")
 	case a.State == inventory.Reserved || a.State == inventory.UsedByNodeInterface:
 		return "", fmt.Errorf("%s keeps it from pods", a.KeptBy)
-	case a.Retained:
+	case a.Retained && a.State != inventory.AssignedToPod:
 		return "its StatefulSet had asked to keep it for " + a.Namespace + "/" + a.Pod, r.DeleteEndpoint(ctx, a.Namespace, a.Pod, dryRun)
 	case a.Wanted:
-		return "", fmt.Errorf("%s wants it", a.KeptBy)
+		return "", fmt.Errorf("%s wants it: to give its holder another address at the next restart, run: %s",
+			a.KeptBy, renumber.Command(cmp.Or(a.Namespace, "default"), a.Address))
 	case a.Node == "":
 		return "", fmt.Errorf("it is kept by %s, and no node leases it: the controller releases it when that is gone", a.KeptBy)
 	}

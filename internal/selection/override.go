@@ -1,0 +1,29 @@
+package selection
+
+import "net/netip"
+
+// overrideSource describes the place that names the pools of [Input.OverridePool].
+const overrideSource = "kubectl holdfast renumber --pool"
+
+// OverridePool makes [Select] use one pool for the IP version of an address, instead of the pools that are
+// named for the interface. The pool's own rules still apply. An empty name changes nothing.
+func (in *Input) OverridePool(replaced netip.Addr, pool string) {
+	switch {
+	case pool == "":
+	case replaced.Is4():
+		in.overrideIPv4 = pool
+	default:
+		in.overrideIPv6 = pool
+	}
+}
+
+// applyPoolOverrides puts the pools of [Input.OverridePool] in the place of the named pools.
+func (in *Input) applyPoolOverrides(named poolNameList) poolNameList {
+	if in.overrideIPv4 != "" {
+		named.ipv4, named.source = []string{in.overrideIPv4}, overrideSource
+	}
+	if in.overrideIPv6 != "" {
+		named.ipv6, named.source = []string{in.overrideIPv6}, overrideSource
+	}
+	return named
+}
