@@ -59,6 +59,7 @@ func (w *Writer) desiredEndpoint(old lease.Endpoint, pod *corev1.Pod, entries []
 		return next
 	}
 	next.EndsWith = w.Identities.IdentityOf(pod).EndsWith // The pod's owner may have changed.
+	noteOrphaningOrAdoption(&next, pod)
 	start := w.cniAddProgressOf(pod, entries)
 	var parked []lease.EndpointAddress
 	for _, a := range old.Addresses {
@@ -212,7 +213,7 @@ func networksOf(e *lease.Endpoint) (networks []string) {
 
 // samePodOwnerAndAddresses reports whether two endpoints show the same pod and owner with the same addresses.
 func samePodOwnerAndAddresses(x, y *lease.Endpoint) bool {
-	return x.PodUID == y.PodUID && x.Node == y.Node && x.Sticky == y.Sticky && x.EndsWith == y.EndsWith &&
+	return x.PodUID == y.PodUID && x.Node == y.Node && x.Sticky == y.Sticky && x.EndsWith == y.EndsWith && x.OwnerKind == y.OwnerKind &&
 		slices.Equal(sortedInterfaceAddresses(x), sortedInterfaceAddresses(y))
 }
 

@@ -97,7 +97,8 @@ func newRootCommand(version string, streams genericiooptions.IOStreams) *cobra.C
 	s.addConnectionFlags(root)
 	root.AddCommand(
 		s.newShowAddressesCommand(), s.newFreeAddressesCommand(), s.newPoolPartsCommand(), s.newExplainPoolChoiceCommand(),
-		s.newCheckCommand(), s.newReleaseAddressCommand(), s.newExportCommand(), s.newBugReportCommand(version),
+		s.newCheckCommand(), s.newReleaseAddressCommand(), s.newRenumberCommand(), s.newExportCommand(),
+		s.newBugReportCommand(version),
 	)
 	return root
 }

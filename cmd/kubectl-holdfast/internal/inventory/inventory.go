@@ -15,6 +15,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/holder"
 	"github.com/holdfast-ipam/holdfast/internal/identity"
+	"github.com/holdfast-ipam/holdfast/internal/renumber"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
@@ -83,6 +84,8 @@ type JournalEntry struct {
 type Records struct {
 	// Pools are the SpiderIPPools, and Reserved the SpiderReservedIPs.
 	Pools, Reserved []Pool
+	// Renumbering lists the requests of `kubectl holdfast renumber`.
+	Renumbering []renumber.Request
 	// Blocks holds the existing blocks by prefix. It is nil if they could not be read.
 	Blocks map[netip.Prefix]lease.Block
 	// Journals holds, by node name, the journals of the agents that answered.
@@ -138,6 +141,13 @@ func (v *indexedRecords) describeAddress(addr netip.Addr) AddressDescription {
 	unused := a.State == Free || a.State == HeldByNode
 	if by := namesOfPoolsOffering(v.Reserved, addr); len(by) > 0 && unused {
 		a.State, a.KeptBy = Reserved, "SpiderReservedIP "+by[0]
+	} else if len(by) > 0 && a.Wanted {
+		a.KeptBy += " (reserved by SpiderReservedIP " + by[0] + ")"
+	}
+	for _, r := range v.Renumbering {
+		if r.Address == addr && r.IsPending(&block) {
+			a.KeptBy += " (" + r.Describe() + ")"
+		}
 	}
 	return a
 }

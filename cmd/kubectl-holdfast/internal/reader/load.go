@@ -19,6 +19,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/holder"
 	"github.com/holdfast-ipam/holdfast/internal/identity"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
+	"github.com/holdfast-ipam/holdfast/internal/renumber"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
@@ -103,6 +104,7 @@ func (l *addressRecordsLoader) loadPools(ctx context.Context) error {
 	l.updateRecordsUnderLock(func(f *AddressRecords) {
 		f.Pools, l.rawPools = []inventory.Pool{}, pools.Items
 		for i := range pools.Items {
+			f.Renumbering = append(f.Renumbering, renumber.RequestsIn(&pools.Items[i])...)
 			// An invalid pool is skipped, because no pod gets an address from it.
 			if set, err := pools.Items[i].Spec.Addresses(); err == nil {
 				f.Pools = append(f.Pools, inventory.Pool{Name: pools.Items[i].Name, Addresses: set, Parts: pools.Items[i].Spec.PerNode})
