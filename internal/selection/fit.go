@@ -62,6 +62,9 @@ func IsForNamespace(pool *v2beta1.SpiderIPPool, name string, labels map[string]s
 }
 
 func (in *Input) missingNodeSubnetReason(pool *v2beta1.SpiderIPPool) string {
+	if in.Node == nil {
+		return ""
+	}
 	if _, err := pool.Spec.OnNode(in.Node.Labels); err != nil {
 		return fmt.Sprintf("has no part for node %s (spec.perNode): %v", in.Node.Name, err)
 	}
@@ -71,13 +74,22 @@ func (in *Input) missingNodeSubnetReason(pool *v2beta1.SpiderIPPool) string {
 // OutOfPart applies to a pool that is divided into one subnet per node (spec.perNode). It returns a reason
 // for refusing addr if addr lies outside this node's subnet, and otherwise an empty string.
 func (in *Input) OutOfPart(pool *v2beta1.SpiderIPPool, addr netip.Addr) string {
+	if in.Node == nil {
+		return ""
+	}
 	if part, err := pool.Spec.OnNode(in.Node.Labels); pool.Spec.PerNode != nil && err == nil && !part.Has(addr) {
 		return fmt.Sprintf("gives node %s the part %s (spec.perNode)", in.Node.Name, part.Subnet)
 	}
 	return ""
 }
 
+// nodeMismatchReason checks spec.nodeName and spec.nodeAffinity. If [Input.Node] is nil, no limit on nodes is
+// checked, here and in the other functions of this file. Package affinity expresses the same rules, and
+// those of spec.perNode, as terms for the scheduler.
 func (in *Input) nodeMismatchReason(pool *v2beta1.SpiderIPPool) string {
+	if in.Node == nil {
+		return ""
+	}
 	if len(pool.Spec.NodeName) > 0 {
 		return appendSpiderpoolWording(reasonIfNotListed("nodeName", pool.Spec.NodeName, "node", in.Node.Name), "unmatched Node name of IPPool "+pool.Name)
 	}

@@ -31,6 +31,8 @@ type multusNetwork struct {
 	Interface string `json:"interface"`
 	// IPs holds the static addresses that the pod requests, as a JSON list of strings.
 	IPs json.RawMessage `json:"ips"`
+	// CNIArgs holds the arguments that Multus passes to the plugins under the key args.cni.
+	CNIArgs json.RawMessage `json:"cni-args"`
 	// IPAMClaim is the name of an IPAMClaim in the pod's namespace.
 	IPAMClaim string `json:"ipam-claim-reference"`
 }
@@ -70,6 +72,18 @@ func (p *Pod) networkOfFirstInterface(clusterNetwork string) (string, error) {
 	}
 	defaultNamespace, _, _ := strings.Cut(cmp.Or(clusterNetwork, multusNamespace), "/")
 	return cmp.Or(networks[0].Namespace, defaultNamespace) + "/" + networks[0].Name, nil
+}
+
+// AddressesInCNIArgs returns the entries under the key "ips" of an interface's cni-args. They reach the agent
+// as static addresses in the runtime's request.
+func (p *Pod) AddressesInCNIArgs(ifname string) []string {
+	for _, n := range p.secondaryNetworks.value {
+		var args struct{ IPs []string }
+		if n.Interface == ifname && json.Unmarshal(n.CNIArgs, &args) == nil {
+			return args.IPs
+		}
+	}
+	return nil
 }
 
 // NetworkOrPoolAnnotationKey returns the key of the first annotation that the pod uses to request a Multus

@@ -1,0 +1,315 @@
+// Package affinity computes the node affinity that sends a new pod to the nodes where its addresses work. It is a
+// pure function of API objects, which the admission webhook and `kubectl holdfast why` share.
+//
+// Package selection selects the pools of each interface without regard to the node. The pod must then go to a
+// node of one of these pools, for each interface and IP version. It prefers the nodes where its kept addresses
+// work, or requires them if it says so in [ModeAnnotation] or runs a virtual machine.
+//
+// A pod's affinity cannot be changed later. So, apart from that requirement, the affinity never excludes a node
+// on which the agent would serve the pod, and whatever is unknown or invalid adds no term.
+package affinity
+
+import (
+	"cmp"
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/identity"
+	"github.com/holdfast-ipam/holdfast/internal/kube/ipamclaim"
+	"github.com/holdfast-ipam/holdfast/internal/selection"
+	"github.com/holdfast-ipam/holdfast/internal/why"
+)
+
+// ModeAnnotation is the pod annotation that says how the pod is tied to the nodes where its kept addresses work:
+// "preferred", which is the default, or "required". With "none", the pod gets no node affinity at all.
+const ModeAnnotation = "holdfast.dev/node-affinity"
+
+const (
+	modePreferred = "preferred"
+	modeRequired  = "required"
+	modeNone      = "none"
+)
+
+// These are the weights of the preferred terms. Kubernetes allows 1 to 100.
+const (
+	keptAddressWeight = 100
+	freeAddressWeight = 10
+)
+
+// maxInterfaces limits the work that one pod can cause. A pod with more interfaces gets no affinity.
+const maxInterfaces = 64
+
+// Settings holds the agents' settings that decide where a pod's addresses work.
+type Settings struct {
+	why.AgentSettings
+	Keeping identity.AddressKeepingRules
+}
+
+// Inputs holds the objects, other than the pod, that a pod's affinity depends on.
+type Inputs struct {
+	Settings  Settings
+	Pools     selection.Pools
+	Namespace *metav1.PartialObjectMetadata
+	// Networks holds the networks that [NetworkNames] lists. An absent network counts as unknown.
+	Networks map[string]Network
+	// Endpoint is the SpiderEndpoint of the pod's name or virtual machine, or nil.
+	Endpoint *v2beta1.SpiderEndpoint
+	// IPAMClaims holds the IPAMClaims that the pod refers to, by name.
+	IPAMClaims map[string]*ipamclaim.IPAMClaim
+}
+
+// Applies reports whether a pod may get an affinity. The pod must name a pool, a network or a static address,
+// and its node must be the scheduler's choice. The chart's match conditions test the same.
+func Applies(pod *corev1.Pod) bool {
+	namesSomething := selection.NetworkOrPoolAnnotationKey(pod) != "" || pod.Annotations[selection.AddressesAnnotation] != ""
+	ofDaemonSet := slices.ContainsFunc(pod.OwnerReferences, func(o metav1.OwnerReference) bool { return o.Kind == "DaemonSet" })
+	hasNode := pod.Spec.NodeName != "" || ofDaemonSet
+	return namesSomething && !hasNode && !pod.Spec.HostNetwork && pod.Annotations[ModeAnnotation] != modeNone
+}
+
+// LimitsNodes reports whether a pool's addresses work only on some nodes.
+func LimitsNodes(pool *v2beta1.SpiderIPPool) bool {
+	return len(pool.Spec.NodeName) > 0 || pool.Spec.NodeAffinity != nil || pool.Spec.PerNode != nil
+}
+
+// NetworkNames returns the namespace/name of each Multus network of a pod.
+func NetworkNames(pod *corev1.Pod, clusterNetwork string) (names []string) {
+	decoded := selection.DecodePod(pod, identity.AddressKeepingRules{})
+	for _, ifname := range interfaceNames(decoded) {
+		in := selection.Input{Pod: pod, Decoded: decoded, Interface: ifname, ClusterNetwork: clusterNetwork}
+		if name, err := in.Network(); err == nil && !slices.Contains(names, name) {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
+// interfaceNames returns the names of a pod's interfaces, or nil if they are too many or Multus would reject
+// the pod's annotation.
+func interfaceNames(pod *selection.Pod) []string {
+	if names, _ := pod.Interfaces(); len(names) <= maxInterfaces {
+		return names
+	}
+	return nil
+}
+
+// podInterface is one interface of a pod, with the pools and kept addresses that it may get.
+type podInterface struct {
+	// input has no node.
+	input   selection.Input
+	network Network
+	// selected is the zero value if no pool can be used, whatever the node is.
+	selected selection.SelectedPools
+	kept     []keptAddress
+	// switchesPools is set if the interface loses a kept address whose pool it no longer names.
+	switchesPools bool
+}
+
+// holdfastInterfaces returns the pod's interfaces that get their addresses from Holdfast.
+func (in *Inputs) holdfastInterfaces(pod *selection.Pod) []*podInterface {
+	var all []*podInterface
+	candidates := 0
+	for _, ifname := range interfaceNames(pod) {
+		i := in.newInterface(pod, ifname)
+		if all = append(all, i); !i.network.usesOtherIPAM() {
+			candidates++
+		}
+	}
+	distributeKeptAddresses(in.keptAddresses(pod), all)
+	namesPools := pod.Object.Annotations[selection.PoolAnnotation] != "" || pod.Object.Annotations[selection.PoolListAnnotation] != ""
+	annotated := pod.InterfacesWithAnnotatedPools()
+	return slices.DeleteFunc(all, func(i *podInterface) bool {
+		if i.network.IPAM != "" {
+			return i.network.usesOtherIPAM()
+		}
+		// The network's configuration is a file on the nodes, or does not exist yet. The interface counts if
+		// the pod's annotations or its endpoint show that it is meant to use pools.
+		isOnlyUserOfPools := namesPools && candidates == 1
+		hasStaticAddress := slices.ContainsFunc(i.selected.Chosen, func(s selection.StaticAddress) bool { return s.Binding })
+		return !isOnlyUserOfPools && !hasStaticAddress && !slices.Contains(annotated, i.input.Interface) && len(i.kept) == 0
+	})
+}
+
+// newInterface selects the pools of an interface as the agent would, but for any node.
+func (in *Inputs) newInterface(pod *selection.Pod, ifname string) *podInterface {
+	s := &in.Settings
+	i := &podInterface{switchesPools: s.PoolChange == "switch" && !pod.IsMigrationTarget, input: selection.Input{
+		Pod: pod.Object, Decoded: pod, Interface: ifname, Pools: in.Pools, Namespace: cmp.Or(in.Namespace, &metav1.PartialObjectMetadata{}),
+		EnableIPv4: s.EnableIPv4, EnableIPv6: s.EnableIPv6, ClusterNetwork: s.ClusterNetwork, InstallNamespace: s.InstallNamespace,
+	}}
+	if name, err := i.input.Network(); err == nil {
+		i.network = in.Networks[name]
+	}
+	i.input.DefaultIPv4, i.input.DefaultIPv6 = i.network.IPv4, i.network.IPv6
+	if i.input.Addresses = parseAddresses(pod.AddressesInCNIArgs(ifname)); len(i.input.Addresses) == 0 {
+		i.input.Addresses = parseAddresses(i.network.StaticAddresses)
+	}
+	if c := in.IPAMClaims[pod.IPAMClaims[ifname]]; c != nil && !knownAndDifferent(c.Spec.Network, i.network.ConfigName) {
+		i.input.IPAMClaim = selection.IPAMClaim{Name: c.Name, IPs: c.Status.IPs}
+	}
+	if i.input.CheckNetwork(s.SharedNamespaces) == nil {
+		i.selected, _ = selection.Select(i.input) // The agent reports the error in an event on the pod.
+	}
+	return i
+}
+
+// nodesOfPools returns the nodes on which the interface can get an address from one of the pools. The pools
+// have the same IP version.
+func (i *podInterface) nodesOfPools(pools []*v2beta1.SpiderIPPool) (nodes nodeSet) {
+	for _, pool := range pools {
+		var static netip.Addr
+		for _, s := range i.selected.Chosen {
+			if pool.Spec.Has(s.Addr) {
+				static = s.Addr
+			}
+		}
+		nodes = nodes.union(nodesOfPool(pool, static))
+	}
+	return nodes
+}
+
+// poolsByVersion returns the selected pools, one list for each IP version that has any.
+func (i *podInterface) poolsByVersion() [][]*v2beta1.SpiderIPPool {
+	return slices.DeleteFunc([][]*v2beta1.SpiderIPPool{i.selected.IPv4, i.selected.IPv6}, func(pools []*v2beta1.SpiderIPPool) bool { return len(pools) == 0 })
+}
+
+// servingNodes returns the nodes on which the agent would give the interface an address.
+func (i *podInterface) servingNodes() nodeSet {
+	nodes := allNodes()
+	for _, pools := range i.poolsByVersion() {
+		nodes = nodes.intersect(i.nodesOfPools(pools))
+	}
+	for _, k := range i.kept {
+		// The agent serves a kept address even where no named pool works. It checks the address's own pool
+		// only after a move, so a pod with a local volume can stay on a node that the pool has lost.
+		keptNodes, _ := i.nodesOfKeptAddress(k)
+		nodes = nodes.union(keptNodes).union(nodesNamed(k.previousNode))
+	}
+	return nodes
+}
+
+// Plan is the node affinity that a pod needs for its addresses. [Inputs.Plan] computes it.
+type Plan struct {
+	required  nodeSet
+	preferred []corev1.PreferredSchedulingTerm
+	// reasons has one sentence for each pool or address that contributes terms.
+	reasons []string
+	// Warnings says which limits the affinity leaves out, and which annotation is invalid.
+	Warnings []string
+}
+
+// Plan returns the node affinity that a pod needs for its addresses.
+func (in *Inputs) Plan(pod *corev1.Pod) *Plan {
+	p := &Plan{required: allNodes()}
+	if !Applies(pod) {
+		return p
+	}
+	mode := cmp.Or(pod.Annotations[ModeAnnotation], modePreferred)
+	if mode != modePreferred && mode != modeRequired {
+		p.warn("annotation %s is %.40q and has no effect: want %q, %q or %q", ModeAnnotation, mode, modePreferred, modeRequired, modeNone)
+	}
+	decoded := selection.DecodePod(pod, in.Settings.Keeping)
+	interfaces := in.holdfastInterfaces(decoded)
+	// Kept addresses come first, so that their requirement prevails over a contradicting one.
+	if decoded.Identity.IsVirtualMachine() || mode == modeRequired {
+		for _, i := range interfaces {
+			i.forEachKeptAddress(p.require)
+		}
+	}
+	for _, i := range interfaces {
+		if pools := slices.Concat(i.selected.IPv4, i.selected.IPv6); len(pools) > 0 {
+			p.require(i.servingNodes(), fmt.Sprintf("%s gets its address from %s", i.input.Interface, describePools(pools)))
+		}
+	}
+	for _, i := range interfaces {
+		i.forEachKeptAddress(func(nodes nodeSet, reason string) { p.prefer(nodes, keptAddressWeight, reason) })
+		p.preferFreeAddresses(i)
+	}
+	return p
+}
+
+// forEachKeptAddress calls use with the nodes of each kept address that still works on some node.
+func (i *podInterface) forEachKeptAddress(use func(nodes nodeSet, reason string)) {
+	for _, k := range i.kept {
+		if nodes, pool := i.nodesOfKeptAddress(k); len(nodes) > 0 {
+			use(nodes, fmt.Sprintf("%s keeps %s of pool %s", i.input.Interface, k.addr, pool))
+		}
+	}
+}
+
+// preferFreeAddresses prefers the nodes of the pools that are not exhausted, for each IP version in which the
+// interface needs a new address. That is never a requirement, because addresses become free again.
+func (p *Plan) preferFreeAddresses(i *podInterface) {
+	for _, pools := range i.poolsByVersion() {
+		free := slices.DeleteFunc(slices.Clone(pools), func(pool *v2beta1.SpiderIPPool) bool {
+			return meta.IsStatusConditionTrue(pool.Status.Conditions, v2beta1.ConditionExhausted)
+		})
+		mayLackAddress := len(free) < len(pools) || len(i.kept) > 0
+		if mayLackAddress && !i.keepsAddressOfVersion(pools[0].Spec.Family() == 6) {
+			p.prefer(i.nodesOfPools(free), freeAddressWeight, fmt.Sprintf("%s finds a free address in %s", i.input.Interface, describePools(free)))
+		}
+	}
+}
+
+// require narrows the pod's nodes, unless no node would be left. Such a pod is better off on some node, where
+// the agent names the cause and retries.
+func (p *Plan) require(nodes nodeSet, reason string) {
+	switch narrowed := p.required.intersect(nodes); {
+	case nodes.isAllNodes():
+	case nodes.isTooLarge() || narrowed.isTooLarge():
+		p.warn("%s, whose nodes need more than %d terms of node affinity: select them by a label, in spec.nodeAffinity", reason, maxTerms)
+	case len(narrowed) == 0:
+		p.warn("%s, and no node suits all pools of the pod: compare their spec.nodeName and spec.nodeAffinity", reason)
+	default:
+		p.required, p.reasons = narrowed, append(p.reasons, "required: "+reason)
+	}
+}
+
+// prefer adds a preference for the nodes, unless the pod can go to no other nodes anyway.
+func (p *Plan) prefer(nodes nodeSet, weight int32, reason string) {
+	if len(nodes) == 0 || len(p.preferred)+len(nodes) > maxTerms || p.required.isWithin(nodes) {
+		return
+	}
+	for _, t := range nodes {
+		preference := corev1.PreferredSchedulingTerm{Weight: weight, Preference: t.toSelectorTerm()}
+		if !slices.ContainsFunc(p.preferred, func(q corev1.PreferredSchedulingTerm) bool {
+			return describePreference(q) == describePreference(preference)
+		}) {
+			p.preferred = append(p.preferred, preference)
+		}
+	}
+	p.reasons = append(p.reasons, "preferred: "+reason)
+}
+
+func (p *Plan) warn(format string, args ...any) {
+	p.Warnings = append(p.Warnings, fmt.Sprintf(format, args...))
+}
+
+// describePools returns a text such as "pool a" or "pools a, b".
+func describePools(pools []*v2beta1.SpiderIPPool) string {
+	var names []string
+	for _, pool := range pools {
+		names = append(names, pool.Name)
+	}
+	if len(names) == 1 {
+		return "pool " + names[0]
+	}
+	return "pools " + abbreviateNames(names)
+}
+
+// abbreviateNames joins the first few names, and appends the count of the others.
+func abbreviateNames(names []string) string {
+	const shown = 5
+	text := strings.Join(names[:min(len(names), shown)], ", ")
+	if more := len(names) - shown; more > 0 {
+		text += fmt.Sprintf(" and %d more", more)
+	}
+	return text
+}
