@@ -78,6 +78,7 @@ func webhookClaims(t *testing.T, c *chart) {
 		}
 		ignore := new(admissionv1.Ignore)
 		equal(t, "failurePolicy", policies, map[string]*admissionv1.FailurePolicyType{
+			"mutating/affinity.holdfast.dev":              ignore,
 			"mutating/spiderippools.holdfast.dev":         ignore,
 			"mutating/spidermultusconfigs.holdfast.dev":   ignore,
 			"mutating/spiderreservedips.holdfast.dev":     ignore,
@@ -96,6 +97,11 @@ func webhookClaims(t *testing.T, c *chart) {
 				`{apiVersion: admissionregistration.k8s.io/v1, kind: `+kind+`, webhooks: [{clientConfig: {caBundle: eA==}}]}`))
 		}
 		absent(t, mentions(t, "tls.crt"), c.render(t), literal(t, `{apiVersion: v1, kind: Secret, data: {tls.crt: eA==}}`))
+	})
+	claim(t, "the node affinity of pods has a switch", func(t *testing.T) {
+		off := c.render(t, "spiderpoolController.podNodeAffinity.enabled=false")
+		absent(t, mentions(t, "affinity.holdfast.dev"), off, c.render(t, "spiderpoolController=null"))
+		absent(t, mentions(t, "podNodeAffinity: true"), off, c.render(t))
 	})
 	claim(t, "port 0 leaves nothing of it", func(t *testing.T) {
 		absent(t, mentions(t, "webhook"), c.render(t, "spiderpoolAgent.webhookPort=0"), c.render(t))

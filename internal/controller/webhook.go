@@ -11,10 +11,12 @@ import (
 	"time"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/affinity"
 	"github.com/holdfast-ipam/holdfast/internal/clock"
 	"github.com/holdfast-ipam/holdfast/internal/controller/admission"
 	"github.com/holdfast-ipam/holdfast/internal/controller/multus"
 	"github.com/holdfast-ipam/holdfast/internal/daemon"
+	"github.com/holdfast-ipam/holdfast/internal/why"
 )
 
 const (
@@ -50,8 +52,10 @@ func (c *Controller) Webhook(ctx context.Context) error {
 	defer keeping.Wait()
 	keeping.Go(func() { keeper.Informer.RunWithContext(ctx) })
 	keeping.Go(func() { c.warnAboutCertificateExpiry(ctx, keeper) })
+	affinityReader := c.newAffinityReader()
+	keeping.Go(func() { affinityReader.Run(ctx) })
 	for ctx.Err() == nil {
-		err := c.serveWebhook(ctx, keeper)
+		err := c.serveWebhook(ctx, keeper, affinityReader)
 		if err == nil {
 			continue
 		}
@@ -82,13 +86,26 @@ func checkCertificateExpiry(notAfter, now time.Time) error {
 	return nil
 }
 
-func (c *Controller) serveWebhook(ctx context.Context, keeper *admission.CertificateKeeper) error {
+// newAffinityReader returns the reader with which the webhook computes the node affinity of new pods.
+func (c *Controller) newAffinityReader() *admission.AffinityReader {
+	conf := &c.config
+	settings := affinity.Settings{Keeping: conf.Identities(), AgentSettings: why.AgentSettings{
+		EnableIPv4: conf.EnableIPv4, EnableIPv6: conf.EnableIPv6, PoolChange: conf.StatefulSetPoolChange,
+		ClusterNetwork: conf.ClusterNetwork, SharedNamespaces: conf.SharedNamespaces, InstallNamespace: c.Namespace,
+	}}
+	return admission.NewAffinityReader(c.Cluster, settings, func(smc *v2beta1.SpiderMultusConfig) (string, error) {
+		rendered, err := multus.Render(smc)
+		return rendered.Config, err
+	})
+}
+
+func (c *Controller) serveWebhook(ctx context.Context, keeper *admission.CertificateKeeper, affinityReader *admission.AffinityReader) error {
 	l, err := net.Listen("tcp", c.options.WebhookAddress)
 	if err != nil {
 		return fmt.Errorf("listen for the webhook: %w", err)
 	}
 	handler := admission.NewHandler(admission.Config{
-		CRDs: c.Kinds, Metadata: c.Metadata, Rules: c.admissionRules(), Log: c.Log,
+		CRDs: c.Kinds, Metadata: c.Metadata, Rules: c.admissionRules(), Affinity: affinityReader, Log: c.Log,
 		Render: func(smc *v2beta1.SpiderMultusConfig) error {
 			_, err := multus.Render(smc)
 			return err

@@ -15,6 +15,9 @@ failurePolicy is Ignore, and the timeout short, because
   pool loses. The controller sets the condition Conflicting of such a pool, and the
   defaults that the webhook would have set.
 
+The entry affinity.holdfast.dev gets the pods that name a pool, a network or a static address, and adds
+node affinity to them (package internal/affinity). A pod that it misses is scheduled without it.
+
 Of deletions, it is asked about those of pools, and refuses that of a pool that pods use.
 
 caBundle and the data of the Secret are absent here, because the job in
@@ -87,6 +90,36 @@ webhooks:
     failurePolicy: {{ $rule.policy }}
     timeoutSeconds: {{ $rule.seconds }}
   {{- end }}
+  {{- end }}
+  {{- if dig "podNodeAffinity" "enabled" true (include "holdfast.controller" . | fromJson) }}
+  {{- /* This entry comes last, so that it sees the networks of a group. It is never reinvoked, because a
+  controller that hangs would then delay a pod twice. */}}
+  - name: affinity.holdfast.dev
+    clientConfig: {service: {name: holdfast-webhook, namespace: {{ .Release.Namespace }}, path: /affinity, port: 443}}
+    rules:
+      - {apiGroups: [""], apiVersions: [v1], resources: [pods], operations: [CREATE, UPDATE], scope: "*"}
+    namespaceSelector:
+      matchExpressions:
+        - {key: kubernetes.io/metadata.name, operator: NotIn, values: [{{ .Release.Namespace | quote }}]}
+    matchConditions:
+      {{- /* A new pod that has the added affinity already is a copy. An update is sent only if it would
+      undo the added affinity, as `kubectl apply` of a bare pod does. */}}
+      - name: names-a-pool-or-network
+        expression: >-
+          request.operation == 'UPDATE'
+          ? oldObject.metadata.?annotations[?'holdfast.dev/added-affinity'].hasValue()
+          && object.spec.?affinity.?nodeAffinity.orValue(null) != oldObject.spec.?affinity.?nodeAffinity.orValue(null)
+          : object.metadata.?annotations[?'holdfast.dev/added-affinity'].hasValue()
+          || ['ipam.spidernet.io/ippool', 'ipam.spidernet.io/ippools', 'holdfast.dev/addresses', 'v1.multus-cni.io/default-network', 'k8s.v1.cni.cncf.io/networks']
+          .exists(key, object.metadata.?annotations[?key].orValue('') != '')
+          && object.metadata.?annotations[?'holdfast.dev/node-affinity'].orValue('') != 'none'
+          && object.spec.?nodeName.orValue('') == '' && !object.spec.?hostNetwork.orValue(false)
+          && !object.metadata.?ownerReferences.orValue([]).exists(owner, owner.kind == 'DaemonSet')
+    admissionReviewVersions: [v1]
+    sideEffects: None
+    failurePolicy: Ignore
+    reinvocationPolicy: Never
+    timeoutSeconds: 1
   {{- end }}
 ---
 apiVersion: admissionregistration.k8s.io/v1

@@ -1,7 +1,7 @@
 // Package admission is the admission webhook. It checks the rules that compare an object
 // with others, which a schema cannot do: pools that overlap, a pool that would lose an
 // address in use, a network whose name is taken. It also sets the defaults that follow
-// from other fields.
+// from other fields, and gives new pods the node affinity that package affinity computes (affinity.go).
 //
 // [ValidatePool], [AddressesRemovedFromPool], [ValidateReservedIP], [ValidateMultusConfig],
 // [PoolDefaultsPatch] and [ReservedIPDefaultsPatch] are pure functions of objects. The handler from

@@ -26,6 +26,7 @@ import (
 const (
 	PathMutate   = "/mutate"
 	PathValidate = "/validate"
+	PathAffinity = "/affinity"
 )
 
 const (
@@ -53,6 +54,8 @@ type Config struct {
 	// SharedNamespaces is a comma-separated list of the namespaces whose networks all pods may use. Empty
 	// means all namespaces.
 	SharedNamespaces string
+	// Affinity reads what decides the node affinity of new pods. If it is nil, [PathAffinity] is not served.
+	Affinity *AffinityReader
 	// Log records the admission requests that could not be answered. The log keys are kind, name and err.
 	Log *slog.Logger
 }
@@ -64,7 +67,7 @@ type Handler struct {
 	semaphore chan struct{}
 }
 
-// NewHandler returns the handler of [PathMutate] and [PathValidate]. A request that it
+// NewHandler returns the handler of [PathMutate], [PathValidate] and [PathAffinity]. A request that it
 // cannot answer, for example because a read fails, gets an HTTP error; then the failure
 // policy of the webhook configuration decides.
 func NewHandler(c Config) http.Handler {
@@ -72,15 +75,20 @@ func NewHandler(c Config) http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("POST "+PathMutate, h.serveReview(h.mutate))
 	mux.HandleFunc("POST "+PathValidate, h.serveReview(h.validate))
+	if c.Affinity != nil {
+		mux.HandleFunc("POST "+PathAffinity, h.serveAffinity())
+	}
 	return mux
 }
 
 // errNotAReview means that the HTTP body is not an AdmissionReview with a request.
 var errNotAReview = errors.New("want an AdmissionReview of admission.k8s.io/v1 with a request")
 
-// serveReview returns an HTTP handler that decodes an AdmissionReview, passes its request to decide, and
-// encodes the response.
-func (h *Handler) serveReview(decide func(context.Context, *admissionv1.AdmissionRequest) (*admissionv1.AdmissionResponse, error)) http.HandlerFunc {
+// decideFunc answers the request of an AdmissionReview.
+type decideFunc func(context.Context, *admissionv1.AdmissionRequest) (*admissionv1.AdmissionResponse, error)
+
+// serveReview returns an HTTP handler that answers a limited number of AdmissionReviews at once.
+func (h *Handler) serveReview(decide decideFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		select {
 		case h.semaphore <- struct{}{}:
@@ -88,24 +96,29 @@ func (h *Handler) serveReview(decide func(context.Context, *admissionv1.Admissio
 		case <-r.Context().Done():
 			return
 		}
-		review, err := decodeReview(http.MaxBytesReader(w, r.Body, maxRequestBodyBytes))
-		if err != nil {
-			http.Error(w, err.Error(), http.StatusBadRequest)
-			return
-		}
-		q := review.Request
-		response, err := decide(r.Context(), q)
-		if err != nil {
-			h.config.Log.Warn("an object was not judged", "kind", q.Kind.Kind, "name", q.Namespace+"/"+q.Name, "err", err)
-			http.Error(w, err.Error(), http.StatusInternalServerError)
-			return
-		}
-		response.UID = q.UID
-		w.Header().Set("Content-Type", "application/json")
-		err = json.NewEncoder(w).Encode(admissionv1.AdmissionReview{TypeMeta: review.TypeMeta, Response: response})
-		if err != nil {
-			h.config.Log.Debug("the API server went away", "err", err)
-		}
+		h.answerReview(w, r, decide)
+	}
+}
+
+// answerReview decodes an AdmissionReview, passes its request to decide, and encodes the response.
+func (h *Handler) answerReview(w http.ResponseWriter, r *http.Request, decide decideFunc) {
+	review, err := decodeReview(http.MaxBytesReader(w, r.Body, maxRequestBodyBytes))
+	if err != nil {
+		http.Error(w, err.Error(), http.StatusBadRequest)
+		return
+	}
+	q := review.Request
+	response, err := decide(r.Context(), q)
+	if err != nil {
+		h.config.Log.Warn("an object was not judged", "kind", q.Kind.Kind, "name", q.Namespace+"/"+q.Name, "err", err)
+		http.Error(w, err.Error(), http.StatusInternalServerError)
+		return
+	}
+	response.UID = q.UID
+	w.Header().Set("Content-Type", "application/json")
+	err = json.NewEncoder(w).Encode(admissionv1.AdmissionReview{TypeMeta: review.TypeMeta, Response: response})
+	if err != nil {
+		h.config.Log.Debug("the API server went away", "err", err)
 	}
 }
 

@@ -1,0 +1,117 @@
+package admission
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"time"
+
+	"golang.org/x/sync/semaphore"
+	admissionv1 "k8s.io/api/admission/v1"
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/equality"
+
+	"github.com/holdfast-ipam/holdfast/internal/affinity"
+)
+
+const (
+	// affinityTimeout is how long the webhook works on a pod. The API server waits for one second.
+	affinityTimeout = 900 * time.Millisecond
+	// Pods arrive in bursts, and a pod that has to queue gets no affinity. So the size of the concurrent requests
+	// is limited, and not their number. Each counts as at least minAffinityRequestBytes.
+	maxAffinityBytesInFlight = 32 << 20
+	minAffinityRequestBytes  = 64 << 10
+)
+
+// serveAffinity returns the HTTP handler of [PathAffinity].
+func (h *Handler) serveAffinity() http.HandlerFunc {
+	budget := semaphore.NewWeighted(maxAffinityBytesInFlight)
+	return func(w http.ResponseWriter, r *http.Request) {
+		size := min(max(r.ContentLength, minAffinityRequestBytes), maxRequestBodyBytes)
+		if r.ContentLength < 0 { // The length is unknown.
+			size = maxRequestBodyBytes
+		}
+		if budget.Acquire(r.Context(), size) != nil {
+			return
+		}
+		defer budget.Release(size)
+		h.answerReview(w, r, h.admitWithAffinity)
+	}
+}
+
+// admitWithAffinity adds node affinity to a new pod. It admits every pod: after any failure the pod stays as it
+// is, and its creator gets a warning.
+func (h *Handler) admitWithAffinity(ctx context.Context, q *admissionv1.AdmissionRequest) (*admissionv1.AdmissionResponse, error) {
+	ctx, cancel := context.WithTimeout(ctx, affinityTimeout)
+	defer cancel()
+	response, err := h.patchAffinity(ctx, q)
+	if err != nil {
+		h.config.Log.Warn("a pod gets no node affinity", "kind", q.Kind.Kind, "name", q.Namespace+"/"+q.Name, "err", err)
+		return &admissionv1.AdmissionResponse{Allowed: true, Warnings: []string{"the pod gets no node affinity for its addresses: " + err.Error()}}, nil
+	}
+	return response, nil
+}
+
+// patchAffinity returns the response with the patch for a pod. It turns a panic into an error.
+func (h *Handler) patchAffinity(ctx context.Context, q *admissionv1.AdmissionRequest) (response *admissionv1.AdmissionResponse, err error) {
+	defer func() {
+		if cause := recover(); cause != nil {
+			err = fmt.Errorf("panic: %v", cause)
+		}
+	}()
+	response = &admissionv1.AdmissionResponse{Allowed: true}
+	pod, err := decode[corev1.Pod](q.Object.Raw)
+	if err != nil {
+		return nil, err
+	}
+	changed := pod
+	switch {
+	case isPodCreation(q):
+		changed, response.Warnings, err = h.addAffinity(ctx, pod, q.Namespace)
+	case q.Operation == admissionv1.Update:
+		var stored *corev1.Pod
+		if stored, err = decode[corev1.Pod](q.OldObject.Raw); err == nil {
+			changed = affinity.KeepAdded(pod, stored)
+		}
+	}
+	if err != nil {
+		return nil, err
+	}
+	return responseWithPatch(response, affinityPatch(pod, changed))
+}
+
+// addAffinity returns a new pod with the node affinity for its addresses, in place of any that it has from the
+// pod that it is a copy of.
+func (h *Handler) addAffinity(ctx context.Context, pod *corev1.Pod, namespace string) (changed *corev1.Pod, warnings []string, err error) {
+	pod.Namespace = namespace
+	if pod.Name == "" { // The API server generates the name later. Only its form matters here.
+		const longestPrefix = 58
+		pod.Name = pod.GenerateName[:min(len(pod.GenerateName), longestPrefix)] + "xxxxx"
+	}
+	in, err := h.config.Affinity.readInputs(ctx, pod)
+	if err != nil {
+		return nil, nil, err
+	}
+	if _, isCopy := pod.Annotations[affinity.AddedAnnotation]; isCopy {
+		pod = affinity.WithoutAddedForPools(pod, in.Pools.List())
+	}
+	plan := in.Plan(pod)
+	changed = plan.AddTo(pod)
+	return changed, plan.Warnings, ctx.Err() // A plan that was finished too late has missed pools.
+}
+
+// affinityPatch returns the operations that give a pod the node affinity and the annotations of changed. They
+// leave the other kinds of affinity alone, which may have fields that this program does not know.
+func affinityPatch(pod, changed *corev1.Pod) (operations []Operation) {
+	if !equality.Semantic.DeepEqual(pod.Annotations, changed.Annotations) {
+		operations = append(operations, addOperation("/metadata/annotations", changed.Annotations))
+	}
+	nodes := affinity.NodeAffinityOf(changed)
+	switch {
+	case equality.Semantic.DeepEqual(affinity.NodeAffinityOf(pod), nodes):
+		return operations
+	case pod.Spec.Affinity == nil:
+		return append(operations, addOperation("/spec/affinity", corev1.Affinity{NodeAffinity: &nodes}))
+	}
+	return append(operations, addOperation("/spec/affinity/nodeAffinity", nodes))
+}

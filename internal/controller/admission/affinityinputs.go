@@ -1,0 +1,191 @@
+package admission
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+
+	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/util/validation"
+	apiwatch "k8s.io/apimachinery/pkg/watch"
+
+	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/affinity"
+	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
+	"github.com/holdfast-ipam/holdfast/internal/kube/ipamclaim"
+	"github.com/holdfast-ipam/holdfast/internal/kube/watch"
+	"github.com/holdfast-ipam/holdfast/internal/selection"
+)
+
+// AffinityReader reads the objects that decide a new pod's node affinity. It caches all pools, and the
+// namespaces and networks that pods have used recently. The caller must call [AffinityReader.Run].
+type AffinityReader struct {
+	client   *cluster.Client
+	settings affinity.Settings
+	// renderNetwork returns the CNI configuration that the controller renders from a SpiderMultusConfig.
+	renderNetwork func(*v2beta1.SpiderMultusConfig) (string, error)
+	pools         watch.Informer[*v2beta1.SpiderIPPool]
+	namespaces    watchedObjects[metav1.PartialObjectMetadata]
+	networks      watchedObjects[affinity.Network]
+	// watches passes the caches' background work to Run, which starts and ends it.
+	watches chan func(context.Context)
+}
+
+// NewAffinityReader returns a reader that has read nothing yet.
+func NewAffinityReader(client *cluster.Client, settings affinity.Settings, renderNetwork func(*v2beta1.SpiderMultusConfig) (string, error)) *AffinityReader {
+	r := &AffinityReader{client: client, settings: settings, renderNetwork: renderNetwork, watches: make(chan func(context.Context))}
+	r.pools = watch.New(client.Kinds().IPPools(), &v2beta1.SpiderIPPool{}, watch.Options[*v2beta1.SpiderIPPool]{Slim: func(p *v2beta1.SpiderIPPool) {
+		p.Annotations, p.Status = nil, v2beta1.IPPoolStatus{Conditions: p.Status.Conditions} // The other fields grow with the pods.
+	}})
+	r.namespaces.read, r.networks.read = r.readNamespace, r.readNetwork
+	r.namespaces.watch = func(ctx context.Context, _ string, o metav1.ListOptions) (apiwatch.Interface, error) {
+		return client.Kube().Namespaces().Watch(ctx, o)
+	}
+	r.networks.watch = func(ctx context.Context, namespace string, o metav1.ListOptions) (apiwatch.Interface, error) {
+		return client.Kube().Networks(namespace).Watch(ctx, o)
+	}
+	return r
+}
+
+// Run keeps the caches current until ctx ends.
+func (r *AffinityReader) Run(ctx context.Context) {
+	var running sync.WaitGroup
+	defer running.Wait()
+	running.Go(func() { r.pools.RunWithContext(ctx) })
+	for {
+		select {
+		case work := <-r.watches:
+			running.Go(func() { work(ctx) })
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// readInputs returns the objects that decide a pod's node affinity. While no pool limits its nodes, it reads
+// nothing but the pools.
+func (r *AffinityReader) readInputs(ctx context.Context, pod *corev1.Pod) (*affinity.Inputs, error) {
+	if !watch.WaitForCacheSync(ctx, r.pools) {
+		return nil, fmt.Errorf("list SpiderIPPools: %w", ctx.Err())
+	}
+	in := &affinity.Inputs{Settings: r.settings, Pools: cachedPools{r.pools, ctx.Done()}, Networks: map[string]affinity.Network{}}
+	if !affinity.Applies(pod) || !slices.ContainsFunc(r.pools.All(), affinity.LimitsNodes) {
+		return in, nil
+	}
+	var err error
+	if in.Namespace, err = r.namespaces.get(ctx, objectKey{name: pod.Namespace}, r.watches); err != nil {
+		return nil, fmt.Errorf("read namespace %s: %w", pod.Namespace, err)
+	}
+	for _, name := range affinity.NetworkNames(pod, r.settings.ClusterNetwork) {
+		if in.Networks[name], err = r.findNetwork(ctx, name); err != nil {
+			return nil, fmt.Errorf("read network %s: %w", name, err)
+		}
+	}
+	return in, r.readKeptAddresses(ctx, selection.DecodePod(pod, r.settings.Keeping), in)
+}
+
+// readKeptAddresses adds the pod's SpiderEndpoint and IPAMClaims to the inputs. Each of them serves only one pod,
+// so a cache would save no request.
+func (r *AffinityReader) readKeptAddresses(ctx context.Context, pod *selection.Pod, in *affinity.Inputs) error {
+	namespace := pod.Object.Namespace
+	if pod.Identity.Sticky && isObjectName(pod.Identity.Name) {
+		endpoint, err := r.client.Kinds().Endpoints(namespace).Get(ctx, pod.Identity.Name, metav1.GetOptions{})
+		if err == nil {
+			in.Endpoint = endpoint
+		} else if !apierrors.IsNotFound(err) {
+			return fmt.Errorf("read SpiderEndpoint %s: %w", pod.Identity.Name, err)
+		}
+	}
+	in.IPAMClaims = map[string]*ipamclaim.IPAMClaim{}
+	for _, name := range pod.IPAMClaims {
+		if !isObjectName(name) {
+			continue
+		}
+		var options metav1.ListOptions
+		SelectByObjectName(name)(&options) // The controller may list IPAMClaims, but not get them.
+		list, err := r.client.Kube().IPAMClaims(namespace).List(ctx, options)
+		if err == nil && len(list.Items) > 0 {
+			in.IPAMClaims[name] = &list.Items[0]
+		} else if err != nil && !apierrors.IsNotFound(err) {
+			return fmt.Errorf("read IPAMClaim %s: %w", name, err)
+		}
+	}
+	return nil
+}
+
+func isObjectName(name string) bool { return len(validation.IsDNS1123Subdomain(name)) == 0 }
+
+// findNetwork returns the network namespace/name, or the zero value if it does not exist. A network that is
+// applied together with its pods may not be rendered yet, so its SpiderMultusConfig counts too.
+func (r *AffinityReader) findNetwork(ctx context.Context, fullName string) (affinity.Network, error) {
+	namespace, name, _ := strings.Cut(fullName, "/")
+	if !isObjectName(namespace) || !isObjectName(name) {
+		return affinity.Network{}, nil
+	}
+	network, err := r.networks.get(ctx, objectKey{namespace, name}, r.watches)
+	if err != nil {
+		return affinity.Network{}, err
+	}
+	if network != nil {
+		return *network, nil
+	}
+	smc, err := r.client.Kinds().MultusConfigs(namespace).Get(ctx, name, metav1.GetOptions{})
+	if apierrors.IsNotFound(err) {
+		return affinity.Network{}, nil
+	}
+	if err != nil || smc.DefinitionName() != name {
+		return affinity.Network{}, err
+	}
+	config, _ := r.renderNetwork(smc) // The configuration of an invalid network is empty, and counts as unknown.
+	return affinity.ParseNetwork(fullName, config), nil
+}
+
+func (r *AffinityReader) readNetwork(ctx context.Context, namespace string, o metav1.ListOptions) (*affinity.Network, string, error) {
+	list, err := r.client.Kube().Networks(namespace).List(ctx, o)
+	if apierrors.IsNotFound(err) { // Multus is not installed.
+		return nil, "", nil
+	}
+	if err != nil || len(list.Items) == 0 {
+		return nil, "", err
+	}
+	return new(affinity.ParseNetwork(namespace+"/"+list.Items[0].Name, list.Items[0].Spec.Config)), list.ResourceVersion, nil
+}
+
+func (r *AffinityReader) readNamespace(ctx context.Context, _ string, o metav1.ListOptions) (*metav1.PartialObjectMetadata, string, error) {
+	list, err := r.client.Kube().Namespaces().List(ctx, o)
+	if err != nil || len(list.Items) == 0 {
+		return nil, "", err
+	}
+	stored := &list.Items[0]
+	return &metav1.PartialObjectMetadata{ObjectMeta: metav1.ObjectMeta{Labels: stored.Labels, Annotations: stored.Annotations}}, list.ResourceVersion, nil
+}
+
+// cachedPools implements [selection.Pools] for one admission request.
+type cachedPools struct {
+	informer watch.Informer[*v2beta1.SpiderIPPool]
+	// expired is closed when the request's time is over.
+	expired <-chan struct{}
+}
+
+// Get returns a pool by name.
+func (c cachedPools) Get(name string) (*v2beta1.SpiderIPPool, bool) { return c.informer.Get(name) }
+
+// List returns all pools, or none once the request's time is over. That ends the work on a pod that lists
+// thousands of wildcards.
+func (c cachedPools) List() []*v2beta1.SpiderIPPool {
+	select {
+	case <-c.expired:
+		return nil
+	default:
+		return c.informer.All()
+	}
+}
+
+// Default returns the pools that have spec.default set.
+func (c cachedPools) Default() []*v2beta1.SpiderIPPool {
+	return slices.DeleteFunc(c.List(), func(pool *v2beta1.SpiderIPPool) bool { return !pool.Spec.Default })
+}
