@@ -74,6 +74,10 @@ func Applies(pod *corev1.Pod) bool {
 	return namesSomething && !hasNode && !pod.Spec.HostNetwork && pod.Annotations[ModeAnnotation] != modeNone
 }
 
+func namesPools(pod *corev1.Pod) bool {
+	return pod.Annotations[selection.PoolAnnotation] != "" || pod.Annotations[selection.PoolListAnnotation] != ""
+}
+
 // LimitsNodes reports whether a pool's addresses work only on some nodes.
 func LimitsNodes(pool *v2beta1.SpiderIPPool) bool {
 	return len(pool.Spec.NodeName) > 0 || pool.Spec.NodeAffinity != nil || pool.Spec.PerNode != nil
@@ -123,7 +127,6 @@ func (in *Inputs) holdfastInterfaces(pod *selection.Pod) []*podInterface {
 		}
 	}
 	distributeKeptAddresses(in.keptAddresses(pod), all)
-	namesPools := pod.Object.Annotations[selection.PoolAnnotation] != "" || pod.Object.Annotations[selection.PoolListAnnotation] != ""
 	annotated := pod.InterfacesWithAnnotatedPools()
 	return slices.DeleteFunc(all, func(i *podInterface) bool {
 		if i.network.IPAM != "" {
@@ -131,7 +134,7 @@ func (in *Inputs) holdfastInterfaces(pod *selection.Pod) []*podInterface {
 		}
 		// The network's configuration is a file on the nodes, or does not exist yet. The interface counts if
 		// the pod's annotations or its endpoint show that it is meant to use pools.
-		isOnlyUserOfPools := namesPools && candidates == 1
+		isOnlyUserOfPools := namesPools(pod.Object) && candidates == 1
 		hasStaticAddress := slices.ContainsFunc(i.selected.Chosen, func(s selection.StaticAddress) bool { return s.Binding })
 		return !isOnlyUserOfPools && !hasStaticAddress && !slices.Contains(annotated, i.input.Interface) && len(i.kept) == 0
 	})

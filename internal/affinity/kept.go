@@ -1,6 +1,7 @@
 package affinity
 
 import (
+	"cmp"
 	"net/netip"
 	"slices"
 
@@ -91,17 +92,23 @@ func (i *podInterface) rateKeptAddress(k keptAddress, interfaceStays bool) match
 	if keepsOnlyRequestedPools && !inRequestedPool {
 		return noMatch
 	}
+	network := cmp.Or(i.network.ConfigName, i.input.Networks()[i.input.Interface])
 	linkStays := !knownAndDifferent(k.stored.Link, i.network.Link)
 	isReachable := inRequestedPool || isSameKnownValue(k.stored.Link, i.network.Link)
 	segmentStays := linkStays || inRequestedPool || inSubnet
-	networkStays := segmentStays && !knownAndDifferent(k.stored.Network, i.network.ConfigName)
+	networkStays := segmentStays && !knownAndDifferent(k.stored.Network, network)
 	subnetStays := linkStays && inSubnet
 	switch sameInterface := k.ifname == i.input.Interface; {
 	case i.network.usesOtherIPAM():
 		return noMatch
+	case network == "" && k.stored.Network != "": // The nodes' default network may have another IPAM.
+		isMeantForPools := inRequestedPool || namesPools(i.input.Pod)
+		if sameInterface && isMeantForPools {
+			return matchInOtherNetwork
+		}
 	case sameInterface && networkStays:
 		return matchInPlace
-	case segmentStays && isSameKnownValue(k.stored.Network, i.network.ConfigName):
+	case segmentStays && isSameKnownValue(k.stored.Network, network):
 		return matchOnOtherInterface
 	case sameInterface && isReachable, sameInterface && subnetStays:
 		return matchInOtherNetwork

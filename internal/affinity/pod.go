@@ -11,6 +11,7 @@ import (
 	"k8s.io/apimachinery/pkg/api/equality"
 	apivalidation "k8s.io/apimachinery/pkg/api/validation"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/util/sets"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 )
@@ -22,10 +23,10 @@ const AddedAnnotation = "holdfast.dev/added-affinity"
 // addedAffinity is the value of [AddedAnnotation].
 type addedAffinity struct {
 	Reasons []string `json:"reasons"`
-	// Required lists the requirements that were added to the required terms, and Preferred lists the added
-	// preferred terms. Neither lists what the pod had before.
-	Required  []string `json:"required,omitempty"`
-	Preferred []string `json:"preferred,omitempty"`
+	// Required lists, for each required term of the pod, the requirements that were added to it. Preferred lists
+	// the added preferred terms.
+	Required  [][]string `json:"required,omitempty"`
+	Preferred []string   `json:"preferred,omitempty"`
 }
 
 // addedAffinityOf returns the value of the pod's [AddedAnnotation]. An invalid value lists nothing.
@@ -67,10 +68,8 @@ func (p *Plan) AddTo(pod *corev1.Pod) *corev1.Pod {
 	own := NodeAffinityOf(pod)
 	combined, added := *own.DeepCopy(), addedAffinity{Reasons: p.reasons}
 	if !p.required.isAllNodes() {
-		combined.RequiredDuringSchedulingIgnoredDuringExecution = p.narrowSelector(own.RequiredDuringSchedulingIgnoredDuringExecution)
+		combined.RequiredDuringSchedulingIgnoredDuringExecution, added.Required = p.narrowSelector(own.RequiredDuringSchedulingIgnoredDuringExecution)
 	}
-	ownRequirements := describeRequiredTerms(own)
-	added.Required = slices.DeleteFunc(describeRequiredTerms(combined), func(text string) bool { return slices.Contains(ownRequirements, text) })
 	for _, preference := range p.preferred {
 		text, preferences := describePreference(preference), &combined.PreferredDuringSchedulingIgnoredDuringExecution
 		if !slices.ContainsFunc(*preferences, func(q corev1.PreferredSchedulingTerm) bool { return describePreference(q) == text }) {
@@ -90,18 +89,20 @@ func (p *Plan) AddTo(pod *corev1.Pod) *corev1.Pod {
 }
 
 // narrowSelector returns a selector for the nodes that both the pod's own selector and the plan allow. Terms are
-// alternatives, so each own term is combined with each term of the plan.
-func (p *Plan) narrowSelector(own *corev1.NodeSelector) *corev1.NodeSelector {
-	narrowed := &corev1.NodeSelector{}
+// alternatives, so each own term is combined with each term of the plan. added is the value for
+// [addedAffinity.Required].
+func (p *Plan) narrowSelector(own *corev1.NodeSelector) (narrowed *corev1.NodeSelector, added [][]string) {
+	narrowed = &corev1.NodeSelector{}
 	if own == nil {
 		for _, t := range p.required {
 			narrowed.NodeSelectorTerms = append(narrowed.NodeSelectorTerms, t.toSelectorTerm())
+			added = append(added, describeTerm(t.toSelectorTerm()))
 		}
-		return narrowed
+		return narrowed, added
 	}
 	if len(own.NodeSelectorTerms)*len(p.required) > maxTerms {
 		p.warn("the pod's own node affinity and the nodes of its pools need more than %d terms together, so it may go to a node that its pools exclude: shorten either", maxTerms)
-		return own
+		return own, nil
 	}
 	for _, t := range own.NodeSelectorTerms {
 		var products []corev1.NodeSelectorTerm
@@ -117,8 +118,13 @@ func (p *Plan) narrowSelector(own *corev1.NodeSelector) *corev1.NodeSelector {
 			products = []corev1.NodeSelectorTerm{t}
 		}
 		narrowed.NodeSelectorTerms = append(narrowed.NodeSelectorTerms, products...)
+		for _, product := range products {
+			added = append(added, describeTerm(corev1.NodeSelectorTerm{
+				MatchExpressions: product.MatchExpressions[len(t.MatchExpressions):], MatchFields: product.MatchFields[len(t.MatchFields):],
+			}))
+		}
 	}
-	return narrowed
+	return narrowed, added
 }
 
 func appendMissing(own, more []requirement) []requirement {
@@ -158,10 +164,12 @@ func WithoutAddedForPools(pod *corev1.Pod, pools []*v2beta1.SpiderIPPool) *corev
 		}
 	}
 	added := addedAffinityOf(pod)
-	added.Required = slices.DeleteFunc(added.Required, func(text string) bool {
-		key, _, _ := strings.Cut(text, " ")
-		return !keys[key]
-	})
+	for i := range added.Required {
+		added.Required[i] = slices.DeleteFunc(added.Required[i], func(text string) bool {
+			key, _, _ := strings.Cut(text, " ")
+			return !keys[key]
+		})
+	}
 	return withoutListed(pod, added)
 }
 
@@ -169,20 +177,17 @@ func withoutListed(pod *corev1.Pod, added addedAffinity) *corev1.Pod {
 	if _, annotated := pod.Annotations[AddedAnnotation]; !annotated {
 		return pod
 	}
-	current, listed := NodeAffinityOf(pod), map[string]bool{}
-	for _, text := range slices.Concat(added.Required, added.Preferred) {
-		listed[text] = true
-	}
+	current, preferred := NodeAffinityOf(pod), sets.New(added.Preferred...)
 	own := current.DeepCopy()
 	own.PreferredDuringSchedulingIgnoredDuringExecution = slices.DeleteFunc(own.PreferredDuringSchedulingIgnoredDuringExecution,
-		func(p corev1.PreferredSchedulingTerm) bool { return listed[describePreference(p)] })
+		func(p corev1.PreferredSchedulingTerm) bool { return preferred.Has(describePreference(p)) })
 	selector := own.RequiredDuringSchedulingIgnoredDuringExecution
-	if selector == nil {
+	if selector == nil || len(selector.NodeSelectorTerms) != len(added.Required) { // The terms were rewritten.
 		return withNodeAffinity(pod, *own, "")
 	}
-	isListed := func(r requirement) bool { return listed[describeRequirement(r)] }
 	for i := range selector.NodeSelectorTerms {
-		t := &selector.NodeSelectorTerms[i]
+		t, listed := &selector.NodeSelectorTerms[i], sets.New(added.Required[i]...)
+		isListed := func(r requirement) bool { return listed.Has(describeRequirement(r)) }
 		wasEmpty := isEmptyTerm(*t)
 		t.MatchExpressions, t.MatchFields = slices.DeleteFunc(t.MatchExpressions, isListed), slices.DeleteFunc(t.MatchFields, isListed)
 		if isEmptyTerm(*t) && !wasEmpty { // The pod had no terms of its own.
@@ -197,27 +202,15 @@ func withoutListed(pod *corev1.Pod, added addedAffinity) *corev1.Pod {
 // affinity that the pod had before Holdfast added to it, and the API server refuses any such change. The result
 // then has the stored affinity. Any other update is returned as it is.
 func KeepAdded(update, stored *corev1.Pod) *corev1.Pod {
-	wanted, current := NodeAffinityOf(update), NodeAffinityOf(stored)
-	annotation := stored.Annotations[AddedAnnotation]
-	// The product of terms can only be undone exactly if the pod's own terms share no requirement with the plan.
-	// So both sides are compared as sets of requirements.
-	own := NodeAffinityOf(WithoutAdded(stored))
-	isOwn := slices.Equal(describeRequiredTerms(wanted), describeRequiredTerms(own)) &&
-		equality.Semantic.DeepEqual(wanted.PreferredDuringSchedulingIgnoredDuringExecution, own.PreferredDuringSchedulingIgnoredDuringExecution)
-	if annotation == "" || !isOwn {
+	annotation, manifest := stored.Annotations[AddedAnnotation], NodeAffinityOf(update)
+	wanted := manifest.DeepCopy()
+	if selector := wanted.RequiredDuringSchedulingIgnoredDuringExecution; selector != nil {
+		selector.NodeSelectorTerms = slices.CompactFunc(selector.NodeSelectorTerms, isSameTerm) // WithoutAdded does the same.
+	}
+	if annotation == "" || !equality.Semantic.DeepEqual(*wanted, NodeAffinityOf(WithoutAdded(stored))) {
 		return update
 	}
-	return withNodeAffinity(update, current, annotation)
-}
-
-// describeRequiredTerms returns the sorted texts of all requirements in the required terms.
-func describeRequiredTerms(nodes corev1.NodeAffinity) (texts []string) {
-	if required := nodes.RequiredDuringSchedulingIgnoredDuringExecution; required != nil {
-		for _, t := range required.NodeSelectorTerms {
-			texts = append(texts, describeTerm(t)...)
-		}
-	}
-	return sortedUnique(texts)
+	return withNodeAffinity(update, NodeAffinityOf(stored), annotation)
 }
 
 func describeTerm(t corev1.NodeSelectorTerm) (texts []string) {

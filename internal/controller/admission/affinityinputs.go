@@ -39,7 +39,7 @@ type AffinityReader struct {
 func NewAffinityReader(client *cluster.Client, settings affinity.Settings, renderNetwork func(*v2beta1.SpiderMultusConfig) (string, error)) *AffinityReader {
 	r := &AffinityReader{client: client, settings: settings, renderNetwork: renderNetwork, watches: make(chan func(context.Context))}
 	r.pools = watch.New(client.Kinds().IPPools(), &v2beta1.SpiderIPPool{}, watch.Options[*v2beta1.SpiderIPPool]{Slim: func(p *v2beta1.SpiderIPPool) {
-		p.Annotations, p.Status = nil, v2beta1.IPPoolStatus{Conditions: p.Status.Conditions} // The other fields grow with the pods.
+		p.Status = v2beta1.IPPoolStatus{Conditions: p.Status.Conditions} // The other fields grow with the pods.
 	}})
 	r.namespaces.read, r.networks.read = r.readNamespace, r.readNetwork
 	r.namespaces.watch = func(ctx context.Context, _ string, o metav1.ListOptions) (apiwatch.Interface, error) {
