@@ -46,8 +46,10 @@ type affinityServer struct {
 	reviews       atomic.Int64
 	meter         apitest.Meter
 	hangs, panics atomic.Bool
-	// endpointReads holds back each read of a SpiderEndpoint until the group is done.
-	endpointReads atomic.Pointer[sync.WaitGroup]
+	// While endpointReadsHang is set, hangingReads counts the reads of SpiderEndpoints, which get no answer.
+	// sawAllReadsAtOnce is set when they reach the size of a burst.
+	endpointReadsHang, sawAllReadsAtOnce atomic.Bool
+	hangingReads                         atomic.Int64
 }
 
 func startAffinityServer(t *testing.T) *affinityServer {
@@ -91,9 +93,13 @@ func (s *affinityServer) observeReads(next http.RoundTripper) http.RoundTripper 
 		if r.URL.Query().Get("watch") != "" {
 			return next.RoundTrip(r)
 		}
-		if group := s.endpointReads.Load(); group != nil && strings.Contains(r.URL.Path, "spiderendpoints") {
-			group.Done()
-			group.Wait()
+		if s.endpointReadsHang.Load() && strings.Contains(r.URL.Path, "spiderendpoints") {
+			defer s.hangingReads.Add(-1)
+			if s.hangingReads.Add(1) == 200 {
+				s.sawAllReadsAtOnce.Store(true)
+			}
+			<-r.Context().Done()
+			return nil, r.Context().Err()
 		}
 		return s.meter.Wrap(next).RoundTrip(r)
 	})
@@ -335,24 +341,20 @@ func (s *affinityServer) reviewBurst(pod *corev1.Pod) (patched, reads int64) {
 
 func (s *affinityServer) burst(t *testing.T) {
 	stateless, kept := podFrom(t, "annotations: {"+inBothRacks+"}", ""), podFrom(t, "name: db-9, annotations: {"+inBothRacks+"}"+ofSetDB, "")
-	awaitBurst := func(pod *corev1.Pod, wantReads int64, prepare func()) {
-		t.Helper()
-		apitest.Eventually(t, func() string { // A busy machine may miss the webhook's deadline.
-			prepare()
-			if patched, reads := s.reviewBurst(pod); patched != 200 || reads != wantReads {
-				return fmt.Sprintf("%d of 200 pods got affinity, with %d requests", patched, reads)
-			}
-			return ""
-		})
-	}
-	awaitBurst(stateless, 0, func() {})
-	// No read of an endpoint is answered before all 200 are under way.
-	awaitBurst(kept, 200, func() {
-		group := &sync.WaitGroup{}
-		group.Add(200)
-		s.endpointReads.Store(group)
+	apitest.Eventually(t, func() string { // A busy machine may miss the webhook's deadline.
+		if patched, reads := s.reviewBurst(stateless); patched != 200 || reads != 0 {
+			return fmt.Sprintf("%d of 200 pods got affinity, with %d requests", patched, reads)
+		}
+		return ""
 	})
-	s.endpointReads.Store(nil)
+	s.endpointReadsHang.Store(true)
+	defer s.endpointReadsHang.Store(false)
+	apitest.Eventually(t, func() string {
+		if s.reviewBurst(kept); !s.sawAllReadsAtOnce.Load() {
+			return "pods of a StatefulSet wait for each other's reads"
+		}
+		return ""
+	})
 }
 
 // TestAffinityCostsTheSameInALargeCluster compares the first pod of a namespace among 64 and among 2,560
