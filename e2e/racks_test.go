@@ -18,6 +18,7 @@ func both(one, two string) option {
 	return annotated(poolAnnotation, fmt.Sprintf(`{"ipv4": [%q, %q]}`, one, two))
 }
 
+// The pod only prefers the rack of its address, so it moves when that rack is cordoned.
 func TestPodThatMovesToAnotherRackGetsAnAddressOfThatRack(t *testing.T) {
 	s := begin(t, "racks")
 	nodes := s.workers()
