@@ -184,6 +184,11 @@ spiderpoolController:
       memory: 1024Mi
   priorityClassName: system-cluster-critical
   podAnnotations: {}
+  podNodeAffinity:
+    # Give a new pod that names a pool or a network the node affinity that keeps it
+    # on the nodes where its addresses work. While no controller answers, the pod is
+    # created without it, at most a second later.
+    enabled: true
   # Add networks and devices to pods. A pod with the annotation
   # cni.spidernet.io/rdma-resource-inject or cni.spidernet.io/network-resource-inject gets
   # the networks of all SpiderMultusConfigs that have it with the same value, in place of

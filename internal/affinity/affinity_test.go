@@ -178,6 +178,11 @@ func TestPodGoesWhereItsAddressWorks(t *testing.T) {
 		{name: "it follows its network", annotations: secondary + "kube-system/lan", metadata: ofMachine, kept: keptInA, allowed: "a1 a2"},
 		{name: "its pool has lost the previous node", annotations: inLAN + pools("rack-b"), metadata: ofSet, allowed: "a1 b1", preferred: "b1",
 			kept: "{interface: eth0, ipv4: 10.2.0.1/24, ipv4Pool: rack-b}"},
+		{name: "it is renumbered into another rack", annotations: inLAN + pools("rack-*") + required, metadata: ofSet, kept: keptInA, allowed: "b1",
+			change: func(in *affinity.Inputs) {
+				pool, _ := in.Pools.Get("rack-a")
+				pool.Annotations = map[string]string{"renumber.holdfast.dev/10.1.0.1": `{"namespace": "shop", "name": "db-1", "interface": "eth0", "pool": "rack-b"}`}
+			}},
 		{name: "a bare pod keeps nothing", annotations: inLAN + pools("rack-*") + required, kept: keptInA, allowed: "a1 a2 b1"},
 	} {
 		t.Run(test.name, func(t *testing.T) {

@@ -69,6 +69,7 @@ func distributeKeptAddresses(kept []keptAddress, interfaces []*podInterface) {
 		if i.replacesKeptAddresses() {
 			i.kept = nil
 		}
+		i.applyRenumberRequests()
 	}
 }
 

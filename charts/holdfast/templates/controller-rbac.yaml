@@ -33,6 +33,15 @@ rules:
   - apiGroups: [""]
     resources: [namespaces]
     verbs: [get]
+  {{- if dig "podNodeAffinity" "enabled" true (include "holdfast.controller" . | fromJson) }}
+  # A new pod's namespace and networks may name the pools that decide its node affinity.
+  - apiGroups: [""]
+    resources: [namespaces]
+    verbs: [list, watch]
+  - apiGroups: [k8s.cni.cncf.io]
+    resources: [network-attachment-definitions]
+    verbs: [list, watch]
+  {{- end }}
   - apiGroups: [holdfast.dev]
     resources: [ipblocks]
     verbs: [get, list, watch, create, patch, delete]

@@ -75,14 +75,21 @@ func (s *cliSession) explainPoolChoice(ctx context.Context, name string) error {
 	if err != nil {
 		return err
 	}
+	scheduling, err := explainScheduling(ctx, r, cluster, pods, false)
+	if err != nil {
+		return err
+	}
 	answers, err := explainPoolChoicePerInterface(ctx, r, cluster, pods)
 	if err != nil {
 		return err
 	}
-	if err := s.printInOutputFormat(poolChoiceOutput(answers, cluster.Pools)); err != nil {
+	if err := s.printWithScheduling(poolChoiceOutput(answers, cluster.Pools), scheduling); err != nil {
 		return err
 	}
 	printMissingRecordWarnings(s.ErrOut, hidden)
+	if scheduling.blocksAnyPod() {
+		return &exitError{code: exitFailed}
+	}
 	return failIfAnyGetsNoAddress(answers)
 }
 

@@ -1,0 +1,31 @@
+package affinity
+
+import (
+	"slices"
+
+	"github.com/holdfast-ipam/holdfast/internal/renumber"
+	"github.com/holdfast-ipam/holdfast/internal/selection"
+)
+
+// applyRenumberRequests drops the kept addresses that `kubectl holdfast renumber` has asked to replace, and selects
+// the pools of their replacements. The pod then goes where its new address works.
+func (i *podInterface) applyRenumberRequests() {
+	pod := i.input.Decoded
+	if len(i.kept) == 0 || pod.IsMigrationTarget { // A migrating guest cannot change its address.
+		return
+	}
+	input, remaining := i.input, slices.Clone(i.kept)
+	for _, pool := range input.Pools.List() {
+		for _, r := range renumber.RequestsIn(pool) {
+			isForPod := r.Namespace == pod.Object.Namespace && r.Name == pod.Identity.Name && r.Kind == pod.Identity.Kind
+			if n := slices.IndexFunc(remaining, func(k keptAddress) bool { return k.addr == r.Address }); isForPod && n >= 0 {
+				remaining = slices.Delete(remaining, n, n+1)
+				input.OverridePool(r.Address, r.Pool)
+			}
+		}
+	}
+	// If no pool can replace the address, the agent falls back to it.
+	if selected, err := selection.Select(input); err == nil && len(remaining) < len(i.kept) {
+		i.selected, i.kept = selected, remaining
+	}
+}
