@@ -83,6 +83,10 @@ type Entry struct {
 	Bearer string `json:"bearer,omitempty"`
 	// EndsWith is the object whose deletion ends the SpiderEndpoint: a copy of [Endpoint.EndsWith].
 	EndsWith Reference `json:"endsWith,omitzero"`
+	// OwnerKind and OwnerName name the pod's top-level owner, for the log ([Request.OwnerKind]). They are empty
+	// if the agent that wrote the entry did not record them.
+	OwnerKind string `json:"ownerKind,omitempty"`
+	OwnerName string `json:"ownerName,omitempty"`
 	// Together is the number of addresses that the ADD for this interface returned, this address included. It
 	// is 0 before the first ADD. It is also 0 if the agent that wrote the entry did not record the number.
 	Together int `json:"together,omitempty"`

@@ -209,6 +209,7 @@ func (r *Request) newJournalEntry(addr netip.Addr, state State, since time.Time,
 		Owner: r.Owner, Container: r.Container, Namespace: r.Namespace, Pod: r.Pod,
 		Kind: r.Kind, Bearer: r.Bearer, EndsWith: r.EndsWith, Network: r.Network, Sticky: r.Sticky, Detail: detail,
 		Pinning: r.pinning, Ahead: r.ahead, Netns: withNetns(nil, r.Container, r.Netns),
+		OwnerKind: r.OwnerKind, OwnerName: r.OwnerName,
 	}
 }
 
@@ -332,6 +333,7 @@ func (l *Lessee) Recall(ctx context.Context, r Request) ([]Entry, error) {
 		return nil, nil
 	}
 	r.Sticky, r.EndsWith = got[0].Sticky, got[0].EndsWith
+	r.OwnerKind, r.OwnerName = got[0].OwnerKind, got[0].OwnerName
 	if slices.ContainsFunc(got, func(e Entry) bool { return e.Phase() == PhaseAdoptionInterrupted }) {
 		r.Sticky, r.pinning = false, true // The next Adopt finishes the work.
 	}

@@ -24,6 +24,10 @@ func checksumKey() []byte        { return []byte("tally") }
 // [Journal.Complete] deletes the key.
 func incompleteMarkerKey() []byte { return []byte("fresh") }
 
+// historyMarkerKey returns the bbolt key that marks a journal whose agent keeps a history of addresses. An
+// earlier release drops the key when it copies the entries to a new file.
+func historyMarkerKey() []byte { return []byte("history") }
+
 // These errors say why a file that bbolt can read is unusable as a journal. [Open] renames such a file.
 var (
 	errBelongsToOtherNode = errors.New("it belongs to another node UID: the Node object was created again, and leases under its old UID are not ours")
@@ -70,6 +74,16 @@ func readFile(path, nodeUID string) (entries []lease.Entry, fresh bool, err erro
 		return nil, false, err
 	}
 	return entries, fresh, nil
+}
+
+// hasHistoryMarker reports whether the file at path is a journal with the key [historyMarkerKey].
+func hasHistoryMarker(path string) (marked bool) {
+	err := withReadOnlyTransaction(path, func(tx *bbolt.Tx) error {
+		meta := tx.Bucket(metadataBucketName())
+		marked = meta != nil && meta.Get(historyMarkerKey()) != nil
+		return nil
+	})
+	return err == nil && marked
 }
 
 // checkReadable reads the whole file to detect I/O errors. bbolt maps the file into memory, where an I/O
@@ -184,6 +198,7 @@ func initBuckets(tx *bbolt.Tx, nodeUID string, entries []lease.Entry, fresh bool
 	err = errors.Join(
 		meta.Put(formatVersionKey(), []byte(formatVersion)),
 		meta.Put(nodeUIDKey(), []byte(nodeUID)),
+		meta.Put(historyMarkerKey(), []byte("yes")),
 		meta.Put(checksumKey(), new(checksum).encode()))
 	if fresh {
 		err = errors.Join(err, meta.Put(incompleteMarkerKey(), []byte("yes")))

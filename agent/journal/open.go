@@ -100,6 +100,7 @@ func openWithLockHeld(path, nodeUID string) (*Journal, bool, error) {
 	kept, fresh, err := readFile(path, nodeUID)
 	switch {
 	case err == nil:
+		j.changedWithoutHistory = !hasHistoryMarker(path)
 	case errors.Is(err, os.ErrNotExist):
 		fresh = true
 	case isEnvironmentError(err):

@@ -19,6 +19,7 @@ import (
 	"k8s.io/client-go/util/workqueue"
 
 	"github.com/holdfast-ipam/holdfast/agent/internal/endpoints"
+	"github.com/holdfast-ipam/holdfast/agent/internal/history"
 	"github.com/holdfast-ipam/holdfast/agent/internal/routing"
 	"github.com/holdfast-ipam/holdfast/agent/journal"
 	"github.com/holdfast-ipam/holdfast/cni"
@@ -76,12 +77,16 @@ type Agent struct {
 	// node is this node's name and UID. [Agent.resolveNodeUID] sets it.
 	node lease.Node
 
+	// journalAtStart is set when the journal is opened.
+	journalAtStart journalCondition
+
 	// initLessee sets these fields, once the node's UID is known.
-	lessee    *lease.Lessee
-	blocks    *blockCache
-	leaseLoop *leaseLoop
-	endpoints *endpoints.Writer
-	network   *routing.NodeNetworkReconciler
+	assignments *history.Recorder
+	lessee      *lease.Lessee
+	blocks      *blockCache
+	leaseLoop   *leaseLoop
+	endpoints   *endpoints.Writer
+	network     *routing.NodeNetworkReconciler
 
 	// markJournalRebuilt records on disk that a lost journal has been rebuilt.
 	markJournalRebuilt func() error
@@ -140,6 +145,7 @@ func (a *Agent) Run(ctx context.Context, runWhenReady func(context.Context) erro
 		a.Log.Warn("the old journal was set aside", "err", notice)
 	}
 	a.markJournalRebuilt = disk.Complete
+	a.journalAtStart = journalCondition{isNew: journalIsNew, changedWithoutHistory: disk.ChangedWithoutHistory()}
 	err = a.runWorkers(ctx, disk, journalIsNew, runWhenReady)
 	return errors.Join(err, disk.Close())
 }
@@ -172,8 +178,11 @@ func (a *Agent) resolveNodeUID(ctx context.Context) error {
 // initLessee creates the lessee, which manages the node's leases and journal, and the components that depend
 // on the lessee.
 func (a *Agent) initLessee(disk lease.Disk, endpointQueue workqueue.TypedRateLimitingInterface[string]) (err error) {
+	if a.assignments, err = a.newAssignmentRecorder(a.metrics.TimeJournalWrites(disk)); err != nil {
+		return err
+	}
 	a.lessee, err = lease.New(lease.Config{
-		Node: a.node, Cluster: a.endpointView, Disk: a.metrics.TimeJournalWrites(disk), Now: a.Now, CoolDown: a.config.CoolDown.Duration,
+		Node: a.node, Cluster: a.endpointView, Disk: a.assignments, Now: a.Now, CoolDown: a.config.CoolDown.Duration,
 	})
 	if err != nil {
 		return err
@@ -212,6 +221,12 @@ func (a *Agent) runWorkers(ctx context.Context, disk lease.Disk, journalIsNew bo
 	if err != nil {
 		return err
 	}
+	// The history is saved until the last request has been answered.
+	saveCtx, stopSaving := context.WithCancel(context.WithoutCancel(ctx))
+	var saving sync.WaitGroup
+	saving.Go(func() { a.assignments.Run(saveCtx) })
+	defer saving.Wait()
+	defer stopSaving()
 	group, ctx := errgroup.WithContext(ctx)
 	group.Go(func() error { return a.serve(ctx, listener, a.socketHandler()) })
 	group.Go(func() error { return a.serveDRANET(ctx) })

@@ -14,6 +14,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/holdfast-ipam/holdfast/cni"
+	"github.com/holdfast-ipam/holdfast/internal/assignment"
 	"github.com/holdfast-ipam/holdfast/internal/kube"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
@@ -30,6 +31,7 @@ func (a *Agent) handleIPConflictReport(ctx context.Context, q *cni.ConflictReque
 	for _, c := range q.Conflicts {
 		hostMACs[c.Address] = c.MAC
 	}
+	defer a.assignments.ExplainReleases(assignment.ByConflict, matchAttachment(q.Attachment))()
 	aside, err := a.lessee.SetAsideFor(ctx, sandboxOf(q.Attachment), addrs, hostMACs, a.config.ConflictRest.Duration)
 	if errors.Is(err, lease.ErrNotHeld) {
 		return nil, &cni.Error{

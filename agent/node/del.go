@@ -3,11 +3,13 @@ package node
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	cnitypes "github.com/containernetworking/cni/pkg/types"
 
 	"github.com/holdfast-ipam/holdfast/cni"
+	"github.com/holdfast-ipam/holdfast/internal/assignment"
 	"github.com/holdfast-ipam/holdfast/internal/metrics"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
@@ -23,10 +25,19 @@ func (a *Agent) handleCNIDel(_ context.Context, q *cni.DelRequest) (*struct{}, e
 	if a.pods.isPodStarting(q.Pod) {
 		s.Rest = sandboxRetryCoolDown
 	}
+	defer a.assignments.ExplainReleases(assignment.ByDel, matchAttachment(q.Attachment))()
 	released, err := a.lessee.Release(s)
 	a.metrics.CountReleasedAddresses(metrics.ReleasedByDel, released)
 	a.triggerWorkAfterAddressRelease(released)
 	return nil, err
+}
+
+// matchAttachment returns a function that reports whether an attachment has the address of an entry.
+func matchAttachment(at cni.Attachment) func(*lease.Entry) bool {
+	return func(e *lease.Entry) bool {
+		hasSandbox := e.Container == at.ContainerID || slices.Contains(e.Others, at.ContainerID)
+		return e.State == lease.Assigned && e.Owner.Interface == at.Interface && hasSandbox
+	}
 }
 
 // handleCNIGC answers a CNI GC: it releases the network's addresses that belong to no valid attachment.
@@ -43,11 +54,14 @@ func (a *Agent) handleCNIGC(_ context.Context, q *cni.GCRequest) (*struct{}, err
 			there[container] = there[container] || a.netns.existenceOfSandbox(found) == sandboxPresent
 		}
 	}
-	released, err := a.lessee.ReleaseInvalid(q.Network, func(container, ifname string) bool {
+	isValid := func(container, ifname string) bool {
 		return there[container] || valid[cni.ValidAttachment{ContainerID: container, Interface: ifname}]
-	})
+	}
+	defer a.assignments.ExplainReleases(assignment.ByGC, func(e *lease.Entry) bool {
+		return e.Network == q.Network && !isValid(e.Container, e.Owner.Interface)
+	})()
+	released, err := a.lessee.ReleaseInvalid(q.Network, isValid)
 	a.metrics.CountReleasedAddresses(metrics.ReleasedByGC, released)
-	a.logReleasedLeakedAddresses(released)
 	a.triggerWorkAfterAddressRelease(released)
 	return nil, err
 }
@@ -58,14 +72,6 @@ func (a *Agent) triggerWorkAfterAddressRelease(entries []lease.Entry) {
 	if len(entries) > 0 {
 		a.leaseLoop.triggerReconcile()
 		a.endpoints.EnqueueForReleasedAddresses(entries)
-	}
-}
-
-// logReleasedLeakedAddresses logs the addresses that were released without a DEL.
-func (a *Agent) logReleasedLeakedAddresses(entries []lease.Entry) {
-	for _, e := range entries {
-		a.Log.Info("leaked address released", "address", e.Addr, "pod", e.Namespace+"/"+e.PodName(),
-			"podUID", e.Owner.PodUID, "container", e.Container)
 	}
 }
 

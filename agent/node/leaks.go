@@ -15,6 +15,7 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/holdfast-ipam/holdfast/internal/assignment"
 	"github.com/holdfast-ipam/holdfast/internal/clock"
 	"github.com/holdfast-ipam/holdfast/internal/identity"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
@@ -181,6 +182,7 @@ func (a *Agent) releaseLeakedAddresses(ctx context.Context) error {
 	if !ok {
 		return nil
 	}
+	a.assignments.EndAssignmentsOfEndedPods()
 	var uids []string
 	ofPod := map[string][]lease.Entry{}
 	for _, e := range a.lessee.Entries() {
@@ -212,6 +214,7 @@ func (a *Agent) releaseLeakedAddresses(ctx context.Context) error {
 // released at once. If the agent cannot see the namespaces, the addresses are released after a timeout.
 func (a *Agent) releasePodAddressesIfLeaked(ctx context.Context, pod *corev1.Pod, entries []lease.Entry, sandboxes podSandboxes) error {
 	uid := entries[0].Owner.PodUID
+	defer a.explainReleasesOfPod(assignment.ByLeakCheck, uid)()
 	if len(sandboxes.present) == 0 {
 		if err := a.releaseDRANETAddressesIfFinished(pod, entries); err != nil {
 			return err
@@ -346,12 +349,11 @@ func (a *Agent) releaseAllAddressesOfPod(uid string) error {
 	return a.reportReleasedLeakedAddresses(a.lessee.ReleasePod(uid))
 }
 
-// reportReleasedLeakedAddresses counts and logs addresses that were released without a CNI DEL, and triggers
+// reportReleasedLeakedAddresses counts addresses that were released without a CNI DEL, and triggers
 // the updates of leases and SpiderEndpoints. It returns err unchanged, so that a caller can pass it both
 // results of a release.
 func (a *Agent) reportReleasedLeakedAddresses(released []lease.Entry, err error) error {
 	a.metrics.CountReleasedAddresses(metrics.ReleasedWithoutDel, released)
-	a.logReleasedLeakedAddresses(released)
 	a.triggerWorkAfterAddressRelease(released)
 	return err
 }

@@ -10,6 +10,7 @@ import (
 	cnitypes "github.com/containernetworking/cni/pkg/types"
 
 	"github.com/holdfast-ipam/holdfast/cni"
+	"github.com/holdfast-ipam/holdfast/internal/assignment"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
@@ -95,6 +96,7 @@ func (a *Agent) releaseAssignedAddressIfLeaked(ctx context.Context, q *cni.Relea
 	case !seen.allGone() && q.DryRun:
 		return a.releaseRefusalForUnknownSandbox(name), nil
 	case !q.DryRun:
+		defer a.explainReleasesOfPod(assignment.ByCommand, uid)()
 		if err := a.releasePodAddressesIfLeaked(ctx, pod, entries, seen); err != nil {
 			return nil, err
 		}

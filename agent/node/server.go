@@ -12,6 +12,7 @@ import (
 	"os"
 	"path/filepath"
 	"strconv"
+	"strings"
 	"time"
 
 	cnitypes "github.com/containernetworking/cni/pkg/types"
@@ -21,6 +22,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/daemon"
 	"github.com/holdfast-ipam/holdfast/internal/kube/restore"
 	"github.com/holdfast-ipam/holdfast/internal/metrics"
+	"github.com/holdfast-ipam/holdfast/lease"
 )
 
 const (
@@ -75,6 +77,7 @@ func (a *Agent) socketHandler() http.Handler {
 	registerCNIHandler(mux, a, "POST "+cni.PathCoordination, a.handleCoordinationAndNoteInterface)
 	registerCNIHandler(mux, a, "POST "+cni.PathRelease, a.handleManualAddressRelease)
 	mux.Handle("GET "+inspect.PathMetrics, a.Metrics.Handler())
+	mux.HandleFunc("GET "+inspect.PathHistory, a.serveAddressHistory)
 	mux.HandleFunc("GET "+cni.PathStatus, func(w http.ResponseWriter, _ *http.Request) {
 		a.writeJSONResponse(w, http.StatusOK, a.cniStatus())
 	})
@@ -114,15 +117,37 @@ func registerCNIHandler[Q, R any](mux *http.ServeMux, a *Agent, pattern string, 
 // serveWithMetricsAndLog calls serve for a request, and records the outcome in the metrics and the log.
 func serveWithMetricsAndLog[Q, R any](ctx context.Context, a *Agent, path string, q *Q, serve func(context.Context, *Q) (*R, error)) (*R, error) {
 	begin := a.Now()
+	var addresses []slog.Attr
+	if del, ok := any(q).(*cni.DelRequest); ok {
+		addresses = a.addressLogAttrsOfSandbox(del.Attachment)
+	}
 	result, err := serve(metrics.WithRequestCause(ctx, filepath.Base(path)), q)
 	took := a.Now().Sub(begin)
 	a.metrics.ObserveCNIRequest(path, err, took)
-	a.logRequest(ctx, path, q, result, err, took)
+	a.logRequest(ctx, path, q, result, err, took, addresses...)
 	return result, err
 }
 
+// addressLogAttrsOfSandbox returns the log attributes for the addresses that an interface of a sandbox has.
+func (a *Agent) addressLogAttrsOfSandbox(at cni.Attachment) []slog.Attr {
+	entries := a.lessee.Where(matchAttachment(at))
+	if len(entries) == 0 {
+		return nil
+	}
+	return []slog.Attr{joinLogValues("address", entries, func(e lease.Entry) string { return e.Addr.String() })}
+}
+
+// joinLogValues returns one log attribute with a value for each item, separated by commas.
+func joinLogValues[T any](key string, items []T, format func(T) string) slog.Attr {
+	values := make([]string, len(items))
+	for i, item := range items {
+		values[i] = format(item)
+	}
+	return slog.String(key, strings.Join(values, ","))
+}
+
 // logRequest writes one log line for a request.
-func (a *Agent) logRequest(ctx context.Context, path string, q, result any, err error, took time.Duration) {
+func (a *Agent) logRequest(ctx context.Context, path string, q, result any, err error, took time.Duration, more ...slog.Attr) {
 	level, outcome := slog.LevelInfo, "ok"
 	if err != nil {
 		level, outcome = slog.LevelWarn, "error"
@@ -133,13 +158,14 @@ func (a *Agent) logRequest(ctx context.Context, path string, q, result any, err 
 		slog.String("duration", took.Round(time.Microsecond).String()),
 	}
 	attrs = append(attrs, requestLogAttrs(q)...)
+	attrs = append(attrs, more...)
 	if r, ok := result.(*cni.ConflictResult); ok && r != nil {
 		attrs = append(attrs, slog.Bool("setAside", r.SetAside))
 	}
 	if r, ok := result.(*cni.AddResult); ok && r != nil {
-		for _, addr := range r.Addresses {
-			attrs = append(attrs, slog.String("address", addr.Prefix.String()), slog.String("pool", addr.Pool))
-		}
+		attrs = append(attrs,
+			joinLogValues("address", r.Addresses, func(a cni.Address) string { return a.Prefix.String() }),
+			joinLogValues("pool", r.Addresses, func(a cni.Address) string { return a.Pool }))
 	}
 	if err != nil {
 		attrs = append(attrs, slog.Any("err", err))
@@ -153,11 +179,9 @@ func requestLogAttrs(q any) []slog.Attr {
 	case *cni.AddRequest:
 		return attachmentLogAttrs(q.Attachment)
 	case *cni.ConflictRequest:
-		attrs := attachmentLogAttrs(q.Attachment)
-		for _, c := range q.Conflicts {
-			attrs = append(attrs, slog.String("address", c.Address.String()), slog.String("usedBy", c.MAC))
-		}
-		return attrs
+		return append(attachmentLogAttrs(q.Attachment),
+			joinLogValues("address", q.Conflicts, func(c cni.Conflict) string { return c.Address.String() }),
+			joinLogValues("usedBy", q.Conflicts, func(c cni.Conflict) string { return c.MAC }))
 	case *cni.CoordinationRequest:
 		return attachmentLogAttrs(q.Attachment)
 	case *cni.DelRequest:

@@ -68,6 +68,7 @@ func newApp() *cli.App {
 			saveEditsCommand(),
 			restoreEditsCommand(),
 			releaseAddressCommand(),
+			addressHistoryCommand(),
 			{
 				Name: "tune-node", Usage: "change kernel settings with which this node loses packets of pods",
 				Action: func(c *cli.Context) error {

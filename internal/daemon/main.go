@@ -70,7 +70,7 @@ func validateArgs(f *pflag.FlagSet) error {
 
 // runUntilSignal sets up logging, loads the configuration, and runs the program until SIGINT or SIGTERM.
 func runUntilSignal(conf, kubeconfig string, level slog.Level, run Program) error {
-	log := slog.New(slog.NewJSONHandler(os.Stderr, &slog.HandlerOptions{Level: level}))
+	log := slog.New(newUniqueKeyHandler(slog.NewJSONHandler(os.Stderr, &slog.HandlerOptions{Level: level})))
 	klog.SetSlogLogger(log)
 	config, err := LoadConfig(conf)
 	if err != nil {

@@ -1,10 +1,11 @@
 // Package fence ends the leases of nodes that are gone, so that other nodes can use their addresses.
-// fencer.go implements the protocol, pods.go finds the addresses that pods may still use, and this file
-// handles the informer events that start a fencing.
+// fencer.go implements the protocol, pods.go finds the addresses that pods may still use, lost.go logs
+// their release, and this file handles the informer events that start a fencing.
 package fence
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"time"
 
@@ -30,6 +31,9 @@ type reconciler struct {
 	nodes  watch.Informer[*corev1.Node]
 	fencer Fencer
 	queue  reconcile.Queue[lease.Node]
+	// endpoints and lost tell which pods had the addresses of a node that is gone.
+	endpoints watch.Informer[*holder.Endpoint]
+	lost      lostAssignments
 	// metrics and events report how many leased addresses were taken from a node that is gone.
 	metrics *metrics.Cluster
 	events  record.EventRecorder
@@ -40,8 +44,9 @@ type reconciler struct {
 // when ctx ends.
 func Run(ctx context.Context, c *cluster.Client, holdDown time.Duration, metrics *metrics.Cluster, caches *reconcile.Caches, log *slog.Logger) {
 	r := &reconciler{
-		blocks: caches.Blocks,
-		nodes:  caches.Nodes,
+		blocks:    caches.Blocks,
+		nodes:     caches.Nodes,
+		endpoints: caches.Endpoints,
 		fencer: Fencer{
 			Cluster:  c,
 			HoldDown: holdDown,
@@ -57,7 +62,7 @@ func Run(ctx context.Context, c *cluster.Client, holdDown time.Duration, metrics
 		events:  caches.Events,
 		log:     log,
 	}
-	if !watch.WaitForCacheSync(ctx, r.blocks, r.nodes) {
+	if !watch.WaitForCacheSync(ctx, r.blocks, r.nodes, r.endpoints) {
 		return
 	}
 	if err := r.addEventHandlers(); err != nil {
@@ -78,12 +83,15 @@ func readNode(ctx context.Context, c *cluster.Client, name string) (*corev1.Node
 // addEventHandlers registers the handlers that check whether a node is gone. They run when the Node changes,
 // and when an IPBlock with one of its leases changes.
 func (r *reconciler) addEventHandlers() error {
-	err := r.blocks.On(func(_, is *ipblock.Object) {
+	err := r.blocks.On(func(was, is *ipblock.Object) {
+		if was != nil {
+			r.logReleasesOfLostNodes(&was.Block, &is.Block)
+		}
 		for _, l := range is.Block.Leases {
 			node, _ := r.nodes.Get(l.Node.Name) // node is nil if the Node does not exist.
 			r.observeLessee(l.Node, node)
 		}
-	}, func(*ipblock.Object) {})
+	}, func(was *ipblock.Object) { r.logReleasesOfLostNodes(&was.Block, &lease.Block{}) })
 	if err != nil {
 		return err
 	}
@@ -105,11 +113,16 @@ func (r *reconciler) onNodeChange(was, is *corev1.Node) {
 // just gone, it is queued for the end of the waiting time (hold-down). A node without a known lease is queued
 // too, because one of its leases may still turn up. Such a node is forgotten after the hold-down.
 func (r *reconciler) observeLessee(lessee lease.Node, node *corev1.Node) {
-	if !r.fencer.ObserveNode(lessee, node) {
+	justGone := r.fencer.ObserveNode(lessee, node)
+	if !isNodeGone(node, lessee.UID) {
+		r.lost.forgetNode(lessee.UID)
+	}
+	if !justGone {
 		return
 	}
 	if len(r.blocks.By(reconcile.IndexBlocksByNodeUID, lessee.UID)) > 0 {
 		r.log.Info("a node with leases is gone, its leases end after the hold-down", "node", lessee.Name, "holdDown", r.fencer.HoldDown)
+		r.queue.Add(lessee) // The node's pods are noted before Kubernetes deletes them.
 	}
 	r.queue.AddAfter(lessee, r.fencer.HoldDown)
 }
@@ -118,6 +131,10 @@ func (r *reconciler) reconcile(ctx context.Context, lessee lease.Node) (again bo
 	var blocks []string
 	for _, b := range r.blocks.By(reconcile.IndexBlocksByNodeUID, lessee.UID) {
 		blocks = append(blocks, b.Name)
+	}
+	var noteErr error
+	if len(blocks) > 0 {
+		noteErr = r.noteAssignmentsOfLostNode(ctx, lessee)
 	}
 	done, err := r.fencer.Fence(ctx, lessee, blocks)
 	if done.Rest > 0 {
@@ -130,7 +147,7 @@ func (r *reconciler) reconcile(ctx context.Context, lessee lease.Node) (again bo
 		r.metrics.CountAddressesOfLostNodes(done.Addresses)
 		r.recordLeasesEnded(lessee, done.Addresses)
 	}
-	return len(done.Waiting) > 0, err
+	return len(done.Waiting) > 0, errors.Join(err, noteErr)
 }
 
 // recordLeasesEnded records an event about a Node whose leases have ended.

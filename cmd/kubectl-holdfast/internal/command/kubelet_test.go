@@ -3,6 +3,7 @@ package command
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -89,6 +90,9 @@ func exec(w http.ResponseWriter, r *http.Request) error {
 	return err
 }
 
+// earlierReleaseSocket is the socket of an agent whose image has no command history.
+const earlierReleaseSocket = "/earlier-release"
+
 // holdfast does what command holdfast of the agent's image does.
 func holdfast(ctx context.Context, command []string, out io.Writer) error {
 	if len(command) < 3 || command[0] != "/usr/local/bin/holdfast" {
@@ -98,6 +102,11 @@ func holdfast(ctx context.Context, command []string, out io.Writer) error {
 	switch command[1] {
 	case "journal":
 		return inspect.Journal(ctx, socket, true, time.Now(), out)
+	case "history":
+		if strings.HasSuffix(socket, earlierReleaseSocket) {
+			return errors.New("No help topic for 'history'") //lint:ignore ST1005 the message of urfave/cli
+		}
+		return inspect.History(ctx, socket, netip.MustParseAddr(command[len(command)-1]), true, out)
 	case "metrics":
 		return inspect.Metrics(ctx, socket, out)
 	case "release":

@@ -16,12 +16,14 @@ import (
 )
 
 func (s *cliSession) newShowAddressesCommand() *cobra.Command {
+	var withHistory bool
 	cmd := &cobra.Command{
 		Use:   "show ADDRESS | pod/NAME | pool/NAME | node/NAME",
 		Short: "Show which pod has an address, since when, and what keeps it",
 		Long: "Show which pod has an address, since when, on which node and interface, and what keeps it from other pods.\n" +
+			"For an address, also show the pods that had it before, as far as the agents remember them.\n" +
 			"For a pod, a pool or a node, show all of its addresses. A name needs no kind if only one object has it.",
-		Example: `  # Who has this address?
+		Example: `  # Who has this address, and who had it before?
   kubectl holdfast show 10.6.168.101
   # All addresses of a pod, also after it is gone, if its name keeps them
   kubectl holdfast show pod/web-0 -n shop
@@ -33,14 +35,19 @@ func (s *cliSession) newShowAddressesCommand() *cobra.Command {
 			if _, err := s.objectPrinter(); err != nil {
 				return err
 			}
-			found, err := s.findRecordsForShowArgument(cmd.Context(), args[0])
+			found, history, err := s.findRecordsForShowArgument(cmd.Context(), args[0], withHistory && s.output != "name")
 			if err != nil {
 				return err
 			}
 			if len(found.Addresses) == 0 && s.printsTable() {
 				fmt.Fprintln(s.ErrOut, "No addresses are in use or held there.")
-			} else if err := s.printInOutputFormat(addressListOutput(found, time.Now())); err != nil {
+			} else if err := s.printInOutputFormat(addressListOutput(found, history, time.Now())); err != nil {
 				return err
+			}
+			if history != nil && s.printsTable() {
+				if err := s.printHistoryTable(history); err != nil {
+					return err
+				}
 			}
 			printMissingRecordWarnings(s.ErrOut, found.Warnings)
 			return nil
@@ -48,34 +55,41 @@ func (s *cliSession) newShowAddressesCommand() *cobra.Command {
 	}
 	s.addOutputFlag(cmd)
 	cmd.Flags().BoolVarP(&s.allNamespaces, "all-namespaces", "A", false, "look for the pod in all namespaces")
+	cmd.Flags().BoolVar(&withHistory, "history", true, "ask every agent for the last holders of an address")
 	return cmd
 }
 
 // findRecordsForShowArgument reads the address records for the argument of `kubectl holdfast show`. The
-// argument is an IP address, or the name of a pod, pool or node.
-func (s *cliSession) findRecordsForShowArgument(ctx context.Context, text string) (*reader.AddressRecords, error) {
+// argument is an IP address, or the name of a pod, pool or node. Only an address has a history.
+func (s *cliSession) findRecordsForShowArgument(
+	ctx context.Context, text string, withHistory bool,
+) (records *reader.AddressRecords, history *inventory.AddressHistory, err error) {
 	kind, name, hasKind := strings.Cut(text, "/")
 	addr, isAddr := parseAddress(text)
 	unknownKind := !isAddr && hasKind && canonicalKind(kind) == ""
 	missingName := hasKind && name == ""
 	if unknownKind || missingName {
-		return nil, fmt.Errorf("%q is no address, and no pod/NAME, pool/NAME or node/NAME: name the namespace of a pod with -n", text)
+		return nil, nil, fmt.Errorf("%q is no address, and no pod/NAME, pool/NAME or node/NAME: name the namespace of a pod with -n", text)
 	}
 	r, err := s.newClusterReader()
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	namespace, err := s.selectedNamespace()
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	if isAddr {
-		return requireKnownAddress(r.RecordsOfAddress(ctx, addr, namespace))
+	switch {
+	case isAddr && withHistory:
+		return findRecordsAndHistory(ctx, r, addr, namespace)
+	case isAddr:
+		records, err = requireKnownAddress(r.RecordsOfAddress(ctx, addr, namespace))
+	case hasKind:
+		records, err = findRecordsByKindAndName(ctx, r, canonicalKind(kind), namespace, name)
+	default:
+		records, err = findRecordsByName(ctx, r, namespace, text)
 	}
-	if hasKind {
-		return findRecordsByKindAndName(ctx, r, canonicalKind(kind), namespace, name)
-	}
-	return findRecordsByName(ctx, r, namespace, text)
+	return records, nil, err
 }
 
 // parseAddress parses an address as people paste it, with or without a prefix length.
@@ -147,15 +161,17 @@ func findRecordsByName(ctx context.Context, r *reader.Reader, namespace, name st
 	return nil, fmt.Errorf("there is no pod %s in namespace %s, and no pool or node of that name: name the namespace with -n", name, namespace)
 }
 
-// addressListOutput builds the output of `kubectl holdfast show`, with a row for each address.
-func addressListOutput(records *reader.AddressRecords, now time.Time) commandOutput {
+// addressListOutput builds the output of `kubectl holdfast show`, with a row for each address. history
+// may be nil.
+func addressListOutput(records *reader.AddressRecords, history *inventory.AddressHistory, now time.Time) commandOutput {
 	addrs := records.DescribeAddresses(records.Addresses...)
 	a := commandOutput{
 		kind: "AddressList",
 		fields: struct {
 			Addresses []inventory.AddressDescription `json:"addresses"`
+			History   *inventory.AddressHistory      `json:"history,omitempty"`
 			Missing   []string                       `json:"missing,omitempty"`
-		}{addrs, records.Warnings},
+		}{addrs, history, records.Warnings},
 		columns: []tableColumn{
 			{name: "ADDRESS"}, {name: "POOL"}, {name: "STATE"}, {name: "POD"}, {name: "INTERFACE"}, {name: "NODE"},
 			{name: "SINCE"}, {name: "KEPT BY"}, {name: "CONTAINER", wide: true},

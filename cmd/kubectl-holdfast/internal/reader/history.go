@@ -1,0 +1,121 @@
+package reader
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"net/netip"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/inventory"
+	"github.com/holdfast-ipam/holdfast/internal/assignment"
+)
+
+const (
+	// unreadyAgentTimeout is how long an agent whose pod is not ready may take to send its history. Such an
+	// agent is mostly on a node that is down, and would delay every command until the node is back.
+	unreadyAgentTimeout = 2 * time.Second
+	// unknownHistoryCommandMessage is what the CLI in the image of an earlier release prints for `holdfast history`.
+	unknownHistoryCommandMessage = "No help topic for 'history'"
+	// maxNodesInWarning is how many nodes a warning names.
+	maxNodesInWarning = 5
+)
+
+// FetchAddressHistory asks all agents which pods had an address, within [AllAgentsTimeout]. Every agent has to
+// be asked, because no object records which nodes leased the address earlier. The warnings say which answers
+// are missing. The history is nil if the operator may not reach the agents.
+func (r *Reader) FetchAddressHistory(ctx context.Context, addr netip.Addr) (history *inventory.AddressHistory, warnings []string) {
+	const unknown = "earlier holders are unknown: "
+	ctx, cancel := context.WithTimeout(ctx, AllAgentsTimeout)
+	defer cancel()
+	agents, err := r.AgentPodsByNode(ctx, "")
+	if err != nil {
+		return nil, []string{unknown + err.Error()}
+	}
+	delete(agents, "") // A pod that is not scheduled yet has no history.
+	history = &inventory.AddressHistory{Holders: []assignment.Record{}, Agents: len(agents)}
+	var mu sync.Mutex
+	calls, ctx := errgroup.WithContext(ctx)
+	calls.SetLimit(maxConcurrentAgentQueries)
+	for _, node := range sortReadyAgentsFirst(agents) {
+		calls.Go(func() error {
+			answer, err := r.fetchNodeHistory(ctx, agents[node], addr)
+			mu.Lock()
+			defer mu.Unlock()
+			switch {
+			case err == nil:
+				history.AddNode(node, answer)
+			case isForbidden(err):
+				return err // The other agents would be refused too, so their calls are cancelled.
+			case strings.Contains(err.Error(), unknownHistoryCommandMessage):
+				history.TooOld = append(history.TooOld, node)
+			default:
+				history.Unanswered = append(history.Unanswered, node)
+			}
+			return nil
+		})
+	}
+	if err := calls.Wait(); err != nil {
+		return nil, []string{unknown + err.Error()}
+	}
+	slices.Sort(history.Unanswered)
+	slices.Sort(history.TooOld)
+	if len(history.Unanswered) > 0 {
+		warnings = append(warnings, "earlier holders may be missing: no agent answered on "+formatNodeNames(history.Unanswered))
+	}
+	if len(history.TooOld) > 0 {
+		warnings = append(warnings, "earlier holders may be missing: the agent is too old to keep a history on "+formatNodeNames(history.TooOld))
+	}
+	return history, warnings
+}
+
+func (r *Reader) fetchNodeHistory(ctx context.Context, agent *corev1.Pod, addr netip.Addr) (history assignment.NodeHistory, err error) {
+	if err := ctx.Err(); err != nil {
+		return history, err
+	}
+	if isReportedUnready(agent) {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, unreadyAgentTimeout)
+		defer cancel()
+	}
+	text, err := r.RunCLIInAgentPod(ctx, agent, "history", "--output", "json", addr.String())
+	if err != nil {
+		return history, err
+	}
+	err = json.Unmarshal(text, &history)
+	return history, err
+}
+
+// sortReadyAgentsFirst returns the agents' nodes, so that the agents which may not answer use up no time of the others.
+func sortReadyAgentsFirst(agents map[string]*corev1.Pod) []string {
+	var ready, unready []string
+	for _, node := range slices.Sorted(maps.Keys(agents)) {
+		if isReportedUnready(agents[node]) {
+			unready = append(unready, node)
+		} else {
+			ready = append(ready, node)
+		}
+	}
+	return append(ready, unready...)
+}
+
+func isReportedUnready(pod *corev1.Pod) bool {
+	return slices.ContainsFunc(pod.Status.Conditions, func(c corev1.PodCondition) bool {
+		return c.Type == corev1.PodReady && c.Status != corev1.ConditionTrue
+	})
+}
+
+// formatNodeNames names the first nodes of a list, and counts the others.
+func formatNodeNames(nodes []string) string {
+	if more := len(nodes) - maxNodesInWarning; more > 0 {
+		return fmt.Sprintf("%s and %d more nodes (-o json lists all)", strings.Join(nodes[:maxNodesInWarning], ", "), more)
+	}
+	return strings.Join(nodes, ", ")
+}
