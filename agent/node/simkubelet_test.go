@@ -98,6 +98,7 @@ func (h *sim) nextInterface(p *simPod) {
 			return
 		}
 		h.answered(p, s, ifname, got, begun)
+		h.checkAnswerIsLogged(p, ifname, got)
 		h.report(p)
 		h.checkCost(p, mine, free)
 	})

@@ -54,6 +54,8 @@ type simNode struct {
 	memory   restore.State
 	replayed atomic.Bool
 	token    simToken
+	// assignments is what the agents have logged about addresses.
+	assignments simAssignments
 	// running is the agent's process for the disk, which is another
 	// goroutine's.
 	running atomic.Pointer[simProcess]
@@ -181,6 +183,7 @@ func (h *sim) boot(n *simNode) {
 		config: h.config, metrics: metrics.NewNode(prometheus.NewRegistry()),
 	}
 	a.options.Options = a.Daemon.Options
+	h.followAssignments(n, a)
 	a.leaks, a.netns = newAddressLeakTracker(a.Now, 0), h.seenNetns(n)
 	a.History.SetClients(h.clients.kube.Leases("kube-system"), a.detectEtcdRestoreFromBlock)
 	p.history = a.History
@@ -257,6 +260,7 @@ func (h *sim) meet(ctx context.Context, n *simNode, a *simAgent) (fresh bool, er
 	}
 	a.process.authenticate(n)
 	a.markJournalRebuilt = func() error { n.fresh = false; return nil }
+	a.journalAtStart.isNew = n.fresh
 	return n.fresh, a.initLessee(n.disk.Open(), a.writes)
 }
 
@@ -281,6 +285,7 @@ func (h *sim) crash(n *simNode) {
 		return
 	}
 	p := n.agent.process
+	h.saveOrLoseHistory(n)
 	h.logf("%s is no more", p.name)
 	n.agent = nil
 	p.dead.Store(true)
