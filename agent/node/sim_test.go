@@ -184,11 +184,12 @@ func (h *sim) play() {
 	for range simSteps {
 		h.step()
 		h.check()
+		h.checkAssignmentLines()
 		if h.failed {
 			return
 		}
 	}
-	for _, phase := range []func(){h.quiet, h.settle, h.checkUnhindered, h.serve, h.finishCoolDowns, h.agree, h.agreeOnRoutes, h.finish, h.checkHistories} {
+	for _, phase := range []func(){h.quiet, h.settle, h.checkUnhindered, h.serve, h.finishCoolDowns, h.agree, h.agreeOnRoutes, h.finish, h.checkAllReleasesAreLogged, h.checkHistories} {
 		if phase(); h.failed {
 			return
 		}

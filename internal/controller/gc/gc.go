@@ -28,6 +28,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/tools/record"
 
+	"github.com/holdfast-ipam/holdfast/internal/assignment"
 	"github.com/holdfast-ipam/holdfast/internal/controller/pins"
 	"github.com/holdfast-ipam/holdfast/internal/controller/reconcile"
 	"github.com/holdfast-ipam/holdfast/internal/holder"
@@ -319,8 +320,8 @@ func (r *reconciler) reconcile(ctx context.Context, i cleanupTask) (again bool, 
 	r.metrics.CountReleasedPins(len(done.Removed))
 	var pods []Pod
 	for _, p := range done.Removed {
-		r.log.Info("gave an address back", "block", i.block, "addr", p.Addr,
-			"pod", p.Identity.Namespace+"/"+p.Identity.Pod, "interface", p.Identity.Interface)
+		endpoint, _ := r.Endpoints.Get(p.Holder().Key())
+		assignment.LogRemovedPin(r.log, p, endpoint)
 		if pod := (Pod{p.Identity.Namespace, p.Identity.Pod}); !slices.Contains(pods, pod) {
 			pods = append(pods, pod)
 		}

@@ -15,6 +15,7 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/holdfast-ipam/holdfast/internal/assignment"
 	"github.com/holdfast-ipam/holdfast/internal/clock"
 	"github.com/holdfast-ipam/holdfast/internal/controller/reconcile"
 	"github.com/holdfast-ipam/holdfast/internal/holder"
@@ -93,8 +94,7 @@ func releasePinsOfEndedPods(ctx context.Context, c *cluster.Client, pins []lease
 	for prefix := range due {
 		released, err := ReleaseUnusedInBlock(ctx, c, prefix)
 		for _, p := range released {
-			log.Info("gave an address back", "block", lease.Name(prefix), "addr", p.Addr,
-				"pod", p.Identity.Namespace+"/"+p.Identity.Pod, "interface", p.Identity.Interface)
+			assignment.LogRemovedPin(log, p, nil)
 		}
 		errs = append(errs, err)
 	}
