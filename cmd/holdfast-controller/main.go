@@ -30,6 +30,8 @@ func main() {
 	var o controller.Options
 	f.StringVar(&o.WebhookAddress, "webhook-address", "", "`address` for the webhook that validates pools and networks; empty for none")
 	f.StringVar(&o.History, "history", "/var/lib/holdfast/controller.history", "`path` of a file that outlives the pod: the controller needs it to notice a restore of etcd")
+	f.StringVar(&o.UnderlayNetwork, "underlay-network", os.Getenv("HOLDFAST_UNDERLAY_NETWORK"),
+		"`name` of the nodes' default CNI network if NetworkPolicies do not cover it [$HOLDFAST_UNDERLAY_NETWORK]")
 	os.Exit(daemon.Main(f, version, os.Args[1:], &o.Options, func(ctx context.Context, rc *rest.Config, c daemon.Config, log *slog.Logger) error {
 		return controller.Run(ctx, rc, o, c, log)
 	}))

@@ -14,6 +14,7 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/internal/clock"
 	"github.com/holdfast-ipam/holdfast/internal/controller/admission"
+	"github.com/holdfast-ipam/holdfast/internal/controller/netpolicy"
 	"github.com/holdfast-ipam/holdfast/internal/daemon"
 	"github.com/holdfast-ipam/holdfast/internal/kube/restore"
 	"github.com/holdfast-ipam/holdfast/internal/metrics"
@@ -28,6 +29,9 @@ type Options struct {
 	// configure it. Such a controller gives up the leadership as soon as a standalone controller runs. It
 	// also renews the webhook's certificate itself.
 	InAgent bool
+	// UnderlayNetwork is the name of the nodes' default CNI configuration if its traffic bypasses the node, and
+	// otherwise empty. It is not in the ConfigMap, because released agents refuse unknown keys there.
+	UnderlayNetwork string
 }
 
 // Controller serves the admission webhook and, while it is the leader, runs the cluster-wide reconcilers.
@@ -102,6 +106,14 @@ func (c *Controller) awaitJournalReplay(ctx context.Context) {
 	}
 	if err := c.History.MarkJournalReplayed(); err != nil {
 		c.Log.Warn("remember the API server's history: the next start waits again", "err", err)
+	}
+}
+
+// networkPolicySettings returns the cluster settings that the warnings about NetworkPolicies depend on.
+func (c *Controller) networkPolicySettings() netpolicy.Settings {
+	return netpolicy.Settings{
+		ClusterNetwork: c.config.ClusterNetwork, UnderlayNetwork: c.options.UnderlayNetwork,
+		SomePodsLackEndpoints: c.config.Endpoints == daemon.EndpointsForStatefulSetsOnly,
 	}
 }
 

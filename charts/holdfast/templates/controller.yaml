@@ -71,6 +71,11 @@ spec:
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
             - name: POD_NAMESPACE
               valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
+            {{- if and .Values.cni.install (eq .Values.cni.type "macvlan") }}
+            # NetworkPolicies do not cover eth0 in this network.
+            - name: HOLDFAST_UNDERLAY_NETWORK
+              value: {{ .Values.cni.name | quote }}
+            {{- end }}
           # The webhook's port is not declared. In an upgrade the node's agent may still have it,
           # and the scheduler would wait for the end of that agent.
           ports:

@@ -1,0 +1,270 @@
+package netpolicy
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"slices"
+	"sync"
+	"time"
+
+	nadv1 "github.com/k8snetworkplumbingwg/network-attachment-definition-client/pkg/apis/k8s.cni.cncf.io/v1"
+	corev1 "k8s.io/api/core/v1"
+	networkingv1 "k8s.io/api/networking/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/client-go/tools/cache"
+
+	"github.com/holdfast-ipam/holdfast/internal/clock"
+	"github.com/holdfast-ipam/holdfast/internal/controller/reconcile"
+	"github.com/holdfast-ipam/holdfast/internal/dranet"
+	"github.com/holdfast-ipam/holdfast/internal/holder"
+	"github.com/holdfast-ipam/holdfast/internal/kube"
+	"github.com/holdfast-ipam/holdfast/internal/kube/watch"
+)
+
+// indexByNamespace indexes policies and endpoints by their namespace. The cache of endpoints is shared, so the
+// name must differ from the indexes of other reconcilers.
+const indexByNamespace = "netpolicy-namespace"
+
+// timing holds the reconciler's delays.
+type timing struct {
+	// settle is how long the changes in a namespace are collected before it is reconciled.
+	settle time.Duration
+	// podListUpdate is the least time between two writes of an event that differ only in the pods.
+	podListUpdate time.Duration
+	// refresh is how often an unchanged event is written again. By default, events expire after an hour.
+	refresh time.Duration
+	// crdPoll is how often the reconciler checks whether Multus has been installed.
+	crdPoll time.Duration
+}
+
+// reconciler keeps the events of the NetworkPolicies current, namespace by namespace.
+type reconciler struct {
+	kube     *kube.Clients
+	settings Settings
+	timing   timing
+	caches   *reconcile.Caches
+	// policies holds only the pod selector and the acknowledgement of each policy.
+	policies    watch.Informer[*networkingv1.NetworkPolicy]
+	definitions watch.Informer[*nadv1.NetworkAttachmentDefinition]
+	queue       reconcile.Queue[string]
+	informers   sync.WaitGroup
+	// watched holds the namespaces whose pods are watched. Only the queue's single worker uses it.
+	watched map[string]*watchedNamespace
+}
+
+// watchedNamespace is a namespace that has a policy, and may have a pod with an underlay interface.
+type watchedNamespace struct {
+	source   podSource
+	pods     watch.Informer[*pod]
+	stop     context.CancelFunc
+	warnings map[types.UID]writtenWarning
+}
+
+// Run keeps a Warning event on each NetworkPolicy that selects a pod with an underlay interface, until ctx ends.
+func Run(ctx context.Context, client *kube.Clients, settings Settings, caches *reconcile.Caches, log *slog.Logger) {
+	delays := timing{settle: time.Second, podListUpdate: 15 * time.Second, refresh: 20 * time.Minute, crdPoll: 30 * time.Second}
+	newReconciler(client, settings, delays, caches).run(ctx, log)
+}
+
+func newReconciler(client *kube.Clients, settings Settings, delays timing, caches *reconcile.Caches) *reconciler {
+	return &reconciler{
+		kube: client, settings: settings, timing: delays, caches: caches,
+		policies: watch.New(client.NetworkPolicies(metav1.NamespaceAll), &networkingv1.NetworkPolicy{}, watch.Options[*networkingv1.NetworkPolicy]{
+			Slim: slimPolicy,
+			Indexers: cache.TypedIndexers[*networkingv1.NetworkPolicy]{
+				indexByNamespace: func(p *networkingv1.NetworkPolicy) ([]string, error) { return []string{p.Namespace}, nil },
+			},
+		}),
+		definitions: watch.New(client.Networks(metav1.NamespaceAll), &nadv1.NetworkAttachmentDefinition{}, watch.Options[*nadv1.NetworkAttachmentDefinition]{
+			Slim:     func(d *nadv1.NetworkAttachmentDefinition) { d.Labels, d.Annotations, d.OwnerReferences = nil, nil, nil },
+			Indexers: cache.TypedIndexers[*nadv1.NetworkAttachmentDefinition]{indexByUnderlayIPAM: underlayIPAMKeys},
+		}),
+		queue:   reconcile.NewQueue[string]("networkpolicies"),
+		watched: map[string]*watchedNamespace{},
+	}
+}
+
+// slimPolicy drops all of a policy but its identity, its pod selector and its acknowledgement.
+func slimPolicy(p *networkingv1.NetworkPolicy) {
+	acknowledged := p.Annotations[acknowledgedAnnotation]
+	p.ObjectMeta = metav1.ObjectMeta{Namespace: p.Namespace, Name: p.Name, UID: p.UID, ResourceVersion: p.ResourceVersion}
+	p.Spec = networkingv1.NetworkPolicySpec{PodSelector: p.Spec.PodSelector}
+	if acknowledged != "" {
+		p.Annotations = map[string]string{acknowledgedAnnotation: acknowledged}
+	}
+}
+
+func (r *reconciler) run(ctx context.Context, log *slog.Logger) {
+	defer r.informers.Wait()
+	r.informers.Go(func() { r.policies.RunWithContext(ctx) })
+	r.informers.Go(func() { r.watchDefinitions(ctx) })
+	if !watch.WaitForCacheSync(ctx, r.policies, r.caches.Endpoints, r.caches.Blocks) {
+		return
+	}
+	if err := r.addEventHandlers(); err != nil {
+		log.Error("cannot begin", "err", err)
+		return
+	}
+	r.queue.RunWorkers(ctx, 1, log, func(limited context.Context, namespace string) (bool, error) {
+		return false, r.reconcile(limited, ctx, namespace)
+	})
+}
+
+// watchDefinitions runs the informer of NetworkAttachmentDefinitions as soon as their CRD is installed.
+func (r *reconciler) watchDefinitions(ctx context.Context) {
+	for {
+		if _, err := r.kube.Networks(metav1.NamespaceAll).List(ctx, metav1.ListOptions{Limit: 1}); err == nil {
+			r.definitions.RunWithContext(ctx)
+			return
+		}
+		if !clock.Sleep(ctx, r.timing.crdPoll, nil) {
+			return
+		}
+	}
+}
+
+// readDefinition returns a NetworkAttachmentDefinition from the cache, or from the API server until the cache is
+// filled. It returns an empty definition if there is none.
+func (r *reconciler) readDefinition(ctx context.Context, key string) (*nadv1.NetworkAttachmentDefinition, error) {
+	if !r.definitions.HasSynced() {
+		return fetchDefinition(ctx, r.kube, key)
+	}
+	if definition, ok := r.definitions.Get(key); ok {
+		return definition, nil
+	}
+	return &nadv1.NetworkAttachmentDefinition{}, nil
+}
+
+func (r *reconciler) enqueue(namespace string) { r.queue.AddAfter(namespace, r.timing.settle) }
+
+func (r *reconciler) addEventHandlers() error {
+	endpointChanged := func(e *holder.Endpoint) {
+		if len(r.policies.By(indexByNamespace, e.Namespace)) > 0 {
+			r.enqueue(e.Namespace)
+		}
+	}
+	definitionChanged := func(*nadv1.NetworkAttachmentDefinition) {
+		for _, namespace := range r.policies.GetIndexer().ListIndexFuncValues(indexByNamespace) {
+			r.enqueue(namespace)
+		}
+	}
+	return errors.Join(
+		r.caches.Endpoints.AddTypedIndexers(cache.TypedIndexers[*holder.Endpoint]{
+			indexByNamespace: func(e *holder.Endpoint) ([]string, error) { return []string{e.Namespace}, nil },
+		}),
+		r.caches.Endpoints.On(func(_, is *holder.Endpoint) { endpointChanged(is) }, endpointChanged),
+		r.definitions.On(func(_, is *nadv1.NetworkAttachmentDefinition) { definitionChanged(is) }, definitionChanged),
+		r.policies.On(
+			func(_, is *networkingv1.NetworkPolicy) { r.enqueue(is.Namespace) },
+			func(was *networkingv1.NetworkPolicy) { r.enqueue(was.Namespace) }),
+	)
+}
+
+// reconcile updates the events of a namespace's policies, and starts or stops the watch of its pods. A watch
+// ends with the context leadership at the latest.
+func (r *reconciler) reconcile(ctx, leadership context.Context, namespace string) error {
+	policies := r.policies.By(indexByNamespace, namespace)
+	if len(policies) == 0 {
+		r.stopWatch(namespace)
+		return nil
+	}
+	networks := &classifier{Settings: r.settings, readDefinition: r.readDefinition}
+	defaultKind, err := networks.classify(ctx, r.settings.defaultNetwork())
+	if err != nil {
+		return err
+	}
+	isDefaultUnderlay := defaultKind == kindUnderlay
+	needsWatch := r.mayHaveUnderlayPods(namespace, isDefaultUnderlay)
+	w := r.watched[namespace]
+	if w == nil && !needsWatch {
+		return nil
+	}
+	if w == nil || w.source.keepsAll != isDefaultUnderlay {
+		return r.startWatch(leadership, namespace, isDefaultUnderlay)
+	}
+	if !w.pods.HasSynced() {
+		r.enqueue(namespace)
+		return nil
+	}
+	pods, err := r.listExposedPods(ctx, w, networks)
+	if err != nil {
+		return err
+	}
+	if err := r.updateEvents(ctx, w, policies, pods); err != nil {
+		return err
+	}
+	if len(pods) == 0 && !needsWatch {
+		r.stopWatch(namespace)
+	}
+	return nil
+}
+
+// startWatch starts or restarts the watch of a namespace's pods, and queues the namespace.
+func (r *reconciler) startWatch(ctx context.Context, namespace string, keepsAll bool) error {
+	w := &watchedNamespace{source: podSource{r.kube.Pods(namespace), keepsAll}}
+	if earlier := r.watched[namespace]; earlier != nil {
+		earlier.stop()
+		w.warnings = earlier.warnings
+	}
+	w.pods = watch.NewDecodingInformer(w.source, &corev1.Pod{},
+		func(stored *corev1.Pod) *pod { return decodePod(stored, r.settings.ClusterNetwork) }, watch.Options[*pod]{})
+	ctx, w.stop = context.WithCancel(ctx)
+	r.watched[namespace] = w
+	r.informers.Go(func() { w.pods.RunWithContext(ctx) })
+	r.enqueue(namespace)
+	return w.pods.On(func(was, is *pod) {
+		if was == nil || !is.hasSameWarnings(was) {
+			r.enqueue(namespace)
+		}
+	}, func(*pod) { r.enqueue(namespace) })
+}
+
+func (r *reconciler) stopWatch(namespace string) {
+	if w := r.watched[namespace]; w != nil {
+		w.stop()
+		delete(r.watched, namespace)
+	}
+}
+
+// listExposedPods returns the pods of a namespace that have underlay interfaces. DRANET's NICs have no
+// annotation, and are taken from the pod's endpoint.
+func (r *reconciler) listExposedPods(ctx context.Context, w *watchedNamespace, networks *classifier) ([]exposedPod, error) {
+	var exposed []exposedPod
+	for _, p := range w.pods.All() {
+		underlay, err := networks.listUnderlayInterfaces(ctx, p)
+		if err != nil {
+			return nil, err
+		}
+		if e, ok := r.caches.Endpoints.Get(p.Namespace + "/" + p.Name); ok && e.Record.PodUID == string(p.UID) {
+			for _, a := range e.Record.Addresses {
+				if nic := (attachment{a.Interface, dranet.Driver}); dranet.IsDRAInterfaceName(a.Interface) && !slices.Contains(underlay, nic) {
+					underlay = append(underlay, nic)
+				}
+			}
+		}
+		if len(underlay) > 0 {
+			exposed = append(exposed, exposedPod{p, underlay})
+		}
+	}
+	return exposed, nil
+}
+
+// updateEvents updates the event of each policy, and queues the namespace for the next write that is due.
+func (r *reconciler) updateEvents(ctx context.Context, w *watchedNamespace, policies []*networkingv1.NetworkPolicy, pods []exposedPod) error {
+	warnings := map[types.UID]writtenWarning{}
+	var errs []error
+	for _, policy := range policies {
+		last := w.warnings[policy.UID]
+		written, due, err := r.updateEvent(ctx, policy, findGaps(policy, pods), last)
+		if err != nil {
+			written, errs = last, append(errs, err)
+		} else if due > 0 {
+			r.queue.AddAfter(policy.Namespace, due)
+		}
+		warnings[policy.UID] = written
+	}
+	w.warnings = warnings
+	return errors.Join(errs...)
+}
