@@ -78,14 +78,15 @@ func parseNetwork(config string) network {
 }
 
 // fetchDefinition reads a NetworkAttachmentDefinition by namespace/name. It returns an empty definition if
-// there is none, or if a pod's annotation has given an impossible name.
+// there is none, if a pod's annotation has given an impossible name, or if the chart was installed without the
+// rights for Multus' objects.
 func fetchDefinition(ctx context.Context, client *kube.Clients, key string) (*nadv1.NetworkAttachmentDefinition, error) {
 	namespace, name, _ := strings.Cut(key, "/")
 	if len(validation.IsDNS1123Label(namespace))+len(validation.IsDNS1123Subdomain(name)) > 0 {
 		return &nadv1.NetworkAttachmentDefinition{}, nil
 	}
 	definition, err := client.Networks(namespace).Get(ctx, name, metav1.GetOptions{})
-	if apierrors.IsNotFound(err) {
+	if apierrors.IsNotFound(err) || apierrors.IsForbidden(err) {
 		return &nadv1.NetworkAttachmentDefinition{}, nil
 	}
 	if err != nil {
