@@ -8,6 +8,7 @@
 //	poolstatus   maintains the status of pools, and applies defaults that the webhook could not
 //	multus       renders SpiderMultusConfigs into NetworkAttachmentDefinitions
 //	clustercidr  finds the networks of pods and services for SpiderCoordinators
+//	netpolicy    warns about NetworkPolicies that select pods with an underlay interface
 //	reconcile    provides the queue and the caches that the others share
 //
 // No pod start waits for a reconciler, and no reconciler relies on being the only instance. Each write is

@@ -10,6 +10,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/controller/fence"
 	"github.com/holdfast-ipam/holdfast/internal/controller/gc"
 	"github.com/holdfast-ipam/holdfast/internal/controller/multus"
+	"github.com/holdfast-ipam/holdfast/internal/controller/netpolicy"
 	"github.com/holdfast-ipam/holdfast/internal/controller/pins"
 	"github.com/holdfast-ipam/holdfast/internal/controller/poolstatus"
 	"github.com/holdfast-ipam/holdfast/internal/controller/reconcile"
@@ -50,6 +51,7 @@ func (c *Controller) runReconcilers(ctx context.Context) {
 		"pools":      func(log *slog.Logger) { poolstatus.Run(ctx, c.Cluster, settings, c.metrics, surveyor, caches, log) },
 		"networks":   func(log *slog.Logger) { multus.Run(ctx, c.Cluster, conf.PluginNamespaces, caches.Events, log) },
 		"nodes":      func(log *slog.Logger) { c.untaintReadyNodes(ctx, caches, log) },
+		"policies":   func(log *slog.Logger) { netpolicy.Run(ctx, c.Kube, c.networkPolicySettings(), caches, log) },
 		"coordinators": func(log *slog.Logger) {
 			clustercidr.Run(ctx, c.Cluster, conf.CiliumConfigMap, c.cidrRefreshInterval, log)
 		},

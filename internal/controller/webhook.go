@@ -15,6 +15,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/clock"
 	"github.com/holdfast-ipam/holdfast/internal/controller/admission"
 	"github.com/holdfast-ipam/holdfast/internal/controller/multus"
+	"github.com/holdfast-ipam/holdfast/internal/controller/netpolicy"
 	"github.com/holdfast-ipam/holdfast/internal/daemon"
 	"github.com/holdfast-ipam/holdfast/internal/why"
 )
@@ -114,6 +115,7 @@ func (c *Controller) serveWebhook(ctx context.Context, keeper *admission.Certifi
 			return multus.CheckNamespaceMayChangeNodes(smc, c.config.PluginNamespaces)
 		},
 		SharedNamespaces: c.config.SharedNamespaces,
+		WarnAboutPolicy:  netpolicy.AdmissionWarner{Kube: c.Kube, Settings: c.networkPolicySettings()}.Warn,
 	})
 	return daemon.RunServer(ctx, &http.Server{
 		Handler: handler, ReadHeaderTimeout: daemon.ShutdownDrainTimeout, ReadTimeout: webhookTimeout, WriteTimeout: webhookTimeout,

@@ -132,6 +132,18 @@ rules:
     resources: [spidermultusconfigs/finalizers]
     verbs: [update]
   {{- end }}
+  # A NetworkPolicy gets a warning if it selects a pod with an underlay interface.
+  - apiGroups: [networking.k8s.io]
+    resources: [networkpolicies]
+    verbs: [list, watch]
+  - apiGroups: [""]
+    resources: [pods]
+    verbs: [watch]
+  {{- if or .Values.multus.multusCNI.install .Values.multus.enableMultusConfig .Values.ipam.enableKubevirtStaticIP }}
+  - apiGroups: [k8s.cni.cncf.io]
+    resources: [network-attachment-definitions]
+    verbs: [get, list, watch]
+  {{- end }}
   # An event says why a pool is not reached or a SpiderMultusConfig not rendered, or what is wrong
   # with the annotation of a StatefulSet.
   - apiGroups: [""]

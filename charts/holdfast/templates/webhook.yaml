@@ -138,6 +138,18 @@ webhooks:
     failurePolicy: Ignore
     timeoutSeconds: 5
   {{- end }}
+  # This webhook only warns, about underlay interfaces that a NetworkPolicy does not cover.
+  - name: networkpolicies.holdfast.dev
+    clientConfig: {service: {name: holdfast-webhook, namespace: {{ $.Release.Namespace }}, path: /validate, port: 443}}
+    rules:
+      - {apiGroups: [networking.k8s.io], apiVersions: [v1], resources: [networkpolicies], operations: [CREATE, UPDATE], scope: "*"}
+    matchConditions:
+      - name: new-spec
+        expression: "oldObject == null || object.spec != oldObject.spec"
+    admissionReviewVersions: [v1]
+    sideEffects: None
+    failurePolicy: Ignore
+    timeoutSeconds: 1
   - name: addresses.holdfast.dev
     clientConfig: {service: {name: holdfast-webhook, namespace: {{ $.Release.Namespace }}, path: /validate, port: 443}}
     rules:

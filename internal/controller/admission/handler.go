@@ -56,6 +56,8 @@ type Config struct {
 	SharedNamespaces string
 	// Affinity reads what decides the node affinity of new pods. If it is nil, [PathAffinity] is not served.
 	Affinity *AffinityReader
+	// WarnAboutPolicy returns the warnings for a NetworkPolicy that is written. It may be nil.
+	WarnAboutPolicy func(context.Context, *admissionv1.AdmissionRequest) ([]string, error)
 	// Log records the admission requests that could not be answered. The log keys are kind, name and err.
 	Log *slog.Logger
 }
@@ -198,6 +200,10 @@ func (h *Handler) computeDefaults(resource string, raw []byte) (operations []Ope
 func (h *Handler) validate(ctx context.Context, q *admissionv1.AdmissionRequest) (*admissionv1.AdmissionResponse, error) {
 	if isPoolDeletion(q) {
 		return h.warnAboutPoolDeletion(ctx, q)
+	}
+	if q.Resource.Resource == "networkpolicies" && h.config.WarnAboutPolicy != nil {
+		warnings, err := h.config.WarnAboutPolicy(ctx, q)
+		return &admissionv1.AdmissionResponse{Allowed: true, Warnings: warnings}, err
 	}
 	if !isSpiderpoolCreateOrUpdate(q) && !isPodOrStatefulSetRequest(q) {
 		return &admissionv1.AdmissionResponse{Allowed: true}, nil

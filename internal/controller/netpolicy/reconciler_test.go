@@ -45,6 +45,7 @@ func TestPolicies(t *testing.T) {
 		{"OnlyNamespacesWithAPolicyAndUnderlayPodsAreWatched", watchedNamespaces},
 		{"PodsThatNameNoNetworkAreNotCached", hiddenPods},
 		{"AdmissionWarnsAtTheSameCostAmongManyOtherPods", admissionCost},
+		{"KubectlApplyWarnsAndIsNeverRefused", kubectlApply},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			n := &tenant{T: t, config: config, api: root.api, namespace: "tenant", lastHost: root.lastHost}
