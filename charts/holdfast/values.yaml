@@ -189,6 +189,11 @@ spiderpoolController:
     # on the nodes where its addresses work. While no controller answers, the pod is
     # created without it, at most a second later.
     enabled: true
+  endpointSlices:
+    # Write EndpointSlices for Services with the annotation holdfast.dev/endpoints-of, which gives
+    # the addresses of any interface DNS names. If false, the controller has no right to read Services
+    # or to write slices, and you have to delete the slices that it has written.
+    enabled: true
   # Add networks and devices to pods. A pod with the annotation
   # cni.spidernet.io/rdma-resource-inject or cni.spidernet.io/network-resource-inject gets
   # the networks of all SpiderMultusConfigs that have it with the same value, in place of

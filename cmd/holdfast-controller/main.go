@@ -32,6 +32,7 @@ func main() {
 	f.StringVar(&o.History, "history", "/var/lib/holdfast/controller.history", "`path` of a file that outlives the pod: the controller needs it to notice a restore of etcd")
 	f.StringVar(&o.UnderlayNetwork, "underlay-network", os.Getenv("HOLDFAST_UNDERLAY_NETWORK"),
 		"`name` of the nodes' default CNI network if NetworkPolicies do not cover it [$HOLDFAST_UNDERLAY_NETWORK]")
+	f.BoolVar(&o.EndpointSlices, "endpoint-slices", os.Getenv("HOLDFAST_ENDPOINT_SLICES") == "true", "write EndpointSlices for Services with the annotation holdfast.dev/endpoints-of [$HOLDFAST_ENDPOINT_SLICES]")
 	os.Exit(daemon.Main(f, version, os.Args[1:], &o.Options, func(ctx context.Context, rc *rest.Config, c daemon.Config, log *slog.Logger) error {
 		return controller.Run(ctx, rc, o, c, log)
 	}))

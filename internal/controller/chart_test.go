@@ -280,8 +280,8 @@ func (s *server) stored(t *testing.T, c *admission.Certificate) string {
 			return diff
 		}
 	}
-	if len(clients) != 8 {
-		return "the chart has other webhooks than eight"
+	if len(clients) != 9 {
+		return "the chart has other webhooks than nine"
 	}
 	return ""
 }

@@ -32,6 +32,8 @@ type Options struct {
 	// UnderlayNetwork is the name of the nodes' default CNI configuration if its traffic bypasses the node, and
 	// otherwise empty. It is not in the ConfigMap, because released agents refuse unknown keys there.
 	UnderlayNetwork string
+	// EndpointSlices enables the reconciler that writes EndpointSlices for annotated Services.
+	EndpointSlices bool
 }
 
 // Controller serves the admission webhook and, while it is the leader, runs the cluster-wide reconcilers.

@@ -9,6 +9,7 @@
 //	multus       renders SpiderMultusConfigs into NetworkAttachmentDefinitions
 //	clustercidr  finds the networks of pods and services for SpiderCoordinators
 //	netpolicy    warns about NetworkPolicies that select pods with an underlay interface
+//	dns          writes EndpointSlices with the addresses of any interface, for Services that ask
 //	reconcile    provides the queue and the caches that the others share
 //
 // No pod start waits for a reconciler, and no reconciler relies on being the only instance. Each write is

@@ -7,6 +7,7 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/internal/controller/admission"
 	"github.com/holdfast-ipam/holdfast/internal/controller/clustercidr"
+	"github.com/holdfast-ipam/holdfast/internal/controller/dns"
 	"github.com/holdfast-ipam/holdfast/internal/controller/fence"
 	"github.com/holdfast-ipam/holdfast/internal/controller/gc"
 	"github.com/holdfast-ipam/holdfast/internal/controller/multus"
@@ -14,6 +15,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/controller/pins"
 	"github.com/holdfast-ipam/holdfast/internal/controller/poolstatus"
 	"github.com/holdfast-ipam/holdfast/internal/controller/reconcile"
+	"github.com/holdfast-ipam/holdfast/internal/daemon"
 	"github.com/holdfast-ipam/holdfast/internal/survey"
 	"github.com/holdfast-ipam/holdfast/internal/why"
 )
@@ -54,6 +56,12 @@ func (c *Controller) runReconcilers(ctx context.Context) {
 		"policies":   func(log *slog.Logger) { netpolicy.Run(ctx, c.Kube, c.networkPolicySettings(), caches, log) },
 		"coordinators": func(log *slog.Logger) {
 			clustercidr.Run(ctx, c.Cluster, conf.CiliumConfigMap, c.cidrRefreshInterval, log)
+		},
+		"dns": func(log *slog.Logger) {
+			if c.options.EndpointSlices {
+				onlyKept := conf.Endpoints == daemon.EndpointsForStatefulSetsOnly
+				dns.Run(ctx, dns.Config{Kube: c.Kube, Metadata: c.Metadata, Caches: caches, OnlyKeptAreRecorded: onlyKept}, log)
+			}
 		},
 		"webhook": func(log *slog.Logger) {
 			if c.options.InAgent && c.options.WebhookAddress != "" {

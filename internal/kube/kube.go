@@ -13,6 +13,7 @@ import (
 	authorizationv1 "k8s.io/api/authorization/v1"
 	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
+	discoveryv1 "k8s.io/api/discovery/v1"
 	networkingv1 "k8s.io/api/networking/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/runtime/schema"
@@ -32,6 +33,8 @@ type (
 	Secrets            = gentype.ClientWithList[*corev1.Secret, *corev1.SecretList]
 	ConfigMaps         = gentype.ClientWithList[*corev1.ConfigMap, *corev1.ConfigMapList]
 	Events             = gentype.ClientWithList[*corev1.Event, *corev1.EventList]
+	Services           = gentype.ClientWithList[*corev1.Service, *corev1.ServiceList]
+	EndpointSlices     = gentype.ClientWithList[*discoveryv1.EndpointSlice, *discoveryv1.EndpointSliceList]
 	DaemonSets         = gentype.ClientWithList[*appsv1.DaemonSet, *appsv1.DaemonSetList]
 	Revisions          = gentype.ClientWithList[*appsv1.ControllerRevision, *appsv1.ControllerRevisionList]
 	StatefulSets       = gentype.ClientWithList[*appsv1.StatefulSet, *appsv1.StatefulSetList]
@@ -60,6 +63,7 @@ func New(config *rest.Config, httpClient *http.Client) (*Clients, error) {
 		authorizationv1.SchemeGroupVersion:         authorizationv1.AddToScheme,
 		coordinationv1.SchemeGroupVersion:          coordinationv1.AddToScheme,
 		corev1.SchemeGroupVersion:                  corev1.AddToScheme,
+		discoveryv1.SchemeGroupVersion:             discoveryv1.AddToScheme,
 		networkingv1.SchemeGroupVersion:            networkingv1.AddToScheme,
 		ipamclaim.GroupVersion():                   ipamclaim.AddToScheme,
 		nadv1.SchemeGroupVersion:                   nadv1.AddToScheme,
@@ -104,6 +108,16 @@ func (c *Clients) ConfigMaps(namespace string) *ConfigMaps {
 // Events returns the client for Event.
 func (c *Clients) Events(namespace string) *Events {
 	return typed.Kind[corev1.Event, corev1.EventList](c.groups[corev1.SchemeGroupVersion], "events", namespace)
+}
+
+// Services returns the client for Service.
+func (c *Clients) Services(namespace string) *Services {
+	return typed.Kind[corev1.Service, corev1.ServiceList](c.groups[corev1.SchemeGroupVersion], "services", namespace)
+}
+
+// EndpointSlices returns the client for EndpointSlice.
+func (c *Clients) EndpointSlices(namespace string) *EndpointSlices {
+	return typed.Kind[discoveryv1.EndpointSlice, discoveryv1.EndpointSliceList](c.groups[discoveryv1.SchemeGroupVersion], "endpointslices", namespace)
 }
 
 // DaemonSets returns the client for DaemonSet.

@@ -65,6 +65,9 @@ spec:
             {{- end }}
             - --log-level={{ dig "logLevel" "info" ($controller.debug | default dict) }}
           env:
+            # An older image ignores this variable, and would refuse a flag or a key in the ConfigMap.
+            - name: HOLDFAST_ENDPOINT_SLICES
+              value: {{ dig "endpointSlices" "enabled" true $controller | quote }}
             - name: NODE_NAME
               valueFrom: {fieldRef: {fieldPath: spec.nodeName}}
             - name: POD_NAME

@@ -1,0 +1,69 @@
+package dns
+
+import (
+	"fmt"
+	"net/http"
+	"os"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"github.com/holdfast-ipam/holdfast/internal/kube/apitest"
+)
+
+// The cost is that of a controller's start and of a change of readiness, among Services that ask for nothing. The
+// objects are those that the reconciler holds in memory.
+func TestLookupsCostTheSameInALargeNamespace(t *testing.T) {
+	s := newSite(t)
+	s.createDatabase()
+	s.createService("db-lan", net1OfDB, headless)
+	sizes := []int{1, apitest.Few}
+	if os.Getenv("LONG") != "" {
+		sizes = []int{apitest.Few, apitest.Many}
+	}
+	_, stop := s.startController(nil)
+	s.awaitEndpoints("db-lan", db0)
+	stop()
+	var costs []apitest.Cost
+	created := 0
+	for _, size := range sizes {
+		for ; created < size; created++ {
+			name := fmt.Sprint("crowd-", created)
+			s.createService(name, "example.com/owner: crowd", selectsPods)
+			s.putSourceSlice(name, sourceEndpoint(name, name, true))
+		}
+		costs = append(costs, s.measureCost())
+	}
+	if sizes[1] == apitest.Many {
+		apitest.LogCost(t, "the slices of one annotated Service", costs[0], costs[1])
+	}
+	// The requests are two reads of Services and one watch. The objects are one Service and three slices.
+	if want := (apitest.Cost{Requests: 3, Objects: 4}); costs[0] != want || costs[1] != want {
+		t.Errorf("among %v Services the costs are %v, want %v", sizes, costs, want)
+	}
+}
+
+// measureCost counts the reads in the site's namespace, and its objects in the reconciler's memory.
+func (s *site) measureCost() (cost apitest.Cost) {
+	var reads atomic.Int64
+	r, stop := s.startController(func(r *http.Request) {
+		if r.Method == http.MethodGet && strings.Contains(r.URL.Path, "/namespaces/"+s.namespace+"/") {
+			reads.Add(1)
+		}
+	})
+	s.putSourceSlice("db", sourceEndpoint("db-0", "a", false))
+	s.awaitEndpoints("db-lan", "db-0=10.6.0.10! db-0=fd00::10!")
+	s.putSourceSlice("db", sourceEndpoint("db-0", "a", true))
+	s.awaitEndpoints("db-lan", db0)
+	defer stop()
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	cost.Requests = reads.Load()
+	cost.Objects = int64(len(r.tracked[s.namespace]) + len(r.tracked[s.namespace]["db-lan"].sourceWatch.All()))
+	for _, slice := range r.ownSlices.All() {
+		if slice.Namespace == s.namespace {
+			cost.Objects++
+		}
+	}
+	return cost
+}

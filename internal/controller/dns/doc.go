@@ -1,0 +1,18 @@
+// Package dns writes EndpointSlices with the addresses of any interface of pods, so that these addresses get DNS
+// names and Services. A Service without a selector asks for such slices by annotations, which name an ordinary
+// Service (the source) and an interface or pools. The package copies the slices that Kubernetes writes for the
+// source, and replaces each pod's address. So selectors, readiness and named ports need no cache of pods.
+//
+//	request.go  parses the annotations, and checks the two Services
+//	members.go  matches the source's pods with their SpiderEndpoints
+//	ports.go    computes the ports of a slice
+//	slices.go   computes the slices of a Service
+//	dns.go      watches the API server, and queues the Services that a change affects
+//	sync.go     brings the slices of one Service up to date
+//	write.go    creates, updates and deletes slices
+//	events.go   reports problems as events of the Service
+//
+// Whoever writes an EndpointSlice can send the traffic of a shared ingress or load balancer to any address
+// (CVE-2021-25740). So every address comes from a SpiderEndpoint in the Service's namespace, which no tenant can
+// write, and never from a pod's annotation or status.
+package dns

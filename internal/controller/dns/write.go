@@ -1,0 +1,67 @@
+package dns
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	discoveryv1 "k8s.io/api/discovery/v1"
+	"k8s.io/apimachinery/pkg/api/equality"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/holdfast-ipam/holdfast/internal/controller/reconcile"
+)
+
+// writeSlices makes wanted the only slices of the Service with this namespace/name. It deletes slices last, so that a
+// name keeps resolving while its address passes from one slice to another. A failed write does not stop the others.
+func (r *reconciler) writeSlices(ctx context.Context, key string, wanted map[string]*discoveryv1.EndpointSlice) error {
+	var failures []error
+	for _, name := range slices.Sorted(maps.Keys(wanted)) {
+		failures = append(failures, r.putSlice(ctx, wanted[name]))
+	}
+	for _, stored := range r.ownSlices.By(indexByService, key) {
+		if wanted[stored.Name] == nil {
+			failures = append(failures, r.deleteSlice(ctx, stored))
+		}
+	}
+	if err := errors.Join(failures...); err != nil {
+		return fmt.Errorf("write the EndpointSlices of Service %s: %w", key, err)
+	}
+	return nil
+}
+
+// putSlice creates a slice, or updates it if it differs. An update keeps the annotations and finalizers of others.
+func (r *reconciler) putSlice(ctx context.Context, wanted *discoveryv1.EndpointSlice) error {
+	client := r.Kube.EndpointSlices(wanted.Namespace)
+	stored, cached := r.ownSlices.Get(wanted.Namespace + "/" + wanted.Name)
+	if !cached {
+		_, err := client.Create(ctx, wanted, metav1.CreateOptions{})
+		if !apierrors.IsAlreadyExists(err) {
+			return err
+		}
+		// The cache lags, or someone has removed the label by which it selects the slice.
+		if stored, err = client.Get(ctx, wanted.Name, metav1.GetOptions{}); err != nil {
+			return reconcile.WrapIfWriteConflict(err)
+		}
+	}
+	next := *stored
+	next.Labels, next.OwnerReferences, next.Ports, next.Endpoints = wanted.Labels, wanted.OwnerReferences, wanted.Ports, wanted.Endpoints
+	if equality.Semantic.DeepEqual(&next, stored) {
+		return nil
+	}
+	_, err := client.Update(ctx, &next, metav1.UpdateOptions{})
+	return reconcile.WrapIfWriteConflict(err)
+}
+
+// deleteSlice deletes a slice, unless it has changed since it was cached.
+func (r *reconciler) deleteSlice(ctx context.Context, stored *discoveryv1.EndpointSlice) error {
+	unchanged := &metav1.Preconditions{UID: &stored.UID, ResourceVersion: &stored.ResourceVersion}
+	err := r.Kube.EndpointSlices(stored.Namespace).Delete(ctx, stored.Name, metav1.DeleteOptions{Preconditions: unchanged})
+	if apierrors.IsNotFound(err) {
+		return nil
+	}
+	return reconcile.WrapIfWriteConflict(err)
+}
