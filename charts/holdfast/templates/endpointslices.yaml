@@ -36,7 +36,8 @@ a slice decides where a Service's traffic goes, and RBAC cannot limit that right
       message: an EndpointSlice of the controller has its Service as the only owner, and gets no finalizer.
 ---
 {{- /* The API server evaluates this policy once for each Service of the slice's namespace, from its cache. The
-objectSelector spares all other slices that cost. */}}
+objectSelector spares all other slices that cost. Updates are spared too, so that readiness is followed quickly: the
+first policy ties a slice to its Service by the name, which no update can change. */}}
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -52,7 +53,7 @@ spec:
       - apiGroups: [discovery.k8s.io]
         apiVersions: [v1]
         resources: [endpointslices]
-        operations: [CREATE, UPDATE]
+        operations: [CREATE]
   matchConditions:
     - name: account
       expression: request.userInfo.username == 'system:serviceaccount:{{ .Release.Namespace }}:holdfast-controller'
@@ -61,7 +62,7 @@ spec:
         params.metadata.name != object.metadata.?labels[?'kubernetes.io/service-name'].orValue('') ||
         'holdfast.dev/endpoints-of' in params.metadata.?annotations.orValue({}) && params.spec.?selector.orValue({}).size() == 0
       reason: Forbidden
-      message: the controller writes EndpointSlices only for a Service with the annotation holdfast.dev/endpoints-of and without a selector.
+      message: the controller creates EndpointSlices only for a Service with the annotation holdfast.dev/endpoints-of and without a selector.
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding

@@ -203,6 +203,9 @@ func TestControllerCanWriteNoSliceButItsOwn(t *testing.T) {
 		p := publication{service: &corev1.Service{ObjectMeta: metav1.ObjectMeta{Namespace: s.namespace, Name: name, UID: "u"}}}
 		return p.newSlice(sliceName(name, "x", corev1.IPv4Protocol), &discoveryv1.EndpointSlice{}, corev1.IPv4Protocol)
 	}
+	own := sliceFor("db-lan")
+	own.Name = sliceName("db-lan", "stored", corev1.IPv4Protocol)
+	apitest.Must[*discoveryv1.EndpointSlice](t)(s.Kube().EndpointSlices(s.namespace).Create(t.Context(), own, metav1.CreateOptions{}))
 	dryRun := []string{metav1.DryRunAll}
 	create := func(service string, change func(*discoveryv1.EndpointSlice)) func() error {
 		return func() error {
@@ -226,6 +229,12 @@ func TestControllerCanWriteNoSliceButItsOwn(t *testing.T) {
 		{"update a slice of Kubernetes", "only its own", func() error {
 			slice := sliceFor("db-lan")
 			slice.Name = "db-x7k2p"
+			_, err := client.Update(t.Context(), slice, metav1.UpdateOptions{DryRun: dryRun})
+			return err
+		}},
+		{"turn its own slice to another Service", "named after its Service", func() error {
+			slice := sliceFor("manual")
+			slice.Name = own.Name
 			_, err := client.Update(t.Context(), slice, metav1.UpdateOptions{DryRun: dryRun})
 			return err
 		}},

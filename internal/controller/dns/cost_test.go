@@ -7,11 +7,16 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/holdfast-ipam/holdfast/internal/kube/apitest"
 )
 
-// The cost is that of a controller's start and of a change of readiness, among Services that ask for nothing. The
+// The test counts a controller's start and a change of readiness, among Services that ask for nothing. The
 // objects are those that the reconciler holds in memory.
 func TestLookupsCostTheSameInALargeNamespace(t *testing.T) {
 	s := newSite(t)
@@ -27,11 +32,21 @@ func TestLookupsCostTheSameInALargeNamespace(t *testing.T) {
 	var costs []apitest.Cost
 	created := 0
 	for _, size := range sizes {
+		var group errgroup.Group
+		group.SetLimit(32)
 		for ; created < size; created++ {
 			name := fmt.Sprint("crowd-", created)
-			s.createService(name, "example.com/owner: crowd", selectsPods)
-			s.putSourceSlice(name, sourceEndpoint(name, name, true))
+			service := decode[corev1.Service](t, fmt.Sprintf("{metadata: {name: %s}, spec: {%s}}", name, selectsPods))
+			slice := sourceSliceOf(t, name, sourceEndpoint(name, name, true))
+			group.Go(func() error {
+				_, err := s.Kube().Services(s.namespace).Create(t.Context(), service, metav1.CreateOptions{})
+				if err == nil {
+					_, err = s.Kube().EndpointSlices(s.namespace).Create(t.Context(), slice, metav1.CreateOptions{})
+				}
+				return err
+			})
 		}
+		s.must(group.Wait())
 		costs = append(costs, s.measureCost())
 	}
 	if sizes[1] == apitest.Many {
@@ -53,8 +68,10 @@ func (s *site) measureCost() (cost apitest.Cost) {
 	})
 	s.putSourceSlice("db", sourceEndpoint("db-0", "a", false))
 	s.awaitEndpoints("db-lan", "db-0=10.6.0.10! db-0=fd00::10!")
+	changed := time.Now()
 	s.putSourceSlice("db", sourceEndpoint("db-0", "a", true))
 	s.awaitEndpoints("db-lan", db0)
+	s.Logf("both slices followed the source within %s", time.Since(changed).Round(time.Millisecond))
 	defer stop()
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -12,7 +12,7 @@
 //	write.go    creates, updates and deletes slices
 //	events.go   reports problems as events of the Service
 //
-// Whoever writes an EndpointSlice can send the traffic of a shared ingress or load balancer to any address
+// The author of an EndpointSlice can send the traffic of a shared ingress or load balancer to any address
 // (CVE-2021-25740). So every address comes from a SpiderEndpoint in the Service's namespace, which no tenant can
 // write, and never from a pod's annotation or status.
 package dns

@@ -135,13 +135,16 @@ func sourceEndpoint(pod, uid string, serving bool) string {
 		serving, pod, uid)
 }
 
+func sourceSliceOf(t testing.TB, service string, endpoints ...string) *discoveryv1.EndpointSlice {
+	return decode[discoveryv1.EndpointSlice](t, fmt.Sprintf(`{metadata: {name: %s-x7k2p, labels: {kubernetes.io/service-name: %[1]s,
+  endpointslice.kubernetes.io/managed-by: endpointslice-controller.k8s.io}}, addressType: IPv4, ports: [{name: sql, port: 5432}], endpoints: [%s]}`,
+		service, strings.Join(endpoints, ",")))
+}
+
 // putSourceSlice creates or replaces the slice that Kubernetes has for a Service.
 func (s *site) putSourceSlice(service string, endpoints ...string) {
 	s.Helper()
-	slice := decode[discoveryv1.EndpointSlice](s, fmt.Sprintf(`{metadata: {name: %s-x7k2p, labels: {kubernetes.io/service-name: %[1]s,
-  endpointslice.kubernetes.io/managed-by: endpointslice-controller.k8s.io}}, addressType: IPv4, ports: [{name: sql, port: 5432}], endpoints: [%s]}`,
-		service, strings.Join(endpoints, ",")))
-	client := s.Kube().EndpointSlices(s.namespace)
+	slice, client := sourceSliceOf(s, service, endpoints...), s.Kube().EndpointSlices(s.namespace)
 	if _, err := client.Update(s.Context(), slice, metav1.UpdateOptions{}); err != nil {
 		apitest.Must[*discoveryv1.EndpointSlice](s)(client.Create(s.Context(), slice, metav1.CreateOptions{}))
 	}
