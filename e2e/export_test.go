@@ -9,7 +9,6 @@ import (
 	"context"
 	"fmt"
 	"net/netip"
-	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -25,10 +24,8 @@ func TestExportAndVeleroBringAddressesBack(t *testing.T) {
 	pool := s.pool("p", "10.6.153.1-10.6.153.8")
 	s.statefulSet("db", 2, template("db", pool, spread))
 	first := s.ready("db", 2)
-	plugin := filepath.Join(t.TempDir(), "kubectl-holdfast")
-	s.must(s.cluster.Command(s.ctx, "go", "build", "-o", plugin, "github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast").Run())
 	export := func(format string) string {
-		out, err := s.cluster.Command(s.ctx, plugin, "export", "-n", s.namespace, "-o", format).Output()
+		out, err := s.cluster.Command(s.ctx, "kubectl-holdfast", "export", "-n", s.namespace, "-o", format).Output()
 		s.must(err)
 		t.Logf("kubectl holdfast export -n %s -o %s\n%s", s.namespace, format, out)
 		return string(out)
