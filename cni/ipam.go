@@ -29,6 +29,9 @@ func Add(ctx context.Context, args *skel.CmdArgs) error {
 	if err != nil {
 		return err
 	}
+	if err := prepareAnnouncements(ctx, args.Netns, args.IfName, answer); err != nil {
+		return Printable(err, AddFailed+": ")
+	}
 	cniVersion, err := new(version.ConfigDecoder).Decode(args.StdinData)
 	if err != nil {
 		return err

@@ -51,6 +51,10 @@ func (p *interfacePlan) applyNICSettings(pod *netnsHandle) error {
 		if err != nil {
 			return fmt.Errorf("set the MAC address of %s: %w", p.nic, err)
 		}
+		// The change of the MAC address empties the neighbour table.
+		if p.misinformed, err = hostsThatAsked(pod, nic); err != nil {
+			return err
+		}
 		if err := pod.LinkSetHardwareAddr(nic, mac); err != nil {
 			return fmt.Errorf("set the MAC address of %s to %s, for podMACPrefix (interfaces of type %s may not support that): %w", p.nic, mac, nic.Type(), err)
 		}

@@ -16,7 +16,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/holdfast-ipam/holdfast/cni"
-	"github.com/holdfast-ipam/holdfast/cni/detect"
 	"github.com/holdfast-ipam/holdfast/cni/internal/netns"
 )
 
@@ -98,7 +97,7 @@ func (c *networkConfig) connectPodToNode(ctx context.Context, s *interfaceSettin
 	if err != nil {
 		return nil, err
 	}
-	if err := announceAddresses(ctx, args, pod); err != nil {
+	if err := announceAddresses(ctx, args, pod, result, p.misinformed); err != nil {
 		return nil, err
 	}
 	if p.mac == "" {
@@ -190,34 +189,6 @@ func setLinkUpIfExists(pod *netnsHandle, ifName string) error {
 	}
 	if err := pod.LinkSetUp(l); err != nil {
 		return fmt.Errorf("set %s up: %w", ifName, err)
-	}
-	return nil
-}
-
-// announceAddresses sends a gratuitous ARP or a neighbour advertisement for each address of the interface,
-// because neighbours may still cache the MAC address of an earlier pod. It does nothing on a link without
-// carrier or ARP.
-func announceAddresses(ctx context.Context, args *skel.CmdArgs, pod *netnsHandle) error {
-	l, err := pod.LinkByName(args.IfName)
-	if err != nil {
-		return fmt.Errorf("find the interface %s: %w", args.IfName, err)
-	}
-	addrs, err := netns.Dump(func() ([]netlink.Addr, error) { return pod.AddrList(l, netlink.FAMILY_ALL) })
-	if err != nil {
-		return fmt.Errorf("list the addresses of %s: %w", args.IfName, err)
-	}
-	var targets []detect.Target
-	for _, a := range addrs {
-		if addr := addrFromNetIP(a.IP); addr.IsGlobalUnicast() {
-			targets = append(targets, detect.Target{Addr: addr})
-		}
-	}
-	if len(targets) == 0 {
-		return nil
-	}
-	_, err = detect.Probe(ctx, args.Netns, args.IfName, targets)
-	if err != nil && !errors.Is(err, detect.ErrNoNeighbours) && !errors.Is(err, detect.ErrNoCarrier) {
-		return fmt.Errorf("announce the addresses of %s: %w", args.IfName, err)
 	}
 	return nil
 }

@@ -40,6 +40,7 @@
 //	plan.go         plans one interface
 //	tables.go       plans the routing tables of a pod with several interfaces
 //	apply.go        applies a plan, with veth.go, connmark.go, masquerade.go, sysctls.go and nft.go
+//	announce.go     tells the link of the interface's addresses
 //	check.go        compares a plan with the namespaces, for CHECK
 //	remove.go       cleans up the node, for DEL and GC
 //	ports.go        forwards host ports through the reference plugin portmap

@@ -44,6 +44,9 @@ type interfacePlan struct {
 	nic        string
 	mac        string
 	txQueueLen int
+	// misinformed lists the hosts that may have cached the MAC address that mac replaces. Applying the plan
+	// sets it.
+	misinformed []netip.Addr
 	// pair is the veth pair to create between pod and node. It is nil if the interface uses an existing pair.
 	pair *vethPair
 	pod  namespacePlan
