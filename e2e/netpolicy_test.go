@@ -41,13 +41,13 @@ func TestNetworkPolicyIsWarnedOfTheInterfacesThatItDoesNotCover(t *testing.T) {
 		forInterface{Interface: "eth0", IPv4: []string{first}}, forInterface{Interface: "net1", IPv4: []string{second}})))
 	s.ready("db", 2)
 	net1 := "the policy does not cover net1 (network " + lan + ") of pods db-0, db-1"
-	s.awaitPrinted(net1, "", "describe", "networkpolicy", "all")
+	s.awaitPrinted(net1, "", "events", "--for", "networkpolicy/all")
 
 	db := fmt.Sprintf(denyIngress, "db", "{matchLabels: {app: db}}")
 	s.awaitPrinted("Warning: "+net1, db, "apply", "--dry-run=server", "-f", "-")
 	s.must(s.kubectl(db, "apply", "-f", "-"))
-	s.awaitPrinted("eth0 (network kube-system/macvlan-ens192) of pods db-0, db-1", "", "describe", "networkpolicy", "db")
+	s.awaitPrinted("eth0 (network kube-system/macvlan-ens192) of pods db-0, db-1", "", "events", "--for", "networkpolicy/db")
 
 	s.awaitPrinted("annotated", "", "annotate", "--overwrite", "networkpolicy", "db", "holdfast.dev/uncovered-networks=kube-system/macvlan-ens192,"+lan)
-	s.awaitPrinted("WarningEnded", "", "describe", "networkpolicy", "db")
+	s.awaitPrinted("WarningEnded", "", "events", "--for", "networkpolicy/db")
 }

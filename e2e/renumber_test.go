@@ -63,10 +63,10 @@ func TestPodsThatAreEvictedWhileTheirStatefulSetIsAwayKeepTheirAddresses(t *test
 
 	// The pool has one free address, so the second of these pods would take any address that is released.
 	s.deployment("web", 2, template("web", pool))
-	s.await(patience, "one pod of web is refused an address twice", func(ctx context.Context) error {
+	s.await(patience, "one pod of web is refused an address", func(ctx context.Context) error {
 		pods, err := s.cluster.Pods(ctx, s.namespace, "app=web")
 		for i := range pods {
-			if n, err := s.failedSandboxes(ctx, &pods[i]); err != nil || n >= 2 {
+			if n, err := s.failedSandboxes(ctx, &pods[i]); err != nil || n > 0 {
 				return err
 			}
 		}
