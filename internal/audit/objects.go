@@ -90,7 +90,7 @@ func ConvertEndpoint(from *v2beta1.SpiderEndpoint) (Endpoint, error) {
 }
 
 // IsRetainedAfterScaleDown reports whether a SpiderEndpoint keeps its addresses although its StatefulSet was
-// scaled down or deleted. That happens only at the StatefulSet's request.
+// scaled down or deleted. That happens at the StatefulSet's request, or after a deletion with --cascade=orphan.
 func IsRetainedAfterScaleDown(from *v2beta1.SpiderEndpoint) bool {
 	return from.Annotations["holdfast.dev/retained-since"] != ""
 }

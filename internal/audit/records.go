@@ -122,7 +122,8 @@ func checkEndpointsHaveOwners(v *indexedSnapshot, report reportViolationFunc) {
 		p := v.pods[e.namespacedName()]
 		hasPod := p != nil && p.UID == e.PodUID
 		hasMachine := e.OwnerKind == kindVirtualMachine && v.virtualMachineMayExist(e.namespacedName())
-		keptByStatefulSet := v.Sticky && e.OwnerKind == "StatefulSet" && v.addressesKeptForPodName(e.Namespace, e.Name)
+		ownedOrOrphaned := e.OwnerKind == "StatefulSet" || e.OwnerKind == "Pod"
+		keptByStatefulSet := v.Sticky && ownedOrOrphaned && v.addressesKeptForPodName(e.Namespace, e.Name)
 		if hasPod || hasMachine || e.Owned || keptByStatefulSet || len(e.Awaited) > 0 {
 			continue
 		}

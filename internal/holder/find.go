@@ -137,5 +137,6 @@ func addressesOutlivePod(e *lease.Endpoint, rules identity.AddressKeepingRules) 
 		return rules.Machines
 	}
 	_, _, ofStatefulSet := identity.SplitStatefulSetPodName(e.Pod)
-	return rules.StatefulSets && e.OwnerKind == "StatefulSet" && ofStatefulSet
+	ownedOrOrphaned := e.OwnerKind == "StatefulSet" || e.OwnerKind == identity.OwnerKindOfBarePod
+	return rules.StatefulSets && ownedOrOrphaned && ofStatefulSet
 }
