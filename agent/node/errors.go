@@ -16,6 +16,7 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/cni"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/renumber"
 	"github.com/holdfast-ipam/holdfast/internal/selection"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
@@ -121,7 +122,7 @@ func (a *Agent) explainTakenAddress(ctx context.Context, err error, pod *selecti
 	if pinned.Kind == lease.HolderMachine {
 		text += selection.AdviceForAddressOfOtherMachine(pod.Object)
 	}
-	return fmt.Errorf("%w%s%s", err, has, text)
+	return fmt.Errorf("%w%s%s%s", err, has, text, renumber.Advice(pinned, taken.Addr))
 }
 
 // isDeploymentPod reports whether pod (namespace/name) is named like a pod of the Deployment: the

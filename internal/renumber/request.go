@@ -90,6 +90,15 @@ func RequestsIn(pool *v2beta1.SpiderIPPool) (requests []Request) {
 	return requests
 }
 
+// Advice returns a clause that tells how to free an address that h keeps, with a leading semicolon. It returns
+// "" if no restart would free the address.
+func Advice(h lease.Holder, addr netip.Addr) string {
+	if h.Kind != lease.HolderPodName && h.Kind != lease.HolderMachine {
+		return ""
+	}
+	return "; to give its holder another address at the next restart, run: " + Command(h.Namespace, addr)
+}
+
 // Command returns the command line that renumbers some addresses of one namespace, for the advice in events
 // and refusals.
 func Command(namespace string, addrs ...netip.Addr) string {

@@ -19,6 +19,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/holder"
 	"github.com/holdfast-ipam/holdfast/internal/identity"
 	"github.com/holdfast-ipam/holdfast/internal/kube/ipamclaim"
+	"github.com/holdfast-ipam/holdfast/internal/renumber"
 	"github.com/holdfast-ipam/holdfast/internal/selection"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
@@ -149,7 +150,8 @@ func (h *Handler) validateStaticAddresses(ctx context.Context, q *admissionv1.Ad
 	var v verdict
 	for _, addr := range slices.SortedFunc(maps.Keys(staying), netip.Addr.Compare) {
 		user := staying[addr]
-		v.errs = append(v.errs, field.Forbidden(at, fmt.Sprintf("%s is taken by %s: choose another address, or free it first", addr, &user)))
+		v.errs = append(v.errs, field.Forbidden(at, fmt.Sprintf("%s is taken by %s: choose another address, or free it first%s",
+			addr, &user, renumber.Advice(user.Holder, addr))))
 	}
 	if len(leaving) > 0 {
 		v.warnings = []string{fmt.Sprintf("%s: pods wait for addresses that are not released yet: %s", selection.AddressesAnnotation, formatHolders(leaving))}

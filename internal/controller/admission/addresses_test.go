@@ -35,6 +35,7 @@ func (s *server) addresses(t *testing.T, _ *server) {
 	for _, test := range []struct{ kind, name, addresses, want string }{
 		{"StatefulSet", "kv", `"10.77.0.1", "10.77.0.3"`, ""},
 		{"StatefulSet", "old", `"10.77.0.1"`, "10.77.0.1 is taken by pod default/kv-0"},
+		{"StatefulSet", "old", `"10.77.0.1"`, "run: kubectl holdfast renumber 10.77.0.1 -n default"},
 		{"StatefulSet", "web", `"10.77.0.3", "10.77.0.2"`, `spec.template.metadata.annotations[holdfast.dev/addresses]: Forbidden: 10.77.0.2 is taken by pod default/gateway-77`},
 		{"StatefulSet", "web", `"ten"`, `"ten" is no address: want one like 10.6.0.11`},
 		{"Pod", "gateway-78", `"10.77.0.2"`, "10.77.0.2 is taken by pod default/gateway-77"},

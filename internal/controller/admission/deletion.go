@@ -51,6 +51,9 @@ func (h *Handler) warnAboutPoolDeletion(ctx context.Context, q *admissionv1.Admi
 	default:
 		allowed.Warnings = []string{fmt.Sprintf("%s: it stays until they have gone, and new pods get none", describePoolUsers(users)),
 			fmt.Sprintf("To take the deletion back: kubectl annotate spiderippool %s %s=true", p.Name, AnnotationKeepPool)}
+		if adviseRenumbering(users) != "" {
+			allowed.Warnings = append(allowed.Warnings, "To move kept addresses to another pool: kubectl holdfast renumber pool/"+p.Name+" --pool OTHER")
+		}
 	}
 	return allowed, nil
 }

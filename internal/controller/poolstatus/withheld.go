@@ -110,7 +110,7 @@ func (w unreleasedAddressCounts) String() string {
 	}
 	if len(w.owners) > 0 {
 		total, top := summarizeCounts(w.owners)
-		text := fmt.Sprintf("%d kept until their owner is scaled down or deleted, by %s", total, top)
+		text := fmt.Sprintf("%d kept by %s: kubectl holdfast renumber --pool moves them to another pool", total, top)
 		if w.mayBeAbandoned {
 			text += " (delete the SpiderEndpoint of a pod that will not return)"
 		}
