@@ -108,9 +108,11 @@ func findKeptAddresses(ctx context.Context, r *reader.Reader, namespace, arg str
 		}
 	case isPool:
 		namespace = ""
-	case !hasKind:
-		name = arg
-	case !isSet && !isMachine && canonicalKind(kind) != "pod":
+	case !hasKind || canonicalKind(kind) == "pod":
+		if name, err = r.FindEndpointNameOfPod(ctx, namespace, cmp.Or(name, kind)); err != nil {
+			return nil, err
+		}
+	case !isSet && !isMachine:
 		return nil, fmt.Errorf("%q is no address, and no pod/NAME, statefulset/NAME, vm/NAME or pool/NAME", arg)
 	}
 	endpoints, err := r.ListKeptEndpoints(ctx, namespace)
@@ -128,6 +130,8 @@ func findKeptAddresses(ctx context.Context, r *reader.Reader, namespace, arg str
 				selected = a.Addr == addr
 			case isPool:
 				selected = config.Pool == name
+			case isMachine:
+				selected = selected && identity.IsMachineEndpoint(&e)
 			case isSet:
 				selected = ordered && set == name && !identity.IsMachineEndpoint(&e)
 			}
@@ -157,10 +161,11 @@ func findKeptAddresses(ctx context.Context, r *reader.Reader, namespace, arg str
 
 // addPods completes the addresses of one SpiderEndpoint with the facts about its current and next pod.
 func addPods(ctx context.Context, r *reader.Reader, e *lease.Endpoint, kept []keptAddress, wholeSet bool) error {
-	current, next, err := r.FindCurrentAndNextPod(ctx, e)
+	pods, err := r.FindCurrentAndNextPod(ctx, e)
+	current := pods.Current
 	for i := range kept {
 		k := &kept[i]
-		if k.nextPod = next; current == nil {
+		if k.nextPod = pods.Next; current == nil {
 			continue
 		}
 		if kubecluster.HadSandbox(current) {
@@ -169,8 +174,9 @@ func addPods(ctx context.Context, r *reader.Reader, e *lease.Endpoint, kept []ke
 		switch {
 		case k.Kind != "":
 			k.restart = "virtctl restart " + e.Pod + " -n " + e.Namespace
-		case wholeSet && e.OwnerKind == "StatefulSet" && e.EndsWith == (lease.Reference{}):
-			k.restart = "kubectl rollout restart statefulset/" + e.OwnerName + " -n " + e.Namespace
+		case len(current.OwnerReferences) == 0: // Nothing would create an orphaned pod again.
+		case wholeSet && pods.RestartedByRollout:
+			k.restart = "kubectl rollout restart statefulset/" + pods.Next.OwnerReferences[0].Name + " -n " + e.Namespace
 		default:
 			k.restart = "kubectl delete pod " + e.Pod + " -n " + e.Namespace
 		}
@@ -339,10 +345,13 @@ func (s *cliSession) storeRequests(ctx context.Context, r *reader.Reader, pools 
 			return err
 		}
 	}
-	if f.dryRun {
+	switch {
+	case f.dryRun:
 		lines = append(lines, "Nothing was changed (dry run).")
-	} else if len(restarts) > 0 {
-		lines = append(append(lines, "Nothing was restarted. To restart now:"), restarts...)
+	case len(restarts) == 1:
+		lines = append(lines, "Nothing was restarted. To restart now:", restarts[0])
+	case len(restarts) > 1:
+		lines = append(append(lines, "Nothing was restarted. To restart now, run each line when the pods of the line before are ready:"), restarts...)
 	}
 	for _, line := range lines {
 		fmt.Fprintln(s.Out, replaceControlChars(line))

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"net/netip"
 
+	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -45,45 +46,81 @@ func (r *Reader) NamespaceKeepingAddress(ctx context.Context, addr netip.Addr) (
 	return "", fmt.Errorf("no pod keeps %[1]s beyond its own end: kubectl holdfast show %[1]s says who has it", addr)
 }
 
-// FindCurrentAndNextPod returns the pod of a SpiderEndpoint, and a model of its successor. Either may be nil. The
-// successor of a StatefulSet's pod has the annotations of the template.
-func (r *Reader) FindCurrentAndNextPod(ctx context.Context, e *lease.Endpoint) (current, next *corev1.Pod, err error) {
+// FindEndpointNameOfPod returns the name of the virtual machine that a pod runs, or else the pod's own name.
+func (r *Reader) FindEndpointNameOfPod(ctx context.Context, namespace, name string) (string, error) {
+	pod, err := r.kube.Pods(namespace).Get(ctx, name, metav1.GetOptions{})
+	if apierrors.IsNotFound(err) {
+		return name, nil
+	} else if err != nil {
+		return "", r.explainAPIError("pod "+name, err)
+	}
+	if machine, ok := identity.VirtualMachineNameOf(pod); ok {
+		return machine, nil
+	}
+	return name, nil
+}
+
+// PodSuccession holds the pod of a SpiderEndpoint, and a model of its successor. Either may be nil.
+type PodSuccession struct {
+	Current, Next *corev1.Pod
+	// RestartedByRollout is set if `kubectl rollout restart` of a StatefulSet replaces the pod.
+	RestartedByRollout bool
+}
+
+// FindCurrentAndNextPod returns the pods of a SpiderEndpoint. The successor of a StatefulSet's pod has the
+// annotations of the template.
+func (r *Reader) FindCurrentAndNextPod(ctx context.Context, e *lease.Endpoint) (found PodSuccession, err error) {
 	o := metav1.ListOptions{FieldSelector: "metadata.name=" + e.Pod}
 	if identity.IsMachineEndpoint(e) {
 		o.FieldSelector = "spec.nodeName=" + e.Node
 	}
 	pods, err := r.kube.Pods(e.Namespace).List(ctx, o)
 	if err != nil {
-		return nil, nil, r.explainAPIError("pods", err)
+		return found, r.explainAPIError("pods", err)
 	}
 	for i := range pods.Items {
 		if p := &pods.Items[i]; p.Name == e.Pod || string(p.UID) == e.PodUID {
-			current, next = p, p.DeepCopy()
-			next.Spec.NodeName, next.Status = "", corev1.PodStatus{}
+			found.Current, found.Next = p, p.DeepCopy()
+			found.Next.Spec.NodeName, found.Next.Status = "", corev1.PodStatus{}
 		}
 	}
-	name, _, ok := identity.SplitStatefulSetPodName(e.Pod)
-	if !ok || e.OwnerKind != "StatefulSet" || e.EndsWith != (lease.Reference{}) {
-		return current, next, nil
+	name, ordinal, ok := identity.SplitStatefulSetPodName(e.Pod)
+	if !ok || identity.IsMachineEndpoint(e) || e.EndsWith != (lease.Reference{}) {
+		return found, nil
 	}
 	set, err := r.kube.StatefulSets(e.Namespace).Get(ctx, name, metav1.GetOptions{})
 	if apierrors.IsNotFound(err) {
-		return current, next, nil
+		return found, nil
 	} else if err != nil {
-		return nil, nil, r.explainAPIError("StatefulSet "+name, err)
+		return found, r.explainAPIError("StatefulSet "+name, err)
 	}
 	annotations := map[string]string{}
-	if current != nil { // A webhook may have added networks to the pod.
-		maps.Copy(annotations, current.Annotations)
+	if found.Current != nil { // A webhook may have added networks to the pod.
+		maps.Copy(annotations, found.Current.Annotations)
 		for _, key := range []string{selection.PoolAnnotation, selection.PoolListAnnotation, selection.AddressesAnnotation} {
 			delete(annotations, key)
 		}
 	}
 	maps.Copy(annotations, set.Spec.Template.Annotations)
-	return current, &corev1.Pod{Spec: set.Spec.Template.Spec, ObjectMeta: metav1.ObjectMeta{
+	found.RestartedByRollout = isRestartedByRollout(set, ordinal)
+	found.Next = &corev1.Pod{Spec: set.Spec.Template.Spec, ObjectMeta: metav1.ObjectMeta{
 		Namespace: e.Namespace, Name: e.Pod, Labels: set.Spec.Template.Labels, Annotations: annotations,
 		OwnerReferences: []metav1.OwnerReference{{APIVersion: "apps/v1", Kind: "StatefulSet", Name: name, Controller: new(true)}},
-	}}, nil
+	}}
+	return found, nil
+}
+
+// isRestartedByRollout reports whether a change of a StatefulSet's template replaces the pod with this ordinal. The
+// partition counts from the first ordinal.
+func isRestartedByRollout(set *appsv1.StatefulSet, ordinal int32) bool {
+	strategy := set.Spec.UpdateStrategy
+	if strategy.RollingUpdate == nil || strategy.RollingUpdate.Partition == nil {
+		return strategy.Type != appsv1.OnDeleteStatefulSetStrategyType
+	}
+	if set.Spec.Ordinals != nil {
+		ordinal -= set.Spec.Ordinals.Start
+	}
+	return ordinal >= *strategy.RollingUpdate.Partition
 }
 
 // CountObtainableAddresses returns how many addresses of a pool are free, or held by a node.
