@@ -150,6 +150,7 @@ func (h *sim) featureActions() (all []simAction) {
 		simAction{name: "end deletion", weight: 8, do: func() { h.endDeletion(h.someElected()) }},
 		simAction{name: "delete block", weight: 15, fault: true, do: func() { h.deleteBlock(h.node()) }})
 	add(h.plays.exports, h.exportActions()...)
+	add(h.plays.renumbers, h.renumberActions()...)
 	add(h.plays.tenant,
 		simAction{name: "intrude", weight: 30, do: h.intrude},
 		simAction{name: "feign", weight: 60, do: h.feign},

@@ -473,6 +473,7 @@ func (h *sim) finishCoolDowns() {
 func (h *sim) round() {
 	h.agents()
 	h.collectOwned()
+	h.expireOrphans(simTenant)
 	h.electedOnes(h.elected[len(h.elected)-1])
 	h.check()
 }

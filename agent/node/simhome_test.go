@@ -53,11 +53,17 @@ func (h *sim) checkHome(p *simPod, ifname string, addr netip.Addr) {
 	at := simPlace{p.identity(), ifname, addr.Is4()}
 	home, ok := h.home[at]
 	h.noteRegained(p, addr, ok && home.addr == addr && h.orphaned[addr] == "")
-	if !h.wanted(p.identity()) || p.machine != nil && p.machine.torn {
+	if ok && p.orphan {
+		h.count("orphan in a new sandbox")
+	}
+	if !h.wanted(p.identity()) && !(ok && p.orphan) || p.machine != nil && p.machine.torn {
 		return
 	}
 	orphaned := h.orphaned[addr] == p.identity() || h.orphaned[home.addr] == p.identity()
-	if ok && home.addr != addr && !h.mayLose(p) && !orphaned {
+	if ok && home.addr != addr && h.mayLeaveHome(p, home.addr) {
+		h.count("pod renumbered")
+		delete(h.renumbered, home.addr)
+	} else if ok && home.addr != addr && !h.mayLose(p) && !orphaned {
 		h.fail("%v was at home at %s and got %s", at, home.addr, addr)
 	} else if ok && h.retained[p.name] {
 		h.count("retained address used again")
@@ -106,7 +112,7 @@ func (h *sim) checkKept(blocks map[netip.Prefix]lease.Block) {
 	var lost []netip.Addr
 	for at, home := range h.home {
 		p, b := h.pods[at.identity], blocks[lease.BlockOf(home.addr)]
-		if p != nil && p.stranded && h.lastAnswers[home.addr].pod != nil && !isPinned(p, home.addr, &b) && home.unrecorded == "" && h.orphaned[home.addr] == "" && !h.mayLose(p) && !h.isRecovering() {
+		if p != nil && p.stranded && h.lastAnswers[home.addr].pod != nil && !isPinned(p, home.addr, &b) && home.unrecorded == "" && h.orphaned[home.addr] == "" && !h.mayLeaveHome(p, home.addr) && !h.mayLose(p) && !h.isRecovering() {
 			lost = append(lost, home.addr)
 		}
 	}

@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"fmt"
+	"maps"
 	"net/netip"
 	"slices"
 	"time"
@@ -174,6 +175,9 @@ func (h *sim) report(p *simPod) {
 	h.update(p, func(pod *corev1.Pod) {
 		if p.reported = nil; whole {
 			p.reported = p.sandbox
+			for _, addr := range slices.Concat(slices.Collect(maps.Values(p.sandbox.addrs))...) {
+				p.ranWith[addr] = true
+			}
 			pod.Status.Phase, pod.Status.PodIPs = corev1.PodRunning, nil
 			for _, addr := range p.sandbox.addrs["eth0"] {
 				pod.Status.PodIPs = append(pod.Status.PodIPs, corev1.PodIP{IP: addr.String()})

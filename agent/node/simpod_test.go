@@ -50,6 +50,10 @@ type simPod struct {
 	// pod, and adopted if the StatefulSet has become its owner since.
 	restored bool
 	adopted  bool
+	// orphan is set while its StatefulSet is not its owner.
+	orphan bool
+	// ranWith has the addresses of its sandboxes that the kubelet has reported.
+	ranWith map[netip.Addr]bool
 	// fromBefore is set while its sandbox has the addresses of another IPAM.
 	fromBefore bool
 	// back is set if the object has come back with a restore of etcd. Its kubelet takes longer to
@@ -138,6 +142,7 @@ const simElsewhere = "192.168.0.1"
 // create creates a pod that is bound to no node.
 func (h *sim) create(p *simPod) {
 	p.namespace, p.number, p.doubled = cmp.Or(p.namespace, simNamespace), len(h.every), map[netip.Addr]bool{}
+	p.ranWith = map[netip.Addr]bool{}
 	pod := &corev1.Pod{
 		ObjectMeta: metav1.ObjectMeta{Namespace: p.namespace, Name: p.name, CreationTimestamp: metav1.NewTime(time.Now()), Annotations: p.networks.annotations("")},
 		Spec:       corev1.PodSpec{Containers: []corev1.Container{{Name: "c"}}},

@@ -56,7 +56,7 @@ func (h *sim) retains(pod string) bool {
 		return false
 	}
 	if e := simGet[*v2beta1.SpiderEndpoint](h.api, "spiderendpoints", simNamespace+"/"+pod); e != nil {
-		h.noted[pod] = identity.RetentionAnnotationsOf(e).After
+		h.noted[pod] = identity.RetainedAfter(e, e.Status.OwnerControllerType)
 	}
 	return h.saying(s).Retention.KeepsRemovedPodAddresses(h.noted[pod])
 }
@@ -68,12 +68,17 @@ func (h *sim) noteRetention() {
 		return
 	}
 	e := endpoints[h.random.IntN(len(endpoints))]
-	s, ordinal := h.setOf(e.Name)
-	if s == nil || len(e.OwnerReferences) > 0 {
-		return
+	if s, _ := h.setOf(e.Name); s != nil && len(e.OwnerReferences) == 0 {
+		h.noteRetentionAt(e, h.saying(s), time.Now())
 	}
-	set, is := h.saying(s), identity.RetentionAnnotationsOf(e)
-	next := set.Retention.DesiredAnnotations(is, set.Wants(ordinal), time.Now())
+}
+
+// noteRetentionAt writes the policy of a StatefulSet to an endpoint, as a controller would at some time.
+func (h *sim) noteRetentionAt(e *v2beta1.SpiderEndpoint, set gc.StatefulSet, now time.Time) {
+	_, ordinal := h.setOf(e.Name)
+	is := identity.RetentionAnnotationsOf(e)
+	known := identity.EndpointRetentionAnnotations{After: identity.RetainedAfter(e, e.Status.OwnerControllerType), Since: is.Since}
+	next := set.Retention.DesiredAnnotations(known, set.Wants(ordinal), now)
 	if next == is {
 		return
 	}

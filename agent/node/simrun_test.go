@@ -47,7 +47,7 @@ type simClients struct {
 
 // simFeatures are the features that a run plays beside StatefulSets, stateless pods and static addresses.
 type simFeatures struct {
-	networks, group, machines, claims, parts, nics, deletions, tenant, exports bool
+	networks, group, machines, claims, parts, nics, deletions, tenant, exports, renumbers bool
 }
 
 // drawFeatures chooses the features of a run. The pools are small, so a run with all of them would mostly wait.
@@ -55,7 +55,7 @@ func (h *sim) drawFeatures() {
 	draw := func(oneIn int) bool { return h.random.IntN(oneIn) == 0 }
 	h.plays = simFeatures{
 		networks: draw(3), group: draw(8), machines: draw(3), claims: draw(2), parts: draw(5), nics: draw(5), deletions: draw(3), tenant: draw(3),
-		exports: h.seed%3 == 2,
+		exports: h.seed%3 == 2, renumbers: h.seed%5 == 1,
 	}
 	if draw(4) {
 		h.config.StatefulSetPoolChange = daemon.PoolChangeSwitchesAddress
@@ -134,6 +134,8 @@ type sim struct {
 	// awaited has the version of the endpoint that awaits each pinned address. fromBackup has the UIDs of Velero's pods.
 	awaited    map[netip.Addr]string
 	fromBackup map[string]bool
+	// renumbered has the identity that may give up each address, until it has done so.
+	renumbered map[netip.Addr]string
 	// deleted are the endpoints that a user has deleted, as they were.
 	deleted []*v2beta1.SpiderEndpoint
 	dels    []simDel
@@ -189,7 +191,7 @@ func newSim(t *testing.T, seed uint64, clients *simClients) *sim {
 		faults: map[string]int{}, blocks: map[string]lease.Block{}, every: map[string]*simPod{},
 		claimed: map[netip.Addr]*simMachine{}, lastNetworks: map[string]simTemplate{}, rehomed: map[string]bool{}, visited: map[string]bool{},
 	}
-	h.fromBackup = map[string]bool{}
+	h.fromBackup, h.renumbered = map[string]bool{}, map[netip.Addr]string{}
 	h.config.StableOwners = &identity.StablePodOwnerKinds{simOwner()}
 	var err error
 	if h.observe, err = cluster.New(clients.config, clients.http); err != nil {

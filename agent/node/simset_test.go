@@ -22,6 +22,8 @@ type simSet struct {
 	retention string
 	// operator is set if the object is of the kind [simOwner].
 	operator bool
+	// orphaning is set if it was deleted with --cascade=orphan.
+	orphaning bool
 	// single is set if its template has no second network.
 	single bool
 	// template has the networks of its pods. Without it, they have one or two interfaces in [simNet].
@@ -86,6 +88,11 @@ func (h *sim) control() {
 			h.strand(p)
 			h.create(p)
 			return
+		case p != nil && p.orphan:
+			if s.exists && !p.leaving {
+				h.adoptOrphan(p)
+				return
+			}
 		case p != nil && !p.sticky() && s.exists && !p.leaving:
 			h.adopt(p, s)
 			return
