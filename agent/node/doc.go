@@ -9,6 +9,7 @@
 //   - add.go handles ADD. request.go turns a pod and its annotations into a request to package lease,
 //     match.go decides which pinned address an interface gets, detail.go computes the gateway and
 //     routes of an address, and notices.go records warnings for the author of the pod.
+//   - renumber.go replaces a pinned address at an ADD, for the command "kubectl holdfast renumber".
 //   - del.go handles DEL, CHECK and GC, conflict.go handles reports of IP conflicts, and release.go handles
 //     the command "holdfast release".
 //   - coordination.go provides the settings of the coordinator plugin.
