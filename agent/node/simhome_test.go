@@ -53,10 +53,12 @@ func (h *sim) checkHome(p *simPod, ifname string, addr netip.Addr) {
 	at := simPlace{p.identity(), ifname, addr.Is4()}
 	home, ok := h.home[at]
 	h.noteRegained(p, addr, ok && home.addr == addr && h.orphaned[addr] == "")
-	if ok && p.orphan {
+	isOrphanAtHome := ok && p.orphan
+	if isOrphanAtHome {
 		h.count("orphan in a new sandbox")
 	}
-	if !h.wanted(p.identity()) && !(ok && p.orphan) || p.machine != nil && p.machine.torn {
+	kept := h.wanted(p.identity()) || isOrphanAtHome
+	if !kept || p.machine != nil && p.machine.torn {
 		return
 	}
 	orphaned := h.orphaned[addr] == p.identity() || h.orphaned[home.addr] == p.identity()

@@ -27,16 +27,25 @@ func (h *sim) renumberActions() []simAction {
 		{name: "request renumbering", weight: 20, do: h.requestSomeRenumbering},
 		{name: "remove requests", weight: 10, do: h.removeFinishedRequests},
 		{name: "orphan pods", weight: 10, do: func() { h.orphanPods(oneOf(h, h.sets...)) }},
-		{name: "orphans return", weight: 8, do: h.recreateOrphaningSet},
+		{name: "orphan loses sandbox", weight: 15, do: func() {
+			if p := h.some(func(p *simPod) bool { return p.orphan && p.adding == nil }); p != nil {
+				h.kill(p)
+			}
+		}},
+		{name: "orphans return", weight: 15, do: h.recreateOrphaningSet},
 		{name: "orphans expire", weight: 1, do: func() { h.expireOrphans(simNamespace) }},
 	}
 }
 
+// requestSomeRenumbering stores a request, and mostly deletes the pod as the command advises.
 func (h *sim) requestSomeRenumbering() {
 	kept := slices.DeleteFunc(h.storedEndpoints(), func(e lease.Endpoint) bool { return !e.Sticky || len(e.Addresses) == 0 })
-	if len(kept) > 0 {
-		e := oneOf(h, kept...)
-		h.requestRenumbering(&e, oneOf(h, e.Addresses...))
+	if len(kept) == 0 {
+		return
+	}
+	e := oneOf(h, kept...)
+	if p := h.pods[e.Pod]; h.requestRenumbering(&e, oneOf(h, e.Addresses...)) && p != nil && p.sandbox.whole(p) && !p.leaving && h.random.IntN(3) > 0 {
+		h.leave(p)
 	}
 }
 
@@ -91,10 +100,18 @@ func (h *sim) checkRenumbered() {
 	if !h.plays.renumbers {
 		return
 	}
-	p := h.some(func(p *simPod) bool {
-		plain := p.networks[simFirst] == simNet() && len(p.static) == 0 && !p.orphan && !p.leaving
-		return p.set != nil && plain && h.wanted(p.name) && p.sandbox.whole(p)
-	})
+	web := h.sets[0]
+	web.template = nil
+	h.scale(web, web.start, 1)
+	h.scale(h.sets[1], 0, 0)
+	for _, name := range h.names() {
+		if p := h.pods[name]; p.machine == nil && !p.leaving {
+			h.leave(p)
+		}
+	}
+	h.replacePods()
+	h.finishCoolDowns()
+	p := h.some(func(p *simPod) bool { return p.set == web && p.networks[simFirst] == simNet() && p.sandbox.whole(p) })
 	if p == nil || len(h.waiting()) > 0 {
 		return
 	}
@@ -116,16 +133,34 @@ func (h *sim) checkRenumbered() {
 		return
 	}
 	h.count("renumbered pod restarted again")
-	h.restartPod(next)
+	if next = h.restartPod(next); next != nil {
+		h.checkOrphaned(next)
+	}
+}
+
+// checkOrphaned evicts an orphaned pod, and lets the collector work. [sim.checkHome] fails if the pod of the next
+// StatefulSet has another address.
+func (h *sim) checkOrphaned(p *simPod) {
+	h.orphanPods(p.set)
+	h.round()
+	h.restartPod(p)
+	h.finishCoolDowns()
+	h.scale(p.set, p.set.start, 1)
+	h.replacePods()
+}
+
+// replacePods lets the pods end that have to leave, and starts their successors.
+func (h *sim) replacePods() {
+	for range 2 {
+		h.lookAfterPods()
+		h.serve()
+	}
 }
 
 // restartPod deletes a StatefulSet's pod, and returns its successor if that runs.
 func (h *sim) restartPod(p *simPod) *simPod {
 	h.leave(p)
-	for range 2 {
-		h.lookAfterPods()
-		h.serve()
-	}
+	h.replacePods()
 	if next := h.pods[p.name]; next != nil && next != p && next.sandbox.whole(next) {
 		return next
 	}
@@ -136,7 +171,8 @@ func (h *sim) restartPod(p *simPod) *simPod {
 // record it. A pod that has not started by then counts as a bare pod, which [sim.restore] plays.
 func (h *sim) orphanPods(s *simSet) {
 	starting := h.some(func(p *simPod) bool { return p.set == s && (!p.sandbox.whole(p) || p.adopted) })
-	if !s.exists || s.operator || starting != nil || h.away.Load() || h.moods["API server set back"] > 0 {
+	mayBeSetBack := h.moods["API server set back"] > 0 && !h.inOrder // A restore of etcd does not play orphans.
+	if !s.exists || s.operator || starting != nil || h.away.Load() || mayBeSetBack {
 		return
 	}
 	h.count("StatefulSet deleted without its pods")
