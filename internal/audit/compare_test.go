@@ -123,6 +123,15 @@ func TestPoolDoesNotCountTheAddressesOfNodes(t *testing.T) {
 	}
 }
 
+func TestEndpointOfAnEvictedOrphanHasAnOwner(t *testing.T) {
+	s := good()
+	s.StatefulSets[0].Replicas = 1
+	s.Endpoints[1].Retained, s.Endpoints[1].OwnerKind = true, "Pod"
+	if found := FindViolations(*s); len(found) > 0 {
+		t.Errorf("found %v", found)
+	}
+}
+
 func TestRetainedAddressHasAnOwner(t *testing.T) {
 	s := good()
 	s.StatefulSets[0].Replicas = 1

@@ -29,8 +29,9 @@ func (s *server) deletions(t *testing.T, _ *server) {
 		{"of a pod", s.running, true, "1 pod has addresses of the pool (default/deletion-1): it stays until they have gone"},
 		{"with the way back", s.running, true, "kubectl annotate spiderippool deletion-2 holdfast.dev/keep-pool=true"},
 		{"that nothing keeps", s.running, false, "new ones get none until a pool has these addresses again"},
-		{"kept for a StatefulSet's pod", func(t *testing.T, pod, _, addr string) { s.keep(t, pod, addr) }, true, "1 pod has addresses of the pool (default/deletion-4)"},
-		{"with the way to another pool", func(t *testing.T, pod, _, addr string) { s.keep(t, pod, addr) }, true, "kubectl holdfast renumber pool/deletion-5 --pool"},
+		{"kept for a StatefulSet's pod", func(t *testing.T, pod, _, addr string) { s.keep(t, pod, addr) }, true, "1 pod has addresses of the pool (default/deletion-4): " +
+			"it stays until they have gone, and new pods get none; To take the deletion back: kubectl annotate spiderippool deletion-4 holdfast.dev/keep-pool=true; " +
+			"To move kept addresses to another pool: kubectl holdfast renumber pool/deletion-4 --pool OTHER"},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			name, addr := fmt.Sprintf("deletion-%d", i), fmt.Sprintf("10.%d.0.1", 120+i)
