@@ -138,15 +138,23 @@ func (h *sim) checkRenumbered() {
 	}
 }
 
-// checkOrphaned evicts an orphaned pod, and lets the collector work. [sim.checkHome] fails if the pod of the next
-// StatefulSet has another address.
+// checkOrphaned gives an orphaned pod a new sandbox, evicts it, and lets the collector work. It fails unless the pod
+// of the next StatefulSet has the same address.
 func (h *sim) checkOrphaned(p *simPod) {
+	old := p.sandbox.addrs[simFirst][0]
 	h.orphanPods(p.set)
 	h.round()
+	h.kill(p)
+	h.replacePods()
 	h.restartPod(p)
 	h.finishCoolDowns()
 	h.scale(p.set, p.set.start, 1)
 	h.replacePods()
+	if next := h.pods[p.name]; next != nil && next.sandbox.whole(next) && next.networks[simFirst] == simNet() {
+		if h.count("evicted orphan started again"); !next.uses(old) {
+			h.fail("%s has lost %s while it was orphaned", p.name, old)
+		}
+	}
 }
 
 // replacePods lets the pods end that have to leave, and starts their successors.
