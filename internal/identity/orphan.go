@@ -17,7 +17,7 @@ const (
 	AfterOrphaning = "orphaned"
 	// OrphanRetentionPeriod is how long the addresses of orphaned pods wait for their StatefulSet.
 	OrphanRetentionPeriod = 7 * 24 * time.Hour
-	// OwnerKindOfBarePod is the kind that [TopOwner] returns for a pod without a controller.
+	// OwnerKindOfBarePod is the kind that [TopOwner] returns for a bare pod.
 	OwnerKindOfBarePod = "Pod"
 )
 
