@@ -121,7 +121,8 @@
 //	                               pod counts only within that pod's namespace
 //	a pod's status                 only its kubelet writes it: podIPs, conditions and phase
 //	an ADD or a DEL                it comes from the runtime, over a socket that only root can open
-//	journals, blocks, endpoints    only agents and the controller write them
+//	journals, blocks, endpoints    only agents and the controller write them, except for the spec of
+//	                               an endpoint, which administrators and backup tools write too
 //	pools, Nodes, namespaces       only administrators and kubelets write them
 //
 // All else is a request or unverified, tenant-written data, and follows these rules:
@@ -178,6 +179,9 @@
 //	                             the surveyor: create it for an address that a pod had before any
 //	                             node leased it or that an IPAMClaim names, remove the pin of a single pod,
 //	                             or replace it by one with better evidence
+//	                             the surveyor: create it for an address that an endpoint from an export
+//	                             or a backup requests; only in the controller: replace the pin of its
+//	                             waiting pod when no node leases the address
 //	                             the collector: mark it, then remove or unmark it, when no pod is
 //	                             left and its StatefulSet does not keep it, when no endpoint names
 //	                             it and the address is not leased, or when the endpoint leaves it
@@ -190,6 +194,9 @@
 //	                             Kubernetes' garbage collector: delete it with its owner
 //	                             the collector: delete it when its pins and its pod are gone, and
 //	                             note for how long its addresses are kept
+//	                             the collector: write the status again that an apply has erased
+//	spec of an endpoint          an administrator, a backup tool: request addresses
+//	                             the node of its pod, the collector: copy the status into it
 //	block                        the first node to claim in it, the surveyor: create it
 //	                             the collector: delete an empty one
 //	journal                      its node only

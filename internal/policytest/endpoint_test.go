@@ -40,6 +40,28 @@ func ofEndpoint(was, is *v2beta1.SpiderEndpoint, change func(*v2beta1.SpiderEndp
 	return w
 }
 
+// copyStatus sets spec.backup as an agent does.
+func copyStatus(e *v2beta1.SpiderEndpoint) {
+	e.Spec = &v2beta1.EndpointSpec{Backup: &v2beta1.EndpointAddresses{OwnerKind: e.Status.OwnerControllerType, IPs: e.Status.Current.IPs}}
+}
+
+func otherAddresses() *v2beta1.EndpointAddresses {
+	return &v2beta1.EndpointAddresses{OwnerKind: "StatefulSet", IPs: []v2beta1.EndpointInterface{{Interface: "eth0", IPv4: "10.6.0.2/16"}}}
+}
+
+// withSpec returns the endpoint of a StatefulSet's pod on the agent's node.
+func withSpec(spec v2beta1.EndpointSpec) *v2beta1.SpiderEndpoint {
+	e := endpoint(self().Name, false)
+	e.Spec = &spec
+	return e
+}
+
+func exportedEndpoint() *v2beta1.SpiderEndpoint {
+	e := withSpec(v2beta1.EndpointSpec{Requested: otherAddresses()})
+	e.Status = v2beta1.EndpointStatus{}
+	return e
+}
+
 func allowedEndpoints() map[string]Write {
 	a, b := self().Name, other().Name
 	return map[string]Write{
@@ -49,6 +71,14 @@ func allowedEndpoints() map[string]Write {
 		"adopt":             ofEndpoint(endpoint(a, true), endpoint(a, false), nil),
 		"follow a pod":      ofEndpoint(endpoint(b, false), endpoint(a, false), nil),
 		"delete":            ofEndpoint(endpoint(a, true), nil, nil),
+
+		"copy the status":   ofEndpoint(nil, endpoint(a, false), copyStatus),
+		"drop the copy":     ofEndpoint(withSpec(v2beta1.EndpointSpec{Backup: otherAddresses()}), endpoint(a, true), nil),
+		"leave an old copy": ofEndpoint(withSpec(v2beta1.EndpointSpec{Backup: otherAddresses()}), withSpec(v2beta1.EndpointSpec{Backup: otherAddresses()}), nil),
+		"start an exported pod": ofEndpoint(exportedEndpoint(), endpoint(a, false), func(e *v2beta1.SpiderEndpoint) {
+			copyStatus(e)
+			e.Spec.Requested = otherAddresses()
+		}),
 	}
 }
 
@@ -71,6 +101,13 @@ func forbiddenEndpoints() map[string]refusal {
 		"delete that of a name that left": {ofEndpoint(endpoint(b, false), nil, nil), there},
 		"hold":                            {ofEndpoint(endpoint(a, true), endpoint(a, true), func(e *v2beta1.SpiderEndpoint) { e.Finalizers = []string{"x/y"} }), metadata},
 		"label":                           {ofEndpoint(endpoint(a, true), endpoint(a, true), func(e *v2beta1.SpiderEndpoint) { e.Labels = map[string]string{"x": "y"} }), metadata},
+
+		"export":                  {ofEndpoint(nil, exportedEndpoint(), nil), here},
+		"delete an exported one":  {ofEndpoint(exportedEndpoint(), nil, nil), there},
+		"request addresses":       {ofEndpoint(nil, withSpec(v2beta1.EndpointSpec{Requested: otherAddresses()}), nil), "spec.requested"},
+		"withdraw a request":      {ofEndpoint(exportedEndpoint(), endpoint(a, false), nil), "spec.requested"},
+		"back up other addresses": {ofEndpoint(nil, withSpec(v2beta1.EndpointSpec{Backup: otherAddresses()}), nil), "spec.backup"},
+		"back up a stateless pod": {ofEndpoint(nil, endpoint(a, true), copyStatus), "spec.backup"},
 	}
 }
 

@@ -163,3 +163,17 @@ func TestAddressesThatAnAgentHasAssignedAreNotPinned(t *testing.T) {
 		t.Errorf("pinned are %v, want the addresses that the pods' own node does not lease", b.Pinned())
 	}
 }
+
+func TestOnlyTheControllerReplacesThePinOfAWaitingPod(t *testing.T) {
+	want := lease.Pin{Addr: netip.MustParseAddr("10.6.0.1"), Identity: lease.Identity{Namespace: "default", Pod: "db-0", Interface: "eth0"}}
+	holders := map[netip.Addr]holder.Evidence{want.Addr: {Addr: want.Addr, Holder: want.Holder()}}
+	for _, onNode := range []bool{true, false} {
+		b, err := lease.NewBlock(lease.BlockOf(want.Addr))
+		if err != nil || !b.Hold(want.Addr, WaitingIdentity(want.Identity)) {
+			t.Fatal("the address cannot be pinned: ", err)
+		}
+		if changed, err := (&usedAddressPinner{holders: holders, onNode: onNode}).pinInBlock(&b, []netip.Addr{want.Addr}); changed == onNode || err != nil {
+			t.Errorf("on a node: %t, the pin is replaced: %t, %v", onNode, changed, err)
+		}
+	}
+}

@@ -62,7 +62,10 @@ func (p *usedAddressPinner) pinInBlock(b *lease.Block, addrs []netip.Addr) (chan
 		h := p.holders[addr]
 		lessee, leased := b.LesseeOf(addr)
 		if isAwaited(&h) {
-			mayPin := !leased || !p.onNode
+			// The chart's policy lets no agent replace the pin of a waiting pod. The controller does that later.
+			_, hasPin := b.PinAt(addr)
+			isFree := !leased && !hasPin
+			mayPin := isFree || !p.onNode
 			pinned := mayPin && PinAwaited(b, lease.Pin{Addr: addr, Identity: h.Holder.Identity()})
 			changed = changed || pinned
 			continue

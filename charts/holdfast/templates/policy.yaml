@@ -242,6 +242,9 @@ l.addresses.map(r, r.split('-').map(a, {{ include "holdfast.digit" "a" }}))
     - name: ends
       expression: |-
         object != null && oldObject != null && has(oldObject.metadata.deletionTimestamp) && object.?status == oldObject.?status
+    # The spec before the write, and the one after it.
+    - name: specs
+      expression: "[oldObject, object].map(o, o == null ? {} : dyn(o).?spec.orValue({}))"
     {{- include "holdfast.policyMetadata" . | nindent 4 }}
   validations:
     {{- include "holdfast.policyNodeRule" . | nindent 4 }}
@@ -255,6 +258,16 @@ l.addresses.map(r, r.split('-').map(a, {{ include "holdfast.digit" "a" }}))
     - expression: object != null || !variables.stays
       reason: Forbidden
       message: the endpoint of a StatefulSet's pod or a virtual machine is deleted by the controller.
+    # The spec takes effect when a restore has dropped the status and the owners. Agents of earlier releases
+    # leave it as it is.
+    - expression: |-
+        object == null || variables.specs[0].?requested == variables.specs[1].?requested &&
+          (!has(variables.specs[1].backup) || variables.specs[0].?backup == variables.specs[1].?backup ||
+            !object.metadata.?ownerReferences.orValue([]).exists(o, o.kind == 'Pod') &&
+            variables.specs[1].backup.ownerKind == object.?status.?ownerControllerType.orValue('') &&
+            variables.specs[1].backup.ips == object.?status.?current.?ips.orValue([]))
+      reason: Forbidden
+      message: an agent leaves spec.requested as it is, and writes spec.backup only as a copy of a status that outlives its pod.
     {{- include "holdfast.policyMetadataRule" . | nindent 4 }}
 ---
 {{ include "holdfast.policyHead" (dict "context" . "name" "holdfast-ipamclaims" "account" "holdfast") }}
