@@ -9,7 +9,6 @@ import (
 	"slices"
 	"time"
 
-	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
@@ -27,8 +26,6 @@ import (
 // The pod asks for the addresses as it would for static ones, and starts with others if they are taken.
 
 const (
-	// veleroRestoreLabel is on each object that Velero has restored.
-	veleroRestoreLabel = "velero.io/restore-name"
 	// restoredEndpointTimeout is how long after its creation a restored pod without a network status waits for its
 	// endpoint, which Velero restores later. restoredEndpointPollInterval is the polling interval.
 	restoredEndpointTimeout      = 15 * time.Second
@@ -37,18 +34,7 @@ const (
 
 // isStartingFromBackup reports whether Velero has restored a pod that has not started since.
 func isStartingFromBackup(pod *corev1.Pod) bool {
-	return pod.Labels[veleroRestoreLabel] != "" && !cluster.HadSandbox(pod)
-}
-
-// anticipateAdoption gives the agent's copy of a restored StatefulSet pod the owner that Velero has dropped. The pod
-// can then use the addresses that are pinned to its name. A tenant gains nothing, because it can write owners too.
-func anticipateAdoption(pod *corev1.Pod) {
-	if pod.Labels[veleroRestoreLabel] == "" || pod.Labels[appsv1.StatefulSetPodNameLabel] != pod.Name || len(pod.OwnerReferences) > 0 {
-		return
-	}
-	if set, _, ok := identity.SplitStatefulSetPodName(pod.Name); ok {
-		pod.OwnerReferences = []metav1.OwnerReference{{APIVersion: "apps/v1", Kind: "StatefulSet", Name: set, Controller: new(true)}}
-	}
+	return identity.IsRestored(pod) && !cluster.HadSandbox(pod)
 }
 
 // acquireFunc gets the addresses for a request.

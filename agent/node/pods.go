@@ -42,7 +42,7 @@ func newPodCache(client *kube.Clients, node string) *podCache {
 	return &podCache{node: node, client: client, informer: watch.New(client.Pods(metav1.NamespaceAll),
 		&corev1.Pod{}, watch.Options[*corev1.Pod]{Narrow: ofNode, Slim: func(pod *corev1.Pod) {
 			dropUnusedPodFields(pod)
-			anticipateAdoption(pod)
+			identity.AnticipateAdoption(pod)
 		}})}
 }
 
@@ -103,7 +103,7 @@ func (p *podCache) getPodForCNIAdd(ctx context.Context, want cni.Pod) (*corev1.P
 	case want.UID != "" && identity.RuntimePodUID(pod) != want.UID:
 		return nil, podGoneError(want, fmt.Sprintf("the pod of that name now has UID %s", pod.UID))
 	}
-	anticipateAdoption(pod)
+	identity.AnticipateAdoption(pod)
 	return pod, refuseEndedPod(want, pod)
 }
 

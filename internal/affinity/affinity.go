@@ -218,7 +218,7 @@ func (in *Inputs) Plan(pod *corev1.Pod) *Plan {
 	if mode != modePreferred && mode != modeRequired {
 		p.warn("annotation %s is %.40q and has no effect: want %q, %q or %q", ModeAnnotation, mode, modePreferred, modeRequired, modeNone)
 	}
-	decoded := selection.DecodePod(pod, in.Settings.Keeping)
+	decoded := DecodePod(pod, in.Settings.Keeping)
 	interfaces := in.holdfastInterfaces(decoded)
 	// Kept addresses come first, so that their requirement prevails over a contradicting one.
 	if decoded.Identity.IsVirtualMachine() || mode == modeRequired {

@@ -18,7 +18,7 @@ type keptAddress struct {
 	ifname string
 	// stored holds the pool, the network and the link that the previous pod had the address from.
 	stored cluster.AddressConfig
-	// previousNode is the name of the node that the previous pod ran on.
+	// previousNode is the name of the node that the previous pod ran on. It is empty after an export or a backup.
 	previousNode string
 }
 
@@ -66,6 +66,7 @@ func distributeKeptAddresses(kept []keptAddress, interfaces []*podInterface) {
 		})
 	}
 	for _, i := range interfaces {
+		i.keepAddressesBeforeBackup()
 		if i.replacesKeptAddresses() {
 			i.kept = nil
 		}

@@ -85,7 +85,7 @@ func (r *AffinityReader) readInputs(ctx context.Context, pod *corev1.Pod) (*affi
 			return nil, fmt.Errorf("read network %s: %w", name, err)
 		}
 	}
-	return in, r.readKeptAddresses(ctx, selection.DecodePod(pod, r.settings.Keeping), in)
+	return in, r.readKeptAddresses(ctx, affinity.DecodePod(pod, r.settings.Keeping), in)
 }
 
 // readKeptAddresses adds the pod's SpiderEndpoint and IPAMClaims to the inputs. Each of them serves only one pod,

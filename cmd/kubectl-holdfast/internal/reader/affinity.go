@@ -12,7 +12,6 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/affinity"
 	"github.com/holdfast-ipam/holdfast/internal/identity"
 	"github.com/holdfast-ipam/holdfast/internal/kube/ipamclaim"
-	"github.com/holdfast-ipam/holdfast/internal/selection"
 	"github.com/holdfast-ipam/holdfast/internal/why"
 )
 
@@ -48,7 +47,7 @@ func (r *Reader) LoadAffinityInputs(ctx context.Context, c *why.PoolChoiceInputs
 		network.NetworkIPAMSettings = c.Networks[full] // The network may come from a file.
 		in.Networks[full] = network
 	}
-	decoded := selection.DecodePod(pod, settings.Keeping)
+	decoded := affinity.DecodePod(pod, settings.Keeping)
 	for ifname, known := range c.Resources[pod].IPAMClaims {
 		in.IPAMClaims[decoded.IPAMClaims[ifname]] = &ipamclaim.IPAMClaim{ObjectMeta: metav1.ObjectMeta{Name: known.Name}, Status: ipamclaim.Status{IPs: known.IPs}}
 	}
