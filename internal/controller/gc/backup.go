@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"slices"
+	"time"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -29,51 +31,69 @@ func RestoreErasedStatuses(ctx context.Context, c *cluster.Client, caches *recon
 		return
 	}
 	queue.RunWorkers(ctx, queueWorkerCount, log, func(ctx context.Context, was *holder.Endpoint) (bool, error) {
-		is, err := c.Endpoint(ctx, was.Namespace, was.Name)
-		if err != nil || !cluster.AwaitsFirstPod(&is) {
-			return false, cluster.IgnoreNotFound(err)
-		}
-		next := was.Record
-		next.Version = is.Version
-		if after := was.Annotations[identity.RetainedAfterAnnotation]; after != "" {
-			// The annotation comes first, because the collector would release the addresses without it.
-			at := &metav1.ObjectMeta{Name: was.Name, ResourceVersion: is.Version}
-			stored, err := kube.PatchField(ctx, c.Kinds().Endpoints(was.Namespace), at, "metadata.annotations",
-				map[string]string{identity.RetainedAfterAnnotation: after})
-			if err != nil {
-				return false, reconcile.WrapIfWriteConflict(err)
-			}
-			next.Version = stored.ResourceVersion
-		}
-		_, err = c.PutEndpoint(ctx, next)
-		return false, err
+		return false, restoreErasedStatus(ctx, c, was)
 	})
 }
+
+// restoreErasedStatus gives an endpoint the status of its previous state, unless it has a status again.
+func restoreErasedStatus(ctx context.Context, c *cluster.Client, was *holder.Endpoint) error {
+	is, err := c.Endpoint(ctx, was.Namespace, was.Name)
+	if err != nil || !cluster.AwaitsFirstPod(&is) {
+		return cluster.IgnoreNotFound(err)
+	}
+	next := was.Record
+	next.Version = is.Version
+	if after := was.Annotations[identity.RetainedAfterAnnotation]; after != "" {
+		// The annotation comes first, because the collector would release the addresses without it.
+		at := &metav1.ObjectMeta{Name: was.Name, ResourceVersion: is.Version}
+		stored, err := kube.PatchField(ctx, c.Kinds().Endpoints(was.Namespace), at, "metadata.annotations",
+			map[string]string{identity.RetainedAfterAnnotation: after})
+		if err != nil {
+			return reconcile.WrapIfWriteConflict(err)
+		}
+		next.Version = stored.ResourceVersion
+	}
+	_, err = c.PutEndpoint(ctx, next)
+	return err
+}
+
+// oldCRDRetryDelay is how often the controller checks whether the CRD of SpiderEndpoints has got spec.backup.
+const oldCRDRetryDelay = 10 * time.Minute
 
 // CopyAddressesForBackups sets spec.backup of the SpiderEndpoints that agents of earlier releases have written, until
 // ctx ends. Current agents write that field together with the status, so their endpoints cost no request.
 func CopyAddressesForBackups(ctx context.Context, c *cluster.Client, caches *reconcile.Caches, log *slog.Logger) {
-	queue := reconcile.NewQueue[string]("backups")
+	queue := reconcile.NewQueue[struct{}]("backups")
+	queue.MinRequeueDelay = oldCRDRetryDelay
 	err := caches.Endpoints.On(func(was, is *holder.Endpoint) {
-		// A resync is skipped, because the CRD of an earlier release would drop the field each time.
 		resynced := was != nil && was.ResourceVersion == is.ResourceVersion
 		if is.MissingBackup != nil && !resynced {
-			queue.AddAfter(is.Namespace+"/"+is.Name, unneededAddressCheckDelay)
+			queue.AddAfter(struct{}{}, unneededAddressCheckDelay)
 		}
 	}, func(*holder.Endpoint) {})
 	if err != nil {
 		log.Error("cannot begin", "err", err)
 		return
 	}
-	queue.RunWorkers(ctx, 1, log, func(ctx context.Context, key string) (bool, error) {
-		e, ok := caches.Endpoints.Get(key)
-		if !ok || e.MissingBackup == nil {
-			return false, nil
+	queue.RunWorkers(ctx, 1, log, func(ctx context.Context, _ struct{}) (bool, error) { return copyMissingBackups(ctx, c, caches, log) })
+}
+
+// copyMissingBackups sets spec.backup wherever it is outdated. It stops at the first endpoint whose copy the API server
+// prunes, because the CRD of an earlier release would prune all the others too.
+func copyMissingBackups(ctx context.Context, c *cluster.Client, caches *reconcile.Caches, log *slog.Logger) (pruned bool, firstErr error) {
+	for _, e := range endpointsWithoutBackup(caches) {
+		stored, err := kube.PatchField(ctx, c.Kinds().Endpoints(e.Namespace), e, "spec.backup", e.MissingBackup)
+		switch {
+		case err == nil && stored.Spec == nil:
+			log.Warn("a backup would lack the addresses of SpiderEndpoints, because their CRD has no spec: apply the CRDs of this release")
+			return true, nil
+		case err != nil && !apierrors.IsNotFound(err) && firstErr == nil:
+			firstErr = fmt.Errorf("copy the addresses of endpoint %s/%s for backups: %w", e.Namespace, e.Name, reconcile.WrapIfWriteConflict(err))
 		}
-		_, err := kube.PatchField(ctx, c.Kinds().Endpoints(e.Namespace), e, "spec.backup", e.MissingBackup)
-		if err != nil && !apierrors.IsNotFound(err) {
-			return false, fmt.Errorf("copy the addresses of endpoint %s for backups: %w", key, reconcile.WrapIfWriteConflict(err))
-		}
-		return false, nil
-	})
+	}
+	return false, firstErr
+}
+
+func endpointsWithoutBackup(caches *reconcile.Caches) []*holder.Endpoint {
+	return slices.DeleteFunc(caches.Endpoints.All(), func(e *holder.Endpoint) bool { return e.MissingBackup == nil })
 }

@@ -205,4 +205,5 @@ func TestLookupsCostTheSameInALargeNamespace(t *testing.T) {
 			t.Errorf("%s: want the same requests, and one list before and one after the mark", l.name)
 		}
 	}
+	checkCostOfBackups(t, config, fleet, c, &m)
 }

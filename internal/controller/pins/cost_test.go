@@ -129,6 +129,33 @@ func (y *tally) ipamClaims() {
 	reconcileBlock("a deleted claim loses its pin", "")
 }
 
+// awaitedAddress counts the requests for an endpoint from an export.
+func (y *tally) awaitedAddress(p *awaitedAddressPinner) {
+	addr := y.addr(10, 16)
+	name := y.name(addr)
+	reconcileAll := func(lookup, want string) {
+		_, err := p.reconcile(y.Context(), struct{}{})
+		y.must(err)
+		y.count(lookup)
+		y.wantPin(addr, want)
+	}
+	reconcileAll("no endpoint awaits its first pod", "")
+	e := &v2beta1.SpiderEndpoint{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: &v2beta1.EndpointSpec{Requested: &v2beta1.EndpointAddresses{
+		OwnerKind: "StatefulSet", IPs: []v2beta1.EndpointInterface{{Interface: "eth0", IPv4: addr.String() + "/16", IPv4Pool: "all"}},
+	}}}
+	e.Status.Current.IPs = []v2beta1.EndpointInterface{}
+	_, err := y.fleet.Kinds().Endpoints("default").Create(y.Context(), e, metav1.CreateOptions{})
+	y.must(err)
+	y.await("the endpoint", func() bool { _, ok := p.Endpoints.Get("default/" + name); return ok })
+	p.awaiting["default/"+name] = true
+	reconcileAll("an awaited address gets its pin", name)
+	y.await("the pin", func() bool { _, ok := p.Blocks.Get(lease.Name(lease.BlockOf(addr))); return ok })
+	reconcileAll("an awaited address has its pin", name)
+	if idle := y.costs[len(y.costs)-1]; idle.Requests > 0 {
+		y.Errorf("a pinned address costs %s, want none", idle)
+	}
+}
+
 // survey counts the pools that share a survey, and returns the cost of its lists.
 func (y *tally) survey() apitest.Cost {
 	pools := []struct {
@@ -182,7 +209,7 @@ func TestLookupsCostTheSameInALargeNamespace(t *testing.T) {
 	metered.Wrap(m.Wrap)
 	c := apitest.Must[*cluster.Client](t)(cluster.New(metered, nil))
 	pool := poolOf("all", netip.MustParseAddr("10.90.1.0"), netip.MustParseAddr("10.90.200.255"))
-	apitest.Must[*v2beta1.SpiderIPPool](t)(fleet.Kinds().IPPools().Create(t.Context(), pool, metav1.CreateOptions{}))
+	apitest.Must[*v2beta1.SpiderIPPool](t)(apitest.CreatePool(t.Context(), fleet.Kinds(), pool.Name, pool.Spec))
 
 	h := NewIPAMClaimPinner(fleet.Client, &reconcile.Caches{Blocks: reconcile.NewBlockCache(fleet.Kinds().IPBlocks(), 0)})
 	h.Cluster = c
@@ -192,6 +219,11 @@ func TestLookupsCostTheSameInALargeNamespace(t *testing.T) {
 	wg.Go(func() { h.IPAMClaims.RunWithContext(t.Context()) })
 	wg.Go(func() { h.Pools.RunWithContext(t.Context()) })
 	wg.Go(func() { h.blocks.RunWithContext(t.Context()) })
+	awaited := &awaitedAddressPinner{
+		Caches: reconcile.NewCaches(t.Context(), fleet.Client, 0), cluster: c, surveyor: survey.New(c, identity.AddressKeepingRules{}), awaiting: map[string]bool{},
+	}
+	awaited.Blocks = h.blocks
+	wg.Go(func() { awaited.Endpoints.RunWithContext(t.Context()) })
 
 	measure := func(round byte, size int) (*tally, apitest.Cost) {
 		y := &tally{T: t, fleet: fleet, metered: c, meter: &m, holder: h, round: round}
@@ -199,6 +231,7 @@ func TestLookupsCostTheSameInALargeNamespace(t *testing.T) {
 		y.await("their first lists", func() bool { return h.IPAMClaims.HasSynced() && h.Pools.HasSynced() && h.blocks.HasSynced() })
 		y.pinsOfPods()
 		y.ipamClaims()
+		y.awaitedAddress(awaited)
 		return y, y.survey()
 	}
 	few, shortLists := measure(0, apitest.Few)
