@@ -3,6 +3,8 @@ package command
 import (
 	"fmt"
 	osexec "os/exec"
+	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -11,6 +13,8 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/cni"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/identity"
+	"github.com/holdfast-ipam/holdfast/internal/kube/apitest"
 )
 
 func (c *cluster) apply(manifests string, flags ...string) {
@@ -56,37 +60,171 @@ func endpointWithSpec(name, field, kind, addr string) string {
 		"spec":{%q:{"ownerKind":%q,"ips":[{"interface":"eth0","ipv4":"%s/24","ipv4Pool":"lan"}]}}}`, name, field, kind, addr)
 }
 
+// chartPool is a pool that the chart creates in each cluster, and surroundings are the other objects of the old cluster.
+const (
+	chartPool = `
+apiVersion: spiderpool.spidernet.io/v2beta1
+kind: SpiderIPPool
+metadata: {name: six, labels: {app.kubernetes.io/name: holdfast, helm.sh/chart: holdfast-1.0.0}}
+spec: {subnet: "fd00:153::/64", ips: ["fd00:153::1-fd00:153::ffff"]}
+`
+	surroundings = `
+apiVersion: spiderpool.spidernet.io/v2beta1
+kind: SpiderIPPool
+metadata:
+  name: san
+  annotations: {team: storage, renumber.holdfast.dev/10.154.9.9: '{"namespace": "shop", "name": "db-9", "interface": "net1"}'}
+spec: {subnet: 10.154.0.0/16, ips: [10.154.0.1-10.154.9.200]}
+---
+apiVersion: spiderpool.spidernet.io/v2beta1
+kind: SpiderMultusConfig
+metadata: {name: rendered, namespace: shop}
+spec: {cniType: macvlan, macvlan: {master: [ens1]}}
+---
+apiVersion: k8s.cni.cncf.io/v1
+kind: NetworkAttachmentDefinition
+metadata: {name: net, namespace: kube-system}
+spec: {config: '{"type": "macvlan", "ipam": {"type": "spiderpool"}}'}
+---
+apiVersion: k8s.cni.cncf.io/v1
+kind: NetworkAttachmentDefinition
+metadata: {name: elsewhere, namespace: default}
+spec: {config: '{"type": "macvlan", "ipam": {"type": "spiderpool"}}'}
+---
+apiVersion: k8s.cni.cncf.io/v1
+kind: NetworkAttachmentDefinition
+metadata: {name: foreign, namespace: shop}
+spec: {config: '{"type": "macvlan", "ipam": {"type": "whereabouts"}}'}
+`
+)
+
+// newClusterWithChart returns a cluster with the chart's rights, admission policies and pool, and with the kinds of
+// Multus and KubeVirt.
+func newClusterWithChart(t *testing.T, namespace string) *cluster {
+	t.Helper()
+	c := newClusterAlone(t, namespace)
+	apitest.InstallNetworks(t, c.config)
+	apitest.InstallAnyKind(t, c.config, identity.KubeVirtGroup, identity.KindMachine)
+	apitest.InstallAnyKind(t, c.config, identity.KubeVirtGroup, "VirtualMachine")
+	apitest.Grant(t, c.config, "")
+	c.hasChartRights = true
+	c.apply(chartPool)
+	return c
+}
+
+// startWithTwoInterfaces starts the pod of a StatefulSet or a virtual machine, and returns its three addresses.
+func (n *node) startWithTwoInterfaces(name string, owner metav1.OwnerReference) (addrs []string) {
+	n.Helper()
+	pod := &corev1.Pod{Spec: podSpec(n.name), ObjectMeta: metav1.ObjectMeta{Name: name, Annotations: map[string]string{
+		"k8s.v1.cni.cncf.io/networks": "kube-system/net",
+		"ipam.spidernet.io/ippools":   `[{"interface":"eth0","ipv4":["san"]},{"interface":"net1","ipv4":["san"],"ipv6":["six"]}]`,
+	}}}
+	owner.UID, owner.Controller = "0", new(true)
+	if pod.OwnerReferences = []metav1.OwnerReference{owner}; owner.Kind == identity.KindMachine {
+		pod.Labels = map[string]string{"kubevirt.io": "virt-launcher"}
+		n.apply(`{"apiVersion":"kubevirt.io/v1","kind":"VirtualMachineInstance","metadata":{"name":"`+owner.Name+`"},"spec":{}}`, "-n", n.namespace)
+	}
+	made, err := n.kube.CoreV1().Pods(n.namespace).Create(n.Context(), pod, metav1.CreateOptions{})
+	n.must(err)
+	request := cni.AddRequest{Attachment: attachment(cni.Pod{Namespace: n.namespace, Name: name, UID: string(made.UID)})}
+	for _, ifc := range [][2]string{{"eth0", "cluster"}, {"net1", "net"}} {
+		request.Interface, request.Network = ifc[0], ifc[1]
+		result, err := n.client.Add(n.Context(), request)
+		n.must(err)
+		for _, a := range result.Addresses {
+			addrs = append(addrs, a.Prefix.Addr().String())
+		}
+	}
+	return addrs
+}
+
+// objectsIn returns kind/name of each object of an export, in its order.
+func objectsIn(manifests string) string {
+	var objects []string
+	for _, found := range regexp.MustCompile(`(?ms)^kind: (\w+)$.*?^  name: (\S+)$`).FindAllStringSubmatch(manifests, -1) {
+		objects = append(objects, found[1]+"/"+found[2])
+	}
+	return strings.Join(objects, " ")
+}
+
 func TestAddressesSurviveTheCluster(t *testing.T) {
 	if _, err := osexec.LookPath("kubectl"); err != nil {
 		t.Skip("kubectl is not in PATH")
 	}
-	old := newClusterAlone(t, "shop")
+	wants := func(what, got, want string) {
+		t.Helper()
+		if got != want {
+			t.Errorf("%s got %s, want %s", what, got, want)
+		}
+	}
+	ofSet := metav1.OwnerReference{APIVersion: "apps/v1", Kind: "StatefulSet", Name: "dual"}
+	ofMachine := metav1.OwnerReference{APIVersion: "kubevirt.io/v1", Kind: identity.KindMachine, Name: "guest"}
+
+	old := newClusterWithChart(t, "shop")
+	upgradeCRD := apitest.PruneEndpointSpecs(t, old.config)
 	n := old.node("old")
 	old.pool("lan", v2beta1.IPPoolSpec{Subnet: "10.153.0.0/24", IPs: []string{"10.153.0.1-10.153.0.200"}})
+	old.apply(surroundings)
 	old.statefulSet("db", 1)
+	old.statefulSet("dual", 1)
 	had := n.add(old.pod("db-0", "old", "db", "lan"))
+	ofDual, ofGuest := n.startWithTwoInterfaces("dual-0", ofSet), n.startWithTwoInterfaces("virt-launcher-guest-old", ofMachine)
 	old.awaitRow(had + ",lan,shop,Pod,db-0,eth0,StatefulSet/db,old,assigned\r\n")
-	old.await("the agent has recorded the network", func() bool { return strings.Contains(old.export(), "network: net") })
+	old.awaitRow(ofDual[2] + ",six,shop,Pod,dual-0,net1,")
+	old.awaitRow(ofGuest[2] + ",six,shop,VirtualMachineInstance,guest,net1,")
+	old.await("the agent has recorded the networks", func() bool { return strings.Count(old.export(), " network: ") == 5 })
 	manifests := old.export()
+	const endpointsAndPools = "SpiderEndpoint/db-0 SpiderEndpoint/dual-0 SpiderEndpoint/guest SpiderIPPool/lan SpiderIPPool/san "
+	wants("the export", objectsIn(manifests), "Namespace/default Namespace/kube-system Namespace/shop "+endpointsAndPools+
+		"NetworkAttachmentDefinition/elsewhere NetworkAttachmentDefinition/net SpiderMultusConfig/rendered")
+	wants("the export of shop", objectsIn(old.export("-n", "shop")), "Namespace/kube-system Namespace/shop "+endpointsAndPools+
+		"NetworkAttachmentDefinition/net SpiderMultusConfig/rendered")
+	wants("the export of default", objectsIn(old.export("-n", "default")),
+		"Namespace/default SpiderIPPool/lan SpiderIPPool/san NetworkAttachmentDefinition/elsewhere")
+	wants("the list of default", old.export("-n", "default", "-o", "csv"), "address,pool,namespace,kind,name,interface,owner,node,state\r\n")
+	if !strings.Contains(manifests, "#   name: six\n") || !strings.Contains(manifests, "team: storage") || strings.Contains(manifests, "renumber") {
+		t.Errorf("want the chart's pool as a comment, and only the user's annotations:\n%s", manifests)
+	}
+
+	upgradeCRD()
 	old.apply(manifests)
 	old.apply(manifests, "--server-side")
 	if again := old.export(); again != manifests || strings.Contains(again, "status") || strings.Contains(again, "uid") {
 		t.Errorf("the export changed when it was applied, or has fields of the cluster:\n%s\nand then:\n%s", manifests, again)
 	}
-	stored, err := old.kinds.Endpoints("shop").Get(t.Context(), "db-0", metav1.GetOptions{})
-	if old.must(err); stored.Spec.Backup == nil || stored.Spec.Backup.IPs[0].IPv4 != had+"/24" {
-		t.Errorf("a backup without the status would lack %s: %+v", had, stored.Spec)
-	}
+	var stored *v2beta1.SpiderEndpoint
+	var err error
+	old.await("the controller has copied the status, which the earlier CRD had pruned", func() bool {
+		stored, err = old.kinds.Endpoints("shop").Get(t.Context(), "db-0", metav1.GetOptions{})
+		return err == nil && stored.Spec.Backup != nil && stored.Spec.Backup.IPs[0].IPv4 == had+"/24"
+	})
 
 	stored.Status, stored.Spec.Backup = v2beta1.EndpointStatus{Current: v2beta1.EndpointPod{IPs: []v2beta1.EndpointInterface{}}}, nil
 	_, err = old.kinds.Endpoints("shop").Update(t.Context(), stored, metav1.UpdateOptions{})
 	old.must(err)
 	old.awaitRow("db-0,eth0,StatefulSet/db,old,assigned") // The controller writes an erased status again.
 
-	c := newClusterAlone(t, "other")
+	c := newClusterWithChart(t, "other")
 	a, b := c.node("a"), c.node("b")
 	c.namespace = "shop"
-	c.apply(strings.ReplaceAll(manifests, had+"/24", "10.153.0.7/24"))
+	// The new cluster gets addresses that its nodes would not choose by themselves.
+	moved := []string{had + "/", "10.153.0.7/"}
+	wantDual, wantGuest := []string{"10.154.7.3", "10.154.7.4", "fd00:153::7003"}, []string{"10.154.8.3", "10.154.8.4", "fd00:153::8003"}
+	for i, addr := range slices.Concat(ofDual, ofGuest) {
+		moved = append(moved, addr+"/", slices.Concat(wantDual, wantGuest)[i]+"/")
+	}
+	c.apply(strings.NewReplacer(moved...).Replace(manifests))
+	c.awaitRow(wantDual[2] + ",six,shop,Pod,dual-0,net1,,,kept")
+	c.statefulSet("dual", 1)
+	wants("a pod with two interfaces", fmt.Sprint(b.startWithTwoInterfaces("dual-0", ofSet)), fmt.Sprint(wantDual))
+	wants("a machine", fmt.Sprint(a.startWithTwoInterfaces("virt-launcher-guest-new", ofMachine)), fmt.Sprint(wantGuest))
+	c.await("the machine's endpoint has its status", func() bool {
+		stored, err = c.kinds.Endpoints("shop").Get(t.Context(), "guest", metav1.GetOptions{})
+		return err == nil && stored.Status.Current.Node == "a"
+	})
+	if stored.Spec.Backup == nil {
+		t.Error("the agent has written the status without its copy")
+	}
 	c.apply(endpointWithSpec("vm", "requested", "VirtualMachineInstance", "10.153.0.100"), "-n", "shop")
 	c.awaitRow("10.153.0.100,lan,shop,VirtualMachineInstance,vm,eth0,,,kept")
 	var greedy string
@@ -95,13 +233,12 @@ func TestAddressesSurviveTheCluster(t *testing.T) {
 			t.Fatal("another pod got the exported address")
 		}
 	}
-	c.statefulSet("db", 4)
-	wants := func(what, got, want string) {
-		t.Helper()
-		if got != want {
-			t.Errorf("%s got %s, want %s", what, got, want)
+	for addr, name := range map[string]string{"10.153.0.7": "db-0", "10.153.0.100": "vm"} {
+		if shown := c.ok("show", addr, "-n", "shop")[1]; !strings.Contains(shown, "|kept|") || !strings.Contains(shown, "shop/"+name+" from an export or a backup") {
+			t.Errorf("show %s: %s", addr, shown)
 		}
 	}
+	c.statefulSet("db", 4)
 	wants("the exported pod", b.add(c.pod("db-0", "b", "db", "lan")), "10.153.0.7")
 	wants("a restored pod", b.add(c.restoredPod("db-1", "b", "10.153.0.150")), "10.153.0.150")
 	c.apply(endpointWithSpec("db-2", "backup", "StatefulSet", "10.153.0.170"), "-n", "shop")
@@ -117,6 +254,7 @@ func TestAddressesSurviveTheCluster(t *testing.T) {
 	})
 
 	c.awaitRow("10.153.0.100,") // The collector has seen the machine's pin by now.
-	c.must(c.kinds.Endpoints("shop").Delete(t.Context(), "vm", metav1.DeleteOptions{}))
+	wants("release", c.ok("release", "10.153.0.100")[0],
+		"10.153.0.100 released: SpiderEndpoint shop/vm had kept it for its first pod, and is deleted with all its addresses")
 	c.await("deleting the endpoint gives the address up", func() bool { return !strings.Contains(c.export("-o", "csv"), "10.153.0.100,") })
 }

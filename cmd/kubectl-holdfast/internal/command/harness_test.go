@@ -51,6 +51,8 @@ type cluster struct {
 	kinds     *crds.Clients
 	namespace string
 	path      string // of the kubeconfig
+	// hasChartRights is set if agents and controllers run with the chart's accounts.
+	hasChartRights bool
 }
 
 func newCluster(t *testing.T, namespace string) *cluster {
@@ -256,9 +258,16 @@ func (n *node) start() {
 	var programs errgroup.Group
 	config, log := daemon.DefaultConfig(), slog.New(slog.DiscardHandler)
 	ofAgent := agentnode.Options{Options: n.options("holdfast"), Socket: n.client.Socket, Journal: filepath.Join(n.dir, "journal.db"), NetnsDir: n.netns()}
-	programs.Go(func() error { return agentnode.Run(ctx, n.config, ofAgent, config, log) })
+	asAgent, asController := n.config, n.config
+	if n.hasChartRights {
+		self, err := n.kube.CoreV1().Nodes().Get(ctx, n.name, metav1.GetOptions{})
+		n.must(err)
+		asAgent, asController = apitest.As(n.T, n.config, apitest.NodeAccount), apitest.As(n.T, n.config, apitest.ControllerAccount)
+		apitest.OnNode(asAgent, self)
+	}
+	programs.Go(func() error { return agentnode.Run(ctx, asAgent, ofAgent, config, log) })
 	programs.Go(func() error {
-		return controller.Run(ctx, n.config, controller.Options{Options: n.options("holdfast-controller")}, config, log)
+		return controller.Run(ctx, asController, controller.Options{Options: n.options("holdfast-controller")}, config, log)
 	})
 	n.Cleanup(sync.OnceFunc(func() {
 		cancel()

@@ -19,8 +19,8 @@ func (s *cliSession) newReleaseAddressCommand() *cobra.Command {
 		Short: "Release an address that is not released by itself",
 		Long: "Release an address, so that other pods can get it. It is refused while a pod, its sandbox or a StatefulSet\n" +
 			"needs the address. Agents release addresses of pods that are gone by themselves: this makes them look at once.\n" +
-			"It also releases an address that a StatefulSet retains after it was scaled down or deleted, and one that was set\n" +
-			"aside because an external host used it.",
+			"It also releases an address that a StatefulSet retains after it was scaled down or deleted, one that awaits its\n" +
+			"first pod after an export or a backup, and one that was set aside because an external host used it.",
 		Example: `  # Would this address be released?
   kubectl holdfast release 10.6.168.101 --dry-run
   # Release it
@@ -69,6 +69,9 @@ func releaseAddressUnlessNeeded(ctx context.Context, r *reader.Reader, records *
 		return "", fmt.Errorf("no pod and no node has it, so there is nothing to release")
 	case a.State == inventory.Reserved || a.State == inventory.UsedByNodeInterface:
 		return "", fmt.Errorf("%s keeps it from pods", a.KeptBy)
+	case a.Awaited && a.State != inventory.AssignedToPod:
+		return "SpiderEndpoint " + a.Namespace + "/" + a.Pod + " had kept it for its first pod, and is deleted with all its addresses",
+			r.DeleteEndpoint(ctx, a.Namespace, a.Pod, dryRun)
 	case a.Retained && a.State != inventory.AssignedToPod:
 		return "its StatefulSet had asked to keep it for " + a.Namespace + "/" + a.Pod, r.DeleteEndpoint(ctx, a.Namespace, a.Pod, dryRun)
 	case a.Wanted:

@@ -19,6 +19,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/holder"
 	"github.com/holdfast-ipam/holdfast/internal/kube/ipamclaim"
 	"github.com/holdfast-ipam/holdfast/internal/kube/ipblock"
+	"github.com/holdfast-ipam/holdfast/internal/renumber"
 )
 
 // Objects holds what was read from the cluster.
@@ -133,7 +134,7 @@ func manifestOf(u *unstructured.Unstructured) map[string]any {
 
 // isBookkeeping reports whether a program has set a label or annotation for its own use.
 func isBookkeeping(key, _ string) bool {
-	return slices.Contains([]string{
+	return strings.HasPrefix(key, renumber.AnnotationPrefix) || slices.Contains([]string{
 		"kubectl.kubernetes.io/last-applied-configuration", "kubernetes.io/metadata.name", "argocd.argoproj.io/tracking-id",
 		"velero.io/backup-name", "velero.io/restore-name", "ipam.spidernet.io/ippool-cidr",
 		"holdfast.dev/chart-fields", "holdfast.dev/pending-edits", "holdfast.dev/rendered", "holdfast.dev/write",

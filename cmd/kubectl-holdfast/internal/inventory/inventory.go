@@ -15,6 +15,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/holder"
 	"github.com/holdfast-ipam/holdfast/internal/identity"
+	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/renumber"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
@@ -62,6 +63,8 @@ type AddressDescription struct {
 	Wanted bool `json:"wanted,omitempty"`
 	// Retained is set if a StatefulSet had asked to keep the address after a scale-down or deletion.
 	Retained bool `json:"retained,omitempty"`
+	// Awaited is set if a SpiderEndpoint from an export or a backup keeps the address for its first pod.
+	Awaited bool `json:"awaited,omitempty"`
 }
 
 // Pool is a set of addresses with a name.
@@ -266,6 +269,12 @@ func (v *indexedRecords) fillFromPod(a *AddressDescription) bool {
 // virtual machine.
 func (v *indexedRecords) fillAddressOwner(a *AddressDescription, h lease.Holder) {
 	name := h.Key()
+	hasPod := a.State == AssignedToPod || a.State == AwaitingPodStart
+	if e := v.endpoints[name]; e != nil && !hasPod && cluster.AwaitsFirstPod(e) && e.Has(a.Address) {
+		a.Awaited = true
+		a.KeptBy = fmt.Sprintf("SpiderEndpoint %s from an export or a backup, for its first pod (kubectl delete se %s -n %s releases it)", name, h.Name, h.Namespace)
+		return
+	}
 	a.Wanted = h.OutlivesPod()
 	if !h.OutlivesPod() {
 		a.KeptBy = "pod " + name + ", until it ends"

@@ -255,7 +255,7 @@ func (l *addressRecordsLoader) storeEndpoints(list *v2beta1.SpiderEndpointList, 
 			// Endpoints that are invalid or being deleted are skipped, because they have no effect on pods.
 			if e, err := cluster.FromSpiderEndpoint(&list.Items[i]); err == nil {
 				f.Endpoints = append(f.Endpoints, e)
-				if identity.RetentionAnnotationsOf(&list.Items[i]).Since != "" || cluster.AwaitsFirstPod(&e) {
+				if identity.RetentionAnnotationsOf(&list.Items[i]).Since != "" {
 					f.Retained[e.Namespace+"/"+e.Pod] = true
 				}
 			}
