@@ -77,7 +77,7 @@ func (h *sim) restorePod() {
 	h.count("pod restored by Velero")
 	h.fromBackup[p.uid] = true
 	h.update(p, func(pod *corev1.Pod) {
-		metav1.SetMetaDataLabel(&pod.ObjectMeta, veleroRestoreLabel, "restore")
+		metav1.SetMetaDataLabel(&pod.ObjectMeta, "velero.io/restore-name", "restore")
 		metav1.SetMetaDataAnnotation(&pod.ObjectMeta, nadv1.NetworkStatusAnnot, simJSON([]nadv1.NetworkStatus{{Interface: simFirst, IPs: []string{addr.String()}}}))
 	})
 }
