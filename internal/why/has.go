@@ -17,6 +17,25 @@ type ExplainedAddress struct {
 	Address netip.Addr `json:"address"`
 	Pool    string     `json:"pool,omitempty"`
 	Because string     `json:"because"`
+	// Renumbering describes the pending request of `kubectl holdfast renumber` for the address, if there is one.
+	Renumbering string `json:"renumbering,omitempty"`
+}
+
+// String returns the text of the address for a table.
+func (a ExplainedAddress) String() string {
+	if a.Renumbering != "" {
+		return fmt.Sprintf("has %s (%s): %s", a.Address, a.Renumbering, a.Because)
+	}
+	return fmt.Sprintf("has %s: %s", a.Address, a.Because)
+}
+
+// MarkRenumberedAddresses sets the field Renumbering of the interfaces' current addresses.
+func (c *PoolChoiceInputs) MarkRenumberedAddresses(interfaces []InterfacePoolChoice) {
+	for _, choice := range interfaces {
+		for i := range choice.Has {
+			choice.Has[i].Renumbering = c.Renumbering[choice.Has[i].Address]
+		}
+	}
 }
 
 // AddCurrentAddress records an address that the interface has. The argument outlivesPod is set if the pod

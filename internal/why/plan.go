@@ -15,7 +15,8 @@ import (
 // address. [PoolChoiceInputs.NewPlan] creates it. The caller then looks up [Plan.StaticAddresses] and
 // [Plan.ScarcePools] in the cluster, and passes the results to [Plan.Judge].
 type Plan struct {
-	inputs *PoolChoiceInputs
+	inputs      *PoolChoiceInputs
+	addAffinity func(*Workload, *corev1.Pod)
 	// rows are the explanations, in the order of the workloads.
 	rows    []*plannedInterface
 	demands []*demand
@@ -49,9 +50,9 @@ type Obstacle struct {
 }
 
 // NewPlan explains the choice of pools for the pods of all workloads, and counts the addresses that they need
-// beyond those that they have.
-func (c *PoolChoiceInputs) NewPlan(workloads []*Workload) *Plan {
-	p := &Plan{inputs: c}
+// beyond those that they have. The function addAffinity may change the node affinity of each pod before that.
+func (c *PoolChoiceInputs) NewPlan(workloads []*Workload, addAffinity func(*Workload, *corev1.Pod)) *Plan {
+	p := &Plan{inputs: c, addAffinity: addAffinity}
 	for _, w := range workloads {
 		var last []*plannedInterface
 		for _, pod := range w.Pods {
@@ -68,6 +69,7 @@ func (c *PoolChoiceInputs) NewPlan(workloads []*Workload) *Plan {
 // addPod adds and returns the explanations for the interfaces of one pod.
 func (p *Plan) addPod(w *Workload, pod *corev1.Pod, resources PodNICsAndIPAMClaims, onlyIfFailed bool) (rows []*plannedInterface) {
 	p.inputs.Resources[pod] = resources
+	p.addAffinity(w, pod)
 	choices, err := p.inputs.ExplainPoolChoices(pod)
 	if err != nil {
 		choices = []InterfacePoolChoice{{Namespace: pod.Namespace, Pod: pod.Name, Name: "-", Error: err.Error(), Foreign: pod.Spec.HostNetwork}}
@@ -212,6 +214,7 @@ func (p *Plan) Judge(obstacles map[netip.Addr]Obstacle, held map[string]int64) [
 			choices = append(choices, row.InterfacePoolChoice)
 		}
 	}
+	p.inputs.MarkRenumberedAddresses(choices)
 	return choices
 }
 

@@ -31,6 +31,10 @@ type PoolChoiceInputs struct {
 	Namespaces map[string]*metav1.PartialObjectMetadata
 	// Networks holds the networks by "namespace/name". The key "" is the nodes' default CNI configuration.
 	Networks map[string]NetworkIPAMSettings
+	// NetworkConfigs holds the CNI configuration of each NetworkAttachmentDefinition in Networks.
+	NetworkConfigs map[string]string
+	// Renumbering says, for each address with a pending request of `kubectl holdfast renumber`, what will happen.
+	Renumbering map[netip.Addr]string
 	// Free holds, by pool name, the number of addresses that any node can lease.
 	Free map[string]int64
 	// Resources holds, for each pod, the NICs from its ResourceClaims and the addresses from its IPAMClaims.

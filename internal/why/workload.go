@@ -50,6 +50,9 @@ func (w *Workload) SetPodsFromTemplate(apiVersion string, template *corev1.PodTe
 	pod := &corev1.Pod{ObjectMeta: *template.ObjectMeta.DeepCopy(), Spec: template.Spec}
 	pod.Namespace, pod.Name = w.Namespace, w.Name
 	pod.OwnerReferences = []metav1.OwnerReference{{APIVersion: apiVersion, Kind: w.Kind, Name: w.Name, Controller: new(true)}}
+	if w.Kind == "VirtualMachine" { // A machine's pod belongs to its instance, which has the same name.
+		pod.OwnerReferences[0].Kind = identity.KindMachine
+	}
 	if w.Kind != "StatefulSet" {
 		w.Pods = []*corev1.Pod{pod}
 		return

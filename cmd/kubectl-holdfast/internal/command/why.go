@@ -23,8 +23,8 @@ func (s *cliSession) newExplainPoolChoiceCommand() *cobra.Command {
 		Short: "Show which pools a pod may use, in order, and why not others",
 		Long: "Show for each interface of a pod the candidate pools, in the order in which they are tried, which are\n" +
 			"refused and for what reason, and why the pod has the address that it has. With -f, answer as if the files were\n" +
-			"applied, with their pools, networks, reservations and namespaces. Nothing is written. The exit code is 1 if\n" +
-			"an interface would get no address, or an object would be refused.",
+			"applied, with their pools, networks, reservations, namespaces and exported addresses. Nothing is written. The\n" +
+			"exit code is 1 if an interface would get no address, a pod would find no node, or an object would be refused.",
 		Example: `  # Why does this pod have this address, or none?
   kubectl holdfast why web-0
   # What would the pods of a file get?
@@ -75,7 +75,7 @@ func (s *cliSession) explainPoolChoice(ctx context.Context, name string) error {
 	if err != nil {
 		return err
 	}
-	scheduling, err := explainScheduling(ctx, r, cluster, pods, false)
+	scheduling, err := r.ExplainScheduling(ctx, cluster, pod)
 	if err != nil {
 		return err
 	}
@@ -87,7 +87,7 @@ func (s *cliSession) explainPoolChoice(ctx context.Context, name string) error {
 		return err
 	}
 	printMissingRecordWarnings(s.ErrOut, hidden)
-	if scheduling.blocksAnyPod() {
+	if blocksAnyPod(scheduling) {
 		return &exitError{code: exitFailed}
 	}
 	return failIfAnyGetsNoAddress(answers)
@@ -128,6 +128,7 @@ func explainPoolChoicePerInterface(ctx context.Context, r *reader.Reader, cluste
 		}
 		all = append(all, answers...)
 	}
+	cluster.MarkRenumberedAddresses(all)
 	return all, nil
 }
 
@@ -155,7 +156,7 @@ func poolChoiceOutput(explanations []why.InterfacePoolChoice, pools why.PoolsByN
 		}
 		for _, has := range i.Has {
 			if !slices.ContainsFunc(i.Pools, func(p why.CandidatePool) bool { return p.Name == has.Pool }) {
-				line("-", orNone(has.Pool), "-", fmt.Sprintf("has %s: %s", has.Address, has.Because))
+				line("-", orNone(has.Pool), "-", has.String())
 			}
 		}
 		for n, p := range i.Pools {
@@ -176,7 +177,7 @@ func poolChoiceOutput(explanations []why.InterfacePoolChoice, pools why.PoolsByN
 func describeUsablePool(i *why.InterfacePoolChoice, p *why.CandidatePool, exhausted bool) string {
 	for _, has := range i.Has {
 		if has.Pool == p.Name {
-			return fmt.Sprintf("has %s: %s", has.Address, has.Because)
+			return has.String()
 		}
 	}
 	if exhausted {

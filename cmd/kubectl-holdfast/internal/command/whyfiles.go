@@ -29,18 +29,21 @@ func (s *cliSession) explainFiles(ctx context.Context, sources manifest.Sources)
 	if err != nil {
 		return s.refuseFiles(files, err)
 	}
-	answers, pools, err := r.ExplainFiles(ctx, files)
+	explained, err := r.ExplainFiles(ctx, files)
 	if err != nil || len(files.Faults()) > 0 {
 		return s.refuseFiles(files, err)
 	}
-	if len(answers) == 0 {
+	if len(explained.Interfaces) == 0 {
 		files.Notes = append(files.Notes, "the files make no pods, and nothing in them was refused")
 	}
-	if err := s.printInOutputFormat(poolChoiceOutput(answers, pools)); err != nil {
+	if err := s.printWithScheduling(poolChoiceOutput(explained.Interfaces, explained.Pools), explained.Scheduling); err != nil {
 		return err
 	}
 	s.printLines("note", files.Notes)
-	return failIfAnyGetsNoAddress(answers)
+	if blocksAnyPod(explained.Scheduling) {
+		return &exitError{code: exitFailed}
+	}
+	return failIfAnyGetsNoAddress(explained.Interfaces)
 }
 
 // refuseFiles prints the faults of the files, and returns the error that ends the command. The argument err is

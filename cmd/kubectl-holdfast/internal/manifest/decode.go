@@ -14,6 +14,8 @@ import (
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	utiljson "k8s.io/apimachinery/pkg/util/json"
 	"sigs.k8s.io/yaml"
+
+	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 )
 
 // addDocument adds the objects of a YAML or JSON document. It returns an error only if a limit is exceeded.
@@ -81,6 +83,9 @@ func (f *Files) addObject(place string, u *unstructured.Unstructured, repeated *
 	case isKnown:
 		o.Kind = intended
 		o.decodeStrictly(repeated)
+	case written.GroupVersionKind == endpointKind():
+		o.Kind.newValue = newValue[v2beta1.SpiderEndpoint]
+		o.decodeStrictly(repeated)
 	case written.Version == "":
 		o.Refuse("apiVersion: it is missing")
 	case isMisspelledKind(written):
@@ -94,11 +99,12 @@ func (f *Files) addObject(place string, u *unstructured.Unstructured, repeated *
 	if o.Name != "" {
 		f.byID[o.id()] = o
 	}
-	if o.Value == nil && len(o.Faults) == 0 {
-		return nil
-	}
 	if o.Value != nil {
 		o.Value.SetNamespace(o.Namespace)
+	}
+	needsNoDryRun := o.Value == nil || written.GroupVersionKind == endpointKind()
+	if needsNoDryRun && len(o.Faults) == 0 {
+		return nil
 	}
 	return f.appendObject(o)
 }

@@ -53,6 +53,8 @@ func knownKinds() []Kind {
 	}
 }
 
+func endpointKind() schema.GroupVersionKind { return v2beta1.GroupVersion().WithKind("SpiderEndpoint") }
+
 func newValue[T any, P interface {
 	*T
 	metav1.Object

@@ -4,11 +4,15 @@
 package manifest
 
 import (
+	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime/schema"
+
+	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 )
 
 // Files holds the objects of all files of one command. [Read] creates it.
@@ -81,6 +85,20 @@ func (f *Files) Find(kind schema.GroupKind, namespace, name string) *Object {
 		return nil
 	}
 	return f.byID[objectID{kind, namespace, name}]
+}
+
+// Endpoints returns the valid SpiderEndpoints of the files, sorted by namespace and name. They are not in Objects: an
+// export has one for each pod, so they get no dry run and do not count toward the limit on objects.
+func (f *Files) Endpoints() (endpoints []*v2beta1.SpiderEndpoint) {
+	for _, o := range f.byID {
+		if e, ok := o.Value.(*v2beta1.SpiderEndpoint); ok {
+			endpoints = append(endpoints, e)
+		}
+	}
+	slices.SortFunc(endpoints, func(x, y *v2beta1.SpiderEndpoint) int {
+		return cmp.Or(cmp.Compare(x.Namespace, y.Namespace), cmp.Compare(x.Name, y.Name))
+	})
+	return endpoints
 }
 
 // Accepted returns the decoded objects of type T that have no fault so far.

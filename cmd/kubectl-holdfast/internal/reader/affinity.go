@@ -2,11 +2,12 @@ package reader
 
 import (
 	"context"
-	"strings"
+	"slices"
 
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/runtime/schema"
 	"sigs.k8s.io/yaml"
 
 	"github.com/holdfast-ipam/holdfast/internal/affinity"
@@ -15,9 +16,80 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/why"
 )
 
-// LoadAffinitySettings reads the settings that a pod's node affinity depends on. isEnabled is set if the chart has
+// ExplainScheduling explains the node affinity that was added to a pod without a node. The result is empty if
+// there is nothing to say. A blocked pod loses the added affinity, see [explainAffinity].
+func (r *Reader) ExplainScheduling(ctx context.Context, c *why.PoolChoiceInputs, pod *corev1.Pod) ([]affinity.Explanation, error) {
+	if !affinity.Applies(pod) || len(c.Nodes) == 0 {
+		return nil, nil
+	}
+	settings, _ := r.loadAffinitySettings(ctx, c)
+	in := newAffinityInputs(c, settings, pod)
+	if id := settings.Keeping.IdentityOf(pod); id.Sticky {
+		switch endpoint, err := r.kinds.Endpoints(pod.Namespace).Get(ctx, id.Name, metav1.GetOptions{}); {
+		case err == nil:
+			in.Endpoint = endpoint
+		case !apierrors.IsNotFound(err) && !apierrors.IsForbidden(err): // [Reader.AddCurrentAddresses] warns about missing rights.
+			return nil, r.explainAPIError("SpiderEndpoint "+id.Name, err)
+		}
+	}
+	if e, matters := explainAffinity(in, pod, c.Nodes); matters {
+		return []affinity.Explanation{e}, nil
+	}
+	return nil, nil
+}
+
+// explainAffinity explains a pod's added node affinity, and reports whether the explanation says anything. It
+// removes that affinity from a blocked pod, so that the pod's pools are also judged on the nodes that they exclude.
+func explainAffinity(in *affinity.Inputs, pod *corev1.Pod, nodes []corev1.Node) (e affinity.Explanation, matters bool) {
+	if e = in.Explain(pod, nodes); e.Blocked {
+		*pod = *affinity.WithoutAdded(pod)
+	}
+	return e, len(e.Reasons)+len(e.Warnings) > 0
+}
+
+// planAndSchedule creates the plan for the workloads of the files, whose pods get the node affinity that the webhook
+// would add. Each workload has at most one explanation, which is that of a blocked pod if it has one. The method
+// reads only the settings, so the SpiderEndpoints of the workloads' namespaces must have been listed.
+func (l *addressRecordsLoader) planAndSchedule(ctx context.Context, c *why.PoolChoiceInputs, workloads []*why.Workload) (*why.Plan, []affinity.Explanation) {
+	var settings affinity.Settings
+	var isEnabled bool
+	if slices.ContainsFunc(workloads, func(w *why.Workload) bool { return affinity.Applies(w.Pods[0]) }) {
+		settings, isEnabled = l.loadAffinitySettings(ctx, c)
+	}
+	byWorkload := map[*why.Workload]affinity.Explanation{}
+	plan := c.NewPlan(workloads, func(w *why.Workload, pod *corev1.Pod) {
+		if !affinity.Applies(pod) || len(c.Nodes) == 0 {
+			return
+		}
+		in := newAffinityInputs(c, settings, pod)
+		if id := settings.Keeping.IdentityOf(pod); id.Sticky {
+			in.Endpoint = l.endpointsByNamespace[pod.Namespace][id.Name]
+		}
+		inFiles := l.files.Find(schema.GroupKind{Kind: w.Kind}, w.Namespace, w.Name)
+		exists := w.Kind == "Pod" && inFiles != nil && inFiles.Stored != nil // The webhook sees only new pods.
+		if isEnabled && !exists && pod.Namespace != settings.InstallNamespace {
+			own := affinity.WithoutAdded(pod)
+			*pod = *in.Plan(own).AddTo(own)
+		}
+		e, matters := explainAffinity(in, pod, c.Nodes)
+		earlier, hasEarlier := byWorkload[w]
+		isWorse := e.Blocked && !earlier.Blocked
+		if isWanted := isWorse || !hasEarlier; matters && isWanted {
+			byWorkload[w] = e
+		}
+	})
+	var explanations []affinity.Explanation
+	for _, w := range workloads {
+		if e, ok := byWorkload[w]; ok {
+			explanations = append(explanations, e)
+		}
+	}
+	return plan, explanations
+}
+
+// loadAffinitySettings reads the settings that a pod's node affinity depends on. isEnabled is set if the chart has
 // the webhook add the affinity. If the settings cannot be read, the result has the defaults and isEnabled is false.
-func (r *Reader) LoadAffinitySettings(ctx context.Context, c *why.PoolChoiceInputs) (settings affinity.Settings, isEnabled bool) {
+func (r *Reader) loadAffinitySettings(ctx context.Context, c *why.PoolChoiceInputs) (settings affinity.Settings, isEnabled bool) {
 	stored := struct {
 		EnableKubevirtStaticIP bool                          `json:"enableKubevirtStaticIP"`
 		StableOwners           *identity.StablePodOwnerKinds `json:"stableOwners"`
@@ -32,32 +104,18 @@ func (r *Reader) LoadAffinitySettings(ctx context.Context, c *why.PoolChoiceInpu
 	return affinity.Settings{AgentSettings: c.Settings, Keeping: keeping}, stored.PodNodeAffinity
 }
 
-// LoadAffinityInputs returns the objects that decide a pod's node affinity. It reads only what c lacks.
-func (r *Reader) LoadAffinityInputs(ctx context.Context, c *why.PoolChoiceInputs, settings affinity.Settings, pod *corev1.Pod) (*affinity.Inputs, error) {
+// newAffinityInputs returns the objects that decide a pod's node affinity, except its SpiderEndpoint.
+func newAffinityInputs(c *why.PoolChoiceInputs, settings affinity.Settings, pod *corev1.Pod) *affinity.Inputs {
 	in := &affinity.Inputs{
 		Settings: settings, Pools: c.Pools, Namespace: c.Namespaces[pod.Namespace],
 		Networks: map[string]affinity.Network{}, IPAMClaims: map[string]*ipamclaim.IPAMClaim{},
 	}
 	for _, full := range affinity.NetworkNames(pod, settings.ClusterNetwork) {
-		var network affinity.Network
-		namespace, name, _ := strings.Cut(full, "/")
-		if stored, err := r.kube.Networks(namespace).Get(ctx, name, metav1.GetOptions{}); err == nil {
-			network = affinity.ParseNetwork(full, stored.Spec.Config)
-		}
-		network.NetworkIPAMSettings = c.Networks[full] // The network may come from a file.
-		in.Networks[full] = network
+		in.Networks[full] = affinity.ParseNetwork(full, c.NetworkConfigs[full])
 	}
 	decoded := affinity.DecodePod(pod, settings.Keeping)
 	for ifname, known := range c.Resources[pod].IPAMClaims {
 		in.IPAMClaims[decoded.IPAMClaims[ifname]] = &ipamclaim.IPAMClaim{ObjectMeta: metav1.ObjectMeta{Name: known.Name}, Status: ipamclaim.Status{IPs: known.IPs}}
 	}
-	if !decoded.Identity.Sticky {
-		return in, nil
-	}
-	endpoint, err := r.kinds.Endpoints(pod.Namespace).Get(ctx, decoded.Identity.Name, metav1.GetOptions{})
-	if apierrors.IsNotFound(err) || apierrors.IsForbidden(err) { // [Reader.AddCurrentAddresses] warns about missing rights.
-		return in, nil
-	}
-	in.Endpoint = endpoint
-	return in, r.explainAPIError("SpiderEndpoint "+decoded.Identity.Name, err)
+	return in
 }

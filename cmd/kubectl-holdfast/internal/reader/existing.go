@@ -2,6 +2,8 @@ package reader
 
 import (
 	"context"
+	"maps"
+	"slices"
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -68,8 +70,8 @@ func (n *namespaceAddresses) podNamesOf(w *why.Workload) (names []string) {
 // SpiderEndpoint come from its status.
 func (l *addressRecordsLoader) loadNamespaceAddresses(ctx context.Context, namespace string) (*namespaceAddresses, error) {
 	n := &namespaceAddresses{byPodName: map[string][]why.CurrentAddress{}, namesByOwner: map[string][]string{}}
-	known := len(l.found.Endpoints)
-	if err := l.loadEndpoints(ctx, namespace, ""); err != nil {
+	endpoints, err := l.listEndpointsOnce(ctx, namespace)
+	if err != nil {
 		return nil, err
 	}
 	if list, err := l.kube.Pods(namespace).List(ctx, metav1.ListOptions{}); err == nil {
@@ -84,7 +86,11 @@ func (l *addressRecordsLoader) loadNamespaceAddresses(ctx context.Context, names
 	addName := func(kind, owner, name string) {
 		n.namesByOwner[kind+"/"+owner] = append(n.namesByOwner[kind+"/"+owner], name)
 	}
-	for _, e := range l.found.Endpoints[known:] {
+	for _, name := range slices.Sorted(maps.Keys(endpoints)) {
+		e, err := cluster.FromSpiderEndpoint(endpoints[name])
+		if err != nil {
+			continue // An endpoint that is invalid or being deleted has no effect on pods.
+		}
 		for _, a := range e.Addresses {
 			inUse := e.Sticky || isRunning[e.PodUID]
 			if detail, err := cluster.DecodeAddressConfig(a.Detail); err == nil && inUse {
@@ -97,7 +103,6 @@ func (l *addressRecordsLoader) loadNamespaceAddresses(ctx context.Context, names
 			addName("StatefulSet", set, e.Pod)
 		}
 	}
-	l.found.Endpoints = l.found.Endpoints[:known] // Partial records would mislead the search for holders.
 	for i := range n.pods {
 		pod := &n.pods[i]
 		kind, owner := identity.TopOwner(pod)

@@ -48,6 +48,8 @@ type addressRecordsLoader struct {
 	rawPools []v2beta1.SpiderIPPool
 	// files holds objects that count as applied. It is nil except for `kubectl holdfast why -f`.
 	files *manifest.Files
+	// endpointsByNamespace holds the SpiderEndpoints by name, for each namespace that listEndpointsOnce has read.
+	endpointsByNamespace map[string]map[string]*v2beta1.SpiderEndpoint
 }
 
 func newAddressRecordsLoader(r *Reader, addrs ...netip.Addr) *addressRecordsLoader {

@@ -46,6 +46,7 @@ func (l *addressRecordsLoader) loadPoolsNodesAndSettings(ctx context.Context, po
 	c := &why.PoolChoiceInputs{
 		Pools: why.PoolsByName{}, Free: map[string]int64{}, Resources: map[*corev1.Pod]why.PodNICsAndIPAMClaims{},
 		Namespaces: map[string]*metav1.PartialObjectMetadata{}, Networks: map[string]why.NetworkIPAMSettings{},
+		NetworkConfigs: map[string]string{}, Renumbering: map[netip.Addr]string{},
 	}
 	err := runParallel(
 		func() error { return l.loadPools(ctx) },
@@ -59,6 +60,11 @@ func (l *addressRecordsLoader) loadPoolsNodesAndSettings(ctx context.Context, po
 	}
 	for i := range l.rawPools {
 		c.Pools[l.rawPools[i].Name] = &l.rawPools[i]
+	}
+	for _, request := range l.found.Renumbering {
+		if block := l.found.Blocks[lease.BlockOf(request.Address)]; request.IsPending(&block) {
+			c.Renumbering[request.Address] = request.Describe()
+		}
 	}
 	if l.found.Pools == nil {
 		return nil, &forbiddenError{"SpiderIPPools"}
@@ -185,6 +191,7 @@ func (l *addressRecordsLoader) loadNetworks(ctx context.Context, c *why.PoolChoi
 			c.Networks[full] = why.NetworkIPAMSettings{Name: full}
 			continue
 		}
+		c.NetworkConfigs[full] = stored.Spec.Config
 		if c.Networks[full], err = why.ParseNetwork(full, stored.Spec.Config); err != nil {
 			return err
 		}

@@ -17,20 +17,29 @@ import (
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/inventory"
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/manifest"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/affinity"
 	"github.com/holdfast-ipam/holdfast/internal/controller/multus"
 	"github.com/holdfast-ipam/holdfast/internal/selection"
 	"github.com/holdfast-ipam/holdfast/internal/why"
 )
 
-// ExplainFiles explains which addresses the pods of the files would get after all files are applied. It returns
-// the explanations and the pools as they would be. If the files have faults afterwards, it explains nothing.
-// Whatever could not be read is added to the notes of the files.
-func (r *Reader) ExplainFiles(ctx context.Context, files *manifest.Files) ([]why.InterfacePoolChoice, why.PoolsByName, error) {
+// ExplainedFiles says what the pods of some files would get after all files are applied.
+type ExplainedFiles struct {
+	Interfaces []why.InterfacePoolChoice
+	// Scheduling has one explanation for each workload whose pods get node affinity for their addresses.
+	Scheduling []affinity.Explanation
+	// Pools are the pools as they would be.
+	Pools why.PoolsByName
+}
+
+// ExplainFiles explains which addresses and nodes the pods of the files would get. If the files have faults
+// afterwards, it explains nothing. Whatever could not be read is added to the notes of the files.
+func (r *Reader) ExplainFiles(ctx context.Context, files *manifest.Files) (*ExplainedFiles, error) {
 	if err := r.DryRun(ctx, files); err != nil {
-		return nil, nil, err
+		return nil, err
 	}
 	l := newAddressRecordsLoader(r)
-	l.files = files
+	l.files, l.endpointsByNamespace = files, map[string]map[string]*v2beta1.SpiderEndpoint{}
 	workloads := files.Workloads()
 	var pods []*corev1.Pod
 	for _, w := range workloads {
@@ -38,15 +47,19 @@ func (r *Reader) ExplainFiles(ctx context.Context, files *manifest.Files) ([]why
 	}
 	c, err := l.loadPoolsNodesAndSettings(ctx, pods)
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
 	if files.CheckRules(c.Pools, c.Settings); len(files.Faults()) > 0 {
-		return nil, nil, nil
+		return &ExplainedFiles{}, nil
 	}
 	applyNamespaces(c, files)
 	l.applyPoolsAndReservations(c, files)
+	if err := l.applyEndpoints(ctx, c); err != nil {
+		return nil, err
+	}
+	l.countFreeAddresses(c)
 	if err := l.applyNetworks(ctx, c, files); err != nil {
-		return nil, nil, err
+		return nil, err
 	}
 	// The plan explains a pod whose interfaces are unknown, and such a pod has no networks to read.
 	pods = slices.DeleteFunc(pods, func(pod *corev1.Pod) bool {
@@ -54,14 +67,15 @@ func (r *Reader) ExplainFiles(ctx context.Context, files *manifest.Files) ([]why
 		return err != nil || pod.Spec.HostNetwork
 	})
 	if err := l.loadClaimsAndNetworks(ctx, c, pods); err != nil {
-		return nil, nil, err
+		return nil, err
 	}
 	if err := l.loadExistingAddresses(ctx, workloads); err != nil {
-		return nil, nil, err
+		return nil, err
 	}
-	choices, err := l.judgePlan(ctx, c.NewPlan(workloads))
+	plan, scheduling := l.planAndSchedule(ctx, c, workloads)
+	choices, err := l.judgePlan(ctx, plan)
 	files.Notes = append(files.Notes, l.found.Warnings...)
-	return choices, c.Pools, err
+	return &ExplainedFiles{Interfaces: choices, Scheduling: scheduling, Pools: c.Pools}, err
 }
 
 // applyNamespaces adds the namespaces of the files, with the label that an API server gives to each.
@@ -73,8 +87,7 @@ func applyNamespaces(c *why.PoolChoiceInputs, files *manifest.Files) {
 	}
 }
 
-// applyPoolsAndReservations adds the pools and reservations of the files, in place of their stored versions,
-// and counts the free addresses again.
+// applyPoolsAndReservations adds the pools and reservations of the files, in place of their stored versions.
 func (l *addressRecordsLoader) applyPoolsAndReservations(c *why.PoolChoiceInputs, files *manifest.Files) {
 	replace := func(all []inventory.Pool, pool inventory.Pool) []inventory.Pool {
 		all = slices.DeleteFunc(all, func(p inventory.Pool) bool { return p.Name == pool.Name })
@@ -94,6 +107,10 @@ func (l *addressRecordsLoader) applyPoolsAndReservations(c *why.PoolChoiceInputs
 		addresses, _ := reservation.Spec.Addresses() // The rules have refused an invalid reservation.
 		l.found.Reserved = replace(l.found.Reserved, inventory.Pool{Name: reservation.Name, Addresses: addresses})
 	}
+}
+
+// countFreeAddresses counts the free addresses of each pool, as the files leave it.
+func (l *addressRecordsLoader) countFreeAddresses(c *why.PoolChoiceInputs) {
 	for _, pool := range l.found.Pools {
 		if c.Free[pool.Name] = l.found.CountFreeAddresses(pool); c.Free[pool.Name] > 0 {
 			meta.RemoveStatusCondition(&c.Pools[pool.Name].Status.Conditions, v2beta1.ConditionExhausted)
@@ -139,6 +156,7 @@ func (l *addressRecordsLoader) applyNetworks(ctx context.Context, c *why.PoolCho
 		}
 	}
 	for name, text := range configByName {
+		c.NetworkConfigs[name] = text
 		var err error
 		if c.Networks[name], err = why.ParseNetwork(name, text); err != nil {
 			return err

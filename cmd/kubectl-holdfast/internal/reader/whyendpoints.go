@@ -1,0 +1,142 @@
+package reader
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/netip"
+	"slices"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/inventory"
+	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/identity"
+	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
+	"github.com/holdfast-ipam/holdfast/internal/selection"
+	"github.com/holdfast-ipam/holdfast/internal/why"
+	"github.com/holdfast-ipam/holdfast/lease"
+)
+
+// listEndpointsOnce returns the SpiderEndpoints of a namespace by name. Only the first call for a namespace makes a
+// request, and later calls see what [addressRecordsLoader.applyEndpoints] has changed.
+func (l *addressRecordsLoader) listEndpointsOnce(ctx context.Context, namespace string) (map[string]*v2beta1.SpiderEndpoint, error) {
+	if byName, ok := l.endpointsByNamespace[namespace]; ok {
+		return byName, nil
+	}
+	byName := map[string]*v2beta1.SpiderEndpoint{}
+	l.endpointsByNamespace[namespace] = byName
+	list, err := l.kinds.Endpoints(namespace).List(ctx, metav1.ListOptions{})
+	if err != nil {
+		return byName, l.turnForbiddenIntoWarning("SpiderEndpoints", err)
+	}
+	for i := range list.Items {
+		byName[list.Items[i].Name] = &list.Items[i]
+	}
+	return byName, nil
+}
+
+// applyEndpoints keeps the addresses that the SpiderEndpoints of the files request, as the controller would. An
+// address that cannot be kept gets a warning, and its pod then needs another one.
+func (l *addressRecordsLoader) applyEndpoints(ctx context.Context, c *why.PoolChoiceInputs) error {
+	var awaiting []*v2beta1.SpiderEndpoint
+	var inUse []netip.Addr
+	for _, written := range l.files.Endpoints() {
+		stored, err := l.listEndpointsOnce(ctx, written.Namespace)
+		if err != nil {
+			return err
+		}
+		if s := stored[written.Name]; s != nil && s.Status.Current.Node+s.Status.Current.UID != "" {
+			continue // The spec is ignored once a pod of this name has run.
+		}
+		e, err := cluster.FromSpiderEndpoint(written)
+		if err != nil {
+			l.addWarning(fmt.Errorf("%w: it keeps no address", err))
+		}
+		if !cluster.AwaitsFirstPod(&e) {
+			continue
+		}
+		awaiting = append(awaiting, cluster.WithStatusFromSpec(written))
+		for _, a := range e.Addresses {
+			block := l.found.Blocks[lease.BlockOf(a.Addr)]
+			if _, leased := block.LesseeOf(a.Addr); leased {
+				inUse = append(inUse, a.Addr)
+			}
+		}
+	}
+	leased := map[netip.Addr]inventory.AddressDescription{}
+	if l.found.Addresses = inUse; len(inUse) > 0 {
+		if err := l.loadAddressOwners(ctx, true); err != nil {
+			return err
+		}
+		for _, a := range l.found.DescribeAddresses(inUse...) {
+			leased[a.Address] = a
+		}
+	}
+	for _, endpoint := range awaiting {
+		l.endpointsByNamespace[endpoint.Namespace][endpoint.Name] = l.keepRequestedAddresses(c, endpoint, leased)
+	}
+	return nil
+}
+
+// keepRequestedAddresses pins the addresses of an endpoint in the loaded blocks. It returns a copy of the endpoint
+// that has only the kept addresses, each with the pool that has it.
+func (l *addressRecordsLoader) keepRequestedAddresses(c *why.PoolChoiceInputs, endpoint *v2beta1.SpiderEndpoint,
+	leased map[netip.Addr]inventory.AddressDescription) *v2beta1.SpiderEndpoint {
+	record, _ := cluster.FromSpiderEndpoint(endpoint) // The caller has decoded it before.
+	keep := func(ifname, text string) (kept, pool string) {
+		prefix, err := netip.ParsePrefix(text)
+		if err != nil {
+			return "", "" // The interface has no address of this IP version.
+		}
+		want := lease.Pin{Addr: prefix.Addr(), Identity: identity.OfEndpoint(&record, ifname)}
+		if pool, err = l.pinRequestedAddress(c, want, leased[want.Addr]); err != nil {
+			l.addWarning(fmt.Errorf("%s would not be kept for %s/%s: %w", want.Addr, endpoint.Namespace, endpoint.Name, err))
+			return "", ""
+		}
+		return text, pool
+	}
+	result := *endpoint
+	result.Spec, result.Status.Current.IPs = nil, nil
+	for _, ifc := range endpoint.Status.Current.IPs {
+		ifc.IPv4, ifc.IPv4Pool = keep(ifc.Interface, ifc.IPv4)
+		ifc.IPv6, ifc.IPv6Pool = keep(ifc.Interface, ifc.IPv6)
+		if ifc.IPv4+ifc.IPv6 != "" {
+			result.Status.Current.IPs = append(result.Status.Current.IPs, ifc)
+		}
+	}
+	return &result
+}
+
+// pinRequestedAddress pins an address in the loaded blocks, and returns the name of its pool. The error says why the
+// address cannot be kept. The argument use describes the address if a node leases it.
+func (l *addressRecordsLoader) pinRequestedAddress(c *why.PoolChoiceInputs, want lease.Pin, use inventory.AddressDescription) (string, error) {
+	id := want.Identity
+	pools := l.found.PoolsContaining(want.Addr)
+	if len(pools) == 0 {
+		return "", errors.New("no pool has it")
+	}
+	isOpen := func(name string) bool {
+		namespace := c.Namespaces[id.Namespace]
+		return namespace == nil || selection.IsForNamespace(c.Pools[name], id.Namespace, namespace.Labels)
+	}
+	if !slices.ContainsFunc(pools, isOpen) {
+		return "", fmt.Errorf("pool %s is closed to this namespace", pools[0])
+	}
+	isOwn := use.Namespace == id.Namespace && use.Pod == id.Pod
+	if holder := describeHolder(&use); holder != "" && !isOwn {
+		return "", fmt.Errorf("%s has it", holder)
+	}
+	prefix := lease.BlockOf(want.Addr)
+	block, exists := l.found.Blocks[prefix]
+	if pin, pinned := block.PinAt(want.Addr); pinned && pin.Holder().Key() != want.Holder().Key() {
+		return "", fmt.Errorf("%s has it", pin.Holder())
+	}
+	if !exists {
+		block, _ = lease.NewBlock(prefix) // BlockOf returns only valid prefixes.
+	}
+	if block.Hold(want.Addr, id) && l.found.Blocks != nil {
+		l.found.Blocks[prefix] = block
+	}
+	return pools[0], nil
+}
