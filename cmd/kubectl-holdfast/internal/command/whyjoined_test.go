@@ -1,7 +1,6 @@
 package command
 
 import (
-	"context"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -41,11 +40,10 @@ func exportedEndpoint(name, addr, pool string) string {
 }
 
 func TestWhyGivesEachWorkloadOfTheFilesItsAffinityWithoutRequestsForReplicas(t *testing.T) {
-	c := newCluster(t, "racks")
+	c := newClusterAlone(t, "racks")
 	apitest.InstallNetworks(t, c.config)
 	for _, name := range []string{"racks-a", "racks-b", "racks-c"} {
 		c.createNode(name, 0)
-		t.Cleanup(func() { c.must(c.kube.CoreV1().Nodes().Delete(context.Background(), name, metav1.DeleteOptions{})) })
 	}
 	settings := c.kube.CoreV1().ConfigMaps("kube-system")
 	_, err := settings.Create(t.Context(), &corev1.ConfigMap{
@@ -53,7 +51,6 @@ func TestWhyGivesEachWorkloadOfTheFilesItsAffinityWithoutRequestsForReplicas(t *
 		Data:       map[string]string{"scheduling.yml": "podNodeAffinity: true\n"},
 	}, metav1.CreateOptions{})
 	c.must(err)
-	t.Cleanup(func() { c.must(settings.Delete(context.Background(), "racks", metav1.DeleteOptions{})) })
 	files := func(replicas int) []string {
 		documents := []string{
 			poolDocument("racks-a", 40, 1, 100, "nodeName: [racks-a]"), poolDocument("racks-b", 41, 1, 100, "nodeName: [racks-b]"),

@@ -48,7 +48,7 @@ func explainAffinity(in *affinity.Inputs, pod *corev1.Pod, nodes []corev1.Node) 
 }
 
 // planAndSchedule creates the plan for the workloads of the files, whose pods get the node affinity that the webhook
-// would add. Each workload has at most one explanation, which is that of a blocked pod if it has one. The method
+// would add. Each workload has at most one explanation, preferably about a blocked pod. The method
 // reads only the settings, so the SpiderEndpoints of the workloads' namespaces must have been listed.
 func (l *addressRecordsLoader) planAndSchedule(ctx context.Context, c *why.PoolChoiceInputs, workloads []*why.Workload) (*why.Plan, []affinity.Explanation) {
 	var settings affinity.Settings
