@@ -142,7 +142,7 @@ func (n *tenant) patchPod(name, patch string, subresources ...string) {
 	n.must(n.api.Kube().Pods(n.namespace).Patch(n.Context(), name, types.MergePatchType, []byte(patch), metav1.PatchOptions{}, subresources...))
 }
 
-// events returns the events of a policy, selected as kubectl describe does.
+// events returns the events of a policy, selected as kubectl events does.
 func (n *tenant) events(policy string) []corev1.Event {
 	p := apitest.Must[*networkingv1.NetworkPolicy](n.T)(n.api.Kube().NetworkPolicies(n.namespace).Get(n.Context(), policy, metav1.GetOptions{}))
 	selector := fmt.Sprintf("involvedObject.kind=NetworkPolicy,involvedObject.name=%s,involvedObject.uid=%s", policy, p.UID)

@@ -104,7 +104,7 @@ func holdfast(ctx context.Context, command []string, out io.Writer) error {
 		return inspect.Journal(ctx, socket, true, time.Now(), out)
 	case "history":
 		if strings.HasSuffix(socket, earlierReleaseSocket) {
-			return errors.New("No help topic for 'history'") //lint:ignore ST1005 the message of urfave/cli
+			return errors.New("No help topic for 'history'") // This is the message of urfave/cli.
 		}
 		return inspect.History(ctx, socket, netip.MustParseAddr(command[len(command)-1]), true, out)
 	case "metrics":

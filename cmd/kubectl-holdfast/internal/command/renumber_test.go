@@ -122,7 +122,7 @@ func (c *cluster) isPinned(addr string) bool {
 	return err == nil && slices.ContainsFunc(b.Spec.Pins, func(p v1alpha1.Pin) bool { return p.Address == addr })
 }
 
-func (c *cluster) countRequests(pool string) int {
+func (c *cluster) countRenumberRequests(pool string) int {
 	stored, err := c.kinds.IPPools().Get(c.Context(), pool, metav1.GetOptions{})
 	c.must(err)
 	return len(renumber.RequestsIn(stored))
@@ -170,7 +170,7 @@ func renumberToOtherPool(a, _ *node) {
 	if third := second.restartOn(a); !strings.HasPrefix(second.addrs[0], "10.155.1.") || third.addrs[0] != second.addrs[0] {
 		a.Fatalf("the pods had %s, %s and %s", old, second.addrs, third.addrs)
 	}
-	a.await("the old address is released, and the request is gone", func() bool { return !a.isPinned(old) && a.countRequests("renumber-db") == 0 })
+	a.await("the old address is released, and the request is gone", func() bool { return !a.isPinned(old) && a.countRenumberRequests("renumber-db") == 0 })
 }
 
 func renumberDualStackElsewhere(a, b *node) {
@@ -213,11 +213,11 @@ func renumberWithFallback(a, _ *node) {
 func renumberInVain(a, _ *node) {
 	a.createSetWithPool("mq", "10.155.6.1-10.155.6.9", 1)
 	first := a.startMember("mq-0")
-	if out := a.ok("renumber", "pod/mq-0", "--dry-run"); a.countRequests("renumber-mq") > 0 || !strings.Contains(out[0], "to be replaced") {
+	if out := a.ok("renumber", "pod/mq-0", "--dry-run"); a.countRenumberRequests("renumber-mq") > 0 || !strings.Contains(out[0], "to be replaced") {
 		a.Errorf("a dry run has stored a request, or prints %q", out)
 	}
 	a.ok("renumber", "pool/renumber-mq")
-	if a.ok("renumber", "pod/mq-0", "--cancel", "--dry-run"); a.countRequests("renumber-mq") != 1 {
+	if a.ok("renumber", "pod/mq-0", "--cancel", "--dry-run"); a.countRenumberRequests("renumber-mq") != 1 {
 		a.Error("no request is pending after a dry run of --cancel")
 	}
 	a.ok("renumber", "pod/mq-0", "--cancel")
