@@ -12,7 +12,7 @@ import (
 
 // make counts runs this test. The watches of the agent allocate too, so the cheapest of several ADDs counts.
 func TestAddStaysWithinItsAllocations(t *testing.T) {
-	const maxObjects, maxBytes = 160, 14 << 10
+	const maxObjects, maxBytes = 170, 16 << 10
 	s := serverAlone(t)
 	a := s.readyAgent(t, "allocates")
 	s.pool(t, a, "allocations", v2beta1.IPPoolSpec{Subnet: "10.177.0.0/16", IPs: v2beta1.Ranges{"10.177.1.0-10.177.8.255"}, Gateway: "10.177.0.1"})

@@ -30,8 +30,8 @@ func (l *life) historyOf(t *testing.T, addr netip.Addr) []assignment.Record {
 
 func TestEachPathOfAReleaseNamesItsReason(t *testing.T) {
 	s := startServer(t)
-	s.node(t, "reasons")
-	l := s.begin(t, "reasons", leasetest.NewDisk(nil))
+	s.node(t, "releases")
+	l := s.begin(t, "releases", leasetest.NewDisk(nil))
 	l.netns = netnsDir(t.TempDir())
 	for reason, release := range map[assignment.Reason]func(*corev1.Pod, netip.Addr) error{
 		assignment.ByDel: func(pod *corev1.Pod, _ netip.Addr) error {
@@ -55,7 +55,7 @@ func TestEachPathOfAReleaseNamesItsReason(t *testing.T) {
 		},
 	} {
 		l.clock.pass(time.Minute) // The writer of endpoints waits for the end of a burst.
-		pod := l.bear(t, "reasons-"+string(reason), false)
+		pod := l.bear(t, "releases-"+string(reason), false)
 		addr, netns := l.giveSeen(t, pod, "10.154.0.1-10.154.0.9")
 		l.vanish(t, pod.Name)
 		removeName(t, netns)

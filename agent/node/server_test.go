@@ -117,8 +117,9 @@ func TestLogNamesThePodOfAVirtualMachine(t *testing.T) {
 		if err := release(a); err != nil {
 			t.Fatal(err)
 		}
+		// The release has the keys of the assignment, and is logged once the agent knows that the pod has ended.
 		var line struct{ Pod, Address string }
-		if err := json.Unmarshal(log.Bytes(), &line); err != nil || line.Pod != "default/virt-launcher-db-x7k2p" || line.Address != "10.0.0.1" {
+		if err := json.Unmarshal(log.Bytes(), &line); err != nil || line.Pod != "virt-launcher-db-x7k2p" || line.Address != "10.0.0.1" {
 			t.Errorf("%s: the log says %s (%v)", name, &log, err)
 		}
 		if pod := a.endpoints.PodNameForQueueKey("default/db"); pod != "default/virt-launcher-db-x7k2p" {
