@@ -57,7 +57,8 @@ func multusClaims(t *testing.T, c *chart) {
 		equal(t, "DaemonSets", c.render(t, noMultus).keys("DaemonSet/"), []string{agent, controller})
 	})
 	claim(t, "its objects can be left out too", func(t *testing.T) {
-		r := c.render(t, noMultus, "multus.enableMultusConfig=false", "ipam.enableKubevirtStaticIP=false") // Machines need to read their networks.
+		// The controller reads networks for machines and for node affinity too.
+		r := c.render(t, noMultus, "multus.enableMultusConfig=false", "ipam.enableKubevirtStaticIP=false", "spiderpoolController.podNodeAffinity.enabled=false")
 		absent(t, mentions(t, "network-attachment-definitions"), r, c.render(t, noMultus))
 		absent(t, mentions(t, "NetworkAttachmentDefinition"), r, c.render(t, noMultus))
 	})

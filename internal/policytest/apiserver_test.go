@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"io"
 	"net/http"
@@ -23,6 +24,7 @@ import (
 	"k8s.io/client-go/rest"
 
 	"github.com/holdfast-ipam/holdfast/crds"
+	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/kube/apitest"
 )
 
@@ -136,9 +138,9 @@ func (s *server) write(t *testing.T, w Write) error {
 		t.Fatal(err)
 	}
 	if w.Old == nil {
-		return request(s.agent, http.MethodPost).Body(w.New).Do(t.Context()).Error()
+		return request(s.agent, http.MethodPost).Body(bodyOf(t, w.New)).Do(t.Context()).Error()
 	}
-	was, err := request(s.kinds, http.MethodPost).Body(w.Old).Do(t.Context()).Get()
+	was, err := request(s.kinds, http.MethodPost).Body(bodyOf(t, w.Old)).Do(t.Context()).Get()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -146,7 +148,22 @@ func (s *server) write(t *testing.T, w Write) error {
 		return request(s.agent, http.MethodDelete).Do(t.Context()).Error()
 	}
 	o.SetResourceVersion(was.(metav1.Object).GetResourceVersion())
-	return request(s.agent, http.MethodPut).Body(w.New).Do(t.Context()).Error()
+	return request(s.agent, http.MethodPut).Body(bodyOf(t, w.New)).Do(t.Context()).Error()
+}
+
+// bodyOf returns the body of a request for an object. An exported SpiderEndpoint has no status at all, which its
+// Go type cannot express.
+func bodyOf(t *testing.T, object any) any {
+	t.Helper()
+	e, ok := object.(*v2beta1.SpiderEndpoint)
+	if !ok || e.Status.Current.IPs != nil {
+		return object
+	}
+	body, err := json.Marshal(map[string]any{"apiVersion": "spiderpool.spidernet.io/v2beta1", "kind": "SpiderEndpoint", "metadata": e.ObjectMeta, "spec": e.Spec})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return body
 }
 
 // The library that the other tests use judges as a real API server does.
