@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
@@ -18,8 +19,17 @@ func CreatePool(ctx context.Context, kinds *crds.Clients, name string, spec v2be
 	if err != nil {
 		return nil, fmt.Errorf("create pool %s: %w", name, err)
 	}
-	SetSurveyed(pool)
-	if pool, err = kinds.IPPools().UpdateStatus(ctx, pool, metav1.UpdateOptions{}); err != nil {
+	for {
+		SetSurveyed(pool)
+		if pool, err = kinds.IPPools().UpdateStatus(ctx, pool, metav1.UpdateOptions{}); !apierrors.IsConflict(err) {
+			break
+		}
+		// A running controller has changed the pool first.
+		if pool, err = kinds.IPPools().Get(ctx, name, metav1.GetOptions{}); err != nil {
+			break
+		}
+	}
+	if err != nil {
 		return nil, fmt.Errorf("write the status of pool %s: %w", name, err)
 	}
 	return pool, nil
