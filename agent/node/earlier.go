@@ -136,8 +136,8 @@ func identityOfRequest(r *lease.Request) lease.Identity {
 	return lease.Identity{Namespace: r.Namespace, Pod: r.Pod, Interface: r.Owner.Interface, Kind: r.Kind}
 }
 
-// explainIfTaken says who else has an address, so that the pod does not wait for it. The result is empty if the address
-// may be free. If the address is kept for the name of an operator's pod, which Velero restores without its owner,
+// explainIfTaken names the other holder of an address, so that the pod does not wait for it. The result is empty if the
+// address may be free. If the address is kept for the name of an operator's pod, which Velero restores without its owner,
 // explainIfTaken makes the request sticky.
 func (a *Agent) explainIfTaken(ctx context.Context, r *lease.Request, addr netip.Addr) (reason string, err error) {
 	b, err := a.Cluster.Block(ctx, lease.Name(lease.BlockOf(addr)))

@@ -199,7 +199,7 @@ func meansNoAddressAvailable(err error) bool {
 	return unusable || exhausted || errors.Is(err, lease.ErrSearching) || errors.Is(err, lease.ErrUnsurveyed)
 }
 
-// recordRenumberEvent records on the pod what has become of a request. entries are the interface's addresses,
+// recordRenumberEvent records an event on the pod with the outcome of a request. entries are the interface's addresses,
 // and obstacle says why the old address could not be replaced.
 func (a *Agent) recordRenumberEvent(pod *corev1.Pod, request *renumber.Request, entries []lease.Entry, obstacle string) {
 	about := kube.PodReference(pod.Namespace, pod.Name, pod.UID)

@@ -67,7 +67,8 @@ type openAssignment struct {
 	suspended bool
 }
 
-// releaseCall is a call that releases the addresses whose entries match.
+// releaseCall describes a running call of the agent that may release addresses. The function matches selects
+// their journal entries.
 type releaseCall struct {
 	reason  assignment.Reason
 	matches func(*lease.Entry) bool
@@ -236,8 +237,9 @@ func (r *Recorder) findReleaseReason(before, after *lease.Entry) assignment.Reas
 	return assignment.Recovered // The write of the call that released the address has failed.
 }
 
-// ExplainReleases sets the reason for the release of each address whose entry matches, until done is called.
-// matches must not block, or call the Recorder or the lessee.
+// ExplainReleases makes the Recorder log reason for each released address, until done is called. The function
+// matches selects these addresses by their journal entries.
+// It must not block, or call the Recorder or the lessee.
 func (r *Recorder) ExplainReleases(reason assignment.Reason, matches func(*lease.Entry) bool) (done func()) {
 	call := &releaseCall{reason, matches}
 	r.mu.Lock()
