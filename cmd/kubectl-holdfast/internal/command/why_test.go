@@ -26,7 +26,7 @@ func TestWhyNamesEachPoolAndTheReason(t *testing.T) {
 	one, two := a.add(first), a.add(second)
 	by := "annotation ipam.spidernet.io/ippool of the pod|<any>"
 	want := []string{
-		"why/second|eth0|1|why-used|0|exhausted, unless a node still holds an address|" + by,
+		"why/second|eth0|1|why-used|0|exhausted|" + by,
 		"why/second|eth0|2|why-room|1|has " + two + ": the pools before this one had no address left when the pod started|" + by,
 		"why/second|eth0|-|why-off|1|refused: it is disabled (spec.disable)|" + by,
 	}
