@@ -15,6 +15,7 @@ import (
 // These aliases name the typed client of each kind. The clients support every verb but apply.
 type (
 	IPPools       = gentype.ClientWithList[*v2beta1.SpiderIPPool, *v2beta1.SpiderIPPoolList]
+	Subnets       = gentype.ClientWithList[*v2beta1.SpiderSubnet, *v2beta1.SpiderSubnetList]
 	Endpoints     = gentype.ClientWithList[*v2beta1.SpiderEndpoint, *v2beta1.SpiderEndpointList]
 	ReservedIPs   = gentype.ClientWithList[*v2beta1.SpiderReservedIP, *v2beta1.SpiderReservedIPList]
 	MultusConfigs = gentype.ClientWithList[*v2beta1.SpiderMultusConfig, *v2beta1.SpiderMultusConfigList]
@@ -52,6 +53,11 @@ func AddToScheme(scheme *runtime.Scheme) error {
 // IPPools returns the client for SpiderIPPool.
 func (c *Clients) IPPools() *IPPools {
 	return typed.Kind[v2beta1.SpiderIPPool, v2beta1.SpiderIPPoolList](c.spiderpool, "spiderippools", "")
+}
+
+// Subnets returns the client for SpiderSubnet.
+func (c *Clients) Subnets() *Subnets {
+	return typed.Kind[v2beta1.SpiderSubnet, v2beta1.SpiderSubnetList](c.spiderpool, "spidersubnets", "")
 }
 
 // Endpoints returns the client for the SpiderEndpoints of a namespace. An empty namespace selects all

@@ -9,7 +9,6 @@ ignored:
   ipam.enableCleanOutdatedEndpoint: "remove it: the agents delete outdated SpiderEndpoints in any case"
   ipam.gc.statelessPod.enableGcRunningPodOnEmptyPodStatusIPs: "set it to false: a running pod has its address before its status shows it, and keeps it"
   ipam.gc.statelessPod.zombieOnNotReadyNode: "set it to false: pods of a node that does not answer may still run, and keep their addresses. When you are sure that the machine is off, delete its Node or taint it with node.kubernetes.io/out-of-service"
-  ipam.spiderSubnet.enable: "set it to false: there are no SpiderSubnets. Create SpiderIPPools"
   clusterDefaultPool.ipv4SubnetName: "remove it: there are no SpiderSubnets"
   clusterDefaultPool.ipv6SubnetName: "remove it: there are no SpiderSubnets"
   multus.multusCNI.extraEnv: "remove it: there is no such setting"

@@ -61,6 +61,22 @@ ipam:
   # has dropped the pod: the controller may then read objects of this kind. Pods of
   # other kinds ask for it by the annotation holdfast.dev/keep-address: "true".
   stableOwners: []
+  spiderSubnet:
+    # Treat SpiderSubnets as the frames of pools, and keep their status.
+    enable: true
+    autoPool:
+      # Give a pool of its own to each application whose pods name a SpiderSubnet. While
+      # the cluster has a SpiderSubnet, the controller watches all workloads.
+      enable: true
+      # How many addresses such a pool has at least beyond the application's replicas,
+      # unless the annotation ipam.spidernet.io/ippool-ip-number says otherwise.
+      defaultRedundantIPNumber: 1
+      # Kinds of operators whose objects get such pools too. The controller may read
+      # them. An element can name the paths `annotations` (by default
+      # .spec.template.metadata.annotations), `replicas` (.spec.replicas) and `maxSurge`.
+      owners:
+        - {apiVersion: apps.kruise.io/v1alpha1, kind: CloneSet, resource: clonesets, maxSurge: .spec.updateStrategy.maxSurge}
+        - {apiVersion: apps.kruise.io/v1beta1, kind: StatefulSet, resource: statefulsets}
   # What a StatefulSet's pod gets when it is recreated after its annotation was
   # changed to another pool: "keep" its address, or "switch" to one of that
   # pool.

@@ -32,6 +32,9 @@ func (c *Controller) runReconcilers(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	wg.Go(func() { caches.Run(ctx) })
+	if conf.Subnets.EnableSubnets {
+		wg.Go(func() { caches.Subnets.RunWithContext(ctx) })
+	}
 	surveyor := survey.New(c.Cluster, conf.Identities())
 	holder := pins.NewIPAMClaimPinner(c.Cluster, caches)
 	holder.MachinesKeepAddresses = conf.Identities().Machines

@@ -10,11 +10,12 @@ import (
 
 	"sigs.k8s.io/yaml"
 
+	"github.com/holdfast-ipam/holdfast/internal/application"
 	"github.com/holdfast-ipam/holdfast/internal/identity"
 )
 
 // Config is the configuration of agents and controllers. It is read once at start from the ConfigMap's files
-// conf.yml and settings.yml. A setting that also exists in Spiderpool has the same key here.
+// conf.yml, settings.yml and subnets.yml. A setting that also exists in Spiderpool has the same key here.
 type Config struct {
 	// EnableIPv4 and EnableIPv6 turn an IP family on or off for the whole cluster.
 	EnableIPv4 bool `json:"enableIPv4"`
@@ -64,6 +65,8 @@ type Config struct {
 	// PodResourceInject lets a pod name a group of networks. The webhook then adds these networks and their
 	// devices to the pod (internal/controller/admission/group.go).
 	PodResourceInject bool `json:"podResourceInject"`
+	// Subnets configures SpiderSubnets and automatic pools. It is read from subnets.yml.
+	Subnets application.Settings `json:"-"`
 	// GC configures how leaked addresses are released.
 	GC LeakedAddressGC `json:"gc"`
 }
@@ -128,14 +131,21 @@ func DefaultConfig() Config {
 // would refuse a conf.yml that contained such a key.
 const settingsFile = "settings.yml"
 
-// LoadConfig reads the file at path, and settings.yml beside it if there is one; an empty path
+// SubnetsFile is the file beside conf.yml with [Config.Subnets]. No earlier release reads it.
+const SubnetsFile = "subnets.yml"
+
+// LoadConfig reads the file at path, and the other two files beside it if they exist; an empty path
 // gives the defaults. It returns an error for an unknown key or an invalid value.
 func LoadConfig(path string) (Config, error) {
 	c := DefaultConfig()
 	if path == "" {
 		return c, nil
 	}
-	for _, file := range []string{path, filepath.Join(filepath.Dir(path), settingsFile)} {
+	for _, f := range []struct {
+		path string
+		into any
+	}{{path, &c}, {filepath.Join(filepath.Dir(path), settingsFile), &c}, {filepath.Join(filepath.Dir(path), SubnetsFile), &c.Subnets}} {
+		file := f.path
 		text, err := os.ReadFile(file)
 		if errors.Is(err, os.ErrNotExist) && file != path {
 			continue
@@ -143,7 +153,7 @@ func LoadConfig(path string) (Config, error) {
 		if err != nil {
 			return c, fmt.Errorf("read the configuration: %w", err)
 		}
-		if err := yaml.UnmarshalStrict(text, &c); err != nil {
+		if err := yaml.UnmarshalStrict(text, f.into); err != nil {
 			return c, fmt.Errorf("configuration %s: %w", file, err)
 		}
 	}
@@ -159,6 +169,9 @@ func (c *Config) Identities() identity.AddressKeepingRules {
 }
 
 func (c *Config) validate() error {
+	if err := c.Subnets.Validate(); err != nil {
+		return err
+	}
 	if c.StableOwners != nil {
 		if err := c.StableOwners.Validate(); err != nil {
 			return fmt.Errorf("stableOwners%w", err)

@@ -27,9 +27,6 @@ const (
 	// the namespace's pods: ["a"].
 	NamespaceIPv4Annotation = "ipam.spidernet.io/default-ipv4-ippool"
 	NamespaceIPv6Annotation = "ipam.spidernet.io/default-ipv6-ippool"
-
-	subnetAnnotation     = "ipam.spidernet.io/subnet"
-	subnetListAnnotation = "ipam.spidernet.io/subnets"
 )
 
 // Error messages show these examples of valid values.
@@ -96,11 +93,6 @@ func parsePoolListAnnotation(annotations map[string]string) (list []interfacePoo
 // poolsFromListAnnotation returns the pool names that the pod's [PoolListAnnotation] gives for the interface.
 // If the annotation is present, it must name pools for every interface.
 func (in *Input) poolsFromListAnnotation() (poolNameList, error) {
-	for _, key := range []string{subnetListAnnotation, subnetAnnotation} {
-		if _, ok := in.Pod.Annotations[key]; ok {
-			return poolNameList{}, &InputError{Where: describePodAnnotation(key), Reason: "pools are not made from subnets here: create a SpiderIPPool and name it in the annotation " + PoolAnnotation}
-		}
-	}
 	text, ok := in.Pod.Annotations[PoolListAnnotation]
 	if !ok {
 		return poolNameList{}, nil

@@ -12,6 +12,7 @@ import (
 	"k8s.io/apimachinery/pkg/labels"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/application"
 )
 
 // poolRefusalReason returns why the pool cannot be used for this interface, or an empty string if it can. It does
@@ -32,7 +33,7 @@ func (in *Input) poolRefusalReason(pool *v2beta1.SpiderIPPool, version int64) st
 		return fmt.Sprintf("is an IPv%d pool (spec.subnet is %s)", family, pool.Spec.Subnet)
 	}
 	for _, check := range []func(*v2beta1.SpiderIPPool) string{
-		in.nodeMismatchReason, in.missingNodeSubnetReason, in.namespaceMismatchReason, in.podMismatchReason, in.networkMismatchReason, in.parentInterfaceMismatchReason,
+		in.applicationMismatchReason, in.nodeMismatchReason, in.missingNodeSubnetReason, in.namespaceMismatchReason, in.podMismatchReason, in.networkMismatchReason, in.parentInterfaceMismatchReason,
 	} {
 		if reason := check(pool); reason != "" {
 			return reason
@@ -104,7 +105,7 @@ func (in *Input) namespaceMismatchReason(pool *v2beta1.SpiderIPPool) string {
 }
 
 func (in *Input) podMismatchReason(pool *v2beta1.SpiderIPPool) string {
-	return reasonIfLabelsMismatch("podAffinity", pool.Spec.PodAffinity, "pod", in.Pod.Name, in.Pod.Labels)
+	return reasonIfLabelsMismatch("podAffinity", application.PodLabelSelector(pool), "pod", in.Pod.Name, in.Pod.Labels)
 }
 
 func (in *Input) networkMismatchReason(pool *v2beta1.SpiderIPPool) string {

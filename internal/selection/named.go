@@ -17,7 +17,7 @@ func InterfacesWithAnnotatedPools(pod *corev1.Pod) []string {
 }
 
 // InterfacesWithAnnotatedPools returns the interfaces whose pools follow from the pod's annotations alone:
-// the interfaces that [PoolListAnnotation] lists by name, or the only interface of a pod that names pools.
+// the interfaces that [PoolListAnnotation] lists by name, those with a subnet, or the only interface of a pod that names pools.
 // For every other interface, the network's configuration decides.
 func (p *Pod) InterfacesWithAnnotatedPools() (named []string) {
 	interfaces, _ := p.Interfaces()
@@ -25,9 +25,14 @@ func (p *Pod) InterfacesWithAnnotatedPools() (named []string) {
 	if len(interfaces) == 1 && namesPools {
 		return interfaces
 	}
+	for _, ifname := range interfaces {
+		if len(p.subnetsOfInterface(ifname)) > 0 {
+			named = append(named, ifname)
+		}
+	}
 	for _, e := range p.poolsByInterface.value { // An invalid annotation has no elements.
 		i := slices.IndexFunc(interfaces, func(ifname string) bool { return p.refersToInterface(e.Interface, ifname) })
-		if i >= 0 && len(e.IPv4)+len(e.IPv6) > 0 {
+		if i >= 0 && len(e.IPv4)+len(e.IPv6) > 0 && !slices.Contains(named, interfaces[i]) {
 			named = append(named, interfaces[i])
 		}
 	}

@@ -8,6 +8,8 @@ import (
 
 	nadv1 "github.com/k8snetworkplumbingwg/network-attachment-definition-client/pkg/apis/k8s.cni.cncf.io/v1"
 	corev1 "k8s.io/api/core/v1"
+
+	"github.com/holdfast-ipam/holdfast/internal/application"
 )
 
 const (
@@ -89,7 +91,7 @@ func (p *Pod) AddressesInCNIArgs(ifname string) []string {
 // NetworkOrPoolAnnotationKey returns the key of the first annotation that the pod uses to request a Multus
 // network or pools. It returns an empty string if the pod has no such annotation.
 func NetworkOrPoolAnnotationKey(pod *corev1.Pod) string {
-	for _, key := range []string{defaultNetworkAnnotation, networksAnnotation, PoolListAnnotation, PoolAnnotation} {
+	for _, key := range []string{defaultNetworkAnnotation, networksAnnotation, application.SubnetListAnnotation, application.SubnetAnnotation, PoolListAnnotation, PoolAnnotation} {
 		if pod.Annotations[key] != "" {
 			return key
 		}

@@ -5,6 +5,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/holdfast-ipam/holdfast/internal/application"
 	"github.com/holdfast-ipam/holdfast/internal/identity"
 )
 
@@ -33,6 +34,7 @@ type Pod struct {
 	defaultNetwork, secondaryNetworks parsedAnnotation[[]multusNetwork]
 	pools                             parsedAnnotation[poolNameList]
 	poolsByInterface                  parsedAnnotation[[]interfacePools]
+	subnets                           parsedAnnotation[application.Request]
 	routes                            parsedAnnotation[[]Route]
 	staticAddresses                   parsedAnnotation[map[string][]netip.Addr]
 }
@@ -58,6 +60,7 @@ func DecodePod(pod *corev1.Pod, rules identity.AddressKeepingRules) *Pod {
 	p.defaultNetwork = newParsedAnnotation(parseNetworks(defaultNetworkAnnotation, pod.Annotations[defaultNetworkAnnotation], ""))
 	p.pools = newParsedAnnotation(parsePoolAnnotation(pod.Annotations))
 	p.poolsByInterface = newParsedAnnotation(parsePoolListAnnotation(pod.Annotations))
+	p.subnets = newParsedAnnotation(application.ParseRequest(pod.Annotations))
 	p.routes = newParsedAnnotation(parseRoutes(pod.Annotations))
 	p.staticAddresses = newParsedAnnotation(addressesByInterface(pod.Annotations, describePodAnnotation(AddressesAnnotation)))
 	return p

@@ -2,14 +2,15 @@
 // pure function of API objects, without clock, requests or state. It also explains why a pod got an address
 // from one pool and not from another.
 //
-// Pools can be named in five places. The first place that names any pool decides, even if its pools cannot be
+// Pools can be named in six places. The first place that names any pool decides, even if its pools cannot be
 // used, so that a pod never gets an address from a network that it did not ask for.
 //
-//  1. the pod's annotation ippools, a list by interface (annotation.go)
-//  2. the pod's annotation ippool, for any interface
-//  3. the namespace's annotations default-ipv4-ippool, default-ipv6-ippool
-//  4. the network's configuration, default_ipv4_ippool, default_ipv6_ippool
-//  5. the pools themselves, those with spec.default
+//  1. the pod's annotation subnets or subnet, for the automatic pools of its application (subnet.go)
+//  2. the pod's annotation ippools, a list by interface (annotation.go)
+//  3. the pod's annotation ippool, for any interface
+//  4. the namespace's annotations default-ipv4-ippool, default-ipv6-ippool
+//  5. the network's configuration, default_ipv4_ippool, default_ipv6_ippool
+//  6. the pools themselves, those with spec.default
 //
 // These places do not apply to a DRANET NIC, whose pools are named by the profile in its ResourceClaim.
 //
@@ -40,7 +41,8 @@ type Pools interface {
 	Get(name string) (*v2beta1.SpiderIPPool, bool)
 	// Default returns the pools with spec.default, in any order.
 	Default() []*v2beta1.SpiderIPPool
-	// List returns all pools, in any order. It is used only for wildcards and static addresses.
+	// List returns all pools, in any order. It is used only for wildcards, for static addresses, and without
+	// an [ApplicationIndex].
 	List() []*v2beta1.SpiderIPPool
 }
 
@@ -68,6 +70,8 @@ type Input struct {
 	// EnableIPv4 and EnableIPv6 enable an IP version in the cluster. Pools that are named for a disabled
 	// version are ignored.
 	EnableIPv4, EnableIPv6 bool
+	// NoAutomaticPools is set if the cluster gives no pools to applications. A pod that names a subnet is refused.
+	NoAutomaticPools bool
 	// ClusterNetwork is the namespace/name of the Multus network that eth0 uses unless the pod names another.
 	// It may be empty.
 	ClusterNetwork string
@@ -107,7 +111,8 @@ type SelectedPools struct {
 
 // Select returns the pools for an interface. Its errors are for the user and say what to
 // change: an [*InputError] for an invalid annotation or configuration, a [*NoUsablePoolError] if no
-// named pool can be used, [ErrNoPoolNamed] if no pool is named.
+// named pool can be used, [ErrNoPoolNamed] if no pool is named, an [*AwaitedPoolError] if an
+// automatic pool is missing.
 func Select(in Input) (SelectedPools, error) {
 	in = *in.withDecodedPod()
 	routes := in.Decoded.routes
@@ -152,7 +157,7 @@ type poolNameList struct {
 // sources in order.
 func (in *Input) findPoolNames() (poolNameList, error) {
 	for _, ask := range []func() (poolNameList, error){
-		in.poolsFromProfile, in.poolsFromListAnnotation, in.poolsFromPoolAnnotation,
+		in.poolsFromProfile, in.poolsFromSubnets, in.poolsFromListAnnotation, in.poolsFromPoolAnnotation,
 		in.poolsFromNamespace, in.poolsFromNetworkConfig, in.defaultPools,
 	} {
 		pools, err := ask()
@@ -166,7 +171,7 @@ func (in *Input) findPoolNames() (poolNameList, error) {
 			return pools, nil
 		}
 	}
-	return poolNameList{}, ErrNoPoolNamed
+	return poolNameList{}, in.noPoolNamedError()
 }
 
 // poolsFromProfile returns the pool names that a ResourceClaim's profile gives for a NIC of the DRA driver

@@ -34,7 +34,7 @@ func write(values, crds, pages string) error {
 	api := apiPage{listed: map[string]string{}}
 	api.WriteString("# API\n\n`kubectl explain` shows the same in a cluster.\n")
 	for _, name := range []string{
-		"spiderpool.spidernet.io_spiderippools", "spiderpool.spidernet.io_spiderreservedips", "spiderpool.spidernet.io_spidercoordinators",
+		"spiderpool.spidernet.io_spiderippools", "spiderpool.spidernet.io_spidersubnets", "spiderpool.spidernet.io_spiderreservedips", "spiderpool.spidernet.io_spidercoordinators",
 		"spiderpool.spidernet.io_spidermultusconfigs", "spiderpool.spidernet.io_spiderendpoints", "holdfast.dev_ipblocks",
 	} {
 		crd, err := document(filepath.Join(crds, name+".yaml"))

@@ -24,6 +24,7 @@ spec:
       expression: >-
         ['ipam.spidernet.io/ippool', 'ipam.spidernet.io/ippools', 'ipam.spidernet.io/routes',
         'ipam.spidernet.io/default-route-nic', 'ipam.spidernet.io/subnet', 'ipam.spidernet.io/subnets',
+        'ipam.spidernet.io/ippool-ip-number', 'ipam.spidernet.io/ippool-reclaim',
         'holdfast.dev/addresses', 'holdfast.dev/keep-address', 'v1.multus-cni.io/default-network', 'k8s.v1.cni.cncf.io/networks']
     - name: ofNamespaces
       expression: "['ipam.spidernet.io/default-ipv4-ippool', 'ipam.spidernet.io/default-ipv6-ippool']"

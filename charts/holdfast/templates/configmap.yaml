@@ -32,6 +32,9 @@ data:
     routedNetwork: {{ include "holdfast.routedNetwork" . | quote }}
     sharedNamespaces: {{ .Values.multus.sharedNamespaces | default list | join "," | quote }}
     podResourceInject: {{ dig "podResourceInject" "enabled" false (include "holdfast.controller" . | fromJson) }}
+  # Earlier releases do not read this file.
+  subnets.yml: |
+    {{- include "holdfast.subnets" . | nindent 4 }}
   # Only `kubectl holdfast why` reads this file.
   scheduling.yml: |
     podNodeAffinity: {{ and (dig "podNodeAffinity" "enabled" true (include "holdfast.controller" . | fromJson)) (not (empty .Values.spiderpoolAgent.webhookPort)) }}

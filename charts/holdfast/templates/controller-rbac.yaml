@@ -89,6 +89,36 @@ rules:
   - apiGroups: [spiderpool.spidernet.io]
     resources: [spiderippools]
     verbs: [create]
+  {{- $subnets := include "holdfast.subnets" . | fromJson }}
+  {{- if $subnets.enableSpiderSubnet }}
+  # The status of subnets, their defaults, and the finalizer that Spiderpool sets on them.
+  - apiGroups: [spiderpool.spidernet.io]
+    resources: [spidersubnets]
+    verbs: [get, list, watch, patch]
+  - apiGroups: [spiderpool.spidernet.io]
+    resources: [spidersubnets/status]
+    verbs: [update]
+  {{- end }}
+  {{- if $subnets.enableAutoPoolForApplication }}
+  # Automatic pools follow their workloads, in the namespaces that their subnet serves.
+  - apiGroups: [spiderpool.spidernet.io]
+    resources: [spiderippools]
+    verbs: [update, delete]
+  - apiGroups: [apps]
+    resources: [deployments, daemonsets, replicasets]
+    verbs: [get, list, watch]
+  - apiGroups: [batch]
+    resources: [jobs, cronjobs]
+    verbs: [get, list, watch]
+  - apiGroups: [""]
+    resources: [replicationcontrollers, namespaces]
+    verbs: [get, list, watch]
+  {{- range $subnets.autoPoolOwners }}
+  - apiGroups: [{{ contains "/" .apiVersion | ternary (dir .apiVersion) "" | quote }}]
+    resources: [{{ .resource | quote }}]
+    verbs: [get, list, watch]
+  {{- end }}
+  {{- end }}
   # A pool in use stays no longer than its kind.
   - apiGroups: [apiextensions.k8s.io]
     resources: [customresourcedefinitions]

@@ -38,6 +38,7 @@ rules:
       - spiderippools.spiderpool.spidernet.io
       - spidermultusconfigs.spiderpool.spidernet.io
       - spiderreservedips.spiderpool.spidernet.io
+      - spidersubnets.spiderpool.spidernet.io
     verbs: [get, create, patch]
 ---
 apiVersion: rbac.authorization.k8s.io/v1

@@ -23,6 +23,7 @@ func GroupVersion() schema.GroupVersion {
 func AddToScheme(scheme *runtime.Scheme) error {
 	scheme.AddKnownTypes(GroupVersion(),
 		&SpiderIPPool{}, &SpiderIPPoolList{},
+		&SpiderSubnet{}, &SpiderSubnetList{},
 		&SpiderEndpoint{}, &SpiderEndpointList{},
 		&SpiderReservedIP{}, &SpiderReservedIPList{},
 		&SpiderMultusConfig{}, &SpiderMultusConfigList{},

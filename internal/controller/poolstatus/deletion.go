@@ -64,22 +64,22 @@ func deletionTopic(pool string) string { return "deletion of " + pool }
 func (r *reconciler) reconcileDeletion(ctx context.Context, pool *v2beta1.SpiderIPPool) (stays bool, err error) {
 	keep, topic := isDeletionCanceled(pool), deletionTopic(pool.Name)
 	if !keep && !slices.Contains(pool.Finalizers, v2beta1.Finalizer) {
-		r.lastingEvents.setEvents(topic)
+		r.lastingEvents.Set(topic)
 		return true, nil
 	}
 	if !keep && pool.Annotations[admission.AnnotationDeleteInUse] != "true" && r.isPoolInUse(pool) {
 		if deleted, err := r.isCRDDeleted(ctx); err != nil || !deleted {
-			r.lastingEvents.setEvents(topic, lastingEvent{*poolReference(pool), corev1.EventTypeWarning, "DeletionWaits", fmt.Sprintf(
+			r.lastingEvents.Set(topic, reconcile.Warning(*poolReference(pool), "DeletionWaits", fmt.Sprintf(
 				"the pool is deleted, and stays while its addresses are in use or retained (kubectl holdfast show pool/%[1]s). New pods get none, "+
 					"also if the pool is applied again. To move kept addresses to another pool: kubectl holdfast renumber pool/%[1]s --pool OTHER. To take the deletion back: kubectl annotate spiderippool %[1]s %[2]s=true. "+
-					"To complete it at once, annotate the pool with %[3]s=true", pool.Name, admission.AnnotationKeepPool, admission.AnnotationDeleteInUse)})
+					"To complete it at once, annotate the pool with %[3]s=true", pool.Name, admission.AnnotationKeepPool, admission.AnnotationDeleteInUse)))
 			r.queue.AddAfter(pool.Name, deletedPoolPollInterval)
 			return true, err
 		}
 	}
 	stays, err = FinishOrCancelPoolDeletion(ctx, r.kinds, pool, r.log)
 	if stays && err != nil {
-		r.lastingEvents.setEvents(topic, lastingEvent{*poolReference(pool), corev1.EventTypeWarning, "PoolNotKept", err.Error()})
+		r.lastingEvents.Set(topic, reconcile.Warning(*poolReference(pool), "PoolNotKept", err.Error()))
 		r.queue.AddAfter(pool.Name, deletedPoolPollInterval)
 		return true, nil
 	}

@@ -7,11 +7,9 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/client-go/tools/record"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/parts"
@@ -94,17 +92,5 @@ func TestAddressThatAPodReportsCountsOnlyIfItsNodeLeasesIt(t *testing.T) {
 	}, []corev1.Pod{pod})
 	if len(plan.uses) != 1 || plan.uses[nodeAndNumber{"a", 1}].ofLivePods != 1 {
 		t.Errorf("the uses are %+v, want one address in part 1", plan.uses)
-	}
-}
-
-func TestLastingProblemHasOneEventEachTimeItBegins(t *testing.T) {
-	recorder := record.NewFakeRecorder(10)
-	lasting := lastingEventRecorder{events: recorder, recordedAt: map[string]map[lastingEvent]time.Time{}}
-	problem := lastingEvent{kind: corev1.EventTypeWarning, reason: "NoPart"}
-	for _, current := range [][]lastingEvent{{problem}, {problem}, nil, {problem}, {problem}} {
-		lasting.setEvents(partsTopic, current...)
-	}
-	if n := len(recorder.Events); n != 2 {
-		t.Errorf("there are %d events, want 2", n)
 	}
 }

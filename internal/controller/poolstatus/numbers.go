@@ -42,7 +42,7 @@ func (r *reconciler) labelNodesWithNumbers(ctx context.Context, _ struct{}) (aga
 	pools := r.listPerNodePools()
 	if len(pools) == 0 {
 		clear(r.lastSeenNumbers)
-		r.lastingEvents.setEvents(partsTopic)
+		r.lastingEvents.Set(partsTopic)
 		return false, nil
 	}
 	plan, err := r.planNumbers(ctx, pools, r.Nodes.All())
@@ -50,7 +50,7 @@ func (r *reconciler) labelNodesWithNumbers(ctx context.Context, _ struct{}) (aga
 		return false, err
 	}
 	if len(plan.changes) == 0 {
-		r.lastingEvents.setEvents(partsTopic, slices.Concat(missingPartEvents(plan), sharedPartEvents(plan))...)
+		r.lastingEvents.Set(partsTopic, slices.Concat(missingPartEvents(plan), sharedPartEvents(plan))...)
 		return len(plan.postponed) > 0, nil
 	}
 	list, err := r.kube.Nodes().List(ctx, metav1.ListOptions{})

@@ -9,6 +9,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/controller/reconcile"
 	"github.com/holdfast-ipam/holdfast/internal/holder"
 	"github.com/holdfast-ipam/holdfast/internal/kube"
 	"github.com/holdfast-ipam/holdfast/internal/parts"
@@ -22,7 +23,7 @@ const (
 )
 
 // missingPartEvents returns an event for each node that lacks a part of a pool, and for each such pool.
-func missingPartEvents(plan *numberPlan) (events []lastingEvent) {
+func missingPartEvents(plan *numberPlan) (events []reconcile.LastingEvent) {
 	nodesByPool := map[string][]string{}
 	for _, node := range plan.nodes {
 		var pools, reasons []string
@@ -33,15 +34,15 @@ func missingPartEvents(plan *numberPlan) (events []lastingEvent) {
 			}
 		}
 		if len(pools) > 0 {
-			events = append(events, lastingEvent{*kube.NodeReference(node.Name, string(node.UID)), corev1.EventTypeWarning, "NoPart", fmt.Sprintf(
-				"the node has no part of pool %s: %s. %s", holder.JoinFirstNames(pools, maxListedInPartMessages), reasons[0], adviseOnMissingPart(plan, node))})
+			events = append(events, reconcile.Warning(*kube.NodeReference(node.Name, string(node.UID)), "NoPart", fmt.Sprintf(
+				"the node has no part of pool %s: %s. %s", holder.JoinFirstNames(pools, maxListedInPartMessages), reasons[0], adviseOnMissingPart(plan, node))))
 		}
 	}
 	for _, pool := range plan.pools {
 		if nodes := nodesByPool[pool.Name]; len(nodes) > 0 {
-			events = append(events, lastingEvent{*poolReference(pool.SpiderIPPool), corev1.EventTypeWarning, "NoPart", fmt.Sprintf(
+			events = append(events, reconcile.Warning(*poolReference(pool.SpiderIPPool), "NoPart", fmt.Sprintf(
 				"the pool has no part for node %s, so pods there get no address of it: the Node's event says what to do",
-				holder.JoinFirstNames(nodes, maxListedInPartMessages))})
+				holder.JoinFirstNames(nodes, maxListedInPartMessages))))
 		}
 	}
 	return events
@@ -61,12 +62,12 @@ func adviseOnMissingPart(plan *numberPlan, node *corev1.Node) string {
 
 // sharedPartEvents returns an event for each node that shares a part with another node, and for each pool with
 // such a part. A node has one event, however many pools are affected.
-func sharedPartEvents(plan *numberPlan) (events []lastingEvent) {
+func sharedPartEvents(plan *numberPlan) (events []reconcile.LastingEvent) {
 	messageByNode := map[string]string{}
 	for _, pool := range slices.Backward(plan.pools) {
 		shared := pool.SharedNumbers(plan.nodes)
 		if len(shared) > 0 {
-			events = append(events, lastingEvent{*poolReference(pool.SpiderIPPool), corev1.EventTypeWarning, "PartShared", describeSharedNumbers(shared)})
+			events = append(events, reconcile.Warning(*poolReference(pool.SpiderIPPool), "PartShared", describeSharedNumbers(shared)))
 		}
 		for number, names := range shared {
 			for _, name := range names {
@@ -77,7 +78,7 @@ func sharedPartEvents(plan *numberPlan) (events []lastingEvent) {
 	}
 	for _, node := range plan.nodes {
 		if message, ok := messageByNode[node.Name]; ok {
-			events = append(events, lastingEvent{*kube.NodeReference(node.Name, string(node.UID)), corev1.EventTypeWarning, "PartShared", message})
+			events = append(events, reconcile.Warning(*kube.NodeReference(node.Name, string(node.UID)), "PartShared", message))
 		}
 	}
 	return events

@@ -88,7 +88,7 @@ type reconciler struct {
 	// coordinators caches the SpiderCoordinators, whose status lists the service networks.
 	coordinators  watch.Informer[*v2beta1.SpiderCoordinator]
 	events        record.EventRecorder
-	lastingEvents lastingEventRecorder
+	lastingEvents *reconcile.LastingEvents
 
 	// reservedQueue queues the SpiderReservedIPs that may lack defaults.
 	reservedQueue    reconcile.Queue[string]
@@ -150,8 +150,8 @@ func Run(ctx context.Context, c *cluster.Client, settings Settings, metrics *met
 		kinds:       kinds,
 		settings:    settings,
 		metrics:     metrics,
-		pools:       reconcile.NewCache(kinds.IPPools(), &v2beta1.SpiderIPPool{}, nil),
-		reservedIPs: reconcile.NewCache(kinds.ReservedIPs(), &v2beta1.SpiderReservedIP{}, nil),
+		pools:       caches.Pools,
+		reservedIPs: caches.ReservedIPs,
 		queue:       reconcile.NewQueue[string]("pools"),
 		log:         log,
 		subnets:     newSubnetIndex(),
@@ -159,7 +159,7 @@ func Run(ctx context.Context, c *cluster.Client, settings Settings, metrics *met
 
 		coordinators:  reconcile.NewCache(kinds.Coordinators(), &v2beta1.SpiderCoordinator{}, nil),
 		events:        caches.Events,
-		lastingEvents: lastingEventRecorder{events: caches.Events, recordedAt: make(map[string]map[lastingEvent]time.Time)},
+		lastingEvents: reconcile.NewLastingEvents(caches.Events),
 
 		nodeNumberingQueue: reconcile.NewQueue[struct{}]("numbers"),
 		reservedQueue:      reconcile.NewQueue[string]("reservations"),
@@ -175,8 +175,6 @@ func Run(ctx context.Context, c *cluster.Client, settings Settings, metrics *met
 	r.poolDefaults = NewDefaulter(kinds.IPPools(), r.missingDefaults)
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	wg.Go(func() { r.pools.RunWithContext(ctx) })
-	wg.Go(func() { r.reservedIPs.RunWithContext(ctx) })
 	wg.Go(func() { r.coordinators.RunWithContext(ctx) })
 	if !watch.WaitForCacheSync(ctx, r.Blocks, r.Endpoints, r.Nodes, r.pools, r.reservedIPs, r.coordinators) {
 		return
@@ -294,7 +292,7 @@ func (r *reconciler) reconcile(ctx context.Context, name string) (again bool, er
 	pool, ok := r.pools.Get(name)
 	if !ok {
 		r.metrics.ForgetPool(name)
-		r.lastingEvents.setEvents(deletionTopic(name))
+		r.lastingEvents.Set(deletionTopic(name))
 		return false, r.recreatePoolIfKept(ctx, name)
 	}
 	if pool.DeletionTimestamp != nil {

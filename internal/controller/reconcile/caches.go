@@ -47,6 +47,10 @@ type Caches struct {
 	Endpoints    watch.Informer[*holder.Endpoint]
 	StatefulSets watch.Informer[*appsv1.StatefulSet]
 	Nodes        watch.Informer[*corev1.Node]
+	Pools        watch.Informer[*v2beta1.SpiderIPPool]
+	ReservedIPs  watch.Informer[*v2beta1.SpiderReservedIP]
+	// Subnets is filled only if subnets are enabled: [Caches.Run] does not run it.
+	Subnets watch.Informer[*v2beta1.SpiderSubnet]
 	// Events records the reconcilers' Kubernetes events.
 	Events record.EventRecorder
 }
@@ -63,8 +67,11 @@ func NewCaches(ctx context.Context, c *cluster.Client, interval time.Duration) *
 			}}),
 		StatefulSets: watch.New(c.Kube().StatefulSets(metav1.NamespaceAll), &appsv1.StatefulSet{},
 			watch.Options[*appsv1.StatefulSet]{Resync: interval}),
-		Nodes:  NewCache(c.Kube().Nodes(), &corev1.Node{}, nil),
-		Events: kube.NewEventRecorder(ctx, c.Kube(), ""),
+		Nodes:       NewCache(c.Kube().Nodes(), &corev1.Node{}, nil),
+		Pools:       NewCache(c.Kinds().IPPools(), &v2beta1.SpiderIPPool{}, nil),
+		ReservedIPs: NewCache(c.Kinds().ReservedIPs(), &v2beta1.SpiderReservedIP{}, nil),
+		Subnets:     NewCache(c.Kinds().Subnets(), &v2beta1.SpiderSubnet{}, nil),
+		Events:      kube.NewEventRecorder(ctx, c.Kube(), ""),
 	}
 }
 
@@ -76,6 +83,8 @@ func (c *Caches) Run(ctx context.Context) {
 	wg.Go(func() { c.Endpoints.RunWithContext(ctx) })
 	wg.Go(func() { c.StatefulSets.RunWithContext(ctx) })
 	wg.Go(func() { c.Nodes.RunWithContext(ctx) })
+	wg.Go(func() { c.Pools.RunWithContext(ctx) })
+	wg.Go(func() { c.ReservedIPs.RunWithContext(ctx) })
 }
 
 // NewCache returns the cache of all objects that the client lists.

@@ -1,0 +1,499 @@
+---
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata:
+  annotations:
+    controller-gen.kubebuilder.io/version: v0.23.0
+  name: spidersubnets.spiderpool.spidernet.io
+spec:
+  group: spiderpool.spidernet.io
+  names:
+    categories:
+    - spiderpool
+    kind: SpiderSubnet
+    listKind: SpiderSubnetList
+    plural: spidersubnets
+    shortNames:
+    - ss
+    singular: spidersubnet
+  scope: Cluster
+  versions:
+  - additionalPrinterColumns:
+    - description: The IP version, 4 or 6.
+      jsonPath: .spec.ipVersion
+      name: VERSION
+      type: string
+    - description: The network of the addresses.
+      jsonPath: .spec.subnet
+      name: SUBNET
+      type: string
+    - description: Number of addresses that pools have.
+      jsonPath: .status.allocatedIPCount
+      name: ALLOCATED-IP-COUNT
+      type: integer
+    - description: Number of addresses in the subnet.
+      jsonPath: .status.totalIPCount
+      name: TOTAL-IP-COUNT
+      type: integer
+    name: v2beta1
+    schema:
+      openAPIV3Schema:
+        description: |-
+          SpiderSubnet is a range of addresses that is divided into pools. Pools with the same subnet inherit its
+          gateway and routes, and an application that names it gets a pool of its own.
+        properties:
+          apiVersion:
+            description: |-
+              APIVersion defines the versioned schema of this representation of an object.
+              Servers should convert recognized schemas to the latest internal value, and
+              may reject unrecognized values.
+              More info: https://git.k8s.io/community/contributors/devel/sig-architecture/api-conventions.md#resources
+            type: string
+          kind:
+            description: |-
+              Kind is a string value representing the REST resource this object represents.
+              Servers may infer this from the endpoint the client submits requests to.
+              Cannot be updated.
+              In CamelCase.
+              More info: https://git.k8s.io/community/contributors/devel/sig-architecture/api-conventions.md#types-kinds
+            type: string
+          metadata:
+            type: object
+          spec:
+            description: Spec has the addresses, and the limits for applications.
+            properties:
+              excludeIPs:
+                description: ExcludeIPs are addresses in ips that no pool gets, in
+                  the same format.
+                items:
+                  maxLength: 79
+                  type: string
+                  x-kubernetes-validations:
+                  - message: want an address like 10.6.168.101, or a range like 10.6.168.101-10.6.168.110,
+                      without blanks and prefix length
+                    rule: 'self.contains(''-'') ? isIP(self.substring(0, self.indexOf(''-'')))
+                      && isIP(self.substring(self.indexOf(''-'') + 1)) : isIP(self)'
+                  - message: the two ends of the range must both be IPv4 or both be
+                      IPv6
+                    rule: '!self.contains(''-'') || !isIP(self.substring(0, self.indexOf(''-'')).lowerAscii())
+                      || !isIP(self.substring(self.indexOf(''-'') + 1).lowerAscii())
+                      || ip(self.substring(0, self.indexOf(''-'')).lowerAscii()).family()
+                      == ip(self.substring(self.indexOf(''-'') + 1).lowerAscii()).family()'
+                  - message: 'the range ends before it starts: write the lower address
+                      first'
+                    rule: '!self.contains(''-'') || !isIP(self.substring(0, self.indexOf(''-'')).lowerAscii())
+                      || !isIP(self.substring(self.indexOf(''-'') + 1).lowerAscii())
+                      || self.contains('':'') || [self.substring(0, self.indexOf(''-'')).lowerAscii().split(''.'')].map(o,
+                      int(o[0]) * 16777216 + int(o[1]) * 65536 + int(o[2]) * 256 +
+                      int(o[3]))[0] <= [self.substring(self.indexOf(''-'') + 1).lowerAscii().split(''.'')].map(o,
+                      int(o[0]) * 16777216 + int(o[1]) * 65536 + int(o[2]) * 256 +
+                      int(o[3]))[0]'
+                  - message: 'the range ends before it starts: write the lower address
+                      first'
+                    rule: 'self.contains(''.'') || !self.contains(''-'') || !isIP(self.substring(0,
+                      self.indexOf(''-'')).lowerAscii()) || !isIP(self.substring(self.indexOf(''-'')
+                      + 1).lowerAscii()) || [[(self.substring(0, self.indexOf(''-'')).lowerAscii().contains(''::'')
+                      ? self.substring(0, self.indexOf(''-'')).lowerAscii().substring(0,
+                      self.substring(0, self.indexOf(''-'')).lowerAscii().indexOf(''::''))
+                      : self.substring(0, self.indexOf(''-'')).lowerAscii()).split('':''),
+                      (self.substring(0, self.indexOf(''-'')).lowerAscii().contains(''::'')
+                      ? self.substring(0, self.indexOf(''-'')).lowerAscii().substring(self.substring(0,
+                      self.indexOf(''-'')).lowerAscii().indexOf(''::'') + 2) : self.substring(0,
+                      self.indexOf(''-'')).lowerAscii()).split('':''), (self.substring(self.indexOf(''-'')
+                      + 1).lowerAscii().contains(''::'') ? self.substring(self.indexOf(''-'')
+                      + 1).lowerAscii().substring(0, self.substring(self.indexOf(''-'')
+                      + 1).lowerAscii().indexOf(''::'')) : self.substring(self.indexOf(''-'')
+                      + 1).lowerAscii()).split('':''), (self.substring(self.indexOf(''-'')
+                      + 1).lowerAscii().contains(''::'') ? self.substring(self.indexOf(''-'')
+                      + 1).lowerAscii().substring(self.substring(self.indexOf(''-'')
+                      + 1).lowerAscii().indexOf(''::'') + 2) : self.substring(self.indexOf(''-'')
+                      + 1).lowerAscii()).split('':'')]].all(p, [[0, 1, 2, 3, 4, 5,
+                      6, 7].map(i, [(i < p[0].size() ? p[0][i] : i >= 8 - p[1].size()
+                      ? p[1][i - 8 + p[1].size()] : ''0''), (i < p[2].size() ? p[2][i]
+                      : i >= 8 - p[3].size() ? p[3][i - 8 + p[3].size()] : ''0'')].map(g,
+                      (g.size() > 3 ? ''0123456789abcdef''.indexOf(g.charAt(g.size()
+                      - 4)) : 0) * 4096 + (g.size() > 2 ? ''0123456789abcdef''.indexOf(g.charAt(g.size()
+                      - 3)) : 0) * 256 + (g.size() > 1 ? ''0123456789abcdef''.indexOf(g.charAt(g.size()
+                      - 2)) : 0) * 16 + (g.size() > 0 ? ''0123456789abcdef''.indexOf(g.charAt(g.size()
+                      - 1)) : 0))).map(d, d[0] - d[1]).filter(d, d != 0)].all(d, d.size()
+                      == 0 || d[0] < 0))'
+                maxItems: 2048
+                type: array
+                x-kubernetes-list-type: atomic
+              gateway:
+                description: |-
+                  Gateway is the address of the network's router. A pool without a gateway
+                  inherits it.
+                maxLength: 39
+                type: string
+              ipVersion:
+                description: |-
+                  IPVersion is the IP version, 4 or 6. It is set from subnet if it is
+                  missing.
+                enum:
+                - 4
+                - 6
+                format: int64
+                type: integer
+              ips:
+                description: |-
+                  IPs are the addresses that pools may have: single addresses
+                  (10.6.168.101) and inclusive ranges (10.6.168.101-10.6.168.110), all in
+                  subnet. Without any, the SpiderSubnet is empty.
+                items:
+                  maxLength: 79
+                  type: string
+                  x-kubernetes-validations:
+                  - message: want an address like 10.6.168.101, or a range like 10.6.168.101-10.6.168.110,
+                      without blanks and prefix length
+                    rule: 'self.contains(''-'') ? isIP(self.substring(0, self.indexOf(''-'')))
+                      && isIP(self.substring(self.indexOf(''-'') + 1)) : isIP(self)'
+                  - message: the two ends of the range must both be IPv4 or both be
+                      IPv6
+                    rule: '!self.contains(''-'') || !isIP(self.substring(0, self.indexOf(''-'')).lowerAscii())
+                      || !isIP(self.substring(self.indexOf(''-'') + 1).lowerAscii())
+                      || ip(self.substring(0, self.indexOf(''-'')).lowerAscii()).family()
+                      == ip(self.substring(self.indexOf(''-'') + 1).lowerAscii()).family()'
+                  - message: 'the range ends before it starts: write the lower address
+                      first'
+                    rule: '!self.contains(''-'') || !isIP(self.substring(0, self.indexOf(''-'')).lowerAscii())
+                      || !isIP(self.substring(self.indexOf(''-'') + 1).lowerAscii())
+                      || self.contains('':'') || [self.substring(0, self.indexOf(''-'')).lowerAscii().split(''.'')].map(o,
+                      int(o[0]) * 16777216 + int(o[1]) * 65536 + int(o[2]) * 256 +
+                      int(o[3]))[0] <= [self.substring(self.indexOf(''-'') + 1).lowerAscii().split(''.'')].map(o,
+                      int(o[0]) * 16777216 + int(o[1]) * 65536 + int(o[2]) * 256 +
+                      int(o[3]))[0]'
+                  - message: 'the range ends before it starts: write the lower address
+                      first'
+                    rule: 'self.contains(''.'') || !self.contains(''-'') || !isIP(self.substring(0,
+                      self.indexOf(''-'')).lowerAscii()) || !isIP(self.substring(self.indexOf(''-'')
+                      + 1).lowerAscii()) || [[(self.substring(0, self.indexOf(''-'')).lowerAscii().contains(''::'')
+                      ? self.substring(0, self.indexOf(''-'')).lowerAscii().substring(0,
+                      self.substring(0, self.indexOf(''-'')).lowerAscii().indexOf(''::''))
+                      : self.substring(0, self.indexOf(''-'')).lowerAscii()).split('':''),
+                      (self.substring(0, self.indexOf(''-'')).lowerAscii().contains(''::'')
+                      ? self.substring(0, self.indexOf(''-'')).lowerAscii().substring(self.substring(0,
+                      self.indexOf(''-'')).lowerAscii().indexOf(''::'') + 2) : self.substring(0,
+                      self.indexOf(''-'')).lowerAscii()).split('':''), (self.substring(self.indexOf(''-'')
+                      + 1).lowerAscii().contains(''::'') ? self.substring(self.indexOf(''-'')
+                      + 1).lowerAscii().substring(0, self.substring(self.indexOf(''-'')
+                      + 1).lowerAscii().indexOf(''::'')) : self.substring(self.indexOf(''-'')
+                      + 1).lowerAscii()).split('':''), (self.substring(self.indexOf(''-'')
+                      + 1).lowerAscii().contains(''::'') ? self.substring(self.indexOf(''-'')
+                      + 1).lowerAscii().substring(self.substring(self.indexOf(''-'')
+                      + 1).lowerAscii().indexOf(''::'') + 2) : self.substring(self.indexOf(''-'')
+                      + 1).lowerAscii()).split('':'')]].all(p, [[0, 1, 2, 3, 4, 5,
+                      6, 7].map(i, [(i < p[0].size() ? p[0][i] : i >= 8 - p[1].size()
+                      ? p[1][i - 8 + p[1].size()] : ''0''), (i < p[2].size() ? p[2][i]
+                      : i >= 8 - p[3].size() ? p[3][i - 8 + p[3].size()] : ''0'')].map(g,
+                      (g.size() > 3 ? ''0123456789abcdef''.indexOf(g.charAt(g.size()
+                      - 4)) : 0) * 4096 + (g.size() > 2 ? ''0123456789abcdef''.indexOf(g.charAt(g.size()
+                      - 3)) : 0) * 256 + (g.size() > 1 ? ''0123456789abcdef''.indexOf(g.charAt(g.size()
+                      - 2)) : 0) * 16 + (g.size() > 0 ? ''0123456789abcdef''.indexOf(g.charAt(g.size()
+                      - 1)) : 0))).map(d, d[0] - d[1]).filter(d, d != 0)].all(d, d.size()
+                      == 0 || d[0] < 0))'
+                maxItems: 2048
+                type: array
+                x-kubernetes-list-type: atomic
+              maxIPsPerApplication:
+                description: |-
+                  MaxIPsPerApplication limits the addresses in the automatic pools of one
+                  application. By default there is no limit.
+                format: int64
+                minimum: 0
+                type: integer
+              maxIPsPerNamespace:
+                description: |-
+                  MaxIPsPerNamespace limits the addresses in all automatic pools of one
+                  namespace. By default there is no limit.
+                format: int64
+                minimum: 0
+                type: integer
+              namespaceAffinity:
+                description: |-
+                  NamespaceAffinity selects the namespaces whose applications get automatic
+                  pools, by their labels. It is ignored if namespaceName is set.
+                properties:
+                  matchExpressions:
+                    description: matchExpressions is a list of label selector requirements.
+                      The requirements are ANDed.
+                    items:
+                      description: |-
+                        A label selector requirement is a selector that contains values, a key, and an operator that
+                        relates the key and values.
+                      properties:
+                        key:
+                          description: key is the label key that the selector applies
+                            to.
+                          type: string
+                        operator:
+                          description: |-
+                            operator represents a key's relationship to a set of values.
+                            Valid operators are In, NotIn, Exists and DoesNotExist.
+                          type: string
+                        values:
+                          description: |-
+                            values is an array of string values. If the operator is In or NotIn,
+                            the values array must be non-empty. If the operator is Exists or DoesNotExist,
+                            the values array must be empty. This array is replaced during a strategic
+                            merge patch.
+                          items:
+                            type: string
+                          type: array
+                          x-kubernetes-list-type: atomic
+                      required:
+                      - key
+                      - operator
+                      type: object
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  matchLabels:
+                    additionalProperties:
+                      type: string
+                    description: |-
+                      matchLabels is a map of {key,value} pairs. A single {key,value} in the matchLabels
+                      map is equivalent to an element of matchExpressions, whose key field is "key", the
+                      operator is "In", and the values array contains only "value". The requirements are ANDed.
+                    type: object
+                type: object
+                x-kubernetes-map-type: atomic
+              namespaceName:
+                description: |-
+                  NamespaceName lists the namespaces whose applications get automatic
+                  pools. By default all do.
+                items:
+                  type: string
+                type: array
+                x-kubernetes-list-type: atomic
+              routes:
+                description: |-
+                  Routes are additional routes of the pods' interfaces. A pool without the
+                  field routes inherits them.
+                items:
+                  description: Route is a route of a pod's interface.
+                  properties:
+                    dst:
+                      description: Dst is the destination network, such as 10.7.0.0/16.
+                      maxLength: 43
+                      type: string
+                    gw:
+                      description: |-
+                        Gw is the address of the router, such as 10.6.0.2. Without it, the route goes through the pool's
+                        gateway, or is an on-link route if the pool has none. Leave it out in a pool with perNode.
+                      maxLength: 39
+                      type: string
+                  required:
+                  - dst
+                  type: object
+                maxItems: 256
+                type: array
+                x-kubernetes-list-type: atomic
+              subnet:
+                description: |-
+                  Subnet is the network of the addresses, such as 10.6.0.0/16 or
+                  fd00:6::/112. A pool with the same subnet belongs to this SpiderSubnet. If
+                  the network grows, change it.
+                maxLength: 43
+                type: string
+                x-kubernetes-validations:
+                - message: want a network like 10.6.0.0/16 or fd00:6::/112
+                  rule: isCIDR(self)
+                - message: write the subnet with its first address and in the usual
+                    form, like 10.6.0.0/16 and not 10.6.0.1/16, fd00:6::/112 and not
+                    FD00:6:0::/112
+                  rule: '!isCIDR(self) || string(cidr(self).masked()) == self'
+                - message: 'subnet cannot be changed: create another SpiderSubnet
+                    for another network'
+                  rule: self == oldSelf || !isCIDR(self) || !isCIDR(oldSelf) || cidr(self).containsIP(cidr(oldSelf).ip())
+                    || cidr(oldSelf).containsIP(cidr(self).ip())
+            required:
+            - subnet
+            type: object
+            x-kubernetes-validations:
+            - fieldPath: .ipVersion
+              message: 'ipVersion does not match subnet: leave ipVersion out, it follows
+                from subnet'
+              rule: '!has(self.ipVersion) || !isCIDR(self.subnet) || self.ipVersion
+                == cidr(self.subnet).ip().family()'
+            - fieldPath: .ips
+              message: 'an item of ips is not in subnet: every address must lie in
+                subnet'
+              messageExpression: 'self.ips.filter(r, (isIP((r.contains(''-'') ? r.substring(0,
+                r.indexOf(''-'')) : r)) && !cidr(self.subnet).containsIP((r.contains(''-'')
+                ? r.substring(0, r.indexOf(''-'')) : r)) || isIP((r.contains(''-'')
+                ? r.substring(r.indexOf(''-'') + 1) : r)) && !cidr(self.subnet).containsIP((r.contains(''-'')
+                ? r.substring(r.indexOf(''-'') + 1) : r))))[0] + '' is not in subnet
+                '' + self.subnet + '': every address of ips must lie in subnet'''
+              rule: '!has(self.ips) || !isCIDR(self.subnet) || !self.ips.exists(r,
+                (isIP((r.contains(''-'') ? r.substring(0, r.indexOf(''-'')) : r))
+                && !cidr(self.subnet).containsIP((r.contains(''-'') ? r.substring(0,
+                r.indexOf(''-'')) : r)) || isIP((r.contains(''-'') ? r.substring(r.indexOf(''-'')
+                + 1) : r)) && !cidr(self.subnet).containsIP((r.contains(''-'') ? r.substring(r.indexOf(''-'')
+                + 1) : r))))'
+            - fieldPath: .excludeIPs
+              message: 'an item of excludeIPs is not in subnet: every address must
+                lie in subnet'
+              messageExpression: 'self.excludeIPs.filter(r, (isIP((r.contains(''-'')
+                ? r.substring(0, r.indexOf(''-'')) : r)) && !cidr(self.subnet).containsIP((r.contains(''-'')
+                ? r.substring(0, r.indexOf(''-'')) : r)) || isIP((r.contains(''-'')
+                ? r.substring(r.indexOf(''-'') + 1) : r)) && !cidr(self.subnet).containsIP((r.contains(''-'')
+                ? r.substring(r.indexOf(''-'') + 1) : r))))[0] + '' is not in subnet
+                '' + self.subnet + '': every address of excludeIPs must lie in subnet'''
+              rule: '!has(self.excludeIPs) || !isCIDR(self.subnet) || !self.excludeIPs.exists(r,
+                (isIP((r.contains(''-'') ? r.substring(0, r.indexOf(''-'')) : r))
+                && !cidr(self.subnet).containsIP((r.contains(''-'') ? r.substring(0,
+                r.indexOf(''-'')) : r)) || isIP((r.contains(''-'') ? r.substring(r.indexOf(''-'')
+                + 1) : r)) && !cidr(self.subnet).containsIP((r.contains(''-'') ? r.substring(r.indexOf(''-'')
+                + 1) : r))))'
+            - fieldPath: .gateway
+              message: gateway must be an address in subnet, like 10.6.0.1 for the
+                subnet 10.6.0.0/16
+              rule: '!has(self.gateway) || self.gateway.size() == 0 || !isCIDR(self.subnet)
+                || (isIP(self.gateway) && cidr(self.subnet).containsIP(self.gateway))'
+            - fieldPath: .gateway
+              message: 'gateway is among ips, so that a pod could get the router''s
+                address: take it out of ips or put it into excludeIPs'
+              rule: '!has(self.gateway) || !isIP(self.gateway) || self.gateway.contains('':'')
+                || !has(self.ips) || [[self.gateway.split(''.'')].map(o, int(o[0])
+                * 16777216 + int(o[1]) * 65536 + int(o[2]) * 256 + int(o[3]))[0]].all(g,
+                !self.ips.exists(r, (isIP((r.contains(''-'') ? r.substring(0, r.indexOf(''-''))
+                : r)) && isIP((r.contains(''-'') ? r.substring(r.indexOf(''-'') +
+                1) : r)) && [(r.contains(''-'') ? r.substring(0, r.indexOf(''-''))
+                : r).split(''.'')].map(o, int(o[0]) * 16777216 + int(o[1]) * 65536
+                + int(o[2]) * 256 + int(o[3]))[0] <= g && g <= [(r.contains(''-'')
+                ? r.substring(r.indexOf(''-'') + 1) : r).split(''.'')].map(o, int(o[0])
+                * 16777216 + int(o[1]) * 65536 + int(o[2]) * 256 + int(o[3]))[0]))
+                || (has(self.excludeIPs) && self.excludeIPs.exists(r, (isIP((r.contains(''-'')
+                ? r.substring(0, r.indexOf(''-'')) : r)) && isIP((r.contains(''-'')
+                ? r.substring(r.indexOf(''-'') + 1) : r)) && [(r.contains(''-'') ?
+                r.substring(0, r.indexOf(''-'')) : r).split(''.'')].map(o, int(o[0])
+                * 16777216 + int(o[1]) * 65536 + int(o[2]) * 256 + int(o[3]))[0] <=
+                g && g <= [(r.contains(''-'') ? r.substring(r.indexOf(''-'') + 1)
+                : r).split(''.'')].map(o, int(o[0]) * 16777216 + int(o[1]) * 65536
+                + int(o[2]) * 256 + int(o[3]))[0]))))'
+            - fieldPath: .routes
+              message: the dst of each route must be a network of the IP version of
+                subnet, like 10.7.0.0/16
+              rule: '!has(self.routes) || !isCIDR(self.subnet) || self.routes.all(r,
+                isCIDR(r.dst) && cidr(r.dst).ip().family() == cidr(self.subnet).ip().family())'
+            - fieldPath: .routes
+              message: 'the default route is not written as a route: set gateway'
+              rule: '!has(self.routes) || self.routes.all(r, !has(r.gw) || r.gw.size()
+                == 0 || !isCIDR(r.dst) || cidr(r.dst).prefixLength() > 0)'
+            - fieldPath: .routes
+              message: the gw of each route must be an address in subnet
+              rule: '!has(self.routes) || !isCIDR(self.subnet) || self.routes.all(r,
+                !has(r.gw) || r.gw.size() == 0 || (isIP(r.gw) && cidr(self.subnet).containsIP(r.gw)))'
+            - fieldPath: .routes
+              message: 'two routes have the same dst: keep one'
+              rule: '!has(self.routes) || self.routes.all(r, self.routes.exists_one(q,
+                q.dst == r.dst))'
+            - fieldPath: .namespaceAffinity.matchExpressions
+              message: the operator of each of matchExpressions must be In or NotIn
+                with values, or Exists or DoesNotExist without
+              rule: '!has(self.namespaceAffinity) || !has(self.namespaceAffinity.matchExpressions)
+                || self.namespaceAffinity.matchExpressions.all(e, e.operator in [''In'',
+                ''NotIn''] ? has(e.values) && e.values.size() > 0 : e.operator in
+                [''Exists'', ''DoesNotExist''] && (!has(e.values) || e.values.size()
+                == 0))'
+          status:
+            description: |-
+              Status shows how the addresses are divided. It is computed from the
+              pools, and Holdfast never reads it.
+            properties:
+              allocatedIPCount:
+                description: |-
+                  AllocatedIPCount is the number of addresses that pools have, whether or
+                  not pods use them.
+                format: int64
+                minimum: 0
+                type: integer
+              conditions:
+                description: |-
+                  Conditions are Usable (false if the spec is invalid) and Conflicting (the
+                  SpiderSubnet conflicts with another one, or with a pool).
+                items:
+                  description: Condition contains details for one aspect of the current
+                    state of this API Resource.
+                  properties:
+                    lastTransitionTime:
+                      description: |-
+                        lastTransitionTime is the last time the condition transitioned from one status to another.
+                        This should be when the underlying condition changed.  If that is not known, then using the time when the API field changed is acceptable.
+                      format: date-time
+                      type: string
+                    message:
+                      description: |-
+                        message is a human readable message indicating details about the transition.
+                        This may be an empty string.
+                      maxLength: 32768
+                      type: string
+                    observedGeneration:
+                      description: |-
+                        observedGeneration represents the .metadata.generation that the condition was set based upon.
+                        For instance, if .metadata.generation is currently 12, but the .status.conditions[x].observedGeneration is 9, the condition is out of date
+                        with respect to the current state of the instance.
+                      format: int64
+                      minimum: 0
+                      type: integer
+                    reason:
+                      description: |-
+                        reason contains a programmatic identifier indicating the reason for the condition's last transition.
+                        Producers of specific condition types may define expected values and meanings for this field,
+                        and whether the values are considered a guaranteed API.
+                        The value should be a CamelCase string.
+                        This field may not be empty.
+                      maxLength: 1024
+                      minLength: 1
+                      pattern: ^[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?$
+                      type: string
+                    status:
+                      description: status of the condition, one of True, False, Unknown.
+                      enum:
+                      - "True"
+                      - "False"
+                      - Unknown
+                      type: string
+                    type:
+                      description: type of condition in CamelCase or in foo.example.com/CamelCase.
+                      maxLength: 316
+                      pattern: ^([a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?(([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9])$
+                      type: string
+                  required:
+                  - lastTransitionTime
+                  - message
+                  - reason
+                  - status
+                  - type
+                  type: object
+                type: array
+                x-kubernetes-list-map-keys:
+                - type
+                x-kubernetes-list-type: map
+              controlledIPPools:
+                description: |-
+                  ControlledIPPools has the addresses of each pool, and the application of
+                  an automatic pool, as a string with a JSON object:
+                  {"POOL":{"ips":["10.6.168.101-10.6.168.103"],"application":"apps_v1_Deployment_shop_web"}}.
+                  It is absent if the SpiderSubnet has no pool.
+                type: string
+              totalIPCount:
+                description: |-
+                  TotalIPCount is the number of addresses in ips that are not in excludeIPs,
+                  not counting network and broadcast addresses. Its maximum is
+                  9223372036854775807.
+                format: int64
+                minimum: 0
+                type: integer
+            type: object
+        required:
+        - spec
+        type: object
+        x-kubernetes-validations:
+        - message: 'the name has more than 63 characters: choose a shorter one, because
+            pools have it in a label'
+          rule: self.metadata.name.size() <= 63
+    served: true
+    storage: true
+    subresources:
+      status: {}

@@ -1,0 +1,117 @@
+package application
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/util/validation"
+
+	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+)
+
+const prefix = "ipam.spidernet.io/"
+
+// An automatic pool has these labels. They are Spiderpool's, so each IPAM can adopt the other's pools.
+const (
+	// LabelSubnet names the SpiderSubnet of a pool. Pools that a person wrote have it too.
+	LabelSubnet = prefix + "owner-spider-subnet"
+	// LabelName marks a pool as automatic.
+	LabelName = prefix + "owner-application-name"
+	// LabelUID is missing from a pool that was applied from an export, and still awaits its application.
+	LabelUID = prefix + "owner-application-uid"
+	// LabelReclaim is "true" if the pool is deleted after its application.
+	LabelReclaim = ReclaimAnnotation
+
+	labelGroupVersion = prefix + "owner-application-gv"
+	labelKind         = prefix + "owner-application-kind"
+	labelNamespace    = prefix + "owner-application-namespace"
+	labelInterface    = prefix + "interface"
+	labelIPVersion    = prefix + "ip-version"
+
+	// affinityPrefix begins the keys in spec.podAffinity that describe a pod's owner, and not its labels.
+	affinityPrefix = prefix + "app-"
+)
+
+// PoolKey identifies the automatic pool of an application for one subnet and interface.
+type PoolKey struct {
+	Application ID
+	Use
+}
+
+// IsAutomatic reports whether a pool belongs to one application.
+func IsAutomatic(pool *v2beta1.SpiderIPPool) bool { return pool.Labels[LabelName] != "" }
+
+// KeyOfPool returns the key in the labels of an automatic pool.
+func KeyOfPool(pool *v2beta1.SpiderIPPool) PoolKey {
+	l := pool.Labels
+	return PoolKey{
+		Application: NewID(APIVersionOfPool(pool), l[labelKind], l[labelNamespace], l[LabelName]),
+		Use:         Use{Subnet: l[LabelSubnet], Interface: l[labelInterface], IPVersion: pool.Spec.Family()},
+	}
+}
+
+// APIVersionOfPool returns the API version of the workload that has an automatic pool.
+func APIVersionOfPool(pool *v2beta1.SpiderIPPool) string {
+	return strings.Replace(pool.Labels[labelGroupVersion], "_", "/", 1)
+}
+
+// ComparePoolAge orders pools from the oldest to the youngest, and pools of one second by name.
+func ComparePoolAge(x, y *v2beta1.SpiderIPPool) int {
+	return cmp.Or(x.CreationTimestamp.Compare(y.CreationTimestamp.Time), strings.Compare(x.Name, y.Name))
+}
+
+// PodLabelSelector returns the part of a pool's spec.podAffinity that applies to the labels of a pod, or nil.
+func PodLabelSelector(pool *v2beta1.SpiderIPPool) *metav1.LabelSelector {
+	affinity := pool.Spec.PodAffinity
+	if affinity == nil || !IsAutomatic(pool) {
+		return affinity
+	}
+	rest := &metav1.LabelSelector{MatchExpressions: affinity.MatchExpressions}
+	for key, value := range affinity.MatchLabels {
+		if !strings.HasPrefix(key, affinityPrefix) {
+			rest = metav1.AddLabelToSelector(rest, key, value)
+		}
+	}
+	return rest
+}
+
+// NewPool returns an automatic pool for a workload, without a name, a network and addresses. It also names the
+// workload's namespace in spec.namespaceName, because agents of earlier releases compare spec.podAffinity with the
+// labels of a pod, which any tenant can write.
+func NewPool(w *Workload, use Use) *v2beta1.SpiderIPPool {
+	id := w.ID()
+	_, version := splitAPIVersion(w.APIVersion)
+	return &v2beta1.SpiderIPPool{
+		ObjectMeta: metav1.ObjectMeta{Labels: map[string]string{
+			LabelSubnet: use.Subnet, labelInterface: use.Interface, labelIPVersion: fmt.Sprintf("IPv%d", use.IPVersion),
+			labelGroupVersion: strings.Replace(w.APIVersion, "/", "_", 1), labelKind: id.Kind, labelNamespace: id.Namespace, LabelName: id.Name,
+		}},
+		Spec: v2beta1.IPPoolSpec{
+			IPVersion: &use.IPVersion, NamespaceName: []string{id.Namespace},
+			PodAffinity: &metav1.LabelSelector{MatchLabels: map[string]string{
+				affinityPrefix + "api-group": id.Group, affinityPrefix + "api-version": version,
+				affinityPrefix + "kind": id.Kind, affinityPrefix + "namespace": id.Namespace, affinityPrefix + "name": id.Name,
+			}},
+		},
+	}
+}
+
+// PoolName returns the name of a new automatic pool, such as auto4-web-eth0-9a2b3. The suffix comes from the
+// workload's UID, unless that name is taken. Two controllers therefore choose the same name.
+func PoolName(w *Workload, use Use, isTaken func(name string) bool) string {
+	const suffixLength = 5
+	suffix := string(w.UID)[strings.LastIndexByte(string(w.UID), '-')+1:]
+	head := fmt.Sprintf("auto%d-", use.IPVersion)
+	ifname := strings.ToLower(strings.NewReplacer("_", "-", ".", "-").Replace(use.Interface))
+	room := validation.DNS1123SubdomainMaxLength - len(head) - len(ifname) - len("--") - suffixLength
+	workload := strings.TrimRight(strings.ToLower(w.Name[:min(len(w.Name), room)]), ".")
+	for {
+		name := head + workload + "-" + ifname + "-" + strings.ToLower(suffix[:min(len(suffix), suffixLength)])
+		if suffix != "" && !isTaken(name) {
+			return name
+		}
+		suffix = hash(suffix + use.Subnet)
+	}
+}

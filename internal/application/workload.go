@@ -1,0 +1,166 @@
+package application
+
+import (
+	"cmp"
+	"math"
+	"slices"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/util/intstr"
+)
+
+// Workload is what decides the automatic pools of a workload object. An informer caches this form.
+type Workload struct {
+	metav1.TypeMeta
+	// ObjectMeta has only the name, the namespace, the UID, the resourceVersion and the timestamps.
+	metav1.ObjectMeta
+	Demand
+	// Request is the zero value if the workload asks for no pool, or if Err is set.
+	Request Request
+	// Err says why the annotations of the pod template are invalid.
+	Err error
+}
+
+// Demand says how many pods a workload runs.
+type Demand struct {
+	// Replicas is the number of pods that run at once, and Surge is the number of additional pods in a rolling
+	// update.
+	Replicas, Surge int64
+	// Updating is set while pods of an earlier template remain. Unobserved is set until the workload's own
+	// controller has seen the current spec.
+	Updating, Unobserved bool
+	// Finished is set for a Job that will start no more pods.
+	Finished bool
+}
+
+// ID returns the workload's application.
+func (w *Workload) ID() ID { return NewID(w.APIVersion, w.Kind, w.Namespace, w.Name) }
+
+// Reference returns the reference to the workload for an event.
+func (w *Workload) Reference() corev1.ObjectReference {
+	return corev1.ObjectReference{APIVersion: w.APIVersion, Kind: w.Kind, Namespace: w.Namespace, Name: w.Name, UID: w.UID}
+}
+
+// DeepCopyObject implements [runtime.Object].
+func (w *Workload) DeepCopyObject() runtime.Object {
+	c := *w
+	w.DeepCopyInto(&c.ObjectMeta)
+	c.Request.Uses = slices.Clone(w.Request.Uses)
+	return &c
+}
+
+// NeedsSamePools reports whether two versions of a workload lead to the same pools.
+func (w *Workload) NeedsSamePools(other *Workload) bool {
+	x, y := &w.Request, &other.Request
+	sameRequest := slices.Equal(x.Uses, y.Uses) && x.Size == y.Size && x.Reclaim == y.Reclaim && (w.Err == nil) == (other.Err == nil)
+	return sameRequest && w.UID == other.UID && w.Demand == other.Demand && w.DeletionTimestamp.Equal(other.DeletionTimestamp)
+}
+
+// WantedAddresses returns the size of each of the workload's pools. spare is [Settings.SpareAddresses]. Without
+// a stated size, a pool always has room for a rolling update, so that the update needs no controller.
+func (w *Workload) WantedAddresses(spare int64) int64 {
+	switch size := w.Request.Size; {
+	case size.Fixed:
+		return size.Number
+	case !size.Stated:
+		return w.Replicas + max(spare, w.Surge)
+	case w.Updating:
+		return w.Replicas + max(size.Number, w.Surge)
+	default:
+		return w.Replicas + size.Number
+	}
+}
+
+// Decode returns the workload in an object of the kind. The workload asks for no pool if its pods use the host's
+// network, or belong to the Deployment or CronJob that has created the object.
+func (k Kind) Decode(object *unstructured.Unstructured) *Workload {
+	w := &Workload{
+		TypeMeta: metav1.TypeMeta{APIVersion: k.APIVersion, Kind: k.Kind},
+		ObjectMeta: metav1.ObjectMeta{
+			Name: object.GetName(), Namespace: object.GetNamespace(), UID: object.GetUID(), ResourceVersion: object.GetResourceVersion(),
+			CreationTimestamp: object.GetCreationTimestamp(), DeletionTimestamp: object.GetDeletionTimestamp(),
+		},
+	}
+	f := fields(object.Object)
+	w.Demand = k.demand(f)
+	template := strings.TrimSuffix(k.Annotations, ".metadata.annotations")
+	ofPods := ownerOfPods(k.APIVersion, k.Kind, w.Namespace, w.Name, f.strings(template+".metadata.labels"))
+	if f.value(template+".spec.hostNetwork") != true && ofPods == w.ID() {
+		w.Request, w.Err = ParseRequest(f.strings(k.Annotations))
+	}
+	return w
+}
+
+// demand reads the number of pods from an object. A missing field has Kubernetes' default, as in a manifest.
+func (k Kind) demand(f fields) (d Demand) {
+	d.Replicas = f.number(cmp.Or(k.Replicas, ".spec.replicas"), 1)
+	d.Updating = f.number(".status.replicas", 0) > f.number(".status.updatedReplicas", math.MaxInt32)
+	d.Unobserved = f.number(".status.observedGeneration", math.MaxInt32) < f.number(".metadata.generation", 0)
+	switch k.GroupKind().String() {
+	case "Deployment.apps":
+		if f.value(".spec.strategy.type") != "Recreate" {
+			d.Surge = f.share(".spec.strategy.rollingUpdate.maxSurge", "25%", d.Replicas)
+		}
+		fallthrough
+	case "StatefulSet.apps":
+		d.Updating = f.number(".status.replicas", 0) > f.number(".status.updatedReplicas", 0) // A zero is omitted.
+	case "DaemonSet.apps":
+		d.Replicas = f.number(".status.desiredNumberScheduled", 0)
+		d.Surge = f.share(".spec.updateStrategy.rollingUpdate.maxSurge", "0%", d.Replicas)
+		d.Updating = f.number(".status.currentNumberScheduled", 0) > f.number(".status.updatedNumberScheduled", 0)
+	case "Job.batch":
+		d.Replicas, d.Finished = f.podsOfJob(".spec"), f.hasCondition("Complete") || f.hasCondition("Failed")
+	case "CronJob.batch":
+		active, _ := f.value(".status.active").([]any)
+		d.Replicas = f.podsOfJob(".spec.jobTemplate.spec") * int64(max(len(active), 1))
+	default:
+		d.Surge = f.share(k.MaxSurge, "0%", d.Replicas)
+	}
+	return d
+}
+
+// fields is a decoded JSON object.
+type fields map[string]any
+
+// value returns the value at a path, or nil.
+func (f fields) value(path string) any {
+	value, _, _ := unstructured.NestedFieldNoCopy(f, fieldNames(path)...) // A value of another type counts as missing.
+	return value
+}
+
+func (f fields) strings(path string) map[string]string {
+	values, _, _ := unstructured.NestedStringMap(f, fieldNames(path)...)
+	return values
+}
+
+// number returns the number at a path, limited to the range of a replica count.
+func (f fields) number(path string, missing int64) int64 {
+	if n, ok := f.value(path).(int64); ok {
+		return min(max(n, 0), math.MaxInt32)
+	}
+	return missing
+}
+
+// share returns the number at a path, or the percentage of total that stands there, rounded up.
+func (f fields) share(path, missing string, total int64) int64 {
+	percentage, _ := f.value(path).(string)
+	n, _ := intstr.GetScaledValueFromIntOrPercent(new(intstr.FromString(cmp.Or(percentage, missing))), int(total), true)
+	return f.number(path, min(max(int64(n), 0), total)) // An update replaces at most all pods at once.
+}
+
+// podsOfJob returns how many pods the Job with the spec at a path runs at once.
+func (f fields) podsOfJob(spec string) int64 {
+	return min(f.number(spec+".parallelism", 1), f.number(spec+".completions", math.MaxInt32))
+}
+
+func (f fields) hasCondition(name string) bool {
+	conditions, _ := f.value(".status.conditions").([]any)
+	return slices.ContainsFunc(conditions, func(element any) bool {
+		c, _ := element.(map[string]any)
+		return c["type"] == name && c["status"] == string(metav1.ConditionTrue)
+	})
+}

@@ -1,0 +1,17 @@
+// Package subnetplan decides which addresses of a SpiderSubnet each automatic pool has. [Make] is a pure function
+// from the state of one subnet to the pools that have to be created, changed or deleted. It keeps nothing between
+// two calls and never reads the subnet's status, so a new controller continues where another has stopped.
+//
+// An automatic pool is an ordinary pool, and agents lease its addresses like any others. So no mistake here can
+// give an address to two pods. A plan follows these rules:
+//
+//   - A pool gets only addresses that are in no other pool, and that are neither leased, pinned nor reserved.
+//   - A pool loses no address that is leased or pinned, and is not deleted while it has one. Agents lease no spare
+//     addresses of automatic pools, so every unused address can be dropped soon.
+//   - A pool is left as it is while its application or its namespace is unknown.
+//   - Older applications are served first, and no application loses an address to another.
+//
+// Two races remain, and a later plan repairs each. Two controllers may put the same address into two pools. The
+// address then stays in the pool whose pod has it, or else in the older pool. And an agent with a stale cache may
+// give a pod an address that its pool has just dropped. That address returns to the pool.
+package subnetplan

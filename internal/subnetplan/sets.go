@@ -1,0 +1,137 @@
+package subnetplan
+
+import (
+	"encoding/binary"
+	"math/bits"
+	"net/netip"
+	"slices"
+
+	"go4.org/netipx"
+
+	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+)
+
+// Set is an immutable set of addresses, as ascending ranges that do not touch each other. Unlike the operations
+// of [netipx.IPSet], Within and Without take time in proportion to the receiver. So planning a small pool is cheap
+// however many addresses its subnet uses.
+type Set []netipx.IPRange
+
+// SetOf returns the addresses of an IPSet, which may be nil.
+func SetOf(addrs *netipx.IPSet) Set {
+	if addrs == nil {
+		return nil
+	}
+	return addrs.Ranges()
+}
+
+// Union returns the addresses that are in any of the lists of ranges. The ranges may overlap.
+func Union(lists ...[]netipx.IPRange) Set { return toIPSet(slices.Concat(lists...)).Ranges() }
+
+func toIPSet(ranges []netipx.IPRange) *netipx.IPSet {
+	var b netipx.IPSetBuilder
+	for _, r := range ranges {
+		b.AddRange(r)
+	}
+	set, _ := b.IPSet() // The ranges are valid.
+	return set
+}
+
+// IPSet converts the set.
+func (s Set) IPSet() *netipx.IPSet { return toIPSet(s) }
+
+// Count returns the number of addresses, or MaxInt64 if there are more.
+func (s Set) Count() int64 { return v2beta1.Count(s.IPSet()) }
+
+// Within returns the addresses that are in other too.
+func (s Set) Within(other Set) (both Set) {
+	for _, r := range s {
+		i, _ := slices.BinarySearchFunc(other, r.From(), func(o netipx.IPRange, from netip.Addr) int { return o.To().Compare(from) })
+		for ; i < len(other) && !r.To().Less(other[i].From()); i++ {
+			both = append(both, netipx.IPRangeFrom(later(r.From(), other[i].From()), earlier(r.To(), other[i].To())))
+		}
+	}
+	return both
+}
+
+// Without returns the addresses that are not in other.
+func (s Set) Without(other Set) Set {
+	both := s.Within(other)
+	if len(both) == 0 {
+		return s
+	}
+	var b netipx.IPSetBuilder
+	b.AddSet(s.IPSet())
+	b.RemoveSet(both.IPSet())
+	rest, _ := b.IPSet() // The ranges are valid.
+	return rest.Ranges()
+}
+
+// lowest returns the n lowest addresses, or all if there are fewer.
+func (s Set) lowest(n int64) (part Set) {
+	for _, r := range s {
+		if n <= 0 {
+			break
+		}
+		size := sizeOf(r)
+		if size > n {
+			r = netipx.IPRangeFrom(r.From(), advance(r.From(), n-1))
+		}
+		part, n = append(part, r), n-size
+	}
+	return part
+}
+
+// choose returns n free addresses for a pool, or all if there are fewer. It keeps the pool in as few ranges as it
+// can, because each range is a rule in a firewall. The pool's last range is extended if the addresses after it are
+// free. The rest comes from the lowest range that is large enough, or else from the lowest addresses.
+func (s Set) choose(n int64, pool Set) Set {
+	var extension Set
+	if len(pool) > 0 {
+		next := pool[len(pool)-1].To().Next()
+		if i, ok := slices.BinarySearchFunc(s, next, func(r netipx.IPRange, a netip.Addr) int { return r.From().Compare(a) }); ok {
+			extension = s[i : i+1].lowest(n)
+			s, n = s.Without(extension), n-extension.Count()
+		}
+	}
+	if i := slices.IndexFunc(s, func(r netipx.IPRange) bool { return sizeOf(r) >= n }); i >= 0 {
+		s = s[i : i+1]
+	}
+	return Union(extension, s.lowest(n))
+}
+
+// sizeOf returns the number of addresses in a range, or 2^62 if there are more.
+func sizeOf(r netipx.IPRange) int64 {
+	const limit = 1 << 62
+	from, to := r.From().As16(), r.To().As16()
+	low, borrow := bits.Sub64(binary.BigEndian.Uint64(to[8:]), binary.BigEndian.Uint64(from[8:]), 0)
+	if high, _ := bits.Sub64(binary.BigEndian.Uint64(to[:8]), binary.BigEndian.Uint64(from[:8]), borrow); high != 0 || low >= limit {
+		return limit
+	}
+	return int64(low) + 1
+}
+
+// advance returns the address n places after addr.
+func advance(addr netip.Addr, n int64) netip.Addr {
+	b := addr.As16()
+	low, carry := bits.Add64(binary.BigEndian.Uint64(b[8:]), uint64(n), 0)
+	binary.BigEndian.PutUint64(b[8:], low)
+	binary.BigEndian.PutUint64(b[:8], binary.BigEndian.Uint64(b[:8])+carry)
+	if addr.Is4() {
+		return netip.AddrFrom16(b).Unmap()
+	}
+	return netip.AddrFrom16(b)
+}
+
+func earlier(x, y netip.Addr) netip.Addr {
+	if y.Less(x) {
+		return y
+	}
+	return x
+}
+
+func later(x, y netip.Addr) netip.Addr {
+	if x.Less(y) {
+		return y
+	}
+	return x
+}
