@@ -23,7 +23,7 @@ type PoolAddressCounts struct {
 
 // Cluster is the [prometheus.Collector] for the leader's metrics. Only the leader exports pool metrics, so a
 // sum over all instances is correct. A scrape reads stored counts, so its cost depends only on the number of
-// pools.
+// pools and subnets.
 type Cluster struct {
 	// leasedAsAssigned makes all leased addresses count as assigned. It is set if only the pods of
 	// StatefulSets have a SpiderEndpoint, because then no API object shows which leased addresses a pod has.
@@ -34,6 +34,7 @@ type Cluster struct {
 	mu          sync.Mutex
 	isLeader    bool
 	usageByPool map[string]PoolAddressCounts
+	subnets     subnetMetrics
 }
 
 // leaseChangesOpts returns the options of holdfast_lease_changes_total for one kind of change.
@@ -67,13 +68,14 @@ func NewCluster(leasedAsAssigned bool) *Cluster {
 		fencedAddresses:   prometheus.NewCounter(leaseChangesOpts("fence")),
 		unwantedAddresses: prometheus.NewCounter(releasedAddressesOpts("unwanted")),
 		usageByPool:       map[string]PoolAddressCounts{},
+		subnets:           newSubnetMetrics(),
 	}
 }
 
 // StartLeading records that this controller has become the leader.
 func (m *Cluster) StartLeading() { m.resetForLeadershipChange(true) }
 
-// StopLeading records that this controller is no longer the leader, and drops the metrics of all pools.
+// StopLeading records that this controller is no longer the leader, and drops the metrics of all pools and subnets.
 func (m *Cluster) StopLeading() { m.resetForLeadershipChange(false) }
 
 func (m *Cluster) resetForLeadershipChange(elected bool) {
@@ -81,6 +83,7 @@ func (m *Cluster) resetForLeadershipChange(elected bool) {
 	defer m.mu.Unlock()
 	m.isLeader = elected
 	clear(m.usageByPool)
+	m.subnets.reset()
 }
 
 // CountAddressesOfLostNodes counts addresses whose lease ended because their node is gone.
@@ -110,6 +113,7 @@ func (m *Cluster) ForgetPool(pool string) {
 func (m *Cluster) Describe(to chan<- *prometheus.Desc) {
 	to <- m.elected
 	to <- m.pools
+	m.subnets.describe(to)
 	m.fencedAddresses.Describe(to)
 	m.unwantedAddresses.Describe(to)
 }
@@ -125,6 +129,7 @@ func (m *Cluster) Collect(to chan<- prometheus.Metric) {
 	to <- prometheus.MustNewConstMetric(m.elected, prometheus.GaugeValue, elected)
 	m.fencedAddresses.Collect(to)
 	m.unwantedAddresses.Collect(to)
+	m.subnets.collect(to)
 	for name, p := range m.usageByPool {
 		if m.leasedAsAssigned {
 			p.Assigned, p.Held = p.Assigned+p.Held, 0
