@@ -49,12 +49,15 @@ func PinAwaited(b *lease.Block, want lease.Pin) (changed bool) {
 }
 
 // addAwaitedAddresses adds to found the pool's addresses that endpoints request for their first pods. A request
-// counts only in a pool that is open to its namespace. It outranks a tenant-written annotation, and no other evidence.
+// counts only in a pool that is open to its namespace. It outranks no evidence but a tenant-written annotation
+// of its own pod, or of a pod that does not run. Any other annotation may be the only sign of an address in use.
 func (s *AddressUsageSnapshot) addAwaitedAddresses(ctx context.Context, found map[netip.Addr]holder.Evidence, pool *netipx.IPSet,
 	isOpen namespaceMayUseFunc) error {
 	for _, want := range s.awaited {
 		other, taken := found[want.Addr]
-		outranked := taken && !other.Unverified
+		isOfOtherRunningPod := other.InStatus && other.Holder.Key() != want.Holder().Key()
+		isVerified := taken && !other.Unverified
+		outranked := isVerified || isOfOtherRunningPod
 		if outranked || !pool.Contains(want.Addr) {
 			continue
 		}

@@ -73,6 +73,8 @@ func TestSurveyFindsTheHolderOfEachAddress(t *testing.T) {
 	pending.Spec.NodeName, pending.Status = "", corev1.PodStatus{Phase: corev1.PodPending}
 	ofOperator := endpoint("pg-1", "Cluster", "10.0.0.1")
 	ofOperator.Sticky, ofOperator.EndsWith = true, lease.Reference{APIVersion: "postgresql.cnpg.io/v1", Kind: "Cluster", Name: "pg", UID: "u"}
+	exported := endpoint("db-0", "StatefulSet", "10.0.0.1")
+	exported.PodUID, exported.Node = "", ""
 	for _, c := range []struct {
 		claim     string
 		pods      []*corev1.Pod
@@ -110,6 +112,8 @@ func TestSurveyFindsTheHolderOfEachAddress(t *testing.T) {
 		{claim: "neither of two pods can ask for an address that both annotations name",
 			pods: []*corev1.Pod{withNetworks(running("a", "10.1.0.1"), "n", "net1=10.0.0.1"), withNetworks(running("b", "10.1.0.2"), "n", "net1=10.0.0.1")},
 			want: []string{"10.0.0.1 Pod a pods:several"}},
+		{claim: "an export takes no address from a running pod, even if only an annotation shows it",
+			pods: []*corev1.Pod{withNetworks(running("old", "10.1.0.1"), "n", "net1=10.0.0.1")}, endpoints: []lease.Endpoint{exported}, want: []string{"10.0.0.1 Pod old net1"}},
 		{claim: "addresses outside of the pool are not in it", pods: []*corev1.Pod{running("web", "10.1.0.1")}},
 	} {
 		var pods []holder.Pod
