@@ -43,6 +43,20 @@ type PoolKey struct {
 // IsAutomatic reports whether a pool belongs to one application.
 func IsAutomatic(pool *v2beta1.SpiderIPPool) bool { return pool.Labels[LabelName] != "" }
 
+// PoolIndex is the name of the informer index that [IndexPool] defines.
+const PoolIndex = "application"
+
+// IndexPool indexes an automatic pool by the [ID.IndexKey] of its application.
+func IndexPool(pool *v2beta1.SpiderIPPool) ([]string, error) {
+	if !IsAutomatic(pool) {
+		return nil, nil
+	}
+	return []string{KeyOfPool(pool).Application.IndexKey()}, nil
+}
+
+// IndexKey returns the ID as one string.
+func (id ID) IndexKey() string { return id.Group + "/" + id.Kind + "/" + id.Namespace + "/" + id.Name }
+
 // KeyOfPool returns the key in the labels of an automatic pool.
 func KeyOfPool(pool *v2beta1.SpiderIPPool) PoolKey {
 	l := pool.Labels

@@ -149,7 +149,7 @@ func (f fields) number(path string, missing int64) int64 {
 func (f fields) share(path, missing string, total int64) int64 {
 	percentage, _ := f.value(path).(string)
 	n, _ := intstr.GetScaledValueFromIntOrPercent(new(intstr.FromString(cmp.Or(percentage, missing))), int(total), true)
-	return f.number(path, min(max(int64(n), 0), total)) // An update replaces at most all pods at once.
+	return min(f.number(path, max(int64(n), 0)), total) // An update replaces at most all pods at once.
 }
 
 // podsOfJob returns how many pods the Job with the spec at a path runs at once.

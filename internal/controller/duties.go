@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	"github.com/holdfast-ipam/holdfast/internal/controller/admission"
+	"github.com/holdfast-ipam/holdfast/internal/controller/autopools"
 	"github.com/holdfast-ipam/holdfast/internal/controller/clustercidr"
 	"github.com/holdfast-ipam/holdfast/internal/controller/dns"
 	"github.com/holdfast-ipam/holdfast/internal/controller/fence"
@@ -59,6 +60,14 @@ func (c *Controller) runReconcilers(ctx context.Context) {
 		"policies":   func(log *slog.Logger) { netpolicy.Run(ctx, c.Kube, c.networkPolicySettings(), caches, log) },
 		"coordinators": func(log *slog.Logger) {
 			clustercidr.Run(ctx, c.Cluster, conf.CiliumConfigMap, c.cidrRefreshInterval, log)
+		},
+		"autopools": func(log *slog.Logger) {
+			if conf.Subnets.MakesPools() {
+				autopools.Run(ctx, autopools.Config{
+					Cluster: c.Cluster, Dynamic: c.Dynamic, Caches: caches, Surveyor: surveyor, Metrics: c.metrics,
+					Settings: conf.Subnets, NoIPv4: !conf.EnableIPv4, NoIPv6: !conf.EnableIPv6,
+				}, log)
+			}
 		},
 		"dns": func(log *slog.Logger) {
 			if c.options.EndpointSlices {

@@ -49,6 +49,13 @@ type Plan struct {
 	RecheckAt time.Time
 }
 
+// RecheckNoLaterThan moves RecheckAt to t, unless it is earlier.
+func (p *Plan) RecheckNoLaterThan(t time.Time) {
+	if p.RecheckAt.IsZero() || t.Before(p.RecheckAt) {
+		p.RecheckAt = t
+	}
+}
+
 // Change is one write of a pool. Was is nil for a new pool, and Is is nil for a deletion.
 type Change struct {
 	Was, Is *v2beta1.SpiderIPPool
@@ -148,7 +155,9 @@ func (p *planner) readPools() {
 	for _, stored := range p.Pools {
 		p.names[stored.Name] = true
 		isOurs := application.IsAutomatic(stored) && stored.Labels[application.LabelSubnet] == p.Name
-		if network, err := stored.Spec.Prefix(); !isOurs && (err != nil || len(Set{netipx.RangeOfPrefix(network)}.Within(p.addrs)) == 0) {
+		network, err := stored.Spec.Prefix()
+		isNear := err == nil && len(Set{netipx.RangeOfPrefix(network)}.Within(p.addrs)) > 0
+		if !isOurs && !isNear {
 			continue
 		}
 		addrs, err := stored.Spec.Addresses()

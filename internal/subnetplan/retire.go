@@ -73,8 +73,6 @@ func (p *planner) isGoneForGood(pool *pool, deletedAt time.Time) bool {
 	if created.Before(deletedAt.Add(writeLatency)) || !p.Now.Before(due) {
 		return true
 	}
-	if p.RecheckAt.IsZero() || due.Before(p.RecheckAt) {
-		p.RecheckAt = due
-	}
+	p.RecheckNoLaterThan(due)
 	return false
 }

@@ -106,7 +106,8 @@ func gatewayOf(subnet *v2beta1.SpiderSubnet) (netip.Addr, bool) {
 // Addresses that no new pod can get do not count, and are dropped once they are unused.
 func (p *planner) resize(pool *pool) {
 	w := pool.workload
-	useless := Union(pool.has.Without(p.addrs), pool.has.Within(p.Usage.unusable))
+	ofOthers := pool.has.Within(p.Usage.assigned).Without(p.Usage.assignedFrom[pool.next.Name])
+	useless := Union(pool.has.Without(p.addrs), pool.has.Within(p.Usage.unusable), ofOthers)
 	p.setAddresses(pool, pool.has.Without(useless.Without(p.Usage.Taken)))
 	usable := pool.has.Without(useless)
 	if !w.Request.Size.Fixed {

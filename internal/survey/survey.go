@@ -47,6 +47,8 @@ type Surveyor struct {
 	nextSurveyTime time.Time
 	// results holds the result for each surveyed pool, by pool name.
 	results map[string]surveyedPoolSummary
+	// expected holds spec.ips of the automatic pools that need no survey of their own, by pool name.
+	expected map[string]v2beta1.Ranges
 }
 
 // surveyedPoolSummary records which generation of a pool was searched for addresses in use, and summarizes
@@ -60,7 +62,7 @@ type surveyedPoolSummary struct {
 // New returns a Surveyor for the controller. rules decides which pod names and virtual machines keep their
 // addresses when a pod ends.
 func New(c *cluster.Client, rules identity.AddressKeepingRules) *Surveyor {
-	return &Surveyor{cluster: c, rules: rules, semaphore: make(chan struct{}, 1), results: map[string]surveyedPoolSummary{}}
+	return &Surveyor{cluster: c, rules: rules, semaphore: make(chan struct{}, 1), results: map[string]surveyedPoolSummary{}, expected: map[string]v2beta1.Ranges{}}
 }
 
 // NewOnNode returns a Surveyor for a node's agent. An agent may not pin addresses that other nodes lease, so
@@ -121,6 +123,7 @@ func (s *Surveyor) ForgetPool(pool string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.results, pool)
+	delete(s.expected, pool)
 }
 
 // SurveyPool finds the pool's addresses that pods already use, and pins them. seen is when the caller first
@@ -129,6 +132,12 @@ func (s *Surveyor) SurveyPool(ctx context.Context, pool *v2beta1.SpiderIPPool, s
 	addrs, err := pool.Spec.Addresses()
 	if err != nil {
 		return fmt.Errorf("pool %s: %w", pool.Name, err)
+	}
+	if s.isExpected(pool) {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.results[pool.Name] = surveyedPoolSummary{uid: pool.UID, generation: pool.Generation, summary: describeHolders(nil)}
+		return nil
 	}
 	survey, err := s.surveyNewerThan(ctx, seen)
 	if err != nil {

@@ -15,6 +15,7 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/crds/holdfast/v1alpha1"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/application"
 	"github.com/holdfast-ipam/holdfast/internal/holder"
 	"github.com/holdfast-ipam/holdfast/internal/identity"
 	"github.com/holdfast-ipam/holdfast/internal/kube"
@@ -38,6 +39,9 @@ const (
 	IndexBlocksByNodeUID = "lessee"
 	// IndexEndpointsByPool indexes SpiderEndpoints by the pools that their addresses came from.
 	IndexEndpointsByPool = "pool"
+	// IndexAutomaticPoolsBySubnet indexes automatic pools by their SpiderSubnet. Pools also have the index
+	// [application.PoolIndex].
+	IndexAutomaticPoolsBySubnet = "subnet"
 )
 
 // Caches holds the informers that several reconcilers share. They run only in the leader: no other process
@@ -67,8 +71,10 @@ func NewCaches(ctx context.Context, c *cluster.Client, interval time.Duration) *
 			}}),
 		StatefulSets: watch.New(c.Kube().StatefulSets(metav1.NamespaceAll), &appsv1.StatefulSet{},
 			watch.Options[*appsv1.StatefulSet]{Resync: interval}),
-		Nodes:       NewCache(c.Kube().Nodes(), &corev1.Node{}, nil),
-		Pools:       NewCache(c.Kinds().IPPools(), &v2beta1.SpiderIPPool{}, nil),
+		Nodes: NewCache(c.Kube().Nodes(), &corev1.Node{}, nil),
+		Pools: NewCache(c.Kinds().IPPools(), &v2beta1.SpiderIPPool{}, cache.TypedIndexers[*v2beta1.SpiderIPPool]{
+			application.PoolIndex: application.IndexPool, IndexAutomaticPoolsBySubnet: subnetOfAutomaticPool,
+		}),
 		ReservedIPs: NewCache(c.Kinds().ReservedIPs(), &v2beta1.SpiderReservedIP{}, nil),
 		Subnets:     NewCache(c.Kinds().Subnets(), &v2beta1.SpiderSubnet{}, nil),
 		Events:      kube.NewEventRecorder(ctx, c.Kube(), ""),
@@ -101,6 +107,13 @@ func NewBlockCache[L runtime.Object](client watch.Client[L], interval time.Durat
 			IndexBlocksByPod:         pinnedPods,
 			IndexBlocksByNodeUID:     leasingNodeUIDs,
 		}})
+}
+
+func subnetOfAutomaticPool(pool *v2beta1.SpiderIPPool) ([]string, error) {
+	if !application.IsAutomatic(pool) {
+		return nil, nil
+	}
+	return []string{pool.Labels[application.LabelSubnet]}, nil
 }
 
 // pinnedPods returns namespace/name of each pod that has a pinned address in the IPBlock.

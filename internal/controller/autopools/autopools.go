@@ -1,0 +1,203 @@
+// Package autopools gives each application that names a SpiderSubnet a pool of its own, and keeps the pool's size
+// in step with the application. Package subnetplan decides what each pool has. This package collects the inputs
+// of that plan (this file, workloads.go and foreign.go), decides when to plan (changes.go), writes the pools
+// (sync.go), and reports on the workloads (events.go).
+//
+// One subnet is reconciled at a time, with all its pools. Workloads are watched only while the cluster has a
+// SpiderSubnet or an automatic pool.
+package autopools
+
+import (
+	"context"
+	"log/slog"
+	"net/netip"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"k8s.io/client-go/dynamic"
+
+	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/application"
+	"github.com/holdfast-ipam/holdfast/internal/controller/reconcile"
+	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
+	"github.com/holdfast-ipam/holdfast/internal/kube/ipblock"
+	"github.com/holdfast-ipam/holdfast/internal/kube/watch"
+	"github.com/holdfast-ipam/holdfast/internal/metrics"
+	"github.com/holdfast-ipam/holdfast/internal/subnetplan"
+	"github.com/holdfast-ipam/holdfast/internal/survey"
+	"github.com/holdfast-ipam/holdfast/lease"
+)
+
+const (
+	// concurrentSubnets is how many subnets are reconciled at once, and concurrentWrites is how many pools of each
+	// are written at once. The webhook answers eight requests at a time.
+	concurrentSubnets = 2
+	concurrentWrites  = 4
+)
+
+// Config holds what [Run] needs.
+type Config struct {
+	Cluster  *cluster.Client
+	Dynamic  dynamic.Interface
+	Caches   *reconcile.Caches
+	Surveyor *survey.Surveyor
+	Metrics  *metrics.Cluster
+	Settings application.Settings
+	// NoIPv4 and NoIPv6 are set if the IP version is switched off in the cluster.
+	NoIPv4, NoIPv6 bool
+}
+
+// reconciler maintains the automatic pools. The keys of its queue are the names of subnets, which need not exist.
+type reconciler struct {
+	Config
+	log     *slog.Logger
+	syncer  Syncer
+	queue   reconcile.Queue[string]
+	lasting *reconcile.LastingEvents
+	// workloads is nil while workloads are not watched. wake signals that this may have to change.
+	workloads atomic.Pointer[workloads]
+	wake      chan struct{}
+
+	mu sync.Mutex
+	// networks holds the networks of each subnet that has automatic pools or applications.
+	networks map[string][]netip.Prefix
+	// deletedAt holds when each subnet was deleted, until its last pool is gone.
+	deletedAt map[string]time.Time
+}
+
+// Run maintains the automatic pools until ctx ends.
+func Run(ctx context.Context, c Config, log *slog.Logger) {
+	caches := c.Caches
+	r := &reconciler{
+		Config: c, log: log, queue: reconcile.NewQueue[string]("autopools"), lasting: reconcile.NewLastingEvents(caches.Events),
+		syncer: Syncer{Cluster: c.Cluster, Surveyor: c.Surveyor, Settings: c.Settings, ConcurrentWrites: concurrentWrites},
+		wake:   make(chan struct{}, 1), networks: map[string][]netip.Prefix{}, deletedAt: map[string]time.Time{},
+	}
+	defer r.queue.ShutDown()
+	if !watch.WaitForCacheSync(ctx, caches.Subnets, caches.Pools, caches.ReservedIPs, caches.Blocks, caches.Endpoints, caches.Nodes) {
+		return
+	}
+	if err := r.addEventHandlers(); err != nil {
+		log.Error("cannot begin", "err", err)
+		return
+	}
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	wg.Go(func() { r.queue.RunWorkers(ctx, concurrentSubnets, log, r.reconcile) })
+	for r.awaitNeed(ctx, true) {
+		r.watchWorkloads(ctx)
+	}
+}
+
+// awaitNeed waits until the need to watch workloads equals needed. It returns false if ctx ends first.
+func (r *reconciler) awaitNeed(ctx context.Context, needed bool) bool {
+	for ctx.Err() == nil {
+		if hasSubnets := len(r.knownSubnets()) > 0; hasSubnets == needed {
+			return true
+		}
+		select {
+		case <-r.wake:
+		case <-ctx.Done():
+		}
+	}
+	return false
+}
+
+// knownSubnets returns the names of the subnets that exist or have an automatic pool. A name may appear twice.
+func (r *reconciler) knownSubnets() []string {
+	return slices.Concat(r.Caches.Subnets.GetStore().ListKeys(), r.Caches.Pools.GetIndexer().ListIndexFuncValues(reconcile.IndexAutomaticPoolsBySubnet))
+}
+
+// watchWorkloads watches workloads until ctx ends, or until the last subnet and its pools are gone.
+func (r *reconciler) watchWorkloads(ctx context.Context) {
+	w := newWorkloads(&r.Config)
+	if err := r.addWorkloadHandlers(w); err != nil {
+		r.log.Error("cannot watch workloads", "err", err)
+	}
+	r.workloads.Store(w)
+	defer r.workloads.Store(nil)
+	watching, stop := context.WithCancel(ctx)
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	defer stop()
+	wg.Go(func() { w.run(watching, func() { r.enqueue(demandDelay, r.knownSubnets()...) }) })
+	r.awaitNeed(ctx, false)
+}
+
+// reconcile brings the automatic pools of one subnet up to date.
+func (r *reconciler) reconcile(ctx context.Context, name string) (again bool, err error) {
+	state, ok := r.cachedState(name)
+	if !ok {
+		r.report(name, &Result{})
+		return false, nil
+	}
+	result, err := r.syncer.Sync(ctx, state)
+	if err == nil || len(result.Changes) > 0 {
+		r.report(name, &result)
+	}
+	if !result.RecheckAt.IsZero() {
+		r.queue.AddAfter(name, time.Until(result.RecheckAt))
+	}
+	return false, err
+}
+
+// cachedState returns the state of a subnet. The result is false if the subnet has neither applications nor
+// automatic pools, or if workloads are not watched.
+func (r *reconciler) cachedState(name string) (subnetplan.State, bool) {
+	caches, w := r.Caches, r.workloads.Load()
+	s := subnetplan.State{Name: name, SpareAddresses: r.Settings.SpareAddresses, NoIPv4: r.NoIPv4, NoIPv6: r.NoIPv6, Now: time.Now()}
+	s.Subnet, _ = caches.Subnets.Get(name)
+	var networks []netip.Prefix
+	var records subnetplan.Records
+	for _, pool := range caches.Pools.By(reconcile.IndexAutomaticPoolsBySubnet, name) {
+		networks = appendNetwork(networks, &pool.Spec)
+		records.Endpoints = append(records.Endpoints, caches.Endpoints.By(reconcile.IndexEndpointsByPool, pool.Name)...)
+	}
+	if w != nil {
+		w.forgetDeleted(s.Now)
+		s.Workloads, s.FindWorkload, s.NamespaceLabels = w.naming(name), w.find, w.namespaceLabels
+	}
+	isUsed := len(networks)+len(s.Workloads) > 0
+	if s.Subnet != nil && isUsed {
+		networks = appendNetwork(networks, s.Subnet.Spec.AsPool())
+	}
+	s.DeletedAt = r.trackNetworks(name, networks)
+	if w == nil || !isUsed {
+		return s, false
+	}
+	records.Blocks = slices.DeleteFunc(caches.Blocks.All(), func(b *ipblock.Object) bool { return !slices.ContainsFunc(networks, prefixOf(b).Overlaps) })
+	records.Reserved, records.Nodes = caches.ReservedIPs.All(), caches.Nodes.All()
+	s.Pools, s.Usage = caches.Pools.All(), records.Usage()
+	return s, true
+}
+
+// trackNetworks records in which networks a change of a block concerns the subnet. It returns when the subnet was
+// deleted, or zero.
+func (r *reconciler) trackNetworks(subnet string, networks []netip.Prefix) (deletedAt time.Time) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.networks[subnet] = networks; len(networks) == 0 {
+		delete(r.networks, subnet)
+		delete(r.deletedAt, subnet)
+	}
+	return r.deletedAt[subnet]
+}
+
+// appendNetwork appends the network of a spec, unless it is invalid or already listed.
+func appendNetwork(networks []netip.Prefix, spec *v2beta1.IPPoolSpec) []netip.Prefix {
+	if network, err := spec.Prefix(); err == nil && !slices.Contains(networks, network) {
+		return append(networks, network)
+	}
+	return networks
+}
+
+// prefixOf returns the addresses of a block, even if its spec is invalid.
+func prefixOf(b *ipblock.Object) netip.Prefix {
+	if b.Err == nil {
+		return b.Block.Prefix()
+	}
+	prefix, _ := lease.ParseName(b.Name) // The zero Prefix overlaps nothing.
+	return prefix
+}

@@ -1,0 +1,245 @@
+package autopools
+
+import (
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"testing"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/client-go/dynamic"
+
+	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/application"
+	"github.com/holdfast-ipam/holdfast/internal/kube/apitest"
+	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
+	"github.com/holdfast-ipam/holdfast/internal/subnetplan"
+)
+
+// The subtests share an API server and the chart's rights. Each starts its own controllers. The first two need a
+// cluster without other subnets.
+func TestAutomaticPools(t *testing.T) {
+	config := cluster.NewRESTConfig(shared.Config(t), "test")
+	apitest.Grant(t, config, "")
+	apitest.InstallKind(t, config, []byte(cloneSets))
+	api := apitest.Must[*cluster.Client](t)(cluster.New(config, nil))
+	for i, test := range []struct {
+		name string
+		run  func(*site)
+	}{
+		{"WorkloadsAreWatchedOnlyWhileThereIsASubnet", watchedOnlyWithSubnet},
+		{"ThirtyApplicationsFillASubnetAfterOneSurvey", thirtyApplications},
+		{"EveryKindOfWorkloadGetsAPoolThatFollowsIt", everyKind},
+		{"PoolKeepsAPinnedAddressAndOutlivesItsApplicationForIt", pinnedAddress},
+		{"KeptPoolServesTheNextWorkloadOfItsKindAndName", keptPool},
+		{"WorkloadIsToldWhyItLacksAddresses", toldWhy},
+		{"AddressOfAnotherIPAMGoesIntoNoPool", foreignAddress},
+		{"TwoControllersEndWithPoolsThatDoNotOverlap", twoControllers},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			s := &site{T: t, Client: api, config: config, dynamic: dynamic.NewForConfigOrDie(config), name: fmt.Sprint("site-", i), network: fmt.Sprintf("10.6.%d.", i)}
+			_, err := api.Kube().Namespaces().Create(t.Context(), &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: s.name}}, metav1.CreateOptions{})
+			s.must(err)
+			test.run(s)
+		})
+	}
+}
+
+func watchedOnlyWithSubnet(s *site) {
+	isForDeployments := func(_, path string) bool { return strings.HasSuffix(path, "/deployments") }
+	s.apply("Deployment", "web", "replicas: 1")
+	sent, _ := s.startController()
+	// The status of a pool shows that the controller has read its caches.
+	_, err := s.Kinds().IPPools().Create(s.Context(), &v2beta1.SpiderIPPool{
+		ObjectMeta: metav1.ObjectMeta{Name: "written"}, Spec: v2beta1.IPPoolSpec{Subnet: "10.7.0.0/24"},
+	}, metav1.CreateOptions{})
+	s.must(err)
+	apitest.Eventually(s, func() string {
+		return map[bool]string{true: "the pool has no status"}[sent.count(false, func(_, path string) bool { return strings.HasSuffix(path, "/written/status") }) == 0]
+	})
+	if n := sent.count(false, isForDeployments); n > 0 {
+		s.Errorf("without a subnet there are %d requests for Deployments", n)
+	}
+	s.createSubnet(9)
+	s.awaitRanges("Deployment/web=1-2")
+	if sent.count(true, isForDeployments) == 0 {
+		s.Error("Deployments are not watched")
+	}
+	s.must(s.Kinds().Subnets().Delete(s.Context(), s.name, metav1.DeleteOptions{}))
+	s.awaitEvent("web", subnetplan.ReasonSubnetUnusable, "does not exist")
+	s.awaitRanges("Deployment/web=1-2")
+	s.delete("Deployment", "web")
+	s.awaitRanges()
+	apitest.Eventually(s, func() string {
+		return map[bool]string{true: "Deployments are still watched"}[sent.count(true, isForDeployments) > 0]
+	})
+}
+
+func thirtyApplications(s *site) {
+	const applications = 30
+	s.createSubnet(5 * applications)
+	sent, _ := s.startController()
+	awaitAll := func(size int) {
+		s.await(func(pool *v2beta1.SpiderIPPool) string {
+			c := meta.FindStatusCondition(pool.Status.Conditions, v2beta1.ConditionSurveyed)
+			return fmt.Sprint(sizeOf(pool), " ", c != nil && c.Status == metav1.ConditionTrue && c.ObservedGeneration == pool.Generation)
+		}, slices.Repeat([]string{fmt.Sprintf("Deployment=%d true", size)}, applications)...)
+	}
+	for _, size := range []int{3, 5} {
+		for i := range applications {
+			s.apply("Deployment", fmt.Sprint("app-", i), "replicas: 2", fmt.Sprintf("ippool-ip-number: '%d'", size))
+		}
+		awaitAll(size)
+	}
+	s.awaitNoOverlap()
+	if n := sent.count(false, func(_, path string) bool { return path == "/api/v1/pods" }); n != 1 {
+		s.Errorf("the cluster's pods were listed %d times, want once", n)
+	}
+	if n := sent.count(false, func(method, path string) bool {
+		return method == http.MethodPost && strings.HasSuffix(path, "/spiderippools")
+	}); n != applications {
+		s.Errorf("there were %d requests to create a pool", n)
+	}
+	for i := range applications {
+		s.delete("Deployment", fmt.Sprint("app-", i))
+	}
+	s.awaitRanges()
+}
+
+func (s *site) awaitNoOverlap() {
+	s.Helper()
+	apitest.Eventually(s, func() string {
+		var seen subnetplan.Set
+		for _, pool := range s.pools() {
+			addrs, _ := pool.Spec.Addresses()
+			if twice := subnetplan.SetOf(addrs).Within(seen); len(twice) > 0 {
+				return fmt.Sprintf("%v are in two pools", twice)
+			}
+			seen = subnetplan.Union(seen, subnetplan.SetOf(addrs))
+		}
+		return ""
+	})
+}
+
+func everyKind(s *site) {
+	s.createSubnet(100)
+	s.startController()
+	scalable := []string{"Deployment", "StatefulSet", "ReplicaSet", "ReplicationController", "CloneSet"}
+	s.apply("DaemonSet", "web", "")
+	daemonSets, _ := s.workloads("DaemonSet")
+	for _, n := range []int{1, 3, 2} {
+		var want []string
+		for _, kind := range slices.Concat(scalable, []string{"Job", "CronJob", "DaemonSet"}) {
+			want = append(want, fmt.Sprint(kind, "=", n+1))
+		}
+		for _, kind := range scalable {
+			s.apply(kind, "web", fmt.Sprint("replicas: ", n))
+		}
+		s.apply("Job", "web", fmt.Sprint("parallelism: ", n))
+		s.apply("CronJob", "web", fmt.Sprint("parallelism: ", n))
+		_, err := daemonSets.Patch(s.Context(), "web", "application/merge-patch+json", fmt.Appendf(nil, `{"status": {"desiredNumberScheduled": %d}}`, n), metav1.PatchOptions{}, "status")
+		s.must(err)
+		s.await(sizeOf, want...)
+	}
+	if pool := s.pools()[0]; pool.Spec.Gateway != s.network+"254" || !strings.HasPrefix(pool.Name, "auto4-web-eth0-") {
+		s.Errorf("pool %s has the gateway %q", pool.Name, pool.Spec.Gateway)
+	}
+	for _, kind := range append(scalable, "Job", "CronJob", "DaemonSet") {
+		s.delete(kind, "web")
+	}
+	s.awaitRanges()
+}
+
+func pinnedAddress(s *site) {
+	s.createSubnet(9)
+	s.startController()
+	s.apply("StatefulSet", "db", "replicas: 4")
+	s.awaitRanges("StatefulSet/db=1-5")
+	unpin := s.pin("5")
+	s.apply("StatefulSet", "db", "replicas: 1")
+	s.awaitRanges("StatefulSet/db=1,5")
+	s.delete("StatefulSet", "db")
+	s.apply("StatefulSet", "next", "replicas: 2") // Its pool shows that the controller has seen the deletion.
+	s.awaitRanges("StatefulSet/db=1,5", "StatefulSet/next=2-4")
+	unpin()
+	s.awaitRanges("StatefulSet/next=2-4")
+}
+
+func keptPool(s *site) {
+	name := strings.Repeat("long-", 20) + "name"
+	short := application.NewID("", "", "", name).Name
+	s.createSubnet(9)
+	_, stop := s.startController()
+	s.apply("Deployment", name, "replicas: 1", "ippool-reclaim: 'false'")
+	s.awaitRanges("Deployment/" + short + "=1-2")
+	kept := s.pools()[0]
+	s.delete("Deployment", name)
+	s.apply("ReplicaSet", name, "replicas: 1")
+	s.awaitRanges("Deployment/"+short+"=1-2", "ReplicaSet/"+short+"=3-4")
+	stop()
+	s.apply("Deployment", name, "replicas: 2")
+	s.startController()
+	s.awaitRanges("Deployment/"+short+"=1-2,5", "ReplicaSet/"+short+"=3-4")
+	if !slices.ContainsFunc(s.pools(), func(pool v2beta1.SpiderIPPool) bool { return pool.UID == kept.UID }) {
+		s.Errorf("pool %s was replaced", kept.Name)
+	}
+	s.delete("Deployment", name)
+	s.awaitRanges("ReplicaSet/" + short + "=3-4")
+}
+
+func toldWhy(s *site) {
+	s.createSubnet(3)
+	s.startController()
+	s.apply("Deployment", "web", "replicas: 4")
+	s.awaitRanges("Deployment/web=1-3")
+	s.awaitEvent("web", subnetplan.ReasonSubnetTooSmall, "eth0 gets 3 of 5 addresses")
+	s.patchSubnet(fmt.Sprintf(`{"spec": {"ips": ["%s1-%[1]s20"], "maxIPsPerApplication": 4}}`, s.network))
+	s.awaitEvent("web", "PoolResized", s.network+"1-"+s.network+"4")
+	s.awaitEvent("web", subnetplan.ReasonSubnetLimit, "spec.maxIPsPerApplication is 4")
+	s.apply("Deployment", "typo", "replicas: 1", "ippool-ip-number: five")
+	s.awaitEvent("typo", "InvalidSubnetAnnotation", `it is "five"`)
+	s.patchSubnet(`{"spec": {"namespaceAffinity": {"matchLabels": {"underlay": "yes"}}}}`)
+	s.awaitEvent("web", subnetplan.ReasonSubnetClosed, "closed to namespace "+s.name)
+	s.awaitRanges()
+	_, err := s.Kube().Namespaces().Patch(s.Context(), s.name, "application/merge-patch+json", []byte(`{"metadata": {"labels": {"underlay": "yes"}}}`), metav1.PatchOptions{})
+	s.must(err)
+	s.awaitRanges("Deployment/web=1-4")
+}
+
+// One pod has address 1 in its status. Another one claims 2 to 5 in an annotation, which its tenant can write.
+func foreignAddress(s *site) {
+	for name, annotations := range map[string]map[string]string{"old": nil, "liar": {
+		"k8s.v1.cni.cncf.io/networks": "lan,lan,lan,lan",
+		"k8s.v1.cni.cncf.io/network-status": strings.ReplaceAll(
+			`[{"interface": "net1", "ips": ["N2"]}, {"interface": "net2", "ips": ["N3"]}, {"interface": "net3", "ips": ["N4"]}, {"interface": "net4", "ips": ["N5"]}]`, "N", s.network),
+	}} {
+		pod := apitest.Must[*corev1.Pod](s)(s.Kube().Pods(s.name).Create(s.Context(), &corev1.Pod{
+			ObjectMeta: metav1.ObjectMeta{Name: name, Annotations: annotations},
+			Spec:       corev1.PodSpec{NodeName: "worker", Containers: []corev1.Container{{Name: "a", Image: "none"}}},
+		}, metav1.CreateOptions{}))
+		addr := map[string]string{"old": s.network + "1", "liar": "192.168.0.1"}[name]
+		pod.Status = corev1.PodStatus{Phase: corev1.PodRunning, PodIP: addr, PodIPs: []corev1.PodIP{{IP: addr}}}
+		apitest.Must[*corev1.Pod](s)(s.Kube().Pods(s.name).UpdateStatus(s.Context(), pod, metav1.UpdateOptions{}))
+	}
+	s.createSubnet(9)
+	s.patchSubnet(`{"spec": {"maxIPsPerNamespace": 2}}`)
+	s.startController()
+	s.apply("Deployment", "web", "replicas: 1")
+	s.awaitRanges("Deployment/web=4-5")
+}
+
+func twoControllers(s *site) {
+	const applications = 8
+	s.createSubnet(3 * applications)
+	s.startController()
+	s.startController()
+	for i := range applications {
+		s.apply("Deployment", fmt.Sprint("app-", i), "replicas: 2")
+	}
+	s.awaitNoOverlap()
+	s.await(sizeOf, slices.Repeat([]string{"Deployment=3"}, applications)...)
+	s.awaitNoOverlap()
+}

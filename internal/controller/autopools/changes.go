@@ -1,0 +1,148 @@
+package autopools
+
+import (
+	"errors"
+	"maps"
+	"net/netip"
+	"slices"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/application"
+	"github.com/holdfast-ipam/holdfast/internal/holder"
+	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
+	"github.com/holdfast-ipam/holdfast/internal/kube/ipblock"
+)
+
+const (
+	// demandDelay is how long changes are collected that pods may be waiting for, such as a new workload.
+	demandDelay = 20 * time.Millisecond
+	// usageDelay is how long changes in the use of addresses are collected. They happen with every pod, and
+	// mostly let a pool shrink.
+	usageDelay = time.Second
+)
+
+func (r *reconciler) enqueue(delay time.Duration, subnets ...string) {
+	for _, name := range subnets {
+		r.queue.AddAfter(name, delay)
+	}
+}
+
+// enqueueOverlapping queues the subnets in use that overlap a network.
+func (r *reconciler) enqueueOverlapping(delay time.Duration, network netip.Prefix) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for name, networks := range r.networks {
+		if slices.ContainsFunc(networks, network.Overlaps) {
+			r.enqueue(delay, name)
+		}
+	}
+}
+
+func (r *reconciler) enqueueAll() { r.enqueue(usageDelay, r.knownSubnets()...) }
+
+func (r *reconciler) addEventHandlers() error {
+	c := r.Caches
+	return errors.Join(
+		c.Subnets.On(func(_, is *v2beta1.SpiderSubnet) { r.subnetChanged(is.Name) }, r.subnetDeleted),
+		c.Pools.On(r.poolUpdated, r.poolChanged),
+		c.Blocks.On(func(_, is *ipblock.Object) { r.blockChanged(is) }, r.blockChanged),
+		c.Endpoints.On(func(was, is *holder.Endpoint) { r.endpointChanged(was); r.endpointChanged(is) }, r.endpointChanged),
+		c.ReservedIPs.On(func(_, _ *v2beta1.SpiderReservedIP) { r.enqueueAll() }, func(*v2beta1.SpiderReservedIP) { r.enqueueAll() }),
+		c.Nodes.On(r.nodeChanged, func(*corev1.Node) {}), // The leases of a deleted Node end, which changes blocks.
+	)
+}
+
+// subnetChanged queues a subnet, and lets Run check whether workloads have to be watched.
+func (r *reconciler) subnetChanged(name string) {
+	r.enqueue(demandDelay, name)
+	select {
+	case r.wake <- struct{}{}:
+	default:
+	}
+}
+
+func (r *reconciler) subnetDeleted(was *v2beta1.SpiderSubnet) {
+	r.mu.Lock()
+	r.deletedAt[was.Name] = time.Now()
+	r.mu.Unlock()
+	r.subnetChanged(was.Name)
+}
+
+// poolUpdated ignores an update of a pool's status. It does not ignore a resync, which repeats lasting events.
+func (r *reconciler) poolUpdated(was, is *v2beta1.SpiderIPPool) {
+	isWrite := was != nil && was.ResourceVersion != is.ResourceVersion
+	if !isWrite || was.UID != is.UID || was.Generation != is.Generation || !maps.Equal(was.Labels, is.Labels) {
+		r.poolChanged(is)
+	}
+}
+
+func (r *reconciler) poolChanged(pool *v2beta1.SpiderIPPool) {
+	if application.IsAutomatic(pool) {
+		r.subnetChanged(pool.Labels[application.LabelSubnet])
+	} else if network, err := pool.Spec.Prefix(); err == nil {
+		r.enqueueOverlapping(demandDelay, network)
+	}
+}
+
+func (r *reconciler) blockChanged(b *ipblock.Object) { r.enqueueOverlapping(usageDelay, prefixOf(b)) }
+
+func (r *reconciler) endpointChanged(e *holder.Endpoint) {
+	if e == nil {
+		return
+	}
+	for _, name := range e.Pools() {
+		if pool, ok := r.Caches.Pools.Get(name); ok && application.IsAutomatic(pool) {
+			r.enqueue(usageDelay, pool.Labels[application.LabelSubnet])
+		}
+	}
+}
+
+func (r *reconciler) nodeChanged(was, is *corev1.Node) {
+	if was != nil && cluster.IsKubeletReporting(was) != cluster.IsKubeletReporting(is) {
+		r.enqueueAll()
+	}
+}
+
+func (r *reconciler) addWorkloadHandlers(w *workloads) error {
+	errs := []error{w.namespaces.On(r.namespaceChanged, func(*corev1.Namespace) {})}
+	for _, informer := range w.byKind {
+		errs = append(errs, informer.On(r.workloadChanged, func(was *application.Workload) {
+			if len(r.subnetsWithPoolsOf(was))+len(was.Request.Uses) > 0 {
+				w.rememberDeleted(was, time.Now())
+			}
+			r.reportAnnotationError(was, nil)
+			r.enqueue(demandDelay, slices.Concat(subnetsOf(was), r.subnetsWithPoolsOf(was))...)
+		}))
+	}
+	return errors.Join(errs...)
+}
+
+func (r *reconciler) workloadChanged(was, is *application.Workload) {
+	r.reportAnnotationError(is, is.Err)
+	if was == nil || !was.NeedsSamePools(is) {
+		r.enqueue(demandDelay, slices.Concat(subnetsOf(was), subnetsOf(is), r.subnetsWithPoolsOf(is))...)
+	}
+}
+
+// subnetsWithPoolsOf returns the subnets in which a workload has a pool, whether or not it still names them.
+func (r *reconciler) subnetsWithPoolsOf(w *application.Workload) (names []string) {
+	for _, pool := range r.Caches.Pools.By(application.PoolIndex, w.ID().IndexKey()) {
+		names = append(names, pool.Labels[application.LabelSubnet])
+	}
+	return names
+}
+
+// namespaceChanged queues the subnets that select namespaces by labels, if a namespace's labels are new.
+func (r *reconciler) namespaceChanged(was, is *corev1.Namespace) {
+	if was != nil && maps.Equal(was.Labels, is.Labels) {
+		return
+	}
+	for _, subnet := range r.Caches.Subnets.All() {
+		if subnet.Spec.NamespaceAffinity != nil {
+			r.enqueue(demandDelay, subnet.Name)
+		}
+	}
+}

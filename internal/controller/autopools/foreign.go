@@ -1,0 +1,91 @@
+package autopools
+
+import (
+	"context"
+	"maps"
+	"net/netip"
+	"slices"
+	"time"
+
+	"go4.org/netipx"
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/holdfast-ipam/holdfast/internal/subnetplan"
+)
+
+const (
+	// resurveyInterval is how often a subnet is surveyed again while it lacks addresses, and pods of another IPAM
+	// have some.
+	resurveyInterval = time.Minute
+	// maxSurveyAge is the greatest age of a listing of pods that a subnet's survey reuses. It lets the subnets of a
+	// dual-stack application share one listing.
+	maxSurveyAge = time.Second
+)
+
+// subnetSurvey holds the addresses that pods had from another IPAM, for one generation of a subnet.
+type subnetSurvey struct {
+	uid        types.UID
+	generation int64
+	at         time.Time
+	foreign    subnetplan.Set
+}
+
+// planWithoutForeignAddresses returns a plan that gives no pool an address which a pod has from another IPAM. It
+// surveys a subnet before the first address is taken from the subnet's current spec.
+func (s *Syncer) planWithoutForeignAddresses(ctx context.Context, state *subnetplan.State) (subnetplan.Plan, error) {
+	s.mu.Lock()
+	last, subnet := s.surveys[state.Name], state.Subnet
+	if subnet == nil {
+		delete(s.surveys, state.Name)
+	}
+	s.mu.Unlock()
+	state.Usage.Foreign = last.foreign
+	plan := subnetplan.Make(state)
+	if subnet == nil {
+		return plan, nil
+	}
+	isCurrent := last.uid == subnet.UID && last.generation == subnet.Generation
+	takes := slices.ContainsFunc(plan.Changes, func(c subnetplan.Change) bool { return len(c.Added) > 0 })
+	lacksForeign := plan.Missing > 0 && len(last.foreign) > 0
+	due := last.at.Add(resurveyInterval)
+	switch {
+	case takes && !isCurrent:
+	case !lacksForeign:
+		return plan, nil
+	case state.Now.Before(due):
+		plan.RecheckNoLaterThan(due)
+		return plan, nil
+	}
+	if err := s.surveySubnet(ctx, state); err != nil {
+		return subnetplan.Plan{}, err
+	}
+	return s.planWithoutForeignAddresses(ctx, state)
+}
+
+// surveySubnet stores which addresses of the subnet pods use without a lease or pin. A tenant can write the
+// annotation that lists a pod's addresses, so a namespace is believed only up to its limit in the subnet.
+func (s *Syncer) surveySubnet(ctx context.Context, state *subnetplan.State) error {
+	holders, err := s.Surveyor.FindHoldersInSubnet(ctx, state.Subnet, state.Now.Add(-maxSurveyAge))
+	if err != nil {
+		return err
+	}
+	var used []netipx.IPRange
+	unverified, limit := map[string]int64{}, state.Subnet.Spec.MaxIPsPerNamespace
+	for _, addr := range slices.SortedFunc(maps.Keys(holders), netip.Addr.Compare) {
+		if h := holders[addr]; h.Unverified && limit != nil {
+			if unverified[h.Holder.Namespace]++; unverified[h.Holder.Namespace] > *limit {
+				continue
+			}
+		}
+		used = append(used, netipx.IPRangeFrom(addr, addr))
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.surveys == nil {
+		s.surveys = map[string]subnetSurvey{}
+	}
+	s.surveys[state.Name] = subnetSurvey{
+		uid: state.Subnet.UID, generation: state.Subnet.Generation, at: state.Now, foreign: subnetplan.Union(used).Without(state.Usage.Taken),
+	}
+	return nil
+}

@@ -1,0 +1,235 @@
+package autopools
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"net/http"
+	"net/netip"
+	"os"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"k8s.io/client-go/dynamic"
+	"k8s.io/client-go/rest"
+	"sigs.k8s.io/yaml"
+
+	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/application"
+	"github.com/holdfast-ipam/holdfast/internal/controller/poolstatus"
+	"github.com/holdfast-ipam/holdfast/internal/controller/reconcile"
+	"github.com/holdfast-ipam/holdfast/internal/identity"
+	"github.com/holdfast-ipam/holdfast/internal/kube/apitest"
+	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
+	"github.com/holdfast-ipam/holdfast/internal/metrics"
+	"github.com/holdfast-ipam/holdfast/internal/survey"
+	"github.com/holdfast-ipam/holdfast/lease"
+)
+
+var shared apitest.Shared
+
+func TestMain(m *testing.M) { os.Exit(shared.Main(m)) }
+
+// cloneSets is OpenKruise's kind, as far as an API server has to know it.
+const cloneSets = `
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata: {name: clonesets.apps.kruise.io}
+spec:
+  group: apps.kruise.io
+  scope: Namespaced
+  names: {plural: clonesets, singular: cloneset, kind: CloneSet}
+  versions:
+    - {name: v1alpha1, served: true, storage: true, schema: {openAPIV3Schema: {type: object, x-kubernetes-preserve-unknown-fields: true}}}
+`
+
+// settings are the chart's defaults. OpenKruise's StatefulSet is not installed.
+func settings() application.Settings {
+	return application.Settings{EnableSubnets: true, EnableAutomaticPools: true, SpareAddresses: 1, OperatorKinds: &[]application.Kind{
+		{APIVersion: "apps.kruise.io/v1alpha1", Kind: "CloneSet", Resource: "clonesets", MaxSurge: ".spec.updateStrategy.maxSurge"},
+		{APIVersion: "apps.kruise.io/v1beta1", Kind: "StatefulSet", Resource: "statefulsets"},
+	}}
+}
+
+// site is a namespace and a subnet of the same name, on an API server without a controller manager.
+type site struct {
+	*testing.T
+	*cluster.Client
+	config  *rest.Config
+	dynamic dynamic.Interface
+	name    string
+	// network begins all addresses of the subnet, such as "10.6.1.".
+	network string
+}
+
+func (s *site) must(err error) {
+	s.Helper()
+	if err != nil {
+		s.Fatal(err)
+	}
+}
+
+// requests records what a controller sends.
+type requests struct {
+	mu   sync.Mutex
+	sent []*http.Request
+}
+
+// count returns how many requests match. open counts only those that have not ended.
+func (r *requests) count(open bool, matches func(method, path string) bool) (n int) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, q := range r.sent {
+		if counts := !open || q.Context().Err() == nil; counts && matches(q.Method, q.URL.Path) {
+			n++
+		}
+	}
+	return n
+}
+
+// startController runs this duty and the one for the status of pools with the chart's rights, until stop is called
+// or the test ends.
+func (s *site) startController() (sent *requests, stop func()) {
+	config, sent := apitest.As(s.T, s.config, apitest.ControllerAccount), &requests{}
+	config.Wrap(func(next http.RoundTripper) http.RoundTripper {
+		return apitest.Transport(func(r *http.Request) (*http.Response, error) {
+			sent.mu.Lock()
+			sent.sent = append(sent.sent, r)
+			sent.mu.Unlock()
+			return next.RoundTrip(r)
+		})
+	})
+	ctx, cancel := context.WithCancel(context.WithoutCancel(s.Context()))
+	api, log := apitest.Must[*cluster.Client](s)(cluster.New(config, nil)), slog.New(slog.DiscardHandler)
+	c := Config{
+		Cluster: api, Dynamic: dynamic.NewForConfigOrDie(config), Caches: reconcile.NewCaches(ctx, api, 0),
+		Surveyor: survey.New(api, identity.AddressKeepingRules{StatefulSets: true}), Metrics: metrics.NewCluster(false), Settings: settings(),
+	}
+	var wg sync.WaitGroup
+	wg.Go(func() { c.Caches.Run(ctx) })
+	wg.Go(func() { c.Caches.Subnets.RunWithContext(ctx) })
+	wg.Go(func() { poolstatus.Run(ctx, api, poolstatus.Settings{}, c.Metrics, c.Surveyor, c.Caches, log) })
+	wg.Go(func() { Run(ctx, c, log) })
+	stop = func() { cancel(); wg.Wait() }
+	s.Cleanup(stop)
+	return sent, stop
+}
+
+// createSubnet creates the subnet with the addresses from 1 to last.
+func (s *site) createSubnet(last int) {
+	s.Helper()
+	_, err := s.Kinds().Subnets().Create(s.Context(), &v2beta1.SpiderSubnet{ObjectMeta: metav1.ObjectMeta{Name: s.name}, Spec: v2beta1.SubnetSpec{
+		Subnet: s.network + "0/24", Gateway: s.network + "254", IPs: v2beta1.Ranges{fmt.Sprintf("%s1-%[1]s%d", s.network, last)},
+	}}, metav1.CreateOptions{})
+	s.must(err)
+}
+
+func (s *site) patchSubnet(patch string) {
+	s.Helper()
+	_, err := s.Kinds().Subnets().Patch(s.Context(), s.name, "application/merge-patch+json", []byte(patch), metav1.PatchOptions{})
+	s.must(err)
+}
+
+func (s *site) workloads(kind string) (dynamic.ResourceInterface, application.Kind) {
+	all := new(settings()).Kinds()
+	k := all[slices.IndexFunc(all, func(k application.Kind) bool { return k.Kind == kind })]
+	return s.dynamic.Resource(k.GroupVersionResource()).Namespace(s.name), k
+}
+
+// apply creates or changes a workload that names the subnet. spec has further fields of its spec, and annotations
+// has further annotations of its pods, without their prefix.
+func (s *site) apply(kind, name, spec string, annotations ...string) {
+	s.Helper()
+	client, k := s.workloads(kind)
+	all := fmt.Sprintf(`ipam.spidernet.io/subnet: '{"ipv4": [%q]}'`, s.name)
+	for _, a := range annotations {
+		all += ", ipam.spidernet.io/" + a
+	}
+	policy, selector := "Always", "selector: {matchLabels: {app: a}},"
+	switch kind {
+	case "Job", "CronJob":
+		policy, selector = "Never", ""
+	case "ReplicationController":
+		selector = ""
+	}
+	spec = fmt.Sprintf("%s template: {metadata: {labels: {app: a}, annotations: {%s}}, spec: {restartPolicy: %s, containers: [{name: a, image: none}]}}, %s",
+		selector, all, policy, spec)
+	if kind == "CronJob" {
+		spec = "schedule: '@daily', jobTemplate: {spec: {" + spec + "}}"
+	}
+	var object unstructured.Unstructured
+	s.must(yaml.Unmarshal(fmt.Appendf(nil, "{apiVersion: %s, kind: %s, metadata: {name: %s}, spec: {%s}}", k.APIVersion, kind, name, spec), &object))
+	_, err := client.Apply(s.Context(), name, &object, metav1.ApplyOptions{FieldManager: "test"})
+	s.must(err)
+}
+
+func (s *site) delete(kind, name string) {
+	s.Helper()
+	client, _ := s.workloads(kind)
+	s.must(client.Delete(s.Context(), name, metav1.DeleteOptions{PropagationPolicy: new(metav1.DeletePropagationBackground)}))
+}
+
+func (s *site) pools() []v2beta1.SpiderIPPool {
+	s.Helper()
+	list, err := s.Kinds().IPPools().List(s.Context(), metav1.ListOptions{LabelSelector: application.LabelSubnet + "=" + s.name})
+	s.must(err)
+	return list.Items
+}
+
+// await waits until the subnet's pools are the ones described. describe returns the text for one pool.
+func (s *site) await(describe func(*v2beta1.SpiderIPPool) string, want ...string) {
+	s.Helper()
+	slices.Sort(want)
+	apitest.Eventually(s, func() string {
+		var got []string
+		for _, pool := range s.pools() {
+			got = append(got, describe(&pool))
+		}
+		if slices.Sort(got); slices.Equal(got, want) {
+			return ""
+		}
+		return fmt.Sprintf("the pools are %q, want %q", got, want)
+	})
+}
+
+// awaitRanges waits for pools such as "Deployment/web=1-3".
+func (s *site) awaitRanges(want ...string) {
+	s.Helper()
+	s.await(func(pool *v2beta1.SpiderIPPool) string {
+		id := application.KeyOfPool(pool).Application
+		return id.Kind + "/" + id.Name + "=" + strings.ReplaceAll(strings.Join(pool.Spec.IPs, ","), s.network, "")
+	}, want...)
+}
+
+// sizeOf describes a pool as in "Deployment=3".
+func sizeOf(pool *v2beta1.SpiderIPPool) string {
+	addrs, _ := pool.Spec.Addresses()
+	return fmt.Sprint(application.KeyOfPool(pool).Application.Kind, "=", v2beta1.Count(addrs))
+}
+
+func (s *site) awaitEvent(workload, reason, says string) {
+	s.Helper()
+	apitest.Eventually(s, func() string {
+		list, err := s.Kube().Events(s.name).List(s.Context(), metav1.ListOptions{FieldSelector: "involvedObject.name=" + workload + ",reason=" + reason})
+		if err == nil && slices.ContainsFunc(list.Items, func(e corev1.Event) bool { return strings.Contains(e.Message, says) }) {
+			return ""
+		}
+		return fmt.Sprintf("%s has no event %s that says %q (%v)", workload, reason, says, err)
+	})
+}
+
+// pin pins an address to a pod's name, as for a StatefulSet, until unpin is called.
+func (s *site) pin(last string) (unpin func()) {
+	s.Helper()
+	addr := netip.MustParseAddr(s.network + last)
+	b := apitest.Must[lease.Block](s)(lease.NewBlock(lease.BlockOf(addr)))
+	b.Pins = []lease.Pin{{Addr: addr, Identity: lease.Identity{Namespace: s.name, Pod: "db-9", Interface: "eth0"}}}
+	_, err := s.PutBlock(s.Context(), b)
+	s.must(err)
+	return func() { s.must(s.Kinds().IPBlocks().Delete(s.Context(), b.Name(), metav1.DeleteOptions{})) }
+}

@@ -1,0 +1,174 @@
+package autopools
+
+import (
+	"context"
+	"maps"
+	"sync"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metainternalversion "k8s.io/apimachinery/pkg/apis/meta/internalversion"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"k8s.io/apimachinery/pkg/runtime/schema"
+	"k8s.io/client-go/dynamic"
+	"k8s.io/client-go/tools/cache"
+
+	"github.com/holdfast-ipam/holdfast/internal/application"
+	"github.com/holdfast-ipam/holdfast/internal/clock"
+	"github.com/holdfast-ipam/holdfast/internal/kube/watch"
+	"github.com/holdfast-ipam/holdfast/internal/subnetplan"
+)
+
+const (
+	indexBySubnet      = "subnet"
+	indexByApplication = "application"
+	// missingKindInterval is how often the controller looks for an operator's kind that is not installed.
+	missingKindInterval = 30 * time.Second
+	// workloadsPerPage limits how many whole objects are in memory while a kind is listed.
+	workloadsPerPage = 250
+	// workloadResync repeats the events about invalid annotations.
+	workloadResync = 10 * time.Minute
+)
+
+// workloads caches the cluster's workloads and the labels of its namespaces. A workload without a subnet takes only
+// its name and a few numbers.
+type workloads struct {
+	byKind     map[schema.GroupKind]watch.Informer[*application.Workload]
+	namespaces watch.Informer[*corev1.Namespace]
+
+	mu sync.Mutex
+	// deleted holds the last version of each workload that named a subnet and was deleted lately.
+	deleted map[application.ID]*application.Workload
+}
+
+func newWorkloads(c *Config) *workloads {
+	w := &workloads{byKind: map[schema.GroupKind]watch.Informer[*application.Workload]{}, deleted: map[application.ID]*application.Workload{}}
+	for _, kind := range c.Settings.Kinds() {
+		client := workloadClient{c.Dynamic.Resource(kind.GroupVersionResource()), kind}
+		w.byKind[kind.GroupKind()] = watch.NewDecodingInformer(client, &unstructured.Unstructured{}, kind.Decode, watch.Options[*application.Workload]{
+			Resync: workloadResync, Indexers: cache.TypedIndexers[*application.Workload]{
+				indexBySubnet:      func(w *application.Workload) ([]string, error) { return subnetsOf(w), nil },
+				indexByApplication: shortenedID,
+			}})
+	}
+	w.namespaces = watch.New(c.Cluster.Kube().Namespaces(), &corev1.Namespace{}, watch.Options[*corev1.Namespace]{
+		Slim: func(n *corev1.Namespace) { n.Annotations = nil },
+	})
+	return w
+}
+
+// subnetsOf returns the subnets that a workload names. The workload may be nil.
+func subnetsOf(w *application.Workload) (names []string) {
+	if w != nil {
+		for _, use := range w.Request.Uses {
+			names = append(names, use.Subnet)
+		}
+	}
+	return names
+}
+
+// shortenedID indexes the workloads whose application has another name. The cache's own key finds all others.
+func shortenedID(w *application.Workload) ([]string, error) {
+	if id := w.ID(); id.Name != w.Name {
+		return []string{id.Namespace + "/" + id.Name}, nil
+	}
+	return nil, nil
+}
+
+// run keeps the caches current until ctx ends. It calls synced whenever one of them has been filled.
+func (w *workloads) run(ctx context.Context, synced func()) {
+	informers := []cache.SharedInformer{w.namespaces}
+	for _, informer := range w.byKind {
+		informers = append(informers, informer)
+	}
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	for _, informer := range informers {
+		wg.Go(func() { informer.RunWithContext(ctx) })
+		wg.Go(func() {
+			if watch.WaitForCacheSync(ctx, informer) {
+				synced()
+			}
+		})
+	}
+}
+
+// naming returns the workloads that name a subnet.
+func (w *workloads) naming(subnet string) (all []*application.Workload) {
+	for _, informer := range w.byKind {
+		if informer.HasSynced() {
+			all = append(all, informer.By(indexBySubnet, subnet)...)
+		}
+	}
+	return all
+}
+
+// find implements [subnetplan.State.FindWorkload].
+func (w *workloads) find(id application.ID) (found *application.Workload, known bool) {
+	informer, ok := w.byKind[id.GroupKind()]
+	if !ok || !informer.HasSynced() {
+		return nil, false
+	}
+	key := id.Namespace + "/" + id.Name
+	if shortened := informer.By(indexByApplication, key); len(shortened) > 0 {
+		return shortened[0], true
+	}
+	if found, ok = informer.Get(key); ok {
+		return found, true
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.deleted[id], true
+}
+
+// namespaceLabels implements [subnetplan.State.NamespaceLabels].
+func (w *workloads) namespaceLabels(name string) (map[string]string, bool) {
+	if namespace, ok := w.namespaces.Get(name); ok {
+		return namespace.Labels, true
+	}
+	return nil, false
+}
+
+// rememberDeleted keeps the last version of a deleted workload.
+func (w *workloads) rememberDeleted(last *application.Workload, now time.Time) {
+	deleted := *last
+	deleted.DeletionTimestamp = &metav1.Time{Time: now}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.deleted[last.ID()] = &deleted
+}
+
+// forgetDeleted drops the deleted workloads whose pools no longer wait for a restore.
+func (w *workloads) forgetDeleted(now time.Time) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	maps.DeleteFunc(w.deleted, func(_ application.ID, deleted *application.Workload) bool {
+		return now.Sub(deleted.DeletionTimestamp.Time) > subnetplan.RestoreGrace
+	})
+}
+
+// workloadClient lists and watches the objects of one kind.
+type workloadClient struct {
+	dynamic.ResourceInterface
+	kind application.Kind
+}
+
+// List returns one page of decoded workloads. It ignores the resourceVersion in the options, because API servers
+// before 1.33 would then answer with all objects at once. It waits while the kind is not installed.
+func (c workloadClient) List(ctx context.Context, o metav1.ListOptions) (*metainternalversion.List, error) {
+	o.ResourceVersion, o.ResourceVersionMatch, o.Limit = "", "", workloadsPerPage
+	page, err := c.ResourceInterface.List(ctx, o)
+	for apierrors.IsNotFound(err) && clock.Sleep(ctx, missingKindInterval, nil) {
+		page, err = c.ResourceInterface.List(ctx, o)
+	}
+	if err != nil {
+		return nil, err
+	}
+	list := &metainternalversion.List{ListMeta: metav1.ListMeta{ResourceVersion: page.GetResourceVersion(), Continue: page.GetContinue()}}
+	for i := range page.Items {
+		list.Items = append(list.Items, c.kind.Decode(&page.Items[i]))
+	}
+	return list, nil
+}
