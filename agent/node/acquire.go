@@ -31,7 +31,7 @@ const (
 func (a *Agent) acquireAddressesAfterSurvey(ctx context.Context, r lease.Request, selected selection.SelectedPools,
 	mayFallBack bool) (entries []lease.Entry, err error) {
 	err = a.surveys.retryAfterSurvey(ctx, &r, selected, func() (err error) {
-		entries, err = a.acquireAddresses(ctx, r, mayFallBack)
+		entries, err = a.acquireAddresses(ctx, r, &selected, mayFallBack)
 		return err
 	})
 	return entries, err
@@ -42,7 +42,7 @@ func (a *Agent) acquireAddressesAfterSurvey(ctx context.Context, r lease.Request
 // freed on this node, and otherwise after a pause. It also waits for a static address that is taken, unless
 // an external host uses that address. mayFallBack is set if the pod can start with its old addresses instead. The
 // wait is shorter then, and no retained address is given up for the pod.
-func (a *Agent) acquireAddresses(ctx context.Context, r lease.Request, mayFallBack bool) ([]lease.Entry, error) {
+func (a *Agent) acquireAddresses(ctx context.Context, r lease.Request, selected *selection.SelectedPools, mayFallBack bool) ([]lease.Entry, error) {
 	defer a.demand.markPodWaiting(r.Owner.PodUID, r.Families)()
 	pauses := backoff.NewExponentialBackOff(backoff.WithInitialInterval(firstAcquirePause),
 		backoff.WithMaxInterval(maxAcquirePause), backoff.WithMaxElapsedTime(freeAddressWaitTimeout))
@@ -90,6 +90,9 @@ func (a *Agent) acquireAddresses(ctx context.Context, r lease.Request, mayFallBa
 		pause := pauses.NextBackOff()
 		if pause == backoff.Stop || !clock.Sleep(ctx, pause/10, nil) || !clock.Sleep(ctx, pause-pause/10, freed) {
 			return nil, err
+		}
+		if exhausted != nil && a.pools.hasAutomaticPoolChanged(selected) {
+			return nil, err // The caller selects the pool again.
 		}
 	}
 }

@@ -47,7 +47,7 @@ func (a *Agent) handleCNIAdd(ctx context.Context, q *cni.AddRequest) (*cni.AddRe
 		if err != nil {
 			return nil, err
 		}
-		entries, err = a.assignOrRenumber(ctx, q, withAddressOwnerFromPod(r, pod), &in)
+		entries, err = a.assignOnceThereIsAPool(ctx, q, withAddressOwnerFromPod(r, pod), &in)
 		a.ipamClaims.recordAddResult(pod, q.Interface, err)
 		if err != nil {
 			return nil, err
@@ -216,7 +216,7 @@ func (a *Agent) poolSelectionInput(ctx context.Context, pod *selection.Pod, q *c
 		Pools:       a.pools,
 		DefaultIPv4: q.DefaultIPv4Pools, DefaultIPv6: q.DefaultIPv6Pools,
 		EnableIPv4: a.config.EnableIPv4, EnableIPv6: a.config.EnableIPv6,
-		ClusterNetwork: a.config.ClusterNetwork, InstallNamespace: a.options.Namespace,
+		ClusterNetwork: a.config.ClusterNetwork, InstallNamespace: a.options.Namespace, NoAutomaticPools: !a.config.Subnets.MakesPools(),
 		Master: masterInterfaceOf(q), Addresses: q.Chosen, IPAMClaim: ipamClaim, Profile: dranet.RequestedPoolNames(q),
 	}, err
 }
@@ -230,9 +230,13 @@ func (a *Agent) checkPodMayUseNetwork(pod *selection.Pod, ifname string) error {
 	return nil
 }
 
-// selectPools selects the pools for an interface of a pod. If no pool fits, the error is a [cni.Error].
+// selectPools selects the pools for an interface of a pod. If no pool fits, the error is a [cni.Error], unless
+// the pod only has to wait for its automatic pool.
 func (a *Agent) selectPools(in *selection.Input, q *cni.AddRequest) (selection.SelectedPools, error) {
 	selected, err := selection.Select(*in)
+	if _, isAwaited := errors.AsType[*selection.AwaitedPoolError](err); isAwaited {
+		return selection.SelectedPools{}, err
+	}
 	if err != nil {
 		return selection.SelectedPools{}, invalidConfigError(err)
 	}

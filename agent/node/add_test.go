@@ -88,7 +88,7 @@ func TestPodThatTheWatchTellsOfLateIsNotExpected(t *testing.T) {
 		return detail(addr)
 	}
 	asks.Families = [][]lease.Pool{{p}}
-	if _, err := a.acquireAddresses(t.Context(), asks, false); err != nil {
+	if _, err := a.acquireAddresses(t.Context(), asks, &selection.SelectedPools{}, false); err != nil {
 		t.Fatal(err)
 	}
 	wanted("when its ADD is answered", 0)

@@ -9,6 +9,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/holdfast-ipam/holdfast/internal/daemon"
+	"github.com/holdfast-ipam/holdfast/internal/selection"
 	"github.com/holdfast-ipam/holdfast/lease"
 	"github.com/holdfast-ipam/holdfast/lease/leasetest"
 )
@@ -81,7 +82,7 @@ func TestWaitingPodGetsTheAddressAsSoonAsTheSandboxIsGone(t *testing.T) {
 		entries, _ := l.acquireAddresses(ctx, lease.Request{
 			Owner: lease.Owner{PodUID: string(next.UID), Interface: "eth0"}, Container: "next", Namespace: next.Namespace, Pod: next.Name,
 			Families: [][]lease.Pool{{p}},
-		}, false)
+		}, &selection.SelectedPools{}, false)
 		got <- entries
 	}()
 	eventually(t, func() bool { return l.demand.countWaitingPods(p.Name) == 1 }, "the pod waits")

@@ -12,6 +12,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/application"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/selection"
 	"github.com/holdfast-ipam/holdfast/lease"
@@ -243,8 +244,12 @@ func (d *addressDemand) wasPoolRecentlyExhausted(pool string) bool {
 
 // shouldHoldSpareAddresses reports whether this node leases spare addresses of the pool in advance. The
 // result is false while the pool is exhausted or fully leased, and for a short time afterwards. For a pool
-// with spec.perNode, the result is false only if several nodes share one per-node subnet.
+// with spec.perNode, the result is false only if several nodes share one per-node subnet. It is always false for an
+// automatic pool, which has hardly more addresses than pods, and can drop only addresses that no node leases.
 func (d *addressDemand) shouldHoldSpareAddresses(pool *v2beta1.SpiderIPPool) bool {
+	if application.IsAutomatic(pool) {
+		return false
+	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	c := meta.FindStatusCondition(pool.Status.Conditions, v2beta1.ConditionScarce)

@@ -16,6 +16,7 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/cni"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/application"
 	"github.com/holdfast-ipam/holdfast/internal/renumber"
 	"github.com/holdfast-ipam/holdfast/internal/selection"
 	"github.com/holdfast-ipam/holdfast/lease"
@@ -67,9 +68,12 @@ func (a *Agent) explainPoolExhaustion(err error, pod *selection.Pod, selected se
 	if !errors.As(err, &exhausted) {
 		return err
 	}
-	others := ""
+	others, advice := "", ""
 	for _, name := range exhausted.Pools {
 		if stored, ok := a.pools.Get(name); ok {
+			if application.IsAutomatic(stored) {
+				advice = explainFullAutomaticPool(stored)
+			}
 			if isPoolSplitPerNode(stored) {
 				others += fmt.Sprintf("; this node has only the part %s of pool %s, see kubectl holdfast parts", a.pools.poolSpecForThisNode(stored).Subnet, name)
 			}
@@ -80,6 +84,9 @@ func (a *Agent) explainPoolExhaustion(err error, pod *selection.Pod, selected se
 	}
 	if len(selected.Refused) > 0 {
 		others += "; " + selection.FormatRefusals(selected.Refused)
+	}
+	if advice != "" {
+		return fmt.Errorf("%w (exhausted)%s; %s", err, others, advice)
 	}
 	if pod.OwnerKind == "Deployment" {
 		others += fmt.Sprintf("; during a rolling update, Deployment %s needs more addresses than replicas, unless its maxSurge is 0", pod.OwnerName)

@@ -17,6 +17,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/crds"
 	"github.com/holdfast-ipam/holdfast/crds/holdfast/v1alpha1"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/application"
 	"github.com/holdfast-ipam/holdfast/internal/kube/watch"
 	"github.com/holdfast-ipam/holdfast/internal/renumber"
 )
@@ -65,7 +66,10 @@ func dropUnusedPoolFields(pool *v2beta1.SpiderIPPool) {
 	maps.DeleteFunc(pool.Annotations, func(key, _ string) bool {
 		return key != v1alpha1.RoutedAnnotation && !strings.HasPrefix(key, renumber.AnnotationPrefix)
 	})
-	pool.Labels, pool.Finalizers, pool.OwnerReferences = nil, nil, nil
+	pool.Finalizers, pool.OwnerReferences = nil, nil
+	if !application.IsAutomatic(pool) {
+		pool.Labels = nil
+	}
 	status := v2beta1.IPPoolStatus{AllocatedIPCount: pool.Status.AllocatedIPCount}
 	for _, of := range []string{v2beta1.ConditionScarce, v2beta1.ConditionSurveyed, v2beta1.ConditionPartsShared} {
 		if c := meta.FindStatusCondition(pool.Status.Conditions, of); c != nil {
@@ -88,7 +92,7 @@ func poolIndexers() cache.TypedIndexers[*v2beta1.SpiderIPPool] {
 			return []string{"true"}, nil
 		}
 		return nil, nil
-	}, renumberedNameIndex: renumberedNames}
+	}, renumberedNameIndex: renumberedNames, application.PoolIndex: application.IndexPool}
 }
 
 // Default returns the pools with spec.default, in any order.

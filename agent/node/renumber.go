@@ -196,7 +196,8 @@ func (a *Agent) isRequestForInterface(request *renumber.Request, q *cni.AddReque
 func meansNoAddressAvailable(err error) bool {
 	_, unusable := errors.AsType[*cni.Error](err)
 	_, exhausted := errors.AsType[*lease.ExhaustedError](err)
-	return unusable || exhausted || errors.Is(err, lease.ErrSearching) || errors.Is(err, lease.ErrUnsurveyed)
+	_, awaited := errors.AsType[*selection.AwaitedPoolError](err)
+	return unusable || exhausted || awaited || errors.Is(err, lease.ErrSearching) || errors.Is(err, lease.ErrUnsurveyed)
 }
 
 // recordRenumberEvent records an event on the pod with the outcome of a request. entries are the interface's addresses,

@@ -43,7 +43,7 @@ import (
 //
 // Each seed plays some of the further features: simnetwork (lists of networks, NICs), simmachine
 // and simclaim (virtual machines, IPAMClaims), simrail (parts), simdeletion (pools and blocks),
-// simrenumber (renumbering, orphaned pods) and simtenant (closed pools, and a namespace that forges all that it can write).
+// simrenumber (renumbering, orphaned pods), simsubnet and simautopool (automatic pools) and simtenant (closed pools, and a namespace that forges all that it can write).
 //
 // Left out: client-go's own reflectors and queues, leader election, the loops
 // that call what is called here step by step, and the caches by which the
@@ -189,7 +189,7 @@ func (h *sim) play() {
 			return
 		}
 	}
-	for _, phase := range []func(){h.quiet, h.settle, h.checkUnhindered, h.serve, h.finishCoolDowns, h.agree, h.agreeOnRoutes, h.checkRenumbered, h.finish, h.checkAllReleasesAreLogged, h.checkHistories} {
+	for _, phase := range []func(){h.quiet, h.settle, h.checkUnhindered, h.serve, h.finishCoolDowns, h.agree, h.agreeOnRoutes, h.checkRenumbered, h.checkSubnetIsSettled, h.finish, h.checkPoolsAreReclaimed, h.checkAllReleasesAreLogged, h.checkHistories} {
 		if phase(); h.failed {
 			return
 		}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/crds/holdfast/v1alpha1"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/controller/autopools"
 	"github.com/holdfast-ipam/holdfast/internal/controller/fence"
 	"github.com/holdfast-ipam/holdfast/internal/controller/gc"
 	"github.com/holdfast-ipam/holdfast/internal/controller/pins"
@@ -149,6 +150,7 @@ func (h *sim) featureActions() (all []simAction) {
 		simAction{name: "delete pool", weight: 15, do: h.deletePool},
 		simAction{name: "end deletion", weight: 8, do: func() { h.endDeletion(h.someElected()) }},
 		simAction{name: "delete block", weight: 15, fault: true, do: func() { h.deleteBlock(h.node()) }})
+	add(h.plays.subnets, h.subnetActions()...)
 	add(h.plays.exports, h.exportActions()...)
 	add(h.plays.renumbers, h.renumberActions()...)
 	add(h.plays.tenant,
@@ -419,7 +421,10 @@ type simElected struct {
 	nodes     *simCache[*corev1.Node]
 	holder    *pins.IPAMClaimPinner
 	watchers  []simWatcher
-	busy      map[string]bool
+	// syncer writes automatic pools, and heard has the version of each cache that it reads.
+	syncer *autopools.Syncer
+	heard  map[string]uint64
+	busy   map[string]bool
 }
 
 // elect makes another agent the elected one, with a memory of its own. The

@@ -95,6 +95,8 @@ func simKinds() map[string]simKind {
 		"namespaces":        {"v1", "Namespace", func() simObject { return &metav1.PartialObjectMetadata{} }},
 		"leases":            {"coordination.k8s.io/v1", "Lease", func() simObject { return &coordinationv1.Lease{} }},
 		"statefulsets":      {"apps/v1", "StatefulSet", func() simObject { return &appsv1.StatefulSet{} }},
+		"deployments":       {"apps/v1", "Deployment", func() simObject { return &appsv1.Deployment{} }},
+		"spidersubnets":     {spiderpool, "SpiderSubnet", func() simObject { return &v2beta1.SpiderSubnet{} }},
 		"petsets":           {simOwner().APIVersion, simOwner().Kind, func() simObject { return &appsv1.StatefulSet{} }},
 		"spiderippools":     {spiderpool, "SpiderIPPool", func() simObject { return &v2beta1.SpiderIPPool{} }},
 		"spiderreservedips": {spiderpool, "SpiderReservedIP", func() simObject { return &v2beta1.SpiderReservedIP{} }},
@@ -428,6 +430,9 @@ func (api *simAPI) update(q simRequest, was simObject) (int, any) {
 	is := api.decode(q)
 	if is.GetResourceVersion() != was.GetResourceVersion() {
 		return simStatus(http.StatusConflict, metav1.StatusReasonConflict, q)
+	}
+	if pool, ok := is.(*v2beta1.SpiderIPPool); ok && !equality.Semantic.DeepEqual(pool.Spec, was.(*v2beta1.SpiderIPPool).Spec) {
+		pool.Generation++
 	}
 	return api.replace(q, was, is)
 }

@@ -117,6 +117,7 @@ func (h *sim) answered(p *simPod, s *simSandbox, ifname string, got *cni.AddResu
 		h.checkNetwork(p, ifname, addr)
 		h.checkPart(p, ifname, addr)
 		h.checkClaimed(p, addr)
+		h.checkApplication(p, s, addr)
 	}
 	h.check()
 }
@@ -198,6 +199,7 @@ func (h *sim) check() {
 	h.checkClosed()
 	h.checkAwaited(blocks)
 	h.checkUndone()
+	h.checkAutomaticPools()
 	holders := map[netip.Addr]*simPod{}
 	for _, p := range h.running() {
 		for _, addrs := range p.sandbox.addrs {
@@ -493,6 +495,7 @@ func (h *sim) agents() {
 }
 
 func (h *sim) electedOnes(e *simElected) {
+	h.settleSubnet(e)
 	for range simAll[*v2beta1.SpiderIPPool](h.api, "spiderippools") {
 		h.survey(e)
 		h.drain()
@@ -597,6 +600,9 @@ func (h *sim) held() string {
 			fmt.Fprintln(&s, e.Addr, e.State, e.Pod, e.Container == "")
 		}
 	}
+	for _, pool := range h.automaticPools() {
+		fmt.Fprintln(&s, pool.Name, pool.Spec.IPs)
+	}
 	return s.String()
 }
 
@@ -655,6 +661,11 @@ func (h *sim) finish() {
 	}
 	for _, m := range h.machines {
 		h.deleteMachine(m)
+	}
+	if h.plays.subnets {
+		for _, d := range h.subnets.deployments {
+			h.deleteDeployment(d)
+		}
 	}
 	h.evictTenant()
 	for round := 0; len(h.pods) > 0; round++ {

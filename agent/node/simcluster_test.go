@@ -14,6 +14,7 @@ func (h *sim) foundCluster() {
 	h.foundNetworks()
 	h.foundRail()
 	h.foundTenant()
+	h.foundSubnet()
 	h.putPool("four", "10.0.0.0/16", []string{usual("four"), usual("four"), "10.0.0.0-10.0.0.127"}[h.random.IntN(3)])
 	h.putPool("overlapping", "10.0.0.0/16", usual("overlapping"))
 	h.putPool("six", "fd00::/64", usual("six"))
@@ -32,6 +33,9 @@ func (h *sim) foundCluster() {
 			if (h.plays.deletions || h.plays.group) && h.random.IntN(2) == 0 {
 				s.template = simTemplate{simFirst: simNet(), "net1": simStorage()}
 			}
+		}
+		if s.namesSubnet = h.plays.subnets && name == "web"; s.namesSubnet {
+			s.template = oneOf(h, simTemplate{simFirst: simApps()}, simTemplate{simFirst: simNet(), "net1": simApps()})
 		}
 		h.sets = append(h.sets, s)
 	}

@@ -16,6 +16,12 @@ func (h *sim) hungry(p *simPod) {
 	if p.machine != nil && p.machine.moved && h.claim(p.machine) == nil {
 		return // The pod names a claim that the ipam-extensions do not create again.
 	}
+	if p.namesSubnet {
+		if !h.mayWaitForSubnet(p) {
+			h.fail("pod %s on %s got no address, and its application is not told why", p.name, p.nodeName())
+		}
+		return
+	}
 	used := h.used(p)
 	for _, ifname := range p.interfaces {
 		v4, v6 := p.pools(ifname)

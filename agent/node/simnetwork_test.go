@@ -48,6 +48,9 @@ func (h *sim) networks(namespace string) []simNetwork {
 		closed := simNetwork{namespace, "ens4", "10.2.0.0/24", "only-" + namespace, ""}
 		all = append(all, closed, closed)
 	}
+	if h.plays.subnets {
+		all = append(all, simApps())
+	}
 	if h.plays.parts {
 		all = append(all, simRail(), simRail(), simRail())
 	}
@@ -208,6 +211,9 @@ func (h *sim) changeNetworks() {
 	}
 	s.template = h.changed(s.template, true)
 	h.logf("StatefulSet %s has the networks %s", s.name, s.template)
+	if s.namesSubnet && s.exists {
+		h.scale(s, s.start, s.replicas)
+	}
 	for _, name := range h.names() { // a rollout
 		if p := h.pods[name]; p.set == s && !p.leaving && h.random.IntN(2) == 0 {
 			h.leave(p)

@@ -25,6 +25,10 @@ type simPod struct {
 	// number counts the pods in the order of their creation.
 	number int
 	set    *simSet // nil for a stateless pod
+	// deployment and revision are set for the pod of a Deployment. namesSubnet is set if it asks for an automatic pool.
+	deployment  *simDeployment
+	revision    int32
+	namesSubnet bool
 	// machine is the one that it runs, and target is set if it was made for a migration.
 	machine *simMachine
 	target  bool
@@ -108,7 +112,7 @@ func (p *simPod) nodeName() string {
 // statelessPods returns the number of pods without an identity.
 func (h *sim) statelessPods() (n int) {
 	for _, p := range h.pods {
-		if !p.sticky() {
+		if !p.sticky() && p.deployment == nil {
 			n++
 		}
 	}
@@ -153,14 +157,14 @@ func (h *sim) create(p *simPod) {
 	case p.machine != nil:
 		pod.Annotations = p.networks.annotations(p.machine.claim)
 		asLauncher(pod, p.machine.name, p.target)
-	case p.hostile():
+	case p.hostile() && p.deployment == nil:
 		h.disguise(p, pod)
 	}
 	if slices.ContainsFunc(p.interfaces, dranet.IsDRAInterfaceName) || p.set != nil && h.plays.nics && h.random.IntN(2) == 0 {
 		name := map[bool]string{true: "cards", false: "gpu"}[slices.ContainsFunc(p.interfaces, dranet.IsDRAInterfaceName)]
 		pod.Spec.ResourceClaims = []corev1.PodResourceClaim{{Name: name, ResourceClaimTemplateName: &name}}
 	}
-	if key, text := p.naming(h.random.IntN(2) == 0); key != "" && !p.hostile() && h.random.IntN(2) == 0 {
+	if key, text := p.naming(h.random.IntN(2) == 0); !h.nameSubnet(p, pod) && key != "" && !p.hostile() && h.random.IntN(2) == 0 {
 		p.named, pod.Annotations[key] = true, text
 	}
 	if len(p.static) > 0 {

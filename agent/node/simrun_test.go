@@ -47,7 +47,7 @@ type simClients struct {
 
 // simFeatures are the features that a run plays beside StatefulSets, stateless pods and static addresses.
 type simFeatures struct {
-	networks, group, machines, claims, parts, nics, deletions, tenant, exports, renumbers bool
+	networks, group, machines, claims, parts, nics, deletions, tenant, exports, renumbers, subnets bool
 }
 
 // drawFeatures chooses the features of a run. The pools are small, so a run with all of them would mostly wait.
@@ -55,7 +55,7 @@ func (h *sim) drawFeatures() {
 	draw := func(oneIn int) bool { return h.random.IntN(oneIn) == 0 }
 	h.plays = simFeatures{
 		networks: draw(3), group: draw(8), machines: draw(3), claims: draw(2), parts: draw(5), nics: draw(5), deletions: draw(3), tenant: draw(3),
-		exports: h.seed%3 == 2, renumbers: h.seed%5 == 1,
+		exports: h.seed%3 == 2, renumbers: h.seed%5 == 1, subnets: h.seed%4 == 2,
 	}
 	if draw(4) {
 		h.config.StatefulSetPoolChange = daemon.PoolChangeSwitchesAddress
@@ -99,6 +99,8 @@ type sim struct {
 	sets     []*simSet
 	plays    simFeatures
 	machines []*simMachine
+	// subnets is nil unless the run plays subnets.
+	subnets *simSubnets
 	// claimed has the machine whose claim has an address.
 	claimed map[netip.Addr]*simMachine
 	// uninjected is the name of a pod that the webhook will miss.

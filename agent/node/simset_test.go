@@ -24,6 +24,8 @@ type simSet struct {
 	operator bool
 	// orphaning is set if it was deleted with --cascade=orphan.
 	orphaning bool
+	// namesSubnet is set if its template names the subnet for an interface in [simApps].
+	namesSubnet bool
 	// single is set if its template has no second network.
 	single bool
 	// template has the networks of its pods. Without it, they have one or two interfaces in [simNet].
@@ -36,6 +38,9 @@ func (h *sim) scale(s *simSet, start, replicas int32) {
 	set := &appsv1.StatefulSet{
 		ObjectMeta: metav1.ObjectMeta{Namespace: simNamespace, Name: s.name, Annotations: s.annotations()},
 		Spec:       appsv1.StatefulSetSpec{Replicas: &replicas, Ordinals: &appsv1.StatefulSetOrdinals{Start: start}},
+	}
+	if s.namesSubnet {
+		set.Spec.Template.Annotations = subnetAnnotations(s.template)
 	}
 	if old := simGet[*appsv1.StatefulSet](h.api, s.resource(), keyOf(set)); old != nil {
 		set.UID = old.UID
