@@ -33,6 +33,7 @@ type scenario struct {
 	cluster   *cluster.Cluster
 	namespace string
 	pools     []string
+	subnets   []string
 	// grace is how long the checker waits for status to follow.
 	grace time.Duration
 }
@@ -70,6 +71,7 @@ func (s *scenario) end() {
 	s.removeWorkloads()
 	s.check("without its pods")
 	s.removePools()
+	s.removeSubnets()
 	if err := s.cluster.Kube.CoreV1().Namespaces().Delete(s.ctx, s.namespace, metav1.DeleteOptions{}); err != nil {
 		s.Errorf("delete the namespace: %v", err)
 	}
@@ -89,7 +91,7 @@ func (s *scenario) check(when string) {
 
 func (s *scenario) removeWorkloads() {
 	s.Helper()
-	s.must(s.kubectl("", "delete", "deployments,statefulsets,pods", "--all", "--timeout", "2m"))
+	s.must(s.kubectl("", "delete", "deployments,statefulsets,daemonsets,pods", "--all", "--timeout", "2m"))
 	s.await(patience, "every pod is gone", func(ctx context.Context) error {
 		pods, err := s.cluster.Pods(ctx, s.namespace, "")
 		if err == nil && len(pods) > 0 {
