@@ -81,7 +81,7 @@ func TestChartCarriesTheWebhook(t *testing.T) {
 	c.run(t, "helm upgrade --disable-openapi-validation holdfast "+next+" --namespace kube-system --reuse-values")
 	c.certificate(t)
 	c.definitions(t)
-	c.run(t, "kubectl get mutatingwebhookconfiguration,validatingwebhookconfiguration holdfast -o yaml | grep -c 'timeoutSeconds: 6' | grep -x 7")
+	c.run(t, "kubectl get mutatingwebhookconfiguration,validatingwebhookconfiguration holdfast -o yaml | grep -c 'timeoutSeconds: 6' | grep -x 9")
 	if problem := s.stored(t, &kept); problem != "" || !kept.Equal(made) {
 		t.Errorf("after an upgrade: %s", problem)
 	}
@@ -280,8 +280,8 @@ func (s *server) stored(t *testing.T, c *admission.Certificate) string {
 			return diff
 		}
 	}
-	if len(clients) != 9 {
-		return "the chart has other webhooks than nine"
+	if len(clients) != 11 {
+		return "the chart has other webhooks than eleven"
 	}
 	return ""
 }

@@ -106,7 +106,7 @@ func (c *Controller) serveWebhook(ctx context.Context, keeper *admission.Certifi
 		return fmt.Errorf("listen for the webhook: %w", err)
 	}
 	handler := admission.NewHandler(admission.Config{
-		CRDs: c.Kinds, Metadata: c.Metadata, Rules: c.admissionRules(), Affinity: affinityReader, Log: c.Log,
+		CRDs: c.Kinds, Metadata: c.Metadata, Rules: c.admissionRules(), Subnets: c.config.Subnets, Affinity: affinityReader, Log: c.Log,
 		Render: func(smc *v2beta1.SpiderMultusConfig) error {
 			_, err := multus.Render(smc)
 			return err

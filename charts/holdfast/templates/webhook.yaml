@@ -1,5 +1,5 @@
 {{- /*
-The webhook that validates pools, reservations and networks (package internal/controller/admission).
+The webhook that validates pools, subnets, reservations and networks (package internal/controller/admission).
 The controller serves it.
 
 failurePolicy is Ignore, and the timeout short, because
@@ -18,13 +18,18 @@ failurePolicy is Ignore, and the timeout short, because
 The entry affinity.holdfast.dev gets the pods that name a pool, a network or a static address, and adds
 node affinity to them (package internal/affinity). A pod that it misses is scheduled without it.
 
-Of deletions, it is asked about those of pools, and refuses that of a pool that pods use.
+The webhook also gets the deletions of pools and subnets, and warns about what stays. It refuses
+only the deletion of a subnet that pools still name as their owner.
 
 caBundle and the data of the Secret are absent here, because the job in
 webhook-certificate.yaml writes them. An upgrade keeps them, since it changes only what differs
 between two versions of this file.
 */ -}}
 {{- if .Values.spiderpoolAgent.webhookPort }}
+{{- $resources := list "spiderippools" "spiderreservedips" "spidermultusconfigs" }}
+{{- if (include "holdfast.subnets" . | fromJson).enableSpiderSubnet }}
+{{- $resources = append $resources "spidersubnets" }}
+{{- end }}
 apiVersion: v1
 kind: Service
 metadata:
@@ -53,7 +58,7 @@ metadata:
   name: holdfast
   labels: {{- include "holdfast.labels" . | nindent 4 }}
 webhooks:
-  {{- range list "spiderippools" "spiderreservedips" "spidermultusconfigs" }}
+  {{- range $resources }}
   - name: {{ . }}.holdfast.dev
     clientConfig: {service: {name: holdfast-webhook, namespace: {{ $.Release.Namespace }}, path: /mutate, port: 443}}
     rules:
@@ -128,11 +133,11 @@ metadata:
   name: holdfast
   labels: {{- include "holdfast.labels" . | nindent 4 }}
 webhooks:
-  {{- range list "spiderippools" "spiderreservedips" "spidermultusconfigs" }}
+  {{- range $resources }}
   - name: {{ . }}.holdfast.dev
     clientConfig: {service: {name: holdfast-webhook, namespace: {{ $.Release.Namespace }}, path: /validate, port: 443}}
     rules:
-      - {apiGroups: [spiderpool.spidernet.io], apiVersions: [v2beta1], resources: [{{ . }}], operations: [CREATE, UPDATE{{ if eq . "spiderippools" }}, DELETE{{ end }}], scope: "*"}
+      - {apiGroups: [spiderpool.spidernet.io], apiVersions: [v2beta1], resources: [{{ . }}], operations: [CREATE, UPDATE{{ if eq . "spiderippools" "spidersubnets" }}, DELETE{{ end }}], scope: "*"}
     admissionReviewVersions: [v1]
     sideEffects: None
     failurePolicy: Ignore

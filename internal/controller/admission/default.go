@@ -31,7 +31,7 @@ func RoutedAnnotationPatch(p *v2beta1.SpiderIPPool) Operation {
 }
 
 // PoolDefaultsPatch returns the JSON Patch that adds a pool's missing defaults: spec.ipVersion, and the label that
-// names its subnet. The patch also removes owner references to Spiderpool's SpiderSubnets. Otherwise
+// names its subnet. The patch also removes owner references to SpiderSubnets, which Spiderpool sets. Otherwise
 // Kubernetes would delete the pool together with the SpiderSubnet. Values from the user's manifest are never
 // rewritten, because GitOps tools would then reapply the manifest endlessly.
 func PoolDefaultsPatch(p *v2beta1.SpiderIPPool) []Operation {
@@ -76,14 +76,19 @@ func ReservedIPDefaultsPatch(r *v2beta1.SpiderReservedIP) []Operation {
 // That label's value is the subnet with each ".", ":" and "/" replaced by a dash. The label is omitted if the
 // value would be invalid, as for ::/0.
 func DesiredPoolLabels(p *v2beta1.SpiderIPPool) map[string]string {
-	value := strings.NewReplacer(".", "-", ":", "-", "/", "-").Replace(p.Spec.Subnet)
-	if p.Spec.Family() == 0 || len(validation.IsValidLabelValue(value)) > 0 {
-		return p.Labels
+	return withNetworkLabel(p.Labels, v2beta1.LabelSubnet, &p.Spec)
+}
+
+// withNetworkLabel returns the current labels plus the label key, whose value names the network of the spec.
+func withNetworkLabel(current map[string]string, key string, spec *v2beta1.IPPoolSpec) map[string]string {
+	value := strings.NewReplacer(".", "-", ":", "-", "/", "-").Replace(spec.Subnet)
+	if spec.Family() == 0 || len(validation.IsValidLabelValue(value)) > 0 {
+		return current
 	}
-	labels := maps.Clone(p.Labels)
+	labels := maps.Clone(current)
 	if labels == nil {
 		labels = map[string]string{}
 	}
-	labels[v2beta1.LabelSubnet] = value
+	labels[key] = value
 	return labels
 }

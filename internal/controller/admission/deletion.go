@@ -20,11 +20,11 @@ const (
 	AnnotationKeepPool = "holdfast.dev/keep-pool"
 )
 
-// isPoolDeletion reports whether an admission request deletes a single pool. It ignores a request that
-// deletes a collection of pools. Such a request carries no object, and is followed by one request per pool.
-func isPoolDeletion(q *admissionv1.AdmissionRequest) bool {
+// isDeletionOf reports whether an admission request deletes a single object of a resource. It ignores a request
+// that deletes a collection. Such a request carries no object, and is followed by one request per object.
+func isDeletionOf(q *admissionv1.AdmissionRequest, resource string) bool {
 	return q.Operation == admissionv1.Delete && len(q.OldObject.Raw) > 0 &&
-		q.Resource.Group == v2beta1.GroupVersion().Group && q.Resource.Resource == "spiderippools" && q.SubResource == ""
+		q.Resource.Group == v2beta1.GroupVersion().Group && q.Resource.Resource == resource && q.SubResource == ""
 }
 
 // warnAboutPoolDeletion answers a request to delete a pool, and always allows it. If addresses of the pool are

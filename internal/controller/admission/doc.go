@@ -3,8 +3,11 @@
 // address in use, a network whose name is taken. It also sets the defaults that follow
 // from other fields, and gives new pods the node affinity that package affinity computes (affinity.go).
 //
-// [ValidatePool], [AddressesRemovedFromPool], [ValidateReservedIP], [ValidateMultusConfig],
-// [PoolDefaultsPatch] and [ReservedIPDefaultsPatch] are pure functions of objects. The handler from
+// A SpiderSubnet is the frame of the pools with its network. subnet.go has its rules, member.go has what follows
+// for its pools, and automatic.go has the rules for the pools that the controller writes.
+//
+// [ValidatePool], [ValidateSubnet], [AddressesRemovedFromPool], [ValidateReservedIP], [ValidateMultusConfig],
+// [PoolDefaultsPatch], [MembershipPatch] and the like are pure functions of objects. The handler from
 // [NewHandler] fetches the related objects with quorum reads, and then uses these functions to answer the API
 // server's AdmissionReviews (admission.k8s.io/v1).
 //

@@ -20,6 +20,7 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/crds"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/application"
 )
 
 // These are the URL paths of the webhook. They match the chart's webhook configurations.
@@ -46,6 +47,8 @@ type Config struct {
 	Metadata metadata.Interface
 	// Rules holds the cluster settings that validation depends on, such as the enabled IP families.
 	Rules Rules
+	// Subnets says whether SpiderSubnets and automatic pools are enabled.
+	Subnets application.Settings
 	// Render checks whether a SpiderMultusConfig can be rendered into a NetworkAttachmentDefinition.
 	Render Render
 	// Allow returns an error if a SpiderMultusConfig is not permitted in its namespace. Such an error rejects
@@ -168,6 +171,13 @@ func (h *Handler) mutate(ctx context.Context, q *admissionv1.AdmissionRequest) (
 	if len(errs) > 0 {
 		return rejectionResponse(q, errs), nil
 	}
+	if q.Resource.Resource == "spiderippools" {
+		membership, err := h.computeMembershipPatch(ctx, q, object)
+		if err != nil {
+			return nil, err
+		}
+		operations = append(operations, membership...)
+	}
 	return responseWithPatch(response, append(restoring, operations...))
 }
 
@@ -179,6 +189,12 @@ func (h *Handler) computeDefaults(resource string, raw []byte) (operations []Ope
 			errs = jsonTypeMismatchErrors[v2beta1.SpiderIPPool](raw)
 		} else if errs = poolErrorsBeforeSchemaCheck(p); len(errs) == 0 {
 			operations = PoolDefaultsPatch(p)
+		}
+	case "spidersubnets":
+		if s, err := decode[v2beta1.SpiderSubnet](raw); err != nil {
+			errs = jsonTypeMismatchErrors[v2beta1.SpiderSubnet](raw)
+		} else if errs = poolErrorsBeforeSchemaCheck(subnetAsPool(s)); len(errs) == 0 {
+			operations = SubnetDefaultsPatch(s)
 		}
 	case "spiderreservedips":
 		if r, err := decode[v2beta1.SpiderReservedIP](raw); err != nil {
@@ -198,8 +214,11 @@ func (h *Handler) computeDefaults(resource string, raw []byte) (operations []Ope
 
 // validate answers a request to the validating webhook. The object has already passed schema validation.
 func (h *Handler) validate(ctx context.Context, q *admissionv1.AdmissionRequest) (*admissionv1.AdmissionResponse, error) {
-	if isPoolDeletion(q) {
+	if isDeletionOf(q, "spiderippools") {
 		return h.warnAboutPoolDeletion(ctx, q)
+	}
+	if isDeletionOf(q, "spidersubnets") {
+		return h.reviewSubnetDeletion(ctx, q)
 	}
 	if q.Resource.Resource == "networkpolicies" && h.config.WarnAboutPolicy != nil {
 		warnings, err := h.config.WarnAboutPolicy(ctx, q)
@@ -214,7 +233,13 @@ func (h *Handler) validate(ctx context.Context, q *admissionv1.AdmissionRequest)
 	case "statefulsets", "pods":
 		v, err = h.validateWorkload(ctx, q)
 	case "spiderippools":
-		v, err = decodeAndValidate(ctx, q, h.validatePool)
+		if isFromPoolController(q) {
+			v, err = decodeAndValidate(ctx, q, h.validateControllerWrite)
+		} else {
+			v, err = decodeAndValidate(ctx, q, h.validatePool)
+		}
+	case "spidersubnets":
+		v, err = decodeAndValidate(ctx, q, h.validateSubnet)
 	case "spiderreservedips":
 		v, err = decodeAndValidate(ctx, q, h.validateReservedIP)
 	case "spidermultusconfigs":
@@ -269,26 +294,47 @@ func (h *Handler) validatePool(ctx context.Context, is, was *v2beta1.SpiderIPPoo
 	if was != nil && equality.Semantic.DeepEqual(is.Spec, was.Spec) {
 		return verdict{}, nil
 	}
+	if errs := automaticPoolEditErrors(is, was); len(errs) > 0 && h.config.Subnets.MakesPools() {
+		return verdict{errs: errs}, nil
+	}
 	others, err := h.reader.listPools(ctx)
 	if err != nil {
 		return verdict{}, err
 	}
-	var warnings []string
-	errs := ValidatePool(is, was, others, h.config.Rules)
-	if was != nil && len(errs) == 0 {
-		if dropped := AddressesRemovedFromPool(is, was); !isEmpty(dropped) {
-			holders, err := h.reader.findHolders(ctx, dropped, newPoolScope(is.Name, others))
-			if err != nil {
-				return verdict{}, err
-			}
-			staying, leaving := h.reader.splitKeptAndReleasingAddresses(ctx, holders, isHeldByWorkload)
-			if errs = removedAddressInUseErrors(is, staying); len(leaving) > 0 {
-				warnings = []string{"the pool loses addresses that are not released yet: " + formatHolders(leaving)}
-			}
-		}
+	subnets, _, err := h.listSubnets(ctx)
+	if err != nil {
+		return verdict{}, err
+	}
+	if errs := append(ValidatePoolInSubnets(is, was, subnets), ValidatePool(is, was, others, h.config.Rules)...); len(errs) > 0 {
+		return verdict{errs: errs}, nil
+	}
+	v, err := h.validateRemovedAddresses(ctx, is, was, others)
+	if err != nil || len(v.errs) > 0 {
+		return v, err
 	}
 	reserved, err := h.reader.listReservedAddresses(ctx)
-	return verdict{errs, append(warnings, poolWarnings(is, others, reserved)...)}, err
+	return verdict{warnings: slices.Concat(v.warnings, poolWarnings(is, others, reserved), otherNetworkWarnings(is, subnets))}, err
+}
+
+// validateRemovedAddresses refuses an update that removes addresses in use from a pool. was is nil for a new pool.
+func (h *Handler) validateRemovedAddresses(ctx context.Context, is, was *v2beta1.SpiderIPPool, others []v2beta1.SpiderIPPool) (verdict, error) {
+	if was == nil {
+		return verdict{}, nil
+	}
+	dropped := AddressesRemovedFromPool(is, was)
+	if isEmpty(dropped) {
+		return verdict{}, nil
+	}
+	holders, err := h.reader.findHolders(ctx, dropped, newPoolScope(is.Name, others))
+	if err != nil {
+		return verdict{}, err
+	}
+	staying, leaving := h.reader.splitKeptAndReleasingAddresses(ctx, holders, isHeldByWorkload)
+	v := verdict{errs: removedAddressInUseErrors(is, staying)}
+	if len(leaving) > 0 {
+		v.warnings = []string{"the pool loses addresses that are not released yet: " + formatHolders(leaving)}
+	}
+	return v, nil
 }
 
 func (h *Handler) validateReservedIP(ctx context.Context, is, was *v2beta1.SpiderReservedIP) (verdict, error) {
@@ -296,6 +342,13 @@ func (h *Handler) validateReservedIP(ctx context.Context, is, was *v2beta1.Spide
 		return verdict{}, nil
 	}
 	pools, err := h.reader.listPools(ctx)
+	if err != nil {
+		return verdict{}, err
+	}
+	subnets, _, err := h.listSubnets(ctx)
+	for _, s := range subnets { // A reservation also keeps addresses from future automatic pools.
+		pools = append(pools, *subnetAsPool(s))
+	}
 	return verdict{ValidateReservedIP(is, was), reservedIPWarnings(is, pools)}, err
 }
 

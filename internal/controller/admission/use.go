@@ -236,8 +236,14 @@ func formatHolders(users holderByAddress) string {
 
 // listPools returns all pools, without their status.
 func (r apiReader) listPools(ctx context.Context) ([]v2beta1.SpiderIPPool, error) {
+	return r.listPoolsWithLabels(ctx, "")
+}
+
+// listPoolsWithLabels returns the pools that match a label selector, without their status.
+func (r apiReader) listPoolsWithLabels(ctx context.Context, selector string) ([]v2beta1.SpiderIPPool, error) {
 	var pools []v2beta1.SpiderIPPool
-	err := kube.ForEachListed(ctx, r.kinds.IPPools().List, metav1.ListOptions{Limit: poolsPerListPage}, func(p *v2beta1.SpiderIPPool) {
+	options := metav1.ListOptions{Limit: poolsPerListPage, LabelSelector: selector}
+	err := kube.ForEachListed(ctx, r.kinds.IPPools().List, options, func(p *v2beta1.SpiderIPPool) {
 		slim := *p
 		slim.Status = v2beta1.IPPoolStatus{}
 		pools = append(pools, slim)

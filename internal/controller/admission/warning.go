@@ -2,6 +2,7 @@ package admission
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"go4.org/netipx"
@@ -31,12 +32,17 @@ func poolWarnings(p *v2beta1.SpiderIPPool, others []v2beta1.SpiderIPPool, reserv
 	case isEmpty(subtractSet(left, reserved)):
 		warnings = append(warnings, "SpiderReservedIPs have every address of this pool: no pod gets one")
 	}
+	return slices.Concat(warnings, uselessExclusionWarnings(p, listed), subnetMismatchWarnings(p, others))
+}
+
+// uselessExclusionWarnings warns about each item of spec.excludeIPs that has none of the listed addresses.
+func uselessExclusionWarnings(p *v2beta1.SpiderIPPool, listed *netipx.IPSet) (warnings []string) {
 	for _, item := range p.Spec.ExcludeIPs {
 		if excluded, err := v2beta1.ParseRanges([]string{item}); err == nil && isEmpty(intersectSets(excluded, listed)) {
 			warnings = append(warnings, fmt.Sprintf("spec.excludeIPs: %s is not among spec.ips, so it excludes nothing", item))
 		}
 	}
-	return append(warnings, subnetMismatchWarnings(p, others)...)
+	return warnings
 }
 
 // addressesBeforeExclusion returns the addresses of a pool before any are excluded.
