@@ -16,6 +16,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/controller/pins"
 	"github.com/holdfast-ipam/holdfast/internal/controller/poolstatus"
 	"github.com/holdfast-ipam/holdfast/internal/controller/reconcile"
+	"github.com/holdfast-ipam/holdfast/internal/controller/subnets"
 	"github.com/holdfast-ipam/holdfast/internal/daemon"
 	"github.com/holdfast-ipam/holdfast/internal/survey"
 	"github.com/holdfast-ipam/holdfast/internal/why"
@@ -73,6 +74,11 @@ func (c *Controller) runReconcilers(ctx context.Context) {
 			if c.options.EndpointSlices {
 				onlyKept := conf.Endpoints == daemon.EndpointsForStatefulSetsOnly
 				dns.Run(ctx, dns.Config{Kube: c.Kube, Metadata: c.Metadata, Caches: caches, OnlyKeptAreRecorded: onlyKept}, log)
+			}
+		},
+		"subnets": func(log *slog.Logger) {
+			if conf.Subnets.EnableSubnets {
+				subnets.Run(ctx, c.Kinds, c.admissionRules(), c.metrics, caches, log)
 			}
 		},
 		"webhook": func(log *slog.Logger) {
