@@ -86,6 +86,10 @@ func newNode(t *testing.T) *node {
 	if _, err := apitest.CreatePool(t.Context(), n.Kinds(), "wide", spec); err != nil {
 		t.Fatal(err)
 	}
+	subnet := &v2beta1.SpiderSubnet{ObjectMeta: metav1.ObjectMeta{Name: "lan"}, Spec: v2beta1.SubnetSpec{Subnet: spec.Subnet, IPs: spec.IPs}}
+	if _, err := n.Kinds().Subnets().Create(t.Context(), subnet, metav1.CreateOptions{}); err != nil {
+		t.Fatal(err)
+	}
 	return n
 }
 
@@ -93,12 +97,14 @@ func newNode(t *testing.T) *node {
 func (n *node) run(t *testing.T, role agent.Role, address string) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
+	config := agent.DefaultConfig()
+	config.Subnets.EnableSubnets = true
 	ended := make(chan error, 1)
 	go func() {
 		ended <- agent.Run(ctx, shared.Config(t), agent.Options{
 			Role: role, NodeName: "worker", Namespace: "kube-system", PodName: string(role), Version: "test",
 			Socket: n.client.Socket, Journal: filepath.Join(n.dir, "journal.db"), HTTPAddress: address,
-		}, agent.DefaultConfig(), slog.New(slog.DiscardHandler))
+		}, config, slog.New(slog.DiscardHandler))
 	}()
 	t.Cleanup(func() {
 		cancel()

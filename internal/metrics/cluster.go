@@ -28,13 +28,14 @@ type Cluster struct {
 	// leasedAsAssigned makes all leased addresses count as assigned. It is set if only the pods of
 	// StatefulSets have a SpiderEndpoint, because then no API object shows which leased addresses a pod has.
 	leasedAsAssigned                   bool
-	elected, pools                     *prometheus.Desc
+	elected, pools, automatic          *prometheus.Desc
 	fencedAddresses, unwantedAddresses prometheus.Counter
 
-	mu          sync.Mutex
-	isLeader    bool
-	usageByPool map[string]PoolAddressCounts
-	subnets     subnetMetrics
+	mu             sync.Mutex
+	isLeader       bool
+	usageByPool    map[string]PoolAddressCounts
+	automaticPools map[string]bool
+	subnets        subnetMetrics
 }
 
 // leaseChangesOpts returns the options of holdfast_lease_changes_total for one kind of change.
@@ -65,9 +66,12 @@ func NewCluster(leasedAsAssigned bool) *Cluster {
 		pools: prometheus.NewDesc("holdfast_pool_addresses",
 			"Addresses of a pool by state: assigned, held (by nodes, for their next pods), free, reserved. The controller has them.",
 			[]string{"pool", "state"}, nil),
+		automatic: prometheus.NewDesc("holdfast_pool_automatic",
+			"1 for a pool that belongs to one application, and is full by design. The controller has them.", []string{"pool"}, nil),
 		fencedAddresses:   prometheus.NewCounter(leaseChangesOpts("fence")),
 		unwantedAddresses: prometheus.NewCounter(releasedAddressesOpts("unwanted")),
 		usageByPool:       map[string]PoolAddressCounts{},
+		automaticPools:    map[string]bool{},
 		subnets:           newSubnetMetrics(),
 	}
 }
@@ -83,6 +87,7 @@ func (m *Cluster) resetForLeadershipChange(elected bool) {
 	defer m.mu.Unlock()
 	m.isLeader = elected
 	clear(m.usageByPool)
+	clear(m.automaticPools)
 	m.subnets.reset()
 }
 
@@ -102,17 +107,29 @@ func (m *Cluster) SetPoolCounts(pool string, p PoolAddressCounts) {
 	}
 }
 
+// SetPoolAutomatic stores whether a pool belongs to one application. It does nothing unless this controller is the
+// leader.
+func (m *Cluster) SetPoolAutomatic(pool string, isAutomatic bool) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.isLeader {
+		m.automaticPools[pool] = isAutomatic
+	}
+}
+
 // ForgetPool drops the metrics of a pool that no longer exists, or that is invalid.
 func (m *Cluster) ForgetPool(pool string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	delete(m.usageByPool, pool)
+	delete(m.automaticPools, pool)
 }
 
 // Describe implements [prometheus.Collector].
 func (m *Cluster) Describe(to chan<- *prometheus.Desc) {
 	to <- m.elected
 	to <- m.pools
+	to <- m.automatic
 	m.subnets.describe(to)
 	m.fencedAddresses.Describe(to)
 	m.unwantedAddresses.Describe(to)
@@ -131,6 +148,9 @@ func (m *Cluster) Collect(to chan<- prometheus.Metric) {
 	m.unwantedAddresses.Collect(to)
 	m.subnets.collect(to)
 	for name, p := range m.usageByPool {
+		if m.automaticPools[name] {
+			to <- prometheus.MustNewConstMetric(m.automatic, prometheus.GaugeValue, 1, name)
+		}
 		if m.leasedAsAssigned {
 			p.Assigned, p.Held = p.Assigned+p.Held, 0
 		}

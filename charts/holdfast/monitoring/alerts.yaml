@@ -15,6 +15,7 @@ groups:
         expr: >-
           sum by (pool) (holdfast_pool_addresses{state="assigned"})
           / (sum by (pool) (holdfast_pool_addresses{state!="reserved"}) > 0) > 0.9
+          unless on (pool) holdfast_pool_automatic
         for: 10m
         labels: {severity: warning}
         annotations:
@@ -27,12 +28,32 @@ groups:
           > sum by (pool) (holdfast_pool_addresses{state!="reserved"})
           and sum by (pool) (holdfast_pool_addresses{state="assigned"})
           > 0.5 * sum by (pool) (holdfast_pool_addresses{state!="reserved"})
+          unless on (pool) holdfast_pool_automatic
         for: 30m
         labels: {severity: warning}
         annotations:
           summary: 'Pool {{ $labels.pool }} is full within a day if its use grows as in the last 6 hours'
           runbook: docs/monitoring.md#holdfastpoolfullsoon
           runbook_url: https://github.com/holdfast-ipam/holdfast/blob/main/docs/monitoring.md#holdfastpoolfullsoon
+      - alert: HoldfastSubnetTooSmall
+        expr: sum by (subnet) (holdfast_subnet_missing_addresses) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: 'SpiderSubnet {{ $labels.subnet }} lacks {{ $value }} addresses for the pools of its applications'
+          runbook: docs/monitoring.md#holdfastsubnettoosmall
+          runbook_url: https://github.com/holdfast-ipam/holdfast/blob/main/docs/monitoring.md#holdfastsubnettoosmall
+      - alert: HoldfastSubnetNearlyFull
+        expr: >-
+          sum by (subnet) (holdfast_subnet_addresses{state="allocated"})
+          / (sum by (subnet) (holdfast_subnet_addresses{state!="reserved"}) > 0) > 0.9
+          and on (subnet) holdfast_subnet_pools{kind="automatic"} > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: 'Pools have {{ $value | humanizePercentage }} of the addresses of SpiderSubnet {{ $labels.subnet }}'
+          runbook: docs/monitoring.md#holdfastsubnetnearlyfull
+          runbook_url: https://github.com/holdfast-ipam/holdfast/blob/main/docs/monitoring.md#holdfastsubnetnearlyfull
       - alert: HoldfastNodeCutOff
         expr: holdfast_assigning_until_timestamp_seconds < time()
         for: 1m

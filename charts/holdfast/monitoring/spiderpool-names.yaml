@@ -53,3 +53,11 @@ groups:
         expr: 'label_replace(sum by (pool) (holdfast_pool_addresses), "SpiderIPPool", "$1", "pool", "(.*)")'
       - record: spiderpool_debug_ippool_available_ip_counts
         expr: 'label_replace(sum by (pool) (holdfast_pool_addresses{state=~"free|held"}), "SpiderIPPool", "$1", "pool", "(.*)")'
+      - record: spiderpool_total_subnet_counts
+        expr: 'count(holdfast_subnet_addresses{state="free"})'
+      - record: spiderpool_debug_subnet_ippool_counts
+        expr: 'label_replace(sum by (subnet) (holdfast_subnet_pools), "SpiderSubnet", "$1", "subnet", "(.*)")'
+      - record: spiderpool_debug_subnet_total_ip_counts
+        expr: 'label_replace(sum by (subnet) (holdfast_subnet_addresses), "SpiderSubnet", "$1", "subnet", "(.*)")'
+      - record: spiderpool_debug_subnet_available_ip_counts
+        expr: 'label_replace(sum by (subnet) (holdfast_subnet_addresses{state="free"}), "SpiderSubnet", "$1", "subnet", "(.*)")'

@@ -62,6 +62,57 @@ tests:
               runbook: docs/monitoring.md#holdfastpodswaitforaddresses
               runbook_url: https://github.com/holdfast-ipam/holdfast/blob/main/docs/monitoring.md#holdfastpodswaitforaddresses
 
+  - name: automatic pools, which are full by design
+    interval: 1m
+    input_series:
+      - {series: 'holdfast_pool_addresses{instance="c", pool="full", state="assigned"}', values: 5x400}
+      - {series: 'holdfast_pool_addresses{instance="c", pool="full", state="free"}', values: 0x400}
+      - {series: 'holdfast_pool_automatic{instance="c", pool="full"}', values: 1x400}
+      - {series: 'holdfast_pool_addresses{instance="c", pool="growing", state="assigned"}', values: 500+0.5x400}
+      - {series: 'holdfast_pool_addresses{instance="c", pool="growing", state="free"}', values: 500-0.5x400}
+      - {series: 'holdfast_pool_automatic{instance="c", pool="growing"}', values: 1x400}
+    alert_rule_test:
+      - {eval_time: 6h, alertname: HoldfastPoolNearlyFull}
+      - {eval_time: 6h, alertname: HoldfastPoolFullSoon}
+
+  - name: a subnet that runs out, a subnet with room, and a subnet that an administrator has divided
+    interval: 1m
+    input_series:
+      - {series: 'holdfast_subnet_addresses{instance="c", subnet="small", state="allocated"}', values: 95x60}
+      - {series: 'holdfast_subnet_addresses{instance="c", subnet="small", state="free"}', values: 5x60}
+      - {series: 'holdfast_subnet_addresses{instance="c", subnet="small", state="reserved"}', values: 900x60}
+      - {series: 'holdfast_subnet_pools{instance="c", subnet="small", kind="automatic"}', values: 3x60}
+      - {series: 'holdfast_subnet_missing_addresses{instance="c", subnet="small"}', values: 0x20 7x40}
+      - {series: 'holdfast_subnet_addresses{instance="c", subnet="roomy", state="allocated"}', values: 50x60}
+      - {series: 'holdfast_subnet_addresses{instance="c", subnet="roomy", state="free"}', values: 50x60}
+      - {series: 'holdfast_subnet_addresses{instance="c", subnet="roomy", state="reserved"}', values: 0x60}
+      - {series: 'holdfast_subnet_pools{instance="c", subnet="roomy", kind="automatic"}', values: 3x60}
+      - {series: 'holdfast_subnet_missing_addresses{instance="c", subnet="roomy"}', values: 0x60}
+      - {series: 'holdfast_subnet_addresses{instance="c", subnet="divided", state="allocated"}', values: 100x60}
+      - {series: 'holdfast_subnet_addresses{instance="c", subnet="divided", state="free"}', values: 0x60}
+      - {series: 'holdfast_subnet_addresses{instance="c", subnet="divided", state="reserved"}', values: 0x60}
+      - {series: 'holdfast_subnet_pools{instance="c", subnet="divided", kind="automatic"}', values: 0x60}
+      - {series: 'holdfast_subnet_missing_addresses{instance="c", subnet="divided"}', values: 0x60}
+    alert_rule_test:
+      - {eval_time: 9m, alertname: HoldfastSubnetNearlyFull}
+      - eval_time: 11m
+        alertname: HoldfastSubnetNearlyFull
+        exp_alerts:
+          - exp_labels: {severity: warning, subnet: small}
+            exp_annotations:
+              summary: Pools have 95% of the addresses of SpiderSubnet small
+              runbook: docs/monitoring.md#holdfastsubnetnearlyfull
+              runbook_url: https://github.com/holdfast-ipam/holdfast/blob/main/docs/monitoring.md#holdfastsubnetnearlyfull
+      - {eval_time: 24m, alertname: HoldfastSubnetTooSmall}
+      - eval_time: 27m
+        alertname: HoldfastSubnetTooSmall
+        exp_alerts:
+          - exp_labels: {severity: warning, subnet: small}
+            exp_annotations:
+              summary: SpiderSubnet small lacks 7 addresses for the pools of its applications
+              runbook: docs/monitoring.md#holdfastsubnettoosmall
+              runbook_url: https://github.com/holdfast-ipam/holdfast/blob/main/docs/monitoring.md#holdfastsubnettoosmall
+
   - name: a node in trouble, and nobody elected
     interval: 1m
     input_series:
@@ -126,9 +177,16 @@ tests:
       - {series: 'holdfast_pool_addresses{instance="c", pool="a", state="free"}', values: 4x9}
       - {series: 'holdfast_pool_addresses{instance="c", pool="a", state="held"}', values: 3x9}
       - {series: 'holdfast_pool_addresses{instance="c", pool="a", state="assigned"}', values: 2x9}
+      - {series: 'holdfast_subnet_addresses{instance="c", subnet="s", state="allocated"}', values: 9x9}
+      - {series: 'holdfast_subnet_addresses{instance="c", subnet="s", state="free"}', values: 6x9}
+      - {series: 'holdfast_subnet_pools{instance="c", subnet="s", kind="manual"}', values: 1x9}
     promql_expr_test:
       - {expr: spiderpool_ipam_allocation_counts_total, eval_time: 5m, exp_samples: [{labels: 'spiderpool_ipam_allocation_counts_total{instance="n"}', value: 9}]}
       - {expr: spiderpool_ipam_allocation_failure_counts_total, eval_time: 5m, exp_samples: [{labels: 'spiderpool_ipam_allocation_failure_counts_total{instance="n"}', value: 2}]}
       - {expr: spiderpool_ipam_release_failure_counts_total, eval_time: 5m, exp_samples: [{labels: 'spiderpool_ipam_release_failure_counts_total{instance="n"}', value: 0}]}
       - {expr: spiderpool_total_ippool_counts, eval_time: 5m, exp_samples: [{labels: spiderpool_total_ippool_counts, value: 1}]}
       - {expr: spiderpool_debug_ippool_available_ip_counts, eval_time: 5m, exp_samples: [{labels: 'spiderpool_debug_ippool_available_ip_counts{pool="a", SpiderIPPool="a"}', value: 7}]}
+      - {expr: spiderpool_total_subnet_counts, eval_time: 5m, exp_samples: [{labels: spiderpool_total_subnet_counts, value: 1}]}
+      - {expr: spiderpool_debug_subnet_ippool_counts, eval_time: 5m, exp_samples: [{labels: 'spiderpool_debug_subnet_ippool_counts{subnet="s", SpiderSubnet="s"}', value: 1}]}
+      - {expr: spiderpool_debug_subnet_total_ip_counts, eval_time: 5m, exp_samples: [{labels: 'spiderpool_debug_subnet_total_ip_counts{subnet="s", SpiderSubnet="s"}', value: 15}]}
+      - {expr: spiderpool_debug_subnet_available_ip_counts, eval_time: 5m, exp_samples: [{labels: 'spiderpool_debug_subnet_available_ip_counts{subnet="s", SpiderSubnet="s"}', value: 6}]}

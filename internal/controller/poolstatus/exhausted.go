@@ -2,6 +2,7 @@ package poolstatus
 
 import (
 	"context"
+	"fmt"
 	"maps"
 	"net/netip"
 	"slices"
@@ -13,6 +14,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/application"
 )
 
 // waitingPodCountInterval is how often the pods that wait for an address are counted while a pool is exhausted.
@@ -21,7 +23,7 @@ const waitingPodCountInterval = 10 * time.Second
 // setCountsAndExhaustedCondition records the pool's address counts in its status and in the metrics, and sets
 // the Exhausted condition. A pool with an invalid spec gets no counts. A pool is exhausted if all its
 // addresses are leased or pinned. But while nodes still hold unused addresses, it counts as exhausted only if
-// pods are waiting.
+// pods are waiting. The same holds for an automatic pool, which is full by design.
 func (r *reconciler) setCountsAndExhaustedCondition(pool *v2beta1.SpiderIPPool, addrs *netipx.IPSet, pods map[netip.Addr]v2beta1.Allocation, specErr error) {
 	c := metav1.Condition{
 		Type: v2beta1.ConditionExhausted, Status: metav1.ConditionFalse, Reason: "AddressesLeft", Message: "a further pod gets an address",
@@ -35,17 +37,32 @@ func (r *reconciler) setCountsAndExhaustedCondition(pool *v2beta1.SpiderIPPool, 
 	}
 	use := r.countUsage(pool.Spec.PerNode, addrs, pods)
 	r.metrics.SetPoolCounts(pool.Name, use)
+	r.metrics.SetPoolAutomatic(pool.Name, application.IsAutomatic(pool))
 	status.FreeIPCount, status.HeldIPCount = &use.Free, &use.Held
 	r.mu.Lock()
 	waiting := r.waitingPods[pool.Name]
 	r.mu.Unlock()
 	nextPodWaits := use.Held == 0 || waiting > 0
+	if application.IsAutomatic(pool) {
+		nextPodWaits = waiting > 0
+		c.Reason, c.Message = "NoPodWaits", "no pod waits for an address"
+	}
 	if isScarceConditionTrue(pool) && nextPodWaits {
 		c.Status, c.Reason = metav1.ConditionTrue, "NoAddressLeft"
-		c.Message = "the pool is exhausted, so the next pod waits until an address is released: add addresses to spec.ips. The condition Scarce names addresses that are not released automatically"
+		c.Message = describeExhaustion(pool) + ". The condition Scarce names addresses that are not released automatically"
 		status.WaitingPodCount = &waiting
 	}
 	setCondition(pool, metav1.ConditionFalse, c)
+}
+
+// describeExhaustion says that a pool is exhausted, and how it gets more addresses.
+func describeExhaustion(pool *v2beta1.SpiderIPPool) string {
+	if !application.IsAutomatic(pool) {
+		return "the pool is exhausted, so the next pod waits until an address is released: add addresses to spec.ips"
+	}
+	key := application.KeyOfPool(pool)
+	return fmt.Sprintf("the pool is exhausted, and pods wait: raise the annotation %s in the pod template of %s, "+
+		"unless the events of that workload say that SpiderSubnet %s gives it no more", application.SizeAnnotation, key.Application, key.Subnet)
 }
 
 func isScarceConditionTrue(pool *v2beta1.SpiderIPPool) bool {
