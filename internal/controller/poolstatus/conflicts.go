@@ -10,6 +10,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/application"
 	"github.com/holdfast-ipam/holdfast/internal/controller/admission"
 )
 
@@ -17,7 +18,7 @@ import (
 const maxListedConflicts = 3
 
 // cachedConflictMessage caches the message that lists a pool's rule violations. key identifies the versions of the
-// pools from which the message was computed.
+// pools and SpiderSubnets from which the message was computed.
 type cachedConflictMessage struct {
 	key, text string
 }
@@ -51,6 +52,22 @@ func (r *reconciler) poolDeleted(was *v2beta1.SpiderIPPool) {
 	r.subnets.setSubnet(was.Name, netip.Prefix{})
 	r.enqueue(was.Name) // The worker deletes the pool's metrics, after any reconcile in progress.
 	r.enqueuePoolsWithOverlappingSubnet(was)
+}
+
+// spiderSubnetChanged queues the pools in the old and the new network of a SpiderSubnet, unless only its status or
+// metadata has changed. was is nil for a new SpiderSubnet.
+func (r *reconciler) spiderSubnetChanged(was, is *v2beta1.SpiderSubnet) {
+	if was != nil && was.UID == is.UID && was.Generation == is.Generation {
+		return
+	}
+	if was != nil {
+		r.enqueuePoolsOfSpiderSubnet(was)
+	}
+	r.enqueuePoolsOfSpiderSubnet(is)
+}
+
+func (r *reconciler) enqueuePoolsOfSpiderSubnet(s *v2beta1.SpiderSubnet) {
+	r.enqueuePoolsWithOverlappingSubnet(&v2beta1.SpiderIPPool{Spec: *s.Spec.AsPool()})
 }
 
 func (r *reconciler) enqueuePoolsWithOverlappingSubnet(pool *v2beta1.SpiderIPPool) {
@@ -90,13 +107,20 @@ func (r *reconciler) setConflictingCondition(pool *v2beta1.SpiderIPPool, specErr
 }
 
 // describeConflicts returns a message that lists the webhook's rules that a pool violates. The message is
-// cached until the pool or a pool with an overlapping subnet changes. The cache pays off because the status
-// is computed far more often than specs change.
+// cached until the pool, or a pool or SpiderSubnet with an overlapping network, changes. The cache pays off because
+// the status is computed far more often than specs change.
 func (r *reconciler) describeConflicts(pool *v2beta1.SpiderIPPool) string {
 	near := r.poolsWithOverlappingSubnet(pool)
 	var key strings.Builder
 	for _, p := range append(slices.Clone(near), *pool) {
 		fmt.Fprint(&key, p.UID, " ", p.Generation, " ", p.DeletionTimestamp != nil, ";")
+	}
+	subnets := slices.DeleteFunc(r.Subnets.All(), func(s *v2beta1.SpiderSubnet) bool {
+		return !admission.NetworksOverlap(s.Spec.Subnet, pool.Spec.Subnet)
+	})
+	slices.SortFunc(subnets, func(x, y *v2beta1.SpiderSubnet) int { return strings.Compare(x.Name, y.Name) })
+	for _, s := range subnets {
+		fmt.Fprint(&key, s.UID, " ", s.Generation, " ", s.Name == pool.Labels[application.LabelSubnet], ";")
 	}
 	r.mu.Lock()
 	known := r.conflicts[pool.Name]
@@ -105,7 +129,8 @@ func (r *reconciler) describeConflicts(pool *v2beta1.SpiderIPPool) string {
 		return known.text
 	}
 	known = cachedConflictMessage{key: key.String()}
-	if errs := admission.ValidatePool(pool, nil, near, r.settings.Rules); len(errs) > 0 {
+	errs := append(admission.ValidatePoolInSubnets(pool, nil, subnets), admission.ValidatePool(pool, nil, near, r.settings.Rules)...)
+	if len(errs) > 0 {
 		known.text = errs[:min(len(errs), maxListedConflicts)].ToAggregate().Error()
 	}
 	r.mu.Lock()
