@@ -72,6 +72,7 @@ func newController(t *testing.T, api *cluster.Client, name string) *Controller {
 	t.Helper()
 	conf := daemon.DefaultConfig()
 	conf.HoldDown.Duration, conf.PluginNamespaces = holdDown, "kube-system"
+	conf.Subnets.EnableSubnets = true
 	c := New(&daemon.Daemon{
 		Options: daemon.Options{Namespace: "kube-system", PodName: name},
 		Log:     slog.New(slog.NewTextHandler(t.Output(), nil)).With("controller", name), Now: time.Now,
@@ -167,6 +168,10 @@ func TestControllers(t *testing.T) {
 		{"DeletedEndpointOfAPodThatGoesOnIsWrittenAnew", deletedEndpointOfPod},
 		{"EndpointOfSpiderpoolGoesWithItsPod", endpointOfSpiderpool},
 		{"SpiderSubnetLosesItsPools", ownedPool},
+		{"SubnetStatusFollowsItsPoolsAndDropsAFalseEntry", subnetStatus},
+		{"PoolJoinsItsSubnetInEitherOrderAndOutlivesIt", subnetMembership},
+		{"SubnetAndPoolThatSlippedThroughSayWhatTheyBreak", subnetConflicts},
+		{"SubnetOfSpiderpoolLosesItsFinalizerAndGetsDefaults", subnetOfSpiderpool},
 		{"PoolStatusFollowsEndpointsAndPins", poolStatus},
 		{"AddressesThatPodsHadBeforeAreTheirs", inUseBefore},
 		{"PoolIsScarceWhileEverythingIsLeased", scarcePool},

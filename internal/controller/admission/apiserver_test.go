@@ -86,6 +86,15 @@ func TestAPIServer(t *testing.T) {
 		{"HolderOnItsWayOutIsAWarning", s.leaving},
 		{"OwnMachineAndOwnClaimAreNoReason", s.own},
 		{"PodGetsTheNetworksOfItsGroup", s.groups},
+		{"SubnetGetsDefaultsAndKeepsItsSpelling", s.subnetDefaults},
+		{"SubnetAndItsPoolsAreCheckedAgainstEachOther", s.subnetRefused},
+		{"SubnetThatBreaksARuleCanBeRepaired", s.subnetRepair},
+		{"PoolInheritsAbsentFieldsOnce", s.inheritance},
+		{"SubnetAndItsPoolsGrowInAnyOrder", s.subnetGrowth},
+		{"FieldOfASubnetWithoutEffectIsAWarning", s.subnetWarnings},
+		{"OnlyTheControllerChangesTheAddressesOfAnAutomaticPool", s.automaticEdits},
+		{"DeletionOfASubnetSaysWhatStaysAndTakesNoPool", s.subnetDeletion},
+		{"SubnetsCostFewReadsAndNoneWhileTheyAreOff", s.subnetReads},
 		{"EverythingPassesWhileNoAgentAnswers", s.away},
 	} {
 		t.Run(test.name, func(t *testing.T) { test.run(t, s) })
@@ -100,7 +109,8 @@ func start(t *testing.T) *server {
 	s.kinds = s.store.Kinds()
 	handler := admission.NewHandler(admission.Config{
 		CRDs: s.kinds, Metadata: apitest.Must[metadata.Interface](t)(metadata.NewForConfigAndClient(s.apiConfig, httpClient)),
-		Rules: admission.Rules{Inject: true}, SharedNamespaces: "default,kube-system", Log: slog.New(slog.NewTextHandler(t.Output(), nil)),
+		Subnets: subnetsOn(),
+		Rules:   admission.Rules{Inject: true}, SharedNamespaces: "default,kube-system", Log: slog.New(slog.NewTextHandler(t.Output(), nil)),
 		Render: func(smc *v2beta1.SpiderMultusConfig) error { _, err := multus.Render(smc); return err },
 		Allow: func(smc *v2beta1.SpiderMultusConfig) error {
 			if s.restricted.Load() {
@@ -145,17 +155,17 @@ func (s *server) register(t *testing.T, authorities []byte) {
 			Rule:       admissionregistrationv1.Rule{APIGroups: []string{"spiderpool.spidernet.io"}, APIVersions: []string{"v2beta1"}, Resources: []string{resource}},
 		}}
 	}
-	deletes := map[string][]admissionregistrationv1.OperationType{"spiderippools": {admissionregistrationv1.Delete}}
+	deletes := map[string][]admissionregistrationv1.OperationType{"spiderippools": {admissionregistrationv1.Delete}, "spidersubnets": {admissionregistrationv1.Delete}}
 	ignore, none, seconds := admissionregistrationv1.Ignore, admissionregistrationv1.SideEffectClassNone, int32(5)
 	validating := &admissionregistrationv1.ValidatingWebhookConfiguration{ObjectMeta: metav1.ObjectMeta{Name: "holdfast"}}
-	for _, r := range []string{"spiderippools", "spiderreservedips", "spidermultusconfigs"} {
+	for _, r := range []string{"spiderippools", "spiderreservedips", "spidermultusconfigs", "spidersubnets"} {
 		validating.Webhooks = append(validating.Webhooks, admissionregistrationv1.ValidatingWebhook{
 			Name: r + ".holdfast.dev", ClientConfig: client(admission.PathValidate), Rules: rule(r, deletes[r]...),
 			FailurePolicy: &ignore, SideEffects: &none, TimeoutSeconds: &seconds, AdmissionReviewVersions: []string{"v1"},
 		})
 	}
 	mutating := &admissionregistrationv1.MutatingWebhookConfiguration{ObjectMeta: metav1.ObjectMeta{Name: "holdfast"}}
-	for _, r := range []string{"spiderippools", "spiderreservedips", "spidermultusconfigs"} {
+	for _, r := range []string{"spiderippools", "spiderreservedips", "spidermultusconfigs", "spidersubnets"} {
 		mutating.Webhooks = append(mutating.Webhooks, admissionregistrationv1.MutatingWebhook{
 			Name: r + ".holdfast.dev", ClientConfig: client(admission.PathMutate), Rules: rule(r),
 			FailurePolicy: &ignore, SideEffects: &none, TimeoutSeconds: &seconds, AdmissionReviewVersions: []string{"v1"},
@@ -573,6 +583,7 @@ func FuzzHandler(f *testing.F) {
 	f.Add("/mutate", []byte(question("spiderreservedips", `{"spec":{"ips":["10.6.0.1","::"]}}`, `null`)))
 	f.Add("/validate", []byte(question("spiderreservedips", `{"spec":{"ips":[]}}`, `{"spec":{"ips":["::"]}}`)))
 	f.Add("/validate", []byte(question("spidermultusconfigs", `{"metadata":{"namespace":"a"},"spec":{"cniType":"macvlan"}}`, `{"spec":{"cniType":"vlan","vlan":{}}}`)))
+	f.Add("/mutate", []byte(question("spidersubnets", `{"spec":{"subnet":"10.6.0.0/16","ips":["10.6.0.1"]}}`, `null`)))
 	f.Add("/validate", []byte(`{"request":null}`))
 	h := offline(f)
 	f.Fuzz(func(t *testing.T, path string, body []byte) {

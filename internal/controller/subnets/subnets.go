@@ -48,10 +48,7 @@ func Run(ctx context.Context, kinds *crds.Clients, rules admission.Rules, metric
 	if !watch.WaitForCacheSync(ctx, caches.Subnets, caches.Pools, caches.ReservedIPs) {
 		return
 	}
-	r := &reconciler{
-		Caches: caches, kinds: kinds, rules: rules, metrics: metrics, paces: map[string]pace{},
-		subnetQueue: reconcile.NewQueue[string]("subnets"), poolQueue: reconcile.NewQueue[string]("memberships"),
-	}
+	r := newReconciler(kinds, rules, metrics, caches)
 	err := errors.Join(
 		r.Subnets.On(r.subnetChanged, r.enqueueNetworkOf),
 		r.Pools.On(r.poolChanged, r.enqueueSubnetsOfPool),
@@ -61,6 +58,18 @@ func Run(ctx context.Context, kinds *crds.Clients, rules admission.Rules, metric
 		log.Error("cannot begin", "err", err)
 		return
 	}
+	r.runWorkers(ctx, log)
+}
+
+func newReconciler(kinds *crds.Clients, rules admission.Rules, metrics *metrics.Cluster, caches *reconcile.Caches) *reconciler {
+	return &reconciler{
+		Caches: caches, kinds: kinds, rules: rules, metrics: metrics, paces: map[string]pace{},
+		subnetQueue: reconcile.NewQueue[string]("subnets"), poolQueue: reconcile.NewQueue[string]("memberships"),
+	}
+}
+
+// runWorkers processes both queues until ctx ends.
+func (r *reconciler) runWorkers(ctx context.Context, log *slog.Logger) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	wg.Go(func() { r.poolQueue.RunWorkers(ctx, 1, log, r.reconcileMembership) })
