@@ -37,7 +37,7 @@ type division struct {
 	// addrs holds the addresses of the SpiderSubnet. It is empty if the spec is invalid, and specErr then says why.
 	addrs   subnetplan.Set
 	specErr error
-	// allocated holds those of addrs that pools have.
+	// allocated holds the addresses in addrs that pools have.
 	allocated subnetplan.Set
 	pools     map[string]controlledPool
 }
