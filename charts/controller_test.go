@@ -2,6 +2,7 @@ package charts_test
 
 import (
 	"slices"
+	"strings"
 	"testing"
 
 	admissionv1 "k8s.io/api/admissionregistration/v1"
@@ -82,12 +83,21 @@ func webhookClaims(t *testing.T, c *chart) {
 			"mutating/spiderippools.holdfast.dev":         ignore,
 			"mutating/spidermultusconfigs.holdfast.dev":   ignore,
 			"mutating/spiderreservedips.holdfast.dev":     ignore,
+			"mutating/spidersubnets.holdfast.dev":         ignore,
 			"validating/addresses.holdfast.dev":           ignore,
 			"validating/networkpolicies.holdfast.dev":     ignore,
 			"validating/spiderippools.holdfast.dev":       ignore,
 			"validating/spidermultusconfigs.holdfast.dev": ignore,
 			"validating/spiderreservedips.holdfast.dev":   ignore,
+			"validating/spidersubnets.holdfast.dev":       ignore,
 		})
+	})
+	claim(t, "it gets no subnets while they are off", func(t *testing.T) {
+		for key := range c.render(t, "ipam.spiderSubnet.enable=false").webhooks() {
+			if strings.Contains(key, "spidersubnets") {
+				t.Errorf("there is the webhook %s", key)
+			}
+		}
 	})
 	claim(t, "an upgrade leaves its certificate alone", func(t *testing.T) {
 		bundles := func(r release) []string {

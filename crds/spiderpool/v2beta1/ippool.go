@@ -145,7 +145,7 @@ type IPPoolSpec struct {
 	// +optional
 	// +listType=atomic
 	// +kubebuilder:validation:MaxItems=256
-	Routes []Route `json:"routes,omitempty"`
+	Routes []Route `json:"routes,omitzero"`
 
 	// PodAffinity selects the pods that may use the pool, by their labels. By
 	// default all may.

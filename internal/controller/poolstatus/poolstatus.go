@@ -193,6 +193,9 @@ func (r *reconciler) addEventHandlers() error {
 	if err := r.pools.On(r.poolChanged, r.poolDeleted); err != nil {
 		return err
 	}
+	if err := r.Subnets.On(r.spiderSubnetChanged, r.enqueuePoolsOfSpiderSubnet); err != nil {
+		return err
+	}
 	if err := r.reservedIPs.On(r.reservedIPChanged, r.reservedIPDeleted); err != nil {
 		return err
 	}
