@@ -52,6 +52,8 @@ func allConsistencyRules() []consistencyRule {
 		numberNode         = "give the node a free number in its label " + v2beta1.LabelNodeNumber
 		checkAgentLog      = "look for errors in the log of that node's agent, and delete the agent's pod if there are none"
 		checkControllerLog = "look for errors in the log of the controller (app.kubernetes.io/component=controller): it brings this in order by itself"
+		returnAddress      = "the controller returns an address that no other pool has; otherwise delete the pod, after kubectl holdfast renumber if it keeps the address"
+		deletePool         = "restore what is missing, or type kubectl delete spiderippool and the name: running pods keep their addresses"
 	)
 	return []consistencyRule{
 		{"one address, one pod", true, checkOnePodPerAddress, 0, "delete all of these pods but one: the others get addresses of their own"},
@@ -71,6 +73,11 @@ func allConsistencyRules() []consistencyRule {
 		{"a node has a part", false, checkNodesHaveParts, 0, numberNode + ", widen the pool's subnet, or select fewer nodes in the pool"},
 		{"one part, one node", false, checkOneNodePerPart, 0, numberNode},
 		{"a pod is in its node's part", false, checkPodsAreInTheirNodesParts, 0, "give the node its former number again, or delete the pod"},
+		{"one network, one subnet", false, checkSubnetsAreValidAndApart, KindSubnets, "correct the SpiderSubnet, or delete it: its pools stay"},
+		{"a pool is in its subnet", false, checkPoolsAreInTheirSubnets, KindSubnets, "add the addresses to spec.ips of the SpiderSubnet, or take them out of a pool that you wrote"},
+		{"a pod is in its automatic pool", false, checkAddressesAreInTheirAutomaticPools, KindSubnets, returnAddress},
+		{"an application has its addresses", false, checkApplicationsHaveAddresses, KindSubnets | KindPools | KindBlocks, "do as the finding says: kubectl holdfast show subnet/NAME shows what is left"},
+		{"an automatic pool has an application", false, checkAutomaticPoolsAreServed, KindSubnets, deletePool},
 		{"a pool's status tells its use", false, checkPoolStatusMatchesEndpoints, KindEndpoints | KindBlocks, checkControllerLog},
 	}
 }
@@ -79,6 +86,9 @@ func allConsistencyRules() []consistencyRule {
 // returns none if all records agree.
 func FindViolations(s Snapshot) []Violation {
 	v := newIndexedSnapshot(s)
+	if s.Subnets == nil {
+		s.Missing |= KindSubnets
+	}
 	var found []Violation
 	for _, r := range allConsistencyRules() {
 		if r.needs&s.Missing != 0 {

@@ -13,6 +13,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/subnetview"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
@@ -33,6 +34,10 @@ type Snapshot struct {
 	OnlySticky bool
 	// Machines is the set of virtual machines, by "namespace/name". It is nil if they were not read.
 	Machines map[string]bool
+	// Subnets holds the SpiderSubnets and their applications. If it is nil, they are not checked.
+	Subnets *subnetview.Cluster
+	// Notes say which parts of the subnets' checks were left out for lack of a right. They are no violations.
+	Notes []string
 	// Missing is the set of resource kinds that could not be listed.
 	Missing ResourceKindSet
 	// Unseen holds an error message for each object list, journal or setting that could not be read.
@@ -50,6 +55,7 @@ const (
 	KindEndpoints
 	KindPools
 	KindBlocks
+	KindSubnets
 )
 
 // Node holds the network namespaces and the journal of one node.

@@ -66,7 +66,7 @@ func (a *InterfacePoolChoice) SetErrorIfAddressUnavailable(pools PoolsByName, ho
 	}
 	for _, version := range []int64{4, 6} {
 		if len(a.UsablePoolsIfAllExhausted(pools, version, pools.IsExhausted)) > 0 {
-			a.Error = fmt.Sprintf("its IPv%d pools are exhausted: add addresses to spec.ips of one", version)
+			a.Error = fmt.Sprintf("its IPv%d pools are exhausted: %s", version, a.adviceForFullPools(version))
 		}
 	}
 }

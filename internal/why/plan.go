@@ -79,6 +79,9 @@ func (p *Plan) addPod(w *Workload, pod *corev1.Pod, resources PodNICsAndIPAMClai
 		if w.Kind == "DaemonSet" {
 			row.pods = int64(cmp.Or(len(choice.Nodes), len(p.inputs.candidateNodes(pod))))
 		}
+		if p.inputs.needsNoPool(row, pod) {
+			row.Error = ""
+		}
 		for _, a := range w.Existing[pod.Name] {
 			if a.Interface == row.Name && p.keepsAddress(row, a) {
 				row.AddCurrentAddress(a.Addr, a.Pool, a.OutlivesPod)
@@ -282,7 +285,7 @@ func (p *Plan) judgeDemands(left map[string]int64) {
 			row.Namespace, row.Pod, row.Name, row.Network, row.From = w.Namespace, w.Name, d.row.Name, d.row.Network, d.row.From
 			p.rows = append(p.rows, row)
 		}
-		row.fail("its IPv%d pools are exhausted: %s needs %d more and gets %d%s: add addresses to spec.ips of one",
-			d.ipVersion, w, d.count, d.count-missing, shared)
+		row.fail("its IPv%d pools are exhausted: %s needs %d more and gets %d%s: %s",
+			d.ipVersion, w, d.count, d.count-missing, shared, d.row.adviceForFullPools(d.ipVersion))
 	}
 }

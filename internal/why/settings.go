@@ -20,6 +20,8 @@ type AgentSettings struct {
 	PluginNamespaces  string `json:"pluginNamespaces"`
 	// InstallNamespace is the namespace of the agents.
 	InstallNamespace string `json:"-"`
+	// NoAutomaticPools is set if the agents refuse pods that name a subnet.
+	NoAutomaticPools bool `json:"-"`
 }
 
 // DefaultAgentSettings returns the settings that an agent has without a configuration.

@@ -19,6 +19,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/dranet"
 	"github.com/holdfast-ipam/holdfast/internal/selection"
+	"github.com/holdfast-ipam/holdfast/internal/subnetview"
 )
 
 // PoolChoiceInputs holds the objects, other than the pod itself, that decide which pools a pod may use.
@@ -39,6 +40,8 @@ type PoolChoiceInputs struct {
 	Free map[string]int64
 	// Resources holds, for each pod, the NICs from its ResourceClaims and the addresses from its IPAMClaims.
 	Resources map[*corev1.Pod]PodNICsAndIPAMClaims
+	// Subnets explains why an automatic pool is missing or small. If it is nil, the agent's message is the answer.
+	Subnets *subnetview.Cluster
 }
 
 // PodNICsAndIPAMClaims holds the NICs in a pod's ResourceClaims, and the pod's IPAMClaims by interface name.
@@ -60,6 +63,8 @@ type InterfacePoolChoice struct {
 	From string `json:"from,omitempty"`
 	// Pools lists the candidate pools. The usable pools come first, in the order in which they are tried.
 	Pools []CandidatePool `json:"pools,omitempty"`
+	// Automatic describes the automatic pools of the pod's application, including a missing one.
+	Automatic []AutomaticPool `json:"automatic,omitempty"`
 	// Error says why the interface gets no address.
 	Error string `json:"error,omitempty"`
 	// Foreign is set if another IPAM serves the interface.
@@ -169,7 +174,7 @@ func sameExplanation(x, y *InterfacePoolChoice) bool {
 func (c *PoolChoiceInputs) explainPoolChoiceOnNode(pod *corev1.Pod, ifname string, node *corev1.Node) InterfacePoolChoice {
 	in := selection.Input{
 		Pod: pod, Namespace: c.Namespaces[pod.Namespace], Node: node, Interface: ifname, Pools: c.Pools,
-		EnableIPv4: c.Settings.EnableIPv4, EnableIPv6: c.Settings.EnableIPv6,
+		EnableIPv4: c.Settings.EnableIPv4, EnableIPv6: c.Settings.EnableIPv6, NoAutomaticPools: c.Settings.NoAutomaticPools,
 		ClusterNetwork: c.Settings.ClusterNetwork, InstallNamespace: c.Settings.InstallNamespace,
 		IPAMClaim: c.Resources[pod].IPAMClaims[ifname],
 	}
@@ -210,6 +215,7 @@ func (c *PoolChoiceInputs) explainPoolChoiceOnNode(pod *corev1.Pod, ifname strin
 		c.addRefusedPools(&answer, selected.Refused)
 	}
 	c.recordPoolSelectionError(&answer, err)
+	c.addAutomaticPools(&answer, pod, err)
 	return answer
 }
 

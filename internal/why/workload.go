@@ -13,6 +13,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
 
+	"github.com/holdfast-ipam/holdfast/internal/application"
 	"github.com/holdfast-ipam/holdfast/internal/identity"
 	"github.com/holdfast-ipam/holdfast/internal/selection"
 )
@@ -73,7 +74,7 @@ func (w *Workload) podWithOrdinal(template *corev1.Pod, ordinal int64) *corev1.P
 
 // middlePodsWithStaticAddresses returns the pods between the first and the last of a StatefulSet, as far as its
 // annotation lists addresses for them. Each is a bare pod that names only its own addresses, so that the work
-// stays linear in the length of the annotation.
+// stays linear in the length of the annotation. A pod that names a subnet keeps its owner, which decides its pool.
 func (w *Workload) middlePodsWithStaticAddresses() (pods []*corev1.Pod) {
 	byInterface, err := selection.StaticAddressesByInterface(w.Pods[0].Annotations)
 	if err != nil || w.Kind != "StatefulSet" {
@@ -96,9 +97,11 @@ func (w *Workload) middlePodsWithStaticAddresses() (pods []*corev1.Pod) {
 	}
 	for _, ordinal := range slices.Sorted(maps.Keys(byOrdinal)) {
 		pod := w.podWithOrdinal(w.Pods[0], ordinal)
-		own, _ := json.Marshal(byOrdinal[ordinal]) // Addresses always encode.
-		pod.OwnerReferences, pod.Annotations = nil, maps.Clone(pod.Annotations)
-		pod.Annotations[selection.AddressesAnnotation] = string(own)
+		if application.SubnetAnnotationKey(pod.Annotations) == "" {
+			own, _ := json.Marshal(byOrdinal[ordinal]) // Addresses always encode.
+			pod.OwnerReferences, pod.Annotations = nil, maps.Clone(pod.Annotations)
+			pod.Annotations[selection.AddressesAnnotation] = string(own)
+		}
 		pods = append(pods, pod)
 	}
 	return pods

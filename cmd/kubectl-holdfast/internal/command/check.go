@@ -22,6 +22,7 @@ func (s *cliSession) newCheckCommand() *cobra.Command {
 		Short: "Compare all records of the addresses of a cluster",
 		Long: "Compare what blocks, the journals of agents, endpoints, pods and the status of pools say about each address.\n" +
 			"For pools with spec.perNode, also check that each node has a part of its own, and that its pods are in it.\n" +
+			"For subnets, check that pools lie in them, and that applications and automatic pools have each other.\n" +
 			"It changes nothing and may run under load: records that follow others disagree for a moment, so a finding\n" +
 			"counts only if it lasts.\n\n" +
 			"Exit codes: 0 if all records agree, 1 if there are findings, 2 if something could not be read.",
@@ -59,6 +60,8 @@ type clusterAuditResult struct {
 	Findings []auditFinding `json:"findings"`
 	// Unread has a message for each record that could not be read. Findings may then be incomplete.
 	Unread []string `json:"unread"`
+	// Notes say which checks of subnets were left out for lack of a right. They do not change the exit code.
+	Notes []string `json:"notes,omitempty"`
 	// summary says how many nodes, pods, pools and addresses were compared.
 	summary string
 }
@@ -72,6 +75,9 @@ func auditCluster(ctx context.Context, r *reader.Reader, minViolationAge time.Du
 			assigned += len(n.Journal)
 		}
 		result.summary = fmt.Sprintf("%d nodes, %d pods, %d pools and %d addresses in journals", len(taken.Nodes), len(taken.Pods), len(taken.Pools), assigned)
+		if result.Notes = taken.Notes; taken.Subnets != nil && len(taken.Subnets.Subnets) > 0 {
+			result.summary += fmt.Sprintf(", and %d subnets", len(taken.Subnets.Subnets))
+		}
 		return taken
 	})
 	for _, v := range violations {
@@ -99,6 +105,7 @@ func (s *cliSession) printAuditResult(result clusterAuditResult) error {
 	} else if len(result.Unread) == 0 {
 		fmt.Fprintf(s.Out, "all records agree: %s\n", result.summary)
 	}
+	printMissingRecordWarnings(s.ErrOut, result.Notes)
 	switch {
 	case len(result.Unread) > 0:
 		printMissingRecordWarnings(s.ErrOut, result.Unread)

@@ -38,7 +38,7 @@ func (s *cliSession) completeObjectNames(cmd *cobra.Command, word string, prefix
 		}
 	}
 	slices.Sort(words)
-	return words, cobra.ShellCompDirectiveNoFileComp
+	return slices.Compact(words), cobra.ShellCompDirectiveNoFileComp
 }
 
 // completeShowArgument completes the argument of `kubectl holdfast show`: first the kind, such as "pod/", then the
@@ -48,13 +48,21 @@ func (s *cliSession) completeShowArgument(cmd *cobra.Command, args []string, wor
 		return nil, cobra.ShellCompDirectiveNoFileComp
 	}
 	if !strings.Contains(word, "/") {
-		kinds := slices.DeleteFunc([]string{"node/", "pod/", "pool/"}, func(k string) bool { return !strings.HasPrefix(k, word) })
+		kinds := slices.DeleteFunc([]string{"node/", "pod/", "pool/", "subnet/"}, func(k string) bool { return !strings.HasPrefix(k, word) })
 		if len(kinds) > 0 {
 			return kinds, cobra.ShellCompDirectiveNoFileComp | cobra.ShellCompDirectiveNoSpace
 		}
-		return s.completeObjectNames(cmd, word, map[string]string{"pod": "", "pool": "", "node": ""})
+		return s.completeObjectNames(cmd, word, map[string]string{"pod": "", "pool": "", "subnet": "", "node": ""})
 	}
-	return s.completeObjectNames(cmd, word, map[string]string{"pod": "pod/", "pool": "pool/", "node": "node/"})
+	return s.completeObjectNames(cmd, word, map[string]string{"pod": "pod/", "pool": "pool/", "subnet": "subnet/", "node": "node/"})
+}
+
+// completeFreeArgument completes the argument of `kubectl holdfast free`: a pool's name, or "subnet/" and a name.
+func (s *cliSession) completeFreeArgument(cmd *cobra.Command, args []string, word string) ([]string, cobra.ShellCompDirective) {
+	if len(args) > 0 {
+		return nil, cobra.ShellCompDirectiveNoFileComp
+	}
+	return s.completeObjectNames(cmd, word, map[string]string{"pool": "", "subnet": "subnet/"})
 }
 
 // completerForKind returns a function that completes a command's first argument with the names of the objects

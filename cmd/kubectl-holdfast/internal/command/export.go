@@ -10,9 +10,10 @@ func (s *cliSession) newExportCommand() *cobra.Command {
 	format := "yaml"
 	cmd := &cobra.Command{
 		Use:   "export",
-		Short: "Print pools, networks and who has which address, for another cluster",
+		Short: "Print subnets, pools, networks and who has which address, for another cluster",
 		Long: "Print manifests that give StatefulSet pods, operators' pods and virtual machines their addresses in another\n" +
-			"cluster. Apply them there before these pods start. The export has all namespaces, unless you name one with -n.",
+			"cluster. Apply them there before these pods start. Applications get the ranges of their automatic pools again.\n" +
+			"The export has all namespaces, unless you name one with -n.",
 		Example: `  # Manifests for Git
   kubectl holdfast export > addresses.yaml
   # The addresses of a namespace, for a spreadsheet

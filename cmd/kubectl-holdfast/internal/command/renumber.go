@@ -14,6 +14,7 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/reader"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/application"
 	"github.com/holdfast-ipam/holdfast/internal/identity"
 	kubecluster "github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/renumber"
@@ -48,7 +49,9 @@ func (s *cliSession) newRenumberCommand() *cobra.Command {
 		Example: `  # Another address for one pod
   kubectl holdfast renumber pod/db-0
   # Addresses of another pool for a StatefulSet
-  kubectl holdfast renumber statefulset/db --pool databases-new`,
+  kubectl holdfast renumber statefulset/db --pool databases-new
+  # Addresses of the automatic pool, after the pod template has named a subnet
+  kubectl holdfast renumber statefulset/db`,
 		Args: requireArgs(1, 1000, "pod/db-0"),
 		RunE: func(cmd *cobra.Command, args []string) error { return s.renumberAddresses(cmd.Context(), args, f) },
 	}
@@ -189,6 +192,9 @@ func addPods(ctx context.Context, r *reader.Reader, e *lease.Endpoint, kept []ke
 func planRenumbering(ctx context.Context, r *reader.Reader, inputs *why.PoolChoiceInputs, kept []keptAddress, target string) ([]keptAddress, error) {
 	if target != "" {
 		pool, ok := inputs.Pools[target]
+		if subnet := strings.TrimPrefix(target, "subnet/"); !ok && r.HasSubnet(ctx, subnet) {
+			return nil, fmt.Errorf("%s is a subnet: %s", subnet, adviseNamingSubnet(subnet))
+		}
 		if !ok {
 			return nil, fmt.Errorf("there is no pool %s: kubectl get spiderippools lists all", target)
 		}
@@ -219,10 +225,24 @@ func planRenumbering(ctx context.Context, r *reader.Reader, inputs *why.PoolChoi
 			left += n
 		}
 		if left < count {
-			return nil, fmt.Errorf("pool %s is too full, with %d left of %d needed: add addresses to spec.ips, or name another pool with --pool", pools, left, count)
+			return nil, fmt.Errorf("pool %s is too full, with %d left of %d needed: %s", pools, left, count, adviseOnFullPools(inputs, pools))
 		}
 	}
 	return kept, nil
+}
+
+// adviseOnFullPools tells how the pools for an address's replacement can get more addresses. Only the controller
+// writes the addresses of an automatic pool.
+func adviseOnFullPools(inputs *why.PoolChoiceInputs, pools string) string {
+	pool := inputs.Pools[pools] // An interface has one automatic pool of an IP version, so a list is never automatic.
+	if pool == nil || !application.IsAutomatic(pool) {
+		return "add addresses to spec.ips, or name another pool with --pool"
+	}
+	return inputs.DescribeAutomaticPool(application.KeyOfPool(pool), pool).AdviceIfFull()
+}
+
+func adviseNamingSubnet(subnet string) string {
+	return fmt.Sprintf("first name SpiderSubnet %s in annotation %s of the pod template, and leave out --pool", subnet, application.SubnetAnnotation)
 }
 
 func hasIPVersionOf(pool *v2beta1.SpiderIPPool, k *keptAddress) bool {
@@ -245,12 +265,20 @@ func poolsOfReplacement(inputs *why.PoolChoiceInputs, k *keptAddress) ([]string,
 	annotation := fmt.Sprintf(`{"ipv%d":[%q]}`, target.Spec.Family(), k.Pool)
 	pod.Annotations = map[string]string{}
 	maps.Copy(pod.Annotations, k.nextPod.Annotations)
-	delete(pod.Annotations, selection.PoolListAnnotation)
+	for _, key := range []string{selection.PoolListAnnotation, application.SubnetAnnotation, application.SubnetListAnnotation} {
+		delete(pod.Annotations, key)
+	}
 	pod.Annotations[selection.PoolAnnotation] = annotation
 	if _, _, err := usablePools(inputs, pod, k); err != nil {
 		return nil, err
 	}
+	if application.IsAutomatic(target) {
+		return nil, fmt.Errorf("the controller keeps pool %s only for a pod template that names its subnet: %s", k.Pool, adviseNamingSubnet(target.Labels[application.LabelSubnet]))
+	}
 	first := fmt.Sprintf("first name pool %s in %s", k.Pool, cmp.Or(from, "annotation "+selection.PoolAnnotation+" of the pod"))
+	if key := application.SubnetAnnotationKey(k.nextPod.Annotations); key != "" && strings.Contains(cmp.Or(from, key), key) {
+		first = fmt.Sprintf("first replace annotation %s of the pod template by %s with pool %s", key, selection.PoolAnnotation, k.Pool)
+	}
 	isForSomeNodes := func(name string) bool {
 		spec := &inputs.Pools[name].Spec
 		return spec.PerNode != nil || spec.NodeAffinity != nil || len(spec.NodeName) > 0
@@ -290,7 +318,7 @@ func usablePools(inputs *why.PoolChoiceInputs, pod *corev1.Pod, k *keptAddress) 
 			err = errors.New(c.Error)
 		}
 		for _, p := range c.Pools {
-			if p.Refused != "" && c.Error != "" {
+			if p.Refused != "" && c.Error != "" && len(c.Automatic) == 0 {
 				err = fmt.Errorf("pool %s %s: name another pool with --pool", p.Name, p.Refused)
 			} else if p.Refused == "" && hasIPVersionOf(inputs.Pools[p.Name], k) && !slices.Contains(usable, p.Name) {
 				usable = append(usable, p.Name)

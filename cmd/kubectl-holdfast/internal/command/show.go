@@ -3,8 +3,10 @@ package command
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"net/netip"
+	"slices"
 	"strings"
 	"time"
 
@@ -18,15 +20,18 @@ import (
 func (s *cliSession) newShowAddressesCommand() *cobra.Command {
 	var withHistory bool
 	cmd := &cobra.Command{
-		Use:   "show ADDRESS | pod/NAME | pool/NAME | node/NAME",
+		Use:   "show ADDRESS | pod/NAME | pool/NAME | subnet/NAME | node/NAME | subnets",
 		Short: "Show which pod has an address, since when, and what keeps it",
 		Long: "Show which pod has an address, since when, on which node and interface, and what keeps it from other pods.\n" +
 			"For an address, also show the pods that had it before, as far as the agents remember them.\n" +
-			"For a pod, a pool or a node, show all of its addresses. A name needs no kind if only one object has it.",
+			"For a pod, a pool or a node, show all of its addresses. For a subnet, show its pools and what is left.\n" +
+			"A name needs no kind if only one object has it.",
 		Example: `  # Who has this address, and who had it before?
   kubectl holdfast show 10.6.168.101
   # All addresses of a pod, also after it is gone, if its name keeps them
   kubectl holdfast show pod/web-0 -n shop
+  # Which application has which range of a subnet?
+  kubectl holdfast show subnet/lan
   # What a node holds for its next pods, in use and in cool-down, as JSON
   kubectl holdfast show node/worker-1 -o json`,
 		Args:              requireArgs(1, 1, "10.6.168.101"),
@@ -35,22 +40,7 @@ func (s *cliSession) newShowAddressesCommand() *cobra.Command {
 			if _, err := s.objectPrinter(); err != nil {
 				return err
 			}
-			found, history, err := s.findRecordsForShowArgument(cmd.Context(), args[0], withHistory && s.output != "name")
-			if err != nil {
-				return err
-			}
-			if len(found.Addresses) == 0 && s.printsTable() {
-				fmt.Fprintln(s.ErrOut, "No addresses are in use or held there.")
-			} else if err := s.printInOutputFormat(addressListOutput(found, history, time.Now())); err != nil {
-				return err
-			}
-			if history != nil && s.printsTable() {
-				if err := s.printHistoryTable(history); err != nil {
-					return err
-				}
-			}
-			printMissingRecordWarnings(s.ErrOut, found.Warnings)
-			return nil
+			return s.showArgument(cmd.Context(), args[0], withHistory && s.output != "name")
 		},
 	}
 	s.addOutputFlag(cmd)
@@ -59,37 +49,71 @@ func (s *cliSession) newShowAddressesCommand() *cobra.Command {
 	return cmd
 }
 
-// findRecordsForShowArgument reads the address records for the argument of `kubectl holdfast show`. The
-// argument is an IP address, or the name of a pod, pool or node. Only an address has a history.
-func (s *cliSession) findRecordsForShowArgument(
-	ctx context.Context, text string, withHistory bool,
-) (records *reader.AddressRecords, history *inventory.AddressHistory, err error) {
+// showArgument answers `kubectl holdfast show`. The argument is an IP address, or the name of a pod, pool, subnet
+// or node. Only an address has a history.
+func (s *cliSession) showArgument(ctx context.Context, text string, withHistory bool) error {
 	kind, name, hasKind := strings.Cut(text, "/")
 	addr, isAddr := parseAddress(text)
 	unknownKind := !isAddr && hasKind && canonicalKind(kind) == ""
 	missingName := hasKind && name == ""
 	if unknownKind || missingName {
-		return nil, nil, fmt.Errorf("%q is no address, and no pod/NAME, pool/NAME or node/NAME: name the namespace of a pod with -n", text)
+		return fmt.Errorf("%q is no address, and no pod/NAME, pool/NAME, subnet/NAME or node/NAME: name the namespace of a pod with -n", text)
 	}
 	r, err := s.newClusterReader()
 	if err != nil {
-		return nil, nil, err
+		return err
 	}
 	namespace, err := s.selectedNamespace()
 	if err != nil {
-		return nil, nil, err
+		return err
 	}
+	if kind = canonicalKind(kind); !isAddr && !hasKind {
+		if kind, name, err = findKindOfName(ctx, r, namespace, text); err != nil {
+			return err
+		}
+	}
+	var records *reader.AddressRecords
+	var history *inventory.AddressHistory
 	switch {
 	case isAddr && withHistory:
-		return findRecordsAndHistory(ctx, r, addr, namespace)
+		records, history, err = findRecordsAndHistory(ctx, r, addr, namespace)
 	case isAddr:
 		records, err = requireKnownAddress(r.RecordsOfAddress(ctx, addr, namespace))
-	case hasKind:
-		records, err = findRecordsByKindAndName(ctx, r, canonicalKind(kind), namespace, name)
+	case kind == "subnet" && name == "":
+		return s.showAllSubnets(ctx, r)
+	case kind == "subnet":
+		return s.showSubnet(ctx, r, name)
 	default:
-		records, err = findRecordsByName(ctx, r, namespace, text)
+		records, err = findRecordsByKindAndName(ctx, r, kind, namespace, name)
 	}
-	return records, nil, err
+	if errors.Is(err, errInNoPool) {
+		if subnet := r.FindSubnetOfAddress(ctx, addr); subnet != "" {
+			return fmt.Errorf("%s is in SpiderSubnet %s, and in no pool: kubectl holdfast show subnet/%[2]s lists its pools", addr, subnet)
+		}
+	}
+	if err != nil {
+		return err
+	}
+	return s.printAddresses(records, history)
+}
+
+// printAddresses prints the addresses in the records, and their history, which may be nil.
+func (s *cliSession) printAddresses(found *reader.AddressRecords, history *inventory.AddressHistory) error {
+	if len(found.Addresses) == 0 && s.printsTable() {
+		fmt.Fprintln(s.ErrOut, "No addresses are in use or held there.")
+		if o := found.Origin; o.Application != "" {
+			fmt.Fprintf(s.ErrOut, "It is the automatic pool of %s, from SpiderSubnet %s.\n", o.Application, o.Subnet)
+		}
+	} else if err := s.printInOutputFormat(addressListOutput(found, history, time.Now())); err != nil {
+		return err
+	}
+	if history != nil && s.printsTable() {
+		if err := s.printHistoryTable(history); err != nil {
+			return err
+		}
+	}
+	printMissingRecordWarnings(s.ErrOut, found.Warnings)
+	return nil
 }
 
 // parseAddress parses an address as people paste it, with or without a prefix length.
@@ -100,6 +124,9 @@ func parseAddress(text string) (netip.Addr, bool) {
 	}
 	return addr.Unmap().WithZone(""), err == nil
 }
+
+// errInNoPool ends the message about an unused address that no pool has.
+var errInNoPool = errors.New("is in no pool: kubectl get spiderippools lists the subnets of all pools")
 
 // requireKnownAddress takes the result of looking up one address, and rejects a result that has nothing to
 // show. That is the case if the address's records could not be read, or if the address is unused and outside
@@ -112,19 +139,21 @@ func requireKnownAddress(records *reader.AddressRecords, err error) (*reader.Add
 	case a.State == inventory.StateUnknown && len(records.Warnings) > 0:
 		return nil, fmt.Errorf("the holder of %s is unknown: %s", a.Address, strings.Join(records.Warnings, "; "))
 	case a.State == inventory.Free && len(a.Pools) == 0 && records.Pools != nil:
-		return nil, fmt.Errorf("%s is in no pool: kubectl get spiderippools lists the subnets of all pools", a.Address)
+		return nil, fmt.Errorf("%s %w", a.Address, errInNoPool)
 	}
 	return records, nil
 }
 
-// canonicalKind maps kubectl's names and short names of a kind to "pod", "pool" or "node". It returns "" for
-// other kinds.
+// canonicalKind maps kubectl's names and short names of a kind to "pod", "pool", "subnet" or "node". It returns
+// "" for other kinds.
 func canonicalKind(text string) string {
 	switch strings.ToLower(text) {
 	case "pod", "pods", "po", "se", "spiderendpoint", "spiderendpoints":
 		return "pod"
 	case "pool", "pools", "sp", "spiderippool", "spiderippools":
 		return "pool"
+	case "subnet", "subnets", "ss", "spidersubnet", "spidersubnets":
+		return "subnet"
 	case "node", "nodes", "no":
 		return "node"
 	}
@@ -142,23 +171,28 @@ func findRecordsByKindAndName(ctx context.Context, r *reader.Reader, kind, names
 	return r.RecordsOfNode(ctx, name)
 }
 
-// findRecordsByName returns the address records of the pod, pool or node with the given name. It fails if no such
-// object exists, or if objects of several kinds have the name.
-func findRecordsByName(ctx context.Context, r *reader.Reader, namespace, name string) (*reader.AddressRecords, error) {
-	kinds, err := r.KindsWithObjectNamed(ctx, namespace, name)
+// findKindOfName returns the kind of the object that a word names. It fails if no such object exists, or if objects
+// of several kinds have the name. A subnet counts only if no pod, pool or node has its name, and the word "subnets"
+// then gives an empty name.
+func findKindOfName(ctx context.Context, r *reader.Reader, namespace, word string) (kind, name string, err error) {
+	kinds, err := r.KindsWithObjectNamed(ctx, namespace, word)
 	switch {
 	case err != nil:
-		return nil, err
+		return "", "", err
 	case len(kinds) == 1:
-		return findRecordsByKindAndName(ctx, r, kinds[0], namespace, name)
+		return kinds[0], word, nil
 	case len(kinds) > 1:
-		return nil, fmt.Errorf("there is a %s and a %s of the name %s: type %s/%s", kinds[0], kinds[1], name, kinds[0], name)
-	case strings.Trim(name, "0123456789.") == "" || strings.Contains(name, ":"):
-		return nil, fmt.Errorf("%q is no address: type one like 10.6.168.101 or fd00::1", name)
+		return "", "", fmt.Errorf("there is a %s and a %s of the name %s: type %s/%s", kinds[0], kinds[1], word, kinds[0], word)
+	case r.HasSubnet(ctx, word):
+		return "subnet", word, nil
+	case canonicalKind(word) == "subnet":
+		return "subnet", "", nil
+	case strings.Trim(word, "0123456789.") == "" || strings.Contains(word, ":"):
+		return "", "", fmt.Errorf("%q is no address: type one like 10.6.168.101 or fd00::1", word)
 	case namespace == "":
-		return nil, fmt.Errorf("there is no pod, pool or node %s", name)
+		return "", "", fmt.Errorf("there is no pod, pool or node %s", word)
 	}
-	return nil, fmt.Errorf("there is no pod %s in namespace %s, and no pool or node of that name: name the namespace with -n", name, namespace)
+	return "", "", fmt.Errorf("there is no pod %s in namespace %s, and no pool or node of that name: name the namespace with -n", word, namespace)
 }
 
 // addressListOutput builds the output of `kubectl holdfast show`, with a row for each address. history
@@ -171,11 +205,16 @@ func addressListOutput(records *reader.AddressRecords, history *inventory.Addres
 			Addresses []inventory.AddressDescription `json:"addresses"`
 			History   *inventory.AddressHistory      `json:"history,omitempty"`
 			Missing   []string                       `json:"missing,omitempty"`
-		}{addrs, history, records.Warnings},
+			inventory.Origin
+		}{addrs, history, records.Warnings, records.Origin},
 		columns: []tableColumn{
 			{name: "ADDRESS"}, {name: "POOL"}, {name: "STATE"}, {name: "POD"}, {name: "INTERFACE"}, {name: "NODE"},
 			{name: "SINCE"}, {name: "KEPT BY"}, {name: "CONTAINER", wide: true},
 		},
+	}
+	hasSubnet := slices.ContainsFunc(addrs, func(h inventory.AddressDescription) bool { return h.Subnet != "" })
+	if hasSubnet {
+		a.columns = append(a.columns, tableColumn{name: "SUBNET"}, tableColumn{name: "APPLICATION"})
 	}
 	for _, h := range addrs {
 		pod := ""
@@ -187,10 +226,14 @@ func addressListOutput(records *reader.AddressRecords, history *inventory.Addres
 		if left := h.Until.Sub(now).Round(time.Second); !h.Until.IsZero() {
 			kept += ", for " + duration.HumanDuration(max(left, 0))
 		}
-		a.rows = append(a.rows, []string{
+		row := []string{
 			h.Address.String(), orNone(strings.Join(h.Pools, ",")), string(h.State), orNone(pod), orNone(h.Interface), orNone(h.Node),
 			formatAge(h, now), orNone(kept), orNone(h.Container),
-		})
+		}
+		if hasSubnet {
+			row = append(row, orNone(h.Subnet), orNone(h.Application))
+		}
+		a.rows = append(a.rows, row)
 	}
 	return a
 }

@@ -13,20 +13,24 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/manifest"
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/reader"
+	"github.com/holdfast-ipam/holdfast/internal/subnetview"
 	"github.com/holdfast-ipam/holdfast/internal/why"
 )
 
 func (s *cliSession) newExplainPoolChoiceCommand() *cobra.Command {
 	files := manifest.Sources{Stdin: s.In}
 	cmd := &cobra.Command{
-		Use:   "why POD | -f FILE",
+		Use:   "why POD | KIND/NAME | -f FILE",
 		Short: "Show which pools a pod may use, in order, and why not others",
 		Long: "Show for each interface of a pod the candidate pools, in the order in which they are tried, which are\n" +
-			"refused and for what reason, and why the pod has the address that it has. With -f, answer as if the files were\n" +
-			"applied, with their pools, networks, reservations, namespaces and exported addresses. Nothing is written. The\n" +
-			"exit code is 1 if an interface would get no address, a pod would find no node, or an object would be refused.",
+			"refused and for what reason, and why the pod has the address that it has. For a pod or workload that names\n" +
+			"a subnet, show its automatic pool, or why that is missing or small. With -f, answer as if the files were applied,\n" +
+			"with their subnets, pools, networks, reservations, namespaces and exported addresses. Nothing is written.\n" +
+			"The exit code is 1 if an interface would get no address, a pod would find no node, or an object would be refused.",
 		Example: `  # Why does this pod have this address, or none?
   kubectl holdfast why web-0
+  # Why do the pods of this workload wait?
+  kubectl holdfast why deployment/web
   # What would the pods of a file get?
   kubectl holdfast why -f deployment.yaml
   # The same for what a chart renders
@@ -47,6 +51,10 @@ func (s *cliSession) newExplainPoolChoiceCommand() *cobra.Command {
 			}
 			if len(args) == 0 {
 				return s.explainFiles(cmd.Context(), files)
+			}
+			word, name, hasKind := strings.Cut(args[0], "/")
+			if kind, ok := manifest.FindWorkloadKind(word); ok && hasKind {
+				return s.explainWorkload(cmd.Context(), kind, name)
 			}
 			return s.explainPoolChoice(cmd.Context(), args[0])
 		},
@@ -167,6 +175,11 @@ func poolChoiceOutput(explanations []why.InterfacePoolChoice, pools why.PoolsByN
 			a.names = append(a.names, "spiderippool/"+p.Name)
 			line(strconv.Itoa(n+1), p.Name, strconv.FormatInt(p.Free, 10), describeUsablePool(&i, &p, pools.IsExhausted(p.Name)))
 		}
+		for _, p := range i.Automatic {
+			if p.Name != "" || i.Error == "" {
+				line("-", orNone(p.Name), "-", describeAutomaticPool(&i, &p))
+			}
+		}
 	}
 	return a
 }
@@ -187,6 +200,15 @@ func describeUsablePool(i *why.InterfacePoolChoice, p *why.CandidatePool, exhaus
 		return "exhausted, unless a node still holds an address"
 	}
 	return "can be used"
+}
+
+// describeAutomaticPool returns the column ANSWER for the row that says where an automatic pool comes from.
+func describeAutomaticPool(i *why.InterfacePoolChoice, p *why.AutomaticPool) string {
+	text := fmt.Sprintf("%s has %s from SpiderSubnet %s", p.Application, subnetview.FormatRanges(p.Ranges), p.Subnet)
+	if p.Shortage != "" && !strings.Contains(i.Error, p.Shortage) {
+		text += "; " + p.Shortage
+	}
+	return text
 }
 
 // abbreviateList joins the first few names, and appends the count of the others.

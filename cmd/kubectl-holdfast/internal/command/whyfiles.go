@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/manifest"
+	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/reader"
 )
 
 // maxMessagesShown limits how many faults, and how many notes, are printed.
@@ -29,6 +30,28 @@ func (s *cliSession) explainFiles(ctx context.Context, sources manifest.Sources)
 	if err != nil {
 		return s.refuseFiles(files, err)
 	}
+	return s.explainObjects(ctx, r, files)
+}
+
+// explainWorkload answers `kubectl holdfast why KIND/NAME` for the next pods of a workload in the cluster.
+func (s *cliSession) explainWorkload(ctx context.Context, kind manifest.Kind, name string) error {
+	namespace, err := s.selectedNamespace()
+	if err != nil {
+		return err
+	}
+	r, err := s.newClusterReader()
+	if err != nil {
+		return err
+	}
+	files, err := r.ReadWorkload(ctx, kind, namespace, name)
+	if err != nil {
+		return addNamespaceHint(err)
+	}
+	return s.explainObjects(ctx, r, files)
+}
+
+// explainObjects prints what the pods of the objects would get, and returns the error that sets the exit code.
+func (s *cliSession) explainObjects(ctx context.Context, r *reader.Reader, files *manifest.Files) error {
 	explained, err := r.ExplainFiles(ctx, files)
 	if err != nil || len(files.Faults()) > 0 {
 		return s.refuseFiles(files, err)

@@ -16,6 +16,7 @@ import (
 	"sigs.k8s.io/yaml"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/application"
 	"github.com/holdfast-ipam/holdfast/internal/holder"
 	"github.com/holdfast-ipam/holdfast/internal/kube/ipamclaim"
 	"github.com/holdfast-ipam/holdfast/internal/kube/ipblock"
@@ -27,7 +28,9 @@ type Objects struct {
 	// Namespace is the exported namespace, or empty for all. Endpoints, Pods and IPAMClaims are limited to it.
 	Namespace string
 	// Configs are the SpiderMultusConfigs, and Attachments the NetworkAttachmentDefinitions.
-	Namespaces, Pools, Reservations, Configs, Attachments []*unstructured.Unstructured
+	Namespaces, Pools, Subnets, Reservations, Configs, Attachments []*unstructured.Unstructured
+	// SubnetsHidden is set if the user may not read SpiderSubnets.
+	SubnetsHidden bool
 
 	Endpoints  []*v2beta1.SpiderEndpoint
 	Blocks     []*ipblock.Object
@@ -43,9 +46,13 @@ func (o *Objects) HasNamespace(name string) bool {
 // WriteManifests writes the manifests, and returns a note about everything that they lack.
 //
 // The order matters. A pool's survey pins the addresses of the endpoints that exist before the pool, and no pod gets
-// an address of the pool before that survey. Argo CD ignores the order of a file, so sync waves repeat it.
+// an address of the pool before that survey. Subnets follow the pools, so that the controller gives no application a
+// new range while its old pool is still to come. Argo CD ignores the order of a file, so sync waves repeat it.
 func (o *Objects) WriteManifests(out io.Writer) (notes []string, err error) {
 	endpoints, notes := o.endpointManifests()
+	if o.SubnetsHidden {
+		notes = append(notes, "SpiderSubnets are left out, because you may not read them")
+	}
 	networks := o.selectNetworks()
 	used := map[string]bool{o.Namespace: true}
 	for _, u := range slices.Concat(endpoints, networks) {
@@ -53,7 +60,7 @@ func (o *Objects) WriteManifests(out io.Writer) (notes []string, err error) {
 	}
 	namespaces := slices.DeleteFunc(slices.Clone(o.Namespaces), func(n *unstructured.Unstructured) bool { return !used[n.GetName()] })
 	var text strings.Builder
-	for _, group := range [][]*unstructured.Unstructured{namespaces, o.Reservations, endpoints, o.Pools, networks} {
+	for _, group := range [][]*unstructured.Unstructured{namespaces, o.Reservations, endpoints, o.Pools, o.Subnets, networks} {
 		slices.SortFunc(group, func(x, y *unstructured.Unstructured) int {
 			return cmp.Or(cmp.Compare(x.GetNamespace(), y.GetNamespace()), cmp.Compare(x.GetName(), y.GetName()), cmp.Compare(x.GetKind(), y.GetKind()))
 		})
@@ -113,6 +120,8 @@ func manifestOf(u *unstructured.Unstructured) map[string]any {
 		fallthrough
 	case "SpiderReservedIP", "SpiderEndpoint":
 		annotations["argocd.argoproj.io/sync-wave"] = "-1"
+	case "SpiderSubnet":
+		annotations["argocd.argoproj.io/sync-wave"] = "1"
 	}
 	maps.Copy(annotations, u.GetAnnotations())
 	maps.DeleteFunc(labels, isBookkeeping)
@@ -132,11 +141,12 @@ func manifestOf(u *unstructured.Unstructured) map[string]any {
 	return manifest.Object
 }
 
-// isBookkeeping reports whether a program has set a label or annotation for its own use.
+// isBookkeeping reports whether a program has set a label or annotation for its own use. An automatic pool
+// without the UID of its workload awaits the workload in the new cluster, and is not reclaimed before that.
 func isBookkeeping(key, _ string) bool {
 	return strings.HasPrefix(key, renumber.AnnotationPrefix) || slices.Contains([]string{
 		"kubectl.kubernetes.io/last-applied-configuration", "kubernetes.io/metadata.name", "argocd.argoproj.io/tracking-id",
-		"velero.io/backup-name", "velero.io/restore-name", "ipam.spidernet.io/ippool-cidr",
+		"velero.io/backup-name", "velero.io/restore-name", "ipam.spidernet.io/ippool-cidr", "ipam.spidernet.io/subnet-cidr", application.LabelUID,
 		"holdfast.dev/chart-fields", "holdfast.dev/pending-edits", "holdfast.dev/rendered", "holdfast.dev/write",
 		"holdfast.dev/delete-in-use", "holdfast.dev/keep-pool",
 	}, key)

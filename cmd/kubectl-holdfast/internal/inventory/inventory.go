@@ -43,6 +43,7 @@ type AddressDescription struct {
 	State   AddressState `json:"state"`
 	// Pools are the pools that offer the address.
 	Pools []string `json:"pools,omitempty"`
+	Origin
 	// Namespace and Pod name the pod that has the address. During the cool-down, the pause before a released
 	// address is reused, they name the pod that had the address last.
 	Namespace string `json:"namespace,omitempty"`
@@ -74,6 +75,7 @@ type Pool struct {
 	// Parts is the pool's spec.perNode, which divides the pool into one part for each node. If Parts is set,
 	// the pool offers only the addresses inside those parts.
 	Parts *v2beta1.PerNode
+	Origin
 }
 
 // JournalEntry is an entry of a node's journal, as `holdfast journal` prints it.
@@ -123,6 +125,9 @@ func (r *Records) DescribeAddresses(addrs ...netip.Addr) []AddressDescription {
 // lease.
 func (v *indexedRecords) describeAddress(addr netip.Addr) AddressDescription {
 	a := AddressDescription{Address: addr, Pools: namesOfPoolsOffering(v.Pools, addr), State: StateUnknown}
+	if len(a.Pools) > 0 {
+		a.Origin = v.origins[a.Pools[0]]
+	}
 	block := v.Blocks[lease.BlockOf(addr)]
 	lessee, _ := block.LesseeOf(addr)
 	a.Node = lessee.Name

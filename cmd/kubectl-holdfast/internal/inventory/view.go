@@ -16,6 +16,8 @@ type indexedRecords struct {
 	podExists map[string]bool
 	// endpoints holds the SpiderEndpoints by "namespace/name".
 	endpoints map[string]*lease.Endpoint
+	// origins holds the subnet and application of each pool, by the pool's name.
+	origins map[string]Origin
 	// evidence maps each address to the pod that has it, according to SpiderEndpoints and pod statuses.
 	evidence *holder.EvidenceByAddress
 }
@@ -28,6 +30,10 @@ type nodeAndAddress struct {
 
 func newIndexedRecords(r *Records) *indexedRecords {
 	v := &indexedRecords{Records: r, entries: map[nodeAndAddress]*JournalEntry{}, podExists: map[string]bool{}, endpoints: map[string]*lease.Endpoint{}}
+	v.origins = map[string]Origin{}
+	for _, pool := range r.Pools {
+		v.origins[pool.Name] = pool.Origin
+	}
 	records := holder.ClusterObjects{Pods: slices.Clone(r.RunningPods), PodsListed: r.Pods != nil}
 	for node, journal := range r.Journals {
 		for i := range journal {

@@ -11,6 +11,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	utiljson "k8s.io/apimachinery/pkg/util/json"
 	"sigs.k8s.io/yaml"
@@ -186,3 +187,13 @@ func (o *Object) decodeInto(value any) bool {
 
 // JSON returns the object as the file has it.
 func (o *Object) JSON() ([]byte, error) { return json.Marshal(o.fields) }
+
+// Unstructured returns a copy of the object as the cluster would store it. Of a kind whose schema this package
+// does not know, that is the object as the file has it.
+func (o *Object) Unstructured() (*unstructured.Unstructured, error) {
+	if o.Kind.Resource == "" {
+		return &unstructured.Unstructured{Object: runtime.DeepCopyJSON(o.fields)}, nil
+	}
+	fields, err := runtime.DefaultUnstructuredConverter.ToUnstructured(o.Value)
+	return &unstructured.Unstructured{Object: fields}, err
+}

@@ -44,6 +44,7 @@ func knownKinds() []Kind {
 		{batch.WithKind("Job"), "jobs", false, newValue[batchv1.Job], nil},
 		{batch.WithKind("CronJob"), "cronjobs", false, newValue[batchv1.CronJob], []string{"spec", "jobTemplate"}},
 		{spiderpool.WithKind("SpiderIPPool"), "spiderippools", true, newValue[v2beta1.SpiderIPPool], spec},
+		{spiderpool.WithKind("SpiderSubnet"), "spidersubnets", true, newValue[v2beta1.SpiderSubnet], spec},
 		{spiderpool.WithKind("SpiderReservedIP"), "spiderreservedips", true, newValue[v2beta1.SpiderReservedIP], spec},
 		{spiderpool.WithKind("SpiderMultusConfig"), "spidermultusconfigs", false, newValue[v2beta1.SpiderMultusConfig], spec},
 		{
@@ -81,7 +82,7 @@ func isMisspelledKind(k Kind) bool {
 	case appsv1.GroupName, batchv1.GroupName:
 		return k.Kind != "ControllerRevision"
 	case v2beta1.GroupVersion().Group:
-		return !slices.Contains([]string{"SpiderEndpoint", "SpiderCoordinator", "SpiderSubnet", "SpiderClaimParameter"}, k.Kind)
+		return !slices.Contains([]string{"SpiderEndpoint", "SpiderCoordinator", "SpiderClaimParameter"}, k.Kind)
 	}
 	return false
 }

@@ -21,6 +21,8 @@ type Files struct {
 	Objects []*Object
 	// Notes tell the user what was assumed, or could not be checked.
 	Notes []string
+	// IsStored is set if the objects come from the cluster, see [FromStored]. Nothing is applied then.
+	IsStored bool
 
 	// namespace is the default for objects that name none.
 	namespace string

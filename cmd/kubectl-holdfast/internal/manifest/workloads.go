@@ -79,26 +79,33 @@ func endsJob(c batchv1.JobCondition) bool {
 
 // Workloads returns the pods and workloads that have no fault so far.
 func (f *Files) Workloads() (workloads []*why.Workload) {
-	objects, values := Accepted[metav1.Object](f)
-	for i, o := range objects {
-		source, ok := podSourceOf(values[i])
-		if !ok {
-			continue
+	objects, _ := Accepted[metav1.Object](f)
+	for _, o := range objects {
+		if w := o.Workload(); w != nil {
+			workloads = append(workloads, w)
 		}
-		w := &why.Workload{
-			Kind: o.Kind.Kind, Namespace: o.Namespace, Name: cmp.Or(o.Name, o.Value.GetGenerateName()),
-			Replicas: int64(*cmp.Or(source.replicas, new(int32(1)))), FirstOrdinal: int64(source.firstOrdinal),
-		}
-		if o.Stored != nil {
-			w.Selector = source.selector
-		}
-		if pod, isPod := o.Value.(*corev1.Pod); isPod {
-			w.Pods = []*corev1.Pod{pod.DeepCopy()}
-			w.Pods[0].Name = w.Name
-		} else {
-			w.SetPodsFromTemplate(o.Kind.GroupVersion().String(), source.template)
-		}
-		workloads = append(workloads, w)
 	}
 	return workloads
+}
+
+// Workload returns the pods that the object makes, or nil if it makes none.
+func (o *Object) Workload() *why.Workload {
+	source, ok := podSourceOf(o.Value)
+	if !ok {
+		return nil
+	}
+	w := &why.Workload{
+		Kind: o.Kind.Kind, Namespace: o.Namespace, Name: cmp.Or(o.Name, o.Value.GetGenerateName()),
+		Replicas: int64(*cmp.Or(source.replicas, new(int32(1)))), FirstOrdinal: int64(source.firstOrdinal),
+	}
+	if o.Stored != nil {
+		w.Selector = source.selector
+	}
+	if pod, isPod := o.Value.(*corev1.Pod); isPod {
+		w.Pods = []*corev1.Pod{pod.DeepCopy()}
+		w.Pods[0].Name = w.Name
+	} else {
+		w.SetPodsFromTemplate(o.Kind.GroupVersion().String(), source.template)
+	}
+	return w
 }

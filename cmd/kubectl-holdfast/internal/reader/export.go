@@ -22,6 +22,7 @@ import (
 
 // ReadForExport reads the objects of an export, of one namespace or of all. It reads pods for a list of addresses, and
 // networks and namespaces otherwise. A missing permission is an error, because the export would be incomplete.
+// Only the permission for subnets may be missing, as it is in roles that were written for an earlier release.
 func (r *Reader) ReadForExport(ctx context.Context, namespace string, addressList bool) (*export.Objects, error) {
 	client, err := dynamic.NewForConfig(r.config)
 	if err != nil {
@@ -56,6 +57,13 @@ func (r *Reader) ReadForExport(ctx context.Context, namespace string, addressLis
 		})...)
 	}
 	err = runParallel(append(calls,
+		func() error {
+			err := ignoreMissingKind(listInto(&o.Subnets, spiderpool.WithResource("spidersubnets"), ""))
+			if o.SubnetsHidden = isForbidden(err); o.SubnetsHidden {
+				return nil
+			}
+			return err
+		},
 		func() error { return listInto(&o.Configs, spiderpool.WithResource("spidermultusconfigs"), "") },
 		func() error {
 			return ignoreMissingKind(listInto(&o.Attachments, nadv1.SchemeGroupVersion.WithResource("network-attachment-definitions"), ""))
@@ -71,7 +79,7 @@ func (r *Reader) ReadForExport(ctx context.Context, namespace string, addressLis
 	return o, err
 }
 
-// ignoreMissingKind returns nil if the error says that the cluster lacks the CRD of another project.
+// ignoreMissingKind returns nil if the error says that the cluster lacks a CRD.
 func ignoreMissingKind(err error) error {
 	if errors.Is(err, ErrNotInstalled) {
 		return nil

@@ -20,6 +20,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/identity"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/renumber"
+	"github.com/holdfast-ipam/holdfast/internal/subnetview"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
@@ -32,6 +33,8 @@ type AddressRecords struct {
 	inventory.Records
 	// Addresses lists, in order, the address that was looked up, or the addresses of the pod, pool or node.
 	Addresses []netip.Addr
+	// Origin is the subnet and application of the pool that was looked up.
+	Origin inventory.Origin
 	// Warnings tell the operator which records are missing, and why.
 	Warnings []string
 }
@@ -46,6 +49,8 @@ type addressRecordsLoader struct {
 	askedNodes map[string]bool
 	// rawPools are the SpiderIPPools as the API server returned them.
 	rawPools []v2beta1.SpiderIPPool
+	// subnets has the settings for subnets once loadAgentSettings has run.
+	subnets *subnetview.Cluster
 	// files holds objects that count as applied. It is nil except for `kubectl holdfast why -f`.
 	files *manifest.Files
 	// endpointsByNamespace holds the SpiderEndpoints by name, for each namespace that listEndpointsOnce has read.
@@ -108,8 +113,8 @@ func (l *addressRecordsLoader) loadPools(ctx context.Context) error {
 		for i := range pools.Items {
 			f.Renumbering = append(f.Renumbering, renumber.RequestsIn(&pools.Items[i])...)
 			// An invalid pool is skipped, because no pod gets an address from it.
-			if set, err := pools.Items[i].Spec.Addresses(); err == nil {
-				f.Pools = append(f.Pools, inventory.Pool{Name: pools.Items[i].Name, Addresses: set, Parts: pools.Items[i].Spec.PerNode})
+			if pool, err := inventory.NewPool(&pools.Items[i]); err == nil {
+				f.Pools = append(f.Pools, pool)
 			}
 		}
 		for i := range reserved.Items {

@@ -41,8 +41,8 @@ func (r *Reader) KindsWithObjectNamed(ctx context.Context, namespace, name strin
 	return kinds, err
 }
 
-// ListObjectNames returns the names of all objects of a kind: pod, pool, node or namespace. It returns none if
-// they cannot be read.
+// ListObjectNames returns the names of all objects of a kind: pod, pool, subnet, node or namespace. It returns none
+// if they cannot be read.
 func (r *Reader) ListObjectNames(ctx context.Context, kind, namespace string) (names []string) {
 	var list runtime.Object
 	var err error
@@ -51,6 +51,8 @@ func (r *Reader) ListObjectNames(ctx context.Context, kind, namespace string) (n
 		list, err = r.kube.Pods(namespace).List(ctx, metav1.ListOptions{})
 	case "pool":
 		list, err = r.kinds.IPPools().List(ctx, metav1.ListOptions{})
+	case "subnet":
+		list, err = r.kinds.Subnets().List(ctx, metav1.ListOptions{})
 	case "node":
 		list, err = r.kube.Nodes().List(ctx, metav1.ListOptions{})
 	case "namespace":

@@ -14,6 +14,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/inventory"
+	"github.com/holdfast-ipam/holdfast/internal/application"
 	"github.com/holdfast-ipam/holdfast/internal/identity"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/selection"
@@ -97,7 +98,9 @@ func (r *Reader) FindCurrentAndNextPod(ctx context.Context, e *lease.Endpoint) (
 	annotations := map[string]string{}
 	if found.Current != nil { // A webhook may have added networks to the pod.
 		maps.Copy(annotations, found.Current.Annotations)
-		for _, key := range []string{selection.PoolAnnotation, selection.PoolListAnnotation, selection.AddressesAnnotation} {
+		for _, key := range []string{
+			selection.PoolAnnotation, selection.PoolListAnnotation, selection.AddressesAnnotation, application.SubnetAnnotation, application.SubnetListAnnotation,
+		} {
 			delete(annotations, key)
 		}
 	}

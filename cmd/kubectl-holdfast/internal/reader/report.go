@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sync/errgroup"
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
@@ -95,6 +96,13 @@ func (w *bugReportWriter) objectListersByFileName(ctx context.Context) map[strin
 		"pods":                func() (runtime.Object, error) { return w.kube.Pods("").List(ctx, all) },
 		"statefulsets":        func() (runtime.Object, error) { return w.kube.StatefulSets("").List(ctx, all) },
 		"nodes":               func() (runtime.Object, error) { return w.kube.Nodes().List(ctx, all) },
+		"spidersubnets": func() (runtime.Object, error) {
+			list, err := w.kinds.Subnets().List(ctx, all)
+			if apierrors.IsNotFound(err) { // An earlier release lacks the kind.
+				return &metav1.List{}, nil
+			}
+			return list, err
+		},
 		"events": func() (runtime.Object, error) {
 			return w.kube.Events("").List(ctx, metav1.ListOptions{FieldSelector: "type=Warning"})
 		},

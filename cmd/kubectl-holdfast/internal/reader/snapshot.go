@@ -21,6 +21,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/audit"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
+	"github.com/holdfast-ipam/holdfast/internal/subnetview"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
@@ -68,6 +69,7 @@ func (r *Reader) TakeAuditSnapshot(ctx context.Context) audit.Snapshot {
 		})
 	})
 	calls.Wait()
+	s.loadSubnets(ctx)
 	s.addSandboxesToNodes()
 	s.loadJournals(ctx)
 	return s.snapshot
@@ -78,6 +80,8 @@ type snapshotBuilder struct {
 	*Reader
 	mu       sync.Mutex
 	snapshot audit.Snapshot
+	// subnets has the settings for subnets. It is nil if they could not be read.
+	subnets *subnetview.Cluster
 	// sandboxes holds, by node name, a network namespace for each pod that may have a sandbox.
 	sandboxes map[string][]audit.NetworkNamespace
 }
@@ -208,8 +212,8 @@ func (r *Reader) fetchJournalUnlessTimedOutBefore(ctx context.Context, agent *co
 	return entries, err
 }
 
-// loadAgentSettings reads two settings of the agents: whether StatefulSet pods keep their addresses, and which
-// pods get SpiderEndpoints.
+// loadAgentSettings reads whether StatefulSet pods keep their addresses, which pods get SpiderEndpoints, and the
+// settings for subnets.
 func (s *snapshotBuilder) loadAgentSettings(ctx context.Context) {
 	files, _, err := s.readChartConfigMapFiles(ctx)
 	if err != nil {
@@ -219,6 +223,9 @@ func (s *snapshotBuilder) loadAgentSettings(ctx context.Context) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if err := s.snapshot.ParseAgentSettings(files["conf.yml"]); err != nil {
+		s.snapshot.Unseen = append(s.snapshot.Unseen, err.Error())
+	}
+	if s.subnets, err = newSubnetView(files); err != nil {
 		s.snapshot.Unseen = append(s.snapshot.Unseen, err.Error())
 	}
 }

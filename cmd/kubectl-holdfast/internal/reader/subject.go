@@ -241,8 +241,8 @@ func (r *Reader) RecordsOfPool(ctx context.Context, name string, withJournals bo
 	if err != nil {
 		return nil, inventory.Pool{}, r.explainAPIError("pool "+name, err)
 	}
-	pool := inventory.Pool{Name: name, Parts: stored.Spec.PerNode}
-	if pool.Addresses, err = stored.Spec.Addresses(); err != nil {
+	pool, err := inventory.NewPool(stored)
+	if l.found.Origin = pool.Origin; err != nil {
 		return nil, pool, fmt.Errorf("no pod gets an address of pool %s: %w", name, err)
 	}
 	err = runParallel(

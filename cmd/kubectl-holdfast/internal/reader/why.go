@@ -37,6 +37,9 @@ func (r *Reader) LoadPoolChoiceInputs(ctx context.Context, pods []*corev1.Pod) (
 	for _, pool := range l.found.Pools {
 		c.Free[pool.Name] = l.found.CountFreeAddresses(pool)
 	}
+	if err := l.loadSubnetsOfPods(ctx, c, pods); err != nil {
+		return nil, nil, err
+	}
 	err = l.loadClaimsAndNetworks(ctx, c, pods)
 	return c, l.found.Warnings, err
 }
@@ -101,9 +104,12 @@ func (l *addressRecordsLoader) loadAgentSettings(ctx context.Context, c *why.Poo
 	files, namespace, err := l.readChartConfigMapFiles(ctx)
 	if err != nil {
 		l.addWarning(fmt.Errorf("the usual settings are assumed: %w", err))
-		return nil
+		namespace = c.Settings.InstallNamespace
 	}
-	c.Settings.InstallNamespace = namespace
+	if l.subnets, err = newSubnetView(files); err != nil {
+		l.addWarning(err)
+	}
+	c.Settings.InstallNamespace, c.Settings.NoAutomaticPools = namespace, !l.subnets.Settings.MakesPools()
 	for _, file := range []string{"conf.yml", "settings.yml"} {
 		if err := c.Settings.MergeYAML(files[file]); err != nil {
 			l.addWarning(err)

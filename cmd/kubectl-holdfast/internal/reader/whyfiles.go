@@ -13,6 +13,7 @@ import (
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
+	"k8s.io/apimachinery/pkg/util/validation"
 
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/inventory"
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/manifest"
@@ -35,8 +36,10 @@ type ExplainedFiles struct {
 // ExplainFiles explains which addresses and nodes the pods of the files would get. If the files have faults
 // afterwards, it explains nothing. Whatever could not be read is added to the notes of the files.
 func (r *Reader) ExplainFiles(ctx context.Context, files *manifest.Files) (*ExplainedFiles, error) {
-	if err := r.DryRun(ctx, files); err != nil {
-		return nil, err
+	if !files.IsStored {
+		if err := r.DryRun(ctx, files); err != nil {
+			return nil, err
+		}
 	}
 	l := newAddressRecordsLoader(r)
 	l.files, l.endpointsByNamespace = files, map[string]map[string]*v2beta1.SpiderEndpoint{}
@@ -54,6 +57,9 @@ func (r *Reader) ExplainFiles(ctx context.Context, files *manifest.Files) (*Expl
 	}
 	applyNamespaces(c, files)
 	l.applyPoolsAndReservations(c, files)
+	if err := l.applySubnets(ctx, c, pods); err != nil || len(files.Faults()) > 0 {
+		return &ExplainedFiles{}, err
+	}
 	if err := l.applyEndpoints(ctx, c); err != nil {
 		return nil, err
 	}
@@ -76,6 +82,19 @@ func (r *Reader) ExplainFiles(ctx context.Context, files *manifest.Files) (*Expl
 	choices, err := l.judgePlan(ctx, plan)
 	files.Notes = append(files.Notes, l.found.Warnings...)
 	return &ExplainedFiles{Interfaces: choices, Scheduling: scheduling, Pools: c.Pools}, err
+}
+
+// ReadWorkload returns files that have only a workload of the cluster.
+func (r *Reader) ReadWorkload(ctx context.Context, kind manifest.Kind, namespace, name string) (*manifest.Files, error) {
+	o := &manifest.Object{Kind: kind, Namespace: namespace, Name: name}
+	if len(validation.IsDNS1123Subdomain(name)) > 0 {
+		return nil, fmt.Errorf("%q is not the name of a %s", name, kind.Kind)
+	}
+	stored, err := sendRequest(ctx, addressKind(r.kube.REST().Get(), o, namespace).Name(name))
+	if err != nil {
+		return nil, r.explainAPIError(fmt.Sprintf("%s in namespace %s", o, namespace), err)
+	}
+	return manifest.FromStored(o, stored)
 }
 
 // applyNamespaces adds the namespaces of the files, with the label that an API server gives to each.

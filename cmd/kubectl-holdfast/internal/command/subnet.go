@@ -1,0 +1,83 @@
+package command
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/inventory"
+	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/reader"
+	"github.com/holdfast-ipam/holdfast/internal/subnetview"
+)
+
+// showSubnet answers `kubectl holdfast show subnet/NAME`.
+func (s *cliSession) showSubnet(ctx context.Context, r *reader.Reader, name string) error {
+	found, err := r.RecordsOfSubnet(ctx, name, true)
+	if err != nil {
+		return err
+	}
+	defer printMissingRecordWarnings(s.ErrOut, found.Warnings)
+	return s.printInOutputFormat(subnetOutput(found.DescribeSubnet(found.View, name, found.Addresses), found.Warnings))
+}
+
+// subnetOutput builds a table with a row for each pool, a row for each shortage, and a row for what is left.
+func subnetOutput(d inventory.SubnetDescription, warnings []string) commandOutput {
+	a := commandOutput{
+		kind: "SubnetPools",
+		fields: struct {
+			inventory.SubnetDescription
+			Missing []string `json:"missing,omitempty"`
+		}{d, warnings},
+		columns: []tableColumn{{name: "POOL"}, {name: "APPLICATION"}, {name: "SIZE"}, {name: "USED"}, {name: "RANGES"}, {name: "NOTE"}},
+	}
+	for _, p := range d.Pools {
+		a.names = append(a.names, "spiderippool/"+p.Name)
+		a.rows = append(a.rows, []string{p.Name, orNone(p.Application), formatCount(p.Size), formatCount(p.Used), orNone(strings.Join(p.Ranges, ",")), orNone(p.Note)})
+	}
+	for _, shortage := range d.Shortages {
+		a.rows = append(a.rows, []string{"-", shortage.Application, "-", "-", "-", shortage.Reason})
+	}
+	left := fmt.Sprintf("left for pools, of %d addresses in %s", d.Size, d.Network)
+	a.rows = append(a.rows, []string{"<free>", "-", formatCount(d.Free), "-", subnetview.FormatRanges(d.FreeRanges), left})
+	return a
+}
+
+// showAllSubnets answers `kubectl holdfast show subnets`.
+func (s *cliSession) showAllSubnets(ctx context.Context, r *reader.Reader) error {
+	found, err := r.RecordsOfSubnet(ctx, "", false)
+	if err != nil {
+		return err
+	}
+	defer printMissingRecordWarnings(s.ErrOut, found.Warnings)
+	a := commandOutput{kind: "SubnetList", columns: []tableColumn{{name: "SUBNET"}, {name: "NETWORK"}, {name: "SIZE"}, {name: "IN POOLS"}, {name: "FREE"}}}
+	summaries := []inventory.SubnetSummary{}
+	for _, name := range slices.Sorted(maps.Keys(found.View.Subnets)) {
+		sum := inventory.SummarizeSubnet(found.View, name)
+		summaries, a.names = append(summaries, sum), append(a.names, "spidersubnet/"+name)
+		a.rows = append(a.rows, []string{name, sum.Network, formatCount(sum.Size), formatCount(sum.InPools), formatCount(sum.Free)})
+	}
+	if len(summaries) == 0 && s.printsTable() {
+		fmt.Fprintln(s.ErrOut, "There are no SpiderSubnets.")
+		return nil
+	}
+	a.fields = map[string]any{"subnets": summaries}
+	return s.printInOutputFormat(a)
+}
+
+// showFreeAddressesOfSubnet answers `kubectl holdfast free subnet/NAME`.
+func (s *cliSession) showFreeAddressesOfSubnet(ctx context.Context, r *reader.Reader, name string, count int) error {
+	found, err := r.RecordsOfSubnet(ctx, name, false)
+	if err != nil {
+		return err
+	}
+	defer printMissingRecordWarnings(s.ErrOut, found.Warnings)
+	usage := found.UsageOfSubnet(new(found.View.Divide(name)), count)
+	a := poolUsageOutput(usage)
+	a.kind, a.fields = "SubnetRoom", map[string]any{"subnet": name, "free": usage.Free, "uses": usage.Uses}
+	return s.printInOutputFormat(a)
+}
+
+func formatCount(n int64) string { return strconv.FormatInt(n, 10) }

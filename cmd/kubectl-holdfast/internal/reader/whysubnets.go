@@ -1,0 +1,170 @@
+package reader
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"k8s.io/apimachinery/pkg/runtime/schema"
+
+	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/inventory"
+	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/manifest"
+	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/application"
+	"github.com/holdfast-ipam/holdfast/internal/subnetview"
+	"github.com/holdfast-ipam/holdfast/internal/why"
+)
+
+// unknownUID stands for the UID of a workload that does not exist yet. It becomes the end of a pool's name.
+const unknownUID = "xxxxx"
+
+// namespacesNamingSubnets returns the namespaces of the pods that name a subnet.
+func namespacesNamingSubnets(pods []*corev1.Pod) (namespaces []string) {
+	for _, pod := range pods {
+		if application.SubnetAnnotationKey(pod.Annotations) != "" && !slices.Contains(namespaces, pod.Namespace) {
+			namespaces = append(namespaces, pod.Namespace)
+		}
+	}
+	return namespaces
+}
+
+// loadSubnetsOfPods reads what explains the automatic pools of the pods. It makes no request unless a pod names a
+// subnet.
+func (l *addressRecordsLoader) loadSubnetsOfPods(ctx context.Context, c *why.PoolChoiceInputs, pods []*corev1.Pod) (err error) {
+	namespaces := namespacesNamingSubnets(pods)
+	if len(namespaces) == 0 || c.Settings.NoAutomaticPools {
+		return nil
+	}
+	if l.subnets.Subnets, err = l.listSubnets(ctx); isForbidden(err) {
+		l.addWarning(err)
+		return nil
+	} else if err != nil {
+		return err
+	}
+	l.subnets.Pools = c.Pools
+	return l.completeSubnetView(ctx, c, namespaces)
+}
+
+// completeSubnetView reads the applications of the subnets, and makes the view a part of c.
+func (l *addressRecordsLoader) completeSubnetView(ctx context.Context, c *why.PoolChoiceInputs, namespaces []string) error {
+	c.Subnets = l.subnets
+	err := l.loadAddressUseAndApplications(ctx, c.Subnets, namespaces...)
+	for name, namespace := range c.Namespaces {
+		c.Subnets.NamespaceLabels[name] = namespace.Labels
+	}
+	return err
+}
+
+// applySubnets adds the subnets of the files, and refuses the objects that would conflict with a subnet. It then
+// changes the automatic pools as the controller would. c must have the pools and namespaces of the files.
+func (l *addressRecordsLoader) applySubnets(ctx context.Context, c *why.PoolChoiceInputs, pods []*corev1.Pod) (err error) {
+	v, namespaces := l.subnets, namespacesNamingSubnets(pods)
+	_, subnets := manifest.Accepted[*v2beta1.SpiderSubnet](l.files)
+	pools, _ := manifest.Accepted[*v2beta1.SpiderIPPool](l.files)
+	if !v.Settings.EnableSubnets || len(subnets)+len(pools)+len(namespaces) == 0 {
+		return nil
+	}
+	v.Subnets, err = l.listSubnets(ctx)
+	isHidden := isForbidden(err)
+	if err != nil && !isHidden {
+		return err
+	}
+	if isHidden && len(subnets)+len(namespaces) > 0 {
+		l.addWarning(err)
+	}
+	for i := range l.rawPools {
+		v.Pools[l.rawPools[i].Name] = &l.rawPools[i]
+	}
+	earlier := v.Conflicts()
+	for _, subnet := range subnets {
+		v.Subnets[subnet.Name] = subnet
+	}
+	v.Pools = c.Pools
+	l.refuseNewConflicts(earlier)
+	if len(namespaces) == 0 || c.Settings.NoAutomaticPools || isHidden {
+		return nil
+	}
+	if err := l.completeSubnetView(ctx, c, namespaces); err != nil || l.files.IsStored {
+		return err
+	}
+	_, reservations := manifest.Accepted[*v2beta1.SpiderReservedIP](l.files)
+	v.Records.Reserved = append(slices.DeleteFunc(v.Records.Reserved, func(stored *v2beta1.SpiderReservedIP) bool {
+		return l.files.Find(spiderKind("SpiderReservedIP"), "", stored.Name) != nil
+	}), reservations...)
+	return l.predictAutomaticPools(c)
+}
+
+func spiderKind(kind string) schema.GroupKind {
+	return v2beta1.GroupVersion().WithKind(kind).GroupKind()
+}
+
+// refuseNewConflicts refuses an object of the files for each conflict that the cluster does not have already.
+func (l *addressRecordsLoader) refuseNewConflicts(earlier map[subnetview.Parties]string) {
+	conflicts := l.subnets.Conflicts()
+	byText := func(x, y subnetview.Parties) int { return cmp.Compare(conflicts[x], conflicts[y]) }
+	for _, p := range slices.SortedFunc(maps.Keys(conflicts), byText) {
+		subnets := spiderKind("SpiderSubnet")
+		o := cmp.Or(l.files.Find(spiderKind("SpiderIPPool"), "", p.Pool), l.files.Find(subnets, "", p.Subnet), l.files.Find(subnets, "", p.OtherSubnet))
+		if o != nil && earlier[p] == "" {
+			o.Refuse("%s: correct the addresses", conflicts[p])
+		}
+	}
+}
+
+// predictAutomaticPools adds the workloads of the files to the view, and applies the controller's plans to the
+// pools. Each pool of these workloads that is created or grows gets a note.
+func (l *addressRecordsLoader) predictAutomaticPools(c *why.PoolChoiceInputs) error {
+	v, inFiles := c.Subnets, map[application.ID]bool{}
+	objects, _ := manifest.Accepted[metav1.Object](l.files)
+	for _, o := range objects {
+		w := o.Workload()
+		if w == nil {
+			continue
+		}
+		id := application.NewID(o.Kind.GroupVersion().String(), w.Kind, w.Namespace, w.Name)
+		kind, ok := v.Settings.KindOf(id)
+		if !ok {
+			continue
+		}
+		object, err := o.Unstructured()
+		if err != nil {
+			return err
+		}
+		object.SetName(w.Name)
+		object.SetNamespace(w.Namespace)
+		object.SetUID(unknownUID)
+		object.SetCreationTimestamp(metav1.NewTime(v.Now))
+		if stored := v.Workloads[id]; stored != nil {
+			object.SetUID(stored.UID)
+			object.SetCreationTimestamp(stored.CreationTimestamp)
+		}
+		if w.Kind == "DaemonSet" {
+			if err := unstructured.SetNestedField(object.Object, c.CountCandidateNodes(w.Pods[0]), "status", "desiredNumberScheduled"); err != nil {
+				return err
+			}
+		}
+		v.Workloads[id], inFiles[id] = kind.Decode(object), true
+	}
+	needsController := false
+	for _, change := range v.ApplyPlans() {
+		name := cmp.Or(change.Is, change.Was).Name
+		l.found.Pools = slices.DeleteFunc(l.found.Pools, func(p inventory.Pool) bool { return p.Name == name })
+		if change.Is == nil {
+			continue
+		}
+		if pool, err := inventory.NewPool(change.Is); err == nil {
+			l.found.Pools = append(l.found.Pools, pool)
+		}
+		if len(change.Added) > 0 && inFiles[application.KeyOfPool(change.Is).Application] {
+			l.files.Notes, needsController = append(l.files.Notes, "the controller would "+subnetview.DescribeGrowth(&change)), true
+		}
+	}
+	if needsController && v.NoController {
+		l.files.Notes = append(l.files.Notes, "pods would wait for these addresses, because "+v.AdviceOnController())
+	}
+	return nil
+}

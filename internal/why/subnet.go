@@ -1,0 +1,85 @@
+package why
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/application"
+	"github.com/holdfast-ipam/holdfast/internal/selection"
+)
+
+// AutomaticPool describes the pool that a pod's application has, or lacks, for one IP version of an interface.
+type AutomaticPool struct {
+	Subnet      string `json:"subnet"`
+	Application string `json:"application"`
+	IPVersion   int64  `json:"ipVersion"`
+	// Name and Ranges are empty if the pool does not exist.
+	Name   string   `json:"name,omitempty"`
+	Ranges []string `json:"ranges,omitempty"`
+	// Shortage says why the pool is missing or too small. It is empty if no reason is known.
+	Shortage string `json:"shortage,omitempty"`
+}
+
+// DescribeAutomaticPool describes the automatic pool with a key. pool is nil if it does not exist.
+func (c *PoolChoiceInputs) DescribeAutomaticPool(key application.PoolKey, pool *v2beta1.SpiderIPPool) AutomaticPool {
+	p := AutomaticPool{Subnet: key.Subnet, Application: key.Application.String(), IPVersion: key.IPVersion}
+	if pool != nil {
+		p.Name, p.Ranges = pool.Name, pool.Spec.IPs
+	}
+	if c.Subnets != nil {
+		p.Shortage = c.Subnets.ExplainShortage(key)
+	}
+	return p
+}
+
+// AdviceIfFull tells a user how the pool can get more addresses.
+func (p AutomaticPool) AdviceIfFull() string {
+	return cmp.Or(p.Shortage, fmt.Sprintf("ask for more in annotation %s of the pod template of %s", application.SizeAnnotation, p.Application))
+}
+
+// addAutomaticPools describes the automatic pools of an interface. err is the error of the selection of pools. If
+// the reason for that error lies in the subnet or the workload, that reason becomes the interface's error.
+func (c *PoolChoiceInputs) addAutomaticPools(a *InterfacePoolChoice, pod *corev1.Pod, err error) {
+	id, _ := application.OfPod(pod)
+	add := func(key application.PoolKey, pool *v2beta1.SpiderIPPool, blocksPod bool) {
+		p := c.DescribeAutomaticPool(key, pool)
+		if a.Automatic = append(a.Automatic, p); blocksPod && p.Shortage != "" {
+			a.Error = fmt.Sprintf("%s gets no IPv%d address: %s", id, key.IPVersion, p.Shortage)
+		}
+	}
+	if awaited, ok := errors.AsType[*selection.AwaitedPoolError](err); ok {
+		add(awaited.PoolKey, nil, true)
+	}
+	for _, candidate := range a.Pools {
+		pool := c.Pools[candidate.Name]
+		if pool != nil && application.IsAutomatic(pool) && application.KeyOfPool(pool).Application == id {
+			add(application.KeyOfPool(pool), pool, candidate.Refused != "" && err != nil)
+		}
+	}
+}
+
+// adviceForFullPools tells a user how the interface can get more addresses of an IP version.
+func (a *InterfacePoolChoice) adviceForFullPools(ipVersion int64) string {
+	for _, p := range a.Automatic {
+		if p.IPVersion == ipVersion {
+			return p.AdviceIfFull()
+		}
+	}
+	return "add addresses to spec.ips of one"
+}
+
+// needsNoPool reports whether a pod stands for an application that runs no pods, and therefore has no automatic pool.
+func (c *PoolChoiceInputs) needsNoPool(row *plannedInterface, pod *corev1.Pod) bool {
+	id, _ := application.OfPod(pod)
+	lacksPool := len(row.Automatic) > 0 && row.Automatic[0].Name == "" && row.Automatic[0].Shortage == ""
+	return lacksPool && row.pods == 0 && c.Subnets != nil && c.Subnets.NeedsNoAddress(id)
+}
+
+// CountCandidateNodes returns the number of nodes on which a pod may run, which is the size of a DaemonSet.
+func (c *PoolChoiceInputs) CountCandidateNodes(pod *corev1.Pod) int64 {
+	return int64(len(c.candidateNodes(pod)))
+}
