@@ -11,6 +11,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/application"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
@@ -279,6 +280,16 @@ func breaches() []breach {
 		}},
 		{"a status that counts wrong", "a pool's status tells its use", func(s *Snapshot) { s.Pools[0].AllocatedCount = 2 }},
 		{"a status with a wrong total", "a pool's status tells its use", func(s *Snapshot) { s.Pools[0].TotalCount = 11 }},
+		{"two subnets for one network", "one network, one subnet", func(s *Snapshot) { addSubnet(s).Subnets["twin"] = s.Subnets.Subnets["lan"] }},
+		{"a pool beyond its subnet", "a pool is in its subnet", func(s *Snapshot) { addSubnet(s).Subnets["lan"].Spec.IPs = v2beta1.Ranges{"10.6.0.1"} }},
+		{"a pool that dropped an address in use", "a pod is in its automatic pool", func(s *Snapshot) { addSubnet(s).Pools["pool"].Spec.IPs = v2beta1.Ranges{"10.6.0.9"} }},
+		{"a pool without its subnet", "an automatic pool has an application", func(s *Snapshot) { clear(addSubnet(s).Subnets) }},
+		{"a pool of a kind that is not listed", "an automatic pool has an application", func(s *Snapshot) {
+			addSubnet(s).Pools["pool"].Labels["ipam.spidernet.io/owner-application-kind"] = "Shard"
+		}},
+		{"a workload with an invalid annotation", "an application has its addresses", func(s *Snapshot) {
+			addSubnet(s).Workloads = map[application.ID]*application.Workload{{}: {Err: &application.AnnotationError{}}}
+		}},
 	}
 }
 

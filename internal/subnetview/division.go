@@ -104,7 +104,8 @@ func (c *Cluster) Conflicts() map[Parties]string {
 		networks[name] = network
 		inSubnet := subnetplan.SetOf(addrs)
 		for _, pool := range c.poolsOf(subnet) {
-			if outside := addressesOf(&pool.Spec).Without(inSubnet); len(outside) > 0 && pool.DeletionTimestamp == nil {
+			outside := addressesOf(&pool.Spec).Without(inSubnet)
+			if pool.Spec.PerNode.Count(outside.IPSet()) > 0 && pool.DeletionTimestamp == nil {
 				conflicts[Parties{Subnet: name, Pool: pool.Name}] = fmt.Sprintf("pool %s has %s, which SpiderSubnet %s lacks", pool.Name, FormatSet(outside), name)
 			}
 		}

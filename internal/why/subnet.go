@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"slices"
 
 	corev1 "k8s.io/api/core/v1"
 
@@ -22,6 +23,32 @@ type AutomaticPool struct {
 	Ranges []string `json:"ranges,omitempty"`
 	// Shortage says why the pool is missing or too small. It is empty if no reason is known.
 	Shortage string `json:"shortage,omitempty"`
+}
+
+// poolsOfPod holds all pools, and the candidates for the automatic pools of one pod. It implements
+// [selection.ApplicationIndex], so that the pools are searched once for a pod, and not once for each node.
+type poolsOfPod struct {
+	PoolsByName
+	automatic []*v2beta1.SpiderIPPool
+}
+
+// OfApplication returns the automatic pools of the pod's application, which is the only one that selection asks for.
+func (p *poolsOfPod) OfApplication(application.ID) []*v2beta1.SpiderIPPool {
+	return slices.Clone(p.automatic)
+}
+
+func (c *PoolChoiceInputs) poolsForPod(pod *corev1.Pod) selection.Pools {
+	id, hasOwner := application.OfPod(pod)
+	if !hasOwner || application.SubnetAnnotationKey(pod.Annotations) == "" {
+		return c.Pools
+	}
+	pools := &poolsOfPod{PoolsByName: c.Pools}
+	for _, pool := range c.Pools {
+		if pool.Labels[application.LabelName] == id.Name && application.KeyOfPool(pool).Application == id {
+			pools.automatic = append(pools.automatic, pool)
+		}
+	}
+	return pools
 }
 
 // DescribeAutomaticPool describes the automatic pool with a key. pool is nil if it does not exist.

@@ -122,12 +122,12 @@ func (c *PoolChoiceInputs) ExplainPoolChoices(pod *corev1.Pod) ([]InterfacePoolC
 			names = append(names, nic.Interface)
 		}
 	}
-	nodes := c.candidateNodes(pod)
+	nodes, pools := c.candidateNodes(pod), c.poolsForPod(pod)
 	var all []InterfacePoolChoice
 	for _, name := range names {
 		var answers []InterfacePoolChoice
 		for i := range nodes {
-			answer := c.explainPoolChoiceOnNode(pod, name, &nodes[i])
+			answer := c.explainPoolChoiceOnNode(pod, name, &nodes[i], pools)
 			same := slices.IndexFunc(answers, func(a InterfacePoolChoice) bool { return sameExplanation(&a, &answer) })
 			if same < 0 {
 				answers = append(answers, answer)
@@ -171,9 +171,9 @@ func sameExplanation(x, y *InterfacePoolChoice) bool {
 }
 
 // explainPoolChoiceOnNode explains the choice of pools for an interface, if the pod runs on the node.
-func (c *PoolChoiceInputs) explainPoolChoiceOnNode(pod *corev1.Pod, ifname string, node *corev1.Node) InterfacePoolChoice {
+func (c *PoolChoiceInputs) explainPoolChoiceOnNode(pod *corev1.Pod, ifname string, node *corev1.Node, pools selection.Pools) InterfacePoolChoice {
 	in := selection.Input{
-		Pod: pod, Namespace: c.Namespaces[pod.Namespace], Node: node, Interface: ifname, Pools: c.Pools,
+		Pod: pod, Namespace: c.Namespaces[pod.Namespace], Node: node, Interface: ifname, Pools: pools,
 		EnableIPv4: c.Settings.EnableIPv4, EnableIPv6: c.Settings.EnableIPv6, NoAutomaticPools: c.Settings.NoAutomaticPools,
 		ClusterNetwork: c.Settings.ClusterNetwork, InstallNamespace: c.Settings.InstallNamespace,
 		IPAMClaim: c.Resources[pod].IPAMClaims[ifname],

@@ -44,8 +44,9 @@ func TestReportHasEveryRecordAndNoSecret(t *testing.T) {
 	}
 	for name, has := range map[string]string{
 		"agents/report-a/journal.json": addr, "agents/report-a/metrics.txt": "holdfast_leased_addresses", "agents/report-a/pod.json": "--socket=",
-		"agents/report-a/agent.log": "a line of the log",
-		"objects/ipblocks.json":     "report-a", "objects/spiderippools.json": "10.70.0.16", "objects/pods.json": `"secret"`,
+		"agents/report-a/agent.log":  "a line of the log",
+		"objects/spidersubnets.json": "[",
+		"objects/ipblocks.json":      "report-a", "objects/spiderippools.json": "10.70.0.16", "objects/pods.json": `"secret"`,
 		"check.json": "findings", "version.txt": "test", "missing.txt": "agents/report-silent/journal.json",
 	} {
 		if !strings.Contains(files[name], has) {

@@ -18,7 +18,6 @@ import (
 	"k8s.io/client-go/rest"
 
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/manifest"
-	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 )
 
 // DryRun asks the API server whether it would accept each object of the files. It writes nothing. A refusal
@@ -151,7 +150,7 @@ func (r *Reader) interpretRefusal(ctx context.Context, files *manifest.Files, o 
 		return collapseWhitespace(status.Message), nil
 	default:
 		recordRefusal(files, o, &status)
-		return "a dry run does not see how the files change other pools", nil
+		return "a dry run does not see how the files change other pools and subnets", nil
 	}
 	return "", nil
 }
@@ -182,17 +181,17 @@ func isAboutPodPrerequisite(files *manifest.Files, o *manifest.Object, message s
 		isDefined("node.k8s.io", "RuntimeClass", "", *cmp.Or(pod.Spec.RuntimeClassName, new("")))
 }
 
-// recordRefusal records the reasons of a refusal as faults. It leaves out a pool's conflict with another pool
-// of the files, because the webhook has seen only that pool's stored version.
+// recordRefusal records the reasons of a refusal as faults. It leaves out a conflict with another pool or subnet
+// of the files, because the webhook has seen only that object's stored version.
 func recordRefusal(files *manifest.Files, o *manifest.Object, status *metav1.Status) {
 	faults := describeInvalidFields(status)
 	if len(faults) == 0 {
 		faults = []string{collapseWhitespace(status.Message)}
 	}
-	otherPool := regexp.MustCompile(`(?:also in|overlaps subnet \S+ of) pool "([^"]+)"`)
-	pools := v2beta1.GroupVersion().WithKind("SpiderIPPool").GroupKind()
+	other := regexp.MustCompile(`(?:also in|overlaps subnet \S+ of) pool "([^"]+)"|pool "([^"]+)" has .* would lack|of SpiderSubnet "([^"]+)"`)
 	for _, fault := range faults {
-		if named := otherPool.FindStringSubmatch(fault); named == nil || files.Find(pools, "", named[1]) == nil {
+		named := other.FindStringSubmatch(fault)
+		if named == nil || cmp.Or(files.Find(spiderKind("SpiderIPPool"), "", named[1]+named[2]), files.Find(spiderKind("SpiderSubnet"), "", named[3])) == nil {
 			o.Refuse("%s", fault)
 		}
 	}
