@@ -97,7 +97,7 @@ func (c *subnetCluster) findings() string {
 	for _, f := range result.Findings {
 		lines = append(lines, f.Rule+": "+f.Detail+": "+f.Remedy)
 	}
-	isAboutSubnets := regexp.MustCompile(`(?i)subnet\b|SpiderSubnets|automatic|application|workloads`).MatchString
+	isAboutSubnets := regexp.MustCompile(`SpiderSubnet|automatic|application|workloads`).MatchString
 	return strings.Join(slices.DeleteFunc(lines, func(line string) bool { return !isAboutSubnets(line) }), "\n")
 }
 
@@ -290,9 +290,9 @@ func checkSubnets(c *subnetCluster) {
 		c.Errorf("subnets in order have findings:\n%s", got)
 	}
 	c.create(workloadDocument("Deployment", "large", 50, namesSubnet("subnets-lan")))
-	c.must(c.kube.AppsV1().StatefulSets(c.namespace).Delete(c.Context(), "db", metav1.DeleteOptions{}))
+	c.must(c.kube.AppsV1().Deployments(c.namespace).Delete(c.Context(), "web", metav1.DeleteOptions{}))
 	got := c.findings()
-	for _, want := range []string{"Deployment subnets/large: eth0 gets 3 of 63 addresses", "of StatefulSet subnets/db: its application is gone", "kubectl delete spiderippool"} {
+	for _, want := range []string{"Deployment subnets/large: eth0 gets 3 of 63 addresses", "of Deployment subnets/web: its application is gone", "kubectl delete spiderippool"} {
 		if !strings.Contains(got, want) {
 			c.Errorf("check does not say %q:\n%s", want, got)
 		}

@@ -2,6 +2,7 @@ package reader
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -45,9 +46,15 @@ func newSubnetView(files map[string]string) (*subnetview.Cluster, error) {
 
 // listSubnets returns the SpiderSubnets by name. A cluster without the kind has none.
 func (r *Reader) listSubnets(ctx context.Context) (map[string]*v2beta1.SpiderSubnet, error) {
+	subnets, err := r.listSubnetsOfInstalledKind(ctx)
+	return subnets, ignoreMissingKind(err)
+}
+
+// listSubnetsOfInstalledKind returns the SpiderSubnets by name, or [ErrNotInstalled] if the cluster lacks the kind.
+func (r *Reader) listSubnetsOfInstalledKind(ctx context.Context) (map[string]*v2beta1.SpiderSubnet, error) {
 	subnets := map[string]*v2beta1.SpiderSubnet{}
 	err := kube.ForEachListed(ctx, r.kinds.Subnets().List, metav1.ListOptions{}, func(s *v2beta1.SpiderSubnet) { subnets[s.Name] = s })
-	return subnets, ignoreMissingKind(r.explainAPIError("SpiderSubnets", err))
+	return subnets, r.explainAPIError("SpiderSubnets", err)
 }
 
 // loadAddressUse reads the objects that say which addresses a pool can get or lose.
@@ -161,12 +168,13 @@ func (s *snapshotBuilder) loadSubnets(ctx context.Context) {
 	}
 	l := newAddressRecordsLoader(s.Reader)
 	var err error
-	if v.Subnets, err = s.listSubnets(ctx); err == nil {
+	if v.Subnets, err = s.listSubnetsOfInstalledKind(ctx); err == nil {
 		err = l.loadAddressUseAndApplications(ctx, v)
 	}
 	switch {
 	case err == nil:
 		s.snapshot.Subnets, s.snapshot.Notes = v, l.found.Warnings
+	case errors.Is(err, ErrNotInstalled):
 	case !isForbidden(err):
 		s.recordReadFailure(0, err)
 	case slices.ContainsFunc(s.snapshot.Pools, func(p audit.Pool) bool { return p.Object.Labels[application.LabelSubnet] != "" }):
