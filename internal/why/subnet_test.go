@@ -74,7 +74,7 @@ func TestFullAutomaticPoolIsNotForEditing(t *testing.T) {
 func TestPodThatCannotHaveAnAutomaticPoolLearnsWhy(t *testing.T) {
 	for want, change := range map[string]func(*PoolChoiceInputs, *corev1.Pod){
 		"Auto-Pool feature is disabled": func(c *PoolChoiceInputs, _ *corev1.Pod) { c.Settings.NoAutomaticPools = true },
-		"a pod without a controller":    func(_ *PoolChoiceInputs, pod *corev1.Pod) { pod.OwnerReferences = nil },
+		"gets no pool from a subnet":    func(_ *PoolChoiceInputs, pod *corev1.Pod) { pod.OwnerReferences = nil },
 		"want a number of addresses":    func(_ *PoolChoiceInputs, pod *corev1.Pod) { pod.Annotations[application.SizeAnnotation] = "many" },
 		"the kind Shard.apps gets no":   func(_ *PoolChoiceInputs, pod *corev1.Pod) { pod.OwnerReferences[0].Kind = "Shard" },
 	} {
