@@ -42,7 +42,7 @@ func (c *Controller) runReconcilers(ctx context.Context) {
 	holder.MachinesKeepAddresses = conf.Identities().Machines
 	settings := poolstatus.Settings{Rules: c.admissionRules(), Selection: why.AgentSettings{
 		EnableIPv4: conf.EnableIPv4, EnableIPv6: conf.EnableIPv6, ClusterNetwork: conf.ClusterNetwork,
-		SharedNamespaces: conf.SharedNamespaces, InstallNamespace: c.Namespace,
+		SharedNamespaces: conf.SharedNamespaces, InstallNamespace: c.Namespace, NoAutomaticPools: !conf.Subnets.MakesPools(),
 	}}
 	for name, run := range map[string]func(*slog.Logger){
 		"gc": func(log *slog.Logger) {
