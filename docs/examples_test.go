@@ -25,6 +25,8 @@ func resources() map[string]schema.GroupVersionResource {
 	spiderpool := schema.GroupVersion{Group: "spiderpool.spidernet.io", Version: "v2beta1"}
 	return map[string]schema.GroupVersionResource{
 		"SpiderIPPool":          spiderpool.WithResource("spiderippools"),
+		"SpiderSubnet":          spiderpool.WithResource("spidersubnets"),
+		"Deployment":            {Group: "apps", Version: "v1", Resource: "deployments"},
 		"SpiderReservedIP":      spiderpool.WithResource("spiderreservedips"),
 		"SpiderMultusConfig":    spiderpool.WithResource("spidermultusconfigs"),
 		"ResourceClaimTemplate": {Group: "resource.k8s.io", Version: "v1", Resource: "resourceclaimtemplates"},
@@ -79,7 +81,7 @@ func (e *examples) apply(page, document string) {
 	var object unstructured.Unstructured
 	err := yaml.Unmarshal([]byte(document), &object.Object)
 	if resource, ok := resources()[object.GetKind()]; ok && resource.GroupVersion().String() == object.GetAPIVersion() {
-		if object.GetKind() == "StatefulSet" || object.GetKind() == "ResourceClaimTemplate" {
+		if slices.Contains([]string{"StatefulSet", "Deployment", "ResourceClaimTemplate"}, object.GetKind()) {
 			object.SetNamespace("default")
 		}
 		_, err = e.client.Resource(resource).Namespace(object.GetNamespace()).Apply(e.Context(), object.GetName(), &object, metav1.ApplyOptions{FieldManager: "reader"})

@@ -205,7 +205,7 @@ func TestAutomaticPoolsFollowTheirWorkloads(t *testing.T) {
 	s.deployment("thief", 1, template("thief", web.Name))
 	s.bare("bare", template("bare", "", from(subnet, "")))
 	s.awaitWarning("is the automatic pool of Deployment " + s.namespace + "/web")
-	s.awaitWarning("a pod without a controller gets no pool")
+	s.awaitWarning("a bare pod gets no pool")
 	s.must(s.kubectl("", "delete", "deployment/thief", "pod/bare"))
 	_, err = s.plugin("show", "subnet/"+subnet)
 	s.must(err)

@@ -38,7 +38,7 @@ func NewID(apiVersion, kind, namespace, name string) ID {
 // String returns the kind, namespace and name for a message, such as "Deployment shop/web".
 func (id ID) String() string { return id.Kind + " " + id.Namespace + "/" + id.Name }
 
-// OfPod returns the application of a pod. The result is false for a pod without a controller. A tenant can write
+// OfPod returns the application of a pod. The result is false for a bare pod. A tenant can write
 // the pod's owner reference, so only the namespace of the result is certain.
 func OfPod(pod *corev1.Pod) (ID, bool) {
 	owner := metav1.GetControllerOfNoCopy(pod)

@@ -56,7 +56,7 @@ func (in *Input) poolsFromSubnets() (poolNameList, error) {
 	}
 	uses := in.Decoded.subnetsOfInterface(in.Interface)
 	if len(uses) > 0 && !hasOwner {
-		return poolNameList{}, &InputError{Where: pools.source, Reason: "a pod without a controller gets no pool from a subnet: " +
+		return poolNameList{}, &InputError{Where: pools.source, Reason: "a bare pod gets no pool from a subnet: " +
 			"run it in a workload such as a Deployment, or name a SpiderIPPool in the annotation " + PoolAnnotation}
 	}
 	for _, use := range uses {

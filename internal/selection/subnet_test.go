@@ -68,7 +68,7 @@ func TestNoOtherApplicationGetsAnAutomaticPoolByItsName(t *testing.T) {
 
 func TestPodThatCannotGetAnAutomaticPoolIsToldWhy(t *testing.T) {
 	for says, change := range map[string]func(*Input){
-		"a pod without a controller":  func(in *Input) { in.Pod.OwnerReferences = nil },
+		"a bare pod":                  func(in *Input) { in.Pod.OwnerReferences = nil },
 		`write "interface": "net1"`:   func(in *Input) { in.Interface = "net1" },
 		"ippool-ip-number of the pod": func(in *Input) { in.Pod.Annotations[application.SizeAnnotation] = "many" },
 		"it's invalid to use 'ipam.spidernet.io/subnets' or 'ipam.spidernet.io/subnet' annotation when Auto-Pool feature is disabled": func(in *Input) {

@@ -2,6 +2,7 @@ package subnetplan
 
 import (
 	"cmp"
+	"net/netip"
 	"slices"
 	"strings"
 	"time"
@@ -144,14 +145,22 @@ func (p *planner) readSubnet() {
 	}
 	addrs, err := p.Subnet.Spec.AsPool().Addresses()
 	p.addrs, p.invalid = SetOf(addrs), err
-	if gateway, ok := gatewayOf(p.Subnet); ok {
-		p.addrs = p.addrs.Without(Set{single(gateway)})
+	p.addrs = p.addrs.Without(Union(routersOf(p.Subnet.Spec.AsPool())))
+}
+
+// routersOf returns the gateway of a pool, and the gateways of its routes.
+func routersOf(spec *v2beta1.IPPoolSpec) (routers []netipx.IPRange) {
+	for _, route := range append([]v2beta1.Route{{Gw: spec.Gateway}}, spec.Routes...) {
+		if addr, err := netip.ParseAddr(route.Gw); err == nil {
+			routers = append(routers, single(addr.WithZone("")))
+		}
 	}
+	return routers
 }
 
 // readPools finds the pools that matter to the subnet, and the addresses that are left for automatic pools.
 func (p *planner) readPools() {
-	var ranges []netipx.IPRange
+	var ranges, routers []netipx.IPRange
 	for _, stored := range p.Pools {
 		p.names[stored.Name] = true
 		isOurs := application.IsAutomatic(stored) && stored.Labels[application.LabelSubnet] == p.Name
@@ -166,6 +175,7 @@ func (p *planner) readPools() {
 		}
 		pool := &pool{stored: stored, had: SetOf(addrs), has: SetOf(addrs)}
 		p.pools, ranges = append(p.pools, pool), append(ranges, pool.had...)
+		routers = append(routers, routersOf(&stored.Spec)...)
 		if !isOurs {
 			continue
 		}
@@ -178,6 +188,7 @@ func (p *planner) readPools() {
 	}
 	slices.SortFunc(p.pools, func(x, y *pool) int { return application.ComparePoolAge(x.stored, y.stored) })
 	p.inPools, p.contested = Union(ranges), overlaps(ranges)
+	p.addrs = p.addrs.Without(Union(routers))
 	p.free = p.addrs.Without(Union(p.inPools, p.Usage.Taken, p.Usage.unusable, p.Usage.Foreign))
 }
 

@@ -42,9 +42,10 @@ func TestPoolGetsNoAddressThatHasAnotherUse(t *testing.T) {
 	s.records.Reserved = []*v2beta1.SpiderReservedIP{{Spec: v2beta1.ReservedIPSpec{IPs: v2beta1.Ranges{"10.6.0.4"}}}}
 	s.records.Nodes = []*corev1.Node{{Status: corev1.NodeStatus{Addresses: []corev1.NodeAddress{{Address: "10.6.0.5"}}}}}
 	s.block(netip.MustParseAddr("10.6.0.6")).Leases = []lease.Lease{{Addrs: 1 << 6}}
+	s.Pools[0].Spec.Routes = []v2beta1.Route{{Dst: "10.7.0.0/16", Gw: "10.6.0.7"}}
 	s.deploy("web", 5)
-	s.want("web=7-9 web:SubnetTooSmall")
-	if message := s.last.Problems[0].Message; s.last.Missing != 3 || !strings.Contains(message, "3 of 6 addresses from SpiderSubnet lan") {
+	s.want("web=8-9 web:SubnetTooSmall")
+	if message := s.last.Problems[0].Message; s.last.Missing != 4 || !strings.Contains(message, "2 of 6 addresses from SpiderSubnet lan") {
 		t.Errorf("%d addresses are missing, and the workload is told: %s", s.last.Missing, message)
 	}
 }
@@ -239,11 +240,14 @@ func TestPoolFollowsTheGatewayOfItsSubnetUntilItHasItsOwn(t *testing.T) {
 	s.Subnet.Spec.Gateway, s.Subnet.Spec.Routes = "10.6.1.1", []v2beta1.Route{{Dst: "10.7.0.0/16"}}
 	s.deploy("web", 1)
 	s.deploy("api", 1)
+	kept := s.deploy("kept", 1)
+	kept.Request.Reclaim = false
 	s.settle()
+	s.delete(kept)
 	s.poolOf("api").Spec.Gateway = "10.6.1.9"
 	s.Subnet.Spec.Gateway, s.Subnet.Spec.Subnet = "10.6.1.2", "10.6.0.0/15"
 	s.settle()
-	for app, gateway := range map[string]string{"web": "10.6.1.2", "api": "10.6.1.9"} {
+	for app, gateway := range map[string]string{"web": "10.6.1.2", "api": "10.6.1.9", "kept": "10.6.1.2"} {
 		if spec := s.poolOf(app).Spec; spec.Gateway != gateway || spec.Subnet != "10.6.0.0/15" || len(spec.Routes) != 1 {
 			t.Errorf("the pool of %s is %+v, want the gateway %s", app, spec, gateway)
 		}
@@ -279,6 +283,14 @@ func TestSubnetOfAnotherIPVersionIsReported(t *testing.T) {
 	s.want("web:SubnetUnusable")
 	s.NoIPv6 = true
 	s.want("")
+}
+
+func TestPoolIsLeftAloneIfItsSubnetReturnsWithAnotherNetwork(t *testing.T) {
+	s := newSite(t, "10.6.0.1-10.6.0.20")
+	s.deploy("web", 1)
+	s.settle()
+	s.Subnet.Spec = v2beta1.SubnetSpec{Subnet: "10.7.0.0/16", IPs: v2beta1.Ranges{"10.7.0.1-10.7.0.9"}}
+	s.want("web=1-2 web:SubnetUnusable")
 }
 
 func TestHugePoolOfAHugeSubnetIsOneRange(t *testing.T) {

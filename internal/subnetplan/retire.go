@@ -27,6 +27,9 @@ func (p *planner) retire(pool *pool) {
 		p.close(pool)
 		return
 	}
+	if known && p.invalid == nil && p.isInNetwork(pool) {
+		p.followSubnet(pool.next)
+	}
 	if w != nil && len(w.Request.Uses) > 0 && !isRunning(w) && string(w.UID) == labels[application.LabelUID] {
 		labels[application.LabelReclaim] = strconv.FormatBool(w.Request.Reclaim) // The last change of the workload counts.
 	}
@@ -44,9 +47,9 @@ func (p *planner) retire(pool *pool) {
 		goneAt = p.Now
 	}
 	if labels[application.LabelReclaim] == "true" {
-		pool.deleted = p.isGoneForGood(pool, goneAt)
+		pool.deleted = p.hasWaitedEnough(pool, goneAt)
 	} else if errors.Is(p.invalid, errNoSubnet) {
-		pool.deleted = p.isGoneForGood(pool, goneAt) && p.isGoneForGood(pool, p.DeletedAt)
+		pool.deleted = p.hasWaitedEnough(pool, goneAt) && p.hasWaitedEnough(pool, p.DeletedAt)
 	}
 }
 
@@ -65,9 +68,9 @@ func (p *planner) isUsed(pool *pool) bool {
 	return len(pool.has.Within(p.Usage.Taken).Without(p.Usage.ofHosts)) > 0 || len(p.Usage.assignedFrom[pool.stored.Name]) > 0
 }
 
-// isGoneForGood reports whether the pool may stop waiting for a missing object. deletedAt is when that object was
+// hasWaitedEnough reports whether the pool may stop waiting for a missing object. deletedAt is when that object was
 // deleted, or zero if that is unknown.
-func (p *planner) isGoneForGood(pool *pool, deletedAt time.Time) bool {
+func (p *planner) hasWaitedEnough(pool *pool, deletedAt time.Time) bool {
 	created := pool.stored.CreationTimestamp.Time
 	due := created.Add(RestoreGrace)
 	if created.Before(deletedAt.Add(writeLatency)) || !p.Now.Before(due) {

@@ -5,9 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"net/netip"
 	"strconv"
 
+	"go4.org/netipx"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
@@ -42,6 +42,11 @@ func (p *planner) serve(w *application.Workload, use application.Use, existing *
 	if !known || p.reportUnusableSubnet(w, use) {
 		return
 	}
+	if existing != nil && !p.isInNetwork(existing) {
+		p.report(w, ReasonSubnetUnusable, "SpiderSubnet %s has the network %s, but pool %s has %s: correct the SpiderSubnet, or delete the pool to get a new one",
+			p.Name, p.Subnet.Spec.Subnet, existing.next.Name, existing.next.Spec.Subnet)
+		return
+	}
 	target := existing
 	if target == nil {
 		target = &pool{next: application.NewPool(w, use), key: application.PoolKey{Application: w.ID(), Use: use}, workload: w, wanted: true}
@@ -63,6 +68,14 @@ func (p *planner) isOpenTo(namespace string) (open, known bool) {
 	labels, known := p.NamespaceLabels(namespace)
 	dependsOnLabels := len(spec.NamespaceName) == 0 && spec.NamespaceAffinity != nil
 	return selection.IsForNamespace(&v2beta1.SpiderIPPool{Spec: *spec}, namespace, labels), known || !dependsOnLabels
+}
+
+// isInNetwork reports whether the subnet's network contains a pool's addresses and overlaps its network. That is not
+// so if the subnet was created again for another network. The subnet must be valid.
+func (p *planner) isInNetwork(pool *pool) bool {
+	ours, _ := p.Subnet.Spec.AsPool().Prefix()
+	its, _ := pool.next.Spec.Prefix() // The plan changes only valid pools.
+	return ours.Overlaps(its) && len(pool.has.Without(Set{netipx.RangeOfPrefix(ours)})) == 0
 }
 
 // describeWorkload writes the workload's UID and settings into its pool.
@@ -95,11 +108,6 @@ func (p *planner) followSubnet(pool *v2beta1.SpiderIPPool) {
 func hashOfRouting(gateway string, routes []v2beta1.Route) string {
 	sum := sha256.Sum256(fmt.Appendf(nil, "%q %q", gateway, routes))
 	return fmt.Sprintf("%x", sum[:8])
-}
-
-func gatewayOf(subnet *v2beta1.SpiderSubnet) (netip.Addr, bool) {
-	gateway, err := netip.ParseAddr(subnet.Spec.Gateway)
-	return gateway, err == nil && gateway.Zone() == ""
 }
 
 // resize brings a pool to the size that its workload asks for, as far as the subnet and its limits allow.
