@@ -3,7 +3,8 @@
 // (conflicts.go), why its pods may be unreachable (reach.go), and whether pods wait because no address is
 // left (exhausted.go). It also starts the survey of a new pool for addresses that pods already have (package
 // survey), completes the deletion of pools (deletion.go), applies the defaults that the webhook could not
-// (defaults.go), and gives nodes their numbers for pools with spec.perNode (numbers.go).
+// (defaults.go), and gives nodes their numbers for pools with spec.perNode (numbers.go). pace.go decides which
+// changes are written at once, and which are gathered.
 //
 // An address counts for the pool that it was assigned from. If that pool no longer exists, the address counts
 // for every pool that contains it. So a pool that was deleted by mistake can be recreated, even under another
@@ -16,6 +17,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net/netip"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -44,11 +46,6 @@ import (
 )
 
 const (
-	// reconcileBatchDelay is how long changes are collected before a pool is reconciled, and
-	// minStatusWriteInterval is the minimum time between two status writes of one pool. So a thousand pods
-	// that start at once cost only a few writes.
-	reconcileBatchDelay    = 50 * time.Millisecond
-	minStatusWriteInterval = time.Second
 	// These constants limit the watch traffic that a pool's status causes. Every agent receives every status
 	// write, although it needs only the conditions; the counts and allocatedIPs are for users. One write
 	// sends each agent the size of allocatedIPs plus watchEventOverheadBytes. Summed over all agents, a pool
@@ -111,6 +108,8 @@ type reconciler struct {
 	mu sync.Mutex
 	// lastStatusWrite is when the status of each pool was last written.
 	lastStatusWrite map[string]time.Time
+	// writePacers tracks how fast pods get and lose addresses, by pool.
+	writePacers map[string]writePacer
 	// addressesByPool caches the addresses of each pool, and conflicts caches its rule violations.
 	addressesByPool map[string]parsedPoolAddresses
 	conflicts       map[string]cachedConflictMessage
@@ -166,6 +165,7 @@ func Run(ctx context.Context, c *cluster.Client, settings Settings, metrics *met
 		reservedDefaults:   NewDefaulter(kinds.ReservedIPs(), admission.ReservedIPDefaultsPatch),
 
 		lastStatusWrite: make(map[string]time.Time),
+		writePacers:     make(map[string]writePacer),
 		addressesByPool: make(map[string]parsedPoolAddresses),
 		conflicts:       make(map[string]cachedConflictMessage),
 		specSeenAt:      make(map[string]time.Time),
@@ -205,21 +205,10 @@ func (r *reconciler) addEventHandlers() error {
 	if err := r.coordinators.On(func(_, _ *v2beta1.SpiderCoordinator) { r.enqueueAllPools() }, func(*v2beta1.SpiderCoordinator) {}); err != nil {
 		return err
 	}
-	err := r.Endpoints.On(
-		func(was, is *holder.Endpoint) { r.endpointChanged(was, is) },
-		func(was *holder.Endpoint) { r.endpointChanged(was) })
-	if err != nil {
+	if err := r.Endpoints.On(r.endpointChanged, func(was *holder.Endpoint) { r.endpointChanged(was, nil) }); err != nil {
 		return err
 	}
 	return r.Blocks.On(r.blockChanged, func(was *ipblock.Object) { r.blockChanged(was, nil) })
-}
-
-// enqueue queues a pool, with a delay that respects reconcileBatchDelay and minStatusWriteInterval.
-func (r *reconciler) enqueue(pool string) {
-	r.mu.Lock()
-	remaining := minStatusWriteInterval - time.Since(r.lastStatusWrite[pool])
-	r.mu.Unlock()
-	r.queue.AddAfter(pool, max(remaining, reconcileBatchDelay))
 }
 
 func (r *reconciler) enqueueAllPools() {
@@ -228,21 +217,40 @@ func (r *reconciler) enqueueAllPools() {
 	}
 }
 
-func (r *reconciler) endpointChanged(versions ...*holder.Endpoint) {
-	for _, e := range versions {
+// endpointChanged queues the pools that have addresses of a SpiderEndpoint. The old version is nil for a new
+// SpiderEndpoint, and the new version is nil for a deleted one.
+func (r *reconciler) endpointChanged(was, is *holder.Endpoint) {
+	enqueue := r.enqueueAllocationChange
+	if was != nil && is != nil && slices.EqualFunc(was.Evidence, is.Evidence, isSameAllocation) {
+		enqueue = r.enqueue
+	}
+	for _, name := range r.poolsOfEndpoints(was, is) {
+		enqueue(name)
+	}
+}
+
+// isSameAllocation reports whether two pieces of evidence give the same entry in the same pool's status.
+func isSameAllocation(x, y holder.Evidence) bool {
+	return x.Addr == y.Addr && x.Pool == y.Pool && x.PodUID == y.PodUID
+}
+
+// poolsOfEndpoints returns the pools whose status may list an address of the endpoints, each pool once. It
+// skips nil endpoints.
+func (r *reconciler) poolsOfEndpoints(endpoints ...*holder.Endpoint) (pools []string) {
+	for _, e := range endpoints {
 		if e == nil {
 			continue
 		}
 		for _, c := range e.Evidence {
 			if _, ok := r.pools.Get(c.Pool); ok {
-				r.enqueue(c.Pool)
+				pools = append(pools, c.Pool)
 				continue
 			}
-			for _, name := range r.subnets.overlappingPools(netip.PrefixFrom(c.Addr, c.Addr.BitLen())) {
-				r.enqueue(name)
-			}
+			pools = append(pools, r.subnets.overlappingPools(netip.PrefixFrom(c.Addr, c.Addr.BitLen()))...)
 		}
 	}
+	slices.Sort(pools)
+	return slices.Compact(pools)
 }
 
 // blockChanged queues the pools that have addresses in an IPBlock. The old version is nil for a new IPBlock,
@@ -267,10 +275,24 @@ func (r *reconciler) blockChanged(was, is *ipblock.Object) {
 		if !ok {
 			continue
 		}
-		if addrs, err := r.poolAddresses(pool); err == nil && addrs.OverlapsPrefix(prefix) {
+		addrs, err := r.poolAddresses(pool)
+		switch {
+		case err != nil || !addrs.OverlapsPrefix(prefix):
+		case hasLostPin(was, is, addrs):
+			r.enqueueAllocationChange(pool.Name)
+		default:
 			r.enqueue(pool.Name)
 		}
 	}
+}
+
+// hasLostPin reports whether a change of an IPBlock has unpinned one of the addresses. A pool's status lists
+// a pinned address until then, even without a SpiderEndpoint.
+func hasLostPin(was, is *ipblock.Object, addrs *netipx.IPSet) bool {
+	return was != nil && is != nil && slices.ContainsFunc(was.Block.Pins, func(p lease.Pin) bool {
+		_, stays := is.Block.PinAt(p.Addr)
+		return !stays && addrs.Contains(p.Addr)
+	})
 }
 
 // poolAddresses returns the addresses of a pool, including those that a SpiderReservedIP excludes.
@@ -295,6 +317,7 @@ func (r *reconciler) reconcile(ctx context.Context, name string) (again bool, er
 	pool, ok := r.pools.Get(name)
 	if !ok {
 		r.metrics.ForgetPool(name)
+		r.forgetWritePacer(name)
 		r.lastingEvents.Set(deletionTopic(name))
 		return false, r.recreatePoolIfKept(ctx, name)
 	}
