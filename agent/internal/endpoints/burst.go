@@ -1,6 +1,7 @@
 package endpoints
 
 import (
+	"slices"
 	"sync"
 	"time"
 )
@@ -8,42 +9,63 @@ import (
 const (
 	// podStartBurstEndGap is the time without any pod start after which a burst of pod starts counts as ended.
 	podStartBurstEndGap = 500 * time.Millisecond
+	// maxPromptPods is how many pods in a row get their SpiderEndpoints after only promptWriteDelay. Scripts
+	// start a few pods, and then read their endpoints or their pool's status at once. The short delay lets
+	// a dense burst show itself before its first write.
+	maxPromptPods    = 4
+	promptWriteDelay = 25 * time.Millisecond
 	// maxWriteDelayDuringBurst is the longest time that SpiderEndpoint writes wait for a burst of pod starts
 	// to end. If the burst outlasts this time, the pending writes are spread over a second period of this
 	// length.
 	maxWriteDelayDuringBurst = 10 * time.Second
 )
 
-// podStartBurst tracks a series of pods that start in quick succession. Endpoint writes wait until the burst
-// ends: a write costs the API server and the agent more than all other work of an ADD, and would delay the
-// next pod's ADD.
+// podStartBurst tracks a series of pods that start in quick succession. Once the series has more than
+// [maxPromptPods] pods, endpoint writes wait until it ends: a write costs the API server and the agent more
+// than all other work of an ADD, and would delay the next pod's ADD.
 type podStartBurst struct {
 	mu                    sync.Mutex
 	firstStart, lastStart time.Time
+	// firstPods has the queue keys of the first pods in the series, at most one more than maxPromptPods.
+	firstPods []string
 }
 
-// recordPodStart records the start of a pod.
-func (b *podStartBurst) recordPodStart(now time.Time) {
+// recordPodStart records a CNI ADD of the pod with this queue key.
+func (b *podStartBurst) recordPodStart(now time.Time, key string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if now.Sub(b.lastStart) >= podStartBurstEndGap {
-		b.firstStart = now
+		b.firstStart, b.firstPods = now, b.firstPods[:0]
 	}
 	b.lastStart = now
+	if len(b.firstPods) <= maxPromptPods && !slices.Contains(b.firstPods, key) {
+		b.firstPods = append(b.firstPods, key)
+	}
 }
 
-// remainingWriteDelay returns how long endpoint writes still have to wait.
-func (b *podStartBurst) remainingWriteDelay(now time.Time) time.Duration {
+// remainingWriteDelay returns how long the write for a queue key still has to wait. Even among few pods, a
+// pod that expects a further CNI ADD waits for the series to end, so that one write has all its interfaces.
+func (b *podStartBurst) remainingWriteDelay(now time.Time, key string, expectsFurtherAdd func(key string) bool) time.Duration {
 	b.mu.Lock()
-	defer b.mu.Unlock()
-	return min(b.lastStart.Add(podStartBurstEndGap).Sub(now), b.firstStart.Add(maxWriteDelayDuringBurst).Sub(now))
+	firstStart, lastStart := b.firstStart, b.lastStart
+	few, starting := len(b.firstPods) <= maxPromptPods, slices.Contains(b.firstPods, key)
+	b.mu.Unlock()
+	incomplete := few && starting && expectsFurtherAdd(key)
+	gap := podStartBurstEndGap
+	if few && !incomplete {
+		gap = promptWriteDelay
+	}
+	return min(lastStart.Add(gap).Sub(now), firstStart.Add(maxWriteDelayDuringBurst).Sub(now))
 }
 
 // pauseAfterWrite returns the pause after a SpiderEndpoint write, given the number of waiting writes. During
-// a burst of pod starts, the pauses make the writes keep pace with the starts. Each write then follows its
-// pod's start by about [maxWriteDelayDuringBurst].
+// a long burst of pod starts, the pauses make the writes keep pace with the starts. Each write then follows
+// its pod's start by about [maxWriteDelayDuringBurst].
 func (b *podStartBurst) pauseAfterWrite(now time.Time, waiting int) time.Duration {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+	if now.Sub(b.firstStart) < maxWriteDelayDuringBurst {
+		return 0
+	}
 	return min(b.lastStart.Add(podStartBurstEndGap).Sub(now), maxWriteDelayDuringBurst/time.Duration(waiting+1))
 }

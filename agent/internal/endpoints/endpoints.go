@@ -118,16 +118,26 @@ func (w *Writer) InvalidateAndEnqueue(namespace, name string) {
 // EnqueueStartingPod enqueues the SpiderEndpoint of a starting pod. If many pods start in quick succession, the
 // write waits until these starts have ended.
 func (w *Writer) EnqueueStartingPod(namespace, pod string) {
-	w.burst.recordPodStart(w.Now())
-	w.Enqueue(namespace, pod)
+	key := namespace + "/" + pod
+	w.burst.recordPodStart(w.Now(), key)
+	w.Queue.Add(key)
+}
+
+// expectsFurtherAdd reports whether the pod with this queue key has an interface whose CNI ADD is still to
+// come.
+func (w *Writer) expectsFurtherAdd(key string) bool {
+	pod, ok := w.Pods.Get(key)
+	return ok && !w.cniAddProgressOf(pod, w.journalEntriesOfPod(pod)).allAddsDone()
 }
 
 // EnqueueForReleasedAddresses enqueues the endpoints of pods whose addresses were released. It skips pods
-// that still exist and have not ended: such a pod gets another sandbox, or is about to be deleted.
+// that get another sandbox. A stateless pod that is being deleted is enqueued by its last CNI DEL.
 func (w *Writer) EnqueueForReleasedAddresses(entries []lease.Entry) {
 	for _, e := range entries {
 		pod, ok := w.cachedPod(e.Namespace, e.PodName())
-		if !ok || identity.RuntimePodUID(pod) != e.Owner.PodUID || cluster.HasTerminalPhase(pod) {
+		ended := !ok || identity.RuntimePodUID(pod) != e.Owner.PodUID || cluster.HasTerminalPhase(pod)
+		leaving := !ended && pod.DeletionTimestamp != nil && !e.Sticky && len(w.journalEntriesOfPod(pod)) == 0
+		if ended || leaving {
 			w.Enqueue(e.Namespace, e.Pod)
 		}
 	}
@@ -145,7 +155,7 @@ func (w *Writer) Run(ctx context.Context) {
 		if shutdown {
 			return
 		}
-		if left := w.burst.remainingWriteDelay(w.Now()); left > 0 {
+		if left := w.burst.remainingWriteDelay(w.Now(), key, w.expectsFurtherAdd); left > 0 {
 			w.Queue.AddAfter(key, left)
 			w.Queue.Done(key)
 			continue

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 	"net/netip"
+	"strconv"
 	"testing"
 	"time"
 
@@ -50,25 +51,98 @@ func TestEndpointsWaitForABurstOfPodsToEnd(t *testing.T) {
 	var b podStartBurst
 	at := func(after time.Duration, want time.Duration) {
 		t.Helper()
-		if got := b.remainingWriteDelay(began.Add(after)); got != want && (got > 0 || want > 0) {
+		if got := b.remainingWriteDelay(began.Add(after), "0", expectsNoAdd); got != want && (got > 0 || want > 0) {
 			t.Errorf("%s after the first pod, endpoints wait for %s, want %s", after, got, want)
 		}
 	}
 	at(0, 0)
-	b.recordPodStart(began)
+	startPods(&b, began, maxPromptPods+1)
 	at(0, podStartBurstEndGap)
 	at(podStartBurstEndGap, 0)
 	last := podStartBurstEndGap / 2
-	b.recordPodStart(began.Add(last))
+	b.recordPodStart(began.Add(last), "later")
 	at(podStartBurstEndGap, last)
 	at(last+podStartBurstEndGap, 0)
 	for ; last < 2*maxWriteDelayDuringBurst; last += podStartBurstEndGap / 2 {
-		b.recordPodStart(began.Add(last))
+		b.recordPodStart(began.Add(last), last.String())
 		at(last, min(podStartBurstEndGap, maxWriteDelayDuringBurst-last))
 	}
 	last += podStartBurstEndGap
-	b.recordPodStart(began.Add(last)) // another one
+	startPods(&b, began.Add(last), maxPromptPods+1) // Another burst begins.
 	at(last, podStartBurstEndGap)
+}
+
+func expectsNoAdd(string) bool { return false }
+
+// startPods records the starts of pods whose queue keys are the numbers below count.
+func startPods(b *podStartBurst, now time.Time, count int) {
+	for i := range count {
+		b.recordPodStart(now, strconv.Itoa(i))
+	}
+}
+
+func TestEndpointsOfAFewPodsAreWrittenPromptly(t *testing.T) {
+	now := time.Now()
+	var b podStartBurst
+	startPods(&b, now.Add(-podStartBurstEndGap), 100) // An earlier burst has just ended.
+	for range 3 {                                     // Each pod has three interfaces.
+		startPods(&b, now, maxPromptPods)
+	}
+	for _, key := range []string{"0", strconv.Itoa(maxPromptPods - 1), "a pod that leaves"} {
+		if got := b.remainingWriteDelay(now, key, expectsNoAdd); got != promptWriteDelay {
+			t.Errorf("the endpoint of %q waits for %s, want %s", key, got, promptWriteDelay)
+		}
+	}
+	if pause := b.pauseAfterWrite(now.Add(promptWriteDelay), maxPromptPods-1); pause > 0 {
+		t.Errorf("the second endpoint waits for %s after the first", pause)
+	}
+}
+
+func TestPodWithTwoInterfacesCostsOneWrite(t *testing.T) {
+	for answered, want := range map[string]time.Duration{"eth0": podStartBurstEndGap, "net1": promptWriteDelay} {
+		w, _ := writerWithPod(t, lease.Entry{State: lease.Assigned, Container: "c", Owner: lease.Owner{Interface: answered}})
+		now := time.Now()
+		w.burst.recordPodStart(now, "default/web")
+		if got := w.burst.remainingWriteDelay(now, "default/web", w.expectsFurtherAdd); got != want {
+			t.Errorf("after the ADD of %s the endpoint waits for %s, want %s", answered, got, want)
+		}
+	}
+}
+
+// writerWithPod returns a Writer whose node has the pod default/web with two interfaces. The journal has the
+// entry, completed with the pod's name and the address 10.6.0.1.
+func writerWithPod(t *testing.T, e lease.Entry) (*Writer, *corev1.Pod) {
+	t.Helper()
+	e.Addr, e.Namespace, e.Pod, e.Owner.PodUID, e.Detail = netip.MustParseAddr("10.6.0.1"), "default", "web", "u", json.RawMessage(`{}`)
+	disk := leasetest.NewDisk(nil).Open()
+	pods := watch.New[*corev1.Pod, *corev1.PodList](nil, &corev1.Pod{}, watch.Options[*corev1.Pod]{})
+	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{
+		Namespace: "default", Name: "web", UID: "u", Annotations: map[string]string{"k8s.v1.cni.cncf.io/networks": "lan"},
+	}}
+	if err := errors.Join(disk.Write([]lease.Entry{e}, nil), pods.GetStore().Add(pod)); err != nil {
+		t.Fatal(err)
+	}
+	l, err := lease.New(lease.Config{Disk: disk, Now: time.Now})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return New(Config{Lessee: l, Pods: pods}), pod
+}
+
+// A pod may have an address from another IPAM, and uses it during its grace period.
+func TestAddressThatTheJournalLacksCountsAsReleasedOnlyOnceItsPodHasEnded(t *testing.T) {
+	w, pod := writerWithPod(t, lease.Entry{State: lease.Cooling, Since: time.Now(), Owner: lease.Owner{Interface: "eth0"}})
+	e := &lease.Endpoint{Addresses: []lease.EndpointAddress{{Interface: "eth0", Addr: netip.MustParseAddr("10.6.0.1")}}}
+	if !w.hasReleasedAddresses(pod, e) {
+		t.Error("an address that cools down after the pod counts as in use")
+	}
+	e.Addresses = append(e.Addresses, lease.EndpointAddress{Interface: "net1", Addr: netip.MustParseAddr("10.7.0.1")})
+	if w.hasReleasedAddresses(pod, e) {
+		t.Error("an address that the journal lacks counts as released")
+	}
+	if pod.Status.Phase = corev1.PodFailed; !w.hasReleasedAddresses(pod, e) {
+		t.Error("an address of a pod that has ended counts as in use")
+	}
 }
 
 // All of them at once would hold up the pods that still start.
@@ -85,10 +159,10 @@ func TestEndpointsOfALongBurstKeepPaceWithItsPods(t *testing.T) {
 			recently = 0
 		}
 		if tick%(100/rate) == 0 {
-			b.recordPodStart(now)
+			b.recordPodStart(now, strconv.Itoa(tick))
 			started = append(started, now)
 		}
-		if written == len(started) || b.remainingWriteDelay(now) > 0 || now.Before(cooledDown) {
+		if written == len(started) || b.remainingWriteDelay(now, "", expectsNoAdd) > 0 || now.Before(cooledDown) {
 			continue
 		}
 		if late := now.Sub(started[written]); late > maxWriteDelayDuringBurst*3/2 {

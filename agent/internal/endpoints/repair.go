@@ -77,8 +77,10 @@ func (w *Writer) needsRepair(pod *corev1.Pod, entries []lease.Entry) bool {
 // is this node's pod with that name, or nil.
 func (w *Writer) reconcileWithoutAssignedAddresses(ctx context.Context, namespace, name string, pod *corev1.Pod) error {
 	switch {
-	case pod == nil || pod.DeletionTimestamp != nil:
+	case pod == nil:
 		return w.restoreEndpointOfRetainedAddresses(ctx, namespace, name)
+	case pod.DeletionTimestamp != nil:
+		return errors.Join(w.deleteEndpointOfLeavingPod(ctx, pod), w.restoreEndpointOfRetainedAddresses(ctx, namespace, name))
 	case cluster.HasTerminalPhase(pod):
 		return errors.Join(w.deleteEndpointOfFinishedPod(ctx, pod), w.restoreEndpointOfRetainedAddresses(ctx, namespace, name))
 	case len(w.entriesOfRetainedAddresses(namespace, name)) == 0 && w.podHasUnrecordedAddress(pod):
@@ -155,6 +157,36 @@ func (w *Writer) deleteEndpointOfFinishedPod(ctx context.Context, pod *corev1.Po
 		return fmt.Errorf("delete the endpoint of a finished pod: %w", err)
 	}
 	return nil
+}
+
+// deleteEndpointOfLeavingPod deletes the SpiderEndpoint of a stateless pod that is being deleted, once this
+// node has released its addresses. The pool's status is then up to date when the pod is gone. Kubernetes'
+// garbage collector would need more requests for the same, and remains in charge of an endpoint that is not
+// cached or has changed.
+func (w *Writer) deleteEndpointOfLeavingPod(ctx context.Context, pod *corev1.Pod) error {
+	name := types.NamespacedName{Namespace: pod.Namespace, Name: pod.Name}
+	old, known := w.View.get(name)
+	if !known || old.Sticky || old.PodUID != string(pod.UID) || !w.hasReleasedAddresses(pod, &old) {
+		return nil
+	}
+	err := w.View.DeleteEndpoint(ctx, old)
+	switch {
+	case errors.Is(err, lease.ErrConflict), errors.Is(err, lease.ErrNotFound):
+		w.View.forget(name)
+	case err != nil:
+		return fmt.Errorf("delete the endpoint of a pod that is being deleted: %w", err)
+	}
+	return nil
+}
+
+// hasReleasedAddresses reports whether a pod without assigned addresses in the journal is known to use no
+// address of its SpiderEndpoint. Missing entries do not show that, because a pod may have its addresses from
+// another IPAM or an earlier Node object. So either the pod has ended, or the journal shows each
+// address in the cool-down that follows its release by this pod.
+func (w *Writer) hasReleasedAddresses(pod *corev1.Pod, e *lease.Endpoint) bool {
+	uid := identity.RuntimePodUID(pod)
+	released := w.Lessee.Where(func(r *lease.Entry) bool { return r.State == lease.Cooling && r.Owner.PodUID == uid && e.Has(r.Addr) })
+	return cluster.HasTerminalPhase(pod) || len(released) == len(e.Addresses)
 }
 
 // restoreEndpointOfRetainedAddresses recreates a missing SpiderEndpoint from the addresses that this node

@@ -1,0 +1,33 @@
+package node
+
+import (
+	"testing"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/holdfast-ipam/holdfast/lease/leasetest"
+)
+
+// The API server of the test has no garbage collector, and the pod stays for its grace period.
+func TestEndpointOfAPodThatIsBeingDeletedGoesWithItsDel(t *testing.T) {
+	s := startServer(t)
+	s.node(t, "leaving")
+	l := s.begin(t, "leaving", leasetest.NewDisk(nil))
+	pod := l.bear(t, "leaving", false)
+	addr := l.give(t, pod, "10.161.0.1-10.161.0.9")
+	if err := s.kube.CoreV1().Pods("default").Delete(t.Context(), pod.Name, metav1.DeleteOptions{}); err != nil {
+		t.Fatal(err)
+	}
+	within(t, func() string {
+		if seen, _ := l.pods.cached("default", pod.Name); seen.DeletionTimestamp == nil {
+			return "the watch does not show the deletion"
+		}
+		return ""
+	})
+	if err := l.endpoints.Write(t.Context(), "default/leaving"); err != nil {
+		t.Fatal(err)
+	}
+	l.hasEndpoint(t, pod, addr)
+	l.stop(t, pod)
+	l.hasNoEndpoint(t, pod.Name)
+}
