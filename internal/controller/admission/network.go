@@ -1,11 +1,13 @@
 package admission
 
 import (
+	"context"
 	"fmt"
 	"maps"
 	"slices"
 	"strings"
 
+	nadv1 "github.com/k8snetworkplumbingwg/network-attachment-definition-client/pkg/apis/k8s.cni.cncf.io/v1"
 	"k8s.io/apimachinery/pkg/api/equality"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/validation"
@@ -116,6 +118,18 @@ func networkNameFaults(smc *v2beta1.SpiderMultusConfig, others []v2beta1.SpiderM
 		}
 	}
 	return nil
+}
+
+// isEmptyDefinition reports whether a NetworkAttachmentDefinition without a controller has no configuration,
+// so that a SpiderMultusConfig adopts it. The result is false if definition is nil or cannot be read.
+func (r apiReader) isEmptyDefinition(ctx context.Context, definition *metav1.PartialObjectMetadata) bool {
+	if definition == nil || metav1.GetControllerOf(definition) != nil {
+		return false
+	}
+	var stored nadv1.NetworkAttachmentDefinition
+	request := r.newGetRequest("/apis", nadv1.SchemeGroupVersion.String()).
+		Namespace(definition.Namespace).Resource("network-attachment-definitions").Name(definition.Name)
+	return r.fetchAndDecodeJSON(ctx, request, &stored) == nil && stored.Spec.Config == ""
 }
 
 // ownsNetworkAttachmentDefinition reports whether a NetworkAttachmentDefinition was generated from the

@@ -83,6 +83,7 @@ func TestNetworksAreRendered(t *testing.T) {
 		{"DeletedDefinitionComesBack", deletedDefinition},
 		{"DefinitionWrittenByHandIsLeftAloneUntilItIsLabelled", handwrittenDefinition},
 		{"DefinitionThatSaysTheSameIsTakenOver", sameDefinition},
+		{"EmptyDefinitionIsAdoptedUnlessAnotherControllerOwnsIt", emptyDefinition},
 		{"DefinitionOfAnotherControllerIsLeftAlone", foreignDefinition},
 		{"RenamedNetworkLeavesNothingBehind", renamedNetwork},
 		{"SecondForANameWaitsForIt", rivalNetworks},
@@ -321,6 +322,23 @@ func sameDefinition(t *testing.T, n *networks) {
 	n.patch(t, ns, "lan", string(apitest.Must[[]byte](t)(json.Marshal(map[string]any{"spec": map[string]string{"config": macvlanConfig("lan", "ens192")}}))))
 	smc := n.macvlan(t, ns, "lan", "ens192", nil)
 	apitest.Eventually(t, func() string { return n.rendered(t, smc, "lan", nil, macvlanConfig("lan", "ens192")) })
+}
+
+func emptyDefinition(t *testing.T, n *networks) {
+	ns := n.namespace(t, "empty")
+	n.put(t, ns, "owned", `,"ownerReferences":[{"apiVersion":"example.org/v1","kind":"Fabric","name":"red","uid":"u-1","controller":true}]`)
+	n.patch(t, ns, "owned", `{"spec":null}`)
+	n.macvlan(t, ns, "owned", "ens192", nil)
+	for name, patch := range map[string]string{"no-spec": `{"spec":null}`, "no-config": `{"spec":{"config":""}}`} {
+		n.put(t, ns, name, "")
+		n.patch(t, ns, name, patch)
+		smc := n.macvlan(t, ns, name, "ens192", nil)
+		apitest.Eventually(t, func() string { return n.rendered(t, smc, name, nil, macvlanConfig(name, "ens192")) })
+	}
+	apitest.Eventually(t, func() string { return n.warnedOf(t, ns, "owned", "belongs to Fabric red") })
+	if nad := apitest.Must[*nadv1.NetworkAttachmentDefinition](t)(n.nad(t, ns, "owned")); nad.Spec.Config != "" {
+		t.Errorf("the definition of another controller got the config %s", nad.Spec.Config)
+	}
 }
 
 // complaints returns the events of a SpiderMultusConfig.

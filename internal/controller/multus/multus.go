@@ -211,14 +211,13 @@ func (r *reconciler) createDefinition(ctx context.Context, smc *v2beta1.SpiderMu
 // by hand.
 //
 // The result is empty if smc owns nad or may adopt it. Adoption is allowed if nad's former SpiderMultusConfig
-// is gone, if nad has lost its owner reference, or if nad has no owner and already has the wanted
-// configuration.
+// is gone, if nad has lost its owner reference, or if nad has no owner and its configuration is empty or
+// already the wanted one.
 func (r *reconciler) ownershipConflict(smc *v2beta1.SpiderMultusConfig, want RenderedNetworkAttachment, nad *nadv1.NetworkAttachmentDefinition) (reason string) {
 	owner := metav1.GetControllerOf(nad)
 	advice := fmt.Sprintf("give this one another name with the annotation %s, or delete the other", v2beta1.AnnotationDefinitionName)
 	if owner == nil {
-		sameConfig := want.Config != "" && nad.Spec.Config == want.Config
-		if nad.Labels[v2beta1.LabelRendered] != "" || sameConfig {
+		if nad.Labels[v2beta1.LabelRendered] != "" || nad.Spec.Config == "" || nad.Spec.Config == want.Config {
 			return ""
 		}
 		return fmt.Sprintf("the NetworkAttachmentDefinition %s was not rendered from a SpiderMultusConfig and stays as it is: %s, or label the other %s=true to have it replaced", nad.Name, advice, v2beta1.LabelRendered)
