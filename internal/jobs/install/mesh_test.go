@@ -63,9 +63,24 @@ type meshNode struct {
 }
 
 func newMeshNode(t *testing.T, setup nodeSetup, mode istioMode) *meshNode {
-	n := &meshNode{t: t, nodeSetup: setup, mode: mode, confDir: t.TempDir(), binDir: t.TempDir(), mtu: 1500}
+	n := &meshNode{t: t, nodeSetup: setup, mode: mode, confDir: tempDirInMemory(t), binDir: tempDirInMemory(t), mtu: 1500}
 	write(t, filepath.Join(n.confDir, n.providerFile), n.providerConf)
 	return n
+}
+
+// tempDirInMemory is [testing.T.TempDir] on a tmpfs, if the host has one. The scripts replace thousands of
+// files, and on a disk each replacement waits for fsync.
+func tempDirInMemory(t *testing.T) string {
+	dir, err := os.MkdirTemp("/dev/shm", "holdfast")
+	if err != nil {
+		return t.TempDir()
+	}
+	t.Cleanup(func() {
+		if err := os.RemoveAll(dir); err != nil {
+			t.Error(err)
+		}
+	})
+	return dir
 }
 
 func (n *meshNode) must(err error) {
@@ -78,7 +93,7 @@ func (n *meshNode) must(err error) {
 func (n *meshNode) installCNI(conf string) {
 	o := Options{Binary: os.DevNull, BinDir: n.binDir, ConfDir: n.confDir, ConfName: "10-holdfast.conflist", Warnings: &n.log}
 	if conf != "" {
-		o.Conf = filepath.Join(n.t.TempDir(), "cni.conflist")
+		o.Conf = filepath.Join(tempDirInMemory(n.t), "cni.conflist")
 		write(n.t, o.Conf, conf)
 	}
 	n.must(CopyPluginsAndConfList(o))
@@ -94,11 +109,11 @@ func (n *meshNode) startHoldfast() {
 		return
 	}
 	n.installCNI("")
-	o := MultusOptions{From: n.t.TempDir(), ConfDir: n.confDir, MeshBinDir: n.binDir, Log: slog.New(slog.NewTextHandler(&n.log, nil))}
+	o := MultusOptions{From: tempDirInMemory(n.t), ConfDir: n.confDir, MeshBinDir: n.binDir, Log: slog.New(slog.NewTextHandler(&n.log, nil))}
 	n.entryPoint = &entryPoint{autoconfigDir: n.confDir, outDir: o.From}
 	switch n.holdfast {
 	case "ours":
-		o.BinDir, n.entryPoint.autoconfigDir = n.binDir, n.t.TempDir()
+		o.BinDir, n.entryPoint.autoconfigDir = n.binDir, tempDirInMemory(n.t)
 		write(n.t, filepath.Join(n.entryPoint.autoconfigDir, "default-network.conflist"), holdfastConf)
 	case "named":
 		n.entryPoint = nil
