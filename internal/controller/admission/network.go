@@ -120,8 +120,9 @@ func networkNameFaults(smc *v2beta1.SpiderMultusConfig, others []v2beta1.SpiderM
 	return nil
 }
 
-// isEmptyDefinition reports whether a NetworkAttachmentDefinition without a controller has no configuration,
-// so that a SpiderMultusConfig adopts it. The result is false if definition is nil or cannot be read.
+// isEmptyDefinition reports whether a NetworkAttachmentDefinition has neither a configuration nor a
+// controller, so that a SpiderMultusConfig adopts it. The result is false if definition is nil or cannot be
+// read.
 func (r apiReader) isEmptyDefinition(ctx context.Context, definition *metav1.PartialObjectMetadata) bool {
 	if definition == nil || metav1.GetControllerOf(definition) != nil {
 		return false
