@@ -6,6 +6,7 @@ import (
 	"maps"
 	"net/netip"
 	"path/filepath"
+	"slices"
 	"sync"
 
 	"github.com/holdfast-ipam/holdfast/cni"
@@ -86,6 +87,8 @@ func (h *sim) readAssignmentLines(n *simNode) {
 	s := &n.assignments
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	// The lines of one journal write come in a map's order, which would make the runs of a seed differ.
+	slices.SortStableFunc(s.unread, func(x, y assignmentLine) int { return x.Address.Compare(y.Address) })
 	for _, line := range s.unread {
 		h.logf("%s logs %s %s: %s %s %s, %s", n.name, line.Address, line.event, line.Pod, line.PodUID, line.Interface, line.Reason)
 		h.count("line " + string(line.event) + ", " + string(line.Reason))

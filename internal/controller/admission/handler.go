@@ -386,6 +386,9 @@ func (h *Handler) validateNetwork(ctx context.Context, is, was *v2beta1.SpiderMu
 		}
 		errs = firstErrorPerField(append(errs, errorsForNewFaults(faultsFromMultusConfigCheck(is, checkNetworkGroupMembership), before)...))
 	}
+	if h.reader.isEmptyDefinition(ctx, definition) {
+		definition = nil // The controller adopts the definition, so there is no reason to warn.
+	}
 	return verdict{errs, multusConfigWarnings(is, definition)}, nil
 }
 

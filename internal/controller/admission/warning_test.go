@@ -68,6 +68,10 @@ func (s *server) warnings(t *testing.T, _ *server) {
 		return ""
 	})
 	s.warns(t, "SpiderMultusConfig", "by-hand", `{cniType: macvlan, macvlan: {master: [a]}}`, "NetworkAttachmentDefinition by-hand was not rendered from a SpiderMultusConfig and stays as it is")
+	empty := `{"apiVersion":"k8s.cni.cncf.io/v1","kind":"NetworkAttachmentDefinition","metadata":{"name":"left-empty"}}`
+	apitest.Must[[]byte](t)(s.kube.Discovery().RESTClient().Post().AbsPath("/apis/k8s.cni.cncf.io/v1/namespaces/default/network-attachment-definitions").
+		SetHeader("Content-Type", "application/json").Body([]byte(empty)).DoRaw(t.Context()))
+	s.warns(t, "SpiderMultusConfig", "left-empty", `{cniType: macvlan, macvlan: {master: [a]}}`)
 	s.warns(t, "SpiderMultusConfig", "ens192.100", `{cniType: macvlan, macvlan: {master: [a]}}`, `write '[{"name":"ens192.100","namespace":"default"}]' there`)
 }
 

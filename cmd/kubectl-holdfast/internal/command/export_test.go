@@ -172,7 +172,10 @@ func TestAddressesSurviveTheCluster(t *testing.T) {
 	old.awaitRow(had + ",lan,shop,Pod,db-0,eth0,StatefulSet/db,old,assigned\r\n")
 	old.awaitRow(ofDual[2] + ",six,shop,Pod,dual-0,net1,")
 	old.awaitRow(ofGuest[2] + ",six,shop,VirtualMachineInstance,guest,net1,")
-	old.await("the agent has recorded the networks", func() bool { return strings.Count(old.export(), " network: ") == 5 })
+	old.await("the agent has recorded the networks", func() bool {
+		exported := old.export()
+		return strings.Count(exported, " network: ") == 5 && !strings.Contains(exported, " network: '?'")
+	})
 	manifests := old.export()
 	const endpointsAndPools = "SpiderEndpoint/db-0 SpiderEndpoint/dual-0 SpiderEndpoint/guest SpiderIPPool/lan SpiderIPPool/san "
 	wants("the export", objectsIn(manifests), "Namespace/default Namespace/kube-system Namespace/shop "+endpointsAndPools+

@@ -190,7 +190,7 @@ func mayRenderOver(existing *nadv1.NetworkAttachmentDefinition, config *v2beta1.
 	if owner := metav1.GetControllerOf(existing); owner != nil {
 		return owner.Kind == "SpiderMultusConfig" && owner.Name == config.Name
 	}
-	return existing.Labels[v2beta1.LabelRendered] != "" || existing.Spec.Config == rendered
+	return existing.Labels[v2beta1.LabelRendered] != "" || existing.Spec.Config == "" || existing.Spec.Config == rendered
 }
 
 // judgePlan finds out who has the static addresses that the plan's pods ask for, and how many addresses of
