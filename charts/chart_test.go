@@ -32,6 +32,7 @@ func TestChart(t *testing.T) {
 	claim(t, "privileges", func(t *testing.T) { privilegeClaims(t, c) })
 	claim(t, "platforms", func(t *testing.T) { platformClaims(t, c) })
 	claim(t, "values", func(t *testing.T) { valueClaims(t, c) })
+	claim(t, "subnets", func(t *testing.T) { subnetClaims(t, c) })
 	claim(t, "refusals", func(t *testing.T) { refusalClaims(t, c) })
 }
 

@@ -3,11 +3,11 @@ package charts
 
 import "embed"
 
-// Holdfast returns the schema of the chart's values, holdfast/values.schema.json, and
-// holdfast/spiderpool-values.yaml.
+// Holdfast returns the chart's default values in holdfast/values.yaml, their schema in
+// holdfast/values.schema.json, and holdfast/spiderpool-values.yaml.
 func Holdfast() embed.FS { return files }
 
 // files is a variable only because embed requires one.
 //
-//go:embed holdfast/values.schema.json holdfast/spiderpool-values.yaml
+//go:embed holdfast/values.yaml holdfast/values.schema.json holdfast/spiderpool-values.yaml
 var files embed.FS

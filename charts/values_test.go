@@ -89,6 +89,11 @@ func refusalClaims(t *testing.T, c *chart) {
 		{"the SR-IOV operator", "sriov.install=true,sriov.image.tag=v1", "sriov.install: set it to false, and install the SR-IOV network operator by itself"},
 		{"a misspelt global value", "global.cniBinHostPaht=/opt/bin", "global.cniBinHostPaht is unknown: write global.cniBinHostPath"},
 		{"a controller on the port of the agents", "spiderpoolController.httpPort=5710", "spiderpoolController.httpPort=5710: an agent or the webhook has this port"},
+		{"a misspelt value for subnets", "ipam.spiderSubnet.autopool.enable=false", "additional properties 'autopool' not allowed"},
+		{"a negative number of spare addresses", "ipam.subnetDefaultFlexibleIPNumber=-1", "at '/ipam/subnetDefaultFlexibleIPNumber'"},
+		{"a subnet's name that fits no label", "clusterDefaultPool.ipv4SubnetName=" + strings.Repeat("a", 64), "at '/clusterDefaultPool/ipv4SubnetName'"},
+		{"one name for both subnets", poolV4 + "," + poolV6 + ",clusterDefaultPool.ipv4SubnetName=a,clusterDefaultPool.ipv6SubnetName=a", "Change one of them"},
+		{"a built-in kind among the owners of automatic pools", `--set-json=ipam.spiderSubnet.autoPool.owners=[{"apiVersion":"batch/v1","kind":"Job","resource":"jobs"}]`, "is built in, or listed twice"},
 		{"a coolDown that is no duration", "ipam.coolDown=soon", "at '/ipam/coolDown'"},
 		{"a conflictRest that is no duration", "ipam.conflictRest=soon", "at '/ipam/conflictRest'"},
 	} {

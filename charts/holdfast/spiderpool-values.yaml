@@ -1,6 +1,6 @@
 # Values of Spiderpool's chart that do something else here, by path, and what to write instead. The
 # notes of the release and `kubectl holdfast takeover --values` list the ones that a values file has.
-# Those that apply under Spiderpool's names are in templates/zz-values.yaml.
+# Those that apply under Spiderpool's names are in templates/zz-values.yaml and templates/_subnets.tpl.
 ignored:
   global.clusterDnsDomain: "remove it: the agents use no names of Services"
   global.commonAnnotations: "remove it: write podAnnotations of spiderpoolAgent and spiderpoolController"
@@ -9,8 +9,6 @@ ignored:
   ipam.enableCleanOutdatedEndpoint: "remove it: the agents delete outdated SpiderEndpoints in any case"
   ipam.gc.statelessPod.enableGcRunningPodOnEmptyPodStatusIPs: "set it to false: a running pod has its address before its status shows it, and keeps it"
   ipam.gc.statelessPod.zombieOnNotReadyNode: "set it to false: pods of a node that does not answer may still run, and keep their addresses. When you are sure that the machine is off, delete its Node or taint it with node.kubernetes.io/out-of-service"
-  clusterDefaultPool.ipv4SubnetName: "remove it: there are no SpiderSubnets"
-  clusterDefaultPool.ipv6SubnetName: "remove it: there are no SpiderSubnets"
   multus.multusCNI.extraEnv: "remove it: there is no such setting"
   multus.multusCNI.extraVolumeMounts: "remove it: there is no such setting"
   multus.multusCNI.extraVolumes: "remove it: there is no such setting"

@@ -62,14 +62,16 @@ ipam:
   # other kinds ask for it by the annotation holdfast.dev/keep-address: "true".
   stableOwners: []
   spiderSubnet:
-    # Treat SpiderSubnets as the frames of pools, and keep their status.
+    # Treat SpiderSubnets as the frames of pools, and keep their status. They are off
+    # if this value or its older name ipam.enableSpiderSubnet is false.
     enable: true
     autoPool:
       # Give a pool of its own to each application whose pods name a SpiderSubnet. While
       # the cluster has a SpiderSubnet, the controller watches all workloads.
       enable: true
       # How many addresses such a pool has at least beyond the application's replicas,
-      # unless the annotation ipam.spidernet.io/ippool-ip-number says otherwise.
+      # unless the annotation ipam.spidernet.io/ippool-ip-number says otherwise. While it
+      # is 1, its older name ipam.subnetDefaultFlexibleIPNumber applies.
       defaultRedundantIPNumber: 1
       # Kinds of operators whose objects get such pools too. The controller may read
       # them. An element can name the paths `annotations` (by default
@@ -444,8 +446,13 @@ clusterDefaultPool:
   ipv4Subnet: ""
   ipv4IPRanges: []
   ipv4Gateway: ""
+  # The name of a SpiderSubnet to create with the pool, with the same addresses, unless
+  # the network already has a pool or a SpiderSubnet. The pool fills it, so add addresses
+  # to it with kubectl before you create other pools or add to ipv4IPRanges.
+  ipv4SubnetName: ""
   installIPv6IPPool: false
   ipv6IPPoolName: default-v6-ippool
   ipv6Subnet: ""
   ipv6IPRanges: []
   ipv6Gateway: ""
+  ipv6SubnetName: ""

@@ -145,7 +145,7 @@ func TestHelmUpgradesAnEarlierReleaseWithItsEdits(t *testing.T) {
 	c := newClusterForOtherHelm(t)
 	releases := compat.All()
 	c.unpackRelease(t, releases[len(releases)-1])
-	c.run(t, c.helm, "install", "holdfast", "./charts/holdfast", editableValues)
+	c.run(t, c.helm, "install", "holdfast", "./charts/holdfast", editableValues, "--set=clusterDefaultPool.ipv4SubnetName=lan")
 	c.patch(t, chartPool, `{"spec":{"ips":["10.6.1.1-10.6.1.99"]}}`)
 	c.upgrade(t, "--set=clusterDefaultPool.ipv4Gateway=10.6.0.254")
 	c.hasFields(t, "an upgrade", "10.6.1.1-10.6.1.99 10.6.0.254 1500 169.254.0.0/16 ens192")
@@ -174,6 +174,6 @@ func TestHelmInstallsOverTheCRDsOfAnotherRelease(t *testing.T) {
 func TestHelmDryRunsSucceedBeforeTheCRDsExist(t *testing.T) {
 	c := newHelmCluster(t)
 	for _, where := range []string{"client", "server"} {
-		c.run(t, c.helm, "install", "holdfast", "./holdfast", editableValues, "--dry-run="+where)
+		c.run(t, c.helm, "install", "holdfast", "./holdfast", editableValues, "--set=clusterDefaultPool.ipv4SubnetName=lan", "--dry-run="+where)
 	}
 }

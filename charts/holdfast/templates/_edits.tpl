@@ -1,5 +1,5 @@
 {{- /*
-Administrators edit the chart's pools, SpiderCoordinator and default network with kubectl. Helm 3 then
+Administrators edit the chart's pools, subnets, SpiderCoordinator and default network with kubectl. Helm 3 then
 changes a field only if its value in the chart has changed. Helm 4 applies the whole object on the
 server, and fails on an edited field. So each object records the chart's values in an annotation, and
 for Helm 4 a field whose value is unchanged is rendered as the cluster has it. The jobs of
@@ -92,7 +92,8 @@ the context and the names of the templates. */ -}}
 {{- end }}
 
 {{- define "holdfast.allEditableObjects" -}}
-{{- include "holdfast.editableObjects" (list . "holdfast.coordinatorObject" "holdfast.networkObject" "holdfast.ipv4PoolObject" "holdfast.ipv6PoolObject") -}}
+{{- include "holdfast.editableObjects" (list . "holdfast.coordinatorObject" "holdfast.networkObject"
+  "holdfast.ipv4SubnetObject" "holdfast.ipv6SubnetObject" "holdfast.ipv4PoolObject" "holdfast.ipv6PoolObject") -}}
 {{- end }}
 
 {{- /* The manifests of the same objects, as YAML documents. */ -}}

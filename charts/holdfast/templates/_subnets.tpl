@@ -1,14 +1,56 @@
 {{- /*
-The settings for SpiderSubnets, as JSON with the keys of subnets.yml. The values of an earlier
-release, which `helm upgrade --reuse-values` passes on, lack them.
+The settings for SpiderSubnets, as JSON with the keys of subnets.yml. `helm upgrade --reuse-values` may pass
+the values of an earlier release, which lack them, so the defaults of values.yaml are repeated here.
+
+Spiderpool's charts before 1.0 have other names for two values. Subnets are off if the value of either name
+is false. An older name gives the number of spare addresses only while today's has its default.
+internal/jobs/takeover/settings.go reads the values by the same rules.
 */ -}}
 {{- define "holdfast.subnets" -}}
 {{- $values := .Values.ipam.spiderSubnet | default dict }}
-{{- $enabled := dig "enable" true $values }}
+{{- $enabled := and (dig "enable" true $values) (dig "enableSpiderSubnet" true .Values.ipam) }}
+{{- $spare := dig "autoPool" "defaultRedundantIPNumber" 1 $values | int }}
+{{- range list .Values.ipam .Values.clusterDefaultPool }}
+{{- if eq $spare 1 }}{{ $spare = dig "subnetDefaultFlexibleIPNumber" 1 . | int }}{{ end }}
+{{- end }}
+{{- $kruise := list
+  (dict "apiVersion" "apps.kruise.io/v1alpha1" "kind" "CloneSet" "resource" "clonesets" "maxSurge" ".spec.updateStrategy.maxSurge")
+  (dict "apiVersion" "apps.kruise.io/v1beta1" "kind" "StatefulSet" "resource" "statefulsets")
+}}
 {{- toJson (dict
   "enableSpiderSubnet" $enabled
   "enableAutoPoolForApplication" (and $enabled (dig "autoPool" "enable" true $values))
-  "clusterSubnetAutoPoolDefaultRedundantIPNumber" (dig "autoPool" "defaultRedundantIPNumber" 1 $values | int)
-  "autoPoolOwners" (dig "autoPool" "owners" list $values | default list)
+  "clusterSubnetAutoPoolDefaultRedundantIPNumber" $spare
+  "autoPoolOwners" (dig "autoPool" "owners" $kruise $values | default list)
 ) }}
+{{- end }}
+
+{{- /* The name of the SpiderSubnet that the values ask for around the default pool, or nothing. Argument: a dict
+of `context` and `version`. */ -}}
+{{- define "holdfast.defaultSubnetName" -}}
+{{- $pool := .context.Values.clusterDefaultPool -}}
+{{- if and (include "holdfast.subnets" .context | fromJson).enableSpiderSubnet (get $pool (printf "installIPv%dIPPool" .version)) -}}
+{{- get $pool (printf "ipv%dSubnetName" .version) | default "" -}}
+{{- end -}}
+{{- end }}
+
+{{- /* "true" if this release has that SpiderSubnet, or may create it. The chart creates one only for a network that
+has neither pools nor a SpiderSubnet: these may have addresses that the values lack, and the webhook would then
+refuse the new object. Argument: as for holdfast.defaultSubnetName. */ -}}
+{{- define "holdfast.ownsDefaultSubnet" -}}
+{{- $name := include "holdfast.defaultSubnetName" . -}}
+{{- if and $name (include "holdfast.owns" (dict "context" .context "kind" "SpiderSubnet" "name" $name)) -}}
+{{- $network := get .context.Values.clusterDefaultPool (printf "ipv%dSubnet" .version) -}}
+{{- $exists := false -}}
+{{- $isDivided := false -}}
+{{- range $kind := list "SpiderSubnet" "SpiderIPPool" -}}
+{{- if $.context.Capabilities.APIVersions.Has (print "spiderpool.spidernet.io/v2beta1/" $kind) -}}
+{{- range (lookup "spiderpool.spidernet.io/v2beta1" $kind "" "").items -}}
+{{- if and (eq $kind "SpiderSubnet") (eq .metadata.name $name) }}{{ $exists = true }}{{ end -}}
+{{- if eq (dig "spec" "subnet" "" .) $network }}{{ $isDivided = true }}{{ end -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+{{- if or $exists (not $isDivided) }}true{{ end -}}
+{{- end -}}
 {{- end }}

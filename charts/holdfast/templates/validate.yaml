@@ -24,6 +24,17 @@
 {{- if hasKey $seen $kind }}{{ $wrong = append $wrong (printf "ipam.stableOwners has %s twice. Keep one: the version of a pod's owner does not matter" $kind) }}{{ end -}}
 {{- $_ := set $seen $kind true -}}
 {{- end -}}
+{{- $seen = dict -}}
+{{- range $group, $kinds := dict "apps" "Deployment StatefulSet DaemonSet ReplicaSet" "batch" "Job CronJob" "" "ReplicationController" -}}
+{{- range splitList " " $kinds }}{{ $_ := set $seen (printf "%s of group %q" . $group) true }}{{ end -}}
+{{- end -}}
+{{- range (include "holdfast.subnets" . | fromJson).autoPoolOwners -}}
+{{- $kind := printf "%s of group %q" .kind (contains "/" .apiVersion | ternary (dir .apiVersion) "") -}}
+{{- if hasKey $seen $kind }}{{ $wrong = append $wrong (printf "ipam.spiderSubnet.autoPool.owners: %s is built in, or listed twice. Remove it" $kind) }}{{ end -}}
+{{- $_ := set $seen $kind true -}}
+{{- end -}}
+{{- $v4Subnet := include "holdfast.defaultSubnetName" (dict "context" . "version" 4) -}}
+{{- if and $v4Subnet (eq $v4Subnet (include "holdfast.defaultSubnetName" (dict "context" . "version" 6))) }}{{ $wrong = append $wrong "clusterDefaultPool.ipv4SubnetName and ipv6SubnetName are equal, and a SpiderSubnet has one IP version. Change one of them" }}{{ end -}}
 {{- $namespace := lookup "v1" "Namespace" "" .Release.Namespace | default dict -}}
 {{- $level := dig "metadata" "labels" "pod-security.kubernetes.io/enforce" "privileged" $namespace -}}
 {{- if ne $level "privileged" }}{{ $wrong = append $wrong (printf "namespace %s allows only pods of level %s, and agents use the network and directories of their node: run kubectl label --overwrite namespace %[1]s pod-security.kubernetes.io/enforce=privileged, or install into kube-system" .Release.Namespace $level) }}{{ end -}}
