@@ -35,7 +35,7 @@ func TestAPIServer(t *testing.T) {
 		kinds: map[string]rest.Interface{
 			"SpiderIPPool": clients.IPPools().GetClient(), "SpiderReservedIP": clients.ReservedIPs().GetClient(),
 			"SpiderMultusConfig": clients.MultusConfigs("default").GetClient(), "SpiderCoordinator": clients.Coordinators().GetClient(),
-			"IPBlock": clients.IPBlocks().GetClient(),
+			"IPBlock": clients.IPBlocks().GetClient(), "SpiderSubnet": clients.Subnets().GetClient(),
 		},
 	}
 	t.Run("TakesWhatIsRight", func(t *testing.T) { takesWhatIsRight(t, server) })
@@ -44,6 +44,7 @@ func TestAPIServer(t *testing.T) {
 	t.Run("OrdersIPv6Ranges", func(t *testing.T) { ordersIPv6(t, server) })
 	t.Run("TakesTheLongestLists", func(t *testing.T) { takesLongLists(t, server) })
 	t.Run("PrintsTheColumnsUsersKnow", func(t *testing.T) { printsColumns(t, server) })
+	t.Run("PrintsTheColumnsOfASubnet", func(t *testing.T) { printsSubnetColumns(t, server) })
 	t.Run("RefusesEndpointsThatNobodyCouldRead", func(t *testing.T) { refusesEndpoints(t, clients) })
 	t.Run("FillsDefaultsIn", func(t *testing.T) { fillsDefaults(t, clients) })
 }
@@ -106,6 +107,10 @@ func takesWhatIsRight(t *testing.T, s server) {
 		{"SpiderIPPool", "a", `{subnet: 10.6.0.0/16, gateway: ""}`},
 		{"SpiderIPPool", "a", `{subnet: "fd00:6::/112", ipVersion: 6, ips: ["fd00:6::10-fd00:6::20"], gateway: "fd00:6::1"}`},
 		{"SpiderIPPool", "a", `{subnet: 10.6.0.0/16, podAffinity: {matchLabels: {a: b}}, nodeAffinity: {matchExpressions: [{key: a, operator: In, values: [b]}, {key: c, operator: Exists}]}, multusName: [kube-system/macvlan-ens192, c]}`},
+		{"SpiderSubnet", strings.Repeat("a", 63), `{subnet: 10.6.0.0/16}`},
+		{"SpiderSubnet", "a", `{subnet: 10.6.0.0/16, ipVersion: 4, ips: [10.6.0.1-10.6.0.9, 10.6.1.1], excludeIPs: [10.6.0.1], gateway: 10.6.0.1, routes: [{dst: 10.7.0.0/16, gw: 10.6.0.2}, {dst: 10.8.0.0/16}]}`},
+		{"SpiderSubnet", "a", `{subnet: "fd00:6::/64", ips: ["FD00:6::A-fd00:6:0:0:ffff::"], gateway: "fd00:6::1"}`},
+		{"SpiderSubnet", "a", `{subnet: 10.6.0.0/16, namespaceName: [a], namespaceAffinity: {matchExpressions: [{key: a, operator: Exists}]}, maxIPsPerApplication: 0, maxIPsPerNamespace: 9}`},
 		{"SpiderReservedIP", "a", `{ips: [10.6.0.1, 10.6.0.3-10.6.0.9]}`},
 		{"SpiderCoordinator", "a", `{podCIDRType: auto, hijackCIDR: [169.254.0.0/16, 10.0.0.1], podMACPrefix: "0a:1b", policyRoutes: [{dst: 10.0.0.1, gw: 10.0.0.2}], podRPFilter: -1}`},
 		{"SpiderMultusConfig", "a", `{}`},
@@ -177,6 +182,10 @@ func refusesChanges(t *testing.T, s server) {
 		{request{"SpiderIPPool", "grows-in-ipv6", `{subnet: "fd00:6::/112"}`}, `{"spec":{"subnet":"fd00:6::/64"}}`, ""},
 		{request{"SpiderIPPool", "changes-family", `{subnet: 10.6.0.0/16}`}, `{"spec":{"subnet":"fd00:6::/64"}}`, "subnet cannot be changed"},
 		{request{"SpiderIPPool", "filled-in", `{subnet: 10.6.0.0/16}`}, `{"spec":{"ipVersion":4}}`, ""},
+		{request{"SpiderSubnet", "moves", `{subnet: 10.6.0.0/24}`}, `{"spec":{"subnet":"10.6.1.0/24"}}`, "subnet cannot be changed: create another SpiderSubnet"},
+		{request{"SpiderSubnet", "grows", `{subnet: 10.6.1.0/24, ips: [10.6.1.9]}`}, `{"spec":{"subnet":"10.6.0.0/23"}}`, ""},
+		{request{"SpiderSubnet", "shrinks-too-far", `{subnet: 10.6.0.0/23, ips: [10.6.0.9]}`}, `{"spec":{"subnet":"10.6.1.0/24"}}`, "10.6.0.9 is not in subnet 10.6.1.0/24"},
+		{request{"SpiderSubnet", "changes-family", `{subnet: 10.6.0.0/16}`}, `{"spec":{"subnet":"fd00:6::/64"}}`, "subnet cannot be changed"},
 		{request{"SpiderReservedIP", "changes", `{ips: [10.6.0.1], ipVersion: 4}`}, `{"spec":{"ips":["fd00::1"]}}`, "IPv4 cannot be changed to IPv6"},
 		{request{"SpiderReservedIP", "changes-both", `{ips: [10.6.0.1], ipVersion: 4}`}, `{"spec":{"ips":["fd00::1"],"ipVersion":6}}`, "spec.ipVersion: Invalid value: ipVersion cannot be changed: create another"},
 		{request{"IPBlock", "10.6.0.0-28", `{cidr: 10.6.0.0/28}`}, `{"spec":{"cidr":"10.6.0.16/28"}}`, "cidr cannot be changed"},
@@ -216,8 +225,10 @@ func takesLongLists(t *testing.T, s server) {
 			items = append(items, fmt.Sprintf("'"+item+"'", i/256, i%256))
 		}
 		list := "[" + strings.Join(items, ", ") + "]"
-		if err := s.create(t, request{"SpiderIPPool", "long", fmt.Sprintf("{subnet: '%s', ips: %s, excludeIPs: %s}", subnet, list, list)}, true); err != nil {
-			t.Errorf("%s: %.500s", subnet, err)
+		for _, kind := range []string{"SpiderIPPool", "SpiderSubnet"} {
+			if err := s.create(t, request{kind, "long", fmt.Sprintf("{subnet: '%s', ips: %s, excludeIPs: %s}", subnet, list, list)}, true); err != nil {
+				t.Errorf("%s %s: %.500s", kind, subnet, err)
+			}
 		}
 	}
 }
@@ -251,6 +262,23 @@ func (s server) table(t *testing.T, kind, namespace string) (columns []string, r
 		rows[cells[0]] = strings.Join(cells[1:], " ")
 	}
 	return columns, rows
+}
+
+func printsSubnetColumns(t *testing.T, s server) {
+	subnet := request{"SpiderSubnet", "printed", `{subnet: 10.6.0.0/16, ipVersion: 4, ips: [10.6.168.101-10.6.168.110]}`}
+	if err := s.create(t, subnet, false); err != nil {
+		t.Fatal(err)
+	}
+	if err := s.patch(t, subnet, "status", `{"status":{"totalIPCount":10,"allocatedIPCount":0}}`); err != nil {
+		t.Fatal(err)
+	}
+	columns, rows := s.table(t, "SpiderSubnet", "")
+	if diff := cmp.Diff([]string{"NAME", "VERSION", "SUBNET", "ALLOCATED-IP-COUNT", "TOTAL-IP-COUNT"}, columns); diff != "" {
+		t.Error(diff)
+	}
+	if got, want := rows["printed"], "4 10.6.0.0/16 0 10"; got != want {
+		t.Errorf("the subnet prints as %q, want %q", got, want)
+	}
 }
 
 func printsColumns(t *testing.T, s server) {
@@ -380,7 +408,7 @@ func TestEveryFieldIsExplained(t *testing.T) {
 		t.Fatal(err)
 	}
 	slices.Sort(seen)
-	if diff := cmp.Diff([]string{"IPBlock", "SpiderCoordinator", "SpiderEndpoint", "SpiderIPPool", "SpiderMultusConfig", "SpiderReservedIP"}, seen); diff != "" {
+	if diff := cmp.Diff([]string{"IPBlock", "SpiderCoordinator", "SpiderEndpoint", "SpiderIPPool", "SpiderMultusConfig", "SpiderReservedIP", "SpiderSubnet"}, seen); diff != "" {
 		t.Error(diff)
 	}
 }

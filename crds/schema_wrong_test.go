@@ -1,12 +1,18 @@
 package crds_test
 
+import (
+	"slices"
+	"strings"
+)
+
 // wrong is an object that the API server refuses, and a part of the message
 // that the user gets.
 type wrong struct{ name, spec, want string }
 
 func wrongObjects() map[string][]wrong {
 	return map[string][]wrong{
-		"SpiderIPPool":       append(wrongAddresses(), wrongPools()...),
+		"SpiderIPPool":       slices.Concat(wrongAddresses(), wrongRouting(), wrongPools()),
+		"SpiderSubnet":       slices.Concat(wrongAddresses(), wrongRouting(), wrongSubnets()),
 		"SpiderReservedIP":   wrongReservations(),
 		"SpiderCoordinator":  wrongCoordinators(),
 		"SpiderMultusConfig": wrongNetworks(),
@@ -32,7 +38,8 @@ func wrongAddresses() []wrong {
 	}
 }
 
-func wrongPools() []wrong {
+// wrongRouting has the mistakes that pools and subnets share, apart from those in addresses.
+func wrongRouting() []wrong {
 	return []wrong{
 		{"a", `{}`, `spec.subnet: Required`},
 		{"a", `{subnet: foo}`, `spec.subnet: Invalid value: "foo": want a network like 10.6.0.0/16`},
@@ -44,10 +51,23 @@ func wrongPools() []wrong {
 		{"a", `{subnet: 10.6.0.0/16, routes: [{dst: 10.7.0.0/16, gw: 10.7.0.1}]}`, `the gw of each route must be an address in subnet`},
 		{"a", `{subnet: 10.6.0.0/16, routes: [{dst: "fd00::/64", gw: 10.6.0.1}]}`, `the dst of each route must be a network of the IP version of subnet`},
 		{"a", `{subnet: 10.6.0.0/16, routes: [{dst: 10.8.0.0/16, gw: 10.6.0.1}, {dst: 10.8.0.0/16, gw: 10.6.0.2}]}`, `two routes have the same dst`},
+		{"a", `{subnet: 10.6.0.0/16, namespaceAffinity: {matchExpressions: [{key: a, operator: In}]}}`, `must be In or NotIn with values`},
+	}
+}
+
+func wrongSubnets() []wrong {
+	return []wrong{
+		{strings.Repeat("a", 64), `{subnet: 10.6.0.0/16}`, `the name has more than 63 characters: choose a shorter one`},
+		{"a", `{subnet: 10.6.0.0/16, maxIPsPerApplication: -1}`, `spec.maxIPsPerApplication: Invalid value: -1`},
+		{"a", `{subnet: 10.6.0.0/16, maxIPsPerNamespace: -1}`, `spec.maxIPsPerNamespace: Invalid value: -1`},
+	}
+}
+
+func wrongPools() []wrong {
+	return []wrong{
 		{"a", `{subnet: 10.6.0.0/16, podAffinity: {}}`, `spec.podAffinity: Invalid value: podAffinity selects nothing`},
 		{"a", `{subnet: 10.6.0.0/16, podAffinity: {matchLabels: {}}}`, `podAffinity selects nothing`},
 		{"a", `{subnet: 10.6.0.0/16, nodeAffinity: {matchExpressions: [{key: a, operator: Near}]}}`, `spec.nodeAffinity.matchExpressions: Invalid value: the operator`},
-		{"a", `{subnet: 10.6.0.0/16, namespaceAffinity: {matchExpressions: [{key: a, operator: In}]}}`, `must be In or NotIn with values`},
 		{"a", `{subnet: 10.6.0.0/16, multusName: [a/b/c]}`, `spec.multusName[0]: Invalid value: "a/b/c": want the name of a network`},
 	}
 }

@@ -3,12 +3,15 @@ package main
 import (
 	"bytes"
 	"context"
+	"fmt"
 	"io/fs"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	apitypes "k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/rest"
@@ -78,6 +81,17 @@ func (d *definitions) apply(t *testing.T, name string, text []byte) {
 	}
 }
 
+// remove deletes a definition, and waits until it is gone.
+func (d *definitions) remove(t *testing.T, name string) {
+	t.Helper()
+	apitest.Eventually(t, func() string {
+		if err := d.Delete().AbsPath(path(name)).Do(t.Context()).Error(); !apierrors.IsNotFound(err) {
+			return fmt.Sprintf("%s is still there: %v", name, err)
+		}
+		return ""
+	})
+}
+
 func TestCustomResourceDefinitionsOfEachReleaseAreUpdatedWithTheirObjects(t *testing.T) {
 	for _, release := range compat.All() {
 		t.Run(release, func(t *testing.T) { updatesDefinitions(t, release) })
@@ -91,13 +105,19 @@ func updatesDefinitions(t *testing.T, release string) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	ofRelease, err := exec.CommandContext(t.Context(), "git", "ls-tree", "--full-tree", "--name-only", release+":crds/yaml").Output()
+	if err != nil {
+		t.Fatalf("list the definitions of release %s: %v. A shallow checkout needs git fetch --unshallow", release, err)
+	}
 	changed := map[string]string{} // the versions of the definitions that differ from today's
 	for _, file := range files {
-		text, err := exec.CommandContext(t.Context(), "git", "show", release+":crds/"+file).Output()
-		if err != nil {
-			t.Fatalf("read %s of release %s: %v. A shallow checkout needs git fetch --unshallow", file, release, err)
-		}
 		group, plural, _ := strings.Cut(strings.TrimSuffix(filepath.Base(file), ".yaml"), "_")
+		if !slices.Contains(strings.Fields(string(ofRelease)), filepath.Base(file)) {
+			d.remove(t, plural+"."+group)
+			changed[plural+"."+group] = ""
+			continue
+		}
+		text := apitest.Must[[]byte](t)(exec.CommandContext(t.Context(), "git", "show", release+":crds/"+file).Output())
 		d.apply(t, plural+"."+group, text)
 		if own, err := fs.ReadFile(crds.YAML(), file); err != nil || !bytes.Equal(own, text) {
 			changed[plural+"."+group] = resourceVersion(d.get(t, plural+"."+group))
