@@ -96,15 +96,6 @@ func (r *reader) starts(pod, flags, want string) string {
 // toSpiderpoolAndBack uses a chart that has the name and the kinds of Spiderpool's, and no programs.
 func (r *reader) toSpiderpoolAndBack() {
 	r.write("spiderpool/Chart.yaml", "{apiVersion: v2, name: spiderpool, version: 1.0.0}")
-	r.write("spiderpool/templates/subnets.yaml", `
-apiVersion: apiextensions.k8s.io/v1
-kind: CustomResourceDefinition
-metadata: {name: spidersubnets.spiderpool.spidernet.io, annotations: {helm.sh/resource-policy: keep}}
-spec:
-  group: spiderpool.spidernet.io
-  scope: Cluster
-  names: {plural: spidersubnets, kind: SpiderSubnet}
-  versions: [{name: v2beta1, served: true, storage: true, schema: {openAPIV3Schema: {type: object}}}]`)
 	r.write("spiderpool-values.yaml", "ipam: {enableIPv6: false}")
 	r.run("mkdir spiderpool/crds; cp crds/yaml/spiderpool* spiderpool/crds")
 	build, dryRun, _ := strings.Cut(r.next(another, "From Spiderpool", ""), "\n")
@@ -113,7 +104,6 @@ spec:
 	r.types(another, "And back")
 	r.onNodes(r.next(another, "And back", ""))
 	r.run(dryRun + " || (($? == 1))") // steps are needed
-	r.types(another, "From Spiderpool")
 	r.types(another, "From Spiderpool")
 }
 

@@ -36,15 +36,16 @@ func ReviewReturnToSpiderpool(c *ClusterSnapshot) []Finding {
 	for _, r := range c.Spiderpool {
 		found = append(found, Finding{FindingWorksDifferently, "release " + r.Namespace + "/" + r.Name, "", "Spiderpool is installed and keeps its records itself: holdfast takeover --back changes nothing any more"})
 	}
-	return slices.Concat(found, reviewRoutesWithoutGateway(c), reviewPoolAllocations(c), reviewEndpointFinalizers(c), reviewHoldfastLeftovers(c))
+	return slices.Concat(found, reviewRoutesWithoutGateway(c), reviewPoolAllocations(c), reviewEndpointFinalizers(c),
+		planSubnetHandover(c).findings(), reviewSubnetsForSpiderpool(c), reviewHoldfastLeftovers(c))
 }
 
 // reviewRoutesWithoutGateway reports the pools with a route that has no gw, which Spiderpool's CRD requires.
 func reviewRoutesWithoutGateway(c *ClusterSnapshot) []Finding {
 	var found []Finding
 	for i := range c.Pools {
-		if p := &c.Pools[i]; slices.ContainsFunc(p.Spec.Routes, func(r v2beta1.Route) bool { return r.Gw == "" }) {
-			found = append(found, Finding{FindingUnsupported, "SpiderIPPool " + p.Name, "spec.routes", "Spiderpool needs a gw in each route: add it, or remove the route"})
+		if p := &c.Pools[i]; hasRouteWithoutGateway(p.Spec.Routes) {
+			found = append(found, Finding{FindingUnsupported, "SpiderIPPool " + p.Name, "spec.routes", adviceForRouteWithoutGateway})
 		}
 	}
 	return found
@@ -158,14 +159,17 @@ func isStatusUpToDate(p *v2beta1.SpiderIPPool, allocatedIPs *string) bool {
 }
 
 // PrepareReturnToSpiderpool writes what Spiderpool needs to take over again: the complete status.allocatedIPs
-// of each pool, and Spiderpool's finalizer on SpiderEndpoints. It is idempotent, and does nothing while
-// Spiderpool or Holdfast is installed.
+// of each pool, Spiderpool's finalizer on SpiderEndpoints, and the records that tie pools to their SpiderSubnets.
+// It is idempotent, and does nothing while Spiderpool or Holdfast is installed.
 func PrepareReturnToSpiderpool(ctx context.Context, config *rest.Config, c *ClusterSnapshot) error {
 	if len(c.Spiderpool)+len(c.Holdfast) > 0 {
 		return nil
 	}
 	client, err := cluster.New(config, nil)
 	if err != nil {
+		return err
+	}
+	if err := planSubnetHandover(c).write(ctx, client.Kinds(), c); err != nil {
 		return err
 	}
 	records := allocationsByPool(c)

@@ -3,6 +3,8 @@ package takeover_test
 import (
 	"strings"
 	"testing"
+
+	"github.com/holdfast-ipam/holdfast/internal/compat"
 )
 
 // TestChartLeavesWhatSpiderpoolMade installs the chart over a SpiderCoordinator and a default
@@ -34,4 +36,26 @@ func TestChartLeavesWhatSpiderpoolMade(t *testing.T) {
 	}
 	s.run(t, "helm uninstall holdfast --namespace kube-system")
 	stay("the end of the release")
+}
+
+// TestSubnetsAndAutomaticPoolsOutlastTheRelease upgrades from the latest release with its values, rolls back and
+// uninstalls. The values name two subnets: one for a network that already has pools, and one for a new network.
+func TestSubnetsAndAutomaticPoolsOutlastTheRelease(t *testing.T) {
+	s := withApplications(t)
+	releases, earlier := compat.All(), t.TempDir()
+	const flags = " --namespace kube-system --disable-openapi-validation --no-hooks"
+	adopted := func() string { return s.object(t, "spidersubnets", "v4") + s.object(t, "spiderippools", shop4) }
+	was := adopted()
+	s.run(t, "git archive "+releases[len(releases)-1]+" charts/holdfast | tar -x -C "+earlier+"; helm install holdfast "+earlier+"/charts/holdfast"+flags+` \
+		--set spiderpoolAgent.webhookPort=0,coordinator.enabled=false,ipam.enableIPv6=true,clusterDefaultPool.ipv4SubnetName=second,clusterDefaultPool.ipv6SubnetName=own \
+		--set clusterDefaultPool.installIPv4IPPool=true,clusterDefaultPool.ipv4Subnet=10.6.0.0/16 --set 'clusterDefaultPool.ipv4IPRanges={10.6.1.20}'`)
+	upgrade := "helm upgrade holdfast charts/holdfast --reuse-values --set clusterDefaultPool.installIPv6IPPool=true,clusterDefaultPool.ipv6Subnet=fd00:9::/64" + flags
+	notes := s.run(t, upgrade+" --set 'clusterDefaultPool.ipv6IPRanges={fd00:9::1}'")
+	if !strings.Contains(notes, "neither creates nor changes SpiderSubnet second") || strings.Contains(notes, "SpiderSubnet own") {
+		t.Errorf("the notes do not name the subnet that was left out, and only that:\n%s", notes)
+	}
+	s.run(t, upgrade+" --set 'clusterDefaultPool.ipv6IPRanges={fd00:9::2}'")
+	s.run(t, "helm rollback holdfast 1 --namespace kube-system --no-hooks; helm uninstall holdfast --namespace kube-system")
+	equal(t, was, adopted())
+	equal(t, "own fd00:9::2 v4 10.6.1.1-10.6.1.20 v6 fd00:6::1-fd00:6::14 ", s.run(t, "kubectl get spidersubnets -o 'jsonpath={range .items[*]}{.metadata.name} {.spec.ips[*]} {end}'"))
 }

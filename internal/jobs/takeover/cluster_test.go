@@ -55,8 +55,8 @@ var resources = []struct{ kind, group, version, resource string }{
 	{"Deployment", "apps", "v1", "deployments"},
 }
 
-// afterSpiderpool returns the API server with nothing but what Spiderpool has left.
-func afterSpiderpool(t *testing.T) *spiderpool {
+// emptySpiderpool returns the API server without objects.
+func emptySpiderpool(t *testing.T) *spiderpool {
 	t.Helper()
 	apitest.Program(t, "kubectl")
 	s := &spiderpool{config: cluster.NewRESTConfig(shared.Config(t), "holdfast-test"), kubeconfig: filepath.Join(t.TempDir(), "kubeconfig")}
@@ -65,8 +65,14 @@ func afterSpiderpool(t *testing.T) *spiderpool {
 	if err := apitest.WriteKubeconfig(s.config, s.kubeconfig, "", rest.ImpersonationConfig{}); err != nil {
 		t.Fatal(err)
 	}
-	apitest.InstallKind(t, s.config, []byte(subnets))
 	s.clear(t)
+	return s
+}
+
+// afterSpiderpool returns the API server with nothing but what Spiderpool has left.
+func afterSpiderpool(t *testing.T) *spiderpool {
+	t.Helper()
+	s := emptySpiderpool(t)
 	s.definitions(t)
 	text := string(apitest.Must[[]byte](t)(os.ReadFile("testdata/spiderpool.yaml")))
 	for _, r := range resources {
@@ -74,22 +80,6 @@ func afterSpiderpool(t *testing.T) *spiderpool {
 	}
 	return s
 }
-
-// subnets is the kind that Holdfast does not have.
-const subnets = `
-apiVersion: apiextensions.k8s.io/v1
-kind: CustomResourceDefinition
-metadata: {name: spidersubnets.spiderpool.spidernet.io}
-spec:
-  group: spiderpool.spidernet.io
-  scope: Cluster
-  names: {plural: spidersubnets, singular: spidersubnet, kind: SpiderSubnet}
-  versions:
-    - name: v2beta1
-      served: true
-      storage: true
-      schema: {openAPIV3Schema: {type: object, x-kubernetes-preserve-unknown-fields: true}}
-`
 
 // clear deletes the objects of other tests.
 func (s *spiderpool) clear(t *testing.T) {
@@ -138,7 +128,7 @@ func (s *spiderpool) load(t *testing.T, text, kind string, gvr schema.GroupVersi
 		o.SetUID("")
 		client := s.dynamic.Resource(gvr).Namespace(o.GetNamespace())
 		stored := apitest.Must[*unstructured.Unstructured](t)(client.Create(t.Context(), &o, metav1.CreateOptions{}))
-		if status, ok := o.Object["status"]; ok && kind != "SpiderEndpoint" && kind != "SpiderSubnet" {
+		if status, ok := o.Object["status"]; ok && kind != "SpiderEndpoint" {
 			stored.Object["status"] = status
 			apitest.Must[*unstructured.Unstructured](t)(client.UpdateStatus(t.Context(), stored, metav1.UpdateOptions{}))
 		}

@@ -3,20 +3,22 @@ package takeover
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"k8s.io/client-go/dynamic"
 	"k8s.io/client-go/rest"
 
+	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/controller/admission"
 	"github.com/holdfast-ipam/holdfast/internal/kube"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/kube/ownership"
 )
 
-// PrepareSwitchToHoldfast makes the changes that Holdfast needs before it is installed: it replaces Spiderpool's
-// CustomResourceDefinitions with Holdfast's, and removes the owner references from pools to SpiderSubnets. It
-// is idempotent. It does nothing while Spiderpool is installed, because Spiderpool's webhook would undo the
-// changes.
+// PrepareSwitchToHoldfast makes the changes that Holdfast needs before it is installed: it removes the owner
+// references from pools to SpiderSubnets and Spiderpool's finalizer from these, and replaces Spiderpool's
+// CustomResourceDefinitions with Holdfast's. It deletes nothing, and is idempotent. It does nothing while
+// Spiderpool is installed, because Spiderpool's webhook would undo the changes.
 func PrepareSwitchToHoldfast(ctx context.Context, config *rest.Config, c *ClusterSnapshot) error {
 	if len(c.Spiderpool) > 0 {
 		return nil
@@ -29,11 +31,6 @@ func PrepareSwitchToHoldfast(ctx context.Context, config *rest.Config, c *Cluste
 	if err != nil {
 		return err
 	}
-	for name, text := range outdatedCRDs(c) {
-		if err := ownership.ApplyCRD(ctx, api.Kube().REST(), name, text); err != nil {
-			return fmt.Errorf("replace CustomResourceDefinition %s: %w", name, err)
-		}
-	}
 	for i := range c.Pools {
 		p := &c.Pools[i]
 		others := admission.OwnersExceptSpiderSubnets(p)
@@ -42,6 +39,22 @@ func PrepareSwitchToHoldfast(ctx context.Context, config *rest.Config, c *Cluste
 		}
 		if _, err := kube.PatchField(ctx, client.Resource(spiderpoolResource("spiderippools")), p, "metadata.ownerReferences", others); err != nil {
 			return fmt.Errorf("remove the SpiderSubnet from the owners of pool %s: %w", p.Name, err)
+		}
+	}
+	for i := range c.Subnets {
+		s := &c.Subnets[i]
+		if !hasObsoleteFinalizer(s) {
+			continue
+		}
+		others := slices.DeleteFunc(slices.Clone(s.Finalizers), func(name string) bool { return name == v2beta1.Finalizer })
+		if _, err := kube.PatchField(ctx, api.Kinds().Subnets(), s, "metadata.finalizers", others); err != nil {
+			return fmt.Errorf("remove Spiderpool's finalizer from SpiderSubnet %s: %w", s.Name, err)
+		}
+	}
+	// The CRDs come last, because Holdfast's schemas may refuse any change of an object that Spiderpool stored.
+	for name, text := range outdatedCRDs(c) {
+		if err := ownership.ApplyCRD(ctx, api.Kube().REST(), name, text); err != nil {
+			return fmt.Errorf("replace CustomResourceDefinition %s: %w", name, err)
 		}
 	}
 	return nil

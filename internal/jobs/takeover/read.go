@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	appsv1 "k8s.io/api/apps/v1"
 	batchv1 "k8s.io/api/batch/v1"
@@ -24,6 +25,7 @@ import (
 	"k8s.io/client-go/rest"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/application"
 	"github.com/holdfast-ipam/holdfast/internal/kube"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 )
@@ -36,8 +38,17 @@ type ClusterSnapshot struct {
 	Networks  []v2beta1.SpiderMultusConfig
 	Endpoints []v2beta1.SpiderEndpoint
 	Pods      []corev1.Pod
-	// Subnets are the names of the SpiderSubnets.
-	Subnets []string
+	Subnets   []v2beta1.SpiderSubnet
+	Reserved  []*v2beta1.SpiderReservedIP
+	// Workloads are the objects that name a subnet for their pods, or have an automatic pool.
+	Workloads []*unstructured.Unstructured
+	// OperatorKinds are the kinds that have automatic pools and are not built in. The path of their pods'
+	// annotations is empty if no object shows it.
+	OperatorKinds []application.Kind
+	// Settings are those with which Holdfast will run. [ReadCluster] sets the chart's defaults.
+	Settings SubnetSettings
+	// ReadAt is when the cluster was read.
+	ReadAt time.Time
 	// Blocks is the number of IPBlocks.
 	Blocks int
 	// Templates hold the annotations that apply to pods. They come from the pod templates of workloads, from
@@ -97,6 +108,8 @@ func crdResource() schema.GroupVersionResource {
 type clusterReader struct {
 	client  dynamic.Interface
 	cluster *ClusterSnapshot
+	// resourceOfKind has the resource name of each kind that a CRD defines.
+	resourceOfKind map[schema.GroupKind]string
 }
 
 // ReadCluster reads the cluster that config connects to. It returns an error only if the API server does not
@@ -118,9 +131,17 @@ func ReadCluster(ctx context.Context, config *rest.Config) (*ClusterSnapshot, er
 	if err != nil {
 		return nil, err
 	}
-	r := clusterReader{client: client, cluster: &ClusterSnapshot{Version: version.GitVersion, Definitions: map[string]map[string]any{}}}
+	settings, err := ReadSubnetSettings(nil)
+	if err != nil {
+		return nil, err
+	}
+	r := clusterReader{
+		client: client, resourceOfKind: map[schema.GroupKind]string{},
+		cluster: &ClusterSnapshot{Version: version.GitVersion, Definitions: map[string]map[string]any{}, Settings: settings, ReadAt: time.Now()},
+	}
 	r.readCustomResources(ctx)
 	r.readWorkloads(ctx)
+	r.readApplications(ctx)
 	for i := range r.cluster.Spiderpool {
 		r.readUninstallEffect(ctx, &r.cluster.Spiderpool[i])
 	}
@@ -155,13 +176,17 @@ func (r *clusterReader) readCustomResources(ctx context.Context) {
 	forEachObject(ctx, r, spiderpoolResource("spiderendpoints"), func(e *v2beta1.SpiderEndpoint) {
 		c.Endpoints = append(c.Endpoints, *e)
 	})
-	forEachObject(ctx, r, spiderpoolResource("spidersubnets"), func(s *metav1.PartialObjectMetadata) {
-		c.Subnets = append(c.Subnets, s.Name)
+	forEachObject(ctx, r, spiderpoolResource("spidersubnets"), func(s *v2beta1.SpiderSubnet) {
+		c.Subnets = append(c.Subnets, *s)
+	})
+	forEachObject(ctx, r, spiderpoolResource("spiderreservedips"), func(reserved *v2beta1.SpiderReservedIP) {
+		c.Reserved = append(c.Reserved, reserved)
 	})
 	forEachObject(ctx, r, newGVR("holdfast.dev", "v1alpha1", "ipblocks"), func(*metav1.PartialObjectMetadata) {
 		c.Blocks++
 	})
 	forEachObject(ctx, r, crdResource(), func(d *crd) {
+		r.recordResource(d)
 		if group, _ := d.Spec["group"].(string); group == v2beta1.GroupVersion().Group || group == "holdfast.dev" {
 			c.Definitions[d.Name] = d.Spec
 		}

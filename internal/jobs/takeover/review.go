@@ -5,7 +5,6 @@ import (
 	"io/fs"
 	"maps"
 	"slices"
-	"strings"
 
 	"k8s.io/apimachinery/pkg/api/meta"
 	// This package decodes numbers into the same Go types as the dynamic client does.
@@ -17,32 +16,16 @@ import (
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/controller/admission"
 	"github.com/holdfast-ipam/holdfast/internal/controller/multus"
-	"github.com/holdfast-ipam/holdfast/internal/holder"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 )
 
 // minKubernetesVersion is the oldest version of the API server that Holdfast supports.
 const minKubernetesVersion = "1.31.0"
 
-// Spiderpool puts these labels on pools that it creates from a SpiderSubnet. Holdfast does not act on them.
-const (
-	ownerApplicationLabel = "ipam.spidernet.io/owner-application-name"
-	autoPoolLabelPrefix   = "ipam.spidernet.io/app-"
-)
-
-// adviceByUnsupportedAnnotation maps each unsupported annotation of pods, networks and namespaces to advice
-// for the user.
-func adviceByUnsupportedAnnotation() map[string]string {
-	const fromSubnet = "pools are not made from subnets: create a SpiderIPPool and name it in the annotation ipam.spidernet.io/ippool. Until then, new pods do not start"
-	return map[string]string{
-		"ipam.spidernet.io/subnet":  fromSubnet,
-		"ipam.spidernet.io/subnets": fromSubnet,
-	}
-}
-
 // ReviewSwitchToHoldfast returns the consequences of replacing Spiderpool by Holdfast.
 func ReviewSwitchToHoldfast(c *ClusterSnapshot) []Finding {
-	return slices.Concat(reviewKubernetesAndHelmReleases(c), reviewCRDs(c), reviewPools(c), reviewNetworks(c), reviewWorkloadAnnotations(c), reviewEndpoints(c))
+	return slices.Concat(reviewKubernetesAndHelmReleases(c), reviewCRDs(c), reviewPools(c), reviewSubnets(c), reviewAutomaticPools(c),
+		reviewNetworks(c), reviewWorkloadAnnotations(c), reviewEndpoints(c))
 }
 
 // reviewKubernetesAndHelmReleases returns the steps that must precede Holdfast's installation, such as
@@ -60,10 +43,10 @@ func reviewKubernetesAndHelmReleases(c *ClusterSnapshot) []Finding {
 		switch r.Uninstall {
 		case UninstallDeletesPools:
 			found = append(found, Finding{FindingNeedsAction, object, "spiderpoolController.cleanup.enable",
-				fmt.Sprintf("helm uninstall would delete all pools and SpiderEndpoints: "+remedy, r.Name, r.Namespace)})
+				fmt.Sprintf("helm uninstall would delete all pools, subnets and SpiderEndpoints: "+remedy, r.Name, r.Namespace)})
 		case UninstallEffectUnknown:
 			found = append(found, Finding{FindingNeedsAction, object, "spiderpoolController.cleanup.enable",
-				fmt.Sprintf("its removal may delete all pools and SpiderEndpoints, and no record of Helm's tells: "+remedy+". If another program than Helm installed it, set the value there", r.Name, r.Namespace)})
+				fmt.Sprintf("its removal may delete all pools, subnets and SpiderEndpoints, and no record of Helm's tells: "+remedy+". If another program than Helm installed it, set the value there", r.Name, r.Namespace)})
 		}
 		found = append(found, Finding{FindingNeedsAction, object, "", fmt.Sprintf(
 			"two IPAMs must not assign addresses of one pool: run helm uninstall %s -n %s before you install Holdfast. Running pods notice nothing, and new ones wait", r.Name, r.Namespace)})
@@ -139,7 +122,7 @@ func containsJSON(stored, wanted any) bool {
 	return stored == wanted
 }
 
-// reviewPools returns the findings about pools and about the SpiderSubnets that own them.
+// reviewPools returns the findings about pools.
 func reviewPools(c *ClusterSnapshot) []Finding {
 	var found []Finding
 	for i := range c.Pools {
@@ -147,10 +130,6 @@ func reviewPools(c *ClusterSnapshot) []Finding {
 		object := "SpiderIPPool " + p.Name
 		if len(admission.OwnersExceptSpiderSubnets(p)) != len(p.OwnerReferences) {
 			found = append(found, Finding{FindingNeedsAction, object, "metadata.ownerReferences", "a SpiderSubnet owns the pool, and Kubernetes deletes both together. holdfast takeover removes the reference"})
-		}
-		automaticAffinity := p.Spec.PodAffinity != nil && hasAutoCreatedPoolLabel(p.Spec.PodAffinity.MatchLabels)
-		if hasAutoCreatedPoolLabel(p.Labels) || automaticAffinity {
-			found = append(found, Finding{FindingUnsupported, object, "spec.podAffinity", "Spiderpool made the pool for one application. Running pods keep its addresses, and new ones get none: create a pool, and name it in the annotation ipam.spidernet.io/ippool of the application"})
 		}
 		if _, err := p.Spec.Addresses(); err != nil {
 			found = append(found, Finding{FindingUnsupported, object, "spec", err.Error()})
@@ -163,20 +142,7 @@ func reviewPools(c *ClusterSnapshot) []Finding {
 	if len(c.Pools) > 0 {
 		found = append(found, Finding{FindingWorksAsBefore, "SpiderIPPools", "", fmt.Sprintf("all %d, with their addresses in use", len(c.Pools))})
 	}
-	if len(c.Subnets) > 0 {
-		found = append(found, Finding{FindingWorksDifferently, "SpiderSubnets", "", fmt.Sprintf("%s: nothing acts on them. Keep them for a way back", holder.JoinFirstNames(c.Subnets, 5))})
-	}
 	return found
-}
-
-// hasAutoCreatedPoolLabel reports whether the labels mark a pool that Spiderpool created from a SpiderSubnet.
-func hasAutoCreatedPoolLabel(labels map[string]string) bool {
-	for key := range labels {
-		if key == ownerApplicationLabel || strings.HasPrefix(key, autoPoolLabelPrefix) {
-			return true
-		}
-	}
-	return false
 }
 
 // reviewNetworks returns the findings about SpiderMultusConfigs.
@@ -191,7 +157,7 @@ func reviewNetworks(c *ClusterSnapshot) []Finding {
 		if n.Spec.Vlan != nil && n.Spec.Vlan.VlanMode == "auto" {
 			found = append(found, Finding{FindingUnsupported, object, "spec.vlan.vlanMode", "nothing supplies the VLAN: set vlanMode to manual, and vlanID"})
 		}
-		found = append(found, reviewAnnotations(object, n.Annotations, FindingWorksDifferently)...)
+		found = append(found, reviewAnnotations(object, n.Annotations)...)
 	}
 	if len(c.Networks) > 0 {
 		found = append(found, Finding{FindingWorksAsBefore, "SpiderMultusConfigs", "", fmt.Sprintf("all %d, with their NetworkAttachmentDefinitions", len(c.Networks))})
@@ -202,19 +168,15 @@ func reviewNetworks(c *ClusterSnapshot) []Finding {
 func reviewWorkloadAnnotations(c *ClusterSnapshot) []Finding {
 	var found []Finding
 	for _, t := range c.Templates {
-		found = append(found, reviewAnnotations(t.Object, t.Annotations, FindingUnsupported)...)
+		found = append(found, reviewAnnotations(t.Object, t.Annotations)...)
 	}
 	return found
 }
 
-func reviewAnnotations(object string, annotations map[string]string, result FindingCategory) []Finding {
+func reviewAnnotations(object string, annotations map[string]string) []Finding {
 	var found []Finding
-	advice := adviceByUnsupportedAnnotation()
 	for _, key := range slices.Sorted(maps.Keys(annotations)) {
 		at := "metadata.annotations[" + key + "]"
-		if text, ok := advice[key]; ok {
-			found = append(found, Finding{result, object, at, text})
-		}
 		if slices.Contains(admission.NetworkGroupAnnotationKeys(), key) {
 			found = append(found, Finding{FindingWorksDifferently, object, at, "pods get networks and resources by it only with the chart's value spiderpoolController.podResourceInject.enabled=true"})
 		}

@@ -20,7 +20,7 @@ func TestUnsupportedFeaturesAreFoundWhereTheyAreUsed(t *testing.T) {
 	wrong := v2beta1.SpiderMultusConfig{ObjectMeta: metav1.ObjectMeta{Namespace: "n", Name: "wrong"}}
 	wrong.Spec.CNIType = v2beta1.CNITypeMacvlan
 	c := takeover.ClusterSnapshot{
-		Version: "v1.30.9+k3s1", Blocks: 1,
+		Version: "v1.30.9+k3s1", Blocks: 1, Settings: settingsOf(t, ""),
 		Pools: []v2beta1.SpiderIPPool{
 			pool("auto4-web", map[string]string{"ipam.spidernet.io/owner-application-name": "web"}, "10.6.0.1"),
 			pool("left", nil, "10.6.0.2-10.6.0.5"), pool("right", nil, "10.6.0.5"), pool("nonsense", nil, "x"),
@@ -39,8 +39,6 @@ func TestUnsupportedFeaturesAreFoundWhereTheyAreUsed(t *testing.T) {
 		"differs: SpiderIPPool right spec.ips",
 		"needed: API server -",
 		"needed: IPBlocks -",
-		"unsupported: Deployment n/web metadata.annotations[ipam.spidernet.io/subnet]",
-		"unsupported: SpiderIPPool auto4-web spec.podAffinity",
 		"unsupported: SpiderIPPool nonsense spec",
 		"unsupported: SpiderMultusConfig n/vlan spec.vlan.vlanMode",
 		"unsupported: SpiderMultusConfig n/wrong spec",

@@ -34,10 +34,15 @@ func Run(ctx context.Context, o Options, out io.Writer) (exitCode int, err error
 	}
 	api := cluster.NewRESTConfig(o.API, "holdfast-takeover")
 	api.WarningHandler = rest.NoWarnings{} // Every SpiderEndpoint would repeat the same warning.
+	settings, err := ReadSubnetSettings(o.Values)
+	if err != nil {
+		return ExitReviewIncomplete, err
+	}
 	found, err := ReadCluster(ctx, api)
 	if err != nil {
 		return ExitReviewIncomplete, err
 	}
+	found.Settings = settings
 	before := review(found)
 	if !o.DryRun && len(found.Unread) == 0 {
 		if err := change(ctx, api, found); err != nil {
@@ -46,6 +51,7 @@ func Run(ctx context.Context, o Options, out io.Writer) (exitCode int, err error
 		if found, err = ReadCluster(ctx, api); err != nil {
 			return ExitReviewIncomplete, err
 		}
+		found.Settings = settings
 	}
 	after := review(found)
 	report := Report{Findings: slices.Concat(ResolvedFindings(before, after), after), Unread: found.Unread}

@@ -55,12 +55,12 @@ func TestPreparedClusterIsReadyForHoldfast(t *testing.T) {
 	found := takeover.ReviewSwitchToHoldfast(s.read(t))
 	definition := "needed: CustomResourceDefinition %s.spiderpool.spidernet.io spec"
 	equal(t, []string{
-		"differs: SpiderSubnets -",
 		fmt.Sprintf(definition, "spidercoordinators"), fmt.Sprintf(definition, "spiderendpoints"), fmt.Sprintf(definition, "spiderippools"),
-		fmt.Sprintf(definition, "spidermultusconfigs"), fmt.Sprintf(definition, "spiderreservedips"),
+		fmt.Sprintf(definition, "spidermultusconfigs"), fmt.Sprintf(definition, "spiderreservedips"), fmt.Sprintf(definition, "spidersubnets"),
 		"needed: SpiderIPPool default-v4-ippool metadata.ownerReferences",
 		"needed: SpiderIPPool default-v6-ippool metadata.ownerReferences",
 		"needed: SpiderIPPool sts-pool metadata.ownerReferences",
+		"needed: SpiderSubnets metadata.finalizers",
 	}, short(found))
 	text := apitest.Must[[]byte](t)(json.Marshal(found))
 	if !strings.Contains(string(text), "13 running pods keep their addresses, and 5 pods of StatefulSets") {
@@ -70,7 +70,7 @@ func TestPreparedClusterIsReadyForHoldfast(t *testing.T) {
 		t.Fatal(err)
 	}
 	report := takeover.Report{Findings: takeover.ReviewSwitchToHoldfast(s.read(t))}
-	equal(t, []string{"differs: SpiderSubnets -"}, short(report.Findings))
+	equal(t, []string{}, short(report.Findings))
 	equal(t, takeover.ExitReady, report.ExitCode())
 
 	was := s.object(t, "spiderippools", "sts-pool")
@@ -173,6 +173,7 @@ func TestSpiderpoolGetsItsRecordsBack(t *testing.T) {
 		"differs: CustomResourceDefinitions -", "needed: SpiderEndpoints metadata.finalizers",
 		"needed: SpiderIPPool default-v4-ippool status.allocatedIPs", "needed: SpiderIPPool default-v6-ippool status.allocatedIPs",
 		"needed: SpiderIPPool second-pool status.allocatedIPs", "needed: SpiderIPPool sts-pool status.allocatedIPs",
+		"needed: SpiderIPPools metadata", "needed: SpiderSubnets -",
 	}, short(takeover.ReviewReturnToSpiderpool(s.read(t))))
 
 	if err := takeover.PrepareReturnToSpiderpool(t.Context(), s.config, s.read(t)); err != nil {
