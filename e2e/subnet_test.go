@@ -219,14 +219,13 @@ func TestOnlyNewAndGrownApplicationsWaitForTheController(t *testing.T) {
 	web, db := s.ready("web", 2), s.ready("db", 1)
 	pools := s.awaitSubnet(subnet, 2, 5)
 
-	replicas, err := s.cluster.Controllers(s.ctx)
-	s.must(err)
-	scaleController := func(n int) {
-		_, err := s.cluster.Kubectl(s.ctx, "", "--namespace", cluster.Namespace, "scale", "deployment/holdfast-controller", "--replicas", fmt.Sprint(n))
+	selectNodes := func(value string) {
+		_, err := s.cluster.Kubectl(s.ctx, "", "--namespace", cluster.Namespace, "patch", "daemonset/holdfast-controller", "--type", "merge",
+			"-p", `{"spec": {"template": {"spec": {"nodeSelector": {"e2e-no-such-label": `+value+`}}}}}`)
 		s.must(err)
 	}
-	defer scaleController(len(replicas))
-	scaleController(0)
+	defer selectNodes("null")
+	selectNodes(`"yes"`)
 	s.await(patience, "no controller runs", func(ctx context.Context) error {
 		left, err := s.cluster.Controllers(ctx)
 		if err == nil && len(left) > 0 {
@@ -244,6 +243,6 @@ func TestOnlyNewAndGrownApplicationsWaitForTheController(t *testing.T) {
 	s.awaitWarning("waits for Holdfast's controller to give Deployment " + s.namespace + "/new an IPv4 pool")
 	s.awaitWarning("until Holdfast's controller enlarges the pool")
 
-	scaleController(len(replicas))
+	selectNodes("null")
 	s.inOwnPools(slices.Concat(s.ready("new", 1), s.ready("web", 4)), s.awaitSubnet(subnet, 3, 9)...)
 }

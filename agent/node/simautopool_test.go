@@ -237,9 +237,13 @@ func (h *sim) checkSubnetIsSettled() {
 		return
 	}
 	e := h.elected[len(h.elected)-1]
-	for range 3 {
+	for range 4 {
 		h.syncSubnet(e)
 		h.drain()
+		for range h.automaticPools() {
+			h.survey(e)
+			h.drain()
+		}
 	}
 	state := h.subnetState(e)
 	var seen, ofTenant subnetplan.Set

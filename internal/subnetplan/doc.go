@@ -7,7 +7,8 @@
 //
 //   - A pool gets only addresses that are in no other pool, and that are neither leased, pinned nor reserved.
 //   - A pool loses no address that is leased or pinned, and is not deleted while it has one. Agents lease no spare
-//     addresses of automatic pools, so every unused address can be dropped soon.
+//     addresses of automatic pools, so every unused address can be dropped soon. All addresses of a pool that was
+//     never surveyed count as pinned, because it may be a pool of another IPAM.
 //   - A pool is left as it is while its application or its namespace is unknown.
 //   - Older applications are served first, and no application loses an address to another.
 //

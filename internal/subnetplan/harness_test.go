@@ -110,6 +110,7 @@ func (s *site) settle() {
 			switch {
 			case c.Was == nil:
 				c.Is.CreationTimestamp = metav1.NewTime(s.Now)
+				c.Is.Status.Conditions = []metav1.Condition{{Type: v2beta1.ConditionSurveyed, Status: metav1.ConditionTrue}}
 				s.Pools = append(s.Pools, c.Is)
 			case c.Is == nil:
 				s.Pools = slices.Delete(s.Pools, i, i+1)

@@ -9,6 +9,7 @@ import (
 
 	"go4.org/netipx"
 	"k8s.io/apimachinery/pkg/api/equality"
+	"k8s.io/apimachinery/pkg/api/meta"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/application"
@@ -80,7 +81,7 @@ type pool struct {
 
 // planner makes one plan.
 type planner struct {
-	*State
+	State
 	Plan
 	// addrs holds the subnet's addresses, and free holds those that a pool can get. Both are empty if the subnet
 	// is missing or invalid, and invalid then says why.
@@ -98,7 +99,7 @@ type planner struct {
 
 // Make returns the plan for a subnet.
 func Make(s *State) Plan {
-	p := &planner{State: s, names: map[string]bool{}, ofApplication: map[application.ID]int64{}, ofNamespace: map[string]int64{}}
+	p := &planner{State: *s, names: map[string]bool{}, ofApplication: map[application.ID]int64{}, ofNamespace: map[string]int64{}}
 	p.readSubnet()
 	p.readPools()
 	byKey := map[application.PoolKey]*pool{}
@@ -160,7 +161,7 @@ func routersOf(spec *v2beta1.IPPoolSpec) (routers []netipx.IPRange) {
 
 // readPools finds the pools that matter to the subnet, and the addresses that are left for automatic pools.
 func (p *planner) readPools() {
-	var ranges, routers []netipx.IPRange
+	var ranges, routers, unsurveyed []netipx.IPRange
 	for _, stored := range p.Pools {
 		p.names[stored.Name] = true
 		isOurs := application.IsAutomatic(stored) && stored.Labels[application.LabelSubnet] == p.Name
@@ -179,6 +180,9 @@ func (p *planner) readPools() {
 		if !isOurs {
 			continue
 		}
+		if !meta.IsStatusConditionTrue(stored.Status.Conditions, v2beta1.ConditionSurveyed) {
+			unsurveyed = append(unsurveyed, pool.had...)
+		}
 		pool.key = application.KeyOfPool(stored)
 		p.count(pool.key.Application, pool.had.Count())
 		var known bool
@@ -187,6 +191,7 @@ func (p *planner) readPools() {
 		}
 	}
 	slices.SortFunc(p.pools, func(x, y *pool) int { return application.ComparePoolAge(x.stored, y.stored) })
+	p.Usage.Taken = Union(p.Usage.Taken, unsurveyed) // No block shows yet what pods have from another IPAM.
 	p.inPools, p.contested = Union(ranges), overlaps(ranges)
 	p.addrs = p.addrs.Without(Union(routers))
 	p.free = p.addrs.Without(Union(p.inPools, p.Usage.Taken, p.Usage.unusable, p.Usage.Foreign))

@@ -199,6 +199,19 @@ func TestRestoredPoolWaitsForItsApplication(t *testing.T) {
 	s.want("exported=3-4")
 }
 
+func TestPoolOfAnotherIPAMLosesNothingBeforeItsSurvey(t *testing.T) {
+	s := newSite(t, "10.6.0.1-10.6.0.20")
+	web, gone := s.deploy("web", 3), s.deploy("gone", 1)
+	s.settle()
+	surveyed := s.poolOf("web").Status
+	s.poolOf("web").Status, s.poolOf("gone").Status = v2beta1.IPPoolStatus{}, v2beta1.IPPoolStatus{}
+	web.Replicas = 1
+	s.delete(gone)
+	s.want("web=1-4 gone=5-6")
+	s.poolOf("web").Status, s.poolOf("gone").Status = surveyed, surveyed
+	s.want("web=1-2")
+}
+
 func TestPoolOfAnUnknownKindIsLeftAlone(t *testing.T) {
 	s := newSite(t, "10.6.0.1-10.6.0.20")
 	web := s.deploy("web", 1)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/meta"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/application"
@@ -71,12 +72,17 @@ func (r *reconciler) subnetDeleted(was *v2beta1.SpiderSubnet) {
 	r.subnetChanged(was.Name)
 }
 
-// poolUpdated ignores an update of a pool's status. It does not ignore a resync, which repeats lasting events.
+// poolUpdated ignores an update of a pool's status, except for the end of its first survey. It does not ignore a
+// resync, which repeats lasting events.
 func (r *reconciler) poolUpdated(was, is *v2beta1.SpiderIPPool) {
 	isWrite := was != nil && was.ResourceVersion != is.ResourceVersion
-	if !isWrite || was.UID != is.UID || was.Generation != is.Generation || !maps.Equal(was.Labels, is.Labels) {
+	if !isWrite || was.UID != is.UID || was.Generation != is.Generation || !maps.Equal(was.Labels, is.Labels) || isSurveyed(was) != isSurveyed(is) {
 		r.poolChanged(is)
 	}
+}
+
+func isSurveyed(pool *v2beta1.SpiderIPPool) bool {
+	return meta.IsStatusConditionTrue(pool.Status.Conditions, v2beta1.ConditionSurveyed)
 }
 
 func (r *reconciler) poolChanged(pool *v2beta1.SpiderIPPool) {
