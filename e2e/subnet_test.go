@@ -13,10 +13,12 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sync/errgroup"
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/watch"
 	"sigs.k8s.io/yaml"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
@@ -126,24 +128,27 @@ func TestThirtyApplicationsThatAreAppliedAtOnceFillASubnet(t *testing.T) {
 	const applications = 30
 	s := begin(t, "thirty")
 	subnet := s.subnet("lan", "10.138.0.0/24", "10.138.0.11-10.138.0.160")
-	var manifests strings.Builder
-	for i := range applications {
-		pods := template(fmt.Sprint("app-", i), "", from(subnet, "5"))
-		text, err := yaml.Marshal(&appsv1.Deployment{
-			TypeMeta: metav1.TypeMeta{APIVersion: "apps/v1", Kind: "Deployment"}, ObjectMeta: metav1.ObjectMeta{Name: pods.Labels["app"]},
-			Spec: appsv1.DeploymentSpec{Selector: &metav1.LabelSelector{MatchLabels: pods.Labels}, Template: pods},
-		})
-		s.must(err)
-		fmt.Fprintf(&manifests, "---\n%s", text)
-	}
 	watcher, err := s.cluster.CRDs.IPPools().Watch(s.ctx, metav1.ListOptions{LabelSelector: application.LabelSubnet + "=" + subnet, TimeoutSeconds: new(int64(patience.Seconds()))})
 	s.must(err)
 	defer watcher.Stop()
 	started := time.Now()
-	_, err = s.cluster.Kubectl(s.ctx, manifests.String(), "--namespace", s.namespace, "apply", "-f", "-")
-	s.must(err)
-	applied, usable := time.Since(started), map[string]bool{}
+	var creating errgroup.Group
+	for i := range applications {
+		pods := template(fmt.Sprint("app-", i), "", from(subnet, "5"))
+		creating.Go(func() error {
+			_, err := s.cluster.Kube.AppsV1().Deployments(s.namespace).Create(s.ctx, &appsv1.Deployment{
+				ObjectMeta: metav1.ObjectMeta{Name: pods.Labels["app"]},
+				Spec:       appsv1.DeploymentSpec{Selector: &metav1.LabelSelector{MatchLabels: pods.Labels}, Template: pods},
+			}, metav1.CreateOptions{})
+			return err
+		})
+	}
+	s.must(creating.Wait())
+	applied, created, usable := time.Since(started), time.Duration(0), map[string]bool{}
 	for event := range watcher.ResultChan() {
+		if event.Type == watch.Added {
+			created = time.Since(started)
+		}
 		if pool, ok := event.Object.(*v2beta1.SpiderIPPool); ok && meta.IsStatusConditionTrue(pool.Status.Conditions, v2beta1.ConditionSurveyed) {
 			usable[pool.Name] = true
 		}
@@ -151,7 +156,8 @@ func TestThirtyApplicationsThatAreAppliedAtOnceFillASubnet(t *testing.T) {
 			break
 		}
 	}
-	s.Logf("kubectl apply took %.2f s, and %d pools were usable %.2f s after its start", applied.Seconds(), len(usable), time.Since(started).Seconds())
+	s.Logf("after the first request, the Deployments exist in %.2f s, their pools in %.2f s, and %d pools are surveyed in %.2f s",
+		applied.Seconds(), created.Seconds(), len(usable), time.Since(started).Seconds())
 	pools := s.awaitSubnet(subnet, applications, 5*applications)
 	for i := range applications {
 		s.inOwnPools(s.ready(fmt.Sprint("app-", i), 1), pools...)
@@ -227,7 +233,7 @@ func TestOnlyNewAndGrownApplicationsWaitForTheController(t *testing.T) {
 	defer selectNodes("null")
 	selectNodes(`"yes"`)
 	s.await(patience, "no controller runs", func(ctx context.Context) error {
-		left, err := s.cluster.Controllers(ctx)
+		left, err := s.cluster.Pods(ctx, cluster.Namespace, "app.kubernetes.io/name=holdfast,app.kubernetes.io/component=controller")
 		if err == nil && len(left) > 0 {
 			err = fmt.Errorf("%s does", left[0].Name)
 		}

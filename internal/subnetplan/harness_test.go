@@ -29,7 +29,7 @@ type site struct {
 
 func newSite(t testing.TB, ips ...string) *site {
 	s := &site{TB: t, State: State{
-		Name: "lan", SpareAddresses: 1, Now: time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC),
+		Name: "lan", SpareAddresses: 1, AwaitsSurveys: true, Now: time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC),
 		Subnet:          &v2beta1.SpiderSubnet{ObjectMeta: metav1.ObjectMeta{Name: "lan"}, Spec: v2beta1.SubnetSpec{Subnet: "10.6.0.0/16", IPs: ips}},
 		NamespaceLabels: func(name string) (map[string]string, bool) { return map[string]string{"team": name}, true },
 	}}

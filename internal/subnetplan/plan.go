@@ -33,6 +33,9 @@ type State struct {
 	NamespaceLabels func(namespace string) (map[string]string, bool)
 	Usage           Usage
 
+	// AwaitsSurveys makes all addresses of a pool that was never surveyed count as pinned. Only a prediction may
+	// leave it unset.
+	AwaitsSurveys bool
 	// SpareAddresses is [application.Settings.SpareAddresses].
 	SpareAddresses int64
 	// NoIPv4 and NoIPv6 are set if the IP version is switched off in the cluster.
@@ -180,7 +183,7 @@ func (p *planner) readPools() {
 		if !isOurs {
 			continue
 		}
-		if !meta.IsStatusConditionTrue(stored.Status.Conditions, v2beta1.ConditionSurveyed) {
+		if p.AwaitsSurveys && !meta.IsStatusConditionTrue(stored.Status.Conditions, v2beta1.ConditionSurveyed) {
 			unsurveyed = append(unsurveyed, pool.had...)
 		}
 		pool.key = application.KeyOfPool(stored)

@@ -54,3 +54,15 @@ refuse the new object. Argument: as for holdfast.defaultSubnetName. */ -}}
 {{- if or $exists (not $isDivided) }}true{{ end -}}
 {{- end -}}
 {{- end }}
+
+{{- /*
+Keeps the webhook from seeing how the controller creates and deletes automatic pools. The controller
+has just read all that the webhook would read, and a new application waits for the answer.
+*/ -}}
+{{- define "holdfast.skipAutomaticPools" -}}
+matchConditions:
+  - name: not-the-controllers-own
+    expression: >-
+      request.operation == 'UPDATE' || request.userInfo.username != 'system:serviceaccount:{{ .Release.Namespace }}:holdfast-controller'
+      || !(request.operation == 'CREATE' ? object : oldObject).metadata.?labels[?'ipam.spidernet.io/owner-application-name'].hasValue()
+{{- end }}

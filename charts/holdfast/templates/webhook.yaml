@@ -63,6 +63,7 @@ webhooks:
     clientConfig: {service: {name: holdfast-webhook, namespace: {{ $.Release.Namespace }}, path: /mutate, port: 443}}
     rules:
       - {apiGroups: [spiderpool.spidernet.io], apiVersions: [v2beta1], resources: [{{ . }}], operations: [CREATE, UPDATE], scope: "*"}
+    {{- if eq . "spiderippools" }}{{ include "holdfast.skipAutomaticPools" $ | nindent 4 }}{{ end }}
     admissionReviewVersions: [v1]
     sideEffects: None
     failurePolicy: Ignore
@@ -138,6 +139,7 @@ webhooks:
     clientConfig: {service: {name: holdfast-webhook, namespace: {{ $.Release.Namespace }}, path: /validate, port: 443}}
     rules:
       - {apiGroups: [spiderpool.spidernet.io], apiVersions: [v2beta1], resources: [{{ . }}], operations: [CREATE, UPDATE{{ if eq . "spiderippools" "spidersubnets" }}, DELETE{{ end }}], scope: "*"}
+    {{- if eq . "spiderippools" }}{{ include "holdfast.skipAutomaticPools" $ | nindent 4 }}{{ end }}
     admissionReviewVersions: [v1]
     sideEffects: None
     failurePolicy: Ignore

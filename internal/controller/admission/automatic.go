@@ -21,7 +21,7 @@ func isFromPoolController(q *admissionv1.AdmissionRequest) bool {
 
 // validateControllerWrite validates the controller's write of an automatic pool. The controller plans from its
 // caches, so only the two results of a stale cache are checked: an address that another pool of the SpiderSubnet
-// has, and the removal of an address in use. A new pool thus costs one list, of the pools of its SpiderSubnet. Its
+// has, and the removal of an address in use. A write thus costs one list, of the pools of its SpiderSubnet. Its
 // network may differ from theirs, because new applications need pools while the network grows.
 func (h *Handler) validateControllerWrite(ctx context.Context, is, was *v2beta1.SpiderIPPool) (verdict, error) {
 	if was == nil || !isEmpty(AddressesRemovedFromPool(was, is)) {

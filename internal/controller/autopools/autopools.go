@@ -32,9 +32,9 @@ import (
 
 const (
 	// concurrentSubnets is how many subnets are reconciled at once, and concurrentWrites is how many pools of each
-	// are written at once. The webhook answers eight requests at a time.
+	// are written at once.
 	concurrentSubnets = 2
-	concurrentWrites  = 4
+	concurrentWrites  = 8
 )
 
 // Config holds what [Run] needs.

@@ -15,6 +15,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/crds/holdfast/v1alpha1"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/application"
+	"github.com/holdfast-ipam/holdfast/internal/controller/admission"
 	"github.com/holdfast-ipam/holdfast/internal/controller/reconcile"
 	"github.com/holdfast-ipam/holdfast/internal/kube"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
@@ -52,6 +53,7 @@ type Result struct {
 // request. Otherwise Sync reads the subnet and its pools again, so that it never takes an address twice, and writes
 // the plan that follows from them.
 func (s *Syncer) Sync(ctx context.Context, state subnetplan.State) (Result, error) {
+	state.AwaitsSurveys = true
 	plan, err := s.planWithoutForeignAddresses(ctx, &state)
 	if err != nil || len(plan.Changes) == 0 {
 		return Result{Plan: plan}, err
@@ -117,6 +119,7 @@ func (s *Syncer) write(ctx context.Context, c *subnetplan.Change, taken subnetpl
 		}
 		return nil
 	}
+	c.Is.Labels = admission.DesiredPoolLabels(c.Is) // The webhook does not see the pools that the controller creates.
 	withdraw := s.Surveyor.ExpectUnusedAddresses(c.Was, c.Is)
 	if c.Was == nil {
 		_, err = pools.Create(ctx, c.Is, metav1.CreateOptions{FieldManager: application.FieldManager})

@@ -46,6 +46,9 @@ import (
 )
 
 const (
+	// concurrentPools is how many pools are reconciled at once. Pods wait for the first status of a new pool, and
+	// many automatic pools may be new at the same time.
+	concurrentPools = 8
 	// These constants limit the watch traffic that a pool's status causes. Every agent receives every status
 	// write, although it needs only the conditions; the counts and allocatedIPs are for users. One write
 	// sends each agent the size of allocatedIPs plus watchEventOverheadBytes. Summed over all agents, a pool
@@ -186,7 +189,7 @@ func Run(ctx context.Context, c *cluster.Client, settings Settings, metrics *met
 	wg.Go(func() { r.reservedQueue.RunWorkers(ctx, 1, log, r.applyReservedIPDefaults) })
 	wg.Go(func() { r.nodeNumberingQueue.RunWorkers(ctx, 1, log, r.labelNodesWithNumbers) })
 	wg.Go(func() { wait.UntilWithContext(ctx, r.updateWaitingPodCounts, waitingPodCountInterval) })
-	r.queue.RunWorkers(ctx, 2, log, r.reconcile)
+	r.queue.RunWorkers(ctx, concurrentPools, log, r.reconcile)
 }
 
 func (r *reconciler) addEventHandlers() error {
