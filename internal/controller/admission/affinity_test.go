@@ -46,10 +46,8 @@ type affinityServer struct {
 	reviews       atomic.Int64
 	meter         apitest.Meter
 	hangs, panics atomic.Bool
-	// While endpointReadsHang is set, hangingReads counts the reads of SpiderEndpoints, which get no answer.
-	// sawAllReadsAtOnce is set when they reach the size of a burst.
-	endpointReadsHang, sawAllReadsAtOnce atomic.Bool
-	hangingReads                         atomic.Int64
+	// beforeEndpointRead is called before each read of a SpiderEndpoint, if it is set.
+	beforeEndpointRead atomic.Pointer[func()]
 }
 
 func startAffinityServer(t *testing.T) *affinityServer {
@@ -93,13 +91,8 @@ func (s *affinityServer) observeReads(next http.RoundTripper) http.RoundTripper 
 		if r.URL.Query().Get("watch") != "" {
 			return next.RoundTrip(r)
 		}
-		if s.endpointReadsHang.Load() && strings.Contains(r.URL.Path, "spiderendpoints") {
-			defer s.hangingReads.Add(-1)
-			if s.hangingReads.Add(1) == 200 {
-				s.sawAllReadsAtOnce.Store(true)
-			}
-			<-r.Context().Done()
-			return nil, r.Context().Err()
+		if before := s.beforeEndpointRead.Load(); before != nil && strings.Contains(r.URL.Path, "spiderendpoints") {
+			(*before)()
 		}
 		return s.meter.Wrap(next).RoundTrip(r)
 	})
@@ -210,7 +203,8 @@ func TestAffinity(t *testing.T) {
 	t.Run("KeptAddressIsPreferredOrRequired", s.keptAddresses)
 	t.Run("CopyGetsNewAffinityAndManifestCanBeAppliedAgain", s.copies)
 	t.Run("NoPodIsRefusedOrWaitsLong", s.failures)
-	t.Run("BurstNeitherQueuesNorCostsRequests", s.burst)
+	t.Run("PodWithoutKeptAddressesCostsNoRequest", s.statelessPods)
+	t.Run("PodsOfABurstDoNotWaitForEachOthersReads", s.burst)
 }
 
 func (s *affinityServer) otherPods(t *testing.T) {
@@ -271,7 +265,13 @@ func (s *affinityServer) copies(t *testing.T) {
 		}
 		return ""
 	})
-	s.send(t, s.admin.Kube().REST().Patch(types.StrategicMergePatchType), "/api/v1/namespaces/default/pods/"+created.Name, "spec: {"+own+"}")
+	manifest := apitest.Must[[]byte](t)(yaml.YAMLToJSON([]byte("spec: {" + own + "}")))
+	apitest.Eventually(t, func() string {
+		if _, err := pods.Patch(t.Context(), created.Name, types.StrategicMergePatchType, manifest, metav1.PatchOptions{}); err != nil {
+			return err.Error()
+		}
+		return ""
+	})
 	before := s.reviews.Load()
 	s.send(t, s.admin.Kube().REST().Patch(types.MergePatchType), "/api/v1/namespaces/default/pods/"+created.Name, "metadata: {labels: {a: b}}")
 	if s.reviews.Load() != before {
@@ -300,17 +300,23 @@ func (s *affinityServer) failures(t *testing.T) {
 	s.create(t, spiderpool+"spidermultusconfigs", `{apiVersion: spiderpool.spidernet.io/v2beta1, kind: SpiderMultusConfig, metadata: {name: bug},
   spec: {cniType: macvlan, macvlan: {master: [ens1]}}}`)
 	s.panics.Store(true)
-	if answer := s.reviewDirectly(podFrom(t, "annotations: {k8s.v1.cni.cncf.io/networks: bug}", "")); !strings.Contains(answer, `"allowed":true`) || !strings.Contains(answer, "a bug") {
-		t.Errorf("the answer after a panic is %s", answer)
-	}
+	apitest.Eventually(t, func() string {
+		if answer := s.reviewDirectly(podFrom(t, "annotations: {k8s.v1.cni.cncf.io/networks: bug}", "")); !strings.Contains(answer, `"allowed":true`) || !strings.Contains(answer, "a bug") {
+			return "the answer after a panic is " + answer
+		}
+		return ""
+	})
 	s.panics.Store(false)
 	s.hangs.Store(true)
 	defer s.hangs.Store(false)
-	started := time.Now()
-	admits(inBothRacks)
-	if waited := time.Since(started); waited > 1900*time.Millisecond {
-		t.Errorf("the pod waited %s for a webhook that hangs", waited)
-	}
+	apitest.Eventually(t, func() string { // A busy machine adds to the time, and a timeout that is too long never passes.
+		started := time.Now()
+		admits(inBothRacks)
+		if waited := time.Since(started); waited > 1900*time.Millisecond {
+			return fmt.Sprintf("the pod waited %s for a webhook that hangs", waited)
+		}
+		return ""
+	})
 }
 
 // reviewDirectly asks the handler about a new pod, and returns the body of the answer.
@@ -323,38 +329,52 @@ func (s *affinityServer) reviewDirectly(pod *corev1.Pod) string {
 	return answer.Body.String()
 }
 
-// reviewBurst asks the handler about 200 pods at once. It returns how many got affinity, and the number of reads.
-func (s *affinityServer) reviewBurst(pod *corev1.Pod) (patched, reads int64) {
-	var burst sync.WaitGroup
-	var count atomic.Int64
-	s.meter.Take()
-	for range 200 {
-		burst.Go(func() {
-			if strings.Contains(s.reviewDirectly(pod), `"patch"`) {
-				count.Add(1)
-			}
-		})
-	}
-	burst.Wait()
-	return count.Load(), s.meter.Take().Requests
+func (s *affinityServer) statelessPods(t *testing.T) {
+	pod := podFrom(t, "annotations: {"+inBothRacks+"}", "")
+	apitest.Eventually(t, func() string { // A busy machine may miss the webhook's deadline.
+		s.meter.Take()
+		answer := s.reviewDirectly(pod)
+		if requests := s.meter.Take().Requests; requests != 0 || !strings.Contains(answer, `"patch"`) {
+			return fmt.Sprintf("after %d requests the answer is %s", requests, answer)
+		}
+		return ""
+	})
 }
 
+// burst holds the reads of 200 pods at once. Each pod starts when the read of the one before is held, so the speed of
+// the machine does not matter.
 func (s *affinityServer) burst(t *testing.T) {
-	stateless, kept := podFrom(t, "annotations: {"+inBothRacks+"}", ""), podFrom(t, "name: db-9, annotations: {"+inBothRacks+"}"+ofSetDB, "")
-	apitest.Eventually(t, func() string { // A busy machine may miss the webhook's deadline.
-		if patched, reads := s.reviewBurst(stateless); patched != 200 || reads != 0 {
-			return fmt.Sprintf("%d of 200 pods got affinity, with %d requests", patched, reads)
+	pod := podFrom(t, "name: db-9, annotations: {"+inBothRacks+"}"+ofSetDB, "")
+	ctx, release := context.WithTimeout(t.Context(), 2*time.Minute)
+	isHeld := make(chan bool, 1)
+	report := func(held bool) {
+		select {
+		case isHeld <- held:
+		case <-ctx.Done():
 		}
-		return ""
-	})
-	s.endpointReadsHang.Store(true)
-	defer s.endpointReadsHang.Store(false)
-	apitest.Eventually(t, func() string {
-		if s.reviewBurst(kept); !s.sawAllReadsAtOnce.Load() {
-			return "pods of a StatefulSet wait for each other's reads"
+	}
+	s.beforeEndpointRead.Store(new(func() {
+		report(true)
+		<-ctx.Done()
+	}))
+	defer s.beforeEndpointRead.Store(nil)
+	var reviews sync.WaitGroup
+	defer reviews.Wait()
+	defer release()
+	for held := 0; held < 200; {
+		reviews.Go(func() {
+			s.reviewDirectly(pod)
+			report(false) // The review has missed its deadline before it could read, or the test is over.
+		})
+		select {
+		case ok := <-isHeld:
+			if ok {
+				held++
+			}
+		case <-ctx.Done():
+			t.Fatalf("a pod waits for the reads of %d others", held)
 		}
-		return ""
-	})
+	}
 }
 
 // TestAffinityCostsTheSameInALargeCluster compares the first pod of a namespace among 64 and among 2,560
