@@ -161,10 +161,14 @@ func TestWrongCommandLineTellsWhatToWrite(t *testing.T) {
 		{"--limit 0s", "want more than 0"},
 		{"--concurrency 0", "like 1,10,50"},
 		{"--systems calico", "there are holdfast, host-local"},
-		{"--scenarios all", "there are idle, plenty"},
+		{"--scenarios all", "there are chain, idle, plenty"},
 		{"--peer-limit 0s", "like 20s"},
 		{"--idle 0s", "--idle is 0s"},
 		{"--crowd 0", "want 1 to"},
+		{"--extent some", "all, manual or goals"},
+		{"--batch 0", "want 1 to"},
+		{"--chain-concurrency 0", "like 1,10,40"},
+		{"--running 5000", "like 10,250"},
 		{"--json x", "only a --quick run is judged"},
 		{"more", "there are only flags"},
 	} {
@@ -198,7 +202,8 @@ func TestTableHasEachFigureInItsPlace(t *testing.T) {
 		"plenty, 1 at a time holdfast 0.00+0.50 0.00+0.00 1.00+0.00 2.00 0.0 5.0 0.0 0.0 32.0 8.0",
 		"plenty, 1 at a time holdfast waited patch ipblocks 0.50; background get spiderendpoints 1.00",
 		"plenty, 1 at a time host-local 0.75 (0.75 to 0.75) 1.50 (1.50 to 1.50) 0.50 (0.50 to 0.50)",
-		"pods started in a second plenty, 1 at a time 5 10",
+		"ADD in ms: median, 99th percentile plenty, 1 at a time 3.0, 9 4.0, 6",
+		"the IPAM's ADD against host-local, 1 at a time 0.75 (0.75 to 0.75) 1 or less yes",
 	} {
 		if !lines[want] {
 			t.Errorf("no line %q in\n%s", want, &out)

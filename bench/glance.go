@@ -7,37 +7,41 @@ import (
 	"strings"
 )
 
-// glance returns the summary table, which shows the main figures of all systems side by side.
+// glance returns the manual's table of the IPAM alone, with the main figures of all systems side by side.
 func (r *report) glance() table {
 	t := table{
-		title: fmt.Sprintf("%d pods on %d nodes, rounds: %d, %d cores", r.Pods, nodeCount, r.Rounds, r.Machine.Cores),
+		title: fmt.Sprintf("The IPAM alone: %d pods on %d nodes, rounds: %d", r.Pods, nodeCount, r.Rounds),
 		note:  r.edition(),
 		head:  append([]string{"", ""}, r.Systems...),
 	}
 	all := r.rows()
+	pool := fmt.Sprintf("a pool of %d", min(r.Pods, fullPoolPods))
+	labels := map[string]string{amongPlenty: "plenty", asManyAsPods: "filling " + pool, asManyAsPods + rebuilt: "replacing all pods of " + pool}
 	for _, figure := range []struct {
 		name string
 		of   func(*row) string
 	}{
 		{"ADD in ms: median, 99th percentile", func(x *row) string {
 			times := x.pooled()
-			return fmt.Sprintf("%.0f, %.0f", quantile(times, 0.5), quantile(times, 0.99))
+			return fmt.Sprintf("%.1f, %.0f", quantile(times, 0.5), quantile(times, 0.99))
 		}},
-		{"pods started in a second", func(x *row) string { return fmt.Sprintf("%.0f", x.median(rate)) }},
 		{"requests to the API server that an ADD waits for", func(x *row) string {
 			reads, writes := x.traffic(waited)
 			return fmt.Sprintf("%.2g", reads+writes)
 		}},
 	} {
 		for _, x := range all {
-			if x.system != holdfastName || x.name != amongPlenty && x.name != asManyAsPods {
+			if x.system != holdfastName || labels[x.name] == "" {
 				continue
 			}
-			cells := []string{t.under(figure.name), x.title()}
+			cells := []string{t.under(figure.name), title(labels[x.name], x.concurrency)}
 			for _, system := range r.Systems {
 				cell := "-"
 				if y := find(all, system, x.title()); y != nil {
 					cell = figure.of(y)
+					if len(y.stages) != len(x.stages) {
+						cell += fmt.Sprintf(" (rounds: %d)", len(y.stages))
+					}
 				}
 				cells = append(cells, cell)
 			}
@@ -49,7 +53,7 @@ func (r *report) glance() table {
 
 // edition describes when the figures were measured, and with which versions.
 func (r *report) edition() string {
-	of := []string{"Measured " + r.Began.UTC().Format("2006-01-02")}
+	of := []string{fmt.Sprintf("Measured %s on %d cores", r.Began.UTC().Format("2006-01-02"), r.Machine.Cores)}
 	for _, name := range slices.Sorted(maps.Keys(r.Versions)) {
 		version := r.Versions[name]
 		of = append(of, name+" "+version[strings.LastIndex(version, " ")+1:])

@@ -11,7 +11,8 @@ import (
 
 // hostLocal runs the host-local plugin of containernetworking, which keeps one node's addresses in files,
 // under a lock and without syncing. The plugin uses no cluster: an ADD costs one process start and one file
-// write.
+// write. As in a cluster, each node has its own directory, lock and range. The range is a sixteenth of the
+// subnet, however few addresses were offered, because host-local cannot move an address between nodes.
 type hostLocal struct {
 	lab     *lab
 	offered map[string]addresses
@@ -27,18 +28,21 @@ func (h *hostLocal) offer(_ context.Context, name string, r addresses) error {
 	return nil
 }
 
-func (h *hostLocal) plugin(_ int, name string) (call, error) {
-	r := h.offered[name]
+func (h *hostLocal) plugin(node int, name string) (call, error) {
 	network, err := json.Marshal(map[string]any{
-		"cniVersion": "1.0.0", "name": name, "type": "macvlan",
-		"ipam": map[string]any{
-			"type": "host-local", "dataDir": h.data(),
-			"ranges": [][]map[string]string{{{
-				"subnet": r.subnet.String(), "rangeStart": r.first.String(), "rangeEnd": r.last.String(),
-			}}},
-		},
+		"cniVersion": "1.0.0", "name": name, "type": "macvlan", "ipam": h.ipam(node, partOf(h.offered[name].subnet, node)),
 	})
 	return call{program: h.lab.program("host-local"), network: network}, err
+}
+
+// ipam returns the section "ipam" of a node's network configuration.
+func (h *hostLocal) ipam(node int, r addresses) map[string]any {
+	return map[string]any{
+		"type": "host-local", "dataDir": filepath.Join(h.data(), nodeName(node)),
+		"ranges": [][]map[string]string{{{
+			"subnet": r.subnet.String(), "rangeStart": r.first.String(), "rangeEnd": r.last.String(),
+		}}},
+	}
 }
 
 func (h *hostLocal) data() string { return filepath.Join(h.lab.dir, "host-local") }
@@ -52,7 +56,7 @@ func (h *hostLocal) held(_ context.Context, pods []*pod) (int, error) {
 		containers[p.container] = true
 	}
 	n := 0
-	files, err := filepath.Glob(filepath.Join(h.data(), "*", "*"))
+	files, err := filepath.Glob(filepath.Join(h.data(), "*", "*", "*"))
 	if err != nil {
 		return 0, err
 	}

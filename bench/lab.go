@@ -30,12 +30,12 @@ const (
 // lab is the environment for one measurement of one system: directories, network namespaces and, if the
 // system needs it, a cluster without kubelets.
 type lab struct {
-	bin, dir  string
+	options   *options
+	dir       string
 	sandboxes []sandbox
 	// mounted is set while a tmpfs is mounted at the directory that memory returns.
 	mounted bool
-	// Cluster, its server and the server's audit log are nil for a system of one
-	// node.
+	// Cluster and its server are nil until serve is called. The audit log is nil unless serveAudited is.
 	*driver.Cluster
 	server *apitest.Server
 	audit  *auditLog
@@ -43,8 +43,8 @@ type lab struct {
 
 // newLab makes a lab in dir, which must be short: a socket's path has at most
 // 107 bytes.
-func newLab(ctx context.Context, o *options, dir string, sandboxes int, clustered bool) (*lab, error) {
-	l := &lab{bin: o.bin, dir: dir}
+func newLab(o *options, dir string, sandboxes int) (*lab, error) {
+	l := &lab{options: o, dir: dir}
 	err := os.MkdirAll(l.memory(), 0o700)
 	if err == nil {
 		l.sandboxes, err = newSandboxes(sandboxes)
@@ -56,9 +56,6 @@ func newLab(ctx context.Context, o *options, dir string, sandboxes int, clustere
 	}
 	if l.mounted = err == nil; l.mounted {
 		err = os.Mkdir(l.netnsDir(), 0o700)
-	}
-	if err == nil && clustered {
-		err = l.serve(ctx)
 	}
 	if err != nil {
 		return nil, errors.Join(err, l.close())
@@ -75,17 +72,19 @@ func (l *lab) netnsDir() string { return filepath.Join(l.memory(), "netns") }
 
 func (l *lab) netns(p *pod) string { return filepath.Join(l.netnsDir(), p.container) }
 
-// serve starts the API server and creates the nodes.
-func (l *lab) serve(ctx context.Context) error {
+// serveAudited is serve with an audit log.
+func (l *lab) serveAudited(ctx context.Context) error {
 	policy := filepath.Join(l.memory(), "audit.yaml")
 	if err := os.WriteFile(policy, []byte(auditPolicy), 0o600); err != nil {
 		return err
 	}
 	l.audit = &auditLog{path: filepath.Join(l.memory(), "audit.log"), users: map[string]tally{}}
-	var err error
-	l.server, err = apitest.OpenWith(ctx, l.memory(), apitest.Options{Arguments: []string{
-		"--audit-policy-file=" + policy, "--audit-log-path=" + l.audit.path, "--audit-log-maxsize=10000",
-	}})
+	return l.serve(ctx, "--audit-policy-file="+policy, "--audit-log-path="+l.audit.path, "--audit-log-maxsize=10000")
+}
+
+// serve starts the API server with additional arguments, and creates the nodes.
+func (l *lab) serve(ctx context.Context, arguments ...string) (err error) {
+	l.server, err = apitest.OpenWith(ctx, l.memory(), apitest.Options{Arguments: arguments})
 	if err != nil {
 		return err
 	}
@@ -114,7 +113,7 @@ func (l *lab) close() error {
 	return err
 }
 
-func (l *lab) program(name string) string { return filepath.Join(l.bin, name) }
+func (l *lab) program(name string) string { return l.options.program(name) }
 
 // kubeconfig writes a kubeconfig for a separate user, so that the audit log can attribute a program's
 // requests. The user has all permissions, so authorization costs every system the same.
@@ -127,17 +126,29 @@ func (l *lab) kubeconfig(user string) (path string, err error) {
 // install creates a CustomResourceDefinition, given as YAML, and waits until
 // its objects can be listed at path.
 func (l *lab) install(ctx context.Context, manifest []byte, path string) error {
-	body, err := yaml.YAMLToJSON(manifest)
-	if err != nil {
-		return err
-	}
-	client := l.Kube.CoreV1().RESTClient()
-	err = client.Post().AbsPath("/apis/apiextensions.k8s.io/v1/customresourcedefinitions").
-		SetHeader("Content-Type", "application/json").Body(body).Do(ctx).Error()
+	err := l.post(ctx, "/apis/apiextensions.k8s.io/v1/customresourcedefinitions", manifest)
 	if err != nil && !apierrors.IsAlreadyExists(err) {
 		return fmt.Errorf("install the definition of %s: %w", path, err)
 	}
 	return apitest.Await(ctx, readyLimit, "it serves "+path, func(ctx context.Context) error {
-		return client.Get().AbsPath(path).Do(ctx).Error()
+		return l.Kube.CoreV1().RESTClient().Get().AbsPath(path).Do(ctx).Error()
 	})
+}
+
+// post creates an object, given as YAML or JSON, in the collection at path.
+func (l *lab) post(ctx context.Context, path string, manifest []byte) error {
+	body, err := yaml.YAMLToJSON(manifest)
+	if err == nil {
+		err = l.Kube.CoreV1().RESTClient().Post().AbsPath(path).SetHeader("Content-Type", "application/json").Body(body).Do(ctx).Error()
+	}
+	if err != nil {
+		return fmt.Errorf("create an object in %s: %w", path, err)
+	}
+	return nil
+}
+
+// createNetwork creates a NetworkAttachmentDefinition.
+func (l *lab) createNetwork(ctx context.Context, name string, config []byte) error {
+	return l.post(ctx, networksAPI, fmt.Appendf(nil,
+		`{"apiVersion": "k8s.cni.cncf.io/v1", "kind": "NetworkAttachmentDefinition", "metadata": {"name": %q}, "spec": {"config": %q}}`, name, config))
 }

@@ -1,10 +1,12 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -31,16 +33,34 @@ type options struct {
 	// render regenerates the tables from saved figures without measuring. resume continues an interrupted
 	// run.
 	render, resume bool
-	// bin is the directory of the programs, and out the directory for the figures. json is an optional file
-	// for the test results.
-	bin, out, json string
+	// extent says how much of each scenario is measured.
+	extent string
+	// The scenario "chain" starts at least batchPods pods in each case. chainConcurrency and running list its
+	// numbers of concurrent calls and of pods that the node already has, in ascending order.
+	batchPods                 int
+	chainConcurrency, running []int
+	// holdfast is the directory of Holdfast's programs, bin the directory of all others, and out the directory
+	// for the figures. json is an optional file for the test results.
+	holdfast, bin, chart, out, json string
 }
+
+// These constants are the extents of a run.
+const (
+	wholeExtent = "all"
+	// manualExtent measures what docs/performance.md shows.
+	manualExtent = "manual"
+	// goalsExtent measures what the table of goals needs.
+	goalsExtent = "goals"
+)
 
 func main() {
 	ctx, stop := driver.Signals()
 	defer stop()
 	if err := Main(ctx, os.Args); err != nil {
-		fmt.Fprintln(os.Stderr, "bench:", err)
+		// A process in the benchmark's own namespaces has already printed its error.
+		if exit, ok := err.(*exec.ExitError); !ok || !exit.Exited() {
+			fmt.Fprintln(os.Stderr, "bench:", err)
+		}
 		os.Exit(1)
 	}
 }
@@ -51,6 +71,8 @@ func Main(ctx context.Context, args []string) error {
 		Name:  "bench",
 		Usage: "what a pod start waits for, and what it costs, beside the alternatives",
 		Flags: flags(),
+		// The default handler would exit at once on the error of a process, which has an exit code.
+		ExitErrHandler: func(*cli.Context, error) {},
 		Action: func(c *cli.Context) error {
 			o, err := parse(c)
 			if errors.Is(err, errNotRoot) && o.json != "" {
@@ -62,6 +84,15 @@ func Main(ctx context.Context, args []string) error {
 			if o.render {
 				return renderAgain(o, c.App.Writer)
 			}
+			if !slices.Contains(o.scenarios, wholeChain) {
+				return Run(c.Context, o)
+			}
+			if !isIsolated() {
+				return runIsolated(c.Context, args[1:])
+			}
+			if err := setUpLoopback(); err != nil {
+				return err
+			}
 			return Run(c.Context, o)
 		},
 	}
@@ -70,9 +101,13 @@ func Main(ctx context.Context, args []string) error {
 
 func flags() []cli.Flag {
 	return []cli.Flag{
+		&cli.StringFlag{Name: "extent", Value: wholeExtent, Usage: "`part` that is measured: all, manual (what docs/performance.md shows) or goals; the last two lower the defaults of other flags"},
+		&cli.IntFlag{Name: "batch", Value: enoughBatchPods, Usage: "least `number` of pods in each case and round of the chain"},
+		&cli.IntSliceFlag{Name: "chain-concurrency", Value: cli.NewIntSlice(1, 10, 40), Usage: "`numbers` of calls at a time in the chain"},
+		&cli.IntSliceFlag{Name: "running", Value: cli.NewIntSlice(10, 250), Usage: "`numbers` of pods that the node of the chain already has"},
 		&cli.IntFlag{Name: "pods", Value: 1000, Usage: "`number` of pods of a scenario"},
 		&cli.IntFlag{Name: "rounds", Value: 5, Usage: "`number` of times everything is measured"},
-		&cli.IntSliceFlag{Name: "concurrency", Value: cli.NewIntSlice(1, 10, 50), Usage: "`numbers` of ADDs at a time; scenarios but the first use the last"},
+		&cli.IntSliceFlag{Name: "concurrency", Value: cli.NewIntSlice(1, 10, 50), Usage: "`numbers` of ADDs at a time; scenarios other than plenty use the last"},
 		&cli.StringFlag{Name: "systems", Value: strings.Join(names(), ","), Usage: "`list` of what is measured"},
 		&cli.StringFlag{Name: "scenarios", Value: strings.Join(scenarioNames(), ","), Usage: "`list` of what is done"},
 		&cli.DurationFlag{Name: "limit", Value: 2 * time.Minute, Usage: "`time` after which a stage begins no more ADDs"},
@@ -83,6 +118,8 @@ func flags() []cli.Flag {
 		&cli.BoolFlag{Name: "resume", Usage: "go on with the run whose figures are in --out, where it was interrupted"},
 		&cli.BoolFlag{Name: "render", Usage: "measure nothing, and make the tables of the figures in --out"},
 		&cli.StringFlag{Name: "bin", Value: apitest.BinDir(), Usage: "`directory` of the programs under measurement"},
+		&cli.StringFlag{Name: "holdfast", Usage: "`directory` of another build of holdfast-agent, holdfast-controller and holdfast-cni (default: --bin)"},
+		&cli.StringFlag{Name: "chart", Value: "charts/holdfast", Usage: "`directory` of the chart, which configures the chain"},
 		&cli.StringFlag{Name: "json", Usage: "`file` for what came of judging a quick run, as go test -json writes it"},
 		&cli.StringFlag{Name: "out", Value: filepath.Join(filepath.Dir(apitest.BinDir()), "bench"), Usage: "`directory` for the figures as JSON and for the tables"},
 	}
@@ -100,6 +137,8 @@ func parse(c *cli.Context) (options, error) {
 		pods: c.Int("pods"), rounds: c.Int("rounds"), concurrency: c.IntSlice("concurrency"),
 		systems: strings.Split(c.String("systems"), ","), scenarios: strings.Split(c.String("scenarios"), ","), limit: c.Duration("limit"), peerLimit: c.Duration("peer-limit"),
 		idle: c.Duration("idle"), crowded: c.Int("crowd"), quick: c.Bool("quick"), render: c.Bool("render"), resume: c.Bool("resume"), json: c.String("json"),
+		extent: c.String("extent"), chart: c.String("chart"), batchPods: c.Int("batch"),
+		chainConcurrency: ascending(c.IntSlice("chain-concurrency")), running: ascending(c.IntSlice("running")),
 	}
 	var err error
 	if o.bin, err = filepath.Abs(c.String("bin")); err != nil { // Programs start in their own directories.
@@ -107,6 +146,12 @@ func parse(c *cli.Context) (options, error) {
 	}
 	if o.out, err = filepath.Abs(c.String("out")); err != nil {
 		return o, err
+	}
+	if o.holdfast, err = filepath.Abs(cmp.Or(c.String("holdfast"), o.bin)); err != nil {
+		return o, err
+	}
+	if o.extent != wholeExtent {
+		o.lowerDefaults(c)
 	}
 	if o.quick {
 		o.rounds, o.concurrency, o.systems = 1, []int{10}, []string{holdfastName}
@@ -121,8 +166,46 @@ func parse(c *cli.Context) (options, error) {
 	return o, o.validate(c.NArg())
 }
 
+func ascending(numbers []int) []int { return slices.Compact(slices.Sorted(slices.Values(numbers))) }
+
+// lowerDefaults gives the flags that are not set their values for a smaller extent.
+func (o *options) lowerDefaults(c *cli.Context) {
+	if !c.IsSet("scenarios") {
+		o.scenarios = []string{wholeChain, inPlenty, inScarcity}
+	}
+	if !c.IsSet("pods") {
+		o.pods = enoughPods
+	}
+	if !c.IsSet("rounds") {
+		o.rounds = map[string]int{manualExtent: enoughRounds, goalsExtent: 1}[o.extent]
+	}
+	if !c.IsSet("peer-limit") {
+		o.peerLimit = 2 * time.Second
+	}
+}
+
+// These limits keep the pods of the scenario "chain" within the ranges of its networks.
+const (
+	maxBatchPods    = 200
+	maxRunningPods  = 1000
+	maxRunningSizes = 4
+)
+
+// allWithin reports whether there are numbers, and all are from least to most.
+func allWithin(numbers []int, least, most int) bool {
+	return len(numbers) > 0 && slices.Min(numbers) >= least && slices.Max(numbers) <= most
+}
+
 func (o *options) validate(arguments int) error {
 	switch {
+	case !slices.Contains([]string{wholeExtent, manualExtent, goalsExtent}, o.extent):
+		return fmt.Errorf("--extent is %q: want all, manual or goals", o.extent)
+	case o.batchPods < 1 || o.batchPods > maxBatchPods:
+		return fmt.Errorf("--batch is %d: want 1 to %d", o.batchPods, maxBatchPods)
+	case !allWithin(o.chainConcurrency, 1, maxBatchPods):
+		return fmt.Errorf("--chain-concurrency is %v: want numbers from 1 to %d, like 1,10,40", o.chainConcurrency, maxBatchPods)
+	case !allWithin(o.running, 0, maxRunningPods) || len(o.running) > maxRunningSizes:
+		return fmt.Errorf("--running is %v: want up to %d numbers from 0 to %d, like 10,250", o.running, maxRunningSizes, maxRunningPods)
 	case arguments > 0:
 		return errors.New("there are only flags: see --help")
 	case o.pods < nodeCount || o.pods > maxPods:
@@ -139,7 +222,7 @@ func (o *options) validate(arguments int) error {
 		return fmt.Errorf("--crowd is %d: want 1 to %d", o.crowded, maxCrowd)
 	case o.json != "" && !o.quick:
 		return errors.New("--json is what came of judging, and only a --quick run is judged: figures go to --out")
-	case len(o.concurrency) == 0 || slices.Min(o.concurrency) < 1 || slices.Max(o.concurrency) > maxPods:
+	case !allWithin(o.concurrency, 1, maxPods):
 		return fmt.Errorf("--concurrency is %v: want numbers from 1 to %d, like 1,10,50", o.concurrency, maxPods)
 	}
 	for _, name := range o.systems {
@@ -160,7 +243,7 @@ func (o *options) validate(arguments int) error {
 
 // limitOf returns how long a stage of the system keeps starting ADDs.
 func (o *options) limitOf(system string) time.Duration {
-	if system == whereaboutsName || system == slicesName {
+	if isWhereabouts(system) {
 		return o.peerLimit
 	}
 	return o.limit
@@ -175,16 +258,27 @@ func (o *options) ready() error {
 		return errNotRoot
 	}
 	for _, name := range o.programs() {
-		if _, err := os.Stat(filepath.Join(o.bin, name)); err != nil {
-			return fmt.Errorf("no %s in %s: `make bench` builds it: %w", name, o.bin, err)
+		if _, err := os.Stat(o.program(name)); err != nil {
+			return fmt.Errorf("no %s in %s: `make bench` builds it: %w", name, filepath.Dir(o.program(name)), err)
 		}
 	}
 	return apitest.Installed()
 }
 
-// programs lists the programs under measurement.
+// program returns the path of a program.
+func (o *options) program(name string) string {
+	if slices.Contains(programsOf(holdfastName), name) {
+		return filepath.Join(o.holdfast, name)
+	}
+	return filepath.Join(o.bin, name)
+}
+
+// programs lists the programs that the run needs.
 func (o *options) programs() []string {
 	var all []string
+	if slices.Contains(o.scenarios, wholeChain) {
+		all = append(programsOf(holdfastName), "helm", "macvlan", "ptp", "host-local", "multus", "multus-shim", "multus-daemon", "thin_entrypoint")
+	}
 	for _, name := range o.systems {
 		all = append(all, programsOf(name)...)
 	}

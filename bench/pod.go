@@ -120,8 +120,8 @@ func (l *lab) collect(ctx context.Context) error {
 }
 
 // all calls f for all pods concurrently.
-func all(ctx context.Context, pods []*pod, f func(context.Context, *pod) error) error {
-	return each(ctx, crew, pods, func(_ int, p *pod) error { return f(ctx, p) })
+func all[P any](ctx context.Context, pods []P, f func(context.Context, P) error) error {
+	return each(ctx, crew, pods, func(_ int, p P) error { return f(ctx, p) })
 }
 
 // newID returns an ID of 64 hexadecimal digits, as containerd makes them.

@@ -11,10 +11,11 @@ import (
 	"path/filepath"
 	"reflect"
 	"runtime"
+	"slices"
 	"time"
 
 	"github.com/holdfast-ipam/holdfast/bench/driver"
-	"github.com/holdfast-ipam/holdfast/internal/kube/apitest"
+	"github.com/holdfast-ipam/holdfast/bench/process"
 )
 
 // report holds the figures of a run.
@@ -32,8 +33,15 @@ type report struct {
 	Limit     string
 	PeerLimit string
 	Crowd     int
-	Began     time.Time
-	Stages    []*stage
+	Extent    string
+	// ChainConcurrency, Running and BatchPods are the sizes of the scenario "chain".
+	ChainConcurrency, Running []int
+	BatchPods                 int
+	Began                     time.Time
+	// Chain has the figures of the scenario "chain", and Stages the figures of all others.
+	Chain         []*batch
+	ChainFinished bool
+	Stages        []*stage
 	// Turns counts the finished turns, and Complete counts their stages. Any further stages belong to an
 	// interrupted turn.
 	Turns, Complete int
@@ -46,40 +54,32 @@ type report struct {
 type machine struct {
 	Cores  int
 	Kernel string
-	// Load is the one-minute load average before the run.
+	// Load is the number of cores that other work kept busy before or after the run, whichever is higher.
 	Load float64
 }
 
 func newReport(o options) *report {
 	return &report{
-		Machine: machine{Cores: runtime.NumCPU(), Kernel: driver.Kernel(), Load: load()}, Systems: o.systems, Scenarios: o.scenarios,
-		Pods: o.pods, Rounds: o.rounds, Concurrency: o.concurrency, Limit: o.limit.String(), PeerLimit: o.peerLimit.String(), Crowd: o.crowded, Began: time.Now(), options: o, started: time.Now(),
+		Machine: machine{Cores: runtime.NumCPU(), Kernel: driver.Kernel()}, Systems: o.systems, Scenarios: o.scenarios,
+		Pods: o.pods, Rounds: o.rounds, Concurrency: o.concurrency, Limit: o.limit.String(), PeerLimit: o.peerLimit.String(), Crowd: o.crowded,
+		Extent: o.extent, ChainConcurrency: o.chainConcurrency, Running: o.running, BatchPods: o.batchPods, Began: time.Now(), options: o, started: time.Now(),
 	}
 }
 
-// load returns the one-minute load average, or 0 if it is unavailable.
-func load() (processes float64) {
-	if average, err := os.ReadFile("/proc/loadavg"); err == nil {
-		_, _ = fmt.Sscan(string(average), &processes)
-	}
-	return processes
-}
+// restLimit is how long a run waits for other work on the host to end, such as the build of this program.
+const restLimit = 10 * time.Second
 
-// restLimit is about twice as long as the load of a build takes to fade on two cores.
-const restLimit = 3 * time.Minute
-
-// rest waits until the load of earlier work, usually the build of this program, has faded. It waits only if
-// the run's times are meant to be quoted, and for restLimit at most. A host that stays busy is measured
-// anyway, and the tables say so.
-func (r *report) rest(ctx context.Context) {
-	if r.Pods < enoughPods || r.Rounds < enoughRounds || r.Machine.Load <= idleLoad {
+// measureLoad records the host's other work, while nothing of the benchmark runs. A host that stays busy is
+// measured anyway, and the tables say so.
+func (r *report) measureLoad(ctx context.Context) {
+	if r.options.quick {
 		return
 	}
-	r.say("waiting for the machine to come to rest, for %s at most", restLimit)
-	ctx, cancel := context.WithTimeout(ctx, restLimit)
-	defer cancel()
-	for r.Machine.Load > idleLoad && apitest.Pause(ctx, time.Second) {
-		r.Machine.Load = load()
+	process.AwaitIdle(ctx, idleLoad, restLimit)
+	load := process.BusyCores(2 * time.Second)
+	r.Machine.Load = max(r.Machine.Load, load)
+	if load > idleLoad {
+		r.say("other work keeps %.1f cores busy: the times of this run will say little", load)
 	}
 }
 
@@ -112,17 +112,31 @@ const figuresFile = "bench.json"
 // heading begins tables.md, the page with all tables.
 const heading = "# All figures of a run\n\n[How to read them](README.md#how-to-read-the-tables)\n"
 
-// savePages writes the summary table to glance.md, and all tables to tables.md.
+// savePages writes all tables to tables.md, and the manual's two tables to chain.md and ipam.md. If the run is
+// not fit for the manual, savePages removes these two files, so that `make bench-docs` refuses the run.
 func (r *report) savePages() error {
-	var glance bytes.Buffer
 	tables := bytes.NewBufferString(heading)
-	first := r.glance()
-	if err := errors.Join(first.markdown(&glance), r.print(tables, (*table).markdown)); err != nil {
-		return err
+	err := errors.Join(r.print(tables, (*table).markdown), os.WriteFile(filepath.Join(r.options.out, "tables.md"), tables.Bytes(), 0o644))
+	for name, t := range map[string]table{"chain.md": r.chainSummary(), "ipam.md": r.glance()} {
+		path := filepath.Join(r.options.out, name)
+		if !r.fitsManual() {
+			err = errors.Join(err, os.RemoveAll(path))
+			continue
+		}
+		var text bytes.Buffer
+		err = errors.Join(err, t.markdown(&text), os.WriteFile(path, append(text.Bytes(), '\n'), 0o644))
 	}
-	return errors.Join(
-		os.WriteFile(filepath.Join(r.options.out, "glance.md"), glance.Bytes(), 0o644),
-		os.WriteFile(filepath.Join(r.options.out, "tables.md"), tables.Bytes(), 0o644))
+	return err
+}
+
+// fitsManual reports whether the run's times may be quoted, and the run has all that the manual shows.
+func (r *report) fitsManual() bool {
+	for _, name := range []string{wholeChain, inPlenty, inScarcity, holdfastName, hostLocalName, whereaboutsName} {
+		if !slices.Contains(r.Scenarios, name) && !slices.Contains(r.Systems, name) {
+			return false
+		}
+	}
+	return r.quotable() && r.ChainFinished && r.finished() == r.Rounds && r.Extent != goalsExtent
 }
 
 // read loads the report that is saved in the output directory.
@@ -156,10 +170,14 @@ func (r *report) resume() error {
 	}
 	r.Machine.Load, r.Began = was.Machine.Load, was.Began
 	r.Stages, r.Turns, r.Complete = was.Stages, was.Turns, was.Complete
+	r.Chain, r.ChainFinished = was.Chain, was.ChainFinished
 	was.Rounds, was.started = r.Rounds, r.started
 	if !reflect.DeepEqual(r, was) {
 		return fmt.Errorf("the run in %s had other programs, flags or another machine: begin anew without --resume", r.options.out)
 	}
 	r.Stages = r.Stages[:r.Complete]
+	if !r.ChainFinished {
+		r.Chain = nil
+	}
 	return nil
 }

@@ -30,21 +30,9 @@ func Run(ctx context.Context, o options) (err error) {
 	if err != nil {
 		return errors.Join(err, os.RemoveAll(dir))
 	}
-	if r.Turns == 0 {
-		r.rest(ctx)
-	}
-	turns := o.turns()
-	for _, t := range turns[min(r.Turns, len(turns)):] {
-		err = runOne(ctx, &o, r, t, filepath.Join(dir, fmt.Sprintf("%d%s", t.round, t.system)))
-		if err == nil {
-			r.Turns++
-			r.Complete = len(r.Stages)
-		}
-		// The figures are saved after a failure too, so that --resume can continue from them.
-		if err = errors.Join(err, r.save()); err != nil {
-			break
-		}
-	}
+	err = r.measureAll(ctx, dir)
+	// The figures are saved after a failure too, so that --resume can continue from them.
+	err = errors.Join(err, r.save())
 	err = errors.Join(err, r.print(os.Stdout, (*table).text))
 	if err == nil && o.quick {
 		err = r.judge(results)
@@ -53,6 +41,32 @@ func Run(ctx context.Context, o options) (err error) {
 		return fmt.Errorf("%w (logs are in %s)", err, dir)
 	}
 	return os.RemoveAll(dir)
+}
+
+// measureAll runs the chain and then all turns, except for the parts that a resumed run has finished. It saves the
+// figures after each part.
+func (r *report) measureAll(ctx context.Context, dir string) error {
+	o := &r.options
+	r.measureLoad(ctx)
+	if slices.Contains(o.scenarios, wholeChain) && !r.ChainFinished {
+		if err := runChain(ctx, o, r, filepath.Join(dir, wholeChain)); err != nil {
+			return err
+		}
+		r.ChainFinished = true
+	}
+	turns := o.turns()
+	for _, t := range turns[min(r.Turns, len(turns)):] {
+		if err := r.save(); err != nil {
+			return err
+		}
+		if err := runOne(ctx, o, r, t, filepath.Join(dir, fmt.Sprintf("%d%s", t.round, t.system))); err != nil {
+			return err
+		}
+		r.Turns++
+		r.Complete = len(r.Stages)
+	}
+	r.measureLoad(ctx)
+	return nil
 }
 
 // turn is the measurement of one system in one round.
@@ -76,28 +90,37 @@ func (o *options) turns() []turn {
 // runOne measures one system once, each scenario in a lab of its own.
 func runOne(ctx context.Context, o *options, r *report, t turn, dir string) error {
 	r.say("round %d of %d: %s", t.round, o.rounds, t.system)
-	for i, play := range o.chosen(t) {
-		s, err := newSystem(t.system)
-		if err != nil {
-			return err
-		}
-		l, err := newLab(ctx, o, fmt.Sprintf("%s%d", dir, i), slices.Max(o.concurrency), !onOneNode(t.system))
-		if err != nil {
-			return err
-		}
-		b := &bench{
-			options: o, report: r, round: t.round, name: t.system, system: s, lab: l,
-		}
-		if err = s.open(ctx, l); err == nil {
-			err = b.settle(ctx, settleLimit) // The system's startup is not measured.
-		}
-		if err == nil {
-			err = play(ctx, b)
-		}
-		s.close()
-		if err = errors.Join(err, l.close()); err != nil {
-			return err
+	for _, name := range o.chosen(t) {
+		for i, play := range o.scenario(name) {
+			b := &bench{options: o, report: r, round: t.round, name: t.system}
+			if err := b.playInNewLab(ctx, fmt.Sprintf("%s-%s%d", dir, name, i), needsCluster(t.system, name), play); err != nil {
+				return err
+			}
 		}
 	}
 	return nil
+}
+
+// playInNewLab starts the system in a lab in dir, and runs one scenario.
+func (b *bench) playInNewLab(ctx context.Context, dir string, clustered bool, play scenario) (err error) {
+	if b.system, err = newSystem(b.name); err != nil {
+		return err
+	}
+	if b.lab, err = newLab(b.options, dir, slices.Max(b.options.concurrency)); err != nil {
+		return err
+	}
+	if clustered {
+		err = b.lab.serveAudited(ctx)
+	}
+	if err == nil {
+		err = b.system.open(ctx, b.lab)
+	}
+	if err == nil {
+		err = b.settle(ctx, settleLimit) // The system's startup is not measured.
+	}
+	if err == nil {
+		err = play(ctx, b)
+	}
+	b.system.close()
+	return errors.Join(err, b.lab.close())
 }

@@ -24,6 +24,7 @@ type bench struct {
 
 // These constants name the scenarios.
 const (
+	wholeChain   = "chain"
 	unasked      = "idle"
 	inPlenty     = "plenty"
 	inScarcity   = "scarce"
@@ -33,19 +34,23 @@ const (
 )
 
 func scenarioNames() []string {
-	return []string{unasked, inPlenty, inScarcity, withIdentity, ofSizes, inCrowd}
+	return []string{wholeChain, unasked, inPlenty, inScarcity, withIdentity, ofSizes, inCrowd}
 }
 
 // scenario is one measurement. Each scenario gets its own lab, so that its delayed work is not counted in the
 // next scenario.
 type scenario func(ctx context.Context, b *bench) error
 
-// chosen returns the scenarios that a turn runs.
-func (o *options) chosen(t turn) []scenario {
-	var all []scenario
+// chosen returns the names of the scenarios that a turn runs. The scenario "chain" has its own turns.
+func (o *options) chosen(t turn) []string {
+	if o.extent == goalsExtent && isWhereabouts(t.system) {
+		return nil // Only the chain has a goal that concerns Whereabouts.
+	}
+	var all []string
 	for _, name := range o.scenarios {
-		if lacks(t.system, name) == "" && (t.round == 1 || once(t.system, name) == "") {
-			all = append(all, o.scenario(name)...)
+		due := t.round == 1 || once(t.system, name, o.extent) == ""
+		if name != wholeChain && lacks(t.system, name) == "" && due {
+			all = append(all, name)
 		}
 	}
 	return all
@@ -59,9 +64,7 @@ func (o *options) scenario(name string) []scenario {
 	case unasked:
 		return []scenario{func(ctx context.Context, b *bench) error { return b.idle(ctx) }}
 	case inScarcity:
-		return []scenario{func(ctx context.Context, b *bench) error {
-			return b.stateless(ctx, asManyAsPods, most, true, true)
-		}}
+		return []scenario{func(ctx context.Context, b *bench) error { return b.fullPool(ctx, most) }}
 	case withIdentity:
 		return []scenario{func(ctx context.Context, b *bench) error { return b.statefulSet(ctx, most) }}
 	case ofSizes:
@@ -72,7 +75,7 @@ func (o *options) scenario(name string) []scenario {
 	var all []scenario
 	for _, c := range o.concurrency {
 		all = append(all, func(ctx context.Context, b *bench) error {
-			return b.stateless(ctx, amongPlenty, c, false, c == most)
+			return b.stateless(ctx, c, c == most)
 		})
 	}
 	return all
@@ -101,32 +104,53 @@ func (b *bench) idle(ctx context.Context) error {
 }
 
 // offer makes unused addresses available under a new name.
-func (b *bench) offer(ctx context.Context, exact bool) (network string, err error) {
+func (b *bench) offer(ctx context.Context, pods int, exact bool) (network string, err error) {
 	b.offers++
 	network = fmt.Sprintf("net-%d", b.offers)
-	return network, b.system.offer(ctx, network, newAddresses(b.offers, b.options.pods, exact))
+	return network, b.system.offer(ctx, network, newAddresses(b.offers, pods, exact))
 }
 
-// stateless starts pods on unused addresses, and then deletes them. The first round adds a rebuild before the
-// deletion, if rebuild is set. If addresses are plentiful, the first round then starts as many pods again, on
-// nodes that now have leases.
-func (b *bench) stateless(ctx context.Context, name string, concurrency int, exact, rebuild bool) error {
-	network, err := b.offer(ctx, exact)
+// stateless starts pods from a pool with plenty of addresses, and then deletes them. The first round of a whole
+// run adds a rebuild before the deletion, if rebuild is set and the lab has pod objects. That round then starts
+// as many pods again, on nodes that now have leases.
+func (b *bench) stateless(ctx context.Context, concurrency int, rebuild bool) error {
+	network, err := b.offer(ctx, b.options.pods, false)
 	if err != nil {
 		return err
 	}
 	pods := newPods("pod-"+network, "", network, b.options.pods)
-	err = b.start(ctx, name, concurrency, pods)
-	if err == nil && rebuild && b.round == 1 {
-		err = b.rebuild(ctx, name+rebuilt, concurrency, pods)
+	extended := b.round == 1 && b.options.extent == wholeExtent
+	err = b.start(ctx, amongPlenty, concurrency, pods)
+	if err == nil && rebuild && extended && b.lab.Cluster != nil {
+		err = b.rebuild(ctx, amongPlenty+rebuilt, concurrency, pods)
 	}
 	if err == nil {
-		err = b.stop(ctx, name+deleted, concurrency, pods)
+		err = b.stop(ctx, amongPlenty+deleted, concurrency, pods)
 	}
-	if err != nil || exact || b.round > 1 {
+	if err != nil || !extended {
 		return err
 	}
-	return b.again(ctx, name, concurrency, pods)
+	return b.again(ctx, amongPlenty, concurrency, pods)
+}
+
+// fullPoolPods limits the pods of the scenario "scarce" to about a /24, the usual size of a pool that runs full.
+const fullPoolPods = 200
+
+// fullPool starts as many pods as their pool has addresses, replaces them all, and deletes them.
+func (b *bench) fullPool(ctx context.Context, concurrency int) error {
+	count := min(b.options.pods, fullPoolPods)
+	network, err := b.offer(ctx, count, true)
+	if err != nil {
+		return err
+	}
+	pods := newPods("pod-"+network, "", network, count)
+	if err := b.start(ctx, asManyAsPods, concurrency, pods); err != nil {
+		return err
+	}
+	if err := b.rebuild(ctx, asManyAsPods+rebuilt, concurrency, pods); err != nil {
+		return err
+	}
+	return b.stop(ctx, asManyAsPods+deleted, concurrency, pods)
 }
 
 // again starts and deletes copies of the earlier pods under new names, on nodes that still have leases from
@@ -257,7 +281,7 @@ func (b *bench) delAll(ctx context.Context, s *stage, concurrency int, pods []*p
 // statefulSet starts the pods of a StatefulSet, gives them other sandboxes,
 // replaces them on their nodes, then on others, and scales down by half.
 func (b *bench) statefulSet(ctx context.Context, concurrency int) error {
-	network, err := b.offer(ctx, false)
+	network, err := b.offer(ctx, b.options.pods, false)
 	if err != nil {
 		return err
 	}

@@ -115,7 +115,7 @@ func (b *bench) crowd(ctx context.Context, concurrency int) error {
 				return err
 			}
 		}
-		network, err := b.offer(ctx, false)
+		network, err := b.offer(ctx, b.options.pods, false)
 		if err != nil {
 			return err
 		}

@@ -57,7 +57,7 @@ func newSystem(name string) (system, error) {
 func programsOf(name string) []string {
 	switch name {
 	case holdfastName:
-		return []string{"holdfast-agent", "holdfast-cni"}
+		return []string{"holdfast-agent", "holdfast-cni", "holdfast-controller"}
 	case hostLocalName:
 		return []string{"host-local"}
 	}
@@ -67,8 +67,12 @@ func programsOf(name string) []string {
 // lacks returns why a scenario does not apply to a system, or an empty string. The report prints the reason.
 func lacks(name, scenario string) string {
 	switch {
-	case scenario == unasked && (name == hostLocalName || name == whereaboutsName):
+	case scenario == wholeChain && name == slicesName:
+		return "the scenario has one node, whose pods would share one slice and its lock"
+	case scenario == unasked && name == hostLocalName:
 		return "nothing of it runs while no pod starts"
+	case scenario == unasked && name == whereaboutsName:
+		return "the benchmark does not start its DaemonSet, which only cleans up"
 	case scenario == inScarcity && name == slicesName:
 		return "a slice belongs to its node: the last addresses do not serve every node"
 	case scenario == withIdentity && name == hostLocalName:
@@ -83,8 +87,10 @@ func lacks(name, scenario string) string {
 
 // once returns why one round of a scenario is enough for a system, or an empty string. The report prints the
 // reason.
-func once(name, scenario string) string {
+func once(name, scenario, extent string) string {
 	switch {
+	case extent != wholeExtent && isWhereabouts(name):
+		return "it takes longest, and this run is short"
 	case scenario == unasked:
 		return "it is compared with nothing"
 	case scenario == withIdentity && name == holdfastName:
@@ -99,9 +105,11 @@ func once(name, scenario string) string {
 	return ""
 }
 
-// onOneNode reports whether the system works without a cluster. Its pods have no objects, and all run on the
-// first node.
-func onOneNode(name string) bool { return name == hostLocalName }
+// needsCluster reports whether a system runs a scenario beside an API server. host-local needs none. It gets
+// one where pods are replaced while calls are timed, because writing these objects loads the same cores.
+func needsCluster(name, scenario string) bool { return name != hostLocalName || scenario == inScarcity }
+
+func isWhereabouts(name string) bool { return name == whereaboutsName || name == slicesName }
 
 // warms reports whether the system runs the stage "again". Holdfast does, because its nodes keep leases from
 // earlier pods, and host-local is its baseline. For the other systems, a second start equals the first.
@@ -148,4 +156,14 @@ func newAddresses(n, pods int, exact bool) addresses {
 // allOf returns all addresses of a subnet but the first and the last one.
 func allOf(subnet netip.Prefix) addresses {
 	return addresses{subnet: subnet, first: subnet.Addr().Next(), last: netipx.PrefixLastIP(subnet).Prev()}
+}
+
+// partOf returns the n-th of up to thirteen disjoint ranges in a subnet. Each is a sixteenth of the subnet, and
+// none has the subnet's first two addresses or its last one.
+func partOf(subnet netip.Prefix, n int) addresses {
+	part := netip.PrefixFrom(subnet.Addr(), subnet.Bits()+4)
+	for range n + 2 {
+		part = netip.PrefixFrom(netipx.PrefixLastIP(part).Next(), part.Bits())
+	}
+	return addresses{subnet: subnet, first: part.Addr(), last: netipx.PrefixLastIP(part)}
 }

@@ -72,12 +72,12 @@ func (t *table) markdown(out io.Writer) error {
 func (r *report) tables() []table {
 	all := []table{r.times(), r.costs(), r.kinds()}
 	if !r.options.quick {
-		all = append([]table{r.conditions()}, all...)
+		all = append([]table{r.conditions(), r.chainDetails(), r.pluginTimes(), r.chainErrors()}, all...)
 		all = append(all, r.spread(), r.ratios(), r.besides(), r.memory(), r.lacking())
 	}
 	all = append(all, r.troubles())
 	if !r.options.quick {
-		all = append(all, r.glance())
+		all = append(all, r.chainSummary(), r.glance(), r.goals())
 	}
 	return slices.DeleteFunc(all, func(t table) bool { return len(t.rows) == 0 })
 }
@@ -94,14 +94,16 @@ func (r *report) print(out io.Writer, write func(*table, io.Writer) error) error
 
 // The times of a run are not fit to quote if the run is below these minimums, or the host has other work.
 const (
-	enoughRounds = 5
-	enoughPods   = 1000
-	idleLoad     = 0.5
+	enoughRounds    = 3
+	enoughPods      = 200
+	enoughBatchPods = 10
+	// idleLoad is a number of busy cores.
+	idleLoad = 0.3
 )
 
 // quotable reports whether the run's times are meaningful enough to quote.
 func (r *report) quotable() bool {
-	return r.finished() >= enoughRounds && r.Pods >= enoughPods && r.Machine.Load <= idleLoad
+	return r.finished() >= enoughRounds && r.Pods >= enoughPods && r.BatchPods >= enoughBatchPods && r.Machine.Load <= idleLoad
 }
 
 // finished returns the number of complete rounds.
@@ -111,12 +113,16 @@ func (r *report) finished() int { return r.Turns / max(len(r.Systems), 1) }
 func (r *report) conditions() table {
 	t := table{title: "How it was measured", head: []string{"", "value"}}
 	if !r.quotable() {
-		t.note = fmt.Sprintf("This run shows that everything works, and its times say little: that takes %d rounds of %d pods on a machine that does nothing else. Requests, failures and addresses are counted as on any machine", enoughRounds, enoughPods)
+		t.note = fmt.Sprintf("This run shows that everything works, and its times say little: that takes %d rounds of %d pods, and batches of %d in the chain, on a machine that does nothing else. "+
+			"Requests and addresses are counted as on any machine", enoughRounds, enoughPods, enoughBatchPods)
 	}
 	t.add("when", r.Began.UTC().Format("2006-01-02 15:04 MST"))
 	t.add("machine", fmt.Sprintf("%d cores, Linux %s", r.Machine.Cores, r.Machine.Kernel))
-	t.add("load of it just before", fmt.Sprintf("%.1f processes", r.Machine.Load))
-	t.add("asked for", fmt.Sprintf("%d pods on %d nodes, rounds: %d", r.Pods, nodeCount, r.Rounds))
+	t.add("other work before and after", fmt.Sprintf("%.2f cores", r.Machine.Load))
+	t.add("asked for", fmt.Sprintf("%d pods on %d nodes, rounds: %d, extent: %s", r.Pods, nodeCount, r.Rounds, r.Extent))
+	if len(r.Chain) > 0 {
+		t.add("a batch of the chain", fmt.Sprintf("at least %d pods on one node", r.BatchPods))
+	}
 	if n := r.finished(); n < r.Rounds {
 		t.add("interrupted", fmt.Sprintf("in round %d", n+1))
 	}
@@ -330,7 +336,7 @@ func (r *report) lacking() table {
 		for _, system := range r.Systems {
 			if why := lacks(system, scenario); why != "" {
 				t.add(t.under(scenario), system, "not measured: "+why)
-			} else if why = once(system, scenario); why != "" && r.Rounds > 1 {
+			} else if why = once(system, scenario, r.Extent); why != "" && r.Rounds > 1 {
 				t.add(t.under(scenario), system, "first round only: "+why)
 			}
 		}

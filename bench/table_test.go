@@ -85,19 +85,19 @@ func TestPageHasAllTablesAndEveryCellInItsColumn(t *testing.T) {
 }
 
 func TestSystemIsSaidToLackWhatIsNotMeasuredWithIt(t *testing.T) {
-	o := options{scenarios: scenarioNames(), systems: names(), concurrency: []int{1, 10}}
+	o := options{scenarios: scenarioNames(), systems: names(), concurrency: []int{1, 10}, extent: wholeExtent}
 	for _, name := range names() {
 		want := 0
 		for _, scenario := range scenarioNames() {
-			if lacks(name, scenario) == "" {
-				want += len(o.scenario(scenario))
+			if scenario != wholeChain && lacks(name, scenario) == "" {
+				want++
 			}
 		}
 		if got := len(o.chosen(turn{1, name})); got != want {
 			t.Errorf("%s plays %d scenarios, want %d", name, got, want)
 		}
 	}
-	if got, want := len(o.chosen(turn{1, holdfastName})), len(scenarioNames())+1; got != want {
+	if got, want := len(o.chosen(turn{1, holdfastName})), len(scenarioNames())-1; got != want {
 		t.Errorf("holdfast plays %d scenarios, want all %d", got, want)
 	}
 	for name, fewer := range map[string]int{holdfastName: 3, hostLocalName: 1, whereaboutsName: 2, slicesName: 2} {
@@ -121,8 +121,9 @@ func TestTimesOfAShortRunOrABusyMachineAreNotForQuoting(t *testing.T) {
 		pods, rounds int // finished ones
 		load         float64
 		warned       bool
-	}{{1000, 5, 0.1, false}, {100, 5, 0.1, true}, {1000, 4, 0.1, true}, {1000, 5, 2, true}} {
+	}{{1000, 5, 0.1, false}, {100, 5, 0.1, true}, {1000, 2, 0.1, true}, {1000, 5, 2, true}} {
 		r := figures()
+		r.BatchPods = enoughBatchPods
 		r.Pods, r.Rounds, r.Turns, r.Machine.Load = c.pods, 5, c.rounds*len(r.Systems), c.load
 		if got := strings.Contains(r.conditions().note, "say little"); got != c.warned {
 			t.Errorf("%+v: warned is %t", c, got)

@@ -15,12 +15,12 @@ import (
 func versions(ctx context.Context, o *options) (map[string]string, error) {
 	all := map[string]string{}
 	for _, name := range append([]string{"kube-apiserver", "etcd"}, o.programs()...) {
-		path := filepath.Join(o.bin, name)
+		path := o.program(name)
 		switch name {
 		case "kube-apiserver", "etcd":
 			path = filepath.Join(apitest.BinDir(), name)
-		case "whereabouts-crds", "holdfast-cni":
-			continue // This entry is not a program, and is built together with holdfast.
+		case "whereabouts-crds", "holdfast-cni", "holdfast-controller", "helm", "ptp", "multus-shim", "multus-daemon", "thin_entrypoint":
+			continue // The entry is not measured, or has the version of another entry.
 		case "holdfast-agent":
 			said, err := exec.CommandContext(ctx, path, "--version").Output()
 			if err != nil {

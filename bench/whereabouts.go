@@ -19,7 +19,7 @@ const (
 	slicePrefix = "/20"
 )
 
-// networkDefinition is a minimal CRD of NetworkAttachmentDefinition, for the controller that assigns slices.
+// networkDefinition is a minimal CRD of NetworkAttachmentDefinition.
 const networkDefinition = `apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata: {name: network-attachment-definitions.k8s.cni.cncf.io}
@@ -113,16 +113,8 @@ func (w *whereabouts) offer(ctx context.Context, name string, r addresses) error
 	if err != nil {
 		return err
 	}
-	body, err := json.Marshal(map[string]any{
-		"apiVersion": "k8s.cni.cncf.io/v1", "kind": "NetworkAttachmentDefinition",
-		"metadata": map[string]string{"name": name}, "spec": map[string]string{"config": string(network)},
-	})
-	if err != nil {
+	if err := w.lab.createNetwork(ctx, name, network); err != nil {
 		return err
-	}
-	client := w.lab.Kube.CoreV1().RESTClient()
-	if err := client.Post().AbsPath(networksAPI).SetHeader("Content-Type", "application/json").Body(body).Do(ctx).Error(); err != nil {
-		return fmt.Errorf("create network %s: %w", name, err)
 	}
 	return apitest.Await(ctx, readyLimit, "it has cut slices for "+name, func(ctx context.Context) error { return w.cut(ctx, name) })
 }
@@ -161,7 +153,11 @@ func (w *whereabouts) get(ctx context.Context, path string, into any) error {
 
 // network returns the network configuration for an offered address range.
 func (w *whereabouts) network(name string) ([]byte, error) {
-	r := w.offered[name]
+	return json.Marshal(map[string]any{"cniVersion": "1.0.0", "name": name, "type": "macvlan", "ipam": w.ipam(w.offered[name])})
+}
+
+// ipam returns the section "ipam" of a network configuration.
+func (w *whereabouts) ipam(r addresses) map[string]any {
 	ipam := map[string]any{
 		"type": "whereabouts", "configuration_path": w.settings, "range": r.subnet.String(),
 		"enable_overlapping_ranges": false,
@@ -172,7 +168,7 @@ func (w *whereabouts) network(name string) ([]byte, error) {
 	} else {
 		ipam["range_start"], ipam["range_end"] = r.first.String(), r.last.String()
 	}
-	return json.Marshal(map[string]any{"cniVersion": "1.0.0", "name": name, "type": "macvlan", "ipam": ipam})
+	return ipam
 }
 
 func (w *whereabouts) plugin(node int, name string) (call, error) {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/rand"
 	"fmt"
+	"maps"
 	"net/netip"
 
 	appsv1 "k8s.io/api/apps/v1"
@@ -45,9 +46,10 @@ func (c *Cluster) CreateNode(ctx context.Context, name string) (uid string, err 
 }
 
 // Pod holds the fields that differ between pods. Pools is the value of the ippool annotation. Set and SetUID
-// identify the pod's StatefulSet, if there is one.
+// identify the pod's StatefulSet, if there is one. Annotations are the pod's other annotations.
 type Pod struct {
 	Name, Node, Pools, Set, SetUID string
+	Annotations                    map[string]string
 }
 
 // CreatePod creates a pod that is bound to its node, and returns its UID.
@@ -56,10 +58,13 @@ func (c *Cluster) CreatePod(ctx context.Context, p Pod) (uid string, err error) 
 		return rand.Text(), nil
 	}
 	object := &corev1.Pod{
-		ObjectMeta: metav1.ObjectMeta{Name: p.Name, Annotations: map[string]string{"ipam.spidernet.io/ippool": p.Pools}},
+		ObjectMeta: metav1.ObjectMeta{Name: p.Name, Annotations: maps.Clone(p.Annotations)},
 		Spec:       podSpec(),
 	}
 	object.Spec.NodeName = p.Node
+	if p.Pools != "" {
+		metav1.SetMetaDataAnnotation(&object.ObjectMeta, "ipam.spidernet.io/ippool", p.Pools)
+	}
 	if p.Set != "" {
 		yes := true
 		object.OwnerReferences = []metav1.OwnerReference{{

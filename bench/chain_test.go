@@ -1,0 +1,136 @@
+package main
+
+import (
+	"encoding/json"
+	"errors"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"go4.org/netipx"
+)
+
+func TestHostLocalHasADirectoryAndARangeForEachNode(t *testing.T) {
+	for _, subnet := range []string{"10.64.0.0/16", "10.64.0.16/28", "fd00::/48"} {
+		prefix := netip.MustParsePrefix(subnet)
+		h := &hostLocal{lab: &lab{options: &options{}}, offered: map[string]addresses{"net": allOf(prefix)}}
+		dirs, ranges := map[string]bool{}, []netipx.IPRange{}
+		for node := range nodeCount {
+			c, err := h.plugin(node, "net")
+			var network struct {
+				IPAM struct {
+					DataDir string
+					Ranges  [][]struct{ RangeStart, RangeEnd netip.Addr }
+				}
+			}
+			if err := errors.Join(err, json.Unmarshal(c.network, &network)); err != nil {
+				t.Fatal(err)
+			}
+			own := netipx.IPRangeFrom(network.IPAM.Ranges[0][0].RangeStart, network.IPAM.Ranges[0][0].RangeEnd)
+			if dirs[network.IPAM.DataDir] || slices.ContainsFunc(ranges, own.Overlaps) || !prefix.Contains(own.To()) {
+				t.Errorf("in %s, node %d has %s and %s, and the nodes before it have %v", subnet, node, network.IPAM.DataDir, own, ranges)
+			}
+			dirs[network.IPAM.DataDir], ranges = true, append(ranges, own)
+		}
+	}
+}
+
+func chainOptions(extent string) options {
+	return options{
+		extent: extent, systems: names(), scenarios: scenarioNames(), pods: enoughPods, rounds: enoughRounds,
+		batchPods: enoughBatchPods, chainConcurrency: []int{1, 10, 40}, running: []int{10, 250},
+	}
+}
+
+// chainFigures returns a finished run in which Holdfast's chain takes 30 ms, and every other chain 20 ms.
+func chainFigures(o options) *report {
+	r := newReport(o)
+	for _, t := range o.chainTurns() {
+		for _, c := range o.chainCases(t.round, t.running) {
+			b := newBatch(c, t.round)
+			b.Times = map[string][]float64{addVerb: {20}, delVerb: {20}}
+			if c.IPAM == holdfastName {
+				b.Times = map[string][]float64{
+					addVerb: {30}, delVerb: {30}, "macvlan ADD": {10}, "coordinator ADD": {float64(c.Running)}, "coordinator DEL": {5},
+				}
+			}
+			r.Chain = append(r.Chain, b)
+		}
+	}
+	r.ChainFinished, r.Turns = true, len(o.turns())
+	return r
+}
+
+func TestEveryExtentMeasuresAllGoalsOfTheChain(t *testing.T) {
+	for _, extent := range []string{wholeExtent, manualExtent, goalsExtent} {
+		goals := chainFigures(chainOptions(extent)).goals()
+		var got []string
+		for _, cells := range goals.rows {
+			got = append(got, strings.Fields(cells[1])[0]+" "+cells[3])
+		}
+		want := slices.Concat([]string{"1.00 yes", "0.50 yes", "1.00 yes", "25.00 no"}, slices.Repeat([]string{"1.50 no"}, 8))
+		if !slices.Equal(got, want) {
+			t.Errorf("%s:\n%s", extent, printed(goals))
+		}
+	}
+}
+
+func TestIPAMsOfTheChainTakeTurnsInBeingFirst(t *testing.T) {
+	o := chainOptions(wholeExtent)
+	for round, want := range []string{holdfastName, hostLocalName, whereaboutsName} {
+		if cases := o.chainCases(round+1, 10); cases[0].IPAM != want || len(cases) != 14*len(o.chainConcurrency) {
+			t.Errorf("round %d has %d cases, and begins with %v", round+1, len(cases), cases[0])
+		}
+	}
+}
+
+func TestManualGetsNoTablesOfARunThatSaysLittle(t *testing.T) {
+	for name, spoil := range map[string]func(*report){
+		"a busy host":     func(r *report) { r.Machine.Load = 1 },
+		"small batches":   func(r *report) { r.BatchPods = 2 },
+		"an interruption": func(r *report) { r.Turns-- },
+		"no IPAM alone":   func(r *report) { r.Scenarios = []string{wholeChain} },
+	} {
+		o := chainOptions(manualExtent)
+		o.out = t.TempDir()
+		r := chainFigures(o)
+		for _, want := range []bool{true, false} {
+			if err := r.save(); err != nil {
+				t.Fatal(err)
+			}
+			for _, file := range []string{"chain.md", "ipam.md"} {
+				if _, err := os.Stat(filepath.Join(o.out, file)); (err == nil) != want {
+					t.Errorf("%s: that %s exists is not %t", name, file, want)
+				}
+			}
+			spoil(r)
+		}
+	}
+}
+
+func TestPodWithoutItsInterfaceFailsVerification(t *testing.T) {
+	s, err := newSandbox()
+	if errors.Is(err, os.ErrPermission) {
+		t.Skip("only root may make network namespaces")
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer s.file.Close()
+	links, err := openLinks(s.path())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer links.Close()
+	for _, name := range []string{ifname, "lo"} {
+		if address, err := addressOf(links, name, "macvlan", underlaySubnet); err == nil {
+			t.Errorf("%s of an empty sandbox passes with %s", name, address)
+		}
+	}
+	if expectRoute(links, nil, remoteAddress, ifname) == nil {
+		t.Error("an empty sandbox passes with a default route")
+	}
+}

@@ -1,0 +1,285 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/url"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/containernetworking/cni/libcni"
+	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
+
+	"github.com/holdfast-ipam/holdfast/bench/driver"
+	"github.com/holdfast-ipam/holdfast/cni"
+	"github.com/holdfast-ipam/holdfast/internal/kube/apitest"
+)
+
+// These constants describe the networks of the node. No packet leaves the benchmark's namespaces.
+const (
+	uplinkName     = "uplink"
+	underlaySubnet = "10.64.0.0/16"
+	gatewayAddress = "10.64.0.1"
+	nodeAddress    = "10.64.0.2"
+	overlaySubnet  = "10.244.0.0/16"
+	serviceSubnet  = "10.96.0.0/16"
+	serviceAddress = "10.96.0.1"
+)
+
+// These directories have the same paths as on a real node, in the benchmark's own mounts.
+const (
+	runDir     = "/var/run"
+	netnsDir   = runDir + "/netns"
+	accountDir = runDir + "/secrets/kubernetes.io/serviceaccount"
+	cniDataDir = "/var/lib/cni"
+)
+
+// chainNode is the node of the scenario "chain". It has the plugins and daemons of all variants at once, so
+// that the variants can take turns within seconds.
+type chainNode struct {
+	options *options
+	lab     *lab
+	// router is the namespace at the other end of the node's uplink.
+	router    []sandbox
+	mounts    []string
+	processes []*apitest.Process
+	// multusConfig is the runtime's configuration with either kind of Multus. directConfigs has the
+	// configurations without Multus, by the name of the network.
+	multusConfig  *libcni.NetworkConfigList
+	directConfigs map[string]*libcni.NetworkConfigList
+	holders       driver.Holders[*chainPod]
+	// podCount numbers the pods.
+	podCount int
+}
+
+// open turns the namespaces of this process into a node, and starts its programs.
+func (n *chainNode) open(ctx context.Context) error {
+	if !isIsolated() {
+		return errors.New("the scenario chain runs only in the namespaces that the command makes for it")
+	}
+	// The type "thick" only adds the daemon's configuration.
+	chart, err := renderChart(ctx, n.lab.program("helm"), n.options.chart, "multus.multusCNI.type=thick")
+	if err != nil {
+		return err
+	}
+	for _, step := range []func() error{
+		n.mountDirectories, n.connectUplink, n.installPlugins,
+		func() error { return n.lab.serve(ctx) },
+		func() error { return n.createClusterObjects(ctx, chart) },
+		func() error { return n.startHoldfast(ctx, chart) },
+		func() error { return n.startMultus(ctx, chart) },
+		func() error { return n.createNetworks(ctx) },
+	} {
+		if err := step(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// close ends the node's programs and removes its mounts.
+func (n *chainNode) close() error {
+	for _, p := range n.processes {
+		p.Kill()
+	}
+	err := removeSandboxes(n.router)
+	for _, dir := range n.mounts {
+		err = errors.Join(err, unix.Unmount(dir, unix.MNT_DETACH))
+	}
+	return err
+}
+
+// path returns the path of a file in the lab's directory.
+func (n *chainNode) path(names ...string) string {
+	return filepath.Join(n.lab.dir, filepath.Join(names...))
+}
+
+// mountDirectories hides the host's /var/run behind a tmpfs, and its /var/lib/cni behind a directory on disk.
+func (n *chainNode) mountDirectories() error {
+	if err := makeDirs(cniDataDir, n.path("cni")); err != nil {
+		return err
+	}
+	if err := unix.Mount(n.path("cni"), cniDataDir, "", unix.MS_BIND, ""); err != nil {
+		return fmt.Errorf("mount %s: %w", cniDataDir, err)
+	}
+	n.mounts = append(n.mounts, cniDataDir)
+	if err := unix.Mount("tmpfs", runDir, "tmpfs", 0, ""); err != nil {
+		return fmt.Errorf("mount %s: %w", runDir, err)
+	}
+	n.mounts = append(n.mounts, runDir)
+	return makeDirs(netnsDir, accountDir, filepath.Dir(cni.DefaultSocket), filepath.Dir(nodeNetworkSocket))
+}
+
+func makeDirs(dirs ...string) error {
+	for _, dir := range dirs {
+		if err := os.MkdirAll(dir, 0o755); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// writeFiles writes files into a directory, which it makes first.
+func writeFiles(dir string, files map[string]string) error {
+	err := makeDirs(dir)
+	for name, text := range files {
+		err = errors.Join(err, os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600))
+	}
+	return err
+}
+
+// connectUplink gives the node a link to a namespace that has the underlay's gateway address.
+func (n *chainNode) connectUplink() (err error) {
+	if n.router, err = newSandboxes(1); err != nil {
+		return err
+	}
+	router, err := openLinks(n.router[0].path())
+	if err != nil {
+		return err
+	}
+	defer router.Close()
+	attributes := netlink.NewLinkAttrs()
+	attributes.Name = uplinkName
+	pair := netlink.NewVeth(attributes)
+	pair.PeerName, pair.PeerNamespace = uplinkName, netlink.NsFd(n.router[0].file.Fd())
+	if err := netlink.LinkAdd(pair); err != nil {
+		return fmt.Errorf("create the node's uplink: %w", err)
+	}
+	if err := errors.Join(configureUplink(router, gatewayAddress), configureUplink(&netlink.Handle{}, nodeAddress)); err != nil {
+		return fmt.Errorf("configure the node's uplink: %w", err)
+	}
+	return netlink.RouteAdd(&netlink.Route{Gw: ipOf(gatewayAddress)})
+}
+
+func configureUplink(links *netlink.Handle, address string) error {
+	link, err := links.LinkByName(uplinkName)
+	if err != nil {
+		return err
+	}
+	parsed, err := netlink.ParseAddr(address + "/16")
+	if err != nil {
+		return err
+	}
+	return errors.Join(links.AddrAdd(link, parsed), links.LinkSetUp(link))
+}
+
+// installPlugins fills the plugin directory. Each kind of Multus has a directory of its own, because the chart
+// installs both under one name.
+func (n *chainNode) installPlugins() error {
+	plugins := map[string]string{
+		n.path(thinMultus, "multus"):  n.lab.program("multus"),
+		n.path(thickMultus, "multus"): n.lab.program("multus-shim"),
+	}
+	for _, name := range []string{"macvlan", "ptp", "host-local", "whereabouts"} {
+		plugins[n.path("bin", name)] = n.lab.program(name)
+	}
+	for _, name := range []string{"spiderpool", "coordinator", "ifacer"} {
+		plugins[n.path("bin", name)] = n.lab.program("holdfast-cni")
+	}
+	for path, program := range plugins {
+		if err := errors.Join(makeDirs(filepath.Dir(path)), os.Symlink(program, path)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// start starts a daemon of the node with additional environment variables. Its log is in the directory name.
+func (n *chainNode) start(name string, env []string, program string, args ...string) error {
+	if err := makeDirs(n.path(name)); err != nil {
+		return err
+	}
+	p, err := apitest.Run(n.path(name), "/usr/bin/env", slices.Concat(env, []string{n.lab.program(program)}, args)...)
+	if err == nil {
+		n.processes = append(n.processes, p)
+	}
+	return err
+}
+
+const nodeNetworkSocket = runDir + "/holdfast/node-network.sock"
+
+// startHoldfast starts the controller and both containers of the agent's pod, with the chart's settings.
+func (n *chainNode) startHoldfast(ctx context.Context, chart renderedChart) error {
+	err := writeFiles(n.path("holdfast"), map[string]string{"conf.yml": chart.file("conf.yml"), "settings.yml": chart.file("settings.yml")})
+	if err != nil {
+		return err
+	}
+	kubeconfig, err := n.lab.kubeconfig("holdfast")
+	if err != nil {
+		return err
+	}
+	env := []string{"KUBECONFIG=" + kubeconfig, "NODE_NAME=" + nodeName(0), "POD_NAMESPACE=" + systemNamespace, "POD_NAME=holdfast"}
+	config := "--config=" + n.path("holdfast", "conf.yml")
+	err = errors.Join(
+		n.start("controller", env, "holdfast-controller", config, "--http-address=", "--history="+n.path("history")),
+		n.start("node-network", nil, "holdfast-cni", "node-network", "--conf-dir="+n.path("holdfast")),
+		n.start("agent", env, "holdfast-agent", config, "--http-address=", "--role=node",
+			"--node-network="+nodeNetworkSocket, "--journal="+n.path("agent", "journal.db")))
+	if err != nil {
+		return err
+	}
+	return apitest.Await(ctx, readyLimit, "the agent is ready", func(ctx context.Context) error {
+		return driver.AgentReady(ctx, cni.DefaultSocket)
+	})
+}
+
+// overlayNetwork is the node's default network, as kind configures it. Pods with net1 get their eth0 from it.
+const overlayNetwork = `{"cniVersion": "0.3.1", "name": "overlay", "plugins": [{"type": "ptp", "ipam": {
+  "type": "host-local", "ranges": [[{"subnet": "10.244.0.0/24"}]], "routes": [{"dst": "0.0.0.0/0"}]}}]}`
+
+// startMultus starts the containers of the chart's Multus pod: the installer, which writes the runtime's
+// configuration and the thin plugin's kubeconfig, and the thick plugin's daemon.
+func (n *chainNode) startMultus(ctx context.Context, chart renderedChart) error {
+	env, err := n.mountServiceAccount()
+	if err != nil {
+		return err
+	}
+	// The daemon's container has the node's files below /hostroot, and other directories of its own.
+	paths := strings.NewReplacer(`"/hostroot"`, `"/"`, "/hostroot/", "/", "/dev/shm", runDir, `"/etc/multus"`, `"`+n.path("daemon")+`"`)
+	err = errors.Join(
+		writeFiles(n.path("daemon"), map[string]string{"daemon.json": paths.Replace(chart.file("daemon.json"))}),
+		writeFiles(n.path("net.d"), map[string]string{"10-overlay.conflist": overlayNetwork}))
+	if err != nil {
+		return err
+	}
+	err = errors.Join(
+		n.start("installer", env, "thin_entrypoint", "--skip-multus-binary-copy", "--multus-conf-file=auto",
+			"--cni-bin-dir="+n.path("bin"), "--multus-bin-file="+n.lab.program("multus"),
+			"--cni-conf-dir="+n.path("installer"), "--multus-cni-conf-dir="+n.path("net.d"), "--multus-autoconfig-dir="+n.path("net.d"),
+			"--multus-kubeconfig-file-host="+n.path("installer", "multus.d", "multus.kubeconfig"), "--additional-bin-dir="+n.path("bin")),
+		n.start("daemon", append(env, "MULTUS_NODE_NAME="+nodeName(0), "USER=root"), "multus-daemon", "--config="+n.path("daemon", "daemon.json")))
+	if err != nil {
+		return err
+	}
+	return apitest.Await(ctx, readyLimit, "Multus has its configuration and its daemon", func(context.Context) (err error) {
+		if _, err = os.Stat("/run/multus/multus.sock"); err == nil {
+			n.multusConfig, err = libcni.LoadNetworkConf(n.path("installer"), "multus-cni-network")
+		}
+		return err
+	})
+}
+
+// mountServiceAccount writes the files by which a program in a pod reaches the API server, and returns the
+// environment variables that go with them.
+func (n *chainNode) mountServiceAccount() (env []string, err error) {
+	config := n.lab.server.Config()
+	server, err := url.Parse(config.Host)
+	if err != nil {
+		return nil, err
+	}
+	// Each attempt to start the server has a directory, and the last attempt has succeeded.
+	certificates, _ := filepath.Glob(filepath.Join(n.lab.memory(), "*", "certs", "apiserver.crt"))
+	if len(certificates) == 0 {
+		return nil, errors.New("no certificate of the API server in " + n.lab.memory())
+	}
+	certificate, err := os.ReadFile(certificates[len(certificates)-1])
+	if err != nil {
+		return nil, err
+	}
+	return []string{"KUBERNETES_SERVICE_HOST=" + server.Hostname(), "KUBERNETES_SERVICE_PORT=" + server.Port()},
+		writeFiles(accountDir, map[string]string{"token": config.BearerToken, "ca.crt": string(certificate)})
+}
