@@ -104,16 +104,18 @@ crash: build $(BIN)/etcd $(BIN)/kube-apiserver ## break eight real agents, three
 	$(BIN)/crash -json $(RESULTS)/$(or $(INTO),crash).json $(if $(MINUTES),-minutes $(MINUTES)) $(if $(or $(SEED),$(FROM)),-seed $(or $(SEED),$(FROM)))
 
 .PHONY: bench bench-docs counts microbench
-bench: build $(BIN)/etcd $(BIN)/kube-apiserver $(if $(QUICK),,$(BIN)/whereabouts) ## what a pod start costs beside the alternatives, as root (PODS=1000 ROUNDS=5 LIMIT=2m PEER_LIMIT=5s IDLE=1m CROWD=10000, RESUME=yes after an interruption)
+bench: build $(BIN)/etcd $(BIN)/kube-apiserver $(if $(QUICK),,$(BIN)/whereabouts $(BIN)/multus $(BIN)/helm) ## what a pod start costs beside the alternatives, as root (EXTENT=manual or goals for a short run, HOLDFAST=directory of another build, OUT=directory, PODS=1000 ROUNDS=5 LIMIT=2m PEER_LIMIT=5s IDLE=1m CROWD=10000, RESUME=yes after an interruption)
 	@go build -o $(BIN)/bench ./bench
-	$(BIN)/bench $(if $(QUICK),--quick --json $(RESULTS)/counts.json) $(if $(PODS),--pods $(PODS)) $(if $(ROUNDS),--rounds $(ROUNDS)) $(if $(SYSTEMS),--systems $(SYSTEMS)) $(if $(SCENARIOS),--scenarios $(SCENARIOS)) $(if $(LIMIT),--limit $(LIMIT)) $(if $(PEER_LIMIT),--peer-limit $(PEER_LIMIT)) $(if $(IDLE),--idle $(IDLE)) $(if $(CROWD),--crowd $(CROWD)) $(if $(RESUME),--resume)
+	$(BIN)/bench $(if $(QUICK),--quick --json $(RESULTS)/counts.json) $(if $(EXTENT),--extent $(EXTENT)) $(if $(HOLDFAST),--holdfast $(HOLDFAST)) $(if $(OUT),--out $(OUT)) $(if $(PODS),--pods $(PODS)) $(if $(ROUNDS),--rounds $(ROUNDS)) $(if $(SYSTEMS),--systems $(SYSTEMS)) $(if $(SCENARIOS),--scenarios $(SCENARIOS)) $(if $(LIMIT),--limit $(LIMIT)) $(if $(PEER_LIMIT),--peer-limit $(PEER_LIMIT)) $(if $(IDLE),--idle $(IDLE)) $(if $(CROWD),--crowd $(CROWD)) $(if $(RESUME),--resume)
 	$(if $(QUICK),exit 0)
-	echo "==> figures and tables are in build/bench, make bench-docs shows them in docs/performance.md"
+	echo "==> figures and tables are in $(or $(OUT),build/bench); make bench-docs shows those of build/bench in docs/performance.md"
 
-# The page has one table between two marks. All others are in bench/tables.md.
+# The page has each of its two tables between two marks. All others are in bench/tables.md.
 bench-docs: ## put what `make bench` has found last into docs/performance.md
-	@test -s $(BUILD)/bench/glance.md || { echo "there are no figures yet: run make bench" >&2; exit 1; }
-	sed -i -e '/^<!-- glance -->$$/,/^<!-- end of glance -->$$/{//!d}' -e '/^<!-- glance -->$$/r $(BUILD)/bench/glance.md' docs/performance.md
+	@test -s $(BUILD)/bench/chain.md || { echo "no run is fit for the manual: run make bench EXTENT=manual on an idle machine" >&2; exit 1; }
+	for table in chain ipam; do
+	  sed -i -e "/^<!-- $$table -->$$/,/^<!-- end of $$table -->$$/{//!d}" -e "/^<!-- $$table -->$$/r $(BUILD)/bench/$$table.md" docs/performance.md
+	done
 	cp $(BUILD)/bench/tables.md bench
 
 counts: $(BIN)/etcd $(BIN)/kube-apiserver $(BIN)/helm $(BIN)/kubectl ## what is the same on any machine, judged: requests, failures and leaks of a few pods, the allocations of an ADD, and the lookups of collector, survey and webhook among 64 and 2,560 pods
@@ -197,6 +199,12 @@ $(BIN)/whereabouts $(BIN)/nodeslicecontroller $(BIN)/host-local &: bench/modules
 	go build -ldflags "-s -w" -o $(BIN)/whereabouts $$whereabouts/cmd
 	rm -rf $(BIN)/whereabouts-crds && mkdir $(BIN)/whereabouts-crds
 	install -m 644 "$$(go list -m -f '{{.Dir}}' $$whereabouts)"/doc/crds/$${whereabouts##*/}.cni.cncf.io_*.yaml $(BIN)/whereabouts-crds/
+
+# The other programs of the benchmark's whole chain.
+$(addprefix $(BIN)/,multus multus-shim multus-daemon thin_entrypoint macvlan ptp) &: kind/programs/go.mod
+	@echo "==> Building Multus, macvlan and ptp"
+	mkdir -p $(BIN)
+	cd kind/programs && go build -ldflags "-s -w" -o $(BIN)/ github.com/containernetworking/plugins/plugins/main/{macvlan,ptp} gopkg.in/k8snetworkplumbingwg/multus-cni.v4/cmd/{multus,multus-shim,multus-daemon,thin_entrypoint}
 
 $(BIN)/helm:
 	@echo "==> Building helm (usually 3 min, with a warm Go cache 20 s)"
