@@ -84,6 +84,8 @@ func (l *lab) serveAudited(ctx context.Context) error {
 
 // serve starts the API server with additional arguments, and creates the nodes.
 func (l *lab) serve(ctx context.Context, arguments ...string) (err error) {
+	// Without an address to advertise, the server needs a default route, which a new network namespace lacks.
+	arguments = append(arguments, "--advertise-address="+nodeAddress)
 	l.server, err = apitest.OpenWith(ctx, l.memory(), apitest.Options{Arguments: arguments})
 	if err != nil {
 		return err
