@@ -179,7 +179,7 @@ func (n *chainNode) deletePods(ctx context.Context, b *batch, pods []*chainPod) 
 // does not count.
 func (n *chainNode) callForAll(ctx context.Context, b *batch, verb string, pods []*chainPod) error {
 	if b.Round > 0 {
-		process.AwaitIdle(ctx, idleLoad, restBeforeBatch)
+		process.AwaitIdle(ctx, idleLoad, batchIdleLimit)
 	}
 	failed := make(chan *chainPod, len(pods))
 	_ = each(ctx, b.Concurrency, pods, func(_ int, p *chainPod) error {
@@ -198,9 +198,9 @@ func (n *chainNode) callForAll(ctx context.Context, b *batch, verb string, pods 
 	return ctx.Err()
 }
 
-// restBeforeBatch bounds the wait for the background work of the previous batch and of the batch's own
+// batchIdleLimit bounds the wait for the background work of the previous batch and of the batch's own
 // preparation, such as the kernel's removal of namespaces.
-const restBeforeBatch = time.Second
+const batchIdleLimit = time.Second
 
 // repeatCall repeats a failed call until it succeeds. An ADD is repeated in a new sandbox.
 func (n *chainNode) repeatCall(ctx context.Context, verb string, p *chainPod) (err error) {
