@@ -6,8 +6,6 @@ import (
 	"io/fs"
 	"net"
 	"net/netip"
-	"os"
-	"path/filepath"
 	"slices"
 
 	"github.com/containernetworking/plugins/pkg/ns"
@@ -15,6 +13,7 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/cni/detect"
 	"github.com/holdfast-ipam/holdfast/cni/internal/netns"
+	"github.com/holdfast-ipam/holdfast/cni/internal/sysctl"
 )
 
 // prepareAnnouncements makes the link learn the interface's addresses, whichever main plugin configures them,
@@ -39,17 +38,14 @@ func prepareAnnouncements(ctx context.Context, netnsPath, ifname string, answer 
 			return nil
 		}
 		isRunning = link.Attrs().Flags&net.FlagRunning != 0
-		// A sysctl is missing if the kernel lacks its IP version. No pod fails for want of an announcement.
-		set := func(family, name, value string) {
-			_ = os.WriteFile(filepath.Join("/proc/sys/net", family, "conf", ifname, name), []byte(value), 0)
-		}
-		set("ipv4", "arp_notify", "1")
-		set("ipv6", "ndisc_notify", "1")
+		// No pod fails for want of an announcement, so errors are ignored.
+		_ = sysctl.Set(sysctl.OfInterface("ipv4", ifname, "arp_notify"), "1")
+		_ = sysctl.Set(sysctl.OfInterface("ipv6", ifname, "ndisc_notify"), "1")
 		if answer.hasIPv6AddressWithoutGateway() {
 			// Main plugins wait for duplicate address detection only if there is an IPv6 gateway. Without one,
 			// the pod would be Ready for a second or two with an address that it cannot use yet, and nothing
 			// would report a duplicate.
-			set("ipv6", "accept_dad", "0")
+			_ = sysctl.Set(sysctl.OfInterface("ipv6", ifname, "accept_dad"), "0")
 		}
 		return nil
 	})

@@ -3,12 +3,11 @@ package cni
 import (
 	"errors"
 	"io/fs"
-	"os"
-	"path/filepath"
 
 	"github.com/containernetworking/plugins/pkg/ns"
 
 	"github.com/holdfast-ipam/holdfast/cni/internal/netns"
+	"github.com/holdfast-ipam/holdfast/cni/internal/sysctl"
 )
 
 // restrictARPToOwnAddresses makes interfaces of a pod that share a subnet answer ARP only for their own
@@ -25,25 +24,20 @@ func restrictARPToOwnAddresses(netnsPath string, interfaces []string) error {
 	}
 	defer pod.Close()
 	return pod.Do(func(ns.NetNS) (err error) {
-		file := func(ifname, name string) string { return filepath.Join("/proc/sys/net/ipv4/conf", ifname, name) }
-		hasValue := func(ifname, name, value string) bool {
-			text, _ := os.ReadFile(file(ifname, name))
-			return string(text) == value+"\n"
-		}
-		set := func(ifname, name, value string) {
-			if failed := os.WriteFile(file(ifname, name), []byte(value), 0); !errors.Is(failed, fs.ErrNotExist) {
-				err = errors.Join(err, failed)
-			}
+		hasValue := func(ifname, setting, value string) bool {
+			present, _ := sysctl.Get(sysctl.OfInterface("ipv4", ifname, setting))
+			return present == value
 		}
 		for _, ifname := range interfaces {
 			if !hasValue(ifname, "arp_ignore", "0") {
 				continue
 			}
-			set(ifname, "arp_ignore", "1")
-			set(ifname, "arp_announce", "2")
+			err = errors.Join(err,
+				sysctl.SetIfPresent(sysctl.OfInterface("ipv4", ifname, "arp_ignore"), "1"),
+				sysctl.SetIfPresent(sysctl.OfInterface("ipv4", ifname, "arp_announce"), "2"))
 			if hasValue("all", "rp_filter", "1") || hasValue(ifname, "rp_filter", "1") {
 				// Strict reverse path filtering would accept the subnet's packets on one interface only.
-				set(ifname, "rp_filter", "2")
+				err = errors.Join(err, sysctl.SetIfPresent(sysctl.OfInterface("ipv4", ifname, "rp_filter"), "2"))
 			}
 		}
 		return err

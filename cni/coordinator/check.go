@@ -8,6 +8,8 @@ import (
 
 	"github.com/containernetworking/plugins/pkg/ns"
 	"golang.org/x/sys/unix"
+
+	kernel "github.com/holdfast-ipam/holdfast/cni/internal/sysctl"
 )
 
 // describeMissingConfig describes each part of the plan that is missing in the pod or on the node.
@@ -113,7 +115,7 @@ func (d *namespacePlan) missingRouting(now *netnsSnapshot, routesMatch func(plan
 func (d *namespacePlan) missingSysctls(in *netnsHandle) (missing []string, err error) {
 	err = in.netns.Do(func(ns.NetNS) error {
 		for _, s := range d.sysctls {
-			value, err := s.read()
+			value, err := kernel.Get(s.file)
 			switch {
 			case s.optional && errors.Is(err, fs.ErrNotExist):
 			case err != nil:

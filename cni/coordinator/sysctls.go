@@ -2,13 +2,11 @@ package coordinator
 
 import (
 	"errors"
-	"fmt"
 	"io/fs"
 	"net/netip"
-	"os"
-	"path/filepath"
 	"strconv"
-	"strings"
+
+	kernel "github.com/holdfast-ipam/holdfast/cni/internal/sysctl"
 )
 
 // planSysctls plans the sysctls of the pod and the node. Sysctls for all interfaces (conf/all) are set only
@@ -88,7 +86,7 @@ func ipv6EnabledSysctl(dev string) sysctl {
 // interface may belong to another plugin.
 func enableIPv6(dev string) error {
 	enabled := ipv6EnabledSysctl(dev)
-	value, err := enabled.read()
+	value, err := kernel.Get(enabled.file)
 	alreadyEnabled := err == nil && value == enabled.value
 	if errors.Is(err, fs.ErrNotExist) || alreadyEnabled {
 		return nil
@@ -101,28 +99,14 @@ func enableIPv6(dev string) error {
 	return nil
 }
 
-const sysctlRoot = "/proc/sys/net"
-
-// read returns the value in the namespace of the calling thread, and
-// fs.ErrNotExist if the kernel has no such setting.
-func (s sysctl) read() (string, error) {
-	text, err := os.ReadFile(filepath.Join(sysctlRoot, s.file))
-	return strings.TrimSpace(string(text)), err
-}
-
 // set changes the value in the namespace of the calling thread, if it differs.
 func (s sysctl) set() error {
-	value, err := s.read()
-	skippable := errors.Is(err, fs.ErrNotExist) && s.optional
-	alreadySet := err == nil && value == s.value
-	if skippable || alreadySet {
+	value, err := kernel.Get(s.file)
+	if errors.Is(err, fs.ErrNotExist) && s.optional {
 		return nil
 	}
-	if err == nil {
-		err = os.WriteFile(filepath.Join(sysctlRoot, s.file), []byte(s.value), 0)
+	if err != nil || value == s.value {
+		return err
 	}
-	if err != nil {
-		return fmt.Errorf("set net/%s to %s: %w", s.file, s.value, err)
-	}
-	return nil
+	return kernel.Set(s.file, s.value)
 }

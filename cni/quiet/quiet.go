@@ -32,6 +32,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/holdfast-ipam/holdfast/cni"
+	"github.com/holdfast-ipam/holdfast/cni/internal/sysctl"
 )
 
 // secondaryNICRouteMetric is the base metric for routes of interfaces other than eth0. It is higher than the
@@ -159,7 +160,7 @@ func addAddress(link netlink.Link, prefix netip.Prefix) error {
 	addr := netlink.Addr{IPNet: netipx.PrefixIPNet(prefix)}
 	if prefix.Addr().Is6() {
 		addr.Flags = unix.IFA_F_NODAD
-		if err := setSysctl("ipv6", link.Attrs().Name, "disable_ipv6", "0"); err != nil {
+		if err := sysctl.SetIfPresent(sysctl.OfInterface("ipv6", link.Attrs().Name, "disable_ipv6"), "0"); err != nil {
 			return err
 		}
 	}

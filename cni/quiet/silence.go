@@ -4,13 +4,12 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"io/fs"
-	"os"
-	"path/filepath"
 
 	"github.com/google/nftables"
 	"github.com/google/nftables/expr"
 	"github.com/vishvananda/netlink"
+
+	"github.com/holdfast-ipam/holdfast/cni/internal/sysctl"
 )
 
 // silenceInterface keeps the pod's kernel from sending on the interface. Sysctls turn ARP off, and an
@@ -35,24 +34,17 @@ func silenceInterface(link *netlink.LinkAttrs) error {
 		return fmt.Errorf("configure nftables: %w (the node's kernel needs nf_tables)", err)
 	}
 	return errors.Join(
-		setSysctl("ipv4", link.Name, "arp_ignore", "8"),
-		setSysctl("ipv4", link.Name, "arp_notify", "0"),
-		setSysctl("ipv4", "all", "arp_notify", "0"), // A pod inherits this value from its node.
-		setSysctl("ipv4", "all", "arp_ignore", "1"), // No other interface may answer for the address.
-		setSysctl("ipv6", link.Name, "accept_ra", "0"))
+		sysctl.SetIfPresent(sysctl.OfInterface("ipv4", link.Name, "arp_ignore"), "8"),
+		sysctl.SetIfPresent(sysctl.OfInterface("ipv4", link.Name, "arp_notify"), "0"),
+		sysctl.SetIfPresent(sysctl.OfInterface("ipv4", "all", "arp_notify"), "0"), // A pod inherits this value from its node.
+		sysctl.SetIfPresent(sysctl.OfInterface("ipv4", "all", "arp_ignore"), "1"), // No other interface may answer for the address.
+		sysctl.SetIfPresent(sysctl.OfInterface("ipv6", link.Name, "accept_ra"), "0"))
 }
 
 // enableAddressAnnouncements makes the kernel announce the interface's addresses to its neighbours when the
 // interface comes up.
 func enableAddressAnnouncements(link *netlink.LinkAttrs) error {
-	return errors.Join(setSysctl("ipv4", link.Name, "arp_notify", "1"), setSysctl("ipv6", link.Name, "ndisc_notify", "1"))
-}
-
-// setSysctl writes a sysctl of an interface. It does nothing if the kernel lacks the IP version.
-func setSysctl(family, ifname, name, value string) error {
-	err := os.WriteFile(filepath.Join("/proc/sys/net", family, "conf", ifname, name), []byte(value), 0)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
-	}
-	return err
+	return errors.Join(
+		sysctl.SetIfPresent(sysctl.OfInterface("ipv4", link.Name, "arp_notify"), "1"),
+		sysctl.SetIfPresent(sysctl.OfInterface("ipv6", link.Name, "ndisc_notify"), "1"))
 }
