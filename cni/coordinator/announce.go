@@ -22,26 +22,16 @@ const maxNeighboursAsked = 256
 // announceAddresses announces each address of the interface, because neighbours may still cache the MAC
 // address of an earlier pod. The interface's routers and the hosts in misinformed also get a request of their
 // own, which updates them even if they ignore announcements. It does nothing on a link without carrier or ARP.
-func announceAddresses(ctx context.Context, args *skel.CmdArgs, pod *netnsHandle, result *current.Result, misinformed []netip.Addr) error {
-	l, err := pod.LinkByName(args.IfName)
-	if err != nil {
-		return fmt.Errorf("find the interface %s: %w", args.IfName, err)
-	}
-	addrs, err := netns.Dump(func() ([]netlink.Addr, error) { return pod.AddrList(l, netlink.FAMILY_ALL) })
-	if err != nil {
-		return fmt.Errorf("list the addresses of %s: %w", args.IfName, err)
-	}
+func announceAddresses(ctx context.Context, args *skel.CmdArgs, nic *link, result *current.Result, misinformed []netip.Addr) error {
 	var own []netip.Addr
-	for _, a := range addrs {
-		if addr := addrFromNetIP(a.IP); addr.IsGlobalUnicast() {
-			own = append(own, addr)
-		}
+	for _, a := range nic.globalAddrs() {
+		own = append(own, a.prefix.Addr())
 	}
 	if len(own) == 0 {
 		return nil
 	}
 	neighbours := append(routersOf(result, args.IfName), misinformed...)
-	err = detect.Announce(ctx, args.Netns, args.IfName, own, neighbours[:min(len(neighbours), maxNeighboursAsked)])
+	err := detect.Announce(ctx, args.Netns, args.IfName, own, neighbours[:min(len(neighbours), maxNeighboursAsked)])
 	if errors.Is(err, detect.ErrNoNeighbours) || errors.Is(err, detect.ErrNoCarrier) {
 		return nil
 	}

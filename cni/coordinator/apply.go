@@ -15,26 +15,28 @@ import (
 
 // apply configures the pod's and the node's network namespace. It keeps what is already correct, so it can be
 // repeated after a partial run. It removes old routes only after it has added their replacements.
-func (p *interfacePlan) apply(node, pod *netnsHandle) error {
+// The snapshots are those from which the plan was made, and get the ends of the veth pair.
+func (p *interfacePlan) apply(node, pod *netnsHandle, nodeState, podState *netnsSnapshot) error {
+	hostVeth, podVeth := "", ""
 	if p.pair != nil {
-		if err := p.pair.createOrAdjust(node, pod); err != nil {
+		nodeEnd, podEnd, err := p.pair.createOrAdjust(node, pod)
+		if err != nil {
 			return err
 		}
+		nodeState.putLink(nodeEnd)
+		podState.putLink(podEnd)
+		hostVeth, podVeth = nodeEnd.name, podEnd.name
 	}
 	if err := p.applyNICSettings(pod); err != nil {
 		return err
 	}
-	if err := p.pod.apply(pod, p.pair, podVethName); err != nil {
+	if err := p.pod.apply(pod, podState, podVeth); err != nil {
 		return fmt.Errorf("in the pod: %w", err)
 	}
 	if err := applyReplyMarkRules(pod, p.pod.markFamilies); err != nil {
 		return fmt.Errorf("in the pod: %w", err)
 	}
-	host := ""
-	if p.pair != nil {
-		host = p.pair.hostName
-	}
-	if err := p.node.apply(node, p.pair, host); err != nil {
+	if err := p.node.apply(node, nodeState, hostVeth); err != nil {
 		return fmt.Errorf("on the node: %w", err)
 	}
 	return nil
@@ -42,6 +44,9 @@ func (p *interfacePlan) apply(node, pod *netnsHandle) error {
 
 // applyNICSettings sets the MAC address and the transmit queue length of the pod's interface.
 func (p *interfacePlan) applyNICSettings(pod *netnsHandle) error {
+	if p.mac == "" && p.txQueueLen == 0 {
+		return nil
+	}
 	nic, err := pod.LinkByName(p.nic)
 	if err != nil {
 		return fmt.Errorf("find the interface %s: %w", p.nic, err)
@@ -68,8 +73,8 @@ func (p *interfacePlan) applyNICSettings(pod *netnsHandle) error {
 }
 
 // apply sets the planned sysctls, addresses, neighbours, routes and rules in the network namespace target. If
-// p is not nil, apply also brings up the veth interface vethName, after it has set the sysctls.
-func (d *namespacePlan) apply(target *netnsHandle, p *vethPair, vethName string) error {
+// vethName is not empty, apply also brings up that interface, after it has set the sysctls.
+func (d *namespacePlan) apply(target *netnsHandle, now *netnsSnapshot, vethName string) error {
 	if err := target.netns.Do(func(ns.NetNS) error {
 		if d.enableIPv6On != "" {
 			if err := enableIPv6(d.enableIPv6On); err != nil {
@@ -85,19 +90,15 @@ func (d *namespacePlan) apply(target *netnsHandle, p *vethPair, vethName string)
 	}); err != nil {
 		return err
 	}
-	if p != nil {
-		if err := target.setLinkUp(vethName); err != nil {
+	if vethName != "" {
+		if err := target.setLinkUp(now.link(vethName)); err != nil {
 			return err
 		}
 	}
 	for _, a := range d.addresses {
-		if err := target.addAddress(a); err != nil {
+		if err := target.addAddress(now.link(a.dev), a.prefix); err != nil {
 			return err
 		}
-	}
-	now, err := target.readSnapshot()
-	if err != nil {
-		return err
 	}
 	return d.applyRouting(target, now)
 }
@@ -113,30 +114,31 @@ func (d *namespacePlan) applyRouting(in *netnsHandle, now *netnsSnapshot) error 
 	return nil
 }
 
-func (ns *netnsHandle) setLinkUp(name string) error {
-	l, err := ns.LinkByName(name)
-	if err == nil {
-		err = ns.LinkSetUp(l)
+// toNetlink returns a reference to the interface, for requests that change it.
+func (l *link) toNetlink() netlink.Link {
+	return &netlink.Device{LinkAttrs: netlink.LinkAttrs{Index: l.index, Name: l.name}}
+}
+
+// setLinkUp sets an interface up, if it was down in its snapshot.
+func (ns *netnsHandle) setLinkUp(l *link) error {
+	if !l.down {
+		return nil
 	}
-	if err != nil {
-		return fmt.Errorf("set %s up: %w", name, err)
+	if err := ns.LinkSetUp(l.toNetlink()); err != nil {
+		return fmt.Errorf("set %s up: %w", l.name, err)
 	}
 	return nil
 }
 
-func (ns *netnsHandle) addAddress(a plannedAddress) error {
-	l, err := ns.LinkByName(a.dev)
-	if err == nil {
-		addr := &netlink.Addr{IPNet: netipx.PrefixIPNet(a.prefix)}
-		if a.prefix.Addr().Is6() {
-			addr.Flags = unix.IFA_F_NODAD
-		} else {
-			addr.Scope = unix.RT_SCOPE_LINK
-		}
-		err = ns.AddrReplace(l, addr)
+func (ns *netnsHandle) addAddress(l *link, prefix netip.Prefix) error {
+	addr := &netlink.Addr{IPNet: netipx.PrefixIPNet(prefix)}
+	if prefix.Addr().Is6() {
+		addr.Flags = unix.IFA_F_NODAD
+	} else {
+		addr.Scope = unix.RT_SCOPE_LINK
 	}
-	if err != nil {
-		return fmt.Errorf("add the address %s to %s: %w", a.prefix.Addr(), a.dev, err)
+	if err := ns.AddrReplace(l.toNetlink(), addr); err != nil {
+		return fmt.Errorf("add the address %s to %s: %w", prefix.Addr(), l.name, err)
 	}
 	return nil
 }
@@ -162,10 +164,7 @@ func (n neighbour) toNetlink(now *netnsSnapshot) (*netlink.Neigh, error) {
 	if l == nil {
 		return nil, fmt.Errorf("there is no interface %s", n.dev)
 	}
-	entry := &netlink.Neigh{LinkIndex: l.index, Family: netlink.FAMILY_V4, State: netlink.NUD_PERMANENT, IP: n.addr.AsSlice()}
-	if n.addr.Is6() {
-		entry.Family = netlink.FAMILY_V6
-	}
+	entry := &netlink.Neigh{LinkIndex: l.index, Family: familyOf(n.addr).toNetlink(), State: netlink.NUD_PERMANENT, IP: n.addr.AsSlice()}
 	if n.mac == "" {
 		return entry, nil
 	}
@@ -246,10 +245,7 @@ func (r routingRule) matches(existing routingRule) bool {
 
 func (r routingRule) toNetlink() *netlink.Rule {
 	entry := netlink.NewRule()
-	entry.Family, entry.Priority, entry.Table, entry.Mark, entry.Protocol = netlink.FAMILY_V4, r.priority, r.table, r.mark, uint8(r.protocol)
-	if r.family == ipv6 {
-		entry.Family = netlink.FAMILY_V6
-	}
+	entry.Family, entry.Priority, entry.Table, entry.Mark, entry.Protocol = r.family.toNetlink(), r.priority, r.table, r.mark, uint8(r.protocol)
 	if r.from.Bits() > 0 {
 		entry.Src = netipx.PrefixIPNet(r.from)
 	}
@@ -274,7 +270,7 @@ func (d *namespacePlan) removeStaleRoutesAndNeighbours(in *netnsHandle, now *net
 		if err == nil {
 			err = in.NeighDel(entry)
 		}
-		if err != nil && !errors.Is(err, unix.ENOENT) {
+		if err != nil && !errors.Is(err, unix.ENOENT) && !errors.Is(err, unix.ENODEV) {
 			return fmt.Errorf("remove the old neighbour %s on %s: %w", n.addr, n.dev, err)
 		}
 	}

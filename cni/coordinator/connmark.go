@@ -113,10 +113,12 @@ func applyReplyMarkRules(pod *netnsHandle, families []ipFamily) error {
 	if err != nil {
 		return err
 	}
+	defer conn.close()
 	for _, f := range families {
 		table, all := replyMarkTableAndChains(f)
-		conn.AddTable(table) // Deleting a missing table would fail.
-		conn.DelTable(table)
+		if err := conn.deleteTableIfPresent(table); err != nil {
+			return err
+		}
 		conn.AddTable(table)
 		for _, chain := range all {
 			conn.AddChain(chain)
@@ -126,7 +128,7 @@ func applyReplyMarkRules(pod *netnsHandle, families []ipFamily) error {
 			}
 		}
 	}
-	return commitNftables(conn)
+	return conn.commit()
 }
 
 // missingReplyMarkRules describes the nftables rules that the pod needs to mark replies to its node, but lacks.
@@ -138,6 +140,7 @@ func missingReplyMarkRules(pod *netnsHandle, families []ipFamily) ([]string, err
 	if err != nil {
 		return nil, err
 	}
+	defer conn.close()
 	var missing []string
 	for _, f := range families {
 		table, all := replyMarkTableAndChains(f)

@@ -93,11 +93,12 @@ func (c *networkConfig) connectPodToNode(ctx context.Context, s *interfaceSettin
 	if err := setLinkUpIfExists(pod, args.IfName); err != nil {
 		return nil, err
 	}
-	p, err := c.planAndApply(s, args, result, node, pod)
+	r := c.newPlanInput(s, args.ContainerID, args.IfName, result)
+	p, err := c.planAndApply(&r, args.StdinData, node, pod)
 	if err != nil {
 		return nil, err
 	}
-	if err := announceAddresses(ctx, args, pod, result, p.misinformed); err != nil {
+	if err := announceAddresses(ctx, args, r.pod.link(args.IfName), result, p.misinformed); err != nil {
 		return nil, err
 	}
 	if p.mac == "" {
@@ -111,24 +112,31 @@ func (c *networkConfig) connectPodToNode(ctx context.Context, s *interfaceSettin
 	return result, nil
 }
 
-// planAndApply plans the configuration of an interface and applies it, while it holds the node's lock.
-func (c *networkConfig) planAndApply(s *interfaceSettings, args *skel.CmdArgs, result *current.Result, node, pod *netnsHandle) (*interfacePlan, error) {
-	if err := netns.Lock(node.netns); err != nil {
+// planAndApply plans the configuration of an interface and applies it. ADDs of different pods run side by side under
+// the node's shared lock, because they only add to the rules and sets that all pods use. DEL, GC and [Upkeep] remove
+// from those, and take the exclusive lock.
+func (c *networkConfig) planAndApply(r *planInput, stdin []byte, node, pod *netnsHandle) (*interfacePlan, error) {
+	if pod.inode() != node.inode() { // A second lock on the same namespace would wait forever.
+		if err := netns.Lock(pod.netns); err != nil {
+			return nil, err
+		}
+		defer netns.Unlock(pod.netns)
+	}
+	if err := netns.LockShared(node.netns); err != nil {
 		return nil, err
 	}
 	defer netns.Unlock(node.netns)
-	r := c.newPlanInput(s, args.ContainerID, args.IfName, result)
 	p, err := r.readSnapshotsAndPlan(node, pod)
 	if err != nil {
 		return nil, err
 	}
-	if err := p.apply(node, pod); err != nil {
+	if err := p.apply(node, pod, r.node, r.pod); err != nil {
 		return nil, err
 	}
 	// The error is ignored, so that a pod can start even if the disk is full. Without its saved request, the
 	// pod keeps its initial network configuration.
-	_ = r.save(c.Socket, args.StdinData, pod)
-	return p, node.syncMasqueradeAndRules()
+	_ = r.save(c.Socket, stdin, pod)
+	return p, node.masqueradePod(&netnsSnapshot{links: r.node.links, routes: p.node.routes})
 }
 
 // newPlanInput returns the input for planning an interface. The caller adds the snapshots of the pod's and the
@@ -146,11 +154,11 @@ func (c *networkConfig) newPlanInput(s *interfaceSettings, container, ifName str
 
 // readSnapshotsAndPlan reads the state of both namespaces and returns the plan of an interface.
 func (r *planInput) readSnapshotsAndPlan(node, pod *netnsHandle) (p *interfacePlan, err error) {
-	if r.node, err = node.readSnapshot(); err != nil {
-		return nil, fmt.Errorf("read the network state of the node: %w", err)
-	}
-	if r.pod, err = pod.readSnapshot(); err != nil {
+	if r.pod, err = pod.readSnapshotWithoutNeighbours(); err != nil {
 		return nil, fmt.Errorf("read the network state of the pod: %w", err)
+	}
+	if r.node, err = node.readSnapshotForPod(hostVethName(r.containerID), r.pod.link(r.firstNIC), r.pod.link(r.ifName)); err != nil {
+		return nil, fmt.Errorf("read the network state of the node: %w", err)
 	}
 	return newPlan(*r)
 }
@@ -187,10 +195,7 @@ func setLinkUpIfExists(pod *netnsHandle, ifName string) error {
 	if err != nil || l == nil {
 		return err // newPlan reports a missing interface.
 	}
-	if err := pod.LinkSetUp(l); err != nil {
-		return fmt.Errorf("set %s up: %w", ifName, err)
-	}
-	return nil
+	return pod.setLinkUp(new(linkFromNetlink(l)))
 }
 
 // openNodeAndPod opens the node's and the pod's namespaces.

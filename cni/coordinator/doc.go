@@ -35,6 +35,7 @@
 //	config.go       parses and merges the settings
 //	state.go        defines the types that describe a namespace
 //	netns.go        reads the state of a namespace
+//	nodeview.go     reads only what one pod needs of the node's state
 //	hosts.go        selects the node's addresses for a pod
 //	bridge.go       plans the node's route to a pod behind a Linux bridge
 //	plan.go         plans one interface

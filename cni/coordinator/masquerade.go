@@ -11,6 +11,8 @@ import (
 	"github.com/google/nftables/binaryutil"
 	"github.com/google/nftables/expr"
 	"golang.org/x/sys/unix"
+
+	"github.com/holdfast-ipam/holdfast/cni/internal/netns"
 )
 
 // When a pod connects to a service, the node forwards the request to a backend, and the reply must come back
@@ -84,12 +86,13 @@ func markingPodAddrs(node *netnsSnapshot, f ipFamily) []netip.Addr {
 }
 
 // syncMasquerade updates the node's nftables sets of pod addresses to match its routes, and reports whether
-// it changed anything. The caller holds the node's lock.
+// it changed anything. The caller holds the node's exclusive lock.
 func (ns *netnsHandle) syncMasquerade(node *netnsSnapshot) (changed bool, err error) {
 	conn, err := ns.nftables()
 	if err != nil {
 		return false, err
 	}
+	defer conn.close()
 	for _, f := range ipFamilies() {
 		wanted, marking := routedPodAddrs(node, f), markingPodAddrs(node, f)
 		existing, err := listAddrsInSet(conn, f, masqueradedPodsSetName)
@@ -111,49 +114,126 @@ func (ns *netnsHandle) syncMasquerade(node *netnsSnapshot) (changed bool, err er
 	if !changed {
 		return false, nil
 	}
-	return true, commitNftables(conn)
+	return true, conn.commit()
 }
 
 // listAddrsInSet returns the sorted pod addresses in a set of the node's nftables table for an IP family. It
 // returns nil if the masquerade chain lacks a rule, so that the caller rebuilds the table.
-func listAddrsInSet(conn *nftables.Conn, f ipFamily, name string) ([]netip.Addr, error) {
-	set, err := conn.GetSetByName(nftTableFor(f), name)
-	var elements []nftables.SetElement
-	if err == nil {
-		elements, err = conn.GetSetElements(set)
-	}
-	if errors.Is(err, unix.ENOENT) || isNftablesUnsupported(err) {
-		return nil, nil // The set does not exist yet.
-	}
-	if err != nil {
-		return nil, fmt.Errorf("list the pods in nftables: %w", err)
-	}
-	if rules, err := conn.GetRules(nftTableFor(f), &nftables.Chain{Name: masqueradeChainName}); err != nil || len(rules) != len(podLinkNamePrefixes())+2 {
+func listAddrsInSet(conn *nftConn, f ipFamily, name string) ([]netip.Addr, error) {
+	if !hasMasqueradeChain(conn, f) {
 		return nil, nil
 	}
-	var addrs []netip.Addr
-	for _, e := range elements {
-		if addr, ok := netip.AddrFromSlice(e.Key); ok {
-			addrs = append(addrs, addr)
+	return conn.listElements(podSet(f, name))
+}
+
+// hasMasqueradeChain reports whether the masquerade chain of an IP family has all its rules. The sets then exist
+// too, because the rules refer to them.
+func hasMasqueradeChain(conn *nftConn, f ipFamily) bool {
+	rules, err := conn.GetRules(nftTableFor(f), &nftables.Chain{Name: masqueradeChainName})
+	return err == nil && len(rules) == len(podLinkNamePrefixes())+2
+}
+
+// podSet returns one of the two sets of pod addresses in the node's table for an IP family.
+func podSet(f ipFamily, name string) *nftables.Set {
+	_, _, _, keyType := headerAddressLayout(f)
+	return &nftables.Set{Table: nftTableFor(f), Name: name, KeyType: keyType}
+}
+
+// masqueradePod adds the addresses of one pod to the node's sets. The snapshot holds the node's routes to that pod,
+// and their interface. The caller holds the node's shared lock. If the table is missing or damaged, masqueradePod
+// takes the exclusive lock and rebuilds the table for all pods.
+func (ns *netnsHandle) masqueradePod(toPod *netnsSnapshot) error {
+	conn, err := ns.nftables()
+	if err != nil {
+		return err
+	}
+	defer conn.close()
+	if added, err := addToMasqueradeSets(conn, toPod); added || err != nil {
+		return err
+	}
+	if err := netns.Lock(ns.netns); err != nil {
+		return err
+	}
+	// Another ADD may have built the table meanwhile.
+	if added, err := addToMasqueradeSets(conn, toPod); added || err != nil {
+		return err
+	}
+	return ns.syncMasqueradeAndRules()
+}
+
+// addToMasqueradeSets adds the addresses of a pod to the sets, in one transaction. It changes nothing and returns
+// false if a table that the pod needs is missing or damaged.
+func addToMasqueradeSets(conn *nftConn, toPod *netnsSnapshot) (added bool, err error) {
+	for _, f := range ipFamilies() {
+		if len(routedPodAddrs(toPod, f)) > 0 && !hasMasqueradeChain(conn, f) {
+			return false, nil
 		}
 	}
-	slices.SortFunc(addrs, netip.Addr.Compare)
-	return addrs, nil
+	for _, f := range ipFamilies() {
+		routed, marking, markingSet := routedPodAddrs(toPod, f), markingPodAddrs(toPod, f), podSet(f, markingPodsSetName)
+		var stale []netip.Addr
+		if len(marking) < len(routed) {
+			// An earlier pod in mode underlay may have had the address, and ended without a DEL.
+			if stale, err = conn.listElements(markingSet); err != nil {
+				return false, err
+			}
+			stale = slices.DeleteFunc(stale, func(a netip.Addr) bool { return !slices.Contains(routed, a) })
+		}
+		err = errors.Join(conn.addElements(podSet(f, masqueradedPodsSetName), routed),
+			conn.addElements(markingSet, marking), conn.deleteElements(markingSet, stale))
+		if err != nil {
+			return false, fmt.Errorf("list the pod in nftables: %w", err)
+		}
+	}
+	return true, conn.commit()
+}
+
+// pruneMasquerade removes the addresses to which the node has no route from its sets, and removes a table with the
+// last address. The snapshot holds all routes of the coordinator. The caller holds the node's exclusive lock.
+func (ns *netnsHandle) pruneMasquerade(node *netnsSnapshot) error {
+	conn, err := ns.nftables()
+	if err != nil {
+		return err
+	}
+	defer conn.close()
+	for _, f := range ipFamilies() {
+		if err := queueUnroutedAddrsRemoval(conn, f, routedPodAddrs(node, f)); err != nil {
+			return err
+		}
+	}
+	return conn.commit()
+}
+
+// queueUnroutedAddrsRemoval queues the changes of pruneMasquerade for one IP family. routed is sorted.
+func queueUnroutedAddrsRemoval(conn *nftConn, f ipFamily, routed []netip.Addr) error {
+	if len(routed) == 0 {
+		return conn.deleteTableIfPresent(nftTableFor(f))
+	}
+	for _, set := range []*nftables.Set{podSet(f, masqueradedPodsSetName), podSet(f, markingPodsSetName)} {
+		listed, err := conn.listElements(set)
+		if err != nil {
+			return err
+		}
+		if err := conn.deleteElements(set, slices.DeleteFunc(listed, func(a netip.Addr) bool {
+			_, isRouted := slices.BinarySearchFunc(routed, a, netip.Addr.Compare)
+			return isRouted
+		})); err != nil {
+			return fmt.Errorf("remove a pod from nftables: %w", err)
+		}
+	}
+	return nil
 }
 
 // replaceMasqueradeTable rebuilds the nftables table that masquerades the pod addresses addrs, or removes the
 // table if addrs is empty. The changes are only queued on conn, and the caller commits them.
-func replaceMasqueradeTable(conn *nftables.Conn, f ipFamily, addrs, marking []netip.Addr) error {
+func replaceMasqueradeTable(conn *nftConn, f ipFamily, addrs, marking []netip.Addr) error {
 	table := nftTableFor(f)
-	conn.AddTable(table) // Deleting a missing table would fail.
-	conn.DelTable(table)
-	if len(addrs) == 0 {
-		return nil
+	if err := conn.deleteTableIfPresent(table); err != nil || len(addrs) == 0 {
+		return err
 	}
 	conn.AddTable(table)
-	source, destination, length, keyType := headerAddressLayout(f)
-	pods := &nftables.Set{Table: table, Name: masqueradedPodsSetName, KeyType: keyType}
-	markingPods := &nftables.Set{Table: table, Name: markingPodsSetName, KeyType: keyType}
+	source, destination, length, _ := headerAddressLayout(f)
+	pods, markingPods := podSet(f, masqueradedPodsSetName), podSet(f, markingPodsSetName)
 	if err := errors.Join(conn.AddSet(pods, toSetElements(addrs)), conn.AddSet(markingPods, toSetElements(marking))); err != nil {
 		return fmt.Errorf("list the pods in nftables: %w", err)
 	}
@@ -206,6 +286,7 @@ func (d *namespacePlan) describeUnmasqueradedPodAddrs(node *netnsHandle) ([]stri
 	if err != nil {
 		return nil, err
 	}
+	defer conn.close()
 	var missing []string
 	for _, f := range ipFamilies() {
 		existing, err := listAddrsInSet(conn, f, masqueradedPodsSetName)

@@ -64,54 +64,76 @@ func (ns *netnsHandle) close() {
 
 // readSnapshot returns the links, routes, rules and neighbours of the namespace.
 func (ns *netnsHandle) readSnapshot() (*netnsSnapshot, error) {
-	s := &netnsSnapshot{}
-	names, err := ns.readLinks(s)
+	s, err := ns.readSnapshotWithoutNeighbours()
 	if err != nil {
 		return nil, err
 	}
-	if err := ns.readRoutes(s, names); err != nil {
-		return nil, err
-	}
-	if err := ns.readRules(s); err != nil {
-		return nil, err
-	}
-	return s, ns.readNeighbours(s, names)
+	return s, ns.readNeighbours(s)
 }
 
-// readLinks reads the interfaces with their addresses, and returns their names
-// by index.
-func (ns *netnsHandle) readLinks(s *netnsSnapshot) (map[int]string, error) {
+// readSnapshotWithoutNeighbours returns the links, routes and rules of the namespace. The kernel keeps the
+// neighbours of all namespaces in one table, so even a pod's neighbours cost more to list with every other pod.
+func (ns *netnsHandle) readSnapshotWithoutNeighbours() (*netnsSnapshot, error) {
+	s := &netnsSnapshot{}
+	if err := ns.readLinks(s); err != nil {
+		return nil, err
+	}
+	if err := ns.readRoutes(s); err != nil {
+		return nil, err
+	}
+	return s, ns.readRules(s)
+}
+
+// readLinks reads the interfaces with their addresses.
+func (ns *netnsHandle) readLinks(s *netnsSnapshot) error {
 	links, err := netns.Dump(ns.LinkList)
 	if err != nil {
-		return nil, fmt.Errorf("list the interfaces: %w", err)
+		return fmt.Errorf("list the interfaces: %w", err)
 	}
+	addrs, err := ns.listAddresses()
+	if err != nil {
+		return err
+	}
+	for _, l := range links {
+		s.links = append(s.links, linkFromNetlink(l))
+	}
+	for _, a := range addrs {
+		if l := s.linkByIndex(a.LinkIndex); l != nil {
+			l.addAddress(a)
+		}
+	}
+	return nil
+}
+
+func (ns *netnsHandle) listAddresses() ([]netlink.Addr, error) {
 	addrs, err := netns.Dump(func() ([]netlink.Addr, error) { return ns.AddrList(nil, netlink.FAMILY_ALL) })
 	if err != nil {
 		return nil, fmt.Errorf("list the addresses: %w", err)
 	}
-	names := make(map[int]string)
-	for _, l := range links {
-		attrs := l.Attrs()
-		names[attrs.Index] = attrs.Name
-		one := link{
-			index: attrs.Index, name: attrs.Name, kind: l.Type(), mac: attrs.HardwareAddr.String(), alias: attrs.Alias,
-			peerNetnsID: attrs.NetNsID, masterIndex: attrs.MasterIndex, down: attrs.RawFlags&unix.IFF_UP == 0,
-		}
-		if one.kind == "veth" {
-			one.peerIndex = attrs.ParentIndex
-		}
-		for _, a := range addrs {
-			if prefix, ok := netipx.FromStdIPNet(a.IPNet); ok && a.LinkIndex == attrs.Index {
-				one.addrs = append(one.addrs, interfaceAddress{prefix, a.Flags&(unix.IFA_F_TENTATIVE|unix.IFA_F_DADFAILED) != 0})
-			}
-		}
-		s.links = append(s.links, one)
+	return addrs, nil
+}
+
+// linkFromNetlink converts an interface. The result has no addresses.
+func linkFromNetlink(l netlink.Link) link {
+	attrs := l.Attrs()
+	one := link{
+		index: attrs.Index, name: attrs.Name, kind: l.Type(), mac: attrs.HardwareAddr.String(), alias: attrs.Alias,
+		peerNetnsID: attrs.NetNsID, masterIndex: attrs.MasterIndex, down: attrs.RawFlags&unix.IFF_UP == 0,
 	}
-	return names, nil
+	if one.kind == "veth" {
+		one.peerIndex = attrs.ParentIndex
+	}
+	return one
+}
+
+func (l *link) addAddress(a netlink.Addr) {
+	if prefix, ok := netipx.FromStdIPNet(a.IPNet); ok {
+		l.addrs = append(l.addrs, interfaceAddress{prefix, a.Flags&(unix.IFA_F_TENTATIVE|unix.IFA_F_DADFAILED) != 0})
+	}
 }
 
 // readRoutes reads the unicast routes (RTN_UNICAST) of all tables except local.
-func (ns *netnsHandle) readRoutes(s *netnsSnapshot, names map[int]string) error {
+func (ns *netnsHandle) readRoutes(s *netnsSnapshot) error {
 	all, err := netns.Dump(func() ([]netlink.Route, error) {
 		return ns.RouteListFiltered(netlink.FAMILY_ALL, &netlink.Route{Table: unix.RT_TABLE_UNSPEC, Type: unix.RTN_UNICAST},
 			netlink.RT_FILTER_TABLE|netlink.RT_FILTER_TYPE)
@@ -119,6 +141,12 @@ func (ns *netnsHandle) readRoutes(s *netnsSnapshot, names map[int]string) error 
 	if err != nil {
 		return fmt.Errorf("list the routes: %w", err)
 	}
+	s.addRoutes(all, s.linkName)
+	return nil
+}
+
+// addRoutes adds routes to the snapshot, except routes of the table local. nameOf resolves an interface index.
+func (s *netnsSnapshot) addRoutes(all []netlink.Route, nameOf func(int) string) {
 	for _, r := range all {
 		if r.Table == unix.RT_TABLE_LOCAL {
 			continue
@@ -130,14 +158,13 @@ func (ns *netnsHandle) readRoutes(s *netnsSnapshot, names map[int]string) error 
 			hops = []*netlink.NexthopInfo{{LinkIndex: r.LinkIndex, Gw: r.Gw}}
 		}
 		if one.isToPod() && len(hops) == 2 {
-			one.viaBridge, hops = bridgeHop{names[hops[1].LinkIndex], addrFromNetIP(hops[1].Gw)}, hops[:1]
+			one.viaBridge, hops = bridgeHop{nameOf(hops[1].LinkIndex), addrFromNetIP(hops[1].Gw)}, hops[:1]
 		}
 		for _, hop := range hops {
-			one.dev, one.gateway = names[hop.LinkIndex], addrFromNetIP(hop.Gw)
+			one.dev, one.gateway = nameOf(hop.LinkIndex), addrFromNetIP(hop.Gw)
 			s.routes = append(s.routes, one)
 		}
 	}
-	return nil
 }
 
 func (ns *netnsHandle) readRules(s *netnsSnapshot) error {
@@ -166,7 +193,7 @@ func (ns *netnsHandle) readRules(s *netnsSnapshot) error {
 	return nil
 }
 
-func (ns *netnsHandle) readNeighbours(s *netnsSnapshot, names map[int]string) error {
+func (ns *netnsHandle) readNeighbours(s *netnsSnapshot) error {
 	for _, f := range []int{netlink.FAMILY_V4, netlink.FAMILY_V6} {
 		all, err := netns.Dump(func() ([]netlink.Neigh, error) { return ns.NeighList(0, f) })
 		if err != nil {
@@ -177,7 +204,7 @@ func (ns *netnsHandle) readNeighbours(s *netnsSnapshot, names map[int]string) er
 				if n.State&(unix.NUD_FAILED|unix.NUD_INCOMPLETE) != 0 {
 					s.unresolved = append(s.unresolved, addr)
 				}
-				s.neighbours = append(s.neighbours, neighbour{names[n.LinkIndex], addr, n.HardwareAddr.String(), n.State&unix.NUD_PERMANENT != 0})
+				s.neighbours = append(s.neighbours, neighbour{s.linkName(n.LinkIndex), addr, n.HardwareAddr.String(), n.State&unix.NUD_PERMANENT != 0})
 			}
 		}
 	}

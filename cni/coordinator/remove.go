@@ -23,34 +23,61 @@ func (c *networkConfig) removeConfigFromNode(args *skel.CmdArgs) error {
 		return err
 	}
 	defer node.close()
-	if err := netns.Lock(node.netns); err != nil {
-		return err
-	}
 	name := hostVethName(args.ContainerID)
-	if args.IfName == c.PodDefaultCniNIC {
-		err = node.removeVethPair(name, args.ContainerID)
-	} else {
-		err = node.removeRoutes(name, c.PodDefaultCniNIC, args)
+	if args.IfName != c.PodDefaultCniNIC {
+		return node.disconnect(func() error { return node.removeRoutes(name, c.PodDefaultCniNIC, args) })
 	}
+	veth, err := node.findVethOf(name, args.ContainerID)
 	if err != nil {
 		return err
 	}
-	return node.syncMasqueradeAndRules()
+	if veth == nil {
+		return node.disconnect(func() error { return nil })
+	}
+	// The kernel removes the routes and neighbours when the interface goes down. Deleting the interface waits for an
+	// RCU grace period, so that happens outside the lock, where concurrent DELs wait together.
+	err = node.disconnect(func() error { return node.setLinkDown(veth) })
+	return errors.Join(err, node.removeLink(veth))
 }
 
-// removeVethPair removes the veth pair of a container, and with it the routes and neighbours. It leaves the
-// interface alone if its alias shows that it belongs to another container.
-func (ns *netnsHandle) removeVethPair(name, container string) error {
+// disconnect calls removeRoutes under the node's exclusive lock. It then removes the rules and masqueraded addresses
+// for which the node has no route left, including those of pods that ended without a DEL.
+func (ns *netnsHandle) disconnect(removeRoutes func() error) error {
+	if err := netns.Lock(ns.netns); err != nil {
+		return err
+	}
+	defer netns.Unlock(ns.netns)
+	if err := removeRoutes(); err != nil {
+		return err
+	}
+	now := &netnsSnapshot{}
+	if err := errors.Join(ns.readCoordinatorRoutes(now), ns.readRules(now)); err != nil {
+		return err
+	}
+	return errors.Join(ns.pruneMasquerade(now), ns.removeUnusedRules(now))
+}
+
+// findVethOf returns the node's end of a container's veth pair. It returns nil if there is no such interface, or
+// if its alias shows that it belongs to another container.
+func (ns *netnsHandle) findVethOf(name, container string) (netlink.Link, error) {
 	l, err := linkByNameOrNil(ns, name)
 	if err != nil || l == nil {
-		return err
+		return nil, err
 	}
 	alias := l.Attrs().Alias
 	ofOtherContainer := strings.HasPrefix(alias, vethAliasPrefix) && !strings.HasSuffix(alias, " "+container)
 	if l.Type() != "veth" || ofOtherContainer {
+		return nil, nil
+	}
+	return l, nil
+}
+
+func (ns *netnsHandle) setLinkDown(l netlink.Link) error {
+	err := ns.LinkSetDown(l)
+	if err == nil || errors.Is(err, unix.ENODEV) {
 		return nil
 	}
-	return ns.removeLink(l)
+	return fmt.Errorf("set %s down: %w", l.Attrs().Name, err)
 }
 
 func (ns *netnsHandle) removeLink(l netlink.Link) error {
@@ -76,12 +103,11 @@ func (ns *netnsHandle) removeRoutes(vethName, firstNIC string, args *skel.CmdArg
 		return err
 	}
 	defer pod.close()
-	podState, err := pod.readSnapshot()
-	if err != nil {
+	podState, now := &netnsSnapshot{}, &netnsSnapshot{}
+	if err := pod.readLinks(podState); err != nil {
 		return fmt.Errorf("read the network state of the pod: %w", err)
 	}
-	now, err := ns.readSnapshot()
-	if err != nil {
+	if err := errors.Join(ns.readPodPort(now, vethName, podState.link(firstNIC)), ns.readCoordinatorRoutes(now)); err != nil {
 		return fmt.Errorf("read the network state of the node: %w", err)
 	}
 	dev := now.link(vethName)
@@ -112,11 +138,7 @@ func planNICRouteRemoval(node, pod *netnsSnapshot, dev, removedNIC string) *name
 	for _, r := range node.routes {
 		if r.dev == dev && r.protocol == coordinatorRouteProtocol && !slices.Contains(stay, r.destination.Addr()) {
 			d.staleRoutes = append(d.staleRoutes, r)
-		}
-	}
-	for _, n := range node.neighbours {
-		if n.dev == dev && n.permanent && slices.ContainsFunc(d.staleRoutes, func(r route) bool { return r.destination == hostPrefix(n.addr) }) {
-			d.staleNeighbours = append(d.staleNeighbours, n)
+			d.staleNeighbours = append(d.staleNeighbours, neighbour{dev: dev, addr: r.destination.Addr()})
 		}
 	}
 	return d
@@ -124,25 +146,30 @@ func planNICRouteRemoval(node, pod *netnsSnapshot, dev, removedNIC string) *name
 
 // syncMasqueradeAndRules makes the node's routing rules and masquerade set match its routes to pods. It
 // removes the rules whose tables are empty, and updates the set of masqueraded pod addresses. The caller must
-// have held the node's lock since before it changed a route.
+// hold the node's exclusive lock.
 func (ns *netnsHandle) syncMasqueradeAndRules() error {
-	now := &netnsSnapshot{}
-	names, err := ns.readLinks(now)
+	now, err := ns.readSnapshotWithoutNeighbours()
 	if err != nil {
-		return err
-	}
-	if err := errors.Join(ns.readRoutes(now, names), ns.readRules(now)); err != nil {
 		return err
 	}
 	_, err = ns.syncMasquerade(now)
 	return errors.Join(ns.removeUnusedRules(now), err)
 }
 
+// removeUnusedRules removes the coordinator's rules whose tables are empty. The snapshot may lack the routes of
+// other programs.
 func (ns *netnsHandle) removeUnusedRules(now *netnsSnapshot) error {
 	for _, r := range now.rules {
 		if r.priority != hostAndReplyRulePriority || r.protocol != coordinatorRouteProtocol || r.hasOtherSelectors || slices.ContainsFunc(now.routes, func(existing route) bool {
 			return existing.table == r.table && existing.family() == r.family
 		}) {
+			continue
+		}
+		foreign, err := ns.listRoutes(r.family, netlink.Route{Table: r.table})
+		if err != nil {
+			return err
+		}
+		if len(foreign) > 0 {
 			continue
 		}
 		if err := ns.RuleDel(r.toNetlink()); err != nil && !errors.Is(err, unix.ENOENT) {

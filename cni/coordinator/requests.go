@@ -32,20 +32,26 @@ type requestFile struct{ path, netnsInode, containerID, ifName string }
 // listRequestFiles returns the files of saved ADD requests in dir for which match returns true. It returns
 // nil if dir does not exist.
 func listRequestFiles(dir string, match func(requestFile) bool) (files []requestFile) {
-	entries, _ := os.ReadDir(dir)
-	for _, entry := range entries {
-		part := strings.Split(entry.Name(), ":")
-		if len(part) != 3 {
-			continue // An ADD was killed while it wrote this file.
+	entries, err := os.Open(dir)
+	if err != nil {
+		return nil
+	}
+	defer entries.Close()
+	names, _ := entries.Readdirnames(0)
+	for _, name := range names {
+		inode, attachment, _ := strings.Cut(name, ":")
+		containerID, ifName, complete := strings.Cut(attachment, ":")
+		if !complete {
+			continue // An ADD is writing this file, or was killed meanwhile.
 		}
-		if f := (requestFile{filepath.Join(dir, entry.Name()), part[0], part[1], part[2]}); match(f) {
+		if f := (requestFile{dir + "/" + name, inode, containerID, ifName}); match(f) {
 			files = append(files, f)
 		}
 	}
 	return files
 }
 
-// save writes the request of an ADD to its file, atomically. The caller holds the node's lock.
+// save writes the request of an ADD to its file, atomically. The caller holds the locks of the pod and the node.
 func (r *planInput) save(socket string, stdin []byte, pod *netnsHandle) error {
 	s := savedAddRequest{Config: stdin, Answer: *r.agentSettings}
 	for _, a := range r.pod.link(r.ifName).globalAddrs() {
@@ -61,7 +67,7 @@ func (r *planInput) save(socket string, stdin []byte, pod *netnsHandle) error {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return err
 	}
-	partial := filepath.Join(dir, "partial")
+	partial := filepath.Join(dir, "partial-"+netns)
 	if err := os.WriteFile(partial, text, 0o600); err != nil {
 		return err
 	}

@@ -3,6 +3,8 @@ package coordinator
 import (
 	"net/netip"
 	"slices"
+
+	"golang.org/x/sys/unix"
 )
 
 // The types of this file describe the present and the planned configuration of
@@ -25,6 +27,14 @@ func familyOf(addr netip.Addr) ipFamily {
 		return ipv4
 	}
 	return ipv6
+}
+
+// toNetlink returns the address family, AF_INET or AF_INET6.
+func (f ipFamily) toNetlink() int {
+	if f == ipv4 {
+		return unix.AF_INET
+	}
+	return unix.AF_INET6
 }
 
 // defaultPrefix returns the destination of the family's default route.
@@ -127,6 +137,23 @@ func (s *netnsSnapshot) link(name string) *link {
 // linkByIndex returns the interface with the index, or nil.
 func (s *netnsSnapshot) linkByIndex(index int) *link {
 	return s.findLink(func(l *link) bool { return l.index == index })
+}
+
+// linkName returns the name of the interface with the index, or "".
+func (s *netnsSnapshot) linkName(index int) string {
+	if l := s.linkByIndex(index); l != nil {
+		return l.name
+	}
+	return ""
+}
+
+// putLink adds an interface, or replaces the interface with the same name.
+func (s *netnsSnapshot) putLink(l link) {
+	if old := s.link(l.name); old != nil {
+		*old = l
+		return
+	}
+	s.links = append(s.links, l)
 }
 
 func (s *netnsSnapshot) findLink(matches func(*link) bool) *link {

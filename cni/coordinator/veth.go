@@ -4,6 +4,7 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
+	"io/fs"
 	"net"
 
 	"github.com/vishvananda/netlink"
@@ -54,38 +55,49 @@ func networkNameDigest(network string) string {
 	return fmt.Sprintf("%x", sum[:8])
 }
 
-// createOrAdjust creates the veth pair. If the pair exists, it corrects the MTU, MAC addresses and alias.
-func (p *vethPair) createOrAdjust(node, pod *netnsHandle) error {
-	outer, inner, err := p.findEnds(node, pod)
+// createOrAdjust creates the veth pair. If the pair exists, it corrects the MTU, MAC addresses and alias. It
+// returns the node's and the pod's end.
+func (p *vethPair) createOrAdjust(node, pod *netnsHandle) (nodeEnd, podEnd link, err error) {
+	outer, inner, err := p.findOrCreateEnds(node, pod)
 	if err != nil {
-		return err
+		return link{}, link{}, err
 	}
-	isPair := outer != nil && inner != nil && areVethPeers(outer, inner)
-	if outer != nil && !isPair {
+	if err := errors.Join(p.setEndMTUAndMAC(node, outer, p.hostMAC), p.setEndMTUAndMAC(pod, inner, p.podMAC), p.setAlias(node, outer)); err != nil {
+		return link{}, link{}, err
+	}
+	nodeEnd, podEnd = linkFromNetlink(outer), linkFromNetlink(inner)
+	nodeEnd.mac, nodeEnd.alias, podEnd.mac = p.hostMAC, p.alias, p.podMAC
+	return nodeEnd, podEnd, nil
+}
+
+// findOrCreateEnds returns the node's and the pod's end of the pair, which it creates if necessary.
+func (p *vethPair) findOrCreateEnds(node, pod *netnsHandle) (outer, inner netlink.Link, err error) {
+	if outer, inner, err = p.findEnds(node, pod); err != nil {
+		return nil, nil, err
+	}
+	if outer != nil && inner != nil && areVethPeers(outer, inner) {
+		return outer, inner, nil
+	}
+	if outer != nil {
 		// The node's end belongs to an earlier network namespace of the container.
 		if err := node.LinkDel(outer); err != nil {
-			return fmt.Errorf("remove the old %s: %w", p.hostName, err)
-		}
-		if outer, inner, err = p.findEnds(node, pod); err != nil {
-			return err
+			return nil, nil, fmt.Errorf("remove the old %s: %w", p.hostName, err)
 		}
 	}
-	if outer == nil {
-		if inner != nil {
-			return configError(fmt.Sprintf("the pod has an interface %s that the coordinator has not made", podVethName), "choose other names for the interfaces of the pod's networks")
-		}
-		return p.create(node, pod)
+	if inner != nil {
+		return nil, nil, configError(fmt.Sprintf("the pod has an interface %s that the coordinator has not made", podVethName),
+			"choose other names for the interfaces of the pod's networks")
 	}
-	for _, end := range []struct {
-		in   *netnsHandle
-		link netlink.Link
-		mac  string
-	}{{node, outer, p.hostMAC}, {pod, inner, p.podMAC}} {
-		if err := p.setEndMTUAndMAC(end.in, end.link, end.mac); err != nil {
-			return err
-		}
+	if err := p.create(node, pod); err != nil {
+		return nil, nil, err
 	}
-	return p.setAlias(node)
+	if outer, inner, err = p.findEnds(node, pod); err != nil {
+		return nil, nil, err
+	}
+	if outer == nil || inner == nil {
+		return nil, nil, fmt.Errorf("find the new veth pair of %s: %w", p.hostName, fs.ErrNotExist)
+	}
+	return outer, inner, nil
 }
 
 // findEnds returns the node's and the pod's end of the pair. A missing end is nil.
@@ -117,6 +129,8 @@ func areVethPeers(a, b netlink.Link) bool {
 func (p *vethPair) create(node, pod *netnsHandle) error {
 	attrs := netlink.NewLinkAttrs()
 	attrs.Name, attrs.MTU = p.hostName, p.mtu
+	// By default, the kernel creates a queue for each processor, and then waits until it can disable all but one.
+	attrs.NumTxQueues, attrs.NumRxQueues = 1, 1
 	veth := netlink.NewVeth(attrs)
 	veth.PeerName, veth.PeerMTU, veth.PeerNamespace = podVethName, uint32(p.mtu), netlink.NsFd(int(pod.netns.Fd()))
 	var err error
@@ -129,7 +143,7 @@ func (p *vethPair) create(node, pod *netnsHandle) error {
 	if err := node.LinkAdd(veth); err != nil {
 		return fmt.Errorf("create the veth pair of %s and the pod's %s: %w", p.hostName, podVethName, err)
 	}
-	return p.setAlias(node)
+	return nil
 }
 
 // setEndMTUAndMAC corrects the MTU and the MAC address of one end of an existing veth pair.
@@ -154,12 +168,11 @@ func (p *vethPair) setEndMTUAndMAC(in *netnsHandle, end netlink.Link, mac string
 }
 
 // setAlias sets the interface alias of the node's end of the veth pair.
-func (p *vethPair) setAlias(node *netnsHandle) error {
-	outer, err := node.LinkByName(p.hostName)
-	if err == nil && outer.Attrs().Alias != p.alias {
-		err = node.LinkSetAlias(outer, p.alias)
+func (p *vethPair) setAlias(node *netnsHandle, outer netlink.Link) error {
+	if outer.Attrs().Alias == p.alias {
+		return nil
 	}
-	if err != nil {
+	if err := node.LinkSetAlias(outer, p.alias); err != nil {
 		return fmt.Errorf("set the alias of %s: %w", p.hostName, err)
 	}
 	return nil

@@ -2,10 +2,15 @@ package detect
 
 import (
 	"context"
+	"encoding/binary"
 	"fmt"
 	"net/netip"
+	"os"
 
-	"golang.org/x/sync/errgroup"
+	"github.com/containernetworking/plugins/pkg/ns"
+	"golang.org/x/sys/unix"
+
+	"github.com/holdfast-ipam/holdfast/cni/internal/netns"
 )
 
 // Announce tells the link that the interface has the addresses own, and waits for no answer. It sends a
@@ -23,19 +28,25 @@ func Announce(ctx context.Context, path, ifname string, own, neighbours []netip.
 	if err := s.awaitCarrier(ctx); err != nil {
 		return fmt.Errorf("announce the addresses of %s: %w", ifname, err)
 	}
-	// Closing a packet socket takes milliseconds, so the addresses do not wait for each other.
-	var group errgroup.Group
-	for _, addr := range own {
-		group.Go(func() error { return s.announce(addr, neighbours) })
+	// A packet socket without a protocol receives nothing, and sends frames of any EtherType.
+	var socket int
+	if err := s.podNetns.Do(func(ns.NetNS) (err error) {
+		socket, err = unix.Socket(unix.AF_PACKET, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, 0)
+		return err
+	}); err != nil {
+		return fmt.Errorf("announce the addresses of %s: open a packet socket: %w", ifname, err)
 	}
-	if err := group.Wait(); err != nil {
-		return fmt.Errorf("announce the addresses of %s: %w", ifname, err)
+	defer netns.CloseInBackground(os.NewFile(uintptr(socket), "packet socket"))
+	for _, addr := range own {
+		if err := s.announce(socket, addr, neighbours); err != nil {
+			return fmt.Errorf("announce the addresses of %s: %w", ifname, err)
+		}
 	}
 	return nil
 }
 
-// announce sends the frames of [Announce] for one address.
-func (s *prober) announce(addr netip.Addr, neighbours []netip.Addr) error {
+// announce sends the frames of [Announce] for one address through a packet socket.
+func (s *prober) announce(socket int, addr netip.Addr, neighbours []netip.Addr) error {
 	p, err := protocolOf(addr)
 	if err != nil {
 		return err
@@ -54,13 +65,11 @@ func (s *prober) announce(addr netip.Addr, neighbours []netip.Addr) error {
 		}
 		frames = append(frames, frame)
 	}
-	conns, err := s.openPacketSockets(p)
-	if err != nil {
-		return err
-	}
-	defer conns.close()
+	etherType := binary.NativeEndian.Uint16(binary.BigEndian.AppendUint16(nil, uint16(p.etherType())))
 	for _, frame := range frames {
-		_ = conns.send(frame) // If a frame gets lost, that neighbour's cache is updated later.
+		to := &unix.SockaddrLinklayer{Protocol: etherType, Ifindex: s.link.Attrs().Index, Halen: macLen}
+		copy(to.Addr[:], frame.destination)
+		_ = unix.Sendto(socket, frame.payload, 0, to) // If a frame gets lost, that neighbour's cache is updated later.
 	}
 	return nil
 }

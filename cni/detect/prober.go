@@ -52,6 +52,9 @@ func (s *prober) findAndSetLinkUp(ifname string) (err error) {
 	if attrs.RawFlags&unix.IFF_NOARP != 0 || len(attrs.HardwareAddr) != macLen {
 		return fmt.Errorf("%w on %s", ErrNoNeighbours, ifname)
 	}
+	if attrs.RawFlags&unix.IFF_UP != 0 {
+		return nil
+	}
 	if err := netlink.LinkSetUp(s.link); err != nil {
 		return fmt.Errorf("set %s up: %w", ifname, err)
 	}
@@ -66,6 +69,9 @@ func (s *prober) close() { s.podNetns.Close() }
 // awaitCarrier waits until the link has a carrier. It returns ErrNoCarrier after
 // carrierTimeout.
 func (s *prober) awaitCarrier(ctx context.Context) error {
+	if s.link.Attrs().RawFlags&unix.IFF_RUNNING != 0 {
+		return nil
+	}
 	over := time.NewTimer(carrierTimeout)
 	defer over.Stop()
 	tick := time.NewTicker(probeInterval / 20)
@@ -145,7 +151,7 @@ func (s packetSockets) openAndAppendSocket(iface *net.Interface, p neighbourProt
 
 func (s packetSockets) close() {
 	for _, conn := range s {
-		_ = conn.Close() // No frame is waiting to be sent.
+		netns.CloseInBackground(conn)
 	}
 }
 

@@ -1,5 +1,5 @@
-// Package netns opens network namespaces, locks them against other processes, and retries netlink dumps that
-// concurrent changes interrupt.
+// Package netns opens network namespaces, locks them against other processes, retries netlink dumps that
+// concurrent changes interrupt, and closes sockets without waiting for the kernel.
 package netns
 
 import (
@@ -38,9 +38,15 @@ func Netlink(n ns.NetNS) (*netlink.Handle, error) {
 
 // Lock takes an exclusive lock on the namespace, and waits while another process holds it. The flock is on
 // the namespace itself: it leaves no file behind, and is released however the process exits.
-func Lock(n ns.NetNS) error {
+func Lock(n ns.NetNS) error { return flock(n, unix.LOCK_EX) }
+
+// LockShared takes a lock that only excludes the holder of [Lock]. A later call of Lock releases the shared lock
+// before it waits.
+func LockShared(n ns.NetNS) error { return flock(n, unix.LOCK_SH) }
+
+func flock(n ns.NetNS, kind int) error {
 	for {
-		err := unix.Flock(int(n.Fd()), unix.LOCK_EX)
+		err := unix.Flock(int(n.Fd()), kind)
 		if err == nil {
 			return nil
 		}
