@@ -386,11 +386,10 @@ multus:
     # Remove Multus' configuration from the nodes at uninstall. If false, new pods wait for
     # the next IPAM instead of starting in another network.
     uninstall: true
-    # "thin", or "thick" for nodes on which many pods start at once. The thin plugin gives up if
-    # the API server does not answer within a second, and the runtime makes another sandbox for the pod.
-    # The thick one passes the work on to a privileged daemon on the node, which watches pods and
-    # networks. Pods wait while it is replaced. You can change this while pods run.
-    type: thin
+    # "thick", which runs a privileged daemon on each node, or "thin", which fails sandboxes when many
+    # pods start at once. If empty, an upgrade keeps the installed kind and a new installation gets "thick".
+    # `helm template`, Argo CD and `cni.cniVersion=1.1.0` get "thin". You can change this while pods run.
+    type: ""
     # Name of the DaemonSet.
     name: holdfast-multus
     # Name of the NetworkAttachmentDefinition, in the release's namespace, for

@@ -9,7 +9,7 @@
 {{- if and $pool.installIPv4IPPool (not $pool.ipv4Gateway) }}{{ $wrong = append $wrong "cni.type=ptp routes pods through their pool's gateway address: set clusterDefaultPool.ipv4Gateway" }}{{ end -}}
 {{- if and $pool.installIPv6IPPool (not $pool.ipv6Gateway) }}{{ $wrong = append $wrong "cni.type=ptp routes pods through their pool's gateway address: set clusterDefaultPool.ipv6Gateway" }}{{ end -}}
 {{- end -}}
-{{- if and (eq (include "holdfast.multusType" .) "thick") .Values.cni.install (eq .Values.cni.cniVersion "1.1.0") }}{{ $wrong = append $wrong "multus.multusCNI.type=thick and cni.cniVersion=1.1.0: this plugin does not answer the runtime's question for its state, and nodes would be NotReady. Set cni.cniVersion=1.0.0" }}{{ end -}}
+{{- if and (eq (include "holdfast.multusType" .) "thick") .Values.cni.install (eq .Values.cni.cniVersion "1.1.0") }}{{ $wrong = append $wrong "multus.multusCNI.type=thick and cni.cniVersion=1.1.0: this plugin does not answer the runtime's question for its state, and nodes would be NotReady. Set cni.cniVersion=1.0.0, or multus.multusCNI.type=thin" }}{{ end -}}
 {{- $controller := include "holdfast.controller" . | fromJson -}}
 {{- if has (int $controller.httpPort) (list (int .Values.spiderpoolAgent.httpPort) (int .Values.spiderpoolAgent.webhookPort)) }}{{ $wrong = append $wrong (printf "spiderpoolController.httpPort=%d: an agent or the webhook has this port on the same nodes. Choose another one" (int $controller.httpPort)) }}{{ end -}}
 {{- if and (dig "podResourceInject" "enabled" false $controller) (not .Values.spiderpoolAgent.webhookPort) }}{{ $wrong = append $wrong "spiderpoolController.podResourceInject.enabled=true needs the webhook: set spiderpoolAgent.webhookPort, such as 5722" }}{{ end -}}

@@ -207,7 +207,7 @@ func (s *Server) start(ctx context.Context) error {
 		"--service-account-issuer=https://holdfast.test",
 		"--service-account-key-file=" + filepath.Join(s.dir, "certs", "apiserver.key"),
 		"--service-account-signing-key-file=" + filepath.Join(s.dir, "certs", "apiserver.key"),
-		"--service-cluster-ip-range=10.96.0.0/16",
+		"--service-cluster-ip-range=10.96.0.0/16", "--allow-privileged",
 		"--disable-admission-plugins=ServiceAccount",
 	}, s.options.Arguments...)
 	s.config = &rest.Config{
