@@ -1,0 +1,54 @@
+//go:build e2e
+
+//scenario:covers charts/holdfast/templates/multus.yaml cni/coordinator/
+//scenario:takes 2m
+
+package e2e
+
+import (
+	"context"
+	"runtime"
+	"sync"
+	"testing"
+	"time"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+)
+
+// keepCoresBusy computes on every core until the returned function is called, or the scenario ends.
+func (s *scenario) keepCoresBusy() (stop func()) {
+	ctx, cancel := context.WithCancel(s.Context())
+	var loops sync.WaitGroup
+	for range runtime.NumCPU() {
+		loops.Go(func() {
+			for ctx.Err() == nil {
+			}
+		})
+	}
+	s.Cleanup(loops.Wait)
+	return cancel
+}
+
+func TestFortyPodsStartAtOnceOnABusyNodeWithoutAFailedSandbox(t *testing.T) {
+	s := begin(t, "burst")
+	const size = 40
+	pool := s.pool("p", "10.6.162.1-10.6.162.200")
+	s.bare("first", template("first", pool, onNode(s.workers()[0])))
+	s.ready("first", 1) // The pool is surveyed now.
+
+	stop := s.keepCoresBusy()
+	began := time.Now()
+	s.deployment("web", size, template("web", pool, onNode(s.workers()[0])))
+	s.distinct(s.ready("web", size))
+	took := time.Since(began)
+	stop()
+
+	failures, err := s.cluster.Kube.CoreV1().Events(s.namespace).List(s.ctx, metav1.ListOptions{FieldSelector: "reason=FailedCreatePodSandBox"})
+	s.must(err)
+	for _, e := range failures.Items {
+		if e.InvolvedObject.Name != "first" {
+			t.Errorf("pod %s: %s", e.InvolvedObject.Name, e.Message)
+		}
+	}
+	t.Logf("%d pods were ready after %.0f s", size, took.Seconds())
+}
