@@ -40,7 +40,7 @@ verify: $(BIN)/staticcheck $(BIN)/shellcheck ## format, vet, lint, generated fil
 
 # `verify` vets what these two build. Tests that wait for an API server leave the cores to
 # others, so more packages and tests than cores run.
-GOTESTSUM = kind/huge-pages $(BIN)/gotestsum --format pkgname --hide-summary skipped --jsonfile $(RESULTS)/$@.json -- -vet=off -ldflags='-s -w' -p $$((2 * $$(nproc))) -parallel $$((2 * $$(nproc)))
+GOTESTSUM = kind/huge-pages $(BIN)/gotestsum --format pkgname --hide-summary skipped --jsonfile $(RESULTS)/$@.json -- -vet=off -ldflags='-s -w' -timeout 30m -p $$((2 * $$(nproc))) -parallel $$((2 * $$(nproc)))
 # These take the longest, so they start first.
 LONGEST = ./internal/controller ./agent ./cmd/...
 

@@ -18,7 +18,6 @@ import (
 
 // The test plays the controller, which creates the pool after the first ADD has begun and enlarges it after the second.
 func TestAddGoesOnAsSoonAsItsAutomaticPoolIsThereOrHasGrown(t *testing.T) {
-	t.Parallel()
 	s := startServer(t)
 	a := s.readyAgent(t, "automatic")
 	a.config.Subnets = application.Settings{EnableSubnets: true, EnableAutomaticPools: true}
@@ -35,7 +34,7 @@ func TestAddGoesOnAsSoonAsItsAutomaticPoolIsThereOrHasGrown(t *testing.T) {
 	startOnce := func(pod *corev1.Pod, says, want string, write func()) {
 		t.Helper()
 		within(t, func() string {
-			if _, err := attempt(briefly(t), a, pod, pod.Name, "eth0"); err == nil || !strings.Contains(err.Error(), says) {
+			if _, err := attemptBriefly(t, a, pod, pod.Name, "eth0"); err == nil || !strings.Contains(err.Error(), says) {
 				return fmt.Sprintf("the error is %v, want %q", err, says)
 			}
 			return ""

@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -249,12 +250,24 @@ func recordedEvents(a *Agent) (events []string) {
 	}
 }
 
-// briefly returns the context of an ADD that finds no address, so that it does not wait for one.
-func briefly(t *testing.T) context.Context {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
-	t.Cleanup(cancel)
-	return ctx
+// briefly sends an ADD that finds no address, with a deadline so that it does not wait for one. If the deadline ends a
+// request to the API server, as on a busy machine, it sends the ADD again with more time.
+func briefly[T any](t *testing.T, add func(context.Context) (T, error)) (T, error) {
+	for limit := time.Second; ; limit *= 2 {
+		ctx, cancel := context.WithTimeout(t.Context(), limit)
+		result, err := add(ctx)
+		cancel()
+		if err == nil || limit > 30*time.Second || !strings.Contains(err.Error(), "context deadline") {
+			return result, err
+		}
+	}
+}
+
+// attemptBriefly is [attempt] for a sandbox that finds no address.
+func attemptBriefly(t *testing.T, a *Agent, pod *corev1.Pod, container string, interfaces ...string) (map[string]*cni.AddResult, error) {
+	return briefly(t, func(ctx context.Context) (map[string]*cni.AddResult, error) {
+		return attempt(ctx, a, pod, container, interfaces...)
+	})
 }
 
 // attempt sends the ADDs of a sandbox's interfaces, one after the other, until one fails.

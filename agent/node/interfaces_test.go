@@ -40,7 +40,7 @@ func TestInterfacesWaitForTheOneWhosePoolIsExhausted(t *testing.T) {
 	var kept string
 	for i := range 2 {
 		container := fmt.Sprint("second-", i)
-		got, err := attempt(briefly(t), a, second, container, "eth0", "net1")
+		got, err := attemptBriefly(t, a, second, container, "eth0", "net1")
 		if err == nil || !strings.Contains(err.Error(), `net1: all IP addresses used out in pools ["tight"]`) || !strings.Contains(err.Error(), "spec.ips") {
 			t.Errorf("the error is %v", err)
 		}

@@ -85,7 +85,7 @@ func TestPodWhoseChosenAddressIsTakenIsToldByWhom(t *testing.T) {
 	}
 	for node, agent := range map[string]*Agent{"has-the-first": a, "has-the-third": b} {
 		pod := s.podWith(t, node, "next-on-"+node, chooses("firewalled", "10.141.0.7"))
-		_, err := attempt(briefly(t), agent, pod, "next", "eth0")
+		_, err := attemptBriefly(t, agent, pod, "next", "eth0")
 		if err == nil || !strings.Contains(err.Error(), "10.141.0.7 is taken") || !strings.Contains(err.Error(), "pod default/gateway-1 has it") {
 			t.Errorf("on %s, the error is %v", node, err)
 		}
@@ -106,7 +106,7 @@ func TestRollingUpdateThatWaitsForItselfIsNamedWithTheWayOut(t *testing.T) {
 			t.Fatal(err)
 		}
 		eventually(t, func() bool { now, ok := a.pods.cached(pod.Namespace, name); return ok && len(now.OwnerReferences) > 0 }, "the agent sees the owner")
-		_, err := attempt(briefly(t), a, pod, name, "eth0")
+		_, err := attemptBriefly(t, a, pod, name, "eth0")
 		if name == "gw-5f6d8c7b9-x2k4p" {
 			if err != nil {
 				t.Fatal(err)

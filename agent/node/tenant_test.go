@@ -61,6 +61,10 @@ func (x *tenant) add(ctx context.Context, pod *corev1.Pod, pools ...string) (*cn
 	}})
 }
 
+func (x *tenant) addBriefly(t *testing.T, pod *corev1.Pod, pools ...string) (*cni.AddResult, error) {
+	return briefly(t, func(ctx context.Context) (*cni.AddResult, error) { return x.add(ctx, pod, pools...) })
+}
+
 func TestTenantGetsNoAddressOfAPoolForOtherNamespaces(t *testing.T) {
 	x := newTenant(t, "tenant-pools")
 	x.pool(t, x.a, "named-for-default", v2beta1.IPPoolSpec{Subnet: "10.61.0.0/24", IPs: []string{"10.61.0.1-10.61.0.9"}, NamespaceName: []string{"default"}})
@@ -77,7 +81,7 @@ func TestTenantGetsNoAddressOfAPoolForOtherNamespaces(t *testing.T) {
 		"by-set-and-labels": {map[string]string{"ipam.spidernet.io/ippool": `{"ipv4":["labelled-for-default"]}`}, nil},
 	} {
 		pod := x.create(t, x.namespace, name, "db", test.annotations)
-		if got, err := x.add(briefly(t), pod, test.pools...); err == nil || !strings.Contains(err.Error(), "is not for namespace "+x.namespace) {
+		if got, err := x.addBriefly(t, pod, test.pools...); err == nil || !strings.Contains(err.Error(), "is not for namespace "+x.namespace) {
 			t.Errorf("%s: the pod gets %+v, %v", name, got, err)
 		}
 	}
@@ -119,7 +123,7 @@ func TestTenantUsesNoNetworkOfAnotherNamespace(t *testing.T) {
 	const network = "v1.multus-cni.io/default-network"
 	pod := x.create(t, x.namespace, "other", "", map[string]string{network: "default/lan"})
 	x.a.config.SharedNamespaces = "kube-system"
-	if got, err := x.add(briefly(t), pod, "of-all"); err == nil || !strings.Contains(err.Error(), "network default/lan is for pods of namespace default only") {
+	if got, err := x.addBriefly(t, pod, "of-all"); err == nil || !strings.Contains(err.Error(), "network default/lan is for pods of namespace default only") {
 		t.Errorf("the pod gets %+v, %v", got, err)
 	}
 	pod = x.create(t, x.namespace, "changes", "", map[string]string{network: "kube-system/lan"})
@@ -131,7 +135,7 @@ func TestTenantUsesNoNetworkOfAnotherNamespace(t *testing.T) {
 		t.Fatal(err)
 	}
 	eventually(t, func() bool {
-		_, err := x.add(briefly(t), pod, "of-all")
+		_, err := x.addBriefly(t, pod, "of-all")
 		return err != nil && strings.Contains(err.Error(), "network default/lan")
 	}, "the next sandbox of the pod is refused")
 }
