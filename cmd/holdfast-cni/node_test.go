@@ -180,8 +180,14 @@ func (p *pod) result(name string) string {
 // members of the network configuration.
 func (p *pod) begin(t *testing.T, verb, name, top string, env ...string) *started {
 	t.Helper()
-	stdin := chain("1.0.0", fmt.Sprintf(`%s,"ipam_unix_socket_path":%q,"prevResult":%s`, top, p.node.agent.socket, p.result(name)))
-	return p.node.begin(t, "coordinator", stdin, append(environment(verb, "CNI_CONTAINERID="+p.id, "CNI_IFNAME="+name, "CNI_NETNS="+p.Path), env...)...)
+	stdin, ofRuntime := p.invocation(verb, name, top)
+	return p.node.begin(t, "coordinator", stdin, append(ofRuntime, env...)...)
+}
+
+// invocation returns the input and the environment with which a runtime starts the coordinator for an interface.
+func (p *pod) invocation(verb, name, top string) (stdin string, env []string) {
+	stdin = chain("1.0.0", fmt.Sprintf(`%s,"ipam_unix_socket_path":%q,"prevResult":%s`, top, p.node.agent.socket, p.result(name)))
+	return stdin, environment(verb, "CNI_CONTAINERID="+p.id, "CNI_IFNAME="+name, "CNI_NETNS="+p.Path)
 }
 
 // run starts the coordinator as begin does, and waits for its end.

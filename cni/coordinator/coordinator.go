@@ -11,6 +11,7 @@ import (
 	"github.com/containernetworking/cni/pkg/skel"
 	"github.com/containernetworking/cni/pkg/types"
 	current "github.com/containernetworking/cni/pkg/types/100"
+	"github.com/containernetworking/plugins/pkg/ns"
 	"github.com/vishvananda/netlink"
 	"go4.org/netipx"
 	"golang.org/x/sys/unix"
@@ -114,21 +115,31 @@ func (c *networkConfig) connectPodToNode(ctx context.Context, s *interfaceSettin
 
 // planAndApply plans the configuration of an interface and applies it. ADDs of different pods run side by side under
 // the node's shared lock, because they only add to the rules and sets that all pods use. DEL, GC and [Upkeep] remove
-// from those, and take the exclusive lock.
+// from those, and take the exclusive lock. So does an ADD that has to build the node's nftables table.
 func (c *networkConfig) planAndApply(r *planInput, stdin []byte, node, pod *netnsHandle) (*interfacePlan, error) {
+	conn, err := node.nftables()
+	if err != nil {
+		return nil, err
+	}
+	defer conn.close()               // Closing may wait for the kernel, so the locks are released first.
 	if pod.inode() != node.inode() { // A second lock on the same namespace would wait forever.
 		if err := netns.Lock(pod.netns); err != nil {
 			return nil, err
 		}
 		defer netns.Unlock(pod.netns)
 	}
-	if err := netns.LockShared(node.netns); err != nil {
-		return nil, err
-	}
 	defer netns.Unlock(node.netns)
-	p, err := r.readSnapshotsAndPlan(node, pod)
+	p, err := r.lockNodeAndPlan(netns.LockShared, node, pod)
 	if err != nil {
 		return nil, err
+	}
+	hasTables := hasMasqueradeTables(conn, p.node.routes)
+	if !hasTables {
+		// The node may change while the ADD waits for the exclusive lock, so the ADD plans again.
+		if p, err = r.lockNodeAndPlan(netns.Lock, node, pod); err != nil {
+			return nil, err
+		}
+		hasTables = hasMasqueradeTables(conn, p.node.routes)
 	}
 	if err := p.apply(node, pod, r.node, r.pod); err != nil {
 		return nil, err
@@ -136,7 +147,18 @@ func (c *networkConfig) planAndApply(r *planInput, stdin []byte, node, pod *netn
 	// The error is ignored, so that a pod can start even if the disk is full. Without its saved request, the
 	// pod keeps its initial network configuration.
 	_ = r.save(c.Socket, stdin, pod)
-	return p, node.masqueradePod(&netnsSnapshot{links: r.node.links, routes: p.node.routes})
+	if !hasTables {
+		return p, node.syncMasqueradeAndRules()
+	}
+	return p, node.masqueradePod(conn, &netnsSnapshot{links: r.node.links, routes: p.node.routes})
+}
+
+// lockNodeAndPlan takes the node's lock by calling lock, and returns the plan of an interface.
+func (r *planInput) lockNodeAndPlan(lock func(ns.NetNS) error, node, pod *netnsHandle) (*interfacePlan, error) {
+	if err := lock(node.netns); err != nil {
+		return nil, err
+	}
+	return r.readSnapshotsAndPlan(node, pod)
 }
 
 // newPlanInput returns the input for planning an interface. The caller adds the snapshots of the pod's and the

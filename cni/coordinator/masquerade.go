@@ -126,8 +126,7 @@ func listAddrsInSet(conn *nftConn, f ipFamily, name string) ([]netip.Addr, error
 	return conn.listElements(podSet(f, name))
 }
 
-// hasMasqueradeChain reports whether the masquerade chain of an IP family has all its rules. The sets then exist
-// too, because the rules refer to them.
+// hasMasqueradeChain reports whether the masquerade chain of an IP family has all its rules.
 func hasMasqueradeChain(conn *nftConn, f ipFamily) bool {
 	rules, err := conn.GetRules(nftTableFor(f), &nftables.Chain{Name: masqueradeChainName})
 	return err == nil && len(rules) == len(podLinkNamePrefixes())+2
@@ -139,69 +138,73 @@ func podSet(f ipFamily, name string) *nftables.Set {
 	return &nftables.Set{Table: nftTableFor(f), Name: name, KeyType: keyType}
 }
 
-// masqueradePod adds the addresses of one pod to the node's sets. The snapshot holds the node's routes to that pod,
-// and their interface. The caller holds the node's shared lock. If the table is missing or damaged, masqueradePod
-// takes the exclusive lock and rebuilds the table for all pods.
-func (ns *netnsHandle) masqueradePod(toPod *netnsSnapshot) error {
-	conn, err := ns.nftables()
-	if err != nil {
-		return err
+// hasMasqueradeTables reports whether the node has a whole nftables table for each IP family of its routes to a pod.
+func hasMasqueradeTables(conn *nftConn, toPod []route) bool {
+	for _, f := range ipFamilies() {
+		if len(routedPodAddrs(&netnsSnapshot{routes: toPod}, f)) == 0 {
+			continue
+		}
+		// The table of an earlier release has the same number of rules, but lacks this set.
+		if _, err := conn.GetSetByName(nftTableFor(f), markingPodsSetName); err != nil || !hasMasqueradeChain(conn, f) {
+			return false
+		}
 	}
-	defer conn.close()
-	if added, err := addToMasqueradeSets(conn, toPod); added || err != nil {
+	return true
+}
+
+// masqueradePod adds the addresses of one pod to the node's sets, in one transaction. The snapshot holds the node's
+// routes to that pod, and their interface. The caller holds the node's lock, which may be shared.
+func (ns *netnsHandle) masqueradePod(conn *nftConn, toPod *netnsSnapshot) error {
+	for _, f := range ipFamilies() {
+		if err := queuePodAddrs(conn, f, routedPodAddrs(toPod, f), markingPodAddrs(toPod, f)); err != nil {
+			return fmt.Errorf("list the pod in nftables: %w", err)
+		}
+	}
+	return ns.commitOrRebuildMasquerade(conn)
+}
+
+// queuePodAddrs queues the changes of masqueradePod for one IP family.
+func queuePodAddrs(conn *nftConn, f ipFamily, routed, marking []netip.Addr) error {
+	markingSet := podSet(f, markingPodsSetName)
+	var stale []netip.Addr
+	for _, addr := range routed {
+		if slices.Contains(marking, addr) {
+			continue
+		}
+		// An earlier pod in mode underlay may have had the address, and ended without a DEL.
+		isListed, err := conn.hasElement(markingSet, addr)
+		if err != nil {
+			return err
+		}
+		if isListed {
+			stale = append(stale, addr)
+		}
+	}
+	return errors.Join(conn.addElements(podSet(f, masqueradedPodsSetName), routed),
+		conn.addElements(markingSet, marking), conn.deleteElements(markingSet, stale))
+}
+
+// commitOrRebuildMasquerade commits the queued changes of the node's sets. If a firewall has removed a table
+// meanwhile, the function takes the node's exclusive lock and rebuilds the tables for all pods.
+func (ns *netnsHandle) commitOrRebuildMasquerade(conn *nftConn) error {
+	if err := conn.commit(); !errors.Is(err, unix.ENOENT) {
 		return err
 	}
 	if err := netns.Lock(ns.netns); err != nil {
 		return err
 	}
-	// Another ADD may have built the table meanwhile.
-	if added, err := addToMasqueradeSets(conn, toPod); added || err != nil {
-		return err
-	}
 	return ns.syncMasqueradeAndRules()
-}
-
-// addToMasqueradeSets adds the addresses of a pod to the sets, in one transaction. It changes nothing and returns
-// false if a table that the pod needs is missing or damaged.
-func addToMasqueradeSets(conn *nftConn, toPod *netnsSnapshot) (added bool, err error) {
-	for _, f := range ipFamilies() {
-		if len(routedPodAddrs(toPod, f)) > 0 && !hasMasqueradeChain(conn, f) {
-			return false, nil
-		}
-	}
-	for _, f := range ipFamilies() {
-		routed, marking, markingSet := routedPodAddrs(toPod, f), markingPodAddrs(toPod, f), podSet(f, markingPodsSetName)
-		var stale []netip.Addr
-		if len(marking) < len(routed) {
-			// An earlier pod in mode underlay may have had the address, and ended without a DEL.
-			if stale, err = conn.listElements(markingSet); err != nil {
-				return false, err
-			}
-			stale = slices.DeleteFunc(stale, func(a netip.Addr) bool { return !slices.Contains(routed, a) })
-		}
-		err = errors.Join(conn.addElements(podSet(f, masqueradedPodsSetName), routed),
-			conn.addElements(markingSet, marking), conn.deleteElements(markingSet, stale))
-		if err != nil {
-			return false, fmt.Errorf("list the pod in nftables: %w", err)
-		}
-	}
-	return true, conn.commit()
 }
 
 // pruneMasquerade removes the addresses to which the node has no route from its sets, and removes a table with the
 // last address. The snapshot holds all routes of the coordinator. The caller holds the node's exclusive lock.
-func (ns *netnsHandle) pruneMasquerade(node *netnsSnapshot) error {
-	conn, err := ns.nftables()
-	if err != nil {
-		return err
-	}
-	defer conn.close()
+func (ns *netnsHandle) pruneMasquerade(conn *nftConn, node *netnsSnapshot) error {
 	for _, f := range ipFamilies() {
 		if err := queueUnroutedAddrsRemoval(conn, f, routedPodAddrs(node, f)); err != nil {
 			return err
 		}
 	}
-	return conn.commit()
+	return ns.commitOrRebuildMasquerade(conn)
 }
 
 // queueUnroutedAddrsRemoval queues the changes of pruneMasquerade for one IP family. routed is sorted.

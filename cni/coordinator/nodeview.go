@@ -39,7 +39,9 @@ func (ns *netnsHandle) readSnapshotForPod(vethName string, firstNIC, nic *link) 
 		return nil, err
 	}
 	for _, a := range addrs {
-		if a.IP.IsGlobalUnicast() && names.addLink(s, a.LinkIndex) != "" {
+		// A pod's gateway may be a link-local address of the bridge, which the snapshot contains already.
+		isNeeded := a.IP.IsGlobalUnicast() || s.linkByIndex(a.LinkIndex) != nil
+		if isNeeded && names.addLink(s, a.LinkIndex) != "" {
 			s.linkByIndex(a.LinkIndex).addAddress(a)
 		}
 	}

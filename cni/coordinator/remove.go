@@ -23,26 +23,31 @@ func (c *networkConfig) removeConfigFromNode(args *skel.CmdArgs) error {
 		return err
 	}
 	defer node.close()
+	conn, err := node.nftables()
+	if err != nil {
+		return err
+	}
+	defer conn.close() // Closing may wait for the kernel, so it comes last, outside the lock.
 	name := hostVethName(args.ContainerID)
 	if args.IfName != c.PodDefaultCniNIC {
-		return node.disconnect(func() error { return node.removeRoutes(name, c.PodDefaultCniNIC, args) })
+		return node.disconnect(conn, func() error { return node.removeRoutes(name, c.PodDefaultCniNIC, args) })
 	}
 	veth, err := node.findVethOf(name, args.ContainerID)
 	if err != nil {
 		return err
 	}
 	if veth == nil {
-		return node.disconnect(func() error { return nil })
+		return node.disconnect(conn, func() error { return nil })
 	}
 	// The kernel removes the routes and neighbours when the interface goes down. Deleting the interface waits for an
 	// RCU grace period, so that happens outside the lock, where concurrent DELs wait together.
-	err = node.disconnect(func() error { return node.setLinkDown(veth) })
+	err = node.disconnect(conn, func() error { return node.setLinkDown(veth) })
 	return errors.Join(err, node.removeLink(veth))
 }
 
 // disconnect calls removeRoutes under the node's exclusive lock. It then removes the rules and masqueraded addresses
 // for which the node has no route left, including those of pods that ended without a DEL.
-func (ns *netnsHandle) disconnect(removeRoutes func() error) error {
+func (ns *netnsHandle) disconnect(conn *nftConn, removeRoutes func() error) error {
 	if err := netns.Lock(ns.netns); err != nil {
 		return err
 	}
@@ -54,7 +59,7 @@ func (ns *netnsHandle) disconnect(removeRoutes func() error) error {
 	if err := errors.Join(ns.readCoordinatorRoutes(now), ns.readRules(now)); err != nil {
 		return err
 	}
-	return errors.Join(ns.pruneMasquerade(now), ns.removeUnusedRules(now))
+	return errors.Join(ns.pruneMasquerade(conn, now), ns.removeUnusedRules(now))
 }
 
 // findVethOf returns the node's end of a container's veth pair. It returns nil if there is no such interface, or

@@ -130,8 +130,8 @@ func (u *Upkeep) withLockedNodeSnapshot(f func(now *netnsSnapshot) error) (*netn
 	return now, f(now)
 }
 
-// syncMasqueradeAndRules updates the node's masquerade set and routing rules, which all its pods share, as
-// each ADD and DEL does. If it replaces the nftables table, it appends a line about that to changes.
+// syncMasqueradeAndRules updates the node's masquerade set and routing rules, which all its pods share.
+// If it replaces the nftables table, it appends a line about that to changes.
 func (u *Upkeep) syncMasqueradeAndRules(now *netnsSnapshot, changes *[]string) error {
 	changed, err := u.node.syncMasquerade(now)
 	if changed && err == nil {
