@@ -118,9 +118,10 @@ bench-docs: ## put what `make bench` has found last into docs/performance.md
 	done
 	cp $(BUILD)/bench/tables.md bench
 
-counts: $(BIN)/etcd $(BIN)/kube-apiserver $(BIN)/helm $(BIN)/kubectl ## what is the same on any machine, judged: requests, failures and leaks of a few pods, the allocations of an ADD, and the lookups of collector, survey and webhook among 64 and 2,560 pods
+counts: $(BIN)/etcd $(BIN)/kube-apiserver $(BIN)/helm $(BIN)/kubectl ## what is the same on any machine, judged: requests, failures and leaks of a few pods, the allocations of an ADD, the coordinator's netlink traffic among 10 and 250 pods (needs root), and the lookups of collector, survey and webhook among 64 and 2,560 pods
 	@$(MAKE) --no-print-directory bench QUICK=yes
 	go test -count 1 -v -run '^TestAddStaysWithinItsAllocations$$' ./agent/node
+	LONG=yes go test -count 1 -v -run '^TestCoordinatorStaysWithinItsNetlinkBudgets$$' ./cmd/holdfast-cni
 	LONG=yes go test -count 1 -p 1 -v -run '^TestLookupsCostTheSameInALargeNamespace$$' ./internal/controller/admission ./internal/controller/dns ./internal/controller/gc ./internal/controller/pins
 	LONG=yes go test -count 1 -v -run '^TestAffinityCostsTheSameInALargeCluster$$' ./internal/controller/admission
 
