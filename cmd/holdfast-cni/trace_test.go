@@ -28,7 +28,7 @@ type netlinkSocket struct {
 	lastRequest *netlinkRequest
 }
 
-// netlinkRequest is what a plugin sends in one system call. The header is that of the first message.
+// netlinkRequest is what a plugin sends in one system call. The header belongs to the first message.
 type netlinkRequest struct {
 	socket *netlinkSocket
 	header syscall.NlMsghdr

@@ -13,7 +13,8 @@ import (
 )
 
 // A node has an interface, routes and neighbours for each of its pods, and a full snapshot costs more with every
-// pod. ADD and DEL therefore read only the part of the node's state that concerns their own pod.
+// pod. An ADD therefore reads only the part of the node's state that concerns its own pod, and a DEL adds only the
+// coordinator's routes to that.
 
 // readSnapshotForPod returns the part of the node's state from which the interface nic of a pod is planned:
 //
@@ -23,7 +24,7 @@ import (
 //   - all rules,
 //   - the neighbour entries that the node may have for the addresses of nic.
 //
-// The parameters vethName and firstNIC are those of readPodPort. nic is nil if the pod lacks the interface.
+// The function passes vethName and firstNIC to readPodPort. nic is nil if the pod lacks the interface.
 func (ns *netnsHandle) readSnapshotForPod(vethName string, firstNIC, nic *link) (*netnsSnapshot, error) {
 	s := &netnsSnapshot{}
 	if err := ns.readPodPort(s, vethName, firstNIC); err != nil {

@@ -46,7 +46,7 @@ func (c *networkConfig) removeConfigFromNode(args *skel.CmdArgs) error {
 }
 
 // disconnect calls removeRoutes under the node's exclusive lock. It then removes the rules and masqueraded addresses
-// for which the node has no route left, including those of pods that ended without a DEL.
+// for which the node has no route left. That also cleans up after pods that ended without a DEL.
 func (ns *netnsHandle) disconnect(conn *nftConn, removeRoutes func() error) error {
 	if err := netns.Lock(ns.netns); err != nil {
 		return err

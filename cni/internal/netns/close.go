@@ -15,7 +15,7 @@ type Socket interface {
 
 // CloseInBackground closes a socket, and leaves it to a kernel thread to release it.
 //
-// Whoever drops the last reference to a packet socket waits for an RCU grace period, which takes 5 to 20 ms.
+// The thread that drops the last reference to a packet socket waits for an RCU grace period, which takes 5 to 20 ms.
 // The same holds for a netfilter socket after a deletion. A goroutine cannot hide that wait, because the runtime
 // waits until all threads of the plugin have exited. So the function queues the socket's descriptor on a unix
 // socket, together with that unix socket's own descriptor, and closes all of them. The kernel's garbage collector
