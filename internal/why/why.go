@@ -214,9 +214,23 @@ func (c *PoolChoiceInputs) explainPoolChoiceOnNode(pod *corev1.Pod, ifname strin
 		}
 		c.addRefusedPools(&answer, selected.Refused)
 	}
+	if errors.Is(err, selection.ErrNoPoolNamed) && c.isUnknownNetworkBesideOthers(pod, ifname) {
+		answer.Foreign, answer.Error = true, "it is in the cluster's default network, and names no pool"
+		return answer
+	}
 	c.recordPoolSelectionError(&answer, err)
 	c.addAutomaticPools(&answer, pod, err)
 	return answer
+}
+
+// isUnknownNetworkBesideOthers reports whether an interface is the first of several, and in a default network
+// whose CNI configuration is unknown. Such a pod usually wants pools only for its other interfaces.
+func (c *PoolChoiceInputs) isUnknownNetworkBesideOthers(pod *corev1.Pod, ifname string) bool {
+	if _, isKnown := c.Networks[""]; isKnown || MultusNetworkOfInterface(pod, ifname, c.Settings.ClusterNetwork) != "" {
+		return false
+	}
+	names, err := selection.Interfaces(pod)
+	return err == nil && len(names)+len(c.Resources[pod].NICs) > 1 && ifname == names[0]
 }
 
 // MultusNetworkOfInterface returns the "namespace/name" of an interface's Multus network, or "" if the

@@ -162,15 +162,24 @@ type otherWorkload struct {
 // hasPodTemplate reports whether an object of an unknown kind makes pods from spec.template.
 func hasPodTemplate(u *unstructured.Unstructured) bool {
 	_, hasContainers, _ := unstructured.NestedFieldNoCopy(u.Object, "spec", "template", "spec", "containers")
-	return hasContainers || u.GroupVersionKind().GroupKind() == schema.GroupKind{Group: "kubevirt.io", Kind: "VirtualMachine"}
+	return hasContainers || u.GroupVersionKind().GroupKind() == machineKind()
 }
 
 // decodeOtherWorkload sets Value for a workload of another project. Only that project knows the kind's fields,
 // so unknown fields pass.
 func (o *Object) decodeOtherWorkload() {
-	if value := new(otherWorkload); o.decodeInto(value) {
-		o.Value = value
+	value := new(otherWorkload)
+	if !o.decodeInto(value) {
+		return
 	}
+	if o.Kind.GroupKind() == machineKind() {
+		var networks machineNetworks
+		if !o.decodeInto(&networks) {
+			return
+		}
+		networks.addToLauncher(&value.Spec.Template)
+	}
+	o.Value = value
 }
 
 // decodeInto decodes the object as the file has it. It records a fault and returns false if that fails.

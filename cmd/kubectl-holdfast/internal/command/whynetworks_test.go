@@ -1,0 +1,48 @@
+package command
+
+import (
+	"testing"
+
+	"github.com/holdfast-ipam/holdfast/internal/kube/apitest"
+	"github.com/holdfast-ipam/holdfast/internal/selection"
+)
+
+// networkWithPool returns a pool and a macvlan network that have the same name.
+func networkWithPool(name string, subnet int) []string {
+	return []string{
+		poolDocument(name, subnet, 1, 4, ""),
+		spiderDocument("SpiderMultusConfig", "name: "+name, "cniType: macvlan, macvlan: {master: [ens192], ippools: {ipv4: ["+name+"]}}"),
+	}
+}
+
+func TestWhyAsksForNoPoolOnEth0InTheClustersNetworkBesideASecondInterface(t *testing.T) {
+	c := newCluster(t, "beside")
+	apitest.InstallNetworks(t, c.config)
+	judge := func(annotations string, code int, says ...string) {
+		t.Helper()
+		documents := append(networkWithPool("beside", 71), spiderDocument("SpiderMultusConfig", "name: bare", "cniType: macvlan, macvlan: {master: [ens192]}"))
+		c.judges(append(documents, workloadDocument("Deployment", "web", 1, annotations)), code, says...)
+	}
+	judge("k8s.v1.cni.cncf.io/networks: beside", 0, "eth0 - <none> - it is in the cluster's default network", "net1 1 beside 4 can be used")
+	judge("", 1, "eth0 - <none> - no pool selection rules")
+	judge("k8s.v1.cni.cncf.io/networks: bare", 1, "net1 - <none> - no pool selection rules")
+	judge("k8s.v1.cni.cncf.io/networks: beside, v1.multus-cni.io/default-network: beside/bare", 1, "eth0 - <none> - no pool selection rules")
+}
+
+func TestWhyJudgesTheNetworksOfAVirtualMachine(t *testing.T) {
+	c := newCluster(t, "guest")
+	apitest.InstallNetworks(t, c.config)
+	judge := func(annotations, networks string, code int, says ...string) {
+		t.Helper()
+		machine := "apiVersion: kubevirt.io/v1\nkind: VirtualMachine\nmetadata: {name: erp}\n" +
+			"spec: {template: {metadata: {annotations: {" + annotations + "}}, spec: {networks: [" + networks + "]}}}"
+		c.judges(append(networkWithPool("guest", 72), machine), code, says...)
+	}
+	const lan = "{name: lan, multus: {networkName: guest}}"
+	judge(`holdfast.dev/addresses: '{"lan": ["10.158.72.2"]}'`, "{name: default, pod: {}}, "+lan, 0,
+		selection.KubeVirtInterfaceName("lan")+" 1 guest 4 can be used", "asks for 10.158.72.2")
+	judge(`holdfast.dev/addresses: '{"wan": ["10.158.72.2"]}'`, lan, 1, "write the name in its spec.networks")
+	judge("", "{name: lan, multus: {networkName: guest/guest, default: true}}", 0, "eth0 1 guest 4 can be used")
+	judge("", "{name: lan, multus: {networkName: other/missing}}", 1, "there is no NetworkAttachmentDefinition other/missing")
+	judge("", "lan", 1, "VirtualMachine erp is invalid")
+}
