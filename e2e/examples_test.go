@@ -8,6 +8,7 @@ package e2e
 import (
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -25,7 +26,7 @@ func TestExamplesDoWhatTheySay(t *testing.T) {
 		rackOf[workers[i]] = rack
 	}
 	for _, node := range workers {
-		s.shell(`docker exec "$1" ip link property add dev ens192 altname lan0`, node)
+		s.shell(`docker exec "$1" sh -c 'ip link show lan0 || ip link property add dev ens192 altname lan0'`, node)
 		s.Cleanup(func() { s.shell(`docker exec "$1" ip link property del dev ens192 altname lan0`, node) })
 	}
 	s.applyExample("lan.yaml", "10.6.168.", "10.6.170.") // The demo's pool has the same addresses.
@@ -75,6 +76,13 @@ func TestExamplesDoWhatTheySay(t *testing.T) {
 	if added := recreated[1].Annotations["holdfast.dev/added-affinity"]; !strings.Contains(added, store[1].Status.PodIP) {
 		t.Errorf("store-1 is not tied to the rack of %s: its added affinity is %q", store[1].Status.PodIP, added)
 	}
+
+	findAgent := regexp.MustCompile(`kubectl .*spec.nodeName=`).FindString(s.shell("cat docs/troubleshooting.md"))
+	if agents := strings.Fields(s.shell(findAgent+`"$1"`, workers[0])); len(agents) != 1 {
+		t.Errorf("the manual's command finds the agents %q on %s", agents, workers[0])
+	}
+	s.check("with the examples")
+	s.removeWorkloads() // The pods end before their nodes lose the label and the NIC's name.
 }
 
 // ledgerHasItsAddressesAndNames follows the walk-through of docs/statefulsets.md.
@@ -83,7 +91,7 @@ func (s *scenario) ledgerHasItsAddressesAndNames(pods []corev1.Pod) {
 	for i, want := range []string{"10.6.171.1", "10.6.171.2"} {
 		s.drawn(pods[i].Name, s.interfaces(&pods[i]), map[string]string{"eth0 IPv4": "", "net1 IPv4": want + "-" + want})
 	}
-	s.awaitOutput(&pods[0], "10.6.171.2", "getent", "hosts", "ledger-1.ledger-lan")
+	s.awaitOutput(&pods[0], "10.6.171.2", "getent", "ahostsv4", "ledger-1.ledger-lan")
 	s.awaitOutput(&pods[0], pods[1].Status.PodIP, "getent", "ahostsv4", "ledger-1.ledger")
 	s.awaitWelcomePage(&pods[0], "ledger-1.ledger-lan")
 }

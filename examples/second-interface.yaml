@@ -40,6 +40,7 @@ metadata: {name: ledger}
 spec:
   clusterIP: None
   selector: {app: ledger}
+  ports: [{name: http, port: 80}]
 ---
 # ledger-0.ledger-lan is the address of net1. This Service has no selector.
 apiVersion: v1
