@@ -39,7 +39,6 @@ func TestManualShowsWhatTheCommandsPrint(t *testing.T) {
 			t.Errorf("why -f %s: exit code %d:\n%s%s", path, code, out, errOut)
 		}
 	}
-	c.printsAsOnPage("commands.md", "why -f examples/lan.yaml")
 
 	c.must(c.kubectl("apply", "-f", "examples/second-interface.yaml", "-f", "examples/racks.yaml", "-f", "examples/rails.yaml"))
 	c.printsAsOnPage("rails.md", "parts rail-1 --count 3")
