@@ -1,6 +1,6 @@
 //go:build e2e
 
-//scenario:covers lease/ agent/node/
+//scenario:covers lease/ agent/node/ examples/etcd.yaml
 //scenario:takes 90s
 
 package e2e
@@ -9,21 +9,15 @@ import (
 	"context"
 	"encoding/base64"
 	"fmt"
-	"os"
-	"path/filepath"
-	"regexp"
 	"strings"
 	"testing"
 	"time"
 )
 
-// The etcd of the manual's page on StatefulSets, as the page has it.
 func TestEtcdFindsItsMembersAgainAtTheirAddresses(t *testing.T) {
 	s := begin(t, "etcd")
-	manifest := strings.ReplaceAll(s.example("statefulsets.md", "etcd"), "kube-system/lan", "kube-system/macvlan-ens192")
 	s.volumes(3)
-	s.must(s.kubectl(manifest, "apply", "-f", "-"))
-	s.pools = append(s.pools, "etcd")
+	s.applyExample("etcd.yaml")
 	before := s.ready("etcd", 3) // its probe asks for a quorum
 	s.etcd(before[0].Status.PodIP, "put", `{"key": "%s", "value": "%s"}`, "town", "Hirschberg")
 	for range 3 {
@@ -40,20 +34,6 @@ func TestEtcdFindsItsMembersAgainAtTheirAddresses(t *testing.T) {
 		before = after
 	}
 	s.removeWorkloads() // before its volumes
-}
-
-// example returns the manual's example with an object of this name, for the scenario's namespace.
-func (s *scenario) example(page, name string) string {
-	s.Helper()
-	text, err := os.ReadFile(filepath.Join("..", "docs", page))
-	s.must(err)
-	for _, found := range regexp.MustCompile("(?s)```yaml\n(.*?)```").FindAllStringSubmatch(string(text), -1) {
-		if strings.Contains(found[1], "\n  name: "+name+"\n") {
-			return found[1]
-		}
-	}
-	s.Fatalf("%s has no example named %s", page, name)
-	return ""
 }
 
 // volumes makes volumes on the workers, for a cluster without a storage class.

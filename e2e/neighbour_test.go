@@ -55,7 +55,6 @@ func lanAddresses(number int) [2]string {
 	return [2]string{fmt.Sprintf("10.6.156.%d", number), fmt.Sprintf("fd00:156::%d", number)}
 }
 
-// The table in docs/networks.md is this scenario's output.
 func TestNeighboursReachAMovedPodWhenItIsReady(t *testing.T) {
 	s := begin(t, "neighbour")
 	hosts := []lanHost{

@@ -1,6 +1,6 @@
 //go:build e2e
 
-//scenario:covers internal/dranet/ e2e/dranet/
+//scenario:covers internal/dranet/ e2e/dranet/ examples/rails.yaml
 //scenario:takes 10m
 
 package e2e
@@ -43,17 +43,14 @@ func (s *scenario) installDRANET(url string) {
 			--set image.repository=holdfast-dranet,image.tag=dev,image.pullPolicy=Never,logVerbosity=1 --set-string nodeSelector.rails=true \
 			--set "args.cloudProviderHint=NONE,args.webhookURL=$2" \
 			--set-literal 'args.filter="dra.net/ifName" in attributes && attributes["dra.net/ifName"].StringValue.startsWith("rail")' <<<"$1"
-		kubectl -n kube-system rollout status daemonset/dranet --timeout 2m`, s.railsPage()[0], url)
+		kubectl -n kube-system rollout status daemonset/dranet --timeout 2m`, s.dranetValues(), url)
 }
 
-// railsPage returns the examples of the manual: DRANET's values, a rail, and workers.
-func (s *scenario) railsPage() (examples []string) {
+// dranetValues returns the manual's values for DRANET's chart.
+func (s *scenario) dranetValues() string {
 	page, err := os.ReadFile("../docs/rails.md")
 	s.must(err)
-	for _, found := range regexp.MustCompile("(?s)```yaml(\n.*?)```").FindAllStringSubmatch(string(page), -1) {
-		examples = append(examples, strings.ReplaceAll(found[1], "\n   ", "\n"))
-	}
-	return examples
+	return strings.ReplaceAll(regexp.MustCompile("(?s)```yaml(\n.*?)```").FindStringSubmatch(string(page))[1], "\n   ", "\n")
 }
 
 // cards returns the addresses on the cards of the scenario's pods, as the kernel has them.
@@ -77,12 +74,14 @@ func TestWorkersOnEightRailsReachEachOtherAndKeepTheirAddresses(t *testing.T) {
 	s := begin(t, "rails")
 	s.Cleanup(func() { s.shell("docker rm --force holdfast-leaf") })
 	s.installDRANET("unix://" + dranetSocket)
-	page, claims := s.railsPage(), ""
+	example, claims := s.readExample("rails.yaml"), ""
+	lastDocument := strings.LastIndex(example, "---\n")
+	oneRail, workers := example[:lastDocument], example[lastDocument:]
 	for rail := 1; rail <= 8; rail++ {
 		name := fmt.Sprint("rail-", rail)
 		// The first link's name is no DNS label, so DRANET gives its device another name, as it does for a real NIC.
 		link := strings.Replace(fmt.Sprint("rail", rail), "rail1", "rail_1", 1)
-		s.must(s.kubectl(strings.NewReplacer("rail-1", name, "rail1", link, "10.128.", fmt.Sprintf("10.%d.", 126+2*rail)).Replace(page[1]), "apply", "-f", "-"))
+		s.must(s.kubectl(strings.NewReplacer("rail-1", name, "rail1", link, "10.128.", fmt.Sprintf("10.%d.", 126+2*rail)).Replace(oneRail), "apply", "-f", "-"))
 		s.pools, claims = append(s.pools, name), claims+fmt.Sprintf("{name: %s, resourceClaimTemplateName: %[1]s},", name)
 	}
 	for _, node := range s.workers() {
@@ -96,7 +95,7 @@ func TestWorkersOnEightRailsReachEachOtherAndKeepTheirAddresses(t *testing.T) {
 			ip link add "$pool-$number" netns "$(pid holdfast-leaf)" type veth peer "${link/rail1/rail_1}" netns "$(pid "$node")"
 			docker exec holdfast-leaf sh -c "ip address add $gateway/31 dev $pool-$number && ip link set $pool-$number up"
 		done`)
-	s.must(s.kubectl(strings.Replace(page[2], "{name: rail-1, resourceClaimTemplateName: rail-1}", claims, 1), "apply", "-f", "-"))
+	s.must(s.kubectl(strings.Replace(workers, "{name: rail-1, resourceClaimTemplateName: rail-1}", claims, 1), "apply", "-f", "-"))
 	pods := s.ready("worker", 2)
 	first := s.cardsReachEachOther()
 	for command, want := range map[string]string{

@@ -30,9 +30,10 @@ func TestScenariosUseOnlyConfinedNetworks(t *testing.T) {
 		t.Fatalf("there are no scenarios: %v", err)
 	}
 	neighbours, _ := filepath.Glob("../neighbours/*_test.go") // The pattern is valid.
-	scenarios = append(scenarios, neighbours...)
+	examples, _ := filepath.Glob("../../examples/*.yaml")
+	scenarios = slices.Concat(scenarios, neighbours, examples)
 	network := regexp.MustCompile(`\b(10\.\d+|172\.\d+|192\.168)\.[\d%]|\b(fd[0-9a-f]{2}:[0-9a-f]+):`)
-	for _, path := range append(scenarios, "../../kind/cluster.yaml", "../../docs/rails.md") {
+	for _, path := range append(scenarios, "../../kind/cluster.yaml") {
 		for _, found := range network.FindAllStringSubmatch(read(path), -1) {
 			addr, err := netip.ParseAddr(found[1] + ".0.0")
 			if err != nil {
