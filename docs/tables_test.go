@@ -74,8 +74,11 @@ func TestFlagsOfTheDaemonsExist(t *testing.T) {
 func TestChartValuesOnThePagesExist(t *testing.T) {
 	settings := read(t, "settings.md")
 	groups := strings.Join(all(t, `(?m)^## (\w+)$`, settings), "|")
-	// These are values of Cilium's and of Spiderpool's chart.
-	foreign := []string{"cni.exclusive", "spiderpoolController.cleanup.enable"}
+	// These are values of Cilium's and of Spiderpool's chart, and older names that only the schema has.
+	foreign := []string{
+		"cni.exclusive", "spiderpoolController.cleanup.enable",
+		"ipam.enableSpiderSubnet", "ipam.subnetDefaultFlexibleIPNumber", "clusterDefaultPool.subnetDefaultFlexibleIPNumber",
+	}
 	var pages string
 	for _, page := range manual(t) {
 		if page != "api.md" {
