@@ -35,9 +35,12 @@ func resources() map[string]schema.GroupVersionResource {
 	}
 }
 
-// A reader applies the README's example first, and then those of the pages in the order of its table.
+// A reader applies the files in examples/ first, and then the examples of the pages in the order of the README's table.
 func TestExamplesWorkOneAfterTheOther(t *testing.T) {
 	e := examples{T: t, client: apitest.Must[*dynamic.DynamicClient](t)(dynamic.NewForConfig(apitest.Start(t))), applied: map[string]bool{}}
+	for _, file := range apitest.Must[[]string](t)(filepath.Glob("../examples/*.yaml")) {
+		e.applyAll(file, read(t, file))
+	}
 	pages := []string{"../README.md"}
 	_, table, _ := strings.Cut(read(t, pages[0]), "## Read on")
 	for _, link := range regexp.MustCompile(`\(docs/([a-z-]+\.md)\)`).FindAllStringSubmatch(table, -1) {
@@ -53,9 +56,7 @@ func TestExamplesWorkOneAfterTheOther(t *testing.T) {
 	for _, page := range pages {
 		for _, found := range block.FindAllStringSubmatch(read(t, page), -1) {
 			text := strings.ReplaceAll(found[2], "\n"+found[1], "\n")
-			for document := range strings.SplitSeq(text, "\n---\n") {
-				e.apply(page, document)
-			}
+			e.applyAll(page, text)
 			for _, name := range reference.FindAllStringSubmatch(text, -1) {
 				if strings.Contains(text, "\nkind:") && !e.applied[name[1]] {
 					t.Errorf("%s: no example so far has made the pool or network %s", page, name[1])
@@ -76,12 +77,19 @@ type examples struct {
 	pools   []v2beta1.SpiderIPPool
 }
 
+func (e *examples) applyAll(page, text string) {
+	for document := range strings.SplitSeq(text, "\n---\n") {
+		e.apply(page, document)
+	}
+}
+
 // apply applies an example if the API server knows its kind. A pool has to pass the webhook's rules too.
 func (e *examples) apply(page, document string) {
 	var object unstructured.Unstructured
 	err := yaml.Unmarshal([]byte(document), &object.Object)
 	if resource, ok := resources()[object.GetKind()]; ok && resource.GroupVersion().String() == object.GetAPIVersion() {
-		if slices.Contains([]string{"StatefulSet", "Deployment", "ResourceClaimTemplate"}, object.GetKind()) {
+		isNamespaced := slices.Contains([]string{"StatefulSet", "Deployment", "ResourceClaimTemplate", "SpiderMultusConfig"}, object.GetKind())
+		if isNamespaced && object.GetNamespace() == "" {
 			object.SetNamespace("default")
 		}
 		_, err = e.client.Resource(resource).Namespace(object.GetNamespace()).Apply(e.Context(), object.GetName(), &object, metav1.ApplyOptions{FieldManager: "reader"})

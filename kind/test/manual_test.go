@@ -18,9 +18,7 @@ const (
 // The test replaces the kind cluster by a new one that has a network of its own, and releases the last commit.
 func TestCommandsOfTheManualWorkAsTheyStand(t *testing.T) {
 	r := newReader(t, readme, install, upgrade, another, only)
-	r.write("lan.yaml", r.next(readme, "Start", "yaml"))
-	clone, start, _ := strings.Cut(r.next(readme, "Start", ""), "\n")
-	r.run(clone + "\ncp ../lan.yaml .\n" + start)
+	r.types(readme, "Start")
 	r.dir = filepath.Join(r.dir, "holdfast")
 	has := r.database()
 	r.run("cp build/release/* .")
@@ -52,10 +50,10 @@ func TestCommandsOfTheManualWorkAsTheyStand(t *testing.T) {
 		uninstall()
 	}
 	r.types(install, "Without Helm")
-	r.run("kubectl -n kube-system get ds -o name | xargs -n1 kubectl -n kube-system rollout status --timeout 2m; kubectl apply -f lan.yaml")
+	r.run("kubectl -n kube-system get ds -o name | xargs -n1 kubectl -n kube-system rollout status --timeout 2m; kubectl apply -f examples/lan.yaml")
 	r.database()
 
-	r.next(readme, "Try it without a cluster", "") // CI runs these
+	r.next(readme, "Holdfast: static pod IPs on your own networks", "") // CI runs these
 	for place, blocks := range r.blocks {
 		if len(blocks) > 0 && place.language == "" {
 			t.Errorf("%v has commands that this test does not type: %s", place, blocks)

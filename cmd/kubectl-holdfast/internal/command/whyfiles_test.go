@@ -61,16 +61,14 @@ func asksFor(addrs ...string) string {
 
 func TestWhyAcceptsTheExampleOfTheREADMEInAnyOrderAndWritesNothing(t *testing.T) {
 	c := newCluster(t, "readme")
-	page := apitest.Must[[]byte](t)(os.ReadFile("../../../../README.md"))
-	_, example, _ := strings.Cut(string(page), "```yaml\n")
-	example, _, _ = strings.Cut(example, "```")
+	example := string(apitest.Must[[]byte](t)(os.ReadFile("../../../../examples/lan.yaml")))
 	documents := strings.Split(example, "---\n")
 	for range 2 {
 		c.judges(documents, 0, "readme/db-0 eth0 1 databases 10 can be used", "readme/db-1 eth0 1 databases 10 can be used")
 		slices.Reverse(documents)
 	}
 	c.judges([]string{strings.Replace(example, "replicas: 2", `replicas: "2"`, 1)}, 1,
-		`the standard input, document 3 (line 16): StatefulSet db is invalid: spec.replicas: it is "2"`)
+		`the standard input, document 3 (line 17): StatefulSet db is invalid: spec.replicas: it is "2"`)
 	for _, path := range []string{
 		"/apis/apps/v1/namespaces/readme/statefulsets/db", "/apis/spiderpool.spidernet.io/v2beta1/spiderippools/databases",
 		"/apis/spiderpool.spidernet.io/v2beta1/namespaces/kube-system/spidermultusconfigs/lan",
