@@ -101,12 +101,24 @@ func TestLinksLeadToFilesAndHeadings(t *testing.T) {
 			t.Errorf("%s links to %s, and there is no such heading", from, link)
 		}
 	}
-	for _, page := range append(manual(t), "../CHANGELOG.md", "../CONTRIBUTING.md", "../SECURITY.md", "../bench/README.md") {
+	for _, page := range append(manual(t), "../CHANGELOG.md", "../CONTRIBUTING.md", "../SECURITY.md", "../bench/README.md", "../examples/README.md") {
 		for _, link := range regexp.MustCompile(`\]\(([^):]+)\)`).FindAllStringSubmatch(read(t, page), -1) {
 			follow(page, link[1])
 		}
 	}
 	for _, link := range all(t, `\b(docs/[a-z-]+\.md(?:#[a-z-]+)?)`, product(t)+sources(t, "charts")) {
 		follow("../the product", link)
+	}
+}
+
+// `make release` refuses a version that the changelog lacks, and a reader should build the newest one.
+func TestCommandsNameTheNewestVersionOfTheChangelog(t *testing.T) {
+	newest := regexp.MustCompile(`(?m)^## (.*)$`).FindStringSubmatch(read(t, "../CHANGELOG.md"))[1]
+	var pages string
+	for _, page := range append(manual(t), "../CONTRIBUTING.md", "../kind/test/reader_test.go") {
+		pages += read(t, page)
+	}
+	if named := all(t, `(?:VERSION=|-version |holdfast-)(\d+\.\d+\.\d+)`, pages); !slices.Equal(named, []string{newest}) {
+		t.Errorf("the pages name the versions %v, and the newest is %s", named, newest)
 	}
 }
