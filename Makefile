@@ -23,7 +23,7 @@ export CGO_ENABLED := 0
 help: ## this list
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / {printf "  make %-10s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
-demo: kind-up image load ## a StatefulSet keeps its addresses on a real cluster, from nothing (first time 6 min, 14 where Kubernetes has to be compiled)
+demo: kind-up image load ## a StatefulSet keeps its addresses on a real cluster, from nothing
 	@go run ./e2e/demo
 
 demo-down: ## remove the cluster, its images and the docker daemon if the demo started it
@@ -162,7 +162,7 @@ load: ## copy the image into the cluster's nodes
 	@kind/load $(IMAGE)
 
 .PHONY: release
-release: $(BIN)/helm ## images, chart, kubectl-holdfast and notes of a version, in build/release, without docker (VERSION=0.2.0, REGISTRY=registry.example/team to push there, PUSH=no to only name it, ARCH=amd64 for one platform, URL=where files will be downloaded from)
+release: $(BIN)/helm ## images, chart, kubectl-holdfast and notes of a version, in build/release, without docker (VERSION=0.3.0, REGISTRY=registry.example/team to push there, PUSH=no to only name it, ARCH=amd64 for one platform, URL=where files will be downloaded from)
 	@go -C tools build -o $(BIN)/release ./release
 	$(BIN)/release -helm $(BIN)/helm -out $(BUILD)/release -version '$(VERSION)' -registry '$(REGISTRY)' $(if $(filter no,$(PUSH)),-no-push) -url '$(URL)' -arch '$(ARCH)'
 

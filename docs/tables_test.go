@@ -92,3 +92,17 @@ func TestChartValuesOnThePagesExist(t *testing.T) {
 		}
 	}
 }
+
+func TestEveryRowOfTheSettingsHasItsOwnMeaning(t *testing.T) {
+	valueByMeaning := map[string]string{}
+	for _, row := range all(t, "(?m)^\\| (`.*) \\|$", read(t, "settings.md")) {
+		value, _, _ := strings.Cut(row, " ")
+		meaning := row[strings.LastIndex(row, "| ")+len("| "):]
+		if meaning == "" {
+			t.Errorf("%s has no meaning: write a comment above it in values.yaml", value)
+		} else if other, isTaken := valueByMeaning[meaning]; isTaken {
+			t.Errorf("%s and %s have the same meaning", value, other)
+		}
+		valueByMeaning[meaning] = value
+	}
+}

@@ -2,10 +2,8 @@
 # is accepted: the notes of the release list what has no effect. The chart refuses unknown
 # values (values.schema.json), but for the `global` ones of other charts.
 
-# k3s, rke2, openshift or microk8s, or empty for others. It changes the defaults of
-# global.cniBinHostPath, global.cniConfHostPath and spiderpoolAgent.seLinuxOptions. On OpenShift it also
-# grants the SCC privileged, and installs no Multus. With coordinator.podCIDRType=auto, the platform's
-# default pod CIDR is assumed. If yours differs, set podCIDRType to none and add it to coordinator.hijackCIDR.
+# k3s, rke2, openshift or microk8s, or empty for others. It changes the defaults for CNI
+# directories, SELinux, Multus and the pod CIDR: see docs/install.md.
 platform: ""
 
 global:
@@ -36,16 +34,19 @@ global:
 # checkout, `make image` builds holdfast:dev, and `kind/load holdfast:dev` copies it to
 # the nodes of a kind cluster.
 image:
+  # Registry and name of the image.
   repository: holdfast
+  # Its tag.
   tag: dev
+  # When nodes pull it.
   pullPolicy: IfNotPresent
 # Names of Secrets in the release's namespace for pulling images.
 imagePullSecrets: []
 
 ipam:
-  # Assign IPv4 addresses and IPv6 addresses. Pools of a disabled family are
-  # ignored.
+  # Assign IPv4 addresses. If false, IPv4 pools are ignored.
   enableIPv4: true
+  # Assign IPv6 addresses. If false, IPv6 pools are ignored.
   enableIPv6: true
   # Keep the addresses of a StatefulSet's pod when it is restarted, recreated or
   # moved to another node. If false, StatefulSet pods are like any others.
@@ -127,7 +128,7 @@ ipam:
       # see the sandbox itself (spiderpoolAgent.netnsHostPath).
       zombieOnReadyNode: false
       # No effect: the pods of an unreachable node may still run. To release
-      # their addresses, switch the machine off, then delete its Node or taint
+      # their addresses, switch the node off, then delete its Node or taint
       # it with node.kubernetes.io/out-of-service.
       zombieOnNotReadyNode: false
       # No effect: a running pod has an address before its status shows it.
@@ -163,19 +164,20 @@ coordinator:
   vethLinkAddress: ""
   # MTU of the veth pair in bytes.
   vethMTU: 1500
-  # Spiderpool's names for ipam.enableGatewayDetection and
-  # ipam.enableIPConflictDetection, which apply to all networks.
+  # Spiderpool's name for ipam.enableGatewayDetection.
   detectGateway: false
+  # Spiderpool's name for ipam.enableIPConflictDetection.
   detectIPConflict: false
 
 # The controller maintains the status of pools, releases unused addresses, renders networks, and
-# serves the webhook. One of its pods is elected. Pods start without it.
+# serves the webhook. One of its pods is elected. Most pods start without it.
 spiderpoolController:
-  # Trusted nodes: the controller may change every pool, address and network. By default it runs on
-  # control-plane nodes, and on every node if Helm finds none (managed clusters, helm template, Argo CD).
+  # The nodes that you trust with the controller and the jobs. docs/security.md has the default.
   nodeSelector:
     kubernetes.io/os: linux
+  # Affinity of these pods. A nodeAffinity also selects trusted nodes.
   affinity: {}
+  # Tolerations of these pods.
   tolerations:
     - operator: Exists
   # TCP port on these nodes for /healthz, /readyz and /metrics.
@@ -186,13 +188,14 @@ spiderpoolController:
     enabled: false
     # TCP port on these nodes for /metrics with global.metricsAuthorization.
     port: 5721
-    # Install a PodMonitor for Prometheus' operator: see spiderpoolAgent.prometheus. The
-    # metrics of pools come from the controller.
     serviceMonitor:
+      # Install a PodMonitor for the controller, which has the metrics of pools. It takes the same
+      # further keys as the agents'.
       install: false
   debug:
-    # debug, info, warn or error.
+    # The controller's log level: debug, info, warn or error.
     logLevel: info
+  # CPU and memory of the controller.
   resources:
     requests:
       cpu: 20m
@@ -200,7 +203,9 @@ spiderpoolController:
     limits:
       cpu: "1"
       memory: 1024Mi
+  # PriorityClass of the controller.
   priorityClassName: system-cluster-critical
+  # Annotations of the controller's pods.
   podAnnotations: {}
   podNodeAffinity:
     # Give a new pod that names a pool or a network the node affinity that keeps it
@@ -212,12 +217,10 @@ spiderpoolController:
     # the addresses of any interface DNS names. If false, the controller has no right to read Services
     # or to write slices, and you have to delete the slices that it has written.
     enabled: true
-  # Add networks and devices to pods. A pod with the annotation
-  # cni.spidernet.io/rdma-resource-inject or cni.spidernet.io/network-resource-inject gets
-  # the networks of all SpiderMultusConfigs that have it with the same value, in place of
-  # those that it names itself, and the resources of their device plugins. The annotation
-  # may be on the pod's namespace.
   podResourceInject:
+    # Give a pod the networks and devices of a group of SpiderMultusConfigs, if it or its namespace
+    # has the annotation cni.spidernet.io/rdma-resource-inject or
+    # cni.spidernet.io/network-resource-inject.
     enabled: false
     # Namespaces whose pods are left alone, besides that of the release.
     namespacesExclude: [kube-system, spiderpool, metallb-system, istio-system]
@@ -240,29 +243,35 @@ spiderpoolAgent:
     enabled: false
     # TCP port on each node for /metrics with global.metricsAuthorization.
     port: 5711
-    # A PodMonitor for Prometheus' operator.
     serviceMonitor:
+      # Install a PodMonitor for the agents, for Prometheus' operator.
       install: false
-      # Empty for the release's namespace.
+      # Namespace of the PodMonitor, by default the release's.
       namespace: ""
+      # Labels of the PodMonitor.
       labels: {}
+      # Annotations of the PodMonitor.
       annotations: {}
-      # Empty for that of the Prometheus.
+      # Scrape interval, by default that of the Prometheus.
       interval: ""
       # With global.metricsAuthorization: the token of an account that may get /metrics,
       # such as {credentials: {name: prometheus-token, key: token}}.
       authorization: {}
-    # A PrometheusRule with the alerts of monitoring/alerts.yaml.
     prometheusRule:
+      # Install a PrometheusRule with the alerts of monitoring/alerts.yaml.
       install: false
+      # Namespace of the rule, by default the release's.
       namespace: ""
+      # Labels of the rule.
       labels: {}
+      # Annotations of the rule.
       annotations: {}
       # Add the metrics by the names that Spiderpool's dashboards ask for.
       spiderpoolNames: false
   debug:
-    # debug, info, warn or error.
+    # The agents' log level: debug, info, warn or error.
     logLevel: info
+  # CPU and memory of each agent.
   resources:
     requests:
       cpu: 50m
@@ -282,15 +291,13 @@ spiderpoolAgent:
   # privileged container does it before the agent starts. Without it, the agent names
   # such a setting in an event of the Node.
   tuneSysctlConfig: false
-  # A container beside the agent that restores rules and routes of running pods when
-  # another program on the node removes them (netplan, systemd-networkd, firewalld), and
-  # when an address of the node comes or goes (keepalived, kube-vip). It also makes the
-  # routes of cni.routes. It has the capabilities NET_ADMIN, NET_BROADCAST and SYS_ADMIN,
-  # and no token. Without it, you have to recreate running pods after such a change.
+  # The container node-network beside the agent. It repairs the rules and routes of running pods,
+  # and makes the routes of cni.routes. Without it, you have to recreate pods after another program
+  # has changed the node's network.
   nodeNetwork:
-    # Needs nodes with shared mounts, as systemd makes them. On others, the container
-    # does not start, and pods do.
+    # Run this container. It needs nodes with shared mounts, as systemd makes them.
     enabled: true
+    # CPU and memory of this container.
     resources:
       requests:
         cpu: 10m
@@ -308,20 +315,22 @@ spiderpoolAgent:
     kubernetes.io/os: linux
   # Without a value, agents are kept off virtual nodes (Azure, Fargate, Liqo), which run no DaemonSets.
   affinity: {}
+  # Tolerations of the agents and of Multus.
   tolerations:
     - operator: Exists
+  # PriorityClass of the agents and of Multus.
   priorityClassName: system-node-critical
+  # Annotations of the agents' pods.
   podAnnotations: {}
   # Options such as {type: spc_t}, which let the agent write to hostPath volumes
   # on nodes that enforce SELinux.
   seLinuxOptions: {}
 
-# A CNI configuration list that makes Holdfast the cluster's network plugin. The
-# main plugin must be in global.cniBinHostPath; packages of container runtimes
-# install it. Without Multus, the list is written to global.cniConfHostPath on
-# each node, and a pod start does not depend on the API server. With Multus, it
-# is Multus' default network.
+# A CNI configuration list that makes Holdfast the cluster's network plugin. The main plugin must be
+# in global.cniBinHostPath; packages of container runtimes install it. Without Multus, the list is
+# written to global.cniConfHostPath on each node. With Multus, it is Multus' default network.
 cni:
+  # Install the list.
   install: false
   # ptp: each pod has a point-to-point link to its node, which routes its
   # traffic. macvlan: each pod is in the network of `master`.
@@ -338,16 +347,18 @@ cni:
   # CNI version of the list. From 1.1.0 on, the runtime checks the agent every
   # few seconds, and reports the node as NotReady while the agent is replaced.
   cniVersion: 1.0.0
-  # macvlan only: the interface of the nodes, and the macvlan mode.
+  # macvlan only: the interface of the nodes.
   master: ""
+  # macvlan only: the macvlan mode.
   mode: bridge
   # ptp only: masquerade traffic to destinations outside the pool's subnet.
   ipMasq: true
   # MTU of the pods' interfaces. 0 leaves it to the plugin.
   mtu: 0
-  # Pools for pods that name none, and whose namespace names none. If empty,
-  # these are the pools with spec.default.
+  # IPv4 pools for pods that name none, and whose namespace names none. If empty, these are the
+  # pools with spec.default.
   defaultIPv4IPPool: []
+  # IPv6 pools for such pods.
   defaultIPv6IPPool: []
   # macvlan only: add the coordinator to the list.
   coordinator: true
@@ -367,11 +378,11 @@ multus:
   # Install the CRD of NetworkAttachmentDefinitions. Helm leaves the CRD of another
   # product alone in any case. Argo CD would overwrite it: set false then.
   installCRD: true
-  # Namespaces in which a SpiderMultusConfig may act as root on the nodes: run any
-  # CNI plugin (type custom, chainCNIJsonData), make bonds and VLAN interfaces, or
-  # take a device by its address. In other namespaces this is refused, and networks
-  # that were rendered from it before are removed. Empty: all namespaces may. If
-  # tenants may create SpiderMultusConfigs, name yours, such as [kube-system].
+  # Namespaces in which a SpiderMultusConfig may act as root on the nodes: run any CNI plugin (type
+  # custom, chainCNIJsonData), make bonds, VLAN interfaces and bridges (type bridge, also for
+  # virtual machines), or take a device by its address. In other namespaces this is refused, and
+  # such networks are removed. Empty: all namespaces may. If tenants may create SpiderMultusConfigs,
+  # name yours: `--set 'multus.pluginNamespaces={kube-system}'`.
   pluginNamespaces: []
   # Namespaces with networks for the pods of all namespaces. The networks of other
   # namespaces are then for their own pods only. Empty: every pod may use every
@@ -402,8 +413,10 @@ multus:
     # pods wait for it.
     defaultCniSpec: {}
     log:
-      # debug, verbose, error, panic, or empty for no log.
+      # Multus' log level: debug, verbose, error, panic, or empty for no log.
       logLevel: error
+    # CPU and memory of the container that installs Multus. They do not apply to the thick plugin's
+    # daemon.
     resources:
       requests:
         cpu: 10m
@@ -415,18 +428,23 @@ multus:
   # multus-daemon, like the upstream thin image. Both types use it. The chart of a release names
   # the image holdfast-multus of that release.
   image:
+    # Registry and name of Multus' image.
     repository: ghcr.io/k8snetworkplumbingwg/multus-cni
+    # The tag of Multus' image.
     tag: v4.2.4
+    # When nodes pull Multus' image.
     pullPolicy: IfNotPresent
 
 # A ConfigMap with a dashboard, as Grafana's sidecar takes it. monitoring/dashboard.json
 # is the same for an import by hand.
 grafanaDashboard:
+  # Install the ConfigMap.
   install: false
-  # Empty for the release's namespace.
+  # Namespace of the ConfigMap, by default the release's.
   namespace: ""
-  # Empty for grafana_dashboard: "1".
+  # Labels of the ConfigMap, by default grafana_dashboard: "1".
   labels: {}
+  # Annotations of the ConfigMap.
   annotations: {}
 
 # Addresses for the NICs that DRANET gives to pods.
@@ -439,19 +457,29 @@ dranet:
 # Default pools to create. They remain when the release is uninstalled, because
 # pods still use their addresses.
 clusterDefaultPool:
+  # Create an IPv4 pool.
   installIPv4IPPool: false
+  # Name of the IPv4 pool.
   ipv4IPPoolName: default-v4-ippool
-  # For example 10.6.0.0/16, ["10.6.168.1-10.6.168.100"] and 10.6.0.1.
+  # Its subnet, such as 10.6.0.0/16.
   ipv4Subnet: ""
+  # Its addresses, such as [10.6.168.1-10.6.168.100].
   ipv4IPRanges: []
+  # Its gateway, such as 10.6.0.1.
   ipv4Gateway: ""
   # The name of a SpiderSubnet to create with the pool, with the same addresses, unless
   # the network already has a pool or a SpiderSubnet. The pool fills it, so add addresses
   # to it with kubectl before you create other pools or add to ipv4IPRanges.
   ipv4SubnetName: ""
+  # Create an IPv6 pool.
   installIPv6IPPool: false
+  # Name of the IPv6 pool.
   ipv6IPPoolName: default-v6-ippool
+  # Its subnet, such as fd00:6::/64.
   ipv6Subnet: ""
+  # Its addresses, such as [fd00:6::10-fd00:6::ff].
   ipv6IPRanges: []
+  # Its gateway, such as fd00:6::1.
   ipv6Gateway: ""
+  # The name of a SpiderSubnet to create with the IPv6 pool, as for IPv4.
   ipv6SubnetName: ""

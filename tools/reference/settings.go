@@ -13,14 +13,15 @@ func settings(values *yaml.Node) string {
 	page.WriteString("# Settings\n\nThese are the values of the Helm chart. Values that Spiderpool also has use the same names. Unknown values are refused, except below `global`, where only likely typos are.\n")
 	pairs(values, func(key, value *yaml.Node) {
 		fmt.Fprintf(&page, "\n## %s\n\n", key.Value)
-		if about := comment(key); about != "" {
+		about, isGroup := comment(key), hasCommentedValues(value)
+		if isGroup && about != "" {
 			fmt.Fprintf(&page, "%s\n\n", strings.Join(strings.Fields(about), " "))
 		}
 		page.WriteString("| Value | Default | Meaning |\n|---|---|---|\n")
-		if value.Kind == yaml.MappingNode && len(value.Content) > 0 {
+		if isGroup {
 			rows(&page, key.Value, value)
 		} else {
-			row(&page, key.Value, value, "")
+			row(&page, key.Value, value, about)
 		}
 	})
 	return page.String()
@@ -37,12 +38,20 @@ func comment(key *yaml.Node) string {
 	return strings.Join(lines, "\n")
 }
 
+// hasCommentedValues reports whether a value is a mapping with a comment on any key below it.
+func hasCommentedValues(value *yaml.Node) (found bool) {
+	if value.Kind == yaml.MappingNode {
+		pairs(value, func(key, below *yaml.Node) { found = found || comment(key) != "" || hasCommentedValues(below) })
+	}
+	return found
+}
+
 // rows writes a row for each value below a path. A comment about a group of values has a row of
-// its own.
+// its own. A mapping without comments inside, such as a container's resources, counts as one value.
 func rows(page *strings.Builder, path string, group *yaml.Node) {
 	pairs(group, func(key, value *yaml.Node) {
 		path, about := path+"."+key.Value, comment(key)
-		if value.Kind != yaml.MappingNode || len(value.Content) == 0 {
+		if !hasCommentedValues(value) {
 			row(page, path, value, about)
 			return
 		}
