@@ -116,6 +116,19 @@ func (d *addressDemand) markPoolUsed(pool string) {
 	d.lastUsed[pool] = d.now()
 }
 
+// wasAnyPoolUsedWithin reports whether a pod of this node has requested an address in the last period.
+func (d *addressDemand) wasAnyPoolUsedWithin(period time.Duration) bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	now := d.now()
+	for _, at := range d.lastUsed {
+		if now.Sub(at) < period {
+			return true
+		}
+	}
+	return false
+}
+
 // markJournalPoolsUsed marks the pools of the journal's entries as used, so that a restarted agent keeps the
 // spare addresses that this node has leased.
 func (d *addressDemand) markJournalPoolsUsed(entries []lease.Entry) {

@@ -27,8 +27,12 @@ const (
 	// each address that becomes free.
 	minLeaseLoopPause = 100 * time.Millisecond
 	// minFreeTimeBeforeYield is how long the node keeps the lease of a free address, in case its next pod
-	// needs the address. There is no such wait in a pool that is too scarce for spare addresses.
+	// needs the address.
 	minFreeTimeBeforeYield = 2 * time.Second
+	// minFreeTimeInScarcePool replaces that time in a pool that is too scarce for spare addresses, and applies
+	// only while pods are starting on the node. When all pods of a full pool are replaced, most then take over an
+	// address of their own node, and only the rest waits for a lease to move.
+	minFreeTimeInScarcePool = 400 * time.Millisecond
 	// maxBlocksReadPerClaim is the maximum number of IPBlocks that the node reads in one attempt to lease spare
 	// addresses.
 	maxBlocksReadPerClaim = 4
@@ -123,7 +127,7 @@ func (l *leaseLoop) reconcile(ctx context.Context) error {
 	}
 	free := l.lessee.Free()
 	l.recordWhenAddressesBecameFree(free)
-	if surplus := surplusAddresses(free, recent, l.demand.countWaitingPods, l.wasJustFreed); len(surplus) > 0 {
+	if surplus := surplusAddresses(free, recent, l.demand.countWaitingPods, l.isKeptForNextPod); len(surplus) > 0 {
 		err = errors.Join(err, l.lessee.Yield(ctx, surplus))
 	}
 	return err
@@ -179,9 +183,13 @@ func (l *leaseLoop) recordWhenAddressesBecameFree(free []netip.Addr) {
 	l.freeSince = since
 }
 
-// wasJustFreed reports whether the address has been free for less than [minFreeTimeBeforeYield].
-func (l *leaseLoop) wasJustFreed(addr netip.Addr) bool {
-	return l.now().Sub(l.freeSince[addr]) < minFreeTimeBeforeYield
+// isKeptForNextPod reports whether a free address was freed so recently that the node still keeps its lease.
+func (l *leaseLoop) isKeptForNextPod(addr netip.Addr, inScarcePool bool) bool {
+	free := l.now().Sub(l.freeSince[addr])
+	if inScarcePool {
+		return free < minFreeTimeInScarcePool && l.demand.wasAnyPoolUsedWithin(minFreeTimeBeforeYield)
+	}
+	return free < minFreeTimeBeforeYield
 }
 
 // surplusAddresses returns the free addresses whose leases this node does not need. An address
@@ -191,10 +199,11 @@ func (l *leaseLoop) wasJustFreed(addr netip.Addr) bool {
 //     yielded before the pod gets it;
 //   - as a spare, up to [maxSpareAddressBatches] times the number of addresses that the node leases at once, unless
 //     the address is also in a scarce pool, of which the node holds no spares (Plenty is 0);
-//   - if it was just freed, unless it is in a scarce pool.
+//   - if it was just freed ([leaseLoop.isKeptForNextPod]).
 //
 // recent lists the pools in use. An address counts for only one of them.
-func surplusAddresses(free []netip.Addr, recent []lease.Pool, waiting func(pool string) int, justFreed func(netip.Addr) bool) []netip.Addr {
+func surplusAddresses(free []netip.Addr, recent []lease.Pool, waiting func(pool string) int,
+	justFreed func(addr netip.Addr, inScarcePool bool) bool) []netip.Addr {
 	kept, waits := make([]int, len(recent)), make([]int, len(recent))
 	for i, p := range recent {
 		waits[i] = waiting(p.Name)
@@ -204,7 +213,7 @@ func surplusAddresses(free []netip.Addr, recent []lease.Pool, waiting func(pool 
 		keep, inScarcePool := poolNeedingFreeAddress(addr, recent, kept, waits)
 		if keep >= 0 {
 			kept[keep]++
-		} else if inScarcePool || !justFreed(addr) {
+		} else if !justFreed(addr, inScarcePool) {
 			surplus = append(surplus, addr)
 		}
 	}
@@ -263,8 +272,11 @@ func (l *leaseLoop) timeUntilScheduledWork() (in time.Duration, ok bool) {
 		}
 	}
 	ok = len(passing) > 0
-	for addr := range l.freeSince {
-		ok = ok || l.wasJustFreed(addr)
+	for addr, since := range l.freeSince {
+		ok = ok || l.isKeptForNextPod(addr, false)
+		if l.isKeptForNextPod(addr, true) {
+			in = min(in, since.Add(minFreeTimeInScarcePool).Sub(now))
+		}
 	}
 	return in, ok
 }

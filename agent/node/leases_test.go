@@ -54,8 +54,8 @@ func addrs(text ...string) (addrs []netip.Addr) {
 }
 
 func TestSurplusIsWhatThisNodeDoesNotNeed(t *testing.T) {
-	at := func(justFreed ...netip.Addr) func(netip.Addr) bool {
-		return func(a netip.Addr) bool { return slices.Contains(justFreed, a) }
+	at := func(justFreed ...netip.Addr) func(netip.Addr, bool) bool {
+		return func(a netip.Addr, inScarcePool bool) bool { return !inScarcePool && slices.Contains(justFreed, a) }
 	}
 	free := addrs("10.0.0.1", "10.0.0.2", "10.0.0.3", "10.9.0.1")
 	rich, scarce := pool(t, 1, "10.0.0.0-10.0.0.9"), pool(t, 0, "10.0.0.0-10.0.0.9")
@@ -88,6 +88,28 @@ func TestSurplusIsWhatThisNodeDoesNotNeed(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestFreedAddressOfAScarcePoolStaysBrieflyAndOnlyWhilePodsStart(t *testing.T) {
+	now := time.Unix(1000, 0)
+	clock := func() time.Time { return now }
+	l := &leaseLoop{now: clock, demand: newAddressDemand(&poolCache{}, surveyed, clock)}
+	scarce, free := pool(t, 0, "10.0.0.0-10.0.0.9"), addrs("10.0.0.1")
+	yields := func(when string, want bool) {
+		t.Helper()
+		l.recordWhenAddressesBecameFree(free)
+		if got := len(surplusAddresses(free, []lease.Pool{scarce}, l.demand.countWaitingPods, l.isKeptForNextPod)) > 0; got != want {
+			t.Errorf("%s: the node yields the address: %t, want %t", when, got, want)
+		}
+	}
+	l.demand.markPoolUsed(scarce.Name)
+	now = now.Add(minFreeTimeBeforeYield)
+	yields("on a quiet node", true)
+	l.demand.markPoolUsed(scarce.Name)
+	yields("while pods start", false)
+	now = now.Add(minFreeTimeInScarcePool)
+	l.demand.markPoolUsed(scarce.Name)
+	yields("when none of them has taken it", true)
 }
 
 func TestReserveIsHalfAClaimAndOneForEachPodThatIsExpected(t *testing.T) {
