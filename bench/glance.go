@@ -53,7 +53,7 @@ func (r *report) glance() table {
 
 // edition describes when the figures were measured, and with which versions.
 func (r *report) edition() string {
-	of := []string{fmt.Sprintf("Measured %s on %d cores", r.Began.UTC().Format("2006-01-02"), r.Machine.Cores)}
+	of := []string{fmt.Sprintf("Measured %s on %d cores (steal time %.0f %%)", r.Began.UTC().Format("2006-01-02"), r.Machine.Cores, 100*r.Machine.Stolen)}
 	for _, name := range slices.Sorted(maps.Keys(r.Versions)) {
 		version := r.Versions[name]
 		of = append(of, name+" "+version[strings.LastIndex(version, " ")+1:])

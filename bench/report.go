@@ -48,6 +48,8 @@ type report struct {
 
 	options options
 	started time.Time
+	// coresAtStart is read when this process begins to measure.
+	coresAtStart process.CoreTimes
 }
 
 // machine describes the host of the run.
@@ -56,6 +58,8 @@ type machine struct {
 	Kernel string
 	// Load is the number of cores that other work kept busy before or after the run, whichever is higher.
 	Load float64
+	// Stolen is the share of the cores' working time that the hypervisor has withheld during the run.
+	Stolen float64
 }
 
 func newReport(o options) *report {
@@ -74,6 +78,11 @@ const restLimit = 10 * time.Second
 func (r *report) measureLoad(ctx context.Context) {
 	if r.options.quick {
 		return
+	}
+	if r.coresAtStart == (process.CoreTimes{}) {
+		r.coresAtStart = process.ReadCoreTimes()
+	} else {
+		r.Machine.Stolen = process.ReadCoreTimes().StolenSince(r.coresAtStart)
 	}
 	process.AwaitIdle(ctx, idleLoad, restLimit)
 	load := process.BusyCores(2 * time.Second)

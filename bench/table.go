@@ -119,6 +119,7 @@ func (r *report) conditions() table {
 	t.add("when", r.Began.UTC().Format("2006-01-02 15:04 MST"))
 	t.add("machine", fmt.Sprintf("%d cores, Linux %s", r.Machine.Cores, r.Machine.Kernel))
 	t.add("other work before and after", fmt.Sprintf("%.2f cores", r.Machine.Load))
+	t.add("processor time withheld by the hypervisor", fmt.Sprintf("%.0f %%", 100*r.Machine.Stolen))
 	t.add("asked for", fmt.Sprintf("%d pods on %d nodes, rounds: %d, extent: %s", r.Pods, nodeCount, r.Rounds, r.Extent))
 	if len(r.Chain) > 0 {
 		t.add("a batch of the chain", fmt.Sprintf("at least %d pods on one node", r.BatchPods))
