@@ -27,7 +27,7 @@ func (r *report) glance() table {
 		}},
 		{"requests to the API server that an ADD waits for", func(x *row) string {
 			reads, writes := x.traffic(waited)
-			return fmt.Sprintf("%.2g", reads+writes)
+			return fmt.Sprintf("%.1f", reads+writes)
 		}},
 	} {
 		for _, x := range all {

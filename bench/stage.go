@@ -137,12 +137,12 @@ func (s *stage) note(times *[]float64, e execution, err error) {
 	s.Errors[reason(err)]++
 }
 
-// reason returns an error's message without numbers, so that errors of one kind are
+// reason returns an error's message without UIDs and numbers, so that errors of one kind are
 // equal.
 func reason(err error) string {
-	vague := regexp.MustCompile(`[0-9a-f]{8,}|[0-9]+`)
+	vague := regexp.MustCompile(`[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}|[0-9a-f]{8,}|[0-9]+`)
 	text := vague.ReplaceAllString(err.Error(), "…")
-	return text[:min(len(text), 200)]
+	return fmt.Sprintf("%.130s", text)
 }
 
 // meters are the readings before a stage.
