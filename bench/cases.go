@@ -12,7 +12,7 @@ const (
 	thickMultus = "thick"
 )
 
-// secondInterface is the underlay's interface in a pod whose eth0 is in the node's default network.
+// secondInterface names a pod's macvlan interface when the pod's eth0 is in another network.
 const secondInterface = "net1"
 
 // chainCase is one combination of the conditions in the scenario "chain".

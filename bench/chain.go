@@ -16,7 +16,7 @@ type batch struct {
 	Round int
 	// Times has the figures of the successful calls in milliseconds, by the names that callChain gives them.
 	Times map[string][]float64
-	// Failed counts the sandboxes whose ADD failed. Errors counts the failures of both verbs by message.
+	// Failed counts the sandboxes whose ADD failed. Errors counts the failed ADDs and DELs by message.
 	Failed int
 	Errors map[string]int
 

@@ -161,8 +161,8 @@ func (ns *netnsHandle) syncMasqueradeAndRules() error {
 	return errors.Join(ns.removeUnusedRules(now), err)
 }
 
-// removeUnusedRules removes the coordinator's rules whose tables are empty. The snapshot may lack the routes of
-// other programs.
+// removeUnusedRules removes the coordinator's rules whose tables are empty. The snapshot in now may contain only
+// the coordinator's routes, so the function asks the kernel for a table's routes before it removes the rule.
 func (ns *netnsHandle) removeUnusedRules(now *netnsSnapshot) error {
 	for _, r := range now.rules {
 		if r.priority != hostAndReplyRulePriority || r.protocol != coordinatorRouteProtocol || r.hasOtherSelectors || slices.ContainsFunc(now.routes, func(existing route) bool {
