@@ -79,7 +79,7 @@ func newController(t *testing.T, api *cluster.Client, name string) *Controller {
 		History: restore.New(restore.State{}, func(restore.State) error { return nil }),
 		Cluster: api, Kube: api.Kube(), Kinds: api.Kinds(), Metrics: metrics.New("", metrics.NewWorkQueues()),
 	}, Options{}, conf)
-	c.cidrRefreshInterval = time.Second
+	c.cidrRefreshInterval, c.pinCheckPeriod = time.Second, time.Second
 	return c
 }
 

@@ -15,6 +15,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/clock"
 	"github.com/holdfast-ipam/holdfast/internal/controller/admission"
 	"github.com/holdfast-ipam/holdfast/internal/controller/netpolicy"
+	"github.com/holdfast-ipam/holdfast/internal/controller/pins"
 	"github.com/holdfast-ipam/holdfast/internal/daemon"
 	"github.com/holdfast-ipam/holdfast/internal/kube/restore"
 	"github.com/holdfast-ipam/holdfast/internal/metrics"
@@ -46,6 +47,8 @@ type Controller struct {
 	timing electionTiming
 	// cidrRefreshInterval is how often the cluster's pod and service CIDRs are looked up again.
 	cidrRefreshInterval time.Duration
+	// pinCheckPeriod is how often the pins of single pods are compared with these pods.
+	pinCheckPeriod time.Duration
 	// awaitingReplay is set after a restore of etcd, while the agents write the leases in their journals to
 	// the API server again.
 	awaitingReplay atomic.Bool
@@ -65,7 +68,10 @@ func Run(ctx context.Context, rc *rest.Config, o Options, c daemon.Config, log *
 func New(d *daemon.Daemon, o Options, c daemon.Config) *Controller {
 	clusterMetrics := metrics.NewCluster(c.Endpoints == daemon.EndpointsForStatefulSetsOnly)
 	d.Metrics.MustRegister(clusterMetrics)
-	return &Controller{Daemon: d, options: o, config: c, metrics: clusterMetrics, timing: defaultElectionTiming(), cidrRefreshInterval: time.Minute}
+	return &Controller{
+		Daemon: d, options: o, config: c, metrics: clusterMetrics,
+		timing: defaultElectionTiming(), cidrRefreshInterval: time.Minute, pinCheckPeriod: pins.DefaultCheckPeriod,
+	}
 }
 
 // run runs the controller until ctx ends, or until an error requires a restart.

@@ -48,7 +48,7 @@ func (c *Controller) runReconcilers(ctx context.Context) {
 		"gc": func(log *slog.Logger) {
 			gc.Run(ctx, c.Cluster, conf.Identities(), surveyor, holder, c.metrics, caches, log)
 		},
-		"pins":       func(log *slog.Logger) { pins.Run(ctx, c.Cluster, caches, log) },
+		"pins":       func(log *slog.Logger) { pins.Run(ctx, c.Cluster, caches, c.pinCheckPeriod, log) },
 		"awaited":    func(log *slog.Logger) { pins.RunAwaited(ctx, c.Cluster, surveyor, caches, log) },
 		"backups":    func(log *slog.Logger) { gc.CopyAddressesForBackups(ctx, c.Cluster, caches, log) },
 		"erased":     func(log *slog.Logger) { gc.RestoreErasedStatuses(ctx, c.Cluster, caches, log) },

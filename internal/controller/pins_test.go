@@ -47,8 +47,5 @@ func inUseBefore(t *testing.T, s *server) {
 	}
 	apitest.Eventually(t, func() string { return s.poolGone(t, "mistaken") })
 	s.deletePod(t, "old")
-	if released, err := pins.ReleaseUnusedInBlock(t.Context(), s.store, prefix); err != nil || len(released) != 1 {
-		t.Errorf("the pod is gone and gave back %v, %v", released, err)
-	}
 	s.poolSays(t, "settled", 4, 0, "")
 }

@@ -25,14 +25,14 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// podCheckPeriod is how often the controller checks whether the pods that addresses are pinned to have ended.
-// A pin is removed only after two checks in a row have not found its pod with the address: the kubelet needs
-// that time to stop the containers of a force-deleted pod.
-const podCheckPeriod = 30 * time.Second
+// DefaultCheckPeriod is how often the controller checks whether the pods that addresses are pinned to have
+// ended. A pin is removed only after two checks in a row have not found its pod with the address: the kubelet
+// needs that time to stop the containers of a force-deleted pod.
+const DefaultCheckPeriod = 30 * time.Second
 
 // Run periodically removes the pins that last only as long as one pod, once that pod has ended. It makes no
 // request while there is no such pin. It returns when ctx is done.
-func Run(ctx context.Context, c *cluster.Client, caches *reconcile.Caches, log *slog.Logger) {
+func Run(ctx context.Context, c *cluster.Client, caches *reconcile.Caches, period time.Duration, log *slog.Logger) {
 	if !watch.WaitForCacheSync(ctx, caches.Blocks) {
 		return
 	}
@@ -44,7 +44,7 @@ func Run(ctx context.Context, c *cluster.Client, caches *reconcile.Caches, log *
 		} else {
 			missed = next
 		}
-		clock.Sleep(ctx, podCheckPeriod, nil)
+		clock.Sleep(ctx, period, nil)
 	}
 }
 
