@@ -10,7 +10,12 @@ import (
 	"os/exec"
 	"slices"
 	"strings"
+	"time"
 )
+
+// limitPerTest ends a test that hangs. It is long, because a soak gives these tests only the time that the
+// cluster leaves.
+const limitPerTest = 5 * time.Minute
 
 // outcome lists the names of a suite's tests by their result.
 type outcome struct {
@@ -20,7 +25,8 @@ type outcome struct {
 // runSuite runs a suite, with an overlay if there is one. It returns an error
 // if the tests cannot be built or did not run.
 func runSuite(ctx context.Context, tree, overlay string, s suite) (outcome, error) {
-	args := []string{"test", "-json", "-count=1", "-vet=off", "-timeout=2m", "-run", s.pattern()}
+	limit := limitPerTest * time.Duration(len(s.tests))
+	args := []string{"test", "-json", "-count=1", "-vet=off", "-timeout=" + limit.String(), "-run", s.pattern()}
 	if overlay != "" {
 		args = append(args, "-overlay", overlay)
 	}
@@ -37,6 +43,8 @@ func runSuite(ctx context.Context, tree, overlay string, s suite) (outcome, erro
 	switch {
 	case ctx.Err() != nil:
 		return outcome{}, ctx.Err()
+	case len(o.failed) == 0 && strings.Contains(said, "panic: test timed out"):
+		return outcome{}, fmt.Errorf("%s: %s did not end within %v", s.pkg, strings.Join(s.tests, ", "), limit)
 	case err != nil && len(o.failed) == 0:
 		return outcome{}, fmt.Errorf("%s could not be tested: %s", s.pkg, tail(said+stderr.String()))
 	case len(o.passed)+len(o.failed)+len(o.skipped) == 0:
