@@ -11,13 +11,17 @@ func (c *Cluster) SaveEtcd(ctx context.Context) error {
 }
 
 // RestoreEtcd sets the cluster's state back to that of SaveEtcd, as a restored snapshot
-// without a bumped revision does. It restarts kube-proxy too, which otherwise waits for
-// endpoints of a later revision: until then nothing reaches the API server by its service.
+// without a bumped revision does. Like the manual, it restarts kube-proxy and Multus, whose
+// watches may otherwise wait for a later revision. Until then nothing reaches the API server
+// by its service, and Multus' daemon finds no new pod.
 func (c *Cluster) RestoreEtcd(ctx context.Context) error {
 	if err := c.withoutEtcd(ctx, "rm -rf /var/lib/etcd/member && cp -a "+snapshot+"/member /var/lib/etcd/"); err != nil {
 		return err
 	}
-	_, err := c.Kubectl(ctx, "", "delete", "pods", "--namespace=kube-system", "--selector=k8s-app=kube-proxy")
+	if _, err := c.Kubectl(ctx, "", "delete", "pods", "--namespace=kube-system", "--selector=k8s-app=kube-proxy"); err != nil {
+		return err
+	}
+	_, err := c.Kubectl(ctx, "", "delete", "pods", "--namespace", Namespace, "--selector=app.kubernetes.io/component=multus")
 	return err
 }
 
