@@ -119,7 +119,10 @@ func upgradesAndRollsBack(t *testing.T, release string) {
 	s.Cleanup(func() { stop(); ended.Wait() })
 
 	toThis := []string{"upgrade", cluster.Release, "charts/holdfast", "--reset-then-reuse-values", "--set", "image.tag=dev", "--wait"}
-	steps := [][]string{toThis, {"rollback", cluster.Release, "1", "--wait"}, toThis}
+	// Multus' DaemonSet of a992b27 surges and has minReadySeconds. Kubernetes then sometimes leaves an old pod
+	// beside a ready one until its next event, and Helm would wait in vain.
+	back := []string{"rollback", cluster.Release, "1", fmt.Sprintf("--wait=%t", release != "a992b27")}
+	steps := [][]string{toThis, back, toThis}
 	began := time.Now()
 	for _, step := range steps {
 		s.helm(step...)
