@@ -11,9 +11,9 @@ func (c *Cluster) SaveEtcd(ctx context.Context) error {
 }
 
 // RestoreEtcd sets the cluster's state back to that of SaveEtcd, as a restored snapshot
-// without a bumped revision does. Like the manual, it restarts kube-proxy and Multus, whose
-// watches may otherwise wait for a later revision. Until then nothing reaches the API server
-// by its service, and Multus' daemon finds no new pod.
+// without a bumped revision does. RestoreEtcd also restarts kube-proxy and Multus, as the manual
+// advises. Their watches could otherwise wait for a later revision. Meanwhile no pod would reach
+// the API server by its Service, and Multus' daemon would find no new pod.
 func (c *Cluster) RestoreEtcd(ctx context.Context) error {
 	if err := c.withoutEtcd(ctx, "rm -rf /var/lib/etcd/member && cp -a "+snapshot+"/member /var/lib/etcd/"); err != nil {
 		return err
