@@ -230,11 +230,17 @@ func TestAddressesSurviveTheCluster(t *testing.T) {
 	}
 	c.apply(endpointWithSpec("vm", "requested", "VirtualMachineInstance", "10.153.0.100"), "-n", "shop")
 	c.awaitRow("10.153.0.100,lan,shop,VirtualMachineInstance,vm,eth0,,,kept")
+	// A node's UID decides where it begins to lease, so the restored pods ask for addresses that these pods have left.
 	var greedy string
+	var free []string
+	for i := 150; i <= 170; i++ {
+		free = append(free, fmt.Sprint("10.153.0.", i))
+	}
 	for i := range 16 {
 		if greedy = a.add(c.pod(fmt.Sprint("greedy-", i), "a", "", "lan")); greedy == "10.153.0.7" {
 			t.Fatal("another pod got the exported address")
 		}
+		free = slices.DeleteFunc(free, func(addr string) bool { return addr == greedy })
 	}
 	for addr, name := range map[string]string{"10.153.0.7": "db-0", "10.153.0.100": "vm"} {
 		if shown := c.ok("show", addr, "-n", "shop")[1]; !strings.Contains(shown, "|kept|") || !strings.Contains(shown, "shop/"+name+" from an export or a backup") {
@@ -243,9 +249,9 @@ func TestAddressesSurviveTheCluster(t *testing.T) {
 	}
 	c.statefulSet("db", 4)
 	wants("the exported pod", b.add(c.pod("db-0", "b", "db", "lan")), "10.153.0.7")
-	wants("a restored pod", b.add(c.restoredPod("db-1", "b", "10.153.0.150")), "10.153.0.150")
-	c.apply(endpointWithSpec("db-2", "backup", "StatefulSet", "10.153.0.170"), "-n", "shop")
-	wants("a restored pod without Multus", b.add(c.restoredPod("db-2", "b", "")), "10.153.0.170")
+	wants("a restored pod", b.add(c.restoredPod("db-1", "b", free[0])), free[0])
+	c.apply(endpointWithSpec("db-2", "backup", "StatefulSet", free[1]), "-n", "shop")
+	wants("a restored pod without Multus", b.add(c.restoredPod("db-2", "b", "")), free[1])
 
 	c.awaitRow(greedy + ",lan,shop,Pod,greedy-15,eth0,Pod/greedy-15")
 	if b.add(c.restoredPod("db-3", "b", greedy)) == greedy {
