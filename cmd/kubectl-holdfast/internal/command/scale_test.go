@@ -16,8 +16,8 @@ import (
 
 const (
 	manyPods, manyPools, manyNodes = 1000, 200, 20
-	// answerWithin is how long an operator waits at most.
-	answerWithin = 2 * time.Second
+	// answerWithin is how long an operator waits at most, and more by what the race detector adds.
+	answerWithin = 2 * time.Second * raceSlowdown
 )
 
 // crowd fills a cluster with the objects of many pods, as agents leave them.
