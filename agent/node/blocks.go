@@ -9,11 +9,9 @@ import (
 	"sync"
 	"time"
 
-	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/holdfast-ipam/holdfast/crds/holdfast/v1alpha1"
-	"github.com/holdfast-ipam/holdfast/internal/holder"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/kube/watch"
 	"github.com/holdfast-ipam/holdfast/lease"
@@ -84,63 +82,6 @@ func (a *Agent) loadLeases(ctx context.Context, journalLost bool) error {
 	}
 	a.leasesLoaded.Store(true)
 	return nil
-}
-
-// lostJournalQuarantineDuration is how long a leased address stays unused after the journal was lost, if
-// neither a pod's status nor an endpoint names the address.
-const lostJournalQuarantineDuration = 10 * time.Minute
-
-// rebuildJournal reconstructs the entries of the addresses in use, for a node that has leases in the given
-// blocks and has lost its journal.
-//
-// The pods are listed with a quorum read, because an informer may start from a stale state of the API
-// server's cache. The address of a pod missing from that state would become free after the quarantine.
-func (a *Agent) rebuildJournal(ctx context.Context, blocks []lease.Block) ([]lease.Entry, error) {
-	pods, err := cluster.ListPodsOnNode(ctx, a.Kube, a.node.Name)
-	if err != nil {
-		return nil, fmt.Errorf("list this node's pods: %w", err)
-	}
-	j := holder.JournalRebuilder{Node: a.node, Blocks: blocks, DetailOf: a.pools.encodedGatewayAndRoutes, NamespaceMayUse: a.namespaceMayUse, Now: a.Now()}
-	for i := range pods {
-		if pods[i].Spec.HostNetwork {
-			continue
-		}
-		id := a.addressOwnerOfPod(&pods[i])
-		endpoint, err := a.Cluster.Endpoint(ctx, pods[i].Namespace, pods[i].Name)
-		// The pod may have been labelled as a virtual machine's pod after it got its addresses.
-		if cluster.IgnoreNotFound(err) == nil && id.Name != pods[i].Name && endpoint.PodUID != string(pods[i].UID) {
-			endpoint, err = a.Cluster.Endpoint(ctx, pods[i].Namespace, id.Name)
-		}
-		if cluster.IgnoreNotFound(err) != nil {
-			return nil, err
-		}
-		j.AddPod(&pods[i], id, &endpoint)
-	}
-	for c := range j.ConflictingEvidence() {
-		at, err := a.Cluster.PodAt(ctx, c.Holder.Namespace, c.Holder.Name)
-		if cluster.IgnoreNotFound(err) != nil {
-			return nil, err
-		}
-		c.PodEnded = err != nil || at.UID != c.PodUID || at.Finished
-	}
-	return j.Entries(), nil
-}
-
-// namespaceMayUse reports whether pods of the namespace are allowed to use the address, according to the
-// cached pools and namespaces.
-func (a *Agent) namespaceMayUse(namespace string, addr netip.Addr) bool {
-	var labels map[string]string
-	if stored, err := a.namespaces.get(namespace); err == nil {
-		labels = stored.Labels
-	}
-	return holder.NamespaceMayUse(a.pools.List(), namespace, labels, addr)
-}
-
-// reportLostJournal records an event on the Node about a lost journal.
-func (a *Agent) reportLostJournal(addressesInUse int) {
-	a.Events.Eventf(a.nodeReference(), corev1.EventTypeWarning, "JournalLost",
-		"the record of this node's addresses was lost. %d addresses that pods have were found again, and the others are assigned again after %s. Is the directory of the journal kept when the node restarts?",
-		addressesInUse, lostJournalQuarantineDuration)
 }
 
 // watchBlocks passes IPBlock events to [lease.Lessee]. A deletion event may be outdated, so the IPBlock is

@@ -22,6 +22,7 @@
 // These files do the background work:
 //
 //   - heartbeat.go decides whether the agent may assign addresses; restore.go handles a restore of etcd.
+//   - lostjournal.go finds the addresses in use when the agent starts without its journal.
 //   - prepare.go does in advance what the ADD of a new pod would otherwise wait for.
 //   - demand.go, leases.go and cooldown.go control how many free addresses the node holds of each pool.
 //   - parts.go manages the node's subnet of pools with spec.perNode.
