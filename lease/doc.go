@@ -464,7 +464,8 @@
 //   - A lost journal. [Lessee.Start] gets the addresses that pods and endpoints
 //     show to be in use. Any other address in use is safe only for the length of the
 //     quarantine. The known ones have an [UnknownSandbox]: they come back at the end
-//     of their pod, and not by a DEL.
+//     of their pod, and not by a DEL. The network status of a pod that has never started may be a
+//     copy, so it keeps an address from other pods, but only an ADD that asks for that address gets it.
 //   - A node that is cut off during a restore of etcd. It goes on assigning the free
 //     addresses that it leased before, for at most half a hold-down. If it leased them
 //     after the snapshot, other nodes claim them a minute and a half after the restore.

@@ -46,9 +46,18 @@ type journalEntryCandidate struct {
 // AddPod collects the addresses of a pod as possible journal entries. e is the SpiderEndpoint of the pod's name
 // or virtual machine. An earlier pod may have written e.
 func (j *JournalRebuilder) AddPod(pod *corev1.Pod, id identity.Identity, e *lease.Endpoint) {
+	if cluster.AwaitsFirstPod(e) {
+		e = &lease.Endpoint{} // Such an endpoint is a request, and no evidence.
+	}
 	of := j.entryCandidatesForPod(pod, id, e)
 	for i := range of {
-		of[i].matchOwnerToPin(pod, j.Blocks)
+		c := &of[i]
+		c.matchOwnerToPin(pod, j.Blocks)
+		if c.mayBeCopied(pod) {
+			// The pod may have a sandbox that its kubelet has not reported yet, so the address stays assigned.
+			// But a pod that runs with it goes first, and only an ADD that asks for this very address gets it.
+			c.evidence.InStatus, c.entry.Detail = false, nil
+		}
 	}
 	of = slices.DeleteFunc(of, func(c journalEntryCandidate) bool {
 		return !EntryAgreesWithPins(&c.entry, j.Blocks) || !j.isLeased(c.entry.Addr)
@@ -103,8 +112,9 @@ func (j *JournalRebuilder) entryCandidatesForPod(pod *corev1.Pod, id identity.Id
 	add := func(ifname string, addr netip.Addr, detail json.RawMessage, listed, endsWithPod bool, version string) {
 		c := journalEntryCandidate{entry: NewJournalEntry(pod, id, ifname, addr, j.Now), listed: listed, endsWithPod: endsWithPod}
 		c.entry.Detail = detail
-		unverified := version == "" && !IsInPodStatus(pod, addr)
-		if unverified && !j.trustsAnnotationAddress(pod, ifname, addr) {
+		inOwnEndpoint := version != "" && e.PodUID == string(pod.UID)
+		unverified := !inOwnEndpoint && !IsInPodStatus(pod, addr)
+		if unverified && version == "" && !j.trustsAnnotationAddress(pod, ifname, addr) {
 			return
 		}
 		c.evidence = Evidence{
@@ -140,6 +150,12 @@ func (j *JournalRebuilder) trustsAnnotationAddress(pod *corev1.Pod, ifname strin
 		return false
 	}
 	return j.NamespaceMayUse == nil || j.NamespaceMayUse(pod.Namespace, addr)
+}
+
+// mayBeCopied reports whether the pod may never have had the address. A pod from a backup, or from the manifest
+// of another pod, carries that pod's network-status annotation until its own first sandbox is complete.
+func (c *journalEntryCandidate) mayBeCopied(pod *corev1.Pod) bool {
+	return c.evidence.Unverified && !c.entry.Sticky && !cluster.HadSandbox(pod)
 }
 
 // demoteEarlierSandboxAddresses handles an interface with two addresses of one IP family, one of them from an

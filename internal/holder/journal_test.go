@@ -10,6 +10,7 @@ import (
 	nadv1 "github.com/k8snetworkplumbingwg/network-attachment-definition-client/pkg/apis/k8s.cni.cncf.io/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/holdfast-ipam/holdfast/internal/identity"
 	"github.com/holdfast-ipam/holdfast/lease"
@@ -138,11 +139,7 @@ func TestAddressOfALostJournalThatIsNotPinnedYetStaysItsPods(t *testing.T) {
 		"pinned":                      {plain: true, pinnedTo: "web-0", want: true, sticky: true},
 		"pinned to another one":       {plain: true, status: true, pinnedTo: "web-1"},
 	} {
-		b, err := lease.NewBlock(lease.BlockOf(addr))
-		if err != nil {
-			t.Fatal(err)
-		}
-		b.Claim(node, 0b10)
+		b := leasedBlock(t, node, addr)
 		if test.pinnedTo != "" {
 			if err := b.Pin(node.UID, addr, lease.Identity{Namespace: "default", Pod: test.pinnedTo, Interface: "eth0"}); err != nil {
 				t.Fatal(err)
@@ -171,11 +168,7 @@ func TestLostJournalFindsTheAddressOfAPodWhoseOwnerHasChanged(t *testing.T) {
 		"it has left it to play a machine":  {identity.Identity{Name: "vm", Kind: identity.KindMachine, Pod: "p", Sticky: true}, "p", true, true},
 		"the address is another identity's": {identity.Identity{Name: "p"}, "q", false, false},
 	} {
-		b, err := lease.NewBlock(lease.BlockOf(addr))
-		if err != nil {
-			t.Fatal(err)
-		}
-		b.Claim(node, 1<<lease.Offset(addr))
+		b := leasedBlock(t, node, addr)
 		if c.pinnedTo != "" {
 			b.Hold(addr, lease.Identity{Namespace: "tenant", Pod: c.pinnedTo, Interface: "eth0"})
 		}
@@ -188,5 +181,81 @@ func TestLostJournalFindsTheAddressOfAPodWhoseOwnerHasChanged(t *testing.T) {
 		if len(got) > 0 != c.found || c.found && (got[0].Pod != "p" || got[0].Kind != "" || got[0].Sticky != c.sticky) {
 			t.Errorf("%s: the journal has %+v", name, got)
 		}
+	}
+}
+
+// leasedBlock returns a block in which a node leases the address.
+func leasedBlock(t *testing.T, node lease.Node, addr netip.Addr) lease.Block {
+	t.Helper()
+	b, err := lease.NewBlock(lease.BlockOf(addr))
+	if err != nil {
+		t.Fatal(err)
+	}
+	b.Claim(node, 1<<lease.Offset(addr))
+	return b
+}
+
+// annotatedPod returns a pod whose network-status annotation lists the address on net1. Its name is also its UID.
+func annotatedPod(name string, addr netip.Addr, phase corev1.PodPhase) *corev1.Pod {
+	return &corev1.Pod{
+		ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: name, UID: types.UID(name), Annotations: map[string]string{
+			nadv1.NetworkStatusAnnot: `[{"interface":"net1","ips":["` + addr.String() + `"]}]`,
+		}},
+		Status: corev1.PodStatus{Phase: phase},
+	}
+}
+
+func onNet1(addr netip.Addr) []lease.EndpointAddress {
+	return []lease.EndpointAddress{{Interface: "net1", Addr: addr, Detail: json.RawMessage(`{}`)}}
+}
+
+func TestLostJournalAnswersNoPodWithTheAddressOfACopiedAnnotation(t *testing.T) {
+	node, addr := lease.Node{Name: "a", UID: "a"}, netip.MustParseAddr("10.0.0.1")
+	for name, c := range map[string]struct {
+		phase    corev1.PodPhase
+		endpoint lease.Endpoint
+		answers  bool
+	}{
+		"the pod has never started":        {corev1.PodPending, lease.Endpoint{}, false},
+		"an earlier pod's endpoint agrees": {corev1.PodPending, lease.Endpoint{PodUID: "earlier", Version: "1", Addresses: onNet1(addr)}, false},
+		"the pod's own endpoint agrees":    {corev1.PodPending, lease.Endpoint{PodUID: "p", Version: "1", Addresses: onNet1(addr)}, true},
+		"the pod runs":                     {corev1.PodRunning, lease.Endpoint{}, true},
+	} {
+		j := anyJournal()
+		j.Node, j.Blocks = node, []lease.Block{leasedBlock(t, node, addr)}
+		j.AddPod(annotatedPod("p", addr, c.phase), identity.Identity{Name: "p"}, &c.endpoint)
+		if got := j.Entries(); len(got) != 1 || got[0].PoolKnown() != c.answers {
+			t.Errorf("%s: the journal has %+v, want one entry that answers an ADD: %t", name, got, c.answers)
+		}
+	}
+}
+
+func TestLostJournalGivesTheAddressOfARunningPodToNoRestoredPod(t *testing.T) {
+	node, addr := lease.Node{Name: "a", UID: "a"}, netip.MustParseAddr("10.0.0.1")
+	own := lease.Endpoint{PodUID: "running", Version: "1", Addresses: onNet1(addr)}
+	for name, c := range map[string]struct{ ofRestored, ofRunning lease.Endpoint }{
+		"its endpoint was restored too":    {lease.Endpoint{Sticky: true, OwnerKind: "StatefulSet", Version: "2", Addresses: onNet1(addr)}, own},
+		"its endpoint is an earlier pod's": {lease.Endpoint{PodUID: "earlier", Version: "2", Addresses: onNet1(addr)}, own},
+		"neither pod has an endpoint":      {},
+	} {
+		j := anyJournal()
+		j.Node, j.Blocks = node, []lease.Block{leasedBlock(t, node, addr)}
+		j.AddPod(annotatedPod("restored", addr, corev1.PodPending), identity.Identity{Name: "restored"}, &c.ofRestored)
+		j.AddPod(annotatedPod("running", addr, corev1.PodRunning), identity.Identity{Name: "running"}, &c.ofRunning)
+		if got := j.Entries(); len(got) != 1 || got[0].Pod != "running" {
+			t.Errorf("%s: the journal has %+v, want the address for the running pod", name, got)
+		}
+	}
+}
+
+func TestLostJournalBelievesNoRestoredEndpointInAClosedPool(t *testing.T) {
+	node, addr := lease.Node{Name: "a", UID: "a"}, netip.MustParseAddr("10.0.0.1")
+	j := anyJournal()
+	j.Node, j.Blocks = node, []lease.Block{leasedBlock(t, node, addr)}
+	j.NamespaceMayUse = func(string, netip.Addr) bool { return false }
+	restored := lease.Endpoint{Sticky: true, OwnerKind: "StatefulSet", Version: "1", Addresses: onNet1(addr)}
+	j.AddPod(annotatedPod("p", addr, corev1.PodPending), identity.Identity{Name: "p"}, &restored)
+	if got := j.Entries(); len(got) > 0 {
+		t.Errorf("the journal has %+v", got)
 	}
 }
