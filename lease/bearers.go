@@ -77,6 +77,16 @@ func (b *Block) SetBearers(addr netip.Addr, bearers Bearers) {
 	}
 }
 
+// pinForFirstPod pins an address that no pod has been answered with, and records pod as its only bearer. The
+// collector can then remove the pin of an unfinished placement although the virtual machine has other pods.
+func (b *Block) pinForFirstPod(nodeUID string, addr netip.Addr, id Identity, pod Bearer) error {
+	err := b.Pin(nodeUID, addr, id)
+	if err == nil && pod.Name != "" && pod.UID != "" {
+		b.SetBearers(addr, BearersOf(pod))
+	}
+	return err
+}
+
 // podAsBearer returns the entry's pod in the form in which a pin records it.
 func (e *Entry) podAsBearer() Bearer { return Bearer{e.Bearer, e.Owner.PodUID} }
 

@@ -189,3 +189,31 @@ func TestSourceOfAMigrationRemovesNoBearerWhenItRecordsItsPodAgain(t *testing.T)
 		w.wantBearers(at, false, target, source)
 	})
 }
+
+// The collector keeps a pin without bearers for as long as the machine has any pod.
+func TestInterruptedWithdrawalLeavesAPinThatRecordsItsOnlyPod(t *testing.T) {
+	history(t, func(w *world) {
+		a := w.node("a")
+		p := pool("p", 16, "10.0.0.0-10.0.0.15")
+		a.add(w.pod("warm", a), p)
+		launcher := w.launch("vm", "launcher-1", a)
+		a.giveUp(launcher, p, "PutBlock", leasetest.Lost)
+		w.pass(2 * time.Minute)
+		placed := a.OfPod(launcher.uid)[0].Addr
+		updates := 0
+		w.fault = func(c leasetest.Call) (f leasetest.Fault) {
+			if c.Method == "PutBlock" {
+				updates++
+			}
+			if updates > 1 {
+				f.Kind = leasetest.Lost
+			}
+			return f
+		}
+		if err := a.Tidy(w.Context()); err == nil {
+			w.Fatal("the withdrawal was not interrupted")
+		}
+		w.fault = nil
+		w.wantBearers(placed, true, sandbox{pod: launcher})
+	})
+}

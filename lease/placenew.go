@@ -61,13 +61,7 @@ func (l *Lessee) pinNewAddr(ctx context.Context, r *Request, addr netip.Addr) er
 	if err := l.removeWaitingPodPin(ctx, r, addr); err != nil {
 		return err
 	}
-	err := l.updateBlock(ctx, BlockOf(addr), func(b *Block) error {
-		err := b.Pin(l.node.UID, addr, r.identity())
-		if err == nil && r.Bearer != "" {
-			b.SetBearers(addr, BearersOf(r.podAsBearer()))
-		}
-		return err
-	})
+	err := l.updateBlock(ctx, BlockOf(addr), func(b *Block) error { return b.pinForFirstPod(l.node.UID, addr, r.identity(), r.podAsBearer()) })
 	if errors.Is(err, ErrNotPinned) {
 		// A pod on another node waits for this address as its static address, and has pinned it first.
 		l.abandonPinning(addr)
@@ -90,11 +84,8 @@ func (l *Lessee) replaceIPAMClaimPin(ctx context.Context, r *Request, addr netip
 			return false, err
 		}
 		next := b.Clone()
-		if next.Drop(addr, r.HeldFor) != nil || next.Pin(l.node.UID, addr, r.identity()) != nil {
+		if next.Drop(addr, r.HeldFor) != nil || next.pinForFirstPod(l.node.UID, addr, r.identity(), r.podAsBearer()) != nil {
 			return false, nil
-		}
-		if r.Bearer != "" {
-			next.SetBearers(addr, BearersOf(r.podAsBearer()))
 		}
 		if err = l.putBlock(ctx, &b, next); !errors.Is(err, ErrConflict) {
 			break

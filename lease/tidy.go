@@ -243,7 +243,7 @@ func (l *Lessee) reconcileAddressLocked(ctx context.Context, e Entry) error {
 	case !pinned && e.State == Placing:
 		// The update that pins the address may still be in flight, so a second update makes the outcome
 		// certain. A SpiderEndpoint that lists the address is ignored, because it dates from an earlier pin.
-		err = l.updateBlock(ctx, b.prefix, func(b *Block) error { return b.Pin(l.node.UID, addr, id) })
+		err = l.updateBlock(ctx, b.prefix, func(b *Block) error { return b.pinForFirstPod(l.node.UID, addr, id, e.podAsBearer()) })
 		if err == nil {
 			err = l.withdrawPin(ctx, &e)
 		}
