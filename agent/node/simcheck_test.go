@@ -500,6 +500,7 @@ func (h *sim) electedOnes(e *simElected) {
 		h.survey(e)
 		h.drain()
 	}
+	h.noteAllRetentions()
 	for range h.storedBlocks() {
 		h.releaseEnded(e)
 		h.drain()

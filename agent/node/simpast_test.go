@@ -9,6 +9,7 @@ import (
 
 	nadv1 "github.com/k8snetworkplumbingwg/network-attachment-definition-client/pkg/apis/k8s.cni.cncf.io/v1"
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
@@ -117,6 +118,9 @@ func (h *sim) checkStrangers(holders map[netip.Addr]*simPod, blocks map[netip.Pr
 
 // survey is a controller that surveys a pool and shows it in the pool's status.
 func (h *sim) survey(e *simElected) {
+	if h.calm {
+		h.repeatStatusWrites(e)
+	}
 	pools := slices.DeleteFunc(simAll[*v2beta1.SpiderIPPool](h.api, "spiderippools"), e.surveyor.IsSurveyed)
 	if e.process.paused || e.busy["survey"] || len(pools) == 0 {
 		return
@@ -133,6 +137,16 @@ func (h *sim) survey(e *simElected) {
 		}
 		h.putSurveyed(now)
 	})
+}
+
+// repeatStatusWrites is a controller that writes the results of its surveys again, because the first write has
+// conflicted with another change of the pool.
+func (h *sim) repeatStatusWrites(e *simElected) {
+	for _, pool := range simAll[*v2beta1.SpiderIPPool](h.api, "spiderippools") {
+		if e.surveyor.IsSurveyed(pool) && !meta.IsStatusConditionTrue(pool.Status.Conditions, v2beta1.ConditionSurveyed) {
+			h.putSurveyed(pool)
+		}
+	}
 }
 
 // putSurveyed stores a pool with the condition that says that it was surveyed.

@@ -67,7 +67,17 @@ func (h *sim) noteRetention() {
 	if len(endpoints) == 0 || h.away.Load() {
 		return
 	}
-	e := endpoints[h.random.IntN(len(endpoints))]
+	h.noteRetentionOf(endpoints[h.random.IntN(len(endpoints))])
+}
+
+// noteAllRetentions is a controller that has caught up with all endpoints.
+func (h *sim) noteAllRetentions() {
+	for _, e := range simAll[*v2beta1.SpiderEndpoint](h.api, "spiderendpoints") {
+		h.noteRetentionOf(e)
+	}
+}
+
+func (h *sim) noteRetentionOf(e *v2beta1.SpiderEndpoint) {
 	if s, _ := h.setOf(e.Name); s != nil && len(e.OwnerReferences) == 0 {
 		h.noteRetentionAt(e, h.saying(s), time.Now())
 	}
