@@ -266,7 +266,8 @@
 //
 // An entry is Moved ([Entry].Moved) while another node has the lease, and a DEL is still to
 // come. Before [Lessee.Start] only this field says so: such an address is neither answered
-// nor claimed back after a restore of the cluster.
+// nor claimed back after a restore of the cluster. After the loss of a journal, a pod that a pin
+// records as a bearer gets such an entry again, so that its node can take the lease back ([Lessee.TakeBack]).
 //
 // In any state the pool of an address may be unknown after the journal was lost
 // ([Entry.PoolKnown]). An ADD is not answered with such an address, unless its pod asks for

@@ -14,7 +14,8 @@ type Leases struct {
 // after the journal was opened.
 //
 // If the journal was lost, every leased address counts as taken. inUse are the entries of the addresses that
-// are known to be in use, and all other addresses are quarantined for the given duration.
+// are known to be in use, and all other addresses are quarantined for the given duration. An entry without
+// a lease is dropped, unless it is marked as [Entry.Moved].
 func (l *Lessee) Start(leases Leases, lost bool, inUse []Entry, quarantine time.Duration) error {
 	for _, b := range leases.Blocks {
 		if err := l.Observe(b); err != nil {
@@ -49,7 +50,7 @@ func (l *Lessee) rebuildJournal(inUse []Entry, quarantine time.Duration) error {
 		}
 	}
 	for _, e := range inUse {
-		if l.isLeasedToThisNode(e.Addr) {
+		if l.isLeasedToThisNode(e.Addr) || e.Moved {
 			l.setJournalEntry(e)
 		}
 	}

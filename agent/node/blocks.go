@@ -61,10 +61,12 @@ func (a *Agent) loadLeases(ctx context.Context, journalLost bool) error {
 		return err
 	}
 	var inUse []lease.Entry
-	if journalLost && len(leases.Blocks) > 0 {
+	if journalLost {
 		if inUse, err = a.rebuildJournal(ctx, leases.Blocks); err != nil {
 			return err
 		}
+	}
+	if journalLost && len(leases.Blocks) > 0 {
 		a.Log.Warn("the journal was lost: addresses that may be in use are quarantined",
 			"inUse", len(inUse), "blocks", len(leases.Blocks), "duration", lostJournalQuarantineDuration)
 	}

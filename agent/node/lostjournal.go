@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net/netip"
+	"slices"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -18,11 +19,16 @@ import (
 const lostJournalQuarantineDuration = 10 * time.Minute
 
 // rebuildJournal reconstructs the entries of the addresses in use, for a node that has leases in the given
-// blocks and has lost its journal.
+// blocks and has lost its journal. A node without leases has no such address, unless a migration of one of its
+// virtual machines has taken the last lease away.
 //
 // The pods are listed with a quorum read, because an informer may start from a stale state of the API
 // server's cache. The address of a pod missing from that state would become free after the quarantine.
 func (a *Agent) rebuildJournal(ctx context.Context, blocks []lease.Block) ([]lease.Entry, error) {
+	runsMachine := func(pod *corev1.Pod) bool { return a.addressOwnerOfPod(pod).IsVirtualMachine() }
+	if len(blocks) == 0 && !slices.ContainsFunc(a.pods.informer.All(), runsMachine) {
+		return nil, nil
+	}
 	pods, err := cluster.ListPodsOnNode(ctx, a.Kube, a.node.Name)
 	if err != nil {
 		return nil, fmt.Errorf("list this node's pods: %w", err)
@@ -41,6 +47,11 @@ func (a *Agent) rebuildJournal(ctx context.Context, blocks []lease.Block) ([]lea
 		if cluster.IgnoreNotFound(err) != nil {
 			return nil, err
 		}
+		if id.IsVirtualMachine() {
+			if j.Blocks, err = a.appendMissingBlocks(ctx, j.Blocks, endpoint.Addresses); err != nil {
+				return nil, err
+			}
+		}
 		j.AddPod(&pods[i], id, &endpoint)
 	}
 	for c := range j.ConflictingEvidence() {
@@ -51,6 +62,22 @@ func (a *Agent) rebuildJournal(ctx context.Context, blocks []lease.Block) ([]lea
 		c.PodEnded = err != nil || at.UID != c.PodUID || at.Finished
 	}
 	return j.Entries(), nil
+}
+
+// appendMissingBlocks fetches and appends the existing blocks of the addresses, unless they are listed already.
+func (a *Agent) appendMissingBlocks(ctx context.Context, blocks []lease.Block, addresses []lease.EndpointAddress) ([]lease.Block, error) {
+	for _, address := range addresses {
+		if slices.ContainsFunc(blocks, func(b lease.Block) bool { return b.Prefix().Contains(address.Addr) }) {
+			continue
+		}
+		b, err := a.Cluster.Block(ctx, lease.Name(lease.BlockOf(address.Addr)))
+		if err == nil {
+			blocks = append(blocks, b)
+		} else if cluster.IgnoreNotFound(err) != nil {
+			return nil, err
+		}
+	}
+	return blocks, nil
 }
 
 // namespaceMayUse reports whether pods of the namespace are allowed to use the address, according to the

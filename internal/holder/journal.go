@@ -19,7 +19,7 @@ import (
 // pods. These sources may still list an address after it was released, so several pods may appear to have one
 // address.
 type JournalRebuilder struct {
-	// Blocks lists the blocks in which Node has a lease.
+	// Blocks lists the blocks in which Node has a lease, and those with addresses of its virtual machines.
 	Node   lease.Node
 	Blocks []lease.Block
 	// DetailOf returns the pool name, gateway and routes to store with an address, as JSON. It returns nil if
@@ -53,6 +53,7 @@ func (j *JournalRebuilder) AddPod(pod *corev1.Pod, id identity.Identity, e *leas
 	for i := range of {
 		c := &of[i]
 		c.matchOwnerToPin(pod, j.Blocks)
+		c.entry.Moved = cluster.WouldRecreateSandbox(pod) && j.hasMigrationTakenLease(&c.entry)
 		if c.mayBeCopied(pod) {
 			// The pod may have a sandbox that its kubelet has not reported yet, so the address stays assigned.
 			// But a pod that runs with it goes first, and only an ADD that asks for this very address gets it.
@@ -60,7 +61,8 @@ func (j *JournalRebuilder) AddPod(pod *corev1.Pod, id identity.Identity, e *leas
 		}
 	}
 	of = slices.DeleteFunc(of, func(c journalEntryCandidate) bool {
-		return !EntryAgreesWithPins(&c.entry, j.Blocks) || !j.isLeased(c.entry.Addr)
+		isOfThisNode := j.isLeased(c.entry.Addr) || c.entry.Moved
+		return !isOfThisNode || !EntryAgreesWithPins(&c.entry, j.Blocks)
 	})
 	demoteEarlierSandboxAddresses(of)
 	j.all = append(j.all, of...)
@@ -101,6 +103,16 @@ func (j *JournalRebuilder) Entries() (entries []lease.Entry) {
 func (j *JournalRebuilder) isLeased(addr netip.Addr) bool {
 	return slices.ContainsFunc(j.Blocks, func(b lease.Block) bool {
 		return b.Prefix().Contains(addr) && b.LeasedTo(j.Node.UID).Has(lease.Offset(addr))
+	})
+}
+
+// hasMigrationTakenLease reports whether the pin of an address records the entry's pod, although the lease has left
+// the pod's node. The node needs the entry to take the lease back if the migration fails.
+func (j *JournalRebuilder) hasMigrationTakenLease(e *lease.Entry) bool {
+	return slices.ContainsFunc(j.Blocks, func(b lease.Block) bool {
+		pin, _ := b.PinAt(e.Addr)
+		lessee, _ := b.LesseeOf(e.Addr)
+		return pin.Bearers.Has(lease.Bearer{Name: e.Bearer, UID: e.Owner.PodUID}) && lessee.Name != j.Node.Name
 	})
 }
 
