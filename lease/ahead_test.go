@@ -185,3 +185,21 @@ func TestAddressThatARestoredEndpointNamesWaitsForTheAdd(t *testing.T) {
 		w.wantAddrs(n.add(w.member("web-0", n), v4).addrs, []netip.Addr{addr})
 	})
 }
+
+// The node may lease the address again as a free one, and the entry would then answer an ADD without a pin.
+func TestPreparedAddressThatLostItsBlockWhileNoAgentRanIsPinnedAgain(t *testing.T) {
+	history(t, func(w *world) {
+		n, p := w.node("a"), pool("p", 2, "10.0.0.1-10.0.0.2")
+		web := w.member("web-0", n)
+		if err := w.cluster.DeleteBlock(w.Context(), w.block(n.place(web, p))); err != nil {
+			w.Fatal(err)
+		}
+		n.restart()
+		n.add(w.pod("other", n), p)
+		got := n.add(web, p).addrs[0]
+		b := w.block(got)
+		if pin, _ := b.PinAt(got); pin.Identity != web.identity() {
+			w.Errorf("%s was answered with %s, which is not pinned to it\n%s", web.name, got, w)
+		}
+	})
+}

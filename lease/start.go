@@ -31,7 +31,8 @@ func (l *Lessee) Start(leases Leases, lost bool, inUse []Entry, quarantine time.
 	defer l.mu.Unlock()
 	l.started, l.startVersion = true, leases.Version
 	for addr, e := range l.entries {
-		if e.State == Retained && !l.isLeasedToThisNode(addr) {
+		awaitsAdd := e.State == Retained || e.Prepared()
+		if awaitsAdd && !l.isLeasedToThisNode(addr) {
 			l.dropJournalEntry(addr) // The lease may return to this node later without the pin.
 		}
 	}
