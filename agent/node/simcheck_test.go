@@ -12,6 +12,7 @@ import (
 
 	"github.com/anishathalye/porcupine"
 	"go4.org/netipx"
+	corev1 "k8s.io/api/core/v1"
 
 	"github.com/holdfast-ipam/holdfast/cni"
 	"github.com/holdfast-ipam/holdfast/crds/holdfast/v1alpha1"
@@ -328,8 +329,11 @@ func (h *sim) agree() {
 			if pin.Identity.Kind == lease.KindPod || pin.Identity.Namespace == simTenant {
 				continue // checkStrangers and finish judge it
 			}
+			e, exists := endpoints[pin.Identity.Pod]
+			if !exists && h.isGivenUpForOperatorsPod(pin) {
+				continue // the collector removes it when the pod has ended
+			}
 			h.checkNeeded(pin)
-			e := endpoints[pin.Identity.Pod]
 			named := e.Has(pin.Addr)
 			if !named && h.untoldAndUnknown(pin) {
 				continue
@@ -376,6 +380,9 @@ func (h *sim) checkNeeded(pin lease.Pin) {
 	}
 	if _, deleted := h.untold[p.identity()]; deleted && len(p.interfaces) == 0 {
 		return // an earlier lessee may have written the endpoint again
+	}
+	if h.setBacks > 0 && len(cluster.NetworkStatus(simGet[*corev1.Pod](h.api, "pods", p.key()))) == 0 && len(p.networks.annotations("")) > 0 {
+		return // a restore of etcd has erased the network status, which Multus writes only once
 	}
 	inGroup := h.plays.group && len(p.networks.further()) == 0
 	if p.sandbox.whole(p) && !p.leaving && !p.stranded && !inGroup && !p.uses(pin.Addr) && h.wanted(p.identity()) && !h.mayLose(p) && p.sandbox.nodeUID == p.node.uid(h) {

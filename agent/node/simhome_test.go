@@ -65,6 +65,8 @@ func (h *sim) checkHome(p *simPod, ifname string, addr netip.Addr) {
 	if ok && home.addr != addr && h.mayLeaveHome(p, home.addr) {
 		h.count("pod renumbered")
 		delete(h.renumbered, home.addr)
+	} else if ok && home.addr != addr && h.switchesWithinSubnet(p, home) {
+		h.count("pool of the subnet switched")
 	} else if ok && home.addr != addr && !h.mayLose(p) && !orphaned {
 		h.fail("%v was at home at %s and got %s", at, home.addr, addr)
 	} else if ok && h.retained[p.name] {
@@ -80,6 +82,12 @@ func (h *sim) checkHome(p *simPod, ifname string, addr netip.Addr) {
 	if !p.adopted {
 		h.home[at] = simHome{addr, p.networks[ifname], home.unrecorded}
 	}
+}
+
+// switchesWithinSubnet reports whether a pod has to leave its home because it names the subnet, and the home is from
+// the pool "written". A pod that was created without its StatefulSet names that pool.
+func (h *sim) switchesWithinSubnet(p *simPod, home simHome) bool {
+	return h.config.StatefulSetPoolChange == daemon.PoolChangeSwitchesAddress && p.namesSubnet && h.pool("written").Spec.Has(home.addr)
 }
 
 // noteRegained records that a pod has got an earlier address of its identity that the endpoint lacks. The collector may be

@@ -84,7 +84,8 @@ func (h *sim) used(p *simPod) map[netip.Addr]bool {
 			return o != nil && o != p && o.node != nil && o.node.number == p.node.number || h.isShared(p.node)
 		}
 		own := id.Pod == p.identity() || p.machine != nil && id.Pod == p.machine.claim
-		return !own || !h.isStaticAddressOf(p, addr)
+		contested := id.Holder().Kind == lease.HolderSeveralPods // None of these pods can ask for the address.
+		return !own || contested || !h.isStaticAddressOf(p, addr)
 	}
 	for _, b := range h.storedBlocks() {
 		for _, pin := range b.Pins {

@@ -176,9 +176,10 @@ func (h *sim) restartPod(p *simPod) *simPod {
 }
 
 // orphanPods is `kubectl delete statefulset --cascade=orphan`. Sometimes no controller sees it, and only the agents
-// record it. A pod that has not started by then counts as a bare pod, which [sim.restore] plays.
+// record it. A pod that has not started by then counts as a bare pod, which [sim.restore] plays. So does a pod
+// that no journal knows, because its addresses are from another IPAM.
 func (h *sim) orphanPods(s *simSet) {
-	starting := h.some(func(p *simPod) bool { return p.set == s && (!p.sandbox.whole(p) || p.adopted) })
+	starting := h.some(func(p *simPod) bool { return p.set == s && (!p.sandbox.whole(p) || p.adopted || p.fromBefore) })
 	mayBeSetBack := h.moods["API server set back"] > 0 && !h.inOrder // A restore of etcd does not play orphans.
 	if !s.exists || s.operator || starting != nil || h.away.Load() || mayBeSetBack {
 		return
