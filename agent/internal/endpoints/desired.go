@@ -19,6 +19,9 @@ import (
 // of assigned addresses, plus the entries of retained addresses (kept for a later pod or sandbox) that no
 // assigned address replaces. The result is nil if no address is assigned. Addresses whose pool is unknown,
 // because the journal was lost, are omitted.
+//
+// The first entry decides whether the endpoint outlives its pod, so it is a pinned one if there is any. A pod has
+// both kinds if its owner has changed between the ADDs of two interfaces.
 func entriesForEndpoint(journal []lease.Entry) []lease.Entry {
 	var entries, retained []lease.Entry
 	for _, e := range journal {
@@ -38,6 +41,9 @@ func entriesForEndpoint(journal []lease.Entry) []lease.Entry {
 		if !slices.ContainsFunc(entries, replaces) {
 			entries = append(entries, r)
 		}
+	}
+	if i := slices.IndexFunc(entries, func(e lease.Entry) bool { return e.Sticky }); i > 0 {
+		entries[0], entries[i] = entries[i], entries[0]
 	}
 	return entries
 }

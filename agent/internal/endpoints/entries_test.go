@@ -96,3 +96,17 @@ func TestEndpointNamesWhatIsRetainedOfAPodThatHasMore(t *testing.T) {
 		}
 	}
 }
+
+func TestEndpointOutlivesAPodWithOnePinnedAddress(t *testing.T) {
+	for pinned := range 2 {
+		journal := []lease.Entry{
+			{Addr: netip.MustParseAddr("10.0.0.1"), State: lease.Assigned, Owner: lease.Owner{Interface: "net1"}, Detail: json.RawMessage(`{}`)},
+			{Addr: netip.MustParseAddr("10.5.0.1"), State: lease.Assigned, Owner: lease.Owner{Interface: "eth0"}, Detail: json.RawMessage(`{}`)},
+		}
+		journal[pinned].Sticky = true
+		got := New(Config{}).desiredEndpoint(lease.Endpoint{Sticky: true}, &corev1.Pod{}, entriesForEndpoint(journal))
+		if !got.Sticky || len(got.Addresses) != 2 {
+			t.Errorf("%s is pinned, and the endpoint is %+v", journal[pinned].Addr, got)
+		}
+	}
+}
