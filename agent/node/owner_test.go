@@ -8,6 +8,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/identity"
 	"github.com/holdfast-ipam/holdfast/lease"
 	"github.com/holdfast-ipam/holdfast/lease/leasetest"
@@ -68,4 +69,28 @@ func TestAnnotationHoldsForAPodThatRuns(t *testing.T) {
 	if done, err := l.collector().RemoveUnneededPins(t.Context(), lease.Name(lease.BlockOf(addr)), nil); err != nil || len(done.Removed) != 1 {
 		t.Errorf("the pod has ended without the annotation: %+v, %v", done, err)
 	}
+}
+
+// The collector removes the unused pins of a running pod only if it finds an owner that wants the pod.
+func TestExportedEndpointGetsTheOwnerOfAPodThatRunsWithoutItsAddress(t *testing.T) {
+	s := startServer(t)
+	l := s.begin(t, s.node(t, "exported").Name, leasetest.NewDisk(nil))
+	exported := &v2beta1.SpiderEndpoint{
+		ObjectMeta: metav1.ObjectMeta{Name: "exported-1"},
+		Spec: &v2beta1.EndpointSpec{Requested: &v2beta1.EndpointAddresses{
+			OwnerKind: "StatefulSet", IPs: []v2beta1.EndpointInterface{{Interface: "eth0", IPv4: "10.94.0.1/16", IPv4Pool: "p"}},
+		}},
+	}
+	if _, err := l.Kinds.Endpoints("default").Create(t.Context(), exported, metav1.CreateOptions{}); err != nil {
+		t.Fatal(err)
+	}
+	pod := l.operated(t, exported.Name, map[string]string{identity.KeepAnnotation: "true"})
+	pod.Status.PodIP = "192.0.2.1"
+	l.status(t, pod, corev1.PodRunning)
+	within(t, func() string {
+		if e, err := l.Cluster.Endpoint(t.Context(), "default", pod.Name); err != nil || len(e.Addresses) > 0 || e.EndsWith.Name != "pg" {
+			return fmt.Sprintf("the endpoint says %+v, %v, want no address and the owner pg", e, err)
+		}
+		return ""
+	})
 }

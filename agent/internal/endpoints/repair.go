@@ -1,6 +1,7 @@
 package endpoints
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -111,6 +112,7 @@ func (w *Writer) dropUnusedAddresses(ctx context.Context, pod *corev1.Pod) error
 		}
 	}
 	e.PodUID, e.Node = string(pod.UID), w.Node.Name
+	e.EndsWith = cmp.Or(id.EndsWith, e.EndsWith) // An endpoint from an export has no owner yet, and the collector needs it.
 	e.Addresses = slices.DeleteFunc(slices.Clone(e.Addresses), func(a lease.EndpointAddress) bool { return slices.Contains(unused, a.Addr) })
 	return w.putEndpoint(ctx, e)
 }
