@@ -65,6 +65,9 @@ func (h *sim) checkHome(p *simPod, ifname string, addr netip.Addr) {
 	if ok && home.addr != addr && h.mayLeaveHome(p, home.addr) {
 		h.count("pod renumbered")
 		delete(h.renumbered, home.addr)
+		h.replaced[home.addr] = p.identity()
+	} else if ok && home.addr != addr && h.mayReturnTo(p, addr) {
+		h.count("renumbering withdrawn")
 	} else if ok && home.addr != addr && h.switchesWithinSubnet(p, home) {
 		h.count("pool of the subnet switched")
 	} else if ok && home.addr != addr && !h.mayLose(p) && !orphaned {

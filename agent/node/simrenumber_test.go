@@ -94,6 +94,16 @@ func (h *sim) mayLeaveHome(p *simPod, home netip.Addr) bool {
 	return h.renumbered[home] == p.identity() && !p.target && !p.ranWith[home]
 }
 
+// mayReturnTo reports whether a pod may get a replaced address again: an edit of the pool has withdrawn the request
+// while the endpoint still had that address.
+func (h *sim) mayReturnTo(p *simPod, addr netip.Addr) bool {
+	e, _ := h.storedEndpoint(p.namespace, p.identity())
+	requested := slices.ContainsFunc(simAll[*v2beta1.SpiderIPPool](h.api, "spiderippools"), func(pool *v2beta1.SpiderIPPool) bool {
+		return slices.ContainsFunc(renumber.RequestsIn(pool), func(r renumber.Request) bool { return r.Address == addr })
+	})
+	return h.replaced[addr] == p.identity() && e.Has(addr) && !requested
+}
+
 // checkRenumbered restarts a pod twice in a cluster without faults, after a request. The first restart has to change
 // the address if the pools have room, and [sim.checkHome] fails if the second one changes it again.
 func (h *sim) checkRenumbered() {

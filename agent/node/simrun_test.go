@@ -136,8 +136,8 @@ type sim struct {
 	// awaited has the version of the endpoint that awaits each pinned address. fromBackup has the UIDs of Velero's pods.
 	awaited    map[netip.Addr]string
 	fromBackup map[string]bool
-	// renumbered has the identity that may give up each address, until it has done so.
-	renumbered map[netip.Addr]string
+	// renumbered has the identity that may give up each address, until it has done so. From then on, replaced has it.
+	renumbered, replaced map[netip.Addr]string
 	// deleted are the endpoints that a user has deleted, as they were.
 	deleted []*v2beta1.SpiderEndpoint
 	dels    []simDel
@@ -193,7 +193,7 @@ func newSim(t *testing.T, seed uint64, clients *simClients) *sim {
 		faults: map[string]int{}, blocks: map[string]lease.Block{}, every: map[string]*simPod{},
 		claimed: map[netip.Addr]*simMachine{}, lastNetworks: map[string]simTemplate{}, rehomed: map[string]bool{}, visited: map[string]bool{},
 	}
-	h.fromBackup, h.renumbered = map[string]bool{}, map[netip.Addr]string{}
+	h.fromBackup, h.renumbered, h.replaced = map[string]bool{}, map[netip.Addr]string{}, map[netip.Addr]string{}
 	h.config.StableOwners = &identity.StablePodOwnerKinds{simOwner()}
 	var err error
 	if h.observe, err = cluster.New(clients.config, clients.http); err != nil {
@@ -394,6 +394,9 @@ func (h *sim) goOn() {
 				h.notify(n, w)
 			}
 			h.upkeep(n)
+			if a.node.UID != n.uid(h) {
+				h.beat(n) // It ends the agent, whose writes would be refused for ever.
+			}
 		}
 	}
 }
