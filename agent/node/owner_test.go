@@ -81,6 +81,7 @@ func TestExportedEndpointGetsTheOwnerOfAPodThatRunsWithoutItsAddress(t *testing.
 			OwnerKind: "StatefulSet", IPs: []v2beta1.EndpointInterface{{Interface: "eth0", IPv4: "10.94.0.1/16", IPv4Pool: "p"}},
 		}},
 	}
+	exported.Status.Current.IPs = []v2beta1.EndpointInterface{} // The Go type cannot leave the status out.
 	if _, err := l.Kinds.Endpoints("default").Create(t.Context(), exported, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}
