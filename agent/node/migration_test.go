@@ -26,7 +26,7 @@ func (l *life) loseJournal(t *testing.T) *life {
 
 func TestFailedMigrationReturnsTheLeaseToANodeThatHasLostItsJournal(t *testing.T) {
 	s := startServer(t)
-	for when, ip := range map[string]string{"before": "10.31.0.1", "during": "10.31.1.1"} {
+	for when, ip := range map[string]string{"before": "10.35.0.1", "during": "10.35.1.1"} {
 		t.Run(when+" the migration", func(t *testing.T) {
 			machine, addr, ranges := "lost-"+when, netip.MustParseAddr(ip), ip+"-"+ip
 			from := s.begin(t, s.node(t, machine+"-from").Name, leasetest.NewDisk(nil))

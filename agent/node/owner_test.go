@@ -78,7 +78,7 @@ func TestExportedEndpointGetsTheOwnerOfAPodThatRunsWithoutItsAddress(t *testing.
 	exported := &v2beta1.SpiderEndpoint{
 		ObjectMeta: metav1.ObjectMeta{Name: "exported-1"},
 		Spec: &v2beta1.EndpointSpec{Requested: &v2beta1.EndpointAddresses{
-			OwnerKind: "StatefulSet", IPs: []v2beta1.EndpointInterface{{Interface: "eth0", IPv4: "10.94.0.1/16", IPv4Pool: "p"}},
+			OwnerKind: "StatefulSet", IPs: []v2beta1.EndpointInterface{{Interface: "eth0", IPv4: "10.36.0.1/16", IPv4Pool: "p"}},
 		}},
 	}
 	exported.Status.Current.IPs = []v2beta1.EndpointInterface{} // The Go type cannot leave the status out.
