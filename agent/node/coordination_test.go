@@ -153,7 +153,7 @@ func TestCoordinationBeforeTheCachesAreFullIsAskedForAgain(t *testing.T) {
 // TestCoordinationOfACluster asks an agent, over its socket's handler, while
 // SpiderCoordinators come and go on a real API server.
 func TestCoordinationOfACluster(t *testing.T) {
-	s := startServer(t)
+	s := serverAlone(t)
 	a := s.readyAgent(t, "coordinated")
 	follow(t, a.coordinators.informer)
 	c := &coordinated{s, a, s.podWith(t, "coordinated", "web", map[string]string{
