@@ -395,7 +395,7 @@ func (h *sim) goOn() {
 			}
 			h.upkeep(n)
 			if a.node.UID != n.uid(h) {
-				h.beat(n) // It ends the agent, whose writes would be refused for ever.
+				h.beat(n) // The heartbeat ends the agent of a replaced Node, because the API server refuses its writes.
 			}
 		}
 	}

@@ -195,7 +195,7 @@ func leasedBlock(t *testing.T, node lease.Node, addr netip.Addr) lease.Block {
 	return b
 }
 
-// annotatedPod returns a pod whose network-status annotation lists the address on net1. Its name is also its UID.
+// annotatedPod returns a pod whose network-status annotation lists the address on net1. The pod's UID equals its name.
 func annotatedPod(name string, addr netip.Addr, phase corev1.PodPhase) *corev1.Pod {
 	return &corev1.Pod{
 		ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: name, UID: types.UID(name), Annotations: map[string]string{
