@@ -5,6 +5,7 @@ import (
 	"context"
 	"maps"
 	"slices"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -115,11 +116,23 @@ func (l *addressRecordsLoader) refuseNewConflicts(earlier map[subnetview.Parties
 	}
 }
 
+// nextCreationTime returns a time at which a new workload is younger than all stored ones, because the plan serves
+// the oldest first. Stored times have whole seconds, and come from another clock than now.
+func nextCreationTime(now time.Time, stored map[application.ID]*application.Workload) time.Time {
+	for _, w := range stored {
+		if later := w.CreationTimestamp.Add(time.Second); later.After(now) {
+			now = later
+		}
+	}
+	return now
+}
+
 // predictAutomaticPools adds the workloads of the files to the view, and applies the controller's plans to the
 // pools. Each pool of these workloads that is created or grows gets a note.
 func (l *addressRecordsLoader) predictAutomaticPools(c *why.PoolChoiceInputs) error {
 	v, inFiles := c.Subnets, map[application.ID]bool{}
 	objects, _ := manifest.Accepted[metav1.Object](l.files)
+	created := nextCreationTime(v.Now, v.Workloads)
 	for _, o := range objects {
 		w := o.Workload()
 		if w == nil {
@@ -137,7 +150,7 @@ func (l *addressRecordsLoader) predictAutomaticPools(c *why.PoolChoiceInputs) er
 		object.SetName(w.Name)
 		object.SetNamespace(w.Namespace)
 		object.SetUID(unknownUID)
-		object.SetCreationTimestamp(metav1.NewTime(v.Now))
+		object.SetCreationTimestamp(metav1.NewTime(created))
 		if stored := v.Workloads[id]; stored != nil {
 			object.SetUID(stored.UID)
 			object.SetCreationTimestamp(stored.CreationTimestamp)
