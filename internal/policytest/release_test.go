@@ -51,6 +51,9 @@ func mayWriteItsObjects(t *testing.T, release string) {
 	releasedObjects(t, release, "endpoints.yaml", &endpoints)
 	for i := range endpoints.Items {
 		e := &endpoints.Items[i]
+		if e.Status.Current.Node == "" {
+			continue // An administrator has applied it from an export.
+		}
 		created := e.DeepCopy() // the controller has added these since
 		delete(created.Annotations, identity.RetainedAfterAnnotation)
 		delete(created.Annotations, identity.RetainedSinceAnnotation)

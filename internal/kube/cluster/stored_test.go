@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/crds/holdfast/v1alpha1"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/compat"
+	"github.com/holdfast-ipam/holdfast/internal/identity"
 	"github.com/holdfast-ipam/holdfast/internal/kube/ipamclaim"
 	"github.com/holdfast-ipam/holdfast/internal/kube/ipblock"
 )
@@ -68,11 +69,13 @@ func TestEndpointsOfEachReleaseDecodeWhole(t *testing.T) {
 		if err != nil {
 			t.Fatalf("%s: %v", endpoint.Name, err)
 		}
-		if e.Sticky != (endpoint.Status.OwnerControllerType == "StatefulSet") {
+		want := WithStatusFromSpec(&endpoint).Status // An exported endpoint has no status.
+		isOrphan := endpoint.Annotations[identity.RetainedAfterAnnotation] == "orphaned"
+		if e.Sticky != (want.OwnerControllerType == "StatefulSet" || isOrphan) {
 			t.Errorf("%s: sticky %t", endpoint.Name, e.Sticky)
 		}
 		status, err := encodeEndpointStatus(&e)
-		if diff := cmp.Diff(endpoint.Status, status, cmpopts.EquateEmpty()); err != nil || diff != "" {
+		if diff := cmp.Diff(want, status, cmpopts.EquateEmpty()); err != nil || diff != "" {
 			t.Errorf("%s: %v (-stored +decoded and encoded):\n%s", endpoint.Name, err, diff)
 		}
 	}
@@ -88,6 +91,7 @@ func TestPoolsAndNetworksOfEachReleaseDecodeWhole(t *testing.T) {
 			"SpiderIPPool": &v2beta1.SpiderIPPool{}, "SpiderReservedIP": &v2beta1.SpiderReservedIP{},
 			"SpiderMultusConfig": &v2beta1.SpiderMultusConfig{}, "SpiderCoordinator": &v2beta1.SpiderCoordinator{},
 			"NetworkAttachmentDefinition": &nadv1.NetworkAttachmentDefinition{}, "IPAMClaim": &ipamclaim.IPAMClaim{},
+			"SpiderSubnet": &v2beta1.SpiderSubnet{},
 		}[of.Kind]
 		if !known {
 			t.Fatalf("what is a %s?", of.Kind)
