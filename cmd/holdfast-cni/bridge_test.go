@@ -32,13 +32,17 @@ import (
 // kind cluster.
 
 var buildReferencePlugins = sync.OnceValue(func() error {
-	const plugins = "github.com/containernetworking/plugins/plugins/main/"
-	command := exec.Command("go", "build", "-C", "../../kind/programs", "-o", bin+"/", plugins+"bridge", plugins+"macvlan")
+	const plugins = "github.com/containernetworking/plugins/plugins/"
+	command := exec.Command("go", "build", "-C", "../../kind/programs", "-ldflags=-s -w", "-o", referencePlugins()+"/",
+		plugins+"main/bridge", plugins+"main/macvlan", plugins+"meta/portmap")
 	if output, err := command.CombinedOutput(); err != nil {
 		return fmt.Errorf("build the reference plugins: %w\n%s", err, output)
 	}
 	return nil
 })
+
+// referencePlugins returns the directory that buildReferencePlugins fills.
+func referencePlugins() string { return filepath.Join(bin, "reference") }
 
 // linkNode is a node with an agent. Its interface up0 has jumbo frames, and is a veth as in a node of kind.
 type linkNode struct {
@@ -139,7 +143,7 @@ func (n linkNode) preparePod(t *testing.T, conf string) (*nettest.Namespace, fun
 		t.Fatal(err)
 	}
 	pod := nettest.New(t)
-	runtime := libcni.NewCNIConfigWithCacheDir([]string{bin}, filepath.Join(t.TempDir(), "cache"), nil)
+	runtime := libcni.NewCNIConfigWithCacheDir([]string{bin, referencePlugins()}, filepath.Join(t.TempDir(), "cache"), nil)
 	attachment := &libcni.RuntimeConf{ContainerID: "c0ffee", NetNS: pod.Path, IfName: "net1", Args: [][2]string{
 		{"IgnoreUnknown", "1"}, {"K8S_POD_NAMESPACE", "default"}, {"K8S_POD_NAME", "db-0"},
 	}}

@@ -9,7 +9,6 @@ import (
 	"net"
 	"net/http"
 	"net/netip"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
@@ -529,9 +528,8 @@ func migration(t *testing.T, c *cluster) {
 // realMacvlan runs the reference plugin macvlan, which calls the IPAM plugin as
 // on a node.
 func realMacvlan(t *testing.T, c *cluster) {
-	dir := filepath.Join(apitest.BinDir(), "..", "kind", "bin")
-	if _, err := os.Stat(filepath.Join(dir, "macvlan")); err != nil {
-		t.Skipf("`make kind-up` builds macvlan: %v", err)
+	if err := buildReferencePlugins(); err != nil {
+		t.Fatal(err)
 	}
 	c.pool(t, "real", v2beta1.IPPoolSpec{Subnet: "10.28.0.0/16", IPs: v2beta1.Ranges{"10.28.0.1-10.28.0.9"}})
 	lan := nettest.NewSwitch(t)
@@ -539,7 +537,7 @@ func realMacvlan(t *testing.T, c *cluster) {
 	node, _ := lan.Host(t)
 	p := c.pod(t, "real", `{"ipv4":["real"]}`, nil)
 	p.tries++
-	command := exec.CommandContext(t.Context(), filepath.Join(dir, "macvlan"))
+	command := exec.CommandContext(t.Context(), filepath.Join(referencePlugins(), "macvlan"))
 	command.Env = append(p.environment("ADD"), "CNI_PATH="+bin)
 	command.Stdin = strings.NewReader(fmt.Sprintf(
 		`{"cniVersion":"1.0.0","name":"lan","type":"macvlan","master":"eth0","ipam":{"type":"spiderpool","ipam_unix_socket_path":%q}}`, c.client.Socket))

@@ -1,14 +1,11 @@
 package main
 
 import (
-	"fmt"
 	"net/netip"
 	"os"
-	"path/filepath"
 	"testing"
 
 	"github.com/holdfast-ipam/holdfast/cni/nettest"
-	"github.com/holdfast-ipam/holdfast/internal/kube/apitest"
 )
 
 // hostPort is the network configuration's part for a pod with a host port.
@@ -18,9 +15,8 @@ const hostPort = `,"capabilities":{"portMappings":true},"runtimeConfig":{"portMa
 // A node may have the reference plugin portmap or not.
 func TestHostPortOfAnUnderlayPodLeadsToThePod(t *testing.T) {
 	t.Parallel()
-	plugins := filepath.Join(apitest.BinDir(), "..", "kind", "bin")
-	if _, err := os.Stat(filepath.Join(plugins, "portmap")); err != nil {
-		t.Skipf("`make kind-up` builds portmap: %v", err)
+	if err := buildReferencePlugins(); err != nil {
+		t.Fatal(err)
 	}
 	lan := nettest.NewSwitch(t)
 	node := newMachine(t, lan, services, nets{lan4}.at(11)...)
@@ -35,7 +31,7 @@ func TestHostPortOfAnUnderlayPodLeadsToThePod(t *testing.T) {
 		t.Errorf("%s answers without the plugin portmap: %s", forwarded, answer)
 	}
 	run := func(verb string) outcome { // portmap runs iptables
-		return p.run(t, verb, "eth0", hostPort, fmt.Sprintf("CNI_PATH=%s:%s", bin, plugins), "PATH="+os.Getenv("PATH"))
+		return p.run(t, verb, "eth0", hostPort, "CNI_PATH="+bin+":"+referencePlugins(), "PATH="+os.Getenv("PATH"))
 	}
 	for range 2 { // a runtime may repeat an ADD
 		mustSucceed(t, run("ADD"))
