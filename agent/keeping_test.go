@@ -114,7 +114,7 @@ func (r *scene) lostNIC() {
 func (r *scene) otherFamily() {
 	one := r.node("one")
 	addr := r.addr(0, 1)
-	four, six := r.pool("four", addr, 2), r.pool("six", netip.MustParseAddr(fmt.Sprintf("fd00:%d::1", r.number)), 1)
+	four, six := r.pool("four", addr, 2), r.pool("six", netip.MustParseAddr("fd00::1"), 1)
 	inTheWay := r.pod(one, r.tenant, "has-six", annotations{selection.PoolAnnotation: fmt.Sprintf(`{"ipv6":[%q]}`, six)})
 	r.gets(one, inTheWay, "eth0")
 	r.set(r.tenant, "db", 1)

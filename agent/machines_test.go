@@ -423,13 +423,31 @@ func (g *guest) isCloned() {
 	g.refuses(g.create(nil, lan), lan, "template.annotationFilters")
 }
 
+// newSceneWithoutOtherKinds returns a scene whose API server has only Holdfast's kinds.
+func newSceneWithoutOtherKinds(t *testing.T) *scene {
+	config := apitest.Start(t)
+	apitest.Grant(t, config, "")
+	return newScene(t, config)
+}
+
+func TestMachinesAreServedWhereKubeVirtComesAfterHoldfast(t *testing.T) {
+	if testing.Short() {
+		t.Skip("short mode leaves whole agents out")
+	}
+	t.Parallel()
+	r := newSceneWithoutOtherKinds(t)
+	r.pool("early", r.addr(254, 1), 1) // The survey shows that the controller is at work.
+	installOtherKinds(t, r.config)
+	r.guest().losesNetworkWithIPAMClaim()
+}
+
 // A controller that polls for the CRD, or leaves the retries to its informer, needs up to 20 s and more.
 func TestIPAMClaimIsSafeAsSoonAsItsCRDAppears(t *testing.T) {
 	if testing.Short() {
 		t.Skip("short mode leaves whole agents out")
 	}
 	t.Parallel()
-	r := newBareStage(t).scene(t, 0)
+	r := newSceneWithoutOtherKinds(t)
 	pool, on := r.pool("p", r.addr(1, 1), 9), r.node("one")
 	_, err := on.Add(r.Context(), inLAN(r.pod(on, r.victim, "early", withClaim("missing")), "net1", pool))
 	if err == nil || !strings.Contains(err.Error(), "install the CustomResourceDefinition "+ipamclaim.CRDName) {

@@ -34,8 +34,17 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// scenesAtOnce is how many scenes play at the same time. They mostly wait for the periods of the programs.
-const scenesAtOnce = 10
+// scenesAtOnce is how many scenes play at the same time, each on its own API server. They mostly wait for the periods
+// of the programs.
+const scenesAtOnce = 4
+
+// servers have the chart's rights and admission policies, and the kinds of other projects.
+var servers = apitest.Servers{Prepare: func(t testing.TB, config *rest.Config) {
+	installOtherKinds(t, config)
+	apitest.Grant(t, config, "")
+}}
+
+func TestMain(m *testing.M) { os.Exit(servers.Main(m)) }
 
 // play is a claim, and the scene that shows it.
 type play struct {
@@ -43,60 +52,31 @@ type play struct {
 	run   func(*scene)
 }
 
-// TestPromisesHold runs whole agents and a whole controller with the chart's rights and admission policies, on one API
-// server. The scenes play kubelet, runtime and Multus.
+// TestPromisesHold runs whole agents and a whole controller with the chart's rights and admission policies. The
+// scenes play kubelet, runtime and Multus.
 func TestPromisesHold(t *testing.T) {
 	if testing.Short() {
 		t.Skip("short mode leaves whole agents out")
 	}
 	t.Parallel()
-	stage := newStage(t)
 	var playing sync.WaitGroup
 	defer playing.Wait()
 	turns := make(chan struct{}, scenesAtOnce)
-	for i, p := range slices.Concat(uniquePlays(), startingPlays(), keepingPlays(), networkPlays(), machinePlays()) {
+	for _, p := range slices.Concat(uniquePlays(), startingPlays(), keepingPlays(), networkPlays(), machinePlays()) {
 		turns <- struct{}{}
 		playing.Go(func() { // t.Parallel would play only as many as there are cores
 			defer func() { <-turns }()
-			t.Run(p.claim, func(t *testing.T) { p.run(stage.scene(t, i)) })
+			t.Run(p.claim, func(t *testing.T) { p.run(newScene(t, servers.Config(t))) })
 		})
 	}
 }
 
-// stage is the part of the cluster that all scenes share.
-type stage struct {
-	config *rest.Config
-	kube   kubernetes.Interface
-	store  *cluster.Client
-}
-
-// newStage installs the kinds of other projects after the controller has started, as in a cluster that gets KubeVirt
-// later.
-func newStage(t *testing.T) *stage {
-	s := newBareStage(t)
-	apitest.InstallKind(t, s.config, []byte(apitest.IPAMClaims))
-	apitest.InstallNetworks(t, s.config)
+func installOtherKinds(t testing.TB, config *rest.Config) {
+	apitest.InstallKind(t, config, []byte(apitest.IPAMClaims))
+	apitest.InstallNetworks(t, config)
 	for _, kind := range []string{"VirtualMachine", "VirtualMachineInstance"} {
-		apitest.InstallAnyKind(t, s.config, identity.KubeVirtGroup, kind)
+		apitest.InstallAnyKind(t, config, identity.KubeVirtGroup, kind)
 	}
-	return s
-}
-
-// newBareStage returns a stage that has only Holdfast's kinds.
-func newBareStage(t *testing.T) *stage {
-	s := &stage{config: apitest.Start(t)}
-	apitest.Grant(t, s.config, "")
-	config := cluster.NewRESTConfig(s.config, "holdfast-test")
-	config.QPS = -1
-	s.kube = apitest.Must[*kubernetes.Clientset](t)(kubernetes.NewForConfig(config))
-	s.store = apitest.Must[*cluster.Client](t)(cluster.New(config, nil))
-	settings := DefaultConfig()
-	settings.HoldDown.Duration = time.Second // a scene ends an agent before it deletes the Node
-	o := controller.Options{Options: daemon.Options{Namespace: "kube-system", PodName: "controller", History: filepath.Join(t.TempDir(), "history")}}
-	runProgram(t, "the controller", &lines{}, func(ctx context.Context, log *slog.Logger) error {
-		return controller.Run(ctx, apitest.As(t, s.config, apitest.ControllerAccount), o, settings, log)
-	})
-	return s
 }
 
 // runProgram runs a program until the test ends, or end is called. A test that fails shows the log.
@@ -117,33 +97,41 @@ func runProgram(t *testing.T, name string, log *lines, program func(context.Cont
 	return end
 }
 
-// scene has namespaces, nodes, pools and addresses of its own.
+// scene has an API server and a controller of its own.
 type scene struct {
 	*testing.T
-	*stage
-	number int
+	config *rest.Config
+	kube   kubernetes.Interface
+	store  *cluster.Client
 	// tenant and victim are its namespaces.
 	tenant, victim string
 	// settings configure the agents that start from now on.
 	settings Config
 }
 
-func (s *stage) scene(t *testing.T, number int) *scene {
-	r := &scene{T: t, stage: s, number: number, settings: DefaultConfig()}
+// newScene starts the controller on an API server that has the chart's rights.
+func newScene(t *testing.T, server *rest.Config) *scene {
+	r := &scene{T: t, config: server, tenant: "tenant", victim: "victim", settings: DefaultConfig()}
 	r.settings.CoolDown.Duration = 100 * time.Millisecond
-	r.tenant, r.victim = r.own("tenant"), r.own("victim")
+	config := cluster.NewRESTConfig(server, "holdfast-test")
+	config.QPS = -1
+	r.kube = apitest.Must[*kubernetes.Clientset](t)(kubernetes.NewForConfig(config))
+	r.store = apitest.Must[*cluster.Client](t)(cluster.New(config, nil))
 	for _, name := range []string{r.tenant, r.victim} {
 		r.did(r.kube.CoreV1().Namespaces().Create(t.Context(), &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: name}}, metav1.CreateOptions{}))
 	}
+	settings := DefaultConfig()
+	settings.HoldDown.Duration = time.Second // a scene ends an agent before it deletes the Node
+	o := controller.Options{Options: daemon.Options{Namespace: "kube-system", PodName: "controller", History: filepath.Join(t.TempDir(), "history")}}
+	runProgram(t, "the controller", &lines{}, func(ctx context.Context, log *slog.Logger) error {
+		return controller.Run(ctx, apitest.As(t, server, apitest.ControllerAccount), o, settings, log)
+	})
 	return r
 }
 
-// own returns a name that no other scene has.
-func (r *scene) own(name string) string { return fmt.Sprint(name, "-", r.number) }
-
 // addr returns an address in one of the scene's subnets, which have 256 addresses each.
 func (r *scene) addr(subnet, host byte) netip.Addr {
-	return netip.AddrFrom4([4]byte{10, byte(100 + r.number), subnet, host})
+	return netip.AddrFrom4([4]byte{10, 100, subnet, host})
 }
 
 func (r *scene) must(err error) {
@@ -181,7 +169,7 @@ type sceneNode struct {
 // node creates a Node, with a number if one is given, and starts its agent.
 func (r *scene) node(name string, number ...int) *sceneNode {
 	r.Helper()
-	object := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: r.own(name), Labels: map[string]string{"scene": r.own("scene")}}}
+	object := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: name, Labels: map[string]string{"role": "worker"}}}
 	for _, n := range number {
 		object.Labels[v2beta1.LabelNodeNumber] = fmt.Sprint(n)
 	}
@@ -243,7 +231,6 @@ func (r *scene) catchUp(on *sceneNode) {
 // createPool creates a pool, waits for its survey, and returns its name.
 func (r *scene) createPool(name string, spec v2beta1.IPPoolSpec) string {
 	r.Helper()
-	name = r.own(name)
 	r.did(r.store.Kinds().IPPools().Create(r.Context(), &v2beta1.SpiderIPPool{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: spec}, metav1.CreateOptions{}))
 	r.surveyed(name)
 	return name

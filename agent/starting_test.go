@@ -124,7 +124,7 @@ func (r *scene) rail(length int32) string {
 	r.Helper()
 	return r.createPool("rail", v2beta1.IPPoolSpec{
 		Subnet: r.addr(0, 0).String() + "/24", PerNode: &v2beta1.PerNode{PrefixLength: length, GatewayIndex: new(int32(1))},
-		NodeAffinity: &metav1.LabelSelector{MatchLabels: map[string]string{"scene": r.own("scene")}},
+		NodeAffinity: &metav1.LabelSelector{MatchLabels: map[string]string{"role": "worker"}},
 	})
 }
 

@@ -2,6 +2,7 @@
 package docs_test
 
 import (
+	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -18,6 +19,10 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/controller/admission"
 	"github.com/holdfast-ipam/holdfast/internal/kube/apitest"
 )
+
+var servers apitest.Servers
+
+func TestMain(m *testing.M) { os.Exit(servers.Main(m)) }
 
 // resources are the kinds of examples that the test's API server has. Examples of other projects'
 // kinds are only parsed.
@@ -37,7 +42,7 @@ func resources() map[string]schema.GroupVersionResource {
 
 // A reader applies the files in examples/ first, and then the examples of the pages in the order of the README's table.
 func TestExamplesWorkOneAfterTheOther(t *testing.T) {
-	e := examples{T: t, client: apitest.Must[*dynamic.DynamicClient](t)(dynamic.NewForConfig(apitest.Start(t))), applied: map[string]bool{}}
+	e := examples{T: t, client: apitest.Must[*dynamic.DynamicClient](t)(dynamic.NewForConfig(servers.Config(t))), applied: map[string]bool{}}
 	for _, file := range apitest.Must[[]string](t)(filepath.Glob("../examples/*.yaml")) {
 		e.applyAll(file, read(t, file))
 	}

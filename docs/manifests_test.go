@@ -79,7 +79,7 @@ type loopbackRelease struct {
 // loopback interface, and refuses an object if the webhook does not answer.
 func installChartWithWebhook(t *testing.T) *loopbackRelease {
 	t.Helper()
-	r := &loopbackRelease{T: t, config: apitest.Start(t), dir: t.TempDir()}
+	r := &loopbackRelease{T: t, config: servers.Config(t), dir: t.TempDir()}
 	if err := apitest.WriteKubeconfig(r.config, filepath.Join(r.dir, "kubeconfig"), "default", rest.ImpersonationConfig{}); err != nil {
 		t.Fatal(err)
 	}

@@ -22,7 +22,7 @@ type (
 	Options   = apitest.Options
 	Process   = apitest.Process
 	Server    = apitest.Server
-	Shared    = apitest.Shared
+	Shared    = apitest.Servers
 	Transport = apitest.Transport
 )
 

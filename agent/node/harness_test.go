@@ -29,19 +29,17 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease/leasetest"
 )
 
-// shared is the API server of this package's tests.
-var shared apitest.Shared
+var servers apitest.Servers
 
-func TestMain(m *testing.M) { os.Exit(shared.Main(m)) }
+func TestMain(m *testing.M) { os.Exit(servers.Main(m)) }
 
-// realServer is a real API server. All tests of the package use the same one, so each uses
-// names and address ranges of its own.
+// realServer is a real API server that one test has to itself.
 type realServer struct {
 	config *rest.Config
 	kube   kubernetes.Interface
 }
 
-// startServer returns the API server, for a test that runs in parallel with others: most of
+// startServer returns an API server, for a test that runs in parallel with others: most of
 // its time it waits.
 func startServer(t *testing.T) *realServer {
 	t.Helper()
@@ -49,10 +47,10 @@ func startServer(t *testing.T) *realServer {
 	return serverAlone(t)
 }
 
-// serverAlone is startServer for a test that changes what others see.
+// serverAlone is startServer for a test that runs while no other does.
 func serverAlone(t *testing.T) *realServer {
 	t.Helper()
-	s := &realServer{config: shared.Config(t)}
+	s := &realServer{config: servers.Config(t)}
 	var err error
 	if s.kube, err = kubernetes.NewForConfig(cluster.NewRESTConfig(s.config, "holdfast-test")); err != nil {
 		t.Fatal(err)

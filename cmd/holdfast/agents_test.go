@@ -77,11 +77,6 @@ func (a *agents) node(t *testing.T, name string, ready corev1.ConditionStatus, h
 	if _, err := a.CoreV1().Nodes().Create(t.Context(), node, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { // other tests look at all nodes
-		if err := a.CoreV1().Nodes().Delete(context.WithoutCancel(t.Context()), name, metav1.DeleteOptions{}); err != nil {
-			t.Error(err)
-		}
-	})
 	pod, err := a.CoreV1().Pods(release).Create(t.Context(), &corev1.Pod{ObjectMeta: a.of(name, hash), Spec: podSpec(name)}, metav1.CreateOptions{})
 	if err != nil {
 		t.Fatal(err)
@@ -124,7 +119,7 @@ func (i *interrupted) Write(text []byte) (int, error) {
 }
 
 func TestNodeThatDoesNotAnswerIsNotAwaited(t *testing.T) {
-	config := shared.Config(t)
+	config := servers.Config(t)
 	a := installAgents(t, config)
 	kubeconfig := asJob(t, config)
 	await := func(fails bool, say string) {

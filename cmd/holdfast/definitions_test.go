@@ -37,7 +37,7 @@ func newDefinitions(t *testing.T) *definitions {
 	if testing.Short() {
 		t.Skip("an API server takes seconds to register changed kinds")
 	}
-	config := shared.Config(t)
+	config := servers.Config(t)
 	client, err := cluster.New(cluster.NewRESTConfig(config, "holdfast-test"), nil)
 	if err != nil {
 		t.Fatal(err)
@@ -158,7 +158,6 @@ func TestCustomResourceDefinitionOfALaterReleaseKeepsItsFields(t *testing.T) {
 	}
 	later := strings.Replace(string(own), "              subnet:\n", "              fromALaterRelease:\n                type: string\n              subnet:\n", 1)
 	d.apply(t, poolsDefinition, []byte(later))
-	t.Cleanup(func() { d.apply(t, poolsDefinition, own) }) // for other tests
 	d.install(t, poolsDefinition+" is of a later release and stays")
 	if !strings.Contains(d.get(t, poolsDefinition), `"fromALaterRelease":{`) {
 		t.Error("a field is gone, and with it what objects have there")

@@ -16,9 +16,9 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 )
 
-var shared apitest.Shared
+var servers apitest.Servers
 
-func TestMain(m *testing.M) { os.Exit(shared.Main(m)) }
+func TestMain(m *testing.M) { os.Exit(servers.Main(m)) }
 
 // run runs the program and returns its exit code and what it prints.
 func run(t *testing.T, args ...string) (code int, out string) {
@@ -37,7 +37,7 @@ func run(t *testing.T, args ...string) (code int, out string) {
 }
 
 func TestTakeoverSaysWhatIsInTheWayAndRemovesIt(t *testing.T) {
-	config := cluster.NewRESTConfig(shared.Config(t), "holdfast-test")
+	config := cluster.NewRESTConfig(servers.Config(t), "holdfast-test")
 	c, err := cluster.New(config, nil)
 	if err != nil {
 		t.Fatal(err)

@@ -15,7 +15,7 @@ import (
 )
 
 func TestWebhookCertificateIsMadeOnce(t *testing.T) {
-	config := shared.Config(t)
+	config := servers.Config(t)
 	kube, err := kubernetes.NewForConfig(config)
 	if err != nil {
 		t.Fatal(err)

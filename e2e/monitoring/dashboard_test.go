@@ -76,7 +76,7 @@ func newNode(t *testing.T) *node {
 	}
 	t.Cleanup(func() { os.RemoveAll(dir) })
 	n := &node{dir: dir, client: cni.Client{Socket: filepath.Join(dir, "s"), Patience: 20 * time.Second}, http: [2]string{apitest.FreeAddress(t), apitest.FreeAddress(t)}}
-	if n.Client, err = cluster.New(cluster.NewRESTConfig(shared.Config(t), "holdfast-test"), nil); err != nil {
+	if n.Client, err = cluster.New(cluster.NewRESTConfig(servers.Config(t), "holdfast-test"), nil); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := n.Kube().Nodes().Create(t.Context(), &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "worker"}}, metav1.CreateOptions{}); err != nil {
@@ -101,7 +101,7 @@ func (n *node) run(t *testing.T, role agent.Role, address string) {
 	config.Subnets.EnableSubnets = true
 	ended := make(chan error, 1)
 	go func() {
-		ended <- agent.Run(ctx, shared.Config(t), agent.Options{
+		ended <- agent.Run(ctx, servers.Config(t), agent.Options{
 			Role: role, NodeName: "worker", Namespace: "kube-system", PodName: string(role), Version: "test",
 			Socket: n.client.Socket, Journal: filepath.Join(n.dir, "journal.db"), HTTPAddress: address,
 		}, config, slog.New(slog.DiscardHandler))

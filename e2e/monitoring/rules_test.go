@@ -11,10 +11,9 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube/apitest"
 )
 
-// shared is the API server of this package's tests.
-var shared apitest.Shared
+var servers apitest.Servers
 
-func TestMain(m *testing.M) { os.Exit(shared.Main(m)) }
+func TestMain(m *testing.M) { os.Exit(servers.Main(m)) }
 
 func TestAlertsFireInTroubleAndNotBefore(t *testing.T) {
 	t.Parallel()

@@ -3,7 +3,6 @@ package standalone
 import (
 	"bufio"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -21,17 +20,14 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/wait"
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/rest"
-	"k8s.io/client-go/tools/clientcmd"
 
 	"github.com/holdfast-ipam/holdfast/agent"
 	agentnode "github.com/holdfast-ipam/holdfast/agent/node"
 	"github.com/holdfast-ipam/holdfast/cni"
 	"github.com/holdfast-ipam/holdfast/crds"
-	"github.com/holdfast-ipam/holdfast/crds/holdfast/v1alpha1"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/controller"
 	"github.com/holdfast-ipam/holdfast/internal/daemon"
@@ -49,24 +45,16 @@ type cluster struct {
 	annotation string
 }
 
-// newCluster creates the objects that every test needs. When the test has ended,
-// its agents too, it deletes all that is there.
+// newCluster creates the objects that every test needs.
 func newCluster(t *testing.T) *cluster {
 	t.Helper()
 	if testing.Short() {
 		t.Skip("short mode leaves whole agents out")
 	}
-	if err := apitest.Installed(); err != nil {
-		t.Skip(err)
-	}
-	config, err := clientcmd.BuildConfigFromFlags("", os.Getenv(kubeconfig))
-	if err != nil {
-		t.Fatal(err)
-	}
-	return newClusterAt(t, config)
+	return newClusterAt(t, servers.Config(t))
 }
 
-// newClusterAt is newCluster on another API server than that of all tests.
+// newClusterAt is newCluster on an API server that the test has started.
 func newClusterAt(t *testing.T, config *rest.Config) *cluster {
 	t.Helper()
 	config.QPS = -1 // tests wait for no client
@@ -82,7 +70,6 @@ func newClusterAt(t *testing.T, config *rest.Config) *cluster {
 	if c.kinds, err = crds.NewClients(c.config, client); err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { c.empty(t) })
 	c.createPool(t, "wide", v2beta1.IPPoolSpec{Subnet: "10.6.0.0/16", IPs: v2beta1.Ranges{"10.6.8.0-10.6.15.255"}, Default: true})
 	c.createPool(t, "six", v2beta1.IPPoolSpec{Subnet: "fd00:6::/64", IPs: v2beta1.Ranges{"fd00:6::10-fd00:6::ffff"}})
 	replicas := int32(3)
@@ -98,65 +85,6 @@ func newClusterAt(t *testing.T, config *rest.Config) *cluster {
 		t.Fatal(err)
 	}
 	return c
-}
-
-// empty deletes every object that a test or its agents can have created, and
-// waits until they are gone.
-func (c *cluster) empty(t *testing.T) {
-	t.Helper()
-	c.releasePools(t)
-	client, now := c.kube.CoreV1().RESTClient(), int64(0)
-	for _, path := range []string{
-		"/api/v1/namespaces/" + namespace + "/pods", "/api/v1/nodes",
-		"/apis/apps/v1/namespaces/" + namespace + "/statefulsets",
-		"/apis/coordination.k8s.io/v1/namespaces/kube-system/leases",
-		"/apis/" + v1alpha1.GroupVersion().String() + "/ipblocks",
-		"/apis/" + v2beta1.GroupVersion().String() + "/namespaces/" + namespace + "/spiderendpoints",
-		"/apis/" + v2beta1.GroupVersion().String() + "/spiderippools",
-	} {
-		err := client.Delete().AbsPath(path).Body(&metav1.DeleteOptions{GracePeriodSeconds: &now}).Do(context.Background()).Error()
-		if err != nil {
-			t.Fatalf("delete all of %s: %v", path, err)
-		}
-		err = apitest.Await(context.Background(), 10*time.Second, "no object is left at "+path, func(ctx context.Context) error {
-			left, err := c.count(ctx, path)
-			if err == nil && left > 0 {
-				err = fmt.Errorf("%d are left", left)
-			}
-			return err
-		})
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
-}
-
-// releasePools removes the finalizers of all pools, which is else the work of the
-// controller.
-func (c *cluster) releasePools(t *testing.T) {
-	t.Helper()
-	pools, err := c.kinds.IPPools().List(context.Background(), metav1.ListOptions{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, pool := range pools.Items {
-		_, err := c.kinds.IPPools().Patch(context.Background(), pool.Name, types.MergePatchType,
-			[]byte(`{"metadata":{"finalizers":null}}`), metav1.PatchOptions{})
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
-}
-
-// count returns how many objects there are at a path.
-func (c *cluster) count(ctx context.Context, path string) (int, error) {
-	text, err := c.kube.CoreV1().RESTClient().Get().AbsPath(path).DoRaw(ctx)
-	if err != nil {
-		return 0, err
-	}
-	var list struct{ Items []struct{} }
-	err = json.Unmarshal(text, &list)
-	return len(list.Items), err
 }
 
 func (c *cluster) createPool(t *testing.T, name string, spec v2beta1.IPPoolSpec) {

@@ -41,10 +41,9 @@ func identityOf(pod string) lease.Identity {
 	return lease.Identity{Namespace: "default", Pod: pod, Interface: "eth0"}
 }
 
-// shared is the API server of this package's tests.
-var shared apitest.Shared
+var servers apitest.Servers
 
-func TestMain(m *testing.M) { os.Exit(shared.Main(m)) }
+func TestMain(m *testing.M) { os.Exit(servers.Main(m)) }
 
 // inTime is how long a test waits for what a controller does within seconds.
 const inTime = time.Minute
@@ -131,7 +130,7 @@ func (s *server) delete(t *testing.T, path string, names ...string) {
 
 func newServer(t *testing.T) *server {
 	t.Helper()
-	s := &server{apiConfig: cluster.NewRESTConfig(shared.Config(t), "holdfast-test")}
+	s := &server{apiConfig: cluster.NewRESTConfig(servers.Config(t), "holdfast-test")}
 	httpClient := apitest.Must[*http.Client](t)(rest.HTTPClientFor(s.apiConfig))
 	s.kube = apitest.Must[kubernetes.Interface](t)(kubernetes.NewForConfigAndClient(s.apiConfig, httpClient))
 	s.store = apitest.Must[*cluster.Client](t)(cluster.New(s.apiConfig, httpClient))

@@ -35,7 +35,7 @@ type chart struct {
 // run runs helm or kubectl, or a line of the manual with them.
 func (c *chart) run(t *testing.T, line string) {
 	t.Helper()
-	cmd := exec.CommandContext(context.WithoutCancel(t.Context()), "sh", "-ec", line)
+	cmd := exec.CommandContext(t.Context(), "sh", "-ec", line)
 	cmd.Dir = c.dir
 	cmd.Env = append(os.Environ(), "KUBECONFIG="+c.kubeconfig, "PATH="+apitest.BinDir()+":"+os.Getenv("PATH"), "HOME="+filepath.Dir(c.kubeconfig))
 	if out, err := cmd.CombinedOutput(); err != nil {
@@ -102,7 +102,6 @@ func TestChartCarriesTheWebhook(t *testing.T) {
 	c.run(t, `kubectl -n kube-system create configmap cilium-config --from-literal=cni-exclusive=true --from-literal=bpf-lb-sock-hostns-only=true
 		helm install --disable-openapi-validation holdfast charts/holdfast --namespace kube-system --dry-run=server | grep -cE 'cni.exclusive=false|hostNamespaceOnly=false' | grep -x 2
 		kubectl -n kube-system delete configmap cilium-config`)
-	c.installKinds(t) // for other tests
 }
 
 // keepsOffVirtualNodes looks on which nodes the DaemonSet controller puts agents. A virtual node runs none.
@@ -188,18 +187,8 @@ func installChart(t *testing.T) *chart {
 	if err := apitest.WriteKubeconfig(c.apiConfig, c.kubeconfig, "", rest.ImpersonationConfig{}); err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { c.run(t, "helm uninstall holdfast --namespace kube-system --ignore-not-found") })
 	c.run(t, "helm install --disable-openapi-validation holdfast charts/holdfast --namespace kube-system")
 	return c
-}
-
-// installKinds installs the kinds of the chart.
-func (c *chart) installKinds(t *testing.T) {
-	t.Helper()
-	files := apitest.Must[[]string](t)(filepath.Glob(filepath.Join(c.dir, "charts/holdfast/crds/*.yaml")))
-	for _, file := range files {
-		apitest.InstallKind(t, c.apiConfig, apitest.Must[[]byte](t)(os.ReadFile(file)))
-	}
 }
 
 // certificate does what the chart's job does.

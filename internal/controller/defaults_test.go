@@ -35,7 +35,7 @@ func (s *slow) RoundTrip(r *http.Request) (*http.Response, error) {
 // TestWhatAUserDoesBehindTheLookIsNotUndone has a pool change between the look
 // at it and the write, on a real API server.
 func TestWhatAUserDoesBehindTheLookIsNotUndone(t *testing.T) {
-	config := shared.Config(t)
+	config := servers.Config(t)
 	user := clientsOf(t, config).IPPools()
 	way := &slow{}
 	delayed := rest.CopyConfig(config)

@@ -26,7 +26,7 @@ import (
 // a namespace of its own.
 func TestElection(t *testing.T) {
 	t.Parallel()
-	config := cluster.NewRESTConfig(shared.Config(t), "holdfast-test")
+	config := cluster.NewRESTConfig(servers.Config(t), "holdfast-test")
 	for name, test := range map[string]func(*testing.T, *poll){
 		"waiting-controller-asks-seldom":                              waitingAsksSeldom,
 		"holder-that-resigns-is-followed-at-once":                     resigned,

@@ -51,7 +51,7 @@ type affinityServer struct {
 }
 
 func startAffinityServer(t *testing.T) *affinityServer {
-	config := cluster.NewRESTConfig(apitest.Start(t), "holdfast-test")
+	config := cluster.NewRESTConfig(servers.Config(t), "holdfast-test")
 	s := &affinityServer{admin: apitest.Must[*cluster.Client](t)(cluster.New(config, nil))}
 	apitest.Grant(t, config, "multus: {enableMultusConfig: false}")
 	apitest.InstallNetworks(t, config)

@@ -12,6 +12,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"net/netip"
+	"os"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -51,6 +52,10 @@ type server struct {
 	// restricted refuses networks that act on the nodes, outside of kube-system.
 	restricted atomic.Bool
 }
+
+var servers apitest.Servers
+
+func TestMain(m *testing.M) { os.Exit(servers.Main(m)) }
 
 // TestAPIServer has objects applied to a real API server.
 func TestAPIServer(t *testing.T) {
@@ -102,7 +107,7 @@ func TestAPIServer(t *testing.T) {
 }
 
 func start(t *testing.T) *server {
-	s := &server{apiConfig: cluster.NewRESTConfig(apitest.Start(t), "holdfast-test"), node: lease.Node{Name: "worker-1", UID: "n1"}}
+	s := &server{apiConfig: cluster.NewRESTConfig(servers.Config(t), "holdfast-test"), node: lease.Node{Name: "worker-1", UID: "n1"}}
 	httpClient := apitest.Must[*http.Client](t)(rest.HTTPClientFor(s.apiConfig))
 	s.kube = apitest.Must[kubernetes.Interface](t)(kubernetes.NewForConfigAndClient(s.apiConfig, httpClient))
 	s.store = apitest.Must[*cluster.Client](t)(cluster.New(s.apiConfig, httpClient))

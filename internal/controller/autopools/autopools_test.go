@@ -19,10 +19,10 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/subnetplan"
 )
 
-// The subtests share an API server and the chart's rights. Each starts its own controllers. The first two need a
+// The subtests run one after the other, and share an API server and the chart's rights. Each starts its own controllers. The first two need a
 // cluster without other subnets.
 func TestAutomaticPools(t *testing.T) {
-	config := cluster.NewRESTConfig(shared.Config(t), "test")
+	config := cluster.NewRESTConfig(servers.Config(t), "test")
 	apitest.Grant(t, config, "")
 	apitest.InstallKind(t, config, []byte(cloneSets))
 	api := apitest.Must[*cluster.Client](t)(cluster.New(config, nil))

@@ -31,9 +31,9 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-var shared apitest.Shared
+var servers apitest.Servers
 
-func TestMain(m *testing.M) { os.Exit(shared.Main(m)) }
+func TestMain(m *testing.M) { os.Exit(servers.Main(m)) }
 
 // cloneSets is OpenKruise's kind, as far as an API server has to know it.
 const cloneSets = `

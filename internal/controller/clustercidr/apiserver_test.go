@@ -41,9 +41,9 @@ const (
 	serviceCIDRs     = "/apis/networking.k8s.io/v1/servicecidrs"
 )
 
-var shared apitest.Shared
+var servers apitest.Servers
 
-func TestMain(m *testing.M) { os.Exit(shared.Main(m)) }
+func TestMain(m *testing.M) { os.Exit(servers.Main(m)) }
 
 // surveyed is the API server, with a controller that looks up the cluster's networks.
 type surveyed struct {
@@ -105,7 +105,7 @@ func startSurveyed(t *testing.T, interval time.Duration) *surveyed {
 	if testing.Short() {
 		t.Skip("it looks up the networks of fifty clusters")
 	}
-	s := &surveyed{config: cluster.NewRESTConfig(shared.Config(t), "holdfast-test"), counts: map[string]int{}}
+	s := &surveyed{config: cluster.NewRESTConfig(servers.Config(t), "holdfast-test"), counts: map[string]int{}}
 	store := apitest.Must[*cluster.Client](t)(cluster.New(s.config, nil))
 	s.kube, s.kinds = apitest.Must[kubernetes.Interface](t)(kubernetes.NewForConfig(s.config)), store.Kinds()
 	s.raw = s.kube.Discovery().RESTClient()

@@ -26,9 +26,9 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 )
 
-var shared apitest.Shared
+var servers = apitest.Servers{Prepare: grant}
 
-func TestMain(m *testing.M) { os.Exit(shared.Main(m)) }
+func TestMain(m *testing.M) { os.Exit(servers.Main(m)) }
 
 // site is a namespace on an API server with the rights and policies of the chart's default values. The server has
 // no controller manager, so the tests write the source's slices as k8s.io/endpointslice does.
@@ -39,29 +39,32 @@ type site struct {
 	namespace string
 }
 
-func newSite(t *testing.T) *site {
+func grant(t testing.TB, config *rest.Config) {
 	t.Helper()
 	helm, kubectl := apitest.Program(t, "helm"), apitest.Program(t, "kubectl")
-	config := cluster.NewRESTConfig(shared.Config(t), "test")
-	s := &site{T: t, Client: apitest.Must[*cluster.Client](t)(cluster.New(config, nil)), config: config}
-	first, err := s.Kube().Namespaces().List(t.Context(), metav1.ListOptions{LabelSelector: "site"})
-	s.must(err)
-	if len(first.Items) == 0 {
-		kubeconfig := filepath.Join(t.TempDir(), "kubeconfig")
-		s.must(apitest.WriteKubeconfig(config, kubeconfig, "", rest.ImpersonationConfig{}))
-		install := exec.CommandContext(t.Context(), "sh", "-ec", helm+` template holdfast ../../../charts/holdfast --namespace kube-system --kube-version 1.37.0 \
-			--show-only templates/controller-rbac.yaml --show-only templates/endpointslices.yaml | `+kubectl+` apply -f -`)
-		install.Env = append(os.Environ(), "KUBECONFIG="+kubeconfig, "HOME="+filepath.Dir(kubeconfig))
-		if out, err := install.CombinedOutput(); err != nil {
-			t.Fatalf("install the rights: %v: %s", err, out)
-		}
+	kubeconfig := filepath.Join(t.TempDir(), "kubeconfig")
+	if err := apitest.WriteKubeconfig(config, kubeconfig, "", rest.ImpersonationConfig{}); err != nil {
+		t.Fatal(err)
 	}
+	install := exec.CommandContext(t.Context(), "sh", "-ec", helm+` template holdfast ../../../charts/holdfast --namespace kube-system --kube-version 1.37.0 \
+		--show-only templates/controller-rbac.yaml --show-only templates/endpointslices.yaml | `+kubectl+` apply -f -`)
+	install.Env = append(os.Environ(), "KUBECONFIG="+kubeconfig, "HOME="+filepath.Dir(kubeconfig))
+	if out, err := install.CombinedOutput(); err != nil {
+		t.Fatalf("install the rights: %v: %s", err, out)
+	}
+}
+
+func newSite(t *testing.T) *site {
+	t.Helper()
+	apitest.Program(t, "helm") // Without it, no server needs to start.
+	config := cluster.NewRESTConfig(servers.Config(t), "test")
+	s := &site{T: t, Client: apitest.Must[*cluster.Client](t)(cluster.New(config, nil)), config: config}
 	return s.inNewNamespace(t)
 }
 
 func (s *site) inNewNamespace(t *testing.T) *site {
 	t.Helper()
-	meta := metav1.ObjectMeta{GenerateName: "site-", Labels: map[string]string{"site": ""}}
+	meta := metav1.ObjectMeta{GenerateName: "site-"}
 	namespace := apitest.Must[*corev1.Namespace](t)(s.Kube().Namespaces().Create(t.Context(), &corev1.Namespace{ObjectMeta: meta}, metav1.CreateOptions{}))
 	return &site{T: t, Client: s.Client, config: s.config, namespace: namespace.Name}
 }

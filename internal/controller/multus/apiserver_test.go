@@ -34,9 +34,9 @@ const (
 	definitions   = "/apis/k8s.cni.cncf.io/v1/namespaces/%s/network-attachment-definitions"
 )
 
-var shared apitest.Shared
+var servers apitest.Servers
 
-func TestMain(m *testing.M) { os.Exit(shared.Main(m)) }
+func TestMain(m *testing.M) { os.Exit(servers.Main(m)) }
 
 // networks is an API server on which SpiderMultusConfigs are rendered.
 type networks struct {
@@ -64,7 +64,7 @@ func (n *networks) render(t *testing.T, trusted string) (end func()) {
 
 // TestNetworksAreRendered applies SpiderMultusConfigs as users do.
 func TestNetworksAreRendered(t *testing.T) {
-	config := cluster.NewRESTConfig(shared.Config(t), "holdfast-test")
+	config := cluster.NewRESTConfig(servers.Config(t), "holdfast-test")
 	apitest.InstallNetworks(t, config)
 	apitest.Grant(t, config, "")
 	n := &networks{

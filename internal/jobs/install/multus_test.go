@@ -25,9 +25,9 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube/apitest"
 )
 
-var shared apitest.Shared
+var servers apitest.Servers
 
-func TestMain(m *testing.M) { os.Exit(shared.Main(m)) }
+func TestMain(m *testing.M) { os.Exit(servers.Main(m)) }
 
 // node is a node with a pod of the chart's Multus.
 type node struct {
@@ -38,7 +38,7 @@ type node struct {
 func newNode(t *testing.T) *node {
 	t.Helper()
 	apitest.Program(t, "helm")
-	conf, api := t.TempDir(), shared.Config(t)
+	conf, api := t.TempDir(), servers.Config(t)
 	n := &node{kubeconfig: filepath.Join(t.TempDir(), "kubeconfig"), multusFileKeeper: newMultusFileKeeper(MultusOptions{
 		API: api, From: t.TempDir(), ConfDir: conf, Kubeconfig: filepath.Join(conf, "multus.d", "multus.kubeconfig"),
 		Namespace: "kube-system", DaemonSet: "holdfast-multus", Account: "holdfast-multus", Node: "a", Log: slog.New(slog.DiscardHandler),

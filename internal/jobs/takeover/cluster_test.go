@@ -13,7 +13,6 @@ import (
 	"strings"
 	"testing"
 
-	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/runtime/schema"
@@ -27,10 +26,9 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 )
 
-// shared is the API server of this package's tests.
-var shared apitest.Shared
+var servers apitest.Servers
 
-func TestMain(m *testing.M) { os.Exit(shared.Main(m)) }
+func TestMain(m *testing.M) { os.Exit(servers.Main(m)) }
 
 // spiderpool is an API server with the objects that Spiderpool has left in a cluster whose
 // pods run.
@@ -59,13 +57,12 @@ var resources = []struct{ kind, group, version, resource string }{
 func emptySpiderpool(t *testing.T) *spiderpool {
 	t.Helper()
 	apitest.Program(t, "kubectl")
-	s := &spiderpool{config: cluster.NewRESTConfig(shared.Config(t), "holdfast-test"), kubeconfig: filepath.Join(t.TempDir(), "kubeconfig")}
+	s := &spiderpool{config: cluster.NewRESTConfig(servers.Config(t), "holdfast-test"), kubeconfig: filepath.Join(t.TempDir(), "kubeconfig")}
 	s.store = apitest.Must[*cluster.Client](t)(cluster.New(s.config, nil))
 	s.dynamic = apitest.Must[dynamic.Interface](t)(dynamic.NewForConfig(s.config))
 	if err := apitest.WriteKubeconfig(s.config, s.kubeconfig, "", rest.ImpersonationConfig{}); err != nil {
 		t.Fatal(err)
 	}
-	s.clear(t)
 	return s
 }
 
@@ -79,29 +76,6 @@ func afterSpiderpool(t *testing.T) *spiderpool {
 		text = s.load(t, text, r.kind, schema.GroupVersionResource{Group: r.group, Version: r.version, Resource: r.resource})
 	}
 	return s
-}
-
-// clear deletes the objects of other tests.
-func (s *spiderpool) clear(t *testing.T) {
-	t.Helper()
-	blocks := schema.GroupVersionResource{Group: "holdfast.dev", Version: "v1alpha1", Resource: "ipblocks"}
-	all := []schema.GroupVersionResource{blocks}
-	for _, r := range resources {
-		all = append(all, schema.GroupVersionResource{Group: r.group, Version: r.version, Resource: r.resource})
-	}
-	for _, gvr := range all {
-		for _, o := range apitest.Must[*unstructured.UnstructuredList](t)(s.dynamic.Resource(gvr).List(t.Context(), metav1.ListOptions{})).Items {
-			client := s.dynamic.Resource(gvr).Namespace(o.GetNamespace())
-			if len(o.GetFinalizers()) > 0 {
-				o.SetFinalizers(nil)
-				apitest.Must[*unstructured.Unstructured](t)(client.Update(t.Context(), &o, metav1.UpdateOptions{}))
-			}
-			now := int64(0)
-			if err := client.Delete(t.Context(), o.GetName(), metav1.DeleteOptions{GracePeriodSeconds: &now}); err != nil && !apierrors.IsNotFound(err) {
-				t.Fatal(err)
-			}
-		}
-	}
 }
 
 // load creates the objects of a kind. It returns the text with their new UIDs.

@@ -20,7 +20,7 @@ func Program(t testing.TB, name string) string {
 	}
 	path := filepath.Join(BinDir(), name)
 	if _, err := os.Stat(path); err != nil {
-		t.Skipf("no %s: `make kind-up` builds helm, `make race` fetches prometheus: %v", name, err)
+		t.Skipf("no %s: `make kind-up` builds helm, `make packages` fetches prometheus: %v", name, err)
 	}
 	return path
 }

@@ -1,7 +1,6 @@
 package apitest
 
 import (
-	"context"
 	"net/http"
 	"os"
 	"os/exec"
@@ -9,6 +8,7 @@ import (
 	"testing"
 
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/rest"
 )
 
@@ -18,7 +18,7 @@ const (
 	ControllerAccount = "holdfast-controller"
 )
 
-// Grant gives the service accounts of the chart their rights until the test ends, with the
+// Grant gives the service accounts of the chart their rights, with the
 // admission policies that limit them. values is a values file of the chart, empty for none. Grant
 // installs nothing else of the chart. The test is skipped without helm and kubectl.
 func Grant(t testing.TB, config *rest.Config, values string) {
@@ -35,19 +35,17 @@ func Grant(t testing.TB, config *rest.Config, values string) {
 	if err := os.WriteFile(filepath.Join(dir, "values.yaml"), []byte(values), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	run := func(line string) {
-		t.Helper()
-		cmd := exec.CommandContext(context.WithoutCancel(t.Context()), "sh", "-ec", line)
-		cmd.Dir = dir
-		cmd.Env = append(os.Environ(), "KUBECONFIG="+filepath.Join(dir, "kubeconfig"), "HOME="+dir, "PATH="+BinDir()+":"+os.Getenv("PATH"), "CHART="+chart())
-		if out, err := cmd.CombinedOutput(); err != nil {
-			t.Fatalf("%s: %v: %s", line, err, out)
-		}
-	}
-	run(`helm template holdfast "$CHART" --namespace kube-system --kube-version 1.37.0 --values values.yaml \
+	install := exec.CommandContext(t.Context(), "sh", "-ec", `helm template holdfast "$CHART" --namespace kube-system --kube-version 1.37.0 --values values.yaml \
 		--show-only templates/rbac.yaml --show-only templates/controller-rbac.yaml --show-only templates/policy.yaml >rights.yaml
-		kubectl apply -f rights.yaml`)
-	t.Cleanup(func() { run("kubectl delete -f rights.yaml") })
+		kubectl apply --validate=false -f rights.yaml`)
+	install.Dir = dir
+	install.Env = append(os.Environ(), "KUBECONFIG="+filepath.Join(dir, "kubeconfig"), "HOME="+dir, "PATH="+BinDir()+":"+os.Getenv("PATH"), "CHART="+chart())
+	if out, err := install.CombinedOutput(); err != nil {
+		t.Fatalf("install the chart's rights: %v: %s", err, out)
+	}
+	if err := awaitPolicies(t.Context(), Must[*kubernetes.Clientset](t)(kubernetes.NewForConfig(config))); err != nil {
+		t.Fatal(err)
+	}
 }
 
 // chart returns the directory of the chart.

@@ -52,8 +52,8 @@ func BinDir() string {
 
 // Start starts an API server on the loopback interface, with an etcd of its
 // own, and returns how a superuser talks to it. Both end with the test, and
-// what they stored is gone. It takes some seconds: let the tests of a package
-// be subtests of one that starts it.
+// what they stored is gone. It takes some seconds, so a package with several
+// such tests uses [Servers].
 //
 // Requests are authorized by RBAC, and the superuser may impersonate others.
 // The ServiceAccount admission plugin is off, so that pods can be created
@@ -90,6 +90,8 @@ type Server struct {
 	dir    string
 	etcd   *Process
 	api    *Process
+	// gateway is the URL of etcd.
+	gateway etcdGateway
 	// options are those it was opened with.
 	options Options
 	// arguments is the API server's command line, the same at each start, and etcdArguments is etcd's.
@@ -186,6 +188,7 @@ func (s *Server) start(ctx context.Context) error {
 		return err
 	}
 	etcdURL, peerURL := "http://127.0.0.1:"+ports[0], "http://127.0.0.1:"+ports[1]
+	s.gateway = etcdGateway(etcdURL)
 	s.etcdArguments = []string{
 		"--data-dir=" + s.data(), "--unsafe-no-fsync",
 		"--listen-client-urls=" + etcdURL, "--advertise-client-urls=" + etcdURL,

@@ -27,15 +27,13 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease/leasetest"
 )
 
-// shared is the API server of this package's tests.
-var shared apitest.Shared
+var servers apitest.Servers
 
-func TestMain(m *testing.M) { os.Exit(shared.Main(m)) }
+func TestMain(m *testing.M) { os.Exit(servers.Main(m)) }
 
 func TestClientIsACluster(t *testing.T) {
-	server := startServer(t)
 	leasetest.ClusterSuite(t, func(t *testing.T) leasetest.ClusterSubject {
-		server.clear(t)
+		server := startServer(t)
 		return leasetest.ClusterSubject{
 			Cluster: server.client(t),
 			SetPod: func(namespace, name, node string, finished bool) string {
@@ -47,12 +45,10 @@ func TestClientIsACluster(t *testing.T) {
 	})
 }
 
-// startServer returns the API server without blocks, endpoints and pods.
+// startServer returns an API server that the test has to itself.
 func startServer(t *testing.T) *api {
 	t.Helper()
-	a := newAPI(t, shared.Config(t))
-	a.clear(t)
-	return a
+	return newAPI(t, servers.Config(t))
 }
 
 // api is what a test does to the API server from outside.
@@ -91,20 +87,6 @@ func (a *api) client(t *testing.T) *cluster.Client {
 func now() metav1.DeleteOptions {
 	zero := int64(0)
 	return metav1.DeleteOptions{GracePeriodSeconds: &zero}
-}
-
-func (a *api) clear(t *testing.T) {
-	t.Helper()
-	ctx := t.Context()
-	err := errors.Join(
-		a.kinds.IPBlocks().DeleteCollection(ctx, now(), metav1.ListOptions{}),
-		a.core.Pods("default").DeleteCollection(ctx, now(), metav1.ListOptions{}))
-	for _, namespace := range []string{"default", "kube-system"} {
-		err = errors.Join(err, a.kinds.Endpoints(namespace).DeleteCollection(ctx, now(), metav1.ListOptions{}))
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
 }
 
 func (a *api) deletePod(t *testing.T, namespace, name string) {

@@ -15,12 +15,11 @@ import (
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 )
 
-// Only a server without the pools and nodes of other tests can be in order.
 func TestCheckTellsAClusterInOrderFromOneThatIsNot(t *testing.T) {
 	if testing.Short() {
-		t.Skip("it takes an API server of its own, and records that disagree for seconds")
+		t.Skip("it waits for records that disagree for seconds")
 	}
-	c := newClusterAlone(t, "check")
+	c := newCluster(t, "check")
 	c.pool("check", v2beta1.IPPoolSpec{Subnet: "10.67.0.0/16", IPs: v2beta1.Ranges{"10.67.0.16-10.67.4.255"}})
 	c.statefulSet("web", 2)
 	a := c.node("check-a")

@@ -102,7 +102,7 @@ spec: {config: '{"type": "macvlan", "ipam": {"type": "whereabouts"}}'}
 // Multus and KubeVirt.
 func newClusterWithChart(t *testing.T, namespace string) *cluster {
 	t.Helper()
-	c := newClusterAlone(t, namespace)
+	c := newOtherCluster(t, namespace)
 	apitest.InstallNetworks(t, c.config)
 	apitest.InstallAnyKind(t, c.config, identity.KubeVirtGroup, identity.KindMachine)
 	apitest.InstallAnyKind(t, c.config, identity.KubeVirtGroup, "VirtualMachine")

@@ -65,9 +65,9 @@ func TestTextOfUsersCannotSteerATerminal(t *testing.T) {
 
 func TestClusterWithoutHoldfastOrWithoutAnswerSaysSo(t *testing.T) {
 	if testing.Short() {
-		t.Skip("it needs an API server of its own")
+		t.Skip("an API server takes seconds to forget a kind")
 	}
-	c := newClusterAlone(t, "none")
+	c := newCluster(t, "none")
 	for _, line := range []string{"free x", "show 10.6.0.1", "why x", "show x"} {
 		if code, _, errOut := c.run(strings.Fields(line)...); code == 0 || strings.Contains(errOut, "no Holdfast") {
 			t.Errorf("%s with Holdfast: exit code %d: %s", line, code, errOut)

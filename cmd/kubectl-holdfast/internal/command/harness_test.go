@@ -35,12 +35,11 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube/apitest"
 )
 
-// shared is the API server of all tests. Each has a namespace, pools and nodes of its own.
-var shared apitest.Shared
+var servers apitest.Servers
 
 func TestMain(m *testing.M) {
 	klog.SetSlogLogger(slog.New(slog.DiscardHandler))
-	os.Exit(shared.Main(m))
+	os.Exit(servers.Main(m))
 }
 
 // cluster is a cluster as an operator meets it.
@@ -57,13 +56,13 @@ type cluster struct {
 
 func newCluster(t *testing.T, namespace string) *cluster {
 	t.Helper()
-	return newClusterAt(t, shared.Config(t), namespace)
+	return newClusterAt(t, servers.Config(t), namespace)
 }
 
-// newClusterAlone is newCluster on an API server without objects of other tests.
-func newClusterAlone(t *testing.T, namespace string) *cluster {
+// newOtherCluster is newCluster on another API server than the test has so far.
+func newOtherCluster(t *testing.T, namespace string) *cluster {
 	t.Helper()
-	return newClusterAt(t, apitest.Start(t), namespace)
+	return newClusterAt(t, servers.Another(t), namespace)
 }
 
 func newClusterAt(t *testing.T, config *rest.Config, namespace string) *cluster {

@@ -23,7 +23,7 @@ import (
 
 // The test types the commands of the manual in the repository's root, on a cluster with the files of examples/.
 func TestManualShowsWhatTheCommandsPrint(t *testing.T) {
-	c := newClusterAlone(t, "shop")
+	c := newCluster(t, "shop")
 	t.Chdir("../../../..")
 	apitest.InstallNetworks(t, c.config)
 	apitest.InstallAnyKind(t, c.config, "kubevirt.io", "VirtualMachine")

@@ -48,7 +48,7 @@ func TestAnswersComeWithinTwoSecondsInALargeCluster(t *testing.T) {
 	if testing.Short() {
 		t.Skip("it creates thousands of objects")
 	}
-	c := newClusterAlone(t, "crowd")
+	c := newClusterAt(t, apitest.Start(t), "crowd") // A reset would take longer than a start.
 	crowd(c)
 	c.runs("crowd-500", c.ok("show", "crowd-500", "-o", "jsonpath={.addresses[0].address}")[0])
 	for _, line := range []string{

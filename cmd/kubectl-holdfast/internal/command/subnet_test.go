@@ -34,7 +34,6 @@ import (
 // The subtests share a subnet, and run in order. No controller runs: createAutomaticPool writes its plan.
 func TestCommandsKnowSubnets(t *testing.T) {
 	c := &subnetCluster{cluster: newCluster(t, "subnets")}
-	t.Cleanup(c.deleteSubnetsAndPools)
 	c.create(workloadDocument("Deployment", "web", 2, namesSubnet("subnets-lan")))
 	c.createPodOf("web-7d9-a", "ReplicaSet", "web-7d9", "subnets-lan")
 	for _, step := range []struct {
@@ -62,8 +61,6 @@ type subnetCluster struct {
 	*cluster
 	// webPool is the name of the automatic pool of the Deployment web.
 	webPool string
-	// blocks lists the names of the IPBlocks that the test has created.
-	blocks []string
 }
 
 func namesSubnet(name string) string {
@@ -86,8 +83,7 @@ func (c *subnetCluster) says(line string, wantCode int, texts ...string) string 
 	return printed
 }
 
-// findings returns the findings of check about subnets, and what it could not read. Its other findings and its
-// exit code depend on what other tests have left in the cluster.
+// findings returns the findings of check about subnets, and what it could not read.
 func (c *subnetCluster) findings() string {
 	c.Helper()
 	_, out, _ := c.run("check", "--lasting=0s", "-o", "json")
@@ -146,15 +142,6 @@ func (c *subnetCluster) createAutomaticPool(kindName, name string) string {
 	pool, err := c.kinds.IPPools().Create(c.Context(), subnetplan.Make(state).Changes[0].Is, metav1.CreateOptions{})
 	c.must(err)
 	return pool.Name
-}
-
-func (c *subnetCluster) deleteSubnetsAndPools() {
-	ctx := context.Background()
-	c.must(c.kinds.Subnets().DeleteCollection(ctx, metav1.DeleteOptions{}, metav1.ListOptions{}))
-	c.must(c.kinds.IPPools().DeleteCollection(ctx, metav1.DeleteOptions{}, metav1.ListOptions{LabelSelector: application.LabelSubnet}))
-	for _, name := range c.blocks {
-		c.must(c.kinds.IPBlocks().Delete(ctx, name, metav1.DeleteOptions{}))
-	}
 }
 
 // intercept sends the commands of a subtest through a proxy. The proxy answers the GET requests whose path matches
@@ -250,7 +237,6 @@ func (c *subnetCluster) createPinnedBlock(text, pod string) {
 	block.Hold(addr, lease.Identity{Namespace: c.namespace, Pod: pod, Interface: "eth0"})
 	_, err := c.kinds.IPBlocks().Create(c.Context(), &v1alpha1.IPBlock{ObjectMeta: metav1.ObjectMeta{Name: block.Name()}, Spec: ipblock.Encode(&block)}, metav1.CreateOptions{})
 	c.must(err)
-	c.blocks = append(c.blocks, block.Name())
 }
 
 func exportSubnet(c *subnetCluster) {

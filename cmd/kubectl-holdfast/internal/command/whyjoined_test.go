@@ -40,7 +40,7 @@ func exportedEndpoint(name, addr, pool string) string {
 }
 
 func TestWhyGivesEachWorkloadOfTheFilesItsAffinityWithoutRequestsForReplicas(t *testing.T) {
-	c := newClusterAlone(t, "racks")
+	c := newCluster(t, "racks")
 	apitest.InstallNetworks(t, c.config)
 	for _, name := range []string{"racks-a", "racks-b", "racks-c"} {
 		c.createNode(name, 0)
@@ -127,5 +127,5 @@ func TestWhyTellsOfARenumberingAndAcceptsAnExport(t *testing.T) {
 	}
 
 	files := []string{c.export("-n", "moving"), db}
-	newClusterAlone(t, "empty").judges(files, 0, "moving/db-0 eth0 1 moving-old 0 has 10.158.43.1")
+	newOtherCluster(t, "empty").judges(files, 0, "moving/db-0 eth0 1 moving-old 0 has 10.158.43.1")
 }
