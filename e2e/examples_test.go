@@ -29,10 +29,9 @@ func TestExamplesDoWhatTheySay(t *testing.T) {
 		s.shell(`docker exec "$1" sh -c 'ip link show lan0 || ip link property add dev ens192 altname lan0'`, node)
 		s.Cleanup(func() { s.shell(`docker exec "$1" ip link property del dev ens192 altname lan0`, node) })
 	}
-	s.applyExample("lan.yaml", "10.6.168.", "10.6.170.") // The demo's pool has the same addresses.
 	s.applyExample("subnet.yaml", "vlanID: 78", "vlanID: 0")
 	s.applyExample("static-addresses.yaml", "ens192", "lan0") // docs/networks.md advises an alternative name.
-	for _, file := range []string{"second-interface.yaml", "dual-stack.yaml", "racks.yaml"} {
+	for _, file := range []string{"lan.yaml", "second-interface.yaml", "dual-stack.yaml", "racks.yaml"} {
 		s.applyExample(file)
 	}
 

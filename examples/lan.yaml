@@ -12,7 +12,7 @@ metadata: {name: databases}
 spec:
   subnet: 10.6.0.0/16                  # replace: that interface's subnet,
   gateway: 10.6.0.1                    # its router,
-  ips: [10.6.168.101-10.6.168.110]     # and addresses that nothing else uses
+  ips: [10.6.170.101-10.6.170.110]     # and addresses that nothing else uses
 ---
 apiVersion: apps/v1
 kind: StatefulSet

@@ -97,6 +97,12 @@ func (c *Cluster) Command(ctx context.Context, name string, args ...string) *exe
 	return cmd
 }
 
+// ExportLine returns the shell command that gives a user the environment of [Cluster.Command].
+func (c *Cluster) ExportLine() string {
+	quote := func(path string) string { return "'" + strings.ReplaceAll(path, "'", `'\''`) + "'" }
+	return "export KUBECONFIG=" + quote(c.kubeconfig) + " PATH=" + quote(filepath.Join(c.root, "build", "bin")) + `:"$PATH"`
+}
+
 func exists(path string) bool {
 	_, err := os.Stat(path)
 	return err == nil

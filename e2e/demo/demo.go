@@ -49,7 +49,7 @@ func (d *demo) run(ctx context.Context, installed bool) error {
 		d.scaleUp, d.restartThree, d.scaleDown, d.swapNodes, d.ping,
 	}
 	if !installed {
-		steps = slices.Insert(steps, 0, d.clean, d.install)
+		steps = slices.Insert(steps, 0, d.install, d.clean)
 	}
 	for _, step := range steps {
 		if err := step(ctx); err != nil {
@@ -60,7 +60,7 @@ func (d *demo) run(ctx context.Context, installed bool) error {
 	for _, s := range d.shown {
 		fmt.Fprintf(d.out, "    - %s\n", s)
 	}
-	fmt.Fprintln(d.out, "    The cluster is yours to look around in; `make demo-down` removes it.")
+	fmt.Fprintf(d.out, "\n==> The cluster stays until `make demo-down`. To work with it, and to try examples/lan.yaml:\n%s\n", d.cluster.ExportLine())
 	return nil
 }
 

@@ -13,19 +13,13 @@ import (
 	"github.com/holdfast-ipam/holdfast/e2e/cluster"
 )
 
-// clean removes the objects of an earlier run.
+// clean removes the objects of an earlier run. Pods and pools go only while Holdfast is at work.
 func (d *demo) clean(ctx context.Context) error {
 	d.chapter("Removing what an earlier demo left, if any")
-	if _, err := d.cluster.Kubectl(ctx, "", "uncordon", "--selector", "kubernetes.io/os=linux"); err != nil {
-		return err
-	}
 	if _, err := d.typed(ctx, deleteStatefulSet); err != nil {
 		return err
 	}
 	if _, err := d.cluster.AwaitPods(ctx, patience, namespace, selector, 0); err != nil {
-		return err
-	}
-	if installed, err := d.cluster.Installed(ctx); err != nil || !installed {
 		return err
 	}
 	_, err := d.typed(ctx, deletePool)
@@ -34,6 +28,9 @@ func (d *demo) clean(ctx context.Context) error {
 
 func (d *demo) install(ctx context.Context) error {
 	d.chapter("Installing Holdfast (usually 40 s, 10 s when it is there)")
+	if err := d.cluster.Recover(ctx); err != nil {
+		return err
+	}
 	if err := d.cluster.RenewCRDs(ctx); err != nil {
 		return err
 	}
@@ -119,7 +116,7 @@ func (d *demo) restart(ctx context.Context, proof string) error {
 }
 
 func (d *demo) scaleUp(ctx context.Context) error {
-	d.chapter("statefulset.md: scaling up leaves the others alone (it says \"scale deploy\", a slip)")
+	d.chapter("statefulset.md: scaling up leaves the others alone")
 	before := d.pods
 	if _, err := d.typed(ctx, scaleUp); err != nil {
 		return err
@@ -159,7 +156,7 @@ func (d *demo) scaleDown(ctx context.Context) error {
 // swapNodes moves both pods, one after the other, so that they end on two
 // nodes, and each on another node than before.
 func (d *demo) swapNodes(ctx context.Context) error {
-	d.chapter("Beyond the document: the pods move to another node and take their addresses along")
+	d.chapter("Beyond that page: the pods move to another node and take their addresses along")
 	if _, err := d.typed(ctx, getBlocks); err != nil {
 		return err
 	}
@@ -212,7 +209,7 @@ func (d *demo) node(pod string) string {
 }
 
 func (d *demo) ping(ctx context.Context) error {
-	d.chapter("Beyond the document: the pods reach each other across nodes")
+	d.chapter("Beyond that page: the pods reach each other across nodes")
 	if d.node("test-sts-0") == d.node("test-sts-1") {
 		return errors.New("both pods are on one node, so a ping across nodes would show nothing")
 	}

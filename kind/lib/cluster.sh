@@ -5,7 +5,7 @@ kind_program() { "$BIN_DIR/kind" "$@"; }
 kubectl_program() { "$BIN_DIR/kubectl" --kubeconfig "$KUBECONFIG_FILE" "$@"; }
 
 # cluster_is_usable succeeds if the cluster was created completely. kind does not record this, so
-# create_cluster writes a marker file with the nodes' names.
+# renew_cluster writes a marker file with the nodes' names.
 cluster_is_usable() {
   [[ -n $(nodes) && $(sed 1d "$(finished_mark)" 2>/dev/null) == "$(nodes)" ]]
 }
@@ -15,6 +15,7 @@ reuse_cluster() {
   if ! usual_node_images | grep -xF "$(head -n 1 "$(finished_mark)")" >/dev/null; then
     say 'Its node image is not the one of this source tree: kind/down, then kind/up renews it.'
   fi
+  resume_nodes
   if [[ -n $(stopped_nodes) ]] && ! restart_nodes; then
     say 'They do not start again; a new cluster takes their place.'
     ensure_images
@@ -47,6 +48,7 @@ renew_cluster() {
   fi
   step '60 s' "Creating the cluster $CLUSTER: one control plane, two workers" create_cluster
   [[ -n ${KIND_KUBERNETES:-} || $NODE_IMAGE == "$(own_node_image)" ]] || step '20 s' 'Loading nginx and Multus into the nodes' load_pod_images
+  { echo "$NODE_IMAGE" && nodes; } >"$(finished_mark)"
   finish_cluster
 }
 
@@ -77,7 +79,6 @@ create_cluster() {
     install_cni_plugins "$node"
   done
   take_kubectl
-  { echo "$NODE_IMAGE" && nodes; } >"$(finished_mark)"
 }
 
 # take_kubectl copies kubectl from a node into build/bin, so that its version matches the cluster.
@@ -96,10 +97,10 @@ install_cni_plugins() {
   done
 }
 
-stopped_nodes() {
-  docker ps --all --filter "label=io.x-k8s.kind.cluster=$CLUSTER" --filter status=exited --filter status=created \
-    --format '{{.Names}}' | LC_ALL=C sort
-}
+stopped_nodes() { nodes --filter status=exited --filter status=created; }
+
+pause_nodes() { nodes --filter status=running | xargs --no-run-if-empty docker pause >/dev/null; }
+resume_nodes() { nodes --filter status=paused | xargs --no-run-if-empty docker unpause >/dev/null; }
 
 # start_nodes returns an error status if a node does not start. A docker daemon that was killed at a bad
 # moment can leave containers that neither run nor start.
@@ -136,6 +137,7 @@ await_nodes() {
 # the cluster.
 delete_cluster() {
   rm -f "$(finished_mark)"
+  resume_nodes
   thaw_nodes
   if [[ -x $BIN_DIR/kind ]]; then
     kind_program delete cluster --name "$CLUSTER" --kubeconfig "$KUBECONFIG_FILE"

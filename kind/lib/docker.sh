@@ -29,8 +29,10 @@ missing_for_images() {
 
 install_packages() {
   export DEBIAN_FRONTEND=noninteractive
+  # After an interrupted installation, apt-get refuses to work until dpkg has finished it.
+  dpkg --configure --pending || true
   apt-get update -q
-  apt-get install -q -y --no-install-recommends "$@"
+  apt-get install -q -y --fix-broken --no-install-recommends "$@"
 }
 
 # ensure_packages LIST installs the packages that the function LIST prints.

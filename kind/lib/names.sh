@@ -69,8 +69,11 @@ take_lock() {
     echo '==> Waiting for another kind/up or kind/down to end'
     flock "$LOCK"
   }
+  # A kind that was killed leaves its lock on the kubeconfig. Other programs may lock one of the user's.
+  [[ -n ${KIND_KUBECONFIG:-} ]] || rm -f "$KUBECONFIG_FILE.lock"
 }
 
+# nodes [FLAG...] prints the names of the nodes. The flags are those of docker ps.
 nodes() {
-  docker ps --all --filter "label=io.x-k8s.kind.cluster=$CLUSTER" --format '{{.Names}}' | LC_ALL=C sort
+  docker ps --all --filter "label=io.x-k8s.kind.cluster=$CLUSTER" "$@" --format '{{.Names}}' | LC_ALL=C sort
 }

@@ -75,7 +75,8 @@ adjust_containerd() {
 # fill_node_image puts the pods' images into the store of a node's containerd.
 # Layers stay packed (--no-unpack): each node unpacks what it runs.
 fill_node_image() {
-  local image=$1 container=holdfast-node-build-$$
+  local image=$1 container=holdfast-node-build
+  docker rm --force --volumes "$container" # An interrupted run leaves it.
   docker run --detach --name "$container" --privileged --entrypoint sleep "$NODE_BASE_IMAGE" infinity
   docker exec --detach "$container" containerd
   docker exec "$container" timeout 60 sh -c 'until ctr version >/dev/null 2>&1; do sleep 0.2; done'

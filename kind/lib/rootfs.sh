@@ -5,12 +5,13 @@
 PACKAGES=systemd,systemd-sysv,dbus,conntrack,iptables,nftables,iproute2,ethtool,util-linux,mount,kmod,libseccomp2,pigz,bash,ca-certificates,curl,jq,procps,iputils-ping,tcpdump,nginx-light
 
 # debian DIRECTORY PACKAGES installs a minimal Debian into DIRECTORY. The directory gets its final name last,
-# so that a partial installation is never reused.
+# so that a partial installation is never reused. mmdebstrap mounts the host's /proc, /sys and /dev in it, and
+# namespaces of its own see to it that no mount and no process outlives an interruption.
 debian() {
   local target=$1 packages=$2 partial=$1.partial
   [[ -d $target ]] && return
-  rm -rf "$partial"
-  mmdebstrap --variant=minbase --include="$packages" "$DEBIAN_RELEASE" "$partial"
+  rm -rf --one-file-system "$partial"
+  unshare --mount-proc --pid --kill-child mmdebstrap --variant=minbase --include="$packages" "$DEBIAN_RELEASE" "$partial"
   rm -rf "$partial"/var/cache/apt/* "$partial"/var/lib/apt/lists/* "$partial"/usr/share/{doc,man,locale,info}/*
   mv "$partial" "$target"
 }

@@ -66,7 +66,7 @@ func (r *reader) database() string {
 	r.Helper()
 	r.run("kubectl wait --for create pod/db-1 --timeout 2m; kubectl wait --for condition=Ready pod/db-0 pod/db-1 --timeout 2m")
 	has := r.run("kubectl get pod db-0 db-1 -o 'jsonpath={.items[*].status.podIP}'")
-	if strings.Count(has, "10.6.168.1") != 2 {
+	if strings.Count(has, "10.6.170.1") != 2 {
 		r.Fatalf("the pods have %s", has)
 	}
 	return has
