@@ -6,8 +6,8 @@
 // `make e2e` and `make soak` run all of them. `make test` runs with -short the
 // few that name in their call of begin a fact that only a cluster shows: Multus and
 // the real plugins, kubelet and containerd, a webhook that a real API server calls,
-// an upgrade by a DaemonSet, and packets between pods. It adds as many of the others
-// as fit into its time: package rota selects them.
+// an upgrade by a DaemonSet, and packets between pods. CI adds a few of the others:
+// package rota selects them.
 //
 // Every scenario has its own namespace and its own pools, none of which
 // overlap with another scenario's, and ends with the invariant checker (package

@@ -17,10 +17,9 @@ import (
 const noMultus = "multus.multusCNI.install=false"
 
 // installed upgrades the release with more arguments for helm until the test
-// ends. That takes a minute, so with -short the test runs only in its turn.
+// ends. That takes a minute.
 func installed(t *testing.T, arguments ...string) {
 	t.Helper()
-	skipShort(t)
 	t.Cleanup(func() { upgrade(t) })
 	upgrade(t, arguments...)
 }

@@ -40,10 +40,10 @@ func TestMain(m *testing.M) {
 
 func runAll(m *testing.M) (code int, err error) {
 	started := time.Now()
-	if err := prepare(context.Background()); err != nil {
+	if err := selectScenarios(context.Background()); err != nil {
 		return 1, err
 	}
-	if err := addScenarios(context.Background()); err != nil {
+	if err := prepare(context.Background()); err != nil {
 		return 1, err
 	}
 	prepared := time.Since(started)
@@ -68,13 +68,7 @@ func prepare(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := c.StartAPIServer(ctx); err != nil {
-		return err
-	}
-	if err := c.StartKubelets(ctx); err != nil {
-		return err
-	}
-	if _, err := c.Kubectl(ctx, "", "uncordon", "--selector", "kubernetes.io/os=linux"); err != nil {
+	if err := c.Recover(ctx); err != nil {
 		return err
 	}
 	for _, kind := range []string{"namespaces", "spidersubnets", "spiderippools", "spiderreservedips"} {

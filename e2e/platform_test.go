@@ -14,7 +14,6 @@ import (
 
 // The nodes get the directories of a distribution of Kubernetes, and the chart its name.
 func TestPodsStartWhereADistributionHasItsNetworkPlugins(t *testing.T) {
-	skipShort(t)
 	for platform, at := range map[string]struct{ plugins, configurations string }{
 		"k3s":      {"/var/lib/rancher/k3s/data/cni", "/var/lib/rancher/k3s/agent/etc/cni/net.d"},
 		"microk8s": {"/var/snap/microk8s/current/opt/cni/bin", "/var/snap/microk8s/current/args/cni-network"},

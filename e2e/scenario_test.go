@@ -40,11 +40,11 @@ type scenario struct {
 
 // begin starts a scenario, which ends with the test. The namespace must be short,
 // and no other scenario's. onlyHere names the facts that no test without a cluster
-// shows: with -short, a scenario without any runs only in its turn (package rota).
+// shows: a scenario with such a fact is basic, and runs for every commit (package rota).
 func begin(t *testing.T, namespace string, onlyHere ...string) *scenario {
 	t.Helper()
-	if len(onlyHere) == 0 {
-		skipShort(t)
+	for _, fact := range onlyHere {
+		t.Log("only a cluster shows that", fact)
 	}
 	started := time.Now()
 	t.Cleanup(func() { record(t, started) })

@@ -90,7 +90,6 @@ func (o *turnover) count(pods []corev1.Pod) {
 }
 
 func TestUpgradesAndARollbackChangeNoAddressWhilePodsStartAndStop(t *testing.T) {
-	skipShort(t)
 	for _, release := range compat.All() {
 		t.Run(release, func(t *testing.T) { upgradesAndRollsBack(t, release) })
 	}

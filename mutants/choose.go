@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+
+	"github.com/holdfast-ipam/holdfast/internal/lot"
 )
 
 // few returns the bugs to plant if no changed file selects any. Each takes seconds, and together they break a
@@ -39,6 +41,26 @@ func since(ctx context.Context, tree, revision string, mutants []mutant) (chosen
 	}
 	chosen = slices.DeleteFunc(slices.Clone(mutants), func(m mutant) bool { return !slices.Contains(few(), m.name) })
 	return chosen, fmt.Sprintf("%s: %d bugs that are always the same", why, len(chosen))
+}
+
+// atMost returns a number of the mutants, which the commit selects. The number 0 stands for all.
+func atMost(ctx context.Context, tree string, number int, mutants []mutant) []mutant {
+	if number <= 0 || number >= len(mutants) {
+		return mutants
+	}
+	head := exec.CommandContext(ctx, "git", "rev-parse", "HEAD")
+	head.Dir, head.Env = tree, ownRepository(tree)
+	commit, _ := head.Output() // A tree without git selects like any other such tree.
+	return lot.Shuffled(mutants, string(commit), func(m mutant) string { return m.name })[:number]
+}
+
+func shareOf(mutants []mutant, share lot.Share) (some []mutant) {
+	for i, m := range mutants {
+		if share.Has(i) {
+			some = append(some, m)
+		}
+	}
+	return some
 }
 
 // changes returns the files that differ between the revision and HEAD. Both names

@@ -24,7 +24,8 @@
 //
 //	-since REV   plants the bugs in files that differ between REV and HEAD, or a
 //	             fixed few if git cannot compare them or none differs
-//	-within 10m  ends after about that time, and says which bugs had no turn
+//	-most 4      plants at most four of them, which the commit selects
+//	-share 2/3   plants the second of three shares
 //	-json FILE   writes each verdict and its time as `go test -json` does
 //
 // A patch that does not apply fails every run, whichever bugs are selected.

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"flag"
 	"fmt"
-	"math/rand/v2"
 	"os"
 	"os/signal"
 	"path/filepath"
@@ -15,16 +14,15 @@ import (
 	"time"
 
 	"github.com/holdfast-ipam/holdfast/e2e/testevent"
+	"github.com/holdfast-ipam/holdfast/internal/lot"
 )
 
 // verdict is the result of one mutant.
 type verdict struct {
 	caughtBy []string
 	missedBy []string
-	// late is set if the time limit passed before the bug was planted.
-	late bool
-	err  error
-	took time.Duration
+	err      error
+	took     time.Duration
 }
 
 // caught reports whether every test that completed detected the bug. A test that did not run, because the bug
@@ -36,8 +34,6 @@ func (v *verdict) caught() bool {
 // outcome returns the verdict as the outcome of a test, and the reason for it.
 func (v *verdict) outcome() (as testevent.Outcome, why string) {
 	switch {
-	case v.late:
-		return testevent.Skip, "the time was over before its turn: make mutants plants all"
 	case v.err != nil:
 		first, _, _ := strings.Cut(v.err.Error(), "\n")
 		return testevent.Fail, first
@@ -50,15 +46,20 @@ func (v *verdict) outcome() (as testevent.Outcome, why string) {
 // options are the command's flags and arguments.
 type options struct {
 	results, since string
-	within         time.Duration
+	most           int
+	share          lot.Share
 	only           []string
 }
 
 func main() {
-	var o options
+	o := options{share: lot.Share{Number: 1, Of: 1}}
 	flag.StringVar(&o.results, "json", "", "write the verdicts to this `file` as go test -json writes outcomes")
 	flag.StringVar(&o.since, "since", "", "plant only the bugs in files that differ between this `revision` and HEAD, or a few where there are none")
-	flag.DurationVar(&o.within, "within", 0, "plant bugs in random order until this `time` is over, and skip the others; without it all are planted")
+	flag.IntVar(&o.most, "most", 0, "plant at most this `number` of bugs, which the commit selects")
+	flag.Func("share", "plant only this `share` of the bugs, such as 2/3", func(text string) (err error) {
+		o.share, err = lot.ParseShare(text)
+		return err
+	})
 	flag.Parse()
 	o.only = flag.Args()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
@@ -99,38 +100,30 @@ func choose(ctx context.Context, tree string, o options) ([]mutant, error) {
 		all, why = since(ctx, tree, o.since, all)
 		fmt.Println(why)
 	}
-	return all, err
+	return shareOf(atMost(ctx, tree, o.most, all), o.share), err
 }
 
-// museum plants mutants, and returns an error unless each mutant is caught by every test that it names. If
-// o.within is not 0, museum plants no mutant after that time, and shuffles the order so that every mutant is
-// planted in some run.
+// museum plants mutants, and returns an error unless each mutant is caught by every test that it names.
 func museum(ctx context.Context, tree string, o options, results *testevent.File) error {
 	mutants, err := choose(ctx, tree, o)
 	if err != nil {
 		return err
 	}
-	began, over := time.Now(), time.Time{}
-	if o.within != 0 {
-		over = began.Add(o.within)
-		rand.Shuffle(len(mutants), func(i, j int) { mutants[i], mutants[j] = mutants[j], mutants[i] })
-	}
+	began := time.Now()
 	if err := sound(ctx, tree, mutants); err != nil {
 		return err
 	}
 	fmt.Printf("Without a bug, every test passes (%.0f s).\n\n", time.Since(began).Seconds())
 	fmt.Printf("%-30s %-7s %5s  %s\n", "BUG", "", "SECS", "WHAT IT IS, AND WHICH TEST SAYS SO")
-	verdicts := plantAll(ctx, tree, mutants, over, results)
+	verdicts := plantAll(ctx, tree, mutants, results)
 	return summarize(mutants, verdicts, time.Since(began))
 }
 
 // summarize prints how many bugs were caught. Its error says whether to fix a patch, a test or a label.
 func summarize(mutants []mutant, verdicts []verdict, took time.Duration) error {
-	missed, broken, late := 0, 0, 0
+	missed, broken := 0, 0
 	for i, v := range verdicts {
 		switch {
-		case v.late:
-			late++
 		case v.err != nil:
 			broken++
 			fmt.Fprintf(os.Stderr, "\n%s: %v\n", mutants[i].name, v.err)
@@ -138,8 +131,8 @@ func summarize(mutants []mutant, verdicts []verdict, took time.Duration) error {
 			missed++
 		}
 	}
-	fmt.Printf("\n%d bugs, %d caught, %d missed, %d not planted, %d without a turn, %.0f s\n",
-		len(mutants), len(mutants)-missed-broken-late, missed, broken, late, took.Seconds())
+	fmt.Printf("\n%d bugs, %d caught, %d missed, %d not planted, %.0f s\n",
+		len(mutants), len(mutants)-missed-broken, missed, broken, took.Seconds())
 	switch {
 	case broken > 0:
 		return errors.New("mend the patches that could not be planted, see above")
@@ -149,9 +142,8 @@ func summarize(mutants []mutant, verdicts []verdict, took time.Duration) error {
 	return nil
 }
 
-// plantAll plants the mutants on one worker per core, and prints and records the verdicts in order. It plants
-// no mutant after the deadline over, unless over is zero.
-func plantAll(ctx context.Context, tree string, mutants []mutant, over time.Time, results *testevent.File) []verdict {
+// plantAll plants the mutants on one worker per core, and prints and records the verdicts in order.
+func plantAll(ctx context.Context, tree string, mutants []mutant, results *testevent.File) []verdict {
 	verdicts := make([]verdict, len(mutants))
 	done := make([]chan struct{}, len(mutants))
 	next := make(chan int)
@@ -162,9 +154,7 @@ func plantAll(ctx context.Context, tree string, mutants []mutant, over time.Time
 	for range runtime.NumCPU() {
 		tracks.Go(func() {
 			for i := range next {
-				if verdicts[i].late = !over.IsZero() && time.Now().After(over); !verdicts[i].late {
-					verdicts[i] = try(ctx, tree, &mutants[i])
-				}
+				verdicts[i] = try(ctx, tree, &mutants[i])
 				close(done[i])
 			}
 		})
@@ -207,8 +197,6 @@ func try(ctx context.Context, tree string, m *mutant) (v verdict) {
 func show(m *mutant, v *verdict) {
 	result := "caught"
 	switch {
-	case v.late:
-		return
 	case v.err != nil:
 		result = "ERROR"
 	case !v.caught():

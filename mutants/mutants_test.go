@@ -163,10 +163,9 @@ func TestVerdictIsTheOutcomeOfATest(t *testing.T) {
 		verdict
 		as testevent.Outcome
 	}{
-		"caught by TestA":   {verdict{caughtBy: []string{"TestA"}}, testevent.Pass},
-		"missed by TestB":   {verdict{caughtBy: []string{"TestA"}, missedBy: []string{"TestB"}}, testevent.Fail},
-		"invalid argument":  {verdict{err: os.ErrInvalid}, testevent.Fail},
-		"the time was over": {verdict{late: true}, testevent.Skip},
+		"caught by TestA":  {verdict{caughtBy: []string{"TestA"}}, testevent.Pass},
+		"missed by TestB":  {verdict{caughtBy: []string{"TestA"}, missedBy: []string{"TestB"}}, testevent.Fail},
+		"invalid argument": {verdict{err: os.ErrInvalid}, testevent.Fail},
 	} {
 		if as, got := c.outcome(); as != c.as || !strings.HasPrefix(got, why) {
 			t.Errorf("%+v is %s: %s, want %s: %s", c.verdict, as, got, c.as, why)
@@ -205,6 +204,27 @@ func TestSinceChoosesBugsInFilesThatDifferOrElseTheFew(t *testing.T) {
 	choose("HEAD", few()[0], "no bug is in a file that differs")
 	choose("HEAD~9", few()[0], "git cannot compare HEAD~9") // a shallow clone
 	choose("--output=x", few()[0], "git cannot compare --output=x")
+}
+
+func TestCommitAloneDecidesWhichOfTooManyBugsArePlanted(t *testing.T) {
+	dir := t.TempDir()
+	var all []mutant
+	for _, name := range strings.Fields("a b c d e f g h i j k l m n o p q r s t u v w x y z") {
+		all = append(all, mutant{name: name})
+	}
+	choose := func() (names string) {
+		for _, m := range atMost(t.Context(), dir, 6, all) {
+			names += m.name
+		}
+		return names
+	}
+	git(t, dir, "init", "-q")
+	git(t, dir, "commit", "-q", "--allow-empty", "-m", "first")
+	first, again := choose(), choose()
+	git(t, dir, "commit", "-q", "--allow-empty", "-m", "second")
+	if next := choose(); len(first) != 6 || again != first || next == first {
+		t.Errorf("a commit selects %s and then %s, and the next commit selects %s", first, again, next)
+	}
 }
 
 func TestEveryPatchThatDoesNotApplyIsNamed(t *testing.T) {

@@ -13,7 +13,7 @@ import (
 	"time"
 )
 
-// limitPerTest ends a test that hangs. It is long, because a soak gives these tests only the time that the
+// limitPerTest ends a test that hangs. It is long, because CI gives these tests only the time that the
 // cluster leaves.
 const limitPerTest = 5 * time.Minute
 

@@ -11,8 +11,8 @@ import (
 	"time"
 )
 
-// Read returns the scenarios in the folder e2e of a tree that -short would skip. It fails if their file does
-// not say what it covers, or names a path that does not exist.
+// Read returns the scenarios in the folder e2e of a tree. It fails if a file with others than basic ones does
+// not say what it covers, or if a file names a path that does not exist.
 func Read(tree string) (all []Scenario, err error) {
 	paths, err := filepath.Glob(filepath.Join(tree, "e2e", "*_test.go"))
 	if err != nil {
@@ -23,39 +23,42 @@ func Read(tree string) (all []Scenario, err error) {
 		if err != nil {
 			return nil, err
 		}
-		names := optionalTests(file)
-		if len(names) == 0 {
-			continue
-		}
-		s := Scenario{Covers: []string{"e2e/" + filepath.Base(path)}, Takes: Usual}
+		s := Scenario{Covers: []string{"e2e/" + filepath.Base(path)}, Takes: Usual, ReadsPage: namesPage(file)}
 		if err := s.readDirectives(tree, file); err != nil {
 			return nil, fmt.Errorf("%s: %w", path, err)
 		}
-		for _, s.Name = range names {
+		for _, declaration := range file.Decls {
+			test, ok := declaration.(*ast.FuncDecl)
+			if !ok || !strings.HasPrefix(test.Name.Name, "Test") || test.Name.Name == "TestMain" {
+				continue
+			}
+			if s.Name, s.IsBasic = test.Name.Name, isBasic(test); !s.IsBasic && len(s.Covers) == 1 {
+				return nil, fmt.Errorf("%s: name the paths that these scenarios test, as in %q", path, "//scenario:covers lease/")
+			}
 			all = append(all, s)
 		}
 	}
 	return all, nil
 }
 
-// optionalTests returns the tests that do not give begin a reason to run in every `make test`.
-func optionalTests(file *ast.File) (names []string) {
-	for _, declaration := range file.Decls {
-		test, ok := declaration.(*ast.FuncDecl)
-		if !ok || !strings.HasPrefix(test.Name.Name, "Test") || test.Name.Name == "TestMain" {
-			continue
-		}
-		hasReason := false
-		for node := range ast.Preorder(test) {
-			if call, ok := node.(*ast.CallExpr); ok && fmt.Sprint(call.Fun) == "begin" && len(call.Args) > 2 {
-				hasReason = true
-			}
-		}
-		if !hasReason {
-			names = append(names, test.Name.Name)
+// isBasic reports whether a test gives begin a reason to run for every commit.
+func isBasic(test *ast.FuncDecl) bool {
+	for node := range ast.Preorder(test) {
+		if call, ok := node.(*ast.CallExpr); ok && fmt.Sprint(call.Fun) == "begin" && len(call.Args) > 2 {
+			return true
 		}
 	}
-	return names
+	return false
+}
+
+// namesPage reports whether a text in a file ends with the name of a page.
+func namesPage(file *ast.File) bool {
+	for node := range ast.Preorder(file) {
+		if text, ok := node.(*ast.BasicLit); ok && strings.HasSuffix(strings.TrimRight(text.Value, "\"`"), ".md") {
+			return true
+		}
+	}
+	return false
 }
 
 func (s *Scenario) readDirectives(tree string, file *ast.File) (err error) {
@@ -70,9 +73,6 @@ func (s *Scenario) readDirectives(tree string, file *ast.File) (err error) {
 				}
 			}
 		}
-	}
-	if len(s.Covers) == 1 {
-		return fmt.Errorf("name the paths that these scenarios test, as in %q", "//scenario:covers lease/")
 	}
 	for _, path := range s.Covers {
 		if _, err := os.Stat(filepath.Join(tree, path)); err != nil {

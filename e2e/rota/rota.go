@@ -1,5 +1,5 @@
-// Package rota selects the scenarios that `make test` adds to the ones that it always runs, so that no
-// scenario stays broken unseen until the next soak.
+// Package rota selects scenarios for a run. A selection depends on the commit alone, and so is the same on
+// every machine.
 //
 // A file of scenarios names the files and folders of the product that it tests, and the time that one of
 // its scenarios takes if that is more than [Usual]:
@@ -10,59 +10,48 @@ package rota
 
 import (
 	"cmp"
-	"hash/crc32"
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/holdfast-ipam/holdfast/internal/lot"
 )
 
 // Usual is the time that a scenario is expected to take on two cores.
 const Usual = 40 * time.Second
 
-// Scenario is a test on the cluster that -short would skip.
+// Scenario is a test on the cluster.
 type Scenario struct {
 	Name string
 	// Covers lists the paths whose change may break the scenario, beginning with its own file.
 	Covers []string
 	Takes  time.Duration
+	// IsBasic is set if the scenario runs for every commit.
+	IsBasic bool
+	// ReadsPage is set if the scenario's file takes commands or samples from a page of the manual.
+	ReadsPage bool
 }
 
-// Pass is the last run of a scenario that passed on this host.
-type Pass struct {
-	At   time.Time
-	Took time.Duration
-}
-
-// Select returns scenarios that fit into a time together. It takes turns between the scenarios that cover
-// a changed file and the others, and in each group begins with the one that has waited longest. The
-// commit orders scenarios that have never passed here, so hosts without a history rotate too.
-func Select(all []Scenario, changed []string, passes map[string]Pass, commit string, within time.Duration) (names []string) {
-	place := func(s Scenario) uint32 { return crc32.ChecksumIEEE([]byte(s.Name+commit)) * 2654435761 }
-	byWait := slices.SortedFunc(slices.Values(all), func(x, y Scenario) int {
-		return cmp.Or(passes[x.Name].At.Compare(passes[y.Name].At), cmp.Compare(place(x), place(y)))
-	})
+// Short returns the basic scenarios, and others whose stated times fit into extra together. Of the others,
+// those that cover a changed file come first, and the commit decides between equals.
+func Short(all []Scenario, changed []string, commit string, extra time.Duration) (names []string) {
 	var touched, others []Scenario
-	for _, s := range byWait {
-		if s.isTouchedBy(changed) {
+	for _, s := range lot.Shuffled(all, commit, func(s Scenario) string { return s.Name }) {
+		switch {
+		case s.IsBasic:
+			names = append(names, s.Name)
+		case s.isTouchedBy(changed):
 			touched = append(touched, s)
-		} else {
+		default:
 			others = append(others, s)
 		}
 	}
-	takeFirstThatFits := func(group *[]Scenario) {
-		for len(*group) > 0 {
-			s := (*group)[0]
-			*group = (*group)[1:]
-			if takes := cmp.Or(passes[s.Name].Took, s.Takes); takes <= within {
-				names, within = append(names, s.Name), within-takes
-				return
-			}
+	for _, s := range slices.Concat(touched, others) {
+		if s.Takes <= extra {
+			names, extra = append(names, s.Name), extra-s.Takes
 		}
 	}
-	for len(touched)+len(others) > 0 {
-		takeFirstThatFits(&touched)
-		takeFirstThatFits(&others)
-	}
+	slices.Sort(names)
 	return names
 }
 
@@ -70,4 +59,30 @@ func (s Scenario) isTouchedBy(changed []string) bool {
 	return slices.ContainsFunc(changed, func(file string) bool {
 		return slices.ContainsFunc(s.Covers, func(path string) bool { return strings.HasPrefix(file, path) })
 	})
+}
+
+// Pages returns the scenarios that read a page. They are in no [Share], so that a changed page leaves the
+// results of the shares valid.
+func Pages(all []Scenario) (names []string) {
+	for _, s := range all {
+		if s.ReadsPage {
+			names = append(names, s.Name)
+		}
+	}
+	return names
+}
+
+// Share divides the scenarios that read no page into shares of about the same stated time, and returns one.
+func Share(all []Scenario, share lot.Share) (names []string) {
+	filled := make([]time.Duration, share.Of)
+	for _, s := range slices.SortedStableFunc(slices.Values(all), func(x, y Scenario) int { return cmp.Compare(y.Takes, x.Takes) }) {
+		if s.ReadsPage {
+			continue
+		}
+		emptiest := slices.Index(filled, slices.Min(filled))
+		if filled[emptiest] += s.Takes; share.Has(emptiest) {
+			names = append(names, s.Name)
+		}
+	}
+	return names
 }

@@ -2,72 +2,81 @@ package rota_test
 
 import (
 	"fmt"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/holdfast-ipam/holdfast/e2e/rota"
+	"github.com/holdfast-ipam/holdfast/internal/lot"
 )
 
 func scenarios() []rota.Scenario {
 	return []rota.Scenario{
 		{Name: "a", Covers: []string{"lease/"}, Takes: time.Minute},
 		{Name: "b", Covers: []string{"lease/"}, Takes: time.Minute},
+		{Name: "basic", Takes: time.Minute, IsBasic: true},
 		{Name: "c", Covers: []string{"cni/"}, Takes: time.Minute},
-		{Name: "d", Covers: []string{"cni/"}, Takes: time.Minute},
+		{Name: "d", Covers: []string{"cni/"}, Takes: time.Minute, ReadsPage: true},
 		{Name: "long", Covers: []string{"lease/"}, Takes: time.Hour},
 	}
 }
 
-func TestTouchedScenariosAndThoseThatWaitedLongestTakeTurns(t *testing.T) {
-	passes := map[string]rota.Pass{"a": {At: time.Unix(4, 0)}, "b": {At: time.Unix(3, 0)}, "c": {At: time.Unix(2, 0)}, "d": {At: time.Unix(1, 0)}}
+func TestShortRunHasTheBasicScenariosAndThenThoseThatCoverTheChange(t *testing.T) {
 	for _, test := range []struct {
 		changed string
-		within  time.Duration
+		extra   time.Duration
 		want    string
 	}{
-		{"README.md", 3 * time.Minute, "d c b"},
-		{"lease/block.go", 3 * time.Minute, "b d a"},
-		{"lease/block.go", 90 * time.Second, "b"},
-		{"lease/block.go", time.Second, ""},
-		{"lease/block.go", 2 * time.Hour, "long d b c a"},
+		{"lease/block.go", 0, "basic"},
+		{"lease/block.go", 2 * time.Minute, "a b basic"},
+		{"cni/ipam.go", 150 * time.Second, "basic c d"},
+		{"README.md", 2 * time.Hour, "a b basic c d long"},
 	} {
-		if got := strings.Join(rota.Select(scenarios(), []string{test.changed}, passes, "", test.within), " "); got != test.want {
-			t.Errorf("%s within %s: got %q, want %q", test.changed, test.within, got, test.want)
+		if got := strings.Join(rota.Short(scenarios(), []string{test.changed}, "commit", test.extra), " "); got != test.want {
+			t.Errorf("%s with %s: got %q, want %q", test.changed, test.extra, got, test.want)
 		}
 	}
 }
 
-func TestEveryScenarioThatFitsGetsItsTurn(t *testing.T) {
-	history := filepath.Join(t.TempDir(), "state", "scenarios")
-	withHistory, without := map[string]bool{}, map[string]bool{}
-	for run := range 4 {
-		for _, name := range rota.Select(scenarios(), nil, rota.Passes(history), "", time.Minute) {
-			withHistory[name] = true
-			if err := rota.Record(history, map[string]rota.Pass{name: {At: time.Unix(int64(run), 0), Took: time.Minute}}); err != nil {
-				t.Fatal(err)
-			}
-		}
-	}
+func TestCommitDecidesWhichScenarioGetsItsTurn(t *testing.T) {
+	turns := map[string]bool{}
 	for commit := range 40 {
-		without[rota.Select(scenarios(), nil, nil, fmt.Sprint(commit), time.Minute)[0]] = true
+		first := rota.Short(scenarios(), nil, fmt.Sprint(commit), time.Minute)
+		if again := rota.Short(scenarios(), nil, fmt.Sprint(commit), time.Minute); !slices.Equal(first, again) {
+			t.Errorf("commit %d selects %v, and then %v", commit, first, again)
+		}
+		turns[strings.Join(first, " ")] = true
 	}
-	if len(withHistory) != 4 || len(without) != 4 {
-		t.Errorf("%v had a turn on one host, and %v on new hosts, want all but the long one", withHistory, without)
+	if len(turns) != 4 {
+		t.Errorf("the selections are %v, want one for each scenario but the long one", turns)
 	}
 }
 
-func TestScenariosOfThisTreeSayWhatTheyCover(t *testing.T) {
+func TestSharesAreEvenAndLeaveThePagesOut(t *testing.T) {
+	one, two := rota.Share(scenarios(), lot.Share{Number: 1, Of: 2}), rota.Share(scenarios(), lot.Share{Number: 2, Of: 2})
+	if got := fmt.Sprint(one, two, rota.Pages(scenarios())); got != "[long] [a b basic c] [d]" {
+		t.Errorf("the shares and the pages have %s", got)
+	}
+}
+
+func TestScenariosOfThisTreeAreReadWithTheirKind(t *testing.T) {
 	all, err := rota.Read("../..")
 	if err != nil {
 		t.Fatal(err)
 	}
-	has := func(name string) bool {
-		return slices.ContainsFunc(all, func(s rota.Scenario) bool { return s.Name == name })
+	kinds := map[string]string{}
+	for _, s := range all {
+		kinds[s.Name] = fmt.Sprintf("basic %t, page %t", s.IsBasic, s.ReadsPage)
 	}
-	if !has("TestWithoutMultus") || has("TestPodsOnTheUnderlayReachEverything") {
-		t.Errorf("want the scenarios that -short skips, and no others: %v", all)
+	for name, want := range map[string]string{
+		"TestWithoutMultus":                    "basic false, page false",
+		"TestPodsOnTheUnderlayReachEverything": "basic true, page false",
+		"TestExamplesDoWhatTheySay":            "basic false, page true",
+		"TestMain":                             "",
+	} {
+		if kinds[name] != want {
+			t.Errorf("%s is %q, want %q", name, kinds[name], want)
+		}
 	}
 }
