@@ -4,7 +4,7 @@ SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .ONESHELL:
 .DEFAULT_GOAL := help
-.PHONY: help demo demo-down test soak verify unit race e2e fuzz mutants crash kind-up kind-down generate build image load clean
+.PHONY: help demo demo-down test ci soak soak-status soak-parts programs compile verify unit packages shuffle race e2e fuzz mutants crash kind-up kind-down generate build image load clean
 
 # The version that programs print: the last tag and what came after it.
 VERSION ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo unknown)
@@ -21,61 +21,106 @@ export GOFLAGS := $(strip $(GOFLAGS) -buildvcs=false -trimpath)
 export CGO_ENABLED := 0
 
 help: ## this list
-	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / {printf "  make %-10s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
+	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / {printf "  make %-11s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
-demo: kind-up image load ## a StatefulSet keeps its addresses on a real cluster, from nothing
-	@go run ./e2e/demo
+demo: ## a StatefulSet keeps its addresses on a real cluster, from nothing
+	@cat e2e/demo/intro.txt
+	$(MAKE) --no-print-directory kind-up
+	$(MAKE) --no-print-directory image
+	$(MAKE) --no-print-directory load
+	go run ./e2e/demo
 
 demo-down: ## remove the cluster, its images and the docker daemon if the demo started it
 	@kind/down --all
 
-test: ## what a commit has to pass, in 20 min, then one summary (what CI runs; BASE=main: plant the bugs of files changed since)
-	@tools/parts test
+# tools/parts has the plans of these targets. Its parts are the targets below.
+PARTS_TOOL = go -C tools build -o $(BIN)/parts ./parts; exec $(BIN)/parts
 
-soak: ## everything, and new seeds until the time is over: before a release, and after a change of the protocol (TIME=2h)
-	@tools/parts soak $(TIME)
+test: ## the tests of every package, the simulation and the basic scenarios, then one summary (15 min)
+	@$(PARTS_TOOL) test
+
+ci: ## what CI runs: test, verify, and the race detector, scenarios and planted bugs for a change (25 min; BASE=main for several commits)
+	@$(PARTS_TOOL) $(if $(BASE),-base '$(BASE)') ci
+
+soak: ## all checks that have not passed on this tree: before a release, and after a change of the protocol (TIME=2h: begin no part after that, PARTS="race sim": run these)
+	@$(PARTS_TOOL) $(if $(TIME),-for '$(TIME)') soak $(PARTS)
+
+soak-status: ## which parts of the soak have passed on this tree
+	@$(PARTS_TOOL) status
+
+# The workflow of the soak has a job for each name.
+soak-parts:
+	@$(PARTS_TOOL) list
+
+# The parts of `make test` share these programs, and two of them must not build one at the same time.
+programs: kind-up
+	@$(MAKE) --no-print-directory test-programs
+
+# Compiles the tests of all packages, and links none.
+compile:
+	@for module in . tools; do GOGC=400 kind/huge-pages go -C $$module list -export -test ./... >/dev/null; done
 
 verify: $(BIN)/staticcheck $(BIN)/shellcheck ## format, vet, lint, generated files, import tree, Go API
 	@kind/huge-pages tools/verify $(RESULTS)/verify.json
 
 # `verify` vets what these two build. Tests that wait for an API server leave the cores to
 # others, so more packages and tests than cores run.
-GOTESTSUM = kind/huge-pages $(BIN)/gotestsum --format pkgname --hide-summary skipped --jsonfile $(RESULTS)/$@.json -- -vet=off -ldflags='-s -w' -timeout 30m -p $$((2 * $$(nproc))) -parallel $$((2 * $$(nproc)))
+GOTESTSUM = kind/huge-pages $(BIN)/gotestsum --format pkgname --hide-summary skipped --jsonfile $(RESULTS)/$@$${run:-}.json -- -vet=off -ldflags='-s -w' -timeout 30m -p $$((2 * $$(nproc))) -parallel $$((2 * $$(nproc)))
 # These take the longest, so they start first.
-LONGEST = ./internal/controller ./agent ./cmd/...
+LONGEST = ./internal/controller ./agent ./cmd/... ./agent/node ./internal/jobs/... ./internal/kube/apitest
 
 unit: $(BIN)/gotestsum ## the tests of the product, for a change at work (3 min; the next run tests only changed packages; no root, no docker, installs nothing)
 	@mkdir -p $(RESULTS)
 	$(GOTESTSUM) -short $(LONGEST) ./agent/... ./cni/... ./crds/... ./internal/... ./lease/...
 
-# The race detector needs a C compiler. The tests of the manual and the chart only read texts, and run without it.
-race: $(BIN)/gotestsum $(BIN)/helm $(BIN)/prometheus ## every package's tests, with the race detector (8 min; the next run tests only changed packages): also those that install charts, run whole agents, or make network namespaces as root
-	@mkdir -p $(RESULTS); failed=0 race=
-	if command -v "$$(go env CC)" >/dev/null; then race=-race; else echo "==> Without a C compiler there is no race detector"; fi
-	CGO_ENABLED=$${race:+1} $(GOTESTSUM) $$race $(LONGEST) $$(go list ./... | grep -vE '/(docs|charts)$$') || failed=1
-	$(BIN)/gotestsum --format pkgname --jsonfile $(RESULTS)/race-texts.json -- -vet=off ./docs ./charts || failed=1
-	cd tools && $(BIN)/gotestsum --format pkgname --jsonfile $(RESULTS)/race-tools.json -- ./... || failed=1
+.PHONY: test-programs
+test-programs: $(BIN)/gotestsum $(BIN)/etcd $(BIN)/kube-apiserver $(BIN)/helm $(BIN)/kubectl $(BIN)/prometheus
+	@tools/uml
+
+packages: test-programs ## the tests of every package, also those that install charts, run whole agents, or make network namespaces as root
+	@mkdir -p $(RESULTS); failed=0
+	$(GOTESTSUM) -count 1 $(LONGEST) ./... || failed=1
+	cd tools && $(BIN)/gotestsum --format pkgname --jsonfile $(RESULTS)/tools.json -- -vet=off -count 1 ./... || failed=1
 	exit $$failed
+
+# Two runs at a time keep the cores busy, and meet in all that the host has only once.
+shuffle: test-programs ## the tests of every package in random order, on busy cores (RUNS=10; a failure prints its -test.shuffle)
+	@mkdir -p $(RESULTS); failed=0
+	every_other() { local failed=0; for run in $$(seq $$1 2 $(or $(RUNS),10)); do $(GOTESTSUM) -count 1 -shuffle on $(LONGEST) ./... || failed=1; done; return $$failed; }
+	every_other 2 &
+	every_other 1 || failed=1
+	wait $$! && exit $$failed
+
+# The tests of the manual and the chart only read texts.
+race: test-programs ## the tests of packages with the race detector, which needs a C compiler (PACKAGES=./lease, by default all)
+	@mkdir -p $(RESULTS)
+	packages=$$(go list $(or $(PACKAGES),$(LONGEST) ./...) | grep -vE '/(docs|charts)$$')
+	CGO_ENABLED=1 $(GOTESTSUM) -count 1 -race $$packages
 
 # One process for each core plays runs; the race detector would shuffle them.
 .PHONY: sim
 sim: $(BIN)/gotestsum ## whole clusters on one simulated clock, at their worst (SEEDS=1000 FROM=0, or SEED=n for one with its history)
 	@mkdir -p $(RESULTS)
-	$(if $(SEED),,SEEDS=$(or $(SEEDS),1000)) $(BIN)/gotestsum --format standard-verbose --jsonfile $(RESULTS)/$(or $(INTO),sim).json -- -vet=off -count 1 -timeout 0 -run '^(TestSimulation|TestSeedIsTheSameRunEachTime)$$' ./agent/node
+	$(if $(SEED),,SEEDS=$(or $(SEEDS),1000)) $(BIN)/gotestsum --format standard-verbose --jsonfile $(RESULTS)/sim.json -- -vet=off -count 1 -timeout 0 -run '^(TestSimulation|TestSeedIsTheSameRunEachTime)$$' ./agent/node
 
 .PHONY: model
 model: ## the lease protocol in every order of events, small scopes, by spin (several min; SHORT=yes: what fits one)
 	@mkdir -p $(RESULTS)
 	MODEL_RESULTS=$(RESULTS)/model.json model/check $(if $(SHORT),--short)
 
-e2e: $(BIN)/gotestsum kind-up image load ## scenarios on the kind cluster, which stays for the next time (SHORT=yes: those that only a cluster shows, and others for EXTRA=3m)
+e2e: $(BIN)/gotestsum kind-up image load ## scenarios on the kind cluster, which stays for the next time (SHORT=yes: the basic ones, and others of EXTRA=3m stated time; SHARE=2/5: a fifth of all)
 	@mkdir -p $(RESULTS)
 	$(BIN)/gotestsum --format standard-verbose --jsonfile $(RESULTS)/e2e.json -- -tags e2e -vet=off -count 1 -p 1 -timeout 3h $(if $(SHORT),-short) ./e2e
 
 .PHONY: kind-test
 kind-test: $(BIN)/gotestsum ## where kind/up gets its images from, with registries on loopback (as root, 5 min)
 	@mkdir -p $(RESULTS)
-	cd kind/test && $(BIN)/gotestsum --format standard-verbose --jsonfile $(RESULTS)/kind-test.json -- -vet=off -count 1 -timeout 60m -skip Manual ./...
+	cd kind/test && $(BIN)/gotestsum --format standard-verbose --jsonfile $(RESULTS)/kind-test.json -- -vet=off -count 1 -timeout 60m -skip 'Manual|Demo' ./...
+
+.PHONY: demo-test
+demo-test: $(BIN)/gotestsum ## the demo, killed at six points and then run to its end (replaces the kind cluster)
+	@mkdir -p $(RESULTS)
+	cd kind/test && $(BIN)/gotestsum --format standard-verbose --jsonfile $(RESULTS)/demo-test.json -- -vet=off -count 1 -timeout 60m -run Demo ./...
 
 .PHONY: manual
 manual: $(BIN)/gotestsum ## the manual's commands of install, upgrade, takeover and uninstall, with a release of the last commit (replaces the kind cluster)
@@ -83,25 +128,25 @@ manual: $(BIN)/gotestsum ## the manual's commands of install, upgrade, takeover 
 	cd kind/test && $(BIN)/gotestsum --format standard-verbose --jsonfile $(RESULTS)/manual.json -- -vet=off -count 1 -timeout 60m -run Manual ./...
 
 .PHONY: neighbours
-neighbours: $(BIN)/gotestsum $(BIN)/etcd $(BIN)/kube-apiserver $(BIN)/helm $(BIN)/kubectl ## Holdfast beside real flannel, kube-router, Istio, CloudNativePG and Argo CD, with the oldest and newest Kubernetes and Helm (needs micromamba; replaces the kind cluster)
+neighbours: $(BIN)/gotestsum $(BIN)/etcd $(BIN)/kube-apiserver $(BIN)/helm $(BIN)/kubectl ## Holdfast beside real flannel, kube-router, Istio, CloudNativePG and Argo CD, with the oldest and newest Kubernetes and Helm (needs micromamba; replaces the kind cluster; RUN=ArgoCD or SKIP=ArgoCD select tests)
 	@mkdir -p $(RESULTS)
-	$(BIN)/gotestsum --format standard-verbose --jsonfile $(RESULTS)/neighbours.json -- -tags e2e -vet=off -count 1 -timeout 3h ./e2e/neighbours
+	$(BIN)/gotestsum --format standard-verbose --jsonfile $(RESULTS)/neighbours.json -- -tags e2e -vet=off -count 1 -timeout 3h -run '$(RUN)' -skip '$(SKIP)' ./e2e/neighbours
 
 .PHONY: conformance
-conformance: demo ## Kubernetes' conformance tests of the network, with all pods on the default network, then on the underlay (15 min; the first time 30 more)
-	@e2e/conformance/run
+conformance: demo ## Kubernetes' conformance tests of the network, with all pods on the default network, then on the underlay (15 min; the first time 30 more; NETWORK=default or underlay for one)
+	@RESULTS=$(RESULTS) e2e/conformance/run $(NETWORK)
 
 fuzz: ## every fuzz target for TIME each (20s)
 	@tools/fuzz $(TIME)
 
-mutants: $(BIN)/etcd $(BIN)/kube-apiserver ## plant each known bug in our own code and see which test catches it (ONLY=q: those whose names begin so, BASE=main: those of files changed since, WITHIN=10m: what fits)
+mutants: test-programs ## plant each known bug in our own code and see which test catches it (ONLY=q: those whose names begin so, BASE=main: those of files changed since, MOST=4: no more than that, SHARE=2/3: a third of all)
 	@mkdir -p $(RESULTS)
-	nice go run ./mutants $(if $(WITHIN),-within $(WITHIN)) $(if $(BASE),-since $(BASE)) $(if $(ONLY),,-json $(RESULTS)/mutants.json) $(ONLY)
+	nice go run ./mutants $(if $(MOST),-most $(MOST)) $(if $(SHARE),-share $(SHARE)) $(if $(BASE),-since $(BASE)) $(if $(ONLY),,-json $(RESULTS)/mutants.json) $(ONLY)
 
 crash: build $(BIN)/etcd $(BIN)/kube-apiserver ## break eight real agents, three controllers and their API server at random (MINUTES=2 SEED=1)
 	@mkdir -p $(RESULTS)
 	go build -o $(BIN)/crash ./e2e/crash
-	$(BIN)/crash -json $(RESULTS)/$(or $(INTO),crash).json $(if $(MINUTES),-minutes $(MINUTES)) $(if $(or $(SEED),$(FROM)),-seed $(or $(SEED),$(FROM)))
+	$(BIN)/crash -json $(RESULTS)/crash.json $(if $(MINUTES),-minutes $(MINUTES)) $(if $(or $(SEED),$(FROM)),-seed $(or $(SEED),$(FROM)))
 
 .PHONY: bench bench-docs counts microbench
 bench: build $(BIN)/etcd $(BIN)/kube-apiserver $(if $(QUICK),,$(BIN)/whereabouts $(BIN)/multus $(BIN)/helm) ## what a pod start costs beside the alternatives, as root (EXTENT=manual or goals for a short run, HOLDFAST=directory of another build, OUT=directory, PODS=1000 ROUNDS=5 LIMIT=2m PEER_LIMIT=5s IDLE=1m CROWD=10000, RESUME=yes after an interruption)
@@ -150,8 +195,10 @@ generate: ## API types to deepcopy, CRDs, the chart's copy of them, and the manu
 align: ## one version of each library in all Go modules of this repository: the highest that one of them has
 	@go -C tools run ./align -w ..
 
+# From another file system, Go would copy a program into its place, and later take half a copy as up to date.
 build: ## the programs, static, into build/bin
-	@go build -ldflags "-s -w -X main.version=$(VERSION)" -o $(BIN)/ ./cmd/...
+	@mkdir -p $(BUILD)/_tmp
+	GOTMPDIR=$(BUILD)/_tmp go build -ldflags "-s -w -X main.version=$(VERSION)" -o $(BIN)/ ./cmd/...
 
 image: build ## the product's image, holdfast:dev
 	@rm -rf $(BUILD)/image && mkdir -p $(BUILD)/image
@@ -167,14 +214,17 @@ release: $(BIN)/helm ## images, chart, kubectl-holdfast and notes of a version, 
 	$(BIN)/release -helm $(BIN)/helm -out $(BUILD)/release -version '$(VERSION)' -registry '$(REGISTRY)' $(if $(filter no,$(PUSH)),-no-push) -url '$(URL)' -arch '$(ARCH)'
 
 clean: ## remove what was built here, but not the cluster (demo-down does)
-	@rm -rf $(BUILD)/test $(BUILD)/image $(BUILD)/release
+	@rm -rf $(BUILD)/_tmp $(BUILD)/test $(BUILD)/image $(BUILD)/release
 	find $(BIN) -maxdepth 1 -type f -delete 2>/dev/null || true
 
 # Tools, each from the module that pins it.
-$(BIN)/staticcheck $(BIN)/gotestsum &: tools/go.mod tools/go.sum
-	@echo "==> Building staticcheck and gotestsum (usually 20 s)"
-	mkdir -p $(BIN)
-	cd tools && go build -o $(BIN)/ tool
+$(BIN)/gotestsum: tools/go.mod tools/go.sum
+	@echo "==> Building gotestsum"
+	go -C tools build -o $@ gotest.tools/gotestsum && touch $@
+
+$(BIN)/staticcheck: tools/go.mod tools/go.sum
+	@echo "==> Building staticcheck (usually 20 s)"
+	go -C tools build -o $@ honnef.co/go/tools/cmd/staticcheck && touch $@
 
 $(BIN)/shellcheck:
 	@tools/shellcheck $(BIN)

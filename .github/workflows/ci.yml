@@ -31,7 +31,10 @@ jobs:
           go-version: 1.26.x
           check-latest: true
           cache-dependency-path: '**/go.sum'
-      - run: .github/as-root 100m .ci/run
+      - run: .github/as-root 100m BASE="$BASE" .ci/run
+        env:
+          # The first push of a branch has nothing before it, and a forced one may have lost it.
+          BASE: ${{ github.event.pull_request.base.sha || (!github.event.created && !github.event.forced && github.event.before) || '' }}
       - uses: actions/upload-artifact@v6
         if: failure()
         with:

@@ -10,18 +10,16 @@ import (
 
 func events(lines ...string) string { return strings.Join(lines, "\n") + "\n" }
 
-func summarize(t *testing.T, text string) (string, bool) {
+// summaryOf returns the summary of a part that has left these events, and reports whether the part has passed.
+func summaryOf(t *testing.T, text string) (string, bool) {
 	t.Helper()
-	file := filepath.Join(t.TempDir(), "run.json")
-	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
+	dir := t.TempDir()
+	if err := os.WriteFile(filepath.Join(dir, "run.json"), []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	var out bytes.Buffer
-	ok, err := run(&out, []string{"unit=" + file})
-	if err != nil {
-		t.Fatal(err)
-	}
-	return out.String(), ok
+	err := summarize(&out, []ending{{part: "unit", results: loadAll(dir)}}, nil, 0)
+	return out.String(), err == nil
 }
 
 func TestSummaryCountsCases(t *testing.T) {
@@ -46,8 +44,9 @@ func TestSummaryCountsCases(t *testing.T) {
 				`{"Action":"output","Package":"p","Test":"TestA","Output":"    a_test.go:3: this kernel has no 8021q\n"}`,
 				`{"Action":"output","Package":"p","Test":"TestA","Output":"--- SKIP: TestA (0.00s)\n"}`,
 				`{"Action":"skip","Package":"p","Test":"TestA"}`,
+				`{"Action":"pass","Package":"p","Test":"TestB"}`,
 				`{"Action":"pass","Package":"p"}`,
-			), "0 passed, 0 failed, 1 skipped", true,
+			), "1 passed, 0 failed, 1 skipped", true,
 		},
 		"a subtest that failed fails once": {
 			events(
@@ -75,7 +74,7 @@ func TestSummaryCountsCases(t *testing.T) {
 	}
 	for name, tc := range tests {
 		t.Run(name, func(t *testing.T) {
-			out, ok := summarize(t, tc.events)
+			out, ok := summaryOf(t, tc.events)
 			lines := strings.Split(strings.TrimSpace(out), "\n")
 			if got := lines[len(lines)-1]; got != tc.last || ok != tc.ok {
 				t.Errorf("last line %q, ok %t; want %q, %t\n%s", got, ok, tc.last, tc.ok, out)
@@ -88,7 +87,7 @@ func TestSummaryCountsCases(t *testing.T) {
 }
 
 func TestSummaryPrintsAReasonForSkippingOnce(t *testing.T) {
-	out, _ := summarize(t, events(
+	out, _ := summaryOf(t, events(
 		`{"Action":"output","Package":"p","Test":"TestA","Output":"    a_test.go:7: no cluster\n"}`,
 		`{"Action":"skip","Package":"p","Test":"TestA"}`,
 		`{"Action":"output","Package":"p","Test":"TestB","Output":"    b_test.go:9: no cluster\n"}`,
@@ -100,22 +99,12 @@ func TestSummaryPrintsAReasonForSkippingOnce(t *testing.T) {
 }
 
 func TestSummaryCountsLostResultsAsFailed(t *testing.T) {
-	dir := t.TempDir()
 	for name, tc := range map[string]struct{ text, last string }{
 		"nothing in it": {"", "0 passed, 1 failed, 0 skipped"},
 		"cut off":       {events(`{"Action":"pass","Package":"p","Test":"TestA"}`, `{"Action":"pa`), "1 passed, 1 failed, 0 skipped"},
-		"not there":     {"", "0 passed, 1 failed, 0 skipped"},
 	} {
-		file := filepath.Join(dir, name)
-		if name != "not there" {
-			if err := os.WriteFile(file, []byte(tc.text), 0o600); err != nil {
-				t.Fatal(err)
-			}
-		}
-		var out bytes.Buffer
-		ok, err := run(&out, []string{"e2e=" + file})
-		if ok || err != nil || !strings.HasSuffix(strings.TrimSpace(out.String()), tc.last) {
-			t.Errorf("%s: ok %t, error %v, want a failure that ends with %q:\n%s", name, ok, err, tc.last, out.String())
+		if out, ok := summaryOf(t, tc.text); ok || !strings.HasSuffix(strings.TrimSpace(out), tc.last) {
+			t.Errorf("%s: ok %t, want a failure that ends with %q:\n%s", name, ok, tc.last, out)
 		}
 	}
 }

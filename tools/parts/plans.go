@@ -1,0 +1,106 @@
+package main
+
+import (
+	"fmt"
+	"strings"
+)
+
+// part is one call of make.
+type part struct {
+	name string
+	// make has the target and its variables.
+	make []string
+	// usesCluster is set if the part needs the kind cluster. For any other part, the cluster is paused.
+	usesCluster bool
+	// readsPages is set if the part compares pages with the product, so that a changed page voids its result.
+	readsPages bool
+}
+
+func makes(name string, args ...string) part { return part{name: name, make: args} }
+
+func (p part) onCluster() part { p.usesCluster = true; return p }
+func (p part) withPages() part { p.readsPages = true; return p }
+
+func namesOf(parts []part) (names []string) {
+	for _, p := range parts {
+		names = append(names, p.name)
+	}
+	return names
+}
+
+// plan has the parts of one run.
+type plan struct {
+	// first runs alone, and builds the programs that the others share.
+	first part
+	// front runs one part after the other, and so does beside at the same time. The parts beside have the lowest
+	// priority: they compute while those in front wait.
+	front, beside []part
+}
+
+func testPlan() plan {
+	return plan{
+		first: makes("programs", "programs").onCluster(),
+		front: []part{
+			makes("e2e", "e2e", "SHORT=yes").onCluster(),
+			makes("packages", "packages"),
+		},
+		beside: []part{
+			makes("compile", "compile"),
+			makes("sim", "sim", "SEEDS=100"),
+		},
+	}
+}
+
+// ciPlan has the parts of testPlan, and those that look closer at a change.
+func ciPlan(c change) plan {
+	p, base := testPlan(), "BASE="+c.base
+	p.front[0].make = append(p.front[0].make, "EXTRA=80s", base)
+	p.front = append(p.front,
+		makes("race", "race", "PACKAGES="+strings.Join(append([]string{"./lease/...", "./agent/journal"}, c.packages...), " ")),
+		makes("mutants", "mutants", "MOST=4", base))
+	p.beside = append(p.beside, makes("verify", "verify"), makes("model", "model", "SHORT=yes"))
+	return p
+}
+
+// soakParts returns all checks that there are. Each part takes less than partLimit on two cores, and needs no
+// other part. The seed is where the searches begin.
+func soakParts(seed uint32) []part {
+	from := fmt.Sprint("FROM=", seed)
+	parts := []part{
+		makes("verify", "verify").withPages(),
+		makes("packages", "packages").withPages(),
+		makes("race", "race", "LONG=yes"),
+		makes("shuffle", "shuffle", "RUNS=2"),
+		makes("counts", "counts"),
+		makes("sim", "sim", "SEEDS=1000", from),
+		makes("model", "model"),
+		makes("fuzz", "fuzz", "TIME=20s"),
+		makes("crash", "crash", "MINUTES=4", from),
+	}
+	for _, share := range shares(3) {
+		parts = append(parts, makes("mutants-"+share[:1], "mutants", "SHARE="+share))
+	}
+	parts = append(parts, makes("demo", "demo-test").onCluster())
+	for _, share := range shares(5) {
+		parts = append(parts, makes("e2e-"+share[:1], "e2e", "SHARE="+share).onCluster())
+	}
+	return append(parts,
+		makes("e2e-pages", "e2e", "SHARE=pages").onCluster().withPages(),
+		makes("conformance-default", "conformance", "NETWORK=default").onCluster(),
+		makes("conformance-underlay", "conformance", "NETWORK=underlay").onCluster(),
+		makes("kind-test", "kind-test").onCluster(),
+		makes("manual", "manual").onCluster().withPages(),
+		makes("neighbours-oldest", "neighbours", "RUN=OldestKubernetes").onCluster(),
+		makes("neighbours-newest", "neighbours", "RUN=NewestKubernetes").onCluster(),
+		makes("neighbours-argocd", "neighbours", "RUN=ArgoCD").onCluster(),
+		makes("neighbours-others", "neighbours", "SKIP=OldestKubernetes|NewestKubernetes|ArgoCD").onCluster(),
+	)
+}
+
+// shares returns the texts "1/n" to "n/n", for n up to 9.
+func shares(n int) (texts []string) {
+	for i := range n {
+		texts = append(texts, fmt.Sprintf("%d/%d", i+1, n))
+	}
+	return texts
+}
