@@ -1,7 +1,7 @@
 //go:build e2e
 
 //scenario:covers charts/ crds/ internal/jobs/install/ internal/compat/
-//scenario:takes 25m
+//scenario:takes 30m
 
 package e2e
 

@@ -140,11 +140,16 @@ func TestHelmUpgradesAReleaseOfHelm3WithItsEdits(t *testing.T) {
 	c.hasFields(t, "the switch to server-side apply", strings.Replace(edited, "9000", "1400", 1))
 }
 
-// The earlier chart has recorded no values in its objects.
+// The chart of the first of these releases has recorded no values in its objects.
 func TestHelmUpgradesAnEarlierReleaseWithItsEdits(t *testing.T) {
+	for _, release := range compat.Since("0c9d85f") {
+		t.Run(release, func(t *testing.T) { upgradesWithEdits(t, release) })
+	}
+}
+
+func upgradesWithEdits(t *testing.T, release string) {
 	c := newClusterForOtherHelm(t)
-	releases := compat.All()
-	c.unpackRelease(t, releases[len(releases)-1])
+	c.unpackRelease(t, release)
 	c.run(t, c.helm, "install", "holdfast", "./charts/holdfast", editableValues, "--set=clusterDefaultPool.ipv4SubnetName=lan")
 	c.patch(t, chartPool, `{"spec":{"ips":["10.6.1.1-10.6.1.99"]}}`)
 	c.upgrade(t, "--set=clusterDefaultPool.ipv4Gateway=10.6.0.254")

@@ -4,6 +4,7 @@ package compat
 
 import (
 	_ "embed"
+	"slices"
 	"strings"
 )
 
@@ -12,3 +13,6 @@ var releases string
 
 // All returns the commits or tags of all releases, the oldest first.
 func All() []string { return strings.Fields(releases) }
+
+// Since returns a release of [All], and the later ones.
+func Since(release string) []string { return All()[slices.Index(All(), release):] }
