@@ -99,7 +99,12 @@ install_cni_plugins() {
 
 stopped_nodes() { nodes --filter status=exited --filter status=created; }
 
-pause_nodes() { nodes --filter status=running | xargs --no-run-if-empty docker pause >/dev/null; }
+# pause_nodes leaves the cluster of another checkout alone, which may be at work there.
+pause_nodes() {
+  cluster_is_usable || return 0
+  nodes --filter status=running | xargs --no-run-if-empty docker pause >/dev/null
+}
+
 resume_nodes() { nodes --filter status=paused | xargs --no-run-if-empty docker unpause >/dev/null; }
 
 # start_nodes returns an error status if a node does not start. A docker daemon that was killed at a bad
