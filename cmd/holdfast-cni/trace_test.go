@@ -84,7 +84,7 @@ func (p *pod) trace(t *testing.T, verb, name string, beforeRequest func(*netlink
 	runtime.LockOSThread()
 	program := filepath.Join(bin, "coordinator")
 	pid := startInNamespace(t, p.node.Path, program, &syscall.ProcAttr{
-		Env: env, Files: []uintptr{input.Fd(), output.Fd(), output.Fd()}, Sys: &syscall.SysProcAttr{Ptrace: true},
+		Env: env, Files: []uintptr{input.Fd(), output.Fd(), output.Fd()}, Sys: &syscall.SysProcAttr{Ptrace: true, Setpgid: true},
 	})
 	tr := &netlinkTrace{beforeRequest: beforeRequest, socketByFD: map[uint64]*netlinkSocket{}, callByThread: map[int]syscallInfo{}}
 	status := tr.followProcess(t, pid)
@@ -115,7 +115,7 @@ func startInNamespace(t *testing.T, path, program string, attr *syscall.ProcAttr
 // followProcess records the system calls of all threads of a process, until the process ends.
 func (tr *netlinkTrace) followProcess(t *testing.T, pid int) unix.WaitStatus {
 	t.Helper()
-	awaitThread(t) // The process stops after its execve.
+	awaitThread(t, pid) // The process stops after its execve.
 	must(t, unix.PtraceSetOptions(pid, unix.PTRACE_O_TRACESYSGOOD|unix.PTRACE_O_TRACECLONE|unix.PTRACE_O_EXITKILL))
 	var err error
 	tr.memory, err = os.Open(fmt.Sprintf("/proc/%d/mem", pid))
@@ -124,7 +124,7 @@ func (tr *netlinkTrace) followProcess(t *testing.T, pid int) unix.WaitStatus {
 	tr.nodeNetns = netnsOfThread(t, pid)
 	must(t, unix.PtraceSyscall(pid, 0))
 	for {
-		thread, status := awaitThread(t)
+		thread, status := awaitThread(t, pid)
 		if !status.Stopped() {
 			if thread == pid {
 				return status
@@ -143,11 +143,12 @@ func (tr *netlinkTrace) followProcess(t *testing.T, pid int) unix.WaitStatus {
 	}
 }
 
-// awaitThread waits until a thread stops or ends that the calling thread traces.
-func awaitThread(t *testing.T) (thread int, status unix.WaitStatus) {
+// awaitThread waits until a thread of a traced process stops or ends. The process leads its own group, because
+// a wait for any child would take the children that other tests have started on the calling thread.
+func awaitThread(t *testing.T, pid int) (thread int, status unix.WaitStatus) {
 	t.Helper()
 	for {
-		thread, err := unix.Wait4(-1, &status, unix.WALL|unix.WNOTHREAD, nil)
+		thread, err := unix.Wait4(-pid, &status, unix.WALL|unix.WNOTHREAD, nil)
 		if !errors.Is(err, unix.EINTR) {
 			must(t, err)
 			return thread, status
