@@ -75,7 +75,7 @@ unit: $(BIN)/gotestsum ## the tests of the product, for a change at work (3 min;
 
 .PHONY: test-programs
 test-programs: $(BIN)/gotestsum $(BIN)/etcd $(BIN)/kube-apiserver $(BIN)/helm $(BIN)/kubectl $(BIN)/prometheus
-	@tools/uml
+	@tools/debian-packages
 
 packages: test-programs ## the tests of every package, also those that install charts, run whole agents, or make network namespaces as root
 	@mkdir -p $(RESULTS); failed=0
@@ -113,7 +113,7 @@ e2e: $(BIN)/gotestsum kind-up image load ## scenarios on the kind cluster, which
 	$(BIN)/gotestsum --format standard-verbose --jsonfile $(RESULTS)/e2e.json -- -tags e2e -vet=off -count 1 -p 1 -timeout 3h $(if $(SHORT),-short) ./e2e
 
 .PHONY: kind-test
-kind-test: $(BIN)/gotestsum ## where kind/up gets its images from, with registries on loopback (as root, 5 min)
+kind-test: $(BIN)/gotestsum kind-up ## where kind/up gets its images from, with registries on loopback (as root, 5 min)
 	@mkdir -p $(RESULTS)
 	cd kind/test && $(BIN)/gotestsum --format standard-verbose --jsonfile $(RESULTS)/kind-test.json -- -vet=off -count 1 -timeout 60m -skip 'Manual|Demo' ./...
 

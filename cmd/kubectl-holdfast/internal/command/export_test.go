@@ -19,7 +19,7 @@ import (
 
 func (c *cluster) apply(manifests string, flags ...string) {
 	c.Helper()
-	cmd := osexec.CommandContext(c.Context(), "kubectl", append([]string{"--kubeconfig", c.path, "apply", "-f", "-"}, flags...)...)
+	cmd := osexec.CommandContext(c.Context(), apitest.Program(c, "kubectl"), append([]string{"--kubeconfig", c.path, "apply", "-f", "-"}, flags...)...)
 	cmd.Stdin = strings.NewReader(manifests)
 	if out, err := cmd.CombinedOutput(); err != nil {
 		c.Fatalf("apply: %v: %s\n%s", err, out, manifests)
@@ -148,9 +148,7 @@ func objectsIn(manifests string) string {
 }
 
 func TestAddressesSurviveTheCluster(t *testing.T) {
-	if _, err := osexec.LookPath("kubectl"); err != nil {
-		t.Skip("kubectl is not in PATH")
-	}
+	apitest.Program(t, "kubectl")
 	wants := func(what, got, want string) {
 		t.Helper()
 		if got != want {
