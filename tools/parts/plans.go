@@ -2,6 +2,7 @@ package main
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 )
 
@@ -51,11 +52,11 @@ func testPlan() plan {
 	}
 }
 
-// ciPlan has the parts of testPlan, and those that look closer at a change.
+// ciPlan has the parts of testPlan, the demo, and those that look closer at a change.
 func ciPlan(c change) plan {
 	p, base := testPlan(), "BASE="+c.base
 	p.front[0].make = append(p.front[0].make, "EXTRA=80s", base)
-	p.front = append(p.front,
+	p.front = append(slices.Insert(p.front, 0, makes("demo", "demo").onCluster()),
 		makes("race", "race", "PACKAGES="+strings.Join(append([]string{"./lease/...", "./agent/journal"}, c.packages...), " ")),
 		makes("mutants", "mutants", "MOST=4", base))
 	p.beside = append(p.beside, makes("verify", "verify"), makes("model", "model", "SHORT=yes"))
