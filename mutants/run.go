@@ -13,8 +13,8 @@ import (
 	"time"
 )
 
-// limitPerTest ends a test that hangs. It is long, because CI gives these tests only the time that the
-// cluster leaves.
+// limitPerTest ends a test that hangs. It is long, because these tests run with a low priority, beside the
+// compiler.
 const limitPerTest = 5 * time.Minute
 
 // outcome lists the names of a suite's tests by their result.
