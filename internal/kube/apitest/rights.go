@@ -37,7 +37,7 @@ func Grant(t testing.TB, config *rest.Config, values string) {
 	}
 	install := exec.CommandContext(t.Context(), "sh", "-ec", `helm template holdfast "$CHART" --namespace kube-system --kube-version 1.37.0 --values values.yaml \
 		--show-only templates/rbac.yaml --show-only templates/controller-rbac.yaml --show-only templates/policy.yaml >rights.yaml
-		kubectl apply --validate=false -f rights.yaml`)
+		kubectl apply -f rights.yaml`)
 	install.Dir = dir
 	install.Env = append(os.Environ(), "KUBECONFIG="+filepath.Join(dir, "kubeconfig"), "HOME="+dir, "PATH="+BinDir()+":"+os.Getenv("PATH"), "CHART="+chart())
 	if out, err := install.CombinedOutput(); err != nil {
