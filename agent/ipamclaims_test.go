@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"net/netip"
 	"strings"
-	"sync"
 	"testing"
 
 	corev1 "k8s.io/api/core/v1"
@@ -27,8 +26,6 @@ type claimCase struct {
 }
 
 func (r *roles) claims(t *testing.T, one, two *roleAgent) {
-	var cases sync.WaitGroup
-	defer cases.Wait()
 	for i, test := range []struct {
 		name string
 		run  func(claimCase)
@@ -41,7 +38,7 @@ func (r *roles) claims(t *testing.T, one, two *roleAgent) {
 	} {
 		name := fmt.Sprintf("case%d", i)
 		r.pool(t, name, fmt.Sprintf("10.4%d.0.0/24", i))
-		cases.Go(func() { t.Run(test.name, func(t *testing.T) { test.run(claimCase{r, t, name, one, two}) }) })
+		t.Run(test.name, func(t *testing.T) { test.run(claimCase{r, t, name, one, two}) })
 	}
 }
 

@@ -50,6 +50,7 @@ type cluster struct {
 // TestDetection runs the plugin against the real agent on links with other
 // machines.
 func TestDetection(t *testing.T) {
+	t.Parallel()
 	nettest.New(t) // or skip before a server is started for nothing
 	c := newCluster(t)
 	for _, test := range []struct {
@@ -66,10 +67,7 @@ func TestDetection(t *testing.T) {
 		{"PodThatAVirtualMachineMovesToIsNotProbedFor", migration},
 		{"MacvlanHasItsLinkWhenItAsksForAddresses", realMacvlan},
 	} {
-		t.Run(test.name, func(t *testing.T) {
-			t.Parallel()
-			test.run(t, c)
-		})
+		t.Run(test.name, func(t *testing.T) { test.run(t, c) })
 	}
 }
 
