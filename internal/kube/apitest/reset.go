@@ -71,6 +71,9 @@ func (r *reusable) discoverLists() error {
 	return err
 }
 
+// maxPasses is far more than late requests can cause.
+const maxPasses = 100
+
 // reset undoes all changes since remember, and returns when the API server knows of that.
 func (r *reusable) reset(ctx context.Context) error {
 	changed, err := r.restore(ctx)
@@ -89,7 +92,10 @@ func (r *reusable) reset(ctx context.Context) error {
 		err = awaitPolicies(ctx, r.kube)
 	}
 	// A further pass removes the probes, and what a request of the last test has written late.
-	for err == nil && len(changed) > 0 {
+	for pass := 0; err == nil && len(changed) > 0; pass++ {
+		if pass == maxPasses {
+			return fmt.Errorf("something that the test has started still writes %q", changed)
+		}
 		changed, err = r.restore(ctx)
 	}
 	return err
