@@ -200,7 +200,7 @@ func (a *Agent) resumeAddressesWithoutPools(ctx context.Context, r lease.Request
 }
 
 // poolSelectionInput collects what pool selection needs to know about an interface of a pod. Everything comes
-// from caches, except that an IPAMClaim may have to be fetched.
+// from caches, except that an IPAMClaim is fetched.
 func (a *Agent) poolSelectionInput(ctx context.Context, pod *selection.Pod, q *cni.AddRequest) (selection.Input, error) {
 	namespace, err := a.namespaces.get(pod.Object.Namespace)
 	if err != nil {

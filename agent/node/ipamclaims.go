@@ -27,8 +27,6 @@ import (
 )
 
 const (
-	// ipamClaimCacheTTL is how long an IPAMClaim that was fetched for a pod is reused for the pod's ADD.
-	ipamClaimCacheTTL = time.Minute
 	// ipamClaimRetryPause is the pause after a failed write of an IPAMClaim's status. [ipamClaimResyncPeriod]
 	// is the pause after a successful write. Even a successful write is repeated, because the IPAMClaim may
 	// have been recreated.
@@ -36,9 +34,8 @@ const (
 	ipamClaimResyncPeriod = 10 * time.Minute
 )
 
-// ipamClaimTracker remembers the fetched IPAMClaim and the outcome of the last CNI ADD, for each pod
-// interface on this node that refers to an IPAMClaim. Agents do not watch IPAMClaims, because their number
-// grows with the cluster.
+// ipamClaimTracker remembers the outcome of the last CNI ADD, for each pod interface on this node that refers
+// to an IPAMClaim.
 type ipamClaimTracker struct {
 	wake   chan struct{}
 	mu     sync.Mutex
@@ -46,8 +43,6 @@ type ipamClaimTracker struct {
 }
 
 type trackedIPAMClaim struct {
-	ipamClaim *ipamclaim.IPAMClaim
-	fetchedAt time.Time
 	// addErr is the error of the last ADD, and nextWrite is when the status is to be written next.
 	addErr    error
 	nextWrite time.Time
@@ -68,8 +63,7 @@ func (c *ipamClaimTracker) withTrackedIPAMClaim(pod *selection.Pod, ifname strin
 	c.states[owner] = state
 }
 
-// recordAddResult schedules a write of an ADD's outcome to the status of the interface's IPAMClaim. The next
-// ADD fetches the IPAMClaim again.
+// recordAddResult schedules a write of an ADD's outcome to the status of the interface's IPAMClaim.
 func (c *ipamClaimTracker) recordAddResult(pod *selection.Pod, ifname string, addErr error) {
 	if len(pod.IPAMClaims) > 0 {
 		c.withTrackedIPAMClaim(pod, ifname, func(s *trackedIPAMClaim) { *s = trackedIPAMClaim{addErr: addErr} })
@@ -86,19 +80,17 @@ func (c *ipamClaimTracker) forgetPod(pod *corev1.Pod) {
 // ipamClaimOf returns the IPAMClaim of an interface, or the zero value if the pod names none. While the
 // IPAMClaim does not exist, the plugin retries the ADD for some seconds: a pod often starts before its
 // IPAMClaims are created.
+//
+// Each call reads the IPAMClaim. Agents do not watch IPAMClaims, because their number grows with the cluster,
+// so nothing would show that a copy is outdated. A status is always written after its object is created.
 func (a *Agent) ipamClaimOf(ctx context.Context, pod *selection.Pod, q *cni.AddRequest) (none selection.IPAMClaim, err error) {
 	name, ok := pod.IPAMClaims[q.Interface]
 	if !ok {
 		return none, nil
 	}
-	var known trackedIPAMClaim
-	a.ipamClaims.withTrackedIPAMClaim(pod, q.Interface, func(s *trackedIPAMClaim) { known = *s })
-	ipamClaim := known.ipamClaim
-	if ipamClaim == nil || a.Now().Sub(known.fetchedAt) > ipamClaimCacheTTL {
-		if ipamClaim, err = a.fetchIPAMClaim(ctx, pod, q.Interface, name); ipamClaim == nil {
-			return none, err
-		}
-		a.ipamClaims.withTrackedIPAMClaim(pod, q.Interface, func(s *trackedIPAMClaim) { s.ipamClaim, s.fetchedAt = ipamClaim, a.Now() })
+	ipamClaim, err := a.fetchIPAMClaim(ctx, pod, q.Interface, name)
+	if ipamClaim == nil {
+		return none, err
 	}
 	// Before the ADD, only the name of the NetworkAttachmentDefinition is known.
 	network := cmp.Or(q.Network, (&selection.Input{Pod: pod.Object, Decoded: pod}).Networks()[q.Interface])

@@ -139,6 +139,7 @@ func (h *sim) featureActions() (all []simAction) {
 		simAction{name: "migrate", weight: 40, do: h.withMachine(h.migrate)},
 		simAction{name: "end migration", weight: 20, do: h.withMachine(h.endMigration)},
 		simAction{name: "status of claims", weight: 15, do: func() { h.writeClaims(h.node()) }})
+	add(h.plays.machines && h.plays.claims, simAction{name: "fill claim", weight: 60, do: h.fillClaims})
 	add(h.plays.machines || h.plays.tenant,
 		simAction{name: "take back", weight: 15, do: func() { h.takeBack(h.node()) }},
 		simAction{name: "hold claims", weight: 30, do: func() { h.holdClaims(h.someElected()) }})

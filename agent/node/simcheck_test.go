@@ -92,6 +92,7 @@ func (h *sim) answered(p *simPod, s *simSandbox, ifname string, got *cni.AddResu
 	addrs := addressesIn(got)
 	s.addrs[ifname] = addrs
 	h.checkChoice(p, ifname, got)
+	h.checkFilledClaim(p, ifname, addrs)
 	// Where pools are gone, a StatefulSet pod keeps what it has.
 	if len(addrs) != p.families(ifname) && !p.hostile() && !(p.sticky() && h.faults["pool edited"] > 0) {
 		h.fail("%s asked for %d addresses and got %v", p.name, p.families(ifname), addrs)

@@ -18,8 +18,9 @@ import (
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// Machines have IPAMClaims, of which most name an address from the start. A claim may outlive its machine. The
-// ipam-extensions generate some of the claims, and create them again after the controller has deleted them.
+// Machines have IPAMClaims, of which some name an address from the start, and some when the machine's pod exists. A
+// claim may outlive its machine. The ipam-extensions generate some of the claims, and create them again after the
+// controller has deleted them.
 
 func (h *sim) claim(m *simMachine) *ipamclaim.IPAMClaim {
 	return simGet[*ipamclaim.IPAMClaim](h.api, "ipamclaims", simNamespace+"/"+m.claim)
@@ -30,14 +31,55 @@ func (h *sim) createClaim(m *simMachine) {
 		return
 	}
 	var addrs []netip.Addr
-	if h.random.IntN(4) > 0 && !m.moved {
-		addrs = append(addrs, simStatic(4+slices.Index(h.machines, m)))
+	if h.random.IntN(2) > 0 && !m.moved {
+		addrs = append(addrs, h.staticOf(m))
 	}
 	if m.generated {
 		h.generateClaim(m, addrs...)
 		return
 	}
 	h.putClaim(simNamespace, m.claim, addrs...)
+}
+
+func (h *sim) staticOf(m *simMachine) netip.Addr { return simStatic(4 + slices.Index(h.machines, m)) }
+
+// fillClaims writes an address into empty claims, as a restore does with a second request. The machine's pod is on
+// its node by then, and has not asked for an address yet.
+func (h *sim) fillClaims() {
+	for _, m := range h.machines {
+		claim, pods := h.claim(m), h.podsOf(m)
+		if claim == nil || len(claim.Status.IPs) > 0 || m.moved || len(pods) != 1 || !h.awaitsFirstAddress(pods[0]) {
+			continue
+		}
+		pods[0].filled = h.staticOf(m)
+		h.logf("IPAMClaim %s now names %s", m.claim, pods[0].filled)
+		h.count("claim filled before the ADD")
+		claim = claim.DeepCopyObject().(*ipamclaim.IPAMClaim)
+		claim.Status.IPs = []string{pods[0].filled.String() + "/16"}
+		h.api.put("ipamclaims", claim)
+	}
+}
+
+// awaitsFirstAddress reports whether a pod is in the cache of its agent, while its machine has no address.
+func (h *sim) awaitsFirstAddress(p *simPod) bool {
+	if p.node == nil || p.node.agent == nil || !p.node.agent.started || p.sandbox != nil || p.adding != nil || p.target {
+		return false
+	}
+	_, isCached := p.node.agent.Agent.pods.cached(p.namespace, p.name)
+	_, hasEndpoint := h.storedEndpoint(p.namespace, p.identity())
+	return isCached && !hasEndpoint && !slices.ContainsFunc(h.nodes, func(n *simNode) bool {
+		return slices.ContainsFunc(n.disk.Entries(), func(e lease.Entry) bool { return e.Pod == p.identity() })
+	})
+}
+
+// checkFilledClaim fails if a pod does not get the address that its claim has named since before the ADD.
+func (h *sim) checkFilledClaim(p *simPod, ifname string, got []netip.Addr) {
+	if !p.filled.IsValid() || ifname != "net1" {
+		return
+	}
+	if claim := h.claim(p.machine); claim != nil && slices.Contains(claim.Status.Addresses(), p.filled) && !slices.Contains(got, p.filled) {
+		h.fail("%s got %v, and its IPAMClaim names %s", p.name, got, p.filled)
+	}
 }
 
 // generateClaim creates a missing claim for the network that net1 has now, as the ipam-extensions do.

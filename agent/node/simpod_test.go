@@ -32,6 +32,8 @@ type simPod struct {
 	// machine is the one that it runs, and target is set if it was made for a migration.
 	machine *simMachine
 	target  bool
+	// filled is the address that was written into the machine's claim while this pod waited for its first one.
+	filled netip.Addr
 	// feigned is set for a pod of [sim.feign].
 	feigned bool
 	node    *simNode
