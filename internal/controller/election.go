@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"math"
-	"sync"
 	"time"
 
 	coordinationv1 "k8s.io/api/coordination/v1"
@@ -52,10 +51,14 @@ func (c *Controller) runElection(ctx context.Context, lead func(context.Context)
 	// The Lease is renewed until the reconcilers have stopped.
 	holding, resign := context.WithCancel(context.WithoutCancel(ctx))
 	defer resign()
-	var leading sync.Mutex
+	// A mutex would stop the simulation's clock while the reconcilers are awaited.
+	leading := make(chan struct{}, 1)
+	lockTerm := func() (unlock func()) {
+		leading <- struct{}{}
+		return func() { <-leading }
+	}
 	defer context.AfterFunc(ctx, func() {
-		leading.Lock()
-		defer leading.Unlock()
+		defer lockTerm()()
 		resign()
 	})()
 	lock := &leaseLock{
@@ -69,8 +72,7 @@ func (c *Controller) runElection(ctx context.Context, lead func(context.Context)
 		LeaseDuration: c.timing.leaseDuration, RenewDeadline: c.timing.renewDeadline, RetryPeriod: c.timing.pollInterval,
 		Callbacks: leaderelection.LeaderCallbacks{
 			OnStartedLeading: func(term context.Context) {
-				leading.Lock()
-				defer leading.Unlock()
+				defer lockTerm()()
 				term, cease := context.WithCancel(term)
 				defer cease()
 				defer context.AfterFunc(ctx, cease)()
@@ -90,8 +92,7 @@ func (c *Controller) runElection(ctx context.Context, lead func(context.Context)
 		lock.termEnd = time.AfterFunc(math.MaxInt64, endTerm)
 		defer lock.termEnd.Stop()
 		elector.Run(running)
-		leading.Lock() // This waits for lead to return.
-		defer leading.Unlock()
+		defer lockTerm()() // This waits for lead to return.
 		if err := lock.release(context.WithoutCancel(holding)); err != nil {
 			c.Log.Warn("release the Lease: the next controller waits until it expires", "duty", "election", "err", err)
 		}

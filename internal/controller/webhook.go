@@ -101,10 +101,6 @@ func (c *Controller) newAffinityReader() *admission.AffinityReader {
 }
 
 func (c *Controller) serveWebhook(ctx context.Context, keeper *admission.CertificateKeeper, affinityReader *admission.AffinityReader) error {
-	l, err := net.Listen("tcp", c.options.WebhookAddress)
-	if err != nil {
-		return fmt.Errorf("listen for the webhook: %w", err)
-	}
 	handler := admission.NewHandler(admission.Config{
 		CRDs: c.Kinds, Metadata: c.Metadata, Rules: c.admissionRules(), Subnets: c.config.Subnets, Affinity: affinityReader, Log: c.Log,
 		Render: func(smc *v2beta1.SpiderMultusConfig) error {
@@ -117,6 +113,13 @@ func (c *Controller) serveWebhook(ctx context.Context, keeper *admission.Certifi
 		SharedNamespaces: c.config.SharedNamespaces,
 		WarnAboutPolicy:  netpolicy.AdmissionWarner{Kube: c.Kube, Settings: c.networkPolicySettings()}.Warn,
 	})
+	if c.options.ServeWebhook != nil {
+		return c.options.ServeWebhook(ctx, handler)
+	}
+	l, err := net.Listen("tcp", c.options.WebhookAddress)
+	if err != nil {
+		return fmt.Errorf("listen for the webhook: %w", err)
+	}
 	return daemon.RunServer(ctx, &http.Server{
 		Handler: handler, ReadHeaderTimeout: daemon.ShutdownDrainTimeout, ReadTimeout: webhookTimeout, WriteTimeout: webhookTimeout,
 		// Failed handshakes are normal. They come from port scanners, and from API servers that do not trust

@@ -2,13 +2,16 @@ package policytest
 
 import (
 	"bytes"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"text/template"
+	"text/template/parse"
 
 	admissionregistrationv1 "k8s.io/api/admissionregistration/v1"
 	"k8s.io/apimachinery/pkg/util/yaml"
@@ -19,21 +22,12 @@ const Namespace = "kube-system"
 
 // Chart returns the policies of the chart with its default values.
 func Chart() (Policies, error) {
-	text, err := render()
+	objects, err := renderObjects[admissionregistrationv1.ValidatingAdmissionPolicy]("policy.yaml")
 	if err != nil {
 		return nil, err
 	}
 	var all Policies
-	decoder := yaml.NewYAMLOrJSONDecoder(bytes.NewReader(text), 1<<20)
-	for {
-		var p admissionregistrationv1.ValidatingAdmissionPolicy
-		err := decoder.Decode(&p)
-		if errors.Is(err, io.EOF) {
-			return all, nil
-		}
-		if err != nil {
-			return nil, fmt.Errorf("decode the chart's policies: %w", err)
-		}
+	for _, p := range objects {
 		if p.Kind != "ValidatingAdmissionPolicy" {
 			continue
 		}
@@ -43,11 +37,32 @@ func Chart() (Policies, error) {
 		}
 		all = append(all, compiled)
 	}
+	return all, nil
 }
 
-// render renders the chart's template of the policies, as Helm does. The template uses few of
+// renderObjects decodes each object of a template into a T.
+func renderObjects[T any](file string) (all []T, err error) {
+	text, err := render(file)
+	if err != nil {
+		return nil, err
+	}
+	decoder := yaml.NewYAMLOrJSONDecoder(bytes.NewReader(text), 1<<20)
+	for {
+		var object T
+		err := decoder.Decode(&object)
+		if errors.Is(err, io.EOF) {
+			return all, nil
+		}
+		if err != nil {
+			return nil, fmt.Errorf("decode the chart's %s: %w", file, err)
+		}
+		all = append(all, object)
+	}
+}
+
+// render renders a template of the chart, as Helm does. The templates of admission use few of
 // Helm's functions, so no Helm is needed.
-func render() ([]byte, error) {
+func render(file string) ([]byte, error) {
 	root, err := os.Getwd()
 	for ; err == nil && root != "/"; root = filepath.Dir(root) {
 		if _, err := os.Stat(filepath.Join(root, "go.mod")); err == nil {
@@ -65,8 +80,10 @@ func render() ([]byte, error) {
 		"nindent": indent,
 		"include": func(name string, data any) (string, error) {
 			switch name { // of another file
-			case "holdfast.labels":
+			case "holdfast.labels", "holdfast.controller", "holdfast.controllerSelector":
 				return "{}", nil
+			case "holdfast.subnets":
+				return `{"enableSpiderSubnet": true}`, nil
 			case "holdfast.multusType":
 				return "thin", nil
 			}
@@ -74,7 +91,16 @@ func render() ([]byte, error) {
 			err := t.ExecuteTemplate(&text, name, data)
 			return text.String(), err
 		},
-		"printf": fmt.Sprintf,
+		"quote":  strconv.Quote,
+		"list":   func(items ...any) []any { return items },
+		"append": func(items []any, item any) []any { return append(items, item) },
+		// The templates ask these two functions only for values that are not set.
+		"default": func(fallback, _ any) any { return fallback },
+		"dig":     func(arguments ...any) any { return arguments[len(arguments)-2] },
+		"fromJson": func(text string) (value map[string]any, err error) {
+			err = json.Unmarshal([]byte(text), &value)
+			return value, err
+		},
 		"ternary": func(yes, no any, is bool) any {
 			if is {
 				return yes
@@ -89,14 +115,37 @@ func render() ([]byte, error) {
 			return d
 		},
 	})
-	const file = "policy.yaml"
-	if _, err := t.ParseFiles(filepath.Join(root, "charts", "holdfast", "templates", file)); err != nil {
-		return nil, err
+	for _, name := range []string{file, "_subnets.tpl"} {
+		if err := addTemplates(t, filepath.Join(root, "charts", "holdfast", "templates", name)); err != nil {
+			return nil, err
+		}
 	}
 	var text bytes.Buffer
 	err = t.ExecuteTemplate(&text, file, map[string]any{
 		"Release": map[string]any{"Namespace": Namespace},
-		"Values":  map[string]any{"multus": map[string]any{"multusCNI": map[string]any{"install": true, "name": "holdfast-multus"}}},
+		"Values": map[string]any{
+			"multus":          map[string]any{"multusCNI": map[string]any{"install": true, "name": "holdfast-multus"}},
+			"spiderpoolAgent": map[string]any{"webhookPort": 1},
+		},
 	})
 	return text.Bytes(), err
+}
+
+// addTemplates adds the templates of a file to t. An unknown function is an error only when it is called.
+func addTemplates(t *template.Template, path string) error {
+	text, err := os.ReadFile(path)
+	if err != nil {
+		return err
+	}
+	file, trees := parse.New(filepath.Base(path)), map[string]*parse.Tree{}
+	file.Mode = parse.SkipFuncCheck
+	if _, err := file.Parse(string(text), "", "", trees); err != nil {
+		return err
+	}
+	for name, tree := range trees {
+		if _, err := t.AddParseTree(name, tree); err != nil {
+			return err
+		}
+	}
+	return nil
 }

@@ -1,6 +1,6 @@
 // Package policytest judges writes by the admission policies of the chart. It evaluates them
 // with the library of the API server, so that a test learns in microseconds what an API server
-// would answer.
+// would answer. It also finds the chart's webhooks that a write is sent to.
 package policytest
 
 import (
@@ -11,6 +11,7 @@ import (
 
 	celgo "github.com/google/cel-go/cel"
 	"github.com/google/cel-go/common/types"
+	admissionv1 "k8s.io/api/admission/v1"
 	admissionregistrationv1 "k8s.io/api/admissionregistration/v1"
 	v1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
@@ -37,6 +38,11 @@ type Write struct {
 	Subresource string
 	// Old is the stored object, and New the one after the write. One of them may be nil.
 	Old, New runtime.Object
+
+	// Only webhooks read the remaining fields.
+	Kind            schema.GroupVersionKind
+	Namespace, Name string
+	Options         runtime.Object
 }
 
 func (w *Write) operation() admission.Operation {
@@ -58,6 +64,18 @@ func (w *Write) user() user.Info {
 	return u
 }
 
+func (w *Write) attributes() *admission.VersionedAttributes {
+	versioned := &admission.VersionedAttributes{Attributes: admission.NewAttributesRecord(
+		w.New, w.Old, w.Kind, w.Namespace, w.Name, w.Resource, w.Subresource, w.operation(), w.Options, false, w.user())}
+	versioned.VersionedObject.Set(w.New)
+	versioned.VersionedOldObject.Set(w.Old)
+	return versioned
+}
+
+func requestOf(w *admission.VersionedAttributes) *admissionv1.AdmissionRequest {
+	return cel.CreateAdmissionRequest(w, v1.GroupVersionResource(w.GetResource()), v1.GroupVersionKind(w.GetKind()))
+}
+
 // Policies are admission policies, ready to judge writes.
 type Policies []*policy
 
@@ -77,11 +95,7 @@ func (r *Refusal) Error() string { return "policy " + r.Policy + ": " + r.Messag
 
 // Judge returns the [Refusal] of each rule that refuses a write, joined, or nil.
 func (p Policies) Judge(ctx context.Context, w Write) error {
-	attributes := admission.NewAttributesRecord(w.New, w.Old, schema.GroupVersionKind{}, "", "", w.Resource, w.Subresource,
-		w.operation(), nil, false, w.user())
-	versioned := &admission.VersionedAttributes{Attributes: attributes}
-	versioned.VersionedObject.Set(w.New)
-	versioned.VersionedOldObject.Set(w.Old)
+	versioned := w.attributes()
 	var errs []error
 	for _, of := range p {
 		if of.concerns(&w) {
@@ -104,7 +118,7 @@ func (p *policy) concerns(w *Write) bool {
 }
 
 func (p *policy) judge(ctx context.Context, w *admission.VersionedAttributes) error {
-	request := cel.CreateAdmissionRequest(w, v1.GroupVersionResource(w.GetResource()), v1.GroupVersionKind{})
+	request := requestOf(w)
 	evaluate := func(of cel.ConditionEvaluator) ([]cel.EvaluationResult, error) {
 		results, _, err := of.ForInput(ctx, w, request, cel.OptionalVariableBindings{}, nil, celconfig.RuntimeCELCostBudget)
 		return results, err
