@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/agent/node"
 	"github.com/holdfast-ipam/holdfast/internal/controller"
 	"github.com/holdfast-ipam/holdfast/internal/daemon"
+	"github.com/holdfast-ipam/holdfast/internal/panics"
 )
 
 // Config, GC and Duration are the configuration types that the agent and the controller share.
@@ -90,7 +91,7 @@ func Run(ctx context.Context, rc *rest.Config, o Options, c Config, log *slog.Lo
 	}
 	switch o.Role {
 	case RoleNode:
-		return node.Run(ctx, rc, nodeOptions, c, log)
+		return node.Run(panics.WithGuard(ctx, nil), rc, nodeOptions, c, log)
 	case RoleCluster:
 		return controller.Run(ctx, rc, controller.Options{
 			Options: o.daemonOptions(filepath.Join(filepath.Dir(o.Journal), "controller.history")), WebhookAddress: o.WebhookAddress,
@@ -100,7 +101,11 @@ func Run(ctx context.Context, rc *rest.Config, o Options, c Config, log *slog.Lo
 			cluster := controller.New(d, controller.Options{WebhookAddress: o.WebhookAddress, InAgent: true}, c)
 			group, ctx := errgroup.WithContext(ctx)
 			group.Go(func() error { return cluster.Webhook(ctx) })
-			group.Go(func() error { return node.New(d, nodeOptions, c).Run(ctx, cluster.Lead) })
+			// Only the controller recovers from panics. An agent has to start again from its journal.
+			lead := func(leading context.Context) error {
+				return cluster.Lead(panics.WithGuard(leading, panics.GuardOf(ctx)))
+			}
+			group.Go(func() error { return node.New(d, nodeOptions, c).Run(panics.WithGuard(ctx, nil), lead) })
 			return group.Wait()
 		})
 	}

@@ -18,6 +18,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/e2e/checker"
 	"github.com/holdfast-ipam/holdfast/e2e/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/audit"
+	"github.com/holdfast-ipam/holdfast/internal/panics"
 )
 
 // How long things may take on two cores: pods to start, and status to follow.
@@ -57,6 +58,7 @@ func begin(t *testing.T, namespace string, onlyHere ...string) *scenario {
 	if _, err := c.Kube.CoreV1().Namespaces().Create(s.ctx, &corev1.Namespace{ObjectMeta: meta}, metav1.CreateOptions{}); err != nil {
 		t.Fatalf("create the namespace: %v", err)
 	}
+	t.Cleanup(func() { s.checkNoPanic(started) })
 	t.Cleanup(s.end)
 	return s
 }
@@ -86,6 +88,22 @@ func (s *scenario) check(when string) {
 	s.Logf("the checker looked at the cluster %s for %.1f s", when, time.Since(started).Seconds())
 	for _, v := range violations { // last, because a summary shows the last line of a test that failed
 		s.Errorf("%s: %s", when, v)
+	}
+}
+
+// checkNoPanic fails the scenario if a running controller has recovered from a panic since a time.
+func (s *scenario) checkNoPanic(since time.Time) {
+	s.Helper()
+	var log string
+	s.await(patience, "the controllers' logs are read", func(ctx context.Context) (err error) {
+		log, err = s.cluster.Kubectl(ctx, "", "--namespace", cluster.Namespace, "logs", "--tail=-1", "--since-time", since.Format(time.RFC3339),
+			"--selector", "app.kubernetes.io/name=holdfast,app.kubernetes.io/component=controller")
+		return err
+	})
+	for line := range strings.Lines(log) {
+		if strings.Contains(line, panics.LogMessage) {
+			s.Fatalf("a controller has panicked: %s", line)
+		}
 	}
 }
 

@@ -16,6 +16,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/agent/node"
 	"github.com/holdfast-ipam/holdfast/internal/controller"
 	"github.com/holdfast-ipam/holdfast/internal/daemon"
+	"github.com/holdfast-ipam/holdfast/internal/panics"
 )
 
 // version is set when the program is linked. It is empty after `go install`.
@@ -34,7 +35,7 @@ func main() {
 		"`name` of the nodes' default CNI network if NetworkPolicies do not cover it [$HOLDFAST_UNDERLAY_NETWORK]")
 	f.BoolVar(&o.EndpointSlices, "endpoint-slices", os.Getenv("HOLDFAST_ENDPOINT_SLICES") == "true", "write EndpointSlices for Services with the annotation holdfast.dev/endpoints-of [$HOLDFAST_ENDPOINT_SLICES]")
 	os.Exit(daemon.Main(f, version, os.Args[1:], &o.Options, func(ctx context.Context, rc *rest.Config, c daemon.Config, log *slog.Logger) error {
-		return controller.Run(ctx, rc, o, c, log)
+		return controller.Run(panics.WithGuard(ctx, panics.NewGuard(log)), rc, o, c, log)
 	}))
 }
 
@@ -52,6 +53,6 @@ func runLegacyAgentWithController(args []string) int {
 		o.NodeName, o.Namespace, o.PodName, o.Version = nodeOptions.NodeName, nodeOptions.Namespace, nodeOptions.PodName, nodeOptions.Version
 		o.Socket, o.Journal, o.NetnsDir, o.NodeNetwork = nodeOptions.Socket, nodeOptions.Journal, nodeOptions.NetnsDir, nodeOptions.NodeNetwork
 		o.HTTPAddress, o.MetricsAddress = nodeOptions.HTTPAddress, nodeOptions.MetricsAddress
-		return agent.Run(ctx, rc, o, c, log)
+		return agent.Run(panics.WithGuard(ctx, panics.NewGuard(log)), rc, o, c, log)
 	})
 }

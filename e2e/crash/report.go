@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-ipam/holdfast/e2e/testevent"
+	"github.com/holdfast-ipam/holdfast/internal/panics"
 )
 
 const (
@@ -125,7 +126,7 @@ func (n *node) grep(texts ...string) (lines []string) {
 // judgeLogs finds panics and data races in the logs.
 func (w *world) judgeLogs() {
 	for _, n := range w.nodes {
-		said := n.grep("panic:", "fatal error:", "WARNING: DATA RACE")
+		said := n.grep("panic:", panics.LogMessage, "fatal error:", "WARNING: DATA RACE")
 		w.ledger.expect(healthy, len(said) == 0, netip.Addr{}, n.name, "the log of %s says: %q", n.name, said)
 	}
 }

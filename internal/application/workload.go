@@ -37,6 +37,9 @@ type Demand struct {
 	Finished bool
 }
 
+// Invalidate marks a workload that could not be decoded. Its pools stay as they are.
+func (w *Workload) Invalidate(reason error) { w.Err = reason }
+
 // ID returns the workload's application.
 func (w *Workload) ID() ID { return NewID(w.APIVersion, w.Kind, w.Namespace, w.Name) }
 

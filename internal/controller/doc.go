@@ -19,4 +19,6 @@
 //
 // The reconcilers use their caches only to find candidates. Before they remove something, they confirm the
 // decision with quorum reads: an error, an empty list or a cache proves nothing.
+//
+// A panic in the work on one object ends only that work, if the program has asked for it (package panics).
 package controller

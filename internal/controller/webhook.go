@@ -122,6 +122,7 @@ func (c *Controller) serveWebhook(ctx context.Context, keeper *admission.Certifi
 	}
 	return daemon.RunServer(ctx, &http.Server{
 		Handler: handler, ReadHeaderTimeout: daemon.ShutdownDrainTimeout, ReadTimeout: webhookTimeout, WriteTimeout: webhookTimeout,
+		BaseContext: func(net.Listener) context.Context { return context.WithoutCancel(ctx) }, // Requests get the guard against panics.
 		// Failed handshakes are normal. They come from port scanners, and from API servers that do not trust
 		// a new certificate yet.
 		ErrorLog: slog.NewLogLogger(c.Log.Handler(), slog.LevelDebug),

@@ -21,6 +21,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/kube/restore"
 	"github.com/holdfast-ipam/holdfast/internal/metrics"
+	"github.com/holdfast-ipam/holdfast/internal/panics"
 )
 
 // Options are the settings of a program that differ between its pods.
@@ -65,6 +66,9 @@ func Run(ctx context.Context, rc *rest.Config, o Options, log *slog.Logger, work
 	workqueue.SetProvider(queues)
 	for {
 		d := &Daemon{Options: o, Log: log, Now: time.Now, Metrics: metrics.New(o.Version, queues)}
+		if guard := panics.GuardOf(ctx); guard != nil {
+			d.Metrics.RegisterPanics(guard.Count)
+		}
 		err := d.Connect(ctx, rc)
 		if err == nil {
 			err = work(ctx, d)

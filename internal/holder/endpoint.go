@@ -43,6 +43,9 @@ func EndpointFromRecord(e lease.Endpoint) *Endpoint {
 	return &Endpoint{Record: e, Evidence: EvidenceFromEndpoint(&e)}
 }
 
+// Invalidate marks an endpoint that could not be decoded.
+func (e *Endpoint) Invalidate(reason error) { e.Err = reason }
+
 // DeepCopyObject makes an Endpoint a [runtime.Object].
 func (e *Endpoint) DeepCopyObject() runtime.Object {
 	c := *e

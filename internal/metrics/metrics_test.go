@@ -25,6 +25,7 @@ func TestManualListsEachMetricWithItsLabels(t *testing.T) {
 	m := New("", NewWorkQueues())
 	NewNode(m).RegisterLeaseMetrics(l)
 	m.RegisterCertificateExpiry(func() time.Time { return time.Time{} })
+	m.RegisterPanics(func() uint64 { return 0 })
 	m.MustRegister(NewCluster(false))
 	descriptions := make(chan *prometheus.Desc)
 	go func() {

@@ -55,6 +55,14 @@ func (m *Program) RegisterCertificateExpiry(expiry func() time.Time) {
 	}, func() float64 { return unixSeconds(expiry()) }))
 }
 
+// RegisterPanics registers the counter of the panics that the program has recovered from.
+func (m *Program) RegisterPanics(count func() uint64) {
+	m.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{
+		Name: "holdfast_panics_total",
+		Help: "Panics that the controller has recovered from, each by skipping the work on one object.",
+	}, func() float64 { return float64(count()) }))
+}
+
 func newCounterVec(name, help string, labels ...string) *prometheus.CounterVec {
 	return prometheus.NewCounterVec(prometheus.CounterOpts{Name: name, Help: help}, labels)
 }

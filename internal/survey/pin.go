@@ -13,6 +13,7 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/internal/holder"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
+	"github.com/holdfast-ipam/holdfast/internal/panics"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
@@ -40,14 +41,14 @@ func (p *usedAddressPinner) pinAllUsedAddresses(ctx context.Context, c lease.Clu
 	group, ctx := errgroup.WithContext(ctx)
 	group.SetLimit(maxParallelBlockWrites)
 	for _, prefix := range slices.SortedFunc(maps.Keys(byBlock), netip.Prefix.Compare) {
-		group.Go(func() error {
+		group.Go(panics.AsError(ctx, "survey a block", prefix, func() error {
 			var pinErr error
 			err := cluster.UpdateBlock(ctx, c, prefix, func(b *lease.Block) (changed bool) {
 				changed, pinErr = p.pinInBlock(b, byBlock[prefix])
 				return changed
 			})
 			return errors.Join(err, pinErr)
-		})
+		}))
 	}
 	return group.Wait()
 }

@@ -92,3 +92,11 @@ groups:
           summary: 'An external host uses an address of a pool, as the agent {{ $labels.instance }} found'
           runbook: docs/monitoring.md#holdfastaddressconflict
           runbook_url: https://github.com/holdfast-ipam/holdfast/blob/main/docs/monitoring.md#holdfastaddressconflict
+      - alert: HoldfastControllerPanicked
+        # A panic before the first scrape shows as no increase.
+        expr: increase(holdfast_panics_total[1h]) > 0 or (holdfast_panics_total > 0 and time() - process_start_time_seconds < 3600)
+        labels: {severity: warning}
+        annotations:
+          summary: 'The controller {{ $labels.instance }} has skipped an object because of a bug'
+          runbook: docs/monitoring.md#holdfastcontrollerpanicked
+          runbook_url: https://github.com/holdfast-ipam/holdfast/blob/main/docs/monitoring.md#holdfastcontrollerpanicked

@@ -168,6 +168,32 @@ tests:
               runbook_url: https://github.com/holdfast-ipam/holdfast/blob/main/docs/monitoring.md#holdfastaddressconflict
       - {eval_time: 40m, alertname: HoldfastAddressConflict}
 
+  - name: panics before the first scrape, and later
+    interval: 1m
+    input_series:
+      - {series: 'holdfast_panics_total{instance="early"}', values: 1x150}
+      - {series: 'holdfast_panics_total{instance="late"}', values: 0x70 1x80}
+      - {series: 'process_start_time_seconds{instance="early"}', values: 0x150}
+      - {series: 'process_start_time_seconds{instance="late"}', values: 0x150}
+    alert_rule_test:
+      - eval_time: 5m
+        alertname: HoldfastControllerPanicked
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: early}
+            exp_annotations:
+              summary: The controller early has skipped an object because of a bug
+              runbook: docs/monitoring.md#holdfastcontrollerpanicked
+              runbook_url: https://github.com/holdfast-ipam/holdfast/blob/main/docs/monitoring.md#holdfastcontrollerpanicked
+      - eval_time: 75m
+        alertname: HoldfastControllerPanicked
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: late}
+            exp_annotations:
+              summary: The controller late has skipped an object because of a bug
+              runbook: docs/monitoring.md#holdfastcontrollerpanicked
+              runbook_url: https://github.com/holdfast-ipam/holdfast/blob/main/docs/monitoring.md#holdfastcontrollerpanicked
+      - {eval_time: 140m, alertname: HoldfastControllerPanicked}
+
   - name: Spiderpool's names
     interval: 1m
     input_series:

@@ -2,7 +2,6 @@ package admission
 
 import (
 	"context"
-	"fmt"
 	"net/http"
 	"time"
 
@@ -44,7 +43,7 @@ func (h *Handler) serveAffinity() http.HandlerFunc {
 func (h *Handler) admitWithAffinity(ctx context.Context, q *admissionv1.AdmissionRequest) (*admissionv1.AdmissionResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, affinityTimeout)
 	defer cancel()
-	response, err := h.patchAffinity(ctx, q)
+	response, err := decideGuarded(ctx, q, h.patchAffinity)
 	if err != nil {
 		h.config.Log.Warn("a pod gets no node affinity", "kind", q.Kind.Kind, "name", q.Namespace+"/"+q.Name, "err", err)
 		return &admissionv1.AdmissionResponse{Allowed: true, Warnings: []string{"the pod gets no node affinity for its addresses: " + err.Error()}}, nil
@@ -52,13 +51,8 @@ func (h *Handler) admitWithAffinity(ctx context.Context, q *admissionv1.Admissio
 	return response, nil
 }
 
-// patchAffinity returns the response with the patch for a pod. It turns a panic into an error.
+// patchAffinity returns the response with the patch for a pod.
 func (h *Handler) patchAffinity(ctx context.Context, q *admissionv1.AdmissionRequest) (response *admissionv1.AdmissionResponse, err error) {
-	defer func() {
-		if cause := recover(); cause != nil {
-			err = fmt.Errorf("panic: %v", cause)
-		}
-	}()
 	response = &admissionv1.AdmissionResponse{Allowed: true}
 	pod, err := decode[corev1.Pod](q.Object.Raw)
 	if err != nil {

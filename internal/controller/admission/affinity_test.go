@@ -35,6 +35,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/identity"
 	"github.com/holdfast-ipam/holdfast/internal/kube/apitest"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
+	"github.com/holdfast-ipam/holdfast/internal/panics"
 	"github.com/holdfast-ipam/holdfast/internal/why"
 )
 
@@ -301,7 +302,7 @@ func (s *affinityServer) failures(t *testing.T) {
   spec: {cniType: macvlan, macvlan: {master: [ens1]}}}`)
 	s.panics.Store(true)
 	apitest.Eventually(t, func() string {
-		if answer := s.reviewDirectly(podFrom(t, "annotations: {k8s.v1.cni.cncf.io/networks: bug}", "")); !strings.Contains(answer, `"allowed":true`) || !strings.Contains(answer, "a bug") {
+		if answer := s.reviewDirectly(podFrom(t, "annotations: {k8s.v1.cni.cncf.io/networks: bug}", "")); !strings.Contains(answer, `"allowed":true`) || !strings.Contains(answer, panics.ErrRecovered.Error()) {
 			return "the answer after a panic is " + answer
 		}
 		return ""
@@ -324,7 +325,11 @@ func (s *affinityServer) reviewDirectly(pod *corev1.Pod) string {
 	object, _ := yaml.Marshal(pod)
 	object, _ = yaml.YAMLToJSON(object)
 	answer := httptest.NewRecorder()
-	s.handler.ServeHTTP(answer, httptest.NewRequest(http.MethodPost, admission.PathAffinity, strings.NewReader(`{"apiVersion": "admission.k8s.io/v1", "kind": "AdmissionReview",
+	ctx := context.Background()
+	if s.panics.Load() {
+		ctx = panics.WithGuard(ctx, panics.NewGuard(slog.New(slog.DiscardHandler)))
+	}
+	s.handler.ServeHTTP(answer, httptest.NewRequestWithContext(ctx, http.MethodPost, admission.PathAffinity, strings.NewReader(`{"apiVersion": "admission.k8s.io/v1", "kind": "AdmissionReview",
 		"request": {"operation": "CREATE", "namespace": "default", "resource": {"resource": "pods"}, "object": `+string(object)+`}}`)))
 	return answer.Body.String()
 }

@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"net/http"
 	"slices"
+	"sync"
 
 	admissionv1 "k8s.io/api/admission/v1"
 	"k8s.io/apimachinery/pkg/api/equality"
@@ -21,6 +22,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/crds"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/application"
+	"github.com/holdfast-ipam/holdfast/internal/panics"
 )
 
 // These are the URL paths of the webhook. They match the chart's webhook configurations.
@@ -113,7 +115,7 @@ func (h *Handler) answerReview(w http.ResponseWriter, r *http.Request, decide de
 		return
 	}
 	q := review.Request
-	response, err := decide(r.Context(), q)
+	response, err := decideGuarded(r.Context(), q, decide)
 	if err != nil {
 		h.config.Log.Warn("an object was not judged", "kind", q.Kind.Kind, "name", q.Namespace+"/"+q.Name, "err", err)
 		http.Error(w, err.Error(), http.StatusInternalServerError)
@@ -125,6 +127,18 @@ func (h *Handler) answerReview(w http.ResponseWriter, r *http.Request, decide de
 	if err != nil {
 		h.config.Log.Debug("the API server went away", "err", err)
 	}
+}
+
+// decideGuarded calls decide under the context's [panics.Guard]. The call has a goroutine of its own, because
+// net/http would otherwise hide the panic from a test, which has no Guard.
+func decideGuarded(ctx context.Context, q *admissionv1.AdmissionRequest, decide decideFunc) (response *admissionv1.AdmissionResponse, err error) {
+	err = panics.ErrRecovered
+	var deciding sync.WaitGroup
+	deciding.Go(func() {
+		panics.Run(ctx, "webhook", q.Kind.Kind+" "+q.Namespace+"/"+q.Name, func() { response, err = decide(ctx, q) })
+	})
+	deciding.Wait()
+	return response, err
 }
 
 func decodeReview(body io.Reader) (*admissionv1.AdmissionReview, error) {

@@ -14,6 +14,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/wait"
 
 	"github.com/holdfast-ipam/holdfast/internal/kube"
+	"github.com/holdfast-ipam/holdfast/internal/panics"
 )
 
 // certificateCheckInterval is how often [RenewCertificatePeriodically] checks the certificate and the webhook
@@ -26,7 +27,8 @@ const certificateCheckInterval = 10 * time.Second
 // each installation and upgrade.
 func RenewCertificatePeriodically(ctx context.Context, clients *kube.Clients, namespace string, log *slog.Logger) {
 	wait.UntilWithContext(ctx, func(ctx context.Context) {
-		reason, err := RenewCertificateIfDue(ctx, clients, namespace)
+		var reason, err error
+		panics.Run(ctx, "renew the certificate", SecretName, func() { reason, err = RenewCertificateIfDue(ctx, clients, namespace) })
 		switch {
 		case err != nil && ctx.Err() == nil:
 			log.Warn("renew the webhook's certificate", "outcome", "retry", "err", err)

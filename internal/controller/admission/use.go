@@ -21,6 +21,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/holder"
 	"github.com/holdfast-ipam/holdfast/internal/kube"
 	"github.com/holdfast-ipam/holdfast/internal/kube/ipblock"
+	"github.com/holdfast-ipam/holdfast/internal/panics"
 	"github.com/holdfast-ipam/holdfast/internal/renumber"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
@@ -281,7 +282,7 @@ func (r apiReader) fetchBlocks(ctx context.Context, addrs *netipx.IPSet, scope h
 	group, ctx := errgroup.WithContext(ctx)
 	group.SetLimit(maxConcurrentReads)
 	for i, p := range prefixes {
-		group.Go(func() error {
+		group.Go(panics.AsError(ctx, "read a block", p, func() error {
 			b, err := r.kinds.IPBlocks().Get(ctx, lease.Name(p), metav1.GetOptions{})
 			if apierrors.IsNotFound(err) {
 				return nil // Without a block, none of its addresses is leased.
@@ -291,7 +292,7 @@ func (r apiReader) fetchBlocks(ctx context.Context, addrs *netipx.IPSet, scope h
 			}
 			blocks[i] = ipblock.DecodeForCache(b)
 			return nil
-		})
+		}))
 	}
 	if err := group.Wait(); err != nil {
 		return nil, err
@@ -337,14 +338,14 @@ func (r apiReader) eachEndpointOnNodes(ctx context.Context, nodes []string, scop
 	group, reading := errgroup.WithContext(ctx)
 	group.SetLimit(maxConcurrentReads)
 	for _, node := range nodes {
-		group.Go(func() error {
+		group.Go(panics.AsError(ctx, "read the endpoints of a node", node, func() error {
 			on := fields.OneTermEqualSelector(v2beta1.FieldEndpointNode, node).String()
 			return r.listEndpoints(reading, on, func(e *v2beta1.SpiderEndpoint) {
 				mu.Lock()
 				defer mu.Unlock()
 				f(e)
 			})
-		})
+		}))
 	}
 	err := group.Wait()
 	if apierrors.IsBadRequest(err) { // Spiderpool's CRD does not support this field selector.

@@ -7,6 +7,8 @@ import (
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/watch"
+
+	"github.com/holdfast-ipam/holdfast/internal/panics"
 )
 
 const (
@@ -77,7 +79,10 @@ func (w *watchedObjects[T]) fillUntilChanged(ctx context.Context, key objectKey,
 	var options metav1.ListOptions
 	SelectByObjectName(key.name)(&options)
 	reading, cancel := context.WithTimeout(ctx, watchedObjectReadTimeout)
-	entry.object, options.ResourceVersion, entry.err = w.read(reading, key.namespace, options)
+	entry.err = panics.AsError(ctx, "read for the webhook", key, func() (err error) {
+		entry.object, options.ResourceVersion, err = w.read(reading, key.namespace, options)
+		return err
+	})()
 	cancel()
 	close(entry.isRead)
 	if entry.object == nil || !mayWatch {

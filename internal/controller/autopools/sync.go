@@ -20,6 +20,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/kube/ipblock"
+	"github.com/holdfast-ipam/holdfast/internal/panics"
 	"github.com/holdfast-ipam/holdfast/internal/subnetplan"
 	"github.com/holdfast-ipam/holdfast/internal/survey"
 	"github.com/holdfast-ipam/holdfast/lease"
@@ -69,7 +70,7 @@ func (s *Syncer) Sync(ctx context.Context, state subnetplan.State) (Result, erro
 	writes.SetLimit(s.ConcurrentWrites)
 	for i := range plan.Changes {
 		writes.Go(func() error {
-			result.Errors[i] = s.write(ctx, &plan.Changes[i], state.Usage.Taken)
+			result.Errors[i] = panics.AsError(ctx, "write a pool of a subnet", state.Name, func() error { return s.write(ctx, &plan.Changes[i], state.Usage.Taken) })()
 			return nil // One application's error does not hold up the others.
 		})
 	}

@@ -18,6 +18,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/application"
 	"github.com/holdfast-ipam/holdfast/internal/clock"
 	"github.com/holdfast-ipam/holdfast/internal/kube/watch"
+	"github.com/holdfast-ipam/holdfast/internal/panics"
 	"github.com/holdfast-ipam/holdfast/internal/subnetplan"
 )
 
@@ -168,7 +169,7 @@ func (c workloadClient) List(ctx context.Context, o metav1.ListOptions) (*metain
 	}
 	list := &metainternalversion.List{ListMeta: metav1.ListMeta{ResourceVersion: page.GetResourceVersion(), Continue: page.GetContinue()}}
 	for i := range page.Items {
-		list.Items = append(list.Items, c.kind.Decode(&page.Items[i]))
+		list.Items = append(list.Items, watch.Decode(panics.GuardOf(ctx), &page.Items[i], c.kind.Decode))
 	}
 	return list, nil
 }

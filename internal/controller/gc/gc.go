@@ -37,6 +37,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube/ipblock"
 	"github.com/holdfast-ipam/holdfast/internal/kube/watch"
 	"github.com/holdfast-ipam/holdfast/internal/metrics"
+	"github.com/holdfast-ipam/holdfast/internal/panics"
 	"github.com/holdfast-ipam/holdfast/internal/survey"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
@@ -109,7 +110,9 @@ func Run(ctx context.Context, c *cluster.Client, owners identity.AddressKeepingR
 	if !watch.WaitForCacheSync(ctx, r.Blocks, r.Endpoints, r.StatefulSets) {
 		return
 	}
-	r.rememberMissedOrphanings()
+	for _, e := range r.Endpoints.All() {
+		panics.Run(ctx, "gc", e, func() { r.rememberMissedOrphaning(e) })
+	}
 	if err := r.addEventHandlers(); err != nil {
 		log.Error("cannot begin", "err", err)
 		return

@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/identity"
 	"github.com/holdfast-ipam/holdfast/internal/kube"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
+	"github.com/holdfast-ipam/holdfast/internal/panics"
 	"github.com/holdfast-ipam/holdfast/internal/selection"
 )
 
@@ -65,8 +66,11 @@ type podSource struct {
 	keepsAll bool
 }
 
-func (s podSource) isHidden(p *corev1.Pod) bool {
-	return !s.keepsAll && selection.NetworkOrPoolAnnotationKey(p) == "" && len(p.Spec.ResourceClaims) == 0
+func (s podSource) isHidden(ctx context.Context, p *corev1.Pod) (hidden bool) {
+	panics.Run(ctx, "filter", p, func() {
+		hidden = !s.keepsAll && selection.NetworkOrPoolAnnotationKey(p) == "" && len(p.Spec.ResourceClaims) == 0
+	})
+	return hidden
 }
 
 // List implements the informer's list request.
@@ -76,7 +80,7 @@ func (s podSource) List(ctx context.Context, options metav1.ListOptions) (*corev
 	if err != nil {
 		return nil, err
 	}
-	list.Items = slices.DeleteFunc(list.Items, func(p corev1.Pod) bool { return s.isHidden(&p) })
+	list.Items = slices.DeleteFunc(list.Items, func(p corev1.Pod) bool { return s.isHidden(ctx, &p) })
 	return list, nil
 }
 
@@ -89,7 +93,7 @@ func (s podSource) Watch(ctx context.Context, options metav1.ListOptions) (apiwa
 		return nil, err
 	}
 	return drainingWatch{apiwatch.Filter(events, func(e apiwatch.Event) (apiwatch.Event, bool) {
-		if p, ok := e.Object.(*corev1.Pod); ok && e.Type != apiwatch.Bookmark && s.isHidden(p) {
+		if p, ok := e.Object.(*corev1.Pod); ok && e.Type != apiwatch.Bookmark && s.isHidden(ctx, p) {
 			e.Type = apiwatch.Deleted
 		}
 		return e, true

@@ -21,6 +21,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/holder"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/kube/watch"
+	"github.com/holdfast-ipam/holdfast/internal/panics"
 	"github.com/holdfast-ipam/holdfast/internal/survey"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
@@ -38,12 +39,14 @@ func Run(ctx context.Context, c *cluster.Client, caches *reconcile.Caches, perio
 	}
 	missed := map[lease.Pin]bool{}
 	for ctx.Err() == nil {
-		next, err := releasePinsOfEndedPods(ctx, c, pinsThatMayExpire(caches), missed, log)
-		if err != nil && ctx.Err() == nil {
-			log.Warn("look for the end of pods that had an address before their pool's first use", "err", err)
-		} else {
-			missed = next
-		}
+		panics.Run(ctx, "pins", "all", func() {
+			next, err := releasePinsOfEndedPods(ctx, c, pinsThatMayExpire(caches), missed, log)
+			if err != nil && ctx.Err() == nil {
+				log.Warn("look for the end of pods that had an address before their pool's first use", "err", err)
+			} else {
+				missed = next
+			}
+		})
 		clock.Sleep(ctx, period, nil)
 	}
 }
@@ -117,7 +120,9 @@ func listPodsWhereManyPins(ctx context.Context, c *cluster.Client, pins []lease.
 		if count[h.Namespace]++; count[h.Namespace] != maxPodGetsPerNamespace+1 {
 			continue
 		}
-		pods, err := survey.ListPods(ctx, c, h.Namespace)
+		var pods []holder.Pod // After a panic, the pods are fetched one by one.
+		var err error
+		panics.Run(ctx, "pins", h.Namespace, func() { pods, err = survey.ListPods(ctx, c, h.Namespace) })
 		if err != nil {
 			return nil, err
 		}
@@ -162,8 +167,14 @@ func ReleaseUnusedInBlock(ctx context.Context, c *cluster.Client, prefix netip.P
 // podMayHaveAddress reports whether the pod of a pin exists, has not finished, and may still have the
 // address. The pod may have the address if its status or SpiderEndpoint lists it, or if its status lists no
 // address yet. If the pin records the pod's name and UID, the pod counts until its endpoint shows another
-// address on the interface.
-func podMayHaveAddress(ctx context.Context, c *cluster.Client, p lease.Pin) (bool, error) {
+// address on the interface. A pod that causes a panic may have the address too.
+func podMayHaveAddress(ctx context.Context, c *cluster.Client, p lease.Pin) (has bool, err error) {
+	has = true
+	panics.Run(ctx, "pins", p.Identity, func() { has, err = lookForAddressInPod(ctx, c, p) })
+	return has, err
+}
+
+func lookForAddressInPod(ctx context.Context, c *cluster.Client, p lease.Pin) (bool, error) {
 	h := p.Holder()
 	stored, err := c.Kube().Pods(h.Namespace).Get(ctx, h.Name, metav1.GetOptions{})
 	if apierrors.IsNotFound(err) {

@@ -38,12 +38,13 @@ func (r *reconciler) poolChanged(was, is *v2beta1.SpiderIPPool) {
 }
 
 func (r *reconciler) poolDeleted(was *v2beta1.SpiderIPPool) {
+	canceled := isDeletionCanceled(was)
 	r.mu.Lock()
 	delete(r.lastStatusWrite, was.Name)
 	delete(r.addressesByPool, was.Name)
 	delete(r.conflicts, was.Name)
 	delete(r.specSeenAt, was.Name)
-	if isDeletionCanceled(was) {
+	if canceled {
 		r.poolsToRecreate[was.Name] = was
 	}
 	r.mu.Unlock()

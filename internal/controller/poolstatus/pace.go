@@ -77,12 +77,12 @@ func (p *writePacer) gatherDelay(now, lastWrite time.Time) time.Duration {
 // changes are gathered.
 func (r *reconciler) enqueue(pool string) {
 	r.mu.Lock()
+	defer r.mu.Unlock()
 	pacer, lastWrite := r.writePacers[pool], r.lastStatusWrite[pool]
 	delay := pacer.gatherDelay(time.Now(), lastWrite)
 	if r.specSeenAt[pool].After(lastWrite) {
 		delay = reconcileBatchDelay
 	}
-	r.mu.Unlock()
 	r.queue.AddAfter(pool, delay)
 }
 

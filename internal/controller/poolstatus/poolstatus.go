@@ -40,6 +40,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube/ipblock"
 	"github.com/holdfast-ipam/holdfast/internal/kube/watch"
 	"github.com/holdfast-ipam/holdfast/internal/metrics"
+	"github.com/holdfast-ipam/holdfast/internal/panics"
 	"github.com/holdfast-ipam/holdfast/internal/survey"
 	"github.com/holdfast-ipam/holdfast/internal/why"
 	"github.com/holdfast-ipam/holdfast/lease"
@@ -188,7 +189,10 @@ func Run(ctx context.Context, c *cluster.Client, settings Settings, metrics *met
 	}
 	wg.Go(func() { r.reservedQueue.RunWorkers(ctx, 1, log, r.applyReservedIPDefaults) })
 	wg.Go(func() { r.nodeNumberingQueue.RunWorkers(ctx, 1, log, r.labelNodesWithNumbers) })
-	wg.Go(func() { wait.UntilWithContext(ctx, r.updateWaitingPodCounts, waitingPodCountInterval) })
+	countWaiting := func(ctx context.Context) {
+		panics.Run(ctx, "count waiting pods", "all", func() { r.updateWaitingPodCounts(ctx) })
+	}
+	wg.Go(func() { wait.UntilWithContext(ctx, countWaiting, waitingPodCountInterval) })
 	r.queue.RunWorkers(ctx, concurrentPools, log, r.reconcile)
 }
 
@@ -367,8 +371,9 @@ func (r *reconciler) updateStatus(ctx context.Context, pool *v2beta1.SpiderIPPoo
 		return nil
 	}
 	r.mu.Lock()
-	remaining := statusWriteInterval(&pool.Status, &next.Status, agents) - time.Since(r.lastStatusWrite[pool.Name])
+	lastWrite := r.lastStatusWrite[pool.Name]
 	r.mu.Unlock()
+	remaining := statusWriteInterval(&pool.Status, &next.Status, agents) - time.Since(lastWrite)
 	if remaining > 0 {
 		r.queue.AddAfter(pool.Name, remaining)
 		return nil

@@ -11,6 +11,7 @@ import (
 
 	"k8s.io/client-go/util/workqueue"
 
+	"github.com/holdfast-ipam/holdfast/internal/panics"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
@@ -35,6 +36,7 @@ type Queue[K comparable] struct {
 	// wait for a change in the cluster. It does not apply to retries after errors.
 	MinRequeueDelay time.Duration
 
+	name    string
 	limiter workqueue.TypedRateLimiter[K]
 }
 
@@ -46,12 +48,13 @@ func NewQueue[K comparable](name string) Queue[K] {
 	)
 	return Queue[K]{
 		TypedRateLimitingInterface: workqueue.NewTypedRateLimitingQueueWithConfig(limiter, workqueue.TypedRateLimitingQueueConfig[K]{Name: name}),
+		name:                       name,
 		limiter:                    limiter,
 	}
 }
 
 // RunWorkers processes keys in n goroutines until ctx ends. If reconcile returns an error or again=true, the
-// key is retried after a delay.
+// key is retried after a delay. If it panics under a [panics.Guard], the key is dropped until it is added again.
 func (q Queue[K]) RunWorkers(ctx context.Context, n int, log *slog.Logger, reconcile func(context.Context, K) (again bool, err error)) {
 	stop := context.AfterFunc(ctx, q.ShutDown)
 	defer stop()
@@ -74,7 +77,9 @@ func (q Queue[K]) processNextKey(ctx context.Context, log *slog.Logger, reconcil
 	defer q.Done(key)
 	limited, cancel := context.WithTimeout(ctx, reconcileTimeout)
 	defer cancel()
-	again, err := reconcile(limited, key)
+	var again bool
+	var err error
+	panics.Run(ctx, q.name, key, func() { again, err = reconcile(limited, key) })
 	switch {
 	case ctx.Err() != nil:
 		return false

@@ -32,6 +32,9 @@ func DecodeForCache(stored *v1alpha1.IPBlock) *Object {
 	return o
 }
 
+// Invalidate marks a block that could not be decoded.
+func (o *Object) Invalidate(reason error) { o.Err = reason }
+
 // DeepCopyObject implements [runtime.Object].
 func (o *Object) DeepCopyObject() runtime.Object {
 	c := *o

@@ -2,10 +2,13 @@ package watch
 
 import (
 	"context"
+	"reflect"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/client-go/tools/cache"
+
+	"github.com/holdfast-ipam/holdfast/internal/panics"
 )
 
 // Feed holds the callbacks through which [StreamToFeed] delivers all objects of a kind without caching them. It
@@ -26,11 +29,14 @@ type Feed[T Object] struct {
 // StreamToFeed lists and watches the client's objects until ctx ends, and passes them to the callbacks in
 // feed. The callbacks never run concurrently. example is an empty object of the kind.
 func StreamToFeed[T Object, L runtime.Object](ctx context.Context, client Client[L], example T, feed Feed[T]) {
-	cache.NewReflectorWithOptions(newListWatch(client, feed.Narrow), example, feedStore[T]{feed}, cache.ReflectorOptions{}).RunWithContext(ctx)
+	cache.NewReflectorWithOptions(newListWatch(client, feed.Narrow), example, feedStore[T]{feed, panics.GuardOf(ctx)}, cache.ReflectorOptions{}).RunWithContext(ctx)
 }
 
 // feedStore is a reflector's store that forwards every change to a [Feed] and stores nothing.
-type feedStore[T Object] struct{ feed Feed[T] }
+type feedStore[T Object] struct {
+	feed  Feed[T]
+	guard *panics.Guard
+}
 
 var _ cache.TransformingStore = feedStore[*metav1.PartialObjectMetadata]{}
 
@@ -39,14 +45,14 @@ func (f feedStore[T]) Add(object any) error { return f.Update(object) }
 
 func (f feedStore[T]) Update(object any) error {
 	if t, ok := object.(T); ok {
-		f.feed.Put(t)
+		f.guard.Run("handle a change", t, func() { f.feed.Put(t) })
 	}
 	return nil
 }
 
 func (f feedStore[T]) Delete(object any) error {
 	if t, ok := object.(T); ok {
-		f.feed.Remove(t)
+		f.guard.Run("handle a change", t, func() { f.feed.Remove(t) })
 	}
 	return nil
 }
@@ -58,7 +64,9 @@ func (f feedStore[T]) Replace(objects []any, _ string) error {
 			all = append(all, t)
 		}
 	}
-	f.feed.Replace(all)
+	if !f.guard.Run("handle a list", reflect.TypeFor[T](), func() { f.feed.Replace(all) }) {
+		return panics.ErrRecovered // The reflector lists again.
+	}
 	return nil
 }
 
@@ -68,7 +76,7 @@ func (f feedStore[T]) Resync() error { return nil }
 func (f feedStore[T]) Transformer() cache.TransformFunc {
 	return func(object any) (any, error) {
 		if t, ok := object.(T); ok {
-			f.feed.Slim(t)
+			f.guard.Run("slim", t, func() { f.feed.Slim(t) })
 		}
 		return object, nil
 	}

@@ -62,23 +62,26 @@ func New[T Object, L runtime.Object](client Client[L], example T, o Options[T]) 
 }
 
 // NewDecodingInformer returns a cache that stores decode(object) for each object that the client lists.
-// decode must preserve the object's name, namespace and resourceVersion.
+// decode must preserve the object's name, namespace and resourceVersion. [Decode] says what is stored if it panics.
 func NewDecodingInformer[S, T Object, L runtime.Object](client Client[L], example S, decode func(S) T, o Options[T]) Informer[T] {
-	untyped := cache.NewSharedIndexInformer(newListWatch(client, o.Narrow), example, o.Resync, cache.TypedIndexersToIndexers(o.Indexers))
+	untyped := cache.NewSharedIndexInformer(newListWatch(client, o.Narrow), example, o.Resync, cache.Indexers{})
+	informer := &guardedInformer[T]{TypedSharedIndexInformer: cache.NewTypedSharedIndexInformer[T](untyped)}
+	_ = informer.AddTypedIndexers(o.Indexers) // A new informer has no index whose name could conflict.
 	// SetTransform fails only if the informer is already running.
 	_ = untyped.SetTransform(func(object any) (any, error) {
 		stored, ok := object.(S)
 		if !ok { // The object is already decoded.
 			return object, nil
 		}
-		t := decode(stored)
+		guard := informer.guard.Load()
+		t := Decode(guard, stored, decode)
 		t.SetManagedFields(nil)
 		if o.Slim != nil {
-			o.Slim(t)
+			guard.Run("slim", t, func() { o.Slim(t) })
 		}
 		return t, nil
 	})
-	return Informer[T]{cache.NewTypedSharedIndexInformer[T](untyped)}
+	return Informer[T]{informer}
 }
 
 // newListWatch returns a ListWatch for the objects that narrow selects. A nil narrow selects all objects.
@@ -153,11 +156,11 @@ func (i Informer[T]) By(index, key string) []T {
 // stops.
 func (i Informer[T]) On(changed func(was, is T), gone func(was T)) error {
 	_, err := i.AddTypedEventHandler(cache.TypedResourceEventHandlerFuncs[T]{
-		AddFunc:    func(is T) { changed(*new(T), is) },
-		UpdateFunc: changed,
+		AddFunc:    func(is T) { i.callHandler(is, func() { changed(*new(T), is) }) },
+		UpdateFunc: func(was, is T) { i.callHandler(is, func() { changed(was, is) }) },
 		DeleteFunc: func(d cache.DeletedObject[T]) {
 			if d.OptionalObj != *new(T) {
-				gone(d.OptionalObj)
+				i.callHandler(d.OptionalObj, func() { gone(d.OptionalObj) })
 			}
 		},
 	})
