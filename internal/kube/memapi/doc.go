@@ -2,9 +2,13 @@
 // works on the clock of testing/synctest. Clients reach it through [Server.Config], and tests that play the other
 // parts of Kubernetes write with [Server.Put].
 //
-// It has optimistic concurrency, generations, finalizers, the subresource status, selectors, watches, merge patches,
-// JSON patches, and the schemas of Holdfast's CRDs with their defaults.
+// It has optimistic concurrency, generations, finalizers, the subresource status, dry runs, selectors, watches, merge
+// patches, JSON patches, and the schemas of Holdfast's CRDs with their defaults. TestBothServersGiveTheSameAnswers
+// compares all of these with a real server. Objects are stored as Go types, so the answers are the same to a typed
+// client, but may lack a field that is false or empty.
 //
-// It lacks rights, the schemas' rules in CEL, the defaults and the validation of Kubernetes' own kinds, pages of lists,
-// server-side apply and the graceful deletion of pods. A test that needs one of these uses package apitest.
+// It lacks rights, the schemas' rules in CEL, the schemas of other projects, most defaults and rules of Kubernetes' own
+// kinds, the selectable fields that Holdfast does not use, pages of lists, tables, server-side apply, the deletion of
+// collections and the graceful deletion of pods. An object's namespace need not exist. A test that needs one of these
+// uses package apitest.
 package memapi

@@ -59,7 +59,8 @@ func (s *Server) FallBehind(n uint64) {
 }
 
 // Restore sets all objects back to their state at a version, and ends all watches. The resourceVersions of later
-// changes are lower than some that clients have seen, or with bump higher than all.
+// changes are lower than some that clients have seen, or with bump higher than all. The version must not be from
+// before the last restore.
 func (s *Server) Restore(version uint64, bump bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -2,6 +2,7 @@ package memapi
 
 import (
 	"reflect"
+	"slices"
 	"strings"
 
 	nadv1 "github.com/k8snetworkplumbingwg/network-attachment-definition-client/pkg/apis/k8s.cni.cncf.io/v1"
@@ -46,6 +47,13 @@ func (k Kind) GroupVersionKind() schema.GroupVersionKind {
 func (k Kind) isCustom() bool {
 	group := k.GroupVersionKind().Group
 	return strings.Contains(group, ".") && !strings.HasSuffix(group, ".k8s.io")
+}
+
+// isLease reports whether the kind is Lease. Its update needs a resourceVersion, and creates a missing object.
+func (k Kind) isLease() bool { return k.Kind == "Lease" }
+
+func (k Kind) hasGeneration() bool {
+	return !slices.Contains([]string{"ConfigMap", "Event", "Lease", "Namespace", "Node", "Secret", "Service"}, k.Kind)
 }
 
 // knownKinds returns the kinds that Holdfast's agent and controller use, by resource.

@@ -45,7 +45,7 @@ func (s *Server) textOf(o Object, q Request) json.RawMessage {
 }
 
 func (s *Server) list(_ context.Context, r *resource, q Request) (*http.Response, error) {
-	selected, err := parseSelector(q)
+	selected, err := r.parseSelector(q)
 	if err != nil {
 		return nil, err
 	}
@@ -74,9 +74,14 @@ type selector struct {
 	fields    fields.Selector
 }
 
-func parseSelector(q Request) (selector, error) {
+func (k Kind) parseSelector(q Request) (selector, error) {
 	byLabel, labelErr := labels.Parse(q.Query.Get("labelSelector"))
-	byField, fieldErr := fields.ParseSelector(q.Query.Get("fieldSelector"))
+	byField, fieldErr := fields.ParseAndTransformSelector(q.Query.Get("fieldSelector"), func(name, value string) (string, string, error) {
+		if !selectableFields(k.Empty).Has(name) {
+			return "", "", fmt.Errorf("field label not supported: %s", name)
+		}
+		return name, value, nil
+	})
 	return selector{q.Namespace, byLabel, byField}, errors.Join(labelErr, fieldErr)
 }
 

@@ -26,6 +26,9 @@ type Request struct {
 	Query                        url.Values
 	Header                       http.Header
 	Body                         []byte
+
+	// version is that of the API group. It is empty unless the request comes from [ReadRequest].
+	version string
 }
 
 // ReadRequest decodes a request, and closes its body.
@@ -35,7 +38,8 @@ func ReadRequest(r *http.Request) (q Request, err error) {
 	if path[0] == "apis" {
 		q.Group, path = path[1], path[1:]
 	}
-	if path = path[2:]; path[0] == "namespaces" && path[2] != "" {
+	q.version, path = path[1], path[2:]
+	if path[0] == "namespaces" && path[2] != "" && path[2] != "status" {
 		q.Namespace, path = path[1], path[2:]
 	}
 	q.Resource, q.Name, q.Subresource = path[0], path[1], path[2]
@@ -99,13 +103,20 @@ func (s *Server) Do(ctx context.Context, q Request) *http.Response {
 	s.mu.Lock()
 	r := s.resources[q.Resource]
 	s.mu.Unlock()
-	if r == nil || r.GroupVersionKind().Group != q.Group {
+	if r == nil || r.GroupVersionKind().Group != q.Group || differ(q.version, r.GroupVersionKind().Version) {
 		response := answer(http.StatusNotFound, []byte("404 page not found\n"))
 		response.Header.Set("Content-Type", "text/plain; charset=utf-8")
 		return response
 	}
-	serve := s.write
+	if isStatus := q.Subresource == "status" && r.HasStatus; q.Subresource != "" && !isStatus {
+		return Refusal(apierrors.NewNotFound(q.GroupResource(), q.Name))
+	}
+	serve := s.update
 	switch {
+	case q.Method == http.MethodPost:
+		serve = s.create
+	case q.Method == http.MethodDelete:
+		serve = s.delete
 	case q.IsWatch():
 		serve = s.watch
 	case q.Method == http.MethodGet && q.Name == "":
@@ -124,6 +135,10 @@ func (s *Server) Do(ctx context.Context, q Request) *http.Response {
 func Refusal(err error) *http.Response {
 	status := statusOf(err)
 	return answer(int(status.Code), encode(status))
+}
+
+func failure(code int32, reason metav1.StatusReason, message string) error {
+	return &apierrors.StatusError{ErrStatus: metav1.Status{Status: metav1.StatusFailure, Code: code, Reason: reason, Message: message}}
 }
 
 func statusOf(err error) metav1.Status {

@@ -3,8 +3,10 @@ package memapi
 import (
 	"fmt"
 	"io/fs"
+	"maps"
+	"slices"
 
-	"k8s.io/apimachinery/pkg/api/validation"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/runtime"
 	utiljson "k8s.io/apimachinery/pkg/util/json"
 	"k8s.io/apimachinery/pkg/util/validation/field"
@@ -47,29 +49,37 @@ func LoadSchemas() (Schemas, error) {
 	return schemas, nil
 }
 
-// decode returns the object in a JSON text, with the defaults of its schema.
-func (r *resource) decode(text []byte) (Object, error) {
+// decode returns the object in a JSON text with the defaults of its schema, and the faults of the part that a write of
+// the subresource changes. The schema judges the text, because a Go type hides which fields are missing.
+func (r *resource) decode(text []byte, subresource string) (o Object, faults field.ErrorList, err error) {
 	if r.schema != nil {
-		var fields any
+		var fields map[string]any
 		if err := utiljson.Unmarshal(text, &fields); err != nil {
-			return nil, err
+			return nil, nil, err
 		}
 		if addDefaults(fields, r.schema) {
 			text = encode(fields)
 		}
+		faults = r.check(fields, subresource)
 	}
-	o := clone(r.Empty)
-	err := utiljson.Unmarshal(text, o)
+	o = clone(r.Empty)
+	if err = utiljson.Unmarshal(text, o); err != nil && len(faults) > 0 {
+		err = apierrors.NewInvalid(r.GroupVersionKind().GroupKind(), o.GetName(), faults)
+	}
 	o.GetObjectKind().SetGroupVersionKind(r.GroupVersionKind())
-	return o, err
+	return o, faults, err
 }
 
+// addDefaults sets the missing fields that have a default. A field that is null counts as missing.
 func addDefaults(value any, of *spec.Schema) (added bool) {
 	switch value := value.(type) {
 	case map[string]any:
 		for name, property := range of.Properties {
 			if value[name] == nil && property.Default != nil {
 				value[name], added = runtime.DeepCopyJSONValue(property.Default), true
+			}
+			if value[name] == nil {
+				delete(value, name)
 			}
 			added = addDefaults(value[name], &property) || added
 		}
@@ -81,22 +91,44 @@ func addDefaults(value any, of *spec.Schema) (added bool) {
 	return added
 }
 
-// check returns the reasons for which an object is invalid. was is nil for a new object.
-func (r *resource) check(was, is Object) field.ErrorList {
-	metadata := field.NewPath("metadata")
-	errs := validation.ValidateObjectMetaAccessor(is, is.GetNamespace() != "", validation.NameIsDNSSubdomain, metadata)
-	if was != nil {
-		errs = append(errs, validation.ValidateObjectMetaAccessorUpdate(is, was, metadata)...)
+func (r *resource) check(fields map[string]any, subresource string) field.ErrorList {
+	written, of := any(fields), r.schema
+	if subresource != "" {
+		written, of = fields[subresource], new(of.Properties[subresource])
+	} else if r.HasStatus {
+		delete(fields, "status")
 	}
-	if r.schema == nil {
-		return errs
+	if written == nil {
+		return nil
 	}
-	fields, err := runtime.DefaultUnstructuredConverter.ToUnstructured(is)
-	if err == nil {
-		err = validate.NewSchemaValidator(r.schema, nil, "", strfmt.Default).Validate(fields).AsError()
+	if err := validate.NewSchemaValidator(of, nil, subresource, strfmt.Default).Validate(written).AsError(); err != nil {
+		return field.ErrorList{field.Invalid(nil, field.OmitValueType{}, err.Error())}
 	}
-	if err != nil {
-		errs = append(errs, field.Invalid(nil, field.OmitValueType{}, err.Error()))
+	return findDuplicates(written, of, nil)
+}
+
+// findDuplicates returns the items that repeat a key in their list. The value has the types that its schema demands.
+func findDuplicates(value any, of *spec.Schema, path *field.Path) (faults field.ErrorList) {
+	switch value := value.(type) {
+	case map[string]any:
+		for _, name := range slices.Sorted(maps.Keys(value)) {
+			if property, ok := of.Properties[name]; ok {
+				faults = append(faults, findDuplicates(value[name], &property, path.Child(name))...)
+			}
+		}
+	case []any:
+		names, isKeyed := of.Extensions.GetStringSlice("x-kubernetes-list-map-keys")
+		seen := map[string]bool{}
+		for i := 0; isKeyed && i < len(value); i++ {
+			key := ""
+			for _, name := range names {
+				key += string(encode(value[i].(map[string]any)[name]))
+			}
+			if seen[key] {
+				faults = append(faults, field.Duplicate(path.Index(i), key))
+			}
+			seen[key] = true
+		}
 	}
-	return errs
+	return faults
 }

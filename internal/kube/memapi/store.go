@@ -1,6 +1,7 @@
 package memapi
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
@@ -8,8 +9,8 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 
-	"k8s.io/apimachinery/pkg/api/equality"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/types"
@@ -19,11 +20,14 @@ import (
 // Server is an API server. Its methods are safe for concurrent use.
 type Server struct {
 	// Mutate and Validate are the two phases of admission. They may be nil, and may send requests to the server. An
-	// error refuses the write.
+	// error refuses the write. Mutate returns a copy if it changes the object.
 	Mutate   func(ctx context.Context, q Request, was, is Object) (Object, error)
 	Validate func(ctx context.Context, q Request, was, is Object) error
 	// NoStreamingLists makes the server refuse watches that begin with a list, as Kubernetes 1.31 does.
 	NoStreamingLists bool
+
+	// names counts the generated names.
+	names atomic.Int64
 
 	mu        sync.Mutex
 	resources map[string]*resource
@@ -95,6 +99,14 @@ func (s *Server) Put(resource string, o Object) Object {
 
 // store completes the metadata of an object, and stores it. The caller holds the lock.
 func (s *Server) store(r *resource, is Object) Object {
+	s.complete(r, is)
+	is.SetResourceVersion(s.resourceVersion(s.version + 1))
+	s.record(r, KeyOf(is), is)
+	return is
+}
+
+// complete sets the metadata that a dry run sets too. The caller holds the lock.
+func (s *Server) complete(r *resource, is Object) {
 	is.GetObjectKind().SetGroupVersionKind(r.GroupVersionKind())
 	if is.GetUID() == "" {
 		s.uids++
@@ -104,15 +116,14 @@ func (s *Server) store(r *resource, is Object) Object {
 	if was := r.objects[KeyOf(is)]; was != nil && was.GetUID() == is.GetUID() {
 		generation, created = was.GetGeneration(), was.GetCreationTimestamp()
 		isDeleted := was.GetDeletionTimestamp() == nil && is.GetDeletionTimestamp() != nil
-		if isDeleted || !equality.Semantic.DeepEqual(r.contentOf(was), r.contentOf(is)) {
+		if isDeleted || !bytes.Equal(encode(r.contentOf(was)), encode(r.contentOf(is))) {
 			generation++
 		}
 	}
-	is.SetGeneration(max(generation, is.GetGeneration()))
+	if r.hasGeneration() {
+		is.SetGeneration(max(generation, is.GetGeneration()))
+	}
 	is.SetCreationTimestamp(created)
-	is.SetResourceVersion(s.resourceVersion(s.version + 1))
-	s.record(r, KeyOf(is), is)
-	return is
 }
 
 // record replaces an object, or removes it if is is nil, and wakes the watches. The caller holds the lock.

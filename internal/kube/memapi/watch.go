@@ -38,7 +38,7 @@ type Watch struct {
 }
 
 func (s *Server) watch(ctx context.Context, r *resource, q Request) (*http.Response, error) {
-	selected, err := parseSelector(q)
+	selected, err := r.parseSelector(q)
 	if err != nil {
 		return nil, err
 	}

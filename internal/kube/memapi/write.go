@@ -10,37 +10,32 @@ import (
 	"net/http"
 
 	jsonpatch "gopkg.in/evanphx/json-patch.v4"
+	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/api/validation"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/strategicpatch"
+	"k8s.io/apimachinery/pkg/util/validation/field"
 )
 
 // errModified is the cause of a conflict.
 var errModified = errors.New("the object has been modified")
 
-// write creates, changes or deletes an object. Admission runs without the lock, so a write begins again if its object
-// has changed meanwhile.
-func (s *Server) write(ctx context.Context, r *resource, q Request) (*http.Response, error) {
-	if q.Method == http.MethodPost {
-		return s.create(ctx, r, q)
-	}
-	next := s.updated
-	if q.Method == http.MethodDelete {
-		next = s.deleted
-	}
+// change replaces an object by what next makes of it. Admission runs without the lock, so next is called again if the
+// object has changed meanwhile.
+func (s *Server) change(r *resource, q Request, next func(was Object) (Object, error)) (Object, []byte, error) {
 	for {
 		was := Get[Object](s, q.Resource, q.Key())
 		if was == nil {
-			return nil, apierrors.NewNotFound(q.GroupResource(), q.Name)
+			return nil, nil, apierrors.NewNotFound(q.GroupResource(), q.Name)
 		}
-		is, err := next(ctx, r, q, was)
+		is, err := next(was)
 		if err != nil {
-			return nil, err
+			return nil, nil, err
 		}
 		if text, ok := s.commit(r, q, was, is); ok {
-			return answer(http.StatusOK, text), nil
+			return is, text, nil
 		}
 	}
 }
@@ -53,6 +48,7 @@ func (s *Server) commit(r *resource, q Request, was, is Object) (text json.RawMe
 	case r.objects[KeyOf(is)] != was:
 		return nil, false
 	case q.Query.Has("dryRun"):
+		s.complete(r, is)
 	case is.GetDeletionTimestamp() != nil && len(is.GetFinalizers()) == 0:
 		s.record(r, KeyOf(is), nil)
 	case was == nil || !bytes.Equal(encode(is), s.textOf(was, Request{})):
@@ -61,20 +57,29 @@ func (s *Server) commit(r *resource, q Request, was, is Object) (text json.RawMe
 	return s.textOf(is, q), true
 }
 
+// create answers a POST, or the PUT of an object that does not exist.
 func (s *Server) create(ctx context.Context, r *resource, q Request) (*http.Response, error) {
-	is, err := s.requested(ctx, r, q, nil)
-	if err != nil {
+	is, faults, err := s.requested(ctx, r, q, nil)
+	switch {
+	case err != nil:
 		return nil, err
+	case q.Method == http.MethodPut && is.GetUID() != "":
+		return nil, apierrors.NewConflict(q.GroupResource(), q.Name, errModified)
+	case q.Method == http.MethodPost && is.GetResourceVersion() != "" && !q.Query.Has("dryRun"):
+		return nil, failure(http.StatusInternalServerError, "", "a new object must have no resourceVersion")
 	}
 	if is.GetName() == "" && is.GetGenerateName() != "" {
-		is.SetName(fmt.Sprintf("%s%05d", is.GetGenerateName(), s.Version()))
+		is.SetName(fmt.Sprintf("%.58s%05d", is.GetGenerateName(), s.names.Add(1)))
 	}
 	if r.HasStatus && q.Resource != "nodes" { // A kubelet registers its Node with a status.
 		is = withStatus(is, r.Empty)
 	}
+	if pod, ok := is.(*corev1.Pod); ok {
+		pod.Status.Phase = corev1.PodPending
+	}
 	is.SetUID("")
 	copyServersFields(is, r.Empty)
-	if err := s.validate(ctx, r, q, nil, is); err != nil {
+	if err := s.validate(ctx, q, nil, is, faults); err != nil {
 		return nil, err
 	}
 	text, ok := s.commit(r, q, nil, is)
@@ -93,59 +98,82 @@ func copyServersFields(to, from Object) {
 	to.SetManagedFields(nil)
 }
 
+// update answers a PUT or a PATCH.
+func (s *Server) update(ctx context.Context, r *resource, q Request) (*http.Response, error) {
+	_, text, err := s.change(r, q, func(was Object) (Object, error) { return s.updated(ctx, r, q, was) })
+	if apierrors.IsNotFound(err) && q.Method == http.MethodPut && r.isLease() {
+		return s.create(ctx, r, q)
+	}
+	return answer(http.StatusOK, text), err
+}
+
 // updated returns an object after an update or a patch.
 func (s *Server) updated(ctx context.Context, r *resource, q Request, was Object) (Object, error) {
-	is, err := s.requested(ctx, r, q, was)
+	is, faults, err := s.requested(ctx, r, q, was)
 	if err != nil {
 		return nil, err
 	}
-	if is.GetResourceVersion() == "" && !r.isCustom() {
-		is.SetResourceVersion(was.GetResourceVersion())
+	if needsVersion := r.isCustom() || r.isLease(); needsVersion && is.GetResourceVersion() == "" {
+		faults = append(faults, field.Required(field.NewPath("metadata", "resourceVersion"), ""))
 	}
+	is.SetResourceVersion(cmp.Or(is.GetResourceVersion(), was.GetResourceVersion()))
 	is.SetUID(cmp.Or(is.GetUID(), was.GetUID()))
-	isOutdated := is.GetResourceVersion() != "" && is.GetResourceVersion() != was.GetResourceVersion()
 	isReplaced := q.Method == http.MethodPut && is.GetUID() != was.GetUID()
-	if isOutdated || isReplaced {
+	if isReplaced || is.GetResourceVersion() != was.GetResourceVersion() {
 		return nil, apierrors.NewConflict(q.GroupResource(), q.Name, errModified)
 	}
-	copyServersFields(is, was)
 	switch {
-	case q.Subresource == "status" && r.HasStatus:
+	case q.Subresource == "status":
 		is = withStatus(was, is)
-	case q.Subresource != "":
-		return nil, apierrors.NewNotFound(q.GroupResource(), q.Name)
 	case r.HasStatus:
 		is = withStatus(is, was)
 	}
-	return is, s.validate(ctx, r, q, was, is)
+	if was.GetDeletionTimestamp() == nil && is.GetDeletionTimestamp() != nil {
+		faults = append(faults, field.Forbidden(field.NewPath("metadata", "deletionTimestamp"), "only a deletion sets it"))
+	}
+	copyServersFields(is, was)
+	return is, s.validate(ctx, q, was, is, faults)
 }
 
-// requested returns the object that a request asks for, with its defaults and after mutating admission.
-func (s *Server) requested(ctx context.Context, r *resource, q Request, was Object) (Object, error) {
+// requested returns the object that a request asks for, with its defaults and after mutating admission, and the faults
+// that its schema finds.
+func (s *Server) requested(ctx context.Context, r *resource, q Request, was Object) (Object, field.ErrorList, error) {
 	text, err := q.bodyAsJSON(clone(r.Empty))
 	if err == nil && q.Method == http.MethodPatch {
-		text, err = applyPatch(was, types.PatchType(q.Header.Get("Content-Type")), text)
+		text, err = r.applyPatch(was, types.PatchType(q.Header.Get("Content-Type")), text)
 	}
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	is, err := r.decode(text)
+	sent, faults, err := r.decode(text, q.Subresource)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	is.SetNamespace(q.Namespace)
+	if differ(q.Name, sent.GetName()) || differ(q.Namespace, sent.GetNamespace()) {
+		return nil, nil, fmt.Errorf("the path is not that of %s", KeyOf(sent))
+	}
+	sent.SetNamespace(q.Namespace)
 	if s.Mutate == nil {
-		return is, nil
+		return sent, faults, nil
 	}
-	return s.Mutate(ctx, q, was, is)
+	is, err := s.Mutate(ctx, q, was, sent)
+	if err != nil || is == sent {
+		return is, faults, err
+	}
+	return r.decode(encode(is), q.Subresource)
 }
 
-func applyPatch(was Object, kind types.PatchType, patch []byte) ([]byte, error) {
+// differ reports whether two optional values contradict each other.
+func differ(a, b string) bool { return a != "" && b != "" && a != b }
+
+func (k Kind) applyPatch(was Object, kind types.PatchType, patch []byte) ([]byte, error) {
 	switch kind {
 	case types.MergePatchType:
 		return jsonpatch.MergePatch(encode(was), patch)
 	case types.StrategicMergePatchType:
-		return strategicpatch.StrategicMergePatch(encode(was), patch, was)
+		if !k.isCustom() {
+			return strategicpatch.StrategicMergePatch(encode(was), patch, was)
+		}
 	case types.JSONPatchType:
 		operations, err := jsonpatch.DecodePatch(patch)
 		if err != nil {
@@ -153,42 +181,28 @@ func applyPatch(was Object, kind types.PatchType, patch []byte) ([]byte, error) 
 		}
 		text, err := operations.Apply(encode(was))
 		if err != nil {
-			return nil, apierrors.NewGenericServerResponse(http.StatusUnprocessableEntity, "", schema.GroupResource{}, "", err.Error(), 0, false)
+			return nil, failure(http.StatusUnprocessableEntity, metav1.StatusReasonInvalid, err.Error())
 		}
 		return text, nil
 	}
-	return nil, fmt.Errorf("the server in memory has no patches of type %s", kind)
+	return nil, failure(http.StatusUnsupportedMediaType, metav1.StatusReasonUnsupportedMediaType, fmt.Sprintf("a %s in memory takes no %s", k.Kind, kind))
 }
 
-// deleted returns an object with the mark of its deletion.
-func (s *Server) deleted(ctx context.Context, _ *resource, q Request, was Object) (Object, error) {
-	options := metav1.DeleteOptions{Preconditions: &metav1.Preconditions{}}
-	text, err := q.bodyAsJSON(&metav1.DeleteOptions{})
-	if err == nil && len(text) > 0 {
-		err = json.Unmarshal(text, &options)
+// validate refuses an object with faults or invalid metadata, and leaves any other to validating admission. was is nil
+// for a new object.
+func (s *Server) validate(ctx context.Context, q Request, was, is Object, faults field.ErrorList) error {
+	metadata := field.NewPath("metadata")
+	faults = append(faults, validation.ValidateObjectMetaAccessor(is, is.GetNamespace() != "", validation.NameIsDNSSubdomain, metadata)...)
+	if was != nil {
+		faults = append(faults, validation.ValidateObjectMetaAccessorUpdate(is, was, metadata)...)
 	}
-	if err != nil {
-		return nil, err
+	if len(faults) > 0 {
+		return apierrors.NewInvalid(is.GetObjectKind().GroupVersionKind().GroupKind(), is.GetName(), faults)
 	}
-	uid, version := was.GetUID(), was.GetResourceVersion()
-	if *cmp.Or(options.Preconditions.UID, &uid) != uid || *cmp.Or(options.Preconditions.ResourceVersion, &version) != version {
-		return nil, apierrors.NewConflict(q.GroupResource(), q.Name, errModified)
-	}
-	is := clone(was)
-	if len(options.DryRun) == 0 {
-		is.SetDeletionTimestamp(cmp.Or(was.GetDeletionTimestamp(), new(metav1.Now())))
-	}
-	if s.Validate == nil {
-		return is, nil
-	}
-	return is, s.Validate(ctx, q, was, nil)
+	return s.admit(ctx, q, was, is)
 }
 
-// validate returns the error of an object's schema, or else that of validating admission.
-func (s *Server) validate(ctx context.Context, r *resource, q Request, was, is Object) error {
-	if errs := r.check(was, is); len(errs) > 0 {
-		return apierrors.NewInvalid(r.GroupVersionKind().GroupKind(), is.GetName(), errs)
-	}
+func (s *Server) admit(ctx context.Context, q Request, was, is Object) error {
 	if s.Validate == nil {
 		return nil
 	}
