@@ -17,8 +17,10 @@ import (
 type Endpoint struct {
 	metav1.TypeMeta
 	metav1.ObjectMeta
-	// Record is the decoded content of the SpiderEndpoint. It is the zero value if Err is set.
-	Record   lease.Endpoint
+	// Record is the decoded content of the SpiderEndpoint. It is the zero value if Err is set. Its addresses
+	// may be only a request ([cluster.AwaitsFirstPod]).
+	Record lease.Endpoint
+	// Evidence has the addresses that were recorded for a pod. It is empty for a request.
 	Evidence []Evidence
 	// MissingBackup is the value that spec.backup should have. It is nil if that field is up to date.
 	MissingBackup *v2beta1.EndpointAddresses

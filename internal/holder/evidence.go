@@ -51,6 +51,11 @@ func (e *Evidence) String() string {
 // HolderName returns the namespace/name of the pod or other object that has the address.
 func (e *Evidence) HolderName() string { return e.Holder.Key() }
 
+// IsParked reports whether the address is on no interface, and only kept for one that may ask for it ([lease.Park]).
+func (e *Evidence) IsParked() bool {
+	return (&lease.EndpointAddress{Interface: e.Holder.Interface}).Parked()
+}
+
 // CompareCredibility orders the evidence for one address. The first in this order holds the address:
 //
 //  1. A pinned address belongs to the holder in its pin.

@@ -103,6 +103,21 @@ func TestMachineHasOneReadyEndpointThroughoutAMigration(t *testing.T) {
 	}
 }
 
+func TestMachineThatAwaitsItsFirstPodIsNotPublished(t *testing.T) {
+	s := newSite(t)
+	s.createDatabase()
+	s.must(s.Kube().REST().Post().AbsPath("/apis/spiderpool.spidernet.io/v2beta1/namespaces", s.namespace, "spiderendpoints").SetHeader("Content-Type", "application/json").
+		Body([]byte(`{"apiVersion": "spiderpool.spidernet.io/v2beta1", "kind": "SpiderEndpoint", "metadata": {"name": "vm"},
+  "spec": {"requested": {"ownerKind": "VirtualMachineInstance", "ips": [{"interface": "net1", "ipv4": "10.6.0.20/16", "ipv4Pool": "lan"}]}}}`)).Do(t.Context()).Error())
+	launcher := s.createLauncher("vm", nil)
+	s.putSourceSlice("db", sourceEndpoint("db-0", "a", true), sourceEndpoint(launcher.Name, string(launcher.UID), true))
+	s.createService("vms", ofDB+"holdfast.dev/pool: lan", headless)
+	s.startController(nil)
+	s.awaitEndpoints("vms", db0)
+	s.putRecord("vm", string(launcher.UID), identity.KindMachine, 20)
+	s.awaitEndpoints("vms", db0+" vm=10.6.0.20 vm=fd00::20")
+}
+
 func TestEditedOrDeletedSliceComesBack(t *testing.T) {
 	s := newSite(t)
 	s.startController(nil)

@@ -96,9 +96,9 @@ func (m member) listAddresses() (all []interfaceAddress) {
 	if m.record == nil {
 		return nil
 	}
-	for i, a := range m.record.Record.Addresses {
-		if !a.Parked() && a.Addr.IsGlobalUnicast() {
-			all = append(all, interfaceAddress{a.Interface, m.record.Evidence[i].Pool, a.Addr})
+	for _, e := range m.record.Evidence {
+		if !e.IsParked() && e.Addr.IsGlobalUnicast() {
+			all = append(all, interfaceAddress{e.Holder.Interface, e.Pool, e.Addr})
 		}
 	}
 	return all
