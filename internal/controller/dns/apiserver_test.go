@@ -2,6 +2,7 @@ package dns
 
 import (
 	"fmt"
+	"net/netip"
 	"strings"
 	"testing"
 
@@ -9,9 +10,11 @@ import (
 	discoveryv1 "k8s.io/api/discovery/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/identity"
 	"github.com/holdfast-ipam/holdfast/internal/kube/apitest"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
+	"github.com/holdfast-ipam/holdfast/lease"
 )
 
 func TestSlicesFollowPodsAndTheirReadiness(t *testing.T) {
@@ -109,6 +112,7 @@ func TestMachineThatAwaitsItsFirstPodIsNotPublished(t *testing.T) {
 	s.must(s.Kube().REST().Post().AbsPath("/apis/spiderpool.spidernet.io/v2beta1/namespaces", s.namespace, "spiderendpoints").SetHeader("Content-Type", "application/json").
 		Body([]byte(`{"apiVersion": "spiderpool.spidernet.io/v2beta1", "kind": "SpiderEndpoint", "metadata": {"name": "vm"},
   "spec": {"requested": {"ownerKind": "VirtualMachineInstance", "ips": [{"interface": "net1", "ipv4": "10.6.0.20/16", "ipv4Pool": "lan"}]}}}`)).Do(t.Context()).Error())
+	s.pin(netip.MustParseAddr("10.6.0.20"), lease.Identity{Namespace: s.namespace, Pod: "vm", Interface: "net1", Kind: lease.KindMachine})
 	launcher := s.createLauncher("vm", nil)
 	s.putSourceSlice("db", sourceEndpoint("db-0", "a", true), sourceEndpoint(launcher.Name, string(launcher.UID), true))
 	s.createService("vms", ofDB+"holdfast.dev/pool: lan", headless)
@@ -116,6 +120,39 @@ func TestMachineThatAwaitsItsFirstPodIsNotPublished(t *testing.T) {
 	s.awaitEndpoints("vms", db0)
 	s.putRecord("vm", string(launcher.UID), identity.KindMachine, 20)
 	s.awaitEndpoints("vms", db0+" vm=10.6.0.20 vm=fd00::20")
+}
+
+func TestAddressIsPublishedOnlyWhileItsBlockConfirmsIt(t *testing.T) {
+	s := newSite(t)
+	s.createDatabase()
+	s.createService("db-lan", net1OfDB, headless)
+	s.startController(nil)
+	addr := netip.MustParseAddr("10.6.0.10")
+	for _, other := range []lease.Identity{
+		{Namespace: s.namespace, Pod: "db-0", Interface: "net1", Kind: lease.KindMachine},
+		{Namespace: "victim", Pod: "db-0", Interface: "net1"},
+	} {
+		s.pin(addr, lease.Identity{Namespace: s.namespace, Pod: "db-0", Interface: "net1"})
+		s.awaitEndpoints("db-lan", db0)
+		s.pin(addr, other)
+		s.awaitEndpoints("db-lan", "db-0=fd00::10")
+	}
+}
+
+func TestSliceThatCannotBeUpdatedKeepsNoLostAddress(t *testing.T) {
+	s := newSite(t)
+	s.createDatabase()
+	s.createService("db-lan", ofDB+"holdfast.dev/pool: lan", headless)
+	s.startController(nil)
+	s.awaitEndpoints("db-lan", db0)
+	// The pod exchanges its addresses for more than the 1000 that a slice may have.
+	record := apitest.Must[*v2beta1.SpiderEndpoint](t)(s.Kinds().Endpoints(s.namespace).Get(t.Context(), "db-0", metav1.GetOptions{}))
+	record.Status.Current.IPs = nil
+	for i := range 1001 {
+		record.Status.Current.IPs = append(record.Status.Current.IPs, v2beta1.EndpointInterface{Interface: fmt.Sprint("net", i), IPv4: "10.244.0.10/16", IPv4Pool: "lan"})
+	}
+	apitest.Must[*v2beta1.SpiderEndpoint](t)(s.Kinds().Endpoints(s.namespace).Update(t.Context(), record, metav1.UpdateOptions{}))
+	s.awaitEndpoints("db-lan", "")
 }
 
 func TestEditedOrDeletedSliceComesBack(t *testing.T) {

@@ -15,6 +15,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/controller/reconcile"
 	"github.com/holdfast-ipam/holdfast/internal/holder"
 	"github.com/holdfast-ipam/holdfast/internal/kube"
+	"github.com/holdfast-ipam/holdfast/internal/kube/ipblock"
 	"github.com/holdfast-ipam/holdfast/internal/kube/watch"
 )
 
@@ -49,12 +50,12 @@ type reconciler struct {
 
 // trackedService is the state of one Service between two reconciles.
 type trackedService struct {
-	// The reconciler's mutex guards the first three fields. outdated is set if the Service or its source may have
-	// changed since they were fetched. sourceName and recordNames name the source and the SpiderEndpoints whose
+	// The reconciler's mutex guards the first four fields. outdated is set if the Service or its source may have
+	// changed since they were fetched. The other three name the source, SpiderEndpoints and IPBlocks whose
 	// changes queue the Service.
-	outdated    bool
-	sourceName  string
-	recordNames map[string]bool
+	outdated                bool
+	sourceName              string
+	recordNames, blockNames map[string]bool
 
 	// Only the worker that processes the Service uses the other fields. service and source are nil if the
 	// objects do not exist.
@@ -92,13 +93,14 @@ func (r *reconciler) run(ctx context.Context, log *slog.Logger) {
 	case <-ctx.Done():
 	case <-listed: // A Service that was fetched before the first list would be fetched again.
 	}
-	// An incomplete cache of SpiderEndpoints would remove addresses from the slices.
-	if !watch.WaitForCacheSync(ctx, r.ownSlices, r.Caches.Endpoints) {
+	// An incomplete cache of SpiderEndpoints or IPBlocks would remove addresses from the slices.
+	if !watch.WaitForCacheSync(ctx, r.ownSlices, r.Caches.Endpoints, r.Caches.Blocks) {
 		return
 	}
 	enqueueOwner := func(s *discoveryv1.EndpointSlice) { r.queue.Add(serviceKeyOfSlice(s)) }
 	err := errors.Join(
 		r.ownSlices.On(func(_, is *discoveryv1.EndpointSlice) { enqueueOwner(is) }, enqueueOwner),
+		r.Caches.Blocks.On(func(_, is *ipblock.Object) { r.enqueueUsersOfBlock(is) }, r.enqueueUsersOfBlock),
 		r.Caches.Endpoints.On(func(_, is *holder.Endpoint) { r.enqueueUsersOfRecord(is) }, r.enqueueUsersOfRecord))
 	if err != nil {
 		log.Error("cannot begin", "err", err)
@@ -173,6 +175,19 @@ func (r *reconciler) enqueueUsersOfRecord(record *holder.Endpoint) {
 	for name, t := range r.tracked[record.Namespace] {
 		if t.recordNames[record.Name] {
 			r.queue.Add(record.Namespace + "/" + name)
+		}
+	}
+}
+
+// enqueueUsersOfBlock queues the Services whose pods have an address of an IPBlock.
+func (r *reconciler) enqueueUsersOfBlock(block *ipblock.Object) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for namespace, services := range r.tracked {
+		for name, t := range services {
+			if t.blockNames[block.Name] {
+				r.queue.Add(namespace + "/" + name)
+			}
 		}
 	}
 }

@@ -14,5 +14,5 @@
 //
 // The author of an EndpointSlice can send the traffic of a shared ingress or load balancer to any address
 // (CVE-2021-25740). So every address comes from a SpiderEndpoint in the Service's namespace, which no tenant can
-// write, and never from a pod's annotation or status.
+// write, and never from a pod's annotation or status. It is published only while its IPBlock agrees.
 package dns

@@ -54,7 +54,7 @@ func leftoverSlices(service *corev1.Service) problem {
 // the first of these pods. onlyKeptAreRecorded is set if stateless pods get no SpiderEndpoint.
 func (p publication) findUnpublishedPods(members []member, onlyKeptAreRecorded bool) []problem {
 	unpublished := slices.DeleteFunc(slices.Clone(members), func(m member) bool {
-		return slices.ContainsFunc(p.selectAddresses(m.listAddresses()), p.hasFamilyOf)
+		return slices.ContainsFunc(p.selectAddresses(m.addresses), p.hasFamilyOf)
 	})
 	delay := podStartBurstDelay
 	if len(unpublished) == len(members) {
@@ -70,7 +70,7 @@ func (p publication) findUnpublishedPods(members []member, onlyKeptAreRecorded b
 
 // explainMissingAddress says why a pod has no address for the Service, and what the user can do.
 func (p publication) explainMissingAddress(m member, onlyKeptAreRecorded bool) string {
-	all := m.listAddresses()
+	all := m.addresses
 	var has []string
 	for _, a := range all {
 		has = append(has, a.ifname+" from pool "+a.pool)
@@ -78,6 +78,8 @@ func (p publication) explainMissingAddress(m member, onlyKeptAreRecorded bool) s
 	switch selected := p.selectAddresses(all); {
 	case m.record == nil && onlyKeptAreRecorded:
 		return "it has no SpiderEndpoint. With the chart's value ipam.endpoints=statefulset, only pods that keep their addresses have one: set it to all"
+	case m.record != nil && len(selected) == 0 && len(all) < len(m.record.Evidence):
+		return "its SpiderEndpoint lists an address that no IPBlock shows as this pod's. Create a pool with that address if there is none, or delete the pod"
 	case len(all) == 0:
 		return "no SpiderEndpoint shows an address of it. Give the pod a network whose addresses come from Holdfast"
 	case len(selected) > 0:

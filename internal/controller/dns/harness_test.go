@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net/http"
+	"net/netip"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -22,8 +23,10 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/controller/reconcile"
+	"github.com/holdfast-ipam/holdfast/internal/holder"
 	"github.com/holdfast-ipam/holdfast/internal/kube/apitest"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
+	"github.com/holdfast-ipam/holdfast/lease"
 )
 
 var servers = apitest.Servers{Prepare: grant}
@@ -98,6 +101,7 @@ func (s *site) startController(observe func(*http.Request)) (r *reconciler, stop
 	})
 	var wg sync.WaitGroup
 	wg.Go(func() { caches.Endpoints.RunWithContext(ctx) })
+	wg.Go(func() { caches.Blocks.RunWithContext(ctx) })
 	wg.Go(func() { r.run(ctx, slog.New(slog.NewTextHandler(s.Output(), nil))) })
 	stop = func() { cancel(); wg.Wait() }
 	s.Cleanup(stop)
@@ -160,9 +164,23 @@ func recordOf(t testing.TB, name, uid, ownerKind string, host int) *v2beta1.Spid
   {interface: net1, ipv4: 10.6.0.%[4]d/16, ipv4Pool: lan, ipv6: "fd00::%[4]d/64", ipv6Pool: lan6}]}}}`, name, ownerKind, uid, host))
 }
 
+// pin makes an identity the holder of an address.
+func (s *site) pin(addr netip.Addr, id lease.Identity) {
+	s.Helper()
+	s.must(cluster.UpdateBlock(s.Context(), s.Client, lease.BlockOf(addr), func(b *lease.Block) bool {
+		b.Pins = slices.DeleteFunc(b.Pins, func(p lease.Pin) bool { return p.Addr == addr })
+		return b.Hold(addr, id)
+	}))
+}
+
+// putRecord creates or replaces the SpiderEndpoint of [recordOf], with its pins.
 func (s *site) putRecord(name, uid, ownerKind string, host int) {
 	s.Helper()
 	record, client := recordOf(s, name, uid, ownerKind, host), s.Kinds().Endpoints(s.namespace)
+	record.Namespace = s.namespace
+	for _, e := range holder.NewEndpoint(record).Evidence {
+		s.pin(e.Addr, e.Holder.Identity())
+	}
 	if old, err := client.Get(s.Context(), name, metav1.GetOptions{}); err == nil {
 		record.ResourceVersion = old.ResourceVersion
 		apitest.Must[*v2beta1.SpiderEndpoint](s)(client.Update(s.Context(), record, metav1.UpdateOptions{}))

@@ -18,6 +18,8 @@ type member struct {
 	slice    *discoveryv1.EndpointSlice
 	// record is the SpiderEndpoint of the pod or of its virtual machine, or nil.
 	record *holder.Endpoint
+	// addresses are those in record that may be published.
+	addresses []interfaceAddress
 }
 
 // listMembers returns the pods in the source's slices, without their records. A pod that is in a slice of each IP
@@ -90,14 +92,11 @@ type interfaceAddress struct {
 	addr         netip.Addr
 }
 
-// listAddresses returns the addresses on the pod's interfaces. It leaves out link-local and other special addresses,
-// for which the API server would refuse the whole slice.
-func (m member) listAddresses() (all []interfaceAddress) {
-	if m.record == nil {
-		return nil
-	}
-	for _, e := range m.record.Evidence {
-		if !e.IsParked() && e.Addr.IsGlobalUnicast() {
+// listAddresses returns the addresses on a pod's interfaces that isConfirmed accepts. It leaves out link-local and
+// other special addresses, for which the API server would refuse the whole slice.
+func listAddresses(record *holder.Endpoint, isConfirmed func(*holder.Evidence) bool) (all []interfaceAddress) {
+	for _, e := range record.Evidence {
+		if !e.IsParked() && e.Addr.IsGlobalUnicast() && isConfirmed(&e) {
 			all = append(all, interfaceAddress{e.Holder.Interface, e.Pool, e.Addr})
 		}
 	}

@@ -29,7 +29,7 @@ type publication struct {
 func (p publication) buildSlices(members []member) map[string]*discoveryv1.EndpointSlice {
 	built := map[string]*discoveryv1.EndpointSlice{}
 	for _, m := range members {
-		for _, addr := range p.selectAddresses(m.listAddresses()) {
+		for _, addr := range p.selectAddresses(m.addresses) {
 			if !p.hasFamilyOf(addr) {
 				continue
 			}

@@ -9,6 +9,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
 
+	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/holder"
 )
 
@@ -36,6 +37,11 @@ func TestPortsHaveTheServicesNamesAndThePodsNumbers(t *testing.T) {
 	}
 }
 
+func giveRecord(m *member, stored *v2beta1.SpiderEndpoint) {
+	m.record = holder.NewEndpoint(stored)
+	m.addresses = listAddresses(m.record, func(*holder.Evidence) bool { return true })
+}
+
 func publishNet1(t *testing.T, spec string) publication {
 	service := decode[corev1.Service](t, "spec: {ipFamilies: [IPv4], "+spec+"}")
 	return publication{request{source: "db", ifname: "net1"}, service, &corev1.Service{}}
@@ -49,7 +55,7 @@ func TestEndpointFollowsItsOwnServiceAndNotTheSource(t *testing.T) {
 		decode[discoveryv1.EndpointSlice](t, "{metadata: {name: four}, addressType: IPv4, "+endpoints+"}"),
 	})
 	for i := range members {
-		members[i].record = holder.NewEndpoint(recordOf(t, "db-0", "a", "Cluster", 10))
+		giveRecord(&members[i], recordOf(t, "db-0", "a", "Cluster", 10))
 	}
 	var built []discoveryv1.EndpointSlice
 	for _, slice := range publishNet1(t, "trafficDistribution: PreferClose").buildSlices(members) {
@@ -63,7 +69,7 @@ func TestEndpointFollowsItsOwnServiceAndNotTheSource(t *testing.T) {
 func TestPodWithoutRecordIsReportedOnceTheAgentHasHadTime(t *testing.T) {
 	members := listMembers([]*discoveryv1.EndpointSlice{decode[discoveryv1.EndpointSlice](t,
 		"endpoints: ["+sourceEndpoint("db-0", "a", true)+","+sourceEndpoint("web", "w", true)+"]")})
-	members[0].record = holder.NewEndpoint(recordOf(t, "db-0", "a", "StatefulSet", 10))
+	giveRecord(&members[0], recordOf(t, "db-0", "a", "StatefulSet", 10))
 	problems := publishNet1(t, "").findUnpublishedPods(members, true)
 	if len(problems) != 1 || !strings.Contains(problems[0].message, "pod web") || !strings.Contains(problems[0].message, "ipam.endpoints=statefulset") {
 		t.Fatalf("the problems are %v", problems)

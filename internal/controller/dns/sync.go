@@ -14,8 +14,11 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/holdfast-ipam/holdfast/internal/holder"
 	"github.com/holdfast-ipam/holdfast/internal/identity"
 	"github.com/holdfast-ipam/holdfast/internal/kube/watch"
+	"github.com/holdfast-ipam/holdfast/internal/panics"
+	"github.com/holdfast-ipam/holdfast/lease"
 )
 
 // Kubernetes writes slices under these names: for a Service with a selector, and for an Endpoints object.
@@ -40,12 +43,14 @@ func (r *reconciler) syncService(ctx context.Context, key string) error {
 		r.untrack(namespace, name)
 		return nil
 	}
-	wanted, problems, err := r.planSlices(ctx, t)
+	var wanted map[string]*discoveryv1.EndpointSlice // After a panic, the Service loses its slices too.
+	var problems []problem
+	panics.Run(ctx, "dns", key, func() { wanted, problems, err = r.planSlices(ctx, t) })
 	if err != nil {
 		return err
 	}
 	err = r.writeSlices(ctx, key, wanted)
-	if apierrors.IsForbidden(err) || apierrors.IsInvalid(err) || apierrors.IsBadRequest(err) {
+	if isRefusal(err) {
 		problems = append(problems, refusedWrite(err))
 	}
 	due, next := t.events.update(problems, time.Now())
@@ -203,7 +208,34 @@ func (r *reconciler) attachRecords(ctx context.Context, t *trackedService, membe
 			members[i].record = shared
 		}
 	}
+	r.attachAddresses(t, members)
 	return nil
+}
+
+// attachAddresses gives each member those addresses of its SpiderEndpoint that their blocks confirm.
+func (r *reconciler) attachAddresses(t *trackedService, members []member) {
+	// The names are stored before the cache is read, so that any later change queues the Service.
+	names := map[string]bool{}
+	for _, m := range members {
+		if m.record != nil {
+			for _, e := range m.record.Evidence {
+				names[lease.Name(lease.BlockOf(e.Addr))] = true
+			}
+		}
+	}
+	r.mu.Lock()
+	t.blockNames = names
+	r.mu.Unlock()
+	for i, m := range members {
+		if m.record != nil {
+			members[i].addresses = listAddresses(m.record, r.isConfirmed)
+		}
+	}
+}
+
+func (r *reconciler) isConfirmed(e *holder.Evidence) bool {
+	b, ok := r.Caches.Blocks.Get(lease.Name(lease.BlockOf(e.Addr)))
+	return ok && e.IsConfirmedBy(&b.Block)
 }
 
 // identifyMachines updates t.machines. It reads each pod without a SpiderEndpoint of its own, once in the pod's life.

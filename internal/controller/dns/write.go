@@ -11,6 +11,7 @@ import (
 	"k8s.io/apimachinery/pkg/api/equality"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/util/sets"
 
 	"github.com/holdfast-ipam/holdfast/internal/controller/reconcile"
 )
@@ -53,7 +54,32 @@ func (r *reconciler) putSlice(ctx context.Context, wanted *discoveryv1.EndpointS
 		return nil
 	}
 	_, err := client.Update(ctx, &next, metav1.UpdateOptions{})
+	if isRefusal(err) {
+		return errors.Join(err, r.deleteIfAddressIsUnwanted(ctx, wanted))
+	}
 	return reconcile.WrapIfWriteConflict(err)
+}
+
+// isRefusal reports whether the API server would refuse the same write again.
+func isRefusal(err error) bool {
+	return apierrors.IsForbidden(err) || apierrors.IsInvalid(err) || apierrors.IsBadRequest(err) || apierrors.IsRequestEntityTooLargeError(err)
+}
+
+// deleteIfAddressIsUnwanted deletes a slice that cannot be updated, if it lists an address that wanted lacks. A tenant
+// could otherwise keep a released address published, by making each update invalid.
+func (r *reconciler) deleteIfAddressIsUnwanted(ctx context.Context, wanted *discoveryv1.EndpointSlice) error {
+	stored, err := r.Kube.EndpointSlices(wanted.Namespace).Get(ctx, wanted.Name, metav1.GetOptions{})
+	if err != nil {
+		return reconcile.WrapIfWriteConflict(err)
+	}
+	addresses := sets.New[string]()
+	for _, e := range wanted.Endpoints {
+		addresses.Insert(e.Addresses...)
+	}
+	if slices.ContainsFunc(stored.Endpoints, func(e discoveryv1.Endpoint) bool { return !addresses.HasAll(e.Addresses...) }) {
+		return r.deleteSlice(ctx, stored)
+	}
+	return nil
 }
 
 // deleteSlice deletes a slice, unless it has changed since it was cached.
