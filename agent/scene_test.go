@@ -62,7 +62,7 @@ func TestPromisesHold(t *testing.T) {
 	var playing sync.WaitGroup
 	defer playing.Wait()
 	turns := make(chan struct{}, scenesAtOnce)
-	for _, p := range slices.Concat(uniquePlays(), startingPlays(), keepingPlays(), networkPlays(), machinePlays()) {
+	for _, p := range slices.Concat(uniquePlays(), startingPlays(), keepingPlays(), networkPlays(), machinePlays(), endpointPlays()) {
 		turns <- struct{}{}
 		playing.Go(func() { // t.Parallel would play only as many as there are cores
 			defer func() { <-turns }()

@@ -155,6 +155,10 @@
 // without an address has sent no ADD for it, so its agent removes the address from the endpoint,
 // and the collector then removes the pin.
 //
+// An endpoint keeps no address that its pod has lost. The agent of the pod removes an address that neither
+// the journal nor the block keeps for that pod. No ADD waits for this write, so a reader that sends traffic to
+// an endpoint's addresses checks their blocks too.
+//
 // # Writers
 //
 //	lease of a node in a block   the node: claim, yield
@@ -192,7 +196,7 @@
 //	                             the lessee, the collector: create a missing one again for a pin
 //	                             that exists, unless it has ended with its owner
 //	                             Kubernetes' garbage collector: delete it with its owner
-//	                             the collector: delete it when its pins and its pod are gone, and
+//	                             the collector: delete it when its pins and the pod that it names are gone, and
 //	                             note for how long its addresses are kept
 //	                             the collector: write the status again that an apply has erased
 //	spec of an endpoint          an administrator, a backup tool: request addresses

@@ -195,7 +195,7 @@ func (a *Agent) initLessee(disk lease.Disk, endpointQueue workqueue.TypedRateLim
 	}
 	a.endpoints = endpoints.New(endpoints.Config{
 		Node: a.node, Cluster: a.Cluster, View: a.endpointView, Lessee: a.lessee, Pods: a.pods.informer, DetailOf: a.pools.encodedGatewayAndRoutes,
-		NamespaceMayUse: a.namespaceMayUse, HasNetworkGroup: a.namespaces.mayHaveNetworkGroupAnnotation,
+		IsSurveyed: a.surveys.isAddressSurveyed, NamespaceMayUse: a.namespaceMayUse, HasNetworkGroup: a.namespaces.mayHaveNetworkGroupAnnotation,
 		Identities: a.config.Identities(), StickyOnly: a.config.Endpoints == daemon.EndpointsForStatefulSetsOnly,
 		Now: a.Now, Log: a.Log, Queue: endpointQueue,
 	})

@@ -542,7 +542,9 @@ func TestPodOfAnEarlierNodeOfTheNameGetsAnEndpoint(t *testing.T) {
 	}
 	pod := l.bear(t, "lives-through", false)
 	addr := l.give(t, pod, "10.26.0.1-10.26.0.9")
-	stranger := l.bear(t, "stranger", false)
+	stranger := l.podOf("stranger", false)
+	stranger.Annotations = map[string]string{"k8s.v1.cni.cncf.io/network-status": fmt.Sprintf(`[{"name":"lan","interface":"net1","ips":[%q]}]`, addr)}
+	stranger = l.create(t, stranger)
 	for p, ip := range map[*corev1.Pod]string{pod: addr.String(), stranger: "10.26.0.9"} {
 		p.Status.PodIPs, p.Status.PodIP = []corev1.PodIP{{IP: ip}}, ip
 		if _, err := s.kube.CoreV1().Pods("default").UpdateStatus(t.Context(), p, metav1.UpdateOptions{}); err != nil {
@@ -564,7 +566,7 @@ func TestPodOfAnEarlierNodeOfTheNameGetsAnEndpoint(t *testing.T) {
 	})
 	l.endpoints.EnqueueOutdated()
 	l.hasEndpoint(t, pod, addr)
-	// Its address is in the pool, and no node leases it.
+	// Its address is in the pool, and no node leases it. Its annotation names the other pod's address.
 	if err := l.endpoints.Write(t.Context(), "default/stranger"); err != nil {
 		t.Fatal(err)
 	}

@@ -94,6 +94,8 @@ func (q *simQueue) Add(key string) {
 	}
 }
 
+func (q *simQueue) AddAfter(key string, _ time.Duration) { q.Add(key) }
+
 func (q *simQueue) Len() int {
 	q.mu.Lock()
 	defer q.mu.Unlock()

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"net/netip"
 	"slices"
 	"time"
 
@@ -12,6 +13,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/wait"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/holder"
 	"github.com/holdfast-ipam/holdfast/internal/identity"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/selection"
@@ -38,6 +40,11 @@ type poolSurveyWaiter struct {
 
 func newPoolSurveyWaiter(c *cluster.Client, p *poolCache, rules identity.AddressKeepingRules) *poolSurveyWaiter {
 	return &poolSurveyWaiter{pools: p, cluster: c, surveyor: survey.NewOnNode(c, rules)}
+}
+
+// isAddressSurveyed reports whether a surveyed pool contains an address.
+func (s *poolSurveyWaiter) isAddressSurveyed(addr netip.Addr) bool {
+	return slices.ContainsFunc(holder.PoolsContaining(s.pools.List(), addr), s.surveyor.IsSurveyed)
 }
 
 // retryAfterSurvey calls operation. That call may fail because a pool is not surveyed yet: the pods that

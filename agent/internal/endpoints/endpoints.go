@@ -1,7 +1,8 @@
 // Package endpoints keeps the SpiderEndpoints of a node's pods in sync with the journal. endpoints.go writes
 // an endpoint, desired.go computes its content, and machine.go chooses among the pods of a virtual machine.
-// repair.go finds outdated endpoints, and replay.go rewrites endpoints after a restore of etcd. view.go
-// caches the API server's endpoints, and burst.go delays writes while many pods start.
+// repair.go finds outdated endpoints, lost.go removes addresses that a pod has lost, and replay.go rewrites
+// endpoints after a restore of etcd. view.go caches the API server's endpoints, and burst.go delays writes
+// while many pods start.
 package endpoints
 
 import (
@@ -58,6 +59,8 @@ type Config struct {
 	Pods watch.Informer[*corev1.Pod]
 	// DetailOf returns the encoded prefix, gateway and routes of an address, or nil if no pool contains it.
 	DetailOf func(netip.Addr) json.RawMessage
+	// IsSurveyed reports whether a surveyed pool contains an address. Only then do the blocks show who has it.
+	IsSurveyed func(netip.Addr) bool
 	// NamespaceMayUse reports whether pods of a namespace may use an address. A nil function allows every
 	// address. HasNetworkGroup reports whether a namespace is annotated with a group of networks for its
 	// pods. A nil function means that no namespace is.
@@ -130,8 +133,9 @@ func (w *Writer) expectsFurtherAdd(key string) bool {
 	return ok && !w.cniAddProgressOf(pod, w.journalEntriesOfPod(pod)).allAddsDone()
 }
 
-// EnqueueForReleasedAddresses enqueues the endpoints of pods whose addresses were released. It skips pods
-// that get another sandbox. A stateless pod that is being deleted is enqueued by its last CNI DEL.
+// EnqueueForReleasedAddresses enqueues the endpoints of pods whose addresses were released. A stateless pod
+// that is being deleted is enqueued by its last CNI DEL. One that gets another sandbox is enqueued after half of
+// the cool-down: it usually has its addresses again by then, and otherwise no other pod has them yet.
 func (w *Writer) EnqueueForReleasedAddresses(entries []lease.Entry) {
 	for _, e := range entries {
 		pod, ok := w.cachedPod(e.Namespace, e.PodName())
@@ -139,8 +143,19 @@ func (w *Writer) EnqueueForReleasedAddresses(entries []lease.Entry) {
 		leaving := !ended && pod.DeletionTimestamp != nil && !e.Sticky && len(w.journalEntriesOfPod(pod)) == 0
 		if ended || leaving {
 			w.Enqueue(e.Namespace, e.Pod)
+		} else if pod.DeletionTimestamp == nil && !e.Sticky {
+			w.Queue.AddAfter(e.Namespace+"/"+e.Pod, w.remainingCoolDown(e.Addr)/2)
 		}
 	}
+}
+
+// remainingCoolDown returns how long an address still cools down. The result is not positive if it does not.
+func (w *Writer) remainingCoolDown(addr netip.Addr) time.Duration {
+	cooling := w.Lessee.Where(func(e *lease.Entry) bool { return e.Addr == addr && e.State == lease.Cooling })
+	if len(cooling) == 0 {
+		return 0
+	}
+	return w.Lessee.FreeAt(&cooling[0]).Sub(w.Now())
 }
 
 // Run writes the queued endpoints until ctx ends, and periodically enqueues outdated ones.
@@ -155,7 +170,7 @@ func (w *Writer) Run(ctx context.Context) {
 		if shutdown {
 			return
 		}
-		if left := w.burst.remainingWriteDelay(w.Now(), key, w.expectsFurtherAdd); left > 0 {
+		if left := w.burst.remainingWriteDelay(w.Now(), key, w.expectsFurtherAdd); left > 0 && !w.isRemovalDue(key) {
 			w.Queue.AddAfter(key, left)
 			w.Queue.Done(key)
 			continue
@@ -200,6 +215,11 @@ func (w *Writer) Write(ctx context.Context, key string) error {
 	if err != nil {
 		return err
 	}
+	return errors.Join(w.writeFromJournal(ctx, namespace, name), w.dropLostAddresses(ctx, namespace, name))
+}
+
+// writeFromJournal gives the endpoint of a pod or virtual machine the addresses that the journal has for it.
+func (w *Writer) writeFromJournal(ctx context.Context, namespace, name string) error {
 	pod, entries := w.findPodAndJournalEntries(namespace, name)
 	if w.addressesNeedLatePinning(pod, entries) {
 		if err := w.Lessee.Adopt(ctx, identity.RuntimePodUID(pod)); err != nil {

@@ -36,6 +36,7 @@ func TestEndpointWaitsForTheWatchToShowThePod(t *testing.T) {
 	if err := w.Write(t.Context(), "default/web-0"); !errors.Is(err, errPodNotInInformerYet) {
 		t.Errorf("the watch shows no pod: %v", err)
 	}
+	w.View = NewCachingClient(nil)
 	if err := pods.GetStore().Add(&corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: "web-0", UID: "old"}}); err != nil {
 		t.Fatal(err)
 	}
@@ -127,6 +128,22 @@ func writerWithPod(t *testing.T, e lease.Entry) (*Writer, *corev1.Pod) {
 		t.Fatal(err)
 	}
 	return New(Config{Lessee: l, Pods: pods}), pod
+}
+
+func TestRemovalOfALostAddressWaitsForNoBurstOfPodStarts(t *testing.T) {
+	for state, want := range map[lease.State]bool{lease.Assigned: false, lease.Cooling: true} {
+		w, _ := writerWithPod(t, lease.Entry{State: state, Container: "c", Since: time.Now(), Owner: lease.Owner{Interface: "net1"}})
+		addr := netip.MustParseAddr("10.6.0.1")
+		w.Lessee.Trust(time.Now().Add(time.Hour))
+		if err := w.Lessee.Start(lease.Leases{}, false, nil, 0); err != nil {
+			t.Fatal(err)
+		}
+		w.View, w.IsSurveyed = NewCachingClient(nil), func(netip.Addr) bool { return true }
+		w.View.store(lease.Endpoint{Namespace: "default", Pod: "web", PodUID: "u", Addresses: []lease.EndpointAddress{{Interface: "net1", Addr: addr}}})
+		if got := w.isRemovalDue("default/web"); got != want {
+			t.Errorf("%s: the removal is due: %t", state, got)
+		}
+	}
 }
 
 // A pod may have an address from another IPAM, and uses it during its grace period.

@@ -41,7 +41,7 @@ func (w *Writer) EnqueueOutdated() {
 		}
 	}
 	for _, pod := range w.Pods.All() {
-		if w.needsRepair(pod, entriesForEndpoint(journal[pod.Namespace+"/"+identity.RuntimePodUID(pod)])) {
+		if w.mayListLostAddress(pod) || w.needsRepair(pod, entriesForEndpoint(journal[pod.Namespace+"/"+identity.RuntimePodUID(pod)])) {
 			w.Enqueue(pod.Namespace, pod.Name)
 		}
 	}
@@ -334,7 +334,11 @@ func (w *Writer) writeFromPodStatus(ctx context.Context, pod *corev1.Pod) error 
 			}
 			return err
 		}
-		if wasLeasedByEarlierNode(&e, &b, w.Node) {
+		if !wasLeasedByEarlierNode(&e, &b, w.Node) {
+			continue
+		}
+		// The annotation may name the address of any other pod of the earlier Node.
+		if e.Sticky || holder.IsInPodStatus(pod, a.Addr) {
 			entries = append(entries, e)
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"maps"
+	"net/netip"
 	"sync"
 	"sync/atomic"
 
@@ -32,6 +33,15 @@ type CachingClient struct {
 	// awaited holds each endpoint as it was while it awaited its first pod. The pod's first ADD ends that state,
 	// and the ADDs of its other interfaces still have to know about it.
 	awaited map[types.NamespacedName]lease.Endpoint
+	// confirmed holds the addresses that the journal lacks and that their blocks have confirmed since the last list.
+	confirmed map[listedAddress]bool
+}
+
+// listedAddress is an address in one version of an endpoint.
+type listedAddress struct {
+	endpoint types.NamespacedName
+	version  string
+	addr     netip.Addr
 }
 
 func nameOf(e *lease.Endpoint) types.NamespacedName {
@@ -42,7 +52,7 @@ func nameOf(e *lease.Endpoint) types.NamespacedName {
 func NewCachingClient(c lease.Cluster) *CachingClient {
 	return &CachingClient{
 		Cluster: c, cached: map[types.NamespacedName]lease.Endpoint{}, writesInDoubt: map[types.NamespacedName]string{},
-		awaited: map[types.NamespacedName]lease.Endpoint{},
+		awaited: map[types.NamespacedName]lease.Endpoint{}, confirmed: map[listedAddress]bool{},
 	}
 }
 
@@ -98,6 +108,18 @@ func (v *CachingClient) AwaitedAddresses(namespace, name, ifname string) []lease
 	defer v.mu.Unlock()
 	e := v.awaited[types.NamespacedName{Namespace: namespace, Name: name}]
 	return e.Of(ifname)
+}
+
+func (v *CachingClient) markConfirmed(e *lease.Endpoint, addr netip.Addr) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	v.confirmed[listedAddress{nameOf(e), e.Version, addr}] = true
+}
+
+func (v *CachingClient) isConfirmed(e *lease.Endpoint, addr netip.Addr) bool {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	return v.confirmed[listedAddress{nameOf(e), e.Version, addr}]
 }
 
 func (v *CachingClient) forget(name types.NamespacedName) {
@@ -179,6 +201,7 @@ func (v *CachingClient) replaceCacheFromList(listed []lease.Endpoint, version st
 		}
 	}
 	v.cached, v.listed = now, true
+	clear(v.confirmed)
 	maps.DeleteFunc(v.writesInDoubt, func(name types.NamespacedName, _ string) bool {
 		_, there := now[name]
 		return !there

@@ -490,6 +490,17 @@ func TestPointerWithoutPinGoes(t *testing.T) {
 	}
 }
 
+func TestLaterPodOfTheNameKeepsNoReleasedAddressInAnEndpoint(t *testing.T) {
+	h := newHistory(t, 1)
+	h.place("web-1", addr101)
+	h.collect()
+	h.wantUnpinned(addr101)
+	h.SetPod("default", "web-1", worker.Name, true)
+	if waits, err := h.collector().CleanUpEndpoint(t.Context(), "default", "web-1"); err != nil || waits || len(h.Endpoints()) > 0 {
+		t.Errorf("the endpoints are %v, and it waits: %t, %v", h.Endpoints(), waits, err)
+	}
+}
+
 func TestPointerLosesToPlacement(t *testing.T) {
 	h := newHistory(t, 2)
 	h.place("web-1", addr101)

@@ -157,8 +157,8 @@ func (c *Collector) allPoolsSurveyed(ctx context.Context, e *lease.Endpoint, sur
 }
 
 // agentMayWriteEndpoint reports whether the pod of a SpiderEndpoint exists, so that the pod's agent may still
-// write the endpoint. There is one exception: the pod runs without an address, and the agent has already
-// emptied the endpoint.
+// write the endpoint. There are two exceptions. The pod runs without an address, and the agent has already
+// emptied the endpoint. Or the endpoint has the addresses of an earlier pod, and this pod will ask for none.
 //
 // For a virtual machine the answer is always false. Finding its pods would cost a list request, and a pod
 // that gets an address writes the endpoint again anyway.
@@ -168,7 +168,9 @@ func (c *Collector) agentMayWriteEndpoint(ctx context.Context, e *lease.Endpoint
 	}
 	at, exists, err := c.fetchPod(ctx, e.Namespace, e.Pod)
 	runsWithoutAddress := at.Started && at.UID == e.PodUID && len(e.Addresses) == 0
-	return exists && !runsWithoutAddress, err
+	asksForNoMore := at.Started || at.Finished
+	ignoresEndpoint := asksForNoMore && at.UID != e.PodUID && len(e.Addresses) > 0
+	return exists && !runsWithoutAddress && !ignoresEndpoint, err
 }
 
 // endpointPinChecker finds out which addresses of endpoints are pinned. It caches the blocks. The caller
