@@ -2,6 +2,7 @@ package dns
 
 import (
 	"fmt"
+	"net/http"
 	"net/netip"
 	"strings"
 	"testing"
@@ -242,6 +243,26 @@ func TestEachMistakeHasAnEventThatSaysTheWayOut(t *testing.T) {
 	if err != nil || len(events.Items) > 0 {
 		t.Errorf("a correct Service has the events %v: %v", events, err)
 	}
+	mirrored := sourceSliceOf(t, "copy")
+	mirrored.Labels[discoveryv1.LabelManagedBy] = mirroringManagerName
+	apitest.Must[*discoveryv1.EndpointSlice](t)(s.Kube().EndpointSlices(s.namespace).Create(t.Context(), mirrored, metav1.CreateOptions{}))
+	s.awaitEvent("copy", "or an Endpoints object")
+}
+
+func TestSliceThatIsUpToDateIsNotWritten(t *testing.T) {
+	s := newSite(t)
+	s.createDatabase()
+	s.createService("db-lan", net1OfDB, headless)
+	_, stop := s.startController(nil)
+	s.awaitEndpoints("db-lan", db0)
+	stop()
+	s.patchService("db-lan", `{"metadata": {"annotations": {"holdfast.dev/misspelt": ""}}}`)
+	s.startController(func(r *http.Request) {
+		if r.Method != http.MethodGet {
+			t.Errorf("%s %s", r.Method, r.URL.Path)
+		}
+	})
+	s.awaitEvent("db-lan", "has no effect") // The events follow the writes.
 }
 
 func TestControllerCanWriteNoSliceButItsOwn(t *testing.T) {

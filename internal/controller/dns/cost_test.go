@@ -52,8 +52,8 @@ func TestLookupsCostTheSameInALargeNamespace(t *testing.T) {
 	if sizes[1] == apitest.Many {
 		apitest.LogCost(t, "the slices of one annotated Service", costs[0], costs[1])
 	}
-	// The requests are two reads of Services and one watch. The objects are one Service and three slices.
-	if want := (apitest.Cost{Requests: 3, Objects: 4}); costs[0] != want || costs[1] != want {
+	// The requests are two reads of Services, one list and one watch. The objects are one Service and three slices.
+	if want := (apitest.Cost{Requests: 4, Objects: 4}); costs[0] != want || costs[1] != want {
 		t.Errorf("among %v Services the costs are %v, want %v", sizes, costs, want)
 	}
 }
@@ -76,7 +76,7 @@ func (s *site) measureCost() (cost apitest.Cost) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	cost.Requests = reads.Load()
-	cost.Objects = int64(len(r.tracked[s.namespace]) + len(r.tracked[s.namespace]["db-lan"].sourceWatch.All()))
+	cost.Objects = int64(len(r.namespaces[s.namespace].services) + len(r.namespaces[s.namespace].sources["db"].slices.All()))
 	for _, slice := range r.ownSlices.All() {
 		if slice.Namespace == s.namespace {
 			cost.Objects++

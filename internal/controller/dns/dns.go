@@ -5,10 +5,11 @@ import (
 	"errors"
 	"log/slog"
 	"sync"
+	"time"
 
-	corev1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	utilcache "k8s.io/apimachinery/pkg/util/cache"
 	"k8s.io/client-go/metadata"
 	"k8s.io/client-go/tools/cache"
 
@@ -24,6 +25,9 @@ const (
 	workerCount = 8
 	// indexByService indexes this package's slices by namespace/name of their Service.
 	indexByService = "service"
+	// maxRecentPods and recentPodLifetime bound the reads of pods that sources share.
+	maxRecentPods     = 4096
+	recentPodLifetime = 10 * time.Minute
 )
 
 // Config holds the dependencies and settings of [Run].
@@ -39,30 +43,14 @@ type Config struct {
 type reconciler struct {
 	Config
 	queue     reconcile.Queue[string]
-	ownSlices watch.Informer[*discoveryv1.EndpointSlice]
+	ownSlices watch.Informer[*writtenSlice]
+	// recentMachines maps the pods that were read lately to the names of their virtual machines.
+	recentMachines *utilcache.LRUExpireCache
 	// watches counts the goroutines of all watches.
 	watches sync.WaitGroup
 
-	mu sync.Mutex
-	// tracked holds the Services that ask for slices or still have some, by namespace and name.
-	tracked map[string]map[string]*trackedService
-}
-
-// trackedService is the state of one Service between two reconciles.
-type trackedService struct {
-	// The reconciler's mutex guards the first four fields. outdated is set if the Service or its source may have
-	// changed since they were fetched. The other three name the source, SpiderEndpoints and IPBlocks whose
-	// changes queue the Service.
-	outdated                bool
-	sourceName              string
-	recordNames, blockNames map[string]bool
-
-	// Only the worker that processes the Service uses the other fields. service and source are nil if the
-	// objects do not exist.
-	service, source *corev1.Service
-	sourceWatch     *sliceWatch
-	machines        machinesByPod
-	events          eventSchedule
+	mu         sync.Mutex
+	namespaces map[string]*trackedNamespace
 }
 
 // Run writes the EndpointSlices of annotated Services until ctx ends.
@@ -72,11 +60,12 @@ func Run(ctx context.Context, c Config, log *slog.Logger) {
 
 func newReconciler(c Config) *reconciler {
 	return &reconciler{
-		Config: c, queue: reconcile.NewQueue[string]("dns"), tracked: map[string]map[string]*trackedService{},
-		ownSlices: watch.New(c.Kube.EndpointSlices(metav1.NamespaceAll), &discoveryv1.EndpointSlice{}, watch.Options[*discoveryv1.EndpointSlice]{
+		Config: c, queue: reconcile.NewQueue[string]("dns"), namespaces: map[string]*trackedNamespace{},
+		recentMachines: utilcache.NewLRUExpireCache(maxRecentPods),
+		ownSlices: watch.NewDecodingInformer(c.Kube.EndpointSlices(metav1.NamespaceAll), &discoveryv1.EndpointSlice{}, decodeWrittenSlice, watch.Options[*writtenSlice]{
 			Narrow: func(o *metav1.ListOptions) { o.LabelSelector = discoveryv1.LabelManagedBy + "=" + managerName },
-			Indexers: cache.TypedIndexers[*discoveryv1.EndpointSlice]{
-				indexByService: func(s *discoveryv1.EndpointSlice) ([]string, error) { return []string{serviceKeyOfSlice(s)}, nil },
+			Indexers: cache.TypedIndexers[*writtenSlice]{
+				indexByService: func(s *writtenSlice) ([]string, error) { return []string{serviceKeyOfSlice(s)}, nil },
 			},
 		}),
 	}
@@ -87,6 +76,7 @@ func (r *reconciler) run(ctx context.Context, log *slog.Logger) {
 	defer r.stopSourceWatches()
 	defer r.queue.ShutDown()
 	r.watches.Go(func() { r.ownSlices.RunWithContext(ctx) })
+	r.watches.Go(func() { r.watchMirroredSlices(ctx) })
 	listed := make(chan struct{})
 	r.watches.Go(func() { r.watchServices(ctx, sync.OnceFunc(func() { close(listed) })) })
 	select {
@@ -97,9 +87,9 @@ func (r *reconciler) run(ctx context.Context, log *slog.Logger) {
 	if !watch.WaitForCacheSync(ctx, r.ownSlices, r.Caches.Endpoints, r.Caches.Blocks) {
 		return
 	}
-	enqueueOwner := func(s *discoveryv1.EndpointSlice) { r.queue.Add(serviceKeyOfSlice(s)) }
+	enqueueOwner := func(s *writtenSlice) { r.queue.Add(serviceKeyOfSlice(s)) }
 	err := errors.Join(
-		r.ownSlices.On(func(_, is *discoveryv1.EndpointSlice) { enqueueOwner(is) }, enqueueOwner),
+		r.ownSlices.On(func(_, is *writtenSlice) { enqueueOwner(is) }, enqueueOwner),
 		r.Caches.Blocks.On(func(_, is *ipblock.Object) { r.enqueueUsersOfBlock(is) }, r.enqueueUsersOfBlock),
 		r.Caches.Endpoints.On(func(_, is *holder.Endpoint) { r.enqueueUsersOfRecord(is) }, r.enqueueUsersOfRecord))
 	if err != nil {
@@ -113,104 +103,9 @@ func (r *reconciler) run(ctx context.Context, log *slog.Logger) {
 func (r *reconciler) stopSourceWatches() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for _, services := range r.tracked {
-		for _, t := range services {
-			t.stopWatch()
+	for _, n := range r.namespaces {
+		for _, s := range n.sources {
+			s.stopWatch()
 		}
-	}
-}
-
-// watchServices follows the metadata of all Services until ctx ends, and caches none of it. The API server cannot
-// select objects by an annotation. listed is called after each complete list.
-func (r *reconciler) watchServices(ctx context.Context, listed func()) {
-	client := r.Metadata.Resource(corev1.SchemeGroupVersion.WithResource("services"))
-	watch.StreamToFeed(ctx, client, &metav1.PartialObjectMetadata{}, watch.Feed[*metav1.PartialObjectMetadata]{
-		Put: r.noticeService, Remove: r.noticeService,
-		Replace: func(all []*metav1.PartialObjectMetadata) {
-			for _, service := range all {
-				r.noticeService(service)
-			}
-			r.refetchAll() // The list does not show the Services that were deleted meanwhile.
-			listed()
-		},
-		Slim: func(service *metav1.PartialObjectMetadata) {
-			if !asksForSlices(service) {
-				service.ObjectMeta = metav1.ObjectMeta{Namespace: service.Namespace, Name: service.Name}
-			}
-		},
-	})
-}
-
-// noticeService queues a changed or deleted Service if it is tracked or has to be, and the Services whose source it is.
-func (r *reconciler) noticeService(changed *metav1.PartialObjectMetadata) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if asksForSlices(changed) {
-		r.trackLocked(changed.Namespace, changed.Name).sourceName = sourceNameOf(changed)
-	}
-	for name, t := range r.tracked[changed.Namespace] {
-		if name == changed.Name || t.sourceName == changed.Name {
-			t.outdated = true
-			r.queue.Add(changed.Namespace + "/" + name)
-		}
-	}
-}
-
-// refetchAll queues all tracked Services, and has them fetched again.
-func (r *reconciler) refetchAll() {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	for namespace, services := range r.tracked {
-		for name, t := range services {
-			t.outdated = true
-			r.queue.Add(namespace + "/" + name)
-		}
-	}
-}
-
-// enqueueUsersOfRecord queues the Services that publish the pod or virtual machine of a SpiderEndpoint.
-func (r *reconciler) enqueueUsersOfRecord(record *holder.Endpoint) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	for name, t := range r.tracked[record.Namespace] {
-		if t.recordNames[record.Name] {
-			r.queue.Add(record.Namespace + "/" + name)
-		}
-	}
-}
-
-// enqueueUsersOfBlock queues the Services whose pods have an address of an IPBlock.
-func (r *reconciler) enqueueUsersOfBlock(block *ipblock.Object) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	for namespace, services := range r.tracked {
-		for name, t := range services {
-			if t.blockNames[block.Name] {
-				r.queue.Add(namespace + "/" + name)
-			}
-		}
-	}
-}
-
-// trackLocked returns the state of a Service, which it creates if needed. The caller holds the mutex.
-func (r *reconciler) trackLocked(namespace, name string) *trackedService {
-	if r.tracked[namespace] == nil {
-		r.tracked[namespace] = map[string]*trackedService{}
-	}
-	if r.tracked[namespace][name] == nil {
-		r.tracked[namespace][name] = &trackedService{outdated: true}
-	}
-	return r.tracked[namespace][name]
-}
-
-// untrack forgets a Service, unless it has changed again since it was fetched.
-func (r *reconciler) untrack(namespace, name string) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if !r.tracked[namespace][name].outdated {
-		delete(r.tracked[namespace], name)
-	}
-	if len(r.tracked[namespace]) == 0 {
-		delete(r.tracked, namespace)
 	}
 }

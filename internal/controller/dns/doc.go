@@ -4,10 +4,16 @@
 // source, and replaces each pod's address. So selectors, readiness and named ports need no cache of pods.
 //
 //	request.go  parses the annotations, and checks the two Services
-//	members.go  matches the source's pods with their SpiderEndpoints
+//	limits.go   has the limits of a Service and of a namespace
+//	decode.go   reduces each object to the form that is kept
+//	source.go   reads and watches a source, once for all its Services
+//	members.go  lists the source's pods
+//	records.go  matches them with their SpiderEndpoints and IPBlocks
 //	ports.go    computes the ports of a slice
 //	slices.go   computes the slices of a Service
-//	dns.go      watches the API server, and queues the Services that a change affects
+//	dns.go      starts the watches and the workers
+//	tracked.go  has the state between two reconciles
+//	changes.go  watches the API server, and queues the Services that a change affects
 //	sync.go     brings the slices of one Service up to date
 //	write.go    creates, updates and deletes slices
 //	events.go   reports problems as events of the Service

@@ -106,9 +106,14 @@ func listAddresses(record *holder.Endpoint, isConfirmed func(*holder.Evidence) b
 // selectAddresses returns the addresses of the requested interfaces. A pool selects its interface with the addresses
 // of both IP versions.
 func (r request) selectAddresses(all []interfaceAddress) (selected []netip.Addr) {
+	byPool := map[string]bool{}
 	for _, a := range all {
-		selectsByPool := func(b interfaceAddress) bool { return b.ifname == a.ifname && slices.Contains(r.pools, b.pool) }
-		if a.ifname == r.ifname || slices.ContainsFunc(all, selectsByPool) {
+		if _, named := slices.BinarySearch(r.pools, a.pool); named {
+			byPool[a.ifname] = true
+		}
+	}
+	for _, a := range all {
+		if a.ifname == r.ifname || byPool[a.ifname] {
 			selected = append(selected, a.addr)
 		}
 	}

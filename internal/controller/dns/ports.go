@@ -59,13 +59,13 @@ func findSourcePort(p corev1.ServicePort, source *corev1.Service) (corev1.Servic
 	return source.Spec.Ports[i], true
 }
 
-// checkPorts returns a problem for each named targetPort whose number the source's slices do not give.
-func checkPorts(service, source *corev1.Service) (problems []problem) {
+// checkPorts returns a problem for the first named targetPort whose number the source's slices do not give.
+func checkPorts(service, source *corev1.Service) []problem {
 	for _, p := range service.Spec.Ports {
 		if _, found := findSourcePort(p, source); !found && p.TargetPort.Type == intstr.String {
-			problems = append(problems, invalidRequest("port %d has the targetPort %s, which Service %s lacks for %s: give a number, or add that targetPort to Service %s",
-				p.Port, p.TargetPort.StrVal, source.Name, p.Protocol, source.Name))
+			return []problem{invalidRequest("port %d has the targetPort %s, which Service %s lacks for %s: give a number, or add that targetPort to Service %s",
+				p.Port, p.TargetPort.StrVal, source.Name, p.Protocol, source.Name)}
 		}
 	}
-	return problems
+	return nil
 }

@@ -22,6 +22,7 @@ type request struct {
 	// source is the name of the Service whose pods are published.
 	source string
 	// Either ifname names the interface, or pools selects each interface with an address of one of the pools.
+	// The pools are sorted.
 	ifname string
 	pools  []string
 }
@@ -79,7 +80,7 @@ func parseRequest(service *corev1.Service) (request, []problem) {
 	r := request{
 		source: sourceNameOf(service),
 		ifname: strings.TrimSpace(service.Annotations[interfaceAnnotation]),
-		pools:  strings.Fields(strings.ReplaceAll(service.Annotations[poolAnnotation], ",", " ")),
+		pools:  slices.Sorted(strings.FieldsSeq(strings.ReplaceAll(service.Annotations[poolAnnotation], ",", " "))),
 	}
 	var p problem
 	switch {
@@ -116,7 +117,7 @@ func checkSource(name string, source *corev1.Service) []problem {
 	case source.Spec.Type == corev1.ServiceTypeExternalName:
 		p = invalidRequest("Service %s is of type ExternalName, and has no pods: name a Service with a selector in annotation %s", name, sourceAnnotation)
 	case len(source.Spec.Selector) > 0:
-		return nil
+		return checkPortCount(source)
 	case sourceNameOf(source) != "":
 		p = invalidRequest("Service %s takes its own endpoints from Service %.80q: name a Service with a selector in annotation %s",
 			name, sourceNameOf(source), sourceAnnotation)

@@ -25,8 +25,8 @@ type publication struct {
 }
 
 // buildSlices returns the Service's slices by name: one for each slice of the source and each IP version, unless it
-// would be empty.
-func (p publication) buildSlices(members []member) map[string]*discoveryv1.EndpointSlice {
+// would be empty. It returns an obstacle instead if they are too many.
+func (p publication) buildSlices(members []member) (map[string]*discoveryv1.EndpointSlice, []problem) {
 	built := map[string]*discoveryv1.EndpointSlice{}
 	for _, m := range members {
 		for _, addr := range p.selectAddresses(m.addresses) {
@@ -35,12 +35,15 @@ func (p publication) buildSlices(members []member) map[string]*discoveryv1.Endpo
 			}
 			name := sliceName(p.service.Name, m.slice.Name, familyOf(addr))
 			if built[name] == nil {
+				if len(built) == maxSlicesPerService {
+					return nil, exceededLimit("its EndpointSlices", maxSlicesPerService, "let Service "+p.source+" select fewer pods")
+				}
 				built[name] = p.newSlice(name, m.slice, familyOf(addr))
 			}
 			built[name].Endpoints = append(built[name].Endpoints, p.newEndpoint(m, addr))
 		}
 	}
-	return built
+	return built, nil
 }
 
 func familyOf(addr netip.Addr) corev1.IPFamily {
@@ -65,7 +68,7 @@ func sliceName(service, sourceSlice string, family corev1.IPFamily) string {
 
 // serviceKeyOfSlice returns namespace/name of the Service that a slice was written for. It reads the slice's name,
 // because anyone may have edited the labels.
-func serviceKeyOfSlice(slice *discoveryv1.EndpointSlice) string {
+func serviceKeyOfSlice(slice *writtenSlice) string {
 	service, _, _ := strings.Cut(slice.Name, ".")
 	return slice.Namespace + "/" + service
 }

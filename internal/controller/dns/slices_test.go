@@ -58,7 +58,8 @@ func TestEndpointFollowsItsOwnServiceAndNotTheSource(t *testing.T) {
 		giveRecord(&members[i], recordOf(t, "db-0", "a", "Cluster", 10))
 	}
 	var built []discoveryv1.EndpointSlice
-	for _, slice := range publishNet1(t, "trafficDistribution: PreferClose").buildSlices(members) {
+	wanted, _ := publishNet1(t, "trafficDistribution: PreferClose").buildSlices(members)
+	for _, slice := range wanted {
 		built = append(built, *slice)
 	}
 	if got := describeEndpoints(built); got != "primary=10.6.0.10!" || built[0].Endpoints[0].Hints.ForZones[0].Name != "z" {

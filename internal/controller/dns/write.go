@@ -8,7 +8,6 @@ import (
 	"slices"
 
 	discoveryv1 "k8s.io/api/discovery/v1"
-	"k8s.io/apimachinery/pkg/api/equality"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/sets"
@@ -25,7 +24,7 @@ func (r *reconciler) writeSlices(ctx context.Context, key string, wanted map[str
 	}
 	for _, stored := range r.ownSlices.By(indexByService, key) {
 		if wanted[stored.Name] == nil {
-			failures = append(failures, r.deleteSlice(ctx, stored))
+			failures = append(failures, r.deleteSlice(ctx, &stored.ObjectMeta))
 		}
 	}
 	if err := errors.Join(failures...); err != nil {
@@ -44,15 +43,18 @@ func (r *reconciler) putSlice(ctx context.Context, wanted *discoveryv1.EndpointS
 			return err
 		}
 		// The cache lags, or someone has removed the label by which it selects the slice.
-		if stored, err = client.Get(ctx, wanted.Name, metav1.GetOptions{}); err != nil {
+		current, err := client.Get(ctx, wanted.Name, metav1.GetOptions{})
+		if err != nil {
 			return reconcile.WrapIfWriteConflict(err)
 		}
+		stored = decodeWrittenSlice(current)
 	}
-	next := *stored
-	next.Labels, next.OwnerReferences, next.Ports, next.Endpoints = wanted.Labels, wanted.OwnerReferences, wanted.Ports, wanted.Endpoints
-	if equality.Semantic.DeepEqual(&next, stored) {
+	if stored.digest == digestOf(wanted) {
 		return nil
 	}
+	next := *wanted
+	next.ObjectMeta = stored.ObjectMeta
+	next.Labels, next.OwnerReferences = wanted.Labels, wanted.OwnerReferences
 	_, err := client.Update(ctx, &next, metav1.UpdateOptions{})
 	if isRefusal(err) {
 		return errors.Join(err, r.deleteIfAddressIsUnwanted(ctx, wanted))
@@ -77,13 +79,13 @@ func (r *reconciler) deleteIfAddressIsUnwanted(ctx context.Context, wanted *disc
 		addresses.Insert(e.Addresses...)
 	}
 	if slices.ContainsFunc(stored.Endpoints, func(e discoveryv1.Endpoint) bool { return !addresses.HasAll(e.Addresses...) }) {
-		return r.deleteSlice(ctx, stored)
+		return r.deleteSlice(ctx, &stored.ObjectMeta)
 	}
 	return nil
 }
 
 // deleteSlice deletes a slice, unless it has changed since it was cached.
-func (r *reconciler) deleteSlice(ctx context.Context, stored *discoveryv1.EndpointSlice) error {
+func (r *reconciler) deleteSlice(ctx context.Context, stored *metav1.ObjectMeta) error {
 	unchanged := &metav1.Preconditions{UID: &stored.UID, ResourceVersion: &stored.ResourceVersion}
 	err := r.Kube.EndpointSlices(stored.Namespace).Delete(ctx, stored.Name, metav1.DeleteOptions{Preconditions: unchanged})
 	if apierrors.IsNotFound(err) {

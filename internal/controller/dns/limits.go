@@ -1,0 +1,87 @@
+package dns
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+)
+
+// These limits bound what one namespace costs. Each counts something that the controller would otherwise
+// multiply: a Service may need a watch, and its labels and ports are copied into each of its slices.
+const (
+	maxServicesPerNamespace = 256
+	maxSlicesPerService     = 256
+	maxLabels               = 64
+	maxPorts                = 256
+	maxAnnotationBytes      = 8192
+)
+
+// exceededLimit returns the problem of a Service that gets no slices because of a limit.
+func exceededLimit(what string, limit int, remedy string) []problem {
+	message := fmt.Sprintf("this Service is not published, because the limit for %s is %d: %s", what, limit, remedy)
+	return []problem{{corev1.EventTypeWarning, "EndpointsLimitExceeded", message, 0}}
+}
+
+// checkSize returns the problem of an annotated Service that is too large.
+func checkSize(service *corev1.Service) []problem {
+	for _, key := range []string{sourceAnnotation, interfaceAnnotation, poolAnnotation} {
+		if len(service.Annotations[key]) > maxAnnotationBytes {
+			return exceededLimit("the bytes of annotation "+key, maxAnnotationBytes, "shorten it")
+		}
+	}
+	if len(service.Labels) > maxLabels {
+		return exceededLimit("its labels", maxLabels, "remove some")
+	}
+	return checkPortCount(service)
+}
+
+func checkPortCount(service *corev1.Service) []problem {
+	if len(service.Spec.Ports) > maxPorts {
+		return exceededLimit("the ports of Service "+service.Name, maxPorts, "spread them over several Services")
+	}
+	return nil
+}
+
+// applicant is a Service that asks for slices.
+type applicant struct {
+	created int64
+	name    string
+}
+
+func (a applicant) compare(b applicant) int {
+	return cmp.Or(cmp.Compare(a.created, b.created), cmp.Compare(a.name, b.name))
+}
+
+// applicants lists the Services of a namespace that ask for slices, the oldest first. So each leader admits the same ones.
+type applicants []applicant
+
+// set adds or removes a Service. It returns the name of another Service that has thereby crossed the limit, or "".
+func (all *applicants) set(a applicant, asks bool) (crossed string) {
+	i, found := slices.BinarySearchFunc(*all, a, applicant.compare)
+	border := maxServicesPerNamespace
+	switch {
+	case asks == found:
+		return ""
+	case asks:
+		*all = slices.Insert(*all, i, a)
+	default:
+		*all, border = slices.Delete(*all, i, i+1), border-1
+	}
+	if i < maxServicesPerNamespace && border < len(*all) {
+		return (*all)[border].name
+	}
+	return ""
+}
+
+// admits reports whether a Service is within the limit of its namespace.
+func (all applicants) admits(a applicant) bool {
+	i, _ := slices.BinarySearchFunc(all, a, applicant.compare)
+	return i < maxServicesPerNamespace
+}
+
+func applicantOf(service metav1.Object) applicant {
+	return applicant{service.GetCreationTimestamp().Unix(), service.GetName()}
+}
