@@ -1,6 +1,7 @@
 package apitest
 
 import (
+	"bytes"
 	"net/http"
 	"os"
 	"os/exec"
@@ -23,29 +24,39 @@ const (
 // installs nothing else of the chart. The test is skipped without helm and kubectl.
 func Grant(t testing.TB, config *rest.Config, values string) {
 	t.Helper()
-	for _, program := range []string{"helm", "kubectl"} {
-		if _, err := os.Stat(filepath.Join(BinDir(), program)); err != nil {
-			t.Skipf("no %s: `make kind-up` builds it: %v", program, err)
-		}
-	}
-	dir := t.TempDir()
-	if err := WriteKubeconfig(config, filepath.Join(dir, "kubeconfig"), "", rest.ImpersonationConfig{}); err != nil {
+	kubeconfig := filepath.Join(t.TempDir(), "kubeconfig")
+	if err := WriteKubeconfig(config, kubeconfig, "", rest.ImpersonationConfig{}); err != nil {
 		t.Fatal(err)
 	}
-	if err := os.WriteFile(filepath.Join(dir, "values.yaml"), []byte(values), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	install := exec.CommandContext(t.Context(), "sh", "-ec", `helm template holdfast "$CHART" --namespace kube-system --kube-version 1.37.0 --values values.yaml \
-		--show-only templates/rbac.yaml --show-only templates/controller-rbac.yaml --show-only templates/policy.yaml >rights.yaml
-		kubectl apply -f rights.yaml`)
-	install.Dir = dir
-	install.Env = append(os.Environ(), "KUBECONFIG="+filepath.Join(dir, "kubeconfig"), "HOME="+dir, "PATH="+BinDir()+":"+os.Getenv("PATH"), "CHART="+chart())
-	if out, err := install.CombinedOutput(); err != nil {
-		t.Fatalf("install the chart's rights: %v: %s", err, out)
-	}
+	pipe(t, RenderRights(t, values), "kubectl", "--kubeconfig", kubeconfig, "apply", "-f", "-")
 	if err := awaitPolicies(t.Context(), Must[*kubernetes.Clientset](t)(kubernetes.NewForConfig(config))); err != nil {
 		t.Fatal(err)
 	}
+}
+
+// RenderRights returns the manifests that [Grant] installs. The test is skipped without helm.
+func RenderRights(t testing.TB, values string) []byte {
+	t.Helper()
+	return pipe(t, []byte(values), "helm", "template", "holdfast", chart(), "--namespace=kube-system", "--kube-version=1.37.0", "--values=-",
+		"--show-only=templates/rbac.yaml", "--show-only=templates/controller-rbac.yaml", "--show-only=templates/policy.yaml")
+}
+
+// pipe returns what a program in [BinDir] prints for an input. The test is skipped without the program.
+func pipe(t testing.TB, input []byte, program string, arguments ...string) []byte {
+	t.Helper()
+	path := filepath.Join(BinDir(), program)
+	if _, err := os.Stat(path); err != nil {
+		t.Skipf("no %s: `make kind-up` builds it: %v", program, err)
+	}
+	var complaints bytes.Buffer
+	command := exec.CommandContext(t.Context(), path, arguments...)
+	command.Env = append(os.Environ(), "KUBECONFIG=", "HOME="+t.TempDir())
+	command.Stdin, command.Stderr = bytes.NewReader(input), &complaints
+	output, err := command.Output()
+	if err != nil {
+		t.Fatalf("%s: %v: %s", command, err, &complaints)
+	}
+	return output
 }
 
 // chart returns the directory of the chart.

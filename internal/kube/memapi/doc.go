@@ -10,5 +10,5 @@
 // It lacks rights, the schemas' rules in CEL, the schemas of other projects, most defaults and rules of Kubernetes' own
 // kinds, the selectable fields that Holdfast does not use, pages of lists, tables, server-side apply, the deletion of
 // collections and the graceful deletion of pods. An object's namespace need not exist. A test that needs one of these
-// uses package apitest.
+// uses package apitest, except that package memtest adds the chart's rights.
 package memapi

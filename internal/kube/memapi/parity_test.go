@@ -52,6 +52,7 @@ func TestBothServersGiveTheSameAnswers(t *testing.T) {
 			memory.compare(real)
 		})
 	}
+	t.Run("ChartsRightsForbidTheSameRequests", func(t *testing.T) { compareRights(t, servers.Config(t)) })
 }
 
 // These formats of valid objects take the fields of the metadata.

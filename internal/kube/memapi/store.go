@@ -70,7 +70,7 @@ func New(schemas Schemas) *Server {
 	return s
 }
 
-// Define adds a resource.
+// Define adds a resource. It replaces one of the same name, even of another group.
 func (s *Server) Define(name string, kind Kind) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
