@@ -19,6 +19,7 @@ import (
 	networkingv1 "k8s.io/api/networking/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/rest"
@@ -29,6 +30,8 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/controller/clustercidr"
 	"github.com/holdfast-ipam/holdfast/internal/kube/apitest"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
+	"github.com/holdfast-ipam/holdfast/internal/kube/memapi"
+	"github.com/holdfast-ipam/holdfast/internal/kube/memtest"
 )
 
 // Where what a test puts into the cluster goes.
@@ -41,17 +44,23 @@ const (
 	serviceCIDRs     = "/apis/networking.k8s.io/v1/servicecidrs"
 )
 
+// serviceRange is the range of Services that apitest gives an API server.
+const serviceRange = "10.96.0.0/16"
+
 var servers apitest.Servers
 
-func TestMain(m *testing.M) { os.Exit(servers.Main(m)) }
+func TestMain(m *testing.M) {
+	memtest.PrepareProcess()
+	os.Exit(servers.Main(m))
+}
 
 // surveyed is the API server, with a controller that looks up the cluster's networks.
 type surveyed struct {
-	config   *rest.Config
-	kube     kubernetes.Interface
-	kinds    *crds.Clients
-	raw      rest.Interface
-	services []string // of the API server's own ServiceCIDR
+	config *rest.Config
+	memory *memtest.Cluster // A real server has none.
+	kube   kubernetes.Interface
+	kinds  *crds.Clients
+	raw    rest.Interface
 	// The way from the controller to the API server.
 	mu      sync.Mutex
 	counts  map[string]int
@@ -100,23 +109,36 @@ func (s *surveyed) count(request string) int {
 	return s.counts[request]
 }
 
-func startSurveyed(t *testing.T, interval time.Duration) *surveyed {
+// startInMemory is startSurveyed with a cluster in memory, which gets the ServiceCIDR that a real server creates.
+func startInMemory(t *testing.T, c *memtest.Cluster, interval time.Duration) *surveyed {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("it looks up the networks of fifty clusters")
-	}
-	s := &surveyed{config: cluster.NewRESTConfig(servers.Config(t), "holdfast-test"), counts: map[string]int{}}
+	c.Put("servicecidrs", &networkingv1.ServiceCIDR{ObjectMeta: metav1.ObjectMeta{Name: "kubernetes"}, Spec: networkingv1.ServiceCIDRSpec{CIDRs: []string{serviceRange}}})
+	s := startSurveyed(t, c.Server.Config(), interval)
+	s.memory = c
+	time.Sleep(time.Second) // The controller has read its cache.
+	return s
+}
+
+// startWithPlugins starts in a cluster in memory that knows the kinds of Calico and Cilium.
+func startWithPlugins(t *testing.T, c *memtest.Cluster) *surveyed {
+	t.Helper()
+	s := startInMemory(t, c, time.Second)
+	s.define("crd.projectcalico.org/v1", "IPPool")
+	s.define("cilium.io/v2alpha1", "CiliumPodIPPool")
+	return s
+}
+
+// define has the server in memory serve a kind of another project.
+func (s *surveyed) define(apiVersion, kind string) {
+	s.memory.Define(strings.ToLower(kind)+"s", memapi.Kind{APIVersion: apiVersion, Kind: kind, Empty: &unstructured.Unstructured{}})
+}
+
+func startSurveyed(t *testing.T, config *rest.Config, interval time.Duration) *surveyed {
+	t.Helper()
+	s := &surveyed{config: cluster.NewRESTConfig(config, "holdfast-test"), counts: map[string]int{}}
 	store := apitest.Must[*cluster.Client](t)(cluster.New(s.config, nil))
 	s.kube, s.kinds = apitest.Must[kubernetes.Interface](t)(kubernetes.NewForConfig(s.config)), store.Kinds()
 	s.raw = s.kube.Discovery().RESTClient()
-	apitest.Eventually(t, func() string {
-		own, err := s.kube.NetworkingV1().ServiceCIDRs().Get(t.Context(), "kubernetes", metav1.GetOptions{})
-		if err != nil {
-			return err.Error()
-		}
-		s.services = own.Spec.CIDRs
-		return ""
-	})
 
 	mine := rest.CopyConfig(s.config)
 	mine.Wrap(s.roundTrip)
@@ -131,31 +153,16 @@ func startSurveyed(t *testing.T, interval time.Duration) *surveyed {
 	return s
 }
 
-// put creates objects, by path, given in YAML, and removes them when the test
-// ends.
+// put creates objects, by path, given in YAML.
 func (s *surveyed) put(t *testing.T, objects map[string][]string) {
 	t.Helper()
 	for path, manifests := range objects {
 		for _, manifest := range manifests {
 			body := apitest.Must[[]byte](t)(yaml.YAMLToJSON([]byte(manifest)))
-			var object metav1.PartialObjectMetadata
-			if err := json.Unmarshal(body, &object); err != nil {
-				t.Fatal(err)
-			}
 			if answer, err := s.raw.Post().AbsPath(path).SetHeader("Content-Type", "application/json").Body(body).DoRaw(t.Context()); err != nil {
 				t.Fatalf("%s: %v: %s", manifest, err, answer)
 			}
-			t.Cleanup(func() { s.drop(t, path, object.Name) })
 		}
-	}
-}
-
-func (s *surveyed) drop(t *testing.T, path, name string) {
-	t.Helper()
-	ctx := context.WithoutCancel(t.Context()) // in a cleanup, it has ended
-	err := s.raw.Delete().AbsPath(path, name).Body([]byte(`{"gracePeriodSeconds":0}`)).SetHeader("Content-Type", "application/json").Do(ctx).Error()
-	if err != nil && !apierrors.IsNotFound(err) {
-		t.Errorf("remove %s: %v", name, err)
 	}
 }
 
@@ -164,12 +171,6 @@ func (s *surveyed) coordinator(t *testing.T, name, podCIDRType string) {
 	apitest.Must[*v2beta1.SpiderCoordinator](t)(s.kinds.Coordinators().Create(t.Context(), &v2beta1.SpiderCoordinator{
 		ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: v2beta1.CoordinatorSpec{PodCIDRType: podCIDRType},
 	}, metav1.CreateOptions{}))
-	t.Cleanup(func() {
-		ctx := context.WithoutCancel(t.Context())
-		if err := s.kinds.Coordinators().Delete(ctx, name, metav1.DeleteOptions{}); err != nil && !apierrors.IsNotFound(err) {
-			t.Error(err)
-		}
-	})
 }
 
 // says returns a problem unless the status is as wanted. Of a reason only a part
@@ -187,8 +188,8 @@ func (s *surveyed) says(t *testing.T, name string, want v2beta1.CoordinatorStatu
 	return cmp.Diff(want, got, cmpopts.EquateEmpty())
 }
 
-func (s *surveyed) synced(networks ...string) v2beta1.CoordinatorStatus {
-	return v2beta1.CoordinatorStatus{Phase: "Synced", OverlayPodCIDR: networks, ServiceCIDR: s.services}
+func synced(networks ...string) v2beta1.CoordinatorStatus {
+	return v2beta1.CoordinatorStatus{Phase: "Synced", OverlayPodCIDR: networks, ServiceCIDR: []string{serviceRange}}
 }
 
 func notReady(reason string) v2beta1.CoordinatorStatus {
@@ -215,23 +216,22 @@ func calico(specs ...string) (pools []string) {
 	return pools
 }
 
-// TestNetworksOfTheClusterAreFound has the networks found out of clusters
-// of all kinds.
-func TestNetworksOfTheClusterAreFound(t *testing.T) {
-	s := startSurveyed(t, 200*time.Millisecond)
-	t.Run("WithoutAnyNetworkPlugin", func(t *testing.T) {
-		s.surveys(t, []survey{{"NothingIsAsked", "none", nil, s.synced()}, {"NobodySaysAnything", "auto", nil, s.synced()}})
+func TestClusterWithoutAnyNetworkPluginHasOnlyServices(t *testing.T) {
+	memtest.NewSuite(t, nil).Test(t, func(t *testing.T, c *memtest.Cluster) {
+		s := startInMemory(t, c, time.Second)
+		for _, podCIDRType := range []string{"none", "auto"} {
+			s.coordinator(t, podCIDRType, podCIDRType)
+			apitest.Eventually(t, func() string { return s.says(t, podCIDRType, synced()) })
+		}
 	})
-	for plural, group := range map[string]string{"ippools": "crd.projectcalico.org/v1", "ciliumpodippools": "cilium.io/v2alpha1"} {
-		s.installForeign(t, plural, group)
-	}
+}
+
+func TestStatusFollowsTheCluster(t *testing.T) {
+	suite := memtest.NewSuite(t, nil)
 	for _, test := range []struct {
 		name string
 		run  func(*testing.T, *surveyed)
 	}{
-		{"NetworksAreFoundWhereTheyAreTold", foundNetworks},
-		{"WhatCannotBeToldIsSaidAndNothingIsLeftOfBefore", wrongSources},
-		{"ServicesAreFoundWithoutServiceCIDRs", servicesOfOldClusters},
 		{"NetworksThatChangeAreFollowed", changedNetworks},
 		{"CalicosNextVersionIsRead", nextCalico},
 		{"FailingReadIsTriedAgainBeforeAnythingIsCleared", failingRead},
@@ -239,31 +239,8 @@ func TestNetworksOfTheClusterAreFound(t *testing.T) {
 		{"EachOfSeveralHasItsOwn", severalCoordinators},
 		{"DeletedOneGoesAlsoWithSpiderpoolsFinalizer", deletedCoordinator},
 	} {
-		t.Run(test.name, func(t *testing.T) { test.run(t, s) })
+		suite.Run(t, test.name, func(t *testing.T, c *memtest.Cluster) { test.run(t, startWithPlugins(t, c)) })
 	}
-}
-
-// installForeign installs a kind of another project until the test ends.
-func (s *surveyed) installForeign(t *testing.T, plural, groupVersion string) {
-	t.Helper()
-	apitest.InstallKind(t, s.config, []byte(foreignKind(plural, groupVersion)))
-	group, _, _ := strings.Cut(groupVersion, "/")
-	t.Cleanup(func() {
-		ctx, path := context.WithoutCancel(t.Context()), "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
-		apitest.Eventually(t, func() string {
-			if err := s.raw.Delete().AbsPath(path, plural+"."+group).Do(ctx).Error(); !apierrors.IsNotFound(err) {
-				return fmt.Sprintf("the kind %s is still there (%v)", plural, err)
-			}
-			return ""
-		})
-	})
-}
-
-func foreignKind(plural, groupVersion string) string {
-	group, version, _ := strings.Cut(groupVersion, "/")
-	return `{apiVersion: apiextensions.k8s.io/v1, kind: CustomResourceDefinition, metadata: {name: ` + plural + `.` + group + `}, spec: {group: ` + group +
-		`, scope: Cluster, names: {plural: ` + plural + `, kind: ` + map[string]string{"ippools": "IPPool", "ciliumpodippools": "CiliumPodIPPool"}[plural] +
-		`}, versions: [{name: ` + version + `, served: true, storage: true, schema: {openAPIV3Schema: {type: object, x-kubernetes-preserve-unknown-fields: true}}}]}}`
 }
 
 // survey is a cluster, and what is found out about it.
@@ -273,39 +250,38 @@ type survey struct {
 	want              v2beta1.CoordinatorStatus
 }
 
-func (s *surveyed) surveys(t *testing.T, of []survey) {
-	for _, test := range of {
-		t.Run(test.name, func(t *testing.T) {
+func TestNetworksAreFoundWhereTheyAreTold(t *testing.T) {
+	suite := memtest.NewSuite(t, nil)
+	both := []string{"10.244.0.0/16", "fd00:10:244::/56"}
+	for _, test := range []survey{
+		{"Kubeadm", "cluster", map[string][]string{systemConfigMaps: {kubeadm}, systemPods: {controllerManager}}, synced(both...)},
+		{"ControllerManager", "cluster", map[string][]string{systemConfigMaps: {kubeadmSilent}, systemPods: {controllerManager}}, synced("10.42.0.0/16", "fd42::/48")},
+		{"Calico", "calico", map[string][]string{systemConfigMaps: {kubeadm}, calicoPools: calico(
+			`{cidr: 10.1.0.0/16}`, `{cidr: "fd01::/48", disabled: true, allowedUses: [Tunnel, Workload]}`, `{cidr: 10.9.0.0/24, allowedUses: [LoadBalancer]}`)},
+			synced("10.1.0.0/16", "fd01::/48")},
+		{"CiliumClusterPool", "cilium", cilium(`{ipam: cluster-pool, enable-ipv4: "true", cluster-pool-ipv4-cidr: 10.2.0.0/16 10.3.0.0/16, enable-ipv6: "false", cluster-pool-ipv6-cidr: "fd00::/104"}`), synced("10.2.0.0/16", "10.3.0.0/16")},
+		{"CiliumDualStack", "cilium", cilium(`{ipam: cluster-pool, enable-ipv4: "true", cluster-pool-ipv4-cidr: 10.2.0.0/16, enable-ipv6: "true", cluster-pool-ipv6-cidr: "fd00::/104"}`), synced("10.2.0.0/16", "fd00::/104")},
+		{"CiliumMultiPool", "cilium", with(cilium(`{ipam: multi-pool}`), ciliumPools,
+			`{apiVersion: cilium.io/v2alpha1, kind: CiliumPodIPPool, metadata: {name: default}, spec: {ipv4: {cidrs: [10.4.0.0/16, 10.5.0.0/16], maskSize: 24}, ipv6: {cidrs: ["fd04::/104"], maskSize: 120}}}`),
+			synced("10.4.0.0/16", "10.5.0.0/16", "fd04::/104")},
+		{"CiliumOfTheCluster", "cilium", with(cilium(`{ipam: kubernetes}`), systemConfigMaps, kubeadm), synced(both...)},
+		{"AutoIsCalico", "auto", map[string][]string{systemConfigMaps: {kubeadm}, calicoPools: calico(`{cidr: 10.1.0.0/16}`)}, synced("10.1.0.0/16")},
+		{"AutoIsCilium", "auto", with(cilium(`{ipam: cluster-pool, cluster-pool-ipv4-cidr: 10.2.0.0/16}`), systemConfigMaps, kubeadm), synced("10.2.0.0/16")},
+		{"AutoIsBoth", "auto", with(cilium(`{ipam: cluster-pool, cluster-pool-ipv4-cidr: 10.2.0.0/16}`), calicoPools, calico(`{cidr: 10.1.0.0/16}`)...), synced("10.1.0.0/16", "10.2.0.0/16")},
+		{"AutoIsTheCluster", "auto", map[string][]string{systemConfigMaps: {kubeadm}, calicoPools: calico(`{cidr: 10.9.0.0/24, allowedUses: [Tunnel]}`)}, synced(both...)},
+		{"AutoIsFlannel", "auto", map[string][]string{systemConfigMaps: {`{apiVersion: v1, kind: ConfigMap, metadata: {name: kube-flannel-cfg}, data: {net-conf.json: '{"Network":"10.6.0.0/16","EnableIPv6":true,"IPv6Network":"fd06::/56"}'}}`}}, synced("10.6.0.0/16", "fd06::/56")},
+		{"AutoDoesNotPassOverWhatNodesHave", "auto", map[string][]string{"/api/v1/nodes": {`{apiVersion: v1, kind: Node, metadata: {name: k3s}, spec: {podCIDR: 10.42.1.0/24, podCIDRs: [10.42.1.0/24]}}`}}, notReady("(k3s has 10.42.1.0/24), and nothing tells those of the whole cluster: set spec.podCIDRType to none")},
+		{"NodesWithoutNetworksHaveNone", "auto", map[string][]string{"/api/v1/nodes": {`{apiVersion: v1, kind: Node, metadata: {name: bare}}`}}, synced()},
+		{"NothingTells", "cluster", nil, notReady("Set spec.podCIDRType to none and name the networks in spec.hijackCIDR")},
+		{"NoneIsNone", "none", map[string][]string{systemConfigMaps: {kubeadm}}, synced()},
+	} {
+		suite.Run(t, test.name, func(t *testing.T, c *memtest.Cluster) {
+			s := startWithPlugins(t, c)
 			s.put(t, test.objects)
 			s.coordinator(t, "default", test.podCIDRType)
 			apitest.Eventually(t, func() string { return s.says(t, "default", test.want) })
 		})
 	}
-}
-
-func foundNetworks(t *testing.T, s *surveyed) {
-	both := []string{"10.244.0.0/16", "fd00:10:244::/56"}
-	s.surveys(t, []survey{
-		{"Kubeadm", "cluster", map[string][]string{systemConfigMaps: {kubeadm}, systemPods: {controllerManager}}, s.synced(both...)},
-		{"ControllerManager", "cluster", map[string][]string{systemConfigMaps: {kubeadmSilent}, systemPods: {controllerManager}}, s.synced("10.42.0.0/16", "fd42::/48")},
-		{"Calico", "calico", map[string][]string{systemConfigMaps: {kubeadm}, calicoPools: calico(
-			`{cidr: 10.1.0.0/16}`, `{cidr: "fd01::/48", disabled: true, allowedUses: [Tunnel, Workload]}`, `{cidr: 10.9.0.0/24, allowedUses: [LoadBalancer]}`)},
-			s.synced("10.1.0.0/16", "fd01::/48")},
-		{"CiliumClusterPool", "cilium", cilium(`{ipam: cluster-pool, enable-ipv4: "true", cluster-pool-ipv4-cidr: 10.2.0.0/16 10.3.0.0/16, enable-ipv6: "false", cluster-pool-ipv6-cidr: "fd00::/104"}`), s.synced("10.2.0.0/16", "10.3.0.0/16")},
-		{"CiliumDualStack", "cilium", cilium(`{ipam: cluster-pool, enable-ipv4: "true", cluster-pool-ipv4-cidr: 10.2.0.0/16, enable-ipv6: "true", cluster-pool-ipv6-cidr: "fd00::/104"}`), s.synced("10.2.0.0/16", "fd00::/104")},
-		{"CiliumMultiPool", "cilium", with(cilium(`{ipam: multi-pool}`), ciliumPools,
-			`{apiVersion: cilium.io/v2alpha1, kind: CiliumPodIPPool, metadata: {name: default}, spec: {ipv4: {cidrs: [10.4.0.0/16, 10.5.0.0/16], maskSize: 24}, ipv6: {cidrs: ["fd04::/104"], maskSize: 120}}}`),
-			s.synced("10.4.0.0/16", "10.5.0.0/16", "fd04::/104")},
-		{"CiliumOfTheCluster", "cilium", with(cilium(`{ipam: kubernetes}`), systemConfigMaps, kubeadm), s.synced(both...)},
-		{"AutoIsCalico", "auto", map[string][]string{systemConfigMaps: {kubeadm}, calicoPools: calico(`{cidr: 10.1.0.0/16}`)}, s.synced("10.1.0.0/16")},
-		{"AutoIsCilium", "auto", with(cilium(`{ipam: cluster-pool, cluster-pool-ipv4-cidr: 10.2.0.0/16}`), systemConfigMaps, kubeadm), s.synced("10.2.0.0/16")},
-		{"AutoIsBoth", "auto", with(cilium(`{ipam: cluster-pool, cluster-pool-ipv4-cidr: 10.2.0.0/16}`), calicoPools, calico(`{cidr: 10.1.0.0/16}`)...), s.synced("10.1.0.0/16", "10.2.0.0/16")},
-		{"AutoIsTheCluster", "auto", map[string][]string{systemConfigMaps: {kubeadm}, calicoPools: calico(`{cidr: 10.9.0.0/24, allowedUses: [Tunnel]}`)}, s.synced(both...)},
-		{"AutoIsFlannel", "auto", map[string][]string{systemConfigMaps: {`{apiVersion: v1, kind: ConfigMap, metadata: {name: kube-flannel-cfg}, data: {net-conf.json: '{"Network":"10.6.0.0/16","EnableIPv6":true,"IPv6Network":"fd06::/56"}'}}`}}, s.synced("10.6.0.0/16", "fd06::/56")},
-		{"AutoDoesNotPassOverWhatNodesHave", "auto", map[string][]string{"/api/v1/nodes": {`{apiVersion: v1, kind: Node, metadata: {name: k3s}, spec: {podCIDR: 10.42.1.0/24, podCIDRs: [10.42.1.0/24]}}`}}, notReady("(k3s has 10.42.1.0/24), and nothing tells those of the whole cluster: set spec.podCIDRType to none")},
-		{"NodesWithoutNetworksHaveNone", "auto", map[string][]string{"/api/v1/nodes": {`{apiVersion: v1, kind: Node, metadata: {name: bare}}`}}, s.synced()},
-		{"NoneIsNone", "none", map[string][]string{systemConfigMaps: {kubeadm}}, s.synced()},
-	})
 }
 
 // with adds objects to others.
@@ -314,11 +290,11 @@ func with(objects map[string][]string, path string, more ...string) map[string][
 	return objects
 }
 
-func wrongSources(t *testing.T, s *surveyed) {
+func TestWhatCannotBeToldIsSaidAndNothingIsLeftOfBefore(t *testing.T) {
+	suite := memtest.NewSuite(t, nil)
 	wrong := func(name, data string) map[string][]string {
 		return map[string][]string{systemConfigMaps: {`{apiVersion: v1, kind: ConfigMap, metadata: {name: ` + name + `}, data: ` + data + `}`}}
 	}
-	s.put(t, map[string][]string{systemPods: {controllerManager}})
 	for _, test := range []survey{
 		{"kubeadm's is no YAML", "cluster", wrong("kubeadm-config", `{ClusterConfiguration: "networking: [}"}`), notReady("ConfigMap kube-system/kubeadm-config has a ClusterConfiguration that is not YAML: correct it")},
 		{"kubeadm's is no network", "cluster", wrong("kubeadm-config", `{ClusterConfiguration: "networking: {podSubnet: '10.0.0.0/8,all'}"}`), notReady(`networking.podSubnet in ConfigMap kube-system/kubeadm-config says "all"`)},
@@ -331,74 +307,76 @@ func wrongSources(t *testing.T, s *surveyed) {
 		{"Cilium has no pools", "auto", cilium(`{ipam: multi-pool}`), notReady("names no network")},
 		{"Cilium's is no network", "cilium", cilium(`{cluster-pool-ipv4-cidr: "10"}`), notReady(`cluster-pool-ipv4-cidr in ConfigMap kube-system/cilium-config says "10"`)},
 	} {
-		t.Run(test.name, func(t *testing.T) {
+		suite.Run(t, test.name, func(t *testing.T, c *memtest.Cluster) {
+			s := startWithPlugins(t, c)
+			s.put(t, map[string][]string{systemPods: {controllerManager}})
 			s.coordinator(t, "default", "cluster")
-			apitest.Eventually(t, func() string { return s.says(t, "default", s.synced("10.42.0.0/16", "fd42::/48")) })
+			apitest.Eventually(t, func() string { return s.says(t, "default", synced("10.42.0.0/16", "fd42::/48")) })
 			s.put(t, test.objects)
 			patch := []byte(`{"spec":{"podCIDRType":"` + test.podCIDRType + `"}}`)
 			apitest.Must[*v2beta1.SpiderCoordinator](t)(s.kinds.Coordinators().Patch(t.Context(), "default", types.MergePatchType, patch, metav1.PatchOptions{}))
 			apitest.Eventually(t, func() string { return s.says(t, "default", test.want) })
 		})
 	}
-	t.Run("nothing tells", func(t *testing.T) {
-		s.drop(t, systemPods, "kube-controller-manager-a")
-		s.coordinator(t, "default", "cluster")
-		apitest.Eventually(t, func() string {
-			return s.says(t, "default", notReady("Set spec.podCIDRType to none and name the networks in spec.hijackCIDR"))
-		})
-	})
 }
 
-func servicesOfOldClusters(t *testing.T, s *surveyed) {
+// Only a real server names its range when it refuses a Service.
+func TestServicesAreFoundWithoutServiceCIDRs(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it starts an API server for one case")
+	}
+	s := startSurveyed(t, servers.Config(t), 200*time.Millisecond)
 	s.hide(serviceCIDRs)
-	defer s.hide("")
 	s.coordinator(t, "default", "none")
 	services := func(networks ...string) v2beta1.CoordinatorStatus {
 		return v2beta1.CoordinatorStatus{Phase: "Synced", ServiceCIDR: networks}
 	}
-	apitest.Eventually(t, func() string { return s.says(t, "default", services(s.services...)) }) // from a refused Service
+	apitest.Eventually(t, func() string { return s.says(t, "default", services(serviceRange)) }) // from a refused Service
 	s.put(t, map[string][]string{systemPods: {controllerManager}})
 	apitest.Eventually(t, func() string { return s.says(t, "default", services("10.98.0.0/16")) })
 	s.put(t, map[string][]string{systemConfigMaps: {kubeadm}})
 	apitest.Eventually(t, func() string { return s.says(t, "default", services("10.97.0.0/16")) })
 	s.hide("")
-	apitest.Eventually(t, func() string { return s.says(t, "default", s.synced()) })
+	apitest.Eventually(t, func() string { return s.says(t, "default", synced()) })
 }
 
 func changedNetworks(t *testing.T, s *surveyed) {
 	s.coordinator(t, "default", "auto")
 	s.put(t, map[string][]string{systemConfigMaps: {kubeadm}})
-	apitest.Eventually(t, func() string { return s.says(t, "default", s.synced("10.244.0.0/16", "fd00:10:244::/56")) })
-	t.Run("Calico comes", func(t *testing.T) {
-		s.put(t, map[string][]string{calicoPools: calico(`{cidr: 10.1.0.0/16}`)})
-		apitest.Eventually(t, func() string { return s.says(t, "default", s.synced("10.1.0.0/16")) })
-	})
-	apitest.Eventually(t, func() string { return s.says(t, "default", s.synced("10.244.0.0/16", "fd00:10:244::/56")) })
+	apitest.Eventually(t, func() string { return s.says(t, "default", synced("10.244.0.0/16", "fd00:10:244::/56")) })
+	s.put(t, map[string][]string{calicoPools: calico(`{cidr: 10.1.0.0/16}`)})
+	apitest.Eventually(t, func() string { return s.says(t, "default", synced("10.1.0.0/16")) })
+	s.memory.Remove("ippools", "pool-0")
+	apitest.Eventually(t, func() string { return s.says(t, "default", synced("10.244.0.0/16", "fd00:10:244::/56")) })
 	more := apitest.Must[*networkingv1.ServiceCIDR](t)(s.kube.NetworkingV1().ServiceCIDRs().Create(t.Context(), &networkingv1.ServiceCIDR{
 		ObjectMeta: metav1.ObjectMeta{Name: "more"}, Spec: networkingv1.ServiceCIDRSpec{CIDRs: []string{"10.250.0.0/24"}},
 	}, metav1.CreateOptions{}))
-	want := s.synced("10.244.0.0/16", "fd00:10:244::/56")
-	want.ServiceCIDR = slices.Concat(s.services, more.Spec.CIDRs) // by name
+	want := synced("10.244.0.0/16", "fd00:10:244::/56")
+	want.ServiceCIDR = slices.Concat([]string{serviceRange}, more.Spec.CIDRs) // by name
 	apitest.Eventually(t, func() string { return s.says(t, "default", want) })
 	if err := s.kube.NetworkingV1().ServiceCIDRs().Delete(t.Context(), "more", metav1.DeleteOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	apitest.Eventually(t, func() string { return s.says(t, "default", s.synced("10.244.0.0/16", "fd00:10:244::/56")) })
+	apitest.Eventually(t, func() string { return s.says(t, "default", synced("10.244.0.0/16", "fd00:10:244::/56")) })
 }
 
 func nextCalico(t *testing.T, s *surveyed) {
-	s.installForeign(t, "ippools", "projectcalico.org/v3")
-	s.put(t, map[string][]string{calicoPools3: {`{apiVersion: projectcalico.org/v3, kind: IPPool, metadata: {name: next}, spec: {cidr: 10.7.0.0/16}}`}})
 	s.coordinator(t, "default", "auto")
-	apitest.Eventually(t, func() string { return s.says(t, "default", s.synced("10.7.0.0/16")) })
+	apitest.Eventually(t, func() string { return s.says(t, "default", synced()) })
+	if s.count("GET "+calicoPools3) == 0 {
+		t.Error("the next version is not read while the earlier one has no pools")
+	}
+	s.define("projectcalico.org/v3", "IPPool")
+	s.put(t, map[string][]string{calicoPools3: {`{apiVersion: projectcalico.org/v3, kind: IPPool, metadata: {name: next}, spec: {cidr: 10.7.0.0/16}}`}})
+	apitest.Eventually(t, func() string { return s.says(t, "default", synced("10.7.0.0/16")) })
 }
 
 func editedStatus(t *testing.T, s *surveyed) {
 	s.coordinator(t, "default", "none")
-	apitest.Eventually(t, func() string { return s.says(t, "default", s.synced()) })
+	apitest.Eventually(t, func() string { return s.says(t, "default", synced()) })
 	patch := []byte(`{"status":{"phase":"Synced","reason":"mine","serviceCIDR":["10.0.0.0/8"]}}`)
 	apitest.Must[*v2beta1.SpiderCoordinator](t)(s.kinds.Coordinators().Patch(t.Context(), "default", types.MergePatchType, patch, metav1.PatchOptions{}, "status"))
-	apitest.Eventually(t, func() string { return s.says(t, "default", s.synced()) })
+	apitest.Eventually(t, func() string { return s.says(t, "default", synced()) })
 }
 
 func severalCoordinators(t *testing.T, s *surveyed) {
@@ -407,7 +385,7 @@ func severalCoordinators(t *testing.T, s *surveyed) {
 	s.coordinator(t, "b", "calico")
 	s.coordinator(t, "default", "none")
 	for name, want := range map[string]v2beta1.CoordinatorStatus{
-		"a": s.synced("10.244.0.0/16", "fd00:10:244::/56"), "b": notReady("Calico has no IPPool"), "default": s.synced(),
+		"a": synced("10.244.0.0/16", "fd00:10:244::/56"), "b": notReady("Calico has no IPPool"), "default": synced(),
 	} {
 		apitest.Eventually(t, func() string { return s.says(t, name, want) })
 	}
@@ -419,7 +397,7 @@ func deletedCoordinator(t *testing.T, s *surveyed) {
 		{nil, nil}, {[]string{v2beta1.Finalizer}, nil}, {[]string{other, v2beta1.Finalizer}, []string{other}},
 	} {
 		s.coordinator(t, "default", "none")
-		apitest.Eventually(t, func() string { return s.says(t, "default", s.synced()) })
+		apitest.Eventually(t, func() string { return s.says(t, "default", synced()) })
 		s.finalizers(t, test.has)
 		if err := s.kinds.Coordinators().Delete(t.Context(), "default", metav1.DeleteOptions{}); err != nil {
 			t.Fatal(err)
@@ -433,9 +411,6 @@ func deletedCoordinator(t *testing.T, s *surveyed) {
 			}
 			return cmp.Diff(test.left, sc.Finalizers)
 		})
-		if len(test.left) > 0 { // its owner removes it
-			s.finalizers(t, nil)
-		}
 	}
 }
 
@@ -448,9 +423,8 @@ func (s *surveyed) finalizers(t *testing.T, names []string) {
 func failingRead(t *testing.T, s *surveyed) {
 	s.put(t, map[string][]string{calicoPools: calico(`{cidr: 10.1.0.0/16}`)})
 	s.coordinator(t, "default", "calico")
-	apitest.Eventually(t, func() string { return s.says(t, "default", s.synced("10.1.0.0/16")) })
+	apitest.Eventually(t, func() string { return s.says(t, "default", synced("10.1.0.0/16")) })
 	s.refuse(calicoPools)
-	defer s.refuse("")
 	before := s.count("GET " + calicoPools)
 	apitest.Eventually(t, func() string {
 		if n := s.count("GET "+calicoPools) - before; n < 5 {
@@ -458,25 +432,22 @@ func failingRead(t *testing.T, s *surveyed) {
 		}
 		return ""
 	})
-	if problem := s.says(t, "default", s.synced("10.1.0.0/16")); problem != "" {
+	if problem := s.says(t, "default", synced("10.1.0.0/16")); problem != "" {
 		t.Errorf("it is cleared at once: %s", problem)
 	}
 	s.put(t, map[string][]string{calicoPools: {`{apiVersion: crd.projectcalico.org/v1, kind: IPPool, metadata: {name: second}, spec: {cidr: 10.2.0.0/16}}`}})
 	s.refuse("")
-	apitest.Eventually(t, func() string { return s.says(t, "default", s.synced("10.1.0.0/16", "10.2.0.0/16")) })
+	apitest.Eventually(t, func() string { return s.says(t, "default", synced("10.1.0.0/16", "10.2.0.0/16")) })
 }
 
 // TestNetworksAreLookedUpByTheClock: what is edited and how many objects there
 // are costs no reads, and without an object nothing is read.
 func TestNetworksAreLookedUpByTheClock(t *testing.T) {
-	s := startSurveyed(t, time.Hour)
-	const coordinators = "GET /apis/spiderpool.spidernet.io/v2beta1/spidercoordinators"
-	apitest.Eventually(t, func() string {
-		if s.count(coordinators) == 0 {
-			return "the controller has not begun"
-		}
-		return ""
-	})
+	memtest.NewSuite(t, nil).Test(t, lookedUpByTheClock)
+}
+
+func lookedUpByTheClock(t *testing.T, c *memtest.Cluster) {
+	s := startInMemory(t, c, time.Hour)
 	sources := []string{serviceCIDRs, systemConfigMaps + "/kubeadm-config", systemPods, calicoPools, calicoPools3, systemConfigMaps + "/cilium-config"}
 	for _, source := range sources {
 		if n := s.count("GET " + source); n > 0 {
@@ -491,7 +462,7 @@ func TestNetworksAreLookedUpByTheClock(t *testing.T) {
 		apitest.Must[*v2beta1.SpiderCoordinator](t)(s.kinds.Coordinators().Patch(t.Context(), "default", types.MergePatchType, patch, metav1.PatchOptions{}))
 	}
 	for _, name := range []string{"a", "b", "default"} {
-		apitest.Eventually(t, func() string { return s.says(t, name, s.synced()) })
+		apitest.Eventually(t, func() string { return s.says(t, name, synced()) })
 	}
 	for _, source := range sources {
 		if n := s.count("GET " + source); n != 1 {

@@ -23,7 +23,7 @@ import (
 // clusters. An API server before 1.33 has no ServiceCIDR either. The controller has the rights of the chart.
 func TestServiceRangeIsFoundWithOnlyAnAPIServer(t *testing.T) {
 	helm, kubectl := apitest.Program(t, "helm"), apitest.Program(t, "kubectl")
-	config, kubeconfig := apitest.Start(t), filepath.Join(t.TempDir(), "kubeconfig")
+	config, kubeconfig := servers.Config(t), filepath.Join(t.TempDir(), "kubeconfig")
 	if err := apitest.WriteKubeconfig(config, kubeconfig, "", rest.ImpersonationConfig{}); err != nil {
 		t.Fatal(err)
 	}
@@ -40,7 +40,7 @@ func TestServiceRangeIsFoundWithOnlyAnAPIServer(t *testing.T) {
 	running.Go(func() { clustercidr.Run(t.Context(), client, "", 0, slog.New(slog.DiscardHandler)) })
 	apitest.Eventually(t, func() string {
 		sc := apitest.Must[*v2beta1.SpiderCoordinator](t)(client.Kinds().Coordinators().Get(t.Context(), "default", metav1.GetOptions{}))
-		if strings.Join(sc.Status.ServiceCIDR, ",") != "10.96.0.0/16" {
+		if strings.Join(sc.Status.ServiceCIDR, ",") != serviceRange {
 			return "the Service range is missing: " + sc.Status.Reason
 		}
 		return ""
