@@ -10,6 +10,7 @@ import (
 	"os"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	nadv1 "github.com/k8snetworkplumbingwg/network-attachment-definition-client/pkg/apis/k8s.cni.cncf.io/v1"
@@ -18,14 +19,18 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/client-go/dynamic"
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/rest"
 
 	"github.com/holdfast-ipam/holdfast/crds"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/application"
 	"github.com/holdfast-ipam/holdfast/internal/daemon"
 	"github.com/holdfast-ipam/holdfast/internal/kube/apitest"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
+	"github.com/holdfast-ipam/holdfast/internal/kube/memapi"
+	"github.com/holdfast-ipam/holdfast/internal/kube/memtest"
 	"github.com/holdfast-ipam/holdfast/internal/kube/restore"
 	"github.com/holdfast-ipam/holdfast/internal/metrics"
 	"github.com/holdfast-ipam/holdfast/lease"
@@ -43,40 +48,46 @@ func identityOf(pod string) lease.Identity {
 
 var servers apitest.Servers
 
-func TestMain(m *testing.M) { os.Exit(servers.Main(m)) }
+func TestMain(m *testing.M) {
+	memtest.PrepareProcess()
+	os.Exit(servers.Main(m))
+}
 
 // inTime is how long a test waits for what a controller does within seconds.
 const inTime = time.Minute
 
-// holdDown is short enough to wait for and long enough to see that it is
-// waited for.
-const holdDown = 2 * time.Second
+// holdDown is how long the leases of a Node outlive it.
+const holdDown = 20 * time.Second
 
-// server is the API server, with two agents that take part in the election.
+// server is the API server, with the controller that was elected first.
 type server struct {
 	kube      kubernetes.Interface
 	kinds     *crds.Clients
 	store     *cluster.Client
 	apiConfig *rest.Config
-	// controller is the API server for agents that take part in the election, with the rights
-	// that the chart gives them.
-	controller *cluster.Client
-	first      *contender
+	first     *contender
 	// worker is a node that exists all the time.
 	worker lease.Node
 }
 
+// subnetSettings enable automatic pools for Kubernetes' own kinds.
+func subnetSettings() application.Settings {
+	return application.Settings{EnableSubnets: true, EnableAutomaticPools: true, SpareAddresses: 1, OperatorKinds: &[]application.Kind{}}
+}
+
 // newController returns a controller with an API server.
-func newController(t *testing.T, api *cluster.Client, name string) *Controller {
+func newController(t *testing.T, config *rest.Config, name string) *Controller {
 	t.Helper()
+	api := apitest.Must[*cluster.Client](t)(cluster.New(config, nil))
 	conf := daemon.DefaultConfig()
 	conf.HoldDown.Duration, conf.PluginNamespaces = holdDown, "kube-system"
-	conf.Subnets.EnableSubnets = true
+	conf.Subnets = subnetSettings()
 	c := New(&daemon.Daemon{
 		Options: daemon.Options{Namespace: "kube-system", PodName: name},
 		Log:     slog.New(slog.NewTextHandler(t.Output(), nil)).With("controller", name), Now: time.Now,
 		History: restore.New(restore.State{}, func(restore.State) error { return nil }),
-		Cluster: api, Kube: api.Kube(), Kinds: api.Kinds(), Metrics: metrics.New("", metrics.NewWorkQueues()),
+		Cluster: api, Kube: api.Kube(), Kinds: api.Kinds(), Dynamic: dynamic.NewForConfigOrDie(config),
+		Metrics: metrics.New("", metrics.NewWorkQueues()),
 	}, Options{}, conf)
 	c.cidrRefreshInterval, c.pinCheckPeriod = time.Second, time.Second
 	return c
@@ -88,11 +99,12 @@ type contender struct {
 	done   chan error
 }
 
+// contend starts a controller with the rights that the chart gives it.
 func (s *server) contend(t *testing.T, name string) *contender {
 	t.Helper()
 	ctx, resign := context.WithCancel(t.Context())
 	c := &contender{resign: resign, done: make(chan error, 1)}
-	of := newController(t, s.controller, name)
+	of := newController(t, apitest.As(t, s.apiConfig, apitest.ControllerAccount), name)
 	go func() { c.done <- of.Lead(ctx) }()
 	t.Cleanup(func() { c.end(t) })
 	return c
@@ -128,9 +140,21 @@ func (s *server) delete(t *testing.T, path string, names ...string) {
 	}
 }
 
+// newServer returns a real API server.
 func newServer(t *testing.T) *server {
 	t.Helper()
-	s := &server{apiConfig: cluster.NewRESTConfig(servers.Config(t), "holdfast-test")}
+	return newServerAt(t, servers.Config(t))
+}
+
+// inMemory returns an API server in memory, for a test on the real clock.
+func inMemory(t *testing.T) *rest.Config {
+	t.Helper()
+	return memapi.New(apitest.Must[memapi.Schemas](t)(memapi.LoadSchemas())).Config()
+}
+
+func newServerAt(t *testing.T, config *rest.Config) *server {
+	t.Helper()
+	s := &server{apiConfig: cluster.NewRESTConfig(config, "holdfast-test")}
 	httpClient := apitest.Must[*http.Client](t)(rest.HTTPClientFor(s.apiConfig))
 	s.kube = apitest.Must[kubernetes.Interface](t)(kubernetes.NewForConfigAndClient(s.apiConfig, httpClient))
 	s.store = apitest.Must[*cluster.Client](t)(cluster.New(s.apiConfig, httpClient))
@@ -138,30 +162,23 @@ func newServer(t *testing.T) *server {
 	return s
 }
 
-// grant gives the controllers their rights.
-func (s *server) grant(t *testing.T) {
+// lead creates the worker, and has the first controller elected.
+func (s *server) lead(t *testing.T) {
 	t.Helper()
-	apitest.Grant(t, s.apiConfig, "")
-	s.controller = apitest.Must[*cluster.Client](t)(cluster.New(apitest.As(t, s.apiConfig, apitest.ControllerAccount), nil))
-}
-
-func TestControllers(t *testing.T) {
-	t.Parallel() // with TestElection: both wait most of the time
-	s := newServer(t)
-	s.grant(t)
 	s.worker = s.realNode(t, worker)
 	s.first = s.contend(t, "first")
 	apitest.Eventually(t, func() string { return s.holds("first") })
-	s.contend(t, "second")
-	s.leaveEmptyBlock(t)
-	s.useOut(t)
+}
+
+// TestControllers gives each case a cluster in memory, and a leader with the chart's rights.
+func TestControllers(t *testing.T) {
+	suite := memtest.NewSuite(t, memtest.ChartRights(t))
 	for _, test := range []struct {
 		name string
 		run  func(*testing.T, *server)
 	}{
 		{"ScaleDownGivesAddressesBack", scaleDown},
 		{"DeletedStatefulSetGivesAddressesBack", deletedStatefulSet},
-		{"AddressesAreRetainedAsTheirStatefulSetAsks", retainedAddresses},
 		{"EndpointWithoutPinGoesBehindItsPod", endpointWithoutPin},
 		{"DeletedEndpointOfAPinnedPodIsWrittenAnew", deletedEndpoint},
 		{"DeletedEndpointOfAPodThatGoesOnIsWrittenAnew", deletedEndpointOfPod},
@@ -181,14 +198,9 @@ func TestControllers(t *testing.T) {
 		{"PoolIsKeptBesideAnotherFinalizer", poolWithAnotherFinalizer},
 		{"PoolThatSlippedThroughSaysWhatItBreaks", conflictingPools},
 		{"WhatSlippedThroughIsFilledInOnce", slippedThrough},
-		{"WhatAUserAppliesStaysAsItIsWritten", serverSideApplied},
-		{"PoolThatCannotBeFilledInIsCountedAllTheSame", sealedPool},
-		{"WebhookIsServedWithACertificateThatIsTrusted", webhookCertificate},
 		{"LeaseOfANodeThatIsGoneEndsAfterTheHoldDown", goneNode},
 		{"NewNodeLosesItsTaintOnceItsAgentIsReady", newNode},
-		{"NetworkIsRenderedOnceMultusIsThere", network},
 		{"PoolWithoutAddressesSaysHowManyPodsWait", usedOutPool},
-		{"NodesOfAPoolWithPartsGetTheLowestFreeNumbers", numberedNodes},
 		{"NodeWithoutAPartHasAnEventAndGetsOneThatBecomesFree", surplusNode},
 		{"NodeIsNotRenumberedUnderItsPodsInAnotherPool", busyNode},
 		{"NodeThatLostItsLabelGetsItsNumberBack", unlabeledNode},
@@ -196,7 +208,12 @@ func TestControllers(t *testing.T) {
 		{"EmptyBlockGoes", emptyBlock},
 		{"NextAgentGoesOn", succession},
 	} {
-		t.Run(test.name, func(t *testing.T) { test.run(t, s) })
+		suite.Run(t, test.name, func(t *testing.T, c *memtest.Cluster) {
+			s := newServerAt(t, c.Config())
+			s.lead(t)
+			time.Sleep(10 * time.Second) // The duties have made their first rounds, so they learn of the case by events.
+			test.run(t, s)
+		})
 	}
 }
 
@@ -409,20 +426,12 @@ func deletedEndpoint(t *testing.T, s *server) {
 	})
 }
 
-// inEmptyBlock is an address of a block that becomes empty when the tests begin: it is
-// deleted only after lease.EmptyFor.
-const inEmptyBlock = "10.1.2.1"
-
-func (s *server) leaveEmptyBlock(t *testing.T) {
-	t.Helper()
-	addr := netip.MustParseAddr(inEmptyBlock)
+func emptyBlock(t *testing.T, s *server) {
+	addr := netip.MustParseAddr("10.1.2.1")
 	s.change(t, addr, func(b *lease.Block) error { b.Claim(s.worker, 1); return nil })
 	s.change(t, addr, func(b *lease.Block) error { b.Yield(s.worker.UID, 1); return nil })
-}
-
-func emptyBlock(t *testing.T, s *server) {
 	apitest.Eventually(t, func() string {
-		if b, err := s.store.Block(t.Context(), lease.Name(lease.BlockOf(netip.MustParseAddr(inEmptyBlock)))); err == nil {
+		if b, err := s.store.Block(t.Context(), lease.Name(lease.BlockOf(addr))); err == nil {
 			return fmt.Sprintf("the block is there: %+v", b)
 		}
 		return ""
@@ -540,12 +549,14 @@ func goneNode(t *testing.T, s *server) {
 	if err := s.kube.CoreV1().Nodes().Delete(t.Context(), node.Name, metav1.DeleteOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	gone := time.Now()
-	for n := 3; n > 1 || time.Since(gone) < 2*holdDown; n = s.leased(t, addr, node) {
-		if early := time.Since(gone) < holdDown && n < 3; n == 0 || early || time.Since(gone) > time.Minute {
-			t.Fatalf("%d addresses leased %s after the node went, want 3 for %s and then the one of the pod that is left", n, time.Since(gone), holdDown)
+	for _, step := range []struct {
+		after  time.Duration
+		leased int
+	}{{holdDown - 10*time.Millisecond, 3}, {2 * holdDown, 1}} {
+		time.Sleep(step.after)
+		if n := s.leased(t, addr, node); n != step.leased {
+			t.Fatalf("%d addresses are leased, want 3 for %s and then the one of the pod that is left", n, holdDown)
 		}
-		<-time.After(20 * time.Millisecond)
 	}
 	s.deletePod(t, "on-doomed")
 	apitest.Eventually(t, func() string {
@@ -562,9 +573,6 @@ func network(t *testing.T, s *server) {
 		Spec:       v2beta1.MultusConfigSpec{CNIType: v2beta1.CNITypeMacvlan, Macvlan: &v2beta1.SubInterface{Master: []string{"ens192"}}},
 	}
 	smc = apitest.Must[*v2beta1.SpiderMultusConfig](t)(s.kinds.MultusConfigs("kube-system").Create(t.Context(), smc, metav1.CreateOptions{}))
-	t.Cleanup(func() {
-		s.delete(t, "/apis/spiderpool.spidernet.io/v2beta1/namespaces/kube-system/spidermultusconfigs", smc.Name, "rival")
-	})
 	apitest.InstallNetworks(t, s.apiConfig)
 
 	client := s.kube.Discovery().RESTClient()
@@ -624,6 +632,8 @@ func network(t *testing.T, s *server) {
 
 func succession(t *testing.T, s *server) {
 	addr := netip.MustParseAddr("10.1.3.1")
+	s.contend(t, "second")
+	synctest.Wait()
 	s.first.end(t)
 	if problem := s.holds("first"); !strings.Contains(problem, "held by") {
 		t.Errorf("after the first agent has ended: %q, want the Lease given up", problem)

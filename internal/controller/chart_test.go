@@ -1,7 +1,6 @@
 package controller
 
 import (
-	"context"
 	"fmt"
 	"os"
 	"os/exec"
@@ -21,7 +20,6 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/controller/admission"
 	"github.com/holdfast-ipam/holdfast/internal/jobs/install"
 	"github.com/holdfast-ipam/holdfast/internal/kube/apitest"
-	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 )
 
 // chart is the release on an API server without nodes: what its objects
@@ -51,7 +49,7 @@ func TestChartCarriesTheWebhook(t *testing.T) {
 	apitest.Program(t, "kubectl")
 	c := installChart(t)
 	s := &c.server
-	s.first = c.contendAs(t, apitest.ControllerAccount)
+	s.first = s.contend(t, "first")
 	apitest.Eventually(t, func() string { return s.holds("first") })
 	var made, kept admission.Certificate
 	c.certificate(t)
@@ -231,18 +229,6 @@ func (c *chart) trusts(t *testing.T) {
 	c.run(t, `kubectl patch node worker --subresource=status --type merge -p '{"status":{"conditions":[{"type":"Ready","status":"Unknown"}]}}'`)
 	c.run(t, upgrade+" | grep -A4 'key: metadata.name' | grep -c -x ' *- worker' | grep -x 3") // no job starts there
 	c.run(t, "kubectl delete node worker control")
-}
-
-// contendAs stands for election with the rights of an account.
-func (c *chart) contendAs(t *testing.T, account string) *contender {
-	t.Helper()
-	store := apitest.Must[*cluster.Client](t)(cluster.New(apitest.As(t, c.apiConfig, account), nil))
-	ctx, resign := context.WithCancel(t.Context())
-	contender := &contender{resign: resign, done: make(chan error, 1)}
-	of := newController(t, store, "first")
-	go func() { contender.done <- of.Lead(ctx) }()
-	t.Cleanup(func() { contender.end(t) })
-	return contender
 }
 
 // stored returns a problem unless there is a certificate whose authority is in

@@ -33,9 +33,9 @@ func (s *slow) RoundTrip(r *http.Request) (*http.Response, error) {
 }
 
 // TestWhatAUserDoesBehindTheLookIsNotUndone has a pool change between the look
-// at it and the write, on a real API server.
+// at it and the write.
 func TestWhatAUserDoesBehindTheLookIsNotUndone(t *testing.T) {
-	config := servers.Config(t)
+	config := inMemory(t)
 	user := clientsOf(t, config).IPPools()
 	way := &slow{}
 	delayed := rest.CopyConfig(config)

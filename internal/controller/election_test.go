@@ -1,32 +1,31 @@
 package controller
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	coordinationv1 "k8s.io/api/coordination/v1"
-	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/client-go/kubernetes"
-	"k8s.io/client-go/rest"
 
 	"github.com/holdfast-ipam/holdfast/internal/clock"
 	"github.com/holdfast-ipam/holdfast/internal/kube/apitest"
-	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
+	"github.com/holdfast-ipam/holdfast/internal/kube/memapi"
+	"github.com/holdfast-ipam/holdfast/internal/kube/memtest"
 	"github.com/holdfast-ipam/holdfast/internal/kube/restore"
 )
 
-// TestElection has agents stand for election on a real API server, each test in
-// a namespace of its own.
+// TestElection has controllers stand for election at the pace of a real cluster.
 func TestElection(t *testing.T) {
-	t.Parallel()
-	config := cluster.NewRESTConfig(servers.Config(t), "holdfast-test")
+	suite := memtest.NewSuite(t, nil)
 	for name, test := range map[string]func(*testing.T, *poll){
 		"waiting-controller-asks-seldom":                              waitingAsksSeldom,
 		"holder-that-resigns-is-followed-at-once":                     resigned,
@@ -40,33 +39,17 @@ func TestElection(t *testing.T) {
 		"holder-whose-answers-get-lost-goes-on":                       lossy,
 		"controller-replaces-an-agent-at-once":                        preferred,
 	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			p := &poll{t: t, config: config, namespace: name}
-			var err error
-			if p.kube, err = kubernetes.NewForConfig(config); err != nil {
-				t.Fatal(err)
-			}
-			_, err = p.kube.CoreV1().Namespaces().Create(t.Context(), &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: name}}, metav1.CreateOptions{})
-			if err != nil {
-				t.Fatal(err)
-			}
-			test(t, p)
+		suite.Run(t, name, func(t *testing.T, c *memtest.Cluster) {
+			test(t, &poll{t: t, cluster: c, electionTiming: defaultElectionTiming()})
 		})
 	}
 }
 
-// brisk is a pace for tests.
-func brisk() electionTiming {
-	return electionTiming{leaseDuration: 3 * time.Second, renewDeadline: 1500 * time.Millisecond, pollInterval: 100 * time.Millisecond, renewInterval: 500 * time.Millisecond}
-}
-
 // poll is one election.
 type poll struct {
-	t         *testing.T
-	config    *rest.Config
-	kube      kubernetes.Interface
-	namespace string
+	t       *testing.T
+	cluster *memtest.Cluster
+	electionTiming
 	// serving is how many think that they are elected.
 	serving atomic.Int32
 	// inAgent is whether the candidates that begin are parts of agents.
@@ -91,10 +74,10 @@ type candidate struct {
 }
 
 // candidate lets an agent take part until the test ends or end is called.
-func (p *poll) candidate(name string, pace electionTiming) *candidate {
+func (p *poll) candidate(name string) *candidate {
 	p.t.Helper()
 	c := &candidate{}
-	config := rest.CopyConfig(p.config)
+	config := p.cluster.Config()
 	config.Wrap(func(next http.RoundTripper) http.RoundTripper {
 		return apitest.Transport(func(r *http.Request) (*http.Response, error) {
 			c.asked.Add(1)
@@ -116,12 +99,8 @@ func (p *poll) candidate(name string, pace electionTiming) *candidate {
 			return answer, err
 		})
 	})
-	store, err := cluster.New(config, nil)
-	if err != nil {
-		p.t.Fatal(err)
-	}
-	e := newController(p.t, store, name)
-	e.Namespace, e.timing, e.options.InAgent = p.namespace, pace, p.inAgent
+	e := newController(p.t, config, name)
+	e.options.InAgent = p.inAgent
 	ctx, cancel := context.WithCancel(p.t.Context())
 	var running sync.WaitGroup
 	running.Go(func() {
@@ -145,204 +124,142 @@ func (p *poll) candidate(name string, pace electionTiming) *candidate {
 }
 
 func (p *poll) lease() *coordinationv1.Lease {
-	l, err := p.kube.CoordinationV1().Leases(p.namespace).Get(p.t.Context(), restore.ElectionLeaseName, metav1.GetOptions{})
-	if err != nil {
-		return nil
-	}
-	return l
+	return memapi.Get[*coordinationv1.Lease](p.cluster.Server, "leases", "kube-system/"+restore.ElectionLeaseName)
 }
 
-// hold gives the Lease to another controller, or to an agent.
+// hold has the Lease taken or renewed by another controller, or by an agent.
 func (p *poll) hold(controller bool) {
+	other, seconds, now := "other", int32(p.leaseDuration.Seconds()), metav1.NowMicro()
+	l := cmp.Or(p.lease().DeepCopy(), &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Namespace: "kube-system", Name: restore.ElectionLeaseName}})
+	l.Spec = coordinationv1.LeaseSpec{HolderIdentity: &other, LeaseDurationSeconds: &seconds, RenewTime: &now}
+	if controller {
+		metav1.SetMetaDataAnnotation(&l.ObjectMeta, preferredAnnotation, other)
+	}
+	p.cluster.Put("leases", l)
+}
+
+// soon is the time in which a candidate reads the Lease twice, with client-go's jitter. It is far less than a Lease lasts.
+const soon = 10 * time.Second
+
+// after lets time pass, and fails the test unless the candidate is the leader then. nil stands for no leader.
+func (p *poll) after(d time.Duration, leader *candidate, expectation string) {
 	p.t.Helper()
-	other, seconds, now := "other", int32(3), metav1.NowMicro()
-	_, err := p.kube.CoordinationV1().Leases(p.namespace).Create(p.t.Context(), &coordinationv1.Lease{
-		ObjectMeta: metav1.ObjectMeta{Name: restore.ElectionLeaseName, Annotations: map[string]string{preferredAnnotation: map[bool]string{true: other}[controller]}},
-		Spec:       coordinationv1.LeaseSpec{HolderIdentity: &other, LeaseDurationSeconds: &seconds, AcquireTime: &now, RenewTime: &now},
-	}, metav1.CreateOptions{})
-	if err != nil {
-		p.t.Fatal(err)
+	time.Sleep(d)
+	synctest.Wait()
+	holds := p.serving.Load() == 0
+	if leader != nil {
+		holds = leader.serving.Load()
+	}
+	if !holds {
+		p.t.Fatalf("not true after %s: %s", d, expectation)
 	}
 }
 
-func (p *poll) renew() {
-	p.t.Helper()
-	l, now := p.lease(), metav1.NowMicro()
-	l.Spec.RenewTime = &now
-	if _, err := p.kube.CoordinationV1().Leases(p.namespace).Update(p.t.Context(), l, metav1.UpdateOptions{}); err != nil {
-		p.t.Fatal(err)
-	}
-}
-
-// until waits for what is to come within half a minute.
-func (p *poll) until(is func() bool, expectation string) {
-	p.t.Helper()
-	deadline := time.Now().Add(30 * time.Second)
-	for !is() {
-		if time.Now().After(deadline) {
-			p.t.Fatalf("not in half a minute: %s", expectation)
-		}
-		select {
-		case <-p.t.Context().Done():
-			p.t.Fatal(expectation)
-		case <-time.After(50 * time.Millisecond):
-		}
-	}
+// pair returns a leader, and a controller that waits.
+func (p *poll) pair() (first, second *candidate) {
+	first = p.candidate("first")
+	p.after(time.Second, first, "the first controller is elected at once")
+	second = p.candidate("second")
+	p.after(time.Second, first, "the second waits")
+	return first, second
 }
 
 func waitingAsksSeldom(t *testing.T, p *poll) {
-	pace := brisk()
-	pace.pollInterval = 200 * time.Millisecond
-	first := p.candidate("first", pace)
-	p.until(first.serving.Load, "the only one is elected")
-	second := p.candidate("second", pace)
-	began := time.Now()
-	for i := range 10 {
-		before := p.lease().ResourceVersion
-		p.until(func() bool { return p.lease().ResourceVersion != before }, fmt.Sprint("renewal ", i))
-	}
-	if n, most := second.asked.Load(), time.Since(began)/pace.pollInterval+2; n > int32(most) {
+	first, second := p.pair()
+	waited := 10 * p.renewInterval
+	p.after(waited, first, "the first stays")
+	if n, most := second.asked.Load(), waited/p.pollInterval+2; n > int32(most) {
 		t.Errorf("a controller that waits has made %d requests, %d at most", n, most)
 	}
 }
 
 func resigned(_ *testing.T, p *poll) {
-	slow := defaultElectionTiming()
-	first := p.candidate("first", slow)
-	p.until(first.serving.Load, "the only one is elected")
-	second := p.candidate("second", slow)
-	p.until(func() bool { return second.asked.Load() > 0 }, "the second waits")
+	first, second := p.pair()
 	first.end()
-	p.until(second.serving.Load, "the second follows") // 40 s before the Lease runs out
+	p.after(soon, second, "the second follows")
 }
 
-func silent(t *testing.T, p *poll) {
+func silent(_ *testing.T, p *poll) {
 	p.hold(true)
-	began := time.Now()
-	c := p.candidate("next", brisk())
-	p.until(c.serving.Load, "the agent that waited is elected")
-	if waited := time.Since(began); waited < brisk().leaseDuration {
-		t.Errorf("it was followed after %s, while it may have held the Lease", waited)
-	}
+	c := p.candidate("next")
+	p.after(p.leaseDuration, nil, "it waits while the Lease is valid")
+	p.after(soon, c, "it is elected")
 }
 
-func renewed(t *testing.T, p *poll) {
+func renewed(_ *testing.T, p *poll) {
 	p.hold(true)
-	c := p.candidate("next", brisk())
-	for began := time.Now(); time.Since(began) < 2*brisk().leaseDuration; {
-		before := c.asked.Load()
-		p.until(func() bool { return c.asked.Load() > before }, "it reads the Lease")
-		p.renew()
+	c := p.candidate("next")
+	for range 2 * p.leaseDuration / p.renewInterval {
+		p.after(p.renewInterval, nil, "it leaves the Lease to a holder that renews it")
+		p.hold(true)
 	}
-	if c.serving.Load() {
-		t.Error("it replaces a holder that renews the Lease")
-	}
-	p.until(c.serving.Load, "it replaces a holder that is gone")
+	p.after(p.leaseDuration+soon, c, "it replaces a holder that is gone")
 }
 
+// oneOfMany relies on candidate, which fails if two are elected at once. All candidates race for the first term.
 func oneOfMany(t *testing.T, p *poll) {
-	const many = 30
-	p.hold(true)
+	p.hold(false)
 	var all []*candidate
-	pace := brisk()
-	for i := range many {
-		all = append(all, p.candidate(fmt.Sprint("agent-", i), pace))
+	for i := range 30 {
+		all = append(all, p.candidate(fmt.Sprint("controller-", i)))
 	}
-	serving := func() *candidate {
-		for _, c := range all {
-			if c.serving.Load() {
-				return c
-			}
+	for term := range 4 {
+		time.Sleep(soon)
+		i := slices.IndexFunc(all, func(c *candidate) bool { return c.serving.Load() })
+		if i < 0 {
+			t.Fatalf("none is elected after %d terms", term)
 		}
-		return nil
+		all[i].end()
 	}
-	for range 3 {
-		p.until(func() bool { return serving() != nil }, "one is elected")
-		was := serving()
-		was.end()
-		p.until(func() bool { return serving() != nil && serving() != was }, "another follows")
-	}
-	asked := int32(0)
-	for _, c := range all {
-		asked += c.asked.Load()
-	}
-	t.Logf("%d requests by %d agents in four terms", asked, many)
 }
 
-// cutOff relies on candidate, which fails if two agents are elected at once.
-func cutOff(_ *testing.T, p *poll) {
-	first := p.candidate("first", brisk())
-	p.until(first.serving.Load, "the only one is elected")
-	second := p.candidate("second", brisk())
-	p.until(func() bool { return second.asked.Load() > 0 }, "the second waits")
-	first.cut.Store(true)
-	p.until(second.serving.Load, "the second follows")
-	first.cut.Store(false) // or it cannot end
-}
-
-// patient is a pace at which the Lease expires within two deadlines, as it does at the default pace.
-func patient() electionTiming {
-	return electionTiming{leaseDuration: 7 * time.Second, renewDeadline: 5 * time.Second, pollInterval: 100 * time.Millisecond, renewInterval: 300 * time.Millisecond}
-}
-
-// replaceAfter lets a holder fail. It relies on candidate, which fails if two are elected at once.
+// replaceAfter lets a holder fail.
 func (p *poll) replaceAfter(fail func(*candidate)) {
-	first := p.candidate("first", patient())
-	p.until(first.serving.Load, "the only one is elected")
-	second := p.candidate("second", patient())
-	p.until(func() bool { return second.asked.Load() > 0 }, "the second waits")
+	first, second := p.pair()
 	fail(first)
-	p.until(second.serving.Load, "the second follows")
+	time.Sleep(p.renewInterval + p.pollInterval) // Its last renewal is stored by now.
+	p.after(time.Until(p.lease().Spec.RenewTime.Add(p.leaseDuration-time.Second)), nil, "the first ceases before the Lease expires")
+	p.after(time.Second+soon, second, "the second follows")
 }
+
+func cutOff(_ *testing.T, p *poll) { p.replaceAfter(func(c *candidate) { c.cut.Store(true) }) }
 
 func hanging(_ *testing.T, p *poll) { p.replaceAfter(func(c *candidate) { c.hangs.Store(true) }) }
 
 func lateAnswer(_ *testing.T, p *poll) {
-	p.replaceAfter(func(c *candidate) { c.lateBy.Store(int64(4 * time.Second)) })
+	p.replaceAfter(func(c *candidate) { c.lateBy.Store(int64(p.renewDeadline - time.Second)) })
 }
 
 // succeeded has a holder that ends before it has seen that another one has the Lease.
 func succeeded(t *testing.T, p *poll) {
-	first := p.candidate("first", defaultElectionTiming())
-	p.until(func() bool { return first.written.Load() > 0 }, "the only one renews the Lease")
-	p.until(func() bool {
-		l := p.lease()
-		l.Spec.HolderIdentity, l.Annotations[preferredAnnotation] = new("other"), "other"
-		_, err := p.kube.CoordinationV1().Leases(p.namespace).Update(t.Context(), l, metav1.UpdateOptions{})
-		return err == nil
-	}, "another one takes the Lease")
+	first := p.candidate("first")
+	p.after(time.Second, first, "the only one is elected")
+	p.hold(true)
 	first.end()
-	if by := p.lease().Spec.HolderIdentity; by == nil || *by != "other" {
+	if valueOr(p.lease().Spec.HolderIdentity, "") != "other" {
 		t.Error("the former holder has released the Lease of its successor")
 	}
 }
 
 func lossy(t *testing.T, p *poll) {
-	c := p.candidate("only", brisk())
-	p.until(c.serving.Load, "the only one is elected")
+	c := p.candidate("only")
 	c.lossy.Store(true)
-	before := c.written.Load()
-	p.until(func() bool { return c.written.Load() > before+20 }, "it renews the Lease")
-	if n := c.terms.Load(); n != 1 {
-		t.Errorf("it was elected %d times, want once", n)
+	p.after(20*p.renewInterval, c, "it is the leader")
+	if terms, writes := c.terms.Load(), c.written.Load(); terms != 1 || writes < 20 {
+		t.Errorf("it was elected %d times in %d writes, want once in 20 or more", terms, writes)
 	}
-	c.lossy.Store(false)
 }
 
 // preferred has an agent of the first releases that holds the Lease, and controllers.
 func preferred(t *testing.T, p *poll) {
 	p.hold(false)
 	p.inAgent = true
-	waiting := p.candidate("waiting", defaultElectionTiming())
-	p.until(func() bool { return waiting.asked.Load() > 0 }, "the other agent waits")
+	p.candidate("waiting")
+	p.after(soon, nil, "the other agent waits")
 	p.inAgent = false
-	first := p.candidate("first", defaultElectionTiming())
-	p.until(first.serving.Load, "the controller is elected") // 40 s before the Lease expires
-	second := p.candidate("second", defaultElectionTiming())
-	p.until(func() bool { return second.asked.Load() > 0 }, "the second controller waits")
-	before := p.lease().ResourceVersion
-	p.until(func() bool { return p.lease().ResourceVersion != before }, "the first renews the Lease")
-	if by := p.lease().Spec.HolderIdentity; by == nil || *by != "first" || first.terms.Load() != 1 {
-		t.Errorf("the first controller was replaced, by %v", by)
+	first, _ := p.pair()
+	p.after(2*p.leaseDuration, first, "the first controller stays")
+	if n := first.terms.Load(); n != 1 {
+		t.Errorf("the first controller was elected %d times", n)
 	}
 }

@@ -33,6 +33,7 @@ func (s *server) useOut(t *testing.T) {
 
 // usedOutPool looks at the pool of useOut, and releases its address.
 func usedOutPool(t *testing.T, s *server) {
+	s.useOut(t)
 	says := func(exhausted bool, free, held int64, waiting *int64) {
 		t.Helper()
 		apitest.Eventually(t, func() string {
@@ -64,5 +65,4 @@ func usedOutPool(t *testing.T, s *server) {
 			return ""
 		})
 	}
-	s.deletePod(t, "waits-for-it")
 }

@@ -19,7 +19,6 @@ func newNode(t *testing.T, s *server) {
 		ObjectMeta: metav1.ObjectMeta{Name: name},
 		Spec:       corev1.NodeSpec{Taints: []corev1.Taint{{Key: StartupTaint, Effect: corev1.TaintEffectNoSchedule}, other}},
 	}, metav1.CreateOptions{}))
-	t.Cleanup(func() { s.delete(t, "/api/v1/nodes", name) })
 	ready := func(component string) {
 		t.Helper()
 		controller := true
@@ -30,7 +29,6 @@ func newNode(t *testing.T, s *server) {
 			},
 			Spec: podSpec(name),
 		}, metav1.CreateOptions{}))
-		t.Cleanup(func() { s.delete(t, "/api/v1/namespaces/kube-system/pods", pod.Name) })
 		pod.Status.Conditions = []corev1.PodCondition{{Type: corev1.PodReady, Status: corev1.ConditionTrue, LastTransitionTime: metav1.NewTime(time.Now().Add(-minPodReadyDuration))}}
 		apitest.Must[*corev1.Pod](t)(s.kube.CoreV1().Pods("kube-system").UpdateStatus(t.Context(), pod, metav1.UpdateOptions{}))
 	}

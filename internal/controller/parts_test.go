@@ -61,15 +61,6 @@ type rail struct {
 	name string
 }
 
-// newRail deletes the numbered Nodes of earlier tests, because all pools share the numbers.
-func newRail(t *testing.T, s *server, name string) *rail {
-	of := metav1.ListOptions{LabelSelector: v2beta1.LabelNodeNumber}
-	if err := s.kube.CoreV1().Nodes().DeleteCollection(t.Context(), metav1.DeleteOptions{}, of); err != nil {
-		t.Fatal(err)
-	}
-	return &rail{s, t, name}
-}
-
 // addPool creates a pool whose parts have the prefix length 24.
 func (r *rail) addPool(name, subnet string) {
 	r.pool(r.t, r.name+"-"+name, v2beta1.IPPoolSpec{
@@ -128,7 +119,7 @@ func (r *rail) runPod(node lease.Node, address string) {
 }
 
 func surplusNode(t *testing.T, s *server) {
-	r := newRail(t, s, "surge")
+	r := &rail{s, t, "surge"}
 	r.addPool("pool", "10.143.0.0/23")
 	r.addNode("a", v2beta1.LabelNodeNumber, "0")
 	r.addNode("b", v2beta1.LabelNodeNumber, "1")
@@ -146,7 +137,7 @@ func surplusNode(t *testing.T, s *server) {
 }
 
 func busyNode(t *testing.T, s *server) {
-	r := newRail(t, s, "busy")
+	r := &rail{s, t, "busy"}
 	r.addPool("small", "10.144.0.0/23")
 	r.addPool("large", "10.145.0.0/16")
 	r.addNode("a", v2beta1.LabelNodeNumber, "0")
@@ -167,7 +158,7 @@ func busyNode(t *testing.T, s *server) {
 }
 
 func unlabeledNode(t *testing.T, s *server) {
-	r := newRail(t, s, "lost")
+	r := &rail{s, t, "lost"}
 	r.addPool("pool", "10.146.0.0/16")
 	node := r.addNode("busy", v2beta1.LabelNodeNumber, "5")
 	r.lease(node, "pool", "10.146.5.1", 1)
@@ -188,7 +179,7 @@ func unlabeledNode(t *testing.T, s *server) {
 }
 
 func twinNodes(t *testing.T, s *server) {
-	r := newRail(t, s, "twin")
+	r := &rail{s, t, "twin"}
 	r.addPool("pool", "10.147.0.0/16")
 	r.addNode("a", v2beta1.LabelNodeNumber, "4")
 	r.addNode("b", v2beta1.LabelNodeNumber, "4")

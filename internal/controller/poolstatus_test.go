@@ -106,10 +106,6 @@ func serverSideApplied(t *testing.T, s *server) {
 // sealedPool has a pool that a policy of the cluster protects from changes.
 func sealedPool(t *testing.T, s *server) {
 	policies := s.kube.AdmissionregistrationV1()
-	t.Cleanup(func() {
-		s.delete(t, "/apis/admissionregistration.k8s.io/v1/validatingadmissionpolicybindings", "sealed")
-		s.delete(t, "/apis/admissionregistration.k8s.io/v1/validatingadmissionpolicies", "sealed")
-	})
 	rule := admissionregistrationv1.Rule{APIGroups: []string{v2beta1.GroupVersion().Group}, APIVersions: []string{"*"}, Resources: []string{"spiderippools"}}
 	apitest.Must[*admissionregistrationv1.ValidatingAdmissionPolicy](t)(policies.ValidatingAdmissionPolicies().Create(t.Context(), &admissionregistrationv1.ValidatingAdmissionPolicy{
 		ObjectMeta: metav1.ObjectMeta{Name: "sealed"},
@@ -147,6 +143,7 @@ func sealedPool(t *testing.T, s *server) {
 // keptPool is deleted before it has a status, and a finalizer of another program keeps it.
 func keptPool(t *testing.T, s *server) {
 	const other = "example.com/keep"
+	s.first.end(t)
 	pool := apitest.Must[*v2beta1.SpiderIPPool](t)(s.kinds.IPPools().Create(t.Context(), &v2beta1.SpiderIPPool{
 		ObjectMeta: metav1.ObjectMeta{Name: "kept", Finalizers: []string{v2beta1.Finalizer, other}},
 		Spec:       v2beta1.IPPoolSpec{Subnet: "10.18.0.0/16", IPs: v2beta1.Ranges{"10.18.0.1-10.18.0.4"}},
@@ -154,9 +151,8 @@ func keptPool(t *testing.T, s *server) {
 	if err := s.kinds.IPPools().Delete(t.Context(), pool.Name, metav1.DeleteOptions{}); err != nil {
 		t.Fatal(err)
 	}
+	s.contend(t, "second")
 	if is := s.poolSays(t, "kept", 4, 0, ""); !slices.Equal(is.Finalizers, []string{other}) {
 		t.Errorf("its finalizers are %v", is.Finalizers)
 	}
-	apitest.Must[*v2beta1.SpiderIPPool](t)(s.kinds.IPPools().Patch(t.Context(), "kept", types.MergePatchType,
-		[]byte(`{"metadata":{"finalizers":null}}`), metav1.PatchOptions{}))
 }

@@ -9,11 +9,11 @@ import (
 	"time"
 
 	coordinationv1 "k8s.io/api/coordination/v1"
-	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/holdfast-ipam/holdfast/internal/daemon"
 	"github.com/holdfast-ipam/holdfast/internal/kube/apitest"
+	"github.com/holdfast-ipam/holdfast/internal/kube/memtest"
 	"github.com/holdfast-ipam/holdfast/internal/kube/restore"
 	"github.com/holdfast-ipam/holdfast/internal/metrics"
 )
@@ -21,12 +21,12 @@ import (
 // TestControllerGivesTheAgentsTimeAfterARestore starts controllers on a node after etcd was
 // restored.
 func TestControllerGivesTheAgentsTimeAfterARestore(t *testing.T) {
-	t.Parallel()
-	s := newServer(t)
+	memtest.NewSuite(t, nil).Test(t, timeAfterARestore)
+}
+
+func timeAfterARestore(t *testing.T, c *memtest.Cluster) {
+	s := newServerAt(t, c.Server.Config())
 	const namespace = "restored"
-	if _, err := s.kube.CoreV1().Namespaces().Create(t.Context(), &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: namespace}}, metav1.CreateOptions{}); err != nil {
-		t.Fatal(err)
-	}
 	leases, history := s.kube.CoordinationV1().Leases(namespace), filepath.Join(t.TempDir(), "history")
 	renewed := func(record string) *coordinationv1.Lease {
 		return &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Name: restore.ElectionLeaseName, Annotations: map[string]string{restore.HistoryAnnotation: record}}}
@@ -66,9 +66,9 @@ func TestControllerGivesTheAgentsTimeAfterARestore(t *testing.T) {
 	if _, err := leases.Update(t.Context(), l, metav1.UpdateOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	late := controller()
-	if late.awaitJournalReplay(t.Context()); late.checkReady() != nil { // a wait would outlast the test
-		t.Errorf("the controller that comes late is not ready: %v", late.checkReady())
+	late, began := controller(), time.Now()
+	if late.awaitJournalReplay(t.Context()); late.checkReady() != nil || time.Since(began) > time.Second {
+		t.Errorf("the controller that comes late has waited for %s, and its readiness is %v", time.Since(began), late.checkReady())
 	}
 	if _, pending := controller().History.VerifyAndReportPendingReplay(t.Context()); pending {
 		t.Error("the next controller of the node waits once more")

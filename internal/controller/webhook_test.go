@@ -45,13 +45,10 @@ func (l *lines) has(text string) bool {
 // a port that is taken, and on one that is free.
 func TestWebhookIsServedByAControllerThatGoesOnWithoutIt(t *testing.T) {
 	t.Parallel()
-	s := newServer(t)
+	s := newServerAt(t, inMemory(t))
 	const namespace = "served"
 	c, err := admission.NewCertificate(time.Now(), admission.Certificate{}, admission.WebhookDNSName(namespace))
 	if err != nil {
-		t.Fatal(err)
-	}
-	if _, err := s.kube.CoreV1().Namespaces().Create(t.Context(), &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: namespace}}, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}
 	secret := &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Name: admission.SecretName}, Data: c.Data()}

@@ -13,6 +13,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/google/go-cmp/cmp"
@@ -27,6 +28,8 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/controller/admission"
 	"github.com/holdfast-ipam/holdfast/internal/kube/apitest"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
+	"github.com/holdfast-ipam/holdfast/internal/kube/memapi"
+	"github.com/holdfast-ipam/holdfast/internal/kube/memtest"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
@@ -112,46 +115,47 @@ func conflictingPools(t *testing.T, s *server) {
 	says("right", "")
 }
 
+func TestWebhookIsServedWithACertificateThatIsTrusted(t *testing.T) {
+	memtest.NewSuite(t, nil).Test(t, webhookCertificate)
+}
+
 // webhookCertificate has the certificate made, renewed and restored by a controller that is a part of
 // an agent.
-func webhookCertificate(t *testing.T, s *server) {
+func webhookCertificate(t *testing.T, c *memtest.Cluster) {
+	const registrations = "admissionregistration.k8s.io/v1"
+	c.Define("validatingwebhookconfigurations", memapi.Kind{APIVersion: registrations, Kind: "ValidatingWebhookConfiguration", Empty: &admissionregistrationv1.ValidatingWebhookConfiguration{}})
+	c.Define("mutatingwebhookconfigurations", memapi.Kind{APIVersion: registrations, Kind: "MutatingWebhookConfiguration", Empty: &admissionregistrationv1.MutatingWebhookConfiguration{}})
+	s := newServerAt(t, c.Server.Config())
 	ctx, end := context.WithCancel(t.Context())
 	var serving sync.WaitGroup
 	defer serving.Wait()
 	defer end()
-	all := newController(t, s.store, "all")
+	all := newController(t, s.apiConfig, "all")
 	all.options = Options{InAgent: true, WebhookAddress: "here"}
 	serving.Go(func() { all.runReconcilers(ctx) })
 	secrets, host := s.kube.CoreV1().Secrets("kube-system"), admission.WebhookDNSName("kube-system")
 	s.webhookConfigurations(t)
-	t.Cleanup(func() { // the chart's test installs them
-		const registration = "/apis/admissionregistration.k8s.io/v1/"
-		s.delete(t, registration+"validatingwebhookconfigurations", admission.WebhookConfigurationName)
-		s.delete(t, registration+"mutatingwebhookconfigurations", admission.WebhookConfigurationName)
-		s.delete(t, "/api/v1/namespaces/kube-system/secrets", admission.SecretName)
-	})
 	apitest.Must[*corev1.Secret](t)(secrets.Create(t.Context(), &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Name: admission.SecretName}}, metav1.CreateOptions{}))
 	keeper := apitest.Must[*admission.CertificateKeeper](t)(admission.NewCertificateKeeper(s.store.Kube(), "kube-system"))
 	go keeper.Informer.RunWithContext(t.Context())
-	l := apitest.Must[net.Listener](t)(net.Listen("tcp", "127.0.0.1:0"))
-	t.Cleanup(func() { _ = l.Close() })
-	go answer(keeper.Listen(l))
 
+	awaitTrust := func(stored *admission.Certificate) {
+		t.Helper()
+		time.Sleep(15 * time.Second) // The controller has checked the certificate since.
+		synctest.Wait()
+		if problem := s.trusted(t, keeper, stored); problem != "" {
+			t.Fatal(problem)
+		}
+	}
 	var first, second admission.Certificate
-	apitest.Eventually(t, func() string { return s.trusted(t, l.Addr().String(), &first) })
+	awaitTrust(&first)
 
 	// A certificate from eight years ago is due for renewal.
 	old := apitest.Must[admission.Certificate](t)(admission.NewCertificate(time.Now().AddDate(-8, 0, 0), admission.Certificate{}, host))
 	s.replaceSecret(t, old)
-	apitest.Eventually(t, func() string {
-		if problem := s.trusted(t, l.Addr().String(), &second); problem != "" {
-			return problem
-		}
-		if second.Equal(old) || second.Equal(first) {
-			return "the certificate was not renewed"
-		}
-		return ""
-	})
+	if awaitTrust(&second); second.Equal(old) || second.Equal(first) {
+		t.Fatal("the certificate was not renewed")
+	}
 	roots := x509.NewCertPool()
 	roots.AppendCertsFromPEM(second.Authorities)
 	pair := apitest.Must[tls.Certificate](t)(tls.X509KeyPair(old.Certificate, old.Key))
@@ -164,22 +168,16 @@ func webhookCertificate(t *testing.T, s *server) {
 	wiped := apitest.Must[*admissionregistrationv1.ValidatingWebhookConfiguration](t)(registration.ValidatingWebhookConfigurations().Get(t.Context(), admission.WebhookConfigurationName, metav1.GetOptions{}))
 	wiped.Webhooks[0].ClientConfig.CABundle = nil
 	apitest.Must[*admissionregistrationv1.ValidatingWebhookConfiguration](t)(registration.ValidatingWebhookConfigurations().Update(t.Context(), wiped, metav1.UpdateOptions{}))
-	apitest.Eventually(t, func() string { return s.trusted(t, l.Addr().String(), &first) })
+	awaitTrust(&first)
 	if !first.Equal(second) {
 		t.Error("the certificate was renewed although it stood")
 	}
 
 	// A user damages the certificate.
 	s.replaceSecret(t, admission.Certificate{Certificate: second.Certificate, Key: []byte("nonsense"), Authorities: second.Authorities})
-	apitest.Eventually(t, func() string {
-		if problem := s.trusted(t, l.Addr().String(), &first); problem != "" {
-			return problem
-		}
-		if first.Equal(second) {
-			return "the certificate was not renewed"
-		}
-		return ""
-	})
+	if awaitTrust(&first); first.Equal(second) {
+		t.Fatal("the certificate was not renewed")
+	}
 }
 
 // answer accepts connections and shakes hands until the listener is closed.
@@ -218,23 +216,17 @@ func (s *server) webhookConfigurations(t *testing.T) {
 
 func (s *server) replaceSecret(t *testing.T, c admission.Certificate) {
 	t.Helper()
-	apitest.Eventually(t, func() string {
-		secret, err := s.kube.CoreV1().Secrets("kube-system").Get(t.Context(), admission.SecretName, metav1.GetOptions{})
-		if err == nil {
-			secret.Data = c.Data()
-			_, err = s.kube.CoreV1().Secrets("kube-system").Update(t.Context(), secret, metav1.UpdateOptions{})
-		}
-		if err != nil {
-			return err.Error()
-		}
-		return ""
-	})
+	secret := &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Name: admission.SecretName}, Data: c.Data()}
+	apitest.Must[*corev1.Secret](t)(s.kube.CoreV1().Secrets("kube-system").Update(t.Context(), secret, metav1.UpdateOptions{}))
 }
 
-// trusted returns a problem unless an API server would trust the webhook at
-// the address by each of the configurations, and stores the certificate.
-func (s *server) trusted(t *testing.T, address string, c *admission.Certificate) string {
+// trusted returns a problem unless an API server would trust the webhook of
+// the keeper by each of the configurations, and stores the certificate.
+func (s *server) trusted(t *testing.T, keeper *admission.CertificateKeeper, c *admission.Certificate) string {
 	t.Helper()
+	l := apitest.Must[net.Listener](t)(net.Listen("tcp", "127.0.0.1:0"))
+	defer l.Close() // The test's clock stands still while a socket is awaited.
+	go answer(keeper.Listen(l))
 	registration := s.kube.AdmissionregistrationV1()
 	validating, err := registration.ValidatingWebhookConfigurations().Get(t.Context(), admission.WebhookConfigurationName, metav1.GetOptions{})
 	mutating, err2 := registration.MutatingWebhookConfigurations().Get(t.Context(), admission.WebhookConfigurationName, metav1.GetOptions{})
@@ -250,7 +242,7 @@ func (s *server) trusted(t *testing.T, address string, c *admission.Certificate)
 	for _, bundle := range bundles {
 		roots := x509.NewCertPool()
 		roots.AppendCertsFromPEM(bundle)
-		conn, err := tls.Dial("tcp", address, &tls.Config{RootCAs: roots, ServerName: admission.WebhookDNSName("kube-system")})
+		conn, err := tls.Dial("tcp", l.Addr().String(), &tls.Config{RootCAs: roots, ServerName: admission.WebhookDNSName("kube-system")})
 		if err != nil {
 			return err.Error()
 		}

@@ -6,27 +6,23 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/client-go/dynamic"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/application"
 	"github.com/holdfast-ipam/holdfast/internal/kube/apitest"
-	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
+	"github.com/holdfast-ipam/holdfast/internal/kube/memtest"
 	"github.com/holdfast-ipam/holdfast/internal/subnetplan"
 )
 
-// The subtests run one after the other, and share an API server and the chart's rights. Each starts its own controllers. The first two need a
-// cluster without other subnets.
+// Each case has a cluster in memory, and starts its own controllers with the chart's rights.
 func TestAutomaticPools(t *testing.T) {
-	config := cluster.NewRESTConfig(servers.Config(t), "test")
-	apitest.Grant(t, config, "")
-	apitest.InstallKind(t, config, []byte(cloneSets))
-	api := apitest.Must[*cluster.Client](t)(cluster.New(config, nil))
-	for i, test := range []struct {
+	suite := memtest.NewSuite(t, memtest.ChartRights(t))
+	for _, test := range []struct {
 		name string
 		run  func(*site)
 	}{
@@ -39,12 +35,7 @@ func TestAutomaticPools(t *testing.T) {
 		{"AddressOfAnotherIPAMGoesIntoNoPool", foreignAddress},
 		{"TwoControllersEndWithPoolsThatDoNotOverlap", twoControllers},
 	} {
-		t.Run(test.name, func(t *testing.T) {
-			s := &site{T: t, Client: api, config: config, dynamic: dynamic.NewForConfigOrDie(config), name: fmt.Sprint("site-", i), network: fmt.Sprintf("10.6.%d.", i)}
-			_, err := api.Kube().Namespaces().Create(t.Context(), &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: s.name}}, metav1.CreateOptions{})
-			s.must(err)
-			test.run(s)
-		})
+		suite.Run(t, test.name, func(t *testing.T, c *memtest.Cluster) { test.run(newSite(t, c)) })
 	}
 }
 
@@ -52,14 +43,7 @@ func watchedOnlyWithSubnet(s *site) {
 	isForDeployments := func(_, path string) bool { return strings.HasSuffix(path, "/deployments") }
 	s.apply("Deployment", "web", "replicas: 1")
 	sent, _ := s.startController()
-	// The status of a pool shows that the controller has read its caches.
-	_, err := s.Kinds().IPPools().Create(s.Context(), &v2beta1.SpiderIPPool{
-		ObjectMeta: metav1.ObjectMeta{Name: "written"}, Spec: v2beta1.IPPoolSpec{Subnet: "10.7.0.0/24"},
-	}, metav1.CreateOptions{})
-	s.must(err)
-	apitest.Eventually(s, func() string {
-		return map[bool]string{true: "the pool has no status"}[sent.count(false, func(_, path string) bool { return strings.HasSuffix(path, "/written/status") }) == 0]
-	})
+	time.Sleep(time.Minute)
 	if n := sent.count(false, isForDeployments); n > 0 {
 		s.Errorf("without a subnet there are %d requests for Deployments", n)
 	}

@@ -6,15 +6,17 @@ import (
 	"log/slog"
 	"net/http"
 	"net/netip"
-	"os"
 	"slices"
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/dynamic"
 	"k8s.io/client-go/rest"
 	"sigs.k8s.io/yaml"
@@ -26,27 +28,17 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/identity"
 	"github.com/holdfast-ipam/holdfast/internal/kube/apitest"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
+	"github.com/holdfast-ipam/holdfast/internal/kube/memapi"
+	"github.com/holdfast-ipam/holdfast/internal/kube/memtest"
 	"github.com/holdfast-ipam/holdfast/internal/metrics"
 	"github.com/holdfast-ipam/holdfast/internal/survey"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-var servers apitest.Servers
-
-func TestMain(m *testing.M) { os.Exit(servers.Main(m)) }
-
-// cloneSets is OpenKruise's kind, as far as an API server has to know it.
-const cloneSets = `
-apiVersion: apiextensions.k8s.io/v1
-kind: CustomResourceDefinition
-metadata: {name: clonesets.apps.kruise.io}
-spec:
-  group: apps.kruise.io
-  scope: Namespaced
-  names: {plural: clonesets, singular: cloneset, kind: CloneSet}
-  versions:
-    - {name: v1alpha1, served: true, storage: true, schema: {openAPIV3Schema: {type: object, x-kubernetes-preserve-unknown-fields: true}}}
-`
+func TestMain(m *testing.M) {
+	memtest.PrepareProcess()
+	m.Run()
+}
 
 // settings are the chart's defaults. OpenKruise's StatefulSet is not installed.
 func settings() application.Settings {
@@ -65,6 +57,14 @@ type site struct {
 	name    string
 	// network begins all addresses of the subnet, such as "10.6.1.".
 	network string
+}
+
+func newSite(t *testing.T, c *memtest.Cluster) *site {
+	config := c.Config()
+	s := &site{T: t, Client: apitest.Must[*cluster.Client](t)(cluster.New(config, nil)), config: config, dynamic: dynamic.NewForConfigOrDie(config), name: "site", network: "10.6.1."}
+	c.Define("clonesets", memapi.Kind{APIVersion: "apps.kruise.io/v1alpha1", Kind: "CloneSet", Empty: &unstructured.Unstructured{}})
+	c.Put("namespaces", &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: s.name}})
+	return s
 }
 
 func (s *site) must(err error) {
@@ -117,6 +117,7 @@ func (s *site) startController() (sent *requests, stop func()) {
 	wg.Go(func() { Run(ctx, c, log) })
 	stop = func() { cancel(); wg.Wait() }
 	s.Cleanup(stop)
+	time.Sleep(time.Second) // The controller has read its caches.
 	return sent, stop
 }
 
@@ -150,21 +151,16 @@ func (s *site) apply(kind, name, spec string, annotations ...string) {
 	for _, a := range annotations {
 		all += ", ipam.spidernet.io/" + a
 	}
-	policy, selector := "Always", "selector: {matchLabels: {app: a}},"
-	switch kind {
-	case "Job", "CronJob":
-		policy, selector = "Never", ""
-	case "ReplicationController":
-		selector = ""
-	}
-	spec = fmt.Sprintf("%s template: {metadata: {labels: {app: a}, annotations: {%s}}, spec: {restartPolicy: %s, containers: [{name: a, image: none}]}}, %s",
-		selector, all, policy, spec)
+	spec = fmt.Sprintf("template: {metadata: {annotations: {%s}}}, %s", all, spec)
 	if kind == "CronJob" {
-		spec = "schedule: '@daily', jobTemplate: {spec: {" + spec + "}}"
+		spec = "jobTemplate: {spec: {" + spec + "}}"
 	}
 	var object unstructured.Unstructured
 	s.must(yaml.Unmarshal(fmt.Appendf(nil, "{apiVersion: %s, kind: %s, metadata: {name: %s}, spec: {%s}}", k.APIVersion, kind, name, spec), &object))
-	_, err := client.Apply(s.Context(), name, &object, metav1.ApplyOptions{FieldManager: "test"})
+	_, err := client.Create(s.Context(), &object, metav1.CreateOptions{})
+	if apierrors.IsAlreadyExists(err) {
+		_, err = client.Patch(s.Context(), name, types.MergePatchType, apitest.Must[[]byte](s)(object.MarshalJSON()), metav1.PatchOptions{})
+	}
 	s.must(err)
 }
 
