@@ -1,0 +1,15 @@
+// Package bounded is the layer through which the controller, its webhook and the agent read what a tenant can
+// write. It keeps the cost of an object in proportion to the object's size.
+//
+//	limits.go   states each limit, and docs/limits.md says what happens beyond it
+//	decode.go   decodes JSON and YAML after it has measured the text
+//	fields.go   reads single fields of a large object
+//	list.go     lists objects in pages of a limited size in bytes
+//	slim.go     reduces an object to what a cache may keep
+//	message.go  shortens the messages that quote a tenant's text
+//
+// A text beyond a limit is unknown, and unknown means taken. So a caller may refuse a new address because of an
+// [Error], but never releases one.
+//
+// The test in bypass_test.go fails if these programs decode, list or cache in another way.
+package bounded
