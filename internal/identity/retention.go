@@ -8,7 +8,8 @@ import (
 	"strings"
 
 	appsv1 "k8s.io/api/apps/v1"
-	"sigs.k8s.io/yaml"
+
+	"github.com/holdfast-ipam/holdfast/internal/bounded"
 )
 
 // RetentionAnnotation is the StatefulSet annotation that holds its address retention policy, in YAML or JSON.
@@ -36,11 +37,15 @@ type RetentionPolicy struct {
 }
 
 // ParseRetention parses the value of [RetentionAnnotation]. The error names all unknown keys and values in
-// one line. Even with an error, the returned policy contains the valid settings.
+// one line. Even with an error, the returned policy contains the valid settings. A text that is too
+// large to be read may ask for anything, so its policy retains all addresses.
 func ParseRetention(text string) (RetentionPolicy, error) {
 	var p RetentionPolicy
 	var fields map[string]any
-	if err := yaml.UnmarshalStrict([]byte(text), &fields); err != nil {
+	switch err := bounded.YAML(text, &fields); {
+	case bounded.IsExceeded(err):
+		return RetentionPolicy{WhenScaled: true, WhenDeleted: true}, fmt.Errorf("%w, and so counts as Retain: want %s", err, exampleRetentionPolicy)
+	case err != nil:
 		return p, fmt.Errorf("is not valid: want %s", exampleRetentionPolicy)
 	}
 	var faults []string

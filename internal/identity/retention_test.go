@@ -8,6 +8,9 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/holdfast-ipam/holdfast/internal/bounded"
+	"github.com/holdfast-ipam/holdfast/internal/bounded/boundedtest"
 )
 
 func TestPolicyHasTheWordsOfKubernetes(t *testing.T) {
@@ -17,6 +20,7 @@ func TestPolicyHasTheWordsOfKubernetes(t *testing.T) {
 		`{"whenDeleted": "Retain"}`:                 {WhenDeleted: true},
 		"whenScaled: Retain\nwhenDeleted: Delete\n": {WhenScaled: true},
 		"{}": {},
+		"{whenScaled: &r Retain, whenDeleted: *r}": {WhenScaled: true, WhenDeleted: true},
 	} {
 		if got, err := ParseRetention(text); err != nil || got != want {
 			t.Errorf("%q is %+v, %v, want %+v", text, got, err, want)
@@ -112,5 +116,19 @@ func TestOrphaningDeletionKeepsWhatTheStatefulSetKept(t *testing.T) {
 	set.Annotations = nil
 	if (RetentionOf(set) != StatefulSetRetention{UID: "a"}) {
 		t.Error("a StatefulSet without policy keeps addresses")
+	}
+}
+
+func TestPolicyBeyondALimitCostsLittleAndRetainsAll(t *testing.T) {
+	for name, text := range map[string]string{
+		"many aliases of a long anchor": "{a: &a " + strings.Repeat("x", 4<<10) + ", b: [" + strings.Repeat("*a,", 4<<10) + "]}",
+		"aliases of aliases":            "{a: &a " + strings.Repeat("x", 400) + ", b: &b [" + strings.Repeat("*a,", 80) + "], c: [" + strings.Repeat("*b,", 80) + "]}",
+		"a long comment":                "whenScaled: Retain #" + strings.Repeat("x", 255<<10),
+	} {
+		boundedtest.AllocatesAtMost(t, 64<<10, func() {
+			if got, err := ParseRetention(text); !bounded.IsExceeded(err) || !got.WhenScaled || !got.WhenDeleted {
+				t.Errorf("%s: the policy is %+v, with the fault %.200v", name, got, err)
+			}
+		})
 	}
 }

@@ -24,7 +24,6 @@ import (
 	"slices"
 	"time"
 
-	appsv1 "k8s.io/api/apps/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/tools/record"
 
@@ -136,7 +135,7 @@ func (r *reconciler) addEventHandlers() error {
 	// The status of a StatefulSet changes when one of its pods ends, so this handler notices the end of a pod
 	// above the replica count. Many pods often end together, so status changes are batched.
 	err = r.StatefulSets.On(
-		func(was, is *appsv1.StatefulSet) {
+		func(was, is *reconcile.StatefulSet) {
 			r.enqueueRetentionPolicy(was, is)
 			if was != nil && was.UID == is.UID && was.Generation == is.Generation && was.ResourceVersion != is.ResourceVersion {
 				r.enqueueBlocksOfObject(reconcile.IndexBlocksByStatefulSet, is, statusChangeBatchDelay)
@@ -144,7 +143,7 @@ func (r *reconciler) addEventHandlers() error {
 			}
 			r.enqueueBlocksOfObject(reconcile.IndexBlocksByStatefulSet, is, 0)
 		},
-		func(was *appsv1.StatefulSet) {
+		func(was *reconcile.StatefulSet) {
 			r.rememberDeletedStatefulSet(was)
 			r.enqueueBlocksOfObject(reconcile.IndexBlocksByStatefulSet, was, 0)
 		})

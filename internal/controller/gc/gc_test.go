@@ -1,12 +1,12 @@
 package gc
 
 import (
-	"errors"
+	"strings"
 	"testing"
 
-	appsv1 "k8s.io/api/apps/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/holdfast-ipam/holdfast/internal/controller/reconcile"
 	"github.com/holdfast-ipam/holdfast/internal/identity"
 	"github.com/holdfast-ipam/holdfast/internal/kube/ipblock"
 	"github.com/holdfast-ipam/holdfast/lease"
@@ -40,11 +40,11 @@ func TestEmptyBlockIsLeftAloneUntilItHasBeenEmptyForLong(t *testing.T) {
 }
 
 func TestPolicyWithoutEffectIsAFault(t *testing.T) {
-	set := &appsv1.StatefulSet{ObjectMeta: metav1.ObjectMeta{Annotations: map[string]string{identity.RetentionAnnotation: "{whenScaled: Retain}"}}}
-	for stateless, want := range map[bool]error{false: nil, true: errRetentionDisabled} {
+	set := &reconcile.StatefulSet{Policy: identity.RetentionPolicy{WhenScaled: true}}
+	for _, stateless := range []bool{false, true} {
 		r := &reconciler{collector: Collector{Stateless: stateless}}
-		if err := r.checkRetentionPolicy(set); !errors.Is(err, want) {
-			t.Errorf("stateless %t: %v, want %v", stateless, err, want)
+		if fault := r.retentionPolicyFault(set); strings.HasPrefix(fault, "has no effect") != stateless {
+			t.Errorf("stateless %t: the fault is %q", stateless, fault)
 		}
 	}
 }

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"time"
 
-	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
@@ -74,21 +73,21 @@ func (r *reconciler) pendingRetentionUpdates(key string) (changes []retentionAnn
 
 // enqueueRetentionPolicy queues a StatefulSet if its address retention policy has to be copied to the
 // SpiderEndpoints of its pods. It also queues a warning when the policy changes to an invalid value.
-func (r *reconciler) enqueueRetentionPolicy(was, is *appsv1.StatefulSet) {
-	text, before := is.Annotations[identity.RetentionAnnotation], ""
-	if was != nil {
-		before = was.Annotations[identity.RetentionAnnotation]
+func (r *reconciler) enqueueRetentionPolicy(was, is *reconcile.StatefulSet) {
+	if was == nil {
+		was = &reconcile.StatefulSet{}
 	}
+	hasChanged := is.Policy != was.Policy || is.PolicyFault != was.PolicyFault
 	// A new StatefulSet may find the endpoints of orphaned pods.
-	isNewOrDeleted := was == nil || was.UID != is.UID || is.DeletionTimestamp != nil
-	if text == "" && before == "" && !isNewOrDeleted {
+	isNewOrDeleted := was.UID != is.UID || is.DeletionTimestamp != nil
+	if is.Policy == (identity.RetentionPolicy{}) && !hasChanged && !isNewOrDeleted {
 		return
 	}
 	key := is.Namespace + "/" + is.Name
 	if len(r.pendingRetentionUpdates(key)) > 0 {
 		r.queue.Add(cleanupTask{statefulSet: key})
 	}
-	if text != before && r.checkRetentionPolicy(is) != nil {
+	if hasChanged && r.retentionPolicyFault(is) != "" {
 		r.queue.Add(cleanupTask{statefulSet: key, invalidPolicy: true})
 	}
 }
@@ -119,10 +118,10 @@ func (r *reconciler) enqueueRetentionUpdatesForBlock(b *ipblock.Object) {
 
 // rememberDeletedStatefulSet keeps the retention policy of a deleted StatefulSet that still has pins, and
 // queues the update of its endpoints.
-func (r *reconciler) rememberDeletedStatefulSet(was *appsv1.StatefulSet) {
+func (r *reconciler) rememberDeletedStatefulSet(was *reconcile.StatefulSet) {
 	key := was.Namespace + "/" + was.Name
 	if len(r.Blocks.By(reconcile.IndexBlocksByStatefulSet, key)) > 0 {
-		r.deletedSets.put(key, identity.RetentionOf(was).AfterStatefulSetDeletion())
+		r.deletedSets.put(key, was.Retention.AfterStatefulSetDeletion())
 		r.queue.Add(cleanupTask{statefulSet: key})
 	}
 }
@@ -163,17 +162,12 @@ func (r *reconciler) patchRetentionAnnotations(ctx context.Context, c retentionA
 	return nil
 }
 
-// errRetentionDisabled is reported for any retention policy in a cluster whose StatefulSets keep no
-// addresses.
-var errRetentionDisabled = errors.New("has no effect, because pods of StatefulSets do not keep their addresses in this cluster (ipam.enableStatefulSet)")
-
-// checkRetentionPolicy returns an error if the retention policy of a StatefulSet is invalid or has no effect.
-func (r *reconciler) checkRetentionPolicy(set *appsv1.StatefulSet) error {
-	p, err := identity.ParseRetention(set.Annotations[identity.RetentionAnnotation])
-	if r.collector.Stateless && p != (identity.RetentionPolicy{}) {
-		return errRetentionDisabled
+// retentionPolicyFault says why the retention policy of a StatefulSet is invalid or has no effect, or returns "".
+func (r *reconciler) retentionPolicyFault(set *reconcile.StatefulSet) string {
+	if r.collector.Stateless && set.Policy != (identity.RetentionPolicy{}) {
+		return "has no effect, because pods of StatefulSets do not keep their addresses in this cluster (ipam.enableStatefulSet)"
 	}
-	return err
+	return set.PolicyFault
 }
 
 // warnOfInvalidRetentionPolicy records a warning event about a StatefulSet's invalid retention policy. The
@@ -183,8 +177,8 @@ func (r *reconciler) warnOfInvalidRetentionPolicy(key string) {
 	if !ok {
 		return
 	}
-	fault := r.checkRetentionPolicy(set)
-	if fault == nil {
+	fault := r.retentionPolicyFault(set)
+	if fault == "" {
 		return
 	}
 	about := &corev1.ObjectReference{APIVersion: "apps/v1", Kind: "StatefulSet", Namespace: set.Namespace, Name: set.Name, UID: set.UID}

@@ -72,7 +72,7 @@ func (r *reconciler) fetchStatefulSet(ctx context.Context, namespace, name strin
 // zero value.
 func (r *reconciler) cachedStatefulSet(key string) StatefulSet {
 	if set, ok := r.StatefulSets.Get(key); ok {
-		return StatefulSetOf(set)
+		return StatefulSet{set.Ordinals, set.Retention}
 	}
 	was, _ := r.deletedSets.get(key)
 	return StatefulSet{Retention: was}

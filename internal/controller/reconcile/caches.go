@@ -49,7 +49,7 @@ const (
 type Caches struct {
 	Blocks       watch.Informer[*ipblock.Object]
 	Endpoints    watch.Informer[*holder.Endpoint]
-	StatefulSets watch.Informer[*appsv1.StatefulSet]
+	StatefulSets watch.Informer[*StatefulSet]
 	Nodes        watch.Informer[*corev1.Node]
 	Pools        watch.Informer[*v2beta1.SpiderIPPool]
 	ReservedIPs  watch.Informer[*v2beta1.SpiderReservedIP]
@@ -69,8 +69,8 @@ func NewCaches(ctx context.Context, c *cluster.Client, interval time.Duration) *
 			Resync: interval, Indexers: cache.TypedIndexers[*holder.Endpoint]{
 				IndexEndpointsByPool: func(e *holder.Endpoint) ([]string, error) { return e.Pools(), nil },
 			}}),
-		StatefulSets: watch.New(c.Kube().StatefulSets(metav1.NamespaceAll), &appsv1.StatefulSet{},
-			watch.Options[*appsv1.StatefulSet]{Resync: interval}),
+		StatefulSets: watch.NewDecodingInformer(c.Kube().StatefulSets(metav1.NamespaceAll), &appsv1.StatefulSet{}, decodeStatefulSet,
+			watch.Options[*StatefulSet]{Resync: interval}),
 		Nodes: NewCache(c.Kube().Nodes(), &corev1.Node{}, nil),
 		Pools: NewCache(c.Kinds().IPPools(), &v2beta1.SpiderIPPool{}, cache.TypedIndexers[*v2beta1.SpiderIPPool]{
 			application.PoolIndex: application.IndexPool, IndexAutomaticPoolsBySubnet: subnetOfAutomaticPool,
