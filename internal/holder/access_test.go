@@ -16,6 +16,7 @@ import (
 	"k8s.io/client-go/rest"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/application"
 	"github.com/holdfast-ipam/holdfast/internal/holder"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 )
@@ -154,6 +155,18 @@ func TestOnlyTheKubeletsWordIsNoHearsay(t *testing.T) {
 		}
 		if got := strings.Join(got, ", "); got != test.want {
 			t.Errorf("%s: the claims are %q, want %q", name, got, test.want)
+		}
+	}
+}
+
+// Spiderpool sets no spec.namespaceName in its automatic pools.
+func TestAdoptedAutomaticPoolIsOpenOnlyToTheNamespaceOfItsApplication(t *testing.T) {
+	pool := poolFor("10.6.0.1-10.6.0.9", "")
+	pool.Labels = application.NewPool(&application.Workload{ObjectMeta: metav1.ObjectMeta{Namespace: "bank", Name: "web"}}, application.Use{}).Labels
+	access, _ := accessTo(t, pool, http.StatusOK)
+	for namespace, want := range map[string]bool{"bank": true, "shop": false} {
+		if got, err := access.NamespaceMayUse(t.Context(), namespace, addr); err != nil || got != want {
+			t.Errorf("the pool is open to %s: %t, %v, want %t", namespace, got, err, want)
 		}
 	}
 }

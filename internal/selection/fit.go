@@ -53,7 +53,8 @@ func IsForNode(pool *v2beta1.SpiderIPPool, node *corev1.Node) bool {
 	return (&Input{Node: node}).nodeMismatchReason(pool) == ""
 }
 
-// IsForNamespace reports whether spec.namespaceName and spec.namespaceAffinity of a pool allow a namespace.
+// IsForNamespace reports whether spec.namespaceName and spec.namespaceAffinity of a pool allow a namespace. An
+// automatic pool allows only the namespace of its application, so the pool must have its labels.
 func IsForNamespace(pool *v2beta1.SpiderIPPool, name string, labels map[string]string) bool {
 	in := Input{
 		Pod:       &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: name}},
@@ -98,6 +99,11 @@ func (in *Input) nodeMismatchReason(pool *v2beta1.SpiderIPPool) string {
 }
 
 func (in *Input) namespaceMismatchReason(pool *v2beta1.SpiderIPPool) string {
+	if application.IsAutomatic(pool) { // A pool that Spiderpool has created names its namespace only in a label.
+		if owner := application.KeyOfPool(pool).Application; owner.Namespace != in.Pod.Namespace {
+			return "is the automatic pool of " + owner.String()
+		}
+	}
 	if len(pool.Spec.NamespaceName) > 0 {
 		return reasonIfNotListed("namespaceName", pool.Spec.NamespaceName, "namespace", in.Pod.Namespace)
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"net/netip"
 	"slices"
 	"sync"
@@ -113,7 +114,7 @@ func (h *IPAMClaimPinner) addEventHandlers() error {
 		}
 	}
 	onPool := func(was, is *v2beta1.SpiderIPPool) {
-		if was == nil || was.Generation != is.Generation {
+		if was == nil || was.Generation != is.Generation || !maps.Equal(was.Labels, is.Labels) {
 			for _, ipamClaim := range h.IPAMClaims.All() {
 				onIPAMClaim(ipamClaim)
 			}
