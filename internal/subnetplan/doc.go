@@ -10,6 +10,7 @@
 //     addresses of automatic pools, so every unused address can be dropped soon. All addresses of a pool that was
 //     never surveyed count as pinned, because it may be a pool of another IPAM.
 //   - A pool is left as it is while its application or its namespace is unknown.
+//   - A namespace has a limited number of pools, and never gets more pools than it may have addresses.
 //   - Older applications are served first, and no application loses an address to another.
 //
 // Two races remain, and a later plan repairs each. Two controllers may put the same address into two pools. The

@@ -98,11 +98,13 @@ type planner struct {
 	// ofApplication and ofNamespace count the addresses in automatic pools.
 	ofApplication map[application.ID]int64
 	ofNamespace   map[string]int64
+	// poolsOfNamespace counts the automatic pools, including those without an address.
+	poolsOfNamespace map[string]int64
 }
 
 // Make returns the plan for a subnet.
 func Make(s *State) Plan {
-	p := &planner{State: *s, names: map[string]bool{}, ofApplication: map[application.ID]int64{}, ofNamespace: map[string]int64{}}
+	p := &planner{State: *s, names: map[string]bool{}, ofApplication: map[application.ID]int64{}, ofNamespace: map[string]int64{}, poolsOfNamespace: map[string]int64{}}
 	p.readSubnet()
 	p.readPools()
 	byKey := map[application.PoolKey]*pool{}
@@ -188,6 +190,7 @@ func (p *planner) readPools() {
 		}
 		pool.key = application.KeyOfPool(stored)
 		p.count(pool.key.Application, pool.had.Count())
+		p.poolsOfNamespace[pool.key.Application.Namespace]++
 		var known bool
 		if pool.workload, known = p.FindWorkload(pool.key.Application); known && err == nil && stored.DeletionTimestamp == nil {
 			pool.next = stored.DeepCopy()

@@ -14,6 +14,7 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/application"
+	"github.com/holdfast-ipam/holdfast/internal/bounded"
 	"github.com/holdfast-ipam/holdfast/internal/identity"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
@@ -342,5 +343,35 @@ func TestPlanCostsTheSameForEachApplicationHoweverManyThereAre(t *testing.T) {
 	}
 	if costs[1] > costs[0]*1.1 {
 		t.Errorf("an application costs %.0f allocations among 20, and %.0f among 400", costs[0], costs[1])
+	}
+}
+
+// A tenant asks for one address, then for none, and then for one on another interface.
+func TestLimitOfANamespaceAlsoLimitsItsPools(t *testing.T) {
+	s := newSite(t, "10.6.0.1-10.6.0.50")
+	s.Subnet.Spec.MaxIPsPerNamespace = new(int64(2))
+	web := s.deploy("web", 0)
+	web.Request.Reclaim, web.Updating = false, true // An update that never ends keeps the pools of earlier templates.
+	for round := range 5 {
+		web.Request.Uses[0].Interface = fmt.Sprint("net", round)
+		for _, size := range []int64{1, 0} {
+			web.Request.Size = application.Size{Stated: true, Fixed: true, Number: size}
+			s.settle()
+		}
+	}
+	s.want("web= web= web:SubnetLimitReached")
+	web.Updating, web.Request.Size.Number = false, 1
+	s.want("web=1")
+}
+
+func TestNamespaceGetsALimitedNumberOfPoolsFromASubnetWithoutLimits(t *testing.T) {
+	s := newSite(t, "10.6.0.1-10.6.255.1")
+	for i := range bounded.AutomaticPools + 1 {
+		s.deploy(fmt.Sprint("web-", i), 0)
+	}
+	s.deploy("other", 0).Namespace = "office"
+	plan := Make(&s.State)
+	if len(plan.Changes) != bounded.AutomaticPools+1 || len(plan.Problems) != 1 || plan.Problems[0].Workload.Namespace != "shop" {
+		t.Errorf("the plan has %d pools and the problems %v", len(plan.Changes), plan.Problems)
 	}
 }

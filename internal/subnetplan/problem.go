@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/holdfast-ipam/holdfast/internal/application"
+	"github.com/holdfast-ipam/holdfast/internal/bounded"
 )
 
 // These are the reasons of problems, and of the events that report them.
@@ -39,6 +40,21 @@ func (p *planner) reportUnusableSubnet(w *application.Workload, use application.
 	default:
 		return false
 	}
+	return true
+}
+
+// reportTooManyPools reports a problem and returns true if the workload's namespace may have no further pool. A
+// namespace has no more pools than it may have addresses, because empty pools cost every agent memory too.
+func (p *planner) reportTooManyPools(w *application.Workload) bool {
+	most, limit := int64(bounded.AutomaticPools), "Holdfast's limit"
+	if addresses := p.Subnet.Spec.MaxIPsPerNamespace; addresses != nil && *addresses < most {
+		most, limit = *addresses, "its spec.maxIPsPerNamespace"
+	}
+	if p.poolsOfNamespace[w.Namespace] < most {
+		return false
+	}
+	p.report(w, ReasonSubnetLimit, "namespace %s gets no further pool from SpiderSubnet %s, because %s is %d: delete applications, or ask an administrator to delete kept pools",
+		w.Namespace, p.Name, limit, most)
 	return true
 }
 

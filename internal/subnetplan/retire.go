@@ -46,7 +46,7 @@ func (p *planner) retire(pool *pool) {
 	default:
 		goneAt = p.Now
 	}
-	if labels[application.LabelReclaim] == "true" {
+	if labels[application.LabelReclaim] == "true" || len(pool.has) == 0 { // An empty pool has nothing to keep.
 		pool.deleted = p.hasWaitedEnough(pool, goneAt)
 	} else if errors.Is(p.invalid, errNoSubnet) {
 		pool.deleted = p.hasWaitedEnough(pool, goneAt) && p.hasWaitedEnough(pool, p.DeletedAt)

@@ -49,6 +49,9 @@ func (p *planner) serve(w *application.Workload, use application.Use, existing *
 	}
 	target := existing
 	if target == nil {
+		if p.reportTooManyPools(w) {
+			return
+		}
 		target = &pool{next: application.NewPool(w, use), key: application.PoolKey{Application: w.ID(), Use: use}, workload: w, wanted: true}
 		target.next.Name = application.PoolName(w, use, func(name string) bool { return p.names[name] })
 		p.pools, p.names[target.next.Name] = append(p.pools, target), true
@@ -56,6 +59,9 @@ func (p *planner) serve(w *application.Workload, use application.Use, existing *
 	}
 	p.followSubnet(target.next)
 	p.resize(target)
+	if existing == nil && len(target.has) > 0 { // A pool without an address is not created.
+		p.poolsOfNamespace[w.Namespace]++
+	}
 }
 
 // isOpenTo reports whether the subnet serves a namespace. known is false if that depends on labels that are unknown.
