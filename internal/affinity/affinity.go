@@ -21,6 +21,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/bounded"
 	"github.com/holdfast-ipam/holdfast/internal/identity"
 	"github.com/holdfast-ipam/holdfast/internal/kube/ipamclaim"
 	"github.com/holdfast-ipam/holdfast/internal/selection"
@@ -43,9 +44,6 @@ const (
 	freeAddressWeight = 10
 )
 
-// maxInterfaces limits the work that one pod can cause. A pod with more interfaces gets no affinity.
-const maxInterfaces = 64
-
 // Settings holds the agents' settings that decide where a pod's addresses work.
 type Settings struct {
 	why.AgentSettings
@@ -63,6 +61,9 @@ type Inputs struct {
 	Endpoint *v2beta1.SpiderEndpoint
 	// IPAMClaims holds the IPAMClaims that the pod refers to, by name.
 	IPAMClaims map[string]*ipamclaim.IPAMClaim
+	// Expired is closed when the time for the pod is over, and may be nil. The work on the pod then ends, and its
+	// plan must not be used.
+	Expired <-chan struct{}
 }
 
 // Applies reports whether a pod may get an affinity. The pod must name a pool, a network or a static address,
@@ -98,7 +99,7 @@ func NetworkNames(pod *corev1.Pod, clusterNetwork string) (names []string) {
 // interfaceNames returns the names of a pod's interfaces, or nil if they are too many or Multus would reject
 // the pod's annotation.
 func interfaceNames(pod *selection.Pod) []string {
-	if names, _ := pod.Interfaces(); len(names) <= maxInterfaces {
+	if names, _ := pod.Interfaces(); len(names) <= bounded.PlacedInterfaces {
 		return names
 	}
 	return nil
@@ -114,6 +115,19 @@ type podInterface struct {
 	kept     []keptAddress
 	// switchesPools is set if the interface loses a kept address whose pool it no longer names.
 	switchesPools bool
+	// expired is [Inputs.Expired].
+	expired <-chan struct{}
+}
+
+// hasExpired reports whether the time for the pod is over. The work is a product of interfaces, pools and kept
+// addresses, so each step that is repeated for them asks.
+func (i *podInterface) hasExpired() bool {
+	select {
+	case <-i.expired:
+		return true
+	default:
+		return false
+	}
 }
 
 // holdfastInterfaces returns the pod's interfaces that get their addresses from Holdfast.
@@ -143,7 +157,7 @@ func (in *Inputs) holdfastInterfaces(pod *selection.Pod) []*podInterface {
 // newInterface selects the pools of an interface as the agent would, but for any node.
 func (in *Inputs) newInterface(pod *selection.Pod, ifname string) *podInterface {
 	s := &in.Settings
-	i := &podInterface{switchesPools: s.PoolChange == "switch" && !pod.IsMigrationTarget, input: selection.Input{
+	i := &podInterface{expired: in.Expired, switchesPools: s.PoolChange == "switch" && !pod.IsMigrationTarget, input: selection.Input{
 		Pod: pod.Object, Decoded: pod, Interface: ifname, Pools: in.Pools, Namespace: cmp.Or(in.Namespace, &metav1.PartialObjectMetadata{}),
 		EnableIPv4: s.EnableIPv4, EnableIPv6: s.EnableIPv6, ClusterNetwork: s.ClusterNetwork, InstallNamespace: s.InstallNamespace,
 	}}
@@ -157,7 +171,7 @@ func (in *Inputs) newInterface(pod *selection.Pod, ifname string) *podInterface 
 	if c := in.IPAMClaims[pod.IPAMClaims[ifname]]; c != nil && !knownAndDifferent(c.Spec.Network, i.network.ConfigName) {
 		i.input.IPAMClaim = selection.IPAMClaim{Name: c.Name, IPs: c.Status.IPs}
 	}
-	if i.input.CheckNetwork(s.SharedNamespaces) == nil {
+	if !i.hasExpired() && i.input.CheckNetwork(s.SharedNamespaces) == nil {
 		i.selected, _ = selection.Select(i.input) // The agent reports the error in an event on the pod.
 	}
 	return i
@@ -167,6 +181,9 @@ func (in *Inputs) newInterface(pod *selection.Pod, ifname string) *podInterface 
 // have the same IP version.
 func (i *podInterface) nodesOfPools(pools []*v2beta1.SpiderIPPool) (nodes nodeSet) {
 	for _, pool := range pools {
+		if i.hasExpired() {
+			return nil
+		}
 		var static netip.Addr
 		for _, s := range i.selected.Chosen {
 			if pool.Spec.Has(s.Addr) {
@@ -219,6 +236,11 @@ func (in *Inputs) Plan(pod *corev1.Pod) *Plan {
 		p.warn("annotation %s is %.40q and has no effect: want %q, %q or %q", ModeAnnotation, mode, modePreferred, modeRequired, modeNone)
 	}
 	decoded := DecodePod(pod, in.Settings.Keeping)
+	names, err := decoded.Interfaces()
+	if err := cmp.Or(err, bounded.Check(len(names), bounded.PlacedInterfaces, "interfaces")); bounded.IsExceeded(err) {
+		p.warn("the pod gets no node affinity for its addresses: %v", err)
+		return p
+	}
 	interfaces := in.holdfastInterfaces(decoded)
 	// Kept addresses come first, so that their requirement prevails over a contradicting one.
 	if decoded.Identity.IsVirtualMachine() || mode == modeRequired {
@@ -283,7 +305,7 @@ func (p *Plan) prefer(nodes nodeSet, weight int32, reason string) {
 	for _, t := range nodes {
 		preference := corev1.PreferredSchedulingTerm{Weight: weight, Preference: t.toSelectorTerm()}
 		if !slices.ContainsFunc(p.preferred, func(q corev1.PreferredSchedulingTerm) bool {
-			return describePreference(q) == describePreference(preference)
+			return q.Weight == weight && isSameTerm(q.Preference, preference.Preference)
 		}) {
 			p.preferred = append(p.preferred, preference)
 		}

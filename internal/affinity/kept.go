@@ -57,7 +57,7 @@ func distributeKeptAddresses(kept []keptAddress, interfaces []*podInterface) {
 		kept = slices.DeleteFunc(kept, func(k keptAddress) bool {
 			stays := slices.ContainsFunc(interfaces, func(i *podInterface) bool { return i.input.Interface == k.ifname })
 			for _, i := range interfaces {
-				if !i.keepsAddressOfVersion(k.addr.Is6()) && i.rateKeptAddress(k, stays) == level {
+				if !i.hasExpired() && !i.keepsAddressOfVersion(k.addr.Is6()) && i.rateKeptAddress(k, stays) == level {
 					i.kept = append(i.kept, k)
 					return true
 				}
@@ -66,6 +66,9 @@ func distributeKeptAddresses(kept []keptAddress, interfaces []*podInterface) {
 		})
 	}
 	for _, i := range interfaces {
+		if i.hasExpired() {
+			return
+		}
 		i.keepAddressesBeforeBackup()
 		if i.replacesKeptAddresses() {
 			i.kept = nil

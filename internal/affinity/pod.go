@@ -14,6 +14,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/sets"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/bounded"
 )
 
 // AddedAnnotation is the pod annotation that records which parts of the pod's node affinity Holdfast has added,
@@ -31,7 +32,7 @@ type addedAffinity struct {
 
 // addedAffinityOf returns the value of the pod's [AddedAnnotation]. An invalid value lists nothing.
 func addedAffinityOf(pod *corev1.Pod) (added addedAffinity) {
-	if json.Unmarshal([]byte(pod.Annotations[AddedAnnotation]), &added) != nil {
+	if bounded.JSON(pod.Annotations[AddedAnnotation], &added) != nil {
 		return addedAffinity{}
 	}
 	return added
@@ -70,9 +71,12 @@ func (p *Plan) AddTo(pod *corev1.Pod) *corev1.Pod {
 	if !p.required.isAllNodes() {
 		combined.RequiredDuringSchedulingIgnoredDuringExecution, added.Required = p.narrowSelector(own.RequiredDuringSchedulingIgnoredDuringExecution)
 	}
+	preferences, present := &combined.PreferredDuringSchedulingIgnoredDuringExecution, sets.New[string]()
+	for _, preference := range *preferences {
+		present.Insert(describePreference(preference))
+	}
 	for _, preference := range p.preferred {
-		text, preferences := describePreference(preference), &combined.PreferredDuringSchedulingIgnoredDuringExecution
-		if !slices.ContainsFunc(*preferences, func(q corev1.PreferredSchedulingTerm) bool { return describePreference(q) == text }) {
+		if text := describePreference(preference); !present.Has(text) {
 			*preferences, added.Preferred = append(*preferences, preference), append(added.Preferred, text)
 		}
 	}
@@ -102,6 +106,10 @@ func (p *Plan) narrowSelector(own *corev1.NodeSelector) (narrowed *corev1.NodeSe
 	}
 	if len(own.NodeSelectorTerms)*len(p.required) > maxTerms {
 		p.warn("the pod's own node affinity and the nodes of its pools need more than %d terms together, so it may go to a node that its pools exclude: shorten either", maxTerms)
+		return own, nil
+	}
+	if err := bounded.Check(own.Size()*len(p.required), bounded.AffinityBytes, "bytes"); err != nil {
+		p.warn("the pod may go to a node that its pools exclude, because its own node affinity is repeated for each term of theirs, and then %v: shorten either", err)
 		return own, nil
 	}
 	for _, t := range own.NodeSelectorTerms {

@@ -26,8 +26,11 @@ func (i *podInterface) keepAddressesBeforeBackup() {
 	}
 	pools := slices.Concat(i.selected.IPv4, i.selected.IPv6)
 	for _, was := range cluster.ReportedAddresses(i.input.Pod) {
+		if was.Interface != i.input.Interface || i.hasExpired() {
+			continue
+		}
 		found := slices.IndexFunc(pools, func(p *v2beta1.SpiderIPPool) bool { return p.Spec.Has(was.Addr) })
-		if found >= 0 && was.Interface == i.input.Interface && !i.keepsAddressOfVersion(was.Addr.Is6()) {
+		if found >= 0 && !i.keepsAddressOfVersion(was.Addr.Is6()) {
 			i.kept = append(i.kept, keptAddress{addr: was.Addr, ifname: was.Interface, stored: cluster.AddressConfig{Pool: pools[found].Name}})
 		}
 	}

@@ -72,7 +72,7 @@ func (r *AffinityReader) readInputs(ctx context.Context, pod *corev1.Pod) (*affi
 	if !watch.WaitForCacheSync(ctx, r.pools) {
 		return nil, fmt.Errorf("list SpiderIPPools: %w", ctx.Err())
 	}
-	in := &affinity.Inputs{Settings: r.settings, Pools: cachedPools{r.pools, ctx.Done()}, Networks: map[string]affinity.Network{}}
+	in := &affinity.Inputs{Settings: r.settings, Pools: cachedPools{r.pools, ctx.Done()}, Networks: map[string]affinity.Network{}, Expired: ctx.Done()}
 	if !affinity.Applies(pod) || !slices.ContainsFunc(r.pools.All(), affinity.LimitsNodes) {
 		return in, nil
 	}
@@ -174,8 +174,8 @@ type cachedPools struct {
 // Get returns a pool by name.
 func (c cachedPools) Get(name string) (*v2beta1.SpiderIPPool, bool) { return c.informer.Get(name) }
 
-// List returns all pools, or none once the request's time is over. That ends the work on a pod that lists
-// thousands of wildcards.
+// List returns all pools, or none once the request's time is over. That ends the work on a pod with
+// wildcards.
 func (c cachedPools) List() []*v2beta1.SpiderIPPool {
 	select {
 	case <-c.expired:
