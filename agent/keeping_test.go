@@ -17,6 +17,7 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/crds/holdfast/v1alpha1"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/bounded"
 	"github.com/holdfast-ipam/holdfast/internal/controller/admission"
 	"github.com/holdfast-ipam/holdfast/internal/daemon"
 	"github.com/holdfast-ipam/holdfast/internal/kube/apitest"
@@ -32,6 +33,7 @@ func keepingPlays() []play {
 		{"StatefulSetGivesBackACardThatItLoses", (*scene).lostNIC},
 		{"ClaimKeepsItsAddressWhileItsPodWaitsForTheOtherFamily", (*scene).otherFamily},
 		{"PodKeepsItsAddressInADeletedPoolWithSwitch", (*scene).deletedPoolWithSwitch},
+		{"PodKeepsItsAddressWithAnnotationsBeyondALimit", (*scene).unreadAnnotations},
 		{"DeletionIsTakenBackBesideAnotherFinalizer", (*scene).anotherFinalizer},
 	}
 }
@@ -45,6 +47,15 @@ func (r *scene) endedWithNet1(one *sceneNode) netip.Addr {
 	r.runs(pod, r.ofAnotherIPAM())
 	r.ends(one, pod, "net1")
 	return had
+}
+
+func (r *scene) unreadAnnotations() {
+	one := r.node("one")
+	had := r.endedWithNet1(one)
+	next := r.pod(one, r.victim, "db-0", annotations{nadv1.NetworkAttachmentAnnot: "lan" + strings.Repeat(",other", bounded.Interfaces)}, ofSet)
+	if got := r.gets(one, next, "net1", "p"); got != had {
+		r.Errorf("the pod has %s instead of %s", got, had)
+	}
 }
 
 // eth0 is from another IPAM, so the second pod sends no ADD.

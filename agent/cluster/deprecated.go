@@ -15,6 +15,7 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/crds"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/bounded"
 	"github.com/holdfast-ipam/holdfast/internal/kube"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/lease"
@@ -88,7 +89,13 @@ func LesseeSelector(nodeUID string) string { return cluster.BlockSelectorForNode
 func MayHaveAddresses(pod *corev1.Pod) bool { return cluster.MayHaveAddresses(pod) }
 
 // Deprecated: NetworkStatus is internal to Holdfast.
-func NetworkStatus(pod *corev1.Pod) []nadv1.NetworkStatus { return cluster.NetworkStatus(pod) }
+func NetworkStatus(pod *corev1.Pod) []nadv1.NetworkStatus {
+	var all []nadv1.NetworkStatus
+	if bounded.Evidence(pod.Annotations[nadv1.NetworkStatusAnnot], &all) != nil {
+		return nil
+	}
+	return all
+}
 
 // Deprecated: NeverRestarts is internal to Holdfast.
 func NeverRestarts(pod *corev1.Pod) bool { return cluster.HasEndedPermanently(pod) }

@@ -5,11 +5,13 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"net/netip"
 
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/holdfast-ipam/holdfast/cni"
+	"github.com/holdfast-ipam/holdfast/internal/bounded"
 	"github.com/holdfast-ipam/holdfast/internal/dranet"
 	"github.com/holdfast-ipam/holdfast/internal/kube/restore"
 	"github.com/holdfast-ipam/holdfast/internal/selection"
@@ -98,6 +100,10 @@ func (a *Agent) setProbesInResult(pod *selection.Pod, entries []lease.Entry, res
 // getPodAllowedNewAddresses returns the pod of a CNI ADD, or an error if the pod must not get new addresses.
 // checked is the cached pod if it has already passed [Agent.checkPodMayUseNetwork], and otherwise nil.
 func (a *Agent) getPodAllowedNewAddresses(ctx context.Context, q *cni.AddRequest, checked *selection.Pod) (*selection.Pod, error) {
+	// These names are stored with each address. Kubernetes limits the profile that names the network of a NIC.
+	if err := bounded.Check(max(len(q.Network), len(q.Link)), bounded.NameBytes, "bytes"); err != nil && !dranet.IsDRAInterfaceName(q.Interface) {
+		return nil, invalidConfigError(fmt.Errorf("the name of the network or of its link is too long: %w", err))
+	}
 	// Until the informers have synced, every pool would seem to be missing.
 	if err := a.checkReadyToAssign(); errors.Is(err, lease.ErrNotStarted) {
 		return nil, err

@@ -7,6 +7,7 @@ import (
 	"net/netip"
 	"strings"
 
+	"github.com/holdfast-ipam/holdfast/internal/bounded"
 	"github.com/holdfast-ipam/holdfast/internal/why"
 )
 
@@ -45,7 +46,7 @@ func ParseNetwork(name, config string) Network {
 		pluginConfig
 		Plugins []pluginConfig
 	}
-	_ = json.Unmarshal([]byte(config), &list) // A key of another type stays empty, and the other keys are decoded.
+	_ = bounded.JSON(config, &list) // A key of another type stays empty, and the other keys are decoded.
 	n := Network{NetworkIPAMSettings: settings, ConfigName: list.Name}
 	for _, p := range append([]pluginConfig{list.pluginConfig}, list.Plugins...) {
 		if p.IPAM == nil {

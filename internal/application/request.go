@@ -1,13 +1,14 @@
 package application
 
 import (
-	"encoding/json"
 	"fmt"
 	"slices"
 	"strconv"
 	"strings"
 
 	"k8s.io/apimachinery/pkg/util/validation"
+
+	"github.com/holdfast-ipam/holdfast/internal/bounded"
 )
 
 // A pod template asks for automatic pools by these annotations.
@@ -26,8 +27,6 @@ const (
 	defaultInterface  = "eth0"
 	exampleSubnet     = `{"interface":"eth0","ipv4":["SUBNET"]}`
 	exampleSubnetList = "[" + exampleSubnet + "]"
-	// maxInterfaces limits the elements of [SubnetListAnnotation].
-	maxInterfaces = 64
 )
 
 // Use says that an interface gets its addresses of one IP version from a subnet.
@@ -123,11 +122,14 @@ func parseUses(key, text string) (uses []Use, reason string) {
 	if key == SubnetListAnnotation {
 		into, example = &list, exampleSubnetList
 	}
-	if json.Unmarshal([]byte(text), into) != nil {
+	switch err := bounded.JSON(text, into); {
+	case bounded.IsExceeded(err):
+		return nil, err.Error() + ": want " + example
+	case err != nil:
 		return nil, "invalid format: want JSON like " + example
 	}
-	if len(list) == 0 || len(list) > maxInterfaces {
-		return nil, fmt.Sprintf("the list has %d elements: want 1 to %d, like %s", len(list), maxInterfaces, example)
+	if len(list) == 0 || len(list) > bounded.SubnetInterfaces {
+		return nil, fmt.Sprintf("the list has %d elements: want 1 to %d, like %s", len(list), bounded.SubnetInterfaces, example)
 	}
 	for _, e := range list {
 		if e.Interface == "" && len(list) > 1 {

@@ -18,6 +18,7 @@ import (
 
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 
+	"github.com/holdfast-ipam/holdfast/internal/bounded"
 	"github.com/holdfast-ipam/holdfast/internal/kube/ownership"
 )
 
@@ -109,7 +110,7 @@ func Prepare(stored, manifest *unstructured.Unstructured) error {
 
 // decodeChartFields returns the content of [ChartFieldsAnnotation], or nil if that is missing or damaged.
 func decodeChartFields(object *unstructured.Unstructured) (fields any) {
-	if json.Unmarshal([]byte(object.GetAnnotations()[ChartFieldsAnnotation]), &fields) != nil {
+	if bounded.JSON(object.GetAnnotations()[ChartFieldsAnnotation], &fields) != nil {
 		return nil
 	}
 	return fields
@@ -119,7 +120,7 @@ func decodeChartFields(object *unstructured.Unstructured) (fields any) {
 // was one. It then removes [PendingAnnotation]. A field with a third value was edited again, and stays.
 func Restore(object *unstructured.Unstructured) (restored bool) {
 	var pending []edit
-	if json.Unmarshal([]byte(object.GetAnnotations()[PendingAnnotation]), &pending) != nil {
+	if bounded.JSON(object.GetAnnotations()[PendingAnnotation], &pending) != nil {
 		return false
 	}
 	for _, e := range pending {
@@ -142,7 +143,8 @@ func Restore(object *unstructured.Unstructured) (restored bool) {
 
 // isChartField reports whether a path is within the spec or names an annotation.
 func isChartField(path []string) bool {
-	isInSpec := len(path) > 1 && path[0] == "spec"
+	const deepestField = 8
+	isInSpec := len(path) > 1 && len(path) <= deepestField && path[0] == "spec"
 	isAnnotation := len(path) == 3 && path[0] == "metadata" && path[1] == "annotations"
 	return isInSpec || isAnnotation
 }

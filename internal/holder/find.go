@@ -34,7 +34,7 @@ func Find(r ClusterObjects, p EvidencePolicy) *EvidenceByAddress {
 	for i := range r.Pods {
 		live[r.Pods[i].UID] = true
 		for _, e := range EvidenceFromPod(&r.Pods[i]) {
-			t.add(e)
+			t.addOfNextPod(e)
 		}
 	}
 	for _, e := range r.Endpoints {

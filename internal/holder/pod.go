@@ -8,6 +8,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/holdfast-ipam/holdfast/internal/bounded"
 	"github.com/holdfast-ipam/holdfast/internal/dranet"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/selection"
@@ -41,8 +42,9 @@ func PodOf(p *corev1.Pod) (of Pod, ok bool) {
 	of = Pod{Namespace: p.Namespace, Name: p.Name, UID: string(p.UID), Node: p.Spec.NodeName, HasSandbox: !without}
 	of.IPAMClaims = slices.Collect(maps.Values(selection.IPAMClaimNamesByInterface(p)))
 	interfaces, err := selection.Interfaces(p)
-	if err != nil {
-		interfaces = interfaces[:0]
+	requested := max(len(interfaces), 1)
+	if bounded.IsExceeded(err) { // Multus has served interfaces whose number is unknown.
+		requested = bounded.ReportedAddresses
 	}
 	type slot struct {
 		ifname string
@@ -51,7 +53,7 @@ func PodOf(p *corev1.Pod) (of Pod, ok bool) {
 	seen, counted := map[slot]bool{}, map[string]bool{}
 	for _, a := range cluster.ReportedAddresses(p) {
 		at := slot{a.Interface, a.Addr.Is4()}
-		isSurplusInterface := !counted[a.Interface] && len(counted) >= max(len(interfaces), 1)
+		isSurplusInterface := !counted[a.Interface] && len(counted) >= requested
 		if IsInPodStatus(p, a.Addr) {
 			of.Reported++
 		} else if of.Node == "" || seen[at] || isSurplusInterface {

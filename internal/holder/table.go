@@ -28,6 +28,16 @@ func (t *EvidenceByAddress) add(e Evidence) {
 	}
 }
 
+// addOfNextPod is add for a table that has only pins and other pods so far. Only the pin, which comes first, can
+// have the same holder. The others are not searched, because any number of pods can name one address.
+func (t *EvidenceByAddress) addOfNextPod(e Evidence) {
+	if known := t.byAddr[e.Addr]; len(known) > 0 && !e.hasSameHolder(known[0]) {
+		t.byAddr[e.Addr] = append(known, e)
+	} else {
+		t.add(e)
+	}
+}
+
 // hasSameHolder reports whether e and other have the same pod UID or the same holder name. Names alone are
 // not enough, because a virtual machine and its pod have different names.
 func (e *Evidence) hasSameHolder(other Evidence) bool {

@@ -8,7 +8,8 @@ import (
 	"strings"
 
 	"k8s.io/apimachinery/pkg/util/intstr"
-	"k8s.io/apimachinery/pkg/util/json"
+
+	"github.com/holdfast-ipam/holdfast/internal/bounded"
 )
 
 // WantedPods is the set of pods that an owner has or will create. The zero value contains every pod.
@@ -33,7 +34,7 @@ func (k StablePodOwnerKind) ParseWantedPods(object []byte) (WantedPods, error) {
 		return WantedPods{}, nil
 	}
 	var decoded map[string]any
-	if err := json.Unmarshal(object, &decoded); err != nil {
+	if err := bounded.Untyped(object, &decoded); err != nil {
 		return WantedPods{}, err
 	}
 	values, err := valuesAtJSONPath(k.Replicas+k.Pods, decoded)
@@ -107,7 +108,7 @@ func parseOrdinalSet(object []byte, replicas int64) (*ordinalSet, error) {
 			ReserveOrdinals []intstr.IntOrString `json:"reserveOrdinals"`
 		} `json:"spec"`
 	}
-	if err := json.Unmarshal(object, &set); err != nil {
+	if err := bounded.Untyped(object, &set); err != nil {
 		return nil, err
 	}
 	o := &ordinalSet{start: set.Spec.Ordinals.Start, replicas: replicas}

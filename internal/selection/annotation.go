@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/holdfast-ipam/holdfast/internal/bounded"
 )
 
 // Pool selection reads these annotations. Their values are JSON. Unknown keys are ignored, as they are by
@@ -87,6 +89,9 @@ func parsePoolListAnnotation(annotations map[string]string) (list []interfacePoo
 	if err := decodeAnnotation(describePodAnnotation(PoolListAnnotation), text, examplePoolList, &list); err != nil {
 		return nil, err
 	}
+	if err := bounded.Check(len(list), bounded.Interfaces, "elements"); err != nil {
+		return nil, limitError(describePodAnnotation(PoolListAnnotation), err)
+	}
 	return list, nil
 }
 
@@ -119,7 +124,7 @@ func (in *Input) findInterfacePools(list []interfacePools) (element interfacePoo
 	seen := map[string]bool{}
 	for _, e := range list {
 		if e.Interface != "" && seen[e.Interface] {
-			return element, fmt.Sprintf("interface %q appears twice: put its pools into one element", e.Interface)
+			return element, fmt.Sprintf("interface %.80q appears twice: put its pools into one element", e.Interface)
 		}
 		seen[e.Interface] = true
 		if in.Decoded.refersToInterface(e.Interface, in.Interface) {
@@ -203,9 +208,9 @@ func (n *poolNameList) checkNotEmpty(text, example string) error {
 func unknownPoolAnnotationKeys(text string) []string {
 	var one map[string]json.RawMessage
 	var list []map[string]json.RawMessage
-	if json.Unmarshal([]byte(text), &one) == nil {
+	if bounded.JSON(text, &one) == nil {
 		list = append(list, one)
-	} else if json.Unmarshal([]byte(text), &list) != nil {
+	} else if bounded.JSON(text, &list) != nil {
 		return nil
 	}
 	unknown := map[string]bool{}
@@ -233,15 +238,18 @@ func parseRoutes(annotations map[string]string) ([]Route, error) {
 	if err := decodeAnnotation(from, text, exampleRoutes, &list); err != nil {
 		return nil, err
 	}
+	if err := bounded.Check(len(list), bounded.Routes, "routes"); err != nil {
+		return nil, limitError(from, err)
+	}
 	var routes []Route
 	for i, r := range list {
 		dst, err := netip.ParsePrefix(r.Dst)
 		if err != nil || dst.Addr().Is4In6() {
-			return nil, &InputError{Where: from, Reason: fmt.Sprintf("invalid format: dst of element %d is %q: want a network like 10.7.0.0/16", i+1, r.Dst)}
+			return nil, &InputError{Where: from, Reason: fmt.Sprintf("invalid format: dst of element %d is %.80q: want a network like 10.7.0.0/16", i+1, r.Dst)}
 		}
 		gw, err := netip.ParseAddr(r.Gw)
 		if err != nil || gw.Zone() != "" || gw.Is4In6() {
-			return nil, &InputError{Where: from, Reason: fmt.Sprintf("invalid format: gw of element %d is %q: want an address like 10.6.0.2", i+1, r.Gw)}
+			return nil, &InputError{Where: from, Reason: fmt.Sprintf("invalid format: gw of element %d is %.80q: want an address like 10.6.0.2", i+1, r.Gw)}
 		}
 		if dst.Addr().Is4() != gw.Is4() {
 			return nil, &InputError{Where: from, Reason: fmt.Sprintf("invalid format: dst and gw of element %d (%s, %s) are of two IP versions", i+1, dst, gw)}
@@ -254,9 +262,12 @@ func parseRoutes(annotations map[string]string) ([]Route, error) {
 // decodeAnnotation parses text, the JSON value of an annotation. For the error message, source names the
 // annotation and example is a valid value.
 func decodeAnnotation(source, text, example string, into any) error {
-	err := json.Unmarshal([]byte(text), into)
+	err := bounded.JSON(text, into)
 	if err == nil {
 		return nil
+	}
+	if bounded.IsExceeded(err) {
+		return limitError(source, err)
 	}
 	return &InputError{Where: source, Reason: fmt.Sprintf("invalid format: %s: want JSON like %s", describeJSONError(err), example)}
 }

@@ -64,7 +64,7 @@ func TestWrongInputTellsWhereWhatAndHow(t *testing.T) {
 		"list: unknown place":       {PoolListAnnotation, `[{"ipv4":["a"]}]`, "lan", []string{`position of interface "lan" is unknown`}},
 		"subnets":                   {"ipam.spidernet.io/subnets", `[]`, "eth0", []string{"the list has 0 elements"}},
 		"pool with an endless name": {PoolAnnotation, `{"ipv4":["` + strings.Repeat("a", 1<<17) + `"]}`, "eth0", []string{`aaa"..., which does not exist: create`}},
-		"pattern without an end":    {PoolAnnotation, `{"ipv4":["*` + strings.Repeat("a", 1<<17) + `"]}`, "eth0", []string{`aaa"...: create a SpiderIPPool`}},
+		"pattern without an end":    {PoolAnnotation, `{"ipv4":["*` + strings.Repeat("a", 1000) + `"]}`, "eth0", []string{`aaa"...: create a SpiderIPPool`}},
 		"routes: numbers":           {RoutesAnnotation, `[{"dst":1,"gw":2}]`, "eth0", []string{"unexpected number for dst"}},
 		"routes: mapped dst":        {RoutesAnnotation, `[{"dst":"::ffff:10.7.0.0/112","gw":"fd00::1"}]`, "eth0", []string{`invalid format: dst of element 1`}},
 		"routes: mapped gw":         {RoutesAnnotation, `[{"dst":"fd07::/64","gw":"::ffff:10.6.0.2"}]`, "eth0", []string{`invalid format: gw of element 1`}},

@@ -1,7 +1,6 @@
 package selection
 
 import (
-	"encoding/json"
 	"slices"
 )
 
@@ -18,9 +17,5 @@ func (p *Pod) RequestsRoute(route Route) bool { return slices.Contains(p.routes.
 // HasMultusDefaultRoute reports whether one of the pod's secondary networks has Multus' key default-route.
 // Multus then removes the default routes of the other interfaces.
 func (p *Pod) HasMultusDefaultRoute() bool {
-	var networks []map[string]json.RawMessage
-	if json.Unmarshal([]byte(p.Object.Annotations[networksAnnotation]), &networks) != nil {
-		return false // The annotation's short form has no keys.
-	}
-	return slices.ContainsFunc(networks, func(keys map[string]json.RawMessage) bool { return keys["default-route"] != nil })
+	return slices.ContainsFunc(p.secondaryNetworks.value, func(n multusNetwork) bool { return n.DefaultRoute != nil })
 }

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
+
+	"github.com/holdfast-ipam/holdfast/internal/bounded"
 )
 
 // ErrNoPoolNamed is returned if no pool is named for the interface, and there is no default pool.
@@ -22,6 +24,11 @@ type InputError struct {
 
 // Error begins with "wrong input", as Spiderpool's message does.
 func (e *InputError) Error() string { return "wrong input: " + e.Where + ": " + e.Reason }
+
+// limitError returns the error of an annotation or configuration that is beyond a limit of package bounded.
+func limitError(where string, exceeded error) error {
+	return &InputError{Where: where, Reason: exceeded.Error() + ": shorten it"}
+}
 
 // NoUsablePoolError is returned if none of the pools named for an IP version can be used.
 type NoUsablePoolError struct {
@@ -67,13 +74,10 @@ func FormatRefusals(refused []PoolRefusal) string {
 	return strings.Join(each, "; ")
 }
 
-// maxObjectNameLength is the length of the longest object name in Kubernetes (RFC 1123).
-const maxObjectNameLength = 253
-
 // quoteName returns a name in quotes, cut off if it is too long for an object name.
 func quoteName(name string) string {
-	if len(name) > maxObjectNameLength {
-		return strconv.Quote(name[:maxObjectNameLength]) + "..."
+	if len(name) > bounded.NameBytes {
+		return strconv.Quote(name[:bounded.NameBytes]) + "..."
 	}
 	return strconv.Quote(name)
 }

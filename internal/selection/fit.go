@@ -13,6 +13,7 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/application"
+	"github.com/holdfast-ipam/holdfast/internal/bounded"
 )
 
 // poolRefusalReason returns why the pool cannot be used for this interface, or an empty string if it can. It does
@@ -111,7 +112,18 @@ func (in *Input) namespaceMismatchReason(pool *v2beta1.SpiderIPPool) string {
 }
 
 func (in *Input) podMismatchReason(pool *v2beta1.SpiderIPPool) string {
+	if err := in.checkLabelsFor(pool); err != nil {
+		return fmt.Sprintf("is not for pod %s, because %v (spec.podAffinity)", in.Pod.Name, err)
+	}
 	return reasonIfLabelsMismatch("podAffinity", application.PodLabelSelector(pool), "pod", in.Pod.Name, in.Pod.Labels)
+}
+
+// checkLabelsFor returns an error if a pool selects pods by their labels, and the pod has more than a cache keeps.
+func (in *Input) checkLabelsFor(pool *v2beta1.SpiderIPPool) error {
+	if err := bounded.Check(len(in.Pod.Labels), bounded.Labels, "labels"); err != nil && application.PodLabelSelector(pool).Size() > 0 {
+		return err
+	}
+	return nil
 }
 
 func (in *Input) networkMismatchReason(pool *v2beta1.SpiderIPPool) string {

@@ -3,6 +3,7 @@ package selection
 import (
 	"crypto/sha256"
 	"encoding/hex"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -39,10 +40,16 @@ func OrdinalInterfaceName(position int) string {
 // refersToInterface reports whether a name in an annotation refers to the pod's interface ifname. A virtual
 // machine's template may use the name of one of the machine's networks instead of the interface name.
 func (p *Pod) refersToInterface(name, ifname string) bool {
-	if name == ifname {
-		return true
+	return p.findInterface([]string{ifname}, name) == 0
+}
+
+// findInterface returns the index of the first interface that a name in an annotation refers to, or -1.
+func (p *Pod) findInterface(interfaces []string, name string) int {
+	hashed := name
+	if p.Machine != "" {
+		hashed = KubeVirtInterfaceName(name)
 	}
-	return p.Machine != "" && KubeVirtInterfaceName(name) == ifname
+	return slices.IndexFunc(interfaces, func(ifname string) bool { return ifname == name || ifname == hashed })
 }
 
 // vmInterfaceNamingHint returns advice on interface names for an error message, if the pod runs a virtual machine.

@@ -32,6 +32,9 @@ func (in *Input) networkPoolsIfAnnotationsOutdated(version int64) (names []strin
 	if names = in.DefaultIPv4; version == 6 {
 		names = in.DefaultIPv6
 	}
+	if checkPoolNames(names) != nil {
+		return nil, nil
+	}
 	pools, _ = in.resolvePoolNames("", version, names) // Names that cannot be resolved reveal no subnet.
 	return names, pools
 }

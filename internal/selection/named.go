@@ -31,7 +31,7 @@ func (p *Pod) InterfacesWithAnnotatedPools() (named []string) {
 		}
 	}
 	for _, e := range p.poolsByInterface.value { // An invalid annotation has no elements.
-		i := slices.IndexFunc(interfaces, func(ifname string) bool { return p.refersToInterface(e.Interface, ifname) })
+		i := p.findInterface(interfaces, e.Interface)
 		if i >= 0 && len(e.IPv4)+len(e.IPv6) > 0 && !slices.Contains(named, interfaces[i]) {
 			named = append(named, interfaces[i])
 		}

@@ -3,6 +3,7 @@ package selection
 import (
 	"cmp"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"strings"
 
@@ -10,6 +11,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/holdfast-ipam/holdfast/internal/application"
+	"github.com/holdfast-ipam/holdfast/internal/bounded"
 )
 
 const (
@@ -35,6 +37,8 @@ type multusNetwork struct {
 	IPs json.RawMessage `json:"ips"`
 	// CNIArgs holds the arguments that Multus passes to the plugins under the key args.cni.
 	CNIArgs json.RawMessage `json:"cni-args"`
+	// DefaultRoute is set if the network has the key default-route.
+	DefaultRoute json.RawMessage `json:"default-route"`
 	// IPAMClaim is the name of an IPAMClaim in the pod's namespace.
 	IPAMClaim string `json:"ipam-claim-reference"`
 }
@@ -81,7 +85,7 @@ func (p *Pod) networkOfFirstInterface(clusterNetwork string) (string, error) {
 func (p *Pod) AddressesInCNIArgs(ifname string) []string {
 	for _, n := range p.secondaryNetworks.value {
 		var args struct{ IPs []string }
-		if n.Interface == ifname && json.Unmarshal(n.CNIArgs, &args) == nil {
+		if n.Interface == ifname && bounded.JSON(n.CNIArgs, &args) == nil {
 			return args.IPs
 		}
 	}
@@ -148,14 +152,17 @@ func parseNetworks(key, text, defaultNamespace string) (networks []multusNetwork
 	case text == "":
 		return nil, nil
 	case text[0] == '[':
-		err = json.Unmarshal([]byte(text), &networks)
+		err = bounded.JSON(text, &networks)
 	case text[0] == '{':
 		networks = make([]multusNetwork, 1)
-		err = json.Unmarshal([]byte(text), &networks[0])
+		err = bounded.JSON(text, &networks[0])
 	default:
-		for _, item := range strings.Split(text, ",") {
+		for _, item := range strings.SplitN(text, ",", bounded.Interfaces+1) {
 			networks = append(networks, parseNetwork(strings.TrimSpace(item)))
 		}
+	}
+	if err = cmp.Or(err, checkNetworkLimits(networks)); bounded.IsExceeded(err) {
+		return nil, fmt.Errorf("the pod's annotation %s is too large: %w", key, err)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("the pod's annotation %s has an invalid format: %s", key, describeJSONError(err))
@@ -169,6 +176,26 @@ func parseNetworks(key, text, defaultNamespace string) (networks []multusNetwork
 		}
 	}
 	return networks, nil
+}
+
+func checkNetworkLimits(networks []multusNetwork) error {
+	longest := 0
+	for _, n := range networks {
+		longest = max(longest, len(n.Namespace), len(n.Name), len(n.Interface), len(n.IPAMClaim))
+	}
+	return cmp.Or(bounded.Check(len(networks), bounded.Interfaces, "networks"), bounded.Check(longest, bounded.NameBytes, "bytes in a name"))
+}
+
+// checkNetworksWereRead returns an error if an annotation of Multus is beyond a limit. Multus serves such a pod,
+// but the static addresses and IPAMClaims that the annotation asks for are unknown.
+func (p *Pod) checkNetworksWereRead() error {
+	if exceeded, ok := errors.AsType[*bounded.Error](p.secondaryNetworks.err); ok {
+		return limitError(describePodAnnotation(networksAnnotation), exceeded)
+	}
+	if exceeded, ok := errors.AsType[*bounded.Error](p.defaultNetwork.err); ok {
+		return limitError(describePodAnnotation(defaultNetworkAnnotation), exceeded)
+	}
+	return nil
 }
 
 func parseNetwork(reference string) multusNetwork {

@@ -1,17 +1,33 @@
 package selection
 
 import (
+	"cmp"
 	"fmt"
 	"path"
 	"slices"
 	"strings"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/bounded"
 )
 
 // hasWildcard reports whether a pool name contains wildcards. These characters cannot occur in the name of an
 // object.
 func hasWildcard(name string) bool { return strings.ContainsAny(name, `*?[\`) }
+
+// checkPoolNames returns an error if a list of pools is beyond a limit.
+func checkPoolNames(names []string) error {
+	patterns, bytes := 0, 0
+	for _, name := range names {
+		if hasWildcard(name) {
+			patterns, bytes = patterns+1, bytes+len(name)
+		}
+	}
+	return cmp.Or(
+		bounded.Check(len(names), bounded.PoolNames, "pools in a list"),
+		bounded.Check(patterns, bounded.Patterns, "patterns in a list"),
+		bounded.Check(bytes, bounded.PatternBytes, "bytes in the patterns of a list"))
+}
 
 // poolsMatchingPattern returns the pools of the IP version whose names match the pattern, sorted by name. A
 // pattern that matches no pool is an error, like the name of a missing pool.

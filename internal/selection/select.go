@@ -24,6 +24,7 @@
 package selection
 
 import (
+	"cmp"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -116,8 +117,8 @@ type SelectedPools struct {
 func Select(in Input) (SelectedPools, error) {
 	in = *in.withDecodedPod()
 	routes := in.Decoded.routes
-	if routes.err != nil {
-		return SelectedPools{}, routes.err
+	if err := cmp.Or(routes.err, in.Decoded.checkNetworksWereRead()); err != nil {
+		return SelectedPools{}, err
 	}
 	choices, err := in.Choices()
 	if err != nil {
@@ -163,6 +164,9 @@ func (in *Input) findPoolNames() (poolNameList, error) {
 		pools, err := ask()
 		if err != nil {
 			return poolNameList{}, err
+		}
+		if err := cmp.Or(checkPoolNames(pools.ipv4), checkPoolNames(pools.ipv6)); err != nil && !pools.areDefaults {
+			return poolNameList{}, limitError(pools.source, err)
 		}
 		if pools.namedByPod {
 			pools.ipv4, pools.ipv6 = in.replacePoolsOfFormerNetwork(4, pools.ipv4), in.replacePoolsOfFormerNetwork(6, pools.ipv6)
@@ -280,6 +284,9 @@ func (in *Input) filterNamedPools(s *SelectedPools, version int64, named []strin
 	var fitting []*v2beta1.SpiderIPPool
 	var refused []PoolRefusal
 	for _, pool := range candidates {
+		if err := in.checkLabelsFor(pool); err != nil { // The next pool may be the wrong one for the pod.
+			return nil, limitError("the pod's metadata, which pool "+pool.Name+" selects by", err)
+		}
 		if reason := in.poolRefusalReason(pool, version); reason != "" {
 			refused = append(refused, PoolRefusal{Pool: pool.Name, Reason: reason})
 			continue

@@ -2,7 +2,6 @@ package selection
 
 import (
 	"cmp"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
@@ -14,6 +13,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/bounded"
 	"github.com/holdfast-ipam/holdfast/internal/identity"
 )
 
@@ -77,7 +77,7 @@ func (in *Input) addressesFromAnnotation() ([]StaticAddress, error) {
 	interfaces, unknown := in.Decoded.Interfaces()
 	checksNames := unknown == nil && !in.Decoded.mayHaveOutdatedAnnotations()
 	for _, name := range slices.Sorted(maps.Keys(byInterface)) {
-		if checksNames && !slices.ContainsFunc(interfaces, func(ifname string) bool { return in.Decoded.refersToInterface(name, ifname) }) {
+		if checksNames && in.Decoded.findInterface(interfaces, name) < 0 {
 			return nil, &InputError{Where: from, Reason: fmt.Sprintf("it names interface %s, and the pod gets %s%s", quoteName(name), strings.Join(interfaces, ", "), in.Decoded.vmInterfaceNamingHint())}
 		}
 		if in.Decoded.refersToInterface(name, in.Interface) {
@@ -118,6 +118,9 @@ func addressesByInterface(annotations map[string]string, source string) (map[str
 	var value map[string][]string
 	if err := decodeAnnotation(source, text, exampleAddresses, &value); err != nil {
 		return nil, err
+	}
+	if err := bounded.Check(len(value), bounded.Interfaces, "interfaces"); err != nil {
+		return nil, limitError(source, err)
 	}
 	all := map[string][]netip.Addr{}
 	seen := map[netip.Addr]bool{}
@@ -187,7 +190,7 @@ func (in *Input) addressesFromMultus() ([]StaticAddress, error) {
 		networks = slices.DeleteFunc(networks, func(n multusNetwork) bool { return n.Interface != in.Interface })
 	}
 	var texts []string
-	if len(networks) != 1 || json.Unmarshal(networks[0].IPs, &texts) != nil {
+	if len(networks) != 1 || bounded.JSON(networks[0].IPs, &texts) != nil {
 		return nil, nil
 	}
 	return parseStaticAddresses("ips in "+describePodAnnotation(key), texts)

@@ -2,11 +2,12 @@ package why
 
 import (
 	"cmp"
-	"encoding/json"
 	"fmt"
 	"strings"
 
 	"sigs.k8s.io/yaml"
+
+	"github.com/holdfast-ipam/holdfast/internal/bounded"
 )
 
 // AgentSettings holds only the agents' settings that decide which pools a pod may use.
@@ -76,7 +77,7 @@ func ParseNetwork(name, text string) (NetworkIPAMSettings, error) {
 			IPAM *ipamConfig `json:"ipam"`
 		} `json:"plugins"`
 	}
-	if err := json.Unmarshal([]byte(text), &conf); err != nil {
+	if err := bounded.JSON(text, &conf); err != nil {
 		return NetworkIPAMSettings{}, fmt.Errorf("network %s has an invalid configuration: %w", name, err)
 	}
 	found := conf.IPAM

@@ -176,6 +176,8 @@ func (s *cniAddProgress) podNoLongerNeedsAddress(a *lease.EndpointAddress) bool 
 	switch {
 	case partly || slices.ContainsFunc(cluster.ReportedAddresses(s.pod), func(t lease.EndpointAddress) bool { return t.Addr == a.Addr }):
 		return false
+	case cluster.ReportsTooManyAddresses(s.pod):
+		return false
 	case s.pod.Spec.HostNetwork:
 		return s.isPodRunning()
 	case dranet.IsDRAInterfaceName(a.Interface):

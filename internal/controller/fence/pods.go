@@ -187,7 +187,7 @@ func addEndpointAndStatusAddresses(pod *corev1.Pod, e *lease.Endpoint, used addr
 // interfaces that the pod requests.
 func allInterfacesKnown(pod *corev1.Pod, knownCount int) bool {
 	interfaces, err := selection.Interfaces(pod)
-	return err == nil && knownCount >= len(interfaces)
+	return err == nil && knownCount >= len(interfaces) && !cluster.ReportsTooManyAddresses(pod)
 }
 
 // bindTime returns when the pod was bound to its node. The API server records that time when it binds the

@@ -3,6 +3,7 @@ package fence
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net/netip"
 	"testing"
 	"time"
@@ -11,6 +12,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/bounded"
 	"github.com/holdfast-ipam/holdfast/internal/holder"
 	"github.com/holdfast-ipam/holdfast/lease"
 	"github.com/holdfast-ipam/holdfast/lease/leasetest"
@@ -98,6 +100,13 @@ func TestPodOfANodeThatIsGoneHoldsOnlyAddressesThatItMayUse(t *testing.T) {
 		"its addresses are not known":                {change: func(*corev1.Pod) {}, held: forAll, unknown: true},
 		"they are not known, and all pools are open": {change: func(p *corev1.Pod) { p.Namespace = "bank" }, held: forAll | forBank, unknown: true},
 		"it never ran on a node that is shut down":   {change: func(*corev1.Pod) {}, node: outOfService},
+		"it reports more addresses than are read": {held: forAll, unknown: true, change: func(p *corev1.Pod) {
+			var ips string
+			for i := range bounded.ReportedPerInterface {
+				ips += fmt.Sprintf(`10.9.0.%d","`, i)
+			}
+			annotated(ips + "10.6.0.1")(p)
+		}},
 		"it ran there with unknown addresses": {
 			change: func(p *corev1.Pod) { p.Status.Phase = corev1.PodRunning }, node: outOfService, held: forAll, unknown: true,
 		},

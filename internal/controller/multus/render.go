@@ -15,6 +15,7 @@ import (
 	"k8s.io/apimachinery/pkg/api/validation"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/bounded"
 )
 
 // annotationCNIVersion and annotationNetworkName are set on a SpiderMultusConfig, and change the CNI
@@ -138,7 +139,7 @@ func checkCustomConfig(config string) error {
 		Type    string
 		Plugins []struct{ Type string }
 	}
-	if err := json.Unmarshal([]byte(config), &conf); err != nil {
+	if err := bounded.JSON(config, &conf); err != nil {
 		return fmt.Errorf("spec.customCNI is not a CNI configuration in JSON: correct it: %w", err)
 	}
 	if conf.Name != "" { // Without a name, the network gets the definition's name.
@@ -190,7 +191,7 @@ func buildPluginChain(spec *v2beta1.MultusConfigSpec) (plugins []any, resource s
 	}
 	for i, text := range spec.ChainCNIJSONData {
 		var conf struct{ Type string }
-		if err := json.Unmarshal([]byte(text), &conf); err != nil || conf.Type == "" {
+		if err := bounded.JSON(text, &conf); err != nil || conf.Type == "" {
 			return nil, "", fmt.Errorf("spec.chainCNIJsonData[%d] is not a JSON object with a type: write the configuration of one plugin, like {\"type\":\"tuning\",\"mtu\":8000}", i)
 		}
 		plugins = append(plugins, json.RawMessage(text))

@@ -3,7 +3,6 @@ package netpolicy
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"fmt"
 	"slices"
 	"strings"
@@ -13,6 +12,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/validation"
 
+	"github.com/holdfast-ipam/holdfast/internal/bounded"
 	"github.com/holdfast-ipam/holdfast/internal/kube"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 )
@@ -60,7 +60,7 @@ func parseNetwork(config string) network {
 		pluginConfig
 		Plugins []pluginConfig
 	}
-	if json.Unmarshal([]byte(config), &list) != nil {
+	if bounded.JSON(config, &list) != nil {
 		return network{kind: kindUnknown}
 	}
 	underlayPlugins := []string{"macvlan", "ipvlan", "vlan", "sriov", "ib-sriov", "ipoib", "ovs", "bridge", "cnv-bridge", "host-device", "macvtap", "bond"}

@@ -2,7 +2,6 @@ package pins
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -13,6 +12,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/validation"
 
+	"github.com/holdfast-ipam/holdfast/internal/bounded"
 	"github.com/holdfast-ipam/holdfast/internal/kube/ipamclaim"
 	"github.com/holdfast-ipam/holdfast/internal/kube/kubevirt"
 	"github.com/holdfast-ipam/holdfast/lease"
@@ -82,7 +82,7 @@ func (h *IPAMClaimPinner) fetchCNINetworkName(ctx context.Context, defaultNamesp
 	}
 	attachment, err := h.Cluster.Kube().Networks(namespace).Get(ctx, name, metav1.GetOptions{})
 	var config struct{ Name string }
-	if err != nil || json.Unmarshal([]byte(attachment.Spec.Config), &config) != nil {
+	if err != nil || bounded.JSON(attachment.Spec.Config, &config) != nil || len(config.Name) > bounded.NameBytes {
 		return "", err
 	}
 	return config.Name, nil

@@ -191,7 +191,7 @@ func lookForAddressInPod(ctx context.Context, c *cluster.Client, p lease.Pin) (b
 		_, found := holder.Find(holder.ClusterObjects{Pods: []holder.Pod{pod}, Endpoints: endpoints}, holder.PolicyForPodAddressesInUse()).Holder(p.Addr)
 		return found
 	}
-	if len(pod.Addresses) == 0 || isListed() {
+	if len(pod.Addresses) == 0 || isListed() || cluster.ReportsTooManyAddresses(stored) {
 		return true, nil
 	}
 	e, err := c.Endpoint(ctx, h.Namespace, h.Name)

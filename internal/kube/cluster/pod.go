@@ -1,19 +1,14 @@
 package cluster
 
 import (
-	"cmp"
 	"context"
-	"encoding/json"
-	"net/netip"
 	"slices"
 
-	nadv1 "github.com/k8snetworkplumbingwg/network-attachment-definition-client/pkg/apis/k8s.cni.cncf.io/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/fields"
 
 	"github.com/holdfast-ipam/holdfast/internal/kube"
-	"github.com/holdfast-ipam/holdfast/lease"
 )
 
 // ListPodsOnNode lists, by a quorum read, the pods bound to the named node, in any phase and any namespace. It
@@ -26,43 +21,6 @@ func ListPodsOnNode(ctx context.Context, client *kube.Clients, node string) ([]c
 		return nil, err
 	}
 	return pods.Items, nil
-}
-
-// FirstInterface is the interface whose addresses appear in a pod's status.podIPs.
-const FirstInterface = "eth0"
-
-// ReportedAddresses returns the addresses that are reported for a pod's last sandbox. Only Addr and Interface
-// are set in each element. The sources are the pod's status and Multus' network-status annotation
-// (multi-network specification 1.3, section 5). If the sandbox has ended ([NeedsNewSandbox]), another pod may
-// have the addresses by now. The annotation is unverified, because the pod's owner can write it: see package
-// holder.
-func ReportedAddresses(pod *corev1.Pod) []lease.EndpointAddress {
-	var reported []lease.EndpointAddress
-	add := func(ifname, ip string) {
-		addr, err := netip.ParseAddr(ip)
-		if err == nil && !slices.ContainsFunc(reported, func(a lease.EndpointAddress) bool { return a.Addr == addr }) {
-			reported = append(reported, lease.EndpointAddress{Interface: ifname, Addr: addr})
-		}
-	}
-	for _, ip := range pod.Status.PodIPs {
-		add(FirstInterface, ip.IP)
-	}
-	for _, s := range NetworkStatus(pod) {
-		for _, ip := range s.IPs {
-			add(cmp.Or(s.Interface, FirstInterface), ip)
-		}
-	}
-	return reported
-}
-
-// NetworkStatus parses Multus' network-status annotation, which has one element for each interface of the
-// pod. It returns nil if the annotation is missing or invalid.
-func NetworkStatus(pod *corev1.Pod) []nadv1.NetworkStatus {
-	var all []nadv1.NetworkStatus
-	if json.Unmarshal([]byte(pod.Annotations[nadv1.NetworkStatusAnnot]), &all) != nil {
-		return nil
-	}
-	return all
 }
 
 // The predicates below classify the state of a pod. They differ in how they treat a pod that is being

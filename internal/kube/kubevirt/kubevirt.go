@@ -4,13 +4,12 @@ package kubevirt
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"slices"
 
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/rest"
 
+	"github.com/holdfast-ipam/holdfast/internal/bounded"
 	"github.com/holdfast-ipam/holdfast/internal/identity"
 )
 
@@ -60,29 +59,43 @@ func FetchMachine(ctx context.Context, client rest.Interface, kind, namespace, n
 	}
 	text, err := client.Get().AbsPath("/apis", identity.KubeVirtGroup, "v1").Namespace(namespace).Resource(resource).Name(name).
 		SetHeader("Accept", "application/json").DoRaw(ctx)
-	var stored struct {
-		Metadata metav1.ObjectMeta
-		Spec     machineSpec
-	}
+	var machine Machine
 	if err == nil {
-		err = json.Unmarshal(text, &stored)
+		machine, err = ParseMachine(text)
 	}
 	if err != nil {
 		return Machine{}, fmt.Errorf("read %s %s/%s: %w", kind, namespace, name, err)
 	}
-	return Machine{UID: string(stored.Metadata.UID), Networks: stored.Spec.listNetworks()}, nil
+	return machine, nil
+}
+
+// ParseMachine decodes the JSON of a VirtualMachine or a VirtualMachineInstance.
+func ParseMachine(text []byte) (Machine, error) {
+	var stored struct {
+		Metadata struct{ UID string }
+		Spec     machineSpec
+	}
+	if err := bounded.Object(text, bounded.ObjectValues, &stored); err != nil {
+		return Machine{}, err
+	}
+	return Machine{UID: stored.Metadata.UID, Networks: stored.Spec.listNetworks()}, nil
 }
 
 func (s *machineSpec) listNetworks() (networks []Network) {
 	if s.Template != nil {
 		s = &s.Template.Spec
 	}
+	bridged := map[string]bool{}
+	for _, i := range s.Domain.Devices.Interfaces {
+		bridged[i.Name] = bridged[i.Name] || i.Bridge != nil
+	}
+	networks = slices.Grow(networks, len(s.Networks))
 	for _, n := range s.Networks {
 		network := Network{Name: n.Name, Primary: n.Multus == nil || n.Multus.Default}
 		if n.Multus != nil {
 			network.Attachment = n.Multus.NetworkName
 		}
-		network.Bridged = slices.ContainsFunc(s.Domain.Devices.Interfaces, func(i interfaceSpec) bool { return i.Name == n.Name && i.Bridge != nil })
+		network.Bridged = bridged[n.Name]
 		networks = append(networks, network)
 	}
 	return networks
