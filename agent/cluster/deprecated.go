@@ -113,7 +113,11 @@ func OutOfService(node *corev1.Node) bool { return cluster.HasOutOfServiceTaint(
 
 // Deprecated: PodsOn is internal to Holdfast.
 func PodsOn(ctx context.Context, client *kube.Clients, node string) ([]corev1.Pod, error) {
-	return cluster.ListPodsOnNode(ctx, client, node)
+	pods, err := client.Pods(metav1.NamespaceAll).List(ctx, metav1.ListOptions{FieldSelector: "spec.nodeName=" + node})
+	if err != nil {
+		return nil, err
+	}
+	return pods.Items, nil
 }
 
 // Deprecated: Told is internal to Holdfast.

@@ -17,6 +17,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/holdfast-ipam/holdfast/cni"
+	"github.com/holdfast-ipam/holdfast/internal/bounded"
 	"github.com/holdfast-ipam/holdfast/internal/clock"
 	"github.com/holdfast-ipam/holdfast/internal/identity"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
@@ -32,12 +33,16 @@ const (
 	// have been recreated.
 	ipamClaimRetryPause   = 2 * time.Second
 	ipamClaimResyncPeriod = 10 * time.Minute
+	// concurrentIPAMClaimReads limits the memory of many small pods that name one large IPAMClaim.
+	concurrentIPAMClaimReads = 8
 )
 
 // ipamClaimTracker remembers the outcome of the last CNI ADD, for each pod interface on this node that refers
 // to an IPAMClaim.
 type ipamClaimTracker struct {
-	wake   chan struct{}
+	wake chan struct{}
+	// reads has an element for each read of IPAMClaims that is under way.
+	reads  chan struct{}
 	mu     sync.Mutex
 	states map[lease.Owner]trackedIPAMClaim
 }
@@ -49,7 +54,7 @@ type trackedIPAMClaim struct {
 }
 
 func newIPAMClaimTracker() *ipamClaimTracker {
-	return &ipamClaimTracker{wake: make(chan struct{}, 1), states: map[lease.Owner]trackedIPAMClaim{}}
+	return &ipamClaimTracker{wake: make(chan struct{}, 1), reads: make(chan struct{}, concurrentIPAMClaimReads), states: map[lease.Owner]trackedIPAMClaim{}}
 }
 
 // withTrackedIPAMClaim calls f with the tracker's record for a pod interface, while holding the lock. f may
@@ -145,14 +150,15 @@ func (a *Agent) fetchIPAMClaim(ctx context.Context, pod *selection.Pod, ifname, 
 		options = metav1.ListOptions{LabelSelector: ipamclaim.MachineLabel + "=" + pod.Machine}
 		missing = fmt.Errorf("interface %s names the IPAMClaim of another interface, and its own is %w: give each interface a claim", ifname, errRetrySoon)
 	}
-	list, err := a.Kube.IPAMClaims(pod.Object.Namespace).List(ctx, options)
+	isWanted := func(listed string) bool { return listed == name || pod.IsIPAMClaimNamedAfterInterface(listed, ifname) }
+	found, err := a.findIPAMClaim(ctx, pod.Object.Namespace, options, isWanted)
 	if apierrors.IsForbidden(err) {
 		// An API server that is starting answers every request with Forbidden. If the Node can be read, the
 		// API server is past that stage.
 		if _, err := a.ownNode.fetch(ctx); err != nil {
 			return nil, fmt.Errorf("read the IPAMClaim of interface %s: %w", ifname, err)
 		}
-		if list, err = a.Kube.IPAMClaims(pod.Object.Namespace).List(ctx, options); apierrors.IsForbidden(err) {
+		if found, err = a.findIPAMClaim(ctx, pod.Object.Namespace, options, isWanted); apierrors.IsForbidden(err) {
 			return nil, nil
 		}
 	}
@@ -163,12 +169,27 @@ func (a *Agent) fetchIPAMClaim(ctx context.Context, pod *selection.Pod, ifname, 
 	if err != nil {
 		return nil, fmt.Errorf("read the IPAMClaim of interface %s: %w", ifname, err)
 	}
-	for _, ipamClaim := range list.Items {
-		if ipamClaim.Name == name || pod.IsIPAMClaimNamedAfterInterface(ipamClaim.Name, ifname) {
-			return &ipamClaim, nil
-		}
+	if found == nil {
+		return nil, missing
 	}
-	return nil, missing
+	return found, nil
+}
+
+// findIPAMClaim returns the first selected IPAMClaim whose name is wanted, or nil.
+func (a *Agent) findIPAMClaim(ctx context.Context, namespace string, o metav1.ListOptions, isWanted func(name string) bool) (found *ipamclaim.IPAMClaim, err error) {
+	select {
+	case a.ipamClaims.reads <- struct{}{}:
+		defer func() { <-a.ipamClaims.reads }()
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+	_, err = bounded.List(ctx, a.Kube.IPAMClaims(namespace).List, o, func(listed *ipamclaim.IPAMClaim) bool {
+		if isWanted(listed.Name) {
+			found = listed
+		}
+		return found == nil
+	})
+	return found, err
 }
 
 // runIPAMClaimWriter keeps the status of the IPAMClaims of this node's pods up to date until ctx ends.

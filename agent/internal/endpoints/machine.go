@@ -17,11 +17,11 @@ import (
 // OtherPodsOfVirtualMachine lists the pods of a virtual machine, except the given pod and pods that have
 // ended. It uses a quorum read.
 func OtherPodsOfVirtualMachine(ctx context.Context, c *cluster.Client, pod *corev1.Pod, machine string) ([]corev1.Pod, error) {
-	pods, err := c.Kube().Pods(pod.Namespace).List(ctx, metav1.ListOptions{LabelSelector: identity.VirtualMachinePodSelector(pod)})
+	pods, err := cluster.ListPods(ctx, c.Kube().Pods(pod.Namespace), metav1.ListOptions{LabelSelector: identity.VirtualMachinePodSelector(pod)})
 	if err != nil {
 		return nil, fmt.Errorf("list the pods of virtual machine %s/%s: %w", pod.Namespace, machine, err)
 	}
-	return slices.DeleteFunc(pods.Items, func(other corev1.Pod) bool {
+	return slices.DeleteFunc(pods, func(other corev1.Pod) bool {
 		of, _ := identity.VirtualMachineNameOf(&other)
 		return of != machine || other.UID == pod.UID || cluster.HasTerminalPhase(&other)
 	}), nil

@@ -10,6 +10,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/rest"
 
+	"github.com/holdfast-ipam/holdfast/internal/bounded"
 	"github.com/holdfast-ipam/holdfast/internal/identity"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
@@ -93,16 +94,19 @@ func (m virtualMachineFinder) findVirtualMachine(ctx context.Context, namespace,
 
 // listLauncherPods returns the launcher pods of a virtual machine that match a field selector.
 func (m virtualMachineFinder) listLauncherPods(ctx context.Context, namespace, name, fieldSelector string) (pods []lease.Reference, err error) {
-	var list metav1.PartialObjectMetadataList
-	request := m.client.Get().AbsPath("/api/v1/namespaces", namespace, "pods").
-		Param("labelSelector", identity.LauncherSelector).Param("fieldSelector", fieldSelector)
-	if err := readMetadata(ctx, request, "List", "", &list); err != nil {
-		return nil, err
+	list := func(ctx context.Context, o metav1.ListOptions) (*metav1.PartialObjectMetadataList, error) {
+		page := &metav1.PartialObjectMetadataList{}
+		request := m.client.Get().AbsPath("/api/v1/namespaces", namespace, "pods").SpecificallyVersionedParams(&o, metav1.ParameterCodec, metav1.SchemeGroupVersion)
+		return page, readMetadata(ctx, request, "List", "", page)
 	}
-	for _, pod := range list.Items {
-		if machine, ok := identity.VirtualMachineNameOf(&pod); ok && machine == name {
+	_, err = bounded.List(ctx, list, metav1.ListOptions{LabelSelector: identity.LauncherSelector, FieldSelector: fieldSelector}, func(pod *metav1.PartialObjectMetadata) bool {
+		if machine, ok := identity.VirtualMachineNameOf(pod); ok && machine == name {
 			pods = append(pods, lease.Reference{Name: pod.Name, UID: string(pod.UID)})
 		}
+		return true
+	})
+	if err != nil {
+		return nil, err
 	}
 	return pods, nil
 }

@@ -10,6 +10,7 @@ import (
 	"k8s.io/client-go/rest"
 
 	"github.com/holdfast-ipam/holdfast/crds"
+	"github.com/holdfast-ipam/holdfast/internal/bounded"
 	"github.com/holdfast-ipam/holdfast/internal/kube"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
@@ -39,13 +40,14 @@ var _ lease.Cluster = (*Client)(nil)
 // NewRESTConfig returns a copy of base with the user agent, and without a rate limit. client-go's default of five
 // requests a second would delay pod starts; the API server protects itself by API Priority and Fairness
 // (KEP-1040). NewRESTConfig also disables compression: most responses are one small object, and each compressed
-// watch costs both ends memory and CPU time.
+// watch costs both ends memory and CPU time. The clients let [bounded.List] limit the bytes of a page.
 func NewRESTConfig(base *rest.Config, userAgent string) *rest.Config {
 	config := rest.CopyConfig(base)
 	config.UserAgent = userAgent
 	config.QPS = -1
 	config.RateLimiter = nil
 	config.DisableCompression = true
+	config.Wrap(bounded.Transport)
 	return config
 }
 

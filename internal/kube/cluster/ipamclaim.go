@@ -10,17 +10,23 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/watch"
 
+	"github.com/holdfast-ipam/holdfast/internal/bounded"
 	"github.com/holdfast-ipam/holdfast/internal/kube/ipamclaim"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
 // IPAMClaims lists, by a quorum read, the IPAMClaims in a namespace that the options select. It returns an
-// empty list if the kind is not installed.
+// empty list if the kind is not installed. The IPAMClaims are slim.
 func (c *Client) IPAMClaims(ctx context.Context, namespace string, options metav1.ListOptions) ([]ipamclaim.IPAMClaim, error) {
-	list, err := c.kube.IPAMClaims(namespace).List(ctx, options)
+	var all []ipamclaim.IPAMClaim
+	_, err := bounded.List(ctx, c.kube.IPAMClaims(namespace).List, options, func(stored *ipamclaim.IPAMClaim) bool {
+		stored.Slim()
+		all = append(all, *stored)
+		return true
+	})
 	switch {
 	case err == nil:
-		return list.Items, nil
+		return all, nil
 	case apierrors.IsNotFound(err) && errors.Is(c.Defined(ctx, ipamclaim.CRDName), lease.ErrNotFound):
 		return nil, nil
 	}

@@ -8,19 +8,27 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/fields"
 
+	"github.com/holdfast-ipam/holdfast/internal/bounded"
 	"github.com/holdfast-ipam/holdfast/internal/kube"
 )
 
-// ListPodsOnNode lists, by a quorum read, the pods bound to the named node, in any phase and any namespace. It
-// returns the API server's error unwrapped.
+// ListPodsOnNode lists, by a quorum read, the pods bound to the named node, in any phase and any namespace, as
+// [bounded.SlimPod] leaves them. It returns the API server's error unwrapped.
 func ListPodsOnNode(ctx context.Context, client *kube.Clients, node string) ([]corev1.Pod, error) {
-	pods, err := client.Pods(metav1.NamespaceAll).List(ctx, metav1.ListOptions{
-		FieldSelector: fields.OneTermEqualSelector("spec.nodeName", node).String(),
+	return ListPods(ctx, client.Pods(metav1.NamespaceAll), metav1.ListOptions{FieldSelector: fields.OneTermEqualSelector("spec.nodeName", node).String()})
+}
+
+// ListPods lists the selected pods as [bounded.SlimPod] leaves them.
+func ListPods(ctx context.Context, client *kube.Pods, o metav1.ListOptions) (pods []corev1.Pod, err error) {
+	_, err = bounded.List(ctx, client.List, o, func(pod *corev1.Pod) bool {
+		bounded.SlimPod(pod)
+		pods = append(pods, *pod)
+		return true
 	})
 	if err != nil {
 		return nil, err
 	}
-	return pods.Items, nil
+	return pods, nil
 }
 
 // The predicates below classify the state of a pod. They differ in how they treat a pod that is being

@@ -14,6 +14,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/runtime/schema"
+
+	"github.com/holdfast-ipam/holdfast/internal/bounded"
 )
 
 // CRDName is the name of the CustomResourceDefinition. It comes from the project
@@ -64,6 +66,17 @@ type IPAMClaimList struct {
 	metav1.TypeMeta `json:",inline"`
 	metav1.ListMeta `json:"metadata"`
 	Items           []IPAMClaim `json:"items"`
+}
+
+// Slim drops what the controller does not read. A slim IPAMClaim must not be written back.
+func (c *IPAMClaim) Slim() {
+	const mostFinalizers = 16 // The first ones stay, because a patch names a finalizer by its position.
+	finalizers, addrs := c.Finalizers[:min(len(c.Finalizers), mostFinalizers)], c.Status.Addresses()
+	c.ObjectMeta, c.Spec, c.Status = bounded.Meta(&c.ObjectMeta, MachineLabel), Spec{Network: bounded.Name(c.Spec.Network)}, Status{}
+	c.Annotations, c.Finalizers = nil, slices.Clone(finalizers)
+	for _, addr := range addrs {
+		c.Status.IPs = append(c.Status.IPs, addr.String())
+	}
 }
 
 func (c *IPAMClaim) clone() *IPAMClaim {

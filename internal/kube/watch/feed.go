@@ -29,7 +29,8 @@ type Feed[T Object] struct {
 // StreamToFeed lists and watches the client's objects until ctx ends, and passes them to the callbacks in
 // feed. The callbacks never run concurrently. example is an empty object of the kind.
 func StreamToFeed[T Object, L runtime.Object](ctx context.Context, client Client[L], example T, feed Feed[T]) {
-	cache.NewReflectorWithOptions(newListWatch(client, feed.Narrow), example, feedStore[T]{feed, panics.GuardOf(ctx)}, cache.ReflectorOptions{}).RunWithContext(ctx)
+	store := feedStore[T]{feed, panics.GuardOf(ctx)}
+	cache.NewReflectorWithOptions(newListWatch(client, feed.Narrow, store.Transformer()), example, store, cache.ReflectorOptions{}).RunWithContext(ctx)
 }
 
 // feedStore is a reflector's store that forwards every change to a [Feed] and stores nothing.

@@ -10,10 +10,13 @@ import (
 	"time"
 
 	"github.com/cenkalti/backoff/v4"
+	metainternalversion "k8s.io/apimachinery/pkg/apis/meta/internalversion"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/watch"
 	"k8s.io/client-go/tools/cache"
+
+	"github.com/holdfast-ipam/holdfast/internal/bounded"
 )
 
 // Client lists and watches one kind. All typed clients implement it.
@@ -42,7 +45,7 @@ type Options[T Object] struct {
 	// Narrow adds a selector to the options of lists and watches.
 	Narrow func(*metav1.ListOptions)
 	// Slim drops the fields of an object that the program does not read. Managed fields, often half of the
-	// object, are always dropped.
+	// object, are always dropped. Slim may get an object twice.
 	Slim func(T)
 	// Resync is how often the handlers receive each cached object again although it has not changed. A resync
 	// costs no request.
@@ -64,11 +67,8 @@ func New[T Object, L runtime.Object](client Client[L], example T, o Options[T]) 
 // NewDecodingInformer returns a cache that stores decode(object) for each object that the client lists.
 // decode must preserve the object's name, namespace and resourceVersion. [Decode] says what is stored if it panics.
 func NewDecodingInformer[S, T Object, L runtime.Object](client Client[L], example S, decode func(S) T, o Options[T]) Informer[T] {
-	untyped := cache.NewSharedIndexInformer(newListWatch(client, o.Narrow), example, o.Resync, cache.Indexers{})
-	informer := &guardedInformer[T]{TypedSharedIndexInformer: cache.NewTypedSharedIndexInformer[T](untyped)}
-	_ = informer.AddTypedIndexers(o.Indexers) // A new informer has no index whose name could conflict.
-	// SetTransform fails only if the informer is already running.
-	_ = untyped.SetTransform(func(object any) (any, error) {
+	informer := &guardedInformer[T]{}
+	transform := func(object any) (any, error) {
 		stored, ok := object.(S)
 		if !ok { // The object is already decoded.
 			return object, nil
@@ -80,19 +80,32 @@ func NewDecodingInformer[S, T Object, L runtime.Object](client Client[L], exampl
 			guard.Run("slim", t, func() { o.Slim(t) })
 		}
 		return t, nil
-	})
+	}
+	untyped := cache.NewSharedIndexInformer(newListWatch(client, o.Narrow, transform), example, o.Resync, cache.Indexers{})
+	informer.TypedSharedIndexInformer = cache.NewTypedSharedIndexInformer[T](untyped)
+	_ = informer.AddTypedIndexers(o.Indexers) // A new informer has no index whose name could conflict.
+	_ = untyped.SetTransform(transform)       // This fails only if the informer is already running.
 	return Informer[T]{informer}
 }
 
-// newListWatch returns a ListWatch for the objects that narrow selects. A nil narrow selects all objects.
-func newListWatch[L runtime.Object](client Client[L], narrow func(*metav1.ListOptions)) *cache.ListWatch {
+// newListWatch returns a ListWatch for the objects that narrow selects. A nil narrow selects all objects. A list
+// is transformed page by page, so that the whole objects are never in memory together. transform must not fail.
+func newListWatch[L runtime.Object](client Client[L], narrow func(*metav1.ListOptions), transform cache.TransformFunc) *cache.ListWatch {
 	if narrow == nil {
 		narrow = func(*metav1.ListOptions) {}
 	}
 	return &cache.ListWatch{
 		ListWithContextFunc: func(ctx context.Context, lo metav1.ListOptions) (runtime.Object, error) {
 			narrow(&lo)
-			return retryDialErrors(ctx, func() (L, error) { return client.List(ctx, lo) })
+			return retryDialErrors(ctx, func() (all *metainternalversion.List, err error) {
+				all = &metainternalversion.List{}
+				all.ResourceVersion, err = bounded.List(ctx, client.List, lo, func(stored runtime.Object) bool {
+					kept, _ := transform(stored)
+					all.Items = append(all.Items, kept.(runtime.Object))
+					return true
+				})
+				return all, err
+			})
 		},
 		WatchFuncWithContext: func(ctx context.Context, lo metav1.ListOptions) (watch.Interface, error) {
 			narrow(&lo)
