@@ -186,8 +186,12 @@ func parseAddress(text string) (netip.Addr, error) {
 func (in *Input) addressesFromMultus() ([]StaticAddress, error) {
 	key, networks := defaultNetworkAnnotation, in.Decoded.defaultNetwork.value
 	if in.Interface != firstInterface {
-		key, networks = networksAnnotation, slices.Clone(in.Decoded.secondaryNetworks.value)
-		networks = slices.DeleteFunc(networks, func(n multusNetwork) bool { return n.Interface != in.Interface })
+		key, networks = networksAnnotation, nil
+		for _, n := range in.Decoded.secondaryNetworks.value {
+			if n.Interface == in.Interface && len(networks) < 2 { // A second one is enough to show that it is ambiguous.
+				networks = append(networks, n)
+			}
+		}
 	}
 	var texts []string
 	if len(networks) != 1 || bounded.JSON(networks[0].IPs, &texts) != nil {

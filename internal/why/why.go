@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"iter"
 	"net/netip"
 	"slices"
 	"strings"
@@ -18,6 +19,7 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/dranet"
+	"github.com/holdfast-ipam/holdfast/internal/identity"
 	"github.com/holdfast-ipam/holdfast/internal/selection"
 	"github.com/holdfast-ipam/holdfast/internal/subnetview"
 )
@@ -110,10 +112,21 @@ func (p PoolsByName) Default() []*v2beta1.SpiderIPPool {
 // ExplainPoolChoices explains the choice of pools for every interface of a pod. An interface appears several
 // times if the result differs between the nodes on which the pod may run.
 func (c *PoolChoiceInputs) ExplainPoolChoices(pod *corev1.Pod) ([]InterfacePoolChoice, error) {
+	choices, err := c.PoolChoices(selection.DecodePod(pod, identity.AddressKeepingRules{}))
+	if err != nil {
+		return nil, err
+	}
+	return slices.Collect(choices), nil
+}
+
+// PoolChoices is [PoolChoiceInputs.ExplainPoolChoices] for a decoded pod. It explains each interface only when the
+// caller asks for it.
+func (c *PoolChoiceInputs) PoolChoices(decoded *selection.Pod) (iter.Seq[InterfacePoolChoice], error) {
+	pod := decoded.Object
 	if pod.Spec.HostNetwork {
 		return nil, fmt.Errorf("pod %s uses the addresses of its node (hostNetwork)", pod.Name)
 	}
-	names, err := selection.Interfaces(pod)
+	names, err := decoded.Interfaces()
 	if err != nil {
 		return nil, err
 	}
@@ -123,24 +136,32 @@ func (c *PoolChoiceInputs) ExplainPoolChoices(pod *corev1.Pod) ([]InterfacePoolC
 		}
 	}
 	nodes, pools := c.candidateNodes(pod), c.poolsForPod(pod)
-	var all []InterfacePoolChoice
-	for _, name := range names {
-		var answers []InterfacePoolChoice
-		for i := range nodes {
-			answer := c.explainPoolChoiceOnNode(pod, name, &nodes[i], pools)
-			same := slices.IndexFunc(answers, func(a InterfacePoolChoice) bool { return sameExplanation(&a, &answer) })
-			if same < 0 {
-				answers = append(answers, answer)
-				same = len(answers) - 1
+	return func(yield func(InterfacePoolChoice) bool) {
+		for _, name := range names {
+			for _, answer := range c.explainInterface(decoded, name, nodes, pools) {
+				if !yield(answer) {
+					return
+				}
 			}
-			answers[same].Nodes = append(answers[same].Nodes, nodes[i].Name)
 		}
-		if len(answers) == 1 {
-			answers[0].Nodes = nil
+	}, nil
+}
+
+// explainInterface returns one explanation for each group of nodes with the same result.
+func (c *PoolChoiceInputs) explainInterface(pod *selection.Pod, name string, nodes []corev1.Node, pools selection.Pools) (answers []InterfacePoolChoice) {
+	for i := range nodes {
+		answer := c.explainPoolChoiceOnNode(pod, name, &nodes[i], pools)
+		same := slices.IndexFunc(answers, func(a InterfacePoolChoice) bool { return sameExplanation(&a, &answer) })
+		if same < 0 {
+			answers = append(answers, answer)
+			same = len(answers) - 1
 		}
-		all = append(all, answers...)
+		answers[same].Nodes = append(answers[same].Nodes, nodes[i].Name)
 	}
-	return all, nil
+	if len(answers) == 1 {
+		answers[0].Nodes = nil
+	}
+	return answers
 }
 
 // candidateNodes returns the pod's node. For an unscheduled pod, it returns the nodes that the pod's node
@@ -171,9 +192,10 @@ func sameExplanation(x, y *InterfacePoolChoice) bool {
 }
 
 // explainPoolChoiceOnNode explains the choice of pools for an interface, if the pod runs on the node.
-func (c *PoolChoiceInputs) explainPoolChoiceOnNode(pod *corev1.Pod, ifname string, node *corev1.Node, pools selection.Pools) InterfacePoolChoice {
+func (c *PoolChoiceInputs) explainPoolChoiceOnNode(decoded *selection.Pod, ifname string, node *corev1.Node, pools selection.Pools) InterfacePoolChoice {
+	pod := decoded.Object
 	in := selection.Input{
-		Pod: pod, Namespace: c.Namespaces[pod.Namespace], Node: node, Interface: ifname, Pools: pools,
+		Pod: pod, Decoded: decoded, Namespace: c.Namespaces[pod.Namespace], Node: node, Interface: ifname, Pools: pools,
 		EnableIPv4: c.Settings.EnableIPv4, EnableIPv6: c.Settings.EnableIPv6, NoAutomaticPools: c.Settings.NoAutomaticPools,
 		ClusterNetwork: c.Settings.ClusterNetwork, InstallNamespace: c.Settings.InstallNamespace,
 		IPAMClaim: c.Resources[pod].IPAMClaims[ifname],
@@ -181,7 +203,7 @@ func (c *PoolChoiceInputs) explainPoolChoiceOnNode(pod *corev1.Pod, ifname strin
 	if in.Namespace == nil {
 		in.Namespace = &metav1.PartialObjectMetadata{}
 	}
-	network := c.Networks[MultusNetworkOfInterface(pod, ifname, c.Settings.ClusterNetwork)]
+	network := c.Networks[MultusNetworkOfInterface(decoded, ifname, c.Settings.ClusterNetwork)]
 	for _, nic := range c.Resources[pod].NICs {
 		if nic.Interface == ifname {
 			in.Profile, network = dranet.PoolNamesInProfile(nic.Profile), NetworkIPAMSettings{Name: dranet.Driver}
@@ -214,7 +236,7 @@ func (c *PoolChoiceInputs) explainPoolChoiceOnNode(pod *corev1.Pod, ifname strin
 		}
 		c.addRefusedPools(&answer, selected.Refused)
 	}
-	if errors.Is(err, selection.ErrNoPoolNamed) && c.isUnknownNetworkBesideOthers(pod, ifname) {
+	if errors.Is(err, selection.ErrNoPoolNamed) && c.isUnknownNetworkBesideOthers(decoded, ifname) {
 		answer.Foreign, answer.Error = true, "it is in the cluster's default network, and names no pool"
 		return answer
 	}
@@ -225,18 +247,18 @@ func (c *PoolChoiceInputs) explainPoolChoiceOnNode(pod *corev1.Pod, ifname strin
 
 // isUnknownNetworkBesideOthers reports whether an interface is the first of several, and in a default network
 // whose CNI configuration is unknown. Such a pod usually wants pools only for its other interfaces.
-func (c *PoolChoiceInputs) isUnknownNetworkBesideOthers(pod *corev1.Pod, ifname string) bool {
+func (c *PoolChoiceInputs) isUnknownNetworkBesideOthers(pod *selection.Pod, ifname string) bool {
 	if _, isKnown := c.Networks[""]; isKnown || MultusNetworkOfInterface(pod, ifname, c.Settings.ClusterNetwork) != "" {
 		return false
 	}
-	names, err := selection.Interfaces(pod)
-	return err == nil && len(names)+len(c.Resources[pod].NICs) > 1 && ifname == names[0]
+	names, err := pod.Interfaces()
+	return err == nil && len(names)+len(c.Resources[pod.Object].NICs) > 1 && ifname == names[0]
 }
 
 // MultusNetworkOfInterface returns the "namespace/name" of an interface's Multus network, or "" if the
 // interface uses the nodes' default CNI configuration.
-func MultusNetworkOfInterface(pod *corev1.Pod, ifname, clusterNetwork string) string {
-	in := selection.Input{Pod: pod, Interface: ifname, ClusterNetwork: clusterNetwork}
+func MultusNetworkOfInterface(pod *selection.Pod, ifname, clusterNetwork string) string {
+	in := selection.Input{Pod: pod.Object, Decoded: pod, Interface: ifname, ClusterNetwork: clusterNetwork}
 	network, err := in.Network()
 	if err != nil {
 		return ""

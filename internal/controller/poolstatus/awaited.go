@@ -5,8 +5,11 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/util/sets"
 
+	"github.com/holdfast-ipam/holdfast/internal/bounded"
 	"github.com/holdfast-ipam/holdfast/internal/holder"
+	"github.com/holdfast-ipam/holdfast/internal/identity"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/selection"
 	"github.com/holdfast-ipam/holdfast/internal/why"
@@ -27,6 +30,19 @@ type waitingPodCounter struct {
 	exhausted map[string]bool
 	// endpoint returns the SpiderEndpoint that records the addresses of the named pod.
 	endpoint func(namespace, name string) (*holder.Endpoint, bool)
+	// network fetches a network by namespace/name.
+	network func(name string) why.NetworkIPAMSettings
+
+	// waiting counts the waiting pods by pool name.
+	waiting map[string]int64
+	// shares holds what each namespace has cost.
+	shares map[string]namespaceShare
+}
+
+// namespaceShare is what the pods of one namespace have cost in one count.
+type namespaceShare struct {
+	networkReads int
+	work         time.Duration
 }
 
 // lacksSandbox reports whether a kubelet has been unable to make a sandbox for a pod for some time.
@@ -35,52 +51,65 @@ func lacksSandbox(pod *corev1.Pod, now time.Time) bool {
 	return started != nil && now.Sub(started.Time) > sandboxGracePeriod && cluster.AwaitsAddress(pod)
 }
 
-// multusNetworks returns namespace/name of each Multus network of a pod.
-func (c *waitingPodCounter) multusNetworks(pod *corev1.Pod) (networks []string) {
-	interfaces, err := selection.Interfaces(pod)
-	if err != nil {
-		return nil // The pod uses no network until its annotation is corrected.
+// count counts a pod for the pools that it waits for. A pod may have a choice of several pools. If all of them are
+// exhausted, the pod counts for each. Otherwise it is not counted. Neither are the further pods of a namespace
+// that has used up its reads or its time.
+func (c *waitingPodCounter) count(stored *corev1.Pod) {
+	share := c.shares[stored.Namespace]
+	if share.work > bounded.WorkTime {
+		return
 	}
+	began := time.Now()
+	pod := selection.DecodePod(stored, identity.AddressKeepingRules{})
+	share.work += time.Since(began)
+	if c.fetchNetworks(pod, &share) {
+		began = time.Now()
+		for pool := range c.awaitedPools(pod, began.Add(bounded.WorkTime-share.work)) {
+			c.waiting[pool]++
+		}
+		share.work += time.Since(began)
+	}
+	c.shares[stored.Namespace] = share
+}
+
+// fetchNetworks fetches the Multus networks of a pod that are not known yet. It returns false if they are too many.
+func (c *waitingPodCounter) fetchNetworks(pod *selection.Pod, share *namespaceShare) bool {
+	interfaces, _ := pod.Interfaces() // A pod uses no network until its annotation is corrected.
 	for _, ifname := range interfaces {
-		if n := why.MultusNetworkOfInterface(pod, ifname, c.Settings.ClusterNetwork); n != "" {
-			networks = append(networks, n)
+		name := why.MultusNetworkOfInterface(pod, ifname, c.Settings.ClusterNetwork)
+		if _, known := c.Networks[name]; known || name == "" {
+			continue
 		}
+		if share.networkReads++; share.networkReads > bounded.NetworkReads {
+			return false
+		}
+		c.Networks[name] = c.network(name)
 	}
-	return networks
+	return true
 }
 
-// countWaitingPodsByPool returns how many of the pods wait for an address, by pool name. A pod may have a
-// choice of several pools. If all of them are exhausted, the pod counts for each. Otherwise it is not
-// counted.
-func (c *waitingPodCounter) countWaitingPodsByPool(pods []corev1.Pod) map[string]int64 {
-	count := map[string]int64{}
-	for i := range pods {
-		c.Nodes = nil // Pool selection scans c.Nodes for each pod, so the list holds only the pod's node.
-		if node, ok := c.node(pods[i].Spec.NodeName); ok {
-			c.Nodes = []corev1.Node{*node}
-		}
-		for _, pool := range c.awaitedPools(&pods[i]) {
-			count[pool]++
-		}
+// awaitedPools returns the pools that a pod waits for. It skips the interfaces that it reaches after the deadline.
+func (c *waitingPodCounter) awaitedPools(pod *selection.Pod, deadline time.Time) sets.Set[string] {
+	c.Nodes = nil // Pool selection scans c.Nodes for each pod, so the list holds only the pod's node.
+	if node, ok := c.node(pod.Object.Spec.NodeName); ok {
+		c.Nodes = []corev1.Node{*node}
 	}
-	return count
-}
-
-// awaitedPools returns the pools that a pod waits for, without duplicates.
-func (c *waitingPodCounter) awaitedPools(pod *corev1.Pod) (pools []string) {
-	interfaces, err := c.ExplainPoolChoices(pod)
+	interfaces, err := c.PoolChoices(pod)
 	if err != nil {
 		return nil // The pod waits for its annotations to be corrected, not for a pool.
 	}
-	for _, i := range interfaces {
+	pools := sets.New[string]()
+	for i := range interfaces {
 		for _, version := range []int64{4, 6} {
-			if i.Error == "" && !c.hasAddress(pod, i.Name, version) {
-				pools = append(pools, i.UsablePoolsIfAllExhausted(c.Pools, version, func(pool string) bool { return c.exhausted[pool] })...)
+			if i.Error == "" && !c.hasAddress(pod.Object, i.Name, version) {
+				pools.Insert(i.UsablePoolsIfAllExhausted(c.Pools, version, func(pool string) bool { return c.exhausted[pool] })...)
 			}
 		}
+		if time.Now().After(deadline) {
+			break
+		}
 	}
-	slices.Sort(pools)
-	return slices.Compact(pools)
+	return pools
 }
 
 // hasAddress reports whether the pod's SpiderEndpoint records an address with this IP version for the

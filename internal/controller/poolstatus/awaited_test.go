@@ -1,6 +1,8 @@
 package poolstatus
 
 import (
+	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -9,6 +11,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/bounded"
+	"github.com/holdfast-ipam/holdfast/internal/bounded/boundedtest"
 	"github.com/holdfast-ipam/holdfast/internal/holder"
 	"github.com/holdfast-ipam/holdfast/internal/why"
 )
@@ -114,5 +118,46 @@ func TestPodLacksASandboxSomeTimeAfterItsKubeletBegan(t *testing.T) {
 		if got := lacksSandbox(test.pod, now); got != test.want {
 			t.Errorf("%s: it lacks a sandbox: %v, want %v", name, got, test.want)
 		}
+	}
+}
+
+// countWaitingPodsByPool begins a new count.
+func (c *waitingPodCounter) countWaitingPodsByPool(pods []corev1.Pod) map[string]int64 {
+	c.waiting, c.shares = map[string]int64{}, map[string]namespaceShare{}
+	for i := range pods {
+		c.count(&pods[i])
+	}
+	return c.waiting
+}
+
+func TestNetworksOfAWaitingPodAreDecodedOnce(t *testing.T) {
+	for networks, want := range map[int]int64{bounded.Interfaces: 1, 65_000: 0} {
+		c, pod := clusterOf(t), podWith(map[string]string{annotationNetworks: "lan" + strings.Repeat(",lan", networks-1)})
+		boundedtest.AllocatesAtMost(t, 2<<20, func() {
+			if got := c.countWaitingPodsByPool([]corev1.Pod{pod})["of-net"]; got != want {
+				t.Errorf("a pod with %d networks counts %d times, want %d", networks, got, want)
+			}
+		})
+	}
+}
+
+func TestNamespaceThatHasUsedUpItsShareHidesNoPodOfAnother(t *testing.T) {
+	c, reads := clusterOf(t), 0
+	c.network = func(name string) why.NetworkIPAMSettings {
+		reads++
+		return why.NetworkIPAMSettings{Name: name, IPv4: []string{"of-net"}}
+	}
+	var pods []corev1.Pod
+	for i := range 1000 {
+		pods = append(pods, podWith(map[string]string{annotationNetworks: fmt.Sprint("shared/lan-", i)}))
+	}
+	pods[999].Namespace = "office"
+	const want = bounded.NetworkReads + 1
+	if got := c.countWaitingPodsByPool(pods)["of-net"]; got != want || reads != want {
+		t.Errorf("%d pods are counted after %d reads, want %d of each", got, reads, want)
+	}
+	c.shares["shop"] = namespaceShare{work: 2 * bounded.WorkTime}
+	if c.count(&pods[0]); c.waiting["of-net"] != want {
+		t.Error("a namespace is served beyond its time")
 	}
 }

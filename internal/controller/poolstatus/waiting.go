@@ -2,7 +2,6 @@ package poolstatus
 
 import (
 	"context"
-	"slices"
 	"strings"
 	"time"
 
@@ -10,6 +9,7 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/holdfast-ipam/holdfast/internal/bounded"
 	"github.com/holdfast-ipam/holdfast/internal/holder"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/why"
@@ -28,41 +28,35 @@ func (r *reconciler) countWaitingPods(ctx context.Context) (map[string]int64, er
 	if len(exhausted) == 0 {
 		return nil, nil
 	}
-	list, err := r.kube.Pods(metav1.NamespaceAll).List(ctx, metav1.ListOptions{
-		FieldSelector: "status.phase=Pending,spec.nodeName!=", ResourceVersion: "0",
-	})
-	if err != nil {
-		return nil, err
-	}
 	c := &waitingPodCounter{
 		PoolChoiceInputs: why.PoolChoiceInputs{
 			Settings: r.settings.Selection, Pools: pools,
 			Namespaces: map[string]*metav1.PartialObjectMetadata{}, Networks: map[string]why.NetworkIPAMSettings{"": r.guessDefaultNetwork()},
 		},
-		node: r.Nodes.Get, exhausted: exhausted,
+		node: r.Nodes.Get, exhausted: exhausted, waiting: map[string]int64{}, shares: map[string]namespaceShare{},
+		network: func(name string) why.NetworkIPAMSettings { return r.fetchNetwork(ctx, name) },
 		endpoint: func(namespace, name string) (*holder.Endpoint, bool) {
 			return r.Endpoints.Get(namespace + "/" + name)
 		},
 	}
-	pods := slices.DeleteFunc(list.Items, func(pod corev1.Pod) bool { return !lacksSandbox(&pod, time.Now()) })
-	for i := range pods {
-		r.fetchPodNamespaceAndNetworks(ctx, c, &pods[i])
-	}
-	return c.countWaitingPodsByPool(pods), nil
+	pending := metav1.ListOptions{FieldSelector: "status.phase=Pending,spec.nodeName!=", ResourceVersion: "0"}
+	_, err := bounded.List(ctx, r.kube.Pods(metav1.NamespaceAll).List, pending, func(pod *corev1.Pod) bool {
+		if lacksSandbox(pod, time.Now()) {
+			r.fetchNamespaceOnce(ctx, c, pod.Namespace)
+			c.count(pod)
+		}
+		return true
+	})
+	return c.waiting, err
 }
 
-// fetchPodNamespaceAndNetworks fetches the namespace and the networks that determine which pools a pod may use. An
-// object that cannot be read is ignored, which may make the count wrong.
-func (r *reconciler) fetchPodNamespaceAndNetworks(ctx context.Context, c *waitingPodCounter, pod *corev1.Pod) {
-	if c.Namespaces[pod.Namespace] == nil {
-		c.Namespaces[pod.Namespace] = &metav1.PartialObjectMetadata{}
-		if stored, err := r.kube.Namespaces().Get(ctx, pod.Namespace, metav1.GetOptions{}); err == nil {
-			c.Namespaces[pod.Namespace].ObjectMeta = stored.ObjectMeta
-		}
-	}
-	for _, full := range c.multusNetworks(pod) {
-		if _, known := c.Networks[full]; !known {
-			c.Networks[full] = r.fetchNetwork(ctx, full)
+// fetchNamespaceOnce fetches a namespace, which determines which pools its pods may use. A namespace that cannot be
+// read is ignored, which may make the count wrong.
+func (r *reconciler) fetchNamespaceOnce(ctx context.Context, c *waitingPodCounter, name string) {
+	if c.Namespaces[name] == nil {
+		c.Namespaces[name] = &metav1.PartialObjectMetadata{}
+		if stored, err := r.kube.Namespaces().Get(ctx, name, metav1.GetOptions{}); err == nil {
+			c.Namespaces[name].ObjectMeta = bounded.NamespaceMeta(&stored.ObjectMeta)
 		}
 	}
 }

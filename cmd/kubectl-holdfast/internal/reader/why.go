@@ -14,6 +14,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation"
 
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/inventory"
+	"github.com/holdfast-ipam/holdfast/internal/identity"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/selection"
 	"github.com/holdfast-ipam/holdfast/internal/why"
@@ -169,12 +170,13 @@ func (l *addressRecordsLoader) loadNamespaces(ctx context.Context, c *why.PoolCh
 func (l *addressRecordsLoader) loadNetworks(ctx context.Context, c *why.PoolChoiceInputs, pods []*corev1.Pod) error {
 	var names []string
 	for _, pod := range pods {
-		interfaces, err := selection.Interfaces(pod)
+		decoded := selection.DecodePod(pod, identity.AddressKeepingRules{})
+		interfaces, err := decoded.Interfaces()
 		if err != nil {
 			return err
 		}
 		for _, ifname := range interfaces {
-			n := why.MultusNetworkOfInterface(pod, ifname, c.Settings.ClusterNetwork)
+			n := why.MultusNetworkOfInterface(decoded, ifname, c.Settings.ClusterNetwork)
 			if _, known := c.Networks[n]; n == "" && !known {
 				l.addWarning(fmt.Errorf("the pod names no network for %s, so that is in the cluster's default network: unless its IPAM plugin is spiderpool, pools do not apply", ifname))
 			} else if !known {
