@@ -10,6 +10,7 @@ import (
 	"k8s.io/client-go/metadata"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/bounded"
 	"github.com/holdfast-ipam/holdfast/internal/kube"
 	"github.com/holdfast-ipam/holdfast/internal/kube/watch"
 )
@@ -56,7 +57,9 @@ type namespaceCache struct {
 
 func newNamespaceCache(client metadata.Interface) *namespaceCache {
 	return &namespaceCache{informer: watch.New(client.Resource(corev1.SchemeGroupVersion.WithResource("namespaces")),
-		&metav1.PartialObjectMetadata{}, watch.Options[*metav1.PartialObjectMetadata]{})}
+		&metav1.PartialObjectMetadata{}, watch.Options[*metav1.PartialObjectMetadata]{
+			Slim: func(n *metav1.PartialObjectMetadata) { n.ObjectMeta = bounded.NamespaceMeta(&n.ObjectMeta) },
+		})}
 }
 
 // get returns the metadata of a namespace.

@@ -13,6 +13,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/wait"
 
 	"github.com/holdfast-ipam/holdfast/cni"
+	"github.com/holdfast-ipam/holdfast/internal/bounded"
 	"github.com/holdfast-ipam/holdfast/internal/clock"
 	"github.com/holdfast-ipam/holdfast/internal/identity"
 	"github.com/holdfast-ipam/holdfast/internal/kube"
@@ -49,18 +50,11 @@ func newPodCache(client *kube.Clients, node string) *podCache {
 // dropUnusedPodFields drops the fields that the agent does not read. It keeps container statuses only for a
 // pod in a terminal phase, for [cluster.AllContainersFinished].
 func dropUnusedPodFields(pod *corev1.Pod) {
-	spec := corev1.PodSpec{
-		NodeName: pod.Spec.NodeName, HostNetwork: pod.Spec.HostNetwork, RestartPolicy: pod.Spec.RestartPolicy,
-		TerminationGracePeriodSeconds: pod.Spec.TerminationGracePeriodSeconds, ResourceClaims: pod.Spec.ResourceClaims,
-	}
-	if cluster.HasTerminalPhase(pod) {
-		for _, c := range pod.Spec.Containers {
-			spec.Containers = append(spec.Containers, corev1.Container{Name: c.Name})
-		}
-	} else {
+	if !cluster.HasTerminalPhase(pod) {
 		pod.Status.ContainerStatuses, pod.Status.InitContainerStatuses, pod.Status.EphemeralContainerStatuses = nil, nil, nil
 	}
-	pod.Spec, pod.Status.Conditions = spec, nil
+	pod.Status.Conditions = nil
+	bounded.SlimPod(pod)
 }
 
 // cached returns the named pod from the informer's cache.

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
@@ -81,6 +82,15 @@ func (w *Workload) WantedAddresses(spare int64) int64 {
 // Decode returns the workload in an object of the kind. The workload asks for no pool if its pods use the host's
 // network, or belong to the Deployment or CronJob that has created the object.
 func (k Kind) Decode(object *unstructured.Unstructured) *Workload {
+	return k.DecodeFields(object, func(path ...string) any {
+		value, _, _ := unstructured.NestedFieldNoCopy(object.Object, path...) // A value of another type counts as missing.
+		return value
+	})
+}
+
+// DecodeFields is [Kind.Decode] for an object of which only the metadata is decoded. valueAt returns the value of a
+// field, or nil.
+func (k Kind) DecodeFields(object metav1.Object, valueAt func(path ...string) any) *Workload {
 	w := &Workload{
 		TypeMeta: metav1.TypeMeta{APIVersion: k.APIVersion, Kind: k.Kind},
 		ObjectMeta: metav1.ObjectMeta{
@@ -88,12 +98,12 @@ func (k Kind) Decode(object *unstructured.Unstructured) *Workload {
 			CreationTimestamp: object.GetCreationTimestamp(), DeletionTimestamp: object.GetDeletionTimestamp(),
 		},
 	}
-	f := fields(object.Object)
+	f := fields(valueAt)
 	w.Demand = k.demand(f)
 	template := strings.TrimSuffix(k.Annotations, ".metadata.annotations")
-	ofPods := ownerOfPods(k.APIVersion, k.Kind, w.Namespace, w.Name, f.strings(template+".metadata.labels"))
+	ofPods := ownerOfPods(k.APIVersion, k.Kind, w.Namespace, w.Name, f.strings(template+".metadata.labels", appsv1.DefaultDeploymentUniqueLabelKey))
 	if f.value(template+".spec.hostNetwork") != true && ofPods == w.ID() {
-		w.Request, w.Err = ParseRequest(f.strings(k.Annotations))
+		w.Request, w.Err = ParseRequest(f.strings(k.Annotations, SubnetAnnotation, SubnetListAnnotation, SizeAnnotation, ReclaimAnnotation))
 	}
 	return w
 }
@@ -126,17 +136,20 @@ func (k Kind) demand(f fields) (d Demand) {
 	return d
 }
 
-// fields is a decoded JSON object.
-type fields map[string]any
+// fields returns the value of a JSON object's field, or nil.
+type fields func(path ...string) any
 
 // value returns the value at a path, or nil.
-func (f fields) value(path string) any {
-	value, _, _ := unstructured.NestedFieldNoCopy(f, fieldNames(path)...) // A value of another type counts as missing.
-	return value
-}
+func (f fields) value(path string) any { return f(fieldNames(path)...) }
 
-func (f fields) strings(path string) map[string]string {
-	values, _, _ := unstructured.NestedStringMap(f, fieldNames(path)...)
+// strings returns some keys of the map at a path.
+func (f fields) strings(path string, keys ...string) map[string]string {
+	values := map[string]string{}
+	for _, key := range keys {
+		if value, ok := f(append(fieldNames(path), key)...).(string); ok {
+			values[key] = value
+		}
+	}
 	return values
 }
 

@@ -97,15 +97,17 @@ func PodLabels(all map[string]string) map[string]string {
 	return kept
 }
 
-// SlimPod drops what Holdfast does not read from a stored pod. The status stays, because no tenant writes it.
+// SlimPod drops what Holdfast does not read from a stored pod. The status stays, because no tenant writes it. A pod
+// that is left with more than [Interfaces] ResourceClaims may have further ones.
 func SlimPod(pod *corev1.Pod) {
 	slim := Meta(&pod.ObjectMeta, podKeys()...)
 	slim.GenerateName, slim.Labels = pod.GenerateName, PodLabels(pod.Labels)
 	slim.Finalizers = slices.Clone(pod.Finalizers[:min(len(pod.Finalizers), 1)]) // It matters only whether there is one.
 	pod.ObjectMeta, pod.Spec = slim, corev1.PodSpec{
 		NodeName: pod.Spec.NodeName, HostNetwork: pod.Spec.HostNetwork, RestartPolicy: pod.Spec.RestartPolicy,
-		TerminationGracePeriodSeconds: pod.Spec.TerminationGracePeriodSeconds, ResourceClaims: pod.Spec.ResourceClaims,
-		Containers: firstUnfinishedContainer(pod),
+		TerminationGracePeriodSeconds: pod.Spec.TerminationGracePeriodSeconds,
+		ResourceClaims:                slices.Clone(pod.Spec.ResourceClaims[:min(len(pod.Spec.ResourceClaims), Interfaces+1)]),
+		Containers:                    firstUnfinishedContainer(pod),
 	}
 }
 

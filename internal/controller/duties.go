@@ -65,7 +65,7 @@ func (c *Controller) runReconcilers(ctx context.Context) {
 		"autopools": func(log *slog.Logger) {
 			if conf.Subnets.MakesPools() {
 				autopools.Run(ctx, autopools.Config{
-					Cluster: c.Cluster, Dynamic: c.Dynamic, Caches: caches, Surveyor: surveyor, Metrics: c.metrics,
+					Cluster: c.Cluster, Caches: caches, Surveyor: surveyor, Metrics: c.metrics,
 					Settings: conf.Subnets, NoIPv4: !conf.EnableIPv4, NoIPv6: !conf.EnableIPv6,
 				}, log)
 			}

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"k8s.io/apimachinery/pkg/util/wait"
-	"k8s.io/client-go/dynamic"
 	"k8s.io/client-go/metadata"
 	"k8s.io/client-go/rest"
 	"k8s.io/client-go/tools/record"
@@ -54,7 +53,6 @@ type Daemon struct {
 	Kube     *kube.Clients
 	Kinds    *crds.Clients
 	Metadata metadata.Interface
-	Dynamic  dynamic.Interface
 	Events   record.EventRecorder
 	Metrics  *metrics.Program
 }
@@ -95,9 +93,6 @@ func (d *Daemon) Connect(ctx context.Context, rc *rest.Config) error {
 	}
 	d.Kube, d.Kinds = d.Cluster.Kube(), d.Cluster.Kinds()
 	d.History.SetClients(d.Kube.Leases(d.Namespace), func(context.Context) (bool, error) { return false, nil })
-	if d.Dynamic, err = dynamic.NewForConfigAndClient(rc, client); err != nil {
-		return err
-	}
 	d.Metadata, err = metadata.NewForConfigAndClient(rc, client)
 	d.Events = kube.NewEventRecorder(ctx, d.Kube, d.NodeName)
 	return err

@@ -8,6 +8,7 @@ import (
 	nadv1 "github.com/k8snetworkplumbingwg/network-attachment-definition-client/pkg/apis/k8s.cni.cncf.io/v1"
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/holdfast-ipam/holdfast/internal/bounded"
 	"github.com/holdfast-ipam/holdfast/internal/dranet"
 	"github.com/holdfast-ipam/holdfast/internal/holder"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
@@ -199,7 +200,8 @@ func (s *cniAddProgress) podLacksDRANETNIC(ifname string) bool {
 			return true
 		}
 	}
-	return !slices.ContainsFunc(s.pod.Spec.ResourceClaims, func(c corev1.PodResourceClaim) bool {
+	allAreCached := len(s.pod.Spec.ResourceClaims) <= bounded.Interfaces
+	return allAreCached && !slices.ContainsFunc(s.pod.Spec.ResourceClaims, func(c corev1.PodResourceClaim) bool {
 		if dranet.MayBelongToResourceClaim(ifname, c.Name) {
 			return true
 		}

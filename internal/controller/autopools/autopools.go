@@ -16,8 +16,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"k8s.io/client-go/dynamic"
-
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/application"
 	"github.com/holdfast-ipam/holdfast/internal/controller/reconcile"
@@ -40,7 +38,6 @@ const (
 // Config holds what [Run] needs.
 type Config struct {
 	Cluster  *cluster.Client
-	Dynamic  dynamic.Interface
 	Caches   *reconcile.Caches
 	Surveyor *survey.Surveyor
 	Metrics  *metrics.Cluster

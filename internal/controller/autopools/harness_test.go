@@ -107,7 +107,7 @@ func (s *site) startController() (sent *requests, stop func()) {
 	ctx, cancel := context.WithCancel(context.WithoutCancel(s.Context()))
 	api, log := apitest.Must[*cluster.Client](s)(cluster.New(config, nil)), slog.New(slog.DiscardHandler)
 	c := Config{
-		Cluster: api, Dynamic: dynamic.NewForConfigOrDie(config), Caches: reconcile.NewCaches(ctx, api, 0),
+		Cluster: api, Caches: reconcile.NewCaches(ctx, api, 0),
 		Surveyor: survey.New(api, identity.AddressKeepingRules{StatefulSets: true}), Metrics: metrics.NewCluster(false), Settings: settings(),
 	}
 	var wg sync.WaitGroup

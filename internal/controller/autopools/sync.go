@@ -10,7 +10,6 @@ import (
 	"golang.org/x/sync/errgroup"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 
 	"github.com/holdfast-ipam/holdfast/crds/holdfast/v1alpha1"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
@@ -138,27 +137,19 @@ func (s *Syncer) write(ctx context.Context, c *subnetplan.Change, taken subnetpl
 func (s *Syncer) confirmWorkload(ctx context.Context, c *subnetplan.Change) error {
 	id := application.KeyOfPool(c.Was).Application
 	kind, _ := s.Settings.KindOf(id) // The plan changes no pool of another kind.
-	name, root := id.Name, "/apis/"
+	name := id.Name
 	if c.Workload != nil {
 		name = c.Workload.Name // The ID may have a shortened name.
 	}
-	if id.Group == "" {
-		root = "/api/"
-	}
-	var object unstructured.Unstructured
-	text, err := s.Cluster.Kube().REST().Get().AbsPath(root+kind.APIVersion, "namespaces", id.Namespace, kind.Resource, name).
-		SetHeader("Accept", "application/json").DoRaw(ctx)
-	if err == nil {
-		err = object.UnmarshalJSON(text)
-	}
+	stored, err := workloadClient{s.Cluster.Kube().REST(), kind}.get(ctx, id.Namespace, name)
 	if err != nil && !apierrors.IsNotFound(err) {
 		return fmt.Errorf("read %s: %w", id, err)
 	}
-	isGone, wasGone := err != nil || object.GetDeletionTimestamp() != nil, c.Workload == nil || c.Workload.DeletionTimestamp != nil
+	isGone, wasGone := err != nil || stored.DeletionTimestamp != nil, c.Workload == nil || c.Workload.DeletionTimestamp != nil
 	if isGone && wasGone {
 		return nil
 	}
-	if isGone || wasGone || !kind.Decode(&object).NeedsSamePools(c.Workload) {
+	if isGone || wasGone || !stored.NeedsSamePools(c.Workload) {
 		return fmt.Errorf("%s has changed: %w", id, lease.ErrConflict)
 	}
 	return nil

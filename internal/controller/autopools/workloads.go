@@ -7,28 +7,19 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
-	apierrors "k8s.io/apimachinery/pkg/api/errors"
-	metainternalversion "k8s.io/apimachinery/pkg/apis/meta/internalversion"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/runtime/schema"
-	"k8s.io/client-go/dynamic"
 	"k8s.io/client-go/tools/cache"
 
 	"github.com/holdfast-ipam/holdfast/internal/application"
-	"github.com/holdfast-ipam/holdfast/internal/clock"
+	"github.com/holdfast-ipam/holdfast/internal/bounded"
 	"github.com/holdfast-ipam/holdfast/internal/kube/watch"
-	"github.com/holdfast-ipam/holdfast/internal/panics"
 	"github.com/holdfast-ipam/holdfast/internal/subnetplan"
 )
 
 const (
 	indexBySubnet      = "subnet"
 	indexByApplication = "application"
-	// missingKindInterval is how often the controller looks for an operator's kind that is not installed.
-	missingKindInterval = 30 * time.Second
-	// workloadsPerPage limits how many whole objects are in memory while a kind is listed.
-	workloadsPerPage = 250
 	// workloadResync repeats the events about invalid annotations.
 	workloadResync = 10 * time.Minute
 )
@@ -47,15 +38,15 @@ type workloads struct {
 func newWorkloads(c *Config) *workloads {
 	w := &workloads{byKind: map[schema.GroupKind]watch.Informer[*application.Workload]{}, deleted: map[application.ID]*application.Workload{}}
 	for _, kind := range c.Settings.Kinds() {
-		client := workloadClient{c.Dynamic.Resource(kind.GroupVersionResource()), kind}
-		w.byKind[kind.GroupKind()] = watch.NewDecodingInformer(client, &unstructured.Unstructured{}, kind.Decode, watch.Options[*application.Workload]{
+		client := workloadClient{c.Cluster.Kube().REST(), kind}
+		w.byKind[kind.GroupKind()] = watch.NewDecodingInformer(client, &storedWorkload{}, client.decode, watch.Options[*application.Workload]{
 			Resync: workloadResync, Indexers: cache.TypedIndexers[*application.Workload]{
 				indexBySubnet:      func(w *application.Workload) ([]string, error) { return subnetsOf(w), nil },
 				indexByApplication: shortenedID,
 			}})
 	}
 	w.namespaces = watch.New(c.Cluster.Kube().Namespaces(), &corev1.Namespace{}, watch.Options[*corev1.Namespace]{
-		Slim: func(n *corev1.Namespace) { n.Annotations = nil },
+		Slim: func(n *corev1.Namespace) { n.ObjectMeta = bounded.NamespaceMeta(&n.ObjectMeta) },
 	})
 	return w
 }
@@ -148,28 +139,4 @@ func (w *workloads) forgetDeleted(now time.Time) {
 	maps.DeleteFunc(w.deleted, func(_ application.ID, deleted *application.Workload) bool {
 		return now.Sub(deleted.DeletionTimestamp.Time) > subnetplan.RestoreGrace
 	})
-}
-
-// workloadClient lists and watches the objects of one kind.
-type workloadClient struct {
-	dynamic.ResourceInterface
-	kind application.Kind
-}
-
-// List returns one page of decoded workloads. It ignores the resourceVersion in the options, because API servers
-// before 1.33 would then answer with all objects at once. It waits while the kind is not installed.
-func (c workloadClient) List(ctx context.Context, o metav1.ListOptions) (*metainternalversion.List, error) {
-	o.ResourceVersion, o.ResourceVersionMatch, o.Limit = "", "", workloadsPerPage
-	page, err := c.ResourceInterface.List(ctx, o)
-	for apierrors.IsNotFound(err) && clock.Sleep(ctx, missingKindInterval, nil) {
-		page, err = c.ResourceInterface.List(ctx, o)
-	}
-	if err != nil {
-		return nil, err
-	}
-	list := &metainternalversion.List{ListMeta: metav1.ListMeta{ResourceVersion: page.GetResourceVersion(), Continue: page.GetContinue()}}
-	for i := range page.Items {
-		list.Items = append(list.Items, watch.Decode(panics.GuardOf(ctx), &page.Items[i], c.kind.Decode))
-	}
-	return list, nil
 }

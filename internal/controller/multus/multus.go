@@ -19,6 +19,7 @@ import (
 	"k8s.io/client-go/tools/cache"
 	"k8s.io/client-go/tools/record"
 
+	"github.com/holdfast-ipam/holdfast/crds"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/clock"
 	"github.com/holdfast-ipam/holdfast/internal/controller/reconcile"
@@ -42,6 +43,7 @@ const (
 // reconciler maintains a NetworkAttachmentDefinition for each SpiderMultusConfig.
 type reconciler struct {
 	kube        *kube.Clients
+	kinds       *crds.Clients
 	configs     watch.Informer[*v2beta1.SpiderMultusConfig]
 	definitions watch.Informer[*nadv1.NetworkAttachmentDefinition]
 	queue       reconcile.Queue[string]
@@ -56,11 +58,11 @@ type reconciler struct {
 // the NetworkAttachmentDefinition CRD is installed. trustedNamespaces is passed to [CheckNamespaceMayChangeNodes].
 func Run(ctx context.Context, c *cluster.Client, trustedNamespaces string, events record.EventRecorder, log *slog.Logger) {
 	r := &reconciler{
-		kube: c.Kube(),
-		configs: reconcile.NewCache(c.Kinds().MultusConfigs(metav1.NamespaceAll), &v2beta1.SpiderMultusConfig{}, cache.TypedIndexers[*v2beta1.SpiderMultusConfig]{
+		kube: c.Kube(), kinds: c.Kinds(),
+		configs: reconcile.NewSlimCache(c.Kinds().MultusConfigs(metav1.NamespaceAll), &v2beta1.SpiderMultusConfig{}, stubLargeConfig, cache.TypedIndexers[*v2beta1.SpiderMultusConfig]{
 			indexByDefinitionName: func(smc *v2beta1.SpiderMultusConfig) ([]string, error) { return []string{definitionKey(smc)}, nil },
 		}),
-		definitions: reconcile.NewCache(c.Kube().Networks(metav1.NamespaceAll), &nadv1.NetworkAttachmentDefinition{}, cache.TypedIndexers[*nadv1.NetworkAttachmentDefinition]{
+		definitions: reconcile.NewSlimCache(c.Kube().Networks(metav1.NamespaceAll), &nadv1.NetworkAttachmentDefinition{}, stubLargeDefinition, cache.TypedIndexers[*nadv1.NetworkAttachmentDefinition]{
 			indexByOwnerUID: ownerIndexKeys,
 		}),
 		queue:  reconcile.NewQueue[string]("networks"),
@@ -171,6 +173,9 @@ func (r *reconciler) reconcile(ctx context.Context, key string) (again bool, err
 	if !ok || smc.DeletionTimestamp != nil {
 		return false, nil
 	}
+	if smc, err = fetchIfStub(ctx, smc, r.kinds.MultusConfigs(smc.Namespace).Get); err != nil {
+		return false, err
+	}
 	if err := CheckNamespaceMayChangeNodes(smc, r.trustedNamespaces); err != nil {
 		again, failed := r.deleteDefinitionsExcept(ctx, smc, "")
 		r.warnNotRendered(smc, fmt.Sprintf("is not rendered: %s", err))
@@ -184,6 +189,8 @@ func (r *reconciler) reconcile(ctx context.Context, key string) (again bool, err
 	nad, exists := r.definitions.Get(smc.Namespace + "/" + want.Name)
 	if !exists {
 		err = r.createDefinition(ctx, smc, want)
+	} else if nad, err = fetchIfStub(ctx, nad, r.kube.Networks(nad.Namespace).Get); err != nil {
+		return false, err
 	} else if reason := r.ownershipConflict(smc, want, nad); reason != "" {
 		r.warnNotRendered(smc, reason)
 		return false, nil

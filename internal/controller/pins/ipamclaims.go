@@ -57,7 +57,7 @@ func IPAMClaimIndexers() cache.TypedIndexers[*ipamclaim.IPAMClaim] {
 func NewIPAMClaimPinner(c *cluster.Client, caches *reconcile.Caches) *IPAMClaimPinner {
 	return &IPAMClaimPinner{
 		Cluster: c, blocks: caches.Blocks, queue: reconcile.NewQueue[netip.Prefix]("ipamclaims"),
-		IPAMClaims: reconcile.NewCache(ipamClaimSource{c}, &ipamclaim.IPAMClaim{}, IPAMClaimIndexers()),
+		IPAMClaims: reconcile.NewSlimCache(ipamClaimSource{c}, &ipamclaim.IPAMClaim{}, (*ipamclaim.IPAMClaim).Slim, IPAMClaimIndexers()),
 		Pools: watch.New(c.Kinds().IPPools(), &v2beta1.SpiderIPPool{}, watch.Options[*v2beta1.SpiderIPPool]{
 			Slim: func(p *v2beta1.SpiderIPPool) { p.Status = v2beta1.IPPoolStatus{} },
 		}),

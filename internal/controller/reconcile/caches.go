@@ -95,7 +95,12 @@ func (c *Caches) Run(ctx context.Context) {
 
 // NewCache returns the cache of all objects that the client lists.
 func NewCache[T watch.Object, L runtime.Object](client watch.Client[L], example T, indexers cache.TypedIndexers[T]) watch.Informer[T] {
-	return watch.New(client, example, watch.Options[T]{Resync: defaultResyncPeriod, Indexers: indexers})
+	return NewSlimCache(client, example, nil, indexers)
+}
+
+// NewSlimCache is [NewCache] for a kind that tenants write. slim drops what the cache must not keep.
+func NewSlimCache[T watch.Object, L runtime.Object](client watch.Client[L], example T, slim func(T), indexers cache.TypedIndexers[T]) watch.Informer[T] {
+	return watch.New(client, example, watch.Options[T]{Resync: defaultResyncPeriod, Slim: slim, Indexers: indexers})
 }
 
 // NewBlockCache returns an informer that caches all IPBlocks, with their leases and pins parsed. interval is
