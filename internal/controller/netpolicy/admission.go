@@ -2,14 +2,14 @@ package netpolicy
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 
-	nadv1 "github.com/k8snetworkplumbingwg/network-attachment-definition-client/pkg/apis/k8s.cni.cncf.io/v1"
 	admissionv1 "k8s.io/api/admission/v1"
+	corev1 "k8s.io/api/core/v1"
 	networkingv1 "k8s.io/api/networking/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/holdfast-ipam/holdfast/internal/bounded"
 	"github.com/holdfast-ipam/holdfast/internal/kube"
 )
 
@@ -23,30 +23,30 @@ type AdmissionWarner struct {
 // Warn returns the warnings for the policy in a request. It reads one page of the selected pods and the
 // definitions of their networks, and leaves further pods and DRANET's NICs to the event.
 func (w AdmissionWarner) Warn(ctx context.Context, request *admissionv1.AdmissionRequest) ([]string, error) {
-	var policy networkingv1.NetworkPolicy
-	if err := json.Unmarshal(request.Object.Raw, &policy); err != nil {
+	var stored networkingv1.NetworkPolicy
+	if err := bounded.Object(request.Object.Raw, bounded.ReviewedValues, &stored); err != nil {
 		return nil, fmt.Errorf("read the NetworkPolicy: %w", err)
 	}
-	policy.Namespace = request.Namespace
-	selector, err := metav1.LabelSelectorAsSelector(&policy.Spec.PodSelector)
-	if err != nil {
-		return nil, fmt.Errorf("read the podSelector: %w", err)
+	stored.Namespace = request.Namespace
+	policy := decodePolicy(&stored)
+	if policy.selector == nil {
+		return gaps{}.describe(policy), nil
 	}
-	selected, err := w.Kube.Pods(policy.Namespace).List(ctx, metav1.ListOptions{
-		LabelSelector: selector.String(), FieldSelector: livePodSelector, Limit: kube.ListPageSize,
+	var pods []exposedPod
+	selected := metav1.ListOptions{LabelSelector: policy.selector.String(), FieldSelector: livePodSelector, Limit: kube.ListPageSize}
+	read := 0
+	_, err := bounded.List(ctx, w.Kube.Pods(policy.Namespace).List, selected, func(p *corev1.Pod) bool {
+		pods, read = append(pods, exposedPod{pod: decodePod(p, w.Settings.ClusterNetwork)}), read+p.Size()
+		return len(pods) < kube.ListPageSize && read < bounded.PageBytes
 	})
 	if err != nil {
 		return nil, fmt.Errorf("list the pods that the NetworkPolicy selects: %w", err)
 	}
-	networks := classifier{Settings: w.Settings, readDefinition: func(ctx context.Context, key string) (*nadv1.NetworkAttachmentDefinition, error) {
-		return fetchDefinition(ctx, w.Kube, key)
-	}}
-	pods := make([]exposedPod, len(selected.Items))
+	networks := classifier{Settings: w.Settings, kube: w.Kube}
 	for i := range pods {
-		pods[i].pod = decodePod(&selected.Items[i], w.Settings.ClusterNetwork)
 		if pods[i].underlay, err = networks.listUnderlayInterfaces(ctx, pods[i].pod); err != nil {
 			return nil, err
 		}
 	}
-	return findGaps(&policy, pods).describe(&policy), nil
+	return findGaps(policy, pods).describe(policy), nil
 }

@@ -14,21 +14,31 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/holdfast-ipam/holdfast/internal/bounded"
 	"github.com/holdfast-ipam/holdfast/internal/kube"
 )
 
 // writtenWarning is the warning that a policy's event has. The zero value stands for none.
 type writtenWarning struct {
+	// interfaces has the first of the uncovered interfaces, and count is the number of all.
 	interfaces []attachment
+	count      int
 	message    string
 	at         time.Time
+	// checkedAt is when the policy was last compared with the pods.
+	checkedAt time.Time
+}
+
+func newWarning(policy *networkPolicy, found gaps) writtenWarning {
+	named := slices.Clone(found.sortedInterfaces()[:min(len(found), maxInterfacesNamed)])
+	message := bounded.Shorten(strings.Join(found.describe(policy), "; "), bounded.MessageBytes)
+	return writtenWarning{interfaces: named, count: len(found), message: message, at: time.Now()}
 }
 
 // updateEvent brings the event of a policy up to date if that is due. It returns the warning that the event
 // then has, and the time until the next write is due, which is zero if the policy has no warning.
-func (r *reconciler) updateEvent(ctx context.Context, policy *networkingv1.NetworkPolicy, found gaps, last writtenWarning) (writtenWarning, time.Duration, error) {
-	next := writtenWarning{found.sortedInterfaces(), strings.Join(found.describe(policy), "; "), time.Now()}
-	if len(found) == 0 {
+func (r *reconciler) updateEvent(ctx context.Context, policy *networkPolicy, next, last writtenWarning) (writtenWarning, time.Duration, error) {
+	if next.message == "" {
 		if last.message == "" {
 			return last, 0, nil
 		}
@@ -38,7 +48,7 @@ func (r *reconciler) updateEvent(ctx context.Context, policy *networkingv1.Netwo
 	var pause time.Duration
 	if next.message == last.message {
 		pause = r.timing.refresh
-	} else if slices.Equal(next.interfaces, last.interfaces) {
+	} else if next.count == last.count && slices.Equal(next.interfaces, last.interfaces) {
 		pause = r.timing.podListUpdate
 	}
 	if wait := time.Until(last.at.Add(pause)); wait > 0 {
@@ -49,7 +59,7 @@ func (r *reconciler) updateEvent(ctx context.Context, policy *networkingv1.Netwo
 
 // writeEvent creates or overwrites the only event that a policy gets. Each write extends the event's life.
 // client-go's recorder does not serve here: it creates an event for each new text, and drops events silently.
-func writeEvent(ctx context.Context, client *kube.Clients, policy *networkingv1.NetworkPolicy, eventType, reason, message string) error {
+func writeEvent(ctx context.Context, client *kube.Clients, policy *networkPolicy, eventType, reason, message string) error {
 	now := metav1.Now()
 	event := &corev1.Event{
 		ObjectMeta: metav1.ObjectMeta{Namespace: policy.Namespace, Name: "holdfast." + string(policy.UID)},

@@ -10,6 +10,7 @@ import (
 	nadv1 "github.com/k8snetworkplumbingwg/network-attachment-definition-client/pkg/apis/k8s.cni.cncf.io/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/util/validation"
 
 	"github.com/holdfast-ipam/holdfast/internal/bounded"
@@ -77,22 +78,38 @@ func parseNetwork(config string) network {
 	return network{kind: kindRouted}
 }
 
-// fetchDefinition reads a NetworkAttachmentDefinition by namespace/name. It returns an empty definition if
-// there is none, if a pod's annotation has given an impossible name, or if the chart was installed without the
-// rights for Multus' objects.
-func fetchDefinition(ctx context.Context, client *kube.Clients, key string) (*nadv1.NetworkAttachmentDefinition, error) {
+// definition is the form in which a NetworkAttachmentDefinition is cached.
+type definition struct {
+	metav1.TypeMeta
+	metav1.ObjectMeta
+	network
+}
+
+func decodeDefinition(stored *nadv1.NetworkAttachmentDefinition) *definition {
+	return &definition{ObjectMeta: bounded.Meta(&stored.ObjectMeta), network: parseNetwork(stored.Spec.Config)}
+}
+
+// DeepCopyObject implements [runtime.Object].
+func (d *definition) DeepCopyObject() runtime.Object {
+	return &definition{d.TypeMeta, *d.DeepCopy(), d.network}
+}
+
+// fetchKind reads a NetworkAttachmentDefinition by namespace/name. Its kind is unknown if there is none, if a
+// pod's annotation has given an impossible name, or if the chart was installed without the rights for Multus'
+// objects.
+func fetchKind(ctx context.Context, client *kube.Clients, key string) (networkKind, error) {
 	namespace, name, _ := strings.Cut(key, "/")
 	if len(validation.IsDNS1123Label(namespace))+len(validation.IsDNS1123Subdomain(name)) > 0 {
-		return &nadv1.NetworkAttachmentDefinition{}, nil
+		return kindUnknown, nil
 	}
-	definition, err := client.Networks(namespace).Get(ctx, name, metav1.GetOptions{})
+	stored, err := client.Networks(namespace).Get(ctx, name, metav1.GetOptions{})
 	if apierrors.IsNotFound(err) || apierrors.IsForbidden(err) {
-		return &nadv1.NetworkAttachmentDefinition{}, nil
+		return kindUnknown, nil
 	}
 	if err != nil {
-		return nil, fmt.Errorf("read NetworkAttachmentDefinition %s: %w", key, err)
+		return kindUnknown, fmt.Errorf("read NetworkAttachmentDefinition %s: %w", key, err)
 	}
-	return definition, nil
+	return parseNetwork(stored.Spec.Config).kind, nil
 }
 
 // Settings are the settings of the cluster that decide which pods have an underlay interface.
@@ -113,8 +130,11 @@ func (s Settings) defaultNetwork() string { return cmp.Or(s.ClusterNetwork, s.Un
 // one admission request.
 type classifier struct {
 	Settings
-	readDefinition func(ctx context.Context, key string) (*nadv1.NetworkAttachmentDefinition, error)
-	kinds          map[string]networkKind
+	kube *kube.Clients
+	// cached looks a definition up. It is nil while there is no filled cache.
+	cached func(key string) (*definition, bool)
+	// fetched holds the kinds that were read instead. Networks beyond [bounded.NetworkReads] are unknown.
+	fetched map[string]networkKind
 }
 
 // classify returns the kind of the network with this name.
@@ -125,18 +145,21 @@ func (c *classifier) classify(ctx context.Context, name string) (networkKind, er
 	if name == c.UnderlayNetwork {
 		return kindUnderlay, nil
 	}
-	if kind, ok := c.kinds[name]; ok {
+	if c.cached != nil {
+		if d, ok := c.cached(name); ok {
+			return d.kind, nil
+		}
+		return kindUnknown, nil
+	}
+	if kind, ok := c.fetched[name]; ok || len(c.fetched) == bounded.NetworkReads {
 		return kind, nil
 	}
-	definition, err := c.readDefinition(ctx, name)
-	if err != nil {
-		return kindUnknown, err
+	kind, err := fetchKind(ctx, c.kube, name)
+	if c.fetched == nil {
+		c.fetched = map[string]networkKind{}
 	}
-	if c.kinds == nil {
-		c.kinds = map[string]networkKind{}
-	}
-	c.kinds[name] = parseNetwork(definition.Spec.Config).kind
-	return c.kinds[name], nil
+	c.fetched[name] = kind
+	return kind, err
 }
 
 // listUnderlayInterfaces returns the interfaces of a pod that NetworkPolicies miss.

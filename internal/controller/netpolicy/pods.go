@@ -4,12 +4,14 @@ import (
 	"context"
 	"maps"
 	"slices"
+	"strings"
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 	apiwatch "k8s.io/apimachinery/pkg/watch"
 
+	"github.com/holdfast-ipam/holdfast/internal/bounded"
 	"github.com/holdfast-ipam/holdfast/internal/identity"
 	"github.com/holdfast-ipam/holdfast/internal/kube"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
@@ -35,13 +37,13 @@ type pod struct {
 
 func decodePod(stored *corev1.Pod, clusterNetwork string) *pod {
 	p := &pod{ObjectMeta: metav1.ObjectMeta{
-		Namespace: stored.Namespace, Name: stored.Name, UID: stored.UID, ResourceVersion: stored.ResourceVersion, Labels: stored.Labels,
+		Namespace: stored.Namespace, Name: stored.Name, UID: stored.UID, ResourceVersion: stored.ResourceVersion, Labels: bounded.PodLabels(stored.Labels),
 	}}
 	p.machine, _ = identity.VirtualMachineNameOf(stored)
 	networks := map[string]string{cluster.FirstInterface: ""}
 	maps.Copy(networks, selection.NamedNetworks(stored, clusterNetwork))
 	for _, ifname := range slices.Sorted(maps.Keys(networks)) {
-		p.attachments = append(p.attachments, attachment{ifname, networks[ifname]})
+		p.attachments = append(p.attachments, attachment{strings.Clone(ifname), networks[ifname]})
 	}
 	return p
 }

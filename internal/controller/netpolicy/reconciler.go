@@ -1,10 +1,12 @@
 package netpolicy
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -15,6 +17,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/tools/cache"
 
+	"github.com/holdfast-ipam/holdfast/internal/bounded"
 	"github.com/holdfast-ipam/holdfast/internal/clock"
 	"github.com/holdfast-ipam/holdfast/internal/controller/reconcile"
 	"github.com/holdfast-ipam/holdfast/internal/dranet"
@@ -46,8 +49,8 @@ type reconciler struct {
 	timing   timing
 	caches   *reconcile.Caches
 	// policies holds only the pod selector and the acknowledgement of each policy.
-	policies    watch.Informer[*networkingv1.NetworkPolicy]
-	definitions watch.Informer[*nadv1.NetworkAttachmentDefinition]
+	policies    watch.Informer[*networkPolicy]
+	definitions watch.Informer[*definition]
 	queue       reconcile.Queue[string]
 	informers   sync.WaitGroup
 	// watched holds the namespaces whose pods are watched. Only the queue's single worker uses it.
@@ -71,28 +74,16 @@ func Run(ctx context.Context, client *kube.Clients, settings Settings, caches *r
 func newReconciler(client *kube.Clients, settings Settings, delays timing, caches *reconcile.Caches) *reconciler {
 	return &reconciler{
 		kube: client, settings: settings, timing: delays, caches: caches,
-		policies: watch.New(client.NetworkPolicies(metav1.NamespaceAll), &networkingv1.NetworkPolicy{}, watch.Options[*networkingv1.NetworkPolicy]{
-			Slim: slimPolicy,
-			Indexers: cache.TypedIndexers[*networkingv1.NetworkPolicy]{
-				indexByNamespace: func(p *networkingv1.NetworkPolicy) ([]string, error) { return []string{p.Namespace}, nil },
+		policies: watch.NewDecodingInformer(client.NetworkPolicies(metav1.NamespaceAll), &networkingv1.NetworkPolicy{}, decodePolicy, watch.Options[*networkPolicy]{
+			Indexers: cache.TypedIndexers[*networkPolicy]{
+				indexByNamespace: func(p *networkPolicy) ([]string, error) { return []string{p.Namespace}, nil },
 			},
 		}),
-		definitions: watch.New(client.Networks(metav1.NamespaceAll), &nadv1.NetworkAttachmentDefinition{}, watch.Options[*nadv1.NetworkAttachmentDefinition]{
-			Slim:     func(d *nadv1.NetworkAttachmentDefinition) { d.Labels, d.Annotations, d.OwnerReferences = nil, nil, nil },
-			Indexers: cache.TypedIndexers[*nadv1.NetworkAttachmentDefinition]{indexByUnderlayIPAM: underlayIPAMKeys},
+		definitions: watch.NewDecodingInformer(client.Networks(metav1.NamespaceAll), &nadv1.NetworkAttachmentDefinition{}, decodeDefinition, watch.Options[*definition]{
+			Indexers: cache.TypedIndexers[*definition]{indexByUnderlayIPAM: underlayIPAMKeys},
 		}),
 		queue:   reconcile.NewQueue[string]("networkpolicies"),
 		watched: map[string]*watchedNamespace{},
-	}
-}
-
-// slimPolicy drops all of a policy but its identity, its pod selector and its acknowledgement.
-func slimPolicy(p *networkingv1.NetworkPolicy) {
-	acknowledged := p.Annotations[acknowledgedAnnotation]
-	p.ObjectMeta = metav1.ObjectMeta{Namespace: p.Namespace, Name: p.Name, UID: p.UID, ResourceVersion: p.ResourceVersion}
-	p.Spec = networkingv1.NetworkPolicySpec{PodSelector: p.Spec.PodSelector}
-	if acknowledged != "" {
-		p.Annotations = map[string]string{acknowledgedAnnotation: acknowledged}
 	}
 }
 
@@ -125,18 +116,6 @@ func (r *reconciler) watchDefinitions(ctx context.Context) {
 	}
 }
 
-// readDefinition returns a NetworkAttachmentDefinition from the cache, or from the API server until the cache is
-// filled. It returns an empty definition if there is none.
-func (r *reconciler) readDefinition(ctx context.Context, key string) (*nadv1.NetworkAttachmentDefinition, error) {
-	if !r.definitions.HasSynced() {
-		return fetchDefinition(ctx, r.kube, key)
-	}
-	if definition, ok := r.definitions.Get(key); ok {
-		return definition, nil
-	}
-	return &nadv1.NetworkAttachmentDefinition{}, nil
-}
-
 func (r *reconciler) enqueue(namespace string) { r.queue.AddAfter(namespace, r.timing.settle) }
 
 func (r *reconciler) addEventHandlers() error {
@@ -145,7 +124,7 @@ func (r *reconciler) addEventHandlers() error {
 			r.enqueue(e.Namespace)
 		}
 	}
-	definitionChanged := func(*nadv1.NetworkAttachmentDefinition) {
+	definitionChanged := func(*definition) {
 		for _, namespace := range r.policies.GetIndexer().ListIndexFuncValues(indexByNamespace) {
 			r.enqueue(namespace)
 		}
@@ -155,10 +134,14 @@ func (r *reconciler) addEventHandlers() error {
 			indexByNamespace: func(e *holder.Endpoint) ([]string, error) { return []string{e.Namespace}, nil },
 		}),
 		r.caches.Endpoints.On(func(_, is *holder.Endpoint) { endpointChanged(is) }, endpointChanged),
-		r.definitions.On(func(_, is *nadv1.NetworkAttachmentDefinition) { definitionChanged(is) }, definitionChanged),
+		r.definitions.On(func(was, is *definition) {
+			if was == nil || was.network != is.network {
+				definitionChanged(is)
+			}
+		}, definitionChanged),
 		r.policies.On(
-			func(_, is *networkingv1.NetworkPolicy) { r.enqueue(is.Namespace) },
-			func(was *networkingv1.NetworkPolicy) { r.enqueue(was.Namespace) }),
+			func(_, is *networkPolicy) { r.enqueue(is.Namespace) },
+			func(was *networkPolicy) { r.enqueue(was.Namespace) }),
 	)
 }
 
@@ -170,7 +153,10 @@ func (r *reconciler) reconcile(ctx, leadership context.Context, namespace string
 		r.stopWatch(namespace)
 		return nil
 	}
-	networks := &classifier{Settings: r.settings, readDefinition: r.readDefinition}
+	networks := &classifier{Settings: r.settings, kube: r.kube}
+	if r.definitions.HasSynced() {
+		networks.cached = r.definitions.Get
+	}
 	defaultKind, err := networks.classify(ctx, r.settings.defaultNetwork())
 	if err != nil {
 		return err
@@ -251,18 +237,32 @@ func (r *reconciler) listExposedPods(ctx context.Context, w *watchedNamespace, n
 	return exposed, nil
 }
 
-// updateEvents updates the event of each policy, and queues the namespace for the next write that is due.
-func (r *reconciler) updateEvents(ctx context.Context, w *watchedNamespace, policies []*networkingv1.NetworkPolicy, pods []exposedPod) error {
+// updateEvents updates the event of each policy, and queues the namespace for the next write that is due. Each
+// policy is compared with each pod, so the policies that are left after [bounded.WorkTime] come first in a later turn.
+func (r *reconciler) updateEvents(ctx context.Context, w *watchedNamespace, policies []*networkPolicy, pods []exposedPod) error {
 	warnings := map[types.UID]writtenWarning{}
 	var errs []error
+	var work time.Duration
+	slices.SortFunc(policies, func(x, y *networkPolicy) int {
+		return cmp.Or(w.warnings[x.UID].checkedAt.Compare(w.warnings[y.UID].checkedAt), strings.Compare(x.Name, y.Name))
+	})
 	for _, policy := range policies {
 		last := w.warnings[policy.UID]
-		written, due, err := r.updateEvent(ctx, policy, findGaps(policy, pods), last)
+		if work > bounded.WorkTime {
+			warnings[policy.UID] = last
+			r.queue.AddAfter(policy.Namespace, r.timing.podListUpdate)
+			continue
+		}
+		began := time.Now()
+		next := newWarning(policy, findGaps(policy, pods))
+		work += time.Since(began)
+		written, due, err := r.updateEvent(ctx, policy, next, last)
 		if err != nil {
 			written, errs = last, append(errs, err)
 		} else if due > 0 {
 			r.queue.AddAfter(policy.Namespace, due)
 		}
+		written.checkedAt = began
 		warnings[policy.UID] = written
 	}
 	w.warnings = warnings

@@ -3,8 +3,6 @@ package netpolicy
 import (
 	"slices"
 
-	nadv1 "github.com/k8snetworkplumbingwg/network-attachment-definition-client/pkg/apis/k8s.cni.cncf.io/v1"
-
 	"github.com/holdfast-ipam/holdfast/internal/holder"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/lease"
@@ -18,8 +16,8 @@ const (
 	otherIPAM           = "other"
 )
 
-func underlayIPAMKeys(definition *nadv1.NetworkAttachmentDefinition) ([]string, error) {
-	switch n := parseNetwork(definition.Spec.Config); {
+func underlayIPAMKeys(n *definition) ([]string, error) {
+	switch {
 	case n.kind == kindRouted, n.kind == kindUnknown:
 		return nil, nil
 	case n.usesHoldfastIPAM:

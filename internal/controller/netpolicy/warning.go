@@ -7,9 +7,8 @@ import (
 	"slices"
 	"strings"
 
-	networkingv1 "k8s.io/api/networking/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
+	"k8s.io/apimachinery/pkg/util/sets"
 
 	"github.com/holdfast-ipam/holdfast/internal/holder"
 )
@@ -34,14 +33,13 @@ type gaps map[attachment][]string
 
 // findGaps returns the underlay interfaces of the pods that the policy selects, except in networks that the
 // policy acknowledges.
-func findGaps(policy *networkingv1.NetworkPolicy, pods []exposedPod) gaps {
-	selector, err := metav1.LabelSelectorAsSelector(&policy.Spec.PodSelector)
-	if err != nil { // Early versions of Kubernetes have stored invalid selectors, which select no pod.
+func findGaps(policy *networkPolicy, pods []exposedPod) gaps {
+	if policy.selector == nil {
 		return nil
 	}
-	acknowledged, found := listAcknowledgedNetworks(policy), gaps{}
+	acknowledged, found := sets.New(listAcknowledgedNetworks(policy)...), gaps{}
 	for _, p := range pods {
-		if !selector.Matches(labels.Set(p.Labels)) {
+		if !policy.selector.Matches(labels.Set(p.Labels)) {
 			continue
 		}
 		name := p.Name
@@ -51,7 +49,7 @@ func findGaps(policy *networkingv1.NetworkPolicy, pods []exposedPod) gaps {
 		for _, a := range p.underlay {
 			// As in a pod's annotation, a network of the same namespace may be written without the namespace.
 			shortName := strings.TrimPrefix(a.network, policy.Namespace+"/")
-			if !slices.Contains(acknowledged, a.network) && !slices.Contains(acknowledged, shortName) {
+			if !acknowledged.Has(a.network) && !acknowledged.Has(shortName) {
 				found[a] = append(found[a], name)
 			}
 		}
@@ -59,8 +57,8 @@ func findGaps(policy *networkingv1.NetworkPolicy, pods []exposedPod) gaps {
 	return found
 }
 
-func listAcknowledgedNetworks(policy *networkingv1.NetworkPolicy) []string {
-	return strings.Fields(strings.ReplaceAll(policy.Annotations[acknowledgedAnnotation], ",", " "))
+func listAcknowledgedNetworks(policy *networkPolicy) []string {
+	return strings.Fields(strings.ReplaceAll(policy.acknowledged, ",", " "))
 }
 
 // sortedInterfaces returns the interfaces in the order of their networks and names.
@@ -72,7 +70,10 @@ func (g gaps) sortedInterfaces() []attachment {
 
 // describe returns the lines of the warning for a policy: one for each interface, and the way out. It returns
 // nil if there is no gap.
-func (g gaps) describe(policy *networkingv1.NetworkPolicy) (lines []string) {
+func (g gaps) describe(policy *networkPolicy) (lines []string) {
+	if policy.exceeded != nil {
+		return []string{"the policy is not checked for underlay interfaces, because " + policy.exceeded.Error()}
+	}
 	if len(g) == 0 {
 		return nil
 	}
