@@ -14,8 +14,10 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/util/sets"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
+	"github.com/holdfast-ipam/holdfast/internal/bounded"
 	"github.com/holdfast-ipam/holdfast/internal/holder"
 	"github.com/holdfast-ipam/holdfast/internal/identity"
 	"github.com/holdfast-ipam/holdfast/internal/kube/ipamclaim"
@@ -85,6 +87,18 @@ func rejectInvalidAddressAnnotation(at *field.Path, annotations map[string]strin
 // staticAddresses maps each requested static address to the name of its interface in the annotation.
 type staticAddresses map[netip.Addr]string
 
+// keepCheckedBlocks drops the addresses beyond [bounded.CheckedBlocks], because each block costs a request. It
+// returns an error if it has dropped any.
+func (asked staticAddresses) keepCheckedBlocks() error {
+	blocks := map[netip.Prefix]bool{}
+	for _, addr := range slices.SortedFunc(maps.Keys(asked), netip.Addr.Compare) {
+		if blocks[lease.BlockOf(addr)] = true; len(blocks) > bounded.CheckedBlocks {
+			delete(asked, addr)
+		}
+	}
+	return bounded.Check(len(blocks), bounded.CheckedBlocks, "IPBlocks")
+}
+
 // staticAddressesOfPod returns the static addresses that a pod requests, by the same rules as
 // [selection.Input.Choices]. If a StatefulSet or an operator has created the pod, the annotation may list one
 // address per replica. The pod then requests only the address at its own ordinal.
@@ -118,11 +132,12 @@ func selectStaticAddresses(annotations map[string]string, spec *corev1.PodSpec, 
 	}
 	asked := staticAddresses{}
 	for ifname, all := range byInterface {
+		name := bounded.Name(ifname)
 		for _, other := range []func(netip.Addr) bool{netip.Addr.Is6, netip.Addr.Is4} {
 			list := slices.DeleteFunc(slices.Clone(all), other)
 			for i, addr := range list {
 				if wants(i, len(list)) {
-					asked[addr] = ifname
+					asked[addr] = name
 				}
 			}
 		}
@@ -138,6 +153,10 @@ func (h *Handler) validateStaticAddresses(ctx context.Context, q *admissionv1.Ad
 		return verdict{}, nil
 	}
 	h.reader.dropOverriddenByIPAMClaims(ctx, q.Namespace, pod, asked)
+	var v verdict
+	if err := asked.keepCheckedBlocks(); err != nil {
+		v.warnings = []string{fmt.Sprintf("%s: only the lowest addresses are checked, because %v", selection.AddressesAnnotation, err)}
+	}
 	holders, err := h.reader.findHolders(ctx, modifiedCopyOfSet(nil, func(b *netipx.IPSetBuilder) {
 		for addr := range asked {
 			b.Add(addr)
@@ -147,14 +166,13 @@ func (h *Handler) validateStaticAddresses(ctx context.Context, q *admissionv1.Ad
 		return verdict{}, err
 	}
 	staying, leaving := h.reader.splitKeptAndReleasingAddresses(ctx, holders, func(c *holder.Evidence) bool { return c.Unknown == "" && !holderBelongsToRequestedWorkload(c, q, pod) })
-	var v verdict
 	for _, addr := range slices.SortedFunc(maps.Keys(staying), netip.Addr.Compare) {
 		user := staying[addr]
 		v.errs = append(v.errs, field.Forbidden(at, fmt.Sprintf("%s is taken by %s: choose another address, or free it first%s",
 			addr, &user, renumber.Advice(user.Holder, addr))))
 	}
 	if len(leaving) > 0 {
-		v.warnings = []string{fmt.Sprintf("%s: pods wait for addresses that are not released yet: %s", selection.AddressesAnnotation, formatHolders(leaving))}
+		v.warnings = append(v.warnings, fmt.Sprintf("%s: pods wait for addresses that are not released yet: %s", selection.AddressesAnnotation, formatHolders(leaving)))
 	}
 	return v, nil
 }
@@ -163,6 +181,10 @@ func (h *Handler) validateStaticAddresses(ctx context.Context, q *admissionv1.Ad
 // refers to an IPAMClaim. An address in the IPAMClaim replaces the static address with the same interface and
 // IP version. An IPAMClaim that cannot be read is ignored.
 func (r apiReader) dropOverriddenByIPAMClaims(ctx context.Context, namespace string, pod *corev1.Pod, asked staticAddresses) {
+	hashed := map[string]string{}
+	for named := range sets.New(slices.Collect(maps.Values(asked))...) {
+		hashed[named] = selection.KubeVirtInterfaceName(named)
+	}
 	for ifname, name := range selection.IPAMClaimNamesByInterface(pod) {
 		if name == "" {
 			continue
@@ -175,7 +197,7 @@ func (r apiReader) dropOverriddenByIPAMClaims(ctx context.Context, namespace str
 		}
 		for _, override := range list.Items[0].Status.Addresses() {
 			maps.DeleteFunc(asked, func(addr netip.Addr, named string) bool {
-				sameInterface := named == ifname || selection.KubeVirtInterfaceName(named) == ifname
+				sameInterface := named == ifname || hashed[named] == ifname
 				return sameInterface && addr.Is4() == override.Is4()
 			})
 		}

@@ -9,6 +9,7 @@ import (
 	admissionv1 "k8s.io/api/admission/v1"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/equality"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/holdfast-ipam/holdfast/internal/affinity"
 )
@@ -54,7 +55,7 @@ func (h *Handler) admitWithAffinity(ctx context.Context, q *admissionv1.Admissio
 // patchAffinity returns the response with the patch for a pod.
 func (h *Handler) patchAffinity(ctx context.Context, q *admissionv1.AdmissionRequest) (response *admissionv1.AdmissionResponse, err error) {
 	response = &admissionv1.AdmissionResponse{Allowed: true}
-	pod, err := decode[corev1.Pod](q.Object.Raw)
+	pod, err := decodeForAffinity(q.Object.Raw)
 	if err != nil {
 		return nil, err
 	}
@@ -64,7 +65,7 @@ func (h *Handler) patchAffinity(ctx context.Context, q *admissionv1.AdmissionReq
 		changed, response.Warnings, err = h.addAffinity(ctx, pod, q.Namespace)
 	case q.Operation == admissionv1.Update:
 		var stored *corev1.Pod
-		if stored, err = decode[corev1.Pod](q.OldObject.Raw); err == nil {
+		if stored, err = decodeForAffinity(q.OldObject.Raw); err == nil {
 			changed = affinity.KeepAdded(pod, stored)
 		}
 	}
@@ -72,6 +73,27 @@ func (h *Handler) patchAffinity(ctx context.Context, q *admissionv1.AdmissionReq
 		return nil, err
 	}
 	return responseWithPatch(response, affinityPatch(pod, changed))
+}
+
+// decodeForAffinity decodes the fields of a pod that its node affinity depends on. Hundreds of pods are served at
+// once, and a whole spec takes many times the memory of its text.
+func decodeForAffinity(raw []byte) (*corev1.Pod, error) {
+	stored, err := decode[struct {
+		Metadata metav1.ObjectMeta
+		Spec     struct {
+			NodeName    string
+			HostNetwork bool
+			Affinity    *struct{ NodeAffinity *corev1.NodeAffinity }
+		}
+	}](raw)
+	if err != nil {
+		return nil, err
+	}
+	pod := &corev1.Pod{ObjectMeta: stored.Metadata, Spec: corev1.PodSpec{NodeName: stored.Spec.NodeName, HostNetwork: stored.Spec.HostNetwork}}
+	if pod.ManagedFields = nil; stored.Spec.Affinity != nil {
+		pod.Spec.Affinity = &corev1.Affinity{NodeAffinity: stored.Spec.Affinity.NodeAffinity}
+	}
+	return pod, nil
 }
 
 // addAffinity returns a new pod with the node affinity for its addresses, in place of any that it has from the

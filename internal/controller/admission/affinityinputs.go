@@ -15,6 +15,7 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/affinity"
+	"github.com/holdfast-ipam/holdfast/internal/bounded"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/kube/ipamclaim"
 	"github.com/holdfast-ipam/holdfast/internal/kube/watch"
@@ -109,6 +110,7 @@ func (r *AffinityReader) readKeptAddresses(ctx context.Context, pod *selection.P
 		SelectByObjectName(name)(&options) // The controller may list IPAMClaims, but not get them.
 		list, err := r.client.Kube().IPAMClaims(namespace).List(ctx, options)
 		if err == nil && len(list.Items) > 0 {
+			list.Items[0].Slim()
 			in.IPAMClaims[name] = &list.Items[0]
 		} else if err != nil && !apierrors.IsNotFound(err) {
 			return fmt.Errorf("read IPAMClaim %s: %w", name, err)
@@ -152,6 +154,9 @@ func (r *AffinityReader) readNetwork(ctx context.Context, namespace string, o me
 	if err != nil || len(list.Items) == 0 {
 		return nil, "", err
 	}
+	if len(list.Items[0].Spec.Config) > bounded.CachedBytes {
+		list.ResourceVersion = ""
+	}
 	return new(affinity.ParseNetwork(namespace+"/"+list.Items[0].Name, list.Items[0].Spec.Config)), list.ResourceVersion, nil
 }
 
@@ -161,7 +166,7 @@ func (r *AffinityReader) readNamespace(ctx context.Context, _ string, o metav1.L
 		return nil, "", err
 	}
 	stored := &list.Items[0]
-	return &metav1.PartialObjectMetadata{ObjectMeta: metav1.ObjectMeta{Labels: stored.Labels, Annotations: stored.Annotations}}, list.ResourceVersion, nil
+	return &metav1.PartialObjectMetadata{ObjectMeta: bounded.NamespaceMeta(&stored.ObjectMeta)}, list.ResourceVersion, nil
 }
 
 // cachedPools implements [selection.Pools] for one admission request.

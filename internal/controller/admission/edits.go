@@ -6,6 +6,7 @@ import (
 
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 
+	"github.com/holdfast-ipam/holdfast/internal/bounded"
 	"github.com/holdfast-ipam/holdfast/internal/edits"
 )
 
@@ -17,7 +18,7 @@ func restoreEdits(raw []byte) (restored []byte, patch []Operation) {
 		return raw, nil
 	}
 	var object unstructured.Unstructured
-	if json.Unmarshal(raw, &object.Object) != nil || !edits.Restore(&object) {
+	if bounded.Object(raw, bounded.ReviewedValues, &object.Object) != nil || !edits.Restore(&object) {
 		return raw, nil
 	}
 	restored, err := json.Marshal(object.Object)

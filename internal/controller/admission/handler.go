@@ -22,6 +22,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/crds"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/application"
+	"github.com/holdfast-ipam/holdfast/internal/bounded"
 	"github.com/holdfast-ipam/holdfast/internal/panics"
 )
 
@@ -116,6 +117,9 @@ func (h *Handler) answerReview(w http.ResponseWriter, r *http.Request, decide de
 	}
 	q := review.Request
 	response, err := decideGuarded(r.Context(), q, decide)
+	if bounded.IsExceeded(err) && r.URL.Path == PathValidate { // The controller and the agents check it again.
+		response, err = &admissionv1.AdmissionResponse{Allowed: true, Warnings: []string{"the object is not checked: " + err.Error()}}, nil
+	}
 	if err != nil {
 		h.config.Log.Warn("an object was not judged", "kind", q.Kind.Kind, "name", q.Namespace+"/"+q.Name, "err", err)
 		http.Error(w, err.Error(), http.StatusInternalServerError)
@@ -298,7 +302,7 @@ func decodeAndValidate[T any](ctx context.Context, q *admissionv1.AdmissionReque
 
 func decode[T any](raw []byte) (*T, error) {
 	object := new(T)
-	if err := json.Unmarshal(raw, object); err != nil {
+	if err := bounded.Object(raw, bounded.ReviewedValues, object); err != nil {
 		return nil, fmt.Errorf("read the object: %w", err)
 	}
 	return object, nil
@@ -367,7 +371,13 @@ func (h *Handler) validateReservedIP(ctx context.Context, is, was *v2beta1.Spide
 }
 
 func (h *Handler) validateNetwork(ctx context.Context, is, was *v2beta1.SpiderMultusConfig) (verdict, error) {
-	others, err := h.config.CRDs.MultusConfigs(is.Namespace).List(ctx, metav1.ListOptions{})
+	var others []v2beta1.SpiderMultusConfig
+	_, err := bounded.List(ctx, h.config.CRDs.MultusConfigs(is.Namespace).List, metav1.ListOptions{}, func(other *v2beta1.SpiderMultusConfig) bool {
+		slim := bounded.Meta(&other.ObjectMeta)
+		slim.Annotations = map[string]string{v2beta1.AnnotationDefinitionName: bounded.Name(other.DefinitionName())}
+		others = append(others, v2beta1.SpiderMultusConfig{ObjectMeta: slim})
+		return true
+	})
 	if err != nil {
 		return verdict{}, fmt.Errorf("list SpiderMultusConfigs: %w", err)
 	}
@@ -388,7 +398,7 @@ func (h *Handler) validateNetwork(ctx context.Context, is, was *v2beta1.SpiderMu
 			unrendered = former != nil || h.config.Render(was) != nil
 		}
 	}
-	errs := multusConfigErrors(is, was, others.Items, definition, h.config.Render, unrendered)
+	errs := multusConfigErrors(is, was, others, definition, h.config.Render, unrendered)
 	specChanged := was == nil || !equality.Semantic.DeepEqual(is.Spec, was.Spec)
 	if h.config.Allow != nil && specChanged {
 		errs = firstErrorPerField(append(errorsForNewFaults(faultsFromMultusConfigCheck(is, h.config.Allow), nil), errs...))

@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
-	"slices"
 	"strings"
 
 	nadv1 "github.com/k8snetworkplumbingwg/network-attachment-definition-client/pkg/apis/k8s.cni.cncf.io/v1"
@@ -14,10 +13,12 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime/schema"
+	"k8s.io/apimachinery/pkg/util/sets"
 	"k8s.io/apimachinery/pkg/util/validation"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/bounded"
 )
 
 // isPodCreation reports whether a request creates a pod.
@@ -39,6 +40,9 @@ func (h *Handler) injectNetworks(ctx context.Context, q *admissionv1.AdmissionRe
 		return response, err
 	}
 	networks, err := h.listGroupNetworks(ctx, g, q.Namespace)
+	if bounded.IsExceeded(err) {
+		return rejectionResponse(q, field.ErrorList{field.Invalid(annotationPath(g.Key), g.Value, err.Error())}), nil
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -104,14 +108,26 @@ func (h *Handler) findPodNetworkGroup(ctx context.Context, pod *corev1.Pod, name
 // listGroupNetworks returns the SpiderMultusConfigs in the network group g, except those that pods in the
 // namespace may not use.
 func (h *Handler) listGroupNetworks(ctx context.Context, g networkGroup, namespace string) ([]v2beta1.SpiderMultusConfig, error) {
-	list, err := h.config.CRDs.MultusConfigs(metav1.NamespaceAll).List(ctx, metav1.ListOptions{})
-	if err != nil {
-		return nil, fmt.Errorf("list SpiderMultusConfigs: %w", err)
+	namespaces := []string{metav1.NamespaceAll}
+	if shared := h.config.SharedNamespaces; shared != "" { // The networks of other tenants are not even read.
+		namespaces = sets.List(sets.New(strings.Split(shared, ",")...).Insert(namespace).Delete(metav1.NamespaceAll))
 	}
-	shared := h.config.SharedNamespaces
-	return g.members(slices.DeleteFunc(list.Items, func(smc v2beta1.SpiderMultusConfig) bool {
-		return shared != "" && smc.Namespace != namespace && !slices.Contains(strings.Split(shared, ","), smc.Namespace)
-	})), nil
+	var members []v2beta1.SpiderMultusConfig
+	var exceeded error
+	size := 0
+	for _, namespace := range namespaces {
+		_, err := bounded.List(ctx, h.config.CRDs.MultusConfigs(namespace).List, metav1.ListOptions{}, func(smc *v2beta1.SpiderMultusConfig) bool {
+			if g.contains(smc) {
+				members, size = append(members, *smc), size+bounded.Size(smc)
+				exceeded = cmp.Or(bounded.Check(len(members), bounded.Interfaces, "networks"), bounded.Check(size, bounded.PageBytes, "bytes"))
+			}
+			return exceeded == nil
+		})
+		if err := cmp.Or(err, exceeded); err != nil {
+			return nil, fmt.Errorf("list the SpiderMultusConfigs of the group: %w", err)
+		}
+	}
+	return g.members(members), nil
 }
 
 // networkGroupErrors returns the reasons why the networks in the group g cannot be added to a pod. namedBy

@@ -2,7 +2,6 @@ package admission
 
 import (
 	"context"
-	"encoding/json"
 	"maps"
 	"net/netip"
 	"slices"
@@ -14,6 +13,7 @@ import (
 	"k8s.io/client-go/rest"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/bounded"
 	"github.com/holdfast-ipam/holdfast/internal/holder"
 	"github.com/holdfast-ipam/holdfast/internal/identity"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
@@ -52,7 +52,7 @@ func (r apiReader) splitKeptAndReleasingAddresses(ctx context.Context, holders m
 				break
 			}
 			leaves := h.releasing
-			if !leaves && checker.addressesCheckedSinceRejection <= maxAddressChecksAfterRejection {
+			if !leaves && ctx.Err() == nil && checker.addressesCheckedSinceRejection <= maxAddressChecksAfterRejection {
 				leaves = checker.isAboutToReleaseAddress(ctx, &h.Evidence)
 			}
 			if !leaves {
@@ -71,6 +71,8 @@ func (r apiReader) splitKeptAndReleasingAddresses(ctx context.Context, holders m
 type pendingReleaseChecker struct {
 	apiReader
 	objects map[string]fetchedObjectOrError
+	// cachedBytes is the size of the fetched objects. Those beyond the size of a page are not kept.
+	cachedBytes int
 	// addressesCheckedSinceRejection counts the addresses examined since the first address that stays in use,
 	// which already causes the request's rejection.
 	addressesCheckedSinceRejection int
@@ -95,7 +97,9 @@ func fetchObjectCached[T any](ctx context.Context, checker *pendingReleaseChecke
 	if !ok {
 		got.object = new(T)
 		got.err = checker.fetchAndDecodeJSON(ctx, request, got.object)
-		checker.objects[key] = got
+		if checker.cachedBytes += bounded.Size(got.object); checker.cachedBytes <= bounded.PageBytes {
+			checker.objects[key] = got
+		}
 	}
 	if got.err != nil {
 		return nil, apierrors.IsNotFound(got.err)
@@ -115,7 +119,7 @@ func (apiReader) fetchAndDecodeJSON(ctx context.Context, request *rest.Request, 
 	if err != nil {
 		return err
 	}
-	return json.Unmarshal(raw, into)
+	return bounded.Object(raw, bounded.ReviewedValues, into)
 }
 
 // isAboutToReleaseAddress reports whether the holder named in c, such as a pod, will lose its address without

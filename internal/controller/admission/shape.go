@@ -10,6 +10,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/bounded"
 )
 
 // jsonTypeMismatchErrors returns an error for each value in the spec whose JSON type does not match its field
@@ -17,12 +18,12 @@ import (
 // mistakes too, but would print three lines for each.
 func jsonTypeMismatchErrors[T any](raw []byte) field.ErrorList {
 	var object map[string]any
-	if json.Unmarshal(raw, &object) != nil {
+	if bounded.Object(raw, bounded.ReviewedValues, &object) != nil {
 		return nil
 	}
 	var errs field.ErrorList
 	for len(errs) < maxErrorsPerRejection {
-		wrong, ok := errors.AsType[*json.UnmarshalTypeError](json.Unmarshal(raw, new(T)))
+		wrong, ok := errors.AsType[*json.UnmarshalTypeError](bounded.Object(raw, bounded.ReviewedValues, new(T)))
 		if !ok || !strings.HasPrefix(wrong.Field, "spec.") {
 			break
 		}

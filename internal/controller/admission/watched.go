@@ -25,7 +25,7 @@ const (
 // follow the size of the cluster. Each cached object has a watch of its own, whose first event evicts it.
 type watchedObjects[T any] struct {
 	// read lists the one object that the options select. It returns nil if the object does not exist, and the
-	// resourceVersion of the list.
+	// resourceVersion of the list. That is empty for an object that is too large to stay cached.
 	read  func(ctx context.Context, namespace string, o metav1.ListOptions) (object *T, resourceVersion string, err error)
 	watch func(ctx context.Context, namespace string, o metav1.ListOptions) (watch.Interface, error)
 
@@ -85,7 +85,7 @@ func (w *watchedObjects[T]) fillUntilChanged(ctx context.Context, key objectKey,
 	})()
 	cancel()
 	close(entry.isRead)
-	if entry.object == nil || !mayWatch {
+	if entry.object == nil || options.ResourceVersion == "" || !mayWatch {
 		return
 	}
 	ctx, cancel = context.WithTimeout(ctx, watchedObjectLifetime)
