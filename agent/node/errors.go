@@ -17,6 +17,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/cni"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/application"
+	"github.com/holdfast-ipam/holdfast/internal/bounded"
 	"github.com/holdfast-ipam/holdfast/internal/renumber"
 	"github.com/holdfast-ipam/holdfast/internal/selection"
 	"github.com/holdfast-ipam/holdfast/lease"
@@ -32,12 +33,12 @@ func cniError(err error) *cni.Error {
 	if errors.As(err, &cniErr) {
 		return cniErr
 	}
-	return &cni.Error{Code: uint(cnitypes.ErrTryAgainLater), Message: cni.AddFailed, Details: err.Error()}
+	return &cni.Error{Code: uint(cnitypes.ErrTryAgainLater), Message: cni.AddFailed, Details: bounded.Shorten(err.Error(), bounded.LogBytes)}
 }
 
 // invalidConfigError returns the error for an ADD that will fail until the user changes an object.
 func invalidConfigError(err error) error {
-	return &cni.Error{Code: uint(cnitypes.ErrInvalidNetworkConfig), Message: cni.AddFailed, Details: err.Error()}
+	return &cni.Error{Code: uint(cnitypes.ErrInvalidNetworkConfig), Message: cni.AddFailed, Details: bounded.Shorten(err.Error(), bounded.LogBytes)}
 }
 
 // httpStatus returns the HTTP status for an error. With 503 the plugin retries the request; with any other

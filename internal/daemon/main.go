@@ -15,6 +15,7 @@ import (
 	"k8s.io/client-go/tools/clientcmd"
 	"k8s.io/klog/v2"
 
+	"github.com/holdfast-ipam/holdfast/internal/bounded"
 	"github.com/holdfast-ipam/holdfast/internal/built"
 )
 
@@ -70,7 +71,7 @@ func validateArgs(f *pflag.FlagSet) error {
 
 // runUntilSignal sets up logging, loads the configuration, and runs the program until SIGINT or SIGTERM.
 func runUntilSignal(conf, kubeconfig string, level slog.Level, run Program) error {
-	log := slog.New(newUniqueKeyHandler(slog.NewJSONHandler(os.Stderr, &slog.HandlerOptions{Level: level})))
+	log := slog.New(newUniqueKeyHandler(slog.NewJSONHandler(os.Stderr, &slog.HandlerOptions{Level: level, ReplaceAttr: bounded.ShortenLogValue})))
 	klog.SetSlogLogger(log)
 	config, err := LoadConfig(conf)
 	if err != nil {

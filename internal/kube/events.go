@@ -2,6 +2,7 @@ package kube
 
 import (
 	"context"
+	"fmt"
 	"strings"
 	"time"
 
@@ -10,6 +11,8 @@ import (
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/tools/record"
+
+	"github.com/holdfast-ipam/holdfast/internal/bounded"
 )
 
 // NewEventRecorder returns a client-go event recorder that works until ctx ends. Recording never blocks: the
@@ -19,7 +22,23 @@ import (
 func NewEventRecorder(ctx context.Context, client *Clients, node string) record.EventRecorder {
 	b := record.NewBroadcaster(record.WithContext(ctx), record.WithCorrelatorOptions(record.CorrelatorOptions{SpamKeyFunc: rateLimitKey}))
 	b.StartRecordingToSink(eventSink{ctx, client})
-	return b.NewRecorder(runtime.NewScheme(), corev1.EventSource{Component: "holdfast", Host: node})
+	return shortEvents{b.NewRecorder(runtime.NewScheme(), corev1.EventSource{Component: "holdfast", Host: node})}
+}
+
+// shortEvents shortens each message, because it may quote a tenant's text, and client-go remembers thousands.
+type shortEvents struct{ next record.EventRecorder }
+
+// Event implements [record.EventRecorder], as do Eventf and AnnotatedEventf.
+func (s shortEvents) Event(object runtime.Object, eventType, reason, message string) {
+	s.AnnotatedEventf(object, nil, eventType, reason, "%s", message)
+}
+
+func (s shortEvents) Eventf(object runtime.Object, eventType, reason, format string, args ...any) {
+	s.AnnotatedEventf(object, nil, eventType, reason, format, args...)
+}
+
+func (s shortEvents) AnnotatedEventf(object runtime.Object, annotations map[string]string, eventType, reason, format string, args ...any) {
+	s.next.AnnotatedEventf(object, annotations, eventType, reason, "%s", bounded.Shorten(fmt.Sprintf(format, args...), bounded.MessageBytes))
 }
 
 // nodeEventWindow is the time after which the events of a Node get a new budget.

@@ -126,6 +126,7 @@ func (h *Handler) answerReview(w http.ResponseWriter, r *http.Request, decide de
 		return
 	}
 	response.UID = q.UID
+	shortenMessages(response)
 	w.Header().Set("Content-Type", "application/json")
 	err = json.NewEncoder(w).Encode(admissionv1.AdmissionReview{TypeMeta: review.TypeMeta, Response: response})
 	if err != nil {
@@ -143,6 +144,19 @@ func decideGuarded(ctx context.Context, q *admissionv1.AdmissionRequest, decide 
 	})
 	deciding.Wait()
 	return response, err
+}
+
+// shortenMessages shortens the warnings and the refusal in a response, which may quote a tenant's text.
+func shortenMessages(response *admissionv1.AdmissionResponse) {
+	for i, warning := range response.Warnings {
+		response.Warnings[i] = bounded.Shorten(warning, bounded.MessageBytes)
+	}
+	if status := response.Result; status != nil && status.Details != nil {
+		status.Message = bounded.Shorten(status.Message, bounded.LogBytes)
+		for i, cause := range status.Details.Causes {
+			status.Details.Causes[i].Message = bounded.Shorten(cause.Message, bounded.MessageBytes)
+		}
+	}
 }
 
 func decodeReview(body io.Reader) (*admissionv1.AdmissionReview, error) {
