@@ -9,6 +9,7 @@
 package ipamclaim
 
 import (
+	"encoding/json"
 	"slices"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -54,6 +55,22 @@ type Status struct {
 	IPs        []string           `json:"ips"`
 	OwnerPod   OwnerPod           `json:"ownerPod,omitzero"`
 	Conditions []metav1.Condition `json:"conditions,omitempty"`
+}
+
+// UnmarshalJSON drops conditions that cannot be decoded. The schema accepts times that Go refuses, and one such
+// IPAMClaim would fail the list of all namespaces.
+func (s *Status) UnmarshalJSON(text []byte) error {
+	var stored struct {
+		IPs        []string
+		OwnerPod   OwnerPod
+		Conditions json.RawMessage
+	}
+	err := json.Unmarshal(text, &stored)
+	*s = Status{IPs: stored.IPs, OwnerPod: stored.OwnerPod}
+	if bounded.JSON(stored.Conditions, &s.Conditions) != nil {
+		s.Conditions = nil
+	}
+	return err
 }
 
 // OwnerPod names a pod in the IPAMClaim's namespace.
