@@ -66,6 +66,16 @@ const (
 	LogBytes     = 16384
 )
 
+// These constants limit the Services that ask for EndpointSlices. Each counts something that the controller would
+// otherwise multiply: a Service may need a watch, and its labels and ports are copied into each of its slices.
+const (
+	Services               = 256
+	ServiceSlices          = 256
+	ServiceLabels          = 64
+	ServicePorts           = 256
+	ServiceAnnotationBytes = 8192
+)
+
 // Error says that a text or an object is beyond a limit.
 type Error struct {
 	limit int

@@ -7,6 +7,7 @@ import (
 	discoveryv1 "k8s.io/api/discovery/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/holdfast-ipam/holdfast/internal/bounded"
 	"github.com/holdfast-ipam/holdfast/internal/holder"
 	"github.com/holdfast-ipam/holdfast/internal/kube/ipblock"
 	"github.com/holdfast-ipam/holdfast/internal/kube/watch"
@@ -95,7 +96,7 @@ func (r *reconciler) watchMirroredSlices(ctx context.Context) {
 		},
 		Slim: func(slice *metav1.PartialObjectMetadata) {
 			service := slice.Labels[discoveryv1.LabelServiceName]
-			slice.ObjectMeta = identityOf(slice)
+			slice.ObjectMeta = bounded.Meta(&slice.ObjectMeta)
 			slice.Labels = map[string]string{discoveryv1.LabelServiceName: service}
 		},
 	})

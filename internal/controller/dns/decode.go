@@ -7,6 +7,8 @@ import (
 	discoveryv1 "k8s.io/api/discovery/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
+
+	"github.com/holdfast-ipam/holdfast/internal/bounded"
 )
 
 // annotatedService is the decoded form of a Service that asks for slices.
@@ -23,7 +25,7 @@ func decodeService(stored *corev1.Service) *annotatedService {
 	if stored == nil || stored.DeletionTimestamp != nil || !asksForSlices(stored) {
 		return nil
 	}
-	s := &annotatedService{Service: &corev1.Service{ObjectMeta: identityOf(stored)}, warnings: findMisplacedKeys(stored)}
+	s := &annotatedService{Service: &corev1.Service{ObjectMeta: bounded.Meta(&stored.ObjectMeta)}, warnings: findMisplacedKeys(stored)}
 	if s.obstacles = checkSize(stored); len(s.obstacles) == 0 {
 		s.request, s.obstacles = parseRequest(stored)
 	}
@@ -42,27 +44,21 @@ func decodeSource(name string, stored *corev1.Service) (*corev1.Service, []probl
 	if obstacles := checkSource(name, stored); len(obstacles) > 0 {
 		return nil, obstacles
 	}
-	return &corev1.Service{ObjectMeta: identityOf(stored), Spec: corev1.ServiceSpec{Ports: stored.Spec.Ports}}, nil
-}
-
-func identityOf(o metav1.Object) metav1.ObjectMeta {
-	return metav1.ObjectMeta{
-		Namespace: o.GetNamespace(), Name: o.GetName(), UID: o.GetUID(), ResourceVersion: o.GetResourceVersion(), CreationTimestamp: o.GetCreationTimestamp(),
-	}
+	return &corev1.Service{ObjectMeta: bounded.Meta(&stored.ObjectMeta), Spec: corev1.ServiceSpec{Ports: stored.Spec.Ports}}, nil
 }
 
 // slimServiceMetadata keeps the identity of a Service, and whether it asks for slices.
 func slimServiceMetadata(service *metav1.PartialObjectMetadata) {
 	asks := asksForSlices(service)
-	if service.ObjectMeta = identityOf(service); asks {
+	if service.ObjectMeta = bounded.Meta(&service.ObjectMeta); asks {
 		service.Annotations = map[string]string{sourceAnnotation: ""}
 	}
 }
 
 // slimSourceSlice drops what is not copied from a slice of Kubernetes, which has all labels of its Service.
 func slimSourceSlice(s *discoveryv1.EndpointSlice) {
-	s.ObjectMeta = identityOf(s)
-	if len(s.Ports) > maxPorts { // Such a source is refused.
+	s.ObjectMeta = bounded.Meta(&s.ObjectMeta)
+	if len(s.Ports) > bounded.ServicePorts { // Such a source is refused.
 		s.Ports = nil
 	}
 	for i := range s.Endpoints {
@@ -80,7 +76,7 @@ type writtenSlice struct {
 }
 
 func decodeWrittenSlice(stored *discoveryv1.EndpointSlice) *writtenSlice {
-	s := &writtenSlice{ObjectMeta: identityOf(stored), digest: digestOf(stored)}
+	s := &writtenSlice{ObjectMeta: bounded.Meta(&stored.ObjectMeta), digest: digestOf(stored)}
 	s.Annotations, s.Finalizers = stored.Annotations, stored.Finalizers
 	return s
 }

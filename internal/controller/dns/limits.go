@@ -7,16 +7,8 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-)
 
-// These limits bound what one namespace costs. Each counts something that the controller would otherwise
-// multiply: a Service may need a watch, and its labels and ports are copied into each of its slices.
-const (
-	maxServicesPerNamespace = 256
-	maxSlicesPerService     = 256
-	maxLabels               = 64
-	maxPorts                = 256
-	maxAnnotationBytes      = 8192
+	"github.com/holdfast-ipam/holdfast/internal/bounded"
 )
 
 // exceededLimit returns the problem of a Service that gets no slices because of a limit.
@@ -28,19 +20,19 @@ func exceededLimit(what string, limit int, remedy string) []problem {
 // checkSize returns the problem of an annotated Service that is too large.
 func checkSize(service *corev1.Service) []problem {
 	for _, key := range []string{sourceAnnotation, interfaceAnnotation, poolAnnotation} {
-		if len(service.Annotations[key]) > maxAnnotationBytes {
-			return exceededLimit("the bytes of annotation "+key, maxAnnotationBytes, "shorten it")
+		if len(service.Annotations[key]) > bounded.ServiceAnnotationBytes {
+			return exceededLimit("the bytes of annotation "+key, bounded.ServiceAnnotationBytes, "shorten it")
 		}
 	}
-	if len(service.Labels) > maxLabels {
-		return exceededLimit("its labels", maxLabels, "remove some")
+	if len(service.Labels) > bounded.ServiceLabels {
+		return exceededLimit("its labels", bounded.ServiceLabels, "remove some")
 	}
 	return checkPortCount(service)
 }
 
 func checkPortCount(service *corev1.Service) []problem {
-	if len(service.Spec.Ports) > maxPorts {
-		return exceededLimit("the ports of Service "+service.Name, maxPorts, "spread them over several Services")
+	if len(service.Spec.Ports) > bounded.ServicePorts {
+		return exceededLimit("the ports of Service "+service.Name, bounded.ServicePorts, "spread them over several Services")
 	}
 	return nil
 }
@@ -61,7 +53,7 @@ type applicants []applicant
 // set adds or removes a Service. It returns the name of another Service that has thereby crossed the limit, or "".
 func (all *applicants) set(a applicant, asks bool) (crossed string) {
 	i, found := slices.BinarySearchFunc(*all, a, applicant.compare)
-	border := maxServicesPerNamespace
+	border := bounded.Services
 	switch {
 	case asks == found:
 		return ""
@@ -70,7 +62,7 @@ func (all *applicants) set(a applicant, asks bool) (crossed string) {
 	default:
 		*all, border = slices.Delete(*all, i, i+1), border-1
 	}
-	if i < maxServicesPerNamespace && border < len(*all) {
+	if i < bounded.Services && border < len(*all) {
 		return (*all)[border].name
 	}
 	return ""
@@ -79,7 +71,7 @@ func (all *applicants) set(a applicant, asks bool) (crossed string) {
 // admits reports whether a Service is within the limit of its namespace.
 func (all applicants) admits(a applicant) bool {
 	i, _ := slices.BinarySearchFunc(all, a, applicant.compare)
-	return i < maxServicesPerNamespace
+	return i < bounded.Services
 }
 
 func applicantOf(service metav1.Object) applicant {

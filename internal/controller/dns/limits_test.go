@@ -17,6 +17,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
 
+	"github.com/holdfast-ipam/holdfast/internal/bounded"
 	"github.com/holdfast-ipam/holdfast/internal/kube/apitest"
 )
 
@@ -91,11 +92,11 @@ func TestServiceBeyondALimitLosesItsSlicesAndHasAnEvent(t *testing.T) {
 	s.createDatabase()
 	s.startController(nil)
 	var ports []string
-	for i := range maxPorts + 1 {
+	for i := range bounded.ServicePorts + 1 {
 		ports = append(ports, fmt.Sprintf(`{"name": "p%d", "port": %[1]d}`, i+1))
 	}
 	manyPorts := `{"spec": {"ports": [` + strings.Join(ports, ",") + `]}}`
-	labels := apitest.Must[[]byte](t)(json.Marshal(manyLabels(maxLabels + 1)))
+	labels := apitest.Must[[]byte](t)(json.Marshal(manyLabels(bounded.ServiceLabels + 1)))
 	for _, c := range []struct{ name, patched, patch, event string }{
 		{"labels", "labels", `{"metadata": {"labels": ` + string(labels) + `}}`, "its labels is 64"},
 		{"pools", "pools", `{"metadata": {"annotations": {"holdfast.dev/pool": "` + strings.Repeat("lan,", 60000) + `"}}}`, "holdfast.dev/pool is 8192"},
@@ -119,7 +120,7 @@ func TestOnlyTheOldestServicesOfANamespaceArePublished(t *testing.T) {
 	older := func(i int) metav1.Object {
 		return &metav1.ObjectMeta{Namespace: s.namespace, Name: fmt.Sprint("older-", i)}
 	}
-	for i := range maxServicesPerNamespace {
+	for i := range bounded.Services {
 		r.noticeService(older(i), true)
 	}
 	s.awaitEvent("db-lan", "annotated Services of a namespace is 256")
@@ -132,11 +133,11 @@ func TestOnlyTheOldestServicesOfANamespaceArePublished(t *testing.T) {
 func TestServiceThatNeedsTooManySlicesGetsNone(t *testing.T) {
 	var members []member
 	record := recordOf(t, "db-0", "a", "StatefulSet", 10)
-	for i := range maxSlicesPerService + 1 {
+	for i := range bounded.ServiceSlices + 1 {
 		members = append(members, listMembers([]*discoveryv1.EndpointSlice{sourceSliceOf(t, fmt.Sprint("db", i), sourceEndpoint("db-0", "a", true))})...)
 		giveRecord(&members[i], record)
 	}
-	if built, obstacles := publishNet1(t, "").buildSlices(members[1:]); len(built) != maxSlicesPerService || len(obstacles) > 0 {
+	if built, obstacles := publishNet1(t, "").buildSlices(members[1:]); len(built) != bounded.ServiceSlices || len(obstacles) > 0 {
 		t.Errorf("at the limit there are %d slices, and %v", len(built), obstacles)
 	}
 	if built, obstacles := publishNet1(t, "").buildSlices(members); len(built) > 0 || len(obstacles) != 1 {
@@ -149,7 +150,7 @@ func FuzzServiceAnnotations(f *testing.F) {
 	f.Add("db", "net1", "", "holdfast.io/pool")
 	f.Add(" db ", "", "a, b,,", "")
 	f.Add("a,b in (c)", "net1", "", "endpoints-of")
-	f.Add("db", "", strings.Repeat("a,", maxAnnotationBytes), "")
+	f.Add("db", "", strings.Repeat("a,", bounded.ServiceAnnotationBytes), "")
 	f.Fuzz(func(t *testing.T, source, ifname, pools, key string) {
 		stored := &corev1.Service{ObjectMeta: metav1.ObjectMeta{Name: "db-lan", Annotations: map[string]string{
 			key[:min(len(key), 317)]: "", sourceAnnotation: source, interfaceAnnotation: ifname, poolAnnotation: pools,
@@ -166,7 +167,7 @@ func FuzzServiceAnnotations(f *testing.F) {
 		}
 		terms, err := labels.ParseToRequirements(selectSlices(s.request.source, selectorManagerName))
 		byInterface, byPool := s.request.ifname != "", len(s.request.pools) > 0
-		if err != nil || len(terms) != 2 || byInterface == byPool || len(s.request.pools) > maxAnnotationBytes/2 {
+		if err != nil || len(terms) != 2 || byInterface == byPool || len(s.request.pools) > bounded.ServiceAnnotationBytes/2 {
 			t.Errorf("the request %.100q selects %v: %v", s.request, terms, err)
 		}
 	})

@@ -12,6 +12,8 @@ import (
 	discoveryv1 "k8s.io/api/discovery/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/validation"
+
+	"github.com/holdfast-ipam/holdfast/internal/bounded"
 )
 
 // managerName is the value of the label endpointslice.kubernetes.io/managed-by on this package's slices, and the end
@@ -35,8 +37,8 @@ func (p publication) buildSlices(members []member) (map[string]*discoveryv1.Endp
 			}
 			name := sliceName(p.service.Name, m.slice.Name, familyOf(addr))
 			if built[name] == nil {
-				if len(built) == maxSlicesPerService {
-					return nil, exceededLimit("its EndpointSlices", maxSlicesPerService, "let Service "+p.source+" select fewer pods")
+				if len(built) == bounded.ServiceSlices {
+					return nil, exceededLimit("its EndpointSlices", bounded.ServiceSlices, "let Service "+p.source+" select fewer pods")
 				}
 				built[name] = p.newSlice(name, m.slice, familyOf(addr))
 			}

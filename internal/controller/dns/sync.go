@@ -14,6 +14,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/metadata"
 
+	"github.com/holdfast-ipam/holdfast/internal/bounded"
 	"github.com/holdfast-ipam/holdfast/internal/panics"
 )
 
@@ -92,7 +93,7 @@ func (r *reconciler) planSlices(ctx context.Context, t *trackedService) (map[str
 	}
 	obstacles := t.service.obstacles
 	if !r.isAdmitted(t) {
-		obstacles = exceededLimit("the annotated Services of a namespace", maxServicesPerNamespace, "delete an older one, or use another namespace")
+		obstacles = exceededLimit("the annotated Services of a namespace", bounded.Services, "delete an older one, or use another namespace")
 	}
 	if len(obstacles) > 0 {
 		r.useSource(t, "")
