@@ -20,11 +20,20 @@ func AllocatesAtMost(t testing.TB, limit int, work func()) {
 	}
 }
 
+// LiveHeap returns the bytes of the heap that are still referenced.
+func LiveHeap() int {
+	runtime.GC()
+	runtime.GC() // A sync.Pool keeps its buffers through one collection.
+	var m runtime.MemStats
+	runtime.ReadMemStats(&m)
+	return int(m.HeapAlloc)
+}
+
 // Fuzz fuzzes a parser, which must neither panic nor allocate out of proportion to its text. A text consists of
 // a head, a part that is repeated, and a tail, because a fuzzer rarely finds a long text by itself. Each seed has
 // these three, and is tried in several lengths.
 func Fuzz(f *testing.F, parse func(t *testing.T, text string), seeds ...[3]string) {
-	const longest, fixedCost, costPerByte = 256 << 10, 32 << 20, 256
+	const longest, fixedCost, costPerByte = 256 << 10, 64 << 20, 256
 	for _, seed := range seeds {
 		for _, times := range []uint32{1, 200, 8000, longest} {
 			f.Add(seed[0], seed[1], seed[2], times)

@@ -9,12 +9,16 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"testing"
 
 	admissionregistrationv1 "k8s.io/api/admissionregistration/v1"
+	networkingv1 "k8s.io/api/networking/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/rest"
 	"sigs.k8s.io/yaml"
 
+	"github.com/holdfast-ipam/holdfast/internal/bounded"
+	"github.com/holdfast-ipam/holdfast/internal/bounded/boundedtest"
 	"github.com/holdfast-ipam/holdfast/internal/controller/admission"
 	"github.com/holdfast-ipam/holdfast/internal/kube/apitest"
 )
@@ -61,4 +65,20 @@ func kubectlApply(n *tenant) {
 	}
 	server.Close()
 	apply("new", "db") // The policy is accepted without the webhook too.
+}
+
+func FuzzPolicyAndNetwork(f *testing.F) {
+	boundedtest.Fuzz(f, func(t *testing.T, text string) {
+		parseNetwork(text)
+		var stored networkingv1.NetworkPolicy
+		if bounded.Object([]byte(text), bounded.ReviewedValues, &stored) != nil {
+			stored.Annotations = map[string]string{acknowledgedAnnotation: text}
+		}
+		policy := decodePolicy(&stored)
+		got := newWarning(policy, findGaps(policy, []exposedPod{{&pod{}, []attachment{{"net1", "shop/lan"}}}})).message
+		if len(got) > bounded.MessageBytes || strings.HasPrefix(got, "the policy is not checked") != (policy.exceeded != nil) {
+			t.Errorf("the warning has %d bytes: %.200s", len(got), got)
+		}
+	}, [3]string{`{"plugins":[`, "0,", "0]}"}, [3]string{"", "a,", ""},
+		[3]string{`{"spec":{"podSelector":{"matchExpressions":[`, `{"key":"a","operator":"DoesNotExist"},`, `{"key":"b","operator":"DoesNotExist"}]}}}`})
 }
