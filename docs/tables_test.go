@@ -51,6 +51,20 @@ func TestTablesListWhatTheCodeHas(t *testing.T) {
 	}
 }
 
+// The table has the limits in the order of the code.
+func TestTableOfSizesAndCountsHasTheLimitsOfTheCode(t *testing.T) {
+	var code, listed []string
+	for _, match := range regexp.MustCompile(`(?m)^\t\w+ += (\S+)`).FindAllStringSubmatch(read(t, "../internal/bounded/limits.go"), -1) {
+		code = append(code, match[1])
+	}
+	for _, row := range regexp.MustCompile(`(?m)^\|[^|]*\|([^|]*)`).FindAllStringSubmatch(section(t, "limits.md", "Sizes and counts"), -1) {
+		listed = append(listed, regexp.MustCompile(`\d+`).FindAllString(strings.ReplaceAll(row[1], ",", ""), -1)...)
+	}
+	if diff := cmp.Diff(code, listed); diff != "" || len(code) == 0 {
+		t.Errorf("(-code +manual)\n%s", diff)
+	}
+}
+
 // An administrator searches the page for the text of an event. Rows about other projects' plugins say "(from".
 func TestTroubleshootingQuotesMessagesOfTheCode(t *testing.T) {
 	code := product(t)

@@ -56,7 +56,7 @@ const (
 	// NetworkReads limits the networks that are read one by one for a warning or a count.
 	NetworkReads = 64
 	// WorkTime limits the computing for a warning or a count, whose cost is a product of numbers of objects.
-	WorkTime = time.Second
+	WorkTime = 1 * time.Second
 	// CachedBytes limits a network or a selector that stays in a cache.
 	CachedBytes = 16384
 	// PageBytes limits a page of a list that has more than one object.
