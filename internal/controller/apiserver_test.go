@@ -19,7 +19,6 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/client-go/dynamic"
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/rest"
 
@@ -86,7 +85,7 @@ func newController(t *testing.T, config *rest.Config, name string) *Controller {
 		Options: daemon.Options{Namespace: "kube-system", PodName: name},
 		Log:     slog.New(slog.NewTextHandler(t.Output(), nil)).With("controller", name), Now: time.Now,
 		History: restore.New(restore.State{}, func(restore.State) error { return nil }),
-		Cluster: api, Kube: api.Kube(), Kinds: api.Kinds(), Dynamic: dynamic.NewForConfigOrDie(config),
+		Cluster: api, Kube: api.Kube(), Kinds: api.Kinds(),
 		Metrics: metrics.New("", metrics.NewWorkQueues()),
 	}, Options{}, conf)
 	c.cidrRefreshInterval, c.pinCheckPeriod = time.Second, time.Second
