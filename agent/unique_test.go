@@ -8,12 +8,15 @@ import (
 	nadv1 "github.com/k8snetworkplumbingwg/network-attachment-definition-client/pkg/apis/k8s.cni.cncf.io/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/application"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
 // uniquePlays show that two pods never have the same address.
 func uniquePlays() []play {
 	return []play{
+		{"AdoptedAutomaticPoolIsClosedToAnnotationsAndIPAMClaims", (*scene).adoptedPool},
 		{"AgentThatWasDownLeasesAgainInADeletedBlock", (*scene).deletedBlock},
 		{"PodThatDropsKubeVirtsLabelKeepsItsAddressToItself", (*scene).droppedLabel},
 		{"ClaimDoesNotHideAPodFromTheSurvey", (*scene).claimBeforeSurvey},
@@ -91,4 +94,21 @@ func telling(prefix string, addrs ...netip.Addr) annotations {
 		status = append(status, fmt.Sprintf(`{"name":"lan","interface":"%s%d","ips":[%q]}`, prefix, i+1, addr))
 	}
 	return annotations{nadv1.NetworkAttachmentAnnot: strings.Join(networks, ","), nadv1.NetworkStatusAnnot: "[" + strings.Join(status, ",") + "]"}
+}
+
+// Spiderpool's automatic pools have no spec.namespaceName.
+func (r *scene) adoptedPool() {
+	annotated, claimed, own := r.addr(0, 1), r.addr(0, 2), r.addr(0, 3)
+	r.runs(r.pod(r.node("one"), r.tenant, "forged", telling("net", annotated)), r.ofAnotherIPAM())
+	web := &application.Workload{TypeMeta: metav1.TypeMeta{APIVersion: "apps/v1", Kind: "Deployment"}, ObjectMeta: metav1.ObjectMeta{Namespace: r.victim, Name: "web"}}
+	pool := application.NewPool(web, application.Use{Subnet: "lan", Interface: "eth0", IPVersion: 4})
+	pool.Name, pool.Spec.NamespaceName = "adopted", nil
+	pool.Spec.Subnet, pool.Spec.IPs = r.addr(0, 0).String()+"/24", v2beta1.Ranges{annotated.String() + "-" + own.String()}
+	r.did(r.store.Kinds().IPPools().Create(r.Context(), pool, metav1.CreateOptions{}))
+	r.surveyed(pool.Name)
+	r.claim(r.tenant, "forged", "lan", claimed)
+	r.claim(r.victim, "later", "lan", own)
+	r.awaitPin(own, "later")
+	r.wantPin(annotated, "")
+	r.wantPin(claimed, "")
 }
