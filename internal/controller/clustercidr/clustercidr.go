@@ -68,6 +68,7 @@ func Run(ctx context.Context, c *cluster.Client, ciliumConfig string, interval t
 		queue:    reconcile.NewQueue[string]("coordinators"),
 		log:      log,
 	}
+	defer r.queue.ShutDown()
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	wg.Go(func() { r.informer.RunWithContext(ctx) })

@@ -62,6 +62,7 @@ func Run(ctx context.Context, c *cluster.Client, holdDown time.Duration, metrics
 		events:  caches.Events,
 		log:     log,
 	}
+	defer r.queue.ShutDown()
 	if !watch.WaitForCacheSync(ctx, r.blocks, r.nodes, r.endpoints) {
 		return
 	}

@@ -21,6 +21,7 @@ import (
 // ends. kubectl replace does that, and so does a server-side apply to an endpoint without managed fields.
 func RestoreErasedStatuses(ctx context.Context, c *cluster.Client, caches *reconcile.Caches, log *slog.Logger) {
 	queue := reconcile.NewQueue[*holder.Endpoint]("erased")
+	defer queue.ShutDown()
 	err := caches.Endpoints.On(func(was, is *holder.Endpoint) {
 		if was != nil && was.Record.Sticky && was.Record.Node != "" && was.UID == is.UID && cluster.AwaitsFirstPod(&is.Record) {
 			queue.Add(was)
@@ -64,6 +65,7 @@ const oldCRDRetryDelay = 10 * time.Minute
 // ctx ends. Current agents write that field together with the status, so their endpoints cost no request.
 func CopyAddressesForBackups(ctx context.Context, c *cluster.Client, caches *reconcile.Caches, log *slog.Logger) {
 	queue := reconcile.NewQueue[struct{}]("backups")
+	defer queue.ShutDown()
 	queue.MinRequeueDelay = oldCRDRetryDelay
 	err := caches.Endpoints.On(func(was, is *holder.Endpoint) {
 		resynced := was != nil && was.ResourceVersion == is.ResourceVersion

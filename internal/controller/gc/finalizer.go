@@ -16,6 +16,7 @@ import (
 // permanently, and its addresses would count as in use.
 func RemoveEndpointFinalizers(ctx context.Context, c *cluster.Client, caches *reconcile.Caches, log *slog.Logger) {
 	queue := reconcile.NewQueue[string]("finalizers")
+	defer queue.ShutDown()
 	if !watch.WaitForCacheSync(ctx, caches.Endpoints) {
 		return
 	}

@@ -93,6 +93,7 @@ func Run(ctx context.Context, c *cluster.Client, owners identity.AddressKeepingR
 		deletedSets: deletedStatefulSetPolicies{policies: map[string]identity.StatefulSetRetention{}},
 		log:         log,
 	}
+	defer r.queue.ShutDown()
 	r.collector = Collector{
 		Cluster:     c,
 		StatefulSet: r.fetchStatefulSet,

@@ -69,6 +69,7 @@ func Run(ctx context.Context, c *cluster.Client, trustedNamespaces string, event
 		events: events,
 		log:    log, trustedNamespaces: trustedNamespaces,
 	}
+	defer r.queue.ShutDown()
 	if !r.waitForMultusCRD(ctx) {
 		return
 	}

@@ -88,6 +88,7 @@ func newReconciler(client *kube.Clients, settings Settings, delays timing, cache
 }
 
 func (r *reconciler) run(ctx context.Context, log *slog.Logger) {
+	defer r.queue.ShutDown()
 	defer r.informers.Wait()
 	r.informers.Go(func() { r.policies.RunWithContext(ctx) })
 	r.informers.Go(func() { r.watchDefinitions(ctx) })

@@ -103,6 +103,7 @@ func RunAwaited(ctx context.Context, c *cluster.Client, surveyor *survey.Surveyo
 	}
 	p := &awaitedAddressPinner{Caches: caches, cluster: c, surveyor: surveyor, awaiting: map[string]bool{}}
 	queue := reconcile.NewQueue[struct{}]("awaited")
+	defer queue.ShutDown()
 	track := func(e *holder.Endpoint, awaits bool) {
 		p.mu.Lock()
 		defer p.mu.Unlock()

@@ -176,6 +176,9 @@ func Run(ctx context.Context, c *cluster.Client, settings Settings, metrics *met
 		lastSeenNumbers: make(map[string]int),
 		poolsToRecreate: make(map[string]*v2beta1.SpiderIPPool),
 	}
+	defer r.queue.ShutDown()
+	defer r.nodeNumberingQueue.ShutDown()
+	defer r.reservedQueue.ShutDown()
 	r.poolDefaults = NewDefaulter(kinds.IPPools(), r.missingDefaults)
 	var wg sync.WaitGroup
 	defer wg.Wait()

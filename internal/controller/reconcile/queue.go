@@ -40,7 +40,8 @@ type Queue[K comparable] struct {
 	limiter workqueue.TypedRateLimiter[K]
 }
 
-// NewQueue returns an empty queue. name identifies the queue in client-go's metrics.
+// NewQueue returns an empty queue. name identifies the queue in client-go's metrics. The queue has goroutines,
+// so the caller has to shut it down, even if it never runs its workers.
 func NewQueue[K comparable](name string) Queue[K] {
 	limiter := workqueue.NewTypedMaxOfRateLimiter(
 		workqueue.NewTypedItemExponentialFailureRateLimiter[K](InitialRetryDelay, maxBackoff),

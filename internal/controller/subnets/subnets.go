@@ -49,6 +49,8 @@ func Run(ctx context.Context, kinds *crds.Clients, rules admission.Rules, metric
 		return
 	}
 	r := newReconciler(kinds, rules, metrics, caches)
+	defer r.subnetQueue.ShutDown()
+	defer r.poolQueue.ShutDown()
 	err := errors.Join(
 		r.Subnets.On(r.subnetChanged, r.enqueueNetworkOf),
 		r.Pools.On(r.poolChanged, r.enqueueSubnetsOfPool),
