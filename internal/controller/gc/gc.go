@@ -125,6 +125,9 @@ func (r *reconciler) addEventHandlers() error {
 		func(was, is *ipblock.Object) {
 			r.enqueueBlock(is, 0)
 			r.enqueueRetentionUpdatesForBlock(is)
+			if was != nil && was.UID == is.UID {
+				r.enqueueEndpointsOfRemovedPins(&was.Block, &is.Block)
+			}
 			if was == nil || was.ResourceVersion == is.ResourceVersion {
 				r.enqueueIfOwnerUnwatched(is, "")
 			}
@@ -263,6 +266,17 @@ func (r *reconciler) enqueueEndpoint(e *holder.Endpoint) {
 	}
 }
 
+// enqueueEndpointsOfRemovedPins queues the SpiderEndpoints that may list an address whose pin is gone. The worker that
+// removed the pin may not have learned of its success, or may have been another leader's.
+func (r *reconciler) enqueueEndpointsOfRemovedPins(was, is *lease.Block) {
+	for _, p := range was.Pins {
+		now, _ := is.PinAt(p.Addr)
+		if e, ok := r.Endpoints.Get(p.Holder().Key()); ok && !now.Identity.Same(p.Identity) {
+			r.enqueueEndpoint(e)
+		}
+	}
+}
+
 // hasPins reports whether the cached IPBlocks pin any address to the named pod or virtual machine.
 func (r *reconciler) hasPins(namespace, name string) bool {
 	return len(r.Blocks.By(reconcile.IndexBlocksByPod, namespace+"/"+name)) > 0
@@ -314,6 +328,9 @@ func (r *reconciler) reconcile(ctx context.Context, i cleanupTask) (again bool, 
 		return r.copyRetentionPolicyToEndpoints(ctx, i.statefulSet)
 	}
 	if i.block == "" {
+		if _, cached := r.Endpoints.Get(i.namespace + "/" + i.pod); !cached {
+			return false, nil // The endpoint is gone, or its arrival will queue it again.
+		}
 		return r.collector.CleanUpEndpoint(ctx, i.namespace, i.pod)
 	}
 	if cached, _ := r.Blocks.Get(i.block); !shouldProcessQueuedBlock(i, cached) {
