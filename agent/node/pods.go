@@ -41,19 +41,25 @@ func newPodCache(client *kube.Clients, node string) *podCache {
 		o.FieldSelector = fields.OneTermEqualSelector("spec.nodeName", node).String()
 	}
 	return &podCache{node: node, client: client, informer: watch.New(client.Pods(metav1.NamespaceAll),
-		&corev1.Pod{}, watch.Options[*corev1.Pod]{Narrow: ofNode, Slim: func(pod *corev1.Pod) {
-			dropUnusedPodFields(pod)
-			identity.AnticipateAdoption(pod)
-		}})}
+		&corev1.Pod{}, watch.Options[*corev1.Pod]{Narrow: ofNode, Slim: prepareForCache})}
+}
+
+func prepareForCache(pod *corev1.Pod) {
+	dropUnusedPodFields(pod)
+	identity.AnticipateAdoption(pod)
 }
 
 // dropUnusedPodFields drops the fields that the agent does not read. It keeps container statuses only for a
-// pod in a terminal phase, for [cluster.AllContainersFinished].
+// pod in a terminal phase, for [cluster.AllContainersFinished], and only the condition that shows a lost sandbox.
 func dropUnusedPodFields(pod *corev1.Pod) {
+	since, needsSandbox := cluster.NeedsNewSandbox(pod)
 	if !cluster.HasTerminalPhase(pod) {
 		pod.Status.ContainerStatuses, pod.Status.InitContainerStatuses, pod.Status.EphemeralContainerStatuses = nil, nil, nil
 	}
 	pod.Status.Conditions = nil
+	if needsSandbox && pod.Status.PodIP != "" {
+		pod.Status.Conditions = []corev1.PodCondition{{Type: corev1.PodReadyToStartContainers, Status: corev1.ConditionFalse, LastTransitionTime: since}}
+	}
 	bounded.SlimPod(pod)
 }
 

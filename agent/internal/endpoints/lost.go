@@ -97,7 +97,8 @@ func (w *Writer) compareWithJournal(pod *corev1.Pod, e *lease.Endpoint) (lost, d
 		case isOwn && isHeld:
 		case wasReleased && !e.Sticky:
 			lost = append(lost, a.Addr)
-		case !w.View.isConfirmed(e, a.Addr) && w.IsSurveyed(a.Addr):
+		case w.View.isConfirmed(e, a.Addr):
+		case w.IsSurveyed(a.Addr), !e.Sticky && lacksSandbox(pod):
 			doubtful = append(doubtful, a.Addr)
 		}
 	}
@@ -118,10 +119,16 @@ func isPinnedFor(e *holder.Evidence, b *lease.Block) bool {
 // That can end at any time, so each repair asks again.
 func (w *Writer) mayUseWithoutPin(pod *corev1.Pod, addr netip.Addr, b *lease.Block) bool {
 	if b.Claimable().Has(lease.Offset(addr)) { // The block may have been deleted by hand.
-		return holder.IsInPodStatus(pod, addr)
+		return holder.IsInPodStatus(pod, addr) && !lacksSandbox(pod)
 	}
 	pin, _ := b.PinAt(addr)
 	lessee, _ := b.LesseeOf(addr)
 	isFromEarlierNode := lessee.Name == w.Node.Name && lessee.UID != w.Node.UID && !pin.Holder().OutlivesPod()
 	return isFromEarlierNode || pin.Holder().Kind == lease.HolderSeveralPods
+}
+
+// lacksSandbox reports whether the kubelet says that a pod has no sandbox. Its status still lists the last one's addresses.
+func lacksSandbox(pod *corev1.Pod) bool {
+	_, lacks := cluster.NeedsNewSandbox(pod)
+	return lacks
 }
