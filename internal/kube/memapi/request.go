@@ -17,6 +17,8 @@ import (
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/client-go/rest"
 	"k8s.io/client-go/tools/cache"
+
+	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 )
 
 // Request is a decoded HTTP request.
@@ -159,6 +161,12 @@ func answer(code int, body []byte) *http.Response {
 }
 
 func encode(v any) json.RawMessage {
+	if e, ok := v.(*v2beta1.SpiderEndpoint); ok { // An endpoint from an export has no status, which its Go type cannot say.
+		v = struct {
+			*v2beta1.SpiderEndpoint
+			Status v2beta1.EndpointStatus `json:"status,omitzero"`
+		}{e, e.Status}
+	}
 	text, err := json.Marshal(v)
 	if err != nil {
 		panic(err) // All API types can be encoded.
