@@ -97,11 +97,11 @@ race: test-programs ## the tests of packages with the race detector, which needs
 	packages=$$(go list $(or $(PACKAGES),$(LONGEST) ./...) | grep -vE '/(docs|charts)$$')
 	CGO_ENABLED=1 $(GOTESTSUM) -count 1 -race $$packages
 
-# One process for each core plays runs; the race detector would shuffle them.
+# One process for each core plays runs.
 .PHONY: sim
-sim: $(BIN)/gotestsum ## whole clusters on one simulated clock, at their worst (SEEDS=1000 FROM=0, or SEED=n for one with its history)
+sim: $(BIN)/gotestsum ## whole clusters on one simulated clock, at their worst (SEEDS=1000 FROM=0, or SEED=n for one with its history; FORBID=name fails the seeds that need this exception)
 	@mkdir -p $(RESULTS)
-	$(if $(SEED),,SEEDS=$(or $(SEEDS),1000)) $(BIN)/gotestsum --format standard-verbose --jsonfile $(RESULTS)/sim.json -- -vet=off -count 1 -timeout 0 -run '^(TestSimulation|TestSeedIsTheSameRunEachTime)$$' ./agent/node
+	$(if $(SEED),,SEEDS=$(or $(SEEDS),1000)) $(BIN)/gotestsum --format standard-verbose --jsonfile $(RESULTS)/sim.json -- -toolexec $(CURDIR)/tools/fixed-runtime -vet=off -count 1 -timeout 0 -run '^(TestSimulation$(if $(SEED)$(FORBID),,|TestSeedIsTheSameRunEachTime))$$' ./agent/node
 
 .PHONY: model
 model: ## the lease protocol in every order of events, small scopes, by spin (several min; SHORT=yes: what fits one)

@@ -8,50 +8,51 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"log/slog"
 	"maps"
 	mathrand "math/rand"
 	"os"
 	"os/exec"
 	"runtime"
 	"runtime/debug"
+	runtimemetrics "runtime/metrics"
 	"slices"
 	"strconv"
 	"strings"
 	"testing"
+	"testing/cryptotest"
 	"testing/synctest"
 	"time"
 
 	"golang.org/x/sync/errgroup"
+	utilrand "k8s.io/apimachinery/pkg/util/rand"
+	utilruntime "k8s.io/apimachinery/pkg/util/runtime"
+	"k8s.io/klog/v2"
 )
 
-// The simulation plays whole clusters: agents as they are, down to their HTTP
-// requests, the elected one's collector and fencer, and around them an API
-// server, disks, clocks, controllers, kubelets and runtimes that do what real
-// ones may do at their worst. One seed is one run, and the same run each time.
+// The simulation plays whole clusters: agents as they are, down to their HTTP requests, two whole controllers, and
+// around them an API server, disks, clocks, Kubernetes' controllers, kubelets and runtimes that do what real ones may do
+// at their worst. One seed is one run, and with tools/fixed-runtime the same run each time.
 //
-//	make sim                  what CI runs
 //	make sim SEEDS=100000     seeds from 0, on all cores
 //	make sim SEEDS=9 FROM=70  seeds 70 to 78
 //	make sim SEED=4711        one seed, with its history
 //
-// Where to look: simrun_test.go is a run and how it moves, simact_test.go what
-// may happen in it, simcheck_test.go what must hold. simapi, simlink and
-// simwatch are the API server and the ways to it and from it, simnode is a
-// node with its agent, and simcluster, simset, simpod and simkubelet the other parts of Kubernetes. simpolicy judges each write of
-// an agent by the chart's admission policies, and simschema by the schemas. simhome and simhunger
-// judge which address an identity has to get, and which pod may wait.
+// Where to look: simrun_test.go is a run and how it moves, simact_test.go what may happen in it, simcheck_test.go what
+// must hold, and simexception_test.go when it need not. simscenario has the runs that are written down.
 //
-// Each seed plays some of the further features: simnetwork (lists of networks, NICs), simmachine
-// and simclaim (virtual machines, IPAMClaims), simrail (parts), simdeletion (pools and blocks),
-// simrenumber (renumbering, orphaned pods), simsubnet and simautopool (automatic pools) and simtenant (closed pools, and a namespace that forges all that it can write).
+// simlink is the way to the API server, and simpolicy and simwebhook are its admission. simcontroller has the
+// controllers, simnode a node with its agent, and simwatch that agent's caches. simcluster, simset, simpod and simkubelet
+// are the other parts of Kubernetes. simhome and simrequested judge which address a pod has to get, and simhunger which
+// pod may wait.
 //
-// Left out: client-go's own reflectors and queues, leader election, the loops
-// that call what is called here step by step, and the caches by which the
-// controller finds out where to look; those run in e2e.
-
-// unitSeeds is how many runs a test without SEEDS plays. With the race detector they take some
-// seconds.
-const unitSeeds = 3
+// Each seed plays some of the further features: simnetwork (lists of networks, NICs), simmachine and simclaim (virtual
+// machines, IPAMClaims), simrail (parts), simrack (placement), simname (EndpointSlices), simdeletion (pools and blocks),
+// simexport (exports, backups), simrenumber (renumbering, orphaned pods), simsubnet and simautopool (automatic pools),
+// simduty (the controller's other duties) and simtenant (closed pools, and a namespace that forges all that it can write).
+//
+// Left out are the agents' informers and the loops that call what is called here step by step, the webhook's TLS, and
+// the webhook that adds the networks of a group.
 
 // TestSimulation plays runs.
 func TestSimulation(t *testing.T) {
@@ -64,7 +65,7 @@ func TestSimulation(t *testing.T) {
 		playAll(t, []uint64{seed}, true, func(simFigures) {})
 	case inParent:
 		var mine []uint64
-		for s := first; s < from+n; s += of {
+		for s := first; s < from+n && len(mine) < simSeedsPerProcess; s += of {
 			mine = append(mine, s)
 		}
 		playAll(t, mine, false, func(f simFigures) {
@@ -77,39 +78,40 @@ func TestSimulation(t *testing.T) {
 	case many:
 		playOnAllCores(t, from, n)
 	default:
-		var few []uint64
-		for s := range uint64(unitSeeds) {
-			few = append(few, s)
-		}
-		playAll(t, few, false, func(simFigures) {})
+		t.Skip("seeds repeat only with tools/fixed-runtime: make sim plays them")
 	}
 }
 
-// A failing seed is worth nothing if it does not fail again. On a busy machine
-// the Go scheduler interrupts now and then, and two goroutines that may run go
-// on in another order; so a seed gets some tries. With the race detector it
-// chooses the order at random, on purpose.
+// A failing seed is worth nothing if it does not fail again, in its worker and in a process of its own.
 func TestSeedIsTheSameRunEachTime(t *testing.T) {
-	if raceDetector {
-		t.Skip("the race detector shuffles what may run: make sim plays seeds without it")
+	if !isRuntimeFixed(t) {
+		t.Skip("this test is not linked by tools/fixed-runtime: make sim runs it")
 	}
-	const tries = 10
-	for seed := range uint64(5) {
-		var runs [][]string
-		same := func() bool { // the last run and an earlier one
-			last := runs[len(runs)-1]
-			return slices.ContainsFunc(runs[:len(runs)-1], func(r []string) bool { return slices.Equal(r, last) })
+	for _, seed := range []uint64{2, 11, 26} {
+		cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^TestSimulation$")
+		cmd.Env = append(os.Environ(), fmt.Sprint("SEED=", seed))
+		alone, err := cmd.Output()
+		if err != nil {
+			t.Fatalf("seed %d: %v", seed, err)
 		}
-		for range tries {
-			playAll(t, []uint64{seed}, false, func(f simFigures) { runs = append(runs, f.log) })
-			if same() {
-				break
+		playAll(t, []uint64{seed}, false, func(f simFigures) {
+			here, there := strings.Split(strings.Join(f.log, "\n"), "\n"), strings.Split(string(alone), "\n")
+			if difference := firstDifference(here, there[:min(len(here), len(there))]); difference != "" {
+				t.Errorf("seed %d is another run each time: %s", seed, difference)
 			}
-		}
-		if !same() {
-			t.Errorf("seed %d is another run each time: %s", seed, firstDifference(runs[0], runs[1]))
-		}
+		})
 	}
+}
+
+// isRuntimeFixed reports whether a map has the same order in each iteration.
+func isRuntimeFixed(t *testing.T) bool {
+	orders := map[string]bool{}
+	synctest.Test(t, func(*testing.T) {
+		for range 100 {
+			orders[fmt.Sprint(slices.Collect(maps.Keys(maps.Collect(slices.All(make([]bool, 8))))))] = true
+		}
+	})
+	return len(orders) == 1
 }
 
 func firstDifference(x, y []string) string {
@@ -151,49 +153,91 @@ func (f *simFigures) add(more simFigures) {
 // playAll plays the seeds one after the other, until one fails, and tells of
 // each.
 func playAll(t *testing.T, seeds []uint64, print bool, tell func(simFigures)) {
+	clients := newSimClients(t)
+	for _, seed := range seeds {
+		playOne(t, seed, clients, print, tell)
+	}
+}
+
+// playOne ends the test if the seed fails. With print, the history is printed as it happens, so that it precedes a panic.
+func playOne(t *testing.T, seed uint64, clients *simClients, print bool, tell func(simFigures)) {
+	var run *sim
+	defer func() {
+		if tell(simFigures{Seeds: 1, Steps: run.steps, Faults: run.faults, log: run.log}); run.failed {
+			t.Logf("play it again with: make sim SEED=%d", seed)
+		}
+	}()
+	simulate(t, seed, clients, func(h *sim) {
+		run, h.prints = h, print
+		h.play()
+	})
+}
+
+// simulate calls play on a simulated clock, and prints the history if the run fails.
+func simulate(t *testing.T, seed uint64, clients *simClients, play func(*sim)) {
 	// One thread, so that a seed is one run: what moves at once moves in the
 	// scheduler's order.
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	// And no collector amid a run, because it interrupts what runs.
 	defer debug.SetGCPercent(debug.SetGCPercent(-1))
-	clients := newSimClients(t)
-	for _, seed := range seeds {
+	defer silenceClientGo()()
+	runtime.GC()
+	cryptotest.SetGlobalRandom(t, seed)
+	utilrand.Seed(int64(seed))
+	mathrand.Seed(int64(seed)) //lint:ignore SA1019 backoff has no generator of its own
+	synctest.Test(t, func(t *testing.T) {
+		h := newSim(t, seed, clients)
+		defer h.stop()
+		if play(h); h.failed && !h.prints {
+			fmt.Println(strings.Join(h.log, "\n"))
+		}
+	})
+}
+
+// collectGarbageAtRest bounds the memory of a long run. While all other goroutines wait, that changes no history.
+func collectGarbageAtRest() {
+	heap := []runtimemetrics.Sample{{Name: "/memory/classes/heap/objects:bytes"}, {Name: "/gc/heap/live:bytes"}}
+	if runtimemetrics.Read(heap); heap[0].Value.Uint64() > heap[1].Value.Uint64()+400<<20 {
 		runtime.GC()
-		synctest.Test(t, func(t *testing.T) {
-			// Pauses between retries are drawn from the global generator.
-			mathrand.Seed(int64(seed)) //lint:ignore SA1019 backoff has no generator of its own
-			h := newSim(t, seed, clients)
-			h.play()
-			if print || h.failed {
-				fmt.Println(strings.Join(h.log, "\n"))
-			}
-			if h.failed {
-				t.Logf("play it again with: make sim SEED=%d", seed)
-			}
-			tell(simFigures{Seeds: 1, Steps: h.steps, Faults: h.faults, log: h.log})
-		})
-		if t.Failed() {
-			return
+	}
+}
+
+// silenceClientGo keeps informers from logging their errors, and from pausing after them by the real clock.
+func silenceClientGo() (restore func()) {
+	handlers, logging := utilruntime.ErrorHandlers, klog.CaptureState()
+	utilruntime.ErrorHandlers = nil
+	klog.SetSlogLogger(slog.New(slog.DiscardHandler))
+	return func() {
+		utilruntime.ErrorHandlers = handlers
+		logging.Restore()
+	}
+}
+
+// play is the run of a seed.
+func (h *sim) play() {
+	h.drawMoods()
+	h.foundPast()
+	h.inTurn(h.foundCluster, h.foundWorkloads, h.foundControllers)
+	for range simSteps {
+		h.inTurn(h.step, h.checkAssignmentLines)
+	}
+	h.inTurn(h.quiet, h.settle, h.checkUnhindered, h.checkAtRest, h.checkRenumbered, h.checkNodeLoss)
+	h.inTurn(h.finish, h.checkPoolStatus, h.agreeOnNames, h.checkPoolsAreReclaimed, h.checkAllReleasesAreLogged, h.checkHistories)
+}
+
+// inTurn plays the phases, each followed by the checks that always hold, until the run has failed.
+func (h *sim) inTurn(phases ...func()) {
+	for _, phase := range phases {
+		if !h.failed {
+			phase()
+			h.check()
 		}
 	}
 }
 
-// play is one run.
-func (h *sim) play() {
-	defer h.stop()
-	for range simSteps {
-		h.step()
-		h.check()
-		h.checkAssignmentLines()
-		if h.failed {
-			return
-		}
-	}
-	for _, phase := range []func(){h.quiet, h.settle, h.checkUnhindered, h.serve, h.finishCoolDowns, h.agree, h.agreeOnRoutes, h.checkRenumbered, h.checkSubnetIsSettled, h.finish, h.checkPoolsAreReclaimed, h.checkAllReleasesAreLogged, h.checkHistories} {
-		if phase(); h.failed {
-			return
-		}
-	}
+// checkAtRest lets all pods start, and fails unless all records agree.
+func (h *sim) checkAtRest() {
+	h.inTurn(h.serve, h.finishCoolDowns, h.agree, h.agreeOnRoutes, h.agreeOnNames, h.checkDuties, h.checkSubnetIsSettled)
 }
 
 // A worker plays every n-th seed, in a process of its own because a process
@@ -205,6 +249,8 @@ const (
 	simShareVariable = "HOLDFAST_SIM_SHARE"
 	simFiguresLine   = "figures: "
 	simFailures      = 5
+	// simSeedsPerProcess bounds what a process keeps of the runs that have ended.
+	simSeedsPerProcess = 20
 )
 
 func simShare(t *testing.T) (first, of uint64, ok bool) {
@@ -243,24 +289,23 @@ func playOnAllCores(t *testing.T, from, n uint64) {
 	if err := <-result; err != nil {
 		t.Errorf("seeds have failed, their histories are above: %v", err)
 	}
-	fmt.Print(total.table(time.Since(began), workers))
+	fmt.Print(total.table(time.Since(began), workers, listExceptions(t)))
 }
 
 // simWorker plays each of-th seed from first on, up to the one before end.
 func simWorker(ctx context.Context, first, of, end uint64, figures chan<- simFigures) error {
-	var failed error
-	for failures := 0; first < end && failures < simFailures; failures++ {
+	var failures []error
+	for first < end && len(failures) < simFailures {
 		played, err := simStretch(ctx, first, of, figures)
-		if err == nil {
-			break
+		if err != nil {
+			failures = append(failures, err)
 		}
-		failed = errors.Join(failed, err)
 		first += max(played, 1) * of
 	}
-	return failed
+	return errors.Join(failures...)
 }
 
-// simStretch plays seeds in a process until one fails, and returns how many.
+// simStretch plays some seeds in a process, until one fails, and returns how many.
 func simStretch(ctx context.Context, first, of uint64, figures chan<- simFigures) (played uint64, err error) {
 	cmd := exec.CommandContext(ctx, os.Args[0], "-test.run=^TestSimulation$", "-test.timeout=0", "-test.v")
 	cmd.Env = append(os.Environ(), fmt.Sprintf("%s=%d/%d", simShareVariable, first, of))
@@ -286,18 +331,28 @@ func simStretch(ctx context.Context, first, of uint64, figures chan<- simFigures
 			fmt.Print(line)
 		}
 		if err != nil { // io.EOF when the process has ended
-			return played, cmd.Wait()
+			const exitOfPanic = 2
+			if err = cmd.Wait(); cmd.ProcessState.ExitCode() == exitOfPanic {
+				return played + 1, fmt.Errorf("a panic has ended a run: play it again with: make sim SEED=%d", first+played*of)
+			}
+			return played, err
 		}
 	}
 }
 
 // table is the figures as people read them.
-func (f *simFigures) table(took time.Duration, workers uint64) string {
+func (f *simFigures) table(took time.Duration, workers uint64, exceptions []simException) string {
 	var s strings.Builder
 	fmt.Fprintf(&s, "%d seeds, %d steps, %.0f steps per second on %d cores\n",
 		f.Seeds, f.Steps, float64(f.Steps)/took.Seconds(), workers)
 	for _, kind := range slices.Sorted(maps.Keys(f.Faults)) {
-		fmt.Fprintf(&s, "  %-32s %d\n", kind, f.Faults[kind])
+		if !strings.HasPrefix(kind, simAllowed) {
+			fmt.Fprintf(&s, "  %-42s %d\n", kind, f.Faults[kind])
+		}
+	}
+	fmt.Fprintln(&s, "Seeds that needed each exception, with its words in docs/limits.md:")
+	for _, e := range exceptions {
+		fmt.Fprintf(&s, "  %-34s %5d  %s\n", e.name(), f.Faults[simAllowed+e.name()], e.words())
 	}
 	return s.String()
 }

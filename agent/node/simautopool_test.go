@@ -1,41 +1,37 @@
 package node
 
 import (
-	"context"
-	"maps"
+	"cmp"
 	"math"
+	"net/http"
 	"net/netip"
 	"slices"
-	"strconv"
-	"time"
+	"strings"
 
-	corev1 "k8s.io/api/core/v1"
-	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
-	"k8s.io/apimachinery/pkg/runtime"
+	"go4.org/netipx"
+	appsv1 "k8s.io/api/apps/v1"
+	batchv1 "k8s.io/api/batch/v1"
 
 	"github.com/holdfast-ipam/holdfast/crds/holdfast/v1alpha1"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/application"
-	"github.com/holdfast-ipam/holdfast/internal/controller/autopools"
-	"github.com/holdfast-ipam/holdfast/internal/holder"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/kube/ipblock"
+	"github.com/holdfast-ipam/holdfast/internal/kube/memapi"
 	"github.com/holdfast-ipam/holdfast/internal/subnetplan"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
-// Both controllers write automatic pools, each from caches that lag behind by different amounts. This file also has
-// what must hold for these pools.
+// This file has what must hold for automatic pools.
 
 // simSubnets is the state of a run that plays subnets.
 type simSubnets struct {
 	deployments []*simDeployment
-	// syncs lists all attempts of controllers to write pools.
-	syncs []*simSync
+	// plannedAt has, for a stored pool, the API server's version when the earliest plan began that changes it.
+	plannedAt map[memapi.Object]uint64
 	// answeredAt has the API server's version when a sandbox got an address from an automatic pool.
 	answeredAt map[simUse]uint64
-	// pools has the automatic pools as of the version judged.
-	pools  map[string]*v2beta1.SpiderIPPool
+	// judged is the version up to which the writes of pools are judged.
 	judged uint64
 }
 
@@ -44,93 +40,6 @@ type simUse struct {
 	sandbox *simSandbox
 	pool    string
 	addr    netip.Addr
-}
-
-// simSync has the API server's versions at the beginning and the end of one attempt. A request of a failed attempt
-// may arrive at any later time.
-type simSync struct {
-	begun, ended uint64
-	failed       bool
-}
-
-// cached returns the objects that a controller's cache of a resource has, after it has heard of some more changes.
-func cached[T any](h *sim, e *simElected, resource string) (all []T) {
-	now := h.api.now()
-	if heard := max(e.heard[resource], h.founded, h.api.restored); !h.calm && heard < now && h.random.IntN(3) == 0 {
-		now = heard + h.random.Uint64N(now-heard)
-	}
-	e.heard[resource] = now
-	h.api.mu.Lock()
-	defer h.api.mu.Unlock()
-	objects := h.api.then(resource, now)
-	for _, key := range slices.Sorted(maps.Keys(objects)) {
-		all = append(all, objects[key].(T))
-	}
-	return all
-}
-
-// subnetState returns what a controller's caches say about the subnet.
-func (h *sim) subnetState(e *simElected) subnetplan.State {
-	s := subnetplan.State{
-		Name: simSubnet, Subnet: cached[*v2beta1.SpiderSubnet](h, e, "spidersubnets")[0], Pools: cached[*v2beta1.SpiderIPPool](h, e, "spiderippools"),
-		NamespaceLabels: func(name string) (map[string]string, bool) { return map[string]string{"team": name}, true },
-		SpareAddresses:  h.config.Subnets.SpareAddresses, Now: time.Now(),
-	}
-	workloads := map[application.ID]*application.Workload{}
-	for _, kind := range h.config.Subnets.Kinds()[:2] {
-		for _, object := range cached[simObject](h, e, kind.Resource) {
-			fields, err := runtime.DefaultUnstructuredConverter.ToUnstructured(object)
-			if err != nil {
-				h.t.Fatal(err)
-			}
-			w := kind.Decode(&unstructured.Unstructured{Object: fields})
-			s.Workloads, workloads[w.ID()] = append(s.Workloads, w), w
-		}
-	}
-	s.FindWorkload = func(id application.ID) (*application.Workload, bool) { return workloads[id], true }
-	records := subnetplan.Records{Nodes: cached[*corev1.Node](h, e, "nodes")}
-	for _, b := range cached[*v1alpha1.IPBlock](h, e, "ipblocks") {
-		records.Blocks = append(records.Blocks, ipblock.DecodeForCache(b))
-	}
-	for _, endpoint := range cached[*v2beta1.SpiderEndpoint](h, e, "spiderendpoints") {
-		records.Endpoints = append(records.Endpoints, holder.NewEndpoint(endpoint))
-	}
-	s.Usage = records.Usage()
-	return s
-}
-
-// syncSubnet is a controller that writes the automatic pools.
-func (h *sim) syncSubnet(e *simElected) {
-	if !h.plays.subnets || e.process.paused || e.busy["subnet"] || h.isRecovering() {
-		return
-	}
-	if e.syncer == nil {
-		e.syncer, e.heard = &autopools.Syncer{Cluster: e.cluster, Surveyor: e.surveyor, Settings: h.config.Subnets, ConcurrentWrites: 1}, map[string]uint64{}
-	}
-	if slices.ContainsFunc(h.elected, func(other *simElected) bool { return other.busy["subnet"] }) {
-		h.count("subnet synced by two controllers at once")
-	}
-	e.busy["subnet"] = true
-	state, attempt := h.subnetState(e), &simSync{begun: h.api.now(), failed: true}
-	h.subnets.syncs = append(h.subnets.syncs, attempt)
-	h.begin(e.process, "sync of the subnet", func(ctx context.Context) error {
-		_, err := e.syncer.Sync(ctx, state)
-		return err
-	}, func(err error) { e.busy["subnet"], attempt.ended, attempt.failed = false, h.api.now(), err != nil })
-}
-
-// settleSubnet lets the Deployments' controller and Holdfast's do what is due.
-func (h *sim) settleSubnet(e *simElected) {
-	if !h.plays.subnets {
-		return
-	}
-	for range 3 {
-		for _, d := range h.subnets.deployments {
-			h.controlDeployment(d)
-		}
-		h.syncSubnet(e)
-		h.drain()
-	}
 }
 
 // checkApplication fails if a pod has got a new address from a pool that is not meant for it.
@@ -148,7 +57,7 @@ func (h *sim) checkApplication(p *simPod, s *simSandbox, addr netip.Addr) {
 		return
 	}
 	h.count("address from an automatic pool")
-	h.subnets.answeredAt[simUse{s, detail.Pool, addr}] = h.api.now()
+	h.subnets.answeredAt[simUse{s, detail.Pool, addr}] = h.api.Version()
 	ofSet, _ := h.setOf(p.name)
 	isOwn := owner.Kind == "Deployment" && p.deployment != nil || owner.Kind == "StatefulSet" && ofSet != nil && ofSet.name == owner.Name
 	if owner.Namespace != p.namespace || !isOwn && !p.hostile() {
@@ -158,8 +67,8 @@ func (h *sim) checkApplication(p *simPod, s *simSandbox, addr netip.Addr) {
 
 // ownerOfEarlierPool returns the application of an automatic pool, which need not exist any more.
 func (h *sim) ownerOfEarlierPool(name string) (application.ID, bool) {
-	for _, c := range h.api.since("spiderippools", 0) {
-		if pool, ok := c.is.(*v2beta1.SpiderIPPool); ok && pool.Name == name && application.IsAutomatic(pool) {
+	for _, c := range h.api.Since("spiderippools", 0) {
+		if pool, ok := c.Is.(*v2beta1.SpiderIPPool); ok && pool.Name == name && application.IsAutomatic(pool) {
 			return ownerOf(pool), true
 		}
 	}
@@ -171,16 +80,12 @@ func (h *sim) checkAutomaticPools() {
 	if !h.plays.subnets {
 		return
 	}
-	subnet := &simGet[*v2beta1.SpiderSubnet](h.api, "spidersubnets", simSubnet).Spec
-	for _, c := range h.api.since("spiderippools", h.subnets.judged) {
-		was := h.subnets.pools[c.key]
-		is, _ := c.is.(*v2beta1.SpiderIPPool)
-		if h.subnets.judged = c.version; is != nil && !application.IsAutomatic(is) {
-			continue
-		}
-		h.subnets.pools[c.key] = is
-		h.checkNothingInUseIsDropped(was, is, c.version)
-		if is == nil {
+	subnet := &h.subnet().Spec
+	for _, c := range h.api.Since("spiderippools", max(h.subnets.judged, h.founded)) {
+		was, is := asLiveAutomaticPool(c.Was), asLiveAutomaticPool(c.Is)
+		h.subnets.judged = c.Version
+		h.checkNothingInUseIsDropped(was, is)
+		if is == nil || was != nil && was.Generation == is.Generation {
 			continue
 		}
 		if ownerOf(is).Namespace == simTenant && subnet.NamespaceAffinity != nil {
@@ -206,86 +111,177 @@ func addressesOfPool(pool *v2beta1.SpiderIPPool) subnetplan.Set {
 	return subnetplan.SetOf(addrs)
 }
 
-// checkNothingInUseIsDropped fails if a write takes an address from a pool that a sandbox had from it before the
-// writer began. Nothing is promised after a restore of etcd or the deletion of a block, which lose leases.
-func (h *sim) checkNothingInUseIsDropped(was, is *v2beta1.SpiderIPPool, version uint64) {
+// asLiveAutomaticPool returns an automatic pool that is not being deleted, and nil for all else.
+func asLiveAutomaticPool(o memapi.Object) *v2beta1.SpiderIPPool {
+	if pool, ok := o.(*v2beta1.SpiderIPPool); ok && application.IsAutomatic(pool) && pool.DeletionTimestamp == nil {
+		return pool
+	}
+	return nil
+}
+
+// notePlannedWrite records when the plan began from which a controller changes an automatic pool.
+func (h *sim) notePlannedWrite(q *simRequest, was memapi.Object) {
+	if asLiveAutomaticPool(was) == nil || q.Method == http.MethodPatch || q.Subresource != "" {
+		return
+	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.subnets.plannedAt[was] = min(q.readSubnetAt, cmp.Or(h.subnets.plannedAt[was], q.readSubnetAt))
+}
+
+// checkNothingInUseIsDropped fails if a write takes an address from a pool that a sandbox has from it.
+func (h *sim) checkNothingInUseIsDropped(was, is *v2beta1.SpiderIPPool) {
 	dropped := addressesOfPool(was).Without(addressesOfPool(is)).IPSet()
-	if len(dropped.Ranges()) == 0 || h.setBacks+h.faults["block deleted by hand"] > 0 {
+	if len(dropped.Ranges()) == 0 {
 		return
 	}
 	h.count(map[bool]string{true: "automatic pool deleted", false: "automatic pool shrunk"}[is == nil])
-	read, _ := strconv.ParseUint(was.ResourceVersion, 10, 64)
-	begun := uint64(math.MaxUint64)
-	for _, s := range h.subnets.syncs {
-		if s.begun < version && (s.ended == 0 || s.ended >= version || s.failed && s.ended >= read) {
-			begun = min(begun, s.begun)
-		}
-	}
 	for _, p := range h.running() {
-		for _, addr := range slices.Concat(slices.Collect(maps.Values(p.sandbox.addrs))...) {
-			if at, ok := h.subnets.answeredAt[simUse{p.sandbox, was.Name, addr}]; ok && at < begun && dropped.Contains(addr) {
+		for _, addr := range p.addresses() {
+			at, ok := h.subnets.answeredAt[simUse{p.sandbox, was.Name, addr}]
+			if ok && dropped.Contains(addr) && !h.allows(assignedWhileDropped, at >= h.subnets.plannedAt[was]) &&
+				!h.allows(droppedWithoutItsLease, h.wasUnleasedSince(addr, at)) {
 				h.fail("pool %s has dropped %s, which %s uses", was.Name, addr, p.name)
 			}
 		}
 	}
 }
 
-// checkSubnetIsSettled fails unless the controller has nothing left to write, no unused address is in two pools, and
-// the tenant has no unused address beyond its limit.
+// wasUnleasedSince reports whether an address has been without lease and pin after a version.
+func (h *sim) wasUnleasedSince(addr netip.Addr, version uint64) bool {
+	return slices.ContainsFunc(h.api.Since("ipblocks", version), func(c memapi.Change) bool {
+		b, exists := c.Is.(*v1alpha1.IPBlock)
+		return c.Key == lease.Name(lease.BlockOf(addr)) && (!exists || !subnetplan.TakenIn(ipblock.DecodeForCache(b)).IPSet().Contains(addr))
+	})
+}
+
+// takenAddresses returns the addresses that are leased or pinned.
+func (h *sim) takenAddresses() (taken subnetplan.Set) {
+	for _, b := range memapi.All[*v1alpha1.IPBlock](h.api, "ipblocks") {
+		taken = subnetplan.Union(taken, subnetplan.TakenIn(ipblock.DecodeForCache(b)))
+	}
+	return taken
+}
+
+// checkSubnetIsSettled fails if an unused address is in two pools, if the tenant has more pools or unused addresses than
+// its limit allows or a pin in another namespace's pool, or if a Job has no pool.
 func (h *sim) checkSubnetIsSettled() {
 	if !h.plays.subnets {
 		return
 	}
-	e := h.elected[len(h.elected)-1]
-	for range 4 {
-		h.syncSubnet(e)
-		h.drain()
-		for range h.automaticPools() {
-			h.survey(e)
-			h.drain()
-		}
-	}
-	state := h.subnetState(e)
 	var seen, ofTenant subnetplan.Set
+	taken, poolsOf := h.takenAddresses(), map[string]int64{}
 	for _, pool := range h.automaticPools() {
-		has := addressesOfPool(pool)
-		if twice := has.Within(seen).Without(state.Usage.Taken); len(twice) > 0 {
+		has, owner := addressesOfPool(pool), ownerOf(pool)
+		if twice := has.Within(seen).Without(taken); len(twice) > 0 {
 			h.fail("%v are in pool %s and in another one", twice, pool.Name)
 		}
-		if seen = subnetplan.Union(seen, has); ownerOf(pool).Namespace == simTenant {
+		poolsOf[owner.Namespace]++
+		poolsOf[owner.Kind]++
+		if seen = subnetplan.Union(seen, has); owner.Namespace == simTenant {
 			ofTenant = subnetplan.Union(ofTenant, has)
 		}
 	}
-	if plan := subnetplan.Make(&state); len(plan.Changes) > 0 {
-		h.fail("the pools do not settle: the next change adds %v and removes %v", plan.Changes[0].Added, plan.Changes[0].Removed)
+	for _, addr := range addressesOfSet(seen.Without(ofTenant)) {
+		if pin := h.pinAt(addr); pin.Identity.Namespace == simTenant {
+			h.fail("%s of another namespace's automatic pool is pinned to %s", addr, pin.Identity)
+		}
 	}
-	if ofTenant.Count() > simNamespaceLimit && len(ofTenant.Without(state.Usage.Taken)) > 0 {
-		h.fail("the tenant has %v, beyond its limit", ofTenant)
+	hasTooMany := ofTenant.Count() > h.namespaceLimit() && len(ofTenant.Without(taken)) > 0
+	if hasTooMany || poolsOf[simTenant] > h.namespaceLimit() {
+		h.fail("the tenant has %v in %d pools, beyond its limit", ofTenant, poolsOf[simTenant])
+	}
+	for _, job := range memapi.All[*batchv1.Job](h.api, "jobs") {
+		if poolsOf["Job"] == 0 && h.subnetHasRoomFor(job.Namespace) && !h.allows(jobTakenForCronJobs, strings.HasSuffix(job.Name, "-28122026")) {
+			h.fail("Job %s has no pool", job.Name)
+		}
 	}
 }
 
-// mayWaitForSubnet reports whether a pod that names the subnet has a reason to wait: its application has no pool
-// with a free address, and is told why or has asked for no more.
+// mayWaitForSubnet reports whether a pod that names the subnet has a reason to wait. It has one if no workload asks for
+// its pool, if its application's own pods have all the addresses that it has asked for, or if the subnet has no room.
 func (h *sim) mayWaitForSubnet(p *simPod) bool {
-	pod := simGet[*corev1.Pod](h.api, "pods", p.key())
+	pod := h.objectOf(p)
 	id, hasOwner := application.OfPod(pod)
-	request, _ := application.ParseRequest(pod.Annotations)
-	state := h.subnetState(h.elected[len(h.elected)-1])
-	w, _ := state.FindWorkload(id)
-	if !hasOwner || w == nil || !slices.Equal(w.Request.Uses, request.Uses) {
-		return true // No workload asks for the pod's pool.
+	asked, size := h.requestOfWorkload(p)
+	if !hasOwner || asked != pod.Annotations[application.SubnetAnnotation] {
+		return true
 	}
-	var has subnetplan.Set
+	request, _ := application.ParseRequest(pod.Annotations)
+	var own []netip.Addr
 	for _, pool := range h.automaticPools() {
 		if application.KeyOfPool(pool) == (application.PoolKey{Application: id, Use: request.Uses[0]}) {
-			has = subnetplan.Union(has, addressesOfPool(pool))
+			own = append(own, addressesOfSet(addressesOfPool(pool))...)
 		}
 	}
-	if len(has.Without(state.Usage.Taken)) > 0 {
-		return len(p.interfaces) > 1 // The pool of another interface may be full.
+	used := h.used(p)
+	ofOthers := slices.DeleteFunc(slices.Clone(own), func(addr netip.Addr) bool { return h.isOfApplication(addr, p) })
+	switch {
+	case slices.ContainsFunc(own, func(addr netip.Addr) bool { return !used[addr] }):
+		return false
+	case len(own)-len(ofOthers) >= size, !h.subnetHasRoomFor(p.namespace):
+		return true
 	}
-	isTold := slices.ContainsFunc(subnetplan.Make(&state).Problems, func(problem subnetplan.Problem) bool { return problem.Workload == w })
-	return isTold || has.Count() >= w.WantedAddresses(state.SpareAddresses)
+	return h.allows(poolCountsDeletedNode, slices.ContainsFunc(ofOthers, h.isLeasedToFormerNode)) ||
+		h.allows(poolCountsOthersPins, slices.ContainsFunc(ofOthers, func(addr netip.Addr) bool { return h.pinAt(addr).Addr == addr }))
+}
+
+// subnetHasRoomFor reports whether the subnet has an address that a pool of the namespace may get.
+func (h *sim) subnetHasRoomFor(namespace string) bool {
+	whole, _ := h.subnet().Spec.AsPool().Addresses()
+	room, left := subnetplan.SetOf(whole).Without(addressesOfPool(h.pool("written"))).Without(h.takenAddresses()), h.namespaceLimit()
+	for _, pool := range h.automaticPools() {
+		if room = room.Without(addressesOfPool(pool)); ownerOf(pool).Namespace == namespace {
+			left -= max(addressesOfPool(pool).Count(), 1)
+		}
+	}
+	return left > 0 && slices.ContainsFunc(addressesOfSet(room), func(addr netip.Addr) bool { return !h.isNamedByTenant(addr) && !h.isFromBefore(addr) })
+}
+
+// checkNodeLoss replaces the machine of a Deployment's pod in a cluster without faults. The next pods have to start.
+func (h *sim) checkNodeLoss() {
+	if p := h.some(func(p *simPod) bool { return p.deployment != nil && !p.hostile() && p.sandbox.whole(p) }); p != nil {
+		h.replace(p.node)
+		p.node.off = false
+		h.round()
+		h.serve()
+	}
+}
+
+// requestOfWorkload returns the annotation by which a pod's workload names the subnet now, and the number of addresses
+// to which it has limited its pool.
+func (h *sim) requestOfWorkload(p *simPod) (annotation string, size int) {
+	var asks map[string]string
+	if d := memapi.Get[*appsv1.Deployment](h.api, "deployments", p.namespace+"/api"); p.deployment != nil && d != nil {
+		asks, size = d.Spec.Template.Annotations, int(*d.Spec.Replicas)
+	} else if s := memapi.Get[*appsv1.StatefulSet](h.api, "statefulsets", p.namespace+"/web"); p.set != nil && s != nil {
+		asks = s.Spec.Template.Annotations
+	}
+	return asks[application.SubnetAnnotation], map[string]int{"": math.MaxInt, "+0": size, "3": 3}[asks[application.SizeAnnotation]]
+}
+
+// isOfApplication reports whether a pod of the same Deployment as p has an address, or its StatefulSet keeps it.
+func (h *sim) isOfApplication(addr netip.Addr, p *simPod) bool {
+	if p.set != nil {
+		s, _ := h.setOf(h.pinAt(addr).Identity.Pod)
+		return s == p.set
+	}
+	return slices.ContainsFunc(h.running(), func(o *simPod) bool { return o.deployment == p.deployment && o.uses(addr) })
+}
+
+func (h *sim) isLeasedToFormerNode(addr netip.Addr) bool {
+	b := h.blocksByPrefix()[lease.BlockOf(addr)]
+	lessee, leased := b.LesseeOf(addr)
+	return leased && h.nodeNamed(lessee.Name).uid(h) != lessee.UID
+}
+
+func addressesOfSet(ranges []netipx.IPRange) (all []netip.Addr) {
+	for _, r := range ranges {
+		for addr := r.From(); r.Contains(addr); addr = addr.Next() {
+			all = append(all, addr)
+		}
+	}
+	return all
 }
 
 // checkPoolsAreReclaimed fails if a pool is left that was to go with its application.

@@ -12,13 +12,13 @@ import (
 
 	"github.com/anishathalye/porcupine"
 	"go4.org/netipx"
-	corev1 "k8s.io/api/core/v1"
 
 	"github.com/holdfast-ipam/holdfast/cni"
 	"github.com/holdfast-ipam/holdfast/crds/holdfast/v1alpha1"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/dranet"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
+	"github.com/holdfast-ipam/holdfast/internal/kube/memapi"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
@@ -35,7 +35,7 @@ type simEvent struct {
 
 func (h *sim) storedBlocks() []lease.Block {
 	var all []lease.Block
-	for _, stored := range simAll[*v1alpha1.IPBlock](h.api, "ipblocks") {
+	for _, stored := range memapi.All[*v1alpha1.IPBlock](h.api, "ipblocks") {
 		key := stored.Name + "@" + stored.ResourceVersion
 		b, ok := h.blocks[key]
 		if !ok {
@@ -59,9 +59,31 @@ func (h *sim) blocksByPrefix() map[netip.Prefix]lease.Block {
 	return blocks
 }
 
+// pinsOf returns the pins that keep addresses for an identity.
+func (h *sim) pinsOf(namespace, name string) (pins []lease.Pin) {
+	for _, b := range h.storedBlocks() {
+		for _, pin := range b.Pins {
+			if pin.Identity.Namespace == namespace && pin.Identity.Pod == name && pin.Holder().OutlivesPod() {
+				pins = append(pins, pin)
+			}
+		}
+	}
+	return pins
+}
+
+// pinAt returns the pin of an address, or the zero Pin.
+func (h *sim) pinAt(addr netip.Addr) lease.Pin {
+	b := h.blocksByPrefix()[lease.BlockOf(addr)]
+	pin, _ := b.PinAt(addr)
+	return pin
+}
+
 func (h *sim) storedEndpoints() []lease.Endpoint {
 	var all []lease.Endpoint
-	for _, stored := range simAll[*v2beta1.SpiderEndpoint](h.api, "spiderendpoints") {
+	for _, stored := range memapi.All[*v2beta1.SpiderEndpoint](h.api, "spiderendpoints") {
+		if stored.DeletionTimestamp != nil {
+			continue // Only Spiderpool's finalizer holds it.
+		}
 		e, err := cluster.FromSpiderEndpoint(stored)
 		if err != nil {
 			h.fail("endpoint %s: %v", stored.Name, err)
@@ -74,16 +96,12 @@ func (h *sim) storedEndpoints() []lease.Endpoint {
 
 // storedEndpoint returns the endpoint of a name, ok only if there is one.
 func (h *sim) storedEndpoint(namespace, name string) (e lease.Endpoint, ok bool) {
-	stored := simGet[*v2beta1.SpiderEndpoint](h.api, "spiderendpoints", namespace+"/"+name)
+	stored := memapi.Get[*v2beta1.SpiderEndpoint](h.api, "spiderendpoints", namespace+"/"+name)
 	if stored == nil {
 		return e, false
 	}
 	e, err := cluster.FromSpiderEndpoint(stored)
 	return e, err == nil
-}
-
-func sortedLessees(of map[lease.Node][]string) []lease.Node {
-	return slices.SortedFunc(maps.Keys(of), func(x, y lease.Node) int { return cmp.Compare(x.UID, y.UID) })
 }
 
 // answered notes what an ADD gave to an interface, and holds it against what
@@ -93,8 +111,8 @@ func (h *sim) answered(p *simPod, s *simSandbox, ifname string, got *cni.AddResu
 	s.addrs[ifname] = addrs
 	h.checkChoice(p, ifname, got)
 	h.checkFilledClaim(p, ifname, addrs)
-	// Where pools are gone, a StatefulSet pod keeps what it has.
-	if len(addrs) != p.families(ifname) && !p.hostile() && !(p.sticky() && h.faults["pool edited"] > 0) {
+	h.checkRestored(p, ifname, addrs)
+	if len(addrs) != p.families(ifname) && !p.hostile() && !h.allows(versionWithoutPool, p.sticky() && h.faults["pool edited"] > 0) {
 		h.fail("%s asked for %d addresses and got %v", p.name, p.families(ifname), addrs)
 	}
 	if dranet.IsDRAInterfaceName(ifname) {
@@ -119,6 +137,7 @@ func (h *sim) answered(p *simPod, s *simSandbox, ifname string, got *cni.AddResu
 		h.checkNetwork(p, ifname, addr)
 		h.checkPart(p, ifname, addr)
 		h.checkClaimed(p, addr)
+		h.checkNodesAddress(p, addr)
 		h.checkApplication(p, s, addr)
 	}
 	h.check()
@@ -158,7 +177,18 @@ func isPinned(p *simPod, addr netip.Addr, b *lease.Block) bool {
 // pinned for the pod by then, the collector puts right.
 func (h *sim) mayLose(p *simPod) bool {
 	uid, deleted := h.untold[p.identity()]
-	return deleted && (uid != p.uid || p.machine != nil || h.lostRecords() > 0)
+	return h.allows(endpointDeleted, deleted && (uid != p.uid || p.machine != nil || h.lostRecords() > 0))
+}
+
+// noteRewrittenEndpoints ends the exception for a deleted endpoint when it has all addresses of its pod again, and no
+// others are pinned to the identity.
+func (h *sim) noteRewrittenEndpoints() {
+	maps.DeleteFunc(h.untold, func(_, uid string) bool {
+		p := h.every[uid]
+		e, _ := h.storedEndpoint(p.namespace, p.identity())
+		isWhole := e.PodUID == uid && p.sandbox.whole(p) && isExactly(&e, p) && len(h.pinsOf(p.namespace, p.identity())) == len(e.Addresses)
+		return isWhole && h.moods["API server set back"] == 0 // A restore may bring the deletion back.
+	})
 }
 
 // untoldAndUnknown reports whether a pinned address is one that a journal which
@@ -185,8 +215,8 @@ func (h *sim) ended(p *simPod, s *simSandbox) {
 // check holds the state of the world against what must always be so, where
 // something has changed.
 func (h *sim) check() {
-	h.checkRefusals()
-	now := simMoment{h.api.now(), len(h.history)}
+	h.checkComplaints()
+	now := simMoment{h.api.Version(), len(h.history)}
 	if h.checked == now {
 		return
 	}
@@ -195,54 +225,54 @@ func (h *sim) check() {
 	blocks := h.blocksByPrefix()
 	h.settleAdopted(blocks)
 	h.settleHomes()
+	h.noteRewrittenEndpoints()
+	h.forgetTakenRequests()
 	h.leaveParts()
 	h.checkKept(blocks)
 	h.noteClaimed(blocks)
 	h.checkClosed()
+	h.checkRetained()
 	h.checkAwaited(blocks)
-	h.checkUndone()
 	h.checkAutomaticPools()
 	holders := map[netip.Addr]*simPod{}
 	for _, p := range h.running() {
 		for _, addrs := range p.sandbox.addrs {
 			for _, addr := range addrs {
-				if other := holders[addr]; other != nil && (other == p || !other.shares(p)) {
+				if other := holders[addr]; other != nil && (other == p || !h.mayShare(p, other)) {
 					h.fail("%s is used by %s and by %s", addr, other.name, p.name)
 				}
 				holders[addr] = p
-				if b := blocks[lease.BlockOf(addr)]; !h.isRecovering() {
-					h.checkRight(p, addr, &b)
+				if b := blocks[lease.BlockOf(addr)]; !h.hasRight(p, addr, &b) && !h.allows(unleasedUntilReplay, h.isRecovering()) {
+					h.fail("%s on %s uses %s, which is not pinned to it, or not leased to its node", p.name, p.node.name, addr)
 				}
 			}
 		}
 	}
 	h.checkLeft(holders)
+	h.checkSlices(holders)
 	h.checkStrangers(holders, blocks)
 }
 
-// shares reports whether two pods may have the same address.
-func (p *simPod) shares(other *simPod) bool { return p.holder() != "" && p.holder() == other.holder() }
-
-// checkRight fails unless the blocks say that the pod may use the address.
-func (h *sim) checkRight(p *simPod, addr netip.Addr, b *lease.Block) {
-	if p.fromBefore {
-		return
-	}
-	pinned, late := isPinned(p, addr, b), p.adopted || h.lastAnswers[addr] == simAnswered{p, true}
-	if p.sticky() && !late && !h.mayLose(p) && !pinned {
-		h.fail("%s uses %s, which is not pinned to it", p.name, addr)
-	}
-	if pin, _ := b.PinAt(addr); p.hostile() && (pin.Holder().OutlivesPod() && pin.Identity.Namespace == simTenant || h.wasDoubledInARestore(p, addr)) {
-		return
-	}
-	if at, _ := b.LesseeOf(addr); (!p.sticky() || late && !pinned) && at.Name != p.node.name {
-		h.fail("%s on %s uses %s, which is leased to %q", p.name, p.node.name, addr, at.Name)
-	}
+// mayShare reports whether two pods may have the same address.
+func (h *sim) mayShare(p, other *simPod) bool {
+	return p.holder() == other.holder() && (h.allows(tenantPlaysAMachine, p.hostile()) || h.allows(machineMigrates, p.machine != nil))
 }
 
-// wasDoubledInARestore reports whether etcd was restored after a second pod on the same node had got a pod's address.
-func (h *sim) wasDoubledInARestore(p *simPod, addr netip.Addr) bool {
-	return h.setBacks > 0 && p.doubled[addr]
+// hasRight reports whether the blocks say that the pod may use the address.
+func (h *sim) hasRight(p *simPod, addr netip.Addr, b *lease.Block) bool {
+	at, _ := b.LesseeOf(addr)
+	pin, _ := b.PinAt(addr)
+	isPinnedLater := p.adopted || h.lastAnswers[addr] == simAnswered{p, true}
+	switch {
+	case p.fromBefore, p.sticky() && isPinned(p, addr, b):
+		return true
+	case p.sticky() && !isPinnedLater:
+		return h.mayLose(p)
+	case at.Name == p.node.name:
+		return true
+	}
+	isTenants := pin.Holder().OutlivesPod() && pin.Identity.Namespace == simTenant
+	return p.hostile() && (isTenants || h.allows(doubledInARestore, h.setBacks > 0 && p.doubled[addr]))
 }
 
 // warm reports whether a stateless pod's ADD has all it needs at hand: a free
@@ -294,7 +324,7 @@ func (h *sim) agree() {
 			continue // the endpoint shows one of them
 		}
 		e := endpoints[p.identity()]
-		if e.PodUID != p.uid || e.Node != p.node.name || e.Sticky != p.sticky() {
+		if e.PodUID != p.uid || e.Node != p.node.name || e.Sticky != p.sticky() && !p.mayCountAsBare() {
 			h.fail("the endpoint of %s, uid %s on %s, says %+v", name, p.uid, p.node.name, e)
 		}
 		h.checkOwner(p, &e)
@@ -304,7 +334,7 @@ func (h *sim) agree() {
 				if !slices.ContainsFunc(e.Of(ifname), func(a lease.EndpointAddress) bool { return a.Addr == addr }) {
 					h.fail("the endpoint of %s does not name %s on %s: %v", name, addr, ifname, describe(e.Addresses))
 				}
-				if b := blocks[lease.BlockOf(addr)]; p.sticky() && !h.mayLose(p) && !isPinned(p, addr, &b) && !isWaitedFor(addr, &b) {
+				if b := blocks[lease.BlockOf(addr)]; p.sticky() && !p.mayCountAsBare() && !isPinned(p, addr, &b) && !isWaitedFor(addr, &b) && !h.mayLose(p) {
 					h.fail("%s uses %s, which has not got its pin", name, addr)
 				}
 			}
@@ -331,12 +361,12 @@ func (h *sim) agree() {
 				continue // checkStrangers and finish judge it
 			}
 			e, exists := endpoints[pin.Identity.Pod]
-			if !exists && h.isGivenUpForOperatorsPod(pin) {
-				continue // the collector removes it when the pod has ended
+			if !exists && h.allows(pinnedUntilPodEnds, h.isGivenUpForOperatorsPod(pin)) {
+				continue
 			}
 			h.checkNeeded(pin)
 			named := e.Has(pin.Addr)
-			if !named && h.untoldAndUnknown(pin) {
+			if !named && h.allows(pinnedUntilPodEnds, h.untoldAndUnknown(pin)) {
 				continue
 			}
 			if pods := h.podsNamed(pin.Identity.Pod); len(pods) > 0 && (!h.wanted(pin.Identity.Pod) || !pods[0].sandbox.whole(pods[0]) || len(pods) > 1) {
@@ -373,20 +403,16 @@ func (h *sim) checkNeeded(pin lease.Pin) {
 		return
 	}
 	p := pods[0]
-	if p.machine != nil && len(p.networks) == 0 {
-		return // a migration into a network has failed, and no agent has an entry of the source
+	mayLackNetworks := p.stranded || h.plays.group && len(p.networks.further()) == 0
+	if !p.sandbox.whole(p) || p.leaving || mayLackNetworks || p.uses(pin.Addr) || !h.wanted(p.identity()) {
+		return
 	}
-	if p.node != nil && slices.ContainsFunc(p.node.disk.Entries(), func(e lease.Entry) bool { return e.Addr == pin.Addr && e.SandboxUnknown() }) {
-		return // the journal was lost while the pod started, so the agent cannot tell
-	}
-	if _, deleted := h.untold[p.identity()]; deleted && len(p.interfaces) == 0 {
-		return // an earlier lessee may have written the endpoint again
-	}
-	if h.setBacks > 0 && len(cluster.NetworkStatus(simGet[*corev1.Pod](h.api, "pods", p.key()))) == 0 && len(p.networks.annotations("")) > 0 {
-		return // a restore of etcd has erased the network status, which Multus writes only once
-	}
-	inGroup := h.plays.group && len(p.networks.further()) == 0
-	if p.sandbox.whole(p) && !p.leaving && !p.stranded && !inGroup && !p.uses(pin.Addr) && h.wanted(p.identity()) && !h.mayLose(p) && p.sandbox.nodeUID == p.node.uid(h) {
+	_, wasDeleted := h.untold[p.identity()]
+	failedToMigrate := p.machine != nil && len(p.networks) == 0
+	lostJournal := p.sandbox.nodeUID != p.node.uid(h) || slices.ContainsFunc(p.node.disk.Entries(), func(e lease.Entry) bool { return e.Addr == pin.Addr && e.SandboxUnknown() })
+	lostEndpoint := wasDeleted && len(p.interfaces) == 0
+	lostStatus := h.setBacks > 0 && len(cluster.NetworkStatus(h.objectOf(p))) == 0 && len(p.networks.annotations("")) > 0
+	if !h.allows(lostNetworkReleasedLate, failedToMigrate || lostJournal || lostEndpoint || lostStatus) && !h.mayLose(p) {
 		h.fail("%s is pinned to %s, whose pod runs without it", pin.Addr, pin.Identity)
 	}
 }
@@ -427,7 +453,7 @@ func (h *sim) quiet() {
 	h.logf("quiet")
 	h.calm = true
 	h.recover()
-	h.api.fallBehind(0)
+	h.api.FallBehind(0)
 	h.putPool("four", "10.0.0.0/16", usual("four"))
 	h.putPool("overlapping", "10.0.0.0/16", usual("overlapping"))
 	for broken := true; broken; {
@@ -443,8 +469,10 @@ func (h *sim) quiet() {
 	}
 	h.inOrder = true
 	h.drain()
+	h.keepOneController()
 	h.giveUpAwaited()
 	h.mendPool()
+	h.oneController.Store(true)
 	for _, m := range h.machines {
 		h.endMigration(m)
 		if len(h.livePods(m)) > 0 {
@@ -483,8 +511,9 @@ func (h *sim) finishCoolDowns() {
 func (h *sim) round() {
 	h.agents()
 	h.collectOwned()
-	h.expireOrphans(simTenant)
-	h.electedOnes(h.elected[len(h.elected)-1])
+	h.controlDeployments()
+	h.controlSlices()
+	h.pause(simControllerDelay)
 	h.check()
 }
 
@@ -499,39 +528,6 @@ func (h *sim) agents() {
 			h.drain()
 		}
 		h.allOf(n)
-	}
-}
-
-func (h *sim) electedOnes(e *simElected) {
-	h.settleSubnet(e)
-	for range simAll[*v2beta1.SpiderIPPool](h.api, "spiderippools") {
-		h.survey(e)
-		h.drain()
-	}
-	h.noteAllRetentions()
-	for range h.storedBlocks() {
-		h.releaseEnded(e)
-		h.drain()
-	}
-	h.showShared()
-	h.holdClaims(e)
-	h.drain()
-	h.glance(e)
-	e.nodes.hear(h.api, math.MaxInt)
-	h.glance(e)
-	h.fence(e)
-	h.drain()
-	for _, b := range h.storedBlocks() {
-		if len(b.Pins) > 0 || b.Empty() {
-			h.collectBlock(e, b.Name())
-			h.drain()
-		}
-	}
-	for _, p := range h.storedEndpoints() {
-		if p.Sticky {
-			h.collectEndpoint(e, p.Namespace, p.Pod)
-			h.drain()
-		}
 	}
 }
 
@@ -691,8 +687,11 @@ func (h *sim) finish() {
 		}
 	}
 	h.settle()
-	if e := h.storedEndpoints(); len(e) > 0 {
-		h.fail("endpoints are left: %v", e)
+	if h.expireOrphans() {
+		h.settle()
+	}
+	if e := memapi.All[*v2beta1.SpiderEndpoint](h.api, "spiderendpoints"); len(e) > 0 {
+		h.fail("endpoint %s is left", e[0].Name)
 	}
 	free := map[netip.Addr]bool{}
 	for _, n := range h.nodes {

@@ -4,17 +4,14 @@ import (
 	"context"
 	"fmt"
 	"maps"
-	"math"
 	"net/netip"
 	"slices"
 
 	nadv1 "github.com/k8snetworkplumbingwg/network-attachment-definition-client/pkg/apis/k8s.cni.cncf.io/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
-	"github.com/holdfast-ipam/holdfast/internal/controller/pins"
-	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/kube/ipamclaim"
+	"github.com/holdfast-ipam/holdfast/internal/kube/memapi"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
@@ -23,7 +20,7 @@ import (
 // controller has deleted them.
 
 func (h *sim) claim(m *simMachine) *ipamclaim.IPAMClaim {
-	return simGet[*ipamclaim.IPAMClaim](h.api, "ipamclaims", simNamespace+"/"+m.claim)
+	return memapi.Get[*ipamclaim.IPAMClaim](h.api, "ipamclaims", simNamespace+"/"+m.claim)
 }
 
 func (h *sim) createClaim(m *simMachine) {
@@ -56,7 +53,7 @@ func (h *sim) fillClaims() {
 		h.count("claim filled before the ADD")
 		claim = claim.DeepCopyObject().(*ipamclaim.IPAMClaim)
 		claim.Status.IPs = []string{pods[0].filled.String() + "/16"}
-		h.api.put("ipamclaims", claim)
+		h.api.Put("ipamclaims", claim)
 	}
 }
 
@@ -85,7 +82,7 @@ func (h *sim) checkFilledClaim(p *simPod, ifname string, got []netip.Addr) {
 // generateClaim creates a missing claim for the network that net1 has now, as the ipam-extensions do.
 func (h *sim) generateClaim(m *simMachine, addrs ...netip.Addr) {
 	network, attached := m.template["net1"]
-	machine := simGet[simObject](h.api, simMachines, simNamespace+"/"+m.name)
+	machine := memapi.Get[memapi.Object](h.api, simMachines, simNamespace+"/"+m.name)
 	if !m.generated || !attached || machine == nil || h.claim(m) != nil {
 		return
 	}
@@ -93,13 +90,13 @@ func (h *sim) generateClaim(m *simMachine, addrs ...netip.Addr) {
 	claim := h.claim(m).DeepCopyObject().(*ipamclaim.IPAMClaim)
 	claim.Spec.Network, claim.Labels = network.name, map[string]string{ipamclaim.MachineLabel: m.name}
 	claim.OwnerReferences = []metav1.OwnerReference{{APIVersion: "kubevirt.io/v1", Kind: "VirtualMachine", Name: m.name, UID: machine.GetUID(), Controller: new(true)}}
-	h.api.put("ipamclaims", claim)
+	h.api.Put("ipamclaims", claim)
 }
 
 // foundAttachments makes the NetworkAttachmentDefinitions of the networks that generated claims are for.
 func (h *sim) foundAttachments() {
 	for _, n := range []simNetwork{simNet(), simStorage()} {
-		h.api.put("network-attachment-definitions", &nadv1.NetworkAttachmentDefinition{
+		h.api.Put("network-attachment-definitions", &nadv1.NetworkAttachmentDefinition{
 			ObjectMeta: metav1.ObjectMeta{Namespace: simNamespace, Name: n.name},
 			Spec:       nadv1.NetworkAttachmentDefinitionSpec{Config: fmt.Sprintf(`{"name":%q}`, n.name)},
 		})
@@ -112,81 +109,19 @@ func (h *sim) putClaim(namespace, name string, addrs ...netip.Addr) {
 		claim.Status.IPs = append(claim.Status.IPs, addr.String()+"/16")
 	}
 	h.logf("IPAMClaim %s/%s names %v", namespace, name, addrs)
-	h.api.put("ipamclaims", claim)
+	h.api.Put("ipamclaims", claim)
 }
 
 func (h *sim) deleteClaim(m *simMachine) {
 	if h.claim(m) != nil {
 		h.logf("IPAMClaim %s is deleted", m.claim)
-		h.api.remove("ipamclaims", simNamespace+"/"+m.claim)
+		h.api.Remove("ipamclaims", simNamespace+"/"+m.claim)
 	}
 	for addr, of := range h.claimed {
 		if of == m {
 			delete(h.claimed, addr)
 		}
 	}
-}
-
-// watchClaims gives a controller its caches of claims and pools.
-func (h *sim) watchClaims(e *simElected) {
-	claims := newSimCache("ipamclaims", func(*ipamclaim.IPAMClaim) bool { return true })
-	claims.indexers = pins.IPAMClaimIndexers()
-	pools := newSimCache("spiderippools", func(*v2beta1.SpiderIPPool) bool { return true })
-	e.holder = &pins.IPAMClaimPinner{Cluster: e.cluster, IPAMClaims: claims.informer(), Pools: pools.informer()}
-	e.watchers = []simWatcher{claims, pools}
-	for _, w := range e.watchers {
-		w.begin(h.api, h.api.now())
-	}
-}
-
-// claimedBlocks returns the blocks with addresses or pins of claims.
-func (h *sim) claimedBlocks() (in []netip.Prefix) {
-	for _, claim := range simAll[*ipamclaim.IPAMClaim](h.api, "ipamclaims") {
-		for _, addr := range claim.Status.Addresses() {
-			in = append(in, lease.BlockOf(addr))
-		}
-	}
-	for _, b := range h.storedBlocks() {
-		if slices.ContainsFunc(b.Pins, func(p lease.Pin) bool { return p.Holder().Kind == lease.HolderIPAMClaim }) {
-			in = append(in, b.Prefix())
-		}
-	}
-	slices.SortFunc(in, netip.Prefix.Compare)
-	return slices.Compact(in)
-}
-
-// holdClaims is a controller that brings the pins of claims up to date.
-func (h *sim) holdClaims(e *simElected) {
-	in := h.claimedBlocks()
-	if e.process.paused || e.busy["claims"] || len(in) == 0 || h.away.Load() {
-		return
-	}
-	for _, w := range e.watchers {
-		w.hear(h.api, math.MaxInt)
-	}
-	e.busy["claims"] = true
-	var deleted []string
-	h.begin(e.process, "hold the addresses of claims", func(ctx context.Context) error {
-		for _, prefix := range in {
-			if err := e.holder.SyncBlockPins(ctx, prefix); err != nil {
-				return err
-			}
-			b, err := e.cluster.Block(ctx, lease.Name(prefix))
-			if cluster.IgnoreNotFound(err) != nil {
-				return err
-			}
-			names, err := e.holder.DeleteObsoleteIPAMClaims(ctx, &b)
-			if deleted = append(deleted, names...); err != nil {
-				return err
-			}
-		}
-		return nil
-	}, func(error) {
-		e.busy["claims"] = false
-		for range deleted {
-			h.count("obsolete claim deleted")
-		}
-	})
 }
 
 func (h *sim) writeClaims(n *simNode) {
@@ -217,7 +152,7 @@ func (h *sim) noteClaimed(blocks map[netip.Prefix]lease.Block) {
 // checkClaimed fails if a pod gets the address of another machine's claim. After a refused update, an ADD
 // removes the claim's pin before it sets the machine's. If a fault ends it there, only the controller sets the pin again.
 func (h *sim) checkClaimed(p *simPod, addr netip.Addr) {
-	if m := h.claimed[addr]; m != nil && m != p.machine && h.rate == 0 {
+	if m := h.claimed[addr]; m != nil && m != p.machine && !h.allows(claimBrieflyUnpinned, h.rate > 0) {
 		h.fail("%s got %s, which IPAMClaim %s has", p.name, addr, m.claim)
 	}
 }

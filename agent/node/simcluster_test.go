@@ -1,38 +1,48 @@
 package node
 
 import (
+	"net/netip"
+	"slices"
+
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/kube/memapi"
+	"github.com/holdfast-ipam/holdfast/internal/survey"
 )
 
 // A run begins with a cluster and its pools, which an administrator edits.
 
-// foundCluster makes what there is before anything happens.
+// foundCluster makes the namespaces, pools and nodes.
 func (h *sim) foundCluster() {
-	h.foundPast()
 	h.foundNetworks()
 	h.foundRail()
+	h.foundRacks()
+	h.foundServices()
 	h.foundTenant()
 	h.foundSubnet()
 	h.putPool("four", "10.0.0.0/16", []string{usual("four"), usual("four"), "10.0.0.0-10.0.0.127"}[h.random.IntN(3)])
 	h.putPool("overlapping", "10.0.0.0/16", usual("overlapping"))
 	h.putPool("six", "fd00::/64", usual("six"))
 	h.foundRestoreID()
-	h.founded = h.api.now()
+	h.founded = h.api.Version()
 	for i := range simNodes {
 		h.boot(h.addNode(string(rune('a' + i))))
 	}
-	for range 2 {
-		h.elect()
-	}
+}
+
+// foundWorkloads makes the StatefulSets, machines and exports that there are before a controller runs.
+func (h *sim) foundWorkloads() {
 	for _, name := range []string{"web", "db"} {
 		s := &simSet{name: name, retention: h.policy(), operator: name == "db" && h.seed%4 == 1}
-		if varies := (h.plays != simFeatures{claims: h.plays.claims, machines: h.plays.machines}); varies && h.choices(s) == nil {
+		if varies := (h.plays != simFeatures{claims: h.plays.claims, machines: h.plays.machines, names: h.plays.names, duties: h.plays.duties}); varies && h.choices(s) == nil {
 			s.template = h.template(simNamespace, true)
 			if (h.plays.deletions || h.plays.group) && h.random.IntN(2) == 0 {
 				s.template = simTemplate{simFirst: simNet(), "net1": simStorage()}
 			}
+		}
+		if h.plays.racks && h.choices(s) == nil && h.random.IntN(2) == 0 {
+			s.template = simTemplate{simFirst: simRacks()}
 		}
 		if s.namesSubnet = h.plays.subnets && name == "web"; s.namesSubnet {
 			s.template = oneOf(h, simTemplate{simFirst: simApps()}, simTemplate{simFirst: simNet(), "net1": simApps()})
@@ -42,6 +52,9 @@ func (h *sim) foundCluster() {
 	h.foundMachines()
 	h.scale(h.sets[0], 0, 2)
 	h.foundTakenOver()
+	for i := h.random.IntN(4); h.plays.exports && i > 0; i-- {
+		h.applyExport()
+	}
 }
 
 // usual returns the addresses that a pool has at least, until the administrator edits it.
@@ -55,30 +68,39 @@ func (h *sim) putPool(name, subnet string, ranges ...string) {
 	h.putSpec(name, v2beta1.IPPoolSpec{Subnet: subnet, IPs: ranges})
 }
 
+// putSpec creates a pool, or replaces its spec and its annotations. A pool that is being deleted is removed by force first.
 func (h *sim) putSpec(name string, spec v2beta1.IPPoolSpec) {
-	pool := &v2beta1.SpiderIPPool{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: spec}
-	if old := simGet[*v2beta1.SpiderIPPool](h.api, "spiderippools", name); old != nil {
-		pool.UID, pool.Generation = old.UID, old.Generation+1
+	pool := h.pool(name).DeepCopy()
+	if pool == nil || pool.DeletionTimestamp != nil {
+		h.api.Remove("spiderippools", name)
+		pool = &v2beta1.SpiderIPPool{ObjectMeta: metav1.ObjectMeta{Name: name}}
 	}
-	stored := h.api.put("spiderippools", pool)
-	if len(h.strangers) == 0 && h.random.IntN(4) > 0 {
-		h.putSurveyed(stored.(*v2beta1.SpiderIPPool))
-	}
+	pool.Spec, pool.Annotations = spec, nil
+	h.apply("spiderippools", pool)
+}
+
+func (h *sim) isInPool(addr netip.Addr) bool {
+	return slices.ContainsFunc(h.pools(), func(pool *v2beta1.SpiderIPPool) bool { return pool.Spec.Has(addr) })
+}
+
+// isSurveyed reports whether the status of a pool shows the survey of its spec.
+func (h *sim) isSurveyed(pool *v2beta1.SpiderIPPool) bool {
+	return survey.New(h.observe, h.config.Identities()).IsSurveyed(pool)
 }
 
 // editPool changes a pool: what its addresses are, whether it gives any out,
 // whether it is there.
 func (h *sim) editPool() {
 	name := []string{"four", "overlapping"}[h.random.IntN(2)]
-	pool := simGet[*v2beta1.SpiderIPPool](h.api, "spiderippools", name)
-	if h.faults["StatefulSet pod taken over"] > 0 && pool != nil && len(h.elected) > 0 && !h.elected[0].surveyor.IsSurveyed(pool) {
+	pool := memapi.Get[*v2beta1.SpiderIPPool](h.api, "spiderippools", name)
+	if h.faults["StatefulSet pod taken over"] > 0 && pool != nil && !h.isSurveyed(pool) {
 		return // the change of the IPAM is not over
 	}
 	h.logf("pool %s is edited", name)
 	h.count("pool edited")
 	switch h.random.IntN(5) {
 	case 0:
-		h.api.remove("spiderippools", name)
+		h.api.Remove("spiderippools", name)
 		return
 	case 1:
 		h.putPool(name, "10.0.0.0/16", "10.0.0.12-10.0.0.14")
@@ -88,8 +110,8 @@ func (h *sim) editPool() {
 		h.putPool(name, "10.0.0.0/16", "10.0.0.15-10.0.0.20")
 	}
 	if h.random.IntN(4) == 0 {
-		pool = simGet[*v2beta1.SpiderIPPool](h.api, "spiderippools", name).DeepCopy()
+		pool = memapi.Get[*v2beta1.SpiderIPPool](h.api, "spiderippools", name).DeepCopy()
 		pool.Spec.Disable = true
-		h.api.put("spiderippools", pool)
+		h.apply("spiderippools", pool)
 	}
 }

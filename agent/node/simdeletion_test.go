@@ -1,8 +1,6 @@
 package node
 
 import (
-	"context"
-	"log/slog"
 	"net/netip"
 	"slices"
 	"strings"
@@ -12,7 +10,7 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/controller/admission"
-	"github.com/holdfast-ipam/holdfast/internal/controller/poolstatus"
+	"github.com/holdfast-ipam/holdfast/internal/kube/memapi"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
@@ -22,7 +20,11 @@ import (
 const simFinalizer = "example.com/inventory"
 
 func (h *sim) pool(name string) *v2beta1.SpiderIPPool {
-	return simGet[*v2beta1.SpiderIPPool](h.api, "spiderippools", name)
+	return memapi.Get[*v2beta1.SpiderIPPool](h.api, "spiderippools", name)
+}
+
+func (h *sim) pools() []*v2beta1.SpiderIPPool {
+	return memapi.All[*v2beta1.SpiderIPPool](h.api, "spiderippools")
 }
 
 // deletePool is the next step of an administrator in the deletion of the pool.
@@ -32,7 +34,7 @@ func (h *sim) deletePool() {
 	case pool == nil && h.undone:
 		return
 	case pool == nil:
-		h.api.remove("spiderippools", "rival")
+		h.api.Remove("spiderippools", "rival")
 		h.putSpec("storage", simStoragePool())
 		return
 	case pool.DeletionTimestamp == nil:
@@ -41,7 +43,7 @@ func (h *sim) deletePool() {
 		h.undone = false
 		h.restartIn(simStorage())
 		pool.DeletionTimestamp, pool.Finalizers = new(metav1.NewTime(time.Now())), []string{v2beta1.Finalizer, simFinalizer}[:1+draw%2]
-	case draw == 0 && !slices.ContainsFunc(h.elected, func(e *simElected) bool { return e.busy["deletion"] }):
+	case draw == 0 && !h.undone:
 		h.logf("pool rival gets the addresses of pool storage")
 		h.putSpec("rival", simStoragePool())
 		return
@@ -53,57 +55,37 @@ func (h *sim) deletePool() {
 	default:
 		h.logf("the deletion of pool storage is taken back")
 		h.count("deletion taken back")
-		h.undone, pool.Annotations = true, map[string]string{admission.AnnotationKeepPool: "true"}
+		h.undone, h.undoneInTerm = true, h.faults[simTermEnded]
+		metav1.SetMetaDataAnnotation(&pool.ObjectMeta, admission.AnnotationKeepPool, "true")
 	}
-	h.api.put("spiderippools", pool)
+	h.apply("spiderippools", pool)
 }
 
 // finalize is the other program, which removes its finalizer.
 func (h *sim) finalize(pool *v2beta1.SpiderIPPool) {
 	pool = pool.DeepCopy()
 	if pool.Finalizers = slices.DeleteFunc(pool.Finalizers, func(f string) bool { return f == simFinalizer }); len(pool.Finalizers) == 0 {
-		h.api.remove("spiderippools", pool.Name)
+		h.api.Remove("spiderippools", pool.Name)
 		return
 	}
-	h.api.put("spiderippools", pool)
+	h.apply("spiderippools", pool)
 }
 
-// endDeletion is a controller that lets the deleted pool go when no pod uses it, or when the deletion was taken back.
-func (h *sim) endDeletion(e *simElected) {
-	pool := h.pool("storage")
-	if e.process.paused || e.busy["deletion"] || pool == nil || pool.DeletionTimestamp == nil || !slices.Contains(pool.Finalizers, v2beta1.Finalizer) {
-		return
-	}
-	used := slices.ContainsFunc(h.storedEndpoints(), func(e lease.Endpoint) bool {
-		return slices.ContainsFunc(e.Addresses, func(a lease.EndpointAddress) bool { return pool.Spec.Has(a.Addr) })
-	})
-	if used && !h.undone {
-		return
-	}
-	e.busy["deletion"] = true
-	h.begin(e.process, "end of the deletion of pool storage", func(ctx context.Context) error {
-		_, err := poolstatus.FinishOrCancelPoolDeletion(ctx, e.cluster.Kinds(), pool, slog.New(slog.DiscardHandler))
-		return err
-	}, func(error) { e.busy["deletion"] = false })
-}
-
-// checkUndone fails if a pool is gone whose deletion was taken back.
-func (h *sim) checkUndone() {
-	if h.undone && h.pool("storage") == nil && !slices.ContainsFunc(h.elected, func(e *simElected) bool { return e.busy["deletion"] }) {
-		h.fail("pool storage is gone, although its deletion was taken back")
-	}
-}
-
-// mendPool ends a deletion that is under way, so that the pool is there.
+// mendPool ends a deletion that is under way, so that the pool is there. It fails if a deletion that was taken back has
+// taken effect.
 func (h *sim) mendPool() {
-	h.api.remove("spiderippools", "rival")
+	hadRival := h.pool("rival") != nil
+	h.api.Remove("spiderippools", "rival")
 	if pool := h.pool("storage"); pool != nil && pool.DeletionTimestamp != nil && h.undone {
 		h.finalize(pool)
-		h.endDeletion(h.elected[len(h.elected)-1])
-		h.drain()
-		if pool = h.pool("storage"); pool == nil || pool.DeletionTimestamp != nil {
-			h.fail("the deletion of pool storage was not taken back")
-		}
+	}
+	h.pause(time.Minute)
+	switch pool := h.pool("storage"); {
+	case !h.undone:
+	case pool == nil && h.allows(poolLostWithItsController, h.faults[simTermEnded] > h.undoneInTerm):
+	case pool == nil && h.allows(poolRefusedAfterTrial, hadRival && h.rate > 0):
+	case pool == nil || pool.DeletionTimestamp != nil:
+		h.fail("the deletion of pool storage was not taken back")
 	}
 	h.undone = false
 	h.putSpec("storage", simStoragePool())
@@ -112,7 +94,7 @@ func (h *sim) mendPool() {
 // deleteBlock deletes a block in which one node leases, perhaps while its agent is down. That agent is the first to act:
 // nothing is promised if another node claims in the block before.
 func (h *sim) deleteBlock(n *simNode) {
-	if h.isRecovering() || h.away.Load() || len(h.strangers) > 0 || len(h.left) > 0 || len(h.ops) > 0 || len(h.director.Waiting()) > 0 ||
+	if h.isRecovering() || h.away.Load() || len(h.strangers) > 0 || len(h.left) > 0 || len(h.ops) > 0 || len(h.ready(false)) > 0 ||
 		!n.fit(h) || n.cut() || n.agent == nil || !n.agent.started || n.agent.process.paused || n.agent.node.UID != n.uid(h) || n.token.uid != n.uid(h) {
 		return
 	}
@@ -128,11 +110,11 @@ func (h *sim) deleteBlock(n *simNode) {
 	if down {
 		h.crash(n)
 	}
-	h.api.remove("ipblocks", b.Name())
-	h.dropHomes(func(at simPlace, home simHome) bool {
+	h.api.Remove("ipblocks", b.Name())
+	h.waiveHomes(homeLostWithItsBlock, func(at simPlace, home simHome) bool {
 		return b.Prefix().Contains(home.addr) && !slices.ContainsFunc(h.running(), func(p *simPod) bool { return p.uses(home.addr) })
 	})
-	clear(h.claimed)
+	h.forgetPinsOfAbsentPods()
 	if down {
 		h.boot(n)
 	}
@@ -163,7 +145,7 @@ func (h *sim) isUsedElsewhere(block netip.Prefix, n *simNode) bool {
 func (h *sim) checkServed(p *simPod, ifname string, err error) {
 	home, ok := h.home[simPlace{p.identity(), ifname, true}]
 	ok = ok && home.network == p.networks[ifname] && home.unrecorded == "" && h.orphaned[home.addr] == ""
-	if ok && h.rate == 0 && p.sticky() && !p.leaving && !h.mayLose(p) && strings.Contains(err.Error(), "pool storage is being deleted") {
+	if ok && h.rate == 0 && p.sticky() && !p.leaving && strings.Contains(err.Error(), "pool storage is being deleted") && !h.mayLose(p) {
 		h.fail("%s of %s is refused its home %s: %v", ifname, p.name, home.addr, err)
 	}
 }

@@ -1,17 +1,19 @@
 package node
 
 import (
-	"context"
-	"fmt"
+	"cmp"
 	"net/netip"
+	"slices"
+	"strings"
 
 	nadv1 "github.com/k8snetworkplumbingwg/network-attachment-definition-client/pkg/apis/k8s.cni.cncf.io/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
-	"github.com/holdfast-ipam/holdfast/internal/controller/pins"
+	"github.com/holdfast-ipam/holdfast/internal/identity"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
+	"github.com/holdfast-ipam/holdfast/internal/kube/memapi"
 	"github.com/holdfast-ipam/holdfast/internal/survey"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
@@ -22,64 +24,97 @@ import (
 func (h *sim) exportActions() []simAction {
 	return []simAction{
 		{name: "apply export", weight: 10, do: h.applyExport},
-		{name: "pin awaited", weight: 20, do: func() { h.pinAwaited(h.someElected()) }},
 		{name: "restore pod", weight: 8, do: h.restorePod},
 		{name: "give up awaited", weight: 1, do: h.giveUpAwaited},
 	}
 }
 
-// applyExport creates an endpoint for a name that has no pod and no address.
+// applyExport creates an endpoint for a StatefulSet's pod or a machine.
 func (h *sim) applyExport() {
-	namespace, name, addr := simNamespace, fmt.Sprintf("%s-%d", oneOf(h, h.sets...).name, h.random.IntN(simReplicas)), simStatic(h.random.IntN(7))
-	if h.plays.tenant && h.random.IntN(2) == 0 {
-		namespace, name, addr = simTenant, "mapped-0", h.coveted()
+	p, kind := h.member(oneOf(h, h.sets...), h.random.Int32N(simReplicas)), "StatefulSet"
+	if h.plays.machines && h.random.IntN(2) == 0 {
+		m := oneOf(h, h.machines...)
+		p, kind = &simPod{name: m.name}, identity.KindMachine
+		p.attach(m.template)
 	}
-	if _, exists := h.storedEndpoint(namespace, name); exists || h.pods[name] != nil || h.hasPins(namespace, name) || h.isRecovering() {
+	switch {
+	case h.plays.tenant && h.random.IntN(2) == 0:
+		h.export(simTenant, map[bool]string{true: "fake", false: "mapped-0"}[kind == identity.KindMachine], kind, simFirst, simNet(), h.coveted())
+	case len(p.interfaces) > 0:
+		ifname := oneOf(h, p.interfaces...)
+		if n := p.networks[ifname]; slices.Contains([]simNetwork{simNet(), simStorage(), simApps(), simRacks()}, n) {
+			h.export(simNamespace, p.name, kind, ifname, n, h.addressIn(n))
+		}
+	}
+}
+
+// export creates an endpoint that requests an address, unless the name has a pod or an address.
+func (h *sim) export(namespace, name, kind, ifname string, n simNetwork, addr netip.Addr) {
+	exists := memapi.Get[memapi.Object](h.api, "spiderendpoints", namespace+"/"+name) != nil
+	if exists || len(h.podsNamed(name)) > 0 || len(h.pinsOf(namespace, name)) > 0 || h.isRecovering() {
 		return
 	}
-	h.logf("endpoint %s requests %s", name, addr)
+	h.logf("endpoint %s requests %s for %s", name, addr, ifname)
 	h.count("export applied")
-	h.api.put("spiderendpoints", &v2beta1.SpiderEndpoint{
+	pool, _, _ := strings.Cut(n.pool4, ",")
+	if n == simRacks() {
+		pool = rackOf(addr)
+	} else if n == simApps() && !h.pool(pool).Spec.Has(addr) {
+		pool = "auto4-of-another-cluster"
+	}
+	h.api.Put("spiderendpoints", &v2beta1.SpiderEndpoint{
 		ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: name},
-		Spec: &v2beta1.EndpointSpec{Requested: &v2beta1.EndpointAddresses{OwnerKind: "StatefulSet", IPs: []v2beta1.EndpointInterface{
-			{Interface: simFirst, IPv4: addr.String() + "/16", IPv4Pool: "four", Network: simNet().name},
+		Spec: &v2beta1.EndpointSpec{Requested: &v2beta1.EndpointAddresses{OwnerKind: kind, IPs: []v2beta1.EndpointInterface{
+			{Interface: ifname, IPv4: netip.PrefixFrom(addr, netip.MustParsePrefix(n.subnet).Bits()).String(), IPv4Pool: pool, Network: n.name},
 		}}},
+	})
+	h.noteRequest(name, ifname, n, addr)
+}
+
+// mayListRequest reports whether the status of an endpoint may list an address because its spec requests it.
+func (h *sim) mayListRequest(e *lease.Endpoint, addr netip.Addr) bool {
+	spec := memapi.Get[*v2beta1.SpiderEndpoint](h.api, "spiderendpoints", e.Namespace+"/"+e.Pod).Spec
+	return h.allows(requestListedAtStart, spec != nil && strings.Contains(simJSON(spec.Requested), addr.String()+"/"))
+}
+
+// replaceWithExport is `kubectl replace` of an export, which erases the status of an endpoint.
+func (h *sim) replaceWithExport(e *v2beta1.SpiderEndpoint) {
+	h.logf("the status of endpoint %s is erased", e.Name)
+	h.count("status of an endpoint erased")
+	h.api.Put("spiderendpoints", &v2beta1.SpiderEndpoint{
+		ObjectMeta: metav1.ObjectMeta{Namespace: e.Namespace, Name: e.Name, UID: e.UID}, Spec: &v2beta1.EndpointSpec{Requested: e.Spec.Backup},
 	})
 }
 
-// pinAwaited is a controller that pins the addresses of such endpoints. Its list of them may be outdated by then.
-func (h *sim) pinAwaited(e *simElected) {
-	var wanted []lease.Pin
-	for _, endpoint := range h.storedEndpoints() {
-		wanted = append(wanted, survey.AwaitedPins(&endpoint)...)
-	}
-	if e.process.paused || e.busy["awaited"] || len(wanted) == 0 {
-		return
-	}
-	e.busy["awaited"] = true
-	h.begin(e.process, "pin awaited addresses", func(ctx context.Context) error {
-		_, err := pins.PinAwaitedAddresses(ctx, e.cluster, e.surveyor, wanted)
-		return err
-	}, func(error) { e.busy["awaited"] = false })
-}
-
-// restorePod gives a pod that is not scheduled yet the marks of Velero's restore.
+// restorePod lets a pod that is not scheduled yet come from a backup.
 func (h *sim) restorePod() {
-	p := h.some(func(p *simPod) bool { return p.node == nil && !p.sticky() && !p.restored && !p.feigned })
+	p := h.some(func(p *simPod) bool {
+		_, hasHome := h.home[simPlace{p.name, simFirst, true}]
+		return p.node == nil && p.machine == nil && !hasHome && !p.restored && !p.feigned
+	})
 	if p == nil {
 		return
 	}
-	addr := simStatic(h.random.IntN(7))
+	addr := cmp.Or(h.requested[simPlace{p.name, simFirst, true}].addr, h.addressIn(p.networks[simFirst]))
 	if p.hostile() {
 		addr = h.coveted()
 	}
+	h.markAsRestored(p, addr)
+}
+
+// markAsRestored gives a pod the marks of Velero's restore.
+func (h *sim) markAsRestored(p *simPod, addr netip.Addr) {
 	h.logf("pod %s comes from a backup, with %s", p.name, addr)
 	h.count("pod restored by Velero")
 	h.fromBackup[p.uid] = true
 	h.update(p, func(pod *corev1.Pod) {
 		metav1.SetMetaDataLabel(&pod.ObjectMeta, "velero.io/restore-name", "restore")
-		metav1.SetMetaDataAnnotation(&pod.ObjectMeta, nadv1.NetworkStatusAnnot, simJSON([]nadv1.NetworkStatus{{Interface: simFirst, IPs: []string{addr.String()}}}))
+		pod.Annotations[nadv1.NetworkStatusAnnot] = simJSON([]nadv1.NetworkStatus{{Interface: simFirst, IPs: []string{addr.String()}}})
 	})
+	h.forgetRequests(p.name)
+	if _, hasEndpoint := h.storedEndpoint(p.namespace, p.name); !hasEndpoint && len(h.pinsOf(p.namespace, p.name)) == 0 {
+		h.noteRequest(p.name, simFirst, p.networks[simFirst], addr)
+	}
 }
 
 // giveUpAwaited deletes the endpoints that still await their first pod.
@@ -87,8 +122,9 @@ func (h *sim) giveUpAwaited() {
 	for _, e := range h.storedEndpoints() {
 		if cluster.AwaitsFirstPod(&e) {
 			h.logf("endpoint %s is given up", e.Pod)
-			h.api.remove("spiderendpoints", e.Namespace+"/"+e.Pod)
+			h.api.Remove("spiderendpoints", e.Namespace+"/"+e.Pod)
 			h.forgetHome(e.Pod)
+			h.forgetRequests(e.Pod)
 		}
 	}
 }
@@ -112,7 +148,7 @@ func (h *sim) checkAwaited(blocks map[netip.Prefix]lease.Block) {
 			switch {
 			case pin.Identity.Same(want.Identity) && !leased && !pin.Releasing:
 				h.awaited[want.Addr] = e.Version
-			case !pin.Identity.Same(want.Identity) && was[want.Addr] == e.Version && h.setBacks == 0 && !h.plays.deletions:
+			case !pin.Identity.Same(want.Identity) && was[want.Addr] == e.Version:
 				h.fail("%s is no longer kept for %s", want.Addr, e.Pod)
 			}
 		}

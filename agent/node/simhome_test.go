@@ -30,9 +30,16 @@ type simHome struct {
 // dropHomes drops the homes that match.
 func (h *sim) dropHomes(match func(simPlace, simHome) bool) { maps.DeleteFunc(h.home, match) }
 
-func (h *sim) forgetHome(identity string) {
-	h.dropHomes(func(at simPlace, _ simHome) bool { return at.identity == identity })
+// waiveHomes drops the homes that match, although their identities are still wanted.
+func (h *sim) waiveHomes(e simException, match func(simPlace, simHome) bool) {
+	h.dropHomes(func(at simPlace, home simHome) bool { return h.allows(e, match(at, home)) })
 }
+
+func ofIdentity(identity string) func(simPlace, simHome) bool {
+	return func(at simPlace, _ simHome) bool { return at.identity == identity }
+}
+
+func (h *sim) forgetHome(identity string) { h.dropHomes(ofIdentity(identity)) }
 
 // forgetHomes drops the homes of identities that are neither wanted nor retained any more.
 func (h *sim) forgetHomes() {
@@ -61,18 +68,13 @@ func (h *sim) checkHome(p *simPod, ifname string, addr netip.Addr) {
 	if !kept || p.machine != nil && p.machine.torn {
 		return
 	}
-	orphaned := h.orphaned[addr] == p.identity() || h.orphaned[home.addr] == p.identity()
-	if ok && home.addr != addr && h.mayLeaveHome(p, home.addr) {
-		h.count("pod renumbered")
-		delete(h.renumbered, home.addr)
-		h.replaced[home.addr] = p.identity()
-	} else if ok && home.addr != addr && h.mayReturnTo(p, addr) {
-		h.count("renumbering withdrawn")
-	} else if ok && home.addr != addr && h.switchesWithinSubnet(p, home) {
-		h.count("pool of the subnet switched")
-	} else if ok && home.addr != addr && !h.mayLose(p) && !orphaned {
+	if ok && home.addr != addr && !h.mayMove(p, home, addr) {
 		h.fail("%v was at home at %s and got %s", at, home.addr, addr)
-	} else if ok && h.retained[p.name] {
+	}
+	if h.allows(oldAddressOnOtherInterface, home.addr != addr && h.isReplacedOnOtherInterface(p, ifname, addr)) {
+		h.renumbered[addr] = p.identity()
+	}
+	if home.addr == addr && h.retained[p.name] {
 		h.count("retained address used again")
 		delete(h.retained, p.name)
 	}
@@ -85,6 +87,19 @@ func (h *sim) checkHome(p *simPod, ifname string, addr netip.Addr) {
 	if !p.adopted {
 		h.home[at] = simHome{addr, p.networks[ifname], home.unrecorded}
 	}
+}
+
+// mayMove reports whether a pod may get another address than its home.
+func (h *sim) mayMove(p *simPod, home simHome, addr netip.Addr) bool {
+	if h.allows(podRenumbered, h.mayLeaveHome(p, home.addr)) {
+		delete(h.renumbered, home.addr)
+		h.replaced[home.addr] = p.identity()
+		return true
+	}
+	return h.allows(renumberingWithdrawn, h.mayReturnTo(p, addr)) ||
+		h.allows(poolSwitched, h.switchesWithinSubnet(p, home)) ||
+		h.allows(ownerDeleted, h.orphaned[addr] == p.identity() || h.orphaned[home.addr] == p.identity()) ||
+		h.mayLose(p)
 }
 
 // switchesWithinSubnet reports whether a pod has to leave its home because it names the subnet, and the home is from
@@ -139,7 +154,7 @@ func (h *sim) checkKept(blocks map[netip.Prefix]lease.Block) {
 func (h *sim) rehome(p *simPod) {
 	before, known := h.lastNetworks[p.identity()]
 	if p.stranded {
-		h.dropHomes(func(at simPlace, home simHome) bool {
+		h.waiveHomes(networkLeft, func(at simPlace, home simHome) bool {
 			further := at.ifname != simFirst && !dranet.IsDRAInterfaceName(at.ifname)
 			return at.identity == p.identity() && (!further && p.networks[at.ifname] != home.network || further && h.takes(p, home))
 		})
@@ -155,10 +170,10 @@ func (h *sim) rehome(p *simPod) {
 	h.forgetHome(p.identity())
 	for _, at := range slices.SortedFunc(maps.Keys(was), func(x, y simPlace) int { return cmp.Compare(x.ifname, y.ifname) }) {
 		home := was[at]
-		if at.identity != p.identity() || home.unrecorded != "" {
+		if at.identity != p.identity() || h.allows(networkLeft, home.unrecorded != "") {
 			continue
 		}
-		if ifname, ok := h.successor(p, before, at.ifname, home); ok {
+		if ifname, ok := h.successor(p, before, at.ifname, home); !h.allows(networkLeft, !ok) {
 			if ifname != at.ifname || p.networks[ifname] != home.network {
 				home.unrecorded = p.uid
 			}

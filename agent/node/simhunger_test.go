@@ -3,6 +3,9 @@ package node
 import (
 	"net/netip"
 	"slices"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
 
 	"github.com/holdfast-ipam/holdfast/lease"
 )
@@ -16,14 +19,17 @@ func (h *sim) hungry(p *simPod) {
 	if p.machine != nil && p.machine.moved && h.claim(p.machine) == nil {
 		return // The pod names a claim that the ipam-extensions do not create again.
 	}
-	if p.namesSubnet {
-		if !h.mayWaitForSubnet(p) {
-			h.fail("pod %s on %s got no address, and its application is not told why", p.name, p.nodeName())
-		}
+	if h.allows(startedWithoutOwner, p.mayCountAsBare() && len(p.static) > 0) {
 		return
 	}
 	used := h.used(p)
 	for _, ifname := range p.interfaces {
+		if p.namesSubnet && p.networks[ifname] == simApps() {
+			if h.mayWaitForSubnet(p) {
+				return
+			}
+			continue
+		}
 		v4, v6 := p.pools(ifname)
 		if want, ok := h.wantedBy(p, ifname); ok {
 			if used[want] || !slices.Contains(h.addressesOf([]string{"four", "overlapping"}, p.node), want) {
@@ -58,6 +64,9 @@ func (h *sim) wantedBy(p *simPod, ifname string) (netip.Addr, bool) {
 // addressesOf returns the addresses that pools have for a node.
 func (h *sim) addressesOf(pools []string, n *simNode) (all []netip.Addr) {
 	for _, name := range pools {
+		if !h.isOpenToNode(name, n) {
+			continue
+		}
 		spec, err := h.pool(name).Spec.OnNode(n.labels())
 		if err != nil {
 			h.t.Fatal(err)
@@ -66,11 +75,7 @@ func (h *sim) addressesOf(pools []string, n *simNode) (all []netip.Addr) {
 		if err != nil {
 			h.t.Fatal(err)
 		}
-		for _, r := range set.Ranges() {
-			for addr := r.From(); r.Contains(addr); addr = addr.Next() {
-				all = append(all, addr)
-			}
-		}
+		all = append(all, addressesOfSet(set.Ranges())...)
 	}
 	return all
 }
@@ -84,8 +89,7 @@ func (h *sim) used(p *simPod) map[netip.Addr]bool {
 			return o != nil && o != p && o.node != nil && o.node.number == p.node.number || h.isShared(p.node)
 		}
 		own := id.Pod == p.identity() || p.machine != nil && id.Pod == p.machine.claim
-		contested := id.Holder().Kind == lease.HolderSeveralPods // None of these pods can ask for the address.
-		return !own || contested || !h.isStaticAddressOf(p, addr)
+		return !own || !h.isStaticAddressOf(p, addr) || h.allows(addressContested, id.Holder().Kind == lease.HolderSeveralPods)
 	}
 	for _, b := range h.storedBlocks() {
 		for _, pin := range b.Pins {
@@ -93,7 +97,7 @@ func (h *sim) used(p *simPod) map[netip.Addr]bool {
 		}
 		for _, l := range b.Leases {
 			for offset := range l.Addrs.Offsets() {
-				used[b.Addr(offset)] = used[b.Addr(offset)] || h.stays(l)
+				used[b.Addr(offset)] = used[b.Addr(offset)] || h.mayStayLeased(l.Node, b.Addr(offset))
 			}
 		}
 	}
@@ -125,12 +129,22 @@ func (h *sim) isShared(n *simNode) bool {
 	return slices.ContainsFunc(h.nodes, func(o *simNode) bool { return o != n && o.number == n.number })
 }
 
-// stays reports whether a lease of a Node that is no more does not end, because
-// a pod there may have lost addresses (see mayLose): nothing tells all it has.
-// A pod of the tenant may also name any address of a pool that is open to it.
-func (h *sim) stays(l lease.Lease) bool {
-	n := h.nodes[l.Node.Name[0]-'a']
-	return n.uid(h) != l.Node.UID && (h.plays.tenant || slices.ContainsFunc(h.names(), func(name string) bool {
-		return h.pods[name].node == n && h.mayLose(h.pods[name])
-	}))
+// mayStayLeased reports whether an address may still be leased to a Node that is no more. After the hold-down, that
+// takes a pod on its successor which has the address, or of which nothing tells all that it has. A pod of the tenant
+// can name any address that is open to it.
+func (h *sim) mayStayLeased(lessee lease.Node, addr netip.Addr) bool {
+	n := h.nodeNamed(lessee.Name)
+	if n.uid(h) == lessee.UID {
+		return false
+	}
+	isTenantThere := !isClosed(addr) && slices.ContainsFunc(h.tenantPods(), func(pod *corev1.Pod) bool {
+		return pod.Spec.NodeName == n.name && pod.DeletionGracePeriodSeconds == nil && (pod.Status.PodIP != "" || !isDecoy(pod.Name))
+	})
+	mayHaveIt := func(name string) bool {
+		p := h.pods[name]
+		isFromThen := p.sandbox != nil && p.sandbox.nodeUID == lessee.UID
+		return p.node == n && !p.hostile() && (isFromThen || p.ranWith[addr] || !p.sandbox.whole(p) || h.mayLose(p))
+	}
+	return h.allows(leasesHeldDown, time.Since(n.registered) < h.config.HoldDown.Duration+time.Minute) ||
+		h.allows(podKeepsLostNodesLeases, isTenantThere || slices.ContainsFunc(h.names(), mayHaveIt))
 }

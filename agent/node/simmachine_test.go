@@ -12,6 +12,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/holdfast-ipam/holdfast/internal/identity"
+	"github.com/holdfast-ipam/holdfast/internal/kube/memapi"
 	"github.com/holdfast-ipam/holdfast/internal/selection"
 )
 
@@ -53,10 +54,10 @@ func (h *sim) foundMachines() {
 	}
 }
 
-// machineTemplate returns the networks of a machine after a change. A machine is in no pool with parts.
+// machineTemplate returns the networks of a machine after a change. A machine is in no pool that is only for some nodes.
 func (h *sim) machineTemplate(was simTemplate) simTemplate {
 	t := h.changed(was, false)
-	maps.DeleteFunc(t, func(_ string, n simNetwork) bool { return n == simRail() })
+	maps.DeleteFunc(t, func(_ string, n simNetwork) bool { return n == simRail() || n == simRacks() })
 	if h.plays.group && len(t.further()) == 0 {
 		t["net1"] = simNet()
 	}
@@ -77,7 +78,7 @@ func (h *sim) withMachine(do func(*simMachine)) func() {
 
 // has reports whether the API server has a machine's object of a kind.
 func (h *sim) has(resource string, m *simMachine) bool {
-	return simGet[simObject](h.api, resource, simNamespace+"/"+m.name) != nil
+	return memapi.Get[memapi.Object](h.api, resource, simNamespace+"/"+m.name) != nil
 }
 
 func (h *sim) createMachine(m *simMachine) {
@@ -98,10 +99,10 @@ func (h *sim) putMachine(m *simMachine) {
 	machine := &unstructured.Unstructured{Object: map[string]any{"spec": map[string]any{"template": map[string]any{"spec": map[string]any{"networks": networks}}}}}
 	machine.SetNamespace(simNamespace)
 	machine.SetName(m.name)
-	if was := simGet[simObject](h.api, simMachines, keyOf(machine)); was != nil {
+	if was := memapi.Get[memapi.Object](h.api, simMachines, memapi.KeyOf(machine)); was != nil {
 		machine.SetUID(was.GetUID())
 	}
-	h.api.put(simMachines, machine)
+	h.api.Put(simMachines, machine)
 }
 
 // podsOf returns the pods of a machine, and livePods those that have not finished.
@@ -124,7 +125,7 @@ func (h *sim) startMachine(m *simMachine) {
 		return
 	}
 	h.count("machine started")
-	h.api.put(simInstances, &metav1.PartialObjectMetadata{ObjectMeta: metav1.ObjectMeta{Namespace: simNamespace, Name: m.name}})
+	h.api.Put(simInstances, &metav1.PartialObjectMetadata{ObjectMeta: metav1.ObjectMeta{Namespace: simNamespace, Name: m.name}})
 	if m.torn {
 		m.torn, h.rehomed[m.name] = false, true
 	}
@@ -153,7 +154,7 @@ func asLauncher(pod *corev1.Pod, machine string, target bool) {
 
 func (h *sim) stopMachine(m *simMachine) {
 	h.logf("machine %s is stopped", m.name)
-	h.api.remove(simInstances, simNamespace+"/"+m.name)
+	h.api.Remove(simInstances, simNamespace+"/"+m.name)
 	for _, p := range h.podsOf(m) {
 		if !p.leaving {
 			h.leave(p)
@@ -164,7 +165,7 @@ func (h *sim) stopMachine(m *simMachine) {
 func (h *sim) deleteMachine(m *simMachine) {
 	h.logf("machine %s is deleted", m.name)
 	h.stopMachine(m)
-	h.api.remove(simMachines, simNamespace+"/"+m.name)
+	h.api.Remove(simMachines, simNamespace+"/"+m.name)
 	if h.calm || h.random.IntN(2) == 0 {
 		h.deleteClaim(m)
 	}
@@ -208,7 +209,7 @@ func (h *sim) migrate(m *simMachine) {
 	if !maps.Equal(live[0].networks, m.template) {
 		h.count("migration to other networks")
 		m.torn = true
-		h.forgetHome(m.name)
+		h.waiveHomes(networkLeft, ofIdentity(m.name))
 	}
 	h.launch(m, true)
 }

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"maps"
@@ -9,6 +10,7 @@ import (
 	"strings"
 
 	nadv1 "github.com/k8snetworkplumbingwg/network-attachment-definition-client/pkg/apis/k8s.cni.cncf.io/v1"
+	"go4.org/netipx"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
@@ -51,20 +53,29 @@ func (h *sim) networks(namespace string) []simNetwork {
 	if h.plays.subnets {
 		all = append(all, simApps())
 	}
+	if h.plays.racks {
+		all = append(all, simRacks(), simRacks(), simRacks())
+	}
 	if h.plays.parts {
 		all = append(all, simRail(), simRail(), simRail())
 	}
 	return all
 }
 
+// addressIn returns one of the IPv4 addresses that a network usually has.
+func (h *sim) addressIn(n simNetwork) netip.Addr {
+	text := cmp.Or(map[string]string{simStorage().link: "10.1.0.1-10.1.0.6", simApps().link: "10.6.0.8-10.6.0.19", simRacks().link: "10.7.0.1-10.7.0.6"}[n.link], usual("four"))
+	return oneOf(h, addressesOfSet([]netipx.IPRange{netipx.MustParseIPRange(text)})...)
+}
+
 // foundNetworks makes the namespaces, and the pools of all networks but [simNet].
 func (h *sim) foundNetworks() {
-	for _, name := range []string{simNamespace, simShop, simTenant} {
+	for _, name := range append(simNamespaces(), "victim") {
 		namespace := &metav1.PartialObjectMetadata{ObjectMeta: metav1.ObjectMeta{Name: name, Labels: map[string]string{"team": name}}}
 		if h.plays.group && name == simNamespace {
 			namespace.Annotations = map[string]string{admission.NetworkGroupAnnotationKeys()[1]: "group"}
 		}
-		h.api.put("namespaces", namespace)
+		h.api.Put("namespaces", namespace)
 	}
 	h.putSpec("storage", simStoragePool())
 	if h.plays.networks {
@@ -248,7 +259,7 @@ func (h *sim) checkNetwork(p *simPod, ifname string, addr netip.Addr) {
 	if !works && h.recordOf(p, addr) == (podNetwork{name: n.name}) {
 		h.linkless[addr] = p.identity()
 	}
-	if !works && !p.hostile() && h.linkless[addr] != p.identity() && h.lostRecords()+h.faults["StatefulSet pod taken over"] == 0 {
+	if !works && !p.hostile() && !h.allows(keptWithoutItsNetwork, h.linkless[addr] == p.identity() || h.lostRecords()+h.faults["StatefulSet pod taken over"] > 0) {
 		h.fail("%s of %s is in network %s, and got %s, which does not work there", ifname, p.name, n.name, addr)
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"net/netip"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -22,6 +23,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/daemon"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
+	"github.com/holdfast-ipam/holdfast/internal/kube/memapi"
 	"github.com/holdfast-ipam/holdfast/internal/kube/restore"
 	"github.com/holdfast-ipam/holdfast/internal/metrics"
 	"github.com/holdfast-ipam/holdfast/lease"
@@ -46,7 +48,11 @@ type simNode struct {
 	rate   float64
 	offset time.Duration
 	boots  int
-	agent  *simAgent
+	// registered is when its Node was created.
+	registered time.Time
+	// address is its own address in a pool, or the zero value.
+	address netip.Addr
+	agent   *simAgent
 	// netns is the runtime's directory of network namespaces.
 	netns string
 	// memory is the agents' record of the API server's past, and replayed is set while the API server
@@ -140,15 +146,19 @@ func (h *sim) register(n *simNode) {
 			},
 		},
 	}
-	if n.boots > 0 {
+	if n.registered = time.Now(); n.boots > 0 {
 		h.loseDecoys(n)
 	}
-	h.logf("Node %s is registered with UID %s", n.name, h.api.put("nodes", node).GetUID())
+	h.logf("Node %s is registered with UID %s", n.name, h.api.Put("nodes", node).GetUID())
 	n.token = simToken{} // the agent's pod went with the Node before
 }
 
+func (h *sim) nodeNamed(name string) *simNode { return h.nodes[name[0]-'a'] }
+
 // object is the Node, nil without one.
-func (n *simNode) object(h *sim) *corev1.Node { return simGet[*corev1.Node](h.api, "nodes", n.name) }
+func (n *simNode) object(h *sim) *corev1.Node {
+	return memapi.Get[*corev1.Node](h.api, "nodes", n.name)
+}
 
 func (n *simNode) uid(h *sim) string {
 	if node := n.object(h); node != nil {
@@ -228,9 +238,10 @@ func (h *sim) connect(n *simNode, a *simAgent) {
 	a.Kinds = a.Cluster.Kinds()
 	h.route(a.Agent)
 	a.pods = newSimCache("pods", func(p *corev1.Pod) bool { return p.Spec.NodeName == n.name })
+	a.pods.slim = prepareForCache
 	own := newSimCache("nodes", func(o *corev1.Node) bool { return o.Name == n.name })
 	ippools := newSimCache("spiderippools", func(*v2beta1.SpiderIPPool) bool { return true })
-	ippools.indexers = poolIndexers()
+	own.slim, ippools.slim, ippools.indexers = dropUnusedNodeFields, dropUnusedPoolFields, poolIndexers()
 	reserved := newSimCache("spiderreservedips", func(*v2beta1.SpiderReservedIP) bool { return true })
 	spaces := newSimCache("namespaces", func(*metav1.PartialObjectMetadata) bool { return true })
 	a.Agent.pods = &podCache{node: n.name, client: a.Kube, informer: a.pods.informer()}
@@ -273,7 +284,7 @@ func (h *sim) fill(n *simNode, a *simAgent) {
 	a.Agent.blocks = &blockCache{cluster: a.Cluster, selector: selector, informer: mine.informer()}
 	a.watchers = append(a.watchers, mine)
 	for _, w := range a.watchers {
-		version := h.api.now()
+		version := h.api.Version()
 		if !h.calm && h.rate > 0 {
 			version -= min(version, uint64(h.random.IntN(8)))
 		}
@@ -360,7 +371,7 @@ func (h *sim) mendEndpoints(n *simNode) {
 // listEndpoints has an agent list its endpoints soon, as it does every hour or two.
 func (h *sim) listEndpoints(n *simNode) {
 	if !h.calm && h.rate > 0 {
-		h.api.fallBehind(uint64(h.random.IntN(8)))
+		h.api.FallBehind(uint64(h.random.IntN(8)))
 	}
 	if n.agent != nil && n.agent.endpoints != nil {
 		n.agent.endpoints.EnqueueRelist()

@@ -36,7 +36,7 @@ func (h *sim) collectOperators() {
 				for _, a := range e.Addresses {
 					h.orphaned[a.Addr] = e.Pod
 				}
-				h.api.remove("spiderendpoints", simNamespace+"/"+e.Pod)
+				h.api.Remove("spiderendpoints", simNamespace+"/"+e.Pod)
 			}
 		}
 		for _, name := range h.names() {

@@ -1,7 +1,6 @@
 package node
 
 import (
-	"context"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -9,12 +8,10 @@ import (
 
 	nadv1 "github.com/k8snetworkplumbingwg/network-attachment-definition-client/pkg/apis/k8s.cni.cncf.io/v1"
 	corev1 "k8s.io/api/core/v1"
-	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
-	"github.com/holdfast-ipam/holdfast/internal/controller/pins"
-	"github.com/holdfast-ipam/holdfast/internal/kube/apitest"
+	"github.com/holdfast-ipam/holdfast/internal/kube/memapi"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
@@ -32,29 +29,40 @@ func (h *sim) foundPast() {
 		return
 	}
 	for i := range 1 + h.random.IntN(3) {
-		s := &simStranger{namespace: oneOf(h, simNamespace, "victim"), name: fmt.Sprintf("old-%d", i), addr: netip.MustParseAddr(fmt.Sprintf("10.0.0.%d", 13+i*h.random.IntN(3)))}
-		if slices.ContainsFunc(h.strangers, func(o *simStranger) bool { return o.addr == s.addr }) {
-			continue
-		}
-		pod := &corev1.Pod{
-			ObjectMeta: metav1.ObjectMeta{Namespace: s.namespace, Name: s.name, CreationTimestamp: metav1.NewTime(time.Now())},
-			Spec:       corev1.PodSpec{NodeName: string(rune('a' + h.random.IntN(simNodes))), Containers: []corev1.Container{{Name: "c"}}},
-			Status: corev1.PodStatus{
-				Phase: corev1.PodRunning, PodIP: s.addr.String(), PodIPs: []corev1.PodIP{{IP: s.addr.String()}},
-			},
-		}
-		if h.random.IntN(3) == 0 { // only Multus tells of a further interface
-			pod.Status.PodIP, pod.Status.PodIPs = simElsewhere, []corev1.PodIP{{IP: simElsewhere}}
-			pod.Annotations = map[string]string{
-				nadv1.NetworkAttachmentAnnot: "net",
-				nadv1.NetworkStatusAnnot:     simJSON([]nadv1.NetworkStatus{{Interface: simFirst, IPs: []string{simElsewhere}}, {Interface: "net1", IPs: []string{s.addr.String()}}}),
-			}
-		}
-		h.api.put("pods", pod)
-		h.logf("pod %s has %s from another IPAM", s.name, s.addr)
-		h.count("address in use from before")
-		h.strangers = append(h.strangers, s)
+		h.addStranger(oneOf(h, simNamespace, "victim"), simStatic(1+i*h.random.IntN(3)), h.random.IntN(3) == 0)
 	}
+	for i := h.random.IntN(6); h.plays.subnets && i > 0; i-- {
+		h.addStranger("victim", h.addressIn(simApps()), h.random.IntN(4) > 0)
+	}
+}
+
+// addStranger makes a pod with an address of another IPAM, unless another one has that address.
+func (h *sim) addStranger(namespace string, addr netip.Addr, onFurtherInterface bool) {
+	if h.isFromBefore(addr) {
+		return
+	}
+	s := &simStranger{namespace: namespace, name: fmt.Sprint("old-", len(h.strangers)), addr: addr}
+	pod := &corev1.Pod{
+		ObjectMeta: metav1.ObjectMeta{Namespace: s.namespace, Name: s.name, CreationTimestamp: metav1.NewTime(time.Now())},
+		Spec:       corev1.PodSpec{NodeName: string(rune('a' + h.random.IntN(simNodes))), Containers: []corev1.Container{{Name: "c"}}},
+		Status: corev1.PodStatus{
+			Phase: corev1.PodRunning, PodIP: s.addr.String(), PodIPs: []corev1.PodIP{{IP: s.addr.String()}},
+		},
+	}
+	if onFurtherInterface { // only Multus tells of a further interface
+		pod.Status.PodIP, pod.Status.PodIPs = simElsewhere, []corev1.PodIP{{IP: simElsewhere}}
+		pod.Annotations = map[string]string{
+			nadv1.NetworkAttachmentAnnot: "net",
+			nadv1.NetworkStatusAnnot:     simJSON([]nadv1.NetworkStatus{{Interface: simFirst, IPs: []string{simElsewhere}}, {Interface: "net1", IPs: []string{s.addr.String()}}}),
+		}
+	}
+	h.api.Put("pods", pod)
+	h.logf("pod %s has %s from another IPAM", s.name, s.addr)
+	h.count("address in use from before")
+	if isInSubnet(addr) {
+		h.count(simStrangerInSubnet)
+	}
+	h.strangers = append(h.strangers, s)
 }
 
 // foundTakenOver makes a StatefulSet's pod that runs with addresses of another IPAM, and its endpoint.
@@ -86,7 +94,7 @@ func (h *sim) foundTakenOver() {
 		})
 	}
 	h.update(p, func(pod *corev1.Pod) { pod.Spec.NodeName = n.name })
-	h.api.put("spiderendpoints", endpoint)
+	h.api.Put("spiderendpoints", endpoint)
 	h.report(p)
 	h.logf("pod %s has %v from another IPAM", p.name, p.sandbox.addrs)
 	h.count("StatefulSet pod taken over")
@@ -99,77 +107,21 @@ func (h *sim) strangerEnds() {
 	}
 	i := h.random.IntN(len(h.strangers))
 	h.logf("pod %s ends", h.strangers[i].name)
-	h.api.remove("pods", h.strangers[i].namespace+"/"+h.strangers[i].name)
+	h.api.Remove("pods", h.strangers[i].namespace+"/"+h.strangers[i].name)
 	h.strangers = slices.Delete(h.strangers, i, i+1)
 }
 
 // checkStrangers fails if a sandbox has the address of a pod of another IPAM, or a tenant-written annotation outranks the pod's status.
 func (h *sim) checkStrangers(holders map[netip.Addr]*simPod, blocks map[netip.Prefix]lease.Block) {
 	for _, s := range h.strangers {
-		b, pod := blocks[lease.BlockOf(s.addr)], simGet[*corev1.Pod](h.api, "pods", s.namespace+"/"+s.name)
+		b, pod := blocks[lease.BlockOf(s.addr)], memapi.Get[*corev1.Pod](h.api, "pods", s.namespace+"/"+s.name)
 		if pin, _ := b.PinAt(s.addr); isDecoy(pin.Identity.Pod) && pod != nil && pod.Status.PodIP == s.addr.String() {
 			h.fail("%s, which %s runs with, is pinned to %s", s.addr, s.name, pin.Identity)
 		}
-		if p := holders[s.addr]; p != nil {
+		if p := holders[s.addr]; p != nil && !h.allows(limitHidesRunningPod, pod.Status.PodIP == simElsewhere && h.isBeyondLimit(s.addr)) {
 			h.fail("%s is used by %s, which had it before, and by %s", s.addr, s.name, p.name)
 		}
 	}
-}
-
-// survey is a controller that surveys a pool and shows it in the pool's status.
-func (h *sim) survey(e *simElected) {
-	if h.calm {
-		h.repeatStatusWrites(e)
-	}
-	pools := slices.DeleteFunc(simAll[*v2beta1.SpiderIPPool](h.api, "spiderippools"), e.surveyor.IsSurveyed)
-	if e.process.paused || e.busy["survey"] || len(pools) == 0 {
-		return
-	}
-	e.busy["survey"] = true
-	pool := pools[h.random.IntN(len(pools))]
-	h.begin(e.process, "survey of pool "+pool.Name, func(ctx context.Context) error {
-		return e.surveyor.SurveyPool(ctx, pool, time.Now())
-	}, func(err error) {
-		e.busy["survey"] = false
-		now := simGet[*v2beta1.SpiderIPPool](h.api, "spiderippools", pool.Name)
-		if err != nil || now == nil || now.ResourceVersion != pool.ResourceVersion {
-			return
-		}
-		h.putSurveyed(now)
-	})
-}
-
-// repeatStatusWrites is a controller that writes the results of its surveys again, because the first write has
-// conflicted with another change of the pool.
-func (h *sim) repeatStatusWrites(e *simElected) {
-	for _, pool := range simAll[*v2beta1.SpiderIPPool](h.api, "spiderippools") {
-		if e.surveyor.IsSurveyed(pool) && !meta.IsStatusConditionTrue(pool.Status.Conditions, v2beta1.ConditionSurveyed) {
-			h.putSurveyed(pool)
-		}
-	}
-}
-
-// putSurveyed stores a pool with the condition that says that it was surveyed.
-func (h *sim) putSurveyed(pool *v2beta1.SpiderIPPool) {
-	pool = pool.DeepCopy()
-	apitest.SetSurveyed(pool)
-	h.api.put("spiderippools", pool)
-}
-
-// releaseEnded is a controller that removes the pins of single pods that have ended.
-func (h *sim) releaseEnded(e *simElected) {
-	held := slices.DeleteFunc(h.storedBlocks(), func(b lease.Block) bool {
-		return !slices.ContainsFunc(b.Pins, func(p lease.Pin) bool { return p.Identity.Kind == lease.KindPod })
-	})
-	if e.process.paused || e.busy["ended"] || len(held) == 0 {
-		return
-	}
-	e.busy["ended"] = true
-	b := held[h.random.IntN(len(held))]
-	h.begin(e.process, "look for ended pods of "+b.Name(), func(ctx context.Context) error {
-		_, err := pins.ReleaseUnusedInBlock(ctx, e.cluster, b.Prefix())
-		return err
-	}, func(error) { e.busy["ended"] = false })
 }
 
 // isFromBefore reports whether a pod has an address from another IPAM.

@@ -13,7 +13,9 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/affinity"
 	"github.com/holdfast-ipam/holdfast/internal/dranet"
+	"github.com/holdfast-ipam/holdfast/internal/kube/memapi"
 	"github.com/holdfast-ipam/holdfast/internal/selection"
 )
 
@@ -34,6 +36,8 @@ type simPod struct {
 	target  bool
 	// filled is the address that was written into the machine's claim while this pod waited for its first one.
 	filled netip.Addr
+	// isPlaced is set if the webhook has added its affinity, or found none to add.
+	isPlaced bool
 	// feigned is set for a pod of [sim.feign].
 	feigned bool
 	node    *simNode
@@ -102,6 +106,11 @@ func (p *simPod) holder() string {
 func (p *simPod) uses(addr netip.Addr) bool {
 	has := func(addrs []netip.Addr) bool { return slices.Contains(addrs, addr) }
 	return slices.ContainsFunc(slices.Collect(maps.Values(p.sandboxAddrs())), has) || slices.ContainsFunc(slices.Collect(maps.Values(p.nics)), has)
+}
+
+// addresses returns the addresses of the pod's sandbox.
+func (p *simPod) addresses() []netip.Addr {
+	return slices.Concat(slices.Collect(maps.Values(p.sandboxAddrs()))...)
 }
 
 func (p *simPod) nodeName() string {
@@ -173,7 +182,12 @@ func (h *sim) create(p *simPod) {
 		key, text := p.choosing()
 		pod.Annotations[key] = text
 	}
-	p.uid = string(h.api.put("pods", pod).GetUID())
+	if h.requiresItsAddress(p) {
+		pod.Annotations[affinity.ModeAnnotation] = "required"
+	}
+	misses := h.faults[simWebhookMissed]
+	p.uid = string(h.apply("pods", pod).GetUID())
+	p.isPlaced = h.faults[simWebhookMissed] == misses
 	h.pods[p.name], h.every[p.uid] = p, p
 	h.logf("pod %s is created, uid %s, with %s and the annotations %v", p.name, p.uid, p.interfaces, pod.Annotations)
 	if p.sticky() || p.restored {
@@ -215,18 +229,23 @@ func (p *simPod) naming(each bool) (key, value string) {
 	return selection.PoolAnnotation, simJSON(list[0])
 }
 
+func (h *sim) objectOf(p *simPod) *corev1.Pod { return memapi.Get[*corev1.Pod](h.api, "pods", p.key()) }
+
 // update changes a pod's object.
 func (h *sim) update(p *simPod, change func(*corev1.Pod)) {
-	pod := simGet[*corev1.Pod](h.api, "pods", p.key()).DeepCopy()
+	pod := h.objectOf(p).DeepCopy()
+	if pod.Annotations == nil {
+		pod.Annotations = map[string]string{}
+	}
 	change(pod)
-	h.api.put("pods", pod)
+	h.api.Put("pods", pod)
 }
 
 // schedule binds a pod to a node.
 func (h *sim) schedule() {
 	p := h.some(func(p *simPod) bool { return p.node == nil })
 	n := h.nodes[h.random.IntN(len(h.nodes))]
-	if p == nil || !n.fit(h) || n.cut() || p.machine != nil && slices.ContainsFunc(h.livePods(p.machine), func(o *simPod) bool { return o.node == n }) {
+	if p == nil || !n.fit(h) || n.cut() || !h.suits(n, p) || p.machine != nil && slices.ContainsFunc(h.livePods(p.machine), func(o *simPod) bool { return o.node == n }) {
 		return
 	}
 	h.bind(p, n)
@@ -236,6 +255,7 @@ func (h *sim) bind(p *simPod, n *simNode) {
 	h.logf("pod %s is bound to %s", p.name, n.name)
 	h.endFormer(p, n)
 	p.node = n
+	h.leaveRack(p)
 	h.update(p, func(pod *corev1.Pod) {
 		pod.Spec.NodeName = n.name
 		pod.Status.Conditions = []corev1.PodCondition{{
@@ -267,14 +287,18 @@ func (h *sim) evict() {
 // gone removes a pod's object.
 func (h *sim) gone(p *simPod) {
 	h.logf("pod %s is gone", p.name)
-	if simGet[*v2beta1.SpiderEndpoint](h.api, "spiderendpoints", p.endpoint()) == nil {
+	if memapi.Get[*v2beta1.SpiderEndpoint](h.api, "spiderendpoints", p.endpoint()) == nil {
 		// A user has deleted it, and its agent was away all the while: no
 		// other node can follow.
-		h.forgetHome(p.identity())
+		h.waiveHomes(endpointDeleted, ofIdentity(p.identity()))
 	}
+	h.forgetRequests(p.identity())
 	h.releaseNICs(p)
-	h.api.remove("pods", p.key())
+	h.api.Remove("pods", p.key())
 	delete(h.pods, p.name)
+	if p.set != nil {
+		h.api.Touch(p.set.resource(), simNamespace+"/"+p.set.name) // Its status counts its pods.
+	}
 }
 
 // complete lets a stateless pod's containers end.

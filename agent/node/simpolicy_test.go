@@ -2,14 +2,11 @@ package node
 
 import (
 	"context"
-	"fmt"
-	"net/http"
-	"sync/atomic"
 	"time"
 
 	coordinationv1 "k8s.io/api/coordination/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/runtime/schema"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/kube/restore"
@@ -60,67 +57,40 @@ func (p *simProcess) authenticate(n *simNode) {
 	p.identity.Store(&simIdentity{node: n.name, token: n.token.uid, self: n.diskOf})
 }
 
-// simPolicies judge the writes of a run.
-type simPolicies struct {
-	policytest.Policies
-	// wrong is the first refusal of a write that has to be allowed.
-	wrong atomic.Pointer[string]
-}
-
-// allows reports whether the author of a request may replace an object. Either object may be nil.
-func (s *simPolicies) allows(q simRequest, was, is simObject) bool {
-	if q.by == nil || q.by.token == "" {
-		return true
-	}
-	w := policytest.Write{
-		Account: policytest.Namespace + ":holdfast", Node: q.by.node, UID: q.by.token,
-		Resource: schema.GroupVersionResource{Group: q.group, Resource: q.resource}, Subresource: q.subresource,
-	}
-	if was != nil {
-		w.Old = was
-	}
-	if is != nil {
-		w.New = is
-	}
-	err := s.Judge(context.Background(), w)
-	if err != nil && q.by.token == q.by.self && !isRefused(was) {
-		text := fmt.Sprintf("%s: %v", q.String(), err)
-		s.wrong.CompareAndSwap(nil, &text)
-	}
-	return err == nil
-}
-
-// isRefused reports whether an agent may try to change an object in vain: the election's Lease after
-// a restore of etcd, or the endpoint of a stateless pod.
-func isRefused(o simObject) bool {
-	switch o := o.(type) {
-	case *coordinationv1.Lease:
-		return restore.RecordFromLease(o).RestoreID != ""
-	case *v2beta1.SpiderEndpoint:
-		return len(o.OwnerReferences) > 0 && o.OwnerReferences[0].Kind == "Pod"
-	}
-	return false
-}
-
 // foundRestoreID makes the Lease of a cluster in which etcd was restored today.
 func (h *sim) foundRestoreID() {
 	if h.seed%2 == 0 {
 		return
 	}
-	h.api.put("leases", &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{
+	h.api.Put("leases", &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{
 		Namespace: policytest.Namespace, Name: restore.ElectionLeaseName,
 		Annotations: map[string]string{restore.HistoryAnnotation: `{"era":"ABCDEFGH","number":1,"renewals":9,"marks":["ABCDEF"]}`},
 	}})
 }
 
-// forbidden is the answer to a write that a policy refuses.
-func forbidden(q simRequest) (int, any) {
-	return simStatus(http.StatusForbidden, metav1.StatusReasonForbidden, q)
+// judgeByPolicies returns the refusal of an agent's write. The run fails if that write has to be allowed.
+func (h *sim) judgeByPolicies(ctx context.Context, by *simIdentity, w policytest.Write) error {
+	if by == nil || by.token == "" {
+		return nil
+	}
+	w.Account, w.Node, w.UID = policytest.Namespace+":holdfast", by.node, by.token
+	err := h.clients.policies.Judge(ctx, w)
+	if err == nil {
+		return nil
+	}
+	if by.token == by.self && !h.mayBeRefused(w.Old) {
+		h.complain("the agent of %s may not write %s %s: %v", by.node, w.Resource.Resource, w.Name, err)
+	}
+	return apierrors.NewForbidden(w.Resource.GroupResource(), w.Name, err)
 }
 
-// checkRefusals fails if a policy has refused a write that an agent has to make.
-func (h *sim) checkRefusals() {
-	if wrong := h.api.policies.wrong.Load(); wrong != nil {
-		h.fail("%s", *wrong)
+// mayBeRefused reports whether an agent may try to change an object in vain.
+func (h *sim) mayBeRefused(object any) bool {
+	switch o := object.(type) {
+	case *coordinationv1.Lease:
+		return h.allows(restoreNotAnnounced, restore.RecordFromLease(o).RestoreID != "")
+	case *v2beta1.SpiderEndpoint:
+		return h.allows(endpointOfBarePodInTheWay, len(o.OwnerReferences) > 0 && o.OwnerReferences[0].Kind == "Pod")
 	}
+	return false
 }

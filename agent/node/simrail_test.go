@@ -12,7 +12,6 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/cni"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
-	"github.com/holdfast-ipam/holdfast/internal/controller/poolstatus"
 	"github.com/holdfast-ipam/holdfast/internal/dranet"
 	"github.com/holdfast-ipam/holdfast/internal/kube/apitest"
 )
@@ -48,17 +47,7 @@ func (h *sim) renumber(n *simNode) {
 	h.count("node renumbered")
 	node = node.DeepCopy()
 	node.Labels = n.labels()
-	h.api.put("nodes", node)
-}
-
-// showShared is a controller that shows in the pool's status whether nodes have the same number.
-func (h *sim) showShared() {
-	if was := h.pool("rail"); was != nil && !h.away.Load() {
-		is := was.DeepCopy()
-		if poolstatus.SetPartsSharedCondition(is, simAll[*corev1.Node](h.api, "nodes")); nodesShareSubnetOfPool(is) != nodesShareSubnetOfPool(was) {
-			h.api.put("spiderippools", is)
-		}
-	}
+	h.api.Put("nodes", node)
 }
 
 // replace replaces a machine by a new one with the same number.
@@ -76,7 +65,7 @@ func (h *sim) leaveParts() {
 	if !h.plays.parts {
 		return
 	}
-	h.dropHomes(func(at simPlace, home simHome) bool {
+	h.waiveHomes(homeInAnotherPart, func(at simPlace, home simHome) bool {
 		return onRail(home.addr) && (h.faults["node renumbered"] > 0 || slices.ContainsFunc(h.names(), func(name string) bool {
 			p := h.pods[name]
 			needs := slices.ContainsFunc(p.interfaces, func(ifname string) bool { return p.networks[ifname] == simRail() })

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"maps"
 	"net/netip"
 	"slices"
@@ -10,10 +11,9 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
-	"github.com/holdfast-ipam/holdfast/internal/controller/gc"
 	"github.com/holdfast-ipam/holdfast/internal/identity"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
+	"github.com/holdfast-ipam/holdfast/internal/kube/memapi"
 	"github.com/holdfast-ipam/holdfast/internal/renumber"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
@@ -25,7 +25,6 @@ import (
 func (h *sim) renumberActions() []simAction {
 	return []simAction{
 		{name: "request renumbering", weight: 20, do: h.requestSomeRenumbering},
-		{name: "remove requests", weight: 10, do: h.removeFinishedRequests},
 		{name: "orphan pods", weight: 10, do: func() { h.orphanPods(oneOf(h, h.sets...)) }},
 		{name: "orphan loses sandbox", weight: 15, do: func() {
 			if p := h.some(func(p *simPod) bool { return p.orphan && p.adding == nil }); p != nil {
@@ -33,24 +32,27 @@ func (h *sim) renumberActions() []simAction {
 			}
 		}},
 		{name: "orphans return", weight: 15, do: h.recreateOrphaningSet},
-		{name: "orphans expire", weight: 1, do: func() { h.expireOrphans(simNamespace) }},
+		{name: "orphans expire", weight: 1, do: func() { h.expireOrphans() }},
 	}
 }
 
-// requestSomeRenumbering stores a request, and mostly deletes the pod as the command advises.
+// requestSomeRenumbering stores requests for one or all addresses of an identity, and mostly deletes the pod as the command advises.
 func (h *sim) requestSomeRenumbering() {
 	kept := slices.DeleteFunc(h.storedEndpoints(), func(e lease.Endpoint) bool { return !e.Sticky || len(e.Addresses) == 0 })
 	if len(kept) == 0 {
 		return
 	}
 	e := oneOf(h, kept...)
-	if p := h.pods[e.Pod]; h.requestRenumbering(&e, oneOf(h, e.Addresses...)) && p != nil && p.sandbox.whole(p) && !p.leaving && h.random.IntN(3) > 0 {
+	for _, a := range oneOf(h, e.Addresses, []lease.EndpointAddress{oneOf(h, e.Addresses...)}) {
+		h.requestRenumbering(&e, a, map[string]string{simNet().pool4: oneOf(h, "", "", "overlapping")}[poolsOf(a.Addr)])
+	}
+	if p := h.pods[e.Pod]; p != nil && p.sandbox.whole(p) && !p.leaving && h.random.IntN(3) > 0 {
 		h.leave(p)
 	}
 }
 
-// requestRenumbering is `kubectl holdfast renumber ADDRESS`. It reports whether a request was stored.
-func (h *sim) requestRenumbering(e *lease.Endpoint, a lease.EndpointAddress) bool {
+// requestRenumbering is `kubectl holdfast renumber ADDRESS`, with an IPv4 pool or none. It reports whether a request was stored.
+func (h *sim) requestRenumbering(e *lease.Endpoint, a lease.EndpointAddress, into string) bool {
 	network, name := networkStoredWithAddress(lease.Kept{Detail: a.Detail})
 	pool := h.pool(name).DeepCopy()
 	if pool == nil || a.Parked() {
@@ -59,7 +61,10 @@ func (h *sim) requestRenumbering(e *lease.Endpoint, a lease.EndpointAddress) boo
 	r := renumber.Request{
 		Address: a.Addr, Namespace: e.Namespace, Name: e.Pod, Kind: identity.OfEndpoint(e, "").Kind, Interface: a.Interface, Network: network.name,
 	}
-	for _, pod := range simAll[*corev1.Pod](h.api, "pods") {
+	if a.Addr.Is4() {
+		r.Pool = into
+	}
+	for _, pod := range memapi.All[*corev1.Pod](h.api, "pods") {
 		isCurrent := pod.Name == e.Pod || string(pod.UID) == e.PodUID
 		if isCurrent && cluster.HadSandbox(pod) {
 			r.RunningPodUID = string(pod.UID)
@@ -68,24 +73,10 @@ func (h *sim) requestRenumbering(e *lease.Endpoint, a lease.EndpointAddress) boo
 	h.logf("%s of %s is to be replaced", a.Addr, e.Pod)
 	h.count("renumbering requested")
 	h.renumbered[a.Addr] = e.Pod
+	h.forgetRequests(e.Pod)
 	metav1.SetMetaDataAnnotation(&pool.ObjectMeta, r.Key(), r.Value())
-	h.api.put("spiderippools", pool)
+	h.apply("spiderippools", pool)
 	return true
-}
-
-// removeFinishedRequests is the controller that removes the requests whose addresses have lost their pins.
-func (h *sim) removeFinishedRequests() {
-	blocks := h.blocksByPrefix()
-	for _, pool := range simAll[*v2beta1.SpiderIPPool](h.api, "spiderippools") {
-		for _, r := range renumber.RequestsIn(pool) {
-			if b := blocks[lease.BlockOf(r.Address)]; !r.IsPending(&b) {
-				h.logf("the request for %s is removed", r.Address)
-				pool = h.pool(pool.Name).DeepCopy()
-				delete(pool.Annotations, r.Key())
-				h.api.put("spiderippools", pool)
-			}
-		}
-	}
 }
 
 // mayLeaveHome reports whether a request lets a pod have another address than the home of its identity. A pod that
@@ -98,10 +89,26 @@ func (h *sim) mayLeaveHome(p *simPod, home netip.Addr) bool {
 // while the endpoint still had that address.
 func (h *sim) mayReturnTo(p *simPod, addr netip.Addr) bool {
 	e, _ := h.storedEndpoint(p.namespace, p.identity())
-	requested := slices.ContainsFunc(simAll[*v2beta1.SpiderIPPool](h.api, "spiderippools"), func(pool *v2beta1.SpiderIPPool) bool {
-		return slices.ContainsFunc(renumber.RequestsIn(pool), func(r renumber.Request) bool { return r.Address == addr })
-	})
-	return h.replaced[addr] == p.identity() && e.Has(addr) && !requested
+	_, isRequested := h.requestToReplace(p, addr)
+	return cmp.Or(h.renumbered[addr], h.replaced[addr]) == p.identity() && e.Has(addr) && !isRequested
+}
+
+// requestToReplace returns the request that a pool has for an address of the pod's identity.
+func (h *sim) requestToReplace(p *simPod, addr netip.Addr) (r renumber.Request, ok bool) {
+	for _, pool := range h.pools() {
+		for _, r := range renumber.RequestsIn(pool) {
+			if r.Address == addr && r.Name == p.identity() {
+				return r, true
+			}
+		}
+	}
+	return r, false
+}
+
+// isReplacedOnOtherInterface reports whether an address is to be replaced on another interface of the pod in that network.
+func (h *sim) isReplacedOnOtherInterface(p *simPod, ifname string, addr netip.Addr) bool {
+	r, ok := h.requestToReplace(p, addr)
+	return ok && r.Interface != ifname && (p.networks[r.Interface] == p.networks[ifname] || h.replaced[addr] == p.identity())
 }
 
 // checkRenumbered restarts a pod twice in a cluster without faults, after a request. The first restart has to change
@@ -127,7 +134,7 @@ func (h *sim) checkRenumbered() {
 	}
 	e, _ := h.storedEndpoint(simNamespace, p.name)
 	i := slices.IndexFunc(e.Addresses, func(a lease.EndpointAddress) bool { return a.Interface == simFirst && a.Addr.Is4() })
-	if i < 0 || !h.requestRenumbering(&e, e.Addresses[i]) {
+	if i < 0 || !h.requestRenumbering(&e, e.Addresses[i], "") {
 		return
 	}
 	h.agents()
@@ -186,41 +193,39 @@ func (h *sim) restartPod(p *simPod) *simPod {
 }
 
 // orphanPods is `kubectl delete statefulset --cascade=orphan`. Sometimes no controller sees it, and only the agents
-// record it. A pod that has not started by then counts as a bare pod, which [sim.restore] plays. So does a pod
-// that no journal knows, because its addresses are from another IPAM.
+// record it.
 func (h *sim) orphanPods(s *simSet) {
-	starting := h.some(func(p *simPod) bool { return p.set == s && (!p.sandbox.whole(p) || p.adopted || p.fromBefore) })
-	mayBeSetBack := h.moods["API server set back"] > 0 && !h.inOrder // A restore of etcd does not play orphans.
-	if !s.exists || s.operator || starting != nil || h.away.Load() || mayBeSetBack {
+	if !s.exists || s.operator || h.away.Load() {
 		return
 	}
 	h.count("StatefulSet deleted without its pods")
-	set := simGet[*appsv1.StatefulSet](h.api, "statefulsets", simNamespace+"/"+s.name).DeepCopy()
+	h.promiseRetention(s)
+	set := memapi.Get[*appsv1.StatefulSet](h.api, "statefulsets", simNamespace+"/"+s.name).DeepCopy()
 	set.Finalizers, set.DeletionTimestamp = []string{metav1.FinalizerOrphanDependents}, new(metav1.NewTime(time.Now()))
+	h.api.Put("statefulsets", set)
 	for _, name := range h.names() {
 		if p := h.pods[name]; p.set == s {
 			h.logf("pod %s is orphaned", name)
 			p.orphan = true
-			h.update(p, func(pod *corev1.Pod) { pod.OwnerReferences = nil })
-		}
-	}
-	var noted []string
-	if seen := h.random.IntN(4) > 0; seen {
-		for _, e := range simAll[*v2beta1.SpiderEndpoint](h.api, "spiderendpoints") {
-			if of, _ := h.setOf(e.Name); of == s && len(e.OwnerReferences) == 0 {
-				h.noteRetentionAt(e, gc.StatefulSet{Retention: identity.RetentionOf(set).AfterStatefulSetDeletion()}, time.Now())
-				noted = append(noted, e.Name)
+			isFromOtherIPAM := func(addr netip.Addr) bool { return h.lastAnswers[addr].pod == nil }
+			if h.allows(startedWithoutOwner, len(p.ranWith) == 0) || h.allows(orphanWithoutJournal, slices.ContainsFunc(slices.Collect(maps.Keys(p.ranWith)), isFromOtherIPAM)) {
+				h.treatAsBare(p)
 			}
+			h.update(p, func(pod *corev1.Pod) { pod.OwnerReferences = nil })
 		}
 	}
 	h.deleteSet(s)
 	s.orphaning = true
-	for _, name := range noted {
-		if !h.retains(name) {
-			h.fail("%s is orphaned, and does not keep its addresses", name)
-		}
-	}
 }
+
+// treatAsBare notes that an orphan may count as a pod without an identity, until it is adopted.
+func (h *sim) treatAsBare(p *simPod) {
+	p.adopted = true
+	h.forgetHome(p.name)
+	h.forgetPromises(p.name)
+}
+
+func (p *simPod) mayCountAsBare() bool { return p.orphan && p.adopted }
 
 // recreateOrphaningSet creates a StatefulSet again, sometimes with fewer replicas.
 func (h *sim) recreateOrphaningSet() {
@@ -238,18 +243,19 @@ func (h *sim) adoptOrphan(p *simPod) {
 	h.update(p, func(pod *corev1.Pod) { pod.OwnerReferences = p.owners() })
 }
 
-// expireOrphans is the controller at the orphans of a namespace, once now and once more than a week later.
-func (h *sim) expireOrphans(namespace string) {
-	for _, after := range []time.Duration{0, identity.OrphanRetentionPeriod + time.Hour} {
-		for _, e := range simAll[*v2beta1.SpiderEndpoint](h.api, "spiderendpoints") {
-			s, _ := h.setOf(e.Name)
-			returned := s != nil && s.exists
-			if e.Namespace == namespace && !returned && identity.RetainedAfter(e, e.Status.OwnerControllerType) == identity.AfterOrphaning {
-				h.noteRetentionAt(e, gc.StatefulSet{}, time.Now().Add(after))
-				if after > 0 && h.retains(e.Name) {
-					h.fail("the orphan %s keeps its addresses for more than a week", e.Name)
-				}
-			}
-		}
+// expireOrphans lets more than a week pass if the addresses of an orphan are kept, and reports whether it has done so.
+func (h *sim) expireOrphans() bool {
+	isOrphans := func(e lease.Endpoint) bool { return e.RetainedAfter == identity.AfterOrphaning }
+	if !slices.ContainsFunc(h.storedEndpoints(), isOrphans) || h.isRecovering() {
+		return false
 	}
+	h.logf("a week passes")
+	h.count("week passed")
+	clear(h.promised)
+	for _, c := range h.controllers {
+		h.crashController(c) // A week of its renewals would take long.
+	}
+	h.pause(identity.OrphanRetentionPeriod + time.Hour)
+	h.startController(h.controllers[0])
+	return true
 }

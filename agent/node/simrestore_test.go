@@ -2,7 +2,6 @@ package node
 
 import (
 	"context"
-	"fmt"
 	"log/slog"
 	"maps"
 	"slices"
@@ -14,11 +13,12 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/identity"
+	"github.com/holdfast-ipam/holdfast/internal/kube/memapi"
 	"github.com/holdfast-ipam/holdfast/internal/kube/restore"
+	"github.com/holdfast-ipam/holdfast/internal/policytest"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
@@ -27,41 +27,6 @@ import (
 // snapshot within the grace period. Agents may crash meanwhile, but each of them runs again within
 // seconds, because no promise is made for a node that is cut off all the while. Neither is one
 // for a Node object that is younger than the snapshot.
-
-// restore sets all objects back to their state at a version. The versions of later changes are lower
-// than some that clients have seen, or with bump higher than all. Never are they the same: the
-// last digit counts the restores.
-func (api *simAPI) restore(then uint64, bump bool) {
-	api.mu.Lock()
-	defer api.mu.Unlock()
-	before := api.version
-	for _, resource := range slices.Sorted(maps.Keys(api.kinds)) {
-		old, now := api.then(resource, then), api.objects[resource]
-		for _, key := range slices.Sorted(maps.Keys(now)) {
-			if old[key] == nil {
-				api.version++
-				api.changes[resource] = append(api.changes[resource], simChange{api.version, key, nil})
-			}
-		}
-		for _, key := range slices.Sorted(maps.Keys(old)) {
-			if old[key] != now[key] {
-				api.version++
-				api.changes[resource] = append(api.changes[resource], simChange{api.version, key, old[key]})
-			}
-		}
-		api.objects[resource] = old
-	}
-	api.restored = api.version
-	api.restores++
-	if api.lead -= int(api.version - then); bump {
-		api.lead += int(api.version-then) + int(api.version-before) + 1000
-	}
-}
-
-// shown is the resourceVersion of a change.
-func (api *simAPI) shown(version uint64) string {
-	return fmt.Sprint((int(version)+api.lead)*10 + api.restores)
-}
 
 // simLog hears of the end of [Agent.replayJournal]'s first part.
 type simLog struct {
@@ -78,27 +43,19 @@ func (l simLog) Handle(_ context.Context, r slog.Record) error {
 	return nil
 }
 
-// renewLease is the leader's renewal, of which every agent hears that can.
-func (h *sim) renewLease() {
-	var hear []*simAgent
+// hearOfRenewal shows the election's Lease to every agent that can hear of it.
+func (h *sim) hearOfRenewal() {
 	for _, n := range h.nodes {
-		if a := n.agent; a != nil && a.started && !a.deaf && !a.process.paused && !n.cut() {
-			hear = append(hear, a)
+		if a := n.agent; a != nil && a.started && !a.deaf && !a.process.paused && !n.cut() && !h.away.Load() {
+			a.History.ObserveLease(h.electionLease())
 		}
 	}
-	if len(hear) == 0 || h.away.Load() {
-		return
-	}
-	l := simGet[*coordinationv1.Lease](h.api, "leases", "kube-system/"+restore.ElectionLeaseName)
-	if l == nil {
-		l = &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Namespace: "kube-system", Name: restore.ElectionLeaseName}}
-	}
-	l = l.DeepCopy()
-	hear[0].History.AddRenewalMark(l)
-	l = h.api.put("leases", l).(*coordinationv1.Lease)
-	for _, a := range hear {
-		a.History.ObserveLease(l)
-	}
+}
+
+// wasRenewedSince reports whether the election's Lease existed at a version, and was renewed since.
+func (h *sim) wasRenewedSince(version uint64) bool {
+	old, _ := h.api.At("leases", version)[simLeaseKey].(*coordinationv1.Lease)
+	return old != nil && restore.RecordFromLease(old).Renewals < restore.RecordFromLease(h.electionLease()).Renewals
 }
 
 // isReplayPending reports whether an agent has yet to replay its journal, and isRecovering whether
@@ -114,17 +71,18 @@ func (h *sim) isRecovering() bool {
 // restoreEtcd restores the API server's objects to an earlier version. All agents have seen a
 // renewal since, so that they know: the latest renewal is ten seconds old at most.
 func (h *sim) restoreEtcd() {
-	then := h.api.now() - min(h.api.now(), uint64(1+h.random.IntN(150)))
+	then := h.api.Version() - min(h.api.Version(), uint64(1+h.random.IntN(250)))
 	if then <= h.founded || h.away.Load() || h.isRecovering() || !h.isSound(then) {
 		return
 	}
-	h.renewLease()
+	h.hearOfRenewal()
 	bump := h.random.IntN(2) == 0
-	h.logf("the API server is set back by %d changes, bump %t", h.api.now()-then, bump)
+	h.logf("the API server is set back by %d changes, bump %t", h.api.Version()-then, bump)
 	h.count(map[bool]string{false: "API server set back", true: "API server set back and bumped"}[bump])
-	h.api.restore(then, bump)
-	h.founded = h.api.restored
+	h.api.Restore(then, bump)
+	h.founded = h.api.Version()
 	h.setBacks++
+	h.restores.Add(1)
 	h.restoredAt = time.Now()
 	for _, n := range h.nodes {
 		n.replayed.Store(false)
@@ -134,27 +92,28 @@ func (h *sim) restoreEtcd() {
 			n.agent.History.RequestRestoreCheck()
 		}
 	}
-	for range 2 { // the present ones end with their agents
-		h.elect()
-	}
-	for _, e := range h.elected {
-		e.process.paused = true
-	}
-	h.deleted, h.undone = nil, false
-	clear(h.claimed)
+	h.disconnectControllers()
+	h.undone = false
+	h.forgetPinsOfAbsentPods()
 	clear(h.noted)
 	h.restoreSets()
 	h.restorePods()
 	h.restoreHomes()
 }
 
+// forgetPinsOfAbsentPods drops what the judge demands of pins that only a block knows.
+func (h *sim) forgetPinsOfAbsentPods() {
+	clear(h.claimed)
+	clear(h.requested)
+	clear(h.awaited)
+	clear(h.promised)
+}
+
 // isSound reports whether every node is at work, is the same as at the version, has no sandbox
 // that outlives its pod, and knows which addresses have moved away, and whether the pods of
 // another IPAM are the same. Holdfast had been installed by then.
 func (h *sim) isSound(then uint64) bool {
-	h.api.mu.Lock()
-	old, pods, leases := h.api.then("nodes", then), h.api.then("pods", then), h.api.then("leases", then)
-	h.api.mu.Unlock()
+	old, pods := h.api.At("nodes", then), h.api.At("pods", then)
 	strangers := 0
 	for _, pod := range pods {
 		if isStranger(pod.GetName()) {
@@ -168,7 +127,7 @@ func (h *sim) isSound(then uint64) bool {
 			return e.State == lease.Assigned && !e.Moved && !b.LeasedTo(n.uid(h)).Has(lease.Offset(e.Addr))
 		})
 	}
-	return len(leases) > 0 && strangers == len(h.strangers) && !slices.ContainsFunc(h.nodes, movedUnseen) && !slices.ContainsFunc(h.nodes, func(n *simNode) bool {
+	return h.wasRenewedSince(then) && strangers == len(h.strangers) && !slices.ContainsFunc(h.nodes, movedUnseen) && !slices.ContainsFunc(h.nodes, func(n *simNode) bool {
 		o, _ := old[n.name].(*corev1.Node)
 		return o == nil || string(o.UID) != n.uid(h) || len(o.Spec.Taints) > 0 ||
 			h.outlived(n) || n.off || n.cut() || n.fresh || n.agent == nil || !n.agent.started || n.agent.process.paused || n.agent.node.UID != n.uid(h)
@@ -177,8 +136,10 @@ func (h *sim) isSound(then uint64) bool {
 
 func (h *sim) restoreSets() {
 	for _, s := range h.sets {
-		set := simGet[*appsv1.StatefulSet](h.api, s.resource(), simNamespace+"/"+s.name)
-		if s.exists = set != nil; s.exists {
+		set := memapi.Get[*appsv1.StatefulSet](h.api, s.resource(), simNamespace+"/"+s.name)
+		if s.exists = set != nil && set.DeletionTimestamp == nil; !s.exists {
+			h.api.Remove(s.resource(), simNamespace+"/"+s.name)
+		} else {
 			s.start, s.replicas, s.retention = set.Spec.Ordinals.Start, *set.Spec.Replicas, set.Annotations[identity.RetentionAnnotation]
 		}
 	}
@@ -189,8 +150,8 @@ func (h *sim) restoreSets() {
 func (h *sim) restorePods() {
 	before := h.pods
 	h.pods = map[string]*simPod{}
-	for _, pod := range simAll[*corev1.Pod](h.api, "pods") {
-		if isStranger(pod.Name) || isDecoy(pod.Name) {
+	for _, pod := range memapi.All[*corev1.Pod](h.api, "pods") {
+		if isStranger(pod.Name) || isDecoy(pod.Name) || pod.Namespace == policytest.Namespace {
 			continue
 		}
 		p := before[pod.Name]
@@ -212,7 +173,11 @@ func (h *sim) restorePods() {
 				p.set = s
 			}
 		}
-		p.adopted = p.restored && p.set != nil
+		if s, _ := h.setOf(p.name); p.set == nil && !p.restored {
+			p.set = s
+		}
+		p.orphan = p.set != nil && len(pod.OwnerReferences) == 0
+		p.adopted = (p.restored || p.adopted) && p.set != nil
 		h.pods[p.name], h.every[p.uid] = p, p
 	}
 	for _, name := range slices.Sorted(maps.Keys(before)) {
@@ -235,7 +200,7 @@ func isStranger(name string) bool { return strings.HasPrefix(name, "old-") }
 // restoreHomes drops the homes that no journal has. They are known to the API server alone.
 func (h *sim) restoreHomes() {
 	h.forgetHomes()
-	h.dropHomes(func(at simPlace, home simHome) bool {
+	h.waiveHomes(homeLostInARestore, func(at simPlace, home simHome) bool {
 		return h.rehomed[at.identity] || !slices.ContainsFunc(h.nodes, func(n *simNode) bool {
 			return slices.ContainsFunc(n.disk.Entries(), func(e lease.Entry) bool {
 				return e.Addr == home.addr && e.Sticky && at == simPlace{e.Pod, e.Owner.Interface, e.Addr.Is4()} &&

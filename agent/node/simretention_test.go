@@ -1,13 +1,15 @@
 package node
 
 import (
-	"time"
+	"maps"
+	"net/netip"
 
 	appsv1 "k8s.io/api/apps/v1"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/controller/gc"
 	"github.com/holdfast-ipam/holdfast/internal/identity"
+	"github.com/holdfast-ipam/holdfast/internal/kube/memapi"
 )
 
 // StatefulSets say how long the addresses of pods are kept that they do not want, and change their
@@ -40,7 +42,7 @@ func (h *sim) retain() {
 
 // saying is what a StatefulSet says of its pods, the zero Set if it does not exist.
 func (h *sim) saying(s *simSet) gc.StatefulSet {
-	set := simGet[*appsv1.StatefulSet](h.api, "statefulsets", simNamespace+"/"+s.name)
+	set := memapi.Get[*appsv1.StatefulSet](h.api, "statefulsets", simNamespace+"/"+s.name)
 	if set == nil {
 		return gc.StatefulSet{}
 	}
@@ -55,62 +57,62 @@ func (h *sim) retains(pod string) bool {
 	if s == nil {
 		return false
 	}
-	if e := simGet[*v2beta1.SpiderEndpoint](h.api, "spiderendpoints", simNamespace+"/"+pod); e != nil {
+	if e := memapi.Get[*v2beta1.SpiderEndpoint](h.api, "spiderendpoints", simNamespace+"/"+pod); e != nil {
 		h.noted[pod] = identity.RetainedAfter(e, e.Status.OwnerControllerType)
 	}
 	return h.saying(s).Retention.KeepsRemovedPodAddresses(h.noted[pod])
 }
 
-// noteRetention is a controller that writes the policy of a StatefulSet to one of its endpoints.
-func (h *sim) noteRetention() {
-	endpoints := simAll[*v2beta1.SpiderEndpoint](h.api, "spiderendpoints")
-	if len(endpoints) == 0 || h.away.Load() {
-		return
-	}
-	h.noteRetentionOf(endpoints[h.random.IntN(len(endpoints))])
-}
-
-// noteAllRetentions is a controller that has caught up with all endpoints.
-func (h *sim) noteAllRetentions() {
-	for _, e := range simAll[*v2beta1.SpiderEndpoint](h.api, "spiderendpoints") {
-		h.noteRetentionOf(e)
-	}
-}
-
-func (h *sim) noteRetentionOf(e *v2beta1.SpiderEndpoint) {
-	if s, _ := h.setOf(e.Name); s != nil && len(e.OwnerReferences) == 0 {
-		h.noteRetentionAt(e, h.saying(s), time.Now())
-	}
-}
-
-// noteRetentionAt writes the policy of a StatefulSet to an endpoint, as a controller would at some time.
-func (h *sim) noteRetentionAt(e *v2beta1.SpiderEndpoint, set gc.StatefulSet, now time.Time) {
-	_, ordinal := h.setOf(e.Name)
-	is := identity.RetentionAnnotationsOf(e)
-	known := identity.EndpointRetentionAnnotations{After: identity.RetainedAfter(e, e.Status.OwnerControllerType), Since: is.Since}
-	next := set.Retention.DesiredAnnotations(known, set.Wants(ordinal), now)
-	if next == is {
-		return
-	}
-	h.logf("the endpoint of %s says %+v", e.Name, next)
-	h.count("policy noted")
-	e = e.DeepCopy()
-	if e.Annotations == nil {
-		e.Annotations = map[string]string{}
-	}
-	e.Annotations[identity.RetainedAfterAnnotation], e.Annotations[identity.RetainedSinceAnnotation] = next.After, next.Since
-	h.api.put("spiderendpoints", e)
-}
-
 // giveUpRetained is a user who deletes the endpoint of a pod that is neither there nor wanted.
 func (h *sim) giveUpRetained() {
-	for _, e := range simAll[*v2beta1.SpiderEndpoint](h.api, "spiderendpoints") {
+	for _, e := range memapi.All[*v2beta1.SpiderEndpoint](h.api, "spiderendpoints") {
 		if h.pods[e.Name] == nil && !h.wanted(e.Name) && h.retains(e.Name) {
 			h.logf("the addresses of %s are given up by hand", e.Name)
 			h.count("retained address given up")
-			h.api.remove("spiderendpoints", simNamespace+"/"+e.Name)
+			h.api.Remove("spiderendpoints", simNamespace+"/"+e.Name)
 			h.forgetHome(e.Name)
+			h.forgetPromises(e.Name)
 			return
 		}
 	}
+}
+
+// simPromise is an address that has to outlive the StatefulSet of its pod.
+type simPromise struct {
+	identity string
+	// deletedAt is the API server's version before the StatefulSet's deletion.
+	deletedAt uint64
+}
+
+// promiseRetention notes the addresses of the wanted pods of a StatefulSet that is about to be deleted.
+func (h *sim) promiseRetention(s *simSet) {
+	for at, home := range h.home {
+		of, _ := h.setOf(at.identity)
+		e, _ := h.storedEndpoint(simNamespace, at.identity)
+		p := h.pods[at.identity]
+		isSettled := home.unrecorded == "" && e.Has(home.addr) && h.pinAt(home.addr).Identity.Pod == at.identity && !h.pinAt(home.addr).Releasing
+		if of == s && !s.operator && h.wanted(at.identity) && isSettled && !onRail(home.addr) && (p == nil || p.uses(home.addr)) {
+			h.promised[home.addr] = simPromise{at.identity, h.api.Version()}
+		}
+	}
+}
+
+func (h *sim) forgetPromises(identity string) {
+	maps.DeleteFunc(h.promised, func(_ netip.Addr, to simPromise) bool { return to.identity == identity })
+}
+
+// checkRetained fails if such an address is released before its StatefulSet is back, whatever the endpoint says.
+func (h *sim) checkRetained() {
+	maps.DeleteFunc(h.promised, func(addr netip.Addr, to simPromise) bool {
+		s, _ := h.setOf(to.identity)
+		switch {
+		case s.exists:
+		case h.pinAt(addr).Identity.Pod == to.identity:
+			return false
+		case h.allows(endpointDeleted, h.untold[to.identity] != ""), h.allows(podRenumbered, h.renumbered[addr] != "" || h.replaced[addr] != ""):
+		case !h.allows(retentionUnseen, h.listedSetsAt.Load() > to.deletedAt):
+			h.fail("%s of %s has not outlived its StatefulSet", addr, to.identity)
+		}
+		return true
+	})
 }

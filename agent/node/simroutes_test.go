@@ -6,6 +6,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/crds/holdfast/v1alpha1"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/kube/ipblock"
+	"github.com/holdfast-ipam/holdfast/internal/kube/memapi"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
@@ -33,7 +34,7 @@ func (h *sim) mark(n *simNode) {
 // agreeOnRoutes fails if other nodes do not learn that a pod is reached through its node.
 func (h *sim) agreeOnRoutes() {
 	labels, blocks := map[string]map[string]string{}, h.blocksByPrefix()
-	for _, b := range simAll[*v1alpha1.IPBlock](h.api, "ipblocks") {
+	for _, b := range memapi.All[*v1alpha1.IPBlock](h.api, "ipblocks") {
 		labels[b.Name] = b.Labels
 	}
 	for _, n := range h.nodes {

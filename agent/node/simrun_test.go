@@ -11,15 +11,17 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	appsv1 "k8s.io/api/apps/v1"
 	"k8s.io/client-go/rest"
 
-	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/daemon"
 	"github.com/holdfast-ipam/holdfast/internal/identity"
 	"github.com/holdfast-ipam/holdfast/internal/kube"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
+	"github.com/holdfast-ipam/holdfast/internal/kube/memapi"
 	"github.com/holdfast-ipam/holdfast/internal/policytest"
 	"github.com/holdfast-ipam/holdfast/lease"
 	"github.com/holdfast-ipam/holdfast/lease/leasetest"
@@ -40,14 +42,15 @@ type simClients struct {
 	config *rest.Config
 	http   *http.Client
 	kube   *kube.Clients
-	// policies are the chart's.
+	// policies and webhooks are the chart's.
 	policies policytest.Policies
-	schemas  simSchemas
+	webhooks []policytest.Webhook
+	schemas  memapi.Schemas
 }
 
 // simFeatures are the features that a run plays beside StatefulSets, stateless pods and static addresses.
 type simFeatures struct {
-	networks, group, machines, claims, parts, nics, deletions, tenant, exports, renumbers, subnets bool
+	networks, group, machines, claims, parts, nics, deletions, tenant, exports, renumbers, subnets, racks, names, duties bool
 }
 
 // drawFeatures chooses the features of a run. The pools are small, so a run with all of them would mostly wait.
@@ -56,9 +59,14 @@ func (h *sim) drawFeatures() {
 	h.plays = simFeatures{
 		networks: draw(3), group: draw(8), machines: draw(3), claims: draw(2), parts: draw(5), nics: draw(5), deletions: draw(3), tenant: draw(3),
 		exports: h.seed%3 == 2, renumbers: h.seed%5 == 1, subnets: h.seed%4 == 2,
+		racks: draw(4), names: draw(2), duties: draw(3),
 	}
 	if draw(4) {
 		h.config.StatefulSetPoolChange = daemon.PoolChangeSwitchesAddress
+	}
+	// A resync would hide a missed event. Only the owners that the controller does not watch depend on it.
+	if hasOperator := h.seed%4 == 1; !hasOperator && !h.plays.machines && !h.plays.tenant {
+		h.config.GC.Interval.Duration = 24 * time.Hour
 	}
 	h.logf("the run plays %+v, and statefulSetPoolChange is %s", h.plays, h.config.StatefulSetPoolChange)
 }
@@ -73,7 +81,10 @@ func newSimClients(t *testing.T) *simClients {
 	if c.policies, err = policytest.Chart(); err != nil {
 		t.Fatal(err)
 	}
-	if c.schemas, err = loadSimSchemas(); err != nil {
+	if c.webhooks, err = policytest.ChartWebhooks(); err != nil {
+		t.Fatal(err)
+	}
+	if c.schemas, err = memapi.LoadSchemas(); err != nil {
 		t.Fatal(err)
 	}
 	return c
@@ -87,15 +98,15 @@ type sim struct {
 	random  *rand.Rand
 	clients *simClients
 	config  daemon.Config
-	began   time.Time
 	observe *cluster.Client
 
 	// dir has the directories of the machines' network namespaces.
-	dir      string
-	left     []*simLeft
-	nodes    []*simNode
-	elected  []*simElected
-	terms    int
+	dir         string
+	left        []*simLeft
+	nodes       []*simNode
+	controllers []*simController
+	// pace is the most calls of controllers that go on before one step.
+	pace     int
 	sets     []*simSet
 	plays    simFeatures
 	machines []*simMachine
@@ -105,8 +116,10 @@ type sim struct {
 	claimed map[netip.Addr]*simMachine
 	// uninjected is the name of a pod that the webhook will miss.
 	uninjected string
-	// undone is set if the last deletion of the pool storage was taken back.
-	undone bool
+	// undone is set if the last deletion of the pool storage was taken back. undoneInTerm counts the
+	// leaders that had ended by then.
+	undone       bool
+	undoneInTerm int
 	// strangers are the pods that have an address from before Holdfast.
 	strangers []*simStranger
 	// founded is the first version in which the namespaces and pools are there.
@@ -133,16 +146,17 @@ type sim struct {
 	noted map[string]string
 	// retained are the identities that keep their addresses, until they have them again.
 	retained map[string]bool
+	promised map[netip.Addr]simPromise
 	// awaited has the version of the endpoint that awaits each pinned address. fromBackup has the UIDs of Velero's pods.
 	awaited    map[netip.Addr]string
 	fromBackup map[string]bool
+	// requested has the earlier addresses that exports and backups name, as long as they are free.
+	requested map[simPlace]simHome
 	// renumbered has the identity that may give up each address, until it has done so. From then on, replaced has it.
 	renumbered, replaced map[netip.Addr]string
-	// deleted are the endpoints that a user has deleted, as they were.
-	deleted []*v2beta1.SpiderEndpoint
-	dels    []simDel
-	past    []simDel // attachments of sandboxes that are no more
-	ops     []*simOp
+	dels                 []simDel
+	past                 []simDel // attachments of sandboxes that are no more
+	ops                  []*simOp
 	// opsBegun and sandboxes count.
 	opsBegun, sandboxes int
 
@@ -154,9 +168,6 @@ type sim struct {
 	acts    []simAction
 	moods   map[string]int
 
-	steps  int
-	faults map[string]int
-	log    []string
 	// every has all pods that there ever were, by UID. The others are for [sim.restoreEtcd].
 	every      map[string]*simPod
 	orphans    []*simPod
@@ -174,7 +185,7 @@ type simMoment struct {
 	events  int
 }
 
-// simOp is a call of an agent or the elected one that is under way.
+// simOp is a call of an agent that is under way.
 type simOp struct {
 	*leasetest.Operation
 	n       int
@@ -183,24 +194,32 @@ type simOp struct {
 	cost    *atomic.Int64
 }
 
+// newSim returns a run without a cluster.
 func newSim(t *testing.T, seed uint64, clients *simClients) *sim {
 	h := &sim{
-		simWorld: &simWorld{director: &simDirector{}, api: newSimAPI(&simPolicies{Policies: clients.policies}, clients.schemas)},
+		simWorld: &simWorld{director: &simDirector{}, api: memapi.New(clients.schemas), simRecord: simRecord{began: time.Now(), faults: map[string]int{}}},
 		t:        t, dir: t.TempDir(), seed: seed, random: rand.New(rand.NewPCG(seed, 1)), clients: clients,
-		config: daemon.DefaultConfig(), began: time.Now(),
-		pods: map[string]*simPod{}, home: map[simPlace]simHome{}, untold: map[string]string{}, orphaned: map[netip.Addr]string{}, linkless: map[netip.Addr]string{},
+		config: daemon.DefaultConfig(),
+		pods:   map[string]*simPod{}, home: map[simPlace]simHome{}, untold: map[string]string{}, orphaned: map[netip.Addr]string{}, linkless: map[netip.Addr]string{},
 		lastAnswers: map[netip.Addr]simAnswered{}, noted: map[string]string{}, retained: map[string]bool{}, moods: map[string]int{},
-		faults: map[string]int{}, blocks: map[string]lease.Block{}, every: map[string]*simPod{},
+		blocks: map[string]lease.Block{}, every: map[string]*simPod{},
 		claimed: map[netip.Addr]*simMachine{}, lastNetworks: map[string]simTemplate{}, rehomed: map[string]bool{}, visited: map[string]bool{},
 	}
 	h.fromBackup, h.renumbered, h.replaced = map[string]bool{}, map[netip.Addr]string{}, map[netip.Addr]string{}
+	h.requested, h.promised = map[simPlace]simHome{}, map[netip.Addr]simPromise{}
 	h.config.StableOwners = &identity.StablePodOwnerKinds{simOwner()}
+	h.api.Define(simOwner().Resource, memapi.Kind{APIVersion: simOwner().APIVersion, Kind: simOwner().Kind, Empty: &appsv1.StatefulSet{}})
+	h.api.Mutate, h.api.Validate, h.api.NoStreamingLists = h.mutate, h.admit, h.random.IntN(3) == 0
+	h.pace = oneOf(h, 2, 6, 20)
 	var err error
 	if h.observe, err = cluster.New(clients.config, clients.http); err != nil {
 		t.Fatal(err)
 	}
-	// Runs differ in what happens often in them: see Groce and others, "Swarm
-	// Testing" (ISSTA 2012).
+	return h
+}
+
+// drawMoods chooses what happens often in a run: see Groce and others, "Swarm Testing" (ISSTA 2012).
+func (h *sim) drawMoods() {
 	h.rate = []int{0, 3, 10, 25}[h.random.IntN(4)]
 	h.drawFeatures()
 	h.acts = slices.Concat(h.actions(), h.featureActions())
@@ -216,12 +235,6 @@ func newSim(t *testing.T, seed uint64, clients *simClients) *sim {
 			h.moods[a.name] = 1
 		}
 	}
-	h.foundCluster()
-	return h
-}
-
-func (h *sim) logf(format string, args ...any) {
-	h.log = append(h.log, fmt.Sprintf("%5d %12s ", h.steps, time.Since(h.began))+fmt.Sprintf(format, args...))
 }
 
 // fail notes a violation; the run ends with it.
@@ -232,11 +245,8 @@ func (h *sim) fail(format string, args ...any) {
 	h.failed = true
 	h.t.Errorf("seed %d: %s", h.seed, fmt.Sprintf(format, args...))
 	h.logf("VIOLATION: "+format, args...)
-	h.log = append(h.log, h.String())
+	h.logf("the state is:\n%s", h)
 }
-
-// count counts a fault by its kind.
-func (h *sim) count(kind string) { h.faults[kind]++ }
 
 // begin starts an operation; finish hears of its end in the director's turn.
 func (h *sim) begin(p *simProcess, name string, run func(ctx context.Context) error, finish func(error)) *simOp {
@@ -277,19 +287,21 @@ func deepStack(i int) byte {
 	return deep[i]
 }
 
-// ready returns the gates that may be opened now.
-func (h *sim) ready() []*simGate {
+// ready returns the gates that may be opened now, either of the controllers or of the agents. A request whose sender
+// has given up counts as an agent's, so that it may be very late.
+func (h *sim) ready(ofControllers bool) []*simGate {
 	return slices.DeleteFunc(h.director.Waiting(), func(g *simGate) bool {
-		onItsWay := g.Call.stage == stageLate || g.Call.who.dead.Load()
-		return g.Call.who.paused && !onItsWay
+		isAbandoned := g.Call.stage == stageLate || g.Call.who.dead.Load() && g.Call.write
+		return g.Call.isHeld() || (g.Call.who.isController && !isAbandoned) != ofControllers
 	})
 }
 
 // step lets a call go on, or begins something new.
 func (h *sim) step() {
+	h.moveControllers()
 	h.steps++
 	h.restartAgents()
-	gates := h.ready()
+	gates := h.ready(false)
 	if len(gates) > 0 && (h.director.Running() >= simOperations || h.random.IntN(4) > 0) {
 		g := gates[h.random.IntN(len(gates))]
 		if (g.Call.stage == stageLate || g.Call.who.dead.Load()) && h.random.IntN(6) > 0 {
@@ -308,6 +320,11 @@ func (h *sim) pass(g *simGate) {
 	case h.calm:
 	case g.Call.stage == stageDisk && g.Call.who.dead.Load():
 		v.disk = []leasetest.DiskFault{leasetest.CrashUnsynced, leasetest.CrashSynced}[h.random.IntN(2)]
+	case g.Call.stage == stageEvents:
+		if v.oneEvent = h.random.IntN(3) == 0; h.random.IntN(500) < h.rate {
+			v.fault = oneOf(h, faultBroken, faultExpired)
+			h.count(v.fault.String())
+		}
 	case h.random.IntN(100) >= h.rate:
 	case g.Call.stage == stageDisk:
 		v.disk = []leasetest.DiskFault{leasetest.Unsynced, leasetest.SyncedFailed}[h.random.IntN(2)]
@@ -321,17 +338,24 @@ func (h *sim) pass(g *simGate) {
 		}
 		h.count(v.fault.String())
 	}
-	if g.Call.stage != stageAnswer {
-		h.logf("    %s%s", shortKey(g), faultNote(v))
+	h.open(g, v)
+	h.director.Reap()
+}
+
+func (h *sim) open(g *simGate, v simVerdict) {
+	if note := faultNote(v); note != "" || g.Call.isWorthALine() {
+		h.logf("    %s%s", g.Key, note)
 	}
 	h.tick()
 	h.director.Pass(g, v)
-	h.director.Reap()
 }
 
 // tick makes every timer that is set from now on differ from those set before:
 // in which order timers of one moment fire, the testing clock leaves to chance.
-func (h *sim) tick() { time.Sleep(time.Nanosecond) }
+func (h *sim) tick() {
+	time.Sleep(time.Nanosecond)
+	synctest.Wait()
+}
 
 func faultNote(v simVerdict) string {
 	switch {
@@ -347,12 +371,15 @@ func faultNote(v simVerdict) string {
 // replaced follows within ten minutes.
 const simPatience = 700
 
+// simMostCalls is how many calls may go on before the simulation's next move.
+const simMostCalls = 100 * simPatience
+
 // drain lets everything that is under way come to its end. If the calls do not end, the run fails, and its
 // processes are ended.
 func (h *sim) drain() {
 	h.calm = true
 	for seconds, calls := 0, 0; ; {
-		if seconds > simPatience || calls > 100*simPatience {
+		if seconds > simPatience || calls > simMostCalls {
 			h.fail("calls do not come to an end")
 			h.endProcesses()
 		}
@@ -365,7 +392,7 @@ func (h *sim) drain() {
 		if h.director.Running() == 0 {
 			return
 		}
-		time.Sleep(time.Second) // synctest's time: a goroutine waits for a timer
+		h.flow(time.Second) // a goroutine waits for a timer
 		h.renewTokens()
 		if seconds++; h.inOrder {
 			h.goOn()
@@ -378,9 +405,8 @@ func (h *sim) endProcesses() {
 	for _, n := range h.nodes {
 		h.crash(n)
 	}
-	for _, e := range h.elected {
-		e.process.dead.Store(true)
-		e.process.end()
+	for _, c := range h.controllers {
+		h.crashController(c)
 	}
 }
 
@@ -401,11 +427,17 @@ func (h *sim) goOn() {
 	}
 }
 
-// pause lets time pass: synctest's.
+// pause lets time pass: synctest's. The controllers work meanwhile. While there are faults, their calls of the last
+// seconds wait, and so meet those of the agents.
 func (h *sim) pause(d time.Duration) {
 	h.vanishWithin(d)
 	h.endOrphans(d)
-	time.Sleep(d)
+	var last time.Duration
+	if !h.calm {
+		last = min(d, oneOf(h, time.Second, 4*time.Second))
+	}
+	h.flow(d - last)
+	time.Sleep(last)
 	h.renewTokens()
 	h.director.Reap()
 	h.kubelets()

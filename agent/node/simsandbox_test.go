@@ -179,7 +179,7 @@ func (h *sim) checkLeft(holders map[netip.Addr]*simPod) {
 	for _, l := range h.left {
 		for ifname, addrs := range l.sandbox.addrs {
 			for _, addr := range addrs {
-				if other := holders[addr]; other != nil && other.name != l.pod.name && !other.shares(l.pod) {
+				if other := holders[addr]; other != nil && other.name != l.pod.name && !h.mayShare(other, l.pod) {
 					h.fail("%s is used by %s, and %s of %s still has it on %s", addr, other.name, l.sandbox.container, l.pod.name, ifname)
 				}
 			}

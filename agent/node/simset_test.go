@@ -9,6 +9,8 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/holdfast-ipam/holdfast/internal/kube/memapi"
 )
 
 // StatefulSets are scaled and deleted, and their controller creates, adopts and ends pods.
@@ -42,11 +44,11 @@ func (h *sim) scale(s *simSet, start, replicas int32) {
 	if s.namesSubnet {
 		set.Spec.Template.Annotations = subnetAnnotations(s.template)
 	}
-	if old := simGet[*appsv1.StatefulSet](h.api, s.resource(), keyOf(set)); old != nil {
+	if old := memapi.Get[*appsv1.StatefulSet](h.api, s.resource(), memapi.KeyOf(set)); old != nil {
 		set.UID = old.UID
 	}
 	s.exists, s.start, s.replicas = true, start, replicas
-	h.api.put(s.resource(), set)
+	h.apply(s.resource(), set)
 	h.forgetHomes()
 }
 
@@ -54,8 +56,11 @@ func (h *sim) scale(s *simSet, start, replicas int32) {
 // pods go by the garbage collector.
 func (h *sim) deleteSet(s *simSet) {
 	h.logf("StatefulSet %s is deleted", s.name)
+	if strings.Contains(s.retention, "whenDeleted") {
+		h.promiseRetention(s)
+	}
 	s.exists = false
-	h.api.remove(s.resource(), simNamespace+"/"+s.name)
+	h.api.Remove(s.resource(), simNamespace+"/"+s.name)
 	h.forgetHomes()
 }
 
@@ -137,7 +142,7 @@ func (h *sim) restore() {
 		return
 	}
 	p.restored = true
-	h.forgetHome(p.name)
+	h.waiveHomes(startedWithoutOwner, ofIdentity(p.name))
 	h.create(p)
 }
 

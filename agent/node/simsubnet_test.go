@@ -1,18 +1,23 @@
 package node
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
+	"math"
+	"net/netip"
 	"slices"
 	"strconv"
 
 	appsv1 "k8s.io/api/apps/v1"
+	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/intstr"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/application"
+	"github.com/holdfast-ipam/holdfast/internal/kube/memapi"
 	"github.com/holdfast-ipam/holdfast/internal/selection"
 )
 
@@ -21,9 +26,8 @@ import (
 // all addresses, and its pods pose as pods of other applications.
 
 const (
-	simSubnet = "apps"
-	// simNamespaceLimit is spec.maxIPsPerNamespace of a subnet that is open to the tenant.
-	simNamespaceLimit = 7
+	simSubnet           = "apps"
+	simStrangerInSubnet = "address of the subnet in use from before"
 )
 
 // simApps is the subnet's network. Pods that name no subnet get addresses of the pool that a person wrote.
@@ -49,11 +53,11 @@ func (h *sim) foundSubnet() {
 			{Key: "team", Operator: metav1.LabelSelectorOpNotIn, Values: []string{simTenant}},
 		}}
 	} else {
-		spec.MaxIPsPerNamespace = new(int64(simNamespaceLimit))
+		spec.MaxIPsPerNamespace = new(oneOf[int64](h, 2, 7, 7))
 	}
-	h.api.put("spidersubnets", &v2beta1.SpiderSubnet{ObjectMeta: metav1.ObjectMeta{Name: simSubnet}, Spec: spec})
+	h.apply("spidersubnets", &v2beta1.SpiderSubnet{ObjectMeta: metav1.ObjectMeta{Name: simSubnet}, Spec: spec})
 	h.putSpec("written", v2beta1.IPPoolSpec{Subnet: spec.Subnet, IPs: v2beta1.Ranges{"10.6.0.11-10.6.0.12"}})
-	h.subnets = &simSubnets{answeredAt: map[simUse]uint64{}, pools: map[string]*v2beta1.SpiderIPPool{}, deployments: []*simDeployment{
+	h.subnets = &simSubnets{plannedAt: map[memapi.Object]uint64{}, answeredAt: map[simUse]uint64{}, deployments: []*simDeployment{
 		{namespace: simNamespace, name: "api"}, {namespace: simShop, name: "api"}, {namespace: simTenant, name: "api", size: "2000000000"},
 	}}
 }
@@ -62,8 +66,9 @@ func (h *sim) subnetActions() []simAction {
 	return []simAction{
 		{name: "change Deployment", weight: 20, do: h.changeDeployment},
 		{name: "control Deployments", weight: 60, do: func() { h.controlDeployment(oneOf(h, h.subnets.deployments...)) }},
-		{name: "sync subnet", weight: 70, do: func() { h.syncSubnet(h.someElected()) }},
-		{name: "survey automatic pool", weight: 40, do: func() { h.survey(h.someElected()) }},
+		{name: "hoard pools", weight: 12, do: h.hoardPools},
+		{name: "create Job", weight: 2, do: func() { h.createJob(oneOf(h, "report", "report-28122026")) }},
+		{name: "pool of Spiderpool", weight: 6, do: h.openLikeSpiderpools},
 		{name: "pose as application", weight: 4, do: h.poseAsApplication},
 	}
 }
@@ -91,7 +96,7 @@ func (h *sim) changeDeployment() {
 func (h *sim) deleteDeployment(d *simDeployment) {
 	h.logf("Deployment %s/%s is deleted", d.namespace, d.name)
 	d.exists = false
-	h.api.remove("deployments", d.namespace+"/"+d.name)
+	h.api.Remove("deployments", d.namespace+"/"+d.name)
 }
 
 func (d *simDeployment) annotations() map[string]string {
@@ -135,10 +140,19 @@ func (h *sim) putDeployment(d *simDeployment) {
 		},
 		Status: appsv1.DeploymentStatus{Replicas: int32(len(pods)), UpdatedReplicas: updated},
 	}
-	if old := simGet[*appsv1.Deployment](h.api, "deployments", keyOf(object)); old != nil {
+	if old := memapi.Get[*appsv1.Deployment](h.api, "deployments", memapi.KeyOf(object)); old != nil {
 		object.UID = old.UID
 	}
-	h.api.put("deployments", object)
+	h.api.Put("deployments", object)
+}
+
+// controlDeployments lets the controller of Deployments do what is due.
+func (h *sim) controlDeployments() {
+	for i := 0; h.plays.subnets && i < 3; i++ {
+		for _, d := range h.subnets.deployments {
+			h.controlDeployment(d)
+		}
+	}
 }
 
 // controlDeployment is one step of a rolling update with maxSurge 1 and maxUnavailable 0, or of the garbage collector.
@@ -199,10 +213,60 @@ func (h *sim) poseAsApplication() {
 	})
 }
 
+func isInSubnet(addr netip.Addr) bool { return netip.MustParsePrefix(simApps().subnet).Contains(addr) }
+
+func (h *sim) subnet() *v2beta1.SpiderSubnet {
+	return memapi.Get[*v2beta1.SpiderSubnet](h.api, "spidersubnets", simSubnet)
+}
+
+// namespaceLimit returns how many addresses a namespace may have of the subnet.
+func (h *sim) namespaceLimit() int64 {
+	return *cmp.Or(h.subnet().Spec.MaxIPsPerNamespace, new(int64(math.MaxInt64)))
+}
+
+// isBeyondLimit reports whether an address is in the subnet, in which one namespace had more from another IPAM than
+// its limit allows.
+func (h *sim) isBeyondLimit(addr netip.Addr) bool {
+	return isInSubnet(addr) && int64(h.faults[simStrangerInSubnet]) > h.namespaceLimit()
+}
+
+// hoardPools is the tenant, which asks for a pool that is not reclaimed, empties it, and goes on with another interface.
+func (h *sim) hoardPools() {
+	round := h.faults["pool hoarded"]
+	h.count("pool hoarded")
+	d := cmp.Or(memapi.Get[*appsv1.Deployment](h.api, "deployments", simTenant+"/hoard").DeepCopy(), &appsv1.Deployment{})
+	d.Namespace, d.Name, d.Spec.Replicas = simTenant, "hoard", new(int32(0))
+	d.Spec.Template.Annotations = subnetAnnotations(simTemplate{fmt.Sprint("net", round/2): simApps()})
+	d.Spec.Template.Annotations[application.SizeAnnotation], d.Spec.Template.Annotations[application.ReclaimAnnotation] = strconv.Itoa(1-round%2), "false"
+	h.api.Put("deployments", d)
+}
+
+// createJob creates a Job that asks for one address. It has no pods.
+func (h *sim) createJob(name string) {
+	job := &batchv1.Job{ObjectMeta: metav1.ObjectMeta{Namespace: simShop, Name: name}}
+	job.Spec.Template.Annotations = subnetAnnotations(simTemplate{simFirst: simApps()})
+	job.Spec.Template.Annotations[application.SizeAnnotation] = "1"
+	if len(memapi.All[*batchv1.Job](h.api, "jobs")) == 0 {
+		h.logf("Job %s is created", name)
+		h.api.Put("jobs", job)
+	}
+}
+
+// openLikeSpiderpools removes the namespace from the spec of an automatic pool. A pool that Spiderpool has made lacks it.
+func (h *sim) openLikeSpiderpools() {
+	if pools := h.automaticPools(); len(pools) > 0 {
+		pool := oneOf(h, pools...).DeepCopy()
+		h.logf("pool %s names no namespace", pool.Name)
+		h.count("automatic pool as from Spiderpool")
+		pool.Spec.NamespaceName = nil
+		h.apply("spiderippools", pool)
+	}
+}
+
 func ownerOf(pool *v2beta1.SpiderIPPool) application.ID {
 	return application.KeyOfPool(pool).Application
 }
 
 func (h *sim) automaticPools() []*v2beta1.SpiderIPPool {
-	return slices.DeleteFunc(simAll[*v2beta1.SpiderIPPool](h.api, "spiderippools"), func(pool *v2beta1.SpiderIPPool) bool { return !application.IsAutomatic(pool) })
+	return slices.DeleteFunc(h.pools(), func(pool *v2beta1.SpiderIPPool) bool { return !application.IsAutomatic(pool) })
 }

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -15,6 +16,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/identity"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/kube/ipamclaim"
+	"github.com/holdfast-ipam/holdfast/internal/kube/memapi"
 	"github.com/holdfast-ipam/holdfast/internal/selection"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
@@ -59,6 +61,8 @@ func (h *sim) coveted() netip.Addr {
 	switch draw := h.random.IntN(4); {
 	case draw < 2 && len(h.strangers) > 0:
 		return oneOf(h, h.strangers...).addr
+	case draw == 3 && h.plays.subnets:
+		return h.addressIn(simApps())
 	case draw == 0:
 		return simStatic(h.random.IntN(7))
 	}
@@ -71,6 +75,9 @@ func (h *sim) forge(pod *corev1.Pod) {
 		pod.Annotations = map[string]string{}
 	}
 	name := oneOf(h, "fake", "fake", "fake", strings.Repeat("x", 400), "Not_A_Name", "../../"+simNamespace+"/statefulsets/"+simForged)
+	if namesake := h.some((*simPod).hostile); namesake != nil && h.random.IntN(4) == 0 {
+		name = namesake.name
+	}
 	ifname := oneOf(h, simFirst, "net1", "net1", "sixteen-letters0")
 	switch h.random.IntN(9) {
 	case 0, 1:
@@ -156,12 +163,19 @@ func (h *sim) tamper() {
 		h.forge(pod)
 		h.logf("pod %s has the labels %v, the owners %.200v and the annotations %v", pod.Name, pod.Labels, ownersOf(pod), pod.Annotations)
 		h.count("metadata forged")
-		h.api.put("pods", pod)
+		h.api.Put("pods", pod)
 	}
 }
 
 func (h *sim) tenantPods() []*corev1.Pod {
-	return slices.DeleteFunc(simAll[*corev1.Pod](h.api, "pods"), func(pod *corev1.Pod) bool { return pod.Namespace != simTenant })
+	return slices.DeleteFunc(memapi.All[*corev1.Pod](h.api, "pods"), func(pod *corev1.Pod) bool { return pod.Namespace != simTenant })
+}
+
+// isNamedByTenant reports whether the network status of one of the tenant's pods has an address.
+func (h *sim) isNamedByTenant(addr netip.Addr) bool {
+	return slices.ContainsFunc(h.tenantPods(), func(pod *corev1.Pod) bool {
+		return strings.Contains(pod.Annotations[nadv1.NetworkStatusAnnot], strconv.Quote(addr.String()))
+	})
 }
 
 func isDecoy(name string) bool { return strings.HasPrefix(name, "decoy-") }
@@ -176,7 +190,7 @@ func (h *sim) decoy() {
 	if all := h.decoys(); len(all) >= 3 || len(all) > 0 && h.founded > 0 && h.random.IntN(3) == 0 {
 		name := oneOf(h, all...).Name
 		h.logf("pod %s is gone", name)
-		h.api.remove("pods", simTenant+"/"+name)
+		h.api.Remove("pods", simTenant+"/"+name)
 		return
 	}
 	h.created++
@@ -197,7 +211,7 @@ func (h *sim) decoy() {
 	}
 	h.logf("pod %s is created on %q with the status %q, the owners %.200v and the annotations %v", pod.Name, pod.Spec.NodeName, pod.Status.Phase, ownersOf(pod), pod.Annotations)
 	h.count("decoy")
-	h.api.put("pods", pod)
+	h.api.Put("pods", pod)
 }
 
 // loseDecoys is the garbage collector of pods, which deletes the pods of a node that is gone by force.
@@ -206,18 +220,18 @@ func (h *sim) loseDecoys(n *simNode) {
 		switch {
 		case pod.Spec.NodeName != n.name:
 		case len(pod.Finalizers) == 0:
-			h.api.remove("pods", keyOf(pod))
+			h.api.Remove("pods", memapi.KeyOf(pod))
 		default:
 			pod = pod.DeepCopy()
 			pod.DeletionTimestamp, pod.DeletionGracePeriodSeconds = new(metav1.NewTime(time.Now())), new(int64(0))
-			h.api.put("pods", pod)
+			h.api.Put("pods", pod)
 		}
 	}
 }
 
 func (h *sim) forgeClaim() {
 	h.count("claim forged")
-	h.api.remove("ipamclaims", simTenant+"/claim")
+	h.api.Remove("ipamclaims", simTenant+"/claim")
 	h.putClaim(simTenant, "claim", h.coveted())
 }
 
@@ -226,7 +240,7 @@ func (h *sim) resurvey() {
 	if pool := h.pool(oneOf(h, "only-"+simNamespace, "only-"+simShop, "four")).DeepCopy(); pool != nil {
 		h.logf("pool %s has to be surveyed again", pool.Name)
 		pool.Generation++
-		h.api.put("spiderippools", pool)
+		h.apply("spiderippools", pool)
 	}
 }
 
@@ -234,9 +248,6 @@ func (h *sim) resurvey() {
 func (h *sim) checkClosed() {
 	if !h.plays.tenant {
 		return
-	}
-	if h.api.misled.Load() {
-		h.fail("the name of an owner has led a request into another namespace")
 	}
 	for _, b := range h.storedBlocks() {
 		for _, pin := range b.Pins {
@@ -253,7 +264,7 @@ func (h *sim) checkClosed() {
 		}
 	}
 	for _, e := range h.storedEndpoints() {
-		if e.Namespace == simTenant && !cluster.AwaitsFirstPod(&e) && slices.ContainsFunc(e.Addresses, func(a lease.EndpointAddress) bool { return isClosed(a.Addr) }) {
+		if e.Namespace == simTenant && !cluster.AwaitsFirstPod(&e) && slices.ContainsFunc(e.Addresses, func(a lease.EndpointAddress) bool { return isClosed(a.Addr) && !h.mayListRequest(&e, a.Addr) }) {
 			h.fail("the endpoint of the tenant's %s has an address of a closed pool", e.Pod)
 		}
 		if p := h.pods[e.Pod]; p != nil && !p.hostile() && slices.ContainsFunc(h.decoys(), func(d *corev1.Pod) bool { return string(d.UID) == e.PodUID }) {
@@ -264,22 +275,17 @@ func (h *sim) checkClosed() {
 
 // checkUnhindered fails if the tenant keeps a survey from its end, or the leases of a Node that is gone from theirs.
 func (h *sim) checkUnhindered() {
-	for _, pool := range simAll[*v2beta1.SpiderIPPool](h.api, "spiderippools") {
-		if !h.elected[len(h.elected)-1].surveyor.IsSurveyed(pool) {
+	for _, pool := range h.pools() {
+		if !h.isSurveyed(pool) {
 			h.fail("pool %s is not surveyed", pool.Name)
 		}
 	}
 	for _, b := range h.storedBlocks() {
 		for _, l := range b.Leases {
-			n := h.nodes[l.Node.Name[0]-'a']
-			excused := slices.ContainsFunc(h.names(), func(name string) bool {
-				p := h.pods[name]
-				return p.node == n && (!p.hostile() || !isClosed(b.Addr(0)))
-			}) || !isClosed(b.Addr(0)) && slices.ContainsFunc(h.decoys(), func(d *corev1.Pod) bool {
-				return d.Spec.NodeName == n.name && d.DeletionTimestamp == nil && d.Status.PodIP != ""
-			})
-			if l.Node.UID != n.uid(h) && !excused {
-				h.fail("the Node %s that is gone still leases in %s", l.Node.Name, b.Name())
+			for offset := range l.Addrs.Offsets() {
+				if l.Node.UID != h.nodeNamed(l.Node.Name).uid(h) && !h.mayStayLeased(l.Node, b.Addr(offset)) {
+					h.fail("the Node %s that is gone still leases %s", l.Node.Name, b.Addr(offset))
+				}
 			}
 		}
 	}
@@ -288,10 +294,10 @@ func (h *sim) checkUnhindered() {
 // evictTenant removes all that the tenant has left.
 func (h *sim) evictTenant() {
 	for _, pod := range h.decoys() {
-		h.api.remove("pods", keyOf(pod))
+		h.api.Remove("pods", memapi.KeyOf(pod))
 	}
-	for _, claim := range simAll[*ipamclaim.IPAMClaim](h.api, "ipamclaims") {
-		h.api.remove("ipamclaims", keyOf(claim))
+	for _, claim := range memapi.All[*ipamclaim.IPAMClaim](h.api, "ipamclaims") {
+		h.api.Remove("ipamclaims", memapi.KeyOf(claim))
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/tools/cache"
 
+	"github.com/holdfast-ipam/holdfast/internal/kube/memapi"
 	"github.com/holdfast-ipam/holdfast/internal/kube/watch"
 )
 
@@ -15,13 +16,13 @@ import (
 type simWatcher interface {
 	name() string
 	// behind returns how many changes there are that it has not heard of.
-	behind(*simAPI) int
+	behind(*memapi.Server) int
 	// hear tells it the next n changes.
-	hear(api *simAPI, n int)
+	hear(api *memapi.Server, n int)
 	// relist tells it the present state, and nothing of what was between.
-	relist(*simAPI)
+	relist(*memapi.Server)
 	// begin tells it the state of the version.
-	begin(api *simAPI, version uint64)
+	begin(api *memapi.Server, version uint64)
 	// next returns a notification that its handlers have not seen, or nil,
 	// and waits whether there is one.
 	next() func()
@@ -40,6 +41,7 @@ type simCache[T simCached] struct {
 	cache.TypedSharedIndexInformer[T] // nil: the agent uses what is below
 	resource                          string
 	selects                           func(T) bool
+	slim                              func(T) // It may be nil.
 	store                             simStore[T]
 	indexers                          cache.TypedIndexers[T]
 	handlers                          []cache.TypedResourceEventHandler[T]
@@ -142,34 +144,32 @@ func (c *simCache[T]) AddTypedEventHandler(h cache.TypedResourceEventHandler[T],
 
 func (c *simCache[T]) name() string { return c.resource }
 
-func (c *simCache[T]) behind(api *simAPI) int {
-	return len(api.since(c.resource, c.seen))
+func (c *simCache[T]) behind(api *memapi.Server) int {
+	return len(api.Since(c.resource, c.seen))
 }
 
-func (c *simCache[T]) hear(api *simAPI, n int) {
-	changes := api.since(c.resource, c.seen)
+func (c *simCache[T]) hear(api *memapi.Server, n int) {
+	changes := api.Since(c.resource, c.seen)
 	for _, change := range changes[:min(n, len(changes))] {
-		c.seen = change.version
-		is, _ := change.is.(T)
-		c.see(change.key, is, change.is != nil)
+		c.seen = change.Version
+		is, _ := change.Is.(T)
+		c.see(change.Key, is, change.Is != nil)
 	}
 }
 
-func (c *simCache[T]) relist(api *simAPI) {
+func (c *simCache[T]) relist(api *memapi.Server) {
 	now := map[string]T{}
-	for _, o := range simAll[T](api, c.resource) {
-		now[keyOf(o)] = o
+	for _, o := range memapi.All[T](api, c.resource) {
+		now[memapi.KeyOf(o)] = o
 	}
-	c.become(now, api.now())
+	c.become(now, api.Version())
 }
 
-func (c *simCache[T]) begin(api *simAPI, version uint64) {
+func (c *simCache[T]) begin(api *memapi.Server, version uint64) {
 	then := map[string]T{}
-	api.mu.Lock()
-	for key, o := range api.then(c.resource, version) {
+	for key, o := range api.At(c.resource, version) {
 		then[key] = o.(T)
 	}
-	api.mu.Unlock()
 	c.become(then, max(version, 1))
 }
 
@@ -195,6 +195,10 @@ func (c *simCache[T]) see(key string, is T, exists bool) {
 	case exists && had && was.GetUID() == is.GetUID() && was.GetResourceVersion() == is.GetResourceVersion():
 		return
 	case exists:
+		if c.slim != nil {
+			is = is.DeepCopyObject().(T)
+			c.slim(is)
+		}
 		c.store.set(key, is)
 	case had:
 		c.store.drop(key)

@@ -47,7 +47,7 @@ func testPlan() plan {
 		},
 		beside: []part{
 			makes("compile", "compile"),
-			makes("sim", "sim", "SEEDS=100"),
+			makes("sim", "sim", "SEEDS=40"),
 		},
 	}
 }

@@ -1,0 +1,115 @@
+package node
+
+import (
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// simException is a case in which the judge accepts that a promise is not kept. Its text is a name, and words of the line
+// in docs/limits.md that it stands for.
+type simException string
+
+// This is the list of all exceptions. `make sim FORBID=name` finds a seed that needs one.
+const (
+	// Promise 1.
+	machineMigrates     simException = "machine-migrates: both pods of the virtual machine have its address"
+	tenantPlaysAMachine simException = "tenant-plays-a-machine: both pods of the virtual machine have its address"
+	doubledInARestore   simException = "doubled-in-a-restore: Some [restores of etcd]"
+	unleasedUntilReplay simException = "unleased-until-replay: Some [restores of etcd]"
+	restoreNotAnnounced simException = "restore-not-announced: Some [restores of etcd]"
+
+	// Promise 2.
+	homeOnOtherNodes     simException = "home-on-other-nodes: [excludes the new node]"
+	homeInAnotherPart    simException = "home-in-another-part: [split by node]"
+	networkLeft          simException = "network-left: The pod [leaves the network]"
+	ownerDeleted         simException = "owner-deleted: or its StatefulSet is deleted"
+	retentionUnseen      simException = "retention-unseen: before a controller has noted its [retention]"
+	podRenumbered        simException = "pod-renumbered: You [renumber]"
+	renumberingWithdrawn simException = "renumbering-withdrawn: If you withdraw a request to renumber"
+	poolSwitched         simException = "pool-switched: another pool with `ipam.statefulSetPoolChange=switch`"
+	endpointDeleted      simException = "endpoint-deleted: The pod's SpiderEndpoint is deleted"
+	startedWithoutOwner  simException = "started-without-owner: A pod that [has no owner]"
+	orphanWithoutJournal simException = "orphan-without-journal: So does an orphaned pod that needs a new sandbox"
+	homeLostInARestore   simException = "home-lost-in-a-restore: After a restore of etcd or the deletion of an IPBlock"
+	homeLostWithItsBlock simException = "home-lost-with-its-block: After a restore of etcd or the deletion of an IPBlock"
+
+	// Promises 3 and 5.
+	leasesHeldDown          simException = "leases-held-down: addresses that a node leases while it is down"
+	addressContested        simException = "address-contested: If the annotations of several pods name it"
+	podKeepsLostNodesLeases simException = "pod-keeps-lost-nodes-leases: A pod that is still bound to it"
+	lostNetworkReleasedLate simException = "lost-network-released-late: The address in a network that a pod has lost is released only"
+	pinnedUntilPodEnds      simException = "pinned-until-pod-ends: stays pinned until its pod ends"
+
+	// Other limits.
+	assignedWhileDropped      simException = "assigned-while-dropped: at the moment when its [automatic pool](subnets.md) drops it"
+	droppedWithoutItsLease    simException = "dropped-without-its-lease: Do not edit or delete IPBlocks"
+	endpointOfBarePodInTheWay simException = "endpoint-of-bare-pod-in-the-way: waits until the old pod's SpiderEndpoint has been garbage-collected"
+	poolLostWithItsController simException = "pool-lost-with-its-controller: ends at the moment when it takes the deletion of a pool back"
+	poolRefusedAfterTrial     simException = "pool-refused-after-trial: if the webhook misses the controller's dry run"
+	versionWithoutPool        simException = "version-without-pool: starts with the kept addresses alone"
+	keptWithoutItsNetwork     simException = "kept-without-its-network: does not record its network"
+	claimBrieflyUnpinned      simException = "claim-briefly-unpinned: while it moves an IPAMClaim's address"
+	requestListedAtStart      simException = "request-listed-at-start: also lists the exported addresses of its other interfaces"
+	listedOutsidePools        simException = "listed-outside-pools: may keep a lost address that is in no pool"
+	unpublishedUntilPinned    simException = "unpublished-until-pinned: Services publish only those that are pinned"
+	recordsLag                simException = "records-lag: SpiderEndpoints and EndpointSlices are written in the background"
+
+	// Known faults. Each has a scenario, which fails once the fault is mended.
+	limitHidesRunningPod       simException = "limit-hides-running-pod: `maxIPsPerNamespace` hides"
+	subnetIgnoresRestore       simException = "subnet-ignores-restore: does not get its earlier address from a subnet"
+	poolCountsOthersPins       simException = "pool-counts-others-pins: does not make up for addresses that are kept for another application"
+	poolCountsDeletedNode      simException = "pool-counts-deleted-node: does not make up for the addresses of a deleted Node"
+	requiredAddressLost        simException = "required-address-lost: `holdfast.dev/node-affinity: required` protects"
+	exportTakesNodesAddress    simException = "export-takes-nodes-address: An export can give a pod the address of a node"
+	oldAddressOnOtherInterface simException = "old-address-on-other-interface: can get the old address of the other"
+	jobTakenForCronJobs        simException = "job-taken-for-cron-jobs: A Job whose name ends in eight digits"
+)
+
+// simAllowed begins the kinds under which the exceptions are counted.
+const simAllowed = "allowed: "
+
+// allows reports whether an exception applies, and counts it once for each run. The judge asks where it would
+// otherwise fail, or demand an address of a later pod.
+func (h *sim) allows(e simException, applies bool) bool {
+	if !applies {
+		return false
+	}
+	if e.name() == os.Getenv("FORBID") {
+		h.complain("the run needs the exception %s", e)
+	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.faults[simAllowed+e.name()] = 1
+	return true
+}
+
+func (e simException) name() string { return string(e[:strings.Index(string(e), ": ")]) }
+
+func (e simException) words() string { return strings.TrimPrefix(string(e), e.name()+": ") }
+
+// listExceptions reads the list from this file, so that none can be missing.
+func listExceptions(t *testing.T) (all []simException) {
+	source, err := os.ReadFile("simexception_test.go")
+	for _, match := range regexp.MustCompile(`simException += "(.*)"\n`).FindAllSubmatch(source, -1) {
+		all = append(all, simException(match[1]))
+	}
+	if !slices.Contains(all, machineMigrates) {
+		t.Fatalf("the exceptions were not found: %v", err)
+	}
+	return all
+}
+
+func TestManualHasEachExceptionOfTheSimulation(t *testing.T) {
+	page, err := os.ReadFile("../../docs/limits.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, e := range listExceptions(t) {
+		if n := strings.Count(string(page), e.words()); n != 1 {
+			t.Errorf("docs/limits.md has the words of exception %q %d times, want once", e, n)
+		}
+	}
+}

@@ -1,0 +1,68 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"net/netip"
+	"slices"
+	"strings"
+
+	"github.com/holdfast-ipam/holdfast/lease"
+)
+
+// A pod from an export or a backup has to get its earlier address, if that has been free ever since it was requested.
+
+func (h *sim) noteRequest(identity, ifname string, n simNetwork, addr netip.Addr) {
+	h.requested[simPlace{identity, ifname, true}] = simHome{addr: addr, network: n}
+	h.forgetTakenRequests()
+}
+
+func (h *sim) forgetRequests(identity string) { maps.DeleteFunc(h.requested, ofIdentity(identity)) }
+
+// forgetTakenRequests drops the requests for addresses that another identity has, or may seem to have.
+func (h *sim) forgetTakenRequests() {
+	maps.DeleteFunc(h.requested, func(at simPlace, want simHome) bool {
+		inJournal := func(n *simNode) bool {
+			return slices.ContainsFunc(n.disk.Entries(), func(e lease.Entry) bool { return e.Addr == want.addr && e.Pod != at.identity })
+		}
+		inEndpoint := func(e lease.Endpoint) bool { return e.Has(want.addr) && e.Pod != at.identity }
+		pin := h.pinAt(want.addr)
+		return cmp.Or(pin.Identity.Pod, at.identity) != at.identity || pin.Holder().Kind == lease.HolderSeveralPods ||
+			slices.ContainsFunc(h.nodes, inJournal) || slices.ContainsFunc(h.storedEndpoints(), inEndpoint) || h.isFromBefore(want.addr)
+	})
+}
+
+// checkRestored fails if an interface does not get the free address that was requested for it.
+func (h *sim) checkRestored(p *simPod, ifname string, got []netip.Addr) {
+	h.forgetTakenRequests()
+	at := simPlace{p.identity(), ifname, true}
+	want, ok := h.requested[at]
+	delete(h.requested, at)
+	_, isStatic := h.wantedBy(p, ifname)
+	switch {
+	case !ok || p.hostile() || p.restored || p.adopted || !p.v4 || isStatic || p.networks[ifname] != want.network:
+	case p.uses(want.addr):
+		h.count("earlier address restored")
+	case p.namesSubnet && want.network == simApps():
+		h.allows(subnetIgnoresRestore, !h.isInPool(want.addr))
+	case h.faults["pool edited"]+h.faults["pool deleted"] == 0 && slices.Contains(h.addressesOf(strings.Split(want.network.pool4, ","), p.node), want.addr):
+		h.fail("%s of %s got %v, and its earlier address %s is free", ifname, p.name, got, want.addr)
+	}
+}
+
+// keepOut gives a node an address of a pool, and lets its agent keep that address from pods.
+func (h *sim) keepOut(n *simNode, addr netip.Addr) {
+	n.address = addr
+	h.alone(n, "own addresses", func(ctx context.Context, a *Agent) error {
+		return a.lessee.KeepOut(ctx, map[netip.Addr]string{addr: "ens2"})
+	}, nil)
+	h.drain()
+}
+
+// checkNodesAddress fails if a pod gets the address of a node.
+func (h *sim) checkNodesAddress(p *simPod, addr netip.Addr) {
+	if slices.ContainsFunc(h.nodes, func(n *simNode) bool { return n.address == addr }) && !h.allows(exportTakesNodesAddress, h.plays.exports) {
+		h.fail("%s got %s, which a node has", p.name, addr)
+	}
+}

@@ -1,0 +1,153 @@
+package node
+
+import (
+	"fmt"
+	"net/netip"
+	"strings"
+	"testing"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/holdfast-ipam/holdfast/internal/identity"
+)
+
+// Each fault that a seed has found is kept here, because one added request gives that seed another history.
+func TestScenario(t *testing.T) {
+	addr := netip.MustParseAddr
+	playScenarios(t, map[string]simScenario{
+		"OnePodIsRestoredRenumberedPlacedAndPublished": {plays: simFeatures{racks: true, names: true}, script: func(h *sim) {
+			h.export(simNamespace, "web-0", "StatefulSet", simFirst, simRacks(), addr("10.7.0.5"))
+			p := h.createWeb(simTemplate{simFirst: simRacks()})
+			h.expect(!h.suits(h.nodeNamed("a"), p), "the pod requires the rack of its exported address")
+			h.runOn("b", p)
+			h.expect(p.uses(addr("10.7.0.5")), "the pod has its exported address")
+			h.renumberAll(p, "rack-a")
+			p = h.deletePod(p)
+			h.expect(h.suits(h.nodeNamed("a"), p), "the pod may go to the rack of its new pool")
+			h.runOn("a", p)
+			h.expect(len(h.published()) == 1 && rackOf(h.published()[0].addr) == "rack-a", "only the new address is published")
+		}},
+		"MachineThatAwaitsItsFirstPodIsNotPublished": {plays: simFeatures{names: true}, script: func(h *sim) {
+			h.export(simTenant, "fake", identity.KindMachine, "net1", simNet(), addr("10.0.0.15"))
+			p := h.createPod(simTenant, "evil", simTemplate{"net1": simNet()})
+			p.interfaces, p.withoutMultus = nil, true
+			h.update(p, func(pod *corev1.Pod) { asLauncher(pod, "fake", false) })
+			h.runOn("a", p)
+			h.expect(len(h.published()) == 0, "nothing is published")
+		}},
+		"AddressThatIsLostWithASandboxIsNotPublished": {plays: simFeatures{names: true}, script: func(h *sim) {
+			p := h.createPod(simTenant, "evil", simTemplate{"net1": simStorage()})
+			h.runOn("a", p)
+			h.expect(len(h.published()) == 1, "the pod is published")
+			h.loseNetwork(p, "net1")
+		}},
+		"LimitOfANamespaceAlsoLimitsItsPools": {plays: simFeatures{subnets: true}, script: func(h *sim) {
+			h.limitSubnet(2)
+			for range 8 {
+				h.hoardPools()
+				h.round()
+			}
+		}},
+		"AutomaticPoolOfSpiderpoolIsClosedToIPAMClaims": {plays: simFeatures{subnets: true}, script: func(h *sim) {
+			h.deploy(1)
+			h.openLikeSpiderpools()
+			h.round()
+			h.putClaim(simTenant, "claim", addressesOfSet(addressesOfPool(h.automaticPools()[0]))[0])
+			h.round()
+		}},
+		"EndpointGoesWithAPinWhoseRemovalWasNotAnswered": {script: func(h *sim) {
+			p := h.createWeb(inNet(false))
+			h.runOn("a", p)
+			h.leave(h.deletePod(p))
+			h.round()
+			h.scale(h.sets[0], 0, 0)
+			for gates := h.ready(true); len(gates) > 0; gates = h.ready(true) {
+				h.open(gates[0], map[bool]simVerdict{true: {fault: faultAnswerLost}}[strings.Contains(gates[0].Key, "pins:[]")])
+			}
+			h.pause(simControllerDelay)
+			h.expect(len(h.storedEndpoints()) == 0, "the endpoint is gone")
+		}},
+		"PodWithoutASandboxDoesNotKeepAnAddressByItsStatus": {script: func(h *sim) {
+			p := h.createPod(simNamespace, "one", simTemplate{simFirst: simStorage()})
+			h.runOn("a", p)
+			h.kill(p)
+			h.sendDels()
+			for range 3 { // The node yields the address before it writes the endpoint.
+				h.pause(time.Minute)
+				h.beatAll()
+				h.goOn()
+				h.drain()
+			}
+			h.round()
+			h.agreeOnNames()
+		}},
+		"LeaderWhoseCachesNeverFillLeavesNoGoroutine": {script: func(h *sim) {
+			h.api.NoStreamingLists, h.heldWatch = false, "spiderendpoints"
+			for range 2 {
+				h.stopController(h.controllers[0])
+				h.pause(simControllerDelay)
+				h.startController(h.controllers[0])
+				h.pause(simControllerDelay)
+			}
+			h.heldWatch = ""
+		}},
+	})
+}
+
+// These scenarios show the faults that docs/limits.md lists as known.
+func TestKnownFault(t *testing.T) {
+	addr, inSubnet := netip.MustParseAddr, simTemplate{simFirst: simApps()}
+	playScenarios(t, map[string]simScenario{
+		"LimitOfASubnetHidesARunningPod": {knownFault: limitHidesRunningPod, plays: simFeatures{subnets: true},
+			before: func(h *sim) {
+				h.limitSubnet(2)
+				for _, a := range []string{"10.6.0.8", "10.6.0.9", "10.6.0.10", "10.6.0.13"} {
+					h.addStranger("victim", addr(a), true)
+				}
+			},
+			script: func(h *sim) { h.runOn("a", h.deploy(2)...) }},
+		"SubnetGivesARestoredPodAnotherAddress": {knownFault: subnetIgnoresRestore, plays: simFeatures{subnets: true}, script: func(h *sim) {
+			p := h.createWeb(inSubnet)
+			h.markAsRestored(p, addr("10.6.0.25"))
+			h.runOn("a", p)
+		}},
+		"RestoredEndpointsStarveAnotherApplication": {knownFault: poolCountsOthersPins, plays: simFeatures{subnets: true}, script: func(h *sim) {
+			h.deploy(1)
+			for i, a := range addressesOfSet(addressesOfPool(h.automaticPools()[0])) {
+				h.export(simNamespace, fmt.Sprint("db-", i), "StatefulSet", simFirst, simApps(), a)
+			}
+			h.round()
+			h.serve()
+			h.giveUpAwaited()
+		}},
+		"AutomaticPoolCountsOnADeletedNode": {knownFault: poolCountsDeletedNode, plays: simFeatures{subnets: true}, script: func(h *sim) {
+			h.runOn("a", h.deploy(2)...)
+			h.checkNodeLoss()
+		}},
+		"PodThatTheWebhookMissesLosesItsRequiredAddress": {knownFault: requiredAddressLost, plays: simFeatures{racks: true}, script: func(h *sim) {
+			p := h.createWeb(simTemplate{simFirst: simRacks()})
+			h.runOn("a", p)
+			h.crashController(h.controllers[0])
+			p = h.deletePod(p)
+			h.startController(h.controllers[0])
+			h.runOn("b", p)
+		}},
+		"ExportGivesAPodTheAddressOfANode": {knownFault: exportTakesNodesAddress, plays: simFeatures{exports: true},
+			before: func(h *sim) { h.export(simNamespace, "web-0", "StatefulSet", simFirst, simStorage(), addr("10.1.0.6")) },
+			script: func(h *sim) {
+				h.keepOut(h.nodeNamed("a"), addr("10.1.0.6"))
+				h.runOn("a", h.createWeb(simTemplate{simFirst: simStorage()}))
+			}},
+		"RenumberingMovesAnOldAddressToAnotherInterface": {knownFault: oldAddressOnOtherInterface, script: func(h *sim) {
+			h.putPool("next", simNet().subnet, "10.0.1.1-10.0.1.4")
+			p := h.createWeb(simTemplate{"net1": simNet(), "net2": simNet()})
+			h.runOn("a", p)
+			h.renumberAll(p, "next")
+			h.runOn("b", h.deletePod(p))
+		}},
+		"JobWithEightDigitsGetsNoPool": {knownFault: jobTakenForCronJobs, plays: simFeatures{subnets: true}, script: func(h *sim) {
+			h.createJob("report-28122026")
+		}},
+	})
+}
