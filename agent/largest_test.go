@@ -141,14 +141,14 @@ func (r *scene) startAllDuties() <-chan http.Handler {
 	o := controller.Options{
 		Options:        daemon.Options{Namespace: "kube-system", PodName: "controller", History: filepath.Join(r.TempDir(), "history")},
 		EndpointSlices: true, WebhookAddress: "unused",
-		ServeWebhook: func(ctx context.Context, handler http.Handler) error {
-			webhook <- handler
-			<-ctx.Done()
-			return nil
-		},
+	}
+	serve := func(ctx context.Context, handler http.Handler) error {
+		webhook <- handler
+		<-ctx.Done()
+		return nil
 	}
 	runProgram(r.T, "the controller", &lines{}, func(ctx context.Context, log *slog.Logger) error {
-		return controller.Run(ctx, r.config, o, settings, log)
+		return controller.Run(controller.WithWebhookServer(ctx, serve), r.config, o, settings, log)
 	})
 	return webhook
 }

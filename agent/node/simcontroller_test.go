@@ -68,7 +68,7 @@ func (h *sim) startController(c *simController) {
 	}
 	c.starts++
 	p := newSimProcess(h.simWorld, fmt.Sprint(c.name, c.starts))
-	ctx, stop := context.WithCancel(p.ctx)
+	ctx, stop := context.WithCancel(controller.WithWebhookServer(p.ctx, c.serveWebhook))
 	p.isController, c.process, c.stop = true, p, stop
 	config := &rest.Config{
 		Host:          "http://memory.invalid",
@@ -77,7 +77,7 @@ func (h *sim) startController(c *simController) {
 	}
 	options := controller.Options{
 		Options:        daemon.Options{Namespace: policytest.Namespace, PodName: c.name, History: filepath.Join(h.dir, c.name)},
-		EndpointSlices: true, WebhookAddress: "memory", ServeWebhook: c.serveWebhook,
+		EndpointSlices: true, WebhookAddress: "memory",
 	}
 	h.logf("%s starts", p.name)
 	go func() {

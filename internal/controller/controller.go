@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
-	"net/http"
 	"os"
 	"path/filepath"
 	"sync/atomic"
@@ -27,8 +26,6 @@ type Options struct {
 	daemon.Options
 	// WebhookAddress is the listen address of the admission webhook. An empty address disables the webhook.
 	WebhookAddress string
-	// ServeWebhook replaces the TLS server at WebhookAddress if it is set. It serves the handler until ctx ends.
-	ServeWebhook func(ctx context.Context, handler http.Handler) error
 	// InAgent is set if the controller runs inside an agent's process, as the manifests of the first release
 	// configure it. Such a controller gives up the leadership as soon as a standalone controller runs. It
 	// also renews the webhook's certificate itself.

@@ -38,6 +38,14 @@ const (
 	certificateExpiryWarningPeriod = 90 * 24 * time.Hour
 )
 
+type webhookServerKey struct{}
+
+// WithWebhookServer returns a context in which a controller passes its webhook to serve, and opens no socket for it.
+// serve returns when its context ends.
+func WithWebhookServer(ctx context.Context, serve func(context.Context, http.Handler) error) context.Context {
+	return context.WithValue(ctx, webhookServerKey{}, serve)
+}
+
 // Webhook serves the admission webhook until ctx ends. No pod start depends on it, so errors
 // are logged and the controller goes on.
 func (c *Controller) Webhook(ctx context.Context) error {
@@ -113,8 +121,8 @@ func (c *Controller) serveWebhook(ctx context.Context, keeper *admission.Certifi
 		SharedNamespaces: c.config.SharedNamespaces,
 		WarnAboutPolicy:  netpolicy.AdmissionWarner{Kube: c.Kube, Settings: c.networkPolicySettings()}.Warn,
 	})
-	if c.options.ServeWebhook != nil {
-		return c.options.ServeWebhook(ctx, handler)
+	if serve, ok := ctx.Value(webhookServerKey{}).(func(context.Context, http.Handler) error); ok {
+		return serve(ctx, handler)
 	}
 	l, err := net.Listen("tcp", c.options.WebhookAddress)
 	if err != nil {

@@ -89,7 +89,7 @@ func newServer(t *testing.T) *server {
 // install creates the policies of the chart, and waits until the API server goes by them.
 func (s *server) install(t *testing.T, client rest.Interface) {
 	t.Helper()
-	text, err := render()
+	text, err := render("policy.yaml")
 	if err != nil {
 		t.Fatal(err)
 	}
