@@ -7,6 +7,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"flag"
 	"fmt"
 	"log/slog"
 	"maps"
@@ -139,7 +140,10 @@ func number(t *testing.T, name string) (n uint64, ok bool) {
 type simFigures struct {
 	Seeds, Steps int
 	Faults       map[string]int
-	log          []string
+	// Seed is the seed of a single run. firstSeeds has, for several runs, the lowest seed with each kind of event.
+	Seed       uint64
+	firstSeeds map[string]uint64
+	log        []string
 }
 
 func (f *simFigures) add(more simFigures) {
@@ -147,6 +151,9 @@ func (f *simFigures) add(more simFigures) {
 	f.Steps += more.Steps
 	for kind, n := range more.Faults {
 		f.Faults[kind] += n
+		if first, ok := f.firstSeeds[kind]; !ok || more.Seed < first {
+			f.firstSeeds[kind] = more.Seed
+		}
 	}
 }
 
@@ -163,7 +170,7 @@ func playAll(t *testing.T, seeds []uint64, print bool, tell func(simFigures)) {
 func playOne(t *testing.T, seed uint64, clients *simClients, print bool, tell func(simFigures)) {
 	var run *sim
 	defer func() {
-		if tell(simFigures{Seeds: 1, Steps: run.steps, Faults: run.faults, log: run.log}); run.failed {
+		if tell(simFigures{Seeds: 1, Seed: seed, Steps: run.steps, Faults: run.faults, log: run.log}); run.failed {
 			t.Logf("play it again with: make sim SEED=%d", seed)
 		}
 	}()
@@ -266,6 +273,9 @@ func simShare(t *testing.T) (first, of uint64, ok bool) {
 
 // playOnAllCores plays n seeds, the first of them from, and prints their figures.
 func playOnAllCores(t *testing.T, from, n uint64) {
+	if name := os.Getenv("FORBID"); name != "" && !slices.ContainsFunc(listExceptions(t), func(e simException) bool { return e.name() == name }) {
+		t.Fatalf("FORBID=%s is no exception of simexception_test.go", name)
+	}
 	workers := uint64(runtime.NumCPU())
 	figures := make(chan simFigures)
 	var group errgroup.Group
@@ -277,7 +287,7 @@ func playOnAllCores(t *testing.T, from, n uint64) {
 		result <- group.Wait()
 		close(figures)
 	}()
-	total, began := simFigures{Faults: map[string]int{}}, time.Now()
+	total, began := simFigures{Faults: map[string]int{}, firstSeeds: map[string]uint64{}}, time.Now()
 	progress := began
 	for f := range figures {
 		total.add(f)
@@ -307,7 +317,7 @@ func simWorker(ctx context.Context, first, of, end uint64, figures chan<- simFig
 
 // simStretch plays some seeds in a process, until one fails, and returns how many.
 func simStretch(ctx context.Context, first, of uint64, figures chan<- simFigures) (played uint64, err error) {
-	cmd := exec.CommandContext(ctx, os.Args[0], "-test.run=^TestSimulation$", "-test.timeout=0", "-test.v")
+	cmd := exec.CommandContext(ctx, os.Args[0], "-test.run=^TestSimulation$", "-test.timeout=0", "-test.v", "-test.gocoverdir="+flag.Lookup("test.gocoverdir").Value.String())
 	cmd.Env = append(os.Environ(), fmt.Sprintf("%s=%d/%d", simShareVariable, first, of))
 	out, err := cmd.StdoutPipe()
 	if err != nil {
@@ -350,9 +360,13 @@ func (f *simFigures) table(took time.Duration, workers uint64, exceptions []simE
 			fmt.Fprintf(&s, "  %-42s %d\n", kind, f.Faults[kind])
 		}
 	}
-	fmt.Fprintln(&s, "Seeds that needed each exception, with its words in docs/limits.md:")
+	fmt.Fprintln(&s, "Each exception, how many seeds needed it, the first of them, and its words in docs/limits.md:")
 	for _, e := range exceptions {
-		fmt.Fprintf(&s, "  %-34s %5d  %s\n", e.name(), f.Faults[simAllowed+e.name()], e.words())
+		kind, first := simAllowed+e.name(), "-"
+		if seed, ok := f.firstSeeds[kind]; ok {
+			first = fmt.Sprint(seed)
+		}
+		fmt.Fprintf(&s, "  %-34s %5d %10s  %s\n", e.name(), f.Faults[kind], first, e.words())
 	}
 	return s.String()
 }
