@@ -52,6 +52,9 @@ func (h *sim) foundWorkloads() {
 	h.foundMachines()
 	h.scale(h.sets[0], 0, 2)
 	h.foundTakenOver()
+	if interfaces := h.sets[0].template.interfaces(); h.plays.exports && h.plays.subnets {
+		h.export(simNamespace, "web-1", "StatefulSet", interfaces[len(interfaces)-1], simApps(), h.addressIn(simApps()))
+	}
 	for i := h.random.IntN(4); h.plays.exports && i > 0; i-- {
 		h.applyExport()
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/controller"
 	"github.com/holdfast-ipam/holdfast/internal/kube/memapi"
 	"github.com/holdfast-ipam/holdfast/internal/renumber"
+	"github.com/holdfast-ipam/holdfast/lease"
 )
 
 // Administrators write the objects of the controller's other duties, and undo what it has written. In the end, each duty
@@ -82,16 +83,18 @@ func (h *sim) checkDuties() {
 
 // checkPoolStatus fails unless the pools list the addresses of the running pods, and none that is free.
 func (h *sim) checkPoolStatus() {
-	listed, taken := map[netip.Addr]bool{}, h.takenAddresses().IPSet()
-	isEmpty := len(h.pods)+len(h.strangers)+len(h.storedEndpoints()) == 0
-	isFree := func(addr netip.Addr) bool { return !taken.Contains(addr) && h.isInPool(addr) }
+	listed := map[netip.Addr]bool{}
+	isFree := func(addr netip.Addr) bool {
+		inEndpoint := func(e lease.Endpoint) bool { return e.Has(addr) } // [sim.agreeOnNames] judges the endpoints.
+		return h.pinAt(addr).Addr != addr && !slices.ContainsFunc(h.storedEndpoints(), inEndpoint)
+	}
 	for _, pool := range h.pools() {
 		allocations, err := v2beta1.DecodeAllocations(pool.Status.AllocatedIPs)
 		if err != nil {
 			h.fail("the status of pool %s: %v", pool.Name, err)
 		}
 		for addr, to := range allocations {
-			if listed[addr] = true; isEmpty || isFree(addr) {
+			if listed[addr] = true; isFree(addr) {
 				h.fail("the status of pool %s lists %s for %s", pool.Name, addr, to.Pod)
 			}
 		}

@@ -53,6 +53,7 @@ const (
 	keptWithoutItsNetwork     simException = "kept-without-its-network: does not record its network"
 	claimBrieflyUnpinned      simException = "claim-briefly-unpinned: while it moves an IPAMClaim's address"
 	requestListedAtStart      simException = "request-listed-at-start: also lists the exported addresses of its other interfaces"
+	listedUntilPodStarts      simException = "listed-until-pod-starts: may keep a released address until that pod starts"
 	listedOutsidePools        simException = "listed-outside-pools: may keep a lost address that is in no pool"
 	unpublishedUntilPinned    simException = "unpublished-until-pinned: Services publish only those that are pinned"
 	recordsLag                simException = "records-lag: SpiderEndpoints and EndpointSlices are written in the background"

@@ -132,11 +132,14 @@ func (h *sim) agreeOnNames() {
 	isKept := map[netip.Addr]string{}
 	for _, e := range h.storedEndpoints() {
 		for _, a := range e.Addresses {
-			switch pin := h.pinAt(a.Addr); {
+			switch pin, p := h.pinAt(a.Addr), h.pods[e.Pod]; {
 			case cluster.AwaitsFirstPod(&e):
 			case e.Sticky && pin.Identity.Same(identity.OfEndpoint(&e, "")):
 				isKept[a.Addr] = e.Namespace + "/" + e.Pod
-			case !h.isAssigned(a.Addr, e.PodUID) && !h.allows(listedOutsidePools, !h.isInPool(a.Addr) && h.pods[e.Pod] != nil):
+			case h.isAssigned(a.Addr, e.PodUID):
+			case h.allows(addressContested, pin.Holder().Kind == lease.HolderSeveralPods):
+			case h.allows(listedUntilPodStarts, e.Sticky && p != nil && !p.sandbox.whole(p) && !p.finished):
+			case !h.allows(listedOutsidePools, p != nil && !h.isInPool(a.Addr)):
 				h.fail("the endpoint of %s lists %s, which it has lost", e.Pod, a.Addr)
 			}
 		}

@@ -3,9 +3,9 @@ package node
 import (
 	"fmt"
 	"net/netip"
+	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	corev1 "k8s.io/api/core/v1"
 
@@ -71,16 +71,24 @@ func TestScenario(t *testing.T) {
 		"PodWithoutASandboxDoesNotKeepAnAddressByItsStatus": {script: func(h *sim) {
 			p := h.createPod(simNamespace, "one", simTemplate{simFirst: simStorage()})
 			h.runOn("a", p)
-			h.kill(p)
-			h.sendDels()
-			for range 3 { // The node yields the address before it writes the endpoint.
-				h.pause(time.Minute)
-				h.beatAll()
-				h.goOn()
-				h.drain()
-			}
+			h.loseAddressesUnrecorded(p)
 			h.round()
 			h.agreeOnNames()
+		}},
+		"PodThatWaitsForItsStaticAddressDoesNotListIt": {script: func(h *sim) {
+			var pods []*simPod
+			for _, name := range []string{"first", "second"} {
+				pods = append(pods, &simPod{name: name, v4: true, interfaces: []string{simFirst}, networks: inNet(false), static: []netip.Addr{simStatic(3)}})
+				h.create(pods[len(pods)-1])
+			}
+			h.runOn("a", pods[0])
+			h.loseAddressesUnrecorded(pods[0])
+			h.bind(pods[1], h.nodeNamed("b"))
+			for _, p := range slices.Backward(pods) {
+				h.lookAfter(p)
+				h.drain()
+			}
+			h.expect(pods[1].uses(simStatic(3)), "the second pod has the address")
 		}},
 		"LeaderWhoseCachesNeverFillLeavesNoGoroutine": {script: func(h *sim) {
 			h.api.NoStreamingLists, h.heldWatch = false, "spiderendpoints"

@@ -4,6 +4,7 @@ import (
 	"maps"
 	"slices"
 	"testing"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 
@@ -106,6 +107,18 @@ func (h *sim) deletePod(p *simPod) *simPod {
 	h.gone(p)
 	h.control()
 	return h.pods[p.name]
+}
+
+// loseAddressesUnrecorded ends the sandbox of a pod, whose node yields the addresses before it writes the endpoint.
+func (h *sim) loseAddressesUnrecorded(p *simPod) {
+	h.kill(p)
+	h.sendDels()
+	for range 3 {
+		h.pause(time.Minute)
+		h.beatAll()
+		h.goOn()
+		h.drain()
+	}
 }
 
 // renumberAll asks for the replacement of all addresses of a pod.

@@ -55,6 +55,9 @@ func (h *sim) foundSubnet() {
 	} else {
 		spec.MaxIPsPerNamespace = new(oneOf[int64](h, 2, 7, 7))
 	}
+	if h.faults[simStrangerInSubnet] > 2 {
+		spec.MaxIPsPerNamespace = new(int64(2))
+	}
 	h.apply("spidersubnets", &v2beta1.SpiderSubnet{ObjectMeta: metav1.ObjectMeta{Name: simSubnet}, Spec: spec})
 	h.putSpec("written", v2beta1.IPPoolSpec{Subnet: spec.Subnet, IPs: v2beta1.Ranges{"10.6.0.11-10.6.0.12"}})
 	h.subnets = &simSubnets{plannedAt: map[memapi.Object]uint64{}, answeredAt: map[simUse]uint64{}, deployments: []*simDeployment{

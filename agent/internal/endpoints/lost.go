@@ -43,9 +43,12 @@ func (w *Writer) dropLostAddresses(ctx context.Context, namespace, name string) 
 			return err
 		}
 		switch {
+		case w.isFromEarlierNode(evidence.Addr, &b):
+		case !e.Sticky && lacksSandbox(pod): // A pin then shows at most that the pod waits for the address.
+			lost = append(lost, evidence.Addr)
 		case isPinnedFor(&evidence, &b): // The pin stays as long as the endpoint lists the address.
 			w.View.markConfirmed(&e, evidence.Addr)
-		case w.mayUseWithoutPin(pod, evidence.Addr, &b):
+		case mayUseWithoutPin(pod, evidence.Addr, &b):
 		default:
 			lost = append(lost, evidence.Addr)
 		}
@@ -117,14 +120,19 @@ func isPinnedFor(e *holder.Evidence, b *lease.Block) bool {
 
 // mayUseWithoutPin reports whether a pod may have an address that neither the journal nor a pin keeps for it.
 // That can end at any time, so each repair asks again.
-func (w *Writer) mayUseWithoutPin(pod *corev1.Pod, addr netip.Addr, b *lease.Block) bool {
+func mayUseWithoutPin(pod *corev1.Pod, addr netip.Addr, b *lease.Block) bool {
 	if b.Claimable().Has(lease.Offset(addr)) { // The block may have been deleted by hand.
-		return holder.IsInPodStatus(pod, addr) && !lacksSandbox(pod)
+		return holder.IsInPodStatus(pod, addr)
 	}
 	pin, _ := b.PinAt(addr)
+	return pin.Holder().Kind == lease.HolderSeveralPods
+}
+
+// isFromEarlierNode reports whether the agent of an earlier Node of this name may have assigned an address.
+func (w *Writer) isFromEarlierNode(addr netip.Addr, b *lease.Block) bool {
+	pin, _ := b.PinAt(addr)
 	lessee, _ := b.LesseeOf(addr)
-	isFromEarlierNode := lessee.Name == w.Node.Name && lessee.UID != w.Node.UID && !pin.Holder().OutlivesPod()
-	return isFromEarlierNode || pin.Holder().Kind == lease.HolderSeveralPods
+	return lessee.Name == w.Node.Name && lessee.UID != w.Node.UID && !pin.Holder().OutlivesPod()
 }
 
 // lacksSandbox reports whether the kubelet says that a pod has no sandbox. Its status still lists the last one's addresses.
