@@ -93,7 +93,10 @@ func TestChartCarriesTheWebhook(t *testing.T) {
 	c.run(t, `kubectl create namespace strict; kubectl label namespace strict pod-security.kubernetes.io/enforce=baseline
 		helm install --disable-openapi-validation holdfast charts/holdfast --namespace strict 2>&1 | grep 'run kubectl label --overwrite namespace strict pod-security.kubernetes.io/enforce=privileged'`)
 	c.run(t, c.manual(t, "kubectl get spiderippools"))
-	c.run(t, "kubectl delete -f charts/holdfast/crds --timeout=1m")
+	// After a conflict with its own write, the API server takes up the deletion of a CRD only at its next change.
+	c.run(t, `kubectl delete -f charts/holdfast/crds --timeout=30s || {
+		kubectl annotate crd --all again=yes || true
+		kubectl delete -f charts/holdfast/crds --ignore-not-found --timeout=2m; }`)
 	c.run(t, "helm install --disable-openapi-validation holdfast charts/holdfast --namespace kube-system --dry-run=client | grep 'so their objects were left out'")
 	c.run(t, `kubectl delete crd network-attachment-definitions.k8s.cni.cncf.io --ignore-not-found
 		helm install --disable-openapi-validation holdfast charts/holdfast --namespace kube-system --dry-run=server --set multus.multusCNI.defaultCniCRName=lan | grep 'Pods wait for this network'`)
