@@ -54,7 +54,7 @@ func (v *ValidAttachments) UnmarshalJSON(text []byte) error {
 // ipamConfig holds the keys of "ipam" that the plugin uses. Spiderpool's keys for a log file (log_level,
 // log_file_path, log_file_max_size, log_file_max_age, log_file_max_count) are ignored: the agent logs every
 // request, and errors that occur before a request appear in the pod's events. The keys of other IPAMs
-// are in [formerKeys].
+// are in [formerSection].
 type ipamConfig struct {
 	DefaultIPv4Pools  []string `json:"default_ipv4_ippool"`
 	DefaultIPv6Pools  []string `json:"default_ipv6_ippool"`

@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/containernetworking/cni/pkg/types"
+
+	"github.com/holdfast-ipam/holdfast/internal/ipamkeys"
 )
 
 // DefaultSocket is where the agent listens when a network configuration
@@ -106,6 +108,9 @@ type AddRequest struct {
 	// Chosen lists the static addresses that the runtime requests, at most one of each IP version. The pod
 	// gets exactly these addresses, or the ADD fails with the reason.
 	Chosen []netip.Addr `json:"chosen,omitempty"`
+	// Ranges lists the ranges that a former IPAM has left in the network's "ipam". The agent answers only with
+	// addresses that they allow. Agents of earlier releases ignore them, so the plugin checks the answer too.
+	Ranges ipamkeys.Ranges `json:"ranges,omitempty"`
 }
 
 // Master is the node's parent interface of the pod's interface. For an SR-IOV virtual function, it is the

@@ -1,9 +1,7 @@
 package cni
 
 import (
-	"cmp"
 	"errors"
-	"fmt"
 	"net/netip"
 	"slices"
 	"strings"
@@ -26,15 +24,17 @@ func (s *formerSection) impliesCleanGateway(ifName string) bool {
 // applyTo adds the section's gateways, routes and DNS settings to the agent's answer. It returns a
 // *types.Error if the former IPAM could not have given the answer's addresses.
 func (s *formerSection) applyTo(answer *AddResult) error {
+	var has4, has6 bool
 	for i := range answer.Addresses {
-		if err := s.applyRangeTo(&answer.Addresses[i]); err != nil {
+		a := &answer.Addresses[i]
+		gateway, err := s.ranges.Check(a.Prefix, a.Gateway, a.Pool)
+		if err != nil {
 			return err
 		}
+		a.Gateway, has4, has6 = gateway, has4 || a.Prefix.Addr().Is4(), has6 || a.Prefix.Addr().Is6()
 	}
-	for _, r := range s.ranges {
-		if !slices.ContainsFunc(answer.Addresses, func(a Address) bool { return r.appliesTo(a.Prefix.Addr()) }) {
-			return missingVersionError(&r)
-		}
+	if err := s.ranges.CheckVersions(has4, has6); err != nil {
+		return err
 	}
 	routes := slices.Clone(s.routes)
 	if answer.NoDefaultRoute {
@@ -48,68 +48,15 @@ func (s *formerSection) applyTo(answer *AddResult) error {
 	return nil
 }
 
-// applyRangeTo checks an address against the section's ranges, and gives it the gateway of its range.
-func (s *formerSection) applyRangeTo(a *Address) error {
-	addr := a.Prefix.Addr()
-	var others []string
-	for _, r := range s.ranges {
-		if r.spans(addr) {
-			return r.applyTo(a)
-		}
-		if r.appliesTo(addr) {
-			others = append(others, r.String())
-		}
-	}
-	if len(others) == 0 {
-		return nil
-	}
-	return formerKeyError(fmt.Sprintf("%s does not have %s of pool %s", strings.Join(others, " or "), addr, a.Pool),
-		"give the pool this range in spec.ips, or change the range to include the pool's addresses")
-}
-
-// applyTo checks an address that the range spans, and gives it the range's gateway unless its pool has one.
-func (r *formerRange) applyTo(a *Address) error {
-	addr, gateway := a.Prefix.Addr(), r.gateway
-	if !isSameVersion(gateway, addr) { // Whereabouts has one gateway for the ranges of both IP versions.
-		gateway = netip.Addr{}
-	}
-	if gateway.IsValid() && a.Gateway.IsValid() && gateway != a.Gateway {
-		return formerKeyError(fmt.Sprintf(`"gateway" is %s, but pool %s has the gateway %s`, gateway, a.Pool, a.Gateway),
-			"make the pool's spec.gateway and this key the same")
-	}
-	a.Gateway = cmp.Or(a.Gateway, gateway, r.impliedGateway)
-	isOnlyAddress := r.first == addr && r.last == addr
-	switch {
-	case r.subnet.IsValid() && r.subnet != a.Prefix.Masked():
-		return formerKeyError(fmt.Sprintf("%s is in %s, but pool %s has the subnet %s", r.key, r.subnet, a.Pool, a.Prefix.Masked()),
-			"make the pool's spec.subnet and this key the same")
-	case slices.ContainsFunc(r.exclude, func(p netip.Prefix) bool { return p.Contains(addr) }):
-		return formerKeyError(fmt.Sprintf(`"exclude" has %s of pool %s`, addr, a.Pool), "add the excluded addresses to the pool's spec.excludeIPs")
-	case a.Gateway == addr && !isOnlyAddress:
-		return formerKeyError(fmt.Sprintf("the gateway of %s is %s, which pool %s assigns to pods", r, addr, a.Pool),
-			`add it to the pool's spec.excludeIPs, or name the right "gateway"`)
-	}
-	return nil
-}
-
-// explainStaticAddressError adds the key "addresses" to an error of the agent about one of its addresses. The
-// agent takes these addresses for a request of the runtime.
+// explainStaticAddressError adds the key "addresses" to an error of the agent about one of its addresses. An
+// agent of an earlier release takes these addresses for a request of the runtime.
 func (s *formerSection) explainStaticAddressError(err error) error {
 	agentErr, ok := errors.AsType[*Error](err)
-	if !ok || !slices.ContainsFunc(s.static, func(addr netip.Addr) bool { return strings.Contains(agentErr.Error(), addr.String()) }) {
+	if !ok || !slices.ContainsFunc(s.ranges.Static(), func(addr netip.Addr) bool { return strings.Contains(agentErr.Error(), addr.String()) }) {
 		return err
 	}
 	const advice = `the address is from "addresses" in the network's "ipam": it must be in the spec.ips of a pool, and only one pod can have it`
 	return &Error{Code: agentErr.Code, Message: agentErr.Message, Details: strings.TrimPrefix(agentErr.Details+"; ", "; ") + advice}
-}
-
-func missingVersionError(r *formerRange) error {
-	version := 6
-	if r.subnet.Addr().Is4() {
-		version = 4
-	}
-	return formerKeyError(fmt.Sprintf("%s asks for an IPv%d address, but the interface has no pool for it", r, version), fmt.Sprintf(
-		"create a pool with this range, name it in default_ipv%d_ippool, and check the chart's value ipam.enableIPv%[1]d; or remove the range", version))
 }
 
 func (r Route) isInMainTable() bool {

@@ -85,7 +85,8 @@ func allocateAddresses(ctx context.Context, args *skel.CmdArgs) (*AddResult, err
 		CleanGateway:        *cleanGateway,
 		CleanGatewayImplied: isCleanGatewayImplied,
 		Master:              master,
-		Chosen:              append(static, former.static...),
+		Chosen:              append(static, former.ranges.Static()...),
+		Ranges:              former.ranges,
 	}, describeUplink(args), args.Netns)
 	if err != nil {
 		return nil, Printable(former.explainStaticAddressError(err), "")

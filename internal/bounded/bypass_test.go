@@ -85,6 +85,8 @@ func TestNoTextOfATenantIsDecodedWithoutLimits(t *testing.T) {
 		"agent/inspect/history.go", "agent/inspect/inspect.go", "agent/internal/history/file.go", "agent/internal/history/file.go",
 		"agent/journal/record.go", "internal/nodenet/socket.go", "internal/nodenet/socket.go", "crds/spiderpool/v2beta1/allocations.go",
 		"internal/kube/cluster/detail.go", "internal/kube/restore/connection.go", "internal/kube/restore/record.go",
+		// The plugin runs once for each pod, and all other callers have decoded the text within the limits.
+		"internal/ipamkeys/keys.go",
 		// Only administrators write these.
 		"internal/daemon/config.go", "internal/why/settings.go", "internal/renumber/request.go", "internal/kube/cluster/ipamclaim.go",
 		"internal/controller/clustercidr/sources.go", "internal/controller/clustercidr/sources.go", "internal/controller/clustercidr/sources.go",
@@ -126,7 +128,7 @@ func TestEachParserHasAFuzzTarget(t *testing.T) {
 		"internal/identity/retention.go": "FuzzRetention", "internal/edits/edits.go": "FuzzPendingEdits",
 		"internal/selection/annotation.go": "FuzzPod", "internal/selection/network.go": "FuzzPod", "internal/selection/static.go": "FuzzPod",
 		"internal/affinity/pod.go": "FuzzPod", "internal/application/request.go": "FuzzPod", "internal/kube/cluster/reported.go": "FuzzNetworkStatus",
-		"internal/affinity/network.go": "FuzzNetworkConfiguration", "internal/why/settings.go": "FuzzNetworkConfiguration",
+		"internal/why/settings.go":             "FuzzNetworkConfiguration",
 		"internal/controller/multus/render.go": "FuzzNetworkConfiguration", "internal/controller/pins/obsolete.go": "FuzzDecoding",
 		"internal/identity/members.go": "FuzzObject", "internal/kube/kubevirt/kubevirt.go": "FuzzObject",
 		"internal/kube/ipamclaim/types.go": "FuzzObject", "internal/controller/autopools/client.go": "FuzzObject",

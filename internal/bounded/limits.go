@@ -34,6 +34,8 @@ const (
 	PatternBytes = 1024
 	// Routes limits the routes of a pod's annotation.
 	Routes = 1024
+	// Ranges limits the ranges and exclusions of a network's "ipam" by which addresses are chosen.
+	Ranges = 1024
 	// Labels limits the labels of a pod that are compared with selectors.
 	Labels = 256
 	// ReportedAddresses and ReportedPerInterface limit the addresses that count in Multus' network status.
