@@ -398,6 +398,12 @@ func (b *Block) addrsInRanges(ranges *netipx.IPSet) Set {
 type poolAndBlockKey struct {
 	pool   string
 	prefix netip.Prefix
+	// addrs tells requests apart that may use different addresses of the pool.
+	addrs Set
+}
+
+func keyOfPoolAndBlock(p Pool, prefix netip.Prefix) poolAndBlockKey {
+	return poolAndBlockKey{p.Name, prefix, (&Block{prefix: prefix}).addrsInRanges(p.Ranges)}
 }
 
 // isBlockMarkedFull reports whether the pool's part of the block was found full a short time
@@ -405,7 +411,7 @@ type poolAndBlockKey struct {
 func (l *Lessee) isBlockMarkedFull(prefix netip.Prefix, p Pool) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	key := poolAndBlockKey{p.Name, prefix}
+	key := keyOfPoolAndBlock(p, prefix)
 	until, ok := l.search.fullUntil[key]
 	if !ok {
 		return false
@@ -427,5 +433,5 @@ func (l *Lessee) markBlockFull(prefix netip.Prefix, p Pool, total uint64) {
 	if total < uint64(maxFullMarkTTL/fullMarkTTLPerPoolBlock) {
 		pause = fullMarkTTLPerPoolBlock * time.Duration(total)
 	}
-	l.search.fullUntil[poolAndBlockKey{p.Name, prefix}] = l.now().Add(pause)
+	l.search.fullUntil[keyOfPoolAndBlock(p, prefix)] = l.now().Add(pause)
 }

@@ -81,6 +81,8 @@ type Endpoint struct {
 	// RetainedAfter names an owner of the pod, such as a StatefulSet, whose deletion does not release the
 	// addresses. It is empty if the addresses are released with the owner. Writes leave the field unchanged.
 	RetainedAfter string
+	// Refused lists the addresses that the endpoint has requested in vain. Writes leave the field unchanged.
+	Refused []netip.Addr
 	// EndsWith is the object whose deletion lets the SpiderEndpoint be garbage-collected, or the zero value
 	// if there is none.
 	EndsWith  Reference

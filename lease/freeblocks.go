@@ -76,7 +76,7 @@ func (l *Lessee) claimFromListedBlocks(ctx context.Context, p Pool, waiting func
 		if b.addrsInRanges(p.Ranges)&b.Claimable() == 0 {
 			continue
 		}
-		l.unmarkBlockFull(b.prefix, p.Name)
+		l.unmarkBlockFull(b.prefix, p)
 		got, err := l.claimInBlock(ctx, b.prefix, p, missing)
 		total += got
 		if err != nil || missing() <= 0 {
@@ -110,8 +110,8 @@ func (l *Lessee) shuffleForNode(blocks []Block) []Block {
 	return slices.SortedFunc(slices.Values(blocks), func(x, y Block) int { return cmp.Compare(key(x), key(y)) })
 }
 
-func (l *Lessee) unmarkBlockFull(prefix netip.Prefix, pool string) {
+func (l *Lessee) unmarkBlockFull(prefix netip.Prefix, p Pool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	delete(l.search.fullUntil, poolAndBlockKey{pool, prefix})
+	delete(l.search.fullUntil, keyOfPoolAndBlock(p, prefix))
 }

@@ -170,6 +170,9 @@ type Request struct {
 	// Match reports how well an already pinned address suits the requested interface (match.go). It must not
 	// call the Lessee. If Match is nil, each interface keeps its own addresses.
 	Match func(Kept) Match
+	// MustKeep returns an error for a pinned address that the pod must not give up, although Fits or Match refuses
+	// it. The request then fails with that error instead of getting another address. MustKeep may be nil.
+	MustKeep func(Kept) error
 	// Unsurveyed reports whether an address in the pod's SpiderEndpoint may still get its pin, because the
 	// search for used addresses in its pool has not finished. If so, the request fails with [ErrUnsurveyed]
 	// instead of getting another address.

@@ -1,6 +1,7 @@
 package lease
 
 import (
+	"context"
 	"encoding/json"
 	"net/netip"
 	"slices"
@@ -103,4 +104,32 @@ func (l *Lessee) lastUseOfAddr(r *Request, a *EndpointAddress) Kept {
 		return e.asMatchCandidate()
 	}
 	return a.asMatchCandidate()
+}
+
+// mustKeep returns the error of [Request.MustKeep] for an address of the endpoint, unless a static address overrides it.
+func (r *Request) mustKeep(a *EndpointAddress) error {
+	isOverridden := r.OnlyChosen && !r.allowsAddr(a.Addr)
+	if r.MustKeep == nil || isOverridden {
+		return nil
+	}
+	return r.MustKeep(a.asMatchCandidate())
+}
+
+// checkNoRequiredAddrIsReplaced fails if a new address of these families would replace one that the pod must keep.
+func (l *Lessee) checkNoRequiredAddrIsReplaced(ctx context.Context, r *Request, families [][]Pool) error {
+	ep, err := l.fetchEndpoint(ctx, r)
+	for _, a := range ep.Addresses {
+		refusal := r.mustKeep(&a)
+		if refusal == nil || !slices.ContainsFunc(families, func(pools []Pool) bool { return isFamilyOfPools(pools, a.Addr) }) {
+			continue
+		}
+		b, err := l.readBlock(ctx, BlockOf(a.Addr))
+		if err != nil {
+			return err
+		}
+		if pin, _ := b.PinAt(a.Addr); pin.Identity.Same(r.identity()) {
+			return refusal
+		}
+	}
+	return err
 }

@@ -12,7 +12,7 @@ import (
 // KeepOut keeps pods from getting the addresses of this node's own interfaces: it leases the addresses and
 // pins them ([HolderNode]). own maps each such address that is in a pool to its interface. Addresses that no
 // interface has any more become free. If a pod already has one of the addresses, the pod keeps it, and
-// KeepOut returns a [*TakenError].
+// KeepOut returns a [*TakenError]. The node goes before an export or a backup that only requests the address.
 func (l *Lessee) KeepOut(ctx context.Context, own map[netip.Addr]string) error {
 	if err := l.Ready(); err != nil {
 		return err
@@ -67,7 +67,11 @@ func (l *Lessee) pinNodeAddress(ctx context.Context, addr netip.Addr, ifname str
 	id := l.nodeIdentity(ifname)
 	r := Request{Namespace: id.Namespace, Pod: id.Pod, Owner: Owner{Interface: ifname}}
 	if !l.reserveAddrIfFree(addr) {
-		if err := l.claimStaticAddr(ctx, &r, addr); err != nil {
+		err := l.claimStaticAddr(ctx, &r, addr)
+		if taken, ok := errors.AsType[*TakenError](err); ok {
+			err = l.overruleRequest(ctx, taken)
+		}
+		if err != nil {
 			return fmt.Errorf("keep the address of %s from pods: %w", ifname, err)
 		}
 	}
@@ -82,8 +86,44 @@ func (l *Lessee) pinNodeAddress(ctx context.Context, addr netip.Addr, ifname str
 	return nil
 }
 
+// overruleRequest leases and reserves an address that is pinned only because an endpoint requests it for its first
+// pod, and withdraws that pin. It returns taken for any other address. That pod's node would take the lease over
+// before it answers, so one of the two guarded updates fails.
+func (l *Lessee) overruleRequest(ctx context.Context, taken *TakenError) (err error) {
+	addr, id := taken.Addr, taken.Holder
+	if !id.Holder().OutlivesPod() {
+		return taken
+	}
+	if _, unused := l.reserveAddrIfUnused(addr); !unused {
+		return taken
+	}
+	defer func() {
+		if err != nil {
+			l.unreserveAddrs([]Entry{{Addr: addr}})
+		}
+	}()
+	b, err := l.readBlock(ctx, BlockOf(addr))
+	if err != nil {
+		return err
+	}
+	if lessee, leased := b.LesseeOf(addr); leased && lessee.UID != l.node.UID {
+		return taken
+	}
+	if ep, err := l.cluster.Endpoint(ctx, id.Namespace, id.Pod); err != nil || ep.PodUID != "" || ep.Node != "" {
+		return errors.Join(taken, err)
+	}
+	next := b.Clone()
+	if err := next.TakeOver(l.node, addr, id); err != nil {
+		return err
+	}
+	if err := l.putBlock(ctx, &b, next); err != nil {
+		return err
+	}
+	return l.removePins(ctx, []Pin{{Addr: addr, Identity: id}})
+}
+
 // removePins removes the given pins, whose addresses this node leases. Each pin is for an individual pod, an
-// external host or this node.
+// external host, this node, or an identity that has had no pod.
 func (l *Lessee) removePins(ctx context.Context, pins []Pin) error {
 	var errs []error
 	for _, p := range pins {

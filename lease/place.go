@@ -73,8 +73,11 @@ func (l *Lessee) Resume(ctx context.Context, r Request) ([]Entry, error) {
 		return nil, err
 	}
 	r.OnlyFrom = false
-	found, _, err := l.findPinnedAddrs(ctx, &r, catchAllPoolsPerFamily())
+	found, left, err := l.findPinnedAddrs(ctx, &r, catchAllPoolsPerFamily())
 	defer l.unreserveAddrs(found)
+	if err == nil && len(left) > 0 {
+		err = l.checkNoRequiredAddrIsReplaced(ctx, &r, left)
+	}
 	if err != nil || len(found) == 0 || r.lacksStaticAddr(found) {
 		l.Forget(r.Owner.PodUID) // The next call reads the endpoint again.
 		return nil, err
@@ -95,6 +98,28 @@ func catchAllPoolsPerFamily() [][]Pool {
 		}
 	}
 	return families
+}
+
+// ReadEndpoint returns the SpiderEndpoint from which the next call for the request will start. That call does not
+// read it again. The result may be the zero value if the journal has an address of the identity for the interface,
+// because the call may then need no endpoint. The request needs no pools.
+func (l *Lessee) ReadEndpoint(ctx context.Context, r Request) (Endpoint, error) {
+	done, err := l.validateAndLockIdentity(ctx, &r)
+	if err != nil {
+		return Endpoint{}, err
+	}
+	defer done()
+	id := r.identity()
+	known := l.Where(func(e *Entry) bool {
+		isOwned := e.State == Retained || e.State == Assigned
+		return isOwned && e.Owner.PodUID != "" && e.Identity() == id
+	})
+	if len(known) > 0 || l.Ready() != nil {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		return l.placements.endpoints[r.Owner.PodUID], nil
+	}
+	return l.fetchEndpoint(ctx, &r)
 }
 
 // Forget drops the data that Prepare has read for a pod. Call it when the pod is gone.
@@ -284,7 +309,7 @@ func (l *Lessee) findPinnedAddrInEndpoint(ctx context.Context, r *Request, pools
 	})
 	l.mu.Unlock()
 	for _, a := range offered {
-		if r.Fits != nil && l.wasUsedOnOtherNode(&ep, r, a.Addr) && !r.Fits(a.Addr, a.Detail) {
+		if r.Fits != nil && l.wasUsedOnOtherNode(&ep, r, &a) && !r.Fits(a.Addr, a.Detail) {
 			continue
 		}
 		// This check comes before the block is read. The search for a pool's used addresses writes its pins
@@ -306,14 +331,15 @@ func (l *Lessee) findPinnedAddrInEndpoint(ctx context.Context, r *Request, pools
 
 // wasUsedOnOtherNode reports whether an address of the endpoint was last used on another node. The endpoint's
 // Node alone does not show that: after the ADD for the pod's first interface, the endpoint names this node
-// but still lists the old addresses of the other interfaces.
-func (l *Lessee) wasUsedOnOtherNode(ep *Endpoint, r *Request, addr netip.Addr) bool {
+// but still lists the old addresses of the other interfaces. It stays so after a pod that was refused here.
+func (l *Lessee) wasUsedOnOtherNode(ep *Endpoint, r *Request, a *EndpointAddress) bool {
+	mayListOldAddress := ep.PodUID == r.Owner.PodUID || r.mustKeep(a) != nil
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if ep.Node != l.node.Name {
 		return true
 	}
-	return ep.PodUID == r.Owner.PodUID && !l.isLeasedToThisNode(addr)
+	return mayListOldAddress && !l.isLeasedToThisNode(a.Addr)
 }
 
 // fetchEndpoint returns the pod's SpiderEndpoint from the cache, or else reads it from the cluster and caches

@@ -15,6 +15,9 @@ import (
 // pickAndPinNewAddrs returns the conflict. No SpiderEndpoint lists the new addresses then, so their pins are
 // removed later.
 func (l *Lessee) pickAndPinNewAddrs(ctx context.Context, r *Request, families [][]Pool) ([]Entry, error) {
+	if err := l.checkNoRequiredAddrIsReplaced(ctx, r, families); err != nil {
+		return nil, err
+	}
 	picked, err := l.pickAddrsToPin(ctx, r, families)
 	if err != nil {
 		return nil, err
