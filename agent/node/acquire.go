@@ -8,6 +8,7 @@ import (
 
 	"github.com/cenkalti/backoff/v4"
 
+	"github.com/holdfast-ipam/holdfast/internal/application"
 	"github.com/holdfast-ipam/holdfast/internal/clock"
 	"github.com/holdfast-ipam/holdfast/internal/selection"
 	"github.com/holdfast-ipam/holdfast/lease"
@@ -15,10 +16,17 @@ import (
 
 const (
 	// freeAddressWaitTimeout is how long a CNI ADD waits for a free address. Then the ADD fails, and the runtime
-	// retries. The value is well below the plugin's timeout ([cni.AddTimeout]). It is also several times as
-	// long as an address needs to move here after its release on another node: to cool down, be yielded
-	// there, and be leased here.
+	// retries. The value is several times as long as an address needs to move here after its release on another
+	// node: to cool down, be yielded there, and be leased here.
 	freeAddressWaitTimeout = 20 * time.Second
+	// staticAddressWaitTimeout is how long it waits for one particular address. The wait covers the second or two
+	// in which another node yields an unused address, and the cool-down of an address that was just released.
+	staticAddressWaitTimeout = 10 * time.Second
+	// replacementWaitTimeout is how long it waits for a new address before a renumbered pod starts with its old one.
+	replacementWaitTimeout = 8 * time.Second
+	// totalWaitTimeout ends the waits for all candidates before the plugin gives up ([cni.AddTimeout]), so that the
+	// pod's event says what the pod waits for.
+	totalWaitTimeout = freeAddressWaitTimeout + 5*time.Second
 	// The mean pause between two attempts to get an address grows from firstAcquirePause to maxAcquirePause.
 	// A freed address cuts a pause short, but not below a tenth of its length. The pauses are random, so that
 	// waiting pods do not all retry at once.
@@ -26,75 +34,155 @@ const (
 	maxAcquirePause   = time.Second
 )
 
-// acquireAddressesAfterSurvey calls [Agent.acquireAddresses]. If necessary, it waits for the survey of a new
-// pool: the search for pods that already use the pool's addresses.
-func (a *Agent) acquireAddressesAfterSurvey(ctx context.Context, r lease.Request, selected selection.SelectedPools,
-	mayFallBack bool) (entries []lease.Entry, err error) {
-	err = a.surveys.retryAfterSurvey(ctx, &r, selected, func() (err error) {
-		entries, err = a.acquireAddresses(ctx, r, &selected, mayFallBack)
-		return err
-	})
+// assign gets an interface its addresses. Each round gathers the facts, lists the candidates (candidates.go), and
+// asks the lessee for the first of each IP version. After a failure, the ADD waits if that can help. Otherwise it
+// drops the candidate that has failed, and goes on with the next.
+func (a *Agent) assign(ctx context.Context, x *addition) (entries []lease.Entry, err error) {
+	w := addressWait{agent: a, began: time.Now()}
+	defer w.end()
+	for {
+		if err = a.gatherFacts(ctx, x); err == nil {
+			err = a.chooseCandidates(ctx, x)
+		}
+		switch {
+		case err != nil:
+		case x.poolsErr != nil:
+			entries, err = a.resumeWithoutPools(ctx, x)
+		default:
+			w.beginAttempt(&x.request)
+			entries, err = a.lessee.Acquire(ctx, x.request)
+		}
+		if err == nil {
+			return entries, nil
+		}
+		if err = w.awaitRemedy(ctx, x, err); err == nil {
+			continue
+		}
+		if w.end(); w.isOverdue(ctx) || !a.dropCandidate(x, err) {
+			return nil, a.explainAssignmentFailure(ctx, err, x.pod, x.selected)
+		}
+	}
+}
+
+// resumeWithoutPools serves an interface whose pools are disabled, deleted or misspelled. It can get only the
+// addresses that are kept for it.
+func (a *Agent) resumeWithoutPools(ctx context.Context, x *addition) ([]lease.Entry, error) {
+	if !x.request.Sticky || x.in.Renumbering.Replacing {
+		return nil, x.poolsErr
+	}
+	entries, err := a.lessee.Resume(ctx, x.request)
+	if err == nil && len(entries) == 0 {
+		return nil, x.poolsErr
+	}
 	return entries, err
 }
 
-// acquireAddresses gets addresses for a pod's interface from this node's leases. If the pools are exhausted,
-// it waits for other nodes to yield the leases that they do not need. It retries as soon as an address is
-// freed on this node, and otherwise after a pause. It also waits for a static address that is taken, unless
-// an external host uses that address. mayFallBack is set if the pod can start with its old addresses instead. The
-// wait is shorter then, and no retained address is given up for the pod.
-func (a *Agent) acquireAddresses(ctx context.Context, r lease.Request, selected *selection.SelectedPools, mayFallBack bool) ([]lease.Entry, error) {
-	defer a.demand.markPodWaiting(r.Owner.PodUID, r.Families)()
-	pauses := backoff.NewExponentialBackOff(backoff.WithInitialInterval(firstAcquirePause),
-		backoff.WithMaxInterval(maxAcquirePause), backoff.WithMaxElapsedTime(freeAddressWaitTimeout))
-	if len(r.Chosen) > 0 {
-		pauses.MaxElapsedTime = staticAddressWaitTimeout
+// addressWait is the state of a CNI ADD that waits for its candidates.
+type addressWait struct {
+	agent *Agent
+	began time.Time
+	// pauses is nil until the first wait for the present candidates.
+	pauses *backoff.ExponentialBackOff
+	// freed is closed when an address has become free since the attempt began.
+	freed <-chan struct{}
+	// unmark and leaveQueue end the pod's demand and its place in the queue. Each may be nil.
+	unmark, leaveQueue func()
+	hasSearchedPart    bool
+}
+
+// beginAttempt counts the pod as waiting for the request's pools.
+func (w *addressWait) beginAttempt(r *lease.Request) {
+	if w.unmark != nil {
+		defer w.unmark()
 	}
-	if mayFallBack {
-		pauses.MaxElapsedTime = replacementWaitTimeout
-	}
-	queued, searched := false, false
-	for {
-		// 1. Try to get the addresses.
-		freed := a.lessee.Freed()
-		entries, err := a.lessee.Acquire(ctx, r)
-		var exhausted *lease.ExhaustedError
-		taken, isTaken := errors.AsType[*lease.TakenError](err)
-		mayWait := isTaken || errors.As(err, &exhausted) || errors.Is(err, lease.ErrSearching)
-		usedByExternalHost := isTaken && taken.InConflict()
-		if !mayWait || usedByExternalHost {
-			return entries, err
-		}
-		pools := awaitedPools(exhausted, r.Families)
-		if exhausted != nil && !anyPoolHasAddresses(pools, r.Families) {
-			return nil, err // Waiting cannot help.
-		}
-		// 2. Queue for the next free address, once.
-		if !queued && !isTaken {
-			queued = true
-			defer a.lessee.Await(r.Owner, pools)()
-		}
-		// 3. Yield the unused leases of the exhausted pools. In per-node pools, also free an address that is
-		// retained for an absent pod.
-		if exhausted != nil && a.demand.markPoolsExhausted(pools) {
-			a.leaseLoop.triggerReconcile()
-		}
-		mayEvict := exhausted != nil && !mayFallBack
-		if mayEvict {
-			a.evictLongestRetainedAddress(&r, pools)
-		}
-		if mayEvict && !searched {
-			searched = true
-			a.inheritAddressOfEarlierNode(ctx, &r, pools)
-		}
-		// 4. Wait. A freed address ends the pause early, but not during its first tenth.
-		pause := pauses.NextBackOff()
-		if pause == backoff.Stop || !clock.Sleep(ctx, pause/10, nil) || !clock.Sleep(ctx, pause-pause/10, freed) {
-			return nil, err
-		}
-		if exhausted != nil && a.pools.hasAutomaticPoolChanged(selected) {
-			return nil, err // The caller selects the pool again.
+	w.unmark, w.freed = w.agent.demand.markPodWaiting(r.Owner.PodUID, r.Families), w.agent.lessee.Freed()
+}
+
+// end ends the wait for the present candidates.
+func (w *addressWait) end() {
+	for _, done := range []func(){w.leaveQueue, w.unmark} {
+		if done != nil {
+			done()
 		}
 	}
+	*w = addressWait{agent: w.agent, began: w.began}
+}
+
+func (w *addressWait) isOverdue(ctx context.Context) bool {
+	return ctx.Err() != nil || time.Since(w.began) > totalWaitTimeout
+}
+
+// awaitRemedy waits until the cause of a failure may have gone, and then returns nil. It returns an error if waiting
+// cannot help, or has taken too long.
+func (w *addressWait) awaitRemedy(ctx context.Context, x *addition, failure error) error {
+	exhausted, isExhausted := errors.AsType[*lease.ExhaustedError](failure)
+	taken, isTaken := errors.AsType[*lease.TakenError](failure)
+	_, lacksPool := errors.AsType[*selection.AwaitedPoolError](failure)
+	_, lacksEarlier := errors.AsType[*notInPoolYetError](failure)
+	isEmpty := isExhausted && !anyPoolHasAddresses(exhausted.Pools, x.request.Families)
+	helps := false
+	switch {
+	case errors.Is(failure, lease.ErrUnsurveyed):
+		return w.agent.surveys.awaitSurveys(ctx, x, failure)
+	case lacksPool, lacksEarlier, isEmpty && slices.ContainsFunc(x.pools(), application.IsAutomatic):
+		helps = w.awaitAutomaticPool(ctx, x)
+	case isTaken:
+		helps = !taken.InConflict() && w.pause(ctx, x)
+	case errors.Is(failure, errEndpointNotRestoredYet):
+		helps = w.pause(ctx, x)
+	case isExhausted && !isEmpty, !isExhausted && errors.Is(failure, lease.ErrSearching):
+		w.askForFreeAddress(ctx, x, exhausted)
+		helps = w.pause(ctx, x)
+	}
+	if helps {
+		return nil
+	}
+	return failure
+}
+
+// askForFreeAddress puts the pod in the queue, and lets the node yield the leases that it does not need. In a part of a
+// pool, it also frees an address that is retained for an absent pod, unless this pod can start with its old one.
+func (w *addressWait) askForFreeAddress(ctx context.Context, x *addition, exhausted *lease.ExhaustedError) {
+	a, r := w.agent, &x.request
+	pools := awaitedPools(exhausted, r.Families)
+	if w.leaveQueue == nil {
+		w.leaveQueue = a.lessee.Await(r.Owner, pools)
+	}
+	if exhausted != nil && a.demand.markPoolsExhausted(pools) {
+		a.leaseLoop.triggerReconcile()
+	}
+	if exhausted == nil || x.in.Renumbering.Replacing {
+		return
+	}
+	a.evictLongestRetainedAddress(r, pools)
+	if !w.hasSearchedPart {
+		w.hasSearchedPart = true
+		a.inheritAddressOfEarlierNode(ctx, r, pools)
+	}
+}
+
+// pause sleeps before the next attempt, and reports whether there is time for one.
+func (w *addressWait) pause(ctx context.Context, x *addition) bool {
+	if !w.hasTime(ctx, x) {
+		return false
+	}
+	pause := w.pauses.NextBackOff()
+	return clock.Sleep(ctx, pause/10, nil) && clock.Sleep(ctx, pause-pause/10, w.freed)
+}
+
+// hasTime reports whether the ADD may go on waiting for the present candidates.
+func (w *addressWait) hasTime(ctx context.Context, x *addition) bool {
+	if w.pauses == nil {
+		w.pauses = backoff.NewExponentialBackOff(backoff.WithInitialInterval(firstAcquirePause), backoff.WithMaxInterval(maxAcquirePause))
+	}
+	patience := freeAddressWaitTimeout
+	switch {
+	case x.in.Renumbering.Replacing:
+		patience = replacementWaitTimeout
+	case len(x.request.Chosen) > 0:
+		patience = staticAddressWaitTimeout
+	}
+	return w.pauses.GetElapsedTime()+maxAcquirePause < patience && !w.isOverdue(ctx)
 }
 
 // awaitedPools returns the names of the pools that an ADD waits for: the exhausted pools or, while the search

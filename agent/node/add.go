@@ -1,17 +1,15 @@
 package node
 
 import (
-	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"net/netip"
 
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/holdfast-ipam/holdfast/cni"
 	"github.com/holdfast-ipam/holdfast/internal/bounded"
+	"github.com/holdfast-ipam/holdfast/internal/daemon"
 	"github.com/holdfast-ipam/holdfast/internal/dranet"
 	"github.com/holdfast-ipam/holdfast/internal/kube/restore"
 	"github.com/holdfast-ipam/holdfast/internal/selection"
@@ -36,7 +34,7 @@ func (a *Agent) handleCNIAdd(ctx context.Context, q *cni.AddRequest) (*cni.AddRe
 		}
 	}
 	r := newLeaseRequest(q)
-	r.Netns, r.Match = a.netns.netnsFileID(q.Netns), networkOf(q).matchAddressIfNetworkUnchanged
+	r.Netns, r.Match = a.netns.netnsFileID(q.Netns), matchIfNetworkUnchanged(q)
 	entries, err := a.lessee.Recall(ctx, r) // A pod that already has addresses gets the same ones again.
 	if err != nil {
 		return nil, err
@@ -45,16 +43,17 @@ func (a *Agent) handleCNIAdd(ctx context.Context, q *cni.AddRequest) (*cni.AddRe
 		if pod, err = a.getPodAllowedNewAddresses(ctx, q, pod); err != nil {
 			return nil, err
 		}
-		in, err := a.poolSelectionInput(ctx, pod, q)
+		x, err := a.newAddition(ctx, q, r, pod)
 		if err != nil {
 			return nil, err
 		}
-		entries, err = a.assignOnceThereIsAPool(ctx, q, withAddressOwnerFromPod(r, pod), &in)
+		entries, err = a.assign(ctx, x)
 		a.ipamClaims.recordAddResult(pod, q.Interface, err)
 		if err != nil {
 			return nil, err
 		}
-		a.warnIfKeptAddressesReserved(pod.Object, entries)
+		a.leaseLoop.triggerIfLowOnAddresses(x.request.Families)
+		a.reportOutcome(x, entries)
 	}
 	a.endpoints.EnqueueStartingPod(q.Pod.Namespace, q.Pod.Name)
 	a.network.AfterCNIAdd(q)
@@ -119,92 +118,6 @@ func (a *Agent) getPodAllowedNewAddresses(ctx context.Context, q *cni.AddRequest
 	return pod, a.checkPodMayUseNetwork(pod, q.Interface)
 }
 
-// assign selects pools for an interface of a pod and gets addresses from them, waiting for free ones if
-// necessary.
-func (a *Agent) assign(ctx context.Context, q *cni.AddRequest, r lease.Request, in *selection.Input, attempt renumberAttempt) ([]lease.Entry, error) {
-	outcome := assignmentOutcome{pod: in.Pod, lostByMove: lossReasonByAddress{}}
-	r.Fits = a.addressFitsThisNodeFunc(in, outcome.lostByMove)
-	setStaticAddresses(&r, in)
-
-	selected, poolsErr := a.selectPoolsForRequest(&r, in, q)
-	outcome.selected = selected
-	outcome.lostWithNetwork = a.addNetworkMatcherToRequest(&r, networkOf(q), in, &selected)
-	if err := a.refuseGuestWithUnknownAddress(ctx, q, in.Decoded, &selected); err != nil {
-		return nil, cmp.Or(poolsErr, err)
-	}
-	if poolsErr != nil && attempt.mayFallBack() {
-		return nil, poolsErr
-	}
-	attempt.applyTo(&r)
-	if poolsErr != nil {
-		return a.resumeAddressesWithoutPools(ctx, r, poolsErr)
-	}
-
-	entries, err := a.acquireEarlierAddresses(ctx, r, in.Pod, func(r lease.Request) ([]lease.Entry, error) {
-		return a.acquireAddressesAfterSurvey(ctx, r, selected, attempt.mayFallBack())
-	})
-	if err != nil {
-		return nil, a.explainAssignmentFailure(ctx, err, in.Decoded, selected)
-	}
-
-	outcome.addresses = entries
-	a.leaseLoop.triggerIfLowOnAddresses(r.Families)
-	a.recordPodWarningEvents(&outcome)
-	return entries, nil
-}
-
-// selectPoolsForRequest selects the pools for an interface, and adds them to the request together with the
-// pod's routes for that interface. The selection is the zero value if no pool fits.
-func (a *Agent) selectPoolsForRequest(r *lease.Request, in *selection.Input, q *cni.AddRequest) (selection.SelectedPools, error) {
-	selected, err := a.selectPools(in, q)
-	if err != nil {
-		return selected, err
-	}
-	forInterface := selected
-	if forInterface.Routes, err = a.routesForInterface(r.Owner, selected.Routes); err != nil {
-		return selected, err
-	}
-	// An address that the pod keeps gets the current gateway and routes, whichever pool it is from.
-	r.Renew = func(addr netip.Addr, stored json.RawMessage) json.RawMessage {
-		return a.pools.refreshGatewayAndRoutes(addr, stored, forInterface)
-	}
-	if r.Families, err = a.demand.poolsByFamily(forInterface); err != nil {
-		return selected, err
-	}
-	return selected, refuseReservedStaticAddresses(selected.Chosen, r.Families)
-}
-
-// addNetworkMatcherToRequest prepares the request of a pod with pinned addresses: it adds the function that
-// decides which of those addresses belong to the interface's network. The returned map is empty at first.
-// While the request is served, the map collects the addresses that the interface loses because its network
-// has changed.
-func (a *Agent) addNetworkMatcherToRequest(r *lease.Request, n podNetwork, in *selection.Input, selected *selection.SelectedPools) lossReasonByAddress {
-	if !r.Sticky {
-		r.Match = nil
-		return nil
-	}
-	m := a.newKeptAddressMatcher(n, in, selected)
-	r.Match = func(k lease.Kept) lease.Match {
-		k.Interface = in.Decoded.InterfaceNameAfterMigration(k.Interface)
-		return m.rateAddressForInterface(k)
-	}
-	n.storeWithRequestedAddresses(r)
-	return m.lostWithNetwork
-}
-
-// resumeAddressesWithoutPools serves an interface whose pools are disabled, deleted or misspelled. A pod with
-// pinned addresses gets these addresses again. Any other pod gets the error poolsErr.
-func (a *Agent) resumeAddressesWithoutPools(ctx context.Context, r lease.Request, poolsErr error) ([]lease.Entry, error) {
-	if !r.Sticky {
-		return nil, poolsErr
-	}
-	entries, err := a.lessee.Resume(ctx, r)
-	if err == nil && len(entries) == 0 {
-		return nil, poolsErr
-	}
-	return entries, err
-}
-
 // poolSelectionInput collects what pool selection needs to know about an interface of a pod. Everything comes
 // from caches, except that an IPAMClaim is fetched.
 func (a *Agent) poolSelectionInput(ctx context.Context, pod *selection.Pod, q *cni.AddRequest) (selection.Input, error) {
@@ -224,6 +137,8 @@ func (a *Agent) poolSelectionInput(ctx context.Context, pod *selection.Pod, q *c
 		EnableIPv4: a.config.EnableIPv4, EnableIPv6: a.config.EnableIPv6,
 		ClusterNetwork: a.config.ClusterNetwork, InstallNamespace: a.options.Namespace, NoAutomaticPools: !a.config.Subnets.MakesPools(),
 		Master: masterInterfaceOf(q), Addresses: q.Chosen, IPAMClaim: ipamClaim, Profile: dranet.RequestedPoolNames(q),
+		Config: selection.NetworkConfig{Name: q.Network, Link: q.Link, Ranges: q.Ranges}, Reservation: a.pools.findReservation,
+		SwitchesPools: a.config.StatefulSetPoolChange == daemon.PoolChangeSwitchesAddress,
 	}, err
 }
 

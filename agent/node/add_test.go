@@ -1,8 +1,6 @@
 package node
 
 import (
-	"encoding/json"
-	"net/netip"
 	"testing"
 	"time"
 
@@ -81,16 +79,14 @@ func TestPodThatTheWatchTellsOfLateIsNotExpected(t *testing.T) {
 	}
 	a.leaseAheadOfCNIAdd(pod, r)
 	wanted("before its ADD", 1)
-	asks, detail := r, p.Detail
-	p.Detail = func(addr netip.Addr) json.RawMessage { // The address is picked, and not in the journal yet.
-		a.leaseAheadOfCNIAdd(pod, r)
-		wanted("during its ADD", 1)
-		return detail(addr)
-	}
-	asks.Families = [][]lease.Pool{{p}}
-	if _, err := a.acquireAddresses(t.Context(), asks, &selection.SelectedPools{}, false); err != nil {
+	w := addressWait{agent: a}
+	w.beginAttempt(&r)
+	a.leaseAheadOfCNIAdd(pod, r)
+	wanted("during its ADD", 1)
+	if _, err := a.lessee.Acquire(t.Context(), r); err != nil {
 		t.Fatal(err)
 	}
+	w.end()
 	wanted("when its ADD is answered", 0)
 	a.leaseAheadOfCNIAdd(pod, r)
 	wanted("behind its ADD", 0)

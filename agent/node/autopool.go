@@ -7,62 +7,37 @@ import (
 	"slices"
 	"time"
 
-	"github.com/holdfast-ipam/holdfast/cni"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/application"
 	"github.com/holdfast-ipam/holdfast/internal/clock"
 	"github.com/holdfast-ipam/holdfast/internal/selection"
-	"github.com/holdfast-ipam/holdfast/lease"
 )
 
 // The controller creates or enlarges an application's automatic pool while its pods are being scheduled. A CNI ADD
 // may come first. It then waits, and starts over as soon as the pool changes.
 
-const (
-	// automaticPoolPollInterval is how often a waiting ADD looks for its pool in the cache.
-	automaticPoolPollInterval = 50 * time.Millisecond
-	// automaticPoolWaitTimeout ends the last attempt before the plugin gives up ([cni.AddTimeout]), so that the pod's
-	// event says what the pod waits for.
-	automaticPoolWaitTimeout = freeAddressWaitTimeout + 5*time.Second
-)
+// automaticPoolPollInterval is how often a waiting ADD looks for its pool in the cache.
+const automaticPoolPollInterval = 50 * time.Millisecond
 
 // OfApplication implements [selection.ApplicationIndex].
 func (p *poolCache) OfApplication(id application.ID) []*v2beta1.SpiderIPPool {
 	return p.informer.By(application.PoolIndex, id.IndexKey())
 }
 
-// assignOnceThereIsAPool calls [Agent.assignOrRenumber]. If the pod's automatic pool is missing or full, it tries
-// again whenever the application's pools change. It begins no attempt after [freeAddressWaitTimeout].
-func (a *Agent) assignOnceThereIsAPool(ctx context.Context, q *cni.AddRequest, r lease.Request, in *selection.Input) ([]lease.Entry, error) {
-	if application.SubnetAnnotationKey(in.Pod.Annotations) == "" {
-		return a.assignOrRenumber(ctx, q, r, in)
-	}
-	id, _ := application.OfPod(in.Pod)
-	ctx, cancel := context.WithTimeout(ctx, automaticPoolWaitTimeout)
-	defer cancel()
-	for deadline := time.Now().Add(freeAddressWaitTimeout); ; {
-		before := a.pools.versionsOfApplication(id)
-		entries, err := a.assignOrRenumber(ctx, q, r, in)
+// awaitAutomaticPool waits until the interface's automatic pool has come or changed, and reports whether it has.
+func (w *addressWait) awaitAutomaticPool(ctx context.Context, x *addition) bool {
+	for w.hasTime(ctx, x) && clock.Sleep(ctx, automaticPoolPollInterval, nil) {
+		_, err := selection.Select(x.in)
 		_, isMissing := errors.AsType[*selection.AwaitedPoolError](err)
-		_, isFull := errors.AsType[*lease.ExhaustedError](err)
-		if !isMissing && !isFull {
-			return entries, err
+		if x.poolsErr != nil && !isMissing {
+			w.end() // The wait for an address of the pool begins only now.
+			return true
 		}
-		for changed := false; !changed; changed = !slices.Equal(before, a.pools.versionsOfApplication(id)) {
-			if time.Now().After(deadline) || !clock.Sleep(ctx, automaticPoolPollInterval, nil) {
-				return nil, err
-			}
+		if w.agent.pools.hasAutomaticPoolChanged(&x.selected) {
+			return true
 		}
 	}
-}
-
-// versionsOfApplication returns the UID and generation of each automatic pool of an application, in order.
-func (p *poolCache) versionsOfApplication(id application.ID) (versions []string) {
-	for _, pool := range p.OfApplication(id) {
-		versions = append(versions, fmt.Sprint(pool.UID, " ", pool.Generation))
-	}
-	slices.Sort(versions)
-	return versions
+	return false
 }
 
 // hasAutomaticPoolChanged reports whether one of the selected pools is automatic, and has since got another spec.

@@ -8,6 +8,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/holdfast-ipam/holdfast/cni"
+	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/daemon"
 	"github.com/holdfast-ipam/holdfast/internal/selection"
 	"github.com/holdfast-ipam/holdfast/lease"
@@ -74,15 +76,17 @@ func TestWaitingPodGetsTheAddressAsSoonAsTheSandboxIsGone(t *testing.T) {
 	l.vanish(t, first.Name)
 	l.stop(t, first)
 	p := detailed(t, only)
-	l.demand.markPoolUsed(p.Name)
+	p.Name = "next-one"
+	s.pool(t, l.Agent, p.Name, v2beta1.IPPoolSpec{Subnet: "10.97.0.0/16", IPs: v2beta1.Ranges{only}})
 	got := make(chan []lease.Entry, 1)
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	go func() {
-		entries, _ := l.acquireAddresses(ctx, lease.Request{
-			Owner: lease.Owner{PodUID: string(next.UID), Interface: "eth0"}, Container: "next", Namespace: next.Namespace, Pod: next.Name,
-			Families: [][]lease.Pool{{p}},
-		}, &selection.SelectedPools{}, false)
+		pod := l.decodePod(next)
+		q := &cni.AddRequest{Attachment: cni.Attachment{ContainerID: "next", Interface: "eth0", Pod: cni.Pod{Namespace: next.Namespace, Name: next.Name}}}
+		entries, _ := l.assign(ctx, &addition{q: q, pod: pod, bare: withAddressOwnerFromPod(newLeaseRequest(q), pod), given: selection.Input{
+			Pod: next, Namespace: &metav1.PartialObjectMetadata{}, Interface: "eth0", Pools: l.pools, DefaultIPv4: []string{p.Name}, EnableIPv4: true,
+		}})
 		got <- entries
 	}()
 	eventually(t, func() bool { return l.demand.countWaitingPods(p.Name) == 1 }, "the pod waits")

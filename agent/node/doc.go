@@ -6,10 +6,10 @@
 // These files handle the plugins' requests:
 //
 //   - server.go serves the socket and logs each request; errors.go builds the error messages.
-//   - add.go handles ADD. request.go turns a pod and its annotations into a request to package lease,
-//     match.go decides which pinned address an interface gets, detail.go computes the gateway and
-//     routes of an address, and notices.go records warnings for the author of the pod.
-//   - renumber.go replaces a pinned address at an ADD, for the command "kubectl holdfast renumber".
+//   - add.go handles ADD. acquire.go has its loop, and candidates.go the order of the addresses that it tries:
+//     kept (match.go), restored (earlier.go), static, renumbered (renumber.go) and new. request.go builds the
+//     request to package lease, detail.go computes the gateway and routes of an address, and notices.go records
+//     warnings for the author of the pod.
 //   - del.go handles DEL, CHECK and GC, conflict.go handles reports of IP conflicts, and release.go handles
 //     the command "holdfast release".
 //   - coordination.go provides the settings of the coordinator plugin.

@@ -1,8 +1,8 @@
 package node
 
 import (
+	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"net/netip"
@@ -12,11 +12,13 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/holdfast-ipam/holdfast/internal/clock"
+	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/application"
 	"github.com/holdfast-ipam/holdfast/internal/holder"
 	"github.com/holdfast-ipam/holdfast/internal/identity"
 	"github.com/holdfast-ipam/holdfast/internal/kube"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
+	"github.com/holdfast-ipam/holdfast/internal/selection"
 	"github.com/holdfast-ipam/holdfast/internal/survey"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
@@ -25,55 +27,75 @@ import (
 // endpoint that awaits its first pod, and the network status that Velero restores with a pod. Neither is evidence.
 // The pod asks for the addresses as it would for static ones, and starts with others if they are taken.
 
+// Velero restores pods, then endpoints, then StatefulSets. So a restored pod without a network status waits for its
+// endpoint until it is adopted, within these bounds after its creation.
 const (
-	// restoredEndpointTimeout is how long after its creation a restored pod without a network status waits for its
-	// endpoint, which Velero restores later. restoredEndpointPollInterval is the polling interval.
-	restoredEndpointTimeout      = 15 * time.Second
-	restoredEndpointPollInterval = 500 * time.Millisecond
+	minRestoredEndpointWait = 15 * time.Second
+	maxRestoredEndpointWait = 5 * time.Minute
 )
+
+var errEndpointNotRestoredYet = errors.New("the pod is restored from a backup, and waits for its SpiderEndpoint, which has its earlier addresses: " +
+	"it starts without them when its owner is restored, or after 5 minutes")
+
+// notInPoolYetError means that an earlier address may still be added to the pod's automatic pool.
+type notInPoolYetError struct{ addr netip.Addr }
+
+func (e *notInPoolYetError) Error() string {
+	return "the automatic pool of the interface has not got " + e.addr.String()
+}
 
 // isStartingFromBackup reports whether Velero has restored a pod that has not started since.
 func isStartingFromBackup(pod *corev1.Pod) bool {
 	return identity.IsRestored(pod) && !cluster.HadSandbox(pod)
 }
 
-// acquireFunc gets the addresses for a request.
-type acquireFunc func(lease.Request) ([]lease.Entry, error)
-
-// acquireEarlierAddresses calls acquire so that the interface gets its earlier addresses, if it has any and they are
-// free. A pod without earlier addresses costs no additional request.
-func (a *Agent) acquireEarlierAddresses(ctx context.Context, r lease.Request, pod *corev1.Pod, acquire acquireFunc) ([]lease.Entry, error) {
-	var earlier []lease.EndpointAddress
-	if isStartingFromBackup(pod) {
-		var err error
-		if earlier, err = a.findAddressesBeforeBackup(ctx, &r, pod); err != nil {
-			return nil, err
+// findEarlierAddresses finds the addresses that the interface had, at most one of each IP version, and who has them now.
+func (a *Agent) findEarlierAddresses(ctx context.Context, x *addition) (err error) {
+	if x.earlier = nil; isStartingFromBackup(x.pod.Object) {
+		if x.earlier, err = a.findAddressesBeforeBackup(ctx, x); err != nil {
+			return err
 		}
 	}
-	if len(earlier) == 0 {
-		// The lessee reads the endpoint, and stops at an awaited address that has no pin yet.
-		stopped, first := false, r
-		first.Unsurveyed = func(stored json.RawMessage) bool {
-			detail, _ := cluster.DecodeAddressConfig(stored) // Stored settings that cannot be decoded name no address.
-			earlier = a.endpointView.AwaitedAddresses(r.Namespace, r.Pod, r.Owner.Interface)
-			awaited := slices.ContainsFunc(earlier, func(e lease.EndpointAddress) bool { return e.Addr == detail.Prefix.Addr() })
-			stopped = stopped || awaited
-			return awaited
+	if err := a.findRequestedAddresses(ctx, x); err != nil {
+		return err
+	}
+	if len(x.earlier) == 0 {
+		x.earlier = (&lease.Endpoint{Addresses: x.requested}).Of(x.q.Interface)
+	}
+	for _, was := range x.earlier {
+		if _, known := x.notRestored[was.Addr]; known {
+			continue
 		}
-		if entries, err := acquire(first); !stopped || !errors.Is(err, lease.ErrUnsurveyed) {
-			return entries, err
+		if x.notRestored[was.Addr], err = a.explainIfTaken(ctx, &x.bare, was.Addr); err != nil {
+			return err
 		}
 	}
-	entries, lost, err := a.acquireIfFree(ctx, r, earlier, acquire)
-	if err == nil {
-		a.warnOfLostEarlierAddresses(pod, earlier, entries, lost)
-	}
-	return entries, err
+	return nil
 }
 
-// findAddressesBeforeBackup returns the addresses that an interface of a restored pod had, at most one of each IP
-// version. Multus' network status names them. Without Multus, only the endpoint does.
-func (a *Agent) findAddressesBeforeBackup(ctx context.Context, r *lease.Request, pod *corev1.Pod) (earlier []lease.EndpointAddress, err error) {
+// findRequestedAddresses finds the addresses that the pod's endpoint requests, or requested until the ADD of the
+// pod's first interface. The request has no effect on any later pod.
+func (a *Agent) findRequestedAddresses(ctx context.Context, x *addition) error {
+	if !x.bare.Sticky {
+		return nil
+	}
+	e, err := a.lessee.ReadEndpoint(ctx, x.bare)
+	if x.requested = nil; cluster.AwaitsFirstPod(&e) {
+		x.requested = e.Addresses
+	} else if e.PodUID == x.bare.Owner.PodUID {
+		x.requested = a.endpointView.AwaitedAddresses(e.Namespace, e.Pod, x.q.Interface)
+	}
+	return err
+}
+
+func (x *addition) isRequested(addr netip.Addr) bool {
+	return (&lease.Endpoint{Addresses: x.requested}).Has(addr)
+}
+
+// findAddressesBeforeBackup returns the addresses that an interface of a restored pod had. Multus' network status
+// names them. Without that annotation, only the endpoint does.
+func (a *Agent) findAddressesBeforeBackup(ctx context.Context, x *addition) (earlier []lease.EndpointAddress, err error) {
+	r, pod := &x.bare, x.pod.Object
 	if pod.Labels["kubevirt.io"] == "virt-launcher" && r.Kind == "" {
 		return nil, nil // The addresses belong to the virtual machine, which gets a new pod.
 	}
@@ -83,53 +105,83 @@ func (a *Agent) findAddressesBeforeBackup(ctx context.Context, r *lease.Request,
 			earlier = append(earlier, was)
 		}
 	}
-	expectsEndpoint := r.Sticky || pod.Annotations[identity.KeepAnnotation] == "true"
-	for len(reported) == 0 {
-		_, err := a.endpointView.Endpoint(ctx, r.Namespace, r.Pod)
-		if !errors.Is(err, lease.ErrNotFound) || !expectsEndpoint || a.Now().Sub(pod.CreationTimestamp.Time).Abs() > restoredEndpointTimeout {
-			a.lessee.Forget(r.Owner.PodUID) // The lessee may have looked for the endpoint too early.
-			return a.endpointView.AwaitedAddresses(r.Namespace, r.Pod, r.Owner.Interface), cluster.IgnoreNotFound(err)
-		}
-		if !clock.Sleep(ctx, restoredEndpointPollInterval, nil) {
-			return nil, ctx.Err()
-		}
+	if len(reported) > 0 {
+		return earlier, nil
 	}
-	return earlier, nil
+	if now, ok := a.pods.cachedWithUID(x.q.Pod); ok {
+		pod = now
+	}
+	mayCome := mayEndpointBeRestored(pod, a.Now())
+	_, err = a.endpointView.Endpoint(ctx, r.Namespace, r.Pod)
+	a.lessee.Forget(r.Owner.PodUID) // The lessee may have looked for the endpoint too early.
+	expectsEndpoint := r.Sticky || pod.Annotations[identity.KeepAnnotation] == "true"
+	if x.lacksBackup = expectsEndpoint && errors.Is(err, lease.ErrNotFound); x.lacksBackup && mayCome {
+		return nil, errEndpointNotRestoredYet
+	}
+	return a.endpointView.AwaitedAddresses(r.Namespace, r.Pod, r.Owner.Interface), cluster.IgnoreNotFound(err)
 }
 
-// acquireIfFree asks for the earlier addresses as static ones, and then for any address in place of each that is
-// taken. lost says why the interface could not ask for an address, or did not get it.
-func (a *Agent) acquireIfFree(ctx context.Context, r lease.Request, earlier []lease.EndpointAddress,
-	acquire acquireFunc) (entries []lease.Entry, lost lossReasonByAddress, err error) {
-	lost, static := lossReasonByAddress{}, r.Chosen
-	r.Chosen = slices.Clone(static)
-	for _, was := range earlier {
-		switch {
-		case slices.ContainsFunc(static, func(c netip.Addr) bool { return c.Is4() == was.Addr.Is4() }):
-			lost[was.Addr] = "the pod asks for a static address"
-		case !slices.ContainsFunc(slices.Concat(r.Families...), func(p lease.Pool) bool { return p.Ranges.Contains(was.Addr) }):
-			lost[was.Addr] = "no pool of the interface offers it"
-		default:
-			if lost[was.Addr], err = a.explainIfTaken(ctx, &r, was.Addr); err != nil {
-				return nil, nil, err
-			}
-			if lost[was.Addr] == "" {
-				r.Chosen = append(r.Chosen, was.Addr)
-			}
+// mayEndpointBeRestored reports whether the restore of a pod's namespace may not have reached the endpoints yet.
+func mayEndpointBeRestored(pod *corev1.Pod, now time.Time) bool {
+	age := now.Sub(pod.CreationTimestamp.Time).Abs()
+	if owner := metav1.GetControllerOfNoCopy(pod); owner != nil && owner.UID != "" {
+		return age < minRestoredEndpointWait
+	}
+	return age < maxRestoredEndpointWait
+}
+
+// chooseEarlierAddresses adds the earlier addresses to the request that the interface may have, and that are not known
+// to be taken.
+func (x *addition) chooseEarlierAddresses() error {
+	r := &x.request
+	for _, was := range x.earlier {
+		addr := was.Addr
+		if x.notRestored[addr] != "" {
+			continue
+		}
+		if _, hasStatic := x.staticInPlaceOf(addr); hasStatic {
+			x.notRestored[addr] = "the pod asks for a static address"
+			continue
+		}
+		if slices.ContainsFunc(slices.Concat(r.Families...), func(p lease.Pool) bool { return p.Ranges.Contains(addr) }) {
+			r.Chosen = append(r.Chosen, addr)
+		} else if err := x.refuseEarlierAddress(addr); err != nil {
+			return err
 		}
 	}
-	if r.Kind != "" && r.HeldFor == (lease.Identity{}) && len(static) == 0 {
-		r.HeldFor = survey.WaitingIdentity(identityOfRequest(&r))
+	if r.Kind != "" && len(x.earlier) > 0 && len(x.static) == 0 {
+		r.HeldFor = survey.WaitingIdentity(identityOfRequest(r))
 	}
-	for {
-		entries, err = acquire(r)
-		taken, ok := errors.AsType[*lease.TakenError](err)
-		if !ok || slices.Contains(static, taken.Addr) || !slices.Contains(r.Chosen, taken.Addr) {
-			return entries, lost, err
+	return nil
+}
+
+// refuseEarlierAddress notes why no selected pool offers an earlier address. It returns an error instead if the pod
+// must not lose the address, or if its automatic pool may still get it.
+func (x *addition) refuseEarlierAddress(addr netip.Addr) error {
+	pools := x.pools()
+	for _, refused := range x.selected.Refused {
+		if pool, ok := x.in.Pools.Get(refused.Pool); ok {
+			pools = append(pools, pool)
 		}
-		lost[taken.Addr] = taken.Error()
-		r.Chosen = slices.DeleteFunc(r.Chosen, func(c netip.Addr) bool { return c == taken.Addr })
 	}
+	mayGrow := func(pool *v2beta1.SpiderIPPool) bool {
+		subnet, _ := pool.Spec.Prefix() // A selected pool has a subnet.
+		return application.IsAutomatic(pool) && subnet.Contains(addr) && selection.MayHave(&x.in, selection.New, pool, addr) == ""
+	}
+	reason := "no pool of the interface offers it"
+	if with := holder.PoolsContaining(pools, addr); len(with) > 0 {
+		if err := selection.CheckLoss(&x.in, selection.New, with[0], addr); err != nil && x.request.Sticky {
+			return invalidConfigError(err)
+		}
+		if refusal := selection.MayHave(&x.in, selection.New, with[0], addr); refusal != "" {
+			reason = "pool " + with[0].Name + " " + refusal
+		}
+	} else if slices.ContainsFunc(x.pools(), mayGrow) {
+		x.request.Chosen = append(x.request.Chosen, addr)
+		return &notInPoolYetError{addr}
+	}
+	x.notRestored[addr] = reason
+	return nil
 }
 
 func identityOfRequest(r *lease.Request) lease.Identity {
@@ -174,16 +226,18 @@ func (a *Agent) explainIfTaken(ctx context.Context, r *lease.Request, addr netip
 }
 
 // warnOfLostEarlierAddresses records an event on the pod for each earlier address that the interface did not get.
-func (a *Agent) warnOfLostEarlierAddresses(pod *corev1.Pod, earlier []lease.EndpointAddress, got []lease.Entry, lost lossReasonByAddress) {
-	for _, was := range earlier {
-		if slices.ContainsFunc(got, func(e lease.Entry) bool { return e.Addr == was.Addr }) {
-			continue
+func (a *Agent) warnOfLostEarlierAddresses(x *addition, got []lease.Entry) {
+	warn := func(format string, args ...any) {
+		pod := x.pod.Object
+		a.Events.Eventf(kube.PodReference(pod.Namespace, pod.Name, pod.UID), corev1.EventTypeWarning, "AddressNotRestored", format, args...)
+	}
+	if x.lacksBackup {
+		warn("the pod's earlier addresses are unknown: it was restored without Multus' network status, and its SpiderEndpoint has not come")
+	}
+	for _, was := range x.earlier {
+		if !slices.ContainsFunc(got, func(e lease.Entry) bool { return e.Addr == was.Addr }) {
+			warn("%s does not get its earlier address %s: %s", was.Interface, was.Addr,
+				cmp.Or(x.kept[was.Addr], x.notRestored[was.Addr], "another address is kept for the pod's name"))
 		}
-		reason := lost[was.Addr]
-		if reason == "" {
-			reason = "another address is kept for the pod's name"
-		}
-		a.Events.Eventf(kube.PodReference(pod.Namespace, pod.Name, pod.UID), corev1.EventTypeWarning, "AddressNotRestored",
-			"%s does not get its earlier address %s: %s", was.Interface, was.Addr, reason)
 	}
 }

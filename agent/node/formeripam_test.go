@@ -268,3 +268,14 @@ func TestCleangatewayOfAPodRemovesListedDefaultRoutesButNotItsOwn(t *testing.T) 
 	n.mustAdd(pod, "eth0", "", `,"routes":[{"dst":"0.0.0.0/0"},{"dst":"10.7.0.0/16"}]`,
 		`{"ips":[{"address":"10.197.0.2/24","gateway":"10.197.0.1"}],"routes":[{"dst":"0.0.0.0/0","gw":"10.197.0.9"},{"dst":"10.7.0.0/16"}]}`)
 }
+
+func TestAgentChoosesAnAddressThatTheKeysAllow(t *testing.T) {
+	n := startPluginNode(t, "former-narrow")
+	pool := n.createPools("former-narrow", `{subnet: 10.198.0.0/24, ips: [10.198.0.2-10.198.0.200]}`)
+	for i, c := range []struct{ keys, want string }{
+		{`,"range":"10.198.0.77-10.198.0.79/24","exclude":["10.198.0.77","10.198.0.79"]`, "10.198.0.78/24"},
+		{`,"rangeStart":"10.198.0.200"`, "10.198.0.200/24"},
+	} {
+		n.mustAdd(n.createPod(fmt.Sprint("former-narrow-", i), nil), "net1", "", c.keys+pool, `{"ips":[{"address":"`+c.want+`"}]}`)
+	}
+}

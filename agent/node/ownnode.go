@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"fmt"
 	"net/netip"
 	"slices"
 	"time"
@@ -9,7 +10,8 @@ import (
 	"go4.org/netipx"
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/holdfast-ipam/holdfast/internal/daemon"
+	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/clock"
 	"github.com/holdfast-ipam/holdfast/internal/host"
 	"github.com/holdfast-ipam/holdfast/internal/kube"
 )
@@ -21,22 +23,29 @@ const nodeAddressCheckPeriod = 2 * time.Second
 // keepNodeAddressesFromPods prevents pods from getting addresses that this node's own interfaces use. It runs
 // until ctx ends.
 func (a *Agent) keepNodeAddressesFromPods(ctx context.Context) error {
-	lastLogged := ""
-	return daemon.RunPeriodically(ctx, nodeAddressCheckPeriod, a.Log, "read the addresses of this node", func(ctx context.Context) error {
+	poolChanged := make(chan struct{}, 1)
+	err := a.pools.informer.On(func(was, is *v2beta1.SpiderIPPool) {
+		if was == nil || was.Generation != is.Generation {
+			clock.Wake(poolChanged) // Pods may be waiting for the pool.
+		}
+	}, func(*v2beta1.SpiderIPPool) {})
+	if err != nil {
+		return err
+	}
+	for lastLogged := ""; ; {
 		own, err := a.nodeAddressesInPools()
-		if err != nil {
-			return err
+		if err == nil {
+			err = a.lessee.KeepOut(ctx, own)
 		}
-		text := ""
-		if err := a.lessee.KeepOut(ctx, own); err != nil {
-			text = err.Error()
+		if err != nil && err.Error() != lastLogged && ctx.Err() == nil {
+			a.Log.Warn("keep the addresses of this node from pods", "outcome", "error", "err", err)
 		}
-		if text != lastLogged && text != "" && ctx.Err() == nil {
-			a.Log.Warn("keep the addresses of this node from pods", "outcome", "error", "err", text)
+		lastLogged = fmt.Sprint(err)
+		const least = nodeAddressCheckPeriod / 10
+		if !clock.Sleep(ctx, least, nil) || !clock.Sleep(ctx, nodeAddressCheckPeriod-least, poolChanged) {
+			return nil
 		}
-		lastLogged = text
-		return nil
-	})
+	}
 }
 
 // nodeAddressesInPools returns this node's own addresses that are in a pool, each with the name of its

@@ -136,12 +136,12 @@ func (a *Agent) isPinnedAddressUnneededHere(ctx context.Context, r *lease.Reques
 func (a *Agent) evictAddressesInFormerSubnets() {
 	node := a.ownNode.cached()
 	for _, e := range a.lessee.Where(func(e *lease.Entry) bool { return e.State == lease.Retained && !e.BelongsToVirtualMachine() }) {
-		_, name := networkStoredWithAddress(lease.Kept{Detail: e.Detail})
+		name := poolStoredWith(&e)
 		pool, ok := a.pools.Get(name)
 		if !ok || node == nil || a.hasLivePod(&e) {
 			continue
 		}
-		if reason := (&selection.Input{Node: node}).OutOfPart(pool, e.Addr); reason != "" && a.lessee.Evict(e) {
+		if reason := selection.MayHave(&selection.Input{Node: node}, selection.Kept, pool, e.Addr); reason != "" && a.lessee.Evict(e) {
 			a.Log.Info("a pod that is away loses its address in a former part of this node", "address", e.Addr, "pod", e.Namespace+"/"+e.Pod)
 			a.warnAboutEvictedAddress(&e, "pool "+name+" "+reason)
 			a.leaseLoop.triggerReconcile()

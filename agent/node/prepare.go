@@ -1,8 +1,8 @@
 package node
 
 import (
-	"cmp"
 	"context"
+	"errors"
 	"log/slog"
 	"slices"
 
@@ -58,50 +58,58 @@ func (a *Agent) prepareAddressesForInterface(ctx context.Context, pod *selection
 		Pod:       cni.Pod{Namespace: pod.Object.Namespace, Name: pod.Object.Name, UID: pod.UID},
 	}}
 	ctx = metrics.WithRequestCause(ctx, "prepare")
-	in, err := a.poolSelectionInput(ctx, pod, q)
+	x, err := a.newAddition(ctx, q, newLeaseRequest(q), pod)
 	if err != nil {
 		return // The ADD reports the error to the user.
 	}
-	selected, err := a.selectPools(&in, q)
-	if err != nil {
-		return // The ADD reports this error too.
-	}
-	r := withAddressOwnerFromPod(newLeaseRequest(q), pod)
-	r.Fits = a.addressFitsThisNodeFunc(&in, lossReasonByAddress{})
-	setStaticAddresses(&r, &in)
-	defaultOrStatic := selected.Default || len(r.Chosen) > 0
-	if defaultOrStatic && !r.Sticky {
+	selected, err := selection.Select(x.in)
+	defaultOrStatic := selected.Default || len(x.static) > 0
+	hasNothingToPrepare := defaultOrStatic && !x.bare.Sticky
+	if err != nil || hasNothingToPrepare {
 		return
 	}
-	if r.Families, err = a.demand.poolsByFamily(selected); err != nil {
+	x.in.Config.Name = x.in.Networks()[ifname]
+	x.bare.PlaceAhead = podNamesPools && pod.Identity.KeepsAddressesByPodName() && !isStartingFromBackup(pod.Object)
+	if a.buildRequest(x); x.poolsErr != nil {
 		return
 	}
-	r.PlaceAhead = podNamesPools && pod.Identity.KeepsAddressesByPodName() && !isStartingFromBackup(pod.Object)
-	if r.Sticky {
-		m := a.newKeptAddressMatcher(podNetwork{name: in.Networks()[ifname]}, &in, &selected)
-		r.Match = m.rateAddressBeforeCNIAdd
-		podNetwork{name: cmp.Or(m.network.name, placeholderNetworkName)}.storeWithRequestedAddresses(&r)
-		a.leaseLoop.triggerIfLowOnAddresses(r.Families)
-		if err := a.surveys.retryAfterSurvey(ctx, &r, selected, func() error { return a.preparePinnedAddress(ctx, r) }); err != nil {
+	if x.request.Sticky {
+		a.leaseLoop.triggerIfLowOnAddresses(x.request.Families)
+		if err := a.preparePinnedAddress(ctx, x); err != nil {
 			a.Log.LogAttrs(ctx, slog.LevelInfo, "prepare ahead of ADD", slog.String("outcome", "error"),
 				slog.String("pod", q.Pod.Namespace+"/"+q.Pod.Name), slog.Any("err", err))
 			return
 		}
 	}
 	if ifname == cluster.FirstInterface {
-		a.leaseAheadOfCNIAdd(pod.Object, r)
+		a.leaseAheadOfCNIAdd(pod.Object, x.request)
 	}
 }
 
 // preparePinnedAddress prepares a pod's pinned address before the CNI ADD. If the address may be assigned in
 // advance, the pod counts as waiting meanwhile. Otherwise [leaseLoop] would at once yield a newly leased
 // address of a scarce pool.
-func (a *Agent) preparePinnedAddress(ctx context.Context, r lease.Request) error {
-	if r.PlaceAhead {
-		defer a.demand.markPodWaiting(r.Owner.PodUID, r.Families)()
+func (a *Agent) preparePinnedAddress(ctx context.Context, x *addition) error {
+	if x.request.PlaceAhead {
+		defer a.demand.markPodWaiting(x.request.Owner.PodUID, x.request.Families)()
 	}
-	return a.lessee.Prepare(ctx, r)
+	if err := a.findRequestedAddresses(ctx, x); err != nil {
+		return err
+	}
+	for ; x.poolsErr == nil; a.buildRequest(x) {
+		err := a.lessee.Prepare(ctx, x.request)
+		if !errors.Is(err, lease.ErrUnsurveyed) {
+			return err
+		}
+		if err := a.surveys.awaitSurveys(ctx, x, err); err != nil {
+			return err
+		}
+	}
+	return x.poolsErr
 }
+
+// isAhead reports whether the addresses are prepared before the CNI ADD.
+func (x *addition) isAhead() bool { return x.q.ContainerID == "" }
 
 // leaseAheadOfCNIAdd makes sure that a free address is leased for a pod that has no address and is about to
 // send a CNI ADD. The pod may have started or been deleted meanwhile. The pod is then no longer counted:

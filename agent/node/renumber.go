@@ -1,14 +1,11 @@
 package node
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"net/netip"
 	"slices"
-	"time"
 
-	"go4.org/netipx"
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/holdfast-ipam/holdfast/cni"
@@ -24,10 +21,6 @@ import (
 // address no longer matches the interface, so the lessee pins a new one, as after a change of networks. The old
 // address stays pinned until the SpiderEndpoint lists the new one, so the pod can fall back to it.
 
-// replacementWaitTimeout is how long a CNI ADD waits for a new address before the pod starts with its old one.
-// The wait covers the time in which another node yields a held address, and one cool-down.
-const replacementWaitTimeout = 8 * time.Second
-
 // renumberedNameIndex is the name of the informer index that lists the pools under the namespace/name of each
 // holder for which they store a request.
 const renumberedNameIndex = "renumbered"
@@ -39,14 +32,15 @@ func renumberedNames(pool *v2beta1.SpiderIPPool) (names []string, err error) {
 	return names, nil
 }
 
-// renumberRequestsFor returns the requests for the pod name or virtual machine of a lease request.
-func (p *poolCache) renumberRequestsFor(r *lease.Request) (requests []renumber.Request) {
+// pendingRenumberRequests returns the requests for the pod name or virtual machine of a lease request, except for
+// addresses that this interface of this very pod has used.
+func (a *Agent) pendingRenumberRequests(r *lease.Request) (requests []renumber.Request) {
 	if !r.Sticky {
 		return nil
 	}
-	for _, pool := range p.informer.By(renumberedNameIndex, r.Namespace+"/"+r.Pod) {
+	for _, pool := range a.pools.informer.By(renumberedNameIndex, r.Namespace+"/"+r.Pod) {
 		for _, request := range renumber.RequestsIn(pool) {
-			if request.Namespace == r.Namespace && request.Name == r.Pod && request.Kind == r.Kind {
+			if request.Namespace == r.Namespace && request.Name == r.Pod && request.Kind == r.Kind && !a.hasInterfaceUsedAddress(r.Owner, request.Address) {
 				requests = append(requests, request)
 			}
 		}
@@ -55,116 +49,42 @@ func (p *poolCache) renumberRequestsFor(r *lease.Request) (requests []renumber.R
 	return requests
 }
 
-// renumberAttempt says how one call of [Agent.assign] treats the addresses that are to be replaced. The zero
-// value changes nothing.
-type renumberAttempt struct {
-	// refused lists the addresses that the interface does not get.
-	refused []netip.Addr
-	// lastResort lists the addresses that the interface gets only if it has no other pinned address. A
-	// replacement may exist already, while this node's journal still retains the old address.
-	lastResort []netip.Addr
-	// offered collects the pinned addresses that the lessee has found.
-	offered map[netip.Addr]bool
-}
-
-// mayFallBack reports whether the pod can start with its old addresses if this attempt fails.
-func (n renumberAttempt) mayFallBack() bool { return len(n.refused) > 0 }
-
-// applyTo changes a lease request that already has its pools and its matcher.
-func (n renumberAttempt) applyTo(r *lease.Request) {
-	if n.offered == nil {
-		return
-	}
-	rate, families := r.Match, r.Families
-	r.Match = func(k lease.Kept) lease.Match {
-		n.offered[k.Addr] = true
-		// The lessee would take a pinned address of an IP version that the pod no longer asks for, instead of
-		// a new address.
-		versionDropped := n.mayFallBack() && !slices.ContainsFunc(families, func(f []lease.Pool) bool { return f[0].IPv6 == k.Addr.Is6() })
+// chooseReplacements decides which addresses the interface replaces, and from which pools. An address that is to be
+// replaced never goes to another interface in place of a new one.
+func (x *addition) chooseReplacements() {
+	x.in, x.due = x.given, nil
+	n := &x.in.Renumbering
+	var others []netip.Addr
+	for _, request := range x.renumbering {
+		addr := request.Address
+		n.LastResort = append(n.LastResort, addr)
+		_, hasItsInterface := x.in.Networks()[request.Interface]
+		_, hasStatic := x.staticInPlaceOf(addr)
 		switch {
-		case slices.Contains(n.refused, k.Addr) || versionDropped:
-			return lease.NoMatch
-		case slices.Contains(n.lastResort, k.Addr):
-			return min(rate(k), lease.SameInterface)
+		case !isNewStart(x.pod, &request):
+		case x.isRequestForInterface(&request):
+			if x.due = append(x.due, request); x.obstacleTo(&request) == "" {
+				n.Refused, n.Replacing = append(n.Refused, addr), true
+				x.in.OverridePool(addr, request.Pool)
+			}
+		case hasStatic:
+		case hasItsInterface && request.Interface != x.q.Interface:
+			n.Refused = append(n.Refused, addr)
+		default:
+			others = append(others, addr)
 		}
-		return rate(k)
 	}
-	for _, family := range families {
-		for i := range family {
-			family[i].Ranges = withoutAddresses(family[i].Ranges, n.refused)
-		}
+	if n.Replacing {
+		n.Refused = append(n.Refused, others...)
 	}
 }
 
-// withoutAddresses returns a copy of the set that lacks the addresses.
-func withoutAddresses(set *netipx.IPSet, addrs []netip.Addr) *netipx.IPSet {
-	var b netipx.IPSetBuilder
-	b.AddSet(set)
-	for _, addr := range addrs {
-		b.Remove(addr)
+// obstacleTo says why an address cannot be replaced, or returns an empty string.
+func (x *addition) obstacleTo(request *renumber.Request) string {
+	if static, ok := x.staticInPlaceOf(request.Address); ok {
+		return fmt.Sprintf("%s asks for %s", static.From, static.Addr)
 	}
-	left, _ := b.IPSet() // Valid addresses cause no error.
-	return left
-}
-
-// assignOrRenumber calls [Agent.assign]. If addresses of the interface are to be replaced, it first asks for
-// new ones, and falls back to the old ones if the pools have none.
-func (a *Agent) assignOrRenumber(ctx context.Context, q *cni.AddRequest, r lease.Request, in *selection.Input) ([]lease.Entry, error) {
-	requests := a.pools.renumberRequestsFor(&r)
-	if len(requests) == 0 {
-		return a.assign(ctx, q, r, in, renumberAttempt{})
-	}
-	keep := renumberAttempt{offered: map[netip.Addr]bool{}}
-	var due []renumber.Request
-	for _, request := range requests {
-		if a.hasInterfaceUsedAddress(r.Owner, request.Address) {
-			continue
-		}
-		keep.lastResort = append(keep.lastResort, request.Address)
-		if isNewStart(in.Decoded, &request) && a.isRequestForInterface(&request, q, in) {
-			due = append(due, request)
-		}
-	}
-	replace, withPools, obstacle := planReplacement(due, keep, in)
-	var entries []lease.Entry
-	var err error
-	if replace.mayFallBack() {
-		if entries, err = a.assign(ctx, q, r, withPools, replace); err != nil && !meansNoAddressAvailable(err) {
-			return nil, err
-		}
-	}
-	if err != nil {
-		obstacle = cniError(err).Details
-	}
-	if entries == nil {
-		if entries, err = a.assign(ctx, q, r, in, keep); err != nil {
-			return nil, err
-		}
-	}
-	for _, request := range due {
-		if keep.offered[request.Address] {
-			a.recordRenumberEvent(in.Pod, &request, entries, obstacle)
-		}
-	}
-	return entries, nil
-}
-
-// planReplacement returns the attempt that replaces the addresses of the requests, and the input for its pool
-// selection. The attempt leaves out an address if the pod asks for a static address of that IP version, and
-// obstacle then says so.
-func planReplacement(due []renumber.Request, keep renumberAttempt, in *selection.Input) (_ renumberAttempt, _ *selection.Input, obstacle string) {
-	replace, withPools := keep, *in
-	static, _ := in.Choices() // Pool selection reports an invalid annotation.
-	for _, request := range due {
-		is4 := request.Address.Is4()
-		if i := slices.IndexFunc(static, func(s selection.StaticAddress) bool { return s.Addr.Is4() == is4 }); i >= 0 {
-			obstacle = fmt.Sprintf("%s asks for %s", static[i].From, static[i].Addr)
-			continue
-		}
-		replace.refused = append(replace.refused, request.Address)
-		withPools.OverridePool(request.Address, request.Pool)
-	}
-	return replace, &withPools, obstacle
+	return x.notRenumbered
 }
 
 // isNewStart reports whether a request applies to a pod. A pod that has run keeps its addresses in a new
@@ -183,15 +103,15 @@ func (a *Agent) hasInterfaceUsedAddress(owner lease.Owner, addr netip.Addr) bool
 
 // isRequestForInterface reports whether the address of a request would go to the interface of a CNI ADD. An
 // address follows its network if the pod's interfaces have changed since the request.
-func (a *Agent) isRequestForInterface(request *renumber.Request, q *cni.AddRequest, in *selection.Input) bool {
-	if request.Interface == q.Interface && !knownAndDifferent(request.Network, q.Network) {
+func (x *addition) isRequestForInterface(request *renumber.Request) bool {
+	if request.Interface == x.q.Interface && !selection.KnownAndDifferent(request.Network, x.q.Network) {
 		return true
 	}
-	matcher := a.newKeptAddressMatcher(networkOf(q), in, &selection.SelectedPools{})
-	return matcher.rateAddressForInterface(lease.Kept{Addr: request.Address, Interface: request.Interface, Network: request.Network}) != lease.NoMatch
+	k := selection.KeptAddress{Addr: request.Address, Interface: request.Interface, Network: selection.NetworkConfig{Name: request.Network}}
+	return selection.NewHeir(&x.given, &selection.SelectedPools{}).Judge(k).Match != lease.NoMatch
 }
 
-// meansNoAddressAvailable reports whether an error of [Agent.assign] means that the pools are unusable or have
+// meansNoAddressAvailable reports whether a failure means that the pools are unusable or have
 // no address. After any other error, a new address may be pinned already, and the next CNI ADD continues with it.
 func meansNoAddressAvailable(err error) bool {
 	_, unusable := errors.AsType[*cni.Error](err)
@@ -211,7 +131,6 @@ func (a *Agent) recordRenumberEvent(pod *corev1.Pod, request *renumber.Request, 
 			e.Owner.Interface, e.Addr, obstacle, renumber.Command(pod.Namespace, e.Addr))
 		return
 	}
-	_, pool := networkStoredWithAddress(lease.Kept{Detail: e.Detail})
 	a.Events.Eventf(about, corev1.EventTypeNormal, "Renumbered", "%s has %s of pool %s instead of %s, as kubectl holdfast renumber asked",
-		e.Owner.Interface, e.Addr, pool, request.Address)
+		e.Owner.Interface, e.Addr, poolStoredWith(&e), request.Address)
 }

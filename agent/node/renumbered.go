@@ -48,7 +48,7 @@ func (a *Agent) warnIfRenumberedUnderPods(node *corev1.Node) {
 // findFormerPart returns the part and the pool of an entry's address. ok is true only if the node's number
 // selects another part of that pool.
 func (a *Agent) findFormerPart(node *corev1.Node, e *lease.Entry) (number int, poolName string, ok bool) {
-	_, poolName = networkStoredWithAddress(lease.Kept{Detail: e.Detail})
+	poolName = poolStoredWith(e)
 	stored, ok := a.pools.Get(poolName)
 	if !ok {
 		return 0, "", false

@@ -1,15 +1,10 @@
 package node
 
 import (
-	"cmp"
 	"encoding/json"
-	"fmt"
 	"net/netip"
-	"slices"
-	"time"
 
 	"github.com/holdfast-ipam/holdfast/cni"
-	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/kube/ipamclaim"
 	"github.com/holdfast-ipam/holdfast/internal/selection"
 	"github.com/holdfast-ipam/holdfast/lease"
@@ -57,69 +52,48 @@ func withAddressOwnerFromPod(r lease.Request, pod *selection.Pod) lease.Request 
 	return r
 }
 
-// staticAddressWaitTimeout is how long a CNI ADD waits for a static address that is taken. The wait covers the
-// second or two in which another node yields an unused address, and the cool-down of an address that was just
-// released. Then the ADD fails, and an event on the pod says who has the address.
-const staticAddressWaitTimeout = 10 * time.Second
-
-// setStaticAddresses adds the interface's static addresses to a request. It ignores an invalid annotation,
-// which pool selection reports.
-func setStaticAddresses(r *lease.Request, in *selection.Input) {
-	choices, err := in.Choices()
-	if err != nil {
-		return
+// buildRequest selects the pools, and builds the request for the interface's kept, static and new addresses.
+func (a *Agent) buildRequest(x *addition) {
+	x.request = x.bare
+	r := &x.request
+	for _, s := range x.static {
+		r.Chosen = append(r.Chosen, s.Addr)
 	}
-	if len(in.IPAMClaim.IPs) > 0 {
-		r.HeldFor = ipamclaim.PinHolder(in.Pod.Namespace, in.IPAMClaim.Name).Identity()
+	r.OnlyChosen = selection.OverrideKeptAddresses(x.pod, x.static)
+	if len(x.in.IPAMClaim.IPs) > 0 {
+		r.HeldFor = ipamclaim.PinHolder(r.Namespace, x.in.IPAMClaim.Name).Identity()
 	}
-	// A migrating guest cannot change its address. A receiver is the exception, because any address that its own
-	// virtual machine has is not the guest's.
-	keepsAddress := in.Decoded.IsMigrationTarget && !in.Decoded.IsMigrationReceiver
-	for _, c := range choices {
-		r.Chosen = append(r.Chosen, c.Addr)
-		if c.Binding && !keepsAddress {
-			r.OnlyChosen = true
-		}
+	if x.selected, x.poolsErr = a.selectPools(&x.in, x.q); x.poolsErr == nil {
+		x.poolsErr = a.addPoolsToRequest(x)
+	}
+	if r.Match = nil; r.Sticky {
+		x.judgeKeptAddresses()
+		x.storeNetworkWithAddresses()
+		r.Unsurveyed = func(stored json.RawMessage) bool { return a.surveys.isFirstSurveyPending(x, stored) }
 	}
 }
 
-// refuseReservedStaticAddresses returns an error for a static address that a SpiderReservedIP excludes.
-func refuseReservedStaticAddresses(static []selection.StaticAddress, families [][]lease.Pool) error {
-	for _, c := range static {
-		has := func(p lease.Pool) bool { return p.Ranges.Contains(c.Addr) }
-		if !slices.ContainsFunc(slices.Concat(families...), has) {
-			return invalidConfigError(fmt.Errorf("%s asks for %s, which a SpiderReservedIP keeps from pods: choose another one, or remove it there", c.From, c.Addr))
+// addPoolsToRequest adds the addresses that the interface may have of the selected pools, with the pod's routes for
+// that interface.
+func (a *Agent) addPoolsToRequest(x *addition) (err error) {
+	r, selected := &x.request, x.selected
+	if !x.isAhead() {
+		if selected.Routes, err = a.routesForInterface(r.Owner, selected.Routes); err != nil {
+			return err
 		}
 	}
-	return nil
-}
-
-// lossReasonByAddress records why a pod can no longer use each address, after the pod has moved to another node or
-// network.
-type lossReasonByAddress map[netip.Addr]string
-
-// addressFitsThisNodeFunc returns the function for [lease.Request.Fits], which decides whether a pod that
-// moved to this node keeps an address. The pod loses the address if its pool does not serve this node or the
-// pod's network, as with one network per rack. The reason is then added to lossReasons. An address of a
-// deleted pool is kept. The result is nil unless the addresses are pinned to the pod's name: a virtual
-// machine keeps its address wherever it runs.
-func (a *Agent) addressFitsThisNodeFunc(in *selection.Input, lossReasons lossReasonByAddress) func(netip.Addr, json.RawMessage) bool {
-	if !in.Decoded.Identity.KeepsAddressesByPodName() {
-		return nil
+	// An address that the pod keeps gets the current gateway and routes, whichever pool it is from.
+	r.Renew = func(addr netip.Addr, stored json.RawMessage) json.RawMessage {
+		return a.pools.refreshGatewayAndRoutes(addr, stored, selected)
 	}
-	return func(addr netip.Addr, stored json.RawMessage) bool {
-		was, err := cluster.DecodeAddressConfig(stored)
-		if err != nil {
-			return true
+	r.Families, err = a.demand.poolsByFamily(selected)
+	pools := x.pools()
+	for _, family := range r.Families {
+		for i, p := range family {
+			family[i].Ranges = selection.Narrow(&x.in, pools[i], p.Ranges)
+			family[i].Unsurveyed = p.Unsurveyed && !x.hasAwaitedSurvey(pools[i])
 		}
-		pool, ok := a.pools.findPoolOfAddress(addr, was.Pool)
-		if !ok {
-			return true
-		}
-		reason := cmp.Or(in.OutOfPlace(pool), in.OutOfPart(pool, addr))
-		if reason != "" {
-			lossReasons[addr] = fmt.Sprintf("pool %s %s", pool.Name, reason)
-		}
-		return reason == ""
+		pools = pools[len(family):]
 	}
+	return err
 }

@@ -33,6 +33,9 @@ func (h *sim) foundCluster() {
 
 // foundWorkloads makes the StatefulSets, machines and exports that there are before a controller runs.
 func (h *sim) foundWorkloads() {
+	if h.seed%7 == 3 {
+		h.exclude(netip.MustParseAddr("10.1.0.2"))
+	}
 	for _, name := range []string{"web", "db"} {
 		s := &simSet{name: name, retention: h.policy(), operator: name == "db" && h.seed%4 == 1}
 		if varies := (h.plays != simFeatures{claims: h.plays.claims, machines: h.plays.machines, names: h.plays.names, duties: h.plays.duties}); varies && h.choices(s) == nil {

@@ -59,14 +59,11 @@ const (
 	recordsLag                simException = "records-lag: SpiderEndpoints and EndpointSlices are written in the background"
 
 	// Known faults. Each has a scenario, which fails once the fault is mended.
-	limitHidesRunningPod       simException = "limit-hides-running-pod: `maxIPsPerNamespace` hides"
-	subnetIgnoresRestore       simException = "subnet-ignores-restore: does not get its earlier address from a subnet"
-	poolCountsOthersPins       simException = "pool-counts-others-pins: does not make up for addresses that are kept for another application"
-	poolCountsDeletedNode      simException = "pool-counts-deleted-node: does not make up for the addresses of a deleted Node"
-	requiredAddressLost        simException = "required-address-lost: `holdfast.dev/node-affinity: required` protects"
-	exportTakesNodesAddress    simException = "export-takes-nodes-address: An export can give a pod the address of a node"
-	oldAddressOnOtherInterface simException = "old-address-on-other-interface: can get the old address of the other"
-	jobTakenForCronJobs        simException = "job-taken-for-cron-jobs: A Job whose name ends in eight digits"
+	limitHidesRunningPod  simException = "limit-hides-running-pod: `maxIPsPerNamespace` hides"
+	subnetIgnoresRestore  simException = "subnet-ignores-restore: does not get its earlier address from a subnet"
+	poolCountsOthersPins  simException = "pool-counts-others-pins: does not make up for addresses that are kept for another application"
+	poolCountsDeletedNode simException = "pool-counts-deleted-node: does not make up for the addresses of a deleted Node"
+	jobTakenForCronJobs   simException = "job-taken-for-cron-jobs: A Job whose name ends in eight digits"
 )
 
 // simAllowed begins the kinds under which the exceptions are counted.

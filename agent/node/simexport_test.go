@@ -141,14 +141,14 @@ func (h *sim) checkAwaited(blocks map[netip.Prefix]lease.Block) {
 	was := h.awaited
 	h.awaited = map[netip.Addr]string{}
 	for _, e := range h.storedEndpoints() {
-		for _, want := range survey.AwaitedPins(&e) {
+		for _, want := range survey.RequestsOfEndpoint(&e) {
 			b := blocks[lease.BlockOf(want.Addr)]
 			pin, _ := b.PinAt(want.Addr)
 			_, leased := b.LesseeOf(want.Addr)
 			switch {
-			case pin.Identity.Same(want.Identity) && !leased && !pin.Releasing:
+			case pin.Identity.Same(want.Holder.Identity()) && !leased && !pin.Releasing:
 				h.awaited[want.Addr] = e.Version
-			case !pin.Identity.Same(want.Identity) && was[want.Addr] == e.Version:
+			case !pin.Identity.Same(want.Holder.Identity()) && was[want.Addr] == e.Version && !h.isOfANode(want.Addr):
 				h.fail("%s is no longer kept for %s", want.Addr, e.Pod)
 			}
 		}

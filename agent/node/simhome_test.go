@@ -8,6 +8,8 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/internal/daemon"
 	"github.com/holdfast-ipam/holdfast/internal/dranet"
+	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
+	"github.com/holdfast-ipam/holdfast/internal/selection"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
@@ -71,8 +73,8 @@ func (h *sim) checkHome(p *simPod, ifname string, addr netip.Addr) {
 	if ok && home.addr != addr && !h.mayMove(p, home, addr) {
 		h.fail("%v was at home at %s and got %s", at, home.addr, addr)
 	}
-	if h.allows(oldAddressOnOtherInterface, home.addr != addr && h.isReplacedOnOtherInterface(p, ifname, addr)) {
-		h.renumbered[addr] = p.identity()
+	if ok && home.addr != addr && h.isReplacedOnOtherInterface(p, ifname, addr) {
+		h.fail("%v got %s, which another interface has to give up", at, addr)
 	}
 	if home.addr == addr && h.retained[p.name] {
 		h.count("retained address used again")
@@ -201,7 +203,7 @@ func (h *sim) successor(p *simPod, before simTemplate, ifname string, home simHo
 	now := inNetwork(p.networks)
 	switch {
 	case slices.Contains(now, ifname):
-	case slices.Contains([]string{"", placeholderNetworkName}, h.recordOf(p, home.addr).name):
+	case slices.Contains([]string{"", selection.UnnamedNetwork}, h.recordOf(p, home.addr).Network):
 		return "", false // it is from another IPAM, or its endpoint was not written after the ADD
 	case h.hasAnother(p, home):
 		return "", false
@@ -224,11 +226,11 @@ func (h *sim) hasAnother(p *simPod, home simHome) bool {
 }
 
 // recordOf returns the network that the endpoint of a pod's identity records with an address.
-func (h *sim) recordOf(p *simPod, addr netip.Addr) (was podNetwork) {
+func (h *sim) recordOf(p *simPod, addr netip.Addr) (was cluster.AddressConfig) {
 	e, _ := h.storedEndpoint(p.namespace, p.identity())
 	for _, a := range e.Addresses {
 		if a.Addr == addr {
-			was, _ = networkStoredWithAddress(lease.Kept{Detail: a.Detail})
+			was, _ = cluster.DecodeAddressConfig(a.Detail)
 		}
 	}
 	return was

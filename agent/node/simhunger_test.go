@@ -77,7 +77,7 @@ func (h *sim) addressesOf(pools []string, n *simNode) (all []netip.Addr) {
 		}
 		all = append(all, addressesOfSet(set.Ranges())...)
 	}
-	return all
+	return slices.DeleteFunc(all, h.isExcluded)
 }
 
 // used returns the addresses that a pod cannot get: pods have them, or they are kept for others. The addresses of a pod that

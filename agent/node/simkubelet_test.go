@@ -99,6 +99,7 @@ func (h *sim) nextInterface(p *simPod) {
 		if err != nil {
 			h.checkServed(p, ifname, err)
 			h.addFailed(p)
+			h.followAdvice(p, err)
 			return
 		}
 		h.answered(p, s, ifname, got, begun)
@@ -123,7 +124,7 @@ func (h *sim) request(p *simPod, container, ifname string) *cni.AddRequest {
 			ContainerID: container, Interface: ifname,
 			Pod: cni.Pod{Namespace: p.namespace, Name: p.name, UID: p.uid},
 		},
-		Network: n.name, Link: n.link,
+		Network: n.name, Link: n.link, Ranges: h.ranges, Chosen: h.ranges.Static(),
 	}
 	if q.DefaultIPv4Pools, q.DefaultIPv6Pools = p.pools(ifname); !p.named && h.random.IntN(2) == 0 {
 		slices.Reverse(q.DefaultIPv4Pools)

@@ -16,6 +16,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/controller/admission"
 	"github.com/holdfast-ipam/holdfast/internal/dranet"
+	"github.com/holdfast-ipam/holdfast/internal/ipamkeys"
 )
 
 // Pods are in several networks, and the templates of StatefulSets and machines change their lists of networks in
@@ -256,7 +257,10 @@ func (h *sim) strand(p *simPod) {
 func (h *sim) checkNetwork(p *simPod, ifname string, addr netip.Addr) {
 	n := p.networks[ifname]
 	works := addr.Is4() && netip.MustParsePrefix(n.subnet).Contains(addr) || addr.Is6() && n.pool6 != ""
-	if !works && h.recordOf(p, addr) == (podNetwork{name: n.name}) {
+	if _, err := h.ranges.Check(netip.PrefixFrom(addr, 24), netip.Addr{}, n.pool4); err != nil && !p.hostile() {
+		h.fail("the plugin rejects the answer for %s of %s: %v", ifname, p.name, err)
+	}
+	if was := h.recordOf(p, addr); !works && was.Network == n.name && was.Link == "" {
 		h.linkless[addr] = p.identity()
 	}
 	if !works && !p.hostile() && !h.allows(keptWithoutItsNetwork, h.linkless[addr] == p.identity() || h.lostRecords()+h.faults["StatefulSet pod taken over"] > 0) {
@@ -285,4 +289,14 @@ func (h *sim) missWebhook() {
 	if p := h.restartIn(simStorage()); p != nil {
 		h.uninjected = p.name
 	}
+}
+
+// exclude leaves Whereabouts' key "exclude" in all networks.
+func (h *sim) exclude(addr netip.Addr) {
+	h.count("address excluded by the networks")
+	h.ranges = ipamkeys.Ranges{{Exclude: []netip.Prefix{netip.PrefixFrom(addr, 32)}}}
+}
+
+func (h *sim) isExcluded(addr netip.Addr) bool {
+	return slices.ContainsFunc(h.ranges, func(r ipamkeys.Range) bool { return slices.Contains(r.Exclude, netip.PrefixFrom(addr, 32)) })
 }

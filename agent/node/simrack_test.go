@@ -3,6 +3,7 @@ package node
 import (
 	"net/netip"
 	"slices"
+	"strings"
 
 	"go4.org/netipx"
 	"k8s.io/component-helpers/scheduling/corev1/nodeaffinity"
@@ -66,10 +67,20 @@ func (h *sim) leaveRack(p *simPod) {
 		case at.identity != p.identity() || rack == "" || h.isOpenToNode(rack, p.node):
 			return false
 		case h.allows(homeOnOtherNodes, !h.requiresItsAddress(p) || p.networks[at.ifname] != simRacks() || home.unrecorded != ""):
-		case h.allows(requiredAddressLost, !p.isPlaced):
-		case !h.allows(podRenumbered, h.mayLeaveHome(p, home.addr)) && !h.mayLose(p):
+		case h.allows(podRenumbered, h.mayLeaveHome(p, home.addr)) || h.mayLose(p):
+		case !p.isPlaced:
+			return false // The agent has to refuse the pod.
+		default:
 			h.fail("%s requires %s, and may go to node %s", p.name, home.addr, p.node.name)
 		}
 		return true
 	})
+}
+
+// followAdvice deletes a pod that its agent has refused because it requires an address of another rack.
+func (h *sim) followAdvice(p *simPod, refusal error) {
+	if strings.Contains(refusal.Error(), "the pod requires its address") && !p.leaving && h.pods[p.name] == p {
+		h.count("pod refused on a wrong node")
+		h.leave(p)
+	}
 }

@@ -53,13 +53,13 @@ func (h *sim) requestSomeRenumbering() {
 
 // requestRenumbering is `kubectl holdfast renumber ADDRESS`, with an IPv4 pool or none. It reports whether a request was stored.
 func (h *sim) requestRenumbering(e *lease.Endpoint, a lease.EndpointAddress, into string) bool {
-	network, name := networkStoredWithAddress(lease.Kept{Detail: a.Detail})
-	pool := h.pool(name).DeepCopy()
+	stored, _ := cluster.DecodeAddressConfig(a.Detail)
+	pool := h.pool(stored.Pool).DeepCopy()
 	if pool == nil || a.Parked() {
 		return false
 	}
 	r := renumber.Request{
-		Address: a.Addr, Namespace: e.Namespace, Name: e.Pod, Kind: identity.OfEndpoint(e, "").Kind, Interface: a.Interface, Network: network.name,
+		Address: a.Addr, Namespace: e.Namespace, Name: e.Pod, Kind: identity.OfEndpoint(e, "").Kind, Interface: a.Interface, Network: stored.Network,
 	}
 	if a.Addr.Is4() {
 		r.Pool = into

@@ -51,18 +51,24 @@ func (h *sim) checkRestored(p *simPod, ifname string, got []netip.Addr) {
 	}
 }
 
-// keepOut gives a node an address of a pool, and lets its agent keep that address from pods.
+// keepOut gives a node an address of a pool, or none, and lets its agent keep that address from pods.
 func (h *sim) keepOut(n *simNode, addr netip.Addr) {
 	n.address = addr
 	h.alone(n, "own addresses", func(ctx context.Context, a *Agent) error {
-		return a.lessee.KeepOut(ctx, map[netip.Addr]string{addr: "ens2"})
+		own := map[netip.Addr]string{addr: "ens2"}
+		delete(own, netip.Addr{})
+		return a.lessee.KeepOut(ctx, own)
 	}, nil)
 	h.drain()
 }
 
 // checkNodesAddress fails if a pod gets the address of a node.
 func (h *sim) checkNodesAddress(p *simPod, addr netip.Addr) {
-	if slices.ContainsFunc(h.nodes, func(n *simNode) bool { return n.address == addr }) && !h.allows(exportTakesNodesAddress, h.plays.exports) {
+	if h.isOfANode(addr) {
 		h.fail("%s got %s, which a node has", p.name, addr)
 	}
+}
+
+func (h *sim) isOfANode(addr netip.Addr) bool {
+	return slices.ContainsFunc(h.nodes, func(n *simNode) bool { return n.address == addr })
 }

@@ -19,6 +19,7 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/internal/daemon"
 	"github.com/holdfast-ipam/holdfast/internal/identity"
+	"github.com/holdfast-ipam/holdfast/internal/ipamkeys"
 	"github.com/holdfast-ipam/holdfast/internal/kube"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/kube/memapi"
@@ -140,6 +141,8 @@ type sim struct {
 	orphaned map[netip.Addr]string
 	// lastAnswers are those to pods of identities.
 	lastAnswers map[netip.Addr]simAnswered
+	// ranges are the keys of a former IPAM in all networks.
+	ranges ipamkeys.Ranges
 	// linkless has the identity that was answered with an address by a record without a link.
 	linkless map[netip.Addr]string
 	// noted is the StatefulSet after whose deletion an identity keeps its addresses, by its name.

@@ -120,7 +120,7 @@ func TestKnownFault(t *testing.T) {
 			h.markAsRestored(p, addr("10.6.0.25"))
 			h.runOn("a", p)
 		}},
-		"RestoredEndpointsStarveAnotherApplication": {knownFault: poolCountsOthersPins, plays: simFeatures{subnets: true}, script: func(h *sim) {
+		"RestoredEndpointsStarveAnotherApplication": {plays: simFeatures{subnets: true}, script: func(h *sim) {
 			h.deploy(1)
 			for i, a := range addressesOfSet(addressesOfPool(h.automaticPools()[0])) {
 				h.export(simNamespace, fmt.Sprint("db-", i), "StatefulSet", simFirst, simApps(), a)
@@ -132,27 +132,6 @@ func TestKnownFault(t *testing.T) {
 		"AutomaticPoolCountsOnADeletedNode": {knownFault: poolCountsDeletedNode, plays: simFeatures{subnets: true}, script: func(h *sim) {
 			h.runOn("a", h.deploy(2)...)
 			h.checkNodeLoss()
-		}},
-		"PodThatTheWebhookMissesLosesItsRequiredAddress": {knownFault: requiredAddressLost, plays: simFeatures{racks: true}, script: func(h *sim) {
-			p := h.createWeb(simTemplate{simFirst: simRacks()})
-			h.runOn("a", p)
-			h.crashController(h.controllers[0])
-			p = h.deletePod(p)
-			h.startController(h.controllers[0])
-			h.runOn("b", p)
-		}},
-		"ExportGivesAPodTheAddressOfANode": {knownFault: exportTakesNodesAddress, plays: simFeatures{exports: true},
-			before: func(h *sim) { h.export(simNamespace, "web-0", "StatefulSet", simFirst, simStorage(), addr("10.1.0.6")) },
-			script: func(h *sim) {
-				h.keepOut(h.nodeNamed("a"), addr("10.1.0.6"))
-				h.runOn("a", h.createWeb(simTemplate{simFirst: simStorage()}))
-			}},
-		"RenumberingMovesAnOldAddressToAnotherInterface": {knownFault: oldAddressOnOtherInterface, script: func(h *sim) {
-			h.putPool("next", simNet().subnet, "10.0.1.1-10.0.1.4")
-			p := h.createWeb(simTemplate{"net1": simNet(), "net2": simNet()})
-			h.runOn("a", p)
-			h.renumberAll(p, "next")
-			h.runOn("b", h.deletePod(p))
 		}},
 		"JobWithEightDigitsGetsNoPool": {knownFault: jobTakenForCronJobs, plays: simFeatures{subnets: true}, script: func(h *sim) {
 			h.createJob("report-28122026")

@@ -3,7 +3,6 @@ package node
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -16,7 +15,6 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/holder"
 	"github.com/holdfast-ipam/holdfast/internal/identity"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
-	"github.com/holdfast-ipam/holdfast/internal/selection"
 	"github.com/holdfast-ipam/holdfast/internal/survey"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
@@ -47,37 +45,37 @@ func (s *poolSurveyWaiter) isAddressSurveyed(addr netip.Addr) bool {
 	return slices.ContainsFunc(holder.PoolsContaining(s.pools.List(), addr), s.surveyor.IsSurveyed)
 }
 
-// retryAfterSurvey calls operation. That call may fail because a pool is not surveyed yet: the pods that
-// already use its addresses are unknown. retryAfterSurvey then waits for the surveys, and calls operation
-// again. It waits for the request's pools and for the pools in the pod's SpiderEndpoint. If the caller has set
-// r.Unsurveyed, that function applies to both calls.
-func (s *poolSurveyWaiter) retryAfterSurvey(ctx context.Context, r *lease.Request, selected selection.SelectedPools, operation func() error) error {
-	awaited := slices.Concat(selected.IPv4, selected.IPv6)
-	ofCaller := r.Unsurveyed
-	r.Unsurveyed = func(stored json.RawMessage) bool {
-		detail, err := cluster.DecodeAddressConfig(stored)
-		pool, ok := s.pools.Get(detail.Pool)
-		if err != nil || !ok || s.surveyor.NeedsNoFirstSurvey(pool) {
-			return ofCaller != nil && ofCaller(stored)
+// isFirstSurveyPending implements [lease.Request.Unsurveyed], and notes the pool for [poolSurveyWaiter.awaitSurveys].
+func (s *poolSurveyWaiter) isFirstSurveyPending(x *addition, stored json.RawMessage) bool {
+	detail, err := cluster.DecodeAddressConfig(stored)
+	pool, ok := s.pools.Get(detail.Pool)
+	if err != nil || !ok || s.surveyor.NeedsNoFirstSurvey(pool) || x.hasAwaitedSurvey(pool) {
+		return false
+	}
+	x.unsurveyed = append(x.unsurveyed, pool)
+	return true
+}
+
+// awaitSurveys waits for the surveys of the selected pools, and of the pools in the pod's SpiderEndpoint. It returns
+// failure if the ADD has waited for all of them before.
+func (s *poolSurveyWaiter) awaitSurveys(ctx context.Context, x *addition, failure error) error {
+	for _, pool := range slices.Concat(x.pools(), x.unsurveyed) {
+		if x.hasAwaitedSurvey(pool) {
+			continue
 		}
-		awaited = append(awaited, pool)
-		return true
-	}
-	if err := operation(); !errors.Is(err, lease.ErrUnsurveyed) {
-		return err
-	}
-	for _, pool := range awaited {
 		if err := s.waitUntilPoolSurveyed(ctx, pool); err != nil {
 			return fmt.Errorf("%w: %w", lease.ErrUnsurveyed, err)
 		}
+		x.surveyed, failure = append(x.surveyed, pool), nil
 	}
-	r.Unsurveyed = ofCaller
-	for _, family := range r.Families {
-		for i := range family {
-			family[i].Unsurveyed = false
-		}
-	}
-	return operation()
+	return failure
+}
+
+// hasAwaitedSurvey reports whether the ADD knows this version of the pool to be surveyed. The cache may not show it yet.
+func (x *addition) hasAwaitedSurvey(pool *v2beta1.SpiderIPPool) bool {
+	return slices.ContainsFunc(x.surveyed, func(p *v2beta1.SpiderIPPool) bool {
+		return p.Name == pool.Name && p.UID == pool.UID && p.Generation == pool.Generation
+	})
 }
 
 // waitUntilPoolSurveyed blocks until the pool is surveyed, that is, until the pods that already use its

@@ -30,11 +30,11 @@ import (
 
 // ModeAnnotation is the pod annotation that says how the pod is tied to the nodes where its kept addresses work:
 // "preferred", which is the default, or "required". With "none", the pod gets no node affinity at all.
-const ModeAnnotation = "holdfast.dev/node-affinity"
+const ModeAnnotation = selection.NodeAffinityAnnotation
 
 const (
 	modePreferred = "preferred"
-	modeRequired  = "required"
+	modeRequired  = selection.AffinityRequired
 	modeNone      = "none"
 )
 
@@ -113,8 +113,8 @@ type podInterface struct {
 	// selected is the zero value if no pool can be used, whatever the node is.
 	selected selection.SelectedPools
 	kept     []keptAddress
-	// switchesPools is set if the interface loses a kept address whose pool it no longer names.
-	switchesPools bool
+	// heir is nil until a kept address is judged.
+	heir *selection.Heir
 	// expired is [Inputs.Expired].
 	expired <-chan struct{}
 }
@@ -157,18 +157,16 @@ func (in *Inputs) holdfastInterfaces(pod *selection.Pod) []*podInterface {
 // newInterface selects the pools of an interface as the agent would, but for any node.
 func (in *Inputs) newInterface(pod *selection.Pod, ifname string) *podInterface {
 	s := &in.Settings
-	i := &podInterface{expired: in.Expired, switchesPools: s.PoolChange == "switch" && !pod.IsMigrationTarget, input: selection.Input{
+	i := &podInterface{expired: in.Expired, input: selection.Input{
 		Pod: pod.Object, Decoded: pod, Interface: ifname, Pools: in.Pools, Namespace: cmp.Or(in.Namespace, &metav1.PartialObjectMetadata{}),
 		EnableIPv4: s.EnableIPv4, EnableIPv6: s.EnableIPv6, ClusterNetwork: s.ClusterNetwork, InstallNamespace: s.InstallNamespace,
 	}}
 	if name, err := i.input.Network(); err == nil {
 		i.network = in.Networks[name]
 	}
-	i.input.DefaultIPv4, i.input.DefaultIPv6 = i.network.IPv4, i.network.IPv6
-	if i.input.Addresses = parseAddresses(pod.AddressesInCNIArgs(ifname)); len(i.input.Addresses) == 0 {
-		i.input.Addresses = parseAddresses(i.network.StaticAddresses)
-	}
-	if c := in.IPAMClaims[pod.IPAMClaims[ifname]]; c != nil && !knownAndDifferent(c.Spec.Network, i.network.ConfigName) {
+	i.network.ApplyTo(&i.input)
+	i.input.SwitchesPools = s.PoolChange == "switch"
+	if c := in.IPAMClaims[pod.IPAMClaims[ifname]]; c != nil && !selection.KnownAndDifferent(c.Spec.Network, i.network.Config.Name) {
 		i.input.IPAMClaim = selection.IPAMClaim{Name: c.Name, IPs: c.Status.IPs}
 	}
 	if !i.hasExpired() && i.input.CheckNetwork(s.SharedNamespaces) == nil {
@@ -264,7 +262,7 @@ func (in *Inputs) Plan(pod *corev1.Pod) *Plan {
 func (i *podInterface) forEachKeptAddress(use func(nodes nodeSet, reason string)) {
 	for _, k := range i.kept {
 		if nodes, pool := i.nodesOfKeptAddress(k); len(nodes) > 0 {
-			use(nodes, fmt.Sprintf("%s keeps %s of pool %s", i.input.Interface, k.addr, pool))
+			use(nodes, fmt.Sprintf("%s keeps %s of pool %s", i.input.Interface, k.Addr, pool))
 		}
 	}
 }

@@ -18,7 +18,7 @@ func (i *podInterface) applyRenumberRequests() {
 	for _, pool := range input.Pools.List() {
 		for _, r := range renumber.RequestsIn(pool) {
 			isForPod := r.Namespace == pod.Object.Namespace && r.Name == pod.Identity.Name && r.Kind == pod.Identity.Kind
-			if n := slices.IndexFunc(remaining, func(k keptAddress) bool { return k.addr == r.Address }); isForPod && n >= 0 {
+			if n := slices.IndexFunc(remaining, func(k keptAddress) bool { return k.Addr == r.Address }); isForPod && n >= 0 {
 				remaining = slices.Delete(remaining, n, n+1)
 				input.OverridePool(r.Address, r.Pool)
 			}

@@ -61,15 +61,21 @@ func (a *NamespaceAccessChecker) NamespaceMayUse(ctx context.Context, namespace 
 		a.Pools = pools
 	}
 	pools := PoolsContaining(a.Pools, addr)
+	labels, err := a.LabelsFor(ctx, namespace, pools)
+	return err == nil && NamespaceMayUse(pools, namespace, labels, addr), err
+}
+
+// LabelsFor returns the labels of a namespace. It may return nil if none of the pools selects by them.
+func (a *NamespaceAccessChecker) LabelsFor(ctx context.Context, namespace string, pools []*v2beta1.SpiderIPPool) (map[string]string, error) {
 	selects := func(p *v2beta1.SpiderIPPool) bool {
 		return p.Spec.NamespaceAffinity != nil && len(p.Spec.NamespaceName) == 0
 	}
 	if _, known := a.labels[namespace]; !known && slices.ContainsFunc(pools, selects) {
 		if err := a.fetchNamespaceLabels(ctx, namespace); err != nil {
-			return false, fmt.Errorf("read namespace %s: %w", namespace, err)
+			return nil, fmt.Errorf("read namespace %s: %w", namespace, err)
 		}
 	}
-	return NamespaceMayUse(pools, namespace, a.labels[namespace], addr), nil
+	return a.labels[namespace], nil
 }
 
 // fetchNamespaceLabels fetches the labels of a namespace. It falls back from get to list, because RBAC allows the

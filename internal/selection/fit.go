@@ -1,7 +1,6 @@
 package selection
 
 import (
-	"cmp"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -16,37 +15,32 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/bounded"
 )
 
-// poolRefusalReason returns why the pool cannot be used for this interface, or an empty string if it can. It does
-// not check for free addresses, because a cached count would be stale. If the pool turns out to be full, the
-// caller tries the next pool.
+// poolRefusalReason returns why the interface cannot get a new address of the IP version from the pool, or an empty
+// string. It does not check for free addresses, because a cached count would be stale. If the pool turns out to be
+// full, the caller tries the next pool.
 func (in *Input) poolRefusalReason(pool *v2beta1.SpiderIPPool, version int64) string {
-	if pool.DeletionTimestamp != nil {
-		return "is being deleted"
-	}
-	if pool.Spec.Disable {
-		return "is disabled (spec.disable)"
-	}
 	switch family := pool.Spec.Family(); family {
 	case version:
+		return MayHave(in, New, pool, netip.Addr{})
 	case 0:
 		return fmt.Sprintf("has no usable subnet (spec.subnet is %q)", pool.Spec.Subnet)
 	default:
 		return fmt.Sprintf("is an IPv%d pool (spec.subnet is %s)", family, pool.Spec.Subnet)
 	}
-	for _, check := range []func(*v2beta1.SpiderIPPool) string{
-		in.applicationMismatchReason, in.nodeMismatchReason, in.missingNodeSubnetReason, in.namespaceMismatchReason, in.podMismatchReason, in.networkMismatchReason, in.parentInterfaceMismatchReason,
-	} {
-		if reason := check(pool); reason != "" {
-			return reason
-		}
-	}
-	return ""
 }
 
-// OutOfPlace returns why the pool's addresses would not work on the pod's node: the pool is for other nodes,
-// or for another network. It returns an empty string if the pool fits.
+// OutOfPlace returns why a pod that moves to the node loses an address of the pool, or an empty string.
+//
+// Deprecated: use [MayHave].
 func (in *Input) OutOfPlace(pool *v2beta1.SpiderIPPool) string {
-	return cmp.Or(in.nodeMismatchReason(pool), in.missingNodeSubnetReason(pool), in.networkMismatchReason(pool))
+	return MayHave(in, Moved, pool, netip.Addr{})
+}
+
+// OutOfPart returns why an address is not in the node's part of a pool, or an empty string.
+//
+// Deprecated: use [MayHave].
+func (in *Input) OutOfPart(pool *v2beta1.SpiderIPPool, addr netip.Addr) string {
+	return in.partMismatchReason(pool, addr)
 }
 
 // IsForNode reports whether spec.nodeName and spec.nodeAffinity of a pool allow a node.
@@ -61,7 +55,7 @@ func IsForNamespace(pool *v2beta1.SpiderIPPool, name string, labels map[string]s
 		Pod:       &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: name}},
 		Namespace: &metav1.PartialObjectMetadata{ObjectMeta: metav1.ObjectMeta{Labels: labels}},
 	}
-	return in.namespaceMismatchReason(pool) == ""
+	return MayHave(&in, Reported, pool, netip.Addr{}) == ""
 }
 
 func (in *Input) missingNodeSubnetReason(pool *v2beta1.SpiderIPPool) string {
@@ -74,10 +68,10 @@ func (in *Input) missingNodeSubnetReason(pool *v2beta1.SpiderIPPool) string {
 	return ""
 }
 
-// OutOfPart applies to a pool that is divided into one subnet per node (spec.perNode). It returns a reason
+// partMismatchReason applies to a pool that is divided into one subnet per node (spec.perNode). It returns a reason
 // for refusing addr if addr lies outside this node's subnet, and otherwise an empty string.
-func (in *Input) OutOfPart(pool *v2beta1.SpiderIPPool, addr netip.Addr) string {
-	if in.Node == nil {
+func (in *Input) partMismatchReason(pool *v2beta1.SpiderIPPool, addr netip.Addr) string {
+	if in.Node == nil || !addr.IsValid() {
 		return ""
 	}
 	if part, err := pool.Spec.OnNode(in.Node.Labels); pool.Spec.PerNode != nil && err == nil && !part.Has(addr) {

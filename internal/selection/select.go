@@ -17,7 +17,7 @@
 // A static address (static.go) determines its own pool: a pool that the pod names or, if the pod names none,
 // any pool that it may use.
 //
-// Names may have wildcards (path.Match). Each named pool is then checked (fit.go): it must
+// Names may have wildcards (path.Match). Each named pool is then checked ([MayHave]): it must
 // exist and not be deleted or disabled, be of the right IP version, and be for this node,
 // namespace, pod, network and master. The remaining pools are returned in the order in which
 // they were named. Default pools are ordered by how specific their affinities are, then by name.
@@ -81,6 +81,13 @@ type Input struct {
 	Master *ParentInterface
 	// InstallNamespace is the default namespace for the network names in a pool's spec.multusName.
 	InstallNamespace string
+	// Config is the CNI configuration of the interface's network.
+	Config NetworkConfig
+	// Reservation returns the name of a SpiderReservedIP that has an address. It may be nil.
+	Reservation func(netip.Addr) (name string, ok bool)
+	// SwitchesPools is set if a pod loses a kept address when it no longer names that address's pool.
+	SwitchesPools bool
+	Renumbering   Renumbering
 
 	// overrideIPv4 and overrideIPv6 are the pools of [Input.OverridePool].
 	overrideIPv4, overrideIPv6 string
@@ -140,6 +147,9 @@ func Select(in Input) (SelectedPools, error) {
 	}
 	if len(s.IPv4)+len(s.IPv6) == 0 {
 		return SelectedPools{}, &InputError{Where: s.From, Reason: "it names pools only of the IP version that is switched off in this cluster (ipam.enableIPv4, ipam.enableIPv6)"}
+	}
+	if err := in.Config.Ranges.CheckVersions(len(s.IPv4) > 0, len(s.IPv6) > 0); err != nil {
+		return SelectedPools{}, err
 	}
 	return s, nil
 }

@@ -35,6 +35,11 @@ type StaticAddress struct {
 	Binding bool
 }
 
+// OverrideKeptAddresses reports whether the static addresses of an interface replace those that are kept for it.
+func OverrideKeptAddresses(pod *Pod, static []StaticAddress) bool {
+	return !pod.isMigratingGuest() && slices.ContainsFunc(static, func(s StaticAddress) bool { return s.Binding })
+}
+
 func (c *StaticAddress) ipVersion() int64 { return ipVersionOf(c.Addr) }
 
 func ipVersionOf(addr netip.Addr) int64 {
@@ -213,8 +218,17 @@ func parseStaticAddresses(source string, texts []string) ([]StaticAddress, error
 	return toStaticAddressPerIPVersion(source, addrs)
 }
 
+// HasRuntimeAddresses reports whether the runtime passes static addresses to the plugin. in.Decoded must be set.
+func HasRuntimeAddresses(in *Input) bool {
+	ofMultus, _ := in.addressesFromMultus()
+	return len(ofMultus)+len(in.Addresses) > 0
+}
+
 // addressesFromRuntime returns the static addresses in the runtime's CNI request.
 func (in *Input) addressesFromRuntime() ([]StaticAddress, error) {
+	if static := in.Config.Ranges.Static(); len(static) > 0 {
+		return toStaticAddressPerIPVersion(`"addresses" in the network's "ipam"`, static)
+	}
 	return toStaticAddressPerIPVersion("the addresses in the runtime's request (ips, or IP in CNI_ARGS)", in.Addresses)
 }
 
@@ -245,6 +259,9 @@ func (in *Input) poolsForStaticAddress(c *StaticAddress, named poolNameList, nam
 	if err != nil || len(fitting) > 0 {
 		return fitting, err
 	}
+	if in.reservationReason(c.Addr) != "" {
+		return nil, fmt.Errorf("%s asks for %s, which a SpiderReservedIP keeps from pods: choose another one, or remove it there", c.From, c.Addr)
+	}
 	all, err := in.candidatePoolsForStaticAddress(named, version, namesOfVersion, func(*v2beta1.SpiderIPPool) bool { return true })
 	if err != nil {
 		return nil, err
@@ -268,7 +285,10 @@ func (in *Input) poolsForStaticAddress(c *StaticAddress, named poolNameList, nam
 // staticAddressRefusal returns why the interface cannot get a static address from a pool, or an empty string.
 // It does not check that the pool contains the address.
 func (in *Input) staticAddressRefusal(pool *v2beta1.SpiderIPPool, c *StaticAddress) string {
-	return cmp.Or(in.poolRefusalReason(pool, c.ipVersion()), in.OutOfPart(pool, c.Addr))
+	if !pool.Spec.Has(c.Addr) {
+		return in.poolRefusalReason(pool, c.ipVersion())
+	}
+	return MayHave(in, New, pool, c.Addr)
 }
 
 // candidatePoolsForStaticAddress returns the pools to search for a static address, limited to those for which

@@ -6,7 +6,7 @@
 // holders, so that no node leases them (pin.go). If an endpoint lists an address for a StatefulSet's pod or a
 // virtual machine, the address is pinned to that identity, which keeps it from then on. Every other pin is
 // removed when its pod ends (package pins of the controller). An endpoint from an export or a backup gets
-// the addresses that no pod uses (awaited.go).
+// the addresses that no pod uses (awaited.go). [Request.Pin] writes all these pins, and those of IPAMClaims.
 //
 // A survey sees only what the API server knows, so it does not find external hosts.
 package survey
@@ -32,7 +32,7 @@ type AddressUsageSnapshot struct {
 	evidence  *holder.EvidenceByAddress
 	podsByUID map[string]holder.Pod
 	// awaited holds the addresses of the endpoints that await their first pod.
-	awaited []lease.Pin
+	awaited []Request
 }
 
 // newAddressUsageSnapshot works out from pods and SpiderEndpoints who uses each address. An endpoint is
@@ -45,7 +45,7 @@ func newAddressUsageSnapshot(began time.Time, pods []holder.Pod, endpoints []lea
 	records := holder.ClusterObjects{Pods: pods, PodsListed: true}
 	for _, e := range endpoints {
 		records.Endpoints = append(records.Endpoints, holder.EndpointFromRecord(e))
-		s.awaited = append(s.awaited, AwaitedPins(&e)...)
+		s.awaited = append(s.awaited, RequestsOfEndpoint(&e)...)
 	}
 	s.evidence = holder.Find(records, holder.PolicyForFirstPoolUse(rules))
 	return s
@@ -79,7 +79,7 @@ func (s *AddressUsageSnapshot) holdersInPool(ctx context.Context, pool *netipx.I
 			found[addr] = evidence
 		}
 	}
-	return found, s.addAwaitedAddresses(ctx, found, pool, isOpen)
+	return found, nil
 }
 
 // findHolder returns the most credible user of an address; ok is false if there is none. A pod's annotation,

@@ -134,10 +134,13 @@ func TestSurveyFindsTheHolderOfEachAddress(t *testing.T) {
 			t.Fatal(err)
 		}
 		isOpen := func(context.Context, string, netip.Addr) (bool, error) { return !c.closed, nil }
-		found, err := newAddressUsageSnapshot(time.Time{}, pods, c.endpoints, c.rules).holdersInPool(t.Context(), pool, left, isOpen)
+		snapshot := newAddressUsageSnapshot(time.Time{}, pods, c.endpoints, c.rules)
+		found, err := snapshot.holdersInPool(t.Context(), pool, left, isOpen)
 		if err != nil {
 			t.Fatal(err)
 		}
+		pools := []*v2beta1.SpiderIPPool{{Spec: v2beta1.IPPoolSpec{NamespaceName: map[bool][]string{true: {"other"}}[c.closed]}}}
+		addAwaitedAddresses(found, slices.DeleteFunc(snapshot.awaited, func(r Request) bool { return r.Check(pools, nil, nil) != nil }))
 		if diff := cmp.Diff(c.want, text(found)); diff != "" {
 			t.Errorf("%s (-want +got):\n%s", c.claim, diff)
 		}

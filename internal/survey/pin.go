@@ -62,64 +62,25 @@ func (p *usedAddressPinner) pinInBlock(b *lease.Block, addrs []netip.Addr) (chan
 	for _, addr := range addrs {
 		h := p.holders[addr]
 		lessee, leased := b.LesseeOf(addr)
-		if isAwaited(&h) {
-			// The chart's policy lets no agent replace the pin of a waiting pod. The controller does that later.
-			_, hasPin := b.PinAt(addr)
-			isFree := !leased && !hasPin
-			mayPin := isFree || !p.onNode
-			pinned := mayPin && PinAwaited(b, lease.Pin{Addr: addr, Identity: h.Holder.Identity()})
-			changed = changed || pinned
-			continue
+		r := RequestOfEvidence(&h)
+		old, pinned := b.PinAt(addr)
+		isLeftToLessee := p.onNode || lessee.Name == h.Node
+		switch {
+		case leased && isLeftToLessee, p.isOwnIPAMClaim(&h, old.Holder()):
+		case !pinned || !p.onNode:
+			changed = r.Pin(b) || changed
+		case r.outranks(old.Holder()):
+			err = fmt.Errorf("%s: %w", addr, errPinnedToOtherHolder)
 		}
-		leaveToLessee := p.onNode || lessee.Name == h.Node
-		if leased && leaveToLessee {
-			continue
-		}
-		if leased && h.Holder.Kind == lease.HolderPodName {
-			// The node that leases the address may have assigned it to another pod. So this pin must end with
-			// the current pod. A pin to the pod's name would let the next pod of that name take the lease
-			// over.
-			h.Holder.Kind = lease.HolderPod
-		}
-		if old, pinned := b.PinAt(addr); pinned && p.shouldReplacePin(&h, old.Holder()) {
-			if p.onNode {
-				err = fmt.Errorf("%s: %w", addr, errPinnedToOtherHolder)
-				continue
-			}
-			changed = b.Drop(addr, old.Identity) == nil || changed
-		}
-		changed = PinToHolder(b, &h) || changed
 	}
 	return changed, err
 }
 
-// shouldReplacePin reports whether an address's existing pin has to make way for h, the address's actual
-// user. pinned is the holder in the existing pin. Only the pin of a single pod or of an IPAMClaim is ever
-// replaced.
-func (p *usedAddressPinner) shouldReplacePin(h *holder.Evidence, pinned lease.Holder) bool {
-	isContested := h.Holder.Kind == lease.HolderSeveralPods
-	switch pinned.Kind {
-	case lease.HolderIPAMClaim:
-		stopped := h.PodEnded && h.Holder.Kind != lease.HolderPodName // Only virtual machines have IPAMClaims; StatefulSets do not.
-		mayOwnIPAMClaim := stopped || slices.Contains(p.pods[h.PodUID].IPAMClaims, pinned.Name)
-		own := pinned.Namespace == h.Holder.Namespace && mayOwnIPAMClaim
-		return !own || isContested
-	case lease.HolderPod:
-		reportedByOtherPod := h.InStatus && !h.Unverified && h.HolderName() != pinned.Key()
-		return isContested || reportedByOtherPod
-	}
-	return false
-}
-
-// PinToHolder pins an address to the holder that evidence names, and reports whether it added the pin. If only a
-// tenant-written annotation lists the address, the pin also records the pod's name and UID. The pin then
-// stays valid even if the annotation changes.
-func PinToHolder(b *lease.Block, evidence *holder.Evidence) bool {
-	held := b.Hold(evidence.Addr, evidence.Holder.Identity())
-	if held && evidence.Unverified {
-		b.SetBearers(evidence.Addr, lease.BearersOf(lease.Bearer{Name: evidence.Holder.Name, UID: evidence.PodUID}))
-	}
-	return held
+// isOwnIPAMClaim reports whether the holder of a pin is an IPAMClaim that may keep the address for its only user h.
+func (p *usedAddressPinner) isOwnIPAMClaim(h *holder.Evidence, pinned lease.Holder) bool {
+	stopped := h.PodEnded && h.Holder.Kind != lease.HolderPodName // Only virtual machines have IPAMClaims; StatefulSets do not.
+	mayOwn := stopped || slices.Contains(p.pods[h.PodUID].IPAMClaims, pinned.Name)
+	return pinned.Kind == lease.HolderIPAMClaim && pinned.Namespace == h.Holder.Namespace && mayOwn && h.Holder.Kind != lease.HolderSeveralPods
 }
 
 // describeHolders returns a message with the number of addresses in use and their first few holders.

@@ -1,6 +1,7 @@
 package survey
 
 import (
+	"net/netip"
 	"testing"
 
 	"github.com/holdfast-ipam/holdfast/internal/holder"
@@ -18,7 +19,12 @@ func TestEndpointWithoutAPodOutranksAnIPAMClaimUnlessItIsOfAMachineBesideIt(t *t
 		{lease.Identity{Namespace: "shop", Pod: "vm", Kind: identity.KindMachine}, false},
 		{lease.Identity{Namespace: "other", Pod: "vm", Kind: identity.KindMachine}, true},
 	} {
-		if got := new(usedAddressPinner).shouldReplacePin(&holder.Evidence{Holder: c.by.Holder(), PodEnded: true}, ipamclaim.PinHolder("shop", "vm.lan")); got != c.want {
+		addr := netip.MustParseAddr("10.6.0.1")
+		b, _ := lease.NewBlock(lease.BlockOf(addr))
+		Request{Addr: addr, Holder: ipamclaim.PinHolder("shop", "vm.lan"), Rank: Wanted}.Pin(&b)
+		c.by.Interface = "eth0"
+		pinner := usedAddressPinner{holders: map[netip.Addr]holder.Evidence{addr: {Addr: addr, Holder: c.by.Holder(), Node: "a", PodEnded: true}}}
+		if got, _ := pinner.pinInBlock(&b, []netip.Addr{addr}); got != c.want {
 			t.Errorf("%s outranks the claim: %t, want %t", c.by, got, c.want)
 		}
 	}

@@ -150,7 +150,12 @@ func (s *Surveyor) SurveyPool(ctx context.Context, pool *v2beta1.SpiderIPPool, s
 	}
 	access := holder.NamespaceAccessChecker{Cluster: s.cluster, Pools: []*v2beta1.SpiderIPPool{pool}}
 	holders, err := survey.holdersInPool(ctx, addrs, foreign, access.NamespaceMayUse)
+	var requests []Request
 	if err == nil {
+		requests, err = survey.allowedRequests(ctx, addrs, &access)
+	}
+	if err == nil {
+		addAwaitedAddresses(holders, requests)
 		err = (&usedAddressPinner{holders: holders, pods: survey.podsByUID, onNode: s.pinUnleasedOnly}).pinAllUsedAddresses(ctx, s.cluster)
 	}
 	s.mu.Lock()

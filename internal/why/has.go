@@ -1,6 +1,7 @@
 package why
 
 import (
+	"cmp"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -9,6 +10,8 @@ import (
 	"k8s.io/apimachinery/pkg/api/meta"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/selection"
+	"github.com/holdfast-ipam/holdfast/lease"
 )
 
 // ExplainedAddress is an address that a pod's interface has now, or that is kept for it. The field Because
@@ -42,6 +45,46 @@ func (c *PoolChoiceInputs) MarkRenumberedAddresses(interfaces []InterfacePoolCho
 // keeps its addresses across restarts, because it belongs to a StatefulSet or a virtual machine.
 func (a *InterfacePoolChoice) AddCurrentAddress(addr netip.Addr, pool string, outlivesPod bool) {
 	a.Has = append(a.Has, ExplainedAddress{Address: addr, Pool: pool, Because: a.explainAddress(addr, pool, outlivesPod)})
+}
+
+// AddKeptAddress records what becomes of an address that is kept for a pod which has not started yet.
+func (a *InterfacePoolChoice) AddKeptAddress(k selection.KeptAddress) {
+	v := a.judgeKeptAddress(k)
+	hasVersion := slices.ContainsFunc(a.Has, func(has ExplainedAddress) bool { return has.Address.Is4() == k.Addr.Is4() })
+	switch {
+	case v.Blocks != nil:
+		a.Error = v.Blocks.Error()
+	case v.Match != lease.NoMatch && !hasVersion:
+		a.AddCurrentAddress(k.Addr, k.Pool, true)
+	case v.Loss != "":
+		a.Loses = append(a.Loses, ExplainedAddress{Address: k.Addr, Pool: k.Pool, Because: v.Loss})
+	}
+}
+
+// judgeKeptAddress returns the agent's verdict on a kept address. For a pod without a node, no rule about nodes applies.
+func (a *InterfacePoolChoice) judgeKeptAddress(k selection.KeptAddress) selection.Verdict {
+	if a.input == nil || a.Foreign {
+		return selection.Verdict{}
+	}
+	in := *a.input
+	selected, _ := selection.Select(in) // An interface without pools keeps its addresses.
+	if in.Pod.Spec.NodeName == "" {
+		in.Node = nil
+	}
+	if in.Config.Name = cmp.Or(in.Config.Name, in.Networks()[a.Name]); in.Config.Name == "" && k.Interface != a.Name {
+		return selection.Verdict{} // Nothing shows that the address has followed its network.
+	}
+	v := selection.NewHeir(&in, &selected).Judge(k)
+	static, _ := in.Choices()
+	for _, s := range static {
+		isOther := s.Addr.Is4() == k.Addr.Is4() && s.Addr != k.Addr
+		prevails := v.Loss != "" && v.Blocks == nil
+		prevails = prevails || selection.OverrideKeptAddresses(in.Decoded, static)
+		if isOther && prevails && v != (selection.Verdict{}) {
+			return selection.Verdict{Loss: fmt.Sprintf("%s asks for %s", s.From, s.Addr)}
+		}
+	}
+	return v
 }
 
 // IsExhausted reports whether the pool's status says that no address is left for another pod.

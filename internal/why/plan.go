@@ -9,6 +9,8 @@ import (
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
+
+	"github.com/holdfast-ipam/holdfast/lease"
 )
 
 // Plan judges the workloads of some files together: their pods share pools, and no two get the same static
@@ -83,8 +85,10 @@ func (p *Plan) addPod(w *Workload, pod *corev1.Pod, resources PodNICsAndIPAMClai
 			row.Error = ""
 		}
 		for _, a := range w.Existing[pod.Name] {
-			if a.Interface == row.Name && p.keepsAddress(row, a) {
-				row.AddCurrentAddress(a.Addr, a.Pool, a.OutlivesPod)
+			if a.Kept != nil && !w.isRunningPod() {
+				row.AddKeptAddress(*a.Kept)
+			} else if p.keepsAddress(row, a) {
+				row.AddCurrentAddress(a.Addr, a.Pool, a.Kept != nil)
 			}
 		}
 		rows = append(rows, row)
@@ -98,12 +102,12 @@ func (p *Plan) addPod(w *Workload, pod *corev1.Pod, resources PodNICsAndIPAMClai
 func (p *Plan) keepsAddress(row *plannedInterface, a CurrentAddress) bool {
 	asksForAnother := slices.ContainsFunc(row.Asks, func(asked netip.Addr) bool { return asked.Is4() == a.Addr.Is4() && asked != a.Addr })
 	switch {
-	case row.workload.Kind == "Pod" && row.workload.Pods[0].Status.PodIP != "":
-		return true // Applying a running pod does not restart it.
-	case asksForAnother, p.inputs.Networks[row.Network].Missing:
+	case row.workload.isRunningPod():
+		return a.Interface == row.Name
+	case a.Kept != nil:
+		return row.judgeKeptAddress(*a.Kept).Match != lease.NoMatch
+	case a.Interface != row.Name, asksForAnother:
 		return false
-	case a.OutlivesPod && p.inputs.Settings.PoolChange != "switch":
-		return true
 	}
 	return slices.ContainsFunc(row.Pools, func(pool CandidatePool) bool { return pool.Name == a.Pool && pool.Refused == "" })
 }
@@ -129,7 +133,7 @@ func (p *Plan) addDemands(w *Workload, rows []*plannedInterface) {
 			d.pools = append(d.pools, slices.DeleteFunc(pools, func(name string) bool { return slices.Contains(d.pools, name) })...)
 			for _, addresses := range w.Existing {
 				for _, a := range addresses {
-					if a.Interface == row.Name && ipVersionOf(a.Addr) == version && !counted[a.Addr] && p.keepsAddress(row, a) {
+					if ipVersionOf(a.Addr) == version && !counted[a.Addr] && p.keepsAddress(row, a) {
 						counted[a.Addr], d.count = true, max(d.count-1, 0)
 					}
 				}

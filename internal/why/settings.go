@@ -3,11 +3,15 @@ package why
 import (
 	"cmp"
 	"fmt"
+	"net/netip"
+	"slices"
 	"strings"
 
 	"sigs.k8s.io/yaml"
 
 	"github.com/holdfast-ipam/holdfast/internal/bounded"
+	"github.com/holdfast-ipam/holdfast/internal/ipamkeys"
+	"github.com/holdfast-ipam/holdfast/internal/selection"
 )
 
 // AgentSettings holds only the agents' settings that decide which pools a pod may use.
@@ -50,6 +54,12 @@ type NetworkIPAMSettings struct {
 	// MatchMasterSubnet restricts the network to pools whose subnet is configured on the node's master
 	// interface.
 	MatchMasterSubnet bool
+	// Config identifies the network as a SpiderEndpoint does, and has the ranges of a former IPAM.
+	Config selection.NetworkConfig
+	// StaticAddresses lists the addresses in args.cni.ips.
+	StaticAddresses []string
+	// Invalid says why the plugin refuses the keys of a former IPAM. It is empty if they are valid.
+	Invalid string
 	// Missing is set if the NetworkAttachmentDefinition does not exist.
 	Missing bool
 }
@@ -87,5 +97,63 @@ func ParseNetwork(name, text string) (NetworkIPAMSettings, error) {
 	if found == nil {
 		return NetworkIPAMSettings{Name: name, IPAM: "none"}, nil
 	}
-	return NetworkIPAMSettings{Name: name, IPAM: cmp.Or(found.Type, "none"), IPv4: found.IPv4, IPv6: found.IPv6, MatchMasterSubnet: found.MatchMasterSubnet}, nil
+	n := NetworkIPAMSettings{Name: name, IPAM: cmp.Or(found.Type, "none"), IPv4: found.IPv4, IPv6: found.IPv6, MatchMasterSubnet: found.MatchMasterSubnet}
+	n.parseMainPlugin(text)
+	return n, nil
+}
+
+// pluginConfig holds the keys of a main plugin's configuration that package cni reads besides the pools.
+type pluginConfig struct {
+	Master, Bridge string
+	VLAN, VLANID   int
+	Args           struct{ CNI struct{ IPs []string } }
+	IPAM           ipamkeys.Section
+}
+
+// parseMainPlugin adds what the first plugin with an IPAM sends to the agent besides the pools.
+func (n *NetworkIPAMSettings) parseMainPlugin(text string) {
+	var list struct {
+		Name string
+		pluginConfig
+		Plugins []pluginConfig
+	}
+	_ = bounded.JSON(text, &list) // A key of another type stays empty, and the other keys are decoded.
+	plugins := append([]pluginConfig{list.pluginConfig}, list.Plugins...)
+	p := plugins[max(0, slices.IndexFunc(plugins, func(p pluginConfig) bool { return p.IPAM != nil }))]
+	n.Config.Name, n.Config.Link, n.StaticAddresses = list.Name, cmp.Or(p.Master, p.Bridge), p.Args.CNI.IPs
+	if vlan := cmp.Or(p.VLAN, p.VLANID); n.Config.Link != "" && vlan != 0 {
+		n.Config.Link = fmt.Sprintf("%s.%d", n.Config.Link, vlan)
+	}
+	if n.IPAM != holdfastIPAMType {
+		return
+	}
+	keys, err := ipamkeys.Decode(p.IPAM, false, nil)
+	if err == nil {
+		n.Config.Ranges, err = keys.ParseRanges()
+	}
+	if err != nil {
+		n.Config.Ranges, n.Invalid = nil, bounded.Shorten(err.Error(), bounded.MessageBytes)
+	}
+}
+
+// ApplyTo completes the input of a selection with what the plugin would send for the interface in this network.
+func (n *NetworkIPAMSettings) ApplyTo(in *selection.Input) {
+	in.DefaultIPv4, in.DefaultIPv6, in.Config = n.IPv4, n.IPv6, n.Config
+	if in.Addresses = parseAddresses(in.Decoded.AddressesInCNIArgs(in.Interface)); len(in.Addresses) == 0 {
+		in.Addresses = parseAddresses(n.StaticAddresses)
+	}
+	if len(in.Config.Ranges) > 0 && selection.HasRuntimeAddresses(in) {
+		in.Config.Ranges = in.Config.Ranges.WithoutStatic()
+	}
+}
+
+// parseAddresses returns the valid addresses of a list, without their prefix lengths.
+func parseAddresses(texts []string) (addrs []netip.Addr) {
+	for _, text := range texts {
+		text, _, _ = strings.Cut(strings.TrimSpace(text), "/")
+		if addr, err := netip.ParseAddr(text); err == nil {
+			addrs = append(addrs, addr)
+		}
+	}
+	return addrs
 }

@@ -42,6 +42,8 @@ type PoolChoiceInputs struct {
 	Free map[string]int64
 	// Resources holds, for each pod, the NICs from its ResourceClaims and the addresses from its IPAMClaims.
 	Resources map[*corev1.Pod]PodNICsAndIPAMClaims
+	// Reservation returns the name of a SpiderReservedIP that has an address. It may be nil.
+	Reservation func(netip.Addr) (name string, ok bool)
 	// Subnets explains why an automatic pool is missing or small. If it is nil, the agent's message is the answer.
 	Subnets *subnetview.Cluster
 }
@@ -75,6 +77,11 @@ type InterfacePoolChoice struct {
 	Asks []netip.Addr `json:"asks,omitempty"`
 	// Has lists the addresses that the interface has now, or that are kept for it.
 	Has []ExplainedAddress `json:"has,omitempty"`
+	// Loses lists the addresses that are kept for the interface, and that its pod will not get.
+	Loses []ExplainedAddress `json:"loses,omitempty"`
+
+	// input is what an agent would decide from. It is nil if no agent would be asked.
+	input *selection.Input
 }
 
 // CandidatePool is a candidate pool for an interface.
@@ -112,7 +119,7 @@ func (p PoolsByName) Default() []*v2beta1.SpiderIPPool {
 // ExplainPoolChoices explains the choice of pools for every interface of a pod. An interface appears several
 // times if the result differs between the nodes on which the pod may run.
 func (c *PoolChoiceInputs) ExplainPoolChoices(pod *corev1.Pod) ([]InterfacePoolChoice, error) {
-	choices, err := c.PoolChoices(selection.DecodePod(pod, identity.AddressKeepingRules{}))
+	choices, err := c.PoolChoices(selection.DecodePod(pod, identity.AddressKeepingRules{Machines: true}))
 	if err != nil {
 		return nil, err
 	}
@@ -198,7 +205,7 @@ func (c *PoolChoiceInputs) explainPoolChoiceOnNode(decoded *selection.Pod, ifnam
 		Pod: pod, Decoded: decoded, Namespace: c.Namespaces[pod.Namespace], Node: node, Interface: ifname, Pools: pools,
 		EnableIPv4: c.Settings.EnableIPv4, EnableIPv6: c.Settings.EnableIPv6, NoAutomaticPools: c.Settings.NoAutomaticPools,
 		ClusterNetwork: c.Settings.ClusterNetwork, InstallNamespace: c.Settings.InstallNamespace,
-		IPAMClaim: c.Resources[pod].IPAMClaims[ifname],
+		IPAMClaim: c.Resources[pod].IPAMClaims[ifname], SwitchesPools: c.Settings.PoolChange == "switch", Reservation: c.Reservation,
 	}
 	if in.Namespace == nil {
 		in.Namespace = &metav1.PartialObjectMetadata{}
@@ -209,7 +216,7 @@ func (c *PoolChoiceInputs) explainPoolChoiceOnNode(decoded *selection.Pod, ifnam
 			in.Profile, network = dranet.PoolNamesInProfile(nic.Profile), NetworkIPAMSettings{Name: dranet.Driver}
 		}
 	}
-	in.DefaultIPv4, in.DefaultIPv6 = network.IPv4, network.IPv6
+	network.ApplyTo(&in)
 	answer := InterfacePoolChoice{Namespace: pod.Namespace, Pod: pod.Name, Name: ifname, Network: network.Name}
 	if network.Missing {
 		answer.Error = fmt.Sprintf("there is no NetworkAttachmentDefinition %s: create it, or name another one", network.Name)
@@ -220,11 +227,14 @@ func (c *PoolChoiceInputs) explainPoolChoiceOnNode(decoded *selection.Pod, ifnam
 		answer.Error = fmt.Sprintf("its network %s gets its addresses from the plugin %s, not from pools", cmp.Or(network.Name, "of the nodes"), network.IPAM)
 		return answer
 	}
+	if answer.Error = network.Invalid; answer.Error != "" {
+		return answer
+	}
 	err := in.CheckNetwork(c.Settings.SharedNamespaces)
 	if err == nil {
 		var selected selection.SelectedPools
 		selected, err = selection.Select(in)
-		answer.From = selected.From
+		answer.From, answer.input = selected.From, &in
 		for _, choice := range selected.Chosen {
 			answer.From = fmt.Sprintf("%s, which asks for %s", choice.From, choice.Addr)
 			if len(in.IPAMClaim.IPs) == 0 { // An IPAMClaim's addresses are already kept for its pod.

@@ -36,7 +36,8 @@ type Workload struct {
 type CurrentAddress struct {
 	Interface, Pool string
 	Addr            netip.Addr
-	OutlivesPod     bool
+	// Kept is nil for an address that ends with its pod.
+	Kept *selection.KeptAddress
 }
 
 // String returns the workload's kind and name.
@@ -115,3 +116,6 @@ func (w *Workload) WantsPodName(name string) bool {
 	set, ordinal, ok := identity.SplitStatefulSetPodName(name)
 	return ok && set == w.Name && int64(ordinal) >= w.FirstOrdinal && int64(ordinal) < w.FirstOrdinal+w.Replicas
 }
+
+// isRunningPod reports whether the workload is a pod that runs. Applying it does not restart it.
+func (w *Workload) isRunningPod() bool { return w.Kind == "Pod" && w.Pods[0].Status.PodIP != "" }

@@ -19,6 +19,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/holder"
 	"github.com/holdfast-ipam/holdfast/internal/kube"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
+	"github.com/holdfast-ipam/holdfast/internal/kube/ipblock"
 	"github.com/holdfast-ipam/holdfast/internal/kube/watch"
 	"github.com/holdfast-ipam/holdfast/internal/survey"
 	"github.com/holdfast-ipam/holdfast/lease"
@@ -28,12 +29,9 @@ import (
 // endpoints first.
 const missingPoolGracePeriod = 30 * time.Second
 
-// errNoPool means that no pool contains an awaited address.
-var errNoPool = errors.New("no pool has it")
-
-// PinAwaitedAddresses pins the addresses that endpoints request for their first pods ([survey.PinAwaited]). It skips
+// pinAwaitedAddresses pins the addresses that endpoints request for their first pods. It skips
 // pools that are not surveyed, and returns the reason for each address that its pools do not allow.
-func PinAwaitedAddresses(ctx context.Context, c *cluster.Client, surveyor *survey.Surveyor, wanted []lease.Pin) (refused map[lease.Pin]error, err error) {
+func pinAwaitedAddresses(ctx context.Context, c *cluster.Client, surveyor *survey.Surveyor, wanted []survey.Request) (refused map[survey.Request]error, err error) {
 	access := holder.NamespaceAccessChecker{Cluster: c, Pools: []*v2beta1.SpiderIPPool{}}
 	err = kube.ForEachListed(ctx, c.Kinds().IPPools().List, metav1.ListOptions{}, func(p *v2beta1.SpiderIPPool) {
 		access.Pools = append(access.Pools, p)
@@ -41,26 +39,19 @@ func PinAwaitedAddresses(ctx context.Context, c *cluster.Client, surveyor *surve
 	if err != nil {
 		return nil, fmt.Errorf("list pools: %w", err)
 	}
-	refused = map[lease.Pin]error{}
-	byBlock := map[netip.Prefix][]lease.Pin{}
+	if refused, err = survey.CheckRequests(ctx, &access, wanted); err != nil {
+		return nil, err
+	}
+	byBlock := map[netip.Prefix][]survey.Request{}
 	for _, want := range wanted {
-		pools := holder.PoolsContaining(access.Pools, want.Addr)
-		open, err := access.NamespaceMayUse(ctx, want.Identity.Namespace, want.Addr)
-		switch {
-		case err != nil:
-			return nil, err
-		case len(pools) == 0:
-			refused[want] = errNoPool
-		case !open:
-			refused[want] = fmt.Errorf("pool %s is closed to this namespace", pools[0].Name)
-		case slices.ContainsFunc(pools, surveyor.IsSurveyed):
+		if refused[want] == nil && slices.ContainsFunc(holder.PoolsContaining(access.Pools, want.Addr), surveyor.IsSurveyed) {
 			byBlock[lease.BlockOf(want.Addr)] = append(byBlock[lease.BlockOf(want.Addr)], want)
 		}
 	}
 	for _, prefix := range slices.SortedFunc(maps.Keys(byBlock), netip.Prefix.Compare) {
 		err = errors.Join(err, cluster.UpdateBlock(ctx, c, prefix, func(b *lease.Block) (changed bool) {
 			for _, want := range byBlock[prefix] {
-				if !isLeftToAgent(ctx, c, b, want) && survey.PinAwaited(b, want) {
+				if !isLeftToAgent(ctx, c, b, want) && want.Pin(b) {
 					changed = true
 				}
 			}
@@ -72,12 +63,12 @@ func PinAwaitedAddresses(ctx context.Context, c *cluster.Client, surveyor *surve
 
 // isLeftToAgent reports whether the awaited pod may be on the node that leases its address. The pod may have the
 // address already, and a pin for the waiting pod would then be in the way of the pin for its name.
-func isLeftToAgent(ctx context.Context, c *cluster.Client, b *lease.Block, want lease.Pin) bool {
+func isLeftToAgent(ctx context.Context, c *cluster.Client, b *lease.Block, want survey.Request) bool {
 	lessee, leased := b.LesseeOf(want.Addr)
 	if _, pinned := b.PinAt(want.Addr); pinned || !leased {
 		return false
 	}
-	at, err := c.PodAt(ctx, want.Identity.Namespace, want.Identity.Pod)
+	at, err := c.PodAt(ctx, want.Holder.Namespace, want.Holder.Name)
 	return cluster.IgnoreNotFound(err) != nil || at.Node == lessee.Name
 }
 
@@ -91,12 +82,12 @@ type awaitedAddressPinner struct {
 	mu sync.Mutex
 	// awaiting holds the namespace/name of each such endpoint.
 	awaiting map[string]bool
-	// warnings holds the last warning about each address. Only the worker uses it.
-	warnings map[lease.Pin]string
+	// warnings holds the last warning about each address that waits for its pool. Only the worker uses it.
+	warnings map[survey.Request]string
 }
 
 // RunAwaited pins the addresses of endpoints from an export or a backup, until ctx ends. It makes no request while all
-// these addresses are pinned or in use.
+// these addresses are pinned or refused.
 func RunAwaited(ctx context.Context, c *cluster.Client, surveyor *survey.Surveyor, caches *reconcile.Caches, log *slog.Logger) {
 	if !watch.WaitForCacheSync(ctx, caches.Blocks, caches.Endpoints) {
 		return
@@ -116,6 +107,11 @@ func RunAwaited(ctx context.Context, c *cluster.Client, surveyor *survey.Surveyo
 	err := caches.Endpoints.On(
 		func(_, is *holder.Endpoint) { track(is, cluster.AwaitsFirstPod(&is.Record)) },
 		func(was *holder.Endpoint) { track(was, false) })
+	err = errors.Join(err, caches.Blocks.On(func(_, is *ipblock.Object) {
+		if slices.ContainsFunc(is.Block.Pins, func(pin lease.Pin) bool { return pin.Holder().Kind == lease.HolderNode }) {
+			queue.AddAfter(struct{}{}, reconcile.InitialRetryDelay) // The node may have overruled a request.
+		}
+	}, func(*ipblock.Object) {}))
 	if err != nil {
 		log.Error("cannot begin", "err", err)
 		return
@@ -126,15 +122,17 @@ func RunAwaited(ctx context.Context, c *cluster.Client, surveyor *survey.Surveyo
 // reconcile handles all awaiting endpoints at once, because they share pools and blocks. again is set until the
 // cache shows all their pins.
 func (p *awaitedAddressPinner) reconcile(ctx context.Context, _ struct{}) (again bool, err error) {
-	var free []lease.Pin
-	refused, users := map[lease.Pin]error{}, map[string]map[netip.Addr]lease.Holder{}
+	var free []survey.Request
+	refused, users := map[survey.Request]error{}, map[string]map[netip.Addr]lease.Holder{}
 	for _, e := range p.awaitingEndpoints() {
-		for _, want := range survey.AwaitedPins(&e.Record) {
+		for _, want := range survey.RequestsOfEndpoint(&e.Record) {
 			switch other := p.findCachedHolder(e, want, users); {
-			case other.Identity().Same(want.Identity):
+			case other.Identity().Same(want.Holder.Identity()):
 				continue
-			case other.Kind == lease.HolderNone || other.Identity() == survey.WaitingIdentity(want.Identity):
+			case other.Kind == lease.HolderNone || other.Identity() == survey.WaitingIdentity(want.Holder.Identity()):
 				free = append(free, want)
+			case other.Kind == lease.HolderIPAMClaim && other.Namespace == e.Namespace, other.Key() == want.Holder.Key():
+				// The address may be kept for this very pod in another way.
 			default:
 				refused[want] = fmt.Errorf("%s has it", other)
 			}
@@ -142,12 +140,11 @@ func (p *awaitedAddressPinner) reconcile(ctx context.Context, _ struct{}) (again
 		}
 	}
 	if len(free) > 0 {
-		var more map[lease.Pin]error
-		more, err = PinAwaitedAddresses(ctx, p.cluster, p.surveyor, free)
+		var more map[survey.Request]error
+		more, err = pinAwaitedAddresses(ctx, p.cluster, p.surveyor, free)
 		maps.Copy(refused, more)
 	}
-	p.recordWarnings(refused)
-	return again, err
+	return again, errors.Join(err, p.recordRefusals(ctx, refused))
 }
 
 func (p *awaitedAddressPinner) awaitingEndpoints() (all []*holder.Endpoint) {
@@ -163,13 +160,15 @@ func (p *awaitedAddressPinner) awaitingEndpoints() (all []*holder.Endpoint) {
 
 // findCachedHolder returns who has an awaited address according to the caches, or the zero value. usersByPool
 // remembers the addresses in the endpoints of each pool between calls.
-func (p *awaitedAddressPinner) findCachedHolder(e *holder.Endpoint, want lease.Pin, usersByPool map[string]map[netip.Addr]lease.Holder) lease.Holder {
+func (p *awaitedAddressPinner) findCachedHolder(e *holder.Endpoint, want survey.Request, usersByPool map[string]map[netip.Addr]lease.Holder) lease.Holder {
 	b, ok := p.Blocks.Get(lease.Name(lease.BlockOf(want.Addr)))
 	if !ok {
 		return lease.Holder{}
 	}
 	_, leased := b.Block.LesseeOf(want.Addr)
-	if pin, pinned := b.Block.PinAt(want.Addr); pinned || !leased {
+	if pin, pinned := b.Block.PinAt(want.Addr); pin.Releasing {
+		return lease.Holder{}
+	} else if pinned || !leased {
 		return pin.Holder()
 	}
 	i := slices.IndexFunc(e.Record.Addresses, func(a lease.EndpointAddress) bool { return a.Addr == want.Addr })
@@ -185,22 +184,41 @@ func (p *awaitedAddressPinner) findCachedHolder(e *holder.Endpoint, want lease.P
 	return usersByPool[stored.Pool][want.Addr]
 }
 
-// recordWarnings records an event on the endpoint of each address that cannot be kept, once for each reason.
-func (p *awaitedAddressPinner) recordWarnings(refused map[lease.Pin]error) {
-	recorded := map[lease.Pin]string{}
-	for want, reason := range refused {
-		e, ok := p.Endpoints.Get(want.Holder().Key())
-		awaitsPool := ok && errors.Is(reason, errNoPool) && time.Since(e.CreationTimestamp.Time) < missingPoolGracePeriod
-		if !ok || awaitsPool {
+// recordRefusals ends the refused requests, each with an event on its endpoint. A request that only lacks its pool
+// goes on waiting, with one event for each reason.
+func (p *awaitedAddressPinner) recordRefusals(ctx context.Context, refused map[survey.Request]error) (err error) {
+	warned := map[survey.Request]string{}
+	for _, e := range p.awaitingEndpoints() {
+		var ended []survey.Request
+		addrs := slices.Clone(e.Record.Refused)
+		for _, r := range survey.RequestsOfEndpoint(&e.Record) {
+			switch reason := refused[r]; {
+			case reason == nil:
+			case !errors.Is(reason, survey.ErrNoPool):
+				ended, addrs = append(ended, r), append(addrs, r.Addr)
+			case time.Since(e.CreationTimestamp.Time) >= missingPoolGracePeriod:
+				if warned[r] = reason.Error(); warned[r] != p.warnings[r] {
+					p.warn(e, r, warned[r])
+				}
+			}
+		}
+		if len(ended) == 0 {
 			continue
 		}
-		if recorded[want] = reason.Error(); recorded[want] != p.warnings[want] {
-			about := &corev1.ObjectReference{
-				APIVersion: "spiderpool.spidernet.io/v2beta1", Kind: "SpiderEndpoint", Namespace: e.Namespace, Name: e.Name, UID: e.UID,
-			}
-			p.Events.Eventf(about, corev1.EventTypeWarning, "AddressNotRestored", "%s is not kept for %s of %s: %s",
-				want.Addr, want.Identity.Interface, e.Name, reason)
+		note := map[string]string{cluster.RefusedAnnotation: cluster.FormatRefused(e, addrs)}
+		if _, failed := kube.PatchField(ctx, p.cluster.Kinds().Endpoints(e.Namespace), e, "metadata.annotations", note); failed != nil {
+			err = errors.Join(err, reconcile.WrapIfWriteConflict(failed))
+			continue
+		}
+		for _, r := range ended {
+			p.warn(e, r, fmt.Sprintf("%s. To ask again, remove the endpoint's annotation %s", refused[r], cluster.RefusedAnnotation))
 		}
 	}
-	p.warnings = recorded
+	p.warnings = warned
+	return err
+}
+
+func (p *awaitedAddressPinner) warn(e *holder.Endpoint, r survey.Request, reason string) {
+	about := &corev1.ObjectReference{APIVersion: "spiderpool.spidernet.io/v2beta1", Kind: "SpiderEndpoint", Namespace: e.Namespace, Name: e.Name, UID: e.UID}
+	p.Events.Eventf(about, corev1.EventTypeWarning, "AddressNotRestored", "%s is not kept for %s of %s: %s", r.Addr, r.Holder.Interface, e.Name, reason)
 }

@@ -22,6 +22,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/kube/ipamclaim"
 	"github.com/holdfast-ipam/holdfast/internal/kube/ipblock"
 	"github.com/holdfast-ipam/holdfast/internal/kube/watch"
+	"github.com/holdfast-ipam/holdfast/internal/survey"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
@@ -190,7 +191,7 @@ func (h *IPAMClaimPinner) SyncBlockPins(ctx context.Context, prefix netip.Prefix
 			unread = errors.Join(unread, err)
 		}
 		for _, p := range d.missing {
-			changed = b.Hold(p.Addr, p.Identity) || changed
+			changed = survey.Request{Addr: p.Addr, Holder: p.Holder(), Rank: survey.Wanted}.Pin(b) || changed
 		}
 		return changed
 	})

@@ -2,7 +2,11 @@ package cluster
 
 import (
 	"cmp"
+	"net/netip"
 	"slices"
+	"strings"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/lease"
@@ -63,4 +67,27 @@ func MissingBackup(stored *v2beta1.SpiderEndpoint) *v2beta1.EndpointAddresses {
 		return nil
 	}
 	return want
+}
+
+// RefusedAnnotation lists the addresses that an endpoint has requested in vain. The endpoint's UID comes first, so
+// that the list does not apply to a copy.
+const RefusedAnnotation = "holdfast.dev/refused"
+
+// FormatRefused returns the value of [RefusedAnnotation].
+func FormatRefused(endpoint metav1.Object, addrs []netip.Addr) string {
+	words := []string{string(endpoint.GetUID())}
+	for _, addr := range addrs {
+		words = append(words, addr.String())
+	}
+	return strings.Join(words, " ")
+}
+
+func refusedAddresses(stored *v2beta1.SpiderEndpoint) (addrs []netip.Addr) {
+	list, isOwn := strings.CutPrefix(stored.Annotations[RefusedAnnotation], string(stored.UID)+" ")
+	for word := range strings.FieldsSeq(list) {
+		if addr, err := netip.ParseAddr(word); err == nil && isOwn {
+			addrs = append(addrs, addr)
+		}
+	}
+	return addrs
 }

@@ -61,6 +61,7 @@ func FromSpiderEndpoint(stored *v2beta1.SpiderEndpoint) (lease.Endpoint, error) 
 		OwnerName: stored.Status.OwnerControllerName,
 
 		RetainedAfter: identity.RetainedAfter(stored, stored.Status.OwnerControllerType),
+		Refused:       refusedAddresses(stored),
 	}
 	e.Sticky, e.EndsWith = decodeOwners(stored.OwnerReferences)
 	for i, ifc := range stored.Status.Current.IPs {

@@ -162,6 +162,9 @@ func poolChoiceOutput(explanations []why.InterfacePoolChoice, pools why.PoolsByN
 		if i.Error != "" {
 			line("-", "<none>", "-", i.Error)
 		}
+		for _, lost := range i.Loses {
+			line("-", orNone(lost.Pool), "-", fmt.Sprintf("loses %s: %s", lost.Address, lost.Because))
+		}
 		for _, has := range i.Has {
 			if !slices.ContainsFunc(i.Pools, func(p why.CandidatePool) bool { return p.Name == has.Pool }) {
 				line("-", orNone(has.Pool), "-", has.String())

@@ -11,6 +11,7 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/internal/identity"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
+	"github.com/holdfast-ipam/holdfast/internal/selection"
 	"github.com/holdfast-ipam/holdfast/internal/why"
 )
 
@@ -94,7 +95,11 @@ func (l *addressRecordsLoader) loadNamespaceAddresses(ctx context.Context, names
 		for _, a := range e.Addresses {
 			inUse := e.Sticky || isRunning[e.PodUID]
 			if detail, err := cluster.DecodeAddressConfig(a.Detail); err == nil && inUse {
-				n.byPodName[e.Pod] = append(n.byPodName[e.Pod], why.CurrentAddress{Interface: a.Interface, Pool: detail.Pool, Addr: a.Addr, OutlivesPod: e.Sticky})
+				current := why.CurrentAddress{Interface: a.Interface, Pool: detail.Pool, Addr: a.Addr}
+				if e.Sticky {
+					current.Kept = new(selection.KeptInEndpoint(&e, a, ""))
+				}
+				n.byPodName[e.Pod] = append(n.byPodName[e.Pod], current)
 			}
 		}
 		if identity.IsMachineEndpoint(&e) {

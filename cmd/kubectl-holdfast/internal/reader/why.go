@@ -38,11 +38,22 @@ func (r *Reader) LoadPoolChoiceInputs(ctx context.Context, pods []*corev1.Pod) (
 	for _, pool := range l.found.Pools {
 		c.Free[pool.Name] = l.found.CountFreeAddresses(pool)
 	}
+	c.Reservation = l.findReservation
 	if err := l.loadSubnetsOfPods(ctx, c, pods); err != nil {
 		return nil, nil, err
 	}
 	err = l.loadClaimsAndNetworks(ctx, c, pods)
 	return c, l.found.Warnings, err
+}
+
+// findReservation returns the name of a SpiderReservedIP that has the address.
+func (l *addressRecordsLoader) findReservation(addr netip.Addr) (name string, ok bool) {
+	for _, r := range l.found.Reserved {
+		if r.Addresses.Contains(addr) {
+			return r.Name, true
+		}
+	}
+	return "", false
 }
 
 // loadPoolsNodesAndSettings reads the pools, blocks, nodes, namespaces and the agents' settings.
@@ -270,7 +281,16 @@ func (r *Reader) AddCurrentAddresses(ctx context.Context, pod *corev1.Pod, expla
 			continue
 		}
 		for _, a := range e.Addresses {
-			if detail, err := cluster.DecodeAddressConfig(a.Detail); err == nil {
+			if e.Sticky && cluster.AwaitsAddress(pod) {
+				k := selection.KeptInEndpoint(&e, a, pod.Spec.NodeName)
+				if e.PodUID == string(pod.UID) { // The ADD of another interface may have written the endpoint.
+					k.Standing = selection.Moved
+				}
+				for i := range explanations {
+					explanations[i].AddKeptAddress(k)
+				}
+				known = true
+			} else if detail, err := cluster.DecodeAddressConfig(a.Detail); err == nil {
 				add(a, detail.Pool, e.Sticky)
 				known = true
 			}

@@ -1,11 +1,10 @@
 package reader
 
 import (
+	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"net/netip"
-	"slices"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
@@ -13,7 +12,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/identity"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
-	"github.com/holdfast-ipam/holdfast/internal/selection"
+	"github.com/holdfast-ipam/holdfast/internal/survey"
 	"github.com/holdfast-ipam/holdfast/internal/why"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
@@ -89,7 +88,7 @@ func (l *addressRecordsLoader) keepRequestedAddresses(c *why.PoolChoiceInputs, e
 		if err != nil {
 			return "", "" // The interface has no address of this IP version.
 		}
-		want := lease.Pin{Addr: prefix.Addr(), Identity: identity.OfEndpoint(&record, ifname)}
+		want := survey.Request{Addr: prefix.Addr(), Holder: identity.OfEndpoint(&record, ifname).Holder(), OwnerKind: record.OwnerKind}
 		if pool, err = l.pinRequestedAddress(c, want, leased[want.Addr]); err != nil {
 			l.addWarning(fmt.Errorf("%s would not be kept for %s/%s: %w", want.Addr, endpoint.Namespace, endpoint.Name, err))
 			return "", ""
@@ -110,18 +109,19 @@ func (l *addressRecordsLoader) keepRequestedAddresses(c *why.PoolChoiceInputs, e
 
 // pinRequestedAddress pins an address in the loaded blocks, and returns the name of its pool. The error says why the
 // address cannot be kept. The argument use describes the address if a node leases it.
-func (l *addressRecordsLoader) pinRequestedAddress(c *why.PoolChoiceInputs, want lease.Pin, use inventory.AddressDescription) (string, error) {
-	id := want.Identity
-	pools := l.found.PoolsContaining(want.Addr)
-	if len(pools) == 0 {
-		return "", errors.New("no pool has it")
+func (l *addressRecordsLoader) pinRequestedAddress(c *why.PoolChoiceInputs, want survey.Request, use inventory.AddressDescription) (string, error) {
+	id, pools := want.Holder.Identity(), l.found.PoolsContaining(want.Addr)
+	namespace := c.Namespaces[id.Namespace]
+	var stored []*v2beta1.SpiderIPPool
+	for _, name := range pools {
+		pool := *c.Pools[name]
+		if namespace == nil { // Its labels were not read.
+			pool.Spec.NamespaceAffinity = nil
+		}
+		stored = append(stored, &pool)
 	}
-	isOpen := func(name string) bool {
-		namespace := c.Namespaces[id.Namespace]
-		return namespace == nil || selection.IsForNamespace(c.Pools[name], id.Namespace, namespace.Labels)
-	}
-	if !slices.ContainsFunc(pools, isOpen) {
-		return "", fmt.Errorf("pool %s is closed to this namespace", pools[0])
+	if err := want.Check(stored, cmp.Or(namespace, &metav1.PartialObjectMetadata{}).Labels, l.findReservation); err != nil {
+		return "", err
 	}
 	isOwn := use.Namespace == id.Namespace && use.Pod == id.Pod
 	if holder := describeHolder(&use); holder != "" && !isOwn {
@@ -129,7 +129,7 @@ func (l *addressRecordsLoader) pinRequestedAddress(c *why.PoolChoiceInputs, want
 	}
 	prefix := lease.BlockOf(want.Addr)
 	block, exists := l.found.Blocks[prefix]
-	if pin, pinned := block.PinAt(want.Addr); pinned && pin.Holder().Key() != want.Holder().Key() {
+	if pin, pinned := block.PinAt(want.Addr); pinned && pin.Holder().Key() != want.Holder.Key() {
 		return "", fmt.Errorf("%s has it", pin.Holder())
 	}
 	if !exists {

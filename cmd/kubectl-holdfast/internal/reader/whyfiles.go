@@ -210,20 +210,17 @@ func (l *addressRecordsLoader) judgePlan(ctx context.Context, plan *why.Plan) ([
 	if err := l.loadAddressOwners(ctx, true); err != nil {
 		return nil, err
 	}
-	reservationOf := func(addr netip.Addr) int {
-		return slices.IndexFunc(l.found.Reserved, func(r inventory.Pool) bool { return r.Addresses.Contains(addr) })
-	}
 	obstacles, held := map[netip.Addr]why.Obstacle{}, map[string]int64{}
 	for _, a := range l.found.DescribeAddresses(static...) {
 		if holder := describeHolder(&a); holder != "" {
 			obstacles[a.Address] = why.Obstacle{Namespace: a.Namespace, Pod: a.Pod, Text: "taken by " + holder}
-		} else if i := reservationOf(a.Address); i >= 0 {
-			obstacles[a.Address] = why.Obstacle{Text: "reserved by SpiderReservedIP " + l.found.Reserved[i].Name}
+		} else if name, ok := l.findReservation(a.Address); ok {
+			obstacles[a.Address] = why.Obstacle{Text: "reserved by SpiderReservedIP " + name}
 		}
 	}
 	for _, a := range l.found.DescribeAddresses(leased...) {
 		isUnused := a.State == inventory.HeldByNode || a.State == inventory.CoolingDown
-		if isUnused && reservationOf(a.Address) < 0 {
+		if _, reserved := l.findReservation(a.Address); isUnused && !reserved {
 			held[poolOf[a.Address]]++
 		}
 	}

@@ -1,4 +1,4 @@
-package node
+package selection_test
 
 import (
 	"net/netip"
@@ -7,32 +7,33 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
-	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
+	"github.com/holdfast-ipam/holdfast/internal/selection"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
 // The identity has 10.1.0.1 of the pool "old", and net1 of its next pod asks.
 func TestAddressMatchesByItsNetwork(t *testing.T) {
+	type network = selection.NetworkConfig
 	addr := netip.MustParseAddr("10.1.0.1")
 	poolOf := func(name, subnet, ips string) *v2beta1.SpiderIPPool {
 		return &v2beta1.SpiderIPPool{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: v2beta1.IPPoolSpec{Subnet: subnet, IPs: v2beta1.Ranges{ips}}}
 	}
 	old, renamedPool := poolOf("old", "10.1.0.0/24", "10.1.0.1"), poolOf("new", "10.1.0.0/24", "10.1.0.1")
 	near, far := poolOf("near", "10.1.0.0/24", "10.1.0.2"), poolOf("far", "10.2.0.0/24", "10.2.0.1")
-	lan, wan, renamed, relinked, unknown := podNetwork{"lan", "eth1.1"}, podNetwork{"wan", "eth1.2"}, podNetwork{"renamed", "eth1.1"}, podNetwork{"lan", "eth1.2"}, podNetwork{}
+	lan, wan, renamed, relinked, unknown := network{Name: "lan", Link: "eth1.1"}, network{Name: "wan", Link: "eth1.2"}, network{Name: "renamed", Link: "eth1.1"}, network{Name: "lan", Link: "eth1.2"}, network{}
 	for _, test := range []struct {
 		claim string
 		// on and was are the interface and the network that had the address.
 		on  string
-		was podNetwork
+		was network
 		// in and pool are net1's current network and pool, and net2 is the network of that interface, if the pod has it.
-		in   podNetwork
+		in   network
 		pool *v2beta1.SpiderIPPool
 		net2 string
-		// switches, outOfPart and named configure the matcher. named is for a pool that does not exist.
-		switches, outOfPart, named bool
-		want                       lease.Match
-		strays                     bool
+		// named is set if the pod also names the pool "old", which may not exist.
+		switches, named bool
+		want            lease.Match
+		strays          bool
 	}{
 		{claim: "nothing has changed", on: "net1", was: lan, in: lan, pool: old, want: lease.SamePlace},
 		{claim: "another pool changes nothing in one network", on: "net1", was: lan, in: lan, pool: far, want: lease.SamePlace},
@@ -40,8 +41,8 @@ func TestAddressMatchesByItsNetwork(t *testing.T) {
 		{claim: "another network with the same subnet on another link", on: "net1", was: lan, in: wan, pool: near, strays: true},
 		{claim: "another network with the same pool", on: "net1", was: lan, in: wan, pool: old, want: lease.SameInterface},
 		{claim: "another network on the same link", on: "net1", was: lan, in: renamed, pool: far, want: lease.SameInterface},
-		{claim: "another network with the same subnet and no link", on: "net1", was: podNetwork{name: "lan"}, in: podNetwork{name: "wan"}, pool: near, want: lease.SameInterface},
-		{claim: "another network with another subnet and no link", on: "net1", was: podNetwork{name: "lan"}, in: podNetwork{name: "wan"}, pool: far, strays: true},
+		{claim: "another network with the same subnet and no link", on: "net1", was: network{Name: "lan"}, in: network{Name: "wan"}, pool: near, want: lease.SameInterface},
+		{claim: "another network with another subnet and no link", on: "net1", was: network{Name: "lan"}, in: network{Name: "wan"}, pool: far, strays: true},
 		{claim: "the network has another link", on: "net1", was: lan, in: relinked, pool: near, want: lease.SamePlace},
 		{claim: "the network has another link and another subnet", on: "net1", was: lan, in: relinked, pool: far, strays: true},
 		{claim: "the network has gone to another interface", on: "net1", was: lan, in: wan, pool: old, net2: "lan"},
@@ -62,23 +63,36 @@ func TestAddressMatchesByItsNetwork(t *testing.T) {
 		{claim: "switch leaves a pool that is not named", on: "net1", was: lan, in: lan, pool: near, switches: true},
 		{claim: "switch stays in a named pool that is gone", on: "net1", was: lan, in: lan, pool: near, switches: true, named: true, want: lease.SamePlace},
 		{claim: "switch stays in a renamed pool", on: "net1", was: lan, in: lan, pool: renamedPool, switches: true, want: lease.SamePlace},
-		{claim: "the part of another node", on: "net1", was: lan, in: lan, pool: old, outOfPart: true, strays: true},
 	} {
-		detail, err := cluster.AddressConfig{Pool: "old", Prefix: netip.PrefixFrom(addr, 24), Network: test.was.name, Link: test.was.link}.Encode()
-		if err != nil {
-			t.Fatal(err)
-		}
-		m := &keptAddressMatcher{
-			ifname: "net1", network: test.in, networkByInterface: map[string]string{"eth0": "", "net1": test.in.name}, pools: []*v2beta1.SpiderIPPool{test.pool},
-			isPoolRequested: func(string) bool { return test.named }, switchesPools: test.switches,
-			isInOtherNodesPart: func(netip.Addr, string) bool { return test.outOfPart }, lostWithNetwork: lossReasonByAddress{},
-		}
+		networks := test.in.Name
 		if test.net2 != "" {
-			m.networkByInterface["net2"] = test.net2
+			networks += "," + test.net2
 		}
-		got := m.rateAddressForInterface(lease.Kept{Addr: addr, Interface: test.on, Detail: detail})
-		if _, strays := m.lostWithNetwork[addr]; got != test.want || strays != test.strays {
-			t.Errorf("%s: match %d, with an event: %t, want %d and %t", test.claim, got, strays, test.want, test.strays)
+		in := inputOnRack(map[string]string{"k8s.v1.cni.cncf.io/networks": networks}, test.pool)
+		if in.Config, in.SwitchesPools = test.in, test.switches; test.named {
+			in.DefaultIPv4 = append(in.DefaultIPv4, "old")
+		}
+		got := selection.NewHeir(in, &selection.SelectedPools{}).Judge(selection.KeptAddress{Addr: addr, Standing: selection.Kept, Interface: test.on, Pool: "old", Network: test.was})
+		if got.Match != test.want || (got.Loss != "") != test.strays {
+			t.Errorf("%s: %+v, want match %d, with an event: %t", test.claim, got, test.want, test.strays)
+		}
+	}
+}
+
+func TestOnlyTheNodeMakesARequiredAddressBlockItsPod(t *testing.T) {
+	for name, c := range map[string]struct {
+		mode   string
+		spec   v2beta1.IPPoolSpec
+		blocks bool
+	}{
+		"required, on another node":    {"required", v2beta1.IPPoolSpec{NodeName: []string{"far"}}, true},
+		"preferred, on another node":   {"preferred", v2beta1.IPPoolSpec{NodeName: []string{"far"}}, false},
+		"required, in another network": {"required", v2beta1.IPPoolSpec{NodeName: []string{"far"}, MultusName: []string{"wan"}}, false},
+	} {
+		in := inputOnRack(map[string]string{selection.NodeAffinityAnnotation: c.mode}, &v2beta1.SpiderIPPool{ObjectMeta: metav1.ObjectMeta{Name: "old"}, Spec: c.spec})
+		v := selection.NewHeir(in, &selection.SelectedPools{}).Judge(selection.KeptAddress{Addr: netip.MustParseAddr("10.1.0.1"), Standing: selection.Moved, Interface: "net1", Pool: "old"})
+		if v.Match != lease.NoMatch || (v.Blocks != nil) != c.blocks {
+			t.Errorf("%s: %+v", name, v)
 		}
 	}
 }

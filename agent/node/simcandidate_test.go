@@ -1,0 +1,138 @@
+package node
+
+import (
+	"fmt"
+	"net/netip"
+	"testing"
+
+	appsv1 "k8s.io/api/apps/v1"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/ipamkeys"
+	"github.com/holdfast-ipam/holdfast/internal/kube/memapi"
+	"github.com/holdfast-ipam/holdfast/lease"
+)
+
+// These scenarios show which of its candidates an interface gets.
+func TestScenarioOfCandidates(t *testing.T) {
+	addr, inStorage := netip.MustParseAddr, simTemplate{simFirst: simStorage()}
+	wanted := addr("10.1.0.6")
+	export := func(h *sim) { h.export(simNamespace, "web-0", "StatefulSet", simFirst, simStorage(), wanted) }
+	restoreWithoutStatus := func(h *sim) *simPod {
+		p := h.createWeb(inStorage)
+		h.update(p, func(pod *corev1.Pod) {
+			pod.OwnerReferences, pod.CreationTimestamp = nil, metav1.Now()
+			pod.Labels = map[string]string{"velero.io/restore-name": "restore", appsv1.StatefulSetPodNameLabel: p.name}
+		})
+		h.bind(p, h.nodeNamed("a"))
+		h.agents()
+		for range 2 {
+			h.lookAfter(p)
+			h.drain()
+		}
+		h.expect(!p.sandbox.whole(p), "the pod waits for its endpoint")
+		return p
+	}
+	playScenarios(t, map[string]simScenario{
+		"PodThatTheWebhookMissesKeepsItsRequiredAddress": {plays: simFeatures{racks: true}, script: func(h *sim) {
+			p := h.createWeb(simTemplate{simFirst: simStorage(), "net1": simRacks()})
+			h.runOn("a", p)
+			had := p.sandbox.addrs["net1"][0]
+			h.crashController(h.controllers[0])
+			for range 2 { // The first pod leaves an endpoint that names the wrong node.
+				p = h.deletePod(p)
+				h.bind(p, h.nodeNamed("b"))
+				for range p.interfaces {
+					h.agents()
+					h.lookAfter(p)
+					h.drain()
+				}
+				h.expect(p.leaving, "the pod is told to leave")
+			}
+			h.startController(h.controllers[0])
+			p = h.deletePod(p)
+			h.runOn("a", p)
+			h.expect(p.uses(had), "the next pod has the address")
+		}},
+		"ExportGivesNoPodTheAddressOfANode": {plays: simFeatures{exports: true}, before: export, script: func(h *sim) {
+			h.keepOut(h.nodeNamed("b"), wanted)
+			h.expect(h.pinAt(wanted).Holder().Kind == lease.HolderNode, "the node has its address")
+			h.runOn("a", h.createWeb(inStorage))
+			h.keepOut(h.nodeNamed("b"), netip.Addr{})
+		}},
+		"ExportGivesNoPodAnAddressThatItsNetworkExcludes": {plays: simFeatures{exports: true}, before: export, script: func(h *sim) {
+			h.exclude(wanted)
+			h.runOn("a", h.createWeb(inStorage))
+		}},
+		"ExportGivesNoPodAnAddressThatIsReservedLater": {plays: simFeatures{exports: true}, before: export, script: func(h *sim) {
+			h.applyManifest("spiderreservedips", `{metadata: {name: router}, spec: {ips: [%s]}}`, wanted)
+			for _, n := range h.nodes {
+				n.agent.pools.reservedIPs.GetStore().(simStore[*v2beta1.SpiderReservedIP]).set("router", memapi.Get[*v2beta1.SpiderReservedIP](h.api, "spiderreservedips", "router"))
+			}
+			h.forgetRequests("web-0")
+			p := h.createWeb(inStorage)
+			h.runOn("a", p)
+			h.expect(!p.uses(wanted), "the pod has another address")
+			h.api.Remove("spiderreservedips", "router")
+		}},
+		"RefusedExportHasNoLaterEffect": {plays: simFeatures{exports: true}, script: func(h *sim) {
+			p := h.createPod(simNamespace, "one", inStorage)
+			h.runOn("a", p)
+			taken := p.sandbox.addrs[simFirst][0]
+			h.export(simNamespace, "web-0", "StatefulSet", simFirst, simStorage(), taken)
+			h.round()
+			h.deletePod(p)
+			h.crashController(h.controllers[0])
+			h.startController(h.controllers[0])
+			h.finishCoolDowns()
+			h.round()
+			h.expect(h.pinAt(taken) == lease.Pin{}, "the address is free")
+			h.giveUpAwaited()
+		}},
+		"RestoredPodWaitsForItsEndpointUntilItIsAdopted": {plays: simFeatures{exports: true}, script: func(h *sim) {
+			p := restoreWithoutStatus(h)
+			h.applyManifest("spiderendpoints", `{metadata: {namespace: %s, name: web-0}, spec: {backup: {ips: [{interface: eth0, ipv4: %s/24, ipv4Pool: storage}]}}}`, simNamespace, wanted)
+			h.adoptOrphan(p)
+			h.serve()
+			h.expect(p.uses(wanted), "the pod has its earlier address")
+		}},
+		"RestoredPodWithoutAnEndpointStartsOnceItIsAdopted": {script: func(h *sim) {
+			p := restoreWithoutStatus(h)
+			h.adoptOrphan(p)
+			h.agents()
+			h.lookAfter(p)
+			h.drain()
+			h.expect(p.sandbox.whole(p), "the pod starts")
+		}},
+		"AddressInTheNetworkAppliesAtTheNextRestart": {script: func(h *sim) {
+			p := h.createWeb(inStorage)
+			for i, node := range []string{"a", "a", "b"} {
+				static := addr(fmt.Sprint("10.1.0.", 2+i))
+				h.ranges = ipamkeys.Ranges{{Key: `"addresses"`, First: static, Last: static}}
+				h.forgetHome(p.name)
+				p = h.deletePod(p)
+				h.runOn(node, p)
+				h.expect(p.uses(static), "the pod has %s", static)
+			}
+		}},
+		"RenumberingGivesNoInterfaceTheOldAddressOfAnother": {script: func(h *sim) {
+			h.putPool("next", simNet().subnet, "10.0.1.1-10.0.1.4")
+			p := h.createWeb(simTemplate{"net1": simNet(), "net2": simNet()})
+			h.runOn("a", p)
+			h.renumberAll(p, "next")
+			h.runOn("b", h.deletePod(p))
+		}},
+		"InterfaceThatCannotBeRenumberedKeepsItsOwnAddress": {script: func(h *sim) {
+			h.putPool("next", simNet().subnet, "10.0.1.1")
+			p := h.createWeb(simTemplate{"net1": simNet(), "net2": simNet()})
+			h.runOn("a", p)
+			had := p.sandbox.addrs["net2"][0]
+			h.renumberAll(p, "next")
+			p = h.deletePod(p)
+			h.runOn("b", p)
+			h.expect(p.uses(had) && p.uses(addr("10.0.1.1")), "only net1 is renumbered")
+		}},
+	})
+}
