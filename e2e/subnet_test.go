@@ -202,7 +202,7 @@ func TestAutomaticPoolsFollowTheirWorkloads(t *testing.T) {
 	s.awaitWarning("net1 gets 2 of 3 addresses from SpiderSubnet " + storage)
 	s.scale("statefulset/db", 1)
 	s.keeps(db[:1], s.ready("db", 1))
-	s.awaitSubnet(storage, 1, 1)
+	s.awaitSubnet(storage, 1, 2)
 
 	web := pools[slices.IndexFunc(pools, func(p v2beta1.SpiderIPPool) bool { return p.Labels[application.LabelName] == "web" })]
 	if s.kubectl("", "patch", "spiderippool", web.Name, "--type", "merge", "-p", `{"spec": {"ips": ["10.138.1.30"]}}`) == nil {

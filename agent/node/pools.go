@@ -64,7 +64,8 @@ func newPoolCache(clients *crds.Clients, node func() *corev1.Node) *poolCache {
 func dropUnusedPoolFields(pool *v2beta1.SpiderIPPool) {
 	pool.TypeMeta = metav1.TypeMeta{}
 	maps.DeleteFunc(pool.Annotations, func(key, _ string) bool {
-		return key != v1alpha1.RoutedAnnotation && !strings.HasPrefix(key, renumber.AnnotationPrefix)
+		isRead := key == v1alpha1.RoutedAnnotation || key == application.JobsAnnotation || key == application.ExportedAnnotation
+		return !isRead && !strings.HasPrefix(key, renumber.AnnotationPrefix)
 	})
 	pool.Finalizers, pool.OwnerReferences = nil, nil
 	if !application.IsAutomatic(pool) {

@@ -6,15 +6,16 @@ import (
 	"net/http"
 	"net/netip"
 	"slices"
-	"strings"
 
 	"go4.org/netipx"
 	appsv1 "k8s.io/api/apps/v1"
 	batchv1 "k8s.io/api/batch/v1"
+	corev1 "k8s.io/api/core/v1"
 
 	"github.com/holdfast-ipam/holdfast/crds/holdfast/v1alpha1"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/application"
+	"github.com/holdfast-ipam/holdfast/internal/identity"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/kube/ipblock"
 	"github.com/holdfast-ipam/holdfast/internal/kube/memapi"
@@ -60,7 +61,8 @@ func (h *sim) checkApplication(p *simPod, s *simSandbox, addr netip.Addr) {
 	h.subnets.answeredAt[simUse{s, detail.Pool, addr}] = h.api.Version()
 	ofSet, _ := h.setOf(p.name)
 	isOwn := owner.Kind == "Deployment" && p.deployment != nil || owner.Kind == "StatefulSet" && ofSet != nil && ofSet.name == owner.Name
-	if owner.Namespace != p.namespace || !isOwn && !p.hostile() {
+	isRun := owner.Kind == "CronJob" && p.name == owner.Name+"-run"
+	if owner.Namespace != p.namespace || !isOwn && !isRun && !p.hostile() {
 		h.fail("%s/%s got %s from the pool of %s", p.namespace, p.name, addr, owner)
 	}
 }
@@ -192,7 +194,7 @@ func (h *sim) checkSubnetIsSettled() {
 		h.fail("the tenant has %v in %d pools, beyond its limit", ofTenant, poolsOf[simTenant])
 	}
 	for _, job := range memapi.All[*batchv1.Job](h.api, "jobs") {
-		if poolsOf["Job"] == 0 && h.subnetHasRoomFor(job.Namespace) && !h.allows(jobTakenForCronJobs, strings.HasSuffix(job.Name, "-28122026")) {
+		if poolsOf["Job"] == 0 && h.subnetHasRoomFor(job.Namespace) {
 			h.fail("Job %s has no pool", job.Name)
 		}
 	}
@@ -216,26 +218,63 @@ func (h *sim) mayWaitForSubnet(p *simPod) bool {
 	}
 	used := h.used(p)
 	ofOthers := slices.DeleteFunc(slices.Clone(own), func(addr netip.Addr) bool { return h.isOfApplication(addr, p) })
-	switch {
-	case slices.ContainsFunc(own, func(addr netip.Addr) bool { return !used[addr] }):
+	if slices.ContainsFunc(own, func(addr netip.Addr) bool { return !used[addr] }) {
 		return false
-	case len(own)-len(ofOthers) >= size, !h.subnetHasRoomFor(p.namespace):
-		return true
 	}
-	return h.allows(poolCountsDeletedNode, slices.ContainsFunc(ofOthers, h.isLeasedToFormerNode)) ||
-		h.allows(poolCountsOthersPins, slices.ContainsFunc(ofOthers, func(addr netip.Addr) bool { return h.pinAt(addr).Addr == addr }))
+	return len(own)-len(ofOthers) >= size || !h.subnetHasRoomFor(p.namespace)
 }
 
-// subnetHasRoomFor reports whether the subnet has an address that a pool of the namespace may get.
+// checkRestoredInSubnet fails if a pod has not got an earlier address that its automatic pool keeps for it.
+func (h *sim) checkRestoredInSubnet(p *simPod, earlier netip.Addr) {
+	for _, pool := range h.automaticPools() {
+		if pod := h.objectOf(p); pod != nil && application.ServesPod(pool, pod) && pool.Spec.Has(earlier) && h.awaited[earlier] != "" {
+			h.fail("%s has not got its earlier address %s of pool %s", p.name, earlier, pool.Name)
+		}
+	}
+}
+
+// requestedAddresses returns the namespace of the endpoint or restored pod that requests an address of the subnet.
+func (h *sim) requestedAddresses() map[netip.Addr]string {
+	all := map[netip.Addr]string{}
+	for _, pod := range memapi.All[*corev1.Pod](h.api, "pods") {
+		for _, a := range cluster.ReportedAddresses(pod) {
+			if identity.IsRestored(pod) && !cluster.HadSandbox(pod) && pod.Annotations[application.SubnetAnnotation] != "" {
+				all[a.Addr] = pod.Namespace
+			}
+		}
+	}
+	for _, e := range h.storedEndpoints() {
+		for _, a := range e.Addresses {
+			if cluster.AwaitsFirstPod(&e) && !slices.Contains(e.Refused, a.Addr) {
+				all[a.Addr] = e.Namespace
+			}
+		}
+	}
+	return all
+}
+
+// subnetHasRoomFor reports whether the subnet has an address that a pool of the namespace may get. The surplus of
+// other pools counts, and an address that is requested for another application does not.
 func (h *sim) subnetHasRoomFor(namespace string) bool {
 	whole, _ := h.subnet().Spec.AsPool().Addresses()
 	room, left := subnetplan.SetOf(whole).Without(addressesOfPool(h.pool("written"))).Without(h.takenAddresses()), h.namespaceLimit()
+	requested, inNoPool := h.requestedAddresses(), room
 	for _, pool := range h.automaticPools() {
-		if room = room.Without(addressesOfPool(pool)); ownerOf(pool).Namespace == namespace {
+		if inNoPool = inNoPool.Without(addressesOfPool(pool)); pool.Annotations[application.SurplusAnnotation] == "" {
+			room = room.Without(addressesOfPool(pool))
+		}
+		if ownerOf(pool).Namespace == namespace {
 			left -= max(addressesOfPool(pool).Count(), 1)
 		}
 	}
-	return left > 0 && slices.ContainsFunc(addressesOfSet(room), func(addr netip.Addr) bool { return !h.isNamedByTenant(addr) && !h.isFromBefore(addr) })
+	for _, addr := range addressesOfSet(inNoPool) {
+		if requested[addr] == namespace {
+			left--
+		}
+	}
+	return left > 0 && slices.ContainsFunc(addressesOfSet(room), func(addr netip.Addr) bool {
+		return requested[addr] == "" && !h.isNamedByTenant(addr) && !h.isFromBefore(addr)
+	})
 }
 
 // checkNodeLoss replaces the machine of a Deployment's pod in a cluster without faults. The next pods have to start.
@@ -267,12 +306,6 @@ func (h *sim) isOfApplication(addr netip.Addr, p *simPod) bool {
 		return s == p.set
 	}
 	return slices.ContainsFunc(h.running(), func(o *simPod) bool { return o.deployment == p.deployment && o.uses(addr) })
-}
-
-func (h *sim) isLeasedToFormerNode(addr netip.Addr) bool {
-	b := h.blocksByPrefix()[lease.BlockOf(addr)]
-	lessee, leased := b.LesseeOf(addr)
-	return leased && h.nodeNamed(lessee.Name).uid(h) != lessee.UID
 }
 
 func addressesOfSet(ranges []netipx.IPRange) (all []netip.Addr) {

@@ -57,13 +57,6 @@ const (
 	listedOutsidePools        simException = "listed-outside-pools: may keep a lost address that is in no pool"
 	unpublishedUntilPinned    simException = "unpublished-until-pinned: Services publish only those that are pinned"
 	recordsLag                simException = "records-lag: SpiderEndpoints and EndpointSlices are written in the background"
-
-	// Known faults. Each has a scenario, which fails once the fault is mended.
-	limitHidesRunningPod  simException = "limit-hides-running-pod: `maxIPsPerNamespace` hides"
-	subnetIgnoresRestore  simException = "subnet-ignores-restore: does not get its earlier address from a subnet"
-	poolCountsOthersPins  simException = "pool-counts-others-pins: does not make up for addresses that are kept for another application"
-	poolCountsDeletedNode simException = "pool-counts-deleted-node: does not make up for the addresses of a deleted Node"
-	jobTakenForCronJobs   simException = "job-taken-for-cron-jobs: A Job whose name ends in eight digits"
 )
 
 // simAllowed begins the kinds under which the exceptions are counted.

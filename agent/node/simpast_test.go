@@ -118,7 +118,7 @@ func (h *sim) checkStrangers(holders map[netip.Addr]*simPod, blocks map[netip.Pr
 		if pin, _ := b.PinAt(s.addr); isDecoy(pin.Identity.Pod) && pod != nil && pod.Status.PodIP == s.addr.String() {
 			h.fail("%s, which %s runs with, is pinned to %s", s.addr, s.name, pin.Identity)
 		}
-		if p := holders[s.addr]; p != nil && !h.allows(limitHidesRunningPod, pod.Status.PodIP == simElsewhere && h.isBeyondLimit(s.addr)) {
+		if p := holders[s.addr]; p != nil {
 			h.fail("%s is used by %s, which had it before, and by %s", s.addr, s.name, p.name)
 		}
 	}

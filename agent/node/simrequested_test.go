@@ -45,7 +45,7 @@ func (h *sim) checkRestored(p *simPod, ifname string, got []netip.Addr) {
 	case p.uses(want.addr):
 		h.count("earlier address restored")
 	case p.namesSubnet && want.network == simApps():
-		h.allows(subnetIgnoresRestore, !h.isInPool(want.addr))
+		h.checkRestoredInSubnet(p, want.addr)
 	case h.faults["pool edited"]+h.faults["pool deleted"] == 0 && slices.Contains(h.addressesOf(strings.Split(want.network.pool4, ","), p.node), want.addr):
 		h.fail("%s of %s got %v, and its earlier address %s is free", ifname, p.name, got, want.addr)
 	}

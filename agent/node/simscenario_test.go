@@ -2,12 +2,15 @@ package node
 
 import (
 	"fmt"
+	"maps"
 	"net/netip"
 	"slices"
 	"strings"
 	"testing"
 
+	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/holdfast-ipam/holdfast/internal/identity"
 )
@@ -48,6 +51,61 @@ func TestScenario(t *testing.T) {
 				h.hoardPools()
 				h.round()
 			}
+		}},
+		"LimitOfASubnetHidesNoRunningPod": {plays: simFeatures{subnets: true},
+			before: func(h *sim) {
+				h.limitSubnet(2)
+				for _, a := range []string{"10.6.0.8", "10.6.0.9", "10.6.0.10", "10.6.0.13"} {
+					h.addStranger("victim", addr(a), true)
+				}
+			},
+			script: func(h *sim) { h.runOn("a", h.deploy(2)...) }},
+		"SubnetGivesARestoredPodItsAddress": {plays: simFeatures{subnets: true}, script: func(h *sim) {
+			p := h.createWeb(simTemplate{simFirst: simApps()})
+			h.markAsRestored(p, addr("10.6.0.19"))
+			h.runOn("a", p)
+			h.expect(p.uses(addr("10.6.0.19")), "the pod has its earlier address")
+		}},
+		"RestoredEndpointsStarveNoOtherApplication": {plays: simFeatures{subnets: true}, script: func(h *sim) {
+			h.deploy(1)
+			for i, a := range addressesOfSet(addressesOfPool(h.automaticPools()[0])) {
+				h.export(simNamespace, fmt.Sprint("db-", i), "StatefulSet", simFirst, simApps(), a)
+			}
+			h.round()
+			h.serve()
+			h.giveUpAwaited()
+		}},
+		"AutomaticPoolMakesUpForADeletedNode": {plays: simFeatures{subnets: true}, script: func(h *sim) {
+			h.runOn("a", h.deploy(2)...)
+			h.checkNodeLoss()
+		}},
+		"JobWithEightDigitsGetsAPool": {plays: simFeatures{subnets: true}, script: func(h *sim) {
+			h.createJob("report-28122026")
+		}},
+		"ExportedAddressMovesToThePoolOfItsApplication": {plays: simFeatures{subnets: true}, script: func(h *sim) {
+			h.deploy(1)
+			earlier := addressesOfSet(addressesOfPool(h.automaticPools()[0]))[0]
+			h.export(simNamespace, "web-0", "StatefulSet", simFirst, simApps(), earlier)
+			p := h.createWeb(simTemplate{simFirst: simApps()})
+			h.runOn("a", p)
+			h.expect(p.uses(earlier), "the pod has its earlier address")
+		}},
+		"ManualRunUsesThePoolOfItsCronJob": {plays: simFeatures{subnets: true}, script: func(h *sim) {
+			asks := subnetAnnotations(simTemplate{simFirst: simApps()})
+			cron := &batchv1.CronJob{ObjectMeta: metav1.ObjectMeta{Namespace: simShop, Name: "dump"}}
+			cron.Spec.JobTemplate.Spec.Template.Annotations = asks
+			h.api.Put("cronjobs", cron)
+			h.api.Put("jobs", &batchv1.Job{Spec: cron.Spec.JobTemplate.Spec, ObjectMeta: metav1.ObjectMeta{Namespace: simShop, Name: "manual",
+				OwnerReferences: []metav1.OwnerReference{{APIVersion: "batch/v1", Kind: "CronJob", Name: "dump", UID: "cron", Controller: new(true)}}}})
+			p := h.createPod(simShop, "dump-run", simTemplate{simFirst: simApps()})
+			h.update(p, func(pod *corev1.Pod) {
+				maps.Copy(pod.Annotations, asks)
+				pod.OwnerReferences = []metav1.OwnerReference{{APIVersion: "batch/v1", Kind: "Job", Name: "manual", UID: "job", Controller: new(true)}}
+			})
+			h.runOn("a", p)
+			h.expect(len(h.automaticPools()) == 1 && h.automaticPools()[0].Spec.Has(p.addresses()[0]), "the pod has an address of the only pool")
+			h.leave(p)
+			h.api.Remove("jobs", simShop+"/manual")
 		}},
 		"AutomaticPoolOfSpiderpoolIsClosedToIPAMClaims": {plays: simFeatures{subnets: true}, script: func(h *sim) {
 			h.deploy(1)
@@ -99,42 +157,6 @@ func TestScenario(t *testing.T) {
 				h.pause(simControllerDelay)
 			}
 			h.heldWatch = ""
-		}},
-	})
-}
-
-// These scenarios show the faults that docs/limits.md lists as known.
-func TestKnownFault(t *testing.T) {
-	addr, inSubnet := netip.MustParseAddr, simTemplate{simFirst: simApps()}
-	playScenarios(t, map[string]simScenario{
-		"LimitOfASubnetHidesARunningPod": {knownFault: limitHidesRunningPod, plays: simFeatures{subnets: true},
-			before: func(h *sim) {
-				h.limitSubnet(2)
-				for _, a := range []string{"10.6.0.8", "10.6.0.9", "10.6.0.10", "10.6.0.13"} {
-					h.addStranger("victim", addr(a), true)
-				}
-			},
-			script: func(h *sim) { h.runOn("a", h.deploy(2)...) }},
-		"SubnetGivesARestoredPodAnotherAddress": {knownFault: subnetIgnoresRestore, plays: simFeatures{subnets: true}, script: func(h *sim) {
-			p := h.createWeb(inSubnet)
-			h.markAsRestored(p, addr("10.6.0.25"))
-			h.runOn("a", p)
-		}},
-		"RestoredEndpointsStarveAnotherApplication": {plays: simFeatures{subnets: true}, script: func(h *sim) {
-			h.deploy(1)
-			for i, a := range addressesOfSet(addressesOfPool(h.automaticPools()[0])) {
-				h.export(simNamespace, fmt.Sprint("db-", i), "StatefulSet", simFirst, simApps(), a)
-			}
-			h.round()
-			h.serve()
-			h.giveUpAwaited()
-		}},
-		"AutomaticPoolCountsOnADeletedNode": {knownFault: poolCountsDeletedNode, plays: simFeatures{subnets: true}, script: func(h *sim) {
-			h.runOn("a", h.deploy(2)...)
-			h.checkNodeLoss()
-		}},
-		"JobWithEightDigitsGetsNoPool": {knownFault: jobTakenForCronJobs, plays: simFeatures{subnets: true}, script: func(h *sim) {
-			h.createJob("report-28122026")
 		}},
 	})
 }

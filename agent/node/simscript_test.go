@@ -18,8 +18,6 @@ type simScenario struct {
 	plays simFeatures
 	// before runs when pools and nodes exist, and no controller has started. It may be nil.
 	before, script func(h *sim)
-	// knownFault is the exception that the run has to need, or empty.
-	knownFault simException
 }
 
 // simPlainSeed is a seed whose number chooses no feature.
@@ -44,9 +42,6 @@ func (s simScenario) play(h *sim) {
 		s.before(h)
 	}
 	h.inTurn(h.foundMachines, h.foundControllers, h.drain, h.keepOneController, h.round, func() { s.script(h) }, h.checkAtRest)
-	if s.knownFault != "" && h.faults[simAllowed+s.knownFault.name()] == 0 {
-		h.fail("the fault %s is mended: remove its exception, and its line in docs/limits.md", s.knownFault.name())
-	}
 }
 
 // limitSubnet gives the subnet twenty addresses, and opens it to all namespaces up to a limit.

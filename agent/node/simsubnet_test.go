@@ -227,12 +227,6 @@ func (h *sim) namespaceLimit() int64 {
 	return *cmp.Or(h.subnet().Spec.MaxIPsPerNamespace, new(int64(math.MaxInt64)))
 }
 
-// isBeyondLimit reports whether an address is in the subnet, in which one namespace had more from another IPAM than
-// its limit allows.
-func (h *sim) isBeyondLimit(addr netip.Addr) bool {
-	return isInSubnet(addr) && int64(h.faults[simStrangerInSubnet]) > h.namespaceLimit()
-}
-
 // hoardPools is the tenant, which asks for a pool that is not reclaimed, empties it, and goes on with another interface.
 func (h *sim) hoardPools() {
 	round := h.faults["pool hoarded"]

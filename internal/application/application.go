@@ -3,8 +3,8 @@
 //
 // A pod template asks for such pools by annotations (request.go). A workload object says how many pods it runs
 // (workload.go). A pool's labels name its application (label.go), and the pod's owner reference names the same
-// application (this file). So an agent finds a pod's pool in its cache of pools, and watches neither subnets nor
-// workloads.
+// application or one of its members (pod.go, members.go). So an agent finds a pod's pool in its cache of pools, and
+// watches neither subnets nor workloads.
 //
 // The package contains only pure functions. Package subnetplan decides which addresses each pool has.
 package application
@@ -12,13 +12,8 @@ package application
 import (
 	"crypto/sha256"
 	"encoding/hex"
-	"strconv"
 	"strings"
 
-	appsv1 "k8s.io/api/apps/v1"
-	batchv1 "k8s.io/api/batch/v1"
-	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/validation"
 )
 
@@ -37,39 +32,6 @@ func NewID(apiVersion, kind, namespace, name string) ID {
 
 // String returns the kind, namespace and name for a message, such as "Deployment shop/web".
 func (id ID) String() string { return id.Kind + " " + id.Namespace + "/" + id.Name }
-
-// OfPod returns the application of a pod. The result is false for a bare pod. A tenant can write
-// the pod's owner reference, so only the namespace of the result is certain.
-func OfPod(pod *corev1.Pod) (ID, bool) {
-	owner := metav1.GetControllerOfNoCopy(pod)
-	if owner == nil {
-		return ID{}, false
-	}
-	return ownerOfPods(owner.APIVersion, owner.Kind, pod.Namespace, owner.Name, pod.Labels), true
-}
-
-// ownerOfPods returns the application of the pods that an object controls. That is the object itself, unless
-// its name shows that a Deployment or a CronJob has created it. podLabels are the labels of these pods.
-func ownerOfPods(apiVersion, kind, namespace, name string, podLabels map[string]string) ID {
-	group, _ := splitAPIVersion(apiVersion)
-	if i := strings.LastIndexByte(name, '-'); i > 0 {
-		parent, suffix := name[:i], name[i+1:]
-		if group == appsv1.GroupName && kind == "ReplicaSet" && suffix == podLabels[appsv1.DefaultDeploymentUniqueLabelKey] {
-			return NewID(apiVersion, "Deployment", namespace, parent)
-		}
-		if group == batchv1.GroupName && kind == "Job" && isScheduledTime(suffix) {
-			return NewID(apiVersion, "CronJob", namespace, parent)
-		}
-	}
-	return NewID(apiVersion, kind, namespace, name)
-}
-
-// isScheduledTime reports whether text is the suffix that a CronJob gives to the name of a Job: a time in minutes
-// since 1970. The bounds are in the years 2021 and 2160, so that a date such as 20261231 is not taken for one.
-func isScheduledTime(text string) bool {
-	minutes, err := strconv.ParseUint(text, 10, 64)
-	return err == nil && minutes >= 27_000_000 && minutes < 100_000_000
-}
 
 func splitAPIVersion(apiVersion string) (group, version string) {
 	if group, version, found := strings.Cut(apiVersion, "/"); found {

@@ -82,17 +82,17 @@ func TestPodAndItsWorkloadAgreeOnTheApplication(t *testing.T) {
 	for _, c := range []struct{ kind, name, text, want string }{
 		{"ReplicaSet", "web-5d9f", hashed, "Deployment shop/web"},
 		{"ReplicaSet", "web-blue", hashed, "ReplicaSet shop/web-blue"},
-		{"Job", "backup-29971080", "spec: {TEMPLATE}", "CronJob shop/backup"},
+		{"Job", "backup-48213377", "spec: {TEMPLATE}", "Job shop/backup-48213377"},
 		{"Job", "backup-20261231", "spec: {TEMPLATE}", "Job shop/backup-20261231"},
 		{"Job", "backup-manual", "spec: {TEMPLATE}", "Job shop/backup-manual"},
 		{"CloneSet", "web-5d9f", hashed, "CloneSet shop/web-5d9f"},
 	} {
 		w := decode(t, c.kind, c.name, c.text)
 		id, _ := OfPod(&corev1.Pod{ObjectMeta: metav1.ObjectMeta{
-			Namespace: "shop", Labels: map[string]string{"pod-template-hash": "5d9f"},
+			Namespace: "shop", CreationTimestamp: metav1.Unix(29971080*60, 0), Labels: map[string]string{"pod-template-hash": "5d9f"},
 			OwnerReferences: []metav1.OwnerReference{{APIVersion: w.APIVersion, Kind: w.Kind, Name: w.Name, Controller: new(true)}},
 		}})
-		if hasOwnPool := len(w.Request.Uses) > 0; id.String() != c.want || hasOwnPool != (id == w.ID()) {
+		if hasOwnPool := len(w.Request.Uses) > 0 && w.Parent == (ID{}); id.String() != c.want || hasOwnPool != (id == w.ID()) {
 			t.Errorf("the pods of %s %s belong to %s, want %s; it asks for a pool of its own: %t", c.kind, c.name, id, c.want, hasOwnPool)
 		}
 	}

@@ -34,6 +34,16 @@ const (
 	affinityPrefix = prefix + "app-"
 )
 
+// The controller notes these annotations on automatic pools.
+const (
+	// JobsAnnotation lists the running Jobs of a CronJob whose names do not show it, separated by commas.
+	JobsAnnotation = "holdfast.dev/jobs"
+	// SurplusAnnotation says how many addresses the application has not needed, and since when.
+	SurplusAnnotation = "holdfast.dev/surplus"
+	// ExportedAnnotation is the [HashOfAddresses] of a pool as an export has it.
+	ExportedAnnotation = "holdfast.dev/exported-addresses"
+)
+
 // PoolKey identifies the automatic pool of an application for one subnet and interface.
 type PoolKey struct {
 	Application ID
@@ -46,12 +56,24 @@ func IsAutomatic(pool *v2beta1.SpiderIPPool) bool { return pool.Labels[LabelName
 // PoolIndex is the name of the informer index that [IndexPool] defines.
 const PoolIndex = "application"
 
-// IndexPool indexes an automatic pool by the [ID.IndexKey] of its application.
-func IndexPool(pool *v2beta1.SpiderIPPool) ([]string, error) {
-	if !IsAutomatic(pool) {
-		return nil, nil
+// IndexPool indexes an automatic pool by the [ID.IndexKey] of each workload that it serves.
+func IndexPool(pool *v2beta1.SpiderIPPool) (keys []string, _ error) {
+	for _, id := range ServedBy(pool) {
+		keys = append(keys, id.IndexKey())
 	}
-	return []string{KeyOfPool(pool).Application.IndexKey()}, nil
+	return keys, nil
+}
+
+// ServedBy returns the application of an automatic pool, and the Jobs that the pool lists.
+func ServedBy(pool *v2beta1.SpiderIPPool) []ID {
+	if !IsAutomatic(pool) {
+		return nil
+	}
+	ids := []ID{KeyOfPool(pool).Application}
+	for job := range strings.FieldsFuncSeq(pool.Annotations[JobsAnnotation], func(r rune) bool { return r == ',' }) {
+		ids = append(ids, NewID("batch/v1", "Job", ids[0].Namespace, job))
+	}
+	return ids
 }
 
 // IndexKey returns the ID as one string.
@@ -71,9 +93,47 @@ func APIVersionOfPool(pool *v2beta1.SpiderIPPool) string {
 	return strings.Replace(pool.Labels[labelGroupVersion], "_", "/", 1)
 }
 
-// ComparePoolAge orders pools from the oldest to the youngest, and pools of one second by name.
-func ComparePoolAge(x, y *v2beta1.SpiderIPPool) int {
-	return cmp.Or(x.CreationTimestamp.Compare(y.CreationTimestamp.Time), strings.Compare(x.Name, y.Name))
+// IsImported reports whether an automatic pool comes from an export or a backup.
+func IsImported(pool *v2beta1.SpiderIPPool) bool {
+	_, hasUID := pool.Labels[LabelUID]
+	isMarked := !hasUID || pool.Labels[RestoreLabel] != "" || pool.Annotations[ExportedAnnotation] != ""
+	return IsAutomatic(pool) && isMarked
+}
+
+// Displaces reports whether an imported pool takes the unused addresses that it shares with another pool. That is
+// so if the controller has made the other one from the same subnet.
+func Displaces(pool, other *v2beta1.SpiderIPPool) bool {
+	return IsImported(pool) && IsAutomatic(other) && !IsImported(other) && pool.Labels[LabelSubnet] == other.Labels[LabelSubnet]
+}
+
+// HashOfAddresses returns the value of [ExportedAnnotation] for the addresses of a pool, or "" if they are invalid.
+func HashOfAddresses(spec *v2beta1.IPPoolSpec) string {
+	addrs, err := spec.Addresses()
+	if err != nil {
+		return ""
+	}
+	return hash(fmt.Sprint(addrs.Ranges()))[:16]
+}
+
+// RepeatsExport reports whether an update would give an automatic pool the addresses again that it has in an export.
+func RepeatsExport(is, was *v2beta1.SpiderIPPool) bool {
+	if !IsAutomatic(is) || !IsAutomatic(was) {
+		return false
+	}
+	written, stored := HashOfAddresses(&is.Spec), HashOfAddresses(&was.Spec)
+	return written != "" && stored != "" && written != stored && written == cmp.Or(is.Annotations[ExportedAnnotation], was.Annotations[ExportedAnnotation])
+}
+
+// ComparePoolRank orders pools that compete for an application or an address: imported ones first, then from the
+// oldest to the youngest, and pools of one second by name.
+func ComparePoolRank(x, y *v2beta1.SpiderIPPool) int {
+	switch {
+	case IsImported(x) == IsImported(y):
+		return cmp.Or(x.CreationTimestamp.Compare(y.CreationTimestamp.Time), strings.Compare(x.Name, y.Name))
+	case IsImported(x):
+		return -1
+	}
+	return 1
 }
 
 // PodLabelSelector returns the part of a pool's spec.podAffinity that applies to the labels of a pod, or nil.

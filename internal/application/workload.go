@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"math"
 	"slices"
+	"strconv"
 	"strings"
 
 	appsv1 "k8s.io/api/apps/v1"
@@ -11,6 +12,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/intstr"
 )
 
@@ -24,6 +26,14 @@ type Workload struct {
 	Request Request
 	// Err says why the annotations of the pod template are invalid.
 	Err error
+	// Parent is the application of which the workload is a member, or zero. parentUID is empty until that
+	// parent owns it.
+	Parent    ID
+	parentUID types.UID
+	// StandIn is the ReplicaSet from which the workload was derived, or nil if it was read itself.
+	StandIn *Workload
+	// Restored is set if the workload comes from a backup.
+	Restored bool
 }
 
 // Demand says how many pods a workload runs.
@@ -34,8 +44,27 @@ type Demand struct {
 	// Updating is set while pods of an earlier template remain. Unobserved is set until the workload's own
 	// controller has seen the current spec.
 	Updating, Unobserved bool
-	// Finished is set for a Job that will start no more pods.
-	Finished bool
+	// Finished is set for a Job that will start no more pods, and for the ReplicaSet of a past revision.
+	// Suspended is set for a Job that starts none for now.
+	Finished, Suspended bool
+	// FirstOrdinal is the ordinal of a StatefulSet's first pod.
+	FirstOrdinal int64
+}
+
+// IsRunning reports whether the workload exists, and may start pods. It may be nil.
+func (w *Workload) IsRunning() bool { return w != nil && w.DeletionTimestamp == nil && !w.Finished }
+
+// HasScaledAway reports whether a pod's name has an ordinal that its StatefulSet does not run.
+func (w *Workload) HasScaledAway(pod string) bool {
+	_, suffix := cutLastPart(pod)
+	ordinal, err := strconv.ParseInt(suffix, 10, 64)
+	isWanted := ordinal >= w.FirstOrdinal && ordinal < w.FirstOrdinal+w.Replicas
+	return err == nil && w.APIVersion == "apps/v1" && w.Kind == "StatefulSet" && !isWanted
+}
+
+// CompareAge orders workloads from the oldest to the youngest, and those of one second by kind and name.
+func CompareAge(x, y *Workload) int {
+	return cmp.Or(x.CreationTimestamp.Compare(y.CreationTimestamp.Time), cmp.Compare(x.Kind, y.Kind), cmp.Compare(x.Namespace, y.Namespace), cmp.Compare(x.Name, y.Name))
 }
 
 // Invalidate marks a workload that could not be decoded. Its pools stay as they are.
@@ -46,6 +75,9 @@ func (w *Workload) ID() ID { return NewID(w.APIVersion, w.Kind, w.Namespace, w.N
 
 // Reference returns the reference to the workload for an event.
 func (w *Workload) Reference() corev1.ObjectReference {
+	if w.StandIn != nil && w.parentUID == "" {
+		return w.StandIn.Reference()
+	}
 	return corev1.ObjectReference{APIVersion: w.APIVersion, Kind: w.Kind, Namespace: w.Namespace, Name: w.Name, UID: w.UID}
 }
 
@@ -61,13 +93,15 @@ func (w *Workload) DeepCopyObject() runtime.Object {
 func (w *Workload) NeedsSamePools(other *Workload) bool {
 	x, y := &w.Request, &other.Request
 	sameRequest := slices.Equal(x.Uses, y.Uses) && x.Size == y.Size && x.Reclaim == y.Reclaim && (w.Err == nil) == (other.Err == nil)
-	return sameRequest && w.UID == other.UID && w.Demand == other.Demand && w.DeletionTimestamp.Equal(other.DeletionTimestamp)
+	return sameRequest && w.UID == other.UID && w.Parent == other.Parent && w.parentUID == other.parentUID && w.Demand == other.Demand && w.DeletionTimestamp.Equal(other.DeletionTimestamp)
 }
 
 // WantedAddresses returns the size of each of the workload's pools. spare is [Settings.SpareAddresses]. Without
 // a stated size, a pool always has room for a rolling update, so that the update needs no controller.
 func (w *Workload) WantedAddresses(spare int64) int64 {
 	switch size := w.Request.Size; {
+	case w.Suspended:
+		return 0
 	case size.Fixed:
 		return size.Number
 	case !size.Stated:
@@ -80,7 +114,7 @@ func (w *Workload) WantedAddresses(spare int64) int64 {
 }
 
 // Decode returns the workload in an object of the kind. The workload asks for no pool if its pods use the host's
-// network, or belong to the Deployment or CronJob that has created the object.
+// network, or if it is the ReplicaSet of a Deployment, which says all that matters.
 func (k Kind) Decode(object *unstructured.Unstructured) *Workload {
 	return k.DecodeFields(object, func(path ...string) any {
 		value, _, _ := unstructured.NestedFieldNoCopy(object.Object, path...) // A value of another type counts as missing.
@@ -101,9 +135,12 @@ func (k Kind) DecodeFields(object metav1.Object, valueAt func(path ...string) an
 	f := fields(valueAt)
 	w.Demand = k.demand(f)
 	template := strings.TrimSuffix(k.Annotations, ".metadata.annotations")
-	ofPods := ownerOfPods(k.APIVersion, k.Kind, w.Namespace, w.Name, f.strings(template+".metadata.labels", appsv1.DefaultDeploymentUniqueLabelKey))
-	if f.value(template+".spec.hostNetwork") != true && ofPods == w.ID() {
+	w.readParent(metav1.GetControllerOfNoCopy(object), f.strings(template+".metadata.labels", appsv1.DefaultDeploymentUniqueLabelKey, rolloutHashLabel))
+	if w.Parent.Kind == "Deployment" && w.parentUID != "" {
+		w.Parent, w.parentUID = ID{}, ""
+	} else if f.value(template+".spec.hostNetwork") != true {
 		w.Request, w.Err = ParseRequest(f.strings(k.Annotations, SubnetAnnotation, SubnetListAnnotation, SizeAnnotation, ReclaimAnnotation))
+		w.Restored = len(w.Request.Uses) > 0 && f("metadata", "labels", RestoreLabel) != nil
 	}
 	return w
 }
@@ -121,12 +158,16 @@ func (k Kind) demand(f fields) (d Demand) {
 		fallthrough
 	case "StatefulSet.apps":
 		d.Updating = f.number(".status.replicas", 0) > f.number(".status.updatedReplicas", 0) // A zero is omitted.
+		d.FirstOrdinal = f.number(".spec.ordinals.start", 0)
 	case "DaemonSet.apps":
 		d.Replicas = f.number(".status.desiredNumberScheduled", 0)
 		d.Surge = f.share(".spec.updateStrategy.rollingUpdate.maxSurge", "0%", d.Replicas)
 		d.Updating = f.number(".status.currentNumberScheduled", 0) > f.number(".status.updatedNumberScheduled", 0)
 	case "Job.batch":
 		d.Replicas, d.Finished = f.podsOfJob(".spec"), f.hasCondition("Complete") || f.hasCondition("Failed")
+		if f.value(".spec.suspend") == true {
+			d.Replicas, d.Suspended = 0, true
+		}
 	case "CronJob.batch":
 		active, _ := f.value(".status.active").([]any)
 		d.Replicas = f.podsOfJob(".spec.jobTemplate.spec") * int64(max(len(active), 1))

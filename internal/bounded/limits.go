@@ -49,6 +49,8 @@ const (
 	SubnetInterfaces = 64
 	// AutomaticPools limits the pools of one namespace in one subnet, because every agent caches all pools.
 	AutomaticPools = 4096
+	// ListedJobs limits the Jobs that an automatic pool lists.
+	ListedJobs = 64
 )
 
 // These constants limit what Holdfast spends on the objects of a namespace.

@@ -76,7 +76,7 @@ func podKeys() []string {
 		"kubevirt.io", "kubevirt.io/created-by", "kubevirt.io/vm-pool-revision-name", "kubevirt.io/migrationJobName",
 		"kubevirt.io/create-migration-target", "kubevirt.io/allow-pod-bridge-network-live-migration",
 		"traffic.sidecar.istio.io/kubevirtInterfaces", "istio.io/reroute-virtual-interfaces",
-		"kubernetes.io/config.mirror", "pod-template-hash", "statefulset.kubernetes.io/pod-name", "velero.io/restore-name",
+		"kubernetes.io/config.mirror", "pod-template-hash", "rollouts-pod-template-hash", "statefulset.kubernetes.io/pod-name", "velero.io/restore-name",
 	}
 }
 

@@ -8,8 +8,10 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/holdfast-ipam/holdfast/internal/application"
 	"github.com/holdfast-ipam/holdfast/internal/bounded"
 	"github.com/holdfast-ipam/holdfast/internal/dranet"
+	"github.com/holdfast-ipam/holdfast/internal/identity"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/selection"
 	"github.com/holdfast-ipam/holdfast/lease"
@@ -27,6 +29,8 @@ type Pod struct {
 	IPAMClaims []string
 	// HasSandbox is false if the pod needs a new sandbox. Its status then lists the last sandbox's addresses.
 	HasSandbox bool
+	// AwaitsSubnet is set for a restored pod that names a subnet and has not started. Its addresses are a request.
+	AwaitsSubnet bool
 }
 
 // PodOf extracts the facts about a pod's addresses. ok is false if the pod cannot have addresses of its own.
@@ -40,6 +44,7 @@ func PodOf(p *corev1.Pod) (of Pod, ok bool) {
 	}
 	_, without := cluster.NeedsNewSandbox(p)
 	of = Pod{Namespace: p.Namespace, Name: p.Name, UID: string(p.UID), Node: p.Spec.NodeName, HasSandbox: !without}
+	of.AwaitsSubnet = identity.IsRestored(p) && !cluster.HadSandbox(p) && application.SubnetAnnotationKey(p.Annotations) != ""
 	of.IPAMClaims = slices.Collect(maps.Values(selection.IPAMClaimNamesByInterface(p)))
 	interfaces, err := selection.Interfaces(p)
 	requested := max(len(interfaces), 1)

@@ -110,3 +110,10 @@ func PolicyForSpiderpoolHandover() EvidencePolicy { return EvidencePolicy{endedP
 // ignores pins. Packages fence and pins use it. kubectl holdfast uses it for an address with neither a
 // journal nor a pin.
 func PolicyForPodAddressesInUse() EvidencePolicy { return EvidencePolicy{} }
+
+// PolicyForSubnetPlan returns the policy that finds who has the leased and pinned addresses of a subnet. It accepts
+// every pin, because each keeps its address from the pods of other applications.
+func PolicyForSubnetPlan() EvidencePolicy {
+	pins := append(kindsThatOutlivePods(), lease.HolderPod, lease.HolderSeveralPods, lease.HolderIPAMClaim, lease.HolderExternalHost, lease.HolderNode)
+	return EvidencePolicy{pins: pins}
+}

@@ -12,7 +12,7 @@ import (
 // ApplicationIndex is implemented by a [Pools] that finds the automatic pools of an application without reading
 // all pools.
 type ApplicationIndex interface {
-	// OfApplication returns the application's automatic pools, in any order.
+	// OfApplication returns at least the automatic pools that serve a workload, in any order.
 	OfApplication(application.ID) []*v2beta1.SpiderIPPool
 }
 
@@ -61,7 +61,7 @@ func (in *Input) poolsFromSubnets() (poolNameList, error) {
 	}
 	for _, use := range uses {
 		wanted := application.PoolKey{Application: id, Use: use}
-		names := in.automaticPoolNames(wanted)
+		names := in.automaticPoolNames(use)
 		switch {
 		case !in.isIPVersionEnabled(use.IPVersion):
 			names = []string{use.Subnet} // The name is never looked up. It only keeps other sources from being asked.
@@ -87,22 +87,24 @@ func (p *Pod) subnetsOfInterface(ifname string) (uses []application.Use) {
 	return uses
 }
 
-// automaticPoolNames returns the name of the pool with the key, or nil. If two controllers have each created one,
-// the older pool serves, and the controller deletes the other. A pool that is being deleted gets a successor.
-func (in *Input) automaticPoolNames(key application.PoolKey) []string {
-	var candidates []*v2beta1.SpiderIPPool
-	if index, ok := in.Pools.(ApplicationIndex); ok {
-		candidates = index.OfApplication(key.Application)
-	} else {
-		candidates = slices.Clone(in.Pools.List())
+// automaticPoolNames returns the name of the pod's pool for a use of a subnet, or nil. Of two pools, the first by
+// rank serves, and the controller deletes the other. A pool that is being deleted gets a successor.
+func (in *Input) automaticPoolNames(use application.Use) []string {
+	for _, id := range application.CandidatesOfPod(in.Pod) {
+		var pools []*v2beta1.SpiderIPPool
+		if index, ok := in.Pools.(ApplicationIndex); ok {
+			pools = index.OfApplication(id)
+		} else {
+			pools = slices.Clone(in.Pools.List())
+		}
+		pools = slices.DeleteFunc(pools, func(pool *v2beta1.SpiderIPPool) bool {
+			return !slices.Contains(application.ServedBy(pool), id) || pool.DeletionTimestamp != nil || application.KeyOfPool(pool).Use != use
+		})
+		if len(pools) > 0 {
+			return []string{slices.MinFunc(pools, application.ComparePoolRank).Name}
+		}
 	}
-	candidates = slices.DeleteFunc(candidates, func(pool *v2beta1.SpiderIPPool) bool {
-		return !application.IsAutomatic(pool) || pool.DeletionTimestamp != nil || application.KeyOfPool(pool) != key
-	})
-	if len(candidates) == 0 {
-		return nil
-	}
-	return []string{slices.MinFunc(candidates, application.ComparePoolAge).Name}
+	return nil
 }
 
 // applicationMismatchReason refuses an automatic pool to the pods of other applications.
@@ -111,7 +113,7 @@ func (in *Input) applicationMismatchReason(pool *v2beta1.SpiderIPPool) string {
 		return ""
 	}
 	owner := application.KeyOfPool(pool).Application
-	if id, ok := application.OfPod(in.Pod); ok && id == owner {
+	if application.ServesPod(pool, in.Pod) {
 		return ""
 	}
 	return "is the automatic pool of " + owner.String()

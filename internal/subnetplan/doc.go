@@ -11,10 +11,14 @@
 //     never surveyed count as pinned, because it may be a pool of another IPAM.
 //   - A pool is left as it is while its application or its namespace is unknown.
 //   - A namespace has a limited number of pools, and never gets more pools than it may have addresses.
-//   - Older applications are served first, and no application loses an address to another.
+//   - An address counts for a pool only if it is free, or the pool's application has it. Package holder says who has
+//     it (usage.go).
+//   - An address that an export or a backup requests goes to the pool of its application, and to no other (grant.go).
+//   - A pool keeps the addresses that it no longer needs for a week, unless others lack them (surplus.go).
+//   - Older applications are served first, and no application gets fewer addresses than it needs for another's sake.
 //
 // Two races remain, and a later plan repairs each. Two controllers may put the same address into two pools. The
-// address then stays in the pool whose pod has it, or else in the older pool. And an agent with a stale cache may
+// address then stays in the pool whose pod has it, or else in the first by rank. And an agent with a stale cache may
 // give a pod an address that its pool has just dropped. That address returns to the pool, unless another pool has got
 // it. That pool then gets one more address for as long as the pod runs.
 package subnetplan

@@ -39,6 +39,9 @@ func newSite(t testing.TB, ips ...string) *site {
 		}
 		return nil, true
 	}
+	s.MembersOf = func(id application.ID) []*application.Workload {
+		return slices.DeleteFunc(slices.Clone(s.Workloads), func(w *application.Workload) bool { return w.Parent != id })
+	}
 	return s
 }
 
@@ -81,9 +84,17 @@ func (s *site) block(addr netip.Addr) *lease.Block {
 func (s *site) assign(app, address string) *holder.Endpoint {
 	addr := netip.MustParseAddr(address)
 	s.block(addr).Leases = []lease.Lease{{Node: lease.Node{UID: "worker"}, Addrs: 1 << lease.Offset(addr)}}
-	e := &holder.Endpoint{Evidence: []holder.Evidence{{Addr: addr, Pool: s.poolOf(app).Name}}}
+	pod := lease.Holder{Kind: lease.HolderPod, Namespace: "shop", Name: app + "-" + address}
+	e := &holder.Endpoint{Record: lease.Endpoint{Namespace: pod.Namespace, Pod: pod.Name}, Evidence: []holder.Evidence{{Addr: addr, Holder: pod, Pool: s.poolOf(app).Name}}}
 	s.records.Endpoints = append(s.records.Endpoints, e)
 	return e
+}
+
+// after settles, and lets time pass.
+func (s *site) after(d time.Duration) {
+	s.Helper()
+	s.settle()
+	s.Now = s.Now.Add(d)
 }
 
 func (s *site) releaseAll() { s.records.Blocks, s.records.Endpoints = nil, nil }

@@ -1,15 +1,14 @@
 package subnetplan
 
 import (
-	"cmp"
 	"net/netip"
 	"slices"
-	"strings"
 	"time"
 
 	"go4.org/netipx"
 	"k8s.io/apimachinery/pkg/api/equality"
 	"k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/application"
@@ -26,9 +25,7 @@ type State struct {
 	Pools []*v2beta1.SpiderIPPool
 	// Workloads lists the workloads that name the subnet.
 	Workloads []*application.Workload
-	// FindWorkload returns an application's workload, or nil if there is none. It may return the last version of
-	// a deleted workload, with a deletion timestamp. known is false if the objects of the kind cannot be read.
-	FindWorkload func(application.ID) (w *application.Workload, known bool)
+	application.Catalog
 	// NamespaceLabels returns the labels of a namespace, or false if they are unknown.
 	NamespaceLabels func(namespace string) (map[string]string, bool)
 	Usage           Usage
@@ -50,6 +47,10 @@ type Plan struct {
 	Problems []Problem
 	// Missing is the number of addresses that applications may have, and that the subnet lacks.
 	Missing int64
+	// LacksForeign is set if the plan has a use for addresses that pods have from another IPAM. BeyondLimit names the
+	// namespaces that have more of these than the subnet's limit allows, each with the number.
+	LacksForeign bool
+	BeyondLimit  []string
 	// RecheckAt is when the plan changes although no object does. It is zero if that never happens.
 	RecheckAt time.Time
 }
@@ -68,6 +69,8 @@ type Change struct {
 	Workload *application.Workload
 	// Added and Removed are the addresses that the pool gains and loses.
 	Added, Removed Set
+	// NeedsSurvey is set if endpoints request added addresses. The pool's survey pins them before any pod gets one.
+	NeedsSurvey bool
 }
 
 // pool is a pool of the subnet while the plan is made.
@@ -80,6 +83,14 @@ type pool struct {
 	workload     *application.Workload
 	// wanted is set if the pool serves one of its workload's interfaces.
 	wanted, deleted bool
+	// resizable is set if the subnet serves the pool. It then gets size addresses, besides the useless ones.
+	resizable bool
+	size      int64
+	useless   Set
+	// requested holds the addresses that the pool keeps for requests, and scaledAway holds those of them whose pods
+	// are not to run.
+	requested, scaledAway       Set
+	needsSurvey, mayHaveSurplus bool
 }
 
 // planner makes one plan.
@@ -90,8 +101,19 @@ type planner struct {
 	// is missing or invalid, and invalid then says why.
 	addrs, free Set
 	invalid     error
-	// pools lists the pools that have the subnet's label or addresses, from the oldest to the youngest.
+	// pools lists the pools that have the subnet's label or addresses, by rank. byKey has the first of each key.
 	pools []*pool
+	byKey map[application.PoolKey]*pool
+	// served lists the resizable pools, from the oldest application to the youngest.
+	served              []*pool
+	servedOfApplication map[application.ID][]*pool
+	servedOfNamespace   map[string][]*pool
+	found               map[application.ID]*application.Workload
+	// foreign holds the addresses from another IPAM. granted and requested hold those of the requests that are not
+	// refused, and setAside counts those of them that are in no pool.
+	foreign, requested Set
+	granted            map[netip.Addr]bool
+	setAside           int
 	// inPools holds the addresses of these pools, and contested holds those that several of them have.
 	inPools, contested Set
 	names              map[string]bool
@@ -104,37 +126,44 @@ type planner struct {
 
 // Make returns the plan for a subnet.
 func Make(s *State) Plan {
-	p := &planner{State: *s, names: map[string]bool{}, ofApplication: map[application.ID]int64{}, ofNamespace: map[string]int64{}, poolsOfNamespace: map[string]int64{}}
+	p := &planner{
+		State: *s, names: map[string]bool{}, byKey: map[application.PoolKey]*pool{}, found: map[application.ID]*application.Workload{}, granted: map[netip.Addr]bool{},
+		servedOfApplication: map[application.ID][]*pool{}, servedOfNamespace: map[string][]*pool{},
+		ofApplication: map[application.ID]int64{}, ofNamespace: map[string]int64{}, poolsOfNamespace: map[string]int64{},
+	}
 	p.readSubnet()
+	p.readForeignAddresses()
 	p.readPools()
-	byKey := map[application.PoolKey]*pool{}
-	for _, pool := range slices.Backward(p.pools) { // Of two pools with one key, the older one serves.
+	for _, pool := range slices.Backward(p.pools) {
 		if pool.next != nil {
-			byKey[pool.key] = pool
+			p.byKey[pool.key] = pool
 			p.repairRaces(pool)
 		}
 	}
-	workloads := slices.SortedFunc(slices.Values(s.Workloads), func(x, y *application.Workload) int {
-		return cmp.Or(x.CreationTimestamp.Compare(y.CreationTimestamp.Time), strings.Compare(x.ID().String(), y.ID().String()))
-	})
-	for _, w := range workloads {
-		for _, use := range w.Request.Uses {
-			if use.Subnet == s.Name && isRunning(w) && p.isEnabled(use.IPVersion) {
-				p.serve(w, use, byKey[application.PoolKey{Application: w.ID(), Use: use}])
-			}
-		}
-	}
+	p.serveApplications()
 	for _, pool := range p.pools {
 		if pool.next != nil && !pool.wanted {
 			p.retire(pool)
 		}
+		if pool.deleted {
+			p.setAddresses(pool, nil)
+		}
+	}
+	p.grantRequests()
+	for _, pool := range p.served {
+		p.resize(pool)
+	}
+	p.relieveShortage()
+	for _, pool := range p.served {
+		p.ageSurplus(pool)
+	}
+	for _, pool := range p.pools {
 		p.addChange(pool)
 	}
+	if p.Missing > 0 && len(p.foreign) > 0 {
+		p.LacksForeign = true
+	}
 	return p.Plan
-}
-
-func isRunning(w *application.Workload) bool {
-	return w != nil && w.DeletionTimestamp == nil && !w.Finished
 }
 
 func (s *State) isEnabled(ipVersion int64) bool {
@@ -192,15 +221,18 @@ func (p *planner) readPools() {
 		p.count(pool.key.Application, pool.had.Count())
 		p.poolsOfNamespace[pool.key.Application.Namespace]++
 		var known bool
-		if pool.workload, known = p.FindWorkload(pool.key.Application); known && err == nil && stored.DeletionTimestamp == nil {
+		if pool.workload, known = p.find(pool.key.Application); known && err == nil && stored.DeletionTimestamp == nil {
 			pool.next = stored.DeepCopy()
+			if application.IsImported(stored) && stored.Annotations[application.ExportedAnnotation] == "" {
+				metav1.SetMetaDataAnnotation(&pool.next.ObjectMeta, application.ExportedAnnotation, application.HashOfAddresses(&stored.Spec))
+			}
 		}
 	}
-	slices.SortFunc(p.pools, func(x, y *pool) int { return application.ComparePoolAge(x.stored, y.stored) })
+	slices.SortFunc(p.pools, func(x, y *pool) int { return application.ComparePoolRank(x.stored, y.stored) })
 	p.Usage.Taken = Union(p.Usage.Taken, unsurveyed) // No block shows yet what pods have from another IPAM.
 	p.inPools, p.contested = Union(ranges), overlaps(ranges)
 	p.addrs = p.addrs.Without(Union(routers))
-	p.free = p.addrs.Without(Union(p.inPools, p.Usage.Taken, p.Usage.unusable, p.Usage.Foreign))
+	p.free = p.addrs.Without(Union(p.inPools, p.Usage.Taken, p.Usage.unusable, p.foreign))
 }
 
 // overlaps returns the addresses that are in more than one of the ranges. It sorts the ranges.
@@ -229,12 +261,15 @@ func (p *planner) count(id application.ID, n int64) {
 // plan's changes may be written in any order.
 func (p *planner) setAddresses(pool *pool, addrs Set) {
 	p.count(pool.key.Application, addrs.Count()-pool.has.Count())
+	if pool.stored == nil && len(pool.has) == 0 && len(addrs) > 0 { // A pool without an address is not created.
+		p.poolsOfNamespace[pool.key.Application.Namespace]++
+	}
 	pool.has = addrs
 }
 
 // addChange adds the pool's change to the plan, if it has one.
 func (p *planner) addChange(pool *pool) {
-	c := Change{Was: pool.stored, Is: pool.next, Workload: pool.workload, Added: pool.has.Without(pool.had), Removed: pool.had.Without(pool.has)}
+	c := Change{Was: pool.stored, Is: pool.next, Workload: pool.workload, Added: pool.has.Without(pool.had), Removed: pool.had.Without(pool.has), NeedsSurvey: pool.needsSurvey}
 	switch {
 	case pool.next == nil:
 		return

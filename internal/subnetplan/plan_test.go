@@ -31,8 +31,10 @@ func TestPoolGrowsAndShrinksWithItsReplicasAndKeepsWhatIsInUse(t *testing.T) {
 	s.assign("web", "10.6.0.6")
 	s.block(netip.MustParseAddr("10.6.0.3")).Pins = []lease.Pin{{Addr: netip.MustParseAddr("10.6.0.3"), Identity: lease.Identity{Namespace: "shop", Pod: "web-0"}}}
 	web.Replicas = 0
+	s.after(SurplusLifetime)
 	s.want("web=3,5-6")
 	s.releaseAll()
+	s.after(SurplusLifetime)
 	s.want("web=3")
 }
 
@@ -206,7 +208,7 @@ func TestPoolOfAnotherIPAMLosesNothingBeforeItsSurvey(t *testing.T) {
 	s.settle()
 	surveyed := s.poolOf("web").Status
 	s.poolOf("web").Status, s.poolOf("gone").Status = v2beta1.IPPoolStatus{}, v2beta1.IPPoolStatus{}
-	web.Replicas = 1
+	web.Replicas, web.Request.Size = 1, fixed(2)
 	s.delete(gone)
 	s.want("web=1-4 gone=5-6")
 	s.poolOf("web").Status, s.poolOf("gone").Status = surveyed, surveyed
@@ -286,9 +288,9 @@ func TestAddressThatAPodGotWhileItWasDroppedReturns(t *testing.T) {
 	s.deploy("api", 1)
 	s.want("web=1-2 api=3-4")
 	s.assign("web", "10.6.0.9")
-	s.want("web=1,9 api=3-4")
+	s.want("web=1-2,9 api=3-4")
 	s.assign("web", "10.6.0.4")
-	s.want("web=1,9 api=3-5")
+	s.want("web=1-2,9 api=3-5")
 }
 
 func TestSubnetOfAnotherIPVersionIsReported(t *testing.T) {
@@ -373,5 +375,52 @@ func TestNamespaceGetsALimitedNumberOfPoolsFromASubnetWithoutLimits(t *testing.T
 	plan := Make(&s.State)
 	if len(plan.Changes) != bounded.AutomaticPools+1 || len(plan.Problems) != 1 || plan.Problems[0].Workload.Namespace != "shop" {
 		t.Errorf("the plan has %d pools and the problems %v", len(plan.Changes), plan.Problems)
+	}
+}
+
+func TestPoolMakesUpForADeletedNodeAndForThePinsOfOthers(t *testing.T) {
+	s := newSite(t, "10.6.0.1-10.6.0.20")
+	s.statefulSet("db", 3)
+	s.settle()
+	s.pin("db-0", 1)
+	s.want("db=1-4")
+	s.pin("db-old-0", 2)
+	s.want("db=1-5")
+	s.assign("db", "10.6.0.3")
+	s.records.Nodes = []*corev1.Node{{ObjectMeta: metav1.ObjectMeta{UID: "worker"}}}
+	s.want("db=1-5")
+	s.records.Nodes[0].UID = "successor"
+	s.want("db=1-6")
+}
+
+func TestPoolKeepsItsRangeThroughNightsAndShrinksToItsPeak(t *testing.T) {
+	s := newSite(t, "10.6.0.1-10.6.0.20")
+	web := s.deploy("web", 6)
+	s.settle()
+	s.deploy("guest", 1)
+	for range 7 {
+		for _, web.Replicas = range []int64{1, 4} {
+			s.want("web=1-7 guest=8-9")
+			s.after(12 * time.Hour)
+		}
+	}
+	web.Replicas = 1
+	s.want("web=1-5 guest=8-9")
+	web.Request.Size = application.Size{Stated: true}
+	s.want("web=1 guest=8-9")
+}
+
+func TestSurplusYieldsAsFarAsOthersAreShort(t *testing.T) {
+	for _, limit := range []*int64{nil, new(int64(9))} {
+		s := newSite(t, "10.6.0.1-10.6.0.9")
+		s.Subnet.Spec.MaxIPsPerNamespace = limit
+		web := s.deploy("web", 6)
+		s.settle()
+		web.Replicas = 1
+		guest := s.deploy("guest", 3)
+		s.want("web=1-5 guest=6-9")
+		s.delete(guest)
+		s.deploy("next", 3)
+		s.want("web=1-5 next=6-9")
 	}
 }

@@ -5,7 +5,6 @@ import (
 	"fmt"
 
 	"github.com/holdfast-ipam/holdfast/internal/application"
-	"github.com/holdfast-ipam/holdfast/internal/bounded"
 )
 
 // These are the reasons of problems, and of the events that report them.
@@ -43,29 +42,35 @@ func (p *planner) reportUnusableSubnet(w *application.Workload, use application.
 	return true
 }
 
-// reportTooManyPools reports a problem and returns true if the workload's namespace may have no further pool. A
-// namespace has no more pools than it may have addresses, because empty pools cost every agent memory too.
-func (p *planner) reportTooManyPools(w *application.Workload) bool {
-	most, limit := int64(bounded.AutomaticPools), "Holdfast's limit"
-	if addresses := p.Subnet.Spec.MaxIPsPerNamespace; addresses != nil && *addresses < most {
-		most, limit = *addresses, "its spec.maxIPsPerNamespace"
+func (p *planner) reportTooManyPools(pool *pool) {
+	if most, limit := p.poolLimit(); !pool.workload.Suspended {
+		p.report(pool.workload, ReasonSubnetLimit, "namespace %s gets no further pool from SpiderSubnet %s, because %s is %d: delete applications, or ask an administrator to delete kept pools",
+			pool.workload.Namespace, p.Name, limit, most)
 	}
-	if p.poolsOfNamespace[w.Namespace] < most {
-		return false
-	}
-	p.report(w, ReasonSubnetLimit, "namespace %s gets no further pool from SpiderSubnet %s, because %s is %d: delete applications, or ask an administrator to delete kept pools",
-		w.Namespace, p.Name, limit, most)
-	return true
 }
 
-// reportShortage reports a problem if a pool has fewer usable addresses than its workload asks for or needs. limit
-// names the subnet's limit that is the cause, and is empty if the subnet lacks addresses.
-func (p *planner) reportShortage(pool *pool, has, wanted int64, limit string) {
-	w := pool.workload
+// describeReachedLimit names the limit that lets an application have no further address.
+func (p *planner) describeReachedLimit(id application.ID) string {
+	spec := &p.Subnet.Spec
+	if most := spec.MaxIPsPerApplication; most != nil && p.ofApplication[id] >= *most {
+		return fmt.Sprintf("spec.maxIPsPerApplication is %d", *most)
+	}
+	if most := spec.MaxIPsPerNamespace; most != nil {
+		return fmt.Sprintf("spec.maxIPsPerNamespace is %d", *most)
+	}
+	return ""
+}
+
+// reportShortage reports a problem if a pool has fewer usable addresses than its workload asks for or needs.
+func (p *planner) reportShortage(pool *pool, subnetIsShort bool) {
+	w, has, wanted := pool.workload, pool.size-p.lack(pool), pool.size
 	gets := fmt.Sprintf("%s gets %d of %d addresses from SpiderSubnet %s", pool.key.Interface, has, wanted, p.Name)
+	if aside := p.setAside; has < wanted && aside > 0 {
+		gets = fmt.Sprintf("%d addresses are set aside for restored pods and SpiderEndpoints that await their application, and %s", aside, gets)
+	}
 	switch {
-	case has < wanted && limit != "":
-		p.report(w, ReasonSubnetLimit, "%s, whose %s: ask for fewer, or ask an administrator to raise the limit", gets, limit)
+	case has < wanted && !subnetIsShort:
+		p.report(w, ReasonSubnetLimit, "%s, whose %s: ask for fewer, or ask an administrator to raise the limit", gets, p.describeReachedLimit(pool.key.Application))
 	case has < wanted:
 		p.report(w, ReasonSubnetTooSmall, "%s, which has no more: add addresses to its spec.ips, or shrink another pool (kubectl holdfast show subnet/%s)", gets, p.Name)
 	case !w.Request.Size.Fixed:

@@ -30,7 +30,14 @@ func (p *planner) retire(pool *pool) {
 	if known && p.invalid == nil && p.isInNetwork(pool) {
 		p.followSubnet(pool.next)
 	}
-	if w != nil && len(w.Request.Uses) > 0 && !isRunning(w) && string(w.UID) == labels[application.LabelUID] {
+	delete(pool.next.Annotations, application.JobsAnnotation)
+	delete(pool.next.Annotations, application.SurplusAnnotation)
+	if first := p.byKey[pool.key]; first != pool && first.resizable { // Another pool has taken its place.
+		pool.deleted = !p.isUsed(pool) && !application.IsImported(pool.stored)
+		p.setAddresses(pool, pool.has.Within(p.Usage.Taken))
+		return
+	}
+	if w != nil && len(w.Request.Uses) > 0 && !w.IsRunning() && string(w.UID) == labels[application.LabelUID] {
 		labels[application.LabelReclaim] = strconv.FormatBool(w.Request.Reclaim) // The last change of the workload counts.
 	}
 	if labels[application.LabelUID] == "" || p.isUsed(pool) {

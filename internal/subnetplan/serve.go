@@ -4,7 +4,7 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
-	"math"
+	"slices"
 	"strconv"
 
 	"go4.org/netipx"
@@ -27,41 +27,89 @@ const (
 
 var errNoSubnet = errors.New("the SpiderSubnet does not exist")
 
-// serve gives a workload the pool for one use of the subnet. existing is nil if it has none yet.
-func (p *planner) serve(w *application.Workload, use application.Use, existing *pool) {
+// serveApplications finds the applications of the workloads that name the subnet, and serves the oldest first.
+func (p *planner) serveApplications() {
+	var keys []application.PoolKey
+	workloads, members := map[application.PoolKey]*application.Workload{}, map[application.PoolKey][]*application.Workload{}
+	for _, w := range slices.SortedFunc(slices.Values(p.Workloads), application.CompareAge) {
+		for _, use := range w.Request.Uses {
+			if use.Subnet != p.Name || !p.isEnabled(use.IPVersion) {
+				continue
+			}
+			key, served := application.PoolKey{Application: w.ID(), Use: use}, w
+			if w.Parent != (application.ID{}) && p.byKey[key] == nil { // A member that has a pool goes on using it.
+				if parent, _ := p.find(w.Parent); w.SharesPoolOf(parent, use) {
+					key.Application, served = w.Parent, parent
+				}
+			}
+			if served != w && w.IsRunning() {
+				members[key] = append(members[key], w)
+			}
+			if workloads[key] == nil && served.IsRunning() && slices.Contains(served.Request.Uses, use) {
+				keys, workloads[key] = append(keys, key), served
+			}
+		}
+	}
+	for _, key := range keys {
+		p.serve(workloads[key], key, members[key])
+	}
+}
+
+// find returns the workload of an application. It is nil if it is unknown.
+func (p *planner) find(id application.ID) (w *application.Workload, known bool) {
+	if w, known = p.found[id]; known {
+		return w, true
+	}
+	if w, known = p.Find(id); !known {
+		return nil, false
+	}
+	p.found[id] = w
+	return w, true
+}
+
+// serve finds or makes a workload's pool for one use of the subnet, and decides its size.
+func (p *planner) serve(w *application.Workload, key application.PoolKey, members []*application.Workload) {
 	open, known := p.isOpenTo(w.Namespace)
 	if !open && known {
 		p.report(w, ReasonSubnetClosed, "SpiderSubnet %s is closed to namespace %s, so new pods get no address from it: name another subnet, "+
 			"or ask an administrator to change its spec.namespaceName or spec.namespaceAffinity", p.Name, w.Namespace)
 		return
 	}
-	if existing != nil {
-		existing.wanted, existing.workload = true, w
-		p.describeWorkload(existing)
+	target := p.byKey[key]
+	if target != nil {
+		p.describeWorkload(target, w, members)
 	}
-	if !known || p.reportUnusableSubnet(w, use) {
+	if !known || p.reportUnusableSubnet(w, key.Use) {
 		return
 	}
-	if existing != nil && !p.isInNetwork(existing) {
-		p.report(w, ReasonSubnetUnusable, "SpiderSubnet %s has the network %s, but pool %s has %s: correct the SpiderSubnet, or delete the pool to get a new one",
-			p.Name, p.Subnet.Spec.Subnet, existing.next.Name, existing.next.Spec.Subnet)
-		return
-	}
-	target := existing
 	if target == nil {
-		if p.reportTooManyPools(w) {
-			return
-		}
-		target = &pool{next: application.NewPool(w, use), key: application.PoolKey{Application: w.ID(), Use: use}, workload: w, wanted: true}
-		target.next.Name = application.PoolName(w, use, func(name string) bool { return p.names[name] })
-		p.pools, p.names[target.next.Name] = append(p.pools, target), true
-		p.describeWorkload(target)
+		target = &pool{next: application.NewPool(w, key.Use), key: key}
+		target.next.Name = application.PoolName(w, key.Use, func(name string) bool { return p.names[name] })
+		p.pools, p.byKey[key], p.names[target.next.Name] = append(p.pools, target), target, true
+		p.describeWorkload(target, w, members)
+	} else if !p.isInNetwork(target) {
+		p.report(w, ReasonSubnetUnusable, "SpiderSubnet %s has the network %s, but pool %s has %s: correct the SpiderSubnet, or delete the pool to get a new one",
+			p.Name, p.Subnet.Spec.Subnet, target.next.Name, target.next.Spec.Subnet)
+		return
+	}
+	var pods int64
+	for _, m := range members {
+		pods += m.Replicas
+	}
+	if target.size = w.WantedAddresses(p.SpareAddresses); !w.Request.Size.Fixed {
+		target.size = max(target.size, pods)
 	}
 	p.followSubnet(target.next)
-	p.resize(target)
-	if existing == nil && len(target.has) > 0 { // A pool without an address is not created.
-		p.poolsOfNamespace[w.Namespace]++
-	}
+	p.dropUseless(target)
+	target.resizable, target.mayHaveSurplus = true, true
+	p.served = append(p.served, target)
+	p.servedOfApplication[key.Application] = append(p.servedOfApplication[key.Application], target)
+	p.servedOfNamespace[w.Namespace] = append(p.servedOfNamespace[w.Namespace], target)
+}
+
+func (p *planner) isClosedTo(namespace string) bool {
+	open, known := p.isOpenTo(namespace)
+	return known && !open
 }
 
 // isOpenTo reports whether the subnet serves a namespace. known is false if that depends on labels that are unknown.
@@ -84,9 +132,9 @@ func (p *planner) isInNetwork(pool *pool) bool {
 	return ours.Overlaps(its) && len(pool.has.Without(Set{netipx.RangeOfPrefix(ours)})) == 0
 }
 
-// describeWorkload writes the workload's UID and settings into its pool.
-func (p *planner) describeWorkload(pool *pool) {
-	w := pool.workload
+// describeWorkload writes the workload's UID, settings and Jobs into its pool.
+func (p *planner) describeWorkload(pool *pool, w *application.Workload, members []*application.Workload) {
+	pool.wanted, pool.workload = true, w
 	pool.next.Labels[application.LabelUID] = string(w.UID)
 	pool.next.Labels[application.LabelReclaim] = strconv.FormatBool(w.Request.Reclaim)
 	size := w.Request.Size
@@ -94,6 +142,10 @@ func (p *planner) describeWorkload(pool *pool) {
 		size.Number = p.SpareAddresses
 	}
 	metav1.SetMetaDataAnnotation(&pool.next.ObjectMeta, application.SizeAnnotation, size.String())
+	delete(pool.next.Annotations, application.JobsAnnotation)
+	if jobs := application.ListJobs(members, p.Now); jobs != "" {
+		pool.next.Annotations[application.JobsAnnotation] = jobs
+	}
 }
 
 // followSubnet gives a pool the subnet's network, gateway and routes, and enables it again if the subnet was closed.
@@ -114,49 +166,4 @@ func (p *planner) followSubnet(pool *v2beta1.SpiderIPPool) {
 func hashOfRouting(gateway string, routes []v2beta1.Route) string {
 	sum := sha256.Sum256(fmt.Appendf(nil, "%q %q", gateway, routes))
 	return fmt.Sprintf("%x", sum[:8])
-}
-
-// resize brings a pool to the size that its workload asks for, as far as the subnet and its limits allow.
-// Addresses that no new pod can get do not count, and are dropped once they are unused.
-func (p *planner) resize(pool *pool) {
-	w := pool.workload
-	ofOthers := pool.has.Within(p.Usage.assigned).Without(p.Usage.assignedFrom[pool.next.Name])
-	useless := Union(pool.has.Without(p.addrs), pool.has.Within(p.Usage.unusable), ofOthers)
-	p.setAddresses(pool, pool.has.Without(useless.Without(p.Usage.Taken)))
-	usable := pool.has.Without(useless)
-	if !w.Request.Size.Fixed {
-		usable = usable.Without(p.Usage.withheld)
-	}
-	wanted, has := w.WantedAddresses(p.SpareAddresses), usable.Count()
-	room, limit := p.roomWithinLimits(pool.key.Application)
-	switch change := min(wanted-has, room); {
-	case change < 0:
-		unused := pool.has.Without(p.Usage.Taken)
-		dropped := unused.Without(unused.lowest(unused.Count() + change))
-		p.setAddresses(pool, pool.has.Without(dropped))
-		has -= dropped.Count()
-	case change > 0:
-		added := p.free.choose(change, pool.has)
-		added = added[:min(len(added), max(maxRanges-len(pool.has), 0))]
-		p.free = p.free.Without(added)
-		p.setAddresses(pool, Union(pool.has, added))
-		has += added.Count()
-		if short := change - added.Count(); short > 0 {
-			p.Missing, limit = p.Missing+short, ""
-		}
-	}
-	p.reportShortage(pool, has, wanted, limit)
-}
-
-// roomWithinLimits returns how many more addresses the subnet's limits allow an application, and names the tighter
-// limit. The number is negative if a limit was lowered.
-func (p *planner) roomWithinLimits(id application.ID) (room int64, limit string) {
-	room = math.MaxInt64
-	if most := p.Subnet.Spec.MaxIPsPerApplication; most != nil {
-		room, limit = *most-p.ofApplication[id], fmt.Sprintf("spec.maxIPsPerApplication is %d", *most)
-	}
-	if most := p.Subnet.Spec.MaxIPsPerNamespace; most != nil && *most-p.ofNamespace[id.Namespace] < room {
-		room, limit = *most-p.ofNamespace[id.Namespace], fmt.Sprintf("spec.maxIPsPerNamespace is %d", *most)
-	}
-	return room, limit
 }

@@ -40,7 +40,15 @@ func toIPSet(ranges []netipx.IPRange) *netipx.IPSet {
 func (s Set) IPSet() *netipx.IPSet { return toIPSet(s) }
 
 // Count returns the number of addresses, or MaxInt64 if there are more.
-func (s Set) Count() int64 { return v2beta1.Count(s.IPSet()) }
+func (s Set) Count() int64 {
+	var n int64
+	for _, r := range s {
+		if n += sizeOf(r); n >= 1<<62 {
+			return v2beta1.Count(s.IPSet())
+		}
+	}
+	return n
+}
 
 // Within returns the addresses that are in other too.
 func (s Set) Within(other Set) (both Set) {
@@ -81,22 +89,46 @@ func (s Set) lowest(n int64) (part Set) {
 	return part
 }
 
-// choose returns n free addresses for a pool, or all if there are fewer. It keeps the pool in as few ranges as it
-// can, because each range is a rule in a firewall. The pool's last range is extended if the addresses after it are
-// free. The rest comes from the lowest range that is large enough, or else from the lowest addresses.
-func (s Set) choose(n int64, pool Set) Set {
-	var extension Set
-	if len(pool) > 0 {
-		next := pool[len(pool)-1].To().Next()
-		if i, ok := slices.BinarySearchFunc(s, next, func(r netipx.IPRange, a netip.Addr) int { return r.From().Compare(a) }); ok {
-			extension = s[i : i+1].lowest(n)
-			s, n = s.Without(extension), n-extension.Count()
+// highest returns the n highest addresses, or all if there are fewer.
+func (s Set) highest(n int64) (part Set) {
+	for i := len(s) - 1; i >= 0 && n > 0; i-- {
+		r, size := s[i], sizeOf(s[i])
+		if size > n {
+			r = netipx.IPRangeFrom(advance(r.To(), 1-n), r.To())
 		}
+		part, n = append(part, r), n-size
 	}
+	slices.Reverse(part)
+	return part
+}
+
+// Contains reports whether the set has an address.
+func (s Set) Contains(addr netip.Addr) bool { return len(s.rangeWith(addr)) > 0 }
+
+// rangeWith returns the one range that has an address, or none.
+func (s Set) rangeWith(addr netip.Addr) Set {
+	i, _ := slices.BinarySearchFunc(s, addr, func(r netipx.IPRange, a netip.Addr) int { return r.To().Compare(a) })
+	if i < len(s) && s[i].Contains(addr) {
+		return s[i : i+1]
+	}
+	return nil
+}
+
+// choose returns n free addresses for a pool, or all if there are fewer. It keeps the pool in as few ranges as it
+// can, because each range is a rule in a firewall. It takes the addresses after each of the pool's ranges, and then
+// those before them. The rest comes from the lowest range that is large enough, or else from the lowest addresses.
+func (s Set) choose(n int64, pool Set) Set {
+	var after, before []netipx.IPRange
+	for _, r := range pool {
+		after, before = append(after, s.rangeWith(r.To().Next())...), append(before, s.rangeWith(r.From().Prev())...)
+	}
+	near := Union(after).lowest(n)
+	near = Union(near, Union(before).Without(near).highest(n-near.Count()))
+	s, n = s.Without(near), n-near.Count()
 	if i := slices.IndexFunc(s, func(r netipx.IPRange) bool { return sizeOf(r) >= n }); i >= 0 {
 		s = s[i : i+1]
 	}
-	return Union(extension, s.lowest(n))
+	return Union(near, s.lowest(n))
 }
 
 // sizeOf returns the number of addresses in a range, or 2^62 if there are more.
@@ -110,12 +142,12 @@ func sizeOf(r netipx.IPRange) int64 {
 	return int64(low) + 1
 }
 
-// advance returns the address n places after addr.
+// advance returns the address n places after addr. n may be negative.
 func advance(addr netip.Addr, n int64) netip.Addr {
 	b := addr.As16()
 	low, carry := bits.Add64(binary.BigEndian.Uint64(b[8:]), uint64(n), 0)
 	binary.BigEndian.PutUint64(b[8:], low)
-	binary.BigEndian.PutUint64(b[:8], binary.BigEndian.Uint64(b[:8])+carry)
+	binary.BigEndian.PutUint64(b[:8], binary.BigEndian.Uint64(b[:8])+uint64(n>>63)+carry)
 	if addr.Is4() {
 		return netip.AddrFrom16(b).Unmap()
 	}

@@ -20,11 +20,11 @@ const ownersValue = "ipam.spiderSubnet.autoPool.owners"
 func (c *Cluster) ExplainShortage(key application.PoolKey) string {
 	id := key.Application
 	_, isListed := c.Settings.KindOf(id)
-	w, known := c.findWorkload(id)
+	w, known := c.catalog().Find(id)
 	switch {
 	case c.Subnets[key.Subnet] == nil:
 		return fmt.Sprintf("SpiderSubnet %s does not exist: create it, or name another one in the pod template", key.Subnet)
-	case !isListed:
+	case !isListed && !key.Application.IsRollout():
 		return fmt.Sprintf("the kind %s gets no automatic pools: add it to the Helm value %s", id.GroupKind(), ownersValue)
 	case !known:
 		return ""
@@ -40,9 +40,15 @@ func (c *Cluster) ExplainShortage(key application.PoolKey) string {
 	for _, change := range c.plan(key.Subnet).Changes {
 		if len(change.Added) > 0 && application.KeyOfPool(change.Is) == key {
 			reasons = append(reasons, c.describePendingChange(&change))
+		} else if listsOtherJobs(&change) && application.KeyOfPool(change.Is) == key {
+			reasons = append(reasons, fmt.Sprintf("the controller has yet to open pool %s to the Jobs of %s: %s", change.Is.Name, id, c.AdviceOnController()))
 		}
 	}
 	return strings.Join(append(reasons, c.problemsOf(id, key.Subnet)...), "; ")
+}
+
+func listsOtherJobs(c *subnetplan.Change) bool {
+	return c.Is != nil && c.Was != nil && c.Is.Annotations[application.JobsAnnotation] != c.Was.Annotations[application.JobsAnnotation]
 }
 
 // NeedsNoAddress reports whether an application asks for pools without any address. It then gets none.
@@ -115,14 +121,14 @@ func (c *Cluster) AdviceOnController() string {
 func (c *Cluster) ExplainOrphan(pool *v2beta1.SpiderIPPool) (text string, isFault bool) {
 	key := application.KeyOfPool(pool)
 	_, isListed := c.Settings.KindOf(key.Application)
-	w, known := c.findWorkload(key.Application)
+	w, known := c.catalog().Find(key.Application)
 	const unmanaged = "so nothing resizes or deletes the pool"
 	switch {
 	case pool.DeletionTimestamp != nil:
 		return "it is being deleted, and stays until its addresses are unused", false
 	case !c.Settings.MakesPools():
 		return "automatic pools are switched off (ipam.spiderSubnet.autoPool.enable), " + unmanaged, true
-	case !isListed:
+	case !isListed && !key.Application.IsRollout():
 		return fmt.Sprintf("the kind %s is not in the Helm value %s, %s", key.Application.GroupKind(), ownersValue, unmanaged), true
 	case c.Subnets[key.Subnet] == nil:
 		return fmt.Sprintf("SpiderSubnet %s is gone, so the pool is not resized, and stays for the pods of its application", key.Subnet), true

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 
@@ -36,8 +37,9 @@ type Cluster struct {
 	NoController bool
 	Now          time.Time
 
-	usage *subnetplan.Usage
-	plans map[string]*subnetplan.Plan
+	members func(application.ID) []*application.Workload
+	usage   *subnetplan.Usage
+	plans   map[string]*subnetplan.Plan
 }
 
 // Listing identifies a complete list of the workloads of one kind. Namespace is empty for all namespaces.
@@ -46,10 +48,28 @@ type Listing struct {
 	Namespace string
 }
 
-// findWorkload returns an application's workload, or nil. known is false if that workload could not be read.
-func (c *Cluster) findWorkload(id application.ID) (w *application.Workload, known bool) {
-	w = c.Workloads[id]
-	return w, w != nil || c.Listed[Listing{Kind: id.GroupKind()}] || c.Listed[Listing{id.GroupKind(), id.Namespace}]
+func (c *Cluster) catalog() application.Catalog {
+	if c.members == nil {
+		c.members = application.IndexMembers(c.Workloads)
+	}
+	return application.Catalog{MembersOf: c.members, FindWorkload: func(id application.ID) (*application.Workload, bool) {
+		w := c.Workloads[id]
+		return w, w != nil || c.Listed[Listing{Kind: id.GroupKind()}] || c.Listed[Listing{id.GroupKind(), id.Namespace}]
+	}}
+}
+
+// ApplicationOfPod returns the application whose pool the controller gives to a pod that has none yet.
+func (c *Cluster) ApplicationOfPod(pod *corev1.Pod, use application.Use) application.ID {
+	if ids := application.CandidatesOfPod(pod); len(ids) > 0 {
+		if w := c.Workloads[ids[0]]; w != nil && slices.Contains(w.Request.Uses, use) {
+			if parent, _ := c.catalog().Find(w.Parent); w.SharesPoolOf(parent, use) {
+				return w.Parent
+			}
+			return w.ID()
+		}
+	}
+	id, _ := application.OfPod(pod)
+	return id
 }
 
 func (c *Cluster) addressUsage() *subnetplan.Usage {
@@ -76,7 +96,7 @@ func (c *Cluster) plan(subnet string) *subnetplan.Plan {
 		return plan
 	}
 	state := &subnetplan.State{
-		Name: subnet, Subnet: c.Subnets[subnet], Pools: c.sortedPools(), FindWorkload: c.findWorkload, Usage: *c.addressUsage(),
+		Name: subnet, Subnet: c.Subnets[subnet], Pools: c.sortedPools(), Catalog: c.catalog(), Usage: *c.addressUsage(),
 		SpareAddresses: c.Settings.SpareAddresses, NoIPv4: c.NoIPv4, NoIPv6: c.NoIPv6, Now: c.Now,
 		NamespaceLabels: func(namespace string) (map[string]string, bool) {
 			labels, ok := c.NamespaceLabels[namespace]
@@ -109,7 +129,7 @@ func (c *Cluster) SubnetNames() []string {
 
 // ApplyPlans changes the map Pools as the controller would change the cluster's pools, and returns the changes.
 func (c *Cluster) ApplyPlans() (applied []subnetplan.Change) {
-	const rounds = 3 // The addresses that one plan frees are given away by the next.
+	const rounds = 4 // The addresses that one plan frees are given away by the next.
 	for range rounds {
 		before := len(applied)
 		for _, subnet := range c.SubnetNames() {

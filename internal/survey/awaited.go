@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
-	"strings"
 
 	"go4.org/netipx"
 	corev1 "k8s.io/api/core/v1"
@@ -66,7 +65,7 @@ func (r Request) awaitedPod(pool *v2beta1.SpiderIPPool) *corev1.Pod {
 	if kind == identity.OwnerKindOfBarePod { // The pod was orphaned.
 		kind = "StatefulSet"
 	}
-	if owner.Kind == kind && strings.HasPrefix(pod.Name, owner.Name) {
+	if owner.Kind == kind && slices.Contains(application.OwnerNames(kind, pod.Name), owner.Name) {
 		pod.OwnerReferences = []metav1.OwnerReference{{APIVersion: application.APIVersionOfPool(pool), Kind: kind, Name: owner.Name, Controller: new(true)}}
 	}
 	return pod

@@ -3,7 +3,6 @@ package survey
 import (
 	"context"
 	"fmt"
-	"net/netip"
 	"slices"
 	"time"
 
@@ -14,11 +13,10 @@ import (
 // One survey of a SpiderSubnet serves all its automatic pools. They get only addresses that no pod had in that
 // survey, so there is nothing to pin, and a pool that grows costs no list of the cluster's pods.
 
-// FindHoldersInSubnet returns the addresses of a subnet that pods use. A listing of the cluster's pods that began
-// after seen is reused.
-func (s *Surveyor) FindHoldersInSubnet(ctx context.Context, subnet *v2beta1.SpiderSubnet, seen time.Time) (map[netip.Addr]holder.Evidence, error) {
-	whole := &v2beta1.SpiderIPPool{Spec: *subnet.Spec.AsPool()}
-	addrs, err := whole.Spec.Addresses()
+// FindHoldersInSubnet returns all apparent holders of a subnet's addresses. Requests are not among them. A listing of
+// the cluster's pods that began after seen is reused.
+func (s *Surveyor) FindHoldersInSubnet(ctx context.Context, subnet *v2beta1.SpiderSubnet, seen time.Time) (holders []holder.Evidence, err error) {
+	addrs, err := subnet.Spec.AsPool().Addresses()
 	if err != nil {
 		return nil, fmt.Errorf("subnet %s: %w", subnet.Name, err)
 	}
@@ -26,8 +24,12 @@ func (s *Surveyor) FindHoldersInSubnet(ctx context.Context, subnet *v2beta1.Spid
 	if err != nil {
 		return nil, fmt.Errorf("survey the addresses in use: %w", err)
 	}
-	access := holder.NamespaceAccessChecker{Cluster: s.cluster, Pools: []*v2beta1.SpiderIPPool{whole}}
-	return survey.holdersInPool(ctx, addrs, nil, access.NamespaceMayUse)
+	for addr := range survey.evidence.Holders() {
+		if addrs.Contains(addr) {
+			holders = append(holders, survey.evidence.RankedHolders(addr)...)
+		}
+	}
+	return slices.DeleteFunc(holders, func(e holder.Evidence) bool { return e.Unverified && survey.podsByUID[e.PodUID].AwaitsSubnet }), nil
 }
 
 // ExpectUnusedAddresses announces a write of a pool that adds only addresses which no pod uses. was is nil for a new

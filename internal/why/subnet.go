@@ -38,13 +38,12 @@ func (p *poolsOfPod) OfApplication(application.ID) []*v2beta1.SpiderIPPool {
 }
 
 func (c *PoolChoiceInputs) poolsForPod(pod *corev1.Pod) selection.Pools {
-	id, hasOwner := application.OfPod(pod)
-	if !hasOwner || application.SubnetAnnotationKey(pod.Annotations) == "" {
+	if application.SubnetAnnotationKey(pod.Annotations) == "" {
 		return c.Pools
 	}
 	pools := &poolsOfPod{PoolsByName: c.Pools}
 	for _, pool := range c.Pools {
-		if pool.Labels[application.LabelName] == id.Name && application.KeyOfPool(pool).Application == id {
+		if application.ServesPod(pool, pod) {
 			pools.automatic = append(pools.automatic, pool)
 		}
 	}
@@ -71,19 +70,22 @@ func (p AutomaticPool) AdviceIfFull() string {
 // addAutomaticPools describes the automatic pools of an interface. err is the error of the selection of pools. If
 // the reason for that error lies in the subnet or the workload, that reason becomes the interface's error.
 func (c *PoolChoiceInputs) addAutomaticPools(a *InterfacePoolChoice, pod *corev1.Pod, err error) {
-	id, _ := application.OfPod(pod)
 	add := func(key application.PoolKey, pool *v2beta1.SpiderIPPool, blocksPod bool) {
 		p := c.DescribeAutomaticPool(key, pool)
 		if a.Automatic = append(a.Automatic, p); blocksPod && p.Shortage != "" {
-			a.Error = fmt.Sprintf("%s gets no IPv%d address: %s", id, key.IPVersion, p.Shortage)
+			a.Error = fmt.Sprintf("%s gets no IPv%d address: %s", key.Application, key.IPVersion, p.Shortage)
 		}
 	}
 	if awaited, ok := errors.AsType[*selection.AwaitedPoolError](err); ok {
-		add(awaited.PoolKey, nil, true)
+		key := awaited.PoolKey
+		if c.Subnets != nil {
+			key.Application = c.Subnets.ApplicationOfPod(pod, key.Use)
+		}
+		add(key, nil, true)
 	}
 	for _, candidate := range a.Pools {
 		pool := c.Pools[candidate.Name]
-		if pool != nil && application.IsAutomatic(pool) && application.KeyOfPool(pool).Application == id {
+		if pool != nil && application.ServesPod(pool, pod) {
 			add(application.KeyOfPool(pool), pool, candidate.Refused != "" && err != nil)
 		}
 	}
@@ -101,9 +103,8 @@ func (a *InterfacePoolChoice) adviceForFullPools(ipVersion int64) string {
 
 // needsNoPool reports whether a pod stands for an application that runs no pods, and therefore has no automatic pool.
 func (c *PoolChoiceInputs) needsNoPool(row *plannedInterface, pod *corev1.Pod) bool {
-	id, _ := application.OfPod(pod)
 	lacksPool := len(row.Automatic) > 0 && row.Automatic[0].Name == "" && row.Automatic[0].Shortage == ""
-	return lacksPool && row.pods == 0 && c.Subnets != nil && c.Subnets.NeedsNoAddress(id)
+	return lacksPool && c.Subnets != nil && slices.ContainsFunc(application.CandidatesOfPod(pod), c.Subnets.NeedsNoAddress)
 }
 
 // CountCandidateNodes returns the number of nodes on which a pod may run, which is the size of a DaemonSet.

@@ -111,7 +111,7 @@ rules:
     resources: [jobs, cronjobs]
     verbs: [get, list, watch]
   - apiGroups: [""]
-    resources: [replicationcontrollers, namespaces]
+    resources: [replicationcontrollers, namespaces, pods]
     verbs: [get, list, watch]
   {{- range $subnets.autoPoolOwners }}
   - apiGroups: [{{ contains "/" .apiVersion | ternary (dir .apiVersion) "" | quote }}]

@@ -98,6 +98,7 @@ func TestAPIServer(t *testing.T) {
 		{"SubnetAndItsPoolsGrowInAnyOrder", s.subnetGrowth},
 		{"FieldOfASubnetWithoutEffectIsAWarning", s.subnetWarnings},
 		{"OnlyTheControllerChangesTheAddressesOfAnAutomaticPool", s.automaticEdits},
+		{"ExportOfAutomaticPoolsCanBeAppliedLateAndAgain", s.exportedPools},
 		{"DeletionOfASubnetSaysWhatStaysAndTakesNoPool", s.subnetDeletion},
 		{"SubnetsCostFewReadsAndNoneWhileTheyAreOff", s.subnetReads},
 		{"EverythingPassesWhileNoAgentAnswers", s.away},

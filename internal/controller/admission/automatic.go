@@ -3,7 +3,9 @@ package admission
 import (
 	"context"
 	"fmt"
+	"slices"
 
+	"go4.org/netipx"
 	admissionv1 "k8s.io/api/admission/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
@@ -45,7 +47,65 @@ func (h *Handler) validateControllerWrite(ctx context.Context, is, was *v2beta1.
 	if err != nil {
 		return verdict{}, err
 	}
-	return h.validateRemovedAddresses(ctx, is, was, others)
+	staying := is.DeepCopy() // An address that is in another automatic pool too is not lost.
+	for i := range others {
+		if o := &others[i]; application.Displaces(o, was) && o.DeletionTimestamp == nil {
+			staying.Spec.IPs = append(staying.Spec.IPs, v2beta1.FormatRanges(sharedAddresses(o, was))...)
+		}
+	}
+	return h.validateRemovedAddresses(ctx, staying, was, others)
+}
+
+// sharedAddresses returns the addresses that are in both pools. An invalid pool has none.
+func sharedAddresses(x, y *v2beta1.SpiderIPPool) *netipx.IPSet {
+	ofX, errX := x.Spec.Addresses()
+	ofY, errY := y.Spec.Addresses()
+	if errX != nil || errY != nil {
+		return &netipx.IPSet{}
+	}
+	return intersectSets(ofX, ofY)
+}
+
+// validateDisplacement lets a new pool from an export or a backup take addresses from the pools that the controller
+// has made for other applications, unless these use them.
+func (h *Handler) validateDisplacement(ctx context.Context, is *v2beta1.SpiderIPPool, others []v2beta1.SpiderIPPool) (v verdict, err error) {
+	for i := range others {
+		o := &others[i]
+		if !application.Displaces(is, o) || o.DeletionTimestamp != nil || application.KeyOfPool(o) == application.KeyOfPool(is) {
+			continue
+		}
+		shared := sharedAddresses(is, o)
+		if isEmpty(shared) {
+			continue
+		}
+		holders, err := h.reader.findHolders(ctx, shared, newPoolScope(o.Name, others))
+		if err != nil {
+			return verdict{}, err
+		}
+		owner := application.KeyOfPool(o).Application
+		if staying, _ := h.reader.splitKeptAndReleasingAddresses(ctx, holders, isHeldByWorkload); len(staying) > 0 {
+			v.errs = append(v.errs, field.Invalid(field.NewPath("spec", "ips"), formatRanges(shared), fmt.Sprintf(
+				"also in pool %q, and in use there (%s): stop %s, and apply this pool again", o.Name, formatHolders(staying), owner)))
+		}
+		v.warnings = append(v.warnings, fmt.Sprintf("pool %s of %s gets other addresses in the place of %s", o.Name, owner, formatRanges(shared)))
+	}
+	return v, nil
+}
+
+// computeExportPatch keeps the addresses of an automatic pool when its export is applied again. The controller may
+// have resized the pool since.
+func (h *Handler) computeExportPatch(q *admissionv1.AdmissionRequest) []Operation {
+	is, errIs := decode[v2beta1.SpiderIPPool](q.Object.Raw)
+	was, errWas := decode[v2beta1.SpiderIPPool](q.OldObject.Raw)
+	if errIs != nil || errWas != nil || isFromPoolController(q) || !h.config.Subnets.MakesPools() || !application.RepeatsExport(is, was) {
+		return nil
+	}
+	metav1.SetMetaDataAnnotation(&is.ObjectMeta, application.ExportedAnnotation, application.HashOfAddresses(&is.Spec))
+	patch := []Operation{addOperation("/metadata/annotations", is.Annotations), addOperation("/spec/ips", append(v2beta1.Ranges{}, was.Spec.IPs...))}
+	if !slices.Equal(is.Spec.ExcludeIPs, was.Spec.ExcludeIPs) {
+		patch = append(patch, addOperation("/spec/excludeIPs", append(v2beta1.Ranges{}, was.Spec.ExcludeIPs...)))
+	}
+	return patch
 }
 
 // automaticPoolEditErrors refuses a person's change of the addresses of an automatic pool, which the controller

@@ -208,7 +208,7 @@ func (h *Handler) mutate(ctx context.Context, q *admissionv1.AdmissionRequest) (
 		if err != nil {
 			return nil, err
 		}
-		operations = append(operations, membership...)
+		operations = slices.Concat(operations, membership, h.computeExportPatch(q))
 	}
 	return responseWithPatch(response, append(restoring, operations...))
 }
@@ -341,6 +341,9 @@ func (h *Handler) validatePool(ctx context.Context, is, was *v2beta1.SpiderIPPoo
 		return verdict{errs: errs}, nil
 	}
 	v, err := h.validateRemovedAddresses(ctx, is, was, others)
+	if was == nil {
+		v, err = h.validateDisplacement(ctx, is, others)
+	}
 	if err != nil || len(v.errs) > 0 {
 		return v, err
 	}

@@ -11,6 +11,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/application"
 )
 
 // ValidatePool validates a pool, alone and against the other pools. others may include the pool itself, and pools
@@ -74,7 +75,9 @@ func poolFaults(p *v2beta1.SpiderIPPool, others []v2beta1.SpiderIPPool, r Rules,
 				faults = append(faults, f)
 				continue
 			}
-			faults = append(faults, addressOverlapFaults(subnet, addrs, o)...)
+			if alreadyStored || !application.Displaces(p, o) {
+				faults = append(faults, addressOverlapFaults(subnet, addrs, o)...)
+			}
 		}
 	}
 	return faults

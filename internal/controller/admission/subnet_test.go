@@ -38,7 +38,7 @@ func automaticPool(name, subnet, network string, ips ...string) *v2beta1.SpiderI
 		TypeMeta: metav1.TypeMeta{APIVersion: "apps/v1", Kind: "Deployment"}, ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: name},
 	}
 	p := application.NewPool(w, application.Use{Subnet: subnet, Interface: "eth0", IPVersion: 4})
-	p.Name, p.Spec.Subnet, p.Spec.IPs = name, network, ips
+	p.Name, p.Spec.Subnet, p.Spec.IPs, p.Labels[application.LabelUID] = name, network, ips, "uid"
 	return p
 }
 
@@ -230,6 +230,29 @@ func (s *server) automaticEdits(t *testing.T, _ *server) {
 		{application.FieldManager, `{spec: {ips: [172.25.0.2]}}`, "would lose addresses in use: 172.25.0.1"},
 	} {
 		wantError(t, s.patchPool(t, test.manager, "web", test.patch), test.want)
+	}
+}
+
+func (s *server) exportedPools(t *testing.T, _ *server) {
+	const network = "172.25.1.0/24"
+	s.taken(t, "SpiderSubnet", "moved", `{subnet: 172.25.1.0/24, ips: [172.25.1.1-172.25.1.99]}`)
+	wantError(t, s.createAsController(t, automaticPool("made", "moved", network, "172.25.1.1-172.25.1.3")), "")
+	s.running(t, "made-pod", "made", "172.25.1.1")
+	for _, test := range []struct{ app, ips, want string }{
+		{"db", "172.25.1.1", "stop Deployment shop/made"}, {"db", "172.25.1.3", ""}, {"zk", "172.25.1.3", `also in pool "exported-db"`}, {"made", "172.25.1.1", ""},
+	} {
+		p := automaticPool(test.app, "moved", network, test.ips)
+		delete(p.Labels, application.LabelUID)
+		p.Name, p.Annotations = "exported-"+test.app, map[string]string{application.ExportedAnnotation: application.HashOfAddresses(&p.Spec)}
+		_, err := s.kinds.IPPools().Create(t.Context(), p, metav1.CreateOptions{})
+		wantError(t, err, test.want)
+	}
+	wantError(t, s.patchPool(t, application.FieldManager, "made", `{spec: {ips: []}}`), "")
+	wantError(t, s.patchPool(t, application.FieldManager, "exported-db", `{spec: {ips: [172.25.1.3-172.25.1.5]}}`), "")
+	wantError(t, s.patchPool(t, "person", "exported-db", `{spec: {ips: [172.25.1.4]}}`), "spec.ips: Forbidden")
+	wantError(t, s.patchPool(t, "person", "exported-db", `{spec: {ips: [172.25.1.3]}}`), "")
+	if got := s.pool(t, "exported-db").Spec.IPs; got[0] != "172.25.1.3-172.25.1.5" {
+		t.Errorf("after a second apply the pool has %v", got)
 	}
 }
 

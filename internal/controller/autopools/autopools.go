@@ -127,12 +127,12 @@ func (r *reconciler) watchWorkloads(ctx context.Context) {
 func (r *reconciler) reconcile(ctx context.Context, name string) (again bool, err error) {
 	state, ok := r.cachedState(name)
 	if !ok {
-		r.report(name, &Result{})
+		r.report(&state, &Result{})
 		return false, nil
 	}
 	result, err := r.syncer.Sync(ctx, state)
 	if err == nil || len(result.Changes) > 0 {
-		r.report(name, &result)
+		r.report(&state, &result)
 	}
 	if !result.RecheckAt.IsZero() {
 		r.queue.AddAfter(name, time.Until(result.RecheckAt))
@@ -154,17 +154,26 @@ func (r *reconciler) cachedState(name string) (subnetplan.State, bool) {
 	}
 	if w != nil {
 		w.forgetDeleted(s.Now)
-		s.Workloads, s.FindWorkload, s.NamespaceLabels = w.naming(name), w.find, w.namespaceLabels
+		s.Workloads, s.FindWorkload, s.MembersOf, s.NamespaceLabels = w.naming(name), w.find, w.membersOf, w.namespaceLabels
 	}
 	isUsed := len(networks)+len(s.Workloads) > 0
 	if s.Subnet != nil && isUsed {
 		networks = appendNetwork(networks, s.Subnet.Spec.AsPool())
 	}
 	s.DeletedAt = r.trackNetworks(name, networks)
-	if w == nil || !isUsed {
+	if w == nil || !isUsed || !w.restored.HasSynced() {
 		return s, false
 	}
 	records.Blocks = slices.DeleteFunc(caches.Blocks.All(), func(b *ipblock.Object) bool { return !slices.ContainsFunc(networks, prefixOf(b).Overlaps) })
+	for _, b := range records.Blocks {
+		for _, pin := range b.Block.Pins {
+			if e, ok := caches.Endpoints.Get(pin.Holder().Key()); ok && !cluster.AwaitsFirstPod(&e.Record) {
+				records.Endpoints = append(records.Endpoints, e)
+			}
+		}
+	}
+	records.Endpoints = append(records.Endpoints, caches.Endpoints.By(reconcile.IndexRequestingEndpoints, reconcile.IndexRequestingEndpoints)...)
+	records.Restored = w.restored.By(indexBySubnet, name)
 	records.Reserved, records.Nodes = caches.ReservedIPs.All(), caches.Nodes.All()
 	s.Pools, s.Usage = caches.Pools.All(), records.Usage()
 	return s, true

@@ -15,6 +15,8 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/holder"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/kube/ipblock"
+	"github.com/holdfast-ipam/holdfast/internal/subnetplan"
+	"github.com/holdfast-ipam/holdfast/lease"
 )
 
 const (
@@ -52,7 +54,7 @@ func (r *reconciler) addEventHandlers() error {
 		c.Blocks.On(func(_, is *ipblock.Object) { r.blockChanged(is) }, r.blockChanged),
 		c.Endpoints.On(func(was, is *holder.Endpoint) { r.endpointChanged(was); r.endpointChanged(is) }, r.endpointChanged),
 		c.ReservedIPs.On(func(_, _ *v2beta1.SpiderReservedIP) { r.enqueueAll() }, func(*v2beta1.SpiderReservedIP) { r.enqueueAll() }),
-		c.Nodes.On(r.nodeChanged, func(*corev1.Node) {}), // The leases of a deleted Node end, which changes blocks.
+		c.Nodes.On(r.nodeChanged, func(*corev1.Node) { r.enqueueAll() }),
 	)
 }
 
@@ -76,7 +78,7 @@ func (r *reconciler) subnetDeleted(was *v2beta1.SpiderSubnet) {
 // resync, which repeats lasting events.
 func (r *reconciler) poolUpdated(was, is *v2beta1.SpiderIPPool) {
 	isWrite := was != nil && was.ResourceVersion != is.ResourceVersion
-	if !isWrite || was.UID != is.UID || was.Generation != is.Generation || !maps.Equal(was.Labels, is.Labels) || isSurveyed(was) != isSurveyed(is) {
+	if !isWrite || was.UID != is.UID || was.Generation != is.Generation || !maps.Equal(was.Labels, is.Labels) || !maps.Equal(was.Annotations, is.Annotations) || isSurveyed(was) != isSurveyed(is) {
 		r.poolChanged(is)
 	}
 }
@@ -99,6 +101,11 @@ func (r *reconciler) endpointChanged(e *holder.Endpoint) {
 	if e == nil {
 		return
 	}
+	if cluster.AwaitsFirstPod(&e.Record) {
+		for _, a := range e.Record.Addresses {
+			r.enqueueOverlapping(demandDelay, lease.BlockOf(a.Addr))
+		}
+	}
 	for _, name := range e.Pools() {
 		if pool, ok := r.Caches.Pools.Get(name); ok && application.IsAutomatic(pool) {
 			r.enqueue(usageDelay, pool.Labels[application.LabelSubnet])
@@ -107,15 +114,20 @@ func (r *reconciler) endpointChanged(e *holder.Endpoint) {
 }
 
 func (r *reconciler) nodeChanged(was, is *corev1.Node) {
-	if was != nil && cluster.IsKubeletReporting(was) != cluster.IsKubeletReporting(is) {
+	if was == nil || was.UID != is.UID || cluster.IsKubeletReporting(was) != cluster.IsKubeletReporting(is) {
 		r.enqueueAll()
 	}
 }
 
 func (r *reconciler) addWorkloadHandlers(w *workloads) error {
-	errs := []error{w.namespaces.On(r.namespaceChanged, func(*corev1.Namespace) {})}
+	errs := []error{w.namespaces.On(r.namespaceChanged, func(*corev1.Namespace) {}), w.restored.On(
+		func(was, is *subnetplan.RestoredPod) {
+			r.enqueue(demandDelay, append(was.Subnets(), is.Subnets()...)...)
+		},
+		func(was *subnetplan.RestoredPod) { r.enqueue(usageDelay, was.Subnets()...) },
+	)}
 	for _, informer := range w.byKind {
-		errs = append(errs, informer.On(r.workloadChanged, func(was *application.Workload) {
+		errs = append(errs, informer.On(func(was, is *application.Workload) { r.workloadChanged(w, was, is) }, func(was *application.Workload) {
 			if len(r.subnetsWithPoolsOf(was))+len(was.Request.Uses) > 0 {
 				w.rememberDeleted(was, time.Now())
 			}
@@ -126,16 +138,19 @@ func (r *reconciler) addWorkloadHandlers(w *workloads) error {
 	return errors.Join(errs...)
 }
 
-func (r *reconciler) workloadChanged(was, is *application.Workload) {
+func (r *reconciler) workloadChanged(w *workloads, was, is *application.Workload) {
 	r.reportAnnotationError(is, is.Err)
 	if was == nil || !was.NeedsSamePools(is) {
 		r.enqueue(demandDelay, slices.Concat(subnetsOf(was), subnetsOf(is), r.subnetsWithPoolsOf(is))...)
+		for _, member := range w.membersOf(is.ID()) {
+			r.enqueue(demandDelay, subnetsOf(member)...)
+		}
 	}
 }
 
-// subnetsWithPoolsOf returns the subnets in which a workload has a pool, whether or not it still names them.
+// subnetsWithPoolsOf returns the subnets in which a workload or its parent has a pool, whether or not it still names them.
 func (r *reconciler) subnetsWithPoolsOf(w *application.Workload) (names []string) {
-	for _, pool := range r.Caches.Pools.By(application.PoolIndex, w.ID().IndexKey()) {
+	for _, pool := range append(r.Caches.Pools.By(application.PoolIndex, w.ID().IndexKey()), r.Caches.Pools.By(application.PoolIndex, w.Parent.IndexKey())...) {
 		names = append(names, pool.Labels[application.LabelSubnet])
 	}
 	return names

@@ -45,6 +45,9 @@ func (w *storedWorkload) UnmarshalJSON(text []byte) error {
 		} `json:"metadata"`
 	}
 	err := utiljson.Unmarshal(text, &object)
+	if bounded.JSON(string(object.Metadata.OwnerReferences), &object.Metadata.ObjectMeta.OwnerReferences) != nil {
+		object.Metadata.ObjectMeta.OwnerReferences = nil // There are none, or more than any controller writes.
+	}
 	w.ObjectMeta, w.text = bounded.Meta(&object.Metadata.ObjectMeta, metav1.InitialEventsAnnotationKey), slices.Clone(text)
 	return err
 }

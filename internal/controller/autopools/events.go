@@ -20,7 +20,8 @@ const maxRangesInEvent = 8
 
 // report logs the changes that were written, and tells the workloads of them. It reports problems only once the
 // subnet has settled, because the addresses that one plan frees serve the next.
-func (r *reconciler) report(subnet string, result *Result) {
+func (r *reconciler) report(state *subnetplan.State, result *Result) {
+	subnet := state.Name
 	var warnings []reconcile.LastingEvent
 	for i := range result.Changes {
 		switch c, err := &result.Changes[i], result.Errors[i]; {
@@ -35,6 +36,11 @@ func (r *reconciler) report(subnet string, result *Result) {
 	}
 	for _, p := range result.Problems {
 		warnings = append(warnings, reconcile.Warning(p.Workload.Reference(), p.Reason, p.Message))
+	}
+	if len(result.BeyondLimit) > 0 && state.Subnet != nil {
+		about := corev1.ObjectReference{APIVersion: v2beta1.GroupVersion().String(), Kind: "SpiderSubnet", Name: subnet, UID: state.Subnet.UID}
+		warnings = append(warnings, reconcile.Warning(about, subnetplan.ReasonSubnetLimit, "in the last survey, the pods of these namespaces had more addresses from another IPAM "+
+			"than spec.maxIPsPerNamespace allows: "+holder.JoinFirstNames(result.BeyondLimit, maxRangesInEvent)+". No pool gets them: replace these pods, or close the subnet to a namespace that forges its network status"))
 	}
 	r.lasting.Set("subnet "+subnet, warnings...)
 	r.Metrics.SetSubnetShortage(subnet, result.Missing)
@@ -66,7 +72,7 @@ func (r *reconciler) reportChange(subnet string, c *subnetplan.Change) {
 // reportAnnotationError tells a workload that its annotations are invalid. A nil error ends the report.
 func (r *reconciler) reportAnnotationError(w *application.Workload, err error) {
 	var warnings []reconcile.LastingEvent
-	if err != nil {
+	if err != nil && !w.Finished {
 		warnings = append(warnings, reconcile.Warning(w.Reference(), "InvalidSubnetAnnotation", "no pool is created or resized: in the pod template, "+err.Error()))
 	}
 	r.lasting.Set(string(w.UID), warnings...)

@@ -2,14 +2,12 @@ package autopools
 
 import (
 	"context"
-	"maps"
-	"net/netip"
 	"slices"
 	"time"
 
-	"go4.org/netipx"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/holdfast-ipam/holdfast/internal/holder"
 	"github.com/holdfast-ipam/holdfast/internal/subnetplan"
 )
 
@@ -27,7 +25,7 @@ type subnetSurvey struct {
 	uid        types.UID
 	generation int64
 	at         time.Time
-	foreign    subnetplan.Set
+	foreign    []holder.Evidence
 }
 
 // planWithoutForeignAddresses returns a plan that gives no pool an address which a pod has from another IPAM. It
@@ -46,11 +44,10 @@ func (s *Syncer) planWithoutForeignAddresses(ctx context.Context, state *subnetp
 	}
 	isCurrent := last.uid == subnet.UID && last.generation == subnet.Generation
 	takes := slices.ContainsFunc(plan.Changes, func(c subnetplan.Change) bool { return len(c.Added) > 0 })
-	lacksForeign := plan.Missing > 0 && len(last.foreign) > 0
 	due := last.at.Add(resurveyInterval)
 	switch {
 	case takes && !isCurrent:
-	case !lacksForeign:
+	case !plan.LacksForeign:
 		return plan, nil
 	case state.Now.Before(due):
 		plan.RecheckNoLaterThan(due)
@@ -62,30 +59,20 @@ func (s *Syncer) planWithoutForeignAddresses(ctx context.Context, state *subnetp
 	return s.planWithoutForeignAddresses(ctx, state)
 }
 
-// surveySubnet stores which addresses of the subnet pods use without a lease or pin. A tenant can write the
-// annotation that lists a pod's addresses, so a namespace is believed only up to its limit in the subnet.
+// surveySubnet stores which addresses of the subnet pods use without a lease or pin.
 func (s *Syncer) surveySubnet(ctx context.Context, state *subnetplan.State) error {
 	holders, err := s.Surveyor.FindHoldersInSubnet(ctx, state.Subnet, state.Now.Add(-maxSurveyAge))
 	if err != nil {
 		return err
 	}
-	var used []netipx.IPRange
-	unverified, limit := map[string]int64{}, state.Subnet.Spec.MaxIPsPerNamespace
-	for _, addr := range slices.SortedFunc(maps.Keys(holders), netip.Addr.Compare) {
-		if h := holders[addr]; h.Unverified && limit != nil {
-			if unverified[h.Holder.Namespace]++; unverified[h.Holder.Namespace] > *limit {
-				continue
-			}
-		}
-		used = append(used, netipx.IPRangeFrom(addr, addr))
-	}
+	foreign := slices.Clone(slices.DeleteFunc(holders, func(e holder.Evidence) bool { return state.Usage.Taken.Contains(e.Addr) }))
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.surveys == nil {
 		s.surveys = map[string]subnetSurvey{}
 	}
 	s.surveys[state.Name] = subnetSurvey{
-		uid: state.Subnet.UID, generation: state.Subnet.Generation, at: state.Now, foreign: subnetplan.Union(used).Without(state.Usage.Taken),
+		uid: state.Subnet.UID, generation: state.Subnet.Generation, at: state.Now, foreign: foreign,
 	}
 	return nil
 }

@@ -211,7 +211,7 @@ func sizeOf(pool *v2beta1.SpiderIPPool) string {
 func (s *site) awaitEvent(workload, reason, says string) {
 	s.Helper()
 	apitest.Eventually(s, func() string {
-		list, err := s.Kube().Events(s.name).List(s.Context(), metav1.ListOptions{FieldSelector: "involvedObject.name=" + workload + ",reason=" + reason})
+		list, err := s.Kube().Events(metav1.NamespaceAll).List(s.Context(), metav1.ListOptions{FieldSelector: "involvedObject.name=" + workload + ",reason=" + reason})
 		if err == nil && slices.ContainsFunc(list.Items, func(e corev1.Event) bool { return strings.Contains(e.Message, says) }) {
 			return ""
 		}

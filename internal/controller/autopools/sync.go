@@ -120,7 +120,10 @@ func (s *Syncer) write(ctx context.Context, c *subnetplan.Change, taken subnetpl
 		return nil
 	}
 	c.Is.Labels = admission.DesiredPoolLabels(c.Is) // The webhook does not see the pools that the controller creates.
-	withdraw := s.Surveyor.ExpectUnusedAddresses(c.Was, c.Is)
+	withdraw := func() {}
+	if !c.NeedsSurvey {
+		withdraw = s.Surveyor.ExpectUnusedAddresses(c.Was, c.Is)
+	}
 	if c.Was == nil {
 		_, err = pools.Create(ctx, c.Is, metav1.CreateOptions{FieldManager: application.FieldManager})
 	} else {
@@ -135,21 +138,27 @@ func (s *Syncer) write(ctx context.Context, c *subnetplan.Change, taken subnetpl
 
 // confirmWorkload returns a conflict unless a quorum read shows the workload from which a change follows.
 func (s *Syncer) confirmWorkload(ctx context.Context, c *subnetplan.Change) error {
-	id := application.KeyOfPool(c.Was).Application
-	kind, _ := s.Settings.KindOf(id) // The plan changes no pool of another kind.
+	id, w := application.KeyOfPool(c.Was).Application, c.Workload
+	if w != nil && w.StandIn != nil {
+		id, w = w.StandIn.ID(), w.StandIn
+	}
+	kind, isRead := s.Settings.KindOf(id)
+	if !isRead {
+		return nil // A Rollout is gone with its last ReplicaSet.
+	}
 	name := id.Name
-	if c.Workload != nil {
-		name = c.Workload.Name // The ID may have a shortened name.
+	if w != nil {
+		name = w.Name // The ID may have a shortened name.
 	}
 	stored, err := workloadClient{s.Cluster.Kube().REST(), kind}.get(ctx, id.Namespace, name)
 	if err != nil && !apierrors.IsNotFound(err) {
 		return fmt.Errorf("read %s: %w", id, err)
 	}
-	isGone, wasGone := err != nil || stored.DeletionTimestamp != nil, c.Workload == nil || c.Workload.DeletionTimestamp != nil
+	isGone, wasGone := err != nil || stored.DeletionTimestamp != nil, w == nil || w.DeletionTimestamp != nil
 	if isGone && wasGone {
 		return nil
 	}
-	if isGone || wasGone || !stored.NeedsSamePools(c.Workload) {
+	if isGone || wasGone || !stored.NeedsSamePools(w) {
 		return fmt.Errorf("%s has changed: %w", id, lease.ErrConflict)
 	}
 	return nil

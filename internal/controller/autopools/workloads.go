@@ -20,6 +20,7 @@ import (
 const (
 	indexBySubnet      = "subnet"
 	indexByApplication = "application"
+	indexByParent      = "parent"
 	// workloadResync repeats the events about invalid annotations.
 	workloadResync = 10 * time.Minute
 )
@@ -29,6 +30,8 @@ const (
 type workloads struct {
 	byKind     map[schema.GroupKind]watch.Informer[*application.Workload]
 	namespaces watch.Informer[*corev1.Namespace]
+	// restored has the pods from a backup that have not started.
+	restored watch.Informer[*subnetplan.RestoredPod]
 
 	mu sync.Mutex
 	// deleted holds the last version of each workload that named a subnet and was deleted lately.
@@ -43,10 +46,17 @@ func newWorkloads(c *Config) *workloads {
 			Resync: workloadResync, Indexers: cache.TypedIndexers[*application.Workload]{
 				indexBySubnet:      func(w *application.Workload) ([]string, error) { return subnetsOf(w), nil },
 				indexByApplication: shortenedID,
+				indexByParent:      parentID,
 			}})
 	}
 	w.namespaces = watch.New(c.Cluster.Kube().Namespaces(), &corev1.Namespace{}, watch.Options[*corev1.Namespace]{
 		Slim: func(n *corev1.Namespace) { n.ObjectMeta = bounded.NamespaceMeta(&n.ObjectMeta) },
+	})
+	w.restored = watch.NewDecodingInformer(c.Cluster.Kube().Pods(metav1.NamespaceAll), &corev1.Pod{}, subnetplan.NewRestoredPod, watch.Options[*subnetplan.RestoredPod]{
+		Narrow: func(o *metav1.ListOptions) {
+			o.LabelSelector, o.FieldSelector = application.RestoreLabel, "status.phase!=Running"
+		},
+		Indexers: cache.TypedIndexers[*subnetplan.RestoredPod]{indexBySubnet: func(p *subnetplan.RestoredPod) ([]string, error) { return p.Subnets(), nil }},
 	})
 	return w
 }
@@ -69,9 +79,16 @@ func shortenedID(w *application.Workload) ([]string, error) {
 	return nil, nil
 }
 
+func parentID(w *application.Workload) ([]string, error) {
+	if w.Parent == (application.ID{}) {
+		return nil, nil
+	}
+	return []string{w.Parent.IndexKey()}, nil
+}
+
 // run keeps the caches current until ctx ends. It calls synced whenever one of them has been filled.
 func (w *workloads) run(ctx context.Context, synced func()) {
-	informers := []cache.SharedInformer{w.namespaces}
+	informers := []cache.SharedInformer{w.namespaces, w.restored}
 	for _, informer := range w.byKind {
 		informers = append(informers, informer)
 	}
@@ -97,22 +114,29 @@ func (w *workloads) naming(subnet string) (all []*application.Workload) {
 	return all
 }
 
-// find implements [subnetplan.State.FindWorkload].
+// find implements [application.Catalog.FindWorkload].
 func (w *workloads) find(id application.ID) (found *application.Workload, known bool) {
 	informer, ok := w.byKind[id.GroupKind()]
-	if !ok || !informer.HasSynced() {
-		return nil, false
-	}
-	key := id.Namespace + "/" + id.Name
-	if shortened := informer.By(indexByApplication, key); len(shortened) > 0 {
-		return shortened[0], true
-	}
-	if found, ok = informer.Get(key); ok {
-		return found, true
+	if known = ok && informer.HasSynced(); known {
+		key := id.Namespace + "/" + id.Name
+		if shortened := informer.By(indexByApplication, key); len(shortened) > 0 {
+			return shortened[0], true
+		}
+		if found, ok = informer.Get(key); ok {
+			return found, true
+		}
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return w.deleted[id], true
+	return w.deleted[id], known
+}
+
+// membersOf implements [application.Catalog.MembersOf].
+func (w *workloads) membersOf(id application.ID) (members []*application.Workload) {
+	for _, informer := range w.byKind {
+		members = append(members, informer.By(indexByParent, id.IndexKey())...)
+	}
+	return members
 }
 
 // namespaceLabels implements [subnetplan.State.NamespaceLabels].
@@ -130,6 +154,10 @@ func (w *workloads) rememberDeleted(last *application.Workload, now time.Time) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.deleted[last.ID()] = &deleted
+	if last.Parent != (application.ID{}) && last.Kind == "ReplicaSet" { // It may have been the last to stand in.
+		parent := deleted
+		parent.Name, w.deleted[last.Parent] = last.Parent.Name, &parent
+	}
 }
 
 // forgetDeleted drops the deleted workloads whose pools no longer wait for a restore.

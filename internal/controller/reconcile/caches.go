@@ -39,6 +39,8 @@ const (
 	IndexBlocksByNodeUID = "lessee"
 	// IndexEndpointsByPool indexes SpiderEndpoints by the pools that their addresses came from.
 	IndexEndpointsByPool = "pool"
+	// IndexRequestingEndpoints has the SpiderEndpoints that await their first pod, under its own name as the key.
+	IndexRequestingEndpoints = "requesting"
 	// IndexAutomaticPoolsBySubnet indexes automatic pools by their SpiderSubnet. Pools also have the index
 	// [application.PoolIndex].
 	IndexAutomaticPoolsBySubnet = "subnet"
@@ -67,7 +69,8 @@ func NewCaches(ctx context.Context, c *cluster.Client, interval time.Duration) *
 		Blocks: NewBlockCache(c.Kinds().IPBlocks(), interval),
 		Endpoints: watch.NewDecodingInformer(c.Kinds().Endpoints(metav1.NamespaceAll), &v2beta1.SpiderEndpoint{}, holder.NewEndpoint, watch.Options[*holder.Endpoint]{
 			Resync: interval, Indexers: cache.TypedIndexers[*holder.Endpoint]{
-				IndexEndpointsByPool: func(e *holder.Endpoint) ([]string, error) { return e.Pools(), nil },
+				IndexEndpointsByPool:     func(e *holder.Endpoint) ([]string, error) { return e.Pools(), nil },
+				IndexRequestingEndpoints: indexIfRequesting,
 			}}),
 		StatefulSets: watch.NewDecodingInformer(c.Kube().StatefulSets(metav1.NamespaceAll), &appsv1.StatefulSet{}, decodeStatefulSet,
 			watch.Options[*StatefulSet]{Resync: interval}),
@@ -112,6 +115,13 @@ func NewBlockCache[L runtime.Object](client watch.Client[L], interval time.Durat
 			IndexBlocksByPod:         pinnedPods,
 			IndexBlocksByNodeUID:     leasingNodeUIDs,
 		}})
+}
+
+func indexIfRequesting(e *holder.Endpoint) ([]string, error) {
+	if !cluster.AwaitsFirstPod(&e.Record) {
+		return nil, nil
+	}
+	return []string{IndexRequestingEndpoints}, nil
 }
 
 func subnetOfAutomaticPool(pool *v2beta1.SpiderIPPool) ([]string, error) {

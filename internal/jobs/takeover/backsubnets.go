@@ -92,7 +92,7 @@ func findSubnetOfPool(c *ClusterSnapshot, p *v2beta1.SpiderIPPool) *v2beta1.Spid
 	return named
 }
 
-// findServingPools returns the automatic pool that Holdfast's agents select for each key: the oldest one.
+// findServingPools returns the automatic pool that Holdfast's agents select for each key: the first by rank.
 func findServingPools(c *ClusterSnapshot) map[application.PoolKey]*v2beta1.SpiderIPPool {
 	serving := map[application.PoolKey]*v2beta1.SpiderIPPool{}
 	for i := range c.Pools {
@@ -101,7 +101,7 @@ func findServingPools(c *ClusterSnapshot) map[application.PoolKey]*v2beta1.Spide
 			continue
 		}
 		key := application.KeyOfPool(p)
-		if other := serving[key]; other == nil || application.ComparePoolAge(p, other) < 0 {
+		if other := serving[key]; other == nil || application.ComparePoolRank(p, other) < 0 {
 			serving[key] = p
 		}
 	}

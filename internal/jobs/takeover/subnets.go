@@ -143,10 +143,10 @@ func reviewSubnetPlans(c *ClusterSnapshot, workloads []*application.Workload, by
 		Workloads: workloads, Usage: usageOfAddresses(c), Now: c.ReadAt,
 		SpareAddresses: c.Settings.SpareAddresses, NoIPv4: c.Settings.NoIPv4, NoIPv6: c.Settings.NoIPv6,
 		NamespaceLabels: func(string) (map[string]string, bool) { return nil, false }, // Spiderpool's subnets select no namespaces.
-		FindWorkload: func(id application.ID) (*application.Workload, bool) {
+		Catalog: application.Catalog{MembersOf: application.IndexMembers(byID), FindWorkload: func(id application.ID) (*application.Workload, bool) {
 			_, isListed := c.Settings.KindOf(id)
 			return byID[id], isListed
-		},
+		}},
 	}
 	for i := range c.Pools {
 		state.Pools = append(state.Pools, &c.Pools[i])

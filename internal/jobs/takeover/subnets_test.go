@@ -115,6 +115,7 @@ func planOf(t *testing.T, c *takeover.ClusterSnapshot, subnet *v2beta1.SpiderSub
 		state.Workloads, byID[w.ID()] = append(state.Workloads, w), w
 	}
 	state.FindWorkload = func(id application.ID) (*application.Workload, bool) { return byID[id], true }
+	state.MembersOf = application.IndexMembers(byID)
 	return subnetplan.Make(&state)
 }
 

@@ -129,7 +129,7 @@ func (c *subnetCluster) createAutomaticPool(kindName, name string) string {
 	w := kind.Decode(object)
 	state := &subnetplan.State{
 		Name: w.Request.Uses[0].Subnet, Workloads: []*application.Workload{w}, SpareAddresses: 1,
-		FindWorkload:    func(application.ID) (*application.Workload, bool) { return nil, false },
+		Catalog:         application.Catalog{MembersOf: application.IndexMembers(nil), FindWorkload: func(application.ID) (*application.Workload, bool) { return nil, false }},
 		NamespaceLabels: func(string) (map[string]string, bool) { return nil, true },
 	}
 	state.Subnet, err = c.kinds.Subnets().Get(c.Context(), state.Name, metav1.GetOptions{})
@@ -188,6 +188,15 @@ func predictPools(c *subnetCluster) {
 		"the controller would create pool auto4-api-eth0-xxxxx with 10.159.0.13-10.159.0.17", "no controller is running")
 	c.judges([]string{api, subnetDocument("subnets-lan", 0, 14, "")}, 1, "needs 4 more and gets 2: eth0 gets 2 of 5 addresses from SpiderSubnet subnets-lan")
 	c.judges([]string{api, subnetDocument("subnets-lan", 0, 19, "namespaceAffinity: {matchLabels: {open: a}}")}, 1, "is closed to namespace subnets")
+	template := "template: {metadata: {annotations: {" + namesSubnet("subnets-lan") + "}}, spec: {restartPolicy: Never, containers: [{name: a, image: a}]}}"
+	job := func(metadata, spec string) string {
+		return "apiVersion: batch/v1\nkind: Job\nmetadata: {" + metadata + "}\nspec: {" + template + ", " + spec + "}\n"
+	}
+	c.judges([]string{lan, job("name: migrate-48213377", ""), job("name: queued-48213377", "suspend: true")}, 0, "would create pool auto4-migrate-48213377-eth0")
+	c.judges([]string{lan, "apiVersion: batch/v1\nkind: CronJob\nmetadata: {name: dump}\nspec: {schedule: '@daily', jobTemplate: {spec: {" + template + "}}}\n",
+		job("name: manual, ownerReferences: [{apiVersion: batch/v1, kind: CronJob, name: dump, uid: u, controller: true}]", "")}, 0, "subnets/manual eth0 1 auto4-dump-eth0-xxxxx")
+	exported := spiderDocument("SpiderEndpoint", "name: zk-0", "requested: {ownerKind: StatefulSet, ips: [{interface: eth0, ipv4: 10.159.0.17/24, ipv4Pool: gone}]}")
+	c.judges([]string{lan, exported, workloadDocument("StatefulSet", "zk", 1, namesSubnet("subnets-lan"))}, 0, "auto4-zk-eth0-xxxxx with 10.159.0.17-10.159.0.18")
 	daemons := strings.Replace(workloadDocument("DaemonSet", "logs", 1, namesSubnet("subnets-lan")+`, ipam.spidernet.io/ippool-ip-number: "+0"`), "  replicas: 1\n", "", 1)
 	c.judges([]string{daemons, subnetDocument("subnets-lan", 0, 250, "")}, 0, "would create pool auto4-logs-eth0-xxxxx")
 	c.judges([]string{lan, subnetDocument("subnets-twin", 0, 19, "")}, 1, "overlaps SpiderSubnet subnets-lan")
@@ -264,7 +273,7 @@ func renumberIntoSubnet(c *subnetCluster) {
 	c.says("renumber sts/db --dry-run", 0, "to be replaced at the next restart")
 	c.says("renumber sts/db --pool "+first, 1, "first name SpiderSubnet subnets-lan")
 	c.createPinnedBlock("10.159.1.10", "other-0")
-	c.says("renumber sts/db", 1, "is too full, with 0 left of 1 needed: eth0 gets 1 of 2 addresses from SpiderSubnet subnets-tiny")
+	c.says("renumber sts/db", 1, "is too full, with 0 left of 1 needed: eth0 gets 0 of 2 addresses from SpiderSubnet subnets-tiny")
 
 	c.patchSet("db", `{"spec":{"template":{"metadata":{"annotations":{"ipam.spidernet.io/subnets":null,"ipam.spidernet.io/ippool":"{\"ipv4\":[\"subnets-by-hand\"]}"}}}}}`)
 	c.says("renumber sts/db --pool subnets-by-hand --dry-run", 0, "to be replaced by an address of pool subnets-by-hand")

@@ -13,6 +13,7 @@ import (
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"k8s.io/apimachinery/pkg/runtime"
 	"sigs.k8s.io/yaml"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
@@ -126,6 +127,10 @@ func manifestOf(u *unstructured.Unstructured) map[string]any {
 	maps.Copy(annotations, u.GetAnnotations())
 	maps.DeleteFunc(labels, isBookkeeping)
 	maps.DeleteFunc(annotations, isBookkeeping)
+	var pool v2beta1.SpiderIPPool
+	if u.GetKind() == "SpiderIPPool" && runtime.DefaultUnstructuredConverter.FromUnstructured(u.Object, &pool) == nil && application.IsAutomatic(&pool) {
+		annotations[application.ExportedAnnotation] = application.HashOfAddresses(&pool.Spec)
+	}
 	manifest := unstructured.Unstructured{Object: map[string]any{"apiVersion": u.GetAPIVersion(), "kind": u.GetKind()}}
 	manifest.SetName(u.GetName())
 	manifest.SetNamespace(u.GetNamespace())
@@ -148,6 +153,6 @@ func isBookkeeping(key, _ string) bool {
 		"kubectl.kubernetes.io/last-applied-configuration", "kubernetes.io/metadata.name", "argocd.argoproj.io/tracking-id",
 		"velero.io/backup-name", "velero.io/restore-name", "ipam.spidernet.io/ippool-cidr", "ipam.spidernet.io/subnet-cidr", application.LabelUID,
 		"holdfast.dev/chart-fields", "holdfast.dev/pending-edits", "holdfast.dev/rendered", "holdfast.dev/write",
-		"holdfast.dev/delete-in-use", "holdfast.dev/keep-pool",
+		"holdfast.dev/delete-in-use", "holdfast.dev/keep-pool", application.JobsAnnotation, application.SurplusAnnotation,
 	}, key)
 }

@@ -12,6 +12,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/application"
 	"github.com/holdfast-ipam/holdfast/internal/controller/admission"
 	"github.com/holdfast-ipam/holdfast/internal/controller/multus"
 	"github.com/holdfast-ipam/holdfast/internal/why"
@@ -108,6 +109,9 @@ func (f *Files) checkPools(stored why.PoolsByName, rules admission.Rules) {
 	objects, pools := Accepted[*v2beta1.SpiderIPPool](f)
 	after := maps.Clone(stored)
 	for _, pool := range pools {
+		if was := stored[pool.Name]; was != nil && application.RepeatsExport(pool, was) { // The webhook does the same.
+			pool.Spec.IPs, pool.Spec.ExcludeIPs = was.Spec.IPs, was.Spec.ExcludeIPs
+		}
 		after[pool.Name] = pool
 	}
 	var all []parsedPool

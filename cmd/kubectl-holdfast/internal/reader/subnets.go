@@ -21,6 +21,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/holder"
 	"github.com/holdfast-ipam/holdfast/internal/kube"
 	"github.com/holdfast-ipam/holdfast/internal/kube/ipblock"
+	"github.com/holdfast-ipam/holdfast/internal/subnetplan"
 	"github.com/holdfast-ipam/holdfast/internal/subnetview"
 	"github.com/holdfast-ipam/holdfast/internal/why"
 )
@@ -93,6 +94,7 @@ func (l *addressRecordsLoader) loadApplications(ctx context.Context, v *subnetvi
 	}
 	calls := []func() error{
 		func() error { return l.loadNamespaceLabels(ctx, v) },
+		func() error { return l.loadAddressesOfPods(ctx, &v.Records) },
 		func() error {
 			pods, err := l.kube.Pods("").List(ctx, metav1.ListOptions{LabelSelector: controllerSelector, FieldSelector: "status.phase=Running"})
 			v.NoController = err == nil && len(pods.Items) == 0
@@ -113,6 +115,18 @@ func (l *addressRecordsLoader) loadApplications(ctx context.Context, v *subnetvi
 		})
 	}
 	return runParallel(calls...)
+}
+
+// loadAddressesOfPods reads which addresses pods request after a restore, or may have from another IPAM.
+func (l *addressRecordsLoader) loadAddressesOfPods(ctx context.Context, r *subnetplan.Records) error {
+	err := kube.ForEachListed(ctx, l.kube.Pods("").List, metav1.ListOptions{}, func(pod *corev1.Pod) {
+		if p, _ := holder.PodOf(pod); p.AwaitsSubnet {
+			r.Restored = append(r.Restored, subnetplan.NewRestoredPod(pod))
+		} else {
+			r.Foreign = append(r.Foreign, holder.EvidenceFromPod(&p)...)
+		}
+	})
+	return l.turnForbiddenIntoWarning("the pods of all namespaces, whose addresses no automatic pool gets", err)
 }
 
 // loadWorkloads adds the workloads of one kind to the view. An operator's kind that is not installed has none.

@@ -16,6 +16,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/manifest"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/application"
+	"github.com/holdfast-ipam/holdfast/internal/holder"
 	"github.com/holdfast-ipam/holdfast/internal/subnetview"
 	"github.com/holdfast-ipam/holdfast/internal/why"
 )
@@ -96,7 +97,23 @@ func (l *addressRecordsLoader) applySubnets(ctx context.Context, c *why.PoolChoi
 	v.Records.Reserved = append(slices.DeleteFunc(v.Records.Reserved, func(stored *v2beta1.SpiderReservedIP) bool {
 		return l.files.Find(spiderKind("SpiderReservedIP"), "", stored.Name) != nil
 	}), reservations...)
+	v.Records.Endpoints = withRequests(v.Records.Endpoints, l.files.Endpoints(), v.Now)
 	return l.predictAutomaticPools(c)
+}
+
+// withRequests adds the endpoints of the files that the cluster lacks.
+func withRequests(stored []*holder.Endpoint, ofFiles []*v2beta1.SpiderEndpoint, now time.Time) []*holder.Endpoint {
+	exists := map[string]bool{}
+	for _, e := range stored {
+		exists[e.Namespace+"/"+e.Name] = true
+	}
+	for _, e := range ofFiles {
+		if !exists[e.Namespace+"/"+e.Name] {
+			created := metav1.ObjectMeta{Namespace: e.Namespace, Name: e.Name, CreationTimestamp: metav1.NewTime(now)}
+			stored = append(stored, holder.NewEndpoint(&v2beta1.SpiderEndpoint{ObjectMeta: created, Spec: e.Spec}))
+		}
+	}
+	return stored
 }
 
 func spiderKind(kind string) schema.GroupKind {
@@ -161,6 +178,7 @@ func (l *addressRecordsLoader) predictAutomaticPools(c *why.PoolChoiceInputs) er
 			}
 		}
 		v.Workloads[id], inFiles[id] = kind.Decode(object), true
+		inFiles[v.Workloads[id].Parent] = true
 	}
 	needsController := false
 	for _, change := range v.ApplyPlans() {
