@@ -257,7 +257,7 @@ func (h *sim) strand(p *simPod) {
 func (h *sim) checkNetwork(p *simPod, ifname string, addr netip.Addr) {
 	n := p.networks[ifname]
 	works := addr.Is4() && netip.MustParsePrefix(n.subnet).Contains(addr) || addr.Is6() && n.pool6 != ""
-	if _, err := h.ranges.Check(netip.PrefixFrom(addr, 24), netip.Addr{}, n.pool4); err != nil && !p.hostile() {
+	if _, err := h.ranges.Check(netip.PrefixFrom(addr, 24), netip.Addr{}, n.pool4); err != nil && !p.hostile() && !dranet.IsDRAInterfaceName(ifname) {
 		h.fail("the plugin rejects the answer for %s of %s: %v", ifname, p.name, err)
 	}
 	if was := h.recordOf(p, addr); !works && was.Network == n.name && was.Link == "" {

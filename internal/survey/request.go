@@ -26,7 +26,7 @@ type Request struct {
 	Rank   Rank
 	// OwnerKind is the kind of the workload that the holder belongs to, if an endpoint makes the request.
 	OwnerKind string
-	// PodUID is recorded in the pin, so that the pin stays valid if the annotation that it rests on changes.
+	// PodUID is recorded in the pin, so that the pin stays valid if the annotation behind it changes.
 	PodUID string
 }
 

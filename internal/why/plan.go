@@ -10,6 +10,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
@@ -292,4 +293,30 @@ func (p *Plan) judgeDemands(left map[string]int64) {
 		row.fail("its IPv%d pools are exhausted: %s needs %d more and gets %d%s: %s",
 			d.ipVersion, w, d.count, d.count-missing, shared, d.row.adviceForFullPools(d.ipVersion))
 	}
+}
+
+// JudgeUnusedNetworks returns an error for each of the networks that no explained pod uses, and that names a missing
+// pool or address. Its pods may be in a kind of object that is not read, such as a HelmRelease.
+func (c *PoolChoiceInputs) JudgeUnusedNetworks(names []string, explained []InterfacePoolChoice) (faults []InterfacePoolChoice) {
+	for _, name := range names {
+		n := c.Networks[name]
+		if n.IPAM != holdfastIPAMType || slices.ContainsFunc(explained, func(a InterfacePoolChoice) bool { return a.Network == name }) {
+			continue
+		}
+		fault := n.Invalid
+		for _, pool := range slices.Concat(n.IPv4, n.IPv6) {
+			if c.Pools[pool] == nil && !strings.ContainsAny(pool, "*?[") {
+				fault = cmp.Or(fault, fmt.Sprintf("it names the pool %.253q, which does not exist: create the SpiderIPPool or correct the name", pool))
+			}
+		}
+		for _, addr := range n.Config.Ranges.Static() {
+			if !slices.ContainsFunc(c.Pools.List(), func(p *v2beta1.SpiderIPPool) bool { return p.Spec.Has(addr) }) {
+				fault = cmp.Or(fault, fmt.Sprintf("it asks for %s, which is in no pool: add the address to spec.ips of one", addr))
+			}
+		}
+		if namespace, _, _ := strings.Cut(name, "/"); fault != "" {
+			faults = append(faults, InterfacePoolChoice{Namespace: namespace, Pod: "*", Name: "-", Network: name, Error: "network " + name + ": " + fault})
+		}
+	}
+	return faults
 }

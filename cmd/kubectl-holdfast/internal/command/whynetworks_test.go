@@ -46,3 +46,27 @@ func TestWhyJudgesTheNetworksOfAVirtualMachine(t *testing.T) {
 	judge("", "{name: lan, multus: {networkName: other/missing}}", 1, "there is no NetworkAttachmentDefinition other/missing")
 	judge("", "lan", 1, "VirtualMachine erp is invalid")
 }
+
+func TestWhyReadsTheKeysOfAFormerIPAM(t *testing.T) {
+	c := newCluster(t, "former")
+	apitest.InstallNetworks(t, c.config)
+	network := func(keys string) string {
+		return `{apiVersion: k8s.cni.cncf.io/v1, kind: NetworkAttachmentDefinition, metadata: {name: lan},
+  spec: {config: '{"type": "macvlan", "ipam": {"type": "spiderpool", "default_ipv4_ippool": ["former"]` + keys + `}}'}}`
+	}
+	static := func(last string) string { return network(`, "addresses": [{"address": "10.158.73.` + last + `/24"}]`) }
+	db := func(replicas int, more string) string {
+		return workloadDocument("StatefulSet", "db", replicas, `v1.multus-cni.io/default-network: '[{"namespace": "former", "name": "lan"`+more+`}]'`)
+	}
+	pool, kept := poolDocument("former", 73, 2, 9, ""), exportedEndpoint("db-0", "10.158.73.2", "former")
+	c.judges([]string{pool, kept, static("2"), db(1, "")}, 0, "has 10.158.73.2")
+	c.judges([]string{pool, kept, static("3"), db(1, "")}, 0, `loses 10.158.73.2: "addresses" in the network's "ipam" asks for 10.158.73.3`)
+	c.judges([]string{pool, kept, network(`, "rangeStart": "10.158.73.5"`), db(1, "")}, 0, "loses 10.158.73.2")
+	c.judges([]string{pool, kept, network(""), db(1, `, "ips": ["10.158.73.4/24"]`)}, 0, "has 10.158.73.2")
+	c.judges([]string{pool, static("20"), db(1, "")}, 1, "10.158.73.20, which is in no pool")
+	c.judges([]string{pool, static("3"), db(2, "")}, 1, "asks for 10.158.73.3 too")
+	c.judges([]string{pool, kept, network(`, "subnet": "10.158.0.0/16"`), db(1, "")}, 1, "spec.subnet")
+	c.judges([]string{pool, network(`, "subnet": "usePodCidr"`), db(1, "")}, 1, "spec.perNode")
+	c.judges([]string{"# no pool\n" + static("3")}, 1, `network former/lan: it names the pool "former", which does not exist`)
+	c.judges([]string{pool, static("20")}, 1, "network former/lan: it asks for 10.158.73.20")
+}

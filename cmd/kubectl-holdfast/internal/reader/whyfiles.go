@@ -67,6 +67,7 @@ func (r *Reader) ExplainFiles(ctx context.Context, files *manifest.Files) (*Expl
 	if err := l.applyNetworks(ctx, c, files); err != nil {
 		return nil, err
 	}
+	networksOfFiles := slices.Sorted(maps.Keys(c.NetworkConfigs))
 	// The plan explains a pod whose interfaces are unknown, and such a pod has no networks to read.
 	pods = slices.DeleteFunc(pods, func(pod *corev1.Pod) bool {
 		_, err := selection.Interfaces(pod)
@@ -80,6 +81,7 @@ func (r *Reader) ExplainFiles(ctx context.Context, files *manifest.Files) (*Expl
 	}
 	plan, scheduling := l.planAndSchedule(ctx, c, workloads)
 	choices, err := l.judgePlan(ctx, plan)
+	choices = append(choices, c.JudgeUnusedNetworks(networksOfFiles, choices)...)
 	files.Notes = append(files.Notes, l.found.Warnings...)
 	return &ExplainedFiles{Interfaces: choices, Scheduling: scheduling, Pools: c.Pools}, err
 }
