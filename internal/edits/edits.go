@@ -10,6 +10,7 @@
 package edits
 
 import (
+	"bytes"
 	"encoding/json"
 	"maps"
 	"reflect"
@@ -77,7 +78,7 @@ func Prepare(stored, manifest *unstructured.Unstructured) error {
 	if err != nil {
 		return err
 	}
-	helm := managers.Select(func(name string) bool { return strings.Contains(name, "helm") })
+	helm := managers.Select(isHelm)
 	root := fieldValues{decodeChartFields(stored), decodeChartFields(manifest), manifest.Object, stored.Object}
 	var pending []edit
 	root.visitDifferences(nil, func(path []string, v fieldValues) {
@@ -108,6 +109,44 @@ func Prepare(stored, manifest *unstructured.Unstructured) error {
 	return unstructured.SetNestedField(stored.Object, string(text), "metadata", "annotations", PendingAnnotation)
 }
 
+func isHelm(manager string) bool { return strings.Contains(manager, "helm") }
+
+// editorsOf returns the field managers other than Helm and Holdfast's controller.
+func editorsOf(object *unstructured.Unstructured) ownership.Managers {
+	managers, _ := ownership.Decode(object.GetManagedFields()) // The API server stores only valid entries.
+	return managers.Select(func(name string) bool { return !isHelm(name) && name != "holdfast" })
+}
+
+// SpecPatch returns the JSON merge patch of the spec that repeats an object's edits on the object of a new
+// installation with the same values. It is empty if there are none.
+func SpecPatch(stored *unstructured.Unstructured) map[string]any {
+	return diffEdits(editorsOf(stored), []string{"spec"}, asMap(asMap(decodeChartFields(stored))["spec"]), asMap(stored.Object["spec"]))
+}
+
+// diffEdits returns the merge patch for one map. A field that the chart lacks is a default, unless an editor owns it.
+func diffEdits(editors ownership.Managers, path []string, chart, stored map[string]any) map[string]any {
+	patch := map[string]any{}
+	for name, value := range chart {
+		if value != nil && stored[name] == nil {
+			patch[name] = nil
+		}
+	}
+	for name, value := range stored {
+		child := append(slices.Clip(path), name)
+		was, _ := json.Marshal(chart[name]) // The texts are compared, because the numbers have different types.
+		is, _ := json.Marshal(value)
+		if isSet := chart[name] != nil || editors.Own(child...); !isSet || bytes.Equal(was, is) {
+			continue
+		}
+		if asMap(value) == nil {
+			patch[name] = value
+		} else if nested := diffEdits(editors, child, asMap(chart[name]), asMap(value)); len(nested) > 0 {
+			patch[name] = nested
+		}
+	}
+	return patch
+}
+
 // decodeChartFields returns the content of [ChartFieldsAnnotation], or nil if that is missing or damaged.
 func decodeChartFields(object *unstructured.Unstructured) (fields any) {
 	if bounded.JSON(object.GetAnnotations()[ChartFieldsAnnotation], &fields) != nil {
@@ -117,15 +156,17 @@ func decodeChartFields(object *unstructured.Unstructured) (fields any) {
 }
 
 // Restore puts back each pending edit whose field has the value of Helm's manifest, and reports whether there
-// was one. It then removes [PendingAnnotation]. A field with a third value was edited again, and stays.
+// was one. It then removes [PendingAnnotation]. A field was edited again, and stays, if it has a third value or
+// an editor owns it: [Prepare] has taken it from all its managers.
 func Restore(object *unstructured.Unstructured) (restored bool) {
 	var pending []edit
 	if bounded.JSON(object.GetAnnotations()[PendingAnnotation], &pending) != nil {
 		return false
 	}
+	editors := editorsOf(object)
 	for _, e := range pending {
 		value, _, err := unstructured.NestedFieldNoCopy(object.Object, e.Path...)
-		if err != nil || !isChartField(e.Path) || !reflect.DeepEqual(value, e.Manifest) {
+		if err != nil || !isChartField(e.Path) || !reflect.DeepEqual(value, e.Manifest) || editors.Own(e.Path...) {
 			continue
 		}
 		if e.Edited == nil {

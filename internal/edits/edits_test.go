@@ -86,10 +86,31 @@ func TestPendingEditChangesOnlyHelmsValueOfAChartField(t *testing.T) {
 		`[{"path":["spec","ips","x"],"edited":1}]`, `[{}]`, `nonsense`,
 	} {
 		object := newObject(t, `{ips: [c]}`, "")
+		object.SetManagedFields(nil)
 		object.SetAnnotations(map[string]string{edits.PendingAnnotation: pending})
 		if edits.Restore(object) {
 			t.Errorf("%s was restored", pending)
 		}
 		hasSpec(t, object, `{"ips":["c"]}`)
+	}
+}
+
+func TestEditAfterAFailedRollbackIsNotUndone(t *testing.T) {
+	object := newObject(t, `{ips: [a]}`, "")
+	object.SetAnnotations(map[string]string{edits.PendingAnnotation: `[{"path":["spec","ips"],"manifest":["a"],"edited":["b"]}]`})
+	edits.Restore(object)
+	hasSpec(t, object, `{"ips":["a"]}`)
+}
+
+func TestPatchHasTheEditsAndNoDefaults(t *testing.T) {
+	for _, test := range [][3]string{
+		{`{ips: [a], subnet: s}`, `{ips: [a], subnet: s, ipVersion: 4}`, `{}`},
+		{`{ips: [a], subnet: s, default: true}`, `{ips: [a, b], subnet: s, gateway: g}`, `{"default":null,"gateway":"g","ips":["a","b"]}`},
+		{`{macvlan: {vlanID: 1, mtu: 9}}`, `{macvlan: {vlanID: 2, mtu: 9}}`, `{"macvlan":{"vlanID":2}}`},
+		{``, `{ips: [b], subnet: s}`, `{"ips":["b"]}`},
+	} {
+		if got, _ := json.Marshal(edits.SpecPatch(newObject(t, test[1], test[0]))); string(got) != test[2] {
+			t.Errorf("the patch from %s to %s is %s, want %s", test[0], test[1], got, test[2])
+		}
 	}
 }

@@ -186,6 +186,9 @@ func TestAddressesSurviveTheCluster(t *testing.T) {
 	if !strings.Contains(manifests, "#   name: six\n") || !strings.Contains(manifests, "team: storage") || strings.Contains(manifests, "renumber") {
 		t.Errorf("want the chart's pool as a comment, and only the user's annotations:\n%s", manifests)
 	}
+	if !strings.Contains(manifests, `kubectl patch spiderippool six --type merge -p '{"spec":{`) {
+		t.Errorf("want a patch for the fields of the chart's pool that Helm has not written:\n%s", manifests)
+	}
 
 	upgradeCRD()
 	old.apply(manifests)

@@ -4,12 +4,14 @@ package export
 
 import (
 	"cmp"
+	"encoding/json"
 	"fmt"
 	"io"
 	"maps"
 	"regexp"
 	"slices"
 	"strings"
+	"unicode"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
@@ -18,6 +20,7 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/application"
+	"github.com/holdfast-ipam/holdfast/internal/edits"
 	"github.com/holdfast-ipam/holdfast/internal/holder"
 	"github.com/holdfast-ipam/holdfast/internal/kube/ipamclaim"
 	"github.com/holdfast-ipam/holdfast/internal/kube/ipblock"
@@ -74,6 +77,10 @@ func (o *Objects) WriteManifests(out io.Writer) (notes []string, err error) {
 				notes = append(notes, fmt.Sprintf("%s %s is left out, because it is being deleted", u.GetKind(), u.GetName()))
 			case isFromChart(u):
 				notes = append(notes, fmt.Sprintf("%s %s belongs to Holdfast's chart, and is only a comment: install the new cluster with the same values", u.GetKind(), u.GetName()))
+				if advice := adviseRepeatingEdits(u); advice != "" {
+					notes = append(notes, advice)
+					text.WriteString("# " + advice + "\n")
+				}
 				text.WriteString("# Holdfast's chart creates this object from its values:\n")
 				for line := range strings.Lines(string(manifest)) {
 					text.WriteString("# " + line)
@@ -85,6 +92,29 @@ func (o *Objects) WriteManifests(out io.Writer) (notes []string, err error) {
 	}
 	_, err = io.WriteString(out, text.String())
 	return notes, err
+}
+
+// adviseRepeatingEdits returns the command that gives an object of the chart the edits which its values lack, or "".
+func adviseRepeatingEdits(u *unstructured.Unstructured) string {
+	spec := edits.SpecPatch(u)
+	if len(spec) == 0 {
+		return ""
+	}
+	patch, _ := json.Marshal(map[string]any{"spec": spec}) // What was decoded can be encoded.
+	var quoted strings.Builder
+	for _, r := range string(patch) {
+		if r == '\'' || unicode.IsControl(r) { // These would end the shell's quotes, or the comment in YAML.
+			fmt.Fprintf(&quoted, `\u%04x`, r)
+		} else {
+			quoted.WriteRune(r)
+		}
+	}
+	object := strings.ToLower(u.GetKind()) + " " + u.GetName()
+	if u.GetNamespace() != "" {
+		object += " -n " + u.GetNamespace()
+	}
+	return fmt.Sprintf("%s %s has edits that are in no value. Repeat them before you apply the export: kubectl patch %s --type merge -p '%s'",
+		u.GetKind(), u.GetName(), object, &quoted)
 }
 
 func isFromChart(u *unstructured.Unstructured) bool {
