@@ -140,7 +140,7 @@ func (r *scene) startAllDuties() <-chan http.Handler {
 	settings.HoldDown.Duration, settings.Subnets = time.Second, application.Settings{EnableSubnets: true, EnableAutomaticPools: true, SpareAddresses: 1}
 	o := controller.Options{
 		Options:        daemon.Options{Namespace: "kube-system", PodName: "controller", History: filepath.Join(r.TempDir(), "history")},
-		EndpointSlices: true, WebhookAddress: "unused",
+		EndpointSlices: true, ReplacePods: true, WebhookAddress: "unused",
 	}
 	serve := func(ctx context.Context, handler http.Handler) error {
 		webhook <- handler

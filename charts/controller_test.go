@@ -114,6 +114,11 @@ func webhookClaims(t *testing.T, c *chart) {
 		absent(t, mentions(t, "affinity.holdfast.dev"), off, c.render(t, "spiderpoolController=null"))
 		absent(t, mentions(t, "podNodeAffinity: true"), off, c.render(t))
 	})
+	claim(t, "the controller may delete pods only if it replaces them", func(t *testing.T) {
+		for _, off := range []string{"spiderpoolController.podNodeAffinity.replacePods=false", "spiderpoolController.podNodeAffinity.enabled=false", "spiderpoolAgent.webhookPort=0"} {
+			absent(t, mentions(t, "holdfast-placement"), c.render(t, off), c.render(t, "spiderpoolController=null"))
+		}
+	})
 	claim(t, "port 0 leaves nothing of it", func(t *testing.T) {
 		absent(t, mentions(t, "webhook"), c.render(t, "spiderpoolAgent.webhookPort=0"), c.render(t))
 	})

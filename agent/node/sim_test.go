@@ -244,7 +244,7 @@ func (h *sim) inTurn(phases ...func()) {
 
 // checkAtRest lets all pods start, and fails unless all records agree.
 func (h *sim) checkAtRest() {
-	h.inTurn(h.serve, h.finishCoolDowns, h.agree, h.agreeOnRoutes, h.agreeOnNames, h.checkDuties, h.checkSubnetIsSettled)
+	h.inTurn(h.serve, h.finishCoolDowns, h.agree, h.agreeOnRoutes, h.agreeOnNames, h.checkDuties, h.checkPlacement, h.checkSubnetIsSettled)
 }
 
 // A worker plays every n-th seed, in a process of its own because a process

@@ -139,6 +139,7 @@ func (h *sim) featureActions() (all []simAction) {
 		simAction{name: "control slices", weight: 50, do: h.controlSlices},
 		simAction{name: "create Services again", weight: 2, do: func() { h.createServices(oneOf(h, simNamespaces()...)) }},
 		simAction{name: "lose network", weight: 12, do: h.loseSomeNetwork})
+	add(h.plays.racks, h.placementActions()...)
 	add(h.plays.duties, h.dutyActions()...)
 	add(h.plays.subnets, h.subnetActions()...)
 	add(h.plays.exports, h.exportActions()...)

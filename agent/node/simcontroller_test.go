@@ -77,7 +77,7 @@ func (h *sim) startController(c *simController) {
 	}
 	options := controller.Options{
 		Options:        daemon.Options{Namespace: policytest.Namespace, PodName: c.name, History: filepath.Join(h.dir, c.name)},
-		EndpointSlices: true, WebhookAddress: "memory",
+		EndpointSlices: true, ReplacePods: true, WebhookAddress: "memory",
 	}
 	h.logf("%s starts", p.name)
 	go func() {

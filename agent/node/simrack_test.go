@@ -32,6 +32,7 @@ func (h *sim) foundRacks() {
 	if !h.plays.racks {
 		return
 	}
+	h.moveEdge("a")
 	h.putSpec("rack-a", v2beta1.IPPoolSpec{Subnet: simRacks().subnet, IPs: []string{"10.7.0.1-10.7.0.3"}, NodeName: []string{"a"}})
 	h.putSpec("rack-b", v2beta1.IPPoolSpec{Subnet: simRacks().subnet, IPs: []string{"10.7.0.4-10.7.0.6"}, NodeName: []string{"b", "c"}})
 	for _, namespace := range []string{policytest.Namespace, simNamespace} {

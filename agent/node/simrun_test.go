@@ -213,6 +213,7 @@ func newSim(t *testing.T, seed uint64, clients *simClients) *sim {
 	h.config.StableOwners = &identity.StablePodOwnerKinds{simOwner()}
 	h.api.Define(simOwner().Resource, memapi.Kind{APIVersion: simOwner().APIVersion, Kind: simOwner().Kind, Empty: &appsv1.StatefulSet{}})
 	h.api.Mutate, h.api.Validate, h.api.NoStreamingLists = h.mutate, h.admit, h.random.IntN(3) == 0
+	h.api.KeepsDeletedPods = true
 	h.pace = oneOf(h, 2, 6, 20)
 	var err error
 	if h.observe, err = cluster.New(clients.config, clients.http); err != nil {
@@ -302,6 +303,7 @@ func (h *sim) ready(ofControllers bool) []*simGate {
 // step lets a call go on, or begins something new.
 func (h *sim) step() {
 	h.moveControllers()
+	h.followDeletions()
 	h.steps++
 	h.restartAgents()
 	gates := h.ready(false)
@@ -443,6 +445,7 @@ func (h *sim) pause(d time.Duration) {
 	time.Sleep(last)
 	h.renewTokens()
 	h.director.Reap()
+	h.followDeletions()
 	h.kubelets()
 }
 

@@ -113,6 +113,9 @@ func (h *sim) admit(ctx context.Context, q memapi.Request, was, is memapi.Object
 			return err
 		}
 		h.notePlannedWrite(sent, was)
+		if q.Resource == "pods" && is == nil {
+			h.judgePodDeletion(ctx, w)
+		}
 	}
 	for _, hook := range h.clients.webhooks {
 		if hook.Mutates {

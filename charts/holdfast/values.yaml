@@ -212,6 +212,9 @@ spiderpoolController:
     # on the nodes where its addresses work. While no controller answers, the pod is
     # created without it, at most a second later.
     enabled: true
+    # Delete a pod that has an owner and cannot start because that affinity is missing or out of
+    # date, as when Helm creates its pool after it. If false, the controller has no right to delete pods.
+    replacePods: true
   endpointSlices:
     # Write EndpointSlices for Services with the annotation holdfast.dev/endpoints-of, which gives
     # the addresses of any interface DNS names. If false, the controller has no right to read Services

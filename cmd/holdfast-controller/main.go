@@ -34,6 +34,7 @@ func main() {
 	f.StringVar(&o.UnderlayNetwork, "underlay-network", os.Getenv("HOLDFAST_UNDERLAY_NETWORK"),
 		"`name` of the nodes' default CNI network if NetworkPolicies do not cover it [$HOLDFAST_UNDERLAY_NETWORK]")
 	f.BoolVar(&o.EndpointSlices, "endpoint-slices", os.Getenv("HOLDFAST_ENDPOINT_SLICES") == "true", "write EndpointSlices for Services with the annotation holdfast.dev/endpoints-of [$HOLDFAST_ENDPOINT_SLICES]")
+	f.BoolVar(&o.ReplacePods, "replace-pods", os.Getenv("HOLDFAST_REPLACE_PODS") == "true", "delete pods that cannot start because their node affinity is out of date [$HOLDFAST_REPLACE_PODS]")
 	os.Exit(daemon.Main(f, version, os.Args[1:], &o.Options, func(ctx context.Context, rc *rest.Config, c daemon.Config, log *slog.Logger) error {
 		return controller.Run(panics.WithGuard(ctx, panics.NewGuard(log)), rc, o, c, log)
 	}))

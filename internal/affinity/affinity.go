@@ -6,7 +6,8 @@
 // work, or requires them if it says so in [ModeAnnotation] or runs a virtual machine.
 //
 // A pod's affinity cannot be changed later. So, apart from that requirement, the affinity never excludes a node
-// on which the agent would serve the pod, and whatever is unknown or invalid adds no term.
+// on which the agent would serve the pod, and whatever is unknown or invalid adds no term. [Inputs.Explain]
+// finds the pods whose affinity has become outdated, and the controller replaces them.
 package affinity
 
 import (
@@ -61,6 +62,11 @@ type Inputs struct {
 	Endpoint *v2beta1.SpiderEndpoint
 	// IPAMClaims holds the IPAMClaims that the pod refers to, by name.
 	IPAMClaims map[string]*ipamclaim.IPAMClaim
+	// Nodes holds the nodes that [Inputs.NodeNames] lists, as far as they exist.
+	Nodes map[string]*corev1.Node
+	// LesseeOf returns the name of the node that leases an address, or "" if that is unknown. It may be nil. It is
+	// asked only about a kept address whose pool excludes the endpoint's node.
+	LesseeOf func(netip.Addr) string
 	// Expired is closed when the time for the pod is over, and may be nil. The work on the pod then ends, and its
 	// plan must not be used.
 	Expired <-chan struct{}
@@ -121,9 +127,11 @@ type podInterface struct {
 
 // hasExpired reports whether the time for the pod is over. The work is a product of interfaces, pools and kept
 // addresses, so each step that is repeated for them asks.
-func (i *podInterface) hasExpired() bool {
+func (i *podInterface) hasExpired() bool { return isClosed(i.expired) }
+
+func isClosed(c <-chan struct{}) bool {
 	select {
-	case <-i.expired:
+	case <-c:
 		return true
 	default:
 		return false
@@ -199,18 +207,29 @@ func (i *podInterface) poolsByVersion() [][]*v2beta1.SpiderIPPool {
 }
 
 // servingNodes returns the nodes on which the agent would give the interface an address.
-func (i *podInterface) servingNodes() nodeSet {
+func (i *podInterface) servingNodes(in *Inputs) nodeSet {
 	nodes := allNodes()
 	for _, pools := range i.poolsByVersion() {
 		nodes = nodes.intersect(i.nodesOfPools(pools))
 	}
 	for _, k := range i.kept {
-		// The agent serves a kept address even where no named pool works. It checks the address's own pool
-		// only after a move, so a pod with a local volume can stay on a node that the pool has lost.
-		keptNodes, _ := i.nodesOfKeptAddress(k)
-		nodes = nodes.union(keptNodes).union(nodesNamed(k.previousNode))
+		keptNodes, _ := i.nodesOfKeptAddress(k) // The agent serves a kept address even where no named pool works.
+		nodes = nodes.union(keptNodes)
+	}
+	// The agent checks a kept address's own pool only after a move, so a pod with a local volume can stay on a node
+	// that the pool has lost. Only such a node is named, because Karpenter ignores a pod that requires a name.
+	for _, k := range i.kept {
+		if previous := in.Nodes[k.previousNode]; previous != nil && !nodes.has(previous) && in.wasUsedOnPreviousNode(k) {
+			nodes = nodes.union(nodesNamed(previous.Name))
+		}
 	}
 	return nodes
+}
+
+// wasUsedOnPreviousNode reports whether a kept address may have reached the node of its endpoint. The endpoint also
+// names a node on which a pod got only its other addresses.
+func (in *Inputs) wasUsedOnPreviousNode(k keptAddress) bool {
+	return in.LesseeOf == nil || cmp.Or(in.LesseeOf(k.Addr), k.previousNode) == k.previousNode
 }
 
 // Plan is the node affinity that a pod needs for its addresses. [Inputs.Plan] computes it.
@@ -219,6 +238,10 @@ type Plan struct {
 	preferred []corev1.PreferredSchedulingTerm
 	// reasons has one sentence for each pool or address that contributes terms.
 	reasons []string
+	// pools lists the pools that the pod may use.
+	pools []*v2beta1.SpiderIPPool
+	// isIncomplete is set if a network is missing, or an interface has neither a pool nor a kept address.
+	isIncomplete bool
 	// Warnings says which limits the affinity leaves out, and which annotation is invalid.
 	Warnings []string
 }
@@ -240,6 +263,7 @@ func (in *Inputs) Plan(pod *corev1.Pod) *Plan {
 		return p
 	}
 	interfaces := in.holdfastInterfaces(decoded)
+	p.isIncomplete = in.lacksNetwork()
 	// Kept addresses come first, so that their requirement prevails over a contradicting one.
 	if decoded.Identity.IsVirtualMachine() || mode == modeRequired {
 		for _, i := range interfaces {
@@ -248,7 +272,10 @@ func (in *Inputs) Plan(pod *corev1.Pod) *Plan {
 	}
 	for _, i := range interfaces {
 		if pools := slices.Concat(i.selected.IPv4, i.selected.IPv6); len(pools) > 0 {
-			p.require(i.servingNodes(), fmt.Sprintf("%s gets its address from %s", i.input.Interface, describePools(pools)))
+			p.require(i.servingNodes(in), fmt.Sprintf("%s gets its address from %s", i.input.Interface, describePools(pools)))
+			p.pools = append(p.pools, pools...)
+		} else if len(i.kept) == 0 {
+			p.isIncomplete = true
 		}
 	}
 	for _, i := range interfaces {
@@ -256,6 +283,16 @@ func (in *Inputs) Plan(pod *corev1.Pod) *Plan {
 		p.preferFreeAddresses(i)
 	}
 	return p
+}
+
+// lacksNetwork reports whether a network that the pod names does not exist. The cluster's network may be a file.
+func (in *Inputs) lacksNetwork() bool {
+	for name, network := range in.Networks {
+		if network.Missing && name != in.Settings.ClusterNetwork {
+			return true
+		}
+	}
+	return false
 }
 
 // forEachKeptAddress calls use with the nodes of each kept address that still works on some node.

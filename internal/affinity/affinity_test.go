@@ -59,7 +59,7 @@ func newInputs(t *testing.T) *affinity.Inputs {
 	pools["full"].Status.Conditions = []metav1.Condition{{Type: v2beta1.ConditionExhausted, Status: metav1.ConditionTrue}}
 	in := &affinity.Inputs{
 		Settings: affinity.Settings{AgentSettings: why.DefaultAgentSettings(), Keeping: identity.NewRules(true, true, nil)},
-		Pools:    pools, Networks: map[string]affinity.Network{}, Namespace: &metav1.PartialObjectMetadata{},
+		Pools:    pools, Networks: map[string]affinity.Network{}, Namespace: &metav1.PartialObjectMetadata{}, Nodes: map[string]*corev1.Node{"a1": &nodes()[0]},
 		IPAMClaims: map[string]*ipamclaim.IPAMClaim{"held": {ObjectMeta: metav1.ObjectMeta{Name: "held"}, Status: ipamclaim.Status{IPs: []string{"10.1.0.3/24"}}}},
 	}
 	for name, config := range map[string]string{

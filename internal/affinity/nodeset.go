@@ -10,6 +10,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/validation"
+	"k8s.io/component-helpers/scheduling/corev1/nodeaffinity"
 
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/parts"
@@ -147,6 +148,19 @@ func (s nodeSet) intersect(other nodeSet) (result nodeSet) {
 		}
 	}
 	return result
+}
+
+// has reports whether the set selects a node.
+func (s nodeSet) has(node *corev1.Node) bool {
+	matches, _ := nodeaffinity.NewLazyErrorNodeSelector(&corev1.NodeSelector{NodeSelectorTerms: s.toSelectorTerms()}).Match(node) // All terms are valid.
+	return matches || s.isAllNodes()
+}
+
+func (s nodeSet) toSelectorTerms() (terms []corev1.NodeSelectorTerm) {
+	for _, t := range s {
+		terms = append(terms, t.toSelectorTerm())
+	}
+	return terms
 }
 
 // isWithin reports whether the terms prove that other has all nodes of s.

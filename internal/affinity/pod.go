@@ -46,6 +46,20 @@ func NodeAffinityOf(pod *corev1.Pod) corev1.NodeAffinity {
 	return *pod.Spec.Affinity.NodeAffinity
 }
 
+func requiredTermsOf(pod *corev1.Pod) []corev1.NodeSelectorTerm {
+	if selector := NodeAffinityOf(pod).RequiredDuringSchedulingIgnoredDuringExecution; selector != nil {
+		return selector.NodeSelectorTerms
+	}
+	return nil
+}
+
+// namesItsNode reports whether a pod was created with spec.nodeName. A scheduler's binding has no field manager.
+func namesItsNode(pod *corev1.Pod) bool {
+	return slices.ContainsFunc(pod.ManagedFields, func(m metav1.ManagedFieldsEntry) bool {
+		return m.Subresource == "" && m.FieldsV1 != nil && bounded.NewFields(m.FieldsV1.GetRawBytes()).Value("f:spec", "f:nodeName") != nil
+	})
+}
+
 // withNodeAffinity returns a shallow copy of the pod with another node affinity and another value of
 // [AddedAnnotation]. An empty value removes the annotation.
 func withNodeAffinity(pod *corev1.Pod, nodes corev1.NodeAffinity, annotation string) *corev1.Pod {
@@ -182,7 +196,7 @@ func WithoutAddedForPools(pod *corev1.Pod, pools []*v2beta1.SpiderIPPool) *corev
 }
 
 func withoutListed(pod *corev1.Pod, added addedAffinity) *corev1.Pod {
-	if _, annotated := pod.Annotations[AddedAnnotation]; !annotated {
+	if !HasAdded(pod) {
 		return pod
 	}
 	current, preferred := NodeAffinityOf(pod), sets.New(added.Preferred...)

@@ -280,6 +280,7 @@ func breaches() []breach {
 		}},
 		{"a status that counts wrong", "a pool's status tells its use", func(s *Snapshot) { s.Pools[0].AllocatedCount = 2 }},
 		{"a status with a wrong total", "a pool's status tells its use", func(s *Snapshot) { s.Pools[0].TotalCount = 11 }},
+		{"a network that names a deleted pool", "a network's pools exist", func(s *Snapshot) { s.Networks = []Network{{Name: "ns/lan", IPv4: []string{"old"}}} }},
 		{"two subnets for one network", "one network, one subnet", func(s *Snapshot) { addSubnet(s).Subnets["twin"] = s.Subnets.Subnets["lan"] }},
 		{"a pool beyond its subnet", "a pool is in its subnet", func(s *Snapshot) { addSubnet(s).Subnets["lan"].Spec.IPs = v2beta1.Ranges{"10.6.0.1"} }},
 		{"a pool that dropped an address in use", "a pod is in its automatic pool", func(s *Snapshot) { addSubnet(s).Pools["pool"].Spec.IPs = v2beta1.Ranges{"10.6.0.9"} }},

@@ -36,7 +36,9 @@ type Snapshot struct {
 	Machines map[string]bool
 	// Subnets holds the SpiderSubnets and their applications. If it is nil, they are not checked.
 	Subnets *subnetview.Cluster
-	// Notes say which parts of the subnets' checks were left out for lack of a right. They are no violations.
+	// Networks is empty if the networks were not read.
+	Networks []Network
+	// Notes say which checks were left out for lack of a right, and what may be a mistake. They are no violations.
 	Notes []string
 	// Missing is the set of resource kinds that could not be listed.
 	Missing ResourceKindSet

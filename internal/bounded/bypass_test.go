@@ -125,10 +125,10 @@ func TestNoObjectOfATenantIsCachedWhole(t *testing.T) {
 
 func TestEachParserHasAFuzzTarget(t *testing.T) {
 	targets := map[string]string{
-		"internal/identity/retention.go": "FuzzRetention", "internal/edits/edits.go": "FuzzPendingEdits",
+		"internal/identity/retention.go": "FuzzRetention", "internal/edits/edits.go": "FuzzPendingEdits", "internal/controller/placement/job.go": "FuzzDecoding",
 		"internal/selection/annotation.go": "FuzzPod", "internal/selection/network.go": "FuzzPod", "internal/selection/static.go": "FuzzPod",
 		"internal/affinity/pod.go": "FuzzPod", "internal/application/request.go": "FuzzPod", "internal/kube/cluster/reported.go": "FuzzNetworkStatus",
-		"internal/why/settings.go":             "FuzzNetworkConfiguration",
+		"internal/why/settings.go": "FuzzNetworkConfiguration", "internal/controller/dns/reach.go": "FuzzDecoding",
 		"internal/controller/multus/render.go": "FuzzNetworkConfiguration", "internal/controller/pins/obsolete.go": "FuzzDecoding",
 		"internal/identity/members.go": "FuzzObject", "internal/kube/kubevirt/kubevirt.go": "FuzzObject",
 		"internal/kube/ipamclaim/types.go": "FuzzObject", "internal/controller/autopools/client.go": "FuzzObject",

@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -35,6 +36,8 @@ type Options struct {
 	UnderlayNetwork string
 	// EndpointSlices enables the reconciler that writes EndpointSlices for annotated Services.
 	EndpointSlices bool
+	// ReplacePods enables the reconciler that deletes pods whose node affinity is out of date. It needs the webhook.
+	ReplacePods bool
 }
 
 // Controller serves the admission webhook and, while it is the leader, runs the cluster-wide reconcilers.
@@ -43,6 +46,8 @@ type Controller struct {
 	options Options
 	config  daemon.Config
 	metrics *metrics.Cluster
+	// affinityReader returns the reader that the webhook runs, and shares with the leader.
+	affinityReader func() *admission.AffinityReader
 	// timing configures the leader election.
 	timing electionTiming
 	// cidrRefreshInterval is how often the cluster's pod and service CIDRs are looked up again.
@@ -68,10 +73,12 @@ func Run(ctx context.Context, rc *rest.Config, o Options, c daemon.Config, log *
 func New(d *daemon.Daemon, o Options, c daemon.Config) *Controller {
 	clusterMetrics := metrics.NewCluster(c.Endpoints == daemon.EndpointsForStatefulSetsOnly)
 	d.Metrics.MustRegister(clusterMetrics)
-	return &Controller{
+	controller := &Controller{
 		Daemon: d, options: o, config: c, metrics: clusterMetrics,
 		timing: defaultElectionTiming(), cidrRefreshInterval: time.Minute, pinCheckPeriod: pins.DefaultCheckPeriod,
 	}
+	controller.affinityReader = sync.OnceValue(controller.newAffinityReader)
+	return controller
 }
 
 // run runs the controller until ctx ends, or until an error requires a restart.

@@ -10,6 +10,7 @@
 //	clustercidr  finds the networks of pods and services for SpiderCoordinators
 //	netpolicy    warns about NetworkPolicies that select pods with an underlay interface
 //	dns          writes EndpointSlices with the addresses of any interface, for Services that ask
+//	placement    replaces pods that cannot start because their node affinity is out of date
 //	reconcile    provides the queue and the caches that the others share
 //
 // No pod start waits for a reconciler, and no reconciler relies on being the only instance. Each write is

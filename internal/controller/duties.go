@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/controller/multus"
 	"github.com/holdfast-ipam/holdfast/internal/controller/netpolicy"
 	"github.com/holdfast-ipam/holdfast/internal/controller/pins"
+	"github.com/holdfast-ipam/holdfast/internal/controller/placement"
 	"github.com/holdfast-ipam/holdfast/internal/controller/poolstatus"
 	"github.com/holdfast-ipam/holdfast/internal/controller/reconcile"
 	"github.com/holdfast-ipam/holdfast/internal/controller/subnets"
@@ -74,6 +75,13 @@ func (c *Controller) runReconcilers(ctx context.Context) {
 			if c.options.EndpointSlices {
 				onlyKept := conf.Endpoints == daemon.EndpointsForStatefulSetsOnly
 				dns.Run(ctx, dns.Config{Kube: c.Kube, Metadata: c.Metadata, Caches: caches, OnlyKeptAreRecorded: onlyKept}, log)
+			}
+		},
+		"placement": func(log *slog.Logger) {
+			if c.options.ReplacePods && c.options.WebhookAddress != "" {
+				placement.Run(ctx, placement.Config{
+					Kube: c.Kube, Caches: caches, Reader: c.affinityReader(), Namespace: c.Namespace, ClusterNetwork: conf.ClusterNetwork,
+				}, log)
 			}
 		},
 		"subnets": func(log *slog.Logger) {

@@ -61,7 +61,7 @@ func (c *Controller) Webhook(ctx context.Context) error {
 	defer keeping.Wait()
 	keeping.Go(func() { keeper.Informer.RunWithContext(ctx) })
 	keeping.Go(func() { c.warnAboutCertificateExpiry(ctx, keeper) })
-	affinityReader := c.newAffinityReader()
+	affinityReader := c.affinityReader()
 	keeping.Go(func() { affinityReader.Run(ctx) })
 	for ctx.Err() == nil {
 		err := c.serveWebhook(ctx, keeper, affinityReader)
@@ -110,7 +110,7 @@ func (c *Controller) newAffinityReader() *admission.AffinityReader {
 
 func (c *Controller) serveWebhook(ctx context.Context, keeper *admission.CertificateKeeper, affinityReader *admission.AffinityReader) error {
 	handler := admission.NewHandler(admission.Config{
-		CRDs: c.Kinds, Metadata: c.Metadata, Rules: c.admissionRules(), Subnets: c.config.Subnets, Affinity: affinityReader, Log: c.Log,
+		CRDs: c.Kinds, Kube: c.Kube, Metadata: c.Metadata, Rules: c.admissionRules(), Subnets: c.config.Subnets, Affinity: affinityReader, Log: c.Log,
 		Render: func(smc *v2beta1.SpiderMultusConfig) error {
 			_, err := multus.Render(smc)
 			return err

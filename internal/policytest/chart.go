@@ -115,7 +115,7 @@ func render(file string) ([]byte, error) {
 			return d
 		},
 	})
-	for _, name := range []string{file, "_subnets.tpl"} {
+	for _, name := range []string{file, "_subnets.tpl", "_placement.tpl"} {
 		if err := addTemplates(t, filepath.Join(root, "charts", "holdfast", "templates", name)); err != nil {
 			return nil, err
 		}

@@ -120,9 +120,17 @@ type SelectedPools struct {
 // Select returns the pools for an interface. Its errors are for the user and say what to
 // change: an [*InputError] for an invalid annotation or configuration, a [*NoUsablePoolError] if no
 // named pool can be used, [ErrNoPoolNamed] if no pool is named, an [*AwaitedPoolError] if an
-// automatic pool is missing.
+// automatic pool is missing. A [*WrongNodeError] wraps them if another node would do.
 func Select(in Input) (SelectedPools, error) {
 	in = *in.withDecodedPod()
+	selected, err := selectPools(in)
+	if err != nil {
+		return selected, in.wrapIfOnWrongNode(err)
+	}
+	return selected, nil
+}
+
+func selectPools(in Input) (SelectedPools, error) {
 	routes := in.Decoded.routes
 	if err := cmp.Or(routes.err, in.Decoded.checkNetworksWereRead()); err != nil {
 		return SelectedPools{}, err

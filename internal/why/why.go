@@ -292,6 +292,9 @@ func (c *PoolChoiceInputs) recordPoolSelectionError(a *InterfacePoolChoice, err 
 	if refused, ok := errors.AsType[*selection.NoUsablePoolError](err); ok {
 		c.addRefusedPools(a, refused.Refused)
 		a.From, a.Error = refused.From, "no pool that is named can be used: correct that, or name another pool"
+		if wrong, ok := errors.AsType[*selection.WrongNodeError](err); ok {
+			a.Error += ". " + wrong.Advice
+		}
 	}
 	a.Error = strings.TrimPrefix(a.Error, "wrong input: ")
 }

@@ -38,6 +38,7 @@ data:
   # Only `kubectl holdfast why` reads this file.
   scheduling.yml: |
     podNodeAffinity: {{ and (dig "podNodeAffinity" "enabled" true (include "holdfast.controller" . | fromJson)) (not (empty .Values.spiderpoolAgent.webhookPort)) }}
+    replacePods: {{ include "holdfast.replacesPods" . | default "false" }}
   {{- if include "holdfast.ownConf" . }}
   cni.conflist: |
     {{- include "holdfast.conflist" . | nindent 4 }}

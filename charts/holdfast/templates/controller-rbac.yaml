@@ -42,6 +42,16 @@ rules:
     resources: [network-attachment-definitions]
     verbs: [list, watch]
   {{- end }}
+  {{- if include "holdfast.replacesPods" . }}
+  # A pod that cannot start where it is placed is deleted, unless its Job would fail. The policy
+  # holdfast-placement keeps this right from all pods that have started.
+  - apiGroups: [""]
+    resources: [pods]
+    verbs: [delete]
+  - apiGroups: [batch]
+    resources: [jobs]
+    verbs: [get]
+  {{- end }}
   - apiGroups: [holdfast.dev]
     resources: [ipblocks]
     verbs: [get, list, watch, create, patch, delete]

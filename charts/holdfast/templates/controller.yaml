@@ -65,7 +65,9 @@ spec:
             {{- end }}
             - --log-level={{ dig "logLevel" "info" ($controller.debug | default dict) }}
           env:
-            # An older image ignores this variable, and would refuse a flag or a key in the ConfigMap.
+            # An older image ignores these variables, and would refuse a flag or a key in the ConfigMap.
+            - name: HOLDFAST_REPLACE_PODS
+              value: {{ include "holdfast.replacesPods" . | default "false" | quote }}
             - name: HOLDFAST_ENDPOINT_SLICES
               value: {{ dig "endpointSlices" "enabled" true $controller | quote }}
             - name: NODE_NAME

@@ -395,3 +395,38 @@ l.addresses.map(r, r.split('-').map(a, {{ include "holdfast.digit" "a" }}))
       message: the tokens of Multus are bound to the node that they are for.
 {{- end }}
 {{- end }}
+{{- /*
+The controller deletes a pod that cannot start because its node affinity is missing or out of date (package
+internal/controller/placement). RBAC cannot limit that right to some pods, so a policy does. The controller has no
+right to evict, because a policy does not see the pod of an eviction.
+*/}}
+{{- if include "holdfast.replacesPods" . }}
+---
+{{ include "holdfast.policyHead" (dict "context" . "name" "holdfast-placement" "account" "holdfast-controller") }}
+  matchConstraints:
+    resourceRules:
+      - apiGroups: [""]
+        apiVersions: [v1]
+        resources: [pods]
+        operations: [DELETE]
+  validations:
+    - expression: |-
+        oldObject.status.?phase.orValue('') == 'Pending' && oldObject.status.?podIP.orValue('') == '' &&
+        !oldObject.status.?conditions.orValue([]).exists(c, c.type == 'PodReadyToStartContainers' && c.status == 'True') &&
+        oldObject.status.?initContainerStatuses.orValue([]).all(c, c.?containerID.orValue('') == '') &&
+        oldObject.status.?containerStatuses.orValue([]).all(c, c.?containerID.orValue('') == '')
+      reason: Forbidden
+      message: the controller deletes only a pod that has never started.
+    - expression: |-
+        oldObject.metadata.?ownerReferences.orValue([]).exists(o,
+          o.?controller.orValue(false) && !(o.kind in ['DaemonSet', 'Node', 'VirtualMachineInstance']))
+      reason: Forbidden
+      message: the controller deletes only a pod whose owner can create it again on another node.
+    - expression: |-
+        {{ include "holdfast.placedAnnotations" . }}
+        .exists(key, oldObject.metadata.?annotations[?key].orValue('') != '') &&
+        oldObject.metadata.?annotations[?'holdfast.dev/node-affinity'].orValue('') != 'none' &&
+        !oldObject.spec.?hostNetwork.orValue(false) && request.namespace != '{{ .Release.Namespace }}'
+      reason: Forbidden
+      message: the controller deletes only a pod that gets node affinity for its addresses.
+{{- end }}

@@ -16,7 +16,8 @@ failurePolicy is Ignore, and the timeout short, because
   defaults that the webhook would have set.
 
 The entry affinity.holdfast.dev gets the pods that name a pool, a network or a static address, and adds
-node affinity to them (package internal/affinity). A pod that it misses is scheduled without it.
+node affinity to them (package internal/affinity). A pod that it misses is scheduled without it, and
+replaced if it cannot start.
 
 The webhook also gets the deletions of pools and subnets, and warns about what stays. It refuses
 only the deletion of a subnet that pools still name as their owner.
@@ -116,7 +117,7 @@ webhooks:
           ? oldObject.metadata.?annotations[?'holdfast.dev/added-affinity'].hasValue()
           && object.spec.?affinity.?nodeAffinity.orValue(null) != oldObject.spec.?affinity.?nodeAffinity.orValue(null)
           : object.metadata.?annotations[?'holdfast.dev/added-affinity'].hasValue()
-          || ['ipam.spidernet.io/ippool', 'ipam.spidernet.io/ippools', 'holdfast.dev/addresses', 'v1.multus-cni.io/default-network', 'k8s.v1.cni.cncf.io/networks']
+          || {{ include "holdfast.placedAnnotations" . }}
           .exists(key, object.metadata.?annotations[?key].orValue('') != '')
           && object.metadata.?annotations[?'holdfast.dev/node-affinity'].orValue('') != 'none'
           && object.spec.?nodeName.orValue('') == '' && !object.spec.?hostNetwork.orValue(false)

@@ -104,16 +104,12 @@ func (h *Handler) addAffinity(ctx context.Context, pod *corev1.Pod, namespace st
 		const longestPrefix = 58
 		pod.Name = pod.GenerateName[:min(len(pod.GenerateName), longestPrefix)] + "xxxxx"
 	}
-	in, err := h.config.Affinity.readInputs(ctx, pod)
+	in, err := h.config.Affinity.ReadInputs(ctx, pod, nil)
 	if err != nil {
 		return nil, nil, err
 	}
-	if _, isCopy := pod.Annotations[affinity.AddedAnnotation]; isCopy {
-		pod = affinity.WithoutAddedForPools(pod, in.Pools.List())
-	}
-	plan := in.Plan(pod)
-	changed = plan.AddTo(pod)
-	return changed, plan.Warnings, ctx.Err() // A plan that was finished too late has missed pools.
+	changed, warnings = in.Place(pod)
+	return changed, warnings, ctx.Err() // A plan that was finished too late has missed pools.
 }
 
 // affinityPatch returns the operations that give a pod the node affinity and the annotations of changed. They

@@ -249,7 +249,13 @@ func (s *affinityServer) keptAddresses(t *testing.T) {
 		s.create(t, spiderpool+"spiderendpoints", fmt.Sprintf(`{apiVersion: spiderpool.spidernet.io/v2beta1, kind: SpiderEndpoint, metadata: {name: %s},
   status: {ownerControllerType: %s, ownerControllerName: o, current: {uid: u, node: b1, ips: [{interface: eth0, ipv4: 10.152.1.1/24, ipv4Pool: rack-b}]}}}`, name, kind))
 	}
-	s.await(t, "name: db-0, annotations: {"+inBothRacks+"}"+ofSetDB, "rack In a,b; metadata.name In b1; prefers rack In b")
+	// Karpenter ignores a pod that requires a name, so the previous node is named only after its pool has lost it.
+	const db0 = "name: db-0, annotations: {" + inBothRacks + "}" + ofSetDB
+	s.await(t, db0, "rack In a,b; prefers rack In b")
+	s.create(t, "/api/v1/nodes", "{apiVersion: v1, kind: Node, metadata: {name: b1}}")
+	s.await(t, db0, "rack In a,b; metadata.name In b1; prefers rack In b")
+	s.send(t, s.admin.Kube().REST().Patch(types.MergePatchType), "/api/v1/nodes/b1", "metadata: {labels: {rack: b}}")
+	s.await(t, db0, "rack In a,b; prefers rack In b")
 	s.await(t, "name: db-0, annotations: {holdfast.dev/node-affinity: required, "+inBothRacks+"}"+ofSetDB, "rack In b")
 	s.await(t, "annotations: {"+inBothRacks+"}, labels: {kubevirt.io: virt-launcher},"+
 		"ownerReferences: [{apiVersion: kubevirt.io/v1, kind: VirtualMachineInstance, name: vm, uid: u, controller: true}]", "rack In b")

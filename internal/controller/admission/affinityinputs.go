@@ -3,6 +3,7 @@ package admission
 import (
 	"context"
 	"fmt"
+	"net/netip"
 	"slices"
 	"strings"
 	"sync"
@@ -23,7 +24,7 @@ import (
 )
 
 // AffinityReader reads the objects that decide a new pod's node affinity. It caches all pools, and the
-// namespaces and networks that pods have used recently. The caller must call [AffinityReader.Run].
+// namespaces, networks and Nodes that pods have used recently. The caller must call [AffinityReader.Run].
 type AffinityReader struct {
 	client   *cluster.Client
 	settings affinity.Settings
@@ -32,6 +33,7 @@ type AffinityReader struct {
 	pools         watch.Informer[*v2beta1.SpiderIPPool]
 	namespaces    watchedObjects[metav1.PartialObjectMetadata]
 	networks      watchedObjects[affinity.Network]
+	nodes         watchedObjects[corev1.Node]
 	// watches passes the caches' background work to Run, which starts and ends it.
 	watches chan func(context.Context)
 }
@@ -42,7 +44,10 @@ func NewAffinityReader(client *cluster.Client, settings affinity.Settings, rende
 	r.pools = watch.New(client.Kinds().IPPools(), &v2beta1.SpiderIPPool{}, watch.Options[*v2beta1.SpiderIPPool]{Slim: func(p *v2beta1.SpiderIPPool) {
 		p.Status = v2beta1.IPPoolStatus{Conditions: p.Status.Conditions} // The other fields grow with the pods.
 	}})
-	r.namespaces.read, r.networks.read = r.readNamespace, r.readNetwork
+	r.namespaces.read, r.networks.read, r.nodes.read = r.readNamespace, r.readNetwork, r.readNode
+	r.nodes.watch = func(ctx context.Context, _ string, o metav1.ListOptions) (apiwatch.Interface, error) {
+		return client.Kube().Nodes().Watch(ctx, o)
+	}
 	r.namespaces.watch = func(ctx context.Context, _ string, o metav1.ListOptions) (apiwatch.Interface, error) {
 		return client.Kube().Namespaces().Watch(ctx, o)
 	}
@@ -67,14 +72,14 @@ func (r *AffinityReader) Run(ctx context.Context) {
 	}
 }
 
-// readInputs returns the objects that decide a pod's node affinity. While no pool limits its nodes, it reads
-// nothing but the pools.
-func (r *AffinityReader) readInputs(ctx context.Context, pod *corev1.Pod) (*affinity.Inputs, error) {
+// ReadInputs returns the objects that decide a pod's node affinity. It reads nothing but the pools while none of them
+// limits its nodes, unless the pod has an added affinity. cachedNode is nil if the caller has no cache of Nodes.
+func (r *AffinityReader) ReadInputs(ctx context.Context, pod *corev1.Pod, cachedNode func(string) (*corev1.Node, bool)) (*affinity.Inputs, error) {
 	if !watch.WaitForCacheSync(ctx, r.pools) {
 		return nil, fmt.Errorf("list SpiderIPPools: %w", ctx.Err())
 	}
 	in := &affinity.Inputs{Settings: r.settings, Pools: cachedPools{r.pools, ctx.Done()}, Networks: map[string]affinity.Network{}, Expired: ctx.Done()}
-	if !affinity.Applies(pod) || !slices.ContainsFunc(r.pools.All(), affinity.LimitsNodes) {
+	if mayBeLimited := affinity.HasAdded(pod) || slices.ContainsFunc(r.pools.All(), affinity.LimitsNodes); !mayBeLimited || !affinity.Applies(pod) {
 		return in, nil
 	}
 	var err error
@@ -86,7 +91,35 @@ func (r *AffinityReader) readInputs(ctx context.Context, pod *corev1.Pod) (*affi
 			return nil, fmt.Errorf("read network %s: %w", name, err)
 		}
 	}
-	return in, r.readKeptAddresses(ctx, affinity.DecodePod(pod, r.settings.Keeping), in)
+	if err := r.readKeptAddresses(ctx, affinity.DecodePod(pod, r.settings.Keeping), in); err != nil {
+		return nil, err
+	}
+	in.LesseeOf = func(addr netip.Addr) string { return cluster.LesseeName(ctx, r.client, addr) }
+	in.Nodes = map[string]*corev1.Node{}
+	for _, name := range in.NodeNames(pod) {
+		if cachedNode != nil {
+			in.Nodes[name], _ = cachedNode(name)
+		} else if in.Nodes[name], err = r.findNode(ctx, name); err != nil {
+			return nil, fmt.Errorf("read Node %s: %w", name, err)
+		}
+	}
+	return in, nil
+}
+
+// findNode returns the name and the labels of a Node, or nil if it does not exist.
+func (r *AffinityReader) findNode(ctx context.Context, name string) (*corev1.Node, error) {
+	if !isObjectName(name) {
+		return nil, nil
+	}
+	return r.nodes.get(ctx, objectKey{name: name}, r.watches)
+}
+
+func (r *AffinityReader) readNode(ctx context.Context, _ string, o metav1.ListOptions) (*corev1.Node, string, error) {
+	list, err := r.client.Kube().Nodes().List(ctx, o)
+	if err != nil || len(list.Items) == 0 {
+		return nil, "", err
+	}
+	return &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: list.Items[0].Name, Labels: list.Items[0].Labels}}, list.ResourceVersion, nil
 }
 
 // readKeptAddresses adds the pod's SpiderEndpoint and IPAMClaims to the inputs. Each of them serves only one pod,
@@ -121,7 +154,7 @@ func (r *AffinityReader) readKeptAddresses(ctx context.Context, pod *selection.P
 
 func isObjectName(name string) bool { return len(validation.IsDNS1123Subdomain(name)) == 0 }
 
-// findNetwork returns the network namespace/name, or the zero value if it does not exist. A network that is
+// findNetwork returns the network namespace/name, which may be missing. A network that is
 // applied together with its pods may not be rendered yet, so its SpiderMultusConfig counts too.
 func (r *AffinityReader) findNetwork(ctx context.Context, fullName string) (affinity.Network, error) {
 	namespace, name, _ := strings.Cut(fullName, "/")
@@ -136,11 +169,13 @@ func (r *AffinityReader) findNetwork(ctx context.Context, fullName string) (affi
 		return *network, nil
 	}
 	smc, err := r.client.Kinds().MultusConfigs(namespace).Get(ctx, name, metav1.GetOptions{})
-	if apierrors.IsNotFound(err) {
-		return affinity.Network{}, nil
+	if err != nil && !apierrors.IsNotFound(err) {
+		return affinity.Network{}, err
 	}
 	if err != nil || smc.DefinitionName() != name {
-		return affinity.Network{}, err
+		var missing affinity.Network
+		missing.Missing = true
+		return missing, nil
 	}
 	config, _ := r.renderNetwork(smc) // The configuration of an invalid network is empty, and counts as unknown.
 	return affinity.ParseNetwork(fullName, config), nil

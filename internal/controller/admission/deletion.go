@@ -55,6 +55,7 @@ func (h *Handler) warnAboutPoolDeletion(ctx context.Context, q *admissionv1.Admi
 			allowed.Warnings = append(allowed.Warnings, "To move kept addresses to another pool: kubectl holdfast renumber pool/"+p.Name+" --pool OTHER")
 		}
 	}
+	allowed.Warnings = append(allowed.Warnings, h.namingNetworkWarnings(ctx, p, others)...)
 	return allowed, nil
 }
 

@@ -23,6 +23,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/application"
 	"github.com/holdfast-ipam/holdfast/internal/bounded"
+	"github.com/holdfast-ipam/holdfast/internal/kube"
 	"github.com/holdfast-ipam/holdfast/internal/panics"
 )
 
@@ -48,6 +49,8 @@ type Config struct {
 	CRDs *crds.Clients
 	// Metadata reads the owners of NetworkAttachmentDefinitions.
 	Metadata metadata.Interface
+	// Kube reads the Nodes and networks for the warnings about pools. If it is nil, these are left out.
+	Kube *kube.Clients
 	// Rules holds the cluster settings that validation depends on, such as the enabled IP families.
 	Rules Rules
 	// Subnets says whether SpiderSubnets and automatic pools are enabled.
@@ -348,7 +351,7 @@ func (h *Handler) validatePool(ctx context.Context, is, was *v2beta1.SpiderIPPoo
 		return v, err
 	}
 	reserved, err := h.reader.listReservedAddresses(ctx)
-	return verdict{warnings: slices.Concat(v.warnings, poolWarnings(is, others, reserved), otherNetworkWarnings(is, subnets))}, err
+	return verdict{warnings: slices.Concat(v.warnings, poolWarnings(is, others, reserved), otherNetworkWarnings(is, subnets), h.unknownNodeWarnings(ctx, is, was))}, err
 }
 
 // validateRemovedAddresses refuses an update that removes addresses in use from a pool. was is nil for a new pool.

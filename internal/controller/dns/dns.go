@@ -46,6 +46,8 @@ type reconciler struct {
 	ownSlices watch.Informer[*writtenSlice]
 	// recentMachines maps the pods that were read lately to the names of their virtual machines.
 	recentMachines *utilcache.LRUExpireCache
+	// recentInterfaces maps the interfaces whose networks were read lately to their problems.
+	recentInterfaces *utilcache.LRUExpireCache
 	// watches counts the goroutines of all watches.
 	watches sync.WaitGroup
 
@@ -61,7 +63,7 @@ func Run(ctx context.Context, c Config, log *slog.Logger) {
 func newReconciler(c Config) *reconciler {
 	return &reconciler{
 		Config: c, queue: reconcile.NewQueue[string]("dns"), namespaces: map[string]*trackedNamespace{},
-		recentMachines: utilcache.NewLRUExpireCache(maxRecentPods),
+		recentMachines: utilcache.NewLRUExpireCache(maxRecentPods), recentInterfaces: utilcache.NewLRUExpireCache(maxRecentPods),
 		ownSlices: watch.NewDecodingInformer(c.Kube.EndpointSlices(metav1.NamespaceAll), &discoveryv1.EndpointSlice{}, decodeWrittenSlice, watch.Options[*writtenSlice]{
 			Narrow: func(o *metav1.ListOptions) { o.LabelSelector = discoveryv1.LabelManagedBy + "=" + managerName },
 			Indexers: cache.TypedIndexers[*writtenSlice]{

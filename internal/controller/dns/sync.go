@@ -47,14 +47,15 @@ func (r *reconciler) syncService(ctx context.Context, key string) error {
 		problems = append(problems, refusedWrite(err))
 	}
 	foreign, unlisted := r.findForeignSlices(ctx, t)
-	due, next := t.events.update(slices.Concat(t.service.warnings, problems, foreign), time.Now())
+	unreachable, unread := r.findUnreachableInterface(ctx, t.sample)
+	due, next := t.events.update(slices.Concat(t.service.warnings, problems, foreign, unreachable), time.Now())
 	for _, p := range due {
 		recordEvent(r.Caches.Events, t.service.Service, p)
 	}
 	if next > 0 {
 		r.queue.AddAfter(key, next)
 	}
-	return errors.Join(err, unlisted)
+	return errors.Join(err, unlisted, unread)
 }
 
 // fetchAnnotatedService reads a Service into its state.
@@ -84,6 +85,7 @@ func (r *reconciler) fetchService(ctx context.Context, namespace, name string) (
 
 // planSlices returns the slices that a Service should have, by name, and the Service's problems.
 func (r *reconciler) planSlices(ctx context.Context, t *trackedService) (map[string]*discoveryv1.EndpointSlice, []problem, error) {
+	t.sample = podInterface{}
 	if err := t.refresh(func() error { return r.fetchAnnotatedService(ctx, t) }); err != nil {
 		return nil, nil, err
 	}
@@ -105,6 +107,7 @@ func (r *reconciler) planSlices(ctx context.Context, t *trackedService) (map[str
 		return nil, obstacles, err
 	}
 	p := publication{t.service.request, t.service.Service, source}
+	t.sample = p.sampleBehindClusterIP(members)
 	wanted, obstacles := p.buildSlices(members)
 	return wanted, slices.Concat(obstacles, checkPorts(p.service, source), p.findUnpublishedPods(members, r.OnlyKeptAreRecorded)), nil
 }

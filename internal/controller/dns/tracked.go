@@ -21,7 +21,9 @@ type trackedService struct {
 	source  *source
 	// foreignSlices is current while Kubernetes is known to have no slices for the Service.
 	foreignSlices freshness
-	events        eventSchedule
+	// sample is an interface that the last plan has put behind a ClusterIP, or the zero value.
+	sample podInterface
+	events eventSchedule
 }
 
 func (t *trackedService) key() string { return t.namespace + "/" + t.name }

@@ -18,7 +18,6 @@ import (
 	"k8s.io/client-go/tools/cache"
 
 	"github.com/holdfast-ipam/holdfast/internal/bounded"
-	"github.com/holdfast-ipam/holdfast/internal/clock"
 	"github.com/holdfast-ipam/holdfast/internal/controller/reconcile"
 	"github.com/holdfast-ipam/holdfast/internal/dranet"
 	"github.com/holdfast-ipam/holdfast/internal/holder"
@@ -106,14 +105,8 @@ func (r *reconciler) run(ctx context.Context, log *slog.Logger) {
 
 // watchDefinitions runs the informer of NetworkAttachmentDefinitions as soon as their CRD is installed.
 func (r *reconciler) watchDefinitions(ctx context.Context) {
-	for {
-		if _, err := r.kube.Networks(metav1.NamespaceAll).List(ctx, metav1.ListOptions{Limit: 1}); err == nil {
-			r.definitions.RunWithContext(ctx)
-			return
-		}
-		if !clock.Sleep(ctx, r.timing.crdPoll, nil) {
-			return
-		}
+	if reconcile.AwaitNetworkKind(ctx, r.kube, r.timing.crdPoll) {
+		r.definitions.RunWithContext(ctx)
 	}
 }
 

@@ -1,6 +1,8 @@
 package reconcile
 
 import (
+	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -55,4 +57,11 @@ func (l *LastingEvents) Set(topic string, current ...LastingEvent) {
 		}
 	}
 	l.recordedAt[topic] = times
+}
+
+// Topics returns the topics that have current events.
+func (l *LastingEvents) Topics() []string {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return slices.Collect(maps.Keys(l.recordedAt))
 }

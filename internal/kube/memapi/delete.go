@@ -30,7 +30,11 @@ func (s *Server) delete(ctx context.Context, r *resource, q Request) (*http.Resp
 		if !meets(was, options.Preconditions) {
 			return nil, apierrors.NewConflict(schema.GroupResource{Group: q.Group, Resource: r.Kind.Kind}, q.Name, errModified)
 		}
-		return markedAsDeleted(was, options.PropagationPolicy), s.admit(ctx, q, was, nil)
+		is := markedAsDeleted(was, options.PropagationPolicy)
+		if s.awaitsKubelet(q) {
+			is.SetDeletionGracePeriodSeconds(options.GracePeriodSeconds)
+		}
+		return is, s.admit(ctx, q, was, nil)
 	})
 	if err != nil {
 		return nil, err
@@ -43,6 +47,8 @@ func (s *Server) delete(ctx context.Context, r *resource, q Request) (*http.Resp
 	}
 	return answer(http.StatusOK, text), nil
 }
+
+func (s *Server) awaitsKubelet(q Request) bool { return s.KeepsDeletedPods && q.Resource == "pods" }
 
 func meets(o Object, p *metav1.Preconditions) bool {
 	if p == nil {

@@ -23,6 +23,8 @@ type Server struct {
 	// error refuses the write. Mutate returns a copy if it changes the object.
 	Mutate   func(ctx context.Context, q Request, was, is Object) (Object, error)
 	Validate func(ctx context.Context, q Request, was, is Object) error
+	// KeepsDeletedPods is set if a deleted pod is only marked, and stays until the test removes it as a kubelet would.
+	KeepsDeletedPods bool
 	// NoStreamingLists makes the server refuse watches that begin with a list, as Kubernetes 1.31 does.
 	NoStreamingLists bool
 

@@ -49,7 +49,7 @@ func (s *Server) commit(r *resource, q Request, was, is Object) (text json.RawMe
 		return nil, false
 	case q.Query.Has("dryRun"):
 		s.complete(r, is)
-	case is.GetDeletionTimestamp() != nil && len(is.GetFinalizers()) == 0:
+	case is.GetDeletionTimestamp() != nil && len(is.GetFinalizers()) == 0 && !s.awaitsKubelet(q):
 		s.record(r, KeyOf(is), nil)
 	case was == nil || !bytes.Equal(encode(is), s.textOf(was, Request{})):
 		s.store(r, is)

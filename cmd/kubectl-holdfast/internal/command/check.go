@@ -23,6 +23,7 @@ func (s *cliSession) newCheckCommand() *cobra.Command {
 		Long: "Compare what blocks, the journals of agents, endpoints, pods and the status of pools say about each address.\n" +
 			"For pools with spec.perNode, also check that each node has a part of its own, and that its pods are in it.\n" +
 			"For subnets, check that pools lie in them, and that applications and automatic pools have each other.\n" +
+			"For networks, check that the pools which they name exist.\n" +
 			"It changes nothing and may run under load: records that follow others disagree for a moment, so a finding\n" +
 			"counts only if it lasts.\n\n" +
 			"Exit codes: 0 if all records agree, 1 if there are findings, 2 if something could not be read.",
@@ -60,7 +61,7 @@ type clusterAuditResult struct {
 	Findings []auditFinding `json:"findings"`
 	// Unread has a message for each record that could not be read. Findings may then be incomplete.
 	Unread []string `json:"unread"`
-	// Notes say which checks of subnets were left out for lack of a right. They do not change the exit code.
+	// Notes say which checks were left out for lack of a right, and what may be a mistake. They do not change the exit code.
 	Notes []string `json:"notes,omitempty"`
 	// summary says how many nodes, pods, pools and addresses were compared.
 	summary string

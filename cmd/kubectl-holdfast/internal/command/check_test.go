@@ -13,6 +13,7 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/reader"
 	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
+	"github.com/holdfast-ipam/holdfast/internal/kube/apitest"
 )
 
 func TestCheckTellsAClusterInOrderFromOneThatIsNot(t *testing.T) {
@@ -41,6 +42,13 @@ func TestCheckTellsAClusterInOrderFromOneThatIsNot(t *testing.T) {
 		t.Errorf("in order: exit code %d: %s%s", code, out, errOut)
 	}
 
+	apitest.InstallNetworks(t, c.config)
+	c.apply(`
+apiVersion: k8s.cni.cncf.io/v1
+kind: NetworkAttachmentDefinition
+metadata: {namespace: check, name: data}
+spec: {config: '{"ipam": {"type": "spiderpool", "default_ipv4_ippool": ["che*", "old"]}}'}`)
+	c.pool("misspelt", v2beta1.IPPoolSpec{Subnet: "10.67.0.0/16", IPs: v2beta1.Ranges{"10.67.5.1"}, NodeName: []string{"check-a", "worker"}})
 	c.runs("front", addr) // has another address than it was assigned
 	code, out, _ = check("--lasting", "2s", "-o", "json")
 	var found clusterAuditResult
@@ -51,6 +59,9 @@ func TestCheckTellsAClusterInOrderFromOneThatIsNot(t *testing.T) {
 		return f.Rule == "a pod's address is assigned to it" && strings.Contains(f.Detail, "check/front has "+addr) && f.Remedy != ""
 	}) {
 		t.Errorf("exit code %d, found %+v", code, found)
+	}
+	if !strings.Contains(out, "check/data names pool old,") || strings.Contains(out, "che*") || !strings.Contains(out, "misspelt names worker,") {
+		t.Errorf("want the network's missing pool, and the pool's missing node: %s", out)
 	}
 
 	c.agentPod("silent", "/nowhere/s")

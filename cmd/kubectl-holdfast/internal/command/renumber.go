@@ -94,7 +94,33 @@ func (s *cliSession) renumberAddresses(ctx context.Context, args []string, f ren
 			return err
 		}
 	}
-	return s.storeRequests(ctx, r, inputs.Pools, kept, f)
+	if err := s.storeRequests(ctx, r, inputs.Pools, kept, f); err != nil || f.cancel {
+		return err
+	}
+	s.printLines("note", noteLeftPools(inputs, kept))
+	return nil
+}
+
+// noteLeftPools says which places still name a pool that the pods are going to leave.
+func noteLeftPools(inputs *why.PoolChoiceInputs, kept []keptAddress) (notes []string) {
+	for _, k := range kept {
+		if k.nextPod == nil || k.Pool == "" || k.Pool == k.config.Pool {
+			continue
+		}
+		choices, _ := inputs.ExplainPoolChoices(k.nextPod) // The plan has reported any error.
+		for _, c := range choices {
+			if c.Name != k.Interface || !slices.ContainsFunc(c.Pools, func(p why.CandidatePool) bool { return p.Name == k.config.Pool }) {
+				continue
+			}
+			pods := "new pods"
+			if c.Network != "" {
+				pods += " in network " + c.Network
+			}
+			notes = append(notes, fmt.Sprintf("%s still use pool %s, by %s: name pool %s there before you delete %[2]s", pods, k.config.Pool, c.From, k.Pool))
+		}
+	}
+	slices.Sort(notes)
+	return slices.Compact(notes)
 }
 
 // findKeptAddresses returns the addresses that one argument and the flag --interface select.

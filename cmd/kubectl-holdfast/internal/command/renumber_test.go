@@ -157,7 +157,9 @@ func renumberToOtherPool(a, _ *node) {
 			a.Errorf("--pool %s: exit code %d, %q, want that %s", target, code, errOut, says)
 		}
 	}
-	a.ok("renumber", "sts/db", "--pool", "renumber-new")
+	if code, _, errOut := a.run("renumber", "sts/db", "--pool", "renumber-new"); code != 0 || !strings.Contains(errOut, "still use pool renumber-db, by annotation") {
+		a.Fatalf("exit code %d, %q, want a note about the old pool", code, errOut)
+	}
 	if shown := a.ok("show", old)[1]; !strings.Contains(shown, "to be replaced by an address of pool renumber-new") {
 		a.Errorf("show prints %q", shown)
 	}

@@ -2,6 +2,7 @@ package command
 
 import (
 	"context"
+	"fmt"
 	"strings"
 	"testing"
 
@@ -51,6 +52,25 @@ func TestWhyExplainsAPodThatIsPendingForItsAffinity(t *testing.T) {
 	c.must(err)
 	t.Cleanup(func() { c.must(settings.Delete(context.Background(), "pending", metav1.DeleteOptions{})) })
 	answers("---\n"+file, "why -f -", 0, "allowed nodes: pending-a")
+
+	const chart = `---
+{apiVersion: spiderpool.spidernet.io/v2beta1, kind: SpiderIPPool, metadata: {name: late}, spec: {subnet: 10.152.0.0/16, ips: [10.152.1.1-10.152.1.9], nodeName: [%s]}}
+---
+{apiVersion: apps/v1, kind: %s, metadata: {name: shop}, spec: {selector: {matchLabels: {a: b}},
+  template: {metadata: {labels: {a: b}, annotations: {ipam.spidernet.io/ippool: '{"ipv4":["late"]}'}}, spec: {containers: [{name: c, image: i}]}}}}`
+	answers(fmt.Sprintf(chart, "pending-a", "Deployment"), "why -f -", 0, "before SpiderIPPool late, as Helm does it")
+	answers(fmt.Sprintf(chart, "worker", "Deployment"), "why -f -", 1, "names worker, and the cluster has no such node", "work on other nodes\n")
+	answers(fmt.Sprintf(chart, "pending-a", "DaemonSet"), "why -f -", 1, "limit its DaemonSet to the pool's nodes")
+
+	pod.Name = "early"
+	_, err = c.kube.CoreV1().Pods(c.namespace).Create(t.Context(), pod, metav1.CreateOptions{})
+	c.must(err)
+	binding := &corev1.Binding{ObjectMeta: metav1.ObjectMeta{Name: "early"}, Target: corev1.ObjectReference{Name: "pending-b"}}
+	c.must(c.kube.CoreV1().Pods(c.namespace).Bind(t.Context(), binding, metav1.CreateOptions{}))
+	answers("", "why early", 1, "is on node pending-b", "wrong node: delete the pod", "allowed nodes: pending-a", "kubectl delete pod early -n pending")
+	_, err = c.kube.CoreV1().Pods(c.namespace).Patch(t.Context(), "early", types.MergePatchType, []byte(`{"status":{"phase":"Succeeded"}}`), metav1.PatchOptions{}, "status")
+	c.must(err)
+	answers("", "why early", 0, "the pod has ended (Succeeded)")
 
 	_, err = c.kube.CoreV1().Nodes().Patch(t.Context(), "pending-a", types.MergePatchType, []byte(`{"spec":{"unschedulable":true}}`), metav1.PatchOptions{})
 	c.must(err)

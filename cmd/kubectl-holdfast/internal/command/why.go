@@ -13,6 +13,7 @@ import (
 
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/manifest"
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/reader"
+	kubecluster "github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/subnetview"
 	"github.com/holdfast-ipam/holdfast/internal/why"
 )
@@ -91,10 +92,18 @@ func (s *cliSession) explainPoolChoice(ctx context.Context, name string) error {
 	if err != nil {
 		return err
 	}
+	hasEnded := kubecluster.HasTerminalPhase(pod)
+	for i := range answers {
+		if a := &answers[i]; hasEnded && !a.Foreign {
+			a.Pools, a.Automatic, a.Error = nil, nil, fmt.Sprintf("the pod has ended (%s), and needs no address", pod.Status.Phase)
+		}
+	}
 	if err := s.printWithScheduling(poolChoiceOutput(answers, cluster.Pools), scheduling); err != nil {
 		return err
 	}
-	printMissingRecordWarnings(s.ErrOut, hidden)
+	if printMissingRecordWarnings(s.ErrOut, hidden); hasEnded {
+		return nil
+	}
 	if blocksAnyPod(scheduling) {
 		return &exitError{code: exitFailed}
 	}

@@ -2,28 +2,37 @@ package reader
 
 import (
 	"context"
+	"fmt"
+	"maps"
+	"net/netip"
 	"slices"
 
+	nadv1 "github.com/k8snetworkplumbingwg/network-attachment-definition-client/pkg/apis/k8s.cni.cncf.io/v1"
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"sigs.k8s.io/yaml"
 
+	"github.com/holdfast-ipam/holdfast/crds/spiderpool/v2beta1"
 	"github.com/holdfast-ipam/holdfast/internal/affinity"
 	"github.com/holdfast-ipam/holdfast/internal/identity"
+	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/kube/ipamclaim"
 	"github.com/holdfast-ipam/holdfast/internal/why"
 )
 
-// ExplainScheduling explains the node affinity that was added to a pod without a node. The result is empty if
+// ExplainScheduling explains the node and the added affinity of a pod that has not started. The result is empty if
 // there is nothing to say. A blocked pod loses the added affinity, see [explainAffinity].
 func (r *Reader) ExplainScheduling(ctx context.Context, c *why.PoolChoiceInputs, pod *corev1.Pod) ([]affinity.Explanation, error) {
-	if !affinity.Applies(pod) || len(c.Nodes) == 0 {
+	if !affinity.AwaitsFirstStart(pod) || len(c.Nodes) == 0 {
 		return nil, nil
 	}
-	settings, _ := r.loadAffinitySettings(ctx, c)
-	in := newAffinityInputs(c, settings, pod)
+	settings, features := r.loadAffinitySettings(ctx, c)
+	if pod.Spec.NodeName != "" && !features.addsAffinityTo(pod, settings) { // Its successor could go to any node too.
+		return nil, nil
+	}
+	in := r.newAffinityInputs(ctx, c, settings, pod)
 	if id := settings.Keeping.IdentityOf(pod); id.Sticky {
 		switch endpoint, err := r.kinds.Endpoints(pod.Namespace).Get(ctx, id.Name, metav1.GetOptions{}); {
 		case err == nil:
@@ -32,7 +41,7 @@ func (r *Reader) ExplainScheduling(ctx context.Context, c *why.PoolChoiceInputs,
 			return nil, r.explainAPIError("SpiderEndpoint "+id.Name, err)
 		}
 	}
-	if e, matters := explainAffinity(in, pod, c.Nodes); matters {
+	if e, matters := explainAffinity(in, pod); matters {
 		return []affinity.Explanation{e}, nil
 	}
 	return nil, nil
@@ -40,38 +49,42 @@ func (r *Reader) ExplainScheduling(ctx context.Context, c *why.PoolChoiceInputs,
 
 // explainAffinity explains a pod's added node affinity, and reports whether the explanation says anything. It
 // removes that affinity from a blocked pod, so that the pod's pools are also judged on the nodes that they exclude.
-func explainAffinity(in *affinity.Inputs, pod *corev1.Pod, nodes []corev1.Node) (e affinity.Explanation, matters bool) {
-	if e = in.Explain(pod, nodes); e.Blocked {
+func explainAffinity(in *affinity.Inputs, pod *corev1.Pod) (e affinity.Explanation, matters bool) {
+	if e = in.Explain(pod, slices.Collect(maps.Values(in.Nodes))); e.Blocked {
 		*pod = *affinity.WithoutAdded(pod)
 	}
-	return e, len(e.Reasons)+len(e.Warnings) > 0
+	return e, e.Blocked || len(e.Reasons)+len(e.Warnings) > 0
 }
 
 // planAndSchedule creates the plan for the workloads of the files, whose pods get the node affinity that the webhook
-// would add. Each workload has at most one explanation, preferably about a blocked pod. The method
-// reads only the settings, so the SpiderEndpoints of the workloads' namespaces must have been listed.
+// would add. Each workload has at most one explanation, preferably about a blocked pod. The
+// SpiderEndpoints of the workloads' namespaces must have been listed.
 func (l *addressRecordsLoader) planAndSchedule(ctx context.Context, c *why.PoolChoiceInputs, workloads []*why.Workload) (*why.Plan, []affinity.Explanation) {
 	var settings affinity.Settings
-	var isEnabled bool
+	var features schedulingFeatures
 	if slices.ContainsFunc(workloads, func(w *why.Workload) bool { return affinity.Applies(w.Pods[0]) }) {
-		settings, isEnabled = l.loadAffinitySettings(ctx, c)
+		settings, features = l.loadAffinitySettings(ctx, c)
 	}
 	byWorkload := map[*why.Workload]affinity.Explanation{}
 	plan := c.NewPlan(workloads, func(w *why.Workload, pod *corev1.Pod) {
 		if !affinity.Applies(pod) || len(c.Nodes) == 0 {
 			return
 		}
-		in := newAffinityInputs(c, settings, pod)
+		in := l.newAffinityInputs(ctx, c, settings, pod)
 		if id := settings.Keeping.IdentityOf(pod); id.Sticky {
 			in.Endpoint = l.endpointsByNamespace[pod.Namespace][id.Name]
 		}
 		inFiles := l.files.Find(schema.GroupKind{Kind: w.Kind}, w.Namespace, w.Name)
 		exists := w.Kind == "Pod" && inFiles != nil && inFiles.Stored != nil // The webhook sees only new pods.
-		if isEnabled && !exists && pod.Namespace != settings.InstallNamespace {
-			own := affinity.WithoutAdded(pod)
-			*pod = *in.Plan(own).AddTo(own)
+		if features.addsAffinityTo(pod, settings) && !exists {
+			placed, _ := in.Place(pod) // The explanation has the warnings.
+			*pod = *placed
 		}
-		e, matters := explainAffinity(in, pod, c.Nodes)
+		e, matters := explainAffinity(in, pod)
+		if late := l.findObjectThatHelmCreatesLater(in, &e); late != "" && !exists {
+			e.Warnings = append(e.Warnings, fmt.Sprintf("if the pod is created before %s, as Helm does it, it may go to an excluded node. %s",
+				late, features.describeRepair(w, pod)))
+		}
 		earlier, hasEarlier := byWorkload[w]
 		isWorse := e.Blocked && !earlier.Blocked
 		if isWanted := isWorse || !hasEarlier; matters && isWanted {
@@ -87,13 +100,53 @@ func (l *addressRecordsLoader) planAndSchedule(ctx context.Context, c *why.PoolC
 	return plan, explanations
 }
 
-// loadAffinitySettings reads the settings that a pod's node affinity depends on. isEnabled is set if the chart has
-// the webhook add the affinity. If the settings cannot be read, the result has the defaults and isEnabled is false.
-func (r *Reader) loadAffinitySettings(ctx context.Context, c *why.PoolChoiceInputs) (settings affinity.Settings, isEnabled bool) {
+// findObjectThatHelmCreatesLater names a new pool or network of the files on which a pod's affinity depends.
+func (l *addressRecordsLoader) findObjectThatHelmCreatesLater(in *affinity.Inputs, e *affinity.Explanation) string {
+	for _, o := range l.files.Objects {
+		isUsed := false
+		switch v := o.Value.(type) {
+		case *v2beta1.SpiderIPPool:
+			isUsed = slices.ContainsFunc(e.Pools, func(p *v2beta1.SpiderIPPool) bool { return p.Name == o.Name })
+		case *v2beta1.SpiderMultusConfig:
+			_, isUsed = in.Networks[o.Namespace+"/"+v.DefinitionName()]
+		case *nadv1.NetworkAttachmentDefinition:
+			_, isUsed = in.Networks[o.Namespace+"/"+o.Name]
+		}
+		if isUsed && o.Stored == nil && len(e.Excluded) > 0 && !e.Blocked {
+			return o.String()
+		}
+	}
+	return ""
+}
+
+// schedulingFeatures says whether the chart has the webhook add node affinity, and the controller replace pods.
+type schedulingFeatures struct {
+	PodNodeAffinity bool `json:"podNodeAffinity"`
+	ReplacePods     bool `json:"replacePods"`
+}
+
+func (f schedulingFeatures) addsAffinityTo(pod *corev1.Pod, settings affinity.Settings) bool {
+	return f.PodNodeAffinity && pod.Namespace != settings.InstallNamespace
+}
+
+// describeRepair says what becomes of a workload's pod on a wrong node.
+func (f schedulingFeatures) describeRepair(w *why.Workload, pod *corev1.Pod) string {
+	switch {
+	case !f.ReplacePods || affinity.ObstacleToDeletion(pod) != "":
+		return "You then have to delete it, so apply pools and networks first"
+	case w.Kind == "Job" || w.Kind == "CronJob":
+		return "Holdfast then replaces it only if its Job can afford the failure, so apply pools and networks first"
+	}
+	return "Holdfast then replaces it"
+}
+
+// loadAffinitySettings reads the settings that a pod's node affinity depends on. If they cannot be read, the result
+// has the defaults and no features.
+func (r *Reader) loadAffinitySettings(ctx context.Context, c *why.PoolChoiceInputs) (affinity.Settings, schedulingFeatures) {
 	stored := struct {
 		EnableKubevirtStaticIP bool                          `json:"enableKubevirtStaticIP"`
 		StableOwners           *identity.StablePodOwnerKinds `json:"stableOwners"`
-		PodNodeAffinity        bool                          `json:"podNodeAffinity"`
+		schedulingFeatures
 	}{EnableKubevirtStaticIP: true}
 	// [Reader.LoadPoolChoiceInputs] has already warned about settings that cannot be read.
 	files, _, _ := r.readChartConfigMapFiles(ctx)
@@ -101,17 +154,23 @@ func (r *Reader) loadAffinitySettings(ctx context.Context, c *why.PoolChoiceInpu
 		_ = yaml.Unmarshal([]byte(files[file]), &stored)
 	}
 	keeping := identity.NewRules(c.Settings.EnableStatefulSet, stored.EnableKubevirtStaticIP, stored.StableOwners)
-	return affinity.Settings{AgentSettings: c.Settings, Keeping: keeping}, stored.PodNodeAffinity
+	return affinity.Settings{AgentSettings: c.Settings, Keeping: keeping}, stored.schedulingFeatures
 }
 
 // newAffinityInputs returns the objects that decide a pod's node affinity, except its SpiderEndpoint.
-func newAffinityInputs(c *why.PoolChoiceInputs, settings affinity.Settings, pod *corev1.Pod) *affinity.Inputs {
+func (r *Reader) newAffinityInputs(ctx context.Context, c *why.PoolChoiceInputs, settings affinity.Settings, pod *corev1.Pod) *affinity.Inputs {
 	in := &affinity.Inputs{
 		Settings: settings, Pools: c.Pools, Namespace: c.Namespaces[pod.Namespace],
-		Networks: map[string]affinity.Network{}, IPAMClaims: map[string]*ipamclaim.IPAMClaim{},
+		Networks: map[string]affinity.Network{}, IPAMClaims: map[string]*ipamclaim.IPAMClaim{}, Nodes: map[string]*corev1.Node{},
+		LesseeOf: func(addr netip.Addr) string { return cluster.LesseeName(ctx, r.api, addr) },
+	}
+	for i := range c.Nodes {
+		in.Nodes[c.Nodes[i].Name] = &c.Nodes[i]
 	}
 	for _, full := range affinity.NetworkNames(pod, settings.ClusterNetwork) {
-		in.Networks[full] = affinity.ParseNetwork(full, c.NetworkConfigs[full])
+		network := affinity.ParseNetwork(full, c.NetworkConfigs[full])
+		network.Missing = c.Networks[full].Missing
+		in.Networks[full] = network
 	}
 	decoded := affinity.DecodePod(pod, settings.Keeping)
 	for ifname, known := range c.Resources[pod].IPAMClaims {

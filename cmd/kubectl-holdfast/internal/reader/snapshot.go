@@ -1,6 +1,7 @@
 package reader
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -22,6 +23,7 @@ import (
 	"github.com/holdfast-ipam/holdfast/internal/audit"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/subnetview"
+	"github.com/holdfast-ipam/holdfast/internal/why"
 	"github.com/holdfast-ipam/holdfast/lease"
 )
 
@@ -29,7 +31,7 @@ import (
 // status, because a kubectl plugin cannot read network namespaces. The result's field Unseen lists the
 // records that could not be read.
 func (r *Reader) TakeAuditSnapshot(ctx context.Context) audit.Snapshot {
-	s := &snapshotBuilder{Reader: r}
+	s := &snapshotBuilder{Reader: r, settings: why.DefaultAgentSettings()}
 	s.snapshot.Sticky = true
 	all := metav1.ListOptions{}
 	var calls sync.WaitGroup
@@ -70,6 +72,8 @@ func (r *Reader) TakeAuditSnapshot(ctx context.Context) audit.Snapshot {
 	})
 	calls.Wait()
 	s.loadSubnets(ctx)
+	s.loadPoolsOfNetworks(ctx)
+	s.noteUnknownNodes()
 	s.addSandboxesToNodes()
 	s.loadJournals(ctx)
 	return s.snapshot
@@ -80,6 +84,7 @@ type snapshotBuilder struct {
 	*Reader
 	mu       sync.Mutex
 	snapshot audit.Snapshot
+	settings why.AgentSettings
 	// subnets has the settings for subnets. It is nil if they could not be read.
 	subnets *subnetview.Cluster
 	// sandboxes holds, by node name, a network namespace for each pod that may have a sandbox.
@@ -222,7 +227,7 @@ func (s *snapshotBuilder) loadAgentSettings(ctx context.Context) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if err := s.snapshot.ParseAgentSettings(files["conf.yml"]); err != nil {
+	if err := cmp.Or(s.snapshot.ParseAgentSettings(files["conf.yml"]), s.settings.MergeYAML(files["conf.yml"])); err != nil {
 		s.snapshot.Unseen = append(s.snapshot.Unseen, err.Error())
 	}
 	if s.subnets, err = newSubnetView(files); err != nil {

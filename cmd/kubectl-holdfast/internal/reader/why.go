@@ -14,6 +14,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation"
 
 	"github.com/holdfast-ipam/holdfast/cmd/kubectl-holdfast/internal/inventory"
+	"github.com/holdfast-ipam/holdfast/internal/affinity"
 	"github.com/holdfast-ipam/holdfast/internal/identity"
 	"github.com/holdfast-ipam/holdfast/internal/kube/cluster"
 	"github.com/holdfast-ipam/holdfast/internal/selection"
@@ -95,11 +96,11 @@ func (l *addressRecordsLoader) loadClaimsAndNetworks(ctx context.Context, c *why
 	return l.loadNetworks(ctx, c, pods)
 }
 
-// loadNodes reads the nodes on which the pods may run. For a single scheduled pod, it reads only that pod's
-// node.
+// loadNodes reads the nodes on which the pods may run. For a single pod that stays where it is, it reads only
+// that pod's node.
 func (l *addressRecordsLoader) loadNodes(ctx context.Context, c *why.PoolChoiceInputs, pods []*corev1.Pod) error {
 	o := metav1.ListOptions{}
-	if len(pods) == 1 && pods[0].Spec.NodeName != "" {
+	if len(pods) == 1 && pods[0].Spec.NodeName != "" && !affinity.AwaitsFirstStart(pods[0]) {
 		o.FieldSelector = "metadata.name=" + pods[0].Spec.NodeName
 	}
 	list, err := l.kube.Nodes().List(ctx, o)
@@ -269,6 +270,9 @@ func (r *Reader) AddCurrentAddresses(ctx context.Context, pod *corev1.Pod, expla
 		return err
 	}
 	add := func(a lease.EndpointAddress, pool string, kept bool) {
+		if !kept && cluster.HasTerminalPhase(pod) { // Its status may show an address that another pod has by now.
+			return
+		}
 		for i := range explanations {
 			if explanations[i].Name == a.Interface && explanations[i].Pod == pod.Name {
 				explanations[i].AddCurrentAddress(a.Addr, pool, kept)

@@ -1,0 +1,10 @@
+{{- /* "true" if the controller deletes misplaced pods, and otherwise empty. Their successors need the webhook. */ -}}
+{{- define "holdfast.replacesPods" -}}
+{{- $controller := include "holdfast.controller" . | fromJson }}
+{{- if and .Values.spiderpoolAgent.webhookPort (dig "podNodeAffinity" "enabled" true $controller) (dig "podNodeAffinity" "replacePods" true $controller) }}true{{ end }}
+{{- end }}
+
+{{- /* The annotations of which a pod needs one to get node affinity, as a list in CEL. */ -}}
+{{- define "holdfast.placedAnnotations" -}}
+['ipam.spidernet.io/ippool', 'ipam.spidernet.io/ippools', 'ipam.spidernet.io/subnet', 'ipam.spidernet.io/subnets', 'holdfast.dev/addresses', 'v1.multus-cni.io/default-network', 'k8s.v1.cni.cncf.io/networks']
+{{- end }}
