@@ -90,6 +90,15 @@ func TestScenario(t *testing.T) {
 			h.runOn("a", p)
 			h.expect(p.uses(earlier), "the pod has its earlier address")
 		}},
+		"RequestForAnAddressOfAnotherApplicationsPodEnds": {plays: simFeatures{subnets: true}, script: func(h *sim) {
+			pods := h.deploy(1)
+			h.runOn("a", pods...)
+			h.export(simNamespace, "web-0", "StatefulSet", simFirst, simApps(), pods[0].addresses()[0])
+			h.round()
+			e, _ := h.storedEndpoint(simNamespace, "web-0")
+			h.expect(len(e.Refused) == 1, "the request is refused")
+			h.giveUpAwaited()
+		}},
 		"ManualRunUsesThePoolOfItsCronJob": {plays: simFeatures{subnets: true}, script: func(h *sim) {
 			asks := subnetAnnotations(simTemplate{simFirst: simApps()})
 			cron := &batchv1.CronJob{ObjectMeta: metav1.ObjectMeta{Namespace: simShop, Name: "dump"}}

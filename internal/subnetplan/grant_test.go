@@ -2,6 +2,7 @@ package subnetplan
 
 import (
 	"fmt"
+	"math/rand/v2"
 	"net/netip"
 	"slices"
 	"testing"
@@ -132,4 +133,41 @@ func TestExportedPoolsTakeThePlaceOfThoseThatTheControllerHasMade(t *testing.T) 
 	exported.Name, exported.Spec.IPs, exported.CreationTimestamp = "exported", v2beta1.Ranges{"10.6.0.2-10.6.0.5"}, metav1.NewTime(s.Now.Add(time.Second))
 	s.Pools = append(s.Pools, exported)
 	s.want("web=1,7 db=2-5")
+}
+
+func TestPlansEndWithinTheLimitsWhateverIsRequested(t *testing.T) {
+	for seed := range uint64(30) {
+		random, s := rand.New(rand.NewPCG(seed, 0)), newSite(t, "10.6.0.1-10.6.0.12")
+		s.Subnet.Spec.MaxIPsPerNamespace, s.Subnet.Spec.MaxIPsPerApplication = new(2+random.Int64N(10)), new(1+random.Int64N(6))
+		for range 30 {
+			namespace, app, n := fmt.Sprint("ns", random.IntN(2)), fmt.Sprint("app", random.IntN(3)), byte(1+random.IntN(12))
+			pod := fmt.Sprint(app, "-", random.IntN(3))
+			w, _ := s.FindWorkload(application.NewID("apps/v1", "StatefulSet", namespace, app))
+			switch draw := random.IntN(8); {
+			case draw < 3:
+				s.request(pod, n).Namespace = namespace
+			case draw == 3:
+				s.block(host(n)).Pins = []lease.Pin{{Addr: host(n), Identity: lease.Identity{Namespace: namespace, Pod: pod, Interface: "eth0"}}}
+			case w == nil:
+				w = s.statefulSet(app, random.Int64N(4))
+				w.Namespace, w.Restored = namespace, draw == 4
+			case draw == 4:
+				w.Request.Size = fixed(random.Int64N(4))
+			default:
+				w.Replicas = random.Int64N(4)
+			}
+			s.settle()
+			var all Set
+			sizes := map[string]int64{}
+			for _, pool := range s.Pools {
+				addrs, _ := pool.Spec.Addresses()
+				has, of := SetOf(addrs), pool.Spec.NamespaceName[0]
+				sizes[of] += has.Count()
+				if len(has.Within(all)) > 0 || has.Count() > *s.Subnet.Spec.MaxIPsPerApplication || sizes[of] > *s.Subnet.Spec.MaxIPsPerNamespace {
+					t.Fatalf("seed %d: pool %s has %v, which overlaps %v or exceeds a limit", seed, pool.Name, has, all)
+				}
+				all = Union(all, has)
+			}
+		}
+	}
 }

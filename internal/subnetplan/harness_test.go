@@ -112,7 +112,7 @@ func (s *site) poolOf(app string) *v2beta1.SpiderIPPool {
 func (s *site) settle() {
 	s.Helper()
 	s.Usage = s.records.Usage()
-	for range 4 {
+	for range 10 {
 		if s.last = Make(&s.State); len(s.last.Changes) == 0 {
 			return
 		}

@@ -129,7 +129,7 @@ func (c *Cluster) SubnetNames() []string {
 
 // ApplyPlans changes the map Pools as the controller would change the cluster's pools, and returns the changes.
 func (c *Cluster) ApplyPlans() (applied []subnetplan.Change) {
-	const rounds = 4 // The addresses that one plan frees are given away by the next.
+	const rounds = 10 // The addresses that one plan frees are given away by the next.
 	for range rounds {
 		before := len(applied)
 		for _, subnet := range c.SubnetNames() {

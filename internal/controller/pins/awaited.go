@@ -173,6 +173,9 @@ func (p *awaitedAddressPinner) findCachedHolder(e *holder.Endpoint, want survey.
 	}
 	i := slices.IndexFunc(e.Record.Addresses, func(a lease.EndpointAddress) bool { return a.Addr == want.Addr })
 	stored, _ := cluster.DecodeAddressConfig(e.Record.Addresses[i].Detail) // The endpoint's decoder has encoded it.
+	if pools := holder.PoolsContaining(p.Pools.All(), want.Addr); len(pools) == 1 {
+		stored.Pool = pools[0].Name // An automatic pool has another name in each cluster.
+	}
 	if usersByPool[stored.Pool] == nil {
 		usersByPool[stored.Pool] = map[netip.Addr]lease.Holder{}
 		for _, other := range p.Endpoints.By(reconcile.IndexEndpointsByPool, stored.Pool) {
@@ -197,7 +200,7 @@ func (p *awaitedAddressPinner) recordRefusals(ctx context.Context, refused map[s
 			case !errors.Is(reason, survey.ErrNoPool):
 				ended, addrs = append(ended, r), append(addrs, r.Addr)
 			case time.Since(e.CreationTimestamp.Time) >= missingPoolGracePeriod:
-				if warned[r] = reason.Error(); warned[r] != p.warnings[r] {
+				if warned[r] = reason.Error() + p.hintAtSubnet(r.Addr); warned[r] != p.warnings[r] {
 					p.warn(e, r, warned[r])
 				}
 			}
@@ -216,6 +219,16 @@ func (p *awaitedAddressPinner) recordRefusals(ctx context.Context, refused map[s
 	}
 	p.warnings = warned
 	return err
+}
+
+// hintAtSubnet returns a further sentence about an address that waits in a subnet for its application, or "".
+func (p *awaitedAddressPinner) hintAtSubnet(addr netip.Addr) string {
+	for _, subnet := range p.Subnets.All() {
+		if subnet.Spec.AsPool().Has(addr) && len(holder.PoolsContaining(p.Pools.All(), addr)) == 0 {
+			return ". SpiderSubnet " + subnet.Name + " sets it aside for the pool of the pod's application, if its limits allow that"
+		}
+	}
+	return ""
 }
 
 func (p *awaitedAddressPinner) warn(e *holder.Endpoint, r survey.Request, reason string) {
